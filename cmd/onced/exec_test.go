@@ -64,10 +64,11 @@ func revokingNode(t *testing.T, cluster *oncedtest.Cluster, refused map[string]*
 }
 
 // The API token is refused for longer than the lease, and for longer than a client's Close waits.
-func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) { // not parallel: exec takes over the signals of the process
+func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+	t.Parallel()
 	cluster, dir := oncedtest.New(t), t.TempDir()
 	var renewals, commits atomic.Int32
 	url := revokingNode(t, cluster, map[string]*atomic.Int32{"extend": &renewals, "commit": &commits})
@@ -81,23 +82,22 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) { // not parall
 		"exec", "--endpoints", url, "--no-discovery", "--token-file", filepath.Join(dir, "token"), "--key", "payout-0001", "--lease", "1s",
 		"--", "sh", "-c", `echo paid >>"$0/effects"; until [ -e "$0/go" ]; do sleep 0.05; done; echo receipt`, dir,
 	}
-	ended := make(chan ran, 1)
-	go func() { ended <- runCommand(t, nil, "", args...) }()
+	first := nodetest.StartProgram(t, "onced", args...) // TestMain has put it on the PATH
 	// A lease has time for 7 renewals, and Close for 11 commits.
-	nodetest.Eventually(t, "the lease is over", func() bool { return renewals.Load() > 9 || len(ended) > 0 || commits.Load() > 0 })
+	nodetest.Eventually(t, "the lease is over", func() bool { return renewals.Load() > 9 || !first.Running() || commits.Load() > 0 })
 	write("go", "")
-	nodetest.Eventually(t, "Close would have given up", func() bool { return commits.Load() > 13 || len(ended) > 0 })
+	nodetest.Eventually(t, "Close would have given up", func() bool { return commits.Load() > 13 || !first.Running() })
 	write("token", "new")
-	if got := <-ended; got.code != 0 || !strings.Contains(got.stderr, "the key is committed") || strings.Contains(got.stderr, "was not recorded") {
+	if got := awaitCommand(first); got.code != 0 || !strings.Contains(got.stderr, "the key is committed") || strings.Contains(got.stderr, "was not recorded") {
 		t.Fatalf("%+v", got)
 	}
-	replay := runCommand(t, nil, "", args...)
+	replay := awaitCommand(nodetest.StartProgram(t, "onced", args...))
 	if effects, _ := os.ReadFile(filepath.Join(dir, "effects")); replay.stdout != "receipt\n" || string(effects) != "paid\n" {
 		t.Errorf("the next run: %+v, with the effects %q", replay, effects)
 	}
 }
 
-func TestExecDoesNotClaimAReleaseThatWasRefused(t *testing.T) { // not parallel, as above
+func TestExecDoesNotClaimAReleaseThatWasRefused(t *testing.T) { // not parallel: exec takes over the signals of the process
 	url := revokingNode(t, oncedtest.New(t), nil)
 	got := runCommand(t, []string{"ONCED_TOKEN=old"}, "", "exec", "--endpoints", url, "--no-discovery", "--key", "payout-0001", "--", "no-such-command-anywhere")
 	if got.code != exitExecNotFound || !strings.Contains(got.stderr, "could not be released") {

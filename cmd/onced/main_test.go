@@ -54,3 +54,9 @@ func runCommand(t *testing.T, environ []string, stdin string, args ...string) ra
 	code := a.run(context.WithoutCancel(t.Context()), args...)
 	return ran{code, stdout.String(), stderr.String()}
 }
+
+// awaitCommand is runCommand for a command in a process of its own, which has started already.
+func awaitCommand(p *nodetest.Process) ran {
+	code := p.Exit()
+	return ran{code, p.Stdout.String(), p.Stderr.String()}
+}
