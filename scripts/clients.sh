@@ -50,21 +50,20 @@ serve() {
 # check NAME COMMAND...: runs a check in the background, at most three at a time.
 # finished waits for all of them.
 check() {
-	local name=$1
-	shift
 	until [ "$(running)" -lt 3 ]; do sleep 0.1; done
-	{
-		set +m
-		local from=$SECONDS
-		"$@" >"$tmp/$name.log" 2>&1 & # not as a condition of if, where set -e has no effect
-		if wait $!; then
-			echo "$name: ok, $((SECONDS - from)) s"
-		else
-			printf '%s: FAILED\n%s\n' "$name" "$(grep -v 'time=.* level=' "$tmp/$name.log")"
-			exit 1
-		fi
-	} &
+	run_and_report "$@" &
 	checks+=($!)
+}
+run_and_report() {
+	set +m
+	local name=$1 from=$SECONDS
+	"${@:2}" >"$tmp/$name.log" 2>&1 & # not as a condition of if, where set -e has no effect
+	if wait $!; then
+		echo "$name: ok, $((SECONDS - from)) s"
+	else
+		printf '%s: FAILED\n%s\n' "$name" "$(grep -v 'time=.* level=' "$tmp/$name.log")"
+		exit 1
+	fi
 }
 running() { jobs -rp | grep -c -x -F "$(printf '%s\n' "${checks[@]}")" || true; }
 finished() {

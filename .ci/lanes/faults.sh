@@ -11,7 +11,7 @@ model() {
 		halves+=($!)
 	done
 	for half in "${halves[@]}"; do wait "$half" || bad=1; done
-	grep -h -E 'FAIL|panic|rapid|operations of the machine' "$work/model1" "$work/model2" | cut -c 1-400
+	grep -h -E 'FAIL|panic|running tests|^\s+Test|rapid|operations of the machine' "$work/model1" "$work/model2" | cut -c 1-400
 	[ "$(cat "$work/model1" "$work/model2" | grep -c '^--- PASS: TestMachineAgainstModel ')" -eq 2 ] || bad=1
 	return "$bad"
 }
@@ -27,7 +27,7 @@ simulation() {
 simulate() { # SEEDS LENGTH PACE FIRST [FLAG...]
 	GOGC=400 GOMEMLIMIT=3GiB scripts/named-tests.sh TestSimulation ./cluster -timeout 120m -parallel 2 \
 		-sim.seeds "$1" -sim.for "$2" -sim.pace "$3" -sim.first "$4" "${@:5}" >"$work/simulation" 2>&1 || {
-		grep -v -E '^=== ' "$work/simulation" | cut -c 1-300 | tail -n 120
+		grep -v -E '^=== ' "$work/simulation" | cut -c 1-300
 		return 1
 	}
 	grep -E 'simulated|forgotten|^ok' "$work/simulation"
