@@ -6,7 +6,8 @@ chart() {
 	deploy/test.sh --chart
 }
 
-beside "monitoring" scripts/monitoring.sh
+aside "alert rules" scripts/monitoring.sh rules
+beside "monitoring" scripts/monitoring.sh live
 step "chart" chart
 if $soak; then
 	step "console" scripts/console.sh
