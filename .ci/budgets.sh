@@ -26,7 +26,7 @@ budgets=(
 	["conformance"]=130
 	["compatibility"]=180
 	["installs"]=340
-	["monitoring"]=80
+	["monitoring"]=130
 	["chart"]=50
 	["runtimes"]=30
 	["mutants apply"]=30
@@ -35,5 +35,5 @@ budgets=(
 	["sick nodes"]=30
 	["surge"]=80
 	["whole path"]=180
-	["alert rules"]=200
+	["alert rules"]=120
 )
