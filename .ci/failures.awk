@@ -1,7 +1,7 @@
 # Reads the output of a failed step, and prints which tests failed. It knows the reports of go test,
 # unittest, node --test, Maven, the conformance suite and our scripts. The end of the output follows.
 #
-#   -v room=N           the most lines to print
+#   -v lines_left=N     the most lines to print
 #   -v go_test=COMMAND  how this step calls go test, for a line that repeats one test; optional
 
 function note(line) {
@@ -16,7 +16,7 @@ function note_go_test(name, line) {
 }
 
 function show(line) {
-	if (room-- > 0) print "    " substr(line, 1, 240)
+	if (lines_left-- > 0) print "    " substr(line, 1, 240)
 }
 
 { gsub(/\033\[[0-9;]*m|\r/, "") }
@@ -48,10 +48,10 @@ in_panic && go_name == "" && match($0, /\.Test[A-Z][A-Za-z0-9_]*/) {
 END {
 	if (repeat != "") show("repeat the first test: " repeat)
 	for (i = 1; i <= failure_count; i++) {
-		show(room == 1 && i > 1 && i < failure_count ? "and more: see the step's output above" : failures[i])
+		show(lines_left == 1 && i > 1 && i < failure_count ? "and more: see the step's output above" : failures[i])
 	}
 
-	if (room > 13) room = 13
-	if (room > 1 && line_count > 0) show("its output ends with:")
-	for (i = line_count > room ? line_count - room + 1 : 1; i <= line_count; i++) show("| " last[i % 40])
+	if (lines_left > 13) lines_left = 13
+	if (lines_left > 1 && line_count > 0) show("its output ends with:")
+	for (i = line_count > lines_left ? line_count - lines_left + 1 : 1; i <= line_count; i++) show("| " last[i % 40])
 }

@@ -33,7 +33,7 @@ explain_failures() {
 	for i in "${explained[@]}"; do
 		echo "=== the step ${names[i]} failed"
 		echo "    repeat the step: SEED=$SEED STEPS='${names[i]}' ${lane_commands[i]}"
-		awk -v room=$((explanation_lines / ${#explained[@]} - 2)) -v go_test="${go_test_commands[${names[i]}]:-}" \
+		awk -v lines_left=$((explanation_lines / ${#explained[@]} - 2)) -v go_test="${go_test_commands[${names[i]}]:-}" \
 			-f "$failures_program" "$work/$i.log"
 	done
 	[ $# -le ${#explained[@]} ] || echo "=== $# steps failed: see the table"

@@ -26,7 +26,6 @@ func TestNoSuccessWithoutANode(t *testing.T) {
 		t.Errorf("a redirect was followed with %s", r.Method)
 	}))
 	defer elsewhere.Close()
-	dir := t.TempDir()
 	var mocks sync.WaitGroup // at once, because exec waits seconds for a node
 	for _, mock := range []struct {
 		status int
@@ -38,12 +37,10 @@ func TestNoSuccessWithoutANode(t *testing.T) {
 			fmt.Fprint(w, mock.body)
 		}))
 		defer proxy.Close()
+		dir := t.TempDir()
 		mocks.Go(func() { checkThatNoCommandSucceeds(t, proxy.URL, dir, fmt.Sprint(mock)) })
 	}
 	mocks.Wait()
-	if left, _ := os.ReadDir(dir); len(left) > 0 {
-		t.Errorf("files were made: %v", left)
-	}
 }
 
 func checkThatNoCommandSucceeds(t *testing.T, endpoint, dir, mock string) {
@@ -96,6 +93,9 @@ events`) {
 	}
 	if got := runCommand(t, nil, "", "check", "ready", "--endpoints", endpoint); got.code != exitUnavailable {
 		t.Errorf("check, answered %v: %+v", mock, got)
+	}
+	if left, _ := os.ReadDir(dir); len(left) > 0 {
+		t.Errorf("files were made: %v", left)
 	}
 }
 
