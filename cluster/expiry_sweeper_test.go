@@ -9,6 +9,7 @@ import (
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // However fast records become due, the backlog stays limited. A backlog that
@@ -103,7 +104,7 @@ func TestSweepsYieldToCallsUnlessADiskIsLowOnSpace(t *testing.T) {
 			if key != "" {
 				decide(t, leader.node, reserveCmd(key))
 			}
-			return <-rested
+			return nodetest.Receive(t, rested)
 		}
 		if got := rest(""); got != took {
 			t.Errorf("without calls: a pause of %v", got)

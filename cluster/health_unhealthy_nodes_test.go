@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -76,8 +75,8 @@ func (d slowDisk) SetUint64(k []byte, v uint64) error {
 
 func inWard(t *testing.T, size int, f func(t *testing.T, w *ward)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := &ward{trio: &trio{t: t, nodes: make([]*Node, size), halts: make(chan *HaltError, 16)}, net: newSimNet(1), beds: make([]bed, size)}
+	inVirtualTime(t, func(t *testing.T) {
+		w := &ward{trio: &trio{t: t, nodes: make([]*Node, size), halts: make(chan *HaltError, 16)}, net: virtualNet(t), beds: make([]bed, size)}
 		for i := range size {
 			id := fmt.Sprint("n", i+1)
 			w.members = append(w.members, Member{ID: id, Address: id + ":1"})
@@ -90,7 +89,7 @@ func inWard(t *testing.T, size int, f func(t *testing.T, w *ward)) {
 				disk := slowDisk{m.store.Logs, m.store.Stable, b}
 				m.store.Logs, m.store.Stable, disks[cfg.NodeID] = disk, disk, m
 			}
-			cfg.Multiplier, cfg.memory, cfg.dial = 0, disks[cfg.NodeID], w.net.dialFrom(cfg.NodeID+":1")
+			cfg.Multiplier, cfg.memory = 0, disks[cfg.NodeID]
 			cfg.diskHasSpace = func() bool { return !b.full.Load() }
 			cfg.space = func() storage.Space { return storage.Space{Free: cmp.Or(b.free.Load(), 1<<39), Total: 1 << 40} }
 			cfg.Logger = slog.New(slog.NewTextHandler(b, nil))
@@ -114,7 +113,6 @@ func inWard(t *testing.T, size int, f func(t *testing.T, w *ward)) {
 			}
 			time.Sleep(10 * time.Second) // raft never answers for an entry that still waits to be applied at its end
 			w.close()
-			time.Sleep(time.Minute) // messages and raft's timers end
 		}()
 		for i := range size {
 			w.open(i)

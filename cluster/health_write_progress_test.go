@@ -15,7 +15,7 @@ func failedChecks(n *Node) []idem.Check {
 }
 
 func TestAnIdleClusterIsHealthy(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
+	withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
 		before := c.nodes[c.lead].fsm.lastAppliedIndex()
 		for range 120 {
 			time.Sleep(time.Second)
@@ -34,7 +34,7 @@ func TestAnIdleClusterIsHealthy(t *testing.T) {
 // Both nodes respond and know the leader, and nobody calls, but the leader stores nothing.
 // It cannot be dropped, because the third node is down.
 func TestAClusterThatDecidesNothingIsNotHealthy(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
+	withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
 		leader := c.nodes[c.lead]
 		c.crash((c.lead + 1) % 3)
 		c.gates[c.lead].shut()

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,16 +21,15 @@ type virtualTrio struct {
 	lead  int
 }
 
-func inVirtualTime(t *testing.T, f func(t *testing.T, c *virtualTrio)) {
+func withVirtualTrio(t *testing.T, f func(t *testing.T, c *virtualTrio)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := &virtualTrio{trio: &trio{t: t, nodes: make([]*Node, 3), halts: make(chan *HaltError, 16)}, net: newSimNet(1)}
+	inVirtualTime(t, func(t *testing.T) {
+		c := &virtualTrio{trio: &trio{t: t, nodes: make([]*Node, 3), halts: make(chan *HaltError, 16)}, net: virtualNet(t)}
 		for _, id := range []string{"n1", "n2", "n3"} {
 			c.members = append(c.members, Member{ID: id, Address: id + ":1"})
 		}
 		c.mod = func(cfg *Config) {
 			quickElections(cfg)
-			cfg.dial = c.net.dialFrom(cfg.NodeID + ":1")
 			cfg.wrapLogs = func(l raft.LogStore) raft.LogStore { return gatedLogs{l, &c.gates[cfg.NodeID[1]-'1']} }
 		}
 		defer func() {
@@ -39,7 +37,6 @@ func inVirtualTime(t *testing.T, f func(t *testing.T, c *virtualTrio)) {
 				c.gates[i].open()
 			}
 			c.close()
-			time.Sleep(time.Minute) // messages and raft's timers end
 		}()
 		for i, m := range c.members {
 			if err := c.openOn(i, c.net.listen(m.Address)); err != nil {
@@ -93,7 +90,7 @@ func TestAMoveToAnUnhealthyNodeStopsNoWrite(t *testing.T) {
 		"behind": {func(c *virtualTrio, i int) { c.gates[i].shut() }, "is behind"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
+			withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
 				leader, sick, well := c.nodes[c.lead], (c.lead+1)%3, c.nodes[(c.lead+2)%3]
 				x.harm(c, sick)
 				slowest := longestWait(leader)
@@ -117,7 +114,7 @@ func TestAMoveToAnUnhealthyNodeStopsNoWrite(t *testing.T) {
 func TestAStopHandsOverToTheNodeThatWorks(t *testing.T) {
 	for _, next := range []int{1, 2} {
 		t.Run("", func(t *testing.T) {
-			inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
+			withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
 				leader, well := c.nodes[c.lead], c.nodes[(c.lead+3-next)%3]
 				c.cut((c.lead+next)%3, true) // no ping has noticed that yet
 				slowest := longestWait(well)
@@ -132,7 +129,7 @@ func TestAStopHandsOverToTheNodeThatWorks(t *testing.T) {
 
 // The target stops responding after it has confirmed the entry.
 func TestATransferWithoutAResponseEndsSoon(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
+	withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
 		leader, to := c.nodes[c.lead], c.members[(c.lead+1)%3]
 		time.Sleep(time.Second)
 		c.cut((c.lead+1)%3, true)
@@ -147,7 +144,7 @@ func TestATransferWithoutAResponseEndsSoon(t *testing.T) {
 
 // Two transfers to a paused node, past all checks, leave raft rejecting every entry.
 func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
+	withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
 		leader, to := c.nodes[c.lead], c.members[(c.lead+1)%3]
 		// Now the next entry is sent twice, early and by raft, and both calls time out. That
 		// keeps raft stuck until the idle leader tries a write.
@@ -173,7 +170,7 @@ func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
 
 // A node has handed over, and leads again. None of its entries has had a result since.
 func TestATransferOfAnEarlierTermEndsNoLeader(t *testing.T) {
-	inVirtualTime(t, func(t *testing.T, c *virtualTrio) {
+	withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
 		leader := c.nodes[c.lead]
 		time.Sleep(time.Minute) // the entries of the start are over
 		if _, err := leader.commitEmptyEntry(t.Context()); err != nil {

@@ -63,6 +63,7 @@ func newTestNodes(t *testing.T, count int, initialised bool) []*testNode {
 		members = append(members, Member{ID: id, Address: l.Addr().String()})
 		instances[id] = "instance-" + id
 		nodes[i] = &testNode{cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), OnHalt: func(*HaltError) {}}}
+		nodes[i].cfg.dial = dialerOf(l)
 	}
 	for i, n := range nodes {
 		n.cfg.Members = members
@@ -119,6 +120,10 @@ func grantVotes(tr raft.Transport, stop <-chan struct{}) {
 // A node with a wiped disk can neither start nor accept a raft connection.
 func TestRaftRefusesUnknownPeers(t *testing.T) {
 	t.Parallel()
+	inVirtualTime(t, testRaftRefusesUnknownPeers)
+}
+
+func testRaftRefusesUnknownPeers(t *testing.T) {
 	nodes := newTestNodes(t, 3, true)
 	n1, n3 := nodes[0], nodes[2]
 	vote := func(from, to *testNode) error {
@@ -129,14 +134,8 @@ func TestRaftRefusesUnknownPeers(t *testing.T) {
 		go grantVotes(to.net.RaftTransport(), stop)
 		done := make(chan error, 1)
 		go func() {
-			for {
-				err := from.net.RaftTransport().RequestVote(raft.ServerID(to.cfg.NodeID), raft.ServerAddress(to.addr()),
-					&raft.RequestVoteRequest{Term: 9}, &raft.RequestVoteResponse{})
-				if late, ok := errors.AsType[net.Error](err); !ok || !late.Timeout() || ctx.Err() != nil { // a slow handshake is no refusal
-					done <- err
-					return
-				}
-			}
+			done <- from.net.RaftTransport().RequestVote(raft.ServerID(to.cfg.NodeID), raft.ServerAddress(to.addr()),
+				&raft.RequestVoteRequest{Term: 9}, &raft.RequestVoteResponse{})
 		}()
 		select {
 		case err := <-done:
@@ -189,6 +188,10 @@ func TestRaftRefusesUnknownPeers(t *testing.T) {
 
 func TestHello(t *testing.T) {
 	t.Parallel()
+	inVirtualTime(t, testHello)
+}
+
+func testHello(t *testing.T) {
 	nodes := newTestNodes(t, 2, true)
 	r, err := nodes[0].net.Handshake(within(t), nodes[1].addr())
 	if err != nil || r.NodeId != "n2" || r.KnownInstance != "instance-n1" || r.WallUs == 0 || r.Refused != "" {
@@ -198,6 +201,10 @@ func TestHello(t *testing.T) {
 
 func TestNothingIsSentToOrFromAWipedDisk(t *testing.T) {
 	t.Parallel()
+	inVirtualTime(t, testNothingIsSentToOrFromAWipedDisk)
+}
+
+func testNothingIsSentToOrFromAWipedDisk(t *testing.T) {
 	nodes := newTestNodes(t, 2, true)
 	if err := nodes[1].id.update(func(id *nodeIdentity) { id.Instance = "wiped" }); err != nil {
 		t.Fatal(err)
@@ -295,10 +302,10 @@ func FuzzPeerConn(f *testing.F) {
 		_ = near.Close()
 		select {
 		case <-ended:
-		case <-time.After(20 * time.Second):
+		case <-time.After(nodetest.Limit):
 			t.Errorf("%q keeps its connection", b)
 		}
-		<-read
+		nodetest.Receive(t, read)
 		n.Close()
 	})
 }

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// Limit is the time limit for a step whose duration is not the subject of its test.
+const Limit = time.Minute
+
 // Patient is context.WithTimeout for something that a test expects to succeed. It counts
 // d in short steps, and a step that comes late counts only once. So on an idle machine
 // the context ends after d, and on a busy one as much later as this process was kept

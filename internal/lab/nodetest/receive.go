@@ -1,0 +1,20 @@
+package nodetest
+
+import (
+	"context"
+	"testing"
+)
+
+// Receive is <-from with a limit. If nothing arrives within Limit, as Patient counts it, it fails
+// the test and ends the goroutine that called it.
+func Receive[T any](t testing.TB, from <-chan T) (value T) {
+	t.Helper()
+	patience, cancel := Patient(context.Background(), Limit)
+	defer cancel()
+	select {
+	case value = <-from:
+	case <-patience.Done():
+		t.Fatalf("the channel gave nothing within %s", Limit)
+	}
+	return value
+}
