@@ -11,6 +11,10 @@ AS_GATE := . scripts/go-env.sh &&
 # How long each fuzz target runs.
 FUZZTIME ?= 20s
 
+# What `make stress` repeats.
+PACKAGES ?= ./...
+STOPS ?= 10
+
 # What `make bench` runs, and how often: benchstat wants six runs or more before
 # it calls a difference significant.
 BENCH ?= .
@@ -19,7 +23,7 @@ COUNT ?= 6
 BENCHED := ./idem ./fsm ./httpapi ./cluster
 BASELINE := bin/bench-baseline.txt
 
-.PHONY: build release quick test test-packages race lint smoke mutants fuzz bench bench-compare bench-baseline generate reference ci
+.PHONY: build release quick test test-packages race stress lint smoke mutants fuzz bench bench-compare bench-baseline generate reference ci
 
 build: ## bin/onced, and bin/onced-chaos, which tests it
 	$(GO) build -o bin/ ./cmd/onced ./cmd/onced-chaos
@@ -38,6 +42,11 @@ test: test-packages ## also the real binary, the releases' data and the reposito
 
 race:
 	STEPS=race .ci/run go
+
+# The pattern passes through the environment, so that neither make nor the shell reads its $ and |.
+stress: export STRESS_TESTS := $(value TESTS)
+stress: ## PACKAGES, or their TESTS, repeated under load until their process was stopped STOPS times
+	@$(AS_GATE) $(GO) build -o bin/ ./tools/stress && exec bin/stress -run "$$STRESS_TESTS" -stops $(STOPS) $(PACKAGES)
 
 lint:
 	$(AS_GATE) scripts/lint-go.sh vet

@@ -1,0 +1,103 @@
+// Command stress repeats tests while every processor is busy, and stops their process again and
+// again. A test that depends on the machine's speed then fails. Run it with make stress.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"runtime"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// packagesAtOnce is above the number of processors, because a package is stopped most of the time.
+const packagesAtOnce = 8
+
+// plan says what is done to each package.
+type plan struct {
+	tests   string        // a pattern for go test -run
+	stops   int           // the tests are repeated until they were stopped this often
+	stopFor time.Duration // also the mean time between two stops
+}
+
+func main() {
+	p := plan{stopFor: 3 * time.Second}
+	flag.StringVar(&p.tests, "run", "", "only the tests that match this `pattern`, as in go test")
+	flag.IntVar(&p.stops, "stops", 10, "repeat the tests of a package until they were stopped this often")
+	flag.Parse()
+	if flag.NArg() == 0 || p.stops < 1 {
+		fmt.Fprintln(os.Stderr, "usage: make stress PACKAGES='./gateway ./cluster/...' [TESTS=PATTERN] [STOPS=1 or more]")
+		os.Exit(2)
+	}
+
+	keepProcessorsBusy()
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	err := p.stressAll(ctx, flag.Args(), os.Stdout)
+	cancel()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "stress:", err)
+		os.Exit(1)
+	}
+}
+
+// keepProcessorsBusy spins until the program ends.
+func keepProcessorsBusy() {
+	processors := runtime.GOMAXPROCS(0)
+	runtime.GOMAXPROCS(processors + 1) // one is left to send the signals
+	for range processors {
+		go func() {
+			for n := 0; ; n++ {
+			}
+		}()
+	}
+}
+
+// stressAll prints a line for each package in which a test ran, and the output of those that failed.
+func (p plan) stressAll(ctx context.Context, folders []string, out io.Writer) error {
+	packages, err := listPackages(ctx, folders)
+	if err != nil {
+		return err
+	}
+
+	var mu sync.Mutex // guards out, passed and failed
+	var passed int
+	var failed []string
+	var group errgroup.Group
+	group.SetLimit(packagesAtOnce)
+	for _, folder := range packages {
+		group.Go(func() error {
+			done, err := p.stressPackage(ctx, folder)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case ctx.Err() != nil:
+				return errors.New("interrupted")
+			case err != nil:
+				failed = append(failed, folder)
+				fmt.Fprintf(out, "FAIL %s: %v\n", folder, err)
+			case done.tests > 0:
+				passed++
+				fmt.Fprintf(out, "ok   %s: tests %d, runs %d, stops %d\n", folder, done.tests, done.runs, done.stops)
+			}
+			return nil
+		})
+	}
+
+	switch err := group.Wait(); {
+	case err != nil:
+		return err
+	case len(failed) > 0:
+		return fmt.Errorf("these packages failed: %v", failed)
+	case passed == 0:
+		return fmt.Errorf("no test ran in %v: none matches %q, or all were skipped", folders, p.tests)
+	}
+	return nil
+}

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+)
+
+var (
+	passedTest   = regexp.MustCompile(`--- PASS: [^/\s]+ `)
+	harmlessEnd  = regexp.MustCompile(`--- (?:PASS|SKIP): (\S+) `)
+	changeOfTest = regexp.MustCompile(`^=== (?:RUN|PAUSE|CONT|NAME) +(\S*)`)
+)
+
+// countPassedTests reads the output of go test -v. It does not count subtests.
+func countPassedTests(output string) int {
+	// go test -run TestA/nothing passes TestA, and then warns.
+	if strings.Contains(output, "\ntesting: warning: no tests to run\n") {
+		return 0
+	}
+	return len(passedTest.FindAllString(output, -1))
+}
+
+// withoutPassedTests cuts the output of go test -v to about what go test prints without -v.
+func withoutPassedTests(output string) string {
+	harmless := map[string]bool{}
+	for _, end := range harmlessEnd.FindAllStringSubmatch(output, -1) {
+		harmless[end[1]] = true
+	}
+
+	var kept strings.Builder
+	var test, heading string
+	for line := range strings.Lines(output) {
+		switch change := changeOfTest.FindStringSubmatch(line); {
+		case change != nil:
+			test, heading = change[1], "=== "+change[1]+"\n"
+		case harmlessEnd.MatchString(line):
+			test, heading = "", ""
+		case strings.Contains(line, "--- FAIL: "):
+			test, heading = "", ""
+			kept.WriteString(line)
+		case !harmless[test]:
+			kept.WriteString(heading + line)
+			heading = ""
+		}
+	}
+	return kept.String()
+}

@@ -1,0 +1,112 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/onced/onced/internal/sleep"
+)
+
+// tally counts what a package has passed.
+type tally struct{ tests, runs, stops int }
+
+// stressPackage repeats the tests of a folder until they were stopped often enough, or one fails.
+func (p plan) stressPackage(ctx context.Context, folder string) (done tally, err error) {
+	tmp, err := os.MkdirTemp("", "onced-stress")
+	if err != nil {
+		return done, err
+	}
+	defer os.RemoveAll(tmp)
+	binary := filepath.Join(tmp, "package.test")
+	if _, err := runGo(ctx, folder, "test", "-c", "-o", binary); err != nil {
+		return done, err
+	}
+
+	// The first stop falls within the length of the run before, so that it hits a quick test too.
+	firstStopWithin := p.stopFor
+	for done.stops < p.stops {
+		run, err := p.runOnce(ctx, folder, binary, rand.N(firstStopWithin))
+		done.runs++
+		done.stops += run.stops
+		if err != nil {
+			return done, fmt.Errorf("run %d: %w\n%s", done.runs, err, withoutPassedTests(run.output))
+		}
+		if done.tests = countPassedTests(run.output); done.tests == 0 {
+			break
+		}
+		firstStopWithin = min(max(run.awake, time.Microsecond), p.stopFor)
+	}
+	return done, nil
+}
+
+// testRun is the result of one process.
+type testRun struct {
+	output string
+	stops  int
+	awake  time.Duration // from its first test to its end, without the stops
+}
+
+// runOnce runs a test binary, and stops it again and again. Programs that it starts are not stopped.
+func (p plan) runOnce(ctx context.Context, folder, binary string, firstStop time.Duration) (run testRun, err error) {
+	output := &watchedOutput{testBegan: make(chan struct{})}
+	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.paniconexit0", "-test.timeout=30m", "-test.run="+p.tests)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = folder, output, output
+	cmd.WaitDelay = time.Minute // a program that a test leaves behind may hold the output open
+	if err := cmd.Start(); err != nil {
+		return run, err
+	}
+
+	running, exited := context.WithCancel(ctx)
+	var stopper sync.WaitGroup
+	stopper.Go(func() {
+		select {
+		case <-output.testBegan:
+			began := time.Now()
+			run.stops = p.stopRepeatedly(running, cmd.Process, firstStop)
+			run.awake = time.Since(began) - time.Duration(run.stops)*p.stopFor
+		case <-running.Done():
+		}
+	})
+	err = cmd.Wait()
+	exited()
+	stopper.Wait()
+	run.output = output.text.String()
+	return run, err
+}
+
+// stopRepeatedly returns when running ends. A stop counts only if the process outlives it.
+func (p plan) stopRepeatedly(running context.Context, process *os.Process, firstStop time.Duration) (stops int) {
+	for wait := firstStop; sleep.For(running, wait) == nil; wait = p.stopFor/2 + rand.N(p.stopFor) {
+		if process.Signal(syscall.SIGSTOP) != nil || sleep.For(running, p.stopFor) != nil {
+			break
+		}
+		if process.Signal(syscall.SIGCONT) == nil {
+			stops++
+		}
+	}
+	return stops
+}
+
+// watchedOutput keeps what a test binary prints, and closes testBegan at its first test.
+type watchedOutput struct {
+	text      bytes.Buffer
+	testBegan chan struct{}
+	closed    bool
+}
+
+func (w *watchedOutput) Write(b []byte) (int, error) {
+	w.text.Write(b)
+	if !w.closed && bytes.Contains(w.text.Bytes(), []byte("=== RUN ")) {
+		w.closed = true
+		close(w.testBegan)
+	}
+	return len(b), nil
+}
