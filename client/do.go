@@ -10,6 +10,7 @@ import (
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // Call describes the work that Do guards.
@@ -249,7 +250,7 @@ func claimAndRun[T any](ctx context.Context, c *Client, call Call, run func(ctx 
 	defer func() {
 		if !ended { // run or the encoding of its value has panicked, or called runtime.Goexit
 			k.stopRenewing()
-			k.reportDoubt("the run panicked", doubtReportWait)
+			k.reportDoubt("the run panicked", timeouts.Of(doubtReportWait))
 		}
 	}()
 	out.Value, err = run(runCtx, a)
@@ -387,7 +388,7 @@ func (k *leaseKeeper) settleRun(ctx context.Context, a Attempt, p any, outcome e
 	case *FailedError:
 		s, err = k.recordFailure(settle, o)
 	case *UncertainError:
-		k.reportDoubt(doubtReasonFor(o.Err), doubtReportWait)
+		k.reportDoubt(doubtReasonFor(o.Err), timeouts.Of(doubtReportWait))
 		return nil, outcome
 	}
 	if err != nil {

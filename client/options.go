@@ -10,6 +10,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/internal/timeouts"
 	"github.com/onced/onced/internal/warn"
 )
 
@@ -213,7 +214,7 @@ func newConfig(opts []Option) (*config, error) {
 	c := &config{
 		namespace: DefaultNamespace, holder: defaultHolder(), settleTimeout: DefaultSettleTimeout, ownTransport: true,
 		Config: apicall.Config{
-			Budget: DefaultBudget, TryTimeout: DefaultTryTimeout, FirstPause: 50 * time.Millisecond,
+			Budget: timeouts.Of(DefaultBudget), TryTimeout: timeouts.Of(DefaultTryTimeout), FirstPause: 50 * time.Millisecond,
 			LongestPause: 2 * time.Second, Discover: true, Batch: true, Log: warn.Default(), ShowSpan: injectTraceHeaders,
 		},
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/history"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // The archive as evidence. It outlives even a snapshot of the whole machine. If it cannot be read,
@@ -50,7 +51,7 @@ func (c *rollbackChecker) readArchiveEvidenceAtStart(ctx context.Context) {
 		c.archive.start.After = bookmark
 	}
 	c.archive.evidence.set(history.Archive{Unread: true})
-	ctx, cancel := context.WithTimeout(ctx, startReadTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 	defer cancel()
 	err := c.refreshArchiveEvidence(ctx)
 	if err == nil {

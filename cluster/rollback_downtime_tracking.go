@@ -9,6 +9,7 @@ import (
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/history"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // When this node's cluster has run, by the wall clock. Only a node with an archive keeps track of it.
@@ -78,7 +79,7 @@ func (c *rollbackChecker) recordUptimeNow() {
 
 // askPeersForUptime returns the uptime of the other members that respond.
 func (c *rollbackChecker) askPeersForUptime(ctx context.Context) []history.Uptime {
-	ctx, cancel := context.WithTimeout(ctx, startReadTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 	defer cancel()
 	self := c.id.get()
 	all := make([]history.Uptime, len(self.Members))

@@ -15,6 +15,7 @@ import (
 	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/archive/target"
 	"github.com/onced/onced/internal/history"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // The other clusters in this node's archive: one that has replaced its own, and those that run beside it.
@@ -71,7 +72,7 @@ func (c *rollbackChecker) checkRelatedClustersAtStart(ctx context.Context) error
 	case c.archive.evidence.get().Unread:
 		err = c.archive.failure.get() // the start has waited for it once
 	default:
-		limited, cancel := context.WithTimeout(ctx, startReadTimeout)
+		limited, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 		defer cancel()
 		listed, err = archive.ReadFamily(limited, c.cfg.Archive.Target)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/history"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // The time limits of a witness outside the data directory.
@@ -95,7 +96,7 @@ func (c *rollbackChecker) openExternalWitnesses(ctx context.Context, self nodeId
 		add(sourceBackupDir, filepath.Join(c.cfg.BackupDir, ".witness-"+self.Instance+".json"), c.cfg.WitnessFile == "")
 	}
 	for _, ext := range c.externalWitnesses {
-		limited, cancel := context.WithTimeout(ctx, startReadTimeout)
+		limited, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 		_, _, err := c.checkExternalWitness(limited, ext)
 		cancel()
 		ext.failure.set(err)

@@ -41,7 +41,7 @@ func (g *Guard) identifyCallerByWhoami(q *http.Request, rule *Rule, c Caller) (s
 		via = g.upstreamTransport(rule, rule.ConnectWait)
 		where = rule.Upstream.JoinPath(where.Path).ResolveReference(&url.URL{RawQuery: where.RawQuery})
 	}
-	ctx, cancel := context.WithTimeout(q.Context(), whoamiTimeout+rule.ConnectWait)
+	ctx, cancel := context.WithTimeout(q.Context(), g.timeouts.Load().whoami+rule.ConnectWait)
 	defer cancel()
 	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, where.String(), nil)
 	if err != nil {

@@ -64,7 +64,7 @@ func (g *Guard) newClaim(in *bufferedRequest, rule *Rule, correlation string) (*
 		return nil, &idem.Error{Code: idem.CodeUnavailable}
 	}
 	c := &claim{g: g, rule: rule, in: in, ns: ns, requestKey: id, comparesOnlyID: rule.webhookVerifier != nil && !rule.isUnverifiedWebhook(), call: client.Call{
-		TTL: rule.TTL, Lease: rule.Timeout + leaseMargin, ClaimTimeout: claimTimeout, CorrelationID: correlation,
+		TTL: rule.TTL, Lease: rule.Timeout + leaseMargin, ClaimTimeout: g.timeouts.Load().claim, CorrelationID: correlation,
 	}}
 	c.queryDigest = rule.webhookQueryDigest(in.r.URL.RawQuery)
 	c.call.Operation, c.call.Request = operationWithQueryDigest(rule.operationName(in.r), c.queryDigest), c.requestDigestInput()

@@ -37,7 +37,7 @@ func (c *claim) adoptFormerSettings(ctx context.Context, on *client.Client, conf
 	if !c.mayMatchFormerSettings(conflict) {
 		return false, nil
 	}
-	short, cancel := context.WithTimeout(ctx, claimTimeout)
+	short, cancel := context.WithTimeout(ctx, c.g.timeouts.Load().claim)
 	defer cancel()
 	rec, err := on.Get(short, client.GetRequest{Key: blockingKeyFromError(conflict, c.call.Key)})
 	if errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOverloaded) {

@@ -32,7 +32,8 @@ func (c *claim) setKeyAndCaller() *idem.Error {
 	if err == nil {
 		if c.rule.Caller.Kind != "" || p.callers.current.Kind != "" || len(p.callers.former) > 0 { // otherwise no caller needs to be identified
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithDeadline(ctx, began.Add(claimTimeout+whoamiTimeout+c.rule.ConnectWait))
+			limits := c.g.timeouts.Load()
+			ctx, cancel = context.WithDeadline(ctx, began.Add(limits.claim+limits.whoami+c.rule.ConnectWait))
 			defer cancel()
 		}
 		p, err = c.ns.reconcileCallerRule(ctx, p, c.rule)

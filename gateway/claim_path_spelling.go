@@ -68,7 +68,7 @@ func isOperationOnlyConflict(err error) bool {
 // adoptRecordedPathSpelling takes over the operation of the record that the call conflicts with, if that is
 // another spelling of the request's path. Otherwise it returns the error for the caller.
 func (c *claim) adoptRecordedPathSpelling(ctx context.Context, on *client.Client, conflict error) error {
-	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.g.timeouts.Load().claim)
 	defer cancel()
 	for _, key := range slices.Compact(append([]string{blockingKeyFromError(conflict, c.call.Key)}, c.call.FormerKeys...)) {
 		rec, err := on.Get(ctx, client.GetRequest{Key: key})

@@ -89,6 +89,7 @@ type Guard struct {
 	log         *slog.Logger
 	reportEvent func(Event)
 	rules       atomic.Pointer[ruleset]
+	timeouts    atomic.Pointer[guardTimeouts]
 
 	mu         sync.Mutex // guards namespaces
 	namespaces map[string]*namespaceClient
@@ -140,6 +141,7 @@ func New(cfg Config) (*Guard, error) {
 		preflightCache:   ttlCache[corsPermission]{ttl: preflightCacheTTL, generationSize: preflightCacheSize},
 		passwordCache:    ttlCache[[sha256.Size]byte]{ttl: passwordCacheTTL, generationSize: passwordCacheSize},
 	}
+	g.timeouts.Store(newGuardTimeouts())
 	g.prober = uncertainKeyProber{g: g, jobs: map[namespacedKey]*uncertainKeyProbeJob{}, jobCounts: map[string]int{}}
 	if g.resolver = cfg.Prober; g.resolver == nil {
 		g.resolver = g.client
@@ -254,7 +256,7 @@ func (g *Guard) namespaceForRule(r *Rule) (*namespaceClient, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &namespaceClient{Client: c, log: g.log, skippedRules: map[string]uint32{}, storingRule: make(chan struct{}, 1)}
+	n := &namespaceClient{Client: c, log: g.log, timeouts: &g.timeouts, skippedRules: map[string]uint32{}, storingRule: make(chan struct{}, 1)}
 	g.namespaces[name] = n
 	return n, nil
 }

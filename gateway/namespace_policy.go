@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/onced/onced/client"
@@ -27,7 +28,8 @@ const (
 // changed.
 type namespaceClient struct {
 	*client.Client
-	log *slog.Logger
+	log      *slog.Logger
+	timeouts *atomic.Pointer[guardTimeouts] // the guard's
 
 	mu           sync.Mutex       // guards cached, fetchedAt, fetching, loggedEpoch and skippedRules
 	cached       *namespacePolicy // nil: not known yet, or no longer valid
@@ -98,7 +100,7 @@ func (n *namespaceClient) cachedPolicy(ctx context.Context, startGoroutine func(
 }
 
 func (n *namespaceClient) fetchPolicy(fetch *inFlightPolicyFetch) {
-	ctx, cancel := context.WithTimeout(context.Background(), claimTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), n.timeouts.Load().claim)
 	defer cancel()
 	ns, err := n.GetNamespace(ctx)
 	if err == nil {

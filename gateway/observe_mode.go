@@ -240,7 +240,7 @@ func (n *namespaceClient) observeModeClient(ctx context.Context, g *Guard) (*cli
 	name := n.Namespace() + observedSuffix
 	c, err := g.client.In(name)
 	if err == nil {
-		err = createObserveNamespace(ctx, n.Client, c)
+		err = createObserveNamespace(ctx, n, c)
 	}
 	n.observedTried, n.observedErr = time.Now(), err
 	if err != nil {
@@ -252,8 +252,8 @@ func (n *namespaceClient) observeModeClient(ctx context.Context, g *Guard) (*cli
 	return c, nil
 }
 
-func createObserveNamespace(ctx context.Context, of, observed *client.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
+func createObserveNamespace(ctx context.Context, of *namespaceClient, observed *client.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, of.timeouts.Load().claim)
 	defer cancel()
 	if _, err := observed.GetNamespace(ctx); err == nil {
 		return nil // it may have been created by hand

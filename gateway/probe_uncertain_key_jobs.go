@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 const (
@@ -273,7 +274,7 @@ func (job *uncertainKeyProbeJob) acquireSlotAndProbe(ctx context.Context, turns 
 		select {
 		case turn <- struct{}{}:
 			defer func() { <-turn }()
-			ctx, cancel := context.WithTimeout(ctx, 4*probeTimeout+2*claimTimeout) // four questions at most
+			ctx, cancel := context.WithTimeout(ctx, timeouts.Of(4*probeTimeout+2*claimTimeout)) // four questions at most
 			defer cancel()
 			return probe(ctx)
 		case <-job.wake:

@@ -15,6 +15,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // Probe says how a service is asked for the outcome of an uncertain request: with GET,
@@ -184,7 +185,7 @@ func (r *Rule) askServiceAboutUncertainKey(ctx context.Context, via http.RoundTr
 	if !r.Probe.matchesURL(rec.Probe) {
 		return client.Finding{}, errors.New("the probe URL in the record does not belong to this route")
 	}
-	question := &client.Question{URL: rec.Probe, Statuses: r.Probe.Statuses, Header: r.Probe.Header, Transport: via, Timeout: probeTimeout}
+	question := &client.Question{URL: rec.Probe, Statuses: r.Probe.Statuses, Header: r.Probe.Header, Transport: via, Timeout: timeouts.Of(probeTimeout)}
 	found, err := question.Ask(ctx, rec)
 	if err == nil && found.Verdict == "not_applied" && !found.Final && r.Probe.FinalAfter > 0 {
 		if err = r.Probe.executed.verifyServiceKnowsSample(ctx, *question, rec.Operation, r.Probe.FinalAfter); err == nil {

@@ -70,7 +70,7 @@ func (g *Guard) addCORSHeaders(h http.Header, q *http.Request, rule *Rule) {
 
 // sendCORSPreflight asks the service what a browser would ask before it sends q.
 func (g *Guard) sendCORSPreflight(q *http.Request, rule *Rule) corsPermission {
-	ctx, cancel := context.WithTimeout(q.Context(), preflightTimeout)
+	ctx, cancel := context.WithTimeout(q.Context(), g.timeouts.Load().preflight)
 	defer cancel()
 	ask := (&http.Request{
 		Method: http.MethodOptions, URL: &url.URL{Path: q.URL.Path, RawPath: q.URL.RawPath},

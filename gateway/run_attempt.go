@@ -61,7 +61,7 @@ type guardedRequestRun struct {
 
 // startSettleWaitTimeout limits to settleWait how long the finished response waits for its settlement.
 func (run *guardedRequestRun) startSettleWaitTimeout() {
-	run.settleTimer = time.AfterFunc(settleWait, func() { run.settled <- false })
+	run.settleTimer = time.AfterFunc(run.g.timeouts.Load().settle, func() { run.settled <- false })
 }
 
 // executeAttempt calls the handler and returns the outcome for the cluster.

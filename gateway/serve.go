@@ -186,7 +186,7 @@ func (run *guardedRequestRun) claimRunAndRespond(w http.ResponseWriter, ev *Even
 		defer func() { run.settled <- true }()
 		ctx := contextWithTraceSpan(run.in.r)
 		out, err = run.claimAndRunWithRetries(ctx, run.ns.Client, run.executeAttempt)
-		if !run.ran && errors.Is(err, client.ErrUncertain) && run.awaitUncertainKeyVerdict(blockingKeyFromError(err, run.call.Key), max(verdictWait, run.call.Wait)) != nil {
+		if !run.ran && errors.Is(err, client.ErrUncertain) && run.awaitUncertainKeyVerdict(blockingKeyFromError(err, run.call.Key), max(run.g.timeouts.Load().verdict, run.call.Wait)) != nil {
 			out, err = run.claimAndRunWithRetries(ctx, run.ns.Client, run.executeAttempt)
 		}
 	})
@@ -225,7 +225,7 @@ func (run *guardedRequestRun) respondAfterExecution(w http.ResponseWriter, ev *E
 	outcome := eventOutcomeForAction(action)
 	switch {
 	case action == Uncertain:
-		if rec := run.awaitUncertainKeyVerdict(run.key, verdictWait); rec != nil && run.respondWithProbeVerdict(w, ev, rec, refuse) {
+		if rec := run.awaitUncertainKeyVerdict(run.key, run.g.timeouts.Load().verdict); rec != nil && run.respondWithProbeVerdict(w, ev, rec, refuse) {
 			return
 		}
 		if run.probeJob == nil {

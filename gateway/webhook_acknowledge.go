@@ -60,7 +60,7 @@ func (run *guardedRequestRun) findRecordOfRefusedWebhook(refusal *idem.Error) (*
 	default:
 		return nil, refusal
 	}
-	ctx, cancel := context.WithTimeout(run.in.r.Context(), claimTimeout)
+	ctx, cancel := context.WithTimeout(run.in.r.Context(), run.g.timeouts.Load().claim)
 	defer cancel()
 	for _, key := range run.currentAndFormerKeys() {
 		rec, err := run.ns.Get(ctx, client.GetRequest{Key: key})

@@ -93,7 +93,7 @@ func (c *claim) comparePathAndQueryWithRecord(operation string) (samePath, sameQ
 // stands for the delivery's own query, the call takes it over, so it can be replayed or
 // redriven. It reports whether the delivery should try its claim again.
 func (c *claim) adoptRecordedQuery(ctx context.Context, on *client.Client, conflict error) bool {
-	short, cancel := context.WithTimeout(ctx, claimTimeout)
+	short, cancel := context.WithTimeout(ctx, c.g.timeouts.Load().claim)
 	defer cancel()
 	rec, err := on.Get(short, client.GetRequest{Key: blockingKeyFromError(conflict, c.call.Key)})
 	if err != nil {

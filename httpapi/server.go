@@ -21,6 +21,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/encryption"
 	"github.com/onced/onced/internal/events"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // DefaultRequestTimeout is how long a call may take to be decided, not counting its
@@ -175,7 +176,7 @@ func New(o Options) *Server {
 		s.lineage = func() string { return idem.DevLineage }
 	}
 	if s.timeout <= 0 {
-		s.timeout = DefaultRequestTimeout
+		s.timeout = timeouts.Of(DefaultRequestTimeout)
 	}
 	if s.newID == nil {
 		s.newID = randomID

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 const defaultEndpoint = "http://127.0.0.1:4747"
@@ -33,7 +34,7 @@ type apiClient struct {
 func (c *apiClient) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&c.endpointList, "endpoints", "", "base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
 	c.trustFlags.addFlags(cmd)
-	cmd.Flags().DurationVar(&c.timeout, "timeout", 5*time.Second, "timeout of the request to each node")
+	cmd.Flags().DurationVar(&c.timeout, "timeout", timeouts.Of(5*time.Second), "timeout of the request to each node")
 	addAPITokenFileFlag(cmd, &c.tokenFile)
 	c.out.addFlag(cmd)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // strongReadTimeout is how long a user waits for a leader before the command shows what one
@@ -48,7 +49,7 @@ func (r *readerWithConsistencyFlag) get(ctx context.Context, a *app, client *api
 	}
 	if r.noLeaderErr == nil {
 		quick := *client
-		quick.timeout = min(client.timeout, strongReadTimeout)
+		quick.timeout = min(client.timeout, timeouts.Of(strongReadTimeout))
 		response, err := quick.do(ctx, a, "GET", withQuery(path, query), nil, 0)
 		problem, refused := errors.AsType[*apicall.Refusal](err)
 		if !refused || problem.Problem.Code != idem.CodeUnavailable {

@@ -27,6 +27,7 @@ import (
 	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/netaddr"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // devReadyTimeout is how long dev waits for its own nodes. On an idle machine they
@@ -293,7 +294,7 @@ func startDevNodes(ctx context.Context, block *localcluster.Block, o devOptions,
 			}
 			instances[n], err = server.Open(ctx, server.Options{
 				Cluster:        config,
-				RequestTimeout: 5 * time.Second,
+				RequestTimeout: timeouts.Of(5 * time.Second),
 				Logger:         logger,
 				ListenHTTP:     func() (net.Listener, error) { return block.HTTP[n], nil },
 			})

@@ -19,6 +19,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/cmdline"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // Exit codes of exec's own failures. env, nice and timeout use the same ones.
@@ -97,7 +98,7 @@ limited by the namespace's maxResponseBytes, and redacted if it has redact set.`
 	flags.BoolVar(&o.noDiscovery, "no-discovery", false, "use only these endpoints, and not the addresses that the nodes advertise")
 	o.trustFlags.addFlags(cmd)
 	addAPITokenFileFlag(cmd, &o.tokenFile)
-	flags.DurationVar(&o.timeout, "timeout", 10*time.Second, "how long to keep trying to reach the cluster")
+	flags.DurationVar(&o.timeout, "timeout", timeouts.Of(10*time.Second), "how long to keep trying to reach the cluster")
 	return cmd
 }
 
@@ -133,7 +134,7 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	defer signals.Stop()
 	child := &execchild.Child{
 		Args: args, Stdin: a.stdin, Stdout: unwrapEscapingWriter(a.stdout), Stderr: unwrapEscapingWriter(a.stderr), Warnings: a.stderr,
-		Signals: signals, RecordLimit: fetchExecOutputLimit(ctx, c),
+		Signals: signals, RecordLimit: fetchExecOutputLimit(ctx, c, o.timeout),
 	}
 	out, err := client.Do(ctx, c, client.Call{
 		Key: o.key, Operation: o.operation, Request: execRequestForFingerprint(args),
@@ -320,8 +321,8 @@ func manualExecCommitCommandLine(err error, o execOptions, exitCode int) string 
 }
 
 // fetchExecOutputLimit returns how many bytes of output are kept.
-func fetchExecOutputLimit(ctx context.Context, c *client.Client) int {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+func fetchExecOutputLimit(ctx context.Context, c *client.Client, timeout time.Duration) int {
+	ctx, cancel := context.WithTimeout(ctx, min(timeout, timeouts.Of(2*time.Second)))
 	defer cancel()
 	ns, err := c.GetNamespace(ctx)
 	if err != nil || ns.Policy.MaxResponseBytes == nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 const (
@@ -98,7 +99,7 @@ func (c *httpConn) roundTrip(ctx context.Context, request []byte) (status int, b
 
 // dial connects to the first address that accepts, starting with the last one used.
 func (c *httpConn) dial(ctx context.Context) (err error) {
-	dialer := net.Dialer{Timeout: 2 * time.Second}
+	dialer := net.Dialer{Timeout: timeouts.Of(2 * time.Second)}
 	dial := dialer.DialContext
 	if c.tls != nil {
 		dial = (&tls.Dialer{NetDialer: &dialer, Config: c.tls()}).DialContext

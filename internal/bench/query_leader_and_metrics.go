@@ -19,6 +19,7 @@ import (
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // ErrNoResponse means that none of the endpoints responded.
@@ -28,7 +29,7 @@ var ErrNoResponse = errors.New("no node of onced answered")
 const queryTimeout = 3 * time.Second
 
 func getWithAPIToken(ctx context.Context, certificates *pki.Source, token, url string) (http.Header, []byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(queryTimeout))
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

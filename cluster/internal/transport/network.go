@@ -16,6 +16,7 @@ import (
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/handshake"
 	"github.com/onced/onced/internal/sleep"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 const (
@@ -305,9 +306,9 @@ func (n *Network) dialAndVerifyMember(ctx context.Context, kind byte, addr strin
 
 func (n *Network) dialAndHelloTimeout() time.Duration {
 	if n.cfg.TLS != nil {
-		return 2 * dialTimeout
+		return timeouts.Of(2 * dialTimeout)
 	}
-	return dialTimeout
+	return timeouts.Of(dialTimeout)
 }
 
 // dialWithOptionalTLS opens a connection to addr, with or without TLS.

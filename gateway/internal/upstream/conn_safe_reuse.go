@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // unsentError is the failure of a request of which certainly nothing was written.
@@ -178,7 +180,7 @@ func (c *safeReuseConn) waitUntilSafeToWrite() bool {
 			return sent
 		}
 		if late == nil {
-			late = time.After(readerWait)
+			late = time.After(timeouts.Of(readerWait))
 		}
 		select {
 		case <-c.readStarted:

@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"time"
+
+	"github.com/onced/onced/internal/timeouts"
 )
 
 const (
@@ -102,7 +104,7 @@ func (in *upstreamInstance) recheckFailedConnect(ctx context.Context) {
 
 // testConnect opens a connection, and closes it.
 func (in *upstreamInstance) testConnect(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(checkTimeout))
 	defer cancel()
 	u, dial, port := in.target.url, in.dialer.dialTCP, "80"
 	if u.Scheme == "https" {
@@ -133,7 +135,8 @@ func (in *upstreamInstance) pollReadyURLOnce(ctx context.Context) {
 func (in *upstreamInstance) readyURL() string { return in.target.id.url + in.target.id.readyPath }
 
 func (in *upstreamInstance) requestReadyURL(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithValue(ctx, connectTimeoutContextKey{}, checkTimeout), checkTimeout)
+	timeout := timeouts.Of(checkTimeout)
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, connectTimeoutContextKey{}, timeout), timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, in.readyURL(), nil)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/sleep"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 const (
@@ -63,7 +64,7 @@ func (p *Pool) refreshDNS(ctx context.Context) {
 			lookups = append(lookups, ended)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupWait)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(lookupWait))
 	defer cancel()
 	for _, ended := range lookups {
 		select {
@@ -102,7 +103,7 @@ func (t *failoverTransport) RoundTrip(req *http.Request) (*http.Response, error)
 		for i, in := range list {
 			try := req
 			if i < len(list)-1 {
-				try = req.WithContext(context.WithValue(ctx, connectTimeoutContextKey{}, shortConnectTimeout))
+				try = req.WithContext(context.WithValue(ctx, connectTimeoutContextKey{}, timeouts.Of(shortConnectTimeout)))
 			}
 			res, err := t.sendToInstance(in, try)
 			if !IsUnsent(err) {

@@ -89,11 +89,15 @@ func (w *load) call(ctx context.Context, rng *rand.Rand, o *Op) error {
 // newKey returns a key that carries its creation time (a UUIDv7) if born is true,
 // and another key otherwise.
 func newKey(rng *rand.Rand, seed uint64, born bool) string {
+	return newKeyAt(time.Now(), rng, seed, born)
+}
+
+func newKeyAt(now time.Time, rng *rand.Rand, seed uint64, born bool) string {
 	if !born {
 		return fmt.Sprintf("key:%d:%016x", seed, rng.Uint64())
 	}
 	var b [16]byte
-	binary.BigEndian.PutUint64(b[:8], uint64(time.Now().UnixMilli())<<16|rng.Uint64()&0xffff)
+	binary.BigEndian.PutUint64(b[:8], uint64(now.UnixMilli())<<16|rng.Uint64()&0xffff)
 	binary.BigEndian.PutUint64(b[8:], rng.Uint64())
 	b[6] = b[6]&0x0f | 0x70
 	b[8] = b[8]&0x3f | 0x80
@@ -109,6 +113,7 @@ func newAttempt(rng *rand.Rand) string {
 // slots has the keys that the mixed workload uses at the moment.
 type slots struct {
 	seed uint64
+	now  func() time.Time
 
 	slotsMu sync.Mutex // guards hot and cold
 	hot     map[string][]*slot
@@ -138,7 +143,7 @@ const (
 var mixedNamespaces = []string{"short", "rerun", "mixed", redriveNS}
 
 func newSlots(seed uint64) *slots {
-	return &slots{seed: seed, hot: map[string][]*slot{}, cold: map[string][]*slot{}}
+	return &slots{seed: seed, now: time.Now, hot: map[string][]*slot{}, cold: map[string][]*slot{}}
 }
 
 // pick returns a key of ns: hot or cold, new or known.
@@ -149,7 +154,7 @@ func (s *slots) pick(rng *rand.Rand, ns string) *slot {
 	if rng.IntN(2) == 0 {
 		pool, size, uses = s.cold, coldKeys, coldUses
 	}
-	fresh := func() *slot { return &slot{ns: ns, key: newKey(rng, s.seed, rng.IntN(2) == 0)} }
+	fresh := func() *slot { return &slot{ns: ns, key: newKeyAt(s.now(), rng, s.seed, rng.IntN(2) == 0)} }
 	if len(pool[ns]) < size {
 		x := fresh()
 		pool[ns] = append(pool[ns], x)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // readinessTimeout limits how long /readyz waits for the cluster.
@@ -133,7 +134,7 @@ func (a *adminServer) whyNotReady(ctx context.Context) string {
 		return "the gateway is shutting down"
 	}
 	_, err, _ := a.checks.Do("", func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readinessTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeouts.Of(readinessTimeout))
 		defer cancel()
 		return nil, a.guard.Check(ctx)
 	})

@@ -27,6 +27,7 @@ import (
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // ruleCheckTimeout is how long a start or a reload waits for the cluster to check the rules.
@@ -171,7 +172,7 @@ func (g *gatewayProcess) listen(ctx context.Context, c *Config) (public, private
 // that is not an error: the gateway refuses requests until it does, and /readyz says
 // so.
 func (g *gatewayProcess) checkRulesWithCluster(ctx context.Context, rules []gateway.Rule) error {
-	ctx, cancel := context.WithTimeout(ctx, ruleCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(ruleCheckTimeout))
 	defer cancel()
 	err := g.guard.CheckRules(ctx, rules)
 	if policy, ok := errors.AsType[*gateway.PolicyError](err); ok {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"time"
+
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // defaultMinDrainTime is how long requests in progress may take when the gateway stops, unless a
@@ -43,7 +45,7 @@ func (g *gatewayProcess) drain(server *http.Server, began time.Time, minDrainTim
 		err := server.Shutdown(ctx)
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) {
-			return laterTime(least, earlierTime(end, time.Now().Add(minDrainTime)))
+			return laterTime(least, earlierTime(end, time.Now().Add(timeouts.Of(minDrainTime))))
 		}
 	}
 	g.logger.Warn("closing the connections of requests that have not ended", "waited", time.Since(began).Round(time.Second))

@@ -11,6 +11,7 @@ import (
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/history"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // familyReadTimeout is short, because Approve has waited for the same archive, and has warned if it
@@ -50,7 +51,7 @@ func (r *RestoreChecker) readArchivedClusterFamily(o cluster.Outline) history.Cl
 	if r.Config.archive == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(r.Context, familyReadTimeout)
+	ctx, cancel := context.WithTimeout(r.Context, timeouts.Of(familyReadTimeout))
 	defer cancel()
 	announced, err := archive.ReadFamily(ctx, r.Config.archive.Target)
 	if err != nil || len(announced)+len(o.Ancestors) == 0 {
