@@ -186,6 +186,7 @@ func TestCaller_WhoamiFails(t *testing.T) {
 				x.did("order-0001")
 			})
 			f := new(bank).front(t, upstream, nil, gateway.Rule{Caller: callerOf(t, "whoami:/me#/id")})
+			f.guard.ExpectTimeout(gateway.OfWhoami)
 			if g := f.pay("order-0001", "Authorization: Bearer alice-1"); g.status != 401 && g.status != 503 {
 				t.Errorf("answered %d %s", g.status, g.body)
 			}

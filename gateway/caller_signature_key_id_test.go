@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func signedAs(who string, more ...string) []string {
@@ -47,14 +48,14 @@ func TestSigner_RecordsWithoutTheSigner(t *testing.T) {
 		first := old.post("/pay", "order-0001", "", signedAs("north", "Status", "201", "Authorization", "ann")...)
 		f.same(first, f.post("/pay", "order-0001", "", signedAs("north", "Authorization", "ann")...))
 		f.is(f.post("/pay", "order-0001", "", signedAs("north", "Authorization", "bob")...), 422, otherCredentials)
-		<-seen
+		nodetest.Receive(t, seen)
 
 		old.is(old.post("/pay", "order-0002", "", signedAs("north", "Status", "500")...), 500, "")
 		f.is(f.post("/pay", "order-0003", "", signedAs("north", "Status", "500")...), 500, "")
 		f.set(func() { f.ahead += time.Minute })
 		f.is(f.post("/pay", "order-0002", "", signedAs("north", "Status", "201")...), 201, "")
 		f.is(f.post("/pay", "order-0003", "", signedAs("south", "Status", "201")...), 409, "idempotency_uncertain")
-		if a, _, b := <-seen, <-seen, <-seen; a != b || len(seen) > 0 {
+		if a, _, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(seen) > 0 {
 			t.Errorf("the effect ids are %q and %q, and %d more", a, b, len(seen))
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 const staleNonce = `{"code":"rest_cookie_invalid_nonce"}`
@@ -98,7 +99,7 @@ func TestWhoami_RefusalReachesTheCaller(t *testing.T) {
 	if string(g.body) != staleNonce || g.header.Get("Content-Type") != "application/json; charset=UTF-8" {
 		t.Errorf("%v %s", g.header, g.body)
 	}
-	if ev := <-f.events; ev.Outcome != "refused" || ev.Code != "caller_unknown" || ev.Status != 403 {
+	if ev := nodetest.Receive(t, f.events); ev.Outcome != "refused" || ev.Code != "caller_unknown" || ev.Status != 403 {
 		t.Errorf("%+v", ev)
 	}
 	for _, nonce := range []string{"unknown", "redirect", "endless"} {

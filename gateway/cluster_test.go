@@ -3,8 +3,8 @@ package gateway_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -27,6 +27,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	nodetest.LengthenTimeouts()
 	nodetest.Together(8)
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))
 }
@@ -83,7 +84,11 @@ func (n *cluster) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Du
 	stuck := n.stuck
 	n.mu.Unlock()
 	if stuck != nil {
-		<-stuck
+		select {
+		case <-stuck:
+		case <-time.After(nodetest.Limit):
+			return nil, errors.New("the test has left the cluster stuck")
+		}
 	}
 	return n.Node.Propose(ctx, cmds, wait)
 }
@@ -112,19 +117,11 @@ func (n *cluster) set(f func()) {
 	f()
 }
 
-// sound reports whether the test has given the cluster no fault.
-func (n *cluster) sound() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.fault == nil && n.stuck == nil && n.settled == nil
-}
-
 // client returns a client of the cluster.
 func (n *cluster) client(t testing.TB) *client.Client {
 	t.Helper()
 	transport := &http.Transport{MaxIdleConnsPerHost: 512}
-	c, err := client.New(client.WithEndpoints(n.server.URL), client.WithoutDiscovery(), client.WithTransport(transport),
-		client.WithTryTimeout(time.Minute)) // a busy machine would never finish a large call that is begun again and again
+	c, err := client.New(client.WithEndpoints(n.server.URL), client.WithoutDiscovery(), client.WithTransport(transport))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -222,12 +219,12 @@ func (f *front) serve(h http.Handler) {
 	f.server = httptest.NewServer(h)
 	// Connections are not reused, so that the caller's own net/http never repeats a
 	// request unnoticed.
-	transport := &http.Transport{DisableKeepAlives: true, DisableCompression: true}
+	transport := &http.Transport{DisableKeepAlives: true, DisableCompression: true, ResponseHeaderTimeout: 2 * nodetest.Limit}
 	f.caller = &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	f.t.Cleanup(func() {
 		transport.CloseIdleConnections()
 		f.server.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), 40*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), nodetest.Limit)
 		defer cancel()
 		if err := f.guard.Wait(ctx); err != nil {
 			f.t.Errorf("the guard did not end: %v", err)
@@ -261,38 +258,7 @@ func (f *front) postUntilSent(path, key, body string) (g got) {
 	return g
 }
 
-// send sends a request. On a busy machine even a sound cluster can miss the gateway's
-// limit for a claim. Nothing has run then, so send repeats the request, as a caller is
-// told to, until the claim that came late has been given back.
 func (f *front) send(method, path, key, body string, headers ...string) got {
-	sound := f.sound()
-	g := f.sendOnce(method, path, key, body, headers...)
-	if !sound || !f.starved(g) {
-		return g
-	}
-	slog.Warn("the cluster was too slow, so a test sends its request again", "test", f.t.Name(), "key", key)
-	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
-	defer cancel()
-	for waits := 30; patience.Err() == nil; {
-		switch g = f.sendOnce(method, path, key, body, headers...); {
-		case f.starved(g):
-		case g.code == "idempotency_in_flight" && waits > 0:
-			waits--
-			<-time.After(100 * time.Millisecond)
-		default:
-			return g
-		}
-	}
-	return g
-}
-
-// starved reports whether a claim ran out of time although the cluster has no fault.
-func (f *front) starved(g got) bool {
-	return g.code == "idempotency_unavailable" && f.sound() &&
-		(bytes.Contains(g.body, []byte("no decision within the budget")) || bytes.Contains(g.body, []byte("deadline had passed")))
-}
-
-func (f *front) sendOnce(method, path, key, body string, headers ...string) got {
 	var r io.Reader
 	if body != "" {
 		r = strings.NewReader(body)

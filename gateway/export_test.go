@@ -33,3 +33,18 @@ func (g *Guard) Occupy(namespace string, size int) (leave func()) {
 func (g *Guard) AsGateway(service http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { g.serve(w, r, service, service, false) })
 }
+
+// The arguments of ExpectTimeout.
+func OfClaim(t *guardTimeouts)      { t.claim = claimTimeout }
+func OfWhoami(t *guardTimeouts)     { t.whoami = whoamiTimeout }
+func OfSettlement(t *guardTimeouts) { t.settle = settleWait }
+func OfVerdict(t *guardTimeouts)    { t.verdict = verdictWait }
+
+// ExpectTimeout gives one timeout the product's value, for requests that must run into it. All
+// others stay at nodetest.Limit, and so does this one after done.
+func (g *Guard) ExpectTimeout(of func(*guardTimeouts)) (done func()) {
+	changed := newGuardTimeouts()
+	of(changed)
+	g.timeouts.Store(changed)
+	return func() { g.timeouts.Store(newGuardTimeouts()) }
+}

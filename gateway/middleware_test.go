@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/gorilla/mux"
 
@@ -103,12 +102,12 @@ func TestMiddleware_HangUpBeforeTheRun(t *testing.T) {
 	arrived, release := make(chan struct{}, 2), make(chan struct{})
 	f := newWrapped(t, func(w http.ResponseWriter, r *http.Request) {
 		arrived <- struct{}{}
-		<-release
+		nodetest.Receive(t, release)
 		w.WriteHeader(429) // releases the key, so that a waiting request could run
 	}, gateway.Rule{OnDuplicate: gateway.Wait})
 	first := make(chan got)
 	go func() { first <- f.post("/", "order-0001", "") }()
-	<-arrived
+	nodetest.Receive(t, arrived)
 	ctx, cancel := context.WithCancel(t.Context())
 	req, _ := http.NewRequestWithContext(ctx, "POST", f.server.URL+"/", nil)
 	req.Header.Set("Idempotency-Key", "order-0001")
@@ -117,10 +116,10 @@ func TestMiddleware_HangUpBeforeTheRun(t *testing.T) {
 	// The second index shows that the duplicate has reached the cluster and waits.
 	eventually(t, "the duplicate waits", func() bool { return f.index() >= 2 })
 	cancel()
-	<-second
-	<-f.events // the guard has noticed
+	nodetest.Receive(t, second)
+	nodetest.Receive(t, f.events) // the guard has noticed
 	close(release)
-	f.is(<-first, 429, "")
+	f.is(nodetest.Receive(t, first), 429, "")
 	// If the disconnected caller's claim was granted after all, it is released.
 	eventually(t, "the key is free", func() bool { return f.post("/", "order-0001", "").status == 429 })
 	if n := len(arrived); n > 1 {
@@ -147,7 +146,7 @@ func TestMiddleware_Context(t *testing.T) {
 		w.WriteHeader(201)
 	}))
 	f.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), name{}, "v"), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), name{}, "v"), nodetest.Limit)
 		defer cancel()
 		h.ServeHTTP(w, r.WithContext(ctx))
 	}))
@@ -169,9 +168,8 @@ func TestFlatUnderLoad(t *testing.T) {
 		var wg sync.WaitGroup
 		for c := range callers {
 			wg.Go(func() {
-				// A starved cluster refuses. A repeat would add to its load, and find the late claim.
-				g := f.sendOnce(http.MethodPost, "/x", fmt.Sprintf("order-%d-%05d", n, c), `{"a":1}`)
-				if g.status != 200 && g.status != 503 {
+				g := f.send(http.MethodPost, "/x", fmt.Sprintf("order-%d-%05d", n, c), `{"a":1}`)
+				if g.status != 200 {
 					t.Errorf("answered %d %s (%v)", g.status, g.body, g.err)
 				}
 			})

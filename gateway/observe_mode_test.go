@@ -12,11 +12,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/oncedtest"
 )
 
 // would returns what guarding would have done with the next observed request.
@@ -28,7 +31,7 @@ func (f *front) would(t *testing.T) string {
 			t.Errorf("an observed request did not pass: %+v", e)
 		}
 		return strings.TrimSpace(e.Would + " " + e.Code)
-	case <-time.After(20 * time.Second):
+	case <-time.After(nodetest.Limit):
 		t.Fatal("nothing is told of the request")
 		return ""
 	}
@@ -116,7 +119,7 @@ func TestObserve_AmbiguousPaths(t *testing.T) {
 		if g := f.post("/free/..%2fpay/x?status=201", "order-0001", ""); g.status != want {
 			t.Errorf("beside a rule that is to %s: %d %s, want %d", mode, g.status, g.body, want)
 		}
-		<-f.events
+		nodetest.Receive(t, f.events)
 	}
 }
 
@@ -153,7 +156,7 @@ func TestObserve_ClusterAway(t *testing.T) {
 	defer open()
 	for i := range 50 {
 		f.is(f.post("/x?status=201", fmt.Sprintf("order-1%03d", i), ""), 201, "")
-		if i == 0 && len(f.events) != 0 { // later its claim may time out
+		if len(f.events) != 0 {
 			t.Error("the request waited for its claim")
 		}
 	}
@@ -164,6 +167,7 @@ func TestObserve_ClusterAway(t *testing.T) {
 	for range 50 {
 		f.would(t)
 	}
+	f.guard.ExpectTimeout(gateway.OfClaim)
 	f.set(func() { f.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	f.is(f.post("/x?status=201", "order-0002", ""), 201, "")
 	if got := f.would(t); got != "refused idempotency_unavailable" {
@@ -201,16 +205,16 @@ func TestObserve_InFlight(t *testing.T) {
 		if r.URL.Query().Get("wait") == "" {
 			return
 		}
-		<-release
+		nodetest.Receive(t, release)
 	}, gateway.Rule{Mode: gateway.Observe, Operation: "pay"})
 	f.is(f.post("/x", "order-0001", `{"a":1}`), 200, "")
-	<-arrived
+	nodetest.Receive(t, arrived)
 	if got := f.would(t); got != "committed" {
 		t.Error(got)
 	}
 	first := make(chan got)
 	go func() { first <- f.post("/x?wait=1", "order-0002", `{"a":1}`) }()
-	<-arrived
+	nodetest.Receive(t, arrived)
 	eventually(t, "the first one has its claim", func() bool {
 		c, _ := f.client(t).In("default-observed")
 		_, err := c.Get(t.Context(), client.GetRequest{Key: "order-0002"})
@@ -220,11 +224,11 @@ func TestObserve_InFlight(t *testing.T) {
 	before := decided()
 	second := make(chan got)
 	go func() { second <- f.post("/x?wait=1", "order-0002", `{"a":1}`) }()
-	<-arrived // both requests are in the service at the same time, as without a gateway
+	nodetest.Receive(t, arrived) // both requests are in the service at the same time, as without a gateway
 	eventually(t, "the second one has asked for the key", func() bool { return decided() > before })
 	close(release)
-	f.is(<-first, 200, "")
-	f.is(<-second, 200, "")
+	f.is(nodetest.Receive(t, first), 200, "")
+	f.is(nodetest.Receive(t, second), 200, "")
 	told := map[string]bool{f.would(t): true, f.would(t): true}
 	if !told["committed"] || !told["refused idempotency_in_flight"] {
 		t.Errorf("%v", told)
@@ -238,7 +242,7 @@ func TestObserve_Streams(t *testing.T) {
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "one\n")
 		_ = http.NewResponseController(w).Flush()
-		<-next
+		nodetest.Receive(t, next)
 		if r.URL.Path == "/cut" {
 			panic(http.ErrAbortHandler)
 		}
@@ -271,20 +275,30 @@ func TestObserve_Streams(t *testing.T) {
 // Requests that would have been replayed or refused are logged, a few lines per second.
 func TestObserve_Log(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testObserve_Log)
+}
+
+func testObserve_Log(t *testing.T) {
 	var runs atomic.Int32
 	log := &lines{}
-	f := newLogged(t, slog.New(slog.NewTextHandler(log, nil)), "", func(http.ResponseWriter, *http.Request) { runs.Add(1) })
-	if err := f.guard.SetRules([]gateway.Rule{{Mode: gateway.Observe, Name: "pay"}}); err != nil {
+	guard, err := gateway.New(gateway.Config{
+		Client: oncedtest.New(t).Client(), Rules: []gateway.Rule{{Mode: gateway.Observe, Name: "pay"}}, Logger: slog.New(slog.NewTextHandler(log, nil)),
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
+	handler := guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { runs.Add(1) }))
 	for range 200 {
-		f.is(f.post("/x", "", ""), 200, "")
+		w := httptest.NewRecorder()
+		if handler.ServeHTTP(w, httptest.NewRequest("POST", "/x", nil)); w.Code != 200 {
+			t.Fatalf("status = %d, want 200", w.Code)
+		}
 	}
-	if err := f.guard.Wait(t.Context()); err != nil {
+	if err := guard.Wait(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n := log.with("would have been refused", "rule=pay", "code=idempotency_key_missing", "correlation=")
-	if n == 0 || n >= 200 || runs.Load() != 200 {
-		t.Errorf("%d lines of %d requests", n, runs.Load())
+	if n != 10 || runs.Load() != 200 {
+		t.Errorf("%d lines of %d requests, want 10 of 200", n, runs.Load())
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // order is a request as a list of choices.
@@ -152,10 +153,10 @@ func TestAnyWebhook_PendingEventGets503(t *testing.T) {
 		var f *front
 		during := make(chan got, 1)
 		f, _ = guard(newCluster(t), func(w http.ResponseWriter, _ *http.Request) {
-			during <- f.sendOnce("POST", "/hook", "", adyenCopy)
+			during <- f.send("POST", "/hook", "", adyenCopy)
 		}, adyenRule())
 		f.is(f.post("/hook", "", adyenGenuine), 200, "")
-		if g := f.is(<-during, 503, "idempotency_in_flight"); g.header.Get("Retry-After") == "" {
+		if g := f.is(nodetest.Receive(t, during), 503, "idempotency_in_flight"); g.header.Get("Retry-After") == "" {
 			t.Error("no Retry-After")
 		}
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // doubted returns the record of a key once its holder's doubt is in it.
@@ -115,7 +116,7 @@ func TestCorrelation_FromTheRequestID(t *testing.T) {
 			if c.shown == "" {
 				c.shown = id
 			}
-			if shown, rec := <-seen, f.record(t, c.stored); shown != c.shown || rec.CorrelationID != id {
+			if shown, rec := nodetest.Receive(t, seen), f.record(t, c.stored); shown != c.shown || rec.CorrelationID != id {
 				t.Errorf("%s: the caller got %q, the service %q, and the record has %q", name, id, shown, rec.CorrelationID)
 			}
 		}

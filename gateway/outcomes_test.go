@@ -12,6 +12,7 @@ import (
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestFormerSettings(t *testing.T) {
@@ -71,7 +72,7 @@ func TestUnguarded_KeyInAnotherField(t *testing.T) {
 			f, log := guard(newCluster(t), shop.echo, gateway.Rule{KeyOptional: true, Keys: c.keys})
 			for range 2 {
 				g := f.is(f.post("/graphql"+c.query, "", c.body), 202, "")
-				if ev := <-f.events; ev.Unguarded != (c.warns != "") || string(g.body) != c.body {
+				if ev := nodetest.Receive(t, f.events); ev.Unguarded != (c.warns != "") || string(g.body) != c.body {
 					t.Errorf("%s: %+v, and the service got %s", c.body, ev, g.body)
 				}
 			}
@@ -146,7 +147,7 @@ func TestProxy_ExclusiveRequestOutlastsAnOutage(t *testing.T) {
 	t.Cleanup(func() { c.Close() })
 	service := newQuietServer(t, func(w http.ResponseWriter, _ *http.Request) {
 		f.set(func() { f.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
-		<-log.leaseEnded
+		nodetest.Receive(t, log.leaseEnded)
 		f.set(func() { f.fault = nil })
 		eventually(t, "the lease is renewed", func() bool { return f.record(t, "order-0001").Version > 1 })
 		fmt.Fprint(w, "paid")

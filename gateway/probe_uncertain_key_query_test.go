@@ -20,15 +20,16 @@ import (
 type shop struct {
 	mu     sync.Mutex // guards all below
 	orders map[string]int
-	asked  []string // the URLs of the questions
-	begun  chan struct{}
+	asked  []string      // the URLs of the questions
 	goOn   chan struct{} // orders that were started take effect when it is closed
 	finish func()        // closes it
 	say    func(w http.ResponseWriter, times int)
+
+	hangsUpFirst bool // the connection of an order breaks before the order takes effect
 }
 
 func newShop(t testing.TB) (*shop, string) {
-	s := &shop{orders: map[string]int{}, begun: make(chan struct{}, 100), goOn: make(chan struct{}), say: sayVerdict}
+	s := &shop{orders: map[string]int{}, goOn: make(chan struct{}), say: sayVerdict}
 	s.finish = sync.OnceFunc(func() { close(s.goOn) })
 	url := newQuietServer(t, s.serve)
 	t.Cleanup(s.finish)
@@ -58,7 +59,11 @@ func (s *shop) serve(w http.ResponseWriter, r *http.Request) {
 		s.say(w, s.orders[r.PathValue("key")+strings.TrimPrefix(r.URL.Path, "/orders/by-key/")])
 		return
 	}
-	s.begun <- struct{}{}
+	if s.hangsUpFirst {
+		if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			conn.Close()
+		}
+	}
 	<-s.goOn
 	s.mu.Lock()
 	s.orders[r.Header.Get("Idempotency-Key")]++
@@ -90,7 +95,7 @@ func (f *front) probe() context.CancelFunc {
 		defer close(done)
 		f.guard.Probe(ctx)
 	}()
-	stop := func() { cancel(); <-done }
+	stop := func() { cancel(); nodetest.Receive(f.t, done) }
 	f.t.Cleanup(stop)
 	return stop
 }
@@ -129,24 +134,22 @@ func TestProbe_StillUnderWay(t *testing.T) {
 	}
 	t.Parallel()
 	s, url := newShop(t)
-	s.say = say404
+	s.say, s.hangsUpFirst = say404, true
 	rule := probing("/orders/by-key/{key}")
 	rule.Probe.Statuses = []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}}
 	rule.Probe.FinalAfter = 10 * time.Minute
-	rule.Timeout = 50 * time.Millisecond
 	f := newFront(t, url, rule)
 	f.probe()
-	f.is(f.postUntilSent("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
-	<-s.begun
+	done := f.guard.ExpectTimeout(gateway.OfVerdict)
+	f.is(f.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
 	f.set(func() { f.ahead = 24 * time.Hour }) // the lease ended long ago, but the clocks of the nodes do not decide how long ago
 	before := s.questions()
 	g := f.is(f.post("/orders", "order-0001", "{}"), 409, "idempotency_uncertain")
 	if g.header.Get("Retry-After") == "" || g.header.Get("Stripe-Should-Retry") != "true" {
 		t.Errorf("whoever repeats it is not told to come again: %v", g.header)
 	}
-	if s.questions() == before {
-		t.Error("the service was not asked")
-	}
+	eventually(t, "the service is asked", func() bool { return s.questions() > before })
+	done()
 	s.finish()
 	f.is(f.post("/orders", "order-0001", "{}"), 201, "")
 	s.want(t, "order-0001", 1)
@@ -213,7 +216,9 @@ func TestProbe_ServiceAway(t *testing.T) {
 		s.say = say
 	}
 	say(func(w http.ResponseWriter, _ int) { http.Error(w, "404 page not found", http.StatusNotFound) })
+	done := f.guard.ExpectTimeout(gateway.OfVerdict)
 	f.is(f.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
+	done()
 	f.set(func() { f.ahead = time.Minute }) // its lease has ended
 	before := s.questions()
 	eventually(t, "the service is asked", func() bool { return s.questions() > before+1 || f.record(t, "order-0001").Status != "uncertain" })
@@ -237,6 +242,7 @@ func TestProbe_SaysSoOfAnyKey(t *testing.T) {
 	s.say = func(w http.ResponseWriter, _ int) { fmt.Fprint(w, `{"orders":[]}`) }
 	f := newFront(t, url, rule)
 	f.probe()
+	f.guard.ExpectTimeout(gateway.OfVerdict)
 	f.is(f.post("/orders", "order-0001", "{}", "X-User-Id", "alice&bob"), 502, "idempotency_uncertain")
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -298,6 +304,7 @@ func TestProbe_NeverArrived(t *testing.T) {
 	f.probe()
 	s.orders["order-0000"] = 1
 	f.is(f.postUntilSent("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
+	f.guard.ExpectTimeout(gateway.OfVerdict)
 	f.is(f.postUntilSent("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
 	f.set(func() { f.ahead = time.Minute }) // its lease has ended
 	eventually(t, "the key is given back", func() bool { return f.record(t, "order-0001").Status == "released" })
@@ -388,9 +395,14 @@ func TestProbe_SilentService(t *testing.T) {
 	s, url := newShop(t)
 	s.finish()
 	gone, asked := make(chan struct{}), make(chan struct{}, 1000)
-	silent := newQuietServer(t, func(http.ResponseWriter, *http.Request) {
+	var gaveUp atomic.Bool
+	silent := newQuietServer(t, func(_ http.ResponseWriter, r *http.Request) {
 		asked <- struct{}{}
-		<-gone
+		select {
+		case <-gone:
+		case <-r.Context().Done():
+			gaveUp.Store(true)
+		}
 	})
 	t.Cleanup(func() { close(gone) })
 	slow, quick := probing("/by-key/{key}"), probing("/orders/by-key/{key}")
@@ -407,9 +419,12 @@ func TestProbe_SilentService(t *testing.T) {
 	f.set(func() { f.ahead = time.Hour })
 	f.probe()
 	for range 8 {
-		<-asked
+		nodetest.Receive(t, asked)
 	}
 	f.is(f.post("/orders", "order-0001", "{}"), 201, "")
+	if gaveUp.Load() {
+		t.Error("the order waited until a question to the silent service had timed out")
+	}
 }
 
 // A route misinterprets the answers of its service, and is corrected while the service

@@ -9,6 +9,7 @@ import (
 
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // refusal is a problem as SDKs read it.
@@ -55,7 +56,7 @@ func TestRefusals_SDKs(t *testing.T) {
 		switch r.URL.Path {
 		case "/slow":
 			arrived <- struct{}{}
-			<-release
+			nodetest.Receive(t, release)
 		case "/cut":
 			panic(http.ErrAbortHandler)
 		}
@@ -65,9 +66,10 @@ func TestRefusals_SDKs(t *testing.T) {
 	f := newFront(t, upstream.URL, gateway.Rule{})
 	f.is(f.post("/x", "order-0001", "{}"), 200, "")
 	go f.post("/slow", "order-0002", "{}")
-	<-arrived
+	nodetest.Receive(t, arrived)
 	nobody := newFront(t, "http://"+unusedAddress(t), gateway.Rule{})
 	away := newFront(t, upstream.URL, gateway.Rule{})
+	away.guard.ExpectTimeout(gateway.OfClaim)
 	away.set(func() { away.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	behind := newFront(t, upstream.URL, gateway.Rule{})
 	behind.set(func() { behind.fault = &idem.Error{Code: idem.CodeUpgradeNeeded, Applied: idem.AppliedNo} })
@@ -105,7 +107,7 @@ func TestRetryAfter(t *testing.T) {
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
 			arrived <- struct{}{}
-			<-release
+			nodetest.Receive(t, release)
 		}
 	}))
 	defer upstream.Close()
@@ -115,7 +117,7 @@ func TestRetryAfter(t *testing.T) {
 	claimed := time.Now()
 	f.set(func() { f.at = claimed }) // the claim does not age while the test waits for a processor
 	go f.post("/slow", "order-0002", "")
-	<-arrived
+	nodetest.Receive(t, arrived)
 	ask := func(age time.Duration) (ms int64, seconds string) {
 		f.set(func() { f.at = claimed.Add(age) })
 		g := f.is(f.post("/slow", "order-0002", ""), 409, "idempotency_in_flight")

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The service responds to an upload without announcing that it will read nothing more from
@@ -124,7 +125,7 @@ func TestHop_SlowResponseIsAStream(t *testing.T) {
 			for i := range 3 {
 				fmt.Fprintln(w, i)
 				w.(http.Flusher).Flush()
-				<-next
+				nodetest.Receive(t, next)
 			}
 		}, gateway.Rule{})
 		req, _ := http.NewRequest("POST", f.server.URL+"/export", nil)
@@ -164,7 +165,7 @@ func TestHop_ProxyBehindIsReported(t *testing.T) {
 			warnings     int
 		}{{"POST", "/direct", false, 0}, {"GET", "/meshed", false, 0}, {"POST", "/meshed", true, 1}, {"POST", "/meshed", true, 1}} {
 			f.is(f.send(c.method, c.path, fmt.Sprint("order-000", i), ""), 200, "")
-			if e := <-f.events; e.Proxied != c.counted {
+			if e := nodetest.Receive(t, f.events); e.Proxied != c.counted {
 				t.Errorf("%s: %v: %+v", name, c, e)
 			}
 			log.has(t, c.warnings, "a proxy is between the gateway and the service")

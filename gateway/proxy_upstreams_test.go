@@ -167,7 +167,7 @@ func TestUpstreams_ConnectWait(t *testing.T) {
 	go func() { answer <- f.post("/", "order-0001", "") }()
 	eventually(t, "a connect fails", func() bool { return !f.guard.Upstreams()[m.url.String()] })
 	m.start(mirror)
-	f.is(<-answer, 200, "")
+	f.is(nodetest.Receive(t, answer), 200, "")
 }
 
 func TestUpstreams_GatewayClosesFirst(t *testing.T) {

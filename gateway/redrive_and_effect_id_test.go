@@ -13,6 +13,7 @@ import (
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/memnode"
 )
 
@@ -53,7 +54,7 @@ func TestRedrive_Responses(t *testing.T) {
 			f.is(f.post("/pay", key, "", "Status", "201", "Authorization", "other"), 409, "idempotency_uncertain")
 			again := f.is(f.post("/pay", key, "", "Status", strconv.Itoa(c.status), "Stored", c.stored, "Body", c.body), c.status, "")
 			f.want(t, key, c.want)
-			if a, b := <-seen, <-seen; a != b || len(a[0]) != 32 {
+			if a, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(a[0]) != 32 {
 				t.Errorf("the effect ids are %q and %q", a, b)
 			}
 			if first.header.Get("Retry-After") != "1" || (again.header.Get("Retry-After") == "2") != (c.want == "uncertain") || again.header.Get("Onced-Outcome") != c.want {
@@ -70,7 +71,7 @@ func TestRedrive_OwnHeader(t *testing.T) {
 		log.has(t, 1, "not longer than the lease")
 		log.has(t, 1, "one account")
 		g := f.is(f.post("/pay", "order-0001", "", "Status", "500", "X-Effect-Id", "mine", "X_effect_id", "mine", "Connection", "X-Effect-Id"), 500, "")
-		if got := <-seen; got[0] != "order-0001" || len(got[1]) != 32 || g.header.Get("Retry-After") != "" {
+		if got := nodetest.Receive(t, seen); got[0] != "order-0001" || len(got[1]) != 32 || g.header.Get("Retry-After") != "" {
 			t.Errorf("the service sees %q, the caller %v", got, g.header)
 		}
 	})
@@ -83,7 +84,7 @@ func TestRedrive_OldCluster(t *testing.T) {
 		f.set(func() { f.old = idem.CodeUpgradeNeeded })
 		f.is(f.post("/pay", "order-0001", "", "Status", "500"), 500, "")
 		f.is(f.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
-		if got := <-seen; got[0] != "order-0001" {
+		if got := nodetest.Receive(t, seen); got[0] != "order-0001" {
 			t.Errorf("the service sees %q", got)
 		}
 		log.has(t, 1, "feature level 3")
@@ -110,13 +111,13 @@ func TestRedrive_OvertakesARelease(t *testing.T) {
 		f, _ := guard(newCluster(t), func(w http.ResponseWriter, r *http.Request) {
 			if r.Header.Get("Slow") != "" {
 				close(arrived)
-				<-redriven
+				nodetest.Receive(t, redriven)
 				w.WriteHeader(http.StatusTooManyRequests)
 			}
 		}, gateway.Rule{Path: "/pay", RedriveFor: time.Hour})
 		go func() {
 			defer close(redriven)
-			<-arrived
+			nodetest.Receive(t, arrived)
 			f.set(func() { f.ahead += 10 * time.Minute })
 			f.post("/pay", "order-0001", "")
 		}()

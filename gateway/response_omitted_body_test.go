@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestOmitted(t *testing.T) {
@@ -20,14 +21,14 @@ func TestOmitted(t *testing.T) {
 		} {
 			send := func(f *front) got { return f.post("/pay", c.key, c.body, "Status", c.status) }
 			first := send(replays)
-			if ev := <-replays.events; ev.Omitted != (c.verdict != "") {
+			if ev := nodetest.Receive(t, replays.events); ev.Omitted != (c.verdict != "") {
 				t.Errorf("%s: %+v", c.key, ev)
 			}
 			if c.verdict == "" {
 				refuses.same(first, send(refuses))
 				continue
 			}
-			if g := replays.is(send(replays), first.status, ""); len(g.body) > 0 || (<-replays.events).Omitted {
+			if g := replays.is(send(replays), first.status, ""); len(g.body) > 0 || nodetest.Receive(t, replays.events).Omitted {
 				t.Errorf("%s: the default replays %d bytes, or counts the replay", c.key, len(g.body))
 			}
 			if g := refuses.is(send(refuses), 409, "idempotency_duplicate"); !strings.Contains(string(g.body), `"verdict":"`+c.verdict) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // sessionNames has a header for each word that marks a session.
@@ -82,7 +83,7 @@ func TestCookies_WarnOnceForEachRoute(t *testing.T) {
 				if first := f.post(path, fmt.Sprintf("order-%04d", i), ""); first.header.Get("Set-Cookie") == "" {
 					t.Errorf("%s: the first caller has no cookie", path)
 				}
-				<-f.events
+				nodetest.Receive(t, f.events)
 			}
 			f.send("GET", "/page", "", "")
 			log.has(t, 2, "sets a cookie")
@@ -104,7 +105,7 @@ func TestSessions_OuterHandlersCauseNoWarning(t *testing.T) {
 			guarded.ServeHTTP(w, r)
 		}))
 		f.is(f.post("/pay", "order-0001", ""), 200, "")
-		<-f.events
+		nodetest.Receive(t, f.events)
 		log.has(t, 0, "WARN")
 	}
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func allBytes() []byte {
@@ -245,7 +246,7 @@ func TestReplay_ServerSentEvents(t *testing.T) {
 		for i := range 3 {
 			fmt.Fprintf(w, "data: %d\n\n", i)
 			w.(http.Flusher).Flush()
-			<-next
+			nodetest.Receive(t, next)
 		}
 	}))
 	defer upstream.Close()

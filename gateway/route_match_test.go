@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestRoutes(t *testing.T) {
@@ -63,7 +64,7 @@ func TestRoutes(t *testing.T) {
 		}
 		f.serve(h)
 		f.send(method, path, "order-0001", "")
-		ev := <-f.events
+		ev := nodetest.Receive(t, f.events)
 		again := f.send(method, path, "order-0001", "")
 		if by := []string{"refused", ev.Rule, ""}[shop.runs.Load()]; by != c.by || (again.header.Get("X-Correlation-Id") == "") != (by == "") {
 			t.Errorf("%s with %s: guarded by %q, want %q; %v", c.request, c.routes, by, c.by, again.header)
@@ -94,7 +95,7 @@ func TestUnguardedIsVisible(t *testing.T) {
 			{"GET", "/orders", "k", false},
 			{"PUT", "/orders", "k", false},
 		} {
-			if f.is(f.send(c.method, c.path, c.key, ""), 200, ""); (<-f.events).Unguarded != c.counted {
+			if f.is(f.send(c.method, c.path, c.key, ""), 200, ""); nodetest.Receive(t, f.events).Unguarded != c.counted {
 				t.Errorf("%+v", c)
 			}
 		}

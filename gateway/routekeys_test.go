@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func patterns(t *testing.T, list ...string) (out []gateway.Pattern) {
@@ -74,7 +75,7 @@ func TestKeyOptional(t *testing.T) {
 			if want := fmt.Sprintf(`{"run":%d}`, i+1); string(g.body) != want {
 				t.Errorf("%s: %s, want %s", name, g.body, want)
 			}
-			if e := <-f.events; e.Outcome != "passed" || e.Code != "idempotency_key_missing" {
+			if e := nodetest.Receive(t, f.events); e.Outcome != "passed" || e.Code != "idempotency_key_missing" {
 				t.Errorf("%s: counted as %+v", name, e)
 			}
 		}

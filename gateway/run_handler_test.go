@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The first caller and a retry get what they would get without the guard.
@@ -78,14 +79,14 @@ func TestMiddleware_WorkAfterTheResponse(t *testing.T) {
 		after <- errors.Join(err, r.Context().Err())
 		panic(http.ErrAbortHandler)
 	}, gateway.Rule{})
-	f.caller.Timeout = 20 * time.Second
+	f.caller.Timeout = nodetest.Limit
 	first := f.is(f.post("/", "order-0001", ""), 200, "")
 	f.want(t, "order-0001", "committed")
 	close(answered)
-	if err := <-after; err != nil {
+	if err := nodetest.Receive(t, after); err != nil {
 		t.Error(err)
 	}
-	<-f.events
+	nodetest.Receive(t, f.events)
 	f.same(first, f.post("/", "order-0001", ""))
 }
 
@@ -124,7 +125,7 @@ func TestMiddleware_Verdicts(t *testing.T) {
 		}))
 		f.is(f.post("/", "order-"+name, ""), 500, "")
 		f.want(t, "order-"+name, c.status)
-		if ev := <-f.events; ev.Outcome != c.status {
+		if ev := nodetest.Receive(t, f.events); ev.Outcome != c.status {
 			t.Errorf("%s: %+v", name, ev)
 		}
 	}

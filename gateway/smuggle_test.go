@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // seen is what an upstream has received.
@@ -47,7 +48,7 @@ func (f *front) raw(t *testing.T, bytes string) (statuses []int) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(nodetest.Limit))
 	if _, err := io.WriteString(conn, bytes); err != nil {
 		t.Fatal(err)
 	}

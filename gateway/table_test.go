@@ -16,6 +16,7 @@ import (
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // statusUpstream returns an upstream that answers with the status in the query and
@@ -190,12 +191,14 @@ func TestB66_ClusterAway(t *testing.T) {
 	upstream, runs := statusUpstream(t)
 	f, _ := newClusterAt(t, unusedAddress(t)).logging(t, gateway.Rule{Upstream: parseURL(t, upstream)})
 	f.serve(f.guard.Proxy())
+	f.guard.ExpectTimeout(gateway.OfClaim)
 	f.set(func() { f.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	if g := f.is(f.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable"); g.header.Get("Retry-After") == "" {
 		t.Errorf("%v", g.header)
 	}
 	// That does not depend on how long a duplicate would wait.
 	waits := newFront(t, upstream, gateway.Rule{OnDuplicate: gateway.Wait, Wait: time.Hour})
+	waits.guard.ExpectTimeout(gateway.OfClaim)
 	waits.set(func() { waits.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	waits.is(waits.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
 	f.cluster.server.CloseClientConnections()
@@ -246,6 +249,7 @@ func TestSettlementIsLate(t *testing.T) {
 	t.Parallel()
 	upstream, runs := statusUpstream(t)
 	f := newFront(t, upstream, gateway.Rule{})
+	f.guard.ExpectTimeout(gateway.OfSettlement)
 	f.set(func() {
 		f.settled = func() error { return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown} }
 	})
@@ -269,7 +273,7 @@ func TestDuplicates(t *testing.T) {
 	arrived := make(chan struct{}, 10)
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		arrived <- struct{}{}
-		<-gate
+		nodetest.Receive(t, gate)
 		w.WriteHeader(201)
 	}
 	t.Run("reject", func(t *testing.T) {
@@ -287,11 +291,11 @@ func TestDuplicates(t *testing.T) {
 		for range 3 {
 			go func() { answers <- f.post("/x", "order-0001", "") }()
 		}
-		<-arrived
+		nodetest.Receive(t, arrived)
 		close(gate)
 		replayed := 0
 		for range 3 {
-			g := f.is(<-answers, 201, "")
+			g := f.is(nodetest.Receive(t, answers), 201, "")
 			if g.header.Get("Idempotent-Replayed") == "true" {
 				replayed++
 			}
@@ -335,6 +339,7 @@ func TestCheck(t *testing.T) {
 	if err := f.guard.Check(t.Context()); err != nil {
 		t.Error(err)
 	}
+	f.guard.ExpectTimeout(gateway.OfClaim)
 	f.set(func() { f.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()

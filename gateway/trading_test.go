@@ -14,6 +14,7 @@ import (
 
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func mustURL(t *testing.T, s string) *url.URL {
@@ -130,19 +131,19 @@ func TestHoox_ReservePendingOrCommittedIs409(t *testing.T) {
 	arrived, release := make(chan struct{}), make(chan struct{})
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		arrived <- struct{}{}
-		<-release
+		nodetest.Receive(t, release)
 		fmt.Fprint(w, `{"success":true}`)
 	}))
 	t.Cleanup(upstream.Close)
 	f := newFront(t, upstream.URL, gateway.TradingWebhook())
 	first := make(chan got)
 	go func() { first <- f.post("/", "alert-0001", trade) }()
-	<-arrived
+	nodetest.Receive(t, arrived)
 	for range 5 {
 		f.is(f.post("/", "alert-0001", trade), 409, "idempotency_in_flight")
 	}
 	close(release)
-	f.is(<-first, 200, "")
+	f.is(nodetest.Receive(t, first), 200, "")
 	for range 5 {
 		f.is(f.post("/", "alert-0001", trade), 409, "idempotency_duplicate")
 	}
@@ -214,6 +215,7 @@ func TestHoox_FailClosed503(t *testing.T) {
 	}
 	t.Parallel()
 	f, d := newTrading(t)
+	f.guard.ExpectTimeout(gateway.OfClaim)
 	f.set(func() { f.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	f.is(f.post("/", "alert-0001", trade), 503, "idempotency_unavailable")
 	f.is(f.post("/", "", trade), 503, "idempotency_unavailable")

@@ -138,7 +138,7 @@ func TestTransport_EmptyBodyOnTheWire(t *testing.T) {
 		f := newFront(t, upstream, gateway.Rule{UpstreamIdle: time.Hour})
 		for i := range 2 {
 			f.is(f.send(method, "/x", fmt.Sprintf("order-%04d", i), ""), 204, "")
-			head := <-heads
+			head := nodetest.Receive(t, heads)
 			lengths := strings.Count(head, "content-length: 0\r\n")
 			if want := map[bool]int{true: 0, false: 1}[method == "DELETE"]; lengths != want || strings.Count(head, "content-length") != want ||
 				strings.Contains(head, "transfer-encoding") || strings.Contains(head, "connection:") {
@@ -175,7 +175,7 @@ func TestTransport_StaleConnection(t *testing.T) {
 		key := fmt.Sprintf("order-%04d", i)
 		g := f.post("/x", key, "{}")
 		if x.count(key) > 0 {
-			<-closed
+			nodetest.Receive(t, closed)
 		}
 		// The close may arrive before or after the next request is written. In both
 		// cases nothing is executed twice, and a request that was not written is not
@@ -260,15 +260,17 @@ func TestTransport_DoubtIsUncertain(t *testing.T) {
 				}), gateway.Rule{Timeout: timeout})
 				return x, f, f.post("/x", "order-0001", "{}")
 			}
-			timeout := time.Minute
+			first := nodetest.Limit
 			if c.hang {
-				timeout = 300 * time.Millisecond
+				first = 300 * time.Millisecond
 			}
-			x, f, g := try(timeout)
-			// On a busy machine a short timeout can end before the request has arrived.
-			for x.count("order-0001") == 0 && timeout < 20*time.Second {
-				timeout *= 4
-				x, f, g = try(timeout)
+			var x *exchange
+			var f *front
+			var g got
+			for timeout := range nodetest.GrowingTimeouts(first) {
+				if x, f, g = try(timeout); x.count("order-0001") > 0 {
+					break
+				}
 			}
 			f.is(g, c.status, "idempotency_uncertain")
 			if g.header.Get("Onced-Outcome") != "uncertain" || !strings.Contains(string(g.body), `"key":"order-0001"`) {
@@ -304,9 +306,9 @@ func TestB48_CallerHangsUp(t *testing.T) {
 	req.Header.Set("Idempotency-Key", "order-0001")
 	gone := make(chan struct{})
 	go func() { defer close(gone); f.do(req) }()
-	<-arrived
+	nodetest.Receive(t, arrived)
 	cancel()
-	<-gone
+	nodetest.Receive(t, gone)
 	f.is(f.post("/x", "order-0001", ""), 409, "idempotency_in_flight")
 	close(answer)
 	eventually(t, "the outcome is recorded", func() bool {

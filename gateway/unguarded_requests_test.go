@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestUnguarded_KeyInAnotherHeader(t *testing.T) {
@@ -28,7 +29,7 @@ func TestUnguarded_KeyInAnotherHeader(t *testing.T) {
 			}
 			for range 2 {
 				f.is(f.send(method, "/pay", "", "{}", c.header, "order-0001"), 200, "")
-				if ev := <-f.events; ev.Unguarded != (c.warns > 0) {
+				if ev := nodetest.Receive(t, f.events); ev.Unguarded != (c.warns > 0) {
 					t.Errorf("%s: %+v", c.header, ev)
 				}
 			}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func hookRule(sender string) gateway.Rule {
@@ -241,7 +242,7 @@ func TestWebhook_Redrive(t *testing.T) {
 		f.is(f.deliver("stripe", "evt_00001", "", "Status", "404"), 404, "")
 		f.set(func() { f.ahead += time.Minute })
 		f.is(f.deliver("stripe", "evt_00001", "changed", "Status", "200", "Authorization", "new"), 200, "")
-		if a, b := <-seen, <-seen; a != b || len(a[0]) != 32 {
+		if a, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(a[0]) != 32 {
 			t.Errorf("the effect ids are %q and %q", a, b)
 		}
 	})
@@ -254,7 +255,7 @@ func TestWebhook_Observe(t *testing.T) {
 	f, _ := asProxy(t)(newCluster(t), new(till).echo, rule)
 	for _, c := range [][2]string{{"github", "refused"}, {"stripe", "committed"}, {"stripe", "replayed"}} {
 		f.is(f.deliver(c[0], "evt_00001", c[1]), 202, "")
-		if ev := <-f.events; ev.Would != c[1] {
+		if ev := nodetest.Receive(t, f.events); ev.Would != c[1] {
 			t.Errorf("%q: %+v", c, ev)
 		}
 	}

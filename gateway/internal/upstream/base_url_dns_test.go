@@ -26,7 +26,10 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger)) }
+func TestMain(m *testing.M) {
+	nodetest.LengthenTimeouts()
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))
+}
 
 const blue, green, nobody = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 
@@ -107,7 +110,7 @@ func (s *shop) resolve(err error, addresses ...string) {
 }
 
 // lookedUp waits for a look-up that begins after the call.
-func (s *shop) lookedUp() { <-s.pool.targets[0].requestDNSLookup() }
+func (s *shop) lookedUp() { nodetest.Receive(s.t, s.pool.targets[0].requestDNSLookup()) }
 
 // servedBy sends four requests, and returns who has served them.
 func (s *shop) servedBy() string {
