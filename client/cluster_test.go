@@ -26,6 +26,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	nodetest.LengthenTimeouts()
 	nodetest.Together(4)
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))
 }

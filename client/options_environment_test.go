@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -37,7 +38,7 @@ func TestWithEnvironment(t *testing.T) {
 		if _, err := c.GetNamespace(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got := <-shown; got != "Bearer "+want {
+		if got := nodetest.Receive(t, shown); got != "Bearer "+want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

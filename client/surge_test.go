@@ -14,6 +14,7 @@ import (
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/httpapi"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/memnode"
 )
 
@@ -93,7 +94,7 @@ func (l *limited) work(call client.Call, takes time.Duration, opts ...client.DoO
 func TestAStallMakesLargerRequestsAndNotMore(t *testing.T) {
 	surgeTest(t, func(t *testing.T, l *limited) {
 		l.log <- struct{}{}
-		time.AfterFunc(1500*ms, func() { <-l.log })
+		time.AfterFunc(1500*ms, func() { nodetest.Receive(t, l.log) })
 		done := offer(300, 5*ms, func(i int) error { return l.work(client.Call{Key: nth(i)}, 0) })
 		if done != 300 || l.most > 4 {
 			t.Errorf("%d calls succeeded, with %d requests at once", done, l.most)

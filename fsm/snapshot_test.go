@@ -346,7 +346,7 @@ func TestB18_ViewDoesNotSeeLaterApplies(t *testing.T) {
 		}))
 	}
 	g.pass(9 * 24 * time.Hour).must(sweep(MaxSweep))
-	if !bytes.Equal(<-done, want) {
+	if !bytes.Equal(nodetest.Receive(t, done), want) {
 		t.Fatal("the view has changed")
 	}
 	if n, err := v.WriteTo(io.Discard); err != nil || n != int64(len(want)) || v.Index() == g.m.Index() {

@@ -12,6 +12,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // guardedEdge returns an edge with credentials and the namespaces a and b. root is the
@@ -381,7 +382,7 @@ func TestTokenChangedMeanwhile(t *testing.T) {
 		e.node.set(func() { e.node.hold = nil })
 		e.do("POST", "/v1/tokens/gateway/rotate", `{"overlap":"0s"}`, bearing(root)...).ok(200)
 		close(held)
-		(<-answers).problem(412, idem.CodeStaleVersion)
+		nodetest.Receive(t, answers).problem(412, idem.CodeStaleVersion)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // A backup contains everything that was acknowledged before the call: the node first
@@ -38,7 +39,7 @@ func TestBackup(t *testing.T) {
 
 	e.srv.backupSlot <- struct{}{}
 	e.do("GET", BackupPath, "").problem(429, idem.CodeTooManyRequests).says("another node")
-	<-e.srv.backupSlot
+	nodetest.Receive(t, e.srv.backupSlot)
 	e.do("GET", BackupPath, "").ok(200)
 }
 

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/idem"
@@ -475,7 +476,11 @@ func TestHeaderLimit(t *testing.T) {
 // ends a call that waits.
 func TestSlowBody(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, func(o *Options) { o.RequestTimeout = 100 * time.Millisecond })
+	synctest.Test(t, testSlowBody)
+}
+
+func testSlowBody(t *testing.T) {
+	e := newEdgeOnPipes(t, func(o *Options) { o.RequestTimeout = 100 * time.Millisecond })
 	e.srv.bodyTimeout = 50 * time.Millisecond
 	res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{")
 	if res.StatusCode != 400 {
@@ -495,7 +500,7 @@ func TestSlowBody(t *testing.T) {
 	timer := time.NewTimer(4 * e.srv.bodyTimeout)
 	<-timer.C
 	e.post("commit", `{"key":"parked-key-0001","token":"`+token+`"}`).ok(200)
-	if g := <-answered; g.status != 200 || g.str("outcome") != "replayed" {
+	if g := nodetest.Receive(t, answered); g.status != 200 || g.str("outcome") != "replayed" {
 		t.Errorf("a parked duplicate: %d %s", g.status, g.raw)
 	}
 	e.node.mu.Lock()

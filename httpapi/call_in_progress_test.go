@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 type deadlineKey struct{}
@@ -63,7 +65,7 @@ func TestDeadline_IsAContext(t *testing.T) {
 			done := early.Done()
 			early.cancel()
 			late.cancel()
-			<-done
+			nodetest.Receive(t, done)
 			if !errors.Is(early.Err(), context.Canceled) || !errors.Is(late.Err(), context.Canceled) || !over(late) {
 				t.Errorf("not cancelled: %v, %v", early.Err(), late.Err())
 			}

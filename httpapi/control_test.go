@@ -5,10 +5,12 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestRecordList(t *testing.T) {
@@ -277,7 +279,7 @@ func TestB48_HangUp(t *testing.T) {
 				return len(e.node.waits) == 1
 			})
 			hangUp()
-			<-gone
+			nodetest.Receive(t, gone)
 			waitFor(t, func() bool { // the server has noticed the disconnect
 				e.mu.Lock()
 				defer e.mu.Unlock()
@@ -307,7 +309,11 @@ func TestB48_HangUp(t *testing.T) {
 // The deadline is the shorter of the server's and the caller's, plus the wait.
 func TestDeadlines(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, func(o *Options) { o.RequestTimeout = 300 * time.Millisecond })
+	synctest.Test(t, testDeadlines)
+}
+
+func testDeadlines(t *testing.T) {
+	e := newEdgeOnPipes(t, func(o *Options) { o.RequestTimeout = 300 * time.Millisecond })
 	e.reserve("dead-key-0001", attemptA)
 	// The held node decides nothing until the context ends, so the call ends by its own
 	// deadline.
@@ -317,9 +323,9 @@ func TestDeadlines(t *testing.T) {
 	}
 	e.node.mu.Lock()
 	defer e.node.mu.Unlock()
-	for i, most := range []time.Duration{time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond} {
-		if left := e.node.lefts[i+1]; left > most {
-			t.Errorf("call %d has %v left, want at most %v", i, left, most)
+	for i, want := range []time.Duration{time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond} {
+		if left := e.node.lefts[i+1]; left != want {
+			t.Errorf("call %d has %v left, want %v", i, left, want)
 		}
 	}
 	for _, err := range e.node.ctxErrs[1:] {

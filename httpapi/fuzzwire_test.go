@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // wireConn is the server's end of two pipes, one for each direction. So a client can
@@ -72,7 +74,7 @@ func startWire(tb testing.TB) *wireListener {
 	go func() { done <- srv.Serve(l) }()
 	tb.Cleanup(func() {
 		srv.Close()
-		if err := <-done; !errors.Is(err, http.ErrServerClosed) {
+		if err := nodetest.Receive(tb, done); !errors.Is(err, http.ErrServerClosed) {
 			tb.Errorf("Serve: %v", err)
 		}
 	})
@@ -112,7 +114,7 @@ func FuzzWire(f *testing.F) {
 		defer heard.Close()
 		conn := &wireConn{in: in, out: out}
 		l.conns <- conn
-		_ = heard.SetReadDeadline(time.Now().Add(30 * time.Second))
+		_ = heard.SetReadDeadline(time.Now().Add(nodetest.Limit))
 		go func() {
 			_, _ = said.Write(raw) // the server may close the connection early
 			said.Close()

@@ -267,6 +267,7 @@ type edge struct {
 	addr string
 	logs *lockedBuffer
 	http *http.Client
+	dial dialFunc
 
 	mu       sync.Mutex // guards contexts
 	contexts []context.Context
@@ -291,7 +292,30 @@ func (b *lockedBuffer) String() string {
 
 func newEdge(t testing.TB, options ...func(*Options)) *edge {
 	t.Helper()
-	e := &edge{t: t, node: newFakeNode(), logs: &lockedBuffer{}}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return newEdgeOn(t, l, new(net.Dialer).DialContext, options...)
+}
+
+// newEdgeOnPipes is newEdge for a test in virtual time.
+func newEdgeOnPipes(t testing.TB, options ...func(*Options)) *edge {
+	t.Helper()
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // the server's timers end
+	l := &wireListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+	return newEdgeOn(t, l, func(context.Context, string, string) (net.Conn, error) {
+		near, far := net.Pipe()
+		l.conns <- far
+		return near, nil
+	}, options...)
+}
+
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+func newEdgeOn(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Options)) *edge {
+	t.Helper()
+	e := &edge{t: t, dial: dial, node: newFakeNode(), logs: &lockedBuffer{}}
 	ids := 0
 	var mu sync.Mutex
 	o := Options{
@@ -316,20 +340,16 @@ func newEdge(t testing.TB, options ...func(*Options)) *edge {
 		e.srv.ServeHTTP(w, r)
 	})
 	config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	server := plainhttp.New(config) // as in the product
 	server.Streams = Streams
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
-	transport := &http.Transport{}
+	transport := &http.Transport{DialContext: dial, ResponseHeaderTimeout: 2 * nodetest.Limit}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
 		_ = server.Close()
-		<-served
-		for end := time.Now().Add(5 * time.Second); e.node.state.held.Load() != 0; runtime.Gosched() {
+		nodetest.Receive(t, served)
+		for end := time.Now().Add(nodetest.Limit); e.node.state.held.Load() != 0; runtime.Gosched() {
 			if time.Now().After(end) { // a caller that disconnected may have left one for a moment
 				t.Errorf("%d views were not released", e.node.state.held.Load())
 				return
@@ -539,12 +559,12 @@ func (e *edge) unchanged(f func()) {
 // the connection.
 func (e *edge) raw(request string) *http.Response {
 	e.t.Helper()
-	conn, err := net.Dial("tcp", e.addr)
+	conn, err := e.dial(e.t.Context(), "tcp", e.addr)
 	if err != nil {
 		e.t.Fatal(err)
 	}
 	e.t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(nodetest.Limit))
 	if _, err := io.WriteString(conn, request); err != nil {
 		e.t.Fatal(err)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -47,7 +46,7 @@ func TestABatchReadsTheResponsesThatItHasMemoryFor(t *testing.T) {
 
 func TestLargeBodiesShareOneLimit(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, func(o *Options) { o.RequestTimeout = time.Second })
+	e := newEdge(t)
 	large := func(key string) string {
 		return fmt.Sprintf(`{"key":%q,"wait":"1s","request":%q}`, key, strings.Repeat("x", 2*largeBodyThreshold))
 	}
@@ -56,7 +55,9 @@ func TestLargeBodiesShareOneLimit(t *testing.T) {
 	if e.srv.bodyBudget.acquireUpTo("default", maxLargeBodyBytes) != maxLargeBodyBytes {
 		t.Fatal("a body that was answered still counts")
 	}
-	e.unchanged(func() { e.post("reserve", large("large-0002")).problem(503, idem.CodeOverloaded) })
+	e.unchanged(func() {
+		e.post("reserve", large("large-0002"), "Onced-Timeout", "1s").problem(503, idem.CodeOverloaded)
+	})
 	e.post("reserve", `{"key":"small-0001"}`).ok(201)
 	e.namespace("other", `{}`)
 	e.do("POST", "/v1/namespaces/other/reserve", large("large-0002")).ok(201)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The holder gets attemptId and token in the responses to its own calls and to GET of one record.
@@ -293,6 +294,6 @@ func TestListingsRunOneAtATime(t *testing.T) {
 		e.do("GET", path, "", "Onced-Timeout", "20ms").problem(503, idem.CodeOverloaded).says("busy with other listings")
 	}
 	e.post("reserve", `{"key":"order-key-0001"}`).ok(201)
-	<-e.srv.listingSlot
+	nodetest.Receive(t, e.srv.listingSlot)
 	e.do("GET", "/v1/namespaces/default/records", "").ok(200)
 }

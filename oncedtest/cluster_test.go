@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -38,7 +39,7 @@ func TestCluster(t *testing.T) {
 		waits <- err
 	}()
 	cluster.Advance(time.Minute)
-	if err := <-waits; !errors.Is(err, client.ErrUncertain) {
+	if err := nodetest.Receive(t, waits); !errors.Is(err, client.ErrUncertain) {
 		t.Errorf("its caller died: %v", err)
 	}
 	cluster.SetDown(true)

@@ -245,7 +245,7 @@ func TestAStopDoesNotWaitForFreeSpace(t *testing.T) {
 	if _, err := s.db.AsyncFlush(); err != nil {
 		t.Fatal(err)
 	}
-	<-tried
+	nodetest.Receive(t, tried)
 	disk.TestingSetDiskUsage(vfs.DiskUsage{TotalBytes: 1 << 30})
 	if err := s.Flush(); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("flushed without room: %v", err)

@@ -6,6 +6,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestCommandsKeepToTheirCluster(t *testing.T) {
@@ -23,13 +26,24 @@ func TestCommandsKeepToTheirCluster(t *testing.T) {
 	env := []string{"ONCED_LINEAGE=" + found[1], "ONCED_ENDPOINTS=" + other[0]}
 	for line, code := range map[string]int{
 		"reserve order-0001": exitUnavailable, "ns set pay": exitUnavailable, "status": exitUnavailable,
-		"bench lifecycle --for 10ms --warmup 0s": exitUnavailable, "exec --key order-0001 --timeout 2s -- echo ran": exitExecFailed,
+		"bench lifecycle --for 10ms --warmup 0s": exitUnavailable,
 	} {
 		got := runCommand(t, env, "", strings.Fields(line)...)
 		if got.endsWith(t, code, "another cluster", found[1]); got.stdout != "" {
 			t.Errorf("%s: %+v", line, got)
 		}
 	}
+	var refused ran
+	for timeout := range nodetest.GrowingTimeouts(500 * time.Millisecond) { // exec looks for its cluster until then
+		refused = runCommand(t, env, "", "exec", "--key", "order-0001", "--timeout", timeout.String(), "--", "echo", "ran")
+		if refused.code != exitExecFailed || refused.stdout != "" {
+			t.Fatalf("exec in another cluster: %+v, want exit code %d and no run", refused, exitExecFailed)
+		}
+		if strings.Contains(refused.stderr, "another cluster") {
+			break
+		}
+	}
+	refused.endsWith(t, exitExecFailed, "another cluster", found[1])
 	runCommand(t, env, "", "key", "get", "order-0001", "--lineage", "any").endsWith(t, exitNotFound, "idempotency_not_found")
 	runCommand(t, env, "", "exec", "--key", "order-0001", "--endpoints", other[0]+","+kept[0], "--", "echo", "ran").endsWith(t, exitOK, "ran")
 	runCommand(t, env, "", "key", "get", "order-0001", "--endpoints", other[0]+","+kept[0]).endsWith(t, exitOK, "committed")

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // What is not a node makes no command succeed, and does not decide where a call goes.
@@ -141,7 +143,7 @@ func TestGrantOfANodeLeftBehind(t *testing.T) {
 	if got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", restored.URL+","+behind.URL); got.code != exitUnavailable {
 		t.Fatalf("%+v", got)
 	}
-	if got := <-deadline; !strings.HasPrefix(got, "2020-01-01T00:") {
+	if got := nodetest.Receive(t, deadline); !strings.HasPrefix(got, "2020-01-01T00:") {
 		t.Errorf("Onced-Deadline: %q", got)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -196,7 +197,7 @@ func TestAuditFollowsIntoAnotherCluster(t *testing.T) {
 			eventually(t, "the entries of "+next.id, isShown)
 		}
 		interrupt()
-		if got := <-code; got != exitOK {
+		if got := nodetest.Receive(t, code); got != exitOK {
 			t.Errorf("exit code %d after Ctrl-C: %s", got, stderr.String())
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -56,7 +57,7 @@ func TestAuditFollows(t *testing.T) {
 	cancel("order-0005", "order-0006")
 	eventually(t, "two more", shown("order-0002", "order-0003", "order-0004", "order-0005", "order-0006"))
 	interrupt()
-	if got := <-code; got != exitOK {
+	if got := nodetest.Receive(t, code); got != exitOK {
 		t.Errorf("exit code %d after Ctrl-C: %s", got, stderr.String())
 	}
 }

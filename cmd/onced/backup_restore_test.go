@@ -19,6 +19,7 @@ import (
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // settledBackup has one committed key.
@@ -203,7 +204,7 @@ func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
 		got := make(chan string, 1)
 		go func() { got <- read("pipe") }()
 		save(name).endsWith(t, exitOK, "saved")
-		if info, err := os.Stat(dir + name); t.Failed() || err != nil || info.Mode().IsRegular() || <-got != whole {
+		if info, err := os.Stat(dir + name); t.Failed() || err != nil || info.Mode().IsRegular() || nodetest.Receive(t, got) != whole {
 			t.Fatalf("%s was replaced, or its reader got no backup", name)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/bench"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // benchNode responds to every call of the API with status and body, and is well.
@@ -106,7 +107,7 @@ func TestBenchInterrupted(t *testing.T) {
 		if code != exitInterrupted || !strings.Contains(stderr.String(), "the results are partial") || !strings.HasPrefix(stdout.String(), `{"workload":"reserve"`) {
 			t.Errorf("exit %d\n%s%s", code, stdout.String(), stderr.String())
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(nodetest.Limit):
 		t.Fatal("it does not end")
 	}
 }

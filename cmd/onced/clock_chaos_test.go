@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestTheClockFileMovesTheWall(t *testing.T) {
@@ -18,7 +20,7 @@ func TestTheClockFileMovesTheWall(t *testing.T) {
 			t.Fatal(err)
 		}
 		want, _ := time.ParseDuration(seconds + "s")
-		for until := time.Now().Add(10 * time.Second); ; time.Sleep(5 * time.Millisecond) { // between two polls
+		for until := time.Now().Add(nodetest.Limit); ; time.Sleep(5 * time.Millisecond) { // between two polls
 			off := time.Until(wall())
 			if (off - want).Abs() < time.Minute {
 				break

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/go-json-experiment/json"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // consoleNode responds to whoami, and says with which headers it was asked for the rest.
@@ -54,7 +56,7 @@ func startConsole(t *testing.T, endpoints string) string {
 	go func() { code <- a.run(ctx, "console", "-o", "json", "--endpoints", endpoints) }()
 	t.Cleanup(func() {
 		interrupt()
-		if got := <-code; got != exitOK {
+		if got := nodetest.Receive(t, code); got != exitOK {
 			t.Errorf("exit code %d after Ctrl-C: %s", got, stderr.String())
 		}
 	})
@@ -166,7 +168,7 @@ func TestConsoleTicketIsGoodOnce(t *testing.T) {
 func TestConsoleTakesAnotherNode(t *testing.T) {
 	t.Parallel()
 	breaks, good := newFakeNode(t, 0, ""), newConsoleNode(t)
-	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: breaks.URL + "," + good.URL, timeout: 1e9})
+	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: breaks.URL + "," + good.URL, timeout: nodetest.Limit})
 	if err != nil {
 		t.Fatal(err)
 	}

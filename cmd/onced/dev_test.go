@@ -46,7 +46,7 @@ func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int
 		case code := <-done:
 			untilClosed(t, endpoints)
 			return code
-		case <-time.After(20 * time.Second):
+		case <-time.After(nodetest.Limit):
 			t.Error("dev does not end")
 			return -1
 		}

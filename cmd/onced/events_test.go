@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // newEventNode sends lines to who comes, and then nothing more, or the end.
@@ -56,13 +58,13 @@ func TestEventsGoOnAtAnotherNode(t *testing.T) {
 			return nil
 		})
 		interrupt()
-		if got := <-code; got != exitOK {
+		if got := nodetest.Receive(t, code); got != exitOK {
 			t.Errorf("exit code %d after Ctrl-C: %s", got, stderr.String())
 		}
-		if got, want := <-asked, "kind=uncertain&namespace=payments after "; got != want {
+		if got, want := nodetest.Receive(t, asked), "kind=uncertain&namespace=payments after "; got != want {
 			t.Errorf("the first node was asked for %q, want %q", got, want)
 		}
-		if got, want := <-askedNext, "kind=uncertain&namespace=payments after 7-0"; got != want {
+		if got, want := nodetest.Receive(t, askedNext), "kind=uncertain&namespace=payments after 7-0"; got != want {
 			t.Errorf("the second node was asked for %q, want %q", got, want)
 		}
 	}
@@ -91,7 +93,7 @@ func TestEventsLeaveANodeThatIsCutOff(t *testing.T) {
 		return nil
 	})
 	interrupt()
-	<-code
+	nodetest.Receive(t, code)
 	if got, want := stderr.String(), "lost the stream from "+cutOff+", reconnecting: the node has no leader\n"; got != want {
 		t.Errorf("said %q, want %q", got, want)
 	}

@@ -72,7 +72,7 @@ func TestGatewayPreserveHost(t *testing.T) {
 		host, _ := io.ReadAll(res.Body)
 		res.Body.Close()
 		stop()
-		if code := <-exited; code != 0 || (string(host) == address) != c.preserves || strings.Contains(stderr.String(), "preserve-host is not set") != c.warns {
+		if code := nodetest.Receive(t, exited); code != 0 || (string(host) == address) != c.preserves || strings.Contains(stderr.String(), "preserve-host is not set") != c.warns {
 			t.Errorf("%+v: exit code %d, the service saw %s:\n%s", c, code, host, stderr.String())
 		}
 	}

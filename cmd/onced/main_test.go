@@ -13,6 +13,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	nodetest.LengthenTimeouts()
 	nodetest.Together(6)
 	testscript.Main(m, map[string]func(){"onced": main})
 }

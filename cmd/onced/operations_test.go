@@ -15,6 +15,7 @@ import (
 
 	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/internal/backup"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 const operations = "../../docs/OPERATIONS.md"
@@ -88,7 +89,7 @@ func TestOperationsNamesRealMetrics(t *testing.T) {
 	metrics := get("/metrics")
 	withTLS := make(chan *prometheus.Desc, 1)
 	server.NewCertificateExpiryGauge(nil).Describe(withTLS)
-	if d := (<-withTLS).String(); strings.Contains(d, `"onced_certificate_expires_seconds"`) {
+	if d := nodetest.Receive(t, withTLS).String(); strings.Contains(d, `"onced_certificate_expires_seconds"`) {
 		metrics += "\nonced_certificate_expires_seconds 1\n"
 	}
 	withBackups := prometheus.NewRegistry()

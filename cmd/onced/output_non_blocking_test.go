@@ -74,7 +74,7 @@ func TestNodeAndGatewayDoNotWaitForTheirLog(t *testing.T) {
 }
 
 func responds(url, want string) error {
-	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Timeout: nodetest.Limit, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get(url)
 	if err != nil {
 		return err

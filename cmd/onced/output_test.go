@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // A table that is too wide for the screen loses prose, and no name that somebody copies.
@@ -111,7 +112,7 @@ func TestWatchKeepsTheLastFrame(t *testing.T) {
 		t.Errorf("the last picture is gone: %q", last)
 	}
 	interrupt()
-	if got := <-code; got != exitOK {
+	if got := nodetest.Receive(t, code); got != exitOK {
 		t.Errorf("exit code %d after Ctrl-C: %s", got, stderr.String())
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
@@ -55,7 +57,7 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 				go func() { results <- reserve(c) }()
 			}
 			for range burst {
-				if err := <-results; err != nil {
+				if err := nodetest.Receive(t, results); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -79,7 +81,7 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 				t.Error(err)
 			}
 			for range newcomers - burst {
-				if <-results == nil {
+				if nodetest.Receive(t, results) == nil {
 					t.Error("a connection did not wait")
 				}
 			}
@@ -110,7 +112,7 @@ func TestACallCanBeDelayed(t *testing.T) {
 		}
 		var got []string
 		for len(steps) > 0 {
-			got = append(got, <-steps)
+			got = append(got, nodetest.Receive(t, steps))
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("with the header %q: %v, want %v", header, got, want)

@@ -9,6 +9,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // When all places are taken, the oldest connection without a request is closed, before
@@ -29,7 +31,7 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 		eventually(t, func() bool { return open() == n })
 	}
 	isClosed := func(c net.Conn) bool {
-		_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))
+		_ = c.SetReadDeadline(time.Now().Add(nodetest.Limit))
 		_, err := c.Read(make([]byte, 1))
 		return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 	}
@@ -68,7 +70,7 @@ func TestIdleCallersKeepNobodyOut(t *testing.T) {
 			addr, s := start(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				if r.URL.Path == "/slow" {
 					called <- struct{}{}
-					<-finish
+					nodetest.Receive(t, finish)
 				}
 			}), false)
 			s.mu.Lock()
@@ -83,7 +85,7 @@ func TestIdleCallersKeepNobodyOut(t *testing.T) {
 				return err == nil
 			}
 			busy := send(dial(t, addr), "/slow")
-			<-called
+			nodetest.Receive(t, called)
 			idle := send(dial(t, addr), "/")
 			if !responds(idle) {
 				t.Fatal("the second caller is kept out")
@@ -94,7 +96,7 @@ func TestIdleCallersKeepNobodyOut(t *testing.T) {
 				t.Error("the idle connection is still open")
 			}
 			send(probe, "/slow")
-			<-called
+			nodetest.Receive(t, called)
 			if responds(send(dial(t, addr), "/")) {
 				t.Error("a connection was replaced during its call")
 			}

@@ -3,6 +3,7 @@ package plainhttp
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -10,6 +11,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -78,7 +80,7 @@ func start(t *testing.T, h http.Handler, alone bool, set ...func(*http.Server)) 
 	}()
 	t.Cleanup(func() {
 		_ = s.Close()
-		<-served
+		nodetest.Receive(t, served)
 	})
 	return l.Addr().String(), s
 }
@@ -89,7 +91,7 @@ func dial(t *testing.T, addr string) net.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = c.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(nodetest.Limit))
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
@@ -249,17 +251,17 @@ func TestHangUpDuringShutdown(t *testing.T) {
 	}), false)
 	conn := dial(t, addr)
 	_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
-	<-began
+	nodetest.Receive(t, began)
 	done := make(chan error, 1)
 	go func() { done <- s.Shutdown(t.Context()) }()
 	eventually(t, s.closing.Load)
 	_ = conn.Close()
 	select {
 	case <-over:
-	case <-time.After(10 * time.Second):
+	case <-time.After(nodetest.Limit):
 		t.Fatal("the caller has gone, and its call goes on")
 	}
-	if err := <-done; err != nil {
+	if err := nodetest.Receive(t, done); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -288,22 +290,22 @@ func TestHangUp(t *testing.T) {
 	conn := dial(t, addr)
 	eventually(t, s.watchPaused.Load) // without calls the watch pauses, so this call has to wake it
 	_, _ = io.WriteString(conn, long)
-	<-began
+	nodetest.Receive(t, began)
 	_ = conn.Close()
-	if err := <-over; err != context.Canceled {
+	if err := nodetest.Receive(t, over); err != context.Canceled {
 		t.Fatalf("the caller has gone, and the context says %v", err)
 	}
 
 	conn = dial(t, addr)
 	in := bufio.NewReader(conn)
 	_, _ = io.WriteString(conn, long)
-	<-began
+	nodetest.Receive(t, began)
 	var w *disconnectWatcher
 	eventually(t, func() bool { w = s.watcher(); return w != nil })
 	_, _ = io.WriteString(conn, "GET /next HTTP/1.1\r\nHost: a\r\n\r\n")
-	<-w.done // it has read the beginning of the next request
+	nodetest.Receive(t, w.done) // it has read the beginning of the next request
 	release <- struct{}{}
-	if err := <-over; err != nil {
+	if err := nodetest.Receive(t, over); err != nil {
 		t.Fatalf("the caller is there, and the context says %v", err)
 	}
 	for range 2 {
@@ -313,10 +315,10 @@ func TestHangUp(t *testing.T) {
 	}
 
 	_, _ = io.WriteString(conn, long)
-	<-began
+	nodetest.Receive(t, began)
 	eventually(t, func() bool { return s.watcher() != nil })
 	release <- struct{}{}
-	<-over
+	nodetest.Receive(t, over)
 	told(t, in, "GET")
 	_, _ = io.WriteString(conn, "GET /next HTTP/1.1\r\nHost: a\r\n\r\n")
 	if got := told(t, in, "GET"); !strings.HasPrefix(got, "HTTP/1.1 200") {
@@ -332,7 +334,7 @@ func TestShutdown(t *testing.T) {
 	addr, s := start(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/long" {
 			close(began)
-			<-release
+			nodetest.Receive(t, release)
 		}
 	}), false)
 	idle, busy := dial(t, addr), dial(t, addr)
@@ -340,7 +342,7 @@ func TestShutdown(t *testing.T) {
 	idleIn := bufio.NewReader(idle)
 	told(t, idleIn, "GET")
 	_, _ = io.WriteString(busy, "GET /long HTTP/1.1\r\nHost: a\r\n\r\n")
-	<-began
+	nodetest.Receive(t, began)
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := s.Shutdown(short); err != context.DeadlineExceeded {
@@ -355,7 +357,7 @@ func TestShutdown(t *testing.T) {
 	if got := told(t, bufio.NewReader(busy), "GET"); !strings.HasSuffix(got, "close=true") {
 		t.Error(got)
 	}
-	if err := <-done; err != nil {
+	if err := nodetest.Receive(t, done); err != nil {
 		t.Error(err)
 	}
 	if c, err := net.Dial("tcp", addr); err == nil {
@@ -370,7 +372,7 @@ func TestShutdownWhileAResponseIsSent(t *testing.T) {
 	s := New(&http.Server{Handler: answers})
 	caller, served := net.Pipe() // a write lasts until all of it is read
 	defer caller.Close()
-	_ = caller.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = caller.SetDeadline(time.Now().Add(nodetest.Limit))
 	c := newConn(s, t.Context(), &connSlot{server: s, conn: served})
 	if !s.trackConn(c) {
 		t.Fatal("the connection was refused")
@@ -411,7 +413,7 @@ func TestTimeouts(t *testing.T) {
 			if name == "half a body" {
 				_ = conn.(*net.TCPConn).CloseWrite() // the handler limits how long it waits
 			}
-			if _, err := io.ReadAll(conn); err != nil {
+			if _, err := io.ReadAll(conn); err != nil && !errors.Is(err, syscall.ECONNRESET) { // closed with bytes that came late
 				t.Errorf("not closed: %v", err)
 			}
 		})

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // certificate returns a certificate for 127.0.0.1, and the pool that trusts it.
@@ -73,7 +75,7 @@ func TestTLS(t *testing.T) {
 		}
 	}
 	_ = c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Limit)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {
 		t.Error(err)
@@ -91,11 +93,11 @@ func TestTLSHangUp(t *testing.T) {
 	}))
 	c := tls.Client(dial(t, addr), config)
 	fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-	<-inside
+	nodetest.Receive(t, inside)
 	_ = c.Close()
 	select {
 	case <-ended:
-	case <-time.After(20 * time.Second):
+	case <-time.After(nodetest.Limit):
 		t.Error("the call goes on")
 	}
 }
@@ -123,7 +125,7 @@ func TestPlaintextBesideTLS(t *testing.T) {
 			}
 		}
 		_ = s.Close()
-		<-served
+		nodetest.Receive(t, served)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"net"
 	"testing"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -24,7 +25,7 @@ func hello(t testing.TB, config *tls.Config) []byte {
 		t.Fatal(err)
 	}
 	server.Close()
-	<-ended
+	nodetest.Receive(t, ended)
 	return first[:n]
 }
 

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // loadAfter returns the load after 5 s with so much waiting and so many responses in each second.
@@ -70,7 +72,7 @@ func TestTheMeterSeesTheScheduler(t *testing.T) {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(nodetest.Limit); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("waited in vain for", what)
 		}

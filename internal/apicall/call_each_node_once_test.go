@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -32,7 +33,7 @@ func TestOperatorsAreKnownBeforeTheHandshake(t *testing.T) {
 	round := SinglePassCaller{Certificates: certificates, Timeout: time.Minute, Observed: new(ObservedCluster)}
 	for path, want := range map[string]bool{"/v1/cluster": true, "/v1/namespaces/default/reserve": false} {
 		_, _ = round.SendTo(t.Context(), node.URL, &Request{Method: http.MethodPost, Path: path})
-		if got := <-offered; got[0] != "http/1.1" || slices.Contains(got, pki.OperatorProtocol) != want {
+		if got := nodetest.Receive(t, offered); got[0] != "http/1.1" || slices.Contains(got, pki.OperatorProtocol) != want {
 			t.Errorf("%s offers %v", path, got)
 		}
 	}

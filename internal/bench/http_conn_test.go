@@ -149,7 +149,7 @@ func TestConnEndsWithItsContext(t *testing.T) {
 	}))
 	t.Cleanup(s.Close)
 	ctx, cancel := context.WithCancel(t.Context())
-	go func() { <-asked; cancel() }()
+	go func() { nodetest.Receive(t, asked); cancel() }()
 	conn := newHTTPConn([]string{strings.TrimPrefix(s.URL, "http://")}, 0)
 	if _, _, err := conn.roundTrip(ctx, []byte(request)); err == nil || errorCode(err) != codeTimeout {
 		t.Error(err)

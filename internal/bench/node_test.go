@@ -36,7 +36,7 @@ func startNode(t *testing.T, wrap func(http.Handler) http.Handler) (endpoint str
 	var mu sync.Mutex // guards ids
 	var h http.Handler = httpapi.NewHTTPServer(httpapi.New(httpapi.Options{
 		Node: &machineNode{node}, Logger: slog.New(slog.DiscardHandler), Registry: prometheus.NewRegistry(),
-		RequestTimeout: 5 * time.Second, Version: "test", Now: time.Now,
+		Version: "test", Now: time.Now,
 		NewID: func() string {
 			mu.Lock()
 			defer mu.Unlock()

@@ -6,11 +6,16 @@ import (
 	"io"
 	"os"
 	"testing"
+	"testing/synctest"
 )
 
 // Closing a directory frees the buffer that a listing reads into.
 func TestADirectoryStaysOpenWhileAnAbandonedListingRuns(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testADirectoryStaysOpenWhileAnAbandonedListingRuns)
+}
+
+func testADirectoryStaysOpenWhileAnAbandonedListingRuns(t *testing.T) {
 	var g Guard
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

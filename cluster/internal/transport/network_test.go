@@ -54,7 +54,7 @@ func TestUnauthenticatedPeersKeepNoMemberOut(t *testing.T) {
 		if _, err := member(); err != nil {
 			t.Errorf("member %d is kept out: %v", i+1, err)
 		}
-		_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))
+		_ = c.SetReadDeadline(time.Now().Add(nodetest.Limit))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("stranger %d is kept: %v", i+1, err)
 		}
@@ -226,9 +226,9 @@ func TestNetworkClose(t *testing.T) { // not parallel: it counts goroutines
 		_, err := nodes[0].net.Call(context.Background(), nodes[1].addr(), ask(1))
 		done <- err
 	}()
-	<-inside
+	nodetest.Receive(t, inside)
 	nodes[0].net.Close()
-	if err := <-done; err == nil || errors.Is(err, ErrNotSent) {
+	if err := nodetest.Receive(t, done); err == nil || errors.Is(err, ErrNotSent) {
 		t.Errorf("got %v", err)
 	}
 	nodes[1].net.Close()

@@ -138,15 +138,15 @@ func TestB35_CutAfterTheRequest(t *testing.T) {
 			errs <- err
 		}()
 	}
-	<-inside
-	<-inside
+	nodetest.Receive(t, inside)
+	nodetest.Receive(t, inside)
 	nodes[1].net.connsMu.Lock()
 	for c := range nodes[1].net.conns {
 		_ = c.Conn.Close()
 	}
 	nodes[1].net.connsMu.Unlock()
 	for range 2 {
-		if err := <-errs; err == nil || errors.Is(err, ErrNotSent) {
+		if err := nodetest.Receive(t, errs); err == nil || errors.Is(err, ErrNotSent) {
 			t.Errorf("got %v, want an error that leaves it open", err)
 		}
 	}
@@ -165,13 +165,13 @@ func TestPeerCallEndsWithItsContext(t *testing.T) {
 	nodes[1].net.Serve(func(ctx context.Context, _ string, req *peerpb.Request) *peerpb.Response {
 		if req.GetFence().GetBudgetUs() == 1 {
 			close(inside)
-			<-release
+			nodetest.Receive(t, release)
 		}
 		return echo(ctx, "", req)
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		<-inside
+		nodetest.Receive(t, inside)
 		cancel()
 	}()
 	_, err := nodes[0].net.Call(ctx, nodes[1].addr(), ask(1))
@@ -190,8 +190,10 @@ func TestPeerCallEndsWithItsContext(t *testing.T) {
 func TestPeerSilentConnectionIsRetired(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
+	var arrived atomic.Pointer[time.Time]
 	nodes[1].net.Serve(func(ctx context.Context, _ string, req *peerpb.Request) *peerpb.Response {
 		if req.GetFence().GetBudgetUs() == 1 {
+			arrived.Store(new(time.Now()))
 			<-ctx.Done()
 		}
 		return echo(ctx, "", req)
@@ -200,16 +202,24 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(0)); err != nil {
 		t.Fatal(resp, err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), quietAfter+100*time.Millisecond)
-	defer cancel()
-	if _, err := nodes[0].net.Call(ctx, nodes[1].addr(), ask(1)); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatal(err)
+	var kept bool
+	for timeToSend := range nodetest.GrowingTimeouts(100 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(t.Context(), timeToSend+quietAfter)
+		deadline, _ := ctx.Deadline()
+		_, err := nodes[0].net.Call(ctx, nodes[1].addr(), ask(1))
+		cancel()
+		link := nodes[0].net.connSlotForAddress(nodes[1].addr())
+		link.linkMu.Lock()
+		kept = link.conn != nil
+		link.linkMu.Unlock()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		if at := arrived.Swap(nil); !kept || at != nil && deadline.Sub(*at) > quietAfter {
+			break
+		}
 	}
-	link := nodes[0].net.connSlotForAddress(nodes[1].addr())
-	link.linkMu.Lock()
-	kept := link.conn
-	link.linkMu.Unlock()
-	if kept != nil {
+	if kept {
 		t.Error("it is still used")
 	}
 	nodetest.Eventually(t, "the connection, which nobody uses, is closed", func() bool {
@@ -254,7 +264,7 @@ func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
 		return len(stuck.pending) == 1
 	})
 	stuck.closeWithError(io.EOF)
-	if err := <-done; err != nil {
+	if err := nodetest.Receive(t, done); err != nil {
 		t.Error(err)
 	}
 }
@@ -288,7 +298,7 @@ func TestPeerOverload(t *testing.T) {
 	inside := make(chan struct{}, 2)
 	nodes[1].net.Serve(func(ctx context.Context, who string, req *peerpb.Request) *peerpb.Response {
 		inside <- struct{}{}
-		<-release
+		nodetest.Receive(t, release)
 		return echo(ctx, who, req)
 	})
 	var wg sync.WaitGroup
@@ -298,7 +308,7 @@ func TestPeerOverload(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		<-inside
+		nodetest.Receive(t, inside)
 	}
 	resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1))
 	if err != nil || resp.GetRefusal().GetReason() != peerpb.Refusal_OVERLOADED {

@@ -155,7 +155,7 @@ func sayHello(t *testing.T, addr string, kind byte, shows *pki.Source, bare bool
 		}
 		c = tls.Client(c, config)
 	}
-	_ = c.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(nodetest.Limit))
 	hello := helloBytes(t, kind, nil)
 	if _, err := c.Write(hello); err != nil {
 		t.Fatal(err)

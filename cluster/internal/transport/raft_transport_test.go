@@ -22,7 +22,7 @@ import (
 func steadyRaft(id string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(id)
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = 4*time.Second, 4*time.Second, 3*time.Second
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = nodetest.Limit, nodetest.Limit, nodetest.Limit/2
 	c.CommitTimeout = 5 * time.Millisecond
 	c.Logger = hclog.NewNullLogger()
 	return c
@@ -94,12 +94,14 @@ func TestRaftOverThePort(t *testing.T) {
 		nodes[i].net.Close()
 		done := make(chan error, 1)
 		go func() { done <- f.Error() }()
+		patience, cancel := nodetest.Patient(t.Context(), 8*time.Second) // the timeout of a raft call is 10 s
+		t.Cleanup(cancel)
 		select {
 		case err := <-done:
 			if err != nil {
 				t.Error(err)
 			}
-		case <-time.After(8 * time.Second): // the timeout of a raft call is 10 s
+		case <-patience.Done():
 			t.Fatal("raft does not shut down")
 		}
 	}

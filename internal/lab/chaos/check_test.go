@@ -26,7 +26,7 @@ func orderHistory(t *testing.T, keys int) (ops []*Op, fills []Fill) {
 		return op
 	}
 	for i := range keys {
-		key := newKey(rng, 1, i%2 == 0)
+		key := newKeyAt(o.clock(), rng, 1, i%2 == 0)
 		r := do(&Op{Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttempt(rng)})
 		do(&Op{Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttempt(rng)}) // in flight
 		fill := Fill{ID: i + 1, NS: "orders", Key: key, Attempt: r.AttemptID, Token: r.Answer.Token}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // wire connects two nodes through proxies.
@@ -70,7 +72,7 @@ func (w *wire) connect() {
 		if _, err := io.ReadFull(w.here, hello); err != nil || string(hello) != string(frame) {
 			w.t.Fatalf("the hello came as %q: %v", hello, err)
 		}
-	case <-time.After(5 * time.Second):
+	case <-time.After(nodetest.Limit):
 		w.t.Fatal("no connection came through")
 	}
 }
@@ -95,7 +97,7 @@ func TestACutLinkCarriesNothing(t *testing.T) {
 	t.Parallel()
 	w := newWire(t)
 	w.connect()
-	if !arrives(t, w.there, w.here, 5*time.Second) || !arrives(t, w.here, w.there, 5*time.Second) {
+	if !arrives(t, w.there, w.here, nodetest.Limit) || !arrives(t, w.here, w.there, nodetest.Limit) {
 		t.Fatal("nothing gets through an open link")
 	}
 	if err := w.p.Cut(0, 1); err != nil {
@@ -104,7 +106,7 @@ func TestACutLinkCarriesNothing(t *testing.T) {
 	if arrives(t, w.there, w.here, short) {
 		t.Error("a byte got through the cut")
 	}
-	if !arrives(t, w.here, w.there, 5*time.Second) {
+	if !arrives(t, w.here, w.there, nodetest.Limit) {
 		t.Error("the other way is cut, too")
 	}
 	if n, _, _ := w.p.Stopped(); n != 1 {
@@ -113,7 +115,7 @@ func TestACutLinkCarriesNothing(t *testing.T) {
 	if err := w.p.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	_ = w.here.SetReadDeadline(time.Now().Add(5 * time.Second))
+	_ = w.here.SetReadDeadline(time.Now().Add(nodetest.Limit))
 	if _, err := w.here.Read(make([]byte, 1)); err != nil {
 		t.Errorf("what was held did not come after the cut: %v", err)
 	}
@@ -147,7 +149,7 @@ func TestADelayedLinkIsLate(t *testing.T) {
 	w.connect()
 	w.p.Slow(2 * short)
 	began := time.Now()
-	if !arrives(t, w.there, w.here, 5*time.Second) {
+	if !arrives(t, w.there, w.here, nodetest.Limit) {
 		t.Fatal("nothing came")
 	}
 	if d := time.Since(began); d < 2*short {
@@ -163,7 +165,7 @@ func TestAResetEndsConnections(t *testing.T) {
 		t.Fatal("no connection was reset")
 	}
 	for _, c := range []net.Conn{w.there, w.here} {
-		_ = c.SetReadDeadline(time.Now().Add(5 * time.Second))
+		_ = c.SetReadDeadline(time.Now().Add(nodetest.Limit))
 		if _, err := c.Read(make([]byte, 1)); err == nil || err.(interface{ Error() string }) != nil && isTimeout(err) {
 			t.Errorf("a connection outlived the reset: %v", err)
 		}

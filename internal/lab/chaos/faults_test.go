@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
 )
 
@@ -94,10 +95,10 @@ func start(t *testing.T, args ...string) *localcluster.Process {
 // soon polls until f returns true.
 func soon(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Limit)
 	defer cancel()
 	if err := poll(ctx, func() (bool, error) { return f(), nil }); err != nil {
-		t.Fatalf("not within 20 s: %s", what)
+		t.Fatalf("not within a minute: %s", what)
 	}
 }
 

@@ -116,6 +116,8 @@ func (o *oracle) answer(res fsm.Result) *Answer {
 	return a
 }
 
+func (o *oracle) clock() time.Time { return time.UnixMicro(int64(o.now)) }
+
 func (o *oracle) millis(t fsm.Time) int64 { return int64(t) / 1000 }
 
 func (o *oracle) seen(r *fsm.Record, secret bool) *Seen {
@@ -150,6 +152,7 @@ func (o *oracle) seen(r *fsm.Record, secret bool) *Seen {
 // lost are lost. Some of these calls were applied, some twice, some never.
 func (o *oracle) history(rng *rand.Rand, n int, lost float64) []*Op {
 	pool := newSlots(1)
+	pool.now = o.clock
 	var ops []*Op
 	clock := int64(1)
 	for i := range n {
@@ -223,7 +226,7 @@ func TestModelExplainsTheMachine(t *testing.T) {
 // answered, and is applied not at all, or twice, or long after its caller has left.
 // Nodes have repeated calls, so the log has them more than once.
 func (o *oracle) hardHistory(rng *rand.Rand, ns string, n int) (ops []*Op) {
-	x := &slot{ns: ns, key: newKey(rng, 1, rng.IntN(2) == 0)}
+	x := &slot{ns: ns, key: newKeyAt(o.clock(), rng, 1, rng.IntN(2) == 0)}
 	var late []*Op // copies that are still under way
 	clock := int64(1_000_000)
 	for i := range n {

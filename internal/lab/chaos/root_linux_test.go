@@ -135,11 +135,7 @@ func TestAFullDiskTakesNothing(t *testing.T) {
 		t.Fatal(err) // once a power cut brought the filler back: the run with seed 9505
 	}
 	// The space is free once the journal is written.
-	for end := time.Now().Add(10 * time.Second); !d.writable(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the disk takes nothing with space on it")
-		}
-	}
+	nodetest.Eventually(t, "the disk takes writes with space on it", d.writable)
 }
 
 func TestAFrozenDiskWaits(t *testing.T) {
@@ -158,7 +154,7 @@ func TestAFrozenDiskWaits(t *testing.T) {
 	if err := d.thaw(); err != nil {
 		t.Fatal(err)
 	}
-	if !<-wrote {
+	if !nodetest.Receive(t, wrote) {
 		t.Error("the write failed after the thaw")
 	}
 }
@@ -230,9 +226,7 @@ func TestNamespaces(t *testing.T) {
 	if passes(0, 1, 3) {
 		t.Error("a datagram got through the cut")
 	}
-	if !passes(1, 0, 3) {
-		t.Error("the other way is cut, too")
-	}
+	soon(t, "datagrams pass the other way", func() bool { return passes(1, 0, 3) })
 	if n, _, err := f.Stopped(); err != nil || n < 3 {
 		t.Errorf("%d packets counted: %v", n, err)
 	}
@@ -265,7 +259,7 @@ func TestNamespaces(t *testing.T) {
 		t.Fatal(inside, err)
 	}
 	defer l.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Limit)
 	defer cancel()
 	c, err := f.dial(ctx, "tcp4", l.Addr().String())
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestSpoiltRequestsToS3(t *testing.T) {
@@ -52,10 +54,10 @@ func TestSpoiltRequestsToS3(t *testing.T) {
 				t.Errorf("the client got %q, want %q", got, c.returns)
 			}
 			if c.arrives == "" && len(arrived) > 0 {
-				t.Errorf("the server got %q", <-arrived)
+				t.Errorf("the server got %q", nodetest.Receive(t, arrived))
 			}
 			if c.arrives != "" {
-				if got := <-arrived; got != c.arrives {
+				if got := nodetest.Receive(t, arrived); got != c.arrives {
 					t.Errorf("the server got %q, want %q", got, c.arrives)
 				}
 			}

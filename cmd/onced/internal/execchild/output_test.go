@@ -22,7 +22,7 @@ func TestExecOutputWaitsForItsReader(t *testing.T) {
 	_, _ = r.Read(make([]byte, 1)) // p now waits for the reader
 	_, _ = p.in.WriteString(" last")
 	p.closeWriterAndSetDeadline(0)
-	go func() { <-p.done; w.Close() }()
+	go func() { nodetest.Receive(t, p.done); w.Close() }()
 	if rest, _ := io.ReadAll(r); string(rest) != "irst last" || string(p.recorded) != "first last" {
 		t.Errorf("read %q, kept %q", rest, p.recorded)
 	}
@@ -52,7 +52,7 @@ func TestExecOutputOfABackgroundStep(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.closeWriterAndSetDeadline(0)
-		<-p.done
+		nodetest.Receive(t, p.done)
 		gate.Close()
 		if err := step.Wait(); err != nil || strings.Contains(p.warning, "dropped") != warns {
 			t.Errorf("%T: %v, %q", to, err, p.warning)

@@ -40,7 +40,7 @@ func TestExecSignalWhileTheCommandStarts(t *testing.T) { // not parallel: it tak
 	for process := range held.running {
 		signals.running <- process
 	}
-	if got, want := (<-ended).ExitCode, 128+int(syscall.SIGUSR2); got != want {
+	if got, want := nodetest.Receive(t, ended).ExitCode, 128+int(syscall.SIGUSR2); got != want {
 		t.Errorf("the command ended with %d, want %d", got, want)
 	}
 }

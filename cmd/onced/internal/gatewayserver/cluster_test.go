@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/oncedtest"
@@ -25,22 +26,37 @@ func TestLineage(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	for lineage, want := range map[string]int{"": 200, "dev": 200, "any": 200, "production": 503} {
+	for _, lineage := range []string{"", "dev", "any"} {
 		t.Run(lineage, func(t *testing.T) {
 			t.Parallel()
 			var runs atomic.Int64
 			g := start(t, configure(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) { runs.Add(1) }, fmt.Sprintf("lineage = %q", lineage)))
-			if status := g.post("/pay"); status != want || (runs.Load() == 1) != (want == 200) {
+			if status := g.post("/pay"); status != 200 || runs.Load() != 1 {
 				t.Errorf("%d after %d runs", status, runs.Load())
 			}
-			if said := g.logged("belong to another cluster") && g.logged("production") && g.logged("refused: an endpoint belongs to another cluster"); said != (want == 503) {
-				t.Errorf("the log names the other cluster: %t", said)
+			if g.logged("another cluster") {
+				t.Error("the log speaks of another cluster")
 			}
 		})
 	}
 	if _, err := loadText(t, "upstream = 'http://a.example'", "lineage", "two words"); err == nil || !strings.Contains(err.Error(), "--lineage") {
 		t.Errorf("a malformed lineage: %v", err)
 	}
+}
+
+func TestLineageOfAnotherCluster(t *testing.T) { // not parallel: it shortens the timeouts
+	for timeout := range nodetest.GrowingTimeouts(200 * time.Millisecond) {
+		c := configure(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) { t.Error("the request ran") }, `lineage = "production"`)
+		var g *running
+		nodetest.ShortenTimeouts(timeout, func() { g = start(t, c) })
+		if status := g.post("/pay"); status != 503 {
+			t.Fatalf("status = %d, want 503", status)
+		}
+		if g.logged("belong to another cluster") && g.logged("production") && g.logged("refused: an endpoint belongs to another cluster") {
+			return
+		}
+	}
+	t.Error("the log does not name the other cluster")
 }
 
 func TestDiscovery(t *testing.T) {

@@ -7,6 +7,8 @@ import (
 	"runtime/metrics"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestTuneGCPercent(t *testing.T) {
@@ -38,5 +40,5 @@ func TestTuneGCPercent(t *testing.T) {
 	collectUntil("a large heap", func() bool { return percent() == 100 })
 	runtime.KeepAlive(large)
 	cancel()
-	<-ended
+	nodetest.Receive(t, ended)
 }

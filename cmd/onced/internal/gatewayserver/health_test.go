@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
@@ -20,7 +21,6 @@ func TestHealthWithTheUpstream(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	t.Parallel()
 	noCluster := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) })
 	status := func(g *running, path string) int {
 		res, err := http.Get("http://" + g.admin + path)
@@ -32,11 +32,14 @@ func TestHealthWithTheUpstream(t *testing.T) {
 	}
 
 	var serves atomic.Bool
-	g := start(t, configure(t, noCluster, func(w http.ResponseWriter, _ *http.Request) {
+	c := configure(t, noCluster, func(w http.ResponseWriter, _ *http.Request) {
 		if !serves.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
-	}, `upstream-ready = "/ready"`))
+	}, `upstream-ready = "/ready"`)
+	var g *running
+	nodetest.ShortenTimeouts(time.Millisecond, func() { g = start(t, c) }) // it waits for the cluster
+	t.Parallel()
 	if with, without := status(g, "/healthz?upstream"), status(g, "/healthz"); with != 503 || without != 200 {
 		t.Errorf("while the service is not ready: %d with it, %d without", with, without)
 	}

@@ -66,9 +66,9 @@ func start(t *testing.T, c *Config) *running {
 		result <- Serve(ctx, c, slog.New(slog.NewTextHandler(r, nil)), func(s string) { summary <- s })
 		close(summary)
 	}()
-	r.ended = sync.OnceValue(func() error { return <-result })
+	r.ended = sync.OnceValue(func() error { return nodetest.Receive(t, result) })
 	t.Cleanup(func() { _ = r.ended() })
-	m := regexp.MustCompile(`gateway on (\S+), admin on (\S+): `).FindStringSubmatch(<-summary)
+	m := regexp.MustCompile(`gateway on (\S+), admin on (\S+): `).FindStringSubmatch(nodetest.Receive(t, summary))
 	if m == nil {
 		t.Fatal(r.ended())
 	}
@@ -144,13 +144,13 @@ func TestStop_WaitsAsLongAsTheRouteAllows(t *testing.T) {
 	arrived, end := make(chan struct{}), make(chan struct{})
 	c := configure(t, oncedtest.New(t), func(w http.ResponseWriter, _ *http.Request) {
 		close(arrived)
-		<-end
+		nodetest.Receive(t, end)
 		w.WriteHeader(201)
 	}, `upstream-timeout = "2m"`)
 	c.minDrainTime = time.Millisecond
 	g := start(t, c)
 	go func() {
-		<-arrived
+		nodetest.Receive(t, arrived)
 		g.stop()
 		<-time.After(300 * time.Millisecond) // the work outlasts minDrainTime
 		close(end)
