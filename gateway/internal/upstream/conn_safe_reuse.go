@@ -52,8 +52,8 @@ const readerWait = time.Second
 // waits until the reader has read everything, and fails if that does not happen.
 type safeReuseConn struct {
 	net.Conn
-	raw         syscall.RawConn // nil: the connection cannot be checked for unread data
-	readStarted chan struct{}   // signals that the reader wants more
+	raw     syscall.RawConn // nil: the connection cannot be checked for unread data
+	changed chan struct{}   // signals that the reader wants more, or that the connection is closed
 
 	mu       sync.Mutex         // guards all below, and the fields of each requestWriteState
 	readSize int                // how much the reader is waiting for; 0: it is not waiting
@@ -77,7 +77,7 @@ type requestWriteState struct {
 
 // newSafeReuseConn wraps a connection, with or without TLS.
 func newSafeReuseConn(c net.Conn) *safeReuseConn {
-	u := &safeReuseConn{Conn: c, readStarted: make(chan struct{}, 1)}
+	u := &safeReuseConn{Conn: c, changed: make(chan struct{}, 1)}
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn()
 	}
@@ -91,10 +91,7 @@ func (c *safeReuseConn) Read(p []byte) (int, error) {
 	c.mu.Lock()
 	c.readSize = len(p)
 	c.mu.Unlock()
-	select {
-	case c.readStarted <- struct{}{}:
-	default:
-	}
+	c.wakeWriter()
 	n, err := c.Conn.Read(p)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,7 +127,15 @@ func (c *safeReuseConn) Close() error {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
+	c.wakeWriter()
 	return c.Conn.Close()
+}
+
+func (c *safeReuseConn) wakeWriter() {
+	select {
+	case c.changed <- struct{}{}:
+	default:
+	}
 }
 
 // countWrittenBytes adds n bytes to the present request, and returns the error of an earlier write.
@@ -183,7 +188,7 @@ func (c *safeReuseConn) waitUntilSafeToWrite() bool {
 			late = time.After(timeouts.Of(readerWait))
 		}
 		select {
-		case <-c.readStarted:
+		case <-c.changed:
 		case <-late:
 			return c.wasSentElseCancel(t)
 		}
@@ -196,7 +201,7 @@ func (c *safeReuseConn) checkSafeToWrite(t *requestWriteState) (sent, known bool
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !t.sent && !t.void {
-		if !t.fresh && c.readSize == 0 && c.readErr == nil {
+		if !t.fresh && c.readSize == 0 && c.readErr == nil && !c.closed {
 			return false, false
 		}
 		t.sent = t.fresh || !c.notReusable && c.readSize >= readBufferSize && !c.hasUnreadData()
