@@ -9,6 +9,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/pace"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // The bounds of one page of a search. Other listings wait while it runs.
@@ -124,7 +125,7 @@ func (c *call) serveRecordSearch() *reply {
 // scanSearchPage fills the page of q, and returns the cursor of the next. It takes at most a quarter of
 // one processor.
 func (c *call) scanSearchPage(v *fsm.View, q *searchQuery, now fsm.Moment) (cursor string) {
-	pacer, end := pace.Begin(pace.Quarter), time.Now().Add(maxSearchPageTime)
+	pacer, end := pace.Begin(pace.Quarter), time.Now().Add(timeouts.Of(maxSearchPageTime))
 	q.Pause = func() bool {
 		pacer.Rest(c.r.Context())
 		return c.r.Context().Err() == nil && time.Now().Before(end)

@@ -3,6 +3,8 @@ package fsguard
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // maxReloadWait is how long callers wait for a reload. Then they go on with what they have.
@@ -23,7 +25,7 @@ func (r *Reloader) Start(path string, reload func()) {
 	}
 	go func() {
 		reload()
-		r.slow.Store(time.Since(c.began) > maxReloadWait)
+		r.slow.Store(time.Since(c.began) > timeouts.Of(maxReloadWait))
 		r.running.Store(nil)
 		close(c.done)
 	}()
@@ -35,7 +37,7 @@ func (r *Reloader) Wait() {
 	if c == nil || r.slow.Load() {
 		return
 	}
-	timer := time.NewTimer(maxReloadWait - time.Since(c.began))
+	timer := time.NewTimer(timeouts.Of(maxReloadWait) - time.Since(c.began))
 	defer timer.Stop()
 	select {
 	case <-c.done:

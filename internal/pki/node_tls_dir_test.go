@@ -5,11 +5,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 func TestANodeChoosesItsFiles(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testANodeChoosesItsFiles)
+}
+
+func testANodeChoosesItsFiles(t *testing.T) {
 	ca, root, err := NewAuthority("c-1", time.Now())
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -143,6 +144,10 @@ func TestRenew(t *testing.T) {
 // A Source uses new files if they are valid, and otherwise keeps the former ones.
 func TestSourceFollowsItsFiles(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testSourceFollowsItsFiles)
+}
+
+func testSourceFollowsItsFiles(t *testing.T) {
 	dir := t.TempDir()
 	a, ca := newCluster(t, "c-1")
 	put := func(name string, b []byte) {

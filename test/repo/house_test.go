@@ -49,7 +49,7 @@ var arrows = map[string][]string{
 	"internal/pace":                    {},
 	"internal/fsowner":                 {},
 	"cmd/onced/internal/execchild":     {"client"},
-	"internal/fsguard":                 {},
+	"internal/fsguard":                 {"internal/timeouts"},
 	"internal/sleep":                   {},
 	"internal/timeouts":                {},
 	"internal/subsets":                 {},
