@@ -46,7 +46,7 @@ race:
 # The pattern passes through the environment, so that neither make nor the shell reads its $ and |.
 stress: export STRESS_TESTS := $(value TESTS)
 stress: ## PACKAGES, or their TESTS, repeated under load until their process was stopped STOPS times
-	@$(AS_GATE) $(GO) build -o bin/ ./tools/stress && exec bin/stress -run "$$STRESS_TESTS" -stops $(STOPS) $(PACKAGES)
+	@$(AS_GATE) $(GO) build -o bin/ ./tools/stress && exec bin/stress -run "$$STRESS_TESTS" -stops=$(STOPS) $(PACKAGES)
 
 lint:
 	$(AS_GATE) scripts/lint-go.sh vet

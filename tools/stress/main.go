@@ -85,7 +85,9 @@ func (p plan) stressAll(ctx context.Context, folders []string, out io.Writer) er
 				fmt.Fprintf(out, "FAIL %s: %v\n", folder, err)
 			case done.tests > 0:
 				passed++
-				fmt.Fprintf(out, "ok   %s: tests %d, runs %d, stops %d\n", folder, done.tests, done.runs, done.stops)
+				fmt.Fprintf(out, "ok   %s: passed %d, skipped %d, runs %d, stops %d\n", folder, done.tests, done.skipped, done.runs, done.stops)
+			case done.skipped > 0:
+				fmt.Fprintf(out, "skip %s: all tests were skipped in run %d\n", folder, done.runs)
 			}
 			return nil
 		})
@@ -97,7 +99,7 @@ func (p plan) stressAll(ctx context.Context, folders []string, out io.Writer) er
 	case len(failed) > 0:
 		return fmt.Errorf("these packages failed: %v", failed)
 	case passed == 0:
-		return fmt.Errorf("no test ran in %v: none matches %q, or all were skipped", folders, p.tests)
+		return fmt.Errorf("no test ran in %v: there is none, none matches TESTS, or all were skipped", folders)
 	}
 	return nil
 }

@@ -10,15 +10,15 @@ func TestStress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	const sample = "./testdata/sample"
+	const sample = "testdata/sample"
 	for name, c := range map[string]struct {
 		folder, tests string
 		fails         bool
 		says          string
 	}{
-		"a steady test passes":                 {sample, "TestEndsAfterAStop", false, "ok   " + sample + ": tests 1, runs "},
+		"a steady test passes":                 {sample, "TestEndsAfterAStop", false, "ok   " + sample + ": passed 1, skipped 0"},
 		"a stop fails a test that needs speed": {sample, "TestLogs|TestNeedsSpeed", true, "--- FAIL: TestNeedsSpeed"},
-		"a skipped test has not passed":        {sample, "TestSkips", true, "no test ran"},
+		"a skipped test has not passed":        {sample, "TestSkips", true, "skip " + sample},
 		"a mistyped subtest has not passed":    {sample, "TestLogs/typo", true, "no test ran"},
 		"a mistyped folder is named":           {"./typo/...", "", true, "./typo"},
 	} {
@@ -41,7 +41,7 @@ func TestStress(t *testing.T) {
 
 func TestAQuickTestIsRepeatedUntilAllStopsHaveFallen(t *testing.T) {
 	t.Parallel()
-	done, err := plan{tests: "TestEndsAfterAStop", stops: 5, stopFor: 20 * time.Millisecond}.stressPackage(t.Context(), "./testdata/sample")
+	done, err := plan{tests: "TestEndsAfterAStop", stops: 5, stopFor: 20 * time.Millisecond}.stressPackage(t.Context(), "testdata/sample")
 	if err != nil || done.stops < 5 {
 		t.Errorf("%+v, %v, want at least 5 stops", done, err)
 	}
@@ -62,5 +62,16 @@ panic: afterwards
 	const want = "=== TestBad\n    x_test.go:1: the cause\n--- FAIL: TestBad (0.00s)\npanic: afterwards\n"
 	if got := withoutPassedTests(verbose); got != want {
 		t.Errorf("shown:\n%s\nwant:\n%s", got, want)
+	}
+}
+
+func TestStopsEndWithTheLastTest(t *testing.T) {
+	t.Parallel()
+	ended := false
+	output := &watchedOutput{testBegan: make(chan struct{}), testsEnded: func() { ended = true }}
+	for _, line := range []string{"=== RUN   TestA\n", "--- PASS: TestA (0.00s)\n", "PASS\n"} {
+		if _, _ = output.Write([]byte(line)); ended != (line == "PASS\n") {
+			t.Errorf("after %q the tests count as ended: %t", line, ended)
+		}
 	}
 }

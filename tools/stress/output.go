@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"regexp"
 	"strings"
 )
@@ -44,4 +45,24 @@ func withoutPassedTests(output string) string {
 		}
 	}
 	return kept.String()
+}
+
+// watchedOutput keeps what a test binary prints, and closes testBegan at its first test.
+type watchedOutput struct {
+	text       bytes.Buffer
+	testBegan  chan struct{}
+	testsEnded func() // what TestMain does after that must not use up the stops
+	closed     bool
+}
+
+func (w *watchedOutput) Write(b []byte) (int, error) {
+	w.text.Write(b)
+	if !w.closed && bytes.Contains(w.text.Bytes(), []byte("=== RUN ")) {
+		w.closed = true
+		close(w.testBegan)
+	}
+	if bytes.HasPrefix(b, []byte("PASS\n")) || bytes.Contains(b, []byte("\nPASS\n")) {
+		w.testsEnded()
+	}
+	return len(b), nil
 }

@@ -12,27 +12,30 @@ import (
 // listPackages returns those folders that have tests. A folder may end in /..., and may belong to
 // any module.
 func listPackages(ctx context.Context, folders []string) ([]string, error) {
-	here, err := os.Getwd()
-	if err != nil {
-		return nil, err
-	}
-
 	var packages []string
 	for _, folder := range folders {
 		pattern := "."
-		if top, ok := strings.CutSuffix(folder, "/..."); ok {
+		if top, ok := strings.CutSuffix(strings.TrimSuffix(folder, "/"), "/..."); ok {
 			folder, pattern = top, "./..."
 		}
+		absolute, err := filepath.Abs(folder)
+		if err == nil {
+			_, err = os.Stat(folder)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("PACKAGES must name folders, such as ./gateway: %w", err)
+		}
+
 		listed, err := runGo(ctx, folder, "list", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}", pattern)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", folder, err)
 		}
 		for line := range strings.Lines(listed) {
-			relative, err := filepath.Rel(here, strings.TrimSuffix(line, "\n"))
+			relative, err := filepath.Rel(absolute, strings.TrimSuffix(line, "\n"))
 			if err != nil {
 				return nil, err
 			}
-			packages = append(packages, "./"+relative)
+			packages = append(packages, filepath.Join(folder, relative))
 		}
 	}
 	return packages, nil

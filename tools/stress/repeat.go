@@ -1,13 +1,13 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -16,7 +16,7 @@ import (
 )
 
 // tally counts what a package has passed.
-type tally struct{ tests, runs, stops int }
+type tally struct{ tests, skipped, runs, stops int }
 
 // stressPackage repeats the tests of a folder until they were stopped often enough, or one fails.
 func (p plan) stressPackage(ctx context.Context, folder string) (done tally, err error) {
@@ -39,6 +39,7 @@ func (p plan) stressPackage(ctx context.Context, folder string) (done tally, err
 		if err != nil {
 			return done, fmt.Errorf("run %d: %w\n%s", done.runs, err, withoutPassedTests(run.output))
 		}
+		done.skipped = strings.Count(run.output, "--- SKIP: ")
 		if done.tests = countPassedTests(run.output); done.tests == 0 {
 			break
 		}
@@ -51,20 +52,23 @@ func (p plan) stressPackage(ctx context.Context, folder string) (done tally, err
 type testRun struct {
 	output string
 	stops  int
-	awake  time.Duration // from its first test to its end, without the stops
+	awake  time.Duration // from its first test to its last, without the stops
 }
 
 // runOnce runs a test binary, and stops it again and again. Programs that it starts are not stopped.
 func (p plan) runOnce(ctx context.Context, folder, binary string, firstStop time.Duration) (run testRun, err error) {
-	output := &watchedOutput{testBegan: make(chan struct{})}
+	running, ended := context.WithCancel(ctx)
+	defer ended()
+	output := &watchedOutput{testBegan: make(chan struct{}), testsEnded: ended}
 	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.paniconexit0", "-test.timeout=30m", "-test.run="+p.tests)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = folder, output, output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Minute // a program that a test leaves behind may hold the output open
 	if err := cmd.Start(); err != nil {
 		return run, err
 	}
 
-	running, exited := context.WithCancel(ctx)
 	var stopper sync.WaitGroup
 	stopper.Go(func() {
 		select {
@@ -76,37 +80,22 @@ func (p plan) runOnce(ctx context.Context, folder, binary string, firstStop time
 		}
 	})
 	err = cmd.Wait()
-	exited()
+	ended()
 	stopper.Wait()
 	run.output = output.text.String()
 	return run, err
 }
 
-// stopRepeatedly returns when running ends. A stop counts only if the process outlives it.
+// stopRepeatedly returns when running ends. A stop counts only if the tests outlive it.
 func (p plan) stopRepeatedly(running context.Context, process *os.Process, firstStop time.Duration) (stops int) {
 	for wait := firstStop; sleep.For(running, wait) == nil; wait = p.stopFor/2 + rand.N(p.stopFor) {
-		if process.Signal(syscall.SIGSTOP) != nil || sleep.For(running, p.stopFor) != nil {
+		if process.Signal(syscall.SIGSTOP) != nil {
 			break
 		}
-		if process.Signal(syscall.SIGCONT) == nil {
+		outlived := sleep.For(running, p.stopFor) == nil
+		if process.Signal(syscall.SIGCONT) == nil && outlived {
 			stops++
 		}
 	}
 	return stops
-}
-
-// watchedOutput keeps what a test binary prints, and closes testBegan at its first test.
-type watchedOutput struct {
-	text      bytes.Buffer
-	testBegan chan struct{}
-	closed    bool
-}
-
-func (w *watchedOutput) Write(b []byte) (int, error) {
-	w.text.Write(b)
-	if !w.closed && bytes.Contains(w.text.Bytes(), []byte("=== RUN ")) {
-		w.closed = true
-		close(w.testBegan)
-	}
-	return len(b), nil
 }
