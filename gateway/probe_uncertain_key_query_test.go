@@ -21,11 +21,10 @@ type shop struct {
 	mu     sync.Mutex // guards all below
 	orders map[string]int
 	asked  []string      // the URLs of the questions
+	begun  atomic.Bool   // an order has arrived
 	goOn   chan struct{} // orders that were started take effect when it is closed
 	finish func()        // closes it
 	say    func(w http.ResponseWriter, times int)
-
-	hangsUpFirst bool // the connection of an order breaks before the order takes effect
 }
 
 func newShop(t testing.TB) (*shop, string) {
@@ -59,11 +58,7 @@ func (s *shop) serve(w http.ResponseWriter, r *http.Request) {
 		s.say(w, s.orders[r.PathValue("key")+strings.TrimPrefix(r.URL.Path, "/orders/by-key/")])
 		return
 	}
-	if s.hangsUpFirst {
-		if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
-			conn.Close()
-		}
-	}
+	s.begun.Store(true)
 	<-s.goOn
 	s.mu.Lock()
 	s.orders[r.Header.Get("Idempotency-Key")]++
@@ -133,15 +128,24 @@ func TestProbe_StillUnderWay(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	s, url := newShop(t)
-	s.say, s.hangsUpFirst = say404, true
 	rule := probing("/orders/by-key/{key}")
 	rule.Probe.Statuses = []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}}
 	rule.Probe.FinalAfter = 10 * time.Minute
-	f := newFront(t, url, rule)
-	f.probe()
-	done := f.guard.ExpectTimeout(gateway.OfVerdict)
-	f.is(f.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
+	var s *shop
+	var f *front
+	var url string
+	var done func()
+	for rule.Timeout = range nodetest.GrowingTimeouts(50 * time.Millisecond) {
+		s, url = newShop(t)
+		s.say = say404
+		f = newFront(t, url, rule)
+		f.probe()
+		done = f.guard.ExpectTimeout(gateway.OfVerdict)
+		if g := f.post("/orders", "order-0001", "{}"); s.begun.Load() {
+			f.is(g, 504, "idempotency_uncertain")
+			break
+		}
+	}
 	f.set(func() { f.ahead = 24 * time.Hour }) // the lease ended long ago, but the clocks of the nodes do not decide how long ago
 	before := s.questions()
 	g := f.is(f.post("/orders", "order-0001", "{}"), 409, "idempotency_uncertain")

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -349,7 +348,7 @@ func newEdgeOn(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Opt
 		transport.CloseIdleConnections()
 		_ = server.Close()
 		nodetest.Receive(t, served)
-		for end := time.Now().Add(nodetest.Limit); e.node.state.held.Load() != 0; runtime.Gosched() {
+		for end := time.Now().Add(nodetest.Limit); e.node.state.held.Load() != 0; time.Sleep(time.Millisecond) {
 			if time.Now().After(end) { // a caller that disconnected may have left one for a moment
 				t.Errorf("%d views were not released", e.node.state.held.Load())
 				return

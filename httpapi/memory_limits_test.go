@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -46,7 +48,11 @@ func TestABatchReadsTheResponsesThatItHasMemoryFor(t *testing.T) {
 
 func TestLargeBodiesShareOneLimit(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	synctest.Test(t, testLargeBodiesShareOneLimit)
+}
+
+func testLargeBodiesShareOneLimit(t *testing.T) {
+	e := newEdgeOnPipes(t, func(o *Options) { o.RequestTimeout = time.Second })
 	large := func(key string) string {
 		return fmt.Sprintf(`{"key":%q,"wait":"1s","request":%q}`, key, strings.Repeat("x", 2*largeBodyThreshold))
 	}
@@ -56,7 +62,7 @@ func TestLargeBodiesShareOneLimit(t *testing.T) {
 		t.Fatal("a body that was answered still counts")
 	}
 	e.unchanged(func() {
-		e.post("reserve", large("large-0002"), "Onced-Timeout", "1s").problem(503, idem.CodeOverloaded)
+		e.post("reserve", large("large-0002")).problem(503, idem.CodeOverloaded)
 	})
 	e.post("reserve", `{"key":"small-0001"}`).ok(201)
 	e.namespace("other", `{}`)

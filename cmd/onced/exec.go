@@ -134,7 +134,7 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	defer signals.Stop()
 	child := &execchild.Child{
 		Args: args, Stdin: a.stdin, Stdout: unwrapEscapingWriter(a.stdout), Stderr: unwrapEscapingWriter(a.stderr), Warnings: a.stderr,
-		Signals: signals, RecordLimit: fetchExecOutputLimit(ctx, c, o.timeout),
+		Signals: signals, RecordLimit: fetchExecOutputLimit(ctx, c),
 	}
 	out, err := client.Do(ctx, c, client.Call{
 		Key: o.key, Operation: o.operation, Request: execRequestForFingerprint(args),
@@ -321,8 +321,8 @@ func manualExecCommitCommandLine(err error, o execOptions, exitCode int) string 
 }
 
 // fetchExecOutputLimit returns how many bytes of output are kept.
-func fetchExecOutputLimit(ctx context.Context, c *client.Client, timeout time.Duration) int {
-	ctx, cancel := context.WithTimeout(ctx, min(timeout, timeouts.Of(2*time.Second)))
+func fetchExecOutputLimit(ctx context.Context, c *client.Client) int {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	ns, err := c.GetNamespace(ctx)
 	if err != nil || ns.Policy.MaxResponseBytes == nil {
