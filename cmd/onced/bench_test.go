@@ -7,7 +7,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,36 +19,68 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// benchNode responds to every call of the API with status and body, and is well.
-func benchNode(t *testing.T, status int, body string) (endpoint string, calls *atomic.Int64) {
-	t.Helper()
-	calls = &atomic.Int64{}
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Onced-Node", "n1")
-		_, _ = io.Copy(io.Discard, r.Body)
-		if r.Method == http.MethodPost {
-			calls.Add(1)
-			w.WriteHeader(status)
-			fmt.Fprint(w, body)
-		}
-	}))
-	t.Cleanup(s.Close)
-	return s.URL, calls
+// benchMock responds to every call of the API with one status and body, and is well.
+type benchMock struct {
+	url        string
+	calls      atomic.Int64
+	askedTwice atomic.Bool // a key was reserved twice
 }
 
-func benchArgs(workload, endpoint string, more ...string) []string {
-	return append([]string{"bench", workload, "--endpoints", endpoint, "--clients", "4", "--for", "100ms", "--warmup", "0s"}, more...)
+var keyOfBenchCall = regexp.MustCompile(`"key":"[^"]*"`)
+
+// newBenchMock returns a mock that cuts the connection of each call if status is 0.
+func newBenchMock(t *testing.T, status int, body string) *benchMock {
+	t.Helper()
+	m := &benchMock{}
+	var keys sync.Map
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Onced-Node", "n1")
+		sent, _ := io.ReadAll(r.Body)
+		if r.Method != http.MethodPost {
+			return
+		}
+		m.calls.Add(1)
+		if strings.HasSuffix(r.URL.Path, "/reserve") {
+			if _, known := keys.LoadOrStore(string(keyOfBenchCall.Find(sent)), true); known {
+				m.askedTwice.Store(true)
+			}
+		}
+		if status == 0 {
+			panic(http.ErrAbortHandler)
+		}
+		w.WriteHeader(status)
+		fmt.Fprint(w, body)
+	}))
+	t.Cleanup(s.Close)
+	m.url = s.URL
+	return m
+}
+
+func (m *benchMock) wasCalled() bool { return m.calls.Load() > 0 }
+
+// benchUntil returns the first run of onced bench that was long enough for the mock.
+func (m *benchMock) benchUntil(t *testing.T, enough func() bool, args ...string) (got ran) {
+	t.Helper()
+	for length := range nodetest.GrowingTimeouts(100 * time.Millisecond) {
+		got = runCommand(t, nil, "", slices.Concat([]string{"bench"}, args, []string{"--endpoints", m.url, "--clients", "4", "--for", length.String(), "--warmup", "0s"})...)
+		if enough() {
+			break
+		}
+	}
+	return got
 }
 
 // A cluster that grants one key twice fails the run, whatever else went well.
 func TestBenchFailsOnADoubleGrant(t *testing.T) {
 	t.Parallel()
-	liar, _ := benchNode(t, http.StatusCreated, `{"outcome":"reserved","token":"12345"}`)
-	got := runCommand(t, nil, "", benchArgs("storm", liar, "--slo", "p50<10s")...)
+	const grant = `{"outcome":"reserved","token":"12345"}`
+	liar := newBenchMock(t, http.StatusCreated, grant)
+	got := liar.benchUntil(t, liar.askedTwice.Load, "storm", "--slo", "p50<10s")
 	if got.code != exitInternal || !strings.Contains(got.stderr, "safety violation") || !strings.Contains(got.stdout, "granted_again") {
 		t.Errorf("%+v", got)
 	}
-	if got := runCommand(t, nil, "", benchArgs("storm", liar, "-o", "json")...); got.code != exitInternal || strings.Contains(got.stdout, `"doubleGrants":0`) {
+	liar = newBenchMock(t, http.StatusCreated, grant)
+	if got := liar.benchUntil(t, liar.askedTwice.Load, "storm", "-o", "json"); got.code != exitInternal || strings.Contains(got.stdout, `"doubleGrants":0`) {
 		t.Errorf("%+v", got)
 	}
 }
@@ -53,50 +88,40 @@ func TestBenchFailsOnADoubleGrant(t *testing.T) {
 // How a run ends in which nothing was done.
 func TestBenchExitCodes(t *testing.T) {
 	t.Parallel()
-	unavailable, _ := benchNode(t, http.StatusServiceUnavailable, `{"code":"idempotency_unavailable"}`)
-	denied, _ := benchNode(t, http.StatusTooManyRequests, `{"code":"quota_exceeded"}`)
+	const unavailable, denied = `{"code":"idempotency_unavailable"}`, `{"code":"quota_exceeded"}`
 	for _, c := range []struct {
-		workload, endpoint string
-		code               int
-		in                 string
+		workload string
+		status   int
+		body     string
+		code     int
+		in       string
 	}{
-		{"reserve", unavailable, exitUnavailable, "idempotency_unavailable"},
-		{"reserve", denied, exitDenied, "quota_exceeded"},
-		{"replay", unavailable, exitUnavailable, "after 0 of 10000 keys"}, // while keys are made
+		{"reserve", 503, unavailable, exitUnavailable, "idempotency_unavailable"},
+		{"reserve", 429, denied, exitDenied, "quota_exceeded"},
+		{"replay", 503, unavailable, exitUnavailable, "after 0 of 10000 keys"}, // while keys are made
+		{"reserve", 0, "", exitUnavailable, "no call got a response"},
 	} {
-		if got := runCommand(t, nil, "", benchArgs(c.workload, c.endpoint)...); got.code != c.code || !strings.Contains(got.stderr, c.in) {
+		node := newBenchMock(t, c.status, c.body)
+		if got := node.benchUntil(t, node.wasCalled, c.workload); got.code != c.code || !strings.Contains(got.stderr, c.in) {
 			t.Errorf("%s: %+v, want %d and %q", c.workload, got, c.code, c.in)
 		}
-	}
-	// It responded once, and then no more.
-	hijack := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Onced-Node", "n1")
-		if r.Method == http.MethodPost {
-			if c, _, err := w.(http.Hijacker).Hijack(); err == nil {
-				c.Close()
-			}
-		}
-	}))
-	t.Cleanup(hijack.Close)
-	if got := runCommand(t, nil, "", benchArgs("reserve", hijack.URL)...); got.code != exitUnavailable || !strings.Contains(got.stderr, "no call got a response") {
-		t.Errorf("%+v", got)
 	}
 }
 
 // Ctrl-C gives the figures so far.
 func TestBenchInterrupted(t *testing.T) {
 	t.Parallel()
-	node, calls := benchNode(t, http.StatusCreated, `{"outcome":"reserved","token":"12345"}`)
+	node := newBenchMock(t, http.StatusCreated, `{"outcome":"reserved","token":"12345"}`)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	defer cancel()
 	var stdout, stderr syncBuffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	done := make(chan int, 1)
 	go func() {
-		done <- a.run(ctx, "bench", "reserve", "--endpoints", node, "--for", "1h", "--warmup", "0s", "-o", "json", "--clients", "2")
+		done <- a.run(ctx, "bench", "reserve", "--endpoints", node.url, "--for", "1h", "--warmup", "0s", "-o", "json", "--clients", "2")
 	}()
 	eventually(t, "calls", func() error {
-		if n := calls.Load(); n < 10 {
+		if n := node.calls.Load(); n < 10 {
 			return fmt.Errorf("%d calls", n)
 		}
 		return nil

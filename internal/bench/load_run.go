@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // Grace is how long calls may still take that are under way at the end of a run.
@@ -89,7 +91,7 @@ func (l Load) Run(ctx context.Context, progress func(Progress)) (*Result, error)
 	r.reportProgressUntilEnd(ctx, l, workers, &meter, progress)
 	close(stop)
 	finish := time.Now()
-	grace := Grace
+	grace := timeouts.Of(Grace)
 	if ctx.Err() != nil {
 		grace = time.Second // a user who stops the run does not want to wait
 	}

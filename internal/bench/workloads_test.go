@@ -122,23 +122,42 @@ func counted(grants, commits, replays *atomic.Int64) func(http.Handler) http.Han
 // The storm must find a node that grants a key twice.
 func TestStormFindsDoubleGrants(t *testing.T) {
 	t.Parallel()
-	var calls atomic.Int64
+	// A second client asks for the key while the first one commits it.
+	var second atomic.Pointer[Op]
 	liar := func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if strings.HasSuffix(r.URL.Path, "/reserve") && calls.Add(1)%4 == 0 {
+			if strings.HasSuffix(r.URL.Path, "/reserve") {
 				_, _ = io.Copy(io.Discard, r.Body)
 				w.WriteHeader(http.StatusCreated)
 				fmt.Fprint(w, `{"outcome":"reserved","token":"1234567","attempt":1}`)
 				return
 			}
+			if op := second.Swap(nil); op != nil {
+				if _, err := (*op)(t.Context()); err != responseCodeError(codeGrantedAgain) {
+					t.Errorf("the second grant counts as %v, want %s", err, codeGrantedAgain)
+				}
+			}
 			h.ServeHTTP(w, r)
 		})
 	}
 	o := &Onced{Endpoints: []string{startNode(t, liar)}}
-	r := runShort(t, o, "storm", 8)
-	if o.DoubleGrants() == 0 || o.Storm().DoubleGrants != o.DoubleGrants() || r.Errors[codeGrantedAgain] == 0 {
-		t.Errorf("%d double grants, %+v", o.DoubleGrants(), r)
+	start, err := o.Start("storm")
+	if err != nil {
+		t.Fatal(err)
 	}
+	var clients [2]Op
+	for i := range clients {
+		if clients[i], err = start(i); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	second.Store(&clients[1])
+	_, _ = clients[0](t.Context()) // the node behind the liar refuses its commit
+	if o.DoubleGrants() != 1 || o.Storm().DoubleGrants != 1 {
+		t.Errorf("%d double grants, and the storm has %+v, want 1", o.DoubleGrants(), o.Storm())
+	}
+
 	honest := &Onced{Endpoints: []string{startNode(t, nil)}}
 	if runShort(t, honest, "storm", 8); honest.DoubleGrants() != 0 {
 		t.Errorf("%d double grants of a node that gave none", honest.DoubleGrants())
