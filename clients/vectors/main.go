@@ -5,6 +5,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	_ "embed"
 	"fmt"
 	"io"
@@ -27,7 +28,11 @@ var file []byte
 const lateCalls = 5 * time.Second
 
 func main() {
-	p, err := newPlayer(file)
+	gone, err := newDeadEnd()
+	if err != nil {
+		log.Fatal(err)
+	}
+	p, err := newPlayer(file, listen, gone)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -44,12 +49,12 @@ type player struct {
 	order []*played
 }
 
-func newPlayer(b []byte) (*player, error) {
+func newPlayer(b []byte, listen func(http.Handler) (url string, err error), gone deadEnd) (*player, error) {
 	cases, err := read(b)
 	if err != nil {
 		return nil, err
 	}
-	p := &player{cases: map[string]*played{}}
+	p := &player{gone: gone, cases: map[string]*played{}}
 	for i := range cases {
 		c := &played{vector: &cases[i], Key: fmt.Sprintf("vector-%04d", i+1), changed: make(chan struct{})}
 		p.cases[c.Key] = c
@@ -61,9 +66,6 @@ func newPlayer(b []byte) (*player, error) {
 			return nil, err
 		}
 		p.nodes = append(p.nodes, url)
-	}
-	if p.gone, err = newDeadEnd(); err != nil {
-		return nil, err
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /cases", p.list)
@@ -161,14 +163,9 @@ func (p *player) result(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	late := time.NewTimer(lateCalls)
-	defer late.Stop()
-	over := make(chan struct{})
-	go func() {
-		<-late.C
-		close(over)
-	}()
-	c.await(over, func() bool { return c.answered >= len(c.Calls) })
+	late, cancel := context.WithTimeout(context.Background(), lateCalls)
+	defer cancel()
+	c.await(late.Done(), func() bool { return c.answered >= len(c.Calls) })
 	status, wrong := http.StatusOK, c.judge(b)
 	if len(wrong) > 0 {
 		status = http.StatusConflict

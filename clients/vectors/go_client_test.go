@@ -1,4 +1,4 @@
-package client_test
+package main
 
 import (
 	"bytes"
@@ -7,50 +7,44 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/idem"
 )
 
-// TestVectors runs the test cases that the clients of all languages share.
+var errBroke = errors.New("it broke")
+
+// TestVectors plays the cases with the Go client. Their leases are short, so time is virtual.
 func TestVectors(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	t.Parallel()
-	program := filepath.Join(nodetest.Build(t, "vectors", "./clients/vectors"), "vectors")
-	url := nodetest.StartProgram(t, program).Says("http")
-	var cases []vector
-	ask(t, "GET", url+"/cases", nil, &cases)
-	t.Run("cases", func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := newPipeNetwork(t)
+		p, err := newPlayer(file, network.listen, deadEnd{url: "http://127.0.0.1:1"})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		var cases []assignment
+		network.ask(t, "GET", p.url+"/cases", nil, &cases)
 		for _, v := range cases {
-			t.Run(v.Name, func(t *testing.T) {
-				t.Parallel()
-				var wrong []string
-				if ask(t, "POST", v.Result, v.play(t), &wrong); len(wrong) > 0 {
-					t.Errorf("%q", wrong)
-				}
-			})
+			var wrong []string
+			if network.ask(t, "POST", v.Result, v.play(t, network), &wrong); len(wrong) > 0 {
+				t.Errorf("%s: %q", v.Name, wrong)
+			}
+		}
+
+		var wrong []string
+		if network.ask(t, "GET", p.url+"/verdict", nil, &wrong); len(wrong) > 0 {
+			t.Errorf("at the end: %q", wrong)
 		}
 	})
-	var wrong []string
-	if ask(t, "GET", url+"/verdict", nil, &wrong); len(wrong) > 0 {
-		t.Errorf("%q", wrong)
-	}
 }
 
-// vector is one case, as clients/vectors sends it to a driver.
-type vector struct {
-	Name, Token, Key, Operation, Request, Wait, Run, Result string
-	Endpoints                                               []string
-}
-
-func ask(t *testing.T, method, url string, body, answer any) {
+func (n *pipeNetwork) ask(t *testing.T, method, url string, body, answer any) {
 	t.Helper()
 	b, err := json.Marshal(body)
 	if err != nil {
@@ -60,7 +54,7 @@ func ask(t *testing.T, method, url string, body, answer any) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := n.newTransport().RoundTrip(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,8 +68,8 @@ func ask(t *testing.T, method, url string, body, answer any) {
 }
 
 // play makes the guarded call of a case, and returns how it ended.
-func (v *vector) play(t *testing.T) map[string]any {
-	c, err := client.New(client.WithEndpoints(v.Endpoints...), client.WithToken(v.Token), client.WithoutDiscovery())
+func (v *assignment) play(t *testing.T, network *pipeNetwork) map[string]any {
+	c, err := client.New(client.WithEndpoints(v.Endpoints...), client.WithToken(v.Token), client.WithoutDiscovery(), client.WithTransport(network.newTransport()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +81,7 @@ func (v *vector) play(t *testing.T) map[string]any {
 			Raises, Code      string
 			Returns, Response jsontext.Value
 		}
-		ask(t, "GET", v.Run, nil, &does)
+		network.ask(t, "GET", v.Run, nil, &does)
 		switch does.Raises {
 		case "":
 			return does.Returns, nil
@@ -113,5 +107,9 @@ func (v *vector) play(t *testing.T) map[string]any {
 	case errors.Is(err, client.ErrUncertain):
 		return map[string]any{"error": "idempotency_uncertain"}
 	}
-	return map[string]any{"error": problem(t, err).Code}
+	problem, ok := errors.AsType[*idem.Error](err)
+	if !ok {
+		t.Fatalf("%s: an error without a code: %v", v.Name, err)
+	}
+	return map[string]any{"error": problem.Code}
 }
