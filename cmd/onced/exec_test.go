@@ -39,13 +39,13 @@ func TestExecInDoubt(t *testing.T) {
 	}
 }
 
-// revokingNode serves a cluster that revokes the API token "old" when it has granted a claim.
-// It counts the refused calls by their verb.
-func revokingNode(t *testing.T, cluster *oncedtest.Cluster, refused map[string]*atomic.Int32) (url string) {
+// revokingNode serves a cluster that revokes the API token "old" once it has granted a claim and
+// due returns true. It counts the refused calls by their verb.
+func revokingNode(t *testing.T, cluster *oncedtest.Cluster, refused map[string]*atomic.Int32, due func() bool) (url string) {
 	var revoked atomic.Bool
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		verb := path.Base(r.URL.Path)
-		if revoked.Load() && r.Header.Get("Authorization") == "Bearer old" {
+		if revoked.Load() && due() && r.Header.Get("Authorization") == "Bearer old" {
 			if count := refused[verb]; count != nil {
 				count.Add(1)
 			}
@@ -71,7 +71,10 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 	t.Parallel()
 	cluster, dir := oncedtest.New(t), t.TempDir()
 	var renewals, commits atomic.Int32
-	url := revokingNode(t, cluster, map[string]*atomic.Int32{"extend": &renewals, "commit": &commits})
+	url := revokingNode(t, cluster, map[string]*atomic.Int32{"extend": &renewals, "commit": &commits}, func() bool {
+		_, err := os.Stat(filepath.Join(dir, "effects")) // a grant that comes late is renewed before the start
+		return err == nil
+	})
 	write := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -98,7 +101,7 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 }
 
 func TestExecDoesNotClaimAReleaseThatWasRefused(t *testing.T) { // not parallel: exec takes over the signals of the process
-	url := revokingNode(t, oncedtest.New(t), nil)
+	url := revokingNode(t, oncedtest.New(t), nil, func() bool { return true })
 	got := runCommand(t, []string{"ONCED_TOKEN=old"}, "", "exec", "--endpoints", url, "--no-discovery", "--key", "payout-0001", "--", "no-such-command-anywhere")
 	if got.code != exitExecNotFound || !strings.Contains(got.stderr, "could not be released") {
 		t.Errorf("%+v", got)
