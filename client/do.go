@@ -114,6 +114,11 @@ func (a Attempt) Lease() Lease {
 	return a.keeper.currentLease()
 }
 
+// Exclusive reports whether the grant rules out that another attempt takes the key over when the lease
+// ends, whatever the namespace's policy becomes. It is false under onLeaseExpiry: rerun, with
+// Call.RedriveFor, if the run is not guarded, and with nodes of 0.1.0 or older.
+func (a Attempt) Exclusive() bool { return a.keeper != nil && a.keeper.claim.exclusive }
+
 // SetTTL sets how long the outcome of this run is replayed. It replaces Call.TTL, for
 // cases in which the right value is known only after the work. ttl is limited to the
 // range that a node accepts, 1 ms to 365 days. The last call counts.
