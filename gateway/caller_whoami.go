@@ -96,10 +96,15 @@ func (r *Rule) copyHeadersForWhoami(ask, q *http.Request) (credentials []byte) {
 	}
 	ask.Header.Set("Accept", "application/json")
 	ask.Header["User-Agent"] = q.Header["User-Agent"]
-	if r.PreserveHost {
+	if r.PreserveHost && !r.isAnotherService(ask.URL) {
 		ask.Host = q.Host
 	}
 	return credentials
+}
+
+// isAnotherService reports whether the rule has upstreams, and u is at none of them.
+func (r *Rule) isAnotherService(u *url.URL) bool {
+	return r.Upstream != nil && !slices.ContainsFunc(r.Upstreams, func(own *url.URL) bool { return sameHostAndPort(own, u) })
 }
 
 // sendWhoamiRequest sends the question and returns the value at pointer in the response.

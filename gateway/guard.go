@@ -183,6 +183,7 @@ func (g *Guard) SetRules(rules []Rule) error {
 	set.warnOfShadowedRules(g.log)
 	g.warnOfSharedOperationNames(set)
 	for i := range set.rules {
+		g.warnOfMisspeltSettings(&set.rules[i])
 		g.warnOfRedriveSettings(&set.rules[i], set.rules[i].Caller)
 	}
 	g.mu.Lock() // the fleet must be that of the rules that are stored last
@@ -226,7 +227,7 @@ func buildRuleset(rules []Rule) (*ruleset, error) {
 			}
 		}
 		set.rules = append(set.rules, c)
-		set.onlyObserves = set.onlyObserves && c.Mode == Observe
+		set.onlyObserves = set.onlyObserves && (c.Mode == Observe || len(c.Methods) == 0)
 		set.needsExtendedSyntax, set.hasQueryRule = set.needsExtendedSyntax || c.needsExtendedPlaceholderSyntax(), set.hasQueryRule || c.Query != ""
 	}
 	set.dependsOnPath = len(set.rules) != 1 || !set.rules[0].matchesAllPaths()

@@ -3,9 +3,11 @@ package gateway_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestPreserveHost_RetryAcrossTheSwitchDoesNotRun(t *testing.T) {
@@ -14,12 +16,7 @@ func TestPreserveHost_RetryAcrossTheSwitchDoesNotRun(t *testing.T) {
 	n := newCluster(t)
 	replacing, _ := asProxy(t)(n, shop.ring, gateway.Rule{})
 	preserving, _ := asProxy(t)(n, shop.ring, gateway.Rule{PreserveHost: true})
-	pay := func(f *front, host, key string) got {
-		req, _ := http.NewRequest("POST", f.server.URL+"/pay", nil)
-		req.Host = host
-		req.Header.Set("Idempotency-Key", key)
-		return f.do(req)
-	}
+	pay := func(f *front, host, key string) got { return f.postToHost(host, "/pay", key) }
 	for i, pair := range [][2]*front{{replacing, preserving}, {preserving, replacing}} {
 		before, after := pair[0], pair[1]
 		byName, byAddress := fmt.Sprintf("name-%04d", i), fmt.Sprintf("address-%04d", i)
@@ -28,4 +25,52 @@ func TestPreserveHost_RetryAcrossTheSwitchDoesNotRun(t *testing.T) {
 		after.same(pay(before, "127.0.0.1", byAddress), pay(after, "127.0.0.1", byAddress))
 	}
 	shop.ran(t, 4)
+}
+
+func (f *front) postToHost(host, path, key string) got {
+	req, _ := http.NewRequest("POST", f.server.URL+path, nil)
+	req.Host = host
+	req.Header.Set("Idempotency-Key", key)
+	req.Header.Set("Authorization", "Bearer session-1")
+	return f.do(req)
+}
+
+func TestPreserveHost_ConflictNamesHostIfItMayDiffer(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		preserve           bool
+		host, path, detail string
+	}{
+		{true, "shop.example:4790", "/pay", `"the key was used with another request; the Host header is compared too`},
+		{true, "shop.example:4780", "/refund", `"the key was used with another operation"`},
+		{false, "shop.example:4780", "/pay?a=1", `"the key was used with another request"`},
+	} {
+		var shop till
+		f, _ := asProxy(t)(newCluster(t), shop.ring, gateway.Rule{PreserveHost: c.preserve})
+		f.is(f.postToHost("shop.example:4780", "/pay", "order-0001"), 200, "")
+		conflict := f.is(f.postToHost(c.host, c.path, "order-0001"), 422, "idempotency_key_conflict")
+		if !strings.Contains(string(conflict.body), c.detail) {
+			t.Errorf("conflict = %s, want the detail %s", conflict.body, c.detail)
+		}
+	}
+}
+
+func TestPreserveHost_WhoamiAtAnotherServiceGetsItsOwnHost(t *testing.T) {
+	t.Parallel()
+	asked := make(chan string, 1)
+	identify := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/me" {
+			asked <- r.Host
+		}
+		fmt.Fprint(w, `{"id":7}`)
+	}
+	shop, provider := newQuietServer(t, identify), newQuietServer(t, identify)
+
+	for base, want := range map[string]string{"": "shop.example", shop: "shop.example", provider: parseURL(t, provider).Host} {
+		f := newFront(t, shop, gateway.Rule{PreserveHost: true, Caller: gateway.Caller{Kind: gateway.CallerWhoami, Name: base + "/me#/id"}})
+		f.is(f.postToHost("shop.example", "/pay", "order-0001"), 200, "")
+		if got := nodetest.Receive(t, asked); got != want {
+			t.Errorf("whoami at %s/me: Host = %s, want %s", base, got, want)
+		}
+	}
 }

@@ -3,6 +3,7 @@ package gateway
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -12,7 +13,7 @@ import (
 )
 
 // Match is a condition on a JSON document: the value at Pointer equals Value. A rule
-// recognises a soft failure inside a 2xx by it.
+// recognises a success or a soft failure inside a 2xx by it.
 type Match struct {
 	Pointer jsontext.Pointer
 	Value   string // canonical JSON
@@ -50,6 +51,10 @@ func (m *Match) matchesJSON(body jsontext.Value) bool {
 	}
 	form, refused := idem.Canonical(v)
 	return refused == nil && string(form) == m.Value
+}
+
+func matchesAny(conditions []Match, body jsontext.Value) bool {
+	return slices.ContainsFunc(conditions, func(m Match) bool { return m.matchesJSON(body) })
 }
 
 func validateJSONPointer(s string) error {

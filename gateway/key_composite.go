@@ -41,8 +41,8 @@ func (k KeySource) validateComposite() error {
 		return errors.New("join needs two or more sources, as in join:body:/type + body:/id")
 	}
 	for _, part := range parts {
-		if part.Kind != FromHeader && part.Kind != FromBody && part.Kind != FromQuery {
-			return fmt.Errorf("join: %q is not header:NAME, body:POINTER or query:NAME; a + separates the sources", strings.TrimSuffix(part.String(), ":"))
+		if part.Kind != FromHeader && part.Kind != FromBody && part.Kind != FromQuery && part.Kind != FromPath {
+			return fmt.Errorf("join: %q is not header:NAME, body:POINTER, query:NAME or path:NAME; a + separates the sources", strings.TrimSuffix(part.String(), ":"))
 		}
 		if err := part.validate(); err != nil {
 			return fmt.Errorf("join: %w", err)
@@ -56,11 +56,11 @@ var partEscaper = strings.NewReplacer("%", "%25", ":", "%3A")
 
 // readCompositeKey returns the values of the parts with a colon between them. Records are found by this
 // text, so its form must never change. If only some parts are there, present is false and err is set.
-func (k KeySource) readCompositeKey(in *bufferedRequest) (key string, present bool, err *idem.Error) {
+func (k KeySource) readCompositeKey(r *Rule, in *bufferedRequest) (key string, present bool, err *idem.Error) {
 	var values []string
 	var missing []KeySource
 	for _, part := range k.splitComposite() {
-		value, found, refused := part.readKey(in)
+		value, found, refused := part.readKey(r, in)
 		switch {
 		case refused != nil:
 			return "", true, refused

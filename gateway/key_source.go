@@ -14,8 +14,8 @@ import (
 
 // KeySource is a location where the key of a request may be found.
 type KeySource struct {
-	Kind string // one of FromHeader, FromBody, FromQuery, FromJoin and FromFingerprint
-	// Name is that of the header or parameter, a JSON pointer into the body, or "trade". For
+	Kind string // one of FromHeader, FromBody, FromQuery, FromPath, FromJoin and FromFingerprint
+	// Name is that of the header, parameter or placeholder, a JSON pointer into the body, or "trade". For
 	// FromJoin it lists the sources that make up the key, as in "body:/type + body:/id".
 	Name string
 }
@@ -25,12 +25,13 @@ const (
 	FromHeader      = "header"
 	FromBody        = "body"
 	FromQuery       = "query"
+	FromPath        = "path"
 	FromJoin        = "join"
 	FromFingerprint = "fingerprint"
 )
 
 // UnmarshalText parses a source such as "header:Idempotency-Key",
-// "body:/idempotencyKey", "query:id", "join:body:/type + body:/id" or "fingerprint:trade".
+// "body:/idempotencyKey", "query:id", "path:id", "join:body:/type + body:/id" or "fingerprint:trade".
 func (k *KeySource) UnmarshalText(b []byte) error {
 	kind, name, _ := strings.Cut(strings.TrimSpace(string(b)), ":")
 	s := KeySource{kind, name}
@@ -60,6 +61,11 @@ func (k KeySource) validate() error {
 			return fmt.Errorf("%q is not the name of a query parameter, such as id", k.Name)
 		}
 		return nil
+	case FromPath:
+		if !pathKeyText.MatchString(k.Name) {
+			return fmt.Errorf("%q is not the name of a placeholder: write path:id for /orders/{id}/pay", k.Name)
+		}
+		return nil
 	case FromJoin:
 		return k.validateComposite()
 	case FromFingerprint:
@@ -68,7 +74,7 @@ func (k KeySource) validate() error {
 		}
 		return nil
 	}
-	return fmt.Errorf("%q is not a key source: use header:NAME, body:POINTER, query:NAME, join:SOURCE + SOURCE or fingerprint:trade", k.String())
+	return fmt.Errorf("%q is not a key source: use header:NAME, body:POINTER, query:NAME, path:NAME, join:SOURCE + SOURCE or fingerprint:trade", k.String())
 }
 
 // extractedKey is the key or the fingerprint of a request.
@@ -95,7 +101,7 @@ func (r *Rule) extractKeyFromSources(in *bufferedRequest) (extractedKey, *idem.E
 		if source.Kind == FromFingerprint {
 			continue
 		}
-		key, present, err := source.readKey(in)
+		key, present, err := source.readKey(r, in)
 		switch {
 		case err != nil:
 			id.incomplete = source.Kind == FromJoin && !present
@@ -152,11 +158,13 @@ func formatKeySources(sources []KeySource) string {
 	return strings.Join(names, " or ")
 }
 
-// readKey reads the key from one source.
-func (k KeySource) readKey(in *bufferedRequest) (key string, present bool, err *idem.Error) {
+// readKey reads the key from one source of r.
+func (k KeySource) readKey(r *Rule, in *bufferedRequest) (key string, present bool, err *idem.Error) {
 	switch k.Kind {
 	case FromJoin:
-		return k.readCompositeKey(in)
+		return k.readCompositeKey(r, in)
+	case FromPath:
+		return r.readKeyFromPath(in.r, k.Name)
 	case FromQuery:
 		return k.readKeyFromQuery(in.r.URL.RawQuery)
 	case FromHeader:

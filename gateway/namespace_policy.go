@@ -179,6 +179,9 @@ func (n *namespaceClient) checkPolicyFitsRules(ctx context.Context, rules []*Rul
 			}
 			return &PolicyError{n.Namespace(), "rejects duplicates, so that nothing can be replayed from it (on-duplicate)", set + fix}
 		}
+		if expiry := ns.Policy.OnLeaseExpiry; len(r.Success) > 0 && len(r.Methods) > 0 && expiry != nil && *expiry == "rerun" {
+			return &PolicyError{n.Namespace(), "lets a retry run an uncertain key again (onLeaseExpiry: rerun), which a route with success rules out", commandToEndReruns(n.Namespace())}
+		}
 		if err := r.checkWebhookRetention(n.Namespace(), p); err != nil {
 			return err
 		}

@@ -46,8 +46,9 @@ type observedRequest struct {
 	failed   error // why there is no response
 	panicked bool
 
-	correlation string
-	ev          Event
+	correlation  string
+	unrecognised string // see attemptFacts
+	ev           Event
 }
 
 type observedRequestContextKey struct{}
@@ -57,13 +58,13 @@ func observedRequestFromContext(ctx context.Context) *observedRequest {
 	return o
 }
 
-// serveInObserveMode passes a request on unchanged. It never waits for the cluster.
-func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule *Rule, next http.Handler) {
+// serveInObserveMode passes a request on, whatever its key. It never waits for the cluster.
+func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule *Rule, next http.Handler, ambiguousPath bool) {
 	began := time.Now()
 	ctx := context.WithValue(r.Context(), ruleContextKey{}, rule)
 	o := &observedRequest{g: g, rule: rule, ended: make(chan struct{}), ev: Event{Rule: rule.Name, Outcome: "passed"}}
 	refused := rule.rejectAmbiguousHeaders(r)
-	if refused == nil && g.rules.Load().dependsOnPath && !isUnambiguousPath(r.URL.EscapedPath()) {
+	if refused == nil && ambiguousPath {
 		refused = newAmbiguousPathError()
 	}
 	if refused == nil && !rule.guardsRequest(r) {
@@ -90,6 +91,10 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 		o.response.maxBody = maxInspectedBody
 	}
 	r = r.WithContext(context.WithValue(ctx, observedRequestContextKey{}, o))
+	if len(rule.Success) > 0 { // as when it is enforced; a browser's Brotli would count as uncertain
+		r.Header = r.Header.Clone()
+		r.Header.Set("Accept-Encoding", "identity")
+	}
 	claim := func() { o.begun.Do(func() { g.background.Go(func() { o.simulateGuardAndReport(refused) }) }) }
 	o.body = &requestBodyTap{ReadCloser: r.Body, length: r.ContentLength, limit: rule.MaxRequestBody, onComplete: claim}
 	if r.Body == nil || r.Body == http.NoBody {
@@ -132,8 +137,11 @@ func (o *observedRequest) simulateGuardAndReport(refused *idem.Error) {
 	}
 	o.g.reportEvent(o.ev)
 	if line, ok := observedLines[o.ev.Would]; ok {
-		o.g.observationLog.log(o.g.log, line, "rule", o.rule.Name, "key", hashKeyForLog(key), "code", o.ev.Code, "answered", o.ev.Status,
-			"correlation", o.correlation)
+		facts := []any{"rule", o.rule.Name, "key", hashKeyForLog(key), "code", o.ev.Code, "answered", o.ev.Status, "correlation", o.correlation}
+		if o.unrecognised != "" {
+			facts = append(facts, "cause", o.unrecognised)
+		}
+		o.g.observationLog.log(o.g.log, line, facts...)
 	}
 }
 
@@ -208,6 +216,7 @@ func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt
 		}
 		f = o.rule.gatherResponseFacts(o.r, &o.response.capturedResponse, o.trailers)
 	}
+	o.unrecognised = f.unrecognised
 	d := o.rule.decideSettlement(f)
 	o.ev.Would = eventOutcomeForAction(d.action)
 	if d.action == Commit || d.action == Fail {

@@ -12,6 +12,7 @@ const (
 	noResponse                               // the request was sent, and no whole response came back
 	truncated                                // the response ended before its Content-Length
 	blockedByInnerGuard                      // a second guard met this guard's claim, and ran nothing
+	notExclusive                             // nothing was called, because Rule.Success needs an exclusive claim
 )
 
 // attemptFacts is everything that decides what becomes of a claimed key.
@@ -24,7 +25,9 @@ type attemptFacts struct {
 	softFailed    bool   // a 2xx matches a soft-fail rule
 	unreadable    bool   // a 2xx could not be searched for a soft failure
 	inconclusive  bool   // the gRPC status is missing, or may have come after the effect
+	unrecognised  string // with Rule.Success: why a 2xx is neither that nor a soft failure
 
+	tookOver bool // with notExclusive: an earlier attempt has ended without an outcome
 	redrive  bool // an earlier attempt had the same effect id
 	replayed bool // the receiver sent the response from its own record
 
@@ -46,6 +49,10 @@ type settleDecision struct {
 func (r *Rule) decideSettlement(f attemptFacts) settleDecision {
 	own := r.actionForAttempt(f)
 	switch {
+	case f.end == notExclusive && f.tookOver:
+		return settleDecision{action: Uncertain, otherAttempt: true}
+	case f.end == notExclusive:
+		return settleDecision{action: Release, unbound: true}
 	case f.end == panicked && (f.reported == Release || f.reported == Fail):
 		return settleDecision{action: f.reported}
 	case own == Uncertain:
@@ -72,7 +79,7 @@ func (r *Rule) actionForAttempt(f attemptFacts) Action {
 		return Uncertain
 	case f.chosen != 0:
 		return f.chosen
-	case f.inconclusive:
+	case f.inconclusive, f.unrecognised != "":
 		return Uncertain
 	case byStatus == Release:
 		return Release
@@ -91,6 +98,8 @@ func (r *Rule) actionWithoutStatusRule(f attemptFacts) Action {
 		return defaultActionForWebhookStatus(f.status)
 	case f.slashRedirect && f.status != http.StatusMovedPermanently: // clients follow a 301 with GET, so a handler may send it after its effect
 		return Release
+	case f.status/100 == 3 && len(r.Success) > 0:
+		return Uncertain
 	}
 	return defaultActionForStatus(f.status)
 }

@@ -111,13 +111,17 @@ func actionForStatus(rules []StatusRule, status int, usual Action) Action {
 	return usual
 }
 
-// maxInspectedBody is the largest body that is searched for a soft failure.
+// maxInspectedBody is the largest body that is searched for a success or a soft failure.
 const maxInspectedBody = 1 << 20
 
 // gatherResponseFacts returns the facts of a whole response to q.
 func (r *Rule) gatherResponseFacts(q *http.Request, response *capturedResponse, trailers http.Header) attemptFacts {
 	if p := rpcProtocolOf(response.sent); p != noRPC && response.status == http.StatusOK {
-		return p.gatherResponseFacts(response, trailers)
+		f := p.gatherResponseFacts(response, trailers)
+		if f.status == http.StatusOK && len(r.Success) > 0 {
+			f.unrecognised = "its body is that of a gRPC call, so success cannot be matched"
+		}
+		return f
 	}
 	f := attemptFacts{
 		status:        response.status,
@@ -125,37 +129,32 @@ func (r *Rule) gatherResponseFacts(q *http.Request, response *capturedResponse, 
 		replayed:      strings.EqualFold(response.sent.Get("Idempotent-Replayed"), "true"),
 	}
 	f.inconclusive = r.isConnectRPCInconclusive(q, response)
-	if f.status/100 == 2 && len(r.SoftFail) > 0 {
-		failed, known := r.bodyMatchesSoftFailRule(response)
-		f.softFailed, f.unreadable = failed, !known
+	if f.status/100 != 2 || !r.hasBodyConditions() {
+		return f
+	}
+
+	body, readable := response.decodedBody()
+	f.unreadable = !readable
+	f.softFailed = body.IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)) && matchesAny(r.SoftFail, body)
+	if len(r.Success) > 0 {
+		f.unrecognised = r.whyBodyIsUnrecognised(body, f)
 	}
 	return f
 }
 
+func (r *Rule) hasBodyConditions() bool { return len(r.SoftFail) > 0 || len(r.Success) > 0 }
+
 // outcomeDependsOnResponseBody reports whether the action for a response to q depends on its body.
 func (r *Rule) outcomeDependsOnResponseBody(q *http.Request) bool {
 	p := rpcProtocolOf(q.Header)
-	return len(r.SoftFail) > 0 || p != noRPC && p != nativeGRPC
+	return r.hasBodyConditions() || p != noRPC && p != nativeGRPC
 }
 
-// bodyMatchesSoftFailRule reports whether a response is a soft failure. known is false if the response
-// cannot be read because it is too large or its encoding is not supported.
-func (r *Rule) bodyMatchesSoftFailRule(response *capturedResponse) (failed, known bool) {
-	if !response.hasWholeBody() {
-		return false, false
+// decodedBody returns the body without its encoding. ok is false if it is too large, or its encoding is not supported.
+func (c *capturedResponse) decodedBody() (body jsontext.Value, ok bool) {
+	if !c.hasWholeBody() {
+		return nil, false
 	}
-	body, err := decompress(response.body.Bytes(), response.sent["Content-Encoding"], maxInspectedBody)
-	if err != nil {
-		return false, false
-	}
-	doc := jsontext.Value(body)
-	if !doc.IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)) {
-		return false, true // not JSON, so no rule matches
-	}
-	for i := range r.SoftFail {
-		if r.SoftFail[i].matchesJSON(doc) {
-			return true, true
-		}
-	}
-	return false, true
+	body, err := decompress(c.body.Bytes(), c.sent["Content-Encoding"], maxInspectedBody)
+	return body, err == nil
 }

@@ -29,6 +29,8 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 	switch {
 	case f.end == panicked:
 		return fmt.Sprintf("the handler panicked with %T", run.panicValue)
+	case f.end == notExclusive:
+		return "this attempt ran nothing, but an earlier one may have taken effect"
 	case f.end == notSent:
 		return "a redrive could not be sent, and an earlier attempt may have taken effect"
 	case f.end == noResponse && errors.Is(run.upstreamCall.Failed, upstream.ErrTimeout):
@@ -46,6 +48,10 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 		reason += fmt.Sprintf(", with an RPC status that stands for %d", f.status)
 	case f.inconclusive:
 		reason += ", without a conclusive RPC status"
+	case f.unrecognised != "":
+		reason += ", and " + f.unrecognised
+	case f.status/100 == 3 && len(run.rule.Success) > 0:
+		reason += ", and a redirect does not match success"
 	case f.softFailed:
 		reason += ", and matched soft-fail"
 	case f.unreadable:

@@ -237,20 +237,27 @@ func (r *Rule) isAccountHeader(header string) bool {
 	return slices.ContainsFunc(r.Accounts, func(name string) bool { return isSameHeaderName(name, header) })
 }
 
-// extractAccountHeaders returns the headers that choose the account, as names and values. They
-// include the Host header if the service sees the caller's one: in a middleware, and
-// behind a gateway that preserves it.
+// extractAccountHeaders returns the headers that choose the account, as names and values.
 func (r *Rule) extractAccountHeaders(q *http.Request) (chosen []string) {
 	for _, name := range matchingHeaderNames(q.Header, r.isAccountHeader) {
 		for _, line := range q.Header[name] {
 			chosen = append(chosen, name, quoteIfInvalidUTF8(line))
 		}
 	}
-	if (r.Upstream == nil || r.PreserveHost) && isHostNameNotIP(q.Host) {
+	if r.comparesHost(q) {
 		chosen = append(chosen, "Host", quoteIfInvalidUTF8(strings.ToLower(q.Host)))
 	}
 	return chosen
 }
+
+// comparesHost reports whether the digest of q covers its Host. The service must see the caller's
+// one, as it does in a middleware, and behind a gateway that preserves it.
+func (r *Rule) comparesHost(q *http.Request) bool {
+	return (r.Upstream == nil || r.PreserveHost) && isHostNameNotIP(q.Host)
+}
+
+// hostIsCompared ends the detail of a conflict. Programs may match the text before it.
+const hostIsCompared = "; the Host header is compared too, so a retry must use the same name and port"
 
 // isHostNameNotIP reports whether a Host header can choose an account. An IP address
 // cannot: it is that of one of several equal servers, and the next try may go to

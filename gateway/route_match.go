@@ -4,8 +4,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"path"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -118,32 +116,6 @@ func originalRequestURL(q *http.Request) *url.URL {
 // one that a header puts in its place.
 func (r *Rule) guardsMethodOrOverride(q *http.Request) bool {
 	return r != nil && (r.guardsRequest(q) || r.findMethodOverrideHeader(q) != "")
-}
-
-var pathParameters = regexp.MustCompile(`;[^/]*|\x00.*`)
-
-// mayGuardAmbiguousPath reports whether some router could take an ambiguous path for a guarded one.
-func (s *ruleset) mayGuardAmbiguousPath(q *http.Request) bool {
-	if !slices.ContainsFunc(s.rules, func(r Rule) bool { return r.guardsMethodOrOverride(q) }) {
-		return false
-	}
-	sent := originalRequestURL(q)
-	readings := []string{q.URL.Path, normalizePathEscapes(q.URL.EscapedPath()), sent.Path, normalizePathEscapes(sent.EscapedPath())}
-	for _, read := range []func(string) string{
-		func(p string) string { return strings.ReplaceAll(p, `\`, "/") },
-		func(p string) string { return pathParameters.ReplaceAllString(p, "") },
-		func(p string) string { before, _, _ := strings.Cut(p, ";"); return before },
-		func(p string) string { return (&url.URL{}).ResolveReference(&url.URL{Path: p}).Path },
-		func(p string) string { return path.Clean("/" + p) },
-		func(p string) string { return strings.TrimSuffix(p, "/") + "/" },
-	} {
-		for _, p := range readings {
-			if other := read(p); !slices.Contains(readings, other) {
-				readings = append(readings, other)
-			}
-		}
-	}
-	return slices.ContainsFunc(readings, func(p string) bool { return s.matchRule(q, p).guardsMethodOrOverride(q) })
 }
 
 // warnOfShadowedRules logs the rules that do not get all the requests that their path suggests.

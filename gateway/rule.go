@@ -52,6 +52,11 @@ type Rule struct {
 	Statuses       []StatusRule // what a status means, in addition to the defaults
 	SoftFail       []Match      // a 2xx that matches one of them is a failure
 	SoftFailAction Action       // what happens to the key after a soft failure; 0: Release
+	// Success names the 2xx responses that are a success. If it is set, a 2xx whose body matches
+	// both it and SoftFail, or neither, leaves the key uncertain. So do a redirect that has no
+	// StatusRule, and a gRPC success. Only an operator may free such a key, so Success excludes Probe,
+	// RedriveFor, a StatusRule that releases a 2xx, and a namespace with onLeaseExpiry: rerun.
+	Success []Match
 
 	// TTL is how long an outcome is replayed. 0: the ttl of the namespace. The header
 	// Onced-TTL in a response overrides it for that response.
@@ -132,6 +137,7 @@ type Rule struct {
 	UpstreamCAFile, UpstreamClientCert string
 
 	sources         []KeySource                     // Keys, with the parts of joined keys in their place
+	keySegments     map[string]int                  // for the name of each FromPath source, its index in the path
 	webhookVerifier *webhook.Verifier               // nil without a Webhook
 	patterns        [extendedSyntax + 1]pathPattern // of the path, by syntax
 	pool            *upstream.Pool                  // nil without an upstream
@@ -242,6 +248,9 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 		r.Keys = []KeySource{{FromHeader, http.CanonicalHeaderKey(k.Name)}}
 	}
 	r.sources = r.flattenKeySources()
+	if err := r.locatePathKeys(); err != nil {
+		return r, fmt.Errorf("keys: %w", err)
+	}
 	if r.KeyMode != "" {
 		if err := validateJSONPointer(r.KeyMode); err != nil {
 			return r, fmt.Errorf("key-mode: %w", err)
@@ -304,6 +313,9 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 		if r.Headers[i] = http.CanonicalHeaderKey(h); neverRecorded[r.Headers[i]] {
 			return r, fmt.Errorf("headers: %s is never kept: it belongs to one caller or one connection", r.Headers[i])
 		}
+	}
+	if err := r.validateSuccess(); err != nil {
+		return r, err
 	}
 	if err := r.validateRedriveSettings(); err != nil {
 		return r, err
@@ -373,18 +385,6 @@ func (r *Rule) matchesPath(path string) bool {
 }
 
 func (r *Rule) matchesAllPaths() bool { return r.Path == "/*" }
-
-// isUnambiguousPath reports whether a path has only one spelling, so that the service cannot read
-// it as another path.
-func isUnambiguousPath(escaped string) bool {
-	lower := strings.ToLower(escaped)
-	for _, bad := range []string{"//", "/./", "/../", "\\", "%2f", "%5c", "%2e", "%00", ";"} {
-		if strings.Contains(lower, bad) {
-			return false
-		}
-	}
-	return !strings.HasSuffix(lower, "/.") && !strings.HasSuffix(lower, "/..")
-}
 
 // TradingWebhook returns the preset trading-webhook, for trading gateways. The key
 // comes from idempotencyKey in the body, from the Idempotency-Key header, or else from

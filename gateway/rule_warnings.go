@@ -15,6 +15,9 @@ func (g *Guard) warnOfSharedOperationNames(set *ruleset) {
 		if r.Operation == "" || len(r.Methods) == 0 {
 			continue
 		}
+		if len(r.keySegments) > 0 { // the id is the key, and the paths of one action must share their operation
+			continue
+		}
 		if covered := g.describeRoutesCoveredByOperation(r, set); covered != "" {
 			g.warnOnce(r, "an operation covers "+covered+", and the path and method are then not compared: "+
 				"a request that reuses a key for another of them gets the first one's response, and does not run",

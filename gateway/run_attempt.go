@@ -71,11 +71,7 @@ func (run *guardedRequestRun) executeAttempt(ctx context.Context, a client.Attem
 	run.ran, run.facts.end = true, noResponse // until the result is known
 	run.upstreamCall = &upstream.GuardedCall{Body: run.in.body, Timeout: run.rule.Timeout}
 	run.handlerCall = &handlerCall{attempt: a, mark: newGuardHeaderValue(run.ns.Namespace(), a.Key)}
-	began := time.Now()
-	run.runHandlerUntilResponse(ctx)
-	run.took = time.Since(began)
-	run.rule.latency.addSample(run.took)
-	run.facts = run.gatherAttemptFacts()
+	run.facts = run.callServiceIfAllowed(ctx, a)
 	d := run.rule.decideSettlement(run.facts)
 	run.status, run.problem = run.errorForMissingResponse(d)
 	if run.facts.end == blockedByInnerGuard {
@@ -92,6 +88,19 @@ func (run *guardedRequestRun) executeAttempt(ctx context.Context, a client.Attem
 	run.cause = err
 	run.applyTTLHeader(a)
 	return v, err
+}
+
+// callServiceIfAllowed calls the handler or the upstream, unless the rule needs more than the claim grants.
+func (run *guardedRequestRun) callServiceIfAllowed(ctx context.Context, a client.Attempt) attemptFacts {
+	if len(run.rule.Success) > 0 && !a.Exclusive() { // unlike the cached policy, the grant is never out of date
+		return attemptFacts{end: notExclusive, tookOver: a.Previous != nil && a.Previous.Ended == "lapsed"}
+	}
+
+	began := time.Now()
+	run.runHandlerUntilResponse(ctx)
+	run.took = time.Since(began)
+	run.rule.latency.addSample(run.took)
+	return run.gatherAttemptFacts()
 }
 
 // gatherAttemptFacts returns the facts of the call that has just ended.
@@ -130,6 +139,8 @@ func (run *guardedRequestRun) errorForMissingResponse(d settleDecision) (int, *i
 		return http.StatusBadGateway, uncertain("the upstream cannot be reached, and an earlier attempt may have had its effect")
 	case end == notSent:
 		return 0, &idem.Error{Code: CodeUpstreamUnreachable, Detail: "nothing was sent: the upstream cannot be reached; the key was released", RetryAfter: time.Second}
+	case end == notExclusive:
+		return 0, run.refuseClaimThatIsNotExclusive(d)
 	case end == truncated:
 		return http.StatusBadGateway, uncertain("the response ended before its Content-Length")
 	case end == noResponse:
@@ -181,6 +192,10 @@ func (run *guardedRequestRun) describeFailureCause(d settleDecision) error {
 		return run.upstreamCall.Failed
 	case end == truncated:
 		return io.ErrUnexpectedEOF
+	case end == notExclusive:
+		return errClaimNotExclusive
+	case run.facts.unrecognised != "":
+		return fmt.Errorf("the response was %d, and %s", run.facts.status, run.facts.unrecognised)
 	case d.otherAttempt:
 		return fmt.Errorf("the response to a redrive was %d, which says nothing about earlier attempts", run.recorder.status)
 	case end == blockedByInnerGuard:

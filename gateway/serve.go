@@ -28,7 +28,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	} else {
 		rule = set.matchRule(r, r.URL.Path)
 	}
-	ambiguous := set.dependsOnPath && !isUnambiguousPath(r.URL.EscapedPath())
+	ambiguous := set.hasAmbiguousPath(r, rule)
 	if middleware && r.Method != "PRI" && !rule.guardsMethodOrOverride(r) && (!ambiguous || !set.mayGuardAmbiguousPath(r)) {
 		g.passUnguarded(w, stripDisallowedUpgrade(r, rule, true), rule, next)
 		return
@@ -38,8 +38,8 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	}
 	r = stripDisallowedUpgrade(r, rule, middleware)
 	correlation := assignCorrelationID(w, r, rule)
-	if rule != nil && rule.Mode == Observe && (set.onlyObserves || isUnambiguousPath(r.URL.EscapedPath())) {
-		g.serveInObserveMode(w, withCorrelationHeader(r, rule, correlation), rule, next)
+	if rule != nil && rule.Mode == Observe && (set.onlyObserves || !ambiguous) {
+		g.serveInObserveMode(w, withCorrelationHeader(r, rule, correlation), rule, next, ambiguous)
 		return
 	}
 	ev := Event{Outcome: "refused"}
@@ -159,10 +159,6 @@ func (g *Guard) passUnguarded(w http.ResponseWriter, r *http.Request, rule *Rule
 	next.ServeHTTP(w, r)
 }
 
-func newAmbiguousPathError() *idem.Error {
-	return &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the path has more than one spelling: send it without //, /./, /../, ;, \\ and encoded separators"}
-}
-
 // startGoroutine runs f in another goroutine. A middleware gets a new one and not a pooled one, so
 // that its handler inherits nothing from another request, such as profiler labels.
 func (run *guardedRequestRun) startGoroutine(f func()) {
@@ -251,6 +247,9 @@ func (run *guardedRequestRun) respondWithRefusal(w http.ResponseWriter, ev *Even
 	}
 	if e.Code == idem.CodeKeyConflict && !isOperationOnlyConflict(err) {
 		run.warnIgnoreNeedsJSON()
+		if run.rule.comparesHost(run.in.r) {
+			e.Detail += hostIsCompared
+		}
 	}
 	if run.rule.webhookVerifier != nil {
 		var rec *idem.Record

@@ -100,7 +100,7 @@ func (r *Rule) canPassWithoutKey(q *http.Request) bool {
 		if k.Kind != FromHeader && k.Kind != FromQuery {
 			return false
 		}
-		if _, present, refused := k.readKey(&bufferedRequest{r: q}); present || refused != nil {
+		if _, present, refused := k.readKey(r, &bufferedRequest{r: q}); present || refused != nil {
 			return false
 		}
 	}

@@ -157,7 +157,7 @@ var options = []option{
 	},
 	{
 		key: "key", group: keyFlags,
-		usage: "where to read the idempotency key, in order: header:NAME, body:POINTER, query:NAME, join:SOURCE+SOURCE for a key of several fields, fingerprint:trade (default header:Idempotency-Key)",
+		usage: "where to read the idempotency key, in order: header:NAME, body:POINTER, query:NAME, path:NAME for the {NAME} of a route's path, join:SOURCE+SOURCE for a key of several fields, fingerprint:trade (default header:Idempotency-Key)",
 		route: newListRouteOption(func(r *gateway.Rule, v []gateway.KeySource) { r.Keys = v }),
 	},
 	{
@@ -184,6 +184,11 @@ var options = []option{
 		key:   "status",
 		usage: "what a status does to the key, as in 409=release or 5xx=uncertain: commit, fail, release or uncertain",
 		route: newListRouteOption(func(r *gateway.Rule, v []gateway.StatusRule) { r.Statuses = v }),
+	},
+	{
+		key: "success", group: responseFlags, hint: 8,
+		usage: "field and value in a 2xx body that mean success, such as /state=paid; a redirect, and any other 2xx but a soft failure, then leave the key uncertain",
+		route: newListRouteOption(func(r *gateway.Rule, v []gateway.Match) { r.Success = v }),
 	},
 	{
 		key: "soft-fail", group: responseFlags,

@@ -1,0 +1,73 @@
+package gateway
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/onced/onced/idem"
+)
+
+// pathKeyText is what a key in a path may be. Routers give other characters a meaning: to many of
+// them R7.json is the order R7, and it must not be a second key.
+var pathKeyText = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
+
+// locatePathKeys finds the segment of each FromPath source in the rule's path.
+func (r *Rule) locatePathKeys() error {
+	r.keySegments = map[string]int{}
+	if len(r.Methods) == 0 { // it reads no key, and may only have inherited the setting
+		return nil
+	}
+	for _, k := range r.sources {
+		if k.Kind != FromPath {
+			continue
+		}
+		index, ok := findPlaceholderSegment(r.Path, k.Name)
+		if !ok {
+			return fmt.Errorf("%s needs exactly one placeholder {%s} in the path %s, which must fill a whole segment, as in /orders/{%[2]s}/pay", k, k.Name, r.Path)
+		}
+		r.keySegments[k.Name] = index
+	}
+	return nil
+}
+
+// findPlaceholderSegment returns the index of the segment that a route's only placeholder with this name fills.
+func findPlaceholderSegment(route, name string) (index int, ok bool) {
+	segments := strings.Split(route, "/")
+	count := 0
+	for i, segment := range segments {
+		for _, text := range placeholder[extendedSyntax].FindAllString(segment, -1) {
+			if placeholderName(text) == name {
+				count++
+				index, ok = i, text == segment && !restOfPath[extendedSyntax].MatchString("/"+segment)
+			}
+		}
+	}
+	return index, ok && count == 1
+}
+
+// placeholderName returns id for {id}, {id:[0-9]+}, {id...}, :id, <id>, <int:id> and [id].
+func placeholderName(text string) string {
+	if text[0] == '{' {
+		text, _, _ = strings.Cut(text, ":")
+	}
+	return strings.Trim(text[strings.LastIndex(text, ":")+1:], "{}<>[].")
+}
+
+// readKeyFromPath reads the key from the segment that a placeholder stands for.
+func (r *Rule) readKeyFromPath(q *http.Request, name string) (key string, present bool, err *idem.Error) {
+	pattern := r.patterns[extendedSyntax]
+	segments := strings.Split(q.URL.Path, "/") // net/http has decoded it once
+	if !pattern.matches(segments) {
+		segments = strings.Split(originalRequestURL(q).Path, "/") // from before http.StripPrefix
+	}
+	if pattern.matches(segments) {
+		key = segments[r.keySegments[name]]
+	}
+
+	if !pathKeyText.MatchString(key) {
+		return "", true, &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the {" + name + "} in the path is the key, and may have only ASCII letters, digits, - and _"}
+	}
+	return key, true, idem.CheckSentKey(key)
+}

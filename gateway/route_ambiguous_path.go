@@ -1,0 +1,99 @@
+package gateway
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/onced/onced/idem"
+)
+
+// This file decides about paths that a service may read in another way than the guard.
+
+var (
+	pathParameters = regexp.MustCompile(`;[^/]*|\x00.*`)
+	leadingHost    = regexp.MustCompile(`^//+[^/]*`) // to a parser of URLs, //a/pay is /pay at the host a
+	pathTraversal  = regexp.MustCompile(`(^|/)\.\.?(/|$)|[\\\x00]`)
+)
+
+// isUnambiguousPath reports whether a path has only one spelling, so that the service cannot read
+// it as another path.
+func isUnambiguousPath(escaped string) bool {
+	lower := strings.ToLower(escaped)
+	for _, bad := range []string{"//", "/./", "/../", "\\", "%2f", "%5c", "%2e", "%00", ";"} {
+		if strings.Contains(lower, bad) {
+			return false
+		}
+	}
+	return !strings.HasSuffix(lower, "/.") && !strings.HasSuffix(lower, "/..")
+}
+
+// hasAmbiguousPath reports whether the path of q leaves a doubt that rule, which may be nil, is the right one.
+func (s *ruleset) hasAmbiguousPath(q *http.Request, rule *Rule) bool {
+	return s.dependsOnPath && !isUnambiguousPath(q.URL.EscapedPath()) && !s.isUnguardedInEveryReading(q, rule)
+}
+
+// isUnguardedInEveryReading reports whether q is a GET or HEAD that the route /* passes, however its path is read.
+func (s *ruleset) isUnguardedInEveryReading(q *http.Request, rule *Rule) bool {
+	if q.Method != http.MethodGet && q.Method != http.MethodHead {
+		return false
+	}
+	if rule == nil || !rule.matchesAllPaths() || rule.guardsMethodOrOverride(q) {
+		return false
+	}
+
+	// A service may drop a host or parameters before it decodes the path.
+	var readings []string
+	for _, sent := range []string{q.URL.EscapedPath(), originalRequestURL(q).EscapedPath()} {
+		for _, local := range []string{sent, withoutLeadingHost(sent)} {
+			for _, escaped := range []string{local, pathParameters.ReplaceAllString(local, "")} {
+				decoded, _ := url.PathUnescape(escaped) // EscapedPath is always valid
+				readings = append(readings, normalizePathEscapes(escaped), decoded, withoutLeadingHost(decoded))
+			}
+		}
+	}
+	slices.Sort(readings)
+
+	return !slices.ContainsFunc(addRouterReadings(slices.Compact(readings)), func(p string) bool {
+		return pathTraversal.MatchString(p) || s.matchRule(q, p) != rule
+	})
+}
+
+func withoutLeadingHost(p string) string { return cmp.Or(leadingHost.ReplaceAllString(p, ""), "/") }
+
+// mayGuardAmbiguousPath reports whether some router could take an ambiguous path for a guarded one.
+func (s *ruleset) mayGuardAmbiguousPath(q *http.Request) bool {
+	if !slices.ContainsFunc(s.rules, func(r Rule) bool { return r.guardsMethodOrOverride(q) }) {
+		return false
+	}
+	sent := originalRequestURL(q)
+	readings := addRouterReadings([]string{q.URL.Path, normalizePathEscapes(q.URL.EscapedPath()), sent.Path, normalizePathEscapes(sent.EscapedPath())})
+	return slices.ContainsFunc(readings, func(p string) bool { return s.matchRule(q, p).guardsMethodOrOverride(q) })
+}
+
+// addRouterReadings adds the paths that routers take the given ones for.
+func addRouterReadings(readings []string) []string {
+	for _, read := range []func(string) string{
+		func(p string) string { return strings.ReplaceAll(p, `\`, "/") },
+		func(p string) string { return pathParameters.ReplaceAllString(p, "") },
+		func(p string) string { before, _, _ := strings.Cut(p, ";"); return before },
+		func(p string) string { return (&url.URL{}).ResolveReference(&url.URL{Path: p}).Path },
+		func(p string) string { return path.Clean("/" + p) },
+		func(p string) string { return strings.TrimSuffix(p, "/") + "/" },
+	} {
+		for _, p := range readings {
+			if other := read(p); !slices.Contains(readings, other) {
+				readings = append(readings, other)
+			}
+		}
+	}
+	return readings
+}
+
+func newAmbiguousPathError() *idem.Error {
+	return &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the path has more than one spelling: send it without //, /./, /../, ;, \\ and encoded separators"}
+}

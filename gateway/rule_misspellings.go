@@ -1,0 +1,139 @@
+package gateway
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/onced/onced/idem"
+)
+
+// This file finds settings that are well-formed, but can never match what they seem to name. It corrects
+// none of them: a rule that began to match could release a key, or give a retry another one.
+
+// warnOfMisspeltSettings logs each such setting of a rule, with its right spelling.
+func (g *Guard) warnOfMisspeltSettings(r *Rule) {
+	warn := func(setting, text, remedy string) {
+		if remedy != "" {
+			g.log.Warn("a setting can never match as it is written", "rule", r.Name, "setting", setting, "value", text, "next", remedy)
+		}
+	}
+	checkPath := func(setting, text string) { warn(setting, text, remedyIfPathIsMisspelt(text)) }
+
+	checkPath("path", r.Path)
+	checkPath("key-mode", r.KeyMode)
+	for _, k := range r.sources {
+		if k.Kind == FromBody {
+			checkPath("key", k.Name)
+		}
+	}
+	for _, p := range r.Ignore {
+		checkPath("ignore", string(p))
+	}
+	for _, name := range r.IgnoreQuery {
+		checkPath("ignore-query", name)
+	}
+	for _, m := range r.SoftFail {
+		warn("soft-fail", m.text(), m.remedyIfMisspelt())
+	}
+
+	// Some services do pad their codes, so this is not refused even in success.
+	for setting, matches := range map[string][]Match{"soft-fail": r.SoftFail, "success": r.Success} {
+		for _, m := range matches {
+			if text := m.stringValue(); trimBlanks(text) != text && m.remedyIfMisspelt() == "" {
+				g.log.Warn("a setting matches only a value that ends in a space", "rule", r.Name, "setting", setting, "value", m.text(),
+					"next", fmt.Sprintf("unless the service sends that space, write %s=%q", m.Pointer, trimBlanks(text)))
+			}
+		}
+	}
+}
+
+var (
+	secondEntry  = regexp.MustCompile(`,\s*/`)
+	indexInToken = regexp.MustCompile(`/?\[(\d+)\]`)
+)
+
+const quoteMarks = "\"'`‘’“”„"
+
+// isBlank is also true for the invisible characters that come along with copied text.
+func isBlank(c rune) bool { return unicode.IsSpace(c) || unicode.Is(unicode.Cf, c) }
+
+func trimBlanks(text string) string { return strings.TrimFunc(text, isBlank) }
+
+func trimEachSegment(path string) string {
+	segments := strings.Split(path, "/")
+	for i := range segments {
+		segments[i] = trimBlanks(segments[i])
+	}
+	return strings.Join(segments, "/")
+}
+
+// remedyIfPathIsMisspelt says how to write a route's path or a JSON pointer, or returns "" if it seems right.
+func remedyIfPathIsMisspelt(path string) string {
+	if secondEntry.MatchString(path) {
+		return "write each of them in a route or an entry of its own"
+	}
+	if trimmed := trimEachSegment(path); trimmed != path {
+		return "write " + trimmed + " without the white space"
+	}
+	return ""
+}
+
+// remedyIfMisspelt says how to write a condition, or returns "" if it seems right.
+func (m *Match) remedyIfMisspelt() string {
+	pointer := strings.TrimRight(trimEachSegment(string(m.Pointer)), "/")
+	pointer = indexInToken.ReplaceAllString(pointer, "/$1")
+	switch {
+	case validateJSONPointer(pointer) != nil:
+		return "begin with a JSON pointer, as in /success=false"
+	case strings.ContainsAny(pointer[len(pointer)-1:], "!<>"):
+		return "the only comparison is =, so write an entry for each value"
+	case strings.Contains(pointer+"/", "/*/"), m.Value == `"*"`:
+		return `* is no wildcard here, so name the member or index and its value, as in /errors/0/code="X"`
+	case secondEntry.MatchString(m.stringValue()) && strings.Contains(m.Value, "="):
+		return "write each condition in an entry of its own"
+	}
+
+	if meant := (Match{jsontext.Pointer(pointer), m.intendedValue()}); meant != *m {
+		return "write " + meant.text()
+	}
+	return ""
+}
+
+// intendedValue returns the canonical JSON that Value was most likely meant to be.
+func (m *Match) intendedValue() string {
+	text := m.stringValue()
+	bare := strings.TrimLeftFunc(text, func(c rune) bool { return c == '=' || isBlank(c) })
+	trimmed := trimBlanks(bare)
+	unquoted := strings.Trim(trimmed, quoteMarks)
+
+	meant := m.Value // in Go it may be any text
+	switch {
+	case unquoted != trimmed && !strings.ContainsAny(unquoted, quoteMarks): // unlike: unknown field 'card'
+		quoted, _ := jsontext.AppendQuote(nil, unquoted) // stringValue is valid UTF-8
+		meant = string(quoted)
+	case bare != text:
+		meant = trimmed
+	}
+
+	if form, refused := idem.Canonical(jsontext.Value(meant)); refused == nil {
+		return string(form)
+	}
+	quoted, _ := jsontext.AppendQuote(nil, meant) // it replaces what is not UTF-8
+	return string(quoted)
+}
+
+// stringValue returns the string that Value encodes, or "" if it is no JSON string.
+func (m *Match) stringValue() string {
+	text, err := jsontext.AppendUnquote(nil, m.Value)
+	if err != nil {
+		return ""
+	}
+	return string(text)
+}
+
+// text returns the condition as UnmarshalText reads it.
+func (m *Match) text() string { return string(m.Pointer) + "=" + m.Value }
