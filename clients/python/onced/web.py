@@ -19,7 +19,7 @@ from urllib.parse import unquote
 from . import _span
 from ._given import check_client
 from ._guard import answers, stray, thrown
-from ._guard.digest import digested, formerly_digested
+from ._guard.digest import compares_host, digested, formerly_digested
 from ._guard.escapes import Early, Escaped
 from ._guard.key_header import KeyHeader
 from ._guard.messages import GUARD, KEY, OMITTED, OVERRIDES, RECORD, TTL, Headers, Request, Response, as_utf8, correlation_of, header_name
@@ -235,6 +235,8 @@ class Guard:
             span.raised(error)
         if isinstance(error, Uncertain) and error.token:  # a redrive was granted too late to start
             error = Refused(error.code, "the redrive could not start in time; try again", retry_after=1)
+        if isinstance(error, Conflict) and not only_operation_differs(error) and compares_host(sent):
+            error.args = (f"{error}; the Host header is compared too, so a retry must use the same name and port",)
         refusal = problem(error, self._namespace, correlation)
         if isinstance(error, InFlight) and self._held_outside(sent, (error.record or {}).get("key") or str(error.key)):
             refusal.headers.append((GUARD, sent.lines(GUARD)[0]))

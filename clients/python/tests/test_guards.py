@@ -164,6 +164,18 @@ class Reasons(Case):
 
 
 class EscapedErrors(Case):
+    def test_an_own_class_is_a_refusal_if_it_derives_from_that_of_the_framework(self):
+        from rest_framework.exceptions import APIException
+        from werkzeug.exceptions import HTTPException
+
+        for post, base, args in zip(self.frameworks(), (fastapi.HTTPException, HTTPException, APIException), ([400], [], [])):
+            class InvalidOrder(base):
+                code = 400
+
+            with self.subTest(post.__name__):
+                self.assertEqual(post(mock.Mock(side_effect=InvalidOrder(*args)), error_page=400).status_code, 400)
+                self.assertEqual(self.status(), "failed")
+
     def test_only_one_that_passed_through_the_handler_is_a_doubt(self):
         class Refusal(Exception):
             pass
@@ -437,6 +449,22 @@ class Routes(Case):
         with self.assertLogs("onced") as logged:
             Guard(self.client, "none", paths=["/o/{id}", "/o/[[...rest]]", "/o/{id/pay"])
         self.assertEqual(["/o/{id/pay" in line for line in logged.output], [True])
+
+    def test_white_space_in_a_path_is_logged_and_kept(self):
+        with self.assertLogs("onced") as logged:
+            guard = Guard(self.client, "none", paths=["/my orders/", "/payments "])
+        self.assertEqual(["write '/payments'" in line for line in logged.output], [True])
+        self.assertFalse(guard.guards("POST", "/payments", False))
+
+    def test_a_conflict_names_the_host_if_it_may_differ(self):
+        app = flask.Flask("shop")
+        app.post("/<action>")(lambda action: action)
+        app.wsgi_app = onced.wsgi.Idempotent(app.wsgi_app, client=self.client, caller="none")
+        app.test_client().post("http://shop.test:81/pay", headers=KEYED)
+        for url, named in ("shop.test:82/pay", True), ("shop.test:81/refund", False), ("127.0.0.1/pay", False):
+            detail = app.test_client().post("http://" + url, headers=KEYED).json["detail"]
+            self.assertRegex(detail, "^the key was used with another")
+            self.assertEqual("; the Host header is compared too" in detail, named, url)
 
     def test_the_spellings_of_routers(self):
         for rule, sent, prefix, want in (

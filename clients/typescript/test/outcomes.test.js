@@ -1,6 +1,7 @@
 // A key is freed only if nothing ran, other work is no duplicate, and the same work stays the same after a deploy.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import http from "node:http";
 import { createRequire } from "node:module";
 import test from "node:test";
@@ -48,6 +49,18 @@ for (const name of ["express", "express4"]) {
     });
   }
 
+  test(`${name}: the README's error class is a refusal, and one with only a status is not`, async (t) => {
+    warnings(t);
+    const [printed] = /^class ValidationError [^]*?^}/m.exec(readFileSync(new URL("../README.md", import.meta.url), "utf8"));
+    for (const [source, want] of [[printed, "failed"], [printed.replace("expose", "isOperational"), "uncertain"]]) {
+      const cluster = new Cluster(), app = express(), post = await listen(t, app), key = newKey();
+      const ValidationError = new Function(`return ${source}`)();
+      app.post("/pay", idempotent(cluster.client(), { caller: "none" }), () => { throw new ValidationError(); });
+      app.use(respond);
+      assert.deepEqual([(await post(key)).status, cluster.status(key)], [400, want]);
+    }
+  });
+
   test(`${name}: a body that its parser refuses fails the key`, async (t) => {
     const cluster = new Cluster(), app = express().set("env", "test"), post = await listen(t, app), key = newKey();
     app.use(idempotent(cluster.client(), { caller: "none" }), express.json(), never);
@@ -70,6 +83,14 @@ for (const name of ["express", "express4"]) {
     }
   });
 }
+
+test("a conflict names the Host if that is compared", async () => {
+  const pay = guarded(new Cluster().client(), { caller: "none" }, () => new Response("paid")), headers = { "Idempotency-Key": newKey() };
+  const postTo = (host) => pay(new Request(`http://${host}/pay`, { method: "POST", headers }));
+  await postTo("shop.test:81");
+  assert.match((await (await postTo("shop.test:82")).json()).detail, /^the key was used [^;]+; the Host header is compared too/);
+  assert.match((await (await postTo("127.0.0.1")).json()).detail, /^the key was used [^;]+$/);
+});
 
 test("Hono: an error that onError has answered", async (t) => {
   warnings(t);

@@ -50,6 +50,11 @@ def _chooses_account(name: str) -> bool:
     return any(word in letters for word in _ACCOUNT) and not name.startswith("Sec-")
 
 
+def compares_host(request: Request) -> bool:
+    """Reports whether the digest of a request covers its Host."""
+    return _names_tenant("".join(request.lines("Host")))
+
+
 def _head(request: Request, text: Callable[[str], str]) -> Dict[str, Any]:
     account: List[str] = []
     for name, value in sorted((line for line in request.headers if _chooses_account(line[0])), key=lambda line: line[0]):

@@ -26,7 +26,7 @@ class Redrive:
         self.replaces_key = self._header == key_header  #: without an effect id, the handler then gets the caller's key
         self._carries_keys = self._header in (KEY, key_header)
         for covered, _ in self._windows:
-            covered.warn_of_brackets()
+            covered.warn_of_misspellings()
         if not windows:
             return
         if any(not path.strip("/*") for path in windows):

@@ -24,24 +24,33 @@ class Paths:
     def __init__(self, prefixes: Iterable[str], whole_segments: bool = False) -> None:
         patterns = ["(?!)"]
         self.unclear: List[str] = []  #: prefixes with a bracket that belongs to no placeholder
+        self._padded: List[str] = []  # prefixes with white space around a segment
         for prefix in prefixes:
             if not isinstance(prefix, str):
                 raise TypeError(f'paths: {prefix!r} is no text such as "/payments/"')
             pieces = _PARAMETER.split("/" + unquote(prefix).lstrip("/").rstrip("*"))
             if re.search(r"[][{}<>]", "".join(pieces[::2])):
                 self.unclear.append(prefix)
+            if _trim_segments(prefix) != prefix:
+                self._padded.append(prefix)
             pieces[::2] = map(re.escape, pieces[::2])
             pieces[1::2] = (".*" if p.startswith(("<path:", "[...", "[[...")) or p.endswith(":path}") else "[^/]+" for p in pieces[1::2])
             end = r"(?:/|\Z)" if whole_segments and not prefix.endswith(("/", "*")) else ""
             patterns += [re.escape(prefix) + end, "".join(pieces) + end]
         self._pattern = re.compile("|".join(patterns), re.DOTALL)
 
-    def warn_of_brackets(self) -> None:
+    def warn_of_misspellings(self) -> None:
         for prefix in self.unclear:
             warn_once("the path %s has a bracket that belongs to no placeholder such as {id}, so it matches only that very text", prefix)
+        for prefix in self._padded:
+            warn_once("the path %r matches only requests that have its white space too: write %r", prefix, _trim_segments(prefix))
 
     def cover(self, spellings: Iterable[str]) -> bool:
         return any(map(self._pattern.match, spellings))
+
+
+def _trim_segments(path: str) -> str:
+    return "/".join(segment.strip() for segment in path.split("/"))
 
 
 def readings(path: str, prefix: str) -> Set[str]:
@@ -65,7 +74,7 @@ class Routes:
         self._paths, self._folded = Paths(paths), Paths(p.lower() for p in paths)
         self._slashed = Paths((p.lower().rstrip("/") for p in paths if p.endswith("/")), whole_segments=True)
         self._warned: Set[str] = set()
-        self._paths.warn_of_brackets()
+        self._paths.warn_of_misspellings()
 
     def cover(self, method: str, path: str, prefix: str) -> bool:
         return method.upper() in self._methods and (self._paths.cover([path]) or self._paths.cover(readings(path, prefix)))

@@ -5,3 +5,5 @@ import { Incoming } from "./message.js";
 export declare function digested(request: Incoming, warn: Warn): Promise<Members>;
 /** Returns what earlier versions of this package digested. Their records are still replayed. */
 export declare function formerlyDigested(request: Incoming): Promise<Members>;
+/** Returns the Host as the digest covers it, or "". An IP address chooses no account: it is that of one of several equal servers. */
+export declare function comparedHost(headers: Incoming["headers"]): string;

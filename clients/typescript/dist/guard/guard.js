@@ -4,7 +4,7 @@ import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
 import { merged, sha256 } from "../platform.js";
 import { traced } from "../span.js";
 import { warnings } from "../warnings.js";
-import { digested, formerlyDigested } from "./digest.js";
+import { comparedHost, digested, formerlyDigested } from "./digest.js";
 import { acceptable, accepts } from "./encoding.js";
 import { OVERRIDES, header, lines } from "./message.js";
 import { correlationOf, isCredential } from "./naming.js";
@@ -214,7 +214,7 @@ export class Guard {
                 conflict ??= e;
                 operation = spellings.shift();
                 if (operation === undefined)
-                    throw conflict;
+                    throw withHintOfHost(conflict, request);
             }
         }
         if ("hold" in claimed)
@@ -233,4 +233,10 @@ export class Guard {
         answer.headers.push([OMITTED, "true"]);
         return answer;
     }
+}
+/** Appends to the detail of a conflict that its cause may be the Host. */
+function withHintOfHost(conflict, { headers }) {
+    if (!conflict.detail.includes("another request") || !comparedHost(headers))
+        return conflict;
+    return new Conflict(conflict.code, `${conflict.detail}; the Host header is compared too, so a retry must use the same name and port`, conflict);
 }

@@ -51,11 +51,16 @@ function withShortNumbers(json: string): unknown {
   return JSON.parse(json);
 }
 
+/** Returns the Host as the digest covers it, or "". An IP address chooses no account: it is that of one of several equal servers. */
+export function comparedHost(headers: Incoming["headers"]): string {
+  const host = lines(headers, "Host").join("");
+  return /^(\d+\.\d+\.\d+\.\d+|\[.*\])(:\d*)?$/.test(host) ? "" : host.toLowerCase();
+}
+
 function head({ query, headers }: Incoming, read: (value: string) => string): Members {
   const account = byName(headers.filter(([name]) => ACCOUNT.test(name.toLowerCase().replace(/[-_.]/g, "")) && !name.startsWith("Sec-"))).flat();
-  const host = lines(headers, "Host").join("");
-  // An IP address chooses no account: it is that of one of several equal servers.
-  if (host && !/^(\d+\.\d+\.\d+\.\d+|\[.*\])(:\d*)?$/.test(host)) account.push("Host", host.toLowerCase());
+  const host = comparedHost(headers);
+  if (host) account.push("Host", host);
   const optional = (values: string[]): string[] | undefined => (values.length ? values.map(read) : undefined);
   return {
     query: read(query), contentType: lines(headers, "Content-Type").map(read), contentEncoding: optional(lines(headers, "Content-Encoding")),

@@ -7,7 +7,7 @@ import { merged, sha256 } from "../platform.js";
 import { Span, traced } from "../span.js";
 import type { KeyRecord } from "../types.js";
 import { warnings } from "../warnings.js";
-import { digested, formerlyDigested } from "./digest.js";
+import { comparedHost, digested, formerlyDigested } from "./digest.js";
 import { acceptable, accepts } from "./encoding.js";
 import { Fields, Incoming, OVERRIDES, Outgoing, header, lines } from "./message.js";
 import { correlationOf, isCredential } from "./naming.js";
@@ -214,7 +214,7 @@ export class Guard<R> {
         }
         conflict ??= e;
         operation = spellings.shift();
-        if (operation === undefined) throw conflict;
+        if (operation === undefined) throw withHintOfHost(conflict, request);
       }
     }
     if ("hold" in claimed) return new Run(this, this.client.cluster, claimed.hold, policy, request);
@@ -231,4 +231,10 @@ export class Guard<R> {
     answer.headers.push([OMITTED, "true"]);
     return answer;
   }
+}
+
+/** Appends to the detail of a conflict that its cause may be the Host. */
+function withHintOfHost(conflict: Conflict, { headers }: Incoming): Conflict {
+  if (!conflict.detail.includes("another request") || !comparedHost(headers)) return conflict;
+  return new Conflict(conflict.code, `${conflict.detail}; the Host header is compared too, so a retry must use the same name and port`, conflict);
 }

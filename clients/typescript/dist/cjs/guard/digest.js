@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.digested = digested;
 exports.formerlyDigested = formerlyDigested;
+exports.comparedHost = comparedHost;
 // What makes one request different from another: its query, its body, and the account that it
 // chooses. The gateway's digest is the definition.
 const bytes_js_1 = require("../bytes.js");
@@ -52,12 +53,16 @@ function withShortNumbers(json) {
         throw new TypeError("a long number");
     return JSON.parse(json);
 }
+/** Returns the Host as the digest covers it, or "". An IP address chooses no account: it is that of one of several equal servers. */
+function comparedHost(headers) {
+    const host = (0, message_js_1.lines)(headers, "Host").join("");
+    return /^(\d+\.\d+\.\d+\.\d+|\[.*\])(:\d*)?$/.test(host) ? "" : host.toLowerCase();
+}
 function head({ query, headers }, read) {
     const account = (0, bytes_js_1.byName)(headers.filter(([name]) => ACCOUNT.test(name.toLowerCase().replace(/[-_.]/g, "")) && !name.startsWith("Sec-"))).flat();
-    const host = (0, message_js_1.lines)(headers, "Host").join("");
-    // An IP address chooses no account: it is that of one of several equal servers.
-    if (host && !/^(\d+\.\d+\.\d+\.\d+|\[.*\])(:\d*)?$/.test(host))
-        account.push("Host", host.toLowerCase());
+    const host = comparedHost(headers);
+    if (host)
+        account.push("Host", host);
     const optional = (values) => (values.length ? values.map(read) : undefined);
     return {
         query: read(query), contentType: (0, message_js_1.lines)(headers, "Content-Type").map(read), contentEncoding: optional((0, message_js_1.lines)(headers, "Content-Encoding")),

@@ -217,7 +217,7 @@ class Guard {
                 conflict ??= e;
                 operation = spellings.shift();
                 if (operation === undefined)
-                    throw conflict;
+                    throw withHintOfHost(conflict, request);
             }
         }
         if ("hold" in claimed)
@@ -238,3 +238,9 @@ class Guard {
     }
 }
 exports.Guard = Guard;
+/** Appends to the detail of a conflict that its cause may be the Host. */
+function withHintOfHost(conflict, { headers }) {
+    if (!conflict.detail.includes("another request") || !(0, digest_js_1.comparedHost)(headers))
+        return conflict;
+    return new errors_js_1.Conflict(conflict.code, `${conflict.detail}; the Host header is compared too, so a retry must use the same name and port`, conflict);
+}
