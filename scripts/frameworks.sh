@@ -9,7 +9,7 @@
 # 3.15 from there, and has only SQLModel and the SDKs of OpenTelemetry. "oldest-python" is
 # Python 3.9 without any package.
 # "orms" is like "current", with the database libraries of scripts/transactions.sh, and
-# "shops" with the applications of scripts/shops.sh.
+# "shops" with the applications of scripts/shops.sh, and Node 24 from conda-forge.
 # DEBIAN="haproxy caddy" also provides those Debian packages, without installing them.
 # Everything is downloaded once, into $ONCED_CACHE (default: ~/.cache/onced).
 #
@@ -75,6 +75,7 @@ case $ONCED_FRAMEWORKS in
 oldest) versions=(python=3.9 nodejs=18) ;;
 oldest-python) versions=(python=3.9) ;;
 newest) versions=(python=3.15) ;;
+shops) versions=(nodejs=24) ;;
 *) versions=() ;;
 esac
 if [ ${#versions[@]} -gt 0 ]; then

@@ -44,6 +44,10 @@ func startApplication(t *testing.T, command []string, isOpen func(*application) 
 	return a
 }
 
+func saysItIsOpen(a *application) bool {
+	return strings.Contains(a.process.Stdout.String(), "the shop is open")
+}
+
 func connect(t *testing.T, database string) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), database)

@@ -11,11 +11,20 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// The provider charges every card but declinedCard.
+// The provider charges every other card as it does goodCard.
 const (
-	goodCard     = "tok_visa"
-	declinedCard = "tok_declined"
-	failingCard  = "tok_failing" // is charged, but the response is 500
+	goodCard       = "tok_visa"
+	declinedCard   = "tok_declined"
+	failingCard    = "tok_failing" // is charged, but the response is 500
+	challengedCard = "tok_3ds"     // gets 428 until its customer has authenticated
+)
+
+// dropPoint is where the provider drops a connection.
+type dropPoint int
+
+const (
+	beforeCharge dropPoint = iota + 1
+	afterCharge
 )
 
 type charge struct {
@@ -28,13 +37,15 @@ type charge struct {
 type provider struct {
 	url string
 
-	mu      sync.Mutex
-	amounts map[string][]int         // of the charges, by reference
-	held    map[string]chan struct{} // closed when the responses for a reference may go
+	mu            sync.Mutex
+	amounts       map[string][]int         // of the charges, by reference
+	held          map[string]chan struct{} // closed when the responses for a reference may go
+	drops         map[string]dropPoint
+	authenticated map[string]bool
 }
 
 func startProvider(t *testing.T) *provider {
-	p := &provider{amounts: map[string][]int{}, held: map[string]chan struct{}{}}
+	p := &provider{amounts: map[string][]int{}, held: map[string]chan struct{}{}, drops: map[string]dropPoint{}, authenticated: map[string]bool{}}
 	server := httptest.NewServer(p)
 	t.Cleanup(server.Close)
 	p.url = server.URL
@@ -47,10 +58,22 @@ func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	if c.Card == declinedCard {
+
+	p.mu.Lock()
+	drop, authenticated := p.drops[c.Reference], p.authenticated[c.Reference]
+	delete(p.drops, c.Reference)
+	p.mu.Unlock()
+	switch {
+	case drop == beforeCharge:
+		panic(http.ErrAbortHandler)
+	case c.Card == declinedCard:
 		w.WriteHeader(http.StatusPaymentRequired)
 		return
+	case c.Card == challengedCard && !authenticated:
+		w.WriteHeader(http.StatusPreconditionRequired)
+		return
 	}
+
 	p.mu.Lock()
 	p.amounts[c.Reference] = append(p.amounts[c.Reference], c.Amount)
 	held := p.held[c.Reference]
@@ -58,9 +81,26 @@ func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if held != nil {
 		<-held
 	}
+
+	if drop == afterCharge {
+		panic(http.ErrAbortHandler)
+	}
 	if c.Card == failingCard {
 		w.WriteHeader(http.StatusInternalServerError)
 	}
+}
+
+func (p *provider) dropNextConnection(reference string, at dropPoint) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.drops[reference] = at
+}
+
+// authenticate stands for a customer who passes 3-D Secure.
+func (p *provider) authenticate(reference string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.authenticated[reference] = true
 }
 
 // holdResponses makes the provider charge a reference, but not respond until release is called.

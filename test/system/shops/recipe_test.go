@@ -118,6 +118,28 @@ func (g *gateway) mustOperate(t *testing.T, heading, key string) {
 	}
 }
 
+// resolveAsNotCharged gives the verdict that the page names for a payment that the provider does not have.
+func (g *gateway) resolveAsNotCharged(t *testing.T, key string) {
+	t.Helper()
+	const verdict = "--verdict not_applied --unbound"
+	page := section(t, "An uncertain payment")
+	if !strings.Contains(page.Prose(), verdict) || !strings.Contains(page.Prose(), "--sure") {
+		t.Fatal("the page does not have", verdict, "and --sure")
+	}
+	script := replaceEach(t, page.Commands()[0], "--verdict committed", verdict+" --sure")
+	if out, err := g.shell(t, script, "KEY="+key).CombinedOutput(); err != nil {
+		t.Fatalf("the verdict is refused: %v\n%s", err, out)
+	}
+}
+
+func (g *gateway) wantListedAsUncertain(t *testing.T, key string) {
+	t.Helper()
+	nodetest.Eventually(t, "onced uncertain lists "+key, func() bool {
+		out, _ := g.shell(t, "onced uncertain").Output()
+		return bytes.Contains(out, []byte(key))
+	})
+}
+
 // duplicateWaits reports whether a request waits for the outcome of another.
 func (g *gateway) duplicateWaits() bool {
 	return slices.ContainsFunc(g.endpoints, func(node string) bool {

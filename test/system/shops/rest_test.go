@@ -2,6 +2,7 @@ package shops
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -13,13 +14,16 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const replayed = "Idempotent-Replayed: true"
+const (
+	replayed = "Idempotent-Replayed: true"
+	paid     = `{"state":"paid"}`
+)
 
 // Sessions and cards for which the REST shop does not simply charge.
 const (
 	expiredSession  = "expired"
 	outsiderSession = "outsider"
-	invalidCard     = "tok_invalid"
+	hastySession    = "hasty"
 	crashingCard    = "tok_crashing" // the shop drops the connection after the charge
 )
 
@@ -32,28 +36,31 @@ func startRESTShop(t *testing.T, provider *provider) (url string) {
 	routes.Handle("POST /payments/{$}", http.RedirectHandler("/payments", http.StatusMovedPermanently))
 	pay := func(w http.ResponseWriter, r *http.Request) {
 		var p struct {
-			Order, Method, Card string
-			Amount              int
+			Order, Card string
+			Amount      int
+			FailWith    int // the status of an error after the charge
 		}
 		err := json.NewDecoder(r.Body).Decode(&p)
 		session := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 		switch {
-		case err != nil, p.Method == "":
+		case err != nil:
 			w.WriteHeader(http.StatusBadRequest)
 		case session == expiredSession:
 			w.WriteHeader(http.StatusUnauthorized)
 		case session == outsiderSession:
 			w.WriteHeader(http.StatusForbidden)
-		case p.Method == "unknown":
-			w.WriteHeader(http.StatusNotFound)
-		case p.Card == invalidCard:
-			w.WriteHeader(http.StatusUnprocessableEntity)
+		case session == hastySession:
+			w.WriteHeader(http.StatusTooManyRequests)
+		case p.FailWith != 0:
+			chargeAndRespond(httptest.NewRecorder(), provider, charge{p.Order, p.Card, p.Amount})
+			http.Error(w, `{"state":"error"}`, p.FailWith)
 		default:
-			chargeAndRespond(w, provider, charge{p.Order, p.Card, p.Amount})
+			chargeAndRespond(w, provider, charge{cmp.Or(r.PathValue("id"), p.Order), p.Card, p.Amount})
 		}
 	}
 	routes.HandleFunc("POST /payments", pay)
 	routes.HandleFunc("POST /payments.json", pay)
+	routes.HandleFunc("POST /orders/{id}/pay", pay)
 	server := httptest.NewServer(routes)
 	t.Cleanup(server.Close)
 	return server.URL
@@ -71,7 +78,9 @@ func chargeAndRespond(w http.ResponseWriter, provider *provider, c charge) {
 		panic(http.ErrAbortHandler)
 	}
 	w.WriteHeader(response.StatusCode)
-	fmt.Fprint(w, "the provider says ", response.Status)
+	if response.StatusCode == http.StatusOK {
+		fmt.Fprint(w, paid)
+	}
 }
 
 func TestRESTRecipe(t *testing.T) {
@@ -88,8 +97,8 @@ func TestRESTRecipe(t *testing.T) {
 		second := p.start(t)
 		nodetest.Eventually(t, "the second request waits", func() bool { return len(provider.charges(p.order)) > 1 || g.duplicateWaits() })
 		release()
-		first.want(t, "200", "the provider says 200")
-		second.want(t, "200", "the provider says 200")
+		first.want(t, "200", paid)
+		second.want(t, "200", paid)
 	}
 
 	t.Run("a double submit without the gateway charges twice", func(t *testing.T) {
@@ -125,14 +134,37 @@ func TestRESTRecipe(t *testing.T) {
 			provider.wantCharges(t, p.order, 1000)
 		})
 	}
-	t.Run("each refusal leaves the order open", func(t *testing.T) {
+	for _, status := range []string{"200", "302", "400", "404", "422"} {
+		t.Run("an error after the charge with the status "+status, func(t *testing.T) {
+			p := newOrder(g.url)
+			failing := []string{`"amount"`, `"failWith":` + status + `,"amount"`}
+			p.pay(t, status, `"state":"error"`, failing...)
+			g.wantListedAsUncertain(t, p.order)
+			p.pay(t, "409", "idempotency_uncertain", failing...)
+			provider.wantCharges(t, p.order, 1000)
+		})
+	}
+	t.Run("a provider that is down", func(t *testing.T) {
 		p := newOrder(g.url)
-		p.pay(t, "400", "", `"method":"card"`, `"method":""`)
+		provider.dropNextConnection(p.order, beforeCharge)
+		p.pay(t, "502", "Onced-Outcome: uncertain")
+		g.resolveAsNotCharged(t, p.order)
+		p.pay(t, "200", paid)
+		provider.wantCharges(t, p.order, 1000)
+	})
+	t.Run("a refusal that is not listed needs an operator", func(t *testing.T) {
+		p := newOrder(g.url)
+		p.pay(t, "428", "Onced-Outcome: uncertain", goodCard, challengedCard)
+		provider.authenticate(p.order)
+		p.pay(t, "409", "idempotency_uncertain", goodCard, challengedCard)
+		provider.wantCharges(t, p.order)
+	})
+	t.Run("each listed refusal leaves the order open", func(t *testing.T) {
+		p := newOrder(g.url)
 		p.pay(t, "401", "", "$SESSION", expiredSession)
 		p.pay(t, "402", "", goodCard, declinedCard)
 		p.pay(t, "403", "", "$SESSION", outsiderSession)
-		p.pay(t, "404", "", `"method":"card"`, `"method":"unknown"`)
-		p.pay(t, "422", "Onced-Outcome: released", goodCard, invalidCard)
+		p.pay(t, "429", "Onced-Outcome: released", "$SESSION", hastySession)
 		provider.wantCharges(t, p.order)
 		p.pay(t, "200", "", `"method":"card"`, `"method":"wallet","billingAddress":{"zip":"1010"}`)
 		provider.wantCharges(t, p.order, 1000)
@@ -210,6 +242,15 @@ func TestRESTRecipeWithAnotherPath(t *testing.T) {
 		p.pay(t, "200", replayed, "/payments", "/payments.json")
 		provider.wantCharges(t, p.order, 1000)
 	})
+	t.Run("the order is in the path", func(t *testing.T) {
+		g := startGateway(t, "REST", shop, `"/payments"`, `"/orders/{id}/pay"`, "body:/order", "path:id")
+		p := payer{gateway: g, heading: "REST", url: g.url, session: "alice"}
+		p.pay(t, "502", "idempotency_uncertain", "/payments", "/orders/R7/pay", goodCard, crashingCard)
+		p.pay(t, "400", "idempotency_key_invalid", "/payments", "/orders/R7.json/pay")
+		g.mustOperate(t, "An uncertain payment", "R7")
+		p.pay(t, "409", "idempotency_duplicate", "/payments", "/orders/R7/pay")
+		provider.wantCharges(t, "R7", 1000)
+	})
 	t.Run("without the widest route it is refused", func(t *testing.T) {
 		g := startGateway(t, "REST", shop, `"/*"`, `"/cart"`)
 		p := payer{gateway: g, heading: "REST", url: g.url, session: "alice", order: rand.Text()}
@@ -220,7 +261,7 @@ func TestRESTRecipeWithAnotherPath(t *testing.T) {
 
 func TestRESTRecipeWithAPaymentNumber(t *testing.T) {
 	const numbered = `key = ["join:body:/order + body:/payment"]`
-	if !strings.Contains(section(t, "A recorded error").Prose(), numbered) {
+	if !strings.Contains(section(t, "Limits").Prose(), numbered) {
 		t.Fatal("the page does not have", numbered)
 	}
 	provider := startProvider(t)

@@ -88,9 +88,7 @@ func (c *vendureCustomer) changeCart(t *testing.T) {
 }
 
 func TestVendure(t *testing.T) {
-	shop := startApplication(t, []string{"node", "testdata/vendure.cjs"}, func(a *application) bool {
-		return strings.Contains(a.process.Stdout.String(), "the shop is open")
-	})
+	shop := startApplication(t, []string{"node", "testdata/vendure.cjs"}, saysItIsOpen)
 	provider := shop.provider
 	g := startGateway(t, "GraphQL", shop.url)
 	newGuest := func(url string) *vendureCustomer {
@@ -198,17 +196,26 @@ func TestVendure(t *testing.T) {
 		c.pay(t, "200", settled)
 		provider.wantCharges(t, c.order, 1000)
 	})
-	t.Run("an error after the charge closes the order", func(t *testing.T) {
+	t.Run("an error after the charge is uncertain", func(t *testing.T) {
 		c := readyToPay(t, g.url)
 		c.pay(t, "200", "PAYMENT_FAILED_ERROR", goodCard, failingCard)
-		c.pay(t, "200", replayed)
+		c.pay(t, "409", "idempotency_uncertain")
+		g.wantListedAsUncertain(t, "pay:"+c.order)
 		provider.wantCharges(t, c.order, 1000)
 	})
-	t.Run("an unknown method closes the order", func(t *testing.T) {
+	t.Run("an unknown method needs an operator", func(t *testing.T) {
 		c := readyToPay(t, g.url)
 		c.pay(t, "200", `"errors"`, method("unknown")...)
+		c.pay(t, "409", "idempotency_uncertain")
+		g.resolveAsNotCharged(t, "pay:"+c.order)
+		c.pay(t, "200", settled)
+		provider.wantCharges(t, c.order, 1000)
+	})
+	t.Run("a payment that is only authorised", func(t *testing.T) {
+		c := readyToPay(t, g.url)
+		c.pay(t, "200", `"state":"PaymentAuthorized"`, goodCard, "tok_settled_later")
 		c.pay(t, "200", replayed)
-		provider.wantCharges(t, c.order)
+		provider.wantCharges(t, c.order, 1000)
 	})
 	// Vendure gives a guest's order also to the user who registers with the guest's address.
 	shareOrder := func(t *testing.T, url string) (guest, user *vendureCustomer) {

@@ -13,7 +13,8 @@ const handler = new vendure.PaymentMethodHandler({
   async createPayment(_ctx, order, amount, _args, metadata) {
     const body = JSON.stringify({ reference: order.code, card: metadata.card, amount });
     const response = await fetch(provider, { method: "POST", body });
-    const state = { 200: "Settled", 402: "Declined" }[response.status] ?? "Error";
+    const paid = metadata.card === "tok_settled_later" ? "Authorized" : "Settled";
+    const state = { 200: paid, 402: "Declined" }[response.status] ?? "Error";
     return { amount, state, transactionId: await response.text() };
   },
   settlePayment: () => ({ success: true }),
