@@ -137,4 +137,8 @@ func TestPathKey_PathsOfOneActionShareAnOperation(t *testing.T) {
 	f.same(f.post("/orders/R7/pay", "", ""), f.post("/de/orders/R7/pay", "", ""))
 	shop.ran(t, 1)
 	log.has(t, 0, "an operation covers")
+
+	plain.Path = "/orders/{id}/*" // that is more than one action
+	_, log = f.logging(t, plain)
+	log.has(t, 1, "an operation covers")
 }

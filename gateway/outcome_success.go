@@ -43,8 +43,8 @@ func (r *Rule) whyBodyIsUnrecognised(body jsontext.Value, f attemptFacts) string
 	switch {
 	case f.unreadable:
 		return "its body is over 1 MiB or cannot be decompressed, so success cannot be matched"
-	case !body.IsValid(): // also with a duplicate member, of which callers may read either
-		return "its body is not JSON, so success cannot be matched"
+	case !body.IsValid(): // callers may read either of two members with one name
+		return "its body is not JSON, or has a duplicate member or invalid Unicode, so success cannot be matched"
 	}
 
 	switch succeeded := matchesAny(r.Success, body); {

@@ -17,6 +17,7 @@ import (
 var (
 	pathParameters = regexp.MustCompile(`;[^/]*|\x00.*`)
 	leadingHost    = regexp.MustCompile(`^//+[^/]*`) // to a parser of URLs, //a/pay is /pay at the host a
+	needsEscape    = regexp.MustCompile(`[^\w.~!$&'()*+,;=:@/%\[\]-]`)
 	pathTraversal  = regexp.MustCompile(`(^|/)\.\.?(/|$)|[\\\x00]`)
 )
 
@@ -34,7 +35,31 @@ func isUnambiguousPath(escaped string) bool {
 
 // hasAmbiguousPath reports whether the path of q leaves a doubt that rule, which may be nil, is the right one.
 func (s *ruleset) hasAmbiguousPath(q *http.Request, rule *Rule) bool {
-	return s.dependsOnPath && !isUnambiguousPath(q.URL.EscapedPath()) && !s.isUnguardedInEveryReading(q, rule)
+	if !s.dependsOnPath {
+		return false
+	}
+	return s.isGuardedWithoutFinalSpace(q, rule) || !isUnambiguousPath(q.URL.EscapedPath()) && !s.isUnguardedInEveryReading(q, rule)
+}
+
+// isGuardedWithoutFinalSpace reports whether q escapes a guard only by white space at the end of its path. Routers
+// that end their patterns with $ ignore a line feed there, as Starlette 0.50 does.
+func (s *ruleset) isGuardedWithoutFinalSpace(q *http.Request, rule *Rule) bool {
+	trimmed := strings.TrimSpace(q.URL.Path)
+	return trimmed != q.URL.Path && !rule.guardsMethodOrOverride(q) && s.matchRule(q, trimmed).guardsMethodOrOverride(q)
+}
+
+// keepEscapesIfUnguarded keeps the %2F in a path that also has a character such as |, which browsers do not escape.
+// net/url would decode it then. A guarded request must stay as it is, because its operation is stored.
+func (s *ruleset) keepEscapesIfUnguarded(q *http.Request, rule *Rule) *http.Request {
+	if !needsEscape.MatchString(q.URL.RawPath) {
+		return q
+	}
+	kept := q.Clone(q.Context())
+	kept.URL.RawPath = needsEscape.ReplaceAllStringFunc(q.URL.RawPath, url.PathEscape)
+	if !s.isUnguardedInEveryReading(kept, rule) {
+		return q
+	}
+	return kept
 }
 
 // isUnguardedInEveryReading reports whether q is a GET or HEAD that the route /* passes, however its path is read.
@@ -95,5 +120,5 @@ func addRouterReadings(readings []string) []string {
 }
 
 func newAmbiguousPathError() *idem.Error {
-	return &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the path has more than one spelling: send it without //, /./, /../, ;, \\ and encoded separators"}
+	return &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the path has more than one spelling: send it without //, /./, /../, ;, \\ and encoded separators, and without white space at its end"}
 }

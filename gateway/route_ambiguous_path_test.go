@@ -33,7 +33,16 @@ func TestAmbiguousPath_PassesOnlyIfEveryReadingIsUnguarded(t *testing.T) {
 		}
 	}
 
+	fromBrowser, _ := http.NewRequest("GET", f.server.URL, nil)
+	fromBrowser.URL.Opaque = "/img/w|300/a%2Fb"
+	if got := f.do(fromBrowser).header.Get("Seen-Target"); got != "/img/w%7C300/a%2Fb" {
+		t.Errorf("%s reached the shop as %s, want its slash still escaped", fromBrowser.URL.Opaque, got)
+	}
+	f.is(f.send("POST", "/notes/a%0A", "", ""), 200, "")
+
 	reached.Store(0)
+	f.is(f.send("POST", "/payments%0A", "order-0001", ""), 400, "invalid_request")
+	f.is(f.send("GET", "/orders/7/confirm/%0D%0A", "order-0001", ""), 400, "invalid_request")
 	for _, target := range []string{
 		"//payments", "/payments;a", "/payments;a/b", "/payments//", "/admin//users", "/admin%2Fusers",
 		"/orders//7/confirm", "/orders/7%2F8/confirm", "/orders%2F7/confirm", "/orders;a/7/confirm", "/orders;a%2Fb/7%2Fconfirm",

@@ -3,6 +3,7 @@ package gateway
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -24,6 +25,14 @@ func (g *Guard) warnOfMisspeltSettings(r *Rule) {
 	checkPath := func(setting, text string) { warn(setting, text, remedyIfPathIsMisspelt(text)) }
 
 	checkPath("path", r.Path)
+	if slices.ContainsFunc(r.patterns[extendedSyntax].segments, routerSyntax.MatchString) {
+		warn("path", r.Path, "a path has no $, | or optional part: give each form a route of its own, as in /pay and /pay.{format}")
+	}
+	for _, method := range r.Methods {
+		if strings.Contains(method, "|") {
+			warn("methods", method, "write each method in an entry of its own")
+		}
+	}
 	checkPath("key-mode", r.KeyMode)
 	for _, k := range r.sources {
 		if k.Kind == FromBody {
@@ -53,6 +62,8 @@ func (g *Guard) warnOfMisspeltSettings(r *Rule) {
 
 var (
 	secondEntry  = regexp.MustCompile(`,\s*/`)
+	secondValue  = regexp.MustCompile(`["']\s*(\|\|?|&&)\s*["'/]|,\s*/.*=`)
+	routerSyntax = regexp.MustCompile(`\(\.:|\($|\||.\$$`)
 	indexInToken = regexp.MustCompile(`/?\[(\d+)\]`)
 )
 
@@ -93,7 +104,7 @@ func (m *Match) remedyIfMisspelt() string {
 		return "the only comparison is =, so write an entry for each value"
 	case strings.Contains(pointer+"/", "/*/"), m.Value == `"*"`:
 		return `* is no wildcard here, so name the member or index and its value, as in /errors/0/code="X"`
-	case secondEntry.MatchString(m.stringValue()) && strings.Contains(m.Value, "="):
+	case secondValue.MatchString(m.stringValue()):
 		return "write each condition in an entry of its own"
 	}
 

@@ -27,6 +27,7 @@ var remedies = map[string]string{
 	`/code != "X"`:          `the only comparison`,
 	`/code>=400`:            `the only comparison`,
 	`/code="X", /code="Y"`:  `write each condition`,
+	`/code="X"|"Y"`:         `write each condition`,
 	`/code="X"`:             "",
 	`/code= "X" `:           "",
 	`/code=X`:               "",
@@ -72,6 +73,9 @@ func TestMisspeltSetting_IsLoggedWithItsSpelling(t *testing.T) {
 		"write /payments without":   {Path: "/payments "},
 		"write /pay/* without":      {Path: "/pay\u200b/*"},
 		"a route or an entry":       {Path: "/payments, /refunds"},
+		"or optional part":          {Path: "/payments(.:format)"},
+		"a path has no $":           {Path: "/payments$"},
+		"write each method":         {Methods: []string{"POST|PUT"}},
 		"write /card without":       {Ignore: []Pattern{"/card\t"}},
 		"write /mode without":       {KeyMode: "/mode "},
 		"write /order/id without":   {Keys: []KeySource{{FromJoin, "body:/order /id + query:n"}}},
@@ -80,7 +84,7 @@ func TestMisspeltSetting_IsLoggedWithItsSpelling(t *testing.T) {
 		`write /code=1"`:            {SoftFail: []Match{{"/code", "1.0"}}},
 		"begin with a JSON pointer": {SoftFail: []Match{{"code", "1"}}},
 		`that space, write /a="OK"`: {Success: []Match{{"/a", `"OK "`}}},
-		"":                          {Path: "/my orders/{id:[0-9]{2,}}/", Ignore: []Pattern{"/sent at", "/trace/*"}},
+		"":                          {Path: "/my orders/{id:[0-9]{2,}}/{to:a|b}/Items({n})/$batch/{$}", Ignore: []Pattern{"/sent at", "/trace/*"}},
 	} {
 		if log := logOfMisspellings(t, r); (log == "") != (remedy == "") || !strings.Contains(log, remedy) {
 			t.Errorf("log = %q, want the remedy %q", log, remedy)

@@ -15,7 +15,7 @@ func (g *Guard) warnOfSharedOperationNames(set *ruleset) {
 		if r.Operation == "" || len(r.Methods) == 0 {
 			continue
 		}
-		if len(r.keySegments) > 0 { // the id is the key, and the paths of one action must share their operation
+		if len(r.keySegments) > 0 && !r.patterns[extendedSyntax].matchesSubpaths { // the id is the key, and the paths of one action must share their operation
 			continue
 		}
 		if covered := g.describeRoutesCoveredByOperation(r, set); covered != "" {

@@ -27,6 +27,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		rule = set.matchWithStrippedPrefix(r)
 	} else {
 		rule = set.matchRule(r, r.URL.Path)
+		r = set.keepEscapesIfUnguarded(r, rule)
 	}
 	ambiguous := set.hasAmbiguousPath(r, rule)
 	if middleware && r.Method != "PRI" && !rule.guardsMethodOrOverride(r) && (!ambiguous || !set.mayGuardAmbiguousPath(r)) {

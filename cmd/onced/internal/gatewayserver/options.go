@@ -157,7 +157,7 @@ var options = []option{
 	},
 	{
 		key: "key", group: keyFlags,
-		usage: "where to read the idempotency key, in order: header:NAME, body:POINTER, query:NAME, path:NAME for the {NAME} of a route's path, join:SOURCE+SOURCE for a key of several fields, fingerprint:trade (default header:Idempotency-Key)",
+		usage: "where to read the idempotency key, in order: header:NAME, body:POINTER, query:NAME, path:NAME for the {NAME} of a route's path in --config, join:SOURCE+SOURCE for a key of several fields, fingerprint:trade (default header:Idempotency-Key)",
 		route: newListRouteOption(func(r *gateway.Rule, v []gateway.KeySource) { r.Keys = v }),
 	},
 	{
@@ -187,7 +187,7 @@ var options = []option{
 	},
 	{
 		key: "success", group: responseFlags, hint: 8,
-		usage: "field and value in a 2xx body that mean success, such as /state=paid; a redirect, and any other 2xx but a soft failure, then leave the key uncertain",
+		usage: "fields and values in a 2xx body that each mean success, comma-separated, such as /state=paid; a redirect, and any other 2xx but a soft failure, then leave the key uncertain",
 		route: newListRouteOption(func(r *gateway.Rule, v []gateway.Match) { r.Success = v }),
 	},
 	{
