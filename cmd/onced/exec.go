@@ -67,6 +67,9 @@ the key uncertain, and exec exits with 125.
 If the cluster is unavailable or refuses the API token when the command ends, exec keeps
 the outcome for two minutes, and reads --token-file again meanwhile.
 
+An outage or a missing record does not stop the command. A takeover of the key
+or a verdict does: exec then sends SIGTERM, records no exit code, and exits with 125.
+
 SIGTERM is forwarded to the command. Output is streamed. The recorded copy is
 limited by the namespace's maxResponseBytes, and redacted if it has redact set.`,
 		Example: `  onced exec --key backup:2026-11-30 -- /usr/local/bin/backup --full
@@ -134,17 +137,17 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	defer signals.Stop()
 	child := &execchild.Child{
 		Args: args, Stdin: a.stdin, Stdout: unwrapEscapingWriter(a.stdout), Stderr: unwrapEscapingWriter(a.stderr), Warnings: a.stderr,
-		Signals: signals, RecordLimit: fetchExecOutputLimit(ctx, c),
+		Signals: signals, RecordLimit: fetchExecOutputLimit(ctx, c), Client: c, Lease: o.lease,
 	}
 	out, err := client.Do(ctx, c, client.Call{
 		Key: o.key, Operation: o.operation, Request: execRequestForFingerprint(args),
 		TTL: o.ttl, Lease: o.lease, Wait: o.wait, ClaimTimeout: o.timeout, RedriveFor: o.redriveFor,
-	}, child.Run, client.Detached(), client.OutlastLease())
+	}, child.Run, client.Detached())
 	signals.RestoreDefaults() // a reader who takes nothing must not make exec deaf to signals
 	for _, note := range child.Notes {
 		fmt.Fprintln(a.stderr, "onced:", note)
 	}
-	if child.Result != nil && errors.Is(err, client.ErrUnrecorded) && errors.Is(err, client.ErrUnauthorized) {
+	if u, ok := errors.AsType[*client.UnrecordedError](err); ok && child.Result != nil && errors.Is(u.Err, client.ErrUnauthorized) {
 		err = a.awaitExecCommitAfterUnauthorized(c, o, child.Result.ExitCode, err)
 	}
 	switch {
@@ -245,6 +248,12 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 		return hint
 	}
 	if u, ok := errors.AsType[*client.UncertainError](err); ok {
+		if child.StoppedFor != nil {
+			return &exitError{
+				exitExecFailed, fmt.Sprintf("exec stopped the command, which may have done a part of its work, and did not record its %v: %v", u.Err, child.StoppedFor),
+				"see whether another attempt has the key, or it needs a verdict: onced key get " + o.key + on,
+			}
+		}
 		if child.Redriven || !child.Started {
 			return &exitError{
 				exitExecFailed, fmt.Sprintf("the redrive failed (%v), and an earlier run may have taken effect", unwrapProcessStartError(u.Err)),
@@ -306,6 +315,11 @@ func execUnrecordedOutcomeMessage(err error, o execOptions, exitCode int) string
 	cause := err
 	if u, ok := errors.AsType[*client.UnrecordedError](err); ok {
 		cause = u.Err
+	}
+	if errors.Is(cause, client.ErrNotFound) || errors.Is(cause, client.ErrNamespaceNotFound) || errors.Is(cause, client.ErrStaleToken) {
+		return fmt.Sprintf("the command ended and its outcome was not recorded (%v): if a restore has lost this attempt, it could run again; "+
+			`while its namespace is held, record it with: echo '{"key":"%s","verdict":"committed","response":{"exitCode":%d}}' | onced import -n %s --stored --from -`,
+			cause, o.key, exitCode, o.namespace)
 	}
 	return fmt.Sprintf("the command ended and its outcome was not recorded (%v): record it with: %s", cause, manualExecCommitCommandLine(err, o, exitCode))
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/cmd/onced/internal/execchild"
@@ -105,5 +106,70 @@ func TestExecDoesNotClaimAReleaseThatWasRefused(t *testing.T) { // not parallel:
 	got := runCommand(t, []string{"ONCED_TOKEN=old"}, "", "exec", "--endpoints", url, "--no-discovery", "--key", "payout-0001", "--", "no-such-command-anywhere")
 	if got.code != exitExecNotFound || !strings.Contains(got.stderr, "could not be released") {
 		t.Errorf("%+v", got)
+	}
+}
+
+// The command handles SIGTERM, and exits with 0 after the first of its two transfers.
+func TestExecDoesNotRecordACommandThatItHasStopped(t *testing.T) {
+	t.Parallel()
+	cluster, dir := oncedtest.New(t), t.TempDir()
+	exists := func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return err == nil
+	}
+	url := revokingNode(t, cluster, nil, func() bool { return exists("transfer-1") && !exists("stopped") })
+	if err := os.WriteFile(filepath.Join(dir, "token"), []byte("old"), 0o600); err != nil {
+		t.Fatal("the token cannot be written:", err)
+	}
+	args := []string{
+		"exec", "--endpoints", url, "--no-discovery", "--token-file", filepath.Join(dir, "token"), "--key", "payout-0001", "--lease", "1s", "--redrive-for", "1h",
+		"--", "sh", "-c", `cd "$0"; trap 'touch stopped; exit 0' TERM; touch transfer-1; until [ -e stopped ]; do sleep 0.05; done; touch transfer-2`, dir,
+	}
+
+	stopped := awaitCommand(nodetest.StartProgram(t, "onced", args...))
+	if stopped.code != exitExecFailed || !strings.Contains(stopped.stderr, "did not record its exit code 0") {
+		t.Fatalf("the first exec: %+v, want exit code 125 and no record", stopped)
+	}
+
+	cluster.Advance(time.Minute)
+	if redrive := awaitCommand(nodetest.StartProgram(t, "onced", args...)); redrive.code != 0 || !exists("transfer-2") {
+		t.Errorf("the next exec: %+v, want it to make the second transfer", redrive)
+	}
+}
+
+// A restore is played by a second cluster, which does not know the key.
+func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
+	t.Parallel()
+	before, restored, dir := oncedtest.New(t), oncedtest.New(t), t.TempDir()
+	var renewals atomic.Int32
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := os.Stat(filepath.Join(dir, "steps")); err != nil {
+			before.ServeHTTP(w, r)
+			return
+		}
+		if path.Base(r.URL.Path) == "extend" && renewals.Add(1) == 3 {
+			_ = os.WriteFile(filepath.Join(dir, "go"), nil, 0o600)
+		}
+		restored.ServeHTTP(w, r)
+	}))
+	t.Cleanup(node.Close)
+	shell := func(script string) ran {
+		return awaitCommand(nodetest.StartProgram(t, "sh", "-ec", `cd "$0"; export ONCED_ENDPOINTS="$1"; `+script, dir, node.URL))
+	}
+	const job = `exec onced exec --no-discovery --key migrate-0042 --lease 1s -- sh -c 'echo 1 >>steps; until [ -e go ]; do sleep 0.05; done; echo 2 >>steps; exit 3'`
+
+	first := shell(job)
+	_, remedy, _ := strings.Cut(first.stderr, "record it with: ")
+	remedy, _, _ = strings.Cut(remedy, "\n")
+	if first.code != 3 || remedy == "" {
+		t.Fatalf("exec: %+v, want the command's exit code 3 and a way to record it", first)
+	}
+
+	if got := shell("onced ns hold default --reason restored; " + remedy + "; onced ns open default --reason imported"); got.code != 0 {
+		t.Fatalf("%s: %+v, want it to record the outcome", remedy, got)
+	}
+	replay := shell(job)
+	if steps, _ := os.ReadFile(filepath.Join(dir, "steps")); replay.code != 3 || string(steps) != "1\n2\n" {
+		t.Errorf("the next exec: %+v with the steps %q, want exit code 3 and each step once", replay, steps)
 	}
 }

@@ -25,16 +25,20 @@ type Child struct {
 	Signals        *Signals
 	RecordLimit    int // how many bytes of JSON may be recorded
 
+	Client *client.Client // renews a lease that was lost
+	Lease  time.Duration  // that of the call
+
 	// Run sets the fields below.
 	Started    bool     // Run was called
 	Result     *Result  // nil: it has no outcome
+	StoppedFor error    // why exec has stopped it; nil: it has not
 	Redriven   bool     // an earlier run may have taken effect
 	OutputLost bool     // a part of its output was lost
 	Notes      []string // to print when the outcome is recorded, because stderr may block
 }
 
 // Run executes the command until it ends. Every exit code is an outcome, not an error,
-// except in a redrive.
+// except in a redrive, and after exec has stopped the command.
 func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	var none Result
 	c.Started, c.Redriven = true, a.Redrives > 0
@@ -68,18 +72,9 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 		return none, client.Unbound(err)
 	}
 	c.Signals.running <- cmd.Process
-	// If the cluster says that the key belongs to another holder, the command must
-	// stop. If the cluster only does not respond, nobody else can run the command, so it
-	// continues. Its outcome is recorded when the cluster is back.
-	stop := context.AfterFunc(ctx, func() {
-		cause := context.Cause(ctx)
-		fmt.Fprintf(c.Warnings, "onced: the lease was lost while the command ran: %v\n", cause)
-		if !errors.Is(cause, client.ErrUnavailable) && !errors.Is(cause, client.ErrOverloaded) {
-			_ = cmd.Process.Signal(syscall.SIGTERM)
-		}
-	})
+	finishWatch := c.stopIfClaimIsLost(ctx, a, cmd.Process)
 	err = cmd.Wait()
-	stop()
+	c.StoppedFor = finishWatch()
 	c.Signals.running <- nil
 	drained := c.waitForOutput(stdout, stderr)
 	state := cmd.ProcessState
@@ -89,6 +84,9 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	result := Result{ExitCode: state.ExitCode(), OutputOmitted: !drained}
 	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		result.ExitCode = 128 + int(status.Signal())
+	}
+	if c.StoppedFor != nil { // even 0 may only mean that it has stopped in good order
+		return none, fmt.Errorf("exit code %d", result.ExitCode)
 	}
 	if c.Redriven && result.ExitCode != 0 {
 		return none, fmt.Errorf("exit code %d", result.ExitCode)
