@@ -41,6 +41,10 @@ type queuedRequest struct {
 
 func (qr *queuedRequest) size() int { return len(qr.body) + itemOverhead }
 
+func (qr *queuedRequest) isOverdue(now time.Time) bool {
+	return qr.claims && now.After(overdueAt(qr.ctx, qr.queued, qr.limit))
+}
+
 // maxQueueWait is the patience of qr, unless that would leave it no time to be sent. Patience follows
 // from the first try of a call, and each silent node halves the timeout of the next try.
 func (qr *queuedRequest) maxQueueWait() time.Duration { return min(qr.patience, qr.limit/2) }
