@@ -18,6 +18,7 @@ import { declaredLength, hasBody, header, headerName, withOuter, without } from 
 import { cutBody, tooLarge } from "./guard/problem.js";
 import { FOR_THE_GUARD } from "./guard/record.js";
 import { MOST_SEARCHED } from "./guard/stray.js";
+import { override } from "./platform.js";
 export { Guard } from "./guard/guard.js";
 export { headerName } from "./guard/message.js";
 export { attemptOf } from "./guard/run.js";
@@ -41,12 +42,13 @@ export function idempotent(client, rules, handler) {
                 void beginningOf(request).then((body) => guard.search(head, body));
             return handler(request, ...more);
         }
-        let first, answer, thrown;
+        let first, answer, thrown, ran;
         const handle = (run) => withChanges(request, run, async (changed) => {
             running.set(request, headers);
             if (hono?.req.raw === request)
                 hono.req.raw = changed;
-            run.route = () => hono?.req.routePath;
+            ran = run;
+            override(run, "route", () => hono?.req.routePath);
             run.outerHeaders = outerHeadersOf(hono);
             try {
                 first = await handler(changed, ...more);
@@ -61,6 +63,8 @@ export function idempotent(client, rules, handler) {
             return (answer = await outgoing(first, run, request.signal));
         }).finally(() => running.delete(request));
         const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e, headers));
+        if (ran)
+            ran.route = undefined; // the map of runs would keep the request alive until a full collection
         if ("answer" in served)
             return response({ ...served.answer, headers: withOuter(outerHeadersOf(hono), served.answer.headers) });
         if (thrown)

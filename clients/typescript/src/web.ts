@@ -21,6 +21,7 @@ import type { Rules } from "./guard/rules.js";
 import type { Run } from "./guard/run.js";
 import { MOST_SEARCHED } from "./guard/stray.js";
 import type { Client } from "./index.js";
+import { override } from "./platform.js";
 
 export { Guard } from "./guard/guard.js";
 export { headerName } from "./guard/message.js";
@@ -56,11 +57,12 @@ export function idempotent<R extends Request, A extends unknown[]>(
       if (guard.guards(head.method, true)) void beginningOf(request).then((body) => guard.search(head, body));
       return handler(request, ...more);
     }
-    let first!: Response, answer!: Outgoing, thrown: unknown;
+    let first!: Response, answer!: Outgoing, thrown: unknown, ran: Run | undefined;
     const handle = (run: Run): Promise<Outgoing> => withChanges(request, run, async (changed) => {
       running.set(request, headers);
       if (hono?.req.raw === request) hono.req.raw = changed;
-      run.route = () => hono?.req.routePath;
+      ran = run;
+      override(run, "route", () => hono?.req.routePath);
       run.outerHeaders = outerHeadersOf(hono);
       try {
         first = await handler(changed, ...more);
@@ -73,6 +75,7 @@ export function idempotent<R extends Request, A extends unknown[]>(
       return (answer = await outgoing(first, run, request.signal));
     }).finally(() => running.delete(request));
     const served: Served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e, headers));
+    if (ran) ran.route = undefined; // the map of runs would keep the request alive until a full collection
     if ("answer" in served) return response({ ...served.answer, headers: withOuter(outerHeadersOf(hono), served.answer.headers) });
     if (thrown) throw thrown;
     if (first.status < 200) return first;

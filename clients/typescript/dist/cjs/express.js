@@ -78,6 +78,8 @@ async function serve(guard, head, request, response, next) {
         setRequestHeader(request, "Accept-Encoding", encodings); // for compression by outer middleware
     held?.release(served.first);
     ran?.warnOfCookies((0, held_js_1.fieldsOf)(response)); // an outer express-session sets its cookie only now
+    if (ran)
+        ran.route = undefined; // the map of runs would keep the request alive until a full collection
 }
 const FIRST = Symbol(), SECOND = Symbol();
 /**
@@ -150,7 +152,7 @@ function watch(run, held, request, response) {
             outer?.escaped(error);
         },
     };
-    run.route = () => request.route && `${(0, operation_js_1.routeOf)(request.baseUrl ?? "")}${request.route.path}`;
+    (0, platform_js_1.override)(run, "route", () => request.route && `${(0, operation_js_1.routeOf)(request.baseUrl ?? "")}${request.route.path}`);
     (0, layers_js_1.watchErrors)(request.app, noteEscape);
     Object.defineProperty(request, "route", ROUTE).route = route;
 }

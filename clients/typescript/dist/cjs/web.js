@@ -22,6 +22,7 @@ const message_js_1 = require("./guard/message.js");
 const problem_js_1 = require("./guard/problem.js");
 const record_js_1 = require("./guard/record.js");
 const stray_js_1 = require("./guard/stray.js");
+const platform_js_1 = require("./platform.js");
 var guard_js_2 = require("./guard/guard.js");
 Object.defineProperty(exports, "Guard", { enumerable: true, get: function () { return guard_js_2.Guard; } });
 var message_js_2 = require("./guard/message.js");
@@ -49,12 +50,13 @@ function idempotent(client, rules, handler) {
                 void beginningOf(request).then((body) => guard.search(head, body));
             return handler(request, ...more);
         }
-        let first, answer, thrown;
+        let first, answer, thrown, ran;
         const handle = (run) => withChanges(request, run, async (changed) => {
             running.set(request, headers);
             if (hono?.req.raw === request)
                 hono.req.raw = changed;
-            run.route = () => hono?.req.routePath;
+            ran = run;
+            (0, platform_js_1.override)(run, "route", () => hono?.req.routePath);
             run.outerHeaders = outerHeadersOf(hono);
             try {
                 first = await handler(changed, ...more);
@@ -69,6 +71,8 @@ function idempotent(client, rules, handler) {
             return (answer = await outgoing(first, run, request.signal));
         }).finally(() => running.delete(request));
         const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e, headers));
+        if (ran)
+            ran.route = undefined; // the map of runs would keep the request alive until a full collection
         if ("answer" in served)
             return response({ ...served.answer, headers: (0, message_js_1.withOuter)(outerHeadersOf(hono), served.answer.headers) });
         if (thrown)

@@ -1,0 +1,51 @@
+// A finished request is garbage for the next young collection. Otherwise each one is moved to the old generation.
+import assert from "node:assert/strict";
+import test from "node:test";
+import { setImmediate } from "node:timers/promises";
+import v8 from "node:v8";
+import vm from "node:vm";
+import { idempotent } from "../dist/express.js";
+import { Cluster } from "../dist/oncedtest.js";
+import { idempotent as guarded } from "../dist/web.js";
+import { listen, load, newKey, request } from "./support.js";
+
+v8.setFlagsFromString("--expose-gc");
+const collect = vm.runInNewContext("gc");
+
+const BALLAST_BYTES = 1_000_000;
+const newBallast = () => Array.from({ length: 25 }, () => new Array(BALLAST_BYTES / 25 / 8).fill(0.5));
+
+/** send makes a request to which its handler attaches ballast. */
+async function assertBallastIsFreed(send) {
+  const growth = [];
+  for (let i = 0; i < 21; i++) {
+    const before = process.memoryUsage().heapUsed;
+    assert.equal((await send()).status, 200);
+    await setImmediate();
+    collect({ type: "minor" });
+    collect({ type: "minor" });
+    growth.push(process.memoryUsage().heapUsed - before);
+  }
+  const median = growth.sort((a, b) => a - b)[10];
+  assert.ok(median < BALLAST_BYTES / 2, `${median} bytes of each request survive, with ${BALLAST_BYTES} of ballast`);
+}
+
+for (const name of ["express", "express4"]) {
+  test(`${name}: a finished request is freed`, async (t) => {
+    const app = load(name)(), post = await listen(t, app);
+    app.post("/pay", idempotent(new Cluster().client(), { caller: "none" }), (incoming, response) => {
+      incoming.ballast = newBallast();
+      response.end();
+    });
+    await assertBallastIsFreed(() => post(newKey()));
+  });
+}
+
+test("Hono: a finished request is freed", async () => {
+  const pay = guarded(new Cluster().client(), { caller: "none" }, (_, context) => {
+    context.set("ballast", newBallast());
+    return context.text("paid");
+  });
+  const app = new (load("hono").Hono)().post("*", (context) => pay(context.req.raw, context));
+  await assertBallastIsFreed(() => app.fetch(request(newKey())));
+});
