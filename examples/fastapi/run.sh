@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # Starts the shop of docs/payments.md with three nodes, its database and a mock provider.
-# Ctrl-C stops them, and deletes their data. It needs Go, and Python 3.11 or newer.
+# Ctrl-C stops them, and deletes their data. Open requests get STOP_SECONDS (10) to end.
+# It needs Go, and Python 3.11 or newer.
 # The shop listens on PORT (8080), the provider on PORT+1, and the nodes from PORT+10 to PORT+31.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 port=${PORT:-8080}
+stop_seconds=${STOP_SECONDS:-10}
 
 go build -o bin/ ./cmd/onced
 python=python3
@@ -14,13 +16,23 @@ if ! python3 -c 'import fastapi, stripe, uvicorn; stripe.StripeClient("").v1' 2>
 	$python -m pip install -q --disable-pip-version-check -c scripts/frameworks/current/requirements.txt fastapi requests stripe uvicorn
 fi
 
+# Lets the shop finish its open requests, and kills it after STOP_SECONDS.
+stop_shop() {
+	local tenths=$((stop_seconds * 10))
+	kill "$shop" 2>/dev/null || return 0
+	while kill -0 "$shop" 2>/dev/null && ((tenths-- > 0)); do sleep 0.1; done
+	{ kill -KILL "$shop" && wait "$shop"; } 2>/dev/null || true
+}
+
 data=$(mktemp -d)
 finish() {
 	trap '' INT TERM HUP QUIT
 	# The shop stops first, so that it can still record its outcomes.
 	local pid newest_first=
 	for pid in $(jobs -p); do newest_first="$pid $newest_first"; done
-	for pid in $newest_first; do kill "$pid" 2>/dev/null && wait "$pid" || true; done
+	for pid in $newest_first; do
+		if [ "$pid" = "${shop:-}" ]; then stop_shop; else kill "$pid" 2>/dev/null && wait "$pid" || true; fi
+	done
 	rm -rf "$data"
 }
 trap finish EXIT

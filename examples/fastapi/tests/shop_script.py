@@ -14,9 +14,9 @@ def listens(port):
 
 
 class ShopScript:
-    def __init__(self, *command):
+    def __init__(self, *command, **env):
         self.port = rig.free_ports(32)
-        self.env = rig.environment(PORT=str(self.port))
+        self.env = rig.environment(PORT=str(self.port), **env)
         del self.env["PYTHONPATH"]
         # A signal to the tests misses the script's group, and unittest then runs no clean-up.
         for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:

@@ -14,7 +14,7 @@ JSON = {"Content-Type": "application/json"}
 
 class CtrlC(unittest.TestCase):
     def test_a_payment_in_flight_is_finished(self):
-        script = ShopScript("examples/fastapi/run.sh")
+        script = ShopScript("examples/fastapi/run.sh", STOP_SECONDS=str(int(rig.PATIENCE)))
         self.addCleanup(script.stop)
         ordering, paying = (http.client.HTTPConnection("127.0.0.1", script.port, timeout=rig.PATIENCE) for _ in range(2))
         self.addCleanup(ordering.close)
@@ -33,6 +33,17 @@ class CtrlC(unittest.TestCase):
 
         response = paying.getresponse()
         self.assertIn(b'"paid"', response.read())
+        self.assertEqual(script.process.wait(rig.PATIENCE), 130)
+
+    def test_a_request_whose_body_never_comes_does_not_keep_the_shop(self):
+        script = ShopScript("examples/fastapi/run.sh", STOP_SECONDS="1")
+        self.addCleanup(script.stop)
+        stalled = http.client.HTTPConnection("127.0.0.1", script.port, timeout=rig.PATIENCE)
+        self.addCleanup(stalled.close)
+        stalled.request("PUT", "/orders/7001", headers={**JSON, "Content-Length": 15, "Expect": "100-continue"})
+        self.assertIn(b" 100 ", stalled.sock.recv(64))
+
+        os.killpg(script.process.pid, signal.SIGINT)
         self.assertEqual(script.process.wait(rig.PATIENCE), 130)
 
 
