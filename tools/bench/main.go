@@ -48,6 +48,7 @@ These have a load that does not wait. All but profile need root and control grou
   surge-languages  these parts, in 15 minutes: %s
   fleets           many separate connections, in about 15 minutes: %s
   fleets-compared  those that are meant for --against, in about 7 minutes with it: %s
+  workers          many callers on one Go client, meant for --against, in about 10 minutes with it: %s
   goodput          goodput against offered load, beside etcd; 7 minutes
   gateway-memory   a gateway under twice its capacity; 5 minutes
   profile          CPU profiles of the nodes, the callers and a gateway, into --profiles; 30 seconds
@@ -69,6 +70,7 @@ var groups = map[string][]string{
 	"surge-languages": scenes.WithOtherLanguages(),
 	"fleets":          scenes.WithFleets(),
 	"fleets-compared": scenes.BesideRelease(),
+	"workers":         scenes.WithOneClient(),
 }
 
 func main() {
@@ -114,7 +116,7 @@ func parse(args []string) (o setup.Options, parts []string, err error) {
 	flags.Usage = func() {
 		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.UsualParts(), ", "),
 			strings.Join(scenes.WithGo(), ", "), strings.Join(scenes.WithOtherLanguages(), ", "),
-			strings.Join(scenes.WithFleets(), ", "), strings.Join(scenes.BesideRelease(), ", "))
+			strings.Join(scenes.WithFleets(), ", "), strings.Join(scenes.BesideRelease(), ", "), strings.Join(scenes.WithOneClient(), ", "))
 		flags.PrintDefaults()
 	}
 	firstFlag := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") })

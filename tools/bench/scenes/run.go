@@ -41,7 +41,7 @@ func partsOf(scenes []scene) (parts []string) {
 
 // Parts returns the names of all parts.
 func Parts() []string {
-	parts := slices.Concat(WithGo(), WithOtherLanguages(), WithFleets(), BesideRelease())
+	parts := slices.Concat(WithGo(), WithOtherLanguages(), WithFleets(), BesideRelease(), WithOneClient())
 	for _, a := range alone {
 		parts = append(parts, a.part)
 	}
@@ -103,7 +103,7 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 		fmt.Println(surgeHead + strings.Join(rows, ""))
 		failed = append(failed, r.Publish("surge-machine", r.setting()+"\n", true))
 	}
-	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios) {
+	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios, workerScenarios) {
 		measure(sc.part, func() error { return r.measureScenario(ctx, sc) })
 	}
 	for _, a := range alone {

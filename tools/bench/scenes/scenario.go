@@ -51,31 +51,32 @@ func scenarioParts(all []scenario) (parts []string) {
 }
 
 const (
-	noOutcome       figure = "keys that ran and have no outcome"
-	otherLeasesLost figure = "leases that another namespace lost, of 4"
-	otherFailed     figure = "failed calls of that namespace"
-	probesFailed    figure = "readiness probes that failed"
-	slowestProbe    figure = "slowest readiness probe, ms"
-	statusFailed    figure = "calls of `onced status` that failed"
-	slowestStatus   figure = "slowest `onced status`, ms"
-	peakMemory      figure = "peak memory of a node, MiB"
-	peakFiles       figure = "peak of open files at a node"
-	restartTook     figure = "seconds for the three restarts"
-	waitingRate     figure = "orders a second"
-	leaderCPU       figure = "leader's CPU for an order, µs"
-	followerCPU     figure = "a follower's CPU for an order, µs"
-	callersCPU      figure = "callers' CPU for an order, µs"
-	medianAlone     figure = "median time of a call alone, ms"
-	medianTime      figure = "median time of a call, ms"
-	againstAlone    figure = "median time against alone"
-	p99Time         figure = "p99 of the time of a call, ms"
-	longestCall     figure = "longest call, ms"
-	busyRate        figure = "orders a second of the busy callers"
+	noOutcome        figure = "keys that ran and have no outcome"
+	otherLeasesLost  figure = "leases that another namespace lost, of 4"
+	otherFailed      figure = "failed calls of that namespace"
+	probesFailed     figure = "readiness probes that failed"
+	slowestProbe     figure = "slowest readiness probe, ms"
+	statusFailed     figure = "calls of `onced status` that failed"
+	slowestStatus    figure = "slowest `onced status`, ms"
+	peakMemory       figure = "peak memory of a node, MiB"
+	peakFiles        figure = "peak of open files at a node"
+	restartTook      figure = "seconds for the three restarts"
+	waitingRate      figure = "orders a second"
+	leaderCPU        figure = "leader's CPU for an order, µs"
+	followerCPU      figure = "a follower's CPU for an order, µs"
+	callersCPU       figure = "callers' CPU for an order, µs"
+	medianAlone      figure = "median time of a call alone, ms"
+	medianTime       figure = "median time of a call, ms"
+	againstAlone     figure = "median time against alone"
+	p99Time          figure = "p99 of the time of a call, ms"
+	p99AgainstMedian figure = "p99 against the median"
+	longestCall      figure = "longest call, ms"
+	busyRate         figure = "orders a second of the busy callers"
 )
 
 // scenarioFigures is the order of the rows.
 var scenarioFigures = []figure{
-	capacity, offered, goodput, waitingRate, medianAlone, medianTime, againstAlone, p99Time, longestCall, busyRate,
+	capacity, offered, goodput, waitingRate, medianAlone, medianTime, againstAlone, p99Time, p99AgainstMedian, longestCall, busyRate,
 	failedCalls, noOutcome, unsettledKeys, elections, otherLeasesLost, otherFailed, recovery, restartTook,
 	probesFailed, slowestProbe, statusFailed, slowestStatus, peakMemory, peakFiles, newConnections,
 	leaderCPU, followerCPU, callersCPU, lateness,
@@ -120,7 +121,8 @@ func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
 		method = fmt.Sprintf("Each node has %g of a core. %s", cores, method)
 	}
 	fmt.Printf("%s:\n\n", sc.title)
-	err = r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.setting(), method), true)
+	hasBlock := !slices.Contains(WithOneClient(), sc.part) // the page has only their comparison
+	err = r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.setting(), method), hasBlock)
 	for _, f := range headlines[sc.part] {
 		median := number(table.Median(valuesOf(f, runs[0])))
 		err = errors.Join(err, r.Headline(fmt.Sprintf("%s: %s", sc.title, f), median, "many-separate-connections"))

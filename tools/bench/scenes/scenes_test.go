@@ -131,7 +131,7 @@ func TestGoodputIsComparedWithTheHighestOfItsOwnRun(t *testing.T) {
 
 // TestScenarios plays each scenario at a tiny size. It checks the results, not the speed.
 func TestScenarios(t *testing.T) {
-	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios) {
+	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios, workerScenarios) {
 		if sc.part == "plain-fivefold" {
 			continue // it has the same code as plain-threefold
 		}

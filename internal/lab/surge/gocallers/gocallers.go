@@ -50,6 +50,8 @@ func Main(args []string, input io.Reader, output io.Writer) error {
 	clients := flags.Int("clients", 0, "the `number` of clients, each with connections of its own")
 	claimWithin := flags.Duration("claim-timeout", claimTimeout, "the ClaimTimeout of their calls; 0 is the library's default")
 	hurriedEvery := flags.Duration("hurried-every", 0, "each client also makes a call with a deadline of 100 ms so often")
+	unbatched := flags.Bool("unbatched", false, "each call of the clients goes alone")
+	noDiscovery := flags.Bool("no-discovery", false, "the clients call only the nodes in ONCED_ENDPOINTS")
 	plain := flags.Bool("plain", false, "the clients are services that use no client library")
 	careful := flags.Bool("careful", false, "those have at most 8 reserves in progress, and repeat a commit for 30 s")
 	gateways := flags.String("gateways", "", "call the gateways at these `addresses` instead")
@@ -66,7 +68,14 @@ func Main(args []string, input io.Reader, output io.Writer) error {
 	case *plain:
 		callers, err = p.plainCallers(*clients, *careful)
 	default:
-		callers, err = p.libraryCallers(*clients, *claimWithin, *hurriedEvery)
+		var options []client.Option
+		if *unbatched {
+			options = append(options, client.WithoutBatching())
+		}
+		if *noDiscovery {
+			options = append(options, client.WithoutDiscovery())
+		}
+		callers, err = p.libraryCallers(*clients, *claimWithin, *hurriedEvery, options)
 	}
 	if err != nil {
 		return err
@@ -161,15 +170,17 @@ func endpoints() ([]string, error) {
 }
 
 // libraryCallers returns clients that begin with different nodes.
-func (p *program) libraryCallers(count int, claimWithin, hurriedEvery time.Duration) (callers []caller, err error) {
+func (p *program) libraryCallers(count int, claimWithin, hurriedEvery time.Duration, options []client.Option) (callers []caller, err error) {
 	endpoints, err := endpoints()
 	if err != nil {
 		return nil, err
 	}
 	for i := range count {
 		first := i % len(endpoints)
-		library, err := client.New(client.WithEndpoints(slices.Concat(endpoints[first:], endpoints[:first])...), client.WithEnvironment(),
-			client.WithNamespace(os.Getenv("SURGE_NAMESPACE")), client.WithLogger(slog.New(slog.DiscardHandler)))
+		library, err := client.New(append([]client.Option{
+			client.WithEndpoints(slices.Concat(endpoints[first:], endpoints[:first])...), client.WithEnvironment(),
+			client.WithNamespace(os.Getenv("SURGE_NAMESPACE")), client.WithLogger(slog.New(slog.DiscardHandler)),
+		}, options...)...)
 		if err != nil {
 			return nil, err
 		}
