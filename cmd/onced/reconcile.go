@@ -37,11 +37,15 @@ A key is committed if its request id leads to one customer and key, that key is 
 record's own, no other route has used it, and the ledger has it, only in states that
 --done names. The route must be the record's operation, except for ids and a prefix.
 
-The state is in the column whose name has the word state or status. If there are several,
-nothing is committed until --state-column names one. Without --done, every row counts as
+Always give --state-column and --done. Name the column that says whether the work took
+effect, and not an HTTP status: some receivers respond with 200 to a refusal. A ledger
+without that column is refused.
+
+Without --state-column, the state is in the column whose name has the word state or
+status. If there are several, nothing is committed. Without --done, every row counts as
 done, with a warning, if there is no state column. The same holds if all rows have one
 state, some of them are of requests that succeeded, and that state is neither empty nor
-known as unfinished.
+known as unfinished. 2xx stands for 200 to 299 except 202, and also gets a warning.
 
 A key that the ledger lacks is not_applied only if all of this holds:
   - You give --ledger-is-authoritative.
@@ -58,9 +62,8 @@ All other keys get no verdict. They are counted by their reason, and are no erro
 that cannot be read stops the command before it writes anything (exit code 2).
 See docs/outage.md.`,
 		Example: `  onced uncertain -n payments -o csv > open.csv
-  onced reconcile open.csv --log log.csv --ledger ledger.csv > verdicts.csv
-  onced reconcile open.csv --log log.csv --ledger report.csv \
-    --state-column result --done booked,refunded > verdicts.csv
+  onced reconcile open.csv --log log.csv --ledger ledger.csv \
+    --state-column state --done completed,refunded,disputed > verdicts.csv
   onced resolve --from verdicts.csv --reason 'ledger of 3 May' --actor alice --dry-run`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -160,7 +163,7 @@ func (a *app) printReconcileReasons(rows []reconcile.Row) error {
 	return printTable(a.stderr, lines...)
 }
 
-// warnOfIgnoredLedgerStates says so if the states of the ledger have not decided the verdicts.
+// warnOfIgnoredLedgerStates says so if the state of the work has not decided the verdicts.
 func (a *app) warnOfIgnoredLedgerStates(states reconcile.States) {
 	const keepRows = "The ledger must also have the work that is under way, or those keys are freed and run twice."
 	switch {
@@ -173,6 +176,11 @@ func (a *app) warnOfIgnoredLedgerStates(states reconcile.States) {
 	case states.AllDone:
 		fmt.Fprintf(a.stderr, "warning: every row counts as done, because the ledger has no state column.\n"+
 			"Save a column named state, or name yours with --state-column.\n%s\n\n", keepRows)
+	case states.DoneByHTTPStatus:
+		fmt.Fprintf(a.stderr, "warning: rows count as done only because the column %s has a 2xx, "+
+			"which some receivers also give to a refusal.\n"+
+			"Name the column with the outcome of the work with --state-column, and its finished states with --done.\n\n",
+			printableCell(states.Columns[0]))
 	}
 }
 

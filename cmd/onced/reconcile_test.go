@@ -3,8 +3,12 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/lab/manual"
 )
 
 func TestReconcileWritesAFileToResolve(t *testing.T) {
@@ -57,10 +61,39 @@ after,alice,order-0101,POST /orders/101/pay,201
 	d.ends(reconcile(mixed, 0, "--done", ""), exitUsage, "--done has an empty state")
 	d.ends(reconcile(mixed, 0, "--state-column", ""), exitUsage, "--state-column is empty")
 
+	const responses = "customer,key,http_status,resultCode\nalice,order-0001,200,Refused\n"
+	d.ends(reconcile(responses, 0), exitOK, "warning: .* http_status has a 2xx", `\n1 +committed `)
+	for _, flags := range documentedReconcileFlags(t) {
+		d.ends(reconcile(responses, 0, flags...), exitUsage, `no column "state".* has http_status, resultCode`)
+		d.ends(reconcile("customer,key\nalice,order-0001\n", 0, flags...), exitUsage, `no column "state": save`)
+		for state, done := range map[string]string{"completed": "yes", "200": "no", "Abgelehnt": "no"} {
+			ledger := "customer,key,state\nalice,order-0100," + state + "\nalice,order-0001," + state + "\n"
+			d.ends(reconcile(ledger, 0, flags...), exitOK, `\n1 +`+done+` +`+state)
+		}
+	}
+
 	verdicts := reconcile(begins+ends, 0, word).stdout
 	d.ends(d.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"), exitOK)
 	d.wants("committed", "released", "uncertain")
 	if got := string(d.record("order-0001").Response); got != `{"id":"p2"}` {
 		t.Errorf("the response is %s", got)
 	}
+}
+
+// documentedReconcileFlags returns what follows the files in each command of the page and of the help.
+func documentedReconcileFlags(t *testing.T) (all [][]string) {
+	t.Helper()
+	command := regexp.MustCompile(`onced reconcile .*--ledger \S+([^>]*)>`)
+	page := strings.Join(manual.Read(t, "../../docs/outage.md").Commands(), "")
+
+	for _, text := range []string{page, new(app).reconcileCommand().Example} {
+		found := command.FindAllStringSubmatch(strings.ReplaceAll(text, "\\\n", ""), -1)
+		if len(found) == 0 {
+			t.Fatalf("got no command onced reconcile, want one in\n%s", text)
+		}
+		for _, match := range found {
+			all = append(all, strings.Fields(match[1]))
+		}
+	}
+	return all
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -26,6 +27,9 @@ type States struct {
 	AllDone bool         // the ledger does not tell its rows apart, so each counts as done
 	Only    string       // the state of all rows, if that is the cause of AllDone
 	Counts  []StateCount // most rows first; empty unless one column has decided the verdicts
+
+	// DoneByHTTPStatus says that a row of an uncertain key is done only because 2xx is.
+	DoneByHTTPStatus bool
 }
 
 // StateCount is the number of rows of uncertain keys that have one state.
@@ -80,6 +84,9 @@ var (
 
 	successStatus = regexp.MustCompile(`^2\d\d([.,]0+| ok| created)?$`)
 
+	// acceptedStatus matches 202, by which a receiver says that it has not done the work yet.
+	acceptedStatus = regexp.MustCompile(`(^|\D)202($|\D)`)
+
 	// knownUnfinished matches the states that are not done even if all rows have them.
 	knownUnfinished = regexp.MustCompile(`fail|declin|den(y|ied)|reject|refused|error|cancel|void|abort|abandon|expired|time.?out|` +
 		`pending|processing|progress|requires|initiated|incomplete|unpaid|unknown|^[45]\d\d$|` +
@@ -106,7 +113,11 @@ func (s *ledgerStateReader) readRowState(effect outcomefile.Effect, uncertain bo
 }
 
 func (s *ledgerStateReader) isDone(state string) bool {
-	return s.done[state] || s.done["2xx"] && successStatus.MatchString(state)
+	return s.done[state] || s.isDoneByHTTPStatus(state)
+}
+
+func (s *ledgerStateReader) isDoneByHTTPStatus(state string) bool {
+	return s.done["2xx"] && (state == "2xx" || successStatus.MatchString(state)) && !acceptedStatus.MatchString(state)
 }
 
 // stateOfRow returns the state of a row. It is empty if the row has none, or more than one.
@@ -150,7 +161,7 @@ func (s *ledgerStateReader) summarizeStates(hasSuccess bool) (States, error) {
 	switch {
 	case !s.hasRows || len(s.columns) > 1:
 	case len(s.columns) == 0 && s.namedColumn != "" && s.namedColumn != NoStateColumn:
-		return states, fmt.Errorf("--state-column: beside customer and key, there is no column %q", s.namedColumn)
+		return states, s.missingColumnError()
 	case len(s.columns) == 0 && s.namedDone:
 		return states, errors.New("--done needs a state column: save one named state, or name it with --state-column")
 	case len(s.columns) == 0:
@@ -159,15 +170,26 @@ func (s *ledgerStateReader) summarizeStates(hasSuccess bool) (States, error) {
 		states.AllDone, states.Only = true, s.first
 	default:
 		states.Counts = s.sortedCounts()
+		states.DoneByHTTPStatus = slices.ContainsFunc(slices.Collect(maps.Keys(s.counts)), s.isDoneByHTTPStatus)
 	}
 	return states, nil
+}
+
+// missingColumnError lists the columns from which the operator can choose, and suggests none.
+func (s *ledgerStateReader) missingColumnError() error {
+	remedy := "save the ledger with the state of each row"
+	if others := slices.Sorted(maps.Keys(s.isState)); len(others) > 0 {
+		remedy = fmt.Sprintf("name the one that says whether the work took effect, and its finished states with --done; "+
+			"the ledger has %.1000s", strings.Join(others, ", "))
+	}
+	return fmt.Errorf("--state-column: beside customer and key, there is no column %q: %s", s.namedColumn, remedy)
 }
 
 // isUnrecognizedState reports whether a state is neither done, nor empty, nor known as unfinished.
 func (s *ledgerStateReader) isUnrecognizedState(state string) bool {
 	letters := normalizeForMatching(state) // tools print NULL as -, (null) or <NULL>
 	empty := letters == "" || isErrorOrNullCell(letters)
-	return !s.isDone(state) && !empty && !knownUnfinished.MatchString(state)
+	return !s.isDone(state) && !empty && !knownUnfinished.MatchString(state) && !acceptedStatus.MatchString(state)
 }
 
 func (s *ledgerStateReader) sortedCounts() (counts []StateCount) {

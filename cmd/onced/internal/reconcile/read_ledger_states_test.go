@@ -34,6 +34,42 @@ func TestOnlyADoneStateCommits(t *testing.T) {
 	}
 }
 
+func TestStatus202IsDoneOnlyIfItIsNamed(t *testing.T) {
+	for _, state := range []string{"202", "202.0", "202,00", "202 OK", "202 Accepted", "HTTP 202"} {
+		t.Run(state, func(t *testing.T) {
+			wants(t, withStates("status", "200", state), notDone)
+			wants(t, withStates("status", state, state), notDone)
+
+			for done, want := range map[string]Reason{"2xx": notDone, state: inLedger} {
+				in := withStates("status", "200", state)
+				in.Done = []string{done}
+				wants(t, in, want)
+			}
+		})
+	}
+}
+
+func TestAnHTTPStatusAsTheOnlyEvidenceIsReported(t *testing.T) {
+	for _, c := range []struct {
+		state, done string
+		want        bool
+	}{
+		{"200", "", true},
+		{"201 Created", "", true},
+		{"2XX", "", true},
+		{"200", "paid 2xx", true},
+		{"200", "200", false},
+		{"paid", "", false},
+		{"202", "", false},
+	} {
+		in := withStates("status", "200", c.state)
+		in.Done = strings.Fields(c.done)
+		if got := mustRun(t, in).States.DoneByHTTPStatus; got != c.want {
+			t.Errorf("state %q with --done %q: reported = %t, want %t", c.state, c.done, got, c.want)
+		}
+	}
+}
+
 func TestAllRowsOfAKeyMustBeDone(t *testing.T) {
 	wants(t, withStates("state", "paid", "paid", "refunded"), inLedger)
 	for line, states := range map[int][]string{4: {"pending", "paid"}, 5: {"paid", "pending"}} {
