@@ -40,7 +40,9 @@ and 10,000 from programs.
 To keep them longer, export them with --cursor-file. The export begins at the oldest
 entry, and notes in that file what it has written out, so that the next run goes on
 from there. After a restore it begins at the oldest entry again. So an entry may come
-twice. It warns if the cluster has dropped entries that it may have missed.
+twice. It warns if the cluster has dropped entries that it may have missed. If its output
+file was removed, as by a rotation, it ends before the cursor moves (exit code 10). So
+run --follow under a process manager that opens the file anew and starts it again.
 
 -o json prints one object {"entries":[...]}, with "more":true if there are more. With
 --follow or --cursor-file it prints one entry per line, with its clusterId.

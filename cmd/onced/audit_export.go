@@ -10,9 +10,11 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
+	"golang.org/x/sys/unix"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -26,6 +28,7 @@ const auditPollInterval = time.Second
 // an entry twice, and leaves none out in silence:
 //
 //   - The cursor moves only after the entries before it are written, and synced if they go to a file.
+//     If that file was removed, the export ends instead.
 //   - Each page begins with the cursor's own entry. If the page is of another cluster, or that
 //     entry has changed, sequence numbers are being used again, and the export starts over.
 //   - It reads all entries and filters them itself, so that a missing number is a dropped entry.
@@ -34,6 +37,8 @@ type auditExport struct {
 	cursor     auditCursor
 	cursorFile string   // "": the cursor is only in memory
 	outputFile *os.File // the standard output, if that is a regular file and there is a cursor file
+
+	outputIsTemporary bool // outputFile has no name on purpose
 
 	headingPrinted bool
 	warnedOfScope  bool
@@ -47,6 +52,7 @@ func (t *auditReader) exportAfterSavedCursor(ctx context.Context, path string, f
 	}
 	x := &auditExport{auditReader: t, cursor: cursor, cursorFile: path, outputFile: regularFileOfWriter(t.app.stdout)}
 	if x.outputFile != nil {
+		x.outputIsTemporary = isUnnamedTemporaryFile(x.outputFile)
 		if isSameFileAsPath(x.outputFile, path) {
 			return usageErrorf("--cursor-file %s is also the output: name another file, such as audit.cursor", path)
 		}
@@ -235,6 +241,12 @@ func (x *auditExport) moveCursor(next auditCursor) error {
 		if err := x.outputFile.Sync(); err != nil {
 			return outputWriteError(err, "")
 		}
+		if isFileRemoved(x.outputFile) && !x.outputIsTemporary {
+			return &exitError{
+				exitOutput, "the output file was removed, as by a rotation, so the cursor was not moved",
+				"run the command again with a new output file; it goes on from " + x.cursorFile,
+			}
+		}
 	}
 	return next.save(x.cursorFile)
 }
@@ -303,6 +315,23 @@ func isSameFileAsPath(f *os.File, path string) bool {
 	open, err := f.Stat()
 	named, namedErr := os.Stat(path)
 	return err == nil && namedErr == nil && os.SameFile(open, named)
+}
+
+// isFileRemoved reports whether f has no name, so that its content is lost when it is closed.
+func isFileRemoved(f *os.File) bool {
+	info, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	return ok && stat.Nlink == 0
+}
+
+// isUnnamedTemporaryFile reports whether f is like those of tmpfile(3), in which a parent process
+// collects output. A removed log that a restart loop still holds differs: it is open for appending.
+func isUnnamedTemporaryFile(f *os.File) bool {
+	flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0)
+	return err == nil && flags&unix.O_APPEND == 0 && isFileRemoved(f)
 }
 
 // ensureFileEndsWithNewline ends a line that a full disk or a power cut has left incomplete, so that it

@@ -263,6 +263,68 @@ func TestAuditExportEndsATornLine(t *testing.T) {
 	}
 }
 
+func createOutputFile(t *testing.T, flags int) *os.File {
+	t.Helper()
+	file, err := os.OpenFile(filepath.Join(t.TempDir(), "audit.jsonl"), os.O_WRONLY|os.O_CREATE|flags, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { file.Close() })
+	return file
+}
+
+func TestAuditFollowEndsWhenItsFileIsRemoved(t *testing.T) {
+	t.Parallel()
+	n, file := newAuditedNode(t, false), createOutputFile(t, os.O_TRUNC)
+	n.cancel("before", 2)
+	var stderr syncBuffer
+	code := make(chan int, 1)
+	go func() { code <- (&app{stdout: file, stderr: &stderr}).run(t.Context(), n.exportArgs("--follow")...) }()
+	var before auditCursor
+	nodetest.Eventually(t, "the first entries are exported", func() bool {
+		before, _ = readAuditCursor(n.cursorFile)
+		return before.Sequence > 0
+	})
+
+	if err := os.Remove(file.Name()); err != nil {
+		t.Fatal(err)
+	}
+	want := n.cancel("after", 3)
+	nodetest.Eventually(t, "the export ends", func() bool {
+		if cursor, _ := readAuditCursor(n.cursorFile); cursor != before {
+			t.Fatalf("the cursor is %+v, want still %+v", cursor, before)
+		}
+		return len(code) > 0
+	})
+
+	if got := nodetest.Receive(t, code); got != exitOutput || !strings.Contains(stderr.String(), "was removed") {
+		t.Errorf("exit code %d with %q, want %d with the cause", got, stderr.String(), exitOutput)
+	}
+	n.exports(want, "")
+}
+
+func TestAuditExportTellsARemovedLogFromATemporaryFile(t *testing.T) {
+	t.Parallel()
+	n := newAuditedNode(t, false)
+	exportToRemovedFile := func(flags, want int) {
+		t.Helper()
+		file := createOutputFile(t, flags)
+		if err := os.Remove(file.Name()); err != nil {
+			t.Fatal(err)
+		}
+		if got := (&app{stdout: file, stderr: &syncBuffer{}}).run(t.Context(), n.exportArgs()...); got != want {
+			t.Fatalf("exit code %d, want %d", got, want)
+		}
+	}
+
+	n.cancel("collected", 2)
+	exportToRemovedFile(os.O_EXCL, exitOK)
+
+	want := n.cancel("logged", 2)
+	exportToRemovedFile(os.O_APPEND, exitOutput)
+	n.exports(want, "")
+}
+
 func TestAuditCursorFile(t *testing.T) {
 	t.Parallel()
 	n := newAuditedNode(t, false)
