@@ -4,7 +4,7 @@
 # The tutorial is told with curl, and unauthenticated peers come with openssl. An outage is
 # settled with nginx, jq and PostgreSQL. The others make faults, as root.
 packages() {
-	scripts/packages.sh install curl=curl openssl=openssl gcc=gcc make=make pgrep=procps nginx=nginx-light jq=jq psql=postgresql
+	scripts/packages.sh install curl=curl openssl=openssl gcc=gcc make=make pgrep=procps nginx=nginx-light haproxy=haproxy logrotate=logrotate jq=jq psql=postgresql
 	[ "$EUID" -ne 0 ] || scripts/packages.sh install ip=iproute2 nft=nftables nsenter=util-linux mkfs.ext4=e2fsprogs xfs_io=xfsprogs strace=strace
 }
 

@@ -1,22 +1,28 @@
 package e2e
 
 import (
+	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const nginxAroundPage = `daemon off; master_process off; pid nginx.pid; error_log stderr error;
+const limitsPage = "../../docs/limits.md"
+
+const nginxAroundPage = `daemon off; %s; pid nginx.pid; error_log stderr error;
 events { worker_connections 1024; }
 http {
   access_log off;
@@ -25,54 +31,80 @@ http {
 }
 `
 
-// nginxBeforeCluster is nginx with the settings of docs/limits.md.
-type nginxBeforeCluster struct {
+// proxyBeforeCluster is nginx or HAProxy with the settings of docs/limits.md, and the test's addresses
+// and files. For its callers, it borrows the certificate of the first node.
+type proxyBeforeCluster struct {
 	t           *testing.T
 	cluster     *nodetest.Cluster
+	dir         string
 	address     string
-	connections atomic.Int64 // that nginx has opened to the nodes
+	nodes       []string     // the addresses that the proxy calls
+	connections atomic.Int64 // that the proxy has opened to the nodes
 }
 
-// startNginxBeforeCluster puts the test's addresses and files into the settings. For its callers,
-// nginx borrows the certificate of the first node.
-func startNginxBeforeCluster(t *testing.T, c *nodetest.Cluster, settings string) *nginxBeforeCluster {
-	n := &nginxBeforeCluster{t: t, cluster: c, address: nodetest.Address(nodetest.FreePorts(t, 1))}
-	pairs := []string{
-		"listen 4747", "listen " + n.address,
-		"/etc/nginx/onced/ca.crt", c.CAFile,
-		"/etc/nginx/onced/proxy", filepath.Join(c.Dir, "n1", "tls", "node"),
+func newProxyBeforeCluster(t *testing.T, c *nodetest.Cluster) *proxyBeforeCluster {
+	p := &proxyBeforeCluster{t: t, cluster: c, dir: t.TempDir(), address: nodetest.Address(nodetest.FreePorts(t, 1))}
+	for _, member := range c.Members {
+		p.nodes = append(p.nodes, p.countConnectionsTo(member.HTTP))
 	}
-	for i, member := range c.Members {
-		pairs = append(pairs, fmt.Sprintf("10.0.0.%d:4747", i+1), n.countConnectionsTo(member.HTTP))
+	return p
+}
+
+func (p *proxyBeforeCluster) certificateFile(extension string) string {
+	return filepath.Join(p.cluster.Dir, "n1", "tls", "node"+extension)
+}
+
+func (p *proxyBeforeCluster) startNginx(settings string) {
+	p.startNginxWithProcesses(settings, "master_process off")
+}
+
+func (p *proxyBeforeCluster) startNginxWithProcesses(settings, processes string) {
+	settings = replaced(p.t, settings, "listen 4747", "listen "+p.address+" reuseport") // spreads callers over the workers
+	settings = replaced(p.t, settings, "/etc/nginx/onced/ca.crt", p.cluster.CAFile)
+	settings = replaced(p.t, settings, "/etc/nginx/onced/proxy", p.certificateFile(""))
+	p.startProgram(fmt.Sprintf(nginxAroundPage, processes, settings), "nginx", "-p", p.dir, "-e", "stderr", "-c")
+}
+
+func (p *proxyBeforeCluster) startHAProxy(settings string) {
+	settings = replaced(p.t, settings, "bind :4747", "bind "+p.address)
+	settings = replaced(p.t, settings, "/etc/haproxy/onced/ca.crt", p.cluster.CAFile)
+	settings = replaced(p.t, settings, "/etc/haproxy/onced/proxy.pem", p.certificateFile(".crt"))
+
+	const global = "global\n maxconn 200\n nbthread 2\n ssl-load-extra-del-ext\n" // finds node.key beside node.crt
+	p.startProgram(global+settings, "haproxy", "-db", "-f")
+}
+
+// startProgram adds the file with the settings to the arguments.
+func (p *proxyBeforeCluster) startProgram(settings, program string, args ...string) {
+	for i, node := range p.nodes {
+		settings = replaced(p.t, settings, fmt.Sprintf("10.0.0.%d:4747", i+1), node)
 	}
-	for i := 0; i < len(pairs); i += 2 {
-		if !strings.Contains(settings, pairs[i]) { // nginx must get no address but the test's
-			t.Fatalf("the settings no longer have %q", pairs[i])
+	file := filepath.Join(p.dir, "proxy.conf")
+	if err := os.WriteFile(file, []byte(settings), 0o600); err != nil {
+		p.t.Fatal(err)
+	}
+
+	process := nodetest.StartProgram(p.t, program, append(args, file)...)
+	p.t.Cleanup(func() { // a kill would leave nginx's workers running
+		process.Signal(syscall.SIGTERM)
+		process.Exit()
+	})
+	nodetest.Eventually(p.t, program+" listens", func() bool {
+		if !process.Running() {
+			p.t.Fatalf("%s has ended", program)
 		}
-	}
-	dir := t.TempDir()
-	text := fmt.Appendf(nil, nginxAroundPage, strings.NewReplacer(pairs...).Replace(settings))
-	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	nginx := nodetest.StartProgram(t, "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
-	nodetest.Eventually(t, "nginx listens", func() bool {
-		if !nginx.Running() {
-			t.Fatal("nginx has ended")
-		}
-		conn, err := net.Dial("tcp", n.address)
+		conn, err := net.Dial("tcp", p.address)
 		return err == nil && conn.Close() == nil
 	})
-	return n
 }
 
 // countConnectionsTo returns an address that counts its connections, and passes them on to a node.
-func (n *nginxBeforeCluster) countConnectionsTo(node string) string {
+func (p *proxyBeforeCluster) countConnectionsTo(node string) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		n.t.Fatal(err)
+		p.t.Fatal(err)
 	}
-	n.t.Cleanup(func() { listener.Close() })
+	p.t.Cleanup(func() { listener.Close() })
 	pass := func(in net.Conn) {
 		defer in.Close()
 		out, err := net.Dial("tcp", node)
@@ -87,30 +119,30 @@ func (n *nginxBeforeCluster) countConnectionsTo(node string) string {
 	}
 	go func() {
 		for in, err := listener.Accept(); err == nil; in, err = listener.Accept() {
-			n.connections.Add(1)
+			p.connections.Add(1)
 			go pass(in)
 		}
 	}()
 	return listener.Addr().String()
 }
 
-// expect sends a request through nginx, and repeats it after a 503 or a failed connection, as a client does.
-func (n *nginxBeforeCluster) expect(method, path, token, body string, wantStatus int, wantText string) {
-	n.t.Helper()
+// expect sends a request through the proxy, and repeats it after a 503 or a failed connection, as a client does.
+func (p *proxyBeforeCluster) expect(method, path, token, body string, wantStatus int, wantText string) {
+	p.t.Helper()
 	var status int
 	var text []byte
-	nodetest.Eventually(n.t, "a response to "+path, func() bool {
-		req, err := http.NewRequestWithContext(n.t.Context(), method, "https://"+n.address+path, strings.NewReader(body))
+	nodetest.Eventually(p.t, "a response to "+path, func() bool {
+		req, err := http.NewRequestWithContext(p.t.Context(), method, "https://"+p.address+path, strings.NewReader(body))
 		if err != nil {
-			n.t.Fatal(err)
+			p.t.Fatal(err)
 		}
 		req.Header.Set("Content-Type", "application/json")
 		if token != "" {
 			req.Header.Set("Authorization", "Bearer "+token)
 		}
-		res, err := n.cluster.Client.Do(req)
+		res, err := p.cluster.Client.Do(req)
 		if err != nil {
-			n.t.Log(err)
+			p.t.Log(err)
 			return false
 		}
 		defer res.Body.Close()
@@ -119,37 +151,123 @@ func (n *nginxBeforeCluster) expect(method, path, token, body string, wantStatus
 		return err == nil && status != http.StatusServiceUnavailable
 	})
 	if status != wantStatus || !strings.Contains(string(text), wantText) {
-		n.t.Fatalf("%s %s: %d %s\nwant %d with %s", method, path, status, text, wantStatus, wantText)
+		p.t.Fatalf("%s %s: %d %s\nwant %d with %s", method, path, status, text, wantStatus, wantText)
 	}
 }
 
-func TestNginxBeforeAClusterAsThePageSays(t *testing.T) {
-	nodetest.NeedPrograms(t, "nginx")
+const (
+	proxiedNamespace = "/v1/namespaces/default"
+	proxiedRequests  = 60
+)
+
+func (p *proxyBeforeCluster) countConnectionsOfRequests() int64 {
+	for range proxiedRequests {
+		p.expect("GET", proxiedNamespace, p.cluster.Token, "", http.StatusOK, `"default"`)
+	}
+	return p.connections.Load()
+}
+
+func (p *proxyBeforeCluster) expectCallsToPass(prefix string) {
+	token, reserve := p.cluster.Token, proxiedNamespace+"/reserve"
+	p.expect("POST", reserve, token, `{"key":"`+prefix+`:7","attemptId":"attempt-through-proxy"}`, http.StatusCreated, prefix+":7")
+	p.expect("GET", proxiedNamespace+"/records/"+prefix+"%3A7", token, "", http.StatusOK, prefix+":7")
+	p.expect("GET", "/metrics", "", "", http.StatusUnauthorized, `"code"`)
+}
+
+// expectHungNodeToBeAvoided starts the proxy before three mock nodes, of which one responds only to
+// health checks. Each request has a new connection, and is sent when the one before has ended or is stuck.
+func (p *proxyBeforeCluster) expectHungNodeToBeAvoided(start func()) (healthChecks *atomic.Int64) {
+	certificate, err := tls.LoadX509KeyPair(p.certificateFile(".crt"), p.certificateFile(".key"))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(p.t.Context())
+	defer cancel()
+
+	healthChecks = new(atomic.Int64)
+	outcomes := make(chan string, 2*proxiedRequests)
+	for i := range p.nodes {
+		node := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/healthz" {
+				healthChecks.Add(1)
+			} else if i == 0 {
+				outcomes <- "stuck"
+				<-ctx.Done()
+			}
+		}))
+		node.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}}
+		node.StartTLS()
+		p.t.Cleanup(node.Close)
+		p.nodes[i] = node.Listener.Addr().String()
+	}
+	start()
+
+	counts := map[string]int{}
+	for range proxiedRequests {
+		go func() { outcomes <- p.getOnNewConnection(ctx) }()
+		counts[nodetest.Receive(p.t, outcomes)]++
+	}
+	const mostStuck = 3 // more than one, because a worker may still count a call whose response has arrived
+	if counts["stuck"] == 0 || counts["200 OK"] < proxiedRequests-mostStuck {
+		p.t.Errorf("the requests are %v, want 1 to %d stuck, and 200 for the others", counts, mostStuck)
+	}
+	return healthChecks
+}
+
+// getOnNewConnection returns the status or the error of one request.
+func (p *proxyBeforeCluster) getOnNewConnection(ctx context.Context) string {
+	req, _ := http.NewRequestWithContext(ctx, "GET", "https://"+p.address+proxiedNamespace, nil)
+	req.Close = true
+	res, err := p.cluster.Client.Transport.RoundTrip(req)
+	if err != nil {
+		return err.Error()
+	}
+	res.Body.Close()
+	return res.Status
+}
+
+func TestProxiesBeforeAClusterAsThePageSays(t *testing.T) {
 	t.Parallel()
-	settings := manual.Read(t, "../../docs/limits.md").Section("Behind a proxy").Blocks()[0].Text
 	c := nodetest.StartCluster(t)
-	const namespace, requests = "/v1/namespaces/default", 60
-	connectionsOfRequests := func(n *nginxBeforeCluster) int64 {
-		for range requests {
-			n.expect("GET", namespace, c.Token, "", http.StatusOK, `"default"`)
-		}
-		return n.connections.Load()
+	t.Run("nginx", func(t *testing.T) { checkNginxSettings(t, c) })
+	t.Run("HAProxy", func(t *testing.T) { checkHAProxySettings(t, c) })
+}
+
+func checkNginxSettings(t *testing.T, c *nodetest.Cluster) {
+	nodetest.NeedPrograms(t, "nginx")
+	settings := manual.Read(t, limitsPage).Section("nginx").Blocks()[0].Text
+
+	p := newProxyBeforeCluster(t, c)
+	p.startNginx(settings)
+	if got := p.countConnectionsOfRequests(); got > proxiedRequests/4 {
+		t.Errorf("%d requests took %d connections, want at most a quarter", proxiedRequests, got)
+	}
+	p.expectCallsToPass("orders")
+	p.expect("POST", proxiedNamespace+"/reserve", c.Token, strings.Repeat(" ", 1<<20+1), http.StatusRequestEntityTooLarge, "request_too_large")
+
+	p = newProxyBeforeCluster(t, c)
+	p.startNginx(regexp.MustCompile(`(?m)^ *keepalive.*$`).ReplaceAllString(settings, ""))
+	if got := p.countConnectionsOfRequests(); got < proxiedRequests {
+		t.Errorf("without keepalive, %d requests took %d connections, want one each", proxiedRequests, got)
 	}
 
-	n := startNginxBeforeCluster(t, c, settings)
-	if got := connectionsOfRequests(n); got > requests/4 {
-		t.Errorf("%d requests took %d connections", requests, got)
-	}
-	n.expect("POST", namespace+"/reserve", c.Token, `{"key":"orders:7","attemptId":"attempt-through-nginx"}`, http.StatusCreated, `"orders:7"`)
-	n.expect("GET", namespace+"/records/orders%3A7", c.Token, "", http.StatusOK, `"orders:7"`)
-	n.expect("POST", namespace+"/reserve", c.Token, strings.Repeat(" ", 1<<20+1), http.StatusRequestEntityTooLarge, "request_too_large")
-	n.expect("GET", "/metrics", "", "", http.StatusUnauthorized, `"code"`)
+	p = newProxyBeforeCluster(t, c)
+	p.startNginx(replaced(t, settings, "proxy_ssl_name localhost", "proxy_ssl_name other.example"))
+	p.expect("GET", proxiedNamespace, c.Token, "", http.StatusBadGateway, "nginx")
 
-	withoutKeepalive := regexp.MustCompile(`(?m)^ *keepalive.*$`).ReplaceAllString(settings, "")
-	if got := connectionsOfRequests(startNginxBeforeCluster(t, c, withoutKeepalive)); got < requests {
-		t.Errorf("without keepalive, %d requests took only %d connections", requests, got)
-	}
+	p = newProxyBeforeCluster(t, c)
+	p.expectHungNodeToBeAvoided(func() { p.startNginxWithProcesses(settings, "worker_processes 6") })
+}
 
-	otherName := strings.Replace(settings, "proxy_ssl_name localhost", "proxy_ssl_name other.example", 1)
-	startNginxBeforeCluster(t, c, otherName).expect("GET", namespace, c.Token, "", http.StatusBadGateway, "nginx")
+func checkHAProxySettings(t *testing.T, c *nodetest.Cluster) {
+	nodetest.NeedPrograms(t, "haproxy")
+	settings := manual.Read(t, limitsPage).Section("HAProxy").Blocks()[0].Text
+
+	p := newProxyBeforeCluster(t, c)
+	p.startHAProxy(settings)
+	p.expectCallsToPass("refunds")
+
+	p = newProxyBeforeCluster(t, c)
+	healthChecks := p.expectHungNodeToBeAvoided(func() { p.startHAProxy(settings) })
+	nodetest.Eventually(t, "HAProxy checks the nodes", func() bool { return healthChecks.Load() > 0 })
 }
