@@ -67,7 +67,7 @@ func (n *nodes) auditTrail(i int) (all []auditEntry) {
 	return all
 }
 
-// killedExport is the export of the manual, which a test kills and starts again.
+// killedExport is the export of the manual with --follow, which a test kills and starts again.
 type killedExport struct {
 	*trio
 	dice    *rand.Rand
@@ -79,7 +79,7 @@ type killedExport struct {
 func (x *killedExport) startExport() {
 	line := blocks(x.t.(*testing.T), auditPage, "Export the trail")[0]
 	x.process = nodetest.StartProgram(x.t, "env", "ONCED_ENDPOINTS="+x.url(0)+","+x.url(1)+","+x.url(2), "ONCED_CA_FILE="+x.caFile(), "ONCED_TOKEN="+x.token,
-		"sh", "-c", `cd "$1"; exec "$0"`+strings.TrimPrefix(line, "onced"), nodetest.Onced(x.t), filepath.Dir(x.file))
+		"sh", "-c", `cd "$1"; exec "$0"`+replaced(x.t.(*testing.T), line, "onced audit", " audit --follow"), nodetest.Onced(x.t), filepath.Dir(x.file))
 }
 
 // cancelKeys makes so many entries through node i.

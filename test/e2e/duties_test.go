@@ -16,23 +16,24 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 const (
-	leakPage  = "../../docs/leaked-token.md"
-	erasePage = "../../docs/erase.md"
+	gatewaysPage = "../../docs/gateways.md"
+	leakPage     = "../../docs/leaked-token.md"
+	erasePage    = "../../docs/erase.md"
 
 	erasedCustomer = "erika@example.com"
 	otherCustomer  = "max@example.com"
 )
 
-// shop is a site whose gateway has a token file, and whose service names the customer in each response.
+// shop is a site with the production gateway of the manual, whose service names the customer in each response.
 type shop struct {
 	*site
-	runs      sync.Map // the keys that the service has run
-	calls     atomic.Int64
-	tokenFile string
+	runs  sync.Map // the keys that the service has run
+	calls atomic.Int64
 }
 
 func startShop(t *testing.T) *shop {
@@ -45,20 +46,41 @@ func startShop(t *testing.T) *shop {
 	}))
 	t.Cleanup(service.Close)
 	s.turnOnTheArchive(filepath.Join(t.TempDir(), "archive"))
-	s.tokenFile = filepath.Join(s.home(7), "etc/onced/gateway.token")
-	s.do("onced ns set payments --caller header:X-User-Id\nmkdir -p " + filepath.Dir(s.tokenFile) +
-		"\nonced token create gateway-eu --role write -n payments -o json | jq -r .secret >" + s.tokenFile +
-		"\nfor i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done") // each node knows the token
-	s.guard = nodetest.StartProgram(t, "bash", "-c", `cd "$0"; `+asAdmin+`unset ONCED_TOKEN; exec "$@"`, s.dir, s.binary, "gateway", "--namespace", "payments",
-		"--listen", s.host(0)+":4780", "--admin-listen", s.host(0)+":4781", "--upstream", service.URL, "--token-file", s.tokenFile,
-		"--caller", "header:X-User-Id", "--trusted-proxies", "127.0.0.0/8")
-	s.guard.Says("gateway on")
+	s.installGateway(service.URL)
 	return s
+}
+
+// installGateway follows the page, with the test's addresses.
+func (s *shop) installGateway(service string) {
+	const machine = 7 // 10.0.0.8
+	page := manual.Read(s.t, gatewaysPage).Section("In production")
+	s.do(page.Commands()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done") // each node knows the token
+
+	settings := s.paths(machine, s.real(page.Blocks()[1].Text))
+	settings = replaced(s.t, settings, "127.0.0.1:4780", s.host(0)+":4780")
+	settings = replaced(s.t, settings, "127.0.0.1:4781", s.host(0)+":4781")
+	s.writeFile("gateway.toml", replaced(s.t, settings, "http://127.0.0.1:8080", service))
+
+	const unit = "deploy/systemd/onced-gateway.service"
+	text, err := os.ReadFile("../../" + unit)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.writeFile(unit, string(text))
+
+	s.shell("mkdir -p 10.0.0.8/etc/systemd/system")
+	s.do(page.Commands()[1:]...)
+}
+
+func (s *shop) writeFile(name, text string) {
+	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 // pay sends a key once, and returns the status and the body.
 func (s *shop) pay(key, customer string) string {
-	r, _ := http.NewRequest(http.MethodPost, s.gatewayURL()+"/charges", strings.NewReader("{}"))
+	r, _ := http.NewRequest(http.MethodPost, s.gatewayURL()+"/payments/charges", strings.NewReader("{}"))
 	r.Header.Set("Idempotency-Key", key)
 	r.Header.Set("X-User-Id", customer)
 	res, err := http.DefaultClient.Do(r)
@@ -106,7 +128,7 @@ func (s *shop) awaitCalls() {
 // accepts reports whether the cluster knows an API token.
 func (s *shop) accepts(token string) bool {
 	s.t.Helper()
-	out := s.do("ONCED_TOKEN=" + strings.TrimSpace(token) + " onced key ls -n payments --consistency strong --limit 1 >/dev/null 2>&1 || echo exit $?")
+	out := s.do("ONCED_TOKEN=" + strings.TrimSpace(token) + " onced key ls -n shop --consistency strong --limit 1 >/dev/null 2>&1 || echo exit $?")
 	if out != "" && out != "exit 8\n" {
 		s.t.Fatal(out)
 	}
@@ -116,12 +138,12 @@ func (s *shop) accepts(token string) bool {
 // One cluster goes through the pages of the three duties under a steady caller, and is then
 // restored to the time before them.
 func TestRunbookLeakedTokenAndErasure(t *testing.T) {
-	nodetest.NeedPrograms(t, "jq")
+	nodetest.NeedPrograms(t, "jq", "flock", "logrotate", "zgrep")
 	t.Parallel()
 	s := startShop(t)
 	s.storeResponsesOfTheCustomer()
 	s.saveBackup()
-	leaked := s.shell("cat " + s.tokenFile)
+	leaked := s.shell("cat shop-gateway.token")
 
 	end := s.paySteadily()
 	s.replaceCallersToken(leaked)
@@ -132,6 +154,7 @@ func TestRunbookLeakedTokenAndErasure(t *testing.T) {
 
 	s.checkBackupsAndArchive()
 	s.exportTrail()
+	s.rotateExport()
 	s.repeatAfterRestore(leaked)
 }
 
@@ -154,11 +177,11 @@ onced exec --key erased-0004 -- printf '\377` + erasedCustomer + `'`)
 }
 
 func (s *shop) replaceCallersToken(leaked string) {
-	s.do("ONCED_TOKEN=" + strings.TrimSpace(leaked) + " onced cancel stolen-0001 -n payments --reason theft")
+	s.do("ONCED_TOKEN=" + strings.TrimSpace(leaked) + " onced cancel stolen-0001 -n shop --reason theft")
 	for number := 1; number <= 3; number++ {
 		s.followSteps(leakPage, number, number)
 		if number == 1 {
-			s.wantFileUnchanged("gateway.token", step(s.t, leakPage, 1)[0])
+			s.wantFileUnchanged("shop-gateway.token", step(s.t, leakPage, 1)[0])
 		}
 		s.awaitCalls()
 	}
@@ -180,7 +203,7 @@ func (s *shop) wantFileUnchanged(file, block string) {
 
 func (s *shop) replaceAdminsToken() {
 	leaked := s.token()
-	spare := s.do("onced ns set payments --on-lease-expiry rerun >/dev/null 2>&1\nonced token create spare --role admin -n '*' -o json | jq -r .secret")
+	spare := s.do("onced ns set shop --on-lease-expiry rerun >/dev/null 2>&1\nonced token create spare --role admin -n '*' -o json | jq -r .secret")
 	page := blocks(s.t, leakPage, "An admin's token")
 	s.wantFileUnchanged("onced-cluster/admin/env.sh", replaced(s.t, page[0], "admin-2", "spare"))
 	s.says(s.do(page[1]), "nothing was revoked")
@@ -192,7 +215,7 @@ func (s *shop) replaceAdminsToken() {
 	if s.accepts(leaked) || s.accepts(spare) || !s.accepts(s.token()) {
 		s.t.Error("the thief is still an admin, or the operator is none")
 	}
-	s.says(s.do("onced ns get payments -o json"), `"onLeaseExpiry":"uncertain"`)
+	s.says(s.do("onced ns get shop -o json"), `"onLeaseExpiry":"uncertain"`)
 }
 
 // Replacing the CA is the subject of TestTheCAIsReplacedUnderLoad.
@@ -219,7 +242,7 @@ func (s *shop) eraseCustomer() {
 	s.says(s.pay("erased-0001", erasedCustomer), "409 ", "idempotency_duplicate")
 	for cause, setUp := range map[string]string{
 		"":                 "export ONCED_TOKEN=onced_a_refused",
-		"all namespaces":   "ONCED_TOKEN=$(onced token create some --role admin -n payments -o json | jq -r .secret)\nuntil onced ns ls; do :; done",
+		"all namespaces":   "ONCED_TOKEN=$(onced token create some --role admin -n shop -o json | jq -r .secret)\nuntil onced ns ls; do :; done",
 		"it is compressed": `onced ns set zipped; onced commit zipped-0001 -n zipped --token $(onced reserve zipped-0001 -n zipped -o json | jq -r .token) --response '{"status":200,"headers":[["Content-Encoding","gzip"]],"bodyBase64":"H4sI"}'`,
 	} {
 		if out := s.do(setUp + "\n" + strings.TrimSpace(step(s.t, erasePage, 3)[0]) + " || true"); strings.Contains(out, "clean\n") || !strings.Contains(out, cause) {
@@ -256,11 +279,26 @@ func (s *shop) exportTrail() {
 	s.follow(auditPage, "Find entries")
 	s.says(s.do("onced audit -n paymnts"), "no such entries", "exists now")
 	page := blocks(s.t, auditPage, "Export the trail")
-	export := replaced(s.t, page[0], "--follow ", "")
-	once := s.do(export + "cat audit.jsonl")
-	if unique := s.do(`rm audit.cursor; printf '{"sequ' >>audit.jsonl`, export, page[1]); unique != once {
+	once := s.do(page[0] + "cat audit.jsonl")
+	if unique := s.do(`rm audit.cursor; printf '{"sequ' >>audit.jsonl`, page[0], page[1]); unique != once {
 		s.t.Errorf("without repeated entries the export is\n%s\nand not\n%s", unique, once)
 	}
+}
+
+// rotateExport leaves all earlier entries in a compressed file, where the other pages must find them.
+// Each file ends with half a line.
+func (s *shop) rotateExport() {
+	page := manual.Read(s.t, auditPage)
+	export := page.Section("Export the trail")
+	job := replaced(s.t, export.Blocks()[1].Text, "* * * * * cd /srv/onced", "cd "+s.dir)
+	s.writeFile("cron-job", replaced(s.t, job, "/usr/local/bin/onced", s.binary))
+	s.writeFile("logrotate.conf", replaced(s.t, page.Section("Rotate the export").Blocks()[0].Text, "/srv/onced", s.dir))
+
+	for _, key := range []string{"rotated-0001", "rotated-0002"} {
+		s.do("chmod go-w .; logrotate --force --state logrotate.state logrotate.conf\nonced cancel " + key + " --reason withdrawn")
+		s.shell(`env -i PATH=/usr/bin:/bin sh cron-job; printf '{"sequ' >>audit.jsonl`)
+	}
+	s.says(s.do("test -s audit.jsonl.2.gz", export.Commands()[1]), "stolen-0001", "rotated-0001", "rotated-0002")
 }
 
 func (s *shop) repeatAfterRestore(leaked string) {
@@ -272,7 +310,7 @@ func (s *shop) repeatAfterRestore(leaked string) {
 	}
 	admin := regexp.MustCompile(`onced_a_\S+`).FindString(s.do(strings.Replace(blocks(s.t, tokensPage, "A lost admin token")[0], "unset ONCED_TOKEN\n", "", 1)))
 	s.shell("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + admin + "/' onced-cluster/admin/env.sh")
-	s.says(s.do(blocks(s.t, leakPage, "After a restore")...), "token.add gateway-eu-2 write payments", "token.rm gateway-eu write payments")
+	s.says(s.do(blocks(s.t, leakPage, "After a restore")...), "token.add shop-gateway-2 write shop", "token.rm shop-gateway write shop")
 	s.followSteps(leakPage, 1, 3)
 	if s.accepts(leaked) {
 		s.t.Error("the leaked token still works")
@@ -287,6 +325,10 @@ func (s *shop) repeatAfterRestore(leaked string) {
 	if !s.isClean(check) {
 		s.t.Error("the responses are still there")
 	}
-	_, body := s.post(s.gatewayURL(), sentKey{"erased-0002", erasedCustomer})
+	var body string
+	nodetest.Eventually(s.t, "the gateway reaches the restored cluster", func() bool {
+		body = s.pay("erased-0002", erasedCustomer)
+		return !strings.HasPrefix(body, "503 ")
+	})
 	s.says(body, "idempotency_duplicate")
 }

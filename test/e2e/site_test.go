@@ -80,6 +80,7 @@ func (s *site) paths(i int, text string) string {
 func (s *site) asRoot(i int, commands string) (out string) {
 	s.t.Helper()
 	oneUser := strings.NewReplacer("sudo -u onced ", "", "-o onced -g onced ", "", "chown -R onced:", "test -d",
+		"-o onced-gateway -g onced-gateway ", "", "chown -R onced-gateway:", "test -d",
 		"install -m 755 onced /usr/local/bin/", "test -e onced", "useradd ", ": ")
 	for line := range strings.Lines(commands) {
 		switch strings.TrimSpace(line) {
@@ -96,6 +97,8 @@ func (s *site) asRoot(i int, commands string) (out string) {
 			s.startUnit(i)
 		case "systemctl start onced":
 			s.startUnit(i)
+		case "systemctl enable --now onced-gateway":
+			s.startGatewayUnit(i)
 		default:
 			out += s.shell("cd " + s.home(i) + "\n" + s.paths(i, oneUser.Replace(line)))
 		}
@@ -139,6 +142,13 @@ func (s *site) startUnit(i int) {
 	if i < len(s.proc) {
 		s.proc[i] = p
 	}
+}
+
+// startGatewayUnit runs the command of the gateway's unit, as it is installed on machine i.
+func (s *site) startGatewayUnit(i int) {
+	command := strings.Fields(s.paths(i, s.asRoot(i, "sed -n 's/^ExecStart=//p' /etc/systemd/system/onced-gateway.service")))
+	s.guard = nodetest.StartProgram(s.t, command[0], command[1:]...)
+	s.guard.Says("gateway on")
 }
 
 // post sends a key until the answer is final, and returns its status and body.
