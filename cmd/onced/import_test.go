@@ -3,11 +3,14 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/oncedtest"
 )
@@ -47,5 +50,50 @@ func TestAnImportFailsNoRedrivenKey(t *testing.T) {
 	var page struct{ Records []struct{ Key string } }
 	if err := json.Unmarshal(w.Body.Bytes(), &page); err != nil || fmt.Sprint(page.Records) != "[{order-0002} {order-0002:live}]" {
 		t.Errorf("%v: %s", err, w.Body)
+	}
+}
+
+// An imported record does not say who may see its response, and a caller rule does not change that.
+func TestAnImportedResponseIsNotReplayedToAKnownCaller(t *testing.T) {
+	t.Parallel()
+	for name, row := range map[string]struct {
+		rule, caller, authorization, want string
+	}{
+		"a caller rule":           {"header:X-User-Id", "alice", "", "idempotency_duplicate"},
+		"no rule":                 {"", "", "Bearer alice", "idempotency_duplicate"},
+		"no rule, no credentials": {"", "", "", "ch_81"},
+		"the rule none":           {"none", "", "Bearer alice", "ch_81"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster := oncedtest.New(t)
+			api := httptest.NewServer(cluster)
+			defer api.Close()
+			at := []string{"--endpoints", api.URL, "--timeout", "1m"}
+			file := fmt.Sprintf(`{"key":"order-0001","caller":%q,"verdict":"committed","response":{"chargeId":"ch_81"}}`, row.caller)
+			runCommand(t, nil, "", append([]string{"ns", "set", "default", "--caller", row.rule}, at...)...).endsWith(t, exitOK)
+			callCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
+			runCommand(t, nil, file, append([]string{"import", "--from", "-"}, at...)...).endsWith(t, exitOK)
+			callCluster(t, cluster, "open", `{"reason":"all are in","actor":"ann"}`)
+
+			rule := gateway.Rule{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}
+			guard, err := gateway.New(gateway.Config{Client: cluster.Client(), Rules: []gateway.Rule{rule}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			service := guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the imported key ran again") }))
+
+			retry := httptest.NewRequest("POST", "/charges", strings.NewReader("{}"))
+			retry.RemoteAddr = "127.0.0.1:1"
+			for header, value := range map[string]string{"Idempotency-Key": "order-0001", "X-User-Id": row.caller, "Authorization": row.authorization} {
+				if value != "" {
+					retry.Header.Set(header, value)
+				}
+			}
+			w := httptest.NewRecorder()
+			service.ServeHTTP(w, retry)
+			if got := w.Body.String(); !strings.Contains(got, row.want) || row.want != "ch_81" && strings.Contains(got, "ch_81") {
+				t.Errorf("the retry got %d %s, want only %s", w.Code, got, row.want)
+			}
+		})
 	}
 }
