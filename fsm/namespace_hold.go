@@ -175,6 +175,14 @@ func (m *Machine) forgetAllNodes() {
 	m.nodes = nil
 }
 
+// HorizonOfNewNamespace returns the lowest horizon that a namespace gets if it is created from now on.
+func (m *Machine) HorizonOfNewNamespace() Time {
+	if m.generation > 0 && m.restoredAt == 0 { // the first decision will set it
+		return m.now
+	}
+	return m.restoredAt
+}
+
 // Generation returns a number that rises with each restore or recovery.
 func (m *Machine) Generation() uint64 { return m.generation }
 

@@ -41,7 +41,11 @@ writes the file for it, with verdicts and without responses. A key whose attempt
 outcome gets the verdict "unknown", which you must replace or remove.
 
 An import gives a key the policy of its namespace. --for-import warns of keys that NEW would
-have refused for longer. Then raise the policy, save a new backup, and compare again.`,
+have refused for longer. Then raise the policy, save a new backup, and compare again.
+
+No list carries the horizon, by which NEW refuses the UUIDv7 keys that it has removed.
+--for-import warns if OLD would run such keys. Then import, and back up and restore the
+cluster of OLD, which raises its horizon. To move a namespace, see docs/move.md.`,
 		Example: `  onced backup diff monday.onced tuesday.onced
   onced backup diff payments.onced /var/lib/onced -o json
   onced backup diff restored.onced s3://backups/onced --cluster-id "$FORMER" --last-decision "$LAST" --for-import payments --strict >ran.jsonl`,
@@ -92,15 +96,30 @@ func (a *app) runBackupDiff(cmd *cobra.Command, oldName, newName string, flags *
 	if err := list.finish(old); err != nil {
 		return err
 	}
+
 	a.warnImportShortensKeyLifetimes(flags.forImport, short)
+	horizon := old.MissingHorizon(flags.forImport)
+	a.warnImportLacksHorizon(horizon)
+
 	const hint = "follow the warnings above before you open the namespace"
 	switch {
 	case flags.strict && incomplete:
 		return &exitError{exitInternal, "the list may lack keys that have run", hint}
 	case flags.strict && short.Keys > 0:
 		return &exitError{exitInternal, "keys would be forgotten too early, and could run again", hint}
+	case flags.strict && horizon != 0:
+		return &exitError{exitInternal, "the list lacks removed keys, which could run again", hint}
 	}
 	return nil
+}
+
+func (a *app) warnImportLacksHorizon(horizon fsm.Time) {
+	if horizon == 0 {
+		return
+	}
+	fmt.Fprintf(a.stderr, "warning: no import carries the horizon. The other cluster has removed keys from up to %s, so the list lacks them. "+
+		"It still refuses those that are UUIDv7, but they could run again after the import\n", idem.Timestamp(horizon.Std()))
+	fmt.Fprintln(a.stderr, "  Import the list. Before you open the namespace, back up and restore the cluster that has imported it, which raises its horizon: see docs/after-restore.md")
 }
 
 // warnImportShortensKeyLifetimes prints the command that raises the policy far enough.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestDiffListsWhatAnUndoneMistakeForgets(t *testing.T) {
@@ -191,5 +192,46 @@ func TestFlagsToRaisePolicy(t *testing.T) {
 	}
 	if got := flagsToRaisePolicy(needed, needed); got != "" {
 		t.Error(got)
+	}
+}
+
+func TestDiffWarnsOfAHorizonThatNoImportCarries(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	url, formerDir := t.TempDir(), t.TempDir()
+	former := startArchiving(t, formerDir, url)
+	second := new(fsm.Micros(time.Second))
+	former.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "shop", Policy: &fsmpb.PolicyPatch{TtlUs: second, RetentionUs: second}})
+	former.run("default", "mail-known")
+	former.stop()
+	early, _ := restored(t, url)
+
+	former = startArchiving(t, formerDir, url)
+	ms := time.Now().UnixMilli()
+	key := fmt.Sprintf("%08x-%04x-7000-8000-000000000000", ms>>16, ms&0xffff)
+	former.run("shop", key)
+	nodetest.Eventually(t, "the sweep has removed the key", func() bool { return former.reserve("shop", key).Record == nil })
+	former.run("default", "mail-sent")
+	former.stop()
+	late, _ := restored(t, url)
+
+	const warning = "warning: no import carries the horizon"
+	diff := func(args ...string) ran {
+		return runCommand(t, nil, "", append([]string{"backup", "diff"}, args...)...)
+	}
+	for _, newer := range []string{url, formerDir} {
+		diff(early, newer, "--for-import", "shop").endsWith(t, exitOK, warning, "back up and restore")
+		diff(early, newer, "--for-import", "shop", "--strict").endsWith(t, exitInternal, warning, "lacks removed keys")
+	}
+	for name, got := range map[string]ran{
+		"another namespace":    diff(early, formerDir, "--strict", "--for-import", "default"),
+		"without --for-import": diff(early, formerDir, "--strict"),
+		"a later restore":      diff(late, url, "--strict", "--for-import", "shop"),
+	} {
+		if got.code != exitOK || strings.Contains(got.stderr, "warning") {
+			t.Errorf("%s: got %+v, want exit 0 and no warning", name, got)
+		}
 	}
 }

@@ -76,6 +76,7 @@ type Baseline struct {
 	err    error // io.EOF if there is no record
 
 	lifetimes *ShortLifetimes // nil unless WatchLifetimes was called
+	newer     *fsm.Machine    // the other state, without its records; nil before the comparison
 }
 
 // ReadBaseline reads a backup up to its first record.
@@ -137,6 +138,8 @@ func (b *Baseline) diffIncludingDeletedNamespaces(newName string, newer io.Reade
 	case old.Index() > next.Index():
 		return fmt.Errorf("%s is older than %s: name the older one first", newName, oldName)
 	}
+	b.newer = after.Machine()
+
 	report := func(c Change) error {
 		if b.lifetimes.watchesNamespace(c.Namespace) {
 			_, imported := c.ImportRow()

@@ -1,0 +1,188 @@
+package backup
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+// commitUUIDv7 runs a new key in the namespace shop, from a clock that is so far ahead.
+func (c *testCluster) commitUUIDv7(ahead time.Duration) (key string) {
+	c.archive.t.Helper()
+	ms := c.archive.now.Add(time.Second + ahead).Std().UnixMilli()
+	key = fmt.Sprintf("%08x-%04x-7000-8000-000000000000", ms>>16, ms&0xffff)
+	if c.run(fsmpb.Op_OP_COMMIT, "shop", key, 0) == nil {
+		c.archive.t.Fatalf("the new key %s was refused, want it to run", key)
+	}
+	return key
+}
+
+// sweepAway waits until the retention of a key in the namespace shop is over, and removes it.
+func (c *testCluster) sweepAway(key string) {
+	c.archive.t.Helper()
+	c.archive.now = c.archive.now.Add(9 * oneDay)
+	c.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep})
+	if _, found := c.machine.Record("shop", key); found {
+		c.archive.t.Fatalf("%s has a record after the sweep, want none", key)
+	}
+}
+
+func (c *testCluster) restoreAll() *testCluster { return c.restore(len(c.log)) }
+
+// saveUnstartedRestore returns the state of a restored node that has decided nothing yet.
+func (c *testCluster) saveUnstartedRestore(entries int) []byte { return c.restore(entries).base }
+
+func (a *testArchive) warnsOfHorizon(target, source []byte) bool {
+	old, err := ReadBaseline("target", bytes.NewReader(target))
+	a.must(err)
+	a.must(old.Diff("source", bytes.NewReader(source), func(Change) error { return nil }))
+	return old.MissingHorizon("shop") != 0
+}
+
+// A horizonScenario begins with a cluster whose second entry has created the namespace shop.
+type horizonScenario func(c *testCluster) (target, source []byte)
+
+func checkHorizonScenarios(t *testing.T, want bool, scenarios map[string]horizonScenario) {
+	for name, scenario := range scenarios {
+		t.Run(name, func(t *testing.T) {
+			a, c := newTestArchive(t)
+			c.setPolicy("shop", nil)
+			if got := a.warnsOfHorizon(scenario(c)); got != want {
+				t.Errorf("warning of the horizon = %v, want %v", got, want)
+			}
+		})
+	}
+}
+
+func TestHorizonWarnsOfRemovedKeysThatTheTargetWouldRun(t *testing.T) {
+	t.Parallel()
+	checkHorizonScenarios(t, true, map[string]horizonScenario{
+		"both sites went on": func(c *testCluster) (target, source []byte) {
+			restored := c.restoreAll()
+			c.sweepAway(c.commitUUIDv7(0))
+			restored.sweep()
+			return restored.save(), c.save()
+		},
+		"the target lacks the namespace": func(c *testCluster) (target, source []byte) {
+			target = c.restore(1).save()
+			c.sweepAway(c.commitUUIDv7(0))
+			return target, c.save()
+		},
+		"the source has deleted the namespace": func(c *testCluster) (target, source []byte) {
+			target = c.restoreAll().save()
+			c.sweepAway(c.commitUUIDv7(0))
+			c.remove("shop")
+			return target, c.save()
+		},
+		"the source was restored, and then removed a key": func(c *testCluster) (target, source []byte) {
+			restored := c.restoreAll()
+			restored.open("shop")
+			restored.sweepAway(restored.commitUUIDv7(0))
+			return c.save(), restored.save()
+		},
+		"a key came and went between two backups": func(c *testCluster) (target, source []byte) {
+			target = c.save()
+			c.sweepAway(c.commitUUIDv7(0))
+			return target, c.save()
+		},
+		"a move whose hold was lifted for a while": func(c *testCluster) (target, source []byte) {
+			c.hold("shop")
+			target = c.save()
+			c.open("shop")
+			c.sweepAway(c.commitUUIDv7(0))
+			c.hold("shop")
+			return target, c.save()
+		},
+		"a move that outlasts the lead": func(c *testCluster) (target, source []byte) {
+			c.hold("shop")
+			target = c.save()
+			c.archive.now = c.archive.now.Add(oneDay)
+			c.sweepAway(c.commitUUIDv7(0))
+			return target, c.save()
+		},
+	})
+}
+
+func TestHorizonGivesNoNeedlessWarning(t *testing.T) {
+	t.Parallel()
+	checkHorizonScenarios(t, false, map[string]horizonScenario{
+		"an undo": func(c *testCluster) (target, source []byte) {
+			c.sweepAway(c.commitUUIDv7(time.Hour))
+			c.remove("shop")
+			return c.restore(2).save(), c.save()
+		},
+		"an undo to before the namespace": func(c *testCluster) (target, source []byte) {
+			c.sweepAway(c.commitUUIDv7(0))
+			return c.restore(1).save(), c.save()
+		},
+		"the same, before the node has started": func(c *testCluster) (target, source []byte) {
+			c.sweepAway(c.commitUUIDv7(0))
+			return c.saveUnstartedRestore(1), c.save()
+		},
+		"the source is a later restore": func(c *testCluster) (target, source []byte) {
+			return c.restoreAll().save(), c.restoreAll().save()
+		},
+		"the source was restored without a hold": func(c *testCluster) (target, source []byte) {
+			m := c.replay(len(c.log), nil)
+			m.FenceRestore(c.archive.now, "copy", false)
+			return c.save(), c.archive.add(m, c.Fork).save()
+		},
+		"the source created the namespace after its restore": func(c *testCluster) (target, source []byte) {
+			restored := c.restore(1)
+			restored.setPolicy("shop", nil)
+			return c.save(), restored.save()
+		},
+		"the source lacks the namespace": func(c *testCluster) (target, source []byte) {
+			return c.save(), c.restore(1).save()
+		},
+		"the target has deleted the namespace": func(c *testCluster) (target, source []byte) {
+			restored := c.restoreAll()
+			restored.remove("shop")
+			c.sweepAway(c.commitUUIDv7(0))
+			return restored.save(), c.save()
+		},
+		"the earlier backup has the removed key": func(c *testCluster) (target, source []byte) {
+			key := c.commitUUIDv7(0)
+			target = c.save()
+			c.sweepAway(key)
+			return target, c.save()
+		},
+		"a move, during which a key from a fast clock is removed": func(c *testCluster) (target, source []byte) {
+			key := c.commitUUIDv7(time.Hour)
+			c.hold("shop")
+			target = c.save()
+			c.sweepAway(key)
+			return target, c.save()
+		},
+	})
+}
+
+func TestHorizonIsRaisedByARestoreAfterTheImport(t *testing.T) {
+	t.Parallel()
+	for _, restoreAgain := range []bool{false, true} {
+		a, source := newTestArchive(t)
+		source.setPolicy("shop", nil)
+		target := source.restoreAll()
+		removed := source.commitUUIDv7(0)
+		source.sweepAway(removed)
+		source.run(fsmpb.Op_OP_COMMIT, "shop", "order-1", 0)
+
+		target.importRows("shop", target.compare(source.ID, "shop").rows)
+		if restoreAgain {
+			target = target.restoreAll()
+		}
+		warns := a.warnsOfHorizon(target.save(), source.save())
+		target.open("shop")
+
+		if runs := target.reserve("shop", removed, 0) != nil; runs == restoreAgain || warns == restoreAgain {
+			t.Errorf("restored again = %v: warning = %v and the removed key runs = %v, want both %v", restoreAgain, warns, runs, !restoreAgain)
+		}
+		if target.reserve("shop", "order-1", 0) != nil {
+			t.Errorf("restored again = %v: the imported key runs, want it refused", restoreAgain)
+		}
+	}
+}
