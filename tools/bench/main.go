@@ -48,7 +48,7 @@ These have a load that does not wait. All but profile need root and control grou
   surge-languages  these parts, in 15 minutes: %s
   fleets           many separate connections, in about 15 minutes: %s
   fleets-compared  those that are meant for --against, in about 7 minutes with it: %s
-  workers          many callers on one Go client, meant for --against, in about 10 minutes with it: %s
+  workers          many callers on one Go client, meant for --against, in about 20 minutes with it: %s
   goodput          goodput against offered load, beside etcd; 7 minutes
   gateway-memory   a gateway under twice its capacity; 5 minutes
   profile          CPU profiles of the nodes, the callers and a gateway, into --profiles; 30 seconds
