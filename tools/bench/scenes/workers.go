@@ -84,6 +84,7 @@ func overloadOneClient(flags ...string) func(context.Context, *stage, float64, r
 		res[offered] = during.Offered
 		res[waitingRate] = during.Goodput
 		res[goodput] = during.Goodput / res[capacity]
+		res[failedCalls] = float64(during.Failed)
 		res[lateness] = milliseconds(during.Late)
 		_, err = s.finish(ctx, false)
 		return err
