@@ -61,6 +61,7 @@ func TestRunbookMoveANamespace(t *testing.T) {
 	m.wantResponse(moved, waiting, "charged "+waiting)
 	t.Logf("with %d further records, new keys waited %.1f s", *moveRecords, (waited + time.Since(began)).Seconds())
 
+	m.wantBlockRefused("step 5 again, after the callers have come", step(t, movePage, 5)[0])
 	m.wantEachNamespaceInOneCluster(forgotten, moved)
 	stopCaller()
 	m.restartBothClusters()
@@ -188,18 +189,25 @@ func (m *namespaceMove) followMoveSteps(first, last int) (printed string) {
 	return printed
 }
 
-// wantMistakesRefused pastes the blocks that delete and open when they must not.
+// wantMistakesRefused pastes blocks when they would do harm.
 func (m *namespaceMove) wantMistakesRefused() {
 	block := func(number int) string { return step(m.t, movePage, number)[0] }
 	for mistake, pasted := range map[string]string{
+		"step 1 again, with the raised lead":         block(1),
+		"step 2 again, after the restore":            block(2),
 		"step 4 with keys that ran after the backup": replaced(m.t, block(4), "move.onced", "early.onced"),
 		"step 4 at the second cluster":               replaced(m.t, block(4), "./onced-cluster", "./second/onced-cluster"),
 		"step 5 at the first cluster":                replaced(m.t, block(5), "./second/onced-cluster", "./onced-cluster"),
 		"step 6 before the deletion":                 block(6),
 	} {
-		if out := m.shell("set +e\n" + pasted + "echo exit $?"); !strings.HasSuffix(out, "exit 1\n") {
-			m.t.Fatalf("%s: got this output, want exit 1:\n%s", mistake, out)
-		}
+		m.wantBlockRefused(mistake, pasted)
+	}
+}
+
+func (m *namespaceMove) wantBlockRefused(mistake, pasted string) {
+	m.t.Helper()
+	if out := m.shell("set +e\n" + pasted + "echo exit $?"); !strings.HasSuffix(out, "exit 1\n") {
+		m.t.Fatalf("%s: got this output, want exit 1:\n%s", mistake, out)
 	}
 }
 
