@@ -158,6 +158,7 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	case child.Started && child.Result != nil:
 		if err != nil { // it ran, so its exit code counts, but the user must also see the error
 			fmt.Fprintf(a.stderr, "onced: %s\n", execUnrecordedOutcomeMessage(err, o, child.Result.ExitCode))
+			fmt.Fprintf(a.stderr, "onced: %s\n", execImportHint(o, child.Result.ExitCode, fetchNamespaceTTL(c)))
 		}
 		if child.OutputLost && child.Result.ExitCode == 0 {
 			return silentExitError(exitOutput)
@@ -250,8 +251,8 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 	if u, ok := errors.AsType[*client.UncertainError](err); ok {
 		if child.StoppedFor != nil {
 			return &exitError{
-				exitExecFailed, fmt.Sprintf("exec stopped the command, which may have done a part of its work, and did not record its %v: %v", u.Err, child.StoppedFor),
-				"see whether another attempt has the key, or it needs a verdict: onced key get " + o.key + on,
+				exitExecFailed, fmt.Sprintf("exec sent SIGTERM to the command, which may have done some or all of its work, and did not record its %v: %v", u.Err, child.StoppedFor),
+				"check that none of its processes is left; then see whether another attempt has the key, or it needs a verdict: onced key get " + o.key + on,
 			}
 		}
 		if child.Redriven || !child.Started {
@@ -316,10 +317,12 @@ func execUnrecordedOutcomeMessage(err error, o execOptions, exitCode int) string
 	if u, ok := errors.AsType[*client.UnrecordedError](err); ok {
 		cause = u.Err
 	}
-	if errors.Is(cause, client.ErrNotFound) || errors.Is(cause, client.ErrNamespaceNotFound) || errors.Is(cause, client.ErrStaleToken) {
-		return fmt.Sprintf("the command ended and its outcome was not recorded (%v): if a restore has lost this attempt, it could run again; "+
-			`while its namespace is held, record it with: echo '{"key":"%s","verdict":"committed","response":{"exitCode":%d}}' | onced import -n %s --stored --from -`,
-			cause, o.key, exitCode, o.namespace)
+	if isAttemptUnknown(cause) {
+		return fmt.Sprintf("the command ended and its outcome was not recorded (%v)", cause)
+	}
+	if errors.Is(cause, client.ErrNamespaceRetired) {
+		return "the command ended and its outcome was not recorded, because its namespace was deleted (namespace_retired): " +
+			"in the cluster that has the namespace after a move or a restore, record it with: " + manualExecCommitCommandLine(err, o, exitCode)
 	}
 	return fmt.Sprintf("the command ended and its outcome was not recorded (%v): record it with: %s", cause, manualExecCommitCommandLine(err, o, exitCode))
 }

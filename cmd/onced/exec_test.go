@@ -156,7 +156,7 @@ func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
 	shell := func(script string) ran {
 		return awaitCommand(nodetest.StartProgram(t, "sh", "-ec", `cd "$0"; export ONCED_ENDPOINTS="$1"; `+script, dir, node.URL))
 	}
-	const job = `exec onced exec --no-discovery --key migrate-0042 --lease 1s -- sh -c 'echo 1 >>steps; until [ -e go ]; do sleep 0.05; done; echo 2 >>steps; exit 3'`
+	const job = `exec onced exec --no-discovery --key migrate-0042 --ttl 30d --lease 1s -- sh -c 'echo 1 >>steps; until [ -e go ]; do sleep 0.05; done; echo 2 >>steps; exit 3'`
 
 	first := shell(job)
 	_, remedy, _ := strings.Cut(first.stderr, "record it with: ")
@@ -168,8 +168,22 @@ func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
 	if got := shell("onced ns hold default --reason restored; " + remedy + "; onced ns open default --reason imported"); got.code != 0 {
 		t.Fatalf("%s: %+v, want it to record the outcome", remedy, got)
 	}
+	restored.Advance(29 * 24 * time.Hour)
 	replay := shell(job)
 	if steps, _ := os.ReadFile(filepath.Join(dir, "steps")); replay.code != 3 || string(steps) != "1\n2\n" {
 		t.Errorf("the next exec: %+v with the steps %q, want exit code 3 and each step once", replay, steps)
+	}
+}
+
+func TestExecImportHintNeverLowersTheTTL(t *testing.T) {
+	for namespaceTTL, want := range map[time.Duration]string{
+		0:              "held, first raise its ttl to at least 48h with onced ns set, and then record it with: echo",
+		24 * time.Hour: "held, record it with: onced ns set jobs --ttl 48h && echo",
+		72 * time.Hour: "held, record it with: echo",
+	} {
+		o := execOptions{key: "job-0001", namespace: "jobs", ttl: 48 * time.Hour}
+		if got := execImportHint(o, 0, namespaceTTL); !strings.Contains(got, want) {
+			t.Errorf("with a namespace's ttl of %s: got %q, want %q in it", namespaceTTL, got, want)
+		}
 	}
 }

@@ -48,7 +48,7 @@ var arrows = map[string][]string{
 	"internal/warn":                    {},
 	"internal/pace":                    {},
 	"internal/fsowner":                 {},
-	"cmd/onced/internal/execchild":     {"client"},
+	"cmd/onced/internal/execchild":     {"client", "idem", "internal/sleep"},
 	"internal/fsguard":                 {"internal/timeouts"},
 	"internal/sleep":                   {},
 	"internal/timeouts":                {},

@@ -86,10 +86,10 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 		result.ExitCode = 128 + int(status.Signal())
 	}
 	if c.StoppedFor != nil { // even 0 may only mean that it has stopped in good order
-		return none, fmt.Errorf("exit code %d", result.ExitCode)
+		return none, unrecordedExitError{result.ExitCode, "exec sent SIGTERM to the command for a lost lease"}
 	}
 	if c.Redriven && result.ExitCode != 0 {
-		return none, fmt.Errorf("exit code %d", result.ExitCode)
+		return none, unrecordedExitError{result.ExitCode, "exec ran the command again"}
 	}
 	if drained {
 		result.addOutputIfWithinLimit(stdout, stderr, c.RecordLimit)
@@ -97,6 +97,17 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	c.Result = &result
 	return result, nil
 }
+
+// unrecordedExitError is an exit code that does not count as an outcome.
+type unrecordedExitError struct {
+	code int
+	why  string
+}
+
+func (e unrecordedExitError) Error() string { return fmt.Sprint("exit code ", e.code) }
+
+// DoubtReason is recorded with the uncertain key.
+func (e unrecordedExitError) DoubtReason() string { return e.why + ", and it ended with " + e.Error() }
 
 // waitForOutput waits until the output of the ended command is passed on, however slow its
 // reader is. Only a signal ends the wait early, and the result is then false.

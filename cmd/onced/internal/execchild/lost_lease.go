@@ -11,7 +11,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/sleep"
 )
 
 // The client stops renewing once a lease is lost. But half a job is worse than a late one, so the
@@ -19,9 +19,13 @@ import (
 
 // stopIfClaimIsLost sends SIGTERM to the command once it must stop. leased ends when the lease is lost. Call
 // finish when the command has ended: it returns why the command was stopped, or nil.
+//
+// A stopped command may end its own processes in good order. Those that outlive it, as the pipelines
+// of a shell do, get SIGTERM from finish.
 func (c *Child) stopIfClaimIsLost(leased context.Context, a client.Attempt, command *os.Process) (finish func() error) {
 	running, ended := context.WithCancel(context.WithoutCancel(leased))
 	stopped := make(chan error, 1)
+	var processes []*os.Process
 
 	cancelWarning := context.AfterFunc(leased, func() { // on its own, because stderr may block
 		fmt.Fprintf(c.Warnings, "onced: the lease was lost while the command ran: %v\n", context.Cause(leased))
@@ -29,7 +33,11 @@ func (c *Child) stopIfClaimIsLost(leased context.Context, a client.Attempt, comm
 	cancelWatch := context.AfterFunc(leased, func() {
 		defer close(stopped)
 		reason := c.renewUntilReasonToStop(running, a, context.Cause(leased))
-		if reason != nil && command.Signal(syscall.SIGTERM) == nil {
+		if reason == nil {
+			return
+		}
+		processes = withDescendants(command) // once it has ended, they have another parent
+		if command.Signal(syscall.SIGTERM) == nil {
 			stopped <- reason
 		}
 	})
@@ -40,7 +48,11 @@ func (c *Child) stopIfClaimIsLost(leased context.Context, a client.Attempt, comm
 		if cancelWatch() {
 			return nil
 		}
-		return <-stopped
+		reason := <-stopped
+		if reason != nil {
+			terminateWithDescendants(processes)
+		}
+		return reason
 	}
 }
 
@@ -49,7 +61,7 @@ func (c *Child) stopIfClaimIsLost(leased context.Context, a client.Attempt, comm
 func (c *Child) renewUntilReasonToStop(ctx context.Context, a client.Attempt, err error) error {
 	lease, pause := a.Lease(), time.Duration(0)
 	for !isReasonToStop(err, a, lease) {
-		if apicall.Pause(ctx, pause) != nil {
+		if sleep.For(ctx, pause) != nil {
 			return nil
 		}
 
