@@ -339,11 +339,19 @@ func manualExecCommitCommandLine(err error, o execOptions, exitCode int) string 
 
 // fetchExecOutputLimit returns how many bytes of output are kept.
 func fetchExecOutputLimit(ctx context.Context, c *client.Client) int {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	if limit := fetchExecPolicy(ctx, c).MaxResponseBytes; limit != nil {
+		return int(*limit)
+	}
+	return 64 << 10
+}
+
+// fetchExecPolicy returns the namespace's policy, or an empty one if it cannot be read.
+func fetchExecPolicy(ctx context.Context, c *client.Client) idem.Policy {
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(2*time.Second))
 	defer cancel()
 	ns, err := c.GetNamespace(ctx)
-	if err != nil || ns.Policy.MaxResponseBytes == nil {
-		return 64 << 10
+	if err != nil {
+		return idem.Policy{}
 	}
-	return int(*ns.Policy.MaxResponseBytes)
+	return ns.Policy
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/timeouts"
 )
 
 // isAttemptUnknown reports whether the cluster has refused an outcome because it has no record of the attempt.
@@ -17,12 +16,12 @@ func isAttemptUnknown(err error) bool {
 }
 
 // execImportHint says how to record an exit code if a restore has lost the attempt. An import gives the key
-// the ttl of its namespace, which is 0 if it is unknown.
+// the ttl of its namespace. namespaceTTL is 0 if that is unknown.
 func execImportHint(o execOptions, exitCode int, namespaceTTL time.Duration) string {
 	steps := "record it with: "
 	switch {
 	case o.ttl <= namespaceTTL:
-	case namespaceTTL == 0: // a command might lower it
+	case namespaceTTL == 0: // a printed ns set could lower the ttl
 		steps = fmt.Sprintf("first raise its ttl to at least %s with onced ns set, and then %s", idem.FormatDuration(o.ttl), steps)
 	default:
 		steps += fmt.Sprintf("onced ns set %s --ttl %s && ", o.namespace, idem.FormatDuration(o.ttl))
@@ -35,12 +34,10 @@ func execImportHint(o execOptions, exitCode int, namespaceTTL time.Duration) str
 
 // fetchNamespaceTTL returns 0 if the policy cannot be read.
 func fetchNamespaceTTL(c *client.Client) time.Duration {
-	ctx, cancel := context.WithTimeout(context.Background(), timeouts.Of(2*time.Second))
-	defer cancel()
-	ns, err := c.GetNamespace(ctx)
-	if err != nil || ns.Policy.TTL == nil {
+	policy := fetchExecPolicy(context.Background(), c)
+	if policy.TTL == nil {
 		return 0
 	}
-	ttl, _ := idem.DurationOf(*ns.Policy.TTL)
+	ttl, _ := idem.DurationOf(*policy.TTL)
 	return ttl
 }
