@@ -75,7 +75,7 @@ type Call struct {
 	// RedriveFor lets a later call run the work again if the key is uncertain, for so
 	// long after the first attempt: 1 s to 30 days. Set it only if every effect of the
 	// run goes to a receiver that runs an Attempt.EffectID once, and remembers it for
-	// longer than that (docs/redrive.md). 0: an uncertain key is never run again.
+	// longer than that (docs/keys/redrive.md). 0: an uncertain key is never run again.
 	RedriveFor time.Duration
 	// SentKey is the key as the caller knows it, if Key is a digest of it, as from KeyOf.
 	// Operators see it, in clear, until the attempt is settled. It decides nothing, and is
@@ -371,7 +371,7 @@ func runErrorToDoError(err error, a Attempt, lost error) error {
 }
 
 // settleRun records the result of the run with the token of its claim, even after the
-// lease has ended: the effect has happened (docs/SEMANTICS.md, section 4). Without a
+// lease has ended: the effect has happened (docs/reference/semantics.md, section 4). Without a
 // value, NotStarted or Failed, the result is uncertain.
 func (k *leaseKeeper) settleRun(ctx context.Context, a Attempt, p any, outcome error) (*idem.Record, error) {
 	settle, cancel := k.newDetachedSettleContext(ctx)

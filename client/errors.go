@@ -6,8 +6,8 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// The errors of calls, for errors.Is. Each stands for one code in docs/SEMANTICS.md or
-// docs/API.md. The *idem.Error in the error's tree has the details: Record, Verdict,
+// The errors of calls, for errors.Is. Each stands for one code in docs/reference/semantics.md or
+// docs/reference/api.md. The *idem.Error in the error's tree has the details: Record, Verdict,
 // RetryAfter and AttemptID.
 var (
 	ErrKeyMissing        = newSentinelError(idem.CodeKeyMissing)        // the call has no key

@@ -6,7 +6,7 @@ import "time"
 // monotonic clock, from the moment when the call was sent. The cluster starts to count
 // later, so for the cluster the lease never ends before Deadline. That holds whatever
 // the time of day is on either side, and however long the response took
-// (docs/SEMANTICS.md, section 1).
+// (docs/reference/semantics.md, section 1).
 //
 // The monotonic clock stops while a machine is suspended. A holder on such a machine
 // must extend the lease before it continues.

@@ -10,7 +10,7 @@ import (
 
 // The lease counts from when the call was sent, by the client's own clock. The absolute
 // times in the response come from a clock that is wrong by years (lease in
-// docs/SEMANTICS.md, section 1).
+// docs/reference/semantics.md, section 1).
 func TestLeaseCountsFromSending(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -97,7 +97,7 @@ func (k *leaseKeeper) extend(ctx context.Context) error {
 }
 
 // ensureFreshLease makes sure that the effect starts in the first 80 % of the lease. If the response
-// to the claim took too long, it extends the lease first (docs/SEMANTICS.md, section
+// to the claim took too long, it extends the lease first (docs/reference/semantics.md, section
 // 1).
 func (k *leaseKeeper) ensureFreshLease(ctx context.Context) error {
 	for range 3 {

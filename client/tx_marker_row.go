@@ -95,7 +95,7 @@ func (t *txAttempt[H]) runOnceAndReturnMarker(ctx context.Context, run func(H) (
 	case t.began == nil && errors.Is(err, errMarkerExists): // and it could not be read
 		return nil, err
 	case t.began == nil && sqlState(err) == "42P01":
-		return nil, NotStarted(fmt.Errorf("create the table onced_effects, as in docs/transactions.md: %w", err))
+		return nil, NotStarted(fmt.Errorf("create the table onced_effects, as in docs/code/postgres.md: %w", err))
 	case t.began == nil && sqlState(err) == "42P10":
 		return nil, NotStarted(fmt.Errorf("effect_id alone must be unique in onced_effects, or a retry runs the work again: run "+
 			"CREATE UNIQUE INDEX ON onced_effects (effect_id), or move the rows of a partitioned table into a plain one: %w", err))

@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// How log time follows the wall clocks (docs/SEMANTICS.md, section 6).
+// How log time follows the wall clocks (docs/reference/semantics.md, section 6).
 const (
 	steerDivisor      = 10                     // corrects by at most a tenth of the elapsed time
 	steerDeadband     = 200 * time.Millisecond // smaller differences are ignored

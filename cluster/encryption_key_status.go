@@ -13,7 +13,7 @@ import (
 )
 
 // Responses are encrypted and decrypted in package httpapi. This file has what a node reports to others
-// about its keys, and what it does without the current one (docs/encryption.md).
+// about its keys, and what it does without the current one (docs/security/encryption.md).
 
 // readyCheckEncryptionKey is the check that fails while this node lacks the current key.
 const readyCheckEncryptionKey = "encryptionKey"

@@ -88,7 +88,7 @@ func (n *Node) readStateForResponseReplay(read func(m *fsm.Machine, now fsm.Time
 }
 
 // prefetchAndReplayResponses replays a list from this node's memory, if all of its commands are
-// duplicates whose response can never change (docs/SEMANTICS.md, section 7). It
+// duplicates whose response can never change (docs/reference/semantics.md, section 7). It
 // returns nil if the log must decide.
 func (n *Node) prefetchAndReplayResponses(cmds []*fsm.Command, responses int) *fsm.Decision {
 	n.prefetchRecordsForCommands(cmds, responses) // also for the log, if that must decide

@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/internal/sleep"
 )
 
-// redriver leaves keys uncertain and retries them, within the rules of docs/redrive.md and
+// redriver leaves keys uncertain and retries them, within the rules of docs/keys/redrive.md and
 // against them. A late copy of a refused call may be granted unseen. So under faults it
 // checks only what must never happen.
 type redriver struct {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the image, the chart, and the commands of docs/kubernetes.md on a real control
+# Tests the image, the chart, and the commands of docs/run/kubernetes.md on a real control
 # plane. It needs Linux, root, micromamba, iproute2, nftables and util-linux, and installs
 # the rest from conda-forge, once. Logs go to bin/kubernetes-logs.
 # Usage: deploy/test.sh [FLAGS OF go test]

@@ -7,7 +7,7 @@ import (
 
 // abandonClaim releases the claim of an attempt that never learned whether it had got one, and
 // whose work will never begin. It never makes a claim, and touches none of another attempt
-// (docs/SEMANTICS.md, section 4).
+// (docs/reference/semantics.md, section 4).
 func (m *Machine) abandonClaim(sp *namespaceWithCounts, c *Command) Result {
 	if c.AttemptId == "" {
 		return refuse(idem.CodeInvalidRequest, "attemptId: is empty")

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// Nodes encrypt a response before it enters the log (docs/encryption.md). The machine sees
+// Nodes encrypt a response before it enters the log (docs/security/encryption.md). The machine sees
 // only its bytes, the id of its key and its length in clear. It knows which key is current,
 // and for how long each key is needed.
 

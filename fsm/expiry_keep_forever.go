@@ -1,7 +1,7 @@
 package fsm
 
 // Under keepForever a sweep does not remove an outcome or a cancellation, but rewrites it once
-// in a smaller form (docs/SEMANTICS.md, section 6). A kept record is in no index, so it costs
+// in a smaller form (docs/reference/semantics.md, section 6). A kept record is in no index, so it costs
 // later sweeps nothing, and no later policy can remove it.
 
 // keepsStatusForever reports whether a sweep under p would keep a record of this status.

@@ -298,7 +298,7 @@ func (m *Machine) raiseExpiryHorizon(sp *namespaceWithCounts, to Time) {
 }
 
 // checkKeyAgeAndHold returns a refusal and true if an absent key is too old, too new or held
-// (docs/SEMANTICS.md, section 3, row 2). An absent key that carries its creation time (its
+// (docs/reference/semantics.md, section 3, row 2). An absent key that carries its creation time (its
 // birth) has expired for ever if that is at or before the horizon. Under onExpired reject the
 // key is invalid if its creation time is too far ahead of log time: its removal would raise the
 // horizon above keys that do not exist yet. Under rerun, removals do not raise the horizon, so a

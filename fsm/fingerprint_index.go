@@ -3,7 +3,7 @@ package fsm
 import "strconv"
 
 // keyForFingerprint returns the key that a fingerprint stands for now
-// (docs/SEMANTICS.md, section 9). That is the key of its latest claim, if that is
+// (docs/reference/semantics.md, section 9). That is the key of its latest claim, if that is
 // pending, uncertain or was settled less than the window ago. So a retry in the
 // next minute is still a duplicate. A release that keeps its effect counts like a
 // settlement, so that the retry gets the same effect id. Otherwise it is the key with

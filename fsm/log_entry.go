@@ -24,7 +24,7 @@ type Command = fsmpb.Command
 
 // Tokenless reports whether c has no token that would make a late copy of it
 // harmless. Such commands carry the deadline of their call in NotAfterUs, and do
-// nothing if they are applied after it (docs/SEMANTICS.md, section 3).
+// nothing if they are applied after it (docs/reference/semantics.md, section 3).
 func Tokenless(c *Command) bool {
 	switch c.Op {
 	case fsmpb.Op_OP_RESERVE, fsmpb.Op_OP_CANCEL, fsmpb.Op_OP_NAMESPACE_PUT, fsmpb.Op_OP_NAMESPACE_DELETE,

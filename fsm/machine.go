@@ -244,7 +244,7 @@ func (m *Machine) applyCommand(c *Command) Result {
 }
 
 // applyIdempotencyKeyCommand decides a command on one key. First it checks the namespace, the form
-// and the deadline, which come before all rows of docs/SEMANTICS.md, section 3.
+// and the deadline, which come before all rows of docs/reference/semantics.md, section 3.
 func (m *Machine) applyIdempotencyKeyCommand(c *Command) Result {
 	sp, refused := m.findLiveNamespace(c.Namespace)
 	switch {
@@ -320,7 +320,7 @@ func (m *Machine) setClusterIDOnce(c *Command) Result {
 
 // nextFencingToken returns a token that is higher than all before it. It is at least log
 // time, so tokens rise even if an older backup has set the counter back
-// (docs/SEMANTICS.md, section 1).
+// (docs/reference/semantics.md, section 1).
 func (m *Machine) nextFencingToken() uint64 {
 	m.lastToken = max(m.lastToken+1, uint64(m.now))
 	return m.lastToken

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// The states of docs/SEMANTICS.md, section 11, each made by calls alone. If the key
+// The states of docs/reference/semantics.md, section 11, each made by calls alone. If the key
 // has a record, attempt "mine" claimed it with request aHash and operation "pay",
 // and settled it with outcome "o1".
 var matrixStates = []struct {

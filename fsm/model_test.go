@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// The model is the matrix of docs/SEMANTICS.md, section 11, over a map. The call
+// The model is the matrix of docs/reference/semantics.md, section 11, over a map. The call
 // selects the row and the record the column. The cell has the answer and the next
 // state. The model shares no code with the machine. Column D is a claim in doubt
 // that may be taken over when its lease ends.

@@ -10,7 +10,7 @@ import (
 )
 
 // While a namespace is held, a key without a record counts as one that has run
-// (docs/SEMANTICS.md, section 13). A restored cluster has forgotten what was
+// (docs/reference/semantics.md, section 13). A restored cluster has forgotten what was
 // decided after the backup. A cluster that takes over from another system does not
 // know yet what that system did.
 
@@ -132,7 +132,7 @@ const (
 //   - Tokens continue an hour ahead of that, above all that were granted since.
 //   - Every horizon rises to log time. So keys that carry their creation time, and
 //     may have run since, have expired.
-//   - With hold, every namespace is held (docs/SEMANTICS.md, section 13): keys
+//   - With hold, every namespace is held (docs/reference/semantics.md, section 13): keys
 //     without a record are not granted. One that is still held keeps its earlier
 //     time. Without hold, keys can run twice: use that only for test data.
 //

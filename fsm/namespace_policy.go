@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// Policy has the settings of a namespace (docs/SEMANTICS.md, section 8).
+// Policy has the settings of a namespace (docs/reference/semantics.md, section 8).
 type Policy struct {
 	TTL                time.Duration // how long an outcome is replayed after the settlement
 	Retention          time.Duration // how long the verdict is kept after the ttl

@@ -12,7 +12,7 @@ import (
 
 // A redrive grants an uncertain key again. That is safe only because every attempt
 // sends one id to a receiver that runs an id once, and only while the receiver
-// remembers it. The numbers of the rules are those of docs/redrive.md.
+// remembers it. The numbers of the rules are those of docs/keys/redrive.md.
 
 // Effect is what the attempts of a claim with redriveFor share. It is immutable.
 type Effect struct {

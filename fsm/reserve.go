@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// reserve decides who may run a key. It follows the rows of docs/SEMANTICS.md,
+// reserve decides who may run a key. It follows the rows of docs/reference/semantics.md,
 // section 3, in their order.
 func (m *Machine) reserve(sp *namespaceWithCounts, c *Command) Result {
 	switch {
@@ -254,7 +254,7 @@ func ttlForCommand(c *Command, usual time.Duration) time.Duration {
 
 // Replay decides a reserve from memory, if the outcome can never change: the key was claimed
 // under onExpired reject, the request and operation are the same, and the ttl has not ended
-// (docs/SEMANTICS.md, section 7). The result is the outcome, or CodeDuplicate under onDuplicate
+// (docs/reference/semantics.md, section 7). The result is the outcome, or CodeDuplicate under onDuplicate
 // reject. Otherwise Replay returns false, and the log must decide. now is the caller's estimate
 // of log time, which must not be ahead of it.
 func (m *Machine) Replay(c *Command, now Time) (Result, bool) {

@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// The operations that need no claim of the caller's own (docs/SEMANTICS.md, section
+// The operations that need no claim of the caller's own (docs/reference/semantics.md, section
 // 5).
 
 // resolveUncertainKey records what became of the attempt that the token names. The token of c

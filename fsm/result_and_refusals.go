@@ -94,7 +94,7 @@ func refuseWithRecord(code idem.Code, detail string, r *Record) Result {
 }
 
 // refusePastDeadline refuses a command whose deadline has passed. Its caller has left, and
-// a late copy must do nothing (docs/SEMANTICS.md, section 3).
+// a late copy must do nothing (docs/reference/semantics.md, section 3).
 func refusePastDeadline() Result {
 	return refuse(idem.CodeUnavailable, "the call's deadline had passed when the command was decided; nothing was done")
 }
@@ -135,7 +135,7 @@ func refuseExpiredKey(r *Record) Result {
 }
 
 // checkExpectedVersion returns a refusal and true if c expects another version of r. It comes
-// after the check for repeats and before any change (docs/SEMANTICS.md, section 4).
+// after the check for repeats and before any change (docs/reference/semantics.md, section 4).
 func checkExpectedVersion(c *Command, r *Record) (Result, bool) {
 	if c.ExpectedVersion == 0 || c.ExpectedVersion == r.Version {
 		return Result{}, false

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// One test for each rule of docs/SEMANTICS.md without which a key would run twice,
+// One test for each rule of docs/reference/semantics.md without which a key would run twice,
 // or lose its outcome. Each fails when its rule is removed from the machine.
 
 func TestM_NameRetired(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// The holder's operations (docs/SEMANTICS.md, section 4). The token of c is that of r's latest
+// The holder's operations (docs/reference/semantics.md, section 4). The token of c is that of r's latest
 // claim. Repeats are recognised before anything else is compared.
 
 // commitOrFailClaim records the outcome of an attempt. It also works after a release: if the

@@ -9,7 +9,7 @@ type Time int64
 // LeaseTime is the clock for leases: microseconds since the cluster began, without
 // the time in which all nodes were stopped. Nothing adjusts it. So a lease never
 // ends early by its holder's own clock, whatever happens to log time
-// (docs/GUARANTEES.md, One holder).
+// (docs/guarantees.md, One holder).
 type LeaseTime int64
 
 // Moment is one instant on both clocks of the state machine.

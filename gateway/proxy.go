@@ -81,7 +81,7 @@ func (g *Guard) warnIfUpstreamIsProxied(res *http.Response) bool {
 	for _, name := range proxyHeaders {
 		if res.Header[name] != nil {
 			g.warnOnce(ruleFromRequestContext(res.Request), "a proxy is between the gateway and the service; if it retries, a request can run twice: "+
-				"make the gateway the last hop, or turn off retries for requests with the header Onced-Guard (docs/upstreams.md)", "header", name)
+				"make the gateway the last hop, or turn off retries for requests with the header Onced-Guard (docs/gateway/upstreams.md)", "header", name)
 			return true
 		}
 	}

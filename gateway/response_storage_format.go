@@ -31,7 +31,7 @@ type storedResponseJSON struct {
 // the body, and then the headers too. kept means that body is complete and should be
 // kept.
 //
-// Redaction must not change the result (docs/SEMANTICS.md, section 8: a gateway's
+// Redaction must not change the result (docs/reference/semantics.md, section 8: a gateway's
 // recording is opaque and byte-exact). So text that looks like a secret is written in
 // base64, in groups that are too short to look like one.
 func encodeStoredResponse(status int, headers [][2]string, body []byte, kept bool, limit int64) (v jsontext.Value, hasBody bool) {

@@ -85,7 +85,7 @@ type Rule struct {
 	TrustedProxies []netip.Prefix // addresses that a Caller header and forwarded headers are accepted from
 	// Credentials decide who may see an outcome if there is no Caller to identify
 	// callers, and are sent with whoami requests. nil: all headers and cookies that
-	// look like credentials (docs/gateway-rules.md). They are never part of a key.
+	// look like credentials (docs/reference/gateway.md). They are never part of a key.
 	Credentials []Credential
 	Accounts    []string // headers that choose an account, so that the request is a different one for each; nil: those that look like it
 

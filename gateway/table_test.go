@@ -38,7 +38,7 @@ func statusUpstream(t *testing.T) (url string, runs *atomic.Int32) {
 	return s.URL, runs
 }
 
-// B57: what each status does to the key, as in the table of docs/gateways.md.
+// B57: what each status does to the key, as in the table of docs/gateway/start.md.
 func TestB57_ClassificationTable(t *testing.T) {
 	t.Parallel()
 	upstream, runs := statusUpstream(t)

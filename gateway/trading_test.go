@@ -242,7 +242,7 @@ func TestHoox_TTL(t *testing.T) {
 	}
 }
 
-// The minute boundary (docs/SEMANTICS.md, section 9): the same trade at 11:59:59.9 and
+// The minute boundary (docs/reference/semantics.md, section 9): the same trade at 11:59:59.9 and
 // 12:00:00.1 fills once. A minute after the first one settled, it fills again.
 func TestHoox_MinuteBoundary(t *testing.T) {
 	t.Parallel()

@@ -15,7 +15,7 @@ import (
 	"github.com/onced/onced/internal/webhook"
 )
 
-// Webhook makes a rule the endpoint of a sender of webhooks (docs/webhooks.md). The
+// Webhook makes a rule the endpoint of a sender of webhooks (docs/gateway/webhooks.md). The
 // signature is checked before the claim, and the event's id is the key unless Rule.Keys
 // is set. Deliveries with one key are the same request. The sender gets a 2xx only for an
 // event that was handled, or that a person has settled.

@@ -55,7 +55,7 @@ func (e *edge) token(root, name, role, namespaces string) string {
 }
 
 // weakest is the least access that each route accepts: a role in the path's namespace,
-// in any namespace, or in all ("*"). It is the table of docs/SECURITY.md.
+// in any namespace, or in all ("*"). It is the table of docs/security/access.md.
 var weakest = map[string]string{
 	"record_get": "read", "record_list": "read", "namespace_get": "read",
 	"reserve": "write", "commit": "write", "fail": "write", "release": "write", "extend": "write", "doubt": "write", "abandon": "write", "cancel": "write", "batch": "write",

@@ -14,7 +14,7 @@ import (
 )
 
 // A response is encrypted when it is put into a command, and decrypted when it is shown
-// (docs/encryption.md). Nothing between sees it in clear.
+// (docs/security/encryption.md). Nothing between sees it in clear.
 
 // encryptOutcome turns the digest in cmd into a keyed digest, and replaces its response and the
 // redacted pointers by their ciphertext. A response that is too large to keep has only its digest.

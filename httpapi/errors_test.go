@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// Each line of the error table in docs/API.md and each refusal in docs/SEMANTICS.md,
+// Each line of the error table in docs/reference/api.md and each refusal in docs/reference/semantics.md,
 // over HTTP: its status, its code, a complete problem, and no change of the state.
 func TestErrorTable(t *testing.T) {
 	t.Parallel()

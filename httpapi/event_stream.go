@@ -141,7 +141,7 @@ func (c *call) eventFilter() (func(*events.Event) bool, *idem.Error) {
 		}
 	}
 	if ofKind && !slices.Contains(events.Kinds, events.Kind(kind)) {
-		return nil, invalidRequestError("kind is not one of those in docs/API.md")
+		return nil, invalidRequestError("kind is not one of those in docs/reference/api.md")
 	}
 	return func(e *events.Event) bool {
 		if e.Kind == events.Leader || e.Kind == events.NoLeader {

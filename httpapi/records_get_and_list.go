@@ -199,7 +199,7 @@ var statusNames = [...]string{
 	fsm.Released: "released", fsm.Cancelled: "cancelled",
 }
 
-// recordStatusAt returns the status of r as callers see it at now (docs/SEMANTICS.md,
+// recordStatusAt returns the status of r as callers see it at now (docs/reference/semantics.md,
 // section 2). Statuses that depend on the current policy come from the state machine
 // (newRecordViewWithPolicy).
 func recordStatusAt(r *fsm.Record, now fsm.Moment) (status, verdict string) {

@@ -144,7 +144,7 @@ type keyFieldAliases struct {
 }
 
 // keyFromBodyOrHeader returns the key of a call from the body or the header, in the order of
-// docs/API.md, or "" if neither has one. If one is malformed or two differ, the call is
+// docs/reference/api.md, or "" if neither has one. If one is malformed or two differ, the call is
 // refused: nothing falls back.
 func (k *keyFieldAliases) keyFromBodyOrHeader(header []string) (string, *idem.Error) {
 	first, has, err := decodeStringField("key", k.Key)

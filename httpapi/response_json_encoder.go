@@ -11,7 +11,7 @@ import (
 )
 
 // responseJSONOptions are the options for every JSON body: stored responses keep their digits and
-// escapes (docs/API.md), and maps are written in a fixed order.
+// escapes (docs/reference/api.md), and maps are written in a fixed order.
 var responseJSONOptions = json.JoinOptions(jsontext.PreserveRawStrings(true), json.Deterministic(true))
 
 // jsonWritable is a body that encodes itself without reflection, which on the hot paths would cost

@@ -27,7 +27,7 @@ var codes = func() map[idem.Code]*errcode.NodeResponse {
 	return all
 }()
 
-// The statuses are those of docs/SEMANTICS.md and docs/API.md.
+// The statuses are those of docs/reference/semantics.md and docs/reference/api.md.
 func TestStatusTableIsWhole(t *testing.T) {
 	t.Parallel()
 	want := map[idem.Code]int{

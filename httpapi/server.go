@@ -28,7 +28,7 @@ import (
 // wait.
 const DefaultRequestTimeout = 5 * time.Second
 
-// The limits of every call (docs/limits.md, Calls and connections).
+// The limits of every call (docs/reference/limits.md, Calls and connections).
 const (
 	MaxBodyBytes       = 1 << 20
 	MaxBatchOperations = idem.MaxListItems

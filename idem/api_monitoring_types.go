@@ -1,6 +1,6 @@
 package idem
 
-// The types of the calls for people who monitor a cluster (docs/API.md, Watch).
+// The types of the calls for people who monitor a cluster (docs/reference/api.md, Watch).
 
 // Identity is what the caller's credentials allow.
 type Identity struct {

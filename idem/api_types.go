@@ -52,7 +52,7 @@ type Fingerprint struct {
 }
 
 // SettleRequest is the body of commit, fail, release, extend, doubt, cancel and
-// resolve. docs/API.md lists the members of each; others are refused.
+// resolve. docs/reference/api.md lists the members of each; others are refused.
 type SettleRequest struct {
 	Key             *string        `json:"key,omitempty"`
 	IdempotencyKey  *string        `json:"idempotencyKey,omitempty"`

@@ -22,7 +22,7 @@ func returnBufferToPool(buf *[]byte) {
 	}
 }
 
-// Digest returns the digest of a request as docs/SEMANTICS.md, section 1 defines it:
+// Digest returns the digest of a request as docs/reference/semantics.md, section 1 defines it:
 // "sha256-" and the SHA-256 of the canonical form in hexadecimal. An empty request
 // counts as null. If Canonical refuses the request, so does Digest, with a detail that
 // starts with "request".
@@ -52,7 +52,7 @@ func sha256DigestText(b []byte) string {
 }
 
 // OutcomeDigest returns the digest that decides whether two outcomes are the same
-// (docs/SEMANTICS.md, section 4). It covers the kind ("committed" or "failed"; for a
+// (docs/reference/semantics.md, section 4). It covers the kind ("committed" or "failed"; for a
 // resolve it is the verdict, so that it matches a commit of the same outcome), the
 // error code, and the canonical form of the response. The response is digested after
 // redaction, and even if it is not stored. present distinguishes a response of null

@@ -4,7 +4,7 @@ package idem
 // reused.
 type Code string
 
-// The codes that docs/SEMANTICS.md and docs/API.md explain.
+// The codes that docs/reference/semantics.md and docs/reference/api.md explain.
 const (
 	CodeKeyMissing   Code = "idempotency_key_missing"
 	CodeKeyInvalid   Code = "idempotency_key_invalid"

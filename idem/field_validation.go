@@ -48,7 +48,7 @@ func CheckNodeID(s string) *Error {
 }
 
 // CheckNamespace returns a CodeInvalidRequest error unless s is a valid name for a
-// namespace, [a-z0-9][a-z0-9._-]{0,62} (docs/SEMANTICS.md, section 1).
+// namespace, [a-z0-9][a-z0-9._-]{0,62} (docs/reference/semantics.md, section 1).
 func CheckNamespace(s string) *Error {
 	if s == "" {
 		return invalidRequestError("namespace is missing")

@@ -17,7 +17,7 @@ const maxMinuteDigits = 12
 const MaxFormLength = MaxKeyLength - 1 - maxMinuteDigits
 
 // Form returns trade:{exchange}:{symbol}:{ACTION}:{quantity}:{live|test}. This is the
-// key of the trade without its minute (docs/SEMANTICS.md, section 9).
+// key of the trade without its minute (docs/reference/semantics.md, section 9).
 //
 // The ASCII letters of the action are converted to upper case; other letters are not,
 // so that the result does not depend on a version of Unicode. A quantity that is a JSON

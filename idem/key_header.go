@@ -12,7 +12,7 @@ const headerName = "Idempotency-Key header"
 // present is true if there is at least one line. An empty line is CodeKeyMissing. These
 // are CodeKeyInvalid: more than one line, a list, a missing closing quote, an unknown
 // escape, and parameters after the string. To use one of two keys, or a part of one,
-// could change what the caller means (docs/API.md, Reserve).
+// could change what the caller means (docs/reference/api.md, Reserve).
 func HeaderKey(values []string) (key string, present bool, err *Error) {
 	return parseIdempotencyKeyHeader(values, checkKey)
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The length of a key in characters (docs/SEMANTICS.md, section 1). Keys are ASCII, so
+// The length of a key in characters (docs/reference/semantics.md, section 1). Keys are ASCII, so
 // that is also the length in bytes.
 const (
 	MinKeyLength = 8
@@ -25,7 +25,7 @@ func newByteSet(s string) (set [256]bool) {
 }
 
 // CheckKey returns nil if s is a valid key: 8 to 256 characters of [A-Za-z0-9._:-]
-// (docs/SEMANTICS.md, section 1). If s is empty or only white space, the error has
+// (docs/reference/semantics.md, section 1). If s is empty or only white space, the error has
 // CodeKeyMissing. Otherwise it has CodeKeyInvalid, and names the length, or the invalid
 // byte and its offset from 0. A key is never trimmed, shortened or converted.
 func CheckKey(s string) *Error { return checkKey("key", s) }

@@ -16,7 +16,7 @@ const (
 	MaxRedactedPointerBytes = 4 << 10
 )
 
-// Redact removes secrets from a JSON response before it is stored (docs/SEMANTICS.md,
+// Redact removes secrets from a JSON response before it is stored (docs/reference/semantics.md,
 // section 8). "[REDACTED]" replaces the value of each member with a secret name,
 // whatever that value is. It also replaces each string that is or contains something
 // that looks like a secret: the whole string, because a token is just as valid inside a

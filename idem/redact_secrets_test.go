@@ -134,7 +134,7 @@ func TestRedactSecretPatterns(t *testing.T) {
 	}
 }
 
-// TestRedactLosesNoOrdinaryText checks the last row of docs/SEMANTICS.md, section 10:
+// TestRedactLosesNoOrdinaryText checks the last row of docs/reference/semantics.md, section 10:
 // text that only starts with S or M must not be redacted.
 func TestRedactLosesNoOrdinaryText(t *testing.T) {
 	t.Parallel()

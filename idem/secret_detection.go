@@ -2,7 +2,7 @@ package idem
 
 import "bytes"
 
-// secretNames are the names in docs/SEMANTICS.md, section 8, in lower case and without
+// secretNames are the names in docs/reference/semantics.md, section 8, in lower case and without
 // "_" and "-".
 var secretNames = map[string]bool{
 	"password":      true,

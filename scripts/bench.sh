@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the benchmark of tools/bench on this machine, and writes each whole table into
-# the README.md beside its code, and the main figures into docs/BENCHMARKS.md. Compare only figures from the same run.
+# the README.md beside its code, and the main figures into docs/reference/benchmarks.md. Compare only figures from the same run.
 # Usage: scripts/bench.sh PART... [FLAGS]            --help lists both
 #        scripts/bench.sh release COMMIT [FLAGS]     the parts guard and replay, against a release
 set -eu
@@ -19,7 +19,7 @@ while [ $# -gt 0 ] && [[ $1 != -* ]]; do
 	parts+=("$1")
 	shift
 done
-bench=(bin/bench "${parts[@]}" --commit "$commit" --document docs/BENCHMARKS.md "$@")
+bench=(bin/bench "${parts[@]}" --commit "$commit" --document docs/reference/benchmarks.md "$@")
 if [[ " ${parts[*]} " =~ \ (archive|backup)\  && " $* " != *" --baseline"* ]]; then
 	released=$(scripts/released.sh 1c407dd)
 	bench+=(--baseline "$released/onced")

@@ -42,7 +42,7 @@
 # SEED=N sets the first seed; the default is random. DAMAGES is the number of damaged
 # copies in ci. WRITE=1 makes successful runs write their rows into
 # cmd/onced-chaos/README.md or test/system/path/README.md, and the parts of long also into
-# docs/RELIABILITY.md. A failed run keeps its directory, and prints the command that
+# docs/chaos.md. A failed run keeps its directory, and prints the command that
 # repeats it.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -161,7 +161,7 @@ summarize() { # PART, which has just run
 	[ "${WRITE:-}" = 1 ] && [ "${line%% *}" = PASS ] || return 0
 	processor=$(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)
 	machine="${processor:-$(uname -m)}, $(nproc) cores, $(uname -sr)"
-	"$work/onced-chaos" summary docs/RELIABILITY.md "$(scripts/code-commit.sh)" "$machine" "$1" "$line"
+	"$work/onced-chaos" summary docs/chaos.md "$(scripts/code-commit.sh)" "$machine" "$1" "$line"
 }
 
 set -o pipefail

@@ -81,7 +81,7 @@ vectors() {
 	check "$name" "$@" "$said"
 }
 
-# The examples in the README and in docs/languages.md make the same call, and so do those in the
+# The examples in the README and in docs/code/clients.md make the same call, and so do those in the
 # READMEs of the languages. All of them print what the first one returned.
 examples() {
 	local dir=$tmp/examples wheel
@@ -91,10 +91,10 @@ examples() {
 	mkdir -p "$dir/node_modules"
 	ln -s "$PWD/clients/typescript" "$dir/node_modules/onced"
 	scripts/example.sh README.md Python >"$dir/charge.py"
-	scripts/example.sh docs/languages.md Python | diff "$dir/charge.py" -
-	scripts/example.sh docs/languages.md Go >"$dir/charge.go"
-	scripts/example.sh docs/languages.md JavaScript >"$dir/charge.mjs"
-	scripts/example.sh docs/languages.md Java >"$dir/Charge.java"
+	scripts/example.sh docs/code/clients.md Python | diff "$dir/charge.py" -
+	scripts/example.sh docs/code/clients.md Go >"$dir/charge.go"
+	scripts/example.sh docs/code/clients.md JavaScript >"$dir/charge.mjs"
+	scripts/example.sh docs/code/clients.md Java >"$dir/Charge.java"
 	scripts/example.sh clients/python/README.md python >"$dir/page.py"
 	scripts/example.sh clients/typescript/README.md js >"$dir/page.mjs"
 	scripts/example.sh clients/java/README.md java >"$dir/Page.java"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the recipes of docs/checkout.md: with Medusa, Vendure, django-oscar in Chromium, and
+# Tests the recipes of docs/gateway/checkout.md: with Medusa, Vendure, django-oscar in Chromium, and
 # a small REST service. It installs the applications, Chromium and PostgreSQL.
 # Usage: scripts/shops.sh [FLAGS OF GO TEST]     such as -run TestVendure -v
 set -eu

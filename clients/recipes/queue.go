@@ -25,7 +25,7 @@ type Consumer struct {
 	// messages that are delivered again would be handled twice.
 	Name string
 	// RedriveFor has an uncertain message delivered and handled again for so long. Set it
-	// only if every effect of Handle carries the attempt's EffectID (docs/redrive.md).
+	// only if every effect of Handle carries the attempt's EffectID (docs/keys/redrive.md).
 	RedriveFor time.Duration
 	Handle     func(ctx context.Context, body string, a client.Attempt) error
 	// ToPeople gets the messages that have failed, have no id, or stay uncertain.

@@ -16,7 +16,7 @@ export interface ConsumerOptions {
   name?: string;
   /**
    * Has an uncertain message delivered and handled again for so long. Set it only if every effect
-   * of `handle` carries the attempt's `effectId` (docs/redrive.md).
+   * of `handle` carries the attempt's `effectId` (docs/keys/redrive.md).
    */
   redriveFor?: Duration;
 }

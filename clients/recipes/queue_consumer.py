@@ -15,7 +15,7 @@ def consumer(client, handle, to_people, name="", redrive_for=None):
         change the name of a consumer that has run: its keys would change, and messages that are
         delivered again would be handled twice.
     redrive_for: has an uncertain message delivered and handled again for so long. Set it only if
-        every effect of handle carries onced.attempt().effect_id (docs/redrive.md).
+        every effect of handle carries onced.attempt().effect_id (docs/keys/redrive.md).
     """
     if not re.fullmatch(r"[A-Za-z0-9._-]*", name):
         raise ValueError("a consumer's name may have only letters, digits and . _ -")

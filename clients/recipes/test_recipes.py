@@ -224,10 +224,10 @@ class Pages(unittest.TestCase):
         return program, printed.getvalue()
 
     def test_queues(self):
-        self.assertEqual(self.run_last_example("queues.md")[1], "booked 10\nacknowledge: True\nacknowledge: True\n")
+        self.assertEqual(self.run_last_example("code/queues.md")[1], "booked 10\nacknowledge: True\nacknowledge: True\n")
 
     def test_change_a_function(self):
-        self.assertEqual(self.run_last_example("change-a-function.md")[0]["runs"], ["old"])
+        self.assertEqual(self.run_last_example("code/change-a-function.md")[0]["runs"], ["old"])
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Places an order once, in PostgreSQL. If a call raises NotStarted, InFlight or Uncertain, call
 again: it places the order, or returns the receipt of the one that was placed.
 
-The database needs the table onced_effects (docs/transactions.md).
+The database needs the table onced_effects (docs/code/postgres.md).
 """
 
 

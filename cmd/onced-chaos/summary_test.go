@@ -9,7 +9,7 @@ import (
 
 func TestTheSummaryHasOnlyRunsThatPassed(t *testing.T) {
 	page := filepath.Join(t.TempDir(), "page")
-	text, err := os.ReadFile("../../docs/RELIABILITY.md")
+	text, err := os.ReadFile("../../docs/chaos.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ run --follow under a process manager that opens the file anew and starts it agai
 
 The actions are:
 ` + auditActionsHelpText() + `
-settle is what onced import does. See docs/audit.md.`,
+settle is what onced import does. See docs/security/audit.md.`,
 		Example: `  onced audit
   onced audit --key order-0001 --newest
   onced audit --action resolve -n payments --all

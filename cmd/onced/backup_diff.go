@@ -34,7 +34,7 @@ NEW may also be an archive, which is restored on trial. If OLD is of a restored 
 NEW of the cluster that it was restored from, the list has what the restore has forgotten.
 Name that former cluster with --cluster-id: the restore has printed its id. An archive does
 not show whether it was behind when the nodes stopped. So also give --last-decision: the
-index that onced recover prints for the former nodes. See docs/deleted-namespace.md.
+index that onced recover prints for the former nodes. See docs/repair/deleted-namespace.md.
 
 Keys are listed in their stored form, which onced import --stored accepts. --for-import
 writes the file for it, with verdicts and without responses. A key whose attempt has no
@@ -45,7 +45,7 @@ have refused for longer. Then raise the policy, save a new backup, and compare a
 
 No list carries the horizon, by which NEW refuses the UUIDv7 keys that it has removed.
 --for-import warns if OLD would run such keys. Then import, and back up and restore the
-cluster of OLD, which raises its horizon. To move a namespace, see docs/move.md.`,
+cluster of OLD, which raises its horizon. To move a namespace, see docs/run/move.md.`,
 		Example: `  onced backup diff monday.onced tuesday.onced
   onced backup diff payments.onced /var/lib/onced -o json
   onced backup diff restored.onced s3://backups/onced --cluster-id "$FORMER" --last-decision "$LAST" --for-import payments --strict >ran.jsonl`,
@@ -119,7 +119,7 @@ func (a *app) warnImportLacksHorizon(horizon fsm.Time) {
 	}
 	fmt.Fprintf(a.stderr, "warning: no import carries the horizon. The other cluster has removed keys from up to %s, so the list lacks them. "+
 		"It still refuses those that are UUIDv7, but they could run again after the import\n", idem.Timestamp(horizon.Std()))
-	fmt.Fprintln(a.stderr, "  Import the list. Before you open the namespace, back up and restore the cluster that has imported it, which raises its horizon: see docs/after-restore.md")
+	fmt.Fprintln(a.stderr, "  Import the list. Before you open the namespace, back up and restore the cluster that has imported it, which raises its horizon: see docs/repair/after-restore.md")
 }
 
 // warnImportShortensKeyLifetimes prints the command that raises the policy far enough.

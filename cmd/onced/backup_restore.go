@@ -58,7 +58,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		Long: `Restore a backup or an archive into an empty data directory, as a new single-node
 cluster. The other nodes then join with empty data directories. Every node of the former
 cluster must be stopped; the command checks this. Run it as the node's user or as root,
-with the node's --config. See docs/restore.md.
+with the node's --config. See docs/repair/restore.md.
 
 Of a directory of backups it restores the newest intact one, and says which. It looks
 at the files that have .onced in their names.
@@ -239,6 +239,6 @@ func (a *app) printRestoreSideEffects(checker *server.RestoreChecker) {
 	if len(o.Credentials) > 0 {
 		fmt.Fprintf(a.stdout, "Tokens are as they were then: %s. One that was removed or rotated since WORKS AGAIN; check with: onced token ls\n", joinUpToTenNames(o.Credentials))
 	}
-	fmt.Fprintln(a.stdout, "Redactions made after the restored point are undone, so those responses are back. To repeat them, see docs/erase.md")
+	fmt.Fprintln(a.stdout, "Redactions made after the restored point are undone, so those responses are back. To repeat them, see docs/security/erase.md")
 	a.printEncryptionAfterRestore(checker)
 }

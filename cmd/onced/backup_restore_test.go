@@ -227,6 +227,6 @@ func TestRestoreAndRecoverSayThatRedactionsAreUndone(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	for _, command := range [][]string{{"backup", "restore", "-", "--dry-run"}, {"backup", "restore", "-"}, {"recover", "--gone", "none"}} {
 		got := runCommand(t, nil, settledBackup(t, time.Now()), append(command, "--data-dir", data)...)
-		got.endsWith(t, exitOK, "Redactions made after the restored point are undone", "docs/erase.md")
+		got.endsWith(t, exitOK, "Redactions made after the restored point are undone", "docs/security/erase.md")
 	}
 }

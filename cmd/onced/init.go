@@ -33,7 +33,7 @@ The directory ca/ holds the certificate authority: back it up, and keep it off t
 servers. Certificates expire after a year. --renew issues new ones for all nodes and
 clients, and --client issues one for a new client. Copy new certificates over the old
 ones: they are loaded within seconds, without a restart. --new-ca replaces the authority.
-Your own CA can sign instead. Both are described in docs/certificates.md.
+Your own CA can sign instead. Both are described in docs/security/certificates.md.
 
 --renew does not ask the cluster for its members, and a node's certificate is an admin.
 So move the directory of a removed node out of --dir first.
@@ -153,7 +153,7 @@ func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.NodeAddress, h
 	list := strings.Join(folders, " ")
 	width := max(len(list), len("admin/"))
 	_, err = fmt.Fprintf(a.stdout, `made %s for cluster %s, certificates good until %s
-  %-*s  one folder a machine: install it there as in docs/cluster.md, or run: onced server --config %s/onced.toml
+  %-*s  one folder a machine: install it there as in docs/run/deploy.md, or run: onced server --config %s/onced.toml
   %-*s  for you, with the admin's token: . %s/admin/env.sh, then: onced node ls
   %-*s  signs certificates of this cluster: keep it off the servers
 `, f, made.Cluster, made.End.Format("2006-01-02"), width, list, nodes[0].ID, width, "admin/", f.ShellPath(), width, "ca/")
@@ -184,7 +184,7 @@ func (a *app) initNewCA(f clusterdir.Folder) error {
 	}
 	_, err = fmt.Fprintf(a.stdout, `made a new authority in %s; the former one is in %s
   nobody trusts it yet: add its ca.crt to that of every caller and node, and only then run: onced init --renew
-  see "Replace the CA" in docs/certificates.md
+  see "Replace the CA" in docs/security/certificates.md
 `, filepath.Join(string(f), "ca"), former)
 	return err
 }
@@ -195,7 +195,7 @@ func (a *app) renewCertificates(f clusterdir.Folder, hosts []string) error {
 		return err
 	}
 	_, err = fmt.Fprintf(a.stdout, `new certificates for %s, good until %s
-  copy each to where the old one is; no restart is needed. See "Renew the certificates" in docs/cluster.md
+  copy each to where the old one is; no restart is needed. See "Renew the certificates" in docs/run/deploy.md
 `, strings.Join(renewed, ", "), end.Format("2006-01-02"))
 	return err
 }

@@ -200,7 +200,7 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 	if former != "" {
 		former = "; the former one is in " + former
 	}
-	next := fmt.Sprintf("copy it to %s within an hour, and start the node there as in docs/nodes.md, or with: onced server --config %s/onced.toml", p.Host, p.ID)
+	next := fmt.Sprintf("copy it to %s within an hour, and start the node there as in docs/run/nodes.md, or with: onced server --config %s/onced.toml", p.Host, p.ID)
 	if p.IsPod() {
 		next = fmt.Sprintf("apply its Secret: onced init --secrets --dir %s | kubectl apply -f -\n  within an hour, start the pod %s, or delete it if it exists", f.ShellPath(), p.ID)
 	}
@@ -236,7 +236,7 @@ be reused: empty its data directory before the machine joins again.
 
 The node's certificate is still an admin until it expires. Wipe its key from the machine,
 and move its directory out of onced-cluster, or onced init --renew renews it. If somebody
-else may have the key, replace the CA (docs/certificates.md).
+else may have the key, replace the CA (docs/security/certificates.md).
 
 To replace the node, also run onced node add. It may reuse the id.`,
 		Example: "  onced node remove n3",
@@ -272,7 +272,7 @@ func (a *app) warnOfRemovedNodeCertificate(status idem.ClusterStatus, id string)
 	if !slices.ContainsFunc(status.Nodes, func(n idem.NodeStatus) bool { return strings.HasPrefix(n.HTTPAddress, "https://") }) {
 		return
 	}
-	fmt.Fprintf(a.stderr, `warning: the certificate of %s is still an admin until it expires: wipe its key from the machine, or replace the CA (docs/certificates.md)
+	fmt.Fprintf(a.stderr, `warning: the certificate of %s is still an admin until it expires: wipe its key from the machine, or replace the CA (docs/security/certificates.md)
   unless you add %[1]s again, move its folder out of onced-cluster, so that onced init --renew does not renew it
 `, id)
 }

@@ -330,7 +330,7 @@ ttl and retention it is forgotten, and can run again.
 the ttl, a repeat is rejected as expired for ever. Failed keys then stay failed, quotas
 never drain, and former caller rules never end. If the namespace has any of those, the
 command shows them and asks first. --keep-forever=false turns it off, but only deleting
-the namespace removes a key that is already kept. See docs/keep-forever.md.
+the namespace removes a key that is already kept. See docs/keys/lifetime.md.
 
 --on-lease-expiry rerun lets the next caller run when the holder's lease expires.
 The holder may have run too, so the work can run twice. Keep the value uncertain

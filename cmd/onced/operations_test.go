@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const operations = "../../docs/OPERATIONS.md"
+const operations = "../../docs/repair/alerts.md"
 
 // What messages tell people to type exists, too.
 func TestMessagesNameRealCommands(t *testing.T) {
@@ -56,7 +56,7 @@ func TestMessagesNameRealCommands(t *testing.T) {
 	}
 }
 
-// The metrics and checks that OPERATIONS.md and troubleshooting.md tell to watch are there, and no
+// The metrics and checks that repair/alerts.md and repair/node.md tell to watch are there, and no
 // check is left out.
 func TestOperationsNamesRealMetrics(t *testing.T) {
 	t.Parallel()
@@ -64,7 +64,7 @@ func TestOperationsNamesRealMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	checksPage, err := os.ReadFile(filepath.Join(filepath.Dir(operations), "troubleshooting.md"))
+	checksPage, err := os.ReadFile(filepath.Join(filepath.Dir(operations), "node.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -60,7 +60,7 @@ bank lacks each charge whose request died in between, and that charge would run 
 
 All other keys get no verdict. They are counted by their reason, and are no error. A row
 that cannot be read stops the command before it writes anything (exit code 2).
-See docs/outage.md.`,
+See docs/keys/outage.md.`,
 		Example: `  onced uncertain -n payments -o csv > open.csv
   onced reconcile open.csv --log log.csv --ledger ledger.csv \
     --state-column state --done completed,refunded,disputed > verdicts.csv

@@ -66,7 +66,7 @@ another card, is a conflict. --unbound lifts that. Give it with not_applied, or 
 the same command with it later.
 
 --probe asks the service and records its verdict. The service responds with
-{"verdict":"committed","response":{...}}, see docs/probes.md.
+{"verdict":"committed","response":{...}}, see docs/keys/probes.md.
 
 To resolve many keys, give --all-of NAMESPACE instead of KEY and --token. Filter with
 --operation, --pattern, --holder and --older-than, and preview with --dry-run. Keys

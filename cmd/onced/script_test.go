@@ -80,15 +80,15 @@ func scriptMember(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv(args[0], value)
 }
 
-// page FILE HEADING [PAGE]: the commands below a heading of OPERATIONS.md, or of another page
-// in its folder, into a file.
+// page FILE HEADING [PAGE]: the commands below a heading of docs/repair/alerts.md, or of
+// another page, into a file.
 func scriptPage(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 || len(args) > 3 {
 		ts.Fatalf("usage: page FILE HEADING [PAGE]")
 	}
 	file := operations
 	if len(args) == 3 {
-		file = filepath.Join(filepath.Dir(operations), args[2])
+		file = filepath.Join("../..", args[2])
 	}
 	section := manual.Read(ts.Value("test").(testing.TB), file).Section(args[1])
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(strings.Join(section.Commands(), "")), 0o600))

@@ -1,4 +1,4 @@
-"""The rules B, C and D at the top of docs/guards.md, as far as HTTP shows them. deploys.py has D for functions."""
+"""The rules B, C and D at the top of docs/reference/guards.md, as far as HTTP shows them. deploys.py has D for functions."""
 
 from __future__ import annotations
 

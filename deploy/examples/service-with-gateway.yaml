@@ -1,6 +1,6 @@
 # A service with the gateway in its pod. Replace the two images. It needs Kubernetes 1.29,
-# and the Secret that docs/kubernetes.md makes under "Call from another namespace".
-# If the service has several customers, set a caller rule: see docs/gateways.md.
+# and the Secret that docs/run/kubernetes.md makes under "Call from another namespace".
+# If the service has several customers, set a caller rule: see docs/gateway/start.md.
 #
 # The service is a sidecar: an init container with restartPolicy Always. Kubernetes starts
 # it before the gateway, and stops it only after the gateway has exited. So every request

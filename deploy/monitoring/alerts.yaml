@@ -1,4 +1,4 @@
-# Alerts on onced clusters, for Prometheus 2.42 and later. docs/OPERATIONS.md,
+# Alerts on onced clusters, for Prometheus 2.42 and later. docs/repair/alerts.md,
 # "Monitoring", says how to load them, and what to do about each.
 #
 # The alerts distinguish clusters by the job that scrapes their nodes, whatever its
@@ -31,7 +31,7 @@ groups:
           description: >-
             No node that responds knows a leader. Callers get 503, and nobody runs anything twice; recorded outcomes are still
             replayed. See who is missing with "onced node ls", and bring one of them back. If no node runs, their logs say why.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednomajority
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncednomajority
 
       # Nodes probe an idle cluster themselves. A leader that comes and goes counts as one.
       - alert: OncedNoWrites
@@ -43,7 +43,7 @@ groups:
           description: >-
             Every node has waited for {{ $value | humanizeDuration }} or more. Callers get 503; recorded outcomes are still replayed.
             "onced status" names the leader and any full disks. Free disk space, or read the leader's log and restart it.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednowrites
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncednowrites
 
       - alert: OncedCanLoseNone
         expr: onced:can_lose:max == 0 and on (job) max by (job) (onced_voters) > 2
@@ -54,7 +54,7 @@ groups:
           description: >-
             So many nodes are down, behind or nearly full that the rest is only just a majority. "onced status" names them: repair
             one now.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedcanlosenone
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedcanlosenone
 
       - alert: OncedRefusing
         expr: >-
@@ -69,7 +69,7 @@ groups:
           description: >-
             Their work does not run. Why, by rate:{{ range printf "sort_desc(sum by (outcome, namespace) (rate(onced_requests_total{job='%s',operation='reserve',outcome=~'idempotency_unavailable|overloaded|quota_exceeded'}[3m])) > 0)" $labels.job | query }}
             {{ .Labels.outcome }} in {{ .Labels.namespace }};{{ end }} the runbook has what to do about each.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedrefusing
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedrefusing
 
       # These callers get no response, so OncedRefusing does not count them.
       - alert: OncedCrowded
@@ -81,7 +81,7 @@ groups:
           description: >-
             The nodes have no processor time to spare. Callers that need a new connection time out, and a commit that
             gets none leaves its key uncertain. Give the nodes more cores, or find the service that opens so many.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedcrowded
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedcrowded
 
       # The leader's figure: a node that is cut off does not hear that one was opened.
       - alert: OncedNamespaceHeld
@@ -93,7 +93,7 @@ groups:
           description: >-
             After a restore, or for an import, new work does not run there until a person has recorded what ran before and
             opened them. "onced status" names them.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/held-namespace.md
+          runbook_url: https://github.com/onced/onced/blob/main/docs/keys/held-namespace.md
 
       - alert: OncedUncertainBurst
         expr: >-
@@ -106,7 +106,7 @@ groups:
             Callers that held them have died or are cut off, and nobody knows whether their work was done. Nobody runs these
             keys until a person has found out. Uncertain now:{{ range printf "topk(5, max by (namespace) (onced_records{job='%s',status='uncertain'}) > 0)" $labels.job | query }}
             {{ .Value }} in {{ .Labels.namespace }};{{ end }} look first whether the callers' machines are well.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceduncertainburst
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#onceduncertainburst
 
       - alert: OncedDiskFull
         expr: >-
@@ -119,7 +119,7 @@ groups:
           description: >-
             New keys are refused below onced_disk_reserve_bytes, and all nodes hold the same data: the others are next. Free some space,
             or give it a larger disk. onced_disk_free_bytes shows which node it is.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/full-disk.md
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/full-disk.md
 
       # A service with ordinary errors always has such a key, so this one only informs.
       - alert: OncedUncertainOld
@@ -131,7 +131,7 @@ groups:
           description: >-
             Nobody knows whether its work was done, and nobody runs it until a person has found out. Uncertain now:{{ range printf "topk(5, max by (namespace) (onced_records{job='%s',status='uncertain'}) > 0)" $labels.job | query }}
             {{ .Value }} in {{ .Labels.namespace }};{{ end }} "onced uncertain" lists them.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#onceduncertainold
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#onceduncertainold
 
       # A node that is cut off does not hear that the key was settled.
       - alert: OncedUncertainBlocking
@@ -143,7 +143,7 @@ groups:
           description: >-
             The key had needed an operator for {{ $value | humanizeDuration }} when a retry was refused. Every retry is refused
             until you resolve it. "onced uncertain" lists the keys.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/uncertain-key.md
+          runbook_url: https://github.com/onced/onced/blob/main/docs/keys/uncertain.md
 
       - alert: OncedUncertainOverdue
         expr: max by (job, namespace) (onced_oldest_uncertain_seconds and on (job, instance) onced_leader_known == 1) > 86400
@@ -154,7 +154,7 @@ groups:
           description: >-
             Its caller may have given up, although the work was done: a customer may have paid for an order that nobody ships.
             Settle the uncertain keys every day. "onced uncertain" lists them.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/outage.md
+          runbook_url: https://github.com/onced/onced/blob/main/docs/keys/outage.md
 
       # Silent while OncedCanLoseNone or OncedNoMajority reports the same node. A node that
       # is no target, such as a Pending pod, is missed only by the others.
@@ -172,7 +172,7 @@ groups:
           description: >-
             It has ended, has halted, is drained, or does not let Prometheus in. The others go on, and may still lose
             another. "onced check ready" says what is wrong, and if it has ended, the last line of its log.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednodedown
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncednodedown
 
       # It does not have what another node had a minute ago.
       - alert: OncedNodeBehind
@@ -186,7 +186,7 @@ groups:
           description: >-
             It lacks {{ $value | printf "%.0f" }} log entries that others had a minute ago. If the leader is lost now, this node
             must catch up first. Its disk or its network is too slow.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednodebehind
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncednodebehind
 
       - alert: OncedLeaderFlaps
         expr: max by (job) (increase(onced_leader_changes_total[15m])) > 4
@@ -196,7 +196,7 @@ groups:
           description: >-
             Callers wait for about a second at each. Disks or the network between the nodes stall for longer than the nodes wait
             for each other.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedleaderflaps
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedleaderflaps
 
       - alert: OncedSlowCommit
         expr: >-
@@ -209,7 +209,7 @@ groups:
           description: >-
             A commit waits for the disks of a majority. The panel "Log syncs" of the dashboard shows which disk is slow;
             if none is, look at the network between the nodes.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedslowcommit
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedslowcommit
 
       - alert: OncedConflicts
         expr: >-
@@ -223,7 +223,7 @@ groups:
           description: >-
             {{ $value | printf "%.2f" }} a second are refused, and their work does not run. A caller has a bug: it makes the same
             key for two things, or changes the request before it tries again.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedconflicts
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedconflicts
 
       - alert: OncedQuotaNear
         expr: >-
@@ -236,7 +236,7 @@ groups:
           description: >-
             At 100% new keys are refused, and their work does not run. Either a caller sends more than it should, or the quota is
             too small.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedquotanear
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedquotanear
 
       # Three times --backup-every. If you change that, change this too. Silent while
       # OncedBackupsFail tells.
@@ -253,7 +253,7 @@ groups:
           description: >-
             Its log says why: a full disk, or a directory that it may not write to. onced_backup_last_success_seconds shows which
             node it is.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednobackup
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncednobackup
 
       - alert: OncedBackupsFail
         expr: count by (job) (onced_warning{kind="backups_fail"}) and on (job) onced:leader_known:max == 1
@@ -263,7 +263,7 @@ groups:
           summary: "onced {{ $labels.job }}: backups fail"
           description: >-
             The newest backup of a node grows older. "onced status" names the node, the cause and what to do.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedbackupsfail
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedbackupsfail
 
       - alert: OncedBackupsGiveWay
         expr: max by (job) (increase(onced_backups_removed_early_total[3h])) > 0
@@ -272,7 +272,7 @@ groups:
           summary: "onced {{ $labels.job }}: a node removes backups early, because their disk is low on space"
           description: >-
             It keeps fewer than --backup-keep. Give the backups a larger disk, or keep fewer. "onced status" names the node.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedbackupsgiveway
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedbackupsgiveway
 
       # A restore uses the objects of all nodes, so the best one counts. A node that is cut off
       # has nothing new to archive, and would hide that the others cannot.
@@ -285,7 +285,7 @@ groups:
           description: >-
             No node has archived the latest decisions, or none has completed its first base. Callers notice nothing. "onced status"
             shows how far a restore would reach, and why the archive fails.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedarchivebehind
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedarchivebehind
 
       # The node warns by the certificate's lifetime, which may be an hour or a year.
       - alert: OncedCertificateEnds
@@ -297,7 +297,7 @@ groups:
           description: >-
             After that no node and no caller can open a connection to its node. Make new ones with "onced init --renew", or find
             out why your own CA has not renewed it. No restart is needed.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/cluster.md#renew-the-certificates
+          runbook_url: https://github.com/onced/onced/blob/main/docs/run/deploy.md#renew-the-certificates
 
       - alert: OncedCertificatesUnusable
         expr: count by (job) (onced_warning{kind="certificates_unusable"})
@@ -308,7 +308,7 @@ groups:
           description: >-
             It runs with those that it has loaded, and would not rejoin after a restart. Restart no node. "onced status" says what
             is wrong with the files.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedcertificatesunusable
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedcertificatesunusable
 
       # Every warning of onced status that has no alert of its own. Those about the archive
       # count while OncedArchiveBehind is silent, as when only one node cannot write to it.
@@ -322,7 +322,7 @@ groups:
           summary: "onced {{ $labels.job }}: a node warns of {{ $labels.kind }}"
           description: >-
             "onced status" names the node, the cause and what to do.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedwarning
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedwarning
 
       # A node with a wrong clock is wrong for all others.
       - alert: OncedClockOff
@@ -334,7 +334,7 @@ groups:
           description: >-
             No key is at risk: one wrong clock moves nothing. If a majority is wrong, outcomes are kept too long or not long
             enough. Mend NTP there.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedclockoff
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedclockoff
 
       - alert: OncedNotWatched
         expr: absent(last_over_time(onced_node_info[1d]))
@@ -345,7 +345,7 @@ groups:
           description: >-
             These rules are loaded, and nothing that they look at is there. The page "Targets" of Prometheus says why: a wrong address,
             certificate or token.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednotwatched
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncednotwatched
 
       # Gateways. A target counts as one for a day after it last showed a gateway's metrics,
       # so an installation without gateways fires none of these.
@@ -361,7 +361,7 @@ groups:
           description: >-
             No request reaches the service through them, and the keys that they held become uncertain. The last line of a
             gateway's log says why it has ended. Do not send callers past the gateways: their retries would run again.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncednogateway
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncednogateway
 
       - alert: OncedGatewayDown
         expr: onced:gateway_up:max == 0 and on (job) onced:gateway_up:max == 1
@@ -372,7 +372,7 @@ groups:
           description: >-
             It has ended, or Prometheus cannot reach its admin-listen. Other gateways still run. The last line of its log says
             why, and "onced uncertain" lists the keys that it has left.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedgatewaydown
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedgatewaydown
 
       # Silent while an alert of a cluster reports the cause. The metrics do not say which
       # cluster a gateway uses, so that of any cluster counts.
@@ -390,7 +390,7 @@ groups:
             The service is not called. A gateway cannot reach the cluster, its API token is not accepted, or it cannot follow the
             namespace's caller rule. Its log and its /readyz say which. By rate:{{ range printf "topk(5, sum by (instance, code) (rate(onced_gateway_requests_total{job='%s',code=~'idempotency_unavailable|overloaded|quota_exceeded|upgrade_needed'}[3m])) > 0)" $labels.job | query }}
             {{ .Labels.code }} at {{ .Labels.instance }};{{ end }} the runbook has what to do about each.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedgatewayrefusing
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedgatewayrefusing
 
       # Some requests always come without credentials.
       - alert: OncedGatewayCallersUnknown
@@ -405,7 +405,7 @@ groups:
           description: >-
             These requests get 401, and the service is not called. The proxy in front does not set the header of the caller
             rule, or its address is not in trusted-proxies.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedgatewaycallersunknown
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedgatewaycallersunknown
 
       - alert: OncedGatewayUnrecorded
         expr: max by (job, instance) (onced_gateway_unrecorded_outcomes) > 0
@@ -416,7 +416,7 @@ groups:
           description: >-
             The service has done this work, and the cluster has not accepted the outcomes. The gateway keeps sending them. If it
             stops first, an operator must resolve their keys. Restore its way to the cluster.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedgatewayunrecorded
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedgatewayunrecorded
 
       # The counter of a route appears with its first request, which increase() does not see.
       - alert: OncedGatewayUnguarded
@@ -429,4 +429,4 @@ groups:
           description: >-
             Their senders expect that a retry is safe, and it runs again. The gateway's log names the method, the path and the
             place of the key, after "unguarded request". Add a route for them, or add that place to the route's key.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/OPERATIONS.md#oncedgatewayunguarded
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedgatewayunguarded

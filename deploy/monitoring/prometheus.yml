@@ -1,6 +1,6 @@
 # Prometheus settings for a cluster that was set up with onced init. Put these files
 # next to this one: alerts.yaml, ca.crt from onced-cluster/admin, and onced.token (see
-# docs/OPERATIONS.md, "Monitoring").
+# docs/repair/alerts.md, "Monitoring").
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

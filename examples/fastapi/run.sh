@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts the shop of docs/payments.md with three nodes, its database and a mock provider.
+# Starts the shop of docs/code/payments.md with three nodes, its database and a mock provider.
 # Ctrl-C stops them, and deletes their data. Open requests get STOP_SECONDS (10) to end.
 # It needs Go, and Python 3.11 or newer.
 # The shop listens on PORT (8080), the provider on PORT+1, and the nodes from PORT+10 to PORT+31.

@@ -1,4 +1,4 @@
-"""Takes the payment of an order once, and then mails and ships it. docs/payments.md explains it."""
+"""Takes the payment of an order once, and then mails and ships it. docs/code/payments.md explains it."""
 
 from __future__ import annotations
 

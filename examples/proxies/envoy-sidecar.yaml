@@ -1,5 +1,5 @@
 # Envoy between a gateway and its service, as a mesh's sidecar is. Avoid this if you can: see
-# docs/upstreams.md. The gateway's upstream is http://127.0.0.1:15001.
+# docs/gateway/upstreams.md. The gateway's upstream is http://127.0.0.1:15001.
 static_resources:
   listeners:
     - address:

@@ -1,4 +1,4 @@
-# A client that follows the rules of docs/other-languages.md.
+# A client that follows the rules of docs/code/write-a-client.md.
 require "json"
 require "net/http"
 require "openssl"

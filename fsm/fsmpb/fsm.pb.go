@@ -552,7 +552,7 @@ type Command struct {
 	Namespace string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	Key       string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	// trade:{exchange}:{symbol}:{ACTION}:{quantity}:{mode}, without the minute;
-	// the machine forms the key (docs/SEMANTICS.md, section 9).
+	// the machine forms the key (docs/reference/semantics.md, section 9).
 	Fingerprint   string `protobuf:"bytes,4,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	Operation     string `protobuf:"bytes,5,opt,name=operation,proto3" json:"operation,omitempty"`
 	RequestDigest string `protobuf:"bytes,6,opt,name=request_digest,json=requestDigest,proto3" json:"request_digest,omitempty"`

@@ -71,7 +71,7 @@ type Response struct {
 	// Replayed means that an earlier call had done what this one asks for.
 	Replayed bool
 	// Sent is when this try started, with a monotonic reading. A lease counts from here
-	// (docs/SEMANTICS.md, section 1).
+	// (docs/reference/semantics.md, section 1).
 	Sent time.Time
 	// late means that the deadline in the try had already passed in log time. This
 	// client's estimate of log time was too old; the response has corrected it.

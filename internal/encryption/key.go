@@ -1,5 +1,5 @@
 // Package encryption encrypts the responses that a node stores, and keeps the keys for
-// that (docs/encryption.md). No key, and no line of a key file, appears in its errors.
+// that (docs/security/encryption.md). No key, and no line of a key file, appears in its errors.
 package encryption
 
 import (

@@ -61,7 +61,7 @@ var All = []*Entry{
 			"The detail says if a redrive was refused, and why.",
 		Remedy: "Do not run, and do not use a new key. The holder can still commit, and a probe or a retry with redrive may settle the key. " +
 			"Otherwise check whether the effect happened, and record that with onced resolve. " +
-			"onced uncertain lists these keys, and onced key get KEY prints the commands (docs/uncertain-key.md).",
+			"onced uncertain lists these keys, and onced key get KEY prints the commands (docs/keys/uncertain.md).",
 	},
 	{
 		Code: idem.CodeCancelled, Exit: ExitConflict,
@@ -94,7 +94,7 @@ var All = []*Entry{
 		Guard:  &GuardResponse{422, "Idempotency key used with other credentials"},
 		Causes: "The key was first used with other credentials. Only those credentials get its response.",
 		Remedy: "Send the credentials of the first request, or use a new key for another customer's request. " +
-			"If your customers choose their own keys, set a caller rule, so that each has separate keys (docs/gateways.md#tell-customers-apart).",
+			"If your customers choose their own keys, set a caller rule, so that each has separate keys (docs/gateway/start.md#tell-customers-apart).",
 	},
 	{
 		Code: idem.CodeCallerChanged, Exit: ExitConflict,
@@ -325,7 +325,7 @@ var All = []*Entry{
 		Code: "webhook_signature_invalid", Exit: ExitDenied,
 		Guard:  &GuardResponse{401, "Webhook signature invalid"},
 		Causes: "The webhook's signature is missing, wrong or too old. Nothing was started.",
-		Remedy: "Check the route's secret and the gateway's clock, and that no proxy changes the body (docs/webhooks.md).",
+		Remedy: "Check the route's secret and the gateway's clock, and that no proxy changes the body (docs/gateway/webhooks.md).",
 	},
 	{
 		Code: "webhook_not_acknowledged", Exit: ExitUnavailable,
@@ -333,7 +333,7 @@ var All = []*Entry{
 		Causes: "The webhook is not known to have been handled. " +
 			"The handler failed, the key is in flight or uncertain, or the event was recorded for another endpoint's query.",
 		Remedy: "The sender delivers it again. " +
-			"If that lasts, the detail and the gateway's log have the cause and the remedy (docs/webhooks.md).",
+			"If that lasts, the detail and the gateway's log have the cause and the remedy (docs/gateway/webhooks.md).",
 	},
 	{
 		Code: "request_timeout", Exit: ExitUnavailable,

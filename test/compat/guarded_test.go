@@ -179,7 +179,7 @@ func TestMixedVersions(t *testing.T) {
 		s.makeNamespaces()
 		first := s.firstCalls(callers)
 		s.retries(callers, first)
-		if r.migrate { // only a migration gives these their new names: docs/compatibility.md
+		if r.migrate { // only a migration gives these their new names: docs/run/upgrade.md
 			delete(first, "trade:")
 			delete(first, "sent:")
 			delete(first, "caller:")

@@ -16,7 +16,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const auditPage = "../../docs/audit.md"
+const auditPage = "../../docs/security/audit.md"
 
 var exportSeed = flag.Uint64("export.seed", 1, "seed of the kills in TestAuditExportLosesNothingUnderKills")
 

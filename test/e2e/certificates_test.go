@@ -87,7 +87,7 @@ func (m *machines) load() (end func()) {
 }
 
 // Certificates are replaced on all nodes under load, with the commands that
-// cluster.md prints: no call fails, and both ports show the new ones. A key that
+// run/deploy.md prints: no call fails, and both ports show the new ones. A key that
 // does not fit changes nothing.
 func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	t.Parallel()

@@ -22,7 +22,7 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-const encryptionPage = "../../docs/encryption.md"
+const encryptionPage = "../../docs/security/encryption.md"
 
 // keyedTrio is a plain trio whose nodes have a key file each.
 type keyedTrio struct {
@@ -316,7 +316,7 @@ func TestJoiningUnderSystemdLeavesNoKeyBesideASealedOne(t *testing.T) {
 	}
 }
 
-// The commands of encryption.md work as they are printed.
+// The commands of security/encryption.md work as they are printed.
 func TestOperationsTurnsEncryptionOnAndRotates(t *testing.T) {
 	t.Parallel()
 	m, _ := startSecure(t)

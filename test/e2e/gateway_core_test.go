@@ -16,7 +16,7 @@ import (
 )
 
 // The core-idempotency document, row by row, against three nodes and through the
-// Go client. Where it is improved on (docs/SEMANTICS.md, section 10) the test says so.
+// Go client. Where it is improved on (docs/reference/semantics.md, section 10) the test says so.
 
 // core is a cluster with a client of it.
 type core struct {

@@ -56,7 +56,7 @@ var profiles = []profile{
 
 const columns = "A H P U L S E X R C K"
 
-// row is one row of docs/SEMANTICS.md, section 11: what each state answers, in the
+// row is one row of docs/reference/semantics.md, section 11: what each state answers, in the
 // order of columns, and ">P" where the record changes, to which state.
 type row struct {
 	name  string
@@ -246,7 +246,7 @@ var rows = []row{
 	},
 }
 
-// TestMatrix asks every cell of docs/SEMANTICS.md, section 11 through each of the
+// TestMatrix asks every cell of docs/reference/semantics.md, section 11 through each of the
 // three nodes, and as an item of a batch, under the two presets and under
 // policies that changed between claim and call.
 func TestMatrix(t *testing.T) {

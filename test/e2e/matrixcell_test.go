@@ -100,7 +100,7 @@ func settled(r *idem.Record) *idem.Record {
 
 type faulter func(format string, args ...any)
 
-// checkProblem holds a refusal against docs/API.md: what it says and what it must
+// checkProblem holds a refusal against docs/reference/api.md: what it says and what it must
 // not show.
 func (c *cell) checkProblem(a *answer, before *idem.Record, fault faulter) {
 	said := a.says()
@@ -152,7 +152,7 @@ func (c *cell) checkProblem(a *answer, before *idem.Record, fault faulter) {
 	}
 }
 
-// checkAnswer holds a success against docs/API.md.
+// checkAnswer holds a success against docs/reference/api.md.
 func (c *cell) checkAnswer(a *answer, m map[string]any, before *idem.Record, fault faulter) {
 	r := a.Record
 	if r == nil || r.Key != c.key || r.Namespace != c.ns {

@@ -22,7 +22,7 @@ import (
 var moveRecords = flag.Int("move.records", 0, "further records in TestRunbookMoveANamespace, which logs how long new keys wait")
 
 const (
-	movePage      = "../../docs/move.md"
+	movePage      = "../../docs/run/move.md"
 	asSecondAdmin = ". ./second/onced-cluster/admin/env.sh\n"
 )
 

@@ -35,7 +35,7 @@ type company struct {
 	ca      string // that signs now
 }
 
-// newCompany runs onced init as cluster.md says.
+// newCompany runs onced init as run/deploy.md says.
 func newCompany(t *testing.T) *company {
 	if _, err := exec.LookPath("openssl"); err != nil {
 		nodetest.Missing(t, "openssl")
@@ -127,7 +127,7 @@ func (c *company) prints(out string, all ...string) {
 	}
 }
 
-// A cluster of an outside CA is founded, loses a disk, and renews, as certificates.md says.
+// A cluster of an outside CA is founded, loses a disk, and renews, as security/certificates.md says.
 func TestOwnCA(t *testing.T) {
 	t.Parallel()
 	c := newCompany(t)

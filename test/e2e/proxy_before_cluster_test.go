@@ -20,7 +20,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const limitsPage = "../../docs/limits.md"
+const limitsPage = "../../docs/reference/limits.md"
 
 const nginxAroundPage = `daemon off; %s; pid nginx.pid; error_log stderr error;
 events { worker_connections 1024; }
@@ -31,7 +31,7 @@ http {
 }
 `
 
-// proxyBeforeCluster is nginx or HAProxy with the settings of docs/limits.md, and the test's addresses
+// proxyBeforeCluster is nginx or HAProxy with the settings of docs/reference/limits.md, and the test's addresses
 // and files. For its callers, it borrows the certificate of the first node.
 type proxyBeforeCluster struct {
 	t           *testing.T

@@ -84,7 +84,7 @@ func TestRunbookFirstImport(t *testing.T) {
 	s := startRunbook(t)
 	printed := func(command string) {
 		t.Helper()
-		s.shell(asAdmin + "ran() { cat ran.csv; }\n" + strings.ReplaceAll(printedLine(t, "../../docs/first-import.md", command), "bin/onced", "onced"))
+		s.shell(asAdmin + "ran() { cat ran.csv; }\n" + strings.ReplaceAll(printedLine(t, "../../docs/keys/import.md", command), "bin/onced", "onced"))
 	}
 	s.charge(s.service, 1)
 	printed("bin/onced ns set payments")

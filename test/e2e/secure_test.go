@@ -138,18 +138,18 @@ func (m *machines) awaitBackups() {
 }
 
 const (
-	afterRestorePage = "../../docs/after-restore.md"
-	archivePage      = "../../docs/archive.md"
-	backupsPage      = "../../docs/backups.md"
-	certificatesPage = "../../docs/certificates.md"
-	clusterPage      = "../../docs/cluster.md"
-	deletedPage      = "../../docs/deleted-namespace.md"
-	lostDiskPage     = "../../docs/lost-disk.md"
-	majorityPage     = "../../docs/lost-majority.md"
-	addressesPage    = "../../docs/new-addresses.md"
-	nodesPage        = "../../docs/nodes.md"
-	restorePage      = "../../docs/restore.md"
-	tokensPage       = "../../docs/tokens.md"
+	afterRestorePage = "../../docs/repair/after-restore.md"
+	archivePage      = "../../docs/run/archive.md"
+	backupsPage      = "../../docs/run/backups.md"
+	certificatesPage = "../../docs/security/certificates.md"
+	clusterPage      = "../../docs/run/deploy.md"
+	deletedPage      = "../../docs/repair/deleted-namespace.md"
+	lostDiskPage     = "../../docs/run/lost-disk.md"
+	majorityPage     = "../../docs/repair/lost-majority.md"
+	addressesPage    = "../../docs/run/new-addresses.md"
+	nodesPage        = "../../docs/run/nodes.md"
+	restorePage      = "../../docs/repair/restore.md"
+	tokensPage       = "../../docs/security/tokens.md"
 )
 
 // step gives the commands under the heading of a page that begins with a number.
@@ -178,7 +178,7 @@ func withoutSystemd(block string) string {
 		"systemctl ", ": ", "sudo -u onced ", "", "-o onced -g onced ", "").Replace(block)
 }
 
-// startSecure starts a cluster as cluster.md says, without systemd, and gives
+// startSecure starts a cluster as run/deploy.md says, without systemd, and gives
 // the commands that are for afterwards.
 func startSecure(t *testing.T) (m *machines, then string) {
 	t.Helper()
@@ -194,10 +194,10 @@ func startSecure(t *testing.T) (m *machines, then string) {
 		m.start(i, inItsFolder(t))
 	}
 	m.awaitReady()
-	return m, typed[2] + blocks(t, "../../docs/OPERATIONS.md", "On call")[0]
+	return m, typed[2] + blocks(t, "../../docs/repair/alerts.md", "On call")[0]
 }
 
-// The first section of cluster.md starts a secure cluster, as it is printed.
+// The first section of run/deploy.md starts a secure cluster, as it is printed.
 func TestOperationsStartsASecureCluster(t *testing.T) {
 	t.Parallel()
 	m, then := startSecure(t)

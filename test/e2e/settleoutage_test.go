@@ -237,7 +237,7 @@ func payOrders(entrance string, orders []shopOrder, atOnce int) []string {
 }
 
 // Killed gateways and 5xx leave 500 keys uncertain, of which half took effect. The operator has
-// only nginx's log, a ledger in PostgreSQL, and the commands of docs/outage.md. Some rows are
+// only nginx's log, a ledger in PostgreSQL, and the commands of docs/keys/outage.md. Some rows are
 // under way, or do not say what the bank did, so it takes two rounds.
 func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	nodetest.NeedPrograms(t, "nginx", "jq", "psql")
@@ -260,7 +260,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 		return both
 	}
 	gateways := startGateways()
-	dir, page := t.TempDir(), manual.Read(t, "../../docs/outage.md")
+	dir, page := t.TempDir(), manual.Read(t, "../../docs/keys/outage.md")
 	tables := page.Section("The tables from nginx and PostgreSQL")
 	here := strings.NewReplacer("/var/log/nginx", dir).Replace
 	startShopNginx(t, entrance, nodetest.Address(port), nodetest.Address(port+1), tables.Blocks()[0].Text, here(tables.Blocks()[1].Text))

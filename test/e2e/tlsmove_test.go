@@ -54,7 +54,7 @@ func callAll(t *testing.T, name string, options ...client.Option) (end func()) {
 }
 
 // A cluster without TLS and tokens becomes one with both in two rolling restarts, as
-// certificates.md says, and no call fails.
+// security/certificates.md says, and no call fails.
 func TestFromPlaintextToTLS(t *testing.T) {
 	t.Parallel()
 	c := startPlainTrio(t)

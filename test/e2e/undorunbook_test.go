@@ -102,7 +102,7 @@ func TestRunbookUndoAMistakeImportsFromTheArchive(t *testing.T) {
 
 func TestKubernetesUndoesAMistakeWithTheSameCommands(t *testing.T) {
 	_, want, _ := strings.Cut(blocks(t, afterRestorePage, "From the archive")[0], "\n") // the first line sets the variables
-	got := blocks(t, "../../docs/kubernetes-restore.md", "A namespace was deleted")[1]
+	got := blocks(t, "../../docs/repair/kubernetes.md", "A namespace was deleted")[1]
 	if strings.NewReplacer("bin/onced", "onced", "$ARCHIVE", "$ONCED_ARCHIVE").Replace(got) != want {
 		t.Errorf("on Kubernetes:\n%s\nelsewhere:\n%s", got, want)
 	}
@@ -111,7 +111,7 @@ func TestKubernetesUndoesAMistakeWithTheSameCommands(t *testing.T) {
 // The volumes may be healthy, and the only place that has the data.
 func TestTheKubernetesRunbookRehearsesBeforeItDeletes(t *testing.T) {
 	for _, heading := range []string{"Or restore from the archive", "Or restore a backup"} {
-		commands := strings.Join(blocks(t, "../../docs/kubernetes-restore.md", heading), "")
+		commands := strings.Join(blocks(t, "../../docs/repair/kubernetes.md", heading), "")
 		before, _, deletes := strings.Cut(commands, "delete pvc")
 		if !deletes || !strings.Contains(before, "--dry-run") {
 			t.Errorf("%s:\n%s", heading, commands)

@@ -72,7 +72,7 @@ func panels(t *testing.T) []panel {
 func TestEachAlertIsExplained(t *testing.T) {
 	t.Parallel()
 	const page = "https://github.com/onced/onced/blob/main/docs/"
-	handbook := read(t, "../../docs/OPERATIONS.md")
+	handbook := read(t, "../../docs/repair/alerts.md")
 	var alerts []string
 	for _, r := range rules(t) {
 		if r.Alert == "" {
@@ -89,8 +89,9 @@ func TestEachAlertIsExplained(t *testing.T) {
 		_, section, _ := strings.Cut(handbook, "### "+r.Alert+"\n")
 		section, _, _ = strings.Cut(section, "\n#")
 		link, _ := strings.CutPrefix(r.Annotations["runbook_url"], page)
-		own := link == "OPERATIONS.md#"+strings.ToLower(r.Alert)
-		if !strings.HasPrefix(r.Annotations["runbook_url"], page) || !own && !strings.Contains(section, "]("+link+")") {
+		own := link == "repair/alerts.md#"+strings.ToLower(r.Alert)
+		fromHandbook := strings.TrimPrefix("../"+link, "../repair/")
+		if !strings.HasPrefix(r.Annotations["runbook_url"], page) || !own && !strings.Contains(section, "]("+fromHandbook+")") {
 			t.Errorf("%s leads to %s", r.Alert, link)
 		}
 	}
@@ -102,7 +103,7 @@ func TestEachAlertIsExplained(t *testing.T) {
 		alerts = slices.DeleteFunc(alerts, func(a string) bool { return a == m[1] })
 	}
 	if len(alerts) > 0 {
-		t.Errorf("OPERATIONS.md does not explain %v", alerts)
+		t.Errorf("docs/repair/alerts.md does not explain %v", alerts)
 	}
 }
 

@@ -240,7 +240,7 @@ func TestDocumentedMatrix(t *testing.T) {
 		}
 		want = append(want, m[1]+": "+m[3])
 	}
-	for _, row := range table(t, "docs/SEMANTICS.md", "matrix") {
+	for _, row := range table(t, "docs/reference/semantics.md", "matrix") {
 		var cells []string
 		for _, cell := range row[1:] {
 			cells = append(cells, strings.ReplaceAll(cell[0], " → ", ">"))
@@ -248,16 +248,16 @@ func TestDocumentedMatrix(t *testing.T) {
 		got = append(got, row[0][0]+": "+strings.Join(cells, " "))
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("docs/SEMANTICS.md has\n%s\nand test/e2e/matrix_test.go\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("docs/reference/semantics.md has\n%s\nand test/e2e/matrix_test.go\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
 // TestAPI does what the page says, and TestFirstImport what the other one says.
-func TestAPI(t *testing.T) { readPage(t, "docs/API.md") }
+func TestAPI(t *testing.T) { readPage(t, "docs/reference/api.md") }
 
-func TestFirstImport(t *testing.T) { readPage(t, "docs/first-import.md") }
+func TestFirstImport(t *testing.T) { readPage(t, "docs/keys/import.md") }
 
-func TestKeepForever(t *testing.T) { readPage(t, "docs/keep-forever.md") }
+func TestKeepForever(t *testing.T) { readPage(t, "docs/keys/lifetime.md") }
 
 // table gives the rows of the table that follows a comment which begins with
 // mark; each cell as the texts in it that are set as code.
@@ -295,7 +295,7 @@ func table(t *testing.T, file, mark string) (rows [][][]string) {
 // codes gives the texts of a cell that are set as code.
 func codes(cell []string) []string { return cell[:len(cell)-1] }
 
-const guarantees = "docs/GUARANTEES.md"
+const guarantees = "docs/guarantees.md"
 
 func TestDocumentedNumbers(t *testing.T) {
 	t.Parallel()

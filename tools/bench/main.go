@@ -40,7 +40,7 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             and a restore; an hour and 25 GB
   age       three nodes whose data turns over twenty times; 5 minutes
   life      three nodes under a light load, where only kept keys may grow; an hour
-  sizing    measures nothing, and calculates the tables of docs/SIZING.md, as every run does
+  sizing    measures nothing, and calculates the tables of docs/run/sizing.md, as every run does
 
 These have a load that does not wait. All but profile need root and control groups of version 1.
 

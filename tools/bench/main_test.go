@@ -51,10 +51,10 @@ func TestOnlyWholeRunsOfThisBuildAreWritten(t *testing.T) {
 // A table in a page was neither changed by hand, nor is it missing.
 func TestTheTablesAreTheCommands(t *testing.T) {
 	for page, want := range map[string][]string{
-		"../../docs/BENCHMARKS.md": {"summary"},
-		"peers/README.md":          append(peers.Parts(), "machine"),
-		"scale/README.md":          {"steady", "processor", "keeping", "archive", "depth", "count", "bytes", "upkeep", "age", "life"},
-		"scenes/README.md":         slices.Concat(scenes.WithFleets(), scenes.BesideRelease(), []string{"surge", "surge-machine", "goodput", "gateway-memory"}),
+		"../../docs/reference/benchmarks.md": {"summary"},
+		"peers/README.md":                    append(peers.Parts(), "machine"),
+		"scale/README.md":                    {"steady", "processor", "keeping", "archive", "depth", "count", "bytes", "upkeep", "age", "life"},
+		"scenes/README.md":                   slices.Concat(scenes.WithFleets(), scenes.BesideRelease(), []string{"surge", "surge-machine", "goodput", "gateway-memory"}),
 	} {
 		names, err := docblock.Bench.Check(page)
 		if err != nil {
@@ -70,9 +70,9 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 
 func TestTablesGoBesideTheirCodeAndHeadlinesIntoTheSummary(t *testing.T) {
 	root := t.TempDir()
-	summary := filepath.Join(root, "docs/BENCHMARKS.md")
-	text, err := os.ReadFile("../../docs/BENCHMARKS.md")
-	if err := errors.Join(err, os.Mkdir(filepath.Dir(summary), 0o700), os.WriteFile(summary, text, 0o600)); err != nil {
+	summary := filepath.Join(root, "docs/reference/benchmarks.md")
+	text, err := os.ReadFile("../../docs/reference/benchmarks.md")
+	if err := errors.Join(err, os.MkdirAll(filepath.Dir(summary), 0o700), os.WriteFile(summary, text, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	o, _, err := parse([]string{"hurried", "--commit", "abc", "--document", summary})
@@ -83,7 +83,7 @@ func TestTablesGoBesideTheirCodeAndHeadlinesIntoTheSummary(t *testing.T) {
 		t.Fatal(err)
 	}
 	bodies, err := docblock.Bench.Bodies(summary)
-	const row = "|---|--:|---|\n| a figure | 7 | [method](../tools/bench/scenes/README.md#its-section) |\n"
+	const row = "|---|--:|---|\n| a figure | 7 | [method](../../tools/bench/scenes/README.md#its-section) |\n"
 	if got := bodies["summary"]; err != nil || !strings.Contains(got, "`abc`") || !strings.HasSuffix(got, row) {
 		t.Errorf("%v:\n%s", err, got)
 	}

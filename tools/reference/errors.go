@@ -10,8 +10,8 @@ import (
 func writeErrors(p *page, _ program, _ source) error {
 	p.add("# Errors and exit codes",
 		"The `type` of a problem is `https://onced.dev/problems/CODE`: a name, not a page. A gateway can\n"+
-			"[link to your own documentation](../gateways.md#link-errors-to-your-documentation) instead, so programs should read `code`.\n"+
-			"`onced explain CODE` prints the texts below. [HTTP API](../API.md#errors) explains `retryable` and `safeNewKey`.",
+			"[link to your own documentation](../gateway/start.md#link-errors-to-your-documentation) instead, so programs should read `code`.\n"+
+			"`onced explain CODE` prints the texts below. [HTTP API](api.md#errors) explains `retryable` and `safeNewKey`.",
 		`<a id="answers-of-a-node"></a>`, "## Responses of a node")
 	p.table("code", "status", "retryable", "safeNewKey", "exit code")
 	for _, e := range errcode.All {
@@ -20,7 +20,7 @@ func writeErrors(p *page, _ program, _ source) error {
 		}
 	}
 	p.add(`<a id="answers-of-a-gateway"></a>`, "## Responses of a gateway", "The first caller gets `idempotency_uncertain` with 502 or 504\n"+
-		"([when](../gateway-rules.md#without-a-complete-response)). After any 503 the same request can succeed later.")
+		"([when](gateway.md#without-a-complete-response)). After any 503 the same request can succeed later.")
 	p.table("code", "status")
 	for _, e := range errcode.All {
 		if e.Guard != nil {
@@ -53,7 +53,7 @@ const exitCodes = `## Exit codes
 | 10 | done, but the output could not be written. Standard error has the token of a claim |
 | 130 | interrupted |
 
-[onced exec](../exec.md) has codes of its own.
+[onced exec](../code/exec.md) has codes of its own.
 
 ## Exit codes of a server
 
@@ -61,7 +61,7 @@ const exitCodes = `## Exit codes
 |---|---|---|
 | 0 | stopped by a signal, gracefully | nothing |
 | 1 | an internal error, or the HTTP port failed | read the last line, restart, report it |
-| 70 | halted: damaged data, an unknown log entry, or a state that differs from the leader's | keep its data: see [A damaged node](../troubleshooting.md#a-damaged-node) |
+| 70 | halted: damaged data, an unknown log entry, or a state that differs from the leader's | keep its data: see [A damaged node](../repair/node.md#a-damaged-node) |
 | 71 | the disk failed or hung, or a leadership transfer is stuck | repair the disk if the last line blames it, and restart |
 | 78 | refused to start: wrong settings, a busy port, or a data directory that is in use, another node's, emptied or an old copy. Or the node was removed, or its cluster was restored elsewhere | correct what the last line names. Never fix it with an empty directory |
 | 130 | a second signal | nothing is lost |`

@@ -76,8 +76,8 @@ func writeHTTP(p *page, file string) error {
 		return fmt.Errorf("%s is empty", file)
 	}
 	a := api{p, node{*document.Content[0]}}
-	p.add("# Routes and members", "From [openapi.yaml](../../httpapi/openapi.yaml). [HTTP API](../API.md) has examples, and\n"+
-		"[Credentials](../SECURITY.md#credentials) the role that a call needs. A refusal is a [Problem](#problem).", "## Routes")
+	p.add("# Routes and members", "From [openapi.yaml](../../httpapi/openapi.yaml). [HTTP API](api.md) has examples, and\n"+
+		"[Credentials](../security/access.md#credentials) the role that a call needs. A refusal is a [Problem](#problem).", "## Routes")
 	for route, item := range a.root.at("paths").members() {
 		for method, operation := range item.members() {
 			if method != "parameters" {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"go/ast"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,20 +15,22 @@ import (
 
 const root = "../.."
 
-// pagesIn returns the texts of the pages in a folder, by their names.
+// pagesIn returns the texts of the pages in a folder and its subfolders, by their paths from there.
 func pagesIn(t *testing.T, dir string) map[string]string {
 	t.Helper()
-	files, _ := filepath.Glob(filepath.Join(root, dir, "*.md"))
+	tree := os.DirFS(filepath.Join(root, dir))
+	files, _ := fs.Glob(tree, "*.md")
+	nested, _ := fs.Glob(tree, "*/*.md")
 	if len(files) == 0 {
 		t.Fatalf("no pages in %s", dir)
 	}
 	pages := map[string]string{}
-	for _, file := range files {
-		b, err := os.ReadFile(file)
+	for _, file := range slices.Concat(files, nested) {
+		b, err := fs.ReadFile(tree, file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		pages[filepath.Base(file)] = string(b)
+		pages[file] = string(b)
 	}
 	return pages
 }
@@ -69,7 +72,7 @@ func TestEveryExitCodeIsExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	explanations, seen := exitCodes+pagesIn(t, "docs")["exec.md"], 0
+	explanations, seen := exitCodes+pagesIn(t, "docs")["code/exec.md"], 0
 	for _, spec := range find[*ast.ValueSpec](slices.Concat(code["cmd/onced"], code["internal/errcode"], code["cluster/storage"])...) {
 		if name := spec.Names[0].Name; strings.HasPrefix(strings.ToLower(name), "exit") && len(spec.Values) == 1 {
 			if number, ok := spec.Values[0].(*ast.BasicLit); ok {
@@ -115,7 +118,9 @@ func TestPagesNameWhatExists(t *testing.T) {
 		metrics = regexp.MustCompile("`(onced_[a-z_]+_(?:total|seconds|bytes|info))\\b")
 	)
 	knownMetrics, seen := pagesIn(t, folder)["metrics.md"], 0
-	for name, text := range pagesIn(t, "docs") {
+	pages := pagesIn(t, "docs")
+	delete(pages, "reference/commands.md") // the help itself, whose lines of prose can begin with "onced"
+	for name, text := range pages {
 		for _, m := range metrics.FindAllStringSubmatch(text, -1) {
 			if !strings.Contains(knownMetrics, literal(m[1])) {
 				t.Errorf("%s: there is no metric %s", name, m[1])

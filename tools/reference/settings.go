@@ -13,7 +13,7 @@ func writeSettings(p *page, commands []command, code source) error {
 	p.add("# Settings",
 		"A flag (`--node-id`) is also a variable (`ONCED_NODE_ID`) and a key of the TOML file that `--config` names\n"+
 			"(`node-id = \"n1\"`). The flag wins over the variable, and the variable over the file. Each namespace also has a\n"+
-			"[policy](../SEMANTICS.md#8-policy-and-presets).",
+			"[policy](semantics.md#8-policy-and-presets).",
 		"## Server")
 	p.table("key", "meaning")
 	for _, f := range flagsOf(commands, "server") {
@@ -23,7 +23,7 @@ func writeSettings(p *page, commands []command, code source) error {
 	}
 
 	p.add("## Gateway", "The keys of a route stand in `[[routes]]`, or above the routes as the default for all. A list is an array in the\n"+
-		"file, and comma-separated in a flag. [Gateways](../gateways.md) explains how to use them.")
+		"file, and comma-separated in a flag. [Gateways](../gateway/start.md) explains how to use them.")
 	flags := flagsOf(commands, "gateway")
 	p.table("key", "of a route", "flag", "meaning")
 	rows := optionRows(code["cmd/onced/internal/gatewayserver"])

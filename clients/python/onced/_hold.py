@@ -1,5 +1,5 @@
 """Claims a key, runs the guarded code and records its outcome, by the rules of
-docs/client.md."""
+docs/code/go.md."""
 
 from __future__ import annotations
 

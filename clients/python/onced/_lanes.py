@@ -1,5 +1,5 @@
 """Sends the tries for one node over a limited number of connections, and joins concurrent
-tries into batches (docs/API.md, "Batches").
+tries into batches (docs/reference/api.md, "Batches").
 
 Tries are joined, not calls: budget, retries and fail-over stay with each call. Claims,
 settlements, renewals, reads and give-backs each have a lane with its own connections, so a burst of

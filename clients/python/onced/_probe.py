@@ -1,4 +1,4 @@
-"""Asks the service that does the work what happened to a key: docs/SEMANTICS.md, section 14."""
+"""Asks the service that does the work what happened to a key: docs/reference/semantics.md, section 14."""
 
 from __future__ import annotations
 

@@ -107,7 +107,7 @@ class NotReplayable(Error):
 
 
 class Refused(Error):
-    """Nothing ran. ``code`` is the reason (docs/API.md lists them)."""
+    """Nothing ran. ``code`` is the reason (docs/reference/api.md lists them)."""
 
     def __init__(self, code: str, detail: str = "", *, applied: Optional[str] = None, retry_after: float = 0.0,
                  record: Optional[Dict[str, Any]] = None, verdict: Optional[str] = None) -> None:

@@ -2,7 +2,7 @@
 
 This is the common part of onced.asgi, onced.wsgi and onced.django. Keys, digests and
 recorded answers are the same as those of the gateway and of the Go middleware
-(docs/gateways.md), so each of them can replay what another has recorded.
+(docs/gateway/start.md), so each of them can replay what another has recorded.
 """
 
 from __future__ import annotations
@@ -66,8 +66,8 @@ class Guard:
     max_body: the size of the largest request body, in bytes.
     probe: finds out what happened to a request whose handler raised an exception or died, when
         the request is repeated. It gets the key that was sent, and ``caller``: as members of the
-        record, or in the URL. Its ``response`` is JSON, or an answer as in docs/gateways.md.
-    redrive_for: for how long a retry runs the handler of an uncertain key again (docs/redrive.md).
+        record, or in the URL. Its ``response`` is JSON, or an answer as in docs/gateway/start.md.
+    redrive_for: for how long a retry runs the handler of an uncertain key again (docs/keys/redrive.md).
         It needs ``paths``, or is a dict for some of them, such as ``{"/charges": "18h"}``.
     effect_header: the header in which such a handler gets the effect id. ``Onced-Record`` has the stored key.
     on_omitted: what a duplicate gets if the response was larger than the namespace's ``maxResponseBytes``.
@@ -349,7 +349,7 @@ class Guard:
 
 
 def _judge(claim: _Claim, request: Request, response: Response, prefix: str, said: Optional[Error]) -> Union[BaseException, Result]:
-    """Returns what an answer means for its key (docs/gateways.md has the table). said is the
+    """Returns what an answer means for its key (docs/gateway/start.md has the table). said is the
     verdict that the framework has made the answer of."""
     status, attempt = response.status, claim.hold.attempt
     if response.header(TTL):

@@ -1,4 +1,4 @@
-"""The keys of one namespace, by the rules of docs/SEMANTICS.md with the default policy."""
+"""The keys of one namespace, by the rules of docs/reference/semantics.md with the default policy."""
 
 from __future__ import annotations
 
@@ -224,7 +224,7 @@ class Namespace:
         return _Effect(secrets.token_hex(16), self._now, self._now + window)
 
     def _redrive(self, record: Record, body: Dict[str, Any], window: float) -> None:
-        """Lets a reserve take over an uncertain key, by the rules of docs/redrive.md."""
+        """Lets a reserve take over an uncertain key, by the rules of docs/keys/redrive.md."""
         effect = record.effect
         if not effect or not window or record.credentials != body.get("credentialHash", ""):
             raise Refusal("idempotency_uncertain", "it is not redriven: both attempts need redriveFor, and the same credentials")

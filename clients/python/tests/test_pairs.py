@@ -133,7 +133,7 @@ SHOWING = {
     "Plain": lambda iban: Plain(iban=iban), "Secret": lambda iban: Secret(iban=iban), "mask": lambda iban: {"iban": "*" * 10, "of": iban},
     "list": lambda iban: [iban], "set": lambda iban: {iban}, "form": lambda iban: MultiDict([("iban", iban), ("iban", "DE99")]),
 }
-#: docs/guards.md lists them: the class of a request is not compared
+#: docs/reference/guards.md lists them: the class of a request is not compared
 SAME_CONTENT = {"dict": "iban", "Capture": "iban", "Void": "iban", "Plain": "iban", "Secret": "iban", "dict with None": "reason", "Refund": "reason"}
 
 if V2:

@@ -89,7 +89,7 @@ export interface Told {
     verdict?: string;
     cause?: unknown;
 }
-/** Nothing ran. `code` is the reason (docs/API.md lists them). */
+/** Nothing ran. `code` is the reason (docs/reference/api.md lists them). */
 export declare class Refused extends OncedError {
     readonly detail: string;
     applied?: "no" | "unknown";

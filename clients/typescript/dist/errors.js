@@ -74,7 +74,7 @@ export class NotReplayable extends OncedError {
         super("not_replayable", message);
     }
 }
-/** Nothing ran. `code` is the reason (docs/API.md lists them). */
+/** Nothing ran. `code` is the reason (docs/reference/api.md lists them). */
 export class Refused extends OncedError {
     constructor(code, detail = "", told = {}) {
         super(code, detail ? `${code}: ${detail}` : code, told);

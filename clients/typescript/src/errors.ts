@@ -105,7 +105,7 @@ export interface Told {
   cause?: unknown;
 }
 
-/** Nothing ran. `code` is the reason (docs/API.md lists them). */
+/** Nothing ran. `code` is the reason (docs/reference/api.md lists them). */
 export class Refused extends OncedError {
   applied?: "no" | "unknown";
   readonly retryAfter: number;

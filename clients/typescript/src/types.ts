@@ -75,7 +75,7 @@ export interface Attempt {
   ttl?: Duration | undefined;
 }
 
-/** Some members of a key's record as in the API (docs/API.md). */
+/** Some members of a key's record as in the API (docs/reference/api.md). */
 export interface KeyRecord {
   key: string;
   status: "pending" | "uncertain" | "committed" | "failed" | "released" | "cancelled" | "expired";
@@ -118,7 +118,7 @@ export interface Finding {
 
 /**
  * Asks the service that does the work what happened to an uncertain key, and settles the key:
- * docs/SEMANTICS.md, section 14. A key is uncertain if its holder does not know the outcome or
+ * docs/reference/semantics.md, section 14. A key is uncertain if its holder does not know the outcome or
  * has died. The service must know the work by the same key: pass it the attempt's `key`.
  */
 export interface Probe<C = ProbingClient> {

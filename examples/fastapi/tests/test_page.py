@@ -1,4 +1,4 @@
-"""Does what docs/payments.md says. Only the ports are changed, and ages and random ids are not compared.
+"""Does what docs/code/payments.md says. Only the ports are changed, and ages and random ids are not compared.
 
 scripts/frameworks.sh current scripts/java.sh with python examples/fastapi/tests/test_page.py
 """
@@ -15,7 +15,7 @@ from pathlib import Path
 import rig
 from shop_script import ShopScript
 
-BLOCKS = re.findall(r"^```(\w+)\n(.*?)^```$", (rig.ROOT / "docs/payments.md").read_text(), re.M | re.S)
+BLOCKS = re.findall(r"^```(\w+)\n(.*?)^```$", (rig.ROOT / "docs/code/payments.md").read_text(), re.M | re.S)
 
 
 def blocks(language):

@@ -1,4 +1,4 @@
-// The product's words, as in docs/SEMANTICS.md, and links that use them.
+// The product's words, as in docs/reference/semantics.md, and links that use them.
 
 import { count, h, plural } from './dom.js';
 

@@ -19,7 +19,7 @@ import (
 const unarchivedOrders = 20
 
 // disaster is the end of a run with an archive: all nodes and disks are lost under load, and an
-// operator follows the runbook of docs/restore.md.
+// operator follows the runbook of docs/repair/restore.md.
 type disaster struct {
 	*runner
 	promised uint64 // by the nodes' status, just before

@@ -22,7 +22,7 @@ func (s state) step(o *Op, p *Policy, birth int64) (out []state) {
 
 // remembered reports whether a node may have answered o from memory. That needs an
 // outcome that can never change, at the time by the node's own estimate, which may
-// be behind (docs/SEMANTICS.md, section 7).
+// be behind (docs/reference/semantics.md, section 7).
 func (s state) remembered(o *Op, p *Policy, birth int64) bool {
 	for _, m := range s.memories() {
 		for _, d := range m.decide(o, at(o.Answer.Time), p, birth) {
@@ -202,7 +202,7 @@ type decided struct {
 }
 
 // decide returns every possible result of o at a time within t. It is the matrix of
-// docs/SEMANTICS.md, section 11.
+// docs/reference/semantics.md, section 11.
 func (s state) decide(o *Op, t span, p *Policy, birth int64) (out []decided) {
 	for _, v := range s.views(t, p, birth) {
 		v.s.now = max(v.s.now, v.t.earliest())

@@ -6,7 +6,7 @@ import (
 )
 
 // Redrive in the model and in the mixed workload. The numbers are those of the rules in
-// docs/redrive.md. Rule 7 is that of every token. Rule 8 needs a restore, which no
+// docs/keys/redrive.md. Rule 7 is that of every token. Rule 8 needs a restore, which no
 // fault makes.
 
 const redriveNS = "redrive"

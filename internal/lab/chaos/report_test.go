@@ -10,7 +10,7 @@ import (
 // by hand.
 func TestReliabilityIsWrittenByTheCommand(t *testing.T) {
 	t.Parallel()
-	for _, page := range []string{"docs/RELIABILITY.md", "cmd/onced-chaos/README.md", "test/system/path/README.md"} {
+	for _, page := range []string{"docs/chaos.md", "cmd/onced-chaos/README.md", "test/system/path/README.md"} {
 		if names, err := docblock.Chaos.Check("../../../" + page); err != nil || len(names) == 0 {
 			t.Errorf("%s: blocks %v: %v", page, names, err)
 		}

@@ -81,7 +81,7 @@ func tokenLess(a, b string) bool {
 	return a < b
 }
 
-// column is a column of the matrix of docs/SEMANTICS.md, section 11.
+// column is a column of the matrix of docs/reference/semantics.md, section 11.
 type column byte
 
 const (

@@ -10,7 +10,7 @@ import (
 )
 
 func encryptAndRotate(o operator, s *shop) {
-	page := manual.Read(o, filepath.Join(repository, "docs/encryption.md"))
+	page := manual.Read(o, filepath.Join(repository, "docs/security/encryption.md"))
 	s.forgetOrders()
 	for _, block := range page.Section("On Kubernetes").Commands() {
 		s.unnoticed(o, func() { o.run(block) })

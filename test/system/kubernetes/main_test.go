@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package e2e runs the commands of docs/kubernetes.md and its sibling pages on the rig. Start it with deploy/test.sh.
+// Package e2e runs the commands of docs/run/kubernetes.md and its sibling pages on the rig. Start it with deploy/test.sh.
 package e2e
 
 import (
@@ -173,7 +173,7 @@ func (o operator) untilHealthy(nodes int) {
 // pages returns the pages about Kubernetes.
 func pages(t testing.TB) (all []manual.Page) {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(repository, "docs/kubernetes*.md"))
+	files, err := filepath.Glob(filepath.Join(repository, "docs/*/kubernetes*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

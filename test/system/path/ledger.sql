@@ -7,7 +7,7 @@ CREATE TABLE ledger (
 );
 CREATE INDEX ON ledger (effect_id) WHERE effect_id <> '';
 
--- The markers of Tx, as in docs/transactions.md.
+-- The markers of Tx, as in docs/code/postgres.md.
 CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now());
 
 -- pay writes a line and returns its receipt. It deduplicates by the effect id alone, and

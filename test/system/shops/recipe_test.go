@@ -1,4 +1,4 @@
-// Package shops tests the recipes of docs/checkout.md as they are printed, and counts the
+// Package shops tests the recipes of docs/gateway/checkout.md as they are printed, and counts the
 // charges at a mock provider. The tests with real applications have the tag long, and
 // scripts/shops.sh runs them.
 package shops
@@ -29,7 +29,7 @@ var (
 
 func section(t *testing.T, heading string) manual.Page {
 	t.Helper()
-	return manual.Read(t, "../../../docs/checkout.md").Section(heading)
+	return manual.Read(t, "../../../docs/gateway/checkout.md").Section(heading)
 }
 
 // gateway is a gateway with one of the page's recipes, and its cluster.

@@ -21,7 +21,7 @@ const (
 	fewestTurns   = 3  // of each cycle, after the first quarter
 )
 
-// What a kept key may add, in MB. docs/keep-forever.md states 100 bytes of state and 7 of memory.
+// What a kept key may add, in MB. docs/keys/lifetime.md states 100 bytes of state and 7 of memory.
 const (
 	keptState  = 100e-6
 	keptMemory = 7e-6

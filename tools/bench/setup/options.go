@@ -36,7 +36,7 @@ type Options struct {
 
 	Profiles, Keep, Disks string // folders
 	Document, JSON        string // files
-	Summary               string // docs/BENCHMARKS.md, if that is the Document
+	Summary               string // docs/reference/benchmarks.md, if that is the Document
 
 	Dir     string // for all data of the run
 	Machine host.Machine
@@ -70,7 +70,7 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.DurationVar(&o.MakeFor, "make-for", 0, "make those records for at most so long, and measure with as many as there are")
 	f.BoolVar(&o.MakeOnly, "make-only", false, "make those records in --keep, and measure nothing")
 	f.StringVar(&o.Disks, "disks", "", "the `folder` with the small disks n1, n2 and n3 of the part age")
-	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, except with --quick, --against or --profiles; with docs/BENCHMARKS.md they go beside their code, and it gets the main figures")
+	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, except with --quick, --against or --profiles; with docs/reference/benchmarks.md they go beside their code, and it gets the main figures")
 	f.StringVar(&o.JSON, "o", "", "the `file` for the raw figures beside the peers (default: a new one in TMPDIR), or for the samples of the part life")
 	return f
 }
@@ -92,7 +92,7 @@ func (o *Options) Complete() (err error) {
 	if o.Quick || o.Against != "" || o.Profiles != "" {
 		o.Document = ""
 	}
-	if filepath.Base(o.Document) == "BENCHMARKS.md" {
+	if filepath.Base(o.Document) == "benchmarks.md" {
 		o.Summary = o.Document
 	}
 	if o.Against != "" {
@@ -114,7 +114,7 @@ func (o *Options) Publish(name, body string, whole bool) error {
 }
 
 // Root returns the folder of the repository that has the Summary.
-func (o *Options) Root() string { return filepath.Join(filepath.Dir(o.Summary), "..") }
+func (o *Options) Root() string { return filepath.Join(filepath.Dir(o.Summary), "..", "..") }
 
 // Page returns the page with the tables of a package of the benchmark.
 func Page(root, pkg string) string { return filepath.Join(root, "tools/bench", pkg, "README.md") }

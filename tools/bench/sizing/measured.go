@@ -23,7 +23,7 @@ var sections = map[string][2]string{
 }
 
 func link(block string) string {
-	return fmt.Sprintf("[%s](../tools/bench/scale/README.md#%s)", sections[block][0], sections[block][1])
+	return fmt.Sprintf("[%s](../../tools/bench/scale/README.md#%s)", sections[block][0], sections[block][1])
 }
 
 // first returns the first of the figures whose table was measured, and its block. That is "" if

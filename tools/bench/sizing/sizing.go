@@ -1,4 +1,4 @@
-// Package sizing calculates the tables of docs/SIZING.md from those of the benchmark. A row
+// Package sizing calculates the tables of docs/run/sizing.md from those of the benchmark. A row
 // is left out until its benchmark has run.
 package sizing
 
@@ -15,7 +15,7 @@ import (
 )
 
 // Page is the name of the page, in the folder docs.
-const Page = "SIZING.md"
+const Page = "run/sizing.md"
 
 const (
 	keptSeconds     = 8 * 24 * 3600 // a record, under the default policy

@@ -84,7 +84,7 @@ class NotReplayable extends OncedError {
     }
 }
 exports.NotReplayable = NotReplayable;
-/** Nothing ran. `code` is the reason (docs/API.md lists them). */
+/** Nothing ran. `code` is the reason (docs/reference/api.md lists them). */
 class Refused extends OncedError {
     constructor(code, detail = "", told = {}) {
         super(code, detail ? `${code}: ${detail}` : code, told);

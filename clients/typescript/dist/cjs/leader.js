@@ -8,7 +8,7 @@ const FORWARDED = 8; // writes that pass a follower before a search
 const DETOUR = 5; // ms that the leader may be further away: replays are best at the nearest node
 const SAMPLES = 5; // on a busy machine a single round trip says little
 /**
- * Finds the leader's endpoint, by the rules of docs/other-languages.md. A write that goes there
+ * Finds the leader's endpoint, by the rules of docs/code/write-a-client.md. A write that goes there
  * saves the hop through a follower.
  */
 class Leader {

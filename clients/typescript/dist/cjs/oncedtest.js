@@ -12,7 +12,7 @@ exports.Cluster = void 0;
  *     cluster.advance("25h"); // the receipt is no longer replayed
  *     cluster.advance("168h"); // the key is forgotten, unless it is a Cluster({ keepForever: true })
  *
- * It follows the rules of a namespace with the default policy (docs/SEMANTICS.md), without a
+ * It follows the rules of a namespace with the default policy (docs/reference/semantics.md), without a
  * network, and creates each namespace on its first use. Only the test moves its clock. It supports
  * the calls that clients make, including probes and redrives, but refuses `cancel`. It warns of
  * other policies, and of results that a real cluster would redact.

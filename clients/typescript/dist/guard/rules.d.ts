@@ -42,7 +42,7 @@ export interface Rules<R> {
     /**
      * Finds out what happened to a request whose handler threw an error or died, when the request
      * is repeated. It gets the key that was sent, and `caller`: as members of the record, or in
-     * the URL. Its `response` is JSON, or an answer as in docs/gateways.md.
+     * the URL. Its `response` is JSON, or an answer as in docs/gateway/start.md.
      */
     probe?: Probe | undefined;
     /** How long a key stays claimed if the program dies. Default: 40 s. */

@@ -1,4 +1,4 @@
-// The keys of one namespace, by the rules of docs/SEMANTICS.md with the default policy.
+// The keys of one namespace, by the rules of docs/reference/semantics.md with the default policy.
 import { canonical } from "../canonical.js";
 import { ms } from "../duration.js";
 import { hasSecret } from "./secrets.js";

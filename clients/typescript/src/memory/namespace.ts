@@ -1,4 +1,4 @@
-// The keys of one namespace, by the rules of docs/SEMANTICS.md with the default policy.
+// The keys of one namespace, by the rules of docs/reference/semantics.md with the default policy.
 import { canonical } from "../canonical.js";
 import { Duration, ms } from "../duration.js";
 import type { Warn } from "../warnings.js";

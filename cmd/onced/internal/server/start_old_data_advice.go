@@ -106,7 +106,7 @@ func (c *Config) recoveryAdviceForOldData(own cluster.Standing, old *cluster.Old
 	switch b := c.newestBackupIgnoringErrors(own.ClusterID); {
 	case unread != nil: // any other way might forget outcomes that the archive has
 		where, last = "", fmt.Sprintf("find out whether the archive is newer (%v): onced backup inspect %s", unread, cmdline.Quote(c.archive.Target.String()))+
-			"\n  once it can be read, start this node again: it then says what to do. If the archive is lost for good, see docs/old-copy.md"
+			"\n  once it can be read, start this node again: it then says what to do. If the archive is lost for good, see docs/repair/old-data.md"
 	case archived > max(old.Has, best.Progress, b.Index):
 		last = "empty the data directory, and restore the archive, which is newer: onced backup restore " + cmdline.Quote(c.archive.Target.String()) + " --cluster-id " + own.ClusterID + c.Flags
 	case best.Progress > old.Has && best.Progress >= b.Index:

@@ -56,7 +56,7 @@ class Tool(unittest.IsolatedAsyncioTestCase):
 
 class Page(unittest.TestCase):
     def test_the_example_prints_what_the_page_shows(self):
-        page = (pathlib.Path(__file__).parents[4] / "docs" / "agent-tools.md").read_text(encoding="utf-8")
+        page = (pathlib.Path(__file__).parents[4] / "docs/code/agent-tools.md").read_text(encoding="utf-8")
         blocks, printed = dict(re.findall(r"^```(\w+)\n(.*?)^```$", page, re.M | re.S)), io.StringIO()
         with mock.patch("onced.AsyncOnced", oncedtest.Cluster().async_client), contextlib.redirect_stdout(printed):
             exec(blocks["python"], {})

@@ -1,7 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Namespace = exports.Refusal = void 0;
-// The keys of one namespace, by the rules of docs/SEMANTICS.md with the default policy.
+// The keys of one namespace, by the rules of docs/reference/semantics.md with the default policy.
 const canonical_js_1 = require("../canonical.js");
 const duration_js_1 = require("../duration.js");
 const secrets_js_1 = require("./secrets.js");

@@ -8,7 +8,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
-/** Finds the leader's endpoint, by the rules of docs/other-languages.md. A write that goes there saves a hop. */
+/** Finds the leader's endpoint, by the rules of docs/code/write-a-client.md. A write that goes there saves a hop. */
 final class Leader {
     private static final long ASK_TIMEOUT = 1000;
     private static final long SHUN = 30_000;

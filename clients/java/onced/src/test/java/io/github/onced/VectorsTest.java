@@ -18,7 +18,7 @@ import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Plays clients/vectors/vectors.json, as docs/other-languages.md describes. */
+/** Plays clients/vectors/vectors.json, as docs/code/write-a-client.md describes. */
 class VectorsTest {
     static final ObjectMapper JSON = new ObjectMapper();
     static final HttpClient HTTP =
