@@ -66,5 +66,5 @@ func (c *claim) adviceForWebhookBodyMismatch() string {
 		copies = "let the sender post JSON: " + ignoreNeedsJSON
 	}
 	return "one of the two may be forged. If copies of an event differ, " + copies +
-		"; if two events share an id, join more fields in the key of a new route (docs/gateway/webhook-routes.md#other-senders)"
+		"; if two events share an id, join more fields in the key of a new route (docs/gateway/webhooks.md#other-senders)"
 }

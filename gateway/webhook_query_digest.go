@@ -133,7 +133,7 @@ func (run *guardedRequestRun) newWebhookQueryMismatchError(rec *idem.Record) *id
 		why = "the event is recorded without a query, or by a guard of 0.1.0, so this endpoint may not have handled it"
 	}
 	next := "if one endpoint has this path, list its parameters in ignore-query; if two share it, import the ids that one has handled " +
-		`into a new namespace, then give it a route with that namespace and query = "NAME=VALUE" (docs/gateway/webhook-routes.md#two-endpoints-at-one-path)`
+		`into a new namespace, then give it a route with that namespace and query = "NAME=VALUE" (docs/gateway/webhooks.md#two-endpoints-at-one-path)`
 	if rec.Status == "uncertain" {
 		next = "onced uncertain -n " + run.ns.Namespace() + " -o json shows the key whose correlationId is recordCorrelation; " +
 			"check its outcome in the service, then record it with onced resolve: after not_applied, the next delivery runs. Also, " + next
