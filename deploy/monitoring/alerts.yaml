@@ -93,7 +93,7 @@ groups:
           description: >-
             After a restore, or for an import, new work does not run there until a person has recorded what ran before and
             opened them. "onced status" names them.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/keys/held-namespace.md
+          runbook_url: https://github.com/onced/onced/blob/main/docs/keys/import.md#a-held-namespace
 
       - alert: OncedUncertainBurst
         expr: >-

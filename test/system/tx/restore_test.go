@@ -15,9 +15,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// runbook returns the commands under a heading of docs/keys/held-namespace.md.
+// runbook returns the commands under a heading of docs/keys/import.md.
 func runbook(t *testing.T, heading string) string {
-	return manual.Read(t, root+"/docs/keys/held-namespace.md").Section(heading).Commands()[0]
+	return manual.Read(t, root+"/docs/keys/import.md").Section(heading).Commands()[0]
 }
 
 // Orders of all languages are placed after the backup. After the restore, the runbook's
