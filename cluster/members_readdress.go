@@ -173,7 +173,7 @@ func (n *Node) commitReaddressedMembers(ctx context.Context, servers []raft.Serv
 	return true, n.id.update(func(id *nodeIdentity) { id.Readdressed.Logged = true })
 }
 
-const seeNewAddresses = "see docs/run/new-addresses.md"
+const seeNewAddresses = "see docs/run/nodes.md#nodes-have-new-addresses"
 
 // describeAddressMismatches names each of the other members that list has at another address, or returns "".
 func describeAddressMismatches(self string, members, list []Member) string {

@@ -29,7 +29,7 @@ A single node that moves does not need it: the others learn its address.
 A node reads its cluster list only at its first start, so that a copy of the machines
 cannot become a second cluster, which would run the same keys. Without --not-a-copy,
 this only shows the change. It refuses while a node still runs at its former address.
-See docs/run/new-addresses.md.`,
+See docs/run/nodes.md#nodes-have-new-addresses.`,
 		Example: "  onced node readdress --config /etc/onced/onced.toml\n  onced node readdress --config /etc/onced/onced.toml --not-a-copy",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

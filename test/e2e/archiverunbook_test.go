@@ -203,7 +203,7 @@ func TestRunbookGapInTheArchive(t *testing.T) {
 
 // The drill has every key, and writes nothing to the archive.
 func TestRunbookDrill(t *testing.T) {
-	const drillPage = "../../docs/run/drill.md"
+	const drillPage = "../../docs/run/backups.md"
 	s, dir := startRunbookWithArchive(t)
 	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env 10.0.0.9:")
 	there := s.real("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")

@@ -139,14 +139,14 @@ func (m *machines) awaitBackups() {
 
 const (
 	afterRestorePage = "../../docs/repair/after-restore.md"
-	archivePage      = "../../docs/run/archive.md"
+	archivePage      = "../../docs/run/backups.md"
 	backupsPage      = "../../docs/run/backups.md"
 	certificatesPage = "../../docs/security/certificates.md"
 	clusterPage      = "../../docs/run/deploy.md"
 	deletedPage      = "../../docs/repair/deleted-namespace.md"
-	lostDiskPage     = "../../docs/run/lost-disk.md"
+	lostDiskPage     = "../../docs/run/nodes.md"
 	majorityPage     = "../../docs/repair/lost-majority.md"
-	addressesPage    = "../../docs/run/new-addresses.md"
+	addressesPage    = "../../docs/run/nodes.md"
 	nodesPage        = "../../docs/run/nodes.md"
 	restorePage      = "../../docs/repair/restore.md"
 	tokensPage       = "../../docs/security/tokens.md"

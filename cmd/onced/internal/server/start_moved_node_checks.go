@@ -69,7 +69,7 @@ func (c *Config) refuseMembersAtOldAddresses(ctx context.Context, certificates *
 		}
 		return &ConfigError{
 			fmt.Sprintf("%s of this cluster still runs at %s: a copy of the cluster beside the original would run the same keys", s.NodeID, was),
-			"if the nodes have moved, stop that one first, or correct the cluster list; to make a test copy, restore a backup: see docs/run/drill.md",
+			"if the nodes have moved, stop that one first, or correct the cluster list; to make a test copy, restore a backup: see docs/run/backups.md#practise-a-restore",
 		}
 	}
 	return nil
