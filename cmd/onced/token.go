@@ -85,7 +85,7 @@ func (a *app) tokenRotateCommand() *cobra.Command {
 switch one by one. Clients that read it from a file switch automatically.
 
 --overlap 0s invalidates the old secret at once, so clients fail until they have the new
-one. To replace a leaked token without a failed call, see docs/security/leaked-token.md.`,
+one. To replace a leaked token without a failed call, see docs/security/access.md#an-api-token-has-leaked.`,
 		Example: "  onced token rotate gateway-eu\n  onced token rotate gateway-eu --overlap 0s     # stop a thief at once",
 		Args:    requireOneTokenNameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -22,7 +22,7 @@ import (
 
 const (
 	gatewaysPage = "../../docs/gateway/start.md"
-	leakPage     = "../../docs/security/leaked-token.md"
+	leakPage     = "../../docs/security/access.md"
 	erasePage    = "../../docs/security/erase.md"
 
 	erasedCustomer = "erika@example.com"

@@ -149,7 +149,7 @@ const (
 	addressesPage    = "../../docs/run/nodes.md"
 	nodesPage        = "../../docs/run/nodes.md"
 	restorePage      = "../../docs/repair/restore.md"
-	tokensPage       = "../../docs/security/tokens.md"
+	tokensPage       = "../../docs/security/access.md"
 )
 
 // step gives the commands under the heading of a page that begins with a number.
