@@ -67,6 +67,6 @@ func newLowDiskSpaceWarning(p *peerpb.Pong) idem.Warning {
 	}
 	return idem.Warning{
 		Node: p.NodeId, Kind: "little_room", Summary: "little disk space", Detail: detail,
-		Remedy: "free space on that disk, or enlarge it: see docs/repair/full-disk.md",
+		Remedy: "free space on that disk, or enlarge it: see docs/repair/node.md#a-full-disk",
 	}
 }

@@ -34,7 +34,7 @@ NEW may also be an archive, which is restored on trial. If OLD is of a restored 
 NEW of the cluster that it was restored from, the list has what the restore has forgotten.
 Name that former cluster with --cluster-id: the restore has printed its id. An archive does
 not show whether it was behind when the nodes stopped. So also give --last-decision: the
-index that onced recover prints for the former nodes. See docs/repair/deleted-namespace.md.
+index that onced recover prints for the former nodes. See docs/repair/restore.md#a-namespace-was-deleted-by-mistake.
 
 Keys are listed in their stored form, which onced import --stored accepts. --for-import
 writes the file for it, with verdicts and without responses. A key whose attempt has no
@@ -119,7 +119,7 @@ func (a *app) warnImportLacksHorizon(horizon fsm.Time) {
 	}
 	fmt.Fprintf(a.stderr, "warning: no import carries the horizon. The other cluster has removed keys from up to %s, so the list lacks them. "+
 		"It still refuses those that are UUIDv7, but they could run again after the import\n", idem.Timestamp(horizon.Std()))
-	fmt.Fprintln(a.stderr, "  Import the list. Before you open the namespace, back up and restore the cluster that has imported it, which raises its horizon: see docs/repair/after-restore.md")
+	fmt.Fprintln(a.stderr, "  Import the list. Before you open the namespace, back up and restore the cluster that has imported it, which raises its horizon: see docs/repair/restore.md#after-a-restore-or-a-recovery")
 }
 
 // warnImportShortensKeyLifetimes prints the command that raises the policy far enough.

@@ -41,7 +41,7 @@ were only on the lost disks are gone, so every namespace is held, as after
 onced backup restore.
 
 Also use it when only an old copy of the data is left, such as a snapshot of the disk.
-See docs/repair/lost-majority.md.`,
+See docs/repair/restore.md#two-disks-are-gone.`,
 		Example: `  onced recover --config /etc/onced/onced.toml
   onced recover --config /etc/onced/onced.toml --gone n2,n3
   onced recover --data-dir /var/lib/onced`,
@@ -84,7 +84,7 @@ See docs/repair/lost-majority.md.`,
 func (a *app) warnOfDivergedSurvivor(index uint64) {
 	if index > 0 {
 		fmt.Fprintf(a.stderr, "warning: this disk's state differs from the leader's at index %d, so it may lack older keys too. "+
-			"Import everything that ran within the retention before you open a namespace: see \"A majority has halted\" in docs/repair/lost-majority.md\n", index)
+			"Import everything that ran within the retention before you open a namespace: see \"A majority has halted\" in docs/repair/restore.md#two-disks-are-gone\n", index)
 	}
 }
 

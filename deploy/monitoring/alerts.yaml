@@ -119,7 +119,7 @@ groups:
           description: >-
             New keys are refused below onced_disk_reserve_bytes, and all nodes hold the same data: the others are next. Free some space,
             or give it a larger disk. onced_disk_free_bytes shows which node it is.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/full-disk.md
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/node.md#a-full-disk
 
       # A service with ordinary errors always has such a key, so this one only informs.
       - alert: OncedUncertainOld

@@ -97,7 +97,7 @@ func TestRunbookTheFormerSiteReturns(t *testing.T) {
 	s.do("onced ns open payments --reason 'nothing was found'")
 
 	// The import would shorten the life of the keys, so the page stops before it.
-	const page = "../../docs/repair/site-returns.md"
+	const page = "../../docs/repair/old-data.md"
 	s.do("onced ns set payments --retention 1h")
 	s.followSteps(page, 1, 2)
 	s.says(s.do(strings.TrimSpace(step(t, page, 3)[0])+" || echo stopped"), "stopped")

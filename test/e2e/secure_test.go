@@ -138,14 +138,14 @@ func (m *machines) awaitBackups() {
 }
 
 const (
-	afterRestorePage = "../../docs/repair/after-restore.md"
+	afterRestorePage = "../../docs/repair/restore.md"
 	archivePage      = "../../docs/run/backups.md"
 	backupsPage      = "../../docs/run/backups.md"
 	certificatesPage = "../../docs/security/certificates.md"
 	clusterPage      = "../../docs/run/deploy.md"
-	deletedPage      = "../../docs/repair/deleted-namespace.md"
+	deletedPage      = "../../docs/repair/restore.md"
 	lostDiskPage     = "../../docs/run/nodes.md"
-	majorityPage     = "../../docs/repair/lost-majority.md"
+	majorityPage     = "../../docs/repair/restore.md"
 	addressesPage    = "../../docs/run/nodes.md"
 	nodesPage        = "../../docs/run/nodes.md"
 	restorePage      = "../../docs/repair/restore.md"
