@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package e2e runs the commands of docs/run/kubernetes.md and its sibling pages on the rig. Start it with deploy/test.sh.
+// Package e2e runs the commands of docs/run/kubernetes.md and docs/repair/kubernetes.md on the rig. Start it with deploy/test.sh.
 package e2e
 
 import (
