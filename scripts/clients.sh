@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the clients in all languages: the shared test cases, their own tests, the fakes
-# for unit tests, the recipes, the examples of the README, and finally a race of all
+# for unit tests, the recipes, the examples of the pages, and finally a race of all
 # clients for the same keys. The HTTP guards have scripts/conformance.sh, and the
 # adapters of Tx scripts/transactions.sh. Java's own tests are in scripts/java.sh, and Go's in go test.
 # KEYS=1000 makes the race shorter. SET=oldest takes the oldest runtimes and
@@ -81,7 +81,7 @@ vectors() {
 	check "$name" "$@" "$said"
 }
 
-# The examples in the README and in docs/code/clients.md make the same call, and so do those in the
+# The examples in docs/code/clients.md make the same call, and so do those in the
 # READMEs of the languages. All of them print what the first one returned.
 examples() {
 	local dir=$tmp/examples wheel
@@ -90,11 +90,10 @@ examples() {
 	wheel=$(echo "$tmp"/wheel/*.whl)
 	mkdir -p "$dir/node_modules"
 	ln -s "$PWD/clients/typescript" "$dir/node_modules/onced"
-	scripts/example.sh README.md Python >"$dir/charge.py"
-	scripts/example.sh docs/code/clients.md Python | diff "$dir/charge.py" -
-	scripts/example.sh docs/code/clients.md Go >"$dir/charge.go"
-	scripts/example.sh docs/code/clients.md JavaScript >"$dir/charge.mjs"
-	scripts/example.sh docs/code/clients.md Java >"$dir/Charge.java"
+	scripts/example.sh docs/code/clients.md python >"$dir/charge.py"
+	scripts/example.sh docs/code/clients.md go >"$dir/charge.go"
+	scripts/example.sh docs/code/clients.md js >"$dir/charge.mjs"
+	scripts/example.sh docs/code/clients.md java >"$dir/Charge.java"
 	scripts/example.sh clients/python/README.md python >"$dir/page.py"
 	scripts/example.sh clients/typescript/README.md js >"$dir/page.mjs"
 	scripts/example.sh clients/java/README.md java >"$dir/Page.java"

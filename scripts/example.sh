@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Prints an example of a Markdown page: a block that is fenced with ```LANGUAGE, or the indented
-# lines after a line that begins with **LANGUAGE. Go tests use internal/lab/manual.
+# Prints an example of a Markdown page: a block that is fenced with ```LANGUAGE.
+# Go tests use internal/lab/manual.
 # Usage: scripts/example.sh PAGE[#HEADING] LANGUAGE [N]     the Nth one after that heading; default: 1
 set -eu
 if [ $# -lt 2 ]; then
@@ -12,12 +12,10 @@ IFS='#' read -r page heading <<<"$1"
 awk -v heading="$heading" -v language="$2" -v wanted="${3:-1}" '
 	$0 ~ "^#+ " heading "$" { heading = "" }
 	heading != "" { next }
-	kind == "fenced" && $0 == "```" || kind == "indented" && /^[^ ]/ { exit }
-	kind == "fenced" { print }
-	kind == "indented" { print substr($0, 5) }
-	$0 == "```" language && ++seen == wanted { kind = "fenced" }
-	$0 ~ "^[*][*]" language "[* ]" && ++seen == wanted { kind = "indented" }
-	END { exit kind == "" }
+	found && $0 == "```" { exit }
+	found { print }
+	$0 == "```" language && ++seen == wanted { found = 1 }
+	END { exit !found }
 ' "$page" || {
 	echo "example: $1 has no example ${3:-1} in $2" >&2
 	exit 1
