@@ -20,7 +20,7 @@ func TestRunbookNewAddresses(t *testing.T) {
 		s.giveAddress(i, host)
 		s.listenAt(i, host)
 	}
-	edit := strings.Split(blocks(t, addressesPage, "All nodes, or most")[1], "\n")
+	edit := strings.Split(blocks(t, nodesPage, "All nodes, or most")[1], "\n")
 	s.says(s.asRoot(0, readdress), "edit the list first")
 	s.says(s.asRoot(0, edit[2]+"\n"+readdress+" || echo exit $?"), "http-advertise still sends callers", "exit 78")
 	s.says(s.asRoot(0, edit[3]+"\n"+edit[4]), "callers will refuse the certificate", "Nothing was changed")
@@ -29,7 +29,7 @@ func TestRunbookNewAddresses(t *testing.T) {
 	s.startUnit(0)
 	s.proc[0].Says(s.real("looks for n2 at 10.0.0.2:4748, not at 10.1.0.2:4748"))
 
-	s.follow(addressesPage, "All nodes, or most")
+	s.follow(nodesPage, "All nodes, or most")
 	s.restartGateway()
 	s.finish()
 }
@@ -88,21 +88,23 @@ func TestRunbookTheFormerSiteReturns(t *testing.T) {
 		p.Kill()
 	}
 	elsewhere := strings.NewReplacer("10.0.0.1", "10.0.0.9", "10.0.0.2", "10.0.0.8", "10.0.0.3", "10.0.0.7")
-	prepare := step(t, restorePage, 2)
+	for _, block := range blocks(t, restorePage, newMachinesHeading) {
+		s.do(elsewhere.Replace(block))
+	}
+	prepare, emptyData := blocksBeforeRestore(t)
 	s.do(prepare[0], "scp payments.onced 10.0.0.9:")
-	for _, block := range append(prepare[1:], step(t, restorePage, 3)[0], blocks(t, restorePage, "From a backup")[0]) {
+	for _, block := range append(prepare[1:], emptyData, blocks(t, restorePage, "From a backup")[0]) {
 		s.do(elsewhere.Replace(block))
 	}
 	s.on[s.host(8)].Says("cluster n1 ready")
 	s.do("onced ns open payments --reason 'nothing was found'")
 
 	// The import would shorten the life of the keys, so the page stops before it.
-	const page = "../../docs/repair/old-data.md"
 	s.do("onced ns set payments --retention 1h")
-	s.followSteps(page, 1, 2)
-	s.says(s.do(strings.TrimSpace(step(t, page, 3)[0])+" || echo stopped"), "stopped")
+	s.followSteps(oldDataPage, 1, 2)
+	s.says(s.do(strings.TrimSpace(step(t, oldDataPage, 3)[0])+" || echo stopped"), "stopped")
 	s.do("onced ns set payments --retention 7d")
-	s.followSteps(page, 2, 3)
+	s.followSteps(oldDataPage, 2, 3)
 	s.imported = s.sent[known:]
 	s.restartGateway()
 	s.finish()

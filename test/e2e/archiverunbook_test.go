@@ -27,7 +27,7 @@ func replaced(t *testing.T, text, example, value string) string {
 
 // turnOnTheArchive also turns scheduled backups off, and removes those that were written.
 func (s *site) turnOnTheArchive(url string) {
-	page := blocks(s.t, archivePage, "Turn on the archive")
+	page := blocks(s.t, backupsPage, "Turn on the archive")
 	file := replaced(s.t, page[0], "s3://acme-onced/payments?region=eu-west-1", url)
 	file = replaced(s.t, file, "YOUR_KEY_ID", targettest.AccessKeyID)
 	file = replaced(s.t, file, "YOUR_SECRET", targettest.SecretKey+"\nAWS_EC2_METADATA_DISABLED=true\nONCED_BACKUP_EVERY=0")
@@ -61,12 +61,13 @@ func (s *site) loseEverything() {
 	}
 }
 
-// restoreWith returns step 3, with further flags where the page wants them.
+// restoreWith returns the commands that restore the archive, with further flags where the page wants them.
 func (s *site) restoreWith(flags string) string {
-	return step(s.t, restorePage, 3)[0] + replaced(s.t, blocks(s.t, restorePage, "From the archive")[0], "'\n", " "+flags+"'\n")
+	_, emptyData := blocksBeforeRestore(s.t)
+	return emptyData + replaced(s.t, blocks(s.t, restorePage, "From the archive")[0], "'\n", " "+flags+"'\n")
 }
 
-// restoreRefuses follows step 3 up to the start of the node, and returns what it has printed.
+// restoreRefuses follows those commands up to the start of the node, and returns what it has printed.
 func (s *site) restoreRefuses(flags, why string) string {
 	s.t.Helper()
 	out := s.asRoot(0, replaced(s.t, s.restoreWith(flags), "\nsystemctl start onced", " || echo exit $?"))
@@ -74,15 +75,15 @@ func (s *site) restoreRefuses(flags, why string) string {
 	return out
 }
 
-// finishRestore follows the page that ends each restore. The new cluster knows at least so many charges, and
+// finishRestore follows the steps that end each restore. The new cluster knows at least so many charges, and
 // must replay them without an import.
 func (s *site) finishRestore(known int) {
 	s.proc[0].Says("cluster n1 ready")
-	s.followSteps(afterRestorePage, 1, 1)
+	s.followSteps(restorePage, 3, 3)
 	s.says(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: ", "payments")
 	s.retryAll(true)
 	s.export(known)
-	s.follow(afterRestorePage, "From your own records")
+	s.follow(restorePage, "From your own records")
 	s.retryAll(false)
 }
 
@@ -96,7 +97,7 @@ func TestOperationsRestoresFromS3(t *testing.T) {
 	s.turnOnTheArchive(server.URL("payments") + "&region=us-east-1")
 	s.charge(s.gatewayURL(), 2)
 	s.awaitArchive()
-	s.says(s.shell(blocks(t, archivePage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
+	s.says(s.shell(blocks(t, backupsPage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
 	if metrics := s.metrics(0); strings.Contains(metrics, "onced_backup_") || strings.Contains(metrics, "onced_warning{") {
 		t.Errorf("without scheduled backups, an alert could fire:\n%s", metrics)
 	}
@@ -110,7 +111,9 @@ func TestOperationsRestoresFromS3(t *testing.T) {
 		s.asRoot(i, "rm -r /etc/onced /etc/systemd")
 	}
 
-	s.followSteps(restorePage, 2, 2)
+	s.follow(restorePage, newMachinesHeading)
+	prepare, _ := blocksBeforeRestore(t)
+	s.do(prepare...)
 	s.asRoot(0, s.restoreWith(""))
 	s.finishRestore(known)
 	s.finish()
@@ -138,14 +141,14 @@ func TestRunbookUndoAMistake(t *testing.T) {
 	former := s.clusterID()
 	s.shell(asAdmin + "onced ns rm payments --force")
 	s.awaitArchive()
-	out := s.do(step(t, deletedPage, 1)...)
+	out := s.do(blocks(t, restorePage, mistakeHeading)[0])
 	mistake, err := time.Parse(time.RFC3339, regexp.MustCompile(`\d{4}-\S+Z`).FindString(out))
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, out)
 	}
-	s.followSteps(deletedPage, 2, 2)
+	s.says(s.do(step(t, restorePage, 1)[:2]...), "a restore reaches") // no machine is new
 	before := mistake.Add(-time.Millisecond).Format(time.RFC3339Nano) // the page's second would also undo the charges
-	s.do(replaced(t, step(t, deletedPage, 3)[0], "2026-12-17T13:00:00Z", before))
+	s.do(replaced(t, blocks(t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", before))
 	s.finishRestore(len(s.sent))
 	s.charge(s.gatewayURL(), 2)
 	s.awaitArchive()
@@ -167,7 +170,7 @@ func TestRunbookUndoAMistake(t *testing.T) {
 	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 2 || clusters[0].Name() != s.clusterID() && clusters[1].Name() != s.clusterID() {
 		t.Errorf("after %q the archive has %v (%v)", left, clusters, err)
 	}
-	s.shell(blocks(t, archivePage, "Check the archive")[0])
+	s.shell(blocks(t, backupsPage, "Check the archive")[0])
 }
 
 // No node's copy of some segments is left.
@@ -193,7 +196,7 @@ func TestRunbookGapInTheArchive(t *testing.T) {
 	s.awaitArchive()
 	s.loseEverything()
 
-	check := strings.TrimSpace(blocks(t, archivePage, "Check the archive")[0])
+	check := strings.TrimSpace(blocks(t, backupsPage, "Check the archive")[0])
 	s.says(s.shell(check+" || echo exit $?"), "it needs --until", "exit 1")
 	until := regexp.MustCompile(`--until \d+`).FindString(s.restoreRefuses("", "never passes a gap"))
 	s.asRoot(0, s.restoreWith(until))
@@ -203,16 +206,15 @@ func TestRunbookGapInTheArchive(t *testing.T) {
 
 // The drill has every key, and writes nothing to the archive.
 func TestRunbookDrill(t *testing.T) {
-	const drillPage = "../../docs/run/backups.md"
 	s, dir := startRunbookWithArchive(t)
 	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env 10.0.0.9:")
 	there := s.real("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
-	drill := replaced(t, step(t, drillPage, 1)[0], "onced server", "exec onced server")
+	drill := replaced(t, step(t, backupsPage, 1)[0], "onced server", "exec onced server")
 	node := nodetest.StartProgram(t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":"+os.Getenv("PATH")+"\n"+there+drill)
 	node.Says("cluster drill ready")
 
 	const ask = asAdmin + "unset ONCED_CA_FILE; export ONCED_ENDPOINTS=http://10.0.0.9:4747\n"
-	if out := s.do(replaced(t, step(t, drillPage, 2)[0], "127.0.0.1", "10.0.0.9")); strings.Count(out, "committed") != len(s.sent) {
+	if out := s.do(replaced(t, step(t, backupsPage, 2)[0], "127.0.0.1", "10.0.0.9")); strings.Count(out, "committed") != len(s.sent) {
 		t.Errorf("the drill does not have %d keys:\n%s", len(s.sent), out)
 	}
 	if out := s.shell(ask + "onced node ls -o json"); strings.Contains(out, `"archive"`) {

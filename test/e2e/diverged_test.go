@@ -17,9 +17,10 @@ func TestRunbookStatesDiffer(t *testing.T) {
 	s.diverge()
 
 	s.binary = nodetest.Onced(t)
-	s.do(blocks(t, majorityPage, "A majority has halted")...)
-	s.asRoot(0, s.steps(toRecover))
-	s.followSteps(majorityPage, 3, 3)
+	s.do(blocks(t, restorePage, "A majority has halted")...)
+	s.do(step(t, restorePage, 1)[0])
+	s.follow(restorePage, newMachinesHeading)
+	s.follow(restorePage, "Two disks are gone")
 	s.rebuild(0)
 }
 

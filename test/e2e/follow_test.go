@@ -62,28 +62,31 @@ func (s *site) giveAddress(i int, host string) {
 }
 
 // follow does what a section says, in the order that it is printed. What the commands print is held
-// against the block that follows them.
-func (s *site) follow(page, section string) {
+// against the block that follows them. It returns all that they have printed.
+func (s *site) follow(page, section string) (all string) {
 	s.t.Helper()
 	printed := ""
 	for _, block := range manual.Read(s.t, page).Section(section).Blocks() {
 		switch block.Info {
 		case "sh":
 			printed = s.do(block.Text)
+			all += s.asPrinted(printed)
 		case "text":
 			if got, want := comparable(s.asPrinted(printed)), comparable(block.Text); !strings.HasPrefix(got, want) {
 				s.t.Errorf("%s: printed\n%s\nand not\n%s", section, got, want)
 			}
 		}
 	}
+	return all
 }
 
 // followSteps follows the numbered sections of a page, from first to last.
-func (s *site) followSteps(page string, first, last int) {
+func (s *site) followSteps(page string, first, last int) (all string) {
 	s.t.Helper()
 	for number := first; number <= last; number++ {
-		s.follow(page, stepHeading(s.t, page, number))
+		all += s.follow(page, stepHeading(s.t, page, number))
 	}
+	return all
 }
 
 // comparable leaves out what is different each time, and the width of columns.

@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -53,7 +52,7 @@ func TestTheRunbookForAnUnreadableWitness(t *testing.T) {
 	if err := os.WriteFile(config, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	command := manual.Read(t, "../../docs/repair/old-data.md").Section("An unreadable witness").Commands()[0]
+	command := blocks(t, oldDataPage, "An unreadable witness")[0]
 	l.serve(strings.Fields(strings.NewReplacer("onced.toml", config, "n1:4711", value).Replace(command))[2:]...)
 	l.must(409, l.reserve("order-0001"))
 	l.must(201, l.reserve("order-0003"))

@@ -19,6 +19,13 @@ func (s *site) ends(i int) {
 	}
 }
 
+// removalWarning is what onced node remove says about the certificate of a node.
+func removalWarning(node string) string {
+	return "warning: the certificate of " + node + " is still an admin until it expires: " +
+		"wipe its key from the machine, or replace the CA (docs/security/certificates.md)\n" +
+		" unless you add " + node + " again, move its folder out of onced-cluster, so that onced init --renew does not renew it\n"
+}
+
 // A disk is lost, a machine is taken out for a while, gets another address, and then two
 // are replaced, with what the pages print, under callers who notice nothing.
 func TestOperationsReplacesMachines(t *testing.T) {
@@ -27,19 +34,23 @@ func TestOperationsReplacesMachines(t *testing.T) {
 		client.WithCAFile(filepath.Join(s.dir, "onced-cluster/admin/ca.crt")), client.WithToken(s.token()))
 	s.proc[2].Kill()
 	s.asRoot(2, "rm -r etc lib")
-	s.followSteps(lostDiskPage, 1, 4)
+	s.says(comparable(s.followSteps(nodesPage, 1, 4)), "n3 is out; 2 votes, can lose 0\n"+removalWarning("n3"),
+		"made onced-cluster/n3; the former one is in onced-cluster/removed/n3-TIME\n",
+		"copy it to 10.0.0.3 within an hour, and start the node there as in docs/run/nodes.md, or with: onced server --config n3/onced.toml\n",
+		"then watch it join: onced node ls\n", "3 of 3 votes reachable, can lose 1 more")
 
-	s.follow(nodesPage, "Take a machine out for maintenance")
+	s.says(s.follow(nodesPage, "Take a machine out for maintenance"), "n2 is drained; undo with: onced node drain n2 --undo\n", "n2 takes part again\nn2\n")
 	s.proc[1].Signal(syscall.SIGTERM)
 	if code := s.proc[1].Exit(); code != 0 {
 		t.Errorf("n2 ended with %d", code)
 	}
 	s.giveAddress(1, "10.0.0.9")
-	s.follow(addressesPage, "One node")
+	s.follow(nodesPage, "One node")
 	s.do("until onced node ls | grep 'n2 .*https://10.0.0.9:4747 *10.0.0.9:4748'; do sleep 0.1; done")
 
-	s.follow(nodesPage, "Add nodes")
-	s.follow(nodesPage, "Remove nodes")
+	s.says(s.follow(nodesPage, "Add nodes"), "5 of 5 votes reachable, can lose 2 more")
+	s.says(comparable(s.follow(nodesPage, "Remove nodes")),
+		"n1 is out; 4 votes, can lose 1\n"+removalWarning("n1"), "n2 is out; 3 votes, can lose 1\n"+removalWarning("n2"))
 	s.ends(0)
 	s.ends(1)
 	end()

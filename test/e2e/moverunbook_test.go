@@ -21,10 +21,7 @@ import (
 
 var moveRecords = flag.Int("move.records", 0, "further records in TestRunbookMoveANamespace, which logs how long new keys wait")
 
-const (
-	movePage      = "../../docs/run/move.md"
-	asSecondAdmin = ". ./second/onced-cluster/admin/env.sh\n"
-)
+const asSecondAdmin = ". ./second/onced-cluster/admin/env.sh\n"
 
 // namespaceMove has the first cluster on machines 0 to 2, and the second on 3 to 5.
 type namespaceMove struct {
@@ -268,7 +265,7 @@ func (m *namespaceMove) wantEachClusterInItsArchive() {
 			return strings.Count(m.shell(inFolder+asAdmin+metrics), "\nonced_archive_lag_seconds 0\n") == 3
 		})
 		id := strings.TrimSpace(m.shell("cat " + name + ".id"))
-		m.says(m.shell(inFolder+blocks(m.t, archivePage, "Check the archive")[0]), ": whole: cluster "+id)
+		m.says(m.shell(inFolder+blocks(m.t, backupsPage, "Check the archive")[0]), ": whole: cluster "+id)
 	}
 }
 

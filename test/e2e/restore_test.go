@@ -163,18 +163,18 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 		m.start(0, inItsFolder(t))
 		m.proc[0].Says("cluster n1 ready, leader n1, can lose 0 nodes")
 	}
-	if out := m.shell(withoutSystemd(step(t, majorityPage, 1)[0])); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
+	if out := m.shell(withoutSystemd(step(t, restorePage, 1)[0])); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
 		t.Errorf("it does not say how to go on:\n%s", out)
 	}
-	if out := m.shell(withoutSystemd(step(t, majorityPage, 2)[0])); !strings.Contains(out, "onced server --config n1/onced.toml") {
+	if out := m.shell(withoutSystemd(blocks(t, restorePage, "Two disks are gone")[0])); !strings.Contains(out, "onced server --config n1/onced.toml") {
 		t.Errorf("it does not say how to start the node:\n%s", out)
 	}
 	start()
 	m.proc[0].Kill()
 
-	m.shell("cp payments.onced 10.0.0.1\n" + withoutSystemd(step(t, restorePage, 3)[0]+blocks(t, restorePage, "From a backup")[0]))
+	m.shell("cp payments.onced 10.0.0.1\n" + withoutSystemd(restoreFromBackup(t)))
 	start()
-	m.shell("rm -r 10.0.0.2/n2/data 10.0.0.3/n3/data\n" + step(t, afterRestorePage, 1)[0])
+	m.shell("rm -r 10.0.0.2/n2/data 10.0.0.3/n3/data\n" + step(t, restorePage, 3)[0])
 	for i := 1; i < 3; i++ {
 		m.start(i, inItsFolder(t))
 	}
@@ -187,7 +187,7 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 		strings.Contains(out, "Healthy") || !strings.Contains(out, "\nonced_namespaces_held 2\n") {
 		t.Errorf("the hold does not show: %s", out)
 	}
-	out := m.shell(env + "printf 'key,verdict\\norder-0001,committed\\n' >ran.csv\n" + blocks(t, afterRestorePage, "From your own records")[0] + reserve + "\nonced reserve -n payments order-0001")
+	out := m.shell(env + "printf 'key,verdict\\norder-0001,committed\\n' >ran.csv\n" + blocks(t, restorePage, "From your own records")[0] + reserve + "\nonced reserve -n payments order-0001")
 	if !strings.Contains(out, "reserved  order-0002") || !strings.Contains(out, "\nreplayed ") {
 		t.Errorf("after it was opened:\n%s", out)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -19,11 +20,30 @@ const (
 func (s *site) steps(task int) string {
 	switch task {
 	case toRestore:
-		return step(s.t, restorePage, 3)[0] + blocks(s.t, restorePage, "From a backup")[0]
+		return restoreFromBackup(s.t)
 	case toRecover:
-		return step(s.t, majorityPage, 1)[0] + step(s.t, majorityPage, 2)[0]
+		return step(s.t, restorePage, 1)[0] + blocks(s.t, restorePage, "Two disks are gone")[0]
 	}
-	return step(s.t, lostDiskPage, 3)[0]
+	return step(s.t, nodesPage, 3)[0]
+}
+
+// Sections of restorePage.
+const (
+	newMachinesHeading   = "Prepare new machines"
+	mistakeHeading       = "A namespace was deleted by mistake"
+	archiveImportHeading = "From the rest of the archive"
+)
+
+// blocksBeforeRestore returns the blocks that give n1 a new address and its settings, and the one that moves its data aside.
+func blocksBeforeRestore(t *testing.T) (prepare []string, emptyData string) {
+	all := manual.Read(t, restorePage).Section("All disks are gone").Introduction().Commands()
+	return all[:len(all)-1], all[len(all)-1]
+}
+
+// restoreFromBackup returns the commands for a machine that has its settings.
+func restoreFromBackup(t *testing.T) string {
+	_, emptyData := blocksBeforeRestore(t)
+	return emptyData + blocks(t, restorePage, "From a backup")[0]
 }
 
 func startRunbook(t *testing.T) *site {
@@ -65,11 +85,11 @@ func (s *site) saveBackup() {
 // rebuild goes from a new cluster of one to three open nodes. The cluster knows so many charges.
 func (s *site) rebuild(known int) {
 	s.proc[0].Says("cluster n1 ready")
-	s.followSteps(afterRestorePage, 1, 1)
+	s.followSteps(restorePage, 3, 3)
 	s.says(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: payments, default.")
 	s.retryAll(true)
 	s.export(known)
-	s.follow(afterRestorePage, "From your own records")
+	s.follow(restorePage, "From your own records")
 	s.finish()
 }
 
@@ -125,7 +145,7 @@ func TestRunbookLostNode(t *testing.T) {
 	s.charge(s.gatewayURL(), 2)
 	s.refusesSteps(2, toRestore, "still runs on n1, n2")
 	s.refusesToStart(2, "onced node remove n3")
-	s.followSteps(lostDiskPage, 2, 4)
+	s.followSteps(nodesPage, 2, 4)
 	s.finish()
 }
 
@@ -147,8 +167,8 @@ func TestRunbookLostMajority(t *testing.T) {
 	s.proc[0].Kill()
 	s.refusesToStart(2, "was restored or recovered from that of this node")
 	s.says(s.asRoot(2, "onced recover --data-dir /var/lib/onced"), "has replaced this one", "--gone n1,n2")
+	s.follow(restorePage, newMachinesHeading)
 	s.startUnit(0)
-	s.followSteps(majorityPage, 3, 3)
 	s.rebuild(known)
 }
 

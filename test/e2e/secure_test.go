@@ -138,16 +138,12 @@ func (m *machines) awaitBackups() {
 }
 
 const (
-	afterRestorePage = "../../docs/repair/restore.md"
-	archivePage      = "../../docs/run/backups.md"
 	backupsPage      = "../../docs/run/backups.md"
 	certificatesPage = "../../docs/security/certificates.md"
 	clusterPage      = "../../docs/run/deploy.md"
-	deletedPage      = "../../docs/repair/restore.md"
-	lostDiskPage     = "../../docs/run/nodes.md"
-	majorityPage     = "../../docs/repair/restore.md"
-	addressesPage    = "../../docs/run/nodes.md"
+	movePage         = "../../docs/run/move.md"
 	nodesPage        = "../../docs/run/nodes.md"
+	oldDataPage      = "../../docs/repair/old-data.md"
 	restorePage      = "../../docs/repair/restore.md"
 	tokensPage       = "../../docs/security/access.md"
 )

@@ -17,10 +17,11 @@ func (s *site) archiveEnd() string {
 
 // stopAndNoteLastDecision stops the nodes as the page says, and returns the middle one of the indexes that they print.
 func (s *site) stopAndNoteLastDecision() int {
-	_, commands, _ := strings.Cut(step(s.t, deletedPage, 2)[0], "\n")
+	_, commands, _ := strings.Cut(step(s.t, restorePage, 1)[0], "\n")
 	var indexes []int
 	for i := range 3 {
 		index, _ := strconv.Atoi(regexp.MustCompile(`Its last decision has index (\d+)`).FindStringSubmatch(s.asRoot(i, commands))[1])
+		s.says(s.asRoot(i, "sudo -u onced onced recover --data-dir /var/lib/onced"), fmt.Sprintf("Its last decision has index %d.", index))
 		indexes = append(indexes, index)
 	}
 	slices.Sort(indexes)
@@ -29,15 +30,15 @@ func (s *site) stopAndNoteLastDecision() int {
 
 // restoreUntil makes a new cluster of three, and returns the id of the former one.
 func (s *site) restoreUntil(index string) (former string) {
-	printed := s.do(replaced(s.t, step(s.t, deletedPage, 3)[0], "2026-12-17T13:00:00Z", index))
+	printed := s.do(replaced(s.t, blocks(s.t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", index))
 	s.proc[0].Says("cluster n1 ready")
-	s.followSteps(afterRestorePage, 1, 1)
+	s.followSteps(restorePage, 3, 3)
 	return regexp.MustCompile(`From the archive of cluster (\w+)`).FindStringSubmatch(printed)[1]
 }
 
 // importFromArchive pastes the block that lists, imports and opens. The output ends with its exit code.
 func (s *site) importFromArchive(namespace, variables string) string {
-	block := replaced(s.t, blocks(s.t, afterRestorePage, "From the archive")[0], "payments", namespace)
+	block := replaced(s.t, blocks(s.t, restorePage, archiveImportHeading)[0], "payments", namespace)
 	return s.shell("set +eu; " + variables + "\n" + block + "echo exit $?")
 }
 
@@ -57,7 +58,7 @@ func TestRunbookUndoAMistakeWithAnArchiveThatIsBehind(t *testing.T) {
 	s.retryAll(true)
 
 	s.imported = slices.Clone(s.sent[known:])
-	page := blocks(t, afterRestorePage, "From the old data")
+	page := blocks(t, restorePage, "From the old data")
 	s.do(page[0], replaced(t, page[1], "XXXXXX", "??????"), page[2], "onced ns open payments --reason 'all that ran is settled'")
 	s.retryAll(false)
 }
@@ -101,7 +102,7 @@ func TestRunbookUndoAMistakeImportsFromTheArchive(t *testing.T) {
 }
 
 func TestKubernetesUndoesAMistakeWithTheSameCommands(t *testing.T) {
-	_, want, _ := strings.Cut(blocks(t, afterRestorePage, "From the archive")[0], "\n") // the first line sets the variables
+	_, want, _ := strings.Cut(blocks(t, restorePage, archiveImportHeading)[0], "\n") // the first line sets the variables
 	got := blocks(t, "../../docs/repair/kubernetes.md", "A namespace was deleted")[1]
 	if strings.NewReplacer("bin/onced", "onced", "$ARCHIVE", "$ONCED_ARCHIVE").Replace(got) != want {
 		t.Errorf("on Kubernetes:\n%s\nelsewhere:\n%s", got, want)
