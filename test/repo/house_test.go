@@ -67,7 +67,8 @@ var arrows = map[string][]string{
 	"internal/memnode":                 {"idem", "fsm"},
 	"internal/bench":                   {"idem", "internal/pki", "internal/timeouts"},
 	"internal/build":                   {},
-	"internal/lab/chaos":               {"idem", "client", "internal/pki", "internal/localcluster", "internal/encryption", "internal/lab/cgroup", "internal/lab/surge", "internal/lab/locals3"},
+	"internal/lab/chaos":               {"idem", "client", "internal/pki", "internal/localcluster", "internal/encryption", "internal/lab/cgroup", "internal/lab/surge", "internal/lab/locals3", "internal/lab/svg"},
+	"internal/lab/svg":                 {},
 	"internal/lab/cgroup":              {},
 	"internal/lab/surge":               {"client", "internal/localcluster"},
 	"internal/lab/docblock":            {},
@@ -78,7 +79,7 @@ var arrows = map[string][]string{
 	"internal/lab/randomlog":           {"fsm"},
 	"cmd/onced":                        {"internal/errcode", "idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "cmd/onced/internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "cmd/onced/internal/server", "cmd/onced/internal/clusterdir", "internal/apicall", "internal/localcluster", "internal/textfile", "internal/sentkey", "cmd/onced/internal/listen", "cmd/onced/internal/systemdunit", "cmd/onced/internal/consoleproxy", "cmd/onced/internal/logqueue", "cmd/onced/internal/outcomefile", "cmd/onced/internal/reconcile", "internal/encryption", "internal/triage", "internal/archive", "internal/fsguard", "internal/history", "internal/fsowner", "cmd/onced/internal/execchild", "internal/timeouts"},
 	"cmd/onced-chaos":                  {"internal/build", "internal/lab/chaos", "internal/lab/docblock", "internal/cmdline", "internal/lab/surge"},
-	"tools":                            {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/lab/docblock", "internal/oldrelease", "internal/localcluster", "internal/sleep"},
+	"tools":                            {"internal/errcode", "idem", "client", "fsm", "cluster", "internal/lab/docblock", "internal/lab/svg", "internal/oldrelease", "internal/localcluster", "internal/sleep"},
 	"test":                             {"idem", "fsm", "cluster", "httpapi", "client", "oncedtest", "internal/localcluster", "internal/triage"},
 	// What a reader copies: a program of its own that links the client or the
 	// middleware.

@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"github.com/onced/onced/tools/bench/host"
+	"github.com/onced/onced/tools/bench/overview"
 	"github.com/onced/onced/tools/bench/peers"
 	"github.com/onced/onced/tools/bench/scale"
 	"github.com/onced/onced/tools/bench/scenes"
@@ -40,7 +41,8 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             and a restore; an hour and 25 GB
   age       three nodes whose data turns over twenty times; 5 minutes
   life      three nodes under a light load, where only kept keys may grow; an hour
-  sizing    measures nothing, and calculates the tables of docs/run/sizing.md, as every run does
+  sizing    measures nothing. As every run does, it calculates the tables of
+            docs/run/sizing.md, and draws the chart of docs/reference/benchmarks.md
 
 These have a load that does not wait. All but profile need root and control groups of version 1.
 
@@ -105,7 +107,7 @@ func run(args []string) error {
 	}
 	err = errors.Join(peers.Run(ctx, o.In("peers"), parts), scale.Run(ctx, o.In("scale"), parts), scenes.Run(ctx, o.In("scenes"), parts))
 	if o.Summary != "" {
-		err = errors.Join(err, sizing.Write(o.Root()))
+		err = errors.Join(err, sizing.Write(o.Root()), overview.Write(o.Root()))
 	}
 	return err
 }

@@ -1,12 +1,12 @@
 package scale
 
 import (
-	"bytes"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
 
+	"github.com/onced/onced/internal/lab/svg"
 	"github.com/onced/onced/tools/bench/table"
 )
 
@@ -16,7 +16,7 @@ const left, width, height, gap = 60, 700, 130, 45
 // mostPoints is how many points a line may have. A longer one becomes a band.
 const mostPoints = 300
 
-var colours = [ageNodes]string{"#0072b2", "#d55e00", "#009e73"}
+var colours = [ageNodes]string{svg.Blue, svg.Red, svg.Green}
 
 // chart is a panel for each quantity over the same time, with a line for each node.
 type chart struct {
@@ -31,45 +31,37 @@ type chart struct {
 	greyMeans        string
 }
 
-type svg struct{ bytes.Buffer }
-
-func (s *svg) line(format string, args ...any) { fmt.Fprintf(s, format+"\n", args...) }
-
 // svg draws the chart.
 func (c chart) svg() []byte {
-	var s svg
 	rows := (len(c.panels) + c.columns - 1) / c.columns
 	bottom := rows * (gap + height)
 	each := float64(left+width)/float64(c.columns) - left
-	s.line(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="13">`, left+width+30, bottom+60)
-	s.line(`<title>%s</title><rect width="100%%" height="100%%" fill="#fff"/>`, c.title)
+	s := svg.New(c.title, left+width+30, bottom+60)
 	for column := range c.columns {
 		x := func(share float64) float64 { return left + float64(column)*(left+each) + share*each }
 		for i := column; i < len(c.panels); i += c.columns {
-			c.panel(&s, c.panels[i], x, gap+i/c.columns*(gap+height))
+			c.panel(s, c.panels[i], x, gap+i/c.columns*(gap+height))
 		}
 		for _, share := range []float64{0, 0.25, 0.5, 0.75, 1} {
-			s.line(`<text x="%.0f" y="%d" text-anchor="middle">%.3g %s</text>`, x(share), bottom+20, share*c.length, c.unit)
+			s.Addf(`<text x="%.0f" y="%d" text-anchor="middle">%.3g %s</text>`, x(share), bottom+20, share*c.length, c.unit)
 		}
 	}
 	for i, colour := range colours {
-		s.line(`<text x="%d" y="%d" fill="%s" font-weight="bold">n%d</text>`, left+30*i, bottom+46, colour, i+1)
+		s.Addf(`<text x="%d" y="%d" fill="%s" font-weight="bold">n%d</text>`, left+30*i, bottom+46, colour, i+1)
 	}
-	s.line(`<text x="%d" y="%d">grey: %s</text>`, left+30*(ageNodes+1), bottom+46, c.greyMeans)
-	s.line(`</svg>`)
+	s.Addf(`<text x="%d" y="%d">grey: %s</text>`, left+30*(ageNodes+1), bottom+46, c.greyMeans)
 	return s.Bytes()
 }
 
 // panel draws one quantity. x returns where a share of the time is.
-func (c chart) panel(s *svg, f curves, x func(float64) float64, top int) {
+func (c chart) panel(s *svg.Picture, f curves, x func(float64) float64, top int) {
 	step := math.Pow(10, math.Floor(math.Log10(max(f.most(), 1))))
 	most := math.Ceil(max(f.most(), 1)/step) * step
 	y := func(v float64) float64 { return float64(top) + height*(1-v/most) }
-	s.line(`<rect x="%.0f" y="%d" width="%.0f" height="%d" fill="#eee"/>`, x(c.greyFrom), top, x(c.greyTo)-x(c.greyFrom), height)
-	s.line(`<text x="%.0f" y="%d" font-weight="bold">%s</text>`, x(0), top-10, strings.TrimSuffix(f.name+", "+f.unit, ", "))
+	s.Addf(`<rect x="%.0f" y="%d" width="%.0f" height="%d" fill="#eee"/>`, x(c.greyFrom), top, x(c.greyTo)-x(c.greyFrom), height)
+	s.Addf(`<text x="%.0f" y="%d" font-weight="bold">%s</text>`, x(0), top-10, strings.TrimSuffix(f.name+", "+f.unit, ", "))
 	for _, v := range []float64{0, most / 2, most} {
-		s.line(`<path d="M%.0f %.0fH%.0f" stroke="#ccc"/>`, x(0), y(v), x(1))
-		s.line(`<text x="%.0f" y="%.0f" text-anchor="end">%s</text>`, x(0)-6, y(v)+4, table.Number(v))
+		s.GridLine(x(0), x(1), y(v), table.Number(v))
 	}
 	points := func(values []float64) (all []string) {
 		for i, v := range values {
@@ -83,13 +75,13 @@ func (c chart) panel(s *svg, f curves, x func(float64) float64, top int) {
 			colour = colours[i]
 		}
 		if len(values) <= mostPoints {
-			s.line(`<polyline fill="none" stroke="%s" stroke-width="1.3" points="%s"/>`, colour, strings.Join(points(values), " "))
+			s.Addf(`<polyline fill="none" stroke="%s" stroke-width="1.3" points="%s"/>`, colour, strings.Join(points(values), " "))
 			continue
 		}
 		lows, highs := band(values)
 		back := points(highs)
 		slices.Reverse(back)
-		s.line(`<polygon fill="%s" fill-opacity="0.12" stroke="%[1]s" points="%s"/>`, colour, strings.Join(append(points(lows), back...), " "))
+		s.Addf(`<polygon fill="%s" fill-opacity="0.12" stroke="%[1]s" points="%s"/>`, colour, strings.Join(append(points(lows), back...), " "))
 	}
 }
 
