@@ -2,8 +2,10 @@
 # Fault-injection tests: real nodes run under faults, and every answer is checked. Nodes
 # and clients use TLS, except in one run of ci. Each run ends with a line with its
 # verdict. The script prints a summary, and exits with 0 only if all runs have passed.
+# docs/chaos.md explains the output, and the timelines in bin/chaos.
 #
-#   scripts/chaos.sh quick       60 s of kills, stops and lost connections; no root
+#   scripts/chaos.sh quick       60 s of kills, stops and lost connections. It always kills
+#                                the leader and a follower; no root
 #   scripts/chaos.sh oversleep   60 s in which nodes lead after they were paused; no root
 #   scripts/chaos.sh operate     60 s in which nodes are added, removed and replaced,
 #                                get old data and new certificates; no root
@@ -82,7 +84,8 @@ run() { # ROW LENGTH FAULTS WORKLOAD AT_LEAST [FLAG]: runs until there were AT_L
 	if [[ ,$3, == *,archive,* ]]; then table=archive; fi
 	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "$page#$table/$row" ${commit:+--commit "$commit"}); fi
 	echo "=== $row: $2 of $3 under $4, seed $seed"
-	proof "$work/onced-chaos" run --for "$2" --at-least "$5" --faults "$3" --workload "$4" --seed "$seed" "${@:6}" ${into[@]+"${into[@]}"}
+	proof "$work/onced-chaos" run --for "$2" --at-least "$5" --faults "$3" --workload "$4" --seed "$seed" \
+		--timeline "bin/chaos/$row.svg" "${@:6}" ${into[@]+"${into[@]}"}
 	operations=$((operations + $(figure operations)))
 	faults=$((faults + $(figure faults)))
 	if [ "$1" = power ]; then powercuts=$((powercuts + $(figure faults))); fi
@@ -167,7 +170,7 @@ summarize() { # PART, which has just run
 set -o pipefail
 began=$SECONDS
 case $mode in
-quick) run quick 60s basic order-once 0 ;;
+quick) run quick 60s basic order-once 0 --kill-both-roles ;;
 oversleep) run oversleep 60s oversleep mixed 0 ;;
 operate) run operate 60s operate mixed 0 ;;
 commands) run commands 90s commands mixed 0 ;;

@@ -35,6 +35,7 @@ simulate() { # SEEDS LENGTH PACE FIRST [FLAG...]
 
 first "runtimes" scripts/packages.sh install curl=curl python3=python3-venv node=nodejs npm=npm
 aside "mutants apply" scripts/mutants.sh --apply
+step "quick chaos" scripts/chaos.sh quick
 step "kills" env DAMAGES="$(length 100 1000)" scripts/chaos.sh "$(length brief ci)"
 step "archive" scripts/chaos.sh "$(length archive-ci archive)"
 step "sick nodes" scripts/chaos.sh "$(length matrix-ci matrix)"

@@ -1,15 +1,16 @@
 package main
 
 const runHelp = `Start nodes on this machine, run clients and faults against them, and check every
-response. cmd/onced-chaos/README.md lists the checks.
+response. docs/chaos.md explains the output, and cmd/onced-chaos/README.md lists the checks.
 
 The nodes are "onced server" processes on loopback. Proxies between them cut and delay
 their traffic. For faults that need root, each node gets a network namespace or a file
 system of its own. The nodes use the certificates of "onced init", and demand a token.
 
-Clients send each call once, to one node, and record the response in the history. Orders
-are filled by the exchange: a separate process that fills whatever it is asked to, and
-syncs each fill to its ledger. There are two workloads:
+Clients send each call once, to a random node, and record the response in the history. Each
+node also has one client of its own, so that a hanging node cannot hold up all of them.
+Orders are filled by the exchange: a separate process that fills whatever it is asked to,
+and syncs each fill to its ledger. There are two workloads:
 
   order-once  Gateways compete for orders. They reserve, have the order filled, and commit.
               Some die before, between or after these steps. A judge settles what they

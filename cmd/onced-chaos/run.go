@@ -24,8 +24,10 @@ import (
 // runOptions are the flags of run.
 type runOptions struct {
 	chaos.Config
+	onced     string // as it was typed; "": the default
 	faults    string
 	keep      bool
+	timeline  string
 	format    string
 	updateDoc string
 	commit    string
@@ -56,7 +58,7 @@ func runCommand(onced *string) *cobra.Command {
 			if err := o.findPrograms(); err != nil {
 				return err
 			}
-			o.Progress = progress(cmd)
+			o.Progress, o.onced = progress(cmd), *onced
 			return o.run(cmd)
 		},
 	}
@@ -65,6 +67,7 @@ func runCommand(onced *string) *cobra.Command {
 	f.IntVar(&o.Nodes, "nodes", 3, "nodes to run, 1 to 9")
 	f.DurationVar(&o.For, "for", time.Minute, "how long load and faults go on")
 	f.IntVar(&o.AtLeast, "at-least", 0, "faults to inject, however long it takes")
+	f.BoolVar(&o.KillBothRoles, "kill-both-roles", false, "kill the leader and a follower among the first faults, however long it takes")
 	f.StringVar(&o.faults, "faults", "basic", "faults to inject, by name, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands, archive (see: onced-chaos faults)")
 	f.StringVar(&o.Workload, "workload", chaos.OrderOnce, "what clients do: "+strings.Join(chaos.Workloads, " or "))
 	f.IntVar(&o.Clients, "clients", 24, "clients at work at once")
@@ -76,6 +79,7 @@ func runCommand(onced *string) *cobra.Command {
 	f.Uint64Var(&o.Seed, "seed", 0, "of workload and faults (default: any)")
 	f.StringVar(&o.Dir, "dir", "", "where data, logs and history go (default: a directory that goes when the run passes)")
 	f.BoolVar(&o.keep, "keep", false, "keep the directory when the run passes, too")
+	f.StringVar(&o.timeline, "timeline", "", "the SVG `file` for the picture of the run (default: timeline.svg in --dir, or else a file in the temporary directory)")
 	f.StringVarP(&o.format, "output", "o", "text", "text, json, or md (tables of all figures)")
 	f.BoolVar(&o.Plaintext, "plaintext", false, "no TLS between the nodes and with clients")
 	f.DurationVar(&o.CheckWithin, "check-within", chaos.CheckTime, "how long the check may take; what it does not decide fails the run")
@@ -116,6 +120,11 @@ func (o *runOptions) check() (err error) {
 		return usagef("--surge cannot follow a restore: leave out the faults of the archive")
 	case o.Release != "" && len(o.Faults) == 0:
 		return usagef("--upgrade-from needs --faults")
+	case o.KillBothRoles && (len(o.Faults) == 0 || o.Nodes < 2):
+		return usagef("--kill-both-roles needs --faults, and at least two nodes")
+	}
+	if err := prepareTimelineFile(o.timeline); err != nil {
+		return usagef("--timeline: %w", err)
 	}
 	return checkSurge(o.Surge)
 }
@@ -147,6 +156,12 @@ func (o *runOptions) again() string {
 	if o.Rest > 0 {
 		more = fmt.Sprintf(" --rest %v", o.Rest)
 	}
+	if o.onced != "" {
+		more += " --onced " + o.onced
+	}
+	if o.KillBothRoles {
+		more += " --kill-both-roles"
+	}
 	if o.Plaintext {
 		more += " --plaintext"
 	}
@@ -176,6 +191,7 @@ func (o *runOptions) run(cmd *cobra.Command) (err error) {
 		return o.notMade(cmd.Context(), err, made)
 	}
 	report.Commit = cmp.Or(o.commit, report.Commit)
+	o.explain(report, made)
 	for _, reason := range report.Reasons {
 		o.Progress("wrong: %s", reason)
 	}

@@ -104,7 +104,10 @@ is none yet.
 
 Start with a local cluster in one process. It prints what to try next:
 
-  onced dev`,
+  onced dev
+
+To see a cluster survive the death of its nodes, run scripts/chaos.sh quick in a
+clone. docs/chaos.md explains that test, and docs/README.md lists the manual.`,
 		Version:       build.Read().String(),
 		SilenceErrors: true,
 		SilenceUsage:  true,

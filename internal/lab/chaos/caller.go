@@ -64,6 +64,7 @@ func (c *Caller) Do(ctx context.Context, node *Node, o *Op) error {
 	if errors.Is(err, errNotSent) {
 		return err
 	}
+	o.Leader = header.Get("Onced-Leader")
 	o.take(status, header, body, err)
 	c.record(o)
 	return nil
@@ -92,7 +93,7 @@ func (c *Caller) Batch(ctx context.Context, node *Node, query string, ops []*Op)
 		}
 	}
 	for i, o := range ops {
-		o.Return = ended
+		o.Return, o.Leader = ended, header.Get("Onced-Leader")
 		switch {
 		case status == http.StatusBadRequest && bytes.Contains(body, []byte("joined")):
 			o.Fate, o.Cause = Nothing, "this version has no joined batches"

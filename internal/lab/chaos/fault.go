@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -41,6 +42,8 @@ type injured struct {
 	target string // the affected nodes
 	leader bool   // one of them led
 	hold   time.Duration
+	// keepsMajority means that writes are possible this time, although the Fault has Fails.
+	keepsMajority bool
 	// struck is when the fault took effect, on the history's clock; 0: when Inject
 	// returned.
 	struck int64
@@ -189,7 +192,11 @@ type Injected struct {
 	began   int64   // on the history's clock, in nanoseconds
 	struck  int64   // when it took effect
 	lasts   bool    // no writes are possible until it ends
+	active  period  // from its start until it was ended
 }
+
+// wasInjected is false if the attempt to inject the fault has failed.
+func (i *Injected) wasInjected() bool { return i.Target != "" }
 
 // nemesis injects one fault after the other, until the time of the run is over.
 type nemesis struct {
@@ -240,7 +247,7 @@ func (m *nemesis) run(ctx context.Context, length time.Duration, atLeast int) (d
 
 // one injects f, waits, ends it, and waits until all nodes serve.
 func (m *nemesis) one(ctx context.Context, f *Fault) *Injected {
-	i := &Injected{Name: f.Name, began: m.history.now(), WriteMs: -1, lasts: f.Fails}
+	i := &Injected{Name: f.Name, began: m.history.now(), WriteMs: -1}
 	i.At = time.Duration(i.began).Seconds()
 	hurt, err := f.Inject(ctx, m.rig, m.rng)
 	if err != nil {
@@ -249,6 +256,7 @@ func (m *nemesis) one(ctx context.Context, f *Fault) *Injected {
 		return i
 	}
 	i.Target, i.Leader, i.struck = hurt.target, hurt.leader, hurt.struck
+	i.lasts = f.Fails && !hurt.keepsMajority
 	if i.struck == 0 {
 		i.struck = m.history.now()
 	}
@@ -265,6 +273,7 @@ func (m *nemesis) one(ctx context.Context, f *Fault) *Injected {
 		}()
 	}
 	i.Proof, err = hurt.heal(end)
+	i.active = period{cmp.Or(hurt.struck, i.began), m.history.now()}
 	switch {
 	case err != nil:
 		i.Trouble = "could not be ended: " + err.Error()

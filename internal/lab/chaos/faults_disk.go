@@ -81,7 +81,7 @@ func (r *rig) powerFault(victims []*Node, leads bool, target string, rng *rand.R
 		return nil, err
 	}
 	return &injured{
-		struck: struck,
+		struck: struck, keepsMajority: 2*len(victims) < len(r.nodes.All),
 		target: target, leader: leads, hold: between(rng, 50*time.Millisecond, time.Second),
 		heal: func(context.Context) (string, error) {
 			lost := 0

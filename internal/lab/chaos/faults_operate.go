@@ -163,8 +163,10 @@ func oldData(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	if err := n.refused("is an old copy"); err != nil {
 		return nil, err
 	}
+	othersKeptRunning := true
 	for _, other := range r.nodes.All {
 		if other != n && !other.running() {
+			othersKeptRunning = false
 			// Nobody else can be removed until it answers.
 			if err := errors.Join(r.nodes.start(other), r.nodes.awaitReady(ctx, recoverTime, other)); err != nil {
 				return nil, err
@@ -179,7 +181,7 @@ func oldData(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &injured{struck: struck, target: n.ID, leader: leads, heal: provedBy(proof)}, nil
+	return &injured{struck: struck, target: n.ID, leader: leads, keepsMajority: othersKeptRunning, heal: provedBy(proof)}, nil
 }
 
 // furtherOn waits until every other node knows that n has more entries.

@@ -25,14 +25,39 @@ var processFaults = []*Fault{
 
 func kill(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	n, leads := r.victim(ctx, rng)
+	return r.killNode(n, leads, rng), nil
+}
+
+// killsOfBothRoles are the steps of Config.KillBothRoles.
+var killsOfBothRoles = []*Fault{{Name: "kill", Inject: killFollower}, {Name: "kill", Inject: killLeader}}
+
+func killLeader(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
+	leader, err := r.nodes.awaitLeader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return r.killNode(leader, true, rng), nil
+}
+
+func killFollower(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
+	leader, err := r.nodes.awaitLeader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	follower := r.nodes.All[(r.place(leader)+1)%len(r.nodes.All)]
+	return r.killNode(follower, false, rng), nil
+}
+
+func (r *rig) killNode(n *Node, leads bool, rng *rand.Rand) *injured {
 	pid := n.process().Pid()
 	n.kill()
 	return &injured{
+		struck: r.history.now(),
 		target: n.ID, leader: leads, hold: between(rng, 200*time.Millisecond, 2*time.Second),
 		heal: func(context.Context) (string, error) {
 			return fmt.Sprintf("pid %d gone, exit %d", pid, n.process().Cmd.ProcessState.ExitCode()), r.nodes.start(n)
 		},
-	}, nil
+	}
 }
 
 func killAll(_ context.Context, r *rig, rng *rand.Rand) (*injured, error) {

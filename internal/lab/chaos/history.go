@@ -230,6 +230,8 @@ type Op struct {
 	Fate   Fate    `json:"fate"`
 	Answer *Answer `json:"answer,omitempty"` // if Fate is Known
 	Cause  string  `json:"cause,omitempty"`  // otherwise
+
+	Leader string `json:"leader,omitempty"` // the response's Onced-Leader, if it had one
 }
 
 // Answer is the answer to a call that was decided.

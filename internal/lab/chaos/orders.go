@@ -73,6 +73,20 @@ func (w *load) orders(ctx context.Context, client int, rng *rand.Rand) {
 	all.Wait()
 }
 
+// placeOrdersAt places new orders through one node until ctx ends. The other clients call random
+// nodes, so they soon all wait for one that hangs, and that would look like a pause of the cluster.
+func (w *load) placeOrdersAt(ctx context.Context, n *Node, client int) {
+	rng := rand.New(rand.NewPCG(w.seed, uint64(client)+1))
+	atNode := &load{caller: w.caller, nodes: w.nodes, exchange: w.exchange, onlyNode: n}
+
+	for pause(ctx, 50*time.Millisecond) == nil {
+		o := &order{key: newKey(rng, w.seed, true), request: "0|place", alive: map[string]bool{}}
+		g := &gateway{load: atNode, order: o, client: client, rng: rng, steady: true}
+		g.carryOut(ctx)
+		w.pace.wait(ctx)
+	}
+}
+
 // gateway is one gateway that works on one order.
 type gateway struct {
 	*load

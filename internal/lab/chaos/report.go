@@ -32,6 +32,10 @@ type Report struct {
 	KeptRepeats      int    `json:"keptRepeats"` // of keys that are kept for ever, refused after their retention
 	WorstSkewMs      int64  `json:"worstSkewMs"` // difference between log time and this host's clock
 
+	// LongestGapMs while a majority was up, and when a fault took it away. Both need three nodes.
+	MajorityGapMs   int64 `json:"majorityGapMs,omitzero"`
+	NoMajorityGapMs int64 `json:"noMajorityGapMs,omitzero"`
+
 	LoadSeconds  float64 `json:"loadSeconds"`
 	AuditSeconds float64 `json:"auditSeconds"`
 	CheckSeconds float64 `json:"checkSeconds"`
@@ -42,6 +46,10 @@ type Report struct {
 
 	Faults  []*Injected `json:"faults"`
 	Reasons []string    `json:"reasons,omitempty"` // why it failed
+
+	NotReached []string `json:"faultsNotReached"` // kinds that were asked for, and never injected
+
+	timeline *timeline
 }
 
 func newReport(c Config) *Report {
@@ -72,14 +80,17 @@ func (r *Report) conclude() {
 	r.Pass = len(r.Reasons) == 0 && r.DoubleGrants == 0 && r.LostOutcomes == 0 && r.DifferingReplays == 0 && r.Linearizable == "yes"
 }
 
+func (r *Report) passOrFail() string {
+	if r.Pass {
+		return "PASS"
+	}
+	return "FAIL"
+}
+
 // Verdict returns the last line of a run's output.
 func (r *Report) Verdict() string {
-	word := "FAIL"
-	if r.Pass {
-		word = "PASS"
-	}
 	line := fmt.Sprintf("%s seed=%d operations=%d faults=%d double_grants=%d lost_outcomes=%d differing_replays=%d linearizable=%s longest_gap_ms=%d",
-		word, r.Seed, r.Operations, len(r.Faults), r.DoubleGrants, r.LostOutcomes, r.DifferingReplays, r.Linearizable, r.LongestGapMs)
+		r.passOrFail(), r.Seed, r.Operations, len(r.Faults), r.DoubleGrants, r.LostOutcomes, r.DifferingReplays, r.Linearizable, r.LongestGapMs)
 	if r.Surge != nil {
 		line += fmt.Sprintf(" %s recovery_ms=%d", r.Surge, r.Surge.RecoveryMs)
 	}

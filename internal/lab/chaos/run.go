@@ -45,6 +45,8 @@ type Config struct {
 	Dir      string // for data, logs and history; must exist
 	Command  string // the command that repeats this run, for the report
 
+	KillBothRoles bool // the leader and a follower are killed among the first faults, however long that takes
+
 	Release string // the onced that the nodes run at first, and are upgraded from; "": Binary
 
 	// With faults of the archive, the run ends with a disaster.
@@ -80,6 +82,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	}
 	began := time.Now()
 	r.work(ctx)
+	r.recordTimeline()
 	r.stopSurge(ctx)
 	r.report.LoadSeconds = time.Since(began).Seconds()
 	if ctx.Err() != nil {
@@ -284,6 +287,9 @@ func (r *runner) work(ctx context.Context) {
 	all.Add(2)
 	go func() { defer all.Done(); r.load.run(load, r.Workload, r.Clients) }()
 	go func() { defer all.Done(); r.hashes.watch(load, r.rig.nodes, max(r.Rest, 100*time.Millisecond)) }()
+	for i, n := range r.rig.nodes.All {
+		all.Go(func() { r.load.placeOrdersAt(load, n, r.Clients+i) })
+	}
 	admin := &administrator{nodes: r.rig.nodes, rng: rand.New(rand.NewPCG(r.Seed, 1<<41)), rest: max(r.Rest/8, 20*time.Millisecond)}
 	if r.Workload == Mixed {
 		all.Go(func() { admin.run(load) })
@@ -300,6 +306,9 @@ func (r *runner) work(ctx context.Context) {
 	}
 	if r.Release != "" {
 		m.steps = upgradeSteps(r.rig.nodes.All)
+	}
+	if r.KillBothRoles {
+		m.steps = slices.Concat(killsOfBothRoles, m.steps)
 	}
 	r.from = r.history.now()
 	r.report.Faults = m.run(ctx, r.For, r.AtLeast)
@@ -327,6 +336,21 @@ func (r *runner) work(ctx context.Context) {
 		if w := r.history.firstAckAfter(i.struck); w > 0 && i.struck > 0 {
 			i.WriteMs = (w - i.struck) / int64(time.Millisecond)
 		}
+	}
+}
+
+// recordTimeline adds to the report what happened when, and which faults did not happen.
+func (r *runner) recordTimeline() {
+	var members []string
+	for _, n := range r.rig.nodes.All {
+		members = append(members, n.ID)
+	}
+	r.report.timeline = newTimeline(period{r.from, r.to}, members, r.report.Faults, r.history.Ops())
+	r.report.NotReached = kindsNotReached(r.Faults, r.report.Faults)
+
+	if r.Nodes >= 3 { // with fewer, any fault may take the majority away
+		with, without := r.report.timeline.longestPauses()
+		r.report.MajorityGapMs, r.report.NoMajorityGapMs = with.Milliseconds(), without.Milliseconds()
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -80,26 +81,49 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// TestRunFindsAForgottenKey runs nodes whose sweep ignores keepForever.
-func TestRunFindsAForgottenKey(t *testing.T) {
-	mutant := filepath.Join(t.TempDir(), "onced")
-	if out, err := exec.Command("../../../scripts/mutants.sh", "--build", mutant, "sweepforgets").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	faults, err := ParseFaults("kill")
+// The time is over before the first fault, as on a very slow machine.
+func TestRunKillsBothRolesAfterItsTimeIsOver(t *testing.T) {
+	dir, binary := t.TempDir(), onced(t)
+	faults, err := ParseFaults("pause,isolate,restart")
 	if err != nil {
 		t.Fatal(err)
 	}
 	report, err := Run(t.Context(), Config{
-		Binary: mutant, Program: onced(t) + "-chaos", Nodes: 3, For: 6 * time.Second, Faults: faults, Workload: Mixed, Clients: 2, Seed: 1, Dir: t.TempDir(), Progress: t.Logf,
+		Binary: binary, Program: binary + "-chaos", Nodes: 3, For: time.Nanosecond, Faults: faults, KillBothRoles: true,
+		Workload: OrderOnce, Clients: 2, Seed: 1, Dir: dir, Progress: t.Logf,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	filledTwice := func(reason string) bool {
-		return strings.HasPrefix(reason, keptNS+"/") && strings.Contains(reason, "was filled")
+
+	const want = "kills: 1 of the leader, 1 of a follower"
+	if summary := report.Summary(""); !report.Pass || !strings.Contains(summary, want) || len(report.NotReached) != 2 {
+		t.Errorf("the run reports %q and\n%swant a pass, %q, and two kinds that were not reached", report.Reasons, summary, want)
 	}
-	if report.Pass || report.DoubleGrants == 0 || !slices.ContainsFunc(report.Reasons, filledTwice) {
-		t.Errorf("%s: %q", report.Verdict(), report.Reasons)
+
+	ops, err := ReadHistory(filepath.Join(dir, "history.jsonl"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !slices.ContainsFunc(ops, func(o *Op) bool { return o.Leader != "" && o.Leader != o.Node }) {
+		t.Errorf("none of %d stored calls names another node as the leader, want those that a follower served", len(ops))
+	}
+}
+
+// TestRunFindsAForgottenKey pastes the manual's commands, which run nodes whose sweep ignores keepForever.
+func TestRunFindsAForgottenKey(t *testing.T) {
+	dir := t.TempDir()
+	printed := manual.Read(t, "../../../docs/chaos.md").Section("See it fail").Commands()[0]
+	cmd := exec.Command("bash", "-ec", strings.ReplaceAll(printed, "bin/", dir+"/"))
+	cmd.Dir, cmd.Env = "../../..", append(os.Environ(), "TMPDIR="+dir)
+	out, err := cmd.CombinedOutput()
+
+	want := regexp.MustCompile(`(?s)\nTimeline: +([^\n]+)\n.*\nwrong: ` + keptNS + `/\S+ was filled .*\nFAIL [^\n]* double_grants=[1-9]`)
+	found := want.FindSubmatch(out)
+	if err == nil || found == nil {
+		t.Fatalf("the commands ended with error %v, and printed\n%s\nwant a failure that matches %s", err, out, want)
+	}
+	if picture, err := os.ReadFile(string(found[1])); !strings.Contains(string(picture), "<title>FAIL") {
+		t.Errorf("the timeline begins with %.200q (error %v), want a title with FAIL", picture, err)
 	}
 }

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -36,6 +37,7 @@ type load struct {
 	exchange *exchange
 	seed     uint64
 	pace     *pace
+	onlyNode *Node // gets all calls; nil: each goes to a random node
 
 	// plainKeys gives half of the orders a key without a creation time. Only such a key can run
 	// again after a restore.
@@ -74,7 +76,7 @@ func (w *load) run(ctx context.Context, workload string, clients int) {
 // call makes the call o at a node that listens. The error is ctx's.
 func (w *load) call(ctx context.Context, rng *rand.Rand, o *Op) error {
 	for {
-		n := w.nodes.any(rng)
+		n := cmp.Or(w.onlyNode, w.nodes.any(rng))
 		// Do not cancel a call at the end of the run: the caller is still there.
 		err := w.caller.Do(context.WithoutCancel(ctx), n, o)
 		if !errors.Is(err, errNotSent) {
