@@ -30,6 +30,7 @@ budgets=(
 	["chart"]=50
 	["runtimes"]=30
 	["mutants apply"]=30
+	["quick chaos"]=150
 	["kills"]=290
 	["archive"]=70
 	["sick nodes"]=30

@@ -20,6 +20,6 @@ cat <<'HEAD'
 #
 # Keep onced-cluster: it makes new certificates and new nodes. After a change of this file,
 # replace the pods with deploy/rollout.sh NAMESPACE. If the volumes are lost, do NOT
-# bootstrap again: every key would run again. docs/run/kubernetes.md has the runbooks.
+# bootstrap again: every key would run again. docs/repair/kubernetes.md has the runbooks.
 HEAD
 helm template onced chart --set image=onced:dev,backups.volume.enabled=false,advertiseFullNames=false | sed -e '/^# Source: /d' -e '/^$/d'

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Follows the README's section "Start" in a copy of this commit without Git: the development cluster,
-# the example, and the test command. It sets no variable, so it needs the README's ports.
+# Follows the README in a copy of this commit without Git: the development cluster,
+# the calls with curl, and the test command. It sets no variable, so it needs the README's ports.
 # Usage: scripts/fresh-clone.sh
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -32,13 +32,14 @@ until grep -qs ONCED_ENDPOINTS "$work/cluster.log"; do
 	sleep 0.5
 done
 
-in_background bash -ec "$(block 2)" >"$work/example"
+in_background bash -ec "$(block 3)" >"$work/example"
 wait $!
 cat "$work/example"
-if [ "$(grep -c 'card charged' "$work/example")" -ne 2 ] || [ "$(sort -u "$work/example" | wc -l)" -ne 1 ]; then
-	echo "fresh-clone: the second call did not replay the first" >&2
+if ! grep -q '"outcome":"replayed"' "$work/example"; then
+	echo "fresh-clone: the retry got no replay" >&2
 	exit 1
 fi
 
-in_background bash -exc "$(block 2 | grep ^export); $(block 3)" # in the second terminal, beside the cluster
+# The tests run beside the cluster, also for somebody who has pasted the variable that it prints.
+in_background bash -exc "$(grep -m 1 'export ONCED_ENDPOINTS' "$work/cluster.log"); $(block 2)"
 wait $!

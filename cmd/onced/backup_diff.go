@@ -119,7 +119,7 @@ func (a *app) warnImportLacksHorizon(horizon fsm.Time) {
 	}
 	fmt.Fprintf(a.stderr, "warning: no import carries the horizon. The other cluster has removed keys from up to %s, so the list lacks them. "+
 		"It still refuses those that are UUIDv7, but they could run again after the import\n", idem.Timestamp(horizon.Std()))
-	fmt.Fprintln(a.stderr, "  Import the list. Before you open the namespace, back up and restore the cluster that has imported it, which raises its horizon: see docs/repair/restore.md#after-a-restore-or-a-recovery")
+	fmt.Fprintln(a.stderr, "  Import the list. Before you open the namespace, back up and restore the cluster that has imported it, which raises its horizon: see docs/repair/restore.md#raise-the-horizon")
 }
 
 // warnImportShortensKeyLifetimes prints the command that raises the policy far enough.

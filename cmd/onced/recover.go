@@ -84,7 +84,7 @@ See docs/repair/restore.md#two-disks-are-gone.`,
 func (a *app) warnOfDivergedSurvivor(index uint64) {
 	if index > 0 {
 		fmt.Fprintf(a.stderr, "warning: this disk's state differs from the leader's at index %d, so it may lack older keys too. "+
-			"Import everything that ran within the retention before you open a namespace: see \"A majority has halted\" in docs/repair/restore.md#two-disks-are-gone\n", index)
+			"Import everything that ran within the retention before you open a namespace: see \"A majority has halted\" in docs/repair/restore.md\n", index)
 	}
 }
 

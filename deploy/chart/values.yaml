@@ -8,19 +8,19 @@ imagePullSecrets: [] # such as [{name: registry}]
 fullnameOverride: ""
 
 # 1, 3, 5 or 7. Each pod needs the Secret of its name, from onced init --secrets. On a
-# running cluster, change it only as docs/run/kubernetes.md#kubernetes-maintenance-and-monitoring says.
+# running cluster, change it only as docs/run/kubernetes.md#from-three-nodes-to-five says.
 replicas: 3
 
 resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 2Gi}
 
-# The data volume of each pod. Change a size only as docs/run/kubernetes.md#kubernetes-maintenance-and-monitoring says.
+# The data volume of each pod. Change a size only as docs/run/kubernetes.md#enlarge-the-volumes says.
 storage:
   size: 20Gi
   className: "" # the default class
 
-# A continuous archive, from which a restore loses only seconds (docs/run/kubernetes.md#kubernetes-the-archive-and-backups).
+# A continuous archive, from which a restore loses only seconds (docs/run/kubernetes.md#the-archive-and-backups).
 # It has every response until that is removed from it, also redacted and expired ones.
 archive:
   # Such as s3://BUCKET/PREFIX?region=eu-west-1. A directory in one of extraVolumeMounts works
@@ -82,7 +82,7 @@ serviceAccount:
   name: "" # empty: the name of the release if it is created, or else the namespace's default
   annotations: {}
 
-# For certificates from your own CA, as cert-manager delivers them (docs/run/kubernetes.md#kubernetes-certificates-from-cert-manager). With
+# For certificates from your own CA, as cert-manager delivers them (docs/run/kubernetes.md#certificates-from-cert-manager). With
 # -tls, the pod onced-0 takes tls.crt, tls.key and ca.crt from the Secret onced-0-tls.
 # Empty: it takes those that onced init has signed.
 tlsSecretSuffix: ""

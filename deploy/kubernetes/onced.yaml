@@ -13,7 +13,7 @@
 #
 # Keep onced-cluster: it makes new certificates and new nodes. After a change of this file,
 # replace the pods with deploy/rollout.sh NAMESPACE. If the volumes are lost, do NOT
-# bootstrap again: every key would run again. docs/run/kubernetes.md has the runbooks.
+# bootstrap again: every key would run again. docs/repair/kubernetes.md has the runbooks.
 ---
 # An eviction may stop a node only while all others are ready.
 apiVersion: policy/v1

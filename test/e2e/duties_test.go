@@ -257,7 +257,7 @@ func (s *shop) checkBackupsAndArchive() {
 	s.awaitArchive()
 	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env find-responses payments.onced new.onced 10.0.0.9:")
 	there := s.real("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
-	drill := replaced(s.t, step(s.t, "../../docs/run/backups.md", 1)[0], "onced server", "exec onced server")
+	drill := replaced(s.t, step(s.t, backupsPage, 1)[0], "onced server", "exec onced server")
 	check := there + replaced(s.t, step(s.t, erasePage, 3)[1], "127.0.0.1", "10.0.0.9")
 	for source, clean := range map[string]bool{"payments.onced": false, "new.onced": true, `"$ONCED_ARCHIVE"`: true} {
 		node := nodetest.StartProgram(s.t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+replaced(s.t, drill, `"$ONCED_ARCHIVE"`, source))

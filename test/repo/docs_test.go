@@ -22,7 +22,7 @@ import (
 func documents(t *testing.T) []string {
 	t.Helper()
 	docs := slices.Sorted(maps.Keys(textsOf(t, regexp.MustCompile(`\.md$`))))
-	if !slices.Contains(docs, guarantees) {
+	if !slices.Contains(docs, semantics) {
 		t.Fatalf("documents: %v", docs)
 	}
 	return docs
@@ -104,10 +104,16 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	}
 }
 
-var (
-	link        = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	namedAnchor = regexp.MustCompile(`<a id="([^"]+)"></a>`)
-)
+var link = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+
+// movedPages is the only page that may name the former pages.
+const movedPages = "docs/moved.md"
+
+// isStub reports whether a file only forwards the links of released alerts.
+func isStub(file string) bool {
+	text, _ := os.ReadFile(file)
+	return strings.HasPrefix(string(text), "# This page has moved\n")
+}
 
 // anchorsOf gives the anchors of a document as GitHub makes them.
 func anchorsOf(t *testing.T, file string) (anchors []string) {
@@ -124,9 +130,6 @@ func anchorsOf(t *testing.T, file string) (anchors []string) {
 		}, strings.ToLower(heading))
 		anchors = append(anchors, kept)
 	}
-	for _, m := range namedAnchor.FindAllStringSubmatch(prose(t, file), -1) {
-		anchors = append(anchors, m[1])
-	}
 	return anchors
 }
 
@@ -142,7 +145,7 @@ func TestDocumentLinksLeadSomewhere(t *testing.T) {
 			if path != "" {
 				target = filepath.Join(filepath.Dir(doc), path)
 			}
-			if _, err := os.Stat(target); err != nil || filepath.IsAbs(path) || strings.HasPrefix(target, "..") {
+			if _, err := os.Stat(target); err != nil || isStub(target) || filepath.IsAbs(path) || strings.HasPrefix(target, "..") {
 				t.Errorf("%s: %s leads nowhere", doc, m[1])
 				continue
 			}
@@ -153,8 +156,8 @@ func TestDocumentLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// Released programs, alerts, packages and pages cite these, so they must stay. If a section
-// moves or is renamed, put <a id="old-name"></a> beside the link that leads on, or above it.
+// Somebody follows the link of a released alert at night, so it must stay. If its page moves,
+// leave a stub with those headings.
 func TestReleasedLinksLeadSomewhere(t *testing.T) {
 	t.Parallel()
 	list, err := os.ReadFile("test/repo/testdata/released-links.txt")
@@ -170,15 +173,22 @@ func TestReleasedLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-var printedLink = regexp.MustCompile(`\b(docs/[\w/-]+\.md)#([\w-]+)`)
+var printedLink = regexp.MustCompile(`\b(docs/[\w/-]+\.md)\b(?:#([\w-]+))?`)
 
-// The headings that today's messages, help texts, alerts and packages point at exist.
+// The pages and headings that today's messages, help texts, alerts and packages point at exist.
 func TestPrintedLinksLeadSomewhere(t *testing.T) {
 	t.Parallel()
-	for path, text := range textsOf(t, regexp.MustCompile(`\.(go|py|ts|java|js|md|yaml|toml|service)$`)) {
+	for path, text := range textsOf(t, regexp.MustCompile(`\.(go|py|ts|java|js|rb|sh|md|ya?ml|json|xml|toml|service)$|^NOTES.txt$`)) {
+		text = address.ReplaceAllStringFunc(text, func(url string) string {
+			_, ours, _ := strings.Cut(url, "/onced/onced/")
+			return ours
+		})
 		for _, m := range printedLink.FindAllStringSubmatch(text, -1) {
-			if !strings.HasSuffix(path, "_test.go") && !slices.Contains(anchorsOf(t, m[1]), m[2]) {
-				t.Errorf("%s: %s has no heading #%s", path, m[1], m[2])
+			file, anchor := m[1], m[2]
+			if _, err := os.Stat(file); err != nil || isStub(file) {
+				t.Errorf("%s names %s, which is gone: see %s", path, file, movedPages)
+			} else if anchor != "" && !slices.Contains(anchorsOf(t, file), anchor) {
+				t.Errorf("%s: %s has no heading #%s", path, file, anchor)
 			}
 		}
 	}
@@ -189,7 +199,7 @@ func TestIndexListsEveryPage(t *testing.T) {
 	t.Parallel()
 	index := prose(t, "docs/README.md")
 	for _, doc := range documents(t) {
-		if name, ok := strings.CutPrefix(doc, "docs/"); ok && name != "README.md" && !strings.Contains(index, "]("+name+")") {
+		if name, ok := strings.CutPrefix(doc, "docs/"); ok && name != "README.md" && !isStub(doc) && !strings.Contains(index, "]("+name+")") {
 			t.Errorf("docs/README.md does not list %s", name)
 		}
 	}
@@ -208,6 +218,9 @@ func TestCitedPagesAreHere(t *testing.T) {
 	t.Parallel()
 	cited := 0
 	for path, text := range textsOf(t, citing) {
+		if path == movedPages {
+			continue
+		}
 		if strings.HasSuffix(path, ".go") {
 			text = strings.Join(comment.FindAllString(text, -1), "\n")
 		}
@@ -240,7 +253,7 @@ func TestDocumentedMatrix(t *testing.T) {
 		}
 		want = append(want, m[1]+": "+m[3])
 	}
-	for _, row := range table(t, "docs/reference/semantics.md", "matrix") {
+	for _, row := range table(t, semantics, "matrix") {
 		var cells []string
 		for _, cell := range row[1:] {
 			cells = append(cells, strings.ReplaceAll(cell[0], " → ", ">"))
@@ -255,7 +268,12 @@ func TestDocumentedMatrix(t *testing.T) {
 // TestAPI does what the page says, and TestFirstImport what the other one says.
 func TestAPI(t *testing.T) { readPage(t, "docs/reference/api.md") }
 
-func TestFirstImport(t *testing.T) { readPage(t, "docs/keys/import.md") }
+func TestFirstImport(t *testing.T) {
+	const file = "docs/keys/import.md"
+	page := manual.Read(t, file)
+	afterRestore := page.Section("A held namespace").Blocks() // test/system/tx has the database for these
+	runBlocks(t, file, slices.DeleteFunc(page.Blocks(), func(b manual.Block) bool { return slices.Contains(afterRestore, b) }))
+}
 
 func TestKeepForever(t *testing.T) { readPage(t, "docs/keys/lifetime.md") }
 
@@ -295,12 +313,12 @@ func table(t *testing.T, file, mark string) (rows [][][]string) {
 // codes gives the texts of a cell that are set as code.
 func codes(cell []string) []string { return cell[:len(cell)-1] }
 
-const guarantees = "docs/guarantees.md"
+const semantics = "docs/reference/semantics.md"
 
 func TestDocumentedNumbers(t *testing.T) {
 	t.Parallel()
 	seen := map[string]string{}
-	for _, row := range table(t, guarantees, "equal numbers") {
+	for _, row := range table(t, semantics, "equal numbers") {
 		same := codes(row[0])
 		if len(same) == 0 {
 			t.Fatalf("a row without numbers: %q", row)
@@ -317,7 +335,7 @@ func TestDocumentedNumbers(t *testing.T) {
 			seen[digest] = same[0]
 		}
 	}
-	for _, row := range table(t, guarantees, "refused numbers") {
+	for _, row := range table(t, semantics, "refused numbers") {
 		for _, text := range codes(row[0]) {
 			if digest, err := idem.Digest(jsontext.Value(text)); err == nil {
 				t.Errorf("%s is not refused: %s", text, digest)
@@ -328,7 +346,7 @@ func TestDocumentedNumbers(t *testing.T) {
 
 func TestDocumentedRedaction(t *testing.T) {
 	t.Parallel()
-	for _, row := range table(t, guarantees, "redacted names") {
+	for _, row := range table(t, semantics, "redacted names") {
 		for cell, want := range map[int]int{0: 1, 1: 0} {
 			for _, name := range codes(row[cell]) {
 				_, pointers, err := idem.Redact(jsontext.Value(`{"` + name + `":"x"}`))

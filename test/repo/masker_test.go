@@ -18,10 +18,8 @@ func newMasker() *masker { return &masker{map[string]string{}} }
 
 var (
 	maskToken = regexp.MustCompile(`\b[0-9]{16}\b`)
-	// A process that is named twice must be the same one twice.
-	maskProcess = regexp.MustCompile(`\bby process [0-9]+\b`)
-	maskID      = regexp.MustCompile(`\b(?:[A-Z2-7]{26}|[0-9a-f]{32})\b`)
-	masks       = []struct {
+	maskID    = regexp.MustCompile(`\b(?:[A-Z2-7]{26}|[0-9a-f]{32})\b`)
+	masks     = []struct {
 		shape *regexp.Regexp
 		name  string
 	}{
@@ -50,7 +48,6 @@ func (m *masker) mask(s string) string {
 		}
 	}
 	s = maskToken.ReplaceAllStringFunc(s, number("token"))
-	s = maskProcess.ReplaceAllStringFunc(s, number("by process"))
 	s = maskID.ReplaceAllStringFunc(s, number("id"))
 	for _, k := range masks {
 		s = k.shape.ReplaceAllString(s, k.name)

@@ -28,9 +28,10 @@ const (
 var updatePages = flag.Bool("update", false, "write what the commands of README.md and docs/tutorial.md print into their output blocks")
 
 const (
-	runCommand  = "go run ./cmd/onced dev"
-	testCommand = "go test ./..."
-	// The other pages say how to build the program, and then use it.
+	runCommand   = "go run ./cmd/onced dev"
+	testCommand  = "go test ./..."
+	chaosCommand = "scripts/chaos.sh quick"
+	// The other pages use a program that was built first.
 	buildCommand = "go build -o bin/ ./cmd/onced"
 	devCommand   = "bin/onced dev"
 	// devLastLine is printed when all nodes are ready.
@@ -46,13 +47,24 @@ const (
 // The README's first commands are those that a new user types.
 func TestREADME(t *testing.T) {
 	blocks := manual.Read(t, readme).Blocks()
-	if len(blocks) < 4 || blocks[0].Text != runCommand+"\n" || blocks[3].Text != testCommand+"\n" || blocks[3].End > 32 {
-		t.Errorf("the first screen of %s does not have %q, a use of a key, and %q", readme, runCommand, testCommand)
+	if len(blocks) < 2 || blocks[0].Text != runCommand+"\n" || blocks[1].Text != testCommand+"\n" || blocks[1].End > 24 {
+		t.Errorf("the first screen of %s does not have %q and %q", readme, runCommand, testCommand)
 	}
 	readPage(t, readme)
 }
 
+func TestREADMEHasAtMost800Words(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile(readme)
+	if words := len(strings.Fields(string(text))); err != nil || words > 800 {
+		t.Errorf("%s has %d words (error %v), want at most 800", readme, words, err)
+	}
+}
+
 func TestTutorial(t *testing.T) {
+	if !strings.Contains(prose(t, tutorial), buildCommand) {
+		t.Errorf("%s does not say how to build the program", tutorial)
+	}
 	readPage(t, tutorial)
 }
 
@@ -63,19 +75,20 @@ var build = sync.OnceValues(func() ([]byte, error) {
 
 // readPage does what a page says.
 func readPage(t *testing.T, page string) {
+	runBlocks(t, page, manual.Read(t, page).Blocks())
+}
+
+// runBlocks runs the commands among some blocks of a page, and compares their output.
+func runBlocks(t *testing.T, page string, blocks []manual.Block) {
 	for _, tool := range []string{"go", "bash", "curl"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Fatalf("the commands of %s need %s: %v", page, tool, err)
 		}
 	}
-	if !strings.Contains(prose(t, page), buildCommand) {
-		t.Errorf("%s does not say how to build the program", page)
-	}
 	if out, err := build(); err != nil {
 		t.Fatalf("%s: %v\n%s", buildCommand, err, out)
 	}
 	defer endWithUs()()
-	blocks := manual.Read(t, page).Blocks()
 	r := &reader{t: t, page: page, ids: newMasker(), docIDs: newMasker()}
 	t.Cleanup(r.close)
 	for i := 0; i < len(blocks); i++ {
@@ -122,7 +135,7 @@ type update struct {
 func (r *reader) follow(f manual.Block, output *manual.Block) {
 	r.t.Helper()
 	command := strings.TrimSuffix(f.Text, "\n")
-	if command == testCommand {
+	if command == testCommand || command == chaosCommand {
 		return // the gate runs it
 	}
 	want := ""

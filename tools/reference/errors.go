@@ -10,16 +10,16 @@ import (
 func writeErrors(p *page, _ program, _ source) error {
 	p.add("# Errors and exit codes",
 		"The `type` of a problem is `https://onced.dev/problems/CODE`: a name, not a page. A gateway can\n"+
-			"[link to your own documentation](../gateway/start.md#link-errors-to-your-documentation) instead, so programs should read `code`.\n"+
+			"[link to your own documentation](gateway.md#link-errors-to-your-documentation) instead, so programs should read `code`.\n"+
 			"`onced explain CODE` prints the texts below. [HTTP API](api.md#errors) explains `retryable` and `safeNewKey`.",
-		`<a id="answers-of-a-node"></a>`, "## Responses of a node")
+		"## Responses of a node")
 	p.table("code", "status", "retryable", "safeNewKey", "exit code")
 	for _, e := range errcode.All {
 		if e.Node != nil {
 			p.row(codeLink(string(e.Code)), strconv.Itoa(e.Node.Status), yesNo(e.Code.Retryable()), yesNo(e.Code.SafeNewKey()), strconv.Itoa(e.Exit))
 		}
 	}
-	p.add(`<a id="answers-of-a-gateway"></a>`, "## Responses of a gateway", "The first caller gets `idempotency_uncertain` with 502 or 504\n"+
+	p.add("## Responses of a gateway", "The first caller gets `idempotency_uncertain` with 502 or 504\n"+
 		"([when](gateway.md#without-a-complete-response)). After any 503 the same request can succeed later.")
 	p.table("code", "status")
 	for _, e := range errcode.All {

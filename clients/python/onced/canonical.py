@@ -1,6 +1,6 @@
 """Decides which requests are the same, with a digest that is equal in all languages.
 
-See docs/guarantees.md, "Requests: what counts as the same".
+See docs/reference/semantics.md, "Requests: what counts as the same".
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Recognises the results that a real cluster redacts (docs/guarantees.md, "Redaction")."""
+"""Recognises the results that a real cluster redacts (docs/reference/semantics.md, "Redaction")."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@ import { sha256, sha256AtOnce } from "./platform.js";
 export const MAX_DEPTH = 64;
 /**
  * Returns the canonical JSON of a value: RFC 8785, except that integers keep all digits. A
- * bigint is an integer. See docs/guarantees.md, "Requests: what counts as the same".
+ * bigint is an integer. See docs/reference/semantics.md, "Requests: what counts as the same".
  */
 export function canonical(value, depth = 0) {
     if (typeof value?.toJSON === "function")

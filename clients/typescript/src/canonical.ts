@@ -4,7 +4,7 @@ export const MAX_DEPTH = 64;
 
 /**
  * Returns the canonical JSON of a value: RFC 8785, except that integers keep all digits. A
- * bigint is an integer. See docs/guarantees.md, "Requests: what counts as the same".
+ * bigint is an integer. See docs/reference/semantics.md, "Requests: what counts as the same".
  */
 export function canonical(value: any, depth = 0): string {
   if (typeof value?.toJSON === "function") value = value.toJSON();

@@ -7,7 +7,7 @@ const platform_js_1 = require("./platform.js");
 exports.MAX_DEPTH = 64;
 /**
  * Returns the canonical JSON of a value: RFC 8785, except that integers keep all digits. A
- * bigint is an integer. See docs/guarantees.md, "Requests: what counts as the same".
+ * bigint is an integer. See docs/reference/semantics.md, "Requests: what counts as the same".
  */
 function canonical(value, depth = 0) {
     if (typeof value?.toJSON === "function")

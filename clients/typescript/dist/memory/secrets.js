@@ -1,4 +1,4 @@
-// Recognises the results that a real cluster redacts (docs/guarantees.md, "Redaction").
+// Recognises the results that a real cluster redacts (docs/reference/semantics.md, "Redaction").
 const NAMES = ["password", "passwd", "secret", "clientsecret", "apikey", "accesstoken", "refreshtoken", "privatekey", "authorization", "cookie", "mnemonic", "seed"];
 const SHAPES = /-----BEGIN [A-Z\d ]*PRIVATE KEY|(?<![A-Za-z\d])(eyJ[\w-]*\.[\w-]+\.|gh[a-z]_[A-Za-z\d]{16}|sk_(live|test)_[A-Za-z\d]|(AKIA[A-Z\d]{16}|S[A-Z2-7]{55})(?![A-Za-z\d]))/;
 /** Reports whether a JSON value has a field with the name of a secret, or a text in the shape of one. */

@@ -1,5 +1,5 @@
 "use strict";
-// Recognises the results that a real cluster redacts (docs/guarantees.md, "Redaction").
+// Recognises the results that a real cluster redacts (docs/reference/semantics.md, "Redaction").
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.hasSecret = hasSecret;
 const NAMES = ["password", "passwd", "secret", "clientsecret", "apikey", "accesstoken", "refreshtoken", "privatekey", "authorization", "cookie", "mnemonic", "seed"];

@@ -22,7 +22,7 @@ import java.util.List;
 import java.util.Set;
 
 /**
- * Makes the digest of a request: see "Requests: what counts as the same" in docs/guarantees.md. It has a mapper of its
+ * Makes the digest of a request: see "Requests: what counts as the same" in docs/reference/semantics.md. It has a mapper of its
  * own, so that a change to the application's mapper does not turn retries into conflicts.
  */
 final class Digest {

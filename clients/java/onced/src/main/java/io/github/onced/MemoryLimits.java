@@ -44,7 +44,7 @@ final class MemoryLimits {
                 + "test the end of a lease with DevCluster");
     }
 
-    /** Follows docs/guarantees.md, "Redaction". */
+    /** Follows docs/reference/semantics.md, "Redaction". */
     private static boolean hasSecret(JsonNode value) {
         for (String name : (Iterable<String>) value::fieldNames) {
             if (SECRET_NAMES.contains(name.replaceAll("[_-]", "").toLowerCase(Locale.ROOT))) {
