@@ -2702,7 +2702,7 @@ components:
         version: {$ref: "#/components/schemas/Version"}
         createdAt: {$ref: "#/components/schemas/Time"}
         leaseExpiresAt: {$ref: "#/components/schemas/Time"}
-        holder: {type: string, description: "While pending; for the admin role."}
+        holder: {type: string, description: "While pending; for the operator and admin roles."}
         expiresAt: {$ref: "#/components/schemas/Time"}
         settledAt: {$ref: "#/components/schemas/Time"}
         response: {$ref: "#/components/schemas/AnyJSON", description: "Any JSON."}

@@ -277,6 +277,20 @@ func (c *Nodes) awaitReady(ctx context.Context, within time.Duration, nodes ...*
 	return nil
 }
 
+// checkAllRunning returns an error that names each member whose process has ended.
+func (c *Nodes) checkAllRunning() error {
+	ended := ""
+	for _, n := range c.All {
+		if p := n.process(); !p.Running() {
+			ended = join(ended, fmt.Sprintf("%s has ended (%v)", n.ID, p.Cmd.ProcessState))
+		}
+	}
+	if ended != "" {
+		return errors.New(ended)
+	}
+	return nil
+}
+
 // lastWords returns the end of a node's log on one line.
 func (n *Node) lastWords() string {
 	b, _ := os.ReadFile(n.Log)

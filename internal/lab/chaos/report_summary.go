@@ -21,6 +21,9 @@ func (r *Report) Summary(timelineFile string) string {
 	add("", r.describeKills()...)
 	add("Not reached:", cmp.Or(strings.Join(r.NotReached, ", "), "nothing; every kind of fault that was asked for has happened"))
 	add("Checked:", r.describeChecks()...)
+	if r.Audited == 0 && r.retriedAfterRestore() == 0 {
+		add("Not checked:", "whether all outcomes survive a restart or a restore")
+	}
 	add("Longest pause:", r.describePauses()...)
 	add("Timeline:", timelineFile)
 	return b.String()
@@ -51,10 +54,17 @@ func (r *Report) describeChecks() []string {
 	if r.Audited > 0 {
 		lines = append(lines, countOf(r.Audited, "outcome")+" on every node after a restart, for one that was lost or changed")
 	}
-	if r.Archive != nil && r.Archive.Retried > 0 {
-		lines = append(lines, countOf(r.Archive.Retried, "order")+" after a restore, for an outcome that was lost or changed")
+	if retried := r.retriedAfterRestore(); retried > 0 {
+		lines = append(lines, countOf(retried, "order")+" after a restore, for an outcome that was lost or changed")
 	}
 	return append(lines, countOf(r.Operations, "call")+", for a response that is not linearizable")
+}
+
+func (r *Report) retriedAfterRestore() int {
+	if r.Archive == nil {
+		return 0
+	}
+	return r.Archive.Retried
 }
 
 func (r *Report) describePauses() []string {
@@ -63,7 +73,7 @@ func (r *Report) describePauses() []string {
 		return []string{seconds(r.LongestGapMs) + " without a write; fewer than three nodes cannot spare one"}
 	}
 
-	lines := []string{seconds(r.MajorityGapMs) + " without a write while a majority of the nodes was up"}
+	lines := []string{seconds(r.MajorityGapMs) + " without a write while the faults left a majority up"}
 	if r.NoMajorityGapMs > 0 {
 		lines = append(lines, seconds(r.NoMajorityGapMs)+" when a fault took the majority away")
 	}

@@ -15,9 +15,10 @@ func TestSummaryClaimsOnlyWhatHappened(t *testing.T) {
 	for text, want := range map[string]bool{
 		"1 of the leader, 0 of a follower, 0 of all nodes": true,
 		"Not reached:   kill-all, pause\n":                 true,
-		"1.2 s without a write while a majority":           true,
+		"1.2 s without a write while the faults":           true,
 		"took the majority away":                           false,
-		"after a restart":                                  false,
+		"Not checked:":                                     true,
+		"outcomes on every node":                           false,
 	} {
 		if got := strings.Contains(summary, text); got != want {
 			t.Errorf("the summary has %q: %t, want %t\n%s", text, got, want, summary)

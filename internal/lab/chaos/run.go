@@ -363,6 +363,9 @@ func (r *runner) audit(ctx context.Context) {
 		}
 		return err != nil
 	}
+	if trouble(r.rig.nodes.checkAllRunning()) {
+		return
+	}
 	rng := rand.New(rand.NewPCG(r.Seed, 1<<40))
 	r.Progress("load is over after %d calls: all nodes are stopped and started, and every acknowledged outcome asked of each", len(r.history.Ops()))
 	if trouble(r.hashes.converge(ctx, r.rig.nodes)) {

@@ -123,7 +123,7 @@ func TestRunFindsAForgottenKey(t *testing.T) {
 	if err == nil || found == nil {
 		t.Fatalf("the commands ended with error %v, and printed\n%s\nwant a failure that matches %s", err, out, want)
 	}
-	if picture, err := os.ReadFile(string(found[1])); !strings.Contains(string(picture), "<title>FAIL") {
-		t.Errorf("the timeline begins with %.200q (error %v), want a title with FAIL", picture, err)
+	if picture, err := os.ReadFile(string(found[1])); !regexp.MustCompile(`<title>FAIL .*: \S+.*</title>`).Match(picture) {
+		t.Errorf("the timeline begins with %.200q (error %v), want a title with FAIL and a reason", picture, err)
 	}
 }

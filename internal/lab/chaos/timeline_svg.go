@@ -49,8 +49,7 @@ func (r *Report) TimelineSVG() []byte {
 	p.width = max(leastPlotWidth, pixelsPerSecond*p.length().Seconds())
 	p.bottom = float64(rowsTop + len(p.rows)*rowHeight + ratesGap + ratesHeight)
 
-	title := fmt.Sprintf("%s: %s, %s, %s, linearizable: %s (seed %d)", r.passOrFail(), countOf(len(r.Faults), "fault"),
-		countOf(r.DoubleGrants, "double grant"), countOf(r.LostOutcomes, "lost outcome"), r.Linearizable, r.Seed)
+	title := r.timelineTitle()
 	p.Picture = svg.New(title, int(plotLeft+p.width+plotRightMargin), int(p.bottom+34))
 	p.Text(plotLeft, 24, svg.Bold, title)
 	p.drawLegend()
@@ -63,6 +62,15 @@ func (r *Report) TimelineSVG() []byte {
 	p.drawRates()
 	p.drawTimeAxis()
 	return p.Bytes()
+}
+
+// timelineTitle gives the first reason of a failure. The counts can all be 0 then, and would mislead.
+func (r *Report) timelineTitle() string {
+	if len(r.Reasons) > 0 {
+		return fmt.Sprintf("FAIL (seed %d): %.90s", r.Seed, r.Reasons[0])
+	}
+	return fmt.Sprintf("%s: %s, %s, %s, linearizable: %s (seed %d)", r.passOrFail(), countOf(len(r.Faults), "fault"),
+		countOf(r.DoubleGrants, "double grant"), countOf(r.LostOutcomes, "lost outcome"), r.Linearizable, r.Seed)
 }
 
 func (p timelinePicture) x(at int64) float64 {
@@ -80,10 +88,10 @@ func (p timelinePicture) drawPeriod(when period, top, height float64, colour str
 func (p timelinePicture) drawLegend() {
 	x := float64(plotLeft)
 	for _, entry := range []struct{ colour, means string }{
-		{svg.Red, "kill -9"},
+		{svg.Red, "kill, kill-all"},
 		{svg.Yellow, "another fault"},
 		{svg.Blue, "leader"},
-		{outageColour, "pause after the loss of the majority"},
+		{outageColour, "no writes, after the loss of the majority"},
 	} {
 		p.Box(x, 38, 18, barHeight, entry.colour)
 		p.Text(x+24, 49, svg.Plain, entry.means)
