@@ -38,9 +38,9 @@ type unhashedFieldFinder struct{ cyclic bool }
 
 // find returns the path from v to the first hidden part and why it is hidden, or "". It names
 // fields and types, never values.
-func (s *unhashedFieldFinder) find(v reflect.Value, depth int) string {
-	s.cyclic = s.cyclic || depth > maxSearchDepth
-	if !v.IsValid() || s.cyclic {
+func (u *unhashedFieldFinder) find(v reflect.Value, depth int) string {
+	u.cyclic = u.cyclic || depth > maxSearchDepth
+	if !v.IsValid() || u.cyclic {
 		return ""
 	}
 	t := typeJSONOmissionsOf(v.Type())
@@ -49,12 +49,12 @@ func (s *unhashedFieldFinder) find(v reflect.Value, depth int) string {
 	case t.hasMarshaler && v.CanInterface():
 		return t.findOmittedByMarshaler(v)
 	case kind == reflect.Pointer, kind == reflect.Interface:
-		return s.find(v.Elem(), depth+1)
+		return u.find(v.Elem(), depth+1)
 	case kind == reflect.Struct:
-		return s.findInFields(v, t, depth)
+		return u.findInFields(v, t, depth)
 	case kind == reflect.Slice, kind == reflect.Array, kind == reflect.Map:
 		for _, item := range v.Seq2() {
-			if part := s.find(item, depth+1); part != "" {
+			if part := u.find(item, depth+1); part != "" {
 				return "[]" + part
 			}
 		}
@@ -62,12 +62,12 @@ func (s *unhashedFieldFinder) find(v reflect.Value, depth int) string {
 	return ""
 }
 
-func (s *unhashedFieldFinder) findInFields(v reflect.Value, t *typeJSONOmissions, depth int) string {
+func (u *unhashedFieldFinder) findInFields(v reflect.Value, t *typeJSONOmissions, depth int) string {
 	if t.hidden != "" {
 		return t.hidden
 	}
 	for _, f := range t.fields {
-		if part := s.find(v.Field(f.index), depth+1); part != "" {
+		if part := u.find(v.Field(f.index), depth+1); part != "" {
 			return "." + f.name + part
 		}
 	}
@@ -124,29 +124,29 @@ func buildTypeJSONOmissions(t reflect.Type, open map[reflect.Type]bool) *typeJSO
 	return l
 }
 
-// inspectStructFields fills in l for a struct that has no method for its JSON.
-func (l *typeJSONOmissions) inspectStructFields(t reflect.Type, open map[reflect.Type]bool) {
+// inspectStructFields fills in o for a struct that has no method for its JSON.
+func (o *typeJSONOmissions) inspectStructFields(t reflect.Type, open map[reflect.Type]bool) {
 	for i := range t.NumField() {
 		f := t.Field(i)
 		omitted := f.Tag.Get("json") == "-"
 		switch {
 		case isNonDataField(f), omitted && !f.IsExported(): // there the tag can only mean that it does not count
 		case omitted:
-			l.hidden = "." + f.Name + ` has the tag json:"-"`
+			o.hidden = "." + f.Name + ` has the tag json:"-"`
 			return
 		case f.IsExported(), isEmbeddedStructOrPointer(f):
 			if !buildTypeJSONOmissions(f.Type, open).hidesNothing {
-				l.fields = append(l.fields, &possiblyOmittedField{index: i, name: f.Name})
+				o.fields = append(o.fields, &possiblyOmittedField{index: i, name: f.Name})
 			}
 		case !isProtobuf(t):
-			l.hidden = "." + f.Name + " is not exported"
+			o.hidden = "." + f.Name + " is not exported"
 			return
 		}
 	}
 	if name := findDuplicateJSONName(t, map[string]bool{}, map[reflect.Type]bool{}); name != "" {
-		l.hidden = "." + name + " has the JSON name of another field"
+		o.hidden = "." + name + " has the JSON name of another field"
 	}
-	l.hidesNothing = l.hidden == "" && len(l.fields) == 0
+	o.hidesNothing = o.hidden == "" && len(o.fields) == 0
 }
 
 // isNonDataField reports whether a field cannot tell two requests apart, or is tagged so.
@@ -214,11 +214,11 @@ func fieldsMarshalerMayOmit(t reflect.Type) (fields []*possiblyOmittedField) {
 
 // findOmittedByMarshaler returns what the marshal method of v leaves out, or "". A field is checked
 // only until one of its values was seen in the JSON.
-func (l *typeJSONOmissions) findOmittedByMarshaler(v reflect.Value) string {
+func (o *typeJSONOmissions) findOmittedByMarshaler(v reflect.Value) string {
 	if marshalerHidesContent(v) {
 		return " writes only a part of itself"
 	}
-	for _, f := range l.fields {
+	for _, f := range o.fields {
 		if f.written.Load() || v.Field(f.index).IsZero() {
 			continue
 		}

@@ -48,15 +48,15 @@ type transactFuncDatabase[H any] struct {
 	transact func(context.Context, func(H, Query) error) error
 }
 
-func (a transactFuncDatabase[H]) Check() error {
-	if a.check == nil {
+func (d transactFuncDatabase[H]) Check() error {
+	if d.check == nil {
 		return nil
 	}
-	return a.check()
+	return d.check()
 }
 
-func (a transactFuncDatabase[H]) Transact(ctx context.Context, run func(H, Query) error) error {
-	return a.transact(ctx, run)
+func (d transactFuncDatabase[H]) Transact(ctx context.Context, run func(H, Query) error) error {
+	return d.transact(ctx, run)
 }
 
 func newUnusableDatabase[H any](name, why string) Database[H] {

@@ -76,26 +76,26 @@ type keyResponse struct {
 	record idem.Record
 }
 
-// decodeAndCheck decodes b into the empty ans. It refuses a response about another key, or with an
+// decodeAndCheck decodes b into the empty r. It refuses a response about another key, or with an
 // outcome that the call cannot have. If key is "", the caller must check the key.
-func (ans *keyResponse) decodeAndCheck(b []byte, key string, outcomes ...string) error {
+func (r *keyResponse) decodeAndCheck(b []byte, key string, outcomes ...string) error {
 	hasRecord := true
-	if !fastDecodeResponse(b, ans) {
+	if !fastDecodeResponse(b, r) {
 		var decoded idem.Answer
 		if err := json.Unmarshal(b, &decoded); err != nil {
 			return &unexpectedResponse{fmt.Sprintf("the response is not the JSON of an onced node: %v", err)}
 		}
-		*ans = keyResponse{Answer: decoded}
+		*r = keyResponse{Answer: decoded}
 		if hasRecord = decoded.Record != nil; hasRecord {
-			ans.record, ans.Record = *decoded.Record, nil
+			r.record, r.Record = *decoded.Record, nil
 		}
 	}
 	switch {
-	case !slices.Contains(outcomes, ans.Outcome):
-		return &unexpectedResponse{fmt.Sprintf("the response has the outcome %q", ans.Outcome)}
+	case !slices.Contains(outcomes, r.Outcome):
+		return &unexpectedResponse{fmt.Sprintf("the response has the outcome %q", r.Outcome)}
 	case !hasRecord:
 		return &unexpectedResponse{"the response has no record"}
-	case key != "" && ans.record.Key != key:
+	case key != "" && r.record.Key != key:
 		return errOtherKey
 	}
 	return nil
@@ -119,4 +119,4 @@ func logIndexFromHeader(h http.Header) uint64 {
 // unexpectedResponse is a response that no node of onced sends.
 type unexpectedResponse struct{ text string }
 
-func (e *unexpectedResponse) Error() string { return e.text }
+func (r *unexpectedResponse) Error() string { return r.text }

@@ -46,72 +46,72 @@ func fastDecodeResponse(b []byte, ans *keyResponse) bool {
 }
 
 // readRecord reads what follows the namespace.
-func (p *fastJSONReader) readRecord(r *idem.Record) {
-	r.Key = p.readStringField(`,"key":`)
-	r.Operation = p.readStringField(`,"operation":`)
-	r.RequestHash = p.readStringField(`,"requestHash":`)
-	r.Status = p.readStringField(`,"status":`)
-	if p.skipPrefix(`,"response":`) {
-		r.Response = bytes.Clone(p.readRawValue())
+func (jr *fastJSONReader) readRecord(r *idem.Record) {
+	r.Key = jr.readStringField(`,"key":`)
+	r.Operation = jr.readStringField(`,"operation":`)
+	r.RequestHash = jr.readStringField(`,"requestHash":`)
+	r.Status = jr.readStringField(`,"status":`)
+	if jr.skipPrefix(`,"response":`) {
+		r.Response = bytes.Clone(jr.readRawValue())
 	}
-	r.ErrorCode = p.readStringField(`,"errorCode":`)
-	r.AttemptID = p.readStringField(`,"attemptId":`)
-	r.Token = p.readStringField(`,"token":`)
-	r.Attempt = uint32(p.readNumberField(`,"attempt":`, 32))
-	r.Version = p.readNumberField(`,"version":`, 64)
-	r.CreatedAt = p.readStringField(`,"createdAt":`)
-	r.LeaseExpiresAt = p.readStringField(`,"leaseExpiresAt":`)
-	r.TTL = p.readStringField(`,"ttl":`)
-	r.SettledAt = p.readStringField(`,"settledAt":`)
-	r.ExpiresAt = p.readStringField(`,"expiresAt":`)
-	r.RetainedUntil = p.readStringField(`,"retainedUntil":`)
-	r.Replays = p.readNumberField(`,"replays":`, 64)
-	r.LastReplayedAt = p.readStringField(`,"lastReplayedAt":`)
-	r.Holder = p.readStringField(`,"holder":`)
-	r.Probe = p.readStringField(`,"probe":`)
-	r.SentKey = p.readStringField(`,"sentKey":`)
-	r.CorrelationID = p.readStringField(`,"correlationId":`)
-	r.Traceparent = p.readStringField(`,"traceparent":`)
-	r.EffectID = p.readStringField(`,"effectId":`)
-	r.RedriveUntil = p.readStringField(`,"redriveUntil":`)
-	p.bad = p.bad || !p.skipPrefix("}")
+	r.ErrorCode = jr.readStringField(`,"errorCode":`)
+	r.AttemptID = jr.readStringField(`,"attemptId":`)
+	r.Token = jr.readStringField(`,"token":`)
+	r.Attempt = uint32(jr.readNumberField(`,"attempt":`, 32))
+	r.Version = jr.readNumberField(`,"version":`, 64)
+	r.CreatedAt = jr.readStringField(`,"createdAt":`)
+	r.LeaseExpiresAt = jr.readStringField(`,"leaseExpiresAt":`)
+	r.TTL = jr.readStringField(`,"ttl":`)
+	r.SettledAt = jr.readStringField(`,"settledAt":`)
+	r.ExpiresAt = jr.readStringField(`,"expiresAt":`)
+	r.RetainedUntil = jr.readStringField(`,"retainedUntil":`)
+	r.Replays = jr.readNumberField(`,"replays":`, 64)
+	r.LastReplayedAt = jr.readStringField(`,"lastReplayedAt":`)
+	r.Holder = jr.readStringField(`,"holder":`)
+	r.Probe = jr.readStringField(`,"probe":`)
+	r.SentKey = jr.readStringField(`,"sentKey":`)
+	r.CorrelationID = jr.readStringField(`,"correlationId":`)
+	r.Traceparent = jr.readStringField(`,"traceparent":`)
+	r.EffectID = jr.readStringField(`,"effectId":`)
+	r.RedriveUntil = jr.readStringField(`,"redriveUntil":`)
+	jr.bad = jr.bad || !jr.skipPrefix("}")
 }
 
-func (p *fastJSONReader) skipPrefix(prefix string) (found bool) {
-	p.rest, found = strings.CutPrefix(p.rest, prefix)
+func (jr *fastJSONReader) skipPrefix(prefix string) (found bool) {
+	jr.rest, found = strings.CutPrefix(jr.rest, prefix)
 	return found
 }
 
 // readStringField reads the string after name, if name comes next.
-func (p *fastJSONReader) readStringField(name string) string {
-	if !p.skipPrefix(name) {
+func (jr *fastJSONReader) readStringField(name string) string {
+	if !jr.skipPrefix(name) {
 		return ""
 	}
-	quoted := p.skipPrefix(`"`)
-	s := p.rest[:unescapedPrefixLength(p.rest)]
-	p.rest = p.rest[len(s):]
-	p.bad = p.bad || !quoted || !p.skipPrefix(`"`)
+	quoted := jr.skipPrefix(`"`)
+	s := jr.rest[:unescapedPrefixLength(jr.rest)]
+	jr.rest = jr.rest[len(s):]
+	jr.bad = jr.bad || !quoted || !jr.skipPrefix(`"`)
 	return s
 }
 
 // readNumberField reads the whole number after name, if name comes next.
-func (p *fastJSONReader) readNumberField(name string, bits int) uint64 {
-	if !p.skipPrefix(name) {
+func (jr *fastJSONReader) readNumberField(name string, bits int) uint64 {
+	if !jr.skipPrefix(name) {
 		return 0
 	}
-	n, err := strconv.ParseUint(string(p.readRawValue()), 10, bits)
-	p.bad = p.bad || err != nil
+	n, err := strconv.ParseUint(string(jr.readRawValue()), 10, bits)
+	jr.bad = jr.bad || err != nil
 	return n
 }
 
-func (p *fastJSONReader) readRawValue() []byte {
-	v := p.all[len(p.all)-len(p.rest):]
+func (jr *fastJSONReader) readRawValue() []byte {
+	v := jr.all[len(jr.all)-len(jr.rest):]
 	n := idem.PlainLength(v)
 	if n < 0 {
-		p.bad = true
+		jr.bad = true
 		return nil
 	}
-	p.rest = p.rest[n:]
+	jr.rest = jr.rest[n:]
 	return v[:n]
 }
 

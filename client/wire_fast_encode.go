@@ -28,55 +28,55 @@ func fastEncodeBody(v any) []byte {
 	return append(p.b, '}')
 }
 
-func (p *fastJSONWriter) writeReserve(w *idem.ReserveRequest) {
+func (jw *fastJSONWriter) writeReserve(w *idem.ReserveRequest) {
 	if w.Key == nil || *w.Key == "" || w.IdempotencyKey != nil || w.Fingerprint != nil || w.Request != nil || len(w.FormerKeys) > 0 {
 		return
 	}
-	p.b = make([]byte, 0, 176+len(*w.Key)+len(w.Operation)+len(w.Holder)+len(w.CredentialHash)+len(w.CorrelationID))
-	p.writeStringField(`{"key":"`, *w.Key)
-	p.writeStringField(`,"operation":"`, w.Operation)
-	p.writeStringField(`,"requestHash":"`, w.RequestHash)
-	p.writeStringField(`,"attemptId":"`, w.AttemptID)
-	p.writeStringField(`,"ttl":"`, w.TTL)
-	p.writeStringField(`,"lease":"`, w.Lease)
-	p.writeStringField(`,"wait":"`, w.Wait)
-	p.writeStringField(`,"holder":"`, w.Holder)
-	p.writeStringField(`,"credentialHash":"`, w.CredentialHash)
-	p.writeStringField(`,"correlationId":"`, w.CorrelationID)
-	p.writeNumberField(`,"callerEpoch":`, int64(w.CallerEpoch))
-	p.writeNumberField(`,"keyBornMs":`, w.KeyBornMs)
-	p.writeStringField(`,"probe":"`, w.Probe)
-	p.writeStringField(`,"redriveFor":"`, w.RedriveFor)
-	p.writeStringField(`,"sentKey":"`, w.SentKey)
+	jw.b = make([]byte, 0, 176+len(*w.Key)+len(w.Operation)+len(w.Holder)+len(w.CredentialHash)+len(w.CorrelationID))
+	jw.writeStringField(`{"key":"`, *w.Key)
+	jw.writeStringField(`,"operation":"`, w.Operation)
+	jw.writeStringField(`,"requestHash":"`, w.RequestHash)
+	jw.writeStringField(`,"attemptId":"`, w.AttemptID)
+	jw.writeStringField(`,"ttl":"`, w.TTL)
+	jw.writeStringField(`,"lease":"`, w.Lease)
+	jw.writeStringField(`,"wait":"`, w.Wait)
+	jw.writeStringField(`,"holder":"`, w.Holder)
+	jw.writeStringField(`,"credentialHash":"`, w.CredentialHash)
+	jw.writeStringField(`,"correlationId":"`, w.CorrelationID)
+	jw.writeNumberField(`,"callerEpoch":`, int64(w.CallerEpoch))
+	jw.writeNumberField(`,"keyBornMs":`, w.KeyBornMs)
+	jw.writeStringField(`,"probe":"`, w.Probe)
+	jw.writeStringField(`,"redriveFor":"`, w.RedriveFor)
+	jw.writeStringField(`,"sentKey":"`, w.SentKey)
 }
 
-func (p *fastJSONWriter) writeSettle(w *idem.SettleRequest) {
+func (jw *fastJSONWriter) writeSettle(w *idem.SettleRequest) {
 	if w.Key == nil || *w.Key == "" || w.IdempotencyKey != nil || w.Token == nil || w.ExpectedVersion != nil ||
 		w.ResponseOmitted || w.Unbound || w.Sure || w.AllAttempts || !idem.PlainCompact(w.Response) {
 		return
 	}
-	p.b = make([]byte, 0, 80+len(*w.Key)+len(w.Response))
-	p.writeStringField(`{"key":"`, *w.Key)
-	p.writeStringField(`,"token":"`, *w.Token)
-	p.b = append(append(p.b, `,"response":`...), w.Response...)
-	p.writeStringField(`,"errorCode":"`, w.ErrorCode)
-	p.writeStringField(`,"lease":"`, w.Lease)
-	p.writeStringField(`,"ttl":"`, w.TTL)
-	p.writeStringField(`,"reason":"`, w.Reason)
-	p.writeStringField(`,"verdict":"`, w.Verdict)
-	p.writeStringField(`,"actor":"`, w.Actor)
-	p.writeStringField(`,"correlationId":"`, w.CorrelationID)
+	jw.b = make([]byte, 0, 80+len(*w.Key)+len(w.Response))
+	jw.writeStringField(`{"key":"`, *w.Key)
+	jw.writeStringField(`,"token":"`, *w.Token)
+	jw.b = append(append(jw.b, `,"response":`...), w.Response...)
+	jw.writeStringField(`,"errorCode":"`, w.ErrorCode)
+	jw.writeStringField(`,"lease":"`, w.Lease)
+	jw.writeStringField(`,"ttl":"`, w.TTL)
+	jw.writeStringField(`,"reason":"`, w.Reason)
+	jw.writeStringField(`,"verdict":"`, w.Verdict)
+	jw.writeStringField(`,"actor":"`, w.Actor)
+	jw.writeStringField(`,"correlationId":"`, w.CorrelationID)
 }
 
-func (p *fastJSONWriter) writeStringField(name, s string) {
+func (jw *fastJSONWriter) writeStringField(name, s string) {
 	if s != "" {
-		p.bad = p.bad || unescapedPrefixLength(s) < len(s)
-		p.b = append(append(append(p.b, name...), s...), '"')
+		jw.bad = jw.bad || unescapedPrefixLength(s) < len(s)
+		jw.b = append(append(append(jw.b, name...), s...), '"')
 	}
 }
 
-func (p *fastJSONWriter) writeNumberField(name string, n int64) {
+func (jw *fastJSONWriter) writeNumberField(name string, n int64) {
 	if n != 0 {
-		p.b = strconv.AppendInt(append(p.b, name...), n, 10)
+		jw.b = strconv.AppendInt(append(jw.b, name...), n, 10)
 	}
 }

@@ -72,10 +72,10 @@ type snapshotDoesNotFitTracker struct {
 }
 
 // updateWarnings returns a warning from the time that a snapshot did not fit until the node has applied more.
-func (w *snapshotDoesNotFitTracker) updateWarnings(lackedSpace bool, index uint64) []idem.Warning {
-	w.stuck = lackedSpace || w.stuck && index == w.index
-	w.index = index
-	if !w.stuck {
+func (t *snapshotDoesNotFitTracker) updateWarnings(lackedSpace bool, index uint64) []idem.Warning {
+	t.stuck = lackedSpace || t.stuck && index == t.index
+	t.index = index
+	if !t.stuck {
 		return nil
 	}
 	return []idem.Warning{{

@@ -39,31 +39,31 @@ func newSweepThrottle(now time.Time) sweepThrottle {
 }
 
 // adaptToBacklog sizes the next sweep while a backlog remains. each is how long the state machine took for one record.
-func (p *sweepThrottle) adaptToBacklog(now time.Time, each time.Duration) {
-	if now.Sub(p.since) >= sweepSpeedUpAfter {
-		p.since = now
-		if p.pauseFactor > 1 {
-			p.pauseFactor /= 2
+func (t *sweepThrottle) adaptToBacklog(now time.Time, each time.Duration) {
+	if now.Sub(t.since) >= sweepSpeedUpAfter {
+		t.since = now
+		if t.pauseFactor > 1 {
+			t.pauseFactor /= 2
 		} else {
-			p.time *= 2
+			t.time *= 2
 		}
 	}
-	fits := float64(p.time) / float64(max(each, 1))
-	fits = (float64(p.limit) + min(fits, fsm.MaxSweep)) / 2 // average, because a single delayed sweep says little
-	p.limit = max(minSweepRecords, uint32(fits))
+	fits := float64(t.time) / float64(max(each, 1))
+	fits = (float64(t.limit) + min(fits, fsm.MaxSweep)) / 2 // average, because a single delayed sweep says little
+	t.limit = max(minSweepRecords, uint32(fits))
 }
 
 // slowDownForCallers goes back to the first pace, and returns how much longer to pause after a sweep
 // of this duration.
-func (p *sweepThrottle) slowDownForCallers(now time.Time, took time.Duration) time.Duration {
-	p.time, p.pauseFactor, p.since = sweepTargetDuration, sweepPauseFactor, now
-	return (sweepBusyPauseFactor - 1) * p.pauseFactor * took
+func (t *sweepThrottle) slowDownForCallers(now time.Time, took time.Duration) time.Duration {
+	t.time, t.pauseFactor, t.since = sweepTargetDuration, sweepPauseFactor, now
+	return (sweepBusyPauseFactor - 1) * t.pauseFactor * took
 }
 
 // nextSweepSize returns the limit of the next sweep, which is large enough for the records written
 // since the last, up to fsm.MaxSweep.
-func (p *sweepThrottle) nextSweepSize(writes uint64) uint32 {
-	return max(p.limit, uint32(min(writes, fsm.MaxSweep)))
+func (t *sweepThrottle) nextSweepSize(writes uint64) uint32 {
+	return max(t.limit, uint32(min(writes, fsm.MaxSweep)))
 }
 
 // maxRecordsCreatedBy returns how many records the commands can make: one each, except for

@@ -20,10 +20,10 @@ import (
 // atomicValue holds the latest value from one source. It is zero until the first set.
 type atomicValue[T any] struct{ last atomic.Pointer[T] }
 
-func (p *atomicValue[T]) set(value T) { p.last.Store(&value) }
+func (v *atomicValue[T]) set(value T) { v.last.Store(&value) }
 
-func (p *atomicValue[T]) get() (value T) {
-	if last := p.last.Load(); last != nil {
+func (v *atomicValue[T]) get() (value T) {
+	if last := v.last.Load(); last != nil {
 		value = *last
 	}
 	return value

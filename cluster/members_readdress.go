@@ -104,13 +104,13 @@ func (n *Node) readdressedStores(logs raft.LogStore) (raft.LogStore, raft.Snapsh
 }
 
 // applyToConfiguration returns the configuration of a log index with the new addresses.
-func (r addressOverrides) applyToConfiguration(index uint64, c raft.Configuration) raft.Configuration {
-	if index > r.UpTo {
+func (o addressOverrides) applyToConfiguration(index uint64, c raft.Configuration) raft.Configuration {
+	if index > o.UpTo {
 		return c
 	}
 	c = c.Clone()
 	for i, s := range c.Servers {
-		if address, listed := r.Addresses[string(s.ID)]; listed {
+		if address, listed := o.Addresses[string(s.ID)]; listed {
 			c.Servers[i].Address = raft.ServerAddress(address)
 		}
 	}
@@ -123,10 +123,10 @@ type readdressedLog struct {
 }
 
 // GetLog implements raft.LogStore.
-func (s readdressedLog) GetLog(index uint64, l *raft.Log) error {
-	err := s.LogStore.GetLog(index, l)
+func (r readdressedLog) GetLog(index uint64, l *raft.Log) error {
+	err := r.LogStore.GetLog(index, l)
 	if err == nil && l.Type == raft.LogConfiguration {
-		l.Data = raft.EncodeConfiguration(s.applyToConfiguration(index, raft.DecodeConfiguration(l.Data)))
+		l.Data = raft.EncodeConfiguration(r.applyToConfiguration(index, raft.DecodeConfiguration(l.Data)))
 	}
 	return err
 }

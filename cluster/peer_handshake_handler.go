@@ -91,21 +91,21 @@ type nodeAsTransportHost struct {
 	node *Node
 }
 
-func (o nodeAsTransportHost) Refuses(id string) string {
-	c := o.node.facts.findings.get().Dropped
+func (h nodeAsTransportHost) Refuses(id string) string {
+	c := h.node.facts.findings.get().Dropped
 	if c == nil || c.Leader != id {
 		return ""
 	}
 	return id + " was dropped as leader: " + c.Why
 }
 
-func (o nodeAsTransportHost) LeadsAt(term uint64, id raft.ServerID, address raft.ServerAddress) bool {
-	r := o.node.raft.Load()
+func (h nodeAsTransportHost) LeadsAt(term uint64, id raft.ServerID, address raft.ServerAddress) bool {
+	r := h.node.raft.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&
-		slices.ContainsFunc(o.node.raftServers(), func(s raft.Server) bool { return s.ID == id && s.Address == address })
+		slices.ContainsFunc(h.node.raftServers(), func(s raft.Server) bool { return s.ID == id && s.Address == address })
 }
 
-func (o nodeAsTransportHost) DiskStalls() bool { return o.node.store.Stalls.Load() > 0 }
+func (h nodeAsTransportHost) DiskStalls() bool { return h.node.store.Stalls.Load() > 0 }
 
 // transportConfig returns the settings of the port between nodes.
 func (c Config) transportConfig() transport.Config {

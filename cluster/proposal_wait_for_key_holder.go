@@ -180,9 +180,9 @@ func (w *inFlightKeyWaiters) wakeAll() {
 	}
 }
 
-func (p *inFlightKeyWaiter) signal() {
+func (w *inFlightKeyWaiter) signal() {
 	select {
-	case p.C <- struct{}{}:
+	case w.C <- struct{}{}:
 	default:
 	}
 }

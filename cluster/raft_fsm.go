@@ -89,47 +89,47 @@ type applyResult struct {
 
 // Apply applies one entry. A damaged or unknown entry halts the node: it is never
 // skipped, and nothing after it is applied.
-func (a *raftFSM) Apply(l *raft.Log) any {
-	if a.halted.Load() {
+func (rf *raftFSM) Apply(l *raft.Log) any {
+	if rf.halted.Load() {
 		return errHalted
 	}
-	e, unreadable := a.decodeEntry(l)
+	e, unreadable := rf.decodeEntry(l)
 	if unreadable != nil {
-		a.haltOnce(unreadable)
+		rf.haltOnce(unreadable)
 		return errHalted
 	}
 	began := time.Now()
 	e.LeaseTimeUs = leaseTimeOfEntry(e, l.Term)
-	a.prefetchRecordsForEntry(l.Index, e)
-	a.mu.Lock()
+	rf.prefetchRecordsForEntry(l.Index, e)
+	rf.mu.Lock()
 	// The state may already include this entry: after a start raft replays its log,
 	// and a snapshot may be newer than its index.
-	if l.Index <= a.machine.Index() {
-		a.mu.Unlock()
-		a.applied.advanceAndWakeWaiters(l.Index)
+	if l.Index <= rf.machine.Index() {
+		rf.mu.Unlock()
+		rf.applied.advanceAndWakeWaiters(l.Index)
 		return applyResult{}
 	}
-	results := a.machine.ApplyWithin(l.Index, e, maxDecisionBytes)
-	a.appliedIndex.Store(l.Index)
-	now := a.machine.Moment()
-	at, ours, theirs, diverged := a.machine.Diverged()
-	hash := a.machine.StateHash()
-	level := a.machine.Level()
-	a.credentials.Store(a.machine.Credentials())
-	a.encryptionKey.Store(a.machine.CurrentEncryptionKey())
-	a.mu.Unlock()
-	a.withReadLock(func(m *fsm.Machine) { a.events.Applied(m, l.Index, e, results) })
-	a.recordApplyDuration(e, results, time.Since(began))
-	a.setFeatureLevel(level)
-	if a.onApplied != nil {
-		a.onApplied(l.Index, hash)
+	results := rf.machine.ApplyWithin(l.Index, e, maxDecisionBytes)
+	rf.appliedIndex.Store(l.Index)
+	now := rf.machine.Moment()
+	at, ours, theirs, diverged := rf.machine.Diverged()
+	hash := rf.machine.StateHash()
+	level := rf.machine.Level()
+	rf.credentials.Store(rf.machine.Credentials())
+	rf.encryptionKey.Store(rf.machine.CurrentEncryptionKey())
+	rf.mu.Unlock()
+	rf.withReadLock(func(m *fsm.Machine) { rf.events.Applied(m, l.Index, e, results) })
+	rf.recordApplyDuration(e, results, time.Since(began))
+	rf.setFeatureLevel(level)
+	if rf.onApplied != nil {
+		rf.onApplied(l.Index, hash)
 	}
-	if diverged && !a.recovering {
-		a.haltOnce(storage.Haltf("the state of this node differs from the leader's at index %d (%016x, the leader has %016x): %s", at, ours, theirs, storage.SeeDamaged))
+	if diverged && !rf.recovering {
+		rf.haltOnce(storage.Haltf("the state of this node differs from the leader's at index %d (%016x, the leader has %016x): %s", at, ours, theirs, storage.SeeDamaged))
 		return errHalted
 	}
-	a.leases.anchorAtAppliedEntry(l.Term, now.Lease)
-	a.onLive(now.Time)
+	rf.leases.anchorAtAppliedEntry(l.Term, now.Lease)
+	rf.onLive(now.Time)
 	members := false
 	for i, c := range e.Commands {
 		switch c.Op {
@@ -137,20 +137,20 @@ func (a *raftFSM) Apply(l *raft.Log) any {
 			members = true
 		}
 		if r := &results[i]; r.Changed && r.Record != nil {
-			a.waiters.wake(r.Record.Namespace, r.Record.Key)
-			a.load.changes.Add(1)
+			rf.waiters.wake(r.Record.Namespace, r.Record.Key)
+			rf.load.changes.Add(1)
 		}
 	}
 	if members {
-		a.onMember()
+		rf.onMember()
 	}
-	a.applied.advanceAndWakeWaiters(l.Index)
+	rf.applied.advanceAndWakeWaiters(l.Index)
 	return applyResult{now, results}
 }
 
 // decodeEntry reads an entry, or returns why this version must halt.
-func (a *raftFSM) decodeEntry(l *raft.Log) (*fsm.Entry, *HaltError) {
-	e, err := a.decoder.Decode(l.Data)
+func (rf *raftFSM) decodeEntry(l *raft.Log) (*fsm.Entry, *HaltError) {
+	e, err := rf.decoder.Decode(l.Data)
 	switch {
 	case errors.Is(err, fsm.ErrUnknownFormat):
 		return nil, newUnsupportedEntryHalt(l.Index, err)
@@ -158,27 +158,27 @@ func (a *raftFSM) decodeEntry(l *raft.Log) (*fsm.Entry, *HaltError) {
 		return nil, storage.Haltf("log entry %d of %d bytes cannot be applied: %w. This node must not skip it: %s", l.Index, len(l.Data), err, storage.SeeDamaged)
 	}
 	for _, c := range e.Commands {
-		if c.Level > a.knownLevel {
-			return nil, newUnsupportedEntryHalt(l.Index, fmt.Errorf("it raises the feature level to %d, and this version knows %d", c.Level, a.knownLevel))
+		if c.Level > rf.knownLevel {
+			return nil, newUnsupportedEntryHalt(l.Index, fmt.Errorf("it raises the feature level to %d, and this version knows %d", c.Level, rf.knownLevel))
 		}
 	}
 	return e, nil
 }
 
-func (a *raftFSM) setFeatureLevel(level uint32) {
-	if a.level.Load() != level {
-		a.onLevel(level)
-		a.level.Store(level)
+func (rf *raftFSM) setFeatureLevel(level uint32) {
+	if rf.level.Load() != level {
+		rf.onLevel(level)
+		rf.level.Store(level)
 	}
 }
 
 // recordApplyDuration measures how long an entry took, and how long its sweep took for each
 // record. Removing a record costs about as much as deciding another command.
-func (a *raftFSM) recordApplyDuration(e *fsm.Entry, results []fsm.Result, took time.Duration) {
-	h := a.otherDurations
+func (rf *raftFSM) recordApplyDuration(e *fsm.Entry, results []fsm.Result, took time.Duration) {
+	h := rf.otherDurations
 	if i := slices.IndexFunc(e.Commands, func(c *fsm.Command) bool { return c.GetOp() == fsmpb.Op_OP_SWEEP }); i >= 0 {
-		h = a.sweepDurations
-		a.sweepTimePerRecord.Store(int64(took) / int64(len(results)+results[i].Swept()))
+		h = rf.sweepDurations
+		rf.sweepTimePerRecord.Store(int64(took) / int64(len(results)+results[i].Swept()))
 	}
 	if h != nil {
 		h.Observe(took.Seconds())
@@ -189,82 +189,82 @@ func (a *raftFSM) recordApplyDuration(e *fsm.Entry, results []fsm.Result, took t
 // right after a membership change fails (cluster/DESIGN.md, trap R9). The
 // machine takes the index of the change, because a start refuses a state that is
 // older than its snapshot.
-func (a *raftFSM) StoreConfiguration(index uint64, c raft.Configuration) {
-	a.mu.Lock()
-	if index > a.machine.Index() && !a.halted.Load() {
-		a.machine.Apply(index, &fsm.Entry{})
-		a.appliedIndex.Store(index)
+func (rf *raftFSM) StoreConfiguration(index uint64, c raft.Configuration) {
+	rf.mu.Lock()
+	if index > rf.machine.Index() && !rf.halted.Load() {
+		rf.machine.Apply(index, &fsm.Entry{})
+		rf.appliedIndex.Store(index)
 	}
-	a.mu.Unlock()
-	a.onConfig(c)
+	rf.mu.Unlock()
+	rf.onConfig(c)
 }
 
 // Snapshot implements raft.FSM. The state is already in the engine.
-func (a *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
-	if a.halted.Load() {
+func (rf *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
+	if rf.halted.Load() {
 		return nil, errHalted
 	}
-	return a.states.Snapshot(), nil
+	return rf.states.Snapshot(), nil
 }
 
 // Restore replaces the state machine by the one in r, completely or not at all.
-func (a *raftFSM) Restore(r io.ReadCloser) error {
+func (rf *raftFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	if a.halted.Load() {
+	if rf.halted.Load() {
 		return errHalted
 	}
-	err := a.states.Install(r, a.replaceStateMachine)
+	err := rf.states.Install(r, rf.replaceStateMachine)
 	if err != nil {
 		return fmt.Errorf("snapshot refused: %w", err)
 	}
-	if halt := a.onInstall(); halt != nil {
-		a.haltOnce(halt)
-		<-a.closing // raft must not go on with this log
+	if halt := rf.onInstall(); halt != nil {
+		rf.haltOnce(halt)
+		<-rf.closing // raft must not go on with this log
 		return errHalted
 	}
-	a.onMember()
-	a.waiters.wakeAll()
+	rf.onMember()
+	rf.waiters.wakeAll()
 	return nil
 }
 
 // replaceStateMachine switches to another state machine.
-func (a *raftFSM) replaceStateMachine(m *fsm.Machine) {
-	a.mu.Lock()
-	a.machine = m
-	a.appliedIndex.Store(m.Index())
-	a.credentials.Store(m.Credentials())
-	a.generation.Store(m.Generation())
-	a.encryptionKey.Store(m.CurrentEncryptionKey())
-	a.mu.Unlock()
-	a.setFeatureLevel(m.Level())
-	a.leases.anchorAtSnapshot(m.Moment().Lease)
-	a.events.Begin(m.Index())
-	a.applied.advanceAndWakeWaiters(m.Index())
+func (rf *raftFSM) replaceStateMachine(m *fsm.Machine) {
+	rf.mu.Lock()
+	rf.machine = m
+	rf.appliedIndex.Store(m.Index())
+	rf.credentials.Store(m.Credentials())
+	rf.generation.Store(m.Generation())
+	rf.encryptionKey.Store(m.CurrentEncryptionKey())
+	rf.mu.Unlock()
+	rf.setFeatureLevel(m.Level())
+	rf.leases.anchorAtSnapshot(m.Moment().Lease)
+	rf.events.Begin(m.Index())
+	rf.applied.advanceAndWakeWaiters(m.Index())
 }
 
 // frozenView returns a frozen view of the state, for long reads that Apply cannot wait
 // for.
-func (a *raftFSM) frozenView() *fsm.View {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.machine.View()
+func (rf *raftFSM) frozenView() *fsm.View {
+	rf.mu.Lock()
+	defer rf.mu.Unlock()
+	return rf.machine.View()
 }
 
 // withReadLock runs f under the read lock.
-func (a *raftFSM) withReadLock(f func(m *fsm.Machine)) {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	f(a.machine)
+func (rf *raftFSM) withReadLock(f func(m *fsm.Machine)) {
+	rf.mu.RLock()
+	defer rf.mu.RUnlock()
+	f(rf.machine)
 }
 
-func (a *raftFSM) lastAppliedTime() (t fsm.Moment) {
-	a.withReadLock(func(m *fsm.Machine) { t = m.Moment() })
+func (rf *raftFSM) lastAppliedTime() (t fsm.Moment) {
+	rf.withReadLock(func(m *fsm.Machine) { t = m.Moment() })
 	return t
 }
 
-func (a *raftFSM) haltOnce(e *HaltError) {
-	if !a.halted.Swap(true) {
-		a.halt(e)
+func (rf *raftFSM) haltOnce(e *HaltError) {
+	if !rf.halted.Swap(true) {
+		rf.halt(e)
 	}
 }
 
@@ -314,4 +314,4 @@ func (w *appliedIndexWaiter) wait(done <-chan struct{}, index uint64) bool {
 
 // lastAppliedIndex returns the machine's index without its lock, so that callers may hold that
 // lock. Taking a read lock twice deadlocks if a writer waits in between.
-func (a *raftFSM) lastAppliedIndex() uint64 { return a.appliedIndex.Load() }
+func (rf *raftFSM) lastAppliedIndex() uint64 { return rf.appliedIndex.Load() }

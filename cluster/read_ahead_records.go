@@ -37,11 +37,11 @@ func (n *Node) prefetchRecordsForCommands(cmds []*fsm.Command, responseBytes int
 
 // prefetchRecordsForEntry reads ahead for the entry that is applied next. Later entries wait for that,
 // but only for a fraction of the reads, and replays and queries go on.
-func (a *raftFSM) prefetchRecordsForEntry(index uint64, e *fsm.Entry) {
-	if index <= a.lastAppliedIndex() {
+func (rf *raftFSM) prefetchRecordsForEntry(index uint64, e *fsm.Entry) {
+	if index <= rf.lastAppliedIndex() {
 		return
 	}
 	var reads []fsm.ColdRead
-	a.withReadLock(func(m *fsm.Machine) { reads = m.ColdReadsOfEntry(e, maxDecisionBytes) })
-	a.states.ReadAheadOfEntry(reads)
+	rf.withReadLock(func(m *fsm.Machine) { reads = m.ColdReadsOfEntry(e, maxDecisionBytes) })
+	rf.states.ReadAheadOfEntry(reads)
 }

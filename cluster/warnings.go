@@ -30,12 +30,12 @@ func (n *Node) SetWarnings(source string, warnings ...idem.Warning) {
 }
 
 // toProto returns the warnings for a pong.
-func (b *warningRegistry) toProto() []*peerpb.Warning {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (r *warningRegistry) toProto() []*peerpb.Warning {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	var all []*peerpb.Warning
-	for _, source := range slices.Sorted(maps.Keys(b.bySource)) {
-		for _, w := range b.bySource[source] {
+	for _, source := range slices.Sorted(maps.Keys(r.bySource)) {
+		for _, w := range r.bySource[source] {
 			all = append(all, &peerpb.Warning{Kind: w.Kind, Summary: toValidUTF8(w.Summary), Detail: toValidUTF8(w.Detail), Remedy: toValidUTF8(w.Remedy)})
 		}
 	}

@@ -24,15 +24,15 @@ type writeLoadMeter struct {
 	busy      bool
 }
 
-func (b *writeLoadMeter) isWriteRateHigh(now time.Time) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if passed := now.Sub(b.checkedAt); passed >= busyWindow {
-		changes := b.changes.Load()
-		b.busy = float64(changes-b.counted) >= busyChangesPerSecond*passed.Seconds()
-		b.checkedAt, b.counted = now, changes
+func (m *writeLoadMeter) isWriteRateHigh(now time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if passed := now.Sub(m.checkedAt); passed >= busyWindow {
+		changes := m.changes.Load()
+		m.busy = float64(changes-m.counted) >= busyChangesPerSecond*passed.Seconds()
+		m.checkedAt, m.counted = now, changes
 	}
-	return b.busy
+	return m.busy
 }
 
 // Busy reports whether callers change so many records that other work must leave them time:

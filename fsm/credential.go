@@ -71,17 +71,17 @@ type credentialWithExpiry struct {
 
 // BySecret returns the credential whose token has this SHA-256, or nil. ends is
 // when that token expires; 0: never.
-func (s *Credentials) BySecret(sum [sha256.Size]byte) (c *Credential, ends Time) {
-	if s == nil {
+func (cs *Credentials) BySecret(sum [sha256.Size]byte) (c *Credential, ends Time) {
+	if cs == nil {
 		return nil, 0
 	}
-	found := s.bySecret[sum]
+	found := cs.bySecret[sum]
 	return found.credential, found.ends
 }
 
 // ByName returns the credential with that name, or nil.
-func (s *Credentials) ByName(name string) *Credential {
-	list := s.List()
+func (cs *Credentials) ByName(name string) *Credential {
+	list := cs.List()
 	i, ok := slices.BinarySearchFunc(list, name, func(c *Credential, name string) int { return strings.Compare(c.Name, name) })
 	if !ok {
 		return nil
@@ -91,17 +91,17 @@ func (s *Credentials) ByName(name string) *Credential {
 
 // List returns all credentials, by name. The list is shared and must not be
 // changed.
-func (s *Credentials) List() []*Credential {
-	if s == nil {
+func (cs *Credentials) List() []*Credential {
+	if cs == nil {
 		return nil
 	}
-	return s.list
+	return cs.list
 }
 
 // HasAdmin reports whether a credential may do everything. Once there is one, there
 // always is: the last one cannot be removed.
-func (s *Credentials) HasAdmin() bool {
-	return slices.ContainsFunc(s.List(), func(c *Credential) bool { return c.May(RoleAdmin, AllNamespaces) })
+func (cs *Credentials) HasAdmin() bool {
+	return slices.ContainsFunc(cs.List(), func(c *Credential) bool { return c.May(RoleAdmin, AllNamespaces) })
 }
 
 // Credentials returns the credentials as of the last applied entry.

@@ -10,8 +10,8 @@ import (
 // outcomeCounts counts the outcomes whose ttl ends in one minute, or in several.
 type outcomeCounts struct{ committed, failed int64 }
 
-func (e outcomeCounts) plus(o outcomeCounts) outcomeCounts {
-	return outcomeCounts{e.committed + o.committed, e.failed + o.failed}
+func (c outcomeCounts) plus(o outcomeCounts) outcomeCounts {
+	return outcomeCounts{c.committed + o.committed, c.failed + o.failed}
 }
 
 // outcomeCountsByExpiry counts the outcomes of a namespace by the minute in which their ttl ends. The
@@ -30,27 +30,27 @@ type outcomeCountsOfMinute struct {
 	committed, failed uint32
 }
 
-func (e outcomeCountsOfMinute) toOutcomeCounts() outcomeCounts {
-	return outcomeCounts{int64(e.committed), int64(e.failed)}
+func (c outcomeCountsOfMinute) toOutcomeCounts() outcomeCounts {
+	return outcomeCounts{int64(c.committed), int64(c.failed)}
 }
 
 // add counts an outcome n times.
-func (x *outcomeCountsByExpiry) add(expires Time, status Status, n int64) {
-	if x.added == nil {
-		x.added = map[int64]outcomeCounts{}
+func (c *outcomeCountsByExpiry) add(expires Time, status Status, n int64) {
+	if c.added == nil {
+		c.added = map[int64]outcomeCounts{}
 	}
 	change := outcomeCounts{failed: n}
 	if status == Committed {
 		change = outcomeCounts{committed: n}
 	}
 	at := int64(expires / minute)
-	x.added[at] = x.added[at].plus(change)
+	c.added[at] = c.added[at].plus(change)
 }
 
 // countExpiredBy returns the outcomes of the minutes that are over at now.
-func (x *outcomeCountsByExpiry) countExpiredBy(now Time) outcomeCounts {
-	sum := x.past
-	for _, e := range x.coming {
+func (c *outcomeCountsByExpiry) countExpiredBy(now Time) outcomeCounts {
+	sum := c.past
+	for _, e := range c.coming {
 		if e.minute >= int64(now/minute) {
 			break
 		}
@@ -61,18 +61,18 @@ func (x *outcomeCountsByExpiry) countExpiredBy(now Time) outcomeCounts {
 
 // save stores the minutes that have changed. It reads the engine for those that are past,
 // so it must be called only once before the engine has its changes.
-func (x *outcomeCountsByExpiry) save(s *recordStore, namespace string, now Time) {
-	for _, at := range slices.Sorted(maps.Keys(x.added)) {
-		change := x.added[at]
+func (c *outcomeCountsByExpiry) save(s *recordStore, namespace string, now Time) {
+	for _, at := range slices.Sorted(maps.Keys(c.added)) {
+		change := c.added[at]
 		if change == (outcomeCounts{}) {
 			continue
 		}
 		key := timeIndexID{kindExpiring, namespace}.keyAtTime(at)
 		var e outcomeCounts
-		if at < x.before {
+		if at < c.before {
 			e = readOutcomeCounts(s.engine, key)
 		}
-		e = e.plus(x.addToMinute(at, change))
+		e = e.plus(c.addToMinute(at, change))
 		if e == (outcomeCounts{}) {
 			s.bufferEngineChange(key, nil)
 		} else {
@@ -80,49 +80,49 @@ func (x *outcomeCountsByExpiry) save(s *recordStore, namespace string, now Time)
 		}
 	}
 	const few = 8
-	if len(x.added) > few {
-		x.added = nil // a map keeps its size
+	if len(c.added) > few {
+		c.added = nil // a map keeps its size
 	}
-	clear(x.added)
-	x.foldPastMinutes(now)
+	clear(c.added)
+	c.foldPastMinutes(now)
 }
 
 // addToMinute adds a change to the counts in memory. It returns the new count of a coming minute,
 // and the change itself for a past one.
-func (x *outcomeCountsByExpiry) addToMinute(at int64, change outcomeCounts) outcomeCounts {
-	if at < x.before {
-		x.past = x.past.plus(change)
+func (c *outcomeCountsByExpiry) addToMinute(at int64, change outcomeCounts) outcomeCounts {
+	if at < c.before {
+		c.past = c.past.plus(change)
 		return change
 	}
-	i, found := slices.BinarySearchFunc(x.coming, at, func(e outcomeCountsOfMinute, at int64) int { return cmp.Compare(e.minute, at) })
+	i, found := slices.BinarySearchFunc(c.coming, at, func(e outcomeCountsOfMinute, at int64) int { return cmp.Compare(e.minute, at) })
 	if !found {
-		x.coming = slices.Insert(x.coming, i, outcomeCountsOfMinute{minute: at})
+		c.coming = slices.Insert(c.coming, i, outcomeCountsOfMinute{minute: at})
 	}
-	e := x.coming[i].toOutcomeCounts().plus(change)
-	x.coming[i] = outcomeCountsOfMinute{at, uint32(e.committed), uint32(e.failed)}
+	e := c.coming[i].toOutcomeCounts().plus(change)
+	c.coming[i] = outcomeCountsOfMinute{at, uint32(e.committed), uint32(e.failed)}
 	if e == (outcomeCounts{}) {
-		x.coming = slices.Delete(x.coming, i, i+1)
+		c.coming = slices.Delete(c.coming, i, i+1)
 	}
 	return e
 }
 
 // foldPastMinutes moves the minutes that are over at now into the sum.
-func (x *outcomeCountsByExpiry) foldPastMinutes(now Time) {
-	x.past = x.countExpiredBy(now)
-	x.before = max(x.before, int64(now/minute))
+func (c *outcomeCountsByExpiry) foldPastMinutes(now Time) {
+	c.past = c.countExpiredBy(now)
+	c.before = max(c.before, int64(now/minute))
 	over := 0
-	for over < len(x.coming) && x.coming[over].minute < x.before {
+	for over < len(c.coming) && c.coming[over].minute < c.before {
 		over++
 	}
 	if over > 0 {
-		x.coming = slices.Clone(x.coming[over:])
+		c.coming = slices.Clone(c.coming[over:])
 	}
 }
 
 // loadMinute takes the stored count of a minute.
-func (x *outcomeCountsByExpiry) loadMinute(at int64, value []byte, now Time) {
-	x.before = int64(now / minute)
-	x.addToMinute(at, decodeOutcomeCounts(value))
+func (c *outcomeCountsByExpiry) loadMinute(at int64, value []byte, now Time) {
+	c.before = int64(now / minute)
+	c.addToMinute(at, decodeOutcomeCounts(value))
 }
 
 func decodeOutcomeCounts(value []byte) outcomeCounts {

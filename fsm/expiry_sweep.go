@@ -197,21 +197,21 @@ func newRemovalEntry(r *Record, hash uint64) removalIndexEntry {
 	}
 }
 
-func (x *removalIndexEntry) appendEncoded(b []byte) []byte {
-	b = binary.LittleEndian.AppendUint64(b, x.hash)
-	flags := uint64(x.status) << 2
-	if x.rerun {
+func (e *removalIndexEntry) appendEncoded(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(b, e.hash)
+	flags := uint64(e.status) << 2
+	if e.rerun {
 		flags |= 1
 	}
-	if x.fingerprint {
+	if e.fingerprint {
 		flags |= 2
 	}
 	b = binary.AppendUvarint(b, flags)
-	b = binary.AppendUvarint(b, uint64(x.size))
-	b = binary.AppendVarint(b, int64(x.created))
-	b = binary.AppendVarint(b, int64(x.expires-x.created))
-	b = binary.AppendVarint(b, int64(x.keyBorn))
-	return binary.AppendUvarint(b, uint64(x.epoch))
+	b = binary.AppendUvarint(b, uint64(e.size))
+	b = binary.AppendVarint(b, int64(e.created))
+	b = binary.AppendVarint(b, int64(e.expires-e.created))
+	b = binary.AppendVarint(b, int64(e.keyBorn))
+	return binary.AppendUvarint(b, uint64(e.epoch))
 }
 
 func decodeRemovalEntry(b []byte) removalIndexEntry {

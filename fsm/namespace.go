@@ -242,52 +242,52 @@ func newNamespaceState(ns *Namespace) *namespaceWithCounts {
 	return &namespaceWithCounts{ns: ns, epochs: map[uint32]int64{}}
 }
 
-func (sp *namespaceWithCounts) addToCounts(x *removalIndexEntry, n int64) {
-	sp.sum += uint64(n) * x.hash
-	sp.records += n
-	sp.bytes += n * x.size
-	sp.count[x.status] += n
-	if sp.epochs[x.epoch] += n; sp.epochs[x.epoch] == 0 {
-		delete(sp.epochs, x.epoch)
+func (ns *namespaceWithCounts) addToCounts(x *removalIndexEntry, n int64) {
+	ns.sum += uint64(n) * x.hash
+	ns.records += n
+	ns.bytes += n * x.size
+	ns.count[x.status] += n
+	if ns.epochs[x.epoch] += n; ns.epochs[x.epoch] == 0 {
+		delete(ns.epochs, x.epoch)
 	}
 	expires := x.expires
 	if x.kept {
-		sp.count[keptCount] += n
+		ns.count[keptCount] += n
 		expires = 0 // all in one count, because a count for each minute would stay for ever too
 	}
 	if isCommittedOrFailed(x.status) {
-		sp.expiries.add(expires, x.status, n)
+		ns.expiries.add(expires, x.status, n)
 	}
 }
 
 // saveCounts stores the counts that an entry has changed.
-func (sp *namespaceWithCounts) saveCounts(s *recordStore, now Time) {
-	name := sp.ns.Name
-	b := binary.LittleEndian.AppendUint64(nil, sp.sum)
-	b = binary.AppendVarint(b, sp.records)
-	b = binary.AppendVarint(b, sp.bytes)
-	for _, n := range sp.count {
+func (ns *namespaceWithCounts) saveCounts(s *recordStore, now Time) {
+	name := ns.ns.Name
+	b := binary.LittleEndian.AppendUint64(nil, ns.sum)
+	b = binary.AppendVarint(b, ns.records)
+	b = binary.AppendVarint(b, ns.bytes)
+	for _, n := range ns.count {
 		b = binary.AppendVarint(b, n)
 	}
-	for epoch, n := range sp.epochs {
+	for epoch, n := range ns.epochs {
 		b = binary.AppendVarint(binary.AppendUvarint(b, uint64(epoch)), n)
 	}
 	s.bufferEngineChange(append([]byte{kindNamespaceCounts}, name...), b)
-	sp.expiries.save(s, name, now)
-	sp.dirty = false
+	ns.expiries.save(s, name, now)
+	ns.dirty = false
 }
 
 // loadCounts parses the counts that saveCounts has stored.
-func (sp *namespaceWithCounts) loadCounts(b []byte) {
-	sp.sum = binary.LittleEndian.Uint64(b)
+func (ns *namespaceWithCounts) loadCounts(b []byte) {
+	ns.sum = binary.LittleEndian.Uint64(b)
 	d := recordUnpacker{b[8:]}
-	sp.records, sp.bytes = d.int(), d.int()
-	for i := range sp.count {
-		sp.count[i] = d.int()
+	ns.records, ns.bytes = d.int(), d.int()
+	for i := range ns.count {
+		ns.count[i] = d.int()
 	}
 	for len(d.b) > 0 {
 		epoch := uint32(d.uint())
-		sp.epochs[epoch] = d.int()
+		ns.epochs[epoch] = d.int()
 	}
 }
 

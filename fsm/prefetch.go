@@ -252,30 +252,30 @@ type recordPrefetcher struct {
 	responses *atomic.Int64 // bytes that may still be read; nil: no response is needed
 }
 
-func (c recordPrefetcher) newRecordRead(namespace, key string) ColdRead {
+func (p recordPrefetcher) newRecordRead(namespace, key string) ColdRead {
 	return func(src Source) []ColdRead {
 		id := appendRecordID(nil, namespace, key)
-		b, ok := getPackedRecord(src, id, c.misses == nil)
+		b, ok := getPackedRecord(src, id, p.misses == nil)
 		if !ok {
-			if c.misses != nil {
-				c.misses.add(id)
+			if p.misses != nil {
+				p.misses.add(id)
 			}
 			return nil
 		}
-		c.found.Add(1)
+		p.found.Add(1)
 		r := unpackRecord(b, namespace, key)
 		if r.Fingerprint != "" {
 			src.Get(appendRecordID([]byte{kindFingerprint}, namespace, r.Fingerprint), nil)
 		}
-		return c.newResponseReads(r)
+		return p.newResponseReads(r)
 	}
 }
 
-func (c recordPrefetcher) newResponseReads(r *Record) []ColdRead {
-	if c.responses == nil || !r.LacksResponse(c.now) {
+func (p recordPrefetcher) newResponseReads(r *Record) []ColdRead {
+	if p.responses == nil || !r.LacksResponse(p.now) {
 		return nil
 	}
-	if r.ResponseSize > smallResponse && c.responses.Add(-r.ResponseSize) < 0 {
+	if r.ResponseSize > smallResponse && p.responses.Add(-r.ResponseSize) < 0 {
 		return nil
 	}
 	return []ColdRead{func(src Source) []ColdRead {
@@ -287,17 +287,17 @@ func (c recordPrefetcher) newResponseReads(r *Record) []ColdRead {
 // newRemovalIndexRead returns the read of what is due in the removal index. A sweep also needs
 // the counts of the minutes in which the outcomes ended, the records that a fingerprint may
 // point to, and those that it keeps without a prepared form.
-func (c recordPrefetcher) newRemovalIndexRead(span Span, policy *Policy, left *atomic.Int64) ColdRead {
+func (p recordPrefetcher) newRemovalIndexRead(span Span, policy *Policy, left *atomic.Int64) ColdRead {
 	return func(src Source) (next []ColdRead) {
 		var last Time
 		src.Scan(span, func(indexKey, value []byte) bool {
 			namespace, due, key := splitTimeIndexKey(indexKey)
-			if Time(due) > c.now {
+			if Time(due) > p.now {
 				return false
 			}
 			x, prepared := decodeRemovalAndKeptRecord(value)
 			if x.fingerprint || policy.keepsStatusForever(x.status) && len(prepared) == 0 {
-				next = append(next, c.newRecordRead(namespace, string(key)))
+				next = append(next, p.newRecordRead(namespace, string(key)))
 			}
 			if at := x.expires / minute; at != last && isCommittedOrFailed(x.status) {
 				last = at

@@ -32,8 +32,8 @@ const (
 const statusKept = flagStatus
 
 // isKeptForever reports whether the record is kept for ever.
-func (b packedRecord) isKeptForever() bool {
-	return binary.LittleEndian.Uint16(b)&flagStatus == statusKept
+func (r packedRecord) isKeptForever() bool {
+	return binary.LittleEndian.Uint16(r)&flagStatus == statusKept
 }
 
 // retainedUntilDeltaBase returns what the RetainedUntil of r is stored as a difference to.
@@ -268,26 +268,26 @@ func unpackRecordInto(r *Record, b packedRecord, namespace, key string) {
 	}
 }
 
-func (d *recordUnpacker) readClaimFields(r *Record) {
-	r.Holder = d.string()
-	r.CredentialDigest = d.string()
-	r.KeyBorn = d.time()
-	r.CallerEpoch = uint32(d.uint())
-	r.DoubtedAt = d.time()
-	r.DoubtedLease = LeaseTime(d.time())
-	r.DoubtReason = d.string()
-	if n := d.nextBytes(1)[0]; n > 0 {
+func (u *recordUnpacker) readClaimFields(r *Record) {
+	r.Holder = u.string()
+	r.CredentialDigest = u.string()
+	r.KeyBorn = u.time()
+	r.CallerEpoch = uint32(u.uint())
+	r.DoubtedAt = u.time()
+	r.DoubtedLease = LeaseTime(u.time())
+	r.DoubtReason = u.string()
+	if n := u.nextBytes(1)[0]; n > 0 {
 		r.Spent = make([]uint64, n)
 		for i := range r.Spent {
-			r.Spent[i] = binary.LittleEndian.Uint64(d.nextBytes(8))
+			r.Spent[i] = binary.LittleEndian.Uint64(u.nextBytes(8))
 		}
 	}
-	follows := d.nextBytes(1)[0]
+	follows := u.nextBytes(1)[0]
 	if follows&followsSentKey != 0 {
-		r.SentKey = d.string()
+		r.SentKey = u.string()
 	}
 	if follows&followsResolution != 0 {
-		r.Resolution = &Resolution{Actor: d.string(), Reason: d.string(), At: d.time(), UncertainSince: d.time()}
+		r.Resolution = &Resolution{Actor: u.string(), Reason: u.string(), At: u.time(), UncertainSince: u.time()}
 	}
 }
 
@@ -363,50 +363,50 @@ func readUvarint(b []byte) (uint64, []byte) {
 	return v, b[n:]
 }
 
-func (d *recordUnpacker) uint() (v uint64) {
-	v, d.b = readUvarint(d.b)
+func (u *recordUnpacker) uint() (v uint64) {
+	v, u.b = readUvarint(u.b)
 	return v
 }
 
-func (d *recordUnpacker) int() int64 {
-	v := d.uint()
+func (u *recordUnpacker) int() int64 {
+	v := u.uint()
 	return int64(v>>1) ^ -int64(v&1)
 }
 
-func (d *recordUnpacker) time() Time { return Time(d.int()) }
+func (u *recordUnpacker) time() Time { return Time(u.int()) }
 
-func (d *recordUnpacker) duration() time.Duration {
-	v := d.uint()
+func (u *recordUnpacker) duration() time.Duration {
+	v := u.uint()
 	if v&1 == 0 {
 		return time.Duration(v>>1) * time.Second
 	}
-	return time.Duration(d.int())
+	return time.Duration(u.int())
 }
 
-func (d *recordUnpacker) nextBytes(n int) []byte {
-	b := d.b[:n]
-	d.b = d.b[n:]
+func (u *recordUnpacker) nextBytes(n int) []byte {
+	b := u.b[:n]
+	u.b = u.b[n:]
 	return b
 }
 
 // appendText appends the next text to out.
-func (d *recordUnpacker) appendText(out []byte) []byte {
-	switch v := d.uint(); v & 3 {
+func (u *recordUnpacker) appendText(out []byte) []byte {
+	switch v := u.uint(); v & 3 {
 	case textSHA256:
-		return hex.AppendEncode(append(out, sha256Scheme...), d.nextBytes(32))
+		return hex.AppendEncode(append(out, sha256Scheme...), u.nextBytes(32))
 	case textUUID:
-		b := d.nextBytes(16)
+		b := u.nextBytes(16)
 		out = hex.AppendEncode(out, b[:4])
 		for _, part := range [...][]byte{b[4:6], b[6:8], b[8:10], b[10:]} {
 			out = hex.AppendEncode(append(out, '-'), part)
 		}
 		return out
 	default:
-		return append(out, d.nextBytes(int(v>>2))...)
+		return append(out, u.nextBytes(int(v>>2))...)
 	}
 }
 
-func (d *recordUnpacker) string() string {
+func (u *recordUnpacker) string() string {
 	var buf [96]byte
-	return string(d.appendText(buf[:0]))
+	return string(u.appendText(buf[:0]))
 }

@@ -103,22 +103,22 @@ func appendSearchableFields(out []byte, b packedRecord) []byte {
 }
 
 // skipNumbers skips n varints. Each ends with its first byte below 0x80.
-func (d *recordUnpacker) skipNumbers(n int) {
+func (u *recordUnpacker) skipNumbers(n int) {
 	i := 0
 	for ; n > 0; i++ {
-		n -= int(^d.b[i] >> 7)
+		n -= int(^u.b[i] >> 7)
 	}
-	d.nextBytes(i)
+	u.nextBytes(i)
 }
 
-func (d *recordUnpacker) skipText() {
-	switch v := d.uint(); v & 3 {
+func (u *recordUnpacker) skipText() {
+	switch v := u.uint(); v & 3 {
 	case textSHA256:
-		d.nextBytes(32)
+		u.nextBytes(32)
 	case textUUID:
-		d.nextBytes(16)
+		u.nextBytes(16)
 	default:
-		d.nextBytes(int(v >> 2))
+		u.nextBytes(int(v >> 2))
 	}
 }
 

@@ -359,36 +359,36 @@ type snapshotRestorer struct {
 	lastCredential  string // name of the last credential
 }
 
-func (x *snapshotRestorer) restoreFrame(kind snapshotFrameKind, payload []byte) error {
+func (sr *snapshotRestorer) restoreFrame(kind snapshotFrameKind, payload []byte) error {
 	switch {
 	case kind < frameHeader || kind > frameCredential:
 		return damagedSnapshotError("frame of unknown kind %d", kind)
-	case kind < x.last || (x.header == nil) != (kind == frameHeader):
+	case kind < sr.last || (sr.header == nil) != (kind == frameHeader):
 		return damagedSnapshotError("frame out of order")
 	}
-	x.last = kind
-	x.counts[kind]++
-	x.bytes += len(payload)
+	sr.last = kind
+	sr.counts[kind]++
+	sr.bytes += len(payload)
 	switch kind {
 	case frameHeader:
-		return x.restoreHeader(payload)
+		return sr.restoreHeader(payload)
 	case frameNamespace:
-		return x.restoreNamespace(payload)
+		return sr.restoreNamespace(payload)
 	case frameNode:
-		return x.restoreNode(payload)
+		return sr.restoreNode(payload)
 	case frameRecord:
-		return x.restoreRecord(payload)
+		return sr.restoreRecord(payload)
 	case frameResponse:
-		return x.restoreResponse(payload)
+		return sr.restoreResponse(payload)
 	case frameFingerprint:
-		return x.restoreFingerprint(payload)
+		return sr.restoreFingerprint(payload)
 	case frameCredential:
-		return x.restoreCredential(payload)
+		return sr.restoreCredential(payload)
 	}
-	return x.restoreAuditEntry(payload)
+	return sr.restoreAuditEntry(payload)
 }
 
-func (x *snapshotRestorer) restoreHeader(payload []byte) error {
+func (sr *snapshotRestorer) restoreHeader(payload []byte) error {
 	h := new(fsmpb.SnapshotHeader)
 	if err := unmarshalProtoStrictly(payload, h); err != nil {
 		return err
@@ -396,8 +396,8 @@ func (x *snapshotRestorer) restoreHeader(payload []byte) error {
 	if h.NowUs < 0 || Time(h.NowUs) > maxTime || h.LeaseTimeUs < 0 || Time(h.LeaseTimeUs) > maxTime {
 		return damagedSnapshotError("log time")
 	}
-	x.header = h
-	m := x.m
+	sr.header = h
+	m := sr.m
 	m.index, m.now, m.lastToken, m.clusterID = h.Index, Time(h.NowUs), h.LastToken, h.ClusterId
 	m.lease, m.audit.last = LeaseTime(h.LeaseTimeUs), h.AuditSequence
 	m.level, m.levelHeld = h.Level, h.LevelHeld
@@ -408,33 +408,33 @@ func (x *snapshotRestorer) restoreHeader(payload []byte) error {
 	return m.encryption.loadFromProto(h.Encryption)
 }
 
-func (x *snapshotRestorer) restoreNamespace(payload []byte) error {
+func (sr *snapshotRestorer) restoreNamespace(payload []byte) error {
 	p := new(fsmpb.Namespace)
 	if err := unmarshalProtoStrictly(payload, p); err != nil {
 		return err
 	}
-	if last, ok := x.m.sortedNamespaces.Max(); ok && p.Name <= last.Name {
+	if last, ok := sr.m.sortedNamespaces.Max(); ok && p.Name <= last.Name {
 		return damagedSnapshotError("namespaces out of order")
 	}
-	x.m.putNamespace(namespaceFromProto(p))
+	sr.m.putNamespace(namespaceFromProto(p))
 	return nil
 }
 
-func (x *snapshotRestorer) restoreNode(payload []byte) error {
+func (sr *snapshotRestorer) restoreNode(payload []byte) error {
 	p := new(fsmpb.NodeState)
 	if err := unmarshalProtoStrictly(payload, p); err != nil {
 		return err
 	}
 	id := p.Node.GetId()
-	if nodes := x.m.nodes; id == "" || len(nodes) > 0 && id <= nodes[len(nodes)-1].Node.Id {
+	if nodes := sr.m.nodes; id == "" || len(nodes) > 0 && id <= nodes[len(nodes)-1].Node.Id {
 		return damagedSnapshotError("nodes out of order")
 	}
-	x.m.putNode(p)
+	sr.m.putNode(p)
 	return nil
 }
 
-func (x *snapshotRestorer) restoreRecord(payload []byte) error {
-	m, r := x.m, new(Record)
+func (sr *snapshotRestorer) restoreRecord(payload []byte) error {
+	m, r := sr.m, new(Record)
 	if err := parseRecordProtobuf(payload, r); err != nil {
 		return damagedSnapshotError("record: %v", err)
 	}
@@ -447,49 +447,49 @@ func (x *snapshotRestorer) restoreRecord(payload []byte) error {
 	case r.Kept && !canBeKeptForever(r.Status):
 		return damagedSnapshotError("kept record of status %d", r.Status)
 	}
-	if !checkOrderAndAdvance(&x.lastRecordID, appendRecordID(nil, r.Namespace, r.Key)) {
+	if !checkOrderAndAdvance(&sr.lastRecordID, appendRecordID(nil, r.Namespace, r.Key)) {
 		return damagedSnapshotError("records out of order")
 	}
-	if x.latest != nil && x.latest.Namespace != r.Namespace {
-		m.namespaces[x.latest.Namespace].expiries.save(m.store, x.latest.Namespace, m.now) // that frees most of their memory
+	if sr.latest != nil && sr.latest.Namespace != r.Namespace {
+		m.namespaces[sr.latest.Namespace].expiries.save(m.store, sr.latest.Namespace, m.now) // that frees most of their memory
 	}
-	it := &stagedRecord{id: string(x.lastRecordID), now: r, removal: newRemovalEntry(r, m.hashRecord(r)), toKeep: sp.ns.Policy.keepsStatusForever(r.Status)}
+	it := &stagedRecord{id: string(sr.lastRecordID), now: r, removal: newRemovalEntry(r, m.hashRecord(r)), toKeep: sp.ns.Policy.keepsStatusForever(r.Status)}
 	m.adjustStateHashAndCounts(sp, &it.removal, 1)
 	m.store.bufferRecordAndIndexChanges(it, m.now)
-	x.latest = r
-	return x.commitIfBatchFull()
+	sr.latest = r
+	return sr.commitIfBatchFull()
 }
 
-func (x *snapshotRestorer) restoreResponse(payload []byte) error {
+func (sr *snapshotRestorer) restoreResponse(payload []byte) error {
 	p := new(fsmpb.Response)
 	if err := unmarshalProtoStrictly(payload, p); err != nil {
 		return err
 	}
 	key := responseEngineKey(nil, &Record{Namespace: p.Namespace, Key: p.Key, ExpiresAt: Time(p.ExpiresAtUs)})
-	if !checkOrderAndAdvance(&x.lastResponseKey, key) || Time(p.ExpiresAtUs) <= x.m.now {
+	if !checkOrderAndAdvance(&sr.lastResponseKey, key) || Time(p.ExpiresAtUs) <= sr.m.now {
 		return damagedSnapshotError("responses out of order")
 	}
-	x.m.store.bufferEngineChange(key, p.Response)
-	x.m.store.lowerEarliestTimeInIndex(timeIndexID{kindResponse, p.Namespace}, Time(p.ExpiresAtUs))
-	return x.commitIfBatchFull()
+	sr.m.store.bufferEngineChange(key, p.Response)
+	sr.m.store.lowerEarliestTimeInIndex(timeIndexID{kindResponse, p.Namespace}, Time(p.ExpiresAtUs))
+	return sr.commitIfBatchFull()
 }
 
-func (x *snapshotRestorer) restoreFingerprint(payload []byte) error {
+func (sr *snapshotRestorer) restoreFingerprint(payload []byte) error {
 	p := new(fsmpb.FingerprintPointer)
 	if err := unmarshalProtoStrictly(payload, p); err != nil {
 		return err
 	}
 	id := appendRecordID([]byte{kindFingerprint}, p.Namespace, p.Fingerprint)
-	if !checkOrderAndAdvance(&x.lastFingerprint, id) || p.Key == "" {
+	if !checkOrderAndAdvance(&sr.lastFingerprint, id) || p.Key == "" {
 		return damagedSnapshotError("fingerprints out of order")
 	}
-	x.m.store.bufferEngineChange(id, []byte(p.Key))
-	sp, ok := x.m.namespaces[p.Namespace]
+	sr.m.store.bufferEngineChange(id, []byte(p.Key))
+	sp, ok := sr.m.namespaces[p.Namespace]
 	if !ok {
 		return damagedSnapshotError("fingerprint without a namespace")
 	}
-	x.m.addFingerprintToStateHash(sp, p.Fingerprint, p.Key, 1)
-	return x.commitIfBatchFull()
+	sr.m.addFingerprintToStateHash(sp, p.Fingerprint, p.Key, 1)
+	return sr.commitIfBatchFull()
 }
 
 // checkOrderAndAdvance reports whether next comes after last, and replaces last.
@@ -504,53 +504,53 @@ const restoreBatch = 4 << 20
 
 // commitIfBatchFull commits the changes so far, if there are many. The meta value is written
 // last, so that an interrupted restore leaves no valid state.
-func (x *snapshotRestorer) commitIfBatchFull() error {
-	if s := x.m.store; len(s.changes) >= 4096 || x.bytes >= restoreBatch {
+func (sr *snapshotRestorer) commitIfBatchFull() error {
+	if s := sr.m.store; len(s.changes) >= 4096 || sr.bytes >= restoreBatch {
 		s.engine.Commit(s.changes)
 		clear(s.changes)
-		x.bytes = 0
+		sr.bytes = 0
 		s.changes, s.arena = s.changes[:0], s.arena[:0]
 	}
 	return nil
 }
 
-func (x *snapshotRestorer) restoreAuditEntry(payload []byte) error {
+func (sr *snapshotRestorer) restoreAuditEntry(payload []byte) error {
 	e := new(fsmpb.AuditEntry)
 	if err := unmarshalProtoStrictly(payload, e); err != nil {
 		return err
 	}
-	if e.Sequence <= x.lastAudit || e.Sequence > x.m.audit.last {
+	if e.Sequence <= sr.lastAudit || e.Sequence > sr.m.audit.last {
 		return damagedSnapshotError("audit entries out of order")
 	}
-	x.lastAudit = e.Sequence
-	x.m.storeAuditEntry(e)
-	return x.commitIfBatchFull()
+	sr.lastAudit = e.Sequence
+	sr.m.storeAuditEntry(e)
+	return sr.commitIfBatchFull()
 }
 
-func (x *snapshotRestorer) restoreCredential(payload []byte) error {
+func (sr *snapshotRestorer) restoreCredential(payload []byte) error {
 	p := new(fsmpb.Credential)
 	if err := unmarshalProtoStrictly(payload, p); err != nil {
 		return err
 	}
-	if p.Name <= x.lastCredential {
+	if p.Name <= sr.lastCredential {
 		return damagedSnapshotError("credentials out of order")
 	}
 	if err := CheckCredential(p); err != nil {
 		return damagedSnapshotError("credential: %v", err)
 	}
-	x.lastCredential = p.Name
-	x.m.putCredential(p)
+	sr.lastCredential = p.Name
+	sr.m.putCredential(p)
 	return nil
 }
 
 // verifyAndCommit checks the state against its hash, and writes the meta value, which makes
 // it valid.
-func (x *snapshotRestorer) verifyAndCommit() error {
-	m := x.m
-	if x.header == nil {
+func (sr *snapshotRestorer) verifyAndCommit() error {
+	m := sr.m
+	if sr.header == nil {
 		return damagedSnapshotError("no header")
 	}
-	if m.StateHash() != x.header.StateHash {
+	if m.StateHash() != sr.header.StateHash {
 		return damagedSnapshotError("state hash differs")
 	}
 	m.commitChangesToEngine()

@@ -401,11 +401,13 @@ type timeIndexID struct {
 }
 
 // span returns the span of the whole index.
-func (o timeIndexID) span() Span { return prefixSpan(appendRecordID([]byte{o.kind}, o.namespace, "")) }
+func (index timeIndexID) span() Span {
+	return prefixSpan(appendRecordID([]byte{index.kind}, index.namespace, ""))
+}
 
 // keyAtTime returns the key at which time t starts in the index.
-func (o timeIndexID) keyAtTime(t int64) []byte {
-	return appendBigEndianInt(appendRecordID([]byte{o.kind}, o.namespace, ""), t)
+func (index timeIndexID) keyAtTime(t int64) []byte {
+	return appendBigEndianInt(appendRecordID([]byte{index.kind}, index.namespace, ""), t)
 }
 
 // lowerEarliestTimeInIndex records in firstTimes that an index over log time has an entry at that
@@ -476,14 +478,14 @@ func (s *recordStore) countNewlyUncertain(from, to LeaseTime) map[string]int64 {
 	return n
 }
 
-func (m claimCountsByLeaseSecond) sumBetween(from, to int64) (n int64) {
-	if to-from <= int64(len(m)) {
+func (c claimCountsByLeaseSecond) sumBetween(from, to int64) (n int64) {
+	if to-from <= int64(len(c)) {
 		for ; from < to; from++ {
-			n += m[from]
+			n += c[from]
 		}
 		return n
 	}
-	for at, of := range m {
+	for at, of := range c {
 		if from <= at && at < to {
 			n += of
 		}

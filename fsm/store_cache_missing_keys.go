@@ -9,18 +9,18 @@ import "sync/atomic"
 // else.
 type recentlyMissedKeyCache [1 << 13]atomic.Uint64
 
-func (p *recentlyMissedKeyCache) slotForHash(hash uint64) *atomic.Uint64 {
-	return &p[hash%uint64(len(p))]
+func (c *recentlyMissedKeyCache) slotForHash(hash uint64) *atomic.Uint64 {
+	return &c[hash%uint64(len(c))]
 }
 
-func (p *recentlyMissedKeyCache) add(id []byte) {
+func (c *recentlyMissedKeyCache) add(id []byte) {
 	hash := xxh64(id)
-	p.slotForHash(hash).Store(hash)
+	c.slotForHash(hash).Store(hash)
 }
 
-func (p *recentlyMissedKeyCache) has(id []byte) bool {
+func (c *recentlyMissedKeyCache) has(id []byte) bool {
 	hash := xxh64(id)
-	return p.slotForHash(hash).Load() == hash
+	return c.slotForHash(hash).Load() == hash
 }
 
 // isRecentlyMissedKey reports whether the engine need not be asked for a replay of this key.

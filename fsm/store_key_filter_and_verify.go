@@ -270,52 +270,52 @@ type recordHashVerifier struct {
 const verifyBatch = 1000
 
 // addRecord adds a record with its hash, and reports whether the pass goes on.
-func (p *recordHashVerifier) addRecord(id []byte, hash uint64) bool {
+func (v *recordHashVerifier) addRecord(id []byte, hash uint64) bool {
 	idHash := xxh64(id)
-	p.records++
-	p.sum += hash
-	p.ids += idHash
-	p.batch = append(p.batch, idHash)
-	if len(p.batch) == verifyBatch {
-		return p.handOverIDHashes()
+	v.records++
+	v.sum += hash
+	v.ids += idHash
+	v.batch = append(v.batch, idHash)
+	if len(v.batch) == verifyBatch {
+		return v.handOverIDHashes()
 	}
-	return !p.stopped
+	return !v.stopped
 }
 
 // skipRecord passes over a record that is counted elsewhere, and reports whether the pass goes on.
-func (p *recordHashVerifier) skipRecord() bool {
-	if p.skipped++; p.skipped%verifyBatch == 0 {
-		return p.handOverIDHashes()
+func (v *recordHashVerifier) skipRecord() bool {
+	if v.skipped++; v.skipped%verifyBatch == 0 {
+		return v.handOverIDHashes()
 	}
-	return !p.stopped
+	return !v.stopped
 }
 
 // handOverIDHashes hands over the batch, and reports whether the pass goes on.
-func (p *recordHashVerifier) handOverIDHashes() bool {
-	p.onBatch(p.batch)
-	p.batch = p.batch[:0]
-	p.stopped = p.stopped || p.stop()
-	return !p.stopped
+func (v *recordHashVerifier) handOverIDHashes() bool {
+	v.onBatch(v.batch)
+	v.batch = v.batch[:0]
+	v.stopped = v.stopped || v.stop()
+	return !v.stopped
 }
 
-func (p *recordHashVerifier) hashRecord(id []byte, value packedRecord) uint64 {
+func (v *recordHashVerifier) hashRecord(id []byte, value packedRecord) uint64 {
 	zero := bytes.IndexByte(id, 0)
-	namespace := p.record.Namespace
+	namespace := v.record.Namespace
 	if namespace != string(id[:zero]) {
 		namespace = string(id[:zero])
 	}
-	unpackRecordInto(&p.record, value, namespace, string(id[zero+1:]))
-	return p.hasher.hashRecord(&p.record)
+	unpackRecordInto(&v.record, value, namespace, string(id[zero+1:]))
+	return v.hasher.hashRecord(&v.record)
 }
 
 // recordIDFromIndexKey returns the id of the record that a key of a time index refers to. It is
 // valid until the next call.
-func (p *recordHashVerifier) recordIDFromIndexKey(indexKey []byte) []byte {
+func (v *recordHashVerifier) recordIDFromIndexKey(indexKey []byte) []byte {
 	moment := bytes.IndexByte(indexKey, 0) + 1
 	_, key := readBigEndianInt(indexKey[moment:])
-	p.id = append(p.id[:0], indexKey[1:moment]...)
-	p.id = append(p.id, key...)
-	return p.id
+	v.id = append(v.id[:0], indexKey[1:moment]...)
+	v.id = append(v.id, key...)
+	return v.id
 }
 
 // Filled installs the new filter. The caller must hold the write lock.

@@ -115,38 +115,38 @@ type uncertainClaimIterator struct {
 const claimsAtOnce = 64
 
 // readNextBatch reads the next claims after a position, and reports whether there are any.
-func (q *uncertainClaimIterator) readNextBatch(after Place) bool {
-	q.positions = make([]Place, 0, claimsAtOnce)
-	q.state.Scan(Span{q.from, q.index.keyAtTime(q.until)}, func(id, _ []byte) bool {
+func (u *uncertainClaimIterator) readNextBatch(after Place) bool {
+	u.positions = make([]Place, 0, claimsAtOnce)
+	u.state.Scan(Span{u.from, u.index.keyAtTime(u.until)}, func(id, _ []byte) bool {
 		_, since, key := splitTimeIndexKey(id)
-		at := Place{LeaseTime(since), q.index.namespace, string(key)}
+		at := Place{LeaseTime(since), u.index.namespace, string(key)}
 		if at.compare(after) > 0 {
-			q.positions = append(q.positions, at)
+			u.positions = append(u.positions, at)
 		}
-		if len(q.positions) < claimsAtOnce {
+		if len(u.positions) < claimsAtOnce {
 			return true
 		}
-		q.from = append(bytes.Clone(id), 0)
+		u.from = append(bytes.Clone(id), 0)
 		return false
 	})
-	if len(q.positions) < claimsAtOnce {
-		q.from = q.index.keyAtTime(q.until) // there are no more
+	if len(u.positions) < claimsAtOnce {
+		u.from = u.index.keyAtTime(u.until) // there are no more
 	}
-	return len(q.positions) > 0
+	return len(u.positions) > 0
 }
 
 // claimIteratorHeap is a heap, ordered by the first position of each iterator.
 type claimIteratorHeap []*uncertainClaimIterator
 
-func (q claimIteratorHeap) Len() int { return len(q) }
-func (q claimIteratorHeap) Less(i, j int) bool {
-	return q[i].positions[0].compare(q[j].positions[0]) < 0
+func (h claimIteratorHeap) Len() int { return len(h) }
+func (h claimIteratorHeap) Less(i, j int) bool {
+	return h[i].positions[0].compare(h[j].positions[0]) < 0
 }
-func (q claimIteratorHeap) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *claimIteratorHeap) Push(x any)   { *q = append(*q, x.(*uncertainClaimIterator)) }
-func (q *claimIteratorHeap) Pop() any {
-	old := *q
+func (h claimIteratorHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *claimIteratorHeap) Push(x any)   { *h = append(*h, x.(*uncertainClaimIterator)) }
+func (h *claimIteratorHeap) Pop() any {
+	old := *h
 	last := old[len(old)-1]
-	*q = old[:len(old)-1]
+	*h = old[:len(old)-1]
 	return last
 }

@@ -120,13 +120,13 @@ func (r *Rule) currentAndFormerIgnoreLists(size int) [][]Pattern {
 }
 
 // withoutQuery returns the request as if it had no query.
-func (in *bufferedRequest) withoutQuery() *bufferedRequest {
-	if in.decoded != nil {
-		return in.decoded.withoutQuery()
+func (req *bufferedRequest) withoutQuery() *bufferedRequest {
+	if req.decoded != nil {
+		return req.decoded.withoutQuery()
 	}
-	bare, address := *in, *in.r.URL
+	bare, address := *req, *req.r.URL
 	address.RawQuery = ""
-	bare.r = in.r.WithContext(in.r.Context())
+	bare.r = req.r.WithContext(req.r.Context())
 	bare.r.URL = &address
 	return &bare
 }

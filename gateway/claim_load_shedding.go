@@ -42,8 +42,8 @@ type waitingClaimTotals struct{ count, bytes int }
 
 // canAdmit reports whether one more claim stays within limits. If none waits, a claim of any
 // size does.
-func (l waitingClaimTotals) canAdmit(size, most, mostBytes int) bool {
-	return l.count == 0 || l.count < most && l.bytes+size <= mostBytes
+func (t waitingClaimTotals) canAdmit(size, most, mostBytes int) bool {
+	return t.count == 0 || t.count < most && t.bytes+size <= mostBytes
 }
 
 // tryAcquire admits a claim whose body has this size.

@@ -234,9 +234,9 @@ func buildRuleset(rules []Rule) (*ruleset, error) {
 	return set, nil
 }
 
-func (s *ruleset) containsRule(r *Rule) bool {
-	for i := range s.rules {
-		if &s.rules[i] == r {
+func (rs *ruleset) containsRule(r *Rule) bool {
+	for i := range rs.rules {
+		if &rs.rules[i] == r {
 			return true
 		}
 	}

@@ -25,9 +25,9 @@ func newSubstringMatcher(words ...string) *substringMatcher {
 }
 
 // occursIn reports whether text contains one of the words.
-func (l *substringMatcher) occursIn(text []byte) bool {
+func (m *substringMatcher) occursIn(text []byte) bool {
 	for ; len(text) > 1; text = text[1:] {
-		for _, word := range l[text[0]] {
+		for _, word := range m[text[0]] {
 			if word[1] == text[1] && len(word) <= len(text) && word == string(text[:len(word)]) {
 				return true
 			}

@@ -10,8 +10,8 @@ import (
 // This file writes and reads the JSON that every request needs, without reflection. The
 // results are those of the library for the tags of the types.
 
-// marshalCanonical returns q as JSON, with its members in canonical order.
-func (q *requestDigestFields) marshalCanonical() jsontext.Value {
+// marshalCanonical returns f as JSON, with its members in canonical order.
+func (f *requestDigestFields) marshalCanonical() jsontext.Value {
 	b := append(make([]byte, 0, 192), '{')
 	list := func(name string, values []string) {
 		if len(values) > 0 {
@@ -23,14 +23,14 @@ func (q *requestDigestFields) marshalCanonical() jsontext.Value {
 			b = append(appendJSONString(append(b, name...), value), ',')
 		}
 	}
-	list(`"account":`, q.Account)
-	list(`"contentEncoding":`, q.Encoding)
-	b = append(appendJSONStringArray(append(b, `"contentType":`...), q.Type), ',')
-	sum(`"json":`, q.JSON)
-	list(`"method":`, q.Method)
-	sum(`"parts":`, q.Parts)
-	b = append(appendJSONString(append(b, `"query":`...), q.Query), ',')
-	sum(`"raw":`, q.Raw)
+	list(`"account":`, f.Account)
+	list(`"contentEncoding":`, f.Encoding)
+	b = append(appendJSONStringArray(append(b, `"contentType":`...), f.Type), ',')
+	sum(`"json":`, f.JSON)
+	list(`"method":`, f.Method)
+	sum(`"parts":`, f.Parts)
+	b = append(appendJSONString(append(b, `"query":`...), f.Query), ',')
+	sum(`"raw":`, f.Raw)
 	b[len(b)-1] = '}'
 	return b
 }

@@ -59,15 +59,15 @@ func (r *Rule) keyJSONPointers() (pointers []string) {
 
 // decompressAndParseBody returns the request as a service reads it: decompressed to at most limit bytes, and
 // parsed if it is JSON or a form.
-func (in *bufferedRequest) decompressAndParseBody(limit int64) (*bufferedRequest, *idem.Error) {
-	out := &bufferedRequest{r: in.r, body: in.body, parsed: in.parsed, jsonChecked: in.doc != nil, doc: in.doc}
-	if codings := in.r.Header["Content-Encoding"]; len(codings) > 0 {
-		out.r = in.r.WithContext(in.r.Context())
-		out.r.Header = in.r.Header.Clone()
+func (req *bufferedRequest) decompressAndParseBody(limit int64) (*bufferedRequest, *idem.Error) {
+	out := &bufferedRequest{r: req.r, body: req.body, parsed: req.parsed, jsonChecked: req.doc != nil, doc: req.doc}
+	if codings := req.r.Header["Content-Encoding"]; len(codings) > 0 {
+		out.r = req.r.WithContext(req.r.Context())
+		out.r.Header = req.r.Header.Clone()
 		delete(out.r.Header, "Content-Encoding")
-		if !in.parsed && !isJSONObjectOrArray(in.body) { // or an outer handler has decoded it, and left the header
+		if !req.parsed && !isJSONObjectOrArray(req.body) { // or an outer handler has decoded it, and left the header
 			var err error
-			if out.body, err = decompress(in.body, codings, limit); errors.Is(err, errTooLarge) {
+			if out.body, err = decompress(req.body, codings, limit); errors.Is(err, errTooLarge) {
 				return nil, &idem.Error{Code: idem.CodeRequestTooLarge, Detail: fmt.Sprintf("the decompressed body is larger than the %d bytes that are guarded", limit)}
 			} else if err != nil {
 				return nil, newUnreadableBodyError(err)
@@ -82,7 +82,7 @@ func (in *bufferedRequest) decompressAndParseBody(limit int64) (*bufferedRequest
 		return out, nil
 	}
 	var err error
-	media, params, _ := mime.ParseMediaType(in.r.Header.Get("Content-Type"))
+	media, params, _ := mime.ParseMediaType(req.r.Header.Get("Content-Type"))
 	switch media {
 	case "application/x-www-form-urlencoded":
 		out.form = parseURLEncodedForm(string(out.body))
@@ -106,12 +106,12 @@ func isJSONObjectOrArray(b []byte) bool {
 
 // hasPointerThroughArrays reports whether the body has a value at pointer if arrays on the way there are
 // looked into, as in a batch of calls.
-func (in *bufferedRequest) hasPointerThroughArrays(pointer string) bool {
+func (req *bufferedRequest) hasPointerThroughArrays(pointer string) bool {
 	path := splitJSONPointer(pointer)
-	if in.doc != nil {
-		return jsonDocumentHasPath(in.doc, path)
+	if req.doc != nil {
+		return jsonDocumentHasPath(req.doc, path)
 	}
-	return in.form.hasPathThroughArrays(path)
+	return req.form.hasPathThroughArrays(path)
 }
 
 func splitJSONPointer(pointer string) []string {

@@ -350,19 +350,19 @@ type rateLimitedLog struct {
 	dropped int
 }
 
-func (s *rateLimitedLog) log(l *slog.Logger, message string, args ...any) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if now := time.Now().Unix(); now != s.second {
-		s.second, s.lines = now, 0
+func (r *rateLimitedLog) log(l *slog.Logger, message string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now := time.Now().Unix(); now != r.second {
+		r.second, r.lines = now, 0
 	}
-	if s.lines++; s.lines > linesPerSecond {
-		s.dropped++
+	if r.lines++; r.lines > linesPerSecond {
+		r.dropped++
 		return
 	}
-	if s.dropped > 0 {
-		args = append(args, "notLogged", s.dropped)
-		s.dropped = 0
+	if r.dropped > 0 {
+		args = append(args, "notLogged", r.dropped)
+		r.dropped = 0
 	}
 	l.Info(message, args...)
 }

@@ -106,13 +106,13 @@ func isRetryable(e *idem.Error) bool {
 }
 
 // writeProblem sends a problem. rule may be nil. If status is 0, the status of the code is used.
-func (s *ruleset) writeProblem(w http.ResponseWriter, rule *Rule, status int, e *idem.Error, correlation string) {
+func (rs *ruleset) writeProblem(w http.ResponseWriter, rule *Rule, status int, e *idem.Error, correlation string) {
 	text := statusAndTitleForCode(e.Code)
 	if status == 0 {
 		status = text.Status
 	}
 	p := problemDetails{
-		Type: s.problemTypeURL(rule, e.Code), Title: text.Title, Status: status, Detail: strings.ToValidUTF8(e.Detail, "?"),
+		Type: rs.problemTypeURL(rule, e.Code), Title: text.Title, Status: status, Detail: strings.ToValidUTF8(e.Detail, "?"),
 		Code: e.Code, Retryable: isRetryable(e), SafeNewKey: e.Code.SafeNewKey(),
 		Key: e.Key, Verdict: e.Verdict, CorrelationID: correlation,
 	}

@@ -53,13 +53,13 @@ func validateProblemTypeURL(text string) error {
 
 // problemTypeURL returns the member "type" of a problem. For a request that matches no rule,
 // rule is nil, and the first rule that has a ProblemType gives it.
-func (s *ruleset) problemTypeURL(rule *Rule, code idem.Code) string {
+func (rs *ruleset) problemTypeURL(rule *Rule, code idem.Code) string {
 	text := ""
 	if rule != nil {
 		text = rule.ProblemType
 	} else {
-		for i := range s.rules {
-			text = cmp.Or(text, s.rules[i].ProblemType)
+		for i := range rs.rules {
+			text = cmp.Or(text, rs.rules[i].ProblemType)
 		}
 	}
 	return strings.ReplaceAll(cmp.Or(text, defaultProblemType), codePlaceholder, string(code))

@@ -18,7 +18,7 @@ var absoluteURL = regexp.MustCompile(`^(?i)(?:(https?):)?//(?:[^/?#]*@)?([^/?#]*
 // upstreamURLToGatewayPath turns the URL of an upstream into the gateway's path for it. A client that
 // followed the URL would bypass the gateway, and each of its retries would run. q is
 // the caller's request, and own is its rule.
-func (s *ruleset) upstreamURLToGatewayPath(location string, q *http.Request, own *Rule) string {
+func (rs *ruleset) upstreamURLToGatewayPath(location string, q *http.Request, own *Rule) string {
 	if !strings.Contains(location, "//") {
 		return location
 	}
@@ -28,8 +28,8 @@ func (s *ruleset) upstreamURLToGatewayPath(location string, q *http.Request, own
 	}
 	to := &url.URL{Scheme: strings.ToLower(m[1]), Host: m[2]}
 	upstreams := slices.Clone(own.Upstreams)
-	for i := range s.rules {
-		upstreams = append(upstreams, s.rules[i].Upstreams...)
+	for i := range rs.rules {
+		upstreams = append(upstreams, rs.rules[i].Upstreams...)
 	}
 	for _, u := range upstreams {
 		if path, ok := stripBasePath(m[3], u); ok && sameHostAndPort(to, u) {

@@ -38,16 +38,16 @@ const bodyConsumedMessage = "an earlier handler has read the body, so requests c
 
 // restoreBodyFromParsedForm reports whether the whole body is known, although outer handlers may have read
 // from it. If they have parsed a form, that is used as the body.
-func (in *bufferedRequest) restoreBodyFromParsedForm() bool {
-	q := in.r
+func (req *bufferedRequest) restoreBodyFromParsedForm() bool {
+	q := req.r
 	switch {
-	case len(in.body) > 0:
+	case len(req.body) > 0:
 		// A body that was replaced, for example by its decoded form, may have any length.
-		return int64(len(in.body)) >= q.ContentLength || !slices.Contains(serverBodyTypes, fmt.Sprintf("%T", q.Body))
+		return int64(len(req.body)) >= q.ContentLength || !slices.Contains(serverBodyTypes, fmt.Sprintf("%T", q.Body))
 	case q.MultipartForm != nil:
 		return false
 	case len(q.PostForm) > 0:
-		in.body, in.parsed = []byte(q.PostForm.Encode()), true
+		req.body, req.parsed = []byte(q.PostForm.Encode()), true
 		return true
 	}
 	return q.ContentLength <= 0
@@ -57,13 +57,13 @@ func (in *bufferedRequest) restoreBodyFromParsedForm() bool {
 var serverBodyTypes = []string{"*http.body", "*http.expectContinueReader", "*http.http2requestBody", "*http2.requestBody"}
 
 // hasJSONContentType reports whether the request declares its body as JSON.
-func (in *bufferedRequest) hasJSONContentType() bool {
-	media := in.r.Header.Get("Content-Type")
+func (req *bufferedRequest) hasJSONContentType() bool {
+	media := req.r.Header.Get("Content-Type")
 	var err error
 	if media != "application/json" {
 		media, _, err = mime.ParseMediaType(media)
 	}
-	return err == nil && len(in.r.Header["Content-Encoding"]) == 0 &&
+	return err == nil && len(req.r.Header["Content-Encoding"]) == 0 &&
 		(media == "application/json" || strings.HasSuffix(media, "+json"))
 }
 
@@ -71,33 +71,33 @@ func (in *bufferedRequest) hasJSONContentType() bool {
 // document, including one with a duplicate member, is refused: the service might read a
 // different key from it. A body that starts like an object is also read if it is not
 // declared as JSON, because the service may do the same.
-func (in *bufferedRequest) parseJSONBody() (jsontext.Value, *idem.Error) {
-	if in.jsonChecked {
-		return in.doc, in.refused
+func (req *bufferedRequest) parseJSONBody() (jsontext.Value, *idem.Error) {
+	if req.jsonChecked {
+		return req.doc, req.refused
 	}
-	in.jsonChecked = true
-	trimmed := bytes.TrimLeft(in.body, " \t\r\n")
-	says := in.hasJSONContentType()
+	req.jsonChecked = true
+	trimmed := bytes.TrimLeft(req.body, " \t\r\n")
+	says := req.hasJSONContentType()
 	if len(trimmed) == 0 || !says && trimmed[0] != '{' {
 		return nil, nil
 	}
-	doc := jsontext.Value(in.body)
+	doc := jsontext.Value(req.body)
 	if !doc.IsValid() {
 		if says || trimmed[0] == '{' {
-			in.refused = &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body is not well-formed JSON (or has a duplicate field)"}
+			req.refused = &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body is not well-formed JSON (or has a duplicate field)"}
 		}
-		return nil, in.refused
+		return nil, req.refused
 	}
-	in.doc = doc
+	req.doc = doc
 	return doc, nil
 }
 
 // valueAtPointer returns the value that pointer points to in the body.
-func (in *bufferedRequest) valueAtPointer(pointer string) (jsontext.Value, bool, *idem.Error) {
-	if in.form != nil {
-		return in.form.valueAtPointer(pointer)
+func (req *bufferedRequest) valueAtPointer(pointer string) (jsontext.Value, bool, *idem.Error) {
+	if req.form != nil {
+		return req.form.valueAtPointer(pointer)
 	}
-	doc, err := in.parseJSONBody()
+	doc, err := req.parseJSONBody()
 	if err != nil || doc == nil {
 		return nil, false, err
 	}
@@ -119,36 +119,36 @@ type requestDigestFields struct {
 	Method   []string `json:"method,omitempty"`  // values of override headers (see methodOverrideHeaders)
 }
 
-func (in *bufferedRequest) digestInput(account []string, ignore []Pattern) jsontext.Value {
-	if in.decoded != nil { // a retry may compress the same body to other bytes
-		return in.decoded.digestInput(account, ignore)
+func (req *bufferedRequest) digestInput(account []string, ignore []Pattern) jsontext.Value {
+	if req.decoded != nil { // a retry may compress the same body to other bytes
+		return req.decoded.digestInput(account, ignore)
 	}
 	q := &requestDigestFields{
 		Account: account,
-		Query:   quoteIfInvalidUTF8(in.r.URL.RawQuery), Type: quoteEachIfInvalidUTF8(in.r.Header["Content-Type"]), Encoding: quoteEachIfInvalidUTF8(in.r.Header["Content-Encoding"]),
+		Query:   quoteIfInvalidUTF8(req.r.URL.RawQuery), Type: quoteEachIfInvalidUTF8(req.r.Header["Content-Type"]), Encoding: quoteEachIfInvalidUTF8(req.r.Header["Content-Encoding"]),
 	}
 	for _, name := range methodOverrideHeaders {
-		q.Method = append(q.Method, quoteEachIfInvalidUTF8(in.r.Header[name])...)
+		q.Method = append(q.Method, quoteEachIfInvalidUTF8(req.r.Header[name])...)
 	}
-	if in.hasJSONContentType() && len(in.body) > 0 {
-		if sum, ok := digestJSON(in.body, ignore); ok {
+	if req.hasJSONContentType() && len(req.body) > 0 {
+		if sum, ok := digestJSON(req.body, ignore); ok {
 			q.JSON = sum
 			return q.marshalCanonical()
 		}
 	}
-	if media, sum, ok := in.digestMultipartBody(); ok {
+	if media, sum, ok := req.digestMultipartBody(); ok {
 		q.Type, q.Parts = []string{quoteIfInvalidUTF8(media)}, sum
 		return q.marshalCanonical()
 	}
-	sum := sha256.Sum256(in.body)
+	sum := sha256.Sum256(req.body)
 	q.Raw = hex.EncodeToString(sum[:])
 	return q.marshalCanonical()
 }
 
 // digestMultipartBody returns the type and the digest of a multipart body without its boundary, which
 // clients generate anew for each try.
-func (in *bufferedRequest) digestMultipartBody() (media, sum string, ok bool) {
-	lines := in.r.Header["Content-Type"]
+func (req *bufferedRequest) digestMultipartBody() (media, sum string, ok bool) {
+	lines := req.r.Header["Content-Type"]
 	if len(lines) != 1 {
 		return "", "", false
 	}
@@ -159,7 +159,7 @@ func (in *bufferedRequest) digestMultipartBody() (media, sum string, ok bool) {
 	}
 	delete(params, "boundary")
 	var all []byte
-	parts := bytes.Split(slices.Concat([]byte("\r\n"), in.body), []byte("\r\n--"+boundary))
+	parts := bytes.Split(slices.Concat([]byte("\r\n"), req.body), []byte("\r\n--"+boundary))
 	for _, part := range parts {
 		all = appendLengthPrefixed(all, string(part))
 	}

@@ -100,16 +100,16 @@ type warningDeduplicator struct {
 }
 
 // add reports whether to warn of a cause, and whether that is the rule's last warning.
-func (c *warningDeduplicator) add(rule, cause string) (isNew, isLast bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	known := c.byRule[rule]
+func (d *warningDeduplicator) add(rule, cause string) (isNew, isLast bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	known := d.byRule[rule]
 	if len(known) == maxSessionWarnings || slices.Contains(known, cause) {
 		return false, false
 	}
-	if c.byRule == nil {
-		c.byRule = map[string][]string{}
+	if d.byRule == nil {
+		d.byRule = map[string][]string{}
 	}
-	c.byRule[rule] = append(known, strings.Clone(cause))
+	d.byRule[rule] = append(known, strings.Clone(cause))
 	return true, len(known)+1 == maxSessionWarnings
 }

@@ -34,36 +34,36 @@ func isUnambiguousPath(escaped string) bool {
 }
 
 // hasAmbiguousPath reports whether the path of q leaves a doubt that rule, which may be nil, is the right one.
-func (s *ruleset) hasAmbiguousPath(q *http.Request, rule *Rule) bool {
-	if !s.dependsOnPath {
+func (rs *ruleset) hasAmbiguousPath(q *http.Request, rule *Rule) bool {
+	if !rs.dependsOnPath {
 		return false
 	}
-	return s.isGuardedWithoutFinalSpace(q, rule) || !isUnambiguousPath(q.URL.EscapedPath()) && !s.isUnguardedInEveryReading(q, rule)
+	return rs.isGuardedWithoutFinalSpace(q, rule) || !isUnambiguousPath(q.URL.EscapedPath()) && !rs.isUnguardedInEveryReading(q, rule)
 }
 
 // isGuardedWithoutFinalSpace reports whether q escapes a guard only by white space at the end of its path. Routers
 // that end their patterns with $ ignore a line feed there, as Starlette 0.50 does.
-func (s *ruleset) isGuardedWithoutFinalSpace(q *http.Request, rule *Rule) bool {
+func (rs *ruleset) isGuardedWithoutFinalSpace(q *http.Request, rule *Rule) bool {
 	trimmed := strings.TrimSpace(q.URL.Path)
-	return trimmed != q.URL.Path && !rule.guardsMethodOrOverride(q) && s.matchRule(q, trimmed).guardsMethodOrOverride(q)
+	return trimmed != q.URL.Path && !rule.guardsMethodOrOverride(q) && rs.matchRule(q, trimmed).guardsMethodOrOverride(q)
 }
 
 // keepEscapesIfUnguarded keeps the %2F in a path that also has a character such as |, which browsers do not escape.
 // net/url would decode it then. A guarded request must stay as it is, because its operation is stored.
-func (s *ruleset) keepEscapesIfUnguarded(q *http.Request, rule *Rule) *http.Request {
+func (rs *ruleset) keepEscapesIfUnguarded(q *http.Request, rule *Rule) *http.Request {
 	if !needsEscape.MatchString(q.URL.RawPath) {
 		return q
 	}
 	kept := q.Clone(q.Context())
 	kept.URL.RawPath = needsEscape.ReplaceAllStringFunc(q.URL.RawPath, url.PathEscape)
-	if !s.isUnguardedInEveryReading(kept, rule) {
+	if !rs.isUnguardedInEveryReading(kept, rule) {
 		return q
 	}
 	return kept
 }
 
 // isUnguardedInEveryReading reports whether q is a GET or HEAD that the route /* passes, however its path is read.
-func (s *ruleset) isUnguardedInEveryReading(q *http.Request, rule *Rule) bool {
+func (rs *ruleset) isUnguardedInEveryReading(q *http.Request, rule *Rule) bool {
 	if q.Method != http.MethodGet && q.Method != http.MethodHead {
 		return false
 	}
@@ -84,20 +84,20 @@ func (s *ruleset) isUnguardedInEveryReading(q *http.Request, rule *Rule) bool {
 	slices.Sort(readings)
 
 	return !slices.ContainsFunc(addRouterReadings(slices.Compact(readings)), func(p string) bool {
-		return pathTraversal.MatchString(p) || s.matchRule(q, p) != rule
+		return pathTraversal.MatchString(p) || rs.matchRule(q, p) != rule
 	})
 }
 
 func withoutLeadingHost(p string) string { return cmp.Or(leadingHost.ReplaceAllString(p, ""), "/") }
 
 // mayGuardAmbiguousPath reports whether some router could take an ambiguous path for a guarded one.
-func (s *ruleset) mayGuardAmbiguousPath(q *http.Request) bool {
-	if !slices.ContainsFunc(s.rules, func(r Rule) bool { return r.guardsMethodOrOverride(q) }) {
+func (rs *ruleset) mayGuardAmbiguousPath(q *http.Request) bool {
+	if !slices.ContainsFunc(rs.rules, func(r Rule) bool { return r.guardsMethodOrOverride(q) }) {
 		return false
 	}
 	sent := originalRequestURL(q)
 	readings := addRouterReadings([]string{q.URL.Path, normalizePathEscapes(q.URL.EscapedPath()), sent.Path, normalizePathEscapes(sent.EscapedPath())})
-	return slices.ContainsFunc(readings, func(p string) bool { return s.matchRule(q, p).guardsMethodOrOverride(q) })
+	return slices.ContainsFunc(readings, func(p string) bool { return rs.matchRule(q, p).guardsMethodOrOverride(q) })
 }
 
 // addRouterReadings adds the paths that routers take the given ones for.

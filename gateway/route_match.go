@@ -12,15 +12,15 @@ import (
 var mutatingMethods = []string{http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
 
 // matchRule returns the rule for a request with this path, or nil.
-func (s *ruleset) matchRule(q *http.Request, path string) *Rule {
-	return s.matchBasicPlaceholdersFirst(q, func(by placeholderSyntax) *Rule { return s.matchWithPlaceholderSyntax(by, q, path) })
+func (rs *ruleset) matchRule(q *http.Request, path string) *Rule {
+	return rs.matchBasicPlaceholdersFirst(q, func(by placeholderSyntax) *Rule { return rs.matchWithPlaceholderSyntax(by, q, path) })
 }
 
 // matchBasicPlaceholdersFirst returns the rule that find chooses by the basic syntax if that guards q, and
 // otherwise the one by the extended syntax. So a rule that needs the extended syntax never takes a
 // request from the rule under which its records were stored.
-func (s *ruleset) matchBasicPlaceholdersFirst(q *http.Request, find func(placeholderSyntax) *Rule) *Rule {
-	if r := find(basicSyntax); !s.needsExtendedSyntax || r.guardsMethodOrOverride(q) && r.Mode == Enforce {
+func (rs *ruleset) matchBasicPlaceholdersFirst(q *http.Request, find func(placeholderSyntax) *Rule) *Rule {
+	if r := find(basicSyntax); !rs.needsExtendedSyntax || r.guardsMethodOrOverride(q) && r.Mode == Enforce {
 		return r
 	}
 	return find(extendedSyntax)
@@ -28,13 +28,13 @@ func (s *ruleset) matchBasicPlaceholdersFirst(q *http.Request, find func(placeho
 
 // matchWithPlaceholderSyntax is matchRule for one syntax. Of the rules with one path, the first whose query fits
 // comes before the one without a query.
-func (s *ruleset) matchWithPlaceholderSyntax(by placeholderSyntax, q *http.Request, path string) *Rule {
-	found := s.matchPath(by, q, path)
-	if !s.hasQueryRule || found == nil {
+func (rs *ruleset) matchWithPlaceholderSyntax(by placeholderSyntax, q *http.Request, path string) *Rule {
+	found := rs.matchPath(by, q, path)
+	if !rs.hasQueryRule || found == nil {
 		return found
 	}
-	for i := range s.rules {
-		if r := &s.rules[i]; r.Query != "" && r.hasSamePathAs(found) && r.matchesQuery(q) {
+	for i := range rs.rules {
+		if r := &rs.rules[i]; r.Query != "" && r.hasSamePathAs(found) && r.matchesQuery(q) {
 			return r
 		}
 	}
@@ -46,20 +46,20 @@ func (s *ruleset) matchWithPlaceholderSyntax(by placeholderSyntax, q *http.Reque
 // The first rule whose text matches keeps the methods that it names. That must never
 // change: a request that moves to another rule may get another key or namespace, and
 // then its retry runs again. All other requests go by the narrowest rule that fits.
-func (s *ruleset) matchPath(by placeholderSyntax, q *http.Request, path string) *Rule {
+func (rs *ruleset) matchPath(by placeholderSyntax, q *http.Request, path string) *Rule {
 	var literal, narrowest *Rule
-	for i := range s.rules {
-		if s.rules[i].matchesPath(path) && s.rules[i].matchesQuery(q) {
-			literal = &s.rules[i]
+	for i := range rs.rules {
+		if rs.rules[i].matchesPath(path) && rs.rules[i].matchesQuery(q) {
+			literal = &rs.rules[i]
 			break
 		}
 	}
-	if !s.dependsOnPath || literal != nil && literal.Mode == Enforce && literal.listsMethod(q.Method) {
+	if !rs.dependsOnPath || literal != nil && literal.Mode == Enforce && literal.listsMethod(q.Method) {
 		return literal
 	}
 	segments := strings.Split(path, "/")
-	for i := range s.rules {
-		if r := &s.rules[i]; r.patterns[by].matches(segments) && r.matchesQuery(q) && (narrowest == nil || narrowest.patterns[by].isWiderThan(r.patterns[by])) {
+	for i := range rs.rules {
+		if r := &rs.rules[i]; r.patterns[by].matches(segments) && r.matchesQuery(q) && (narrowest == nil || narrowest.patterns[by].isWiderThan(r.patterns[by])) {
 			narrowest = r
 		}
 	}
@@ -85,9 +85,9 @@ func (r *Rule) exampleRequest(method string) (*http.Request, string) {
 
 // matchWithStrippedPrefix is matchRule for a middleware, whose rules may include a prefix that
 // http.StripPrefix has removed from the request.
-func (s *ruleset) matchWithStrippedPrefix(q *http.Request) *Rule {
-	return s.matchBasicPlaceholdersFirst(q, func(by placeholderSyntax) *Rule {
-		inner := s.matchWithPlaceholderSyntax(by, q, q.URL.Path)
+func (rs *ruleset) matchWithStrippedPrefix(q *http.Request) *Rule {
+	return rs.matchBasicPlaceholdersFirst(q, func(by placeholderSyntax) *Rule {
+		inner := rs.matchWithPlaceholderSyntax(by, q, q.URL.Path)
 		if inner.guardsMethodOrOverride(q) {
 			return inner
 		}
@@ -96,7 +96,7 @@ func (s *ruleset) matchWithStrippedPrefix(q *http.Request) *Rule {
 		if !stripped || prefix == "" {
 			return inner
 		}
-		if outer := s.matchWithPlaceholderSyntax(by, q, sent); outer.guardsMethodOrOverride(q) &&
+		if outer := rs.matchWithPlaceholderSyntax(by, q, sent); outer.guardsMethodOrOverride(q) &&
 			(inner == nil || inner.matchesAllPaths() || parsePathPattern(prefix+inner.Path, by).isWiderThan(outer.patterns[by])) {
 			return outer
 		}
@@ -119,13 +119,13 @@ func (r *Rule) guardsMethodOrOverride(q *http.Request) bool {
 }
 
 // warnOfShadowedRules logs the rules that do not get all the requests that their path suggests.
-func (s *ruleset) warnOfShadowedRules(log *slog.Logger) {
-	for i := range s.rules {
-		if s.warnOfBadPlaceholders(&s.rules[i], log) {
+func (rs *ruleset) warnOfShadowedRules(log *slog.Logger) {
+	for i := range rs.rules {
+		if rs.warnOfBadPlaceholders(&rs.rules[i], log) {
 			continue
 		}
-		for j := range s.rules {
-			narrow, wide := &s.rules[i], &s.rules[j]
+		for j := range rs.rules {
+			narrow, wide := &rs.rules[i], &rs.rules[j]
 			n, w := narrow.patterns[extendedSyntax], wide.patterns[extendedSyntax]
 			if !w.isWiderThan(n) || w.matchesSubpaths && !n.matchesSubpaths && len(w.segments) == len(n.segments) && !wide.matchesAllPaths() {
 				continue
@@ -144,7 +144,7 @@ func (s *ruleset) warnOfShadowedRules(log *slog.Logger) {
 
 // warnOfBadPlaceholders warns if a path has brackets that are no placeholder, or if a wider rule takes
 // the requests for its extended placeholders. It reports whether it has warned.
-func (s *ruleset) warnOfBadPlaceholders(r *Rule, log *slog.Logger) bool {
+func (rs *ruleset) warnOfBadPlaceholders(r *Rule, log *slog.Logger) bool {
 	if r.patterns[extendedSyntax].containsAnyChar("{}[]<>") {
 		log.Warn("a route's path has brackets that are no placeholder, and match only themselves", "route", r.Path,
 			"next", "write a placeholder as {id}, and all that is below a path as /*")
@@ -152,7 +152,7 @@ func (s *ruleset) warnOfBadPlaceholders(r *Rule, log *slog.Logger) bool {
 	}
 	for _, method := range mutatingMethods {
 		q, path := r.exampleRequest(method)
-		if other := s.matchRule(q, path); r.needsExtendedPlaceholderSyntax() && r.guardsMethod(method) && other != r && other.guardsMethodOrOverride(q) {
+		if other := rs.matchRule(q, path); r.needsExtendedPlaceholderSyntax() && r.guardsMethod(method) && other != r && other.guardsMethodOrOverride(q) {
 			log.Warn("a route is hidden by a wider one, which keeps the requests that it guards", "route", r.Path, "wider", other.Path,
 				"next", "narrow the wider route's path or methods; if the two differ in namespace or key, retries of earlier requests then run again")
 			return true

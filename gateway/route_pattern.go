@@ -47,18 +47,18 @@ func parsePathPattern(route string, by placeholderSyntax) pathPattern {
 	return s
 }
 
-func (s pathPattern) equal(o pathPattern) bool {
-	return s.matchesSubpaths == o.matchesSubpaths && slices.Equal(s.segments, o.segments)
+func (p pathPattern) equal(o pathPattern) bool {
+	return p.matchesSubpaths == o.matchesSubpaths && slices.Equal(p.segments, o.segments)
 }
 
 // containsAnyChar reports whether one of the characters is in a segment.
-func (s pathPattern) containsAnyChar(chars string) bool {
-	return slices.ContainsFunc(s.segments, func(segment string) bool { return strings.ContainsAny(segment, chars) })
+func (p pathPattern) containsAnyChar(chars string) bool {
+	return slices.ContainsFunc(p.segments, func(segment string) bool { return strings.ContainsAny(segment, chars) })
 }
 
-// matchesPrefixOf reports whether segments start with those of s.
-func (s pathPattern) matchesPrefixOf(segments []string) bool {
-	return len(segments) >= len(s.segments) && slices.EqualFunc(s.segments, segments[:len(s.segments)], segmentMatches)
+// matchesPrefixOf reports whether segments start with those of p.
+func (p pathPattern) matchesPrefixOf(segments []string) bool {
+	return len(segments) >= len(p.segments) && slices.EqualFunc(p.segments, segments[:len(p.segments)], segmentMatches)
 }
 
 // segmentMatches reports whether got fits want, in which each wildcard is one or more bytes.
@@ -83,21 +83,21 @@ func segmentMatches(want, got string) bool {
 }
 
 // matches reports whether the segments of a request's path match the pattern.
-func (s pathPattern) matches(segments []string) bool {
-	if !s.matchesPrefixOf(segments) {
+func (p pathPattern) matches(segments []string) bool {
+	if !p.matchesPrefixOf(segments) {
 		return false
 	}
-	rest := segments[len(s.segments):]
-	if s.matchesSubpaths {
+	rest := segments[len(p.segments):]
+	if p.matchesSubpaths {
 		return len(rest) > 0
 	}
 	return len(rest) == 0 || len(rest) == 1 && rest[0] == ""
 }
 
 // examplePath returns a path that matches the pattern, and no narrower one.
-func (s pathPattern) examplePath() string {
-	segments := slices.Clone(s.segments)
-	if s.matchesSubpaths {
+func (p pathPattern) examplePath() string {
+	segments := slices.Clone(p.segments)
+	if p.matchesSubpaths {
 		segments = append(segments, wildcard, wildcard)
 	}
 	for i := range segments {
@@ -106,9 +106,9 @@ func (s pathPattern) examplePath() string {
 	return cmp.Or(strings.Join(segments, "/"), "/")
 }
 
-// covers reports whether the paths of o are paths of s.
-func (s pathPattern) covers(o pathPattern) bool {
-	return s.matchesPrefixOf(o.segments) && (s.matchesSubpaths || !o.matchesSubpaths && len(o.segments) == len(s.segments))
+// covers reports whether the paths of o are paths of p.
+func (p pathPattern) covers(o pathPattern) bool {
+	return p.matchesPrefixOf(o.segments) && (p.matchesSubpaths || !o.matchesSubpaths && len(o.segments) == len(p.segments))
 }
 
-func (s pathPattern) isWiderThan(o pathPattern) bool { return s.covers(o) && !o.covers(s) }
+func (p pathPattern) isWiderThan(o pathPattern) bool { return p.covers(o) && !o.covers(p) }

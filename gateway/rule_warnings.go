@@ -54,8 +54,8 @@ func (c *claim) warnIgnoreNeedsJSON() {
 }
 
 // canIgnoreJSONFields reports whether ignore can apply to a request.
-func (in *bufferedRequest) canIgnoreJSONFields() bool {
-	body := cmp.Or(in.decoded, in)
+func (req *bufferedRequest) canIgnoreJSONFields() bool {
+	body := cmp.Or(req.decoded, req)
 	return body.hasJSONContentType() || len(body.body) == 0
 }
 

@@ -21,12 +21,12 @@ type cacheEntry[V any] struct {
 	until time.Time
 }
 
-func (m *ttlCache[V]) get(key [sha256.Size]byte) (value V, ok bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	r, ok := m.current[key]
+func (c *ttlCache[V]) get(key [sha256.Size]byte) (value V, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r, ok := c.current[key]
 	if !ok {
-		r, ok = m.previous[key]
+		r, ok = c.previous[key]
 	}
 	if !ok || time.Now().After(r.until) {
 		return value, false
@@ -34,11 +34,11 @@ func (m *ttlCache[V]) get(key [sha256.Size]byte) (value V, ok bool) {
 	return r.value, true
 }
 
-func (m *ttlCache[V]) put(key [sha256.Size]byte, value V) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.current == nil || len(m.current) >= m.generationSize {
-		m.previous, m.current = m.current, map[[sha256.Size]byte]cacheEntry[V]{}
+func (c *ttlCache[V]) put(key [sha256.Size]byte, value V) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current == nil || len(c.current) >= c.generationSize {
+		c.previous, c.current = c.current, map[[sha256.Size]byte]cacheEntry[V]{}
 	}
-	m.current[key] = cacheEntry[V]{value, time.Now().Add(m.ttl)}
+	c.current[key] = cacheEntry[V]{value, time.Now().Add(c.ttl)}
 }

@@ -84,10 +84,10 @@ func (g *Guard) warnIfKeyInUnreadField(q *http.Request, rule *Rule, body []byte)
 }
 
 // decompressedBody returns the body without its compression, if it can be decompressed.
-func (in *bufferedRequest) decompressedBody(limit int64) []byte {
-	plain, err := decompress(in.body, in.r.Header["Content-Encoding"], limit)
+func (req *bufferedRequest) decompressedBody(limit int64) []byte {
+	plain, err := decompress(req.body, req.r.Header["Content-Encoding"], limit)
 	if err != nil {
-		return in.body
+		return req.body
 	}
 	return plain
 }

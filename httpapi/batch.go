@@ -33,17 +33,17 @@ const maxBatchResponseBytes = 12 << 20
 // reserveResponseMemory takes memory from the budget for the stored responses in the batch, up to
 // what a batch may return. It limits e to that many bytes of them, grows its buffer, and returns
 // the number of bytes taken.
-func (a *batchResponse) reserveResponseMemory(e *jsonEncoder, budget *memoryBudget, namespace string) (taken int) {
+func (r *batchResponse) reserveResponseMemory(e *jsonEncoder, budget *memoryBudget, namespace string) (taken int) {
 	size := 0
-	for i := range a.results {
-		size += maxEncodedOutcomeSize(a.results[i].body)
+	for i := range r.results {
+		size += maxEncodedOutcomeSize(r.results[i].body)
 	}
 	if e.batchedCalls {
 		size = min(size, maxBatchedCallResponseBytes)
 	}
 	taken = budget.acquireUpTo(namespace, min(size, maxBatchResponseBytes))
 	e.bounded, e.outcomeBytesLeft = true, taken
-	e.b = slices.Grow(e.b, taken+len(a.results)<<10)
+	e.b = slices.Grow(e.b, taken+len(r.results)<<10)
 	return taken
 }
 
@@ -61,19 +61,19 @@ func maxEncodedOutcomeSize(body any) int {
 	return size
 }
 
-func (a *batchResponse) writeJSON(e *jsonEncoder) {
+func (r *batchResponse) writeJSON(e *jsonEncoder) {
 	e.writeRaw(`{"results":[`)
-	for i := range a.results {
+	for i := range r.results {
 		if i > 0 {
 			e.writeRaw(",")
 		}
 		e.writeRaw("{")
-		e.uintField(`"status":`, uint64(a.results[i].status))
-		if body, ok := a.results[i].body.(*keyOperationResponse); ok && e.batchedCalls {
+		e.uintField(`"status":`, uint64(r.results[i].status))
+		if body, ok := r.results[i].body.(*keyOperationResponse); ok && e.batchedCalls {
 			e.boolFieldIfTrue(`"replayed":`, replayedHeaderValue(body.res) == "true")
 		}
 		e.beginField(`"body":`)
-		e.writeBody(a.results[i].body)
+		e.writeBody(r.results[i].body)
 		e.writeRaw("}")
 	}
 	e.writeRaw("]}")
@@ -206,7 +206,7 @@ func (b *requestBody) parseBatchItems() *idem.Error {
 }
 
 // decodeBatchItem reads one item of a batch: first its op, then the members of that operation.
-func (it *keyOperation) decodeBatchItem(c *call, from *idem.Item) *idem.Error {
+func (o *keyOperation) decodeBatchItem(c *call, from *idem.Item) *idem.Error {
 	in := undecodedOperation{data: from.Data, batch: true, members: from.Members, plain: from.Members != nil}
 	op, err := in.opName()
 	if err != nil {
@@ -216,22 +216,22 @@ func (it *keyOperation) decodeBatchItem(c *call, from *idem.Item) *idem.Error {
 	if !ok {
 		return invalidRequestError("op must be reserve, commit, fail, release, extend, doubt, abandon, cancel, resolve or redact")
 	}
-	it.op = op
+	o.op = op
 	if err := c.requireRole(roleRequiredFor(op), c.namespace); err != nil {
 		return err
 	}
-	return decode(c, &in, it)
+	return decode(c, &in, o)
 }
 
 // opName returns the op of an item.
-func (in *undecodedOperation) opName() (string, *idem.Error) {
-	for i := range in.members {
-		if string(in.members[i].Name) == "op" {
-			op, _, err := decodeStringField("op", in.members[i].Value)
+func (o *undecodedOperation) opName() (string, *idem.Error) {
+	for i := range o.members {
+		if string(o.members[i].Name) == "op" {
+			op, _, err := decodeStringField("op", o.members[i].Value)
 			return op, err
 		}
 	}
-	return scanOpName(in.data)
+	return scanOpName(o.data)
 }
 
 // scanOpName finds the op of an item without decoding the rest.

@@ -27,9 +27,9 @@ const maxBatchedCallResponseBytes = 1 << 20
 // again in a batch or alone.
 type batchItemResendInstruction string
 
-func (a batchItemResendInstruction) writeJSON(e *jsonEncoder) {
+func (b batchItemResendInstruction) writeJSON(e *jsonEncoder) {
 	e.writeRaw("{")
-	e.stringField(`"again":`, string(a))
+	e.stringField(`"again":`, string(b))
 	e.writeRaw("}")
 }
 

@@ -123,8 +123,8 @@ type adminCommandResult struct {
 	outcome outcomeHTTPStatus
 }
 
-func (s *adminCommandResult) toReply() *reply {
-	return &reply{status: s.outcome.status, outcome: s.outcome.name, index: s.index, at: s.at}
+func (r *adminCommandResult) toReply() *reply {
+	return &reply{status: r.outcome.status, outcome: r.outcome.name, index: r.index, at: r.at}
 }
 
 // lookUpNamespace returns the namespace, or an error if it does not exist or is retired.

@@ -17,29 +17,29 @@ type copyOnWriteMap[K comparable, V any] struct {
 	current atomic.Pointer[map[K]V]
 }
 
-func (s *copyOnWriteMap[K, V]) get(k K) (v V, ok bool) {
-	if m := s.current.Load(); m != nil {
+func (c *copyOnWriteMap[K, V]) get(k K) (v V, ok bool) {
+	if m := c.current.Load(); m != nil {
 		v, ok = (*m)[k]
 	}
 	return v, ok
 }
 
-func (s *copyOnWriteMap[K, V]) put(k K, v V) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (c *copyOnWriteMap[K, V]) put(k K, v V) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	next := map[K]V{}
-	if m := s.current.Load(); m != nil {
+	if m := c.current.Load(); m != nil {
 		if len(*m) >= maxCopyOnWriteEntries {
 			return
 		}
 		maps.Copy(next, *m)
 	}
 	next[k] = v
-	s.current.Store(&next)
+	c.current.Store(&next)
 }
 
-func (s *copyOnWriteMap[K, V]) clear() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.current.Store(nil)
+func (c *copyOnWriteMap[K, V]) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current.Store(nil)
 }

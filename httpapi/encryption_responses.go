@@ -90,9 +90,9 @@ func hasEncryptedResponse(r *fsm.Record) bool { return r.EncryptionKey != 0 && l
 
 // decrypt returns a copy of the encrypted r, as if its response had been stored in clear.
 // The error may be shown to the caller.
-func (x *responseDecrypter) decrypt(r *fsm.Record) (*fsm.Record, error) {
+func (d *responseDecrypter) decrypt(r *fsm.Record) (*fsm.Record, error) {
 	id := encryption.ID(r.EncryptionKey)
-	key, ok := x.keys.Key(id)
+	key, ok := d.keys.Key(id)
 	if !ok {
 		return nil, errors.New("this node lacks the encryption key " + id.String())
 	}
@@ -103,7 +103,7 @@ func (x *responseDecrypter) decrypt(r *fsm.Record) (*fsm.Record, error) {
 		content, err = key.Decrypt(binding, r.Response)
 	}
 	if err != nil {
-		x.logDamagedResponse(r)
+		d.logDamagedResponse(r)
 		return nil, fmt.Errorf("the response does not open with its encryption key %s: %w", id, err)
 	}
 	plain := *r
@@ -112,10 +112,10 @@ func (x *responseDecrypter) decrypt(r *fsm.Record) (*fsm.Record, error) {
 	return &plain, nil
 }
 
-func (x *responseDecrypter) logDamagedResponse(r *fsm.Record) {
-	last, now := x.loggedAt.Load(), time.Now().UnixNano()
-	if time.Duration(now-last).Abs() >= damageLogInterval && x.loggedAt.CompareAndSwap(last, now) {
-		x.log.Error("a stored response is damaged, and is not replayed", "namespace", r.Namespace,
+func (d *responseDecrypter) logDamagedResponse(r *fsm.Record) {
+	last, now := d.loggedAt.Load(), time.Now().UnixNano()
+	if time.Duration(now-last).Abs() >= damageLogInterval && d.loggedAt.CompareAndSwap(last, now) {
+		d.log.Error("a stored response is damaged, and is not replayed", "namespace", r.Namespace,
 			"key_hash", hashKeyForLog(r.Key), "key_id", encryption.ID(r.EncryptionKey).String())
 	}
 }

@@ -44,13 +44,13 @@ type eventStreamLimiter struct {
 
 // runThrottled runs f when no other stream is working, and then pauses in proportion to the time
 // that f took. It returns false if gone is closed first.
-func (r *eventStreamLimiter) runThrottled(gone <-chan struct{}, f func()) bool {
+func (l *eventStreamLimiter) runThrottled(gone <-chan struct{}, f func()) bool {
 	select {
-	case r.workSlot <- struct{}{}:
+	case l.workSlot <- struct{}{}:
 	case <-gone:
 		return false
 	}
-	defer func() { <-r.workSlot }()
+	defer func() { <-l.workSlot }()
 	p := pace.Begin(eventPauseFactor)
 	f()
 	if p.Worked() > minEventWorkForPause {
@@ -61,20 +61,20 @@ func (r *eventStreamLimiter) runThrottled(gone <-chan struct{}, f func()) bool {
 
 // tryAddStream adds a reader and returns the function that removes it, or nil if there are too
 // many.
-func (r *eventStreamLimiter) tryAddStream(credential string) (leave func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.total == maxEventStreams || r.byCredential[credential] == maxEventStreamsPerCredential && credential != "" {
+func (l *eventStreamLimiter) tryAddStream(credential string) (leave func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.total == maxEventStreams || l.byCredential[credential] == maxEventStreamsPerCredential && credential != "" {
 		return nil
 	}
-	r.total++
-	r.byCredential[credential]++
+	l.total++
+	l.byCredential[credential]++
 	return func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.total--
-		if r.byCredential[credential]--; r.byCredential[credential] == 0 {
-			delete(r.byCredential, credential)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.total--
+		if l.byCredential[credential]--; l.byCredential[credential] == 0 {
+			delete(l.byCredential, credential)
 		}
 	}
 }

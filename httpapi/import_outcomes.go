@@ -104,8 +104,8 @@ func (c *call) prepareImportedOutcome(o *importedOutcome) (*fsmpb.Settlement, *i
 }
 
 // copyOutcomeToImportSettlement copies the outcome in the command to the settlement, if there is one.
-func (it *keyOperation) copyOutcomeToImportSettlement() {
-	s, cmd := it.imported, it.cmd
+func (o *keyOperation) copyOutcomeToImportSettlement() {
+	s, cmd := o.imported, o.cmd
 	if s == nil {
 		return
 	}

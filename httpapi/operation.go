@@ -71,20 +71,20 @@ type commonOperationFields struct {
 
 // initCommand starts the command and reads what all operations share. needsKey means that the
 // operation needs a key: a fingerprint cannot replace it.
-func (it *keyOperation) initCommand(c *call, in *undecodedOperation, op fsmpb.Op, m *commonOperationFields, needsKey bool) *idem.Error {
-	it.cmd = c.newCommand()
-	it.cmd.Op, it.cmd.Namespace = op, c.namespace
-	it.correlationID = cmp.Or(it.correlationID, c.correlationID)
+func (o *keyOperation) initCommand(c *call, in *undecodedOperation, op fsmpb.Op, m *commonOperationFields, needsKey bool) *idem.Error {
+	o.cmd = c.newCommand()
+	o.cmd.Op, o.cmd.Namespace = op, c.namespace
+	o.correlationID = cmp.Or(o.correlationID, c.correlationID)
 	if m.CorrelationID != nil {
 		if err := idem.CheckCorrelationID(*m.CorrelationID); err != nil {
 			return err
 		}
-		it.correlationID = *m.CorrelationID
+		o.correlationID = *m.CorrelationID
 	}
-	it.cmd.CorrelationId = it.correlationID
+	o.cmd.CorrelationId = o.correlationID
 	switch op {
 	case fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_DOUBT, fsmpb.Op_OP_ABANDON, fsmpb.Op_OP_CANCEL, fsmpb.Op_OP_RESOLVE, fsmpb.Op_OP_REDACT: // audited
-		it.cmd.Credential = c.callerCredentialName()
+		o.cmd.Credential = c.callerCredentialName()
 	}
 	key, err := m.keyFromBodyOrHeader(in.keyHeader)
 	if err != nil {
@@ -93,23 +93,23 @@ func (it *keyOperation) initCommand(c *call, in *undecodedOperation, op fsmpb.Op
 	if key == "" && needsKey {
 		return &idem.Error{Code: idem.CodeKeyMissing, Detail: "key is missing: name it in the body or in the Idempotency-Key header"}
 	}
-	it.key, it.cmd.Key = key, key
+	o.key, o.cmd.Key = key, key
 	return nil
 }
 
 // parseFencingToken reads the token, which is required.
-func (it *keyOperation) parseFencingToken(v jsontext.Value) *idem.Error {
+func (o *keyOperation) parseFencingToken(v jsontext.Value) *idem.Error {
 	s, _, err := decodeStringField("token", v)
 	if err != nil {
 		return err
 	}
-	it.cmd.Token, err = idem.ParseToken(s)
+	o.cmd.Token, err = idem.ParseToken(s)
 	return err
 }
 
 // setExpectedVersion reads expectedVersion. If If-Match is also sent, the two must agree.
-func (it *keyOperation) setExpectedVersion(in *undecodedOperation, expected *uint64) *idem.Error {
-	it.cmd.ExpectedVersion = in.ifMatch
+func (o *keyOperation) setExpectedVersion(in *undecodedOperation, expected *uint64) *idem.Error {
+	o.cmd.ExpectedVersion = in.ifMatch
 	if expected == nil {
 		return nil
 	}
@@ -119,23 +119,23 @@ func (it *keyOperation) setExpectedVersion(in *undecodedOperation, expected *uin
 	if in.hasIfMatch && in.ifMatch != *expected {
 		return invalidRequestError("expectedVersion and the If-Match header differ: send one of them")
 	}
-	it.cmd.ExpectedVersion = *expected
+	o.cmd.ExpectedVersion = *expected
 	return nil
 }
 
 // setOutcome puts the response of a commit or fail into the command. With omitted set,
 // the response was too large to send. That is a different outcome from having no
 // response.
-func (it *keyOperation) setOutcome(c *call, kind string, response jsontext.Value, omitted bool) *idem.Error {
+func (o *keyOperation) setOutcome(c *call, kind string, response jsontext.Value, omitted bool) *idem.Error {
 	if !omitted {
-		return it.redactEncryptAndSetResponse(c, kind, response)
+		return o.redactEncryptAndSetResponse(c, kind, response)
 	}
 	if response != nil {
 		return invalidRequestError("responseOmitted says that response is left out, but response is there: send one of them")
 	}
-	it.cmd.ResponseOmitted = true
+	o.cmd.ResponseOmitted = true
 	var err *idem.Error
-	it.cmd.OutcomeDigest, err = idem.OutcomeDigest(kind+", omitted", it.cmd.ErrorCode, nil, false)
+	o.cmd.OutcomeDigest, err = idem.OutcomeDigest(kind+", omitted", o.cmd.ErrorCode, nil, false)
 	return err
 }
 
@@ -143,22 +143,22 @@ func (it *keyOperation) setOutcome(c *call, kind string, response jsontext.Value
 // for that, its digest covers all of it, and it is left out if it is larger than any
 // namespace allows. White space between tokens is removed; everything else stays as
 // sent. Last, it is encrypted if encryption is on.
-func (it *keyOperation) redactEncryptAndSetResponse(c *call, kind string, response jsontext.Value) *idem.Error {
+func (o *keyOperation) redactEncryptAndSetResponse(c *call, kind string, response jsontext.Value) *idem.Error {
 	present := response != nil
 	if present {
-		c.responses = append(c.responses, responseAsSubmitted{it, kind, response})
+		c.responses = append(c.responses, responseAsSubmitted{o, kind, response})
 		redact, err := c.namespaceRedactsResponses()
 		if err != nil {
 			return err
 		}
 		if redact {
-			if response, it.cmd.Redacted, err = idem.Redact(response); err != nil {
+			if response, o.cmd.Redacted, err = idem.Redact(response); err != nil {
 				return err
 			}
 		}
 	}
 	var err *idem.Error
-	if it.cmd.OutcomeDigest, err = idem.OutcomeDigest(kind, it.cmd.ErrorCode, response, present); err != nil {
+	if o.cmd.OutcomeDigest, err = idem.OutcomeDigest(kind, o.cmd.ErrorCode, response, present); err != nil {
 		return err
 	}
 	if !present {
@@ -170,13 +170,13 @@ func (it *keyOperation) redactEncryptAndSetResponse(c *call, kind string, respon
 			return invalidRequestError("response is not well-formed JSON")
 		}
 	}
-	it.cmd.HasResponse, it.plainDigest = true, it.cmd.OutcomeDigest
+	o.cmd.HasResponse, o.plainDigest = true, o.cmd.OutcomeDigest
 	if len(response) > fsm.MaxResponseBytes {
-		it.cmd.ResponseOmitted, it.cmd.Redacted = true, nil
+		o.cmd.ResponseOmitted, o.cmd.Redacted = true, nil
 	} else {
-		it.cmd.Response = response
+		o.cmd.Response = response
 	}
-	return c.encryptOutcome(it.cmd, kind)
+	return c.encryptOutcome(o.cmd, kind)
 }
 
 // namespaceRedactsResponses reports whether the call's namespace redacts responses. If this node

@@ -15,14 +15,14 @@ type holderOperationFields struct {
 }
 
 // initHolderCommand starts the command of an operation that requires a token.
-func (it *keyOperation) initHolderCommand(c *call, in *undecodedOperation, op fsmpb.Op, m *holderOperationFields) *idem.Error {
-	if err := it.initCommand(c, in, op, &m.commonOperationFields, true); err != nil {
+func (o *keyOperation) initHolderCommand(c *call, in *undecodedOperation, op fsmpb.Op, m *holderOperationFields) *idem.Error {
+	if err := o.initCommand(c, in, op, &m.commonOperationFields, true); err != nil {
 		return err
 	}
-	if err := it.parseFencingToken(m.Token); err != nil {
+	if err := o.parseFencingToken(m.Token); err != nil {
 		return err
 	}
-	return it.setExpectedVersion(in, m.ExpectedVersion)
+	return o.setExpectedVersion(in, m.ExpectedVersion)
 }
 
 type commitBody struct {
@@ -118,11 +118,11 @@ func decodeRelease(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 }
 
 // setReason reads an optional reason.
-func (it *keyOperation) setReason(reason *string) *idem.Error {
+func (o *keyOperation) setReason(reason *string) *idem.Error {
 	if reason == nil {
 		return nil
 	}
-	it.cmd.Reason = *reason
+	o.cmd.Reason = *reason
 	return idem.CheckReason(*reason)
 }
 

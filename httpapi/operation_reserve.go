@@ -158,13 +158,13 @@ func (b *reserveBody) copyCallerIdentityToCommand(cmd *fsm.Command) *idem.Error 
 }
 
 // setFingerprintIfNoKey reads the fingerprint. Only a call without any key is identified by it.
-func (it *keyOperation) setFingerprintIfNoKey(f *idem.Fingerprint) (err *idem.Error) {
+func (o *keyOperation) setFingerprintIfNoKey(f *idem.Fingerprint) (err *idem.Error) {
 	switch {
-	case it.key != "":
+	case o.key != "":
 	case f == nil:
 		err = &idem.Error{Code: idem.CodeKeyMissing}
 	default:
-		it.cmd.Fingerprint, err = f.Form()
+		o.cmd.Fingerprint, err = f.Form()
 	}
 	return err
 }

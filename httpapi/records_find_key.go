@@ -76,9 +76,9 @@ func (c *call) serveFindKeyAcrossNamespaces() *reply {
 // findKeyResponse is an idem.RecordList that leaves out large responses.
 type findKeyResponse struct{ recordPage }
 
-func (p *findKeyResponse) writeJSON(e *jsonEncoder) {
+func (r *findKeyResponse) writeJSON(e *jsonEncoder) {
 	bounded, bytesLeft := e.bounded, e.outcomeBytesLeft
 	e.bounded, e.outcomeBytesLeft = true, 0
-	p.recordPage.writeJSON(e)
+	r.recordPage.writeJSON(e)
 	e.bounded, e.outcomeBytesLeft = bounded, bytesLeft
 }

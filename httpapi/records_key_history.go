@@ -58,17 +58,17 @@ type keyHistoryEvent struct {
 	idem.StoryEvent
 }
 
-func (s *keyHistory) addEvent(at fsm.Time, e idem.StoryEvent) {
+func (h *keyHistory) addEvent(at fsm.Time, e idem.StoryEvent) {
 	if at != 0 {
 		e.Time = formatTimestamp(at)
-		s.events = append(s.events, keyHistoryEvent{at, e})
+		h.events = append(h.events, keyHistoryEvent{at, e})
 	}
 }
 
 // hasEventAt reports whether the history has an event of one of these kinds at that time. Then the
 // audit trail already explains the record's change, and it must not appear twice.
-func (s *keyHistory) hasEventAt(at fsm.Time, kinds ...string) bool {
-	return slices.ContainsFunc(s.events, func(l keyHistoryEvent) bool { return l.at == at && slices.Contains(kinds, l.Kind) })
+func (h *keyHistory) hasEventAt(at fsm.Time, kinds ...string) bool {
+	return slices.ContainsFunc(h.events, func(l keyHistoryEvent) bool { return l.at == at && slices.Contains(kinds, l.Kind) })
 }
 
 func buildKeyHistory(r *fsm.Record, now fsm.Moment, auditEntries []*fsmpb.AuditEntry, showHolder bool) *idem.Story {
@@ -98,30 +98,30 @@ func buildKeyHistory(r *fsm.Record, now fsm.Moment, auditEntries []*fsmpb.AuditE
 }
 
 // addLatestAttempt adds the latest attempt, and how it ended.
-func (s *keyHistory) addLatestAttempt(r *fsm.Record, now fsm.Moment) {
+func (h *keyHistory) addLatestAttempt(r *fsm.Record, now fsm.Moment) {
 	claimed := idem.StoryEvent{Kind: "claimed", Attempt: r.Attempt}
-	if s.showHolder {
+	if h.showHolder {
 		claimed.Actor = r.Holder
 	}
-	s.addEvent(r.ClaimedAt, claimed)
-	if r.Doubted() && !s.hasEventAt(r.DoubtedAt, "doubted") {
-		s.addEvent(r.DoubtedAt, idem.StoryEvent{Kind: "doubted", Attempt: r.Attempt, Detail: r.DoubtReason})
+	h.addEvent(r.ClaimedAt, claimed)
+	if r.Doubted() && !h.hasEventAt(r.DoubtedAt, "doubted") {
+		h.addEvent(r.DoubtedAt, idem.StoryEvent{Kind: "doubted", Attempt: r.Attempt, Detail: r.DoubtReason})
 	}
 	if r.Status == fsm.Pending && !r.HeldAt(now.Lease) {
-		s.addEvent(r.LeaseExpiresAt, idem.StoryEvent{Kind: "lapsed", Attempt: r.Attempt})
+		h.addEvent(r.LeaseExpiresAt, idem.StoryEvent{Kind: "lapsed", Attempt: r.Attempt})
 	}
 	if v := r.Resolution; v != nil {
-		if !s.hasEventAt(v.UncertainSince, "doubted") {
-			s.addEvent(v.UncertainSince, idem.StoryEvent{Kind: "lapsed", Attempt: r.Attempt})
+		if !h.hasEventAt(v.UncertainSince, "doubted") {
+			h.addEvent(v.UncertainSince, idem.StoryEvent{Kind: "lapsed", Attempt: r.Attempt})
 		}
-		if !s.hasEventAt(v.At, "resolved") {
-			s.addEvent(v.At, idem.StoryEvent{Kind: "resolved", Actor: v.Actor, Detail: v.Reason})
+		if !h.hasEventAt(v.At, "resolved") {
+			h.addEvent(v.At, idem.StoryEvent{Kind: "resolved", Actor: v.Actor, Detail: v.Reason})
 		}
-	} else if r.Status != fsm.Pending && !s.hasEventAt(r.SettledAt, "released", "cancelled") {
-		s.addEvent(r.SettledAt, idem.StoryEvent{Kind: statusNames[r.Status], Attempt: r.Attempt, Detail: r.ErrorCode})
+	} else if r.Status != fsm.Pending && !h.hasEventAt(r.SettledAt, "released", "cancelled") {
+		h.addEvent(r.SettledAt, idem.StoryEvent{Kind: statusNames[r.Status], Attempt: r.Attempt, Detail: r.ErrorCode})
 	}
 	if r.Replays > 0 {
-		s.addEvent(r.LastReplayedAt, idem.StoryEvent{Kind: "replayed", Count: r.Replays})
+		h.addEvent(r.LastReplayedAt, idem.StoryEvent{Kind: "replayed", Count: r.Replays})
 	}
 }
 

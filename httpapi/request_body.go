@@ -252,26 +252,26 @@ func (s *pooledBodyStructs) decodeUint(into **uint64, v []byte) bool {
 	return true
 }
 
-func (m *commonOperationFields) decodeField(s *pooledBodyStructs, name string, v []byte) bool {
+func (f *commonOperationFields) decodeField(s *pooledBodyStructs, name string, v []byte) bool {
 	switch name {
 	case "key":
-		return s.decodeRawJSON(&m.Key, v)
+		return s.decodeRawJSON(&f.Key, v)
 	case "idempotencyKey":
-		return s.decodeRawJSON(&m.IdempotencyKey, v)
+		return s.decodeRawJSON(&f.IdempotencyKey, v)
 	case "correlationId":
-		return s.decodeString(&m.CorrelationID, v)
+		return s.decodeString(&f.CorrelationID, v)
 	}
 	return false
 }
 
-func (m *holderOperationFields) decodeField(s *pooledBodyStructs, name string, v []byte) bool {
+func (f *holderOperationFields) decodeField(s *pooledBodyStructs, name string, v []byte) bool {
 	switch name {
 	case "token":
-		return s.decodeRawJSON(&m.Token, v)
+		return s.decodeRawJSON(&f.Token, v)
 	case "expectedVersion":
-		return s.decodeUint(&m.ExpectedVersion, v)
+		return s.decodeUint(&f.ExpectedVersion, v)
 	}
-	return m.commonOperationFields.decodeField(s, name, v)
+	return f.commonOperationFields.decodeField(s, name, v)
 }
 
 func (b *reserveBody) decodeField(s *pooledBodyStructs, name string, v []byte) bool {

@@ -92,8 +92,8 @@ func replayedHeaderValue(res *fsm.Result) string {
 // isClaimHolderOp reports whether the caller is the holder, who may see the attempt's secrets. An
 // operation with a token that was applied has proved it. resolve has a token too, but
 // is not called by the holder.
-func (it *keyOperation) isClaimHolderOp() bool {
-	switch it.cmd.Op {
+func (o *keyOperation) isClaimHolderOp() bool {
+	switch o.cmd.Op {
 	case fsmpb.Op_OP_RESERVE, fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_EXTEND, fsmpb.Op_OP_DOUBT:
 		return true
 	}
@@ -119,38 +119,38 @@ type keyOperationResponse struct {
 	view    callerRecordView
 }
 
-func (a *keyOperationResponse) writeJSON(e *jsonEncoder) {
-	r := a.res.Record
+func (resp *keyOperationResponse) writeJSON(e *jsonEncoder) {
+	r := resp.res.Record
 	e.writeRaw("{")
-	e.stringField(`"outcome":`, a.outcome)
-	switch a.res.Outcome {
+	e.stringField(`"outcome":`, resp.outcome)
+	switch resp.res.Outcome {
 	case fsm.OutcomeReserved:
 		e.fencingTokenField(`"token":`, r.Token)
 		e.stringFieldIfSet(`"attemptId":`, r.AttemptID)
 		if r.Attempt != 0 {
 			e.uintField(`"attempt":`, uint64(r.Attempt))
 		}
-		e.boolField(`"resumed":`, a.res.Resumed)
-		a.writeLease(e)
+		e.boolField(`"resumed":`, resp.res.Resumed)
+		resp.writeLease(e)
 		if p := r.Previous; p != nil {
 			e.beginField(`"previousAttempt":`)
 			writePreviousAttempt(e, p)
 		}
 	case fsm.OutcomeExtended:
-		a.writeLease(e)
+		resp.writeLease(e)
 	}
 	e.beginField(`"record":`)
-	a.view.writeJSON(e)
-	if a.res.Outcome == fsm.OutcomeReserved {
+	resp.view.writeJSON(e)
+	if resp.res.Outcome == fsm.OutcomeReserved {
 		writeRedriveFields(e, r.Effect, true)
 		e.boolFieldIfTrue(`"exclusive":`, r.Exclusive())
 	}
 	e.writeRaw("}")
 }
 
-func (a *keyOperationResponse) writeLease(e *jsonEncoder) {
-	e.stringField(`"leaseRemaining":`, idem.FormatDuration(a.res.LeaseRemaining))
-	e.uintField(`"leaseRemainingMs":`, uint64(max(0, a.res.LeaseRemaining.Milliseconds())))
+func (resp *keyOperationResponse) writeLease(e *jsonEncoder) {
+	e.stringField(`"leaseRemaining":`, idem.FormatDuration(resp.res.LeaseRemaining))
+	e.uintField(`"leaseRemainingMs":`, uint64(max(0, resp.res.LeaseRemaining.Milliseconds())))
 }
 
 func writePreviousAttempt(e *jsonEncoder, p *fsm.PreviousAttempt) {

@@ -27,14 +27,14 @@ type headerValueArena struct {
 }
 
 // setHeader sets the header name, in its canonical form, to v.
-func (l *headerValueArena) setHeader(h http.Header, name, v string) {
-	if l.n == len(l.values) {
+func (a *headerValueArena) setHeader(h http.Header, name, v string) {
+	if a.n == len(a.values) {
 		h[name] = []string{v}
 		return
 	}
-	l.values[l.n] = v
-	l.n++
-	h[name] = l.values[l.n-1 : l.n : l.n]
+	a.values[a.n] = v
+	a.n++
+	h[name] = a.values[a.n-1 : a.n : a.n]
 }
 
 // setCommonHeaders sets the headers that every response has.
@@ -60,15 +60,15 @@ func (c *call) setCommonHeaders(h http.Header) {
 }
 
 // setReplyHeaders sets the headers of rep. length is that of its body, or -1 if there is none.
-func (l *headerValueArena) setReplyHeaders(h http.Header, rep *reply, length int) {
+func (a *headerValueArena) setReplyHeaders(h http.Header, rep *reply, length int) {
 	if rep.key != "" {
-		l.setHeader(h, "Idempotency-Key", rep.key)
+		a.setHeader(h, "Idempotency-Key", rep.key)
 	}
 	if rep.replayed != "" {
-		l.setHeader(h, "Idempotent-Replayed", rep.replayed)
+		a.setHeader(h, "Idempotent-Replayed", rep.replayed)
 	}
 	if rep.allow != "" {
-		l.setHeader(h, "Allow", rep.allow)
+		a.setHeader(h, "Allow", rep.allow)
 	}
 	var m headerValueFormatBuffer
 	if length >= 0 {
@@ -90,7 +90,7 @@ func (l *headerValueArena) setReplyHeaders(h http.Header, rep *reply, length int
 	}
 	text, from := string(m.bytes()), 0
 	for _, p := range m.parts[:m.n] {
-		l.setHeader(h, p.name, text[from:p.end])
+		a.setHeader(h, p.name, text[from:p.end])
 		from = p.end
 	}
 }
@@ -107,24 +107,24 @@ type headerValueFormatBuffer struct {
 }
 
 // bytes returns what is written so far.
-func (m *headerValueFormatBuffer) bytes() []byte {
-	if m.n == 0 {
-		return m.buf[:0]
+func (b *headerValueFormatBuffer) bytes() []byte {
+	if b.n == 0 {
+		return b.buf[:0]
 	}
-	return m.buf[:m.parts[m.n-1].end]
+	return b.buf[:b.parts[b.n-1].end]
 }
 
-// addHeader records a header. text is m.bytes() with the header's value appended. 160 bytes are
+// addHeader records a header. text is b.bytes() with the header's value appended. 160 bytes are
 // enough for the six longest values.
-func (m *headerValueFormatBuffer) addHeader(text []byte, name string) {
-	m.parts[m.n].name, m.parts[m.n].end = name, len(text)
-	m.n++
+func (b *headerValueFormatBuffer) addHeader(text []byte, name string) {
+	b.parts[b.n].name, b.parts[b.n].end = name, len(text)
+	b.n++
 }
 
-func (m *headerValueFormatBuffer) addUintHeader(name string, n uint64) {
-	m.addHeader(strconv.AppendUint(m.bytes(), n, 10), name)
+func (b *headerValueFormatBuffer) addUintHeader(name string, n uint64) {
+	b.addHeader(strconv.AppendUint(b.bytes(), n, 10), name)
 }
 
-func (m *headerValueFormatBuffer) addTimeHeader(name string, t fsm.Time) {
-	m.addHeader(idem.AppendTimestamp(m.bytes(), t.Std()), name)
+func (b *headerValueFormatBuffer) addTimeHeader(name string, t fsm.Time) {
+	b.addHeader(idem.AppendTimestamp(b.bytes(), t.Std()), name)
 }

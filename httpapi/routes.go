@@ -264,16 +264,16 @@ type matchedRoute struct {
 
 // find returns the cached route of u. A path that has a RawPath, so is not in its usual
 // spelling, is never cached.
-func (m *routeCache) find(u *url.URL) matchedRoute {
+func (c *routeCache) find(u *url.URL) matchedRoute {
 	if u.RawPath != "" {
 		return matchedRoute{}
 	}
-	to, _ := m.known.get(u.Path)
+	to, _ := c.known.get(u.Path)
 	return to
 }
 
-func (m *routeCache) add(u *url.URL, to matchedRoute) {
+func (c *routeCache) add(u *url.URL, to matchedRoute) {
 	if u.RawPath == "" {
-		m.known.put(strings.Clone(u.Path), to)
+		c.known.put(strings.Clone(u.Path), to)
 	}
 }

@@ -46,76 +46,76 @@ type checkpointUnpackSink struct {
 }
 
 // Write implements raft.SnapshotSink.
-func (k *checkpointUnpackSink) Write(b []byte) (int, error) {
-	if k.to != nil {
-		n, err := k.to.Write(b)
-		k.states.noteIfSnapshotLackedSpace(err)
+func (s *checkpointUnpackSink) Write(b []byte) (int, error) {
+	if s.to != nil {
+		n, err := s.to.Write(b)
+		s.states.noteIfSnapshotLackedSpace(err)
 		return n, err
 	}
-	switch k.head = append(k.head, b...); {
-	case bytes.HasPrefix(k.head, []byte(checkpointMagic)):
+	switch s.head = append(s.head, b...); {
+	case bytes.HasPrefix(s.head, []byte(checkpointMagic)):
 		r, w := io.Pipe()
-		k.to, k.pipe, k.dir, k.unpacked = w, w, k.states.newScratchPath(), make(chan error, 1)
+		s.to, s.pipe, s.dir, s.unpacked = w, w, s.states.newScratchPath(), make(chan error, 1)
 		go func() {
-			err := unpackCheckpoint(r, k.dir)
+			err := unpackCheckpoint(r, s.dir)
 			r.CloseWithError(err)
-			k.unpacked <- err
+			s.unpacked <- err
 		}()
-	case len(k.head) < len(checkpointMagic):
+	case len(s.head) < len(checkpointMagic):
 		return len(b), nil
 	default:
-		k.to = k.SnapshotSink
+		s.to = s.SnapshotSink
 	}
-	_, err := k.to.Write(k.head)
-	k.head = nil
+	_, err := s.to.Write(s.head)
+	s.head = nil
 	return len(b), err
 }
 
 // Cancel implements raft.SnapshotSink.
-func (k *checkpointUnpackSink) Cancel() error {
-	if k.pipe != nil {
-		_ = k.finishUnpacking()
-		_ = os.RemoveAll(k.dir) // otherwise the next start removes it
+func (s *checkpointUnpackSink) Cancel() error {
+	if s.pipe != nil {
+		_ = s.finishUnpacking()
+		_ = os.RemoveAll(s.dir) // otherwise the next start removes it
 	}
-	return k.SnapshotSink.Cancel()
+	return s.SnapshotSink.Cancel()
 }
 
 // Close implements raft.SnapshotSink.
-func (k *checkpointUnpackSink) Close() error {
-	if k.pipe == nil {
-		return k.finishRaftSinkWith(k.head)
+func (s *checkpointUnpackSink) Close() error {
+	if s.pipe == nil {
+		return s.finishRaftSinkWith(s.head)
 	}
 	var got *verifiedReceivedCheckpoint
-	err := k.finishUnpacking()
+	err := s.finishUnpacking()
 	if err == nil {
-		got, err = k.states.verifyAndAcceptCheckpoint(k.dir, k.index)
+		got, err = s.states.verifyAndAcceptCheckpoint(s.dir, s.index)
 	}
 	if err != nil {
-		k.states.noteIfSnapshotLackedSpace(err)
-		k.states.refused.Store(true)
-		return errors.Join(fmt.Errorf("the files of the sender's state are refused: %w", trimErrorToFirstLine(err)), os.RemoveAll(k.dir), k.Cancel())
+		s.states.noteIfSnapshotLackedSpace(err)
+		s.states.refused.Store(true)
+		return errors.Join(fmt.Errorf("the files of the sender's state are refused: %w", trimErrorToFirstLine(err)), os.RemoveAll(s.dir), s.Cancel())
 	}
-	if err := k.finishRaftSinkWith([]byte(markerContent)); err != nil {
-		k.states.removeStateDir(got.number)
+	if err := s.finishRaftSinkWith([]byte(markerContent)); err != nil {
+		s.states.removeStateDir(got.number)
 		return err
 	}
-	k.states.received.Store(got)
+	s.states.received.Store(got)
 	return nil
 }
 
-func (k *checkpointUnpackSink) finishRaftSinkWith(last []byte) error {
-	if k.head = nil; len(last) > 0 {
-		if _, err := k.SnapshotSink.Write(last); err != nil {
-			return errors.Join(err, k.Cancel())
+func (s *checkpointUnpackSink) finishRaftSinkWith(last []byte) error {
+	if s.head = nil; len(last) > 0 {
+		if _, err := s.SnapshotSink.Write(last); err != nil {
+			return errors.Join(err, s.Cancel())
 		}
 	}
-	return k.SnapshotSink.Close()
+	return s.SnapshotSink.Close()
 }
 
-func (k *checkpointUnpackSink) finishUnpacking() error {
-	_ = k.pipe.Close()
-	k.pipe = nil
-	return <-k.unpacked
+func (s *checkpointUnpackSink) finishUnpacking() error {
+	_ = s.pipe.Close()
+	s.pipe = nil
+	return <-s.unpacked
 }
 
 // unpackCheckpoint writes the files of a checkpoint into the new directory dir, durably.

@@ -36,23 +36,23 @@ func levelSizesForDisk(total uint64) lsmLevelSizes {
 	}
 }
 
-func (z lsmLevelSizes) applyTo(o *pebble.Options) {
-	o.L0CompactionThreshold = 2 * z.flushes // pebble counts each flush twice
-	o.LBaseMaxBytes = z.base
+func (s lsmLevelSizes) applyTo(o *pebble.Options) {
+	o.L0CompactionThreshold = 2 * s.flushes // pebble counts each flush twice
+	o.LBaseMaxBytes = s.base
 	// A purge rewrites whole tables, so those that it meets must be small.
 	o.TargetFileSizes[1] = 1 << 20
 	for level := 2; level < len(o.TargetFileSizes); level++ {
-		o.TargetFileSizes[level] = min(2<<20<<level, z.table)
+		o.TargetFileSizes[level] = min(2<<20<<level, s.table)
 	}
 }
 
 // largestCompactionBytes returns how many bytes a compaction of the flushed tables may write: the
 // largest group of them that overlap, with what they overlap in the level that takes them.
-func (z lsmLevelSizes) largestCompactionBytes(levels [][]pebble.SSTableInfo) (largest uint64) {
+func (s lsmLevelSizes) largestCompactionBytes(levels [][]pebble.SSTableInfo) (largest uint64) {
 	flushed := slices.SortedFunc(slices.Values(levels[0]), func(a, b pebble.SSTableInfo) int {
 		return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey)
 	})
-	base := z.baseLevelTables(levels)
+	base := s.baseLevelTables(levels)
 	for len(flushed) > 0 {
 		first, last := flushed[0].Smallest.UserKey, flushed[0].Largest.UserKey
 		var size uint64
@@ -76,7 +76,7 @@ func (z lsmLevelSizes) largestCompactionBytes(levels [][]pebble.SSTableInfo) (la
 // baseLevelTables returns the tables of the level that takes the flushed ones. pebble does not report
 // which that is. It is the highest one with tables, unless its share of the state would be too large:
 // then pebble begins an empty level above it.
-func (z lsmLevelSizes) baseLevelTables(levels [][]pebble.SSTableInfo) []pebble.SSTableInfo {
+func (s lsmLevelSizes) baseLevelTables(levels [][]pebble.SSTableInfo) []pebble.SSTableInfo {
 	const growth = 10 // from one level to the next
 	highest := 1 + slices.IndexFunc(levels[1:], func(l []pebble.SSTableInfo) bool { return len(l) > 0 })
 	if highest == 0 {
@@ -92,7 +92,7 @@ func (z lsmLevelSizes) baseLevelTables(levels [][]pebble.SSTableInfo) []pebble.S
 	for range len(levels) - 1 - highest {
 		share /= growth
 	}
-	if highest > 1 && share > uint64(z.base) {
+	if highest > 1 && share > uint64(s.base) {
 		return nil
 	}
 	return levels[highest]

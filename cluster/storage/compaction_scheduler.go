@@ -43,12 +43,12 @@ type finishedCompaction struct {
 
 // reclaimableBytes returns the output of the running compactions, and of the files that pebble is
 // about to delete.
-func (b *compactionSpaceUsage) reclaimableBytes() uint64 {
-	if b == nil {
+func (u *compactionSpaceUsage) reclaimableBytes() uint64 {
+	if u == nil {
 		return 0
 	}
-	bytes := b.bytes.Load()
-	if last := b.last.Load(); last != nil && time.Since(last.at) < compactionCleanupTime {
+	bytes := u.bytes.Load()
+	if last := u.last.Load(); last != nil && time.Since(last.at) < compactionCleanupTime {
 		bytes += last.bytes
 	}
 	return uint64(bytes)

@@ -66,11 +66,11 @@ func (w *readWatchdog) checkForStall() {
 }
 
 // watchReads returns a file system whose reads are watched.
-func (g diskWatchdog) watchReads(fs vfs.FS) vfs.FS {
-	if g.stallAfter <= 0 {
+func (w diskWatchdog) watchReads(fs vfs.FS) vfs.FS {
+	if w.stallAfter <= 0 {
 		return fs
 	}
-	return readWatchdogFS{fs, &readWatchdog{watchdog: g}}
+	return readWatchdogFS{fs, &readWatchdog{watchdog: w}}
 }
 
 type readWatchdogFS struct {

@@ -28,11 +28,11 @@ const stallSteps = 16
 
 // runReportingDamage calls f. It reports damage before it returns, because raft panics on an
 // unreadable entry and would hide the reason.
-func (g diskWatchdog) runReportingDamage(what string, f func() error) error {
+func (w diskWatchdog) runReportingDamage(what string, f func() error) error {
 	err := Recovered(f)
 	if errors.Is(err, errDamaged) {
 		err = fmt.Errorf("%s: %w", what, err)
-		g.onDamage(&HaltError{ExitHalted, err})
+		w.onDamage(&HaltError{ExitHalted, err})
 	}
 	return err
 }
@@ -41,18 +41,18 @@ func (g diskWatchdog) runReportingDamage(what string, f func() error) error {
 // no other node takes over (hashicorp/raft#503), so the process must end. It must
 // also end after a failed write, unless only space is missing: nobody knows what a
 // failed sync has left on the disk, and the next one may succeed without it.
-func (g diskWatchdog) runWriteWithDeadline(what string, f func() error) error {
-	defer g.startStallTimer(what)()
-	err := g.runReportingDamage(what, f)
+func (w diskWatchdog) runWriteWithDeadline(what string, f func() error) error {
+	defer w.startStallTimer(what)()
+	err := w.runReportingDamage(what, f)
 	if err == nil || errors.Is(err, errDamaged) || isStoreClosedError(err) || isDiskFullError(err) {
 		return err
 	}
 	if halt := haltIfForbidden(fmt.Errorf("%s: %w", what, err)); halt != nil {
-		g.onDamage(halt)
+		w.onDamage(halt)
 		return halt
 	}
 	err = fmt.Errorf("%s: the disk failed: %w", what, err)
-	g.onDamage(&HaltError{ExitStalled, err})
+	w.onDamage(&HaltError{ExitStalled, err})
 	return err
 }
 
@@ -64,8 +64,8 @@ func isStoreClosedError(err error) bool {
 // startStallTimer reports a write that takes too long: after one step in stalls, and after stallAfter
 // as damage. It counts the time in steps because of processes that were paused: their disk did
 // respond, and after the pause only one step has passed.
-func (g diskWatchdog) startStallTimer(what string) (done func()) {
-	if g.stallAfter <= 0 {
+func (w diskWatchdog) startStallTimer(what string) (done func()) {
+	if w.stallAfter <= 0 {
 		return func() {}
 	}
 	var mu sync.Mutex // guards n, finished and timer
@@ -73,28 +73,28 @@ func (g diskWatchdog) startStallTimer(what string) (done func()) {
 	var timer *time.Timer
 	mu.Lock()
 	defer mu.Unlock()
-	timer = time.AfterFunc(g.stallAfter/stallSteps, func() {
+	timer = time.AfterFunc(w.stallAfter/stallSteps, func() {
 		mu.Lock()
 		defer mu.Unlock()
 		if finished {
 			return
 		}
-		if n++; n == 1 && g.stalls != nil {
-			g.stalls.Add(1)
+		if n++; n == 1 && w.stalls != nil {
+			w.stalls.Add(1)
 		}
 		if n < stallSteps {
-			timer.Reset(g.stallAfter / stallSteps)
+			timer.Reset(w.stallAfter / stallSteps)
 			return
 		}
-		go g.onDamage(&HaltError{ExitStalled, fmt.Errorf("%s: the disk has not responded for %v", what, g.stallAfter)})
+		go w.onDamage(&HaltError{ExitStalled, fmt.Errorf("%s: the disk has not responded for %v", what, w.stallAfter)})
 	})
 	return func() {
 		mu.Lock()
 		defer mu.Unlock()
 		finished = true
 		timer.Stop()
-		if n > 0 && g.stalls != nil {
-			g.stalls.Add(-1)
+		if n > 0 && w.stalls != nil {
+			w.stalls.Add(-1)
 		}
 	}
 }

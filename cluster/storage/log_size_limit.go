@@ -21,36 +21,36 @@ type logSizeTracker struct {
 	remainder int      // bytes since the last step
 }
 
-func (z *logSizeTracker) addEntries(logs ...*raft.Log) {
-	z.mu.Lock()
-	defer z.mu.Unlock()
+func (t *logSizeTracker) addEntries(logs ...*raft.Log) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, l := range logs {
-		for z.remainder += len(l.Data) + entryOverhead; z.remainder >= logSizeStep; z.remainder -= logSizeStep {
-			z.steps = append(z.steps, l.Index)
+		for t.remainder += len(l.Data) + entryOverhead; t.remainder >= logSizeStep; t.remainder -= logSizeStep {
+			t.steps = append(t.steps, l.Index)
 		}
 	}
 }
 
-func (z *logSizeTracker) removeRange(first, last uint64) {
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	z.steps = slices.DeleteFunc(z.steps, func(i uint64) bool { return first <= i && i <= last })
+func (t *logSizeTracker) removeRange(first, last uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.steps = slices.DeleteFunc(t.steps, func(i uint64) bool { return first <= i && i <= last })
 }
 
 // bytesAfter returns the bytes of the entries after index.
-func (z *logSizeTracker) bytesAfter(index uint64) uint64 {
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	before, _ := slices.BinarySearch(z.steps, index+1)
-	return uint64(len(z.steps)-before) * logSizeStep
+func (t *logSizeTracker) bytesAfter(index uint64) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	before, _ := slices.BinarySearch(t.steps, index+1)
+	return uint64(len(t.steps)-before) * logSizeStep
 }
 
 // truncationIndexKeepingBytes returns an index that at least so many bytes follow, or 0.
-func (z *logSizeTracker) truncationIndexKeepingBytes(bytes uint64) uint64 {
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	if i := len(z.steps) - 1 - int(bytes/logSizeStep); i >= 0 {
-		return z.steps[i] - 1
+func (t *logSizeTracker) truncationIndexKeepingBytes(bytes uint64) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if i := len(t.steps) - 1 - int(bytes/logSizeStep); i >= 0 {
+		return t.steps[i] - 1
 	}
 	return 0
 }

@@ -20,8 +20,8 @@ type flushMarkerSnapshot struct{ engine stateEngine }
 
 // Persist implements raft.FSMSnapshot. Once the engine has written everything to
 // the disk, raft may delete the log up to the snapshot.
-func (k flushMarkerSnapshot) Persist(sink raft.SnapshotSink) error {
-	err := k.engine.Flush()
+func (s flushMarkerSnapshot) Persist(sink raft.SnapshotSink) error {
+	err := s.engine.Flush()
 	if err == nil {
 		_, err = sink.Write([]byte(markerContent))
 	}
@@ -32,7 +32,7 @@ func (k flushMarkerSnapshot) Persist(sink raft.SnapshotSink) error {
 }
 
 // Release implements raft.FSMSnapshot.
-func (k flushMarkerSnapshot) Release() {}
+func (s flushMarkerSnapshot) Release() {}
 
 // currentStateSnapshotStore sends the present state when raft opens a snapshot that is only a marker. raft
 // does that for a node that is too far behind for the log. The state may be newer than the snapshot

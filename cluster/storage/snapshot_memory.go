@@ -53,18 +53,18 @@ type memorySnapshotSink struct {
 }
 
 // Close implements raft.SnapshotSink.
-func (k *memorySnapshotSink) Close() error {
-	if !k.finished {
-		k.store.mu.Lock()
-		k.store.newest = k.next
-		k.store.mu.Unlock()
+func (s *memorySnapshotSink) Close() error {
+	if !s.finished {
+		s.store.mu.Lock()
+		s.store.newest = s.next
+		s.store.mu.Unlock()
 	}
-	k.finished = true
-	return k.SnapshotSink.Close()
+	s.finished = true
+	return s.SnapshotSink.Close()
 }
 
 // Cancel implements raft.SnapshotSink.
-func (k *memorySnapshotSink) Cancel() error {
-	k.finished = true
-	return k.SnapshotSink.Cancel()
+func (s *memorySnapshotSink) Cancel() error {
+	s.finished = true
+	return s.SnapshotSink.Cancel()
 }

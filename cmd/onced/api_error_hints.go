@@ -28,21 +28,21 @@ type errorHintSubject struct {
 }
 
 // commandLineWithNamespace returns a command line for the namespace of the call.
-func (c errorHintSubject) commandLineWithNamespace(words string) string {
-	if c.namespace != "" && c.namespace != defaultNamespace {
-		words += " -n " + c.namespace
+func (s errorHintSubject) commandLineWithNamespace(words string) string {
+	if s.namespace != "" && s.namespace != defaultNamespace {
+		words += " -n " + s.namespace
 	}
 	return "onced " + words
 }
 
 // commandLineForKey returns a command line about a key. A key that begins with a dash would be
 // taken for a flag, so it comes last, after "--".
-func (c errorHintSubject) commandLineForKey(verb, key string, flags ...string) string {
+func (s errorHintSubject) commandLineForKey(verb, key string, flags ...string) string {
 	words := verb + " " + key
 	if strings.HasPrefix(key, "-") {
 		words, flags = verb, append(flags, "--", key)
 	}
-	return strings.Join(append([]string{c.commandLineWithNamespace(words)}, flags...), " ")
+	return strings.Join(append([]string{s.commandLineWithNamespace(words)}, flags...), " ")
 }
 
 // explainCallError converts an error of apiClient.do into the error that ends the command: the

@@ -150,8 +150,8 @@ type auditReader struct {
 }
 
 // getJSON asks the cluster for path, and parses the response into reply.
-func (t *auditReader) getJSON(ctx context.Context, path string, reply any) error {
-	r, err := t.client.do(ctx, t.app, "GET", path, nil, 0)
+func (a *auditReader) getJSON(ctx context.Context, path string, reply any) error {
+	r, err := a.client.do(ctx, a.app, "GET", path, nil, 0)
 	if err != nil {
 		return err
 	}
@@ -159,23 +159,23 @@ func (t *auditReader) getJSON(ctx context.Context, path string, reply any) error
 }
 
 // readPage returns the page that the query asks for, with at most limit entries.
-func (t *auditReader) readPage(ctx context.Context, query url.Values, limit int) (page auditPage, err error) {
+func (a *auditReader) readPage(ctx context.Context, query url.Values, limit int) (page auditPage, err error) {
 	query.Set("limit", strconv.Itoa(limit))
-	err = t.getJSON(ctx, withQuery("/v1/audit", query), &page)
+	err = a.getJSON(ctx, withQuery("/v1/audit", query), &page)
 	return page, err
 }
 
 // readLatest returns the latest limit entries that the filter wants, oldest first, and
 // whether there are more. It reads backwards from cursor, or from the end if that is "".
-func (t *auditReader) readLatest(ctx context.Context, cursor string, limit int) (entries []auditEntry, more bool, err error) {
+func (a *auditReader) readLatest(ctx context.Context, cursor string, limit int) (entries []auditEntry, more bool, err error) {
 	for len(entries) <= limit {
-		query := newQuery("order", "newest", "cursor", cursor, "namespace", t.filter.namespace, "key", t.filter.key, "action", t.filter.action)
-		page, err := t.readPage(ctx, query, maxPageSize)
+		query := newQuery("order", "newest", "cursor", cursor, "namespace", a.filter.namespace, "key", a.filter.key, "action", a.filter.action)
+		page, err := a.readPage(ctx, query, maxPageSize)
 		if err != nil {
-			return nil, false, t.app.explainCallError(err, errorHintSubject{verb: "audit"}, t.client.out)
+			return nil, false, a.app.explainCallError(err, errorHintSubject{verb: "audit"}, a.client.out)
 		}
-		entries = append(entries, t.filter.matchingEntries(page.Entries)...)
-		if cursor = page.NextCursor; cursor == "" || slices.ContainsFunc(page.Entries, t.filter.isBeforeSinceFlag) {
+		entries = append(entries, a.filter.matchingEntries(page.Entries)...)
+		if cursor = page.NextCursor; cursor == "" || slices.ContainsFunc(page.Entries, a.filter.isBeforeSinceFlag) {
 			break
 		}
 	}
@@ -186,59 +186,59 @@ func (t *auditReader) readLatest(ctx context.Context, cursor string, limit int) 
 }
 
 // printLatest prints the latest limit entries.
-func (t *auditReader) printLatest(ctx context.Context, limit int, newestFirst bool) error {
-	entries, more, err := t.readLatest(ctx, "", limit)
+func (a *auditReader) printLatest(ctx context.Context, limit int, newestFirst bool) error {
+	entries, more, err := a.readLatest(ctx, "", limit)
 	if err != nil {
 		return err
 	}
 	if newestFirst {
 		slices.Reverse(entries)
 	}
-	defer t.warnOfOmittedEntries(more)
+	defer a.warnOfOmittedEntries(more)
 	if len(entries) == 0 {
-		defer t.warnOfMissingNamespace(ctx)
+		defer a.warnOfMissingNamespace(ctx)
 	}
 	switch {
-	case t.client.out.json:
+	case a.client.out.json:
 		raw := make([]jsontext.Value, len(entries))
 		for i, e := range entries {
 			raw[i] = e.raw
 		}
-		return t.app.printJSON(struct {
+		return a.app.printJSON(struct {
 			Entries []jsontext.Value `json:"entries"`
 			More    bool             `json:"more,omitzero"`
 		}{raw, more})
 	case len(entries) == 0:
-		fmt.Fprintln(t.app.stderr, "no such entries")
+		fmt.Fprintln(a.app.stderr, "no such entries")
 		return nil
 	}
 	lines := []string{auditHeading}
 	for _, e := range entries {
 		lines = append(lines, e.tableRow())
 	}
-	return printTableFittedToTerminal(t.app.stdout, lines...)
+	return printTableFittedToTerminal(a.app.stdout, lines...)
 }
 
 // warnOfOmittedEntries warns if the list lacks entries, because of the limit or because the cluster
 // no longer keeps them.
-func (t *auditReader) warnOfOmittedEntries(more bool) {
-	switch since := t.filter.since; {
+func (a *auditReader) warnOfOmittedEntries(more bool) {
+	switch since := a.filter.since; {
 	case more:
-		fmt.Fprintln(t.app.stderr, "there are more, older entries: --limit N, or --all")
+		fmt.Fprintln(a.app.stderr, "there are more, older entries: --limit N, or --all")
 	case !since.IsZero() && time.Since(since) > fsm.AuditKeptFor+time.Minute:
-		fmt.Fprintf(t.app.stderr, "the cluster keeps entries for %s: older ones are only in an export\n", humanDuration(fsm.AuditKeptFor))
+		fmt.Fprintf(a.app.stderr, "the cluster keeps entries for %s: older ones are only in an export\n", humanDuration(fsm.AuditKeptFor))
 	}
 }
 
 // warnOfMissingNamespace warns if the filter names a namespace that does not exist. That is no error,
 // because the trail keeps the entries of a deleted one.
-func (t *auditReader) warnOfMissingNamespace(ctx context.Context) {
-	if t.filter.namespace == "" {
+func (a *auditReader) warnOfMissingNamespace(ctx context.Context) {
+	if a.filter.namespace == "" {
 		return
 	}
-	err := t.getJSON(ctx, namespaceAPIPath(t.filter.namespace), &idem.Namespace{})
+	err := a.getJSON(ctx, namespaceAPIPath(a.filter.namespace), &idem.Namespace{})
 	if hasErrorCode(err, idem.CodeNamespaceNotFound) || hasErrorCode(err, idem.CodeNamespaceRetired) {
-		fmt.Fprintf(t.app.stderr, "no namespace %s exists now; list them with: onced ns ls\n", quote(t.filter.namespace))
+		fmt.Fprintf(a.app.stderr, "no namespace %s exists now; list them with: onced ns ls\n", quote(a.filter.namespace))
 	}
 }
 

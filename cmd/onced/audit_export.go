@@ -45,12 +45,12 @@ type auditExport struct {
 }
 
 // exportAfterSavedCursor prints all entries after the cursor in a file.
-func (t *auditReader) exportAfterSavedCursor(ctx context.Context, path string, follow bool) error {
+func (a *auditReader) exportAfterSavedCursor(ctx context.Context, path string, follow bool) error {
 	cursor, err := readAuditCursor(path)
 	if err != nil {
 		return err
 	}
-	x := &auditExport{auditReader: t, cursor: cursor, cursorFile: path, outputFile: regularFileOfWriter(t.app.stdout)}
+	x := &auditExport{auditReader: a, cursor: cursor, cursorFile: path, outputFile: regularFileOfWriter(a.app.stdout)}
 	if x.outputFile != nil {
 		x.outputIsTemporary = isUnnamedTemporaryFile(x.outputFile)
 		if isSameFileAsPath(x.outputFile, path) {
@@ -61,7 +61,7 @@ func (t *auditReader) exportAfterSavedCursor(ctx context.Context, path string, f
 		}
 	}
 	if cursor.ClusterID == "" { // the first run
-		t.warnOfMissingNamespace(ctx)
+		a.warnOfMissingNamespace(ctx)
 	}
 	if follow {
 		err = x.follow(ctx)
@@ -72,40 +72,40 @@ func (t *auditReader) exportAfterSavedCursor(ctx context.Context, path string, f
 }
 
 // printLatestAndFollow prints the latest limit entries, and then each new one.
-func (t *auditReader) printLatestAndFollow(ctx context.Context, limit int) error {
-	x := &auditExport{auditReader: t}
+func (a *auditReader) printLatestAndFollow(ctx context.Context, limit int) error {
+	x := &auditExport{auditReader: a}
 	newest, err := x.readPageWithClusterID(ctx, newQuery("order", "newest"), 1)
 	if err != nil {
-		return t.app.explainCallError(err, errorHintSubject{verb: "audit"}, t.client.out)
+		return a.app.explainCallError(err, errorHintSubject{verb: "audit"}, a.client.out)
 	}
 	x.cursor = auditCursorAfterPage(newest)
-	entries, more, err := t.readLatest(ctx, strconv.FormatUint(x.cursor.Sequence+1, 10), limit)
+	entries, more, err := a.readLatest(ctx, strconv.FormatUint(x.cursor.Sequence+1, 10), limit)
 	if err != nil {
 		return err
 	}
 	if len(entries) == 0 {
-		t.warnOfMissingNamespace(ctx)
+		a.warnOfMissingNamespace(ctx)
 	}
-	t.warnOfOmittedEntries(more)
+	a.warnOfOmittedEntries(more)
 	if err = x.printEntries(entries); err == nil {
 		err = x.follow(ctx)
 	}
-	return x.toExitError(err, t.client.out)
+	return x.toExitError(err, a.client.out)
 }
 
 // toExitError converts an error of a call or of the output into the error that ends the command.
-func (x *auditExport) toExitError(err error, out outputFormat) error {
+func (a *auditExport) toExitError(err error, out outputFormat) error {
 	if _, readerIsGone := errors.AsType[*silentExit](err); err == nil || readerIsGone {
 		return err
 	}
-	return x.app.explainCallError(err, errorHintSubject{verb: "audit"}, out)
+	return a.app.explainCallError(err, errorHintSubject{verb: "audit"}, out)
 }
 
 // follow prints new entries until ctx ends, which is not an error. While no node
 // responds, it keeps asking: the entries are still there afterwards.
-func (x *auditExport) follow(ctx context.Context) error {
+func (a *auditExport) follow(ctx context.Context) error {
 	for wasUnavailable := false; ; {
-		err := x.exportNewEntries(ctx)
+		err := a.exportNewEntries(ctx)
 		unavailable := err != nil && exitCodeForError(err) == exitUnavailable
 		switch {
 		case ctx.Err() != nil:
@@ -113,12 +113,12 @@ func (x *auditExport) follow(ctx context.Context) error {
 		case err != nil && !unavailable:
 			return err
 		case unavailable && !wasUnavailable:
-			fmt.Fprintf(x.app.stderr, "no response, retrying: %v\n", err)
+			fmt.Fprintf(a.app.stderr, "no response, retrying: %v\n", err)
 		}
 		if wasUnavailable = unavailable; unavailable {
 			// The cluster that comes back may be a new one, or restored from an earlier
 			// generation. Accept it, as a new run would. --lineage still applies.
-			x.app.observed = &apicall.ObservedCluster{}
+			a.app.observed = &apicall.ObservedCluster{}
 		}
 		if apicall.Pause(ctx, auditPollInterval) != nil {
 			return nil
@@ -127,20 +127,20 @@ func (x *auditExport) follow(ctx context.Context) error {
 }
 
 // exportNewEntries prints the entries from the cursor to the end of the trail.
-func (x *auditExport) exportNewEntries(ctx context.Context) error {
+func (a *auditExport) exportNewEntries(ctx context.Context) error {
 	for {
-		before := strconv.FormatUint(max(x.cursor.Sequence, 1)-1, 10)
-		page, err := x.readPageWithClusterID(ctx, newQuery("cursor", before), maxPageSize)
+		before := strconv.FormatUint(max(a.cursor.Sequence, 1)-1, 10)
+		page, err := a.readPageWithClusterID(ctx, newQuery("cursor", before), maxPageSize)
 		if err != nil {
 			return err
 		}
-		if why := x.cursor.whyInvalidForPage(page); why != "" {
-			if err := x.restartAtOldestEntry(page.ClusterID, why); err != nil {
+		if why := a.cursor.whyInvalidForPage(page); why != "" {
+			if err := a.restartAtOldestEntry(page.ClusterID, why); err != nil {
 				return err
 			}
 			continue
 		}
-		if err := x.exportPage(ctx, page); err != nil || page.NextCursor == "" {
+		if err := a.exportPage(ctx, page); err != nil || page.NextCursor == "" {
 			return err
 		}
 	}
@@ -148,13 +148,13 @@ func (x *auditExport) exportNewEntries(ctx context.Context) error {
 
 // readPageWithClusterID is readPage, also for older nodes, whose pages name no cluster. It asks
 // those afterwards: if they then still name the cursor's cluster, the page was of that.
-func (x *auditExport) readPageWithClusterID(ctx context.Context, query url.Values, limit int) (auditPage, error) {
-	page, err := x.readPage(ctx, query, limit)
+func (a *auditExport) readPageWithClusterID(ctx context.Context, query url.Values, limit int) (auditPage, error) {
+	page, err := a.readPage(ctx, query, limit)
 	if err != nil || page.ClusterID != "" {
 		return page, err
 	}
 	var status idem.ClusterStatus
-	if err := x.getJSON(ctx, "/v1/cluster", &status); err != nil {
+	if err := a.getJSON(ctx, "/v1/cluster", &status); err != nil {
 		return page, err
 	}
 	if page.ClusterID = status.ClusterID; page.ClusterID == "" {
@@ -178,29 +178,29 @@ func (c auditCursor) whyInvalidForPage(page auditPage) string {
 }
 
 // restartAtOldestEntry moves the cursor before the oldest entry of a cluster.
-func (x *auditExport) restartAtOldestEntry(clusterID, why string) error {
-	if x.cursor.ClusterID != "" {
-		fmt.Fprintf(x.app.stderr, "warning: %s: beginning again at the oldest entry; may have missed entries that were lost with the former data\n", why)
+func (a *auditExport) restartAtOldestEntry(clusterID, why string) error {
+	if a.cursor.ClusterID != "" {
+		fmt.Fprintf(a.app.stderr, "warning: %s: beginning again at the oldest entry; may have missed entries that were lost with the former data\n", why)
 	}
-	return x.moveCursor(auditCursor{ClusterID: clusterID})
+	return a.moveCursor(auditCursor{ClusterID: clusterID})
 }
 
 // exportPage prints the entries of page that are after the cursor, and moves the cursor past them.
-func (x *auditExport) exportPage(ctx context.Context, page auditPage) error {
-	page.Entries = slices.DeleteFunc(page.Entries, func(e auditEntry) bool { return e.Sequence <= x.cursor.Sequence })
+func (a *auditExport) exportPage(ctx context.Context, page auditPage) error {
+	page.Entries = slices.DeleteFunc(page.Entries, func(e auditEntry) bool { return e.Sequence <= a.cursor.Sequence })
 	if len(page.Entries) == 0 {
 		return nil
 	}
 	next := auditCursorAfterPage(page)
-	if missing := next.Sequence - x.cursor.Sequence - uint64(len(page.Entries)); missing > 0 {
-		if err := x.warnOfDroppedEntries(ctx, missing, next); err != nil {
+	if missing := next.Sequence - a.cursor.Sequence - uint64(len(page.Entries)); missing > 0 {
+		if err := a.warnOfDroppedEntries(ctx, missing, next); err != nil {
 			return err
 		}
 	}
-	if err := x.printEntries(x.filter.matchingEntries(page.Entries)); err != nil {
+	if err := a.printEntries(a.filter.matchingEntries(page.Entries)); err != nil {
 		return err
 	}
-	return x.moveCursor(next)
+	return a.moveCursor(next)
 }
 
 // auditCursorAfterPage returns the position of the last entry of page.
@@ -213,50 +213,50 @@ func auditCursorAfterPage(page auditPage) auditCursor {
 }
 
 // warnOfDroppedEntries says that so many sequence numbers between the cursor and next have no entry.
-func (x *auditExport) warnOfDroppedEntries(ctx context.Context, missing uint64, next auditCursor) error {
-	if x.warnedOfScope {
+func (a *auditExport) warnOfDroppedEntries(ctx context.Context, missing uint64, next auditCursor) error {
+	if a.warnedOfScope {
 		return nil
 	}
 	var caller idem.Identity
-	if err := x.getJSON(ctx, "/v1/whoami", &caller); err != nil {
+	if err := a.getJSON(ctx, "/v1/whoami", &caller); err != nil {
 		return err
 	}
 	if !slices.Contains(caller.Namespaces, fsm.AllNamespaces) {
-		x.warnedOfScope = true
-		fmt.Fprintln(x.app.stderr, "warning: this API token sees only the entries of its namespaces, so entries that the cluster has dropped may be missed without a further warning")
+		a.warnedOfScope = true
+		fmt.Fprintln(a.app.stderr, "warning: this API token sees only the entries of its namespaces, so entries that the cluster has dropped may be missed without a further warning")
 		return nil
 	}
-	fmt.Fprintf(x.app.stderr, "warning: may have missed %s: cluster %s has dropped that many of the sequence numbers %d to %d\n",
-		pluralize(int(missing), "entry", "entries"), next.ClusterID, x.cursor.Sequence+1, next.Sequence-1)
+	fmt.Fprintf(a.app.stderr, "warning: may have missed %s: cluster %s has dropped that many of the sequence numbers %d to %d\n",
+		pluralize(int(missing), "entry", "entries"), next.ClusterID, a.cursor.Sequence+1, next.Sequence-1)
 	return nil
 }
 
 // moveCursor records that all entries up to next are written out.
-func (x *auditExport) moveCursor(next auditCursor) error {
-	x.cursor = next
-	if x.cursorFile == "" {
+func (a *auditExport) moveCursor(next auditCursor) error {
+	a.cursor = next
+	if a.cursorFile == "" {
 		return nil
 	}
-	if x.outputFile != nil { // or a power cut could keep the cursor, and lose the entries
-		if err := x.outputFile.Sync(); err != nil {
+	if a.outputFile != nil { // or a power cut could keep the cursor, and lose the entries
+		if err := a.outputFile.Sync(); err != nil {
 			return outputWriteError(err, "")
 		}
-		if isFileRemoved(x.outputFile) && !x.outputIsTemporary {
+		if isFileRemoved(a.outputFile) && !a.outputIsTemporary {
 			return &exitError{
 				exitOutput, "the output file was removed, as by a rotation, so the cursor was not moved",
-				"run the command again with a new output file; it goes on from " + x.cursorFile,
+				"run the command again with a new output file; it goes on from " + a.cursorFile,
 			}
 		}
 	}
-	return next.save(x.cursorFile)
+	return next.save(a.cursorFile)
 }
 
 // printEntries writes entries of the cursor's cluster.
-func (x *auditExport) printEntries(entries []auditEntry) (err error) {
-	if x.client.out.json {
-		err = x.printJSONLines(entries)
+func (a *auditExport) printEntries(entries []auditEntry) (err error) {
+	if a.client.out.json {
+		err = a.printJSONLines(entries)
 	} else {
-		err = x.printRows(entries)
+		err = a.printRows(entries)
 	}
 	if err != nil {
 		return outputWriteError(err, "")
@@ -265,36 +265,36 @@ func (x *auditExport) printEntries(entries []auditEntry) (err error) {
 }
 
 // printJSONLines writes each line by itself, so that a kill hardly ever tears one.
-func (x *auditExport) printJSONLines(entries []auditEntry) error {
-	clusterID, err := jsontext.AppendQuote(nil, x.cursor.ClusterID)
+func (a *auditExport) printJSONLines(entries []auditEntry) error {
+	clusterID, err := jsontext.AppendQuote(nil, a.cursor.ClusterID)
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
 		members := bytes.TrimSuffix(e.raw, []byte("}"))
-		if _, err := fmt.Fprintf(x.app.stdout, "%s,\"clusterId\":%s}\n", members, clusterID); err != nil {
+		if _, err := fmt.Fprintf(a.app.stdout, "%s,\"clusterId\":%s}\n", members, clusterID); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (x *auditExport) printRows(entries []auditEntry) error {
+func (a *auditExport) printRows(entries []auditEntry) error {
 	var lines []string
 	addLine := func(cells, cluster string) {
-		if x.cursorFile != "" {
+		if a.cursorFile != "" {
 			cells += "\t" + cluster
 		}
 		lines = append(lines, cells)
 	}
-	if !x.headingPrinted {
-		x.headingPrinted = true
+	if !a.headingPrinted {
+		a.headingPrinted = true
 		addLine(auditHeading, "CLUSTER")
 	}
 	for _, e := range entries {
-		addLine(e.tableRow(), x.cursor.ClusterID)
+		addLine(e.tableRow(), a.cursor.ClusterID)
 	}
-	return printTableFittedToTerminal(x.app.stdout, lines...)
+	return printTableFittedToTerminal(a.app.stdout, lines...)
 }
 
 // regularFileOfWriter returns the regular file that w writes to, or nil.

@@ -185,55 +185,55 @@ func (a *app) newBackupDiffPrinter(flags *backupDiffFlags) *backupDiffPrinter {
 	}
 }
 
-func (l *backupDiffPrinter) printOrBufferChange(c backup.Change) (err error) {
+func (p *backupDiffPrinter) printOrBufferChange(c backup.Change) (err error) {
 	switch {
-	case l.flags.sent.Sent != "" && !slices.Contains(l.sought, c.Key):
+	case p.flags.sent.Sent != "" && !slices.Contains(p.sought, c.Key):
 		return nil
-	case l.flags.forImport != "":
-		return l.printImportRow(c)
-	case l.flags.out.json:
-		return l.printJSON(c)
+	case p.flags.forImport != "":
+		return p.printImportRow(c)
+	case p.flags.out.json:
+		return p.printJSON(c)
 	}
 	if c.Verdict != "" {
 		c.Status += ", was " + c.Verdict
 	}
-	l.lines = append(l.lines, strings.Join([]string{c.Namespace, c.Key, orDash(c.Before), c.Status, c.At, orDash(c.Operation), orDash(c.CorrelationID)}, "\t"))
-	if len(l.lines) == maxPageSize {
-		err, l.lines = printTable(l.stdout, l.lines...), nil
+	p.lines = append(p.lines, strings.Join([]string{c.Namespace, c.Key, orDash(c.Before), c.Status, c.At, orDash(c.Operation), orDash(c.CorrelationID)}, "\t"))
+	if len(p.lines) == maxPageSize {
+		err, p.lines = printTable(p.stdout, p.lines...), nil
 	}
 	return err
 }
 
-func (l *backupDiffPrinter) printImportRow(c backup.Change) error {
-	if c.Namespace != l.flags.forImport {
+func (p *backupDiffPrinter) printImportRow(c backup.Change) error {
+	if c.Namespace != p.flags.forImport {
 		return nil
 	}
-	l.inNamespace = true
+	p.inNamespace = true
 	row, needed := c.ImportRow()
 	if !needed {
 		return nil
 	}
-	l.rows++
+	p.rows++
 	if row.Verdict == backup.UnknownVerdict {
-		l.unknown++
+		p.unknown++
 	}
-	return l.printJSON(row)
+	return p.printJSON(row)
 }
 
-func (l *backupDiffPrinter) finish(old *backup.Baseline) error {
-	namespace := l.flags.forImport
+func (p *backupDiffPrinter) finish(old *backup.Baseline) error {
+	namespace := p.flags.forImport
 	switch {
-	case namespace == "" && l.flags.out.json:
+	case namespace == "" && p.flags.out.json:
 		return nil
 	case namespace == "":
-		return printTable(l.stdout, l.lines...)
-	case !l.inNamespace && !old.HasNamespace(namespace): // an empty file would say that nothing ran
+		return printTable(p.stdout, p.lines...)
+	case !p.inNamespace && !old.HasNamespace(namespace): // an empty file would say that nothing ran
 		return &exitError{exitNotFound, "--for-import: there is no namespace " + quote(namespace), "onced ns ls lists them"}
 	}
-	fmt.Fprintf(l.stderr, "keys of %s to import: %s\n", namespace, formatThousands(l.rows))
-	if l.unknown > 0 {
-		fmt.Fprintf(l.stderr, "warning: keys with the verdict %q, which the import refuses: %s. Find out whether each has run. Then write committed or failed, or remove its line\n",
-			backup.UnknownVerdict, formatThousands(l.unknown))
+	fmt.Fprintf(p.stderr, "keys of %s to import: %s\n", namespace, formatThousands(p.rows))
+	if p.unknown > 0 {
+		fmt.Fprintf(p.stderr, "warning: keys with the verdict %q, which the import refuses: %s. Find out whether each has run. Then write committed or failed, or remove its line\n",
+			backup.UnknownVerdict, formatThousands(p.unknown))
 	}
 	return nil
 }

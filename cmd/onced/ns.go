@@ -457,17 +457,17 @@ type reasonAndActor struct {
 	Actor  string `json:"actor,omitzero"`
 }
 
-func (w *reasonAndActor) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&w.Reason, "reason", "", "reason, for the audit trail (required)")
-	addActorFlag(cmd, &w.Actor)
+func (r *reasonAndActor) addFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&r.Reason, "reason", "", "reason, for the audit trail (required)")
+	addActorFlag(cmd, &r.Actor)
 }
 
 func addActorFlag(cmd *cobra.Command, actor *string) {
 	cmd.Flags().StringVar(actor, "actor", "", "your name, for the audit trail")
 }
 
-func (w *reasonAndActor) requireReason() error {
-	if w.Reason == "" {
+func (r *reasonAndActor) requireReason() error {
+	if r.Reason == "" {
 		return usageErrorf("--reason is required for the audit trail")
 	}
 	return nil

@@ -51,23 +51,23 @@ type keepForeverPrompt struct {
 
 // confirm shows what becomes permanent. If there is anything, it returns an error unless the user
 // agrees, or has agreed with --yes.
-func (q *keepForeverPrompt) confirm(ctx context.Context, yes bool) error {
-	lines, err := q.failedKeyAndCallerRuleWarnings(ctx)
+func (p *keepForeverPrompt) confirm(ctx context.Context, yes bool) error {
+	lines, err := p.failedKeyAndCallerRuleWarnings(ctx)
 	if err != nil {
 		return err
 	}
-	lines = append(lines, q.quotaWarnings()...)
+	lines = append(lines, p.quotaWarnings()...)
 	if len(lines) == 0 {
 		return nil
 	}
-	fmt.Fprintf(q.stderr, "If %s keeps its keys for ever:\n- %s\n", q.ns.Name, strings.Join(lines, "\n- "))
+	fmt.Fprintf(p.stderr, "If %s keeps its keys for ever:\n- %s\n", p.ns.Name, strings.Join(lines, "\n- "))
 	if yes {
 		return nil
 	}
-	fmt.Fprint(q.stderr, "Only deleting the namespace removes a kept key. Type yes to confirm: ")
-	line, _ := bufio.NewReader(q.stdin).ReadString('\n')
+	fmt.Fprint(p.stderr, "Only deleting the namespace removes a kept key. Type yes to confirm: ")
+	line, _ := bufio.NewReader(p.stdin).ReadString('\n')
 	if !strings.HasSuffix(line, "\n") { // the input has ended, so the prompt's line is still open
-		fmt.Fprintln(q.stderr)
+		fmt.Fprintln(p.stderr)
 	}
 	if typed := strings.ToLower(strings.TrimSpace(line)); typed == "yes" || typed == "y" {
 		return nil
@@ -76,17 +76,17 @@ func (q *keepForeverPrompt) confirm(ctx context.Context, yes bool) error {
 }
 
 // quotaWarnings names the quotas that the namespace has after the change.
-func (q *keepForeverPrompt) quotaWarnings() (lines []string) {
-	before := q.ns.Policy
-	if q.patch.Preset != nil { // no preset has a quota
+func (p *keepForeverPrompt) quotaWarnings() (lines []string) {
+	before := p.ns.Policy
+	if p.patch.Preset != nil { // no preset has a quota
 		before = idem.Policy{}
 	}
 	for _, quota := range []struct {
 		name, flag string
 		limit      *int64
 	}{
-		{"maxRecords", "--max-records", cmp.Or(q.patch.MaxRecords, before.MaxRecords)},
-		{"maxBytes", "--max-bytes", cmp.Or(q.patch.MaxBytes, before.MaxBytes)},
+		{"maxRecords", "--max-records", cmp.Or(p.patch.MaxRecords, before.MaxRecords)},
+		{"maxBytes", "--max-bytes", cmp.Or(p.patch.MaxBytes, before.MaxBytes)},
 	} {
 		if quota.limit != nil && *quota.limit > 0 {
 			lines = append(lines, fmt.Sprintf("The quota %s %d never drains. Once it is reached, every new key is rejected until you raise %s.", quota.name, *quota.limit, quota.flag))
@@ -96,20 +96,20 @@ func (q *keepForeverPrompt) quotaWarnings() (lines []string) {
 }
 
 // failedKeyAndCallerRuleWarnings names the failed keys and the former caller rules.
-func (q *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) (lines []string, err error) {
-	if q.ns.Version == 0 {
+func (p *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) (lines []string, err error) {
+	if p.ns.Version == 0 {
 		return nil, nil
 	}
 	var stats struct {
 		Namespaces map[string]httpapi.NamespaceStats `json:"namespaces"`
 	}
-	if err := q.getJSON(ctx, "/v1/stats", &stats); err != nil {
+	if err := p.getJSON(ctx, "/v1/stats", &stats); err != nil {
 		return nil, err
 	}
-	counts, counted := stats.Namespaces[q.ns.Name]
+	counts, counted := stats.Namespaces[p.ns.Name]
 	_, cut := stats.Namespaces[fsm.OtherNamespaces]
 	if failed := counts.Failed + counts.ExpiredFailed; failed > 0 {
-		examples, err := q.failedKeyExamples(ctx)
+		examples, err := p.failedKeyExamples(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -118,11 +118,11 @@ func (q *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) 
 		lines = append(lines, "Failed keys stay failed, and can never be used again. The cluster has too many namespaces to count them.")
 	}
 	var formers []string
-	if counts.Bytes > 0 && q.patch.Caller != nil && formatCallerRule(q.patch.Caller) != formatCallerRule(q.ns.Policy.Caller) {
-		formers = append(formers, formatCallerRule(q.ns.Policy.Caller))
+	if counts.Bytes > 0 && p.patch.Caller != nil && formatCallerRule(p.patch.Caller) != formatCallerRule(p.ns.Policy.Caller) {
+		formers = append(formers, formatCallerRule(p.ns.Policy.Caller))
 	}
-	for i := range q.ns.FormerCallers {
-		formers = append(formers, formatCallerRule(&q.ns.FormerCallers[i]))
+	for i := range p.ns.FormerCallers {
+		formers = append(formers, formatCallerRule(&p.ns.FormerCallers[i]))
 	}
 	if len(formers) > 0 {
 		lines = append(lines, "These former caller rules never end, so gateways must go on applying them: "+strings.Join(formers, ", ")+".")
@@ -132,12 +132,12 @@ func (q *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) 
 
 // failedKeyExamples returns the end of a sentence with the first few failed keys. It reads one
 // page of each status that they can have, so it may find none.
-func (q *keepForeverPrompt) failedKeyExamples(ctx context.Context) (string, error) {
+func (p *keepForeverPrompt) failedKeyExamples(ctx context.Context) (string, error) {
 	var keys []string
 	for _, status := range []string{"failed", "expired"} {
 		var page idem.RecordList
 		query := url.Values{"status": {status}, "limit": {strconv.Itoa(maxPageSize)}}
-		if err := q.getJSON(ctx, namespaceAPIPath(q.ns.Name, "records")+"?"+query.Encode(), &page); err != nil {
+		if err := p.getJSON(ctx, namespaceAPIPath(p.ns.Name, "records")+"?"+query.Encode(), &page); err != nil {
 			return "", err
 		}
 		for _, r := range page.Records {
@@ -152,10 +152,10 @@ func (q *keepForeverPrompt) failedKeyExamples(ctx context.Context) (string, erro
 	return ", such as: " + strings.Join(keys, ", "), nil
 }
 
-func (q *keepForeverPrompt) getJSON(ctx context.Context, path string, into any) error {
-	r, err := q.client.do(ctx, q.app, "GET", path, nil, 0)
+func (p *keepForeverPrompt) getJSON(ctx context.Context, path string, into any) error {
+	r, err := p.client.do(ctx, p.app, "GET", path, nil, 0)
 	if err != nil {
-		return q.explainCallError(err, errorHintSubject{verb: "ns set", namespace: q.ns.Name}, q.client.out)
+		return p.explainCallError(err, errorHintSubject{verb: "ns set", namespace: p.ns.Name}, p.client.out)
 	}
 	return unmarshalResponse(r, into)
 }

@@ -21,26 +21,26 @@ type errorTrackingStdout struct {
 	err error
 }
 
-func (o *errorTrackingStdout) Write(b []byte) (int, error) {
-	n, err := o.w.Write(b)
+func (s *errorTrackingStdout) Write(b []byte) (int, error) {
+	n, err := s.w.Write(b)
 	if err != nil {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		if o.err == nil {
-			o.err = err
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.err == nil {
+			s.err = err
 		}
-		err = o.err // so that app.run recognises it, whichever write a command checks
+		err = s.err // so that app.run recognises it, whichever write a command checks
 	}
 	return n, err
 }
 
-// Unwrap returns the writer behind o, so that exec can hand it to another process.
-func (o *errorTrackingStdout) Unwrap() io.Writer { return o.w }
+// Unwrap returns the writer behind s, so that exec can hand it to another process.
+func (s *errorTrackingStdout) Unwrap() io.Writer { return s.w }
 
-func (o *errorTrackingStdout) firstWriteError() error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.err
+func (s *errorTrackingStdout) firstWriteError() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.err
 }
 
 // newTerminalEscapingWriter returns w, or if that is a terminal, a writer that escapes control characters.

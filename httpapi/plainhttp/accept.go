@@ -48,23 +48,23 @@ type connAwaitingAdmission struct {
 	base context.Context
 }
 
-func (e *connAwaitingAdmission) Conn() net.Conn { return e.slot.conn }
+func (conn *connAwaitingAdmission) Conn() net.Conn { return conn.slot.conn }
 
-func (e *connAwaitingAdmission) Begin(visit *admission.AdmittedConn) {
-	e.slot.visit = visit
-	if tcp, ok := e.slot.conn.(*net.TCPConn); ok {
+func (conn *connAwaitingAdmission) Begin(visit *admission.AdmittedConn) {
+	conn.slot.visit = visit
+	if tcp, ok := conn.slot.conn.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true}) // the listener may have left that to us
 	}
-	c := newConn(e.slot.server, e.base, &e.slot)
+	c := newConn(conn.slot.server, conn.base, &conn.slot)
 	if !c.server.trackConn(c) {
 		c.cancel()
-		e.Close()
+		conn.Close()
 		return
 	}
 	go c.serve()
 }
 
-func (e *connAwaitingAdmission) Close() {
-	_ = e.slot.conn.Close()
-	e.slot.release()
+func (conn *connAwaitingAdmission) Close() {
+	_ = conn.slot.conn.Close()
+	conn.slot.release()
 }

@@ -70,11 +70,11 @@ func (s *Server) pickConnToEvict() *connSlot {
 	}
 }
 
-func (p *connSlot) markIdle() { p.idleSince.CompareAndSwap(inCall, time.Now().UnixNano()) }
+func (s *connSlot) markIdle() { s.idleSince.CompareAndSwap(inCall, time.Now().UnixNano()) }
 
 // tryMarkBusy marks the connection as in a call. It returns false if it was evicted meanwhile: then
 // the request must not be served, because nobody would get the response.
-func (p *connSlot) tryMarkBusy() bool { return p.idleSince.Swap(inCall) != evicted }
+func (s *connSlot) tryMarkBusy() bool { return s.idleSince.Swap(inCall) != evicted }
 
 // releaseConnSlotLocked releases a slot. It may be called more than once. s.mu must be held.
 func (s *Server) releaseConnSlotLocked(p *connSlot) {
@@ -87,20 +87,20 @@ func (s *Server) releaseConnSlotLocked(p *connSlot) {
 	s.served.Remove(p.element)
 }
 
-func (p *connSlot) markFirstRequestReceived() {
-	if p.hasSentRequest.Swap(true) {
+func (s *connSlot) markFirstRequestReceived() {
+	if s.hasSentRequest.Swap(true) {
 		return
 	}
-	p.server.mu.Lock()
-	defer p.server.mu.Unlock()
-	if p.taken {
-		p.server.silent.Remove(p.element)
-		p.element = p.server.served.PushBack(p)
+	s.server.mu.Lock()
+	defer s.server.mu.Unlock()
+	if s.taken {
+		s.server.silent.Remove(s.element)
+		s.element = s.server.served.PushBack(s)
 	}
 }
 
-func (p *connSlot) release() {
-	p.server.mu.Lock()
-	defer p.server.mu.Unlock()
-	p.server.releaseConnSlotLocked(p)
+func (s *connSlot) release() {
+	s.server.mu.Lock()
+	defer s.server.mu.Unlock()
+	s.server.releaseConnSlotLocked(s)
 }

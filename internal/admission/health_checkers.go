@@ -33,33 +33,33 @@ type healthCheckerStatus struct {
 	at        time.Time
 }
 
-func (m *healthCheckerSet) contains(s clientAddressAndKind) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	h, known := m.seen[s]
+func (cs *healthCheckerSet) contains(s clientAddressAndKind) bool {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	h, known := cs.seen[s]
 	return known && !h.calledAPI && time.Since(h.at) < sourceTTL
 }
 
 // recordRequest remembers a source that has sent a health check. One that calls the API is kept
 // only if it has also sent a health check, so that a large fleet does not fill the memory.
-func (m *healthCheckerSet) recordRequest(s clientAddressAndKind, calls bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (cs *healthCheckerSet) recordRequest(s clientAddressAndKind, calls bool) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
 	now := time.Now()
-	h, known := m.seen[s]
+	h, known := cs.seen[s]
 	if calls && !known || !calls && h.calledAPI && now.Sub(h.at) < sourceTTL {
 		return
 	}
-	if m.seen == nil {
-		m.seen = map[clientAddressAndKind]healthCheckerStatus{}
+	if cs.seen == nil {
+		cs.seen = map[clientAddressAndKind]healthCheckerStatus{}
 	}
-	for other := range m.seen {
-		if known || len(m.seen) < maxSources {
+	for other := range cs.seen {
+		if known || len(cs.seen) < maxSources {
 			break
 		}
-		delete(m.seen, other) // a health checker is added again with its next request
+		delete(cs.seen, other) // a health checker is added again with its next request
 	}
-	m.seen[s] = healthCheckerStatus{calls, now}
+	cs.seen[s] = healthCheckerStatus{calls, now}
 }
 
 // AdmittedConn is a connection that was admitted. It may be nil, and is not safe for concurrent use.
@@ -72,17 +72,17 @@ type AdmittedConn struct {
 
 // MustCloseAfterRequest reports whether the connection must end after the current request. It was admitted before
 // others because it seemed urgent, and must not stay to carry claims.
-func (v *AdmittedConn) MustCloseAfterRequest() bool { return v != nil && v.jumpedQueue && v.calledAPI }
+func (c *AdmittedConn) MustCloseAfterRequest() bool { return c != nil && c.jumpedQueue && c.calledAPI }
 
 // RecordRequest records a request on the connection.
-func (v *AdmittedConn) RecordRequest(r *http.Request) {
-	if v == nil || v.calledAPI {
+func (c *AdmittedConn) RecordRequest(r *http.Request) {
+	if c == nil || c.calledAPI {
 		return
 	}
 	// The project's clients probe nodes that they do not call yet.
-	v.calledAPI = strings.HasPrefix(r.URL.Path, "/v1/") || strings.HasPrefix(r.UserAgent(), "onced")
-	if v.calledAPI || !v.probed {
-		v.probed = true
-		v.healthCheckers.recordRequest(v.source, v.calledAPI)
+	c.calledAPI = strings.HasPrefix(r.URL.Path, "/v1/") || strings.HasPrefix(r.UserAgent(), "onced")
+	if c.calledAPI || !c.probed {
+		c.probed = true
+		c.healthCheckers.recordRequest(c.source, c.calledAPI)
 	}
 }

@@ -46,14 +46,14 @@ func (e *Refusal) Error() string { return e.Problem.Detail }
 // Do returns a node's 2xx response to r. It tries the next node if one cannot be reached, breaks
 // the connection, responds with 503, or is at its limit of streams. The error is a *Refusal, a
 // *NoResponseError, a *NotFromNodeError or the error of ctx.
-func (o SinglePassCaller) Do(ctx context.Context, r *Request) (*Response, error) {
+func (c SinglePassCaller) Do(ctx context.Context, r *Request) (*Response, error) {
 	var refused *Refusal
 	silence := &NoResponseError{}
-	for _, base := range o.Endpoints {
-		a, err := o.SendTo(ctx, base, r)
+	for _, base := range c.Endpoints {
+		a, err := c.SendTo(ctx, base, r)
 		if err == nil && a.late && a.Status == http.StatusServiceUnavailable {
 			silence.Sent = silence.Sent || parseRefusal(base, a).Problem.Applied != idem.AppliedNo
-			a, err = o.SendTo(ctx, base, r) // with a deadline from the corrected log time
+			a, err = c.SendTo(ctx, base, r) // with a deadline from the corrected log time
 		}
 		if err != nil {
 			if ctx.Err() != nil {
@@ -89,27 +89,27 @@ func (o SinglePassCaller) Do(ctx context.Context, r *Request) (*Response, error)
 }
 
 // SendTo sends r to one endpoint, and returns its response, whatever the status.
-func (o SinglePassCaller) SendTo(ctx context.Context, base string, r *Request) (*Response, error) {
+func (c SinglePassCaller) SendTo(ctx context.Context, base string, r *Request) (*Response, error) {
 	var protocols []string
 	if !strings.HasSuffix(r.Path, "/reserve") { // scripts that claim keys must not crowd operators out
 		protocols = []string{pki.OperatorProtocol}
 	}
-	transport := NewTransport(o.Certificates, 0, protocols...)
+	transport := NewTransport(c.Certificates, 0, protocols...)
 	transport.DisableKeepAlives = true
 	client := newNoRedirectClient(transport)
-	patience := o.Timeout + time.Second // the extra second is for the network
+	patience := c.Timeout + time.Second // the extra second is for the network
 	if r.Stream {
 		transport.ResponseHeaderTimeout = patience
 	}
 	if !r.Stream || r.Wait > 0 {
 		client.Timeout = patience + r.Wait
 	}
-	header := http.Header{"Onced-Timeout": {o.Timeout.String()}}
-	maps.Copy(header, o.Header)
+	header := http.Header{"Onced-Timeout": {c.Timeout.String()}}
+	maps.Copy(header, c.Header)
 	if r.Claims {
-		o.Observed.logTime.setDeadlineHeader(header, time.Now().Add(client.Timeout))
+		c.Observed.logTime.setDeadlineHeader(header, time.Now().Add(client.Timeout))
 	}
-	return o.Observed.exchangeHTTP(ctx, client, base, o.Token, header, r)
+	return c.Observed.exchangeHTTP(ctx, client, base, c.Token, header, r)
 }
 
 // parseRefusal returns the problem in a, or nil if it has none. A 503 from a proxy counts

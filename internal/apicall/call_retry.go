@@ -19,11 +19,11 @@ const shortTryTimeout = time.Second
 
 // WithBudget gives ctx a deadline if it has none: the budget plus the time that the node
 // may let the call wait.
-func (s *Caller) WithBudget(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
+func (c *Caller) WithBudget(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
-	return WithLazyTimeout(ctx, s.Budget+wait)
+	return WithLazyTimeout(ctx, c.Budget+wait)
 }
 
 // Call sends r until a node decides it, the budget ends, or a retry cannot help. accept reads a 2xx
@@ -33,20 +33,20 @@ func (s *Caller) WithBudget(ctx context.Context, wait time.Duration) (context.Co
 // Repeating r is safe after any failure, including broken connections and timeouts: r has an
 // attemptId or a token, or needs neither (cancel, reads), and a node responds to the same call in
 // the same way.
-func (s *Caller) Call(ctx context.Context, r *Request, accept func(*Response) error) error {
-	ctx, cancel := s.WithBudget(ctx, r.Wait)
+func (c *Caller) Call(ctx context.Context, r *Request, accept func(*Response) error) error {
+	ctx, cancel := c.WithBudget(ctx, r.Wait)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	schedule := &retrySchedule{deadline: deadline}
-	schedule.list, schedule.leaderFirst = s.endpoints.inTryOrder(r.Method != http.MethodGet)
+	schedule.list, schedule.leaderFirst = c.endpoints.inTryOrder(r.Method != http.MethodGet)
 	tries := &failedTriesSummary{reads: r.Method == http.MethodGet}
 	for {
-		done, err := s.tryEndpoint(ctx, schedule, r, tries, accept)
+		done, err := c.tryEndpoint(ctx, schedule, r, tries, accept)
 		if r.Unsure = tries.maybeApplied; done {
 			return err
 		}
 		if schedule.jitter == nil { // most calls need only one try
-			schedule.jitter = s.Jitter()
+			schedule.jitter = c.Jitter()
 		}
 		if pause := schedule.nextEndpointAndPause(); pause == backoff.Stop || Pause(ctx, pause) != nil {
 			return tries.finalError(ctx)
@@ -72,15 +72,15 @@ func Pause(ctx context.Context, d time.Duration) error {
 // Jitter returns pauses that are random between 0 and a limit that doubles (full
 // jitter). The library varies an interval by a factor; with the factor 1 the result is
 // between 0 and twice the interval.
-func (s *Caller) Jitter() *backoff.ExponentialBackOff {
+func (c *Caller) Jitter() *backoff.ExponentialBackOff {
 	return &backoff.ExponentialBackOff{
-		InitialInterval: s.FirstPause / 2, MaxInterval: s.LongestPause / 2, Multiplier: 2, RandomizationFactor: 1,
+		InitialInterval: c.FirstPause / 2, MaxInterval: c.LongestPause / 2, Multiplier: 2, RandomizationFactor: 1,
 	}
 }
 
 // tryEndpoint calls the endpoint whose turn it is. done means that the call is decided: the
 // response was accepted, or the call was refused.
-func (s *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Request, tries *failedTriesSummary, accept func(*Response) error) (done bool, err error) {
+func (c *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Request, tries *failedTriesSummary, accept func(*Response) error) (done bool, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return false, err
 	}
@@ -90,14 +90,14 @@ func (s *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Re
 		}
 	}
 	e := schedule.list[schedule.pos]
-	limit := s.timeoutForTry(time.Until(schedule.deadline), r.Wait, len(schedule.list) > 1 && !e.liveness.isCrowded())
-	a, err := s.sendOrEnqueue(ctx, e, r, schedule.deadline, limit)
+	limit := c.timeoutForTry(time.Until(schedule.deadline), r.Wait, len(schedule.list) > 1 && !e.liveness.isCrowded())
+	a, err := c.sendOrEnqueue(ctx, e, r, schedule.deadline, limit)
 	tries.maybeApplied, tries.crowded = tries.maybeApplied || r.Unsure, r.crowded
 	if err != nil {
 		tries.maybeApplied = tries.maybeApplied || !wasNeverSent(err)
 		if other := asWrongCluster(err); other != nil {
 			tries.wrongCluster = other
-			s.warnOfWrongCluster(other)
+			c.warnOfWrongCluster(other)
 		}
 		// A try that the budget cut short, or that reached nobody, says less than one that
 		// reached a node.
@@ -111,37 +111,37 @@ func (s *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Re
 		hurried := limit < shortTryTimeout && errors.Is(err, context.DeadlineExceeded) && e.hasDecidedCallWithin(shortTryTimeout)
 		if !errors.Is(ctx.Err(), context.Canceled) && !errors.Is(err, errQueued) && !hurried {
 			if limit >= minTryTimeout {
-				s.endpoints.suspendLeaderPreference(e)
-				s.endpoints.markUnverified(e)
+				c.endpoints.suspendLeaderPreference(e)
+				c.endpoints.markUnverified(e)
 			}
-			s.failOverToNextEndpoint(e, err)
+			c.failOverToNextEndpoint(e, err)
 		}
 		return false, err
 	}
 	if a.Status/100 == 2 {
 		if err := accept(a); err != nil {
 			tries.maybeApplied, tries.cause = true, err
-			return s.failOverFromNonNode(e, tries, schedule, err)
+			return c.failOverFromNonNode(e, tries, schedule, err)
 		}
-		s.preferCurrentEndpoint(schedule)
+		c.preferCurrentEndpoint(schedule)
 		if !tries.reads && (!r.Claims || a.Status == http.StatusCreated) { // a replay needs no quorum
 			e.recordLastDecisionTime()
 		}
 		if a.headersHandled {
 			return true, nil
 		}
-		s.Token.promoteCandidateIfAccepted(a.token)
-		s.discoverMembersIfDue(e, a)
+		c.Token.promoteCandidateIfAccepted(a.token)
+		c.discoverMembersIfDue(e, a)
 		if !tries.reads {
-			s.searchForLeaderIfDue(e, a.Header)
-			s.spreadWritesIfCrowded(e, a)
+			c.searchForLeaderIfDue(e, a.Header)
+			c.spreadWritesIfCrowded(e, a)
 		}
 		return true, nil
 	}
 	problem, final, cause := classifyErrorResponse(e, a)
 	if final {
-		s.preferCurrentEndpoint(schedule)
-		if problem.Code == idem.CodeUnauthorized && s.Token.reloadAfterRejection(a.token, s.Log) {
+		c.preferCurrentEndpoint(schedule)
+		if problem.Code == idem.CodeUnauthorized && c.Token.reloadAfterRejection(a.token, c.Log) {
 			tries.last, tries.cause = problem, cause // there is another token to try
 			return false, problem
 		}
@@ -157,12 +157,12 @@ func (s *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Re
 	}
 	schedule.delayCurrentEndpoint(problem.RetryAfter)
 	if cause != nil && a.Status/100 != 5 && a.Status != http.StatusTooManyRequests {
-		return s.failOverFromNonNode(e, tries, schedule, cause)
+		return c.failOverFromNonNode(e, tries, schedule, cause)
 	}
 	if !a.HasNodeID() {
-		s.endpoints.suspendLeaderPreference(e)
+		c.endpoints.suspendLeaderPreference(e)
 	}
-	s.failOverToNextEndpoint(e, problem)
+	c.failOverToNextEndpoint(e, problem)
 	return false, problem
 }
 
@@ -170,9 +170,9 @@ func (s *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Re
 // movesOn, half of that is kept for the next node. The caller does not set movesOn for a crowded
 // node: an early retry would waste the work of the first try, and load the same cluster with a
 // second.
-func (s *Caller) timeoutForTry(left, wait time.Duration, movesOn bool) time.Duration {
+func (c *Caller) timeoutForTry(left, wait time.Duration, movesOn bool) time.Duration {
 	left -= wait
-	limit := min(s.TryTimeout, left)
+	limit := min(c.TryTimeout, left)
 	if movesOn {
 		limit = min(limit, max(left/2, minTryTimeout))
 	}
@@ -181,24 +181,24 @@ func (s *Caller) timeoutForTry(left, wait time.Duration, movesOn bool) time.Dura
 
 // preferCurrentEndpoint makes the endpoint that has just responded the preferred one, unless it was
 // tried only because writes go there first.
-func (s *Caller) preferCurrentEndpoint(schedule *retrySchedule) {
+func (c *Caller) preferCurrentEndpoint(schedule *retrySchedule) {
 	if !schedule.leaderFirst || schedule.pos > 0 {
-		s.endpoints.setPreferred(schedule.list[schedule.pos])
+		c.endpoints.setPreferred(schedule.list[schedule.pos])
 	}
 }
 
 // failOverToNextEndpoint makes the next endpoint the preferred one.
-func (s *Caller) failOverToNextEndpoint(e *endpoint, why error) {
-	s.endpoints.switchAwayFrom(e)
-	s.pingUnverifiedEndpoints()
-	s.Log.Debug("a node did not decide", "endpoint", e.base, "cause", why)
+func (c *Caller) failOverToNextEndpoint(e *endpoint, why error) {
+	c.endpoints.switchAwayFrom(e)
+	c.pingUnverifiedEndpoints()
+	c.Log.Debug("a node did not decide", "endpoint", e.base, "cause", why)
 }
 
 // failOverFromNonNode leaves an endpoint that does not respond like a node. If that is true
 // of all endpoints, the configuration is wrong, and retries cannot help.
-func (s *Caller) failOverFromNonNode(e *endpoint, tries *failedTriesSummary, schedule *retrySchedule, why error) (done bool, err error) {
-	s.endpoints.suspendLeaderPreference(e)
-	s.failOverToNextEndpoint(e, why)
+func (c *Caller) failOverFromNonNode(e *endpoint, tries *failedTriesSummary, schedule *retrySchedule, why error) (done bool, err error) {
+	c.endpoints.suspendLeaderPreference(e)
+	c.failOverToNextEndpoint(e, why)
 	if tries.nonNodeResponses++; tries.nonNodeResponses >= schedule.countUsableEndpoints() {
 		problem := &idem.Error{Code: idem.CodeUnavailable, Detail: NoNode, Applied: idem.AppliedUnknown}
 		return true, &callError{problem, why}

@@ -57,8 +57,8 @@ func New(urls []string, c Config) (*Caller, error) {
 }
 
 // Endpoints returns the known base URLs, in the order in which a read would try them.
-func (s *Caller) Endpoints() (urls []string) {
-	list, _ := s.endpoints.inTryOrder(false)
+func (c *Caller) Endpoints() (urls []string) {
+	list, _ := c.endpoints.inTryOrder(false)
 	for _, e := range list {
 		urls = append(urls, e.base)
 	}

@@ -62,28 +62,28 @@ func (d *memberDiscoverySchedule) finish(ok bool, now time.Time) {
 }
 
 // discoverMembersIfDue asks e, which has just responded, for the members if that is due.
-func (s *Caller) discoverMembersIfDue(e *endpoint, a *Response) {
-	if s.discovery == nil || e.hasPath || !s.discovery.beginIfDue(a.Header.Get("Onced-Members"), a.Sent) {
+func (c *Caller) discoverMembersIfDue(e *endpoint, a *Response) {
+	if c.discovery == nil || e.hasPath || !c.discovery.beginIfDue(a.Header.Get("Onced-Members"), a.Sent) {
 		return
 	}
-	started := s.Go(func(ctx context.Context) {
+	started := c.Go(func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, discoveryTimeout)
 		defer cancel()
-		listed, err := s.fetchMemberEndpoints(ctx, e)
+		listed, err := c.fetchMemberEndpoints(ctx, e)
 		if err == nil {
-			s.endpoints.replaceDiscovered(listed)
-			s.pingUnverifiedEndpoints()
+			c.endpoints.replaceDiscovered(listed)
+			c.pingUnverifiedEndpoints()
 		}
-		s.discovery.finish(err == nil, time.Now())
+		c.discovery.finish(err == nil, time.Now())
 	})
 	if !started {
-		s.discovery.finish(false, time.Now())
+		c.discovery.finish(false, time.Now())
 	}
 }
 
 // fetchMemberEndpoints returns the endpoints of the nodes that e lists.
-func (s *Caller) fetchMemberEndpoints(ctx context.Context, e *endpoint) ([]*endpoint, error) {
-	a, err := s.sendOnce(ctx, e, &Request{Method: http.MethodGet, Path: "/v1/cluster"}, time.Time{}, discoveryTimeout)
+func (c *Caller) fetchMemberEndpoints(ctx context.Context, e *endpoint) ([]*endpoint, error) {
+	a, err := c.sendOnce(ctx, e, &Request{Method: http.MethodGet, Path: "/v1/cluster"}, time.Time{}, discoveryTimeout)
 	if err != nil {
 		return nil, err
 	}

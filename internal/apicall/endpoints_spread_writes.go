@@ -38,36 +38,36 @@ type writeSpreadState struct {
 	crowded int       // responses in a row
 }
 
-func (a *Response) saysCrowded() bool { return a.Header["Onced-Crowded"] != nil }
+func (resp *Response) saysCrowded() bool { return resp.Header["Onced-Crowded"] != nil }
 
 // spreadWritesIfCrowded is called after each write that e has decided. If e is crowded, it picks a
 // random node for the next writes. The move happens in the background, once that node has
 // responded.
-func (s *Caller) spreadWritesIfCrowded(e *endpoint, a *Response) {
-	to := s.endpoints.pickSpreadTargetIfDue(e, a, s.discovery)
+func (c *Caller) spreadWritesIfCrowded(e *endpoint, a *Response) {
+	to := c.endpoints.pickSpreadTargetIfDue(e, a, c.discovery)
 	if to == nil {
 		return
 	}
 	move := func(ctx context.Context) {
 		switch {
 		case to == e && isLeaderResponse(a.Header):
-			s.endpoints.setSpreadTarget(to, stayFor)
-		case to == e || s.isEndpointNearby(ctx, to, e):
-			s.endpoints.setSpreadTarget(to, spreadFor)
+			c.endpoints.setSpreadTarget(to, stayFor)
+		case to == e || c.isEndpointNearby(ctx, to, e):
+			c.endpoints.setSpreadTarget(to, spreadFor)
 		default:
-			s.endpoints.setSpreadTarget(nil, 0)
+			c.endpoints.setSpreadTarget(nil, 0)
 		}
 	}
-	if !s.Go(move) {
-		s.endpoints.setSpreadTarget(nil, 0)
+	if !c.Go(move) {
+		c.endpoints.setSpreadTarget(nil, 0)
 	}
 }
 
 // isEndpointNearby reports whether e knows a leader, and is not much further away than from. It sends
 // nothing to from, where that could take another connection.
-func (s *Caller) isEndpointNearby(ctx context.Context, e, from *endpoint) bool {
+func (c *Caller) isEndpointNearby(ctx context.Context, e, from *endpoint) bool {
 	for range 4 { // the first includes the handshake
-		a := s.pingEndpoint(ctx, e)
+		a := c.pingEndpoint(ctx, e)
 		if a == nil || a.Header.Get("Onced-Leader") == "" {
 			return false
 		}

@@ -16,14 +16,14 @@ const (
 
 // pingUnverifiedEndpoints checks in the background whether the unverified endpoints can be
 // reached.
-func (s *Caller) pingUnverifiedEndpoints() {
-	for _, e := range s.endpoints.beginDueVerifications() {
-		started := s.Go(func(ctx context.Context) {
-			a, err := s.sendOnce(ctx, e, &Request{Method: http.MethodGet, Path: "/healthz"}, time.Time{}, verifyTimeout)
-			s.endpoints.finishVerification(e, err == nil && a.HasNodeID())
+func (c *Caller) pingUnverifiedEndpoints() {
+	for _, e := range c.endpoints.beginDueVerifications() {
+		started := c.Go(func(ctx context.Context) {
+			a, err := c.sendOnce(ctx, e, &Request{Method: http.MethodGet, Path: "/healthz"}, time.Time{}, verifyTimeout)
+			c.endpoints.finishVerification(e, err == nil && a.HasNodeID())
 		})
 		if !started {
-			s.endpoints.finishVerification(e, false)
+			c.endpoints.finishVerification(e, false)
 		}
 	}
 }

@@ -83,13 +83,13 @@ type Response struct {
 	headersHandled bool // it is from the leader, and another call of its batch handles the headers
 }
 
-func (a *Response) isUndecided() bool {
-	return a.Status >= http.StatusInternalServerError || a.noResult
+func (resp *Response) isUndecided() bool {
+	return resp.Status >= http.StatusInternalServerError || resp.noResult
 }
 
 // Time returns the cluster's time, or this machine's if the response has no decision.
-func (a *Response) Time() time.Time {
-	if at, err := time.Parse(time.RFC3339, a.Header.Get("Onced-Time")); err == nil {
+func (resp *Response) Time() time.Time {
+	if at, err := time.Parse(time.RFC3339, resp.Header.Get("Onced-Time")); err == nil {
 		return at
 	}
 	return time.Now()
@@ -115,13 +115,13 @@ type ObservedCluster struct {
 // breaks. That would do no harm, because the attemptId or token is the same, but it
 // would not count against the budget. net/http still repeats a GET, and a call of which
 // nothing was written.
-func (h *ObservedCluster) exchangeHTTP(ctx context.Context, client *http.Client, base, token string, header http.Header, r *Request) (*Response, error) {
+func (c *ObservedCluster) exchangeHTTP(ctx context.Context, client *http.Client, base, token string, header http.Header, r *Request) (*Response, error) {
 	req, err := http.NewRequestWithContext(ctx, r.Method, base+r.Path, nil)
 	if err != nil {
 		return nil, err
 	}
 	req.Header = header
-	h.lineage.setRequestHeader(header)
+	c.lineage.setRequestHeader(header)
 	if r.Body != nil {
 		// net/http writes a body of a type that it knows together with the header.
 		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(r.Body)), int64(len(r.Body))
@@ -139,8 +139,8 @@ func (h *ObservedCluster) exchangeHTTP(ctx context.Context, client *http.Client,
 	if err != nil {
 		return nil, err
 	}
-	if err = h.lineage.checkResponse(base, res); err == nil {
-		err = h.generation.rejectOlderGeneration(base, res.Header)
+	if err = c.lineage.checkResponse(base, res); err == nil {
+		err = c.generation.rejectOlderGeneration(base, res.Header)
 	}
 	if err != nil {
 		res.Body.Close()
@@ -148,7 +148,7 @@ func (h *ObservedCluster) exchangeHTTP(ctx context.Context, client *http.Client,
 	}
 	a.Status, a.Header = res.StatusCode, res.Header
 	a.Replayed = a.Header.Get("Idempotent-Replayed") == "true"
-	h.logTime.observeResponse(a.Header, a.Sent, r.Wait > 0)
+	c.logTime.observeResponse(a.Header, a.Sent, r.Wait > 0)
 	until := header.Get("Onced-Deadline")
 	a.late = until != "" && a.Header.Get("Onced-Time") > until
 	if r.Stream && a.Status == http.StatusOK {

@@ -22,13 +22,13 @@ var errDeposed = errors.New("the node does not respond, and another one leads no
 
 // contextUntilLeaderReplaced returns a context for a try at e, which ends when e is known to have
 // been replaced. The caller must call stop.
-func (s *Caller) contextUntilLeaderReplaced(ctx context.Context, e *endpoint) (_ context.Context, stop func()) {
+func (c *Caller) contextUntilLeaderReplaced(ctx context.Context, e *endpoint) (_ context.Context, stop func()) {
 	after := e.liveness.startSilenceClock()
 	if after == 0 {
 		return ctx, func() {}
 	}
 	watched, cancel := context.WithCancelCause(ctx)
-	timer := time.AfterFunc(after, func() { s.cancelWhenLeaderReplaced(watched, e, cancel) })
+	timer := time.AfterFunc(after, func() { c.cancelWhenLeaderReplaced(watched, e, cancel) })
 	return watched, func() {
 		timer.Stop()
 		cancel(nil)
@@ -36,10 +36,10 @@ func (s *Caller) contextUntilLeaderReplaced(ctx context.Context, e *endpoint) (_
 }
 
 // cancelWhenLeaderReplaced ends the try of ctx as soon as e is known to have been replaced.
-func (s *Caller) cancelWhenLeaderReplaced(ctx context.Context, e *endpoint, cancel context.CancelCauseFunc) {
+func (c *Caller) cancelWhenLeaderReplaced(ctx context.Context, e *endpoint, cancel context.CancelCauseFunc) {
 	for ctx.Err() == nil {
-		if other := s.endpoints.anyUsableExcept(e); other != nil && e.liveness.beginSilentLeaderCheck() {
-			e.liveness.recordReportedLeader(s.askWhoLeads(ctx, other))
+		if other := c.endpoints.anyUsableExcept(e); other != nil && e.liveness.beginSilentLeaderCheck() {
+			e.liveness.recordReportedLeader(c.askWhoLeads(ctx, other))
 		}
 		if e.liveness.isReplacedAsLeader() {
 			cancel(errDeposed)
@@ -48,8 +48,8 @@ func (s *Caller) cancelWhenLeaderReplaced(ctx context.Context, e *endpoint, canc
 	}
 }
 
-func (s *Caller) askWhoLeads(ctx context.Context, e *endpoint) string {
-	if a := s.pingEndpoint(ctx, e); a != nil {
+func (c *Caller) askWhoLeads(ctx context.Context, e *endpoint) string {
+	if a := c.pingEndpoint(ctx, e); a != nil {
 		return a.Header.Get("Onced-Leader")
 	}
 	return ""

@@ -31,30 +31,30 @@ type leaderSearchState struct {
 // searchForLeaderIfDue is called after each write that e has decided. If e is a follower, it
 // searches for the leader in the background, so that no call waits for an address that does not
 // respond.
-func (s *Caller) searchForLeaderIfDue(e *endpoint, h http.Header) {
-	candidates := s.endpoints.leaderCandidatesIfDue(e, h.Get("Onced-Node"), h.Get("Onced-Leader"), s.discovery)
+func (c *Caller) searchForLeaderIfDue(e *endpoint, h http.Header) {
+	candidates := c.endpoints.leaderCandidatesIfDue(e, h.Get("Onced-Node"), h.Get("Onced-Leader"), c.discovery)
 	if len(candidates) == 0 {
 		return
 	}
-	if !s.Go(func(ctx context.Context) {
-		s.endpoints.finishLeaderSearch(s.findNearbyUncrowdedLeader(ctx, e, candidates))
+	if !c.Go(func(ctx context.Context) {
+		c.endpoints.finishLeaderSearch(c.findNearbyUncrowdedLeader(ctx, e, candidates))
 	}) {
-		s.endpoints.finishLeaderSearch(nil)
+		c.endpoints.finishLeaderSearch(nil)
 	}
 }
 
 // findNearbyUncrowdedLeader returns the candidate that leads, unless it is crowded, or much further away than from.
-func (s *Caller) findNearbyUncrowdedLeader(ctx context.Context, from *endpoint, candidates []*endpoint) *endpoint {
+func (c *Caller) findNearbyUncrowdedLeader(ctx context.Context, from *endpoint, candidates []*endpoint) *endpoint {
 	for _, e := range candidates {
-		if a := s.pingEndpoint(ctx, e); !a.isFromLeader() || a.saysCrowded() {
+		if a := c.pingEndpoint(ctx, e); !a.isFromLeader() || a.saysCrowded() {
 			continue
 		}
 		near := pingTimeout
 		for range 5 { // on a busy machine a single round trip says little
-			if a := s.pingEndpoint(ctx, from); a != nil {
+			if a := c.pingEndpoint(ctx, from); a != nil {
 				near = min(near, a.took)
 			}
-			if far := s.pingEndpoint(ctx, e); far.isFromLeader() && far.took <= near+maxLeaderDetour {
+			if far := c.pingEndpoint(ctx, e); far.isFromLeader() && far.took <= near+maxLeaderDetour {
 				return e
 			}
 		}
@@ -74,13 +74,13 @@ func (p *pingResult) isFromLeader() bool {
 }
 
 // pingEndpoint sends GET /healthz to e. It returns nil if no node responds there.
-func (s *Caller) pingEndpoint(ctx context.Context, e *endpoint) *pingResult {
-	a, err := s.sendOnce(ctx, e, &Request{Method: http.MethodGet, Path: "/healthz"}, time.Time{}, pingTimeout)
+func (c *Caller) pingEndpoint(ctx context.Context, e *endpoint) *pingResult {
+	a, err := c.sendOnce(ctx, e, &Request{Method: http.MethodGet, Path: "/healthz"}, time.Time{}, pingTimeout)
 	if err != nil || a.Status != http.StatusOK || !a.HasNodeID() {
 		return nil
 	}
-	s.endpoints.mu.Lock()
-	defer s.endpoints.mu.Unlock()
+	c.endpoints.mu.Lock()
+	defer c.endpoints.mu.Unlock()
 	e.unverified.Store(false)
 	e.recordNodeID(a.Header.Get("Onced-Node"))
 	return &pingResult{a, time.Since(a.Sent), e.isLoadBalancer()}

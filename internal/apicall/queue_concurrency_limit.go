@@ -24,14 +24,14 @@ type adaptiveInFlightLimit struct {
 
 // adjustAfterResponse updates the limit for a request that got a or err after took. held says
 // whether tries were waiting for it.
-func (c *adaptiveInFlightLimit) adjustAfterResponse(took time.Duration, held bool, a *Response, err error) {
+func (l *adaptiveInFlightLimit) adjustAfterResponse(took time.Duration, held bool, a *Response, err error) {
 	switch {
 	case a == nil && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled):
-		*c = adaptiveInFlightLimit{} // the connections may all be gone
-	case a == nil || a.isUndecided() || !held || took < linger || c.spare == maxSpareRequests:
-	case c.slow+1 < slowDecisionsPerConnection:
-		c.slow++
+		*l = adaptiveInFlightLimit{} // the connections may all be gone
+	case a == nil || a.isUndecided() || !held || took < linger || l.spare == maxSpareRequests:
+	case l.slow+1 < slowDecisionsPerConnection:
+		l.slow++
 	default:
-		*c = adaptiveInFlightLimit{spare: c.spare + 1}
+		*l = adaptiveInFlightLimit{spare: l.spare + 1}
 	}
 }

@@ -80,20 +80,20 @@ func (p *queuedRequestPool) recycle(qr *queuedRequest) {
 }
 
 // sendOrEnqueue makes one try at e: at once with sendOnce, or in a batch with other tries.
-func (s *Caller) sendOrEnqueue(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (*Response, error) {
+func (c *Caller) sendOrEnqueue(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (*Response, error) {
 	if r.firstLimit == 0 {
 		r.firstLimit = limit - r.Wait
 	}
-	if !s.Batch || r.Op == "" || len(r.Body) > maxItemBytes || r.firstLimit < minBatchedTimeout {
-		return s.sendOnce(ctx, e, r, deadline, limit)
+	if !c.Batch || r.Op == "" || len(r.Body) > maxItemBytes || r.firstLimit < minBatchedTimeout {
+		return c.sendOnce(ctx, e, r, deadline, limit)
 	}
 	now, patience := time.Now(), r.firstLimit/4
 	e.queues.mu.Lock()
 	if now.Before(e.queues.unbatchedUntil) {
 		e.queues.mu.Unlock()
-		return s.sendOnce(ctx, e, r, deadline, limit)
+		return c.sendOnce(ctx, e, r, deadline, limit)
 	}
-	q := s.batchQueueFor(e, batchQueueKey{strings.TrimSuffix(r.Path, r.Op), r.Op == "extend"})
+	q := c.batchQueueFor(e, batchQueueKey{strings.TrimSuffix(r.Path, r.Op), r.Op == "extend"})
 	switch open := q.canSendImmediately(r.Claims, now); {
 	case open && r.Wait == 0:
 		f := &inFlightRequest{began: now, patience: patience}
@@ -102,16 +102,16 @@ func (s *Caller) sendOrEnqueue(ctx context.Context, e *endpoint, r *Request, dea
 		}
 		q.addInFlight(f)
 		e.queues.mu.Unlock()
-		a, err := s.sendOnce(ctx, e, r, deadline, limit)
+		a, err := c.sendOnce(ctx, e, r, deadline, limit)
 		q.finishInFlight(f, a, err)
 		return a, err
 	case open && !q.longPolling: // a long poll holds no try back: its age says nothing about the cluster
 		q.longPolling = true
 		e.queues.mu.Unlock()
 		defer q.endLongPoll()
-		return s.sendOnce(ctx, e, r, deadline, limit)
+		return c.sendOnce(ctx, e, r, deadline, limit)
 	}
-	qr := s.queuedRequests.take()
+	qr := c.queuedRequests.take()
 	*qr = queuedRequest{
 		ctx: ctx, op: r.Op, body: r.Body, claims: r.Claims, trace: r.Trace,
 		queued: now, limit: limit - r.Wait, patience: patience, done: qr.done,
@@ -126,7 +126,7 @@ func (s *Caller) sendOrEnqueue(ctx context.Context, e *endpoint, r *Request, dea
 	if err != nil {
 		return nil, err
 	}
-	defer s.queuedRequests.recycle(qr)
+	defer c.queuedRequests.recycle(qr)
 	if !qr.sendAlone {
 		return qr.response, qr.err
 	}
@@ -139,7 +139,7 @@ func (s *Caller) sendOrEnqueue(ctx context.Context, e *endpoint, r *Request, dea
 			return nil, err
 		}
 	}
-	a, err := s.sendOnce(ctx, e, r, deadline, time.Until(qr.ends)+r.Wait)
+	a, err := c.sendOnce(ctx, e, r, deadline, time.Until(qr.ends)+r.Wait)
 	if err == nil && qr.response != nil && !r.Claims {
 		a.Replayed = qr.response.Replayed // repeating its own try does not make it a replay
 	}

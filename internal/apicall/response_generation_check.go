@@ -32,4 +32,4 @@ func (g *clusterGenerationTracker) rejectOlderGeneration(base string, h http.Hea
 }
 
 // Generation returns the highest generation that a response has named.
-func (s *Caller) Generation() uint64 { return s.generation.highest.Load() }
+func (c *Caller) Generation() uint64 { return c.generation.highest.Load() }

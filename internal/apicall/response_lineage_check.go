@@ -36,17 +36,17 @@ func asWrongCluster(err error) *WrongCluster {
 }
 
 // warnOfWrongCluster tells the operator, even if another endpoint decides the call.
-func (s *Caller) warnOfWrongCluster(e *WrongCluster) {
-	if s.warned.First(e.Endpoint, e.Got) {
-		s.Log.Warn("an endpoint belongs to another cluster, and its responses are discarded", "endpoint", e.Endpoint, "lineage", e.Got, "want", e.Want)
+func (c *Caller) warnOfWrongCluster(e *WrongCluster) {
+	if c.warned.First(e.Endpoint, e.Got) {
+		c.Log.Warn("an endpoint belongs to another cluster, and its responses are discarded", "endpoint", e.Endpoint, "lineage", e.Got, "want", e.Want)
 	}
 }
 
 // ExpectLineage sets the lineage of the cluster, unless one is known already. With "",
 // the first that a response names is kept. idem.AnyLineage turns the check off.
-func (h *ObservedCluster) ExpectLineage(text string) {
+func (c *ObservedCluster) ExpectLineage(text string) {
 	if text != "" {
-		h.lineage.known.CompareAndSwap(nil, &text)
+		c.lineage.known.CompareAndSwap(nil, &text)
 	}
 }
 

@@ -34,7 +34,7 @@ func (e *NotFromNodeError) Error() string {
 }
 
 // HasNodeID reports whether the response has a node's name, as each that a node sends has.
-func (a *Response) HasNodeID() bool { return a.Header.Get("Onced-Node") != "" }
+func (resp *Response) HasNodeID() bool { return resp.Header.Get("Onced-Node") != "" }
 
 // requiredMembers are the members by which a node's response is recognised when a proxy has removed
 // its headers. The first pattern that matches method and path counts.
@@ -67,16 +67,16 @@ var requiredMembers = []struct{ call, members string }{
 }
 
 // isFromNode reports whether a, which is a 2xx, is a node's response to r.
-func (a *Response) isFromNode(r *Request) bool {
-	if a.HasNodeID() {
+func (resp *Response) isFromNode(r *Request) bool {
+	if resp.HasNodeID() {
 		return true
 	}
-	if a.Stream != nil { // its reader checks the content
-		kind, _, _ := strings.Cut(a.Header.Get("Content-Type"), ";")
+	if resp.Stream != nil { // its reader checks the content
+		kind, _, _ := strings.Cut(resp.Header.Get("Content-Type"), ";")
 		return kind == "text/event-stream" || kind == "application/octet-stream"
 	}
 	var body map[string]jsontext.Value
-	if json.Unmarshal(a.Body, &body) != nil {
+	if json.Unmarshal(resp.Body, &body) != nil {
 		return false
 	}
 	call, _, _ := strings.Cut(r.Method+" "+r.Path, "?")

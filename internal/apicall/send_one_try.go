@@ -21,34 +21,34 @@ const timeoutRemembered = time.Minute
 
 // sendOnce makes one try at e with the timeout limit. deadline is how long the caller waits
 // for the whole call.
-func (s *Caller) sendOnce(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (a *Response, err error) {
+func (c *Caller) sendOnce(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (a *Response, err error) {
 	if r.Method != http.MethodGet && e.liveness.isReplacedAsLeader() {
 		return nil, wrapAsNotSentError(errDeposed)
 	}
-	if s.Connections > 0 {
-		if limit, err = e.acquireConnectionSlot(ctx, r, s.Connections, limit); err != nil {
+	if c.Connections > 0 {
+		if limit, err = e.acquireConnectionSlot(ctx, r, c.Connections, limit); err != nil {
 			return nil, err
 		}
 	}
 	header := http.Header{"Accept": {"application/json"}, "User-Agent": {"onced-go"}, "Onced-Timeout": {serverSideDecisionTimeout(limit - r.Wait).String()}}
 	if r.Claims {
-		s.ShowSpan(ctx, header)
-		r.recordSentDeadline(s.logTime.setDeadlineHeader(header, deadline))
+		c.ShowSpan(ctx, header)
+		r.recordSentDeadline(c.logTime.setDeadlineHeader(header, deadline))
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if r.Wait == 0 && limit > suspectAfter {
 		var stop func()
-		ctx, stop = s.contextUntilLeaderReplaced(ctx, e)
+		ctx, stop = c.contextUntilLeaderReplaced(ctx, e)
 		defer stop()
 	}
 	switch last := e.timedOut.Load(); {
-	case s.Connections == 0: // the connections are those of the program's own transport
-		a, err = s.exchangeHTTP(ctx, s.http, e.base, s.Token.get(s.Log), header, r)
+	case c.Connections == 0: // the connections are those of the program's own transport
+		a, err = c.exchangeHTTP(ctx, c.http, e.base, c.Token.get(c.Log), header, r)
 	case r.batch || e.liveness.isCrowded() || last != nil && time.Since(*last) < timeoutRemembered:
-		a, err = s.exchangeKeepingConnOnTimeout(ctx, e, header, *r)
+		a, err = c.exchangeKeepingConnOnTimeout(ctx, e, header, *r)
 	default:
-		a, err = s.exchangeUntilContextEnds(ctx, e, header, r)
+		a, err = c.exchangeUntilContextEnds(ctx, e, header, r)
 	}
 	if err == nil {
 		e.liveness.observeResponse(a)
@@ -70,10 +70,10 @@ func withConnectedFlag(ctx context.Context) (_ context.Context, connected *atomi
 // exchangeUntilContextEnds is exchangeHTTP for a request that ends with ctx. If it ends during the
 // handshake, the error says that it was not sent. Otherwise all callers that a node could not let
 // in would keep connecting, to abandon their claims.
-func (s *Caller) exchangeUntilContextEnds(ctx context.Context, e *endpoint, header http.Header, r *Request) (*Response, error) {
+func (c *Caller) exchangeUntilContextEnds(ctx context.Context, e *endpoint, header http.Header, r *Request) (*Response, error) {
 	defer e.slots[r.connectionSlotKind()].release()
 	traced, connected := withConnectedFlag(ctx)
-	a, err := s.exchangeHTTP(traced, s.http, e.base, s.Token.get(s.Log), header, r)
+	a, err := c.exchangeHTTP(traced, c.http, e.base, c.Token.get(c.Log), header, r)
 	if err != nil && ctx.Err() != nil && !connected.Load() {
 		err = wrapAsNotSentError(err)
 	}
@@ -82,7 +82,7 @@ func (s *Caller) exchangeUntilContextEnds(ctx context.Context, e *endpoint, head
 
 // exchangeKeepingConnOnTimeout is exchangeHTTP for a request that keeps its connection if ctx times
 // out. If ctx is cancelled, the connection is closed: so the node sees that the caller has left.
-func (s *Caller) exchangeKeepingConnOnTimeout(ctx context.Context, e *endpoint, header http.Header, r Request) (*Response, error) {
+func (c *Caller) exchangeKeepingConnOnTimeout(ctx context.Context, e *endpoint, header http.Header, r Request) (*Response, error) {
 	var (
 		a   *Response
 		err error
@@ -91,7 +91,7 @@ func (s *Caller) exchangeKeepingConnOnTimeout(ctx context.Context, e *endpoint, 
 	traced, connected := withConnectedFlag(own)
 	done := make(chan struct{})
 	go func() {
-		a, err = s.exchangeHTTP(traced, s.http, e.base, s.Token.get(s.Log), header, &r)
+		a, err = c.exchangeHTTP(traced, c.http, e.base, c.Token.get(c.Log), header, &r)
 		end()
 		e.slots[r.connectionSlotKind()].release()
 		close(done)
@@ -103,7 +103,7 @@ func (s *Caller) exchangeKeepingConnOnTimeout(ctx context.Context, e *endpoint, 
 	}
 	cause := context.Cause(ctx)
 	if connected.Load() && errors.Is(cause, context.DeadlineExceeded) {
-		late, stop := context.WithTimeout(s.goroutineGroup.ctx, lateResponseGrace)
+		late, stop := context.WithTimeout(c.goroutineGroup.ctx, lateResponseGrace)
 		context.AfterFunc(late, end)
 		context.AfterFunc(own, stop)
 	} else {

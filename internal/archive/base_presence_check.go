@@ -123,12 +123,12 @@ func (w *baseWriter) listArchivedFiles(ctx context.Context, owner Owner) (archiv
 	return stored, err
 }
 
-func (s archivedFilesByHash) has(f File) bool {
-	o, found := s[f.SHA256]
+func (a archivedFilesByHash) has(f File) bool {
+	o, found := a[f.SHA256]
 	found = found && !o.Cold
 	return found && o.Size == f.Size
 }
 
-func (s archivedFilesByHash) hasAll(list *Base) bool {
-	return !slices.ContainsFunc(list.Files, func(f File) bool { return !s.has(f) })
+func (a archivedFilesByHash) hasAll(list *Base) bool {
+	return !slices.ContainsFunc(list.Files, func(f File) bool { return !a.has(f) })
 }

@@ -125,8 +125,8 @@ func Unpack(r io.Reader) (io.Reader, error) {
 // errorsAsDamageReader reports the errors of a decompressor as damage.
 type errorsAsDamageReader struct{ io.Reader }
 
-func (u errorsAsDamageReader) Read(b []byte) (int, error) {
-	n, err := u.Reader.Read(b)
+func (r errorsAsDamageReader) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
 	if err != nil && !errors.Is(err, io.EOF) {
 		err = wrapDecompressError(err)
 	}

@@ -76,21 +76,21 @@ type throttledFile struct {
 
 const syncEach = 4 << 20
 
-func (p *throttledFile) Read(b []byte) (int, error) {
-	if err := p.throttle(); err != nil {
+func (f *throttledFile) Read(b []byte) (int, error) {
+	if err := f.throttle(); err != nil {
 		return 0, err
 	}
-	return p.file.Read(b)
+	return f.file.Read(b)
 }
 
-func (p *throttledFile) Write(b []byte) (int, error) {
-	if err := p.throttle(); err != nil {
+func (f *throttledFile) Write(b []byte) (int, error) {
+	if err := f.throttle(); err != nil {
 		return 0, err
 	}
-	n, err := p.file.Write(b)
-	if p.unsynced += n; err == nil && p.unsynced >= syncEach {
-		p.unsynced = 0
-		err = p.file.Sync()
+	n, err := f.file.Write(b)
+	if f.unsynced += n; err == nil && f.unsynced >= syncEach {
+		f.unsynced = 0
+		err = f.file.Sync()
 	}
 	return n, err
 }

@@ -213,11 +213,11 @@ type transportError struct {
 	err  error
 }
 
-func (f *transportError) Error() string { return f.code + ": " + f.err.Error() }
-func (f *transportError) Unwrap() error { return f.err }
+func (e *transportError) Error() string { return e.code + ": " + e.err.Error() }
+func (e *transportError) Unwrap() error { return e.err }
 
 // Code returns the name of the failure in the results.
-func (f *transportError) Code() string { return f.code }
+func (e *transportError) Code() string { return e.code }
 
 func asTransportError(err error) error {
 	if known, ok := errors.AsType[*transportError](err); ok {

@@ -23,7 +23,7 @@ func newKeyGenerator() *keyGenerator {
 }
 
 // writeKey writes key number n of a client to k.
-func (s *keyGenerator) writeKey(k *benchKey, client int, n uint64) {
+func (g *keyGenerator) writeKey(k *benchKey, client int, n uint64) {
 	copy(k[:], "bench-")
 	// Each step of splitmix64 is reversible, so different numbers stay different.
 	x := uint64(client)<<40 | n&(1<<40-1)
@@ -37,5 +37,5 @@ func (s *keyGenerator) writeKey(k *benchKey, client int, n uint64) {
 	}
 	hex.Encode(k[6:22], raw[:])
 	k[22] = '-'
-	copy(k[23:], s.run[:])
+	copy(k[23:], g.run[:])
 }

@@ -110,20 +110,20 @@ func mergeWorkerStats(workers []*workerStats) *mergedStats {
 }
 
 // toResult returns the results of a run of that length.
-func (c *mergedStats) toResult(clients int, length time.Duration) *Result {
+func (s *mergedStats) toResult(clients int, length time.Duration) *Result {
 	ms := func(ns int64) float64 { return float64(ns/int64(time.Microsecond)) / 1000 }
 	r := &Result{
-		Clients: clients, Seconds: max(0, length.Round(time.Millisecond).Seconds()), Operations: c.operations, Errors: c.errors,
+		Clients: clients, Seconds: max(0, length.Round(time.Millisecond).Seconds()), Operations: s.operations, Errors: s.errors,
 		LatencyMs: Latency{
-			P50:  ms(c.latencies.ValueAtPercentile(50)),
-			P90:  ms(c.latencies.ValueAtPercentile(90)),
-			P99:  ms(c.latencies.ValueAtPercentile(99)),
-			P999: ms(c.latencies.ValueAtPercentile(99.9)),
-			Max:  ms(c.latencies.Max()),
+			P50:  ms(s.latencies.ValueAtPercentile(50)),
+			P90:  ms(s.latencies.ValueAtPercentile(90)),
+			P99:  ms(s.latencies.ValueAtPercentile(99)),
+			P999: ms(s.latencies.ValueAtPercentile(99.9)),
+			Max:  ms(s.latencies.Max()),
 		},
 	}
 	if r.Seconds > 0 {
-		r.OpsPerSecond = roundToTwoDecimals(float64(c.operations) / r.Seconds)
+		r.OpsPerSecond = roundToTwoDecimals(float64(s.operations) / r.Seconds)
 	}
 	return r
 }

@@ -25,10 +25,10 @@ func AcceptDays(cmd *cobra.Command) {
 
 type durationFlagWithDays struct{ pflag.Value }
 
-func (v durationFlagWithDays) Set(s string) error {
+func (f durationFlagWithDays) Set(s string) error {
 	d, err := idem.DurationOf(s)
 	if err != nil {
 		return err
 	}
-	return v.Value.Set(d.String())
+	return f.Value.Set(d.String())
 }

@@ -23,20 +23,20 @@ func (k Key) Digest(namespace, key, plain string) string {
 }
 
 // SameDigest reports whether stored, which a record has, is plain or a keyed form of it. It
-// is false if r lacks the key that stored names.
-func (r *Keyring) SameDigest(stored, namespace, key, plain string) bool {
+// is false if kr lacks the key that stored names.
+func (kr *Keyring) SameDigest(stored, namespace, key, plain string) bool {
 	id, keyed := keyIDOfKeyedDigest(stored)
 	if !keyed {
 		return stored == plain
 	}
-	k, ok := r.Key(id)
+	k, ok := kr.Key(id)
 	return ok && hmac.Equal([]byte(stored), []byte(k.Digest(namespace, key, plain)))
 }
 
-// LacksKeyOf returns the key that a stored digest names, and reports whether r lacks it.
-func (r *Keyring) LacksKeyOf(stored string) (ID, bool) {
+// LacksKeyOf returns the key that a stored digest names, and reports whether kr lacks it.
+func (kr *Keyring) LacksKeyOf(stored string) (ID, bool) {
 	id, keyed := keyIDOfKeyedDigest(stored)
-	return id, keyed && !r.Has(id)
+	return id, keyed && !kr.Has(id)
 }
 
 func keyIDOfKeyedDigest(stored string) (ID, bool) {

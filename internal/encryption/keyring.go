@@ -47,45 +47,45 @@ func Open(file string) (*Keyring, error) {
 }
 
 // Reload reads the file again. Fault says whether that has failed, or has taken too long.
-func (r *Keyring) Reload() {
-	r.reloading.Lock()
-	defer r.reloading.Unlock()
-	r.storeLoadedKeys(fsguard.Get(context.Background(), &r.guard, r.file, ReadFile))
+func (kr *Keyring) Reload() {
+	kr.reloading.Lock()
+	defer kr.reloading.Unlock()
+	kr.storeLoadedKeys(fsguard.Get(context.Background(), &kr.guard, kr.file, ReadFile))
 }
 
-func (r *Keyring) storeLoadedKeys(keys []Key, err error) {
-	next := &loadedKeys{keys: maps.Clone(r.currentKeys().keys), fault: err}
+func (kr *Keyring) storeLoadedKeys(keys []Key, err error) {
+	next := &loadedKeys{keys: maps.Clone(kr.currentKeys().keys), fault: err}
 	for _, k := range keys {
 		next.keys[k.id] = k
 		next.inFile = append(next.inFile, k.id)
 	}
-	r.loaded.Store(next)
+	kr.loaded.Store(next)
 }
 
 var noKeys loadedKeys
 
-func (r *Keyring) currentKeys() *loadedKeys {
-	if r == nil {
+func (kr *Keyring) currentKeys() *loadedKeys {
+	if kr == nil {
 		return &noKeys
 	}
-	return r.loaded.Load()
+	return kr.loaded.Load()
 }
 
 // Key returns the key with an id.
-func (r *Keyring) Key(id ID) (Key, bool) {
-	k, ok := r.currentKeys().keys[id]
+func (kr *Keyring) Key(id ID) (Key, bool) {
+	k, ok := kr.currentKeys().keys[id]
 	return k, ok
 }
 
 // Has reports whether the node can use a key now.
-func (r *Keyring) Has(id ID) bool {
-	_, ok := r.Key(id)
+func (kr *Keyring) Has(id ID) bool {
+	_, ok := kr.Key(id)
 	return ok
 }
 
 // InFile returns the ids of the keys that the node would have after a restart, in the order
 // of the file. The caller must not change them.
-func (r *Keyring) InFile() []ID { return r.currentKeys().inFile }
+func (kr *Keyring) InFile() []ID { return kr.currentKeys().inFile }
 
 // Fault returns why the file could not be read the last time, or nil.
-func (r *Keyring) Fault() error { return r.currentKeys().fault }
+func (kr *Keyring) Fault() error { return kr.currentKeys().fault }

@@ -39,24 +39,24 @@ type raftEntryEventRecorder struct {
 	at  fsm.Time
 }
 
-func (a *raftEntryEventRecorder) addEvent(e Event) {
-	e.ID, e.Time, e.Count = a.id, a.at, max(1, e.Count)
-	a.id.Number++
-	a.log.add(&e)
+func (er *raftEntryEventRecorder) addEvent(e Event) {
+	e.ID, e.Time, e.Count = er.id, er.at, max(1, e.Count)
+	er.id.Number++
+	er.log.add(&e)
 }
 
-func (a *raftEntryEventRecorder) addCommandEvents(c *fsm.Command, res *fsm.Result) {
+func (er *raftEntryEventRecorder) addCommandEvents(c *fsm.Command, res *fsm.Result) {
 	switch c.Op {
 	case fsmpb.Op_OP_REPLAYS:
 		if res.Changed {
 			for _, n := range c.Replays.GetCounts() {
-				a.addEvent(Event{Kind: Duplicate, Namespace: n.GetNamespace(), Key: n.Key, Count: int64(min(n.Count, 1<<32))})
+				er.addEvent(Event{Kind: Duplicate, Namespace: n.GetNamespace(), Key: n.Key, Count: int64(min(n.Count, 1<<32))})
 			}
 		}
 		return
 	case fsmpb.Op_OP_NAMESPACE_PUT, fsmpb.Op_OP_NAMESPACE_DELETE, fsmpb.Op_OP_NAMESPACE_HOLD, fsmpb.Op_OP_NAMESPACE_OPEN:
 		if res.Changed {
-			a.addEvent(Event{Kind: Namespace, Namespace: c.Namespace, Detail: describeNamespaceChange(c, res)})
+			er.addEvent(Event{Kind: Namespace, Namespace: c.Namespace, Detail: describeNamespaceChange(c, res)})
 		}
 		return
 	}
@@ -74,7 +74,7 @@ func (a *raftEntryEventRecorder) addCommandEvents(c *fsm.Command, res *fsm.Resul
 			event.Holder = r.Holder
 		}
 	}
-	a.addEvent(event)
+	er.addEvent(event)
 }
 
 func describeNamespaceChange(c *fsm.Command, res *fsm.Result) string {
@@ -154,21 +154,21 @@ const maxLeaseExpiryEvents = 100
 
 // addLeaseExpiryEvents adds events for claims whose lease has ended, by whole seconds of lease
 // time.
-func (a *raftEntryEventRecorder) addLeaseExpiryEvents(m *fsm.Machine, now fsm.LeaseTime) {
+func (er *raftEntryEventRecorder) addLeaseExpiryEvents(m *fsm.Machine, now fsm.LeaseTime) {
 	second := fsm.LeaseTime(0).Add(time.Second)
-	from, to := a.log.leasesCheckedUntil/second*second, now/second*second
+	from, to := er.log.leasesCheckedUntil/second*second, now/second*second
 	if from == to {
 		return
 	}
-	a.log.leasesCheckedUntil = to
+	er.log.leasesCheckedUntil = to
 	m.Lapsed(from, to, maxLeaseExpiryEvents, func(namespace string, n int64, some []*fsm.Record) {
 		for _, r := range some {
 			if n--; !r.Doubted() { // a doubted claim had its event when the doubt was applied
-				a.addEvent(Event{Kind: Uncertain, Namespace: namespace, Key: r.Key, Operation: r.Operation, Holder: r.Holder})
+				er.addEvent(Event{Kind: Uncertain, Namespace: namespace, Key: r.Key, Operation: r.Operation, Holder: r.Holder})
 			}
 		}
 		if n > 0 {
-			a.addEvent(Event{Kind: Uncertain, Namespace: namespace, Count: n, Detail: "and others"})
+			er.addEvent(Event{Kind: Uncertain, Namespace: namespace, Count: n, Detail: "and others"})
 		}
 	})
 }

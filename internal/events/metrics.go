@@ -23,12 +23,12 @@ func newUncertainKeyCounters() uncertainKeyCounters {
 	return uncertainKeyCounters{map[counterLabels]int64{}, map[counterLabels]int64{}}
 }
 
-func (t *uncertainKeyCounters) countEvent(e *Event) {
+func (c *uncertainKeyCounters) countEvent(e *Event) {
 	switch e.Kind {
 	case Uncertain, Doubted:
-		addToNamespaceMetric(t.uncertain, counterLabels{namespace: e.Namespace}, e.Count)
+		addToNamespaceMetric(c.uncertain, counterLabels{namespace: e.Namespace}, e.Count)
 	case Resolved:
-		addToNamespaceMetric(t.resolved, counterLabels{e.Namespace, e.Detail}, e.Count)
+		addToNamespaceMetric(c.resolved, counterLabels{e.Namespace, e.Detail}, e.Count)
 	}
 }
 

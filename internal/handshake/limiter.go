@@ -23,59 +23,59 @@ func maxConcurrentHandshakes() int { return max(1, runtime.GOMAXPROCS(0)/4) }
 // acquireSlot waits for a slot. The newest goes first, because the oldest caller is the likeliest
 // to have left. That also lets a handshake that is half done overtake those that came during its
 // round trip.
-func (t *Limiter) acquireSlot(ctx context.Context) error {
-	t.mu.Lock()
-	if t.taken < maxConcurrentHandshakes() {
-		t.taken++
-		t.mu.Unlock()
+func (l *Limiter) acquireSlot(ctx context.Context) error {
+	l.mu.Lock()
+	if l.taken < maxConcurrentHandshakes() {
+		l.taken++
+		l.mu.Unlock()
 		return nil
 	}
 	granted := make(chan struct{})
-	element := t.waiting.PushFront(granted)
-	t.mu.Unlock()
+	element := l.waiting.PushFront(granted)
+	l.mu.Unlock()
 	select {
 	case <-granted:
 		runtime.Gosched() // all other work goes between two handshakes
 		return nil
 	case <-ctx.Done():
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	select {
 	case <-granted:
-		t.releaseSlotLocked()
+		l.releaseSlotLocked()
 	default:
-		t.waiting.Remove(element)
+		l.waiting.Remove(element)
 	}
 	return context.Cause(ctx)
 }
 
 // AwaitIdle waits until a slot is free that no handshake wants.
-func (t *Limiter) AwaitIdle() {
-	t.mu.Lock()
-	if t.taken < maxConcurrentHandshakes() {
-		t.mu.Unlock()
+func (l *Limiter) AwaitIdle() {
+	l.mu.Lock()
+	if l.taken < maxConcurrentHandshakes() {
+		l.mu.Unlock()
 		return
 	}
 	granted := make(chan struct{})
-	t.waiting.PushBack(granted)
-	t.mu.Unlock()
+	l.waiting.PushBack(granted)
+	l.mu.Unlock()
 	<-granted
-	t.releaseSlot()
+	l.releaseSlot()
 }
 
-func (t *Limiter) releaseSlot() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.releaseSlotLocked()
+func (l *Limiter) releaseSlot() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.releaseSlotLocked()
 }
 
 // releaseSlotLocked passes a slot to the next waiter, or frees it. The caller holds mu.
-func (t *Limiter) releaseSlotLocked() {
-	next := t.waiting.Front()
+func (l *Limiter) releaseSlotLocked() {
+	next := l.waiting.Front()
 	if next == nil {
-		t.taken--
+		l.taken--
 		return
 	}
-	close(t.waiting.Remove(next).(chan struct{}))
+	close(l.waiting.Remove(next).(chan struct{}))
 }

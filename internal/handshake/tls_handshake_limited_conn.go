@@ -8,14 +8,14 @@ import (
 
 // Server does the server's handshake on raw, and computes only while it holds a slot. ctx limits
 // it, including the waits for a slot. After an error the caller must close raw.
-func (t *Limiter) Server(ctx context.Context, raw net.Conn, config *tls.Config) (*tls.Conn, error) {
-	c := &tlsHandshakeLimitedConn{Conn: raw, ctx: ctx, limiter: t}
+func (l *Limiter) Server(ctx context.Context, raw net.Conn, config *tls.Config) (*tls.Conn, error) {
+	c := &tlsHandshakeLimitedConn{Conn: raw, ctx: ctx, limiter: l}
 	return c.runHandshake(tls.Server(c, config))
 }
 
 // Client is Server for the side that has dialled.
-func (t *Limiter) Client(ctx context.Context, raw net.Conn, config *tls.Config) (*tls.Conn, error) {
-	c := &tlsHandshakeLimitedConn{Conn: raw, ctx: ctx, limiter: t}
+func (l *Limiter) Client(ctx context.Context, raw net.Conn, config *tls.Config) (*tls.Conn, error) {
+	c := &tlsHandshakeLimitedConn{Conn: raw, ctx: ctx, limiter: l}
 	if err := c.acquireSlot(); err != nil { // the hello has new keys
 		return nil, err
 	}

@@ -72,47 +72,47 @@ type Pause struct {
 }
 
 // LastPause returns the newest pause, which is zero if there is none.
-func (r Uptime) LastPause() Pause {
-	if len(r.Pauses) == 0 {
+func (u Uptime) LastPause() Pause {
+	if len(u.Pauses) == 0 {
 		return Pause{}
 	}
-	return r.Pauses[len(r.Pauses)-1]
+	return u.Pauses[len(u.Pauses)-1]
 }
 
 // IsPaused reports whether a pause lasts.
-func (r Uptime) IsPaused() bool { return len(r.Pauses) > 0 && r.LastPause().To == 0 }
+func (u Uptime) IsPaused() bool { return len(u.Pauses) > 0 && u.LastPause().To == 0 }
 
 // BeginPause begins a pause, unless one lasts. lastEntry is the time at which the node's log ends.
-func (r Uptime) BeginPause(lastEntry fsm.Time) Uptime {
-	if !r.IsPaused() {
-		r.Until = max(r.Until, lastEntry)
-		r.Pauses = lastN(append(slices.Clone(r.Pauses), Pause{From: r.Until}), maxPauses)
+func (u Uptime) BeginPause(lastEntry fsm.Time) Uptime {
+	if !u.IsPaused() {
+		u.Until = max(u.Until, lastEntry)
+		u.Pauses = lastN(append(slices.Clone(u.Pauses), Pause{From: u.Until}), maxPauses)
 	}
-	return r
+	return u
 }
 
 // RecordRunning records that the node is with a majority now, which ends a pause.
-func (r Uptime) RecordRunning(now fsm.Time) Uptime {
-	if r.IsPaused() {
-		r.Pauses = slices.Clone(r.Pauses)
-		r.Pauses[len(r.Pauses)-1].To = now
+func (u Uptime) RecordRunning(now fsm.Time) Uptime {
+	if u.IsPaused() {
+		u.Pauses = slices.Clone(u.Pauses)
+		u.Pauses[len(u.Pauses)-1].To = now
 	}
-	r.Until = now
-	return r
+	u.Until = now
+	return u
 }
 
-func (r Uptime) wasDownAt(t fsm.Time) bool {
-	return slices.ContainsFunc(r.Pauses, func(p Pause) bool { return p.From < t && (p.To == 0 || t <= p.To) })
+func (u Uptime) wasDownAt(t fsm.Time) bool {
+	return slices.ContainsFunc(u.Pauses, func(p Pause) bool { return p.From < t && (p.To == 0 || t <= p.To) })
 }
 
 // ranAfterClusterCreation reports whether the node knows that its cluster went on after the relative b was made.
-func (r Uptime) ranAfterClusterCreation(b ClusterCreation) bool {
-	return slices.Contains(r.Outlived, b.ID) || b.Date < r.Archived || b.Date <= r.Until && !r.wasDownAt(b.Date)
+func (u Uptime) ranAfterClusterCreation(b ClusterCreation) bool {
+	return slices.Contains(u.Outlived, b.ID) || b.Date < u.Archived || b.Date <= u.Until && !u.wasDownAt(b.Date)
 }
 
 // mayBeReplacedByCluster reports whether a relative is a successor, for all that this node knows.
-func (r Uptime) mayBeReplacedByCluster(b ClusterCreation) bool {
-	return b.Date != 0 && r.wasDownAt(b.Date) && !r.ranAfterClusterCreation(b)
+func (u Uptime) mayBeReplacedByCluster(b ClusterCreation) bool {
+	return b.Date != 0 && u.wasDownAt(b.Date) && !u.ranAfterClusterCreation(b)
 }
 
 // lastN returns the last n elements of a list.

@@ -57,26 +57,26 @@ type FormerWitness struct {
 
 // CompareFile compares the file at path with the data. unseen is where the data ended at the first start
 // that the recorded witness has not checked.
-func (n WitnessRecord) CompareFile(path string, file WitnessFile, unseen uint64) Witness {
+func (r WitnessRecord) CompareFile(path string, file WitnessFile, unseen uint64) Witness {
 	w := Witness{State: Missing}
 	switch {
-	case n.ID == "" || n.Path != path:
+	case r.ID == "" || r.Path != path:
 		w.State = New
-	case file.ID == n.ID && (file.Current || file.Index >= n.Index):
+	case file.ID == r.ID && (file.Current || file.Index >= r.Index):
 		w.State = Compared
 	}
 	if !file.Current {
-		w.Loss = DetectLoss(file.Index, n.maxIndexWithoutLoss(file.ID, unseen))
+		w.Loss = DetectLoss(file.Index, r.maxIndexWithoutLoss(file.ID, unseen))
 	}
 	return w
 }
 
 // maxIndexWithoutLoss returns the highest index that the file with that id has if nothing was lost.
-func (n WitnessRecord) maxIndexWithoutLoss(id string, unseen uint64) uint64 {
-	if id == n.ID {
+func (r WitnessRecord) maxIndexWithoutLoss(id string, unseen uint64) uint64 {
+	if id == r.ID {
 		return unseen
 	}
-	for _, former := range n.Former {
+	for _, former := range r.Former {
 		if former.ID == id {
 			return former.Has
 		}
@@ -87,10 +87,10 @@ func (n WitnessRecord) maxIndexWithoutLoss(id string, unseen uint64) uint64 {
 
 // Adopt returns the record of a node that writes the file with that id from now on. left is the limit
 // for the recorded file: where the data ends now if that was compared, or else unseen.
-func (n WitnessRecord) Adopt(path, id string, left uint64) WitnessRecord {
-	former := slices.DeleteFunc(slices.Clone(n.Former), func(f FormerWitness) bool { return f.ID == id })
-	if n.ID != id {
-		former = append(former, FormerWitness{n.ID, left})
+func (r WitnessRecord) Adopt(path, id string, left uint64) WitnessRecord {
+	former := slices.DeleteFunc(slices.Clone(r.Former), func(f FormerWitness) bool { return f.ID == id })
+	if r.ID != id {
+		former = append(former, FormerWitness{r.ID, left})
 	}
 	return WitnessRecord{Path: path, ID: id, Former: lastN(former, maxFormerWitnesses)}
 }

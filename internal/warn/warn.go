@@ -53,30 +53,30 @@ type warnOnceLogHandler struct {
 }
 
 // Enabled implements slog.Handler.
-func (f warnOnceLogHandler) Enabled(ctx context.Context, l slog.Level) bool {
-	return l >= slog.LevelWarn && f.next.Enabled(ctx, l)
+func (h warnOnceLogHandler) Enabled(ctx context.Context, l slog.Level) bool {
+	return l >= slog.LevelWarn && h.next.Enabled(ctx, l)
 }
 
 // WithAttrs implements slog.Handler.
-func (f warnOnceLogHandler) WithAttrs(a []slog.Attr) slog.Handler {
-	return warnOnceLogHandler{f.next.WithAttrs(a), f.once}
+func (h warnOnceLogHandler) WithAttrs(a []slog.Attr) slog.Handler {
+	return warnOnceLogHandler{h.next.WithAttrs(a), h.once}
 }
 
 // WithGroup implements slog.Handler.
-func (f warnOnceLogHandler) WithGroup(name string) slog.Handler {
-	return warnOnceLogHandler{f.next.WithGroup(name), f.once}
+func (h warnOnceLogHandler) WithGroup(name string) slog.Handler {
+	return warnOnceLogHandler{h.next.WithGroup(name), h.once}
 }
 
 // Handle implements slog.Handler.
-func (f warnOnceLogHandler) Handle(ctx context.Context, r slog.Record) error {
+func (h warnOnceLogHandler) Handle(ctx context.Context, r slog.Record) error {
 	cause := []string{r.Message}
 	for a := range r.Attrs {
 		if a.Value.Kind() == slog.KindString {
 			cause = append(cause, a.Value.String())
 		}
 	}
-	if r.Level < slog.LevelError && !f.once.First(cause...) {
+	if r.Level < slog.LevelError && !h.once.First(cause...) {
 		return nil
 	}
-	return f.next.Handle(ctx, r)
+	return h.next.Handle(ctx, r)
 }

@@ -140,31 +140,31 @@ func (j *LeaderJudge) NextStep(l Facts) (step JudgeStep, why string) {
 
 // updateAndExplainLeaderDrop brings the evidence up to date after some time has passed. index is
 // the leader's applied index. It returns why the leader should be dropped, or "".
-func (e *leaderProbeHistory) updateAndExplainLeaderDrop(passed time.Duration, index uint64, patience time.Duration) string {
-	rose := index > e.index
-	e.index = index
-	if !e.probed {
+func (h *leaderProbeHistory) updateAndExplainLeaderDrop(passed time.Duration, index uint64, patience time.Duration) string {
+	rose := index > h.index
+	h.index = index
+	if !h.probed {
 		return ""
 	}
-	e.failing += passed
-	e.sinceProgress += passed
+	h.failing += passed
+	h.sinceProgress += passed
 	if rose {
-		e.sinceProgress = 0
+		h.sinceProgress = 0
 	}
-	if rose && e.refused {
-		e.failing, e.refused = 0, false
+	if rose && h.refused {
+		h.failing, h.refused = 0, false
 	}
-	if e.sinceProgress < patience && e.failing < max(BusyPatience, patience) {
+	if h.sinceProgress < patience && h.failing < max(BusyPatience, patience) {
 		return ""
 	}
 	how := "does not respond"
-	switch e.failure {
+	switch h.failure {
 	case NoConnection:
 		how = "accepts no connection"
 	case Refused, Overloaded:
 		how = "refuses calls"
 	}
-	return fmt.Sprintf("it %s, and has decided no call for %v", how, e.failing.Round(time.Second))
+	return fmt.Sprintf("it %s, and has decided no call for %v", how, h.failing.Round(time.Second))
 }
 
 // DropLeader puts the present complaint into force.

@@ -77,33 +77,33 @@ type HandoverTracker struct {
 
 // Observe takes the view after some time has passed. It reports whether this node leads and has
 // a handicap, so that BetterSuccessors may find a successor.
-func (f *HandoverTracker) Observe(v View, leads bool, passed time.Duration) (ails bool) {
-	f.slow += passed
+func (t *HandoverTracker) Observe(v View, leads bool, passed time.Duration) (ails bool) {
+	t.slow += passed
 	if !leads || !v.SelfIsSlow() {
-		f.slow = 0
+		t.slow = 0
 	}
-	f.wait = max(f.wait-passed, 0)
-	if now := v.leaderHandicapsOf(v.Member(v.Self)); now != f.handicaps {
-		f.handicaps, f.pause, f.wait = now, 0, 0
+	t.wait = max(t.wait-passed, 0)
+	if now := v.leaderHandicapsOf(v.Member(v.Self)); now != t.handicaps {
+		t.handicaps, t.pause, t.wait = now, 0, 0
 	}
-	return leads && f.handicaps != 0 && f.wait == 0
+	return leads && t.handicaps != 0 && t.wait == 0
 }
 
 // RecordHandoverAttempt records a try to hand over. One that succeeds counts too: this node may be elected
 // again.
-func (f *HandoverTracker) RecordHandoverAttempt() {
-	f.pause = min(max(2*f.pause, firstPause), longestPause)
-	f.wait = f.pause
+func (t *HandoverTracker) RecordHandoverAttempt() {
+	t.pause = min(max(2*t.pause, firstPause), longestPause)
+	t.wait = t.pause
 }
 
 // BetterSuccessors returns the nodes to which this leader should hand over. Each has a strictly better
 // rank, so leadership cannot come back while the facts stay the same.
-func (f *HandoverTracker) BetterSuccessors(v View) SuccessorRanking {
+func (t *HandoverTracker) BetterSuccessors(v View) SuccessorRanking {
 	self := v.Member(v.Self)
 	own := v.leaderHandicapsOf(self)
 	var endured handicapBits
 	for row, a := range handicaps {
-		if a.tolerated != nil && a.tolerated(v, f.slow) {
+		if a.tolerated != nil && a.tolerated(v, t.slow) {
 			endured |= own & (1 << row)
 		}
 	}

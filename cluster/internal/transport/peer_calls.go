@@ -88,25 +88,25 @@ type dialAttempt struct {
 	err  error
 }
 
-func (l *sharedPeerConnSlot) getOrDial(ctx context.Context) (*outboundPeerConn, error) {
+func (s *sharedPeerConnSlot) getOrDial(ctx context.Context) (*outboundPeerConn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	l.linkMu.Lock()
-	if c := l.conn; c != nil && !c.isClosed() {
-		l.linkMu.Unlock()
+	s.linkMu.Lock()
+	if c := s.conn; c != nil && !c.isClosed() {
+		s.linkMu.Unlock()
 		return c, nil
 	}
-	a := l.dialing
+	a := s.dialing
 	if a == nil {
 		a = &dialAttempt{done: make(chan struct{})}
-		if !l.n.startGoroutine(func() { l.dial(a) }) {
-			l.linkMu.Unlock()
+		if !s.n.startGoroutine(func() { s.dial(a) }) {
+			s.linkMu.Unlock()
 			return nil, errors.New("this node is closing")
 		}
-		l.dialing = a
+		s.dialing = a
 	}
-	l.linkMu.Unlock()
+	s.linkMu.Unlock()
 	select {
 	case <-a.done:
 		return a.conn, a.err
@@ -115,23 +115,23 @@ func (l *sharedPeerConnSlot) getOrDial(ctx context.Context) (*outboundPeerConn, 
 	}
 }
 
-func (l *sharedPeerConnSlot) dial(a *dialAttempt) {
-	c, err := l.n.dialAndVerifyMember(l.n.ctx, ConnPeer, l.addr)
+func (s *sharedPeerConnSlot) dial(a *dialAttempt) {
+	c, err := s.n.dialAndVerifyMember(s.n.ctx, ConnPeer, s.addr)
 	if err == nil {
-		a.conn = newOutboundPeerConn(l, c)
+		a.conn = newOutboundPeerConn(s, c)
 	}
-	l.linkMu.Lock()
-	defer l.linkMu.Unlock()
-	a.err, l.conn, l.dialing = err, a.conn, nil
+	s.linkMu.Lock()
+	defer s.linkMu.Unlock()
+	a.err, s.conn, s.dialing = err, a.conn, nil
 	close(a.done)
 }
 
 // stopReusingConn makes later calls dial again. Calls under way on pc may still succeed.
-func (l *sharedPeerConnSlot) stopReusingConn(pc *outboundPeerConn) {
-	l.linkMu.Lock()
-	defer l.linkMu.Unlock()
-	if l.conn == pc {
-		l.conn = nil
+func (s *sharedPeerConnSlot) stopReusingConn(pc *outboundPeerConn) {
+	s.linkMu.Lock()
+	defer s.linkMu.Unlock()
+	if s.conn == pc {
+		s.conn = nil
 	}
 }
 
@@ -307,44 +307,44 @@ type inboundPeerConn struct {
 	writeMu sync.Mutex // guards writes to conn
 }
 
-func (s *inboundPeerConn) serveRequests(ctx context.Context) error {
-	r := bufio.NewReader(s.conn)
+func (c *inboundPeerConn) serveRequests(ctx context.Context) error {
+	r := bufio.NewReader(c.conn)
 	for {
 		size, err := readFrameLen(r, MaxFrame)
 		if err != nil {
 			return err
 		}
-		_ = s.conn.SetReadDeadline(time.Now().Add(bodyTimeout))
+		_ = c.conn.SetReadDeadline(time.Now().Add(bodyTimeout))
 		req := &peerpb.Request{}
 		if err := readFrameBody(r, size, req); err != nil {
 			return err
 		}
-		_ = s.conn.SetReadDeadline(time.Time{})
+		_ = c.conn.SetReadDeadline(time.Time{})
 		select {
-		case s.n.served <- struct{}{}:
+		case c.n.served <- struct{}{}:
 		default:
-			s.writeResponse(req.Id, NewRefusalResponse(peerpb.Refusal_OVERLOADED, "too many requests from other nodes"))
+			c.writeResponse(req.Id, NewRefusalResponse(peerpb.Refusal_OVERLOADED, "too many requests from other nodes"))
 			continue
 		}
-		if !s.n.startGoroutine(func() {
-			defer func() { <-s.n.served }()
-			s.writeResponse(req.Id, s.handleRequest(ctx, req))
+		if !c.n.startGoroutine(func() {
+			defer func() { <-c.n.served }()
+			c.writeResponse(req.Id, c.handleRequest(ctx, req))
 		}) {
-			<-s.n.served
+			<-c.n.served
 			return net.ErrClosed
 		}
 	}
 }
 
-func (s *inboundPeerConn) handleRequest(ctx context.Context, req *peerpb.Request) *peerpb.Response {
+func (c *inboundPeerConn) handleRequest(ctx context.Context, req *peerpb.Request) *peerpb.Response {
 	if req.GetBody() == nil {
 		return NewRefusalResponse(peerpb.Refusal_REASON_UNSPECIFIED, "this version does not know the request")
 	}
-	h := s.n.handler.Load()
+	h := c.n.handler.Load()
 	if h == nil {
 		return NewRefusalResponse(peerpb.Refusal_NOT_READY, "this node is starting")
 	}
-	if resp := (*h)(ctx, s.from, req); resp != nil {
+	if resp := (*h)(ctx, c.from, req); resp != nil {
 		return resp
 	}
 	return NewUnknownResultResponse("the request has no response")
@@ -352,19 +352,19 @@ func (s *inboundPeerConn) handleRequest(ctx context.Context, req *peerpb.Request
 
 // writeResponse sends a reply, or ends the connection: the other node would wait for a
 // reply that is only dropped.
-func (s *inboundPeerConn) writeResponse(id uint64, resp *peerpb.Response) {
+func (c *inboundPeerConn) writeResponse(id uint64, resp *peerpb.Response) {
 	b, err := AppendFrame(nil, &peerpb.Response{Id: id, Body: resp.GetBody()}, MaxFrame)
 	if err != nil {
 		b, err = AppendFrame(nil, &peerpb.Response{Id: id, Body: NewUnknownResultResponse("the response is too large").Body}, MaxFrame)
 	}
-	s.writeMu.Lock()
-	defer s.writeMu.Unlock()
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
 	if err == nil {
-		_ = s.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-		_, err = s.conn.Write(b)
+		_ = c.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+		_, err = c.conn.Write(b)
 	}
 	if err != nil {
-		_ = s.conn.Close()
+		_ = c.conn.Close()
 	}
 }
 

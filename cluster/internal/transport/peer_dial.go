@@ -65,18 +65,18 @@ func (n *Network) resolveHost(ctx context.Context, host string) ([]netip.Addr, e
 	return nil, cmp.Or[error](name.err, &net.DNSError{Name: host, Err: "the name server did not respond in time", IsTimeout: true})
 }
 
-func (p *dnsCache) refresh(ctx context.Context, host string, name *dnsCacheEntry) {
+func (c *dnsCache) refresh(ctx context.Context, host string, name *dnsCacheEntry) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var addresses []netip.Addr
 	var err error
-	if p.lookup != nil {
-		addresses, err = p.lookup(ctx, host)
+	if c.lookup != nil {
+		addresses, err = c.lookup(ctx, host)
 	} else {
 		addresses, err = net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if name.err = err; err == nil {
 		name.addresses = addresses
 	}

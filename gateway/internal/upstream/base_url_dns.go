@@ -46,71 +46,71 @@ func newUpstreamBaseURL(f *Fleet, id connectionSharingKey, u *url.URL, certifica
 	return t
 }
 
-func (t *upstreamBaseURL) currentInstances() []*upstreamInstance { return *t.instances.Load() }
+func (u *upstreamBaseURL) currentInstances() []*upstreamInstance { return *u.instances.Load() }
 
-func (t *upstreamBaseURL) isUp() bool {
-	return slices.ContainsFunc(t.currentInstances(), (*upstreamInstance).isUp)
+func (u *upstreamBaseURL) isUp() bool {
+	return slices.ContainsFunc(u.currentInstances(), (*upstreamInstance).isUp)
 }
 
-func (t *upstreamBaseURL) closeIdle() {
-	for _, in := range t.currentInstances() {
+func (u *upstreamBaseURL) closeIdle() {
+	for _, in := range u.currentInstances() {
 		in.transport.closeIdle()
 	}
 }
 
 // hostIsDNSName reports whether the host is a name whose addresses may change.
-func (t *upstreamBaseURL) hostIsDNSName() bool {
-	_, err := netip.ParseAddr(t.url.Hostname())
-	return err != nil && !strings.EqualFold(t.url.Hostname(), "localhost")
+func (u *upstreamBaseURL) hostIsDNSName() bool {
+	_, err := netip.ParseAddr(u.url.Hostname())
+	return err != nil && !strings.EqualFold(u.url.Hostname(), "localhost")
 }
 
 // setDNSAndHealthPolling starts or ends the work in the background.
-func (t *upstreamBaseURL) setDNSAndHealthPolling(on bool) {
+func (u *upstreamBaseURL) setDNSAndHealthPolling(on bool) {
 	switch {
-	case !on && t.stop != nil:
-		t.stop()
-		t.stop = nil
-	case on && t.stop == nil:
+	case !on && u.stop != nil:
+		u.stop()
+		u.stop = nil
+	case on && u.stop == nil:
 		var ctx context.Context
-		ctx, t.stop = context.WithCancel(context.Background())
-		if !t.hostIsDNSName() {
-			t.currentInstances()[0].startHealthChecks(ctx)
+		ctx, u.stop = context.WithCancel(context.Background())
+		if !u.hostIsDNSName() {
+			u.currentInstances()[0].startHealthChecks(ctx)
 			return
 		}
-		first := newInstance(t, netip.Addr{})
+		first := newInstance(u, netip.Addr{})
 		first.state.Store(stateUnchecked) // requests wait for the first lookup
-		t.closeIdle()
-		t.instances.Store(&[]*upstreamInstance{first})
-		t.nextLookup.Store(new(make(chan struct{})))
-		t.fleet.background.Go(func() {
+		u.closeIdle()
+		u.instances.Store(&[]*upstreamInstance{first})
+		u.nextLookup.Store(new(make(chan struct{})))
+		u.fleet.background.Go(func() {
 			defer first.state.CompareAndSwap(stateUnchecked, stateReady)
-			t.pollDNS(ctx)
+			u.pollDNS(ctx)
 		})
 	}
 }
 
 // pollDNS keeps the instances equal to the addresses of the name until ctx ends.
-func (t *upstreamBaseURL) pollDNS(ctx context.Context) {
-	defer func() { close(*t.nextLookup.Swap(nil)) }()
+func (u *upstreamBaseURL) pollDNS(ctx context.Context) {
+	defer func() { close(*u.nextLookup.Swap(nil)) }()
 	watched := map[netip.Addr]*upstreamInstance{}
 	for failing := false; ctx.Err() == nil; {
-		ended := t.nextLookup.Swap(new(make(chan struct{})))
-		addresses, err := t.resolveHost(ctx)
+		ended := u.nextLookup.Swap(new(make(chan struct{})))
+		addresses, err := u.resolveHost(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
-			t.fleet.log.Warn("cannot look up the name of an upstream", "upstream", t.id.url, "cause", err)
+			u.fleet.log.Warn("cannot look up the name of an upstream", "upstream", u.id.url, "cause", err)
 		}
 		failing = err != nil
 		// A resolver that is down says nothing about the addresses. A name that is gone does:
 		// its addresses may be given to another service.
 		dns, _ := errors.AsType[*net.DNSError](err)
 		if ctx.Err() == nil && (err == nil || len(watched) == 0 || dns != nil && dns.IsNotFound) {
-			watched = t.replaceInstancesByAddress(ctx, watched, addresses)
+			watched = u.replaceInstancesByAddress(ctx, watched, addresses)
 		}
 		close(*ended)
 		if sleep.For(ctx, lookupPause) == nil {
 			select {
 			case <-time.After(lookupEvery):
-			case <-t.wake:
+			case <-u.wake:
 			case <-ctx.Done():
 			}
 		}
@@ -118,10 +118,10 @@ func (t *upstreamBaseURL) pollDNS(ctx context.Context) {
 }
 
 // resolveHost returns the addresses of the name, sorted.
-func (t *upstreamBaseURL) resolveHost(ctx context.Context) ([]netip.Addr, error) {
+func (u *upstreamBaseURL) resolveHost(ctx context.Context) ([]netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	addresses, err := t.fleet.lookup(ctx, "ip", t.url.Hostname())
+	addresses, err := u.fleet.lookup(ctx, "ip", u.url.Hostname())
 	for i, a := range addresses {
 		addresses[i] = a.Unmap()
 	}
@@ -131,7 +131,7 @@ func (t *upstreamBaseURL) resolveHost(ctx context.Context) ([]netip.Addr, error)
 
 // replaceInstancesByAddress replaces the instances, and returns them by address. Requests in progress
 // at a former instance run to their end.
-func (t *upstreamBaseURL) replaceInstancesByAddress(ctx context.Context, former map[netip.Addr]*upstreamInstance, addresses []netip.Addr) map[netip.Addr]*upstreamInstance {
+func (u *upstreamBaseURL) replaceInstancesByAddress(ctx context.Context, former map[netip.Addr]*upstreamInstance, addresses []netip.Addr) map[netip.Addr]*upstreamInstance {
 	if len(addresses) == 0 {
 		addresses = []netip.Addr{{}}
 	}
@@ -139,13 +139,13 @@ func (t *upstreamBaseURL) replaceInstancesByAddress(ctx context.Context, former 
 	var list []*upstreamInstance
 	for _, a := range addresses {
 		if now[a] = former[a]; now[a] == nil {
-			now[a] = newInstance(t, a)
+			now[a] = newInstance(u, a)
 			now[a].startHealthChecks(ctx)
 		}
 		list = append(list, now[a])
 	}
-	if before := t.instances.Swap(&list); !slices.Equal(*before, list) && addresses[0].IsValid() {
-		t.fleet.log.Info("the addresses of an upstream have changed", "upstream", t.id.url, "addresses", addresses)
+	if before := u.instances.Swap(&list); !slices.Equal(*before, list) && addresses[0].IsValid() {
+		u.fleet.log.Info("the addresses of an upstream have changed", "upstream", u.id.url, "addresses", addresses)
 	}
 	for a, in := range former {
 		if now[a] == nil {
@@ -158,13 +158,13 @@ func (t *upstreamBaseURL) replaceInstancesByAddress(ctx context.Context, former 
 
 // requestDNSLookup returns a channel that is closed after a new lookup of the name, or nil
 // if pollDNS is not running.
-func (t *upstreamBaseURL) requestDNSLookup() <-chan struct{} {
-	next := t.nextLookup.Load()
+func (u *upstreamBaseURL) requestDNSLookup() <-chan struct{} {
+	next := u.nextLookup.Load()
 	if next == nil {
 		return nil
 	}
 	select {
-	case t.wake <- struct{}{}:
+	case u.wake <- struct{}{}:
 	default:
 	}
 	return *next

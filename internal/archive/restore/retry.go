@@ -26,8 +26,8 @@ const (
 type RetryNotifier func(cause error)
 
 // reportAndPause reports the cause, and pauses.
-func (p RetryNotifier) reportAndPause(ctx context.Context, cause error) error {
-	p(cause)
+func (n RetryNotifier) reportAndPause(ctx context.Context, cause error) error {
+	n(cause)
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -41,8 +41,8 @@ func isTransientError(err error) bool { return !isPermanentError(err) && !target
 
 // Scan is the function Scan, and resumes its listing after an error that may pass. It calls
 // progress with the number of objects so far.
-func (p RetryNotifier) Scan(ctx context.Context, from target.Target, progress func(objects int64)) ([]*Cluster, error) {
-	clusters, err := Scan(ctx, retryingLister{from, p, progress})
+func (n RetryNotifier) Scan(ctx context.Context, from target.Target, progress func(objects int64)) ([]*Cluster, error) {
+	clusters, err := Scan(ctx, retryingLister{from, n, progress})
 	for _, c := range clusters {
 		c.from = from // a restore that is complete must not wait for the last check of HasGrown
 	}

@@ -69,8 +69,8 @@ func sharedCredentialsPath() string {
 }
 
 // refresh makes the credentials current. A file is read each time, and those of a role are kept until they near their end.
-func (k *credentialsProvider) refresh(ctx context.Context) error {
-	found, err := fsguard.Get(ctx, &k.guard, "credentials", func(string) (foundCredentials, error) { return k.lookUpCredentials() })
+func (p *credentialsProvider) refresh(ctx context.Context) error {
+	found, err := fsguard.Get(ctx, &p.guard, "credentials", func(string) (foundCredentials, error) { return p.lookUpCredentials() })
 	if errors.Is(err, fsguard.ErrTimeout) {
 		err = errors.New("the file or service that has the credentials does not respond")
 	}
@@ -84,39 +84,39 @@ func (k *credentialsProvider) refresh(ctx context.Context) error {
 	if found.AccessKeyID == "" || found.SecretAccessKey == "" {
 		return credentialsError{fmt.Errorf("the credentials from %s lack the access key ID or the secret access key", found.source)}
 	}
-	k.current.Store(&found)
+	p.current.Store(&found)
 	return nil
 }
 
-func (k *credentialsProvider) lookUpCredentials() (foundCredentials, error) {
+func (p *credentialsProvider) lookUpCredentials() (foundCredentials, error) {
 	value, _ := new(credentials.EnvAWS).Retrieve()
 	if value.AccessKeyID != "" || value.SecretAccessKey != "" {
 		return foundCredentials{value, fromVariables}, nil
 	}
-	if k.roleVia != fromWebIdentity {
-		if found, there, err := k.readAWSCredentialsFile(); there {
+	if p.roleVia != fromWebIdentity {
+		if found, there, err := p.readAWSCredentialsFile(); there {
 			return found, err
 		}
 	}
 	const none = "there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE"
-	if k.roleVia == "" {
+	if p.roleVia == "" {
 		return foundCredentials{}, errors.New(none)
 	}
-	value, err := k.role.GetWithContext(nil)
+	value, err := p.role.GetWithContext(nil)
 	switch {
-	case err != nil && k.roleVia == fromInstance:
-		return foundCredentials{}, fmt.Errorf("%s (%s has none: %s)", none, k.roleVia, describeConnectionError(err))
+	case err != nil && p.roleVia == fromInstance:
+		return foundCredentials{}, fmt.Errorf("%s (%s has none: %s)", none, p.roleVia, describeConnectionError(err))
 	case err != nil:
-		return foundCredentials{}, fmt.Errorf("cannot get credentials from %s: %s", k.roleVia, describeConnectionError(err))
+		return foundCredentials{}, fmt.Errorf("cannot get credentials from %s: %s", p.roleVia, describeConnectionError(err))
 	}
-	return foundCredentials{value, k.roleVia}, nil
+	return foundCredentials{value, p.roleVia}, nil
 }
 
 // readAWSCredentialsFile reads the shared file. Unless a variable asks for it, a file without the profile counts as not there.
-func (k *credentialsProvider) readAWSCredentialsFile() (found foundCredentials, there bool, err error) {
+func (p *credentialsProvider) readAWSCredentialsFile() (found foundCredentials, there bool, err error) {
 	asked := os.Getenv("AWS_SHARED_CREDENTIALS_FILE") != "" || os.Getenv("AWS_PROFILE") != ""
 	source := fmt.Sprintf("the profile %s in %s", cmp.Or(os.Getenv("AWS_PROFILE"), "default"), sharedCredentialsPath())
-	value, err := k.file.GetWithContext(nil)
+	value, err := p.file.GetWithContext(nil)
 	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		return foundCredentials{}, asked, fmt.Errorf("cannot read %s: %w", source, failed)
 	}
@@ -127,11 +127,11 @@ func (k *credentialsProvider) readAWSCredentialsFile() (found foundCredentials, 
 	return foundCredentials{value, source}, asked || value.AccessKeyID != "", nil
 }
 
-func (k *credentialsProvider) sourceName() string { return k.current.Load().source }
+func (p *credentialsProvider) sourceName() string { return p.current.Load().source }
 
 // redactSecrets removes the credentials from a message, and the ID too, because the two may have been swapped.
-func (k *credentialsProvider) redactSecrets(message string) string {
-	found := k.current.Load()
+func (p *credentialsProvider) redactSecrets(message string) string {
+	found := p.current.Load()
 	for _, secret := range []string{found.SessionToken, found.SecretAccessKey, found.AccessKeyID} {
 		if len(secret) >= 8 { // a shorter one would match ordinary words
 			message = strings.ReplaceAll(message, secret, "[redacted]")
@@ -142,12 +142,12 @@ func (k *credentialsProvider) redactSecrets(message string) string {
 
 // The next three methods give the library what refresh has found.
 
-func (k *credentialsProvider) Retrieve() (credentials.Value, error) {
-	return k.current.Load().Value, nil
+func (p *credentialsProvider) Retrieve() (credentials.Value, error) {
+	return p.current.Load().Value, nil
 }
 
-func (k *credentialsProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
-	return k.Retrieve()
+func (p *credentialsProvider) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
+	return p.Retrieve()
 }
 
-func (k *credentialsProvider) IsExpired() bool { return true }
+func (p *credentialsProvider) IsExpired() bool { return true }

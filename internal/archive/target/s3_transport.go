@@ -103,11 +103,11 @@ type stallTimer struct {
 }
 
 // markResponseReceived ends the upload. net/http may otherwise read on, while the library rewinds the content for its next try.
-func (w *stallTimer) markResponseReceived() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.sent = true
-	w.timer.Stop()
+func (t *stallTimer) markResponseReceived() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sent = true
+	t.timer.Stop()
 }
 
 type stallTimedRequestBody struct {

@@ -17,12 +17,12 @@ type PresentedChains [][]*x509.Certificate
 
 // CheckAuthority returns why the authority in dir cannot sign a node that the others trust,
 // or nil.
-func (s PresentedChains) CheckAuthority(dir string) error {
+func (c PresentedChains) CheckAuthority(dir string) error {
 	authority, _, err := readCAFromDir(dir)
 	if err != nil {
 		return err
 	}
-	for _, chain := range s {
+	for _, chain := range c {
 		if !authority.HasSigned(chain[0]) {
 			name, _ := pki.NameIn(chain[0])
 			return &Error{
@@ -34,17 +34,17 @@ func (s PresentedChains) CheckAuthority(dir string) error {
 	return nil
 }
 
-// NameOf returns the name that the certificate of a new node needs. s must not be empty.
-func (s PresentedChains) NameOf(id string) pki.Name {
-	name, _ := pki.NameIn(s[0][0])
+// NameOf returns the name that the certificate of a new node needs. c must not be empty.
+func (c PresentedChains) NameOf(id string) pki.Name {
+	name, _ := pki.NameIn(c[0][0])
 	name.ID = id
 	return name
 }
 
 // Roots returns the roots of all chains, in PEM.
-func (s PresentedChains) Roots() []byte {
+func (c PresentedChains) Roots() []byte {
 	var roots []byte
-	for _, chain := range s {
+	for _, chain := range c {
 		root := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: chain[len(chain)-1].Raw})
 		if !bytes.Contains(roots, root) {
 			roots = append(roots, root...)
@@ -53,10 +53,10 @@ func (s PresentedChains) Roots() []byte {
 	return roots
 }
 
-// SharedHosts is Folder.SharedHosts for these certificates. s must not be empty.
-func (s PresentedChains) SharedHosts(members []string) []string {
-	shared := pki.HostsOf(s[0][0])
-	for _, chain := range s {
+// SharedHosts is Folder.SharedHosts for these certificates. c must not be empty.
+func (c PresentedChains) SharedHosts(members []string) []string {
+	shared := pki.HostsOf(c[0][0])
+	for _, chain := range c {
 		hosts := pki.HostsOf(chain[0])
 		shared = slices.DeleteFunc(shared, func(h string) bool { return !slices.Contains(hosts, h) })
 	}

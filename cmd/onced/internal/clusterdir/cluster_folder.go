@@ -101,7 +101,7 @@ bootstrap-token-hash = %q
 
 // renderNodeConfig returns the onced.toml of a node, with the text more at its end. All paths in it
 // are inside the node's folder.
-func (p NodeAddress) renderNodeConfig(members []string, more string) string {
+func (a NodeAddress) renderNodeConfig(members []string, more string) string {
 	list := make([]string, len(members))
 	for i, m := range members {
 		list[i] = strconv.Quote(m)
@@ -118,7 +118,7 @@ data-dir = "data"
 # A backup every hour, for two days. On another disk they outlive this one.
 # With the systemd unit, the node and all commands use /var/lib/onced-backups instead.
 backup-dir = "backups"
-%s`, p.ID, p.ID, strings.Join(list, ", "), p.listenAddress(p.HTTP), p.At(p.HTTP), p.listenAddress(p.Peer), more)
+%s`, a.ID, a.ID, strings.Join(list, ", "), a.listenAddress(a.HTTP), a.At(a.HTTP), a.listenAddress(a.Peer), more)
 }
 
 // renderAdminEnvScript returns env.sh. A shell that reads it can run the client commands as the

@@ -40,8 +40,8 @@ func (f Folder) readEncryptionKeyFile() ([]byte, error) {
 // addEncryptionKeyFile adds a copy of the key file, which may be nil, to the files of a node, and
 // names it in the node's onced.toml. That file must be in files already. prefix is the node's
 // folder.
-func (p NodeAddress) addEncryptionKeyFile(files map[string][]byte, prefix string, keys []byte) {
-	if keys != nil && !p.IsPod() {
+func (a NodeAddress) addEncryptionKeyFile(files map[string][]byte, prefix string, keys []byte) {
+	if keys != nil && !a.IsPod() {
 		files[prefix+KeyFile] = keys
 		files[prefix+"onced.toml"] = append(files[prefix+"onced.toml"], keyFileSetting...)
 	}

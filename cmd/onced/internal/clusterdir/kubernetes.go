@@ -57,8 +57,8 @@ func (r Release) NodeAddresses(replicas int) ([]NodeAddress, error) {
 	return nodes, nil
 }
 
-// IsPod reports whether p has the host name of one of the chart's pods.
-func (p NodeAddress) IsPod() bool { return podAddressPattern.MatchString(p.At(p.HTTP)) }
+// IsPod reports whether a has the host name of one of the chart's pods.
+func (a NodeAddress) IsPod() bool { return podAddressPattern.MatchString(a.At(a.HTTP)) }
 
 func (r Release) podDomain() string { return r.Name + "-nodes." + r.Namespace + ".svc" }
 

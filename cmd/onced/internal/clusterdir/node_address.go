@@ -18,29 +18,29 @@ type NodeAddress struct {
 }
 
 // At returns the address of a port on the node's host.
-func (p NodeAddress) At(port int) string { return net.JoinHostPort(p.Host, strconv.Itoa(port)) }
+func (a NodeAddress) At(port int) string { return net.JoinHostPort(a.Host, strconv.Itoa(port)) }
 
-// Argument returns the shortest text that ParseNodeAddress reads as p.
-func (p NodeAddress) Argument() string {
-	text := p.ID + "=" + p.At(p.HTTP)
-	if p.Peer != p.HTTP+1 {
-		return text + ":" + strconv.Itoa(p.Peer)
+// Argument returns the shortest text that ParseNodeAddress reads as a.
+func (a NodeAddress) Argument() string {
+	text := a.ID + "=" + a.At(a.HTTP)
+	if a.Peer != a.HTTP+1 {
+		return text + ":" + strconv.Itoa(a.Peer)
 	}
 	return strings.TrimSuffix(text, ":"+strconv.Itoa(netaddr.DefaultPort))
 }
 
 // certificateHosts returns the names and addresses that callers may use for the node. Its
 // certificate is valid for them.
-func (p NodeAddress) certificateHosts(more []string) []string {
-	return append([]string{p.Host, "localhost", "127.0.0.1", "::1"}, more...)
+func (a NodeAddress) certificateHosts(more []string) []string {
+	return append([]string{a.Host, "localhost", "127.0.0.1", "::1"}, more...)
 }
 
 // listenAddress returns the address to listen on. A node on loopback listens only there. Any other
 // listens on all addresses of the machine, because others may reach it by one that it does not
 // know.
-func (p NodeAddress) listenAddress(port int) string {
-	if netaddr.IsLoopback(p.Host) {
-		return p.At(port)
+func (a NodeAddress) listenAddress(port int) string {
+	if netaddr.IsLoopback(a.Host) {
+		return a.At(port)
 	}
 	return ":" + strconv.Itoa(port)
 }

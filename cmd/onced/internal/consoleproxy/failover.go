@@ -16,18 +16,18 @@ type failoverTransport struct {
 
 // RoundTrip sends r to one node after the other until one responds. It repeats only GET
 // requests, because they change nothing. The user has to repeat the others.
-func (n *failoverTransport) RoundTrip(r *http.Request) (res *http.Response, err error) {
-	for range n.urls {
-		switches := n.switches.Load()
-		to := n.urls[switches%uint64(len(n.urls))]
+func (t *failoverTransport) RoundTrip(r *http.Request) (res *http.Response, err error) {
+	for range t.urls {
+		switches := t.switches.Load()
+		to := t.urls[switches%uint64(len(t.urls))]
 		ask := r.Clone(r.Context())
 		ask.URL.Scheme, ask.URL.Host, ask.Host = to.Scheme, to.Host, to.Host
 		ask.URL.Path = to.Path + ask.URL.Path
-		res, err = n.base.RoundTrip(ask)
+		res, err = t.base.RoundTrip(ask)
 		if err == nil && res.StatusCode != http.StatusServiceUnavailable {
 			return res, nil
 		}
-		n.switches.CompareAndSwap(switches, switches+1)
+		t.switches.CompareAndSwap(switches, switches+1)
 		if err == nil || r.Context().Err() != nil || r.Method != http.MethodGet {
 			return res, err
 		}

@@ -91,8 +91,8 @@ var upstreamUpDesc = prometheus.NewDesc("onced_gateway_upstream_up", "1 if an in
 func (upstreamHealthCollector) Describe(to chan<- *prometheus.Desc) { to <- upstreamUpDesc }
 
 // Collect implements prometheus.Collector.
-func (g upstreamHealthCollector) Collect(to chan<- prometheus.Metric) {
-	for upstream, up := range g.admin.guard.Upstreams() {
+func (c upstreamHealthCollector) Collect(to chan<- prometheus.Metric) {
+	for upstream, up := range c.admin.guard.Upstreams() {
 		value := 0.0
 		if up {
 			value = 1

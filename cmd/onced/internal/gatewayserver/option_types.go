@@ -97,12 +97,12 @@ func (d *durationText) UnmarshalText(b []byte) error {
 type pauseText time.Duration
 
 // UnmarshalText reads a duration that may be zero.
-func (d *pauseText) UnmarshalText(b []byte) error {
+func (t *pauseText) UnmarshalText(b []byte) error {
 	v, err := idem.DurationOf(string(b))
 	if err != nil || v < 0 {
 		return fmt.Errorf("%q is not a duration such as 5s, 500ms or 0s", b)
 	}
-	*d = pauseText(v)
+	*t = pauseText(v)
 	return nil
 }
 

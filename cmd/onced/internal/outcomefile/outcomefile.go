@@ -71,7 +71,7 @@ var (
 // Open finds out the format of a file to import, and reads its header.
 func Open(r io.Reader) (Next, error) { return importSchema.openRowReader(r) }
 
-func (k *fileSchema) openRowReader(r io.Reader) (Next, error) {
+func (f *fileSchema) openRowReader(r io.Reader) (Next, error) {
 	s, err := newLineReader(r)
 	if err != nil {
 		return nil, err
@@ -84,17 +84,17 @@ func (k *fileSchema) openRowReader(r io.Reader) (Next, error) {
 		}
 		switch {
 		case jsonStreamPattern.Match(line):
-			return k.newJSONStreamReader(s), nil
+			return f.newJSONStreamReader(s), nil
 		case err != nil:
 			return nil, fatalReadError(s.lines+1, err)
 		case bytes.HasPrefix(bytes.TrimSpace(line), []byte("{")):
-			return k.newJSONLinesReader(s), nil
+			return f.newJSONLinesReader(s), nil
 		case decorationPattern.Match(line):
 			continue
-		case k.hasVerdictColumn() && outcomeLinePattern.Match(line):
-			return nil, fmt.Errorf("line %d is an outcome, and no line above it names the columns, as in %s,verdict,response", s.lines+1, k.requiredColumns[0])
+		case f.hasVerdictColumn() && outcomeLinePattern.Match(line):
+			return nil, fmt.Errorf("line %d is an outcome, and no line above it names the columns, as in %s,verdict,response", s.lines+1, f.requiredColumns[0])
 		}
-		t, err := k.newTableReader(s, string(line))
+		t, err := f.newTableReader(s, string(line))
 		if err != nil {
 			return nil, fmt.Errorf("line %d %w", s.lines+1, err)
 		}
@@ -107,7 +107,7 @@ func (k *fileSchema) openRowReader(r io.Reader) (Next, error) {
 	if len(titles) == 0 {
 		return nil, errors.New("the file is empty")
 	}
-	return nil, fmt.Errorf("the first line %w", k.missingColumnsError())
+	return nil, fmt.Errorf("the first line %w", f.missingColumnsError())
 }
 
 var columnSeparators = strings.NewReplacer("_", "", "-", "", " ", "")
@@ -197,9 +197,9 @@ func (r *Row) checkOutcome() error {
 
 // validateRow returns r. If err is set or r fails the schema's check, it also returns a *LineError.
 // more is LineError.More.
-func (k *fileSchema) validateRow(r *Row, more int, err error) (Row, error) {
+func (f *fileSchema) validateRow(r *Row, more int, err error) (Row, error) {
 	if err == nil {
-		err = k.check(r)
+		err = f.check(r)
 	}
 	if err != nil {
 		return *r, &LineError{r.Line, more, err.Error()}

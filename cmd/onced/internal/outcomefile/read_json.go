@@ -11,7 +11,7 @@ import (
 )
 
 // newJSONLinesReader reads an object from each line.
-func (k *fileSchema) newJSONLinesReader(s *lineReader) Next {
+func (f *fileSchema) newJSONLinesReader(s *lineReader) Next {
 	return func() (Row, error) {
 		for {
 			line, err := s.peekLine()
@@ -20,14 +20,14 @@ func (k *fileSchema) newJSONLinesReader(s *lineReader) Next {
 			}
 			if s.skipLine(); !decorationPattern.Match(line) {
 				r := Row{Line: s.lines}
-				return k.validateRow(&r, 0, k.fillRowFromJSON(&r, line))
+				return f.validateRow(&r, 0, f.fillRowFromJSON(&r, line))
 			}
 		}
 	}
 }
 
 // newJSONStreamReader reads objects, and arrays of them, wherever their lines end.
-func (k *fileSchema) newJSONStreamReader(s *lineReader) Next {
+func (f *fileSchema) newJSONStreamReader(s *lineReader) Next {
 	// fillRowFromJSON refuses these two, for one row only.
 	lenient := []jsontext.Options{jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true)}
 	in := jsontext.NewDecoder(s, lenient...)
@@ -53,12 +53,12 @@ func (k *fileSchema) newJSONStreamReader(s *lineReader) Next {
 			if err != nil {
 				return r, fatalReadError(r.Line, err)
 			}
-			return k.validateRow(&r, ends(value), k.fillRowFromJSON(&r, value))
+			return f.validateRow(&r, ends(value), f.fillRowFromJSON(&r, value))
 		}
 	}
 }
 
-func (k *fileSchema) fillRowFromJSON(r *Row, object []byte) error {
+func (f *fileSchema) fillRowFromJSON(r *Row, object []byte) error {
 	var members map[string]jsontext.Value
 	if err := json.Unmarshal(object, &members); err != nil {
 		return fmt.Errorf("is not such an object: %w", err)
@@ -66,10 +66,10 @@ func (k *fileSchema) fillRowFromJSON(r *Row, object []byte) error {
 	var seen []string
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		col, value := normalizeColumnName(name), members[name]
-		if k.ignoresColumn(col) && k.keepsExtraColumns {
+		if f.ignoresColumn(col) && f.keepsExtraColumns {
 			r.extraColumns = append(r.extraColumns, extraColumn{name: name, json: value})
 		}
-		if k.ignoresColumn(col) {
+		if f.ignoresColumn(col) {
 			continue
 		}
 		if slices.Contains(seen, col) {
@@ -81,11 +81,11 @@ func (k *fileSchema) fillRowFromJSON(r *Row, object []byte) error {
 		if col != "response" && col != "responseomitted" && !whole && json.Unmarshal(value, &text) != nil {
 			return fmt.Errorf("%.40q is %.40s, neither text nor a whole number", name, text)
 		}
-		if err := k.set(r, col, text); err != nil {
+		if err := f.set(r, col, text); err != nil {
 			return fmt.Errorf("has a member %.40q; %w", name, err)
 		}
 	}
-	if missing := k.missingColumns(seen); !k.hasVerdictColumn() && len(missing) > 0 {
+	if missing := f.missingColumns(seen); !f.hasVerdictColumn() && len(missing) > 0 {
 		return fmt.Errorf("has no member %q", missing[0])
 	}
 	return nil

@@ -52,39 +52,39 @@ func newLineReader(r io.Reader) (*lineReader, error) {
 	return &lineReader{in: in}, nil
 }
 
-func (s *lineReader) Read(p []byte) (n int, err error) {
-	if len(s.rest) == 0 {
-		if s.rest, err = s.in.ReadSlice('\n'); len(s.rest) == 0 {
+func (r *lineReader) Read(p []byte) (n int, err error) {
+	if len(r.rest) == 0 {
+		if r.rest, err = r.in.ReadSlice('\n'); len(r.rest) == 0 {
 			return 0, err
 		}
 	}
-	if s.rowBytesLeft <= 0 {
+	if r.rowBytesLeft <= 0 {
 		return 0, errLongRow
 	}
-	n = copy(p, s.rest[:min(len(s.rest), s.rowBytesLeft)])
-	s.rest, s.rowBytesLeft = s.rest[n:], s.rowBytesLeft-n
-	s.lines += bytes.Count(p[:n], []byte("\n"))
+	n = copy(p, r.rest[:min(len(r.rest), r.rowBytesLeft)])
+	r.rest, r.rowBytesLeft = r.rest[n:], r.rowBytesLeft-n
+	r.lines += bytes.Count(p[:n], []byte("\n"))
 	return n, nil
 }
 
 // peekLine begins a row, and returns its first line. At errLongRow that is only the beginning.
-func (s *lineReader) peekLine() ([]byte, error) {
-	s.rowBytesLeft, s.rest = maxRowBytes, slices.Clip(s.rest) // it may lie in the buffer of s.in
-	for !bytes.HasSuffix(s.rest, []byte("\n")) && len(s.rest) <= maxRowBytes {
-		part, err := s.in.ReadSlice('\n')
-		s.rest = append(s.rest, part...)
-		if errors.Is(err, io.EOF) && len(s.rest) > 0 {
+func (r *lineReader) peekLine() ([]byte, error) {
+	r.rowBytesLeft, r.rest = maxRowBytes, slices.Clip(r.rest) // it may lie in the buffer of r.in
+	for !bytes.HasSuffix(r.rest, []byte("\n")) && len(r.rest) <= maxRowBytes {
+		part, err := r.in.ReadSlice('\n')
+		r.rest = append(r.rest, part...)
+		if errors.Is(err, io.EOF) && len(r.rest) > 0 {
 			break
 		}
 		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
 			return nil, err
 		}
 	}
-	if len(s.rest) > maxRowBytes {
-		return s.rest, errLongRow
+	if len(r.rest) > maxRowBytes {
+		return r.rest, errLongRow
 	}
-	return s.rest, nil
+	return r.rest, nil
 }
 
 // skipLine drops the line that peekLine has returned.
-func (s *lineReader) skipLine() { s.rest, s.lines = nil, s.lines+1 }
+func (r *lineReader) skipLine() { r.rest, r.lines = nil, r.lines+1 }

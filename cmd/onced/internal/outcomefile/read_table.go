@@ -26,23 +26,23 @@ type tableReader struct {
 }
 
 // newTableReader returns nil if header is some other line.
-func (k *fileSchema) newTableReader(s *lineReader, header string) (*tableReader, error) {
+func (f *fileSchema) newTableReader(s *lineReader, header string) (*tableReader, error) {
 	for _, separator := range []string{",", ";", "\t", "|"} {
-		t := &tableReader{lineReader: s, fileSchema: k, header: strings.TrimRight(header, "\r\n"), separator: separator}
+		t := &tableReader{lineReader: s, fileSchema: f, header: strings.TrimRight(header, "\r\n"), separator: separator}
 		names := t.splitHeader()
 		for _, name := range names {
 			t.columns = append(t.columns, normalizeColumnName(name))
 		}
-		missing := k.missingColumns(t.columns)
-		if len(names) < 2 || len(missing) == len(k.requiredColumns) {
+		missing := f.missingColumns(t.columns)
+		if len(names) < 2 || len(missing) == len(f.requiredColumns) {
 			continue
 		}
 		t.headerNames = names
 		for i, col := range t.columns {
-			if col == "" || k.ignoresColumn(col) && !k.keepsExtraColumns {
+			if col == "" || f.ignoresColumn(col) && !f.keepsExtraColumns {
 				continue
 			}
-			if err := k.set(new(Row), col, ""); err != nil {
+			if err := f.set(new(Row), col, ""); err != nil {
 				return nil, fmt.Errorf("names a column %.40q; %w", names[i], err)
 			}
 			if slices.Index(t.columns, col) < i {
@@ -50,7 +50,7 @@ func (k *fileSchema) newTableReader(s *lineReader, header string) (*tableReader,
 			}
 		}
 		if len(missing) > 0 {
-			return nil, k.missingColumnsError()
+			return nil, f.missingColumnsError()
 		}
 		t.aligned = strings.Contains(header, " | ")
 		t.csvReader = csv.NewReader(s)

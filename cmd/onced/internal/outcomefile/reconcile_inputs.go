@@ -131,10 +131,10 @@ func (e Effect) ExtraColumns() iter.Seq2[string, string] {
 }
 
 // plainText returns a cell, a JSON string without its quotes, or other JSON as it is written.
-func (m extraColumn) plainText() string {
-	text := m.text
-	if m.json != nil && json.Unmarshal(m.json, &text) != nil {
-		return string(m.json)
+func (c extraColumn) plainText() string {
+	text := c.text
+	if c.json != nil && json.Unmarshal(c.json, &text) != nil {
+		return string(c.json)
 	}
 	return text
 }
@@ -207,8 +207,8 @@ func newSchemaWithColumns(names ...string) *fileSchema {
 }
 
 // forEachRow visits all rows, and adds its line to an error of visit.
-func (k *fileSchema) forEachRow(r io.Reader, visit func(*Row) error) error {
-	next, err := k.openRowReader(r)
+func (f *fileSchema) forEachRow(r io.Reader, visit func(*Row) error) error {
+	next, err := f.openRowReader(r)
 	if err != nil {
 		return err
 	}

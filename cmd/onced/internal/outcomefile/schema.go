@@ -19,13 +19,13 @@ type fileSchema struct {
 
 var importSchema = &fileSchema{requiredColumns: []string{"key", "verdict"}, set: (*Row).setColumnOfImportFile, check: (*Row).checkImportRow}
 
-func (k *fileSchema) ignoresColumn(column string) bool {
-	return k.readColumns != nil && !slices.Contains(k.readColumns, column)
+func (f *fileSchema) ignoresColumn(column string) bool {
+	return f.readColumns != nil && !slices.Contains(f.readColumns, column)
 }
 
 // missingColumns returns the needed columns that are not among columns.
-func (k *fileSchema) missingColumns(columns []string) (missing []string) {
-	for _, name := range k.requiredColumns {
+func (f *fileSchema) missingColumns(columns []string) (missing []string) {
+	for _, name := range f.requiredColumns {
 		if !slices.Contains(columns, normalizeColumnName(name)) {
 			missing = append(missing, name)
 		}
@@ -34,9 +34,9 @@ func (k *fileSchema) missingColumns(columns []string) (missing []string) {
 }
 
 // hasVerdictColumn reports whether the rows of the file are outcomes.
-func (k *fileSchema) hasVerdictColumn() bool { return slices.Contains(k.requiredColumns, "verdict") }
+func (f *fileSchema) hasVerdictColumn() bool { return slices.Contains(f.requiredColumns, "verdict") }
 
-func (k *fileSchema) missingColumnsError() error {
-	last := len(k.requiredColumns) - 1
-	return fmt.Errorf("must name the columns, %s and %s among them", strings.Join(k.requiredColumns[:last], ", "), k.requiredColumns[last])
+func (f *fileSchema) missingColumnsError() error {
+	last := len(f.requiredColumns) - 1
+	return fmt.Errorf("must name the columns, %s and %s among them", strings.Join(f.requiredColumns[:last], ", "), f.requiredColumns[last])
 }

@@ -54,8 +54,8 @@ func newNearMatchSearch(requestsByKey map[customerAndKey]*loggedRequestsOfKey) *
 	return s
 }
 
-func (n customerAndKey) normalized() customerAndKey {
-	return newCustomerAndKey(normalizeForMatching(n.customer()), normalizeForMatching(n.key()))
+func (c customerAndKey) normalized() customerAndKey {
+	return newCustomerAndKey(normalizeForMatching(c.customer()), normalizeForMatching(c.key()))
 }
 
 // keepLowestLineIfSought records line for what, if that is in sought and has no lower line yet.

@@ -13,8 +13,8 @@ func newCustomerAndKey(customer, key string) customerAndKey {
 	return customerAndKey(customer + "\n" + key)
 }
 
-func (n customerAndKey) customer() string { return string(n[:strings.IndexByte(string(n), '\n')]) }
-func (n customerAndKey) key() string      { return string(n[strings.IndexByte(string(n), '\n')+1:]) }
+func (c customerAndKey) customer() string { return string(c[:strings.IndexByte(string(c), '\n')]) }
+func (c customerAndKey) key() string      { return string(c[strings.IndexByte(string(c), '\n')+1:]) }
 
 // loggedRequestsOfKey summarises all requests of the log with one customer and key.
 type loggedRequestsOfKey struct {

@@ -134,12 +134,12 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 
 // warnOfAuthMisconfiguration logs a warning if this node admits everybody although the cluster has an
 // admin, or if it needs credentials and no admin is known who could create them.
-func (c *Options) warnOfAuthMisconfiguration(hasAdmin bool) {
+func (o *Options) warnOfAuthMisconfiguration(hasAdmin bool) {
 	switch {
-	case hasAdmin && !c.requireCredentials:
-		c.Logger.Warn("this cluster has API tokens, but this node does not check them: set bootstrap-token-hash, as on the other nodes")
-	case !hasAdmin && c.requireCredentials && c.Cluster.FirstToken == nil && c.Cluster.JoinToken == "":
-		c.Logger.Warn("authentication is on, but this node knows of no admin: if the cluster has none, create one with this node's certificate: onced token add NAME --role admin -n '*' --client-cert FILE, where FILE is its node.crt or tls.crt")
+	case hasAdmin && !o.requireCredentials:
+		o.Logger.Warn("this cluster has API tokens, but this node does not check them: set bootstrap-token-hash, as on the other nodes")
+	case !hasAdmin && o.requireCredentials && o.Cluster.FirstToken == nil && o.Cluster.JoinToken == "":
+		o.Logger.Warn("authentication is on, but this node knows of no admin: if the cluster has none, create one with this node's certificate: onced token add NAME --role admin -n '*' --client-cert FILE, where FILE is its node.crt or tls.crt")
 	}
 }
 
