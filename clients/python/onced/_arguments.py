@@ -13,7 +13,7 @@ from .errors import refused
 
 Key = Union[str, Callable[..., str]]
 
-_EMPTY = ("", "''", "b''", "()", "[]", "{}")
+_EMPTY_VALUE_TEXTS = ("", "''", "b''", "()", "[]", "{}")
 
 
 def name_of(function: Any) -> str:
@@ -36,74 +36,74 @@ def request_of(function: Callable[..., Any], request: Optional[Callable[..., Any
     """Returns a function that forms the request of a call from its arguments."""
     if request:
         return request
-    by_name = _by_name(function)
+    bind_arguments = _make_argument_binder(function)
 
-    def arguments(*args: Any, **kwargs: Any) -> Any:
-        asked = by_name(args, kwargs)
-        if next(iter(asked), "") in ("self", "cls"):
-            del asked[next(iter(asked))]
-        return asked
+    def build_request(*args: Any, **kwargs: Any) -> Any:
+        arguments = bind_arguments(args, kwargs)
+        if next(iter(arguments), "") in ("self", "cls"):
+            del arguments[next(iter(arguments))]
+        return arguments
 
-    return arguments
+    return build_request
 
 
 def stored_key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
     """Like key_of, but a formed key that the API would refuse is hashed."""
-    name = key_of(function, key)
+    format_key = key_of(function, key)
     if isinstance(key, str) and all(field is None for _, field, _, _ in string.Formatter().parse(key)):
-        return name  # such as "pay:%s", which all calls would share
-    return lambda *args, **kwargs: _keys.formed(name(*args, **kwargs))
+        return format_key  # such as "pay:%s", which all calls would share
+    return lambda *args, **kwargs: _keys.hash_key_if_invalid(format_key(*args, **kwargs))
 
 
 def key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
     """Returns a function that forms the key of a call from its arguments."""
     if not isinstance(key, str):
-        return lambda *args, **kwargs: _keys.checked(key(*args, **kwargs))
-    form, by_name, names = key, _by_name(function), _plain_fields(key)
+        return lambda *args, **kwargs: _keys.validate_and_stringify_key(key(*args, **kwargs))
+    template, bind_arguments, names = key, _make_argument_binder(function), _simple_template_field_names(key)
 
-    def formed(*args: Any, **kwargs: Any) -> Any:
-        values = by_name(args, kwargs)
-        if names and all([_is_plain(values.get(name)) for name in names]):  # much faster, and _Named would refuse nothing
-            return _keys.checked(form.format_map(values))
-        return _keys.checked(_Named().vformat(form, (), values))
+    def format_key(*args: Any, **kwargs: Any) -> Any:
+        values = bind_arguments(args, kwargs)
+        if names and all([_is_int_or_nonempty_str(values.get(name)) for name in names]):  # much faster, and _Named would refuse nothing
+            return _keys.validate_and_stringify_key(template.format_map(values))
+        return _keys.validate_and_stringify_key(_KeyTemplateFormatter().vformat(template, (), values))
 
-    return formed
+    return format_key
 
 
 def correlation_of(function: Callable[..., Any], given: Key) -> Callable[..., Optional[str]]:
     """Returns a function that forms the correlation id of a call. A call may have none."""
     if not isinstance(given, str) and not callable(given):
         raise TypeError(f'correlation_id: pass a template such as "{{request_id}}", or a function, not {type(given).__name__}')
-    by_name = _by_name(function)
+    bind_arguments = _make_argument_binder(function)
 
-    def formed(*args: Any, **kwargs: Any) -> Optional[str]:
-        text = given.format_map(by_name(args, kwargs)) if isinstance(given, str) else given(*args, **kwargs)
+    def format_correlation_id(*args: Any, **kwargs: Any) -> Optional[str]:
+        text = given.format_map(bind_arguments(args, kwargs)) if isinstance(given, str) else given(*args, **kwargs)
         return None if str(text) == "None" else str(text)
 
-    return formed
+    return format_correlation_id
 
 
-def _is_plain(value: Any) -> bool:
-    return type(value) is int or type(value) is str and value.strip() not in _EMPTY
+def _is_int_or_nonempty_str(value: Any) -> bool:
+    return type(value) is int or type(value) is str and value.strip() not in _EMPTY_VALUE_TEXTS
 
 
-def _plain_fields(form: str) -> List[str]:
+def _simple_template_field_names(template: str) -> List[str]:
     """Returns the fields of a template if all are bare names."""
     try:
-        fields = [field[1:] for field in string.Formatter().parse(form) if field[1] is not None]
+        fields = [field[1:] for field in string.Formatter().parse(template) if field[1] is not None]
     except ValueError:
         return []
     return [str(name) for name, _, _ in fields] if all(str(name).isidentifier() and not spec and not conversion for name, spec, conversion in fields) else []
 
 
-def _by_name(function: Callable[..., Any]) -> Callable[[Sequence[Any], Mapping[str, Any]], Dict[str, Any]]:
+def _make_argument_binder(function: Callable[..., Any]) -> Callable[[Sequence[Any], Mapping[str, Any]], Dict[str, Any]]:
     """Returns a function that lists the arguments of a call by name, including defaults."""
     signature = signature_of(function)
     names = list(signature.parameters)
-    ordinary = all(parameter.kind is parameter.POSITIONAL_OR_KEYWORD for parameter in signature.parameters.values())
+    all_positional_or_keyword = all(parameter.kind is parameter.POSITIONAL_OR_KEYWORD for parameter in signature.parameters.values())
 
-    def arguments(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Dict[str, Any]:
-        if ordinary and len(args) + len(kwargs) == len(names) and (not kwargs or kwargs.keys() == set(names[len(args):])):
+    def bind_arguments_by_name(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Dict[str, Any]:
+        if all_positional_or_keyword and len(args) + len(kwargs) == len(names) and (not kwargs or kwargs.keys() == set(names[len(args):])):
             return {**dict(zip(names, args)), **{name: kwargs[name] for name in names[len(args):]}} if kwargs else dict(zip(names, args))
         bound = signature.bind(*args, **kwargs)
         bound.apply_defaults()
@@ -113,10 +113,10 @@ def _by_name(function: Callable[..., Any]) -> Callable[[Sequence[Any], Mapping[s
                 by_name.update(by_name.pop(name))
         return by_name
 
-    return arguments
+    return bind_arguments_by_name
 
 
-class _Named(string.Formatter):
+class _KeyTemplateFormatter(string.Formatter):
     """Formats a key from arguments. It refuses empty values, because many calls would then
     share the key."""
 
@@ -127,6 +127,6 @@ class _Named(string.Formatter):
 
     def format_field(self, value: Any, spec: str) -> str:
         text = str(super().format_field(value, spec))
-        if value is None or text.strip() in _EMPTY:
+        if value is None or text.strip() in _EMPTY_VALUE_TEXTS:
             raise ValueError(f"a part of the key is {value!r}: a key names one intent, and this one would be shared")
         return text

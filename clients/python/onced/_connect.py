@@ -15,9 +15,9 @@ import socket
 import time
 from typing import Any, Collection
 
-_NEXT_AFTER = 0.25  # seconds
-_STEPS = 10
-_IN_PROGRESS = (0, errno.EINPROGRESS, errno.EWOULDBLOCK)
+_NEXT_ADDRESS_DELAY = 0.25  # seconds
+_TIMEOUT_STEPS = 10
+_CONNECTING_ERRNOS = (0, errno.EINPROGRESS, errno.EWOULDBLOCK)
 
 
 def is_address(host: str) -> bool:
@@ -28,24 +28,24 @@ def is_address(host: str) -> bool:
     return True
 
 
-def connect(host: str, port: int, patience: float, deadline: float) -> socket.socket:
+def connect(host: str, port: int, timeout: float, deadline: float) -> socket.socket:
     """Gives up at the deadline, or patience seconds after the last address was started."""
     addresses = list(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
     error: OSError = TimeoutError("timed out")
     with selectors.DefaultSelector() as selector:
         try:
-            ends = deadline
+            timeout_at = deadline
             while addresses or selector.get_map():
                 if addresses:
                     try:
-                        selector.register(_begin(addresses.pop(0)), selectors.EVENT_WRITE)
+                        selector.register(_start_nonblocking_connect(addresses.pop(0)), selectors.EVENT_WRITE)
                     except OSError as e:
                         error = e
                         continue
-                    ends = min(deadline, time.monotonic() + patience)
-                left = max(0.001, ends - time.monotonic())
-                ready = selector.select(min(left, _NEXT_AFTER) if addresses else left)
-                if not ready and time.monotonic() >= ends:
+                    timeout_at = min(deadline, time.monotonic() + timeout)
+                remaining = max(0.001, timeout_at - time.monotonic())
+                ready = selector.select(min(remaining, _NEXT_ADDRESS_DELAY) if addresses else remaining)
+                if not ready and time.monotonic() >= timeout_at:
                     raise TimeoutError("timed out")
                 for key, _ in ready:
                     sock: Any = selector.unregister(key.fileobj).fileobj
@@ -60,28 +60,28 @@ def connect(host: str, port: int, patience: float, deadline: float) -> socket.so
                 selector.unregister(key.fileobj).fileobj.close()  # type: ignore[union-attr]
 
 
-def _begin(address: Any) -> socket.socket:
+def _start_nonblocking_connect(address: Any) -> socket.socket:
     sock = socket.socket(*address[:3])
     sock.setblocking(False)
     code = sock.connect_ex(address[4])
-    if code not in _IN_PROGRESS:
+    if code not in _CONNECTING_ERRNOS:
         sock.close()
         raise OSError(code, os.strerror(code))
     return sock
 
 
-async def first_done(tasks: Collection[asyncio.Task[Any]], patience: float) -> set[asyncio.Task[Any]]:
+async def first_done(tasks: Collection[asyncio.Task[Any]], timeout: float) -> set[asyncio.Task[Any]]:
     """Waits for the first of the tasks, and returns those that are done. The time is counted in
     steps, and a step that comes late counts once: a blocked loop must not make a sound node
     look unreachable."""
-    for _ in range(_STEPS):
-        done = (await asyncio.wait(tasks, timeout=patience / _STEPS, return_when=asyncio.FIRST_COMPLETED))[0]
+    for _ in range(_TIMEOUT_STEPS):
+        done = (await asyncio.wait(tasks, timeout=timeout / _TIMEOUT_STEPS, return_when=asyncio.FIRST_COMPLETED))[0]
         if done:
             return done
     return set()
 
 
-async def connect_async(host: str, port: int, patience: float) -> socket.socket:
+async def connect_async(host: str, port: int, timeout: float) -> socket.socket:
     """Like connect. The caller watches the deadline."""
     loop = asyncio.get_running_loop()
     addresses = list(await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
@@ -98,7 +98,7 @@ async def connect_async(host: str, port: int, patience: float) -> socket.socket:
                     continue
                 sock.setblocking(False)
                 tries[loop.create_task(loop.sock_connect(sock, address[4]))] = sock
-            done = await first_done(tries, _NEXT_AFTER if addresses else patience)
+            done = await first_done(tries, _NEXT_ADDRESS_DELAY if addresses else timeout)
             if not done and not addresses:
                 raise TimeoutError("timed out")
             for task in done:
@@ -110,15 +110,15 @@ async def connect_async(host: str, port: int, patience: float) -> socket.socket:
         raise error
     finally:
         for task, sock in tries.items():
-            _abandon(task, sock)
+            _cancel_connect_and_close_socket(task, sock)
 
 
-def _abandon(task: asyncio.Task[None], sock: socket.socket) -> None:
+def _cancel_connect_and_close_socket(task: asyncio.Task[None], sock: socket.socket) -> None:
     """Closes the socket only when the loop has stopped watching it."""
-    def close(_: object) -> None:
+    def close_socket(_: object) -> None:
         sock.close()
         if not task.cancelled():
             task.exception()
 
     task.cancel()
-    task.add_done_callback(close)
+    task.add_done_callback(close_socket)

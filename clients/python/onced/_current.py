@@ -11,7 +11,7 @@ from typing import Any, Dict, Optional
 from ._log import warn_once
 from ._values import Duration
 
-_REMEDY = "only a call with redrive_for has one, and it does not pass to the guarded calls inside"
+_NO_EFFECT_ID_HINT = "only a call with redrive_for has one, and it does not pass to the guarded calls inside"
 
 
 @dataclass
@@ -35,7 +35,7 @@ class Attempt:
         effect_id = effect_id_of(self)
         if not effect_id:
             # Not NotStarted: the work may have had other effects by now.
-            raise RuntimeError(f"{self.key} has no effect id: {_REMEDY}")
+            raise RuntimeError(f"{self.key} has no effect id: {_NO_EFFECT_ID_HINT}")
         return effect_id + suffix
 
     def __repr__(self) -> str:
@@ -50,7 +50,7 @@ def effect_id_of(attempt: Attempt) -> Optional[str]:
     return effect_id
 
 
-class _EffectId:
+class _WarnIfMissingEffectIdDescriptor:
     """Warns once for each line that reads a missing id: in an f-string, it is the same text for every key."""
 
     def __get__(self, attempt: Optional[Attempt], owner: Optional[type] = None) -> Optional[str]:
@@ -58,17 +58,17 @@ class _EffectId:
             return None
         effect_id = effect_id_of(attempt)
         if effect_id is None:
-            reader = sys._getframe(1)
-            if reader.f_globals.get("__name__") != "dataclasses" and reader.f_code.co_name != "__eq__":
+            caller_frame = sys._getframe(1)
+            if caller_frame.f_globals.get("__name__") != "dataclasses" and caller_frame.f_code.co_name != "__eq__":
                 warn_once("%s:%d reads an effect_id that is None: %s. A receiver that gets a key such as 'None-charge' takes all calls for one. "
-                          "Use attempt().effect_id_with(suffix), which fails without an id", reader.f_code.co_filename, reader.f_lineno, _REMEDY)
+                          "Use attempt().effect_id_with(suffix), which fails without an id", caller_frame.f_code.co_filename, caller_frame.f_lineno, _NO_EFFECT_ID_HINT)
         return effect_id
 
     def __set__(self, attempt: Attempt, effect_id: Optional[str]) -> None:
         vars(attempt)["effect_id"] = effect_id
 
 
-Attempt.effect_id = _EffectId()  # type: ignore[assignment]
+Attempt.effect_id = _WarnIfMissingEffectIdDescriptor()  # type: ignore[assignment]
 
 
 _attempt: contextvars.ContextVar[Attempt] = contextvars.ContextVar("onced_attempt")

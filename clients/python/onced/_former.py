@@ -14,12 +14,12 @@ from . import _models, canonical
 from ._arguments import signature_of
 from ._tags import MARK
 
-_MOST = 1024  # digests: all subsets of 10 fields, or any 3 of 17
-_LEAST = 16  # however large the request is
-_MOST_BYTES = 16 << 20  # that are hashed for one conflict
-_TURN = 0.002  # seconds of work, after which other tasks run
+_MAX_DIGESTS = 1024  # digests: all subsets of 10 fields, or any 3 of 17
+_MIN_DIGESTS = 16  # however large the request is
+_MAX_HASHED_BYTES = 16 << 20  # that are hashed for one conflict
+_TIME_SLICE = 0.002  # seconds of work, after which other tasks run
 
-_Default = Callable[[], Any]
+_DefaultFactory = Callable[[], Any]
 
 
 class Defaulted:
@@ -28,85 +28,85 @@ class Defaulted:
 
     def __init__(self, world: Any, added: Collection[str] | None) -> None:
         """added: the only names that a record may lack. None: any."""
-        self._world, self._added = world, added
+        self._world, self._added_fields = world, added
         self._content: Any = None
-        self._places: dict[tuple[type | None, str], list[tuple[dict[str, Any], Any]]] = {}  # by class and name
-        self._pause_at = 0.0
+        self._fields_with_default: dict[tuple[type | None, str], list[tuple[dict[str, Any], Any]]] = {}  # by class and name
+        self._yield_at = 0.0
 
     def __bool__(self) -> bool:
-        return bool(self._places)
+        return bool(self._fields_with_default)
 
     async def read(self, request: Any, function: Callable[..., Any] | None) -> None:
         """function: is given if the request is its arguments by name."""
-        if self._added is not None and not self._added:
+        if self._added_fields is not None and not self._added_fields:
             return
-        await self._share()
+        await self._yield_to_other_tasks_if_due()
         self._content = canonical._content(request, "request", set())
-        await self._search(request, self._content)
+        await self._collect_fields_with_default(request, self._content)
         for name, parameter in signature_of(function).parameters.items() if function is not None else ():
-            if name in request and parameter.kind is not parameter.VAR_KEYWORD and self._may_lack(name):
-                self._note(None, name, request[name], _parameter_default(parameter), self._content)
+            if name in request and parameter.kind is not parameter.VAR_KEYWORD and self._may_be_added_by_deploy(name):
+                self._add_field_if_default(None, name, request[name], _parameter_default_factory(parameter), self._content)
 
     async def lacking(self, digest: object) -> list[str]:
         """Returns the names without which the request has this digest, if there are such."""
-        if not self._places:
+        if not self._fields_with_default:
             return []
-        await self._share()
+        await self._yield_to_other_tasks_if_due()
         size = len(canonical.canonical(self._content))
-        tries = min(_MOST, max(_LEAST, _MOST_BYTES // size))
-        for dropped in itertools.islice(_subsets(list(self._places)), tries):
-            await self._share()
-            members = [(place, field[1], value) for field in dropped for place, value in self._places[field]]
-            for place, name, _ in members:
-                del place[name]
+        tries = min(_MAX_DIGESTS, max(_MIN_DIGESTS, _MAX_HASHED_BYTES // size))
+        for dropped in itertools.islice(_field_subsets_likeliest_first(list(self._fields_with_default)), tries):
+            await self._yield_to_other_tasks_if_due()
+            members = [(parent, field[1], value) for field in dropped for parent, value in self._fields_with_default[field]]
+            for parent, name, _ in members:
+                del parent[name]
             found = canonical.digest(self._content) == digest
-            for place, name, value in members:
-                place[name] = value
+            for parent, name, value in members:
+                parent[name] = value
             if found:
                 return sorted({name for _, name in dropped})
         return []
 
-    async def _share(self) -> None:
-        if time.monotonic() >= self._pause_at:
+    async def _yield_to_other_tasks_if_due(self) -> None:
+        if time.monotonic() >= self._yield_at:
             await self._world.give_way()
-            self._pause_at = time.monotonic() + _TURN
+            self._yield_at = time.monotonic() + _TIME_SLICE
 
-    def _may_lack(self, *names: str) -> bool:
-        return self._added is None or any(name in self._added for name in names)
+    def _may_be_added_by_deploy(self, *names: str) -> bool:
+        return self._added_fields is None or any(name in self._added_fields for name in names)
 
-    async def _search(self, value: Any, content: Any) -> None:
+    async def _collect_fields_with_default(self, value: Any, content: Any) -> None:
         if not isinstance(content, (list, dict)):
             return
-        await self._share()
+        await self._yield_to_other_tasks_if_due()
         if getattr(value, "__pydantic_root_model__", False):
-            await self._search(value.root, content)
+            await self._collect_fields_with_default(value.root, content)
         elif isinstance(content, list) and isinstance(value, canonical.SEQUENCES):
             for item, item_content in list(zip(value, content)):
-                await self._search(item, item_content)
+                await self._collect_fields_with_default(item, item_content)
         elif isinstance(content, dict) and isinstance(value, Mapping):
-            for item, item_content in list(_values(value, content)):
-                await self._search(item, item_content)
+            for item, item_content in list(_pair_mapping_values_with_json(value, content)):
+                await self._collect_fields_with_default(item, item_content)
         elif isinstance(content, dict):
-            for attribute, alias, default in _fields(value):
+            for attribute, alias, default in _field_names_and_defaults(value):
                 name = attribute if attribute in content else alias
                 if name in content:
-                    await self._search(getattr(value, attribute), content[name])
-                    if self._may_lack(attribute, alias):
-                        self._note(type(value), name, getattr(value, attribute), default, content)
+                    await self._collect_fields_with_default(getattr(value, attribute), content[name])
+                    if self._may_be_added_by_deploy(attribute, alias):
+                        self._add_field_if_default(type(value), name, getattr(value, attribute), default, content)
 
-    def _note(self, owner: type | None, name: str, value: Any, default: _Default, place: dict[str, Any]) -> None:
+    def _add_field_if_default(self, owner: type | None, name: str, value: Any, default: _DefaultFactory, parent: dict[str, Any]) -> None:
         try:
-            usual = default()
-            if usual is None and value is not None and isinstance(place[name], (list, dict)):  # this saves the digest of a large value
+            default_value = default()
+            if default_value is None and value is not None and isinstance(parent[name], (list, dict)):  # this saves the digest of a large value
                 return
-            if canonical.digest(usual) != canonical.digest(value):  # == would take True for 1
+            if canonical.digest(default_value) != canonical.digest(value):  # == would take True for 1
                 return
         except Exception:  # such as a marker object, or a factory that takes arguments
             return
-        self._places.setdefault((owner, name), []).append((place, place[name]))
+        self._fields_with_default.setdefault((owner, name), []).append((parent, parent[name]))
 
 
-def _values(mapping: Mapping[Any, Any], content: dict[str, Any]) -> Iterator[tuple[Any, Any]]:
+def _pair_mapping_values_with_json(mapping: Mapping[Any, Any], content: dict[str, Any]) -> Iterator[tuple[Any, Any]]:
     """Yields each value of a mapping with its content."""
     if all(isinstance(key, str) for key in mapping):
         yield from ((item, content.get(key)) for key, item in mapping.items())
@@ -118,31 +118,31 @@ def _values(mapping: Mapping[Any, Any], content: dict[str, Any]) -> Iterator[tup
         yield from zip(mapping.values(), content.values())
 
 
-def _parameter_default(parameter: inspect.Parameter) -> _Default:
+def _parameter_default_factory(parameter: inspect.Parameter) -> _DefaultFactory:
     if parameter.kind is parameter.VAR_POSITIONAL:
         return tuple
-    return _constant(None if parameter.default is parameter.empty else parameter.default)
+    return _constant_factory(None if parameter.default is parameter.empty else parameter.default)
 
 
-def _constant(value: Any) -> _Default:
+def _constant_factory(value: Any) -> _DefaultFactory:
     return lambda: value
 
 
-def _fields(value: Any) -> Iterator[tuple[str, str, _Default]]:
+def _field_names_and_defaults(value: Any) -> Iterator[tuple[str, str, _DefaultFactory]]:
     """Yields the name, alias and default of each field. Without a default of its own, it is None."""
     if dataclasses.is_dataclass(value):
         for field in dataclasses.fields(value):
-            default = _constant(None if field.default is dataclasses.MISSING else field.default)
+            default = _constant_factory(None if field.default is dataclasses.MISSING else field.default)
             yield field.name, field.name, default if field.default_factory is dataclasses.MISSING else field.default_factory
     elif _models.is_model(value):
         model = type(value)
         for name, info in (model.model_fields if hasattr(model, "model_fields") else model.__fields__).items():
             required = info.is_required() if hasattr(info, "is_required") else info.required
-            default = info.default_factory or _constant(None if required else info.default)
+            default = info.default_factory or _constant_factory(None if required else info.default)
             yield name, getattr(info, "serialization_alias", None) or name, default
 
 
-def _subsets(fields: list[Any]) -> Iterator[tuple[Any, ...]]:
+def _field_subsets_likeliest_first(fields: list[Any]) -> Iterator[tuple[Any, ...]]:
     """New fields are usually appended, so the last ones come first, and then all other sets by their size."""
     backwards = tuple(reversed(fields))
     for count in range(1, len(fields) + 1):

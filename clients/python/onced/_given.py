@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from ._log import warn_once
 from ._nodes import nodes_of
 
-_WITH_PATH = re.compile(r"\s*(\w+://)?[^/,]*[^/,:]/[^:]*")  # one URL, even if its path has a comma
+_URL_WITH_PATH = re.compile(r"\s*(\w+://)?[^/,]*[^/,:]/[^:]*")  # one URL, even if its path has a comma
 
 
 def env(name: str) -> str | None:
@@ -20,7 +20,7 @@ def env(name: str) -> str | None:
 def endpoints_of(given: object) -> list[str]:
     """Returns the endpoints in a text, which may have several with commas, or in a list of such."""
     if isinstance(given, str):
-        return [given] if _WITH_PATH.fullmatch(given) else nodes_of(given) or [""]
+        return [given] if _URL_WITH_PATH.fullmatch(given) else nodes_of(given) or [""]
     if not isinstance(given, Iterable) or isinstance(given, (bytes, Mapping)):
         raise TypeError(f'endpoints: pass texts such as "http://127.0.0.1:4747", or a list of them, not {type(given).__name__}')
     return [endpoint for item in given for endpoint in endpoints_of(item)]

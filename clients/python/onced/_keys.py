@@ -11,16 +11,16 @@ from .errors import refused
 
 #: what objects print if their text does not say which one they are: an address, a model that
 #: is not saved, or a masked secret
-_DEFAULT_TEXT = re.compile(r" at 0x[0-9a-fA-F]+[>;,]|\[object \w+\]|\w object \(None\)|\((?:transient|pending) \d+\)>|(?<!\*)\*{10}(?![*\w@])")
+_NON_IDENTIFYING_TEXT = re.compile(r" at 0x[0-9a-fA-F]+[>;,]|\[object \w+\]|\w object \(None\)|\((?:transient|pending) \d+\)>|(?<!\*)\*{10}(?![*\w@])")
 
-_VALID = re.compile(r"[A-Za-z0-9._:-]{8,256}")
+_VALID_KEY = re.compile(r"[A-Za-z0-9._:-]{8,256}")
 
 INVALID = "a key has 8 to 256 letters, digits and . _ : -; onced.stored_key(text) makes one of any text"
 
 
 def valid(key: str) -> bool:
     """Reports whether the API takes a key as it is."""
-    return bool(_VALID.fullmatch(key))
+    return bool(_VALID_KEY.fullmatch(key))
 
 
 def part(*texts: str) -> bytes:
@@ -56,21 +56,21 @@ def nobody(identity: str) -> bool:
 def misnames(caller: Any) -> bool:
     """Reports whether the text of a caller is shared by many, or changes between requests."""
     anonymous = getattr(caller, "is_anonymous", None) is True or getattr(caller, "is_authenticated", None) is False
-    return anonymous or str(caller) == "AnonymousUser" or bool(_DEFAULT_TEXT.search(str(caller)))
+    return anonymous or str(caller) == "AnonymousUser" or bool(_NON_IDENTIFYING_TEXT.search(str(caller)))
 
 
-def checked(key: Any) -> Any:
+def validate_and_stringify_key(key: Any) -> Any:
     """Returns the text of a key that was formed from arguments, if a retry will form the same."""
     if type(key) is str and valid(key):
         return key
     if isinstance(key, (int, uuid.UUID)) and not isinstance(key, bool):
         return str(key)
-    if key is not None and (not isinstance(key, str) or _DEFAULT_TEXT.search(key)):
+    if key is not None and (not isinstance(key, str) or _NON_IDENTIFYING_TEXT.search(key)):
         raise refused("idempotency_key_invalid", f"the key {key!r} is formed from an object, whose text does not identify it: use its id")
     return key
 
 
-def formed(key: Any) -> Any:
+def hash_key_if_invalid(key: Any) -> Any:
     """Returns the stored key for one that was formed from arguments. A key that lacks a part
     is left for the cluster to refuse."""
     if not key or valid(key) or not key.isprintable() or re.fullmatch(r"([\w.-]*:)? *(None)?", key):

@@ -19,45 +19,45 @@ from typing import Any, Awaitable, Callable
 from ._http import Answer, NeverSent, Unreadable
 from ._lineage import WrongCluster
 from ._signals import raise_if_from_signal
-from ._slots import Slots
+from ._slots import ConnectionSlots
 
 #: Connections to one node, by lane. Further tries wait in a queue.
 _CONNECTIONS = {"claims": 24, "settlements": 24, "renewals": 8, "reads": 16, "give-backs": 2}
-_WAITS = 32  # further connections, for reserves that wait at the node. Those beyond it poll
-_JOINED = frozenset(("reserve", "commit", "fail", "release", "doubt", "extend", "abandon"))
+_LONG_POLL_CONNECTIONS = 32  # further connections, for reserves that wait at the node. Those beyond it poll
+_BATCHABLE_OPS = frozenset(("reserve", "commit", "fail", "release", "doubt", "extend", "abandon"))
 _LINGER = 0.01  # seconds for which a request in progress holds back a spare one
 _LINGER_GROWTH = 4  # each further request in progress multiplies that
-_MOST_LINGERS = 64  # for which it holds back one that is not spare
-_EARNED_BY, _MOST_SPARE = 32, 3  # so many slow decisions that held others back earn a spare request, up to so many
-_QUEUE_SHARE = 0.75  # of a try's time that it may wait for a connection. With less left, sending it would only add load
-_SHORTEST = 5 * _LINGER  # a try with less time is sent alone
-_MOST_ITEMS, _MOST_BYTES, _LARGEST_ITEM = 128, 96 << 10, 16 << 10
+_MAX_LINGER_FACTOR = 64  # for which it holds back one that is not spare
+_SLOW_RESPONSES_PER_EXTRA_REQUEST, _MAX_EXTRA_REQUESTS = 32, 3  # so many slow decisions that held others back earn a spare request, up to so many
+_MAX_QUEUED_FRACTION = 0.75  # of a try's time that it may wait for a connection. With less left, sending it would only add load
+_MIN_TIMEOUT_TO_BATCH = 5 * _LINGER  # a try with less time is sent alone
+_MAX_BATCH_ITEMS, _MAX_BATCH_BYTES, _MAX_ITEM_BYTES = 128, 96 << 10, 16 << 10
 _ITEM_OVERHEAD = 150  # bytes of op, wait, deadline and traceparent
-_AFTER_REFUSAL, _AFTER_OLD_NODE = 1.0, 30.0  # seconds for which tries are sent alone
-_FAILURES = (OSError, asyncio.TimeoutError, NeverSent, Unreadable, WrongCluster)
+_NO_BATCHING_AFTER_REFUSAL, _NO_BATCHING_FOR_OLD_NODE = 1.0, 30.0  # seconds for which tries are sent alone
+_TRANSPORT_ERRORS = (OSError, asyncio.TimeoutError, NeverSent, Unreadable, WrongCluster)
 
 
 class Try:
     """One request of a call."""
 
-    __slots__ = ("method", "op", "path", "lane", "headers", "data", "ends", "limit", "wait", "sending", "unsure", "gate", "aboard", "result")
+    __slots__ = ("method", "op", "path", "lane", "headers", "data", "ends", "timeout", "wait", "sending", "unsure", "gate", "in_sent_batch", "result")
 
-    def __init__(self, method: str, op: str, path: str, lane: str, headers: dict[str, str], data: bytes, ends: float, limit: float,
+    def __init__(self, method: str, op: str, path: str, lane: str, headers: dict[str, str], data: bytes, ends: float, timeout: float,
                  wait: float, sending: Callable[[], None]) -> None:
         self.method, self.op, self.path, self.lane, self.headers, self.data = method, op, path, lane, headers, data
-        self.ends, self.limit = ends, limit  #: when it must be decided, and the seconds until then. Both without the wait
+        self.ends, self.timeout = ends, timeout  #: when it must be decided, and the seconds until then. Both without the wait
         self.wait = wait  #: seconds that it may wait at the node for another attempt
         self.sending = sending  #: called before it leaves the process
         self.unsure = False  #: a batch may have applied it, whatever its own response says
         self.gate: Any = None  #: None unless its caller waits for a batch
-        self.aboard = False  #: it is in a batch that is being sent
+        self.in_sent_batch = False  #: it is in a batch that is being sent
         #: Its response or error, a batch that its caller must send next, or None: send it alone.
         self.result: Answer | Exception | _Batch | None = None
 
     def body(self) -> bytes:
         return b'%s,"wait":"%dms"}' % (self.data[:-1], 1000 * self.wait) if self.wait else self.data
 
-    def item(self, may_wait: bool) -> bytes:
+    def encode_as_batch_item(self, may_wait: bool) -> bytes:
         head = f'{{"op":"{self.op}",'
         if "Onced-Deadline" in self.headers:
             head += f'"deadline":"{self.headers["Onced-Deadline"]}",'
@@ -69,261 +69,261 @@ class Try:
 class _Batch:
     """It ends with its least patient try, so a try joins only if that costs it at most half of its time."""
 
-    def __init__(self, tries: list[Try], mode: str, flight: _Flight | None = None) -> None:
-        self.tries, self.mode, self.flight = tries, mode, flight
-        self.turn: Any = None  #: the gate at which its sender waits
-        self.ends, self.limit, self.size = tries[0].ends, tries[0].limit, 0
+    def __init__(self, requests: list[Try], mode: str, in_flight: _InFlightRequest | None = None) -> None:
+        self.requests, self.mode, self.in_flight = requests, mode, in_flight
+        self.sender_gate: Any = None  #: the gate at which its sender waits
+        self.ends, self.timeout, self.size = requests[0].ends, requests[0].timeout, 0
 
-    def suits(self, one: Try) -> bool:
-        return -self.limit / 10 <= one.ends - self.ends <= one.limit / 2
+    def has_compatible_deadline(self, request: Try) -> bool:
+        return -self.timeout / 10 <= request.ends - self.ends <= request.timeout / 2
 
-    def wake(self) -> None:
-        if self.turn:
-            self.turn.open()
+    def wake_sender(self) -> None:
+        if self.sender_gate:
+            self.sender_gate.open()
 
 
-class _Flight:
+class _InFlightRequest:
     """A request in progress. That of a batch includes the one for the tries that the node hands back."""
 
-    __slots__ = ("began", "decided")
+    __slots__ = ("started_at", "decided")
 
     def __init__(self) -> None:
-        self.began, self.decided = time.monotonic(), False
+        self.started_at, self.decided = time.monotonic(), False
 
 
 class Link:
     """The lanes from one process or loop to one node. exchange makes a request."""
 
-    def __init__(self, world: Any, exchange: Callable[[Try], Awaitable[Answer]], path: str, join: bool) -> None:
+    def __init__(self, world: Any, exchange: Callable[[Try], Awaitable[Answer]], path: str, batching: bool) -> None:
         self.world, self.exchange, self.path = world, exchange, path
-        self.waits = Slots(world, _WAITS)
-        self.slow = 0  #: decisions that were slow and held others back, since a connection last broke
-        self.joins_from = 0.0 if join else float("inf")
-        self.lanes = {name: _Lane(self, Slots(world, size)) for name, size in _CONNECTIONS.items()}
+        self.long_poll_slots = ConnectionSlots(world, _LONG_POLL_CONNECTIONS)
+        self.slow_responses = 0  #: decisions that were slow and held others back, since a connection last broke
+        self.batching_disabled_until = 0.0 if batching else float("inf")
+        self.lanes = {name: _BatchQueue(self, ConnectionSlots(world, size)) for name, size in _CONNECTIONS.items()}
 
 
-class _Lane:
-    def __init__(self, link: Link, slots: Slots) -> None:
+class _BatchQueue:
+    def __init__(self, link: Link, slots: ConnectionSlots) -> None:
         self._link, self._world, self._slots = link, link.world, slots
         self._lock = threading.RLock()  # guards all below, and gate, aboard and result of the tries
-        self._flights: list[_Flight] = []  # the oldest first
-        self._parked = False  # a try that may wait at the node was sent at once, and is in progress
-        self._open: list[_Batch] = []  # those that tries can still join
+        self._in_flight: list[_InFlightRequest] = []  # the oldest first
+        self._long_polling = False  # a try that may wait at the node was sent at once, and is in progress
+        self._open_batches: list[_Batch] = []  # those that tries can still join
 
-    async def send(self, one: Try) -> Answer:
-        now, flight, parked = time.monotonic(), None, False
-        if one.op in _JOINED and now >= self._link.joins_from and len(one.data) <= _LARGEST_ITEM and one.limit >= _SHORTEST:
+    async def send(self, request: Try) -> Answer:
+        now, in_flight, long_polling = time.monotonic(), None, False
+        if request.op in _BATCHABLE_OPS and now >= self._link.batching_disabled_until and len(request.data) <= _MAX_ITEM_BYTES and request.timeout >= _MIN_TIMEOUT_TO_BATCH:
             with self._lock:
-                joins = bool(self._open or now < self._held_until() or one.wait and self._parked)
-                if joins:
-                    batch = self._join(one)
-                elif one.wait:  # it holds nobody back: its age says nothing about the node
-                    parked = self._parked = True
+                must_queue = bool(self._open_batches or now < self._next_send_time() or request.wait and self._long_polling)
+                if must_queue:
+                    batch = self._add_to_batch(request)
+                elif request.wait:  # it holds nobody back: its age says nothing about the node
+                    long_polling = self._long_polling = True
                 else:
-                    flight = self._take_off()
-            if joins and (answer := await self._ride(one, batch)):
-                return answer
+                    in_flight = self._add_in_flight()
+            if must_queue and (response := await self._await_batched_response(request, batch)):
+                return response
         try:
-            slots = self._link.waits
-            if not (one.wait and slots.take_now()):
-                slots, one.wait = self._slots, 0.0
-                await slots.take(one.ends - (1 - _QUEUE_SHARE) * one.limit)
+            slots = self._link.long_poll_slots
+            if not (request.wait and slots.try_acquire()):
+                slots, request.wait = self._slots, 0.0
+                await slots.acquire(request.ends - (1 - _MAX_QUEUED_FRACTION) * request.timeout)
             try:
-                return await self._exchange(one, flight)
+                return await self._send_http_request(request, in_flight)
             finally:
-                slots.give_back()
+                slots.release()
         finally:
-            if parked:
-                self._parked = False
-            if flight:
-                self._land(flight)
+            if long_polling:
+                self._long_polling = False
+            if in_flight:
+                self._finish_in_flight(in_flight)
 
-    async def _exchange(self, request: Try, flight: _Flight | None) -> Answer:
+    async def _send_http_request(self, request: Try, in_flight: _InFlightRequest | None) -> Answer:
         try:
-            answer = await self._link.exchange(request)
-        except _FAILURES:
+            response = await self._link.exchange(request)
+        except _TRANSPORT_ERRORS:
             if time.monotonic() < request.ends:  # it is no timeout, so the connections may all be gone
-                self._link.slow = 0
+                self._link.slow_responses = 0
             raise
-        if flight:
-            flight.decided = answer.status < 500
-        return answer
+        if in_flight:
+            in_flight.decided = response.status < 500
+        return response
 
-    def _join(self, one: Try) -> _Batch | None:
+    def _add_to_batch(self, request: Try) -> _Batch | None:
         """Adds a try to a batch, and returns that if it is new."""
-        one.gate, new = self._world.gate(), None
-        for batch in reversed(self._open):
-            if batch.suits(one):
-                batch.tries.append(one)
+        request.gate, new = self._world.gate(), None
+        for batch in reversed(self._open_batches):
+            if batch.has_compatible_deadline(request):
+                batch.requests.append(request)
                 break
         else:
-            batch = new = _Batch([one], "replays-first")
-            self._open.append(batch)
-        batch.size += len(one.data) + _ITEM_OVERHEAD
-        if len(batch.tries) >= _MOST_ITEMS or batch.size >= _MOST_BYTES:
-            self._open.remove(batch)
-            batch.wake()
+            batch = new = _Batch([request], "replays-first")
+            self._open_batches.append(batch)
+        batch.size += len(request.data) + _ITEM_OVERHEAD
+        if len(batch.requests) >= _MAX_BATCH_ITEMS or batch.size >= _MAX_BATCH_BYTES:
+            self._open_batches.remove(batch)
+            batch.wake_sender()
         return new
 
-    async def _ride(self, one: Try, batch: _Batch | None) -> Answer | None:
+    async def _await_batched_response(self, request: Try, batch: _Batch | None) -> Answer | None:
         """Returns the response from a batch, or None if the try must be sent alone."""
         try:
             while True:
                 if batch:
-                    await self._world.delegate(self._carry(batch), lambda sent=batch: self._dissolve(sent))
+                    await self._world.delegate(self._send_batch(batch), lambda sent=batch: self._finish_batch_with_result(sent))
                 # A task can always finish its batch, but a thread may be stuck.
-                await one.gate.wait(one.ends + 1 if self._world.blocking else None)
+                await request.gate.wait(request.ends + 1 if self._world.blocking else None)
                 with self._lock:
-                    if not isinstance(one.result, _Batch):
-                        if not one.gate.opened:
-                            one.result = TimeoutError("its batch got no response in time") if one.aboard else NeverSent("its batch was not sent in time")
-                        one.gate = None
+                    if not isinstance(request.result, _Batch):
+                        if not request.gate.opened:
+                            request.result = TimeoutError("its batch got no response in time") if request.in_sent_batch else NeverSent("its batch was not sent in time")
+                        request.gate = None
                         break
-                    batch, one.result, one.gate = one.result, None, self._world.gate()
+                    batch, request.result, request.gate = request.result, None, self._world.gate()
         finally:
             with self._lock:
-                one.gate = None
-                if isinstance(one.result, _Batch):
-                    self._dissolve(one.result)
-        if isinstance(one.result, Exception):
-            raise one.result.with_traceback(None)
-        return one.result
+                request.gate = None
+                if isinstance(request.result, _Batch):
+                    self._finish_batch_with_result(request.result)
+        if isinstance(request.result, Exception):
+            raise request.result.with_traceback(None)
+        return request.result
 
-    def _held_until(self) -> float:
+    def _next_send_time(self) -> float:
         """Returns when the requests in progress stop holding back another."""
-        if not self._flights:
+        if not self._in_flight:
             return 0.0
-        others, spare = len(self._flights) - 1, min(self._link.slow // _EARNED_BY, _MOST_SPARE)
-        lingers: int = _LINGER_GROWTH ** others if others < spare else _MOST_LINGERS
-        return self._flights[-1].began + _LINGER * lingers
+        others, extra = len(self._in_flight) - 1, min(self._link.slow_responses // _SLOW_RESPONSES_PER_EXTRA_REQUEST, _MAX_EXTRA_REQUESTS)
+        factor: int = _LINGER_GROWTH ** others if others < extra else _MAX_LINGER_FACTOR
+        return self._in_flight[-1].started_at + _LINGER * factor
 
-    def _take_off(self) -> _Flight:
-        self._flights.append(flight := _Flight())
-        return flight
+    def _add_in_flight(self) -> _InFlightRequest:
+        self._in_flight.append(in_flight := _InFlightRequest())
+        return in_flight
 
-    def _land(self, flight: _Flight) -> None:
+    def _finish_in_flight(self, in_flight: _InFlightRequest) -> None:
         with self._lock:
-            self._flights.remove(flight)
-            if flight.decided and self._open and time.monotonic() - flight.began >= _LINGER:
-                self._link.slow += 1
-            for batch in self._open:
-                batch.wake()
+            self._in_flight.remove(in_flight)
+            if in_flight.decided and self._open_batches and time.monotonic() - in_flight.started_at >= _LINGER:
+                self._link.slow_responses += 1
+            for batch in self._open_batches:
+                batch.wake_sender()
 
-    async def _await_turn(self, batch: _Batch) -> None:
+    async def _wait_until_batch_is_due(self, batch: _Batch) -> None:
         """A node that decides nothing can still replay, so no batch spends more than a quarter of its time here."""
         while True:
             with self._lock:
-                due = min(self._held_until(), batch.ends - _QUEUE_SHARE * batch.limit)
-                if batch not in self._open or time.monotonic() >= due:  # one that is not open is full
-                    batch.flight = batch.flight or self._take_off()
+                due = min(self._next_send_time(), batch.ends - _MAX_QUEUED_FRACTION * batch.timeout)
+                if batch not in self._open_batches or time.monotonic() >= due:  # one that is not open is full
+                    batch.in_flight = batch.in_flight or self._add_in_flight()
                     return
-                batch.turn = self._world.gate()
-            await batch.turn.wait(due)
+                batch.sender_gate = self._world.gate()
+            await batch.sender_gate.wait(due)
 
-    async def _carry(self, batch: _Batch) -> None:
+    async def _send_batch(self, batch: _Batch) -> None:
         """Sends a batch when its turn has come. Tries can join it until it has a connection."""
-        await self._await_turn(batch)
+        await self._wait_until_batch_is_due(batch)
         try:
-            await self._slots.take(batch.ends - (1 - _QUEUE_SHARE) * batch.limit)
+            await self._slots.acquire(batch.ends - (1 - _MAX_QUEUED_FRACTION) * batch.timeout)
             try:
                 with self._lock:
-                    tries = self._board(batch)
-                if tries:
-                    self._distribute(batch, await self._exchange(self._request(tries, batch.mode), batch.flight))
+                    requests = self._drop_cancelled_and_mark_sent(batch)
+                if requests:
+                    self._assign_responses(batch, await self._send_http_request(self._build_batch_request(requests, batch.mode), batch.in_flight))
             finally:
-                self._slots.give_back()
-        except _FAILURES as e:
+                self._slots.release()
+        except _TRANSPORT_ERRORS as e:
             raise_if_from_signal(e)
-            self._dissolve(batch, e)
+            self._finish_batch_with_result(batch, e)
         except Exception:
             if self._world.blocking:  # it may be meant for the sender, as from a signal handler
                 raise
-            self._dissolve(batch)  # each try meets it again by itself
+            self._finish_batch_with_result(batch)  # each try meets it again by itself
 
-    def _board(self, batch: _Batch) -> list[Try]:
+    def _drop_cancelled_and_mark_sent(self, batch: _Batch) -> list[Try]:
         """Drops the tries whose callers have left. One who leaves later must release its claim."""
-        if batch in self._open:
-            self._open.remove(batch)
-        batch.tries = [one for one in batch.tries if one.gate]
-        for one in batch.tries:
-            one.aboard = True
-            one.sending()
-        return batch.tries
+        if batch in self._open_batches:
+            self._open_batches.remove(batch)
+        batch.requests = [request for request in batch.requests if request.gate]
+        for request in batch.requests:
+            request.in_sent_batch = True
+            request.sending()
+        return batch.requests
 
-    def _request(self, tries: list[Try], mode: str) -> Try:
-        may_wait = self._link.waits.free > 0
-        data = b'{"operations":[%s]}' % b",".join([one.item(may_wait) for one in tries])
-        ends = min([one.ends for one in tries])
-        return Try("POST", "batch", f"{self._link.path}/batch?joined={mode}", tries[0].lane, {}, data, ends, 0.0, 0.0, lambda: None)
+    def _build_batch_request(self, requests: list[Try], mode: str) -> Try:
+        may_wait = self._link.long_poll_slots.free > 0
+        data = b'{"operations":[%s]}' % b",".join([request.encode_as_batch_item(may_wait) for request in requests])
+        ends = min([request.ends for request in requests])
+        return Try("POST", "batch", f"{self._link.path}/batch?joined={mode}", requests[0].lane, {}, data, ends, 0.0, 0.0, lambda: None)
 
-    def _distribute(self, batch: _Batch, answer: Answer) -> None:
-        results = _results(answer)
-        if len(results) != len(batch.tries):
-            self._refused(batch, answer)
+    def _assign_responses(self, batch: _Batch, response: Answer) -> None:
+        results = _parse_batch_results(response)
+        if len(results) != len(batch.requests):
+            self._handle_failed_batch(batch, response)
             return
-        again = []
+        to_resend = []
         with self._lock:
-            for one, (status, body) in zip(batch.tries, results):
-                one.aboard = False
+            for request, (status, body) in zip(batch.requests, results):
+                request.in_sent_batch = False
                 if status != 307:
-                    complete = one.op != "reserve" or not _left_out(body)
-                    _tell(one, Answer(status, answer.headers, b"", answer.sent, body) if complete else None)
+                    complete = request.op != "reserve" or not _is_response_left_out_of_batch(body)
+                    _set_result_and_wake_caller(request, Answer(status, response.headers, b"", response.sent, body) if complete else None)
                 elif body.get("again") != "joined" or batch.mode == "all":
-                    _tell(one, None)
-                elif one.gate:
-                    again.append(one)
-            batch.tries = []
-            if again:  # the node has answered the replays, whose callers need not wait for the rest
-                flight, batch.flight = batch.flight, None
-                if flight:
-                    flight.decided = False
-                _tell(again[0], _Batch(again, "all", flight))
+                    _set_result_and_wake_caller(request, None)
+                elif request.gate:
+                    to_resend.append(request)
+            batch.requests = []
+            if to_resend:  # the node has answered the replays, whose callers need not wait for the rest
+                in_flight, batch.in_flight = batch.in_flight, None
+                if in_flight:
+                    in_flight.decided = False
+                _set_result_and_wake_caller(to_resend[0], _Batch(to_resend, "all", in_flight))
 
-    def _refused(self, batch: _Batch, answer: Answer) -> None:
+    def _handle_failed_batch(self, batch: _Batch, response: Answer) -> None:
         """Handles a response without results. One item, the size or the route may be the cause."""
-        too_large = b"too many large" in answer.body  # a node that has no room for a batch still takes its tries
-        if answer.status == 503 and answer.headers.get("Onced-Node") and not too_large:  # a slow node must not get more requests
-            self._dissolve(batch, answer)
+        too_large = b"too many large" in response.body  # a node that has no room for a batch still takes its tries
+        if response.status == 503 and response.headers.get("Onced-Node") and not too_large:  # a slow node must not get more requests
+            self._finish_batch_with_result(batch, response)
             return
-        old = answer.status == 400 and b"unknown parameter" in answer.body
-        self._link.joins_from = time.monotonic() + (_AFTER_OLD_NODE if old else _AFTER_REFUSAL)
-        if (answer.status >= 500 or answer.status == 429) and not too_large:
-            self._dissolve(batch, answer)
+        is_old_node = response.status == 400 and b"unknown parameter" in response.body
+        self._link.batching_disabled_until = time.monotonic() + (_NO_BATCHING_FOR_OLD_NODE if is_old_node else _NO_BATCHING_AFTER_REFUSAL)
+        if (response.status >= 500 or response.status == 429) and not too_large:
+            self._finish_batch_with_result(batch, response)
             return
-        if answer.status >= 400 and answer.headers.get("Onced-Node"):
-            for one in batch.tries:
-                one.aboard = False
-        self._dissolve(batch)
+        if response.status >= 400 and response.headers.get("Onced-Node"):
+            for request in batch.requests:
+                request.in_sent_batch = False
+        self._finish_batch_with_result(batch)
 
-    def _dissolve(self, batch: _Batch, result: Answer | Exception | None = None) -> None:
+    def _finish_batch_with_result(self, batch: _Batch, result: Answer | Exception | None = None) -> None:
         """Gives one result to all tries of a batch that have none yet, and lands it. Every batch ends here."""
         with self._lock:
-            if batch in self._open:
-                self._open.remove(batch)
-            tries, batch.tries = batch.tries, []
-            for one in tries:
-                one.unsure = one.aboard and result is None
-                _tell(one, result)
-            flight, batch.flight = batch.flight, None
-            if flight:
-                self._land(flight)
+            if batch in self._open_batches:
+                self._open_batches.remove(batch)
+            requests, batch.requests = batch.requests, []
+            for request in requests:
+                request.unsure = request.in_sent_batch and result is None
+                _set_result_and_wake_caller(request, result)
+            in_flight, batch.in_flight = batch.in_flight, None
+            if in_flight:
+                self._finish_in_flight(in_flight)
 
 
-def _tell(one: Try, result: Answer | Exception | _Batch | None) -> None:
-    if one.gate:
-        one.result = result
-        one.gate.open()
+def _set_result_and_wake_caller(request: Try, result: Answer | Exception | _Batch | None) -> None:
+    if request.gate:
+        request.result = result
+        request.gate.open()
 
 
-def _results(answer: Answer) -> list[tuple[int, dict[str, Any]]]:
+def _parse_batch_results(response: Answer) -> list[tuple[int, dict[str, Any]]]:
     try:
-        results = [(result["status"], result["body"]) for result in json.loads(answer.body)["results"]] if answer.status == 200 else []
+        results = [(result["status"], result["body"]) for result in json.loads(response.body)["results"]] if response.status == 200 else []
     except (ValueError, KeyError, TypeError, RecursionError):
         return []
     return results if all(type(status) is int and type(body) is dict for status, body in results) else []
 
 
-def _left_out(body: dict[str, Any]) -> bool:
+def _is_response_left_out_of_batch(body: dict[str, Any]) -> bool:
     """Reports whether a record's response did not fit into the batch."""
     record = body.get("record")
     return isinstance(record, dict) and bool(record.get("responseLeftOut"))

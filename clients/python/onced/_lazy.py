@@ -12,7 +12,7 @@ import weakref
 from typing import Any, AsyncGenerator, Callable, ContextManager, Coroutine, Generator, Optional, Protocol
 
 
-class Held(Protocol):
+class HeldClaim(Protocol):
     """What lazy work needs of its claim."""
 
     def running(self) -> ContextManager[None]: ...
@@ -31,25 +31,25 @@ def is_lazy(value: Any, any_awaitable: bool = True) -> bool:
     return isinstance(value, kinds) or any_awaitable and inspect.isawaitable(value)
 
 
-def follow(value: Any, hold: Held, world: Any) -> Any:
+def follow(value: Any, hold: HeldClaim, world: Any) -> Any:
     """Returns what the caller gets in place of a lazy result."""
     submit = world.submitter()
     if isinstance(value, (asyncio.Future, concurrent.futures.Future)):
         value.add_done_callback(lambda done: submit(hold.end(asyncio.CancelledError() if done.cancelled() else done.exception())))
         return value
-    followed: Any
+    wrapper: Any
     if inspect.isawaitable(value):
-        followed = _awaited(value, hold, world)
+        wrapper = _await_then_settle(value, hold, world)
     elif isinstance(value, AsyncGenerator):
-        followed = _streamed(value, hold, world)
+        wrapper = _async_iterate_then_settle(value, hold, world)
     else:
-        followed = _iterated(value, hold, submit)
+        wrapper = _iterate_then_settle(value, hold, submit)
     # If it is dropped before it starts, the lease ends. The function may have done a part.
-    weakref.finalize(followed, hold.stop).atexit = False
-    return followed
+    weakref.finalize(wrapper, hold.stop).atexit = False
+    return wrapper
 
 
-async def _awaited(value: Any, hold: Held, world: Any) -> Any:
+async def _await_then_settle(value: Any, hold: HeldClaim, world: Any) -> Any:
     try:
         with hold.running():
             result = await value
@@ -60,7 +60,7 @@ async def _awaited(value: Any, hold: Held, world: Any) -> Any:
     return result
 
 
-async def _streamed(value: Any, hold: Held, world: Any) -> AsyncGenerator[Any, Any]:
+async def _async_iterate_then_settle(value: Any, hold: HeldClaim, world: Any) -> AsyncGenerator[Any, Any]:
     try:
         sent = None
         while True:
@@ -73,7 +73,7 @@ async def _streamed(value: Any, hold: Held, world: Any) -> AsyncGenerator[Any, A
         raise
 
 
-def _iterated(value: Any, hold: Held, submit: Callable[[Any], Any]) -> Generator[Any, Any, Any]:
+def _iterate_then_settle(value: Any, hold: HeldClaim, submit: Callable[[Any], Any]) -> Generator[Any, Any, Any]:
     try:
         result = yield from value
     except BaseException as e:

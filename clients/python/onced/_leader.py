@@ -9,88 +9,88 @@ from typing import Callable, Optional
 from urllib.parse import urlsplit
 
 ASK_TIMEOUT = 1.0  # seconds that an endpoint has to say whether it leads
-_FIRST_PAUSE, _LONGEST_PAUSE = 1.0, 30.0  # between searches; it doubles while they find nothing
-_SHUN = 30.0  # seconds for which an endpoint that gave no answer is not asked
-_FORWARDED = 8  # writes that pass a follower before a search
-_DETOUR = 0.005  # seconds that the leader may be further away: replays are best at the nearest node
-_SAMPLES = 5  # on a busy machine a single round trip says little
+_MIN_SEARCH_BACKOFF, _MAX_SEARCH_BACKOFF = 1.0, 30.0  # between searches; it doubles while they find nothing
+_SKIP_UNRESPONSIVE_FOR = 30.0  # seconds for which an endpoint that gave no answer is not asked
+_FORWARDED_WRITES_BEFORE_SEARCH = 8  # writes that pass a follower before a search
+_MAX_EXTRA_LATENCY = 0.005  # seconds that the leader may be further away: replays are best at the nearest node
+_PING_SAMPLES = 5  # on a busy machine a single round trip says little
 
 #: Returns whether an endpoint leads, or None if it does not answer, and the seconds that this took.
-Ask = Callable[[str], Awaitable[tuple[Optional[bool], float]]]
+PingEndpoint = Callable[[str], Awaitable[tuple[Optional[bool], float]]]
 
 
 class Leader:
     """Threads share it without a lock, which a fork could copy while it is held. A race
     costs at most a search or a hop."""
 
-    def __init__(self, given: Sequence[str]) -> None:
+    def __init__(self, configured: Sequence[str]) -> None:
         self.endpoint: str | None = None  #: where writes go first
-        self._given = given
+        self._configured = configured
         self._members: Mapping[str, str] = {}  # ids by endpoint, as the cluster lists them
-        self._names: dict[str, str] = {}  # ids by endpoint, as they answered last
-        self._varies: set[str] = set()  # endpoints that have answered as different nodes
-        self._shunned: dict[str, float] = {}  # until when
-        self._forwarded, self._search_at, self._pause = 0, 0.0, _FIRST_PAUSE
+        self._node_ids: dict[str, str] = {}  # ids by endpoint, as they answered last
+        self._multi_node_endpoints: set[str] = set()  # endpoints that have answered as different nodes
+        self._skipped_until: dict[str, float] = {}  # until when
+        self._forwarded_writes, self._search_at, self._backoff = 0, 0.0, _MIN_SEARCH_BACKOFF
 
-    def heard(self, base: str, name: str) -> None:
+    def heard(self, endpoint: str, node_id: str) -> None:
         """Notes which node has answered at an endpoint."""
-        if self._names.get(base, name) != name:
-            self._varies.add(base)
-        self._names[base] = name
+        if self._node_ids.get(endpoint, node_id) != node_id:
+            self._multi_node_endpoints.add(endpoint)
+        self._node_ids[endpoint] = node_id
 
     def listed(self, members: Mapping[str, str]) -> None:
         self._members = members
-        if self.endpoint not in members and self.endpoint not in self._given:
+        if self.endpoint not in members and self.endpoint not in self._configured:
             self.endpoint = None
 
-    def drop(self, base: str) -> None:
-        if self.endpoint == base:
+    def drop(self, endpoint: str) -> None:
+        if self.endpoint == endpoint:
             self.endpoint = None
 
-    def shun(self, base: str) -> None:
-        self._shunned[base] = monotonic() + _SHUN
+    def shun(self, endpoint: str) -> None:
+        self._skipped_until[endpoint] = monotonic() + _SKIP_UNRESPONSIVE_FOR
 
-    def candidates(self, base: str, leader: str) -> list[str]:
+    def candidates(self, endpoint: str, leader: str) -> list[str]:
         """Counts a write that the preferred endpoint has forwarded. Returns where to search,
         if that is due."""
-        self._forwarded += 1
+        self._forwarded_writes += 1
         now, members = monotonic(), self._members
-        if self._forwarded < _FORWARDED or now < self._search_at or self.endpoint or self._balancer(base):
+        if self._forwarded_writes < _FORWARDED_WRITES_BEFORE_SEARCH or now < self._search_at or self.endpoint or self._is_load_balancer(endpoint):
             return []
-        if base in members:
-            peers = [other for other, name in members.items() if name == leader]
+        if endpoint in members:
+            peers = [other for other, node_id in members.items() if node_id == leader]
         else:  # it may be a balancer, which must not be bypassed
-            peers = [other for other in self._given if other not in members]
-        found = [other for other in peers if other != base and self._usable(other)]
-        self._forwarded = 0
+            peers = [other for other in self._configured if other not in members]
+        found = [other for other in peers if other != endpoint and self._is_candidate_endpoint(other)]
+        self._forwarded_writes = 0
         if found:
-            self._search_at = now + _LONGEST_PAUSE  # not a flag, because no search survives a fork
+            self._search_at = now + _MAX_SEARCH_BACKOFF  # not a flag, because no search survives a fork
         return found
 
-    async def search(self, preferred: str, candidates: Sequence[str], ask: Ask) -> None:
-        for base in candidates:
-            if await _leads_nearby(base, preferred, ask) and self._usable(base) and not self._balancer(preferred):
-                self.endpoint, self._pause = base, _FIRST_PAUSE
+    async def search(self, preferred: str, candidates: Sequence[str], ping: PingEndpoint) -> None:
+        for endpoint in candidates:
+            if await _is_nearby_leader(endpoint, preferred, ping) and self._is_candidate_endpoint(endpoint) and not self._is_load_balancer(preferred):
+                self.endpoint, self._backoff = endpoint, _MIN_SEARCH_BACKOFF
                 break
-        self._forwarded, self._search_at = 0, monotonic() + self._pause
-        self._pause = min(2 * self._pause, _LONGEST_PAUSE)
+        self._forwarded_writes, self._search_at = 0, monotonic() + self._backoff
+        self._backoff = min(2 * self._backoff, _MAX_SEARCH_BACKOFF)
 
-    def _balancer(self, base: str) -> bool:
-        return bool(urlsplit(base).path) or base in self._varies and self._members.get(base) != self._names[base]
+    def _is_load_balancer(self, endpoint: str) -> bool:
+        return bool(urlsplit(endpoint).path) or endpoint in self._multi_node_endpoints and self._members.get(endpoint) != self._node_ids[endpoint]
 
-    def _usable(self, base: str) -> bool:
-        known = base in self._members or base in self._given
-        return known and not self._balancer(base) and self._shunned.get(base, 0.0) <= monotonic()
+    def _is_candidate_endpoint(self, endpoint: str) -> bool:
+        known = endpoint in self._members or endpoint in self._configured
+        return known and not self._is_load_balancer(endpoint) and self._skipped_until.get(endpoint, 0.0) <= monotonic()
 
 
-async def _leads_nearby(base: str, preferred: str, ask: Ask) -> bool:
-    leads, _ = await ask(base)  # this one also connects
-    near = ASK_TIMEOUT
-    for _ in range(_SAMPLES):
+async def _is_nearby_leader(endpoint: str, preferred: str, ping: PingEndpoint) -> bool:
+    leads, _ = await ping(endpoint)  # this one also connects
+    preferred_latency = ASK_TIMEOUT
+    for _ in range(_PING_SAMPLES):
         if not leads:
             break
-        near = min(near, (await ask(preferred))[1])
-        leads, far = await ask(base)
-        if leads and far <= near + _DETOUR:
+        preferred_latency = min(preferred_latency, (await ping(preferred))[1])
+        leads, leader_latency = await ping(endpoint)
+        if leads and leader_latency <= preferred_latency + _MAX_EXTRA_LATENCY:
             return True
     return False

@@ -17,13 +17,13 @@ class Lineage:
     def __init__(self, setting: str | None) -> None:
         if setting and not re.fullmatch(r"[A-Za-z0-9._-]{1,64}", setting):
             raise ValueError(f'lineage: {setting!r} is not a lineage. Use the id that onced status shows, or "any"')
-        self._checks, self._configured = setting != "any", bool(setting)
+        self._check_enabled, self._configured = setting != "any", bool(setting)
         #: The header for requests. A dict, because setdefault is atomic.
-        self.header: dict[str, str] = {HEADER: setting} if setting and self._checks else {}
+        self.header: dict[str, str] = {HEADER: setting} if setting and self._check_enabled else {}
 
     def check(self, node: str, theirs: str | None) -> None:
         """Raises WrongCluster for a response of another lineage. Nodes of 0.1.0 name none."""
-        if theirs and self._checks and (ours := self.header.setdefault(HEADER, theirs)) != theirs:
+        if theirs and self._check_enabled and (ours := self.header.setdefault(HEADER, theirs)) != theirs:
             remedy = "set lineage or ONCED_LINEAGE to the new id" if self._configured else "restart this program"
             raise WrongCluster(f"{node} belongs to another cluster: its lineage is {theirs}, and this client's is {ours}. "
                                f"Check the endpoints. If the cluster was replaced on purpose, {remedy}")

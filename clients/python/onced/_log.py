@@ -7,7 +7,7 @@ from typing import Hashable, Set
 
 log = logging.getLogger("onced")
 
-_MOST_CAUSES = 10_000
+_MAX_REMEMBERED_WARNINGS = 10_000
 _warned: Set[int] = set()
 
 
@@ -16,7 +16,7 @@ def warn_once(message: str, *args: Hashable, level: int = logging.WARNING, of: H
     given, that alone names the cause."""
     cause = hash((message, args if of is None else of))
     if cause not in _warned:
-        if len(_warned) >= _MOST_CAUSES:
+        if len(_warned) >= _MAX_REMEMBERED_WARNINGS:
             _warned.clear()
         _warned.add(cause)
         log.log(level, "onced: " + message, *args)

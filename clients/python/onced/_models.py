@@ -41,7 +41,7 @@ def content(value: Any, dumped: Any, reveal: Callable[[Any], Any], unseen: Set[F
             _unseen.note_missing(value, (root,), unseen)
             return content(getattr(value, root), dumped, reveal, unseen, field or (type(value), root))
     if isinstance(dumped, dict) and (is_model(value) or dataclasses.is_dataclass(value)):
-        return _content_of_fields(value, dumped, reveal, unseen)
+        return _normalize_dumped_fields(value, dumped, reveal, unseen)
     _unseen.note_additions(value, unseen)
     if isinstance(dumped, dict) and isinstance(value, Mapping) and len(value) == len(dumped):
         if field and any(name not in dumped if type(name) is str else is_secret(name) for name in value):
@@ -54,12 +54,12 @@ def content(value: Any, dumped: Any, reveal: Callable[[Any], Any], unseen: Set[F
         return items
     if is_model(value) or dataclasses.is_dataclass(value):
         _unseen.note_missing(value, (), unseen)
-    elif field and not _unseen.is_whole(value, dumped):
+    elif field and not _unseen.is_lossless_dump(value, dumped):
         unseen.add(field)
     return dumped
 
 
-def _content_of_fields(value: Any, dumped: Dict[str, Any], reveal: Callable[[Any], Any], unseen: Set[Field]) -> Dict[str, Any]:
+def _normalize_dumped_fields(value: Any, dumped: Dict[str, Any], reveal: Callable[[Any], Any], unseen: Set[Field]) -> Dict[str, Any]:
     kind = type(value)
     aliases = {field.serialization_alias: name for name, field in getattr(kind, "model_fields", {}).items() if name not in dumped}
     corrected, seen = {}, set()
@@ -79,21 +79,21 @@ def converter(returns: Optional[Callable[[Any], Any]]) -> Callable[[Any], Any]:
         return returns or (lambda value: value)
     model: Any = returns
 
-    def convert(value: Any) -> Any:
+    def convert_to_model(value: Any) -> Any:
         try:
             return model(value)  # a root model, or one with a constructor of its own
         except (TypeError, ValueError):
-            return value if value is None or isinstance(value, model) else _build(model, value)
+            return value if value is None or isinstance(value, model) else _build_model_from_dump(model, value)
 
-    return convert
+    return convert_to_model
 
 
-def _build(model: Any, value: Any) -> Any:
+def _build_model_from_dump(model: Any, value: Any) -> Any:
     if not hasattr(model, "model_validate"):
-        return model.parse_obj(_by_alias(model, value))
+        return model.parse_obj(_rename_fields_to_aliases(model, value))
     # Only this option knows aliases that are paths or choices.
     options = {"by_name": True} if "by_name" in signature_of(model.model_validate).parameters else {}
-    value = _by_alias(model, value)
+    value = _rename_fields_to_aliases(model, value)
     try:
         text = json.dumps(value)
     except TypeError:
@@ -101,38 +101,38 @@ def _build(model: Any, value: Any) -> Any:
     return model.model_validate_json(text, **options)  # strict models take dates as text only from JSON
 
 
-def _fields(model: Any) -> Dict[str, Tuple[str, Any]]:
+def _field_aliases_and_types(model: Any) -> Dict[str, Tuple[str, Any]]:
     """Returns the alias and the type of each field."""
     if hasattr(model, "model_fields"):
         return {name: (f.validation_alias if isinstance(f.validation_alias, str) else name, f.annotation) for name, f in model.model_fields.items()}
     return {name: (f.alias, f.outer_type_) for name, f in model.__fields__.items()}
 
 
-def _by_alias(kind: Any, value: Any) -> Any:
+def _rename_fields_to_aliases(kind: Any, value: Any) -> Any:
     """Renames the fields in the dump of a type to their aliases, and drops computed fields."""
     origin, args = get_origin(kind), get_args(kind)
     if origin is Annotated:
-        return _by_alias(args[0], value)
+        return _rename_fields_to_aliases(args[0], value)
     if origin in (Union, getattr(types, "UnionType", Union)):
         for arg in args:
-            if isinstance(value, dict) and is_model(arg) and {*_fields(arg), *_computed(arg)} == set(value):
-                return _by_alias(arg, value)
-        return next((renamed for renamed in (_by_alias(arg, value) for arg in args) if renamed != value), value)
+            if isinstance(value, dict) and is_model(arg) and {*_field_aliases_and_types(arg), *_computed_fields(arg)} == set(value):
+                return _rename_fields_to_aliases(arg, value)
+        return next((renamed for renamed in (_rename_fields_to_aliases(arg, value) for arg in args) if renamed != value), value)
     if is_model(kind):
-        fields = _fields(kind)
+        fields = _field_aliases_and_types(kind)
         if "__root__" in fields or getattr(kind, "__pydantic_root_model__", False):
-            return _by_alias(next(iter(fields.values()))[1], value)
+            return _rename_fields_to_aliases(next(iter(fields.values()))[1], value)
         if isinstance(value, dict):
-            members = ((fields.get(name, (name, Any)), v) for name, v in value.items() if name not in _computed(kind))
-            return {alias: _by_alias(inner, v) for (alias, inner), v in members}
+            members = ((fields.get(name, (name, Any)), v) for name, v in value.items() if name not in _computed_fields(kind))
+            return {alias: _rename_fields_to_aliases(inner, v) for (alias, inner), v in members}
     elif args and isinstance(value, dict):
-        return {name: _by_alias(args[-1], v) for name, v in value.items()}
+        return {name: _rename_fields_to_aliases(args[-1], v) for name, v in value.items()}
     elif args and isinstance(value, list):
         each = args if len(args) == len(value) and ... not in args else args[:1] * len(value)
-        return [_by_alias(arg, v) for arg, v in zip(each, value)]
+        return [_rename_fields_to_aliases(arg, v) for arg, v in zip(each, value)]
     return value
 
 
-def _computed(model: Any) -> Dict[str, Any]:
+def _computed_fields(model: Any) -> Dict[str, Any]:
     computed = getattr(model, "model_computed_fields", None)
     return computed if isinstance(computed, dict) else {}

@@ -8,8 +8,8 @@ from typing import Any
 
 from ._log import warn_once
 
-_MOST = 10_000  # operations that are remembered
-_MOST_EACH = 100  # functions with one operation
+_MAX_OPERATIONS = 10_000  # operations that are remembered
+_MAX_FUNCTIONS_PER_OPERATION = 100  # functions with one operation
 
 #: by namespace and operation: where each function is defined, and the text that all its keys begin with
 _functions: dict[tuple[str, str], set[tuple[str, str]]] = {}
@@ -17,21 +17,21 @@ _functions: dict[tuple[str, str], set[tuple[str, str]]] = {}
 
 def warn_of_namesake(namespace: str, operation: str, function: Any, key: Any) -> None:
     """Notes a function with a default operation. It warns if another has the same, unless their keys must differ."""
-    if len(_functions) >= _MOST:
+    if len(_functions) >= _MAX_OPERATIONS:
         _functions.clear()
     known = _functions.setdefault((namespace, operation), set())
-    place, prefix = _place_of(function), key.partition("{")[0] if isinstance(key, str) else ""
-    if (place, prefix) in known or len(known) >= _MOST_EACH:
+    location, prefix = _function_name_and_location(function), key.partition("{")[0] if isinstance(key, str) else ""
+    if (location, prefix) in known or len(known) >= _MAX_FUNCTIONS_PER_OPERATION:
         return
     for other, other_prefix in sorted(known):
-        if other != place and (prefix.startswith(other_prefix) or other_prefix.startswith(prefix)):
+        if other != location and (prefix.startswith(other_prefix) or other_prefix.startswith(prefix)):
             warn_once("%s and %s both have the operation %r. With the same key and arguments, one is skipped and gets the other's result. Give a new "
-                      "function its own key prefix. If their keys never meet, set operation= and former_operations=[%r]", other, place, operation, operation)
+                      "function its own key prefix. If their keys never meet, set operation= and former_operations=[%r]", other, location, operation, operation)
             break
-    known.add((place, prefix))
+    known.add((location, prefix))
 
 
-def _place_of(function: Any) -> str:
+def _function_name_and_location(function: Any) -> str:
     while isinstance(function, functools.partial):
         function = function.func
     owner = getattr(function, "__self__", None)

@@ -10,7 +10,7 @@ from typing import Any, Awaitable, Callable, Iterable
 from ._log import warn_once
 from ._tx_fence import inside_tx
 
-_ASKS: dict[tuple[str, str], Callable[[Any], Any]] = {  # by package and class
+_IN_TRANSACTION_CHECKS: dict[tuple[str, str], Callable[[Any], Any]] = {  # by package and class
     ("sqlalchemy", "Session"): lambda session: session.in_transaction(),
     ("sqlalchemy", "AsyncSession"): lambda session: session.in_transaction(),
     ("sqlalchemy", "Connection"): lambda conn: conn.in_transaction(),
@@ -26,44 +26,44 @@ _ASKS: dict[tuple[str, str], Callable[[Any], Any]] = {  # by package and class
 def warn_inside_transaction(operation: str) -> None:
     """Warns if the caller is inside tx, or inside a transaction of Django."""
     if inside_tx():
-        _warn(operation, "the transaction of tx", "write those rows without once, or call it outside")
-    elif "django.db" in sys.modules and _inside_atomic():
-        _warn(operation, "a transaction of Django (atomic or ATOMIC_REQUESTS)", "call it outside, and use onced.django.tx if it writes rows")
+        _warn_of_open_transaction(operation, "the transaction of tx", "write those rows without once, or call it outside")
+    elif "django.db" in sys.modules and _is_inside_django_atomic():
+        _warn_of_open_transaction(operation, "a transaction of Django (atomic or ATOMIC_REQUESTS)", "call it outside, and use onced.django.tx if it writes rows")
 
 
 def watching_connections(operation: str, arguments: Iterable[Any], work: Callable[[], Awaitable[Any]]) -> Callable[[], Awaitable[Any]]:
     """Returns work, which warns if it leaves a connection among its arguments in a transaction."""
-    connections = [(ask, argument) for argument in arguments if (ask := _ask_of(type(argument)))]  # type: ignore[arg-type]
+    connections = [(check, argument) for argument in arguments if (check := _in_transaction_check_for_type(type(argument)))]  # type: ignore[arg-type]
     if not connections:
         return work
 
-    async def watched() -> Any:
+    async def run_and_warn_if_in_transaction() -> Any:
         value = await work()
-        if any(_is_open(ask, connection) for ask, connection in connections):
-            _warn(operation, "a transaction of the connection that it was given", "use tx, or commit inside the function")
+        if any(_has_open_transaction(check, connection) for check, connection in connections):
+            _warn_of_open_transaction(operation, "a transaction of the connection that it was given", "use tx, or commit inside the function")
         return value
 
-    return watched
+    return run_and_warn_if_in_transaction
 
 
-def _warn(operation: str, where: str, remedy: str) -> None:
+def _warn_of_open_transaction(operation: str, where: str, remedy: str) -> None:
     warn_once("%r ran inside %s, so its key is committed even if its rows are rolled back: %s", operation, where, remedy)
 
 
 @functools.lru_cache(maxsize=1024)
-def _ask_of(kind: type) -> Callable[[Any], Any] | None:
+def _in_transaction_check_for_type(kind: type) -> Callable[[Any], Any] | None:
     names = ((str(base.__module__).partition(".")[0], base.__name__) for base in kind.__mro__)
-    return next((_ASKS[name] for name in names if name in _ASKS), None)
+    return next((_IN_TRANSACTION_CHECKS[name] for name in names if name in _IN_TRANSACTION_CHECKS), None)
 
 
-def _is_open(ask: Callable[[Any], Any], connection: Any) -> bool:
+def _has_open_transaction(check: Callable[[Any], Any], connection: Any) -> bool:
     try:
-        return bool(ask(connection))
+        return bool(check(connection))
     except Exception:  # it is closed. The work is done, and must be recorded
         return False
 
 
-def _inside_atomic() -> bool:
+def _is_inside_django_atomic() -> bool:
     """Looks only at the connections that this thread has. Those of a TestCase do not count."""
     handler = getattr(sys.modules["django.db"], "connections", None)
     if handler is None or "settings" not in vars(handler):  # no database has been used

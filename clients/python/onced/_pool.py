@@ -13,27 +13,27 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
-_KEPT = 64  # idle connections that any lane may use
-_HANDSHAKES = 2  # that a lane may have in progress
-_CONNECT = 4.0  # seconds that a connection has at least to be made, however little its try has left
-_LATE = 5.0  # seconds for which an overdue response is awaited
-_STALLED = 2  # overdue responses from which a lane gets only one more connection in each _PACE
-_PACE = 1.0  # seconds
+_MAX_IDLE = 64  # idle connections that any lane may use
+_MAX_HANDSHAKES = 2  # that a lane may have in progress
+_MIN_CONNECT_TIMEOUT = 4.0  # seconds that a connection has at least to be made, however little its try has left
+_DRAIN_TIMEOUT = 5.0  # seconds for which an overdue response is awaited
+_STALL_THRESHOLD = 2  # overdue responses from which a lane gets only one more connection in each _PACE
+_STALLED_CONNECT_INTERVAL = 1.0  # seconds
 
 
-class _Share:
+class _PerQueueConnections:
     """What one lane has of a pool."""
 
     def __init__(self) -> None:
         self.idle: list[Any] = []  #: connections that no other lane may take
-        self.wanting = 0  #: tries without a connection
+        self.waiters = 0  #: tries without a connection
         self.gates: list[Any] = []  #: of those that are asleep
         self.connecting = 0
         self.overdue = 0
-        self.grows_at = 0.0  #: when it may have another connection although it is stalled
+        self.next_connect_at = 0.0  #: when it may have another connection although it is stalled
         self.failure: Exception | None = None  #: of the last connection that could not be made
 
-    def wake(self) -> None:
+    def wake_waiters(self) -> None:
         while self.gates:
             self.gates.pop().open()
 
@@ -45,75 +45,75 @@ class Pool:
         self._world, self._connect = world, connect
         self._lock = threading.RLock()  # guards the shares. Idle connections are taken without it
         self._idle: list[Any] = []
-        self._shares: dict[str, _Share] = {}
+        self._queues: dict[str, _PerQueueConnections] = {}
         self._workers: list[Any] = []  # threads or tasks that connect, or await a response
         self._closed = False
 
-    def idle(self, lane: str) -> Any:
+    def idle(self, queue_name: str) -> Any:
         """Returns a connection that the lane can use at once, or None."""
-        share = self._shares.get(lane) or self._shares.setdefault(lane, _Share())
-        return _take(share.idle) or (_take(self._idle) if share.overdue < _STALLED else None)
+        queue = self._queues.get(queue_name) or self._queues.setdefault(queue_name, _PerQueueConnections())
+        return _pop_usable_connection(queue.idle) or (_pop_usable_connection(self._idle) if queue.overdue < _STALL_THRESHOLD else None)
 
-    async def wait(self, lane: str, deadline: float) -> Any:
+    async def wait(self, queue_name: str, deadline: float) -> Any:
         """Returns the next connection that is free or new, after idle had none. If one cannot be made, all
         tries that wait get its error, so that none of them stays with a node that is away."""
         if not self._world.can_queue():
             return await self._connect(deadline)
-        share = self._shares[lane]
+        queue = self._queues[queue_name]
         with self._lock:
-            share.wanting += 1
-            known_failure = share.failure
+            queue.waiters += 1
+            known_failure = queue.failure
         try:
             while True:
                 with self._lock:
-                    if stream := self.idle(lane):
+                    if stream := self.idle(queue_name):
                         return stream
-                    if share.failure and share.failure is not known_failure:
-                        raise share.failure.with_traceback(None)
+                    if queue.failure and queue.failure is not known_failure:
+                        raise queue.failure.with_traceback(None)
                     now = time.monotonic()
                     if now >= deadline:
-                        raise TimeoutError("earlier requests are still unanswered" if share.overdue else "timed out")
-                    paused = share.overdue >= _STALLED and now < share.grows_at
-                    grows = not paused and share.connecting < min(share.wanting, _HANDSHAKES)
-                    if grows:
-                        share.grows_at = now + _PACE
-                        if stream := _take(self._idle):
+                        raise TimeoutError("earlier requests are still unanswered" if queue.overdue else "timed out")
+                    paused = queue.overdue >= _STALL_THRESHOLD and now < queue.next_connect_at
+                    should_connect = not paused and queue.connecting < min(queue.waiters, _MAX_HANDSHAKES)
+                    if should_connect:
+                        queue.next_connect_at = now + _STALLED_CONNECT_INTERVAL
+                        if stream := _pop_usable_connection(self._idle):
                             return stream
-                        share.connecting += 1
+                        queue.connecting += 1
                     gate = self._world.gate()
-                    share.gates.append(gate)
-                if grows and not self._start(self._open(share, max(deadline, now + _CONNECT))):
-                    await self._open(share, deadline)
-                await gate.wait(min(deadline, share.grows_at) if paused else deadline)
+                    queue.gates.append(gate)
+                if should_connect and not self._start_background_worker(self._open_connection(queue, max(deadline, now + _MIN_CONNECT_TIMEOUT))):
+                    await self._open_connection(queue, deadline)
+                await gate.wait(min(deadline, queue.next_connect_at) if paused else deadline)
         finally:
             with self._lock:
-                share.wanting -= 1
-                if not share.wanting:
-                    share.gates.clear()
+                queue.waiters -= 1
+                if not queue.waiters:
+                    queue.gates.clear()
 
-    def put(self, lane: str, stream: Any) -> None:
+    def put(self, queue_name: str, stream: Any) -> None:
         """Takes back a connection that can carry another request."""
-        self._put(self._shares[lane], stream)
+        self._keep_idle_or_close(self._queues[queue_name], stream)
 
-    def await_response(self, lane: str, stream: Any, read: Callable[[float], Awaitable[bool]]) -> None:
+    def await_response(self, queue_name: str, stream: Any, read: Callable[[float], Awaitable[bool]]) -> None:
         """Takes back a connection whose response is overdue. read discards that, and reports
         whether the connection can be used again."""
-        share = self._shares[lane]
+        queue = self._queues[queue_name]
         with self._lock:
-            share.overdue += 1
-        if not (self._world.can_queue() and self._start(self._drain(share, stream, read))):
-            self._drained(share, stream, False)
+            queue.overdue += 1
+        if not (self._world.can_queue() and self._start_background_worker(self._drain_overdue_response(queue, stream, read))):
+            self._reuse_or_close_after_drain(queue, stream, False)
 
     def trim(self, kept: int) -> None:
-        for streams in self._idle_lists():
-            while len(streams) > kept and (stream := _take(streams)):
+        for streams in self._idle_connection_lists():
+            while len(streams) > kept and (stream := _pop_usable_connection(streams)):
                 stream.close()
             kept -= len(streams)
 
     def close(self, here: bool) -> None:
         """here: the connections belong to this process and loop. It takes no lock, which a fork may have copied."""
         self._closed = True
-        for streams in self._idle_lists():
+        for streams in self._idle_connection_lists():
             with contextlib.suppress(IndexError):
                 while stream := streams.pop():
                     stream.close() if here else stream.forget()
@@ -124,20 +124,20 @@ class Pool:
         for worker in self._workers:
             await self._world.dismiss(worker)
 
-    def _idle_lists(self) -> list[list[Any]]:
-        return [self._idle, *(share.idle for share in self._shares.copy().values())]
+    def _idle_connection_lists(self) -> list[list[Any]]:
+        return [self._idle, *(queue.idle for queue in self._queues.copy().values())]
 
-    def _put(self, share: _Share, stream: Any) -> None:
+    def _keep_idle_or_close(self, queue: _PerQueueConnections, stream: Any) -> None:
         with self._lock:
-            if self._closed and not share.wanting or len(self._idle) >= _KEPT:
+            if self._closed and not queue.waiters or len(self._idle) >= _MAX_IDLE:
                 stream.close()
-            elif share.wanting or share.overdue >= _STALLED:
-                share.idle.append(stream)
+            elif queue.waiters or queue.overdue >= _STALL_THRESHOLD:
+                queue.idle.append(stream)
             else:
                 self._idle.append(stream)
-            share.wake()
+            queue.wake_waiters()
 
-    def _start(self, work: Coroutine[Any, Any, None]) -> bool:
+    def _start_background_worker(self, work: Coroutine[Any, Any, None]) -> bool:
         try:
             worker = self._world.accompany(work)
         except RuntimeError:  # no thread can be started
@@ -146,7 +146,7 @@ class Pool:
             self._workers = [worker, *filter(self._world.runs, self._workers)]
         return True
 
-    async def _open(self, share: _Share, deadline: float) -> None:
+    async def _open_connection(self, queue: _PerQueueConnections, deadline: float) -> None:
         stream, failure = None, None
         try:
             stream = await self._connect(deadline)
@@ -154,28 +154,28 @@ class Pool:
             failure = e
         finally:
             with self._lock:
-                share.connecting -= 1
-                share.failure = failure or share.failure
+                queue.connecting -= 1
+                queue.failure = failure or queue.failure
                 if stream:
-                    self._put(share, stream)
-                share.wake()
+                    self._keep_idle_or_close(queue, stream)
+                queue.wake_waiters()
 
-    async def _drain(self, share: _Share, stream: Any, read: Callable[[float], Awaitable[bool]]) -> None:
+    async def _drain_overdue_response(self, queue: _PerQueueConnections, stream: Any, read: Callable[[float], Awaitable[bool]]) -> None:
         reusable = False
         try:
             with contextlib.suppress(Exception):  # its try has failed already
-                reusable = await read(time.monotonic() + _LATE)
+                reusable = await read(time.monotonic() + _DRAIN_TIMEOUT)
         finally:
-            self._drained(share, stream, reusable)
+            self._reuse_or_close_after_drain(queue, stream, reusable)
 
-    def _drained(self, share: _Share, stream: Any, reusable: bool) -> None:
+    def _reuse_or_close_after_drain(self, queue: _PerQueueConnections, stream: Any, reusable: bool) -> None:
         with self._lock:
-            share.overdue -= 1
-            self._put(share, stream) if reusable else stream.close()
-            share.wake()
+            queue.overdue -= 1
+            self._keep_idle_or_close(queue, stream) if reusable else stream.close()
+            queue.wake_waiters()
 
 
-def _take(streams: list[Any]) -> Any:
+def _pop_usable_connection(streams: list[Any]) -> Any:
     while streams:
         try:
             stream = streams.pop()

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 PROOF_TIMEOUT = 2.0  # seconds that an address has to respond
-_AGAIN_AFTER = 0.5  # seconds between a failed proof and the next
+_PING_RETRY_DELAY = 0.5  # seconds between a failed proof and the next
 
 
 class Proofs:
@@ -18,19 +18,19 @@ class Proofs:
 
     def __init__(self) -> None:
         self.proven: set[str] = set()
-        self._asked: dict[str, tuple[float, bool]] = {}  # when the proof ends, and whether it still runs
+        self._pings: dict[str, tuple[float, bool]] = {}  # when the proof ends, and whether it still runs
 
     def begin(self, addresses: Iterable[str], now: float) -> list[str]:
         """Returns the addresses that are to be asked now."""
-        due = [base for base in addresses if base not in self.proven and (base not in self._asked or now >= self._asked[base][0] + _AGAIN_AFTER)]
-        self._asked.update(dict.fromkeys(due, (now + PROOF_TIMEOUT, True)))
+        due = [endpoint for endpoint in addresses if endpoint not in self.proven and (endpoint not in self._pings or now >= self._pings[endpoint][0] + _PING_RETRY_DELAY)]
+        self._pings.update(dict.fromkeys(due, (now + PROOF_TIMEOUT, True)))
         return due
 
-    def ended(self, base: str, now: float) -> None:
-        if base in self.proven:
-            self._asked.pop(base, None)
+    def ended(self, endpoint: str, now: float) -> None:
+        if endpoint in self.proven:
+            self._pings.pop(endpoint, None)
         else:
-            self._asked[base] = (now, False)
+            self._pings[endpoint] = (now, False)
 
     def pending(self, now: float) -> bool:
-        return any(runs and now < ends for ends, runs in self._asked.copy().values())
+        return any(runs and now < ends for ends, runs in self._pings.copy().values())

@@ -12,12 +12,12 @@ from typing import AbstractSet, Any, Dict, Mapping, NamedTuple, Set, Tuple
 
 from . import _models, _unloaded, canonical
 from ._log import warn_once
-from ._tags import MARK, decode, entry, scalar, tag
+from ._tags import MARK, decode_type_tags, entry, scalar, tag
 from ._values import json_bytes
 from .errors import Failed, NotReplayable
 
-_LARGEST = 1 << 20  # bytes that a node accepts
-_KEPT = (dict, OrderedDict, Counter, list, tuple, deque, set, frozenset)  # containers that a replay has again
+_MAX_RESULT_BYTES = 1 << 20  # bytes that a node accepts
+_PRESERVED_CONTAINERS = (dict, OrderedDict, Counter, list, tuple, deque, set, frozenset)  # containers that a replay has again
 
 OMITTED = {"responseOmitted": True}
 
@@ -34,58 +34,58 @@ def result_of(value: Any, operation: str = "", converted: bool = False) -> Resul
     means that the caller builds its own type from what a replay has."""
     if isinstance(value, Result):
         return value
-    changed: Set[str] = set()
+    lost_types: Set[str] = set()
     try:
-        first, response = _forms(value, changed, operation)
+        returned, response = _returned_and_stored_values(value, lost_types, operation)
         data = json_bytes(response)
-        if len(data) > _LARGEST:
-            raise ValueError(f"it has more than {_LARGEST} bytes")
+        if len(data) > _MAX_RESULT_BYTES:
+            raise ValueError(f"it has more than {_MAX_RESULT_BYTES} bytes")
     except Exception as e:
         warn_once("the result of %r is not kept, and a retry gets NotReplayable: %s", operation, str(e))
         return Result(OMITTED, value)
     if b'"**********"' in data:
         warn_once("the result of %r has a masked secret, and only the mask is recorded", operation)
-    if changed and not converted:
-        warn_once("a retry of %r gets plain data in place of %s: convert it with returns=", operation, ", ".join(sorted(changed)))
-    return Result({"response": response}, decode(response) if converted else first)
+    if lost_types and not converted:
+        warn_once("a retry of %r gets plain data in place of %s: convert it with returns=", operation, ", ".join(sorted(lost_types)))
+    return Result({"response": response}, decode_type_tags(response) if converted else returned)
 
 
-def _forms(value: Any, changed: Set[str], operation: str) -> Tuple[Any, Any]:
+def _returned_and_stored_values(value: Any, lost_types: Set[str], operation: str) -> Tuple[Any, Any]:
     """Returns a value for its first caller, and for its record."""
     try:
-        return _json_copy(value), _json_copy(value)
-    except _NeedsMore:
+        return _copy_plain_json(value), _copy_plain_json(value)
+    except _NotPlainJSON:
         pass
-    _unloaded.warn_of_result(operation, _unloaded.find(value))
+    _unloaded.warn_of_unloaded_result_fields(operation, _unloaded.find(value))
     try:
-        first = canonical.plain(value)
-        json_bytes(first)
+        returned = canonical.plain(value)
+        json_bytes(returned)
     except (TypeError, ValueError):
-        first = value
-    return first, _encode(first, changed)
+        returned = value
+    return returned, _encode_with_type_tags(returned, lost_types)
 
 
-class _NeedsMore(Exception):
+class _NotPlainJSON(Exception):
     """A value must be converted or tagged."""
 
 
-def _json_copy(value: Any) -> Any:
+def _copy_plain_json(value: Any) -> Any:
     """Copies a value of exact JSON types. That is the usual result, and this is much faster."""
     kind = type(value)
     if kind is str or kind is int or kind is bool or value is None or kind is float and math.isfinite(value):
         return value
     if kind is list:
-        return [_json_copy(item) for item in value]
+        return [_copy_plain_json(item) for item in value]
     if kind is dict and MARK not in value and set(map(type, value)) <= {str}:
-        return {name: item if type(item) is str else _json_copy(item) for name, item in value.items()}
-    raise _NeedsMore
+        return {name: item if type(item) is str else _copy_plain_json(item) for name, item in value.items()}
+    raise _NotPlainJSON
 
 
-def _encode(value: Any, changed: Set[str]) -> Any:
+def _encode_with_type_tags(value: Any, lost_types: Set[str]) -> Any:
     """Returns a value as JSON with tags, and adds to changed the classes that a replay lacks."""
     if isinstance(value, enum.Enum):
-        changed.add(type(value).__name__)
-        return _encode(value.value, changed)
+        lost_types.add(type(value).__name__)
+        return _encode_with_type_tags(value.value, lost_types)
     if isinstance(value, float) and not math.isfinite(value):
         return tag("number", json.dumps(value))
     if value is None or isinstance(value, (str, int, float)):
@@ -93,13 +93,13 @@ def _encode(value: Any, changed: Set[str]) -> Any:
     tagged = scalar(value)
     if tagged:
         return tagged
-    if type(value) not in _KEPT:
-        changed.add(type(value).__name__)
+    if type(value) not in _PRESERVED_CONTAINERS:
+        lost_types.add(type(value).__name__)
     if _models.is_model(value):
         try:
-            return _encode(_models.dump(value), changed)
+            return _encode_with_type_tags(_models.dump(value), lost_types)
         except (TypeError, ValueError):  # such as bytes that are no text
-            return _encode(value.model_dump() if hasattr(value, "model_dump") else value.dict(), changed)
+            return _encode_with_type_tags(value.model_dump() if hasattr(value, "model_dump") else value.dict(), lost_types)
     if _models.is_secret(value):
         return str(value)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
@@ -108,14 +108,14 @@ def _encode(value: Any, changed: Set[str]) -> Any:
         value = vars(value)
     if isinstance(value, Mapping):
         if isinstance(value, (OrderedDict, Counter)) or not all(isinstance(name, str) for name in value):
-            return tag("map", [entry(_encode(k, changed), _encode(v, changed)) for k, v in value.items()], value)
-        members = {name: _encode(v, changed) for name, v in value.items()}
+            return tag("map", [entry(_encode_with_type_tags(k, lost_types), _encode_with_type_tags(v, lost_types)) for k, v in value.items()], value)
+        members = {name: _encode_with_type_tags(v, lost_types) for name, v in value.items()}
         return tag("object", members) if MARK in members else members
     if isinstance(value, AbstractSet):
         # Sorted, so that a repeated commit from another process is the same commit.
-        return tag("set", sorted((_encode(item, changed) for item in value), key=json_bytes), value)
+        return tag("set", sorted((_encode_with_type_tags(item, lost_types) for item in value), key=json_bytes), value)
     if isinstance(value, canonical.SEQUENCES):
-        items = [_encode(item, changed) for item in value]
+        items = [_encode_with_type_tags(item, lost_types) for item in value]
         return tag("list", items, value) if isinstance(value, (tuple, deque)) else items
     raise TypeError(f"it has a {type(value).__name__}, and JSON has no form for it")
 
@@ -124,15 +124,15 @@ def replay(record: Dict[str, Any]) -> Any:
     """Returns the result in a settled record, or raises its failure."""
     warn_of_redaction(record)
     if record["status"] == "failed":
-        failed = Failed(record.get("errorCode") or "failed", decode(record.get("response")), replayed=True)
+        failed = Failed(record.get("errorCode") or "failed", decode_type_tags(record.get("response")), replayed=True)
         failed.key = record["key"]
         raise failed
     if record.get("responseOmitted") or "response" not in record:
-        raise not_replayable(record["key"])
-    return decode(record["response"])
+        raise not_replayable_error(record["key"])
+    return decode_type_tags(record["response"])
 
 
-def not_replayable(key: str) -> NotReplayable:
+def not_replayable_error(key: str) -> NotReplayable:
     error = NotReplayable(f"{key}: it was done before, and what it gave was not kept")
     error.key = key
     return error

@@ -34,7 +34,7 @@ class Span:
     def calls(self, key: str, operation: str) -> None:
         """Notes which call this is. Keys may identify customers' orders, so only a hash is shown."""
         with _ignore_errors:
-            self._span.update_name(_name(operation))
+            self._span.update_name(_span_name_without_url_path(operation))
             self._span.set_attribute("onced.operation", operation)
             self._span.set_attribute("onced.key_hash", hashlib.sha256(str(key).encode("utf-8", "replace")).hexdigest()[:16])
 
@@ -53,7 +53,7 @@ class Span:
 
     def raised(self, error: BaseException) -> None:
         """Notes the error that ends the call, unless the outcome is known."""
-        self.outcome = self.outcome or _outcome_of(error)
+        self.outcome = self.outcome or _outcome_name_for_error(error)
 
     @contextlib.contextmanager
     def active(self) -> Iterator[None]:
@@ -98,7 +98,7 @@ def start(namespace: str, operation: str = "") -> Span | None:
     with _ignore_errors:
         provider = trace.get_tracer_provider()
         if type(provider).__module__ != trace.__name__:  # not a placeholder of the API, whose names differ between versions
-            return Span(_tracer().start_span(_name(operation), attributes={"onced.namespace": namespace, "onced.replayed": False}))
+            return Span(_tracer().start_span(_span_name_without_url_path(operation), attributes={"onced.namespace": namespace, "onced.replayed": False}))
     return None
 
 
@@ -117,14 +117,14 @@ def _tracer() -> Any:
     return trace.get_tracer("onced", __version__)
 
 
-def _name(operation: str) -> str:
+def _span_name_without_url_path(operation: str) -> str:
     """Leaves out the path of "POST /orders/7001/pay": a name stands for a class of calls, and a path may have ids."""
     if request := re.match(r"([A-Z-]+) ", operation):
         operation = request[1]
     return f"onced {operation}" if operation else "onced"
 
 
-def _outcome_of(error: BaseException) -> str:
+def _outcome_name_for_error(error: BaseException) -> str:
     for kind, outcome in (Failed, "failed"), (NotStarted, "released"), (Unrecorded, "unrecorded"):
         if isinstance(error, kind):
             return outcome

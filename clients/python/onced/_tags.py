@@ -19,7 +19,7 @@ from zoneinfo import ZoneInfo
 MARK = "$onced"
 
 #: for each type, the classes that "as" may name; "" is the usual one
-_CLASSES: Dict[str, Dict[str, Any]] = {
+_CLASSES_BY_TAG: Dict[str, Dict[str, Any]] = {
     "map": {"": dict, "OrderedDict": OrderedDict, "Counter": Counter},
     "set": {"": set, "frozenset": frozenset},
     "list": {"": list, "tuple": tuple, "deque": deque},
@@ -27,27 +27,27 @@ _CLASSES: Dict[str, Dict[str, Any]] = {
     "path": {"": Path, "PurePosixPath": PurePosixPath, "PureWindowsPath": PureWindowsPath},
     "ip": {"": ipaddress.ip_address, "network": ipaddress.ip_network, "interface": ipaddress.ip_interface},
 }
-_FROM_TEXT: Dict[str, Callable[[str], Any]] = {
+_TEXT_PARSERS: Dict[str, Callable[[str], Any]] = {
     "bigint": int, "decimal": Decimal, "fraction": Fraction, "uuid": UUID, "date": date.fromisoformat, "time": time.fromisoformat,
     "number": {text: float(text) for text in ("NaN", "Infinity", "-Infinity")}.__getitem__,
     "duration": lambda text: timedelta(microseconds=int(Fraction(text) * 10**6)),
 }
 
 
-def grouped(data: bytes) -> str:
+def encode_spaced_base64(data: bytes) -> str:
     """Encodes bytes as text that does not look like a secret, so that redaction does not
     change it."""
     text = base64.b64encode(data).decode()
     return " ".join(text[i:i + 12] for i in range(0, len(text), 12))
 
 
-def ungrouped(text: str) -> bytes:
+def decode_spaced_base64(text: str) -> bytes:
     return base64.b64decode(text.replace(" ", ""), validate=True)
 
 
 def tag(kind: str, value: Any, of: Any = None) -> Dict[str, Any]:
     """Returns a tag. It names the class of ``of`` if that is not the usual one."""
-    for name, cls in _CLASSES[kind].items() if of is not None else ():
+    for name, cls in _CLASSES_BY_TAG[kind].items() if of is not None else ():
         if isinstance(of, cls) and name and not isinstance(of, Path):
             return {MARK: kind, "value": value, "as": name}
     return {MARK: kind, "value": value}
@@ -61,7 +61,7 @@ def entry(key: Any, value: Any) -> Any:
 def scalar(value: Any) -> Optional[Dict[str, Any]]:
     """Returns the tag of a value that contains no others, or None."""
     if isinstance(value, (bytes, bytearray, memoryview)):
-        return tag("bytes", grouped(bytes(value)), value)
+        return tag("bytes", encode_spaced_base64(bytes(value)), value)
     if isinstance(value, Decimal):
         return tag("decimal", str(value))
     if isinstance(value, Fraction):
@@ -91,52 +91,52 @@ def scalar(value: Any) -> Optional[Dict[str, Any]]:
     return None
 
 
-def decode(value: Any) -> Any:
+def decode_type_tags(value: Any) -> Any:
     """Returns what recorded JSON stands for. A tag that cannot be read stays as it is."""
     if isinstance(value, list):
-        return [decode(item) for item in value]
+        return [decode_type_tags(item) for item in value]
     if not isinstance(value, dict):
         return value
     if MARK not in value:
-        return {name: decode(item) for name, item in value.items()}
+        return {name: decode_type_tags(item) for name, item in value.items()}
     try:
-        return _read(value) if value.keys() <= {MARK, "value", "as", "zone"} else value
+        return _decode_tagged_value(value) if value.keys() <= {MARK, "value", "as", "zone"} else value
     except (ValueError, TypeError, LookupError, ArithmeticError):
         return value
 
 
-def _read(tagged: Dict[str, Any]) -> Any:
+def _decode_tagged_value(tagged: Dict[str, Any]) -> Any:
     kind, value = tagged[MARK], tagged["value"]
-    classes = _CLASSES.get(kind, {})
+    classes = _CLASSES_BY_TAG.get(kind, {})
     cls: Any = classes.get(tagged.get("as", ""), classes.get(""))
     if kind == "object" and isinstance(value, dict):
-        return {name: decode(item) for name, item in value.items()}
+        return {name: decode_type_tags(item) for name, item in value.items()}
     if isinstance(value, str) and value != "[REDACTED]":
         if kind == "datetime":
-            return _moment(value, tagged.get("zone"))
+            return _parse_datetime(value, tagged.get("zone"))
         if kind == "bytes":
-            return cls(ungrouped(value))
-        return cls(value) if kind in ("path", "ip") else _FROM_TEXT[kind](value)
+            return cls(decode_spaced_base64(value))
+        return cls(value) if kind in ("path", "ip") else _TEXT_PARSERS[kind](value)
     if isinstance(value, list):
         if kind in ("complex", "range"):
             return (complex if kind == "complex" else range)(*value)
         if kind in ("map", "set", "list"):
-            read = cls(dict(map(_pair, value)) if kind == "map" else decode(value))
-            if len(read) == len(value):  # otherwise items that differed have become one
-                return read
+            container = cls(dict(map(_decode_map_entry, value)) if kind == "map" else decode_type_tags(value))
+            if len(container) == len(value):  # otherwise items that differed have become one
+                return container
     return tagged
 
 
-def _pair(written: Any) -> Any:
+def _decode_map_entry(written: Any) -> Any:
     if isinstance(written, dict):
         (name, value), = written.items()
-        return name, decode(value)
+        return name, decode_type_tags(value)
     if not isinstance(written, list):
         raise TypeError("no entry of a map")
-    return decode(written)
+    return decode_type_tags(written)
 
 
-def _moment(text: str, zone: Optional[str]) -> datetime:
+def _parse_datetime(text: str, zone: Optional[str]) -> datetime:
     # Before Python 3.11, fromisoformat takes no Z, and only 3 or 6 decimals.
     moment = datetime.fromisoformat(re.sub(r"\.\d+", lambda m: m[0].ljust(7, "0")[:7], text).replace("Z", "+00:00"))
     for fold in (0, 1) if zone else ():

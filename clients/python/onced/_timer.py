@@ -16,20 +16,20 @@ class Timer:
     wake the thread. The thread ends when it finds nothing to wait for."""
 
     def __init__(self) -> None:
-        self._home = (os.getpid(), threading.Lock)
+        self._pid_and_lock_type = (os.getpid(), threading.Lock)
         self._due: dict[Callable[[], None], float] = {}
         self._lock, self._wake = threading.RLock(), threading.Event()
         self._wakes_at, self._running = math.inf, False
 
     def usable(self) -> bool:
         """A fork loses the thread, and gevent replaces threads and locks."""
-        return self._home == (os.getpid(), threading.Lock)
+        return self._pid_and_lock_type == (os.getpid(), threading.Lock)
 
     def add(self, moment: float, action: Callable[[], None]) -> None:
         """Calls action at that moment. Raises RuntimeError if the thread cannot be started."""
         with self._lock:
             if not self._running:
-                threading.Thread(target=self._run, name="onced-timer", daemon=True).start()
+                threading.Thread(target=self._run_due_actions_loop, name="onced-timer", daemon=True).start()
                 self._running = True
             self._due[action] = moment
             if moment < self._wakes_at:
@@ -42,7 +42,7 @@ class Timer:
     def end_if_idle(self) -> None:
         self._wake.set()
 
-    def _run(self) -> None:
+    def _run_due_actions_loop(self) -> None:
         ending = False
         while True:
             with self._lock:

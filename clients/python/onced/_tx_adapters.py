@@ -12,62 +12,62 @@ from typing import Any, AsyncIterator, Callable, Optional
 from ._tx import Database
 from ._tx_fence import Fence
 
-_ACCEPTED = {
+_SUPPORTED_CONNECTIONS_TEXT = {
     True: "a Connection of psycopg 3 or a Session of SQLAlchemy",
     False: "an AsyncConnection of psycopg 3, a Connection of asyncpg or an AsyncSession of SQLAlchemy",
 }
 _PARAMETER = re.compile(r"\$(\d)")
-_SCOPED = ("scoped_session", "async_scoped_session")
-_SECOND_BIND = "the function of tx used a second bind of its session, which is outside the transaction of the marker"
+_SCOPED_SESSION_CLASSES = ("scoped_session", "async_scoped_session")
+_SECOND_BIND_MESSAGE = "the function of tx used a second bind of its session, which is outside the transaction of the marker"
 _INERROR = 3  # libpq's status of an aborted transaction
 
 
 def chooser(conn: Any, blocking: bool) -> Callable[..., Database]:
     """Returns a function that adapts conn for a call with these arguments. It refuses at once what
     no call could use."""
-    if _is_a(conn, "sqlalchemy", *_SCOPED):
-        return lambda *_, **__: _adapt(conn(), blocking)
-    if callable(conn) and not hasattr(conn, "cursor") and not _is_a(conn, "sqlalchemy"):
-        return lambda *args, **kwargs: _adapt(conn(*args, **kwargs), blocking)
-    _adapt(conn, blocking)
-    return lambda *_, **__: _adapt(conn, blocking)
+    if _is_instance_by_class_name(conn, "sqlalchemy", *_SCOPED_SESSION_CLASSES):
+        return lambda *_, **__: _adapter_for_connection(conn(), blocking)
+    if callable(conn) and not hasattr(conn, "cursor") and not _is_instance_by_class_name(conn, "sqlalchemy"):
+        return lambda *args, **kwargs: _adapter_for_connection(conn(*args, **kwargs), blocking)
+    _adapter_for_connection(conn, blocking)
+    return lambda *_, **__: _adapter_for_connection(conn, blocking)
 
 
-def _adapt(conn: Any, blocking: bool) -> Database:
+def _adapter_for_connection(conn: Any, blocking: bool) -> Database:
     if isinstance(conn, Database):
         return conn
-    if _is_a(conn, "sqlalchemy", *_SCOPED):
-        return _adapt(conn(), blocking)
+    if _is_instance_by_class_name(conn, "sqlalchemy", *_SCOPED_SESSION_CLASSES):
+        return _adapter_for_connection(conn(), blocking)
     if hasattr(conn, "transaction") and hasattr(conn, "pgconn") and inspect.iscoroutinefunction(conn.commit) != blocking:
-        return Psycopg(conn, blocking)
-    if not blocking and _is_a(conn, "asyncpg", "Connection", "PoolConnectionProxy"):
-        return Asyncpg(conn)
-    if _is_a(conn, "sqlalchemy", "Session" if blocking else "AsyncSession"):
-        return SQLAlchemy(conn, blocking)
-    raise TypeError(f"tx of {'Onced' if blocking else 'AsyncOnced'} needs {_ACCEPTED[blocking]}, or a function of the arguments that returns one, "
+        return PsycopgAdapter(conn, blocking)
+    if not blocking and _is_instance_by_class_name(conn, "asyncpg", "Connection", "PoolConnectionProxy"):
+        return AsyncpgAdapter(conn)
+    if _is_instance_by_class_name(conn, "sqlalchemy", "Session" if blocking else "AsyncSession"):
+        return SQLAlchemyAdapter(conn, blocking)
+    raise TypeError(f"tx of {'Onced' if blocking else 'AsyncOnced'} needs {_SUPPORTED_CONNECTIONS_TEXT[blocking]}, or a function of the arguments that returns one, "
                     f"and got {type(conn)}. For Django, use onced.django.tx")
 
 
 def is_connection(argument: Any, db: Database) -> bool:
     """Reports whether an argument is the connection, and so no part of the request."""
-    return argument is db.connection or _is_a(argument, "sqlalchemy", *_SCOPED)
+    return argument is db.connection or _is_instance_by_class_name(argument, "sqlalchemy", *_SCOPED_SESSION_CLASSES)
 
 
-def _is_a(value: Any, package: str, *names: str) -> bool:
+def _is_instance_by_class_name(value: Any, package: str, *names: str) -> bool:
     return any(kind.__module__.partition(".")[0] == package and (not names or kind.__name__ in names) for kind in type(value).__mro__)
 
 
-def with_percent(statement: str) -> str:
+def to_psycopg_placeholders(statement: str) -> str:
     """Returns a statement in the parameter style of psycopg."""
     return _PARAMETER.sub("%s", statement)
 
 
-def first_text(row: Any) -> Optional[str]:
+def first_column_as_text(row: Any) -> Optional[str]:
     value = row[0] if row else None
     return value.decode() if isinstance(value, bytes) else value  # bytes in a SQL_ASCII database
 
 
-class _Fenced:
+class _StatementInterceptor:
     """Takes the place of the method through which an object sends every statement."""
 
     def __init__(self, owner: Any, name: str) -> None:
@@ -84,7 +84,7 @@ class _Fenced:
         return self._method(self.owner(), *args, **kwargs)
 
 
-class _Wait(_Fenced):
+class _PsycopgWaitInterceptor(_StatementInterceptor):
     """Connection.wait of psycopg."""
 
     aborted = False  # the last statement was sent in an aborted transaction
@@ -96,13 +96,13 @@ class _Wait(_Fenced):
         return self._method(connection, *args, **kwargs)
 
 
-class Psycopg(Database):
+class PsycopgAdapter(Database):
     """A Connection or an AsyncConnection of psycopg 3."""
 
     name = "psycopg"
 
     def __init__(self, connection: Any, blocking: bool) -> None:
-        self._wait, self._blocking = _Wait.install(connection.connection, "wait"), blocking
+        self._wait, self._blocking = _PsycopgWaitInterceptor.install(connection.connection, "wait"), blocking
         super().__init__(connection, self._wait.fence)
 
     def in_transaction(self) -> bool:
@@ -130,11 +130,11 @@ class Psycopg(Database):
         cursor = self.connection.cursor(row_factory=lambda _: tuple)
         if self._blocking:
             with cursor:
-                cursor.execute(with_percent(statement), values)
-                return first_text(cursor.description and cursor.fetchone())
+                cursor.execute(to_psycopg_placeholders(statement), values)
+                return first_column_as_text(cursor.description and cursor.fetchone())
         async with cursor:
-            await cursor.execute(with_percent(statement), values)
-            return first_text(cursor.description and await cursor.fetchone())
+            await cursor.execute(to_psycopg_placeholders(statement), values)
+            return first_column_as_text(cursor.description and await cursor.fetchone())
 
     def driver(self) -> Any:
         return self.connection
@@ -147,21 +147,21 @@ class Psycopg(Database):
             await self.connection.close()
 
 
-class _Protocol:
+class _AsyncpgProtocolInterceptor:
     """Takes the place of the object through which asyncpg sends every statement."""
 
-    _SENDING = frozenset(("query", "prepare", "bind", "execute", "bind_execute", "bind_execute_many", "copy_in", "copy_out"))
+    _SENDING_METHODS = frozenset(("query", "prepare", "bind", "execute", "bind_execute", "bind_execute_many", "copy_in", "copy_out"))
 
     def __init__(self, protocol: Any) -> None:
         self.fence, self._protocol = Fence(), protocol
 
     def __getattr__(self, name: str) -> Any:
-        if name in self._SENDING:
+        if name in self._SENDING_METHODS:
             self.fence.admit()
         return getattr(self._protocol, name)
 
 
-class Asyncpg(Database):
+class AsyncpgAdapter(Database):
     """A Connection of asyncpg, also one from a pool."""
 
     name = "asyncpg"
@@ -170,8 +170,8 @@ class Asyncpg(Database):
         self._raw = getattr(connection, "_con", connection)
         if self._raw is None or self._raw.is_closed():
             raise ConnectionError("tx cannot use this connection of asyncpg: it is closed, or back in its pool; nothing was run")
-        if not isinstance(self._raw._protocol, _Protocol):
-            self._raw._protocol = _Protocol(self._raw._protocol)
+        if not isinstance(self._raw._protocol, _AsyncpgProtocolInterceptor):
+            self._raw._protocol = _AsyncpgProtocolInterceptor(self._raw._protocol)
         super().__init__(connection, self._raw._protocol.fence)
 
     def in_transaction(self) -> bool:
@@ -194,7 +194,7 @@ class Asyncpg(Database):
             self._raw._top_xact = None
 
     async def query(self, statement: str, *values: str) -> Optional[str]:
-        return first_text(await self._raw.fetchrow(statement, *values))
+        return first_column_as_text(await self._raw.fetchrow(statement, *values))
 
     def driver(self) -> Any:
         return self._raw
@@ -203,23 +203,23 @@ class Asyncpg(Database):
         self._raw.terminate()
 
 
-class SQLAlchemy(Database):
+class SQLAlchemyAdapter(Database):
     """A Session or an AsyncSession of SQLAlchemy 2."""
 
     name = "SQLAlchemy"
 
     def __init__(self, session: Any, blocking: bool) -> None:
         self._session, self._blocking = session if blocking else session.sync_session, blocking
-        why = self._unusable()
+        why = self._why_session_is_unusable()
         if why:
             raise TypeError(f"tx cannot use this Session of SQLAlchemy: {why}")
-        super().__init__(session, _Fenced.install(self._session, "_autobegin_t").fence)
-        self._root: Any = None  # the session's transaction
-        self._wire: Any = None  # and its connection
-        self._committing = self._spread = False
-        self._worked = False  # the function has returned in this transaction
+        super().__init__(session, _StatementInterceptor.install(self._session, "_autobegin_t").fence)
+        self._root_transaction: Any = None  # the session's transaction
+        self._tx_connection: Any = None  # and its connection
+        self._committing = self._used_second_bind = False
+        self._function_returned = False  # the function has returned in this transaction
 
-    def _unusable(self) -> str:
+    def _why_session_is_unusable(self) -> str:
         if not hasattr(self._session, "_autobegin_t"):
             return "it needs version 2"
         try:
@@ -236,46 +236,46 @@ class SQLAlchemy(Database):
         bind = self._session.get_bind()
         return bool(self._session.in_transaction() or hasattr(bind, "in_transaction") and bind.in_transaction())
 
-    async def _call(self, function: Callable[[], Any]) -> Any:
+    async def _run_sync(self, function: Callable[[], Any]) -> Any:
         return function() if self._blocking else await self.connection.run_sync(lambda _: function())
 
     @contextlib.asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
         stack = contextlib.ExitStack()
         try:
-            await self._call(lambda: self._begin(stack))
+            await self._run_sync(lambda: self._begin_transaction(stack))
             yield
-            await self._call(self._commit)
+            await self._run_sync(self._commit)
         except BaseException:
             try:
-                await self._call(self._session.rollback)
+                await self._run_sync(self._session.rollback)
             except Exception:
                 await self.close()
             raise
         finally:
-            await self._call(stack.close)
+            await self._run_sync(stack.close)
 
-    def _begin(self, stack: contextlib.ExitStack) -> None:
+    def _begin_transaction(self, stack: contextlib.ExitStack) -> None:
         from sqlalchemy import event
 
-        self._committing = self._worked = False
+        self._committing = self._function_returned = False
         # Inside this block, a session that was rolled back refuses to begin again.
-        self._root = stack.enter_context(self._session.begin())
+        self._root_transaction = stack.enter_context(self._session.begin())
         # After a query of an after_begin listener it is too late for SET TRANSACTION. A bound
         # Connection would keep the option for good.
-        early = self.isolation and not hasattr(self._session.get_bind(), "in_transaction")
-        self._wire = self._session.connection(execution_options={"isolation_level": str(self.isolation).upper()} if early else None)
+        set_isolation = self.isolation and not hasattr(self._session.get_bind(), "in_transaction")
+        self._tx_connection = self._session.connection(execution_options={"isolation_level": str(self.isolation).upper()} if set_isolation else None)
         for target, name, listener in (
-            (self._session, "before_commit", self._before_commit),
-            (self._session, "after_begin", self._after_begin),
-            (self._wire, "before_cursor_execute", lambda *_: self.fence.admit()),
+            (self._session, "before_commit", self._check_before_commit),
+            (self._session, "after_begin", self._refuse_second_connection),
+            (self._tx_connection, "before_cursor_execute", lambda *_: self.fence.admit()),
         ):
             event.listen(target, name, listener)
             stack.callback(event.remove, target, name, listener)
-        self._session.connection = functools.partial(self._connection, self._session.connection)
+        self._session.connection = functools.partial(self._get_connection_with_options, self._session.connection)
         stack.callback(delattr, self._session, "connection")
 
-    def _connection(self, get: Callable[..., Any], bind_arguments: Any = None, execution_options: Any = None, **more: Any) -> Any:
+    def _get_connection_with_options(self, get: Callable[..., Any], bind_arguments: Any = None, execution_options: Any = None, **more: Any) -> Any:
         """Takes the place of Session.connection, which ignores its options once the marker has taken the connection."""
         connection = get(bind_arguments, **more)
         options = dict(execution_options or {})
@@ -284,45 +284,45 @@ class SQLAlchemy(Database):
             raise RuntimeError(f"the transaction has begun, so its level cannot become {level}: pass isolation to tx")
         return connection.execution_options(**options) if options else connection
 
-    def _before_commit(self, session: Any) -> None:
+    def _check_before_commit(self, session: Any) -> None:
         if self._committing:
             self._execute("SELECT 1")  # SQLAlchemy would not notice that COMMIT rolls back after an error in another listener
         elif not session.in_nested_transaction():
             raise RuntimeError("the function of tx must not commit its session: use flush() or begin_nested()")
 
-    def _after_begin(self, _session: Any, _transaction: Any, connection: Any) -> None:
-        if connection is not self._wire:
-            self._spread = True
-            raise RuntimeError(_SECOND_BIND)
+    def _refuse_second_connection(self, _session: Any, _transaction: Any, connection: Any) -> None:
+        if connection is not self._tx_connection:
+            self._used_second_bind = True
+            raise RuntimeError(_SECOND_BIND_MESSAGE)
 
     def _commit(self) -> None:
-        if not self._worked:
+        if not self._function_returned:
             # Only the marker: the session's listeners would take this for a commit of the function's work.
-            self._wire.commit()
-            self._root.close()
+            self._tx_connection.commit()
+            self._root_transaction.close()
             return
-        if self._spread:
-            raise RuntimeError(_SECOND_BIND)
+        if self._used_second_bind:
+            raise RuntimeError(_SECOND_BIND_MESSAGE)
         self._committing = True
-        self._root.commit()
+        self._root_transaction.commit()
 
     def _execute(self, statement: str, *values: str) -> Optional[str]:
         from sqlalchemy import text
 
-        if not self._root.is_active:
+        if not self._root_transaction.is_active:
             raise RuntimeError("the session was rolled back, by the function or after an error in a flush")
-        result = self._wire.execute(text(_PARAMETER.sub(r":p\1", statement)), {f"p{n}": value for n, value in enumerate(values, 1)})
-        return first_text(result.returns_rows and result.first())
+        result = self._tx_connection.execute(text(_PARAMETER.sub(r":p\1", statement)), {f"p{n}": value for n, value in enumerate(values, 1)})
+        return first_column_as_text(result.returns_rows and result.first())
 
     async def query(self, statement: str, *values: str) -> Optional[str]:
-        return await self._call(lambda: self._execute(statement, *values))  # type: ignore[no-any-return]
+        return await self._run_sync(lambda: self._execute(statement, *values))  # type: ignore[no-any-return]
 
     async def flush(self) -> None:
-        await self._call(self._session.flush)
-        self._worked = True
+        await self._run_sync(self._session.flush)
+        self._function_returned = True
 
     def driver(self) -> Any:
-        return self._wire.connection.driver_connection
+        return self._tx_connection.connection.driver_connection
 
     async def close(self) -> None:
-        await self._call(self._session.invalidate)
+        await self._run_sync(self._session.invalidate)

@@ -11,19 +11,19 @@ from django.db import connections, transaction
 
 from ._current import Attempt, _attempt, attempt
 from ._tx import Database
-from ._tx_adapters import first_text, with_percent
+from ._tx_adapters import first_column_as_text, to_psycopg_placeholders
 
-_NOT_WORDS = re.compile(r"""--[^\n]*|/\*.*?\*/|'[^']*'|"[^"]*"|`[^`]*`|%\(\w+\)s|\bfor\s+(?:no\s+key\s+)?update\b""", re.S)
-_READS = frozenset(("select", "with", "values", "table", "show", "explain", "describe", "declare", "fetch", "close",
+_IGNORED_SQL_PARTS = re.compile(r"""--[^\n]*|/\*.*?\*/|'[^']*'|"[^"]*"|`[^`]*`|%\(\w+\)s|\bfor\s+(?:no\s+key\s+)?update\b""", re.S)
+_READ_KEYWORDS = frozenset(("select", "with", "values", "table", "show", "explain", "describe", "declare", "fetch", "close",
                     "set", "reset", "pragma", "begin", "start", "savepoint", "release", "rollback", "commit"))
-_WRITES = frozenset(("into", "update", "delete"))
+_WRITE_KEYWORDS = frozenset(("into", "update", "delete"))
 
 
-def may_write(sql: str) -> bool:
+def sql_may_write(sql: str) -> bool:
     """Judges statements by their keywords, so it does not see a function that writes."""
-    for statement in _NOT_WORDS.sub(" ", sql.lower()).split(";"):
+    for statement in _IGNORED_SQL_PARTS.sub(" ", sql.lower()).split(";"):
         words = re.findall(r"\w+", statement)
-        if words and (words[0] not in _READS or not _WRITES.isdisjoint(words)):
+        if words and (words[0] not in _READ_KEYWORDS or not _WRITE_KEYWORDS.isdisjoint(words)):
             return True
     return False
 
@@ -51,14 +51,14 @@ class Django(Database):
         with transaction.atomic(self.connection.alias, durable=True), contextlib.ExitStack() as wrappers:
             for other in connections.all():
                 if other is not self.connection:
-                    other.execute_wrappers.insert(0, self._refuse_writes)
-                    wrappers.callback(other.execute_wrappers.remove, self._refuse_writes)
+                    other.execute_wrappers.insert(0, self._refuse_writes_to_other_database)
+                    wrappers.callback(other.execute_wrappers.remove, self._refuse_writes_to_other_database)
             yield
 
-    def _refuse_writes(self, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
+    def _refuse_writes_to_other_database(self, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
         """Wraps the statements for another alias. Those of a nested call pass, because its own key guards them."""
         other = context["connection"]
-        if _attempt.get(self._attempt) is self._attempt and may_write(_text(sql, other)):
+        if _attempt.get(self._attempt) is self._attempt and sql_may_write(_sql_to_string(sql, other)):
             self._refusal = RuntimeError(
                 f"the function of tx wrote to the database {other.alias!r}, which is outside its transaction on {self.connection.alias!r}, "
                 "so a retry would write again: check the routers, pass using to tx, or write in transaction.on_commit")
@@ -71,8 +71,8 @@ class Django(Database):
 
     async def query(self, statement: str, *values: str) -> str | None:
         with self.connection.cursor() as cursor:
-            cursor.execute(with_percent(statement), values)
-            return first_text(cursor.description and cursor.fetchone())
+            cursor.execute(to_psycopg_placeholders(statement), values)
+            return first_column_as_text(cursor.description and cursor.fetchone())
 
     def driver(self) -> Any:
         return self.connection.connection
@@ -81,7 +81,7 @@ class Django(Database):
         self.connection.close()
 
 
-def _text(sql: Any, connection: Any) -> str:
+def _sql_to_string(sql: Any, connection: Any) -> str:
     if hasattr(sql, "as_string"):  # composed with psycopg.sql
         sql = sql.as_string(connection.connection)
     return sql.decode(errors="replace") if isinstance(sql, bytes) else str(sql)

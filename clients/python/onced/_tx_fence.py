@@ -14,7 +14,7 @@ import time
 from contextvars import ContextVar
 from typing import Any, Iterator, Optional, Set, Tuple
 
-_PATIENCE = 2.0  # seconds that tx waits for the function's tasks
+_DRAIN_TIMEOUT = 2.0  # seconds that tx waits for the function's tasks
 
 _runs: ContextVar[Tuple["Run", ...]] = ContextVar("onced_tx_runs", default=())
 
@@ -29,7 +29,7 @@ class Fence:
         """Raises if the calling code belongs to a function that has ended."""
         run = next((run for run in _runs.get() if run.fence is self and not run.committed), None)
         if run is not None:
-            task = _task()
+            task = _current_task_or_none()
             if task is not None and task is not run.task:
                 run.tasks.add(task)
         else:
@@ -45,7 +45,7 @@ class Run:
     """One call of a function."""
 
     def __init__(self, fence: Fence) -> None:
-        self.fence, self.task, self.thread = fence, _task(), threading.current_thread()
+        self.fence, self.task, self.thread = fence, _current_task_or_none(), threading.current_thread()
         self.open = self.committed = False
         self.tasks: Set[asyncio.Task[Any]] = set()  # of the function, that have used the connection
         self.threads: Set[threading.Thread] = set()  # that have used it, and inherit no context
@@ -53,17 +53,17 @@ class Run:
     @contextlib.contextmanager
     def inside(self) -> Iterator[None]:
         """Marks the code inside, and the tasks that it starts, as the function's."""
-        mark = _runs.set((self, *_runs.get()))
+        reset_token = _runs.set((self, *_runs.get()))
         self.open = True
         try:
             yield
         finally:
             self.open = False
-            _runs.reset(mark)
+            _runs.reset(reset_token)
 
     async def drain(self) -> None:
         """Waits a little for the tasks that use the connection, so that none is in a query."""
-        deadline = time.monotonic() + _PATIENCE
+        deadline = time.monotonic() + _DRAIN_TIMEOUT
         while time.monotonic() < deadline:
             await asyncio.sleep(0)  # a task may not have started yet
             busy = [task for task in self.tasks if not task.done()]
@@ -73,7 +73,7 @@ class Run:
 
 
 @contextlib.contextmanager
-def using(fence: Fence) -> Iterator[Run]:
+def reserve_connection_for_tx(fence: Fence) -> Iterator[Run]:
     """Reserves the connection for one tx."""
     fence.admit()
     fence.run = Run(fence)
@@ -88,7 +88,7 @@ def inside_tx() -> bool:
     return any(run.open for run in _runs.get())
 
 
-def _task() -> Optional[asyncio.Task[Any]]:
+def _current_task_or_none() -> Optional[asyncio.Task[Any]]:
     try:
         return asyncio.current_task()
     except RuntimeError:

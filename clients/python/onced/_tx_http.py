@@ -14,12 +14,12 @@ _HTTP_ERRORS = (
 )
 
 
-def keeping_status(error: NotStarted) -> BaseException:
+def preserve_framework_http_error(error: NotStarted) -> BaseException:
     """Returns error, or if its cause is a framework's exception, a copy of that which is also a NotStarted."""
     cause = error.__cause__
     if cause is None or not any(isinstance(cause, getattr(sys.modules.get(module), name, ())) for module, name in _HTTP_ERRORS):
         return error
-    kind = type(cause) if isinstance(cause, NotStarted) else _also_not_started(type(cause))  # type: ignore[arg-type]
+    kind = type(cause) if isinstance(cause, NotStarted) else _subclass_with_not_started(type(cause))  # type: ignore[arg-type]
     both = kind.__new__(kind)
     both.args = cause.args
     vars(both).update({**vars(error), **vars(cause)})
@@ -27,6 +27,6 @@ def keeping_status(error: NotStarted) -> BaseException:
 
 
 @functools.lru_cache(maxsize=256)
-def _also_not_started(kind: type[BaseException]) -> type[BaseException]:
+def _subclass_with_not_started(kind: type[BaseException]) -> type[BaseException]:
     """The framework's class comes first, because Werkzeug has the status in ``code``."""
     return type(kind.__name__, (kind, NotStarted), {"__module__": kind.__module__})

@@ -17,16 +17,16 @@ _SCALARS = frozenset((str, int, bool, float, type(None)))
 _REMEDY = "A row of SQLModel lacks its fields after commit(): call session.refresh(row) first, or use expire_on_commit=False"
 
 
-class Unloaded(NamedTuple):
+class UnloadedField(NamedTuple):
     """A declared field without a value."""
 
     kind: type
     name: str
 
 
-def find(value: Any) -> set[Unloaded]:
+def find(value: Any) -> set[UnloadedField]:
     """Returns what the models in a value lack, at any depth."""
-    found: set[Unloaded] = set()
+    found: set[UnloadedField] = set()
     visited: dict[int, Any] = {}  # it holds the values, so that no id is used again
     waiting = [value]
     while waiting:
@@ -34,16 +34,16 @@ def find(value: Any) -> set[Unloaded]:
         if type(item) in _SCALARS or id(item) in visited:
             continue
         visited[id(item)] = item
-        waiting.extend(_parts(item, found))
+        waiting.extend(_collect_unloaded_and_list_children(item, found))
     return found
 
 
-def _parts(value: Any, found: set[Unloaded]) -> Iterable[Any]:
+def _collect_unloaded_and_list_children(value: Any, found: set[UnloadedField]) -> Iterable[Any]:
     kind = type(value)
     declared = getattr(kind, "model_fields", None) if hasattr(kind, "model_dump_json") else getattr(kind, "__fields__", None)
     if isinstance(declared, dict) and hasattr(value, "__dict__"):
         present = vars(value)
-        found.update(Unloaded(kind, name) for name in declared if name not in present)
+        found.update(UnloadedField(kind, name) for name in declared if name not in present)
         extra = getattr(value, "__pydantic_extra__", None) or {}
         return [*(item for name, item in present.items() if name in declared), *extra.values()]
     if isinstance(value, Mapping):
@@ -57,18 +57,18 @@ def _parts(value: Any, found: set[Unloaded]) -> Iterable[Any]:
     return ()
 
 
-def warn_of_request(operation: str, fields: Iterable[Unloaded], accepted: Collection[str]) -> None:
+def warn_of_unloaded_request_fields(operation: str, fields: Iterable[UnloadedField], accepted: Collection[str]) -> None:
     lacking = [field for field in fields if field.name not in accepted]
     if lacking:
         warn_once("%r does not compare %s, which the model in its request lacks. A call that differs only there is skipped, and gets the first "
                   "one's result. %s; retries of earlier calls then get a Conflict. If the fields do not matter, name them in unseen_fields",
-                  operation, _listed(lacking), _REMEDY)
+                  operation, _format_field_names(lacking), _REMEDY)
 
 
-def warn_of_result(operation: str, fields: Collection[Unloaded]) -> None:
+def warn_of_unloaded_result_fields(operation: str, fields: Collection[UnloadedField]) -> None:
     if fields:
-        warn_once("the result of %r is recorded without %s, which its model lacks. %s", operation, _listed(fields), _REMEDY)
+        warn_once("the result of %r is recorded without %s, which its model lacks. %s", operation, _format_field_names(fields), _REMEDY)
 
 
-def _listed(fields: Iterable[Unloaded]) -> str:
+def _format_field_names(fields: Iterable[UnloadedField]) -> str:
     return ", ".join(sorted(f"{field.kind.__name__}.{field.name}" for field in fields))

@@ -17,17 +17,17 @@ from decimal import Decimal
 from typing import Any
 
 from ._log import warn_once
-from ._unloaded import Unloaded, warn_of_request
+from ._unloaded import UnloadedField, warn_of_unloaded_request_fields
 
 Field = tuple[type, str]  #: a class, and the name of one of its attributes
 
-_BUILT_IN = (str, bytes, int, float, Decimal, dict, list, tuple, set, frozenset)
-_DATA = (*_BUILT_IN, uuid.UUID, enum.Enum, date, time, timedelta)
+_BUILT_IN_TYPES = (str, bytes, int, float, Decimal, dict, list, tuple, set, frozenset)
+_DATA_TYPES = (*_BUILT_IN_TYPES, uuid.UUID, enum.Enum, date, time, timedelta)
 
 
 def warn(operation: str, unseen: set[Field], accepted: Collection[str]) -> None:
-    unloaded = {field for field in unseen if isinstance(field, Unloaded)}
-    warn_of_request(operation, unloaded, accepted)
+    unloaded = {field for field in unseen if isinstance(field, UnloadedField)}
+    warn_of_unloaded_request_fields(operation, unloaded, accepted)
     for kind, name in unseen - unloaded:
         if name not in accepted:
             warn_once("%r does not compare all of %s.%s, which is excluded, masked, private or added by a subclass. A call that differs only "
@@ -38,42 +38,42 @@ def warn(operation: str, unseen: set[Field], accepted: Collection[str]) -> None:
 def note_missing(value: Any, seen: Collection[str], unseen: set[Field]) -> None:
     """Notes the attributes of a dataclass or model that are not among those seen."""
     kind: type = type(value)
-    for name, item in _attributes(value):
-        if name in seen or item is None or name.startswith("__") or _is_cached(kind, name):
+    for name, item in _instance_attributes(value):
+        if name in seen or item is None or name.startswith("__") or _is_cached_property(kind, name):
             continue
-        if not name.startswith("_") or _is_data(item):  # a private lock or connection is no part of a request
+        if not name.startswith("_") or _is_data_value(item):  # a private lock or connection is no part of a request
             unseen.add((kind, name))
 
 
 def note_additions(value: Any, unseen: set[Field]) -> None:
     """Notes the public data that a subclass adds to a built-in type, such as a currency to a Decimal."""
-    if type(value) in _BUILT_IN or not isinstance(value, _BUILT_IN):
+    if type(value) in _BUILT_IN_TYPES or not isinstance(value, _BUILT_IN_TYPES):
         return
     kind: type = type(value)
     if isinstance(value, enum.Enum) or kind.__module__.startswith("pydantic"):  # their attributes follow from their value
         return
-    for name, item in _attributes(value):
+    for name, item in _instance_attributes(value):
         is_entry = isinstance(value, dict) and name in value
-        if not (name.startswith("_") or is_entry or _is_cached(kind, name)) and _is_data(item):
+        if not (name.startswith("_") or is_entry or _is_cached_property(kind, name)) and _is_data_value(item):
             unseen.add((kind, name))
 
 
-def is_whole(value: Any, dumped: Any) -> bool:
+def is_lossless_dump(value: Any, dumped: Any) -> bool:
     """Reports whether what a model has written for a value is a form that loses nothing of it."""
     if type(value) in (Decimal, uuid.UUID) and str(value) == dumped:  # the usual case, which is much faster
         return True
     if isinstance(value, enum.Enum):
-        return bool(dumped == value.name) or is_whole(value.value, dumped)
+        return bool(dumped == value.name) or is_lossless_dump(value.value, dumped)
     with contextlib.suppress(Exception):  # the value has no such form
-        return any(form == dumped for form in _forms(value))
+        return any(form == dumped for form in _lossless_json_encodings(value))
     return False
 
 
-def _forms(value: Any) -> Iterator[Any]:
+def _lossless_json_encodings(value: Any) -> Iterator[Any]:
     if isinstance(value, (datetime, date, time)):
         yield value.isoformat().replace("+00:00", "Z")
         yield value.isoformat()
-    if not _has_fields(value):  # their text may leave fields out
+    if not _is_dataclass_or_model(value):  # their text may leave fields out
         yield str(value)
     if isinstance(value, (int, float)):
         yield value
@@ -93,14 +93,14 @@ def _forms(value: Any) -> Iterator[Any]:
         yield base64.urlsafe_b64encode(data).decode()
         yield data.hex()
         yield data.decode()
-    if not isinstance(value, (float, Iterator)) and not _has_fields(value):
+    if not isinstance(value, (float, Iterator)) and not _is_dataclass_or_model(value):
         yield sys.modules["pydantic_core"].to_jsonable_python(value)
 
 
-def _attributes(value: Any) -> Iterator[tuple[str, Any]]:
+def _instance_attributes(value: Any) -> Iterator[tuple[str, Any]]:
     yield from getattr(value, "__dict__", {}).items()
     kind: type = type(value)
-    for name in _slots(kind):
+    for name in _slot_names(kind):
         item = getattr(value, name, None)
         if name in ("__pydantic_private__", "__pydantic_extra__"):
             yield from (item or {}).items()
@@ -109,19 +109,19 @@ def _attributes(value: Any) -> Iterator[tuple[str, Any]]:
 
 
 @functools.lru_cache(maxsize=1024)
-def _slots(kind: type) -> list[str]:
+def _slot_names(kind: type) -> list[str]:
     members = (member for base in kind.__mro__ if "__slots__" in vars(base) for member in vars(base).items())
     return [name for name, member in members if isinstance(member, types.MemberDescriptorType) and name != "__pydantic_fields_set__"]
 
 
-def _is_cached(kind: type, name: str) -> bool:
+def _is_cached_property(kind: type, name: str) -> bool:
     """Reports whether an attribute is computed from the others."""
     return "cached" in type(getattr(kind, name, None)).__name__.lower()
 
 
-def _has_fields(value: Any) -> bool:
+def _is_dataclass_or_model(value: Any) -> bool:
     return dataclasses.is_dataclass(value) or hasattr(type(value), "__pydantic_fields_set__") or hasattr(type(value), "__fields_set__")
 
 
-def _is_data(value: Any) -> bool:
-    return isinstance(value, _DATA) or _has_fields(value) or hasattr(type(value), "get_secret_value")
+def _is_data_value(value: Any) -> bool:
+    return isinstance(value, _DATA_TYPES) or _is_dataclass_or_model(value) or hasattr(type(value), "get_secret_value")

@@ -20,34 +20,34 @@ from ._outbox import Outbox, is_temporary
 from ._sender import Sender
 from .errors import Refused, refused
 
-_MOST = 100_000
-_TOGETHER = 128
-_ROUND = 5.0  # seconds for the tries of one give-back, and for which close bears a silent cluster
-_PACE = 0.05  # seconds between groups
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.25, 30.0  # before a claim is asked for again
-_LONGEST_REST = 5.0  # seconds without any give-back, while the cluster does not decide or outcomes wait
-_LAST_TRY = 1.0  # seconds that close spends on claims older than settle_timeout
-_UNDATED = timedelta(seconds=30)  # for which a reserve without a deadline may still arrive
-_OLD_CLUSTER = 60.0  # seconds for which abandon is not tried after the cluster did not know it
-_NAMED = 100  # keys in one line of the log
-_REASON = "the response to the claim was lost; nothing ran"
+_MAX_CLAIMS = 100_000
+_GROUP_SIZE = 128
+_ABANDON_TIMEOUT = 5.0  # seconds for the tries of one give-back, and for which close bears a silent cluster
+_GROUP_INTERVAL = 0.05  # seconds between groups
+_MIN_RETRY_DELAY, _MAX_RETRY_DELAY = 0.25, 30.0  # before a claim is asked for again
+_MAX_BACKOFF = 5.0  # seconds without any give-back, while the cluster does not decide or outcomes wait
+_MIN_CLOSE_TIMEOUT = 1.0  # seconds that close spends on claims older than settle_timeout
+_ASSUMED_RESERVE_DEADLINE = timedelta(seconds=30)  # for which a reserve without a deadline may still arrive
+_UNSUPPORTED_RETRY_DELAY = 60.0  # seconds for which abandon is not tried after the cluster did not know it
+_KEYS_PER_LOG_LINE = 100  # keys in one line of the log
+_RELEASE_REASON = "the response to the claim was lost; nothing ran"
 
 _queues: weakref.WeakSet[Unused] = weakref.WeakSet()
 
 
 @dataclass
-class _Claim:
+class _UnusedClaim:
     reserve: Tracked
     generation: int
-    until: float  #: how long a cluster without abandon is asked, and close waits
+    deadline: float  #: how long a cluster without abandon is asked, and close waits
     repeatable: bool  #: such a cluster may get the reserve again
-    pause: float = _FIRST_PAUSE
+    recheck_delay: float = _MIN_RETRY_DELAY
 
     @property
-    def name(self) -> str:
+    def attempt_id(self) -> str:
         return str(self.reserve["attemptId"])
 
-    def body(self) -> dict[str, Any]:
+    def abandon_request_body(self) -> dict[str, Any]:
         body = {name: self.reserve[name] for name in ("attemptId", "key", "formerKeys") if name in self.reserve}
         return {**body, "generation": self.generation}
 
@@ -58,199 +58,199 @@ class Unused:
 
     def __init__(self, cluster: Sender, outbox: Outbox) -> None:
         self._cluster, self._outbox = cluster, outbox
-        self._abandons_from = 0.0
+        self._abandon_disabled_until = 0.0
         self._reset()
 
     def __del__(self) -> None:
-        if self._kept:
-            self.give_up("the client was dropped without close()")
+        if self._pending:
+            self.drop_all_and_log("the client was dropped without close()")
 
     def _reset(self) -> None:
         self._pid, self._lock = os.getpid(), threading.RLock()
-        self._kept: dict[str, _Claim] = {}
+        self._pending: dict[str, _UnusedClaim] = {}
         self._due: list[tuple[float, str]] = []  # a heap of the kept claims that are not being sent
         self._sender: Any = None
 
-    def _here(self) -> Any:
+    def _get_lock_resetting_after_fork(self) -> Any:
         """Returns the lock. After a fork, the claims are the parent's to give back."""
         if self._pid != os.getpid():
             self._reset()
         return self._lock
 
-    async def give_back(self, reserve: Tracked, generation: int, patience: float, repeatable: bool = True, wait: float = 0.0) -> None:
+    async def give_back(self, reserve: Tracked, generation: int, timeout: float, repeatable: bool = True, wait: float = 0.0) -> None:
         """generation: is that from before the reserve. wait: the seconds that the caller spends on it."""
         now = time.monotonic()
-        claim = _Claim(reserve, generation, now + patience, repeatable)
-        with self._here():
-            full = len(self._kept) >= _MOST
+        claim = _UnusedClaim(reserve, generation, now + timeout, repeatable)
+        with self._get_lock_resetting_after_fork():
+            full = len(self._pending) >= _MAX_CLAIMS
             if not full:
-                self._kept[claim.name] = claim
-                heapq.heappush(self._due, (now, claim.name))
+                self._pending[claim.attempt_id] = claim
+                heapq.heappush(self._due, (now, claim.attempt_id))
         if full:
-            self._log([claim], f"{_MOST} others wait for the cluster")
+            self._log_dropped_claims([claim], f"{_MAX_CLAIMS} others wait for the cluster")
             return
         _queues.add(self)
         if not self.resume() and self._cluster.world.blocking:
-            wait = wait or min(patience, self._cluster.budget)
+            wait = wait or min(timeout, self._cluster.budget)
         if wait:
-            await self._send(claim, now + wait)
+            await self._try_abandon(claim, now + wait)
 
     def resume(self) -> bool:
         """Makes sure that kept claims are being given back, and reports whether they are."""
-        if not self._kept:
+        if not self._pending:
             return True
         world = self._cluster.world
-        with self._here():
-            if self._kept and not (self._sender and world.runs(self._sender)):
-                self._due = [(0.0, name) for name in sorted(self._kept)]  # with those that the last sender had taken
+        with self._get_lock_resetting_after_fork():
+            if self._pending and not (self._sender and world.runs(self._sender)):
+                self._due = [(0.0, attempt_id) for attempt_id in sorted(self._pending)]  # with those that the last sender had taken
                 try:
-                    self._sender = world.accompany(self._send_all())
+                    self._sender = world.accompany(self._abandon_loop())
                 except RuntimeError:  # no thread can be started
                     return False
         return True
 
     async def close(self, began: float) -> None:
         """Asks once more for each claim, while the cluster decides. began is when the client began to close."""
-        with self._here():
-            claims, sender = list(self._kept.values()), self._sender
+        with self._get_lock_resetting_after_fork():
+            claims, sender = list(self._pending.values()), self._sender
         if sender:
             await self._cluster.world.dismiss(sender)
-        ends = max([began + _LAST_TRY, *(claim.until for claim in claims)])
-        heard = time.monotonic()
-        for at in range(0, len(claims), _TOGETHER):
-            deadline = min(ends, heard + _ROUND)
-            pauses = await self._cluster.world.together([self._send(claim, deadline) for claim in claims[at:at + _TOGETHER]])
+        ends = max([began + _MIN_CLOSE_TIMEOUT, *(claim.deadline for claim in claims)])
+        last_response_at = time.monotonic()
+        for at in range(0, len(claims), _GROUP_SIZE):
+            deadline = min(ends, last_response_at + _ABANDON_TIMEOUT)
+            pauses = await self._cluster.world.together([self._try_abandon(claim, deadline) for claim in claims[at:at + _GROUP_SIZE]])
             if all(pause is None for pause in pauses):
                 break
-            heard = time.monotonic()
-        self.give_up("the client was closed")
+            last_response_at = time.monotonic()
+        self.drop_all_and_log("the client was closed")
 
-    def give_up(self, why: str) -> None:
-        with self._here():
-            left, self._kept, self._due = list(self._kept.values()), {}, []
-        self._log(left, why)
+    def drop_all_and_log(self, why: str) -> None:
+        with self._get_lock_resetting_after_fork():
+            dropped, self._pending, self._due = list(self._pending.values()), {}, []
+        self._log_dropped_claims(dropped, why)
 
-    def _log(self, claims: list[_Claim], why: str) -> None:
-        for at in range(0, len(claims), _NAMED):
-            keys = ", ".join(str(claim.reserve["key"]) for claim in claims[at:at + _NAMED])
+    def _log_dropped_claims(self, claims: list[_UnusedClaim], why: str) -> None:
+        for at in range(0, len(claims), _KEYS_PER_LOG_LINE):
+            keys = ", ".join(str(claim.reserve["key"]) for claim in claims[at:at + _KEYS_PER_LOG_LINE])
             log.warning("onced: an unused claim in namespace %s may not be given back, because %s. Its attempt ran nothing, and its key may "
                         "become uncertain: %s", self._cluster.nodes.namespace, why, keys)
 
-    async def _send_all(self) -> None:
+    async def _abandon_loop(self) -> None:
         """While the cluster is away, one claim at a time finds that out."""
-        world, rest, size = self._cluster.world, _FIRST_PAUSE, _TOGETHER
+        world, backoff, size = self._cluster.world, _MIN_RETRY_DELAY, _GROUP_SIZE
         while True:
-            outcomes_until = time.monotonic() + _LONGEST_REST
-            while self._outbox.waiting and time.monotonic() < outcomes_until:
-                await world.sleep(_PACE)
-            with self._here():
-                if not self._kept:
+            outcomes_until = time.monotonic() + _MAX_BACKOFF
+            while self._outbox.has_pending and time.monotonic() < outcomes_until:
+                await world.sleep(_GROUP_INTERVAL)
+            with self._get_lock_resetting_after_fork():
+                if not self._pending:
                     self._sender, self._due = None, []
                     return
-                claims = self._take(size)
-            deadline = time.monotonic() + _ROUND
-            pauses = await world.together([self._send(claim, deadline) for claim in claims])
-            with self._here():
+                claims = self._pop_due_claims(size)
+            deadline = time.monotonic() + _ABANDON_TIMEOUT
+            pauses = await world.together([self._try_abandon(claim, deadline) for claim in claims])
+            with self._get_lock_resetting_after_fork():
                 for claim, pause in zip(claims, pauses):
-                    if claim.name in self._kept:
-                        heapq.heappush(self._due, (time.monotonic() + (pause or 0.0), claim.name))
+                    if claim.attempt_id in self._pending:
+                        heapq.heappush(self._due, (time.monotonic() + (pause or 0.0), claim.attempt_id))
             if claims and all(pause is None for pause in pauses):
-                await world.sleep(rest)
-                rest, size = min(2 * rest, _LONGEST_REST), 1
+                await world.sleep(backoff)
+                backoff, size = min(2 * backoff, _MAX_BACKOFF), 1
             else:
-                await world.sleep(_PACE)
-                rest, size = _FIRST_PAUSE, _TOGETHER
+                await world.sleep(_GROUP_INTERVAL)
+                backoff, size = _MIN_RETRY_DELAY, _GROUP_SIZE
 
-    def _take(self, most: int) -> list[_Claim]:
-        claims: list[_Claim] = []
+    def _pop_due_claims(self, limit: int) -> list[_UnusedClaim]:
+        claims: list[_UnusedClaim] = []
         now = time.monotonic()
-        while self._due and self._due[0][0] <= now and len(claims) < most:
-            if claim := self._kept.get(heapq.heappop(self._due)[1]):
+        while self._due and self._due[0][0] <= now and len(claims) < limit:
+            if claim := self._pending.get(heapq.heappop(self._due)[1]):
                 claims.append(claim)
         return claims
 
-    async def _send(self, claim: _Claim, deadline: float) -> float | None:
+    async def _try_abandon(self, claim: _UnusedClaim, deadline: float) -> float | None:
         """Returns after how many seconds to ask again if the claim is still kept, or None if the cluster has not decided."""
-        if claim.name not in self._kept:
+        if claim.attempt_id not in self._pending:
             return 0.0
         if time.monotonic() >= deadline:
             return None
         try:
-            pause = await self._ask(claim, deadline)
+            pause = await self._abandon_or_fall_back_to_release(claim, deadline)
         except Refused as e:
             if is_temporary(e):
                 return None
-            self._drop(claim, f"the cluster refuses that ({e})")
+            self._drop_and_log(claim, f"the cluster refuses that ({e})")
             return 0.0
         if not pause:
-            self._kept.pop(claim.name, None)
+            self._pending.pop(claim.attempt_id, None)
         return pause
 
-    def _drop(self, claim: _Claim, why: str) -> None:
-        if self._kept.pop(claim.name, None):
-            self._log([claim], why)
+    def _drop_and_log(self, claim: _UnusedClaim, why: str) -> None:
+        if self._pending.pop(claim.attempt_id, None):
+            self._log_dropped_claims([claim], why)
 
-    async def _ask(self, claim: _Claim, deadline: float) -> float:
+    async def _abandon_or_fall_back_to_release(self, claim: _UnusedClaim, deadline: float) -> float:
         """Returns after how many seconds to ask again, or 0 if that is not needed."""
-        if time.monotonic() >= self._abandons_from:
+        if time.monotonic() >= self._abandon_disabled_until:
             try:
-                return await self._abandon_through_proxy(claim, deadline)
+                return await self._abandon_verifying_proxy_refusal(claim, deadline)
             except Refused as e:
-                if not _is_older(e) and not _proxy_lacks_route(e):
+                if not _is_abandon_unsupported(e) and not _proxy_lacks_route(e):
                     raise
-                self._abandons_from = time.monotonic() + _OLD_CLUSTER
-        if claim.repeatable and time.monotonic() < claim.until:
-            await self._reserve_and_release(claim.reserve, min(deadline, claim.until))
+                self._abandon_disabled_until = time.monotonic() + _UNSUPPORTED_RETRY_DELAY
+        if claim.repeatable and time.monotonic() < claim.deadline:
+            await self._repeat_reserve_then_release(claim.reserve, min(deadline, claim.deadline))
         else:
-            self._drop(claim, "the cluster needs an upgrade for that, or its proxy must let abandon pass")
+            self._drop_and_log(claim, "the cluster needs an upgrade for that, or its proxy must let abandon pass")
         return 0.0
 
-    async def _abandon_through_proxy(self, claim: _Claim, deadline: float) -> float:
+    async def _abandon_verifying_proxy_refusal(self, claim: _UnusedClaim, deadline: float) -> float:
         """Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well.
         It asks with a reserve without a key, which every node refuses."""
         try:
-            return await self._abandon(claim, deadline)
+            return await self._send_abandon(claim, deadline)
         except Refused as e:
             if not _proxy_lacks_route(e):
                 raise
-        keyless = Tracked(key="", attemptId=claim.name)
+        keyless = Tracked(key="", attemptId=claim.attempt_id)
         keyless.giving_back = True
         try:
-            await self._cluster.nodes.call("reserve", keyless, deadline, _unclaimed_at)
+            await self._cluster.nodes.call("reserve", keyless, deadline, _parse_abandon_response)
         except Refused as e:
             if is_temporary(e) or _proxy_lacks_route(e):
                 raise refused("idempotency_unavailable", "the proxy reaches no node") from None
-        return await self._abandon(claim, deadline)  # the nodes may have returned just now
+        return await self._send_abandon(claim, deadline)  # the nodes may have returned just now
 
-    async def _abandon(self, claim: _Claim, deadline: float) -> float:
-        now = await self._cluster.nodes.call("abandon", claim.body(), deadline, _unclaimed_at)
+    async def _send_abandon(self, claim: _UnusedClaim, deadline: float) -> float:
+        now = await self._cluster.nodes.call("abandon", claim.abandon_request_body(), deadline, _parse_abandon_response)
         reserve = claim.reserve
         if now is None:
             return 0.0
         if reserve.undated:
-            reserve.undated, reserve.latest = False, max(reserve.latest, (now + _UNDATED).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
+            reserve.undated, reserve.latest = False, max(reserve.latest, (now + _ASSUMED_RESERVE_DEADLINE).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
         latest = log_time(reserve.latest)
         if latest is None or now > latest:
             return 0.0
         # The reserve may still arrive. That is likeliest at once, when its caller has just left.
-        pause, claim.pause = claim.pause, min(4 * claim.pause, _LONGEST_PAUSE)
-        return min(pause, (latest - now).total_seconds() + _PACE)
+        pause, claim.recheck_delay = claim.recheck_delay, min(4 * claim.recheck_delay, _MAX_RETRY_DELAY)
+        return min(pause, (latest - now).total_seconds() + _GROUP_INTERVAL)
 
-    async def _reserve_and_release(self, reserve: Tracked, deadline: float) -> None:
+    async def _repeat_reserve_then_release(self, reserve: Tracked, deadline: float) -> None:
         """A cluster without abandon names the token only to a reserve."""
         again = Tracked({name: value for name, value in reserve.items() if name != "sentKey"})
         again.giving_back = True
         try:
-            told, _ = await self._cluster.reserve(again, deadline, 0.0)
-            if told["outcome"] == "reserved":
-                op, outcome = ("doubt", "doubted") if told.get("redrives") else ("release", "released")
-                await self._cluster.settle(op, outcome, {"key": told["record"]["key"], "token": told["token"], "reason": _REASON}, deadline)
+            response, _ = await self._cluster.reserve(again, deadline, 0.0)
+            if response["outcome"] == "reserved":
+                op, outcome = ("doubt", "doubted") if response.get("redrives") else ("release", "released")
+                await self._cluster.settle(op, outcome, {"key": response["record"]["key"], "token": response["token"], "reason": _RELEASE_REASON}, deadline)
         except Refused as e:
             if is_temporary(e):  # any other refusal shows that the attempt holds nothing
                 raise
 
 
-def _is_older(error: Refused) -> bool:
+def _is_abandon_unsupported(error: Refused) -> bool:
     return error.code in ("upgrade_needed", "route_not_found") or error.code == "invalid_request" and "op must be" in str(error)
 
 
@@ -258,21 +258,21 @@ def _proxy_lacks_route(error: Refused) -> bool:
     return isinstance(error.__cause__, Stranger) and error.__cause__.status in (403, 404, 405)
 
 
-def _unclaimed_at(answer: Answer) -> datetime | None:
+def _parse_abandon_response(response: Answer) -> datetime | None:
     """Reads the response to an abandon. Returns the log time if the attempt held nothing."""
     try:
-        outcome = answer.json()["outcome"]
+        outcome = response.json()["outcome"]
     except (ValueError, KeyError, TypeError):
         outcome = None
     if outcome in ("released", "doubted"):
         return None
-    now = log_time(answer.headers.get("Onced-Time"))
+    now = log_time(response.headers.get("Onced-Time"))
     if outcome != "unclaimed" or now is None:
-        raise Unreadable(f"the response ({answer.status}) does not match this call")
+        raise Unreadable(f"the response ({response.status}) does not match this call")
     return now
 
 
 @atexit.register
-def _log_what_is_left() -> None:
+def _log_unused_claims_at_exit() -> None:
     for queue in list(_queues):
-        queue.give_up("the program ended")
+        queue.drop_all_and_log("the program ended")

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import re
 
-_NAMES = frozenset(("password", "passwd", "secret", "clientsecret", "apikey", "accesstoken", "refreshtoken", "privatekey", "authorization",
+_SECRET_FIELD_NAMES = frozenset(("password", "passwd", "secret", "clientsecret", "apikey", "accesstoken", "refreshtoken", "privatekey", "authorization",
                     "cookie", "mnemonic", "seed"))
-_SHAPES = re.compile(r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY|(?<![A-Za-z0-9])(eyJ[\w-]*\.[\w-]+\.|gh[a-z]_[A-Za-z0-9]{16}|sk_(live|test)_[A-Za-z0-9]"
+_SECRET_PATTERN = re.compile(r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY|(?<![A-Za-z0-9])(eyJ[\w-]*\.[\w-]+\.|gh[a-z]_[A-Za-z0-9]{16}|sk_(live|test)_[A-Za-z0-9]"
                      r"|(AKIA[A-Z0-9]{16}|S[A-Z2-7]{55})(?![A-Za-z0-9]))")
 
 
 def has_secret(value: object) -> bool:
     """Reports whether a JSON value has a field with the name of a secret, or a text in the shape of one."""
     if isinstance(value, dict):
-        return any(re.sub("[_-]", "", name).lower() in _NAMES or has_secret(item) for name, item in value.items())
+        return any(re.sub("[_-]", "", name).lower() in _SECRET_FIELD_NAMES or has_secret(item) for name, item in value.items())
     if isinstance(value, list):
         return any(map(has_secret, value))
-    return isinstance(value, str) and _SHAPES.search(value) is not None
+    return isinstance(value, str) and _SECRET_PATTERN.search(value) is not None

@@ -67,7 +67,7 @@ def query(statement, *values):
 def setUpModule():
     with psycopg.connect(URL, autocommit=True) as conn:
         conn.execute(f"CREATE DATABASE {DATABASE}")
-    query(f"{_tx.TABLE}; CREATE TABLE orders (key text, amount int, receipt text)")  # nothing here is unique
+    query(f"{_tx.CREATE_TABLE}; CREATE TABLE orders (key text, amount int, receipt text)")  # nothing here is unique
 
 
 def tearDownModule():

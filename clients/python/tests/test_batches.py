@@ -242,10 +242,10 @@ class Threads(unittest.TestCase):
         self.wire.instead, calls = hold_the_first, []
         self.call(*new_keys(1))
         eventually(lambda: self.wire.instead is instead)
-        lane = next(iter(self.client._cluster.nodes._links.values())).lanes["claims"]
+        queue = next(iter(self.client._cluster.nodes._links.values())).lanes["claims"]
         for key in keys:
             calls.append(self.call(key))
-            eventually(lambda: sum(len(batch.tries) for batch in lane._open) == len(calls))
+            eventually(lambda: sum(len(batch.requests) for batch in queue._open_batches) == len(calls))
         go.set()
         return calls
 

@@ -104,7 +104,7 @@ class Deploys(unittest.TestCase):
         self.assertRegex(heard[0], r"""'pay' .* added_fields=\["gift", "notes"\]""")
         self.assertRegex(heard[1], r"""'ship' .* added_fields=\["gift"\]""")
 
-    @mock.patch("onced._former._TURN", 0)
+    @mock.patch("onced._former._TIME_SLICE", 0)
     def test_searches_take_turns_with_other_tasks(self):
         async def conflicts():
             client = oncedtest.Cluster().async_client()

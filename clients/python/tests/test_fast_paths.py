@@ -50,13 +50,13 @@ class FastPaths(unittest.TestCase):
     @mock.patch.object(_results, "warn_once", mock.Mock())
     def test_results(self):
         fast = [outcome(_results.result_of, result) for result in VALUES]
-        with mock.patch.object(_results, "_json_copy", side_effect=_results._NeedsMore):
+        with mock.patch.object(_results, "_copy_plain_json", side_effect=_results._NotPlainJSON):
             self.assertEqual(fast, [outcome(_results.result_of, result) for result in VALUES])
 
     def test_keys(self):
         for form in "{a}", "pay:{a}:{b}", "{{{a}}}", "{a!r}", "{a:>9}", "{a.real}", "{}", "{0}", "{c}", "fixed-key":
             fast = _arguments.key_of(lambda a, b=1: None, form)
-            with mock.patch.object(_arguments, "_plain_fields", return_value=[]):
+            with mock.patch.object(_arguments, "_simple_template_field_names", return_value=[]):
                 general = _arguments.key_of(lambda a, b=1: None, form)
             for part in SCALARS:
                 self.assertEqual(outcome(fast, part), outcome(general, part), (form, part))
@@ -71,7 +71,7 @@ class FastPaths(unittest.TestCase):
             for count in range(4):
                 for names in (), ("a",), ("b",), ("b", "a"), ("b", "c"), ("b", "a", "self"):
                     call = (tuple(range(count)), dict.fromkeys(names, "named"))
-                    self.assertEqual(outcome(_arguments._by_name(function), *call), outcome(bound, function, *call))
+                    self.assertEqual(outcome(_arguments._make_argument_binder(function), *call), outcome(bound, function, *call))
 
 
 if __name__ == "__main__":

@@ -62,7 +62,7 @@ class Case(unittest.TestCase):
 
     def recorded(self):
         self.cluster.down = False
-        eventually(lambda: not self.client._cluster.outbox._kept)
+        eventually(lambda: not self.client._cluster.outbox._pending)
 
 
 class KeptOutcomes(Case):
@@ -81,7 +81,7 @@ class KeptOutcomes(Case):
             pay()
         self.assertEqual((raised.exception.code, raised.exception.response), ("declined", 7))
         self.end_in_an_outage("order-0002", NotStarted())
-        self.assertFalse(self.client._cluster.outbox._kept)
+        self.assertFalse(self.client._cluster.outbox._pending)
 
     def test_after_a_restore_only_commits_are_sent(self):
         for outcome, recorded in (1, True), (Failed(), False):
@@ -134,7 +134,7 @@ class KeptOutcomes(Case):
         self.assertEqual(self.cluster.status(KEY), "released")
 
     @mock.patch("onced._outbox.Outbox.resume")
-    @mock.patch.multiple("onced._outbox", _MOST_BYTES=150, _MOST_OUTCOMES=2)
+    @mock.patch.multiple("onced._outbox", _MAX_RESPONSE_BYTES=150, _MAX_OUTCOMES=2)
     def test_beyond_the_bound_responses_go_before_verdicts(self, _):
         with self.assertLogs("onced", "ERROR") as logged:
             first, second, _ = (self.end_in_an_outage(f"order-000{n}", "x" * 100) for n in range(3))
@@ -187,7 +187,7 @@ class KeptOutcomes(Case):
         request = {"REQUEST_METHOD": "POST", "PATH_INFO": "/pay", "HTTP_IDEMPOTENCY_KEY": KEY}
         guard(dict(request), started)
         self.assertIn(("Onced-Outcome", "unrecorded"), started.call_args.args[1])
-        self.assertTrue(self.client._cluster.outbox._kept)
+        self.assertTrue(self.client._cluster.outbox._pending)
         self.recorded()
         self.assertEqual(list(guard(dict(request), started)), [b"paid"])
 

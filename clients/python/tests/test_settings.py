@@ -105,7 +105,7 @@ class Settings(unittest.TestCase):
                 for part in "previous API token", file.name, cause:
                     self.assertIn(part, line)
 
-    @mock.patch("onced._token._EVERY", 3600)
+    @mock.patch("onced._token._RELOAD_INTERVAL", 3600)
     def test_a_token_stays_until_its_successor_is_accepted(self):
         class Node(oncedtest.Cluster):
             async def send(self, method, base, path, headers, *more):

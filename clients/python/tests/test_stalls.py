@@ -111,7 +111,7 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
         await asyncio.gather(*calls)
         self.assertEqual((len(self.runs), len(set(self.runs))), (60, 60))
 
-    @mock.patch.multiple("onced._pool", _LATE=PATIENCE, _PACE=PATIENCE)
+    @mock.patch.multiple("onced._pool", _DRAIN_TIMEOUT=PATIENCE, _STALLED_CONNECT_INTERVAL=PATIENCE)
     async def test_a_timeout_costs_no_connection(self):
         self.use(try_timeout=0.05, budget=0.1)
         for _ in range(12):
@@ -128,7 +128,7 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(self.runs, [key])
         self.assertLessEqual(len(self.front.connections), 3)
 
-    @mock.patch.multiple("onced._pool", _LATE=PATIENCE, _PACE=0.1)
+    @mock.patch.multiple("onced._pool", _DRAIN_TIMEOUT=PATIENCE, _STALLED_CONNECT_INTERVAL=0.1)
     async def test_connections_that_never_respond_are_replaced(self):
         self.use(try_timeout=0.5)
         call = self.start(self.client.get, secrets.token_hex(8))
@@ -137,7 +137,7 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
         with self.assertRaisesRegex(Refused, "not_found"):
             await call
 
-    @mock.patch("onced._pool._CONNECT", PATIENCE)
+    @mock.patch("onced._pool._MIN_CONNECT_TIMEOUT", PATIENCE)
     @mock.patch("onced._world._CONNECT", PATIENCE)
     async def test_handshakes_are_few_and_outlive_their_tries(self):
         self.use("https", try_timeout=0.05, budget=0.3, batch=False)

@@ -53,12 +53,12 @@ class Network(oncedtest.Cluster):
         return [body for name, body in self.calls if name == op]
 
 
-@mock.patch.multiple("onced._unused", _ROUND=0.05, _PACE=0.005, _FIRST_PAUSE=0.005, _LONGEST_PAUSE=0.02, _LONGEST_REST=0.02)
+@mock.patch.multiple("onced._unused", _ABANDON_TIMEOUT=0.05, _GROUP_INTERVAL=0.005, _MIN_RETRY_DELAY=0.005, _MAX_RETRY_DELAY=0.02, _MAX_BACKOFF=0.02)
 class GivingBack(unittest.TestCase):
     def start(self, settle_timeout=0.0):
         self.cluster = Network()
         self.client = self.cluster.client(budget=0.05, settle_timeout=settle_timeout)
-        self.addCleanup(self.client._cluster.unused.give_up, "the test has ended")
+        self.addCleanup(self.client._cluster.unused.drop_all_and_log, "the test has ended")
         self.assertRaises(Refused, self.client.get, KEY)  # so it knows the cluster's time and generation
 
     def lose(self, what, key=KEY, **options):
@@ -67,7 +67,7 @@ class GivingBack(unittest.TestCase):
 
     def decided(self):
         self.cluster.down = False
-        eventually(lambda: not self.client._cluster.unused._kept)
+        eventually(lambda: not self.client._cluster.unused._pending)
 
     def asked_again(self):
         before = len(self.cluster.sent("abandon"))
@@ -193,7 +193,7 @@ class GivingBack(unittest.TestCase):
     def test_outcomes_go_first(self):
         self.start()
         waiting = mock.PropertyMock(return_value=True)
-        with mock.patch("onced._unused._LONGEST_REST", PATIENCE), mock.patch("onced._outbox.Outbox.waiting", waiting):
+        with mock.patch("onced._unused._MAX_BACKOFF", PATIENCE), mock.patch("onced._outbox.Outbox.has_pending", waiting):
             self.lose("response")
             eventually(lambda: waiting.call_count > 3)
             self.assertEqual(self.cluster.sent("abandon"), [])
@@ -203,7 +203,7 @@ class GivingBack(unittest.TestCase):
     def test_each_that_is_dropped_is_logged(self):
         self.start(10 * PATIENCE)  # close does not wait for a silent cluster that long
         self.cluster.refusal = 503, "idempotency_unavailable", ""
-        with warnings() as heard, mock.patch("onced._unused._MOST", 2):
+        with warnings() as heard, mock.patch("onced._unused._MAX_CLAIMS", 2):
             for n in range(3):
                 self.lose("response", f"order-000{n}")
             self.client.close()
@@ -236,7 +236,7 @@ class RealNodes(unittest.IsolatedAsyncioTestCase):
             send, client._transport.send = client._transport.send, proxy
             call = asyncio.ensure_future(client.once(key=key, lease="10m")(self.fail)())
             await asyncio.wait([call])
-            await soon(lambda: len(ops) > 1 and not client._cluster.unused._kept)
+            await soon(lambda: len(ops) > 1 and not client._cluster.unused._pending)
             client._transport.send = send
             self.assertEqual((await client.get(key))["status"], "released")
         return ops[1:]
@@ -275,7 +275,7 @@ class RealNodes(unittest.IsolatedAsyncioTestCase):
                 call.cancel()
             await asyncio.wait(calls)
             away = False
-            await soon(lambda: not client._cluster.unused._kept)
+            await soon(lambda: not client._cluster.unused._pending)
             self.assertEqual(await statuses(), {"released"})
 
     async def exists(self, client, key):

@@ -69,15 +69,15 @@ class Results(unittest.TestCase):
             with self.subTest(written):
                 key, work = giving(value)
                 self.assertEqual(repr(work()), repr(value))
-                self.assertEqual(repr(_tags.decode(written)), repr(value))
+                self.assertEqual(repr(_tags.decode_type_tags(written)), repr(value))
                 self.assertEqual(repr(work()), repr(value).replace("'password': 'b'", "'password': '[REDACTED]'"))
                 self.assertEqual(json.dumps(client.get(key)["response"]).replace("[REDACTED]", "b"), json.dumps(written))
 
     def test_tags_of_javascript(self):
-        self.assertEqual(_tags.decode(_tags.tag("bigint", "-9007199254740993")), -9007199254740993)
-        self.assertEqual(_tags.decode(_tags.tag("datetime", "1970-01-01T00:00:01.5Z")).timestamp(), 1.5)
+        self.assertEqual(_tags.decode_type_tags(_tags.tag("bigint", "-9007199254740993")), -9007199254740993)
+        self.assertEqual(_tags.decode_type_tags(_tags.tag("datetime", "1970-01-01T00:00:01.5Z")).timestamp(), 1.5)
         for data in *VECTORS["data"], _tags.tag("set", [{"id": 1}]), _tags.tag("map", [[1, "a"], [True, "b"]]):
-            self.assertEqual(_tags.decode(data), data)
+            self.assertEqual(_tags.decode_type_tags(data), data)
 
     def test_no_tag_breaks_a_replay(self):
         dice, kinds = random.Random(1), [row["type"] for row in VECTORS["types"]]
@@ -89,7 +89,7 @@ class Results(unittest.TestCase):
             return dice.choice([None, 0, 1.5, "", "1/0", "sNaN", "1e99", "../x", "2026-01-02", "tuple", "\0", {}, {"a": 1}, []])
 
         for _ in range(5000):
-            self.assertEqual(_tags.decode({"id": 7, "more": value(3)})["id"], 7)
+            self.assertEqual(_tags.decode_type_tags({"id": 7, "more": value(3)})["id"], 7)
 
     def test_a_failure_keeps_its_values(self):
         def decline():

@@ -9,50 +9,50 @@ import re
 import zlib
 from typing import Any, Dict, Iterator, Optional
 
-from .._tags import grouped, ungrouped
+from .._tags import encode_spaced_base64, decode_spaced_base64
 from .._values import json_bytes
-from .messages import GUARD, OMITTED, TOKEN, TTL, Headers, Request, Response, as_utf8, header_name
+from .messages import GUARD, OMITTED, HEADER_NAME_PATTERN, TTL, Headers, Request, Response, as_utf8, header_name
 
 #: headers that belong to one connection, one caller or one moment, and are not recorded
-NEVER_KEPT = frozenset((
+UNRECORDED_HEADERS = frozenset((
     "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
     "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
     "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", OMITTED, GUARD, TTL,
 ))
 #: what redaction takes for a secret: idem/secret_detection.go
-_SECRET = re.compile(
+_SECRET_PATTERN = re.compile(
     r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY(?: BLOCK)?-----|(?<![A-Za-z0-9])(?:eyJ(?:(?![-_]eyJ)[\w-])*\.[\w-]+\.|gh[a-z]_[A-Za-z0-9]{16}"
     r"|sk_(?:live|test)_[A-Za-z0-9]|(?:AKIA[A-Z0-9]{16}|S[A-Z2-7]{55})(?![A-Za-z0-9]))", re.ASCII)
-_LARGEST_DECODED = 64 << 20
+_MAX_DECOMPRESSED_BYTES = 64 << 20
 
 
 def record(response: Response, limit: int) -> Dict[str, Any]:
     """Returns an answer as it is recorded, without its body if that is too large."""
-    return next((form for form in _forms(response, limit) if len(json_bytes(form)) <= limit), {"status": response.status, "headers": []})
+    return next((form for form in _stored_response_candidates(response, limit) if len(json_bytes(form)) <= limit), {"status": response.status, "headers": []})
 
 
-def _forms(response: Response, limit: int) -> Iterator[Dict[str, Any]]:
+def _stored_response_candidates(response: Response, limit: int) -> Iterator[Dict[str, Any]]:
     """Yields the forms that redaction does not change, the preferred one first."""
-    gone = (header_name(name.strip()) for name in response.header("Connection").split(","))
-    kept = sorted(response.without(*NEVER_KEPT, *gone).headers, key=lambda line: line[0])
-    head: Dict[str, Any] = {"status": response.status, "headersBase64": [grouped(f"{name}: {value}".encode("latin-1", "replace")) for name, value in kept]}
+    hop_by_hop = (header_name(name.strip()) for name in response.header("Connection").split(","))
+    kept = sorted(response.without(*UNRECORDED_HEADERS, *hop_by_hop).headers, key=lambda line: line[0])
+    head: Dict[str, Any] = {"status": response.status, "headersBase64": [encode_spaced_base64(f"{name}: {value}".encode("latin-1", "replace")) for name, value in kept]}
     fits = len(response.body) <= limit
     if fits:
-        safe = grouped(response.body)
-        yield {**head, "bodyBase64": safe}
+        spaced_body = encode_spaced_base64(response.body)
+        yield {**head, "bodyBase64": spaced_body}
     texts = [[name, as_utf8(value)] for name, value in kept]
-    short = {"status": response.status, "headers": texts} if all(_harmless(text) for line in texts for text in line) else head
+    short = {"status": response.status, "headers": texts} if all(_is_text_without_secrets(text) for line in texts for text in line) else head
     if fits:
         for member, text in ("body", as_utf8(response.body.decode("latin-1"))), ("bodyBase64", base64.b64encode(response.body).decode()):
-            if _harmless(text):
+            if _is_text_without_secrets(text):
                 yield {**short, member: text}
-        yield {**short, "bodyBase64": safe}
+        yield {**short, "bodyBase64": spaced_body}
     yield head
     yield short
 
 
-def _harmless(text: Optional[str]) -> bool:
-    return text is not None and not _SECRET.search(text)
+def _is_text_without_secrets(text: Optional[str]) -> bool:
+    return text is not None and not _SECRET_PATTERN.search(text)
 
 
 def replay(settled: Dict[str, Any], request: Request) -> Optional[Response]:
@@ -60,7 +60,7 @@ def replay(settled: Dict[str, Any], request: Request) -> Optional[Response]:
     a person."""
     if settled.get("response") is None:
         return None
-    response = _acceptable(_recorded(settled["response"]) or _resolved(settled), request)
+    response = _decompress_unless_encoding_accepted(_decode_stored_response(settled["response"]) or _parse_handwritten_response(settled), request)
     response.headers.append(("Idempotent-Replayed", "true"))
     if response.status in (204, 304):
         return response._replace(body=b"")
@@ -68,36 +68,36 @@ def replay(settled: Dict[str, Any], request: Request) -> Optional[Response]:
     return response
 
 
-def _is_answer(told: Any, *members: str) -> bool:
-    return isinstance(told, dict) and told.keys() <= {"status", *members} and isinstance(told.get("status"), int) and 200 <= told["status"] <= 599
+def _looks_like_http_response(stored: Any, *members: str) -> bool:
+    return isinstance(stored, dict) and stored.keys() <= {"status", *members} and isinstance(stored.get("status"), int) and 200 <= stored["status"] <= 599
 
 
-def _recorded(told: Any) -> Optional[Response]:
-    if not _is_answer(told, "headers", "headersBase64", "body", "bodyBase64") or isinstance(told.get("headers"), dict):
+def _decode_stored_response(stored: Any) -> Optional[Response]:
+    if not _looks_like_http_response(stored, "headers", "headersBase64", "body", "bodyBase64") or isinstance(stored.get("headers"), dict):
         return None
     try:
-        lines = [(name.encode(), value.encode()) for name, value in told.get("headers") or ()]
-        headers = _sendable([*lines, *(ungrouped(line).split(b": ", 1) for line in told.get("headersBase64") or ())])
-        if told.get("body") is not None:
-            return Response(told["status"], headers, told["body"].encode())
-        if told.get("bodyBase64") is not None:
-            return Response(told["status"], headers, ungrouped(told["bodyBase64"]))
+        lines = [(name.encode(), value.encode()) for name, value in stored.get("headers") or ()]
+        headers = _filter_replayable_headers([*lines, *(decode_spaced_base64(line).split(b": ", 1) for line in stored.get("headersBase64") or ())])
+        if stored.get("body") is not None:
+            return Response(stored["status"], headers, stored["body"].encode())
+        if stored.get("bodyBase64") is not None:
+            return Response(stored["status"], headers, decode_spaced_base64(stored["bodyBase64"]))
     except (AttributeError, TypeError, ValueError):
         return None
-    return Response(told["status"], [*headers, (OMITTED, "true")], b"")
+    return Response(stored["status"], [*headers, (OMITTED, "true")], b"")
 
 
-def _resolved(settled: Dict[str, Any]) -> Response:
+def _parse_handwritten_response(settled: Dict[str, Any]) -> Response:
     """Reads what a person has written: an answer with a status, or only a body."""
     status, body = 200, settled["response"]
     headers: Headers = []
     if settled["status"] == "failed":
         code = re.fullmatch(r"(?:http_)?([45]\d\d)", settled.get("errorCode") or "")
         status = int(code[1]) if code else 422
-    if _is_answer(body, "headers", "body"):
+    if _looks_like_http_response(body, "headers", "body"):
         try:
-            told = body.get("headers") or {}
-            headers = _sendable((name.encode(), value.encode()) for name, value in (told.items() if isinstance(told, dict) else told))
+            written_headers = body.get("headers") or {}
+            headers = _filter_replayable_headers((name.encode(), value.encode()) for name, value in (written_headers.items() if isinstance(written_headers, dict) else written_headers))
             status, body = body["status"], body.get("body", "")
         except (AttributeError, TypeError, ValueError):
             pass  # it only looks like an answer
@@ -108,9 +108,9 @@ def _resolved(settled: Dict[str, Any]) -> Response:
     return Response(status, headers, json_bytes(body))
 
 
-def _sendable(lines: Any) -> Headers:
+def _filter_replayable_headers(lines: Any) -> Headers:
     headers = ((header_name(name.decode("latin-1")), value.decode("latin-1")) for name, value in lines)
-    return [(name, value) for name, value in headers if name not in NEVER_KEPT and re.fullmatch(TOKEN, name) and not re.search("[\r\n\0]", value)]
+    return [(name, value) for name, value in headers if name not in UNRECORDED_HEADERS and re.fullmatch(HEADER_NAME_PATTERN, name) and not re.search("[\r\n\0]", value)]
 
 
 def accepts(request: Request, coding: str) -> bool:
@@ -122,15 +122,15 @@ def accepts(request: Request, coding: str) -> bool:
     return allowed.get(coding, allowed.get("*", False))
 
 
-def _acceptable(response: Response, request: Request) -> Response:
+def _decompress_unless_encoding_accepted(response: Response, request: Request) -> Response:
     coding = response.header("Content-Encoding").strip().lower().removeprefix("x-")
     if coding not in ("gzip", "deflate") or accepts(request, coding):
         return response
     try:
         if coding == "gzip":
-            body = gzip.GzipFile(fileobj=io.BytesIO(response.body)).read(_LARGEST_DECODED + 1)
+            body = gzip.GzipFile(fileobj=io.BytesIO(response.body)).read(_MAX_DECOMPRESSED_BYTES + 1)
         else:
-            body = zlib.decompressobj().decompress(response.body, _LARGEST_DECODED + 1)
+            body = zlib.decompressobj().decompress(response.body, _MAX_DECOMPRESSED_BYTES + 1)
     except (OSError, EOFError, zlib.error):
         return response
-    return response.without("Content-Encoding")._replace(body=body) if len(body) <= _LARGEST_DECODED else response
+    return response.without("Content-Encoding")._replace(body=body) if len(body) <= _MAX_DECOMPRESSED_BYTES else response

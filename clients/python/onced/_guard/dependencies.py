@@ -8,7 +8,7 @@ import sys
 from typing import Any, Mapping
 
 #: where FastAPI keeps such dependencies: from 0.118, and before 0.106. In between they end before the response.
-_STACKS = ("fastapi_inner_astack", "fastapi_astack")
+_EXIT_STACK_SCOPE_KEYS = ("fastapi_inner_astack", "fastapi_astack")
 
 
 def ends_after_response(scope: Mapping[str, Any]) -> bool:
@@ -16,18 +16,18 @@ def ends_after_response(scope: Mapping[str, Any]) -> bool:
     if "fastapi.routing" not in sys.modules:
         return False
     if "route" not in scope:
-        scope = _scope_of_the_route() or scope
-    stack = next((scope[name] for name in _STACKS if name in scope), None)
+        scope = _find_route_scope_in_call_stack() or scope
+    stack = next((scope[name] for name in _EXIT_STACK_SCOPE_KEYS if name in scope), None)
     if stack is None:
         return False
     if getattr(stack, "_exit_callbacks", True):
         return True
     # Behind middleware that runs the route in another task, the dependencies may be ending already.
     routes = (scope.get("route"), (scope.get("fastapi") or {}).get("effective_route_context"))
-    return any(_yields(getattr(route, "dependant", None)) for route in routes)
+    return any(_has_request_scoped_yield_dependency(getattr(route, "dependant", None)) for route in routes)
 
 
-def _scope_of_the_route() -> Any:
+def _find_route_scope_in_call_stack() -> Any:
     """Looks through the callers, because a middleware may have copied the scope."""
     frame: Any = sys._getframe()
     while frame:
@@ -37,10 +37,10 @@ def _scope_of_the_route() -> Any:
     return None
 
 
-def _yields(dependant: Any) -> bool:
+def _has_request_scoped_yield_dependency(dependant: Any) -> bool:
     for dependency in getattr(dependant, "dependencies", ()):
         call = inspect.unwrap(dependency.call)
         generator = any(inspect.isgeneratorfunction(f) or inspect.isasyncgenfunction(f) for f in (call, type(call).__call__))
-        if generator and getattr(dependency, "scope", None) in (None, "request") or _yields(dependency):
+        if generator and getattr(dependency, "scope", None) in (None, "request") or _has_request_scoped_yield_dependency(dependency):
             return True
     return False

@@ -17,123 +17,123 @@ from .messages import OVERRIDES, Request, as_utf8
 
 #: words in the names of headers that choose an account; for another account it is another
 #: request
-_ACCOUNT = ("account", "tenant", "org", "project", "workspace", "merchant", "company", "behalf", "impersonat", "stripecontext")
-_TOKEN = r"[!#$%&'*+.^_`{|}~0-9A-Za-z-]+"
-_PARAMETER = re.compile(rf'\s*;\s*({_TOKEN})\s*=\s*(?:({_TOKEN})|"((?:[^"\\\r\n]|\\.)*)")', re.ASCII)
+_ACCOUNT_HEADER_WORDS = ("account", "tenant", "org", "project", "workspace", "merchant", "company", "behalf", "impersonat", "stripecontext")
+_MEDIA_TYPE_TOKEN = r"[!#$%&'*+.^_`{|}~0-9A-Za-z-]+"
+_MEDIA_TYPE_PARAMETER = re.compile(rf'\s*;\s*({_MEDIA_TYPE_TOKEN})\s*=\s*(?:({_MEDIA_TYPE_TOKEN})|"((?:[^"\\\r\n]|\\.)*)")', re.ASCII)
 _ESCAPES = dict(zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"'))
 
 
 def digested(request: Request) -> Dict[str, Any]:
     """Returns what counts of a request: its query, its body, and the account that it chooses."""
-    what = _head(request, _text)
+    fields = _query_and_header_digest_fields(request, _decode_utf8_or_quote)
     types = list(dict.fromkeys(request.lines("Content-Type")))  # some WSGI servers pass it on twice
-    what["contentType"] = [_text(line) for line in types]
-    kind, parameters = _media_type(types[0] if types else "")
+    fields["contentType"] = [_decode_utf8_or_quote(line) for line in types]
+    kind, parameters = _parse_content_type(types[0] if types else "")
     boundary = parameters.pop("boundary", "") if len(types) == 1 and kind.startswith("multipart/") else ""
-    rest = "".join(_parameter(name, value) for name, value in sorted(parameters.items()))
-    return {**what, **_body(request, kind, _printed_float, boundary.encode("latin-1", "replace"), kind + rest)}
+    rest = "".join(_format_media_type_parameter(name, value) for name, value in sorted(parameters.items()))
+    return {**fields, **_body_digest_fields(request, kind, _parse_float_refusing_precision_loss, boundary.encode("latin-1", "replace"), kind + rest)}
 
 
 def formerly_digested(request: Request) -> Dict[str, Any]:
     """Returns the same as it is in the records of older Python guards."""
-    what = _head(request, str)
-    types = what["contentType"] = request.lines("Content-Type")
+    fields = _query_and_header_digest_fields(request, str)
+    types = fields["contentType"] = request.lines("Content-Type")
     media = types[0] if len(types) == 1 else ""
     kind = media.split(";")[0].strip().lower()
     boundary = re.fullmatch(r'multipart/[\w.+-]+; *boundary="?([^";]+)"?', media)
-    return {**what, **_body(request, kind, _shortest_float, boundary[1].encode() if boundary else b"", kind)}
+    return {**fields, **_body_digest_fields(request, kind, _parse_float_if_repr_round_trips, boundary[1].encode() if boundary else b"", kind)}
 
 
 @functools.lru_cache(maxsize=512)
-def _chooses_account(name: str) -> bool:
+def _is_account_header(name: str) -> bool:
     letters = re.sub("[-_.]", "", name.lower())
-    return any(word in letters for word in _ACCOUNT) and not name.startswith("Sec-")
+    return any(word in letters for word in _ACCOUNT_HEADER_WORDS) and not name.startswith("Sec-")
 
 
 def compares_host(request: Request) -> bool:
     """Reports whether the digest of a request covers its Host."""
-    return _names_tenant("".join(request.lines("Host")))
+    return _is_host_name_not_ip("".join(request.lines("Host")))
 
 
-def _head(request: Request, text: Callable[[str], str]) -> Dict[str, Any]:
+def _query_and_header_digest_fields(request: Request, to_text: Callable[[str], str]) -> Dict[str, Any]:
     account: List[str] = []
-    for name, value in sorted((line for line in request.headers if _chooses_account(line[0])), key=lambda line: line[0]):
-        account += [name, text(value)]
+    for name, value in sorted((line for line in request.headers if _is_account_header(line[0])), key=lambda line: line[0]):
+        account += [name, to_text(value)]
     host = "".join(request.lines("Host"))
-    if _names_tenant(host):
-        account += ["Host", text(host).lower()]
-    lists = {"account": account, "contentEncoding": [text(value) for value in request.lines("Content-Encoding")],
-             "method": [text(value) for name in OVERRIDES for value in request.lines(name)]}
-    return {"query": text(request.query), **{name: values for name, values in lists.items() if values}}
+    if _is_host_name_not_ip(host):
+        account += ["Host", to_text(host).lower()]
+    lists = {"account": account, "contentEncoding": [to_text(value) for value in request.lines("Content-Encoding")],
+             "method": [to_text(value) for name in OVERRIDES for value in request.lines(name)]}
+    return {"query": to_text(request.query), **{name: values for name, values in lists.items() if values}}
 
 
-def _body(request: Request, kind: str, number: Callable[[str], float], boundary: bytes, unbounded: str) -> Dict[str, Any]:
+def _body_digest_fields(request: Request, kind: str, parse_float: Callable[[str], float], boundary: bytes, type_without_boundary: str) -> Dict[str, Any]:
     if request.body and not request.lines("Content-Encoding") and (kind == "application/json" or kind.endswith("+json")):
         try:
-            return {"json": canonical.digest(json.loads(request.body.decode("utf-8"), parse_float=number, object_pairs_hook=_members))}
+            return {"json": canonical.digest(json.loads(request.body.decode("utf-8"), parse_float=parse_float, object_pairs_hook=_dict_refusing_duplicate_keys))}
         except (ValueError, RecursionError, ArithmeticError):
             pass  # it has no canonical form
     # Clients use a new boundary for each try.
     parts = (b"\r\n" + request.body).split(b"\r\n--" + boundary) if boundary else []
     if len(parts) > 2:
-        return {"contentType": [unbounded], "parts": hashlib.sha256(b"".join(len(p).to_bytes(8, "big") + p for p in parts)).hexdigest()}
+        return {"contentType": [type_without_boundary], "parts": hashlib.sha256(b"".join(len(p).to_bytes(8, "big") + p for p in parts)).hexdigest()}
     return {"raw": hashlib.sha256(request.body).hexdigest()}
 
 
-def _members(pairs: List[Tuple[str, Any]]) -> Dict[str, Any]:
+def _dict_refusing_duplicate_keys(pairs: List[Tuple[str, Any]]) -> Dict[str, Any]:
     if len(dict(pairs)) < len(pairs):
         raise ValueError("a member twice")
     return dict(pairs)
 
 
-def _printed_float(text: str) -> float:
+def _parse_float_refusing_precision_loss(text: str) -> float:
     """Takes the numbers that a program may have printed from a float, as idem/json_number_check.go does."""
-    def digits(number: str) -> str:
+    def significant_digits(number: str) -> str:
         return number.lower().partition("e")[0].replace(".", "").strip("-0")
 
-    value, n = float(text), len(digits(text))
+    value, n = float(text), len(significant_digits(text))
     rounded = n == 17 and abs(value) >= sys.float_info.min and not value.is_integer()
-    if n > 17 or n and not rounded and digits(f"{value:.{n - 1}e}") != digits(text):
+    if n > 17 or n and not rounded and significant_digits(f"{value:.{n - 1}e}") != significant_digits(text):
         raise ValueError("a number that a float cannot hold")
     return value
 
 
-def _shortest_float(text: str) -> float:
+def _parse_float_if_repr_round_trips(text: str) -> float:
     if Decimal(repr(float(text))) != Decimal(text):
         raise ValueError("a number that a float cannot hold")
     return float(text)
 
 
-def _media_type(line: str) -> Tuple[str, Dict[str, str]]:
+def _parse_content_type(line: str) -> Tuple[str, Dict[str, str]]:
     """Parses Content-Type as Go does. A malformed one has no type."""
     kind = line.partition(";")[0]
     parameters: Dict[str, str] = {}
-    place = len(kind)
-    while found := _PARAMETER.match(line, place):
+    position = len(kind)
+    while found := _MEDIA_TYPE_PARAMETER.match(line, position):
         value = found[2] or re.sub(r'\\([()<>@,;:\\"/\[\]?=])', r"\1", found[3])
         if parameters.setdefault(found[1].lower(), value) != value:
             return "", {}
-        place = found.end()
-    whole = line[place:].strip() in ("", ";") and re.fullmatch(f"{_TOKEN}(/{_TOKEN})?", kind.strip())
-    return (kind.strip().lower(), parameters) if whole else ("", {})
+        position = found.end()
+    well_formed = line[position:].strip() in ("", ";") and re.fullmatch(f"{_MEDIA_TYPE_TOKEN}(/{_MEDIA_TYPE_TOKEN})?", kind.strip())
+    return (kind.strip().lower(), parameters) if well_formed else ("", {})
 
 
-def _parameter(name: str, value: str) -> str:
-    if re.fullmatch(_TOKEN, value):
+def _format_media_type_parameter(name: str, value: str) -> str:
+    if re.fullmatch(_MEDIA_TYPE_TOKEN, value):
         return f"; {name}={value}"
     if re.fullmatch(r"[\t -~]*", value):
         return '; {}="{}"'.format(name, re.sub(r'(["\\])', r"\\\1", value))
     return "; {}*=utf-8{}".format(name, "'" * 2 + quote(value, "!#$&+^`{|}", "latin-1", "replace"))
 
 
-def _text(value: str) -> str:
+def _decode_utf8_or_quote(value: str) -> str:
     """Returns the bytes of a header as text: UTF-8, or else quoted as by Go's QuoteToASCII."""
     if value.isascii() or max(value) > "\xff":
         return value
-    return as_utf8(value) or '"' + "".join(map(_quoted, value.encode("latin-1").decode("utf-8", "surrogateescape"))) + '"'
+    return as_utf8(value) or '"' + "".join(map(_escape_char_to_ascii, value.encode("latin-1").decode("utf-8", "surrogateescape"))) + '"'
 
 
-def _quoted(char: str) -> str:
+def _escape_char_to_ascii(char: str) -> str:
     code = ord(char)
     if char in _ESCAPES:
         return "\\" + _ESCAPES[char]
@@ -145,7 +145,7 @@ def _quoted(char: str) -> str:
 
 
 @functools.lru_cache(maxsize=512)
-def _names_tenant(host: str) -> bool:
+def _is_host_name_not_ip(host: str) -> bool:
     """Reports whether a Host header can choose an account. An IP address cannot, because it
     is that of one of several equal servers."""
     name = host if host.endswith("]") else re.sub(r":\d*$", "", host)

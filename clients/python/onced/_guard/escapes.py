@@ -8,8 +8,8 @@ import sys
 from typing import Any
 
 from ..errors import Failed, NotStarted, _note, _verdicts
-from .entry import raised_before
-from .thrown import _DISPATCHERS, ungrouped
+from .entry import was_raised_before_handler
+from .thrown import _ERROR_HANDLING_MODULES, unwrap_exception_group
 
 #: the errors with which a handler chooses its response
 _HTTP_ERRORS = frozenset((
@@ -31,37 +31,37 @@ def note_escape(error: BaseException, handler: Any) -> None:
     """Notes an error that a framework has caught, if the handler may have run before it."""
     if isinstance(error, (NotStarted, Failed)) and error.key is None:
         return
-    if raised_before(error, handler):
+    if was_raised_before_handler(error, handler):
         _verdicts.get([]).append(Early())
     elif not any(f"{kind.__module__}.{kind.__name__}" in _HTTP_ERRORS for kind in type(error).__mro__):
-        _verdicts.get([]).append(Escaped(type(ungrouped(error)).__name__))
+        _verdicts.get([]).append(Escaped(type(unwrap_exception_group(error)).__name__))
 
 
 def note_asgi(error: BaseException | None, scope: Any) -> None:
     """Notes the error that Starlette is handling while it sends a response."""
-    if error and error.__traceback__ and error.__traceback__.tb_frame.f_globals.get("__name__") in _DISPATCHERS:
+    if error and error.__traceback__ and error.__traceback__.tb_frame.f_globals.get("__name__") in _ERROR_HANDLING_MODULES:
         note_escape(error, scope.get("endpoint"))
 
 
 def watched_scope(scope: dict[str, Any]) -> dict[str, Any]:
     """Returns the scope for an application. A BaseHTTPMiddleware sends the response from another task, where the error cannot be seen."""
-    return _Scope(scope) if "starlette._exception_handler" in sys.modules else scope
+    return _ErrorTrackingScope(scope) if "starlette._exception_handler" in sys.modules else scope
 
 
-class _Scope(dict[str, Any]):
+class _ErrorTrackingScope(dict[str, Any]):
     """Starlette keeps its error handlers in the scope, since 0.28."""
 
     def __setitem__(self, name: str, value: Any) -> None:
         if name == "starlette.exception_handlers":
             by_class, *others = value
-            value = (_Handlers(by_class, self), *others)
+            value = (_ErrorTrackingHandlerDict(by_class, self), *others)
         super().__setitem__(name, value)
 
 
-class _Handlers(dict[Any, Any]):
+class _ErrorTrackingHandlerDict(dict[Any, Any]):
     """Notes the error for which a handler is looked up."""
 
-    def __init__(self, handlers: dict[Any, Any], scope: _Scope) -> None:
+    def __init__(self, handlers: dict[Any, Any], scope: _ErrorTrackingScope) -> None:
         super().__init__(handlers)
         self._scope = scope
 
@@ -76,33 +76,33 @@ def watch_flask(app: Any) -> None:
     for _ in range(8):  # layers of middleware
         app = getattr(app, "__self__", app)
         if hasattr(app, "handle_user_exception") and "flask" in sys.modules:
-            _watch(app)
+            _hook_flask_error_handler(app)
             break
         app = getattr(app, "app", None) or getattr(app, "wsgi_app", None)
     with contextlib.suppress(KeyError, RuntimeError):  # there is no Flask, or one without signals
-        sys.modules["flask"].request_started.connect(_watch_if_guarded)
-        sys.modules["flask"].got_request_exception.connect(_note_unhandled)
+        sys.modules["flask"].request_started.connect(_hook_flask_errors_if_guarded)
+        sys.modules["flask"].got_request_exception.connect(_record_unhandled_flask_error)
 
 
-def _watch_if_guarded(app: Any, **_: Any) -> None:
+def _hook_flask_errors_if_guarded(app: Any, **_: Any) -> None:
     if _verdicts.get(None) is not None:
-        _watch(app)
+        _hook_flask_error_handler(app)
 
 
-def _watch(app: Any) -> None:
+def _hook_flask_error_handler(app: Any) -> None:
     """No signal shows the errors that have an error handler. An extension may since have put its own method in front."""
     handle = app.handle_user_exception
     if getattr(handle, "__module__", None) == __name__:
         return
 
-    def noting(error: Exception) -> Any:
+    def record_and_handle_error(error: Exception) -> Any:
         note_escape(error, app.view_functions.get(sys.modules["flask"].request.endpoint))
         return handle(error)
 
-    app.handle_user_exception = noting
+    app.handle_user_exception = record_and_handle_error
 
 
-def _note_unhandled(app: Any, exception: BaseException, **_: Any) -> None:
+def _record_unhandled_flask_error(app: Any, exception: BaseException, **_: Any) -> None:
     """Also gets the errors of after_request."""
     _note(exception)
     note_escape(exception, app.view_functions.get(sys.modules["flask"].request.endpoint))

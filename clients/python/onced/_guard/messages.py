@@ -9,10 +9,10 @@ from typing import Iterable, List, NamedTuple, Optional, Sequence, Tuple
 from .._values import is_correlation_id
 
 KEY, GUARD, TTL = "Idempotency-Key", "Onced-Guard", "Onced-Ttl"
-CORRELATION, RECORD, OMITTED = "X-Correlation-Id", "Onced-Record", "Onced-Response-Omitted"
+CORRELATION_ID, RECORD, OMITTED = "X-Correlation-Id", "Onced-Record", "Onced-Response-Omitted"
 REQUEST_ID = "X-Request-Id"
 OVERRIDES = ("X-Http-Method-Override", "X-Http-Method", "X-Method-Override")
-TOKEN = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
+HEADER_NAME_PATTERN = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 
 Headers = List[Tuple[str, str]]
 
@@ -59,12 +59,12 @@ def named(lines: Iterable[Tuple[str, str]]) -> Headers:
     return [(header_name(name), str(value)) for name, value in lines]
 
 
-def correlation_of(headers: Headers, taken: Sequence[str] = (), identity: str = "") -> str:
+def correlation_of(headers: Headers, key_headers: Sequence[str] = (), identity: str = "") -> str:
     """Returns the id under which proxies and the service log a request, or a new one. It is never
     from the headers that are taken for the key, and never the caller's identity."""
-    for header in (CORRELATION, REQUEST_ID):
+    for header in (CORRELATION_ID, REQUEST_ID):
         sent = "\n".join(value for name, value in headers if name == header)
-        if header not in taken and sent != identity and is_correlation_id(sent):
+        if header not in key_headers and sent != identity and is_correlation_id(sent):
             return sent
     return secrets.token_hex(16)
 

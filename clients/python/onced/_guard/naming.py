@@ -10,39 +10,39 @@ from .._keys import misnames, nobody, stored_key
 from .._log import log, warn_once
 from ..errors import Refused
 from .messages import KEY, Headers, as_utf8
-from .policy import Policy
+from .policy import NamespacePolicy
 
-_MOST_FORMER_KEYS = 4
-_CREDENTIAL = re.compile("authorization|cookie|token|secret|passw|session|credential|api-?key|access-?key", re.IGNORECASE)
+_MAX_FORMER_KEYS = 4
+_CREDENTIAL_HEADER = re.compile("authorization|cookie|token|secret|passw|session|credential|api-?key|access-?key", re.IGNORECASE)
 
 
-class Names(NamedTuple):
+class StoredKeyAndCallerHashes(NamedTuple):
     key: str
     members: Dict[str, Any]  #: of the reserve
     hashes: List[str]  #: this caller's credentialHash, then those that other guards and former rules gave it
 
 
-def names_of(readings: List[str], identity: str, policy: Policy) -> Names:
-    rules = [(sent, rule) for sent in readings for rule in (policy.rule, *policy.formers)]
-    key, *formers = dict.fromkeys(stored_key(sent, identity if rule == "function" else "") for sent, rule in rules)
-    hashes = list(dict.fromkeys(_hash(sent, identity) if identity and rule != "none" else "" for sent, rule in rules))
+def names_of(key_spellings: List[str], identity: str, policy: NamespacePolicy) -> StoredKeyAndCallerHashes:
+    rules = [(sent, rule) for sent in key_spellings for rule in (policy.rule, *policy.former_rules)]
+    key, *former_keys = dict.fromkeys(stored_key(sent, identity if rule == "function" else "") for sent, rule in rules)
+    hashes = list(dict.fromkeys(_hash_caller_identity(sent, identity) if identity and rule != "none" else "" for sent, rule in rules))
     members: Dict[str, Any] = {"callerEpoch": policy.epoch}
-    if formers:
-        members["formerKeys"] = formers[:_MOST_FORMER_KEYS]
-    sent = readings[0]
+    if former_keys:
+        members["formerKeys"] = former_keys[:_MAX_FORMER_KEYS]
+    sent = key_spellings[0]
     if key != sent and re.fullmatch(r"[\da-fA-F]{8}-[\da-fA-F]{4}-7[\da-fA-F]{3}-[89abAB][\da-fA-F]{3}-[\da-fA-F]{12}", sent):
         members["keyBornMs"] = int(sent[:13].replace("-", ""), 16)  # a UUIDv7 contains the time when it was created
-    return Names(key, members, hashes)
+    return StoredKeyAndCallerHashes(key, members, hashes)
 
 
 def is_credential(identity: str, headers: Headers) -> bool:
     """Reports whether a caller is named by the credential that it has sent. With the sent key, that could be
     guessed from the stored key."""
-    values = (value for name, value in headers if identity in value and _CREDENTIAL.search(name))
+    values = (value for name, value in headers if identity in value and _CREDENTIAL_HEADER.search(name))
     return any(identity in (value.strip(), value.partition(" ")[2], *re.findall(r"=([^;]*)", value)) for value in values)
 
 
-def _hash(sent: str, identity: str) -> str:
+def _hash_caller_identity(sent: str, identity: str) -> str:
     secret = f"onced identity 1\nfunction\n{identity}".encode()
     return "sha256-" + hmac.new(secret, f"0  {sent}".encode(), "sha256").hexdigest()
 
@@ -68,15 +68,15 @@ def sent_keys(lines: List[str], header: str = KEY) -> List[str]:
     Gateways store keys as UTF-8, and this guard as Latin-1 where that is printable."""
     other = as_utf8(lines[0].strip(" \t")) if len(lines) == 1 and not lines[0].isascii() else None
     if other is None:
-        return [_sent_key(lines, header)]
+        return [_parse_key_header(lines, header)]
     try:
-        return [_sent_key(lines, header), other]
+        return [_parse_key_header(lines, header), other]
     except Refused:
         # TypeScript may still store it as Latin-1, and trims the byte that ends a letter such as à.
-        return [_sent_key([other], header), lines[0].strip(" \t\xa0")]
+        return [_parse_key_header([other], header), lines[0].strip(" \t\xa0")]
 
 
-def _sent_key(lines: List[str], header: str) -> str:
+def _parse_key_header(lines: List[str], header: str) -> str:
     """Returns the key from the lines of its header, plain or in quotes. There is no
     fallback: a part of a key, or one of two keys, would be a different key."""
     if not lines:

@@ -13,13 +13,13 @@ from .._http import Answer, Unreadable
 from .._log import warn_once
 from ..errors import Refused
 
-_AGE = 30.0  # seconds after which a policy is read again
+_REFRESH_INTERVAL = 30.0  # seconds after which a policy is read again
 
 
-class Policy(NamedTuple):
+class NamespacePolicy(NamedTuple):
     epoch: int
     rule: str  #: "function", "none", or "" if callers share their keys
-    formers: Tuple[str, ...]  #: earlier rules that still have records
+    former_rules: Tuple[str, ...]  #: earlier rules that still have records
     limit: int  #: maxResponseBytes
 
 
@@ -29,35 +29,35 @@ class Policies:
 
     def __init__(self, cluster: Cluster, rule: str) -> None:
         self._cluster, self._rule = cluster, rule
-        self._known: Optional[Policy] = None
-        self._asked = 0.0
+        self._cached: Optional[NamespacePolicy] = None
+        self._fetched_at = 0.0
 
-    async def get(self) -> Policy:
-        known = self._known
-        if known is None:
-            return await self._read()
-        if time.monotonic() - self._asked > _AGE:
-            self._asked = time.monotonic()
+    async def get(self) -> NamespacePolicy:
+        cached = self._cached
+        if cached is None:
+            return await self._fetch_and_cache_policy()
+        if time.monotonic() - self._fetched_at > _REFRESH_INTERVAL:
+            self._fetched_at = time.monotonic()
             with contextlib.suppress(RuntimeError):  # no thread can be started
                 self._cluster.world.start(self._refresh())
-        return known
+        return cached
 
-    def forget(self, policy: Policy) -> None:
-        if self._known == policy:
-            self._known = None
+    def forget(self, policy: NamespacePolicy) -> None:
+        if self._cached == policy:
+            self._cached = None
 
     async def _refresh(self) -> None:
         try:
-            await self._read()
+            await self._fetch_and_cache_policy()
         except Refused as e:
             warn_once("the policy of namespace %s cannot be read again, and the last one is used: %s", self._cluster.nodes.namespace, e.code)
 
-    async def _read(self) -> Policy:
-        told = await self._cluster.namespace()
-        if not told["policy"].get("caller"):
-            told = await self._offer(told)
-        name, rule, formers = told["name"], told["policy"].get("caller") or "", tuple(told.get("formerCallers") or ())
-        foreign = [other for other in (rule, *formers) if other not in ("", "none", self._rule)]
+    async def _fetch_and_cache_policy(self) -> NamespacePolicy:
+        namespace = await self._cluster.namespace()
+        if not namespace["policy"].get("caller"):
+            namespace = await self._set_caller_rule_if_safe(namespace)
+        name, rule, former_rules = namespace["name"], namespace["policy"].get("caller") or "", tuple(namespace.get("formerCallers") or ())
+        foreign = [other for other in (rule, *former_rules) if other not in ("", "none", self._rule)]
         differs = rule not in ("", self._rule)
         if foreign:
             warn_once('namespace %s names records by the caller rule "%s", so this service with "%s" would run their retries again. '
@@ -70,29 +70,29 @@ class Policies:
         if not rule:
             warn_once("namespace %s has no caller rule, and this service may not set one, so callers share their keys. "
                       "If all its guards can follow the rule: onced ns set %s --caller %s", name, name, self._rule)
-        policy = Policy(told["callerEpoch"], rule, formers, told["policy"].get("maxResponseBytes") or 1 << 16)
-        self._known, self._asked = policy, time.monotonic()
+        policy = NamespacePolicy(namespace["callerEpoch"], rule, former_rules, namespace["policy"].get("maxResponseBytes") or 1 << 16)
+        self._cached, self._fetched_at = policy, time.monotonic()
         return policy
 
-    async def _offer(self, told: Dict[str, Any]) -> Dict[str, Any]:
+    async def _set_caller_rule_if_safe(self, namespace: Dict[str, Any]) -> Dict[str, Any]:
         """Writes the rule, unless another guard may serve by the empty one. A gateway would
         stop at "function", and would show answers to all callers at "none"."""
-        if told.get("callerInUse"):
-            return told
+        if namespace.get("callerInUse"):
+            return namespace
         try:
-            if self._rule == "function" or "callerInUse" in told and await self._empty():
-                return await self._cluster.namespace({"caller": self._rule}, told["version"])
+            if self._rule == "function" or "callerInUse" in namespace and await self._is_namespace_empty():
+                return await self._cluster.namespace({"caller": self._rule}, namespace["version"])
         except Refused as e:
             if e.code not in ("idempotency_stale_version", "forbidden"):
                 raise
         return await self._cluster.namespace()  # another instance may have been first
 
-    async def _empty(self) -> bool:
-        def accept(answer: Answer) -> bool:
+    async def _is_namespace_empty(self) -> bool:
+        def is_empty_record_page(response: Answer) -> bool:
             try:
-                page = json.loads(answer.body)
+                page = json.loads(response.body)
                 return not page["records"] and not page.get("nextCursor")
             except (ValueError, KeyError, TypeError):
                 raise Unreadable("the response is not a list of records") from None
 
-        return await self._cluster.nodes.call("records?limit=1", {}, time.monotonic() + self._cluster.budget, accept, method="GET")
+        return await self._cluster.nodes.call("records?limit=1", {}, time.monotonic() + self._cluster.budget, is_empty_record_page, method="GET")

@@ -9,9 +9,9 @@ from typing import Any, Dict
 from .._log import warn_once
 from .._values import json_bytes
 from ..errors import Error, Refused
-from .messages import CORRELATION, Response
+from .messages import CORRELATION_ID, Response
 
-_PROBLEMS = {
+_STATUS_AND_TITLE = {
     "idempotency_key_missing": (400, "Idempotency key missing"),
     "idempotency_key_invalid": (400, "Idempotency key invalid"),
     "invalid_request": (400, "Invalid request"),
@@ -30,9 +30,9 @@ _PROBLEMS = {
     "upgrade_needed": (503, "Upgrade needed"),
     "idempotency_unavailable": (503, "Idempotency unavailable"),
 }
-_WAIT_HELPS = ("idempotency_in_flight", "quota_exceeded", "overloaded", "upgrade_needed", "idempotency_unavailable")
+_RETRYABLE_CODES = ("idempotency_in_flight", "quota_exceeded", "overloaded", "upgrade_needed", "idempotency_unavailable")
 _NEW_KEY_IS_SAFE = ("idempotency_key_missing", "idempotency_key_invalid", "idempotency_cancelled")
-_SHOWN = ("status", "attempt", "version", "createdAt", "leaseExpiresAt", "expiresAt")
+_SHOWN_RECORD_FIELDS = ("status", "attempt", "version", "createdAt", "leaseExpiresAt", "expiresAt")
 
 
 def problem(error: Error, namespace: str, correlation: str, status: int = 0) -> Response:
@@ -41,24 +41,24 @@ def problem(error: Error, namespace: str, correlation: str, status: int = 0) -> 
         cause = error.__cause__
         error = cause if isinstance(cause, Refused) and cause.code == error.code else Refused(error.code, str(error))
     code, detail = error.code, str(error).partition(": ")[2]
-    if code not in _PROBLEMS or error.applied and _PROBLEMS[code][0] == 503:
+    if code not in _STATUS_AND_TITLE or error.applied and _STATUS_AND_TITLE[code][0] == 503:
         # Problems between this service and the cluster are not shown to its callers.
         warn_once("requests in namespace %s are refused: %s", namespace, str(error), level=logging.ERROR)
-        code = code if code in _PROBLEMS else "idempotency_unavailable"
+        code = code if code in _STATUS_AND_TITLE else "idempotency_unavailable"
         detail = "the cluster does not decide for this service, whose log says why; nothing was run"
-    status, title = status or _PROBLEMS[code][0], _PROBLEMS[code][1]
-    wait = code in _WAIT_HELPS or code == "idempotency_uncertain" and error.retry_after > 0
-    told: Dict[str, Any] = {
-        "type": f"https://onced.dev/problems/{code}", "title": title, "status": status, "detail": detail, "code": code, "retryable": wait,
+    status, title = status or _STATUS_AND_TITLE[code][0], _STATUS_AND_TITLE[code][1]
+    retryable = code in _RETRYABLE_CODES or code == "idempotency_uncertain" and error.retry_after > 0
+    fields: Dict[str, Any] = {
+        "type": f"https://onced.dev/problems/{code}", "title": title, "status": status, "detail": detail, "code": code, "retryable": retryable,
         "safeNewKey": code in _NEW_KEY_IS_SAFE, "correlationId": correlation,
         # Without this member, Stripe's SDKs take a refusal for what they asked for.
-        "error": {"type": "api_error" if wait else "idempotency_error", "code": code, "message": detail or title},
+        "error": {"type": "api_error" if retryable else "idempotency_error", "code": code, "message": detail or title},
     }
-    record = {name: value for name, value in (error.record or {}).items() if name in _SHOWN}
-    told.update({name: value for name, value in (("key", error.key), ("verdict", error.verdict), ("record", record)) if value})
-    headers = [("Content-Type", "application/problem+json"), ("Cache-Control", "no-store"), ("Stripe-Should-Retry", str(wait).lower())]
-    if wait:
-        told["error"]["status"], told["retryAfterMs"] = str(status), round(1000 * (error.retry_after or 1))
+    record = {name: value for name, value in (error.record or {}).items() if name in _SHOWN_RECORD_FIELDS}
+    fields.update({name: value for name, value in (("key", error.key), ("verdict", error.verdict), ("record", record)) if value})
+    headers = [("Content-Type", "application/problem+json"), ("Cache-Control", "no-store"), ("Stripe-Should-Retry", str(retryable).lower())]
+    if retryable:
+        fields["error"]["status"], fields["retryAfterMs"] = str(status), round(1000 * (error.retry_after or 1))
         headers.append(("Retry-After", str(math.ceil(error.retry_after or 1))))
-    body = json_bytes(told)
-    return Response(status, [*headers, (CORRELATION, correlation), ("Content-Length", str(len(body)))], body)
+    body = json_bytes(fields)
+    return Response(status, [*headers, (CORRELATION_ID, correlation), ("Content-Length", str(len(body)))], body)

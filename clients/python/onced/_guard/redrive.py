@@ -9,9 +9,9 @@ from typing import Dict, Mapping, Optional, Sequence, Union
 from .._current import Attempt, effect_id_of
 from .._log import warn_once
 from .._values import Duration, window
-from .answers import NEVER_KEPT
-from .messages import KEY, RECORD, TOKEN, header_name
-from .routes import Paths, readings
+from .answers import UNRECORDED_HEADERS
+from .messages import KEY, RECORD, HEADER_NAME_PATTERN, header_name
+from .routes import PathPrefixMatcher, path_variants
 
 Windows = Union[Duration, Mapping[str, Duration], None]
 
@@ -21,19 +21,19 @@ class Redrive:
         if not isinstance(windows, Mapping):
             windows = {} if windows is None else dict.fromkeys(paths, windows)
         longest_first = sorted(windows, key=len, reverse=True)
-        self._windows = [(Paths([path], whole_segments=True), window(windows[path])) for path in longest_first]
-        self._header, self._lease = header_name(header), lease
-        self.replaces_key = self._header == key_header  #: without an effect id, the handler then gets the caller's key
-        self._carries_keys = self._header in (KEY, key_header)
+        self._windows = [(PathPrefixMatcher([path], whole_segments=True), window(windows[path])) for path in longest_first]
+        self._effect_header, self._lease = header_name(header), lease
+        self.replaces_key = self._effect_header == key_header  #: without an effect id, the handler then gets the caller's key
+        self._is_key_header = self._effect_header in (KEY, key_header)
         for covered, _ in self._windows:
             covered.warn_of_misspellings()
         if not windows:
             return
         if any(not path.strip("/*") for path in windows):
             raise ValueError("redrive_for: name the paths whose handlers pass the effect id to each of their effects; any other handler would run twice")
-        if not re.fullmatch(TOKEN, header) or self._header in (*NEVER_KEPT, RECORD, "Host", "Cookie", "Content-Type", "Content-Encoding", "Accept-Encoding"):
+        if not re.fullmatch(HEADER_NAME_PATTERN, header) or self._effect_header in (*UNRECORDED_HEADERS, RECORD, "Host", "Cookie", "Content-Type", "Content-Encoding", "Accept-Encoding"):
             raise ValueError(f"effect_header: {header!r} cannot carry the effect id: use a header such as X-Effect-Id")
-        if probes and self._carries_keys:
+        if probes and self._is_key_header:
             raise ValueError("effect_header: the probe asks by the caller's key, which the effect id would replace: name another header, such as X-Effect-Id")
         if any(length <= lease for _, length in self._windows):
             warn_once("redrive_for is not longer than the lease of %g s, so nothing is redriven", lease)
@@ -41,12 +41,12 @@ class Redrive:
             warn_once('with caller="none", a retry with other credentials is redriven too: all callers must use one account at the receiver')
 
     def window(self, path: str, prefix: str) -> Optional[float]:
-        return next((length for paths, length in self._windows if paths.cover(readings(path, prefix))), None)
+        return next((length for paths, length in self._windows if paths.matches_any(path_variants(path, prefix))), None)
 
     def headers(self, attempt: Attempt) -> Dict[str, Optional[str]]:
         """Returns what replaces the caller's headers. Without an id only its key stays."""
         effect_id = effect_id_of(attempt)
-        effect = {self._header: effect_id} if effect_id or not self._carries_keys else {}
+        effect = {self._effect_header: effect_id} if effect_id or not self._is_key_header else {}
         return {**effect, RECORD: attempt.key}
 
     def pause(self, attempt: Attempt) -> int:

@@ -14,24 +14,24 @@ from .messages import Request, Response
 CHANGING = ("POST", "PUT", "PATCH", "DELETE")
 PATH_SAFE = "/:@!$&'()*+,;=~"  # what a path may have without escapes
 
-_PARAMETER = re.compile(r"(\{[^/]+?\}+|<[^/>]+>|(?<=/)\[\[\.\.\.[^/\[\]]+\]\]$|\[[^/\[\]]+\]|(?<=/):\w+|\*)")
-MOST_WARNINGS = 200
+_PLACEHOLDER = re.compile(r"(\{[^/]+?\}+|<[^/>]+>|(?<=/)\[\[\.\.\.[^/\[\]]+\]\]$|\[[^/\[\]]+\]|(?<=/):\w+|\*)")
+MAX_WARNINGS = 200
 
 
-class Paths:
+class PathPrefixMatcher:
     """Prefixes of paths, in which ``{id}``, ``:id``, ``<id>``, ``[id]`` and ``*`` are any segment, or a part of one."""
 
     def __init__(self, prefixes: Iterable[str], whole_segments: bool = False) -> None:
         patterns = ["(?!)"]
-        self.unclear: List[str] = []  #: prefixes with a bracket that belongs to no placeholder
+        self.with_stray_bracket: List[str] = []  #: prefixes with a bracket that belongs to no placeholder
         self._padded: List[str] = []  # prefixes with white space around a segment
         for prefix in prefixes:
             if not isinstance(prefix, str):
                 raise TypeError(f'paths: {prefix!r} is no text such as "/payments/"')
-            pieces = _PARAMETER.split("/" + unquote(prefix).lstrip("/").rstrip("*"))
+            pieces = _PLACEHOLDER.split("/" + unquote(prefix).lstrip("/").rstrip("*"))
             if re.search(r"[][{}<>]", "".join(pieces[::2])):
-                self.unclear.append(prefix)
-            if _trim_segments(prefix) != prefix:
+                self.with_stray_bracket.append(prefix)
+            if _trim_path_segments(prefix) != prefix:
                 self._padded.append(prefix)
             pieces[::2] = map(re.escape, pieces[::2])
             pieces[1::2] = (".*" if p.startswith(("<path:", "[...", "[[...")) or p.endswith(":path}") else "[^/]+" for p in pieces[1::2])
@@ -40,20 +40,20 @@ class Paths:
         self._pattern = re.compile("|".join(patterns), re.DOTALL)
 
     def warn_of_misspellings(self) -> None:
-        for prefix in self.unclear:
+        for prefix in self.with_stray_bracket:
             warn_once("the path %s has a bracket that belongs to no placeholder such as {id}, so it matches only that very text", prefix)
         for prefix in self._padded:
-            warn_once("the path %r matches only requests that have its white space too: write %r", prefix, _trim_segments(prefix))
+            warn_once("the path %r matches only requests that have its white space too: write %r", prefix, _trim_path_segments(prefix))
 
-    def cover(self, spellings: Iterable[str]) -> bool:
+    def matches_any(self, spellings: Iterable[str]) -> bool:
         return any(map(self._pattern.match, spellings))
 
 
-def _trim_segments(path: str) -> str:
+def _trim_path_segments(path: str) -> str:
     return "/".join(segment.strip() for segment in path.split("/"))
 
 
-def readings(path: str, prefix: str) -> Set[str]:
+def path_variants(path: str, prefix: str) -> Set[str]:
     """Returns what routers take a decoded path for, with and without the mount prefix."""
     prefix = prefix.rstrip("/")
     paths = {path, path[len(prefix):] if (path + "/").startswith(prefix + "/") else prefix + path}
@@ -71,29 +71,29 @@ class Routes:
         paths = list(paths)
         named = {m.strip().upper() for m in (re.split("[ ,]+", methods) if isinstance(methods, str) else methods)}
         self._methods = named.union(CHANGING) if named & {"*", "ALL"} else named
-        self._paths, self._folded = Paths(paths), Paths(p.lower() for p in paths)
-        self._slashed = Paths((p.lower().rstrip("/") for p in paths if p.endswith("/")), whole_segments=True)
+        self._paths, self._lowercase_paths = PathPrefixMatcher(paths), PathPrefixMatcher(p.lower() for p in paths)
+        self._paths_without_final_slash = PathPrefixMatcher((p.lower().rstrip("/") for p in paths if p.endswith("/")), whole_segments=True)
         self._warned: Set[str] = set()
         self._paths.warn_of_misspellings()
 
     def cover(self, method: str, path: str, prefix: str) -> bool:
-        return method.upper() in self._methods and (self._paths.cover([path]) or self._paths.cover(readings(path, prefix)))
+        return method.upper() in self._methods and (self._paths.matches_any([path]) or self._paths.matches_any(path_variants(path, prefix)))
 
     def may_cover(self, methods: Iterable[str], path: str, prefix: str) -> bool:
         """Reports whether a lenient router would take a request for a guarded one."""
-        spellings = {s for p in readings(path, prefix) for s in (p.lower(), posixpath.normpath(p.lower()))}
-        return any(m.strip().upper() in self._methods for m in methods) and (self._folded.cover(spellings) or self._slashed.cover(spellings))
+        spellings = {s for p in path_variants(path, prefix) for s in (p.lower(), posixpath.normpath(p.lower()))}
+        return any(m.strip().upper() in self._methods for m in methods) and (self._lowercase_paths.matches_any(spellings) or self._paths_without_final_slash.matches_any(spellings))
 
     def warn(self, method: str, path: str, header: str, remedy: str, kind: str = "header") -> None:
         """Tells once for each route and header that a key has no effect."""
-        cause = f"{method} {route_of(path)} {header[:100]}"
-        if cause not in self._warned and len(self._warned) < MOST_WARNINGS:
+        cause = f"{method} {path_with_ids_masked(path)} {header[:100]}"
+        if cause not in self._warned and len(self._warned) < MAX_WARNINGS:
             self._warned.add(cause)
             log.warning("onced: %s %r has the %s %s and is not guarded, so a retry runs again: %s%s", method, path[:200], kind, header[:100], remedy,
-                        ". Further routes are not reported" if len(self._warned) >= MOST_WARNINGS else "")
+                        ". Further routes are not reported" if len(self._warned) >= MAX_WARNINGS else "")
 
 
-def route_of(path: str) -> str:
+def path_with_ids_masked(path: str) -> str:
     """Returns a path without its ids. A segment with a digit is taken for one, unless it is a version."""
     return "/".join("*" if re.search(r"[\d@]", s) and not re.fullmatch(r"v\d{1,2}", s) else s for s in path[:200].split("/"))
 
@@ -105,7 +105,7 @@ def operation(method: str, path: str) -> str:
     return f"{method.upper()} {canonical.digest(name)}"
 
 
-def _segments(path: str) -> List[bytes]:
+def _unescaped_path_segments(path: str) -> List[bytes]:
     return [unquote_to_bytes(segment.encode("latin-1", "replace")) for segment in path.split("/")]
 
 
@@ -115,9 +115,9 @@ def other_spellings(request: Request, recorded: Optional[str]) -> List[str]:
     bare = request.path.removesuffix("/")
     method, _, path = (recorded or "").partition(" ")
     if path.startswith("/"):
-        return [path] if method == request.method.upper() and _segments(path.removesuffix("/")) == _segments(bare) else []
+        return [path] if method == request.method.upper() and _unescaped_path_segments(path.removesuffix("/")) == _unescaped_path_segments(bare) else []
     # A long operation is a digest. These are the escapes of WSGI, Django, Go and most clients.
-    escaped = ["/".join(quote(s, safe) for s in _segments(bare)) for safe in (PATH_SAFE[1:], ":@&+$,!*'()", "$&+,:;=@", "!*'()", "")]
+    escaped = ["/".join(quote(s, safe) for s in _unescaped_path_segments(bare)) for safe in (PATH_SAFE[1:], ":@&+$,!*'()", "$&+,:;=@", "!*'()", "")]
     escaped += [re.sub("%..", lambda escape: escape[0].lower(), p) for p in escaped]
     paths = [p + end for p in dict.fromkeys([bare, *escaped]) for end in ("", "/")]
     return [p for p in paths if recorded in (None, operation(request.method, p))]
@@ -135,4 +135,4 @@ def moves_slash(request: Request, response: Response, prefix: str, any_host: boo
     if to.netloc and not any_host and to.hostname not in hosts or parse_qsl(to.query, True) != parse_qsl(request.query, True):
         return False
     moved = request.path[:-1] if request.path.endswith("/") else request.path + "/"
-    return _segments(to.path) in (_segments(moved), _segments(prefix.rstrip("/") + moved))
+    return _unescaped_path_segments(to.path) in (_unescaped_path_segments(moved), _unescaped_path_segments(prefix.rstrip("/") + moved))

@@ -6,13 +6,13 @@ import re
 import threading
 
 from .._log import log
-from .answers import NEVER_KEPT
+from .answers import UNRECORDED_HEADERS
 from .messages import Request, Response
-from .routes import route_of
+from .routes import path_with_ids_masked
 
-MOST_SESSION_WARNINGS = 20  #: of each kind. Callers choose the paths, and a handler may echo their headers
+MAX_SESSION_WARNINGS = 20  #: of each kind. Callers choose the paths, and a handler may echo their headers
 _SESSION_HEADER = re.compile("auth|token|session|secret|password|jwt", re.IGNORECASE)
-_RECORDED = ("committed", "failed", "unrecorded")
+_REPLAYED_OUTCOMES = ("committed", "failed", "unrecorded")
 
 
 class SessionWarnings:
@@ -20,34 +20,34 @@ class SessionWarnings:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._routes: set[str] = set()
-        self._headers: set[str] = set()
+        self._warned_routes: set[str] = set()
+        self._warned_headers: set[str] = set()
 
     def warn_of_headers(self, request: Request, response: Response) -> None:
         for name, _ in response.headers:
             if name in ("Set-Cookie", "Set-Cookie2"):
                 self.warn_of_cookie(request, response)
-            elif _SESSION_HEADER.search(name) and name not in NEVER_KEPT and _is_recorded(response):
-                self._warn(self._headers, name[:100], f"the response header {name[:100]} of {_route(request)} looks like a session and is recorded, "
+            elif _SESSION_HEADER.search(name) and name not in UNRECORDED_HEADERS and _will_be_replayed(response):
+                self._warn_once(self._warned_headers, name[:100], f"the response header {name[:100]} of {_format_method_and_route(request)} looks like a session and is recorded, "
                            "so whoever may read the key can use it. If it is a secret, do not guard this route")
 
     def warn_of_cookie(self, request: Request, response: Response) -> None:
-        if _is_recorded(response):
-            self._warn(self._routes, route_of(request.path), f"{_route(request)} sets a cookie, which is never recorded, so a replay lacks it. "
+        if _will_be_replayed(response):
+            self._warn_once(self._warned_routes, path_with_ids_masked(request.path), f"{_format_method_and_route(request)} sets a cookie, which is never recorded, so a replay lacks it. "
                        "Do not guard a route that opens a session, such as a login or a guest's first item in the cart")
 
-    def _warn(self, warned: set[str], cause: str, message: str) -> None:
+    def _warn_once(self, warned: set[str], cause: str, message: str) -> None:
         with self._lock:
-            if cause in warned or len(warned) == MOST_SESSION_WARNINGS:
+            if cause in warned or len(warned) == MAX_SESSION_WARNINGS:
                 return
             warned.add(cause)
-            is_last = len(warned) == MOST_SESSION_WARNINGS
+            is_last = len(warned) == MAX_SESSION_WARNINGS
         log.warning("onced: %s%s", message, ". Further ones are not reported" if is_last else "")
 
 
-def _is_recorded(response: Response) -> bool:
-    return response.header("Onced-Outcome") in _RECORDED
+def _will_be_replayed(response: Response) -> bool:
+    return response.header("Onced-Outcome") in _REPLAYED_OUTCOMES
 
 
-def _route(request: Request) -> str:
-    return f"{request.method.upper()} {route_of(request.path)!r}"
+def _format_method_and_route(request: Request) -> str:
+    return f"{request.method.upper()} {path_with_ids_masked(request.path)!r}"

@@ -9,14 +9,14 @@ from typing import Any
 MOST_SEARCHED = 64 << 10  #: bytes of a body
 
 #: a name, and the start of a text or number: in JSON, in GraphQL inside JSON, in a query or form, and in a multipart form
-_FIELD = re.compile(rb'(?:%5B|(?<![\w%-]))([\w-]{0,32}dempoten[\w-]{0,24})(?:\\?"?\s{0,9}:\s{0,9}(?:\\?"[^"\\]|\d)|(?:]|%5D)?=[^&]|]?"\r\n)', re.IGNORECASE)
+_KEY_LIKE_FIELD = re.compile(rb'(?:%5B|(?<![\w%-]))([\w-]{0,32}dempoten[\w-]{0,24})(?:\\?"?\s{0,9}:\s{0,9}(?:\\?"[^"\\]|\d)|(?:]|%5D)?=[^&]|]?"\r\n)', re.IGNORECASE)
 
 
 def field_in(text: bytes) -> str | None:
     """Returns the name of a field that looks like a key. The text may be the beginning of a body."""
     if b"dempoten" not in text and b"DEMPOTEN" not in text:  # much faster
         return None
-    found = _FIELD.search(text)
+    found = _KEY_LIKE_FIELD.search(text)
     return found[1].decode() if found else None
 
 
@@ -24,25 +24,25 @@ class Search:
     """Searches a body while the application reads it, and reports the first such field."""
 
     def __init__(self, report: Callable[[str], None]) -> None:
-        self._report, self._left, self._tail = report, MOST_SEARCHED, b""
+        self._report, self._bytes_left, self._tail = report, MOST_SEARCHED, b""
 
     def feed(self, data: bytes) -> bytes:
-        if self._left > 0 and data:
-            text = self._tail + data[:self._left]
+        if self._bytes_left > 0 and data:
+            text = self._tail + data[:self._bytes_left]
             name = field_in(text)
-            self._left, self._tail = 0 if name else self._left - len(data), text[-128:]
+            self._bytes_left, self._tail = 0 if name else self._bytes_left - len(data), text[-128:]
             if name:
                 self._report(name)
         return data
 
     def receiver(self, receive: Callable[[], Any]) -> Callable[[], Awaitable[Any]]:
         """Returns the receive function for an ASGI application."""
-        async def searched() -> Any:
+        async def receive_and_search_body() -> Any:
             message = await receive()
             self.feed(message.get("body", b""))
             return message
 
-        return searched
+        return receive_and_search_body
 
 
 class SearchedInput:

@@ -14,7 +14,7 @@ import oncedtest
 import psycopg
 import sqlalchemy
 from onced import Failed, NotStarted
-from onced._tx_adapters import _adapt
+from onced._tx_adapters import _adapter_for_connection
 from sqlalchemy import event, orm, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
@@ -188,7 +188,7 @@ class Libraries(unittest.IsolatedAsyncioTestCase):
     async def test_a_commit_that_rolls_back(self):
         """Code outside the function shares the connection, and fails just before COMMIT."""
         for conn in await asyncpg.connect(URL), await psycopg.AsyncConnection.connect(URL):
-            db = _adapt(conn, False)
+            db = _adapter_for_connection(conn, False)
             with self.assertRaisesRegex(RuntimeError, "rolled back at COMMIT"):
                 async with db.transaction():
                     with contextlib.suppress(Exception):
