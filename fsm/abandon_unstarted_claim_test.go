@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// abandonOf returns the command that gives back what the reserve c may have claimed.
+// abandonOf returns the command that abandons what the reserve c may have claimed.
 func abandonOf(c *Command) *Command {
 	return &Command{
 		Op: fsmpb.Op_OP_ABANDON, Namespace: c.Namespace, Key: c.Key, Fingerprint: c.Fingerprint, FormerKeys: c.FormerKeys, AttemptId: c.AttemptId,
@@ -31,7 +31,7 @@ func TestAbandonReleasesTheOwnClaimHoweverLate(t *testing.T) {
 			g.pass(time.Hour).abandons(abandonOf(first), OutcomeReleased)
 			g.refused(idem.CodeAttemptSpent, reserve(key, "a"))
 			if res := g.must(reserve(key, "b")); res.Outcome != OutcomeReserved {
-				t.Errorf("the next attempt got %v", res.Outcome)
+				t.Errorf("reserve by the next attempt after an abandon: outcome = %v, want reserved", res.Outcome)
 			}
 			audit(t, g.m)
 		})
@@ -115,6 +115,7 @@ func TestSentKeyIsKeptUntilTheAttemptIsSettled(t *testing.T) {
 			g, plain := newRig(t), newRig(t)
 			g.namespace("default", rerunBoth())
 			plain.namespace("default", rerunBoth())
+
 			c := reserve(key1, "a")
 			c.SentKey = "order 7"
 			r := g.must(c).Record
@@ -124,9 +125,10 @@ func TestSentKeyIsKeptUntilTheAttemptIsSettled(t *testing.T) {
 			if g.m.StateHash() == plain.m.StateHash() {
 				t.Error("the sent key is not in the state hash")
 			}
+
 			g.must(doubt(key1, r.Token))
 			if g.m = restored(t, snapshotOf(t, g.m)); g.rec(key1).SentKey != "order 7" {
-				t.Errorf("the uncertain record has the sent key %q", g.rec(key1).SentKey)
+				t.Errorf("uncertain record after a snapshot: sent key = %q, want %q", g.rec(key1).SentKey, c.SentKey)
 			}
 			if g.pass(time.Hour).must(end(r.Token)); g.rec(key1).SentKey != "" {
 				t.Error("the sent key outlasts its attempt")

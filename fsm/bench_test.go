@@ -194,11 +194,12 @@ func BenchmarkApply(b *testing.B) {
 		w.run(func() {
 			for _, c := range commands {
 				if res := x.apply(c); res[0].Code != "" {
-					b.Fatal(res[0])
+					b.Fatalf("the benchmarked command was refused: %+v", res[0])
 				}
 			}
 		})
 	}
+
 	const chunk = 2048
 	for _, op := range []struct {
 		name     string
@@ -262,7 +263,7 @@ func BenchmarkReplay(b *testing.B) {
 		startWatch(b).run(func() {
 			for i := range b.N {
 				if _, ok := x.m.Replay(x.keys[(i*7919)%len(x.keys)], x.now); !ok {
-					b.Fatal("no")
+					b.Fatal("a committed key was not replayed from memory")
 				}
 			}
 		})
@@ -274,7 +275,7 @@ func BenchmarkRecord(b *testing.B) {
 		startWatch(b).run(func() {
 			for i := range b.N {
 				if _, ok := x.m.Record("default", x.keys[(i*7919)%len(x.keys)].Key); !ok {
-					b.Fatal("no")
+					b.Fatal("a committed key has no record")
 				}
 			}
 		})

@@ -27,10 +27,10 @@ func TestB28_ALateSweepFindsEverything(t *testing.T) {
 		g.must(sweep(0))
 	}
 	if st := g.m.Stats(g.moment())["default"]; st.Records != 1 || st.Uncertain != 1 {
-		t.Errorf("left after two sweeps: %+v", st)
+		t.Errorf("stats after two late sweeps = %+v, want only the uncertain record left", st)
 	}
 	if res := g.must(sweep(0)); res.Changed || res.More {
-		t.Errorf("a third sweep: %+v", res)
+		t.Errorf("third sweep = %+v, want nothing left to do", res)
 	}
 	audit(t, g.m)
 }
@@ -49,16 +49,16 @@ func TestB43_HolderDiesBetweenClaimAndOutcome(t *testing.T) {
 		g.refused(idem.CodeUncertain, reserve(key1, "b"))
 		g.refused(idem.CodeUncertain, cancel(key1))
 		if st := g.m.Stats(g.moment())["default"]; st.Uncertain != 1 || st.OldestUncertain != t0.Add(30*time.Second) {
-			t.Fatalf("%v later: %+v", later, st)
+			t.Fatalf("stats %v later = %+v, want 1 record, uncertain since the end of its lease", later, st)
 		}
 	}
 	g.must(resolve(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
 	trail := g.m.Audit(0, 10)
 	if last := trail[len(trail)-1]; last.Action != "resolve" || last.Key != key1 || last.Actor != "ann" || last.Reason == "" {
-		t.Errorf("audit: %v", last)
+		t.Errorf("last audit entry = %v, want ann's resolve of the key, with a reason", last)
 	}
 	if res := g.must(reserve(key1, "b")); res.Record.Attempt != 2 || res.Record.Previous.Ended != "not_applied" {
-		t.Errorf("%+v", res.Record)
+		t.Errorf("record of a reserve after not_applied = %+v, want attempt 2, the previous one ended as not_applied", res.Record)
 	}
 	g.refused(idem.CodeStaleToken, commit(key1, token, "o1")) // the dead holder wakes up
 }
@@ -81,7 +81,7 @@ func TestB51_AnyBytesComeBack(t *testing.T) {
 		m := restored(t, snapshotOf(t, g.m))
 		res, ok := m.Replay(reserve(key, "b"), g.now)
 		if !ok || !res.Record.HasResponse || !bytes.Equal(res.Record.Response, response) {
-			t.Errorf("%d bytes came back as %d", len(response), len(res.Record.Response))
+			t.Errorf("a response of %d bytes was not replayed unchanged after a snapshot: got %d bytes", len(response), len(res.Record.Response))
 		}
 	}
 }

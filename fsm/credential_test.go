@@ -36,8 +36,9 @@ func TestM_CredentialsComeAndGo(t *testing.T) {
 	g.must(putToken(grantOf("gateway", RoleWrite, "one", "orders", "payments"), 0))
 	c, ends := g.m.Credentials().BySecret(sha256.Sum256([]byte("one")))
 	if c == nil || c.Name != "gateway" || ends != 0 {
-		t.Fatalf("%v, %v", c, ends)
+		t.Fatalf("BySecret = %v, ending at %v; want the credential gateway, without an end", c, ends)
 	}
+
 	for _, x := range []struct {
 		role      Role
 		namespace string
@@ -52,19 +53,20 @@ func TestM_CredentialsComeAndGo(t *testing.T) {
 		{RoleRead, "", false},
 	} {
 		if got := c.May(x.role, x.namespace); got != x.may {
-			t.Errorf("%v in %q: %v", x.role, x.namespace, got)
+			t.Errorf("May(%v, %q) = %v, want %v", x.role, x.namespace, got, x.may)
 		}
 	}
+
 	before := g.m.Credentials()
 	g.must(dropToken("gateway", c.Version))
 	if c, _ := g.m.Credentials().BySecret(sha256.Sum256([]byte("one"))); c != nil {
-		t.Error("let in after it was removed")
+		t.Error("the secret of a deleted credential is still accepted")
 	}
 	if before.ByName("gateway") == nil {
-		t.Error("what was read before has changed")
+		t.Error("the deletion has changed a set of credentials that was read before it")
 	}
 	if e := g.m.Audit(0, 10); len(e) != 3 || e[2].Action != "token.rm" || e[2].Credential != "admin" || e[2].Detail != "gateway write orders,payments" {
-		t.Errorf("%v", e)
+		t.Errorf("audit trail = %v, want 3 entries, the last a token.rm of gateway by admin", e)
 	}
 	audit(t, g.m)
 }
@@ -77,8 +79,9 @@ func TestM_CredentialChangesAreCompared(t *testing.T) {
 	first := grantOf("admin", RoleAdmin, "root", AllNamespaces)
 	g.must(putToken(first, 0))
 	if res := g.do(putToken(first, 0)); res.Code != "" || res.Changed {
-		t.Errorf("the same call: %+v", res)
+		t.Errorf("repeated put of a credential = %+v, want it accepted without a change", res)
 	}
+
 	other := grantOf("gateway", RoleWrite, "one", "orders")
 	g.must(putToken(other, 0))
 	version := g.m.Credentials().ByName("gateway").Version
@@ -86,21 +89,25 @@ func TestM_CredentialChangesAreCompared(t *testing.T) {
 		c    *Command
 		code idem.Code
 	}{
-		"name taken":           {putToken(grantOf("gateway", RoleAdmin, "two", AllNamespaces), 0), idem.CodeCredentialConflict},
-		"another's secret":     {putToken(grantOf("third", RoleRead, "one", "orders"), 0), idem.CodeCredentialConflict},
-		"changed meanwhile":    {putToken(grantOf("gateway", RoleWrite, "two", "orders"), version-1), idem.CodeStaleVersion},
-		"removed meanwhile":    {putToken(grantOf("gone", RoleWrite, "two", "orders"), version), idem.CodeCredentialNotFound},
-		"removal of another":   {dropToken("gateway", version-1), idem.CodeStaleVersion},
-		"last admin removed":   {dropToken("admin", g.m.Credentials().ByName("admin").Version), idem.CodeCredentialConflict},
-		"last admin made less": {putToken(grantOf("admin", RoleAdmin, "root", "orders"), g.m.Credentials().ByName("admin").Version), idem.CodeCredentialConflict},
+		"name taken":         {putToken(grantOf("gateway", RoleAdmin, "two", AllNamespaces), 0), idem.CodeCredentialConflict},
+		"another's secret":   {putToken(grantOf("third", RoleRead, "one", "orders"), 0), idem.CodeCredentialConflict},
+		"changed meanwhile":  {putToken(grantOf("gateway", RoleWrite, "two", "orders"), version-1), idem.CodeStaleVersion},
+		"removed meanwhile":  {putToken(grantOf("gone", RoleWrite, "two", "orders"), version), idem.CodeCredentialNotFound},
+		"removal of another": {dropToken("gateway", version-1), idem.CodeStaleVersion},
+		"last admin removed": {dropToken("admin", g.m.Credentials().ByName("admin").Version), idem.CodeCredentialConflict},
+		"last admin restricted": {
+			putToken(grantOf("admin", RoleAdmin, "root", "orders"), g.m.Credentials().ByName("admin").Version),
+			idem.CodeCredentialConflict,
+		},
 	} {
 		hash := g.m.Credentials()
 		if res := g.do(x.c); res.Code != x.code || g.m.Credentials() != hash {
-			t.Errorf("%s: %+v", name, res)
+			t.Errorf("%s: result = %+v, want %s and unchanged credentials", name, res, x.code)
 		}
 	}
+
 	if res := g.do(dropToken("gone", 7)); res.Code != "" || res.Changed {
-		t.Errorf("removed already: %+v", res)
+		t.Errorf("deletion of an absent credential = %+v, want it accepted without a change", res)
 	}
 }
 
@@ -112,21 +119,21 @@ func TestRotated(t *testing.T) {
 	now := t0
 	two, err := c.Rotated(sumOf("two"), now, now.Add(time.Hour))
 	if err != nil || len(two.Secrets) != 2 || Time(two.Secrets[0].EndsAtUs) != now.Add(time.Hour) || two.Secrets[1].EndsAtUs != 0 {
-		t.Fatalf("%v, %v", two, err)
+		t.Fatalf("Rotated = %v, %v; want the old secret for an hour and the new one without an end", two, err)
 	}
 	if c.Secrets[0].EndsAtUs != 0 {
-		t.Error("the one before was changed")
+		t.Error("Rotated has changed the original credential")
 	}
 	c = &Credential{Credential: two}
 	if _, err := c.Rotated(sumOf("three"), now, now.Add(time.Hour)); err == nil || !strings.Contains(err.Error(), "overlap") {
-		t.Errorf("a third: %v", err)
+		t.Errorf("rotation while two secrets are valid: error = %v, want one about the overlap", err)
 	}
 	if p, err := c.Rotated(sumOf("three"), now, now); err != nil || len(p.Secrets) != 1 || !credentialHasSecretHash(p, sumOf("three")) {
-		t.Errorf("at once: %v, %v", p, err)
+		t.Errorf("rotation without an overlap = %v, %v; want only the new secret", p, err)
 	}
 	later := now.Add(time.Hour)
 	if p, err := c.Rotated(sumOf("three"), later, later.Add(time.Hour)); err != nil || len(p.Secrets) != 2 || credentialHasSecretHash(p, sumOf("one")) {
-		t.Errorf("when the first has ended: %v, %v", p, err)
+		t.Errorf("rotation after the first secret has ended = %v, %v; want two secrets, without the first", p, err)
 	}
 }
 
@@ -139,12 +146,12 @@ func TestCheckCredential(t *testing.T) {
 		"secrets":    {Name: "a", Role: RoleRead, Namespaces: []string{"orders"}, Secrets: []*fsmpb.Secret{{Sha256: []byte("short")}}},
 	} {
 		if err := CheckCredential(p); err == nil || !strings.HasPrefix(err.Error(), field) {
-			t.Errorf("%s: %v", field, err)
+			t.Errorf("CheckCredential with invalid %s = %v, want an error that begins with that field", field, err)
 		}
 	}
 	for _, namespaces := range [][]string{{"b", "a"}, {"a", "a"}, {"*", "a"}, {"A"}} {
 		if CheckCredential(grantOf("a", RoleRead, "s", namespaces...)) == nil {
-			t.Errorf("%v is taken", namespaces)
+			t.Errorf("CheckCredential accepts the invalid list of namespaces %v", namespaces)
 		}
 	}
 }

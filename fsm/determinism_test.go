@@ -28,6 +28,7 @@ func TestSameInAnotherProcess(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+
 	log, _ := randomLog(t, 2, 2000, 6)
 	var b []byte
 	for _, e := range log {
@@ -38,11 +39,13 @@ func TestSameInAnotherProcess(t *testing.T) {
 	if err := os.WriteFile(file, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	var here strings.Builder
 	replayTo(t, &here, file)
 	if n := strings.Count(here.String(), "\n"); n != len(log) {
-		t.Fatalf("%d lines for %d entries", n, len(log))
+		t.Fatalf("the replay printed %d lines, want one for each of %d entries", n, len(log))
 	}
+
 	for _, env := range [][]string{
 		{"GOMAXPROCS=1", "TZ=Asia/Kathmandu", replayZone + "=Asia/Kathmandu", "LC_ALL=tr_TR.UTF-8", "GOGC=5"},
 		{"GOMAXPROCS=7", "TZ=America/St_Johns", replayZone + "=America/St_Johns", "LC_ALL=C", "GOGC=off", "GODEBUG=randautoseed=0"},
@@ -51,12 +54,13 @@ func TestSameInAnotherProcess(t *testing.T) {
 		cmd.Env = append(os.Environ(), append(env, replayFile+"="+file)...)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%v: %v\n%s", env, err, out)
+			t.Fatalf("replay in a process with %v failed: %v\n%s", env, err, out)
 		}
+
 		there := strings.SplitAfter(string(out), "\n")
 		for i, want := range strings.SplitAfter(strings.TrimSuffix(here.String(), "\n"), "\n") {
 			if i >= len(there) || strings.TrimSpace(there[i]) != strings.TrimSpace(want) {
-				t.Fatalf("%v: another state at index %d:\n%s%s", env, i+1, want, strings.Join(there[i:min(i+1, len(there))], ""))
+				t.Fatalf("a process with %v has another state at index %d; want the first line, got the second:\n%s%s", env, i+1, want, strings.Join(there[i:min(i+1, len(there))], ""))
 			}
 		}
 	}
@@ -69,10 +73,10 @@ func TestReplayOfALog(t *testing.T) {
 		t.Skip("no log to replay")
 	}
 	if zone := os.Getenv(replayZone); time.Local.String() != zone {
-		t.Fatalf("TZ=%s gave the zone %s", os.Getenv("TZ"), time.Local)
+		t.Fatalf("TZ=%s gave the zone %s, want %s", os.Getenv("TZ"), time.Local, zone)
 	}
 	if n := fmt.Sprint(runtime.GOMAXPROCS(0)); n != os.Getenv("GOMAXPROCS") {
-		t.Fatalf("GOMAXPROCS is %s", n)
+		t.Fatalf("GOMAXPROCS = %s, want %s", n, os.Getenv("GOMAXPROCS"))
 	}
 	replayTo(t, os.Stdout, file)
 }

@@ -56,7 +56,7 @@ func TestM_AKeyIsNeededUntilItsLastResponseExpires(t *testing.T) {
 		}
 		for _, m := range []*Machine{g.m, opened, restored(t, snapshotOf(t, g.m))} {
 			if got := m.EncryptionKeys(g.now); !slices.Equal(got, want) || m.CurrentEncryptionKey() != keyB || m.StateHash() != g.m.StateHash() {
-				t.Errorf("the current key is %x, and %v are needed; want %v", m.CurrentEncryptionKey(), got, want)
+				t.Errorf("current encryption key = %x, needed keys = %v; want keys %v, %x current, and the same state hash", m.CurrentEncryptionKey(), got, want, keyB)
 			}
 		}
 	}
@@ -75,7 +75,7 @@ func TestM_EncryptionIsAuditedAndStaysOn(t *testing.T) {
 	t.Parallel()
 	g := rotatedState(t)
 	if g.must(useKey(keyB)).Changed {
-		t.Error("a repeat has changed the state")
+		t.Error("activating the current encryption key again has changed the state")
 	}
 	g.refused(idem.CodeInvalidRequest, useKey(0))
 	late := useKey(keyA)
@@ -87,7 +87,7 @@ func TestM_EncryptionIsAuditedAndStaysOn(t *testing.T) {
 	}
 	want := "ann encryption turned on with key 00000000000000a1; ann encryption rotated from key 00000000000000a1 to 00000000000000b2"
 	if got := strings.Join(said, "; "); got != want || g.m.CurrentEncryptionKey() != keyB || !Tokenless(late) {
-		t.Errorf("the trail says %q", got)
+		t.Errorf("audit trail = %q; want %q, the second key still current, and a tokenless command", got, want)
 	}
 }
 
@@ -96,17 +96,17 @@ func TestM_TheResponseLimitCountsClearBytes(t *testing.T) {
 	g := newRig(t)
 	g.namespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(10)})
 	if r := g.commitUnder(keyA, key1, time.Minute); !r.HasResponse || r.EncryptionKey != keyA {
-		t.Errorf("a response at the limit: %+v", r)
+		t.Errorf("encrypted response at the limit: record = %+v, want it stored with its encryption key", r)
 	}
 	g.namespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(9)})
 	if r := g.commitUnder(keyB, "order-0000000b", time.Minute); !r.ResponseOmitted || r.EncryptionKey != 0 {
-		t.Errorf("a response over the limit: %+v", r)
+		t.Errorf("encrypted response over the limit: record = %+v, want it omitted, and no encryption key", r)
 	}
 	g.must(hold("default"))
 	g.namespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(11)})
 	g.must(settle(encrypted(settlement("order-0000000c", committed, "o1"), keyA)))
 	if r := g.rec("order-0000000c"); !r.HasResponse || r.EncryptionKey != keyA {
-		t.Errorf("an imported response at the limit: %+v", r)
+		t.Errorf("imported encrypted response at the limit: record = %+v, want it stored with its encryption key", r)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestEncryptionIsInTheStateHash(t *testing.T) {
 	hashes[g.m.StateHash()] = true
 	g.m.encryption.keys[0].NeededUntil++
 	if hashes[g.m.StateHash()] = true; len(hashes) != 5 {
-		t.Errorf("5 states have %d hashes", len(hashes))
+		t.Errorf("states and records that differ in their encryption have %d different hashes, want 5", len(hashes))
 	}
 }
 
@@ -134,7 +134,7 @@ func TestOnlyResponsesUnderTheCurrentKeyAreAdmitted(t *testing.T) {
 		told := settle(&fsmpb.Settlement{Key: key1}, encrypted(settlement(key1, committed, "o1"), id))
 		for _, c := range []*Command{c, told} {
 			if (on.Outdated(Basis{}, c) == "") != (id == keyB) || (off.Outdated(Basis{}, c) == "") != (id == 0) {
-				t.Errorf("%v under key %x: %q, and with encryption off %q", c.Op, id, on.Outdated(Basis{}, c), off.Outdated(Basis{}, c))
+				t.Errorf("%v under key %x: refusal = %q with encryption on, %q with it off; want only the current key admitted", c.Op, id, on.Outdated(Basis{}, c), off.Outdated(Basis{}, c))
 			}
 		}
 	}

@@ -18,7 +18,7 @@ func auditExpiries(tb testing.TB, m *Machine, namespace string, want map[int64]o
 		return true
 	})
 	if !maps.Equal(stored, want) {
-		tb.Fatalf("%s: the stored minutes are %v, and the records end in %v", namespace, stored, want)
+		tb.Fatalf("namespace %s: stored expiry counts by minute = %v, want %v as in its records", namespace, stored, want)
 	}
 	for _, later := range []time.Duration{0, time.Minute, time.Hour, 400 * 24 * time.Hour} {
 		now := m.now.Add(later)
@@ -29,7 +29,7 @@ func auditExpiries(tb testing.TB, m *Machine, namespace string, want map[int64]o
 			}
 		}
 		if got := m.namespaces[namespace].expiries.countExpiredBy(now); got != ended {
-			tb.Fatalf("%s: in %v, %v have ended, and not %v", namespace, later, ended, got)
+			tb.Fatalf("namespace %s: outcomes counted as expired in %v = %v, want %v", namespace, later, got, ended)
 		}
 	}
 }
@@ -49,6 +49,7 @@ func TestPastMinutesTakeNoMemory(t *testing.T) {
 			g.must(done)
 		}
 	}
+
 	opened, _, err := Open(g.m.store.engine)
 	if err != nil {
 		t.Fatal(err)
@@ -56,14 +57,15 @@ func TestPastMinutesTakeNoMemory(t *testing.T) {
 	for name, m := range map[string]*Machine{"running": g.m, "opened": opened, "restored": restored(t, snapshotOf(t, g.m))} {
 		for _, sp := range m.namespaces {
 			if kept := cap(sp.expiries.coming) + len(sp.expiries.added); kept > 3*ttl {
-				t.Errorf("%s: %d minutes of %s are in memory", name, kept, sp.ns.Name)
+				t.Errorf("%s machine: expiry counts for %d minutes of namespace %s are in memory, want at most %d", name, kept, sp.ns.Name, 3*ttl)
 			}
 		}
 		if got := m.Stats(g.moment())["team"]; got.Expired != minutes-ttl-1 || got.Committed != ttl+1 {
-			t.Errorf("%s: %+v", name, got)
+			t.Errorf("%s machine: stats = %+v, want %d expired and %d committed", name, got, minutes-ttl-1, ttl+1)
 		}
 		audit(t, m)
 	}
+
 	g.pass(7*24*time.Hour - time.Hour)
 	if g.must(sweep(101)).Removed != 101 {
 		t.Fatal("the oldest records were not swept")

@@ -42,7 +42,7 @@ func keptState(tb testing.TB) *rig {
 	g.must(cancel("order-cancelled"))
 	g.must(release("order-released", g.must(reserve("order-released", "a")).Record.Token))
 	if res := g.pass(nineDays).must(sweep(0)); res.Kept != 4 || res.Removed != 1 || !res.Changed {
-		tb.Fatalf("%+v", res)
+		tb.Fatalf("sweep under keepForever = %+v, want 4 records kept and the released one removed", res)
 	}
 	return g
 }
@@ -54,7 +54,7 @@ func (g *rig) refusesTheKeptKeys() {
 		other.RequestDigest = bHash
 		for _, c := range []*Command{reserve(key, "a"), reserve(key, "b"), other, cancel(key)} {
 			if r := g.refused(idem.CodeKeyExpired, c).Record; r == nil || r.Status != verdict {
-				g.tb.Fatalf("%s is refused with %+v", key, r)
+				g.tb.Fatalf("kept key %s is refused with the record %+v, want status %v", key, r, verdict)
 			}
 		}
 	}
@@ -70,7 +70,7 @@ func TestAKeptKeyIsRefusedAfterTenYears(t *testing.T) {
 			t.Fatal("a kept record is due for a sweep")
 		}
 		if res := g.pass(oneYear).must(sweep(0)); res.Changed {
-			t.Fatalf("%+v", res)
+			t.Fatalf("sweep over records that are kept for ever = %+v, want no change", res)
 		}
 		g.refusesTheKeptKeys()
 		if year%2 == 0 {
@@ -80,7 +80,7 @@ func TestAKeptKeyIsRefusedAfterTenYears(t *testing.T) {
 		g.m, _, _ = Open(g.m.store.engine)
 		filling := g.m.Fill()
 		if whole, err := filling.ReadIndexes(func() bool { return false }); !whole || err != nil {
-			t.Fatal(whole, err)
+			t.Fatalf("building the key filter over kept records = %t, %v; want it complete", whole, err)
 		}
 		g.m.Filled(filling)
 	}
@@ -95,7 +95,7 @@ func TestNoLaterPolicyForgetsAKeptKey(t *testing.T) {
 	g.namespace("default", keepForever(false))
 	g.namespace("default", rerunBoth())
 	if res := g.pass(oneYear).must(sweep(0)); res.Kept != 0 || res.Removed != 1 {
-		t.Fatalf("%+v", res)
+		t.Fatalf("sweep after keepForever was turned off = %+v, want only the newest record removed, and none newly kept", res)
 	}
 	g.refusesTheKeptKeys()
 	var trail string
@@ -103,7 +103,7 @@ func TestNoLaterPolicyForgetsAKeptKey(t *testing.T) {
 		trail += e.Detail + "\n"
 	}
 	if !strings.Contains(trail, "keepForever false to true") || !strings.Contains(trail, "keepForever true to false") {
-		t.Errorf("the trail says:\n%s", trail)
+		t.Errorf("the audit trail does not show keepForever turned on and off:\n%s", trail)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestKeepForeverContradictsRerun(t *testing.T) {
 		before := g.must(put(c.first)).Namespace
 		c.second.TtlUs = new(Micros(time.Hour))
 		if res := g.refused(idem.CodeInvalidRequest, put(c.second)); !strings.HasPrefix(res.Detail, c.says) {
-			t.Errorf("%v after %v: %s", c.second, c.first, res.Detail)
+			t.Errorf("policy %v after %v: refusal = %s, want it to begin with %q", c.second, c.first, res.Detail, c.says)
 		}
 		if after, _ := g.m.Namespace("default"); after != before {
 			t.Errorf("%v after %v has changed the namespace", c.second, c.first)
@@ -153,7 +153,7 @@ func TestOnlyItsOwnFieldTurnsKeepForeverOff(t *testing.T) {
 	on, _ := ApplyPatch(Policy{}, &fsmpb.PolicyPatch{Preset: new("strict"), KeepForever: new(true)})
 	for _, patch := range []*fsmpb.PolicyPatch{nil, {}, {Preset: new("strict")}, {RetentionUs: new(int64(0))}} {
 		if p, err := ApplyPatch(on, patch); err != nil || !p.KeepForever {
-			t.Errorf("%v: %+v, %v", patch, p, err)
+			t.Errorf("patch %v of a policy with keepForever = %+v, %v; want keepForever still on", patch, p, err)
 		}
 	}
 }
@@ -173,13 +173,13 @@ func TestWhatAKeptRecordHas(t *testing.T) {
 	r := g.rec(key1)
 	if !r.Kept || r.Operation != "pay" || r.CorrelationID != "request-1" || r.CreatedAt != before.CreatedAt || r.SettledAt != before.SettledAt ||
 		r.Version != before.Version+1 || r.HasResponse || r.Holder != "" {
-		t.Errorf("%+v", r)
+		t.Errorf("kept record = %+v, want its operation, request id and times, the next version, no response or holder", r)
 	}
 	if stats := g.m.Stats(g.moment())["default"]; stats.Kept != 1 || stats.Expired != 1 || stats.Bytes > Size(before)-before.ResponseSize {
-		t.Errorf("%+v", stats)
+		t.Errorf("stats = %+v, want 1 kept and expired record, whose response no longer counts", stats)
 	}
 	if ns, _ := g.m.Namespace("default"); len(ns.FormerCallers) != 1 || ns.Horizon != 0 {
-		t.Errorf("%+v", ns)
+		t.Errorf("namespace with a kept record = %+v, want its former caller rule, and no horizon", ns)
 	}
 	renamed := reserve("order-by-the-new-rule", "b")
 	renamed.FormerKeys = []string{key1}
@@ -208,10 +208,10 @@ func TestTheEntryOfASweepSeesWhatItKept(t *testing.T) {
 		last := fmt.Sprintf("order-%04d", records-1)
 		results := g.pass(nineDays).entry(sweep(uint32(records-1)), sweep(0), reserve("order-0000", "b"), reserve(last, "b"))
 		if results[0].Kept != records-1 || !results[0].More || results[1].Kept != 1 {
-			t.Errorf("%d records: %+v", records, results[:2])
+			t.Errorf("two sweeps of %d records = %+v, want the first to keep all but one, and the second the last", records, results[:2])
 		}
 		if results[2].Code != idem.CodeKeyExpired || results[3].Code != idem.CodeKeyExpired {
-			t.Errorf("%d records: %+v", records, results[2:])
+			t.Errorf("reserves in the entry that kept %d records = %+v, want both refused as expired", records, results[2:])
 		}
 		audit(t, g.m)
 	}
@@ -230,7 +230,7 @@ func TestALateCommitOfAKeptCancellationStaysKept(t *testing.T) {
 	audit(t, g.m)
 	g.pass(oneYear).must(sweep(0))
 	if r := g.refused(idem.CodeKeyExpired, reserve(key1, "b")).Record; r.Status != Committed {
-		t.Errorf("%+v", r)
+		t.Errorf("kept cancellation after a late commit = %+v, want it committed", r)
 	}
 }
 
@@ -239,7 +239,7 @@ func TestARestoreTrustsKeptKeys(t *testing.T) {
 	g := keptState(t)
 	g.paid("order-young")
 	if removed := g.m.RemovedBy(g.now.Add(oneYear)); removed != 0 {
-		t.Errorf("a restore would say that %d records are removed", removed)
+		t.Errorf("a restore would report %d records as removed, want 0 under keepForever", removed)
 	}
 	g.pass(oneYear).restore()
 	g.refusesTheKeptKeys()
@@ -249,7 +249,7 @@ func TestARestoreTrustsKeptKeys(t *testing.T) {
 		settlement("order-earlier", failed, "o1"), settlement("order-imported", committed, "o1"),
 	))
 	if res.Recorded != 1 || len(res.Unsettled) != 1 || res.Unsettled[0].Key != "order-earlier" {
-		t.Errorf("%+v", res)
+		t.Errorf("import over kept keys = %+v, want 1 recorded and only order-earlier refused", res)
 	}
 	g.must(open("default"))
 	g.pass(oneYear).must(sweep(0))
@@ -266,7 +266,7 @@ func TestDeletingANamespaceRemovesItsKeptKeys(t *testing.T) {
 	g.must(withdrawn)
 	g.pass(nineDays).entry(sweep(0), &Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "shop", Force: true})
 	if g.m.RecordCount() != 0 || len(g.m.namespacesWithKeptForeverRecords()) != 0 {
-		t.Errorf("%d records are left", g.m.RecordCount())
+		t.Errorf("after deleting the namespace: %d records, want none, and no namespace with kept records", g.m.RecordCount())
 	}
 	audit(t, g.m)
 }
@@ -276,13 +276,13 @@ func TestKeptKeysOutgrowTheFilter(t *testing.T) {
 	g, random := keptState(t), rand.NewPCG(1, 1)
 	for f := g.m.store.filter; len(f.layers) <= maxFilterLayers; {
 		if g.m.FilterIsStale() {
-			t.Fatalf("it is stale with %d layers", len(f.layers))
+			t.Fatalf("the key filter is stale with %d layers, want that only above %d", len(f.layers), maxFilterLayers)
 		}
 		f.layers[len(f.layers)-1].freeKeys = 0
 		f.add(random.Uint64())
 	}
 	if !g.m.FilterIsStale() {
-		t.Error("it only gains layers, and each adds its errors")
+		t.Error("the key filter is not stale with too many layers, although each adds false positives")
 	}
 }
 
@@ -293,7 +293,7 @@ func TestGoldenKeptKeys(t *testing.T) {
 	today := snapshotOf(t, g.m)
 	stored := golden(t, "snapshot_3_kept_forever.bin", today)
 	if !bytes.Equal(stored, today) {
-		t.Error("the snapshot is written otherwise today")
+		t.Error("the snapshot with kept keys differs from its golden file")
 	}
 	g.m = restored(t, stored)
 	g.refusesTheKeptKeys()

@@ -46,11 +46,13 @@ func TestLargeSweepsClearOnlyWhatTheyRemove(t *testing.T) {
 			for i := range records {
 				g.must(commit(key(i), g.must(reserve(key(i), "a")).Record.Token, aHash))
 			}
+
 			g.pass(9 * 24 * time.Hour).entry(c.entry...)
 			audit(t, g.m)
 			if removed := records - int(g.m.RecordCount()); removed != c.removed || e.n != c.spans {
 				t.Errorf("%d removed with %d spans, want %d with %d", removed, e.n, c.removed, c.spans)
 			}
+
 			g.pass(9 * 24 * time.Hour).must(sweep(MaxSweep))
 			if left := g.m.RecordCount(); left != 0 {
 				t.Errorf("%d records are never removed", left)

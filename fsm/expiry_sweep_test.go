@@ -34,33 +34,33 @@ func TestB58_B60_SweepIsBoundedAndComplete(t *testing.T) {
 	// A ttl ends by time alone: nothing is due, and nothing is written.
 	before := g.rec("order-00000000")
 	if res := g.pass(24 * time.Hour).must(sweep(0)); res.Changed || res.More {
-		t.Fatalf("nothing is due: %+v", res)
+		t.Fatalf("sweep at the end of the ttl = %+v, want nothing to do", res)
 	}
 	if after := g.rec("order-00000000"); after.Version != before.Version || stateName(g.m, after.Key) != "E" {
-		t.Fatalf("version %d after %d", after.Version, before.Version)
+		t.Fatalf("record at the end of its ttl: version = %d, want it expired and still at version %d", after.Version, before.Version)
 	}
 	if _, ok := g.m.store.engine.Get(responseEngineKey(nil, before), nil); ok {
 		t.Fatal("the response is kept beyond its ttl")
 	}
 	g.pass(7 * 24 * time.Hour)
 	if res := g.must(sweep(0)); res.Removed != DefaultSweepLimit || !res.More {
-		t.Fatalf("default limit: %+v", res)
+		t.Fatalf("sweep without a limit = %+v, want %d removed and more due", res, DefaultSweepLimit)
 	}
 	if res := g.must(sweep(1 << 31)); res.Removed != 4000 || res.More {
-		t.Fatalf("the rest: %+v", res)
+		t.Fatalf("second sweep = %+v, want the other 4000 removed and no more due", res)
 	}
 	if st := g.m.Stats(g.moment())["default"]; st != (NamespaceStats{}) {
-		t.Fatalf("%+v", st)
+		t.Fatalf("stats after everything was swept = %+v, want all zero", st)
 	}
 	if _, ok := g.m.NextDue(); ok {
-		t.Fatal("something is due")
+		t.Fatal("a sweep is still due after everything was swept")
 	}
 	audit(t, g.m)
 
 	fill(g, 12_000)
 	g.pass(8 * 24 * time.Hour)
 	if res := g.must(sweep(1 << 31)); res.Removed != MaxSweep {
-		t.Fatalf("no limit at all: %+v", res)
+		t.Fatalf("sweep with a huge limit = %+v, want %d removed", res, MaxSweep)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestSweepInExpiryOrder(t *testing.T) {
 	for _, key := range []string{"order-00000001", "order-00000002", "order-00000000"} {
 		g.must(sweep(1))
 		if _, ok := g.m.Record("default", key); ok {
-			t.Fatalf("%s is not next", key)
+			t.Fatalf("a sweep of one record has left %s, which expired first", key)
 		}
 	}
 }
@@ -97,22 +97,24 @@ func TestLapsedDoNotClogTheSweep(t *testing.T) {
 		c.Namespace = "team"
 		g.pass(time.Second).must(c)
 	}
+
 	g.pass(9 * 24 * time.Hour)
 	if at, ok := g.m.NextDue(); !ok || at > g.now {
-		t.Fatal("nothing due")
+		t.Fatal("no sweep is due for lapsed claims past their retention")
 	}
 	if res := g.must(sweep(3)); res.Removed != 3 || !res.More {
-		t.Fatalf("%+v", res)
+		t.Fatalf("first sweep of 5 lapsed claims = %+v, want 3 removed and more due", res)
 	}
 	if res := g.must(sweep(3)); res.Removed != 2 || res.More {
-		t.Fatalf("%+v", res)
+		t.Fatalf("second sweep of 5 lapsed claims = %+v, want 2 removed and no more due", res)
 	}
 	if _, ok := g.m.NextDue(); ok {
-		t.Fatal("uncertain claims are due")
+		t.Fatal("a sweep is due although only uncertain claims are left")
 	}
+
 	g.namespace("default", rerunBoth())
 	if res := g.must(sweep(30)); res.Removed != 30 || !res.More {
-		t.Fatalf("%+v", res)
+		t.Fatalf("sweep after the policy is rerun again = %+v, want 30 removed and more due", res)
 	}
 	audit(t, g.m)
 }
@@ -141,7 +143,7 @@ func TestStatsAndList(t *testing.T) {
 		st := g.m.Stats(g.moment())["default"]
 		want.Bytes = st.Bytes
 		if st != want {
-			t.Fatalf("%+v, want %+v", st, want)
+			t.Fatalf("stats = %+v, want %+v", st, want)
 		}
 	}
 	check()
@@ -181,7 +183,7 @@ func TestStatsAndList(t *testing.T) {
 		{ListOptions{Limit: 9, Status: "expired"}, "short-expired "},
 	} {
 		if got := list(c.o); got != c.want {
-			t.Errorf("%+v: %q, want %q", c.o, got, c.want)
+			t.Errorf("list with %+v = %q, want %q", c.o, got, c.want)
 		}
 	}
 	if recs, next := g.m.Records("nowhere", ListOptions{Limit: 9}, g.moment()); recs != nil || next != "" {
@@ -196,10 +198,10 @@ func TestListingIsBounded(t *testing.T) {
 	fill(g, maxVisited+500)
 	recs, next := g.m.Records("default", ListOptions{Status: "failed", Limit: 10}, g.moment())
 	if len(recs) != 0 || next != fmt.Sprintf("order-%08d", maxVisited-1) {
-		t.Fatalf("%d records, next %q", len(recs), next)
+		t.Fatalf("first page without matches: %d records, next %q; want none, and a stop after %d keys", len(recs), next, maxVisited)
 	}
 	if recs, next = g.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next}, g.moment()); len(recs) != 0 || next != "" {
-		t.Fatalf("%d records, next %q", len(recs), next)
+		t.Fatalf("last page without matches: %d records, next %q; want neither", len(recs), next)
 	}
 }
 
@@ -221,6 +223,7 @@ func TestAuditTrail(t *testing.T) {
 	in.Namespace = "team"
 	g.must(in)
 	g.must(drop("team", "d1", true))
+
 	want := []string{
 		"release attempt 1", "resolve not_applied", "cancel ", "namespace.create ",
 		"namespace.change version 2: onLeaseExpiry uncertain to rerun, onExpired reject to rerun", "namespace.delete forced, with 1 records",
@@ -228,22 +231,24 @@ func TestAuditTrail(t *testing.T) {
 	got := g.m.Audit(0, 99)
 	for i, e := range got {
 		if e.Sequence != uint64(i+1) || i < len(want) && e.Action+" "+e.Detail != want[i] {
-			t.Errorf("%d: %v", i, e)
+			t.Errorf("audit entry %d = %v, want sequence %d of the trail %q", i, e, i+1, want)
 		}
 	}
 	if len(got) != len(want) {
-		t.Fatalf("%d entries", len(got))
+		t.Fatalf("the audit trail has %d entries, want %d", len(got), len(want))
 	}
 	if e := got[0]; e.Actor != "gw-1" || e.Reason != "never sent" || e.CorrelationId != "corr" || e.Key != key1 ||
 		e.Namespace != "default" || e.TimeUs != int64(t0) || e.Index != 2 {
-		t.Errorf("%v", e)
+		t.Errorf("audit entry of the release = %v, want its actor, reason, request id, key, namespace, time and index", e)
 	}
+
 	if page := g.m.Audit(2, 2); len(page) != 2 || page[0].Sequence != 3 || page[1].Sequence != 4 {
-		t.Errorf("%v", page)
+		t.Errorf("2 audit entries after sequence 2 = %v, want sequences 3 and 4", page)
 	}
 	if page := g.m.Audit(6, 2); page != nil {
-		t.Errorf("%v", page)
+		t.Errorf("audit entries after the last = %v, want none", page)
 	}
+
 	// The last AuditKept entries by programs are kept, and none of them displaces
 	// one by a person: it is still there after 11,000 releases.
 	var batch []*Command
@@ -253,14 +258,15 @@ func TestAuditTrail(t *testing.T) {
 	g.entry(batch...)
 	all := g.m.Audit(0, 1<<30)
 	if len(all) != AuditKept+4 || all[0].Action != "resolve" || all[3].Action != "namespace.delete" || all[4].Sequence != 7 {
-		t.Errorf("%d kept, from %v", len(all), all[0])
+		t.Errorf("full audit trail: %d entries, from %v; want the 4 by people and the last %d by programs", len(all), all[0], AuditKept)
 	}
 	if page := g.m.Audit(0, 5); len(page) != 5 || page[4].Sequence != 7 {
-		t.Errorf("%v", page)
+		t.Errorf("first page of the full audit trail = %v, want 5 entries, up to sequence 7", page)
 	}
+
 	g.pass(AuditKeptFor + time.Microsecond).must(cancel("order-last"))
 	if all := g.m.Audit(0, 1<<30); len(all) != 1 || all[0].Action != "cancel" {
-		t.Errorf("after its time: %d kept, from %v", len(all), all[0])
+		t.Errorf("audit trail after AuditKeptFor: %d entries, from %v; want only the new cancel", len(all), all[0])
 	}
 	audit(t, g.m)
 }
@@ -278,6 +284,6 @@ func TestSweepIsTheSameAfterARestart(t *testing.T) {
 		replica.pass(25 * time.Hour).must(sweep(MaxSweep))
 	}
 	if ns, _ := g.m.Namespace("default"); g.m.StateHash() != restarted.m.StateHash() || len(ns.FormerCallers) != 1 {
-		t.Errorf("the replica that kept running has %+v", ns)
+		t.Errorf("running replica after the sweep: namespace = %+v, want 1 former caller rule and the restarted one's hash", ns)
 	}
 }

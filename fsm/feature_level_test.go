@@ -27,6 +27,7 @@ func TestEverythingNewHasALevel(t *testing.T) {
 		c := new(Command)
 		return c, c.ProtoReflect()
 	}, func(name string, c *Command) { commands[name] = c })
+
 	for level := uint32(1); level <= ClosedLevel; level++ {
 		var names []string
 		for name, c := range commands {
@@ -37,10 +38,12 @@ func TestEverythingNewHasALevel(t *testing.T) {
 			}
 		}
 		slices.Sort(names)
+
 		closed := strings.Fields(string(golden(t, fmt.Sprintf("level_%d.txt", level), []byte(strings.Join(names, "\n")+"\n"))))
 		for name, c := range commands {
 			if slices.Contains(closed, name) != (LevelOf(c) <= level) {
-				t.Errorf("%s needs level %d, and level %d is closed: what is new must be in the table of features (fsm/feature_level.go), with the level that is open", name, LevelOf(c), level)
+				t.Errorf("%s needs level %d, and level %d is closed: what is new must be in the table of features "+
+					"(fsm/feature_level.go), with the level that is open", name, LevelOf(c), level)
 			}
 		}
 	}
@@ -64,6 +67,7 @@ func eachField(at func() (*Command, protoreflect.Message), visit func(name strin
 			eachField(part, visit)
 			continue
 		}
+
 		c, m := at()
 		one := map[protoreflect.Kind]protoreflect.Value{
 			protoreflect.StringKind: protoreflect.ValueOfString("x"), protoreflect.BytesKind: protoreflect.ValueOfBytes([]byte("x")),
@@ -96,9 +100,10 @@ func TestLevelRisesAndNeverFalls(t *testing.T) {
 		}
 		again, whole, err := Open(g.m.store.engine)
 		if err != nil || !whole || again.Level() != level || again.LevelHeld() != held || again.StateHash() != g.m.StateHash() {
-			t.Errorf("opened again: %v, %v, level %d, held %v", whole, err, again.Level(), again.LevelHeld())
+			t.Errorf("reopened state: found %v, %v, level %d, held %v; want level %d, held %v and the same hash", whole, err, again.Level(), again.LevelHeld(), level, held)
 		}
 	}
+
 	before := g.m.StateHash()
 	g.must(to(1, false))
 	stands(1, false)
@@ -116,13 +121,15 @@ func TestLevelRisesAndNeverFalls(t *testing.T) {
 	if g.m.StateHash() == before {
 		t.Error("the level is not in the state hash")
 	}
+
 	g.refused("invalid_request", &Command{Op: fsmpb.Op_OP_LEVEL})
 	g.refused("invalid_request", &Command{Op: fsmpb.Op_OP_LEVEL, Level: 3, Hold: true})
+
 	var said []string
 	for _, e := range g.m.Audit(0, 100) {
 		said = append(said, e.Action+" "+e.Detail)
 	}
 	if got := strings.Join(said, "; "); got != "level held at 1; level from 1 to 2; level held at 2; level no longer held at 2" {
-		t.Errorf("the trail says %q", got)
+		t.Errorf("audit trail = %q, want the hold at 1, the rise to 2, the hold at 2 and its end", got)
 	}
 }

@@ -34,6 +34,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		command = append([]byte{0x08, 1}, command...)
 		f.Add(append([]byte{0x12, byte(len(command))}, command...))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, b := range [][]byte{b, enveloped(b)} { // also with a correct checksum
 			e, err := DecodeEntry(b)
@@ -41,22 +42,23 @@ func FuzzDecodeEntry(f *testing.F) {
 				p := new(Entry)
 				reads := proto.Unmarshal(b[entryHead:], p) == nil && checkKnownEntryFields(p) == nil
 				if reads != (err == nil) || reads && !proto.Equal(e, p) {
-					t.Fatalf("%v, %v\nprotobuf:\n%v", e, err, p)
+					t.Fatalf("DecodeEntry = %v, %v\nwant the same as protobuf:\n%v", e, err, p)
 				}
 			}
 			if err != nil {
 				if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrUnknownFormat) {
-					t.Fatal(err)
+					t.Fatalf("DecodeEntry: error = %v, want ErrDamaged or ErrUnknownFormat", err)
 				}
 				continue
 			}
+
 			raw := encoded(t, e)
 			if want, _ := (proto.MarshalOptions{Deterministic: true}).Marshal(e); !bytes.Equal(raw[entryHead:], want) {
-				t.Fatalf("%x\nprotobuf:\n%x", raw[entryHead:], want)
+				t.Fatalf("EncodeEntry = %x\nwant the same as protobuf:\n%x", raw[entryHead:], want)
 			}
 			again, err := DecodeEntry(raw)
 			if err != nil || !proto.Equal(e, again) {
-				t.Fatalf("%v, %v", again, err)
+				t.Fatalf("entry after a round trip = %v, %v; want %v", again, err, e)
 			}
 		}
 	})
@@ -76,19 +78,22 @@ func FuzzReadSnapshot(f *testing.F) {
 		}
 		f.Add(list)
 	}
+
 	try := func(t *testing.T, b []byte) {
 		m, err := ReadSnapshot(bytes.NewReader(b), NewMemory())
 		if err != nil {
 			if !errors.Is(err, ErrDamaged) || m != nil {
-				t.Fatal(err)
+				t.Fatalf("ReadSnapshot: error = %v, want ErrDamaged and no machine", err)
 			}
 			return
 		}
 		audit(t, m)
 		m.Apply(m.Index()+1, &Entry{Commands: []*Command{reserve(key1, "a"), sweep(0)}})
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		try(t, b)
+
 		var list []frame
 		var n fsmpb.SnapshotTrailer
 		for len(b) > 2 {
@@ -116,6 +121,7 @@ func FuzzReadSnapshot(f *testing.F) {
 			}
 			b = b[size:]
 		}
+
 		trailer, _ := proto.Marshal(&n)
 		try(t, putTogether(t, append(list, frame{frameTrailer, trailer})))
 	})
@@ -135,7 +141,7 @@ func FuzzApply(f *testing.F) {
 				return
 			}
 			if got := m.Apply(100+uint64(i), e); len(got) != len(e.Commands) {
-				t.Fatalf("%d results of %d commands", len(got), len(e.Commands))
+				t.Fatalf("Apply returned %d results, want one for each of %d commands", len(got), len(e.Commands))
 			}
 			for _, c := range e.Commands {
 				m.Replay(c, m.Now())
@@ -155,12 +161,12 @@ func TestApplyIsTotal(t *testing.T) {
 	for _, e := range []*Entry{nil, {}, {Commands: []*Command{nil, {}, {Op: 99}, {Op: -1}}, TimeUs: -1}} {
 		for _, res := range g.m.Apply(g.m.Index()+1, e) {
 			if res.Code != "invalid_request" {
-				t.Errorf("%+v", res)
+				t.Errorf("result of a malformed command = %+v, want invalid_request", res)
 			}
 		}
 	}
 	if _, ok := g.m.Replay(nil, g.now); ok {
-		t.Error("nil")
+		t.Error("a nil command was replayed from memory")
 	}
 	audit(t, g.m)
 }

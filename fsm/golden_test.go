@@ -39,10 +39,10 @@ func TestGoldenEntries(t *testing.T) {
 		b := golden(t, "entry_"+name+".bin", today)
 		got, err := DecodeEntry(b)
 		if err != nil || !proto.Equal(got, want) {
-			t.Errorf("%s: decodes to %v, %v", name, got, err)
+			t.Errorf("golden entry %s decodes to %v, %v; want %v", name, got, err, want)
 		}
 		if !bytes.Equal(b, today) {
-			t.Errorf("%s: is encoded otherwise today", name)
+			t.Errorf("the encoding of entry %s differs from its golden file", name)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestGoldenSnapshot(t *testing.T) {
 			t.Errorf("%s restores to another state", name)
 		}
 		if !bytes.Equal(b, snapshotOf(t, got)) || !bytes.Equal(b, today) {
-			t.Errorf("%s is written otherwise today", name)
+			t.Errorf("the snapshot differs from its golden file %s", name)
 		}
 		audit(t, got)
 	}
@@ -88,7 +88,7 @@ func checkGoldenState(t *testing.T, name string, m *Machine) {
 	})
 	b := golden(t, name, today)
 	if !bytes.Equal(b, today) {
-		t.Error("the state is written otherwise today")
+		t.Errorf("the stored state differs from its golden file %s", name)
 	}
 	var changes []Change
 	for len(b) > 0 {
@@ -101,6 +101,6 @@ func checkGoldenState(t *testing.T, name string, m *Machine) {
 	engine.Commit(changes)
 	got, ok, err := Open(engine)
 	if err != nil || !ok || got.StateHash() != m.StateHash() || !bytes.Equal(snapshotOf(t, got), snapshotOf(t, m)) {
-		t.Errorf("it is another state: %v", err)
+		t.Errorf("golden file %s does not open to the state that wrote it: error = %v", name, err)
 	}
 }

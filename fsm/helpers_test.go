@@ -97,7 +97,7 @@ func (g *rig) must(c *Command) Result {
 	g.tb.Helper()
 	res := g.do(c)
 	if res.Code != "" {
-		g.tb.Fatalf("%v %s: refused: %s %s", c.Op, c.Key, res.Code, res.Detail)
+		g.tb.Fatalf("%v %s: refused with %s (%s), want it accepted", c.Op, c.Key, res.Code, res.Detail)
 	}
 	return res
 }
@@ -107,7 +107,7 @@ func (g *rig) refused(code idem.Code, c *Command) Result {
 	g.tb.Helper()
 	res := g.do(c)
 	if res.Code != code {
-		g.tb.Fatalf("%v %s: got %q (outcome %v), want refused %q", c.Op, c.Key, res.Code, res.Outcome, code)
+		g.tb.Fatalf("%v %s%s (attempt %q): code = %q, outcome = %v; want it refused with %q", c.Op, c.Key, c.Fingerprint, c.AttemptId, res.Code, res.Outcome, code)
 	}
 	return res
 }
@@ -123,7 +123,7 @@ func (g *rig) rec(key string) *Record {
 	g.tb.Helper()
 	r, ok := g.m.Record("default", key)
 	if !ok {
-		g.tb.Fatalf("no record %s", key)
+		g.tb.Fatalf("the record of %s is missing", key)
 	}
 	return r
 }
@@ -218,7 +218,7 @@ func snapshotOf(tb testing.TB, m *Machine) []byte {
 	var b bytes.Buffer
 	n, err := written(m, &b)
 	if err != nil || n != int64(b.Len()) {
-		tb.Fatalf("WriteTo: %d of %d bytes, %v", n, b.Len(), err)
+		tb.Fatalf("snapshot: WriteTo reports %d bytes and wrote %d, error %v; want equal counts and no error", n, b.Len(), err)
 	}
 	return b.Bytes()
 }
@@ -256,6 +256,7 @@ func audit(tb testing.TB, m *Machine) {
 		want[ns.Name] = newNamespaceState(ns)
 		return true
 	})
+
 	orders := map[string]bool{} // the keys that the records have in the time indexes
 	e.Scan(prefixSpan([]byte{kindRecord}), func(id, value []byte) bool {
 		ns, rest := splitRecordID(id[1:])
@@ -264,8 +265,9 @@ func audit(tb testing.TB, m *Machine) {
 		sum += x.hash
 		want[ns].addToCounts(&x, 1)
 		if f := m.store.filter; f != nil && !f.mayContain(xxh64(id[1:])) {
-			tb.Fatalf("the filter calls %s absent", r.Key)
+			tb.Fatalf("the key filter lacks the stored key %s", r.Key)
 		}
+
 		if r.Kept {
 			if form := shrinkToKeepForever(r); !bytes.Equal(appendRecordHashInput(nil, &form), appendRecordHashInput(nil, r)) {
 				tb.Fatalf("%s is kept with more than its kept form: %+v", r.Key, r)
@@ -274,7 +276,7 @@ func audit(tb testing.TB, m *Machine) {
 			key := removalIndexKey(nil, r)
 			orders[string(key)] = true
 			if got, ok := e.Get(key, nil); !ok || decodeRemovalEntry(got) != x {
-				tb.Fatalf("%s: its removal is %+v, %v, and not %+v", r.Key, got, ok, x)
+				tb.Fatalf("%s: entry in the removal index = %+v, found %v; want %+v", r.Key, got, ok, x)
 			}
 		} else {
 			orders[string(appendTimeIndexKey(nil, kindPending, r, int64(uncertainFromLeaseTime(r))))] = true
@@ -282,20 +284,24 @@ func audit(tb testing.TB, m *Machine) {
 				orders[string(appendTimeIndexKey(nil, kindLapse, r, int64(at)))] = true
 			}
 		}
-		if response, ok := readStoredResponse(e, r); r.ResponseSize > 0 && m.now < r.ExpiresAt && (!ok || xxh64(response) != r.ResponseHash || int64(len(response)) != r.ResponseSize) {
-			tb.Fatalf("%s has not its response", r.Key)
+
+		if response, ok := readStoredResponse(e, r); r.ResponseSize > 0 && m.now < r.ExpiresAt &&
+			(!ok || xxh64(response) != r.ResponseHash || int64(len(response)) != r.ResponseSize) {
+			tb.Fatalf("the stored response of %s is missing or damaged before its ttl ends", r.Key)
 		}
 		if b, ok := m.store.cache.get(id[1:]); ok {
-			if kept := unpackRecord(b, ns, r.Key); !bytes.Equal(appendRecordHashInput(nil, kept), appendRecordHashInput(nil, r)) || kept.Response != nil && xxh64(kept.Response) != r.ResponseHash {
-				tb.Fatalf("%s is otherwise in memory", r.Key)
+			if kept := unpackRecord(b, ns, r.Key); !bytes.Equal(appendRecordHashInput(nil, kept), appendRecordHashInput(nil, r)) ||
+				kept.Response != nil && xxh64(kept.Response) != r.ResponseHash {
+				tb.Fatalf("the cached record of %s differs from the stored one", r.Key)
 			}
 		}
 		return true
 	})
+
 	for _, kind := range []byte{kindRemoval, kindPending, kindLapse} {
 		e.Scan(prefixSpan([]byte{kind}), func(key, _ []byte) bool {
 			if !orders[string(key)] {
-				tb.Fatalf("%q stands in an order, and no record does", key)
+				tb.Fatalf("the time index entry %q belongs to no record", key)
 			}
 			delete(orders, string(key))
 			return true
@@ -305,14 +311,15 @@ func audit(tb testing.TB, m *Machine) {
 		e.Scan(prefixSpan([]byte{kind}), func(place, _ []byte) bool {
 			ns, at, key := splitTimeIndexKey(place)
 			if first, ok := m.store.firstTimes[timeIndexID{kind, ns}]; !ok || Time(at) < first {
-				tb.Fatalf("%s stands at %d in an order that is thought to begin at %d, %v", key, at, first, ok)
+				tb.Fatalf("%s is at %d in a time index, whose first time is noted as %d (known: %v); want no later than that", key, at, first, ok)
 			}
 			return true
 		})
 	}
 	if len(orders) > 0 {
-		tb.Fatalf("not in their orders: %q", slices.Collect(maps.Keys(orders)))
+		tb.Fatalf("entries of records are missing from the time indexes: %q", slices.Collect(maps.Keys(orders)))
 	}
+
 	e.Scan(prefixSpan([]byte{kindFingerprint}), func(id, value []byte) bool {
 		ns, text := splitRecordID(id[1:])
 		hash := xxh64(appendFingerprintHashInput(nil, ns, string(text), string(value)))
@@ -323,37 +330,42 @@ func audit(tb testing.TB, m *Machine) {
 		}
 		return true
 	})
+
 	if sum != m.sum {
 		tb.Fatal("the running hash is not that of the state")
 	}
 	for name, c := range want {
-		if sp := m.namespaces[name]; sp.sum != c.sum || sp.records != c.records || sp.bytes != c.bytes || sp.count != c.count || !maps.Equal(sp.epochs, c.epochs) {
-			tb.Fatalf("%s: counted %+v, there are %+v", name, sp, c)
+		if sp := m.namespaces[name]; sp.sum != c.sum || sp.records != c.records || sp.bytes != c.bytes ||
+			sp.count != c.count || !maps.Equal(sp.epochs, c.epochs) {
+			tb.Fatalf("namespace %s: running counts = %+v, want %+v as in its records", name, sp, c)
 		}
 		auditExpiries(tb, m, name, c.expiries.added)
 	}
+
 	again, ok, err := Open(e)
 	if !ok || err != nil || again.StateHash() != m.StateHash() || again.sumOfRecordHashes() != m.sumOfRecordHashes() {
-		tb.Fatalf("opened again it is another state: %v, %v", ok, err)
+		tb.Fatalf("reopening the engine does not give the machine's state: found %v, error %v", ok, err)
 	}
 	if !maps.EqualFunc(again.store.claims, m.store.claims, maps.Equal[claimCountsByLeaseSecond]) {
-		tb.Fatalf("it counts claims as %v, and opened again as %v", m.store.claims, again.store.claims)
+		tb.Fatalf("the running machine counts claims as %v, and the reopened one as %v; want the same", m.store.claims, again.store.claims)
 	}
 	for name, sp := range m.namespaces {
-		if o := again.namespaces[name]; o == nil || o.sum != sp.sum || o.records != sp.records || o.bytes != sp.bytes || o.count != sp.count || !maps.Equal(o.epochs, sp.epochs) {
-			tb.Fatalf("%s: opened again it counts %+v and not %+v", name, o, sp)
+		if o := again.namespaces[name]; o == nil || o.sum != sp.sum || o.records != sp.records ||
+			o.bytes != sp.bytes || o.count != sp.count || !maps.Equal(o.epochs, sp.epochs) {
+			tb.Fatalf("namespace %s: counts after reopening = %+v, want %+v", name, o, sp)
 		}
 		auditExpiries(tb, again, name, want[name].expiries.added)
 	}
+
 	indexed := again.Fill()
 	if whole, err := indexed.ReadIndexes(func() bool { return false }); !whole || err != nil {
-		tb.Fatal(err)
+		tb.Fatalf("building the key filter from the indexes = %t, %v; want it complete", whole, err)
 	}
 	if whole, err := indexed.CheckRecords(func() bool { return false }); !whole || err != nil {
-		tb.Fatal(err)
+		tb.Fatalf("checking the records against the indexes = %t, %v; want it complete", whole, err)
 	}
 	f := again.Fill()
 	if whole, err := f.Run(func() bool { return false }); !whole || err != nil {
-		tb.Fatal(err)
+		tb.Fatalf("building the key filter from the records = %t, %v; want it complete", whole, err)
 	}
 }

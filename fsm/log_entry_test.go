@@ -23,6 +23,7 @@ func oneOfEach() map[string]*Entry {
 		MaxResponseBytes: proto.Int64(4), MaxRecords: proto.Int64(5), MaxBytes: proto.Int64(6),
 		FingerprintWindowUs: proto.Int64(7), Caller: proto.String("none"),
 	}
+
 	commands := map[string]*Command{
 		"reserve": {
 			Op: fsmpb.Op_OP_RESERVE, Key: key1, Operation: "pay", RequestDigest: aHash, AttemptId: "attempt-0000000001",
@@ -83,12 +84,19 @@ func oneOfEach() map[string]*Entry {
 		"namespace_lead": {Op: fsmpb.Op_OP_NAMESPACE_PUT, AttemptId: "c5", Policy: &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(60_000_000)}},
 		"settle": {Op: fsmpb.Op_OP_SETTLE, Reason: "from Redis", Actor: "ann", Settlements: []*fsmpb.Settlement{
 			settlement(key1, fsmpb.Verdict_VERDICT_COMMITTED, "o1"),
-			{Key: "order-00000002", Verdict: fsmpb.Verdict_VERDICT_FAILED, ResponseOmitted: true, OutcomeDigest: "o2", Redacted: []string{"/a"}, ErrorCode: "declined"},
+			{
+				Key: "order-00000002", Verdict: fsmpb.Verdict_VERDICT_FAILED, ResponseOmitted: true,
+				OutcomeDigest: "o2", Redacted: []string{"/a"}, ErrorCode: "declined",
+			},
 		}},
 		"redact":          {Op: fsmpb.Op_OP_REDACT, Key: key1, Reason: "it names a person", Actor: "ann"},
 		"release_unbound": {Op: fsmpb.Op_OP_RELEASE, Key: key1, Token: 3, Unbound: true},
-		"resolve_sure":    {Op: fsmpb.Op_OP_RESOLVE, Key: key1, Token: 5, Verdict: fsmpb.Verdict_VERDICT_NOT_APPLIED, Sure: true, Reason: "looked", Actor: "ann"},
+		"resolve_sure": {
+			Op: fsmpb.Op_OP_RESOLVE, Key: key1, Token: 5, Verdict: fsmpb.Verdict_VERDICT_NOT_APPLIED,
+			Sure: true, Reason: "looked", Actor: "ann",
+		},
 	}
+
 	out := make(map[string]*Entry, len(commands))
 	for name, c := range commands {
 		c.Namespace = "default"
@@ -111,11 +119,11 @@ func TestEntryRoundTrip(t *testing.T) {
 	for name, e := range oneOfEach() {
 		got, err := DecodeEntry(encoded(t, e))
 		if err != nil || !proto.Equal(got, e) {
-			t.Errorf("%s: %v, %v", name, got, err)
+			t.Errorf("entry %s after a round trip = %v, %v; want %v", name, got, err, e)
 		}
 	}
 	if e, err := DecodeEntry(encoded(t, &Entry{})); err != nil || len(e.Commands) != 0 {
-		t.Errorf("empty: %v", err)
+		t.Errorf("round trip of an empty entry: error = %v, want no error and no commands", err)
 	}
 }
 
@@ -128,15 +136,16 @@ func TestDamagedEntry(t *testing.T) {
 		e, err := DecodeEntry(b)
 		check := CheckEntry(b)
 		if e != nil || err == nil || check == nil {
-			t.Fatalf("%x: %v, %v", b, err, check)
+			t.Fatalf("damaged log entry %x: DecodeEntry = %v, CheckEntry = %v; want both to refuse it", b, err, check)
 		}
 		for _, w := range want {
 			if errors.Is(err, w) && errors.Is(check, w) {
 				return
 			}
 		}
-		t.Fatalf("%v, %v", err, check)
+		t.Fatalf("damaged log entry: DecodeEntry = %v, CheckEntry = %v; want %v from both", err, check, want)
 	}
+
 	for i := range b {
 		for bit := range 8 {
 			bad := append([]byte(nil), b...)
@@ -146,11 +155,12 @@ func TestDamagedEntry(t *testing.T) {
 		refused(b[:i], ErrDamaged)
 	}
 	refused(append(append([]byte(nil), b...), 0), ErrDamaged)
+
 	later := append([]byte{entryVersion + 1}, b[1:]...) // undamaged, in a future format
 	binary.BigEndian.PutUint32(later[1:], entryChecksum(later))
 	refused(later, ErrUnknownFormat)
 	if CheckEntry(b) != nil {
-		t.Fatal("the whole entry is refused")
+		t.Fatal("CheckEntry refuses the undamaged entry")
 	}
 }
 
@@ -176,15 +186,16 @@ func TestEntryOfALaterVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := DecodeEntry(enveloped(payload)); !errors.Is(err, ErrUnknownFormat) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: DecodeEntry = %v, want ErrUnknownFormat", name, err)
 		}
 		if CheckEntry(enveloped(payload)) != nil {
-			t.Errorf("%s: CheckEntry decodes", name)
+			t.Errorf("%s: CheckEntry refuses the entry, want it to check only the version and checksum", name)
 		}
 		if _, err := EncodeEntry(e); !errors.Is(err, ErrUnknownFormat) {
-			t.Errorf("%s: encoded: %v", name, err)
+			t.Errorf("%s: EncodeEntry = %v, want ErrUnknownFormat", name, err)
 		}
 	}
+
 	all := oneOfEach()
 	for name, m := range map[string]func() (*Entry, proto.Message){
 		"entry":   func() (*Entry, proto.Message) { e := all["tick"]; return e, e },
@@ -202,17 +213,18 @@ func TestEntryOfALaterVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := DecodeEntry(enveloped(payload)); !errors.Is(err, ErrUnknownFormat) {
-			t.Errorf("unknown field in the %s: %v", name, err)
+			t.Errorf("unknown field in the %s: DecodeEntry = %v, want ErrUnknownFormat", name, err)
 		}
 	}
+
 	if _, err := DecodeEntry(enveloped([]byte{0xff})); !errors.Is(err, ErrDamaged) {
-		t.Errorf("no protobuf: %v", err)
+		t.Errorf("payload that is not protobuf: DecodeEntry = %v, want ErrDamaged", err)
 	}
 	if _, err := EncodeEntry(&Entry{Commands: []*Command{reserve("\xff", "a")}}); err == nil {
 		t.Error("a text that is no UTF-8 gets into the log")
 	}
 	if _, err := EncodeEntry(nil); err != nil {
-		t.Errorf("nil: %v", err)
+		t.Errorf("EncodeEntry(nil) = %v, want no error", err)
 	}
 }
 
@@ -235,6 +247,7 @@ func TestResultProto(t *testing.T) {
 	c := commit(r.Key, r.Token, "o1")
 	c.Redacted = []string{"/a"}
 	results = append(results, g.do(c), g.do(release(key1, 1)))
+
 	for i := range results {
 		b, err := proto.Marshal(results[i].Proto())
 		if err != nil {
@@ -246,11 +259,12 @@ func TestResultProto(t *testing.T) {
 		}
 		got := ResultFromProto(p)
 		if !sameResult(got, results[i]) {
-			t.Errorf("%d:\n%+v\n%+v", i, got, results[i])
+			t.Errorf("result %d after a round trip through protobuf:\n got %+v\nwant %+v", i, got, results[i])
 		}
 	}
+
 	if got := ResultFromProto(nil); got.Record != nil || got.Namespace != nil {
-		t.Error("nil")
+		t.Error("ResultFromProto(nil) has a record or a namespace")
 	}
 }
 
@@ -275,10 +289,10 @@ func TestEntryIsProtobuf(t *testing.T) {
 		}
 		got := encoded(t, e)
 		if !bytes.Equal(got[entryHead:], want) {
-			rt.Fatalf("%x\nprotobuf\n%x", got[entryHead:], want)
+			rt.Fatalf("EncodeEntry = %x\nwant the same as protobuf:\n%x", got[entryHead:], want)
 		}
 		if again, err := DecodeEntry(got); err != nil || !proto.Equal(again, e) {
-			rt.Fatalf("%v\n%v\n%v", err, again, e)
+			rt.Fatalf("entry after a round trip: error = %v\n got %v\nwant %v", err, again, e)
 		}
 	})
 }
@@ -319,6 +333,6 @@ func anyValue(rt *rapid.T, f protoreflect.FieldDescriptor, empty protoreflect.Va
 	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 		return protoreflect.ValueOfUint64(rapid.Uint64().Draw(rt, "uint"))
 	}
-	rt.Fatalf("a field of kind %v", f.Kind())
+	rt.Fatalf("the test cannot draw a value for a field of kind %v", f.Kind())
 	return empty
 }

@@ -11,6 +11,23 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
+// matrixStateWords spells out the letters of the states, for failure messages.
+var matrixStateWords = map[string]string{
+	"A": "absent",
+	"H": "absent, before the horizon",
+	"P": "pending",
+	"U": "uncertain",
+	"L": "lapsed, may be taken over",
+	"S": "settled",
+	"E": "expired",
+	"X": "expired, may run again",
+	"R": "released",
+	"C": "cancelled",
+	"K": "cancelled after a release",
+}
+
+func describeState(letter string) string { return letter + " (" + matrixStateWords[letter] + ")" }
+
 // The states of docs/reference/semantics.md, section 11, each made by calls alone. If the key
 // has a record, attempt "mine" claimed it with request aHash and operation "pay",
 // and settled it with outcome "o1".
@@ -133,6 +150,7 @@ func TestMatrix(t *testing.T) {
 		c.Op, c.Verdict = fsmpb.Op_OP_RESOLVE, verdictOf(v)
 		return c
 	}
+
 	const absent = "not_found not_found "
 	// Columns: A H P U L S E X R C K. "answer>STATE" changes the record.
 	rows := []struct {
@@ -267,10 +285,12 @@ func TestMatrix(t *testing.T) {
 			},
 		},
 	}
+
 	// The cells that differ while the namespace is held, and while it is held after
 	// its cluster was restored from a backup of that state.
 	held := map[string]string{
-		"reserve, last attemptId, same request":              "held expired resumed>P resumed>P resumed>P replayed expired held attempt_spent cancelled cancelled",
+		"reserve, last attemptId, same request": "held expired resumed>P resumed>P resumed>P " +
+			"replayed expired held attempt_spent cancelled cancelled",
 		"reserve, other attemptId, same request":             "held expired in_flight uncertain held replayed expired held held cancelled cancelled",
 		"reserve, other request or operation, any attemptId": "held expired conflict conflict conflict conflict expired held conflict cancelled cancelled",
 		"cancel": "held expired in_flight uncertain uncertain already_settled expired held held repeat repeat",
@@ -279,6 +299,7 @@ func TestMatrix(t *testing.T) {
 		"reserve, last attemptId, same request": "held expired held held held replayed expired held attempt_spent cancelled cancelled",
 		"extend, last token":                    absent + "ok>P ok>P held already_settled already_settled already_settled stale_token stale_token stale_token",
 	}
+
 	for _, row := range rows {
 		text := row.cells
 		for _, way := range []struct {
@@ -295,8 +316,9 @@ func TestMatrix(t *testing.T) {
 			}
 			cells := strings.Fields(text)
 			if len(cells) != len(matrixStates) {
-				t.Fatalf("%s: %d cells", row.name, len(cells))
+				t.Fatalf("row %s has %d cells, want %d", row.name, len(cells), len(matrixStates))
 			}
+
 			for i, state := range matrixStates {
 				k := keyBorn(t0.Add(-time.Hour), 1)
 				if way.name != "" && state.name == "A" { // after a restore, a key at or before the horizon would be in state H
@@ -328,41 +350,44 @@ func matrixCell(t *testing.T, row, state, cell string, build func() *rig, k stri
 		token = r.Token
 	}
 	if at := stateName(g.m, k); at != state && (state != "H" || at != "A") {
-		t.Fatalf("%s: built state %s", state, at)
+		t.Fatalf("the set-up has built state %s, want %s", describeState(at), describeState(state))
 	}
 	if token == 0 { // never claimed: every token is a wrong one
 		token = 77
 	}
+
 	res := g.do(call(token))
 	twin.entry()
 	if got := answerName(res); got != want {
-		t.Errorf("%s, in state %s: answered %s, want %s", row, state, got, want)
+		t.Errorf("%s, in state %s: result = %s, want %s", row, describeState(state), got, want)
 	}
 	audit(t, g.m)
+
 	after, _ := g.m.Record("default", k)
 	if !changes {
 		if after != nil && !cmp.Equal(before, *after) {
-			t.Errorf("%s, in state %s: record touched:\n%s", row, state, cmp.Diff(before, *after))
+			t.Errorf("%s, in state %s: the record has changed, want it unchanged:\n%s", row, describeState(state), cmp.Diff(before, *after))
 		}
 		if g.m.StateHash() != twin.m.StateHash() || !bytes.Equal(snapshotOf(t, g.m), snapshotOf(t, twin.m)) {
-			t.Errorf("%s, in state %s: the state is not what it was", row, state)
+			t.Errorf("%s, in state %s: the machine's state has changed, want it unchanged", row, describeState(state))
 		}
 		if res.Changed {
-			t.Errorf("%s, in state %s: says that it changed something", row, state)
+			t.Errorf("%s, in state %s: the result reports a change, want none", row, describeState(state))
 		}
 		return
 	}
+
 	switch {
 	case after == nil || stateName(g.m, k) != next:
-		t.Errorf("%s, in state %s: now %s, want %s", row, state, stateName(g.m, k), next)
+		t.Errorf("%s, in state %s: next state = %s, want %s", row, describeState(state), describeState(stateName(g.m, k)), describeState(next))
 	case !cmp.Equal(after, res.Record) || !res.Changed:
-		t.Errorf("%s, in state %s: the answer is not the stored record", row, state)
+		t.Errorf("%s, in state %s: the result lacks the stored record, or reports no change", row, describeState(state))
 	case after.Version != before.Version+1:
-		t.Errorf("%s, in state %s: version %d after %d", row, state, after.Version, before.Version)
+		t.Errorf("%s, in state %s: version = %d, want %d", row, describeState(state), after.Version, before.Version+1)
 	case strings.HasPrefix(want, "granted") && (after.Token <= before.Token || after.Attempt != before.Attempt+1):
-		t.Errorf("%s, in state %s: token %d attempt %d after %d, %d", row, state, after.Token, after.Attempt, before.Token, before.Attempt)
+		t.Errorf("%s, in state %s: fencing token %d, attempt %d; want a token above %d and attempt %d", row, describeState(state), after.Token, after.Attempt, before.Token, before.Attempt+1)
 	case want == "resumed" && (after.Token != before.Token || after.LeaseExpiresAt != g.now.Add(30*time.Second)):
-		t.Errorf("%s, in state %s: not the same grant with its lease renewed", row, state)
+		t.Errorf("%s, in state %s: the resumed claim has another fencing token, or no renewed lease", row, describeState(state))
 	}
 }
 
@@ -397,27 +422,30 @@ func TestMatrixSweep(t *testing.T) {
 		if c.state == "C" || c.state == "K" {
 			g.now = g.m.Now()
 		}
+
 		if c.due < 0 {
 			before := g.m.sum
 			g.pass(10 * 365 * day)
 			if res := g.must(sweep(0)); res.Removed != 0 || res.More || g.m.sum != before {
-				t.Errorf("%s: swept: %+v", c.state, res)
+				t.Errorf("state %s: sweep after ten years = %+v, want no change", describeState(c.state), res)
 			}
 			continue
 		}
+
 		g.pass(c.due - time.Microsecond)
 		if res := g.must(sweep(0)); res.Removed != 0 {
-			t.Errorf("%s: removed too early", c.state)
+			t.Errorf("state %s: a sweep has removed the record before it was due", describeState(c.state))
 		}
 		if at, ok := g.m.NextDue(); !ok || at != g.now+1 {
-			t.Errorf("%s: next due %d, want %d", c.state, at, g.now+1)
+			t.Errorf("state %s: the next sweep is due at %d, want %d", describeState(c.state), at, g.now+1)
 		}
+
 		g.pass(time.Microsecond)
 		if res := g.must(sweep(0)); res.Removed != 1 || res.More {
-			t.Errorf("%s: not removed: %+v", c.state, res)
+			t.Errorf("state %s: sweep when due = %+v, want 1 removed and no more due", describeState(c.state), res)
 		}
 		if ns, _ := g.m.Namespace("default"); (ns.Horizon == t0) != c.horizon || (ns.Horizon == 0) == c.horizon {
-			t.Errorf("%s: horizon %d", c.state, ns.Horizon)
+			t.Errorf("state %s: horizon after the sweep = %d; want it raised to the record's creation: %t", describeState(c.state), ns.Horizon, c.horizon)
 		}
 		audit(t, g.m)
 	}
@@ -434,6 +462,7 @@ func TestMatrixRead(t *testing.T) {
 		s := matrixStates[i]
 		g := newRig(t)
 		s.build(g, k, fsmpb.Op_OP_FAIL)
+
 		got := "404"
 		if r, ok := g.m.Record("default", k); ok {
 			status, verdict, takeover := g.m.ViewStatus(r, g.moment())
@@ -448,13 +477,14 @@ func TestMatrixRead(t *testing.T) {
 			got += " no"
 		}
 		if got != want {
-			t.Errorf("%s: %q, want %q", s.name, got, want)
+			t.Errorf("state %s: status and replay from memory = %q, want %q", describeState(s.name), got, want)
 		}
+
 		// A microsecond before the edge, the state is still the former one.
 		edge := map[string]string{"U": "pending", "L": "pending", "E": "failed", "X": "failed"}
 		if was, ok := edge[s.name]; ok {
 			if status, _, _ := g.m.ViewStatus(g.rec(k), Moment{g.now - 1, g.lease() - 1}); status != was {
-				t.Errorf("%s: a microsecond before: %s, want %s", s.name, status, was)
+				t.Errorf("state %s: status a microsecond earlier = %s, want %s", describeState(s.name), status, was)
 			}
 		}
 	}

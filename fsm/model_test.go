@@ -25,14 +25,16 @@ import (
 const modelColumns = "AHPULSEXRCKD"
 
 var modelRows = map[string][]string{
-	"mine":       strings.Fields("granted>P expired resumed>P resumed>P resumed>P replayed expired granted>P attempt_spent cancelled cancelled uncertain"),
-	"other":      strings.Fields("granted>P expired in_flight uncertain granted>P replayed expired granted>P granted>P cancelled cancelled in_flight"),
-	"conflict":   strings.Fields("granted>P expired conflict conflict conflict conflict expired granted>P conflict cancelled cancelled conflict"),
-	"settle":     strings.Fields("not_found not_found ok>S ok>S ok>S already_settled already_settled already_settled ok>S stale_token ok>S ok>S"),
-	"release":    strings.Fields("not_found not_found ok>R ok>R ok>R already_settled already_settled already_settled ok stale_token stale_token ok>R"),
-	"doubt":      strings.Fields("not_found not_found ok>D ok>D ok>D already_settled already_settled already_settled stale_token stale_token stale_token ok"),
-	"extend":     strings.Fields("not_found not_found ok>P ok>P ok>P already_settled already_settled already_settled stale_token stale_token stale_token uncertain"),
-	"stale":      strings.Fields("not_found not_found stale_token stale_token stale_token stale_token stale_token stale_token stale_token stale_token stale_token stale_token"),
+	"mine":     strings.Fields("granted>P expired resumed>P resumed>P resumed>P replayed expired granted>P attempt_spent cancelled cancelled uncertain"),
+	"other":    strings.Fields("granted>P expired in_flight uncertain granted>P replayed expired granted>P granted>P cancelled cancelled in_flight"),
+	"conflict": strings.Fields("granted>P expired conflict conflict conflict conflict expired granted>P conflict cancelled cancelled conflict"),
+	"settle":   strings.Fields("not_found not_found ok>S ok>S ok>S already_settled already_settled already_settled ok>S stale_token ok>S ok>S"),
+	"release":  strings.Fields("not_found not_found ok>R ok>R ok>R already_settled already_settled already_settled ok stale_token stale_token ok>R"),
+	"doubt":    strings.Fields("not_found not_found ok>D ok>D ok>D already_settled already_settled already_settled stale_token stale_token stale_token ok"),
+	"extend": strings.Fields("not_found not_found ok>P ok>P ok>P already_settled already_settled already_settled " +
+		"stale_token stale_token stale_token uncertain"),
+	"stale": strings.Fields("not_found not_found stale_token stale_token stale_token stale_token stale_token " +
+		"stale_token stale_token stale_token stale_token stale_token"),
 	"resolve":    strings.Fields("not_found not_found in_flight ok>S ok>S already_settled already_settled already_settled ok>S stale_token ok>S ok>S"),
 	"notapplied": strings.Fields("not_found not_found in_flight ok>R ok>R already_settled already_settled already_settled ok stale_token stale_token ok>R"),
 	"cancel":     strings.Fields("ok>C expired in_flight uncertain uncertain already_settled expired ok>C ok>K ok ok uncertain"),
@@ -130,7 +132,7 @@ func (d *model) removable(ns string, r *modelRecord) bool {
 	return d.now >= r.gone && !r.kept && (r.state == 'R' || !d.policy[ns].KeepForever)
 }
 
-// keep leaves of r what stays for ever.
+// keepForEver reduces r to the fields that stay for ever.
 func (r *modelRecord) keepForEver() {
 	was := *r
 	*r = modelRecord{
@@ -174,6 +176,7 @@ func (d *model) call(c *Command) string {
 	if c.Op == fsmpb.Op_OP_ABANDON {
 		return d.abandon(c)
 	}
+
 	key := d.key(c)
 	id := c.Namespace + "/" + key
 	r, p := d.recs[id], d.policy[c.Namespace]
@@ -202,12 +205,14 @@ func (d *model) call(c *Command) string {
 			row = "stale"
 		}
 	}
+
 	column := d.column(c.Namespace, key)
 	lost := d.mayHaveRun(c.Namespace, key)
 	starts := c.Op == fsmpb.Op_OP_RESERVE || c.Op == fsmpb.Op_OP_CANCEL
 	if lost && starts && r != nil && r.state != 'P' && d.removable(c.Namespace, r) {
 		column = d.absent(c.Namespace, key)
 	}
+
 	out := modelOutcome(c)
 	if (row == "settle" || row == "resolve") && r != nil && r.state == 'S' && r.out == out {
 		return "ok"
@@ -224,6 +229,7 @@ func (d *model) call(c *Command) string {
 	if r != nil && row == "notapplied" && r.doubted && d.leases < r.lease && !c.Sure {
 		return "in_flight"
 	}
+
 	redrive := row == "other" && strings.IndexByte("ULD", column) >= 0 && (r.until != 0 || c.RedriveForUs != 0)
 	if redrive {
 		if refusal := d.noRedrive(r, c); refusal != "" {
@@ -235,6 +241,7 @@ func (d *model) call(c *Command) string {
 		(row == "other" && strings.IndexByte("RPLD", column) >= 0 || (row == "other" || row == "mine") && column == 'X') {
 		return "attempt_spent"
 	}
+
 	answer, next, changes := strings.Cut(modelRows[row][strings.IndexByte(modelColumns, column)], ">")
 	if answer == "replayed" && p.RejectDuplicates {
 		answer = "duplicate"
@@ -245,6 +252,7 @@ func (d *model) call(c *Command) string {
 	if answer == "replayed" && r.credentials != c.CredentialDigest {
 		return "other_credentials"
 	}
+
 	if row == "notapplied" && c.AllAttempts && r != nil && d.handsOn(r) {
 		r.byVerdict, r.effect, r.from, r.until = true, 0, 0, 0
 	}
@@ -257,6 +265,7 @@ func (d *model) call(c *Command) string {
 	if !changes {
 		return answer
 	}
+
 	if r != nil && r.until != 0 && answer != "granted" {
 		fails := c.Op == fsmpb.Op_OP_FAIL || c.Verdict == failed
 		if row == "notapplied" && !c.AllAttempts || r.redrives > 0 && (row == "release" || fails && !c.AllAttempts || next == "P" && d.now >= r.until) {
@@ -269,6 +278,7 @@ func (d *model) call(c *Command) string {
 	if answer == "granted" && c.LacksEncryptionKey {
 		return "unavailable"
 	}
+
 	if r == nil {
 		r = &modelRecord{created: d.now}
 		d.recs[id] = r
@@ -289,6 +299,7 @@ func (d *model) call(c *Command) string {
 				laxLease: p.RerunOnLeaseExpiry, laxExpired: p.RerunOnExpired,
 				spent: spent, credentials: c.CredentialDigest,
 			}
+
 			if c.RedriveForUs != 0 {
 				r.laxLease, r.effect, r.from, r.until = false, d.last, d.now, d.now+Time(c.RedriveForUs)
 			}
@@ -459,6 +470,7 @@ func TestMachineAgainstModel(t *testing.T) {
 		short(&fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(false), RerunOnExpired: proto.Bool(true), RejectDuplicates: proto.Bool(false)}),
 	}
 	keys := append([]string{key1, "order-00000002"}, slices.Sorted(maps.Keys(modelBorn))...) // a seed must give the same cases
+
 	steps := 0
 	t.Cleanup(func() { t.Logf("%d operations of the machine as the model has them", steps) })
 	rapid.Check(t, func(rt *rapid.T) {
@@ -476,6 +488,7 @@ func TestMachineAgainstModel(t *testing.T) {
 			d.horizon["team"] = 1
 		}
 		g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: d.level})
+
 		setPolicy := func(ns string, patch *fsmpb.PolicyPatch) {
 			patch = proto.CloneOf(patch)
 			if reruns := patch.GetRerunOnExpired() || patch.GetRerunOnLeaseExpiry(); d.level >= 7 {
@@ -489,6 +502,7 @@ func TestMachineAgainstModel(t *testing.T) {
 			d.policy[ns], _ = Preset("strict")
 			setPolicy(ns, policies[rapid.IntRange(0, 3).Draw(rt, "policy")])
 		}
+
 		// Half of the runs are about effects, with one key so that they have several attempts.
 		// Some of those release often, as a holder does that is wrong about its work.
 		keys, windows, spaces := keys, []int64{0}, []string{"default", "team"}
@@ -503,6 +517,7 @@ func TestMachineAgainstModel(t *testing.T) {
 		case 1:
 			keys, windows = keys[:1], []int64{200_000, 40_000, 15_000, 0}
 		}
+
 		nsGen := rapid.SampledFrom(spaces)
 		for i := rapid.IntRange(fewestSteps, 60).Draw(rt, "steps"); i > 0; i-- {
 			// Often jump exactly to an edge, or a microsecond beside it.
@@ -515,6 +530,7 @@ func TestMachineAgainstModel(t *testing.T) {
 				g.leaseLags += min(3000, g.lease()-d.leases)
 			}
 			d.now, d.leases = g.now, g.lease()
+
 			ns := nsGen.Draw(rt, "ns")
 			kind := rapid.IntRange(0, 15).Draw(rt, "kind")
 			if kind < len(ops) && ops[kind] == fsmpb.Op_OP_SWEEP {
@@ -526,7 +542,7 @@ func TestMachineAgainstModel(t *testing.T) {
 			case 12:
 				res := g.must(sweep(MaxSweep))
 				if removed, kept := d.sweep(); res.Removed != removed || res.Kept != kept || res.More {
-					rt.Fatalf("sweep: %+v, the model %d and %d", res, removed, kept)
+					rt.Fatalf("sweep = %+v, want %d removed and %d kept as in the model", res, removed, kept)
 				}
 			case 13:
 				if rapid.Bool().Draw(rt, "hold") {
@@ -537,6 +553,7 @@ func TestMachineAgainstModel(t *testing.T) {
 					g.must(open(ns))
 					d.held[ns] = 0
 				}
+
 			case 14:
 				key, commits := rapid.SampledFrom(keys).Draw(rt, "key"), rapid.Bool().Draw(rt, "commits")
 				verdict := map[bool]fsmpb.Verdict{true: committed, false: failed}[commits]
@@ -553,8 +570,9 @@ func TestMachineAgainstModel(t *testing.T) {
 					got = strings.TrimPrefix(res.Unsettled[0].Code, "idempotency_")
 				}
 				if got != want {
-					rt.Fatalf("%v: %s, the model says %s", c, got, want)
+					rt.Fatalf("%v: result = %s, want %s as in the model", c, got, want)
 				}
+
 			case 15:
 				c := redact(rapid.SampledFrom(keys).Draw(rt, "key"))
 				c.Namespace = ns
@@ -563,8 +581,9 @@ func TestMachineAgainstModel(t *testing.T) {
 					got = "ok"
 				}
 				if got != want {
-					rt.Fatalf("%v: %s, the model says %s", c, got, want)
+					rt.Fatalf("%v: result = %s, want %s as in the model", c, got, want)
 				}
+
 			default:
 				c := &Command{
 					Op:  ops[kind],
@@ -578,6 +597,7 @@ func TestMachineAgainstModel(t *testing.T) {
 					Unbound:          rapid.Bool().Draw(rt, "unbound"), Sure: rapid.Bool().Draw(rt, "sure"),
 					RedriveForUs: rapid.SampledFrom(windows).Draw(rt, "window"), AllAttempts: rapid.Bool().Draw(rt, "all attempts"),
 				}
+
 				if d.level >= EncryptionLevel {
 					c.EncryptionKey = rapid.SampledFrom([]uint64{0, keyA, keyB}).Draw(rt, "encryption key")
 					c.LacksEncryptionKey = rapid.IntRange(0, 9).Draw(rt, "keyless") == 9
@@ -600,6 +620,7 @@ func TestMachineAgainstModel(t *testing.T) {
 				if c.Token == 0 {
 					c.Token = 77
 				}
+
 				local, isLocal := g.m.Replay(c, g.now)
 				want := d.call(c)
 				res := g.do(c)
@@ -608,19 +629,21 @@ func TestMachineAgainstModel(t *testing.T) {
 					got = "ok"
 				}
 				if got != want {
-					rt.Fatalf("%v: %s, the model says %s", c, got, want)
+					rt.Fatalf("%v: result = %s, want %s as in the model", c, got, want)
 				}
 				if isLocal && !sameResult(local, res) {
-					rt.Fatalf("%v: from memory %+v, from the log %+v", c, local, res)
+					rt.Fatalf("%v: result from memory = %+v, want %+v as from the log", c, local, res)
 				}
 			}
+
 			compareModel(rt, d, g.m)
 			steps++
 		}
+
 		audit(t, g.m)
 		b := snapshotOf(t, g.m)
 		if !bytes.Equal(b, snapshotOf(t, restored(t, b))) {
-			rt.Fatal("snapshot")
+			rt.Fatal("the snapshot of a restored machine differs from the one that it was restored from")
 		}
 	})
 }
@@ -634,8 +657,9 @@ func (m *Machine) recordCount() (n int) {
 
 func compareModel(rt *rapid.T, d *model, m *Machine) {
 	if m.LastToken() != d.last || m.recordCount() != len(d.recs) {
-		rt.Fatalf("token %d, the model %d; %d records, the model %d", m.LastToken(), d.last, m.recordCount(), len(d.recs))
+		rt.Fatalf("last fencing token = %d, want %d; records = %d, want %d as in the model", m.LastToken(), d.last, m.recordCount(), len(d.recs))
 	}
+
 	var needed []EncryptionKey
 	for _, id := range []uint64{keyA, keyB} {
 		if d.needed[id] > d.now {
@@ -643,19 +667,22 @@ func compareModel(rt *rapid.T, d *model, m *Machine) {
 		}
 	}
 	if got := m.EncryptionKeys(d.now); !slices.Equal(got, needed) {
-		rt.Fatalf("needs the keys %v, the model %v", got, needed)
+		rt.Fatalf("needed encryption keys = %v, want %v as in the model", got, needed)
 	}
+
 	for ns := range d.policy {
 		if sp, _ := m.Namespace(ns); sp.Horizon != d.horizon[ns] {
-			rt.Fatalf("%s: horizon %d, the model %d", ns, sp.Horizon, d.horizon[ns])
+			rt.Fatalf("namespace %s: horizon = %d, want %d as in the model", ns, sp.Horizon, d.horizon[ns])
 		}
 	}
+
 	for id, want := range d.recs {
 		ns, key, _ := strings.Cut(id, "/")
 		r, ok := m.Record(ns, key)
 		if !ok {
-			rt.Fatalf("%s is gone", id)
+			rt.Fatalf("the machine lacks the record %s, which the model has", id)
 		}
+
 		letter := map[Status]byte{Pending: 'P', Committed: 'S', Failed: 'S', Released: 'R', Cancelled: 'C'}[r.Status]
 		if letter == 'C' && r.Token != 0 {
 			letter = 'K'
@@ -672,13 +699,14 @@ func compareModel(rt *rapid.T, d *model, m *Machine) {
 				got.effect = want.effect
 			}
 		}
+
 		w := *want
 		if got.byVerdict = w.byVerdict; letter == 'R' {
 			got.byVerdict = r.NotApplied
 		}
 		got.credentials, got.spent, got.doubted, got.unbound = w.credentials, w.spent, r.Doubted(), r.Unbound
 		if r.CredentialDigest != w.credentials || len(r.Spent) != len(w.spent) {
-			rt.Fatalf("%s: credentials %q, %d spent, the model %q, %q", id, r.CredentialDigest, len(r.Spent), w.credentials, w.spent)
+			rt.Fatalf("record %s: credentials %q, %d spent attempts; want %q and the attempts %q as in the model", id, r.CredentialDigest, len(r.Spent), w.credentials, w.spent)
 		}
 		got.settled, got.exp, got.ttl, got.keep = w.settled, w.exp, w.ttl, w.keep
 		if letter == 'S' {
@@ -691,8 +719,9 @@ func compareModel(rt *rapid.T, d *model, m *Machine) {
 		if letter == 'C' {
 			got.laxLease = w.laxLease
 		}
+
 		if got != w {
-			rt.Fatalf("%s:\n%+v\nthe model\n%+v", id, got, w)
+			rt.Fatalf("record %s differs from the model:\n got %+v\nwant %+v", id, got, w)
 		}
 	}
 }

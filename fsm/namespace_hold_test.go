@@ -22,34 +22,37 @@ func TestHoldAndOpen(t *testing.T) {
 	before, _ := g.m.Namespace("default")
 	res := g.must(hold("default"))
 	if ns := res.Namespace; !res.Changed || ns.HeldSince != g.now || ns.HoldReason != "the first import" || ns.Version != before.Version+1 {
-		t.Errorf("%+v", res)
+		t.Errorf("hold = %+v, want the namespace held since now, with the reason and the next version", res)
 	}
 	if res := g.pass(time.Second).must(hold("default")); res.Changed || res.Namespace.HeldSince == g.now {
-		t.Errorf("held again: %+v", res)
+		t.Errorf("repeated hold = %+v, want no change", res)
 	}
+
 	g.refused("idempotency_held", reserve(key1, "a"))
 	for _, m := range []*Machine{restored(t, snapshotOf(t, g.m)), opened(t, g.m)} {
 		if ns, _ := m.Namespace("default"); !ns.Held() || m.StateHash() != g.m.StateHash() {
 			t.Error("a hold does not outlast a restart")
 		}
 	}
+
 	stale := open("default")
 	stale.ExpectedVersion = before.Version
 	g.refused("idempotency_stale_version", stale)
 	if res := g.must(open("default")); !res.Changed || res.Namespace.Held() || res.Namespace.HoldReason != "" {
-		t.Errorf("%+v", res)
+		t.Errorf("open = %+v, want the hold and its reason removed", res)
 	}
 	if res := g.must(open("default")); res.Changed {
-		t.Errorf("opened again: %+v", res)
+		t.Errorf("repeated open = %+v, want no change", res)
 	}
 	g.must(reserve(key1, "a"))
 	g.refused("namespace_not_found", hold("nowhere"))
+
 	var said []string
 	for _, e := range g.m.Audit(0, 10) {
 		said = append(said, e.Action+" "+e.Actor+" "+e.Reason)
 	}
 	if got := strings.Join(said, "; "); got != "namespace.hold ann the first import; namespace.open ann all is in" {
-		t.Error(got)
+		t.Errorf("audit trail = %q, want ann's hold and open, each with its reason", got)
 	}
 	audit(t, g.m)
 }
@@ -58,7 +61,7 @@ func opened(tb testing.TB, m *Machine) *Machine {
 	tb.Helper()
 	again, ok, err := Open(m.store.engine)
 	if !ok || err != nil {
-		tb.Fatal(ok, err)
+		tb.Fatalf("reopening the engine = %t, %v; want its stored state", ok, err)
 	}
 	return again
 }
@@ -107,7 +110,7 @@ func TestM_HeldKeysWithABirth(t *testing.T) {
 
 // If the claim may have been taken over since the backup, its holder must not go
 // on. If nobody can have taken it over, the holder may. But the holder may have
-// given it back, so its attempt cannot resume.
+// released it, so its attempt cannot resume.
 func TestM_RestoredHoldersMayBeLost(t *testing.T) {
 	t.Parallel()
 	for _, rerun := range []bool{false, true} {
@@ -118,7 +121,7 @@ func TestM_RestoredHoldersMayBeLost(t *testing.T) {
 		g.namespace("default", rerunNone()) // the present policy says nothing about the past
 		g.refused("idempotency_held", reserve(key1, "a"))
 		if res := g.do(extend(key1, r.Token)); (res.Code == "idempotency_held") != rerun {
-			t.Errorf("rerun %v: %q", rerun, res.Code)
+			t.Errorf("extend after a restore, claimed with rerun %v: code = %q, want idempotency_held only with rerun", rerun, res.Code)
 		}
 		g.must(commit(key1, r.Token, "o1")) // the work was done, so the record must say so
 	}
@@ -165,14 +168,14 @@ func TestRestoreBeginsAGeneration(t *testing.T) {
 	g.m.FenceRestore(g.pass(time.Hour).now, "cluster-2", true)
 	audit(t, g.m)
 	if g.m.Generation() != 1 || g.m.RestoredFrom() != "cluster-1" || g.m.ClusterID() != "cluster-2" || g.m.Level() != 2 || g.m.Now() != g.now {
-		t.Errorf("generation %d, from %s, cluster %s, level %d", g.m.Generation(), g.m.RestoredFrom(), g.m.ClusterID(), g.m.Level())
+		t.Errorf("after a restore: generation %d, from %s, cluster %s, level %d; want 1, cluster-1, cluster-2, 2, and its time", g.m.Generation(), g.m.RestoredFrom(), g.m.ClusterID(), g.m.Level())
 	}
 	if len(g.m.Nodes()) != 0 || g.m.ReplaySequence("n2") != 0 || g.m.StateHash() == hash {
 		t.Error("the nodes of the old cluster are not forgotten")
 	}
 	for _, ns := range g.m.Namespaces() {
 		if !ns.Held() || !strings.Contains(ns.HoldReason, "2027-01-23T") {
-			t.Errorf("%s: %+v", ns.Name, ns)
+			t.Errorf("namespace %s after a restore = %+v, want it held, with the backup's time in the reason", ns.Name, ns)
 		}
 	}
 	if ns, _ := g.m.Namespace("gone"); ns.Held() {
@@ -182,7 +185,7 @@ func TestRestoreBeginsAGeneration(t *testing.T) {
 		t.Helper()
 		for _, m := range []*Machine{restored(t, snapshotOf(t, m)), opened(t, m)} {
 			if m.Generation() != generation || m.RestoredFrom() != g.m.RestoredFrom() || m.restoredAt != g.m.restoredAt || m.StateHash() != g.m.StateHash() {
-				t.Errorf("after a restart: generation %d, from %q, first decision %d", m.Generation(), m.RestoredFrom(), m.restoredAt)
+				t.Errorf("after a restart: generation %d, from %q, first decision %d; want %d, %q, %d and the same hash", m.Generation(), m.RestoredFrom(), m.restoredAt, generation, g.m.RestoredFrom(), g.m.restoredAt)
 			}
 		}
 	}
@@ -190,12 +193,12 @@ func TestRestoreBeginsAGeneration(t *testing.T) {
 	g.pass(time.Hour).entry()
 	g.pass(time.Hour).entry()
 	if g.m.restoredAt != g.now.Add(-time.Hour) {
-		t.Errorf("the first decision was at %d", g.m.restoredAt)
+		t.Errorf("the first decision after the restore is noted at %d, want %d", g.m.restoredAt, g.now.Add(-time.Hour))
 	}
 	again(g.m, 1)
 	g.m.FenceRestore(g.now, "cluster-3", false)
 	if ns, _ := g.m.Namespace("team"); g.m.Generation() != 2 || g.m.RestoredFrom() != "cluster-2 cluster-1" || g.m.restoredAt != 1 || !ns.Held() {
-		t.Error("the second restore")
+		t.Error("a second restore must begin generation 2, name both earlier clusters, reset restoredAt and keep the hold")
 	}
 	again(g.m, 2)
 
@@ -220,11 +223,11 @@ func TestARestoreKeepsAnEarlierHold(t *testing.T) {
 	for name, want := range map[string][2]Time{"moving": {first, first}, "default": {first, first.Add(time.Hour)}, "opened": {second, g.now}} {
 		ns, _ := g.m.Namespace(name)
 		if after, ok := ns.UnknownAfter(); !ok || TimeOf(after) != want[0] || ns.HeldSince != want[1] {
-			t.Errorf("%s is held since %v: %s", name, ns.HeldSince.Std(), ns.HoldReason)
+			t.Errorf("after two restores, %s is held since %v (%s); want since %v, with keys unknown after %v", name, ns.HeldSince.Std(), ns.HoldReason, want[1].Std(), want[0].Std())
 		}
 	}
 	if ns, _ := g.m.Namespace("moving"); !strings.HasSuffix(ns.HoldReason, "it was held before: the first import") {
-		t.Error(ns.HoldReason)
+		t.Errorf("hold reason after two restores = %q, want it to end with that of the earlier hold", ns.HoldReason)
 	}
 	// Both keys were born long after the hold began, and may have run in the second cluster.
 	g.refused("idempotency_key_expired", reserve(between, "a"))
@@ -251,6 +254,7 @@ func TestM_RestoreGrantsNothingTwice(t *testing.T) {
 		}
 		return 0
 	}
+
 	moves := []func(g *rig, k string){
 		func(g *rig, k string) { claim(g, k) },
 		func(g *rig, k string) { g.do(commit(k, claim(g, k), "new")) },
@@ -262,6 +266,7 @@ func TestM_RestoreGrantsNothingTwice(t *testing.T) {
 		func(g *rig, _ string) { g.pass(24 * time.Hour).do(sweep(0)) },
 		func(g *rig, _ string) { g.pass(8 * 24 * time.Hour).do(sweep(0)) },
 	}
+
 	for _, state := range matrixStates {
 		for _, k := range []string{key1, keyBorn(t0.Add(-time.Hour), 1)} {
 			old := newRig(t)
@@ -272,6 +277,7 @@ func TestM_RestoreGrantsNothingTwice(t *testing.T) {
 				for i := range way {
 					way[i], n = n%len(moves), n/len(moves)
 				}
+
 				g := &rig{tb: t, m: restored(t, backup), now: old.now}
 				ran = 0
 				for _, i := range way {
@@ -280,10 +286,11 @@ func TestM_RestoreGrantsNothingTwice(t *testing.T) {
 				if ran == 0 {
 					continue
 				}
+
 				after := last(g, k)
 				g.m = restored(t, backup)
 				g.m.FenceRestore(g.now, "cluster-2", true)
-				checkRestored(t, g, k, after, fmt.Sprintf("%s at the backup, then %v", state.name, way))
+				checkRestored(t, g, k, after, fmt.Sprintf("%s at the backup, then moves %v", describeState(state.name), way))
 			}
 		}
 	}
@@ -299,24 +306,24 @@ func checkRestored(t *testing.T, g *rig, k string, token uint64, what string) {
 	for _, c := range []*Command{reserve(k, "mine"), reserve(k, "new"), other, cancel(k)} {
 		res := g.do(c)
 		if res.Outcome == OutcomeReserved || c.Op == fsmpb.Op_OP_CANCEL && res.Changed || res.Code.SafeNewKey() {
-			t.Errorf("%s: %v is answered %q, %v", what, c.Op, res.Code, res.Outcome)
+			t.Errorf("%s: %v of a key that ran after the backup = %q, %v; want it not granted, cancelled or called safe", what, c.Op, res.Code, res.Outcome)
 		}
 	}
 	if r, ok := g.m.Record("default", k); token != 0 && (!ok || r.Token != token) {
 		if res := g.do(commit(k, token, "new")); res.Code != "idempotency_stale_token" && res.Code != "idempotency_not_found" {
-			t.Errorf("%s: a token from after the backup: %q, %v", what, res.Code, res.Outcome)
+			t.Errorf("%s: commit with a fencing token from after the backup = %q, %v; want stale_token or not_found", what, res.Code, res.Outcome)
 		}
 	}
 	// All runs are found and recorded. Then the namespace can be opened.
 	g.pass(time.Hour)
 	res := g.must(settle(settlement(k, committed, "new")))
 	if len(res.Unsettled) > 0 {
-		t.Errorf("%s: not settled: %v", what, res.Unsettled)
+		t.Errorf("%s: the import of the lost outcome was refused: %v", what, res.Unsettled)
 	}
 	g.must(open("default"))
 	g.do(sweep(0))
 	if res := g.do(reserve(k, "newer")); res.Outcome != OutcomeReplayed && res.Code != "idempotency_key_expired" {
-		t.Errorf("%s: told and opened: %q, %v", what, res.Code, res.Outcome)
+		t.Errorf("%s: reserve after the import and open = %q, %v; want it replayed or expired", what, res.Code, res.Outcome)
 	}
 }
 
@@ -333,6 +340,7 @@ func TestSettleWithoutAClaim(t *testing.T) {
 			state.build(g, k, fsmpb.Op_OP_COMMIT)
 			g.refused("namespace_not_held", settle(settlement(k, v, "o2")))
 			g.must(hold("default"))
+
 			before, was := g.m.Record("default", k)
 			res := g.must(settle(settlement(k, v, "o2")))
 			got := "stands"
@@ -342,26 +350,29 @@ func TestSettleWithoutAClaim(t *testing.T) {
 				got = strings.TrimPrefix(res.Unsettled[0].Code, "idempotency_")
 			}
 			if got != want[i] {
-				t.Errorf("%s, %v: %s, want %s", state.name, v, got, want[i])
+				t.Errorf("state %s: import of %v = %s, want %s", describeState(state.name), v, got, want[i])
 			}
+
 			r, is := g.m.Record("default", k)
 			if got != "settled" {
 				if was != is || was && r.Version != before.Version {
-					t.Errorf("%s, %v: changed", state.name, v)
+					t.Errorf("state %s: an import of %v that recorded nothing has changed the record", state.name, v)
 				}
 				continue
 			}
+
 			if again := g.must(settle(settlement(k, v, "o2"))); again.Changed || len(again.Unsettled) != 0 {
-				t.Errorf("%s, %v: repeated: %+v", state.name, v, again)
+				t.Errorf("state %s: repeated import of %v = %+v, want it accepted without a change", state.name, v, again)
 			}
 			if r.Status != statusForVerdict(v) || r.ExpiresAt != g.now.Add(24*time.Hour) || string(r.Response) != `{"id":"o2"}` ||
 				r.Resolution == nil || r.Resolution.Actor != "ann" || r.Resolution.Reason != "from Redis" {
-				t.Errorf("%s, %v: %+v", state.name, v, r)
+				t.Errorf("state %s: record after an import of %v = %+v, want its verdict, response, actor, reason and a full ttl", state.name, v, r)
 			}
+
 			audit(t, g.m)
 			g.must(open("default"))
 			if res := g.must(reserve(k, "later")); res.Outcome != OutcomeReplayed {
-				t.Errorf("%s, %v: then %v", state.name, v, res.Outcome)
+				t.Errorf("state %s: reserve after an import of %v: outcome = %v, want replayed", state.name, v, res.Outcome)
 			}
 		}
 	}
@@ -373,19 +384,22 @@ func TestSettledWithoutAClaimIsForEveryRequest(t *testing.T) {
 	t.Parallel()
 	g := newRig(t)
 	g.must(hold("default"))
-	if res := g.must(settle(settlement(key1, committed, "o1"), settlement("order-00000002", failed, "o2"), &fsmpb.Settlement{Key: "order-00000003"})); res.Recorded != 2 ||
-		len(res.Unsettled) != 1 || res.Unsettled[0].Code != "invalid_request" {
-		t.Errorf("%+v", res)
+	if res := g.must(settle(
+		settlement(key1, committed, "o1"),
+		settlement("order-00000002", failed, "o2"),
+		&fsmpb.Settlement{Key: "order-00000003"},
+	)); res.Recorded != 2 || len(res.Unsettled) != 1 || res.Unsettled[0].Code != "invalid_request" {
+		t.Errorf("import = %+v, want 2 recorded, and the key without a verdict refused as invalid_request", res)
 	}
 	if list := g.m.Audit(0, 10); len(list) != 2 || list[1].Action != "settle" || list[1].Detail != "2 outcomes recorded" {
-		t.Errorf("%v", list)
+		t.Errorf("audit trail = %v, want the hold and an import of 2 outcomes", list)
 	}
 	for _, digest := range []string{aHash, bHash} {
 		c := reserve(key1, "a")
 		c.RequestDigest = digest
 		local, ok := g.m.Replay(c, g.now)
 		if res := g.must(c); res.Outcome != OutcomeReplayed || !ok || !sameResult(res, local) {
-			t.Errorf("%s: %+v", digest, res)
+			t.Errorf("reserve of an imported key with digest %s = %+v, want the same replay from the log and from memory", digest, res)
 		}
 		c.CredentialDigest = "somebody"
 		g.refused("idempotency_duplicate", c)
@@ -393,7 +407,7 @@ func TestSettledWithoutAClaimIsForEveryRequest(t *testing.T) {
 	g.must(&Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "default", Policy: &fsmpb.PolicyPatch{MaxRecords: proto.Int64(2), RetentionUs: proto.Int64(0)}})
 	res := g.must(settle(settlement("order-00000004", committed, "o1"), settlement(keyBorn(g.now.Add(time.Second), 1), committed, "o1")))
 	if len(res.Unsettled) != 2 || res.Unsettled[0].Code != "quota_exceeded" || res.Unsettled[1].Code != "idempotency_key_invalid" || res.Changed {
-		t.Errorf("%+v", res)
+		t.Errorf("import over the quota and of a future key = %+v, want quota_exceeded, key_invalid and no change", res)
 	}
 	audit(t, g.m)
 }
@@ -406,27 +420,30 @@ func TestRedactAResponse(t *testing.T) {
 	r := g.must(reserve(key1, "a")).Record
 	g.refused("idempotency_in_flight", redact(key1))
 	g.refused("idempotency_not_found", redact("order-00000002"))
+
 	c := commit(key1, r.Token, "a-secret")
 	c.Redacted = []string{"/a-secret"}
 	g.must(c)
 	size := g.m.namespaces["default"].bytes
 	res := g.must(redact(key1))
 	if r := res.Record; !res.Changed || r.Status != Committed || r.HasResponse || !r.ResponseOmitted || r.Response != nil || r.Redacted != nil {
-		t.Errorf("%+v", r)
+		t.Errorf("redacted record = %+v, want it committed, with the response omitted and no pointers", r)
 	}
 	if g.m.namespaces["default"].bytes >= size {
-		t.Error("it counts as before")
+		t.Error("the redacted response still counts towards the namespace's bytes")
 	}
+
 	if res := g.must(redact(key1)); res.Changed {
-		t.Error("repeated, it changed something")
+		t.Error("a repeated redaction has changed the record")
 	}
 	if res := g.must(reserve(key1, "b")); res.Outcome != OutcomeReplayed || !res.Record.ResponseOmitted || res.Record.Response != nil {
-		t.Errorf("%+v", res)
+		t.Errorf("reserve after a redaction = %+v, want a replay with the response omitted", res)
 	}
+
 	g.must(commit(key1, r.Token, "a-secret")) // the holder's repeat
 	g.m.store.engine.Scan(Span{nil, []byte{0xff}}, func(key, value []byte) bool {
 		if bytes.Contains(value, []byte(`"a-secret"`)) {
-			t.Errorf("%q holds it", key)
+			t.Errorf("the engine key %q still has the redacted response", key)
 		}
 		return true
 	})

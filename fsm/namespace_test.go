@@ -26,7 +26,7 @@ func TestDefaultNamespace(t *testing.T) {
 	ns, ok := New(NewMemory()).Namespace("default")
 	strict, _ := Preset("strict")
 	if !ok || ns.Version != 1 || ns.CreatedAt != 0 || ns.Policy != strict {
-		t.Fatalf("%+v", ns)
+		t.Fatalf("default namespace of a new machine = %+v, want version 1, no creation time and the strict policy", ns)
 	}
 	newRig(t).refused("invalid_request", drop("default", "d", true))
 }
@@ -37,18 +37,19 @@ func TestNamespacePut(t *testing.T) {
 	hour := &fsmpb.PolicyPatch{TtlUs: proto.Int64(Micros(time.Hour))}
 	res := g.must(put("team", "c1", hour))
 	if res.Outcome != OutcomeNamespaceCreated || !res.Changed || res.Namespace.Version != 1 || res.Namespace.Policy.TTL != time.Hour {
-		t.Fatalf("%+v", res)
+		t.Fatalf("first put = %+v, want the namespace created at version 1 with a ttl of 1h", res)
 	}
 	if res = g.must(put("team", "c1", hour)); res.Outcome != OutcomeNamespaceCreated || res.Changed {
-		t.Fatalf("the same call again: %+v", res)
+		t.Fatalf("repeated put = %+v, want the outcome created, without a change", res)
 	}
 	if res = g.must(put("team", "c2", hour)); res.Outcome != OutcomeNamespaceChanged || res.Changed || res.Namespace.Version != 1 {
-		t.Fatalf("nothing to change: %+v", res)
+		t.Fatalf("new put of the same policy = %+v, want the outcome changed, but no write and still version 1", res)
 	}
+
 	c := put("team", "c3", &fsmpb.PolicyPatch{Preset: proto.String("gateway"), TtlUs: proto.Int64(Micros(time.Minute))})
 	c.ExpectedVersion = 2
 	if res = g.refused("idempotency_stale_version", c); res.Namespace.Version != 1 {
-		t.Fatalf("%+v", res)
+		t.Fatalf("put with a stale version = %+v, want the refusal to show version 1", res)
 	}
 	c.ExpectedVersion = 1
 	res = g.pass(time.Second).must(c)
@@ -56,19 +57,22 @@ func TestNamespacePut(t *testing.T) {
 	want.TTL = time.Minute
 	if res.Outcome != OutcomeNamespaceChanged || res.Namespace.Version != 2 || res.Namespace.Policy != want ||
 		res.Namespace.CreatedAt != t0 || res.Namespace.UpdatedAt != g.now {
-		t.Fatalf("%+v", res.Namespace)
+		t.Fatalf("changed namespace = %+v, want version 2, updated now, with the policy %+v", res.Namespace, want)
 	}
-	if res = g.must(c); res.Changed || res.Outcome != OutcomeNamespaceChanged { // RepeatFirst
-		t.Fatalf("the same call again: %+v", res)
+	// A repeat is recognised before expectedVersion is checked.
+	if res = g.must(c); res.Changed || res.Outcome != OutcomeNamespaceChanged {
+		t.Fatalf("repeated put with expectedVersion = %+v, want the outcome changed, without a write", res)
 	}
+
 	c = put("other", "c4", nil)
 	c.ExpectedVersion = 1
 	g.refused("idempotency_stale_version", c)
 	c.ExpectedVersion, c.NotAfterUs = 0, int64(g.now)-1
 	g.refused("idempotency_unavailable", c)
 	if _, ok := g.m.Namespace("other"); ok {
-		t.Fatal("made all the same")
+		t.Fatal("a refused put has created the namespace")
 	}
+
 	for _, name := range []string{"", "A", "-a", "a/b", "a b", strings.Repeat("a", 64)} {
 		g.refused("invalid_request", put(name, "c5", nil))
 	}
@@ -87,42 +91,46 @@ func TestNamespaceDelete(t *testing.T) {
 		g.must(in("team", trade("trade:"+string(rune('a'+i)), "a")))
 		g.must(in("tean", reserve(key1+string(rune('a'+i)), "a")))
 	}
+
 	g.refused("namespace_not_empty", drop("team", "d1", false))
 	g.refused("namespace_retired", in("team", func() *Command { g.must(drop("team", "d1", true)); return reserve(key1, "b") }()))
 	if res := g.must(drop("team", "d1", true)); res.Changed || res.Outcome != OutcomeNamespaceDeleted {
-		t.Fatalf("the same call again: %+v", res)
+		t.Fatalf("repeated deletion = %+v, want the outcome deleted, without a change", res)
 	}
 	g.refused("namespace_retired", drop("team", "d2", true))
+
 	// Every read must miss it at once.
 	key := "trade:a:30000000"
 	if _, ok := g.m.Record("team", key); ok {
-		t.Error("Record")
+		t.Error("Record finds a key of the deleted namespace")
 	}
 	if recs, _ := g.m.Records("team", ListOptions{Limit: 99}, g.moment()); len(recs) != 0 {
-		t.Error("Records")
+		t.Error("Records lists keys of the deleted namespace")
 	}
 	if _, ok := g.m.Stats(g.moment())["team"]; ok {
-		t.Error("Stats")
+		t.Error("Stats counts the deleted namespace")
 	}
 	if ns, ok := g.m.Namespace("team"); !ok || !ns.Retired {
-		t.Error("Namespace")
+		t.Error("Namespace does not show the deleted namespace as retired")
 	}
+
 	// Nothing is left to sweep, and nothing of it is in the engine.
 	if _, ok := g.m.NextDue(); ok {
-		t.Error("something is due")
+		t.Error("a sweep is due after the namespace was deleted")
 	}
 	g.m.store.engine.Scan(Span{nil, []byte{0xff}}, func(key, _ []byte) bool {
 		if bytes.Contains(key, []byte("team\x00")) {
-			t.Errorf("left: %q", key)
+			t.Errorf("the engine still has the key %q of the deleted namespace", key)
 		}
 		return true
 	})
+
 	if !bytes.Equal(snapshotOf(t, g.m), snapshotOf(t, restored(t, snapshotOf(t, g.m)))) {
-		t.Error("a restored machine is another one")
+		t.Error("after the deletion, a restored machine writes another snapshot")
 	}
 	audit(t, g.m)
 	if g.m.Stats(g.moment())["tean"].Records != 25 {
-		t.Error("too little or too much is gone")
+		t.Error("the deletion has changed the number of records in the neighbouring namespace")
 	}
 }
 
@@ -136,23 +144,25 @@ func TestNamespaceDeleteWithinAnEntry(t *testing.T) {
 	r := g.must(in(reserve(key1, "a"))).Record
 	old := g.must(in(trade("trade:a", "a"))).Record
 	g.must(in(commit(old.Key, old.Token, "o1")))
+
 	g.pass(8 * 24 * time.Hour)
 	results := g.entry(
 		in(commit(key1, r.Token, "o1")), in(reserve("order-00000002", "a")), in(trade("trade:b", "a")), sweep(1),
 		drop("team", "d1", true), in(reserve("order-00000003", "a")), sweep(10),
 	)
 	if swept := results[3]; swept.Removed != 1 {
-		t.Errorf("the first sweep: %+v", swept)
+		t.Errorf("sweep before the deletion = %+v, want 1 removed", swept)
 	}
 	if swept := results[6]; swept.Removed != 0 || swept.More {
-		t.Errorf("the sweep behind the deletion: %+v", swept)
+		t.Errorf("sweep after the deletion = %+v, want nothing to do", swept)
 	}
 	if got := results[5]; got.Code != idem.CodeNamespaceRetired {
-		t.Errorf("a reserve behind it: %+v", got)
+		t.Errorf("reserve after the deletion = %+v, want namespace_retired", got)
 	}
+
 	g.m.store.engine.Scan(Span{nil, []byte{0xff}}, func(key, _ []byte) bool {
 		if bytes.Contains(key, []byte("team\x00")) {
-			t.Errorf("left: %q", key)
+			t.Errorf("the engine still has the key %q of the deleted namespace", key)
 		}
 		return true
 	})
@@ -202,17 +212,19 @@ func TestApplyPatch(t *testing.T) {
 		var field *FieldError
 		switch {
 		case c.field == "" && err != nil:
-			t.Errorf("%v: %v", c.patch, err)
+			t.Errorf("ApplyPatch(%v) = %v, want it accepted", c.patch, err)
 		case c.field != "" && (!errors.As(err, &field) || field.Field != c.field || p != strict):
 			t.Errorf("%v: want %s refused, got %v", c.patch, c.field, err)
 		}
+
 		g := newRig(t)
 		before := g.m.sum
 		if res := g.do(put("default", "c", c.patch)); (res.Code == "invalid_request") != (c.field != "") ||
 			c.field != "" && (!strings.HasPrefix(res.Detail, c.field+": ") || g.m.sum != before) {
-			t.Errorf("%v: %+v", c.patch, res)
+			t.Errorf("namespace put with %v = %+v, want the refused field to be %q, and no change on a refusal", c.patch, res, c.field)
 		}
 	}
+
 	// The preset is applied first, then the members.
 	p, err := ApplyPatch(strict, &fsmpb.PolicyPatch{
 		Preset: proto.String("gateway"), TtlUs: proto.Int64(5000), RetentionUs: proto.Int64(6000),
@@ -227,7 +239,7 @@ func TestApplyPatch(t *testing.T) {
 		BirthLead: 10 * time.Millisecond,
 	}
 	if err != nil || p != want {
-		t.Errorf("%+v, %v", p, err)
+		t.Errorf("ApplyPatch with a preset and all fields = %+v, %v; want %+v", p, err, want)
 	}
 }
 
@@ -247,7 +259,7 @@ func TestM_CallerRuleChanges(t *testing.T) {
 		return c
 	}
 	if ns := set("none"); ns.CallerEpoch != 2 || ns.FormerCallers != nil { // nothing was claimed yet
-		t.Fatalf("%+v", ns)
+		t.Fatalf("empty namespace with a new caller rule = %+v, want epoch 2 and no former rules", ns)
 	}
 	g.refused("idempotency_caller_changed", as("former-done", 1))
 	g.must(commit("former-done", g.must(as("former-done", 2)).Record.Token, "o1"))
@@ -256,18 +268,18 @@ func TestM_CallerRuleChanges(t *testing.T) {
 
 	ns := set("header:X-User-Id")
 	if ns.CallerEpoch != 3 || len(ns.FormerCallers) != 1 || ns.FormerCallers[0] != (FormerCaller{"none", 2}) {
-		t.Fatalf("%+v", ns)
+		t.Fatalf("used namespace with a new caller rule = %+v, want epoch 3 and the former rule none of epoch 2", ns)
 	}
 	if _, local := g.m.Replay(as("former-done", 2), g.now); local {
-		t.Fatal("memory answers a key of the former rule")
+		t.Fatal("a reserve under the former caller rule was replayed from memory")
 	}
 	g.refused("idempotency_caller_changed", as("former-done", 2))
 	if res := g.must(as("new-name-done", 3, "former-done")); res.Outcome != OutcomeReplayed || res.Record.Key != "former-done" {
-		t.Fatalf("%+v", res)
+		t.Fatalf("reserve of a key committed under its former name = %+v, want a replay of former-done", res)
 	}
 	g.refused("idempotency_in_flight", as("new-name-held", 3, "former-free", "former-held"))
 	if res := g.must(as("new-name-free", 3, "former-free")); res.Record.Key != "new-name-free" || res.Record.Attempt != 1 {
-		t.Fatalf("%+v", res)
+		t.Fatalf("reserve of a key released under its former name = %+v, want attempt 1 under the new name", res)
 	}
 
 	// The former rule is forgotten with its last record.
@@ -275,11 +287,11 @@ func TestM_CallerRuleChanges(t *testing.T) {
 	g.must(commit("former-held", g.rec("former-held").Token, "o1"))
 	g.pass(8*24*time.Hour - time.Microsecond).must(sweep(0))
 	if ns, _ = g.m.Namespace("default"); len(ns.FormerCallers) != 1 {
-		t.Fatal("forgotten while records are left")
+		t.Fatal("the former caller rule was forgotten while it still has records")
 	}
 	g.pass(time.Microsecond).must(sweep(0))
 	if ns, _ = g.m.Namespace("default"); len(ns.FormerCallers) != 0 || ns.CallerEpoch != 3 {
-		t.Fatalf("%+v", ns)
+		t.Fatalf("namespace after the former rule's last record was swept = %+v, want epoch 3 and no former rules", ns)
 	}
 	audit(t, g.m)
 
@@ -293,7 +305,7 @@ func TestM_CallerRuleChanges(t *testing.T) {
 	}
 	before := g.m.sum
 	if res := g.refused("invalid_request", put("default", "c9", &fsmpb.PolicyPatch{Caller: proto.String("one more")})); g.m.sum != before || res.Changed {
-		t.Fatalf("%+v", res)
+		t.Fatalf("the refusal of one caller rule too many has changed the state: %+v", res)
 	}
 	audit(t, g.m)
 }

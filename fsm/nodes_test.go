@@ -26,7 +26,7 @@ func TestReplayBatchesCountOnce(t *testing.T) {
 	check := func(replays uint64, last Time) {
 		t.Helper()
 		if n := g.rec(key1); n.Replays != replays || n.LastReplayedAt != last || n.Version != r.Version || n.ExpiresAt != r.ExpiresAt {
-			t.Fatalf("%+v", n)
+			t.Fatalf("record = %+v, want %d replays, the last at %d, and the same version and expiry", n, replays, last)
 		}
 		audit(t, g.m)
 	}
@@ -45,7 +45,7 @@ func TestReplayBatchesCountOnce(t *testing.T) {
 
 	check(4, t0+7)
 	if g.m.ReplaySequence("n1") != 5 || g.m.ReplaySequence("n2") != 1 || g.m.ReplaySequence("n3") != 0 {
-		t.Error("sequences")
+		t.Error("the replay sequences of n1, n2 and n3 are not 5, 1 and 0")
 	}
 	g.must(replays("n1", 6, count(math.MaxUint64, g.now+99), nil,
 		&fsmpb.ReplayCount{Namespace: "x", Key: key1, Count: 1}, &fsmpb.ReplayCount{Namespace: "default", Key: "x", Count: 1}))
@@ -55,11 +55,11 @@ func TestReplayBatchesCountOnce(t *testing.T) {
 	settled(g, key1, fsmpb.Op_OP_COMMIT)
 	g.must(replays("n1", 7, count(9, g.now)))
 	if n := g.rec(key1); n.Replays != 0 {
-		t.Fatalf("%+v", n)
+		t.Fatalf("record of a later claim = %+v, want no replays of the earlier one counted", n)
 	}
 	g.m = restored(t, snapshotOf(t, g.m))
 	if res := g.must(replays("n1", 7)); res.Changed || g.m.ReplaySequence("n1") != 7 {
-		t.Error("forgotten at a restart")
+		t.Error("the replay sequence of n1 was lost in a snapshot")
 	}
 	g.refused("invalid_request", replays("", 8))
 	g.refused("invalid_request", &Command{Op: fsmpb.Op_OP_REPLAYS})
@@ -76,15 +76,15 @@ func TestNodes(t *testing.T) {
 	v := g.m.View()
 	g.must(info("n1", "a"))
 	if res := g.must(info("n1", "a")); res.Changed {
-		t.Error("nothing changed")
+		t.Error("a repeat of the same node info reports a change")
 	}
 	g.must(info("n1", "c"))
 	if n := g.m.Nodes(); len(n) != 2 || n[0].Node.Id != "n1" || n[0].Node.HttpAddress != "c" || n[1].Node.Id != "n2" || g.m.ReplaySequence("n1") != 3 {
-		t.Errorf("%v", n)
+		t.Errorf("nodes = %v, want n1 with its new address and its replay sequence, then n2", n)
 	}
 	var b bytes.Buffer
 	if _, err := v.WriteTo(&b); err != nil || restored(t, b.Bytes()).Nodes()[0].Node.HttpAddress != "" {
-		t.Error("a view changed")
+		t.Error("a view cannot be written, or shows node info from after it was taken")
 	}
 	g.refused("invalid_request", info("", "a"))
 	g.refused("invalid_request", &Command{Op: fsmpb.Op_OP_NODE_INFO})
@@ -100,7 +100,7 @@ func TestInit(t *testing.T) {
 	g.must(id("one"))
 	g.refused("invalid_request", id("two"))
 	if g.m.ClusterID() != "one" {
-		t.Error(g.m.ClusterID())
+		t.Errorf("cluster id after a second init = %q, want the first, one", g.m.ClusterID())
 	}
 }
 
@@ -111,13 +111,15 @@ func TestTicksFindDivergence(t *testing.T) {
 		g.must(&Command{Op: fsmpb.Op_OP_TICK, CheckIndex: index, CheckHash: hash})
 	}
 	both := func(c *Command) { g.must(c); h.must(c) }
+
 	both(reserve(key1, "a"))
 	tick(g, 0, 0)
 	tick(h, 0, 0)
 	i, hash := g.m.LastTick()
 	if i != 2 || hash != g.m.StateHash() {
-		t.Fatalf("tick %d, %x; state %x", i, hash, g.m.StateHash())
+		t.Fatalf("LastTick = %d, %x; want index 2 and the state hash %x", i, hash, g.m.StateHash())
 	}
+
 	both(cancel("order-00000002"))
 	tick(h, i, hash)
 	if _, _, _, ok := h.m.Diverged(); ok {
@@ -127,28 +129,31 @@ func TestTicksFindDivergence(t *testing.T) {
 	if _, _, _, ok := h.m.Diverged(); ok {
 		t.Fatal("diverged at an index that was not recorded")
 	}
+
 	tick(h, i, hash+1)
 	tick(h, i, hash+2)
 	if at, ours, theirs, ok := h.m.Diverged(); !ok || at != i || ours != hash || theirs != hash+1 {
-		t.Fatalf("%d %x %x %v", at, ours, theirs, ok)
+		t.Fatalf("Diverged = index %d, ours %x, theirs %x, %v; want %d, %x, %x, true", at, ours, theirs, ok, i, hash, hash+1)
 	}
+
 	// A restored machine knows the last tick.
 	r := restored(t, snapshotOf(t, g.m))
 	r.Apply(9, &Entry{Commands: []*Command{{Op: fsmpb.Op_OP_TICK, CheckIndex: i, CheckHash: 1}}})
 	if _, _, _, ok := r.Diverged(); !ok {
-		t.Fatal("not found after a restore")
+		t.Fatal("a machine restored from a snapshot misses a divergence at its last tick")
 	}
+
 	// Only the oldest ticks are forgotten.
 	for range ticksKept {
 		tick(g, 0, 0)
 	}
 	tick(g, i, 1)
 	if _, _, _, ok := g.m.Diverged(); ok || len(g.m.ticks) != ticksKept {
-		t.Fatal("more ticks are kept than said")
+		t.Fatal("the machine does not keep exactly the last ticksKept ticks")
 	}
 	tick(g, g.m.ticks[0].index, 1)
 	if _, _, _, ok := g.m.Diverged(); !ok {
-		t.Fatal("fewer ticks are kept than said")
+		t.Fatal("a divergence at the oldest kept tick is missed")
 	}
 }
 
@@ -186,7 +191,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	first := invite("n4", "h4:1", "t")
 	g.must(first)
 	if res := g.must(first); res.Changed {
-		t.Error("the same call changed something")
+		t.Error("a repeated invitation has changed the state")
 	}
 	g.must(invite("n4", "h4:1", "t2")) // the first token was lost
 	g.refused("forbidden", join("n4", "disk 4", "t"))
@@ -196,7 +201,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	g.must(join("n4", "disk 4", "t2"))
 	joined := g.m.Node("n4").Joined
 	if res := g.must(join("n4", "disk 4", "t2")); res.Changed || joined != g.m.Index()-1 {
-		t.Errorf("joined at %d, asked again at %d: %v", joined, g.m.Index(), res.Changed)
+		t.Errorf("joined at index %d, repeated at %d, changed %v; want the first join's index and no change", joined, g.m.Index(), res.Changed)
 	}
 	g.refused("forbidden", join("n4", "another disk", "t2"))
 	g.refused("node_conflict", info("n4", "another disk", "h4:1"))
@@ -206,21 +211,21 @@ func TestNodesComeAndGo(t *testing.T) {
 	// one joins.
 	g.must(wish("n4", fsmpb.NodeWish_NODE_WISH_OUT))
 	if w := g.m.Node("n4").Wish; w != fsmpb.NodeWish_NODE_WISH_VOTER {
-		t.Errorf("out without a wish: %v", w)
+		t.Errorf("wish after OUT without an earlier GONE = %v, want it still a voter", w)
 	}
 	g.must(wish("n4", fsmpb.NodeWish_NODE_WISH_GONE))
 	g.refused("node_conflict", invite("n4", "h4:1", "t3"))
 	g.must(wish("n4", fsmpb.NodeWish_NODE_WISH_OUT))
 	g.must(invite("n4", "h4:1", "t3"))
 	if n := g.m.Node("n4"); n.Node.Instance != "disk 4" || n.Joined != 0 {
-		t.Errorf("%v", n)
+		t.Errorf("node invited again = %v, want its old disk remembered, and not yet joined", n)
 	}
 	g.pass(2 * time.Hour)
 	g.refused("forbidden", join("n4", "disk 5", "t3"))
 
 	g.must(&Command{Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: "n1"}, Hold: true})
 	if !g.m.Node("n1").Draining {
-		t.Error("not drained")
+		t.Error("the node is not draining after a drain")
 	}
 	g.refused("invalid_request", wish("", fsmpb.NodeWish_NODE_WISH_GONE))
 	g.refused("invalid_request", wish("n9", fsmpb.NodeWish_NODE_WISH_VOTER))

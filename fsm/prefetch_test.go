@@ -75,7 +75,10 @@ func TestAnEntryReadsOnlyWhatWasReadAhead(t *testing.T) {
 	t.Parallel()
 	renamed := reserve("new-name-1", "b")
 	renamed.FormerKeys = []string{"order-0002"}
-	replays := &Command{Op: fsmpb.Op_OP_REPLAYS, Replays: &fsmpb.ReplayBatch{NodeId: "n1", Sequence: 1, Counts: []*fsmpb.ReplayCount{{Namespace: "default", Key: "order-0003", Count: 1}}}}
+	replays := &Command{Op: fsmpb.Op_OP_REPLAYS, Replays: &fsmpb.ReplayBatch{
+		NodeId: "n1", Sequence: 1, Counts: []*fsmpb.ReplayCount{{Namespace: "default", Key: "order-0003", Count: 1}},
+	}}
+
 	for name, c := range map[string]struct {
 		after time.Duration
 		cmds  []*Command
@@ -96,17 +99,19 @@ func TestAnEntryReadsOnlyWhatWasReadAhead(t *testing.T) {
 			g.pass(25 * time.Hour).must(reserve("new-key-2", "a"))
 			disk.missed, disk.warm = nil, map[string]bool{}
 		}
+
 		g.pass(c.after)
 		e := &Entry{TimeUs: int64(g.now), LeaseTimeUs: int64(g.lease()), Commands: c.cmds}
 		reads, before := g.m.ColdReadsOfEntry(e, math.MaxInt), g.m.Moment().Lease
 		if len(disk.missed) > 0 {
-			t.Errorf("%s: the plan itself has read %q", name, disk.missed)
+			t.Errorf("%s: planning the prefetch has read %q from the disk, want no reads", name, disk.missed)
 		}
+
 		disk.readAhead(reads)
 		g.m.Apply(g.m.Index()+1, e)
 		g.m.Lapsed(before/second*second, g.lease()/second*second, 100, func(string, int64, []*Record) {})
 		if len(disk.missed) > 0 || disk.reads == 0 {
-			t.Errorf("%s: after %d reads ahead, the entry has waited for %q", name, disk.reads, disk.missed)
+			t.Errorf("%s: %d keys were prefetched, and Apply read %q from the disk; want all of its reads prefetched", name, disk.reads, disk.missed)
 		}
 	}
 }
@@ -114,6 +119,7 @@ func TestAnEntryReadsOnlyWhatWasReadAhead(t *testing.T) {
 func TestAQueryReadsOnlyWhatWasReadAhead(t *testing.T) {
 	t.Parallel()
 	duplicate := reserve("order-0001", "b")
+
 	for name, query := range map[string]func(g *rig, disk *coldDisk){
 		"a record": func(g *rig, disk *coldDisk) {
 			disk.readAhead(g.m.ColdReadsOfRecord("default", "order-0001"))
@@ -138,7 +144,7 @@ func TestAQueryReadsOnlyWhatWasReadAhead(t *testing.T) {
 		g, disk := coldRig(t)
 		query(g, disk)
 		if len(disk.missed) > 0 || disk.reads == 0 {
-			t.Errorf("%s: after %d reads ahead, it has waited for %q", name, disk.reads, disk.missed)
+			t.Errorf("%s: %d keys were prefetched, and the query read %q from the disk; want all of its reads prefetched", name, disk.reads, disk.missed)
 		}
 	}
 }
@@ -150,7 +156,7 @@ func TestNothingIsReadAheadOfWhatIsInMemory(t *testing.T) {
 	claim := g.must(reserve("claim-0001", "a")).Record
 	cmds := []*Command{reserve(key1, "b"), reserve("new-key-1", "a"), commit(claim.Key, claim.Token, aHash)}
 	if reads := g.m.ColdReads(cmds, math.MaxInt); len(reads) > 0 {
-		t.Errorf("%d reads", len(reads))
+		t.Errorf("%d prefetches are planned for cached and new keys, want none", len(reads))
 	}
 }
 
@@ -178,11 +184,11 @@ func TestWithoutTheFilterANewKeyIsSearchedTwice(t *testing.T) {
 	disk.readAhead(g.m.ColdReadsOfEntry(&Entry{Commands: []*Command{claim}}, math.MaxInt))
 	token := g.must(claim).Record.Token
 	if counted.searches != 2 {
-		t.Errorf("%d searches", counted.searches)
+		t.Errorf("a new key was searched on the disk %d times, want 2", counted.searches)
 	}
 	g.must(commit(claim.Key, token, aHash))
 	if _, ok := g.m.Replay(reserve(claim.Key, "b"), g.now); !ok {
-		t.Error("its duplicate needs the log")
+		t.Error("the duplicate of a key that was recently missing is not replayed from memory")
 	}
 }
 
@@ -191,6 +197,6 @@ func TestAKeyThatPassesForNewIsNotGrantedAgain(t *testing.T) {
 	g, _ := coldRig(t)
 	g.m.store.misses.add(appendRecordID(nil, "default", "order-0001"))
 	if r := g.must(reserve("order-0001", "b")); r.Outcome != OutcomeReplayed {
-		t.Errorf("the outcome is %v", r.Outcome)
+		t.Errorf("reserve of a committed key that the cache of missing keys lists: outcome = %v, want replayed", r.Outcome)
 	}
 }

@@ -15,10 +15,10 @@ func TestM_NoProbeUnderRerun(t *testing.T) {
 	}
 	r := g.must(asked(key1)).Record
 	if g.m = restored(t, snapshotOf(t, g.m)); g.rec(key1).Probe != "http://shop/orders/7" {
-		t.Errorf("the record has the probe %q", g.rec(key1).Probe)
+		t.Errorf("pending record after a snapshot: probe = %q, want the URL of the reserve", g.rec(key1).Probe)
 	}
 	if g.must(commit(key1, r.Token, "d")); g.rec(key1).Probe != "" {
-		t.Error("a settled record still says where to ask")
+		t.Error("a settled record still has its probe")
 	}
 	g.namespace("default", rerunBoth())
 	if r := g.must(asked("order-00000002")).Record; r.Probe != "" {

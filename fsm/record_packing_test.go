@@ -35,6 +35,7 @@ func anyRecord(rt *rapid.T) *Record {
 		).Draw(rt, label))
 	}
 	flag := rapid.Bool()
+
 	r := &Record{
 		Namespace: "default", Key: text("key"), Operation: text("operation"), RequestDigest: text("request"),
 		Status: Status(rapid.IntRange(int(Pending), int(Cancelled)).Draw(rt, "status")), AttemptID: text("attempt id"),
@@ -49,6 +50,7 @@ func anyRecord(rt *rapid.T) *Record {
 		r.Response, r.ResponseSize, r.ResponseHash = []byte(b), int64(len(b)), xxh64([]byte(b))
 		r.EncryptionKey = rapid.OneOf(rapid.Just(uint64(0)), rapid.Uint64()).Draw(rt, "encryption key")
 	}
+
 	if flag.Draw(rt, "rare") {
 		r.Replays, r.LastReplayedAt = rapid.Uint64().Draw(rt, "replays"), at("replayed")
 		r.ErrorCode, r.CorrelationID, r.Fingerprint = text("error"), text("correlation"), text("fingerprint")
@@ -56,6 +58,7 @@ func anyRecord(rt *rapid.T) *Record {
 			r.Redacted = append(r.Redacted, text("path"))
 		}
 	}
+
 	r.LeaseEnd, r.Unbound, r.CallerEpoch = LeaseTime(at("lease end")), flag.Draw(rt, "u"), 1
 	if flag.Draw(rt, "claim") {
 		r.Holder, r.CredentialDigest, r.DoubtReason, r.Probe, r.Traceparent = text("holder"), text("credentials"), text("doubt"), text("probe"), text("span")
@@ -66,8 +69,15 @@ func anyRecord(rt *rapid.T) *Record {
 			r.Spent = append(r.Spent, rapid.Uint64().Draw(rt, "spent id"))
 		}
 	}
+
 	if flag.Draw(rt, "effect") {
-		r.Effect = &Effect{ID: text("effect"), From: at("from"), Until: at("until"), Redrives: rapid.Uint32().Draw(rt, "redrives"), Generation: rapid.Uint64().Draw(rt, "generation")}
+		r.Effect = &Effect{
+			ID:         text("effect"),
+			From:       at("from"),
+			Until:      at("until"),
+			Redrives:   rapid.Uint32().Draw(rt, "redrives"),
+			Generation: rapid.Uint64().Draw(rt, "generation"),
+		}
 	}
 	if flag.Draw(rt, "resolution") {
 		r.Resolution = &Resolution{Actor: text("actor"), Reason: text("reason"), At: at("said"), UncertainSince: at("since")}
@@ -80,19 +90,19 @@ func anyRecord(rt *rapid.T) *Record {
 	return r
 }
 
-// unpack returns exactly what pack was given.
+// unpackRecord returns exactly what packRecord was given.
 func TestPack(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		r := anyRecord(rt)
 		b := append(packRecord(nil, r), r.Response...)
 		if got := unpackRecord(b, r.Namespace, r.Key); !cmp.Equal(got, r) {
-			rt.Fatal(cmp.Diff(got, r))
+			rt.Fatalf("record after packing and unpacking (-got +want):\n%s", cmp.Diff(got, r))
 		}
 		x := newRemovalEntry(r, rapid.Uint64().Draw(rt, "hash"))
 		x.kept = false // a kept record is not in the index
 		if got := decodeRemovalEntry(x.appendEncoded(nil)); got != x {
-			rt.Fatal(cmp.Diff(got, x))
+			rt.Fatalf("removal index entry after a round trip = %+v, want %+v", got, x)
 		}
 	})
 }
@@ -104,7 +114,7 @@ func TestPackIsSmall(t *testing.T) {
 	r := edgeRecord()
 	whole := len(r.Operation) + 32 + 32 + 16 // as bytes; key and response are stored elsewhere
 	if n := len(packRecord(nil, r)); n > whole+54 {
-		t.Errorf("%d bytes for %d", n, whole)
+		t.Errorf("the packed record has %d bytes, want at most 54 more than its %d of content", n, whole)
 	}
 }
 

@@ -26,11 +26,11 @@ func TestRecordFrameIsProtobuf(t *testing.T) {
 			rt.Fatal(err)
 		}
 		if got := appendRecordProtobuf(nil, r); !bytes.Equal(got, want) {
-			rt.Fatalf("%x\nprotobuf\n%x", got, want)
+			rt.Fatalf("encoded record = %x\nwant the same as protobuf:\n%x", got, want)
 		}
 		var got Record
 		if err := parseRecordProtobuf(want, &got); err != nil || !cmp.Equal(got, *r) {
-			rt.Fatalf("%v %s", err, cmp.Diff(got, *r))
+			rt.Fatalf("record after a round trip: error = %v (-got +want):\n%s", err, cmp.Diff(got, *r))
 		}
 	})
 }
@@ -60,7 +60,7 @@ func FuzzRecordFrame(f *testing.F) {
 			want.Response, got.Response = nil, nil
 		}
 		if !cmp.Equal(got, *want) {
-			t.Fatal(cmp.Diff(got, *want))
+			t.Fatalf("the parsed record differs from protobuf's (-got +want):\n%s", cmp.Diff(got, *want))
 		}
 	})
 }

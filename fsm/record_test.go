@@ -8,8 +8,8 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// An attempt that gave the key back, or lost it, is never granted it again, however
-// many attempts came after it. Seen: a delayed copy of the first of three ran.
+// An attempt that released the key, or lost it, is never granted it again, however
+// many attempts came after it. A delayed copy of the first of three attempts once ran.
 func TestM_SpentAttempts(t *testing.T) {
 	t.Parallel()
 	g := newRig(t)
@@ -39,7 +39,7 @@ func TestM_SpentAttempts(t *testing.T) {
 	audit(t, g.m)
 }
 
-// A key that was released with unbound accepts another request: a stranger who was
+// A key that was released with unbound accepts another request: a caller who was
 // refused does not block the key for its owner.
 func TestUnboundRelease(t *testing.T) {
 	t.Parallel()
@@ -58,7 +58,7 @@ func TestUnboundRelease(t *testing.T) {
 	g.must(c)
 	r = g.must(other("c")).Record
 	if r.RequestDigest != bHash || r.Attempt != 3 || r.Unbound {
-		t.Fatalf("%+v", r)
+		t.Fatalf("claim after an unbound release = %+v, want attempt 3, bound to the new request", r)
 	}
 	g.refused("idempotency_key_conflict", reserve(key1, "d"))
 }
@@ -79,16 +79,16 @@ func TestM_OtherCredentials(t *testing.T) {
 	g.must(commit(key1, r.Token, "o1"))
 	for _, credentials := range []string{"alice", "bob", ""} {
 		if res := g.refused("idempotency_other_credentials", by("d", credentials)); res.Changed {
-			t.Fatal("changed something")
+			t.Fatal("a reserve that was refused for its credentials reports a change")
 		}
 		if _, local := g.m.Replay(by("d", credentials), g.now); local {
-			t.Fatal("memory says no")
+			t.Fatal("a reserve with other credentials was decided from memory, want it left to the log")
 		}
 	}
 	if _, local := g.m.Replay(by("d", "alice, later"), g.now); !local {
-		t.Fatal("not replayed from memory")
+		t.Fatal("a duplicate with the same credentials was not replayed from memory")
 	}
 	if res := g.must(by("d", "alice, later")); res.Outcome != OutcomeReplayed {
-		t.Fatalf("%+v", res)
+		t.Fatalf("duplicate with the same credentials = %+v, want replayed", res)
 	}
 }

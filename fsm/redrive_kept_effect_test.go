@@ -63,9 +63,10 @@ func TestKeptEffect_WhoGetsIt(t *testing.T) {
 			g, first := releasedAt(t, c.level, c.unbound)
 			next := retry("b")
 			c.before(g, next)
+
 			got := g.must(next).Record.Effect
 			if c.same && *got != *first.Effect || !c.same && (got.ID == first.Effect.ID || got.From != g.now) {
-				t.Errorf("%+v follows %+v", got, first.Effect)
+				t.Errorf("claim after a release: effect = %+v, earlier effect = %+v; want it inherited: %t", got, first.Effect, c.same)
 			}
 			audit(t, g.m)
 		})
@@ -79,7 +80,7 @@ func TestKeptEffect_TheRecordStaysUntilTheWindowEnds(t *testing.T) {
 	early := g.must(sweep(MaxSweep)).Removed
 	g.now++
 	if late := g.must(sweep(MaxSweep)).Removed; early != 0 || late != 1 {
-		t.Errorf("%d removed inside the window, %d at its end", early, late)
+		t.Errorf("sweeps removed %d released records inside the redrive window and %d at its end, want 0 and 1", early, late)
 	}
 	if g, _ = releasedAt(t, 3, false); g.must(sweep(MaxSweep)).Removed != 1 {
 		t.Error("at level 3 the record outlives its ttl")
@@ -90,7 +91,7 @@ func TestKeptEffect_TheWindowCountsFromTheFirstAttempt(t *testing.T) {
 	t.Parallel()
 	g, first := releasedAt(t, 4, false)
 	if e := g.must(redriving("b", 10*time.Minute, 30*time.Second)).Record.Effect; e.From != first.Effect.From || e.Until != e.From.Add(10*time.Minute) {
-		t.Errorf("%+v follows %+v", e, first.Effect)
+		t.Errorf("inherited effect = %+v, want a window of 10m from the start of the first effect %+v", e, first.Effect)
 	}
 	g.pass(8*time.Minute+31*time.Second).notRedriven(retry("c"), "after the window")
 }
@@ -101,11 +102,11 @@ func TestKeptEffect_TheClaimIsNoRedrive(t *testing.T) {
 	g.must(release(key1, g.must(retry("b")).Record.Token))
 	r := g.must(fail(key1, g.must(retry("c")).Record.Token, "o1")).Record
 	if *r.Effect != *first.Effect || r.Previous.Ended != "released" {
-		t.Errorf("%+v after %+v", r.Effect, r.Previous)
+		t.Errorf("after two releases: effect = %+v, previous attempt = %+v; want the first effect, and released", r.Effect, r.Previous)
 	}
 	for _, e := range g.m.Audit(0, 100) {
 		if e.Action == "redrive" {
-			t.Errorf("the audit trail has %v", e)
+			t.Errorf("a claim after a release is audited as a redrive: %v", e)
 		}
 	}
 }
@@ -116,7 +117,7 @@ func TestKeptEffect_NotAppliedLeadsToANewID(t *testing.T) {
 	first := g.must(retry("a")).Record
 	g.pass(time.Minute).must(forAll(notApplied(first.Token)))
 	if e := g.must(retry("b")).Record.Effect; e.ID == first.Effect.ID {
-		t.Errorf("after an uncertain attempt: %+v", e)
+		t.Errorf("effect after not_applied on an uncertain attempt = %+v, want a new id", e)
 	}
 
 	g, first = releasedAt(t, 4, true)
@@ -127,13 +128,13 @@ func TestKeptEffect_NotAppliedLeadsToANewID(t *testing.T) {
 	stale.ExpectedVersion = first.Version
 	g.refused(idem.CodeStaleVersion, stale)
 	if res := g.must(forAll(notApplied(first.Token))); !res.Changed || res.Record.Effect != nil || !res.Record.Unbound || res.Record.Resolution.Actor != "ann" {
-		t.Errorf("with allAttempts: %+v", res.Record)
+		t.Errorf("released record after not_applied with allAttempts = %+v, want no effect, unbound, resolved by ann", res.Record)
 	}
 	if g.must(forAll(notApplied(first.Token))).Changed {
 		t.Error("the repeat has changed the record")
 	}
 	if r := g.must(retry("b")).Record; r.Effect.ID == first.Effect.ID || r.Previous.Ended != "not_applied" {
-		t.Errorf("after a release: %+v after %+v", r.Effect, r.Previous)
+		t.Errorf("after not_applied on a released key: effect = %+v, previous attempt = %+v; want a new id, not_applied", r.Effect, r.Previous)
 	}
 	audit(t, g.m)
 }
@@ -152,7 +153,7 @@ func TestKeptEffect_OfAFingerprint(t *testing.T) {
 		g.must(release(first.Key, first.Token))
 		g.pass(after)
 		if second := claim("b"); (second.Effect.ID == first.Effect.ID) != same {
-			t.Errorf("after %v: %s has %s, and %s had %s", after, second.Key, second.Effect.ID, first.Key, first.Effect.ID)
+			t.Errorf("%v after a release: %s has the effect id %s, and %s had %s; want the same id: %t", after, second.Key, second.Effect.ID, first.Key, first.Effect.ID, same)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func lapsedWith(t *testing.T, first *Command) (*rig, *Record) {
 func (g *rig) notRedriven(c *Command, why string) {
 	g.tb.Helper()
 	if res := g.refused(idem.CodeUncertain, c); !strings.Contains(res.Detail, why) {
-		g.tb.Errorf("%q does not say %q", res.Detail, why)
+		g.tb.Errorf("reason of the refusal = %q, want it to contain %q", res.Detail, why)
 	}
 }
 
@@ -44,10 +44,10 @@ func TestRedriveKeepsTheEffectAndFencesTheOldToken(t *testing.T) {
 	want := *first.Effect
 	want.Redrives = 1
 	if *second.Effect != want || len(want.ID) != 32 || second.Token <= first.Token || second.Previous.Ended != "lapsed" {
-		t.Fatalf("%+v with %+v, after %+v", second, second.Effect, first.Effect)
+		t.Fatalf("redrive = %+v with effect %+v; want the effect %+v with 1 redrive, a higher token and a lapsed predecessor", second, second.Effect, first.Effect)
 	}
 	if said := g.m.Audit(0, 9); len(said) != 1 || said[0].Action != "redrive" || said[0].Key != key1 {
-		t.Errorf("the trail has %v", said)
+		t.Errorf("audit trail = %v, want one redrive of the key", said)
 	}
 	for _, c := range []*Command{commit(key1, first.Token, "o1"), release(key1, first.Token), forAll(fail(key1, first.Token, "o1"))} {
 		g.refused(idem.CodeStaleToken, c)
@@ -107,13 +107,13 @@ func TestRedriveLeasesEndInsideTheWindow(t *testing.T) {
 	g.must(doubt(key1, first.Token))
 	second := g.pass(time.Second).must(retry("b")).Record
 	if second.LeaseEnd != first.LeaseEnd {
-		t.Errorf("the lease ends at %d, the earlier one at %d", second.LeaseEnd, first.LeaseEnd)
+		t.Errorf("the lease of the redrive ends at %d, want %d like the longer one of the earlier attempt", second.LeaseEnd, first.LeaseEnd)
 	}
 	renewals := []*Command{extend(key1, second.Token), retry("b")}
 	g.now = first.Effect.Until.Add(-time.Second)
 	for _, c := range renewals {
 		if res := g.must(c); res.LeaseRemaining != time.Second || res.Record.LeaseExpiresAt != first.Effect.Until {
-			t.Errorf("%v: %v left, until %d", c.Op, res.LeaseRemaining, res.Record.LeaseExpiresAt)
+			t.Errorf("%v 1s before the redrive window ends: lease of %v, until %d; want 1s, until %d", c.Op, res.LeaseRemaining, res.Record.LeaseExpiresAt, first.Effect.Until)
 		}
 	}
 	g.pass(time.Second)
@@ -135,11 +135,11 @@ func TestRedriveIDsAreNeverShared(t *testing.T) {
 			g.must(release(key1, r.Token))
 		}
 		if e := g.must(reserve(key1, "c")).Record.Effect; e != nil {
-			t.Errorf("a plain claim has %+v", e)
+			t.Errorf("a claim without redriveFor has the effect %+v, want none", e)
 		}
 	}
 	if len(seen) != 4 {
-		t.Errorf("four intents have the ids %v", seen)
+		t.Errorf("effect ids of two claims in each of two clusters = %v, want 4 different ones", seen)
 	}
 }
 
@@ -183,7 +183,7 @@ func TestRedriveCannotBeFailedByAnImport(t *testing.T) {
 		res := g.must(settle(settlement(key1, c.verdict, "o1"), settlement("order-00000002", failed, "o1")))
 		refused := len(res.Unsettled) == 1 && res.Unsettled[0].Code == string(idem.CodeUncertain) && strings.Contains(res.Unsettled[0].Detail, "allAttempts")
 		if refused != c.refused || g.rec(key1).Settled() == c.refused || !g.rec("order-00000002").Settled() {
-			t.Errorf("%+v: %+v", c, res)
+			t.Errorf("import in case %+v = %+v, want the first key refused only if the case says so, and the second recorded", c, res)
 		}
 	}
 }
@@ -196,7 +196,7 @@ func TestRedriveStopsAtARestore(t *testing.T) {
 		g.must(open("default"))
 		g.notRedriven(retry("b"), "restored")
 		if g.m.Redrivable(g.rec(key1), g.moment()) {
-			t.Error("it is said to wait for a retry")
+			t.Error("a claim from before a restore is reported as redrivable")
 		}
 	}
 	g, _ := lapsedWith(t, retry("a"))
@@ -213,7 +213,7 @@ func TestRedrivePauseDoubles(t *testing.T) {
 		pause := seconds * time.Second
 		g.must(doubt(key1, g.must(retry(fmt.Sprint(i))).Record.Token))
 		if got := g.refused(idem.CodeInFlight, retry("early")).RetryAfter; got != pause || g.m.RedrivePause(g.rec(key1), retry("early"), g.lease()) != pause {
-			t.Fatalf("pause %d is %v, want %v", i, got, pause)
+			t.Fatalf("pause before redrive %d = %v, want %v from both the refusal and RedrivePause", i, got, pause)
 		}
 		g.pass(pause)
 	}
@@ -223,11 +223,11 @@ func TestRedriveThatNobodyRetriesGoesToAPerson(t *testing.T) {
 	t.Parallel()
 	g, first := lapsedWith(t, retry("a"))
 	if st := g.m.Stats(g.moment())["default"]; st.Uncertain != 1 || st.Redrivable != 1 || st.OldestUncertain != 0 {
-		t.Errorf("inside the window: %+v", st)
+		t.Errorf("stats inside the redrive window = %+v, want 1 uncertain and redrivable, and no OldestUncertain", st)
 	}
 	g.pass(time.Hour)
 	if st := g.m.Stats(g.moment())["default"]; st.Redrivable != 0 || st.NotRedrivable != 1 || st.OldestUncertain != first.LeaseExpiresAt {
-		t.Errorf("after it: %+v", st)
+		t.Errorf("stats after the redrive window = %+v, want 1 not redrivable, uncertain since the end of its lease", st)
 	}
 }
 
@@ -240,7 +240,7 @@ func TestCallerInUse(t *testing.T) {
 		c.CallerEpoch = epoch
 		g.must(c)
 		if ns, _ := restored(t, snapshotOf(t, g.m)).Namespace("default"); ns.CallerInUse != want {
-			t.Errorf("callerInUse is %v", ns.CallerInUse)
+			t.Errorf("callerInUse = %v after a claim with caller epoch %d, want %v", ns.CallerInUse, epoch, want)
 		}
 	}
 	claim(1, false) // older nodes must get the same state

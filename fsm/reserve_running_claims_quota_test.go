@@ -31,7 +31,7 @@ func (g *rig) claimMany(prefix, attempt string, n int) (granted []*Record) {
 			granted = append(granted, res.Record)
 		case idem.CodeOverloaded:
 		default:
-			g.tb.Fatal(res.Code, res.Detail)
+			g.tb.Fatalf("reserve: refused with %s (%s), want it granted or overloaded", res.Code, res.Detail)
 		}
 	}
 	return granted
@@ -73,7 +73,7 @@ func TestOnlyRunningClaimsAreLimited(t *testing.T) {
 
 	g.pass(time.Minute)
 	if n := len(g.claimMany("second", "a", 1500)); n != 1000 {
-		t.Errorf("beside 1000 uncertain claims, %d were granted", n)
+		t.Errorf("beside 1000 uncertain claims, %d were granted; want 1000, since only running claims count", n)
 	}
 	for _, r := range first[1:200] { // together they are beyond twice the quota
 		late := commit(r.Key, r.Token, aHash)

@@ -59,10 +59,10 @@ func TestCountingAReplayLeavesTheResponseAlone(t *testing.T) {
 			{Namespace: DefaultNamespace, Key: largeKey(0), Token: g.m.LastToken(), Count: 1},
 		}}})
 		if e.read+e.written >= largeSize {
-			t.Errorf("%s: read %d bytes and wrote %d", cache, e.read, e.written)
+			t.Errorf("%s cache: counting a replay read %d bytes and wrote %d, want less than the response's %d", cache, e.read, e.written, largeSize)
 		}
 		if r := g.rec(largeKey(0)); r.Replays != uint64(i+1) || !bytes.Equal(r.Response, largeResponse(0)) {
-			t.Errorf("%s: %d replays, a response of %d bytes", cache, r.Replays, len(r.Response))
+			t.Errorf("%s cache: %d replays, a response of %d bytes; want %d and the original response", cache, r.Replays, len(r.Response), i+1)
 		}
 	}
 }
@@ -84,13 +84,13 @@ func TestResponsesAreReadWithinABudget(t *testing.T) {
 		g, e, duplicates := withLargeResponses(t, 20)
 		results := ask(g.m, duplicates, 3*largeSize)
 		if e.read >= 4*largeSize {
-			t.Errorf("%s: read %d bytes", name, e.read)
+			t.Errorf("%s: replays read %d bytes with a budget of 3 responses, want less than %d", name, e.read, 4*largeSize)
 		}
 		g.must(redact(largeKey(19)))
 		for i, r := range results {
 			whole, ok := g.m.WithResponse(r.Record)
 			if r.Outcome != OutcomeReplayed || r.Record.LacksResponse(t0) != (i >= 3) || ok != (i < 19) || ok != bytes.Equal(whole.Response, largeResponse(i)) {
-				t.Errorf("%s, key %d: %v with %d bytes, later %d", name, i, r.Outcome, len(r.Record.Response), len(whole.Response))
+				t.Errorf("%s, key %d: %v with %d bytes, later %d; want a replay, its response at once below key 3, later below 19", name, i, r.Outcome, len(r.Record.Response), len(whole.Response))
 			}
 		}
 	}
@@ -101,7 +101,7 @@ func TestAReplayBeforeARedactionInOneEntry(t *testing.T) {
 	g, _, again := withLargeResponses(t, 1)
 	r := g.entry(again[0], redact(largeKey(0)), again[0])
 	if !bytes.Equal(r[0].Record.Response, largeResponse(0)) || r[2].Record.Response != nil || g.rec(largeKey(0)).Response != nil {
-		t.Errorf("%d bytes before the redaction, %d after it", len(r[0].Record.Response), len(r[2].Record.Response))
+		t.Errorf("replays have %d bytes before the redaction and %d after it; want the response, then none, and none stored", len(r[0].Record.Response), len(r[2].Record.Response))
 	}
 }
 
@@ -111,11 +111,11 @@ func TestRestoresAndPagesAreLimitedInBytes(t *testing.T) {
 	e := &metered{Engine: NewMemory()}
 	m, err := ReadSnapshot(bytes.NewReader(snapshotOf(t, g.m)), e)
 	if err != nil || e.largestBatch > restoreBatch+largeSize {
-		t.Fatalf("a batch of %d bytes: %v", e.largestBatch, err)
+		t.Fatalf("restore: largest batch = %d bytes, error = %v; want at most %d", e.largestBatch, err, restoreBatch+largeSize)
 	}
 	page, next := m.Records(DefaultNamespace, ListOptions{Limit: 100, Bytes: 2 * largeSize}, g.moment())
 	if len(page) != 2 || next != largeKey(1) || !bytes.Equal(page[1].Response, largeResponse(1)) {
-		t.Errorf("a page of %d records, next %q", len(page), next)
+		t.Errorf("page limited to the bytes of 2 responses: %d records, next %q; want 2 whole ones, next %q", len(page), next, largeKey(1))
 	}
 }
 
@@ -134,10 +134,10 @@ func TestOnlyWhatIsNewNeedsRoom(t *testing.T) {
 		commit("pending-1", token, "sha256-1"): false, redact(largeKey(0)): false, sweep(1): false,
 	} {
 		if got := g.m.NeedsRoom(c, g.now); got != want {
-			t.Errorf("%v: %v", c, got)
+			t.Errorf("NeedsRoom(%v) = %v, want %v", c, got, want)
 		}
 	}
 	if !g.m.NeedsRoom(trade("trade:one", "b"), g.now.Add(time.Hour)) {
-		t.Error("the same trade after its window needs no room")
+		t.Error("NeedsRoom = false for the same trade after its window, want true")
 	}
 }

@@ -34,7 +34,7 @@ func TestM_TokensOnlyRise(t *testing.T) {
 		t.Helper()
 		r := g.must(reserve(key, attempt)).Record
 		if r.Token <= last || r.Token < uint64(g.now) {
-			t.Fatalf("token %d after %d at %d", r.Token, last, g.now)
+			t.Fatalf("fencing token = %d, want it above the last one, %d, and at least the log time %d", r.Token, last, g.now)
 		}
 		last = r.Token
 		return r
@@ -85,7 +85,7 @@ func TestM_TTLFromSettlement(t *testing.T) {
 	g.pass(48 * time.Hour) // longer than the ttl: it can still be settled, and is still replayed
 	r = g.must(commit(key1, r.Token, "o1")).Record
 	if r.ExpiresAt != g.now.Add(time.Hour) || r.RetainedUntil != g.now.Add(time.Hour+7*24*time.Hour) {
-		t.Fatalf("expires %d, retained %d", r.ExpiresAt, r.RetainedUntil)
+		t.Fatalf("late commit: expires at %d, retained until %d; want ttl and retention counted from the commit at %d", r.ExpiresAt, r.RetainedUntil, g.now)
 	}
 	g.pass(time.Hour - time.Microsecond)
 	if res := g.must(reserve(key1, "b")); res.Outcome != OutcomeReplayed {
@@ -107,10 +107,11 @@ func TestM_RerunOfExpiredNeedsBoth(t *testing.T) {
 		g.pass(24 * time.Hour)
 		res := g.do(reserve(key1, "b"))
 		if (res.Outcome == OutcomeReserved) != c.granted {
-			t.Errorf("then %v, today %v: %s", c.then, c.today, answerName(res))
+			t.Errorf("reserve of an expired key, rerun at the claim %v and now %v: result = %s, want a grant only with both", c.then, c.today, answerName(res))
 		}
-		if p := res.Record.Previous; c.granted && (p == nil || p.Ended != "expired" || p.Attempt != 1 || res.Record.CreatedAt != g.now || res.Record.HasResponse) {
-			t.Errorf("granted %+v", res.Record)
+		if p := res.Record.Previous; c.granted &&
+			(p == nil || p.Ended != "expired" || p.Attempt != 1 || res.Record.CreatedAt != g.now || res.Record.HasResponse) {
+			t.Errorf("rerun of an expired key = %+v, want a new record without a response, after the expired attempt 1", res.Record)
 		}
 	}
 }
@@ -131,7 +132,7 @@ func TestM_TakeOverNeedsBoth(t *testing.T) {
 		res := g.do(reserve(key1, "b"))
 		if !c.granted {
 			if res.Code != "idempotency_uncertain" {
-				t.Errorf("then %v, today %v: %s", c.then, c.today, answerName(res))
+				t.Errorf("reserve after the lease, rerun at the claim %v and now %v: result = %s, want uncertain", c.then, c.today, answerName(res))
 			}
 			continue
 		}
@@ -162,12 +163,12 @@ func TestM_AttemptSpent(t *testing.T) {
 	g.refused("idempotency_attempt_spent", reserve(key1, "a"))
 	res := g.must(reserve(key1, "b"))
 	if p := res.Record.Previous; p == nil || p.Ended != "released" || res.Record.Attempt != 2 {
-		t.Fatalf("%+v", res.Record)
+		t.Fatalf("claim after a release = %+v, want attempt 2, the previous one released", res.Record)
 	}
 	g.pass(lease30).must(resolve(key1, res.Record.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
 	g.refused("idempotency_attempt_spent", reserve(key1, "b"))
 	if p := g.must(reserve(key1, "c")).Record.Previous; p.Ended != "not_applied" || p.Attempt != 2 {
-		t.Fatalf("%+v", p)
+		t.Fatalf("previous attempt = %+v, want attempt 2, ended as not_applied", p)
 	}
 }
 
@@ -182,14 +183,14 @@ func TestM_ReleaseHidesNoLapsedAttempt(t *testing.T) {
 	for _, id := range []string{"b", "c"} {
 		r := g.must(reserve(key1, id)).Record
 		if p := r.Previous; p == nil || p.Ended != "lapsed" || p.Attempt != 1 {
-			t.Fatalf("%s is told of %+v", id, p)
+			t.Fatalf("claim of %s: previous attempt = %+v, want the lapsed attempt 1", id, p)
 		}
 		g.must(release(key1, r.Token))
 	}
 	r := g.must(reserve(key1, "d")).Record
 	g.pass(lease30 + time.Second)
 	if p := g.must(reserve(key1, "e")).Record.Previous; p.Ended != "lapsed" || p.Attempt != r.Attempt {
-		t.Fatalf("e is told of %+v", p)
+		t.Fatalf("claim of e: previous attempt = %+v, want the lapsed attempt %d", p, r.Attempt)
 	}
 }
 
@@ -207,19 +208,21 @@ func TestM_RepeatFirst(t *testing.T) {
 		before := g.m.sum
 		res := g.refused("idempotency_stale_version", at(call(r.Token), 7))
 		if res.Detail != "expectedVersion is 7, the stored version is 1" || !cmp.Equal(res.Record, r) || g.m.sum != before {
-			t.Errorf("%s: %+v", name, res)
+			t.Errorf("%s with a stale version = %+v, want both versions named and the record unchanged", name, res)
 		}
 		g.must(at(call(r.Token), 1))
 		if res := g.must(at(call(r.Token), 1)); res.Changed {
-			t.Errorf("%s: repeated", name)
+			t.Errorf("a repeated %s has changed the record", name)
 		}
 	}
+
 	g := newRig(t)
 	r := g.must(reserve(key1, "a")).Record
 	g.refused("idempotency_stale_version", at(extend(key1, r.Token), 9))
 	g.pass(time.Minute).refused("idempotency_stale_version", at(resolve(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 9))
 	g.must(at(resolve(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 1))
 	g.must(at(resolve(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 1))
+
 	r = g.must(reserve("order-00000002", "a")).Record
 	g.must(release(r.Key, r.Token))
 	g.refused("idempotency_stale_version", at(cancel(r.Key), 1))
@@ -235,14 +238,14 @@ func TestM_HolderLate(t *testing.T) {
 	g.pass(time.Hour)
 	res := g.must(extend(key1, r.Token))
 	if res.LeaseRemaining != 30*time.Second || res.Record.LeaseExpiresAt != g.now.Add(30*time.Second) {
-		t.Fatalf("%+v", res)
+		t.Fatalf("extend after the lease has ended = %+v, want a new lease of 30s", res)
 	}
 	if status, _, _ := g.m.ViewStatus(res.Record, g.moment()); status != "pending" {
-		t.Fatal(status)
+		t.Fatalf("status after a late extend = %s, want pending", status)
 	}
 	res = g.pass(time.Hour).must(reserve(key1, "a"))
 	if !res.Resumed || res.LeaseRemaining != 30*time.Second || res.Record.Token != r.Token {
-		t.Fatalf("resumed: %+v", res)
+		t.Fatalf("holder's reserve after its lease = %+v, want it resumed for 30s with the same fencing token", res)
 	}
 }
 
@@ -262,10 +265,10 @@ func TestM_FactsWin(t *testing.T) {
 		give(g, r)
 		n := g.must(commit(key1, r.Token, "o1")).Record
 		if n.Status != Committed || n.NotApplied || !n.HasResponse {
-			t.Errorf("%s: %+v", name, n)
+			t.Errorf("commit of a %s key: record = %+v, want it committed with its response", name, n)
 		}
 		if res := g.must(reserve(key1, "b")); res.Outcome != OutcomeReplayed {
-			t.Errorf("%s: %s", name, answerName(res))
+			t.Errorf("reserve after the commit of a %s key = %s, want replayed", name, answerName(res))
 		}
 		audit(t, g.m)
 	}
@@ -284,7 +287,7 @@ func TestM_ResolveNamesItsAttempt(t *testing.T) {
 		g.refused("idempotency_stale_token", resolve(key1, judged.Token, v))
 	}
 	if !cmp.Equal(g.rec(key1), next) {
-		t.Fatal("touched")
+		t.Fatal("a resolve of the earlier attempt has changed its successor's record")
 	}
 }
 
@@ -295,11 +298,11 @@ func TestM_TimeNeverFalls(t *testing.T) {
 	g.must(reserve(key1, "a"))
 	g.pass(-time.Hour).refused("idempotency_in_flight", reserve(key1, "b"))
 	if g.m.Now() != t0 {
-		t.Fatalf("log time %d", g.m.Now())
+		t.Fatalf("log time after an entry with an earlier time = %d, want still %d", g.m.Now(), t0)
 	}
 	g.m.Apply(99, &Entry{TimeUs: 1 << 62})
 	if g.m.Now() != maxTime {
-		t.Fatal("a stamp without bounds is taken")
+		t.Fatal("the time of an entry is not limited to maxTime")
 	}
 }
 
@@ -312,16 +315,16 @@ func TestM_UncertainIsNeverSwept(t *testing.T) {
 	g.namespace("default", rerunNone()) // does not change it either
 	g.pass(20 * 365 * 24 * time.Hour)
 	if res := g.must(sweep(0)); res.Removed != 0 || res.More {
-		t.Fatalf("%+v", res)
+		t.Fatalf("sweep of uncertain records after 20 years = %+v, want none removed or due", res)
 	}
 	g.refused("idempotency_uncertain", reserve(key1, "b"))
 	g.refused("idempotency_uncertain", reserve("order-00000002", "b"))
 	if st := g.m.Stats(g.moment())["default"]; st.Uncertain != 2 || st.OldestUncertain != t0.Add(30*time.Second) {
-		t.Fatalf("%+v", st)
+		t.Fatalf("stats = %+v, want 2 records, uncertain since the end of their lease", st)
 	}
 	g.namespace("default", rerunBoth())
 	if res := g.must(sweep(0)); res.Removed != 1 {
-		t.Fatalf("%+v", res)
+		t.Fatalf("sweep under rerun = %+v, want only the claim that was made under rerun removed", res)
 	}
 	g.rec(key1)
 	audit(t, g.m)
@@ -335,8 +338,9 @@ func TestM_LocalReplayIsImmutable(t *testing.T) {
 	settled(g, key1, fsmpb.Op_OP_COMMIT)
 	r := g.rec(key1)
 	if !ask(g.now) || !ask(r.ExpiresAt-1) || ask(r.ExpiresAt) || ask(r.ExpiresAt+1) {
-		t.Fatal("the ttl's end")
+		t.Fatal("replays from memory do not end exactly with the ttl")
 	}
+
 	for name, f := range map[string]func(*Command){
 		"digest":      func(c *Command) { c.RequestDigest = bHash },
 		"operation":   func(c *Command) { c.Operation = "x" },
@@ -349,26 +353,29 @@ func TestM_LocalReplayIsImmutable(t *testing.T) {
 		c := reserve(key1, "b")
 		f(c)
 		if res, ok := g.m.Replay(c, g.now); ok {
-			t.Errorf("%s: answered %s", name, answerName(res))
+			t.Errorf("command that differs in %s: result from memory = %s, want it left to the log", name, answerName(res))
 		}
 	}
+
 	g.namespace("default", &fsmpb.PolicyPatch{RejectDuplicates: proto.Bool(true)})
 	if res, ok := g.m.Replay(reserve(key1, "b"), g.now); !ok || res.Code != "idempotency_duplicate" || !cmp.Equal(res.Record, r) {
-		t.Errorf("duplicate: %+v", res)
+		t.Errorf("duplicate from memory under RejectDuplicates = %+v, want idempotency_duplicate with the record", res)
 	}
+
 	g.namespace("default", rerunBoth()) // a claim made under reject stays immutable
 	if !ask(g.now) {
-		t.Error("policy reaches back")
+		t.Error("a later rerun policy stops the replay from memory of a key that was claimed under reject")
 	}
 	g.pass(24*time.Hour + 7*24*time.Hour).must(sweep(0))
 	settled(g, key1, fsmpb.Op_OP_COMMIT)
 	if ask(g.now) {
-		t.Error("answered for a record that may be superseded")
+		t.Error("a record that a rerun may replace was replayed from memory")
 	}
 	g.namespace("default", rerunNone())
 	if ask(g.now) {
-		t.Error("answered for a record that was claimed under rerun")
+		t.Error("a record that was claimed under rerun was replayed from memory")
 	}
+
 	g.must(put("team", "c1", nil))
 	c := reserve(key1, "a")
 	c.Namespace = "team"
@@ -376,11 +383,11 @@ func TestM_LocalReplayIsImmutable(t *testing.T) {
 	done.Namespace = "team"
 	g.must(done)
 	if _, ok := g.m.Replay(c, g.now); !ok {
-		t.Error("not answered in another namespace")
+		t.Error("a key of another namespace was not replayed from memory")
 	}
 	g.must(drop("team", "d1", true))
 	if _, ok := g.m.Replay(c, g.now); ok {
-		t.Error("answered in a namespace that is gone")
+		t.Error("a key of a deleted namespace was replayed from memory")
 	}
 }
 
@@ -392,39 +399,44 @@ func TestM_FingerprintPointer(t *testing.T) {
 	g.now = t0 - t0%minute + minute - 1 // the last microsecond of a minute
 	first := g.must(trade(text, "a")).Record
 	if first.Key != text+":30000000" || first.Fingerprint != text {
-		t.Fatalf("key %s", first.Key)
+		t.Fatalf("key of a trade = %s, want its fingerprint and minute, and the fingerprint in the record", first.Key)
 	}
+
 	g.pass(time.Microsecond) // the next minute
 	g.refused("idempotency_in_flight", trade(text, "b"))
 	if res := g.must(trade(text, "a")); !res.Resumed || res.Record.Key != first.Key {
-		t.Fatalf("%+v", res)
+		t.Fatalf("holder's reserve in the next minute = %+v, want %s resumed", res, first.Key)
 	}
+
 	g.pass(10*time.Minute).refused("idempotency_uncertain", trade(text, "b"))
 	g.must(commit(first.Key, first.Token, "o1"))
 	g.pass(30*time.Second - time.Microsecond)
 	if res := g.must(trade(text, "b")); res.Outcome != OutcomeReplayed || res.Record.Key != first.Key {
-		t.Fatalf("within the window: %s", answerName(res))
+		t.Fatalf("same trade within the window = %s, want a replay of %s", answerName(res), first.Key)
 	}
+
 	g.now += minute - 30_000_000 // another minute, after the window
 	second := g.must(trade(text, "c")).Record
 	if second.Key == first.Key {
-		t.Fatal("the same key again")
+		t.Fatal("the same trade after the window has got the first key again")
 	}
 	audit(t, g.m)
 	g.must(release(second.Key, second.Token))
 	if third := g.pass(time.Minute).must(trade(text, "d")).Record; third.Key == second.Key {
 		t.Fatal("a released claim binds its fingerprint")
 	}
+
 	g.pass(9 * 24 * time.Hour).must(sweep(0)) // removes all but the pending one
 	if st := g.m.Stats(g.moment())["default"]; st.Records != 1 {
-		t.Fatalf("%+v", st)
+		t.Fatalf("stats after the sweep = %+v, want only the pending record", st)
 	}
 	g.refused("idempotency_uncertain", trade(text, "e"))
 	audit(t, g.m)
+
 	// The pointer is removed with its record.
 	key, ok := g.m.lookUpFingerprint("default", text)
 	if !ok {
-		t.Fatal("no pointer")
+		t.Fatal("the fingerprint of a pending record is not in the index")
 	}
 	g.must(commit(key, g.rec(key).Token, "o"))
 	g.pass(8 * 24 * time.Hour).must(sweep(0))
@@ -443,7 +455,7 @@ func TestFingerprintWindowEdge(t *testing.T) {
 		g.must(commit(r.Key, r.Token, "o1"))
 		g.pass(30*time.Second + off*time.Microsecond)
 		if res := g.must(trade("trade:x", "b")); (res.Record.Key == r.Key) != same {
-			t.Errorf("%d µs from the window's end: %s", off, res.Record.Key)
+			t.Errorf("same trade %d µs from the window's end: key = %s; want the first key: %t", off, res.Record.Key, same)
 		}
 	}
 }
@@ -459,7 +471,7 @@ func TestHorizon(t *testing.T) {
 	g.refused("idempotency_key_expired", reserve(ahead, "b"))
 	g.pass(time.Microsecond)
 	if res := g.must(sweep(0)); res.Removed != 1 {
-		t.Fatalf("%+v", res)
+		t.Fatalf("sweep at the end of the retention = %+v, want 1 removed", res)
 	}
 	g.refused("idempotency_key_expired", reserve(ahead, "b"))
 	g.refused("idempotency_key_expired", cancel(ahead))
@@ -489,7 +501,7 @@ func TestBornAhead(t *testing.T) {
 	g.must(cancel(far))
 	g.pass(5 * time.Minute).must(sweep(0))
 	if ns, _ := g.m.Namespace("default"); ns.Horizon != 0 {
-		t.Fatal("the horizon moved")
+		t.Fatal("a sweep under rerun has raised the horizon")
 	}
 	// A creation time far ahead never raises the horizon that far, whatever the
 	// policy has become.
@@ -497,7 +509,7 @@ func TestBornAhead(t *testing.T) {
 	g.namespace("default", &fsmpb.PolicyPatch{Preset: proto.String("strict")})
 	g.pass(5 * time.Minute).must(sweep(0))
 	if ns, _ := g.m.Namespace("default"); ns.Horizon != g.now.Add(-5*time.Minute) {
-		t.Fatalf("horizon %d", ns.Horizon-g.now)
+		t.Fatalf("horizon after sweeping a key from the far future = %d µs from now, want its cancellation 5m ago", ns.Horizon-g.now)
 	}
 }
 
@@ -512,7 +524,7 @@ func TestRandomKeyThatReadsAsUUIDv7(t *testing.T) {
 	g.must(commit(random, g.must(reserve(random, "a")).Record.Token, "o1"))
 	g.pass(9 * 24 * time.Hour).must(sweep(0))
 	if ns, _ := g.m.Namespace("default"); ns.Horizon != t0 {
-		t.Errorf("the horizon is %v after the claim", ns.Horizon.Sub(t0))
+		t.Errorf("after sweeping an undated key, the horizon is %v after its claim, want 0s", ns.Horizon.Sub(t0))
 	}
 }
 
@@ -531,10 +543,10 @@ func TestHorizonOfCancelled(t *testing.T) {
 		g.must(cancel(k))
 		set(today)
 		if res := g.pass(8 * 24 * time.Hour).must(sweep(0)); res.Removed != 1 {
-			t.Fatalf("%+v", res)
+			t.Fatalf("sweep of a cancelled key after its retention = %+v, want 1 removed", res)
 		}
 		if ns, _ := g.m.Namespace("default"); (ns.Horizon == 0) != (claim && cancelled && today) {
-			t.Errorf("rerun at the claim %v, at the cancellation %v, today %v: horizon %d", claim, cancelled, today, ns.Horizon)
+			t.Errorf("rerun at the claim %v, at the cancellation %v, now %v: horizon = %d, want 0 only with all three", claim, cancelled, today, ns.Horizon)
 		}
 	}
 }

@@ -16,7 +16,7 @@ func TestSearchReadsWhatWasPacked(t *testing.T) {
 		r := anyRecord(rt)
 		got, want := string(appendSearchableFields(nil, packRecord(nil, r))), "\n"+r.Operation
 		if got != want+"\n"+r.CorrelationID && (got != want || r.CorrelationID != "") {
-			rt.Fatalf("%q of %+v", got, r)
+			rt.Fatalf("searchable fields = %q, want the operation and request id of %+v", got, r)
 		}
 	})
 }
@@ -43,11 +43,15 @@ func TestSearchPagesHaveEachMatchOnce(t *testing.T) {
 		prefix := rapid.SampledFrom([]string{"", "a", "b7"}).Draw(rt, "prefix")
 		keys := rapid.SliceOfDistinct(word, rapid.ID).Draw(rt, "keys")
 		slices.Sort(keys)
+
 		var records []*Record
 		var want []string
 		left := 0
 		for _, key := range keys {
-			r := &Record{Key: key, Operation: word.Draw(rt, "operation"), CorrelationID: word.Draw(rt, "id"), Holder: text, SentKey: text, AttemptID: text, ErrorCode: text}
+			r := &Record{
+				Key: key, Operation: word.Draw(rt, "operation"), CorrelationID: word.Draw(rt, "id"),
+				Holder: text, SentKey: text, AttemptID: text, ErrorCode: text,
+			}
 			records = append(records, r)
 			if !strings.HasPrefix(key, prefix) {
 				continue
@@ -57,19 +61,21 @@ func TestSearchPagesHaveEachMatchOnce(t *testing.T) {
 				want = append(want, key)
 			}
 		}
+
 		v := viewWith(t, records)
 		var got []string
 		for after, more := "", true; more; {
 			s := Search{Text: text, Prefix: prefix, Limit: rapid.IntRange(1, 4).Draw(rt, "limit"), MostScanned: rapid.IntRange(1, 9).Draw(rt, "most")}
 			after, more = s.In(v, "default", after, Moment{})
 			if len(s.Found) > s.Limit || s.Scanned > s.MostScanned || more && s.Scanned == 0 {
-				rt.Fatalf("a page: %+v", s)
+				rt.Fatalf("search after one page = %+v, want progress within Limit and MostScanned", s)
 			}
 			left -= s.Scanned
 			for _, r := range s.Found {
 				got = append(got, r.Key)
 			}
 		}
+
 		if !slices.Equal(got, want) || left != 0 {
 			rt.Fatalf("found %q, want %q; %d records are not counted", got, want, left)
 		}
@@ -86,13 +92,13 @@ func TestSearchPausesAndAllocatesOnlyForMatches(t *testing.T) {
 	pauses := 0
 	s := Search{Text: "refund", Limit: 1, MostScanned: len(records), Pause: func() bool { pauses++; return pauses < 2 }}
 	if next, more := s.In(v, "default", "", Moment{}); !more || next != records[2*pauseAfter-1].Key {
-		t.Errorf("the second pause ends the page at %q, %v", next, more)
+		t.Errorf("search stopped at its second pause: next = %q, more = %v; want %q, true", next, more, records[2*pauseAfter-1].Key)
 	}
 	allocations := testing.AllocsPerRun(3, func() {
 		s := Search{Text: "refund", Limit: 1, MostScanned: len(records)}
 		s.In(v, "default", "", Moment{})
 	})
 	if allocations > float64(len(records)/100) {
-		t.Errorf("%v allocations for %d records", allocations, len(records))
+		t.Errorf("a search without matches made %v allocations for %d records, want at most one per 100", allocations, len(records))
 	}
 }

@@ -17,10 +17,10 @@ func TestTime(t *testing.T) {
 	at := time.Date(2026, 11, 30, 12, 0, 0, 1_999, time.FixedZone("x", 3600))
 	u := TimeOf(at)
 	if u != Time(at.UnixMicro()) || u.Std() != at.Truncate(time.Microsecond).UTC() {
-		t.Error(u, u.Std())
+		t.Errorf("TimeOf(%v) = %d, and back %v; want the same microsecond, in UTC", at, u, u.Std())
 	}
 	if u.Add(1999*time.Nanosecond) != u+1 || (u+5).Sub(u) != 5*time.Microsecond || Duration(Micros(time.Hour)) != time.Hour {
-		t.Error("arithmetic")
+		t.Error("Add, Sub or Duration does not count in whole microseconds")
 	}
 }
 
@@ -33,7 +33,7 @@ func TestTokenless(t *testing.T) {
 			strings.HasPrefix(name, "node") && name != "node_info" || c.Op == fsmpb.Op_OP_LEVEL || c.Op == fsmpb.Op_OP_SETTLE || name == "redact" ||
 			c.Op == fsmpb.Op_OP_ENCRYPTION_KEY
 		if Tokenless(c) != want {
-			t.Error(name)
+			t.Errorf("Tokenless(%s) = %t, want %t", name, !want, want)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func TestRefusalsOfRareForms(t *testing.T) {
 	c.ExpectedVersion = 9
 	g.refused("idempotency_stale_version", c)
 	if !cmp.Equal(g.rec(key1), r) {
-		t.Error("touched")
+		t.Error("a refused command has changed the record")
 	}
 }
 
@@ -63,9 +63,9 @@ func TestSnapshotFrameLimit(t *testing.T) {
 	g.m.Apply(9, &Entry{TimeUs: int64(g.now), Commands: []*Command{c}})
 	v := g.m.View()
 	if _, err := v.WriteTo(io.Discard); err == nil {
-		t.Error("written")
+		t.Error("a snapshot with a record larger than frameMax was written, want an error")
 	}
 	if v.StateHash() != g.m.StateHash() || v.Index() != 9 {
-		t.Error("the view's own figures")
+		t.Error("the view's state hash or index differs from the machine's")
 	}
 }

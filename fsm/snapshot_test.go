@@ -46,10 +46,12 @@ func richState(tb testing.TB) *rig {
 	g.must(&Command{Op: fsmpb.Op_OP_INIT, ClusterId: "cluster-1"})
 	g.must(&Command{Op: fsmpb.Op_OP_NODE_INFO, Node: &fsmpb.Node{Id: "n1", HttpAddress: "127.0.0.1:8701", Version: "v1"}})
 	g.must(replays("n2", 7))
+
 	old := keyBorn(t0, 1)
 	r := g.must(reserve(old, "a")).Record
 	g.must(commit(old, r.Token, "o1"))
 	g.pass(8 * 24 * time.Hour).must(sweep(0))
+
 	g.must(put("team", "c1", rerunBoth()))
 	g.must(put("gone", "c2", nil))
 	g.must(put("empty", "c3", nil))
@@ -59,6 +61,7 @@ func richState(tb testing.TB) *rig {
 	g.must(drop("empty", "d2", false))
 	g.must(in("team", reserve(key1, "a")))
 	g.pass(time.Minute).must(in("team", reserve(key1, "b")))
+
 	g.must(trade("trade:x", "a"))
 	for i, s := range []string{"a", "b", "c", "d", "e", "f"} {
 		key := "order-0000000" + s
@@ -82,6 +85,7 @@ func richState(tb testing.TB) *rig {
 			g.must(c)
 		}
 	}
+
 	g.must(cancel("order-0000000g"))
 	c := in("team", reserve("order-0000000h", "a"))
 	c.Holder, c.CredentialDigest, c.KeyBornUs = "host, 1, v1", "cred", int64(t0)
@@ -103,20 +107,21 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	b := snapshotOf(t, g.m)
 	m := restored(t, b)
 	if !bytes.Equal(b, snapshotOf(t, m)) {
-		t.Fatal("other bytes of the same state")
+		t.Fatal("the snapshot of a restored machine differs from the one that it was restored from")
 	}
 	if m.StateHash() != g.m.StateHash() || m.Index() != g.m.Index() || m.Now() != g.m.Now() ||
 		m.ClusterID() != "cluster-1" || m.LastToken() != g.m.LastToken() {
-		t.Fatal("another state")
+		t.Fatal("the restored machine has another hash, index, time, cluster id or last fencing token")
 	}
 	if !cmp.Equal(m.Stats(g.moment()), g.m.Stats(g.moment())) {
-		t.Fatal("other counts")
+		t.Fatal("the restored machine has other stats")
 	}
 	i, h := m.LastTick()
 	if j, k := g.m.LastTick(); i != j || h != k {
-		t.Fatal("another tick")
+		t.Fatal("the restored machine has another last tick")
 	}
 	audit(t, m)
+
 	// An empty machine works, too, and so do readers that return a few bytes at a
 	// time.
 	b = snapshotOf(t, New(NewMemory()))
@@ -124,15 +129,16 @@ func TestSnapshotRoundTrip(t *testing.T) {
 		iotest.OneByteReader(bytes.NewReader(b)), iotest.DataErrReader(bytes.NewReader(b)), iotest.HalfReader(bytes.NewReader(b)),
 	} {
 		if m, err := ReadSnapshot(r, NewMemory()); err != nil || m.StateHash() != New(NewMemory()).StateHash() {
-			t.Fatal(err)
+			t.Fatalf("ReadSnapshot in short reads: error = %v, want the state of an empty machine", err)
 		}
 	}
+
 	broken := errors.New("broken")
 	if _, err := ReadSnapshot(iotest.ErrReader(broken), NewMemory()); !errors.Is(err, broken) {
-		t.Fatal(err)
+		t.Fatalf("ReadSnapshot from a reader that fails at once = %v, want the reader's error", err)
 	}
 	if _, err := ReadSnapshot(io.MultiReader(bytes.NewReader(b), iotest.ErrReader(broken)), NewMemory()); !errors.Is(err, broken) {
-		t.Fatal(err)
+		t.Fatalf("ReadSnapshot from a reader that fails at the end = %v, want the reader's error", err)
 	}
 }
 
@@ -143,7 +149,7 @@ func TestSnapshotWriteFails(t *testing.T) {
 	for _, room := range []int{0, 1, 100, len(b) - 1} {
 		n, err := richState(t).m.View().WriteTo(&smallWriter{room: room, err: full})
 		if !errors.Is(err, full) || n != int64(room) {
-			t.Errorf("room for %d: %d, %v", room, n, err)
+			t.Errorf("WriteTo with %d bytes of free space = %d, %v; want that many bytes and the writer's error", room, n, err)
 		}
 	}
 }
@@ -170,7 +176,7 @@ func TestDamagedSnapshot(t *testing.T) {
 	refused := func(what string, b []byte) {
 		t.Helper()
 		if m, err := ReadSnapshot(bytes.NewReader(b), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: ReadSnapshot = %v, want ErrDamaged and no machine", what, err)
 		}
 	}
 	for i := 0; i < len(b); i += nodetest.Length(5, 1) { // 5 still reaches all bits
@@ -235,12 +241,14 @@ func TestB16_UnknownOrMissingFrames(t *testing.T) {
 	if !bytes.Equal(putTogether(t, list), b) {
 		t.Fatal("the test does not know the format")
 	}
+
 	refused := func(what string, list []frame) {
 		t.Helper()
 		if m, err := ReadSnapshot(bytes.NewReader(putTogether(t, list)), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: ReadSnapshot = %v, want ErrDamaged and no machine", what, err)
 		}
 	}
+
 	for i, f := range list {
 		what := fmt.Sprintf("frame %d of kind %d ", i, f.kind)
 		without := append(append([]frame(nil), list[:i]...), list[i+1:]...)
@@ -261,6 +269,7 @@ func TestB16_UnknownOrMissingFrames(t *testing.T) {
 		later[i].payload = append(bytes.Clone(f.payload), 0xfa, 0x7f, 0)
 		refused(what+"with an unknown field", later)
 	}
+
 	// The counts are correct, but the state is not: the state hash shows it.
 	for i, f := range list {
 		if f.kind != frameRecord {
@@ -282,6 +291,7 @@ func TestB16_UnknownOrMissingFrames(t *testing.T) {
 		other[i].payload, _ = proto.Marshal(&r)
 		refused("no namespace", other)
 	}
+
 	// A frame has a wrong checksum, but the SHA-256 over all is correct.
 	bad := appendFrame(append([]byte(snapshotMagic), snapshotVersion), list[0])
 	bad[len(bad)-1]++
@@ -297,16 +307,17 @@ func TestB16_UnknownOrMissingFrames(t *testing.T) {
 	payload, _ := proto.Marshal(&last)
 	bad = appendFrame(bad, frame{frameTrailer, payload})
 	if m, err := ReadSnapshot(bytes.NewReader(bad), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
-		t.Errorf("frame checksum: %v", err)
+		t.Errorf("wrong frame checksum: ReadSnapshot = %v, want ErrDamaged and no machine", err)
 	}
+
 	// The trailer does not match what came before it.
 	for what, f := range map[string]func(*fsmpb.SnapshotTrailer){
-		"namespaces": func(t *fsmpb.SnapshotTrailer) { t.Namespaces++ },
-		"records":    func(t *fsmpb.SnapshotTrailer) { t.Records-- },
-		"prints":     func(t *fsmpb.SnapshotTrailer) { t.Fingerprints++ },
-		"nodes":      func(t *fsmpb.SnapshotTrailer) { t.Nodes-- },
-		"audit":      func(t *fsmpb.SnapshotTrailer) { t.AuditEntries++ },
-		"sha256":     func(t *fsmpb.SnapshotTrailer) { t.Sha256[31]++ },
+		"namespaces":   func(t *fsmpb.SnapshotTrailer) { t.Namespaces++ },
+		"records":      func(t *fsmpb.SnapshotTrailer) { t.Records-- },
+		"fingerprints": func(t *fsmpb.SnapshotTrailer) { t.Fingerprints++ },
+		"nodes":        func(t *fsmpb.SnapshotTrailer) { t.Nodes-- },
+		"audit":        func(t *fsmpb.SnapshotTrailer) { t.AuditEntries++ },
+		"sha256":       func(t *fsmpb.SnapshotTrailer) { t.Sha256[31]++ },
 	} {
 		var tr fsmpb.SnapshotTrailer
 		if err := proto.Unmarshal(list[len(list)-1].payload, &tr); err != nil {
@@ -316,9 +327,10 @@ func TestB16_UnknownOrMissingFrames(t *testing.T) {
 		payload, _ := proto.Marshal(&tr)
 		bad := appendFrame(bytes.Clone(b[:len(b)-frameHead-frameTail-len(list[len(list)-1].payload)]), frame{frameTrailer, payload})
 		if m, err := ReadSnapshot(bytes.NewReader(bad), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
-			t.Errorf("trailer with other %s: %v", what, err)
+			t.Errorf("trailer with other %s: ReadSnapshot = %v, want ErrDamaged and no machine", what, err)
 		}
 	}
+
 	refused("nothing", nil)
 	refused("a trailer alone", list[len(list)-1:])
 }
@@ -347,10 +359,10 @@ func TestB18_ViewDoesNotSeeLaterApplies(t *testing.T) {
 	}
 	g.pass(9 * 24 * time.Hour).must(sweep(MaxSweep))
 	if !bytes.Equal(nodetest.Receive(t, done), want) {
-		t.Fatal("the view has changed")
+		t.Fatal("the snapshot of a view has changed with later entries")
 	}
 	if n, err := v.WriteTo(io.Discard); err != nil || n != int64(len(want)) || v.Index() == g.m.Index() {
-		t.Fatal(n, err)
+		t.Fatalf("second WriteTo of the view = %d, %v; want %d bytes, at the old index", n, err, len(want))
 	}
 	audit(t, g.m)
 }
@@ -364,7 +376,7 @@ func TestViewAllocationsAreConstant(t *testing.T) {
 	}
 	small, large := allocs(1000), allocs(nodetest.Length(20_000, 100_000))
 	if small != large || large > 20 {
-		t.Fatalf("%v allocations at 1,000 records, %v at many", small, large)
+		t.Fatalf("View makes %v allocations at 1,000 records and %v at many, want the same and at most 20", small, large)
 	}
 }
 
@@ -374,7 +386,7 @@ func TestViewAllocationsAreConstant(t *testing.T) {
 // To replay the whole rest after each of 2,000 snapshots would take two million
 // applies. Windows prove the same. From every index i, the restored machine R
 // replays the next window. It must have the original's hash after each entry, and
-// its snapshot, byte for byte, at the end. audit then checks that everything else
+// its snapshot, byte for byte, at the end. assertConsistent then checks that everything else
 // in R (time indexes, counts, the running sum) follows from its records. So at the
 // end of its window, R equals the machine with which the window that starts there
 // begins, and so on to the end of the log. Older ticks, which a snapshot lacks,
@@ -403,23 +415,26 @@ func TestSnapshotAtEveryIndex(t *testing.T) {
 			if m.StateHash() != g.StateHash() {
 				t.Fatal("replayed to another state than the log was made with")
 			}
+
 			for at := 0; at < len(snaps); at += nodetest.Length(5, 1) { // less than a window
 				m, end := restored(t, snaps[at]), min(at+window, len(log))
 				if m.StateHash() != hashes[at] || !bytes.Equal(snapshotOf(t, m), snaps[at]) {
-					t.Fatalf("restored at %d to another state", at)
+					t.Fatalf("the snapshot at index %d restores to another state", at)
 				}
+
 				if at%97 == 0 {
 					end = len(log)
 				}
 				for i := at; i < end; i++ {
 					m.Apply(uint64(i+1), log[i])
 					if m.StateHash() != hashes[i+1] {
-						t.Fatalf("snapshot at %d: another state at %d", at, i+1)
+						t.Fatalf("a machine restored at index %d has another state hash than the original at %d", at, i+1)
 					}
 				}
+
 				audit(t, m)
 				if !bytes.Equal(snapshotOf(t, m), snaps[end]) {
-					t.Fatalf("snapshot at %d: other bytes at %d", at, end)
+					t.Fatalf("a machine restored at index %d writes another snapshot than the original at %d", at, end)
 				}
 			}
 		})
@@ -448,6 +463,7 @@ func randomLog(tb testing.TB, seed uint64, commands, perEntry int) ([]*Entry, *M
 		}
 	}
 	audit(tb, g.m)
+
 	for number := range fsmpb.Op_name {
 		op := fsmpb.Op(number)
 		if op == fsmpb.Op_OP_UNSPECIFIED {
@@ -493,6 +509,7 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 		g.pass(time.Duration(rnd.Int64N(int64(4 * 24 * time.Hour))))
 	}
 	e.TimeUs, e.LeaseTimeUs = int64(g.now), int64(g.lease())
+
 	for range 1 + rnd.IntN(6) {
 		ns, key := pick("default", "default", "team", "lax"), fmt.Sprintf("order-%08d", rnd.IntN(8))
 		if rnd.IntN(4) == 0 {
@@ -502,6 +519,7 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 		if r, ok := g.m.Record(ns, key); ok && rnd.IntN(4) > 0 {
 			token = r.Token
 		}
+
 		c := &Command{
 			Op: weightedOps[rnd.IntN(len(weightedOps))], Namespace: ns, Key: key, Token: token,
 			AttemptId: pick("a", "b", "c", fmt.Sprint(rnd.Uint32())), RequestDigest: pick(aHash, aHash, aHash, bHash),
@@ -509,6 +527,7 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 			Verdict: fsmpb.Verdict(1 + rnd.IntN(3)), Limit: uint32(rnd.IntN(4)), CorrelationId: pick("", "corr"),
 		}
 		c.EncryptionKey = []uint64{0, keyA, keyB}[rnd.IntN(3)]
+
 		switch c.Op {
 		case fsmpb.Op_OP_RESERVE:
 			if rnd.IntN(3) == 0 {
@@ -525,6 +544,7 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 			if rnd.IntN(3) == 0 {
 				c.Policy = &fsmpb.PolicyPatch{Preset: proto.String(pick("strict", "gateway"))}
 			}
+
 		case fsmpb.Op_OP_NAMESPACE_DELETE:
 			c.Force = true
 			if rnd.IntN(7) > 0 { // a successful one ends the namespace for ever
@@ -540,6 +560,7 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 			for _, key := range []string{key, fmt.Sprintf("order-%08d", rnd.IntN(8))} {
 				c.Settlements = append(c.Settlements, settlement(key, c.Verdict, pick("o1", "o2")))
 			}
+
 		case fsmpb.Op_OP_INIT:
 			c.ClusterId = pick("one", "two")
 		case fsmpb.Op_OP_LEVEL:
@@ -550,6 +571,7 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 			if old := g.m.Credentials().ByName(name); old != nil && rnd.IntN(4) > 0 {
 				c.ExpectedVersion = old.Version
 			}
+
 		case fsmpb.Op_OP_NODE_WISH, fsmpb.Op_OP_NODE_JOIN, fsmpb.Op_OP_NODE_DRAIN:
 			id := pick("", "n1", "n2", "n3", "n4")
 			c.Node = &fsmpb.Node{Id: id, PeerAddress: id + ":1", Instance: pick("i1", "i2")}
@@ -578,36 +600,39 @@ func TestSnapshotReader(t *testing.T) {
 			return nil, err
 		}
 		if got := s.Machine(); got.Index() != m.Index() || got.ClusterID() != "cluster-1" || got.Moment() != m.Moment() {
-			t.Errorf("it begins with %d, %s, %v", got.Index(), got.ClusterID(), got.Moment())
+			t.Errorf("snapshot header: index %d, cluster %s, time %v; want %d, cluster-1, %v", got.Index(), got.ClusterID(), got.Moment(), m.Index(), m.Moment())
 		}
+
 		for {
 			r, err := s.Next()
 			if err != nil {
 				if _, again := s.Next(); !errors.Is(again, err) {
-					t.Errorf("after %v: %v", err, again)
+					t.Errorf("Next after the error %v = %v, want the same error", err, again)
 				}
 				return ids, err
 			}
 			if want, ok := m.Record(r.Namespace, r.Key); !ok || want.Version != r.Version || want.Status != r.Status {
-				t.Errorf("%s/%s: %+v", r.Namespace, r.Key, r)
+				t.Errorf("record %s/%s of the snapshot = %+v, want %+v", r.Namespace, r.Key, r, want)
 			}
 			ids = append(ids, r.Namespace+"\x00"+r.Key)
 		}
 	}
+
 	ids, err := read(b)
 	all := int64(0)
 	for _, s := range m.Stats(m.Moment()) {
 		all += s.Records
 	}
 	if !errors.Is(err, io.EOF) || !slices.IsSorted(ids) || int64(len(ids)) != all {
-		t.Errorf("%v after %q", err, ids)
+		t.Errorf("reading ended with %v after %q, want EOF after %d records in order", err, ids, all)
 	}
+
 	for at := 0; at < len(b); at += 31 {
 		changed := bytes.Clone(b)
 		changed[at] ^= 4
 		for what, bad := range map[string][]byte{"changed": changed, "cut": b[:at]} {
 			if _, err := read(bad); !errors.Is(err, ErrDamaged) {
-				t.Fatalf("%s at byte %d: %v", what, at, err)
+				t.Fatalf("snapshot %s at byte %d: error = %v, want ErrDamaged", what, at, err)
 			}
 		}
 	}

@@ -18,6 +18,7 @@ func TestRecordCacheNeverReturnsAnOlderRecord(t *testing.T) {
 		latest := map[string][]byte{}
 		var held, was []byte
 		hits := 0
+
 		for step := range 40_000 {
 			id := fmt.Appendf(nil, "ns\x00%d", random.IntN(3000))
 			switch n := random.IntN(1000); {
@@ -34,7 +35,7 @@ func TestRecordCacheNeverReturnsAnOlderRecord(t *testing.T) {
 			default:
 				got, ok := c.get(id)
 				if want := latest[string(id)]; ok && (want == nil || !bytes.Equal(got, want)) {
-					t.Fatalf("step %d: got %.40q, want %.40q", step, got, want)
+					t.Fatalf("step %d: cached record = %.40q, want the last one put, %.40q", step, got, want)
 				}
 				if ok {
 					if hits++; hits%1000 == 1 {
@@ -43,12 +44,14 @@ func TestRecordCacheNeverReturnsAnOlderRecord(t *testing.T) {
 					_ = append(got, "must not reach the next record"...)
 				}
 			}
+
 			if !bytes.Equal(held, was) || c.bytes > c.maxBytes {
 				t.Fatalf("step %d: a returned record has changed, or the cache has %d bytes of at most %d", step, c.bytes, c.maxBytes)
 			}
 		}
+
 		if hits < 5000 || c.dropped-dropped < 40 {
-			t.Errorf("only %d hits and %d dropped segments", hits, c.dropped-dropped)
+			t.Errorf("only %d cache hits and %d dropped segments, want at least 5000 and 40", hits, c.dropped-dropped)
 		}
 	}
 }
@@ -62,7 +65,7 @@ func TestRecordCacheKeepsARecordThatIsInUse(t *testing.T) {
 	for i := range 100 {
 		c.put(fmt.Append(nil, i), make([]byte, cacheSegmentBytes/2), nil)
 		if _, ok := c.get([]byte("hot")); !ok {
-			t.Fatalf("forgotten after %d other records", i)
+			t.Fatalf("the cache has evicted a record that is in use, after %d other records", i)
 		}
 	}
 	if _, ok := c.get([]byte("cold")); ok {

@@ -32,12 +32,12 @@ func TestTheFilterOfALargeStateHasFewLayers(t *testing.T) {
 	added.Seed(1, 1)
 	for i := range f.keys {
 		if !f.mayContain(added.Uint64()) {
-			t.Fatalf("key %d is called absent", i)
+			t.Fatalf("the key filter lacks key %d, which was added", i)
 		}
 	}
 }
 
-// A filling adds hashes by the thousand, so the counts lie around that.
+// Building the key filter adds hashes by the thousand, so the counts lie around that.
 func TestABuiltFilterKnowsEveryKey(t *testing.T) {
 	t.Parallel()
 	for _, records := range []int{1, 999, 1000, 1001, 2500} {
@@ -51,15 +51,15 @@ func TestABuiltFilterKnowsEveryKey(t *testing.T) {
 		}
 		f := again.Fill()
 		if whole, err := f.Run(func() bool { return false }); !whole || err != nil {
-			t.Fatalf("%d records: whole %t: %v", records, whole, err)
+			t.Fatalf("building the key filter for %d records = %t, %v; want it complete", records, whole, err)
 		}
 		again.Filled(f)
 		if !again.HasFilter() {
-			t.Fatalf("%d records: it has no filter", records)
+			t.Fatalf("%d records: the machine has no key filter after building one", records)
 		}
 		for i := range records {
 			if again.store.loadPacked(appendRecordID(nil, "default", fmt.Sprintf("order-%04d", i))) == nil {
-				t.Fatalf("%d records: key %d is called absent", records, i)
+				t.Fatalf("%d records: the stored key %d is not found after building the key filter", records, i)
 			}
 		}
 	}

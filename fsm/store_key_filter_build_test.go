@@ -31,7 +31,7 @@ func stored(m *Machine, kind byte) (found []Change) {
 	return found
 }
 
-// A key that the filter lacks is granted a second time. The log goes on during each filling.
+// A key that the filter lacks is granted a second time. The log goes on during each build.
 func TestAFilterFromTheIndexesKnowsEveryRecord(t *testing.T) {
 	t.Parallel()
 	seen := map[Status]int{}
@@ -45,8 +45,9 @@ func TestAFilterFromTheIndexesKnowsEveryRecord(t *testing.T) {
 			f := g.m.Fill()
 			step()
 			if whole, err := f.ReadIndexes(never); !whole || err != nil {
-				t.Fatalf("seed %d, index %d: whole %t: %v", seed, g.m.Index(), whole, err)
+				t.Fatalf("seed %d, index %d: ReadIndexes = %t, %v; want it complete", seed, g.m.Index(), whole, err)
 			}
+
 			step()
 			g.m.Filled(f)
 			for _, c := range stored(g.m, kindRecord) {
@@ -55,15 +56,17 @@ func TestAFilterFromTheIndexesKnowsEveryRecord(t *testing.T) {
 					t.Fatalf("seed %d, index %d: the filter lacks %q", seed, g.m.Index(), c.Key[1:])
 				}
 			}
+
 			step()
 			if whole, err := f.CheckRecords(never); !whole || err != nil {
-				t.Fatalf("seed %d, index %d: the records: whole %t: %v", seed, g.m.Index(), whole, err)
+				t.Fatalf("seed %d, index %d: CheckRecords = %t, %v; want it complete", seed, g.m.Index(), whole, err)
 			}
 		}
 	}
+
 	for _, status := range []Status{Pending, Committed, Failed, Released, Cancelled} {
 		if seen[status] == 0 {
-			t.Errorf("no record was %s", statusText(status))
+			t.Errorf("the random logs have made no %s record, so that status is not tested", statusText(status))
 		}
 	}
 }
@@ -85,19 +88,20 @@ func TestBuildingTheKeyFilterFindsDamage(t *testing.T) {
 	removals, claims, records := stored(m, kindRemoval), stored(m, kindPending), stored(m, kindRecord)
 	pending, settled := records[0], records[len(records)-1]
 	renamed := func(c Change) Change { return Change{append(bytes.Clone(c.Key), 'x'), c.Value} }
+
 	for name, c := range map[string]struct {
 		damage []Change
 		at     string
 	}{
-		"a lost removal":            {[]Change{{Key: removals[1].Key}}, "indexes"},
-		"a lost place of a claim":   {[]Change{{Key: claims[1].Key}}, "indexes"},
-		"a lost claim":              {[]Change{{Key: pending.Key}}, "indexes"},
-		"a place without a claim":   {[]Change{renamed(claims[1])}, "indexes"},
-		"one removal for another":   {[]Change{{Key: removals[0].Key}, renamed(removals[1])}, "indexes"},
-		"a removal with other key":  {[]Change{{Key: removals[1].Key}, renamed(removals[1])}, "records"},
-		"a lost settled record":     {[]Change{{Key: settled.Key}}, "records"},
-		"a changed settled record":  {[]Change{{settled.Key, pending.Value}}, "records"},
-		"a record that is too many": {[]Change{renamed(settled)}, "records"},
+		"a lost removal":             {[]Change{{Key: removals[1].Key}}, "indexes"},
+		"a claim's lost index entry": {[]Change{{Key: claims[1].Key}}, "indexes"},
+		"a lost claim":               {[]Change{{Key: pending.Key}}, "indexes"},
+		"an index entry, no claim":   {[]Change{renamed(claims[1])}, "indexes"},
+		"one removal for another":    {[]Change{{Key: removals[0].Key}, renamed(removals[1])}, "indexes"},
+		"a removal with other key":   {[]Change{{Key: removals[1].Key}, renamed(removals[1])}, "records"},
+		"a lost settled record":      {[]Change{{Key: settled.Key}}, "records"},
+		"a changed settled record":   {[]Change{{settled.Key, pending.Value}}, "records"},
+		"an extra record":            {[]Change{renamed(settled)}, "records"},
 	} {
 		f := reopened(t, m, c.damage...).Fill()
 		at := "indexes"
@@ -109,14 +113,15 @@ func TestBuildingTheKeyFilterFindsDamage(t *testing.T) {
 		if !errors.Is(err, ErrDamaged) || at != c.at {
 			t.Errorf("%s: %v in the %s, want damage in the %s", name, err, at, c.at)
 		}
+
 		_, err = reopened(t, m, c.damage...).CheckRecords(func(int64) bool { return false })
 		if inRecords := c.damage[0].Key[0] == kindRecord; errors.Is(err, ErrDamaged) != inRecords {
-			t.Errorf("%s: the records alone give %v", name, err)
+			t.Errorf("%s: CheckRecords alone = %v; want ErrDamaged: %t", name, err, inRecords)
 		}
 	}
 }
 
-// What a stopped filling has read is neither a filter nor damage, even if stop says so only once.
+// What a stopped build has read is neither a filter nor damage, even if stop says so only once.
 func TestAStoppedKeyFilterBuildIsNotWhole(t *testing.T) {
 	t.Parallel()
 	m := mixedState(t, verifyBatch+1)
@@ -125,7 +130,7 @@ func TestAStoppedKeyFilterBuildIsNotWhole(t *testing.T) {
 			asked := 0
 			whole, err := read(reopened(t, m).Fill(), func() bool { asked++; return asked == stopAt })
 			if whole || err != nil {
-				t.Errorf("%s, stopped at %d: whole %t: %v", name, stopAt, whole, err)
+				t.Errorf("key filter from the %s, stopped at poll %d: complete = %t, error = %v; want false and no error", name, stopAt, whole, err)
 			}
 		}
 	}

@@ -67,17 +67,17 @@ func TestWalksStepOverLittleThatIsGone(t *testing.T) {
 	}
 	e.steps = 0
 	if got := g.m.Stats(g.moment())["team"]; got.Pending != 1 || got.Uncertain != 0 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("stats = %+v, want 1 pending and none uncertain", got)
 	}
 	allowed("counting", 50)
 	g.pass(time.Hour).must(in(reserve("held-00000002", "a")))
 	e.steps = 0
 	if got := g.m.Stats(g.moment())["team"]; got.Pending != 1 || got.Uncertain != 1 || got.OldestUncertain != 0 {
-		t.Fatalf("%+v", got)
+		t.Fatalf("stats = %+v, want 1 pending, 1 uncertain, and no OldestUncertain under rerun", got)
 	}
 	allowed("counting what is uncertain", 50)
 	if _, ok := g.m.NextDue(); !ok {
-		t.Fatal("nothing is due some day")
+		t.Fatal("NextDue finds no future sweep, although there are settled records")
 	}
 	allowed("the next sweep's time", 50)
 
@@ -89,7 +89,7 @@ func TestWalksStepOverLittleThatIsGone(t *testing.T) {
 	}
 	allowed("the removal of what is due", 50*sweeps)
 	if n := g.m.Stats(g.moment())["team"].Records; n != 1 || sweeps < records/100 {
-		t.Fatalf("%d records are left after %d sweeps", n, sweeps)
+		t.Fatalf("%d records are left after %d sweeps, want 1 after at least %d", n, sweeps, records/100)
 	}
 	audit(t, g.m)
 }

@@ -36,7 +36,7 @@ func TestAnOperatorUnbindsAKey(t *testing.T) {
 		}
 		trail := g.m.Audit(0, 100)
 		if last := trail[len(trail)-1]; last.Detail != "not_applied, unbound" || last.Actor != "ann" {
-			t.Errorf("later %t: the trail ends with %v", later, last)
+			t.Errorf("later %t: last audit entry = %v, want ann's not_applied, unbound", later, last)
 		}
 		second := g.must(withAnotherCard(reserve(key1, "b"))).Record.Token
 		g.refused(idem.CodeStaleToken, unbind(key1, token))
@@ -68,6 +68,6 @@ func TestUnbindingMustCoverTheEffectID(t *testing.T) {
 func TestUnbindingNeedsItsLevel(t *testing.T) {
 	t.Parallel()
 	if got := LevelOf(unbind(key1, 1)); got != 7 {
-		t.Errorf("level %d", got)
+		t.Errorf("feature level of an unbind = %d, want 7", got)
 	}
 }

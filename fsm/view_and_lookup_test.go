@@ -18,13 +18,13 @@ func TestApplyGoesOnBesideAListing(t *testing.T) {
 		g.must(reserve(fmt.Sprintf("order-%08d-new", 2900+rests), "a"))
 	}}
 	if recs, next := g.m.View().Records("default", o, g.moment()); len(recs) != 0 || next != "" {
-		t.Errorf("%d records, next %q", len(recs), next)
+		t.Errorf("listing of an earlier view: %d pending records, next %q; want neither", len(recs), next)
 	}
 	if rests != 3000/restAfter {
-		t.Errorf("%d rests", rests)
+		t.Errorf("the listing paused %d times, want %d", rests, 3000/restAfter)
 	}
 	if recs, _ := g.m.View().Records("default", ListOptions{Status: "pending", Limit: 10}, g.moment()); len(recs) != rests {
-		t.Errorf("%d new records", len(recs))
+		t.Errorf("a new view lists %d pending records, want %d", len(recs), rests)
 	}
 }
 
@@ -36,6 +36,7 @@ func TestCensusOfManyNamespaces(t *testing.T) {
 	for i := range 250 {
 		g.namespace(fmt.Sprintf("team-%03d", i), nil)
 	}
+
 	claim := func(ns, key string) {
 		c := reserve(key, "a")
 		c.Namespace = ns
@@ -51,6 +52,7 @@ func TestCensusOfManyNamespaces(t *testing.T) {
 	for i := range 2 {
 		claim("default", fmt.Sprintf("now-%08d", i))
 	}
+
 	c := NewCensus(g.moment())
 	steps := 1
 	for c.Step(g.m) {
@@ -58,13 +60,14 @@ func TestCensusOfManyNamespaces(t *testing.T) {
 		steps++
 	}
 	if steps != 3 { // 251 namespaces
-		t.Errorf("%d steps", steps)
+		t.Errorf("the census of 251 namespaces took %d steps, want 3", steps)
 	}
+
 	got := c.Largest(2)
 	if len(got) != 3 || got["team-007"].Uncertain != 64 || got["default"].Pending != 2 {
-		t.Errorf("%+v", got)
+		t.Errorf("Largest(2) = %+v, want team-007 with 64 uncertain, default with 2 pending, and the others", got)
 	}
 	if rest := got[OtherNamespaces]; rest.Records != 2 || rest.Uncertain != 2 || rest.OldestUncertain != t0.Add(30*time.Second) {
-		t.Errorf("%+v", rest)
+		t.Errorf("sum of the other namespaces = %+v, want 2 uncertain records, and the time of the older one", rest)
 	}
 }

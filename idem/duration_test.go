@@ -19,6 +19,7 @@ func TestParseDuration(t *testing.T) {
 			t.Errorf("%s: %v, %v; want %v", s, got, err, want)
 		}
 	}
+
 	for s, part := range map[string]string{
 		"":              "not a duration",
 		"90":            "unit is missing",
@@ -46,9 +47,10 @@ func TestParseDuration(t *testing.T) {
 		got, err := ParseDuration("ttl", s, least, most)
 		wantCode(t, s, err, CodeInvalidRequest, "ttl is ", part)
 		if got != 0 {
-			t.Errorf("%q: %v beside an error", s, got)
+			t.Errorf("ParseDuration(%q) = %v beside an error, want 0", s, got)
 		}
 	}
+
 	// The limits themselves are allowed.
 	if _, err := ParseDuration("wait", "0s", 0, time.Minute); err != nil {
 		t.Error(err)
@@ -72,7 +74,7 @@ func TestFormatDuration(t *testing.T) {
 	for d := time.Duration(1); d > 0 && d < math.MaxInt64/7; d = d*7 + 3 {
 		for _, d := range []time.Duration{d, d.Truncate(time.Second), d.Truncate(time.Minute), d.Truncate(time.Hour)} {
 			if back, err := time.ParseDuration(FormatDuration(d)); err != nil || back != d {
-				t.Errorf("%d: %q reads back as %d, %v", d, FormatDuration(d), back, err)
+				t.Errorf("FormatDuration(%d) = %q, which parses as %d, %v; want the same duration", d, FormatDuration(d), back, err)
 			}
 		}
 	}
@@ -89,7 +91,7 @@ func FuzzDurationOf(f *testing.F) {
 		}
 		hours, refused := time.ParseDuration(strings.ReplaceAll(s, "d", "h"))
 		if err == nil && (refused != nil || got.Abs() < hours.Abs() || got.Abs()/24 > hours.Abs()) {
-			t.Fatalf("%v, but with hours for days %v, %v", got, hours, refused)
+			t.Fatalf("DurationOf = %v, want 1 to 24 times the result with hours for days: %v, %v", got, hours, refused)
 		}
 	})
 }

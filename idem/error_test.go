@@ -14,10 +14,10 @@ func TestErrorIs(t *testing.T) {
 	full := &Error{Code: CodeInFlight, Detail: "x", RetryAfter: time.Second, Record: &Record{Key: "k"}, AttemptID: "a"}
 	for _, err := range []error{full, fmt.Errorf("wrapped: %w", full)} {
 		if !errors.Is(err, &Error{Code: CodeInFlight}) {
-			t.Errorf("%v is not its own code", err)
+			t.Errorf("errors.Is does not match %v with its own code", err)
 		}
 		if errors.Is(err, &Error{Code: CodeUncertain}) {
-			t.Errorf("%v is another code", err)
+			t.Errorf("errors.Is matches %v with another code", err)
 		}
 	}
 	if errors.Is(full, &Error{Code: CodeInFlight, Detail: "y"}) {

@@ -20,6 +20,7 @@ func TestASCIIValues(t *testing.T) {
 		{"correlationId", CheckCorrelationID, 1, 128, true},
 		{"errorCode", CheckErrorCode, 1, 128, true},
 	}
+
 	for _, tt := range tests {
 		for _, n := range []int{0, 1, 15, 16, 17, 127, 128, 129, 4096} {
 			code := CodeInvalidRequest
@@ -28,6 +29,7 @@ func TestASCIIValues(t *testing.T) {
 			}
 			wantCode(t, fmt.Sprintf("%s of %d", tt.field, n), tt.check(strings.Repeat("a", n)), code, tt.field)
 		}
+
 		for c := range 256 {
 			s := "0123456789abcdef" + string([]byte{byte(c)}) + "0"
 			code, parts := CodeInvalidRequest, []string{tt.field, fmt.Sprintf("0x%02x", c), "offset 16"}
@@ -37,6 +39,7 @@ func TestASCIIValues(t *testing.T) {
 			wantCode(t, fmt.Sprintf("%s %q", tt.field, s), tt.check(s), code, parts...)
 		}
 	}
+
 	wantCode(t, "the digest of the older documents", CheckRequestHash("req-37be50f9"), "")
 	wantCode(t, "a digest of ours", CheckRequestHash("sha256-"+strings.Repeat("0", 64)), "")
 }
@@ -54,7 +57,7 @@ func TestNamespaces(t *testing.T) {
 		}
 		wantCode(t, fmt.Sprintf("%q", s), CheckNamespace(s), code, "namespace")
 	}
-	wantCode(t, "place", CheckNamespace("teamA"), CodeInvalidRequest, "'A'", "offset 4")
+	wantCode(t, "offset of the bad character", CheckNamespace("teamA"), CodeInvalidRequest, "'A'", "offset 4")
 }
 
 func TestLinesOfText(t *testing.T) {

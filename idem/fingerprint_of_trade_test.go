@@ -71,7 +71,7 @@ func TestFingerprintLengthAllowsForTheMinute(t *testing.T) {
 		}
 		wantCode(t, form, CheckKey(form+minute), "")
 		if plain := fixed+len(symbol) <= MaxFormLength; plain != strings.Contains(form, symbol+":") {
-			t.Errorf("symbol of %d: plain %v, form %s", n+1, plain, form)
+			t.Errorf("symbol of %d characters: form = %s; want it unhashed: %v", n+1, form, plain)
 		}
 	}
 }
@@ -98,10 +98,11 @@ func TestFingerprintsThatMustNotMeet(t *testing.T) {
 	} {
 		form, err := f.Form()
 		if err != nil {
-			t.Errorf("%d: %v", i, err)
+			t.Errorf("Form of trade %d: %v, want it accepted", i, err)
 		}
+
 		if other, taken := seen[form]; taken {
-			t.Errorf("%d and %d share %s", i, other, form)
+			t.Errorf("the different trades %d and %d share the form %s", i, other, form)
 		}
 		seen[form] = i
 		if !strings.HasSuffix(form, ":"+f.Mode) {
@@ -116,6 +117,7 @@ func TestFingerprintRefuses(t *testing.T) {
 	otherKind.Kind = "transfer"
 	noKind := trade("b", "s", "BUY", "1", "live")
 	noKind.Kind = ""
+
 	for member, list := range map[string][]*Fingerprint{
 		"fingerprint is missing": {nil},
 		"fingerprint.kind":       {otherKind, noKind, {}},
@@ -137,7 +139,7 @@ func TestFingerprintRefuses(t *testing.T) {
 			form, err := f.Form()
 			wantCode(t, member, err, CodeInvalidRequest, member)
 			if form != "" {
-				t.Errorf("%s: %q beside an error", member, form)
+				t.Errorf("%s: Form = %q beside an error, want it empty", member, form)
 			}
 		}
 	}

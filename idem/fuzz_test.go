@@ -22,30 +22,33 @@ func FuzzCanonical(f *testing.F) {
 	for _, s := range jsonSeeds {
 		f.Add([]byte(s))
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		before := bytes.Clone(data)
 		form, err := Canonical(data)
 		if !bytes.Equal(data, before) {
-			t.Fatalf("%q was changed", before)
+			t.Fatalf("Canonical has changed its input %q", before)
 		}
+
 		if slow := findJSONError("JSON", data, true); (slow == nil) != (err == nil) {
-			t.Fatalf("%q: %v by one road, %v by the other", data, err, slow)
+			t.Fatalf("%q: Canonical = %v, findJSONError = %v; want both or neither to refuse it", data, err, slow)
 		}
 		if err != nil {
 			if err.Code != CodeInvalidRequest || err.Detail == "" || form != nil {
-				t.Fatalf("%q: %q %v", data, form, err)
+				t.Fatalf("Canonical(%q) = %q, %v; want no form, and invalid_request with a detail", data, form, err)
 			}
 			return
 		}
+
 		if want := oracleCanonical(t, data); string(form) != want {
-			t.Fatalf("%q: %s, the oracle says %s", data, form, want)
+			t.Fatalf("Canonical(%q) = %s, want %s as from the oracle", data, form, want)
 		}
 		if again, err := Canonical(form); err != nil || !bytes.Equal(again, form) {
 			t.Fatalf("%q: the form %s is not its own form: %s, %v", data, form, again, err)
 		}
 		turned := reversed(t, data)
 		if other, err := Canonical(turned); err != nil || !bytes.Equal(other, form) {
-			t.Fatalf("%q and %q differ: %s and %s, %v", data, turned, form, other, err)
+			t.Fatalf("%q and its reordering %q have different canonical forms: %s and %s, %v", data, turned, form, other, err)
 		}
 	})
 }
@@ -74,6 +77,7 @@ func reversed(t *testing.T, v jsontext.Value) jsontext.Value {
 			if _, err := dec.ReadToken(); err != nil {
 				t.Fatal(err)
 			}
+
 			if !object {
 				return append(append([]byte{'['}, bytes.Join(parts, []byte{','})...), ']')
 			}
@@ -82,6 +86,7 @@ func reversed(t *testing.T, v jsontext.Value) jsontext.Value {
 			}
 			return append(append([]byte{'{'}, bytes.Join(parts, []byte{','})...), '}')
 		}
+
 		raw, err := dec.ReadValue()
 		if err != nil {
 			t.Fatal(err)
@@ -100,22 +105,24 @@ func FuzzHeaderKey(f *testing.F) {
 	} {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, line string) {
 		key, present, err := HeaderKey([]string{line})
 		if !present {
-			t.Fatalf("%q is no line", line)
+			t.Fatalf("HeaderKey reports the line %q as absent", line)
 		}
 		if err != nil {
 			if key != "" || (err.Code != CodeKeyInvalid && err.Code != CodeKeyMissing) {
-				t.Fatalf("%q: %q, %v", line, key, err)
+				t.Fatalf("HeaderKey(%q) = %q, %v; want no key, and key_invalid or key_missing", line, key, err)
 			}
 			if s := strings.Trim(line, " \t"); CheckKey(s) == nil {
 				t.Fatalf("%q is a key and was refused: %v", s, err)
 			}
 			return
 		}
+
 		if bad := CheckKey(key); bad != nil {
-			t.Fatalf("%q gives %q: %v", line, key, bad)
+			t.Fatalf("HeaderKey(%q) returns the invalid key %q: %v", line, key, bad)
 		}
 		if s := strings.Trim(line, " \t"); s != key && s != `"`+key+`"` {
 			t.Fatalf("%q gives another key: %q", line, key)
@@ -125,8 +132,9 @@ func FuzzHeaderKey(f *testing.F) {
 				t.Fatalf("%q: %q, %v; want %q", same, got, err, key)
 			}
 		}
+
 		if _, _, err := HeaderKey([]string{line, line}); err == nil || err.Code != CodeKeyInvalid {
-			t.Fatalf("two lines %q: %v", line, err)
+			t.Fatalf("HeaderKey with two lines %q = %v, want key_invalid", line, err)
 		}
 	})
 }
@@ -142,25 +150,27 @@ func FuzzRedact(f *testing.F) {
 		f.Add([]byte(`{"a":[` + string(quoted) + `],"Api-Key" : {"b":1} }`))
 		f.Add([]byte(quoted))
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		before := bytes.Clone(data)
 		out, pointers, err := Redact(data)
 		if !bytes.Equal(data, before) {
-			t.Fatalf("%q was changed", before)
+			t.Fatalf("Redact has changed its input %q", before)
 		}
 		if bad := findJSONError("response", data, false); (bad == nil) != (err == nil) {
-			t.Fatalf("%q: %v, the walk says %v", data, err, bad)
+			t.Fatalf("%q: Redact = %v, findJSONError = %v; want both or neither to refuse it", data, err, bad)
 		}
 		if err != nil {
 			return
 		}
+
 		checkRedacted(t, data, out, pointers)
 		again, same, err := Redact(out)
 		if err != nil || !bytes.Equal(again, out) {
-			t.Fatalf("%q, then %q: %v", out, again, err)
+			t.Fatalf("redacting %q again = %q, %v; want it unchanged", out, again, err)
 		}
 		if len(same) > len(pointers) {
-			t.Fatalf("a second time finds more: %q, %q", pointers, same)
+			t.Fatalf("a second redaction finds more secrets: first %q, then %q", pointers, same)
 		}
 	})
 }

@@ -53,10 +53,10 @@ func TestTheVerdictOnACluster(t *testing.T) {
 		h := withRoles(c.roles).Assess()
 		text := h.Summary + " " + h.Detail + " " + h.Remedy
 		if h.State != c.state || !strings.Contains(text, c.says) || c.never != "" && strings.Contains(text, c.never) {
-			t.Errorf("%s: %+v", c.roles, h)
+			t.Errorf("health with the roles %s = %+v, want %s, saying %q and not %q", c.roles, h, c.state, c.says, c.never)
 		}
 		if h.State.Failing() != (h.Remedy != "") {
-			t.Errorf("%s: the state %s has the remedy %q", c.roles, h.State, h.Remedy)
+			t.Errorf("%s: the state %s has the remedy %q, want one exactly if the state is failing", c.roles, h.State, h.Remedy)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func TestWarningsArePartOfTheVerdict(t *testing.T) {
 		s := withRoles(roles)
 		s.Warnings = []Warning{{Node: "n1", Kind: "backups_fail", Summary: "backups fail"}, {Node: "n2", Kind: "backups_fail", Summary: "backups fail"}}
 		if h := s.Assess(); fmt.Sprint(h.State, " ", h.Summary, " ", h.Detail) != want {
-			t.Errorf("%s: %+v", roles, h)
+			t.Errorf("health with warnings and the roles %s = %+v, want %q", roles, h, want)
 		}
 	}
 }

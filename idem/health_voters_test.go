@@ -10,7 +10,10 @@ import (
 func votersOf(letters string) *ClusterStatus {
 	s := &ClusterStatus{Quorum: Quorum{Voters: len(letters), Needed: len(letters)/2 + 1}}
 	for i, letter := range letters {
-		n := NodeStatus{ID: "n" + string(rune('1'+i)), Role: "follower", Voter: true, NearlyFull: letter == 'n', CatchingUp: letter == 'c', Drained: letter == 'd'}
+		n := NodeStatus{
+			ID: "n" + string(rune('1'+i)), Role: "follower", Voter: true,
+			NearlyFull: letter == 'n', CatchingUp: letter == 'c', Drained: letter == 'd',
+		}
 		switch letter {
 		case 'f':
 			n.Role, n.NearlyFull = "diskFull", true
@@ -48,15 +51,16 @@ func TestWhichVotersCount(t *testing.T) {
 		for i, n := range s.Nodes {
 			safe += map[bool]string{true: "y", false: "-"}[n.SafeToStop]
 			if counts := strings.Contains("wd", c.voters[i:i+1]); counts != (n.NotCounted == "") {
-				t.Errorf("%s: %s is not counted: %q", c.voters, n.ID, n.NotCounted)
+				t.Errorf("voters %s: %s has NotCounted = %q; want it counted: %t (nearly full: %t)", c.voters, n.ID, n.NotCounted, counts, n.NearlyFull)
 			}
 		}
 		if s.Quorum.CanLose != c.canLose || safe != c.safe {
 			t.Errorf("%s: can lose %d and stop %s, want %d and %s", c.voters, s.Quorum.CanLose, safe, c.canLose, c.safe)
 		}
 	}
+
 	s := votersOf("wwn")
 	if why := s.WhyNeeded(&s.Nodes[1], false); !strings.HasSuffix(why, "; the disk of n3 is nearly full") {
-		t.Errorf("n2 is needed: %q", why)
+		t.Errorf("WhyNeeded(n2) = %q, want it to end with the nearly full disk of n3", why)
 	}
 }

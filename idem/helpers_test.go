@@ -11,12 +11,12 @@ func wantCode(t *testing.T, what string, err *Error, code Code, parts ...string)
 	t.Helper()
 	if code == "" {
 		if err != nil {
-			t.Errorf("%s: refused with %v, want it taken", what, err)
+			t.Errorf("%s: refused with %v, want it accepted", what, err)
 		}
 		return
 	}
 	if err == nil {
-		t.Errorf("%s: taken, want %s", what, code)
+		t.Errorf("%s: accepted, want %s", what, code)
 		return
 	}
 	if err.Code != code {

@@ -33,7 +33,7 @@ func TestCanonicalForm(t *testing.T) {
 			continue
 		}
 		if oracle := oracleCanonical(t, before); oracle != want {
-			t.Errorf("%s: the oracle says %s, the table %s", in, oracle, want)
+			t.Errorf("%s: the oracle's form = %s, want %s", in, oracle, want)
 		}
 	}
 	v := jsontext.Value(`{"b":1, "a":2}`)
@@ -98,15 +98,16 @@ func TestCanonicalRefuses(t *testing.T) {
 		got, err := Canonical(jsontext.Value(in))
 		wantCode(t, name, err, CodeInvalidRequest, part)
 		if got != nil {
-			t.Errorf("%s: bytes beside an error", name)
+			t.Errorf("%s: Canonical returns bytes beside an error, want none", name)
 		}
 		if err != nil && len(err.Detail) > 500 {
-			t.Errorf("%s: a detail of %d bytes", name, len(err.Detail))
+			t.Errorf("%s: the error's detail has %d bytes, want at most 500", name, len(err.Detail))
 		}
 	}
+
 	for _, in := range []string{nest(64), `"` + nest(200) + `"`, `"\"[[1e400"`, `"\\"`, `{"1e400":1}`, strings.Repeat("9", 308)} {
 		if _, err := Canonical(jsontext.Value(in)); err != nil {
-			t.Errorf("%s: %v", truncateForError(in), err)
+			t.Errorf("Canonical(%s) = %v, want it accepted", truncateForError(in), err)
 		}
 	}
 }
@@ -146,7 +147,7 @@ func TestB54_NumbersThatAreEqual(t *testing.T) {
 	for _, class := range numberTable {
 		first, err := Digest(jsontext.Value(class[0]))
 		if err != nil {
-			t.Errorf("%s: %v", class[0], err)
+			t.Errorf("Digest(%s) = %v, want it accepted", class[0], err)
 			continue
 		}
 		if other, taken := seen[first]; taken {
@@ -166,10 +167,11 @@ func TestB54_MembersAndText(t *testing.T) {
 	digest := func(s string) string {
 		d, err := Digest(jsontext.Value(s))
 		if err != nil {
-			t.Errorf("%s: %v", s, err)
+			t.Errorf("Digest(%s) = %v, want it accepted", s, err)
 		}
 		return d
 	}
+
 	for _, same := range [][2]string{
 		{`{"a":1,"b":2}`, `{"b":2,"a":1}`},
 		{`{"a":{"x":[1],"y":2}}`, "{\"a\" : {\"y\":2,\n\"x\":[1]}}"},
@@ -179,9 +181,10 @@ func TestB54_MembersAndText(t *testing.T) {
 		{``, ` null `},
 	} {
 		if digest(same[0]) != digest(same[1]) {
-			t.Errorf("%s and %s differ", same[0], same[1])
+			t.Errorf("%s and %s have different digests, want the same", same[0], same[1])
 		}
 	}
+
 	for _, other := range [][2]string{
 		{`[1,2]`, `[2,1]`},
 		{`{"a":[{"b":1},{"c":2}]}`, `{"a":[{"c":2},{"b":1}]}`},
@@ -199,13 +202,15 @@ func TestB54_MembersAndText(t *testing.T) {
 		{`{"amount":86351,"to":"acct_7094"}`, `{"amount":112556,"to":"acct_2726"}`},
 	} {
 		if digest(other[0]) == digest(other[1]) {
-			t.Errorf("%s and %s are one", other[0], other[1])
+			t.Errorf("%s and %s have the same digest, want different ones", other[0], other[1])
 		}
 	}
+
 	for _, bad := range []string{`{"a":1,"a":1}`, `"\ud800"`, "1e400", "{"} {
 		_, err := Digest(jsontext.Value(bad))
 		wantCode(t, bad, err, CodeInvalidRequest, "request")
 	}
+
 	// Output of sha256sum for the four bytes null and for {"a":1}.
 	for in, want := range map[string]string{
 		"":         "sha256-74234e98afe7498fb5daf1f36ac2d78acc339464f950703b8c019892f982b90b",
@@ -245,18 +250,20 @@ func TestB53_DigestSeesEachPartOfTheOutcome(t *testing.T) {
 	} {
 		d, err := OutcomeDigest(o.kind, o.code, jsontext.Value(o.response), o.present)
 		if err != nil {
-			t.Errorf("%+v: %v", o, err)
+			t.Errorf("OutcomeDigest(%+v) = %v, want it accepted", o, err)
 		}
 		if other, taken := seen[d]; taken {
 			t.Errorf("%+v and %+v share a digest", o, other)
 		}
 		seen[d] = o
 	}
+
 	a, _ := OutcomeDigest("committed", "", jsontext.Value(`{"a":1.0,"b":[2]}`), true)
 	b, _ := OutcomeDigest("committed", "", jsontext.Value(`{ "b":[2], "a":1 }`), true)
 	if a != b {
 		t.Error("member order and spelling make another outcome")
 	}
+
 	// The response of an effect must be recordable, whatever numbers it contains.
 	a, err := OutcomeDigest("committed", "", jsontext.Value(`{"rate":0.1234567890123456789,"b":1}`), true)
 	wantCode(t, "19 digits", err, "")
@@ -264,6 +271,7 @@ func TestB53_DigestSeesEachPartOfTheOutcome(t *testing.T) {
 	if a != b {
 		t.Error("the same numbers, spelled alike, make another outcome")
 	}
+
 	for _, bad := range []string{"", "{", `{"a":1,"a":1e400}`, `["\ud800",1e400]`, strings.Repeat("[", 65) + strings.Repeat("]", 65)} {
 		_, err := OutcomeDigest("committed", "", jsontext.Value(bad), true)
 		wantCode(t, bad, err, CodeInvalidRequest, "response")
@@ -281,23 +289,25 @@ func TestNumbersAgainstTheOracle(t *testing.T) {
 		form, err := Canonical(jsontext.Value(s))
 		if err != nil {
 			if mustTake {
-				t.Fatalf("%s: %v", s, err)
+				t.Fatalf("Canonical(%s) = %v, want it accepted", s, err)
 			}
 			return
 		}
+
 		if want := oracleNumber(t, s); string(form) != want {
-			t.Fatalf("%s: %s, the oracle says %s", s, form, want)
+			t.Fatalf("Canonical(%s) = %s, want %s as from the oracle", s, form, want)
 		}
 		if float64Of(s) != float64Of(string(form)) {
-			t.Fatalf("%s: %s is another float64", s, form)
+			t.Fatalf("Canonical(%s) = %s, want the same float64", s, form)
 		}
 		if again, err := Canonical(form); err != nil || string(again) != string(form) {
 			t.Fatalf("%s: %s is not its own form: %s, %v", s, form, again, err)
 		}
 		if _, n := significantDigits([]byte(s)); n <= 15 && !sameValue(t, s, string(form)) {
-			t.Fatalf("%s: %s is another number", s, form)
+			t.Fatalf("Canonical(%s) = %s, want exactly the same value", s, form)
 		}
 	}
+
 	for range 20_000 {
 		f := math.Float64frombits(random.Uint64())
 		if math.IsNaN(f) || math.IsInf(f, 0) {

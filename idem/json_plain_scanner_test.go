@@ -14,15 +14,18 @@ import (
 
 // plainSeeds are edge cases of plain JSON.
 var plainSeeds = []string{
-	`{"b":1,"a":{"d":"x\n","c":[1,2.50,-0.5,true,false,null]}}`, `{"a":1,"b":2,"b":3}`, `{"b":1,"a":2,"b":3}`, `{ "a" : 1 }`, `{"a":1}x`, `{"a":1,}`, `[1,]`, `{"a"}`,
+	`{"b":1,"a":{"d":"x\n","c":[1,2.50,-0.5,true,false,null]}}`, `{"a":1,"b":2,"b":3}`, `{"b":1,"a":2,"b":3}`,
+	`{ "a" : 1 }`, `{"a":1}x`, `{"a":1,}`, `[1,]`, `{"a"}`,
 	"1.0", "-1.0", "0.0", "-0.0", "-0", "00", "01.5", "0.000001", "0.0000001", "-0.0000010", "100.00", "-10.50", "10.", ".5", "1.5e3", "1E5", "+1",
 	"123456789012345.0", "12345678901234.50", "9007199254740993.5", "0.123456789012345", "0.1234567890123456",
 	`"\u0041"`, `"\/"`, `"\"\\\b\f\n\r\t"`, `"\x"`, `"` + "\x7f" + `"`, `"é"`, `{"é":1}`, "\"\t\"", `{"a":"` + "\xff" + `"}`, `"`, `"\`, "tru", "nulls", "",
 	`{"` + "a\x7f" + `":1,"a":2}`, `{"a!":1,"a":2,"":3}`, `{"A":1,"a":2,"_":3}`, `{"aa":1,"a":2,"ab":3}`, `{"":0}`,
-	strings.Repeat("[", 16) + strings.Repeat("]", 16), strings.Repeat("[", 17) + strings.Repeat("]", 17), strings.Repeat(`{"a":`, 17) + "1" + strings.Repeat("}", 17),
+	strings.Repeat("[", 16) + strings.Repeat("]", 16), strings.Repeat("[", 17) + strings.Repeat("]", 17),
+	strings.Repeat(`{"a":`, 17) + "1" + strings.Repeat("}", 17),
 	`"a\neyJhbGc.eyJzdWI.c2ln"`, `{"body":"{\"t\":\"eyJhbGc.eyJzdWI.c2ln\"}"}`, `"a\\neyJhbGc.eyJzdWI.c2ln"`,
 	manyMembers(31, false), manyMembers(32, true), manyMembers(33, true), manyMembers(33, false), manyMembers(99, false),
-	`{"operations":[{"op":"reserve","key":"k"},{"op":"commit"}]}`, `{"operations":[{}]}`, `{"operations":[]}`, `{"operations":[1]}`, `{"operations":[{"a":1}],"x":1}`, ` { "operations" : [ {"a":{"b":[1]}} , {"a":2 } ] } `,
+	`{"operations":[{"op":"reserve","key":"k"},{"op":"commit"}]}`, `{"operations":[{}]}`, `{"operations":[]}`,
+	`{"operations":[1]}`, `{"operations":[{"a":1}],"x":1}`, ` { "operations" : [ {"a":{"b":[1]}} , {"a":2 } ] } `,
 }
 
 // manyMembers returns an object with n members, in order or reversed.
@@ -57,35 +60,39 @@ func checkPlain(t *testing.T, data []byte) {
 	const mark = "mark"
 	form, ok := appendCanonicalIfPlain([]byte(mark), data)
 	if slow, err := canonicalizeWithLibrary("JSON", data); ok && (err != nil || string(form) != mark+string(slow)) {
-		t.Fatalf("canonical %q: %q by the fast road, %q, %v by the slow", data, form, slow, err)
+		t.Fatalf("canonical form of %q: fast path = %q, want the library's %q, %v", data, form, slow, err)
 	}
 	if !ok && string(form) != mark {
-		t.Fatalf("canonical %q: refused, and left %q", data, form)
+		t.Fatalf("canonical form of %q: the fast path refused it and left %q, want the buffer unchanged", data, form)
 	}
+
 	if PlainCompact(data) {
 		v := jsontext.Value(bytes.Clone(data))
 		if err := v.Compact(jsontext.PreserveRawStrings(true)); err != nil || !bytes.Equal(v, data) || findJSONError("JSON", data, false) != nil {
-			t.Fatalf("%q is not compact: %q, %v", data, v, err)
+			t.Fatalf("PlainCompact accepts %q, which is not valid compact JSON: the library gives %q, %v", data, v, err)
 		}
 	}
+
 	if isPlainJSONWithoutSecrets(data) {
 		if out, pointers, err := redactWithLibrary(data); err != nil || pointers != nil || !bytes.Equal(out, data) {
-			t.Fatalf("%q is not harmless: %q %q %v", data, out, pointers, err)
+			t.Fatalf("the fast path finds no secret in %q, but the library gives %q, %q, %v", data, out, pointers, err)
 		}
 	}
+
 	if members, ok := PlainMembers(nil, data); ok {
 		if want := slowMembers(t, data); !slices.EqualFunc(members, want, sameMember) {
-			t.Fatalf("%q: %q by the fast road, %q by the slow", data, members, want)
+			t.Fatalf("PlainMembers(%q) = %q, want the library's %q", data, members, want)
 		}
 	}
+
 	if items, _, ok := PlainList(nil, nil, data, "operations"); ok {
 		var b BatchRequest
 		if err := Unmarshal(data, &b); err != nil || len(b.Operations) != len(items) {
-			t.Fatalf("%q: %d items by the fast road, %d, %v by the slow", data, len(items), len(b.Operations), err)
+			t.Fatalf("PlainList(%q) has %d items, want the library's %d, %v", data, len(items), len(b.Operations), err)
 		}
 		for i, it := range items {
 			if want := slowMembers(t, b.Operations[i]); !bytes.Equal(it.Data, b.Operations[i]) || !slices.EqualFunc(it.Members, want, sameMember) {
-				t.Fatalf("%q: item %d is %q by the fast road, %q by the slow", data, i, it, want)
+				t.Fatalf("PlainList(%q): item %d = %q, want the library's %q", data, i, it, want)
 			}
 		}
 	}
@@ -105,21 +112,21 @@ func slowMembers(t *testing.T, data []byte) (members []Member) {
 	for dec.PeekKind() == '"' {
 		name, err := dec.ReadToken()
 		if err != nil {
-			t.Fatalf("%q: %v", data, err)
+			t.Fatalf("the library cannot read a member's name in %q: %v", data, err)
 		}
 		m := Member{Name: []byte(name.String())}
 		v, err := dec.ReadValue()
 		if err != nil {
-			t.Fatalf("%q: %v", data, err)
+			t.Fatalf("the library cannot read a member's value in %q: %v", data, err)
 		}
 		m.Value = bytes.Clone(v)
 		members = append(members, m)
 	}
 	if _, err := dec.ReadToken(); err != nil {
-		t.Fatalf("%q: %v", data, err)
+		t.Fatalf("the library cannot read the end of the object %q: %v", data, err)
 	}
 	if _, err := dec.ReadToken(); !errors.Is(err, io.EOF) {
-		t.Fatalf("%q: goes on: %v", data, err)
+		t.Fatalf("reading past the object in %q = %v, want EOF", data, err)
 	}
 	return members
 }

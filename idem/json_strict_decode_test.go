@@ -14,7 +14,7 @@ func TestUnmarshalTakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if *r.Key != "order-0001" || r.TTL != "" || string(r.Fingerprint.Quantity) != "9007199254740993" {
-		t.Errorf("%+v", r)
+		t.Errorf("decoded request = %+v, want the key, no ttl, and the quantity digit for digit", r)
 	}
 	if want := `{"b" : 1.50, "\u0061":[1e400,"\/"]}`; string(r.Request) != want {
 		t.Errorf("request came through as %s, want %s", r.Request, want)
@@ -24,7 +24,7 @@ func TestUnmarshalTakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(s.Response) != "null" || *s.ExpectedVersion != 1<<64-1 {
-		t.Errorf("%+v: a null response must stay told from none", s)
+		t.Errorf("decoded request = %+v, want the response null rather than absent, and the largest expectedVersion", s)
 	}
 }
 
@@ -68,9 +68,10 @@ func TestUnmarshalRefuses(t *testing.T) {
 		err := Unmarshal([]byte(body), &r)
 		wantCode(t, truncateForError(body), err, CodeInvalidRequest, part)
 		if err != nil && len(err.Detail) > 500 {
-			t.Errorf("%s: a detail of %d bytes", truncateForError(body), len(err.Detail))
+			t.Errorf("%s: the error's detail has %d bytes, want at most 500", truncateForError(body), len(err.Detail))
 		}
 	}
+
 	for body, part := range map[string]string{
 		`{"token":1764533000000001}`:               "token must be a string",
 		`{"expectedVersion":"1"}`:                  "expectedVersion must be a whole number",
@@ -82,6 +83,7 @@ func TestUnmarshalRefuses(t *testing.T) {
 		var s SettleRequest
 		wantCode(t, body, Unmarshal([]byte(body), &s), CodeInvalidRequest, part)
 	}
+
 	for body, part := range map[string]string{
 		`{"redact":"yes"}`:    "redact must be true or false",
 		`{"maxRecords":"10"}`: "maxRecords must be a whole number",
@@ -90,6 +92,7 @@ func TestUnmarshalRefuses(t *testing.T) {
 		var p Policy
 		wantCode(t, body, Unmarshal([]byte(body), &p), CodeInvalidRequest, part)
 	}
+
 	var list struct {
 		Operations []Fingerprint `json:"operations"`
 	}
@@ -122,6 +125,6 @@ func TestUnmarshalStopsInALongList(t *testing.T) {
 		}
 	}
 	if items, _, ok := PlainList(nil, nil, []byte(`{"items":[`+full+`,`+full+`]}`), "items"); ok || len(items) > MaxListItems {
-		t.Errorf("PlainList has read %d items", len(items))
+		t.Errorf("PlainList has read %d items of an overlong list, want it to give up within %d", len(items), MaxListItems)
 	}
 }

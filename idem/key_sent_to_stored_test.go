@@ -16,10 +16,11 @@ func TestStoredKey(t *testing.T) {
 		"sent:" + strings.Repeat("0", 64), "caller:" + strings.Repeat("0", 64), "trade:binance:BTCUSDT:BUY:1:live:29000000",
 		idem.StoredKey("12345", ""), idem.StoredKey("12345", "alice"), idem.StoredKey("order-0001", "alice"),
 	}
+
 	seen := map[string]string{}
 	for _, key := range sent {
 		if err := idem.CheckSentKey(key); err != nil {
-			t.Errorf("%s: %v", key, err)
+			t.Errorf("CheckSentKey(%s) = %v, want it accepted", key, err)
 		}
 		for _, caller := range []string{"", "alice", "bob", "alic"} {
 			stored := idem.StoredKey(key, caller)
@@ -32,11 +33,13 @@ func TestStoredKey(t *testing.T) {
 			seen[stored] = key + " of " + caller
 		}
 	}
+
 	for _, key := range sent[:2] {
 		if got := idem.StoredKey(key, ""); got != key {
-			t.Errorf("%s is stored as %s", key, got)
+			t.Errorf("the valid key %s is stored as %s, want it unchanged", key, got)
 		}
 	}
+
 	// These results must never change, or existing records would not be found.
 	for _, c := range [][3]string{
 		{"12345", "", "sent:0be3dc9700f9f1c1f2a6d415d086cc9e8cd711aedd57bc66e03c0df3e6e82258"},
@@ -72,6 +75,6 @@ func TestSentHeaderKey(t *testing.T) {
 		}
 	}
 	if _, _, err := idem.SentHeaderKey([]string{"a", "a"}); err == nil {
-		t.Error("two lines are taken")
+		t.Error("SentHeaderKey accepts two header lines")
 	}
 }

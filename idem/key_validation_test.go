@@ -51,7 +51,7 @@ func TestB55_NoKeyIsMissingNotShared(t *testing.T) {
 	for _, s := range []string{`""`, `"   "`, ` "" `} {
 		_, present, err := HeaderKey([]string{s})
 		if !present {
-			t.Errorf("header %q not present", s)
+			t.Errorf("HeaderKey reports the line %q as absent", s)
 		}
 		wantCode(t, "header "+s, err, CodeKeyMissing, "Idempotency-Key header")
 	}
@@ -60,7 +60,7 @@ func TestB55_NoKeyIsMissingNotShared(t *testing.T) {
 		t.Errorf("key null: %v, %v; want an absent key", r.Key, err)
 	}
 	if err := Unmarshal([]byte(`{"key":""}`), &r); err != nil || r.Key == nil {
-		t.Errorf("an empty key must stay told from an absent one, or another source would be taken silently: %v, %v", r.Key, err)
+		t.Errorf("empty key: %v, %v; want it present, or the key would silently come from another source", r.Key, err)
 	}
 }
 
@@ -105,6 +105,7 @@ func TestHeaderKey(t *testing.T) {
 		{"longest, quoted", []string{`"` + strings.Repeat("k", 256) + `"`}, strings.Repeat("k", 256), "", ""},
 		{"too long", []string{strings.Repeat("k", 257)}, "", CodeKeyInvalid, "257 characters"},
 	}
+
 	for _, tt := range tests {
 		got, present, err := HeaderKey(tt.values)
 		if !present || got != tt.key {
@@ -115,9 +116,10 @@ func TestHeaderKey(t *testing.T) {
 			t.Errorf("%s: detail %q does not name the header", tt.name, err.Detail)
 		}
 	}
+
 	for _, none := range [][]string{nil, {}} {
 		if got, present, err := HeaderKey(none); got != "" || present || err != nil {
-			t.Errorf("no line: %q, %v, %v", got, present, err)
+			t.Errorf("HeaderKey without a line = %q, %v, %v; want an absent key and no error", got, present, err)
 		}
 	}
 }
@@ -131,6 +133,7 @@ func TestBirthOfUUIDv7(t *testing.T) {
 			t.Errorf("%s: %d, %v; want 1645557742000", key, ms, ok)
 		}
 	}
+
 	for key, want := range map[string]int64{
 		"00000000-0000-7000-8000-000000000000": 0,
 		"ffffffff-ffff-7fff-bfff-ffffffffffff": 1<<48 - 1,
@@ -139,6 +142,7 @@ func TestBirthOfUUIDv7(t *testing.T) {
 			t.Errorf("%s: %d, %v; want %d", key, ms, ok, want)
 		}
 	}
+
 	for _, key := range []string{
 		"", "order-2026:0001",
 		"017f22e2-79b0-4cc3-98c4-dc0c0c07398f",   // version 4
@@ -155,7 +159,7 @@ func TestBirthOfUUIDv7(t *testing.T) {
 		"{017f22e2-79b0-7cc3-98c4-dc0c0c07398f}", // in braces
 	} {
 		if ms, ok := BirthOfUUIDv7(key); ok || ms != 0 {
-			t.Errorf("%s: born at %d", key, ms)
+			t.Errorf("BirthOfUUIDv7(%s) = %d, want it refused as no UUIDv7", key, ms)
 		}
 	}
 }
@@ -164,18 +168,21 @@ func TestToken(t *testing.T) {
 	t.Parallel()
 	for _, token := range []uint64{1, 9, 10, 1764533000000001, 1<<53 + 1, 1<<64 - 1} {
 		if got, err := ParseToken(FormatToken(token)); err != nil || got != token {
-			t.Errorf("%d: %d, %v", token, got, err)
+			t.Errorf("fencing token %d after a round trip = %d, %v; want it unchanged", token, got, err)
 		}
 	}
 	for _, s := range []string{"", " ", "\t"} {
 		_, err := ParseToken(s)
 		wantCode(t, s, err, CodeTokenMissing, "token")
 	}
-	for _, s := range []string{"0", "00", "01", "+1", "-1", " 1", "1 ", "1.0", "1e3", "0x1", "1_000", "null", "18446744073709551616", "99999999999999999999", "１"} {
+	for _, s := range []string{
+		"0", "00", "01", "+1", "-1", " 1", "1 ", "1.0", "1e3", "0x1", "1_000", "null",
+		"18446744073709551616", "99999999999999999999", "１",
+	} {
 		got, err := ParseToken(s)
 		wantCode(t, s, err, CodeInvalidRequest, "token")
 		if got != 0 {
-			t.Errorf("%q: %d beside an error", s, got)
+			t.Errorf("ParseToken(%q) = %d beside an error, want 0", s, got)
 		}
 	}
 }

@@ -43,6 +43,7 @@ func oracleValue(t testing.TB, b *strings.Builder, v any) {
 		oracleString(b, v)
 	case stdjson.Number:
 		b.WriteString(oracleNumber(t, string(v)))
+
 	case []any:
 		b.WriteByte('[')
 		for i, e := range v {
@@ -52,6 +53,7 @@ func oracleValue(t testing.TB, b *strings.Builder, v any) {
 			oracleValue(t, b, e)
 		}
 		b.WriteByte(']')
+
 	case map[string]any:
 		names := make([]string, 0, len(v))
 		for name := range v {
@@ -106,13 +108,14 @@ func oracleNumber(t testing.TB, s string) string {
 	if !strings.ContainsAny(s, ".eE") {
 		n, ok := new(big.Int).SetString(s, 10)
 		if !ok {
-			t.Fatalf("no integer: %q", s)
+			t.Fatalf("the oracle cannot parse %q as an integer", s)
 		}
 		return n.String()
 	}
+
 	f, err := strconv.ParseFloat(s, 64)
 	if err != nil {
-		t.Fatalf("no float64: %q", s)
+		t.Fatalf("the oracle cannot parse %q as a float64", s)
 	}
 	if f == 0 {
 		return "0"
@@ -121,6 +124,7 @@ func oracleNumber(t testing.TB, s string) string {
 	if f < 0 {
 		sign, f = "-", -f
 	}
+
 	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'e', -1, 64), "e")
 	digits := strings.Replace(mantissa, ".", "", 1)
 	e, _ := strconv.Atoi(exponent)
@@ -133,6 +137,7 @@ func oracleNumber(t testing.TB, s string) string {
 	case -6 < n && n <= 0:
 		return sign + "0." + strings.Repeat("0", -n) + digits
 	}
+
 	out := sign + digits[:1]
 	if k > 1 {
 		out += "." + digits[1:]
@@ -149,7 +154,7 @@ func sameValue(t testing.TB, a, b string) bool {
 	x, ok := new(big.Rat).SetString(a)
 	y, ok2 := new(big.Rat).SetString(b)
 	if !ok || !ok2 {
-		t.Fatalf("no numbers: %q, %q", a, b)
+		t.Fatalf("the oracle cannot parse %q or %q as a number", a, b)
 	}
 	return x.Cmp(y) == 0
 }

@@ -62,7 +62,11 @@ func TestRedact(t *testing.T) {
 			[]string{"/seed", "/secret", "/cookie", "/api_key", "/mnemonic", "/passwd"},
 		},
 		{"a name written with escapes", `{"p\u0061ssword":"x"}`, `{"p\u0061ssword":"[REDACTED]"}`, []string{"/password"}},
-		{"in document order, any depth", `[{"b":{"token":"` + jwt + `","a":0}},"x",{"Secret":1}]`, `[{"b":{"token":"[REDACTED]","a":0}},"x",{"Secret":"[REDACTED]"}]`, []string{"/0/b/token", "/2/Secret"}},
+		{
+			"in document order, any depth", `[{"b":{"token":"` + jwt + `","a":0}},"x",{"Secret":1}]`,
+			`[{"b":{"token":"[REDACTED]","a":0}},"x",{"Secret":"[REDACTED]"}]`,
+			[]string{"/0/b/token", "/2/Secret"},
+		},
 		{"nothing inside a redacted value", `{"secret":{"password":"` + awsKey + `"},"z":1}`, `{"secret":"[REDACTED]","z":1}`, []string{"/secret"}},
 		{"a pointer is escaped", `{"a/b~c":{"Api-Key":1}}`, `{"a/b~c":{"Api-Key":"[REDACTED]"}}`, []string{"/a~1b~0c/Api-Key"}},
 		{"the whole response", ` "` + stripeKey + `" `, ` "[REDACTED]" `, []string{""}},
@@ -95,7 +99,7 @@ func TestRedactNames(t *testing.T) {
 		"privateKey", "Authorization", "Cookie", "mnemonic", "Seed",
 	} {
 		if _, pointers, err := Redact(jsontext.Value(`{"` + name + `":1}`)); err != nil || len(pointers) != 1 {
-			t.Errorf("%s is kept: %v", name, err)
+			t.Errorf("the secret field %s is not redacted: error = %v", name, err)
 		}
 	}
 	for _, name := range []string{
@@ -104,7 +108,7 @@ func TestRedactNames(t *testing.T) {
 		strings.Repeat("password", 20),
 	} {
 		if out, pointers, err := Redact(jsontext.Value(`{"` + name + `":1}`)); err != nil || pointers != nil {
-			t.Errorf("%q is lost: %s, %v", name, out, err)
+			t.Errorf("ordinary field %q: Redact = %s, %v; want it unchanged", name, out, err)
 		}
 	}
 }
@@ -117,18 +121,20 @@ func TestRedactSecretPatterns(t *testing.T) {
 		"-----BEGIN " + "PRIVATE KEY-----", "-----BEGIN " + "EC PRIVATE KEY-----", "-----BEGIN " + "OPENSSH PRIVATE KEY-----",
 		"-----BEGIN " + "ENCRYPTED PRIVATE KEY-----", "-----BEGIN " + "PGP PRIVATE KEY BLOCK-----", "----------BEGIN " + "PRIVATE KEY-----",
 	} {
-		for _, around := range [][2]string{{"", ""}, {" ", " "}, {"Bearer ", ""}, {"key=", "&x=1"}, {"(", ")"}, {"é", "é"}, {"_", ""}, {"S", " "}, {"a.", "."}} {
+		for _, around := range [][2]string{
+			{"", ""}, {" ", " "}, {"Bearer ", ""}, {"key=", "&x=1"}, {"(", ")"}, {"é", "é"}, {"_", ""}, {"S", " "}, {"a.", "."},
+		} {
 			s := around[0] + text + around[1]
 			if around[0] == "S" && !strings.HasPrefix(text, "-") {
 				continue // directly after a letter, so it is not a secret
 			}
 			if !shapeOracle.MatchString(s) {
-				t.Errorf("the oracle keeps %q", s)
+				t.Errorf("the oracle finds no secret in %q", s)
 			}
 			quoted, _ := jsontext.AppendQuote(nil, s)
 			out, pointers, err := Redact(quoted)
 			if err != nil || string(out) != Redacted || len(pointers) != 1 {
-				t.Errorf("%q is kept: %s, %v", s, out, err)
+				t.Errorf("secret %q: Redact = %s, %v; want it redacted, with one pointer", s, out, err)
 			}
 		}
 	}
@@ -152,15 +158,16 @@ func TestRedactLosesNoOrdinaryText(t *testing.T) {
 		"the password is in the vault", "secret", "Bearer", "550e8400-e29b-41d4-a716-446655440000", strings.Repeat("-", 100),
 	} {
 		if shapeOracle.MatchString(text) {
-			t.Errorf("the oracle loses %q", text)
+			t.Errorf("the oracle takes the ordinary text %q for a secret", text)
 		}
 		quoted, _ := jsontext.AppendQuote(nil, text)
 		in := jsontext.Value(`{"text":` + string(quoted) + `}`)
 		out, pointers, err := Redact(in)
 		if err != nil || !bytes.Equal(out, in) || pointers != nil {
-			t.Errorf("%q is lost: %s %q %v", text, out, pointers, err)
+			t.Errorf("ordinary text %q: Redact = %s, %q, %v; want it unchanged", text, out, pointers, err)
 		}
 	}
+
 	// Names are never changed, even if they look like secrets.
 	in := jsontext.Value(`{"` + awsKey + `":1}`)
 	if out, pointers, err := Redact(in); err != nil || !bytes.Equal(out, in) || pointers != nil {
@@ -190,12 +197,13 @@ func TestRedactRefuses(t *testing.T) {
 		out, pointers, err := Redact(jsontext.Value(in))
 		wantCode(t, truncateForError(in), err, CodeInvalidRequest, "response", part)
 		if out != nil || pointers != nil {
-			t.Errorf("%s: a result beside an error", truncateForError(in))
+			t.Errorf("%s: Redact returns a result beside an error, want none", truncateForError(in))
 		}
 	}
+
 	for _, in := range []string{nest(64), `{"secret":` + nest(63) + `}`} {
 		if _, _, err := Redact(jsontext.Value(in)); err != nil {
-			t.Errorf("%s: %v", in, err)
+			t.Errorf("Redact(%s) = %v, want it accepted", in, err)
 		}
 	}
 }
@@ -207,6 +215,7 @@ func checkRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
 	if len(pointers) == 0 && !bytes.Equal(in, out) {
 		t.Fatalf("nothing was redacted and %q became %q", in, out)
 	}
+
 	var before, after any
 	if err := stdjson.Unmarshal(in, &before); err != nil {
 		return // the standard library cannot read it (1e400)
@@ -214,6 +223,7 @@ func checkRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
 	if err := stdjson.Unmarshal(out, &after); err != nil {
 		t.Fatalf("%q became %q: %v", in, out, err)
 	}
+
 	redacted := 0
 	var walk func(before, after any, name string, named bool)
 	walk = func(before, after any, name string, named bool) {
@@ -225,11 +235,12 @@ func checkRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
 			}
 			return
 		}
+
 		switch before := before.(type) {
 		case map[string]any:
 			object, _ := after.(map[string]any)
 			if len(object) != len(before) {
-				t.Fatalf("%q became %q", in, out)
+				t.Fatalf("Redact has changed the size of an object: %q became %q", in, out)
 			}
 			for name, v := range before {
 				walk(v, object[name], name, true)
@@ -237,7 +248,7 @@ func checkRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
 		case []any:
 			list, _ := after.([]any)
 			if len(list) != len(before) {
-				t.Fatalf("%q became %q", in, out)
+				t.Fatalf("Redact has changed the length of an array: %q became %q", in, out)
 			}
 			for i, v := range before {
 				walk(v, list[i], "", false)
@@ -248,9 +259,10 @@ func checkRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
 			}
 		}
 	}
+
 	walk(before, after, "", false)
 	if cut := slices.Contains(pointers, ""); redacted < len(pointers) || redacted > len(pointers) && !cut {
-		t.Fatalf("%q: %d values to redact, %d pointers %q", in, redacted, len(pointers), pointers)
+		t.Fatalf("%q has %d values to redact, and got %d pointers %q; want one for each, or a list marked as cut", in, redacted, len(pointers), pointers)
 	}
 }
 
@@ -271,7 +283,7 @@ func TestRedactBoundsItsPointers(t *testing.T) {
 		}
 		rest := []string{""}[:min(1, c.secrets-c.listed)]
 		if len(pointers) < c.listed || slices.Contains(pointers[:c.listed], "") || !slices.Equal(pointers[c.listed:], rest) {
-			t.Errorf("%+v: %d pointers: %.20q", c, len(pointers), pointers[:min(len(pointers), 200)])
+			t.Errorf("%+v: %d pointers: %.20q; want %d, followed by %q", c, len(pointers), pointers[:min(len(pointers), 200)], c.listed, rest)
 		}
 	}
 }

@@ -16,7 +16,7 @@ func TestIsTraceparent(t *testing.T) {
 		"00-" + strings.Repeat("0", 32) + good[35:], good[:36] + strings.Repeat("0", 16) + good[52:],
 	} {
 		if IsTraceparent(bad) {
-			t.Errorf("%q is taken", bad)
+			t.Errorf("IsTraceparent accepts the malformed %q", bad)
 		}
 	}
 }
