@@ -69,7 +69,7 @@ func (b *bank) want(t testing.TB, user, key string, times int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if n := b.paid[user+" "+key]; n != times {
-		t.Errorf("%s paid %d times with %s, want %d", user, n, key, times)
+		t.Errorf("the service ran %s's payment with the key %q %d times, want %d", user, key, n, times)
 	}
 }
 

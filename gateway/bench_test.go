@@ -23,6 +23,7 @@ func BenchmarkProxy(b *testing.B) {
 	f := newFront(b, upstream.URL, gateway.Rule{})
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
+
 	post := func(b *testing.B, url, key, replayed string) {
 		req, _ := http.NewRequest("POST", url, strings.NewReader(`{"amount":10}`))
 		req.GetBody = nil
@@ -35,15 +36,18 @@ func BenchmarkProxy(b *testing.B) {
 		_, _ = io.Copy(io.Discard, res.Body)
 		res.Body.Close()
 		if res.StatusCode != 200 || res.Header.Get("Idempotent-Replayed") != replayed {
-			b.Fatalf("%d %v", res.StatusCode, res.Header)
+			b.Fatalf("POST: status %d with headers %v, want 200 and Idempotent-Replayed: %q",
+				res.StatusCode, res.Header, replayed)
 		}
 	}
+
 	n := 0
 	b.Run("upstream alone", func(b *testing.B) {
 		for b.Loop() {
 			post(b, upstream.URL, "order-0000", "")
 		}
 	})
+
 	b.Run("first request", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
@@ -55,6 +59,7 @@ func BenchmarkProxy(b *testing.B) {
 			}
 		}
 	})
+
 	b.Run("replay", func(b *testing.B) {
 		b.ReportAllocs()
 		post(b, f.server.URL, "order-replay", "false")

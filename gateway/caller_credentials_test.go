@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-// Nobody gets another caller's answer because a service's session cookie has an unusual
+// Nobody gets another caller's response because a service's session cookie has an unusual
 // name, or a value that net/http does not accept in a cookie.
 func TestCredentials_OfAnyName(t *testing.T) {
 	t.Parallel()
@@ -20,6 +20,7 @@ func TestCredentials_OfAnyName(t *testing.T) {
 	named := new(bank).front(t, upstream, usual, gateway.Rule{
 		Credentials: []gateway.Credential{{Kind: "header", Name: "X-Shopper"}, {Kind: "cookie", Name: "shop"}},
 	})
+
 	for i, c := range []struct {
 		f     *front
 		shown string
@@ -45,6 +46,7 @@ func TestCredentials_OfAnyName(t *testing.T) {
 		c.f.same(first, c.f.pay(key, alice))
 		c.f.refused(c.f.pay(key, fmt.Sprintf(c.shown, "bob")), 422, "idempotency_other_credentials")
 	}
+
 	// Values that change with each request, and headers that browsers add, are not
 	// credentials.
 	for i, name := range []string{"X-Csrf-Token", "User-Agent", "Sec-Fetch-User", "Stripe-Signature", "X-Request-Id", "Traceparent"} {
@@ -68,7 +70,7 @@ func TestReplaysSuitEveryCaller(t *testing.T) {
 	first := f.is(f.pay("order-0001", "Accept-Encoding: gzip, br"), 200, "")
 	f.same(first, f.pay("order-0001", "Accept-Encoding: identity"))
 	if e := first.header.Get("Content-Encoding"); e != "" {
-		t.Errorf("the answer is kept in %s, which the next caller may not read", e)
+		t.Errorf("the response is stored with Content-Encoding %s, which the next caller may not accept", e)
 	}
 	f.refused(f.pay("order-0001", "X-HTTP-Method-Override: DELETE"), 422, "idempotency_key_conflict")
 }

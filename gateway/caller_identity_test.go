@@ -45,7 +45,7 @@ func (f *front) pay(key, credential string) got {
 	return f.post("/pay", key, `{"amount":7}`, name, value)
 }
 
-// refused checks that an answer is a refusal that shows nothing of an outcome.
+// refused checks that a response is a refusal that shows nothing of an outcome.
 func (f *front) refused(g got, status int, code string) {
 	f.t.Helper()
 	if f.is(g, status, code); strings.Contains(string(g.body), "receipt") {
@@ -53,13 +53,14 @@ func (f *front) refused(g got, status int, code string) {
 	}
 }
 
-// Rule 5: without a caller rule, credentials decide who may see an outcome, on every
+// Without a caller rule, credentials decide who may see an outcome, on every
 // gateway. They decide nothing else: a changed token does not execute a request again.
 func TestCredentials_DecideWhoIsShown(t *testing.T) {
 	t.Parallel()
 	b, at := newBank(t)
 	one := b.front(t, at, nil, gateway.Rule{})
 	two := b.front(t, at, one, gateway.Rule{})
+
 	for i, c := range []struct{ owner, stranger string }{
 		{"Authorization: Bearer alice-1", "Authorization: Bearer bob-1"},
 		{"Authorization: Bearer alice-1", "Authorization: Bearer alice-2"}, // a refreshed token
@@ -75,18 +76,19 @@ func TestCredentials_DecideWhoIsShown(t *testing.T) {
 			g := f.pay(key, c.stranger)
 			f.refused(g, 422, "idempotency_other_credentials")
 			if !strings.Contains(string(g.body), `"retryable":false,"safeNewKey":false`) {
-				t.Errorf("%s", g.body)
+				t.Errorf("refusal of other credentials = %s, want retryable and safeNewKey both false", g.body)
 			}
 		}
 		b.want(t, "alice", key, 1)
 		b.want(t, "bob", key, 0)
 	}
+
 	// Other cookies come and go.
 	first := one.is(one.pay("order-0100", "Cookie: session=alice-1; _ga=1"), 200, "")
 	two.same(first, two.pay("order-0100", "Cookie: _ga=2; session=alice-1"))
 }
 
-// Rule 7: an answer that refuses the caller releases the key, and any request may use
+// A response that refuses the caller releases the key, and any request may use
 // it next.
 func TestCredentials_RefusedOnesBlockNobody(t *testing.T) {
 	t.Parallel()
@@ -102,7 +104,7 @@ func TestCredentials_RefusedOnesBlockNobody(t *testing.T) {
 	b.want(t, "alice", "order-0002", 1)
 }
 
-// Rule 1, header: it is accepted only from trusted proxies, and each customer has keys
+// The caller header is accepted only from trusted proxies, and each customer has keys
 // of its own.
 func TestCaller_Header(t *testing.T) {
 	t.Parallel()
@@ -115,10 +117,13 @@ func TestCaller_Header(t *testing.T) {
 	f.same(bob, f.pay("order-0001", "X-User-Id: bob"))
 	f.want(t, idem.StoredKey("order-0001", "alice"), "committed")
 	for name, headers := range map[string][]string{
-		"missing": {"X-User-Id", ""}, "a variable without a value": {"X-User-Id", "(null)"}, "taken out": {"X-User-Id", "alice", "Connection", "X-User-Id"}, "another spelling": {"X-User-Id", "alice", "X_User_Id", "bob"},
+		"missing":                    {"X-User-Id", ""},
+		"a variable without a value": {"X-User-Id", "(null)"},
+		"named in Connection":        {"X-User-Id", "alice", "Connection", "X-User-Id"},
+		"another spelling":           {"X-User-Id", "alice", "X_User_Id", "bob"},
 	} {
 		if g := f.post("/pay", "order-0002", "{}", headers...); g.status != 401 && g.status != 400 {
-			t.Errorf("%s: %d %s", name, g.status, g.body)
+			t.Errorf("unusable caller header (%s): response = %d %s, want 400 or 401", name, g.status, g.body)
 		}
 	}
 	rule.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
@@ -129,7 +134,7 @@ func TestCaller_Header(t *testing.T) {
 	b.want(t, "alice", "order-0002", 0)
 }
 
-// Rules 1 and 2, whoami: a refreshed token belongs to the same customer. The service is
+// With whoami, a refreshed token belongs to the same customer. The service is
 // asked once for each token, and every time for a cookie.
 func TestCaller_Whoami(t *testing.T) {
 	t.Parallel()
@@ -139,12 +144,12 @@ func TestCaller_Whoami(t *testing.T) {
 	f.same(first, f.pay("order-0001", "Authorization: Bearer alice-2"))
 	f.same(first, f.pay("order-0001", "Authorization: Bearer alice-2"))
 	if b.asked != 2 {
-		t.Errorf("the service was asked %d times about 2 tokens", b.asked)
+		t.Errorf("%d whoami requests for 2 bearer tokens, want one for each token", b.asked)
 	}
 	f.same(first, f.pay("order-0001", "Cookie: session=alice-3"))
 	f.same(first, f.pay("order-0001", "Cookie: session=alice-3"))
 	if b.asked != 4 {
-		t.Errorf("the service was asked %d times, each time for a cookie", b.asked-2)
+		t.Errorf("%d whoami requests for 2 requests with a cookie, want 2: cookies must not be cached", b.asked-2)
 	}
 	f.is(f.pay("order-0001", "Authorization: Bearer bob-1"), 200, "")
 	f.refused(f.pay("order-0001", "Authorization: Bearer alice-expired"), 401, "caller_unknown")
@@ -153,17 +158,17 @@ func TestCaller_Whoami(t *testing.T) {
 	b.want(t, "bob", "order-0001", 1)
 }
 
-// Rule 1: if the caller cannot be identified, nothing is claimed.
+// If the caller cannot be identified, nothing is claimed.
 func TestCaller_WhoamiFails(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
 	for name, answer := range map[string]http.HandlerFunc{
-		"a fault":             func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) },
+		"status 500":          func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) },
 		"an error with an id": func(w http.ResponseWriter, _ *http.Request) { http.Error(w, `{"id":"error-7"}`, 500) },
 		"no JSON":             func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<p>alice") },
-		"nobody":              func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":null}`) },
+		"a null id":           func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":null}`) },
 		"an object":           func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":{}}`) },
 		"no member":           func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{}`) },
 		"empty":               func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"id":""}`) },
@@ -171,9 +176,9 @@ func TestCaller_WhoamiFails(t *testing.T) {
 		"a zero UUID": func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprint(w, `{"id":"00000000-0000-0000-0000-000000000000"}`)
 		},
-		"to sign in":  func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/login", http.StatusFound) },
-		"cut":         func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
-		"never ready": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
+		"a redirect":  func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/login", http.StatusFound) },
+		"aborted":     func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+		"no response": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -185,14 +190,16 @@ func TestCaller_WhoamiFails(t *testing.T) {
 				}
 				x.did("order-0001")
 			})
+
 			f := new(bank).front(t, upstream, nil, gateway.Rule{Caller: callerOf(t, "whoami:/me#/id")})
 			f.guard.ExpectTimeout(gateway.OfWhoami)
 			if g := f.pay("order-0001", "Authorization: Bearer alice-1"); g.status != 401 && g.status != 503 {
-				t.Errorf("answered %d %s", g.status, g.body)
+				t.Errorf("payment after a failed whoami: response = %d %s, want 401 or 503", g.status, g.body)
 			}
 			// The only decision was the one about the namespace's caller rule.
 			if n := x.count("order-0001"); n != 0 || f.index() != 1 {
-				t.Errorf("ran %d times, and %d entries are in the log", n, f.index())
+				t.Errorf("after a failed whoami: %d runs and %d log entries, want no run and 1 entry (no claim)",
+					n, f.index())
 			}
 		})
 	}
@@ -217,7 +224,7 @@ func TestCaller_Function(t *testing.T) {
 	b.want(t, "alice", "order-0001", 1)
 }
 
-// Rule 3: a namespace has one caller rule. The first gateway stores it there, gateways
+// A namespace has one caller rule. The first gateway stores it there, gateways
 // without a rule use it, and one with a different rule is refused.
 func TestCaller_OneRuleANamespace(t *testing.T) {
 	t.Parallel()
@@ -234,13 +241,14 @@ func TestCaller_OneRuleANamespace(t *testing.T) {
 	three := b.front(t, at, one, gateway.Rule{Caller: callerOf(t, "none")})
 	var policy *gateway.PolicyError
 	if err := three.guard.Check(t.Context()); !errors.As(err, &policy) || !strings.Contains(err.Error(), "whoami:/me#/user/id") {
-		t.Errorf("a gateway with another rule starts: %v", err)
+		t.Errorf("Check with another caller rule than the namespace's = %v, want a PolicyError that names the latter",
+			err)
 	}
 	three.refused(three.pay("order-0001", "Authorization: Bearer alice-1"), 503, "idempotency_unavailable")
 	b.want(t, "alice", "order-0001", 1)
 }
 
-// Rule 3: after the rule has changed, the same key of the same customer is found under
+// After the rule has changed, the same key of the same customer is found under
 // its former name, and its outcome is shown to the same callers as before.
 func TestCaller_ChangedRuleRunsNothingTwice(t *testing.T) {
 	t.Parallel()
@@ -253,6 +261,7 @@ func TestCaller_ChangedRuleRunsNothingTwice(t *testing.T) {
 		user, _, _ := strings.Cut(strings.TrimPrefix(value, "Bearer "), "-")
 		return f.post("/pay", key, "{}", name, value, "X-User-Id", user)
 	}
+
 	receipts := map[string]got{}
 	for i, rule := range []string{"", "header:X-User-Id", "whoami:/me#/user/id", "none", ""} {
 		if i > 0 {
@@ -261,7 +270,7 @@ func TestCaller_ChangedRuleRunsNothingTwice(t *testing.T) {
 		for key, first := range receipts {
 			f.same(first, pay(key, alice))
 			if g := pay(key, bob); strings.Contains(string(g.body), "alice") {
-				t.Errorf("%s, made before %q: bob is shown %s", key, rule, g.body)
+				t.Errorf("%s was recorded before the caller rule %q: bob gets alice's response %s", key, rule, g.body)
 			}
 		}
 		if rule == "none" { // otherwise everybody could see every outcome from here on
@@ -270,12 +279,13 @@ func TestCaller_ChangedRuleRunsNothingTwice(t *testing.T) {
 		key := fmt.Sprintf("order-%04d", i)
 		receipts[key] = f.is(pay(key, alice), 200, "")
 	}
+
 	for key := range receipts {
 		b.want(t, "alice", key, 1)
 	}
 }
 
-// Rule 4: the creation time of a key is known although its stored name does not show
+// The creation time of a key is known although its stored name does not show
 // it.
 func TestCaller_KeyBorn(t *testing.T) {
 	t.Parallel()
@@ -288,7 +298,7 @@ func TestCaller_KeyBorn(t *testing.T) {
 	f.is(f.pay(born+"-4000-8000-000000000001", "Authorization: Bearer alice-1"), 200, "")
 }
 
-// Rule 6: a request for another account is a different request. So is one for another
+// A request for another account is a different request. So is one for another
 // host, if the service sees the host.
 func TestAccounts(t *testing.T) {
 	t.Parallel()
@@ -348,7 +358,7 @@ func TestCaller_Trades(t *testing.T) {
 	}
 }
 
-// A guard that cannot follow its namespace is told only what would help.
+// If a guard cannot apply its namespace's caller rule, the error names only a remedy that would help.
 func TestCaller_RefusalNamesWhatIsNeeded(t *testing.T) {
 	t.Parallel()
 	const middleware = "a middleware that has the caller function"
@@ -363,7 +373,7 @@ func TestCaller_RefusalNamesWhatIsNeeded(t *testing.T) {
 		{"function, and another rule", "", "function", asProxy, none, middleware},
 		{"a former function", "function", "none", asProxy, none, middleware},
 		{"a header", "", "header:X-User-Id", asProxy, gateway.Caller{}, "--trusted-proxies"},
-		{"a path to ask", "", "whoami:/me#/id", asMiddleware, gateway.Caller{}, "a gateway"},
+		{"whoami in a middleware", "", "whoami:/me#/id", asMiddleware, gateway.Caller{}, "a gateway"},
 		{"a rule that a flag can set", "", "whoami:/me#/id", asProxy, none, "--caller whoami:/me#/id"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -374,10 +384,11 @@ func TestCaller_RefusalNamesWhatIsNeeded(t *testing.T) {
 				f.is(f.pay("order-0001", "Who: ann"), 200, "")
 			}
 			n.policy(t, "default", fmt.Sprintf(`{"caller":%q}`, c.now))
+
 			f, _ := c.guard(t)(n, shop.ring, gateway.Rule{Caller: c.own})
 			err := f.guard.Check(t.Context())
 			if policy, ok := errors.AsType[*gateway.PolicyError](err); !ok || !strings.HasPrefix(policy.Command, c.want) {
-				t.Errorf("got %v, want the remedy %q", err, c.want)
+				t.Errorf("Check = %v, want a PolicyError with the remedy %q", err, c.want)
 			}
 		})
 	}

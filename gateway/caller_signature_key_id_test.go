@@ -56,7 +56,8 @@ func TestSigner_RecordsWithoutTheSigner(t *testing.T) {
 		f.is(f.post("/pay", "order-0002", "", signedAs("north", "Status", "201")...), 201, "")
 		f.is(f.post("/pay", "order-0003", "", signedAs("south", "Status", "201")...), 409, "idempotency_uncertain")
 		if a, _, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(seen) > 0 {
-			t.Errorf("the effect ids are %q and %q, and %d more", a, b, len(seen))
+			t.Errorf("attempt and redrive have the effect ids %q and %q, with %d further runs; want equal ids and none",
+				a, b, len(seen))
 		}
 	})
 }

@@ -23,10 +23,12 @@ func nonceSite(shop *till) http.HandlerFunc {
 			shop.ring(w, r)
 			return
 		}
+
 		w.Header().Set("Content-Type", "application/json; charset=UTF-8")
 		w.Header().Set("Set-Cookie", "login=gone")
 		w.Header().Set("X-Internal", "7")
 		w.Header()["Www-Authenticate"] = []string{`Bearer realm="shop"`, "Basic"}
+
 		switch r.Header.Get("X-Wp-Nonce") {
 		case "fresh":
 			fmt.Fprint(w, `{"id":1}`)
@@ -49,7 +51,8 @@ func TestWhoami_WarnsOfHeadersThatWereNotSent(t *testing.T) {
 	var shop till
 	f, log := asProxy(t)(newCluster(t), nonceSite(&shop), gateway.Rule{Caller: callerOf(t, "whoami:/me#/id")})
 	for i := range 3 {
-		f.is(f.post("/posts", "post-0001", "{}", "Cookie", "login=opensesame", "X-WP-Nonce", "fresh", "X-Other"+strings.Repeat("s", i), "1"), 401, "caller_unknown")
+		f.is(f.post("/posts", "post-0001", "{}",
+			"Cookie", "login=opensesame", "X-WP-Nonce", "fresh", "X-Other"+strings.Repeat("s", i), "1"), 401, "caller_unknown")
 	}
 	log.has(t, 1, "WARN")
 	log.has(t, 1, `notSent="X-Other X-Wp-Nonce"`)
@@ -91,23 +94,29 @@ func TestWhoami_RefusalReachesTheCaller(t *testing.T) {
 		g := f.post("/posts", "post-0001", "{}", "Cookie", "login=1", "X-WP-Nonce", nonce, "Origin", "https://shop.example")
 		if g.header["Set-Cookie"] != nil || g.header["X-Internal"] != nil || g.header["Location"] != nil ||
 			fmt.Sprint(g.header["Access-Control-Allow-Origin"]) != "[https://shop.example]" {
-			t.Errorf("%s: %v", nonce, g.header)
+			t.Errorf("nonce %s: headers = %v, want the CORS origin once, and no Set-Cookie, X-Internal or Location",
+				nonce, g.header)
 		}
 		return g
 	}
+
 	g := f.is(post("stale"), 403, "")
 	if string(g.body) != staleNonce || g.header.Get("Content-Type") != "application/json; charset=UTF-8" {
-		t.Errorf("%v %s", g.header, g.body)
+		t.Errorf("whoami's 403 reached the caller as %v %s, want its Content-Type and the body %s",
+			g.header, g.body, staleNonce)
 	}
 	if ev := nodetest.Receive(t, f.events); ev.Outcome != "refused" || ev.Code != "caller_unknown" || ev.Status != 403 {
-		t.Errorf("%+v", ev)
+		t.Errorf("event after whoami's 403 = %+v, want refused, caller_unknown and 403", ev)
 	}
+
 	for _, nonce := range []string{"unknown", "redirect", "endless"} {
 		if g := f.is(post(nonce), 401, "caller_unknown"); fmt.Sprint(g.header["Www-Authenticate"]) != `[Bearer realm="shop" Basic]` {
-			t.Errorf("%s: %v", nonce, g.header)
+			t.Errorf("nonce %s: the refusal has the headers %v, want both of whoami's Www-Authenticate lines",
+				nonce, g.header)
 		}
 	}
 	shop.ran(t, 0)
+
 	first := f.is(post("fresh"), 200, "")
 	f.is(post("stale"), 403, "")
 	f.same(first, post("fresh"))

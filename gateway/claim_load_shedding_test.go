@@ -100,26 +100,31 @@ func TestWaitingClaims_AreBounded(t *testing.T) {
 				var shop till
 				g := newCrowd(t, gateway.Rule{KeyOptional: true}, c.gateway, shop.ring, c.slow)
 				g.guard.LimitWaiting(c.count, c.bytes)
+
 				var responses []*httptest.ResponseRecorder
 				for i := range 6 {
 					responses = append(responses, g.post(fmt.Sprintf("order-%04d", i), "ten bytes."))
 				}
 				for _, w := range responses[c.admitted:] {
 					if w.Code != 503 || w.Header().Get("Retry-After") != "1" || !strings.Contains(w.Body.String(), `"overloaded"`) {
-						t.Errorf("a claim too many gets %d %s", w.Code, w.Body)
+						t.Errorf("claim over the limit of waiting claims: %d %s, want 503 overloaded with Retry-After: 1",
+							w.Code, w.Body)
 					}
 				}
 				shop.ran(t, 0)
+
 				close(g.resume)
 				g.callers.Wait()
 				shop.ran(t, int64(c.admitted))
 				if shed := int(g.shed.Load()); shed != 6-c.admitted || g.guard.Waiting() != 0 {
-					t.Errorf("%d are counted as refused, and %d as waiting", shed, g.guard.Waiting())
+					t.Errorf("in the end %d claims count as shed and %d as waiting, want %d and 0",
+						shed, g.guard.Waiting(), 6-c.admitted)
 				}
 				g.log.has(t, min(1, 6-c.admitted), "level=")
+
 				for i := range 6 {
 					if w := g.post(fmt.Sprintf("order-%04d", i), "ten bytes."); w.Code != 200 {
-						t.Errorf("the retry gets %d", w.Code)
+						t.Errorf("retry after the overload: status = %d, want 200", w.Code)
 					}
 				}
 				shop.ran(t, 6)
@@ -139,25 +144,30 @@ func TestWaitingClaims_HoldBackNoOutcomeAndNoDuplicate(t *testing.T) {
 			return reserves(r) && congested.CompareAndSwap(true, false)
 		})
 		g.guard.LimitWaiting(1, 1000)
+
 		var copies []*httptest.ResponseRecorder
 		for range 4 {
 			copies = append(copies, g.post("order-0001", "{}"))
 		}
+
 		congested.Store(true)
 		g.post("order-0002", "{}")
 		if w := g.post("order-0003", "{}"); w.Code != 503 || g.shed.Load() != 1 {
-			t.Errorf("a claim too many gets %d, and %d are refused", w.Code, g.shed.Load())
+			t.Errorf("claim over the limit of waiting claims: status %d with %d claims shed, want 503 and 1",
+				w.Code, g.shed.Load())
 		}
+
 		close(finish)
 		synctest.Wait()
 		if outcome := copies[0].Header().Get("Onced-Outcome"); outcome != "committed" {
-			t.Errorf("while claims are refused, the outcome is %q", outcome)
+			t.Errorf("outcome of a running request while new claims are shed = %q, want committed", outcome)
 		}
+
 		close(g.resume)
 		g.callers.Wait()
 		for _, w := range copies {
 			if w.Body.String() != "receipt 1" {
-				t.Errorf("a copy gets %d %s", w.Code, w.Body)
+				t.Errorf("waiting duplicate: response = %d %s, want the first response, receipt 1", w.Code, w.Body)
 			}
 		}
 		shop.ran(t, 2)
@@ -178,7 +188,8 @@ func TestCallerRule_IsOfferedByOneRequestAtATime(t *testing.T) {
 			g.callers.Wait()
 			shop.ran(t, 20)
 			if g.held.Load() != 1 {
-				t.Errorf("%s: the rule was sent %d times", name, g.held.Load())
+				t.Errorf("%s: 20 concurrent requests sent the caller rule to the cluster %d times, want once",
+					name, g.held.Load())
 			}
 		})
 	}
@@ -212,7 +223,8 @@ func TestWaitingClaims_OfOneNamespaceKeepNoOtherOut(t *testing.T) {
 		}
 		first, second := flood("first"), flood("second")
 		if first != min(120, 1200/size) || second != first/2 {
-			t.Errorf("%s: %d claims of the first flood wait, and %d of the second", name, first, second)
+			t.Errorf("%s: %d claims of the first flooded namespace wait and %d of the second, want %d and half as many",
+				name, first, second, min(120, 1200/size))
 		}
 		f.is(f.post("/pay", "order-0001", "{}"), 200, "")
 		shop.ran(t, 1)
@@ -220,7 +232,7 @@ func TestWaitingClaims_OfOneNamespaceKeepNoOtherOut(t *testing.T) {
 			flood(fmt.Sprint("more-", i))
 		}
 		if waiting := f.guard.Waiting(); waiting > 2*first {
-			t.Errorf("%s: %d claims wait", name, waiting)
+			t.Errorf("%s: %d claims wait in all flooded namespaces together, want at most %d", name, waiting, 2*first)
 		}
 	}
 }

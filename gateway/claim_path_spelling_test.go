@@ -21,16 +21,16 @@ func FuzzPaths(f *testing.F) {
 		q := &http.Request{Method: "POST", URL: &url.URL{Path: s}, RequestURI: s}
 		from := "http://service.example:80" + s
 		if to := set.upstreamURLToGatewayPath(from, q, &set.rules[0]); to != from && (to[0] != '/' || strings.IndexAny(to[1:], "/\\\t") == 0) {
-			t.Errorf("%q becomes %q", from, to)
+			t.Errorf("Location %q is rewritten to %q, want a path that cannot name another host", from, to)
 		}
 		if strings.Count(normalizePathEscapes(s), "/") != strings.Count(s, "/") {
-			t.Errorf("%q is unescaped to %q", s, normalizePathEscapes(s))
+			t.Errorf("normalizePathEscapes(%q) = %q, want the same number of slashes", s, normalizePathEscapes(s))
 		}
 		if set.matchWithStrippedPrefix(q) != nil && !set.mayGuardAmbiguousPath(q) {
-			t.Errorf("%q is guarded, but not by any of its readings", s)
+			t.Errorf("path %q matches a rule, but mayGuardAmbiguousPath is false", s)
 		}
 		if shape := parsePathPattern(s, extendedSyntax); !shape.covers(shape) {
-			t.Errorf("%q does not cover itself", s)
+			t.Errorf("path pattern %q does not cover itself", s)
 		}
 	})
 }

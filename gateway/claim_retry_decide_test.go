@@ -10,7 +10,10 @@ func TestChooseRetryStep(t *testing.T) {
 		facts claimRetryFacts
 		want  claimRetryStep
 	}{
-		{"a replay", f{webhook: true, comparesOnlyID: true, operationIsPath: true, parsedForm: true, hasProbeURL: true, hasUntriedHash: true, hasPasswordKeys: true, hasHashWithoutSigner: true}, returnResult},
+		{"a replay", f{
+			webhook: true, comparesOnlyID: true, operationIsPath: true, parsedForm: true,
+			hasProbeURL: true, hasUntriedHash: true, hasPasswordKeys: true, hasHashWithoutSigner: true,
+		}, returnResult},
 		{"a run whose error looks like every refusal", f{
 			ran: true, callerRuleChanged: true, callNotUnderstood: true, otherCredentials: true, blamesCredentials: true, conflict: true,
 			hasProbeURL: true, hasPasswordKeys: true, hasHashWithoutSigner: true,
@@ -28,10 +31,25 @@ func TestChooseRetryStep(t *testing.T) {
 		{"a signed redrive", f{blamesCredentials: true, hasHashWithoutSigner: true}, tryHashWithoutSigner},
 		{"a redrive gets no other hash", f{blamesCredentials: true, hasUntriedHash: true, hasPasswordKeys: true}, restoreOwnHashAndReturn},
 
-		{"former settings come first", f{conflict: true, onlyOperationDiffers: true, operationIsPath: true, webhook: true, comparesOnlyID: true, parsedForm: true}, tryFormerSettings},
-		{"then the query", f{conflict: true, onlyOperationDiffers: true, operationIsPath: true, webhook: true, comparesOnlyID: true, parsedForm: true, triedFormerSettings: true}, tryRecordedQuery},
-		{"then the spelling", f{conflict: true, onlyOperationDiffers: true, operationIsPath: true, webhook: true, comparesOnlyID: true, parsedForm: true, triedFormerSettings: true, triedRecordedQuery: true}, tryOtherSpelling},
-		{"then the plain request", f{conflict: true, onlyOperationDiffers: true, operationIsPath: true, webhook: true, comparesOnlyID: true, parsedForm: true, triedFormerSettings: true, triedRecordedQuery: true, triedOtherSpelling: true}, tryAsPlainRequest},
+		{"former settings come first", f{
+			conflict: true, onlyOperationDiffers: true, operationIsPath: true,
+			webhook: true, comparesOnlyID: true, parsedForm: true,
+		}, tryFormerSettings},
+		{"then the query", f{
+			conflict: true, onlyOperationDiffers: true, operationIsPath: true,
+			webhook: true, comparesOnlyID: true, parsedForm: true,
+			triedFormerSettings: true,
+		}, tryRecordedQuery},
+		{"then the spelling", f{
+			conflict: true, onlyOperationDiffers: true, operationIsPath: true,
+			webhook: true, comparesOnlyID: true, parsedForm: true,
+			triedFormerSettings: true, triedRecordedQuery: true,
+		}, tryOtherSpelling},
+		{"then the plain request", f{
+			conflict: true, onlyOperationDiffers: true, operationIsPath: true,
+			webhook: true, comparesOnlyID: true, parsedForm: true,
+			triedFormerSettings: true, triedRecordedQuery: true, triedOtherSpelling: true,
+		}, tryAsPlainRequest},
 		{"then no body", f{conflict: true, parsedForm: true, triedFormerSettings: true}, tryWithoutBody},
 		{"then the conflict stands", f{conflict: true, parsedForm: true, triedFormerSettings: true, triedWithoutBody: true}, returnResult},
 
@@ -40,7 +58,7 @@ func TestChooseRetryStep(t *testing.T) {
 		{"an unverified webhook is compared already", f{conflict: true, webhook: true, triedFormerSettings: true, triedRecordedQuery: true}, returnResult},
 	} {
 		if got := chooseClaimRetryStep(c.facts); got != c.want {
-			t.Errorf("%s: step %d, want %d", c.name, got, c.want)
+			t.Errorf("%s: chooseClaimRetryStep = %d, want %d", c.name, got, c.want)
 		}
 	}
 }

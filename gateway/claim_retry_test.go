@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// newPaymentClaim returns the claim of a request with one more header, ready for do.
+// newPaymentClaim returns the claim of a request with one more header, ready for claimAndRunWithRetries.
 func newPaymentClaim(t *testing.T, on *client.Client, header, value string) *claim {
 	t.Helper()
 	g, err := New(Config{Client: on, Rules: []Rule{{Path: "/pay", RedriveFor: time.Hour}}})
@@ -29,7 +29,7 @@ func newPaymentClaim(t *testing.T, on *client.Client, header, value string) *cla
 		refused = c.setKeyAndCaller()
 	}
 	if refused != nil {
-		t.Fatal(refused)
+		t.Fatalf("building the claim of a valid request: %v", refused)
 	}
 	return c
 }
@@ -38,12 +38,14 @@ func newPaymentClaim(t *testing.T, on *client.Client, header, value string) *cla
 func TestRetry_NotAfterARun(t *testing.T) {
 	t.Parallel()
 	on, runs := oncedtest.New(t).Client(), 0
-	_, err := newPaymentClaim(t, on, "Authorization", "Bearer alice").claimAndRunWithRetries(t.Context(), on, func(context.Context, client.Attempt) (jsontext.Value, error) {
-		runs++
-		return nil, client.NotStarted(client.ErrCallerChanged)
-	})
+	_, err := newPaymentClaim(t, on, "Authorization", "Bearer alice").claimAndRunWithRetries(t.Context(), on,
+		func(context.Context, client.Attempt) (jsontext.Value, error) {
+			runs++
+			return nil, client.NotStarted(client.ErrCallerChanged)
+		})
 	if runs != 1 || !errors.Is(err, client.ErrNotStarted) {
-		t.Errorf("%d runs, then %v", runs, err)
+		t.Errorf("handler that returns ErrCallerChanged: %d runs and the error %v, want 1 run and ErrNotStarted",
+			runs, err)
 	}
 }
 
@@ -61,29 +63,36 @@ func TestRetry_SecondClaimHasTheOwnHash(t *testing.T) {
 	signedBy := func(signer string) *claim {
 		return newPaymentClaim(t, on, "Signature-Input", `sig=();keyid="`+signer+`"`)
 	}
+
 	_, err := signedBy("alice").claimAndRunWithRetries(t.Context(), on, pay)
 	first, ok := errors.AsType[*client.UncertainError](err)
 	if !ok {
-		t.Fatalf("the first attempt: %v", err)
+		t.Fatalf("first attempt without a response: error = %v, want an UncertainError", err)
 	}
+
 	bob := signedBy("bob")
 	if _, err := bob.claimAndRunWithRetries(t.Context(), on, pay); !isCredentialMismatchError(err) {
-		t.Fatalf("the redrive of another signer: %v", err)
+		t.Fatalf("redrive by another signer: error = %v, want a credential mismatch", err)
 	}
-	release := client.ResolveRequest{Key: first.Key, Token: first.Token, Sure: true, AllAttempts: true, Actor: "ops", Verdict: "not_applied", Reason: "not found"}
+
+	release := client.ResolveRequest{
+		Key: first.Key, Token: first.Token, Sure: true, AllAttempts: true,
+		Actor: "ops", Verdict: "not_applied", Reason: "not found",
+	}
 	if _, err := on.Resolve(t.Context(), release); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := bob.claimAndRunWithRetries(t.Context(), on, pay); err != nil {
 		t.Fatal(err)
 	}
+
 	if out, err := signedBy("bob").claimAndRunWithRetries(t.Context(), on, pay); err != nil || !out.Replayed {
-		t.Errorf("the signer's retry: %+v, %v", out, err)
+		t.Errorf("retry by the same signer = %+v, %v; want a replay", out, err)
 	}
 	if out, err := signedBy("carol").claimAndRunWithRetries(t.Context(), on, pay); !errors.Is(err, client.ErrOtherCredentials) {
-		t.Errorf("another signer gets %s, %v", out.Value, err)
+		t.Errorf("retry by another signer = %s, %v; want ErrOtherCredentials", out.Value, err)
 	}
 	if runs != 2 {
-		t.Errorf("%d runs, want 2", runs)
+		t.Errorf("the payment ran %d times, want 2", runs)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -45,7 +46,7 @@ type cluster struct {
 	fault   error         // returned instead of every decision
 	stuck   chan struct{} // decisions wait until it is closed
 	settled func() error  // called instead of every decision except a reserve
-	old     idem.Code     // the cluster is at feature level 1, and answers commands of later levels with this code
+	old     idem.Code     // the cluster is at feature level 1, and responds to commands of later levels with this code
 }
 
 // unusedAddress returns an address where nobody listens. A port that the system has
@@ -142,7 +143,7 @@ func (n *cluster) policy(t testing.TB, name, policy string) {
 	res.Body.Close()
 	http.DefaultTransport.(*http.Transport).CloseIdleConnections()
 	if res.StatusCode/100 != 2 {
-		t.Fatalf("policy: %d %s", res.StatusCode, b)
+		t.Fatalf("setting the policy of the namespace %s: response = %d %s, want 2xx", name, res.StatusCode, b)
 	}
 }
 
@@ -164,7 +165,7 @@ func (n *cluster) want(t testing.TB, key, status string) {
 		got = rec.Status
 	}
 	if got != status {
-		t.Errorf("%s is %q, want %q", key, got, status)
+		t.Errorf("record of the key %s: status = %q, want %q (empty means no record)", key, got, status)
 	}
 }
 
@@ -232,13 +233,14 @@ func (f *front) serve(h http.Handler) {
 	})
 }
 
-// got is an answer.
+// got is what a caller has received.
 type got struct {
-	status int
-	header http.Header
-	body   []byte
-	code   string // of a problem, or ""
-	err    error
+	request string // its method, target and key, for failure messages
+	status  int
+	header  http.Header
+	body    []byte
+	code    string // of a problem, or ""
+	err     error
 }
 
 // post sends a request with a key. headers are pairs of name and value.
@@ -280,13 +282,14 @@ func (f *front) send(method, path, key, body string, headers ...string) got {
 }
 
 func (f *front) do(req *http.Request) got {
+	request := fmt.Sprintf("%s %.100s with the key %.60q", req.Method, req.URL.RequestURI(), req.Header["Idempotency-Key"])
 	res, err := f.caller.Do(req)
 	if err != nil {
-		return got{err: err}
+		return got{request: request, err: err}
 	}
 	defer res.Body.Close()
 	b, err := io.ReadAll(res.Body)
-	g := got{status: res.StatusCode, header: res.Header, body: b, err: err}
+	g := got{request: request, status: res.StatusCode, header: res.Header, body: b, err: err}
 	if res.Header.Get("Content-Type") == "application/problem+json" {
 		var p idem.Problem
 		_ = json.Unmarshal(b, &p)
@@ -295,23 +298,26 @@ func (f *front) do(req *http.Request) got {
 	return g
 }
 
-// is checks the status of an answer and the code of its problem ("": none).
+// is checks the status of a response and the code of its problem ("": none).
 func (f *front) is(g got, status int, code string) got {
 	f.t.Helper()
 	if g.err != nil || g.status != status || g.code != code {
-		f.t.Fatalf("answered %d %q (%v) %s, want %d %q", g.status, g.code, g.err, g.body, status, code)
+		f.t.Fatalf("%s: status %d and problem code %q, want %d and %q (error %v, body %s)",
+			g.request, g.status, g.code, status, code, g.err, g.body)
 	}
 	return g
 }
 
-// same checks that a replay equals the first answer.
+// same checks that a replay equals the first response.
 func (f *front) same(first, again got) {
 	f.t.Helper()
 	if again.err != nil || first.status != again.status || !bytes.Equal(first.body, again.body) {
-		f.t.Errorf("replayed %d %.200q (%v), the first was %d %.200q", again.status, again.body, again.err, first.status, first.body)
+		f.t.Errorf("retry of %s: response = %d %.200q (error %v), want a replay of the first response, %d %.200q",
+			again.request, again.status, again.body, again.err, first.status, first.body)
 	}
 	if again.header.Get("Idempotent-Replayed") != "true" || first.header.Get("Idempotent-Replayed") == "true" {
-		f.t.Errorf("Idempotent-Replayed: %q, then %q", first.header.Get("Idempotent-Replayed"), again.header.Get("Idempotent-Replayed"))
+		f.t.Errorf("%s: Idempotent-Replayed is %q in the first response and %q in the retry's, want true only in the retry's",
+			again.request, first.header.Get("Idempotent-Replayed"), again.header.Get("Idempotent-Replayed"))
 	}
 }
 
@@ -333,6 +339,7 @@ func (x *exchange) start(t testing.TB, serve func(net.Conn)) string {
 	if x.listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}
+
 	x.wg.Go(func() {
 		for {
 			conn, err := x.listener.Accept()
@@ -348,6 +355,7 @@ func (x *exchange) start(t testing.TB, serve func(net.Conn)) string {
 			})
 		}
 	})
+
 	t.Cleanup(func() {
 		x.listener.Close()
 		x.mu.Lock()
@@ -360,7 +368,7 @@ func (x *exchange) start(t testing.TB, serve func(net.Conn)) string {
 	return "http://" + x.listener.Addr().String()
 }
 
-// did counts an effect, and returns how many the key has now.
+// did counts an effect of the key, and returns the number of effects of all keys.
 func (x *exchange) did(key string) int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -392,7 +400,7 @@ func eventually(t testing.TB, what string, f func() bool) {
 	defer cancel()
 	for !f() {
 		if patience.Err() != nil {
-			t.Fatalf("not within 20 s: %s", what)
+			t.Fatalf("timed out after 20 s of waiting until %s", what)
 		}
 		timer := time.NewTimer(2 * time.Millisecond)
 		<-timer.C

@@ -40,11 +40,11 @@ func (l *logged) has(t testing.TB, times int, words string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := strings.Count(l.text.String(), words); n != times {
-		t.Errorf("%q is logged %d times, want %d:\n%.2000s", words, n, times, &l.text)
+		t.Errorf("the guard logged %q %d times, want %d:\n%.2000s", words, n, times, &l.text)
 	}
 }
 
-// logging returns a front of the cluster that does not serve yet, and its warnings. It
+// logging returns a gateway for the cluster that does not serve yet, and its warnings. It
 // raises the cluster to the newest feature level.
 func (n *cluster) logging(t testing.TB, rules ...gateway.Rule) (*front, *logged) {
 	t.Helper()
@@ -89,7 +89,7 @@ func bothGuards(t *testing.T, test func(*testing.T, guarding)) {
 	t.Run("proxy", func(t *testing.T) { test(t, asProxy(t)) })
 }
 
-// till counts its runs.
+// till is a service that counts its runs.
 type till struct{ runs atomic.Int64 }
 
 func (c *till) ring(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "receipt ", c.runs.Add(1)) }
@@ -97,7 +97,7 @@ func (c *till) ring(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "rec
 func (c *till) ran(t testing.TB, want int64) {
 	t.Helper()
 	if got := c.runs.Load(); got != want {
-		t.Errorf("%d runs, want %d", got, want)
+		t.Errorf("the service ran %d times, want %d", got, want)
 	}
 }
 
@@ -120,7 +120,9 @@ var byWho = gateway.CallerFunc(func(r *http.Request) (string, error) { return r.
 func TestKey_Readings(t *testing.T) {
 	bothGuards(t, func(t *testing.T, guard guarding) {
 		var shop till
-		f, _ := guard(newCluster(t), shop.ring, gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: "Idempotency-Key"}, {Kind: "body", Name: "/id"}}})
+		f, _ := guard(newCluster(t), shop.ring, gateway.Rule{Keys: []gateway.KeySource{
+			{Kind: "header", Name: "Idempotency-Key"}, {Kind: "body", Name: "/id"},
+		}})
 		pay := func(key, who string) got { return f.post("/pay", key, "", "Authorization", who) }
 		// The first is the record of a guard that has read the bytes of the second as Latin-1.
 		f.same(pay("cafÃ©-1", "ann"), pay("café-1", "ann"))
@@ -159,6 +161,7 @@ func TestOperation_Spellings(t *testing.T) {
 		var shop till
 		f, _ := guard(newCluster(t), shop.ring, gateway.Rule{})
 		long := "/" + strings.Repeat("x", 200)
+
 		for i, c := range []struct {
 			first, again string
 			same         bool
@@ -198,6 +201,7 @@ func TestRedirects(t *testing.T) {
 			w.Header().Set("Location", strings.Replace(cmp.Or(r.Header.Get("To"), "/orders/"), "HOST", r.Host, 1))
 			w.WriteHeader(status)
 		}
+
 		f, _ := guard(newCluster(t), router, gateway.Rule{})
 		for i, c := range [][4]string{
 			{"/orders", "307", "http://HOST/orders/", "released"},
@@ -212,15 +216,18 @@ func TestRedirects(t *testing.T) {
 			f.post(c[0], fmt.Sprint("order-000", i), "", "Status", c[1], "To", c[2])
 			f.want(t, fmt.Sprint("order-000", i), c[3])
 		}
+
 		f.same(f.post("/orders/", "order-0000", ""), f.post("/orders", "order-0000", ""))
 		// A released key keeps the spelling that has reached the handler.
 		f.is(f.post("/orders/", "order-busy", "", "Status", "429"), 429, "")
 		f.is(f.post("/orders", "order-busy", ""), 200, "")
-		// A status setting wins, and the recorded redirect is not replayed to who follows it.
+
+		// A status setting wins, and a caller that follows the recorded redirect gets no replay of it.
 		old, _ := guard(f.cluster, router, gateway.Rule{Statuses: []gateway.StatusRule{{Status: 3, Action: gateway.Commit}}})
 		f.same(old.post("/orders", "order-kept", ""), f.post("/orders", "order-kept", ""))
 		f.is(f.post("/orders/", "order-kept", ""), 422, "idempotency_key_conflict")
 		shop.ran(t, 2)
+
 		// A 301 that a status setting releases does not bind the key to the path without the slash.
 		django, _ := guard(f.cluster, router, gateway.Rule{Statuses: []gateway.StatusRule{{Status: 301, Action: gateway.Release}}})
 		f.is(django.post("/orders", "order-moved", "", "Status", "301"), 301, "")
@@ -241,7 +248,7 @@ func TestReplay_Encoding(t *testing.T) {
 	for accept, zipped := range map[string]bool{"br, GZIP ; q=0.5": true, "*": true, "": false, "br": false, "*, gzip;q=0": false, "identity": false} {
 		g := f.is(f.post("/pay", "order-0001", "", "Accept-Encoding", accept), 200, "")
 		if (g.header.Get("Content-Encoding") == "gzip") != zipped || (string(g.body) == "paid") == zipped {
-			t.Errorf("%q: %v %q", accept, g.header, g.body)
+			t.Errorf("replay for Accept-Encoding %q = %v %q, want gzip: %t", accept, g.header, g.body, zipped)
 		}
 	}
 }
@@ -269,7 +276,8 @@ func TestMiddleware_LeavesNeighboursRule(t *testing.T) {
 		fresh, _ := asMiddleware(t)(newCluster(t), shop.ring, gateway.Rule{Caller: by})
 		fresh.pay("order-0001", "Who: ann")
 		if ns, err := fresh.client(t).GetNamespace(t.Context()); err != nil || ns.Policy.Caller == nil || *ns.Policy.Caller != by.Kind {
-			t.Errorf("an unused namespace: %+v, %v", ns, err)
+			t.Errorf("unused namespace after the middleware's first request = %+v, %v; want the caller rule %s",
+				ns, err, by.Kind)
 		}
 	}
 }
@@ -290,13 +298,14 @@ func TestTwoGuardsInARow(t *testing.T) {
 				w.Header().Set("Onced-Guard", r.Header.Get("Onced-Guard"))
 			default:
 				if shop.ring(w, r); r.Header.Get("Onced-Guard") != "" {
-					t.Error("the handler sees the mark")
+					t.Error("the internal header Onced-Guard reached the handler")
 				}
 			}
 		})).ServeHTTP, gateway.Rule{})
+
 		for path, status := range map[string]string{"same": "released", "apart": "committed", "relay": "uncertain", "mirror": "committed"} {
 			if g := f.post("/"+path, "order-"+path, ""); g.header.Get("Onced-Guard") != "" {
-				t.Errorf("%s: the caller sees the mark", path)
+				t.Errorf("%s: the internal header Onced-Guard reached the caller", path)
 			}
 			f.want(t, "order-"+path, status)
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // Two customers use the same keys through two gateways, in thousands of mixed calls.
-// Neither gets a byte of the other's answers. Each order is placed exactly once,
+// Neither gets a byte of the other's responses. Each order is placed exactly once,
 // whichever token the customer uses to ask again.
 func TestCustomers_SharedKeys(t *testing.T) {
 	t.Parallel()
@@ -52,6 +52,7 @@ func TestCustomers_SharedKeys(t *testing.T) {
 					gates[i].serve(gates[i].guard.Middleware(b))
 				}
 			}
+
 			var wg sync.WaitGroup
 			for worker := range 10 {
 				random := rand.New(rand.NewPCG(1, uint64(worker)))
@@ -64,17 +65,19 @@ func TestCustomers_SharedKeys(t *testing.T) {
 						key := fmt.Sprint(random.IntN(keys))
 						g := gates[random.IntN(2)].pay(key, c.show(user, n))
 						if strings.Contains(string(g.body), other) {
-							t.Errorf("%s is shown what %s did: %s", user, other, g.body)
+							t.Errorf("%s got the response of %s: %s", user, other, g.body)
 						}
 						own := g.status == 200 && string(g.body) == fmt.Sprintf(`{"receipt":"of %s, for %s"}`, user, key)
 						taken := c.shared && g.code == "idempotency_other_credentials"
 						if !own && !taken && g.code != "idempotency_in_flight" {
-							t.Errorf("%s with %s: %d %s (%v)", user, key, g.status, g.body, g.err)
+							t.Errorf("%s with the key %s: %d %s (%v), want the own receipt, or a refusal of a key in use",
+								user, key, g.status, g.body, g.err)
 						}
 					}
 				})
 			}
 			wg.Wait()
+
 			for n := range keys {
 				key := fmt.Sprint(n)
 				a, o := gates[0].pay(key, c.show("alice", 1)), gates[1].pay(key, c.show("bob", 2))
@@ -82,7 +85,9 @@ func TestCustomers_SharedKeys(t *testing.T) {
 				alice, bob := b.paid["alice "+key], b.paid["bob "+key]
 				b.mu.Unlock()
 				if c.shared && (alice+bob != 1 || a.status+o.status != 200+422) || !c.shared && (alice != 1 || bob != 1 || a.status != 200 || o.status != 200) {
-					t.Errorf("%s: alice paid %d times and is told %d, bob %d and %d", key, alice, a.status, bob, o.status)
+					t.Errorf("key %s: alice paid %d times (status %d) and bob %d times (status %d); "+
+						"want one payment and a 200 each, or with shared keys one payment in all and one 422",
+						key, alice, a.status, bob, o.status)
 				}
 			}
 		})

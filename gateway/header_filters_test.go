@@ -74,6 +74,7 @@ func TestCorrelation(t *testing.T) {
 	defer upstream.Close()
 	log := &lines{}
 	logger := slog.New(slog.NewTextHandler(log, nil))
+
 	for name, f := range map[string]*front{
 		"proxy":      newLogged(t, logger, upstream.URL, nil),
 		"middleware": newLogged(t, logger, "", service),
@@ -87,26 +88,32 @@ func TestCorrelation(t *testing.T) {
 					req.Header.Set("X-Correlation-Id", sent+key)
 				}
 				g := f.do(req)
+
 				id, _ := seen.Load().(string)
 				if id == "" || sent != "" && id != sent+key {
-					t.Errorf("%s %s: the service saw %q", name, path, id)
+					t.Errorf("%s %s: the service got the correlation id %q, want the caller's, or else a new one",
+						name, path, id)
 				}
 				if got := g.header["X-Correlation-Id"]; g.err == nil && (len(got) != 1 || got[0] != id) {
-					t.Errorf("%s %s: the caller got %q, the service saw %q", name, path, got, id)
+					t.Errorf("%s %s: the caller got the correlation ids %q, want only the service's %q",
+						name, path, got, id)
 				}
 				if rec := f.record(t, key); rec == nil || rec.CorrelationID != id {
-					t.Errorf("%s %s: recorded %+v", name, path, rec)
+					t.Errorf("%s %s: record = %+v, want the correlation id %q", name, path, rec, id)
 				}
+
 				want := 1
 				if path == "/x" {
 					want = 0
 					// A replay has the id of its own request.
 					if again := f.post(path, key, "", "X-Correlation-Id", "again"); again.header.Get("X-Correlation-Id") != "again" {
-						t.Errorf("%s: replayed with %v", name, again.header)
+						t.Errorf("%s: the replay has the headers %v, want the retry's own correlation id",
+							name, again.header)
 					}
 				}
 				if n := log.with("a key is uncertain", id, "rule=/*", "onced resolve", "onced key get"); n != want {
-					t.Errorf("%s %s: %d lines, want %d:\n%s", name, path, n, want, log)
+					t.Errorf("%s %s: %d log lines report the uncertain key with its correlation id, want %d:\n%s",
+						name, path, n, want, log)
 				}
 			}
 		}
@@ -143,7 +150,7 @@ var spans = sync.OnceValue(func() *tracetest.SpanRecorder {
 })
 
 // A request is one span of its sender's trace, and the service sees that span. The span
-// of a replay links to the one that did the work: "where is the charge that this answer
+// of a replay links to the one that did the work: "where is the charge that this response
 // came from?"
 func TestTrace_ReplayLinksToTheWork(t *testing.T) {
 	t.Parallel()
@@ -163,10 +170,10 @@ func TestTrace_ReplayLinksToTheWork(t *testing.T) {
 		t.Fatalf("the traces of the requests have no spans: %v", of)
 	}
 	if id := work.SpanContext().SpanID().String(); !strings.Contains(seen, first+"-"+id) {
-		t.Errorf("the service is asked in %q, the span is %s", seen, id)
+		t.Errorf("the service got the Traceparent %q, want the guard's span %s in it", seen, id)
 	}
 	if links := replay.Links(); len(links) != 1 || links[0].SpanContext.SpanID() != work.SpanContext().SpanID() {
-		t.Errorf("the replay links to %v", links)
+		t.Errorf("the replay's span links to %v, want one link to the span of the first request", links)
 	}
 	for _, a := range append(work.Attributes(), replay.Attributes()...) {
 		if strings.Contains(a.Value.String(), "order-0001") {
@@ -247,10 +254,10 @@ func TestUpgrade_OpensNoTunnel(t *testing.T) {
 			c.f.is(c.f.post("/x", key, ""), 200, "")
 		}
 		if status := c.f.tunnel(c.protocol, key); status != c.status {
-			t.Errorf("%s: answered %d, want %d", c.protocol, status, c.status)
+			t.Errorf("upgrade to %s: status = %d, want %d", c.protocol, status, c.status)
 		}
 		if n := x.count(key); n != 1 {
-			t.Errorf("%s: %s had %d effects", c.protocol, key, n)
+			t.Errorf("upgrade to %s: %s took effect %d times, want once", c.protocol, key, n)
 		}
 	}
 	// A guarded request never shares a connection with an upgrade, not even with a
@@ -269,7 +276,7 @@ func TestUpgrade_Middleware(t *testing.T) {
 		for protocol, want := range map[string]string{"websocket": "websocket", "h2c": "", "h2c, websocket": ""} {
 			g := f.is(f.send("GET", path, "", "", "Connection", "Upgrade", "Upgrade", protocol), 200, "")
 			if strings.TrimSpace(string(g.body)) != want {
-				t.Errorf("%s: the handler sees %q", protocol, g.body)
+				t.Errorf("upgrade to %s: the handler got Upgrade: %q, want %q", protocol, g.body, want)
 			}
 		}
 	}

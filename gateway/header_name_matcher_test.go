@@ -9,7 +9,10 @@ import (
 
 // Which names are recognised decides stored digests.
 func FuzzHeaderNameMatcher(f *testing.F) {
-	for _, s := range []string{"", "k", "X-Api-Key", "x_a.u-TH", "sec-token", "sec-to ken", "User-Agent", "\u212Aey", "s\u0130d", "ke\xffy", "X-Org", "or", strings.Repeat("x", 80) + "sid"} {
+	for _, s := range []string{
+		"", "k", "X-Api-Key", "x_a.u-TH", "sec-token", "sec-to ken", "User-Agent",
+		"\u212Aey", "s\u0130d", "ke\xffy", "X-Org", "or", strings.Repeat("x", 80) + "sid",
+	} {
 		f.Add(s)
 	}
 	for _, s := range commonHeaders {
@@ -22,7 +25,7 @@ func FuzzHeaderNameMatcher(f *testing.F) {
 		}
 		for _, n := range []headerNameMatcher{credentialNames, accountNames} {
 			if want := !strings.HasPrefix(http.CanonicalHeaderKey(name), "Sec-") && in(n.words) && !in(n.except); n.matches(name) != want {
-				t.Errorf("%q: want %v", name, want)
+				t.Errorf("matches(%q) = %v, want %v", name, !want, want)
 			}
 		}
 	})

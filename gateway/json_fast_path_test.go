@@ -35,7 +35,7 @@ func FuzzRequestJSON(f *testing.F) {
 		b, _ := json.Marshal(q)
 		want, _ := idem.Digest(b)
 		if got, err := idem.Digest(q.marshalCanonical()); err != nil || got != want {
-			t.Errorf("%s (%v), want %s", q.marshalCanonical(), err, b)
+			t.Errorf("marshalCanonical = %s (%v), want the same digest as %s", q.marshalCanonical(), err, b)
 		}
 	})
 }
@@ -47,12 +47,13 @@ func FuzzEncodeResponseFast(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value, body string) {
 		value, body = quoteIfInvalidUTF8(value), quoteIfInvalidUTF8(body)
 		for _, headers := range [][][2]string{nil, {}, {{"A", value}}, {{value, ""}, {"B", value}}} {
-			got, want := encodeStoredResponseFast(201, headers, []byte(body)), marshalStoredResponse(&storedResponseJSON{Status: 201, Headers: headers, Body: &body})
+			got, want := encodeStoredResponseFast(201, headers, []byte(body)),
+				marshalStoredResponse(&storedResponseJSON{Status: 201, Headers: headers, Body: &body})
 			if !bytes.Equal(got, want) {
-				t.Errorf("%s, want %s", got, want)
+				t.Errorf("encodeStoredResponseFast = %s, want %s", got, want)
 			}
 			if a := decodeStoredResponseFast(got); len(headers) > 0 && (a == nil || string(a.body) != body || !slices.Equal(a.headers, headers)) {
-				t.Errorf("%s is read as %+v", got, a)
+				t.Errorf("decodeStoredResponseFast(%s) = %+v, want the headers and body that were encoded", got, a)
 			}
 		}
 	})
@@ -63,14 +64,17 @@ func FuzzDecodeResponseFast(f *testing.F) {
 	f.Add(`{"status":201,"headers":[["A","\u00e9"],["B",""]],"body":"{\"a\":\"\\\"}"}`)
 	f.Fuzz(func(t *testing.T, whole string) {
 		for i := range min(len(whole), 100) {
-			for _, v := range []string{whole, whole[:i], whole[:i] + whole[i+1:], whole[:i] + "9" + whole[i+1:], whole[:i] + "\xff" + whole[i:], whole[:i] + "\n" + whole[i:]} {
+			for _, v := range []string{
+				whole, whole[:i], whole[:i] + whole[i+1:],
+				whole[:i] + "9" + whole[i+1:], whole[:i] + "\xff" + whole[i:], whole[:i] + "\n" + whole[i:],
+			} {
 				a := decodeStoredResponseFast([]byte(v))
 				if a == nil {
 					continue
 				}
-				want, err := decodeStoredResponse([]byte(" " + v)) // which is not plain
+				want, err := decodeStoredResponse([]byte(" " + v)) // the space avoids the fast path
 				if err != nil || a.status != want.status || !slices.Equal(a.headers, want.headers) || !bytes.Equal(a.body, want.body) {
-					t.Fatalf("%q: %+v, want %+v (%v)", v, a, want, err)
+					t.Fatalf("decodeStoredResponseFast(%q) = %+v, want %+v (%v)", v, a, want, err)
 				}
 			}
 		}

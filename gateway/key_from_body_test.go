@@ -75,7 +75,11 @@ func TestBodyKey_IsFoundOrRefused(t *testing.T) {
 	}
 	bothGuards(t, func(t *testing.T, guard guarding) {
 		var shop till
-		f, log := guard(newCluster(t), shop.echo, gateway.Rule{Keys: []gateway.KeySource{{Kind: "body", Name: "/variables/key"}}, KeyOptional: true, MaxRequestBody: 1000})
+		f, log := guard(newCluster(t), shop.echo, gateway.Rule{
+			Keys:           []gateway.KeySource{{Kind: "body", Name: "/variables/key"}},
+			KeyOptional:    true,
+			MaxRequestBody: 1000,
+		})
 		for i, c := range rows {
 			key := fmt.Sprint("order-000", i)
 			send := func(level int) (got, string) {
@@ -93,7 +97,8 @@ func TestBodyKey_IsFoundOrRefused(t *testing.T) {
 			again, _ := send(gzip.HuffmanOnly)
 			runs := map[string]int64{guarded: 1, passes: 2}[c.want]
 			if shop.runs.Load() != runs || runs == 0 && first.code != c.want || runs > 0 && (string(first.body) != sent || again.status != 202) {
-				t.Errorf("%+q: %d runs, %d %.200q, then %d", c, shop.runs.Load(), first.status, first.body, again.status)
+				t.Errorf("%+q sent twice: %d runs, response %d %.200q, then %d; want %d runs (%s)",
+					c, shop.runs.Load(), first.status, first.body, again.status, runs, c.want)
 			}
 			if c.want == guarded {
 				f.want(t, key, "committed")

@@ -36,15 +36,17 @@ func TestSentKey(t *testing.T) {
 				n.policy(t, "default", `{"caller":"header:`+c.header+`"}`)
 			}
 			f, log := guard(n, shop.asked, gateway.Rule{TrustedProxies: loopback, KeepSentKey: c.keep})
+
 			f.is(f.post("/pay", c.key, "{}", headers...), 500, "")
 			rec := f.doubted(idem.StoredKey(c.key, caller))
 			if want := map[bool]string{true: c.key}[c.shown]; rec.SentKey != want || strings.Contains(fmt.Sprint(rec), "customer") {
 				t.Errorf("%q by %q: want the sent key %q, and no caller: %+v", c.key, c.header, want, rec)
 			}
 			log.has(t, 0, c.key)
+
 			again := f.is(f.post("/pay", c.key, "{}", headers...), 409, "idempotency_uncertain")
 			if strings.Contains(string(again.body), "sentKey") {
-				t.Errorf("the caller is shown %s", again.body)
+				t.Errorf("the refusal shows sentKey to the caller: %s", again.body)
 			}
 		}
 	})
@@ -69,7 +71,7 @@ func TestSentKey_WithACallerFunction(t *testing.T) {
 		key := fmt.Sprintf("order-%04d", i)
 		f.is(f.post("/pay", key, "{}", "Status", "500", c.header, c.value), 500, "")
 		if got := f.doubted(idem.StoredKey(key, "4711")).SentKey; (got == key) != c.shown {
-			t.Errorf("%s: %s: the sent key is %q", c.header, c.value, got)
+			t.Errorf("with %s: %s, the record's sent key = %q, want it stored: %t", c.header, c.value, got, c.shown)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// distantCluster answers after 100 ms. The caller leaves when its claim is granted.
+// distantCluster responds after 100 ms. The caller leaves when its claim is granted.
 type distantCluster struct {
 	*oncedtest.Cluster
 	leave    func()
@@ -48,9 +48,11 @@ func TestWaitCoversTheReleaseForACallerWhoLeft(t *testing.T) {
 		}
 		r := httptest.NewRequestWithContext(ctx, "POST", "/orders", nil)
 		r.Header.Set("Idempotency-Key", "order-0001")
-		g.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("it ran") })).ServeHTTP(httptest.NewRecorder(), r)
+		g.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			t.Error("the handler ran although its caller had left")
+		})).ServeHTTP(httptest.NewRecorder(), r)
 		if err := g.Wait(t.Context()); err != nil || !d.released.Load() {
-			t.Errorf("released: %v, %v", d.released.Load(), err)
+			t.Errorf("after Wait: claim abandoned = %v, error = %v; want true and nil", d.released.Load(), err)
 		}
 	})
 }

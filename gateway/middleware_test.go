@@ -30,7 +30,8 @@ func TestMiddleware_Mux(t *testing.T) {
 		runs++
 		b, err := io.ReadAll(r.Body)
 		if err != nil || string(b) != `{"a":1}` || r.ContentLength != 7 {
-			t.Errorf("body %q, %d, %v", b, r.ContentLength, err)
+			t.Errorf("the handler read the body %q with Content-Length %d (%v), want the 7 bytes that were sent",
+				b, r.ContentLength, err)
 		}
 		fmt.Fprintf(w, "<p>order %s, run %d", mux.Vars(r)["id"], runs)
 	})
@@ -39,7 +40,8 @@ func TestMiddleware_Mux(t *testing.T) {
 	again := f.is(f.post("/orders/7", "order-0001", `{"a":1}`), 200, "")
 	f.same(first, again)
 	if first.header.Get("Content-Type") != "text/html; charset=utf-8" || again.header.Get("Content-Type") != first.header.Get("Content-Type") {
-		t.Errorf("%v, %v", first.header, again.header)
+		t.Errorf("headers of the first response %v and of the replay %v, want the detected type text/html in both",
+			first.header, again.header)
 	}
 }
 
@@ -61,7 +63,7 @@ func TestMiddleware_Panics(t *testing.T) {
 	for i, path := range []string{"/abort", "/goexit", "/abort"} {
 		key := fmt.Sprintf("order-%04d", i)
 		if g := f.post(path, key, ""); g.err == nil {
-			t.Errorf("%s: answered %d %q", path, g.status, g.body)
+			t.Errorf("%s: the caller got %d %q, want a broken connection", path, g.status, g.body)
 		}
 		f.is(f.post(path, key, ""), 409, "idempotency_uncertain")
 	}
@@ -123,7 +125,7 @@ func TestMiddleware_HangUpBeforeTheRun(t *testing.T) {
 	// If the disconnected caller's claim was granted after all, it is released.
 	eventually(t, "the key is free", func() bool { return f.post("/", "order-0001", "").status == 429 })
 	if n := len(arrived); n > 1 {
-		t.Errorf("%d more runs: a caller that was gone had one", n)
+		t.Errorf("%d further runs, want at most 1: the handler ran for a caller that had disconnected", n)
 	}
 }
 
@@ -141,7 +143,8 @@ func TestMiddleware_Context(t *testing.T) {
 	f := frontOf(t, gateway.Rule{})
 	h := f.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, has := r.Context().Deadline(); has || r.Context().Value(name{}) != "v" || r.Context().Err() != nil {
-			t.Errorf("context: deadline %v, value %v, %v", has, r.Context().Value(name{}), r.Context().Err())
+			t.Errorf("the handler's context has deadline %v, value %v and error %v; want false, v and nil",
+				has, r.Context().Value(name{}), r.Context().Err())
 		}
 		w.WriteHeader(201)
 	}))
@@ -163,6 +166,7 @@ func TestFlatUnderLoad(t *testing.T) {
 	}))
 	defer upstream.Close()
 	f := newFront(t, upstream.URL, gateway.Rule{})
+
 	callers := nodetest.Length(100, 500)
 	round := func(n int) {
 		var wg sync.WaitGroup
@@ -170,22 +174,26 @@ func TestFlatUnderLoad(t *testing.T) {
 			wg.Go(func() {
 				g := f.send(http.MethodPost, "/x", fmt.Sprintf("order-%d-%05d", n, c), `{"a":1}`)
 				if g.status != 200 {
-					t.Errorf("answered %d %s (%v)", g.status, g.body, g.err)
+					t.Errorf("request under load: response = %d %s (%v), want 200", g.status, g.body, g.err)
 				}
 			})
 		}
 		wg.Wait()
 	}
+
 	round(0)
 	round(1)
 	before := runtime.NumGoroutine()
 	for n := range 5 {
 		round(2 + n)
 	}
+
 	// A kept connection has two goroutines on each side, and the number of kept
 	// connections varies. A leak would leave one goroutine for each request of the five
 	// rounds.
-	eventually(t, "goroutines come to rest", func() bool { return runtime.NumGoroutine() <= before+2*callers })
+	eventually(t, "the goroutines of finished requests have ended", func() bool {
+		return runtime.NumGoroutine() <= before+2*callers
+	})
 	t.Logf("goroutines after %d requests: %d, after %d: %d", 2*callers, before, 7*callers, runtime.NumGoroutine())
 }
 
@@ -211,11 +219,11 @@ func TestRules(t *testing.T) {
 		err := f.guard.SetRules([]gateway.Rule{{Path: "/first"}, rule})
 		var of *gateway.RuleError
 		if !errors.As(err, &of) || of.Index != 1 || !strings.Contains(err.Error(), strings.TrimSpace(field)) {
-			t.Errorf("%s: %v", field, err)
+			t.Errorf("SetRules with an invalid %s = %v, want a RuleError with index 1 that names the field", field, err)
 		}
 	}
 	if err := f.guard.SetRules([]gateway.Rule{{}, {}}); err == nil {
-		t.Error("two rules for one path")
+		t.Error("SetRules accepted two rules for one path")
 	}
 	f.is(f.post("/x", "", ""), 400, "idempotency_key_missing")
 }
@@ -224,17 +232,17 @@ func TestTexts(t *testing.T) {
 	t.Parallel()
 	for _, bad := range []string{"", "cookie:x", "header:", "header:a b", "body:x", "body:/~2", "fingerprint:order"} {
 		if err := new(gateway.KeySource).UnmarshalText([]byte(bad)); err == nil {
-			t.Errorf("key source %q is taken", bad)
+			t.Errorf("the invalid key source %q is accepted", bad)
 		}
 	}
 	for _, bad := range []string{"", "409", "409=maybe", "1xx=commit", "600=fail", "=fail", "abc=fail"} {
 		if err := new(gateway.StatusRule).UnmarshalText([]byte(bad)); err == nil {
-			t.Errorf("status rule %q is taken", bad)
+			t.Errorf("the invalid status rule %q is accepted", bad)
 		}
 	}
 	for _, bad := range []string{"", "success=false", "/success"} {
 		if err := new(gateway.Match).UnmarshalText([]byte(bad)); err == nil {
-			t.Errorf("match %q is taken", bad)
+			t.Errorf("the invalid match %q is accepted", bad)
 		}
 	}
 }

@@ -28,6 +28,7 @@ func TestObserve_TooMany(t *testing.T) {
 	h := g.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusCreated) }))
 	h.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/x", nil))
 	if w.Code != http.StatusCreated || len(told) != 1 || told[0].Outcome != "passed" || told[0].Would != "unobserved" {
-		t.Errorf("%d, %+v", w.Code, told)
+		t.Errorf("request over the limit of observations: status %d, events %+v; want 201 and one passed, unobserved event",
+			w.Code, told)
 	}
 }

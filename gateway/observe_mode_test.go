@@ -32,7 +32,7 @@ func (f *front) would(t *testing.T) string {
 		}
 		return strings.TrimSpace(e.Would + " " + e.Code)
 	case <-time.After(nodetest.Limit):
-		t.Fatal("nothing is told of the request")
+		t.Fatal("timed out waiting for the event of an observed request")
 		return ""
 	}
 }
@@ -45,6 +45,7 @@ func TestObserve(t *testing.T) {
 	rule := gateway.Rule{SoftFail: []gateway.Match{{Pointer: "/run", Value: "15"}}, MaxRequestBody: 100}
 	rule.Mode = gateway.Observe
 	f := newFront(t, upstream, rule)
+
 	for i, c := range []struct {
 		method, path, key, body string
 		would                   string
@@ -68,10 +69,11 @@ func TestObserve(t *testing.T) {
 		before := runs.Load()
 		g := f.send(c.method, c.path, c.key, c.body)
 		if want := c.path[len(c.path)-3:]; fmt.Sprint(g.status) != want || g.code != "" || string(g.body) != fmt.Sprintf(`{"run":%d}`, before+1) {
-			t.Errorf("%d: the caller got %d %s", i, g.status, g.body)
+			t.Errorf("observed request %d: response = %d %s, want the service's own, with status %s",
+				i, g.status, g.body, want)
 		}
 		if got := f.would(t); got != c.would {
-			t.Errorf("%d %s: would be %q, want %q", i, c.path, got, c.would)
+			t.Errorf("observed request %d, %s: reported outcome = %q, want %q", i, c.path, got, c.would)
 		}
 	}
 }
@@ -90,7 +92,7 @@ func TestObserve_LeavesTheNamespaceAlone(t *testing.T) {
 	}
 	rec, err := c.Get(t.Context(), client.GetRequest{Key: "order-0001"})
 	if err != nil || rec.Status != "failed" {
-		t.Errorf("observed as %+v, %v", rec, err)
+		t.Errorf("record in default-observed = %+v, %v; want the status failed", rec, err)
 	}
 	rule := gateway.Rule{Upstream: parseURL(t, upstream)}
 	if err := f.guard.SetRules([]gateway.Rule{rule}); err != nil {
@@ -99,7 +101,7 @@ func TestObserve_LeavesTheNamespaceAlone(t *testing.T) {
 	f.is(f.post("/x?status=201", "order-0001", ""), 201, "")
 	f.is(f.post("/x?status=201", "order-0001", ""), 201, "")
 	if runs.Load() != 2 {
-		t.Errorf("%d runs", runs.Load())
+		t.Errorf("the service ran %d times, want 2: once observed and once guarded", runs.Load())
 	}
 }
 
@@ -117,14 +119,14 @@ func TestObserve_AmbiguousPaths(t *testing.T) {
 			t.Fatal(err)
 		}
 		if g := f.post("/free/..%2fpay/x?status=201", "order-0001", ""); g.status != want {
-			t.Errorf("beside a rule that is to %s: %d %s, want %d", mode, g.status, g.body, want)
+			t.Errorf("ambiguous path beside a rule in mode %s: response = %d %s, want %d", mode, g.status, g.body, want)
 		}
 		nodetest.Receive(t, f.events)
 	}
 }
 
 // Whatever happens to the cluster, observed requests pass without delay. Here the
-// cluster never answers.
+// cluster never responds.
 func TestObserve_ClusterAway(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -144,38 +146,42 @@ func TestObserve_ClusterAway(t *testing.T) {
 	}
 	f.serve(f.guard.Proxy())
 	f.caller.Timeout = time.Minute
+
 	if err := f.guard.Check(t.Context()); err != nil {
-		t.Errorf("not ready: %v", err)
+		t.Errorf("Check in observe mode = %v, want nil", err)
 	}
 	f.is(f.post("/x?status=201", "order-0001", ""), 201, "")
 	if got := f.would(t); got != "committed" {
-		t.Error(got)
+		t.Errorf("reported outcome while the cluster responds = %q, want committed", got)
 	}
+
 	way.closed.Lock()
 	open := sync.OnceFunc(way.closed.Unlock)
 	defer open()
 	for i := range 50 {
 		f.is(f.post("/x?status=201", fmt.Sprintf("order-1%03d", i), ""), 201, "")
 		if len(f.events) != 0 {
-			t.Error("the request waited for its claim")
+			t.Error("an observed request waited for its claim")
 		}
 	}
 	if err := f.guard.Check(t.Context()); err != nil {
-		t.Errorf("not ready: %v", err)
+		t.Errorf("Check in observe mode while the cluster hangs = %v, want nil", err)
 	}
+
 	open()
 	for range 50 {
 		f.would(t)
 	}
+
 	f.guard.ExpectTimeout(gateway.OfClaim)
 	f.set(func() { f.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	f.is(f.post("/x?status=201", "order-0002", ""), 201, "")
 	if got := f.would(t); got != "refused idempotency_unavailable" {
-		t.Error(got)
+		t.Errorf("reported outcome while the cluster is unavailable = %q, want refused idempotency_unavailable", got)
 	}
-	f.set(func() { f.fault = nil }) // claims that have timed out are given back
+	f.set(func() { f.fault = nil }) // claims that have timed out are abandoned
 	if runs.Load() != 52 {
-		t.Errorf("%d runs", runs.Load())
+		t.Errorf("the service ran %d times, want all 52 observed requests", runs.Load())
 	}
 }
 
@@ -199,7 +205,7 @@ func TestObserve_InFlight(t *testing.T) {
 	f := newWrapped(t, func(w http.ResponseWriter, r *http.Request) {
 		var body struct{ A int }
 		if err := json.NewDecoder(r.Body).Decode(&body); err != nil || body.A != 1 { // does not read to the end of the body
-			t.Errorf("%+v %v", body, err)
+			t.Errorf("the handler decoded the observed body as %+v (%v), want A = 1", body, err)
 		}
 		arrived <- struct{}{}
 		if r.URL.Query().Get("wait") == "" {
@@ -207,31 +213,36 @@ func TestObserve_InFlight(t *testing.T) {
 		}
 		nodetest.Receive(t, release)
 	}, gateway.Rule{Mode: gateway.Observe, Operation: "pay"})
+
 	f.is(f.post("/x", "order-0001", `{"a":1}`), 200, "")
 	nodetest.Receive(t, arrived)
 	if got := f.would(t); got != "committed" {
-		t.Error(got)
+		t.Errorf("reported outcome of a single request = %q, want committed", got)
 	}
+
 	first := make(chan got)
 	go func() { first <- f.post("/x?wait=1", "order-0002", `{"a":1}`) }()
 	nodetest.Receive(t, arrived)
-	eventually(t, "the first one has its claim", func() bool {
+	eventually(t, "the first request has its claim", func() bool {
 		c, _ := f.client(t).In("default-observed")
 		_, err := c.Get(t.Context(), client.GetRequest{Key: "order-0002"})
 		return err == nil
 	})
+
 	decided := func() (n uint64) { f.set(func() { n = f.machine.Index() }); return n }
 	before := decided()
 	second := make(chan got)
 	go func() { second <- f.post("/x?wait=1", "order-0002", `{"a":1}`) }()
 	nodetest.Receive(t, arrived) // both requests are in the service at the same time, as without a gateway
-	eventually(t, "the second one has asked for the key", func() bool { return decided() > before })
+	eventually(t, "the duplicate has asked for the key", func() bool { return decided() > before })
+
 	close(release)
 	f.is(nodetest.Receive(t, first), 200, "")
 	f.is(nodetest.Receive(t, second), 200, "")
 	told := map[string]bool{f.would(t): true, f.would(t): true}
 	if !told["committed"] || !told["refused idempotency_in_flight"] {
-		t.Errorf("%v", told)
+		t.Errorf("reported outcomes of two concurrent copies = %v, want committed and refused idempotency_in_flight",
+			told)
 	}
 }
 
@@ -250,6 +261,7 @@ func TestObserve_Streams(t *testing.T) {
 	}))
 	defer upstream.Close()
 	f := newFront(t, upstream.URL, gateway.Rule{Mode: gateway.Observe})
+
 	for path, would := range map[string]string{"/whole": "committed", "/cut": "uncertain"} {
 		req, _ := http.NewRequest("POST", f.server.URL+path, strings.NewReader("{}"))
 		req.Header.Set("Idempotency-Key", "order-"+path[1:]+"-1")
@@ -257,17 +269,18 @@ func TestObserve_Streams(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		r := bufio.NewReader(res.Body)
 		if line, err := r.ReadString('\n'); line != "one\n" { // before the service continues
-			t.Fatalf("%s: %q %v", path, line, err)
+			t.Fatalf("%s: first line of the observed stream = %q (%v), want one", path, line, err)
 		}
 		next <- struct{}{}
 		if rest, err := io.ReadAll(r); (err == nil && string(rest) == "two\n") != (path == "/whole") {
-			t.Errorf("%s: %q %v", path, rest, err)
+			t.Errorf("%s: rest of the observed stream = %q (%v), want a regular end only for /whole", path, rest, err)
 		}
 		res.Body.Close()
 		if got := f.would(t); got != would {
-			t.Errorf("%s: %s", path, got)
+			t.Errorf("%s: reported outcome = %s, want %s", path, got, would)
 		}
 	}
 }
@@ -291,7 +304,7 @@ func testObserve_Log(t *testing.T) {
 	for range 200 {
 		w := httptest.NewRecorder()
 		if handler.ServeHTTP(w, httptest.NewRequest("POST", "/x", nil)); w.Code != 200 {
-			t.Fatalf("status = %d, want 200", w.Code)
+			t.Fatalf("observed request without a key: status = %d, want 200", w.Code)
 		}
 	}
 	if err := guard.Wait(t.Context()); err != nil {
@@ -299,6 +312,6 @@ func testObserve_Log(t *testing.T) {
 	}
 	n := log.with("would have been refused", "rule=pay", "code=idempotency_key_missing", "correlation=")
 	if n != 10 || runs.Load() != 200 {
-		t.Errorf("%d lines of %d requests, want 10 of 200", n, runs.Load())
+		t.Errorf("%d log lines for %d observed requests, want 10 for 200", n, runs.Load())
 	}
 }

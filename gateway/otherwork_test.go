@@ -22,7 +22,10 @@ var orderChoices = [len(order{})][]string{
 	{"", "?dry=1", "?dry=0"},
 	{"application/json", "text/plain", "application/merge-patch+json"},
 	{"", "north", "south"},
-	{``, `{}`, `{"cents":1}`, `{"cents":"1"}`, `{"cents":1,"why":null}`, `{"cents":1,"why":""}`, `[{"cents":1}]`, `{"cents":9007199254740993}`, `{"cents":9007199254740992}`},
+	{
+		``, `{}`, `{"cents":1}`, `{"cents":"1"}`, `{"cents":1,"why":null}`, `{"cents":1,"why":""}`,
+		`[{"cents":1}]`, `{"cents":9007199254740993}`, `{"cents":9007199254740992}`,
+	},
 }
 
 func (o order) send(f *front, key string, status int) got {
@@ -58,6 +61,7 @@ func TestOtherWorkNeverPassesInSilence(t *testing.T) {
 			rule.Path, rule.RedriveFor = "/orders/*", time.Hour
 			f, log := guard(newCluster(t), shop.asked, rule)
 			log.has(t, min(1, len(rule.Operation)), "an operation covers several paths")
+
 			for i := range 54 {
 				var first order
 				for part := range first {
@@ -66,12 +70,14 @@ func TestOtherWorkNeverPassesInSilence(t *testing.T) {
 				second, part := first, i/3%len(first)
 				choices := len(orderChoices[part])
 				second[part] = (first[part] + 1 + r.IntN(choices-1)) % choices
+
 				key, status := fmt.Sprintf("pair-%04d", i), []int{200, 429, 500}[i%3] // committed, released, redrivable
 				shop.runs.Store(0)
 				f.is(first.send(f, key, status), status, "")
 				if status == 500 {
 					eventually(t, "the doubt is recorded", func() bool { return f.record(t, key).Status == "uncertain" })
 				}
+
 				f.set(func() { f.ahead += time.Second })
 				if warned := rule.Operation != "" && part < 2; !warned {
 					f.is(second.send(f, key, 200), 422, "idempotency_key_conflict")
@@ -157,7 +163,7 @@ func TestAnyWebhook_PendingEventGets503(t *testing.T) {
 		}, adyenRule())
 		f.is(f.post("/hook", "", adyenGenuine), 200, "")
 		if g := f.is(nodetest.Receive(t, during), 503, "idempotency_in_flight"); g.header.Get("Retry-After") == "" {
-			t.Error("no Retry-After")
+			t.Error("the 503 for an event in flight has no Retry-After")
 		}
 	})
 }
@@ -165,13 +171,18 @@ func TestAnyWebhook_PendingEventGets503(t *testing.T) {
 func TestBareStatus_WarnsOnce(t *testing.T) {
 	bothGuards(t, func(t *testing.T, guard guarding) {
 		var shop till
-		f, log := guard(newCluster(t), shop.asked, gateway.Rule{Statuses: []gateway.StatusRule{{Status: 403, Action: gateway.Release}, {Status: 401, Action: gateway.Uncertain}}})
+		f, log := guard(newCluster(t), shop.asked, gateway.Rule{Statuses: []gateway.StatusRule{
+			{Status: 403, Action: gateway.Release},
+			{Status: 401, Action: gateway.Uncertain},
+		}})
 		for i, status := range []int{429, 429, 403, 401} {
 			f.is(f.post("/pay", fmt.Sprintf("order-%04d", i), "{}", "Status", strconv.Itoa(status)), status, "")
 		}
 		log.has(t, 1, "so the key is released")
 		log.has(t, 1, "429=uncertain")
-		eventually(t, "the 401 leaves a doubt", func() bool { return f.record(t, "order-0003").Status == "uncertain" })
+		eventually(t, "the 401 makes its key uncertain", func() bool {
+			return f.record(t, "order-0003").Status == "uncertain"
+		})
 	})
 }
 

@@ -11,6 +11,7 @@ func TestDecide_Rows(t *testing.T) {
 	lenient := &Rule{SoftFailAction: Fail, Statuses: []StatusRule{{5, Release}, {202, Release}, {502, Uncertain}}}
 	hook := &Rule{webhookVerifier: &webhook.Verifier{}}
 	other := settleDecision{action: Uncertain, otherAttempt: true}
+
 	for i, c := range []struct {
 		rule *Rule
 		f    attemptFacts
@@ -49,7 +50,7 @@ func TestDecide_Rows(t *testing.T) {
 		{plain, attemptFacts{redrive: true, status: 200, softFailed: true, chosen: Commit}, other},
 	} {
 		if got := c.rule.decideSettlement(c.f); got != c.want {
-			t.Errorf("row %d: %+v gives %+v, want %+v", i, c.f, got, c.want)
+			t.Errorf("row %d: decideSettlement(%+v) = %+v, want %+v", i, c.f, got, c.want)
 		}
 	}
 }

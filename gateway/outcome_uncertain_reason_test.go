@@ -16,7 +16,7 @@ import (
 // doubted returns the record of a key once its holder's doubt is in it.
 func (f *front) doubted(key string) (rec *idem.Record) {
 	f.t.Helper()
-	eventually(f.t, key+" is doubted", func() bool {
+	eventually(f.t, key+" has a doubt reason in its record", func() bool {
 		rec = f.record(f.t, key)
 		return rec != nil && rec.DoubtReason != ""
 	})
@@ -26,7 +26,7 @@ func (f *front) doubted(key string) (rec *idem.Record) {
 func (f *front) reasonHas(key, words string) {
 	f.t.Helper()
 	if reason := f.doubted(key).DoubtReason; !strings.Contains(reason, words) || strings.Contains(reason, "4242") {
-		f.t.Errorf("the reason is %q, want %q", reason, words)
+		f.t.Errorf("the record's doubt reason = %q, want %q in it, and not the card number 4242", reason, words)
 	}
 }
 
@@ -83,6 +83,7 @@ func TestCorrelation_FromTheRequestID(t *testing.T) {
 	keyIn := func(header string) gateway.Rule {
 		return gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: header}}}
 	}
+
 	bothGuards(t, func(t *testing.T, guard guarding) {
 		for name, c := range map[string]struct {
 			rule        gateway.Rule
@@ -106,10 +107,12 @@ func TestCorrelation_FromTheRequestID(t *testing.T) {
 			n := newCluster(t)
 			n.policy(t, "default", `{"caller":"`+c.caller+`"}`)
 			f, _ := guard(n, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Get(correlation) }, c.rule)
+
 			id := f.is(f.post("/pay", "order-0001", "{}", c.headers...), 200, "").header.Get(correlation)
 			if c.want != "" && id != c.want || c.want == "" && (id == "" || strings.Contains(id, "nginx") || id == "order-0001") {
-				t.Errorf("%s: the id is %q", name, id)
+				t.Errorf("%s: correlation id = %q, want %q (empty means a new one)", name, id, c.want)
 			}
+
 			if c.stored == "" {
 				c.stored = "order-0001"
 			}
@@ -117,7 +120,8 @@ func TestCorrelation_FromTheRequestID(t *testing.T) {
 				c.shown = id
 			}
 			if shown, rec := nodetest.Receive(t, seen), f.record(t, c.stored); shown != c.shown || rec.CorrelationID != id {
-				t.Errorf("%s: the caller got %q, the service %q, and the record has %q", name, id, shown, rec.CorrelationID)
+				t.Errorf("%s: correlation ids: caller %q, service %q, record %q; want service %q and record %q",
+					name, id, shown, rec.CorrelationID, c.shown, id)
 			}
 		}
 	})

@@ -22,13 +22,25 @@ func TestFormerSettings(t *testing.T) {
 			before, now gateway.Rule
 			same        bool
 		}{
-			"a new ignore":         {gateway.Rule{}, gateway.Rule{Ignore: ignore{"/sentAt"}}, true},
-			"two more":             {gateway.Rule{Ignore: ignore{"/trace"}}, gateway.Rule{Ignore: ignore{"/sentAt", "/trace", "/note"}}, true},
-			"another ignore":       {gateway.Rule{Ignore: ignore{"/trace", "/note"}}, gateway.Rule{Ignore: ignore{"/sentAt", "/note"}, FormerIgnore: ignore{"/trace"}}, true},
-			"one fewer":            {gateway.Rule{Ignore: ignore{"/trace", "/note"}}, gateway.Rule{Ignore: ignore{"/note"}, FormerIgnore: ignore{"/trace"}}, true},
-			"one fewer, unnamed":   {gateway.Rule{Ignore: ignore{"/trace"}}, gateway.Rule{}, false},
-			"a first operation":    {gateway.Rule{}, gateway.Rule{Operation: "pay"}, true},
-			"renamed, and ignore":  {gateway.Rule{Operation: "charge"}, gateway.Rule{Operation: "pay", FormerOperations: []string{"charge"}, Ignore: ignore{"/note"}}, true},
+			"a new ignore": {gateway.Rule{}, gateway.Rule{Ignore: ignore{"/sentAt"}}, true},
+			"two more":     {gateway.Rule{Ignore: ignore{"/trace"}}, gateway.Rule{Ignore: ignore{"/sentAt", "/trace", "/note"}}, true},
+			"another ignore": {
+				gateway.Rule{Ignore: ignore{"/trace", "/note"}},
+				gateway.Rule{Ignore: ignore{"/sentAt", "/note"}, FormerIgnore: ignore{"/trace"}},
+				true,
+			},
+			"one fewer": {
+				gateway.Rule{Ignore: ignore{"/trace", "/note"}},
+				gateway.Rule{Ignore: ignore{"/note"}, FormerIgnore: ignore{"/trace"}},
+				true,
+			},
+			"one fewer, unnamed": {gateway.Rule{Ignore: ignore{"/trace"}}, gateway.Rule{}, false},
+			"a first operation":  {gateway.Rule{}, gateway.Rule{Operation: "pay"}, true},
+			"renamed, and ignore": {
+				gateway.Rule{Operation: "charge"},
+				gateway.Rule{Operation: "pay", FormerOperations: []string{"charge"}, Ignore: ignore{"/note"}},
+				true,
+			},
 			"renamed, but unnamed": {gateway.Rule{Operation: "charge"}, gateway.Rule{Operation: "pay"}, false},
 		} {
 			const body = `{"amount":10,"sentAt":1,"trace":2,"note":3}`
@@ -36,13 +48,16 @@ func TestFormerSettings(t *testing.T) {
 			before, _ := guard(newCluster(t), shop.echo, c.before)
 			first := before.is(before.post("/pay", "order-0001", body), 202, "")
 			before.is(before.post("/pay", "order-0002", body, "Status", "429"), 429, "")
+
 			f, _ := guard(before.cluster, shop.echo, c.now)
 			for _, key := range []string{"order-0001", "order-0002"} {
 				f.is(f.post("/pay", key, strings.Replace(body, "10", "11", 1)), 422, "idempotency_key_conflict")
 			}
+
 			again, released := f.post("/pay", "order-0001", body), f.post("/pay", "order-0002", body)
 			if (again.status == 202) != c.same || released.status != again.status {
-				t.Errorf("%s: the retries get %d and %d", name, again.status, released.status)
+				t.Errorf("%s: retries of a committed and a released key get %d and %d, want equal statuses (202: %t)",
+					name, again.status, released.status, c.same)
 			} else if c.same {
 				f.same(first, again)
 				f.same(released, f.post("/pay", "order-0002", body))
@@ -70,10 +85,12 @@ func TestUnguarded_KeyInAnotherField(t *testing.T) {
 		} {
 			var shop till
 			f, log := guard(newCluster(t), shop.echo, gateway.Rule{KeyOptional: true, Keys: c.keys})
+
 			for range 2 {
 				g := f.is(f.post("/graphql"+c.query, "", c.body), 202, "")
 				if ev := nodetest.Receive(t, f.events); ev.Unguarded != (c.warns != "") || string(g.body) != c.body {
-					t.Errorf("%s: %+v, and the service got %s", c.body, ev, g.body)
+					t.Errorf("%s: event %+v, and the service got %s; want Unguarded = %t and the body unchanged",
+						c.body, ev, g.body, c.warns != "")
 				}
 			}
 			log.has(t, min(1, len(c.warns)), "it has the "+c.warns)
@@ -114,7 +131,8 @@ func TestReplay_HasTheTrailers(t *testing.T) {
 		body, _ := io.ReadAll(res.Body)
 		got := fmt.Sprint(string(body), res.Header["Idempotent-Replayed"], res.Header["X-Sum"], res.Trailer)
 		if got != "body[true] [] map[X-Late:[5] X-Sum:[4]]" {
-			t.Error(got)
+			t.Errorf("replay (body, Idempotent-Replayed, header X-Sum, trailers) = %s, want X-Sum and X-Late only as trailers",
+				got)
 		}
 	})
 }
@@ -140,7 +158,8 @@ func TestProxy_ExclusiveRequestOutlastsAnOutage(t *testing.T) {
 	f := &front{cluster: newCluster(t), t: t}
 	f.policy(t, "default", `{"lease":"2s","maxLease":"2s"}`)
 	log := &clientLog{leaseEnded: make(chan struct{})}
-	c, err := client.New(client.WithEndpoints(f.cluster.server.URL), client.WithoutDiscovery(), client.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
+	c, err := client.New(client.WithEndpoints(f.cluster.server.URL), client.WithoutDiscovery(),
+		client.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,8 @@ func FuzzBodyKey(f *testing.F) {
 		q.Header.Set("Content-Encoding", []string{"", "", "", "gzip", "deflate"}[kind%5])
 		id, e := rule.extractKey(&bufferedRequest{r: q, body: body})
 		if named := id.key != "" || id.fingerprint != nil; e == nil && !named || id.absent && id.key != "" {
-			t.Errorf("%+v, %v", id, e)
+			t.Errorf("extractKey = %+v, %v; want a key, a fingerprint or an error, and no key that is marked absent",
+				id, e)
 		}
 	})
 }
@@ -39,7 +40,7 @@ func FuzzSegmentMatches(f *testing.F) {
 		}
 		pattern := regexp.MustCompile("(?is)^" + strings.ReplaceAll(regexp.QuoteMeta(want), wildcard, ".+") + "$")
 		if fits := segmentMatches(want, got); fits != pattern.MatchString(got) {
-			t.Errorf("%q fits %q: %v", got, want, fits)
+			t.Errorf("segmentMatches(%q, %q) = %v, but the equivalent regexp disagrees", want, got, fits)
 		}
 	})
 }
@@ -62,7 +63,7 @@ func FuzzRPCFrames(f *testing.F) {
 		if p == grpcWebText {
 			rpcFacts(p, body)
 		} else if got := rpcFacts(p, rpcFrame(0, "message")+body); !got.inconclusive && got.status != 200 {
-			t.Errorf("an error after a message counts: %+v", got)
+			t.Errorf("an RPC error after a message gives the facts %+v, want them inconclusive", got)
 		}
 	})
 }
@@ -88,7 +89,7 @@ func TestRPC_StatusInTheBody(t *testing.T) {
 		{connectStream, rpcFrame(2, `{"error":{"code":"ok"}}`), Uncertain},
 	} {
 		if got := new(Rule).decideSettlement(rpcFacts(c.protocol, c.body)).action; got != c.want {
-			t.Errorf("%q: %v, want %v", c.body, got, c.want)
+			t.Errorf("action for the RPC response %q = %v, want %v", c.body, got, c.want)
 		}
 	}
 }
@@ -102,12 +103,12 @@ func TestSignatureKeyIDs(t *testing.T) {
 		`sig1=("keyid");xkeyid="a";keyid=""`:                         nil,
 	} {
 		if got := signatureKeyIDs(http.Header{"Signature-Input": {line}}); !slices.Equal(got, want) {
-			t.Errorf("%s: %q, want %q", line, got, want)
+			t.Errorf("signatureKeyIDs(%s) = %q, want %q", line, got, want)
 		}
 	}
 }
 
-// pipeWriter gives read the deadlines of a connection.
+// pipeWriter gives readRequestBody the deadlines of a connection.
 type pipeWriter struct {
 	http.ResponseWriter
 	conn net.Conn
@@ -137,12 +138,15 @@ func TestUpload_Pace(t *testing.T) {
 					time.Sleep(c.pause)
 				}
 			}()
+
 			began := time.Now()
 			in, e := readRequestBody(pipeWriter{conn: server}, httptest.NewRequest("POST", "/", server), 1<<20)
 			if took := time.Since(began); c.cutAfter == 0 && (e != nil || len(in.body) != c.parts*c.size) ||
 				c.cutAfter > 0 && (e == nil || e.Code != CodeRequestTimeout || !isRetryable(e) || (took-c.cutAfter).Abs() > time.Second) {
-				t.Errorf("%+v: %v after %s", c, e, took)
+				t.Errorf("upload %+v: error %v after %s, want a retryable timeout at cutAfter, or the whole body if that is 0",
+					c, e, took)
 			}
+
 			server.Close()
 			time.Sleep(c.pause) // the caller notices
 		})

@@ -35,7 +35,8 @@ func TestPassword_TwoNamespaces(t *testing.T) {
 		r.SetBasicAuth("alice", password)
 		g.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { runs++ })).ServeHTTP(w, r)
 		if w.Code != status || runs != wantRuns {
-			t.Fatalf("%d after %d runs: %s", w.Code, runs, w.Body)
+			t.Fatalf("%s with the %s password: status %d after %d runs, want %d after %d: %s",
+				key, password, w.Code, runs, status, wantRuns, w.Body)
 		}
 	}
 	g := guard(rules)

@@ -17,6 +17,7 @@ func TestUncertainKeysOfOneNamespaceStopNoProbeOfAnother(t *testing.T) {
 	}
 	got := [...]int{fill("broken", false), fill("broken", true), fill("calm", false), fill("calm", true)}
 	if want := [...]int{maxProbeJobs / 2, maxProbeJobs, probeJobsPerNamespace / 2, probeJobsPerNamespace}; got != want {
-		t.Errorf("%v keys are pursued, want %v", got, want)
+		t.Errorf("probe jobs of a first and a second namespace, without and with a waiting caller = %v, want %v",
+			got, want)
 	}
 }

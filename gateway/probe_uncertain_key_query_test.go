@@ -16,11 +16,11 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// shop is a service that knows what happened to its orders. Its answers can be cut off.
+// shop is a service that knows what happened to its orders. Its responses can be cut off.
 type shop struct {
 	mu     sync.Mutex // guards all below
 	orders map[string]int
-	asked  []string      // the URLs of the questions
+	asked  []string      // the URLs of the probes
 	begun  atomic.Bool   // an order has arrived
 	goOn   chan struct{} // orders that were started take effect when it is closed
 	finish func()        // closes it
@@ -40,7 +40,8 @@ func sayVerdict(w http.ResponseWriter, times int) {
 		fmt.Fprint(w, `{"verdict":"unknown"}`)
 		return
 	}
-	fmt.Fprintf(w, `{"verdict":"committed","response":{"status":201,"headers":{"Location":"/orders/7"},"body":{"id":7,"token":"tok_1","times":%d}}}`, times)
+	fmt.Fprintf(w, `{"verdict":"committed","response":{"status":201,"headers":{"Location":"/orders/7"},`+
+		`"body":{"id":7,"token":"tok_1","times":%d}}}`, times)
 }
 
 func say404(w http.ResponseWriter, times int) {
@@ -99,7 +100,7 @@ func probing(url string) gateway.Rule {
 	return gateway.Rule{Probe: &gateway.Probe{URL: url}}
 }
 
-// The answer is cut off, but the service knows the outcome. The sender of the request
+// The response is cut off, but the service knows the outcome. The sender of the request
 // and everybody who repeats it get the outcome that the service returns, and the order
 // is placed once.
 func TestProbe_TruncatedResponse(t *testing.T) {
@@ -111,13 +112,14 @@ func TestProbe_TruncatedResponse(t *testing.T) {
 	for range 2 {
 		g := f.is(f.post("/orders", "order-0001", "{}"), 201, "")
 		if string(g.body) != `{"id":7,"token":"tok_1","times":1}` || g.header.Get("Location") != "/orders/7" {
-			t.Errorf("%v %s", g.header, g.body)
+			t.Errorf("response after the probe = %v %s, want the body and Location that the service reported",
+				g.header, g.body)
 		}
 	}
 	s.want(t, "order-0001", 1)
 	rec := f.record(t, "order-0001")
 	if r := rec.Resolution; r == nil || r.Actor != "gateway, probe of /*" || r.Reason != "the service answered 200 OK" || r.UncertainSince == "" {
-		t.Errorf("the record says %+v", r)
+		t.Errorf("resolution = %+v, want the probe as actor, its status as reason, and UncertainSince", r)
 	}
 }
 
@@ -131,6 +133,7 @@ func TestProbe_StillUnderWay(t *testing.T) {
 	rule := probing("/orders/by-key/{key}")
 	rule.Probe.Statuses = []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}}
 	rule.Probe.FinalAfter = 10 * time.Minute
+
 	var s *shop
 	var f *front
 	var url string
@@ -146,13 +149,16 @@ func TestProbe_StillUnderWay(t *testing.T) {
 			break
 		}
 	}
+
 	f.set(func() { f.ahead = 24 * time.Hour }) // the lease ended long ago, but the clocks of the nodes do not decide how long ago
 	before := s.questions()
 	g := f.is(f.post("/orders", "order-0001", "{}"), 409, "idempotency_uncertain")
 	if g.header.Get("Retry-After") == "" || g.header.Get("Stripe-Should-Retry") != "true" {
-		t.Errorf("whoever repeats it is not told to come again: %v", g.header)
+		t.Errorf("a retry of a key that is being probed gets the headers %v, want Retry-After and Stripe-Should-Retry: true",
+			g.header)
 	}
-	eventually(t, "the service is asked", func() bool { return s.questions() > before })
+	eventually(t, "the service is probed again", func() bool { return s.questions() > before })
+
 	done()
 	s.finish()
 	f.is(f.post("/orders", "order-0001", "{}"), 201, "")
@@ -172,19 +178,20 @@ func TestProbe_AnotherAttemptsOutcome(t *testing.T) {
 		if _, err := c.Release(t.Context(), client.ReleaseRequest{Key: rec.Key, Token: rec.Token, Unbound: true}); err != nil {
 			t.Error(err)
 		}
-		out, err := client.Do(t.Context(), c, client.Call{Key: rec.Key, CredentialHash: "bob"}, func(context.Context, client.Attempt) (string, error) { return "of bob", nil })
+		out, err := client.Do(t.Context(), c, client.Call{Key: rec.Key, CredentialHash: "bob"},
+			func(context.Context, client.Attempt) (string, error) { return "of bob", nil })
 		if err != nil || out.Replayed {
-			t.Errorf("%+v, %v", out, err)
+			t.Errorf("bob's call on the released key = %+v, %v; want a new run", out, err)
 		}
 		sayVerdict(w, 0)
 	}
 	f.probe()
 	if g := f.post("/orders", "order-0001", "{}", "Authorization", "Bearer alice"); g.status != 502 || strings.Contains(string(g.body), "bob") {
-		t.Errorf("alice is told %d %s", g.status, g.body)
+		t.Errorf("alice's response = %d %s, want 502 and nothing of bob's outcome", g.status, g.body)
 	}
 }
 
-// If the key would change the path of the question, the service cannot be asked. The
+// If the key would change the path of the probe, the service cannot be asked. The
 // caller does not have to wait, and gets no Retry-After.
 func TestProbe_NobodyToAsk(t *testing.T) {
 	t.Parallel()
@@ -194,12 +201,12 @@ func TestProbe_NobodyToAsk(t *testing.T) {
 	f.probe()
 	f.is(f.post("/orders", `"../admin"`, "{}"), 502, "idempotency_uncertain")
 	if g := f.is(f.post("/orders", `"../admin"`, "{}"), 409, "idempotency_uncertain"); g.header.Get("Retry-After") != "" {
-		t.Errorf("whoever repeats it is told to come again: %v", g.header)
+		t.Errorf("a retry of a key that cannot be probed gets the headers %v, want no Retry-After", g.header)
 	}
 }
 
-// The service is down, and the proxy in front of it answers 404 to everything,
-// including questions about orders that were placed. To believe that would place them
+// The service is down, and the proxy in front of it responds 404 to everything,
+// including probes of orders that were placed. To believe that would place them
 // twice.
 func TestProbe_ServiceAway(t *testing.T) {
 	if testing.Short() {
@@ -214,6 +221,7 @@ func TestProbe_ServiceAway(t *testing.T) {
 	f := newFront(t, url, rule)
 	f.probe()
 	f.is(f.post("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
+
 	say := func(say func(http.ResponseWriter, int)) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -225,13 +233,16 @@ func TestProbe_ServiceAway(t *testing.T) {
 	done()
 	f.set(func() { f.ahead = time.Minute }) // its lease has ended
 	before := s.questions()
-	eventually(t, "the service is asked", func() bool { return s.questions() > before+1 || f.record(t, "order-0001").Status != "uncertain" })
+	eventually(t, "the service is probed again", func() bool {
+		return s.questions() > before+1 || f.record(t, "order-0001").Status != "uncertain"
+	})
+
 	say(sayVerdict)
 	f.is(f.post("/orders", "order-0001", "{}"), 201, "")
 	s.want(t, "order-0001", 1)
 }
 
-// The service answers questions with a search: it returns 200 if it finds nothing, or
+// The service responds to probes with a search: it returns 200 if it finds nothing, or
 // ignores the key. So an order that was never placed would count as placed.
 func TestProbe_SaysSoOfAnyKey(t *testing.T) {
 	if testing.Short() {
@@ -252,13 +263,13 @@ func TestProbe_SaysSoOfAnyKey(t *testing.T) {
 	defer s.mu.Unlock()
 	for _, q := range s.asked {
 		if !strings.HasSuffix(q, "&of=alice%26bob") {
-			t.Errorf("asked about somebody else: %s", q)
+			t.Errorf("probe URL = %s, want the escaped caller alice&bob at its end", q)
 		}
 	}
 }
 
 // The service finds orders, and the route guards refunds, too. So the service not
-// knowing a refund proves nothing. Nor does the answer of another service at the same
+// knowing a refund proves nothing. Nor does the response of another service at the same
 // address.
 func TestProbe_OtherKinds(t *testing.T) {
 	t.Parallel()
@@ -271,10 +282,13 @@ func TestProbe_OtherKinds(t *testing.T) {
 	f := newFront(t, url, rule)
 	f.probe()
 	f.is(f.post("/orders/7/lines", "order-0000", "{}"), 201, "")
+
 	f.set(func() { f.ahead = time.Minute })
 	c := f.client(t)
 	for key, operation := range map[string]string{"refund-0001": "POST /orders/8/refund", "line-0001": "POST /orders/9/lines"} {
-		res, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key, Operation: operation, Lease: time.Millisecond, Probe: url + "/orders/by-key/" + key})
+		res, err := c.Reserve(t.Context(), client.ReserveRequest{
+			Key: key, Operation: operation, Lease: time.Millisecond, Probe: url + "/orders/by-key/" + key,
+		})
 		if err == nil {
 			_, err = c.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: res.Claim.Token})
 		}
@@ -282,8 +296,11 @@ func TestProbe_OtherKinds(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the line that never arrived is free", func() bool { return f.record(t, "line-0001").Status == "released" })
-	eventually(t, "the refund is asked about twice", func() bool {
+
+	eventually(t, "the probe releases the order line that never arrived", func() bool {
+		return f.record(t, "line-0001").Status == "released"
+	})
+	eventually(t, "the refund is probed twice", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return strings.Count(strings.Join(s.asked, " "), "refund-0001") > 1
@@ -311,7 +328,7 @@ func TestProbe_NeverArrived(t *testing.T) {
 	f.guard.ExpectTimeout(gateway.OfVerdict)
 	f.is(f.postUntilSent("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
 	f.set(func() { f.ahead = time.Minute }) // its lease has ended
-	eventually(t, "the key is given back", func() bool { return f.record(t, "order-0001").Status == "released" })
+	eventually(t, "the probe releases the key", func() bool { return f.record(t, "order-0001").Status == "released" })
 }
 
 // A gateway was killed and could not report a doubt. Others find its key when the lease
@@ -326,6 +343,7 @@ func TestProbe_KilledGateway(t *testing.T) {
 	rule.Probe.FinalAfter = time.Second
 	s.say = say404
 	f := newFront(t, url, rule)
+
 	for key, at := range map[string]string{
 		"order-0001": url + "/orders/by-key/order-0001", "order-0002": url + "/orders/by-key/order-0002",
 		"order-0003": "", "order-0004": "http://127.0.0.1:1/orders/by-key/order-0004", "order-0005": url + "/admin/refund?all=order-0005",
@@ -336,28 +354,33 @@ func TestProbe_KilledGateway(t *testing.T) {
 	}
 	s.orders["order-0001"] = 1
 	f.set(func() { f.ahead = 24 * time.Hour })
+
 	stop := f.probe()
 	eventually(t, "the key of the killed gateway is settled", func() bool { return f.record(t, "order-0001").Status == "committed" })
-	eventually(t, "the other one is asked about", func() bool { return s.questions() > 4 })
+	eventually(t, "the key that the service does not know is probed", func() bool { return s.questions() > 4 })
 	f.want(t, "order-0002", "uncertain")
+
 	stop() // this gateway is killed as well
 	s.mu.Lock()
 	s.say = func(w http.ResponseWriter, _ int) { fmt.Fprint(w, `{"verdict":"not_applied","final":true}`) }
 	s.mu.Unlock()
 	rule.Upstream = parseURL(t, url)
 	f.beside(rule).probe()
-	eventually(t, "the key that the service refuses is given back", func() bool { return f.record(t, "order-0002").Status == "released" })
+	eventually(t, "the key that the service refuses is released", func() bool {
+		return f.record(t, "order-0002").Status == "released"
+	})
+
 	for _, key := range []string{"order-0003", "order-0004", "order-0005"} {
 		f.want(t, key, "uncertain")
 	}
 	for _, q := range s.asked {
 		if !strings.HasPrefix(q, "/orders/by-key/") {
-			t.Errorf("asked at %s, which a record made up", q)
+			t.Errorf("the gateway probed %s, a URL from a record that does not match the route's probe", q)
 		}
 	}
 }
 
-// Nothing that callers send has a special meaning in the question's URL, or can change
+// Nothing that callers send has a special meaning in the probe's URL, or can change
 // where it goes.
 func TestProbe_URL(t *testing.T) {
 	t.Parallel()
@@ -379,20 +402,22 @@ func TestProbe_URL(t *testing.T) {
 		}
 		f := newFront(t, url, rule)
 		f.is(f.post("/orders", `"`+c.key+`"`, "{}", headers...), 502, "idempotency_uncertain")
+
 		if c.want != "" {
 			c.want = url + c.want
 		}
 		list, err := f.client(t).List(t.Context(), client.ListRequest{})
 		if err != nil || len(list.Records) != 1 {
-			t.Fatal(list, err)
+			t.Fatalf("List = %v, %v; want one record", list, err)
 		}
 		if rec := f.record(t, list.Records[0].Key); rec.Probe != c.want {
-			t.Errorf("%s with %q of %q: %s", c.probe, c.key, c.caller, rec.Probe)
+			t.Errorf("probe %s with the key %q of the caller %q: recorded URL = %q, want %q",
+				c.probe, c.key, c.caller, rec.Probe, c.want)
 		}
 	}
 }
 
-// One service takes long to answer each question. The keys of another service do not
+// One service takes long to respond to each probe. The keys of another service do not
 // wait for it.
 func TestProbe_SilentService(t *testing.T) {
 	t.Parallel()
@@ -409,11 +434,13 @@ func TestProbe_SilentService(t *testing.T) {
 		}
 	})
 	t.Cleanup(func() { close(gone) })
+
 	slow, quick := probing("/by-key/{key}"), probing("/orders/by-key/{key}")
 	slow.Path, slow.Upstream = "/slow", parseURL(t, silent)
 	quick.Path, quick.Upstream = "/orders", parseURL(t, url)
 	f := frontOf(t, slow, quick)
 	f.serve(f.guard.Proxy())
+
 	for i := range 100 {
 		key := fmt.Sprintf("slow-%04d", i)
 		if _, err := f.client(t).Reserve(t.Context(), client.ReserveRequest{Key: key, Probe: silent + "/by-key/" + key}); err != nil {
@@ -421,18 +448,20 @@ func TestProbe_SilentService(t *testing.T) {
 		}
 	}
 	f.set(func() { f.ahead = time.Hour })
+
 	f.probe()
 	for range 8 {
 		nodetest.Receive(t, asked)
 	}
+
 	f.is(f.post("/orders", "order-0001", "{}"), 201, "")
 	if gaveUp.Load() {
-		t.Error("the order waited until a question to the silent service had timed out")
+		t.Error("the order waited until a probe of the silent service had timed out")
 	}
 }
 
-// A route misinterprets the answers of its service, and is corrected while the service
-// is being asked. The answer is then interpreted again.
+// A route misinterprets the responses of its service, and is corrected while the service
+// is being asked. The response is then interpreted again.
 func TestProbe_RulesChange(t *testing.T) {
 	t.Parallel()
 	s, url := newShop(t)
@@ -459,9 +488,9 @@ func TestProbe_RulesChange(t *testing.T) {
 }
 
 // After a long outage there are more uncertain keys than can be asked about, and the
-// oldest will never be settled. A new caller still gets its answer.
+// oldest will never be settled. A new caller still gets its response.
 func TestProbe_Thousands(t *testing.T) {
-	if nodetest.Length(true, false) { // eleven thousand want the cores alone
+	if nodetest.Length(true, false) { // the long run has 11,000 keys, and needs the cores for itself
 		t.Parallel()
 	}
 	s, _ := newShop(t)
@@ -476,6 +505,7 @@ func TestProbe_Thousands(t *testing.T) {
 		<-r.Context().Done() // a key that queued behind these would wait for half an hour
 	})
 	f := newFront(t, url, probing("/orders/by-key/{key}"))
+
 	c := f.client(t)
 	batches := nodetest.Length(3, 11)
 	for from := range batches {
@@ -489,12 +519,16 @@ func TestProbe_Thousands(t *testing.T) {
 		}
 	}
 	f.set(func() { f.ahead = time.Hour })
+
 	f.probe()
-	eventually(t, "old keys are asked about", asking.Load)
+	eventually(t, "old keys are probed", asking.Load)
 	if err := f.guard.Search(within(t)); err != nil { // finds all old keys
 		t.Fatal(err)
 	}
-	eventually(t, "a new caller has its answer", func() bool { return f.post("/orders", "order-0001", "{}").status == 201 })
+
+	eventually(t, "a new caller gets the outcome from its probe", func() bool {
+		return f.post("/orders", "order-0001", "{}").status == 201
+	})
 	s.want(t, "order-0001", 1)
 }
 
@@ -515,19 +549,28 @@ func TestProbe_Refused(t *testing.T) {
 		n := newCluster(t)
 		_, err := gateway.New(gateway.Config{Client: n.client(t), Rules: []gateway.Rule{{Upstream: parseURL(t, "http://shop"), Probe: &c.probe}}})
 		if err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v", c.probe.URL, err)
+			t.Errorf("New with the probe %s = %v, want an error with %q", c.probe.URL, err, c.says)
 		}
 	}
+
 	for says, rules := range map[string][]gateway.Rule{
-		"key-mode":     {{KeyMode: "/mode", Probe: &gateway.Probe{URL: "http://shop/{key}"}}},
-		"/ or &":       {{Probe: &gateway.Probe{URL: "http://shop/{caller}-{key}"}}},
-		"the same URL": {{Path: "/a", Probe: &gateway.Probe{URL: "http://shop/{key}", FinalAfter: time.Second}}, {Path: "/b", Probe: &gateway.Probe{URL: "http://shop/of-{key}"}}},
-		"":             {{Path: "/a", Probe: &gateway.Probe{URL: "http://shop/a/{key}", FinalAfter: time.Second}}, {Path: "/b", Probe: &gateway.Probe{URL: "http://shop/b/{key}"}}},
+		"key-mode": {{KeyMode: "/mode", Probe: &gateway.Probe{URL: "http://shop/{key}"}}},
+		"/ or &":   {{Probe: &gateway.Probe{URL: "http://shop/{caller}-{key}"}}},
+		"the same URL": {
+			{Path: "/a", Probe: &gateway.Probe{URL: "http://shop/{key}", FinalAfter: time.Second}},
+			{Path: "/b", Probe: &gateway.Probe{URL: "http://shop/of-{key}"}},
+		},
+		"": {
+			{Path: "/a", Probe: &gateway.Probe{URL: "http://shop/a/{key}", FinalAfter: time.Second}},
+			{Path: "/b", Probe: &gateway.Probe{URL: "http://shop/b/{key}"}},
+		},
 	} {
-		if _, err := gateway.New(gateway.Config{Client: newCluster(t).client(t), Rules: rules}); (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
-			t.Errorf("%q: %v", says, err)
+		_, err := gateway.New(gateway.Config{Client: newCluster(t).client(t), Rules: rules})
+		if (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
+			t.Errorf("New with probing rules = %v, want an error with %q (empty means none)", err, says)
 		}
 	}
+
 	for _, c := range []struct{ policy, probe, says string }{
 		{`{"onExpired":"rerun"}`, "/{key}", "on-expired"},
 		{`{"caller":"whoami:/me#/id"}`, "/{key}", "identifies callers"},
@@ -539,13 +582,14 @@ func TestProbe_Refused(t *testing.T) {
 		f.policy(t, "default", c.policy)
 		err := f.guard.Check(t.Context())
 		if (err != nil || c.says != "") && (err == nil || c.says == "" || !strings.Contains(err.Error(), c.says)) {
-			t.Errorf("%s with %s: %v", c.policy, c.probe, err)
+			t.Errorf("Check of the policy %s with the probe %s = %v, want an error with %q (empty means none)",
+				c.policy, c.probe, err, c.says)
 		}
 	}
 }
 
 // While there are nodes of the previous version, no record can contain the URL of the
-// question, and those nodes refuse the member. Requests must be executed all the same.
+// probe, and those nodes refuse the member. Requests must be executed all the same.
 func TestProbe_OldNodes(t *testing.T) {
 	t.Parallel()
 	for _, code := range []idem.Code{idem.CodeUpgradeNeeded, idem.CodeInvalidRequest} {
@@ -555,7 +599,7 @@ func TestProbe_OldNodes(t *testing.T) {
 		f.set(func() { f.old = code })
 		f.is(f.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
 		if rec := f.record(t, "order-0001"); rec.Probe != "" {
-			t.Errorf("the record has the probe %s", rec.Probe)
+			t.Errorf("the record has the probe URL %s, want none while there are old nodes", rec.Probe)
 		}
 		s.want(t, "order-0001", 1)
 	}

@@ -63,16 +63,19 @@ func TestRefusals_SDKs(t *testing.T) {
 	}))
 	defer upstream.Close()
 	defer close(release)
+
 	f := newFront(t, upstream.URL, gateway.Rule{})
 	f.is(f.post("/x", "order-0001", "{}"), 200, "")
 	go f.post("/slow", "order-0002", "{}")
 	nodetest.Receive(t, arrived)
+
 	nobody := newFront(t, "http://"+unusedAddress(t), gateway.Rule{})
 	away := newFront(t, upstream.URL, gateway.Rule{})
 	away.guard.ExpectTimeout(gateway.OfClaim)
 	away.set(func() { away.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	behind := newFront(t, upstream.URL, gateway.Rule{})
 	behind.set(func() { behind.fault = &idem.Error{Code: idem.CodeUpgradeNeeded, Applied: idem.AppliedNo} })
+
 	for _, c := range []struct {
 		g     got
 		code  string
@@ -89,12 +92,14 @@ func TestRefusals_SDKs(t *testing.T) {
 		{nobody.send("GET", "/x", "", ""), "upstream_failed", true},
 	} {
 		if c.g.code != c.code || stripeGo(c.g) != c.again || otherStripe(c.g) != c.again {
-			t.Errorf("%s: %d %s; sent again by stripe-go: %t, by the others: %t; want %t", c.code, c.g.status, c.g.body, stripeGo(c.g), otherStripe(c.g), c.again)
+			t.Errorf("%s: %d %s; sent again by stripe-go: %t, by the others: %t; want %t",
+				c.code, c.g.status, c.g.body, stripeGo(c.g), otherStripe(c.g), c.again)
 		}
 		var r refusal
 		_ = json.Unmarshal(c.g.body, &r)
 		if r.Retryable != c.again || r.Error.Code != c.code || r.Error.Message == "" || (r.Error.Type == "idempotency_error") == c.again {
-			t.Errorf("%s: %+v", c.code, r)
+			t.Errorf("%s: SDKs read %+v, want that code, a message, retryable = %t, and idempotency_error only if final",
+				c.code, r, c.again)
 		}
 	}
 }
@@ -113,11 +118,13 @@ func TestRetryAfter(t *testing.T) {
 	defer upstream.Close()
 	f := newFront(t, upstream.URL, gateway.Rule{})
 	defer close(release)
+
 	f.is(f.post("/x", "order-0001", ""), 200, "")
 	claimed := time.Now()
 	f.set(func() { f.at = claimed }) // the claim does not age while the test waits for a processor
 	go f.post("/slow", "order-0002", "")
 	nodetest.Receive(t, arrived)
+
 	ask := func(age time.Duration) (ms int64, seconds string) {
 		f.set(func() { f.at = claimed.Add(age) })
 		g := f.is(f.post("/slow", "order-0002", ""), 409, "idempotency_in_flight")
@@ -127,10 +134,13 @@ func TestRetryAfter(t *testing.T) {
 		}
 		return r.RetryAfterMs, g.header.Get("Retry-After")
 	}
+
 	if ms, seconds := ask(0); ms < 50 || ms > 1000 || seconds != "1" {
-		t.Errorf("young: %d ms, %s s", ms, seconds)
+		t.Errorf("duplicate of a new claim: retryAfterMs = %d and Retry-After = %s, want 50 to 1000, and 1",
+			ms, seconds)
 	}
 	if ms, seconds := ask(3 * time.Second); ms < 3000 || ms > 5000 || seconds < "3" {
-		t.Errorf("after 3 s: %d ms, %s s", ms, seconds)
+		t.Errorf("duplicate of a claim of 3 s ago: retryAfterMs = %d and Retry-After = %s, want 3000 to 5000, and 3 or more",
+			ms, seconds)
 	}
 }

@@ -19,7 +19,7 @@ func (f *front) hasType(g got, status int, code, want string) {
 	f.t.Helper()
 	var p struct{ Type string }
 	if err := json.Unmarshal(f.is(g, status, code).body, &p); err != nil || p.Type != want {
-		f.t.Errorf("the type is %q (%v), want %q", p.Type, err, want)
+		f.t.Errorf("the problem's type = %q (%v), want %q", p.Type, err, want)
 	}
 }
 
@@ -67,7 +67,8 @@ func TestProblemType_ChangesNoRecord(t *testing.T) {
 	f.hasType(f.post("/orders", "order-7001", "[]"), 422, "idempotency_key_conflict", "https://shop.example/docs/errors#idempotency_key_conflict")
 	second := f.post("/orders", "order-7002", "{}")
 	if runs.Load() != 2 || string(first.body) != declined || string(second.body) != declined {
-		t.Errorf("%d runs for two keys, and the responses %s and %s", runs.Load(), first.body, second.body)
+		t.Errorf("%d runs for two keys, and the responses %s and %s; want 2 runs and the service's problem unchanged",
+			runs.Load(), first.body, second.body)
 	}
 }
 
@@ -75,7 +76,9 @@ func TestProblemType_ChangesNoRecord(t *testing.T) {
 func TestProblemType_TwoGuardsInARow(t *testing.T) {
 	t.Parallel()
 	f := frontOf(t, gateway.Rule{ProblemType: shopDocs})
-	f.serve(f.guard.Middleware(f.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the handler ran") }))))
+	f.serve(f.guard.Middleware(f.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		t.Error("the handler ran although the outer guard holds its key")
+	}))))
 	f.post("/orders", "order-7001", "{}")
 	f.want(t, "order-7001", "released")
 }
@@ -105,8 +108,10 @@ func TestProblemType_BadValues(t *testing.T) {
 	f := frontOf(t, gateway.Rule{})
 	for text, want := range badProblemTypes {
 		err := f.guard.SetRules([]gateway.Rule{{ProblemType: text}})
-		if err == nil || !strings.Contains(err.Error(), "problem-type: ") || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%.50q: %v, want %q", text, err, want)
+		if err == nil || !strings.Contains(err.Error(), "problem-type: ") || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("SetRules with the problem type %.50q = %v, want an error with %q and no password",
+				text, err, want)
 		}
 	}
 }
@@ -130,7 +135,8 @@ func FuzzProblemType(f *testing.F) {
 			t.Fatal(err)
 		}
 		if link, err := url.Parse(p.Type); err != nil || link.Host == "" || link.User != nil || strings.ContainsAny(p.Type, `{}<>" `) {
-			t.Errorf("%q gives %q: %v", text, p.Type, err)
+			t.Errorf("the accepted setting %q gives the type %q (%v), want a valid URL without a user",
+				text, p.Type, err)
 		}
 	})
 }

@@ -46,18 +46,20 @@ func TestHop_UploadIsLastOnItsConnection(t *testing.T) {
 					fmt.Fprintf(conn, "HTTP/1.1 201 Created\r\nContent-Length: 0\r\nX-Conn: %s\r\n\r\n", conn.RemoteAddr())
 				}
 			}), gateway.Rule{Methods: []string{"POST"}, UpstreamIdle: 1 << 60})
+
 			for i := range int64(3) {
 				f.is(f.send(c.method, "/documents", fmt.Sprint("upload-000", i), strings.Repeat("x", 50_000), "Content-Type", "text/plain"), c.status, "")
 				if i == 0 {
 					eventually(t, "the gateway closes the connection", func() bool { return closed.Load() == 1 })
 				}
+
 				key := fmt.Sprint("payment-000", i)
 				first := f.is(f.post("/payments", key, "{}"), 201, "")
 				if next := f.is(f.post("/payments", key+"-next", "{}"), 201, ""); i == 0 && next.header.Get("X-Conn") != first.header.Get("X-Conn") {
 					t.Error("the connection of a small request is not reused")
 				}
 				if n := x.count(key); n != 1 {
-					t.Errorf("%s ran %d times", key, n)
+					t.Errorf("%s, sent after an upload, ran %d times, want once", key, n)
 				}
 			}
 		})
@@ -77,7 +79,7 @@ func TestHop_ResponseAfterFailedWrite(t *testing.T) {
 	body := strings.Repeat("x", 4<<20)
 	for range 20 {
 		if g := f.is(f.post("/refuse", "upload-0001", body, "Content-Type", "text/plain"), 401, ""); string(g.body) != "expired" {
-			t.Fatalf("%q", g.body)
+			t.Fatalf("body of the service's early 401 = %q, want expired", g.body)
 		}
 		f.want(t, "upload-0001", "released")
 	}
@@ -96,10 +98,11 @@ func TestHop_FlushedResponseIsHeldBack(t *testing.T) {
 			}
 			w.Header().Set(http.TrailerPrefix+"X-Sum", "8")
 		}, gateway.Rule{})
+
 		for path, outcome := range map[string]string{"/orders": "committed", "/broken": "uncertain"} {
 			// On a stalled machine a response may take longer than it is held.
 			tries := 0
-			eventually(t, "the caller is told the outcome", func() bool {
+			eventually(t, "a flushed response has its Onced-Outcome header", func() bool {
 				tries++
 				req, _ := http.NewRequest("POST", f.server.URL+path, nil)
 				req.Header.Set("Idempotency-Key", fmt.Sprint(outcome, tries))
@@ -109,7 +112,8 @@ func TestHop_FlushedResponseIsHeldBack(t *testing.T) {
 				}
 				defer res.Body.Close()
 				if body, _ := io.ReadAll(res.Body); string(body) != `{"id":7}` || res.Trailer.Get("X-Sum") != "8" || tries > 3 {
-					t.Fatalf("try %d: %q, header %v, trailer %v", tries, body, res.Header, res.Trailer)
+					t.Fatalf("try %d: body %q, header %v, trailer %v; want the whole body, X-Sum, and Onced-Outcome by try 3",
+						tries, body, res.Header, res.Trailer)
 				}
 				return res.Header.Get("Onced-Outcome") == outcome
 			})
@@ -128,6 +132,7 @@ func TestHop_SlowResponseIsAStream(t *testing.T) {
 				nodetest.Receive(t, next)
 			}
 		}, gateway.Rule{})
+
 		req, _ := http.NewRequest("POST", f.server.URL+"/export", nil)
 		req.Header.Set("Idempotency-Key", "export-0001")
 		res, err := f.caller.Do(req)
@@ -135,18 +140,20 @@ func TestHop_SlowResponseIsAStream(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer res.Body.Close()
+
 		r := bufio.NewReader(res.Body)
 		for i := range 3 {
 			if line, err := r.ReadString('\n'); line != fmt.Sprintln(i) {
-				t.Errorf("%q %v", line, err)
+				t.Errorf("line of the stream = %q (%v), want %d", line, err, i)
 			}
 			next <- struct{}{}
 		}
 		if rest, err := io.ReadAll(r); err != nil || len(rest) > 0 {
-			t.Errorf("%q %v", rest, err)
+			t.Errorf("after the last line the stream has %q (%v), want its end", rest, err)
 		}
+
 		if again := f.is(f.post("/export", "export-0001", ""), 200, ""); string(again.body) != "0\n1\n2\n" {
-			t.Errorf("replayed %q", again.body)
+			t.Errorf("replay of the stream = %q, want all three lines", again.body)
 		}
 	})
 }
@@ -166,7 +173,7 @@ func TestHop_ProxyBehindIsReported(t *testing.T) {
 		}{{"POST", "/direct", false, 0}, {"GET", "/meshed", false, 0}, {"POST", "/meshed", true, 1}, {"POST", "/meshed", true, 1}} {
 			f.is(f.send(c.method, c.path, fmt.Sprint("order-000", i), ""), 200, "")
 			if e := nodetest.Receive(t, f.events); e.Proxied != c.counted {
-				t.Errorf("%s: %v: %+v", name, c, e)
+				t.Errorf("response header %s, case %v: event = %+v, want Proxied = %t", name, c, e, c.counted)
 			}
 			log.has(t, c.warnings, "a proxy is between the gateway and the service")
 		}
@@ -180,7 +187,7 @@ func TestHop_CallerCannotAskASidecarToRetry(t *testing.T) {
 	}), gateway.Rule{})
 	for method, want := range map[string]string{"POST": "", "GET": "5xxinternal"} {
 		if g := f.send(method, "/", "order-0001", "", "x-envoy-retry-on", "5xx", "x-envoy-retry-grpc-on", "internal"); string(g.body) != want {
-			t.Errorf("%s: the service got %q", method, g.body)
+			t.Errorf("%s: the service got the Envoy retry headers %q, want %q", method, g.body, want)
 		}
 	}
 }

@@ -18,14 +18,15 @@ func TestDeadline(t *testing.T) {
 	stop := time.Now()
 	allowed := func() time.Duration { return f.guard.Deadline(stop).Sub(stop) }
 	if got := allowed(); got != time.Hour+70*time.Second {
-		t.Errorf("%s for the slowest route", got)
+		t.Errorf("the shutdown deadline allows %s, want 1h1m10s for the slowest route", got)
 	}
 	f.is(f.post("/slow", "order-0001", ""), 200, "")
 	if err := f.guard.SetRules([]gateway.Rule{{Upstream: service}}); err != nil {
 		t.Fatal(err)
 	}
 	if got := allowed(); got <= time.Hour+70*time.Second {
-		t.Errorf("%s for a request that was sent during the stop, by a route that is gone", got)
+		t.Errorf("the shutdown deadline allows %s, want over 1h1m10s for a request sent during the stop by a removed route",
+			got)
 	}
 }
 
@@ -47,6 +48,7 @@ func TestEndStreams_OfAnyType(t *testing.T) {
 	began := time.Now()
 	f.guard.EndStreams()
 	if _, err := io.ReadAll(res.Body); err == nil || time.Since(began) < 10*time.Second {
-		t.Errorf("ended after %s with %v", time.Since(began), err)
+		t.Errorf("after EndStreams the stream ended in %s with %v, want an error after at least 10 s",
+			time.Since(began), err)
 	}
 }

@@ -19,20 +19,27 @@ func TestProxy_Location(t *testing.T) {
 	host := parseURL(t, at).Host
 	f := newFront(t, at+"/base/", gateway.Rule{})
 	raw, _ := asMiddleware(t)(f.cluster, redirect, gateway.Rule{}) // records it unchanged
+
 	for to, want := range map[string]string{
 		at + "/base/a%2Fb?c=%zz#d": "/a%2Fb?c=%zz#d", "HTTPS://" + host + "/base?a": "/?a", "//" + host + "/base/base/100%25": "/base/100%25",
 		at + "/base//shop.example": "/shop.example", at + `/base/\shop.example`: "/shop.example",
 		at + "/basement": "", at + "0/base/a": "", at + "@shop.example/base/a": "", "/base/thanks": "",
 	} {
 		raw.post("/pay", "old "+to, "", "To", to)
-		for i, g := range []got{f.send("GET", "/pay", "", "", "To", to), f.post("/pay", to, "", "To", to), f.post("/pay", to, ""), f.post("/pay", "old "+to, "")} {
+		for i, g := range []got{
+			f.send("GET", "/pay", "", "", "To", to),
+			f.post("/pay", to, "", "To", to),
+			f.post("/pay", to, ""),
+			f.post("/pay", "old "+to, ""),
+		} {
 			if got := g.header.Get("Location"); got != cmp.Or(want, to) {
-				t.Errorf("%s, answer %d: %q", to, i, got)
+				t.Errorf("redirect to %s, response %d: Location = %q, want %q", to, i, got, cmp.Or(want, to))
 			}
 		}
 	}
+
 	if g := f.post("/pay", "order-0001", "", "To", "/base/pay/"); g.header.Get("Location") != "/pay/" || g.header.Get("Onced-Outcome") != "released" {
-		t.Errorf("%v", g.header)
+		t.Errorf("redirect that adds a slash: headers = %v, want Location: /pay/ and Onced-Outcome: released", g.header)
 	}
 }
 
@@ -47,8 +54,10 @@ func TestProxy_Forwarded(t *testing.T) {
 		if rule.TrustedProxies == nil {
 			want = "[] [http] [" + f.server.Listener.Addr().String() + "]"
 		}
-		if g := f.post("/", "order-0001", "", "Forwarded", "proto=https", "X-Forwarded-Proto", "https", "X-Forwarded-Host", "shop.example"); string(g.body) != want {
-			t.Errorf("%s, want %s", g.body, want)
+		g := f.post("/", "order-0001", "",
+			"Forwarded", "proto=https", "X-Forwarded-Proto", "https", "X-Forwarded-Host", "shop.example")
+		if string(g.body) != want {
+			t.Errorf("the service got the forwarding headers %s, want %s", g.body, want)
 		}
 	}
 }
@@ -67,12 +76,20 @@ func TestProxy_PagesReadRefusals(t *testing.T) {
 		}
 		asked.ring(w, r)
 	}, gateway.Rule{})
+
 	f.send("OPTIONS", "/seen", "", "", "Origin", shop, "Access-Control-Request-Method", "POST")
-	for _, c := range [][3]string{{"/seen", shop, shop + "trueRetry-After"}, {"/pay", shop, shop + "trueRetry-After"}, {"/pay", "null", ""}, {"/private", shop, ""}} {
+	for _, c := range [][3]string{
+		{"/seen", shop, shop + "trueRetry-After"},
+		{"/pay", shop, shop + "trueRetry-After"},
+		{"/pay", "null", ""},
+		{"/private", shop, ""},
+	} {
 		for _, key := range []string{"", "order-0001", "order-0001"} {
 			h := f.post(c[0], key, "", "Origin", c[1]).header
-			if h.Get("Access-Control-Allow-Origin")+h.Get("Access-Control-Allow-Credentials")+h.Get("Access-Control-Expose-Headers") != c[2] || h.Get("Vary") != "Origin" {
-				t.Errorf("%q: %v", c, h)
+			if h.Get("Access-Control-Allow-Origin")+h.Get("Access-Control-Allow-Credentials")+
+				h.Get("Access-Control-Expose-Headers") != c[2] || h.Get("Vary") != "Origin" {
+				t.Errorf("refusal at %s for the origin %s: headers = %v, want the CORS values %q and Vary: Origin",
+					c[0], c[1], h, c[2])
 			}
 		}
 	}

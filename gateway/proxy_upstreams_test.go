@@ -85,6 +85,7 @@ func TestUpstreams_RestartInTurn(t *testing.T) {
 	}
 	members := []*member{newMember(t, order), newMember(t, order)}
 	f := balanced(t, gateway.Rule{UpstreamReady: "/ready", ConnectWait: 20 * time.Second}, members...)
+
 	load, stop := context.WithCancel(t.Context())
 	var callers sync.WaitGroup
 	defer callers.Wait()
@@ -96,12 +97,14 @@ func TestUpstreams_RestartInTurn(t *testing.T) {
 				key := fmt.Sprintf("order-%d-%d", c, done[c].Load())
 				first := f.send("PUT", "/orders", key, "{}")
 				if first.status != 200 || first.header.Get("Onced-Outcome") != "committed" {
-					t.Errorf("%s: %d %s %v", key, first.status, first.body, first.err)
+					t.Errorf("%s during a rolling restart: response = %d %s (%v), want 200 and committed",
+						key, first.status, first.body, first.err)
 				}
 				f.same(first, f.send("PUT", "/orders", key, "{}"))
 			}
 		})
 	}
+
 	grows := func(n *atomic.Int64) {
 		before := n.Load()
 		eventually(t, "requests are served", func() bool { return n.Load() > before+1 })
@@ -110,25 +113,30 @@ func TestUpstreams_RestartInTurn(t *testing.T) {
 		m := members[i%2]
 		grows(&m.served)
 		m.going.Store(true)
-		eventually(t, "it is taken out", func() bool { return !f.guard.Upstreams()[m.url.String()] })
+		eventually(t, "the unready instance counts as down", func() bool { return !f.guard.Upstreams()[m.url.String()] })
 		for c := range done {
 			grows(&done[c])
 		}
+
 		before := m.served.Load()
 		for c := range done {
 			grows(&done[c])
 		}
 		if err := m.server.Shutdown(t.Context()); err != nil || m.served.Load() != before {
-			t.Errorf("%d requests while it was not ready; %v", m.served.Load()-before, err)
+			t.Errorf("an unready instance got %d requests and shut down with %v, want 0 and nil",
+				m.served.Load()-before, err)
 		}
+
 		grows(&members[1-i%2].served)
 		m.start(order)
 		grows(&m.served)
 	}
+
 	stop()
 	callers.Wait()
 	if page, err := f.client(t).Uncertain(t.Context(), client.UncertainRequest{}); err != nil || len(page.Records) > 0 || doubles.Load() > 0 {
-		t.Errorf("%d doubles; uncertain: %v, %v", doubles.Load(), page, err)
+		t.Errorf("after the restarts %d orders ran twice, and the uncertain keys are %v (%v); want none of either",
+			doubles.Load(), page, err)
 	}
 	t.Logf("%d and %d orders", members[0].served.Load(), members[1].served.Load())
 }
@@ -141,16 +149,18 @@ func TestUpstreams_MoveOnOnlyUnsent(t *testing.T) {
 			plain.url.Scheme = "https" // the handshake fails
 			f := balanced(t, gateway.Rule{Methods: methods}, away, plain, good)
 			if g := f.is(f.send(method, "/", "order-0001", "{}"), 200, ""); string(g.body) != good.url.Host+" {}" {
-				t.Errorf("%q", g.body)
+				t.Errorf("response after two failed connects = %q, want the third instance's host and the whole body",
+					g.body)
 			}
 			if up := f.guard.Upstreams(); up[away.url.String()] || !up[good.url.String()] {
-				t.Errorf("%v", up)
+				t.Errorf("Upstreams = %v, want the stopped instance down and the serving one up", up)
 			}
 
 			dies := newMember(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 			f = balanced(t, gateway.Rule{Methods: methods, ConnectWait: time.Minute}, dies, good)
 			if g := f.send(method, "/", "order-0001", ""); g.status != 502 || dies.served.Load() != 1 || good.served.Load() != 1 {
-				t.Errorf("%s %q was sent again: %d", method, methods, g.status)
+				t.Errorf("%s (guarded: %q) to an instance that aborts: status %d, want 502 and no second send",
+					method, methods, g.status)
 			}
 		}
 	}
@@ -176,18 +186,19 @@ func TestUpstreams_GatewayClosesFirst(t *testing.T) {
 		var closed atomic.Bool
 		s := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			if r.Close != (idle < 0) {
-				t.Errorf("idle %s: Connection: close is %t", idle, r.Close)
+				t.Errorf("upstream idle time %s: Connection: close is %t, want it only for a negative time",
+					idle, r.Close)
 			}
 		}))
 		s.Config.ConnState = func(_ net.Conn, state http.ConnState) { closed.Store(state == http.StateClosed) }
 		s.Start()
 		t.Cleanup(s.Close)
 		newFront(t, s.URL, gateway.Rule{UpstreamIdle: idle}).post("/", "order-0001", "")
-		eventually(t, "the connection is closed", closed.Load)
+		eventually(t, "the gateway closes its idle connection", closed.Load)
 	}
 }
 
-// The record's probe names an instance that is away, and is not the first of the gateway
+// The record's probe names an instance that is down, and is not the first of the gateway
 // that asks.
 func TestUpstreams_QuestionsGoToAnyInstance(t *testing.T) {
 	t.Parallel()
@@ -213,5 +224,7 @@ func TestUpstreams_QuestionsGoToAnyInstance(t *testing.T) {
 	var probing sync.WaitGroup
 	probing.Go(func() { other.guard.Probe(t.Context()) })
 	t.Cleanup(probing.Wait)
-	eventually(t, "the key is settled", func() bool { return f.pay("order-0001", "Authorization: ann").status == 201 })
+	eventually(t, "a probe of the other instance settles the key", func() bool {
+		return f.pay("order-0001", "Authorization: ann").status == 201
+	})
 }

@@ -110,7 +110,7 @@ func TestUpstreamTLS_ClientCertificates(t *testing.T) {
 	f.serve(f.guard.Proxy())
 	for _, name := range []string{"a", "b", "old"} {
 		if g := f.is(f.post("/"+name, "order-of-"+name, "{}"), 200, ""); string(g.body) != name {
-			t.Errorf("route %s has shown the certificate %s", name, g.body)
+			t.Errorf("route %s presented the client certificate %s, want its own", name, g.body)
 		}
 	}
 	if err := os.Rename(own.issue("new"), renewed); err != nil {
@@ -122,7 +122,7 @@ func TestUpstreamTLS_ClientCertificates(t *testing.T) {
 	})
 	rules[1].UpstreamCAFile = own.file([]byte("no PEM"))
 	if err := f.guard.SetRules(rules); err == nil || !strings.Contains(err.Error(), "rule 2: upstream-ca-file") {
-		t.Errorf("a file without a certificate: %v", err)
+		t.Errorf("SetRules with a CA file without a certificate = %v, want an error for rule 2: upstream-ca-file", err)
 	}
 	f.is(f.send("GET", "/b", "", ""), 200, "")
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/onced/onced/internal/memnode"
 )
 
-// receiver answers as the headers of each try say, and notes its keys and effect ids.
+// receiver responds as the headers of each try say, and notes its keys and effect ids.
 func receiver(seen chan<- [2]string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		seen <- [2]string{r.Header.Get("Idempotency-Key"), r.Header.Get("X-Effect-Id") + r.Header.Get("X_effect_id")}
@@ -32,7 +32,13 @@ func receiver(seen chan<- [2]string) http.HandlerFunc {
 func TestRedrive_Responses(t *testing.T) {
 	bothGuards(t, func(t *testing.T, guard guarding) {
 		seen := make(chan [2]string, 3)
-		f, _ := guard(newCluster(t), receiver(seen), gateway.Rule{Path: "/pay", RedriveFor: time.Hour, SoftFail: []gateway.Match{{Pointer: "/ok", Value: "false"}}, SoftFailAction: gateway.Commit})
+		f, _ := guard(newCluster(t), receiver(seen), gateway.Rule{
+			Path:           "/pay",
+			RedriveFor:     time.Hour,
+			SoftFail:       []gateway.Match{{Pointer: "/ok", Value: "false"}},
+			SoftFailAction: gateway.Commit,
+		})
+
 		for i, c := range []struct {
 			status             int
 			stored, body, want string
@@ -53,12 +59,16 @@ func TestRedrive_Responses(t *testing.T) {
 			f.set(func() { f.ahead += 2 * time.Second })
 			f.is(f.post("/pay", key, "", "Status", "201", "Authorization", "other"), 409, "idempotency_uncertain")
 			again := f.is(f.post("/pay", key, "", "Status", strconv.Itoa(c.status), "Stored", c.stored, "Body", c.body), c.status, "")
+
 			f.want(t, key, c.want)
 			if a, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(a[0]) != 32 {
-				t.Errorf("the effect ids are %q and %q", a, b)
+				t.Errorf("attempt and redrive have the effect ids %q and %q, want the same 32 characters", a, b)
 			}
-			if first.header.Get("Retry-After") != "1" || (again.header.Get("Retry-After") == "2") != (c.want == "uncertain") || again.header.Get("Onced-Outcome") != c.want {
-				t.Errorf("%+v: %v, then %v", c, first.header, again.header)
+			if first.header.Get("Retry-After") != "1" ||
+				(again.header.Get("Retry-After") == "2") != (c.want == "uncertain") ||
+				again.header.Get("Onced-Outcome") != c.want {
+				t.Errorf("%+v: headers %v, then %v; want Retry-After 1, then the outcome %s, with Retry-After 2 only if uncertain",
+					c, first.header, again.header, c.want)
 			}
 		}
 	})
@@ -67,12 +77,18 @@ func TestRedrive_Responses(t *testing.T) {
 func TestRedrive_OwnHeader(t *testing.T) {
 	bothGuards(t, func(t *testing.T, guard guarding) {
 		seen := make(chan [2]string, 1)
-		f, log := guard(newCluster(t), receiver(seen), gateway.Rule{Path: "/pay", RedriveFor: time.Second, EffectHeader: "x-effect-id", Caller: gateway.Caller{Kind: "none"}})
+		f, log := guard(newCluster(t), receiver(seen), gateway.Rule{
+			Path:         "/pay",
+			RedriveFor:   time.Second,
+			EffectHeader: "x-effect-id",
+			Caller:       gateway.Caller{Kind: "none"},
+		})
 		log.has(t, 1, "not longer than the lease")
 		log.has(t, 1, "one account")
 		g := f.is(f.post("/pay", "order-0001", "", "Status", "500", "X-Effect-Id", "mine", "X_effect_id", "mine", "Connection", "X-Effect-Id"), 500, "")
 		if got := nodetest.Receive(t, seen); got[0] != "order-0001" || len(got[1]) != 32 || g.header.Get("Retry-After") != "" {
-			t.Errorf("the service sees %q, the caller %v", got, g.header)
+			t.Errorf("the service got key and effect id %q, the caller %v; want the sent key, the guard's id and no Retry-After",
+				got, g.header)
 		}
 	})
 }
@@ -85,7 +101,7 @@ func TestRedrive_OldCluster(t *testing.T) {
 		f.is(f.post("/pay", "order-0001", "", "Status", "500"), 500, "")
 		f.is(f.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
 		if got := nodetest.Receive(t, seen); got[0] != "order-0001" {
-			t.Errorf("the service sees %q", got)
+			t.Errorf("with an old cluster the service got key and effect id %q, want the caller's key", got)
 		}
 		log.has(t, 1, "feature level 3")
 	})
@@ -98,7 +114,7 @@ func TestRedrive_NotSent(t *testing.T) {
 	cut.serve(cut.guard.Proxy())
 	for _, by := range []*front{f, cut} {
 		if g := f.is(by.post("/pay", "order-0001", ""), 502, "idempotency_uncertain"); g.header.Get("Stripe-Should-Retry") != "true" {
-			t.Errorf("%s", g.body)
+			t.Errorf("the refusal of a key that can be redriven lacks Stripe-Should-Retry: true: %s", g.body)
 		}
 		f.want(t, "order-0001", "uncertain")
 		f.set(func() { f.ahead += 2 * time.Second })
@@ -122,7 +138,8 @@ func TestRedrive_OvertakesARelease(t *testing.T) {
 			f.post("/pay", "order-0001", "")
 		}()
 		if g := f.post("/pay", "order-0001", "", "Slow", "yes"); g.header.Get("Onced-Outcome") != "uncertain" || g.header.Get("Retry-After") == "" {
-			t.Errorf("the first caller is told %v", g.header)
+			t.Errorf("the attempt that a redrive overtook got the headers %v, want the outcome uncertain and Retry-After",
+				g.header)
 		}
 		f.want(t, "order-0001", "committed")
 	})
@@ -142,7 +159,8 @@ func TestRedrive_GrantedTooLate(t *testing.T) {
 	f.policy(t, "default", `{"lease":"1ms","maxLease":"1ms"}`)
 	f.set(func() { f.ahead += time.Minute })
 	if g := f.is(f.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain"); g.header.Get("Retry-After") == "" || len(seen) != 1 {
-		t.Errorf("after %d requests at the service: %v", len(seen), g.header)
+		t.Errorf("redrive granted after its lease: %d requests at the service, headers %v; want 1, and Retry-After",
+			len(seen), g.header)
 	}
 }
 
@@ -157,7 +175,7 @@ func TestRedrive_Refused(t *testing.T) {
 		"another header": {Path: "/pay", RedriveFor: time.Hour, Probe: &gateway.Probe{URL: "http://shop.example/{key}"}},
 	} {
 		if err := f.guard.SetRules([]gateway.Rule{rule}); err == nil || !strings.Contains(err.Error(), words) {
-			t.Errorf("%s: %v", words, err)
+			t.Errorf("SetRules with invalid redrive settings = %v, want an error with %q", err, words)
 		}
 	}
 }
@@ -175,7 +193,8 @@ func TestRedrive_NoRerunWithoutAnID(t *testing.T) {
 			f, _ := guard(n, shop.ring, gateway.Rule{Path: "/pay", Namespace: "reruns", RedriveFor: time.Hour, EffectHeader: c.header, Keys: keys})
 			f.set(func() { f.old = idem.CodeUpgradeNeeded })
 			if g := f.post("/pay", c.key, `{"key":"order-0001"}`); g.status != c.status || (shop.runs.Load() == 1) != (c.status == 200) {
-				t.Errorf("row %d: %d %s", i, g.status, g.body)
+				t.Errorf("row %d, old cluster that reruns: response = %d %s, want %d, and a run only with 200",
+					i, g.status, g.body, c.status)
 			}
 			f.set(func() { f.old = "" })
 		}
@@ -190,12 +209,13 @@ func TestRedrive_ServiceGetsTheRecordsKey(t *testing.T) {
 		forged := []string{"Onced-Record", "forged", "Onced_Record", "forged"}
 		f, _ := guard(newCluster(t), show, gateway.Rule{Path: "/pay", RedriveFor: time.Hour, KeyOptional: true})
 		if key := string(f.post("/pay", "order 1", "", forged...).body); key != idem.StoredKey("order 1", "") {
-			t.Errorf("the service sees %q", key)
+			t.Errorf("the service got Onced-Record %q, want the stored key", key)
 		}
 		plain, _ := guard(f.cluster, show, gateway.Rule{})
 		for _, g := range []got{f.post("/pay", "", "", forged...), plain.post("/pay", "order 2", "", forged...)} {
 			if g.status != 200 || len(g.body) > 0 {
-				t.Errorf("the service sees %q", g.body)
+				t.Errorf("request without redrive: status %d, and the service got Onced-Record %q; want 200 and none",
+					g.status, g.body)
 			}
 		}
 	})

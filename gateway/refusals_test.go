@@ -23,7 +23,10 @@ func TestRefusals_BeforeTheClaim(t *testing.T) {
 	}
 	plain := gateway.Rule{Path: "/orders", MaxRequestBody: 100}
 	byHeader := gateway.Rule{TrustedProxies: loopback} // the namespace names the header
-	unverified := gateway.Rule{Caller: gateway.CallerFunc(func(*http.Request) (string, error) { return "alice", errors.New("the session has expired") })}
+	unverified := gateway.Rule{Caller: gateway.CallerFunc(func(*http.Request) (string, error) {
+		return "alice", errors.New("the session has expired")
+	})}
+
 	for _, c := range []struct {
 		name       string
 		middleware bool
@@ -33,13 +36,19 @@ func TestRefusals_BeforeTheClaim(t *testing.T) {
 		detail     string
 	}{
 		{"an HTTP/2 preface", true, plain, func(r *http.Request) { r.Method = "PRI" }, 400, "HTTP/2 without TLS"},
-		{"another spelling of the path", true, plain, func(r *http.Request) { r.URL.Path, r.RequestURI = "/x/../orders", "/x/../orders" }, 400, "more than one spelling"},
+		{"another spelling of the path", true, plain, func(r *http.Request) {
+			r.URL.Path, r.RequestURI = "/x/../orders", "/x/../orders"
+		}, 400, "more than one spelling"},
 		{"gRPC", false, plain, func(r *http.Request) {
 			r.ProtoMajor = 2
 			r.Header.Set("Content-Type", "application/grpc")
 		}, 400, "does not proxy gRPC"},
-		{"a body that breaks off", false, plain, func(r *http.Request) { r.Body, r.ContentLength = broken("amount=1"), 10 }, 400, "ends before its Content-Length"},
-		{"a body that is announced as too large", false, plain, func(r *http.Request) { r.Body, r.ContentLength = broken(""), 101 }, 413, "request_too_large"},
+		{"a body that breaks off", false, plain, func(r *http.Request) {
+			r.Body, r.ContentLength = broken("amount=1"), 10
+		}, 400, "ends before its Content-Length"},
+		{"a body that is announced as too large", false, plain, func(r *http.Request) {
+			r.Body, r.ContentLength = broken(""), 101
+		}, 413, "request_too_large"},
 		{"an unknown mode", false, gateway.TradingWebhook(), func(r *http.Request) {
 			r.Body, r.ContentLength = io.NopCloser(strings.NewReader(`{"mode":"Live"}`)), -1
 		}, 400, "the value at /mode must be"},
@@ -64,14 +73,17 @@ func TestRefusals_BeforeTheClaim(t *testing.T) {
 			if c.rule.TrustedProxies != nil {
 				f.policy(t, "default", `{"caller":"header:X-Who"}`)
 			}
+
 			r := httptest.NewRequest(http.MethodPost, "/orders", strings.NewReader("amount=100"))
 			r.Header.Set("Idempotency-Key", "order-0001")
 			r.RemoteAddr = "127.0.0.1:1"
 			c.change(r)
 			w := httptest.NewRecorder()
 			f.server.Config.Handler.ServeHTTP(w, r)
+
 			if w.Code != c.status || !strings.Contains(w.Body.String(), c.detail) || runs.Load() != 0 {
-				t.Errorf("%d %s after %d runs, want %d, %q and no run", w.Code, w.Body, runs.Load(), c.status, c.detail)
+				t.Errorf("response = %d %s after %d runs, want %d, %q and no run",
+					w.Code, w.Body, runs.Load(), c.status, c.detail)
 			}
 			f.want(t, "order-0001", "")
 		})
@@ -97,7 +109,8 @@ func TestRefusals_UnknownCallerRule(t *testing.T) {
 	t.Parallel()
 	f := &front{cluster: newCluster(t), t: t}
 	f.policy(t, "default", `{"caller":"none"}`)
-	c, err := client.New(client.WithEndpoints(f.cluster.server.URL), client.WithoutDiscovery(), client.WithTransport(&laterVersion{http.Transport{DisableKeepAlives: true}}))
+	c, err := client.New(client.WithEndpoints(f.cluster.server.URL), client.WithoutDiscovery(),
+		client.WithTransport(&laterVersion{http.Transport{DisableKeepAlives: true}}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +118,9 @@ func TestRefusals_UnknownCallerRule(t *testing.T) {
 	if f.guard, err = gateway.New(gateway.Config{Client: c, Rules: []gateway.Rule{{}}}); err != nil {
 		t.Fatal(err)
 	}
-	f.serve(f.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the handler ran") })))
+	f.serve(f.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		t.Error("the handler ran under a caller rule that the guard does not know")
+	})))
 	f.is(f.post("/orders", "order-0001", "{}"), 503, "idempotency_unavailable")
 	f.want(t, "order-0001", "")
 }

@@ -41,15 +41,17 @@ func TestSessionHeaders(t *testing.T) {
 			for _, key := range []string{"login-0001", "login-0002"} {
 				first, again := f.is(f.post("/login", key, "{}"), 200, ""), f.is(f.post("/login", key, "{}"), 200, "")
 				if first.header.Get("X-Jwt") != "opensesame" || again.header.Get("X-Customer-Id") != "17" || again.header.Get("X-Api-Key-Id") != "4" {
-					t.Errorf("%s: first %v, replay %v", name, first.header, again.header)
+					t.Errorf("%s: first headers %v, replayed %v; want X-Jwt in the first, and both ids in the replay",
+						name, first.header, again.header)
 				}
 				if replayed := again.header.Get("Shop-Token") != ""; replayed != (c.stored > 0) {
-					t.Errorf("%s: the replay has %v", name, again.header)
+					t.Errorf("%s: replayed headers = %v, want Shop-Token: %t", name, again.header, c.stored > 0)
 				}
 				if stored := string(f.record(t, key).Response); strings.Count(stored, "opensesame") != c.stored {
-					t.Errorf("%s: the record is %s", name, stored)
+					t.Errorf("%s: stored response = %s, want %d session values in it", name, stored, c.stored)
 				}
 			}
+
 			log.has(t, c.kept, "looks like a session and is recorded")
 			log.has(t, c.notRecorded, "looks like a session and is not recorded")
 			log.has(t, min(1, c.kept+c.notRecorded), "header=Shop-Token")

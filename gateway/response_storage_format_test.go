@@ -39,7 +39,7 @@ func zipped(text string) []byte {
 	return b.Bytes()
 }
 
-// B49, B51: a replay is the first answer, byte for byte, with its headers.
+// B49, B51: a replay is the first response, byte for byte, with its headers.
 func TestB49_B51_ReplayIsExact(t *testing.T) {
 	t.Parallel()
 	type answer struct {
@@ -69,6 +69,7 @@ func TestB49_B51_ReplayIsExact(t *testing.T) {
 		"/notfound": {404, http.Header{"Content-Type": {"text/html"}}, []byte("<h1>no</h1>")},
 		"/big":      {200, http.Header{"Content-Type": {"text/plain"}}, bytes.Repeat([]byte("x"), 60_000)},
 	}
+
 	var runs atomic.Int32
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		runs.Add(1)
@@ -88,36 +89,43 @@ func TestB49_B51_ReplayIsExact(t *testing.T) {
 	}))
 	defer upstream.Close()
 	f := newFront(t, upstream.URL, gateway.Rule{}) // the namespace redacts by default, but must not change the recording
+
 	for path, a := range answers {
 		key := "key-" + strings.ReplaceAll(path, "/", "0000")
 		first := f.is(f.post(path, key, ""), a.status, "")
 		if !bytes.Equal(first.body, a.body) || first.header.Get("Set-Cookie") == "" || first.header.Get("Server") != "exchange" {
-			t.Errorf("%s: the first answer is not whole: %v %.100q", path, first.header, first.body)
+			t.Errorf("%s: first response = %v %.100q, want the service's whole body, Set-Cookie and Server",
+				path, first.header, first.body)
 		}
+
 		for range 2 {
 			again := f.post(path, key, "", "Accept-Encoding", "gzip")
 			f.same(first, again)
 			for name, v := range a.header {
 				if !slices.Equal(again.header[name], v) {
-					t.Errorf("%s: %s is %q, was %q", path, name, again.header[name], v)
+					t.Errorf("%s: replayed header %s = %q, want %q", path, name, again.header[name], v)
 				}
 			}
 			for _, name := range []string{"Set-Cookie", "Server", "Www-Authenticate", "Keep-Alive", "Onced-Response-Omitted"} {
 				if again.header.Get(name) != "" {
-					t.Errorf("%s: %s is replayed", path, name)
+					t.Errorf("%s: the replay has the header %s, want it absent", path, name)
 				}
 			}
 			if _, typed := a.header["Content-Type"]; !typed && again.header.Get("Content-Type") != "" {
-				t.Errorf("%s: Content-Type %q out of nothing", path, again.header.Get("Content-Type"))
+				t.Errorf("%s: the replay has Content-Type %q, although the service sent none",
+					path, again.header.Get("Content-Type"))
 			}
 		}
+
 		rec := f.record(t, key)
 		if len(rec.Redacted) != 0 || rec.ResponseOmitted {
-			t.Errorf("%s: recorded %s, redacted %v", path, rec.Response, rec.Redacted)
+			t.Errorf("%s: stored response = %s, redacted %v; want it neither redacted nor omitted",
+				path, rec.Response, rec.Redacted)
 		}
 	}
+
 	if int(runs.Load()) != len(answers) {
-		t.Errorf("%d runs", runs.Load())
+		t.Errorf("the service ran %d times, want %d: once for each key", runs.Load(), len(answers))
 	}
 }
 
@@ -135,23 +143,27 @@ func TestReplay_LargeBodyIsOmitted(t *testing.T) {
 		_, _ = w.Write(body)
 	}))
 	defer upstream.Close()
+
 	for name, rule := range map[string]gateway.Rule{"large": {}, "status only": {StatusOnly: true}, "capped": {MaxBody: 100}} {
 		f := newFront(t, upstream.URL, rule)
 		for _, path := range []string{"/length", "/chunked"} {
 			key := "order" + strings.ReplaceAll(path, "/", "-")
 			first := f.is(f.post(path, key, ""), 201, "")
 			if !bytes.Equal(first.body, body) {
-				t.Errorf("%s: the first caller has %d bytes", name, len(first.body))
+				t.Errorf("%s: the first caller got %d bytes, want the service's %d unchanged",
+					name, len(first.body), len(body))
 			}
 			again := f.is(f.post(path, key, ""), 201, "")
-			if len(again.body) != 0 || again.header.Get("Onced-Response-Omitted") != "true" || again.header.Get("Location") != "/orders/1" || again.header.Get("Idempotent-Replayed") != "true" {
-				t.Errorf("%s: %v, %d bytes", name, again.header, len(again.body))
+			if len(again.body) != 0 || again.header.Get("Onced-Response-Omitted") != "true" ||
+				again.header.Get("Location") != "/orders/1" || again.header.Get("Idempotent-Replayed") != "true" {
+				t.Errorf("%s: the retry got %v and %d bytes, want a replay with Location, Onced-Response-Omitted and no body",
+					name, again.header, len(again.body))
 			}
 		}
 	}
 }
 
-// The end of an answer that is passed on waits until the outcome is recorded, so a
+// The end of a response that is passed on waits until the outcome is recorded, so a
 // caller that has all of it can rely on it.
 func TestReplay_TheEndWaitsForTheRecord(t *testing.T) {
 	t.Parallel()
@@ -165,6 +177,7 @@ func TestReplay_TheEndWaitsForTheRecord(t *testing.T) {
 		}))
 		defer upstream.Close()
 		f := newFront(t, upstream.URL, gateway.Rule{})
+
 		whole := make(chan struct{})
 		early := false
 		f.set(func() {
@@ -180,13 +193,14 @@ func TestReplay_TheEndWaitsForTheRecord(t *testing.T) {
 				return nil
 			}
 		})
+
 		if g := f.is(f.post("/x", "order-0001", ""), 200, ""); !bytes.Equal(g.body, body) {
-			t.Errorf("%d bytes", len(g.body))
+			t.Errorf("the caller got %d bytes, want the service's %d unchanged", len(g.body), len(body))
 		}
 		close(whole)
 		f.want(t, "order-0001", "committed")
 		if f.set(func() {}); early {
-			t.Errorf("length %t: the caller had the whole answer before it was recorded", length)
+			t.Errorf("with Content-Length %t: the caller had the whole response before it was recorded", length)
 		}
 	}
 }
@@ -209,11 +223,12 @@ func TestReplay_LimitsOfTheNamespace(t *testing.T) {
 		f.is(f.post("/x", key, ""), 200, "")
 		again := f.is(f.post("/x", key, ""), 200, "")
 		if (again.header.Get("Onced-Response-Omitted") == "true") != omitted {
-			t.Errorf("limit %d: %v", limit, again.header)
+			t.Errorf("maxResponseBytes %d: replayed headers = %v, want the body omitted: %t",
+				limit, again.header, omitted)
 		}
 	}
 	// If the limit was lowered without the gateway noticing, nothing can be replayed,
-	// and the answer says so.
+	// and the response says so.
 	f.policy(t, "small", `{"maxResponseBytes":10}`)
 	f.is(f.post("/x", "order-0000", ""), 200, "")
 	f.is(f.post("/x", "order-0000", ""), 409, "idempotency_duplicate")
@@ -232,7 +247,8 @@ func TestReplay_OnlyListedHeaders(t *testing.T) {
 	f.is(f.post("/x", "order-0001", ""), 200, "")
 	g := f.is(f.post("/x", "order-0001", ""), 200, "")
 	if !slices.Equal(g.header["X-A"], []string{"1", "2"}) || g.header["X-B"] != nil || g.header["X-Hop"] != nil {
-		t.Errorf("%v", g.header)
+		t.Errorf("replayed headers = %v, want both lines of X-A, and neither the unlisted X-B nor the hop-by-hop X-Hop",
+			g.header)
 	}
 }
 
@@ -251,6 +267,7 @@ func TestReplay_ServerSentEvents(t *testing.T) {
 	}))
 	defer upstream.Close()
 	f := newFront(t, upstream.URL, gateway.Rule{})
+
 	req, _ := http.NewRequest("POST", f.server.URL+"/x", nil)
 	req.Header.Set("Idempotency-Key", "order-0001")
 	res, err := f.caller.Do(req)
@@ -258,27 +275,30 @@ func TestReplay_ServerSentEvents(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
+
 	r := bufio.NewReader(res.Body)
 	for i := range 3 {
 		line, err := r.ReadString('\n') // before the upstream continues
 		if err != nil || line != fmt.Sprintf("data: %d\n", i) {
-			t.Fatalf("%q %v", line, err)
+			t.Fatalf("line of the event stream = %q (%v), want data: %d", line, err, i)
 		}
 		_, _ = r.ReadString('\n')
 		f.want(t, "order-0001", "pending")
 		next <- struct{}{}
 	}
+
 	if rest, err := io.ReadAll(r); err != nil || len(rest) != 0 {
-		t.Errorf("%q %v", rest, err)
+		t.Errorf("after the last event the stream has %q (%v), want its end", rest, err)
 	}
 	f.want(t, "order-0001", "committed") // the end was sent after the outcome was recorded
+
 	again := f.is(f.post("/x", "order-0001", ""), 200, "")
 	if string(again.body) != "data: 0\n\ndata: 1\n\ndata: 2\n\n" || again.header.Get("Content-Type") != "text/event-stream" {
-		t.Errorf("%v %q", again.header, again.body)
+		t.Errorf("replay = %v %q, want all three events as text/event-stream", again.header, again.body)
 	}
 }
 
-// If an answer breaks off after its beginning was passed on, the caller notices.
+// If a response breaks off after its beginning was passed on, the caller notices.
 func TestReplay_CutStream(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -290,7 +310,7 @@ func TestReplay_CutStream(t *testing.T) {
 	defer upstream.Close()
 	f := newFront(t, upstream.URL, gateway.Rule{})
 	if g := f.post("/x", "order-0001", ""); g.err == nil {
-		t.Errorf("a cut answer came as whole: %d %q", g.status, g.body)
+		t.Errorf("a truncated stream reached the caller as a complete response: %d %q", g.status, g.body)
 	}
 	f.is(f.post("/x", "order-0001", ""), 409, "idempotency_uncertain")
 }
@@ -314,14 +334,14 @@ func TestReplay_Trailers(t *testing.T) {
 	b, _ := io.ReadAll(res.Body)
 	res.Body.Close()
 	if string(b) != "body" || res.Trailer.Get("X-Sum") != "4" {
-		t.Errorf("%q, trailer %v", b, res.Trailer)
+		t.Errorf("first response = %q with the trailers %v, want the body and X-Sum: 4", b, res.Trailer)
 	}
 	if g := f.is(f.post("/x", "order-0001", ""), 200, ""); string(g.body) != "body" {
-		t.Errorf("%q", g.body)
+		t.Errorf("replay of a response with trailers = %q, want its body", g.body)
 	}
 }
 
-// The response that a person gives when resolving a key is replayed as an answer.
+// The response that a person gives when resolving a key is replayed as a response.
 func TestResolvedByAPerson(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
@@ -343,6 +363,7 @@ func TestResolvedByAPerson(t *testing.T) {
 	} {
 		key := fmt.Sprintf("order-%04d", i)
 		f.is(f.post("/x", key, "{}"), 502, "idempotency_uncertain")
+
 		req := client.ResolveRequest{
 			Key: key, Token: f.token(key), Verdict: c.verdict, Response: jsontext.Value(c.response), Reason: "looked", Actor: "alice",
 		}
@@ -350,19 +371,22 @@ func TestResolvedByAPerson(t *testing.T) {
 			req.ErrorCode = "declined"
 		}
 		if _, err := f.client(t).Resolve(t.Context(), req); err != nil {
-			t.Fatalf("%s: %v", c.response, err)
+			t.Fatalf("resolving with the response %s: %v", c.response, err)
 		}
+
 		g := f.is(f.post("/x", key, "{}"), c.status, "")
-		if string(g.body) != c.body || g.header.Get("Content-Type") != c.kind || g.header.Get("Idempotent-Replayed") != "true" || g.header.Get("Onced-Response-Omitted") != "" {
-			t.Errorf("%s: %v %s", c.response, g.header, g.body)
+		if string(g.body) != c.body || g.header.Get("Content-Type") != c.kind ||
+			g.header.Get("Idempotent-Replayed") != "true" || g.header.Get("Onced-Response-Omitted") != "" {
+			t.Errorf("resolved with %s: the retry got %v %s, want a replay of %s with Content-Type %q",
+				c.response, g.header, g.body, c.body, c.kind)
 		}
 		if strings.Contains(c.response, "location") && g.header.Get("Location") != "/charges/1" {
-			t.Errorf("%s: %v", c.response, g.header)
+			t.Errorf("resolved with %s: replayed headers = %v, want Location: /charges/1", c.response, g.header)
 		}
 	}
 }
 
-// token returns the token of the key's latest claim.
+// token returns the fencing token of the key's latest claim.
 func (n *cluster) token(key string) (token string) {
 	n.set(func() {
 		rec, _ := n.machine.Record("default", key)

@@ -14,7 +14,7 @@ import (
 )
 
 // Buffers and goroutines pass from caller to caller. Each caller gets only its own bytes:
-// in a held answer, a streamed one, an unguarded one and a replay.
+// in a held response, a streamed one, an unguarded one and a replay.
 func TestReuse_OwnBytes(t *testing.T) {
 	t.Parallel()
 	f := newFront(t, newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
@@ -35,7 +35,8 @@ func TestReuse_OwnBytes(t *testing.T) {
 						key = "" // it was too large to be kept
 					}
 					if g := f.post("/x", key, body, "X-Of", letter); g.err != nil || string(g.body) != body || g.header.Get("X-Of") != letter {
-						t.Errorf("%s, round %d: %d bytes of %d (%v), foreign: %.80q", letter, round, len(g.body), size, g.err, strings.ReplaceAll(string(g.body), letter, ""))
+						t.Errorf("caller %s, round %d: got %d bytes, want its own %d and its X-Of (%v); others' bytes: %.80q",
+							letter, round, len(g.body), size, g.err, strings.ReplaceAll(string(g.body), letter, ""))
 					}
 				}
 			}
@@ -55,7 +56,7 @@ func (s slowCaller) Write(b []byte) (int, error) {
 	return s.ResponseRecorder.Write(b)
 }
 
-// Another caller is served in the middle of each write, of a held and of a passing answer.
+// Another caller is served in the middle of each write, of a buffered and of a streamed response.
 func TestReuse_SlowCaller(t *testing.T) {
 	t.Parallel()
 	f := newFront(t, newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
@@ -69,7 +70,8 @@ func TestReuse_SlowCaller(t *testing.T) {
 		r := httptest.NewRequest("POST", "/x", strings.NewReader(body))
 		r.Header.Set("Idempotency-Key", fmt.Sprint("order-", size))
 		if f.server.Config.Handler.ServeHTTP(w, r); w.Body.String() != body {
-			t.Errorf("%d bytes of %d, foreign: %.80q", w.Body.Len(), size, strings.ReplaceAll(w.Body.String(), "m", ""))
+			t.Errorf("the slow caller got %d bytes, want its own %d; others' bytes: %.80q",
+				w.Body.Len(), size, strings.ReplaceAll(w.Body.String(), "m", ""))
 		}
 	}
 }

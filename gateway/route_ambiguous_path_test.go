@@ -28,7 +28,7 @@ func TestAmbiguousPath_PassesOnlyIfEveryReadingIsUnguarded(t *testing.T) {
 	} {
 		for _, method := range []string{"GET", "HEAD"} {
 			if got := f.is(f.send(method, target, "", ""), 200, "").header.Get("Seen-Target"); got != target {
-				t.Errorf("%s %s reached the shop as %s", method, target, got)
+				t.Errorf("%s %s reached the service as %s, want it unchanged", method, target, got)
 			}
 		}
 	}

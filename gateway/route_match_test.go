@@ -55,6 +55,7 @@ func TestRoutes(t *testing.T) {
 				rules[len(rules)-1].Methods = strings.Fields(methods)
 			}
 		}
+
 		var shop till
 		f, _ := newCluster(t).logging(t, rules...)
 		h := f.guard.Middleware(http.HandlerFunc(shop.ring))
@@ -63,6 +64,7 @@ func TestRoutes(t *testing.T) {
 			h = http.StripPrefix("/api", h)
 		}
 		f.serve(h)
+
 		f.send(method, path, "order-0001", "")
 		ev := nodetest.Receive(t, f.events)
 		again := f.send(method, path, "order-0001", "")
@@ -96,7 +98,7 @@ func TestUnguardedIsVisible(t *testing.T) {
 			{"PUT", "/orders", "k", false},
 		} {
 			if f.is(f.send(c.method, c.path, c.key, ""), 200, ""); nodetest.Receive(t, f.events).Unguarded != c.counted {
-				t.Errorf("%+v", c)
+				t.Errorf("request %+v: the event has Unguarded = %t, want %t", c, !c.counted, c.counted)
 			}
 		}
 		log.has(t, 2, "Idempotency-Key")

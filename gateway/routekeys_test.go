@@ -30,16 +30,20 @@ func TestIgnore(t *testing.T) {
 	t.Parallel()
 	upstream, runs := statusUpstream(t)
 	f := newFront(t, upstream, gateway.Rule{Ignore: patterns(t, "/sentAt", "/trace/*", "/lines/*/seen", "/a~1b", "/tags/0")})
-	const first = `{"amount":1,"sentAt":"12:00","trace":{"span":1},"lines":[{"sku":"x","seen":1},{"sku":"y","seen":2}],"a/b":1,"tags":["t","u"],"deep":{"sentAt":1}}`
+	const first = `{"amount":1,"sentAt":"12:00","trace":{"span":1},` +
+		`"lines":[{"sku":"x","seen":1},{"sku":"y","seen":2}],"a/b":1,"tags":["t","u"],"deep":{"sentAt":1}}`
 	f.is(f.post("/x?status=201", "order-0001", first), 201, "")
+
 	for _, same := range []string{
 		`{"amount":1,"trace":{},"lines":[{"sku":"x"},{"sku":"y"}],"tags":["v","u"],"deep":{"sentAt":1}}`,
-		`{"sentAt":{"at":[1,2]},"amount":1.0,"trace":{"x":1,"y":{"z":2}},"lines":[{"seen":null,"sku":"x"},{"sku":"y"}],"a/b":[],"tags":[1,"u"],"deep":{"sentAt":1}}`,
+		`{"sentAt":{"at":[1,2]},"amount":1.0,"trace":{"x":1,"y":{"z":2}},` +
+			`"lines":[{"seen":null,"sku":"x"},{"sku":"y"}],"a/b":[],"tags":[1,"u"],"deep":{"sentAt":1}}`,
 	} {
 		if g := f.is(f.post("/x?status=201", "order-0001", same), 201, ""); g.header.Get("Idempotent-Replayed") != "true" {
-			t.Errorf("ran: %s", same)
+			t.Errorf("a retry that differs only in ignored fields was not replayed: %s", same)
 		}
 	}
+
 	for _, other := range []string{
 		strings.Replace(first, `"amount":1`, `"amount":2`, 1),
 		strings.Replace(first, `"sku":"y"`, `"sku":"z"`, 1),
@@ -50,11 +54,12 @@ func TestIgnore(t *testing.T) {
 		f.is(f.post("/x?status=201", "order-0001", other), 422, "idempotency_key_conflict")
 	}
 	if runs.Load() != 1 {
-		t.Errorf("%d runs", runs.Load())
+		t.Errorf("the service ran %d times, want once", runs.Load())
 	}
+
 	var p gateway.Pattern
 	if err := p.UnmarshalText([]byte("sentAt")); err == nil {
-		t.Error("a pointer without its slash was taken")
+		t.Error("a JSON pointer without its leading slash is accepted")
 	}
 }
 
@@ -65,6 +70,7 @@ func TestKeyOptional(t *testing.T) {
 	upstream, runs := statusUpstream(t)
 	strict := newFront(t, upstream, gateway.Rule{})
 	strict.is(strict.post("/x?status=201", "", "{}"), 400, "idempotency_key_missing")
+
 	for name, keys := range map[string][]gateway.KeySource{
 		"header": nil, "body": {{Kind: "body", Name: "/key"}, {Kind: "header", Name: "Idempotency-Key"}},
 	} {
@@ -73,28 +79,32 @@ func TestKeyOptional(t *testing.T) {
 		for i := range 2 {
 			g := f.is(f.post("/x?status=201", "", `{"a":1}`), 201, "")
 			if want := fmt.Sprintf(`{"run":%d}`, i+1); string(g.body) != want {
-				t.Errorf("%s: %s, want %s", name, g.body, want)
+				t.Errorf("optional key in the %s: response without a key = %s, want %s", name, g.body, want)
 			}
 			if e := nodetest.Receive(t, f.events); e.Outcome != "passed" || e.Code != "idempotency_key_missing" {
-				t.Errorf("%s: counted as %+v", name, e)
+				t.Errorf("%s: event of a request without a key = %+v, want passed with idempotency_key_missing",
+					name, e)
 			}
 		}
+
 		f.is(f.post("/x?status=201", "   ", "{}"), 400, "idempotency_key_missing")
 		f.is(f.post("/x?status=201", "order-0001", "{}"), 201, "")
 		f.is(f.post("/x?status=201", "order-0001", "{}"), 201, "")
 		if runs.Load() != 3 {
-			t.Errorf("%s: %d runs", name, runs.Load())
+			t.Errorf("%s: the service ran %d times, want 3: twice without a key and once with one", name, runs.Load())
 		}
 	}
+
 	inBody := newFront(t, upstream, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "body", Name: "/key"}}})
 	first := inBody.is(inBody.post("/x?status=201", "", `{"key":"order-0001"}`), 201, "")
 	inBody.same(first, inBody.post("/x?status=201", "", `{"key":"order-0001"}`))
+
 	// Without a key there is nothing to guard, so a large body passes too.
 	f := newFront(t, upstream, gateway.Rule{KeyOptional: true, MaxRequestBody: 10})
 	f.is(f.post("/x?status=201", "", strings.Repeat("x", 1000), "Content-Type", "text/plain"), 201, "")
 }
 
-// An outcome is replayed for the rule's ttl, unless the answer sets its own.
+// An outcome is replayed for the rule's ttl, unless the response sets its own.
 func TestTTL(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -107,9 +117,11 @@ func TestTTL(t *testing.T) {
 	}))
 	defer upstream.Close()
 	f := newFront(t, upstream.URL, gateway.Rule{TTL: time.Hour})
+
 	if g := f.send("GET", "/x?ttl=1h", "", ""); g.header.Get("Onced-Ttl") != "" {
-		t.Errorf("the caller of an unguarded request sees %v", g.header)
+		t.Errorf("Onced-TTL reached the caller of an unguarded request: %v", g.header)
 	}
+
 	for i, c := range []struct {
 		path string
 		ttl  time.Duration
@@ -118,13 +130,13 @@ func TestTTL(t *testing.T) {
 	} {
 		key := fmt.Sprintf("order-%04d", i)
 		if g := f.post(c.path, key, ""); g.header.Get("Onced-Ttl") != "" {
-			t.Errorf("%s: the caller sees %v", c.path, g.header)
+			t.Errorf("%s: Onced-TTL reached the caller: %v", c.path, g.header)
 		}
 		rec := f.record(t, key)
 		settled, _ := time.Parse(time.RFC3339, rec.SettledAt)
 		expires, _ := time.Parse(time.RFC3339, rec.ExpiresAt)
 		if got := expires.Sub(settled); got != c.ttl {
-			t.Errorf("%s: kept for %s, want %s", c.path, got, c.ttl)
+			t.Errorf("%s: the record's ttl = %s, want %s", c.path, got, c.ttl)
 		}
 	}
 }

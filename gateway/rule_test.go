@@ -26,7 +26,8 @@ func TestLatencyAverage(t *testing.T) {
 			p.addSample(d)
 		}
 		if got := p.retryAfterForInFlightKey(c.age); got != c.want {
-			t.Errorf("after %v, at the age of %s: %s, want %s", c.took, c.age, got, c.want)
+			t.Errorf("after requests that took %v, Retry-After for a claim aged %s = %s, want %s",
+				c.took, c.age, got, c.want)
 		}
 	}
 }

@@ -40,6 +40,7 @@ func TestMiddleware_OuterHeaders(t *testing.T) {
 		fmt.Fprint(w, "<ht")
 		fmt.Fprint(w, "ml>", h.Get("X-Request"))
 	})
+
 	f, bare := frontOf(t, gateway.Rule{}), frontOf(t, gateway.Rule{})
 	f.serve(outer(f.guard.Middleware(pay)))
 	bare.serve(outer(pay))
@@ -49,16 +50,20 @@ func TestMiddleware_OuterHeaders(t *testing.T) {
 		}
 		return fmt.Sprint(g.status, g.header, string(g.body))
 	}
+
 	if got, want := show(f.post("/", "order-0001", "", "Try", "1")), show(bare.post("/", "", "", "Try", "1")); got != want {
-		t.Errorf("%s, want\n%s", got, want)
+		t.Errorf("first response = %s, want the same as without the guard:\n%s", got, want)
 	}
-	want := "201 map[Access-Control-Allow-Origin:[2] Cache-Control:[private] Content-Length:[7] Content-Type:[text/html; charset=utf-8] Set-Cookie:[2] Vary:[2 Accept] X-Removed:[2] X-Request:[2]]<html>1"
+
+	want := "201 map[Access-Control-Allow-Origin:[2] Cache-Control:[private] Content-Length:[7] " +
+		"Content-Type:[text/html; charset=utf-8] Set-Cookie:[2] Vary:[2 Accept] X-Removed:[2] X-Request:[2]]<html>1"
 	if got := show(f.post("/", "order-0001", "", "Try", "2")); got != want {
-		t.Errorf("replay: %s", got)
+		t.Errorf("replay = %s, want the retry's own outer headers:\n%s", got, want)
 	}
+
 	for _, key := range []string{"order-0001", "order-0002"} {
 		if g := f.post("/short", key, "", "Try", "3"); g.code == "" || g.header.Get("X-Request") != "3" {
-			t.Errorf("refusal: %d %v", g.status, g.header)
+			t.Errorf("response = %d %v, want a refusal with the outer handler's X-Request: 3", g.status, g.header)
 		}
 	}
 }
@@ -103,14 +108,15 @@ func TestMiddleware_Verdicts(t *testing.T) {
 		"not-started": {"released", func(context.Context) { panic(client.NotStarted(io.EOF)) }},
 		"failed":      {"failed", func(context.Context) { panic(client.Failed("declined", io.EOF)) }},
 		"nested": {"uncertain", func(ctx context.Context) {
-			_, err := client.Do(ctx, nested, client.Call{Key: "nested-1"}, func(context.Context, client.Attempt) (int, error) { return 0, client.NotStarted(io.EOF) })
+			_, err := client.Do(ctx, nested, client.Call{Key: "nested-1"},
+				func(context.Context, client.Attempt) (int, error) { return 0, client.NotStarted(io.EOF) })
 			panic(err)
 		}},
 	} {
 		f, _ := newCluster(t).logging(t)
 		h := f.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if a, ok := gateway.AttemptOf(r.Context()); !ok || a.Key != "order-"+name || a.Token == "" {
-				t.Errorf("attempt %+v", a)
+				t.Errorf("AttemptOf = %+v, want the request's key and a fencing token", a)
 			}
 			c.do(r.Context())
 			w.WriteHeader(500)
@@ -123,10 +129,11 @@ func TestMiddleware_Verdicts(t *testing.T) {
 			}()
 			h.ServeHTTP(w, r)
 		}))
+
 		f.is(f.post("/", "order-"+name, ""), 500, "")
 		f.want(t, "order-"+name, c.status)
 		if ev := nodetest.Receive(t, f.events); ev.Outcome != c.status {
-			t.Errorf("%s: %+v", name, ev)
+			t.Errorf("%s: event = %+v, want the outcome %s", name, ev, c.status)
 		}
 	}
 }

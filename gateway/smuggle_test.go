@@ -16,7 +16,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// seen is what an upstream has received.
+// seen is an upstream that records the requests that it receives.
 type seen struct {
 	mu   sync.Mutex
 	list []string
@@ -25,7 +25,8 @@ type seen struct {
 func (s *seen) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	b, _ := io.ReadAll(r.Body)
 	s.mu.Lock()
-	s.list = append(s.list, fmt.Sprintf("%s %s key=%q auth=%q te=%q body=%q", r.Method, r.RequestURI, r.Header["Idempotency-Key"], r.Header["Authorization"], r.TransferEncoding, b))
+	s.list = append(s.list, fmt.Sprintf("%s %s key=%q auth=%q te=%q body=%q",
+		r.Method, r.RequestURI, r.Header["Idempotency-Key"], r.Header["Authorization"], r.TransferEncoding, b))
 	s.mu.Unlock()
 	w.WriteHeader(201)
 }
@@ -38,8 +39,8 @@ func (s *seen) take() []string {
 	return list
 }
 
-// raw sends bytes to the gateway and returns the statuses of all answers. It closes its
-// half of the connection after the first answer, or before it if the request is meant
+// raw sends bytes to the gateway and returns the statuses of all responses. It closes its
+// half of the connection after the first response, or before it if the request is meant
 // to end early. For net/http that is a caller that disconnects.
 func (f *front) raw(t *testing.T, bytes string) (statuses []int) {
 	t.Helper()
@@ -77,6 +78,7 @@ func TestHeaders_Smuggling(t *testing.T) {
 	upstream := httptest.NewServer(up)
 	defer upstream.Close()
 	f := newFront(t, upstream.URL, gateway.Rule{})
+
 	n := 0
 	for _, c := range []struct {
 		name, request string // KEY is replaced by a new key
@@ -121,8 +123,9 @@ func TestHeaders_Smuggling(t *testing.T) {
 			statuses = statuses[1:]
 		}
 		if len(statuses) != 1 || statuses[0] != c.status {
-			t.Errorf("%s: answered %v, want %d", c.name, statuses, c.status)
+			t.Errorf("%s: statuses = %v, want only %d", c.name, statuses, c.status)
 		}
+
 		want := []string{strings.ReplaceAll(c.saw, "KEY", key)}
 		if c.saw == "" {
 			want = nil
@@ -134,12 +137,15 @@ func TestHeaders_Smuggling(t *testing.T) {
 			f.want(t, key, "")
 		}
 	}
+
 	// If the length of a request is ambiguous, what follows it is never served as a
 	// request of its own.
-	f.raw(t, "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: order-8888\r\nContent-Length: 60\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\nPOST /y HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
+	f.raw(t, "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: order-8888\r\n"+
+		"Content-Length: 60\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"+
+		"POST /y HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
 	for _, line := range up.take() {
 		if strings.Contains(line, "/y") && !strings.Contains(line, "key=[\"") {
-			t.Errorf("smuggled: %s", line)
+			t.Errorf("a smuggled request reached the upstream without a key: %s", line)
 		}
 	}
 }
@@ -161,22 +167,26 @@ func TestB62_PathsOfRules(t *testing.T) {
 	}
 	set(gateway.Rule{Path: "/orders"}, gateway.Rule{Path: "/admin/*", Methods: []string{"POST"}})
 	f.serve(f.guard.Proxy())
+
 	for path, status := range map[string]int{
 		"/orders": 400, "/%6frders": 400, // guarded, and without a key
 		"/orders/": 400, "/Orders": 400, "/other": 404, "/": 404,
-		"//orders": 400, "/./orders": 400, "/x/../orders": 400, "/x/%2e%2e/orders": 400, "/x%2forders": 400, "/orders;a": 400, "/orders%00": 400, "/x\\orders": 400,
+		"//orders": 400, "/./orders": 400, "/x/../orders": 400, "/x/%2e%2e/orders": 400,
+		"/x%2forders": 400, "/orders;a": 400, "/orders%00": 400, "/x\\orders": 400,
 		"/admin/": 400, "/admin/x": 400, "/admin": 404, "/admin/..": 400,
 	} {
 		got := f.raw(t, "POST "+path+" HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
 		if len(got) != 1 || got[0] != status {
-			t.Errorf("%s: %v, want %d", path, got, status)
+			t.Errorf("POST %s without a key: statuses = %v, want only %d", path, got, status)
 		}
 	}
 	if saw := up.take(); len(saw) != 0 {
-		t.Errorf("the upstream saw %q", saw)
+		t.Errorf("requests that must be refused reached the upstream: %q", saw)
 	}
+
 	f.is(f.post("/orders", "order-0001", ""), 201, "")
 	f.is(f.send("PUT", "/admin/x", "", ""), 201, "")
+
 	// A rule that lets everything else pass does not apply to these: many services
 	// treat them as /orders.
 	set(gateway.Rule{Path: "/orders"}, gateway.Rule{Path: "/admin/*"}, gateway.Rule{Path: "/*", Methods: []string{}})
@@ -185,8 +195,9 @@ func TestB62_PathsOfRules(t *testing.T) {
 	}
 	f.is(f.post("/ordersx", "", ""), 201, "")
 	if err := f.guard.SetRules([]gateway.Rule{{Path: "/orders"}, {Path: "/Orders/"}}); err == nil {
-		t.Error("two rules for one path")
+		t.Error("SetRules accepted two rules for spellings of one path")
 	}
+
 	// The rules change here.
 	set(gateway.Rule{Path: "/orders", Methods: []string{"PUT"}})
 	f.is(f.post("/orders", "", ""), 201, "")
@@ -194,7 +205,7 @@ func TestB62_PathsOfRules(t *testing.T) {
 }
 
 // Some services do not read the body of a GET and take it for the next request. It
-// would take effect without a guard, and another caller would get its answer.
+// would take effect without a guard, and another caller would get its response.
 func TestBodyOfAGetIsNoRequest(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -202,6 +213,7 @@ func TestBodyOfAGetIsNoRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	effects := make(chan string, 10)
 	go func() {
 		for {
@@ -227,17 +239,19 @@ func TestBodyOfAGetIsNoRequest(t *testing.T) {
 			}()
 		}
 	}()
+
 	f := newFront(t, "http://"+l.Addr().String(), gateway.Rule{})
 	hidden := "POST /hidden HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n"
 	f.is(f.send("GET", "/first", "", hidden), 200, "")
 	for range 3 {
 		if g := f.send("GET", "/next", "", ""); string(g.body) != "/next" {
-			t.Errorf("the next caller is given the answer of %s", g.body)
+			t.Errorf("the caller of /next got the response to %s", g.body)
 		}
 	}
+
 	select {
 	case path := <-effects:
-		t.Errorf("%s had an effect", path)
+		t.Errorf("the body of a GET ran as a POST to %s", path)
 	default:
 	}
 }

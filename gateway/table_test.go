@@ -19,7 +19,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// statusUpstream returns an upstream that answers with the status in the query and
+// statusUpstream returns an upstream that responds with the status in the query and
 // counts its requests.
 func statusUpstream(t *testing.T) (url string, runs *atomic.Int32) {
 	runs = new(atomic.Int32)
@@ -43,6 +43,7 @@ func TestB57_ClassificationTable(t *testing.T) {
 	t.Parallel()
 	upstream, runs := statusUpstream(t)
 	f := newFront(t, upstream, gateway.Rule{})
+
 	for status, want := range map[int]string{
 		200: "committed", 201: "committed", 202: "committed", 204: "committed", 299: "committed",
 		301: "committed", 302: "committed", 303: "committed", 304: "committed", 307: "committed",
@@ -55,26 +56,29 @@ func TestB57_ClassificationTable(t *testing.T) {
 		before := runs.Load()
 		first := f.is(f.post(path, key, "{}"), status, "")
 		f.want(t, key, want)
+
 		again := f.post(path, key, "{}")
 		ran := runs.Load() - before
 		switch want {
 		case "committed", "failed":
 			f.same(first, again)
 			if ran != 1 {
-				t.Errorf("%d: ran %d times", status, ran)
+				t.Errorf("status %d: request and retry ran %d times, want once", status, ran)
 			}
 			if rec := f.record(t, key); want == "failed" && rec.ErrorCode != fmt.Sprintf("http_%d", status) {
-				t.Errorf("%d: errorCode %q", status, rec.ErrorCode)
+				t.Errorf("status %d: the record's errorCode = %q, want http_ and the status", status, rec.ErrorCode)
 			}
 		case "released":
 			f.is(again, status, "")
 			if ran != 2 {
-				t.Errorf("%d: ran %d times, a released key runs again", status, ran)
+				t.Errorf("status %d: request and retry ran %d times, want twice, since the key is released",
+					status, ran)
 			}
 		default:
 			f.is(again, 409, "idempotency_uncertain")
 			if ran != 1 || again.header.Get("Retry-After") != "" {
-				t.Errorf("%d: ran %d times, %v", status, ran, again.header)
+				t.Errorf("status %d: %d runs, and the retry got the headers %v; want 1 run and no Retry-After",
+					status, ran, again.header)
 			}
 		}
 	}
@@ -105,6 +109,7 @@ func TestB53_B54_Identity(t *testing.T) {
 	upstream, runs := statusUpstream(t)
 	f := newFront(t, upstream, gateway.Rule{})
 	f.is(f.post("/a?status=200&x=1", "order-0001", `{"a":1,"b":[1,2]}`), 200, "")
+
 	for name, g := range map[string]got{
 		"method":       f.send("PUT", "/a?status=200&x=1", "order-0001", `{"a":1,"b":[1,2]}`),
 		"path":         f.post("/b?status=200&x=1", "order-0001", `{"a":1,"b":[1,2]}`),
@@ -116,36 +121,45 @@ func TestB53_B54_Identity(t *testing.T) {
 		"big number":   f.post("/a?status=200&x=1", "order-0001", `{"a":9007199254740993,"b":[1,2]}`),
 	} {
 		if g.status != 422 || g.code != "idempotency_key_conflict" || strings.Contains(string(g.body), "run") {
-			t.Errorf("%s: %d %s", name, g.status, g.body)
+			t.Errorf("same key, other request (%s): %d %s, want 422 idempotency_key_conflict without the first response",
+				name, g.status, g.body)
 		}
 	}
+
 	for _, body := range []string{`{"b":[1,2],"a":1}`, ` { "a" : 1.0, "b":[1,2] } `} {
 		if g := f.is(f.post("/a?status=200&x=1", "order-0001", body), 200, ""); g.header.Get("Idempotent-Replayed") != "true" {
-			t.Errorf("%s ran", body)
+			t.Errorf("a retry with the equivalent JSON %s was not replayed", body)
 		}
 	}
+
 	// Other bodies are compared byte for byte.
 	f.is(f.post("/a?status=200", "order-0002", "a=1&b=2", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
 	f.is(f.post("/a?status=200", "order-0002", "b=2&a=1", "Content-Type", "application/x-www-form-urlencoded"), 422, "idempotency_key_conflict")
 	if n := runs.Load(); n != 2 {
-		t.Errorf("%d runs", n)
+		t.Errorf("the service ran %d times for two keys, want 2", n)
 	}
 	if rec := f.record(t, "order-0001"); rec.Operation != "POST /a" {
-		t.Errorf("operation %q", rec.Operation)
+		t.Errorf("recorded operation = %q, want POST /a", rec.Operation)
 	}
+
 	long := "/" + strings.Repeat("x", 200)
 	f.is(f.post(long+"?status=200", "order-0003", ""), 200, "")
 	f.is(f.post(long+"y?status=200", "order-0003", ""), 422, "idempotency_key_conflict")
 }
 
-// B55 and section 3, row 1: no key, a malformed one, and two that differ.
+// B55: a request is refused if it has no key, a malformed one, or two that differ.
 func TestB55_Keys(t *testing.T) {
 	t.Parallel()
 	upstream, runs := statusUpstream(t)
 	var rule gateway.Rule
-	rule.Keys = []gateway.KeySource{{Kind: "body", Name: "/meta/key"}, {Kind: "header", Name: "Idempotency-Key"}, {Kind: "header", Name: "X-Request-Key"}}
+	rule.Keys = []gateway.KeySource{
+		{Kind: "body", Name: "/meta/key"},
+		{Kind: "header", Name: "Idempotency-Key"},
+		{Kind: "header", Name: "X-Request-Key"},
+	}
 	f := newFront(t, upstream, rule)
 	const path = "/x?status=201"
+
 	for name, c := range map[string]struct {
 		g    got
 		code string
@@ -166,12 +180,13 @@ func TestB55_Keys(t *testing.T) {
 		"typed as text":  {f.post(path, "order-0001", `{"meta":{"key":"order-0002"}}`, "Content-Type", "text/plain"), "idempotency_key_invalid"},
 	} {
 		if c.g.status != 400 || c.g.code != c.code {
-			t.Errorf("%s: %d %s %s", name, c.g.status, c.g.code, c.g.body)
+			t.Errorf("bad key (%s): response = %d %s %s, want 400 %s", name, c.g.status, c.g.code, c.g.body, c.code)
 		}
 	}
 	if n := runs.Load(); n != 0 {
-		t.Fatalf("the upstream was called %d times", n)
+		t.Fatalf("%d requests with a bad key reached the upstream, want none", n)
 	}
+
 	f.is(f.post(path, `"order-0001"`, `{"meta":{"key":"order-0001"}}`), 201, "") // the quoted form is the same key
 	f.is(f.post(path, "", `{"meta":{"key":"order-0002"}}`), 201, "")
 	f.is(f.post(path, "", `{}`, "X-Request-Key", "order-0003"), 201, "")
@@ -181,7 +196,7 @@ func TestB55_Keys(t *testing.T) {
 	}
 }
 
-// If the cluster does not answer, the caller gets 503 with Retry-After, and the service
+// If the cluster does not respond, the caller gets 503 with Retry-After, and the service
 // is not called.
 func TestB66_ClusterAway(t *testing.T) {
 	if testing.Short() {
@@ -194,7 +209,7 @@ func TestB66_ClusterAway(t *testing.T) {
 	f.guard.ExpectTimeout(gateway.OfClaim)
 	f.set(func() { f.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	if g := f.is(f.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable"); g.header.Get("Retry-After") == "" {
-		t.Errorf("%v", g.header)
+		t.Errorf("503 while the cluster is unavailable: headers = %v, want Retry-After", g.header)
 	}
 	// That does not depend on how long a duplicate would wait.
 	waits := newFront(t, upstream, gateway.Rule{OnDuplicate: gateway.Wait, Wait: time.Hour})
@@ -208,7 +223,7 @@ func TestB66_ClusterAway(t *testing.T) {
 	t.Logf("answered after %s", time.Since(began))
 	f.is(f.send("GET", "/x?status=200", "", ""), 200, "") // reads still pass
 	if n := runs.Load(); n != 1 {
-		t.Errorf("%d runs", n)
+		t.Errorf("the service ran %d times while the cluster was unavailable, want only the one GET", n)
 	}
 }
 
@@ -223,7 +238,7 @@ func TestTooLarge(t *testing.T) {
 	req.Header.Set("Idempotency-Key", "order-0001")
 	f.is(f.do(req), 413, "request_too_large")
 	if runs.Load() != 0 {
-		t.Error("ran")
+		t.Error("a request with a body over the limit reached the service")
 	}
 	f.is(f.post("/x?status=200", "order-0001", "1234567890", "Content-Type", "text/plain"), 200, "")
 }
@@ -235,12 +250,12 @@ func TestRefusals_OwnTrouble(t *testing.T) {
 	f := newFront(t, upstream, gateway.Rule{Namespace: "nowhere"})
 	f.is(f.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
 	if runs.Load() != 0 {
-		t.Error("ran")
+		t.Error("the service ran although the rule's namespace does not exist")
 	}
 }
 
-// If the settlement does not get through, neither the answer nor the outcome is lost:
-// the caller gets the answer after settleWait, and the record gets the outcome when the
+// If the settlement does not get through, neither the response nor the outcome is lost:
+// the caller gets the response after settleWait, and the record gets the outcome when the
 // cluster is back.
 func TestSettlementIsLate(t *testing.T) {
 	if testing.Short() {
@@ -255,14 +270,14 @@ func TestSettlementIsLate(t *testing.T) {
 	})
 	g := f.is(f.post("/x?status=201", "order-0001", ""), 201, "")
 	if g.header.Get("Onced-Outcome") != "unrecorded" {
-		t.Errorf("%v", g.header)
+		t.Errorf("response while the commit fails: headers = %v, want Onced-Outcome: unrecorded", g.header)
 	}
 	f.is(f.post("/x?status=201", "order-0001", ""), 409, "idempotency_in_flight")
 	f.set(func() { f.settled = nil })
 	eventually(t, "the outcome is recorded", func() bool { return f.record(t, "order-0001").Status == "committed" })
 	f.same(g, f.post("/x?status=201", "order-0001", ""))
 	if runs.Load() != 1 {
-		t.Errorf("%d runs", runs.Load())
+		t.Errorf("the service ran %d times, want once", runs.Load())
 	}
 }
 
@@ -276,15 +291,17 @@ func TestDuplicates(t *testing.T) {
 		nodetest.Receive(t, gate)
 		w.WriteHeader(201)
 	}
+
 	t.Run("reject", func(t *testing.T) {
 		upstream, _ := statusUpstream(t)
 		f := newFront(t, upstream, gateway.Rule{OnDuplicate: gateway.Reject})
 		f.is(f.post("/x?status=201", "order-0001", ""), 201, "")
 		g := f.is(f.post("/x?status=201", "order-0001", ""), 409, "idempotency_duplicate")
 		if !strings.Contains(string(g.body), `"status":"committed"`) {
-			t.Errorf("%s", g.body)
+			t.Errorf("refusal of a duplicate = %s, want the status committed in it", g.body)
 		}
 	})
+
 	t.Run("wait", func(t *testing.T) {
 		f := newWrapped(t, handler, gateway.Rule{OnDuplicate: gateway.Wait})
 		answers := make(chan got, 3)
@@ -301,7 +318,7 @@ func TestDuplicates(t *testing.T) {
 			}
 		}
 		if replayed != 2 || len(arrived) != 0 {
-			t.Errorf("%d replays, %d more runs", replayed, len(arrived))
+			t.Errorf("two waiting duplicates: %d replays and %d further runs, want 2 and 0", replayed, len(arrived))
 		}
 	})
 }
@@ -314,36 +331,44 @@ func TestCheck(t *testing.T) {
 	f := newFront(t, upstream, gateway.Rule{Namespace: "orders"})
 	var policy *gateway.PolicyError
 	if err := f.guard.Check(t.Context()); !errors.As(err, &policy) || policy.Command != "onced ns set orders" {
-		t.Errorf("no namespace: %v", err)
+		t.Errorf("Check without the namespace = %v, want a PolicyError whose command creates it", err)
 	}
+
 	trades := gateway.TradingWebhook()
 	trades.Namespace = "trading"
-	if err := f.guard.CheckRules(t.Context(), []gateway.Rule{trades}); !errors.As(err, &policy) || policy.Command != "onced ns set trading --preset gateway" {
-		t.Errorf("no namespace for trades: %v", err)
+	if err := f.guard.CheckRules(t.Context(), []gateway.Rule{trades}); !errors.As(err, &policy) ||
+		policy.Command != "onced ns set trading --preset gateway" {
+		t.Errorf("CheckRules without the trading namespace = %v, want a PolicyError with --preset gateway", err)
 	}
+
 	f.policy(t, "orders", `{"preset":"gateway"}`)
 	if err := f.guard.Check(t.Context()); !errors.As(err, &policy) || policy.Command != "onced ns set orders --preset strict" {
-		t.Errorf("made for trades: %v", err)
+		t.Errorf("Check of a namespace with the policy preset gateway = %v, want a PolicyError with --preset strict",
+			err)
 	}
+
 	f.policy(t, "orders", `{"preset":"strict","onDuplicate":"reject"}`)
 	if err := f.guard.Check(t.Context()); !errors.As(err, &policy) || policy.Command != "onced ns set orders --on-duplicate replay" {
-		t.Errorf("rejects: %v", err)
+		t.Errorf("Check of a namespace that rejects duplicates = %v, want a PolicyError with --on-duplicate replay",
+			err)
 	}
 	// If the cluster refuses duplicates, the caller still gets 409.
 	f.is(f.post("/x?status=201", "order-0001", ""), 201, "")
 	f.is(f.post("/x?status=201", "order-0001", ""), 409, "idempotency_duplicate")
 	if err := f.guard.CheckRules(t.Context(), []gateway.Rule{{Namespace: "orders", OnDuplicate: gateway.Reject}}); err != nil {
-		t.Errorf("reject: %v", err)
+		t.Errorf("CheckRules when rule and namespace both reject duplicates = %v, want nil", err)
 	}
+
 	f.policy(t, "orders", `{"onDuplicate":"replay"}`)
 	if err := f.guard.Check(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	f.guard.ExpectTimeout(gateway.OfClaim)
 	f.set(func() { f.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	if err := f.guard.Check(ctx); !errors.Is(err, client.ErrUnavailable) || errors.As(err, &policy) {
-		t.Errorf("away: %v", err)
+		t.Errorf("Check while the cluster is unavailable = %v, want ErrUnavailable and no PolicyError", err)
 	}
 }

@@ -58,7 +58,7 @@ func (d *desk) count() int {
 	return len(d.fills)
 }
 
-// newTrading returns a gateway with the preset trading-webhook in front of a desk, in a
+// newTrading returns a gateway with the preset trading-webhook in front of a trade service, in a
 // namespace with the preset gateway.
 func newTrading(t *testing.T) (*front, *desk) {
 	d := &desk{}
@@ -78,7 +78,7 @@ func withMember(members string) string {
 	return strings.TrimSuffix(trade, "}") + "," + members + "}"
 }
 
-// hoox, key resolution: idempotencyKey in the body, then the header, then the trade.
+// The key is idempotencyKey in the body, then the header, then the trade.
 func TestHoox_KeyResolution(t *testing.T) {
 	t.Parallel()
 	f, d := newTrading(t)
@@ -89,7 +89,7 @@ func TestHoox_KeyResolution(t *testing.T) {
 	f.is(f.post("/", "", trade), 200, "")
 	f.is(f.post("/", "", trade), 409, "idempotency_duplicate")
 	if d.count() != 3 {
-		t.Errorf("%d fills", d.count())
+		t.Errorf("%d fills of three trades that were each sent twice, want 3", d.count())
 	}
 	for body, code := range map[string]string{
 		``:                                "idempotency_key_missing",
@@ -104,11 +104,11 @@ func TestHoox_KeyResolution(t *testing.T) {
 		f.is(f.post("/", "", body), 400, code)
 	}
 	if d.count() != 3 {
-		t.Errorf("%d fills", d.count())
+		t.Errorf("%d fills after the refused trades, want still 3", d.count())
 	}
 }
 
-// hoox: live and test modes never share a key.
+// Live and test modes never share a key.
 func TestHoox_ModesNeverMeet(t *testing.T) {
 	t.Parallel()
 	f, d := newTrading(t)
@@ -121,11 +121,11 @@ func TestHoox_ModesNeverMeet(t *testing.T) {
 	f.is(f.post("/", "", test), 200, "")
 	f.is(f.post("/", "", test), 409, "idempotency_duplicate")
 	if d.count() != 4 {
-		t.Errorf("%d fills", d.count())
+		t.Errorf("%d fills, want 4: a live and a test trade, each with and without a key", d.count())
 	}
 }
 
-// hoox, phase 1: pending or committed is 409 and reaches no exchange.
+// A duplicate of a pending or committed trade gets 409 and reaches no exchange.
 func TestHoox_ReservePendingOrCommittedIs409(t *testing.T) {
 	t.Parallel()
 	arrived, release := make(chan struct{}), make(chan struct{})
@@ -149,7 +149,7 @@ func TestHoox_ReservePendingOrCommittedIs409(t *testing.T) {
 	}
 }
 
-// hoox, phase 2: success:false inside a 2xx releases, and a retry may fill.
+// A 2xx with success:false releases the key, and a retry may fill.
 func TestHoox_SoftFailReleases(t *testing.T) {
 	t.Parallel()
 	f, d := newTrading(t)
@@ -157,18 +157,19 @@ func TestHoox_SoftFailReleases(t *testing.T) {
 	for range 3 {
 		g := f.is(f.post("/", "alert-0001", trade), 200, "")
 		if !bytes.Contains(g.body, []byte("insufficient margin")) || g.header.Get("Onced-Outcome") != "released" {
-			t.Errorf("%v %s", g.header, g.body)
+			t.Errorf("soft failure: response = %v %s, want the service's body and Onced-Outcome: released",
+				g.header, g.body)
 		}
 	}
 	d.set(false)
 	f.is(f.post("/", "alert-0001", trade), 200, "")
 	f.is(f.post("/", "alert-0001", trade), 409, "idempotency_duplicate")
 	if d.count() != 1 {
-		t.Errorf("%d fills", d.count())
+		t.Errorf("%d fills after soft failures, a success and its duplicate, want 1", d.count())
 	}
 }
 
-// A soft failure is also found in a compressed answer. If the answer cannot be read,
+// A soft failure is also found in a compressed response. If the response cannot be read,
 // the key is uncertain.
 func TestHoox_SoftFailInEncodings(t *testing.T) {
 	t.Parallel()
@@ -191,7 +192,7 @@ func TestHoox_SoftFailInEncodings(t *testing.T) {
 			t.Parallel()
 			upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if e := r.Header.Get("Accept-Encoding"); e != "identity" {
-					t.Errorf("Accept-Encoding %q", e)
+					t.Errorf("the service got Accept-Encoding %q, want identity", e)
 				}
 				if c.encoding != "" {
 					w.Header().Set("Content-Encoding", c.encoding)
@@ -199,16 +200,17 @@ func TestHoox_SoftFailInEncodings(t *testing.T) {
 				_, _ = w.Write(c.body)
 			}))
 			defer upstream.Close()
+
 			f := newFront(t, upstream.URL, gateway.TradingWebhook())
 			if g := f.is(f.post("/", "alert-0001", trade), 200, ""); !bytes.Equal(g.body, c.body) {
-				t.Errorf("%d bytes, of %d", len(g.body), len(c.body))
+				t.Errorf("the caller got %d bytes, want the service's %d unchanged", len(g.body), len(c.body))
 			}
 			f.want(t, "alert-0001:live", c.want)
 		})
 	}
 }
 
-// hoox: if the store does not answer, the request fails and the exchange is not called.
+// If the cluster does not respond, the request fails and the exchange is not called.
 func TestHoox_FailClosed503(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -220,11 +222,11 @@ func TestHoox_FailClosed503(t *testing.T) {
 	f.is(f.post("/", "alert-0001", trade), 503, "idempotency_unavailable")
 	f.is(f.post("/", "", trade), 503, "idempotency_unavailable")
 	if d.count() != 0 {
-		t.Errorf("%d fills", d.count())
+		t.Errorf("%d fills while the cluster is unavailable, want 0", d.count())
 	}
 }
 
-// hoox, ttl: after it the key is free again. Section 10: an uncertain order is not
+// After the ttl the key is free again. An uncertain order is not
 // executed again because of that.
 func TestHoox_TTL(t *testing.T) {
 	t.Parallel()
@@ -238,7 +240,7 @@ func TestHoox_TTL(t *testing.T) {
 	at(5*time.Minute + time.Second)
 	f.is(f.post("/", "alert-0001", trade), 200, "")
 	if d.count() != 2 {
-		t.Errorf("%d fills", d.count())
+		t.Errorf("%d fills, want 2: the first, and one after the ttl", d.count())
 	}
 }
 
@@ -256,12 +258,12 @@ func TestHoox_MinuteBoundary(t *testing.T) {
 	at(29 * time.Second)
 	f.is(f.post("/", "", trade), 409, "idempotency_duplicate")
 	if d.count() != 1 {
-		t.Fatalf("%d fills across the minute", d.count())
+		t.Fatalf("%d fills of one trade across the minute boundary, want 1", d.count())
 	}
 	at(time.Minute)
 	f.is(f.post("/", "", trade), 200, "")
 	if d.count() != 2 {
-		t.Errorf("%d fills", d.count())
+		t.Errorf("%d fills after the same trade a minute later, want 2", d.count())
 	}
 	// The same minute is the same intent, however long ago it settled.
 	at(time.Minute + 45*time.Second)

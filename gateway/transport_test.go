@@ -17,8 +17,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// cutter returns an exchange that executes each order. If the number of an order is a
-// multiple of from, it closes the connection instead of answering.
+// cutter returns a connection handler that executes each order. If the number of an order is a
+// multiple of from, it closes the connection instead of responding.
 func cutter(x *exchange, from int) func(net.Conn) {
 	return func(conn net.Conn) {
 		r := bufio.NewReader(conn)
@@ -51,6 +51,7 @@ func TestTransport_CutAfterTheEffect(t *testing.T) {
 					t.Parallel()
 					x := &exchange{}
 					f := newFront(t, x.start(t, cutter(x, from)), gateway.Rule{UpstreamIdle: time.Hour})
+
 					for use := 1; use <= from+1; use++ {
 						key := fmt.Sprintf("order-%04d", use)
 						g := f.send(method, "/orders", key, body, "Content-Type", "text/plain")
@@ -64,7 +65,7 @@ func TestTransport_CutAfterTheEffect(t *testing.T) {
 							f.want(t, key, "committed")
 						}
 						if n := x.count(key); n != 1 {
-							t.Errorf("%s was done %d times", key, n)
+							t.Errorf("%s took effect %d times, want once", key, n)
 						}
 					}
 				})
@@ -90,7 +91,8 @@ func TestTransport_PlainProxyRepeats(t *testing.T) {
 		}
 	}
 	if n := x.count("order-0002"); n < 2 {
-		t.Errorf("net/http sent it %d times: the trap is gone, and the rule may be looked at again", n)
+		t.Errorf("plain net/http sent the request %d times, want a repeat; if it no longer repeats, review the workaround",
+			n)
 	}
 }
 
@@ -103,7 +105,7 @@ func TestTransport_UnguardedIsNotRepeated(t *testing.T) {
 		f.is(f.post("/orders", "order-0001", body), 200, "")
 		f.is(f.post("/orders", "order-0002", body), 502, "upstream_failed")
 		if n := x.count("order-0002"); n != 1 {
-			t.Errorf("done %d times", n)
+			t.Errorf("an unguarded POST whose connection broke took effect %d times, want once", n)
 		}
 	}
 }
@@ -135,6 +137,7 @@ func TestTransport_EmptyBodyOnTheWire(t *testing.T) {
 				fmt.Fprint(conn, "HTTP/1.1 204 No Content\r\n\r\n")
 			}
 		})
+
 		f := newFront(t, upstream, gateway.Rule{UpstreamIdle: time.Hour})
 		for i := range 2 {
 			f.is(f.send(method, "/x", fmt.Sprintf("order-%04d", i), ""), 204, "")
@@ -142,12 +145,14 @@ func TestTransport_EmptyBodyOnTheWire(t *testing.T) {
 			lengths := strings.Count(head, "content-length: 0\r\n")
 			if want := map[bool]int{true: 0, false: 1}[method == "DELETE"]; lengths != want || strings.Count(head, "content-length") != want ||
 				strings.Contains(head, "transfer-encoding") || strings.Contains(head, "connection:") {
-				t.Errorf("%s:\n%s", method, head)
+				t.Errorf("%s without a body: want %d Content-Length: 0, and no Transfer-Encoding or Connection, got:\n%s",
+					method, want, head)
 			}
 		}
+
 		x.mu.Lock()
 		if len(x.conns) != 1 {
-			t.Errorf("%s: %d connections", method, len(x.conns))
+			t.Errorf("%s: two requests used %d connections, want 1", method, len(x.conns))
 		}
 		x.mu.Unlock()
 	}
@@ -170,6 +175,7 @@ func TestTransport_StaleConnection(t *testing.T) {
 		conn.Close() // without Connection: close
 		closed <- struct{}{}
 	})
+
 	f := newFront(t, upstream, gateway.Rule{})
 	for i := range 50 {
 		key := fmt.Sprintf("order-%04d", i)
@@ -177,19 +183,21 @@ func TestTransport_StaleConnection(t *testing.T) {
 		if x.count(key) > 0 {
 			nodetest.Receive(t, closed)
 		}
+
 		// The close may arrive before or after the next request is written. In both
 		// cases nothing is executed twice, and a request that was not written is not
 		// uncertain.
 		if g.status == 502 && g.code == "upstream_unreachable" {
 			f.want(t, key, "released")
 			if x.count(key) != 0 {
-				t.Errorf("%s was released and done", key)
+				t.Errorf("%s was released although it took effect", key)
 			}
 		} else if g.status != 200 && g.code != "idempotency_uncertain" {
-			t.Errorf("answered %d %s", g.status, g.body)
+			t.Errorf("request on a stale connection: %d %s, want 200, upstream_unreachable or idempotency_uncertain",
+				g.status, g.body)
 		}
 		if x.count(key) > 1 {
-			t.Errorf("%s was done %d times", key, x.count(key))
+			t.Errorf("%s took effect %d times, want at most once", key, x.count(key))
 		}
 	}
 }
@@ -214,7 +222,7 @@ func TestTransport_NothingSentIsReleased(t *testing.T) {
 			for range 2 { // the key is free again
 				g := f.is(f.post("/x", "order-0001", "{}"), 502, "upstream_unreachable")
 				if g.header.Get("Onced-Outcome") != "released" {
-					t.Errorf("headers: %v", g.header)
+					t.Errorf("request that was never sent: headers = %v, want Onced-Outcome: released", g.header)
 				}
 				f.want(t, "order-0001", "released")
 			}
@@ -231,13 +239,13 @@ func TestTransport_DoubtIsUncertain(t *testing.T) {
 		hang   bool
 		status int
 	}{
-		"no answer":                  {"", true, 504},
+		"no response":                {"", true, 504},
 		"half a head":                {"HTTP/1.1 200 OK\r\nContent-Le", true, 504},
 		"half a body, silence":       {"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n12345", true, 504},
 		"half a body, cut":           {"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n12345", false, 502},
 		"not HTTP":                   {"hello\r\n\r\n", false, 502},
 		"cut at once":                {"", false, 502},
-		"a status that is none":      {"HTTP/1.1 xyz\r\n\r\n", false, 502},
+		"an invalid status":          {"HTTP/1.1 xyz\r\n\r\n", false, 502},
 		"two lengths":                {"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n12", false, 502},
 		"switching protocols":        {"HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n", false, 502},
 		"informational, then silent": {"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n", true, 504},
@@ -260,6 +268,7 @@ func TestTransport_DoubtIsUncertain(t *testing.T) {
 				}), gateway.Rule{Timeout: timeout})
 				return x, f, f.post("/x", "order-0001", "{}")
 			}
+
 			first := nodetest.Limit
 			if c.hang {
 				first = 300 * time.Millisecond
@@ -272,21 +281,23 @@ func TestTransport_DoubtIsUncertain(t *testing.T) {
 					break
 				}
 			}
+
 			f.is(g, c.status, "idempotency_uncertain")
 			if g.header.Get("Onced-Outcome") != "uncertain" || !strings.Contains(string(g.body), `"key":"order-0001"`) {
-				t.Errorf("%v %s", g.header, g.body)
+				t.Errorf("response = %v %s, want Onced-Outcome: uncertain and the key in the body", g.header, g.body)
 			}
+
 			// At once: nobody has to wait for the end of the lease.
 			f.is(f.post("/x", "order-0001", "{}"), 409, "idempotency_uncertain")
 			f.want(t, "order-0001", "uncertain")
 			if n := x.count("order-0001"); n != 1 {
-				t.Errorf("done %d times", n)
+				t.Errorf("the request took effect %d times, want once", n)
 			}
 		})
 	}
 }
 
-// A caller that disconnects while the upstream works loses only the answer.
+// A caller that disconnects while the upstream works loses only the response.
 func TestB48_CallerHangsUp(t *testing.T) {
 	t.Parallel()
 	arrived, answer := make(chan struct{}), make(chan struct{})
@@ -295,12 +306,13 @@ func TestB48_CallerHangsUp(t *testing.T) {
 		select {
 		case <-answer:
 		case <-r.Context().Done():
-			t.Error("the upstream call ended with the caller")
+			t.Error("the upstream request was cancelled when its caller disconnected")
 		}
 		fmt.Fprint(w, "filled")
 	}))
 	defer upstream.Close()
 	f := newFront(t, upstream.URL, gateway.Rule{})
+
 	ctx, cancel := context.WithCancel(t.Context())
 	req, _ := http.NewRequestWithContext(ctx, "POST", f.server.URL+"/x", nil)
 	req.Header.Set("Idempotency-Key", "order-0001")
@@ -309,6 +321,7 @@ func TestB48_CallerHangsUp(t *testing.T) {
 	nodetest.Receive(t, arrived)
 	cancel()
 	nodetest.Receive(t, gone)
+
 	f.is(f.post("/x", "order-0001", ""), 409, "idempotency_in_flight")
 	close(answer)
 	eventually(t, "the outcome is recorded", func() bool {
@@ -316,18 +329,18 @@ func TestB48_CallerHangsUp(t *testing.T) {
 		return rec != nil && rec.Status == "committed"
 	})
 	if g := f.is(f.post("/x", "order-0001", ""), 200, ""); string(g.body) != "filled" || g.header.Get("Idempotent-Replayed") != "true" {
-		t.Errorf("%v %s", g.header, g.body)
+		t.Errorf("retry after the disconnect = %v %s, want a replay of filled", g.header, g.body)
 	}
 }
 
 // Some services send more than they should. The leftover bytes on a connection are
-// never the answer to somebody else's request, and block no key.
+// never the response to somebody else's request, and block no key.
 func TestTransport_WhatIsLeftIsNobodysResponse(t *testing.T) {
 	t.Parallel()
 	for name, more := range map[string]string{
-		"a body with 204":    `{"ok":true}`,
-		"a line":             "ok\r\n",
-		"an answer too many": "HTTP/1.1 200 OK\r\nContent-Length: 8\r\nX-Of: another\r\n\r\nanothers",
+		"a body with 204":   `{"ok":true}`,
+		"a line":            "ok\r\n",
+		"a second response": "HTTP/1.1 200 OK\r\nContent-Length: 8\r\nX-Of: another\r\n\r\nanothers",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -345,16 +358,18 @@ func TestTransport_WhatIsLeftIsNobodysResponse(t *testing.T) {
 					fmt.Fprintf(conn, "HTTP/1.1 204 No Content\r\nX-Of: %s\r\n\r\n%s", key, more)
 				}
 			}), gateway.Rule{})
+
 			var wg sync.WaitGroup
 			for worker := range 8 {
 				wg.Go(func() {
 					for i := range nodetest.Length(15, 100) {
 						key := fmt.Sprintf("order-%d-%04d", worker, i)
 						if g := f.post("/orders", key, "{}"); g.status != 204 || g.header.Get("X-Of") != key {
-							t.Errorf("%s: %d of %q: %s", key, g.status, g.header.Get("X-Of"), g.body)
+							t.Errorf("%s got the status %d with the response to %q, want its own 204: %s",
+								key, g.status, g.header.Get("X-Of"), g.body)
 						}
 						if n := x.count(key); n != 1 {
-							t.Errorf("%s was done %d times", key, n)
+							t.Errorf("%s took effect %d times, want once", key, n)
 						}
 					}
 				})

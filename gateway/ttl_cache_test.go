@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// The answers of whoami expire, and their number is limited.
+// The responses of whoami expire, and their number is limited.
 func TestTTLCache(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -17,17 +17,17 @@ func TestTTLCache(t *testing.T) {
 		m.put(token, "alice")
 		time.Sleep(whoamiCacheTTL) // time of the synctest bubble: the test does not wait
 		if who, ok := m.get(token); !ok || who != "alice" {
-			t.Errorf("%q, %v after %s", who, ok, whoamiCacheTTL)
+			t.Errorf("get = %q, %v after exactly the ttl of %s, want alice, true", who, ok, whoamiCacheTTL)
 		}
 		time.Sleep(time.Nanosecond)
 		if _, ok := m.get(token); ok {
-			t.Errorf("still known after %s", whoamiCacheTTL)
+			t.Errorf("the entry is still cached after its ttl of %s", whoamiCacheTTL)
 		}
 		for n := range 1000 {
 			m.put(sha256.Sum256(fmt.Append(nil, n)), "bob")
 		}
 		if n := len(m.current) + len(m.previous); n > 200 {
-			t.Errorf("%d are remembered", n)
+			t.Errorf("the cache has %d entries, want at most two generations of 100", n)
 		}
 	})
 }

@@ -27,10 +27,11 @@ func TestUnguarded_KeyInAnotherHeader(t *testing.T) {
 			if c.header == "X-Order" {
 				method = "MERGE"
 			}
+
 			for range 2 {
 				f.is(f.send(method, "/pay", "", "{}", c.header, "order-0001"), 200, "")
 				if ev := nodetest.Receive(t, f.events); ev.Unguarded != (c.warns > 0) {
-					t.Errorf("%s: %+v", c.header, ev)
+					t.Errorf("key in the header %s: event = %+v, want Unguarded = %t", c.header, ev, c.warns > 0)
 				}
 			}
 			log.has(t, c.warns, "has the header "+c.header)

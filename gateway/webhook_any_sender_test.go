@@ -114,7 +114,10 @@ func TestAnyWebhook_NoEventIsLost(t *testing.T) {
 			f, _ = guard(newCluster(t), shop.adyen, adyenRule())
 			f.is(f.post("/hook", "", body, "Status", "400"), 400, "")
 			f.is(f.post("/hook", "", adyenGenuine), 503, code)
-			resolve := client.ResolveRequest{Key: adyenRecord, Token: f.record(t, adyenRecord).Token, Verdict: "not_applied", Actor: "ann", Reason: "looked", Sure: true}
+			resolve := client.ResolveRequest{
+				Key: adyenRecord, Token: f.record(t, adyenRecord).Token,
+				Verdict: "not_applied", Actor: "ann", Reason: "looked", Sure: true,
+			}
 			if _, err := f.client(t).Resolve(t.Context(), resolve); err != nil {
 				t.Fatal(err)
 			}
@@ -146,6 +149,7 @@ func TestCompositeKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		f, _ := guard(newCluster(t), shop.ring, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{source, {Kind: "query", Name: "key"}}})
+
 		const form = "application/x-www-form-urlencoded"
 		long := strings.Repeat("x", 255)
 		for _, c := range []struct{ shop, query, body, media, want string }{
@@ -170,6 +174,7 @@ func TestCompositeKey(t *testing.T) {
 			if c.media != "" {
 				headers = append(headers, "Content-Type", c.media)
 			}
+
 			first := f.post("/pay?"+c.query, "", c.body, headers...)
 			if code, refused := strings.CutPrefix(c.want, "400 "); refused {
 				f.is(first, 400, code)
@@ -178,6 +183,7 @@ func TestCompositeKey(t *testing.T) {
 			f.same(f.is(first, 200, ""), f.post("/pay?"+c.query, "", c.body, headers...))
 			f.want(t, idem.StoredKey(c.want, ""), "committed")
 		}
+
 		f.is(f.post("/pay", "", "{}"), 200, "")
 		shop.ran(t, 8)
 	})
@@ -193,7 +199,8 @@ func FuzzKeySource(f *testing.F) {
 			return
 		}
 		if err := again.UnmarshalText([]byte(first.String())); err != nil || again != first {
-			t.Errorf("%q is read as %v, and then as %v: %v", text, first, again, err)
+			t.Errorf("key source %q is parsed as %v, and its String as %v (%v); want them equal",
+				text, first, again, err)
 		}
 	})
 }

@@ -27,7 +27,7 @@ func TestWebhookQuery_AnotherEndpoint(t *testing.T) {
 			f.is(f.deliverAt("/hook?token=1", "evt_plain"), 202, "")
 			f.is(f.deliverAt("/hook?v=new&a=b+c", "evt_query"), 202, "")
 			if rec := f.record(t, "evt_plain"); operation == "" && rec.Operation != "POST /hook" {
-				t.Errorf("the operation is %q", rec.Operation)
+				t.Errorf("recorded operation with only an ignored parameter = %q, want POST /hook", rec.Operation)
 			}
 			for _, acknowledged := range []int{202, 200} { // before and after the ttl
 				f.is(f.deliverAt("/hook", "evt_plain"), acknowledged, "")
@@ -66,7 +66,10 @@ func TestWebhookQuery_ReleasedKeyRunsForAnyQuery(t *testing.T) {
 		f.set(func() { f.ahead += time.Minute })
 		f.is(f.deliverAt("/hook?v=2", id), 503, notAcknowledged) // no redrive
 		shop.ran(t, 7)
-		_, err := f.client(t).Resolve(t.Context(), client.ResolveRequest{Key: id, Token: f.record(t, id).Token, Verdict: "not_applied", AllAttempts: true, Actor: "ann", Reason: "looked"})
+		_, err := f.client(t).Resolve(t.Context(), client.ResolveRequest{
+			Key: id, Token: f.record(t, id).Token,
+			Verdict: "not_applied", AllAttempts: true, Actor: "ann", Reason: "looked",
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -95,7 +98,7 @@ func TestWebhookQuery_IgnoredLater(t *testing.T) {
 			f.is(f.deliverAt(again, id), 202, "")
 			f.is(f.deliverAt("/hook?v=2&token=a", id), 503, notAcknowledged)
 			if got := f.record(t, id).EffectID; got != effect || got == "" {
-				t.Errorf("%s: the effect id was %q, and is %q", id, effect, got)
+				t.Errorf("%s: the effect id was %q and is now %q, want it set and unchanged", id, effect, got)
 			}
 		}
 		f.set(func() { f.ahead += 48 * time.Hour })
@@ -144,7 +147,7 @@ func TestWebhookQuery_RouteOfItsOwn(t *testing.T) {
 		"give each its own":   {hookRule("stripe"), {Path: "/hook", Query: "a=1", Webhook: second.Webhook}},
 	} {
 		if err := f.guard.SetRules(rules); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("SetRules = %v, want an error with %q", err, want)
 		}
 	}
 }

@@ -90,7 +90,7 @@ func TestWebhook_Presets(t *testing.T) {
 			const odd = `&ssl_check=1& \ud83d`
 			first := f.is(f.deliver(sender, id, odd), 202, "")
 			if string(first.body) != hookEvent(id, odd) {
-				t.Errorf("%s: the service got %s", sender, first.body)
+				t.Errorf("%s: the service got the body %s, want the event unchanged", sender, first.body)
 			}
 			f.same(first, f.deliver(sender, id, "changed", "Authorization", "new"))
 			f.set(func() { f.ahead += 48 * time.Hour })
@@ -105,8 +105,14 @@ func TestWebhook_Responses(t *testing.T) {
 	bothGuards(t, func(t *testing.T, guard guarding) {
 		var shop till
 		rule := hookRule("github")
-		rule.Statuses = []gateway.StatusRule{{Status: 422, Action: gateway.Fail}, {Status: 206, Action: gateway.Uncertain}, {Status: 207, Action: gateway.Release}, {Status: 418, Action: gateway.Commit}}
+		rule.Statuses = []gateway.StatusRule{
+			{Status: 422, Action: gateway.Fail},
+			{Status: 206, Action: gateway.Uncertain},
+			{Status: 207, Action: gateway.Release},
+			{Status: 418, Action: gateway.Commit},
+		}
 		f, _ := guard(newCluster(t), shop.echo, rule)
+
 		large := strings.Repeat("x", 1<<20)
 		for i, c := range []struct {
 			status, first, again int
@@ -128,7 +134,8 @@ func TestWebhook_Responses(t *testing.T) {
 			first := f.deliver("github", id, c.text, "Status", strconv.Itoa(c.status))
 			f.want(t, id, c.record)
 			if again := f.deliver("github", id, ""); first.err != nil || first.status != c.first || again.status != c.again {
-				t.Errorf("the service says %d, the sender gets %d (%v), then %d", c.status, first.status, first.err, again.status)
+				t.Errorf("the service responds %d: the sender gets %d (%v), then %d; want %d, then %d",
+					c.status, first.status, first.err, again.status, c.first, c.again)
 			}
 		}
 		shop.ran(t, 13)
@@ -143,13 +150,16 @@ func TestWebhook_SettledByOthers(t *testing.T) {
 	for _, verdict := range []string{"committed", "failed"} {
 		id := "evt_" + verdict
 		f.is(f.deliver("stripe", id, "", "Status", "500"), 500, "")
-		if _, err := c.Resolve(t.Context(), client.ResolveRequest{Key: id, Token: f.record(t, id).Token, Verdict: verdict, Actor: "ann", Reason: "looked"}); err != nil {
+		if _, err := c.Resolve(t.Context(), client.ResolveRequest{
+			Key: id, Token: f.record(t, id).Token, Verdict: verdict, Actor: "ann", Reason: "looked",
+		}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if _, err := c.Cancel(t.Context(), client.CancelRequest{Key: "evt_cancelled", Reason: "unwanted"}); err != nil {
 		t.Fatal(err)
 	}
+
 	rule := hookRule("stripe")
 	rule.Probe = &gateway.Probe{URL: "/events/{key}"}
 	probed, _ := asProxy(t)(f.cluster, func(w http.ResponseWriter, r *http.Request) {
@@ -160,6 +170,7 @@ func TestWebhook_SettledByOthers(t *testing.T) {
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprint(w, `{"verdict":"failed","response":{"status":200}}`)
 	}, rule)
+
 	var probing sync.WaitGroup
 	probing.Go(func() { probed.guard.Probe(t.Context()) })
 	t.Cleanup(probing.Wait)
@@ -170,6 +181,7 @@ func TestWebhook_SettledByOthers(t *testing.T) {
 		}
 		return g.code == "webhook_not_acknowledged"
 	})
+
 	for range 2 { // before and after the ttl
 		for _, id := range []string{"evt_committed", "evt_failed", "evt_cancelled"} {
 			f.is(f.deliver("stripe", id, ""), 200, "")
@@ -177,6 +189,7 @@ func TestWebhook_SettledByOthers(t *testing.T) {
 		f.is(f.deliver("stripe", "evt_probed", ""), 503, "webhook_not_acknowledged")
 		f.set(func() { f.ahead += 48 * time.Hour })
 	}
+
 	res, err := f.caller.Post(f.cluster.server.URL+"/v1/namespaces/default/hold", "application/json", strings.NewReader(`{"reason":"restored"}`))
 	if err != nil {
 		t.Fatal(err)
@@ -192,6 +205,7 @@ func TestWebhook_RecordsFromBeforeThePreset(t *testing.T) {
 		var shop till
 		old, _ := guard(newCluster(t), shop.echo, gateway.Rule{Keys: []gateway.KeySource{{Kind: "body", Name: "/id"}}})
 		f, _ := guard(old.cluster, shop.echo, hookRule("stripe"))
+
 		for i, c := range []struct {
 			path                  string
 			status, changed, same int
@@ -207,9 +221,11 @@ func TestWebhook_RecordsFromBeforeThePreset(t *testing.T) {
 			id := fmt.Sprint("evt_0000", i)
 			old.is(old.post(c.path, "", hookEvent(id, ""), "Status", strconv.Itoa(c.status), "Authorization", "old"), c.status, "")
 			if changed, same := f.deliver("stripe", id, "changed"), f.deliver("stripe", id, ""); changed.status != c.changed || same.status != c.same {
-				t.Errorf("%+v: %d, %d", c, changed.status, same.status)
+				t.Errorf("earlier record %+v: a changed event gets %d and the same event %d, want %d and %d",
+					c, changed.status, same.status, c.changed, c.same)
 			}
 		}
+
 		f.is(f.deliver("stripe", "evt_newer", ""), 202, "")
 		old.is(old.deliver("stripe", "evt_newer", ""), 422, "idempotency_key_conflict")
 		f.set(func() { f.ahead += 48 * time.Hour })
@@ -227,7 +243,8 @@ func TestWebhook_SlackHandshakes(t *testing.T) {
 		for body, media := range map[string]string{`{"type":"url_verification","challenge":"abc"}`: "application/json", "command=%2Fpay": form} {
 			f.is(f.post("/hook", "", body, "Content-Type", media), 401, "webhook_signature_invalid")
 			if g := f.post("/hook", "", body, append(signedBy("slack", "", body, 0), "Content-Type", media)...); string(g.body) != body {
-				t.Errorf("answered %s", g.body)
+				t.Errorf("signed Slack request without an event id: response = %s, want the service's echo %s",
+					g.body, body)
 			}
 		}
 		shop.ran(t, 2)
@@ -243,7 +260,7 @@ func TestWebhook_Redrive(t *testing.T) {
 		f.set(func() { f.ahead += time.Minute })
 		f.is(f.deliver("stripe", "evt_00001", "changed", "Status", "200", "Authorization", "new"), 200, "")
 		if a, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(a[0]) != 32 {
-			t.Errorf("the effect ids are %q and %q", a, b)
+			t.Errorf("attempt and redrive have the effect ids %q and %q, want the same 32 characters", a, b)
 		}
 	})
 }
@@ -256,7 +273,7 @@ func TestWebhook_Observe(t *testing.T) {
 	for _, c := range [][2]string{{"github", "refused"}, {"stripe", "committed"}, {"stripe", "replayed"}} {
 		f.is(f.deliver(c[0], "evt_00001", c[1]), 202, "")
 		if ev := nodetest.Receive(t, f.events); ev.Would != c[1] {
-			t.Errorf("%q: %+v", c, ev)
+			t.Errorf("observed delivery signed as %s: event = %+v, want Would = %s", c[0], ev, c[1])
 		}
 	}
 }
@@ -281,9 +298,10 @@ func TestWebhook_SetUp(t *testing.T) {
 			f.policy(t, rule.Namespace, c.policy)
 		}
 		if err := f.guard.CheckRules(t.Context(), []gateway.Rule{rule}); !strings.HasSuffix(fmt.Sprint(err), c.want) {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("CheckRules for %+v = %v, want it to end with %q", c, err, c.want)
 		}
 	}
+
 	hook := hookRule("stripe")
 	for want, rules := range map[string][]gateway.Rule{
 		"<nil>":             {{Path: "/hook/a"}, {Path: "/hook/*", Webhook: hook.Webhook}, {}},
@@ -292,7 +310,7 @@ func TestWebhook_SetUp(t *testing.T) {
 		"by POST":           {{Methods: []string{"PUT"}, Webhook: hook.Webhook}},
 	} {
 		if err := f.guard.SetRules(rules); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%v, want %q", err, want)
+			t.Errorf("SetRules = %v, want %q in it", err, want)
 		}
 	}
 }

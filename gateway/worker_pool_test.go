@@ -22,7 +22,7 @@ func TestWorkerPool(t *testing.T) {
 				synctest.Wait()
 				w.mu.Lock()
 				if len(w.idle) != n {
-					t.Errorf("%d workers for %d functions", len(w.idle), n)
+					t.Errorf("%d idle workers after %d concurrent functions, want one for each", len(w.idle), n)
 				}
 				w.mu.Unlock()
 			}

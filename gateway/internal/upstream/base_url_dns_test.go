@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 
 const blue, green, nobody = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 
-// shop is a service with instances at blue and green, under a name that the test resolves.
+// shop is a service with instances at blueIP and greenIP, under a name that the test resolves.
 type shop struct {
 	t       *testing.T
 	url     *url.URL
@@ -131,7 +131,7 @@ func (s *shop) servedBy() string {
 func (s *shop) want(by string) {
 	s.t.Helper()
 	if got := s.servedBy(); got != by {
-		s.t.Fatalf("served by %q, want %q", got, by)
+		s.t.Fatalf("requests were served by the instances %q, want %q", got, by)
 	}
 }
 
@@ -142,7 +142,7 @@ func (s *shop) await(by string) {
 	defer cancel()
 	for ; s.servedBy() != by; <-time.After(50 * time.Millisecond) {
 		if patience.Err() != nil {
-			s.t.Fatalf("never served by %q", by)
+			s.t.Fatalf("timed out waiting until requests are served by exactly the instances %q", by)
 		}
 	}
 }
@@ -161,7 +161,7 @@ func TestName_AddressesAlternate(t *testing.T) {
 	s := newShop(t, "", green, nobody, blue, blue)
 	s.await(blue + " " + green)
 	if !s.fleet.UpByURL()[s.url.String()] {
-		t.Errorf("one dead address takes the name down: %v", s.fleet.UpByURL())
+		t.Errorf("UpByURL with one dead address of three = %v, want the name up", s.fleet.UpByURL())
 	}
 }
 
@@ -189,7 +189,8 @@ func TestName_FailedLookups(t *testing.T) {
 	s.resolve(&net.DNSError{IsNotFound: true})
 	s.lookedUp()
 	if list := s.pool.targets[0].currentInstances(); len(list) != 1 || list[0].dialer.address.IsValid() {
-		t.Errorf("a name that is gone keeps the address %s", list[0].dialer.address)
+		t.Errorf("a name that DNS no longer knows has the address %s, want one instance without an address",
+			list[0].dialer.address)
 	}
 	s.resolve(nil, green)
 	s.lookedUp()
@@ -208,7 +209,7 @@ func TestInstance_ComesLastUntilACheckReachesIt(t *testing.T) {
 	all[2].failed.Store(new(time.Now().Add(-time.Hour)))
 	for range all {
 		if list, _ := s.pool.instancesToTry(nil); list[2] != all[2] {
-			t.Fatalf("%s comes last", list[2].dialer.address)
+			t.Fatalf("the instance %s is tried last, want the one that no check has reached", list[2].dialer.address)
 		}
 	}
 }
