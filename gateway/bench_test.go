@@ -20,7 +20,7 @@ func BenchmarkProxy(b *testing.B) {
 		fmt.Fprint(w, `{"success":true}`)
 	}))
 	defer upstream.Close()
-	f := newFront(b, upstream.URL, gateway.Rule{})
+	gw := startProxy(b, upstream.URL, gateway.Rule{})
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
 
@@ -52,9 +52,9 @@ func BenchmarkProxy(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
 			n++
-			post(b, f.server.URL, fmt.Sprintf("order-%09d", n), "false")
+			post(b, gw.server.URL, fmt.Sprintf("order-%09d", n), "false")
 			select { // nobody reads the events
-			case <-f.events:
+			case <-gw.events:
 			default:
 			}
 		}
@@ -62,11 +62,11 @@ func BenchmarkProxy(b *testing.B) {
 
 	b.Run("replay", func(b *testing.B) {
 		b.ReportAllocs()
-		post(b, f.server.URL, "order-replay", "false")
+		post(b, gw.server.URL, "order-replay", "false")
 		for b.Loop() {
-			post(b, f.server.URL, "order-replay", "true")
+			post(b, gw.server.URL, "order-replay", "true")
 			select {
-			case <-f.events:
+			case <-gw.events:
 			default:
 			}
 		}

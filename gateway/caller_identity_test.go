@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func callerOf(t testing.TB, text string) (c gateway.Caller) {
+func parseCallerRule(t testing.TB, text string) (c gateway.Caller) {
 	t.Helper()
 	if err := c.UnmarshalText([]byte(text)); err != nil {
 		t.Fatal(err)
@@ -22,34 +22,34 @@ func callerOf(t testing.TB, text string) (c gateway.Caller) {
 	return c
 }
 
-// loopback is where the callers of a test come from.
-var loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
+// loopbackNetworks are where the callers of a test come from.
+var loopbackNetworks = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 
-// front puts a gateway in front of the bank.
-func (b *bank) front(t testing.TB, at string, beside *front, rule gateway.Rule) *front {
+// startProxy puts a gateway in front of the bank.
+func (b *bankService) startProxy(t testing.TB, upstreamURL string, sharesClusterWith *testGateway, rule gateway.Rule) *testGateway {
 	t.Helper()
-	rule.Upstream, _ = url.Parse(at)
-	var f *front
-	if beside == nil {
-		f = frontOf(t, rule)
+	rule.Upstream, _ = url.Parse(upstreamURL)
+	var gw *testGateway
+	if sharesClusterWith == nil {
+		gw = newTestGateway(t, rule)
 	} else {
-		f = beside.beside(rule)
+		gw = sharesClusterWith.newGatewayOnSameCluster(rule)
 	}
-	f.serve(f.guard.Proxy())
-	return f
+	gw.serve(gw.guard.Proxy())
+	return gw
 }
 
-func (f *front) pay(key, credential string) got {
-	f.t.Helper()
+func (gw *testGateway) postPayment(key, credential string) testResponse {
+	gw.t.Helper()
 	name, value, _ := strings.Cut(credential, ": ")
-	return f.post("/pay", key, `{"amount":7}`, name, value)
+	return gw.post("/pay", key, `{"amount":7}`, name, value)
 }
 
-// refused checks that a response is a refusal that shows nothing of an outcome.
-func (f *front) refused(g got, status int, code string) {
-	f.t.Helper()
-	if f.is(g, status, code); strings.Contains(string(g.body), "receipt") {
-		f.t.Errorf("the refusal shows the outcome: %s", g.body)
+// assertRefused checks that a response is a refusal that shows nothing of an outcome.
+func (gw *testGateway) assertRefused(resp testResponse, status int, code string) {
+	gw.t.Helper()
+	if gw.assertStatus(resp, status, code); strings.Contains(string(resp.body), "receipt") {
+		gw.t.Errorf("the refusal shows the outcome: %s", resp.body)
 	}
 }
 
@@ -57,9 +57,9 @@ func (f *front) refused(g got, status int, code string) {
 // gateway. They decide nothing else: a changed token does not execute a request again.
 func TestCredentials_DecideWhoIsShown(t *testing.T) {
 	t.Parallel()
-	b, at := newBank(t)
-	one := b.front(t, at, nil, gateway.Rule{})
-	two := b.front(t, at, one, gateway.Rule{})
+	b, at := startBankService(t)
+	one := b.startProxy(t, at, nil, gateway.Rule{})
+	two := b.startProxy(t, at, one, gateway.Rule{})
 
 	for i, c := range []struct{ owner, stranger string }{
 		{"Authorization: Bearer alice-1", "Authorization: Bearer bob-1"},
@@ -70,92 +70,92 @@ func TestCredentials_DecideWhoIsShown(t *testing.T) {
 		{"X-User-Id: alice", "X-Api-Key: bob"},
 	} {
 		key := fmt.Sprintf("order-%04d", i)
-		first := one.is(one.pay(key, c.owner), 200, "")
-		two.same(first, two.pay(key, c.owner))
-		for _, f := range []*front{one, two} {
-			g := f.pay(key, c.stranger)
-			f.refused(g, 422, "idempotency_other_credentials")
-			if !strings.Contains(string(g.body), `"retryable":false,"safeNewKey":false`) {
-				t.Errorf("refusal of other credentials = %s, want retryable and safeNewKey both false", g.body)
+		first := one.assertStatus(one.postPayment(key, c.owner), 200, "")
+		two.assertReplayed(first, two.postPayment(key, c.owner))
+		for _, gw := range []*testGateway{one, two} {
+			resp := gw.postPayment(key, c.stranger)
+			gw.assertRefused(resp, 422, "idempotency_other_credentials")
+			if !strings.Contains(string(resp.body), `"retryable":false,"safeNewKey":false`) {
+				t.Errorf("refusal of other credentials = %s, want retryable and safeNewKey both false", resp.body)
 			}
 		}
-		b.want(t, "alice", key, 1)
-		b.want(t, "bob", key, 0)
+		b.assertPayments(t, "alice", key, 1)
+		b.assertPayments(t, "bob", key, 0)
 	}
 
 	// Other cookies come and go.
-	first := one.is(one.pay("order-0100", "Cookie: session=alice-1; _ga=1"), 200, "")
-	two.same(first, two.pay("order-0100", "Cookie: _ga=2; session=alice-1"))
+	first := one.assertStatus(one.postPayment("order-0100", "Cookie: session=alice-1; _ga=1"), 200, "")
+	two.assertReplayed(first, two.postPayment("order-0100", "Cookie: _ga=2; session=alice-1"))
 }
 
 // A response that refuses the caller releases the key, and any request may use
 // it next.
 func TestCredentials_RefusedOnesBlockNobody(t *testing.T) {
 	t.Parallel()
-	b, at := newBank(t)
-	f := b.front(t, at, nil, gateway.Rule{})
-	f.is(f.pay("order-0001", "Authorization: Bearer alice-expired"), 401, "")
-	f.want(t, "order-0001", "released")
-	f.is(f.pay("order-0001", "Authorization: Bearer alice-2"), 200, "")
-	b.want(t, "alice", "order-0001", 1)
+	b, at := startBankService(t)
+	gw := b.startProxy(t, at, nil, gateway.Rule{})
+	gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer alice-expired"), 401, "")
+	gw.assertKeyStatus(t, "order-0001", "released")
+	gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer alice-2"), 200, "")
+	b.assertPayments(t, "alice", "order-0001", 1)
 
-	f.is(f.post("/pay", "order-0002", `{"amount":"a guess"}`), 401, "")
-	f.is(f.pay("order-0002", "Authorization: Bearer alice-2"), 200, "")
-	b.want(t, "alice", "order-0002", 1)
+	gw.assertStatus(gw.post("/pay", "order-0002", `{"amount":"a guess"}`), 401, "")
+	gw.assertStatus(gw.postPayment("order-0002", "Authorization: Bearer alice-2"), 200, "")
+	b.assertPayments(t, "alice", "order-0002", 1)
 }
 
 // The caller header is accepted only from trusted proxies, and each customer has keys
 // of its own.
 func TestCaller_Header(t *testing.T) {
 	t.Parallel()
-	b, at := newBank(t)
-	rule := gateway.Rule{Caller: callerOf(t, "header:x-user-id"), TrustedProxies: loopback}
-	f := b.front(t, at, nil, rule)
-	alice := f.is(f.pay("order-0001", "X-User-Id: alice"), 200, "")
-	bob := f.is(f.pay("order-0001", "X-User-Id: bob"), 200, "")
-	f.same(alice, f.pay("order-0001", "X-User-Id: alice"))
-	f.same(bob, f.pay("order-0001", "X-User-Id: bob"))
-	f.want(t, idem.StoredKey("order-0001", "alice"), "committed")
+	b, at := startBankService(t)
+	rule := gateway.Rule{Caller: parseCallerRule(t, "header:x-user-id"), TrustedProxies: loopbackNetworks}
+	gw := b.startProxy(t, at, nil, rule)
+	alice := gw.assertStatus(gw.postPayment("order-0001", "X-User-Id: alice"), 200, "")
+	bob := gw.assertStatus(gw.postPayment("order-0001", "X-User-Id: bob"), 200, "")
+	gw.assertReplayed(alice, gw.postPayment("order-0001", "X-User-Id: alice"))
+	gw.assertReplayed(bob, gw.postPayment("order-0001", "X-User-Id: bob"))
+	gw.assertKeyStatus(t, idem.StoredKey("order-0001", "alice"), "committed")
 	for name, headers := range map[string][]string{
 		"missing":                    {"X-User-Id", ""},
 		"a variable without a value": {"X-User-Id", "(null)"},
 		"named in Connection":        {"X-User-Id", "alice", "Connection", "X-User-Id"},
 		"another spelling":           {"X-User-Id", "alice", "X_User_Id", "bob"},
 	} {
-		if g := f.post("/pay", "order-0002", "{}", headers...); g.status != 401 && g.status != 400 {
-			t.Errorf("unusable caller header (%s): response = %d %s, want 400 or 401", name, g.status, g.body)
+		if resp := gw.post("/pay", "order-0002", "{}", headers...); resp.status != 401 && resp.status != 400 {
+			t.Errorf("unusable caller header (%s): response = %d %s, want 400 or 401", name, resp.status, resp.body)
 		}
 	}
 	rule.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
-	far := b.front(t, at, f, rule)
-	far.refused(far.pay("order-0001", "X-User-Id: alice"), 401, "caller_unknown")
-	b.want(t, "alice", "order-0001", 1)
-	b.want(t, "bob", "order-0001", 1)
-	b.want(t, "alice", "order-0002", 0)
+	untrusting := b.startProxy(t, at, gw, rule)
+	untrusting.assertRefused(untrusting.postPayment("order-0001", "X-User-Id: alice"), 401, "caller_unknown")
+	b.assertPayments(t, "alice", "order-0001", 1)
+	b.assertPayments(t, "bob", "order-0001", 1)
+	b.assertPayments(t, "alice", "order-0002", 0)
 }
 
 // With whoami, a refreshed token belongs to the same customer. The service is
 // asked once for each token, and every time for a cookie.
 func TestCaller_Whoami(t *testing.T) {
 	t.Parallel()
-	b, at := newBank(t)
-	f := b.front(t, at, nil, gateway.Rule{Caller: callerOf(t, "whoami:/me#/user/id")})
-	first := f.is(f.pay("order-0001", "Authorization: Bearer alice-1"), 200, "")
-	f.same(first, f.pay("order-0001", "Authorization: Bearer alice-2"))
-	f.same(first, f.pay("order-0001", "Authorization: Bearer alice-2"))
-	if b.asked != 2 {
-		t.Errorf("%d whoami requests for 2 bearer tokens, want one for each token", b.asked)
+	b, at := startBankService(t)
+	gw := b.startProxy(t, at, nil, gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/user/id")})
+	first := gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer alice-1"), 200, "")
+	gw.assertReplayed(first, gw.postPayment("order-0001", "Authorization: Bearer alice-2"))
+	gw.assertReplayed(first, gw.postPayment("order-0001", "Authorization: Bearer alice-2"))
+	if b.whoamiRequests != 2 {
+		t.Errorf("%d whoami requests for 2 bearer tokens, want one for each token", b.whoamiRequests)
 	}
-	f.same(first, f.pay("order-0001", "Cookie: session=alice-3"))
-	f.same(first, f.pay("order-0001", "Cookie: session=alice-3"))
-	if b.asked != 4 {
-		t.Errorf("%d whoami requests for 2 requests with a cookie, want 2: cookies must not be cached", b.asked-2)
+	gw.assertReplayed(first, gw.postPayment("order-0001", "Cookie: session=alice-3"))
+	gw.assertReplayed(first, gw.postPayment("order-0001", "Cookie: session=alice-3"))
+	if b.whoamiRequests != 4 {
+		t.Errorf("%d whoami requests for 2 requests with a cookie, want 2: cookies must not be cached", b.whoamiRequests-2)
 	}
-	f.is(f.pay("order-0001", "Authorization: Bearer bob-1"), 200, "")
-	f.refused(f.pay("order-0001", "Authorization: Bearer alice-expired"), 401, "caller_unknown")
-	f.refused(f.pay("order-0001", "X-Nothing: alice"), 401, "caller_unknown")
-	b.want(t, "alice", "order-0001", 1)
-	b.want(t, "bob", "order-0001", 1)
+	gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer bob-1"), 200, "")
+	gw.assertRefused(gw.postPayment("order-0001", "Authorization: Bearer alice-expired"), 401, "caller_unknown")
+	gw.assertRefused(gw.postPayment("order-0001", "X-Nothing: alice"), 401, "caller_unknown")
+	b.assertPayments(t, "alice", "order-0001", 1)
+	b.assertPayments(t, "bob", "order-0001", 1)
 }
 
 // If the caller cannot be identified, nothing is claimed.
@@ -182,24 +182,24 @@ func TestCaller_WhoamiFails(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			x := &exchange{effects: map[string]int{}}
-			upstream := newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+			u := &tcpUpstream{effects: map[string]int{}}
+			upstream := startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path == "/me" {
 					answer(w, r)
 					return
 				}
-				x.did("order-0001")
+				u.recordEffect("order-0001")
 			})
 
-			f := new(bank).front(t, upstream, nil, gateway.Rule{Caller: callerOf(t, "whoami:/me#/id")})
-			f.guard.ExpectTimeout(gateway.OfWhoami)
-			if g := f.pay("order-0001", "Authorization: Bearer alice-1"); g.status != 401 && g.status != 503 {
-				t.Errorf("payment after a failed whoami: response = %d %s, want 401 or 503", g.status, g.body)
+			gw := new(bankService).startProxy(t, upstream, nil, gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id")})
+			gw.guard.ExpectTimeout(gateway.RealWhoamiTimeout)
+			if resp := gw.postPayment("order-0001", "Authorization: Bearer alice-1"); resp.status != 401 && resp.status != 503 {
+				t.Errorf("payment after a failed whoami: response = %d %s, want 401 or 503", resp.status, resp.body)
 			}
 			// The only decision was the one about the namespace's caller rule.
-			if n := x.count("order-0001"); n != 0 || f.index() != 1 {
+			if n := u.effectCount("order-0001"); n != 0 || gw.appliedIndex() != 1 {
 				t.Errorf("after a failed whoami: %d runs and %d log entries, want no run and 1 entry (no claim)",
-					n, f.index())
+					n, gw.appliedIndex())
 			}
 		})
 	}
@@ -208,80 +208,80 @@ func TestCaller_WhoamiFails(t *testing.T) {
 // The middleware calls a function, and signed-in users have keys of their own.
 func TestCaller_Function(t *testing.T) {
 	t.Parallel()
-	b := &bank{paid: map[string]int{}}
-	f := newWrapped(t, b.ServeHTTP, gateway.Rule{Caller: gateway.CallerFunc(func(r *http.Request) (string, error) {
+	b := &bankService{payments: map[string]int{}}
+	gw := startMiddleware(t, b.ServeHTTP, gateway.Rule{Caller: gateway.CallerFunc(func(r *http.Request) (string, error) {
 		if r.Header.Get("X-User-Id") == "mallory" {
 			return "", errors.New("not signed in")
 		}
-		return userOf(r)
+		return authenticatedUser(r)
 	})})
-	alice := f.is(f.pay("order-0001", "Cookie: session=alice-1"), 200, "")
-	bob := f.is(f.pay("order-0001", "Cookie: session=bob-1"), 200, "")
-	f.same(alice, f.pay("order-0001", "Cookie: session=alice-2"))
-	f.same(bob, f.pay("order-0001", "Cookie: session=bob-2"))
-	f.refused(f.pay("order-0001", "X-Nothing: "), 401, "caller_unknown")
-	f.refused(f.pay("order-0001", "X-User-Id: mallory"), 401, "caller_unknown")
-	b.want(t, "alice", "order-0001", 1)
+	alice := gw.assertStatus(gw.postPayment("order-0001", "Cookie: session=alice-1"), 200, "")
+	bob := gw.assertStatus(gw.postPayment("order-0001", "Cookie: session=bob-1"), 200, "")
+	gw.assertReplayed(alice, gw.postPayment("order-0001", "Cookie: session=alice-2"))
+	gw.assertReplayed(bob, gw.postPayment("order-0001", "Cookie: session=bob-2"))
+	gw.assertRefused(gw.postPayment("order-0001", "X-Nothing: "), 401, "caller_unknown")
+	gw.assertRefused(gw.postPayment("order-0001", "X-User-Id: mallory"), 401, "caller_unknown")
+	b.assertPayments(t, "alice", "order-0001", 1)
 }
 
 // A namespace has one caller rule. The first gateway stores it there, gateways
 // without a rule use it, and one with a different rule is refused.
 func TestCaller_OneRuleANamespace(t *testing.T) {
 	t.Parallel()
-	b, at := newBank(t)
-	one := b.front(t, at, nil, gateway.Rule{Caller: callerOf(t, "whoami:/me#/user/id")})
+	b, at := startBankService(t)
+	one := b.startProxy(t, at, nil, gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/user/id")})
 	if err := one.guard.Check(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	two := b.front(t, at, one, gateway.Rule{})
-	first := one.is(one.pay("order-0001", "Authorization: Bearer alice-1"), 200, "")
-	two.same(first, two.pay("order-0001", "Authorization: Bearer alice-2"))
-	two.is(two.pay("order-0001", "Authorization: Bearer bob-1"), 200, "")
+	two := b.startProxy(t, at, one, gateway.Rule{})
+	first := one.assertStatus(one.postPayment("order-0001", "Authorization: Bearer alice-1"), 200, "")
+	two.assertReplayed(first, two.postPayment("order-0001", "Authorization: Bearer alice-2"))
+	two.assertStatus(two.postPayment("order-0001", "Authorization: Bearer bob-1"), 200, "")
 
-	three := b.front(t, at, one, gateway.Rule{Caller: callerOf(t, "none")})
+	three := b.startProxy(t, at, one, gateway.Rule{Caller: parseCallerRule(t, "none")})
 	var policy *gateway.PolicyError
 	if err := three.guard.Check(t.Context()); !errors.As(err, &policy) || !strings.Contains(err.Error(), "whoami:/me#/user/id") {
 		t.Errorf("Check with another caller rule than the namespace's = %v, want a PolicyError that names the latter",
 			err)
 	}
-	three.refused(three.pay("order-0001", "Authorization: Bearer alice-1"), 503, "idempotency_unavailable")
-	b.want(t, "alice", "order-0001", 1)
+	three.assertRefused(three.postPayment("order-0001", "Authorization: Bearer alice-1"), 503, "idempotency_unavailable")
+	b.assertPayments(t, "alice", "order-0001", 1)
 }
 
 // After the rule has changed, the same key of the same customer is found under
 // its former name, and its outcome is shown to the same callers as before.
 func TestCaller_ChangedRuleRunsNothingTwice(t *testing.T) {
 	t.Parallel()
-	b, at := newBank(t)
-	f := b.front(t, at, nil, gateway.Rule{TrustedProxies: loopback})
+	b, at := startBankService(t)
+	gw := b.startProxy(t, at, nil, gateway.Rule{TrustedProxies: loopbackNetworks})
 	const alice, bob = "Authorization: Bearer alice-1", "Authorization: Bearer bob-1"
-	pay := func(key, credential string) got {
-		f.t.Helper()
+	pay := func(key, credential string) testResponse {
+		gw.t.Helper()
 		name, value, _ := strings.Cut(credential, ": ")
 		user, _, _ := strings.Cut(strings.TrimPrefix(value, "Bearer "), "-")
-		return f.post("/pay", key, "{}", name, value, "X-User-Id", user)
+		return gw.post("/pay", key, "{}", name, value, "X-User-Id", user)
 	}
 
-	receipts := map[string]got{}
+	receipts := map[string]testResponse{}
 	for i, rule := range []string{"", "header:X-User-Id", "whoami:/me#/user/id", "none", ""} {
 		if i > 0 {
-			f.policy(t, "default", fmt.Sprintf(`{"caller":%q}`, rule))
+			gw.setPolicy(t, "default", fmt.Sprintf(`{"caller":%q}`, rule))
 		}
 		for key, first := range receipts {
-			f.same(first, pay(key, alice))
-			if g := pay(key, bob); strings.Contains(string(g.body), "alice") {
-				t.Errorf("%s was recorded before the caller rule %q: bob gets alice's response %s", key, rule, g.body)
+			gw.assertReplayed(first, pay(key, alice))
+			if resp := pay(key, bob); strings.Contains(string(resp.body), "alice") {
+				t.Errorf("%s was recorded before the caller rule %q: bob gets alice's response %s", key, rule, resp.body)
 			}
 		}
 		if rule == "none" { // otherwise everybody could see every outcome from here on
 			break
 		}
 		key := fmt.Sprintf("order-%04d", i)
-		receipts[key] = f.is(pay(key, alice), 200, "")
+		receipts[key] = gw.assertStatus(pay(key, alice), 200, "")
 	}
 
 	for key := range receipts {
-		b.want(t, "alice", key, 1)
+		b.assertPayments(t, "alice", key, 1)
 	}
 }
 
@@ -289,49 +289,49 @@ func TestCaller_ChangedRuleRunsNothingTwice(t *testing.T) {
 // it.
 func TestCaller_KeyBorn(t *testing.T) {
 	t.Parallel()
-	b, at := newBank(t)
-	f := b.front(t, at, nil, gateway.Rule{Caller: callerOf(t, "whoami:/me#/user/id")})
+	b, at := startBankService(t)
+	gw := b.startProxy(t, at, nil, gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/user/id")})
 	// A key that was created a month from now is refused.
 	ms := time.Now().AddDate(0, 1, 0).UnixMilli()
 	born := fmt.Sprintf("%08x-%04x", ms>>16, ms&0xffff)
-	f.is(f.pay(born+"-7000-8000-000000000001", "Authorization: Bearer alice-1"), 400, "idempotency_key_invalid")
-	f.is(f.pay(born+"-4000-8000-000000000001", "Authorization: Bearer alice-1"), 200, "")
+	gw.assertStatus(gw.postPayment(born+"-7000-8000-000000000001", "Authorization: Bearer alice-1"), 400, "idempotency_key_invalid")
+	gw.assertStatus(gw.postPayment(born+"-4000-8000-000000000001", "Authorization: Bearer alice-1"), 200, "")
 }
 
 // A request for another account is a different request. So is one for another
 // host, if the service sees the host.
 func TestAccounts(t *testing.T) {
 	t.Parallel()
-	b, at := newBank(t)
-	f := b.front(t, at, nil, gateway.Rule{})
-	f.is(f.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_1"), 200, "")
-	f.is(f.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_2"), 422, "idempotency_key_conflict")
-	f.is(f.post("/pay", "order-0001", "{}", "X-User-Id", "alice"), 422, "idempotency_key_conflict")
+	b, at := startBankService(t)
+	gw := b.startProxy(t, at, nil, gateway.Rule{})
+	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_1"), 200, "")
+	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_2"), 422, "idempotency_key_conflict")
+	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice"), 422, "idempotency_key_conflict")
 
-	w := newWrapped(t, b.ServeHTTP, gateway.Rule{})
-	to := func(host string) got {
+	w := startMiddleware(t, b.ServeHTTP, gateway.Rule{})
+	to := func(host string) testResponse {
 		req, _ := http.NewRequest("POST", w.server.URL+"/pay", nil)
 		req.Host = host
 		req.Header.Set("Idempotency-Key", "order-0002")
 		req.Header.Set("X-User-Id", "alice")
-		return w.do(req)
+		return w.doRequest(req)
 	}
-	w.is(to("shop-a.example"), 200, "")
-	w.is(to("Shop-A.example"), 200, "")
-	w.is(to("shop-b.example"), 422, "idempotency_key_conflict")
+	w.assertStatus(to("shop-a.example"), 200, "")
+	w.assertStatus(to("Shop-A.example"), 200, "")
+	w.assertStatus(to("shop-b.example"), 422, "idempotency_key_conflict")
 }
 
 // Every key that clients send is accepted, and different keys stay different.
 func TestKeys_AnyCharacters(t *testing.T) {
 	t.Parallel()
-	b, at := newBank(t)
-	f := b.front(t, at, nil, gateway.Rule{})
+	b, at := startBankService(t)
+	gw := b.startProxy(t, at, nil, gateway.Rule{})
 	seven := idem.StoredKey("7", "")
 	for _, key := range []string{"7", "12345", "dGhlIGtleQ+/==", "{0192f1a0-7b3c-4def-8123-456789abcdef}", seven, strings.Repeat("/", 255)} {
-		first := f.is(f.pay(key, "X-User-Id: alice"), 200, "")
-		f.same(first, f.pay(key, "X-User-Id: alice"))
-		f.want(t, idem.StoredKey(key, ""), "committed")
-		b.want(t, "alice", key, 1)
+		first := gw.assertStatus(gw.postPayment(key, "X-User-Id: alice"), 200, "")
+		gw.assertReplayed(first, gw.postPayment(key, "X-User-Id: alice"))
+		gw.assertKeyStatus(t, idem.StoredKey(key, ""), "committed")
+		b.assertPayments(t, "alice", key, 1)
 	}
 }
 
@@ -339,22 +339,22 @@ func TestKeys_AnyCharacters(t *testing.T) {
 // caller rule changes.
 func TestCaller_Trades(t *testing.T) {
 	t.Parallel()
-	b, at := newBank(t)
+	b, at := startBankService(t)
 	rule := gateway.TradingWebhook()
-	f := b.front(t, at, nil, rule)
-	f.set(func() { f.at = time.Now() })
-	send := func(user string) got {
-		return f.post("/pay", "", trade, "Authorization", "Bearer "+user+"-1")
+	gw := b.startProxy(t, at, nil, rule)
+	gw.withLock(func() { gw.frozenTime = time.Now() })
+	send := func(user string) testResponse {
+		return gw.post("/pay", "", tradeBody, "Authorization", "Bearer "+user+"-1")
 	}
-	f.policy(t, "default", `{"caller":"header:Authorization"}`)
+	gw.setPolicy(t, "default", `{"caller":"header:Authorization"}`)
 	for _, user := range []string{"alice", "carol"} {
-		f.is(send(user), 200, "")
-		f.is(send(user), 409, "idempotency_duplicate")
+		gw.assertStatus(send(user), 200, "")
+		gw.assertStatus(send(user), 409, "idempotency_duplicate")
 	}
-	f.policy(t, "default", `{"caller":"whoami:/me#/user/id"}`)
+	gw.setPolicy(t, "default", `{"caller":"whoami:/me#/user/id"}`)
 	for _, user := range []string{"alice", "carol"} {
-		f.is(send(user), 409, "idempotency_duplicate")
-		b.want(t, user, "", 1)
+		gw.assertStatus(send(user), 409, "idempotency_duplicate")
+		b.assertPayments(t, user, "", 1)
 	}
 }
 
@@ -365,28 +365,28 @@ func TestCaller_RefusalNamesWhatIsNeeded(t *testing.T) {
 	none := gateway.Caller{Kind: gateway.CallerNone}
 	for _, c := range []struct {
 		name, former, now string
-		guard             func(*testing.T) guarding
+		guard             func(*testing.T) guardStarter
 		own               gateway.Caller
 		want              string
 	}{
-		{"function, and no rule", "", "function", asProxy, gateway.Caller{}, middleware},
-		{"function, and another rule", "", "function", asProxy, none, middleware},
-		{"a former function", "function", "none", asProxy, none, middleware},
-		{"a header", "", "header:X-User-Id", asProxy, gateway.Caller{}, "--trusted-proxies"},
-		{"whoami in a middleware", "", "whoami:/me#/id", asMiddleware, gateway.Caller{}, "a gateway"},
-		{"a rule that a flag can set", "", "whoami:/me#/id", asProxy, none, "--caller whoami:/me#/id"},
+		{"function, and no rule", "", "function", proxyStarter, gateway.Caller{}, middleware},
+		{"function, and another rule", "", "function", proxyStarter, none, middleware},
+		{"a former function", "function", "none", proxyStarter, none, middleware},
+		{"a header", "", "header:X-User-Id", proxyStarter, gateway.Caller{}, "--trusted-proxies"},
+		{"whoami in a middleware", "", "whoami:/me#/id", middlewareStarter, gateway.Caller{}, "a gateway"},
+		{"a rule that a flag can set", "", "whoami:/me#/id", proxyStarter, none, "--caller whoami:/me#/id"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var shop till
-			n := newCluster(t)
+			var shop countingService
+			tc := startCluster(t)
 			if c.former != "" {
-				f, _ := asMiddleware(t)(n, shop.ring, gateway.Rule{Caller: byWho})
-				f.is(f.pay("order-0001", "Who: ann"), 200, "")
+				gw, _ := middlewareStarter(t)(tc, shop.serveReceipt, gateway.Rule{Caller: callerFromWhoHeader})
+				gw.assertStatus(gw.postPayment("order-0001", "Who: ann"), 200, "")
 			}
-			n.policy(t, "default", fmt.Sprintf(`{"caller":%q}`, c.now))
+			tc.setPolicy(t, "default", fmt.Sprintf(`{"caller":%q}`, c.now))
 
-			f, _ := c.guard(t)(n, shop.ring, gateway.Rule{Caller: c.own})
-			err := f.guard.Check(t.Context())
+			gw, _ := c.guard(t)(tc, shop.serveReceipt, gateway.Rule{Caller: c.own})
+			err := gw.guard.Check(t.Context())
 			if policy, ok := errors.AsType[*gateway.PolicyError](err); !ok || !strings.HasPrefix(policy.Command, c.want) {
 				t.Errorf("Check = %v, want a PolicyError with the remedy %q", err, c.want)
 			}

@@ -9,52 +9,52 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func signedAs(who string, more ...string) []string {
+func signatureHeaders(who string, more ...string) []string {
 	return append(more, "Signature-Input", `sig1=("@path");nonce="`+rand.Text()+`";keyid="`+who+`"`, "Signature", "sig1=:"+rand.Text()+":")
 }
 
-const otherCredentials = "idempotency_other_credentials"
+const codeOtherCredentials = "idempotency_other_credentials"
 
 func TestSigner_OnlyTheSignerSeesItsResponse(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		var shop till
-		f, _ := guard(newCluster(t), shop.ring, gateway.Rule{})
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{})
 		for key, beside := range map[string][]string{"order-0001": nil, "order-0002": {"Authorization", "Bearer of-a-proxy"}} {
-			first := f.is(f.post("/pay", key, "", signedAs("north", beside...)...), 200, "")
-			f.is(f.post("/pay", key, "", signedAs("south", beside...)...), 422, otherCredentials)
-			f.is(f.post("/pay", key, "", beside...), 422, otherCredentials)
-			f.same(first, f.post("/pay", key, "", signedAs("north", beside...)...))
+			first := gw.assertStatus(gw.post("/pay", key, "", signatureHeaders("north", beside...)...), 200, "")
+			gw.assertStatus(gw.post("/pay", key, "", signatureHeaders("south", beside...)...), 422, codeOtherCredentials)
+			gw.assertStatus(gw.post("/pay", key, "", beside...), 422, codeOtherCredentials)
+			gw.assertReplayed(first, gw.post("/pay", key, "", signatureHeaders("north", beside...)...))
 		}
 		for _, header := range []string{"Signature", "Payment-Signature", "X-Payment"} {
-			first := f.is(f.post("/pay", header, "", header, "one"), 200, "")
-			f.is(f.post("/pay", header, "", header, "two"), 422, otherCredentials)
-			f.same(first, f.post("/pay", header, "", header, "one"))
+			first := gw.assertStatus(gw.post("/pay", header, "", header, "one"), 200, "")
+			gw.assertStatus(gw.post("/pay", header, "", header, "two"), 422, codeOtherCredentials)
+			gw.assertReplayed(first, gw.post("/pay", header, "", header, "one"))
 		}
 		for _, headers := range [][]string{{"Stripe-Signature"}, {"X-Hub-Signature-256"}, {"Authorization", "Bearer ann", "Signature"}} {
 			key := "beside-" + headers[0]
-			f.same(f.post("/pay", key, "", append(headers, "one")...), f.post("/pay", key, "", append(headers, "two")...))
+			gw.assertReplayed(gw.post("/pay", key, "", append(headers, "one")...), gw.post("/pay", key, "", append(headers, "two")...))
 		}
-		shop.ran(t, 8)
+		shop.assertRuns(t, 8)
 	})
 }
 
 // A rule that names its credentials stores what 0.1.0 has stored.
 func TestSigner_RecordsWithoutTheSigner(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen, rule := make(chan [2]string, 10), gateway.Rule{Path: "/pay", RedriveFor: time.Hour}
-		f, _ := guard(newCluster(t), receiver(seen), rule)
+		gw, _ := guard(startCluster(t), effectIDRecordingHandler(seen), rule)
 		rule.Credentials = []gateway.Credential{{Kind: "header", Name: "Authorization"}}
-		old, _ := guard(f.cluster, receiver(seen), rule)
-		first := old.post("/pay", "order-0001", "", signedAs("north", "Status", "201", "Authorization", "ann")...)
-		f.same(first, f.post("/pay", "order-0001", "", signedAs("north", "Authorization", "ann")...))
-		f.is(f.post("/pay", "order-0001", "", signedAs("north", "Authorization", "bob")...), 422, otherCredentials)
+		old, _ := guard(gw.testCluster, effectIDRecordingHandler(seen), rule)
+		first := old.post("/pay", "order-0001", "", signatureHeaders("north", "Status", "201", "Authorization", "ann")...)
+		gw.assertReplayed(first, gw.post("/pay", "order-0001", "", signatureHeaders("north", "Authorization", "ann")...))
+		gw.assertStatus(gw.post("/pay", "order-0001", "", signatureHeaders("north", "Authorization", "bob")...), 422, codeOtherCredentials)
 		nodetest.Receive(t, seen)
 
-		old.is(old.post("/pay", "order-0002", "", signedAs("north", "Status", "500")...), 500, "")
-		f.is(f.post("/pay", "order-0003", "", signedAs("north", "Status", "500")...), 500, "")
-		f.set(func() { f.ahead += time.Minute })
-		f.is(f.post("/pay", "order-0002", "", signedAs("north", "Status", "201")...), 201, "")
-		f.is(f.post("/pay", "order-0003", "", signedAs("south", "Status", "201")...), 409, "idempotency_uncertain")
+		old.assertStatus(old.post("/pay", "order-0002", "", signatureHeaders("north", "Status", "500")...), 500, "")
+		gw.assertStatus(gw.post("/pay", "order-0003", "", signatureHeaders("north", "Status", "500")...), 500, "")
+		gw.withLock(func() { gw.clockOffset += time.Minute })
+		gw.assertStatus(gw.post("/pay", "order-0002", "", signatureHeaders("north", "Status", "201")...), 201, "")
+		gw.assertStatus(gw.post("/pay", "order-0003", "", signatureHeaders("south", "Status", "201")...), 409, "idempotency_uncertain")
 		if a, _, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(seen) > 0 {
 			t.Errorf("attempt and redrive have the effect ids %q and %q, with %d further runs; want equal ids and none",
 				a, b, len(seen))

@@ -10,17 +10,17 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const staleNonce = `{"code":"rest_cookie_invalid_nonce"}`
+const staleNonceBody = `{"code":"rest_cookie_invalid_nonce"}`
 
-// nonceSite knows its user by a cookie together with a nonce, as WordPress does.
-func nonceSite(shop *till) http.HandlerFunc {
+// nonceCheckingHandler knows its user by a cookie together with a nonce, as WordPress does.
+func nonceCheckingHandler(shop *countingService) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
 		if r.Method == http.MethodOptions {
 			return
 		}
 		if r.Method == http.MethodPost {
-			shop.ring(w, r)
+			shop.serveReceipt(w, r)
 			return
 		}
 
@@ -34,7 +34,7 @@ func nonceSite(shop *till) http.HandlerFunc {
 			fmt.Fprint(w, `{"id":1}`)
 		case "stale":
 			w.WriteHeader(http.StatusForbidden)
-			fmt.Fprint(w, staleNonce)
+			fmt.Fprint(w, staleNonceBody)
 		case "endless":
 			w.WriteHeader(http.StatusForbidden)
 			fmt.Fprint(w, strings.Repeat("x", 70_000))
@@ -48,77 +48,77 @@ func nonceSite(shop *till) http.HandlerFunc {
 
 func TestWhoami_WarnsOfHeadersThatWereNotSent(t *testing.T) {
 	t.Parallel()
-	var shop till
-	f, log := asProxy(t)(newCluster(t), nonceSite(&shop), gateway.Rule{Caller: callerOf(t, "whoami:/me#/id")})
+	var shop countingService
+	gw, log := proxyStarter(t)(startCluster(t), nonceCheckingHandler(&shop), gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id")})
 	for i := range 3 {
-		f.is(f.post("/posts", "post-0001", "{}",
+		gw.assertStatus(gw.post("/posts", "post-0001", "{}",
 			"Cookie", "login=opensesame", "X-WP-Nonce", "fresh", "X-Other"+strings.Repeat("s", i), "1"), 401, "caller_unknown")
 	}
-	log.has(t, 1, "WARN")
-	log.has(t, 1, `notSent="X-Other X-Wp-Nonce"`)
-	log.has(t, 1, "must then list all credentials")
+	log.assertCount(t, 1, "WARN")
+	log.assertCount(t, 1, `notSent="X-Other X-Wp-Nonce"`)
+	log.assertCount(t, 1, "must then list all credentials")
 
-	f.is(f.post("/posts", "post-0001", "{}"), 401, "caller_unknown")
-	log.has(t, 1, "WARN")
+	gw.assertStatus(gw.post("/posts", "post-0001", "{}"), 401, "caller_unknown")
+	log.assertCount(t, 1, "WARN")
 	for range 2 {
-		f.is(f.post("/posts", "post-0001", "{}", "X-Pass", "opensesame"), 401, "caller_unknown")
+		gw.assertStatus(gw.post("/posts", "post-0001", "{}", "X-Pass", "opensesame"), 401, "caller_unknown")
 	}
-	log.has(t, 1, "headers=X-Pass ")
-	log.has(t, 0, "opensesame")
-	log.has(t, 0, "fresh")
-	shop.ran(t, 0)
+	log.assertCount(t, 1, "headers=X-Pass ")
+	log.assertCount(t, 0, "opensesame")
+	log.assertCount(t, 0, "fresh")
+	shop.assertRuns(t, 0)
 }
 
 func TestWhoami_WarnsOfAWrongPointer(t *testing.T) {
 	t.Parallel()
 	for rule, pointer := range map[string]string{"whoami:/me#/uid": "/uid", "whoami:/me#/user": "/user"} {
 		service := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"user":{"id":"alice"}}`) }
-		f, log := asProxy(t)(newCluster(t), service, gateway.Rule{Caller: callerOf(t, rule)})
+		gw, log := proxyStarter(t)(startCluster(t), service, gateway.Rule{Caller: parseCallerRule(t, rule)})
 		for range 2 {
-			f.is(f.post("/posts", "post-0001", "{}", "Cookie", "login=1"), 401, "caller_unknown")
+			gw.assertStatus(gw.post("/posts", "post-0001", "{}", "Cookie", "login=1"), 401, "caller_unknown")
 		}
-		log.has(t, 1, "has no identity at the JSON pointer")
-		log.has(t, 1, "pointer="+pointer+" ")
-		log.has(t, 0, "has refused")
-		log.has(t, 0, "alice")
+		log.assertCount(t, 1, "has no identity at the JSON pointer")
+		log.assertCount(t, 1, "pointer="+pointer+" ")
+		log.assertCount(t, 0, "has refused")
+		log.assertCount(t, 0, "alice")
 	}
 }
 
 func TestWhoami_RefusalReachesTheCaller(t *testing.T) {
 	t.Parallel()
-	var shop till
-	f, _ := asProxy(t)(newCluster(t), nonceSite(&shop), gateway.Rule{
-		Caller: callerOf(t, "whoami:/me#/id"), Credentials: []gateway.Credential{{Kind: "header", Name: "X-WP-Nonce"}},
+	var shop countingService
+	gw, _ := proxyStarter(t)(startCluster(t), nonceCheckingHandler(&shop), gateway.Rule{
+		Caller: parseCallerRule(t, "whoami:/me#/id"), Credentials: []gateway.Credential{{Kind: "header", Name: "X-WP-Nonce"}},
 	})
-	post := func(nonce string) got {
-		g := f.post("/posts", "post-0001", "{}", "Cookie", "login=1", "X-WP-Nonce", nonce, "Origin", "https://shop.example")
-		if g.header["Set-Cookie"] != nil || g.header["X-Internal"] != nil || g.header["Location"] != nil ||
-			fmt.Sprint(g.header["Access-Control-Allow-Origin"]) != "[https://shop.example]" {
+	post := func(nonce string) testResponse {
+		resp := gw.post("/posts", "post-0001", "{}", "Cookie", "login=1", "X-WP-Nonce", nonce, "Origin", "https://shop.example")
+		if resp.header["Set-Cookie"] != nil || resp.header["X-Internal"] != nil || resp.header["Location"] != nil ||
+			fmt.Sprint(resp.header["Access-Control-Allow-Origin"]) != "[https://shop.example]" {
 			t.Errorf("nonce %s: headers = %v, want the CORS origin once, and no Set-Cookie, X-Internal or Location",
-				nonce, g.header)
+				nonce, resp.header)
 		}
-		return g
+		return resp
 	}
 
-	g := f.is(post("stale"), 403, "")
-	if string(g.body) != staleNonce || g.header.Get("Content-Type") != "application/json; charset=UTF-8" {
+	resp := gw.assertStatus(post("stale"), 403, "")
+	if string(resp.body) != staleNonceBody || resp.header.Get("Content-Type") != "application/json; charset=UTF-8" {
 		t.Errorf("whoami's 403 reached the caller as %v %s, want its Content-Type and the body %s",
-			g.header, g.body, staleNonce)
+			resp.header, resp.body, staleNonceBody)
 	}
-	if ev := nodetest.Receive(t, f.events); ev.Outcome != "refused" || ev.Code != "caller_unknown" || ev.Status != 403 {
+	if ev := nodetest.Receive(t, gw.events); ev.Outcome != "refused" || ev.Code != "caller_unknown" || ev.Status != 403 {
 		t.Errorf("event after whoami's 403 = %+v, want refused, caller_unknown and 403", ev)
 	}
 
 	for _, nonce := range []string{"unknown", "redirect", "endless"} {
-		if g := f.is(post(nonce), 401, "caller_unknown"); fmt.Sprint(g.header["Www-Authenticate"]) != `[Bearer realm="shop" Basic]` {
+		if resp := gw.assertStatus(post(nonce), 401, "caller_unknown"); fmt.Sprint(resp.header["Www-Authenticate"]) != `[Bearer realm="shop" Basic]` {
 			t.Errorf("nonce %s: the refusal has the headers %v, want both of whoami's Www-Authenticate lines",
-				nonce, g.header)
+				nonce, resp.header)
 		}
 	}
-	shop.ran(t, 0)
+	shop.assertRuns(t, 0)
 
-	first := f.is(post("fresh"), 200, "")
-	f.is(post("stale"), 403, "")
-	f.same(first, post("fresh"))
-	shop.ran(t, 1)
+	first := gw.assertStatus(post("fresh"), 200, "")
+	gw.assertStatus(post("stale"), 403, "")
+	gw.assertReplayed(first, post("fresh"))
+	shop.assertRuns(t, 1)
 }

@@ -15,9 +15,9 @@ import (
 )
 
 // newPaymentClaim returns the claim of a request with one more header, ready for claimAndRunWithRetries.
-func newPaymentClaim(t *testing.T, on *client.Client, header, value string) *claim {
+func newPaymentClaim(t *testing.T, onced *client.Client, header, value string) *claim {
 	t.Helper()
-	g, err := New(Config{Client: on, Rules: []Rule{{Path: "/pay", RedriveFor: time.Hour}}})
+	g, err := New(Config{Client: onced, Rules: []Rule{{Path: "/pay", RedriveFor: time.Hour}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,8 +37,8 @@ func newPaymentClaim(t *testing.T, on *client.Client, header, value string) *cla
 // A handler that uses onced itself can end with an error that looks like a refusal of its own claim.
 func TestRetry_NotAfterARun(t *testing.T) {
 	t.Parallel()
-	on, runs := oncedtest.New(t).Client(), 0
-	_, err := newPaymentClaim(t, on, "Authorization", "Bearer alice").claimAndRunWithRetries(t.Context(), on,
+	onced, runs := oncedtest.New(t).Client(), 0
+	_, err := newPaymentClaim(t, onced, "Authorization", "Bearer alice").claimAndRunWithRetries(t.Context(), onced,
 		func(context.Context, client.Attempt) (jsontext.Value, error) {
 			runs++
 			return nil, client.NotStarted(client.ErrCallerChanged)
@@ -53,7 +53,7 @@ func TestRetry_NotAfterARun(t *testing.T) {
 // then released, the request must not be recorded with that hash: every signer has it.
 func TestRetry_SecondClaimHasTheOwnHash(t *testing.T) {
 	t.Parallel()
-	on, runs := oncedtest.New(t).Client(), 0
+	onced, runs := oncedtest.New(t).Client(), 0
 	pay := func(context.Context, client.Attempt) (jsontext.Value, error) {
 		if runs++; runs == 1 {
 			return nil, errors.New("no response")
@@ -61,17 +61,17 @@ func TestRetry_SecondClaimHasTheOwnHash(t *testing.T) {
 		return jsontext.Value(`"paid"`), nil
 	}
 	signedBy := func(signer string) *claim {
-		return newPaymentClaim(t, on, "Signature-Input", `sig=();keyid="`+signer+`"`)
+		return newPaymentClaim(t, onced, "Signature-Input", `sig=();keyid="`+signer+`"`)
 	}
 
-	_, err := signedBy("alice").claimAndRunWithRetries(t.Context(), on, pay)
+	_, err := signedBy("alice").claimAndRunWithRetries(t.Context(), onced, pay)
 	first, ok := errors.AsType[*client.UncertainError](err)
 	if !ok {
 		t.Fatalf("first attempt without a response: error = %v, want an UncertainError", err)
 	}
 
 	bob := signedBy("bob")
-	if _, err := bob.claimAndRunWithRetries(t.Context(), on, pay); !isCredentialMismatchError(err) {
+	if _, err := bob.claimAndRunWithRetries(t.Context(), onced, pay); !isCredentialMismatchError(err) {
 		t.Fatalf("redrive by another signer: error = %v, want a credential mismatch", err)
 	}
 
@@ -79,17 +79,17 @@ func TestRetry_SecondClaimHasTheOwnHash(t *testing.T) {
 		Key: first.Key, Token: first.Token, Sure: true, AllAttempts: true,
 		Actor: "ops", Verdict: "not_applied", Reason: "not found",
 	}
-	if _, err := on.Resolve(t.Context(), release); err != nil {
+	if _, err := onced.Resolve(t.Context(), release); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := bob.claimAndRunWithRetries(t.Context(), on, pay); err != nil {
+	if _, err := bob.claimAndRunWithRetries(t.Context(), onced, pay); err != nil {
 		t.Fatal(err)
 	}
 
-	if out, err := signedBy("bob").claimAndRunWithRetries(t.Context(), on, pay); err != nil || !out.Replayed {
+	if out, err := signedBy("bob").claimAndRunWithRetries(t.Context(), onced, pay); err != nil || !out.Replayed {
 		t.Errorf("retry by the same signer = %+v, %v; want a replay", out, err)
 	}
-	if out, err := signedBy("carol").claimAndRunWithRetries(t.Context(), on, pay); !errors.Is(err, client.ErrOtherCredentials) {
+	if out, err := signedBy("carol").claimAndRunWithRetries(t.Context(), onced, pay); !errors.Is(err, client.ErrOtherCredentials) {
 		t.Errorf("retry by another signer = %s, %v; want ErrOtherCredentials", out.Value, err)
 	}
 	if runs != 2 {

@@ -33,57 +33,57 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))
 }
 
-// cluster is the real state machine behind the real HTTP API, but without a log. A test
+// testCluster is the real state machine behind the real HTTP API, but without a log. A test
 // can set its clock forward.
-type cluster struct {
+type testCluster struct {
 	*memnode.Node
 	server *httptest.Server
 
-	mu      sync.Mutex // guards all below
-	machine *fsm.Machine
-	ahead   time.Duration
-	at      time.Time     // time that the clock shows if it stands still
-	fault   error         // returned instead of every decision
-	stuck   chan struct{} // decisions wait until it is closed
-	settled func() error  // called instead of every decision except a reserve
-	old     idem.Code     // the cluster is at feature level 1, and responds to commands of later levels with this code
+	mu           sync.Mutex // guards all below
+	machine      *fsm.Machine
+	clockOffset  time.Duration
+	frozenTime   time.Time     // time that the clock shows if it stands still
+	fault        error         // returned instead of every decision
+	blockUntil   chan struct{} // decisions wait until it is closed
+	onSettle     func() error  // called instead of every decision except a reserve
+	oldLevelCode idem.Code     // the cluster is at feature level 1, and responds to commands of later levels with this code
 }
 
 // unusedAddress returns an address where nobody listens. A port that the system has
 // chosen would not do: once it is closed, the server of another test may get it.
 func unusedAddress(t testing.TB) string { return nodetest.Address(nodetest.FreeBlock(t)) }
 
-func newCluster(t testing.TB) *cluster { return newClusterAt(t, "127.0.0.1:0") }
+func startCluster(t testing.TB) *testCluster { return startClusterAt(t, "127.0.0.1:0") }
 
-func newClusterAt(t testing.TB, address string) *cluster {
+func startClusterAt(t testing.TB, address string) *testCluster {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &cluster{machine: fsm.New(fsm.NewMemory())}
-	n.Node = memnode.New(&n.mu, n.machine, n.moment, n.faultOf)
-	n.server = &httptest.Server{Listener: l}
-	n.server.Config = httpapi.NewHTTPServer(httpapi.New(httpapi.Options{Node: n})) // it sees callers leave
-	n.server.Start()
-	t.Cleanup(n.server.Close)
-	return n
+	tc := &testCluster{machine: fsm.New(fsm.NewMemory())}
+	tc.Node = memnode.New(&tc.mu, tc.machine, tc.currentMoment, tc.injectedFault)
+	tc.server = &httptest.Server{Listener: l}
+	tc.server.Config = httpapi.NewHTTPServer(httpapi.New(httpapi.Options{Node: tc})) // it sees callers leave
+	tc.server.Start()
+	t.Cleanup(tc.server.Close)
+	return tc
 }
 
-func (n *cluster) now() fsm.Time {
-	if !n.at.IsZero() {
-		return fsm.TimeOf(n.at)
+func (tc *testCluster) now() fsm.Time {
+	if !tc.frozenTime.IsZero() {
+		return fsm.TimeOf(tc.frozenTime)
 	}
-	return fsm.TimeOf(time.Now().Add(n.ahead))
+	return fsm.TimeOf(time.Now().Add(tc.clockOffset))
 }
 
-func (n *cluster) moment() fsm.Moment {
-	return fsm.Moment{Time: n.now(), Lease: fsm.LeaseTime(n.now())}
+func (tc *testCluster) currentMoment() fsm.Moment {
+	return fsm.Moment{Time: tc.now(), Lease: fsm.LeaseTime(tc.now())}
 }
 
-func (n *cluster) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	n.mu.Lock()
-	stuck := n.stuck
-	n.mu.Unlock()
+func (tc *testCluster) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+	tc.mu.Lock()
+	stuck := tc.blockUntil
+	tc.mu.Unlock()
 	if stuck != nil {
 		select {
 		case <-stuck:
@@ -91,38 +91,38 @@ func (n *cluster) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Du
 			return nil, errors.New("the test has left the cluster stuck")
 		}
 	}
-	return n.Node.Propose(ctx, cmds, wait)
+	return tc.Node.Propose(ctx, cmds, wait)
 }
 
-func (n *cluster) faultOf(cmds []*fsm.Command) error {
-	fault := n.fault
+func (tc *testCluster) injectedFault(cmds []*fsm.Command) error {
+	fault := tc.fault
 	if cmds == nil {
 		return fault
 	}
-	if n.old != "" {
+	if tc.oldLevelCode != "" {
 		cmds[0].Traceparent = "" // like a node that does not know it
 		if fsm.LevelOf(cmds[0]) > 1 {
-			fault = &idem.Error{Code: n.old, Applied: idem.AppliedNo}
+			fault = &idem.Error{Code: tc.oldLevelCode, Applied: idem.AppliedNo}
 		}
 	}
-	if n.settled != nil && cmds[0].Token != 0 {
-		fault = n.settled()
+	if tc.onSettle != nil && cmds[0].Token != 0 {
+		fault = tc.onSettle()
 	}
 	return fault
 }
 
-// set changes fields that mu guards.
-func (n *cluster) set(f func()) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+// withLock changes fields that mu guards.
+func (tc *testCluster) withLock(f func()) {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
 	f()
 }
 
-// client returns a client of the cluster.
-func (n *cluster) client(t testing.TB) *client.Client {
+// newClient returns a client of the cluster.
+func (tc *testCluster) newClient(t testing.TB) *client.Client {
 	t.Helper()
 	transport := &http.Transport{MaxIdleConnsPerHost: 512}
-	c, err := client.New(client.WithEndpoints(n.server.URL), client.WithoutDiscovery(), client.WithTransport(transport))
+	c, err := client.New(client.WithEndpoints(tc.server.URL), client.WithoutDiscovery(), client.WithTransport(transport))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,10 +130,10 @@ func (n *cluster) client(t testing.TB) *client.Client {
 	return c
 }
 
-// policy creates or changes a namespace.
-func (n *cluster) policy(t testing.TB, name, policy string) {
+// setPolicy creates or changes a namespace.
+func (tc *testCluster) setPolicy(t testing.TB, name, policy string) {
 	t.Helper()
-	req, _ := http.NewRequest(http.MethodPut, n.server.URL+"/v1/namespaces/"+name, strings.NewReader(policy))
+	req, _ := http.NewRequest(http.MethodPut, tc.server.URL+"/v1/namespaces/"+name, strings.NewReader(policy))
 	req.Header.Set("Content-Type", "application/json")
 	res, err := http.DefaultTransport.RoundTrip(req)
 	if err != nil {
@@ -147,21 +147,21 @@ func (n *cluster) policy(t testing.TB, name, policy string) {
 	}
 }
 
-// record returns the record of a key as callers see it, or nil.
-func (n *cluster) record(t testing.TB, key string) *idem.Record {
+// getRecord returns the record of a key as callers see it, or nil.
+func (tc *testCluster) getRecord(t testing.TB, key string) *idem.Record {
 	t.Helper()
-	rec, err := n.client(t).Get(within(t), client.GetRequest{Key: key})
+	rec, err := tc.newClient(t).Get(contextWithTimeout(t), client.GetRequest{Key: key})
 	if err != nil {
 		return nil
 	}
 	return rec
 }
 
-// want checks the status of a key; "" means that there is no record.
-func (n *cluster) want(t testing.TB, key, status string) {
+// assertKeyStatus checks the status of a key; "" means that there is no record.
+func (tc *testCluster) assertKeyStatus(t testing.TB, key, status string) {
 	t.Helper()
 	got := ""
-	if rec := n.record(t, key); rec != nil {
+	if rec := tc.getRecord(t, key); rec != nil {
 		got = rec.Status
 	}
 	if got != status {
@@ -169,14 +169,14 @@ func (n *cluster) want(t testing.TB, key, status string) {
 	}
 }
 
-// front is a gateway in front of an upstream, with a client that calls it.
-type front struct {
-	*cluster
-	t      testing.TB
-	guard  *gateway.Guard
-	server *httptest.Server
-	caller *http.Client
-	events chan gateway.Event
+// testGateway is a gateway in front of an upstream, with a client that calls it.
+type testGateway struct {
+	*testCluster
+	t          testing.TB
+	guard      *gateway.Guard
+	server     *httptest.Server
+	httpClient *http.Client
+	events     chan gateway.Event
 }
 
 func parseURL(t testing.TB, s string) *url.URL {
@@ -188,53 +188,53 @@ func parseURL(t testing.TB, s string) *url.URL {
 	return u
 }
 
-// newFront puts a reverse proxy with one rule in front of upstream.
-func newFront(t testing.TB, upstream string, rule gateway.Rule) *front {
+// startProxy puts a reverse proxy with one rule in front of upstream.
+func startProxy(t testing.TB, upstream string, rule gateway.Rule) *testGateway {
 	t.Helper()
 	rule.Upstream = parseURL(t, upstream)
-	f := frontOf(t, rule)
-	f.serve(f.guard.Proxy())
-	return f
+	gw := newTestGateway(t, rule)
+	gw.serve(gw.guard.Proxy())
+	return gw
 }
 
-// newWrapped wraps a handler with a middleware that has one rule.
-func newWrapped(t testing.TB, handler http.HandlerFunc, rule gateway.Rule) *front {
+// startMiddleware wraps a handler with a middleware that has one rule.
+func startMiddleware(t testing.TB, handler http.HandlerFunc, rule gateway.Rule) *testGateway {
 	t.Helper()
-	f := frontOf(t, rule)
-	f.serve(f.guard.Middleware(handler))
-	return f
+	gw := newTestGateway(t, rule)
+	gw.serve(gw.guard.Middleware(handler))
+	return gw
 }
 
-func frontOf(t testing.TB, rules ...gateway.Rule) *front {
+func newTestGateway(t testing.TB, rules ...gateway.Rule) *testGateway {
 	t.Helper()
-	f := &front{cluster: newCluster(t), t: t, events: make(chan gateway.Event, 100_000)}
+	gw := &testGateway{testCluster: startCluster(t), t: t, events: make(chan gateway.Event, 100_000)}
 	var err error
-	f.guard, err = gateway.New(gateway.Config{Client: f.client(t), Rules: rules, Observe: func(e gateway.Event) { f.events <- e }})
+	gw.guard, err = gateway.New(gateway.Config{Client: gw.newClient(t), Rules: rules, Observe: func(e gateway.Event) { gw.events <- e }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return f
+	return gw
 }
 
-func (f *front) serve(h http.Handler) {
-	f.server = httptest.NewServer(h)
+func (gw *testGateway) serve(h http.Handler) {
+	gw.server = httptest.NewServer(h)
 	// Connections are not reused, so that the caller's own net/http never repeats a
 	// request unnoticed.
 	transport := &http.Transport{DisableKeepAlives: true, DisableCompression: true, ResponseHeaderTimeout: 2 * nodetest.Limit}
-	f.caller = &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	f.t.Cleanup(func() {
+	gw.httpClient = &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	gw.t.Cleanup(func() {
 		transport.CloseIdleConnections()
-		f.server.Close()
+		gw.server.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), nodetest.Limit)
 		defer cancel()
-		if err := f.guard.Wait(ctx); err != nil {
-			f.t.Errorf("the guard did not end: %v", err)
+		if err := gw.guard.Wait(ctx); err != nil {
+			gw.t.Errorf("the guard did not end: %v", err)
 		}
 	})
 }
 
-// got is what a caller has received.
-type got struct {
+// testResponse is what a caller has received.
+type testResponse struct {
 	request string // its method, target and key, for failure messages
 	status  int
 	header  http.Header
@@ -244,30 +244,30 @@ type got struct {
 }
 
 // post sends a request with a key. headers are pairs of name and value.
-func (f *front) post(path, key, body string, headers ...string) got {
-	f.t.Helper()
-	return f.send(http.MethodPost, path, key, body, headers...)
+func (gw *testGateway) post(path, key, body string, headers ...string) testResponse {
+	gw.t.Helper()
+	return gw.send(http.MethodPost, path, key, body, headers...)
 }
 
 // postUntilSent is post for a rule with a short Timeout. On a busy machine that can end
 // before the upstream is connected. Then nothing was sent, and the key is free again.
-func (f *front) postUntilSent(path, key, body string) (g got) {
-	f.t.Helper()
-	eventually(f.t, "the request is sent", func() bool {
-		g = f.post(path, key, body)
-		return g.code != "upstream_unreachable"
+func (gw *testGateway) postUntilSent(path, key, body string) (resp testResponse) {
+	gw.t.Helper()
+	waitUntil(gw.t, "the request is sent", func() bool {
+		resp = gw.post(path, key, body)
+		return resp.code != "upstream_unreachable"
 	})
-	return g
+	return resp
 }
 
-func (f *front) send(method, path, key, body string, headers ...string) got {
+func (gw *testGateway) send(method, path, key, body string, headers ...string) testResponse {
 	var r io.Reader
 	if body != "" {
 		r = strings.NewReader(body)
 	}
-	req, err := http.NewRequest(method, f.server.URL+path, r)
+	req, err := http.NewRequest(method, gw.server.URL+path, r)
 	if err != nil {
-		return got{err: err}
+		return testResponse{err: err}
 	}
 	if key != "" {
 		req.Header.Set("Idempotency-Key", key)
@@ -278,51 +278,51 @@ func (f *front) send(method, path, key, body string, headers ...string) got {
 	for i := 0; i+1 < len(headers); i += 2 {
 		req.Header.Set(headers[i], headers[i+1])
 	}
-	return f.do(req)
+	return gw.doRequest(req)
 }
 
-func (f *front) do(req *http.Request) got {
+func (gw *testGateway) doRequest(req *http.Request) testResponse {
 	request := fmt.Sprintf("%s %.100s with the key %.60q", req.Method, req.URL.RequestURI(), req.Header["Idempotency-Key"])
-	res, err := f.caller.Do(req)
+	res, err := gw.httpClient.Do(req)
 	if err != nil {
-		return got{request: request, err: err}
+		return testResponse{request: request, err: err}
 	}
 	defer res.Body.Close()
 	b, err := io.ReadAll(res.Body)
-	g := got{request: request, status: res.StatusCode, header: res.Header, body: b, err: err}
+	resp := testResponse{request: request, status: res.StatusCode, header: res.Header, body: b, err: err}
 	if res.Header.Get("Content-Type") == "application/problem+json" {
 		var p idem.Problem
 		_ = json.Unmarshal(b, &p)
-		g.code = string(p.Code)
+		resp.code = string(p.Code)
 	}
-	return g
+	return resp
 }
 
-// is checks the status of a response and the code of its problem ("": none).
-func (f *front) is(g got, status int, code string) got {
-	f.t.Helper()
-	if g.err != nil || g.status != status || g.code != code {
-		f.t.Fatalf("%s: status %d and problem code %q, want %d and %q (error %v, body %s)",
-			g.request, g.status, g.code, status, code, g.err, g.body)
+// assertStatus checks the status of a response and the code of its problem ("": none).
+func (gw *testGateway) assertStatus(resp testResponse, status int, code string) testResponse {
+	gw.t.Helper()
+	if resp.err != nil || resp.status != status || resp.code != code {
+		gw.t.Fatalf("%s: status %d and problem code %q, want %d and %q (error %v, body %s)",
+			resp.request, resp.status, resp.code, status, code, resp.err, resp.body)
 	}
-	return g
+	return resp
 }
 
-// same checks that a replay equals the first response.
-func (f *front) same(first, again got) {
-	f.t.Helper()
+// assertReplayed checks that a replay equals the first response.
+func (gw *testGateway) assertReplayed(first, again testResponse) {
+	gw.t.Helper()
 	if again.err != nil || first.status != again.status || !bytes.Equal(first.body, again.body) {
-		f.t.Errorf("retry of %s: response = %d %.200q (error %v), want a replay of the first response, %d %.200q",
+		gw.t.Errorf("retry of %s: response = %d %.200q (error %v), want a replay of the first response, %d %.200q",
 			again.request, again.status, again.body, again.err, first.status, first.body)
 	}
 	if again.header.Get("Idempotent-Replayed") != "true" || first.header.Get("Idempotent-Replayed") == "true" {
-		f.t.Errorf("%s: Idempotent-Replayed is %q in the first response and %q in the retry's, want true only in the retry's",
+		gw.t.Errorf("%s: Idempotent-Replayed is %q in the first response and %q in the retry's, want true only in the retry's",
 			again.request, first.header.Get("Idempotent-Replayed"), again.header.Get("Idempotent-Replayed"))
 	}
 }
 
-// exchange is an upstream on plain sockets that counts the effects of requests.
-type exchange struct {
+// tcpUpstream is an upstream on plain sockets that counts the effects of requests.
+type tcpUpstream struct {
 	listener net.Listener
 	wg       sync.WaitGroup
 
@@ -332,24 +332,24 @@ type exchange struct {
 }
 
 // start listens, and passes each connection to serve.
-func (x *exchange) start(t testing.TB, serve func(net.Conn)) string {
+func (u *tcpUpstream) start(t testing.TB, serve func(net.Conn)) string {
 	t.Helper()
-	x.effects, x.conns = map[string]int{}, map[net.Conn]bool{}
+	u.effects, u.conns = map[string]int{}, map[net.Conn]bool{}
 	var err error
-	if x.listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+	if u.listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}
 
-	x.wg.Go(func() {
+	u.wg.Go(func() {
 		for {
-			conn, err := x.listener.Accept()
+			conn, err := u.listener.Accept()
 			if err != nil {
 				return
 			}
-			x.mu.Lock()
-			x.conns[conn] = true
-			x.mu.Unlock()
-			x.wg.Go(func() {
+			u.mu.Lock()
+			u.conns[conn] = true
+			u.mu.Unlock()
+			u.wg.Go(func() {
 				defer conn.Close()
 				serve(conn)
 			})
@@ -357,44 +357,44 @@ func (x *exchange) start(t testing.TB, serve func(net.Conn)) string {
 	})
 
 	t.Cleanup(func() {
-		x.listener.Close()
-		x.mu.Lock()
-		for c := range x.conns {
+		u.listener.Close()
+		u.mu.Lock()
+		for c := range u.conns {
 			c.Close()
 		}
-		x.mu.Unlock()
-		x.wg.Wait()
+		u.mu.Unlock()
+		u.wg.Wait()
 	})
-	return "http://" + x.listener.Addr().String()
+	return "http://" + u.listener.Addr().String()
 }
 
-// did counts an effect of the key, and returns the number of effects of all keys.
-func (x *exchange) did(key string) int {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.effects[key]++
+// recordEffect counts an effect of the key, and returns the number of effects of all keys.
+func (u *tcpUpstream) recordEffect(key string) int {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.effects[key]++
 	n := 0
-	for _, c := range x.effects {
+	for _, c := range u.effects {
 		n += c
 	}
 	return n
 }
 
-func (x *exchange) count(key string) int {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.effects[key]
+func (u *tcpUpstream) effectCount(key string) int {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.effects[key]
 }
 
-// within returns the context for a call that must succeed.
-func within(t testing.TB) context.Context {
+// contextWithTimeout returns the context for a call that must succeed.
+func contextWithTimeout(t testing.TB) context.Context {
 	ctx, cancel := nodetest.Patient(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// eventually polls until f returns true.
-func eventually(t testing.TB, what string, f func() bool) {
+// waitUntil polls until f returns true.
+func waitUntil(t testing.TB, what string, f func() bool) {
 	t.Helper()
 	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
 	defer cancel()

@@ -25,10 +25,10 @@ func TestCustomers_SharedKeys(t *testing.T) {
 		shared bool                            // there is one order per key, and it belongs to the first customer
 	}{
 		"header": {
-			rule: gateway.Rule{Caller: callerOf(t, "header:X-User-Id"), TrustedProxies: loopback},
+			rule: gateway.Rule{Caller: parseCallerRule(t, "header:X-User-Id"), TrustedProxies: loopbackNetworks},
 			show: func(user string, _ int) string { return "X-User-Id: " + user },
 		},
-		"whoami":   {rule: gateway.Rule{Caller: callerOf(t, "whoami:/me#/user/id")}, show: tokens},
+		"whoami":   {rule: gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/user/id")}, show: tokens},
 		"function": {wrap: true, show: func(user string, n int) string { return fmt.Sprintf("Cookie: session=%s-%d", user, n) }},
 		"credentials": {
 			show:   func(user string, _ int) string { return tokens(user, 0) },
@@ -37,18 +37,18 @@ func TestCustomers_SharedKeys(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b, at := newBank(t)
-			var gates [2]*front
+			b, at := startBankService(t)
+			var gates [2]*testGateway
 			for i := range gates {
 				if !c.wrap {
-					gates[i] = b.front(t, at, gates[0], c.rule)
+					gates[i] = b.startProxy(t, at, gates[0], c.rule)
 					continue
 				}
-				c.rule.Caller = gateway.CallerFunc(userOf)
+				c.rule.Caller = gateway.CallerFunc(authenticatedUser)
 				if i == 0 {
-					gates[i] = newWrapped(t, b.ServeHTTP, c.rule)
+					gates[i] = startMiddleware(t, b.ServeHTTP, c.rule)
 				} else {
-					gates[i] = gates[0].beside(c.rule)
+					gates[i] = gates[0].newGatewayOnSameCluster(c.rule)
 					gates[i].serve(gates[i].guard.Middleware(b))
 				}
 			}
@@ -63,15 +63,15 @@ func TestCustomers_SharedKeys(t *testing.T) {
 							user, other = other, user
 						}
 						key := fmt.Sprint(random.IntN(keys))
-						g := gates[random.IntN(2)].pay(key, c.show(user, n))
-						if strings.Contains(string(g.body), other) {
-							t.Errorf("%s got the response of %s: %s", user, other, g.body)
+						resp := gates[random.IntN(2)].postPayment(key, c.show(user, n))
+						if strings.Contains(string(resp.body), other) {
+							t.Errorf("%s got the response of %s: %s", user, other, resp.body)
 						}
-						own := g.status == 200 && string(g.body) == fmt.Sprintf(`{"receipt":"of %s, for %s"}`, user, key)
-						taken := c.shared && g.code == "idempotency_other_credentials"
-						if !own && !taken && g.code != "idempotency_in_flight" {
+						own := resp.status == 200 && string(resp.body) == fmt.Sprintf(`{"receipt":"of %s, for %s"}`, user, key)
+						taken := c.shared && resp.code == "idempotency_other_credentials"
+						if !own && !taken && resp.code != "idempotency_in_flight" {
 							t.Errorf("%s with the key %s: %d %s (%v), want the own receipt, or a refusal of a key in use",
-								user, key, g.status, g.body, g.err)
+								user, key, resp.status, resp.body, resp.err)
 						}
 					}
 				})
@@ -80,9 +80,9 @@ func TestCustomers_SharedKeys(t *testing.T) {
 
 			for n := range keys {
 				key := fmt.Sprint(n)
-				a, o := gates[0].pay(key, c.show("alice", 1)), gates[1].pay(key, c.show("bob", 2))
+				a, o := gates[0].postPayment(key, c.show("alice", 1)), gates[1].postPayment(key, c.show("bob", 2))
 				b.mu.Lock()
-				alice, bob := b.paid["alice "+key], b.paid["bob "+key]
+				alice, bob := b.payments["alice "+key], b.payments["bob "+key]
 				b.mu.Unlock()
 				if c.shared && (alice+bob != 1 || a.status+o.status != 200+422) || !c.shared && (alice != 1 || bob != 1 || a.status != 200 || o.status != 200) {
 					t.Errorf("key %s: alice paid %d times (status %d) and bob %d times (status %d); "+

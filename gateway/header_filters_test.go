@@ -23,26 +23,26 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// lines is a log that a test can read.
-type lines struct {
+// logBuffer is a log that a test can read.
+type logBuffer struct {
 	mu   sync.Mutex // guards text
 	text strings.Builder
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-func (l *lines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-// with counts the lines that contain all of the words.
-func (l *lines) with(words ...string) (n int) {
+// countLinesWith counts the lines that contain all of the words.
+func (l *logBuffer) countLinesWith(words ...string) (n int) {
 	for line := range strings.Lines(l.String()) {
 		all := true
 		for _, w := range words {
@@ -72,33 +72,33 @@ func TestCorrelation(t *testing.T) {
 	}
 	upstream := httptest.NewServer(http.HandlerFunc(service))
 	defer upstream.Close()
-	log := &lines{}
+	log := &logBuffer{}
 	logger := slog.New(slog.NewTextHandler(log, nil))
 
-	for name, f := range map[string]*front{
-		"proxy":      newLogged(t, logger, upstream.URL, nil),
-		"middleware": newLogged(t, logger, "", service),
+	for name, gw := range map[string]*testGateway{
+		"proxy":      startGuardWithLogger(t, logger, upstream.URL, nil),
+		"middleware": startGuardWithLogger(t, logger, "", service),
 	} {
 		for i, path := range []string{"/x", "/500", "/cut"} {
 			for _, sent := range []string{"", "mine-1"} {
 				key := fmt.Sprintf("order-%s-%d%s", name, i, sent)
-				req, _ := http.NewRequest("POST", f.server.URL+path, nil)
+				req, _ := http.NewRequest("POST", gw.server.URL+path, nil)
 				req.Header.Set("Idempotency-Key", key)
 				if sent != "" {
 					req.Header.Set("X-Correlation-Id", sent+key)
 				}
-				g := f.do(req)
+				resp := gw.doRequest(req)
 
 				id, _ := seen.Load().(string)
 				if id == "" || sent != "" && id != sent+key {
 					t.Errorf("%s %s: the service got the correlation id %q, want the caller's, or else a new one",
 						name, path, id)
 				}
-				if got := g.header["X-Correlation-Id"]; g.err == nil && (len(got) != 1 || got[0] != id) {
+				if got := resp.header["X-Correlation-Id"]; resp.err == nil && (len(got) != 1 || got[0] != id) {
 					t.Errorf("%s %s: the caller got the correlation ids %q, want only the service's %q",
 						name, path, got, id)
 				}
-				if rec := f.record(t, key); rec == nil || rec.CorrelationID != id {
+				if rec := gw.getRecord(t, key); rec == nil || rec.CorrelationID != id {
 					t.Errorf("%s %s: record = %+v, want the correlation id %q", name, path, rec, id)
 				}
 
@@ -106,12 +106,12 @@ func TestCorrelation(t *testing.T) {
 				if path == "/x" {
 					want = 0
 					// A replay has the id of its own request.
-					if again := f.post(path, key, "", "X-Correlation-Id", "again"); again.header.Get("X-Correlation-Id") != "again" {
+					if again := gw.post(path, key, "", "X-Correlation-Id", "again"); again.header.Get("X-Correlation-Id") != "again" {
 						t.Errorf("%s: the replay has the headers %v, want the retry's own correlation id",
 							name, again.header)
 					}
 				}
-				if n := log.with("a key is uncertain", id, "rule=/*", "onced resolve", "onced key get"); n != want {
+				if n := log.countLinesWith("a key is uncertain", id, "rule=/*", "onced resolve", "onced key get"); n != want {
 					t.Errorf("%s %s: %d log lines report the uncertain key with its correlation id, want %d:\n%s",
 						name, path, n, want, log)
 				}
@@ -120,30 +120,30 @@ func TestCorrelation(t *testing.T) {
 	}
 }
 
-func newLogged(t *testing.T, logger *slog.Logger, upstream string, handler http.HandlerFunc) *front {
+func startGuardWithLogger(t *testing.T, logger *slog.Logger, upstream string, handler http.HandlerFunc) *testGateway {
 	t.Helper()
-	n := newCluster(t)
+	tc := startCluster(t)
 	rule := gateway.Rule{}
 	if upstream != "" {
 		rule.Upstream, _ = url.Parse(upstream)
 	}
-	guard, err := gateway.New(gateway.Config{Client: n.client(t), Rules: []gateway.Rule{rule}, Logger: logger})
+	guard, err := gateway.New(gateway.Config{Client: tc.newClient(t), Rules: []gateway.Rule{rule}, Logger: logger})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &front{cluster: n, t: t, guard: guard}
+	gw := &testGateway{testCluster: tc, t: t, guard: guard}
 	if handler != nil {
-		f.serve(guard.Middleware(handler))
-		f.server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+		gw.serve(guard.Middleware(handler))
+		gw.server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	} else {
-		f.serve(guard.Proxy())
+		gw.serve(guard.Proxy())
 	}
-	return f
+	return gw
 }
 
-// spans records the spans of all tests in this package. It is created when a test first
+// sharedSpanRecorder records the spans of all tests in this package. It is created when a test first
 // needs it.
-var spans = sync.OnceValue(func() *tracetest.SpanRecorder {
+var sharedSpanRecorder = sync.OnceValue(func() *tracetest.SpanRecorder {
 	kept := tracetest.NewSpanRecorder()
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(kept)))
 	return kept
@@ -154,13 +154,13 @@ var spans = sync.OnceValue(func() *tracetest.SpanRecorder {
 // came from?"
 func TestTrace_ReplayLinksToTheWork(t *testing.T) {
 	t.Parallel()
-	kept := spans()
+	kept := sharedSpanRecorder()
 	const first, second = "4bf92f3577b34da6a3ce929d0e0e4736", "0af7651916cd43dd8448eb211c80319c"
 	var seen string
-	f := newWrapped(t, func(_ http.ResponseWriter, r *http.Request) { seen = r.Header.Get("Traceparent") }, gateway.Rule{Name: "pay"})
+	gw := startMiddleware(t, func(_ http.ResponseWriter, r *http.Request) { seen = r.Header.Get("Traceparent") }, gateway.Rule{Name: "pay"})
 	sent := func(trace string) []string { return []string{"Traceparent", "00-" + trace + "-00f067aa0ba902b7-01"} }
-	f.is(f.post("/pay", "order-0001", "", sent(first)...), 200, "")
-	f.is(f.post("/pay", "order-0001", "", sent(second)...), 200, "")
+	gw.assertStatus(gw.post("/pay", "order-0001", "", sent(first)...), 200, "")
+	gw.assertStatus(gw.post("/pay", "order-0001", "", sent(second)...), 200, "")
 	of := map[string]sdktrace.ReadOnlySpan{}
 	for _, s := range kept.Ended() {
 		of[s.SpanContext().TraceID().String()] = s
@@ -182,12 +182,12 @@ func TestTrace_ReplayLinksToTheWork(t *testing.T) {
 	}
 }
 
-// obliging returns a service that accepts every upgrade except the one to "later". It
+// startUpgradingUpstream returns a service that accepts every upgrade except the one to "later". It
 // then serves everything that it reads from the connection as requests, and each of
 // them takes effect.
-func obliging(t *testing.T) (*exchange, string) {
-	x := &exchange{}
-	return x, x.start(t, func(conn net.Conn) {
+func startUpgradingUpstream(t *testing.T) (*tcpUpstream, string) {
+	u := &tcpUpstream{}
+	return u, u.start(t, func(conn net.Conn) {
 		r := bufio.NewReader(conn)
 		for asked := false; ; {
 			req, err := http.ReadRequest(r)
@@ -196,7 +196,7 @@ func obliging(t *testing.T) (*exchange, string) {
 			}
 			_, _ = io.Copy(io.Discard, req.Body)
 			if key := req.Header.Get("Idempotency-Key"); key != "" {
-				x.did(key)
+				u.recordEffect(key)
 				if asked {
 					t.Errorf("%s came over a connection that somebody had asked to upgrade", key)
 				}
@@ -211,13 +211,13 @@ func obliging(t *testing.T) (*exchange, string) {
 	})
 }
 
-// tunnel asks for an upgrade, and sends a guarded request over the resulting
+// upgradeThenPost asks for an upgrade, and sends a guarded request over the resulting
 // connection.
-func (f *front) tunnel(protocol, key string) (status int) {
-	f.t.Helper()
-	conn, err := net.Dial("tcp", f.server.Listener.Addr().String())
+func (gw *testGateway) upgradeThenPost(protocol, key string) (status int) {
+	gw.t.Helper()
+	conn, err := net.Dial("tcp", gw.server.Listener.Addr().String())
 	if err != nil {
-		f.t.Fatal(err)
+		gw.t.Fatal(err)
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(nodetest.Limit))
@@ -225,7 +225,7 @@ func (f *front) tunnel(protocol, key string) (status int) {
 	fmt.Fprintf(conn, "GET /x HTTP/1.1\r\nHost: a\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: %s\r\nHTTP2-Settings: AAAA\r\n\r\n", protocol)
 	res, err := http.ReadResponse(r, nil)
 	if err != nil {
-		f.t.Fatal(err)
+		gw.t.Fatal(err)
 	}
 	if res.StatusCode == http.StatusOK {
 		_, _ = io.Copy(io.Discard, res.Body)
@@ -239,44 +239,44 @@ func (f *front) tunnel(protocol, key string) (status int) {
 // effect twice.
 func TestUpgrade_OpensNoTunnel(t *testing.T) {
 	t.Parallel()
-	x, upstream := obliging(t)
-	f := newFront(t, upstream, gateway.Rule{})
-	lets := newFront(t, upstream, gateway.Rule{Upgrade: true})
+	u, upstream := startUpgradingUpstream(t)
+	gw := startProxy(t, upstream, gateway.Rule{})
+	allowing := startProxy(t, upstream, gateway.Rule{Upgrade: true})
 	for i, c := range []struct {
-		f        *front
+		gw       *testGateway
 		protocol string
 		status   int
 	}{
-		{f, "websocket", 200}, {f, "h2c", 200}, {lets, "h2c", 200}, {lets, "websocket, HTTP/2.0", 200}, {lets, "TLS/1.0", 200}, {lets, "websocket", 101},
+		{gw, "websocket", 200}, {gw, "h2c", 200}, {allowing, "h2c", 200}, {allowing, "websocket, HTTP/2.0", 200}, {allowing, "TLS/1.0", 200}, {allowing, "websocket", 101},
 	} {
 		key := fmt.Sprintf("order-%04d", i)
 		if c.status != 101 {
-			c.f.is(c.f.post("/x", key, ""), 200, "")
+			c.gw.assertStatus(c.gw.post("/x", key, ""), 200, "")
 		}
-		if status := c.f.tunnel(c.protocol, key); status != c.status {
+		if status := c.gw.upgradeThenPost(c.protocol, key); status != c.status {
 			t.Errorf("upgrade to %s: status = %d, want %d", c.protocol, status, c.status)
 		}
-		if n := x.count(key); n != 1 {
+		if n := u.effectCount(key); n != 1 {
 			t.Errorf("upgrade to %s: %s took effect %d times, want once", c.protocol, key, n)
 		}
 	}
 	// A guarded request never shares a connection with an upgrade, not even with a
 	// refused one.
-	lets.is(lets.send("GET", "/x", "", "", "Connection", "Upgrade", "Upgrade", "later"), 200, "")
-	lets.is(lets.post("/x", "order-0100", ""), 200, "")
+	allowing.assertStatus(allowing.send("GET", "/x", "", "", "Connection", "Upgrade", "Upgrade", "later"), 200, "")
+	allowing.assertStatus(allowing.post("/x", "order-0100", ""), 200, "")
 }
 
 // A middleware leaves the protocols of a handler alone, except HTTP.
 func TestUpgrade_Middleware(t *testing.T) {
 	t.Parallel()
-	f := newWrapped(t, func(w http.ResponseWriter, r *http.Request) {
+	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.Header.Get("Upgrade"))
 	}, gateway.Rule{Path: "/pay"})
 	for _, path := range []string{"/pay", "/x"} {
 		for protocol, want := range map[string]string{"websocket": "websocket", "h2c": "", "h2c, websocket": ""} {
-			g := f.is(f.send("GET", path, "", "", "Connection", "Upgrade", "Upgrade", protocol), 200, "")
-			if strings.TrimSpace(string(g.body)) != want {
-				t.Errorf("upgrade to %s: the handler got Upgrade: %q, want %q", protocol, g.body, want)
+			resp := gw.assertStatus(gw.send("GET", path, "", "", "Connection", "Upgrade", "Upgrade", protocol), 200, "")
+			if strings.TrimSpace(string(resp.body)) != want {
+				t.Errorf("upgrade to %s: the handler got Upgrade: %q, want %q", protocol, resp.body, want)
 			}
 		}
 	}
@@ -285,22 +285,22 @@ func TestUpgrade_Middleware(t *testing.T) {
 func TestUpgrade_RefusalNamesItsSetting(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		guard    guarding
+		guard    guardStarter
 		rule     gateway.Rule
 		protocol string
 		warns    int
 	}{
-		{asProxy(t), gateway.Rule{}, "websocket", 1},
-		{asProxy(t), gateway.Rule{}, "h2c", 0}, // no setting allows it
-		{asProxy(t), gateway.Rule{Upgrade: true}, "websocket", 0},
-		{asProxy(t), gateway.Rule{Mode: gateway.Observe}, "websocket", 0},
-		{asMiddleware(t), gateway.Rule{}, "websocket", 0},
+		{proxyStarter(t), gateway.Rule{}, "websocket", 1},
+		{proxyStarter(t), gateway.Rule{}, "h2c", 0}, // no setting allows it
+		{proxyStarter(t), gateway.Rule{Upgrade: true}, "websocket", 0},
+		{proxyStarter(t), gateway.Rule{Mode: gateway.Observe}, "websocket", 0},
+		{middlewareStarter(t), gateway.Rule{}, "websocket", 0},
 	} {
-		var shop till
-		f, log := c.guard(newCluster(t), shop.ring, c.rule)
+		var shop countingService
+		gw, log := c.guard(startCluster(t), shop.serveReceipt, c.rule)
 		for _, path := range []string{"/live", "/chat"} {
-			f.is(f.send("GET", path, "", "", "Connection", "Upgrade", "Upgrade", c.protocol), 200, "")
+			gw.assertStatus(gw.send("GET", path, "", "", "Connection", "Upgrade", "Upgrade", c.protocol), 200, "")
 		}
-		log.has(t, c.warns, "upgrade = true")
+		log.assertCount(t, c.warns, "upgrade = true")
 	}
 }

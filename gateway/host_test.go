@@ -12,27 +12,27 @@ import (
 
 func TestPreserveHost_RetryAcrossTheSwitchDoesNotRun(t *testing.T) {
 	t.Parallel()
-	var shop till
-	n := newCluster(t)
-	replacing, _ := asProxy(t)(n, shop.ring, gateway.Rule{})
-	preserving, _ := asProxy(t)(n, shop.ring, gateway.Rule{PreserveHost: true})
-	pay := func(f *front, host, key string) got { return f.postToHost(host, "/pay", key) }
-	for i, pair := range [][2]*front{{replacing, preserving}, {preserving, replacing}} {
+	var shop countingService
+	tc := startCluster(t)
+	replacing, _ := proxyStarter(t)(tc, shop.serveReceipt, gateway.Rule{})
+	preserving, _ := proxyStarter(t)(tc, shop.serveReceipt, gateway.Rule{PreserveHost: true})
+	pay := func(gw *testGateway, host, key string) testResponse { return gw.postToHost(host, "/pay", key) }
+	for i, pair := range [][2]*testGateway{{replacing, preserving}, {preserving, replacing}} {
 		before, after := pair[0], pair[1]
 		byName, byAddress := fmt.Sprintf("name-%04d", i), fmt.Sprintf("address-%04d", i)
-		before.is(pay(before, "shop.example", byName), 200, "")
-		after.is(pay(after, "shop.example", byName), 422, "idempotency_key_conflict")
-		after.same(pay(before, "127.0.0.1", byAddress), pay(after, "127.0.0.1", byAddress))
+		before.assertStatus(pay(before, "shop.example", byName), 200, "")
+		after.assertStatus(pay(after, "shop.example", byName), 422, "idempotency_key_conflict")
+		after.assertReplayed(pay(before, "127.0.0.1", byAddress), pay(after, "127.0.0.1", byAddress))
 	}
-	shop.ran(t, 4)
+	shop.assertRuns(t, 4)
 }
 
-func (f *front) postToHost(host, path, key string) got {
-	req, _ := http.NewRequest("POST", f.server.URL+path, nil)
+func (gw *testGateway) postToHost(host, path, key string) testResponse {
+	req, _ := http.NewRequest("POST", gw.server.URL+path, nil)
 	req.Host = host
 	req.Header.Set("Idempotency-Key", key)
 	req.Header.Set("Authorization", "Bearer session-1")
-	return f.do(req)
+	return gw.doRequest(req)
 }
 
 func TestPreserveHost_ConflictNamesHostIfItMayDiffer(t *testing.T) {
@@ -45,10 +45,10 @@ func TestPreserveHost_ConflictNamesHostIfItMayDiffer(t *testing.T) {
 		{true, "shop.example:4780", "/refund", `"the key was used with another operation"`},
 		{false, "shop.example:4780", "/pay?a=1", `"the key was used with another request"`},
 	} {
-		var shop till
-		f, _ := asProxy(t)(newCluster(t), shop.ring, gateway.Rule{PreserveHost: c.preserve})
-		f.is(f.postToHost("shop.example:4780", "/pay", "order-0001"), 200, "")
-		conflict := f.is(f.postToHost(c.host, c.path, "order-0001"), 422, "idempotency_key_conflict")
+		var shop countingService
+		gw, _ := proxyStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{PreserveHost: c.preserve})
+		gw.assertStatus(gw.postToHost("shop.example:4780", "/pay", "order-0001"), 200, "")
+		conflict := gw.assertStatus(gw.postToHost(c.host, c.path, "order-0001"), 422, "idempotency_key_conflict")
 		if !strings.Contains(string(conflict.body), c.detail) {
 			t.Errorf("conflict = %s, want the detail %s", conflict.body, c.detail)
 		}
@@ -64,11 +64,11 @@ func TestPreserveHost_WhoamiAtAnotherServiceGetsItsOwnHost(t *testing.T) {
 		}
 		fmt.Fprint(w, `{"id":7}`)
 	}
-	shop, provider := newQuietServer(t, identify), newQuietServer(t, identify)
+	shop, provider := startQuietServer(t, identify), startQuietServer(t, identify)
 
 	for base, want := range map[string]string{"": "shop.example", shop: "shop.example", provider: parseURL(t, provider).Host} {
-		f := newFront(t, shop, gateway.Rule{PreserveHost: true, Caller: gateway.Caller{Kind: gateway.CallerWhoami, Name: base + "/me#/id"}})
-		f.is(f.postToHost("shop.example", "/pay", "order-0001"), 200, "")
+		gw := startProxy(t, shop, gateway.Rule{PreserveHost: true, Caller: gateway.Caller{Kind: gateway.CallerWhoami, Name: base + "/me#/id"}})
+		gw.assertStatus(gw.postToHost("shop.example", "/pay", "order-0001"), 200, "")
 		if got := nodetest.Receive(t, asked); got != want {
 			t.Errorf("whoami at %s/me: Host = %s, want %s", base, got, want)
 		}

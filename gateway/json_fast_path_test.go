@@ -11,11 +11,11 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-var awkward = []string{"", "a", `"\`, "<&>\u2028\u007f\x00\n", "é😀\uffff", "\xff", `a|b||c`, `{"id":7}`}
+var jsonEdgeCaseStrings = []string{"", "a", `"\`, "<&>\u2028\u007f\x00\n", "é😀\uffff", "\xff", `a|b||c`, `{"id":7}`}
 
 // Digests are stored, so they must stay those of the library's JSON.
 func FuzzRequestJSON(f *testing.F) {
-	for _, s := range awkward {
+	for _, s := range jsonEdgeCaseStrings {
 		for _, present := range []byte{0, 255, 0x55, 0x33, 0x0f} {
 			f.Add(s, present)
 		}
@@ -41,7 +41,7 @@ func FuzzRequestJSON(f *testing.F) {
 }
 
 func FuzzEncodeResponseFast(f *testing.F) {
-	for _, s := range awkward {
+	for _, s := range jsonEdgeCaseStrings {
 		f.Add(s, s+s)
 	}
 	f.Fuzz(func(t *testing.T, value, body string) {

@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func compressed(coding, text string, level int) string {
+func compressText(coding, text string, level int) string {
 	var b bytes.Buffer
 	var w io.WriteCloser
 	switch coding {
@@ -30,7 +30,7 @@ func compressed(coding, text string, level int) string {
 	return b.String()
 }
 
-func formPart(disposition, value string) string {
+func multipartBody(disposition, value string) string {
 	return "--b\r\nContent-Disposition: form-data; " + disposition + "\r\n\r\n" + value + "\r\n--b--\r\n"
 }
 
@@ -50,15 +50,15 @@ func TestBodyKey_IsFoundOrRefused(t *testing.T) {
 		{"a=%zz;&variables%5Bkey%5D=KEY", asForm, "", "", guarded},
 		{"variables.key=KEY&variables[key]=KEY", asForm, "gzip", "gzip", guarded},
 		{`variables={"key":"KEY"}`, asForm, "", "", guarded},
-		{formPart(`name="variables[key]"`, "KEY"), asParts, "", "", guarded},
-		{formPart(`name="operations"`, call), asParts, "", "", guarded},
+		{multipartBody(`name="variables[key]"`, "KEY"), asParts, "", "", guarded},
+		{multipartBody(`name="operations"`, call), asParts, "", "", guarded},
 
 		{`[{"query":"q"},` + call + `]`, asJSON, "", "", invalid},
 		{`[[` + call + `]]`, "text/plain", "gzip", "gzip", invalid},
 		{`{"variables":[{"a":{"key":1}},{"key":"KEY"}]}`, asJSON, "", "", invalid},
 		{"0[variables][key]=KEY", asForm, "", "", invalid},
 		{"variables[key][]=KEY", asForm, "", "", invalid},
-		{formPart(`name="operations"`, "["+call+"]"), asParts, "", "", invalid},
+		{multipartBody(`name="operations"`, "["+call+"]"), asParts, "", "", invalid},
 		{"variables[key]=KEY&variables[key]=other-key", asForm, "", "", invalid},
 		{"\x1b\x03", asJSON, "br", "", unreadable},
 		{"\x1f\x8b", asJSON, "gzip", "", unreadable},
@@ -70,27 +70,27 @@ func TestBodyKey_IsFoundOrRefused(t *testing.T) {
 		{`{"query":"q"}`, asJSON, "gzip", "", passes}, // decoded by an outer handler
 		{`[{"query":"q","key":"KEY"},{"variables":{"key":null}}]`, asJSON, "", "", passes},
 		{"key=KEY&variables[key]=", asForm, "", "", passes},
-		{formPart(`name="operations"; filename="a.json"`, call), asParts, "", "", passes},
+		{multipartBody(`name="operations"; filename="a.json"`, call), asParts, "", "", passes},
 		{"<key>KEY</key>", "text/xml", "", "", passes},
 	}
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		var shop till
-		f, log := guard(newCluster(t), shop.echo, gateway.Rule{
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		gw, log := guard(startCluster(t), shop.echoBody, gateway.Rule{
 			Keys:           []gateway.KeySource{{Kind: "body", Name: "/variables/key"}},
 			KeyOptional:    true,
 			MaxRequestBody: 1000,
 		})
 		for i, c := range rows {
 			key := fmt.Sprint("order-000", i)
-			send := func(level int) (got, string) {
+			send := func(level int) (testResponse, string) {
 				body, headers := strings.ReplaceAll(c.body, "KEY", key), []string{"Content-Type", c.media}
 				if c.codec != "" {
-					body = compressed(c.codec, body, level)
+					body = compressText(c.codec, body, level)
 				}
 				if c.coding != "" {
 					headers = append(headers, "Content-Encoding", c.coding)
 				}
-				return f.post("/graphql", "", body, headers...), body
+				return gw.post("/graphql", "", body, headers...), body
 			}
 			shop.runs.Store(0)
 			first, sent := send(gzip.BestCompression)
@@ -101,21 +101,21 @@ func TestBodyKey_IsFoundOrRefused(t *testing.T) {
 					c, shop.runs.Load(), first.status, first.body, again.status, runs, c.want)
 			}
 			if c.want == guarded {
-				f.want(t, key, "committed")
+				gw.assertKeyStatus(t, key, "committed")
 			}
 		}
-		log.has(t, 1, "neither JSON nor a form")
+		log.assertCount(t, 1, "neither JSON nor a form")
 	})
 }
 
 // 0.1.0 took a compressed request with a key in its header for a live one.
 func TestBodyKey_RenamesNoGuardedRequest(t *testing.T) {
 	t.Parallel()
-	var shop till
-	f, _ := asMiddleware(t)(newCluster(t), shop.ring, gateway.TradingWebhook())
-	f.is(f.post("/", "order-0001", compressed("gzip", `{"mode":"test","idempotencyKey":"order-0002"}`, 1), "Content-Encoding", "gzip"), 200, "")
-	f.want(t, "order-0001:live", "committed")
-	f.is(f.post("/", "", "mode=test&idempotencyKey=order-0003", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
-	f.want(t, "order-0003:test", "committed")
-	f.is(f.post("/", "", `[{"symbol":"BTC"}]`), http.StatusBadRequest, "idempotency_key_invalid")
+	var shop countingService
+	gw, _ := middlewareStarter(t)(startCluster(t), shop.serveReceipt, gateway.TradingWebhook())
+	gw.assertStatus(gw.post("/", "order-0001", compressText("gzip", `{"mode":"test","idempotencyKey":"order-0002"}`, 1), "Content-Encoding", "gzip"), 200, "")
+	gw.assertKeyStatus(t, "order-0001:live", "committed")
+	gw.assertStatus(gw.post("/", "", "mode=test&idempotencyKey=order-0003", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
+	gw.assertKeyStatus(t, "order-0003:test", "committed")
+	gw.assertStatus(gw.post("/", "", `[{"symbol":"BTC"}]`), http.StatusBadRequest, "idempotency_key_invalid")
 }

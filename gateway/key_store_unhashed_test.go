@@ -11,7 +11,7 @@ import (
 )
 
 func TestSentKey(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, c := range []struct {
 			key, header string
 			keep        *bool
@@ -29,22 +29,22 @@ func TestSentKey(t *testing.T) {
 			{"order-0001", "X-Shop-Auth", nil, false},
 			{"order-0001", "X-Api-Key", new(true), true},
 		} {
-			var shop till
-			n, headers, caller := newCluster(t), []string{"Status", "500"}, ""
+			var shop countingService
+			tc, headers, caller := startCluster(t), []string{"Status", "500"}, ""
 			if c.header != "" {
 				caller, headers = "customer-4711", append(headers, c.header, "customer-4711")
-				n.policy(t, "default", `{"caller":"header:`+c.header+`"}`)
+				tc.setPolicy(t, "default", `{"caller":"header:`+c.header+`"}`)
 			}
-			f, log := guard(n, shop.asked, gateway.Rule{TrustedProxies: loopback, KeepSentKey: c.keep})
+			gw, log := guard(tc, shop.serveRequestedStatus, gateway.Rule{TrustedProxies: loopbackNetworks, KeepSentKey: c.keep})
 
-			f.is(f.post("/pay", c.key, "{}", headers...), 500, "")
-			rec := f.doubted(idem.StoredKey(c.key, caller))
+			gw.assertStatus(gw.post("/pay", c.key, "{}", headers...), 500, "")
+			rec := gw.waitForDoubtReason(idem.StoredKey(c.key, caller))
 			if want := map[bool]string{true: c.key}[c.shown]; rec.SentKey != want || strings.Contains(fmt.Sprint(rec), "customer") {
 				t.Errorf("%q by %q: want the sent key %q, and no caller: %+v", c.key, c.header, want, rec)
 			}
-			log.has(t, 0, c.key)
+			log.assertCount(t, 0, c.key)
 
-			again := f.is(f.post("/pay", c.key, "{}", headers...), 409, "idempotency_uncertain")
+			again := gw.assertStatus(gw.post("/pay", c.key, "{}", headers...), 409, "idempotency_uncertain")
 			if strings.Contains(string(again.body), "sentKey") {
 				t.Errorf("the refusal shows sentKey to the caller: %s", again.body)
 			}
@@ -54,9 +54,9 @@ func TestSentKey(t *testing.T) {
 
 func TestSentKey_WithACallerFunction(t *testing.T) {
 	t.Parallel()
-	var shop till
+	var shop countingService
 	rule := gateway.Rule{Caller: gateway.CallerFunc(func(*http.Request) (string, error) { return "4711", nil })}
-	f, _ := asMiddleware(t)(newCluster(t), shop.asked, rule)
+	gw, _ := middlewareStarter(t)(startCluster(t), shop.serveRequestedStatus, rule)
 	for i, c := range []struct {
 		header, value string
 		shown         bool
@@ -69,8 +69,8 @@ func TestSentKey_WithACallerFunction(t *testing.T) {
 		{"Cookie", "theme=dark; session=4711", false},
 	} {
 		key := fmt.Sprintf("order-%04d", i)
-		f.is(f.post("/pay", key, "{}", "Status", "500", c.header, c.value), 500, "")
-		if got := f.doubted(idem.StoredKey(key, "4711")).SentKey; (got == key) != c.shown {
+		gw.assertStatus(gw.post("/pay", key, "{}", "Status", "500", c.header, c.value), 500, "")
+		if got := gw.waitForDoubtReason(idem.StoredKey(key, "4711")).SentKey; (got == key) != c.shown {
 			t.Errorf("with %s: %s, the record's sent key = %q, want it stored: %t", c.header, c.value, got, c.shown)
 		}
 	}

@@ -15,20 +15,20 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// distantCluster responds after 100 ms. The caller leaves when its claim is granted.
-type distantCluster struct {
+// highLatencyCluster responds after 100 ms. The caller leaves when its claim is granted.
+type highLatencyCluster struct {
 	*oncedtest.Cluster
-	leave    func()
-	released atomic.Bool
+	disconnectCaller func()
+	abandoned        atomic.Bool
 }
 
-func (d *distantCluster) RoundTrip(r *http.Request) (*http.Response, error) {
-	res, err := d.Cluster.RoundTrip(r)
+func (c *highLatencyCluster) RoundTrip(r *http.Request) (*http.Response, error) {
+	res, err := c.Cluster.RoundTrip(r)
 	switch path.Base(r.URL.Path) {
 	case "reserve":
-		d.leave()
+		c.disconnectCaller()
 	case "abandon":
-		d.released.Store(err == nil && res.StatusCode == http.StatusOK)
+		c.abandoned.Store(err == nil && res.StatusCode == http.StatusOK)
 	}
 	time.Sleep(100 * time.Millisecond)
 	if err := r.Context().Err(); err != nil {
@@ -41,8 +41,8 @@ func TestWaitCoversTheReleaseForACallerWhoLeft(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, leave := context.WithCancel(t.Context())
-		d := &distantCluster{Cluster: oncedtest.New(t), leave: leave}
-		g, err := gateway.New(gateway.Config{Client: d.Client(client.WithTransport(d)), Rules: []gateway.Rule{{Path: "/orders"}}})
+		c := &highLatencyCluster{Cluster: oncedtest.New(t), disconnectCaller: leave}
+		g, err := gateway.New(gateway.Config{Client: c.Client(client.WithTransport(c)), Rules: []gateway.Rule{{Path: "/orders"}}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,8 +51,8 @@ func TestWaitCoversTheReleaseForACallerWhoLeft(t *testing.T) {
 		g.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 			t.Error("the handler ran although its caller had left")
 		})).ServeHTTP(httptest.NewRecorder(), r)
-		if err := g.Wait(t.Context()); err != nil || !d.released.Load() {
-			t.Errorf("after Wait: claim abandoned = %v, error = %v; want true and nil", d.released.Load(), err)
+		if err := g.Wait(t.Context()); err != nil || !c.abandoned.Load() {
+			t.Errorf("after Wait: claim abandoned = %v, error = %v; want true and nil", c.abandoned.Load(), err)
 		}
 	})
 }

@@ -22,10 +22,10 @@ import (
 // The middleware has the type of gorilla/mux's, and the route variables are available.
 func TestMiddleware_Mux(t *testing.T) {
 	t.Parallel()
-	f := frontOf(t, gateway.Rule{})
+	gw := newTestGateway(t, gateway.Rule{})
 	runs := 0
 	router := mux.NewRouter()
-	router.Use(f.guard.Middleware)
+	router.Use(gw.guard.Middleware)
 	router.HandleFunc("/orders/{id}", func(w http.ResponseWriter, r *http.Request) {
 		runs++
 		b, err := io.ReadAll(r.Body)
@@ -35,10 +35,10 @@ func TestMiddleware_Mux(t *testing.T) {
 		}
 		fmt.Fprintf(w, "<p>order %s, run %d", mux.Vars(r)["id"], runs)
 	})
-	f.serve(router)
-	first := f.is(f.post("/orders/7", "order-0001", `{"a":1}`), 200, "")
-	again := f.is(f.post("/orders/7", "order-0001", `{"a":1}`), 200, "")
-	f.same(first, again)
+	gw.serve(router)
+	first := gw.assertStatus(gw.post("/orders/7", "order-0001", `{"a":1}`), 200, "")
+	again := gw.assertStatus(gw.post("/orders/7", "order-0001", `{"a":1}`), 200, "")
+	gw.assertReplayed(first, again)
 	if first.header.Get("Content-Type") != "text/html; charset=utf-8" || again.header.Get("Content-Type") != first.header.Get("Content-Type") {
 		t.Errorf("headers of the first response %v and of the replay %v, want the detected type text/html in both",
 			first.header, again.header)
@@ -49,7 +49,7 @@ func TestMiddleware_Mux(t *testing.T) {
 // for a handler that calls runtime.Goexit.
 func TestMiddleware_Panics(t *testing.T) {
 	t.Parallel()
-	f := newWrapped(t, func(w http.ResponseWriter, r *http.Request) {
+	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "half")
 		switch r.URL.Path {
 		case "/abort":
@@ -59,13 +59,13 @@ func TestMiddleware_Panics(t *testing.T) {
 		}
 		panic("boom")
 	}, gateway.Rule{})
-	f.server.Config.ErrorLog = nil
+	gw.server.Config.ErrorLog = nil
 	for i, path := range []string{"/abort", "/goexit", "/abort"} {
 		key := fmt.Sprintf("order-%04d", i)
-		if g := f.post(path, key, ""); g.err == nil {
-			t.Errorf("%s: the caller got %d %q, want a broken connection", path, g.status, g.body)
+		if resp := gw.post(path, key, ""); resp.err == nil {
+			t.Errorf("%s: the caller got %d %q, want a broken connection", path, resp.status, resp.body)
 		}
-		f.is(f.post(path, key, ""), 409, "idempotency_uncertain")
+		gw.assertStatus(gw.post(path, key, ""), 409, "idempotency_uncertain")
 	}
 }
 
@@ -73,7 +73,7 @@ func TestMiddleware_Panics(t *testing.T) {
 // Content-Length.
 func TestMiddleware_Handlers(t *testing.T) {
 	t.Parallel()
-	f := newWrapped(t, func(w http.ResponseWriter, r *http.Request) {
+	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/silent":
 		case "/twice":
@@ -88,51 +88,51 @@ func TestMiddleware_Handlers(t *testing.T) {
 			w.WriteHeader(202)
 		}
 	}, gateway.Rule{})
-	f.is(f.post("/silent", "order-0001", ""), 200, "")
-	f.is(f.post("/silent", "order-0001", ""), 200, "")
-	f.is(f.post("/twice", "order-0002", ""), 201, "")
-	f.is(f.post("/twice", "order-0002", ""), 201, "")
-	f.is(f.post("/short", "order-0003", ""), 502, "idempotency_uncertain")
-	f.want(t, "order-0003", "uncertain")
-	f.is(f.post("/hints", "order-0004", ""), 202, "")
-	f.want(t, "order-0004", "committed")
+	gw.assertStatus(gw.post("/silent", "order-0001", ""), 200, "")
+	gw.assertStatus(gw.post("/silent", "order-0001", ""), 200, "")
+	gw.assertStatus(gw.post("/twice", "order-0002", ""), 201, "")
+	gw.assertStatus(gw.post("/twice", "order-0002", ""), 201, "")
+	gw.assertStatus(gw.post("/short", "order-0003", ""), 502, "idempotency_uncertain")
+	gw.assertKeyStatus(t, "order-0003", "uncertain")
+	gw.assertStatus(gw.post("/hints", "order-0004", ""), 202, "")
+	gw.assertKeyStatus(t, "order-0004", "committed")
 }
 
 // Nothing is executed for a caller that disconnected while it was waiting.
 func TestMiddleware_HangUpBeforeTheRun(t *testing.T) {
 	t.Parallel()
 	arrived, release := make(chan struct{}, 2), make(chan struct{})
-	f := newWrapped(t, func(w http.ResponseWriter, r *http.Request) {
+	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		arrived <- struct{}{}
 		nodetest.Receive(t, release)
 		w.WriteHeader(429) // releases the key, so that a waiting request could run
 	}, gateway.Rule{OnDuplicate: gateway.Wait})
-	first := make(chan got)
-	go func() { first <- f.post("/", "order-0001", "") }()
+	first := make(chan testResponse)
+	go func() { first <- gw.post("/", "order-0001", "") }()
 	nodetest.Receive(t, arrived)
 	ctx, cancel := context.WithCancel(t.Context())
-	req, _ := http.NewRequestWithContext(ctx, "POST", f.server.URL+"/", nil)
+	req, _ := http.NewRequestWithContext(ctx, "POST", gw.server.URL+"/", nil)
 	req.Header.Set("Idempotency-Key", "order-0001")
-	second := make(chan got)
-	go func() { second <- f.do(req) }()
+	second := make(chan testResponse)
+	go func() { second <- gw.doRequest(req) }()
 	// The second index shows that the duplicate has reached the cluster and waits.
-	eventually(t, "the duplicate waits", func() bool { return f.index() >= 2 })
+	waitUntil(t, "the duplicate waits", func() bool { return gw.appliedIndex() >= 2 })
 	cancel()
 	nodetest.Receive(t, second)
-	nodetest.Receive(t, f.events) // the guard has noticed
+	nodetest.Receive(t, gw.events) // the guard has noticed
 	close(release)
-	f.is(nodetest.Receive(t, first), 429, "")
+	gw.assertStatus(nodetest.Receive(t, first), 429, "")
 	// If the disconnected caller's claim was granted after all, it is released.
-	eventually(t, "the key is free", func() bool { return f.post("/", "order-0001", "").status == 429 })
+	waitUntil(t, "the key is free", func() bool { return gw.post("/", "order-0001", "").status == 429 })
 	if n := len(arrived); n > 1 {
 		t.Errorf("%d further runs, want at most 1: the handler ran for a caller that had disconnected", n)
 	}
 }
 
-func (f *front) index() uint64 {
-	f.cluster.mu.Lock()
-	defer f.cluster.mu.Unlock()
-	return f.machine.Index()
+func (gw *testGateway) appliedIndex() uint64 {
+	gw.testCluster.mu.Lock()
+	defer gw.testCluster.mu.Unlock()
+	return gw.machine.Index()
 }
 
 // The context of a run has the values of the request's context, but does not end with
@@ -140,20 +140,20 @@ func (f *front) index() uint64 {
 func TestMiddleware_Context(t *testing.T) {
 	t.Parallel()
 	type name struct{}
-	f := frontOf(t, gateway.Rule{})
-	h := f.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	gw := newTestGateway(t, gateway.Rule{})
+	h := gw.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, has := r.Context().Deadline(); has || r.Context().Value(name{}) != "v" || r.Context().Err() != nil {
 			t.Errorf("the handler's context has deadline %v, value %v and error %v; want false, v and nil",
 				has, r.Context().Value(name{}), r.Context().Err())
 		}
 		w.WriteHeader(201)
 	}))
-	f.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	gw.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), name{}, "v"), nodetest.Limit)
 		defer cancel()
 		h.ServeHTTP(w, r.WithContext(ctx))
 	}))
-	f.is(f.post("/", "order-0001", ""), 201, "")
+	gw.assertStatus(gw.post("/", "order-0001", ""), 201, "")
 }
 
 // After hundreds of concurrent requests there are as many goroutines as before. The
@@ -165,16 +165,16 @@ func TestFlatUnderLoad(t *testing.T) {
 		_, _ = w.Write([]byte(strings.Repeat("x", 1000)))
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{})
+	gw := startProxy(t, upstream.URL, gateway.Rule{})
 
 	callers := nodetest.Length(100, 500)
 	round := func(n int) {
 		var wg sync.WaitGroup
 		for c := range callers {
 			wg.Go(func() {
-				g := f.send(http.MethodPost, "/x", fmt.Sprintf("order-%d-%05d", n, c), `{"a":1}`)
-				if g.status != 200 {
-					t.Errorf("request under load: response = %d %s (%v), want 200", g.status, g.body, g.err)
+				resp := gw.send(http.MethodPost, "/x", fmt.Sprintf("order-%d-%05d", n, c), `{"a":1}`)
+				if resp.status != 200 {
+					t.Errorf("request under load: response = %d %s (%v), want 200", resp.status, resp.body, resp.err)
 				}
 			})
 		}
@@ -191,7 +191,7 @@ func TestFlatUnderLoad(t *testing.T) {
 	// A kept connection has two goroutines on each side, and the number of kept
 	// connections varies. A leak would leave one goroutine for each request of the five
 	// rounds.
-	eventually(t, "the goroutines of finished requests have ended", func() bool {
+	waitUntil(t, "the goroutines of finished requests have ended", func() bool {
 		return runtime.NumGoroutine() <= before+2*callers
 	})
 	t.Logf("goroutines after %d requests: %d, after %d: %d", 2*callers, before, 7*callers, runtime.NumGoroutine())
@@ -200,8 +200,8 @@ func TestFlatUnderLoad(t *testing.T) {
 // Invalid rules are refused with the name of the field, and the old rules stay.
 func TestRules(t *testing.T) {
 	t.Parallel()
-	f := frontOf(t, gateway.Rule{})
-	f.serve(f.guard.Middleware(http.NotFoundHandler()))
+	gw := newTestGateway(t, gateway.Rule{})
+	gw.serve(gw.guard.Middleware(http.NotFoundHandler()))
 	for field, rule := range map[string]gateway.Rule{
 		"path":             {Path: "orders"},
 		"path ":            {Path: "/a/*/b"},
@@ -216,16 +216,16 @@ func TestRules(t *testing.T) {
 		"headers":          {Headers: []string{"Set-Cookie"}},
 		"upstream":         {Upstream: &url.URL{Scheme: "ftp", Host: "x"}},
 	} {
-		err := f.guard.SetRules([]gateway.Rule{{Path: "/first"}, rule})
+		err := gw.guard.SetRules([]gateway.Rule{{Path: "/first"}, rule})
 		var of *gateway.RuleError
 		if !errors.As(err, &of) || of.Index != 1 || !strings.Contains(err.Error(), strings.TrimSpace(field)) {
 			t.Errorf("SetRules with an invalid %s = %v, want a RuleError with index 1 that names the field", field, err)
 		}
 	}
-	if err := f.guard.SetRules([]gateway.Rule{{}, {}}); err == nil {
+	if err := gw.guard.SetRules([]gateway.Rule{{}, {}}); err == nil {
 		t.Error("SetRules accepted two rules for one path")
 	}
-	f.is(f.post("/x", "", ""), 400, "idempotency_key_missing")
+	gw.assertStatus(gw.post("/x", "", ""), 400, "idempotency_key_missing")
 }
 
 func TestTexts(t *testing.T) {

@@ -22,11 +22,11 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// would returns what guarding would have done with the next observed request.
-func (f *front) would(t *testing.T) string {
+// nextObservedOutcome returns what guarding would have done with the next observed request.
+func (gw *testGateway) nextObservedOutcome(t *testing.T) string {
 	t.Helper()
 	select {
-	case e := <-f.events:
+	case e := <-gw.events:
 		if e.Outcome != "passed" {
 			t.Errorf("an observed request did not pass: %+v", e)
 		}
@@ -41,10 +41,10 @@ func (f *front) would(t *testing.T) string {
 // is what guarding then really does.
 func TestObserve(t *testing.T) {
 	t.Parallel()
-	upstream, runs := statusUpstream(t)
+	upstream, runs := startStatusEchoUpstream(t)
 	rule := gateway.Rule{SoftFail: []gateway.Match{{Pointer: "/run", Value: "15"}}, MaxRequestBody: 100}
 	rule.Mode = gateway.Observe
-	f := newFront(t, upstream, rule)
+	gw := startProxy(t, upstream, rule)
 
 	for i, c := range []struct {
 		method, path, key, body string
@@ -67,12 +67,12 @@ func TestObserve(t *testing.T) {
 		{"POST", "/x?status=200", "order-0007", ``, "released"}, // the service's fifteenth request: a soft failure by the rule above
 	} {
 		before := runs.Load()
-		g := f.send(c.method, c.path, c.key, c.body)
-		if want := c.path[len(c.path)-3:]; fmt.Sprint(g.status) != want || g.code != "" || string(g.body) != fmt.Sprintf(`{"run":%d}`, before+1) {
+		resp := gw.send(c.method, c.path, c.key, c.body)
+		if want := c.path[len(c.path)-3:]; fmt.Sprint(resp.status) != want || resp.code != "" || string(resp.body) != fmt.Sprintf(`{"run":%d}`, before+1) {
 			t.Errorf("observed request %d: response = %d %s, want the service's own, with status %s",
-				i, g.status, g.body, want)
+				i, resp.status, resp.body, want)
 		}
-		if got := f.would(t); got != c.would {
+		if got := gw.nextObservedOutcome(t); got != c.would {
 			t.Errorf("observed request %d, %s: reported outcome = %q, want %q", i, c.path, got, c.would)
 		}
 	}
@@ -81,12 +81,12 @@ func TestObserve(t *testing.T) {
 // Observing leaves nothing behind that would affect guarded requests later.
 func TestObserve_LeavesTheNamespaceAlone(t *testing.T) {
 	t.Parallel()
-	upstream, runs := statusUpstream(t)
-	f := newFront(t, upstream, gateway.Rule{Mode: gateway.Observe})
-	f.is(f.post("/x?status=500", "order-0001", ""), 500, "")
-	f.would(t)
-	f.want(t, "order-0001", "")
-	c, err := f.client(t).In("default-observed")
+	upstream, runs := startStatusEchoUpstream(t)
+	gw := startProxy(t, upstream, gateway.Rule{Mode: gateway.Observe})
+	gw.assertStatus(gw.post("/x?status=500", "order-0001", ""), 500, "")
+	gw.nextObservedOutcome(t)
+	gw.assertKeyStatus(t, "order-0001", "")
+	c, err := gw.newClient(t).In("default-observed")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,11 +95,11 @@ func TestObserve_LeavesTheNamespaceAlone(t *testing.T) {
 		t.Errorf("record in default-observed = %+v, %v; want the status failed", rec, err)
 	}
 	rule := gateway.Rule{Upstream: parseURL(t, upstream)}
-	if err := f.guard.SetRules([]gateway.Rule{rule}); err != nil {
+	if err := gw.guard.SetRules([]gateway.Rule{rule}); err != nil {
 		t.Fatal(err)
 	}
-	f.is(f.post("/x?status=201", "order-0001", ""), 201, "")
-	f.is(f.post("/x?status=201", "order-0001", ""), 201, "")
+	gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 201, "")
+	gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 201, "")
 	if runs.Load() != 2 {
 		t.Errorf("the service ran %d times, want 2: once observed and once guarded", runs.Load())
 	}
@@ -108,20 +108,20 @@ func TestObserve_LeavesTheNamespaceAlone(t *testing.T) {
 // An ambiguous path passes if nothing is guarded, and never bypasses another rule.
 func TestObserve_AmbiguousPaths(t *testing.T) {
 	t.Parallel()
-	upstream, _ := statusUpstream(t)
+	upstream, _ := startStatusEchoUpstream(t)
 	u := parseURL(t, upstream)
-	f := newFront(t, upstream, gateway.Rule{})
+	gw := startProxy(t, upstream, gateway.Rule{})
 	for mode, want := range map[gateway.Mode]int{gateway.Enforce: 400, gateway.Observe: 201} {
-		err := f.guard.SetRules([]gateway.Rule{
+		err := gw.guard.SetRules([]gateway.Rule{
 			{Path: "/pay/*", Upstream: u, Mode: mode}, {Path: "/*", Upstream: u, Mode: gateway.Observe},
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if g := f.post("/free/..%2fpay/x?status=201", "order-0001", ""); g.status != want {
-			t.Errorf("ambiguous path beside a rule in mode %s: response = %d %s, want %d", mode, g.status, g.body, want)
+		if resp := gw.post("/free/..%2fpay/x?status=201", "order-0001", ""); resp.status != want {
+			t.Errorf("ambiguous path beside a rule in mode %s: response = %d %s, want %d", mode, resp.status, resp.body, want)
 		}
-		nodetest.Receive(t, f.events)
+		nodetest.Receive(t, gw.events)
 	}
 }
 
@@ -132,66 +132,66 @@ func TestObserve_ClusterAway(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	upstream, runs := statusUpstream(t)
-	f := &front{cluster: newCluster(t), t: t, events: make(chan gateway.Event, 100)}
-	way := &barrier{next: f.cluster.server.Client().Transport}
-	c, err := client.New(client.WithEndpoints(f.cluster.server.URL), client.WithoutDiscovery(), client.WithTransport(way))
+	upstream, runs := startStatusEchoUpstream(t)
+	gw := &testGateway{testCluster: startCluster(t), t: t, events: make(chan gateway.Event, 100)}
+	transport := &blockingTransport{next: gw.testCluster.server.Client().Transport}
+	c, err := client.New(client.WithEndpoints(gw.testCluster.server.URL), client.WithoutDiscovery(), client.WithTransport(transport))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
 	rules := []gateway.Rule{{Mode: gateway.Observe, Upstream: parseURL(t, upstream)}}
-	if f.guard, err = gateway.New(gateway.Config{Client: c, Rules: rules, Observe: func(e gateway.Event) { f.events <- e }}); err != nil {
+	if gw.guard, err = gateway.New(gateway.Config{Client: c, Rules: rules, Observe: func(e gateway.Event) { gw.events <- e }}); err != nil {
 		t.Fatal(err)
 	}
-	f.serve(f.guard.Proxy())
-	f.caller.Timeout = time.Minute
+	gw.serve(gw.guard.Proxy())
+	gw.httpClient.Timeout = time.Minute
 
-	if err := f.guard.Check(t.Context()); err != nil {
+	if err := gw.guard.Check(t.Context()); err != nil {
 		t.Errorf("Check in observe mode = %v, want nil", err)
 	}
-	f.is(f.post("/x?status=201", "order-0001", ""), 201, "")
-	if got := f.would(t); got != "committed" {
+	gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 201, "")
+	if got := gw.nextObservedOutcome(t); got != "committed" {
 		t.Errorf("reported outcome while the cluster responds = %q, want committed", got)
 	}
 
-	way.closed.Lock()
-	open := sync.OnceFunc(way.closed.Unlock)
+	transport.closed.Lock()
+	open := sync.OnceFunc(transport.closed.Unlock)
 	defer open()
 	for i := range 50 {
-		f.is(f.post("/x?status=201", fmt.Sprintf("order-1%03d", i), ""), 201, "")
-		if len(f.events) != 0 {
+		gw.assertStatus(gw.post("/x?status=201", fmt.Sprintf("order-1%03d", i), ""), 201, "")
+		if len(gw.events) != 0 {
 			t.Error("an observed request waited for its claim")
 		}
 	}
-	if err := f.guard.Check(t.Context()); err != nil {
+	if err := gw.guard.Check(t.Context()); err != nil {
 		t.Errorf("Check in observe mode while the cluster hangs = %v, want nil", err)
 	}
 
 	open()
 	for range 50 {
-		f.would(t)
+		gw.nextObservedOutcome(t)
 	}
 
-	f.guard.ExpectTimeout(gateway.OfClaim)
-	f.set(func() { f.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
-	f.is(f.post("/x?status=201", "order-0002", ""), 201, "")
-	if got := f.would(t); got != "refused idempotency_unavailable" {
+	gw.guard.ExpectTimeout(gateway.RealClaimTimeout)
+	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
+	gw.assertStatus(gw.post("/x?status=201", "order-0002", ""), 201, "")
+	if got := gw.nextObservedOutcome(t); got != "refused idempotency_unavailable" {
 		t.Errorf("reported outcome while the cluster is unavailable = %q, want refused idempotency_unavailable", got)
 	}
-	f.set(func() { f.fault = nil }) // claims that have timed out are abandoned
+	gw.withLock(func() { gw.fault = nil }) // claims that have timed out are abandoned
 	if runs.Load() != 52 {
 		t.Errorf("the service ran %d times, want all 52 observed requests", runs.Load())
 	}
 }
 
-// barrier holds calls while it is closed, even beyond their deadlines.
-type barrier struct {
+// blockingTransport holds calls while it is closed, even beyond their deadlines.
+type blockingTransport struct {
 	closed sync.RWMutex
 	next   http.RoundTripper
 }
 
-func (b *barrier) RoundTrip(r *http.Request) (*http.Response, error) {
+func (b *blockingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	b.closed.RLock()
 	defer b.closed.RUnlock()
 	return b.next.RoundTrip(r)
@@ -202,7 +202,7 @@ func (b *barrier) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestObserve_InFlight(t *testing.T) {
 	t.Parallel()
 	arrived, release := make(chan struct{}, 2), make(chan struct{})
-	f := newWrapped(t, func(w http.ResponseWriter, r *http.Request) {
+	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		var body struct{ A int }
 		if err := json.NewDecoder(r.Body).Decode(&body); err != nil || body.A != 1 { // does not read to the end of the body
 			t.Errorf("the handler decoded the observed body as %+v (%v), want A = 1", body, err)
@@ -214,35 +214,35 @@ func TestObserve_InFlight(t *testing.T) {
 		nodetest.Receive(t, release)
 	}, gateway.Rule{Mode: gateway.Observe, Operation: "pay"})
 
-	f.is(f.post("/x", "order-0001", `{"a":1}`), 200, "")
+	gw.assertStatus(gw.post("/x", "order-0001", `{"a":1}`), 200, "")
 	nodetest.Receive(t, arrived)
-	if got := f.would(t); got != "committed" {
+	if got := gw.nextObservedOutcome(t); got != "committed" {
 		t.Errorf("reported outcome of a single request = %q, want committed", got)
 	}
 
-	first := make(chan got)
-	go func() { first <- f.post("/x?wait=1", "order-0002", `{"a":1}`) }()
+	first := make(chan testResponse)
+	go func() { first <- gw.post("/x?wait=1", "order-0002", `{"a":1}`) }()
 	nodetest.Receive(t, arrived)
-	eventually(t, "the first request has its claim", func() bool {
-		c, _ := f.client(t).In("default-observed")
+	waitUntil(t, "the first request has its claim", func() bool {
+		c, _ := gw.newClient(t).In("default-observed")
 		_, err := c.Get(t.Context(), client.GetRequest{Key: "order-0002"})
 		return err == nil
 	})
 
-	decided := func() (n uint64) { f.set(func() { n = f.machine.Index() }); return n }
+	decided := func() (n uint64) { gw.withLock(func() { n = gw.machine.Index() }); return n }
 	before := decided()
-	second := make(chan got)
-	go func() { second <- f.post("/x?wait=1", "order-0002", `{"a":1}`) }()
+	second := make(chan testResponse)
+	go func() { second <- gw.post("/x?wait=1", "order-0002", `{"a":1}`) }()
 	nodetest.Receive(t, arrived) // both requests are in the service at the same time, as without a gateway
-	eventually(t, "the duplicate has asked for the key", func() bool { return decided() > before })
+	waitUntil(t, "the duplicate has asked for the key", func() bool { return decided() > before })
 
 	close(release)
-	f.is(nodetest.Receive(t, first), 200, "")
-	f.is(nodetest.Receive(t, second), 200, "")
-	told := map[string]bool{f.would(t): true, f.would(t): true}
-	if !told["committed"] || !told["refused idempotency_in_flight"] {
+	gw.assertStatus(nodetest.Receive(t, first), 200, "")
+	gw.assertStatus(nodetest.Receive(t, second), 200, "")
+	outcomes := map[string]bool{gw.nextObservedOutcome(t): true, gw.nextObservedOutcome(t): true}
+	if !outcomes["committed"] || !outcomes["refused idempotency_in_flight"] {
 		t.Errorf("reported outcomes of two concurrent copies = %v, want committed and refused idempotency_in_flight",
-			told)
+			outcomes)
 	}
 }
 
@@ -260,12 +260,12 @@ func TestObserve_Streams(t *testing.T) {
 		fmt.Fprint(w, "two\n")
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{Mode: gateway.Observe})
+	gw := startProxy(t, upstream.URL, gateway.Rule{Mode: gateway.Observe})
 
 	for path, would := range map[string]string{"/whole": "committed", "/cut": "uncertain"} {
-		req, _ := http.NewRequest("POST", f.server.URL+path, strings.NewReader("{}"))
+		req, _ := http.NewRequest("POST", gw.server.URL+path, strings.NewReader("{}"))
 		req.Header.Set("Idempotency-Key", "order-"+path[1:]+"-1")
-		res, err := f.caller.Do(req)
+		res, err := gw.httpClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -279,7 +279,7 @@ func TestObserve_Streams(t *testing.T) {
 			t.Errorf("%s: rest of the observed stream = %q (%v), want a regular end only for /whole", path, rest, err)
 		}
 		res.Body.Close()
-		if got := f.would(t); got != would {
+		if got := gw.nextObservedOutcome(t); got != would {
 			t.Errorf("%s: reported outcome = %s, want %s", path, got, would)
 		}
 	}
@@ -293,7 +293,7 @@ func TestObserve_Log(t *testing.T) {
 
 func testObserve_Log(t *testing.T) {
 	var runs atomic.Int32
-	log := &lines{}
+	log := &logBuffer{}
 	guard, err := gateway.New(gateway.Config{
 		Client: oncedtest.New(t).Client(), Rules: []gateway.Rule{{Mode: gateway.Observe, Name: "pay"}}, Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
@@ -310,7 +310,7 @@ func testObserve_Log(t *testing.T) {
 	if err := guard.Wait(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	n := log.with("would have been refused", "rule=pay", "code=idempotency_key_missing", "correlation=")
+	n := log.countLinesWith("would have been refused", "rule=pay", "code=idempotency_key_missing", "correlation=")
 	if n != 10 || runs.Load() != 200 {
 		t.Errorf("%d log lines for %d observed requests, want 10 for 200", n, runs.Load())
 	}

@@ -28,15 +28,15 @@ func newRuleWithSuccess() gateway.Rule {
 	}
 }
 
-// fixedResponse is a service that always responds in one way, and counts its runs.
-type fixedResponse struct {
+// fixedResponseService is a service that always responds in one way, and counts its runs.
+type fixedResponseService struct {
 	status int
 	body   string
 	header http.Header
 	runs   atomic.Int64
 }
 
-func (s *fixedResponse) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+func (s *fixedResponseService) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	s.runs.Add(1)
 	for name, lines := range s.header {
 		w.Header()[name] = lines
@@ -45,7 +45,7 @@ func (s *fixedResponse) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	_, _ = io.WriteString(w, s.body)
 }
 
-func (s *fixedResponse) wantRuns(t *testing.T, want int64) {
+func (s *fixedResponseService) assertRuns(t *testing.T, want int64) {
 	t.Helper()
 	if got := s.runs.Load(); got != want {
 		t.Errorf("the service ran %d times, want %d", got, want)
@@ -100,28 +100,28 @@ func TestSuccess_DecidesTheKey(t *testing.T) {
 		"a gRPC refusal":           {status: 200, header: grpc("16"), want: "released"},
 		"a 4xx":                    {status: 422, body: paidBody, want: "failed"},
 	}
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for name, c := range cases {
 			t.Run(name, func(t *testing.T) {
-				shop, rule := &fixedResponse{status: c.status, body: c.body, header: c.header}, newRuleWithSuccess()
+				shop, rule := &fixedResponseService{status: c.status, body: c.body, header: c.header}, newRuleWithSuccess()
 				if c.change != nil {
 					c.change(&rule)
 				}
-				f, _ := guard(newCluster(t), shop.ServeHTTP, rule)
+				gw, _ := guard(startCluster(t), shop.ServeHTTP, rule)
 
-				if first := f.is(f.post("/pay", "order-0001", "{}"), c.status, ""); string(first.body) != c.body {
+				if first := gw.assertStatus(gw.post("/pay", "order-0001", "{}"), c.status, ""); string(first.body) != c.body {
 					t.Errorf("the caller got %.100q, want the shop's response", first.body)
 				}
-				f.want(t, "order-0001", c.want)
+				gw.assertKeyStatus(t, "order-0001", c.want)
 				if c.reason != "" {
-					f.reasonHas("order-0001", c.reason)
+					gw.assertDoubtReason("order-0001", c.reason)
 				}
 
-				f.post("/pay", "order-0001", "{}")
+				gw.post("/pay", "order-0001", "{}")
 				if c.want == "released" {
-					shop.wantRuns(t, 2)
+					shop.assertRuns(t, 2)
 				} else {
-					shop.wantRuns(t, 1)
+					shop.assertRuns(t, 1)
 				}
 			})
 		}
@@ -131,18 +131,18 @@ func TestSuccess_DecidesTheKey(t *testing.T) {
 func TestSuccess_YieldsToSetAction(t *testing.T) {
 	t.Parallel()
 	for action, want := range map[gateway.Action]string{gateway.Commit: "committed", gateway.Release: "released"} {
-		f := newWrapped(t, func(w http.ResponseWriter, r *http.Request) {
+		gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 			gateway.SetAction(r.Context(), action)
 			fmt.Fprint(w, unknownBody)
 		}, newRuleWithSuccess())
-		f.is(f.post("/pay", "order-0001", "{}"), 200, "")
-		f.want(t, "order-0001", want)
+		gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 200, "")
+		gw.assertKeyStatus(t, "order-0001", want)
 	}
 }
 
 func TestSuccess_ExcludesSettingsThatFreeAKey(t *testing.T) {
 	t.Parallel()
-	f := frontOf(t)
+	gw := newTestGateway(t)
 	for _, c := range []struct {
 		setting string
 		rule    gateway.Rule
@@ -152,11 +152,11 @@ func TestSuccess_ExcludesSettingsThatFreeAKey(t *testing.T) {
 		{"a status rule", gateway.Rule{Statuses: []gateway.StatusRule{{Status: 202, Action: gateway.Release}}}},
 		{"a status rule", gateway.Rule{Statuses: []gateway.StatusRule{{Status: 2, Action: gateway.Release}}}},
 	} {
-		if err := f.guard.SetRules([]gateway.Rule{c.rule}); err != nil {
+		if err := gw.guard.SetRules([]gateway.Rule{c.rule}); err != nil {
 			t.Errorf("%s alone is refused: %v", c.setting, err)
 		}
 		c.rule.Success = newRuleWithSuccess().Success
-		if err := f.guard.SetRules([]gateway.Rule{c.rule}); !strings.Contains(fmt.Sprint(err), "success: "+c.setting) {
+		if err := gw.guard.SetRules([]gateway.Rule{c.rule}); !strings.Contains(fmt.Sprint(err), "success: "+c.setting) {
 			t.Errorf("success beside %s: error = %v, want one that names both", c.setting, err)
 		}
 	}
@@ -164,47 +164,47 @@ func TestSuccess_ExcludesSettingsThatFreeAKey(t *testing.T) {
 
 func TestSuccess_RunsNothingWhileTheNamespaceReruns(t *testing.T) {
 	const remedy = "onced ns set default --on-lease-expiry uncertain"
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		shop := &fixedResponse{status: 200, body: unknownBody}
-		f, log := guard(newCluster(t), shop.ServeHTTP, newRuleWithSuccess())
-		f.is(f.post("/pay", "order-0001", "{}"), 200, "") // the guard caches the policy
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		shop := &fixedResponseService{status: 200, body: unknownBody}
+		gw, log := guard(startCluster(t), shop.ServeHTTP, newRuleWithSuccess())
+		gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 200, "") // the guard caches the policy
 
-		f.policy(t, "default", `{"onLeaseExpiry":"rerun"}`)
-		f.set(func() { f.ahead = time.Hour })
-		f.is(f.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
-		refused := f.is(f.post("/pay", "order-0002", "{}"), 503, "idempotency_unavailable")
+		gw.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)
+		gw.withLock(func() { gw.clockOffset = time.Hour })
+		gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
+		refused := gw.assertStatus(gw.post("/pay", "order-0002", "{}"), 503, "idempotency_unavailable")
 		if !strings.Contains(string(refused.body), "onLeaseExpiry: rerun") {
 			t.Errorf("the refusal does not name the policy: %s", refused.body)
 		}
-		log.has(t, 1, remedy)
-		shop.wantRuns(t, 1)
+		log.assertCount(t, 1, remedy)
+		shop.assertRuns(t, 1)
 
-		err := f.guard.Check(within(t))
+		err := gw.guard.Check(contextWithTimeout(t))
 		if unfit, ok := errors.AsType[*gateway.PolicyError](err); !ok || unfit.Command != remedy {
 			t.Errorf("Check = %v, want a PolicyError with %s", err, remedy)
 		}
 
-		f.policy(t, "default", `{"onLeaseExpiry":"uncertain"}`)
-		f.is(f.post("/pay", "order-0002", `{"amount":2}`), 200, "")
-		shop.wantRuns(t, 2)
+		gw.setPolicy(t, "default", `{"onLeaseExpiry":"uncertain"}`)
+		gw.assertStatus(gw.post("/pay", "order-0002", `{"amount":2}`), 200, "")
+		shop.assertRuns(t, 2)
 	})
 }
 
 func TestSuccess_DoesNotFreeAKeyThatItHasTakenOver(t *testing.T) {
 	t.Parallel()
-	shop, n := &fixedResponse{status: 500}, newCluster(t)
-	n.policy(t, "default", `{"onLeaseExpiry":"rerun"}`)
-	before, _ := asMiddleware(t)(n, shop.ServeHTTP, gateway.Rule{})
-	after, _ := asMiddleware(t)(n, shop.ServeHTTP, newRuleWithSuccess())
-	before.is(before.post("/pay", "order-0001", "{}"), 500, "")
+	shop, tc := &fixedResponseService{status: 500}, startCluster(t)
+	tc.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)
+	before, _ := middlewareStarter(t)(tc, shop.ServeHTTP, gateway.Rule{})
+	after, _ := middlewareStarter(t)(tc, shop.ServeHTTP, newRuleWithSuccess())
+	before.assertStatus(before.post("/pay", "order-0001", "{}"), 500, "")
 
-	n.set(func() { n.ahead = time.Hour })
-	after.is(after.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
-	after.reasonHas("order-0001", "an earlier one may have taken effect")
+	tc.withLock(func() { tc.clockOffset = time.Hour })
+	after.assertStatus(after.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
+	after.assertDoubtReason("order-0001", "an earlier one may have taken effect")
 
-	n.policy(t, "default", `{"onLeaseExpiry":"uncertain"}`)
-	after.is(after.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
-	shop.wantRuns(t, 1)
+	tc.setPolicy(t, "default", `{"onLeaseExpiry":"uncertain"}`)
+	after.assertStatus(after.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
+	shop.assertRuns(t, 1)
 }
 
 func TestSuccess_IsObserved(t *testing.T) {
@@ -217,28 +217,28 @@ func TestSuccess_IsObserved(t *testing.T) {
 		_, _ = w.Write(body)
 	}
 	rule := newRuleWithSuccess()
-	rule.Mode, rule.Upstream = gateway.Observe, parseURL(t, newQuietServer(t, echo))
-	f, log := frontOf(t), &logged{}
+	rule.Mode, rule.Upstream = gateway.Observe, parseURL(t, startQuietServer(t, echo))
+	gw, log := newTestGateway(t), &capturedLog{}
 	var err error
-	f.guard, err = gateway.New(gateway.Config{
-		Client: f.client(t), Rules: []gateway.Rule{rule}, Observe: func(e gateway.Event) { f.events <- e },
+	gw.guard, err = gateway.New(gateway.Config{
+		Client: gw.newClient(t), Rules: []gateway.Rule{rule}, Observe: func(e gateway.Event) { gw.events <- e },
 		Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	if err != nil {
 		t.Fatal("the rule is refused:", err)
 	}
-	f.serve(f.guard.Proxy())
+	gw.serve(gw.guard.Proxy())
 
 	for body, want := range map[string]string{paidBody: "committed", declinedBody: "released", unknownBody: "uncertain"} {
-		f.is(f.post("/pay", "order-"+want, body, "Accept-Encoding", "br"), 200, "")
-		if got := f.would(t); got != want {
+		gw.assertStatus(gw.post("/pay", "order-"+want, body, "Accept-Encoding", "br"), 200, "")
+		if got := gw.nextObservedOutcome(t); got != want {
 			t.Errorf("%s would be %s, want %s", body, got, want)
 		}
 	}
-	if err := f.guard.Wait(within(t)); err != nil {
+	if err := gw.guard.Wait(contextWithTimeout(t)); err != nil {
 		t.Fatal("the observations do not end:", err)
 	}
-	log.has(t, 1, "matched neither")
+	log.assertCount(t, 1, "matched neither")
 }
 
 func TestSoftFail_MisspeltEntryIsLoggedAndReleasesNothing(t *testing.T) {
@@ -247,10 +247,10 @@ func TestSoftFail_MisspeltEntryIsLoggedAndReleasesNothing(t *testing.T) {
 	if err := misspelt.UnmarshalText([]byte("/declined = true")); err != nil {
 		t.Fatal("the entry is refused:", err)
 	}
-	shop := &fixedResponse{status: 200, body: declinedBody}
-	f, log := asMiddleware(t)(newCluster(t), shop.ServeHTTP, gateway.Rule{SoftFail: []gateway.Match{misspelt}})
-	log.has(t, 1, "write /declined=true")
+	shop := &fixedResponseService{status: 200, body: declinedBody}
+	gw, log := middlewareStarter(t)(startCluster(t), shop.ServeHTTP, gateway.Rule{SoftFail: []gateway.Match{misspelt}})
+	log.assertCount(t, 1, "write /declined=true")
 
-	f.same(f.post("/pay", "order-0001", "{}"), f.post("/pay", "order-0001", "{}"))
-	shop.wantRuns(t, 1)
+	gw.assertReplayed(gw.post("/pay", "order-0001", "{}"), gw.post("/pay", "order-0001", "{}"))
+	shop.assertRuns(t, 1)
 }

@@ -13,20 +13,20 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// doubted returns the record of a key once its holder's doubt is in it.
-func (f *front) doubted(key string) (rec *idem.Record) {
-	f.t.Helper()
-	eventually(f.t, key+" has a doubt reason in its record", func() bool {
-		rec = f.record(f.t, key)
+// waitForDoubtReason returns the record of a key once its holder's doubt is in it.
+func (gw *testGateway) waitForDoubtReason(key string) (rec *idem.Record) {
+	gw.t.Helper()
+	waitUntil(gw.t, key+" has a doubt reason in its record", func() bool {
+		rec = gw.getRecord(gw.t, key)
 		return rec != nil && rec.DoubtReason != ""
 	})
 	return rec
 }
 
-func (f *front) reasonHas(key, words string) {
-	f.t.Helper()
-	if reason := f.doubted(key).DoubtReason; !strings.Contains(reason, words) || strings.Contains(reason, "4242") {
-		f.t.Errorf("the record's doubt reason = %q, want %q in it, and not the card number 4242", reason, words)
+func (gw *testGateway) assertDoubtReason(key, words string) {
+	gw.t.Helper()
+	if reason := gw.waitForDoubtReason(key).DoubtReason; !strings.Contains(reason, words) || strings.Contains(reason, "4242") {
+		gw.t.Errorf("the record's doubt reason = %q, want %q in it, and not the card number 4242", reason, words)
 	}
 }
 
@@ -45,36 +45,36 @@ func TestDoubt_ReasonNamesWhatCameBack(t *testing.T) {
 			http.Error(w, "card 4242", http.StatusInsufficientStorage)
 		}
 	}
-	f, _ := asMiddleware(t)(newCluster(t), service, gateway.Rule{})
-	f.post("/pay", "order-0001", "{}")
-	f.reasonHas("order-0001", "status 507")
-	f.post("/panic", "order-0002", "{}")
-	f.reasonHas("order-0002", "panicked with *fs.PathError")
+	gw, _ := middlewareStarter(t)(startCluster(t), service, gateway.Rule{})
+	gw.post("/pay", "order-0001", "{}")
+	gw.assertDoubtReason("order-0001", "status 507")
+	gw.post("/panic", "order-0002", "{}")
+	gw.assertDoubtReason("order-0002", "panicked with *fs.PathError")
 
-	f, _ = asProxy(t)(newCluster(t), service, gateway.Rule{})
-	f.post("/pay", "order-0001", "{}")
-	f.reasonHas("order-0001", "status 507")
-	f.post("/cut", "order-0002", "{}")
-	f.reasonHas("order-0002", "no complete response: the service closed the connection")
+	gw, _ = proxyStarter(t)(startCluster(t), service, gateway.Rule{})
+	gw.post("/pay", "order-0001", "{}")
+	gw.assertDoubtReason("order-0001", "status 507")
+	gw.post("/cut", "order-0002", "{}")
+	gw.assertDoubtReason("order-0002", "no complete response: the service closed the connection")
 
-	f, _ = asProxy(t)(newCluster(t), service, gateway.Rule{Timeout: 200 * time.Millisecond})
-	f.postUntilSent("/slow", "order-0001", "{}")
-	f.reasonHas("order-0001", "timeout")
+	gw, _ = proxyStarter(t)(startCluster(t), service, gateway.Rule{Timeout: 200 * time.Millisecond})
+	gw.postUntilSent("/slow", "order-0001", "{}")
+	gw.assertDoubtReason("order-0001", "timeout")
 }
 
 func TestDoubt_OrdinaryConflictNamesTheSetting(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		var shop till
-		f, log := guard(newCluster(t), shop.asked, gateway.Rule{})
-		f.is(f.post("/pay", "order-0001", "{}", "Status", "500"), 500, "")
-		log.has(t, 0, "409=fail")
-		f.is(f.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
-		log.has(t, 1, `without effect, and never to a repeat of a request that has run or is running, set status = [\"409=fail\"]`)
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		gw, log := guard(startCluster(t), shop.serveRequestedStatus, gateway.Rule{})
+		gw.assertStatus(gw.post("/pay", "order-0001", "{}", "Status", "500"), 500, "")
+		log.assertCount(t, 0, "409=fail")
+		gw.assertStatus(gw.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
+		log.assertCount(t, 1, `without effect, and never to a repeat of a request that has run or is running, set status = [\"409=fail\"]`)
 
-		f, log = guard(newCluster(t), shop.asked, gateway.Rule{Statuses: []gateway.StatusRule{{Status: 409, Action: gateway.Uncertain}}})
-		f.is(f.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
-		log.has(t, 1, "a key is uncertain")
-		log.has(t, 0, "409=fail")
+		gw, log = guard(startCluster(t), shop.serveRequestedStatus, gateway.Rule{Statuses: []gateway.StatusRule{{Status: 409, Action: gateway.Uncertain}}})
+		gw.assertStatus(gw.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
+		log.assertCount(t, 1, "a key is uncertain")
+		log.assertCount(t, 0, "409=fail")
 	})
 }
 
@@ -84,7 +84,7 @@ func TestCorrelation_FromTheRequestID(t *testing.T) {
 		return gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: header}}}
 	}
 
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for name, c := range map[string]struct {
 			rule        gateway.Rule
 			caller      string // the namespace's rule
@@ -99,16 +99,16 @@ func TestCorrelation_FromTheRequestID(t *testing.T) {
 			"the key":      {rule: keyIn("x-request-id"), headers: []string{request, "order-0001"}},
 			"also the key": {rule: keyIn(correlation), headers: []string{request, "nginx-1", correlation, "order-0001"}, want: "nginx-1", shown: "order-0001"},
 			"the caller": {
-				rule: gateway.Rule{TrustedProxies: loopback}, caller: "header:x-request-id",
+				rule: gateway.Rule{TrustedProxies: loopbackNetworks}, caller: "header:x-request-id",
 				headers: []string{request, "nginx-alice"}, stored: idem.StoredKey("order-0001", "nginx-alice"),
 			},
 		} {
 			seen := make(chan string, 1)
-			n := newCluster(t)
-			n.policy(t, "default", `{"caller":"`+c.caller+`"}`)
-			f, _ := guard(n, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Get(correlation) }, c.rule)
+			tc := startCluster(t)
+			tc.setPolicy(t, "default", `{"caller":"`+c.caller+`"}`)
+			gw, _ := guard(tc, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Get(correlation) }, c.rule)
 
-			id := f.is(f.post("/pay", "order-0001", "{}", c.headers...), 200, "").header.Get(correlation)
+			id := gw.assertStatus(gw.post("/pay", "order-0001", "{}", c.headers...), 200, "").header.Get(correlation)
 			if c.want != "" && id != c.want || c.want == "" && (id == "" || strings.Contains(id, "nginx") || id == "order-0001") {
 				t.Errorf("%s: correlation id = %q, want %q (empty means a new one)", name, id, c.want)
 			}
@@ -119,7 +119,7 @@ func TestCorrelation_FromTheRequestID(t *testing.T) {
 			if c.shown == "" {
 				c.shown = id
 			}
-			if shown, rec := nodetest.Receive(t, seen), f.record(t, c.stored); shown != c.shown || rec.CorrelationID != id {
+			if shown, rec := nodetest.Receive(t, seen), gw.getRecord(t, c.stored); shown != c.shown || rec.CorrelationID != id {
 				t.Errorf("%s: correlation ids: caller %q, service %q, record %q; want service %q and record %q",
 					name, id, shown, rec.CorrelationID, c.shown, id)
 			}
@@ -129,10 +129,10 @@ func TestCorrelation_FromTheRequestID(t *testing.T) {
 
 // A new correlation id must not stand in for a missing key, or each retry would run.
 func TestCorrelation_IsNeverTheKey(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		var shop till
-		f, _ := guard(newCluster(t), shop.ring, gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: "X-Correlation-Id"}}})
-		f.is(f.post("/pay", "", "{}"), 400, "idempotency_key_missing")
-		shop.ran(t, 0)
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: "X-Correlation-Id"}}})
+		gw.assertStatus(gw.post("/pay", "", "{}"), 400, "idempotency_key_missing")
+		shop.assertRuns(t, 0)
 	})
 }

@@ -45,50 +45,50 @@ func FuzzSegmentMatches(f *testing.F) {
 	})
 }
 
-func rpcFrame(flags byte, text string) string {
+func encodeRPCFrame(flags byte, text string) string {
 	return string([]byte{flags, 0, 0, 0, byte(len(text))}) + text
 }
 
-func rpcFacts(p rpcProtocol, body string) attemptFacts {
+func factsFromRPCResponse(p rpcProtocol, body string) attemptFacts {
 	response := &capturedResponse{status: 200, sent: http.Header{}, maxBody: 1000}
 	response.appendBody([]byte(body))
 	return p.gatherResponseFacts(response, nil)
 }
 
 func FuzzRPCFrames(f *testing.F) {
-	f.Add(rpcFrame(0, "a")+rpcFrame(0x80, "grpc-status: 3"), uint8(0))
-	f.Add(rpcFrame(2, `{"error":{"code":"aborted"}}`), uint8(2))
+	f.Add(encodeRPCFrame(0, "a")+encodeRPCFrame(0x80, "grpc-status: 3"), uint8(0))
+	f.Add(encodeRPCFrame(2, `{"error":{"code":"aborted"}}`), uint8(2))
 	f.Fuzz(func(t *testing.T, body string, kind uint8) {
 		p := grpcWeb + rpcProtocol(kind%3)
 		if p == grpcWebText {
-			rpcFacts(p, body)
-		} else if got := rpcFacts(p, rpcFrame(0, "message")+body); !got.inconclusive && got.status != 200 {
+			factsFromRPCResponse(p, body)
+		} else if got := factsFromRPCResponse(p, encodeRPCFrame(0, "message")+body); !got.inconclusive && got.status != 200 {
 			t.Errorf("an RPC error after a message gives the facts %+v, want them inconclusive", got)
 		}
 	})
 }
 
 func TestRPC_StatusInTheBody(t *testing.T) {
-	message := rpcFrame(0, "receipt")
+	message := encodeRPCFrame(0, "receipt")
 	for _, c := range []struct {
 		protocol rpcProtocol
 		body     string
 		want     Action
 	}{
-		{grpcWeb, message + rpcFrame(0x80, "a: b\r\nGrpc-Status: 0\r\n"), Commit},
-		{grpcWeb, rpcFrame(0x80, "grpc-status:16\r\n"), Release},
-		{grpcWeb, rpcFrame(0x80, "grpc-status: 3"), Fail},
-		{grpcWeb, rpcFrame(0x80, "grpc-status: 8"), Uncertain},
-		{grpcWeb, rpcFrame(0x80, "grpc-status: 17"), Uncertain},
-		{grpcWeb, message + rpcFrame(0x80, "grpc-status: 16"), Uncertain},
+		{grpcWeb, message + encodeRPCFrame(0x80, "a: b\r\nGrpc-Status: 0\r\n"), Commit},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status:16\r\n"), Release},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 3"), Fail},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 8"), Uncertain},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 17"), Uncertain},
+		{grpcWeb, message + encodeRPCFrame(0x80, "grpc-status: 16"), Uncertain},
 		{grpcWeb, message, Uncertain},
 		{grpcWeb, "", Uncertain},
 		{grpcWebText, "AAAAAAIIBw==gAAAAA9ncnBjLXN0YXR1czowDQo=", Commit},
-		{connectStream, message + rpcFrame(2, "{}"), Commit},
-		{connectStream, rpcFrame(2, `{"error":{"code":"unauthenticated"}}`), Release},
-		{connectStream, rpcFrame(2, `{"error":{"code":"ok"}}`), Uncertain},
+		{connectStream, message + encodeRPCFrame(2, "{}"), Commit},
+		{connectStream, encodeRPCFrame(2, `{"error":{"code":"unauthenticated"}}`), Release},
+		{connectStream, encodeRPCFrame(2, `{"error":{"code":"ok"}}`), Uncertain},
 	} {
-		if got := new(Rule).decideSettlement(rpcFacts(c.protocol, c.body)).action; got != c.want {
+		if got := new(Rule).decideSettlement(factsFromRPCResponse(c.protocol, c.body)).action; got != c.want {
 			t.Errorf("action for the RPC response %q = %v, want %v", c.body, got, c.want)
 		}
 	}
@@ -108,13 +108,13 @@ func TestSignatureKeyIDs(t *testing.T) {
 	}
 }
 
-// pipeWriter gives readRequestBody the deadlines of a connection.
-type pipeWriter struct {
+// readDeadlineWriter gives readRequestBody the deadlines of a connection.
+type readDeadlineWriter struct {
 	http.ResponseWriter
 	conn net.Conn
 }
 
-func (w pipeWriter) SetReadDeadline(t time.Time) error { return w.conn.SetReadDeadline(t) }
+func (w readDeadlineWriter) SetReadDeadline(t time.Time) error { return w.conn.SetReadDeadline(t) }
 
 func TestUpload_Pace(t *testing.T) {
 	for _, c := range []struct {
@@ -140,7 +140,7 @@ func TestUpload_Pace(t *testing.T) {
 			}()
 
 			began := time.Now()
-			in, e := readRequestBody(pipeWriter{conn: server}, httptest.NewRequest("POST", "/", server), 1<<20)
+			in, e := readRequestBody(readDeadlineWriter{conn: server}, httptest.NewRequest("POST", "/", server), 1<<20)
 			if took := time.Since(began); c.cutAfter == 0 && (e != nil || len(in.body) != c.parts*c.size) ||
 				c.cutAfter > 0 && (e == nil || e.Code != CodeRequestTimeout || !isRetryable(e) || (took-c.cutAfter).Abs() > time.Second) {
 				t.Errorf("upload %+v: error %v after %s, want a retryable timeout at cutAfter, or the whole body if that is 0",

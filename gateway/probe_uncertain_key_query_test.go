@@ -16,26 +16,26 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// shop is a service that knows what happened to its orders. Its responses can be cut off.
-type shop struct {
-	mu     sync.Mutex // guards all below
-	orders map[string]int
-	asked  []string      // the URLs of the probes
-	begun  atomic.Bool   // an order has arrived
-	goOn   chan struct{} // orders that were started take effect when it is closed
-	finish func()        // closes it
-	say    func(w http.ResponseWriter, times int)
+// probedService is a service that knows what happened to its orders. Its responses can be cut off.
+type probedService struct {
+	mu             sync.Mutex // guards all below
+	orders         map[string]int
+	probeURLs      []string      // the URLs of the probes
+	orderArrived   atomic.Bool   // an order has arrived
+	unblocked      chan struct{} // orders that were started take effect when it is closed
+	unblockOrders  func()        // closes it
+	respondToProbe func(w http.ResponseWriter, times int)
 }
 
-func newShop(t testing.TB) (*shop, string) {
-	s := &shop{orders: map[string]int{}, goOn: make(chan struct{}), say: sayVerdict}
-	s.finish = sync.OnceFunc(func() { close(s.goOn) })
-	url := newQuietServer(t, s.serve)
-	t.Cleanup(s.finish)
+func startProbedService(t testing.TB) (*probedService, string) {
+	s := &probedService{orders: map[string]int{}, unblocked: make(chan struct{}), respondToProbe: writeProbeVerdict}
+	s.unblockOrders = sync.OnceFunc(func() { close(s.unblocked) })
+	url := startQuietServer(t, s.serve)
+	t.Cleanup(s.unblockOrders)
 	return s, url
 }
 
-func sayVerdict(w http.ResponseWriter, times int) {
+func writeProbeVerdict(w http.ResponseWriter, times int) {
 	if times == 0 {
 		fmt.Fprint(w, `{"verdict":"unknown"}`)
 		return
@@ -44,31 +44,31 @@ func sayVerdict(w http.ResponseWriter, times int) {
 		`"body":{"id":7,"token":"tok_1","times":%d}}}`, times)
 }
 
-func say404(w http.ResponseWriter, times int) {
+func writeVerdictOr404(w http.ResponseWriter, times int) {
 	if times == 0 {
 		w.WriteHeader(http.StatusNotFound)
 	}
-	sayVerdict(w, times)
+	writeProbeVerdict(w, times)
 }
 
-func (s *shop) serve(w http.ResponseWriter, r *http.Request) {
+func (s *probedService) serve(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.asked = append(s.asked, r.URL.RequestURI())
-		s.say(w, s.orders[r.PathValue("key")+strings.TrimPrefix(r.URL.Path, "/orders/by-key/")])
+		s.probeURLs = append(s.probeURLs, r.URL.RequestURI())
+		s.respondToProbe(w, s.orders[r.PathValue("key")+strings.TrimPrefix(r.URL.Path, "/orders/by-key/")])
 		return
 	}
-	s.begun.Store(true)
-	<-s.goOn
+	s.orderArrived.Store(true)
+	<-s.unblocked
 	s.mu.Lock()
 	s.orders[r.Header.Get("Idempotency-Key")]++
 	s.mu.Unlock()
 	panic(http.ErrAbortHandler)
 }
 
-// want checks how often an order was placed.
-func (s *shop) want(t testing.TB, key string, times int) {
+// assertTimesPlaced checks how often an order was placed.
+func (s *probedService) assertTimesPlaced(t testing.TB, key string, times int) {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,26 +77,26 @@ func (s *shop) want(t testing.TB, key string, times int) {
 	}
 }
 
-func (s *shop) questions() int {
+func (s *probedService) probeCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.asked)
+	return len(s.probeURLs)
 }
 
-// probe runs Guard.Probe until the test ends or the returned function is called.
-func (f *front) probe() context.CancelFunc {
+// startProber runs Guard.Probe until the test ends or the returned function is called.
+func (gw *testGateway) startProber() context.CancelFunc {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		f.guard.Probe(ctx)
+		gw.guard.Probe(ctx)
 	}()
-	stop := func() { cancel(); nodetest.Receive(f.t, done) }
-	f.t.Cleanup(stop)
+	stop := func() { cancel(); nodetest.Receive(gw.t, done) }
+	gw.t.Cleanup(stop)
 	return stop
 }
 
-func probing(url string) gateway.Rule {
+func newRuleWithProbe(url string) gateway.Rule {
 	return gateway.Rule{Probe: &gateway.Probe{URL: url}}
 }
 
@@ -105,19 +105,19 @@ func probing(url string) gateway.Rule {
 // is placed once.
 func TestProbe_TruncatedResponse(t *testing.T) {
 	t.Parallel()
-	s, url := newShop(t)
-	s.finish()
-	f := newFront(t, url, probing("/orders/by-key/{key}"))
-	f.probe()
+	s, url := startProbedService(t)
+	s.unblockOrders()
+	gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}"))
+	gw.startProber()
 	for range 2 {
-		g := f.is(f.post("/orders", "order-0001", "{}"), 201, "")
-		if string(g.body) != `{"id":7,"token":"tok_1","times":1}` || g.header.Get("Location") != "/orders/7" {
+		resp := gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 201, "")
+		if string(resp.body) != `{"id":7,"token":"tok_1","times":1}` || resp.header.Get("Location") != "/orders/7" {
 			t.Errorf("response after the probe = %v %s, want the body and Location that the service reported",
-				g.header, g.body)
+				resp.header, resp.body)
 		}
 	}
-	s.want(t, "order-0001", 1)
-	rec := f.record(t, "order-0001")
+	s.assertTimesPlaced(t, "order-0001", 1)
+	rec := gw.getRecord(t, "order-0001")
 	if r := rec.Resolution; r == nil || r.Actor != "gateway, probe of /*" || r.Reason != "the service answered 200 OK" || r.UncertainSince == "" {
 		t.Errorf("resolution = %+v, want the probe as actor, its status as reason, and UncertainSince", r)
 	}
@@ -130,51 +130,51 @@ func TestProbe_StillUnderWay(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	rule := probing("/orders/by-key/{key}")
+	rule := newRuleWithProbe("/orders/by-key/{key}")
 	rule.Probe.Statuses = []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}}
 	rule.Probe.FinalAfter = 10 * time.Minute
 
-	var s *shop
-	var f *front
+	var s *probedService
+	var gw *testGateway
 	var url string
 	var done func()
 	for rule.Timeout = range nodetest.GrowingTimeouts(50 * time.Millisecond) {
-		s, url = newShop(t)
-		s.say = say404
-		f = newFront(t, url, rule)
-		f.probe()
-		done = f.guard.ExpectTimeout(gateway.OfVerdict)
-		if g := f.post("/orders", "order-0001", "{}"); s.begun.Load() {
-			f.is(g, 504, "idempotency_uncertain")
+		s, url = startProbedService(t)
+		s.respondToProbe = writeVerdictOr404
+		gw = startProxy(t, url, rule)
+		gw.startProber()
+		done = gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
+		if resp := gw.post("/orders", "order-0001", "{}"); s.orderArrived.Load() {
+			gw.assertStatus(resp, 504, "idempotency_uncertain")
 			break
 		}
 	}
 
-	f.set(func() { f.ahead = 24 * time.Hour }) // the lease ended long ago, but the clocks of the nodes do not decide how long ago
-	before := s.questions()
-	g := f.is(f.post("/orders", "order-0001", "{}"), 409, "idempotency_uncertain")
-	if g.header.Get("Retry-After") == "" || g.header.Get("Stripe-Should-Retry") != "true" {
+	gw.withLock(func() { gw.clockOffset = 24 * time.Hour }) // the lease ended long ago, but the clocks of the nodes do not decide how long ago
+	before := s.probeCount()
+	resp := gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 409, "idempotency_uncertain")
+	if resp.header.Get("Retry-After") == "" || resp.header.Get("Stripe-Should-Retry") != "true" {
 		t.Errorf("a retry of a key that is being probed gets the headers %v, want Retry-After and Stripe-Should-Retry: true",
-			g.header)
+			resp.header)
 	}
-	eventually(t, "the service is probed again", func() bool { return s.questions() > before })
+	waitUntil(t, "the service is probed again", func() bool { return s.probeCount() > before })
 
 	done()
-	s.finish()
-	f.is(f.post("/orders", "order-0001", "{}"), 201, "")
-	s.want(t, "order-0001", 1)
+	s.unblockOrders()
+	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 201, "")
+	s.assertTimesPlaced(t, "order-0001", 1)
 }
 
 // While the service is being asked, the key is released and another customer's request
 // runs with it. The first customer does not get that outcome.
 func TestProbe_AnotherAttemptsOutcome(t *testing.T) {
 	t.Parallel()
-	s, url := newShop(t)
-	s.finish()
-	f := newFront(t, url, probing("/orders/by-key/{key}"))
-	c := f.client(t)
-	s.say = func(w http.ResponseWriter, _ int) {
-		rec := f.record(t, "order-0001")
+	s, url := startProbedService(t)
+	s.unblockOrders()
+	gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}"))
+	c := gw.newClient(t)
+	s.respondToProbe = func(w http.ResponseWriter, _ int) {
+		rec := gw.getRecord(t, "order-0001")
 		if _, err := c.Release(t.Context(), client.ReleaseRequest{Key: rec.Key, Token: rec.Token, Unbound: true}); err != nil {
 			t.Error(err)
 		}
@@ -183,11 +183,11 @@ func TestProbe_AnotherAttemptsOutcome(t *testing.T) {
 		if err != nil || out.Replayed {
 			t.Errorf("bob's call on the released key = %+v, %v; want a new run", out, err)
 		}
-		sayVerdict(w, 0)
+		writeProbeVerdict(w, 0)
 	}
-	f.probe()
-	if g := f.post("/orders", "order-0001", "{}", "Authorization", "Bearer alice"); g.status != 502 || strings.Contains(string(g.body), "bob") {
-		t.Errorf("alice's response = %d %s, want 502 and nothing of bob's outcome", g.status, g.body)
+	gw.startProber()
+	if resp := gw.post("/orders", "order-0001", "{}", "Authorization", "Bearer alice"); resp.status != 502 || strings.Contains(string(resp.body), "bob") {
+		t.Errorf("alice's response = %d %s, want 502 and nothing of bob's outcome", resp.status, resp.body)
 	}
 }
 
@@ -195,13 +195,13 @@ func TestProbe_AnotherAttemptsOutcome(t *testing.T) {
 // caller does not have to wait, and gets no Retry-After.
 func TestProbe_NobodyToAsk(t *testing.T) {
 	t.Parallel()
-	s, url := newShop(t)
-	s.finish()
-	f := newFront(t, url, probing("/orders/by-key/{key}"))
-	f.probe()
-	f.is(f.post("/orders", `"../admin"`, "{}"), 502, "idempotency_uncertain")
-	if g := f.is(f.post("/orders", `"../admin"`, "{}"), 409, "idempotency_uncertain"); g.header.Get("Retry-After") != "" {
-		t.Errorf("a retry of a key that cannot be probed gets the headers %v, want no Retry-After", g.header)
+	s, url := startProbedService(t)
+	s.unblockOrders()
+	gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}"))
+	gw.startProber()
+	gw.assertStatus(gw.post("/orders", `"../admin"`, "{}"), 502, "idempotency_uncertain")
+	if resp := gw.assertStatus(gw.post("/orders", `"../admin"`, "{}"), 409, "idempotency_uncertain"); resp.header.Get("Retry-After") != "" {
+		t.Errorf("a retry of a key that cannot be probed gets the headers %v, want no Retry-After", resp.header)
 	}
 }
 
@@ -213,33 +213,33 @@ func TestProbe_ServiceAway(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	s, url := newShop(t)
-	s.finish()
-	rule := probing("/orders/by-key/{key}")
+	s, url := startProbedService(t)
+	s.unblockOrders()
+	rule := newRuleWithProbe("/orders/by-key/{key}")
 	rule.Probe.Statuses = []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}}
 	rule.Probe.FinalAfter = 50 * time.Millisecond
-	f := newFront(t, url, rule)
-	f.probe()
-	f.is(f.post("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
+	gw := startProxy(t, url, rule)
+	gw.startProber()
+	gw.assertStatus(gw.post("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
 
 	say := func(say func(http.ResponseWriter, int)) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.say = say
+		s.respondToProbe = say
 	}
 	say(func(w http.ResponseWriter, _ int) { http.Error(w, "404 page not found", http.StatusNotFound) })
-	done := f.guard.ExpectTimeout(gateway.OfVerdict)
-	f.is(f.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
+	done := gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
+	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
 	done()
-	f.set(func() { f.ahead = time.Minute }) // its lease has ended
-	before := s.questions()
-	eventually(t, "the service is probed again", func() bool {
-		return s.questions() > before+1 || f.record(t, "order-0001").Status != "uncertain"
+	gw.withLock(func() { gw.clockOffset = time.Minute }) // its lease has ended
+	before := s.probeCount()
+	waitUntil(t, "the service is probed again", func() bool {
+		return s.probeCount() > before+1 || gw.getRecord(t, "order-0001").Status != "uncertain"
 	})
 
-	say(sayVerdict)
-	f.is(f.post("/orders", "order-0001", "{}"), 201, "")
-	s.want(t, "order-0001", 1)
+	say(writeProbeVerdict)
+	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 201, "")
+	s.assertTimesPlaced(t, "order-0001", 1)
 }
 
 // The service responds to probes with a search: it returns 200 if it finds nothing, or
@@ -249,19 +249,19 @@ func TestProbe_SaysSoOfAnyKey(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	s, url := newShop(t)
-	s.finish()
-	rule := probing("/orders?key={key}&of={caller}")
+	s, url := startProbedService(t)
+	s.unblockOrders()
+	rule := newRuleWithProbe("/orders?key={key}&of={caller}")
 	rule.Probe.Statuses = []client.StatusVerdict{{Status: 200, Verdict: "committed"}}
-	rule.Caller, rule.TrustedProxies = callerOf(t, "header:X-User-Id"), loopback
-	s.say = func(w http.ResponseWriter, _ int) { fmt.Fprint(w, `{"orders":[]}`) }
-	f := newFront(t, url, rule)
-	f.probe()
-	f.guard.ExpectTimeout(gateway.OfVerdict)
-	f.is(f.post("/orders", "order-0001", "{}", "X-User-Id", "alice&bob"), 502, "idempotency_uncertain")
+	rule.Caller, rule.TrustedProxies = parseCallerRule(t, "header:X-User-Id"), loopbackNetworks
+	s.respondToProbe = func(w http.ResponseWriter, _ int) { fmt.Fprint(w, `{"orders":[]}`) }
+	gw := startProxy(t, url, rule)
+	gw.startProber()
+	gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
+	gw.assertStatus(gw.post("/orders", "order-0001", "{}", "X-User-Id", "alice&bob"), 502, "idempotency_uncertain")
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, q := range s.asked {
+	for _, q := range s.probeURLs {
 		if !strings.HasSuffix(q, "&of=alice%26bob") {
 			t.Errorf("probe URL = %s, want the escaped caller alice&bob at its end", q)
 		}
@@ -273,18 +273,18 @@ func TestProbe_SaysSoOfAnyKey(t *testing.T) {
 // address.
 func TestProbe_OtherKinds(t *testing.T) {
 	t.Parallel()
-	s, url := newShop(t)
-	s.finish()
-	s.say = say404
-	rule := probing("/orders/by-key/{key}")
+	s, url := startProbedService(t)
+	s.unblockOrders()
+	s.respondToProbe = writeVerdictOr404
+	rule := newRuleWithProbe("/orders/by-key/{key}")
 	rule.Probe.Statuses = []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}}
 	rule.Probe.FinalAfter = 10 * time.Millisecond
-	f := newFront(t, url, rule)
-	f.probe()
-	f.is(f.post("/orders/7/lines", "order-0000", "{}"), 201, "")
+	gw := startProxy(t, url, rule)
+	gw.startProber()
+	gw.assertStatus(gw.post("/orders/7/lines", "order-0000", "{}"), 201, "")
 
-	f.set(func() { f.ahead = time.Minute })
-	c := f.client(t)
+	gw.withLock(func() { gw.clockOffset = time.Minute })
+	c := gw.newClient(t)
 	for key, operation := range map[string]string{"refund-0001": "POST /orders/8/refund", "line-0001": "POST /orders/9/lines"} {
 		res, err := c.Reserve(t.Context(), client.ReserveRequest{
 			Key: key, Operation: operation, Lease: time.Millisecond, Probe: url + "/orders/by-key/" + key,
@@ -297,15 +297,15 @@ func TestProbe_OtherKinds(t *testing.T) {
 		}
 	}
 
-	eventually(t, "the probe releases the order line that never arrived", func() bool {
-		return f.record(t, "line-0001").Status == "released"
+	waitUntil(t, "the probe releases the order line that never arrived", func() bool {
+		return gw.getRecord(t, "line-0001").Status == "released"
 	})
-	eventually(t, "the refund is probed twice", func() bool {
+	waitUntil(t, "the refund is probed twice", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return strings.Count(strings.Join(s.asked, " "), "refund-0001") > 1
+		return strings.Count(strings.Join(s.probeURLs, " "), "refund-0001") > 1
 	})
-	f.want(t, "refund-0001", "uncertain")
+	gw.assertKeyStatus(t, "refund-0001", "uncertain")
 }
 
 // Once no request can be in progress any more, a key that the service does not know is
@@ -315,20 +315,20 @@ func TestProbe_NeverArrived(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	s, url := newShop(t)
-	s.say = say404
-	rule := probing("/orders/by-key/{key}")
+	s, url := startProbedService(t)
+	s.respondToProbe = writeVerdictOr404
+	rule := newRuleWithProbe("/orders/by-key/{key}")
 	rule.Probe.Statuses = []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}}
 	rule.Probe.FinalAfter = 50 * time.Millisecond
 	rule.Timeout = 50 * time.Millisecond
-	f := newFront(t, url, rule)
-	f.probe()
+	gw := startProxy(t, url, rule)
+	gw.startProber()
 	s.orders["order-0000"] = 1
-	f.is(f.postUntilSent("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
-	f.guard.ExpectTimeout(gateway.OfVerdict)
-	f.is(f.postUntilSent("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
-	f.set(func() { f.ahead = time.Minute }) // its lease has ended
-	eventually(t, "the probe releases the key", func() bool { return f.record(t, "order-0001").Status == "released" })
+	gw.assertStatus(gw.postUntilSent("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
+	gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
+	gw.assertStatus(gw.postUntilSent("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
+	gw.withLock(func() { gw.clockOffset = time.Minute }) // its lease has ended
+	waitUntil(t, "the probe releases the key", func() bool { return gw.getRecord(t, "order-0001").Status == "released" })
 }
 
 // A gateway was killed and could not report a doubt. Others find its key when the lease
@@ -337,43 +337,43 @@ func TestProbe_NeverArrived(t *testing.T) {
 // on.
 func TestProbe_KilledGateway(t *testing.T) {
 	t.Parallel()
-	s, url := newShop(t)
-	rule := probing("/orders/by-key/{key}")
+	s, url := startProbedService(t)
+	rule := newRuleWithProbe("/orders/by-key/{key}")
 	rule.Probe.Statuses = []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}}
 	rule.Probe.FinalAfter = time.Second
-	s.say = say404
-	f := newFront(t, url, rule)
+	s.respondToProbe = writeVerdictOr404
+	gw := startProxy(t, url, rule)
 
 	for key, at := range map[string]string{
 		"order-0001": url + "/orders/by-key/order-0001", "order-0002": url + "/orders/by-key/order-0002",
 		"order-0003": "", "order-0004": "http://127.0.0.1:1/orders/by-key/order-0004", "order-0005": url + "/admin/refund?all=order-0005",
 	} {
-		if _, err := f.client(t).Reserve(t.Context(), client.ReserveRequest{Key: key, Probe: at}); err != nil {
+		if _, err := gw.newClient(t).Reserve(t.Context(), client.ReserveRequest{Key: key, Probe: at}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	s.orders["order-0001"] = 1
-	f.set(func() { f.ahead = 24 * time.Hour })
+	gw.withLock(func() { gw.clockOffset = 24 * time.Hour })
 
-	stop := f.probe()
-	eventually(t, "the key of the killed gateway is settled", func() bool { return f.record(t, "order-0001").Status == "committed" })
-	eventually(t, "the key that the service does not know is probed", func() bool { return s.questions() > 4 })
-	f.want(t, "order-0002", "uncertain")
+	stop := gw.startProber()
+	waitUntil(t, "the key of the killed gateway is settled", func() bool { return gw.getRecord(t, "order-0001").Status == "committed" })
+	waitUntil(t, "the key that the service does not know is probed", func() bool { return s.probeCount() > 4 })
+	gw.assertKeyStatus(t, "order-0002", "uncertain")
 
 	stop() // this gateway is killed as well
 	s.mu.Lock()
-	s.say = func(w http.ResponseWriter, _ int) { fmt.Fprint(w, `{"verdict":"not_applied","final":true}`) }
+	s.respondToProbe = func(w http.ResponseWriter, _ int) { fmt.Fprint(w, `{"verdict":"not_applied","final":true}`) }
 	s.mu.Unlock()
 	rule.Upstream = parseURL(t, url)
-	f.beside(rule).probe()
-	eventually(t, "the key that the service refuses is released", func() bool {
-		return f.record(t, "order-0002").Status == "released"
+	gw.newGatewayOnSameCluster(rule).startProber()
+	waitUntil(t, "the key that the service refuses is released", func() bool {
+		return gw.getRecord(t, "order-0002").Status == "released"
 	})
 
 	for _, key := range []string{"order-0003", "order-0004", "order-0005"} {
-		f.want(t, key, "uncertain")
+		gw.assertKeyStatus(t, key, "uncertain")
 	}
-	for _, q := range s.asked {
+	for _, q := range s.probeURLs {
 		if !strings.HasPrefix(q, "/orders/by-key/") {
 			t.Errorf("the gateway probed %s, a URL from a record that does not match the route's probe", q)
 		}
@@ -384,8 +384,8 @@ func TestProbe_KilledGateway(t *testing.T) {
 // where it goes.
 func TestProbe_URL(t *testing.T) {
 	t.Parallel()
-	s, url := newShop(t)
-	s.finish()
+	s, url := startProbedService(t)
+	s.unblockOrders()
 	for _, c := range []struct{ probe, key, caller, want string }{
 		{"/orders/{key}", "order-0001", "", "/orders/order-0001"},
 		{"/orders/{key}?of={caller}", "order-0001", "a&b=c", "/orders/order-0001?of=a%26b%3Dc"},
@@ -394,23 +394,23 @@ func TestProbe_URL(t *testing.T) {
 		{"/orders/{key}/state", "..", "", ""},
 		{"/orders/{key}", strings.Repeat("&", 255), "", "/orders/" + strings.Repeat("%26", 255)},
 	} {
-		rule := probing(c.probe)
+		rule := newRuleWithProbe(c.probe)
 		headers := []string{}
 		if c.caller != "" {
-			rule.Caller, rule.TrustedProxies = callerOf(t, "header:X-User-Id"), loopback
+			rule.Caller, rule.TrustedProxies = parseCallerRule(t, "header:X-User-Id"), loopbackNetworks
 			headers = []string{"X-User-Id", c.caller}
 		}
-		f := newFront(t, url, rule)
-		f.is(f.post("/orders", `"`+c.key+`"`, "{}", headers...), 502, "idempotency_uncertain")
+		gw := startProxy(t, url, rule)
+		gw.assertStatus(gw.post("/orders", `"`+c.key+`"`, "{}", headers...), 502, "idempotency_uncertain")
 
 		if c.want != "" {
 			c.want = url + c.want
 		}
-		list, err := f.client(t).List(t.Context(), client.ListRequest{})
+		list, err := gw.newClient(t).List(t.Context(), client.ListRequest{})
 		if err != nil || len(list.Records) != 1 {
 			t.Fatalf("List = %v, %v; want one record", list, err)
 		}
-		if rec := f.record(t, list.Records[0].Key); rec.Probe != c.want {
+		if rec := gw.getRecord(t, list.Records[0].Key); rec.Probe != c.want {
 			t.Errorf("probe %s with the key %q of the caller %q: recorded URL = %q, want %q",
 				c.probe, c.key, c.caller, rec.Probe, c.want)
 		}
@@ -421,11 +421,11 @@ func TestProbe_URL(t *testing.T) {
 // wait for it.
 func TestProbe_SilentService(t *testing.T) {
 	t.Parallel()
-	s, url := newShop(t)
-	s.finish()
+	s, url := startProbedService(t)
+	s.unblockOrders()
 	gone, asked := make(chan struct{}), make(chan struct{}, 1000)
 	var gaveUp atomic.Bool
-	silent := newQuietServer(t, func(_ http.ResponseWriter, r *http.Request) {
+	silent := startQuietServer(t, func(_ http.ResponseWriter, r *http.Request) {
 		asked <- struct{}{}
 		select {
 		case <-gone:
@@ -435,26 +435,26 @@ func TestProbe_SilentService(t *testing.T) {
 	})
 	t.Cleanup(func() { close(gone) })
 
-	slow, quick := probing("/by-key/{key}"), probing("/orders/by-key/{key}")
+	slow, quick := newRuleWithProbe("/by-key/{key}"), newRuleWithProbe("/orders/by-key/{key}")
 	slow.Path, slow.Upstream = "/slow", parseURL(t, silent)
 	quick.Path, quick.Upstream = "/orders", parseURL(t, url)
-	f := frontOf(t, slow, quick)
-	f.serve(f.guard.Proxy())
+	gw := newTestGateway(t, slow, quick)
+	gw.serve(gw.guard.Proxy())
 
 	for i := range 100 {
 		key := fmt.Sprintf("slow-%04d", i)
-		if _, err := f.client(t).Reserve(t.Context(), client.ReserveRequest{Key: key, Probe: silent + "/by-key/" + key}); err != nil {
+		if _, err := gw.newClient(t).Reserve(t.Context(), client.ReserveRequest{Key: key, Probe: silent + "/by-key/" + key}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	f.set(func() { f.ahead = time.Hour })
+	gw.withLock(func() { gw.clockOffset = time.Hour })
 
-	f.probe()
+	gw.startProber()
 	for range 8 {
 		nodetest.Receive(t, asked)
 	}
 
-	f.is(f.post("/orders", "order-0001", "{}"), 201, "")
+	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 201, "")
 	if gaveUp.Load() {
 		t.Error("the order waited until a probe of the silent service had timed out")
 	}
@@ -464,27 +464,27 @@ func TestProbe_SilentService(t *testing.T) {
 // is being asked. The response is then interpreted again.
 func TestProbe_RulesChange(t *testing.T) {
 	t.Parallel()
-	s, url := newShop(t)
-	s.finish()
-	rule := probing("/orders/by-key/{key}")
+	s, url := startProbedService(t)
+	s.unblockOrders()
+	rule := newRuleWithProbe("/orders/by-key/{key}")
 	rule.Upstream = parseURL(t, url)
-	mended := rule
+	fixed := rule
 	rule.Probe = &gateway.Probe{URL: rule.Probe.URL, Statuses: []client.StatusVerdict{{Status: 200, Verdict: "committed"}}}
-	f := frontOf(t, rule)
-	f.serve(f.guard.Proxy())
-	s.say = func(w http.ResponseWriter, times int) {
+	gw := newTestGateway(t, rule)
+	gw.serve(gw.guard.Proxy())
+	s.respondToProbe = func(w http.ResponseWriter, times int) {
 		if times == 0 {
 			w.WriteHeader(http.StatusNotFound)
 			return
 		}
-		if err := f.guard.SetRules([]gateway.Rule{mended}); err != nil {
+		if err := gw.guard.SetRules([]gateway.Rule{fixed}); err != nil {
 			t.Error(err)
 		}
 		fmt.Fprint(w, `{"state":"under way"}`)
 	}
-	f.probe()
-	f.is(f.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
-	f.want(t, "order-0001", "uncertain")
+	gw.startProber()
+	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
+	gw.assertKeyStatus(t, "order-0001", "uncertain")
 }
 
 // After a long outage there are more uncertain keys than can be asked about, and the
@@ -493,10 +493,10 @@ func TestProbe_Thousands(t *testing.T) {
 	if nodetest.Length(true, false) { // the long run has 11,000 keys, and needs the cores for itself
 		t.Parallel()
 	}
-	s, _ := newShop(t)
-	s.finish()
+	s, _ := startProbedService(t)
+	s.unblockOrders()
 	var asking atomic.Bool
-	url := newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+	url := startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		if !strings.Contains(r.URL.Path, "/old-") {
 			s.serve(w, r)
 			return
@@ -504,9 +504,9 @@ func TestProbe_Thousands(t *testing.T) {
 		asking.Store(true)
 		<-r.Context().Done() // a key that queued behind these would wait for half an hour
 	})
-	f := newFront(t, url, probing("/orders/by-key/{key}"))
+	gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}"))
 
-	c := f.client(t)
+	c := gw.newClient(t)
 	batches := nodetest.Length(3, 11)
 	for from := range batches {
 		ops := make([]client.BatchOperation, client.MaxBatch)
@@ -514,22 +514,22 @@ func TestProbe_Thousands(t *testing.T) {
 			key := fmt.Sprintf("old-%02d-%03d", from, i)
 			ops[i] = client.ReserveRequest{Key: key, Probe: url + "/orders/by-key/" + key}
 		}
-		if _, err := c.Batch(within(t), ops...); err != nil {
+		if _, err := c.Batch(contextWithTimeout(t), ops...); err != nil {
 			t.Fatal(err)
 		}
 	}
-	f.set(func() { f.ahead = time.Hour })
+	gw.withLock(func() { gw.clockOffset = time.Hour })
 
-	f.probe()
-	eventually(t, "old keys are probed", asking.Load)
-	if err := f.guard.Search(within(t)); err != nil { // finds all old keys
+	gw.startProber()
+	waitUntil(t, "old keys are probed", asking.Load)
+	if err := gw.guard.ScanForUncertainKeys(contextWithTimeout(t)); err != nil { // finds all old keys
 		t.Fatal(err)
 	}
 
-	eventually(t, "a new caller gets the outcome from its probe", func() bool {
-		return f.post("/orders", "order-0001", "{}").status == 201
+	waitUntil(t, "a new caller gets the outcome from its probe", func() bool {
+		return gw.post("/orders", "order-0001", "{}").status == 201
 	})
-	s.want(t, "order-0001", 1)
+	s.assertTimesPlaced(t, "order-0001", 1)
 }
 
 // Probes that cannot work are refused with the reason.
@@ -546,8 +546,8 @@ func TestProbe_Refused(t *testing.T) {
 		{gateway.Probe{URL: "/{key}", Statuses: []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}}}, "probe-final-after"},
 		{gateway.Probe{URL: "/{key}", Statuses: []client.StatusVerdict{{Status: 500, Verdict: "failed"}}}, "500"},
 	} {
-		n := newCluster(t)
-		_, err := gateway.New(gateway.Config{Client: n.client(t), Rules: []gateway.Rule{{Upstream: parseURL(t, "http://shop"), Probe: &c.probe}}})
+		tc := startCluster(t)
+		_, err := gateway.New(gateway.Config{Client: tc.newClient(t), Rules: []gateway.Rule{{Upstream: parseURL(t, "http://shop"), Probe: &c.probe}}})
 		if err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("New with the probe %s = %v, want an error with %q", c.probe.URL, err, c.says)
 		}
@@ -565,7 +565,7 @@ func TestProbe_Refused(t *testing.T) {
 			{Path: "/b", Probe: &gateway.Probe{URL: "http://shop/b/{key}"}},
 		},
 	} {
-		_, err := gateway.New(gateway.Config{Client: newCluster(t).client(t), Rules: rules})
+		_, err := gateway.New(gateway.Config{Client: startCluster(t).newClient(t), Rules: rules})
 		if (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
 			t.Errorf("New with probing rules = %v, want an error with %q (empty means none)", err, says)
 		}
@@ -578,9 +578,9 @@ func TestProbe_Refused(t *testing.T) {
 		{`{"caller":"none"}`, "/{key}?of={caller}", "does not identify callers"},
 		{`{"caller":"whoami:/me#/id"}`, "/{key}?of={caller}", ""},
 	} {
-		f := newFront(t, "http://127.0.0.1:1", probing(c.probe))
-		f.policy(t, "default", c.policy)
-		err := f.guard.Check(t.Context())
+		gw := startProxy(t, "http://127.0.0.1:1", newRuleWithProbe(c.probe))
+		gw.setPolicy(t, "default", c.policy)
+		err := gw.guard.Check(t.Context())
 		if (err != nil || c.says != "") && (err == nil || c.says == "" || !strings.Contains(err.Error(), c.says)) {
 			t.Errorf("Check of the policy %s with the probe %s = %v, want an error with %q (empty means none)",
 				c.policy, c.probe, err, c.says)
@@ -593,14 +593,14 @@ func TestProbe_Refused(t *testing.T) {
 func TestProbe_OldNodes(t *testing.T) {
 	t.Parallel()
 	for _, code := range []idem.Code{idem.CodeUpgradeNeeded, idem.CodeInvalidRequest} {
-		s, url := newShop(t)
-		s.finish()
-		f := newFront(t, url, probing("/orders/by-key/{key}"))
-		f.set(func() { f.old = code })
-		f.is(f.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
-		if rec := f.record(t, "order-0001"); rec.Probe != "" {
+		s, url := startProbedService(t)
+		s.unblockOrders()
+		gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}"))
+		gw.withLock(func() { gw.oldLevelCode = code })
+		gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
+		if rec := gw.getRecord(t, "order-0001"); rec.Probe != "" {
 			t.Errorf("the record has the probe URL %s, want none while there are old nodes", rec.Probe)
 		}
-		s.want(t, "order-0001", 1)
+		s.assertTimesPlaced(t, "order-0001", 1)
 	}
 }

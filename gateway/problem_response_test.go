@@ -12,8 +12,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// refusal is a problem as SDKs read it.
-type refusal struct {
+// sdkErrorBody is a problem as SDKs read it.
+type sdkErrorBody struct {
 	RetryAfterMs int64 `json:"retryAfterMs"`
 	Retryable    bool  `json:"retryable"`
 	Error        struct {
@@ -21,27 +21,27 @@ type refusal struct {
 	}
 }
 
-// stripeGo reports whether stripe-go would repeat a request: v82, ResponseToError and
+// stripeGoWouldRetry reports whether stripe-go would repeat a request: v82, ResponseToError and
 // shouldRetry.
-func stripeGo(g got) bool {
+func stripeGoWouldRetry(resp testResponse) bool {
 	var e struct {
 		Error *struct {
 			Type   string `json:"type"`
 			Status int    `json:"status"`
 		} `json:"error"`
 	}
-	return json.Unmarshal(g.body, &e) != nil || e.Error == nil
+	return json.Unmarshal(resp.body, &e) != nil || e.Error == nil
 }
 
-// otherStripe reports the same for Stripe's SDKs for Python, Ruby, Node and PHP.
-func otherStripe(g got) bool {
-	switch g.header.Get("Stripe-Should-Retry") {
+// otherStripeSDKsWouldRetry reports the same for Stripe's SDKs for Python, Ruby, Node and PHP.
+func otherStripeSDKsWouldRetry(resp testResponse) bool {
+	switch resp.header.Get("Stripe-Should-Retry") {
 	case "true":
 		return true
 	case "false":
 		return false
 	}
-	return g.status == 409 || g.status >= 500
+	return resp.status == 409 || resp.status >= 500
 }
 
 // Real SDKs stop at once if a retry cannot help, and retry if it can. All of them see
@@ -64,39 +64,39 @@ func TestRefusals_SDKs(t *testing.T) {
 	defer upstream.Close()
 	defer close(release)
 
-	f := newFront(t, upstream.URL, gateway.Rule{})
-	f.is(f.post("/x", "order-0001", "{}"), 200, "")
-	go f.post("/slow", "order-0002", "{}")
+	gw := startProxy(t, upstream.URL, gateway.Rule{})
+	gw.assertStatus(gw.post("/x", "order-0001", "{}"), 200, "")
+	go gw.post("/slow", "order-0002", "{}")
 	nodetest.Receive(t, arrived)
 
-	nobody := newFront(t, "http://"+unusedAddress(t), gateway.Rule{})
-	away := newFront(t, upstream.URL, gateway.Rule{})
-	away.guard.ExpectTimeout(gateway.OfClaim)
-	away.set(func() { away.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
-	behind := newFront(t, upstream.URL, gateway.Rule{})
-	behind.set(func() { behind.fault = &idem.Error{Code: idem.CodeUpgradeNeeded, Applied: idem.AppliedNo} })
+	noUpstream := startProxy(t, "http://"+unusedAddress(t), gateway.Rule{})
+	clusterDown := startProxy(t, upstream.URL, gateway.Rule{})
+	clusterDown.guard.ExpectTimeout(gateway.RealClaimTimeout)
+	clusterDown.withLock(func() { clusterDown.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
+	oldCluster := startProxy(t, upstream.URL, gateway.Rule{})
+	oldCluster.withLock(func() { oldCluster.fault = &idem.Error{Code: idem.CodeUpgradeNeeded, Applied: idem.AppliedNo} })
 
 	for _, c := range []struct {
-		g     got
+		resp  testResponse
 		code  string
 		again bool
 	}{
-		{f.post("/x", "", "{}"), "idempotency_key_missing", false},
-		{f.post("/x", "order-0001", `{"a":1}`), "idempotency_key_conflict", false},
-		{f.post("/cut", "order-0003", "{}"), "idempotency_uncertain", false},
-		{f.post("/cut", "order-0003", "{}"), "idempotency_uncertain", false},
-		{f.post("/slow", "order-0002", "{}"), "idempotency_in_flight", true},
-		{away.post("/x", "order-0001", "{}"), "idempotency_unavailable", true},
-		{behind.post("/x", "order-0001", "{}"), "upgrade_needed", true},
-		{nobody.post("/x", "order-0001", "{}"), "upstream_unreachable", true},
-		{nobody.send("GET", "/x", "", ""), "upstream_failed", true},
+		{gw.post("/x", "", "{}"), "idempotency_key_missing", false},
+		{gw.post("/x", "order-0001", `{"a":1}`), "idempotency_key_conflict", false},
+		{gw.post("/cut", "order-0003", "{}"), "idempotency_uncertain", false},
+		{gw.post("/cut", "order-0003", "{}"), "idempotency_uncertain", false},
+		{gw.post("/slow", "order-0002", "{}"), "idempotency_in_flight", true},
+		{clusterDown.post("/x", "order-0001", "{}"), "idempotency_unavailable", true},
+		{oldCluster.post("/x", "order-0001", "{}"), "upgrade_needed", true},
+		{noUpstream.post("/x", "order-0001", "{}"), "upstream_unreachable", true},
+		{noUpstream.send("GET", "/x", "", ""), "upstream_failed", true},
 	} {
-		if c.g.code != c.code || stripeGo(c.g) != c.again || otherStripe(c.g) != c.again {
+		if c.resp.code != c.code || stripeGoWouldRetry(c.resp) != c.again || otherStripeSDKsWouldRetry(c.resp) != c.again {
 			t.Errorf("%s: %d %s; sent again by stripe-go: %t, by the others: %t; want %t",
-				c.code, c.g.status, c.g.body, stripeGo(c.g), otherStripe(c.g), c.again)
+				c.code, c.resp.status, c.resp.body, stripeGoWouldRetry(c.resp), otherStripeSDKsWouldRetry(c.resp), c.again)
 		}
-		var r refusal
-		_ = json.Unmarshal(c.g.body, &r)
+		var r sdkErrorBody
+		_ = json.Unmarshal(c.resp.body, &r)
 		if r.Retryable != c.again || r.Error.Code != c.code || r.Error.Message == "" || (r.Error.Type == "idempotency_error") == c.again {
 			t.Errorf("%s: SDKs read %+v, want that code, a message, retryable = %t, and idempotency_error only if final",
 				c.code, r, c.again)
@@ -116,23 +116,23 @@ func TestRetryAfter(t *testing.T) {
 		}
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{})
+	gw := startProxy(t, upstream.URL, gateway.Rule{})
 	defer close(release)
 
-	f.is(f.post("/x", "order-0001", ""), 200, "")
+	gw.assertStatus(gw.post("/x", "order-0001", ""), 200, "")
 	claimed := time.Now()
-	f.set(func() { f.at = claimed }) // the claim does not age while the test waits for a processor
-	go f.post("/slow", "order-0002", "")
+	gw.withLock(func() { gw.frozenTime = claimed }) // the claim does not age while the test waits for a processor
+	go gw.post("/slow", "order-0002", "")
 	nodetest.Receive(t, arrived)
 
 	ask := func(age time.Duration) (ms int64, seconds string) {
-		f.set(func() { f.at = claimed.Add(age) })
-		g := f.is(f.post("/slow", "order-0002", ""), 409, "idempotency_in_flight")
-		var r refusal
-		if err := json.Unmarshal(g.body, &r); err != nil {
+		gw.withLock(func() { gw.frozenTime = claimed.Add(age) })
+		resp := gw.assertStatus(gw.post("/slow", "order-0002", ""), 409, "idempotency_in_flight")
+		var r sdkErrorBody
+		if err := json.Unmarshal(resp.body, &r); err != nil {
 			t.Fatal(err)
 		}
-		return r.RetryAfterMs, g.header.Get("Retry-After")
+		return r.RetryAfterMs, resp.header.Get("Retry-After")
 	}
 
 	if ms, seconds := ask(0); ms < 50 || ms > 1000 || seconds != "1" {

@@ -28,9 +28,9 @@ func TestHop_UploadIsLastOnItsConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			x := &exchange{}
+			u := &tcpUpstream{}
 			var closed atomic.Int64
-			f := newFront(t, x.start(t, func(conn net.Conn) {
+			gw := startProxy(t, u.start(t, func(conn net.Conn) {
 				for r := bufio.NewReader(conn); ; {
 					req, err := http.ReadRequest(r)
 					if err != nil {
@@ -42,23 +42,23 @@ func TestHop_UploadIsLastOnItsConnection(t *testing.T) {
 						closed.Add(1)
 						return
 					}
-					x.did(req.Header.Get("Idempotency-Key"))
+					u.recordEffect(req.Header.Get("Idempotency-Key"))
 					fmt.Fprintf(conn, "HTTP/1.1 201 Created\r\nContent-Length: 0\r\nX-Conn: %s\r\n\r\n", conn.RemoteAddr())
 				}
 			}), gateway.Rule{Methods: []string{"POST"}, UpstreamIdle: 1 << 60})
 
 			for i := range int64(3) {
-				f.is(f.send(c.method, "/documents", fmt.Sprint("upload-000", i), strings.Repeat("x", 50_000), "Content-Type", "text/plain"), c.status, "")
+				gw.assertStatus(gw.send(c.method, "/documents", fmt.Sprint("upload-000", i), strings.Repeat("x", 50_000), "Content-Type", "text/plain"), c.status, "")
 				if i == 0 {
-					eventually(t, "the gateway closes the connection", func() bool { return closed.Load() == 1 })
+					waitUntil(t, "the gateway closes the connection", func() bool { return closed.Load() == 1 })
 				}
 
 				key := fmt.Sprint("payment-000", i)
-				first := f.is(f.post("/payments", key, "{}"), 201, "")
-				if next := f.is(f.post("/payments", key+"-next", "{}"), 201, ""); i == 0 && next.header.Get("X-Conn") != first.header.Get("X-Conn") {
+				first := gw.assertStatus(gw.post("/payments", key, "{}"), 201, "")
+				if next := gw.assertStatus(gw.post("/payments", key+"-next", "{}"), 201, ""); i == 0 && next.header.Get("X-Conn") != first.header.Get("X-Conn") {
 					t.Error("the connection of a small request is not reused")
 				}
-				if n := x.count(key); n != 1 {
+				if n := u.effectCount(key); n != 1 {
 					t.Errorf("%s, sent after an upload, ran %d times, want once", key, n)
 				}
 			}
@@ -70,25 +70,25 @@ func TestHop_UploadIsLastOnItsConnection(t *testing.T) {
 // that nothing has happened.
 func TestHop_ResponseAfterFailedWrite(t *testing.T) {
 	t.Parallel()
-	x := &exchange{}
-	f := newFront(t, x.start(t, func(conn net.Conn) {
+	u := &tcpUpstream{}
+	gw := startProxy(t, u.start(t, func(conn net.Conn) {
 		if req, err := http.ReadRequest(bufio.NewReader(conn)); err == nil && req.URL.Path == "/refuse" {
 			fmt.Fprint(conn, "HTTP/1.1 401 Unauthorized\r\nConnection: close\r\nContent-Length: 7\r\n\r\nexpired")
 		}
 	}), gateway.Rule{MaxRequestBody: 8 << 20})
 	body := strings.Repeat("x", 4<<20)
 	for range 20 {
-		if g := f.is(f.post("/refuse", "upload-0001", body, "Content-Type", "text/plain"), 401, ""); string(g.body) != "expired" {
-			t.Fatalf("body of the service's early 401 = %q, want expired", g.body)
+		if resp := gw.assertStatus(gw.post("/refuse", "upload-0001", body, "Content-Type", "text/plain"), 401, ""); string(resp.body) != "expired" {
+			t.Fatalf("body of the service's early 401 = %q, want expired", resp.body)
 		}
-		f.want(t, "upload-0001", "released")
+		gw.assertKeyStatus(t, "upload-0001", "released")
 	}
-	f.is(f.post("/silent", "upload-0002", body, "Content-Type", "text/plain"), 502, "idempotency_uncertain")
+	gw.assertStatus(gw.post("/silent", "upload-0002", body, "Content-Type", "text/plain"), 502, "idempotency_uncertain")
 }
 
 func TestHop_FlushedResponseIsHeldBack(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		f, _ := guard(newCluster(t), func(w http.ResponseWriter, r *http.Request) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		gw, _ := guard(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/broken" {
 				w.WriteHeader(500)
 			}
@@ -102,11 +102,11 @@ func TestHop_FlushedResponseIsHeldBack(t *testing.T) {
 		for path, outcome := range map[string]string{"/orders": "committed", "/broken": "uncertain"} {
 			// On a stalled machine a response may take longer than it is held.
 			tries := 0
-			eventually(t, "a flushed response has its Onced-Outcome header", func() bool {
+			waitUntil(t, "a flushed response has its Onced-Outcome header", func() bool {
 				tries++
-				req, _ := http.NewRequest("POST", f.server.URL+path, nil)
+				req, _ := http.NewRequest("POST", gw.server.URL+path, nil)
 				req.Header.Set("Idempotency-Key", fmt.Sprint(outcome, tries))
-				res, err := f.caller.Do(req)
+				res, err := gw.httpClient.Do(req)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -123,9 +123,9 @@ func TestHop_FlushedResponseIsHeldBack(t *testing.T) {
 
 // A stream of any type passes while its handler waits for the caller.
 func TestHop_SlowResponseIsAStream(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		next := make(chan struct{})
-		f, _ := guard(newCluster(t), func(w http.ResponseWriter, _ *http.Request) {
+		gw, _ := guard(startCluster(t), func(w http.ResponseWriter, _ *http.Request) {
 			for i := range 3 {
 				fmt.Fprintln(w, i)
 				w.(http.Flusher).Flush()
@@ -133,9 +133,9 @@ func TestHop_SlowResponseIsAStream(t *testing.T) {
 			}
 		}, gateway.Rule{})
 
-		req, _ := http.NewRequest("POST", f.server.URL+"/export", nil)
+		req, _ := http.NewRequest("POST", gw.server.URL+"/export", nil)
 		req.Header.Set("Idempotency-Key", "export-0001")
-		res, err := f.caller.Do(req)
+		res, err := gw.httpClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,7 +152,7 @@ func TestHop_SlowResponseIsAStream(t *testing.T) {
 			t.Errorf("after the last line the stream has %q (%v), want its end", rest, err)
 		}
 
-		if again := f.is(f.post("/export", "export-0001", ""), 200, ""); string(again.body) != "0\n1\n2\n" {
+		if again := gw.assertStatus(gw.post("/export", "export-0001", ""), 200, ""); string(again.body) != "0\n1\n2\n" {
 			t.Errorf("replay of the stream = %q, want all three lines", again.body)
 		}
 	})
@@ -161,7 +161,7 @@ func TestHop_SlowResponseIsAStream(t *testing.T) {
 func TestHop_ProxyBehindIsReported(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"Via", "x-envoy-upstream-service-time"} {
-		f, log := asProxy(t)(newCluster(t), func(w http.ResponseWriter, r *http.Request) {
+		gw, log := proxyStarter(t)(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/meshed" {
 				w.Header().Set(name, "1")
 			}
@@ -171,23 +171,23 @@ func TestHop_ProxyBehindIsReported(t *testing.T) {
 			counted      bool
 			warnings     int
 		}{{"POST", "/direct", false, 0}, {"GET", "/meshed", false, 0}, {"POST", "/meshed", true, 1}, {"POST", "/meshed", true, 1}} {
-			f.is(f.send(c.method, c.path, fmt.Sprint("order-000", i), ""), 200, "")
-			if e := nodetest.Receive(t, f.events); e.Proxied != c.counted {
+			gw.assertStatus(gw.send(c.method, c.path, fmt.Sprint("order-000", i), ""), 200, "")
+			if e := nodetest.Receive(t, gw.events); e.Proxied != c.counted {
 				t.Errorf("response header %s, case %v: event = %+v, want Proxied = %t", name, c, e, c.counted)
 			}
-			log.has(t, c.warnings, "a proxy is between the gateway and the service")
+			log.assertCount(t, c.warnings, "a proxy is between the gateway and the service")
 		}
 	}
 }
 
 func TestHop_CallerCannotAskASidecarToRetry(t *testing.T) {
 	t.Parallel()
-	f := newFront(t, newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+	gw := startProxy(t, startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.Header.Get("X-Envoy-Retry-On"), r.Header.Get("X-Envoy-Retry-Grpc-On"))
 	}), gateway.Rule{})
 	for method, want := range map[string]string{"POST": "", "GET": "5xxinternal"} {
-		if g := f.send(method, "/", "order-0001", "", "x-envoy-retry-on", "5xx", "x-envoy-retry-grpc-on", "internal"); string(g.body) != want {
-			t.Errorf("%s: the service got the Envoy retry headers %q, want %q", method, g.body, want)
+		if resp := gw.send(method, "/", "order-0001", "", "x-envoy-retry-on", "5xx", "x-envoy-retry-grpc-on", "internal"); string(resp.body) != want {
+			t.Errorf("%s: the service got the Envoy retry headers %q, want %q", method, resp.body, want)
 		}
 	}
 }

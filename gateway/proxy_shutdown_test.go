@@ -12,16 +12,16 @@ import (
 
 func TestDeadline(t *testing.T) {
 	t.Parallel()
-	service := parseURL(t, newQuietServer(t, mirror))
-	f := frontOf(t, gateway.Rule{Path: "/fast", Upstream: service}, gateway.Rule{Upstream: service, Timeout: time.Hour, ConnectWait: time.Minute})
-	f.serve(f.guard.Proxy())
+	service := parseURL(t, startQuietServer(t, echoHostAndBody))
+	gw := newTestGateway(t, gateway.Rule{Path: "/fast", Upstream: service}, gateway.Rule{Upstream: service, Timeout: time.Hour, ConnectWait: time.Minute})
+	gw.serve(gw.guard.Proxy())
 	stop := time.Now()
-	allowed := func() time.Duration { return f.guard.Deadline(stop).Sub(stop) }
+	allowed := func() time.Duration { return gw.guard.Deadline(stop).Sub(stop) }
 	if got := allowed(); got != time.Hour+70*time.Second {
 		t.Errorf("the shutdown deadline allows %s, want 1h1m10s for the slowest route", got)
 	}
-	f.is(f.post("/slow", "order-0001", ""), 200, "")
-	if err := f.guard.SetRules([]gateway.Rule{{Upstream: service}}); err != nil {
+	gw.assertStatus(gw.post("/slow", "order-0001", ""), 200, "")
+	if err := gw.guard.SetRules([]gateway.Rule{{Upstream: service}}); err != nil {
 		t.Fatal(err)
 	}
 	if got := allowed(); got <= time.Hour+70*time.Second {
@@ -35,18 +35,18 @@ func TestEndStreams_OfAnyType(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	f := newFront(t, newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+	gw := startProxy(t, startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "{}")
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
 	}), gateway.Rule{})
-	res, err := f.caller.Get(f.server.URL + "/watch")
+	res, err := gw.httpClient.Get(gw.server.URL + "/watch")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
 	began := time.Now()
-	f.guard.EndStreams()
+	gw.guard.EndStreams()
 	if _, err := io.ReadAll(res.Body); err == nil || time.Since(began) < 10*time.Second {
 		t.Errorf("after EndStreams the stream ended in %s with %v, want an error after at least 10 s",
 			time.Since(began), err)

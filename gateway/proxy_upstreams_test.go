@@ -18,53 +18,53 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// member is an instance of a service that can stop, and start again on its port.
-type member struct {
-	t      *testing.T
-	url    *url.URL
-	server *http.Server
-	going  atomic.Bool // /ready fails
-	served atomic.Int64
+// upstreamInstance is an instance of a service that can stop, and start again on its port.
+type upstreamInstance struct {
+	t       *testing.T
+	url     *url.URL
+	server  *http.Server
+	unready atomic.Bool // /ready fails
+	served  atomic.Int64
 }
 
-// newMember returns an instance, which is stopped if h is nil.
-func newMember(t *testing.T, h http.HandlerFunc) *member {
-	m := &member{t: t, url: &url.URL{Scheme: "http", Host: nodetest.Address(nodetest.FreeBlock(t))}}
+// newUpstreamInstance returns an instance, which is stopped if h is nil.
+func newUpstreamInstance(t *testing.T, h http.HandlerFunc) *upstreamInstance {
+	inst := &upstreamInstance{t: t, url: &url.URL{Scheme: "http", Host: nodetest.Address(nodetest.FreeBlock(t))}}
 	if h != nil {
-		m.start(h)
+		inst.start(h)
 	}
-	return m
+	return inst
 }
 
-func (m *member) start(h http.HandlerFunc) {
-	l, err := net.Listen("tcp", m.url.Host)
+func (inst *upstreamInstance) start(h http.HandlerFunc) {
+	l, err := net.Listen("tcp", inst.url.Host)
 	if err != nil {
-		m.t.Fatal(err)
+		inst.t.Fatal(err)
 	}
-	m.going.Store(false)
+	inst.unready.Store(false)
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/ready" {
-			m.served.Add(1)
+			inst.served.Add(1)
 			h(w, r)
-		} else if m.going.Load() {
+		} else if inst.unready.Load() {
 			w.WriteHeader(503)
 		}
 	})}
-	m.server = s
+	inst.server = s
 	go func() { _ = s.Serve(l) }()
-	m.t.Cleanup(func() { s.Close() })
+	inst.t.Cleanup(func() { s.Close() })
 }
 
-func balanced(t *testing.T, rule gateway.Rule, members ...*member) *front {
-	for _, m := range members {
-		rule.Upstreams = append(rule.Upstreams, m.url)
+func startBalancingProxy(t *testing.T, rule gateway.Rule, instances ...*upstreamInstance) *testGateway {
+	for _, inst := range instances {
+		rule.Upstreams = append(rule.Upstreams, inst.url)
 	}
-	f, _ := newCluster(t).logging(t, rule)
-	f.serve(f.guard.Proxy())
-	return f
+	gw, _ := startCluster(t).newGatewayWithLog(t, rule)
+	gw.serve(gw.guard.Proxy())
+	return gw
 }
 
-func mirror(w http.ResponseWriter, r *http.Request) {
+func echoHostAndBody(w http.ResponseWriter, r *http.Request) {
 	b, _ := io.ReadAll(r.Body)
 	fmt.Fprintf(w, "%s %s", r.Host, b)
 }
@@ -81,10 +81,10 @@ func TestUpstreams_RestartInTurn(t *testing.T) {
 			doubles.Add(1)
 		}
 		<-time.After(20 * time.Millisecond) // the work
-		mirror(w, r)
+		echoHostAndBody(w, r)
 	}
-	members := []*member{newMember(t, order), newMember(t, order)}
-	f := balanced(t, gateway.Rule{UpstreamReady: "/ready", ConnectWait: 20 * time.Second}, members...)
+	instances := []*upstreamInstance{newUpstreamInstance(t, order), newUpstreamInstance(t, order)}
+	gw := startBalancingProxy(t, gateway.Rule{UpstreamReady: "/ready", ConnectWait: 20 * time.Second}, instances...)
 
 	load, stop := context.WithCancel(t.Context())
 	var callers sync.WaitGroup
@@ -95,72 +95,72 @@ func TestUpstreams_RestartInTurn(t *testing.T) {
 		callers.Go(func() {
 			for ; load.Err() == nil; done[c].Add(1) {
 				key := fmt.Sprintf("order-%d-%d", c, done[c].Load())
-				first := f.send("PUT", "/orders", key, "{}")
+				first := gw.send("PUT", "/orders", key, "{}")
 				if first.status != 200 || first.header.Get("Onced-Outcome") != "committed" {
 					t.Errorf("%s during a rolling restart: response = %d %s (%v), want 200 and committed",
 						key, first.status, first.body, first.err)
 				}
-				f.same(first, f.send("PUT", "/orders", key, "{}"))
+				gw.assertReplayed(first, gw.send("PUT", "/orders", key, "{}"))
 			}
 		})
 	}
 
-	grows := func(n *atomic.Int64) {
+	waitForGrowth := func(n *atomic.Int64) {
 		before := n.Load()
-		eventually(t, "requests are served", func() bool { return n.Load() > before+1 })
+		waitUntil(t, "requests are served", func() bool { return n.Load() > before+1 })
 	}
 	for i := range nodetest.Length(2, 10) {
-		m := members[i%2]
-		grows(&m.served)
-		m.going.Store(true)
-		eventually(t, "the unready instance counts as down", func() bool { return !f.guard.Upstreams()[m.url.String()] })
+		inst := instances[i%2]
+		waitForGrowth(&inst.served)
+		inst.unready.Store(true)
+		waitUntil(t, "the unready instance counts as down", func() bool { return !gw.guard.Upstreams()[inst.url.String()] })
 		for c := range done {
-			grows(&done[c])
+			waitForGrowth(&done[c])
 		}
 
-		before := m.served.Load()
+		before := inst.served.Load()
 		for c := range done {
-			grows(&done[c])
+			waitForGrowth(&done[c])
 		}
-		if err := m.server.Shutdown(t.Context()); err != nil || m.served.Load() != before {
+		if err := inst.server.Shutdown(t.Context()); err != nil || inst.served.Load() != before {
 			t.Errorf("an unready instance got %d requests and shut down with %v, want 0 and nil",
-				m.served.Load()-before, err)
+				inst.served.Load()-before, err)
 		}
 
-		grows(&members[1-i%2].served)
-		m.start(order)
-		grows(&m.served)
+		waitForGrowth(&instances[1-i%2].served)
+		inst.start(order)
+		waitForGrowth(&inst.served)
 	}
 
 	stop()
 	callers.Wait()
-	if page, err := f.client(t).Uncertain(t.Context(), client.UncertainRequest{}); err != nil || len(page.Records) > 0 || doubles.Load() > 0 {
+	if page, err := gw.newClient(t).Uncertain(t.Context(), client.UncertainRequest{}); err != nil || len(page.Records) > 0 || doubles.Load() > 0 {
 		t.Errorf("after the restarts %d orders ran twice, and the uncertain keys are %v (%v); want none of either",
 			doubles.Load(), page, err)
 	}
-	t.Logf("%d and %d orders", members[0].served.Load(), members[1].served.Load())
+	t.Logf("%d and %d orders", instances[0].served.Load(), instances[1].served.Load())
 }
 
 func TestUpstreams_MoveOnOnlyUnsent(t *testing.T) {
 	t.Parallel()
 	for _, methods := range [][]string{{"PUT", "GET"}, {}} {
 		for _, method := range []string{"PUT", "GET"} {
-			away, plain, good := newMember(t, nil), newMember(t, mirror), newMember(t, mirror)
+			away, plain, good := newUpstreamInstance(t, nil), newUpstreamInstance(t, echoHostAndBody), newUpstreamInstance(t, echoHostAndBody)
 			plain.url.Scheme = "https" // the handshake fails
-			f := balanced(t, gateway.Rule{Methods: methods}, away, plain, good)
-			if g := f.is(f.send(method, "/", "order-0001", "{}"), 200, ""); string(g.body) != good.url.Host+" {}" {
+			gw := startBalancingProxy(t, gateway.Rule{Methods: methods}, away, plain, good)
+			if resp := gw.assertStatus(gw.send(method, "/", "order-0001", "{}"), 200, ""); string(resp.body) != good.url.Host+" {}" {
 				t.Errorf("response after two failed connects = %q, want the third instance's host and the whole body",
-					g.body)
+					resp.body)
 			}
-			if up := f.guard.Upstreams(); up[away.url.String()] || !up[good.url.String()] {
+			if up := gw.guard.Upstreams(); up[away.url.String()] || !up[good.url.String()] {
 				t.Errorf("Upstreams = %v, want the stopped instance down and the serving one up", up)
 			}
 
-			dies := newMember(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
-			f = balanced(t, gateway.Rule{Methods: methods, ConnectWait: time.Minute}, dies, good)
-			if g := f.send(method, "/", "order-0001", ""); g.status != 502 || dies.served.Load() != 1 || good.served.Load() != 1 {
+			dies := newUpstreamInstance(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+			gw = startBalancingProxy(t, gateway.Rule{Methods: methods, ConnectWait: time.Minute}, dies, good)
+			if resp := gw.send(method, "/", "order-0001", ""); resp.status != 502 || dies.served.Load() != 1 || good.served.Load() != 1 {
 				t.Errorf("%s (guarded: %q) to an instance that aborts: status %d, want 502 and no second send",
-					method, methods, g.status)
+					method, methods, resp.status)
 			}
 		}
 	}
@@ -168,16 +168,16 @@ func TestUpstreams_MoveOnOnlyUnsent(t *testing.T) {
 
 func TestUpstreams_ConnectWait(t *testing.T) {
 	t.Parallel()
-	m := newMember(t, nil)
-	f := balanced(t, gateway.Rule{ConnectWait: 60 * time.Millisecond}, m, newMember(t, nil))
-	f.is(f.post("/", "order-0001", ""), 502, "upstream_unreachable")
-	f.want(t, "order-0001", "released")
-	f = balanced(t, gateway.Rule{ConnectWait: time.Minute}, m)
-	answer := make(chan got)
-	go func() { answer <- f.post("/", "order-0001", "") }()
-	eventually(t, "a connect fails", func() bool { return !f.guard.Upstreams()[m.url.String()] })
-	m.start(mirror)
-	f.is(nodetest.Receive(t, answer), 200, "")
+	inst := newUpstreamInstance(t, nil)
+	gw := startBalancingProxy(t, gateway.Rule{ConnectWait: 60 * time.Millisecond}, inst, newUpstreamInstance(t, nil))
+	gw.assertStatus(gw.post("/", "order-0001", ""), 502, "upstream_unreachable")
+	gw.assertKeyStatus(t, "order-0001", "released")
+	gw = startBalancingProxy(t, gateway.Rule{ConnectWait: time.Minute}, inst)
+	answer := make(chan testResponse)
+	go func() { answer <- gw.post("/", "order-0001", "") }()
+	waitUntil(t, "a connect fails", func() bool { return !gw.guard.Upstreams()[inst.url.String()] })
+	inst.start(echoHostAndBody)
+	gw.assertStatus(nodetest.Receive(t, answer), 200, "")
 }
 
 func TestUpstreams_GatewayClosesFirst(t *testing.T) {
@@ -193,8 +193,8 @@ func TestUpstreams_GatewayClosesFirst(t *testing.T) {
 		s.Config.ConnState = func(_ net.Conn, state http.ConnState) { closed.Store(state == http.StateClosed) }
 		s.Start()
 		t.Cleanup(s.Close)
-		newFront(t, s.URL, gateway.Rule{UpstreamIdle: idle}).post("/", "order-0001", "")
-		eventually(t, "the gateway closes its idle connection", closed.Load)
+		startProxy(t, s.URL, gateway.Rule{UpstreamIdle: idle}).post("/", "order-0001", "")
+		waitUntil(t, "the gateway closes its idle connection", closed.Load)
 	}
 }
 
@@ -202,7 +202,7 @@ func TestUpstreams_GatewayClosesFirst(t *testing.T) {
 // that asks.
 func TestUpstreams_QuestionsGoToAnyInstance(t *testing.T) {
 	t.Parallel()
-	away, there := newMember(t, nil), newMember(t, func(w http.ResponseWriter, r *http.Request) {
+	away, there := newUpstreamInstance(t, nil), newUpstreamInstance(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		switch r.URL.Path {
 		case "/me":
@@ -215,16 +215,16 @@ func TestUpstreams_QuestionsGoToAnyInstance(t *testing.T) {
 			fmt.Fprint(w, `{"verdict":"unknown"}`)
 		}
 	})
-	rule := gateway.Rule{Caller: callerOf(t, "whoami:/me#/id"), Probe: &gateway.Probe{URL: "/of/{caller}/{key}"}}
-	f := balanced(t, rule, away, there)
-	f.is(f.pay("order-0001", "Authorization: ann"), 500, "")
+	rule := gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id"), Probe: &gateway.Probe{URL: "/of/{caller}/{key}"}}
+	gw := startBalancingProxy(t, rule, away, there)
+	gw.assertStatus(gw.postPayment("order-0001", "Authorization: ann"), 500, "")
 	rule.Upstreams = []*url.URL{there.url, away.url}
-	other := f.beside(rule)
+	other := gw.newGatewayOnSameCluster(rule)
 	other.serve(other.guard.Proxy())
 	var probing sync.WaitGroup
 	probing.Go(func() { other.guard.Probe(t.Context()) })
 	t.Cleanup(probing.Wait)
-	eventually(t, "a probe of the other instance settles the key", func() bool {
-		return f.pay("order-0001", "Authorization: ann").status == 201
+	waitUntil(t, "a probe of the other instance settles the key", func() bool {
+		return gw.postPayment("order-0001", "Authorization: ann").status == 201
 	})
 }

@@ -17,26 +17,26 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-// company is a private authority. Its certificates are written to files.
-type company struct {
+// testCA is a private authority. Its certificates are written to files.
+type testCA struct {
 	t         *testing.T
 	authority *pki.Authority
 	caFile    string
 	roots     *x509.CertPool
 }
 
-func newCompany(t *testing.T) *company {
+func newTestCA(t *testing.T) *testCA {
 	a, own, err := pki.NewAuthority("shop", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &company{t: t, authority: a, roots: x509.NewCertPool()}
+	c := &testCA{t: t, authority: a, roots: x509.NewCertPool()}
 	c.roots.AppendCertsFromPEM(own.Cert)
-	c.caFile = c.file(own.Cert)
+	c.caFile = c.writePEMFile(own.Cert)
 	return c
 }
 
-func (c *company) file(text []byte) string {
+func (c *testCA) writePEMFile(text []byte) string {
 	name := filepath.Join(c.t.TempDir(), "file.pem")
 	if err := os.WriteFile(name, text, 0o600); err != nil {
 		c.t.Fatal(err)
@@ -44,18 +44,18 @@ func (c *company) file(text []byte) string {
 	return name
 }
 
-// issue returns a file with a certificate and its key.
-func (c *company) issue(id string) string {
+// issueCertFile returns a file with a certificate and its key.
+func (c *testCA) issueCertFile(id string) string {
 	p, err := c.authority.Issue(pki.Node, id, []string{"127.0.0.1"}, time.Now())
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return c.file(append(p.Cert, p.Key...))
+	return c.writePEMFile(append(p.Cert, p.Key...))
 }
 
-// service starts a service that needs a client certificate, and responds with its name.
-func (c *company) service(version uint16, runs *till) string {
-	file := c.issue("service")
+// startMutualTLSService starts a service that needs a client certificate, and responds with its name.
+func (c *testCA) startMutualTLSService(version uint16, runs *countingService) string {
+	file := c.issueCertFile("service")
 	cert, err := tls.LoadX509KeyPair(file, file)
 	if err != nil {
 		c.t.Fatal(err)
@@ -76,53 +76,53 @@ func (c *company) service(version uint16, runs *till) string {
 // already written when the service rejects the gateway's certificate.
 func TestUpstreamTLS_FailedHandshake(t *testing.T) {
 	t.Parallel()
-	own, other := newCompany(t), newCompany(t)
+	own, other := newTestCA(t), newTestCA(t)
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
-		runs := &till{}
-		service := parseURL(t, own.service(version, runs))
+		runs := &countingService{}
+		service := parseURL(t, own.startMutualTLSService(version, runs))
 		for _, c := range []struct{ ca, cert, cause string }{
-			{"", own.issue("gateway"), "x509: certificate signed by unknown authority"},
-			{other.caFile, own.issue("gateway"), "x509: certificate signed by unknown authority"},
+			{"", own.issueCertFile("gateway"), "x509: certificate signed by unknown authority"},
+			{other.caFile, own.issueCertFile("gateway"), "x509: certificate signed by unknown authority"},
 			{own.caFile, "", "remote error: tls:"},
-			{own.caFile, other.issue("gateway"), "remote error: tls:"},
+			{own.caFile, other.issueCertFile("gateway"), "remote error: tls:"},
 		} {
-			f, logged := newCluster(t).logging(t, gateway.Rule{Upstream: service, UpstreamCAFile: c.ca, UpstreamClientCert: c.cert})
-			f.serve(f.guard.Proxy())
-			f.is(f.post("/pay", "order-0001", "{}"), 502, "upstream_unreachable")
-			f.want(t, "order-0001", "released")
-			logged.has(t, 2, c.cause) // for the instance, and for the request
+			gw, logged := startCluster(t).newGatewayWithLog(t, gateway.Rule{Upstream: service, UpstreamCAFile: c.ca, UpstreamClientCert: c.cert})
+			gw.serve(gw.guard.Proxy())
+			gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 502, "upstream_unreachable")
+			gw.assertKeyStatus(t, "order-0001", "released")
+			logged.assertCount(t, 2, c.cause) // for the instance, and for the request
 		}
-		runs.ran(t, 0)
+		runs.assertRuns(t, 0)
 	}
 }
 
 // Each route shows its own certificate, and a renewed one without a reload.
 func TestUpstreamTLS_ClientCertificates(t *testing.T) {
 	t.Parallel()
-	own := newCompany(t)
-	service, renewed := parseURL(t, own.service(0, &till{})), own.issue("old")
+	own := newTestCA(t)
+	service, renewed := parseURL(t, own.startMutualTLSService(0, &countingService{})), own.issueCertFile("old")
 	rules := []gateway.Rule{
-		{Path: "/a", Upstream: service, UpstreamCAFile: own.caFile, UpstreamClientCert: own.issue("a")},
-		{Path: "/b", Upstream: service, UpstreamCAFile: own.caFile, UpstreamClientCert: own.issue("b")},
+		{Path: "/a", Upstream: service, UpstreamCAFile: own.caFile, UpstreamClientCert: own.issueCertFile("a")},
+		{Path: "/b", Upstream: service, UpstreamCAFile: own.caFile, UpstreamClientCert: own.issueCertFile("b")},
 		{Path: "/old", Upstream: service, UpstreamCAFile: own.caFile, UpstreamClientCert: renewed, UpstreamIdle: -1},
 	}
-	f := frontOf(t, rules...)
-	f.serve(f.guard.Proxy())
+	gw := newTestGateway(t, rules...)
+	gw.serve(gw.guard.Proxy())
 	for _, name := range []string{"a", "b", "old"} {
-		if g := f.is(f.post("/"+name, "order-of-"+name, "{}"), 200, ""); string(g.body) != name {
-			t.Errorf("route %s presented the client certificate %s, want its own", name, g.body)
+		if resp := gw.assertStatus(gw.post("/"+name, "order-of-"+name, "{}"), 200, ""); string(resp.body) != name {
+			t.Errorf("route %s presented the client certificate %s, want its own", name, resp.body)
 		}
 	}
-	if err := os.Rename(own.issue("new"), renewed); err != nil {
+	if err := os.Rename(own.issueCertFile("new"), renewed); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the renewed certificate is shown", func() bool {
+	waitUntil(t, "the renewed certificate is shown", func() bool {
 		<-time.After(100 * time.Millisecond) // handshakes are expensive
-		return string(f.send("GET", "/old", "", "").body) == "new"
+		return string(gw.send("GET", "/old", "", "").body) == "new"
 	})
-	rules[1].UpstreamCAFile = own.file([]byte("no PEM"))
-	if err := f.guard.SetRules(rules); err == nil || !strings.Contains(err.Error(), "rule 2: upstream-ca-file") {
+	rules[1].UpstreamCAFile = own.writePEMFile([]byte("no PEM"))
+	if err := gw.guard.SetRules(rules); err == nil || !strings.Contains(err.Error(), "rule 2: upstream-ca-file") {
 		t.Errorf("SetRules with a CA file without a certificate = %v, want an error for rule 2: upstream-ca-file", err)
 	}
-	f.is(f.send("GET", "/b", "", ""), 200, "")
+	gw.assertStatus(gw.send("GET", "/b", "", ""), 200, "")
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/onced/onced/internal/memnode"
 )
 
-// receiver responds as the headers of each try say, and notes its keys and effect ids.
-func receiver(seen chan<- [2]string) http.HandlerFunc {
+// effectIDRecordingHandler responds as the headers of each try say, and notes its keys and effect ids.
+func effectIDRecordingHandler(seen chan<- [2]string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		seen <- [2]string{r.Header.Get("Idempotency-Key"), r.Header.Get("X-Effect-Id") + r.Header.Get("X_effect_id")}
 		status, _ := strconv.Atoi(r.Header.Get("Status"))
@@ -30,9 +30,9 @@ func receiver(seen chan<- [2]string) http.HandlerFunc {
 }
 
 func TestRedrive_Responses(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen := make(chan [2]string, 3)
-		f, _ := guard(newCluster(t), receiver(seen), gateway.Rule{
+		gw, _ := guard(startCluster(t), effectIDRecordingHandler(seen), gateway.Rule{
 			Path:           "/pay",
 			RedriveFor:     time.Hour,
 			SoftFail:       []gateway.Match{{Pointer: "/ok", Value: "false"}},
@@ -55,12 +55,12 @@ func TestRedrive_Responses(t *testing.T) {
 			{200, "", `{"ok":false}`, "uncertain"},
 		} {
 			key := fmt.Sprint("order-000", i)
-			first := f.is(f.post("/pay", key, "", "Status", "500"), 500, "")
-			f.set(func() { f.ahead += 2 * time.Second })
-			f.is(f.post("/pay", key, "", "Status", "201", "Authorization", "other"), 409, "idempotency_uncertain")
-			again := f.is(f.post("/pay", key, "", "Status", strconv.Itoa(c.status), "Stored", c.stored, "Body", c.body), c.status, "")
+			first := gw.assertStatus(gw.post("/pay", key, "", "Status", "500"), 500, "")
+			gw.withLock(func() { gw.clockOffset += 2 * time.Second })
+			gw.assertStatus(gw.post("/pay", key, "", "Status", "201", "Authorization", "other"), 409, "idempotency_uncertain")
+			again := gw.assertStatus(gw.post("/pay", key, "", "Status", strconv.Itoa(c.status), "Stored", c.stored, "Body", c.body), c.status, "")
 
-			f.want(t, key, c.want)
+			gw.assertKeyStatus(t, key, c.want)
 			if a, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(a[0]) != 32 {
 				t.Errorf("attempt and redrive have the effect ids %q and %q, want the same 32 characters", a, b)
 			}
@@ -75,56 +75,56 @@ func TestRedrive_Responses(t *testing.T) {
 }
 
 func TestRedrive_OwnHeader(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen := make(chan [2]string, 1)
-		f, log := guard(newCluster(t), receiver(seen), gateway.Rule{
+		gw, log := guard(startCluster(t), effectIDRecordingHandler(seen), gateway.Rule{
 			Path:         "/pay",
 			RedriveFor:   time.Second,
 			EffectHeader: "x-effect-id",
 			Caller:       gateway.Caller{Kind: "none"},
 		})
-		log.has(t, 1, "not longer than the lease")
-		log.has(t, 1, "one account")
-		g := f.is(f.post("/pay", "order-0001", "", "Status", "500", "X-Effect-Id", "mine", "X_effect_id", "mine", "Connection", "X-Effect-Id"), 500, "")
-		if got := nodetest.Receive(t, seen); got[0] != "order-0001" || len(got[1]) != 32 || g.header.Get("Retry-After") != "" {
+		log.assertCount(t, 1, "not longer than the lease")
+		log.assertCount(t, 1, "one account")
+		resp := gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "500", "X-Effect-Id", "mine", "X_effect_id", "mine", "Connection", "X-Effect-Id"), 500, "")
+		if got := nodetest.Receive(t, seen); got[0] != "order-0001" || len(got[1]) != 32 || resp.header.Get("Retry-After") != "" {
 			t.Errorf("the service got key and effect id %q, the caller %v; want the sent key, the guard's id and no Retry-After",
-				got, g.header)
+				got, resp.header)
 		}
 	})
 }
 
 func TestRedrive_OldCluster(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen := make(chan [2]string, 2)
-		f, log := guard(newCluster(t), receiver(seen), gateway.Rule{Path: "/pay", RedriveFor: time.Hour})
-		f.set(func() { f.old = idem.CodeUpgradeNeeded })
-		f.is(f.post("/pay", "order-0001", "", "Status", "500"), 500, "")
-		f.is(f.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
+		gw, log := guard(startCluster(t), effectIDRecordingHandler(seen), gateway.Rule{Path: "/pay", RedriveFor: time.Hour})
+		gw.withLock(func() { gw.oldLevelCode = idem.CodeUpgradeNeeded })
+		gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "500"), 500, "")
+		gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
 		if got := nodetest.Receive(t, seen); got[0] != "order-0001" {
 			t.Errorf("with an old cluster the service got key and effect id %q, want the caller's key", got)
 		}
-		log.has(t, 1, "feature level 3")
+		log.assertCount(t, 1, "feature level 3")
 	})
 }
 
 func TestRedrive_NotSent(t *testing.T) {
 	t.Parallel()
-	f, _ := asProxy(t)(newCluster(t), func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, gateway.Rule{RedriveFor: time.Hour})
-	cut := f.beside(gateway.Rule{RedriveFor: time.Hour, Upstream: newMember(t, nil).url})
+	gw, _ := proxyStarter(t)(startCluster(t), func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, gateway.Rule{RedriveFor: time.Hour})
+	cut := gw.newGatewayOnSameCluster(gateway.Rule{RedriveFor: time.Hour, Upstream: newUpstreamInstance(t, nil).url})
 	cut.serve(cut.guard.Proxy())
-	for _, by := range []*front{f, cut} {
-		if g := f.is(by.post("/pay", "order-0001", ""), 502, "idempotency_uncertain"); g.header.Get("Stripe-Should-Retry") != "true" {
-			t.Errorf("the refusal of a key that can be redriven lacks Stripe-Should-Retry: true: %s", g.body)
+	for _, by := range []*testGateway{gw, cut} {
+		if resp := gw.assertStatus(by.post("/pay", "order-0001", ""), 502, "idempotency_uncertain"); resp.header.Get("Stripe-Should-Retry") != "true" {
+			t.Errorf("the refusal of a key that can be redriven lacks Stripe-Should-Retry: true: %s", resp.body)
 		}
-		f.want(t, "order-0001", "uncertain")
-		f.set(func() { f.ahead += 2 * time.Second })
+		gw.assertKeyStatus(t, "order-0001", "uncertain")
+		gw.withLock(func() { gw.clockOffset += 2 * time.Second })
 	}
 }
 
 func TestRedrive_OvertakesARelease(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		arrived, redriven := make(chan struct{}), make(chan struct{})
-		f, _ := guard(newCluster(t), func(w http.ResponseWriter, r *http.Request) {
+		gw, _ := guard(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
 			if r.Header.Get("Slow") != "" {
 				close(arrived)
 				nodetest.Receive(t, redriven)
@@ -134,39 +134,39 @@ func TestRedrive_OvertakesARelease(t *testing.T) {
 		go func() {
 			defer close(redriven)
 			nodetest.Receive(t, arrived)
-			f.set(func() { f.ahead += 10 * time.Minute })
-			f.post("/pay", "order-0001", "")
+			gw.withLock(func() { gw.clockOffset += 10 * time.Minute })
+			gw.post("/pay", "order-0001", "")
 		}()
-		if g := f.post("/pay", "order-0001", "", "Slow", "yes"); g.header.Get("Onced-Outcome") != "uncertain" || g.header.Get("Retry-After") == "" {
+		if resp := gw.post("/pay", "order-0001", "", "Slow", "yes"); resp.header.Get("Onced-Outcome") != "uncertain" || resp.header.Get("Retry-After") == "" {
 			t.Errorf("the attempt that a redrive overtook got the headers %v, want the outcome uncertain and Retry-After",
-				g.header)
+				resp.header)
 		}
-		f.want(t, "order-0001", "committed")
+		gw.assertKeyStatus(t, "order-0001", "committed")
 	})
 }
 
 func TestRedrive_GrantedTooLate(t *testing.T) {
 	t.Parallel()
-	c, seen := &cluster{machine: fsm.New(fsm.NewMemory())}, make(chan [2]string, 2)
-	c.Node = memnode.New(&c.mu, c.machine, c.moment, func([]*fsm.Command) error {
+	c, seen := &testCluster{machine: fsm.New(fsm.NewMemory())}, make(chan [2]string, 2)
+	c.Node = memnode.New(&c.mu, c.machine, c.currentMoment, func([]*fsm.Command) error {
 		time.Sleep(2 * time.Millisecond) // longer than the lease below
 		return nil
 	})
 	c.server = httptest.NewServer(httpapi.New(httpapi.Options{Node: c}))
 	t.Cleanup(c.server.Close)
-	f, _ := asProxy(t)(c, receiver(seen), gateway.Rule{RedriveFor: time.Hour})
-	f.is(f.post("/pay", "order-0001", "", "Status", "500"), 500, "")
-	f.policy(t, "default", `{"lease":"1ms","maxLease":"1ms"}`)
-	f.set(func() { f.ahead += time.Minute })
-	if g := f.is(f.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain"); g.header.Get("Retry-After") == "" || len(seen) != 1 {
+	gw, _ := proxyStarter(t)(c, effectIDRecordingHandler(seen), gateway.Rule{RedriveFor: time.Hour})
+	gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "500"), 500, "")
+	gw.setPolicy(t, "default", `{"lease":"1ms","maxLease":"1ms"}`)
+	gw.withLock(func() { gw.clockOffset += time.Minute })
+	if resp := gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain"); resp.header.Get("Retry-After") == "" || len(seen) != 1 {
 		t.Errorf("redrive granted after its lease: %d requests at the service, headers %v; want 1, and Retry-After",
-			len(seen), g.header)
+			len(seen), resp.header)
 	}
 }
 
 func TestRedrive_Refused(t *testing.T) {
 	t.Parallel()
-	f := frontOf(t)
+	gw := newTestGateway(t)
 	for words, rule := range map[string]gateway.Rule{
 		"1s to 720h":     {Path: "/pay", RedriveFor: 721 * time.Hour},
 		"name the path":  {RedriveFor: time.Hour},
@@ -174,48 +174,48 @@ func TestRedrive_Refused(t *testing.T) {
 		"after a 5xx":    {Path: "/pay", RedriveFor: time.Hour, Statuses: []gateway.StatusRule{{Status: 503, Action: gateway.Release}}},
 		"another header": {Path: "/pay", RedriveFor: time.Hour, Probe: &gateway.Probe{URL: "http://shop.example/{key}"}},
 	} {
-		if err := f.guard.SetRules([]gateway.Rule{rule}); err == nil || !strings.Contains(err.Error(), words) {
+		if err := gw.guard.SetRules([]gateway.Rule{rule}); err == nil || !strings.Contains(err.Error(), words) {
 			t.Errorf("SetRules with invalid redrive settings = %v, want an error with %q", err, words)
 		}
 	}
 }
 
 func TestRedrive_NoRerunWithoutAnID(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		n := newCluster(t)
-		n.policy(t, "reruns", `{"onLeaseExpiry":"rerun"}`)
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		tc := startCluster(t)
+		tc.setPolicy(t, "reruns", `{"onLeaseExpiry":"rerun"}`)
 		for i, c := range []struct {
 			header, key string
 			status      int
 		}{{"X-Effect-Id", "order-0001", 503}, {"Idempotency-Key", "", 503}, {"Idempotency-Key", "order-0001", 200}} {
-			var shop till
+			var shop countingService
 			keys := []gateway.KeySource{{Kind: "header", Name: "Idempotency-Key"}, {Kind: "body", Name: "/key"}}
-			f, _ := guard(n, shop.ring, gateway.Rule{Path: "/pay", Namespace: "reruns", RedriveFor: time.Hour, EffectHeader: c.header, Keys: keys})
-			f.set(func() { f.old = idem.CodeUpgradeNeeded })
-			if g := f.post("/pay", c.key, `{"key":"order-0001"}`); g.status != c.status || (shop.runs.Load() == 1) != (c.status == 200) {
+			gw, _ := guard(tc, shop.serveReceipt, gateway.Rule{Path: "/pay", Namespace: "reruns", RedriveFor: time.Hour, EffectHeader: c.header, Keys: keys})
+			gw.withLock(func() { gw.oldLevelCode = idem.CodeUpgradeNeeded })
+			if resp := gw.post("/pay", c.key, `{"key":"order-0001"}`); resp.status != c.status || (shop.runs.Load() == 1) != (c.status == 200) {
 				t.Errorf("row %d, old cluster that reruns: response = %d %s, want %d, and a run only with 200",
-					i, g.status, g.body, c.status)
+					i, resp.status, resp.body, c.status)
 			}
-			f.set(func() { f.old = "" })
+			gw.withLock(func() { gw.oldLevelCode = "" })
 		}
 	})
 }
 
 func TestRedrive_ServiceGetsTheRecordsKey(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		show := func(w http.ResponseWriter, r *http.Request) {
 			w.Write([]byte(r.Header.Get("Onced-Record") + r.Header.Get("Onced_record")))
 		}
 		forged := []string{"Onced-Record", "forged", "Onced_Record", "forged"}
-		f, _ := guard(newCluster(t), show, gateway.Rule{Path: "/pay", RedriveFor: time.Hour, KeyOptional: true})
-		if key := string(f.post("/pay", "order 1", "", forged...).body); key != idem.StoredKey("order 1", "") {
+		gw, _ := guard(startCluster(t), show, gateway.Rule{Path: "/pay", RedriveFor: time.Hour, KeyOptional: true})
+		if key := string(gw.post("/pay", "order 1", "", forged...).body); key != idem.StoredKey("order 1", "") {
 			t.Errorf("the service got Onced-Record %q, want the stored key", key)
 		}
-		plain, _ := guard(f.cluster, show, gateway.Rule{})
-		for _, g := range []got{f.post("/pay", "", "", forged...), plain.post("/pay", "order 2", "", forged...)} {
-			if g.status != 200 || len(g.body) > 0 {
+		plain, _ := guard(gw.testCluster, show, gateway.Rule{})
+		for _, resp := range []testResponse{gw.post("/pay", "", "", forged...), plain.post("/pay", "order 2", "", forged...)} {
+			if resp.status != 200 || len(resp.body) > 0 {
 				t.Errorf("request without redrive: status %d, and the service got Onced-Record %q; want 200 and none",
-					g.status, g.body)
+					resp.status, resp.body)
 			}
 		}
 	})

@@ -22,7 +22,7 @@ func TestRefusals_BeforeTheClaim(t *testing.T) {
 		return io.NopCloser(io.MultiReader(strings.NewReader(start), iotest.ErrReader(io.ErrUnexpectedEOF)))
 	}
 	plain := gateway.Rule{Path: "/orders", MaxRequestBody: 100}
-	byHeader := gateway.Rule{TrustedProxies: loopback} // the namespace names the header
+	byHeader := gateway.Rule{TrustedProxies: loopbackNetworks} // the namespace names the header
 	unverified := gateway.Rule{Caller: gateway.CallerFunc(func(*http.Request) (string, error) {
 		return "alice", errors.New("the session has expired")
 	})}
@@ -62,16 +62,16 @@ func TestRefusals_BeforeTheClaim(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var runs atomic.Int32
 			service := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { runs.Add(1) })
-			var f *front
+			var gw *testGateway
 			if c.middleware {
-				f = newWrapped(t, service, c.rule)
+				gw = startMiddleware(t, service, c.rule)
 			} else {
 				upstream := httptest.NewServer(service)
 				t.Cleanup(upstream.Close)
-				f = newFront(t, upstream.URL, c.rule)
+				gw = startProxy(t, upstream.URL, c.rule)
 			}
 			if c.rule.TrustedProxies != nil {
-				f.policy(t, "default", `{"caller":"header:X-Who"}`)
+				gw.setPolicy(t, "default", `{"caller":"header:X-Who"}`)
 			}
 
 			r := httptest.NewRequest(http.MethodPost, "/orders", strings.NewReader("amount=100"))
@@ -79,22 +79,22 @@ func TestRefusals_BeforeTheClaim(t *testing.T) {
 			r.RemoteAddr = "127.0.0.1:1"
 			c.change(r)
 			w := httptest.NewRecorder()
-			f.server.Config.Handler.ServeHTTP(w, r)
+			gw.server.Config.Handler.ServeHTTP(w, r)
 
 			if w.Code != c.status || !strings.Contains(w.Body.String(), c.detail) || runs.Load() != 0 {
 				t.Errorf("response = %d %s after %d runs, want %d, %q and no run",
 					w.Code, w.Body, runs.Load(), c.status, c.detail)
 			}
-			f.want(t, "order-0001", "")
+			gw.assertKeyStatus(t, "order-0001", "")
 		})
 	}
 }
 
-// laterVersion shows the caller rule none as one that this version does not know.
-type laterVersion struct{ http.Transport }
+// unknownCallerRuleTransport shows the caller rule none as one that this version does not know.
+type unknownCallerRuleTransport struct{ http.Transport }
 
-func (l *laterVersion) RoundTrip(r *http.Request) (*http.Response, error) {
-	res, err := l.Transport.RoundTrip(r)
+func (u *unknownCallerRuleTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	res, err := u.Transport.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
@@ -107,20 +107,20 @@ func (l *laterVersion) RoundTrip(r *http.Request) (*http.Response, error) {
 // A guard cannot find the records of a caller rule that it does not know.
 func TestRefusals_UnknownCallerRule(t *testing.T) {
 	t.Parallel()
-	f := &front{cluster: newCluster(t), t: t}
-	f.policy(t, "default", `{"caller":"none"}`)
-	c, err := client.New(client.WithEndpoints(f.cluster.server.URL), client.WithoutDiscovery(),
-		client.WithTransport(&laterVersion{http.Transport{DisableKeepAlives: true}}))
+	gw := &testGateway{testCluster: startCluster(t), t: t}
+	gw.setPolicy(t, "default", `{"caller":"none"}`)
+	c, err := client.New(client.WithEndpoints(gw.testCluster.server.URL), client.WithoutDiscovery(),
+		client.WithTransport(&unknownCallerRuleTransport{http.Transport{DisableKeepAlives: true}}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	if f.guard, err = gateway.New(gateway.Config{Client: c, Rules: []gateway.Rule{{}}}); err != nil {
+	if gw.guard, err = gateway.New(gateway.Config{Client: c, Rules: []gateway.Rule{{}}}); err != nil {
 		t.Fatal(err)
 	}
-	f.serve(f.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+	gw.serve(gw.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		t.Error("the handler ran under a caller rule that the guard does not know")
 	})))
-	f.is(f.post("/orders", "order-0001", "{}"), 503, "idempotency_unavailable")
-	f.want(t, "order-0001", "")
+	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 503, "idempotency_unavailable")
+	gw.assertKeyStatus(t, "order-0001", "")
 }

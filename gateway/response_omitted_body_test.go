@@ -9,10 +9,10 @@ import (
 )
 
 func TestOmitted(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		var shop till
-		replays, log := guard(newCluster(t), shop.echo, gateway.Rule{})
-		refuses, _ := guard(replays.cluster, shop.echo, gateway.Rule{OnOmitted: gateway.RefuseOmitted})
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		replays, log := guard(startCluster(t), shop.echoBody, gateway.Rule{})
+		refuses, _ := guard(replays.testCluster, shop.echoBody, gateway.Rule{OnOmitted: gateway.RefuseOmitted})
 
 		for _, c := range []struct{ key, body, status, verdict string }{
 			{"order-0001", "small", "201", ""},
@@ -20,26 +20,26 @@ func TestOmitted(t *testing.T) {
 			{"order-0003", strings.Repeat("x", 70_000), "201", "committed"},
 			{"order-0004", strings.Repeat(`"`, 40_000), "402", "failed"}, // too large only once it is escaped
 		} {
-			send := func(f *front) got { return f.post("/pay", c.key, c.body, "Status", c.status) }
+			send := func(gw *testGateway) testResponse { return gw.post("/pay", c.key, c.body, "Status", c.status) }
 			first := send(replays)
 			if ev := nodetest.Receive(t, replays.events); ev.Omitted != (c.verdict != "") {
 				t.Errorf("%s: event = %+v, want Omitted only for a body that is too large to store", c.key, ev)
 			}
 
 			if c.verdict == "" {
-				refuses.same(first, send(refuses))
+				refuses.assertReplayed(first, send(refuses))
 				continue
 			}
-			if g := replays.is(send(replays), first.status, ""); len(g.body) > 0 || nodetest.Receive(t, replays.events).Omitted {
+			if resp := replays.assertStatus(send(replays), first.status, ""); len(resp.body) > 0 || nodetest.Receive(t, replays.events).Omitted {
 				t.Errorf("%s: the replay of an omitted body has %d bytes, want 0 and an event without Omitted",
-					c.key, len(g.body))
+					c.key, len(resp.body))
 			}
-			if g := refuses.is(send(refuses), 409, "idempotency_duplicate"); !strings.Contains(string(g.body), `"verdict":"`+c.verdict) {
-				t.Errorf("refusal for an omitted body = %s, want the verdict %s", g.body, c.verdict)
+			if resp := refuses.assertStatus(send(refuses), 409, "idempotency_duplicate"); !strings.Contains(string(resp.body), `"verdict":"`+c.verdict) {
+				t.Errorf("refusal for an omitted body = %s, want the verdict %s", resp.body, c.verdict)
 			}
 		}
 
-		shop.ran(t, 4)
-		log.has(t, 1, "maxResponseBytes")
+		shop.assertRuns(t, 4)
+		log.assertCount(t, 1, "maxResponseBytes")
 	})
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// sessionNames has a header for each word that marks a session.
-var sessionNames = []string{"X-Auth", "Shop-Token", "X-Sessionid", "Client-Secret", "X-One-Time-Password", "X-Jwt"}
+// sessionHeaderNames has a header for each word that marks a session.
+var sessionHeaderNames = []string{"X-Auth", "Shop-Token", "X-Sessionid", "Client-Secret", "X-One-Time-Password", "X-Jwt"}
 
-func signIn(w http.ResponseWriter, _ *http.Request) {
-	for _, name := range sessionNames {
+func serveSessionHeaders(w http.ResponseWriter, _ *http.Request) {
+	for _, name := range sessionHeaderNames {
 		w.Header().Set(name, "opensesame")
 	}
 	w.Header().Set("X-Customer-Id", "17")
@@ -26,8 +26,8 @@ func signIn(w http.ResponseWriter, _ *http.Request) {
 }
 
 func TestSessionHeaders(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		all := len(sessionNames) + 1 // with the trailer
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		all := len(sessionHeaderNames) + 1 // with the trailer
 		for name, c := range map[string]struct {
 			rule                      gateway.Rule
 			stored, kept, notRecorded int // sessions in the record, and warnings of each kind
@@ -37,9 +37,9 @@ func TestSessionHeaders(t *testing.T) {
 			"status, named":   {gateway.Rule{StatusOnly: true, Headers: []string{"shop-token", "X-Customer-Id", "X-Api-Key-Id"}}, 1, 0, 0},
 			"whole, unlisted": {gateway.Rule{Headers: []string{"X-Customer-Id", "X-Api-Key-Id"}}, 0, 0, 0},
 		} {
-			f, log := guard(newCluster(t), signIn, c.rule)
+			gw, log := guard(startCluster(t), serveSessionHeaders, c.rule)
 			for _, key := range []string{"login-0001", "login-0002"} {
-				first, again := f.is(f.post("/login", key, "{}"), 200, ""), f.is(f.post("/login", key, "{}"), 200, "")
+				first, again := gw.assertStatus(gw.post("/login", key, "{}"), 200, ""), gw.assertStatus(gw.post("/login", key, "{}"), 200, "")
 				if first.header.Get("X-Jwt") != "opensesame" || again.header.Get("X-Customer-Id") != "17" || again.header.Get("X-Api-Key-Id") != "4" {
 					t.Errorf("%s: first headers %v, replayed %v; want X-Jwt in the first, and both ids in the replay",
 						name, first.header, again.header)
@@ -47,15 +47,15 @@ func TestSessionHeaders(t *testing.T) {
 				if replayed := again.header.Get("Shop-Token") != ""; replayed != (c.stored > 0) {
 					t.Errorf("%s: replayed headers = %v, want Shop-Token: %t", name, again.header, c.stored > 0)
 				}
-				if stored := string(f.record(t, key).Response); strings.Count(stored, "opensesame") != c.stored {
+				if stored := string(gw.getRecord(t, key).Response); strings.Count(stored, "opensesame") != c.stored {
 					t.Errorf("%s: stored response = %s, want %d session values in it", name, stored, c.stored)
 				}
 			}
 
-			log.has(t, c.kept, "looks like a session and is recorded")
-			log.has(t, c.notRecorded, "looks like a session and is not recorded")
-			log.has(t, min(1, c.kept+c.notRecorded), "header=Shop-Token")
-			log.has(t, 0, "opensesame")
+			log.assertCount(t, c.kept, "looks like a session and is recorded")
+			log.assertCount(t, c.notRecorded, "looks like a session and is not recorded")
+			log.assertCount(t, min(1, c.kept+c.notRecorded), "header=Shop-Token")
+			log.assertCount(t, 0, "opensesame")
 		}
 	})
 }
@@ -63,11 +63,11 @@ func TestSessionHeaders(t *testing.T) {
 // A record that has a session header is replayed as it is, also after the route has begun to drop it.
 func TestSessionHeaders_EarlierRecordIsReplayed(t *testing.T) {
 	t.Parallel()
-	n := newCluster(t)
-	whole, _ := asProxy(t)(n, signIn, gateway.Rule{})
-	status, _ := asProxy(t)(n, signIn, gateway.Rule{StatusOnly: true})
-	first := whole.is(whole.post("/login", "login-0001", "{}"), 200, "")
-	whole.same(first, status.post("/login", "login-0001", "{}"))
+	tc := startCluster(t)
+	whole, _ := proxyStarter(t)(tc, serveSessionHeaders, gateway.Rule{})
+	status, _ := proxyStarter(t)(tc, serveSessionHeaders, gateway.Rule{StatusOnly: true})
+	first := whole.assertStatus(whole.post("/login", "login-0001", "{}"), 200, "")
+	whole.assertReplayed(first, status.post("/login", "login-0001", "{}"))
 }
 
 func setCookie(w http.ResponseWriter, r *http.Request) {
@@ -78,19 +78,19 @@ func setCookie(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestCookies_WarnOnceForEachRoute(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, mode := range []gateway.Mode{gateway.Enforce, gateway.Observe} {
-			f, log := guard(newCluster(t), setCookie, gateway.Rule{Mode: mode})
+			gw, log := guard(startCluster(t), setCookie, gateway.Rule{Mode: mode})
 			for i, path := range []string{"/carts/7/items", "/carts/8/items", "/login", "/login", "/refused"} {
-				if first := f.post(path, fmt.Sprintf("order-%04d", i), ""); first.header.Get("Set-Cookie") == "" {
+				if first := gw.post(path, fmt.Sprintf("order-%04d", i), ""); first.header.Get("Set-Cookie") == "" {
 					t.Errorf("%s: the first caller has no cookie", path)
 				}
-				nodetest.Receive(t, f.events)
+				nodetest.Receive(t, gw.events)
 			}
-			f.send("GET", "/page", "", "")
-			log.has(t, 2, "sets a cookie")
-			log.has(t, 1, "route=/carts/*/items")
-			log.has(t, 0, "opensesame")
+			gw.send("GET", "/page", "", "")
+			log.assertCount(t, 2, "sets a cookie")
+			log.assertCount(t, 1, "route=/carts/*/items")
+			log.assertCount(t, 0, "opensesame")
 		}
 	})
 }
@@ -98,33 +98,33 @@ func TestCookies_WarnOnceForEachRoute(t *testing.T) {
 func TestSessions_OuterHandlersCauseNoWarning(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []gateway.Mode{gateway.Enforce, gateway.Observe} {
-		var shop till
-		f, log := newCluster(t).logging(t, gateway.Rule{Mode: mode})
-		guarded := f.guard.Middleware(http.HandlerFunc(shop.ring))
-		f.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var shop countingService
+		gw, log := startCluster(t).newGatewayWithLog(t, gateway.Rule{Mode: mode})
+		guarded := gw.guard.Middleware(http.HandlerFunc(shop.serveReceipt))
+		gw.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			setCookie(w, r)
 			w.Header().Set("X-Csrf-Token", "7")
 			guarded.ServeHTTP(w, r)
 		}))
-		f.is(f.post("/pay", "order-0001", ""), 200, "")
-		nodetest.Receive(t, f.events)
-		log.has(t, 0, "WARN")
+		gw.assertStatus(gw.post("/pay", "order-0001", ""), 200, "")
+		nodetest.Receive(t, gw.events)
+		log.assertCount(t, 0, "WARN")
 	}
 }
 
 func TestSessions_WarningsHaveABound(t *testing.T) {
 	t.Parallel()
-	f, log := newCluster(t).logging(t, gateway.Rule{Path: "/login"}, gateway.Rule{})
-	f.serve(f.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	gw, log := startCluster(t).newGatewayWithLog(t, gateway.Rule{Path: "/login"}, gateway.Rule{})
+	gw.serve(gw.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		setCookie(w, r)
 		w.Header().Set("X-Token-"+r.URL.Path[1:], "7")
 	})))
 	for i := range 30 {
-		f.is(f.post("/"+strings.Repeat("a", i+1), fmt.Sprintf("order-%04d", i), ""), 200, "")
+		gw.assertStatus(gw.post("/"+strings.Repeat("a", i+1), fmt.Sprintf("order-%04d", i), ""), 200, "")
 	}
-	log.has(t, 20, "sets a cookie")
-	log.has(t, 20, "looks like a session")
-	log.has(t, 2, "Further ones are not reported")
-	f.is(f.post("/login", "login-0001", ""), 200, "")
-	log.has(t, 2, "rule=/login")
+	log.assertCount(t, 20, "sets a cookie")
+	log.assertCount(t, 20, "looks like a session")
+	log.assertCount(t, 2, "Further ones are not reported")
+	gw.assertStatus(gw.post("/login", "login-0001", ""), 200, "")
+	log.assertCount(t, 2, "rule=/login")
 }

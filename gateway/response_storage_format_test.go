@@ -23,7 +23,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func allBytes() []byte {
+func allByteValues() []byte {
 	b := make([]byte, 256)
 	for i := range b {
 		b[i] = byte(i)
@@ -31,7 +31,7 @@ func allBytes() []byte {
 	return b
 }
 
-func zipped(text string) []byte {
+func gzipText(text string) []byte {
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
 	_, _ = z.Write([]byte(text))
@@ -53,8 +53,8 @@ func TestB49_B51_ReplayIsExact(t *testing.T) {
 		t.Fatal(err)
 	}
 	answers := map[string]answer{
-		"/bytes":    {200, http.Header{"Content-Type": {"application/octet-stream"}}, allBytes()},
-		"/gzip":     {200, http.Header{"Content-Type": {"text/plain"}, "Content-Encoding": {"gzip"}}, zipped("filled")},
+		"/bytes":    {200, http.Header{"Content-Type": {"application/octet-stream"}}, allByteValues()},
+		"/gzip":     {200, http.Header{"Content-Type": {"text/plain"}, "Content-Encoding": {"gzip"}}, gzipText("filled")},
 		"/empty":    {204, http.Header{"X-Fill": {"1"}}, nil},
 		"/nothing":  {201, http.Header{"Location": {"/orders/1"}}, nil},
 		"/values":   {200, http.Header{"Vary": {"Accept", "Origin"}, "Link": {"</a>; rel=x", "</b>, </c>"}, "X-Empty": {""}}, []byte("v")},
@@ -88,19 +88,19 @@ func TestB49_B51_ReplayIsExact(t *testing.T) {
 		_, _ = w.Write(a.body)
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{}) // the namespace redacts by default, but must not change the recording
+	gw := startProxy(t, upstream.URL, gateway.Rule{}) // the namespace redacts by default, but must not change the recording
 
 	for path, a := range answers {
 		key := "key-" + strings.ReplaceAll(path, "/", "0000")
-		first := f.is(f.post(path, key, ""), a.status, "")
+		first := gw.assertStatus(gw.post(path, key, ""), a.status, "")
 		if !bytes.Equal(first.body, a.body) || first.header.Get("Set-Cookie") == "" || first.header.Get("Server") != "exchange" {
 			t.Errorf("%s: first response = %v %.100q, want the service's whole body, Set-Cookie and Server",
 				path, first.header, first.body)
 		}
 
 		for range 2 {
-			again := f.post(path, key, "", "Accept-Encoding", "gzip")
-			f.same(first, again)
+			again := gw.post(path, key, "", "Accept-Encoding", "gzip")
+			gw.assertReplayed(first, again)
 			for name, v := range a.header {
 				if !slices.Equal(again.header[name], v) {
 					t.Errorf("%s: replayed header %s = %q, want %q", path, name, again.header[name], v)
@@ -117,7 +117,7 @@ func TestB49_B51_ReplayIsExact(t *testing.T) {
 			}
 		}
 
-		rec := f.record(t, key)
+		rec := gw.getRecord(t, key)
 		if len(rec.Redacted) != 0 || rec.ResponseOmitted {
 			t.Errorf("%s: stored response = %s, redacted %v; want it neither redacted nor omitted",
 				path, rec.Response, rec.Redacted)
@@ -145,15 +145,15 @@ func TestReplay_LargeBodyIsOmitted(t *testing.T) {
 	defer upstream.Close()
 
 	for name, rule := range map[string]gateway.Rule{"large": {}, "status only": {StatusOnly: true}, "capped": {MaxBody: 100}} {
-		f := newFront(t, upstream.URL, rule)
+		gw := startProxy(t, upstream.URL, rule)
 		for _, path := range []string{"/length", "/chunked"} {
 			key := "order" + strings.ReplaceAll(path, "/", "-")
-			first := f.is(f.post(path, key, ""), 201, "")
+			first := gw.assertStatus(gw.post(path, key, ""), 201, "")
 			if !bytes.Equal(first.body, body) {
 				t.Errorf("%s: the first caller got %d bytes, want the service's %d unchanged",
 					name, len(first.body), len(body))
 			}
-			again := f.is(f.post(path, key, ""), 201, "")
+			again := gw.assertStatus(gw.post(path, key, ""), 201, "")
 			if len(again.body) != 0 || again.header.Get("Onced-Response-Omitted") != "true" ||
 				again.header.Get("Location") != "/orders/1" || again.header.Get("Idempotent-Replayed") != "true" {
 				t.Errorf("%s: the retry got %v and %d bytes, want a replay with Location, Onced-Response-Omitted and no body",
@@ -176,13 +176,13 @@ func TestReplay_TheEndWaitsForTheRecord(t *testing.T) {
 			_, _ = w.Write(body)
 		}))
 		defer upstream.Close()
-		f := newFront(t, upstream.URL, gateway.Rule{})
+		gw := startProxy(t, upstream.URL, gateway.Rule{})
 
 		whole := make(chan struct{})
 		early := false
-		f.set(func() {
-			f.settled = func() error { // time in which the caller could get the end too early
-				f.settled = nil
+		gw.withLock(func() {
+			gw.onSettle = func() error { // time in which the caller could get the end too early
+				gw.onSettle = nil
 				timer := time.NewTimer(200 * time.Millisecond)
 				defer timer.Stop()
 				select {
@@ -194,12 +194,12 @@ func TestReplay_TheEndWaitsForTheRecord(t *testing.T) {
 			}
 		})
 
-		if g := f.is(f.post("/x", "order-0001", ""), 200, ""); !bytes.Equal(g.body, body) {
-			t.Errorf("the caller got %d bytes, want the service's %d unchanged", len(g.body), len(body))
+		if resp := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, ""); !bytes.Equal(resp.body, body) {
+			t.Errorf("the caller got %d bytes, want the service's %d unchanged", len(resp.body), len(body))
 		}
 		close(whole)
-		f.want(t, "order-0001", "committed")
-		if f.set(func() {}); early {
+		gw.assertKeyStatus(t, "order-0001", "committed")
+		if gw.withLock(func() {}); early {
 			t.Errorf("with Content-Length %t: the caller had the whole response before it was recorded", length)
 		}
 	}
@@ -213,15 +213,15 @@ func TestReplay_LimitsOfTheNamespace(t *testing.T) {
 		_, _ = w.Write(bytes.Repeat([]byte("\x01"), 200)) // six characters of JSON each
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{Namespace: "small"})
+	gw := startProxy(t, upstream.URL, gateway.Rule{Namespace: "small"})
 	for limit, omitted := range map[int]bool{1000: true, 1400: false} {
-		f.policy(t, "small", fmt.Sprintf(`{"maxResponseBytes":%d}`, limit))
-		if err := f.guard.Check(t.Context()); err != nil {
+		gw.setPolicy(t, "small", fmt.Sprintf(`{"maxResponseBytes":%d}`, limit))
+		if err := gw.guard.Check(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		key := fmt.Sprintf("order-%04d", limit)
-		f.is(f.post("/x", key, ""), 200, "")
-		again := f.is(f.post("/x", key, ""), 200, "")
+		gw.assertStatus(gw.post("/x", key, ""), 200, "")
+		again := gw.assertStatus(gw.post("/x", key, ""), 200, "")
 		if (again.header.Get("Onced-Response-Omitted") == "true") != omitted {
 			t.Errorf("maxResponseBytes %d: replayed headers = %v, want the body omitted: %t",
 				limit, again.header, omitted)
@@ -229,9 +229,9 @@ func TestReplay_LimitsOfTheNamespace(t *testing.T) {
 	}
 	// If the limit was lowered without the gateway noticing, nothing can be replayed,
 	// and the response says so.
-	f.policy(t, "small", `{"maxResponseBytes":10}`)
-	f.is(f.post("/x", "order-0000", ""), 200, "")
-	f.is(f.post("/x", "order-0000", ""), 409, "idempotency_duplicate")
+	gw.setPolicy(t, "small", `{"maxResponseBytes":10}`)
+	gw.assertStatus(gw.post("/x", "order-0000", ""), 200, "")
+	gw.assertStatus(gw.post("/x", "order-0000", ""), 409, "idempotency_duplicate")
 }
 
 func TestReplay_OnlyListedHeaders(t *testing.T) {
@@ -243,12 +243,12 @@ func TestReplay_OnlyListedHeaders(t *testing.T) {
 		fmt.Fprint(w, "ok")
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{Headers: []string{"x-a", "X-Hop"}})
-	f.is(f.post("/x", "order-0001", ""), 200, "")
-	g := f.is(f.post("/x", "order-0001", ""), 200, "")
-	if !slices.Equal(g.header["X-A"], []string{"1", "2"}) || g.header["X-B"] != nil || g.header["X-Hop"] != nil {
+	gw := startProxy(t, upstream.URL, gateway.Rule{Headers: []string{"x-a", "X-Hop"}})
+	gw.assertStatus(gw.post("/x", "order-0001", ""), 200, "")
+	resp := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, "")
+	if !slices.Equal(resp.header["X-A"], []string{"1", "2"}) || resp.header["X-B"] != nil || resp.header["X-Hop"] != nil {
 		t.Errorf("replayed headers = %v, want both lines of X-A, and neither the unlisted X-B nor the hop-by-hop X-Hop",
-			g.header)
+			resp.header)
 	}
 }
 
@@ -266,11 +266,11 @@ func TestReplay_ServerSentEvents(t *testing.T) {
 		}
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{})
+	gw := startProxy(t, upstream.URL, gateway.Rule{})
 
-	req, _ := http.NewRequest("POST", f.server.URL+"/x", nil)
+	req, _ := http.NewRequest("POST", gw.server.URL+"/x", nil)
 	req.Header.Set("Idempotency-Key", "order-0001")
-	res, err := f.caller.Do(req)
+	res, err := gw.httpClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -283,16 +283,16 @@ func TestReplay_ServerSentEvents(t *testing.T) {
 			t.Fatalf("line of the event stream = %q (%v), want data: %d", line, err, i)
 		}
 		_, _ = r.ReadString('\n')
-		f.want(t, "order-0001", "pending")
+		gw.assertKeyStatus(t, "order-0001", "pending")
 		next <- struct{}{}
 	}
 
 	if rest, err := io.ReadAll(r); err != nil || len(rest) != 0 {
 		t.Errorf("after the last event the stream has %q (%v), want its end", rest, err)
 	}
-	f.want(t, "order-0001", "committed") // the end was sent after the outcome was recorded
+	gw.assertKeyStatus(t, "order-0001", "committed") // the end was sent after the outcome was recorded
 
-	again := f.is(f.post("/x", "order-0001", ""), 200, "")
+	again := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, "")
 	if string(again.body) != "data: 0\n\ndata: 1\n\ndata: 2\n\n" || again.header.Get("Content-Type") != "text/event-stream" {
 		t.Errorf("replay = %v %q, want all three events as text/event-stream", again.header, again.body)
 	}
@@ -308,11 +308,11 @@ func TestReplay_CutStream(t *testing.T) {
 		panic(http.ErrAbortHandler)
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{})
-	if g := f.post("/x", "order-0001", ""); g.err == nil {
-		t.Errorf("a truncated stream reached the caller as a complete response: %d %q", g.status, g.body)
+	gw := startProxy(t, upstream.URL, gateway.Rule{})
+	if resp := gw.post("/x", "order-0001", ""); resp.err == nil {
+		t.Errorf("a truncated stream reached the caller as a complete response: %d %q", resp.status, resp.body)
 	}
-	f.is(f.post("/x", "order-0001", ""), 409, "idempotency_uncertain")
+	gw.assertStatus(gw.post("/x", "order-0001", ""), 409, "idempotency_uncertain")
 }
 
 // Trailers reach the first caller.
@@ -324,10 +324,10 @@ func TestReplay_Trailers(t *testing.T) {
 		w.Header().Set("X-Sum", "4")
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{})
-	req, _ := http.NewRequest("POST", f.server.URL+"/x", nil)
+	gw := startProxy(t, upstream.URL, gateway.Rule{})
+	req, _ := http.NewRequest("POST", gw.server.URL+"/x", nil)
 	req.Header.Set("Idempotency-Key", "order-0001")
-	res, err := f.caller.Do(req)
+	res, err := gw.httpClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -336,8 +336,8 @@ func TestReplay_Trailers(t *testing.T) {
 	if string(b) != "body" || res.Trailer.Get("X-Sum") != "4" {
 		t.Errorf("first response = %q with the trailers %v, want the body and X-Sum: 4", b, res.Trailer)
 	}
-	if g := f.is(f.post("/x", "order-0001", ""), 200, ""); string(g.body) != "body" {
-		t.Errorf("replay of a response with trailers = %q, want its body", g.body)
+	if resp := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, ""); string(resp.body) != "body" {
+		t.Errorf("replay of a response with trailers = %q, want its body", resp.body)
 	}
 }
 
@@ -346,7 +346,7 @@ func TestResolvedByAPerson(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{})
+	gw := startProxy(t, upstream.URL, gateway.Rule{})
 	for i, c := range []struct {
 		verdict, response string
 		status            int
@@ -362,34 +362,34 @@ func TestResolvedByAPerson(t *testing.T) {
 		{"failed", `{"message":"declined"}`, 422, `{"message":"declined"}`, "application/json"},
 	} {
 		key := fmt.Sprintf("order-%04d", i)
-		f.is(f.post("/x", key, "{}"), 502, "idempotency_uncertain")
+		gw.assertStatus(gw.post("/x", key, "{}"), 502, "idempotency_uncertain")
 
 		req := client.ResolveRequest{
-			Key: key, Token: f.token(key), Verdict: c.verdict, Response: jsontext.Value(c.response), Reason: "looked", Actor: "alice",
+			Key: key, Token: gw.fencingToken(key), Verdict: c.verdict, Response: jsontext.Value(c.response), Reason: "looked", Actor: "alice",
 		}
 		if c.verdict == "failed" {
 			req.ErrorCode = "declined"
 		}
-		if _, err := f.client(t).Resolve(t.Context(), req); err != nil {
+		if _, err := gw.newClient(t).Resolve(t.Context(), req); err != nil {
 			t.Fatalf("resolving with the response %s: %v", c.response, err)
 		}
 
-		g := f.is(f.post("/x", key, "{}"), c.status, "")
-		if string(g.body) != c.body || g.header.Get("Content-Type") != c.kind ||
-			g.header.Get("Idempotent-Replayed") != "true" || g.header.Get("Onced-Response-Omitted") != "" {
+		resp := gw.assertStatus(gw.post("/x", key, "{}"), c.status, "")
+		if string(resp.body) != c.body || resp.header.Get("Content-Type") != c.kind ||
+			resp.header.Get("Idempotent-Replayed") != "true" || resp.header.Get("Onced-Response-Omitted") != "" {
 			t.Errorf("resolved with %s: the retry got %v %s, want a replay of %s with Content-Type %q",
-				c.response, g.header, g.body, c.body, c.kind)
+				c.response, resp.header, resp.body, c.body, c.kind)
 		}
-		if strings.Contains(c.response, "location") && g.header.Get("Location") != "/charges/1" {
-			t.Errorf("resolved with %s: replayed headers = %v, want Location: /charges/1", c.response, g.header)
+		if strings.Contains(c.response, "location") && resp.header.Get("Location") != "/charges/1" {
+			t.Errorf("resolved with %s: replayed headers = %v, want Location: /charges/1", c.response, resp.header)
 		}
 	}
 }
 
-// token returns the fencing token of the key's latest claim.
-func (n *cluster) token(key string) (token string) {
-	n.set(func() {
-		rec, _ := n.machine.Record("default", key)
+// fencingToken returns the fencing token of the key's latest claim.
+func (tc *testCluster) fencingToken(key string) (token string) {
+	tc.withLock(func() {
+		rec, _ := tc.machine.Record("default", key)
 		token = strconv.FormatUint(rec.Token, 10)
 	})
 	return token

@@ -17,7 +17,7 @@ import (
 // in a held response, a streamed one, an unguarded one and a replay.
 func TestReuse_OwnBytes(t *testing.T) {
 	t.Parallel()
-	f := newFront(t, newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+	gw := startProxy(t, startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		w.Header().Set("X-Of", r.Header.Get("X-Of"))
 		if len(body)%2 == 0 {
@@ -34,9 +34,9 @@ func TestReuse_OwnBytes(t *testing.T) {
 					if round == 1 && size > 64<<10 {
 						key = "" // it was too large to be kept
 					}
-					if g := f.post("/x", key, body, "X-Of", letter); g.err != nil || string(g.body) != body || g.header.Get("X-Of") != letter {
+					if resp := gw.post("/x", key, body, "X-Of", letter); resp.err != nil || string(resp.body) != body || resp.header.Get("X-Of") != letter {
 						t.Errorf("caller %s, round %d: got %d bytes, want its own %d and its X-Of (%v); others' bytes: %.80q",
-							letter, round, len(g.body), size, g.err, strings.ReplaceAll(string(g.body), letter, ""))
+							letter, round, len(resp.body), size, resp.err, strings.ReplaceAll(string(resp.body), letter, ""))
 					}
 				}
 			}
@@ -45,31 +45,31 @@ func TestReuse_OwnBytes(t *testing.T) {
 	callers.Wait()
 }
 
-// slowCaller takes the bytes of each write only after meanwhile has returned.
-type slowCaller struct {
+// slowResponseWriter takes the bytes of each write only after beforeWrite has returned.
+type slowResponseWriter struct {
 	*httptest.ResponseRecorder
-	meanwhile func()
+	beforeWrite func()
 }
 
-func (s slowCaller) Write(b []byte) (int, error) {
-	s.meanwhile()
+func (s slowResponseWriter) Write(b []byte) (int, error) {
+	s.beforeWrite()
 	return s.ResponseRecorder.Write(b)
 }
 
 // Another caller is served in the middle of each write, of a buffered and of a streamed response.
 func TestReuse_SlowCaller(t *testing.T) {
 	t.Parallel()
-	f := newFront(t, newQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+	gw := startProxy(t, startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 		_, _ = w.Write(body)
 	}), gateway.Rule{KeyOptional: true})
 	for _, size := range []int{100, 100, 100_000} {
 		body := strings.Repeat("m", size)
-		w := slowCaller{httptest.NewRecorder(), func() { f.post("/x", "", "of another caller") }}
+		w := slowResponseWriter{httptest.NewRecorder(), func() { gw.post("/x", "", "of another caller") }}
 		r := httptest.NewRequest("POST", "/x", strings.NewReader(body))
 		r.Header.Set("Idempotency-Key", fmt.Sprint("order-", size))
-		if f.server.Config.Handler.ServeHTTP(w, r); w.Body.String() != body {
+		if gw.server.Config.Handler.ServeHTTP(w, r); w.Body.String() != body {
 			t.Errorf("the slow caller got %d bytes, want its own %d; others' bytes: %.80q",
 				w.Body.Len(), size, strings.ReplaceAll(w.Body.String(), "m", ""))
 		}

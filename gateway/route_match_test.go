@@ -56,18 +56,18 @@ func TestRoutes(t *testing.T) {
 			}
 		}
 
-		var shop till
-		f, _ := newCluster(t).logging(t, rules...)
-		h := f.guard.Middleware(http.HandlerFunc(shop.ring))
+		var shop countingService
+		gw, _ := startCluster(t).newGatewayWithLog(t, rules...)
+		h := gw.guard.Middleware(http.HandlerFunc(shop.serveReceipt))
 		method, path, _ := strings.Cut(c.request, " ")
 		if strings.HasPrefix(path, "/api") {
 			h = http.StripPrefix("/api", h)
 		}
-		f.serve(h)
+		gw.serve(h)
 
-		f.send(method, path, "order-0001", "")
-		ev := nodetest.Receive(t, f.events)
-		again := f.send(method, path, "order-0001", "")
+		gw.send(method, path, "order-0001", "")
+		ev := nodetest.Receive(t, gw.events)
+		again := gw.send(method, path, "order-0001", "")
 		if by := []string{"refused", ev.Rule, ""}[shop.runs.Load()]; by != c.by || (again.header.Get("X-Correlation-Id") == "") != (by == "") {
 			t.Errorf("%s with %s: guarded by %q, want %q; %v", c.request, c.routes, by, c.by, again.header)
 		}
@@ -76,16 +76,16 @@ func TestRoutes(t *testing.T) {
 
 func TestRoutes_HiddenAreNamed(t *testing.T) {
 	t.Parallel()
-	_, log := newCluster(t).logging(t, gateway.Rule{Path: "/a/b"}, gateway.Rule{Path: "/a/{id}/c"}, gateway.Rule{Path: "/a/*"}, gateway.Rule{Path: "/a"},
+	_, log := startCluster(t).newGatewayWithLog(t, gateway.Rule{Path: "/a/b"}, gateway.Rule{Path: "/a/{id}/c"}, gateway.Rule{Path: "/a/*"}, gateway.Rule{Path: "/a"},
 		gateway.Rule{Methods: []string{}}, gateway.Rule{Path: "/d"})
-	log.has(t, 2, "WARN")
-	log.has(t, 1, "route=/a/{id}/c wider=/a/*")
-	log.has(t, 1, "route=/d wider=/*")
+	log.assertCount(t, 2, "WARN")
+	log.assertCount(t, 1, "route=/a/{id}/c wider=/a/*")
+	log.assertCount(t, 1, "route=/d wider=/*")
 }
 
 func TestUnguardedIsVisible(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		f, log := guard(newCluster(t), new(till).ring, gateway.Rule{Methods: []string{"PUT"}})
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		gw, log := guard(startCluster(t), new(countingService).serveReceipt, gateway.Rule{Methods: []string{"PUT"}})
 		for _, c := range []struct {
 			method, path, key string
 			counted           bool
@@ -97,10 +97,10 @@ func TestUnguardedIsVisible(t *testing.T) {
 			{"GET", "/orders", "k", false},
 			{"PUT", "/orders", "k", false},
 		} {
-			if f.is(f.send(c.method, c.path, c.key, ""), 200, ""); nodetest.Receive(t, f.events).Unguarded != c.counted {
+			if gw.assertStatus(gw.send(c.method, c.path, c.key, ""), 200, ""); nodetest.Receive(t, gw.events).Unguarded != c.counted {
 				t.Errorf("request %+v: the event has Unguarded = %t, want %t", c, !c.counted, c.counted)
 			}
 		}
-		log.has(t, 2, "Idempotency-Key")
+		log.assertCount(t, 2, "Idempotency-Key")
 	})
 }

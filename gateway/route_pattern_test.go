@@ -18,16 +18,16 @@ func TestPathPattern_PlaceholdersInsideSegments(t *testing.T) {
 		{"/orders/[id]/pay", "/orders/7/pay", "/orders/7/8/pay"},
 		{"/api/[...rest]", "/api/a/b", "/apis/a"},
 	} {
-		var shop till
-		f, log := asMiddleware(t)(newCluster(t), shop.ring, gateway.Rule{Path: c[0]})
-		log.has(t, 0, "WARN")
-		f.same(f.post(c[1], "order-0001", ""), f.post(c[1], "order-0001", ""))
-		f.is(f.post(c[2], "order-0001", ""), 200, "")
-		shop.ran(t, 2)
+		var shop countingService
+		gw, log := middlewareStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{Path: c[0]})
+		log.assertCount(t, 0, "WARN")
+		gw.assertReplayed(gw.post(c[1], "order-0001", ""), gw.post(c[1], "order-0001", ""))
+		gw.assertStatus(gw.post(c[2], "order-0001", ""), 200, "")
+		shop.assertRuns(t, 2)
 	}
 	for _, path := range []string{"/orders/{id", "/orders/{}/pay", "/a/[...rest]/b", "/a/<id"} {
-		_, log := newCluster(t).logging(t, gateway.Rule{Path: path})
-		log.has(t, 1, "no placeholder")
+		_, log := startCluster(t).newGatewayWithLog(t, gateway.Rule{Path: path})
+		log.assertCount(t, 1, "no placeholder")
 	}
 }
 
@@ -36,14 +36,14 @@ func TestPathPattern_TakesNoRequestFromAnotherRule(t *testing.T) {
 	t.Parallel()
 	for _, wide := range []gateway.Rule{{Path: "/api/orders/{id}"}, {Path: "/api/*", Methods: []string{"*"}}} {
 		for _, narrow := range []string{"/api/orders/{id}:capture", "/orders/{id}:capture"} {
-			n := newCluster(t)
-			n.policy(t, "captures", "{}")
-			f, log := n.logging(t, gateway.Rule{Path: narrow, Namespace: "captures"}, wide)
-			f.serve(http.StripPrefix("/api", f.guard.Middleware(http.HandlerFunc(new(till).ring))))
-			f.is(f.post("/api/orders/7:capture", "order-0001", ""), 200, "")
-			f.want(t, "order-0001", "committed")
+			tc := startCluster(t)
+			tc.setPolicy(t, "captures", "{}")
+			gw, log := tc.newGatewayWithLog(t, gateway.Rule{Path: narrow, Namespace: "captures"}, wide)
+			gw.serve(http.StripPrefix("/api", gw.guard.Middleware(http.HandlerFunc(new(countingService).serveReceipt))))
+			gw.assertStatus(gw.post("/api/orders/7:capture", "order-0001", ""), 200, "")
+			gw.assertKeyStatus(t, "order-0001", "committed")
 			if narrow[1] == 'a' {
-				log.has(t, 1, "hidden by a wider one")
+				log.assertCount(t, 1, "hidden by a wider one")
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func patterns(t *testing.T, list ...string) (out []gateway.Pattern) {
+func parseIgnorePatterns(t *testing.T, list ...string) (out []gateway.Pattern) {
 	t.Helper()
 	for _, s := range list {
 		var p gateway.Pattern
@@ -28,18 +28,18 @@ func patterns(t *testing.T, list ...string) (out []gateway.Pattern) {
 // request.
 func TestIgnore(t *testing.T) {
 	t.Parallel()
-	upstream, runs := statusUpstream(t)
-	f := newFront(t, upstream, gateway.Rule{Ignore: patterns(t, "/sentAt", "/trace/*", "/lines/*/seen", "/a~1b", "/tags/0")})
+	upstream, runs := startStatusEchoUpstream(t)
+	gw := startProxy(t, upstream, gateway.Rule{Ignore: parseIgnorePatterns(t, "/sentAt", "/trace/*", "/lines/*/seen", "/a~1b", "/tags/0")})
 	const first = `{"amount":1,"sentAt":"12:00","trace":{"span":1},` +
 		`"lines":[{"sku":"x","seen":1},{"sku":"y","seen":2}],"a/b":1,"tags":["t","u"],"deep":{"sentAt":1}}`
-	f.is(f.post("/x?status=201", "order-0001", first), 201, "")
+	gw.assertStatus(gw.post("/x?status=201", "order-0001", first), 201, "")
 
 	for _, same := range []string{
 		`{"amount":1,"trace":{},"lines":[{"sku":"x"},{"sku":"y"}],"tags":["v","u"],"deep":{"sentAt":1}}`,
 		`{"sentAt":{"at":[1,2]},"amount":1.0,"trace":{"x":1,"y":{"z":2}},` +
 			`"lines":[{"seen":null,"sku":"x"},{"sku":"y"}],"a/b":[],"tags":[1,"u"],"deep":{"sentAt":1}}`,
 	} {
-		if g := f.is(f.post("/x?status=201", "order-0001", same), 201, ""); g.header.Get("Idempotent-Replayed") != "true" {
+		if resp := gw.assertStatus(gw.post("/x?status=201", "order-0001", same), 201, ""); resp.header.Get("Idempotent-Replayed") != "true" {
 			t.Errorf("a retry that differs only in ignored fields was not replayed: %s", same)
 		}
 	}
@@ -51,7 +51,7 @@ func TestIgnore(t *testing.T) {
 		strings.Replace(first, `["t","u"]`, `["t","w"]`, 1),
 		strings.Replace(first, `"trace":{"span":1}`, `"trace":1`, 1),
 	} {
-		f.is(f.post("/x?status=201", "order-0001", other), 422, "idempotency_key_conflict")
+		gw.assertStatus(gw.post("/x?status=201", "order-0001", other), 422, "idempotency_key_conflict")
 	}
 	if runs.Load() != 1 {
 		t.Errorf("the service ran %d times, want once", runs.Load())
@@ -67,41 +67,41 @@ func TestIgnore(t *testing.T) {
 // always refused.
 func TestKeyOptional(t *testing.T) {
 	t.Parallel()
-	upstream, runs := statusUpstream(t)
-	strict := newFront(t, upstream, gateway.Rule{})
-	strict.is(strict.post("/x?status=201", "", "{}"), 400, "idempotency_key_missing")
+	upstream, runs := startStatusEchoUpstream(t)
+	strict := startProxy(t, upstream, gateway.Rule{})
+	strict.assertStatus(strict.post("/x?status=201", "", "{}"), 400, "idempotency_key_missing")
 
 	for name, keys := range map[string][]gateway.KeySource{
 		"header": nil, "body": {{Kind: "body", Name: "/key"}, {Kind: "header", Name: "Idempotency-Key"}},
 	} {
 		runs.Store(0)
-		f := newFront(t, upstream, gateway.Rule{KeyOptional: true, Keys: keys, MaxRequestBody: 100})
+		gw := startProxy(t, upstream, gateway.Rule{KeyOptional: true, Keys: keys, MaxRequestBody: 100})
 		for i := range 2 {
-			g := f.is(f.post("/x?status=201", "", `{"a":1}`), 201, "")
-			if want := fmt.Sprintf(`{"run":%d}`, i+1); string(g.body) != want {
-				t.Errorf("optional key in the %s: response without a key = %s, want %s", name, g.body, want)
+			resp := gw.assertStatus(gw.post("/x?status=201", "", `{"a":1}`), 201, "")
+			if want := fmt.Sprintf(`{"run":%d}`, i+1); string(resp.body) != want {
+				t.Errorf("optional key in the %s: response without a key = %s, want %s", name, resp.body, want)
 			}
-			if e := nodetest.Receive(t, f.events); e.Outcome != "passed" || e.Code != "idempotency_key_missing" {
+			if e := nodetest.Receive(t, gw.events); e.Outcome != "passed" || e.Code != "idempotency_key_missing" {
 				t.Errorf("%s: event of a request without a key = %+v, want passed with idempotency_key_missing",
 					name, e)
 			}
 		}
 
-		f.is(f.post("/x?status=201", "   ", "{}"), 400, "idempotency_key_missing")
-		f.is(f.post("/x?status=201", "order-0001", "{}"), 201, "")
-		f.is(f.post("/x?status=201", "order-0001", "{}"), 201, "")
+		gw.assertStatus(gw.post("/x?status=201", "   ", "{}"), 400, "idempotency_key_missing")
+		gw.assertStatus(gw.post("/x?status=201", "order-0001", "{}"), 201, "")
+		gw.assertStatus(gw.post("/x?status=201", "order-0001", "{}"), 201, "")
 		if runs.Load() != 3 {
 			t.Errorf("%s: the service ran %d times, want 3: twice without a key and once with one", name, runs.Load())
 		}
 	}
 
-	inBody := newFront(t, upstream, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "body", Name: "/key"}}})
-	first := inBody.is(inBody.post("/x?status=201", "", `{"key":"order-0001"}`), 201, "")
-	inBody.same(first, inBody.post("/x?status=201", "", `{"key":"order-0001"}`))
+	inBody := startProxy(t, upstream, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "body", Name: "/key"}}})
+	first := inBody.assertStatus(inBody.post("/x?status=201", "", `{"key":"order-0001"}`), 201, "")
+	inBody.assertReplayed(first, inBody.post("/x?status=201", "", `{"key":"order-0001"}`))
 
 	// Without a key there is nothing to guard, so a large body passes too.
-	f := newFront(t, upstream, gateway.Rule{KeyOptional: true, MaxRequestBody: 10})
-	f.is(f.post("/x?status=201", "", strings.Repeat("x", 1000), "Content-Type", "text/plain"), 201, "")
+	gw := startProxy(t, upstream, gateway.Rule{KeyOptional: true, MaxRequestBody: 10})
+	gw.assertStatus(gw.post("/x?status=201", "", strings.Repeat("x", 1000), "Content-Type", "text/plain"), 201, "")
 }
 
 // An outcome is replayed for the rule's ttl, unless the response sets its own.
@@ -116,10 +116,10 @@ func TestTTL(t *testing.T) {
 		}
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{TTL: time.Hour})
+	gw := startProxy(t, upstream.URL, gateway.Rule{TTL: time.Hour})
 
-	if g := f.send("GET", "/x?ttl=1h", "", ""); g.header.Get("Onced-Ttl") != "" {
-		t.Errorf("Onced-TTL reached the caller of an unguarded request: %v", g.header)
+	if resp := gw.send("GET", "/x?ttl=1h", "", ""); resp.header.Get("Onced-Ttl") != "" {
+		t.Errorf("Onced-TTL reached the caller of an unguarded request: %v", resp.header)
 	}
 
 	for i, c := range []struct {
@@ -129,10 +129,10 @@ func TestTTL(t *testing.T) {
 		{"/x", time.Hour}, {"/x?ttl=72h", 72 * time.Hour}, {"/fail?ttl=90s", 90 * time.Second}, {"/x?ttl=soon", time.Hour},
 	} {
 		key := fmt.Sprintf("order-%04d", i)
-		if g := f.post(c.path, key, ""); g.header.Get("Onced-Ttl") != "" {
-			t.Errorf("%s: Onced-TTL reached the caller: %v", c.path, g.header)
+		if resp := gw.post(c.path, key, ""); resp.header.Get("Onced-Ttl") != "" {
+			t.Errorf("%s: Onced-TTL reached the caller: %v", c.path, resp.header)
 		}
-		rec := f.record(t, key)
+		rec := gw.getRecord(t, key)
 		settled, _ := time.Parse(time.RFC3339, rec.SettledAt)
 		expires, _ := time.Parse(time.RFC3339, rec.ExpiresAt)
 		if got := expires.Sub(settled); got != c.ttl {

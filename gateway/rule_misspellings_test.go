@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// remedies has the beginning of the remedy for each entry, or "" if it is right.
-var remedies = map[string]string{
+// misspellingRemedies has the beginning of the remedy for each entry, or "" if it is right.
+var misspellingRemedies = map[string]string{
 	`/code = "X"`:           `write /code="X"`,
 	`/code ="X"`:            `write /code="X"`,
 	`/code= X`:              `write /code="X"`,
@@ -40,7 +40,7 @@ var remedies = map[string]string{
 	`/text=no field 'card'`: "",
 }
 
-func logOfMisspellings(t *testing.T, r Rule) string {
+func misspellingWarnings(t *testing.T, r Rule) string {
 	t.Helper()
 	r, err := r.validateAndSetDefaults()
 	if err != nil {
@@ -53,12 +53,12 @@ func logOfMisspellings(t *testing.T, r Rule) string {
 
 func TestMisspeltCondition_IsLoggedInSoftFailAndRefusedInSuccess(t *testing.T) {
 	t.Parallel()
-	for entry, remedy := range remedies {
+	for entry, remedy := range misspellingRemedies {
 		var m Match
 		if err := m.UnmarshalText([]byte(entry)); err != nil {
 			t.Fatalf("%s is refused: %v", entry, err)
 		}
-		if log := logOfMisspellings(t, Rule{SoftFail: []Match{m}}); (log == "") != (remedy == "") || !strings.Contains(log, remedy) {
+		if log := misspellingWarnings(t, Rule{SoftFail: []Match{m}}); (log == "") != (remedy == "") || !strings.Contains(log, remedy) {
 			t.Errorf("soft-fail %s: log = %q, want the remedy %q", entry, log, remedy)
 		}
 		if _, err := (Rule{Success: []Match{m}}).validateAndSetDefaults(); (err == nil) != (remedy == "") || !strings.Contains(fmt.Sprint(err), remedy) {
@@ -86,14 +86,14 @@ func TestMisspeltSetting_IsLoggedWithItsSpelling(t *testing.T) {
 		`that space, write /a="OK"`: {Success: []Match{{"/a", `"OK "`}}},
 		"":                          {Path: "/my orders/{id:[0-9]{2,}}/{to:a|b}/Items({n})/$batch/{$}", Ignore: []Pattern{"/sent at", "/trace/*"}},
 	} {
-		if log := logOfMisspellings(t, r); (log == "") != (remedy == "") || !strings.Contains(log, remedy) {
+		if log := misspellingWarnings(t, r); (log == "") != (remedy == "") || !strings.Contains(log, remedy) {
 			t.Errorf("log = %q, want the remedy %q", log, remedy)
 		}
 	}
 }
 
 func FuzzRemedyIfMisspelt(f *testing.F) {
-	for entry := range remedies {
+	for entry := range misspellingRemedies {
 		f.Add(entry)
 	}
 	f.Fuzz(func(t *testing.T, entry string) {

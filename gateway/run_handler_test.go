@@ -41,29 +41,29 @@ func TestMiddleware_OuterHeaders(t *testing.T) {
 		fmt.Fprint(w, "ml>", h.Get("X-Request"))
 	})
 
-	f, bare := frontOf(t, gateway.Rule{}), frontOf(t, gateway.Rule{})
-	f.serve(outer(f.guard.Middleware(pay)))
+	gw, bare := newTestGateway(t, gateway.Rule{}), newTestGateway(t, gateway.Rule{})
+	gw.serve(outer(gw.guard.Middleware(pay)))
 	bare.serve(outer(pay))
-	show := func(g got) string {
+	show := func(resp testResponse) string {
 		for _, name := range []string{"Date", "Idempotent-Replayed", "Onced-Outcome", "X-Correlation-Id"} {
-			g.header.Del(name)
+			resp.header.Del(name)
 		}
-		return fmt.Sprint(g.status, g.header, string(g.body))
+		return fmt.Sprint(resp.status, resp.header, string(resp.body))
 	}
 
-	if got, want := show(f.post("/", "order-0001", "", "Try", "1")), show(bare.post("/", "", "", "Try", "1")); got != want {
+	if got, want := show(gw.post("/", "order-0001", "", "Try", "1")), show(bare.post("/", "", "", "Try", "1")); got != want {
 		t.Errorf("first response = %s, want the same as without the guard:\n%s", got, want)
 	}
 
 	want := "201 map[Access-Control-Allow-Origin:[2] Cache-Control:[private] Content-Length:[7] " +
 		"Content-Type:[text/html; charset=utf-8] Set-Cookie:[2] Vary:[2 Accept] X-Removed:[2] X-Request:[2]]<html>1"
-	if got := show(f.post("/", "order-0001", "", "Try", "2")); got != want {
+	if got := show(gw.post("/", "order-0001", "", "Try", "2")); got != want {
 		t.Errorf("replay = %s, want the retry's own outer headers:\n%s", got, want)
 	}
 
 	for _, key := range []string{"order-0001", "order-0002"} {
-		if g := f.post("/short", key, "", "Try", "3"); g.code == "" || g.header.Get("X-Request") != "3" {
-			t.Errorf("response = %d %v, want a refusal with the outer handler's X-Request: 3", g.status, g.header)
+		if resp := gw.post("/short", key, "", "Try", "3"); resp.code == "" || resp.header.Get("X-Request") != "3" {
+			t.Errorf("response = %d %v, want a refusal with the outer handler's X-Request: 3", resp.status, resp.header)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func TestMiddleware_OuterHeaders(t *testing.T) {
 func TestMiddleware_WorkAfterTheResponse(t *testing.T) {
 	t.Parallel()
 	answered, after := make(chan struct{}), make(chan error, 1)
-	f := newWrapped(t, func(w http.ResponseWriter, r *http.Request) {
+	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		rc := http.NewResponseController(w)
 		w.Header().Set("Content-Length", "4")
 		fmt.Fprint(w, "paid")
@@ -84,20 +84,20 @@ func TestMiddleware_WorkAfterTheResponse(t *testing.T) {
 		after <- errors.Join(err, r.Context().Err())
 		panic(http.ErrAbortHandler)
 	}, gateway.Rule{})
-	f.caller.Timeout = nodetest.Limit
-	first := f.is(f.post("/", "order-0001", ""), 200, "")
-	f.want(t, "order-0001", "committed")
+	gw.httpClient.Timeout = nodetest.Limit
+	first := gw.assertStatus(gw.post("/", "order-0001", ""), 200, "")
+	gw.assertKeyStatus(t, "order-0001", "committed")
 	close(answered)
 	if err := nodetest.Receive(t, after); err != nil {
 		t.Error(err)
 	}
-	nodetest.Receive(t, f.events)
-	f.same(first, f.post("/", "order-0001", ""))
+	nodetest.Receive(t, gw.events)
+	gw.assertReplayed(first, gw.post("/", "order-0001", ""))
 }
 
 func TestMiddleware_Verdicts(t *testing.T) {
 	t.Parallel()
-	nested := newCluster(t).client(t)
+	nested := startCluster(t).newClient(t)
 	for name, c := range map[string]struct {
 		status string
 		do     func(context.Context)
@@ -113,15 +113,15 @@ func TestMiddleware_Verdicts(t *testing.T) {
 			panic(err)
 		}},
 	} {
-		f, _ := newCluster(t).logging(t)
-		h := f.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		gw, _ := startCluster(t).newGatewayWithLog(t)
+		h := gw.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if a, ok := gateway.AttemptOf(r.Context()); !ok || a.Key != "order-"+name || a.Token == "" {
 				t.Errorf("AttemptOf = %+v, want the request's key and a fencing token", a)
 			}
 			c.do(r.Context())
 			w.WriteHeader(500)
 		}))
-		f.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		gw.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			defer func() {
 				if recover() != nil {
 					w.WriteHeader(500)
@@ -130,9 +130,9 @@ func TestMiddleware_Verdicts(t *testing.T) {
 			h.ServeHTTP(w, r)
 		}))
 
-		f.is(f.post("/", "order-"+name, ""), 500, "")
-		f.want(t, "order-"+name, c.status)
-		if ev := nodetest.Receive(t, f.events); ev.Outcome != c.status {
+		gw.assertStatus(gw.post("/", "order-"+name, ""), 500, "")
+		gw.assertKeyStatus(t, "order-"+name, c.status)
+		if ev := nodetest.Receive(t, gw.events); ev.Outcome != c.status {
 			t.Errorf("%s: event = %+v, want the outcome %s", name, ev, c.status)
 		}
 	}
@@ -140,25 +140,25 @@ func TestMiddleware_Verdicts(t *testing.T) {
 
 func TestMiddleware_BodyReadBefore(t *testing.T) {
 	t.Parallel()
-	var shop till
-	f, log := newCluster(t).logging(t)
-	h := f.guard.Middleware(http.HandlerFunc(shop.ring))
-	f.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	var shop countingService
+	gw, log := startCluster(t).newGatewayWithLog(t)
+	h := gw.guard.Middleware(http.HandlerFunc(shop.serveReceipt))
+	gw.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = r.ParseForm()
 		n, _ := strconv.ParseInt(r.URL.RawQuery, 10, 64)
 		_, _ = io.CopyN(io.Discard, r.Body, n)
 		h.ServeHTTP(w, r)
 	}))
 	for _, path := range []string{"/?3", "/?99"} {
-		f.is(f.post(path, "order-0001", `{"amount":7}`), 503, "idempotency_unavailable")
+		gw.assertStatus(gw.post(path, "order-0001", `{"amount":7}`), 503, "idempotency_unavailable")
 	}
-	f.want(t, "order-0001", "")
-	log.has(t, 1, "put the guard before")
-	form := func(key, body string) got {
-		return f.post("/", key, body, "Content-Type", "application/x-www-form-urlencoded")
+	gw.assertKeyStatus(t, "order-0001", "")
+	log.assertCount(t, 1, "put the guard before")
+	form := func(key, body string) testResponse {
+		return gw.post("/", key, body, "Content-Type", "application/x-www-form-urlencoded")
 	}
-	f.same(form("order-0001", "amount=7"), form("order-0001", "amount=7"))
-	f.is(form("order-0001", "amount=9"), 422, "idempotency_key_conflict")
-	f.same(form("order-0002", ""), form("order-0002", "amount=7")) // the digest of earlier versions
-	shop.ran(t, 2)
+	gw.assertReplayed(form("order-0001", "amount=7"), form("order-0001", "amount=7"))
+	gw.assertStatus(form("order-0001", "amount=9"), 422, "idempotency_key_conflict")
+	gw.assertReplayed(form("order-0002", ""), form("order-0002", "amount=7")) // the digest of earlier versions
+	shop.assertRuns(t, 2)
 }

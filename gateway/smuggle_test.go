@@ -16,35 +16,35 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// seen is an upstream that records the requests that it receives.
-type seen struct {
-	mu   sync.Mutex
-	list []string
+// recordingUpstream is an upstream that records the requests that it receives.
+type recordingUpstream struct {
+	mu       sync.Mutex
+	requests []string
 }
 
-func (s *seen) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (u *recordingUpstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	b, _ := io.ReadAll(r.Body)
-	s.mu.Lock()
-	s.list = append(s.list, fmt.Sprintf("%s %s key=%q auth=%q te=%q body=%q",
+	u.mu.Lock()
+	u.requests = append(u.requests, fmt.Sprintf("%s %s key=%q auth=%q te=%q body=%q",
 		r.Method, r.RequestURI, r.Header["Idempotency-Key"], r.Header["Authorization"], r.TransferEncoding, b))
-	s.mu.Unlock()
+	u.mu.Unlock()
 	w.WriteHeader(201)
 }
 
-func (s *seen) take() []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	list := s.list
-	s.list = nil
+func (u *recordingUpstream) takeRequests() []string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	list := u.requests
+	u.requests = nil
 	return list
 }
 
-// raw sends bytes to the gateway and returns the statuses of all responses. It closes its
+// sendRawRequest sends bytes to the gateway and returns the statuses of all responses. It closes its
 // half of the connection after the first response, or before it if the request is meant
 // to end early. For net/http that is a caller that disconnects.
-func (f *front) raw(t *testing.T, bytes string) (statuses []int) {
+func (gw *testGateway) sendRawRequest(t *testing.T, bytes string) (statuses []int) {
 	t.Helper()
-	conn, err := net.Dial("tcp", f.server.Listener.Addr().String())
+	conn, err := net.Dial("tcp", gw.server.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,10 +74,10 @@ func (f *front) raw(t *testing.T, bytes string) (statuses []int) {
 // or the upstream sees it as the gateway did.
 func TestHeaders_Smuggling(t *testing.T) {
 	t.Parallel()
-	up := &seen{}
+	up := &recordingUpstream{}
 	upstream := httptest.NewServer(up)
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{})
+	gw := startProxy(t, upstream.URL, gateway.Rule{})
 
 	n := 0
 	for _, c := range []struct {
@@ -116,8 +116,8 @@ func TestHeaders_Smuggling(t *testing.T) {
 	} {
 		n++
 		key := fmt.Sprintf("order-%04d", n)
-		statuses := f.raw(t, strings.ReplaceAll(c.request, "KEY", key))
-		saw := up.take()
+		statuses := gw.sendRawRequest(t, strings.ReplaceAll(c.request, "KEY", key))
+		saw := up.takeRequests()
 		// net/http sends an early 100 itself
 		for len(statuses) > 0 && statuses[0] == 100 {
 			statuses = statuses[1:]
@@ -134,16 +134,16 @@ func TestHeaders_Smuggling(t *testing.T) {
 			t.Errorf("%s: the upstream saw\n%q\nwant\n%q", c.name, saw, want)
 		}
 		if c.saw == "" {
-			f.want(t, key, "")
+			gw.assertKeyStatus(t, key, "")
 		}
 	}
 
 	// If the length of a request is ambiguous, what follows it is never served as a
 	// request of its own.
-	f.raw(t, "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: order-8888\r\n"+
+	gw.sendRawRequest(t, "POST /x HTTP/1.1\r\nHost: a\r\nIdempotency-Key: order-8888\r\n"+
 		"Content-Length: 60\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"+
 		"POST /y HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
-	for _, line := range up.take() {
+	for _, line := range up.takeRequests() {
 		if strings.Contains(line, "/y") && !strings.Contains(line, "key=[\"") {
 			t.Errorf("a smuggled request reached the upstream without a key: %s", line)
 		}
@@ -153,20 +153,20 @@ func TestHeaders_Smuggling(t *testing.T) {
 // No spelling of a path bypasses the rule for it.
 func TestB62_PathsOfRules(t *testing.T) {
 	t.Parallel()
-	up := &seen{}
+	up := &recordingUpstream{}
 	upstream := httptest.NewServer(up)
 	defer upstream.Close()
-	f := frontOf(t, gateway.Rule{Path: "/orders"}, gateway.Rule{Path: "/admin/*", Methods: []string{"POST"}})
+	gw := newTestGateway(t, gateway.Rule{Path: "/orders"}, gateway.Rule{Path: "/admin/*", Methods: []string{"POST"}})
 	set := func(rules ...gateway.Rule) {
 		for i := range rules {
-			rules[i].Upstream = mustURL(t, upstream.URL)
+			rules[i].Upstream = mustParseURL(t, upstream.URL)
 		}
-		if err := f.guard.SetRules(rules); err != nil {
+		if err := gw.guard.SetRules(rules); err != nil {
 			t.Fatal(err)
 		}
 	}
 	set(gateway.Rule{Path: "/orders"}, gateway.Rule{Path: "/admin/*", Methods: []string{"POST"}})
-	f.serve(f.guard.Proxy())
+	gw.serve(gw.guard.Proxy())
 
 	for path, status := range map[string]int{
 		"/orders": 400, "/%6frders": 400, // guarded, and without a key
@@ -175,33 +175,33 @@ func TestB62_PathsOfRules(t *testing.T) {
 		"/x%2forders": 400, "/orders;a": 400, "/orders%00": 400, "/x\\orders": 400,
 		"/admin/": 400, "/admin/x": 400, "/admin": 404, "/admin/..": 400,
 	} {
-		got := f.raw(t, "POST "+path+" HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
+		got := gw.sendRawRequest(t, "POST "+path+" HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
 		if len(got) != 1 || got[0] != status {
 			t.Errorf("POST %s without a key: statuses = %v, want only %d", path, got, status)
 		}
 	}
-	if saw := up.take(); len(saw) != 0 {
+	if saw := up.takeRequests(); len(saw) != 0 {
 		t.Errorf("requests that must be refused reached the upstream: %q", saw)
 	}
 
-	f.is(f.post("/orders", "order-0001", ""), 201, "")
-	f.is(f.send("PUT", "/admin/x", "", ""), 201, "")
+	gw.assertStatus(gw.post("/orders", "order-0001", ""), 201, "")
+	gw.assertStatus(gw.send("PUT", "/admin/x", "", ""), 201, "")
 
 	// A rule that lets everything else pass does not apply to these: many services
 	// treat them as /orders.
 	set(gateway.Rule{Path: "/orders"}, gateway.Rule{Path: "/admin/*"}, gateway.Rule{Path: "/*", Methods: []string{}})
 	for _, path := range []string{"/orders/", "/Orders", "/ORDERS/", "/Admin/x"} {
-		f.is(f.post(path, "", ""), 400, "idempotency_key_missing")
+		gw.assertStatus(gw.post(path, "", ""), 400, "idempotency_key_missing")
 	}
-	f.is(f.post("/ordersx", "", ""), 201, "")
-	if err := f.guard.SetRules([]gateway.Rule{{Path: "/orders"}, {Path: "/Orders/"}}); err == nil {
+	gw.assertStatus(gw.post("/ordersx", "", ""), 201, "")
+	if err := gw.guard.SetRules([]gateway.Rule{{Path: "/orders"}, {Path: "/Orders/"}}); err == nil {
 		t.Error("SetRules accepted two rules for spellings of one path")
 	}
 
 	// The rules change here.
 	set(gateway.Rule{Path: "/orders", Methods: []string{"PUT"}})
-	f.is(f.post("/orders", "", ""), 201, "")
-	f.is(f.post("/admin/x", "order-0002", ""), 404, "route_not_found")
+	gw.assertStatus(gw.post("/orders", "", ""), 201, "")
+	gw.assertStatus(gw.post("/admin/x", "order-0002", ""), 404, "route_not_found")
 }
 
 // Some services do not read the body of a GET and take it for the next request. It
@@ -240,12 +240,12 @@ func TestBodyOfAGetIsNoRequest(t *testing.T) {
 		}
 	}()
 
-	f := newFront(t, "http://"+l.Addr().String(), gateway.Rule{})
+	gw := startProxy(t, "http://"+l.Addr().String(), gateway.Rule{})
 	hidden := "POST /hidden HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n"
-	f.is(f.send("GET", "/first", "", hidden), 200, "")
+	gw.assertStatus(gw.send("GET", "/first", "", hidden), 200, "")
 	for range 3 {
-		if g := f.send("GET", "/next", "", ""); string(g.body) != "/next" {
-			t.Errorf("the caller of /next got the response to %s", g.body)
+		if resp := gw.send("GET", "/next", "", ""); string(resp.body) != "/next" {
+			t.Errorf("the caller of /next got the response to %s", resp.body)
 		}
 	}
 

@@ -17,9 +17,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// cutter returns a connection handler that executes each order. If the number of an order is a
-// multiple of from, it closes the connection instead of responding.
-func cutter(x *exchange, from int) func(net.Conn) {
+// dropEveryNthResponse returns a connection handler that executes each order. If the number of an order is a
+// multiple of n, it closes the connection instead of responding.
+func dropEveryNthResponse(u *tcpUpstream, n int) func(net.Conn) {
 	return func(conn net.Conn) {
 		r := bufio.NewReader(conn)
 		for {
@@ -28,10 +28,10 @@ func cutter(x *exchange, from int) func(net.Conn) {
 				return
 			}
 			_, _ = io.Copy(io.Discard, req.Body)
-			x.did(req.Header.Get("Idempotency-Key"))
+			u.recordEffect(req.Header.Get("Idempotency-Key"))
 			var number int
 			_, _ = fmt.Sscanf(req.Header.Get("Idempotency-Key"), "order-%d", &number)
-			if number%from == 0 {
+			if number%n == 0 {
 				return
 			}
 			fmt.Fprint(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
@@ -46,25 +46,25 @@ func TestTransport_CutAfterTheEffect(t *testing.T) {
 	t.Parallel()
 	for _, method := range nodetest.Length([]string{"POST"}, []string{"POST", "PUT", "PATCH", "DELETE"}) {
 		for _, body := range []string{"", `{"a":1}`, strings.Repeat("x", 100_000)} {
-			for _, from := range []int{1, 2, 3} {
-				t.Run(fmt.Sprintf("%s %d bytes, use %d", method, len(body), from), func(t *testing.T) {
+			for _, dropEvery := range []int{1, 2, 3} {
+				t.Run(fmt.Sprintf("%s %d bytes, use %d", method, len(body), dropEvery), func(t *testing.T) {
 					t.Parallel()
-					x := &exchange{}
-					f := newFront(t, x.start(t, cutter(x, from)), gateway.Rule{UpstreamIdle: time.Hour})
+					u := &tcpUpstream{}
+					gw := startProxy(t, u.start(t, dropEveryNthResponse(u, dropEvery)), gateway.Rule{UpstreamIdle: time.Hour})
 
-					for use := 1; use <= from+1; use++ {
+					for use := 1; use <= dropEvery+1; use++ {
 						key := fmt.Sprintf("order-%04d", use)
-						g := f.send(method, "/orders", key, body, "Content-Type", "text/plain")
+						resp := gw.send(method, "/orders", key, body, "Content-Type", "text/plain")
 						// Reused until it is cut; then there is a new connection.
-						if use%from == 0 {
-							f.is(g, 502, "idempotency_uncertain")
-							f.is(f.send(method, "/orders", key, body, "Content-Type", "text/plain"), 409, "idempotency_uncertain")
-							f.want(t, key, "uncertain")
+						if use%dropEvery == 0 {
+							gw.assertStatus(resp, 502, "idempotency_uncertain")
+							gw.assertStatus(gw.send(method, "/orders", key, body, "Content-Type", "text/plain"), 409, "idempotency_uncertain")
+							gw.assertKeyStatus(t, key, "uncertain")
 						} else {
-							f.is(g, 200, "")
-							f.want(t, key, "committed")
+							gw.assertStatus(resp, 200, "")
+							gw.assertKeyStatus(t, key, "committed")
 						}
-						if n := x.count(key); n != 1 {
+						if n := u.effectCount(key); n != 1 {
 							t.Errorf("%s took effect %d times, want once", key, n)
 						}
 					}
@@ -78,8 +78,8 @@ func TestTransport_CutAfterTheEffect(t *testing.T) {
 // transport's rules, net/http sends the same request twice.
 func TestTransport_PlainProxyRepeats(t *testing.T) {
 	t.Parallel()
-	x := &exchange{}
-	upstream := x.start(t, cutter(x, 2))
+	u := &tcpUpstream{}
+	upstream := u.start(t, dropEveryNthResponse(u, 2))
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
 	for use := 1; use <= 2; use++ {
@@ -90,7 +90,7 @@ func TestTransport_PlainProxyRepeats(t *testing.T) {
 			res.Body.Close()
 		}
 	}
-	if n := x.count("order-0002"); n < 2 {
+	if n := u.effectCount("order-0002"); n < 2 {
 		t.Errorf("plain net/http sent the request %d times, want a repeat; if it no longer repeats, review the workaround",
 			n)
 	}
@@ -100,11 +100,11 @@ func TestTransport_PlainProxyRepeats(t *testing.T) {
 func TestTransport_UnguardedIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	for _, body := range []string{"", "abc"} {
-		x := &exchange{}
-		f := newFront(t, x.start(t, cutter(x, 2)), gateway.Rule{UpstreamIdle: time.Hour, Methods: []string{"PATCH"}})
-		f.is(f.post("/orders", "order-0001", body), 200, "")
-		f.is(f.post("/orders", "order-0002", body), 502, "upstream_failed")
-		if n := x.count("order-0002"); n != 1 {
+		u := &tcpUpstream{}
+		gw := startProxy(t, u.start(t, dropEveryNthResponse(u, 2)), gateway.Rule{UpstreamIdle: time.Hour, Methods: []string{"PATCH"}})
+		gw.assertStatus(gw.post("/orders", "order-0001", body), 200, "")
+		gw.assertStatus(gw.post("/orders", "order-0002", body), 502, "upstream_failed")
+		if n := u.effectCount("order-0002"); n != 1 {
 			t.Errorf("an unguarded POST whose connection broke took effect %d times, want once", n)
 		}
 	}
@@ -115,10 +115,10 @@ func TestTransport_UnguardedIsNotRepeated(t *testing.T) {
 func TestTransport_EmptyBodyOnTheWire(t *testing.T) {
 	t.Parallel()
 	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE"} {
-		x := &exchange{}
+		u := &tcpUpstream{}
 		heads := make(chan string, 2)
 		conns := 0
-		upstream := x.start(t, func(conn net.Conn) {
+		upstream := u.start(t, func(conn net.Conn) {
 			conns++
 			r := bufio.NewReader(conn)
 			for {
@@ -138,9 +138,9 @@ func TestTransport_EmptyBodyOnTheWire(t *testing.T) {
 			}
 		})
 
-		f := newFront(t, upstream, gateway.Rule{UpstreamIdle: time.Hour})
+		gw := startProxy(t, upstream, gateway.Rule{UpstreamIdle: time.Hour})
 		for i := range 2 {
-			f.is(f.send(method, "/x", fmt.Sprintf("order-%04d", i), ""), 204, "")
+			gw.assertStatus(gw.send(method, "/x", fmt.Sprintf("order-%04d", i), ""), 204, "")
 			head := nodetest.Receive(t, heads)
 			lengths := strings.Count(head, "content-length: 0\r\n")
 			if want := map[bool]int{true: 0, false: 1}[method == "DELETE"]; lengths != want || strings.Count(head, "content-length") != want ||
@@ -150,11 +150,11 @@ func TestTransport_EmptyBodyOnTheWire(t *testing.T) {
 			}
 		}
 
-		x.mu.Lock()
-		if len(x.conns) != 1 {
-			t.Errorf("%s: two requests used %d connections, want 1", method, len(x.conns))
+		u.mu.Lock()
+		if len(u.conns) != 1 {
+			t.Errorf("%s: two requests used %d connections, want 1", method, len(u.conns))
 		}
-		x.mu.Unlock()
+		u.mu.Unlock()
 	}
 }
 
@@ -162,42 +162,42 @@ func TestTransport_EmptyBodyOnTheWire(t *testing.T) {
 // certain: the request is sent again, or the key is released.
 func TestTransport_StaleConnection(t *testing.T) {
 	t.Parallel()
-	x := &exchange{}
+	u := &tcpUpstream{}
 	closed := make(chan struct{}, 100)
-	upstream := x.start(t, func(conn net.Conn) {
+	upstream := u.start(t, func(conn net.Conn) {
 		req, err := http.ReadRequest(bufio.NewReader(conn))
 		if err != nil {
 			return
 		}
 		_, _ = io.Copy(io.Discard, req.Body)
-		x.did(req.Header.Get("Idempotency-Key"))
+		u.recordEffect(req.Header.Get("Idempotency-Key"))
 		fmt.Fprint(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 		conn.Close() // without Connection: close
 		closed <- struct{}{}
 	})
 
-	f := newFront(t, upstream, gateway.Rule{})
+	gw := startProxy(t, upstream, gateway.Rule{})
 	for i := range 50 {
 		key := fmt.Sprintf("order-%04d", i)
-		g := f.post("/x", key, "{}")
-		if x.count(key) > 0 {
+		resp := gw.post("/x", key, "{}")
+		if u.effectCount(key) > 0 {
 			nodetest.Receive(t, closed)
 		}
 
 		// The close may arrive before or after the next request is written. In both
 		// cases nothing is executed twice, and a request that was not written is not
 		// uncertain.
-		if g.status == 502 && g.code == "upstream_unreachable" {
-			f.want(t, key, "released")
-			if x.count(key) != 0 {
+		if resp.status == 502 && resp.code == "upstream_unreachable" {
+			gw.assertKeyStatus(t, key, "released")
+			if u.effectCount(key) != 0 {
 				t.Errorf("%s was released although it took effect", key)
 			}
-		} else if g.status != 200 && g.code != "idempotency_uncertain" {
+		} else if resp.status != 200 && resp.code != "idempotency_uncertain" {
 			t.Errorf("request on a stale connection: %d %s, want 200, upstream_unreachable or idempotency_uncertain",
-				g.status, g.body)
+				resp.status, resp.body)
 		}
-		if x.count(key) > 1 {
-			t.Errorf("%s took effect %d times, want at most once", key, x.count(key))
+		if u.effectCount(key) > 1 {
+			t.Errorf("%s took effect %d times, want at most once", key, u.effectCount(key))
 		}
 	}
 }
@@ -209,7 +209,7 @@ func TestTransport_NothingSentIsReleased(t *testing.T) {
 	t.Parallel()
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
-	silent := &exchange{}
+	silent := &tcpUpstream{}
 	silentURL := silent.start(t, func(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) })
 	for name, upstream := range map[string]string{
 		"connection refused":                 "http://" + unusedAddress(t),
@@ -218,13 +218,13 @@ func TestTransport_NothingSentIsReleased(t *testing.T) {
 		"TLS handshake that is not answered": strings.Replace(silentURL, "http:", "https:", 1),
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFront(t, upstream, gateway.Rule{Timeout: time.Second})
+			gw := startProxy(t, upstream, gateway.Rule{Timeout: time.Second})
 			for range 2 { // the key is free again
-				g := f.is(f.post("/x", "order-0001", "{}"), 502, "upstream_unreachable")
-				if g.header.Get("Onced-Outcome") != "released" {
-					t.Errorf("request that was never sent: headers = %v, want Onced-Outcome: released", g.header)
+				resp := gw.assertStatus(gw.post("/x", "order-0001", "{}"), 502, "upstream_unreachable")
+				if resp.header.Get("Onced-Outcome") != "released" {
+					t.Errorf("request that was never sent: headers = %v, want Onced-Outcome: released", resp.header)
 				}
-				f.want(t, "order-0001", "released")
+				gw.assertKeyStatus(t, "order-0001", "released")
 			}
 		})
 	}
@@ -252,45 +252,45 @@ func TestTransport_DoubtIsUncertain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			try := func(timeout time.Duration) (*exchange, *front, got) {
-				x := &exchange{}
-				f := newFront(t, x.start(t, func(conn net.Conn) {
+			try := func(timeout time.Duration) (*tcpUpstream, *testGateway, testResponse) {
+				u := &tcpUpstream{}
+				gw := startProxy(t, u.start(t, func(conn net.Conn) {
 					req, err := http.ReadRequest(bufio.NewReader(conn))
 					if err != nil {
 						return
 					}
 					_, _ = io.Copy(io.Discard, req.Body)
-					x.did(req.Header.Get("Idempotency-Key"))
+					u.recordEffect(req.Header.Get("Idempotency-Key"))
 					fmt.Fprint(conn, c.answer)
 					if c.hang {
 						_, _ = io.Copy(io.Discard, conn)
 					}
 				}), gateway.Rule{Timeout: timeout})
-				return x, f, f.post("/x", "order-0001", "{}")
+				return u, gw, gw.post("/x", "order-0001", "{}")
 			}
 
 			first := nodetest.Limit
 			if c.hang {
 				first = 300 * time.Millisecond
 			}
-			var x *exchange
-			var f *front
-			var g got
+			var u *tcpUpstream
+			var gw *testGateway
+			var resp testResponse
 			for timeout := range nodetest.GrowingTimeouts(first) {
-				if x, f, g = try(timeout); x.count("order-0001") > 0 {
+				if u, gw, resp = try(timeout); u.effectCount("order-0001") > 0 {
 					break
 				}
 			}
 
-			f.is(g, c.status, "idempotency_uncertain")
-			if g.header.Get("Onced-Outcome") != "uncertain" || !strings.Contains(string(g.body), `"key":"order-0001"`) {
-				t.Errorf("response = %v %s, want Onced-Outcome: uncertain and the key in the body", g.header, g.body)
+			gw.assertStatus(resp, c.status, "idempotency_uncertain")
+			if resp.header.Get("Onced-Outcome") != "uncertain" || !strings.Contains(string(resp.body), `"key":"order-0001"`) {
+				t.Errorf("response = %v %s, want Onced-Outcome: uncertain and the key in the body", resp.header, resp.body)
 			}
 
 			// At once: nobody has to wait for the end of the lease.
-			f.is(f.post("/x", "order-0001", "{}"), 409, "idempotency_uncertain")
-			f.want(t, "order-0001", "uncertain")
-			if n := x.count("order-0001"); n != 1 {
+			gw.assertStatus(gw.post("/x", "order-0001", "{}"), 409, "idempotency_uncertain")
+			gw.assertKeyStatus(t, "order-0001", "uncertain")
+			if n := u.effectCount("order-0001"); n != 1 {
 				t.Errorf("the request took effect %d times, want once", n)
 			}
 		})
@@ -311,25 +311,25 @@ func TestB48_CallerHangsUp(t *testing.T) {
 		fmt.Fprint(w, "filled")
 	}))
 	defer upstream.Close()
-	f := newFront(t, upstream.URL, gateway.Rule{})
+	gw := startProxy(t, upstream.URL, gateway.Rule{})
 
 	ctx, cancel := context.WithCancel(t.Context())
-	req, _ := http.NewRequestWithContext(ctx, "POST", f.server.URL+"/x", nil)
+	req, _ := http.NewRequestWithContext(ctx, "POST", gw.server.URL+"/x", nil)
 	req.Header.Set("Idempotency-Key", "order-0001")
 	gone := make(chan struct{})
-	go func() { defer close(gone); f.do(req) }()
+	go func() { defer close(gone); gw.doRequest(req) }()
 	nodetest.Receive(t, arrived)
 	cancel()
 	nodetest.Receive(t, gone)
 
-	f.is(f.post("/x", "order-0001", ""), 409, "idempotency_in_flight")
+	gw.assertStatus(gw.post("/x", "order-0001", ""), 409, "idempotency_in_flight")
 	close(answer)
-	eventually(t, "the outcome is recorded", func() bool {
-		rec := f.record(t, "order-0001")
+	waitUntil(t, "the outcome is recorded", func() bool {
+		rec := gw.getRecord(t, "order-0001")
 		return rec != nil && rec.Status == "committed"
 	})
-	if g := f.is(f.post("/x", "order-0001", ""), 200, ""); string(g.body) != "filled" || g.header.Get("Idempotent-Replayed") != "true" {
-		t.Errorf("retry after the disconnect = %v %s, want a replay of filled", g.header, g.body)
+	if resp := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, ""); string(resp.body) != "filled" || resp.header.Get("Idempotent-Replayed") != "true" {
+		t.Errorf("retry after the disconnect = %v %s, want a replay of filled", resp.header, resp.body)
 	}
 }
 
@@ -344,8 +344,8 @@ func TestTransport_WhatIsLeftIsNobodysResponse(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			x := &exchange{}
-			f := newFront(t, x.start(t, func(conn net.Conn) {
+			u := &tcpUpstream{}
+			gw := startProxy(t, u.start(t, func(conn net.Conn) {
 				r := bufio.NewReader(conn)
 				for {
 					req, err := http.ReadRequest(r)
@@ -354,7 +354,7 @@ func TestTransport_WhatIsLeftIsNobodysResponse(t *testing.T) {
 					}
 					_, _ = io.Copy(io.Discard, req.Body)
 					key := req.Header.Get("Idempotency-Key")
-					x.did(key)
+					u.recordEffect(key)
 					fmt.Fprintf(conn, "HTTP/1.1 204 No Content\r\nX-Of: %s\r\n\r\n%s", key, more)
 				}
 			}), gateway.Rule{})
@@ -364,11 +364,11 @@ func TestTransport_WhatIsLeftIsNobodysResponse(t *testing.T) {
 				wg.Go(func() {
 					for i := range nodetest.Length(15, 100) {
 						key := fmt.Sprintf("order-%d-%04d", worker, i)
-						if g := f.post("/orders", key, "{}"); g.status != 204 || g.header.Get("X-Of") != key {
+						if resp := gw.post("/orders", key, "{}"); resp.status != 204 || resp.header.Get("X-Of") != key {
 							t.Errorf("%s got the status %d with the response to %q, want its own 204: %s",
-								key, g.status, g.header.Get("X-Of"), g.body)
+								key, resp.status, resp.header.Get("X-Of"), resp.body)
 						}
-						if n := x.count(key); n != 1 {
+						if n := u.effectCount(key); n != 1 {
 							t.Errorf("%s took effect %d times, want once", key, n)
 						}
 					}

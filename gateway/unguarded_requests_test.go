@@ -8,7 +8,7 @@ import (
 )
 
 func TestUnguarded_KeyInAnotherHeader(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, c := range []struct {
 			rule   gateway.Rule
 			header string
@@ -21,21 +21,21 @@ func TestUnguarded_KeyInAnotherHeader(t *testing.T) {
 			{gateway.Rule{Methods: []string{"PUT"}}, "X-Idempotency-Token", 1},
 			{gateway.Rule{Methods: []string{"PUT"}, Keys: []gateway.KeySource{{Kind: "header", Name: "X-Order"}}}, "X-Order", 1},
 		} {
-			var shop till
-			f, log := guard(newCluster(t), shop.ring, c.rule)
+			var shop countingService
+			gw, log := guard(startCluster(t), shop.serveReceipt, c.rule)
 			method := "POST"
 			if c.header == "X-Order" {
 				method = "MERGE"
 			}
 
 			for range 2 {
-				f.is(f.send(method, "/pay", "", "{}", c.header, "order-0001"), 200, "")
-				if ev := nodetest.Receive(t, f.events); ev.Unguarded != (c.warns > 0) {
+				gw.assertStatus(gw.send(method, "/pay", "", "{}", c.header, "order-0001"), 200, "")
+				if ev := nodetest.Receive(t, gw.events); ev.Unguarded != (c.warns > 0) {
 					t.Errorf("key in the header %s: event = %+v, want Unguarded = %t", c.header, ev, c.warns > 0)
 				}
 			}
-			log.has(t, c.warns, "has the header "+c.header)
-			log.has(t, 0, "order-0001")
+			log.assertCount(t, c.warns, "has the header "+c.header)
+			log.assertCount(t, 0, "order-0001")
 		}
 	})
 }

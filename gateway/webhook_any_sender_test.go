@@ -19,14 +19,14 @@ import (
 
 // The key, the values and the signature are those of Adyen's page "Verify HMAC signatures".
 const (
-	adyenKey       = "44782DEF547AAA06C910C43932B1EB0C71FC68D9D0C057550C48EC2ACF6BA056"
-	adyenSignature = "coqCmt/IZ4E3CzPvMY8zTjQVL5hYJUiBRg8UU+iCWo0="
-	adyenItem      = "/notificationItems/0/NotificationRequestItem"
-	adyenRecord    = "AUTHORISATION:7914073381342284"
+	adyenHMACKey     = "44782DEF547AAA06C910C43932B1EB0C71FC68D9D0C057550C48EC2ACF6BA056"
+	adyenSignature   = "coqCmt/IZ4E3CzPvMY8zTjQVL5hYJUiBRg8UU+iCWo0="
+	adyenItemPointer = "/notificationItems/0/NotificationRequestItem"
+	adyenRecordKey   = "AUTHORISATION:7914073381342284"
 )
 
-func adyenSigned(code string, cents int) string {
-	key, _ := hex.DecodeString(adyenKey)
+func signAdyenEvent(code string, cents int) string {
+	key, _ := hex.DecodeString(adyenHMACKey)
 	mac := hmac.New(sha256.New, key)
 	fmt.Fprintf(mac, "7914073381342284::TestMerchant:TestPayment-1407325143704:%d:EUR:%s:true", cents, code)
 	return base64.StdEncoding.EncodeToString(mac.Sum(nil))
@@ -38,8 +38,8 @@ func adyenEvent(code string, cents int, signature, date string) string {
 		"merchantReference":"TestPayment-1407325143704","paymentMethod":"visa","success":"true"}}]}`, signature, cents, code, date)
 }
 
-// adyen books the events whose signature is right. The header Status makes it respond before the check.
-func (c *till) adyen(w http.ResponseWriter, r *http.Request) {
+// serveAdyenWebhook books the events whose signature is right. The header Status makes it respond before the check.
+func (s *countingService) serveAdyenWebhook(w http.ResponseWriter, r *http.Request) {
 	var event struct {
 		NotificationItems [1]struct {
 			NotificationRequestItem struct {
@@ -56,10 +56,10 @@ func (c *till) adyen(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case status != 0:
 		w.WriteHeader(status)
-	case item.AdditionalData.HmacSignature != adyenSigned(item.EventCode, item.Amount.Value):
+	case item.AdditionalData.HmacSignature != signAdyenEvent(item.EventCode, item.Amount.Value):
 		w.WriteHeader(401)
 	default:
-		c.runs.Add(1)
+		s.runs.Add(1)
 		fmt.Fprint(w, "[accepted]")
 	}
 }
@@ -67,8 +67,8 @@ func (c *till) adyen(w http.ResponseWriter, r *http.Request) {
 func adyenRule() gateway.Rule {
 	return gateway.Rule{
 		Path: "/hook", Webhook: &gateway.Webhook{Preset: "webhook"}, IgnoreQuery: []string{"token"},
-		Keys:   []gateway.KeySource{{Kind: "join", Name: "body:" + adyenItem + "/eventCode + body:" + adyenItem + "/pspReference"}},
-		Ignore: []gateway.Pattern{adyenItem + "/eventDate"},
+		Keys:   []gateway.KeySource{{Kind: "join", Name: "body:" + adyenItemPointer + "/eventCode + body:" + adyenItemPointer + "/pspReference"}},
+		Ignore: []gateway.Pattern{adyenItemPointer + "/eventDate"},
 	}
 }
 
@@ -79,76 +79,76 @@ var (
 )
 
 func TestAnyWebhook_Adyen(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		var shop till
-		f, log := guard(newCluster(t), shop.adyen, adyenRule())
-		f.is(f.post("/hook", "", adyenForged), 401, "")
-		first := f.is(f.post("/hook?token=1", "", adyenGenuine), 200, "")
-		f.same(first, f.post("/hook?token=2", "", adyenCopy, "Authorization", "Bearer new"))
-		f.is(f.post("/hook", "", adyenForged), 503, notAcknowledged)
-		f.is(f.post("/hook?endpoint=2", "", adyenGenuine), 503, notAcknowledged)
-		f.want(t, adyenRecord, "committed")
-		shop.ran(t, 1)
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		gw, log := guard(startCluster(t), shop.serveAdyenWebhook, adyenRule())
+		gw.assertStatus(gw.post("/hook", "", adyenForged), 401, "")
+		first := gw.assertStatus(gw.post("/hook?token=1", "", adyenGenuine), 200, "")
+		gw.assertReplayed(first, gw.post("/hook?token=2", "", adyenCopy, "Authorization", "Bearer new"))
+		gw.assertStatus(gw.post("/hook", "", adyenForged), 503, codeNotAcknowledged)
+		gw.assertStatus(gw.post("/hook?endpoint=2", "", adyenGenuine), 503, codeNotAcknowledged)
+		gw.assertKeyStatus(t, adyenRecordKey, "committed")
+		shop.assertRuns(t, 1)
 
-		f.is(f.post("/hook", "", adyenEvent("CAPTURE", 1130, adyenSigned("CAPTURE", 1130), "")), 200, "")
-		f.set(func() { f.ahead += 48 * time.Hour })
-		f.is(f.post("/hook", "", adyenCopy), 200, "")
-		f.is(f.post("/hook", "", adyenForged), 503, notAcknowledged)
-		f.is(f.post("/hook", "", strings.Replace(adyenGenuine, "pspReference", "other", 1)), 400, "idempotency_key_missing")
-		shop.ran(t, 2)
-		log.has(t, 2, "used with another body")
-		log.has(t, 1, "its key is missing or malformed")
-		log.has(t, 0, "responded with 401")
+		gw.assertStatus(gw.post("/hook", "", adyenEvent("CAPTURE", 1130, signAdyenEvent("CAPTURE", 1130), "")), 200, "")
+		gw.withLock(func() { gw.clockOffset += 48 * time.Hour })
+		gw.assertStatus(gw.post("/hook", "", adyenCopy), 200, "")
+		gw.assertStatus(gw.post("/hook", "", adyenForged), 503, codeNotAcknowledged)
+		gw.assertStatus(gw.post("/hook", "", strings.Replace(adyenGenuine, "pspReference", "other", 1)), 400, "idempotency_key_missing")
+		shop.assertRuns(t, 2)
+		log.assertCount(t, 2, "used with another body")
+		log.assertCount(t, 1, "its key is missing or malformed")
+		log.assertCount(t, 0, "responded with 401")
 	})
 }
 
 func TestAnyWebhook_NoEventIsLost(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		var shop till
-		f, _ := guard(newCluster(t), shop.adyen, adyenRule())
-		f.is(f.post("/hook", "", adyenForged, "Status", "429"), 429, "")
-		f.is(f.post("/hook", "", adyenGenuine), 200, "")
-		shop.ran(t, 1)
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		gw, _ := guard(startCluster(t), shop.serveAdyenWebhook, adyenRule())
+		gw.assertStatus(gw.post("/hook", "", adyenForged, "Status", "429"), 429, "")
+		gw.assertStatus(gw.post("/hook", "", adyenGenuine), 200, "")
+		shop.assertRuns(t, 1)
 
-		for body, code := range map[string]string{adyenForged: notAcknowledged, adyenGenuine: "idempotency_uncertain"} {
-			f, _ = guard(newCluster(t), shop.adyen, adyenRule())
-			f.is(f.post("/hook", "", body, "Status", "400"), 400, "")
-			f.is(f.post("/hook", "", adyenGenuine), 503, code)
+		for body, code := range map[string]string{adyenForged: codeNotAcknowledged, adyenGenuine: "idempotency_uncertain"} {
+			gw, _ = guard(startCluster(t), shop.serveAdyenWebhook, adyenRule())
+			gw.assertStatus(gw.post("/hook", "", body, "Status", "400"), 400, "")
+			gw.assertStatus(gw.post("/hook", "", adyenGenuine), 503, code)
 			resolve := client.ResolveRequest{
-				Key: adyenRecord, Token: f.record(t, adyenRecord).Token,
+				Key: adyenRecordKey, Token: gw.getRecord(t, adyenRecordKey).Token,
 				Verdict: "not_applied", Actor: "ann", Reason: "looked", Sure: true,
 			}
-			if _, err := f.client(t).Resolve(t.Context(), resolve); err != nil {
+			if _, err := gw.newClient(t).Resolve(t.Context(), resolve); err != nil {
 				t.Fatal(err)
 			}
-			f.is(f.post("/hook", "", adyenGenuine), 200, "")
+			gw.assertStatus(gw.post("/hook", "", adyenGenuine), 200, "")
 		}
-		shop.ran(t, 3)
+		shop.assertRuns(t, 3)
 	})
 }
 
 func TestAnyWebhook_KeepsTheRecordsOfAPlainRoute(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		var shop till
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
 		plain := adyenRule()
 		plain.Webhook, plain.Ignore = nil, nil
-		before, _ := guard(newCluster(t), shop.adyen, plain)
-		first := before.is(before.post("/hook?token=1", "", adyenGenuine, "Authorization", "Bearer old"), 200, "")
-		f, _ := guard(before.cluster, shop.adyen, adyenRule())
-		f.same(first, f.post("/hook?token=1", "", adyenGenuine))
-		f.is(f.post("/hook?token=1", "", adyenForged), 503, notAcknowledged)
-		shop.ran(t, 1)
+		before, _ := guard(startCluster(t), shop.serveAdyenWebhook, plain)
+		first := before.assertStatus(before.post("/hook?token=1", "", adyenGenuine, "Authorization", "Bearer old"), 200, "")
+		gw, _ := guard(before.testCluster, shop.serveAdyenWebhook, adyenRule())
+		gw.assertReplayed(first, gw.post("/hook?token=1", "", adyenGenuine))
+		gw.assertStatus(gw.post("/hook?token=1", "", adyenForged), 503, codeNotAcknowledged)
+		shop.assertRuns(t, 1)
 	})
 }
 
 func TestCompositeKey(t *testing.T) {
-	bothGuards(t, func(t *testing.T, guard guarding) {
-		var shop till
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
 		var source gateway.KeySource
 		if err := source.UnmarshalText([]byte("join:header:x-shop + query:topic+body:/id")); err != nil {
 			t.Fatal(err)
 		}
-		f, _ := guard(newCluster(t), shop.ring, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{source, {Kind: "query", Name: "key"}}})
+		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{source, {Kind: "query", Name: "key"}}})
 
 		const form = "application/x-www-form-urlencoded"
 		long := strings.Repeat("x", 255)
@@ -175,17 +175,17 @@ func TestCompositeKey(t *testing.T) {
 				headers = append(headers, "Content-Type", c.media)
 			}
 
-			first := f.post("/pay?"+c.query, "", c.body, headers...)
+			first := gw.post("/pay?"+c.query, "", c.body, headers...)
 			if code, refused := strings.CutPrefix(c.want, "400 "); refused {
-				f.is(first, 400, code)
+				gw.assertStatus(first, 400, code)
 				continue
 			}
-			f.same(f.is(first, 200, ""), f.post("/pay?"+c.query, "", c.body, headers...))
-			f.want(t, idem.StoredKey(c.want, ""), "committed")
+			gw.assertReplayed(gw.assertStatus(first, 200, ""), gw.post("/pay?"+c.query, "", c.body, headers...))
+			gw.assertKeyStatus(t, idem.StoredKey(c.want, ""), "committed")
 		}
 
-		f.is(f.post("/pay", "", "{}"), 200, "")
-		shop.ran(t, 8)
+		gw.assertStatus(gw.post("/pay", "", "{}"), 200, "")
+		shop.assertRuns(t, 8)
 	})
 }
 

@@ -31,43 +31,43 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))
 }
 
-const blue, green, nobody = "127.0.0.2", "127.0.0.3", "127.0.0.4"
+const blueIP, greenIP, unreachableIP = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 
-// shop is a service with instances at blueIP and greenIP, under a name that the test resolves.
-type shop struct {
-	t       *testing.T
-	url     *url.URL
-	fleet   *Fleet
-	pool    *Pool
-	leaving atomic.Value // the address that fails its readiness check
+// dnsService is a service with instances at blueIP and greenIP, under a name that the test resolves.
+type dnsService struct {
+	t         *testing.T
+	url       *url.URL
+	fleet     *Fleet
+	pool      *Pool
+	unreadyIP atomic.Value // the address that fails its readiness check
 
 	mu        sync.Mutex // guards all below
 	addresses []string
 	err       error
 }
 
-// newShop starts the service with TLS, so that each request also shows that the name is verified.
-func newShop(t *testing.T, readyPath string, addresses ...string) *shop {
+// startDNSService starts the service with TLS, so that each request also shows that the name is verified.
+func startDNSService(t *testing.T, readyPath string, addresses ...string) *dnsService {
 	t.Parallel()
 	authority, own, err := pki.NewAuthority("shop", time.Now())
-	must(t, err)
+	requireNoError(t, err)
 	pair, err := authority.Issue(pki.Node, "shop", []string{"shop.test"}, time.Now())
-	must(t, err)
+	requireNoError(t, err)
 	cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
-	must(t, err)
+	requireNoError(t, err)
 	caFile := filepath.Join(t.TempDir(), "ca.crt")
-	must(t, os.WriteFile(caFile, own.Cert, 0o600))
+	requireNoError(t, os.WriteFile(caFile, own.Cert, 0o600))
 
-	s, port := &shop{t: t, addresses: addresses}, "0"
-	for _, address := range []string{blue, green} {
+	s, port := &dnsService{t: t, addresses: addresses}, "0"
+	for _, address := range []string{blueIP, greenIP} {
 		l, err := tls.Listen("tcp", net.JoinHostPort(address, port), &tls.Config{Certificates: []tls.Certificate{cert}})
 		if err != nil && port == "0" {
 			t.Skip("this system has one loopback address:", err)
 		}
-		must(t, err)
+		requireNoError(t, err)
 		_, port, _ = net.SplitHostPort(l.Addr().String())
 		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if !strings.HasPrefix(r.Host, "shop.test:") || r.URL.Path == "/ready" && s.leaving.Load() == address {
+			if !strings.HasPrefix(r.Host, "shop.test:") || r.URL.Path == "/ready" && s.unreadyIP.Load() == address {
 				w.WriteHeader(503)
 				return
 			}
@@ -80,21 +80,21 @@ func newShop(t *testing.T, readyPath string, addresses ...string) *shop {
 	s.fleet = NewFleet(slog.New(slog.DiscardHandler))
 	s.fleet.lookup = s.lookup
 	s.pool, err = s.fleet.NewPool(Service{URLs: []*url.URL{s.url}, ReadyPath: readyPath, Idle: time.Hour, TLS: pki.Files{CA: caFile}})
-	must(t, err)
+	requireNoError(t, err)
 	s.fleet.SetPools([]*Pool{s.pool})
 	s.fleet.SetMonitoring(true)
 	t.Cleanup(func() { s.fleet.SetMonitoring(false); s.fleet.CloseIdle() })
 	return s
 }
 
-func must(t *testing.T, err error) {
+func requireNoError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (s *shop) lookup(context.Context, string, string) (found []netip.Addr, err error) {
+func (s *dnsService) lookup(context.Context, string, string) (found []netip.Addr, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, a := range s.addresses {
@@ -103,23 +103,23 @@ func (s *shop) lookup(context.Context, string, string) (found []netip.Addr, err 
 	return found, s.err
 }
 
-func (s *shop) resolve(err error, addresses ...string) {
+func (s *dnsService) setDNSResult(err error, addresses ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.addresses, s.err = addresses, err
 }
 
-// lookedUp waits for a look-up that begins after the call.
-func (s *shop) lookedUp() { nodetest.Receive(s.t, s.pool.targets[0].requestDNSLookup()) }
+// waitForLookup waits for a look-up that begins after the call.
+func (s *dnsService) waitForLookup() { nodetest.Receive(s.t, s.pool.targets[0].requestDNSLookup()) }
 
-// servedBy sends four requests, and returns who has served them.
-func (s *shop) servedBy() string {
+// sampleServingIPs sends four requests, and returns who has served them.
+func (s *dnsService) sampleServingIPs() string {
 	s.t.Helper()
 	var by []string
 	for range 4 {
 		req, _ := http.NewRequestWithContext(s.t.Context(), "POST", s.url.String(), nil)
 		res, err := s.pool.NewRoundTripper(0).RoundTrip(req)
-		must(s.t, err)
+		requireNoError(s.t, err)
 		body, _ := io.ReadAll(res.Body)
 		res.Body.Close()
 		by = append(by, string(body))
@@ -128,19 +128,19 @@ func (s *shop) servedBy() string {
 	return strings.Join(slices.Compact(by), " ")
 }
 
-func (s *shop) want(by string) {
+func (s *dnsService) assertServedBy(by string) {
 	s.t.Helper()
-	if got := s.servedBy(); got != by {
+	if got := s.sampleServingIPs(); got != by {
 		s.t.Fatalf("requests were served by the instances %q, want %q", got, by)
 	}
 }
 
-// await keeps sending requests until they are served as wanted.
-func (s *shop) await(by string) {
+// waitUntilServedBy keeps sending requests until they are served as wanted.
+func (s *dnsService) waitUntilServedBy(by string) {
 	s.t.Helper()
 	patience, cancel := nodetest.Patient(context.Background(), 30*time.Second)
 	defer cancel()
-	for ; s.servedBy() != by; <-time.After(50 * time.Millisecond) {
+	for ; s.sampleServingIPs() != by; <-time.After(50 * time.Millisecond) {
 		if patience.Err() != nil {
 			s.t.Fatalf("timed out waiting until requests are served by exactly the instances %q", by)
 		}
@@ -151,61 +151,61 @@ func TestName_MovesUnderTraffic(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	s := newShop(t, "", blue)
-	s.want(blue)
-	s.resolve(nil, green)
-	s.await(green)
+	s := startDNSService(t, "", blueIP)
+	s.assertServedBy(blueIP)
+	s.setDNSResult(nil, greenIP)
+	s.waitUntilServedBy(greenIP)
 }
 
 func TestName_AddressesAlternate(t *testing.T) {
-	s := newShop(t, "", green, nobody, blue, blue)
-	s.await(blue + " " + green)
+	s := startDNSService(t, "", greenIP, unreachableIP, blueIP, blueIP)
+	s.waitUntilServedBy(blueIP + " " + greenIP)
 	if !s.fleet.UpByURL()[s.url.String()] {
 		t.Errorf("UpByURL with one dead address of three = %v, want the name up", s.fleet.UpByURL())
 	}
 }
 
 func TestName_EachAddressHasItsReadiness(t *testing.T) {
-	s := newShop(t, "/ready", blue, green)
-	s.await(blue + " " + green)
-	s.leaving.Store(blue)
-	s.await(green)
+	s := startDNSService(t, "/ready", blueIP, greenIP)
+	s.waitUntilServedBy(blueIP + " " + greenIP)
+	s.unreadyIP.Store(blueIP)
+	s.waitUntilServedBy(greenIP)
 }
 
 func TestName_FailedConnectAsksForALookup(t *testing.T) {
-	s := newShop(t, "", nobody)
-	s.lookedUp()
-	s.resolve(nil, green)
-	s.want(green)
+	s := startDNSService(t, "", unreachableIP)
+	s.waitForLookup()
+	s.setDNSResult(nil, greenIP)
+	s.assertServedBy(greenIP)
 }
 
 func TestName_FailedLookups(t *testing.T) {
-	s := newShop(t, "", blue)
-	s.want(blue)
-	s.resolve(errors.New("the resolver is down"))
-	s.lookedUp()
-	s.want(blue)
+	s := startDNSService(t, "", blueIP)
+	s.assertServedBy(blueIP)
+	s.setDNSResult(errors.New("the resolver is down"))
+	s.waitForLookup()
+	s.assertServedBy(blueIP)
 
-	s.resolve(&net.DNSError{IsNotFound: true})
-	s.lookedUp()
+	s.setDNSResult(&net.DNSError{IsNotFound: true})
+	s.waitForLookup()
 	if list := s.pool.targets[0].currentInstances(); len(list) != 1 || list[0].dialer.address.IsValid() {
 		t.Errorf("a name that DNS no longer knows has the address %s, want one instance without an address",
 			list[0].dialer.address)
 	}
-	s.resolve(nil, green)
-	s.lookedUp()
-	s.want(green)
+	s.setDNSResult(nil, greenIP)
+	s.waitForLookup()
+	s.assertServedBy(greenIP)
 }
 
 // No request pays for finding out whether a failed instance is back.
 func TestInstance_ComesLastUntilACheckReachesIt(t *testing.T) {
-	s := newShop(t, "", blue, green, nobody)
-	s.lookedUp()
+	s := startDNSService(t, "", blueIP, greenIP, unreachableIP)
+	s.waitForLookup()
 	all := s.pool.targets[0].currentInstances()
 	for _, in := range all[1:] {
 		in.failed.Store(new(time.Now().Add(-time.Hour)))
 	}
-	s.await(blue + " " + green)
+	s.waitUntilServedBy(blueIP + " " + greenIP)
 	all[2].failed.Store(new(time.Now().Add(-time.Hour)))
 	for range all {
 		if list, _ := s.pool.instancesToTry(nil); list[2] != all[2] {
