@@ -18,37 +18,37 @@ ledger = tempfile.NamedTemporaryFile("r")
 resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))
 
 
-def pay(n):
+def append_to_ledger(n):
     with open(ledger.name, "a") as file:
         file.write(f"{n}\n")
     return n
 
 
-async def with_asyncio():
+async def run_burst_with_asyncio():
     async with AsyncOnced(**options) as client:
-        guarded = client.once(**rules)(pay)
+        guarded = client.once(**rules)(append_to_ledger)
         return [await asyncio.gather(*map(guarded, range(calls))) for _ in ("first", "replay")]
 
 
-def with_threads():
-    rounds, together, one_file = [[None] * calls, [None] * calls], threading.Barrier(calls), threading.Lock()
+def run_burst_with_threads():
+    rounds, barrier, ledger_lock = [[None] * calls, [None] * calls], threading.Barrier(calls), threading.Lock()
 
-    def call(n):
+    def call_in_each_round(n):
         for results in rounds:
-            together.wait()
+            barrier.wait()
             try:
                 results[n] = guarded(n)
             except Exception as e:
                 results[n] = e
 
-    def pay_in_turn(n):
-        with one_file:
-            return pay(n)
+    def append_to_ledger_locked(n):
+        with ledger_lock:
+            return append_to_ledger(n)
 
     threading.stack_size(256 << 10)
     with Onced(**options) as client:
-        guarded = client.once(**rules)(pay_in_turn)
-        threads = [threading.Thread(target=call, args=(n,)) for n in range(calls)]
+        guarded = client.once(**rules)(append_to_ledger_locked)
+        threads = [threading.Thread(target=call_in_each_round, args=(n,)) for n in range(calls)]
         for thread in threads:
             thread.start()
         for thread in threads:
@@ -56,7 +56,7 @@ def with_threads():
     return rounds
 
 
-for results in asyncio.run(with_asyncio()) if kind == "asyncio" else with_threads():
+for results in asyncio.run(run_burst_with_asyncio()) if kind == "asyncio" else run_burst_with_threads():
     wrong = [result for n, result in enumerate(results) if result != n]
     assert not wrong, f"{len(wrong)} calls failed, such as {wrong[0]!r}"
 assert sorted(map(int, ledger)) == list(range(calls)), "a call did not run exactly once"

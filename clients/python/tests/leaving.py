@@ -12,7 +12,7 @@ from onced import AsyncOnced, Onced, Refused, Unavailable
 
 NODE = os.environ["ONCED_ENDPOINTS"].split(",")[0]
 
-INTERRUPTED = """
+INTERRUPTED_PROGRAM = """
 import atexit, os, sys, onced
 atexit.register(os._exit, 1)
 onced._hold._DOUBT_PATIENCE = 60
@@ -27,25 +27,25 @@ client.once(key=sys.argv[1])(lambda: 7)()
 """
 
 
-def status(client, key):
+def key_status_or_error_code(client, key):
     try:
         return client.get(key)["status"]
     except Refused as e:
         return e.code
 
 
-class Leaving(unittest.IsolatedAsyncioTestCase):
+class CancelledCallers(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self):
         asyncio.get_running_loop().set_debug(False)
         self.reader = Onced()
         self.addCleanup(self.reader.close)
 
-    async def test_256_callers_leave_five_times(self):
+    async def test_cancelling_256_callers_leaves_no_key_claimed(self):
         client = AsyncOnced(budget=60, try_timeout=60)
         for after in 1, 2, 16, 64, 200:
-            await self.leave(client, after)
+            await self.check_cancelling_all_callers(client, after)
 
-    async def leave(self, client, after):
+    async def check_cancelling_all_callers(self, client, after):
         keys, ran = [secrets.token_hex(8) for _ in range(256)], []
 
         @client.once(key="{key}", lease="10m")
@@ -60,26 +60,26 @@ class Leaving(unittest.IsolatedAsyncioTestCase):
         await client.close()
         self.assertEqual(len(ran), after)
         for key in keys:
-            self.assertIn(status(self.reader, key), ["committed"] if key in ran else ["released", "idempotency_not_found"])
+            self.assertIn(key_status_or_error_code(self.reader, key), ["committed"] if key in ran else ["released", "idempotency_not_found"])
 
     async def test_close_waits_for_a_caller_who_was_just_cancelled(self):
         client, key, granted = AsyncOnced(discovery=False), secrets.token_hex(8), asyncio.Event()
         send = client._transport.send
 
-        async def unanswered(*call):
+        async def send_and_hang(*call):
             client._transport.send = send
             await send(*call)
             granted.set()
             await asyncio.Event().wait()
 
-        client._transport.send = unanswered
+        client._transport.send = send_and_hang
         task = asyncio.ensure_future(client.once(key=key)(self.fail)())
         await granted.wait()
         task.cancel()
         await client.close()
-        self.assertEqual(status(self.reader, key), "released")
+        self.assertEqual(key_status_or_error_code(self.reader, key), "released")
 
-    async def test_who_leaves_while_connecting_sends_nothing_and_a_silent_node_is_left(self):
+    async def test_a_call_cancelled_while_connecting_sends_nothing_and_the_client_switches_nodes(self):
         with socket.create_server(("127.0.0.1", 0)) as silent:
             client, key = AsyncOnced(f"127.0.0.1:{silent.getsockname()[1]}", NODE), secrets.token_hex(8)
             task = asyncio.ensure_future(client.once(key=key)(self.fail)())
@@ -87,7 +87,7 @@ class Leaving(unittest.IsolatedAsyncioTestCase):
             task.cancel()
             await asyncio.wait([task])
             await client.close()
-        self.assertEqual((status(self.reader, key), client._cluster.nodes._first), ("idempotency_not_found", NODE))
+        self.assertEqual((key_status_or_error_code(self.reader, key), client._cluster.nodes._first), ("idempotency_not_found", NODE))
 
     async def test_a_silent_node_is_not_waited_for(self):
         with socket.create_server(("127.0.0.1", 0)) as silent, self.assertRaises(Unavailable):
@@ -95,9 +95,9 @@ class Leaving(unittest.IsolatedAsyncioTestCase):
 
     async def test_ctrl_c_releases_the_key_before_the_program_ends(self):
         key = secrets.token_hex(8)
-        ended = await asyncio.to_thread(subprocess.run, [sys.executable, "-c", INTERRUPTED, key], capture_output=True)
+        ended = await asyncio.to_thread(subprocess.run, [sys.executable, "-c", INTERRUPTED_PROGRAM, key], capture_output=True)
         self.assertIn(b"KeyboardInterrupt", ended.stderr)
-        self.assertEqual(status(self.reader, key), "released")
+        self.assertEqual(key_status_or_error_code(self.reader, key), "released")
 
 
 if __name__ == "__main__":

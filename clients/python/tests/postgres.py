@@ -51,7 +51,7 @@ class Entry(django.db.models.Model):
         app_label, db_table = "ledger", "orders"
 
 
-class Router:
+class LedgerRouter:
     def db_for_read(self, model, **hints):
         return "ledger"
 
@@ -75,34 +75,34 @@ def tearDownModule():
         conn.execute(f"DROP DATABASE {DATABASE} WITH (FORCE)")
 
 
-class Driver:
+class CommonDriverTests:
     """The tests for each driver. open yields a decorator, and a function that runs SQL."""
 
     def setUp(self):
         self.cluster, self.key = oncedtest.Cluster(), secrets.token_hex(8)
         self.client = self.cluster.client(settle_timeout=0.01)
 
-    def place(self, then=lambda sql: "receipt", isolation="READ COMMITTED"):
-        with self.open(self.client, key=self.key) as (tx, sql):
+    def place_order(self, then=lambda sql: "receipt", isolation="READ COMMITTED"):
+        with self.open_connection(self.client, key=self.key) as (tx, sql):
             sql(f"SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL {isolation}; COMMIT")
             return tx(lambda: (sql(INSERT, (self.key, "")), then(sql))[1])()
 
-    def state(self):
+    def status_and_row_count(self):
         self.client.close()
         return self.cluster.status(self.key), len(query("SELECT 1 FROM orders WHERE key = %s", self.key))
 
     def test_an_error_rolls_back(self):
-        def swallow(sql):
+        def swallow_sql_error(sql):
             with contextlib.suppress(Exception):
                 sql("SELECT 1/0")
 
-        for then in lambda sql: 1 / 0, lambda sql: sql("SELECT 1/0"), swallow, lambda sql: (x for x in ""), self.undo:
-            self.assertRaises(NotStarted, self.place, then)
-            self.assertEqual(self.state(), ("released", 0))
-        self.assertEqual((self.place(), self.place(), self.state()), ("receipt", "receipt", ("committed", 1)))
+        for then in lambda sql: 1 / 0, lambda sql: sql("SELECT 1/0"), swallow_sql_error, lambda sql: (x for x in ""), self.request_rollback:
+            self.assertRaises(NotStarted, self.place_order, then)
+            self.assertEqual(self.status_and_row_count(), ("released", 0))
+        self.assertEqual((self.place_order(), self.place_order(), self.status_and_row_count()), ("receipt", "receipt", ("committed", 1)))
 
-    def test_the_marker_has_the_outcome(self):
-        def unheard(outcome):
+    def test_a_retry_recovers_an_unrecorded_outcome_from_the_marker(self):
+        def finish_during_outage(outcome):
             def then(sql):
                 self.cluster.down = True
                 if isinstance(outcome, Failed):
@@ -110,42 +110,42 @@ class Driver:
                 return outcome
 
             self.key = secrets.token_hex(8)
-            self.assertRaises(onced.Unrecorded, self.place, then)
+            self.assertRaises(onced.Unrecorded, self.place_order, then)
             self.client.close()
             self.cluster.down = False
             self.cluster.advance("1m")
 
-        unheard({"total": Decimal("10.50")})
-        self.assertEqual(([self.place(), self.place()], self.state()), ([{"total": Decimal("10.50")}] * 2, ("committed", 1)))
-        unheard(object())
-        self.assertRaises(NotReplayable, self.place)
-        self.assertEqual(self.state(), ("committed", 1))
-        unheard(Failed("declined", {7}))
-        with self.assertRaises(Failed) as told:
-            self.place()
-        self.assertEqual((told.exception.code, told.exception.response, self.state()), ("declined", {7}, ("failed", 0)))
+        finish_during_outage({"total": Decimal("10.50")})
+        self.assertEqual(([self.place_order(), self.place_order()], self.status_and_row_count()), ([{"total": Decimal("10.50")}] * 2, ("committed", 1)))
+        finish_during_outage(object())
+        self.assertRaises(NotReplayable, self.place_order)
+        self.assertEqual(self.status_and_row_count(), ("committed", 1))
+        finish_during_outage(Failed("declined", {7}))
+        with self.assertRaises(Failed) as raised:
+            self.place_order()
+        self.assertEqual((raised.exception.code, raised.exception.response, self.status_and_row_count()), ("declined", {7}, ("failed", 0)))
 
-    def test_a_function_that_commits_needs_a_person(self):
-        def regret(sql):
+    def test_a_function_that_ends_the_transaction_leaves_the_key_uncertain(self):
+        def commit_then_raise_not_started(sql):
             sql("COMMIT")
             raise NotStarted
 
-        def start_over(sql):
+        def roll_back_then_insert_and_commit(sql):
             sql("ROLLBACK")
             sql(INSERT, (self.key, ""))
             sql("COMMIT")
 
-        for then in regret, lambda sql: sql("COMMIT"), start_over, lambda sql: start_over(sql) or 1 / 0:
+        for then in commit_then_raise_not_started, lambda sql: sql("COMMIT"), roll_back_then_insert_and_commit, lambda sql: roll_back_then_insert_and_commit(sql) or 1 / 0:
             self.key = secrets.token_hex(8)
             for _ in range(2):
-                self.assertRaises(Uncertain, self.place, then)
-                self.assertEqual(self.state(), ("uncertain", 1))
+                self.assertRaises(Uncertain, self.place_order, then)
+                self.assertEqual(self.status_and_row_count(), ("uncertain", 1))
                 self.cluster.advance("1m")
 
     def test_a_redrive_waits_for_the_earlier_attempt(self):
-        def slow(sql):
+        def start_redrive_and_wait_until_it_blocks(sql):
             self.cluster.advance("2h")
-            second.append(pool.submit(self.place, isolation=level))
+            second.append(pool.submit(self.place_order, isolation=level))
             while not second[-1].done() and not query("SELECT 1 FROM pg_locks WHERE NOT granted AND locktype = 'transactionid'"):
                 pass
             return "first"
@@ -154,46 +154,46 @@ class Driver:
         with concurrent.futures.ThreadPoolExecutor() as pool:
             for level in "READ COMMITTED", "SERIALIZABLE":
                 self.key = secrets.token_hex(8)
-                self.assertRaises(onced.Unrecorded, self.place, slow)
-                self.assertEqual((second[-1].result(), self.state()), ("first", ("committed", 1)), level)
+                self.assertRaises(onced.Unrecorded, self.place_order, start_redrive_and_wait_until_it_blocks)
+                self.assertEqual((second[-1].result(), self.status_and_row_count()), ("first", ("committed", 1)), level)
 
-    def test_misuse(self):
-        with self.open(self.client, key=self.key) as (tx, sql):
-            with self.outer(sql):
+    def test_an_outer_transaction_or_a_missing_table_is_refused(self):
+        with self.open_connection(self.client, key=self.key) as (tx, sql):
+            with self.outer_transaction(sql):
                 self.assertRaisesRegex(RuntimeError, "another transaction", tx(self.fail))
-            self.assertEqual(self.state(), (None, 0))
+            self.assertEqual(self.status_and_row_count(), (None, 0))
             sql("SET search_path = pg_catalog; COMMIT")
             self.assertRaisesRegex(NotStarted, "CREATE TABLE onced_effects", tx(self.fail))
 
 
-class Psycopg(Driver, unittest.TestCase):
+class Psycopg(CommonDriverTests, unittest.TestCase):
     @contextlib.contextmanager
-    def open(self, client, **options):
+    def open_connection(self, client, **options):
         with contextlib.closing(psycopg.connect(**OPTIONS, row_factory=psycopg.rows.dict_row)) as conn:
             yield client.tx(conn, **options), conn.execute
 
-    def outer(self, sql):
+    def outer_transaction(self, sql):
         return sql.__self__.transaction()
 
-    def undo(self, sql):
+    def request_rollback(self, sql):
         raise psycopg.Rollback
 
-    def test_once_inside_is_warned_of(self):
+    def test_once_inside_tx_logs_a_warning(self):
         credit = self.client.once(key="credit-0001", operation="credit")(lambda: 1)
         with mock.patch("onced._open_transactions.warn_once") as warn:
-            self.place(lambda sql: credit())
+            self.place_order(lambda sql: credit())
             credit()
         self.assertEqual([call.args[1:3] for call in warn.call_args_list], [("credit", "the transaction of tx")])
 
     def test_flask_and_fastapi_respond_to_their_own_exceptions(self):
         shop, api = flask.Flask("shop"), fastapi.FastAPI()
-        shop.post("/")(lambda: self.place(lambda sql: flask.abort(404, "no such basket")))
-        api.post("/")(lambda: self.place(mock.Mock(side_effect=fastapi.HTTPException(404, "no such basket"))))
+        shop.post("/")(lambda: self.place_order(lambda sql: flask.abort(404, "no such basket")))
+        api.post("/")(lambda: self.place_order(mock.Mock(side_effect=fastapi.HTTPException(404, "no such basket"))))
         for web in shop.test_client(), fastapi.testclient.TestClient(api):
             response = web.post("/")
-            self.assertEqual((response.status_code, "no such basket" in response.text, self.state()), (404, True, ("released", 0)))
+            self.assertEqual((response.status_code, "no such basket" in response.text, self.status_and_row_count()), (404, True, ("released", 0)))
 
-    def test_the_recipe(self):
+    def test_the_transaction_recipe_inserts_one_order(self):
         with psycopg.connect(**OPTIONS, autocommit=True) as conn:
             self.assertEqual([orders(self.client, conn)(7, 10) for _ in range(2)], ["receipt of 7"] * 2)
         self.assertEqual(query("SELECT amount FROM orders WHERE key = 'order:7'"), [(10,)])
@@ -212,42 +212,42 @@ class Psycopg(Driver, unittest.TestCase):
                 self.assertIn("another tx", str(beside))
                 return [first, await place(conn, self.key)]
 
-        self.assertEqual((asyncio.run(main()), self.state()), (["receipt"] * 2, ("committed", 1)))
+        self.assertEqual((asyncio.run(main()), self.status_and_row_count()), (["receipt"] * 2, ("committed", 1)))
 
 
-class Django(Driver, unittest.TestCase):
+class Django(CommonDriverTests, unittest.TestCase):
     @contextlib.contextmanager
-    def open(self, client, **options):
+    def open_connection(self, client, **options):
         with contextlib.closing(django.db.connections["shop"]) as conn:
             yield onced.django.tx(client, using="shop", **options), lambda *statement: conn.cursor().execute(*statement)
 
-    def outer(self, sql):
+    def outer_transaction(self, sql):
         return django.db.transaction.atomic("shop")
 
-    def undo(self, sql):
+    def request_rollback(self, sql):
         django.db.transaction.set_rollback(True, "shop")
 
-    def test_a_failure_drops_its_hooks(self):
+    def test_a_failure_skips_on_commit_hooks(self):
         def decline(sql):
             django.db.transaction.on_commit(self.fail, "shop")
             raise Failed
 
-        self.assertRaises(Failed, self.place, decline)
-        self.assertEqual(self.state(), ("failed", 0))
+        self.assertRaises(Failed, self.place_order, decline)
+        self.assertEqual(self.status_and_row_count(), ("failed", 0))
 
-    @django.test.override_settings(DATABASE_ROUTERS=[Router()])
+    @django.test.override_settings(DATABASE_ROUTERS=[LedgerRouter()])
     def test_a_write_on_another_alias_is_refused(self):
-        def raw(statement):
+        def raw_sql_runner(statement):
             return lambda: django.db.connections["ledger"].cursor().execute(statement)
 
-        def quietly():
+        def create_ignoring_errors():
             with contextlib.suppress(Exception):
                 create()
 
         def read():
             with django.db.transaction.atomic("ledger"):
                 list(Entry.objects.select_for_update().filter(key="update; delete"))
-            raw("/* insert into */ WITH updated AS (SELECT 'delete' AS \"update\") TABLE updated")()
+            raw_sql_runner("/* insert into */ WITH updated AS (SELECT 'delete' AS \"update\") TABLE updated")()
 
         def create():
             Entry.objects.create(key=entry)
@@ -255,30 +255,30 @@ class Django(Driver, unittest.TestCase):
         self.addCleanup(django.db.connections["ledger"].close)
         entry = secrets.token_hex(8)
         insert = f"INSERT INTO orders (key) VALUES ('{entry}')"
-        for write in (create, quietly, Entry.objects.all().delete, lambda: Entry.objects.update(key=entry), raw("TRUNCATE orders"), raw(f"SELECT 1; {insert}"),
-                      raw(f"WITH new AS ({insert} RETURNING 1) TABLE new"), raw(psycopg.sql.SQL(insert))):
-            self.assertRaisesRegex(NotStarted, "the database 'ledger'", self.place, lambda sql, write=write: write())
-        self.assertEqual((self.state(), Entry.objects.filter(key=entry).count()), (("released", 0), 0))
+        for write in (create, create_ignoring_errors, Entry.objects.all().delete, lambda: Entry.objects.update(key=entry), raw_sql_runner("TRUNCATE orders"), raw_sql_runner(f"SELECT 1; {insert}"),
+                      raw_sql_runner(f"WITH new AS ({insert} RETURNING 1) TABLE new"), raw_sql_runner(psycopg.sql.SQL(insert))):
+            self.assertRaisesRegex(NotStarted, "the database 'ledger'", self.place_order, lambda sql, write=write: write())
+        self.assertEqual((self.status_and_row_count(), Entry.objects.filter(key=entry).count()), (("released", 0), 0))
         inner = onced.django.tx(self.client, key="inner-0001", using="ledger")(create)
-        self.place(lambda sql: (read(), inner(), django.db.transaction.on_commit(create, "shop")) and None)
-        self.assertEqual((self.state(), Entry.objects.filter(key=entry).count()), (("committed", 1), 2))
+        self.place_order(lambda sql: (read(), inner(), django.db.transaction.on_commit(create, "shop")) and None)
+        self.assertEqual((self.status_and_row_count(), Entry.objects.filter(key=entry).count()), (("committed", 1), 2))
 
     def test_a_view_keeps_the_status_of_its_exception(self):
         from rest_framework import decorators, exceptions
 
         for error, status in (Http404("gone"), 404), (PermissionDenied(), 403), (exceptions.ValidationError({"amount": "too low"}), 400), (KeyError(), 500):
             def view(request, error=error):
-                self.place(mock.Mock(side_effect=error))
+                self.place_order(mock.Mock(side_effect=error))
 
             urlpatterns[:] = [path("", decorators.api_view(["POST"])(view) if status == 400 else view)]
             clear_url_caches()
-            self.assertEqual((django.test.Client(raise_request_exception=False).post("/").status_code, self.state()), (status, ("released", 0)))
-            with self.assertRaises(NotStarted) as told:
+            self.assertEqual((django.test.Client(raise_request_exception=False).post("/").status_code, self.status_and_row_count()), (status, ("released", 0)))
+            with self.assertRaises(NotStarted) as raised:
                 view(None)
-            self.assertEqual((told.exception.__cause__, told.exception.key), (error, self.key))
+            self.assertEqual((raised.exception.__cause__, raised.exception.key), (error, self.key))
 
     def test_once_inside_atomic_is_warned_of(self):
-        def warnings():
+        def count_warnings():
             with mock.patch("onced._open_transactions.warn_once") as warn:
                 self.client.once(key=secrets.token_hex(8))(lambda: 1)()
                 with self.client.claim(secrets.token_hex(8)) as claim:
@@ -286,10 +286,10 @@ class Django(Driver, unittest.TestCase):
             return warn.call_count
 
         with contextlib.closing(django.db.connections["shop"]), django.db.transaction.atomic("shop"):
-            self.assertEqual(warnings(), 2)
+            self.assertEqual(count_warnings(), 2)
             django.db.connections["shop"].atomic_blocks[-1]._from_testcase = True
-            self.assertEqual(warnings(), 0)
-        self.assertEqual(warnings(), 0)
+            self.assertEqual(count_warnings(), 0)
+        self.assertEqual(count_warnings(), 0)
 
 
 if __name__ == "__main__":

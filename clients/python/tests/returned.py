@@ -14,38 +14,38 @@ class Receipt:
     id: str
 
 
-class Typed(TypedDict):
+class ReceiptDict(TypedDict):
     id: str
 
 
-def receipt(fields: Any) -> Receipt:
+def build_receipt(fields: Any) -> Receipt:
     return Receipt(**fields)
 
 
-def blocking(client: Onced, a: Callable[[], Dict[str, Decimal]], b: Callable[[], UUID], c: Callable[[], List[Receipt]],
-             d: Callable[[], Optional[Receipt]], e: Callable[[], Typed], f: Callable[[], Dict[str, Any]]) -> None:
+def check_blocking_return_types(client: Onced, a: Callable[[], Dict[str, Decimal]], b: Callable[[], UUID], c: Callable[[], List[Receipt]],
+             d: Callable[[], Optional[Receipt]], e: Callable[[], ReceiptDict], f: Callable[[], Dict[str, Any]]) -> None:
     once = client.once(key="{id}", ttl="1h")
     assert_type(once(a)(), Dict[str, Decimal])
     assert_type(once(b)(), str)
     assert_type(once(c)(), List[Dict[str, Any]])
     assert_type(once(d)(), Optional[Dict[str, Any]])
-    assert_type(once(e)(), Typed)
-    assert_type(client.tx(None, key="{id}", returns=receipt)(f)(), Receipt)
+    assert_type(once(e)(), ReceiptDict)
+    assert_type(client.tx(None, key="{id}", returns=build_receipt)(f)(), Receipt)
     print(once(f)()["id"])
     once(a)(7)  # type: ignore[call-arg]
 
-    class Till:
+    class PaymentService:
         @once
         def pay(self, id: str) -> int:
             return 1
 
-    assert_type(Till().pay("7"), int)
-    assert_type(list(map(Till().pay, "7")), List[int])
+    assert_type(PaymentService().pay("7"), int)
+    assert_type(list(map(PaymentService().pay, "7")), List[int])
 
 
-async def awaited(client: AsyncOnced, charge: Callable[[str], Coroutine[None, None, Receipt]]) -> None:
+async def check_async_return_types(client: AsyncOnced, charge: Callable[[str], Coroutine[None, None, Receipt]]) -> None:
     assert_type(await client.once(key="{id}")(charge)("7"), Dict[str, Any])
-    assert_type(await client.once(key="{id}", returns=receipt)(charge)("7"), Receipt)
+    assert_type(await client.once(key="{id}", returns=build_receipt)(charge)("7"), Receipt)
 
     @client.once(key="{id}")
     async def refund(id: str, reason: Any) -> Receipt:

@@ -29,7 +29,7 @@ def setUpModule():
     trace.set_tracer_provider(provider)
 
 
-def outcomes():
+def exported_span_outcomes():
     return [(span.attributes["onced.outcome"], span.attributes["onced.replayed"], span.status.is_ok) for span in exported.get_finished_spans()]
 
 
@@ -60,11 +60,11 @@ class Spans(unittest.TestCase):
         for key, error in ("a", NotStarted("Ann")), ("a", Failed("Ann")), ("a", None), ("b", OSError("Ann")):
             self.assertRaises(Error, guarded, self.key + key, error)
         self.assertRaises(Error, self.client.once(key=self.key + "a", operation="other")(self.fail))
-        self.assertEqual(outcomes(), [("released", False, False), ("failed", False, False), ("failed", True, False), ("uncertain", False, False),
+        self.assertEqual(exported_span_outcomes(), [("released", False, False), ("failed", False, False), ("failed", True, False), ("uncertain", False, False),
                                       ("idempotency_key_conflict", False, False)])
         self.assertNotIn("Ann", "".join(span.to_json() for span in exported.get_finished_spans()))
 
-    def test_asyncio(self):
+    def test_each_asyncio_call_has_its_own_span(self):
         async def main():
             async with AsyncOnced(ENDPOINTS, budget=60) as client:
                 charge = client.once(key=self.key + "{order}", operation="charge")(lambda order: asyncio.sleep(0))
@@ -72,19 +72,19 @@ class Spans(unittest.TestCase):
                 return [await client.get(f"{self.key}{order}") for order in range(3)]
 
         records = asyncio.run(main())
-        self.assertEqual(outcomes(), [("committed", False, True)] * 3)
+        self.assertEqual(exported_span_outcomes(), [("committed", False, True)] * 3)
         self.assertEqual({record["traceparent"].split("-")[2] for record in records}, {f"{span.context.span_id:016x}" for span in exported.get_finished_spans()})
 
-    def test_a_block(self):
+    def test_a_claim_block_has_a_span_with_its_outcome(self):
         for _ in range(2):
             with self.client.claim(self.key) as claim:
                 if claim.mine:
                     claim.commit(1)
         with self.assertRaises(Error), self.client.claim(self.key + "b"):
             pass
-        self.assertEqual(outcomes(), [("committed", False, True), ("committed", True, True), ("uncertain", False, False)])
+        self.assertEqual(exported_span_outcomes(), [("committed", False, True), ("committed", True, True), ("uncertain", False, False)])
 
-    def test_the_middleware(self):
+    def test_the_middleware_has_a_span_for_each_request(self):
         def app(environ, start_response):
             start_response(environ["HTTP_X_STATUS"], [])
             return [b""]
@@ -94,11 +94,11 @@ class Spans(unittest.TestCase):
             environ = {"REQUEST_METHOD": "POST", "PATH_INFO": path, "SCRIPT_NAME": "", "HTTP_IDEMPOTENCY_KEY": self.key, "HTTP_X_STATUS": status, "wsgi.input": io.BytesIO()}
             wsgiref.util.setup_testing_defaults(environ)
             list(guarded(environ, lambda *_: None))
-        self.assertEqual(outcomes(), [("released", False, False), ("committed", False, True), ("committed", True, True), ("idempotency_key_conflict", False, False)])
+        self.assertEqual(exported_span_outcomes(), [("released", False, False), ("committed", False, True), ("committed", True, True), ("idempotency_key_conflict", False, False)])
         self.assertEqual(exported.get_finished_spans()[0].name, "onced POST")
         self.assertEqual(exported.get_finished_spans()[0].attributes["onced.operation"], "POST /pay")
 
-    def test_a_tracer_changes_no_result(self):
+    def test_a_failing_tracer_changes_no_result(self):
         span_methods = "update_name", "set_attribute", "set_attributes", "add_link", "set_status", "get_span_context", "end"
         others = (Tracer, "start_span"), (trace, "get_tracer_provider"), (context, "attach"), (context, "detach")
         for owner, method in [*((Span, method) for method in span_methods), *others]:

@@ -6,31 +6,31 @@ import logging
 import time
 from unittest import mock
 
-PATIENCE = 60  # seconds; only a failing test waits this long
+TIMEOUT = 60  # seconds; only a failing test waits this long
 
 
 @contextlib.contextmanager
-def warnings():
+def capture_warnings():
     """Collects what onced warns of, as in a program that has just started."""
-    heard, handler = [], logging.Handler(logging.WARNING)
-    handler.emit = lambda record: heard.append(record.getMessage())
+    messages, handler = [], logging.Handler(logging.WARNING)
+    handler.emit = lambda record: messages.append(record.getMessage())
     logging.getLogger("onced").addHandler(handler)
     try:
         with mock.patch("onced._log._warned", set()):
-            yield heard
+            yield messages
     finally:
         logging.getLogger("onced").removeHandler(handler)
 
 
 def eventually(condition):
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not condition():
         assert time.monotonic() < deadline, "the condition did not come true"
         time.sleep(0.01)
 
 
-async def soon(condition):
-    deadline = time.monotonic() + PATIENCE
+async def eventually_async(condition):
+    deadline = time.monotonic() + TIMEOUT
     while not condition():
         assert time.monotonic() < deadline, "the condition did not come true"
         await asyncio.sleep(0.01)

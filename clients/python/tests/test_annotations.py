@@ -10,11 +10,11 @@ from onced import Conflict
 
 
 @unittest.skipIf(sys.version_info < (3, 14), "older versions evaluate annotations at once")
-class Undefined(unittest.TestCase):
+class UndefinedAnnotations(unittest.TestCase):
     def setUp(self):
         self.client = oncedtest.Cluster().client()
 
-    def test_a_function(self):
+    def test_a_function_with_undefined_annotations_can_be_guarded(self):
         def charge(order: int, amount: Money, note: sys.missing = "") -> Receipt:  # noqa: F821
             return amount
 
@@ -23,7 +23,7 @@ class Undefined(unittest.TestCase):
             self.assertEqual([guarded(order, 10), guarded(order, 10)], [10, 10])
             self.assertRaises(Conflict, guarded, order, 11)  # which looks for parameters that a deploy has added
 
-    def test_a_method_that_names_its_class(self):
+    def test_a_method_annotated_with_its_own_class_can_be_guarded(self):
         @dataclasses.dataclass
         class Account:
             number: int

@@ -18,13 +18,13 @@ from onced._world import _within
 KEY = "order-0001"
 
 
-class InMemory(unittest.TestCase):
+class InMemoryTestCase(unittest.TestCase):
     def setUp(self):
         self.cluster = oncedtest.Cluster()
         self.client = self.cluster.client(budget=0.05)
 
 
-class Lazy(InMemory):
+class LazyResults(InMemoryTestCase):
     def test_the_key_is_settled_when_the_work_ends(self):
         async def coroutine(work):
             return work()
@@ -47,7 +47,7 @@ class Lazy(InMemory):
                 self.client.close()
                 self.assertEqual(self.cluster.status(key), want)
 
-    def test_a_future(self):
+    def test_a_returned_future_commits_the_key_when_it_is_done(self):
         future = self.client.once(key=KEY)(lambda: concurrent.futures.Future())()
         self.assertEqual(self.cluster.status(KEY), "pending")
         future.set_result(7)
@@ -61,20 +61,20 @@ class Lazy(InMemory):
         self.assertTrue(hold.lease.stopped)
 
 
-class Redrives(InMemory):
-    def charge(self, *outcomes, **options):
+class Redrives(InMemoryTestCase):
+    def make_redrivable_charge(self, *outcomes, **options):
         self.attempts, bank = [], mock.Mock(side_effect=outcomes)
         return self.client.once(key=KEY, redrive_for="1h", **options)(lambda: self.attempts.append(attempt()) or bank())
 
-    def doubt(self, charge):
+    def call_and_leave_uncertain(self, charge):
         self.assertRaises(Uncertain, charge)
         self.client.close()
         self.cluster.advance("1m")
 
-    def test_only_a_yes_or_a_stored_failure_settles(self):
-        charge = self.charge(OSError, NotStarted, Failed, Failed("declined", all_attempts=True))
+    def test_a_failed_redrive_settles_only_with_all_attempts(self):
+        charge = self.make_redrivable_charge(OSError, NotStarted, Failed, Failed("declined", all_attempts=True))
         for _ in range(3):
-            self.doubt(charge)
+            self.call_and_leave_uncertain(charge)
         for _ in range(2):
             self.assertRaisesRegex(Failed, "declined", charge)
         self.assertEqual([(a.effect_id, a.redrives) for a in self.attempts], [(self.attempts[0].effect_id, n) for n in range(4)])
@@ -87,21 +87,21 @@ class Redrives(InMemory):
             raise NotStarted
 
     def test_a_late_claim_after_a_redrive_is_a_doubt(self):
-        charge, answer = self.charge("paid"), self.cluster.answer
+        charge, answer = self.make_redrivable_charge("paid"), self.cluster.answer
 
-        def late(method, path, body):
+        def grant_after_a_redrive(method, path, body):
             self.cluster.answer = answer
             status, claim = answer(method, path, body)
             self.cluster.advance("10m")
             self.assertEqual(answer(method, path, {**body, "attemptId": secrets.token_hex(16)})[1]["redrives"], 1)
             return status, {**claim, "leaseRemainingMs": 0}
 
-        self.cluster.answer = late
+        self.cluster.answer = grant_after_a_redrive
         self.assertRaises(Uncertain, charge)
         self.assertEqual(self.attempts, [])
 
-    def test_pause_and_window(self):
-        charge = self.charge(OSError)
+    def test_a_redrive_is_refused_during_the_pause_and_after_the_window(self):
+        charge = self.make_redrivable_charge(OSError)
         self.assertRaisesRegex(Uncertain, "call again", charge)
         self.assertRaises(InFlight, charge)
         self.cluster.advance("1h")
@@ -111,8 +111,8 @@ class Redrives(InMemory):
             self.assertRaises(ValueError, self.client.once, key=KEY, redrive_for=bad)
 
     def test_an_unused_redrive_is_doubted(self):
-        charge, answer = self.charge(OSError), self.cluster.answer
-        self.doubt(charge)
+        charge, answer = self.make_redrivable_charge(OSError), self.cluster.answer
+        self.call_and_leave_uncertain(charge)
         self.client.get(KEY)  # tells it the new time
         lost = [(503, {"status": 503, "code": "idempotency_unavailable", "applied": "unknown", "retryAfterMs": 9000})]
         self.cluster.answer = lambda *call: (answer(*call) and lost.pop()) if lost else answer(*call)
@@ -121,34 +121,34 @@ class Redrives(InMemory):
         record = self.client.get(KEY)
         self.assertEqual((record["status"], record["redrives"], len(self.attempts)), ("uncertain", 1, 1))
 
-    def test_a_probe_needs_a_final_answer(self):
-        self.doubt(self.charge(OSError))
+    def test_a_probe_releases_a_redrivable_key_only_with_a_final_verdict(self):
+        self.call_and_leave_uncertain(self.make_redrivable_charge(OSError))
         for _ in range(2):
             self.assertRaisesRegex(Uncertain, "effect id", self.client.probe, KEY, Probe(lambda _: {"verdict": "not_applied"}, final_after=1e-9))
         self.assertEqual(self.client.probe(KEY, Probe(lambda _: {"verdict": "not_applied", "final": True}))["status"], "released")
 
     def test_a_probe_asks_by_the_effect_id(self):
-        self.doubt(self.charge(OSError))
+        self.call_and_leave_uncertain(self.make_redrivable_charge(OSError))
         with mock.patch("onced._probe.Http.send", side_effect=OSError) as send:
             self.assertRaises(Uncertain, self.client.probe, KEY, Probe("http://127.0.0.1:1/effects/{effectId}"))
         self.assertEqual(send.call_args.args[2], "/effects/" + self.attempts[0].effect_id)
 
-    def test_a_cluster_that_is_not_upgraded(self):
-        def old(method, path, body):
+    def test_an_old_cluster_gets_a_local_effect_id_unless_it_reruns(self):
+        def respond_as_old_cluster(method, path, body):
             if body.keys() & {"redriveFor", "allAttempts"}:
                 return 400, {"status": 400, "code": code, "detail": "redriveFor is not a member"}
-            status, told = oncedtest.Cluster.answer(self.cluster, method, path, body)
-            return status, {**told, "policy": {"onLeaseExpiry": expiry}}
+            status, response = oncedtest.Cluster.answer(self.cluster, method, path, body)
+            return status, {**response, "policy": {"onLeaseExpiry": expiry}}
 
         for row in ("invalid_request", "hold", Failed), ("upgrade_needed", "hold", Failed), ("upgrade_needed", "rerun", Refused):
             self.setUp()
-            (code, expiry, error), self.cluster.answer = row, old
-            self.assertRaises(error, self.charge(Failed(all_attempts=True)))
+            (code, expiry, error), self.cluster.answer = row, respond_as_old_cluster
+            self.assertRaises(error, self.make_redrivable_charge(Failed(all_attempts=True)))
             self.assertEqual([(len(a.effect_id), a.redrive_until) for a in self.attempts], [(32, None)] if error is Failed else [])
 
 
-class Tasks(unittest.IsolatedAsyncioTestCase):
-    async def test_it_runs_in_the_task_of_its_caller(self):
+class AsyncioCalls(unittest.IsolatedAsyncioTestCase):
+    async def test_the_function_runs_in_the_task_of_its_caller(self):
         variable = contextvars.ContextVar("variable")
 
         async def work(amount):
@@ -176,32 +176,32 @@ class Tasks(unittest.IsolatedAsyncioTestCase):
         async with AsyncOnced(discovery=False) as client:
             key, send = secrets.token_hex(8), client._transport.send
 
-            async def cancelling(*call):
+            async def send_and_cancel_caller(*call):
                 answer = await send(*call)
                 task.cancel()
                 await asyncio.sleep(0)
                 return answer
 
-            client._transport.send = cancelling
+            client._transport.send = send_and_cancel_caller
             task = asyncio.ensure_future(client.once(key=key)(self.fail)())
             await asyncio.wait([task])
             await client.close()
             self.assertEqual((task.cancelled(), (await client.get(key))["status"]), (True, "released"))
 
-    async def test_callers_who_leave_together_claim_nothing(self):
+    async def test_calls_that_are_cancelled_together_release_their_keys(self):
         asyncio.get_running_loop().set_debug(False)
         async with AsyncOnced(discovery=False, budget=60, try_timeout=60) as client:
             keys, send = [secrets.token_hex(8) for _ in range(200)], client._transport.send
             granted, left = asyncio.Semaphore(0), asyncio.Event()
 
-            async def unanswered(*call):
+            async def send_and_withhold_response(*call):
                 answer = await send(*call)
                 for _ in range(call[4].count(b"attemptId")):
                     granted.release()
                 await left.wait()
                 return answer
 
-            client._transport.send = unanswered
+            client._transport.send = send_and_withhold_response
             tasks = [asyncio.ensure_future(client.once(key=key)(self.fail)()) for key in keys]
             for _ in keys:
                 await asyncio.wait_for(granted.acquire(), 60)

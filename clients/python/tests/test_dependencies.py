@@ -10,17 +10,17 @@ import fastapi
 import onced.asgi
 import oncedtest
 from onced import NotStarted
-from support import PATIENCE, soon
+from support import TIMEOUT, eventually_async
 
 KEY = "order-0001"
 logging.getLogger("onced").addHandler(logging.NullHandler())
 
 
-def copying(app):
+def with_scope_copying_middleware(app):
     return lambda scope, receive, send: app(dict(scope), receive, send)
 
 
-def buffering(app):
+def with_buffering_middleware(app):
     """Lets the application end before its response arrives."""
     async def serve(scope, receive, send):
         messages = []
@@ -31,14 +31,14 @@ def buffering(app):
     return serve
 
 
-def in_tasks(app):
+def with_task_spawning_middleware(app):
     for _ in range(3):
         app.middleware("http")(lambda request, call_next: call_next(request))
     return app
 
 
 class Dependencies(unittest.IsolatedAsyncioTestCase):
-    def start(self, commit, around=lambda app: app, task=None, dependency=True):
+    def start_order_request(self, commit, around=lambda app: app, task=None, dependency=True):
         """Sends a request whose session calls commit, and returns the task that serves it."""
         async def session():
             yield
@@ -51,9 +51,9 @@ class Dependencies(unittest.IsolatedAsyncioTestCase):
         router, app = fastapi.APIRouter(), fastapi.FastAPI()
         router.post("/orders", status_code=201)(place)
         app.include_router(router, dependencies=[fastapi.Depends(session)] * dependency)
-        return self.serve(around(app))
+        return self.start_guarded_request(around(app))
 
-    def serve(self, app):
+    def start_guarded_request(self, app):
         self.cluster, self.sent = oncedtest.Cluster(), []
         self.client = self.cluster.async_client()
         self.addAsyncCleanup(self.client.close)
@@ -61,53 +61,53 @@ class Dependencies(unittest.IsolatedAsyncioTestCase):
         messages = asyncio.Queue()
         messages.put_nowait({"type": "http.request"})
         guard = onced.asgi.Idempotent(app, client=self.client, caller="none")
-        return asyncio.ensure_future(asyncio.wait_for(guard(scope, messages.get, mock.AsyncMock(side_effect=self.sent.append)), PATIENCE))
+        return asyncio.ensure_future(asyncio.wait_for(guard(scope, messages.get, mock.AsyncMock(side_effect=self.sent.append)), TIMEOUT))
 
-    def responses(self):
+    def sent_statuses_and_outcomes(self):
         return [(message["status"], dict(message["headers"])[b"onced-outcome"].decode()) for message in self.sent if "status" in message]
 
-    @mock.patch("onced.asgi._PATIENCE", PATIENCE)
+    @mock.patch("onced.asgi._PATIENCE", TIMEOUT)
     async def test_the_key_is_recorded_after_the_commit(self):
         async def commit():
             for _ in range(200):  # turns of the loop in which the guard could record
                 await asyncio.sleep(0)
-            seen.append((self.cluster.status(KEY), self.responses()))
+            seen.append((self.cluster.status(KEY), self.sent_statuses_and_outcomes()))
 
-        for around in lambda app: app, copying, buffering, in_tasks:
+        for around in lambda app: app, with_scope_copying_middleware, with_buffering_middleware, with_task_spawning_middleware:
             seen = []
-            await self.start(commit, around)
-            self.assertEqual((seen, self.responses()), ([("pending", [])], [(201, "committed")]), around)
+            await self.start_order_request(commit, around)
+            self.assertEqual((seen, self.sent_statuses_and_outcomes()), ([("pending", [])], [(201, "committed")]), around)
 
-    @mock.patch("onced.asgi._PATIENCE", PATIENCE)
+    @mock.patch("onced.asgi._PATIENCE", TIMEOUT)
     async def test_an_exception_after_the_response_is_a_doubt(self):
-        for around in lambda app: app, copying:
+        for around in lambda app: app, with_scope_copying_middleware:
             for error in ConnectionError(), NotStarted(), fastapi.HTTPException(429):
                 with self.assertRaisesRegex(RuntimeError, "may not have committed"):
-                    await self.start(mock.AsyncMock(side_effect=error), around)
+                    await self.start_order_request(mock.AsyncMock(side_effect=error), around)
                 await self.client.close()
                 self.assertEqual((self.cluster.status(KEY), self.sent), ("uncertain", []), error)
 
     async def test_a_background_task_delays_the_record_and_not_the_response(self):
         for error, status in (None, "committed"), (ConnectionError, "uncertain"):
             done = asyncio.Event()
-            served = self.start(mock.AsyncMock(side_effect=error), task=done.wait)
+            served = self.start_order_request(mock.AsyncMock(side_effect=error), task=done.wait)
             self.addCleanup(done.set)
-            await soon(lambda: len(self.sent) == 2)
+            await eventually_async(lambda: len(self.sent) == 2)
             self.assertEqual(self.cluster.status(KEY), "pending")
             done.set()
             with contextlib.suppress(RuntimeError):
                 await served
             await self.client.close()
-            self.assertEqual((self.cluster.status(KEY), self.responses()), (status, [(201, "unrecorded")]))
+            self.assertEqual((self.cluster.status(KEY), self.sent_statuses_and_outcomes()), (status, [(201, "unrecorded")]))
 
-    async def test_other_routes_do_not_wait(self):
+    async def test_a_route_without_a_dependency_is_recorded_before_its_background_task(self):
         done = asyncio.Event()
-        served = self.start(None, task=done.wait, dependency=False)
+        served = self.start_order_request(None, task=done.wait, dependency=False)
         self.addCleanup(done.set)
-        await soon(self.responses)
+        await eventually_async(self.sent_statuses_and_outcomes)
         done.set()
         await served
-        self.assertEqual(self.responses(), [(201, "committed")])
+        self.assertEqual(self.sent_statuses_and_outcomes(), [(201, "committed")])
 
     async def test_the_last_send_does_not_wait_for_the_cluster(self):
         async def app(scope, receive, send):
@@ -115,8 +115,8 @@ class Dependencies(unittest.IsolatedAsyncioTestCase):
             seen.append(self.cluster.status(KEY))
 
         seen = []
-        await self.serve(app)
-        self.assertEqual((seen, self.responses()), (["pending"], [(201, "committed")]))
+        await self.start_guarded_request(app)
+        self.assertEqual((seen, self.sent_statuses_and_outcomes()), (["pending"], [(201, "committed")]))
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from unittest import mock
 import oncedtest
 import pydantic
 from onced import Conflict, NotStarted, Unavailable, Uncertain, attempt, canonical
-from support import warnings
+from support import capture_warnings
 
 
 @dataclasses.dataclass
@@ -33,7 +33,7 @@ def order(**changes):
 
 
 class Deploys(unittest.TestCase):
-    def test_new_defaults(self):
+    def test_a_retry_matches_only_while_new_fields_have_their_defaults(self):
         for name, changed, same in (
             ("unchanged", lambda f: f("7001", order()), True),
             ("defaults that are passed", lambda f: f("7001", order(limit=100), currency="eur"), True),
@@ -47,9 +47,9 @@ class Deploys(unittest.TestCase):
         ):
             for first in None, NotStarted, TimeoutError:
                 with self.subTest(name, first=first):
-                    self.retry(changed, same, first)
+                    self.check_retry_after_deploy(changed, same, first)
 
-    def retry(self, changed, same, first):
+    def check_retry_after_deploy(self, changed, same, first):
         cluster, effects = oncedtest.Cluster(), []
         client = cluster.client()
 
@@ -81,31 +81,31 @@ class Deploys(unittest.TestCase):
             client = oncedtest.Cluster().client()
             client.once(key="charge:7001", operation="charge")(lambda lines: "receipt")([{"sku": "a", "notes": []}])
             now = client.once(key="charge:7001", operation="charge", added_fields=added)(lambda lines, currency="eur": self.fail())
-            with self.subTest(added), warnings() as heard:
+            with self.subTest(added), capture_warnings() as warnings:
                 if same:
                     self.assertEqual(now([Line("a")]), "receipt")
                 else:
                     self.assertRaises(Conflict, now, [Line("a")])
                 self.assertRaises(Conflict, now, [Line("a", gift=True)])
-                self.assertEqual(heard, [])
+                self.assertEqual(warnings, [])
 
     def test_added_fields_are_bare_names(self):
         for added in ["lines.gift"], "gift,notes", [""], [Line], True:
             self.assertRaisesRegex(ValueError, "added_fields", oncedtest.Cluster().client().claim, "order-7001", added_fields=added)
 
-    def test_a_former_form_warns_once_for_each_operation(self):
+    def test_matching_a_record_from_before_a_deploy_warns_once_for_each_operation(self):
         client = oncedtest.Cluster().client()
-        with warnings() as heard:
+        with capture_warnings() as warnings:
             for n, (operation, before) in enumerate((("pay", {"sku": "a"}), ("pay", {"sku": "a", "notes": []}), ("ship", {"sku": "a", "notes": []}))):
                 for request in before, Line("a"), Line("a"):
                     client.once(key=f"order-700{n}", operation=operation)(lambda line: "receipt")(request)
             self.assertRaises(Conflict, client.once(key="order-7000", operation="refund")(lambda line: self.fail()), Line("a"))
-        self.assertEqual(len(heard), 2)
-        self.assertRegex(heard[0], r"""'pay' .* added_fields=\["gift", "notes"\]""")
-        self.assertRegex(heard[1], r"""'ship' .* added_fields=\["gift"\]""")
+        self.assertEqual(len(warnings), 2)
+        self.assertRegex(warnings[0], r"""'pay' .* added_fields=\["gift", "notes"\]""")
+        self.assertRegex(warnings[1], r"""'ship' .* added_fields=\["gift"\]""")
 
     @mock.patch("onced._former._TIME_SLICE", 0)
-    def test_searches_take_turns_with_other_tasks(self):
+    def test_the_search_for_added_fields_yields_to_other_tasks(self):
         async def conflicts():
             client = oncedtest.Cluster().async_client()
             place = client.once(key="order-7001")(lambda order: "receipt")
@@ -124,7 +124,7 @@ class Deploys(unittest.TestCase):
 
         asyncio.run(conflicts())
 
-    def test_any_three_of_seventeen_fields(self):
+    def test_three_added_fields_are_found_among_seventeen(self):
         names, client = [f"f{i}" for i in range(17)], oncedtest.Cluster().client()
         wide = dataclasses.make_dataclass("Wide", [(name, Optional[int], None) for name in names])
         with client.claim("order-7001", request=dict.fromkeys(names[3:])) as claim:
@@ -132,7 +132,7 @@ class Deploys(unittest.TestCase):
         with client.claim("order-7001", request=wide()) as claim:
             self.assertEqual(claim.response, "receipt")
 
-    def test_values_of_a_dict_whose_keys_are_not_text(self):
+    def test_added_fields_are_found_in_a_dict_with_non_string_keys(self):
         cart = pydantic.create_model("Cart", lines=(Dict[int, Line], ...))
         for before, now in (
             ({10: {"sku": "a"}, 2: {"sku": "b"}}, lambda line: {2: line, 10: Line("a")}),
@@ -161,8 +161,8 @@ class Deploys(unittest.TestCase):
             self.assertRaises(Unavailable, client.once(key="charge:{id}", operation="charge")(lambda id, currency="eur": self.fail()), "7001")
 
 
-class Namesakes(unittest.TestCase):
-    def test_two_functions_with_one_name(self):
+class SameNamedFunctions(unittest.TestCase):
+    def test_two_functions_with_one_name_warn_if_their_keys_can_collide(self):
         def billing():
             def handle(id): ...
             return handle

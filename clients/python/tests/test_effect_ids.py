@@ -5,7 +5,7 @@ import unittest
 
 import oncedtest
 from onced import Conflict, NotStarted, Uncertain, attempt
-from support import warnings
+from support import capture_warnings
 
 
 class EffectIds(unittest.TestCase):
@@ -21,14 +21,14 @@ class EffectIds(unittest.TestCase):
             sent.append((attempt().effect_id, attempt().effect_id_with(), attempt().effect_id_with("-mail")))
             raise TimeoutError
 
-        with warnings() as heard:
+        with capture_warnings() as warnings:
             for _ in range(2):
                 self.assertRaises(Uncertain, charge, 7001)
                 self.cluster.advance("5s")
         effect_id = sent[0][0]
         self.assertRegex(effect_id, "^[0-9a-f]{32}$")
         self.assertEqual(sent, [(effect_id, effect_id, effect_id + "-mail")] * 2)
-        self.assertEqual([line for line in heard if "effect_id" in line], [])
+        self.assertEqual([line for line in warnings if "effect_id" in line], [])
 
     def test_without_an_id_the_key_is_not_released(self):
         inner = self.client.once(key="inner-7001", operation="inner")(lambda: attempt().effect_id_with("-charge"))
@@ -41,17 +41,17 @@ class EffectIds(unittest.TestCase):
 
     def test_reading_a_missing_id_warns_once(self):
         charge = self.client.once(key="charge:{order}", operation="reads")(lambda order: attempt().effect_id or f"own-{order}")
-        with warnings() as heard:
+        with capture_warnings() as warnings:
             self.assertEqual([charge(7001), charge(7002)], ["own-7001", "own-7002"])
-        self.assertEqual(len(heard), 1)
-        self.assertRegex(heard[0], r"test_effect_ids.py:\d+ .*redrive_for")
+        self.assertEqual(len(warnings), 1)
+        self.assertRegex(warnings[0], r"test_effect_ids.py:\d+ .*redrive_for")
 
     def test_logging_an_attempt_does_not_warn(self):
         look = self.client.once(key="look-7001", operation="logs")(lambda: [repr(attempt()), dataclasses.asdict(attempt())["effect_id"]])
-        with warnings() as heard:
+        with capture_warnings() as warnings:
             shown, effect_id = look()
         self.assertIn("effect_id=None", shown)
-        self.assertEqual((effect_id, heard), (None, []))
+        self.assertEqual((effect_id, warnings), (None, []))
 
     def test_a_decline_frees_the_key_for_another_card(self):
         @self.client.once(key="charge:{order}")

@@ -35,7 +35,7 @@ from onced.web import Guard, Request, Response
 from starlette.concurrency import run_in_threadpool
 from starlette.middleware.base import BaseHTTPMiddleware
 from starlette.middleware.sessions import SessionMiddleware
-from support import warnings
+from support import capture_warnings
 from werkzeug.middleware.proxy_fix import ProxyFix
 from werkzeug.test import create_environ
 
@@ -49,14 +49,14 @@ settings.configure(
 django.setup()
 
 
-class Case(unittest.TestCase):
+class GuardTestCase(unittest.TestCase):
     headers = KEYED
 
     def setUp(self):
         self.cluster = oncedtest.Cluster()
         self.client = self.cluster.client()
 
-    def status(self):
+    def close_and_get_key_status(self):
         self.client.close()
         return self.cluster.status(KEY)
 
@@ -76,9 +76,9 @@ class Case(unittest.TestCase):
         with override_settings(ONCED={"caller": "none", "client": self.client, **dict(rules)}):
             return Client(raise_request_exception=False, enforce_csrf_checks=True).post("/pay", **sent, **request)
 
-    def frameworks(self):
+    def post_function_per_framework(self):
         """Yields functions that send a request to a handler, which gets headers and returns a status."""
-        def by_fastapi(handler, error_page=0, **rules):
+        def post_to_fastapi(handler, error_page=0, **rules):
             def pay(request: fastapi.Request):
                 return fastapi.Response(status_code=handler(request.headers))
 
@@ -87,7 +87,7 @@ class Case(unittest.TestCase):
             app.middleware("http")(lambda request, call_next: call_next(request))
             return self.post_asgi(app, **rules)
 
-        def by_flask(handler, error_page=0, **rules):
+        def post_to_flask(handler, error_page=0, **rules):
             app = flask.Flask("shop")
             app.logger.disabled = True
             app.post("/pay")(lambda: ("", handler(flask.request.headers)))
@@ -96,7 +96,7 @@ class Case(unittest.TestCase):
             app.wsgi_app = onced.wsgi.Idempotent(app.wsgi_app, client=self.client, caller="none", **rules)
             return app.test_client().post("/pay", headers=self.headers)
 
-        def by_django(handler, error_page=0, **rules):
+        def post_to_django(handler, error_page=0, **rules):
             from rest_framework.views import APIView
 
             class Pay(APIView):
@@ -108,98 +108,98 @@ class Case(unittest.TestCase):
 
             return self.post_django(Pay.as_view(), rules)
 
-        for post in by_fastapi, by_flask, by_django:
+        for post in post_to_fastapi, post_to_flask, post_to_django:
             self.setUp()
             yield post
 
 
-class BareStatuses(Case):
-    def test_one_that_frees_a_key_warns_until_the_user_has_chosen(self):
+class ReleasingStatuses(GuardTestCase):
+    def test_a_status_that_releases_a_key_warns_unless_uncertain_statuses_is_set(self):
         for chosen, status, warns in (None, "released", 1), ([], "released", 0), ([403], "released", 0), ([429], "uncertain", 0):
-            for post in self.frameworks():
-                with self.subTest(post.__name__, chosen=chosen), warnings() as heard:
+            for post in self.post_function_per_framework():
+                with self.subTest(post.__name__, chosen=chosen), capture_warnings() as warnings:
                     handler = mock.Mock(return_value=429)
                     self.assertEqual(post(handler, uncertain_statuses=chosen).status_code, 429)
-                    self.assertEqual(self.status(), status)
-                    self.assertEqual(sum("uncertain_statuses=[429]" in line for line in heard), warns)
+                    self.assertEqual(self.close_and_get_key_status(), status)
+                    self.assertEqual(sum("uncertain_statuses=[429]" in line for line in warnings), warns)
                     post(handler, uncertain_statuses=chosen)
                     self.assertEqual(handler.call_count, 2 if status == "released" else 1)
 
-    def test_it_warns_once_for_each_route(self):
+    def test_a_releasing_status_warns_once_for_each_route(self):
         guard, handle = Guard(self.client, "none"), mock.AsyncMock(return_value=Response(401, [], b""))
-        with warnings() as heard:
+        with capture_warnings() as warnings:
             for n, route in enumerate(("/orders/1/pay", "/orders/2/pay", "/refunds", "/refunds")):
                 run(guard.serve(Request("POST", route, "", [("Idempotency-Key", f"order-000{n}")], b""), None, handle))
-        self.assertEqual([line.split()[2] for line in heard if "401" in line], ["'/orders/*/pay'", "'/refunds'"])
+        self.assertEqual([line.split()[2] for line in warnings if "401" in line], ["'/orders/*/pay'", "'/refunds'"])
 
-    def test_a_verdict_or_a_refusal_before_the_handler_is_not_bare(self):
-        def by_dependency(handler, error_page, **rules):
-            def limit():
+    def test_not_started_or_a_refusal_before_the_handler_releases_without_a_warning(self):
+        def post_with_refusing_dependency(handler, error_page, **rules):
+            def raise_rate_limit():
                 raise fastapi.HTTPException(error_page)
 
             app = fastapi.FastAPI()
-            app.post("/pay", dependencies=[fastapi.Depends(limit)])(lambda: self.fail())
+            app.post("/pay", dependencies=[fastapi.Depends(raise_rate_limit)])(lambda: self.fail())
             self.setUp()
             return self.post_asgi(app, **rules)
 
         for chosen in None, [429]:
-            for post in itertools.chain(self.frameworks(), [by_dependency]):
-                with self.subTest(post.__name__, chosen=chosen), warnings() as heard:
+            for post in itertools.chain(self.post_function_per_framework(), [post_with_refusing_dependency]):
+                with self.subTest(post.__name__, chosen=chosen), capture_warnings() as warnings:
                     post(mock.Mock(side_effect=NotStarted), error_page=429, uncertain_statuses=chosen)
-                    self.assertEqual((self.status(), [line for line in heard if "429" in line]), ("released", []))
+                    self.assertEqual((self.close_and_get_key_status(), [line for line in warnings if "429" in line]), ("released", []))
 
-    def test_only_statuses_of_refusals_can_be_chosen(self):
+    def test_uncertain_statuses_accepts_only_4xx(self):
         for wrong in "429", ["429"], [200], [503], [None]:
             self.assertRaisesRegex(ValueError, "uncertain_statuses", Guard, self.client, "none", uncertain_statuses=wrong)
 
 
-class Reasons(Case):
+class DoubtReasons(GuardTestCase):
     def test_a_doubt_names_the_status_or_the_type_of_the_error(self):
         for handler, want in (mock.Mock(return_value=503), "503"), (mock.Mock(side_effect=KeyError("4242")), "KeyError"):
-            for post in self.frameworks():
+            for post in self.post_function_per_framework():
                 post(handler)
-                self.assertEqual(self.status(), "uncertain")
+                self.assertEqual(self.close_and_get_key_status(), "uncertain")
                 self.assertIn(want, self.client.get(KEY)["doubtReason"])
                 self.assertNotIn("4242", self.client.get(KEY)["doubtReason"])
 
 
-class EscapedErrors(Case):
-    def test_an_own_class_is_a_refusal_if_it_derives_from_that_of_the_framework(self):
+class EscapedErrors(GuardTestCase):
+    def test_a_subclass_of_the_frameworks_http_error_is_recorded_as_failed(self):
         from rest_framework.exceptions import APIException
         from werkzeug.exceptions import HTTPException
 
-        for post, base, args in zip(self.frameworks(), (fastapi.HTTPException, HTTPException, APIException), ([400], [], [])):
+        for post, base, args in zip(self.post_function_per_framework(), (fastapi.HTTPException, HTTPException, APIException), ([400], [], [])):
             class InvalidOrder(base):
                 code = 400
 
             with self.subTest(post.__name__):
                 self.assertEqual(post(mock.Mock(side_effect=InvalidOrder(*args)), error_page=400).status_code, 400)
-                self.assertEqual(self.status(), "failed")
+                self.assertEqual(self.close_and_get_key_status(), "failed")
 
-    def test_only_one_that_passed_through_the_handler_is_a_doubt(self):
+    def test_an_error_is_a_doubt_only_if_the_handler_has_started(self):
         class Refusal(Exception):
             pass
 
         def refuse():
             raise Refusal
 
-        def afterwards():
+        def refuse_after_yield():
             yield
             refuse()
 
-        def signed_in(view):
+        def refuse_before_view(view):
             @functools.wraps(view)
             def wrapper():
                 refuse()
                 return view()
             return wrapper
 
-        def by_fastapi(handler, *dependencies):
+        def post_to_fastapi(handler, *dependencies):
             app = fastapi.FastAPI(exception_handlers={Refusal: lambda *_: fastapi.Response(status_code=401)})
             app.post("/pay", dependencies=dependencies)(handler)
             return self.post_asgi(app)
 
-        def by_flask(handler):
+        def post_to_flask(handler):
             app = flask.Flask("shop")
             app.post("/pay")(handler)
             app.errorhandler(Refusal)(lambda _: ("", 401))
@@ -208,29 +208,29 @@ class EscapedErrors(Case):
 
         scoped = "scope" in inspect.signature(fastapi.Depends).parameters
         for post, want in (
-            (lambda: by_fastapi(refuse), "uncertain"), (lambda: by_fastapi(lambda: "paid", fastapi.Depends(refuse)), "released"),
-            (lambda: by_flask(refuse), "uncertain"), (lambda: by_flask(signed_in(lambda: "paid")), "released"),
-            *[(lambda: by_fastapi(lambda: "paid", fastapi.Depends(afterwards, scope="function")), "uncertain")] * scoped,
+            (lambda: post_to_fastapi(refuse), "uncertain"), (lambda: post_to_fastapi(lambda: "paid", fastapi.Depends(refuse)), "released"),
+            (lambda: post_to_flask(refuse), "uncertain"), (lambda: post_to_flask(refuse_before_view(lambda: "paid")), "released"),
+            *[(lambda: post_to_fastapi(lambda: "paid", fastapi.Depends(refuse_after_yield, scope="function")), "uncertain")] * scoped,
         ):
             self.setUp()
-            self.assertEqual((post().status_code, self.status()), (401, want))
+            self.assertEqual((post().status_code, self.close_and_get_key_status()), (401, want))
 
-    def test_errors_around_the_handler(self):
+    def test_an_error_before_the_handler_releases_and_one_after_it_is_a_doubt(self):
         class Limited(Exception):
             pass
 
-        def limit(*_, **__):
+        def raise_rate_limit(*_, **__):
             raise Limited
 
-        def notifying(view):
+        def raise_after_view(view):
             @functools.wraps(view)
             def wrapper(*args, **kwargs):
                 response = view(*args, **kwargs)
-                limit()
+                raise_rate_limit()
                 return response
             return wrapper
 
-        def translating(view):
+        def translate_connection_error(view):
             @functools.wraps(view)
             def wrapper(*args, **kwargs):
                 with contextlib.suppress(ConnectionError):
@@ -238,17 +238,17 @@ class EscapedErrors(Case):
                 raise Limited
             return wrapper
 
-        def retrying(view):
+        def raise_on_retry(view):
             @functools.wraps(view)
             def wrapper(*args, **kwargs):
                 for tries in range(2):
                     if tries:
-                        limit()
+                        raise_rate_limit()
                     with contextlib.suppress(ConnectionError):
                         return view(*args, **kwargs)
             return wrapper
 
-        def throttled(view):
+        def raise_before_view(view):
             @functools.wraps(view)
             def wrapper(*args, **kwargs):
                 try:
@@ -262,21 +262,21 @@ class EscapedErrors(Case):
             charges.append(1)
             return "paid"
 
-        def cut_off():
+        def pay_then_lose_connection():
             pay()
             raise ConnectionError
 
         class Receipt(dict):
-            items = keys = limit  # as an object that an SDK loads lazily
+            items = keys = raise_rate_limit  # as an object that an SDK loads lazily
 
-        def by_fastapi(handler, middleware=False):
+        def post_to_fastapi(handler, middleware=False):
             app = fastapi.FastAPI(exception_handlers={Limited: lambda *_: fastapi.Response(status_code=429)})
             app.post("/pay")(handler)
             if middleware:
                 app.middleware("http")(lambda request, call_next: call_next(request))
             return self.post_asgi(app)
 
-        def by_flask(handler, around=lambda app: app, before=None, after=None):
+        def post_to_flask(handler, around=lambda app: app, before=None, after=None):
             app = flask.Flask("shop")
             app.logger.disabled = True
             app.post("/pay")(handler)
@@ -286,47 +286,47 @@ class EscapedErrors(Case):
             app.wsgi_app = onced.wsgi.Idempotent(around(app.wsgi_app), client=self.client, caller="none")
             return app.test_client().post("/pay", headers=self.headers)
 
-        cases = {"a lazy result": (lambda: by_fastapi(lambda: pay() and Receipt()), "uncertain"),
-                 "before_request": (lambda: by_flask(pay, before=limit), "released")}
-        for post in by_fastapi, by_flask:
+        cases = {"a lazy result": (lambda: post_to_fastapi(lambda: pay() and Receipt()), "uncertain"),
+                 "before_request": (lambda: post_to_flask(pay, before=raise_rate_limit), "released")}
+        for post in post_to_fastapi, post_to_flask:
             for name, handler, want in (
-                ("after", notifying(pay), "uncertain"), ("translated", translating(cut_off), "uncertain"), ("retried", retrying(cut_off), "uncertain"),
-                ("before", throttled(pay), "released"), ("before, inside another", notifying(throttled(pay)), "released"),
-                ("after, inside another", translating(notifying(pay)), "uncertain"),
+                ("after", raise_after_view(pay), "uncertain"), ("translated", translate_connection_error(pay_then_lose_connection), "uncertain"), ("retried", raise_on_retry(pay_then_lose_connection), "uncertain"),
+                ("before", raise_before_view(pay), "released"), ("before, inside another", raise_after_view(raise_before_view(pay)), "released"),
+                ("after, inside another", translate_connection_error(raise_after_view(pay)), "uncertain"),
             ):
                 cases[f"{name}, {post.__name__}"] = functools.partial(post, handler), want
         if "starlette._exception_handler" in sys.modules:
-            cases["behind BaseHTTPMiddleware"] = lambda: by_fastapi(lambda: pay() and limit(), middleware=True), "uncertain"
-            cases["before, behind BaseHTTPMiddleware"] = lambda: by_fastapi(throttled(pay), middleware=True), "released"
+            cases["behind BaseHTTPMiddleware"] = lambda: post_to_fastapi(lambda: pay() and raise_rate_limit(), middleware=True), "uncertain"
+            cases["before, behind BaseHTTPMiddleware"] = lambda: post_to_fastapi(raise_before_view(pay), middleware=True), "released"
         if flask.signals.request_started.__module__.startswith("blinker"):
-            cases["after_request"] = lambda: by_flask(pay, after=limit), "uncertain"
-            cases["a function as middleware"] = lambda: by_flask(lambda: pay() and limit(), lambda app: lambda *args: app(*args)), "uncertain"
+            cases["after_request"] = lambda: post_to_flask(pay, after=raise_rate_limit), "uncertain"
+            cases["a function as middleware"] = lambda: post_to_flask(lambda: pay() and raise_rate_limit(), lambda app: lambda *args: app(*args)), "uncertain"
         for name, (post, want) in cases.items():
             with self.subTest(name):
                 self.setUp()
                 charges = []
-                self.assertEqual((post().status_code, self.status(), len(charges)), (429, want, int(want == "uncertain")))
+                self.assertEqual((post().status_code, self.close_and_get_key_status(), len(charges)), (429, want, int(want == "uncertain")))
 
 
-class Verdicts(Case):
-    def test_behind_error_handlers(self):
-        def caught(_):
+class Verdicts(GuardTestCase):
+    def test_not_started_and_failed_are_seen_behind_error_handlers(self):
+        def catch_not_started(_):
             with contextlib.suppress(NotStarted):
                 raise NotStarted
             return 500
 
-        def nested(_):
+        def raise_from_nested_call(_):
             self.client.once(key="another-key", request=lambda: None)(mock.Mock(side_effect=NotStarted))()
 
         for error, error_page, want in (
             (NotStarted, 0, "released"), (NotStarted, 503, "released"), (Failed, 500, "failed"), (Failed, 409, "failed"),
-            (NotStarted, 200, "committed"), (caught, 500, "uncertain"), (nested, 500, "uncertain"),
+            (NotStarted, 200, "committed"), (catch_not_started, 500, "uncertain"), (raise_from_nested_call, 500, "uncertain"),
         ):
-            for post in self.frameworks():
+            for post in self.post_function_per_framework():
                 post(mock.Mock(side_effect=error), error_page)
-                self.assertEqual(self.status(), want, (post, error, error_page))
+                self.assertEqual(self.close_and_get_key_status(), want, (post, error, error_page))
 
-    def test_one_that_a_task_has_kept_says_nothing(self):
+    def test_not_started_swallowed_by_a_task_does_not_release_the_key(self):
         async def pay():
             await asyncio.gather(run_in_threadpool(mock.Mock(side_effect=NotStarted)), return_exceptions=True)
             return fastapi.Response(status_code=500)
@@ -334,81 +334,81 @@ class Verdicts(Case):
         app = fastapi.FastAPI()
         app.post("/pay")(pay)
         self.post_asgi(app)
-        self.assertEqual(self.status(), "uncertain")
+        self.assertEqual(self.close_and_get_key_status(), "uncertain")
 
-    def test_through_the_task_group_of_a_middleware(self):
+    def test_not_started_releases_through_the_task_group_of_a_middleware(self):
         app = BaseHTTPMiddleware(mock.AsyncMock(side_effect=NotStarted), lambda request, call_next: call_next(request))
         with contextlib.suppress(Exception):
             self.post_asgi(app)
-        self.assertEqual(self.status(), "released")
+        self.assertEqual(self.close_and_get_key_status(), "released")
 
-    def test_a_thrown_answer(self):
+    def test_a_raised_http_exception_is_replayed(self):
         with self.assertRaises(fastapi.HTTPException):
             self.post_asgi(mock.AsyncMock(side_effect=fastapi.HTTPException(402, "no funds"), root_path=""), raises=True)
         again = self.post_asgi(self.fail)
         self.assertEqual((again.status_code, again.json()), (402, {"detail": "no funds"}))
 
 
-class Redrives(Case):
-    def test_one_that_cannot_start_asks_for_a_retry(self):
-        def late(*call):
-            status, told = oncedtest.Cluster.answer(self.cluster, *call)
-            return status, {**told, "leaseRemainingMs": 0}
+class Redrives(GuardTestCase):
+    def test_a_redrive_that_cannot_start_asks_for_a_retry(self):
+        def grant_expired_lease(*call):
+            status, response = oncedtest.Cluster.answer(self.cluster, *call)
+            return status, {**response, "leaseRemainingMs": 0}
 
         rules = {"redrive_for": {"/pay": "1h"}}
         self.post_django(lambda _: HttpResponse(status=500), rules)
         self.client.close()
         self.cluster.advance("1m")
-        self.cluster.answer = late
+        self.cluster.answer = grant_expired_lease
         again = self.post_django(self.fail, rules)
         self.assertEqual((again.json()["code"], again["Retry-After"]), ("idempotency_uncertain", "1"))
 
-    def test_only_a_2xx_settles(self):
-        for post in self.frameworks():
+    def test_only_a_2xx_settles_a_redrive(self):
+        for post in self.post_function_per_framework():
             ids, seen = set(), []
             for status in 500, 404, 429, 303, 201:
                 handler = mock.Mock(side_effect=lambda headers, ids=ids: ids.update({headers["Idempotency-Key"], attempt().effect_id}) or mock.DEFAULT)
                 handler.return_value = status
                 given = post(handler, redrive_for={"/pay": "1h"})
-                seen.append((self.status(), given.headers.get("Retry-After")))
+                seen.append((self.close_and_get_key_status(), given.headers.get("Retry-After")))
                 self.cluster.advance("1m")
             self.assertEqual((seen, len(ids)), ([*(("uncertain", n) for n in "1248"), ("committed", None)], 1), post)
 
     def test_the_handler_gets_the_stored_key_and_never_the_callers_own(self):
         self.headers = {**KEYED, "Onced-Record": "forged", "Onced_Record": "forged"}
         for rules, want in ({}, []), ({"redrive_for": {"/pay": "1h"}}, [KEY]):
-            for post in self.frameworks():
+            for post in self.post_function_per_framework():
                 seen = []
                 post(lambda headers, seen=seen: seen.append([value for name, value in headers.items() if "record" in name.lower()]) or 201, **rules)
                 self.assertEqual(seen, [want])
 
     def test_an_old_cluster_under_rerun_is_refused_unless_the_key_stands_in_for_the_id(self):
-        def old(method, path, body):
+        def respond_as_old_cluster(method, path, body):
             if "redriveFor" in body:
                 return 503, {"status": 503, "code": "upgrade_needed"}
-            status, told = oncedtest.Cluster.answer(self.cluster, method, path, body)
-            return status, {**told, "policy": {**told.get("policy", {}), "onLeaseExpiry": "rerun"}}
+            status, response = oncedtest.Cluster.answer(self.cluster, method, path, body)
+            return status, {**response, "policy": {**response.get("policy", {}), "onLeaseExpiry": "rerun"}}
 
         for header, want in ("X-Effect-Id", (503, None)), ("Idempotency-Key", (201, "committed")):
-            for post in self.frameworks():
-                self.cluster.answer = old
-                self.assertEqual((post(lambda _: 201, redrive_for={"/pay": "1h"}, effect_header=header).status_code, self.status()), want)
+            for post in self.post_function_per_framework():
+                self.cluster.answer = respond_as_old_cluster
+                self.assertEqual((post(lambda _: 201, redrive_for={"/pay": "1h"}, effect_header=header).status_code, self.close_and_get_key_status()), want)
 
-    def test_only_named_paths(self):
-        for post in self.frameworks():
+    def test_only_named_paths_are_redriven(self):
+        for post in self.post_function_per_framework():
             post(lambda _: 500, paths=["/pa"], redrive_for="1h")
             self.assertNotIn("redriveUntil", self.client.get(KEY))
         for rules in {}, {"paths": ["/*"]}, {"paths": ["/pay"], "probe": Probe(self.fail)}, {"paths": ["/pay"], "effect_header": "Host"}:
             self.assertRaises(ValueError, Guard, self.client, "none", redrive_for="1h", **rules)
 
 
-class KeyHeaders(Case):
+class KeyHeaders(GuardTestCase):
     def test_another_header_names_the_same_record(self):
         for name in "X-Idempotency-Key", "request_id":
-            for post in self.frameworks():
+            for post in self.post_function_per_framework():
                 handler, self.headers = mock.Mock(return_value=201), {name: KEY}
                 self.assertEqual([post(handler, key_header=name.lower()).status_code for _ in range(2)], [201, 201])
-                self.assertEqual((handler.call_count, self.status()), (1, "committed"))
+                self.assertEqual((handler.call_count, self.close_and_get_key_status()), (1, "committed"))
                 self.headers = KEYED
                 self.assertEqual(post(handler, key_header=name).status_code, 400)
         for wrong in "", "a b", ["X-Key"]:
@@ -416,7 +416,7 @@ class KeyHeaders(Case):
 
     def test_a_key_in_a_header_that_is_not_read_is_warned_of(self):
         for name in "X-Idempotency-Key", "PayPal-Request-Id":
-            for post in self.frameworks():
+            for post in self.post_function_per_framework():
                 self.headers = {name: "the-secret-value", "X-Request-Id": "7"}
                 with self.assertLogs("onced") as logged:
                     self.assertEqual(post(lambda _: 201, key_required=False).status_code, 201)
@@ -425,7 +425,7 @@ class KeyHeaders(Case):
                 self.assertNotIn("secret", line)
 
 
-class LargeResponses(Case):
+class LargeResponses(GuardTestCase):
     def test_a_retry_gets_no_body_or_a_refusal(self):
         for status, verdict in (201, "committed"), (402, "failed"):
             self.setUp()
@@ -438,8 +438,8 @@ class LargeResponses(Case):
         self.assertRaisesRegex(ValueError, "^on_omitted", Guard, self.client, "none", on_omitted="drop")
 
 
-class Routes(Case):
-    def test_placeholders_inside_a_segment(self):
+class Routes(GuardTestCase):
+    def test_placeholders_match_inside_a_path_segment(self):
         for rule, sent, want in (
             ("/o/{id}:capture", "/o/7:capture", True), ("/o/{id}:capture", "/o/7:void", False), ("/f/:id.json", "/f/7.json", True),
             ("/v{version}/pay", "/v2/pay", True), ("/o/[id]/pay", "/o/7/pay", True), ("/o/[id]/pay", "/o/7/8/pay", False),
@@ -466,7 +466,7 @@ class Routes(Case):
             self.assertRegex(detail, "^the key was used with another")
             self.assertEqual("; the Host header is compared too" in detail, named, url)
 
-    def test_the_spellings_of_routers(self):
+    def test_paths_match_the_placeholders_escapes_and_prefixes_of_routers(self):
         for rule, sent, prefix, want in (
             ("/a/<int:id>/pay", "/a/7/pay", "", True), ("/a/{rest:path}/pay", "/a/7/8/pay", "", True), ("/a/{id}/pay", "/a/7/8/pay", "", False),
             ("pay/", "/pay/7", "", True), ("/pay", "//pay", "", True), ("/gebühr", "/geb\xc3\xbchr", "", True), ("/a%20b", "/a b", "", True),
@@ -474,7 +474,7 @@ class Routes(Case):
         ):
             self.assertEqual(Guard(self.client, "none", paths=[rule], methods="post").guards("POST", sent, False, prefix=prefix), want, (rule, sent))
 
-    def test_a_doubtful_spelling_needs_no_key(self):
+    def test_an_ambiguous_path_is_guarded_only_if_it_has_a_key(self):
         guard = Guard(self.client, "none", paths=["/pay/"])
         self.assertEqual([guard.guards("POST", "/pay", keyed) for keyed in (True, False)], [True, False])
 
@@ -487,8 +487,8 @@ class Routes(Case):
             self.assertEqual(len(logged.output), want)
 
 
-class Servers(Case):
-    def test_wsgi_sends_the_answer_before_the_rest_runs(self):
+class Servers(GuardTestCase):
+    def test_wsgi_sends_a_complete_response_before_the_application_ends(self):
         def app(environ, start):
             environ["route"] = "pay"
             start("201 Paid", [("ETag", "1"), ("Content-Length", "4")])
@@ -499,13 +499,13 @@ class Servers(Case):
         environ["wsgi.input"] = types.SimpleNamespace(read=lambda _: body.read(1))
         parts = iter(onced.wsgi.Idempotent(app, client=self.client, caller="none")(environ, start))
         status, headers = start.call_args.args
-        self.assertEqual((status, headers[0], next(parts), environ["route"], self.status()), ("201 Paid", ("ETag", "1"), b"paid", "pay", "committed"))
+        self.assertEqual((status, headers[0], next(parts), environ["route"], self.close_and_get_key_status()), ("201 Paid", ("ETag", "1"), b"paid", "pay", "committed"))
         self.assertRaises(OSError, next, parts)
 
     def test_wsgi_claims_nothing_without_the_body(self):
         for more in {"CONTENT_LENGTH": "-1"}, {"CONTENT_LENGTH": "5"}, {"CONTENT_LENGTH": "", "HTTP_TRANSFER_ENCODING": "chunked"}:
-            answer, = onced.wsgi.Idempotent(self.fail, client=self.client, caller="none")({**create_environ(method="POST", headers=KEYED), **more}, mock.Mock())
-            self.assertEqual((json.loads(answer)["status"], self.status()), (400, None))
+            response, = onced.wsgi.Idempotent(self.fail, client=self.client, caller="none")({**create_environ(method="POST", headers=KEYED), **more}, mock.Mock())
+            self.assertEqual((json.loads(response)["status"], self.close_and_get_key_status()), (400, None))
 
     def test_asgi_records_a_file_that_the_server_could_send(self):
         async def post():
@@ -519,7 +519,7 @@ class Servers(Case):
         self.assertIn(__doc__.encode(), send.call_args.args[0]["body"])
 
 
-class Django(Case):
+class Django(GuardTestCase):
     def test_rest_framework_authenticates_a_copy(self):
         from rest_framework import authentication, viewsets
 
@@ -540,7 +540,7 @@ class Django(Case):
             self.assertEqual([(r.content[-1:], r["Idempotent-Replayed"]) for r in known], [(b"a", "false"), (b"b", "false"), (b"a", "true")])
             self.assertEqual(nobody.status_code, 401)
 
-    def test_streams(self):
+    def test_a_streaming_response_is_sent_and_replayed(self):
         async def parts():
             yield b"paid"
 
@@ -550,14 +550,14 @@ class Django(Case):
             self.assertIs(self.post_django(lambda _, own=own: own), own)
             self.assertEqual((b"".join(own), self.post_django(self.fail).content), (b"paid", b"paid"))
 
-    def test_a_body_that_is_gone(self):
+    def test_a_body_that_was_already_read_is_a_configuration_error(self):
         request = RequestFactory().post("/pay", {"amount": 1}, HTTP_IDEMPOTENCY_KEY=KEY)
         self.assertTrue(request.POST)
         with override_settings(ONCED={"caller": "none", "client": self.client}):
             self.assertRaisesRegex(ImproperlyConfigured, "before it", Idempotent(self.fail), request)
-        self.assertIsNone(self.status())
+        self.assertIsNone(self.close_and_get_key_status())
 
-    def test_endpoints_in_either_place(self):
+    def test_endpoints_can_be_set_at_the_top_level_or_under_client(self):
         for setting in {"endpoints": ["127.0.0.1:1"]}, {"client": {"endpoints": ["127.0.0.1:1"]}}, {"client": {"endpoints": "127.0.0.1:1"}}:
             with override_settings(ONCED={"caller": "none", **setting}):
                 self.assertEqual(Idempotent(self.fail)._guard._cluster.nodes._given, ["http://127.0.0.1:1"])
@@ -568,7 +568,7 @@ class Django(Case):
             with override_settings(ONCED={"caller": "none", **setting}):
                 self.assertRaisesRegex(ValueError, "the list is empty", Idempotent, self.fail)
 
-    def test_endpoints_are_no_client(self):
+    def test_endpoints_in_place_of_a_client_are_refused(self):
         for wrong in "127.0.0.1:1", ["127.0.0.1:1"], self.cluster.async_client():
             with override_settings(ONCED={"caller": "none", "client": wrong}):
                 self.assertRaisesRegex(TypeError, "use an Onced, or its arguments", Idempotent, self.fail)
@@ -580,9 +580,9 @@ class Namespaces(unittest.TestCase):
     def setUp(self):
         self.client, self.handle = Onced(namespace="test-" + secrets.token_hex(8)), mock.AsyncMock(return_value=Response(201, [], b""))
         self.addCleanup(self.client.close)
-        self.set_rule("none")
+        self.set_caller_rule("none")
 
-    def set_rule(self, rule):
+    def set_caller_rule(self, rule):
         run(self.client._cluster.namespace({"caller": rule}))
 
     def post(self, caller, *headers, body=b"", **rules):
@@ -591,18 +591,18 @@ class Namespaces(unittest.TestCase):
     def test_records_of_a_caller_function_do_not_run_again_without_it(self):
         user = mock.AsyncMock(return_value=7)
         for rule, caller, status in ("function", user, 201), ("none", "none", 503), ("", "none", 503), ("function", user, 201):
-            self.set_rule(rule)
+            self.set_caller_rule(rule)
             self.assertEqual((self.post(caller).status, self.handle.call_count), (status, 1), rule)
 
     def test_a_new_rule_is_recommended_only_if_it_would_help(self):
         for rule, helps in ("header:X-User-Id", False), ("none", True):
-            self.set_rule(rule)
+            self.set_caller_rule(rule)
             with self.assertLogs("onced") as logged:
                 self.assertEqual(self.post(mock.AsyncMock(return_value=7)).status, 503)
             self.assertEqual("--caller function" in str(logged.output), helps, logged.output)
 
     def test_no_probe_settles_the_attempt_of_another_caller(self):
-        self.set_rule("")
+        self.set_caller_rule("")
         epoch = run(self.client._cluster.namespace())["callerEpoch"]
         run(self.client._cluster.once(Call("of-a-gateway", more={"callerEpoch": epoch}), mock.AsyncMock(return_value=1)))
         self.handle.return_value = Response(500, [], b"")
@@ -619,8 +619,8 @@ class Namespaces(unittest.TestCase):
             self.assertEqual(json.loads(refusal.body)["correlationId"], refusal.header("X-Correlation-Id"))
 
 
-class Forms(Case):
-    def test_the_cluster_keeps_answers_whole(self):
+class StoredFormats(GuardTestCase):
+    def test_secret_redaction_does_not_change_recorded_responses(self):
         """With the cluster at ONCED_ENDPOINTS, which redacts."""
         shapes = ["", "sk_test_1", "eyJa.b.", "ghp_" + "a" * 16, "AKIA" + "A" * 16, "S" * 56, "-----BEGIN EC PRIVATE KEY-----"]
         with Onced() as client:
@@ -631,7 +631,7 @@ class Forms(Case):
                 again = answers.replay(client.get(key), Request("POST", "/", "", [], b""))
                 self.assertTrue((again.body, again.header("Location")) == (body, "/\xc3\xa9"), body[-30:])
 
-    def test_a_record_with_an_older_digest_and_another_spelling(self):
+    def test_a_record_with_an_older_digest_and_other_path_escapes_is_replayed(self):
         guard, handle = Guard(self.client, "none"), mock.AsyncMock(return_value=Response(201, [], b""))
         request = Request("POST", "/a%40b" * 30, "", [*KEYED.items(), ("Content-Type", "application/json")], b"0.10000000000000001")
         self.assertNotEqual(digest.digested(request), digest.formerly_digested(request))
@@ -641,24 +641,24 @@ class Forms(Case):
         self.assertEqual((again, handle.call_count), ([201, 422], 1))
 
     def test_no_request_breaks_the_guard(self):
-        dice = random.Random(1)
+        rng = random.Random(1)
         pieces = ["multipart/x", "application/json", ";", "boundary=", '"', "\\", "a=", "\xc3\xa9", "\xff", " ", ",", "//[", "%", "q=0", "1e99999999999999999999"]
         guard = Guard(self.client, "none")
 
-        def text():
-            return "".join(dice.choices(pieces, k=dice.randrange(5)))
+        def random_text():
+            return "".join(rng.choices(pieces, k=rng.randrange(5)))
 
         for n in range(300):
-            headers = [("Idempotency-Key", f"{n}-{text()}"), *((name, text()) for name in ("Content-Type", "Host", "Accept-Encoding", "Onced-Guard"))]
-            answer = Response(307, [("Location", "/elsewhere" + text()), ("Onced-Ttl", text()), ("Content-Encoding", "gzip")], b"no gzip")
-            request, handle = Request("POST", "/" + text(), text(), headers, text().encode("latin-1")), mock.AsyncMock(return_value=answer)
+            headers = [("Idempotency-Key", f"{n}-{random_text()}"), *((name, random_text()) for name in ("Content-Type", "Host", "Accept-Encoding", "Onced-Guard"))]
+            response = Response(307, [("Location", "/elsewhere" + random_text()), ("Onced-Ttl", random_text()), ("Content-Encoding", "gzip")], b"no gzip")
+            request, handle = Request("POST", "/" + random_text(), random_text(), headers, random_text().encode("latin-1")), mock.AsyncMock(return_value=response)
             self.assertIn(([run(guard.serve(request, None, handle)).status for _ in range(2)], handle.call_count), (([307, 307], 1), ([400, 400], 0)))
 
 
-class SessionsOutsideOfTheGuard(Case):
+class SessionsOutsideOfTheGuard(GuardTestCase):
     """A framework's session middleware sets its cookie after the guard has returned."""
 
-    def test_django(self):
+    def test_a_new_django_session_logs_a_cookie_warning(self):
         def view(request):
             if request.GET.get("open"):
                 request.session["cart"] = 7
@@ -667,11 +667,11 @@ class SessionsOutsideOfTheGuard(Case):
         middleware = ["django.contrib.sessions.middleware.SessionMiddleware", "onced.django.Idempotent"]
         for opens in ("", "1"):
             self.headers = {"Idempotency-Key": KEY + opens}
-            with override_settings(MIDDLEWARE=middleware, SESSION_ENGINE="django.contrib.sessions.backends.signed_cookies"), warnings() as heard:
+            with override_settings(MIDDLEWARE=middleware, SESSION_ENGINE="django.contrib.sessions.backends.signed_cookies"), capture_warnings() as warnings:
                 response = self.post_django(view, QUERY_STRING="open=" + opens)
-            self.assertEqual((len(response.cookies), sum("sets a cookie" in line for line in heard)), (len(opens), len(opens)))
+            self.assertEqual((len(response.cookies), sum("sets a cookie" in line for line in warnings)), (len(opens), len(opens)))
 
-    def test_starlette(self):
+    def test_a_new_starlette_session_logs_a_cookie_warning(self):
         app = fastapi.FastAPI()
 
         @app.post("/{action}")
@@ -686,9 +686,9 @@ class SessionsOutsideOfTheGuard(Case):
                     for action in ("look", "login", "pay"):
                         await web.post("http://127.0.0.1/" + action, headers={"Idempotency-Key": KEY + action})
 
-        with warnings() as heard:
+        with capture_warnings() as warnings:
             asyncio.run(post())
-        self.assertEqual([line.split()[2] for line in heard if "sets a cookie" in line], ["'/login'"])
+        self.assertEqual([line.split()[2] for line in warnings if "sets a cookie" in line], ["'/login'"])
 
 
 if __name__ == "__main__":

@@ -6,12 +6,12 @@ import unittest
 
 import oncedtest
 from onced import Error, Failed, NotStarted, attempt
-from support import warnings
+from support import capture_warnings
 
 VECTORS = json.loads((pathlib.Path(__file__).parents[2] / "vectors/lifetimes.json").read_text())
 
 
-def call(cluster, number, step, effects):
+def run_vector_step(cluster, number, step, effects):
     """Returns which attempt ran, and what the caller got."""
     ran = []
 
@@ -33,7 +33,7 @@ def call(cluster, number, step, effects):
 
 
 class Lifetimes(unittest.TestCase):
-    def test_it_answers_as_the_state_machine_does(self):
+    def test_the_fake_responds_as_the_state_machine_does(self):
         self.assertTrue(VECTORS["cases"])
         for case in VECTORS["cases"]:
             with self.subTest(case["name"]):
@@ -42,20 +42,20 @@ class Lifetimes(unittest.TestCase):
                     if "advanceMs" in step:
                         cluster.advance(f"{step['advanceMs']}ms")
                     else:
-                        self.assertEqual(call(cluster, number, step, effects), (step.get("ran", ""), step["gets"]), f"step {number}")
+                        self.assertEqual(run_vector_step(cluster, number, step, effects), (step.get("ran", ""), step["gets"]), f"step {number}")
 
-    def test_it_warns_of_what_a_real_cluster_redacts(self):
+    def test_the_fake_warns_of_what_a_real_cluster_redacts(self):
         for result in VECTORS["results"]:
-            with warnings() as heard:
+            with capture_warnings() as warnings:
                 oncedtest.Cluster().client().once(key="order-7001", operation="pay")(lambda value: value)(result["value"])
-            self.assertEqual(["does not redact" in line for line in heard], [True] * result["redacted"], result)
+            self.assertEqual(["does not redact" in line for line in warnings], [True] * result["redacted"], result)
 
-    def test_it_warns_of_another_policy(self):
-        with warnings() as heard:
+    def test_the_fake_warns_of_policy_fields_that_it_ignores(self):
+        with capture_warnings() as warnings:
             oncedtest.Cluster().answer("PUT", "/v1/namespaces/shop", {"ttl": "1h", "keepForever": True})
-        self.assertEqual(["ignores ttl" in line for line in heard], [True])
+        self.assertEqual(["ignores ttl" in line for line in warnings], [True])
 
-    def test_which_namespaces_keep_their_keys(self):
+    def test_keep_forever_applies_only_to_the_chosen_namespaces(self):
         for keep_forever, want in (True, ["expired", "expired"]), ("shop", [None, "expired"]), (False, [None, None]):
             cluster = oncedtest.Cluster(keep_forever=keep_forever)
             for namespace in "default", "shop":
@@ -67,8 +67,8 @@ class Lifetimes(unittest.TestCase):
         cluster = oncedtest.Cluster()
         for namespace, warns in ("shop", 0), ("mail", 1):
             cluster.client(namespace=namespace).once(key="order-7001", operation="pay")(lambda: 1)()
-            with warnings() as heard:
-                self.assertEqual((cluster.status("order-7001"), len(heard)), ("committed", warns))
+            with capture_warnings() as warnings:
+                self.assertEqual((cluster.status("order-7001"), len(warnings)), ("committed", warns))
 
 
 if __name__ == "__main__":

@@ -11,13 +11,13 @@ import oncedtest
 from onced import Onced, Uncertain, attempt, stored_key
 from onced._world import run
 from onced.web import Guard, Request, Response
-from support import PATIENCE, warnings
+from support import TIMEOUT, capture_warnings
 
 logging.getLogger("onced").addHandler(logging.NullHandler())
 KEY = "order-0001"
 
 
-class Node(oncedtest.Cluster):
+class ReserveRecordingCluster(oncedtest.Cluster):
     """It notes the reserves, and refuses the first of their fields that it is too old for."""
 
     def __init__(self, *unknown):
@@ -34,8 +34,8 @@ class Node(oncedtest.Cluster):
 
 
 class Guards(unittest.TestCase):
-    def reserve(self, headers, caller="alice", handle=None, **rules):
-        self.node, who = Node(), mock.AsyncMock(return_value=caller)
+    def post_and_get_reserve_body(self, headers, caller="alice", handle=None, **rules):
+        self.node, who = ReserveRecordingCluster(), mock.AsyncMock(return_value=caller)
         self.client = self.node.client()
         guard = Guard(self.client, who if caller else "none", **rules)
         request = Request("POST", "/pay", "", list({"Idempotency-Key": KEY, **headers}.items()), b"")
@@ -57,11 +57,11 @@ class Guards(unittest.TestCase):
             ({"X-Api-Key": "s3cret"}, "s3cret", {"keep_sent_key": True}, KEY),
         ):
             with self.subTest(headers=headers, caller=caller, rules=rules):
-                reserve = self.reserve(headers, caller, **rules)
+                reserve = self.post_and_get_reserve_body(headers, caller, **rules)
                 self.assertEqual(reserve.get("sentKey"), want)
                 self.assertNotRegex(json.dumps(reserve), "alice|s3cret")
 
-    def test_the_request_id(self):
+    def test_the_request_id_comes_from_a_valid_header_or_is_generated(self):
         new = "[0-9a-f]{32}"
         for headers, rules, want in (
             ({"X-Correlation-Id": "c-1", "X-Request-Id": "r-1"}, {}, "c-1"),
@@ -71,60 +71,60 @@ class Guards(unittest.TestCase):
             ({"X-Correlation-Id": KEY, "X-Request-Id": "r-1"}, {"key_header": "X-Correlation-ID"}, "r-1"),
             ({"X-Request-Id": "alice"}, {}, new),
         ):
-            self.assertRegex(self.reserve(headers, **rules)["correlationId"], f"^{want}$")
+            self.assertRegex(self.post_and_get_reserve_body(headers, **rules)["correlationId"], f"^{want}$")
 
     def test_a_function_inside_a_handler_has_the_id_of_the_request(self):
         async def handle():
             self.assertEqual(self.client.once(key="mail-0001")(lambda: attempt().correlation_id)(), "r-1")
             return Response(201, [], b"")
 
-        self.reserve({"X-Request-Id": "r-1"}, handle=handle)
+        self.post_and_get_reserve_body({"X-Request-Id": "r-1"}, handle=handle)
         self.assertEqual(self.client.get("mail-0001")["correlationId"], "r-1")
 
 
 class Functions(unittest.TestCase):
-    def test_the_key_is_sent_only_on_request(self):
+    def test_the_unhashed_key_is_sent_only_with_keep_sent_key(self):
         for to, keep, want in ("ann@example.com", False, None), ("ann@example.com", True, "mail:ann@example.com"), ("user-7", True, None), (
                 "é" * 300, True, "mail:" + "é" * 250):
-            node = Node()
+            node = ReserveRecordingCluster()
             key = node.client().once(key="mail:{to}", keep_sent_key=keep)(lambda to: attempt().key)(to)
             self.assertEqual((key, node.reserves[0].get("sentKey")), (stored_key("mail:" + to), want))
 
     def test_a_correlation_id_never_fails_a_call(self):
         for given, trace, want, warns in ("{trace}", "r-1", "r-1", 0), (lambda trace: trace, 7, "7", 0), ("{trace}", None, None, 0), ("{trace}", "a\n", None, 1):
-            node = Node()
-            with warnings() as heard:
+            node = ReserveRecordingCluster()
+            with capture_warnings() as warnings:
                 self.assertEqual(node.client().once(key=KEY, correlation_id=given)(lambda trace: 1)(trace), 1)
-            self.assertEqual((node.reserves[0].get("correlationId"), len(heard)), (want, warns))
+            self.assertEqual((node.reserves[0].get("correlationId"), len(warnings)), (want, warns))
 
     def test_the_reason_has_the_type_of_the_error_and_not_its_text(self):
         wrapped = RuntimeError("card 4242")
         wrapped.__cause__ = BrokenPipeError("card 4242")
         for error, want in (KeyError("card 4242"), "KeyError"), (asyncio.TimeoutError("card 4242"), "timeout"), (wrapped, "BrokenPipeError"):
-            with Node().client() as client:
+            with ReserveRecordingCluster().client() as client:
                 self.assertRaises(Uncertain, client.once(key=KEY)(mock.Mock(side_effect=error)))
             self.assertIn(want, client.get(KEY)["doubtReason"])
             self.assertNotIn("4242", client.get(KEY)["doubtReason"])
 
     def test_an_older_node_costs_only_the_field_that_it_refuses(self):
         for unknown, kept in (("sentKey",), {"redriveFor"}), (("redriveFor",), {"sentKey"}), (("sentKey", "redriveFor"), set()), (("redriveFor", "sentKey"), set()):
-            node = Node(*unknown)
+            node = ReserveRecordingCluster(*unknown)
             self.assertEqual(node.client().once(key="to:{to}", keep_sent_key=True, redrive_for="1h")(lambda to: 1)("a@b"), 1)
             self.assertEqual({"sentKey", "redriveFor"} & set(node.reserves[-1]), kept)
             self.assertEqual(len({reserve["attemptId"] for reserve in node.reserves}), 1)
 
-    def test_a_refusal_is_remembered_for_a_while(self):
-        for seconds, want in (PATIENCE, [True, False, False]), (0, [True, False, True, False]):
-            node = Node("sentKey")
+    def test_sent_key_is_left_out_for_a_while_after_a_node_refuses_it(self):
+        for seconds, want in (TIMEOUT, [True, False, False]), (0, [True, False, True, False]):
+            node = ReserveRecordingCluster("sentKey")
             mail = node.client().once(key="to:{to}", keep_sent_key=True)(lambda to: 1)
             with mock.patch("onced._hold._OLD_NODE", seconds):
                 self.assertEqual([mail("a@b"), mail("c@d")], [1, 1])
             self.assertEqual(["sentKey" in reserve for reserve in node.reserves], want)
 
-    def test_the_cluster_shows_all_three(self):
+    def test_the_record_shows_sent_key_request_id_and_doubt_reason(self):
         """With the cluster at ONCED_ENDPOINTS. Before feature level 6 it has no sent key."""
         to = secrets.token_hex(8) + "@example.com"
-        with Onced(budget=PATIENCE) as client:
+        with Onced(budget=TIMEOUT) as client:
             mail = client.once(key="mail:{to}", operation="mail", keep_sent_key=True, correlation_id="r-1", redrive_for="1h")(lambda to: 1 / 0)
             self.assertRaises(Uncertain, mail, to)
             client.close()

@@ -17,7 +17,7 @@ from typing import Any, Dict, FrozenSet, List, Optional
 import oncedtest
 import pydantic
 from onced import Conflict, NotStarted, Uncertain, canonical
-from support import warnings
+from support import capture_warnings
 from werkzeug.datastructures import MultiDict
 
 SEED = int(os.environ.get("SEED", "1"))
@@ -69,7 +69,7 @@ class Money(Decimal):
     pass
 
 
-def money(iban):
+def money_with_iban(iban):
     amount = Money(10)
     amount.iban = iban
     return amount
@@ -87,7 +87,7 @@ class Private(pydantic.BaseModel):
     _iban = pydantic.PrivateAttr(None)
 
 
-def private(iban):
+def model_with_private_iban(iban):
     model = Private()
     model._iban = iban
     return model
@@ -123,8 +123,8 @@ class Day(pydantic.BaseModel):
 
 # Each makes a request of a text. Those in HIDING do not let the digest see all of it.
 HIDING = {
-    "Initialised._iban": Initialised, "Undecorated.iban": Undecorated, "Slotted.iban": Slotted, "Money.iban": money,
-    "Excluded.iban": lambda iban: Excluded(iban=iban), "Private._iban": private,
+    "Initialised._iban": Initialised, "Undecorated.iban": Undecorated, "Slotted.iban": Slotted, "Money.iban": money_with_iban,
+    "Excluded.iban": lambda iban: Excluded(iban=iban), "Private._iban": model_with_private_iban,
     "Day.at": lambda iban: Day(at=datetime(2030, 1, 1) + timedelta(minutes=sum(iban.encode()))),
 }
 SHOWING = {
@@ -158,25 +158,25 @@ if V2:
 (HIDING if V2 else SHOWING)["Account.iban"] = lambda iban: Payout(to=[Account(iban=iban)])
 (HIDING if V2 else SHOWING)["Account.iban by day"] = lambda iban: Payouts(by_day={1: Account(iban=iban)})
 
-AROUND = (lambda request: request, lambda request: [1, request], lambda request: {"order": request}, Capture, lambda request: {7: request})
+WRAPPERS = (lambda request: request, lambda request: [1, request], lambda request: {"order": request}, Capture, lambda request: {7: request})
 
 
-class Pairs(unittest.TestCase):
-    def test_the_second_gets_a_conflict_or_a_warning(self):
-        dice, kinds, seen = random.Random(SEED), {**HIDING, **SHOWING}, set()
+class RequestPairs(unittest.TestCase):
+    def test_a_different_request_with_the_same_key_gets_a_conflict_or_a_warning(self):
+        rng, kinds, seen = random.Random(SEED), {**HIDING, **SHOWING}, set()
         for n in range(400):
-            first = dice.choice(list(kinds))
-            second = dice.choice([first, dice.choice(list(SHOWING)), dice.choice(list(kinds))])
-            ibans = "DE01", dice.choice(["DE02"] if first == second else ["DE01", "DE01", "DE02"])
+            first = rng.choice(list(kinds))
+            second = rng.choice([first, rng.choice(list(SHOWING)), rng.choice(list(kinds))])
+            ibans = "DE01", rng.choice(["DE02"] if first == second else ["DE01", "DE01", "DE02"])
             if ibans[0] == ibans[1] and SAME_CONTENT.get(first, 1) == SAME_CONTENT.get(second, 2):
                 continue
-            around, ending, added = dice.choice(AROUND), dice.choice([None, NotStarted, TimeoutError]), dice.choice([None, None, []])
+            around, ending, added = rng.choice(WRAPPERS), rng.choice([None, NotStarted, TimeoutError]), rng.choice([None, None, []])
             with self.subTest(seed=SEED, n=n, first=first, second=second, ibans=ibans, ending=ending, added=added):
                 requests = [lambda kind=kind, iban=iban, around=around: around(kinds[kind](iban)) for kind, iban in zip((first, second), ibans)]
-                seen.add((ending, self.play(*requests, ending, added)))
+                seen.add((ending, self.call_with_both_requests(*requests, ending, added)))
         self.assertEqual(len(seen), 6)
 
-    def play(self, first, second, ending, added):
+    def call_with_both_requests(self, first, second, ending, added):
         cluster, runs = oncedtest.Cluster(), []
 
         def work(request):
@@ -185,7 +185,7 @@ class Pairs(unittest.TestCase):
                 raise ending()
             return "receipt"
 
-        with warnings() as heard, cluster.client() as client:
+        with capture_warnings() as warnings, cluster.client() as client:
             pay = client.once(key="payout-7001", redrive_for="1h", added_fields=added)(work)
             with contextlib.suppress(NotStarted, Uncertain):
                 pay(first())
@@ -193,7 +193,7 @@ class Pairs(unittest.TestCase):
             cluster.advance("1m")
             try:
                 pay(second())
-                self.assertTrue(heard, "it passed in silence")
+                self.assertTrue(warnings, "it passed in silence")
                 result = "warning"
             except Conflict:
                 self.assertEqual(len(runs), 1)
@@ -203,23 +203,23 @@ class Pairs(unittest.TestCase):
         return result
 
 
-class Unseen(unittest.TestCase):
-    def heard(self, request, **options):
-        with warnings() as heard:
+class UnhashedFields(unittest.TestCase):
+    def warnings_for_request(self, request, **options):
+        with capture_warnings() as warnings:
             pay = oncedtest.Cluster().client().once(key="payout-{n}", request=lambda n: request, operation="pay", **options)(lambda n: n)
             self.assertEqual([pay(1), pay(2), pay(1)], [1, 2, 1])
-        return heard
+        return warnings
 
-    def test_each_field_is_named_once_until_it_is_accepted(self):
+    def test_an_unhashed_field_warns_once_unless_it_is_in_unseen_fields(self):
         for name, make in HIDING.items():
             field = name.split()[0]
             with self.subTest(name):
-                heard = self.heard([make("DE01"), make("DE02")])
-                self.assertEqual(len(heard), 1, heard)
-                self.assertRegex(heard[0], rf"'pay' .* {field}, .*request=.* unseen_fields=\['{field.split('.')[1]}'\]")
-                self.assertEqual(self.heard(make("DE01"), unseen_fields=[field.split(".")[1]]), [])
+                warnings = self.warnings_for_request([make("DE01"), make("DE02")])
+                self.assertEqual(len(warnings), 1, warnings)
+                self.assertRegex(warnings[0], rf"'pay' .* {field}, .*request=.* unseen_fields=\['{field.split('.')[1]}'\]")
+                self.assertEqual(self.warnings_for_request(make("DE01"), unseen_fields=[field.split(".")[1]]), [])
 
-    def test_what_is_seen_causes_no_warning(self):
+    def test_hashed_fields_cause_no_warning(self):
         class Colour(str, enum.Enum):
             RED = "red"
 
@@ -242,10 +242,10 @@ class Unseen(unittest.TestCase):
         }
         fields = {f"f{n}": (kind, pydantic.Field(alias=f"F{n}")) for n, kind in enumerate(values)}
         model = pydantic.create_model("Everything", **fields)(**{f"F{n}": value for n, value in enumerate(values.values())})
-        self.assertEqual(self.heard([model, cached, Excluded(), Private(), *(make("DE01") for make in SHOWING.values())]), [])
+        self.assertEqual(self.warnings_for_request([model, cached, Excluded(), Private(), *(make("DE01") for make in SHOWING.values())]), [])
 
-    def test_the_digests_are_those_of_the_dumps(self):
-        for request, seen in (Excluded(iban="DE01"), {}), (Undecorated("DE01"), {"holder": "A"}), (money("DE01"), Decimal(10)):
+    def test_hidden_fields_do_not_change_the_digest(self):
+        for request, seen in (Excluded(iban="DE01"), {}), (Undecorated("DE01"), {"holder": "A"}), (money_with_iban("DE01"), Decimal(10)):
             self.assertEqual(canonical.digest(request), canonical.digest(seen))
 
 

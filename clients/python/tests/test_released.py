@@ -46,18 +46,18 @@ CALLS = {
 CORRECTED = {"secret": "reserve", "decimal": "commit"}
 
 
-def call(name, cluster):
+def call_and_capture_requests(name, cluster):
     """Returns what a call sends and gives."""
     (id, argument, result), seen, answer = CALLS[name], {}, cluster.answer
 
-    def watch(method, path, body):
+    def capture_request(method, path, body):
         seen[path.rsplit("/", 1)[1]] = {member: v for member, v in body.items() if member not in ("holder", "attemptId", "token")}
         return answer(method, path, body)
 
     def charge(id, argument, *more, currency="EUR", **others):
         return result
 
-    cluster.answer, client = watch, cluster.client()
+    cluster.answer, client = capture_request, cluster.client()
     callers = {"task": "none", "task of a caller": lambda *_, **__: 7}
     wrap = onced.celery.once(client, key="{id}", caller=callers[name]) if name in callers else client.once(key="{id}")
     seen["gives"] = repr(wrap(charge)(id, argument, 3, note="n"))
@@ -69,26 +69,26 @@ class Released(unittest.TestCase):
         self.rows = [row for file in pathlib.Path(__file__).with_name("released").iterdir() for row in json.loads(file.read_text()).items()]
         self.assertEqual(dict(self.rows).keys(), CALLS.keys())
 
-    def test_the_same_is_written(self):
+    def test_calls_send_what_the_released_client_sent(self):
         for name, old in self.rows:
-            new = call(name, oncedtest.Cluster())
+            new = call_and_capture_requests(name, oncedtest.Cluster())
             self.assertLessEqual({part for part in old if old[part] != new[part]}, {CORRECTED.get(name)}, name)
             self.assertEqual(dict(new["reserve"], requestHash=""), dict(old["reserve"], requestHash=""))
 
-    def test_its_records_are_replayed(self):
+    def test_records_of_the_released_client_are_replayed(self):
         for name, old in self.rows:
             cluster = oncedtest.Cluster()
             _, grant = cluster.answer("POST", "/v1/namespaces/default/reserve", {**old["reserve"], "attemptId": "old"})
             cluster.answer("POST", "/v1/namespaces/default/commit", {**old["commit"], "token": grant["token"]})
             if "response" in old["commit"]:
-                new = call(name, cluster)
+                new = call_and_capture_requests(name, cluster)
                 self.assertEqual((new["gives"], new.get("commit")), (old["gives"], None))
             else:
-                self.assertRaises(onced.NotReplayable, call, name, cluster)
+                self.assertRaises(onced.NotReplayable, call_and_capture_requests, name, cluster)
 
 
 if __name__ == "__main__":
     if sys.argv[1:] == ["write"]:
-        print("{\n" + ",\n".join(f'  "{name}": {json.dumps(call(name, oncedtest.Cluster()))}' for name in CALLS) + "\n}")
+        print("{\n" + ",\n".join(f'  "{name}": {json.dumps(call_and_capture_requests(name, oncedtest.Cluster()))}' for name in CALLS) + "\n}")
     else:
         unittest.main()

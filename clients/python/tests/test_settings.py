@@ -14,12 +14,12 @@ from onced._http import Answer, NeverSent
 from onced._token import Token
 from onced._values import written
 from onced.web import Guard
-from support import warnings
+from support import capture_warnings
 
 A, B = "http://127.0.0.1:22001", "http://127.0.0.1:22002"
 
 
-class Refusing:
+class RefusingTransport:
     """A transport that notes its requests, and responds with 400."""
 
     def __init__(self, body=b'{"status":400,"code":"invalid_request"}'):
@@ -45,9 +45,9 @@ class Settings(unittest.TestCase):
 
     def test_the_variable_for_the_namespace_is_not_obeyed(self):
         for variable, options, warns in ("shop", {}, 1), ("shop", {"namespace": "shop"}, 0), ("default", {}, 0), (" ", {}, 0):
-            with mock.patch.dict("os.environ", ONCED_NAMESPACE=variable), warnings() as heard:
+            with mock.patch.dict("os.environ", ONCED_NAMESPACE=variable), capture_warnings() as warnings:
                 self.assertEqual([kind(A, **options)._cluster.nodes.namespace for kind in (Onced, AsyncOnced)], [options.get("namespace", "default")] * 2)
-            self.assertEqual(["ONCED_NAMESPACE is 'shop'" in line for line in heard], [True] * warns)
+            self.assertEqual(["ONCED_NAMESPACE is 'shop'" in line for line in warnings], [True] * warns)
 
     def test_an_empty_list_never_means_the_default_address(self):
         with mock.patch.dict("os.environ", ONCED_ENDPOINTS=""):
@@ -56,13 +56,13 @@ class Settings(unittest.TestCase):
         with mock.patch.dict("os.environ", ONCED_ENDPOINTS=B), self.assertLogs("onced"):
             self.assertEqual(Onced([])._cluster.nodes._given, [B])
 
-    def test_a_wrong_separator_is_named(self):
+    def test_a_wrong_endpoint_separator_logs_a_warning(self):
         for separator in " ;":
-            with self.assertLogs("onced") as said:
+            with self.assertLogs("onced") as logged:
                 Onced(A + separator + B)
-            self.assertIn("separate endpoints with commas", said.output[0])
+            self.assertIn("separate endpoints with commas", logged.output[0])
 
-    def test_endpoints_are_no_client(self):
+    def test_endpoints_in_place_of_a_client_are_refused(self):
         for wrong in A, [A], Onced:
             with self.assertRaisesRegex(TypeError, "^client: "):
                 Guard(wrong, "none")
@@ -80,19 +80,19 @@ class Settings(unittest.TestCase):
                 file.write("\ufeffsecret\r\n".encode(encoding))
                 self.assertEqual(Token(None, file.name).get(), "secret")
 
-    def request(self, **options):
-        transport = Refusing()
+    def capture_request(self, **options):
+        transport = RefusingTransport()
         self.assertRaisesRegex(onced.Refused, "invalid_request", Onced(A, transport=transport, **options).get, "order-0001")
         return transport
 
     def test_a_token_or_a_lineage_may_end_with_a_line_break(self):
         with mock.patch.dict("os.environ", ONCED_TOKEN="secret\n", ONCED_LINEAGE="c-1\n"):
             for given in {}, {"token": "\ufeffsecret\r\n", "lineage": "c-1\r\n"}:
-                headers = self.request(**given).headers
+                headers = self.capture_request(**given).headers
                 self.assertEqual((headers["Authorization"], headers["Onced-Lineage"]), ("Bearer secret", "c-1"))
         self.assertRaisesRegex(ValueError, "^the token has a character", Onced, A, token="one\ntwo")
 
-    def test_a_token_file_that_goes_bad_leaves_the_token(self):
+    def test_a_damaged_token_file_keeps_the_previous_token_in_use(self):
         with tempfile.NamedTemporaryFile(buffering=0) as file:
             file.write(b"secret\n")
             token = Token(None, file.name)
@@ -107,7 +107,7 @@ class Settings(unittest.TestCase):
 
     @mock.patch("onced._token._RELOAD_INTERVAL", 3600)
     def test_a_token_stays_until_its_successor_is_accepted(self):
-        class Node(oncedtest.Cluster):
+        class TokenCheckingCluster(oncedtest.Cluster):
             async def send(self, method, base, path, headers, *more):
                 sent.append(headers["Authorization"].removeprefix("Bearer "))
                 if sent[-1] not in valid:
@@ -117,7 +117,7 @@ class Settings(unittest.TestCase):
         with tempfile.NamedTemporaryFile(buffering=0) as file:
             file.write(b"old")
             sent, valid = [], ["old"]
-            client = Onced(A, transport=Node(), token_file=file.name)
+            client = Onced(A, transport=TokenCheckingCluster(), token_file=file.name)
             replay = client.once(key="order-0001")(lambda: 1)
             replay()
             for saved, valid, want in (  # noqa: B007
@@ -147,14 +147,14 @@ class Settings(unittest.TestCase):
         self.assertRaisesRegex(onced.Unavailable, "22001.*ONCED_CA_FILE", client.get, "order-0001")
 
     def test_a_node_that_expects_tls_is_named(self):
-        client = Onced(A, transport=Refusing(b"This port speaks HTTPS: write https:// for http://\n"))
+        client = Onced(A, transport=RefusingTransport(b"This port speaks HTTPS: write https:// for http://\n"))
         self.assertRaisesRegex(onced.Unavailable, "22001 expects TLS: use https:", client.get, "order-0001")
 
     def test_a_namespace_stays_one_segment_of_the_path(self):
-        self.assertIn("/v1/namespaces/a%20b%2F..%2Fshop%3F/", self.request(namespace="a b/../shop?").path)
-        with self.assertLogs("onced") as said:
+        self.assertIn("/v1/namespaces/a%20b%2F..%2Fshop%3F/", self.capture_request(namespace="a b/../shop?").path)
+        with self.assertLogs("onced") as logged:
             Onced(A, namespace="")
-        self.assertIn("namespace is empty", said.output[0])
+        self.assertIn("namespace is empty", logged.output[0])
 
 
 if __name__ == "__main__":

@@ -30,16 +30,16 @@ def tearDownModule():
     client.close()
 
 
-def once(function, **options):
+def guard_with_new_key(function, **options):
     key = secrets.token_hex(8)
     return key, client.once(key=key, operation=key, **options)(function)
 
 
-def giving(value, **options):
-    return once(lambda: value, **options)
+def guarded_function_returning(value, **options):
+    return guard_with_new_key(lambda: value, **options)
 
 
-def examples(kind):
+def vector_examples(kind):
     return [(eval(row["python"], NAMES), row["json"]) for row in VECTORS[kind] if "python" in row]
 
 
@@ -64,42 +64,42 @@ class Payout(pydantic.BaseModel):
 
 
 class Results(unittest.TestCase):
-    def test_the_shared_tags(self):
-        for value, written in examples("results"):
+    def test_results_are_stored_with_the_type_tags_of_the_shared_vectors(self):
+        for value, written in vector_examples("results"):
             with self.subTest(written):
-                key, work = giving(value)
+                key, work = guarded_function_returning(value)
                 self.assertEqual(repr(work()), repr(value))
                 self.assertEqual(repr(_tags.decode_type_tags(written)), repr(value))
                 self.assertEqual(repr(work()), repr(value).replace("'password': 'b'", "'password': '[REDACTED]'"))
                 self.assertEqual(json.dumps(client.get(key)["response"]).replace("[REDACTED]", "b"), json.dumps(written))
 
-    def test_tags_of_javascript(self):
+    def test_type_tags_written_by_javascript_are_decoded(self):
         self.assertEqual(_tags.decode_type_tags(_tags.tag("bigint", "-9007199254740993")), -9007199254740993)
         self.assertEqual(_tags.decode_type_tags(_tags.tag("datetime", "1970-01-01T00:00:01.5Z")).timestamp(), 1.5)
         for data in *VECTORS["data"], _tags.tag("set", [{"id": 1}]), _tags.tag("map", [[1, "a"], [True, "b"]]):
             self.assertEqual(_tags.decode_type_tags(data), data)
 
     def test_no_tag_breaks_a_replay(self):
-        dice, kinds = random.Random(1), [row["type"] for row in VECTORS["types"]]
+        rng, kinds = random.Random(1), [row["type"] for row in VECTORS["types"]]
 
-        def value(depth):
-            if depth and dice.random() < 0.7:
-                tag = {"$onced": dice.choice(kinds), "value": value(depth - 1), dice.choice(["as", "zone"]): value(0)}
-                return dice.choice([tag, [value(depth - 1) for _ in range(dice.randrange(4))]])
-            return dice.choice([None, 0, 1.5, "", "1/0", "sNaN", "1e99", "../x", "2026-01-02", "tuple", "\0", {}, {"a": 1}, []])
+        def random_tagged_value(depth):
+            if depth and rng.random() < 0.7:
+                tag = {"$onced": rng.choice(kinds), "value": random_tagged_value(depth - 1), rng.choice(["as", "zone"]): random_tagged_value(0)}
+                return rng.choice([tag, [random_tagged_value(depth - 1) for _ in range(rng.randrange(4))]])
+            return rng.choice([None, 0, 1.5, "", "1/0", "sNaN", "1e99", "../x", "2026-01-02", "tuple", "\0", {}, {"a": 1}, []])
 
         for _ in range(5000):
-            self.assertEqual(_tags.decode_type_tags({"id": 7, "more": value(3)})["id"], 7)
+            self.assertEqual(_tags.decode_type_tags({"id": 7, "more": random_tagged_value(3)})["id"], 7)
 
     def test_a_failure_keeps_its_values(self):
         def decline():
             raise Failed("declined", {"limit": Decimal("10.50")})
 
-        _, work = once(decline)
+        _, work = guard_with_new_key(decline)
         for _ in range(2):
-            with self.assertRaises(Failed) as told:
+            with self.assertRaises(Failed) as raised:
                 work()
-            self.assertEqual(told.exception.response, {"limit": Decimal("10.50")})
+            self.assertEqual(raised.exception.response, {"limit": Decimal("10.50")})
 
     def test_the_first_call_warns_if_a_replay_differs(self):
         price = dataclasses.make_dataclass("Price", ["amount"])(Decimal(1))
@@ -109,28 +109,28 @@ class Results(unittest.TestCase):
             (price, "Price", {"amount": 1}), ({"secret": "s"}, "/secret", {"secret": "[REDACTED]"}),
             ("x" * 70_000, "max-response-bytes", None), (circle, "not kept", None), ("\ud800", "not kept", None),
         ):
-            _, work = giving(value)
+            _, work = guarded_function_returning(value)
             with self.assertLogs("onced") as logged:
                 first = work()
             self.assertIn(word, logged.output[0])
             self.assertTrue(first is value or first == value)
             self.assertEqual(work(), again) if again else self.assertRaises(NotReplayable, work)
-        _, work = giving(price, returns=lambda fields: type(price)(**fields))
+        _, work = guarded_function_returning(price, returns=lambda fields: type(price)(**fields))
         self.assertEqual([work(), work()], [price, price])
 
     def test_a_model_is_built_from_field_names(self):
         line = Line(unitPrice="10.5")
         for receipt in Receipt(chargeId="ch_1", lines=[line, Note(fullText="thanks")], byDay=None), Receipt(lines=[], byDay={"2026-01-02": line}):
-            _, work = giving(receipt, returns=Receipt)
+            _, work = guarded_function_returning(receipt, returns=Receipt)
             self.assertEqual([work(), work()], [receipt, receipt])
 
 
 class Requests(unittest.TestCase):
-    def test_the_shared_forms(self):
-        for value, written in examples("requests"):
+    def test_request_digests_match_the_shared_vectors(self):
+        for value, written in vector_examples("requests"):
             self.assertEqual(canonical.digest(value), canonical.former_digest(written), written)
 
-    def test_content_counts(self):
+    def test_requests_are_compared_by_content(self):
         for first, same, other in (
             (Decimal("10.50"), Decimal("10.5"), Decimal("10.5" + "0" * 40 + "1")), ({0, 8}, frozenset([8, 0]), [0, 8]),
             ({1: "a", 2: "b"}, {2: "b", 1: "a"}, {"1": "a", "2": "b"}), (collections.deque([1, 2]), (1, 2), collections.deque([2, 1])),
@@ -139,28 +139,28 @@ class Requests(unittest.TestCase):
             [Payout(scan=bytes([n])) for n in (255, 255, 254)], [pydantic.SecretBytes(b) for b in (b"a", b"a", b"b")],
         ):
             with self.subTest(first):
-                _, pay = once(lambda what: secrets.token_hex(4))
+                _, pay = guard_with_new_key(lambda what: secrets.token_hex(4))
                 self.assertEqual(pay(first), pay(same))
                 self.assertRaises(Conflict, pay, other)
 
-    def test_what_cannot_be_read_claims_nothing(self):
-        key, pay = once(self.fail)
+    def test_a_request_that_cannot_be_hashed_claims_nothing(self):
+        key, pay = guard_with_new_key(self.fail)
         for value in object(), iter([1]), Decimal("NaN"):
             self.assertRaisesRegex(Refused, "invalid_request", pay, value)
         self.assertRaisesRegex(Refused, "not_found", client.get, key)
 
 
 class Keys(unittest.TestCase):
-    def test_any_printable_id(self):
+    def test_any_printable_id_makes_a_key(self):
         for key in "pay:{id}", lambda id: f"pay:{id}":
             pay = client.once(key=key)(lambda id: attempt().key)
             for id in 0, "ann@example.com", "Zoë 1", "a/" * 300, datetime.datetime(2026, 1, 2), "************4242":
                 self.assertEqual(pay(id), stored_key(f"pay:{id}"))
 
-    def test_what_names_no_intent(self):
+    def test_a_key_from_an_empty_or_non_identifying_value_is_refused(self):
         for key in "pay:{msg}", lambda msg: f"pay:{msg}":
             pay = client.once(key=key, request=lambda msg: None)(self.fail)
-            for id in "", " ", object(), [object()], once, (x for x in ""), pydantic.SecretStr("a"), "Order object (None)", "a\n":
+            for id in "", " ", object(), [object()], guard_with_new_key, (x for x in ""), pydantic.SecretStr("a"), "Order object (None)", "a\n":
                 self.assertRaises((Refused, ValueError), pay, id)
         self.assertRaisesRegex(Refused, "set", client.once(key="pay:{msg}")(self.fail), {"a", "b"})
         self.assertRaisesRegex(Refused, "stored_key", client.once(key="payment:%s")(self.fail))
