@@ -18,9 +18,9 @@ from ._lazy import is_lazy
 from ._log import log
 from ._results import OMITTED, Result, not_replayable_error, result_of
 from ._tags import decode_type_tags
+from ._tx_commit_warning import raise_on_postgres_warning
 from ._tx_fence import Fence, Run, reserve_connection_for_tx
-from ._tx_http import preserve_framework_http_error
-from ._tx_warnings import raise_on_postgres_warning
+from ._tx_http_errors import preserve_framework_http_error
 from ._values import json_bytes, member_text
 from .errors import Error, Failed, NotStarted, Uncertain
 

@@ -8,7 +8,7 @@ import sys
 from typing import Any
 
 from ..errors import Failed, NotStarted, _note, _verdicts
-from .entry import was_raised_before_handler
+from .before_handler import was_raised_before_handler
 from .thrown import _ERROR_HANDLING_MODULES, unwrap_exception_group
 
 #: the errors with which a handler chooses its response
