@@ -135,7 +135,7 @@ newest() {
 # The tests that need no package, on the oldest Python. SET=oldest runs all tests there.
 oldest_python() {
 	local name
-	for name in test_effect_ids test_lifetimes test_calls test_lanes; do
+	for name in test_effect_ids test_lifetimes test_calls test_batch_queues; do
 		scripts/frameworks.sh oldest-python python "clients/python/tests/$name.py"
 	done
 }
@@ -154,12 +154,12 @@ serve dev "$tmp/onced" dev --port "$port" --raft-multiplier 5 -o json
 ONCED_ENDPOINTS=$(echo "$said" | grep -oE 'http://[0-9.:]+' | paste -sd ,)
 export ONCED_ENDPOINTS
 # Alone, because their bursts would delay the tests that have short leases.
-check leaving-python python clients/python/tests/leaving.py
+check leaving-python python clients/python/tests/cancelled_callers.py
 check leaving-typescript node --test clients/typescript/test/leaving.js
 check burst-typescript node --test clients/typescript/test/burst.js
 finished
 if [ "$ONCED_FRAMEWORKS" = current ]; then
-	check mypy mypy --cache-dir "$tmp/mypy" --config-file clients/python/pyproject.toml clients/python/{onced,oncedtest,tests/returned.py}
+	check mypy mypy --cache-dir "$tmp/mypy" --config-file clients/python/pyproject.toml clients/python/{onced,oncedtest,tests/return_types.py}
 	check examples examples
 	vectors other-languages ruby_ examples/ruby/vectors.rb
 	check ruby ruby_ examples/ruby/traffic_test.rb

@@ -1,6 +1,6 @@
 # What a wrapped function returns, for type checkers. The first overload that fits counts.
 # If an Any makes several fit, the one that returns Any keeps mypy from calling the function untyped.
-# They overlap on purpose; tests/returned.py checks them.
+# They overlap on purpose; tests/return_types.py checks them.
 # mypy: ignore-errors
 
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence

@@ -210,7 +210,7 @@ class Abandoning(unittest.TestCase):
         self.assertRegex("\n".join(warnings), "2 others wait.*: order-0002\n.*closed.*: order-0000, order-0001$")
 
     def test_a_pending_abandon_does_not_keep_the_program_alive(self):
-        program = ("import test_unused as t; c = t.ReserveLosingCluster(); c.loses = 'response'; "
+        program = ("import test_abandon as t; c = t.ReserveLosingCluster(); c.loses = 'response'; "
                    f"c.client(budget=0.05, settle_timeout=3600).once(key='{KEY}')(lambda: 1)()")
         ended = subprocess.run([sys.executable, "-c", f"import sys; sys.path[:0] = {sys.path[:1]}; import logging; logging.basicConfig(); {program}"],
                                capture_output=True, text=True, timeout=TIMEOUT)
