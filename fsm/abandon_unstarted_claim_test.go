@@ -8,60 +8,60 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// abandonOf returns the command that abandons what the reserve c may have claimed.
-func abandonOf(c *Command) *Command {
+// abandonCmd returns the command that abandons what the reserve c may have claimed.
+func abandonCmd(c *Command) *Command {
 	return &Command{
 		Op: fsmpb.Op_OP_ABANDON, Namespace: c.Namespace, Key: c.Key, Fingerprint: c.Fingerprint, FormerKeys: c.FormerKeys, AttemptId: c.AttemptId,
 	}
 }
 
-func (g *rig) abandons(c *Command, want Outcome) {
-	g.tb.Helper()
-	if res := g.must(c); res.Outcome != want {
-		g.tb.Fatalf("abandon: %v, want %v", res.Outcome, want)
+func (tm *testMachine) mustAbandon(c *Command, want Outcome) {
+	tm.tb.Helper()
+	if res := tm.mustApply(c); res.Outcome != want {
+		tm.tb.Fatalf("abandon: %v, want %v", res.Outcome, want)
 	}
 }
 
 func TestAbandonReleasesTheOwnClaimHoweverLate(t *testing.T) {
 	t.Parallel()
-	for name, first := range map[string]*Command{"key": reserve(key1, "a"), "fingerprint": trade("trade:x", "a")} {
+	for name, first := range map[string]*Command{"key": reserveCmd(key1, "a"), "fingerprint": reserveTradeCmd("trade:x", "a")} {
 		t.Run(name, func(t *testing.T) {
-			g := newRig(t)
-			key := g.must(first).Record.Key
-			g.pass(time.Hour).abandons(abandonOf(first), OutcomeReleased)
-			g.refused(idem.CodeAttemptSpent, reserve(key, "a"))
-			if res := g.must(reserve(key, "b")); res.Outcome != OutcomeReserved {
+			tm := newTestMachine(t)
+			key := tm.mustApply(first).Record.Key
+			tm.advance(time.Hour).mustAbandon(abandonCmd(first), OutcomeReleased)
+			tm.mustRefuse(idem.CodeAttemptSpent, reserveCmd(key, "a"))
+			if res := tm.mustApply(reserveCmd(key, "b")); res.Outcome != OutcomeReserved {
 				t.Errorf("reserve by the next attempt after an abandon: outcome = %v, want reserved", res.Outcome)
 			}
-			audit(t, g.m)
+			assertConsistent(t, tm.m)
 		})
 	}
 }
 
 func TestAbandonFindsAClaimUnderAFormerName(t *testing.T) {
 	t.Parallel()
-	g, _ := lapsedWith(t, retry("a"))
-	second := retry("b")
+	tm, _ := machineWithLapsedClaim(t, redrivableReserve("a"))
+	second := redrivableReserve("b")
 	second.Key, second.FormerKeys = "order-00000002", []string{key1}
-	g.must(second)
-	g.abandons(abandonOf(second), OutcomeDoubted)
-	if r := g.rec(key1); r.Status != Pending || !r.Doubted() {
+	tm.mustApply(second)
+	tm.mustAbandon(abandonCmd(second), OutcomeDoubted)
+	if r := tm.mustGetRecord(key1); r.Status != Pending || !r.Doubted() {
 		t.Errorf("a redrive that is abandoned must be uncertain: %+v", r)
 	}
 }
 
 func TestM_AbandonTouchesNoOtherAttempt(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	g.namespace("default", rerunBoth())
-	g.abandons(abandonOf(reserve(key1, "late")), OutcomeUnclaimed)
-	if _, made := g.m.Record("default", key1); made {
+	tm := newTestMachine(t)
+	tm.putNamespace("default", rerunPolicy())
+	tm.mustAbandon(abandonCmd(reserveCmd(key1, "late")), OutcomeUnclaimed)
+	if _, made := tm.m.Record("default", key1); made {
 		t.Fatal("abandon has made a record")
 	}
-	holder := g.must(reserve(key1, "a")).Record
+	holder := tm.mustApply(reserveCmd(key1, "a")).Record
 	for _, after := range []time.Duration{0, time.Hour} { // later a reserve would take the key over
-		g.pass(after).abandons(abandonOf(reserve(key1, "late")), OutcomeUnclaimed)
-		if r := g.rec(key1); r.Version != holder.Version {
+		tm.advance(after).mustAbandon(abandonCmd(reserveCmd(key1, "late")), OutcomeUnclaimed)
+		if r := tm.mustGetRecord(key1); r.Version != holder.Version {
 			t.Fatalf("the claim of another attempt has changed: %+v", r)
 		}
 	}
@@ -69,15 +69,15 @@ func TestM_AbandonTouchesNoOtherAttempt(t *testing.T) {
 
 func TestM_AbandonIsRefusedAfterARestore(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: Level})
-	before, after := reserve(key1, "a"), reserve("order-00000002", "b")
-	g.must(before)
-	g.restore()
-	g.pass(time.Second).must(open("default"))
-	g.pass(time.Second).must(after)
-	g.refused(idem.CodeStaleToken, abandonOf(before))
-	g.abandons(abandonOf(after), OutcomeReleased)
+	tm := newTestMachine(t)
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: Level})
+	before, after := reserveCmd(key1, "a"), reserveCmd("order-00000002", "b")
+	tm.mustApply(before)
+	tm.restoreFromBackup()
+	tm.advance(time.Second).mustApply(openNamespaceCmd("default"))
+	tm.advance(time.Second).mustApply(after)
+	tm.mustRefuse(idem.CodeStaleToken, abandonCmd(before))
+	tm.mustAbandon(abandonCmd(after), OutcomeReleased)
 }
 
 // A new client knows no generation, and an older one may know that before the last restore.
@@ -85,21 +85,21 @@ func TestAnAbandonMayOvertakeItsReserveAfterARestore(t *testing.T) {
 	t.Parallel()
 	for _, level := range []uint32{earlyAbandonLevel - 1, earlyAbandonLevel} {
 		for known := range uint64(2) {
-			g := newRig(t)
-			g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
-			g.restore()
-			g.restore()
-			g.pass(time.Second).must(open("default"))
-			late := reserve(key1, "a")
-			early := abandonOf(late)
+			tm := newTestMachine(t)
+			tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
+			tm.restoreFromBackup()
+			tm.restoreFromBackup()
+			tm.advance(time.Second).mustApply(openNamespaceCmd("default"))
+			late := reserveCmd(key1, "a")
+			early := abandonCmd(late)
 			early.Generation = known
 			if level < earlyAbandonLevel {
-				g.refused(idem.CodeStaleToken, early)
+				tm.mustRefuse(idem.CodeStaleToken, early)
 			} else {
-				g.abandons(early, OutcomeUnclaimed)
+				tm.mustAbandon(early, OutcomeUnclaimed)
 			}
-			g.pass(time.Second).must(late)
-			g.abandons(early, OutcomeReleased)
+			tm.advance(time.Second).mustApply(late)
+			tm.mustAbandon(early, OutcomeReleased)
 		}
 	}
 }
@@ -107,30 +107,30 @@ func TestAnAbandonMayOvertakeItsReserveAfterARestore(t *testing.T) {
 func TestSentKeyIsKeptUntilTheAttemptIsSettled(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(token uint64) *Command{
-		"commit":  func(token uint64) *Command { return commit(key1, token, "d") },
-		"release": func(token uint64) *Command { return release(key1, token) },
-		"resolve": func(token uint64) *Command { return resolve(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED) },
+		"commit":  func(token uint64) *Command { return commitCmd(key1, token, "d") },
+		"release": func(token uint64) *Command { return releaseCmd(key1, token) },
+		"resolve": func(token uint64) *Command { return resolveCmd(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			g, plain := newRig(t), newRig(t)
-			g.namespace("default", rerunBoth())
-			plain.namespace("default", rerunBoth())
+			tm, plain := newTestMachine(t), newTestMachine(t)
+			tm.putNamespace("default", rerunPolicy())
+			plain.putNamespace("default", rerunPolicy())
 
-			c := reserve(key1, "a")
+			c := reserveCmd(key1, "a")
 			c.SentKey = "order 7"
-			r := g.must(c).Record
-			if Size(r) != Size(plain.must(reserve(key1, "a")).Record) {
+			r := tm.mustApply(c).Record
+			if Size(r) != Size(plain.mustApply(reserveCmd(key1, "a")).Record) {
 				t.Error("the sent key counts towards the quota")
 			}
-			if g.m.StateHash() == plain.m.StateHash() {
+			if tm.m.StateHash() == plain.m.StateHash() {
 				t.Error("the sent key is not in the state hash")
 			}
 
-			g.must(doubt(key1, r.Token))
-			if g.m = restored(t, snapshotOf(t, g.m)); g.rec(key1).SentKey != "order 7" {
-				t.Errorf("uncertain record after a snapshot: sent key = %q, want %q", g.rec(key1).SentKey, c.SentKey)
+			tm.mustApply(doubtCmd(key1, r.Token))
+			if tm.m = loadSnapshot(t, snapshotOf(t, tm.m)); tm.mustGetRecord(key1).SentKey != "order 7" {
+				t.Errorf("uncertain record after a snapshot: sent key = %q, want %q", tm.mustGetRecord(key1).SentKey, c.SentKey)
 			}
-			if g.pass(time.Hour).must(end(r.Token)); g.rec(key1).SentKey != "" {
+			if tm.advance(time.Hour).mustApply(end(r.Token)); tm.mustGetRecord(key1).SentKey != "" {
 				t.Error("the sent key outlasts its attempt")
 			}
 		})

@@ -19,31 +19,31 @@ import (
 // processor time, including garbage collection, for hosts on which something else
 // runs.
 
-var live = flag.Int("live", 100_000, "records in the larger of the benchmarked machines")
+var benchRecords = flag.Int("live", 100_000, "records in the larger of the benchmarked machines")
 
-func sizes() []int { return []int{10_000, *live} }
+func benchSizes() []int { return []int{10_000, *benchRecords} }
 
-// stopwatch counts processor time while the benchmark's timer runs.
-type stopwatch struct {
+// cpuStopwatch counts processor time while the benchmark's timer runs.
+type cpuStopwatch struct {
 	b   *testing.B
 	sum time.Duration
 }
 
-func startWatch(b *testing.B) *stopwatch {
+func newCPUStopwatch(b *testing.B) *cpuStopwatch {
 	b.ReportAllocs()
-	w := &stopwatch{b: b}
-	b.Cleanup(func() { b.ReportMetric(float64(w.sum.Nanoseconds())/float64(max(1, b.N)), "cpu-ns/op") })
+	sw := &cpuStopwatch{b: b}
+	b.Cleanup(func() { b.ReportMetric(float64(sw.sum.Nanoseconds())/float64(max(1, b.N)), "cpu-ns/op") })
 	b.ResetTimer()
 	b.StopTimer()
-	return w
+	return sw
 }
 
-func (w *stopwatch) run(f func()) {
-	w.b.StartTimer()
+func (sw *cpuStopwatch) measure(f func()) {
+	sw.b.StartTimer()
 	began := processorTime()
 	f()
-	w.sum += processorTime() - began
-	w.b.StopTimer()
+	sw.sum += processorTime() - began
+	sw.b.StopTimer()
 }
 
 func processorTime() time.Duration {
@@ -52,110 +52,112 @@ func processorTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// maker makes commands that never repeat.
-type maker struct{ rnd *rand.Rand }
+// commandGenerator makes commands that never repeat.
+type commandGenerator struct{ rnd *rand.Rand }
 
-func newMaker(seed uint64) maker { return maker{rand.New(rand.NewPCG(seed, 0))} }
+func newCommandGenerator(seed uint64) commandGenerator {
+	return commandGenerator{rand.New(rand.NewPCG(seed, 0))}
+}
 
-func (k maker) hex(n int) string {
+func (gen commandGenerator) randomHex(n int) string {
 	b := make([]byte, n/2)
 	for i := range b {
-		b[i] = byte(k.rnd.Uint32())
+		b[i] = byte(gen.rnd.Uint32())
 	}
 	return hex.EncodeToString(b)
 }
 
-func (k maker) reserve() *Command {
-	id := k.hex(32)
+func (gen commandGenerator) reserveCmd() *Command {
+	id := gen.randomHex(32)
 	return &Command{
-		Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: "order-" + k.hex(34), Operation: "pay",
+		Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: "order-" + gen.randomHex(34), Operation: "pay",
 		AttemptId:     id[:8] + "-" + id[8:12] + "-" + id[12:16] + "-" + id[16:20] + "-" + id[20:],
-		RequestDigest: "sha256-" + k.hex(64),
+		RequestDigest: "sha256-" + gen.randomHex(64),
 	}
 }
 
-func (k maker) settle(op fsmpb.Op, r *Record) *Command {
+func (gen commandGenerator) holderCmd(op fsmpb.Op, r *Record) *Command {
 	c := &Command{Op: op, Namespace: "default", Key: r.Key, Token: r.Token}
 	switch op {
 	case fsmpb.Op_OP_COMMIT:
-		c.OutcomeDigest, c.HasResponse, c.Response = "sha256-"+k.hex(64), true, []byte(`{"id":"`+k.hex(54)+`"}`)
+		c.OutcomeDigest, c.HasResponse, c.Response = "sha256-"+gen.randomHex(64), true, []byte(`{"id":"`+gen.randomHex(54)+`"}`)
 	case fsmpb.Op_OP_FAIL:
-		c.OutcomeDigest, c.ErrorCode = "sha256-"+k.hex(64), "declined"
+		c.OutcomeDigest, c.ErrorCode = "sha256-"+gen.randomHex(64), "declined"
 	}
 	return c
 }
 
-// bench is a machine with committed records, one batch a millisecond.
-type bench struct {
-	m    *Machine
-	k    maker
-	now  Time
-	keys []*Command // the reserves of some records
+// benchMachine is a machine with committed records, one batch a millisecond.
+type benchMachine struct {
+	m        *Machine
+	gen      commandGenerator
+	now      Time
+	reserves []*Command // the reserves of some records
 }
 
-func (x *bench) apply(commands ...*Command) []Result {
-	x.now += 1000
-	return x.m.Apply(x.m.Index()+1, &Entry{TimeUs: int64(x.now), Commands: commands})
+func (bm *benchMachine) apply(commands ...*Command) []Result {
+	bm.now += 1000
+	return bm.m.Apply(bm.m.Index()+1, &Entry{TimeUs: int64(bm.now), Commands: commands})
 }
 
-func (x *bench) reserved(n int) (commands []*Command, recs []*Record) {
+func (bm *benchMachine) reserveNewKeys(n int) (commands []*Command, recs []*Record) {
 	for range n {
-		commands = append(commands, x.k.reserve())
+		commands = append(commands, bm.gen.reserveCmd())
 	}
-	for _, res := range x.apply(commands...) {
+	for _, res := range bm.apply(commands...) {
 		recs = append(recs, res.Record)
 	}
 	return commands, recs
 }
 
-func (x *bench) settled(op fsmpb.Op, recs []*Record) (commands []*Command) {
+func (bm *benchMachine) holderCmds(op fsmpb.Op, recs []*Record) (commands []*Command) {
 	for _, r := range recs {
-		commands = append(commands, x.k.settle(op, r))
+		commands = append(commands, bm.gen.holderCmd(op, r))
 	}
 	return commands
 }
 
-func newBench(n int) *bench {
-	x := &bench{m: New(NewMemory()), k: newMaker(uint64(n)), now: t0}
+func newBenchMachine(n int) *benchMachine {
+	bm := &benchMachine{m: New(NewMemory()), gen: newCommandGenerator(uint64(n)), now: t0}
 	for n > 0 {
-		commands, recs := x.reserved(min(n, 512))
-		x.apply(x.settled(fsmpb.Op_OP_COMMIT, recs)...)
-		if n -= len(commands); len(x.keys) < 100_000 {
-			x.keys = append(x.keys, commands...)
+		commands, recs := bm.reserveNewKeys(min(n, 512))
+		bm.apply(bm.holderCmds(fsmpb.Op_OP_COMMIT, recs)...)
+		if n -= len(commands); len(bm.reserves) < 100_000 {
+			bm.reserves = append(bm.reserves, commands...)
 		}
 	}
-	return x
+	return bm
 }
 
-var benches = map[int]*bench{}
+var benchMachines = map[int]*benchMachine{}
 
-// benchOf returns a machine that several benchmarks share. They add to it.
-func benchOf(n int) *bench {
-	if benches[n] == nil {
-		benches[n] = newBench(n)
+// sharedBenchMachine returns a machine that several benchmarks share. They add to it.
+func sharedBenchMachine(n int) *benchMachine {
+	if benchMachines[n] == nil {
+		benchMachines[n] = newBenchMachine(n)
 	}
-	return benches[n]
+	return benchMachines[n]
 }
 
-func atSizes(b *testing.B, f func(b *testing.B, x *bench)) {
-	for _, n := range sizes() {
-		b.Run(fmt.Sprintf("live=%d", n), func(b *testing.B) { f(b, benchOf(n)) })
+func runAtEachSize(b *testing.B, f func(b *testing.B, bm *benchMachine)) {
+	for _, n := range benchSizes() {
+		b.Run(fmt.Sprintf("live=%d", n), func(b *testing.B) { f(b, sharedBenchMachine(n)) })
 	}
 }
 
-func entry512() *Entry {
-	k := newMaker(1)
+func entryWith512Commands() *Entry {
+	gen := newCommandGenerator(1)
 	e := &Entry{TimeUs: int64(t0)}
 	for range 256 {
-		c := k.reserve()
-		e.Commands = append(e.Commands, c, k.settle(fsmpb.Op_OP_COMMIT, &Record{Key: c.Key, Token: uint64(t0)}))
+		c := gen.reserveCmd()
+		e.Commands = append(e.Commands, c, gen.holderCmd(fsmpb.Op_OP_COMMIT, &Record{Key: c.Key, Token: uint64(t0)}))
 	}
 	return e
 }
 
 func BenchmarkEntryEncode512(b *testing.B) {
-	e := entry512()
-	startWatch(b).run(func() {
+	e := entryWith512Commands()
+	newCPUStopwatch(b).measure(func() {
 		for range b.N {
 			if _, err := EncodeEntry(e); err != nil {
 				b.Fatal(err)
@@ -165,9 +167,9 @@ func BenchmarkEntryEncode512(b *testing.B) {
 }
 
 func BenchmarkEntryDecode512(b *testing.B) {
-	raw, _ := EncodeEntry(entry512())
+	raw, _ := EncodeEntry(entryWith512Commands())
 	b.SetBytes(int64(len(raw)))
-	startWatch(b).run(func() {
+	newCPUStopwatch(b).measure(func() {
 		for range b.N {
 			if _, err := DecodeEntry(raw); err != nil {
 				b.Fatal(err)
@@ -177,9 +179,9 @@ func BenchmarkEntryDecode512(b *testing.B) {
 }
 
 func BenchmarkEntryCheck512(b *testing.B) {
-	raw, _ := EncodeEntry(entry512())
+	raw, _ := EncodeEntry(entryWith512Commands())
 	b.SetBytes(int64(len(raw)))
-	startWatch(b).run(func() {
+	newCPUStopwatch(b).measure(func() {
 		for range b.N {
 			if err := CheckEntry(raw); err != nil {
 				b.Fatal(err)
@@ -190,10 +192,10 @@ func BenchmarkEntryCheck512(b *testing.B) {
 
 // BenchmarkApply measures single commands, each in an entry of its own.
 func BenchmarkApply(b *testing.B) {
-	one := func(x *bench, w *stopwatch, commands []*Command) {
-		w.run(func() {
+	one := func(bm *benchMachine, sw *cpuStopwatch, commands []*Command) {
+		sw.measure(func() {
 			for _, c := range commands {
-				if res := x.apply(c); res[0].Code != "" {
+				if res := bm.apply(c); res[0].Code != "" {
 					b.Fatalf("the benchmarked command was refused: %+v", res[0])
 				}
 			}
@@ -203,33 +205,42 @@ func BenchmarkApply(b *testing.B) {
 	const chunk = 2048
 	for _, op := range []struct {
 		name     string
-		commands func(x *bench, n int) []*Command
+		commands func(bm *benchMachine, n int) []*Command
 	}{
-		{"reserve", func(x *bench, n int) (out []*Command) {
+		{"reserve", func(bm *benchMachine, n int) (out []*Command) {
 			for range n {
-				out = append(out, x.k.reserve())
+				out = append(out, bm.gen.reserveCmd())
 			}
 			return out
 		}},
-		{"duplicate", func(x *bench, n int) (out []*Command) {
+		{"duplicate", func(bm *benchMachine, n int) (out []*Command) {
 			for range n {
-				out = append(out, x.keys[x.k.rnd.IntN(len(x.keys))])
+				out = append(out, bm.reserves[bm.gen.rnd.IntN(len(bm.reserves))])
 			}
 			return out
 		}},
-		{"commit", func(x *bench, n int) []*Command { _, recs := x.reserved(n); return x.settled(fsmpb.Op_OP_COMMIT, recs) }},
-		{"fail", func(x *bench, n int) []*Command { _, recs := x.reserved(n); return x.settled(fsmpb.Op_OP_FAIL, recs) }},
-		{"release", func(x *bench, n int) []*Command {
-			_, recs := x.reserved(n)
-			return x.settled(fsmpb.Op_OP_RELEASE, recs)
+		{"commit", func(bm *benchMachine, n int) []*Command {
+			_, recs := bm.reserveNewKeys(n)
+			return bm.holderCmds(fsmpb.Op_OP_COMMIT, recs)
 		}},
-		{"extend", func(x *bench, n int) []*Command { _, recs := x.reserved(n); return x.settled(fsmpb.Op_OP_EXTEND, recs) }},
+		{"fail", func(bm *benchMachine, n int) []*Command {
+			_, recs := bm.reserveNewKeys(n)
+			return bm.holderCmds(fsmpb.Op_OP_FAIL, recs)
+		}},
+		{"release", func(bm *benchMachine, n int) []*Command {
+			_, recs := bm.reserveNewKeys(n)
+			return bm.holderCmds(fsmpb.Op_OP_RELEASE, recs)
+		}},
+		{"extend", func(bm *benchMachine, n int) []*Command {
+			_, recs := bm.reserveNewKeys(n)
+			return bm.holderCmds(fsmpb.Op_OP_EXTEND, recs)
+		}},
 	} {
 		b.Run(op.name, func(b *testing.B) {
-			atSizes(b, func(b *testing.B, x *bench) {
-				w := startWatch(b)
+			runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+				sw := newCPUStopwatch(b)
 				for left := b.N; left > 0; left -= chunk {
-					one(x, w, op.commands(x, min(left, chunk)))
+					one(bm, sw, op.commands(bm, min(left, chunk)))
 				}
 			})
 		})
@@ -239,30 +250,30 @@ func BenchmarkApply(b *testing.B) {
 // BenchmarkApplyEntry512 applies the entries of a busy leader: 512 reserves in one
 // entry and 512 commits in the next. One operation is one of the 1,024 commands.
 func BenchmarkApplyEntry512(b *testing.B) {
-	atSizes(b, func(b *testing.B, x *bench) {
-		w := startWatch(b)
+	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+		sw := newCPUStopwatch(b)
 		for left := b.N; left > 0; left -= 1024 {
 			var reserves []*Command
 			for range min(512, (left+1)/2) {
-				reserves = append(reserves, x.k.reserve())
+				reserves = append(reserves, bm.gen.reserveCmd())
 			}
 			var recs []*Record
-			w.run(func() {
-				for _, res := range x.apply(reserves...) {
+			sw.measure(func() {
+				for _, res := range bm.apply(reserves...) {
 					recs = append(recs, res.Record)
 				}
 			})
-			commits := x.settled(fsmpb.Op_OP_COMMIT, recs)
-			w.run(func() { x.apply(commits...) })
+			commits := bm.holderCmds(fsmpb.Op_OP_COMMIT, recs)
+			sw.measure(func() { bm.apply(commits...) })
 		}
 	})
 }
 
 func BenchmarkReplay(b *testing.B) {
-	atSizes(b, func(b *testing.B, x *bench) {
-		startWatch(b).run(func() {
+	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+		newCPUStopwatch(b).measure(func() {
 			for i := range b.N {
-				if _, ok := x.m.Replay(x.keys[(i*7919)%len(x.keys)], x.now); !ok {
+				if _, ok := bm.m.Replay(bm.reserves[(i*7919)%len(bm.reserves)], bm.now); !ok {
 					b.Fatal("a committed key was not replayed from memory")
 				}
 			}
@@ -271,10 +282,10 @@ func BenchmarkReplay(b *testing.B) {
 }
 
 func BenchmarkRecord(b *testing.B) {
-	atSizes(b, func(b *testing.B, x *bench) {
-		startWatch(b).run(func() {
+	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+		newCPUStopwatch(b).measure(func() {
 			for i := range b.N {
-				if _, ok := x.m.Record("default", x.keys[(i*7919)%len(x.keys)].Key); !ok {
+				if _, ok := bm.m.Record("default", bm.reserves[(i*7919)%len(bm.reserves)].Key); !ok {
 					b.Fatal("a committed key has no record")
 				}
 			}
@@ -283,19 +294,19 @@ func BenchmarkRecord(b *testing.B) {
 }
 
 func BenchmarkStats(b *testing.B) {
-	x := benchOf(sizes()[1])
-	startWatch(b).run(func() {
+	bm := sharedBenchMachine(benchSizes()[1])
+	newCPUStopwatch(b).measure(func() {
 		for range b.N {
-			x.m.Stats(x.m.Moment())
+			bm.m.Stats(bm.m.Moment())
 		}
 	})
 }
 
 func BenchmarkView(b *testing.B) {
-	atSizes(b, func(b *testing.B, x *bench) {
-		startWatch(b).run(func() {
+	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+		newCPUStopwatch(b).measure(func() {
 			for range b.N {
-				x.m.View()
+				bm.m.View()
 			}
 		})
 	})
@@ -304,19 +315,19 @@ func BenchmarkView(b *testing.B) {
 // BenchmarkApplyBehindView measures the first reserves after a view was taken: they
 // must copy what the view shares.
 func BenchmarkApplyBehindView(b *testing.B) {
-	x := benchOf(sizes()[1])
-	w := startWatch(b)
+	bm := sharedBenchMachine(benchSizes()[1])
+	sw := newCPUStopwatch(b)
 	for range b.N {
-		x.m.View()
-		c := x.k.reserve()
-		w.run(func() { x.apply(c) })
+		bm.m.View()
+		c := bm.gen.reserveCmd()
+		sw.measure(func() { bm.apply(c) })
 	}
 }
 
 func BenchmarkSnapshotWrite(b *testing.B) {
-	atSizes(b, func(b *testing.B, x *bench) {
-		v := x.m.View()
-		startWatch(b).run(func() {
+	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+		v := bm.m.View()
+		newCPUStopwatch(b).measure(func() {
 			for range b.N {
 				n, err := v.WriteTo(io.Discard)
 				if err != nil {
@@ -329,10 +340,10 @@ func BenchmarkSnapshotWrite(b *testing.B) {
 }
 
 func BenchmarkSnapshotRead(b *testing.B) {
-	atSizes(b, func(b *testing.B, x *bench) {
-		raw := snapshotOf(b, x.m)
+	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+		raw := snapshotOf(b, bm.m)
 		b.SetBytes(int64(len(raw)))
-		startWatch(b).run(func() {
+		newCPUStopwatch(b).measure(func() {
 			for range b.N {
 				if _, err := ReadSnapshot(bytes.NewReader(raw), NewMemory()); err != nil {
 					b.Fatal(err)
@@ -346,15 +357,15 @@ func BenchmarkSnapshotRead(b *testing.B) {
 func BenchmarkSweep(b *testing.B) {
 	var m *Machine
 	var worst time.Duration
-	w := startWatch(b)
+	sw := newCPUStopwatch(b)
 	for range b.N {
 		if m == nil || m.namespaces["default"].records < 2*DefaultSweepLimit {
-			m = newBench(sizes()[1]).m
+			m = newBenchMachine(benchSizes()[1]).m
 			m.Apply(m.Index()+1, &Entry{TimeUs: int64(m.now.Add(240 * time.Hour))})
 		}
-		before := w.sum
-		w.run(func() { m.Apply(m.Index()+1, &Entry{Commands: []*Command{sweep(0)}}) })
-		worst = max(worst, w.sum-before)
+		before := sw.sum
+		sw.measure(func() { m.Apply(m.Index()+1, &Entry{Commands: []*Command{sweepCmd(0)}}) })
+		worst = max(worst, sw.sum-before)
 	}
 	b.ReportMetric(float64(worst.Nanoseconds()), "worst-cpu-ns")
 }

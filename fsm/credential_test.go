@@ -10,20 +10,20 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func sumOf(secret string) []byte {
+func hashSecret(secret string) []byte {
 	sum := sha256.Sum256([]byte(secret))
 	return sum[:]
 }
 
-func grantOf(name string, role Role, secret string, namespaces ...string) *fsmpb.Credential {
-	return &fsmpb.Credential{Name: name, Role: role, Namespaces: namespaces, Secrets: []*fsmpb.Secret{{Sha256: sumOf(secret)}}}
+func newTestCredential(name string, role Role, secret string, namespaces ...string) *fsmpb.Credential {
+	return &fsmpb.Credential{Name: name, Role: role, Namespaces: namespaces, Secrets: []*fsmpb.Secret{{Sha256: hashSecret(secret)}}}
 }
 
-func putToken(p *fsmpb.Credential, version uint64) *Command {
+func putCredentialCmd(p *fsmpb.Credential, version uint64) *Command {
 	return &Command{Op: fsmpb.Op_OP_TOKEN_PUT, Grant: p, ExpectedVersion: version, Credential: "admin"}
 }
 
-func dropToken(name string, version uint64) *Command {
+func deleteCredentialCmd(name string, version uint64) *Command {
 	return &Command{Op: fsmpb.Op_OP_TOKEN_DELETE, Grant: &fsmpb.Credential{Name: name}, ExpectedVersion: version, Credential: "admin"}
 }
 
@@ -31,10 +31,10 @@ func dropToken(name string, version uint64) *Command {
 // and only for what it says.
 func TestM_CredentialsComeAndGo(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	g.must(putToken(grantOf("admin", RoleAdmin, "root", AllNamespaces), 0))
-	g.must(putToken(grantOf("gateway", RoleWrite, "one", "orders", "payments"), 0))
-	c, ends := g.m.Credentials().BySecret(sha256.Sum256([]byte("one")))
+	tm := newTestMachine(t)
+	tm.mustApply(putCredentialCmd(newTestCredential("admin", RoleAdmin, "root", AllNamespaces), 0))
+	tm.mustApply(putCredentialCmd(newTestCredential("gateway", RoleWrite, "one", "orders", "payments"), 0))
+	c, ends := tm.m.Credentials().BySecret(sha256.Sum256([]byte("one")))
 	if c == nil || c.Name != "gateway" || ends != 0 {
 		t.Fatalf("BySecret = %v, ending at %v; want the credential gateway, without an end", c, ends)
 	}
@@ -57,56 +57,56 @@ func TestM_CredentialsComeAndGo(t *testing.T) {
 		}
 	}
 
-	before := g.m.Credentials()
-	g.must(dropToken("gateway", c.Version))
-	if c, _ := g.m.Credentials().BySecret(sha256.Sum256([]byte("one"))); c != nil {
+	before := tm.m.Credentials()
+	tm.mustApply(deleteCredentialCmd("gateway", c.Version))
+	if c, _ := tm.m.Credentials().BySecret(sha256.Sum256([]byte("one"))); c != nil {
 		t.Error("the secret of a deleted credential is still accepted")
 	}
 	if before.ByName("gateway") == nil {
 		t.Error("the deletion has changed a set of credentials that was read before it")
 	}
-	if e := g.m.Audit(0, 10); len(e) != 3 || e[2].Action != "token.rm" || e[2].Credential != "admin" || e[2].Detail != "gateway write orders,payments" {
+	if e := tm.m.Audit(0, 10); len(e) != 3 || e[2].Action != "token.rm" || e[2].Credential != "admin" || e[2].Detail != "gateway write orders,payments" {
 		t.Errorf("audit trail = %v, want 3 entries, the last a token.rm of gateway by admin", e)
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 }
 
 // A repeated call changes nothing again, and a call that has seen another state
 // changes nothing.
 func TestM_CredentialChangesAreCompared(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	first := grantOf("admin", RoleAdmin, "root", AllNamespaces)
-	g.must(putToken(first, 0))
-	if res := g.do(putToken(first, 0)); res.Code != "" || res.Changed {
+	tm := newTestMachine(t)
+	first := newTestCredential("admin", RoleAdmin, "root", AllNamespaces)
+	tm.mustApply(putCredentialCmd(first, 0))
+	if res := tm.apply(putCredentialCmd(first, 0)); res.Code != "" || res.Changed {
 		t.Errorf("repeated put of a credential = %+v, want it accepted without a change", res)
 	}
 
-	other := grantOf("gateway", RoleWrite, "one", "orders")
-	g.must(putToken(other, 0))
-	version := g.m.Credentials().ByName("gateway").Version
+	other := newTestCredential("gateway", RoleWrite, "one", "orders")
+	tm.mustApply(putCredentialCmd(other, 0))
+	version := tm.m.Credentials().ByName("gateway").Version
 	for name, x := range map[string]struct {
 		c    *Command
 		code idem.Code
 	}{
-		"name taken":         {putToken(grantOf("gateway", RoleAdmin, "two", AllNamespaces), 0), idem.CodeCredentialConflict},
-		"another's secret":   {putToken(grantOf("third", RoleRead, "one", "orders"), 0), idem.CodeCredentialConflict},
-		"changed meanwhile":  {putToken(grantOf("gateway", RoleWrite, "two", "orders"), version-1), idem.CodeStaleVersion},
-		"removed meanwhile":  {putToken(grantOf("gone", RoleWrite, "two", "orders"), version), idem.CodeCredentialNotFound},
-		"removal of another": {dropToken("gateway", version-1), idem.CodeStaleVersion},
-		"last admin removed": {dropToken("admin", g.m.Credentials().ByName("admin").Version), idem.CodeCredentialConflict},
+		"name taken":         {putCredentialCmd(newTestCredential("gateway", RoleAdmin, "two", AllNamespaces), 0), idem.CodeCredentialConflict},
+		"another's secret":   {putCredentialCmd(newTestCredential("third", RoleRead, "one", "orders"), 0), idem.CodeCredentialConflict},
+		"changed meanwhile":  {putCredentialCmd(newTestCredential("gateway", RoleWrite, "two", "orders"), version-1), idem.CodeStaleVersion},
+		"removed meanwhile":  {putCredentialCmd(newTestCredential("gone", RoleWrite, "two", "orders"), version), idem.CodeCredentialNotFound},
+		"removal of another": {deleteCredentialCmd("gateway", version-1), idem.CodeStaleVersion},
+		"last admin removed": {deleteCredentialCmd("admin", tm.m.Credentials().ByName("admin").Version), idem.CodeCredentialConflict},
 		"last admin restricted": {
-			putToken(grantOf("admin", RoleAdmin, "root", "orders"), g.m.Credentials().ByName("admin").Version),
+			putCredentialCmd(newTestCredential("admin", RoleAdmin, "root", "orders"), tm.m.Credentials().ByName("admin").Version),
 			idem.CodeCredentialConflict,
 		},
 	} {
-		hash := g.m.Credentials()
-		if res := g.do(x.c); res.Code != x.code || g.m.Credentials() != hash {
+		before := tm.m.Credentials()
+		if res := tm.apply(x.c); res.Code != x.code || tm.m.Credentials() != before {
 			t.Errorf("%s: result = %+v, want %s and unchanged credentials", name, res, x.code)
 		}
 	}
 
-	if res := g.do(dropToken("gone", 7)); res.Code != "" || res.Changed {
+	if res := tm.apply(deleteCredentialCmd("gone", 7)); res.Code != "" || res.Changed {
 		t.Errorf("deletion of an absent credential = %+v, want it accepted without a change", res)
 	}
 }
@@ -115,9 +115,9 @@ func TestM_CredentialChangesAreCompared(t *testing.T) {
 // uses would end.
 func TestRotated(t *testing.T) {
 	t.Parallel()
-	c := &Credential{Credential: grantOf("gateway", RoleWrite, "one", "orders")}
+	c := &Credential{Credential: newTestCredential("gateway", RoleWrite, "one", "orders")}
 	now := t0
-	two, err := c.Rotated(sumOf("two"), now, now.Add(time.Hour))
+	two, err := c.Rotated(hashSecret("two"), now, now.Add(time.Hour))
 	if err != nil || len(two.Secrets) != 2 || Time(two.Secrets[0].EndsAtUs) != now.Add(time.Hour) || two.Secrets[1].EndsAtUs != 0 {
 		t.Fatalf("Rotated = %v, %v; want the old secret for an hour and the new one without an end", two, err)
 	}
@@ -125,14 +125,14 @@ func TestRotated(t *testing.T) {
 		t.Error("Rotated has changed the original credential")
 	}
 	c = &Credential{Credential: two}
-	if _, err := c.Rotated(sumOf("three"), now, now.Add(time.Hour)); err == nil || !strings.Contains(err.Error(), "overlap") {
+	if _, err := c.Rotated(hashSecret("three"), now, now.Add(time.Hour)); err == nil || !strings.Contains(err.Error(), "overlap") {
 		t.Errorf("rotation while two secrets are valid: error = %v, want one about the overlap", err)
 	}
-	if p, err := c.Rotated(sumOf("three"), now, now); err != nil || len(p.Secrets) != 1 || !credentialHasSecretHash(p, sumOf("three")) {
+	if p, err := c.Rotated(hashSecret("three"), now, now); err != nil || len(p.Secrets) != 1 || !credentialHasSecretHash(p, hashSecret("three")) {
 		t.Errorf("rotation without an overlap = %v, %v; want only the new secret", p, err)
 	}
 	later := now.Add(time.Hour)
-	if p, err := c.Rotated(sumOf("three"), later, later.Add(time.Hour)); err != nil || len(p.Secrets) != 2 || credentialHasSecretHash(p, sumOf("one")) {
+	if p, err := c.Rotated(hashSecret("three"), later, later.Add(time.Hour)); err != nil || len(p.Secrets) != 2 || credentialHasSecretHash(p, hashSecret("one")) {
 		t.Errorf("rotation after the first secret has ended = %v, %v; want two secrets, without the first", p, err)
 	}
 }
@@ -140,9 +140,9 @@ func TestRotated(t *testing.T) {
 func TestCheckCredential(t *testing.T) {
 	t.Parallel()
 	for field, p := range map[string]*fsmpb.Credential{
-		"name":       grantOf("No", RoleRead, "s", "orders"),
-		"role":       grantOf("a", 5, "s", "orders"),
-		"namespaces": grantOf("a", RoleRead, "s"),
+		"name":       newTestCredential("No", RoleRead, "s", "orders"),
+		"role":       newTestCredential("a", 5, "s", "orders"),
+		"namespaces": newTestCredential("a", RoleRead, "s"),
 		"secrets":    {Name: "a", Role: RoleRead, Namespaces: []string{"orders"}, Secrets: []*fsmpb.Secret{{Sha256: []byte("short")}}},
 	} {
 		if err := CheckCredential(p); err == nil || !strings.HasPrefix(err.Error(), field) {
@@ -150,7 +150,7 @@ func TestCheckCredential(t *testing.T) {
 		}
 	}
 	for _, namespaces := range [][]string{{"b", "a"}, {"a", "a"}, {"*", "a"}, {"A"}} {
-		if CheckCredential(grantOf("a", RoleRead, "s", namespaces...)) == nil {
+		if CheckCredential(newTestCredential("a", RoleRead, "s", namespaces...)) == nil {
 			t.Errorf("CheckCredential accepts the invalid list of namespaces %v", namespaces)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	replayFile = "ONCED_TEST_REPLAY" // names a log that this process must replay
-	replayZone = "ONCED_TEST_ZONE"   // the zone that TZ should have set
+	replayFileEnv = "ONCED_TEST_REPLAY" // names a log that this process must replay
+	replayZoneEnv = "ONCED_TEST_ZONE"   // the zone that TZ should have set
 )
 
 // Other processes, with other numbers of processors, time zones, languages and
@@ -32,7 +32,7 @@ func TestSameInAnotherProcess(t *testing.T) {
 	log, _ := randomLog(t, 2, 2000, 6)
 	var b []byte
 	for _, e := range log {
-		entry := encoded(t, e)
+		entry := mustEncodeEntry(t, e)
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(entry))), entry...)
 	}
 	file := filepath.Join(t.TempDir(), "log")
@@ -41,17 +41,17 @@ func TestSameInAnotherProcess(t *testing.T) {
 	}
 
 	var here strings.Builder
-	replayTo(t, &here, file)
+	replayLogAndPrintHashes(t, &here, file)
 	if n := strings.Count(here.String(), "\n"); n != len(log) {
 		t.Fatalf("the replay printed %d lines, want one for each of %d entries", n, len(log))
 	}
 
 	for _, env := range [][]string{
-		{"GOMAXPROCS=1", "TZ=Asia/Kathmandu", replayZone + "=Asia/Kathmandu", "LC_ALL=tr_TR.UTF-8", "GOGC=5"},
-		{"GOMAXPROCS=7", "TZ=America/St_Johns", replayZone + "=America/St_Johns", "LC_ALL=C", "GOGC=off", "GODEBUG=randautoseed=0"},
+		{"GOMAXPROCS=1", "TZ=Asia/Kathmandu", replayZoneEnv + "=Asia/Kathmandu", "LC_ALL=tr_TR.UTF-8", "GOGC=5"},
+		{"GOMAXPROCS=7", "TZ=America/St_Johns", replayZoneEnv + "=America/St_Johns", "LC_ALL=C", "GOGC=off", "GODEBUG=randautoseed=0"},
 	} {
 		cmd := exec.Command(os.Args[0], "-test.run=^TestReplayOfALog$")
-		cmd.Env = append(os.Environ(), append(env, replayFile+"="+file)...)
+		cmd.Env = append(os.Environ(), append(env, replayFileEnv+"="+file)...)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("replay in a process with %v failed: %v\n%s", env, err, out)
@@ -68,22 +68,22 @@ func TestSameInAnotherProcess(t *testing.T) {
 
 // TestReplayOfALog is the other process of the test above.
 func TestReplayOfALog(t *testing.T) {
-	file := os.Getenv(replayFile)
+	file := os.Getenv(replayFileEnv)
 	if file == "" {
 		t.Skip("no log to replay")
 	}
-	if zone := os.Getenv(replayZone); time.Local.String() != zone {
+	if zone := os.Getenv(replayZoneEnv); time.Local.String() != zone {
 		t.Fatalf("TZ=%s gave the zone %s, want %s", os.Getenv("TZ"), time.Local, zone)
 	}
 	if n := fmt.Sprint(runtime.GOMAXPROCS(0)); n != os.Getenv("GOMAXPROCS") {
 		t.Fatalf("GOMAXPROCS = %s, want %s", n, os.Getenv("GOMAXPROCS"))
 	}
-	replayTo(t, os.Stdout, file)
+	replayLogAndPrintHashes(t, os.Stdout, file)
 }
 
-// replayTo writes one line for each index: the results, the hash and the digest of
+// replayLogAndPrintHashes writes one line for each index: the results, the hash and the digest of
 // the snapshot.
-func replayTo(t *testing.T, w io.Writer, file string) {
+func replayLogAndPrintHashes(t *testing.T, w io.Writer, file string) {
 	t.Helper()
 	b, err := os.ReadFile(file)
 	if err != nil {

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// auditExpiries compares the counts of a namespace, stored and in memory, with those of its
+// assertExpiryCounts compares the counts of a namespace, stored and in memory, with those of its
 // records. They are outside of the state hash, so nothing else would notice an error.
-func auditExpiries(tb testing.TB, m *Machine, namespace string, want map[int64]outcomeCounts) {
+func assertExpiryCounts(tb testing.TB, m *Machine, namespace string, want map[int64]outcomeCounts) {
 	tb.Helper()
 	stored := map[int64]outcomeCounts{}
 	m.store.engine.Scan(timeIndexID{kindExpiring, namespace}.span(), func(key, value []byte) bool {
@@ -36,39 +36,39 @@ func auditExpiries(tb testing.TB, m *Machine, namespace string, want map[int64]o
 
 func TestPastMinutesTakeNoMemory(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	g.namespace("team", nil)
+	tm := newTestMachine(t)
+	tm.putNamespace("team", nil)
 	const minutes, ttl = 300, 10
 	for i := range minutes {
-		g.pass(time.Minute)
+		tm.advance(time.Minute)
 		for _, namespace := range []string{"default", "team"} {
-			claim := reserve(fmt.Sprintf("order-%08d", i), "a")
+			claim := reserveCmd(fmt.Sprintf("order-%08d", i), "a")
 			claim.Namespace, claim.TtlUs = namespace, Micros(ttl*time.Minute)
-			done := commit(claim.Key, g.must(claim).Record.Token, aHash)
+			done := commitCmd(claim.Key, tm.mustApply(claim).Record.Token, digestA)
 			done.Namespace = namespace
-			g.must(done)
+			tm.mustApply(done)
 		}
 	}
 
-	opened, _, err := Open(g.m.store.engine)
+	opened, _, err := Open(tm.m.store.engine)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, m := range map[string]*Machine{"running": g.m, "opened": opened, "restored": restored(t, snapshotOf(t, g.m))} {
+	for name, m := range map[string]*Machine{"running": tm.m, "opened": opened, "restored": loadSnapshot(t, snapshotOf(t, tm.m))} {
 		for _, sp := range m.namespaces {
 			if kept := cap(sp.expiries.coming) + len(sp.expiries.added); kept > 3*ttl {
 				t.Errorf("%s machine: expiry counts for %d minutes of namespace %s are in memory, want at most %d", name, kept, sp.ns.Name, 3*ttl)
 			}
 		}
-		if got := m.Stats(g.moment())["team"]; got.Expired != minutes-ttl-1 || got.Committed != ttl+1 {
+		if got := m.Stats(tm.moment())["team"]; got.Expired != minutes-ttl-1 || got.Committed != ttl+1 {
 			t.Errorf("%s machine: stats = %+v, want %d expired and %d committed", name, got, minutes-ttl-1, ttl+1)
 		}
-		audit(t, m)
+		assertConsistent(t, m)
 	}
 
-	g.pass(7*24*time.Hour - time.Hour)
-	if g.must(sweep(101)).Removed != 101 {
+	tm.advance(7*24*time.Hour - time.Hour)
+	if tm.mustApply(sweepCmd(101)).Removed != 101 {
 		t.Fatal("the oldest records were not swept")
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 }

@@ -17,89 +17,89 @@ const (
 	oneYear  = 365 * 24 * time.Hour
 )
 
-func keepForever(on bool) *fsmpb.PolicyPatch { return &fsmpb.PolicyPatch{KeepForever: &on} }
+func keepForeverPolicy(on bool) *fsmpb.PolicyPatch { return &fsmpb.PolicyPatch{KeepForever: &on} }
 
-func rigAtLevel(tb testing.TB, level uint32) *rig {
-	g := newRig(tb)
-	g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
-	return g
+func machineAtLevel(tb testing.TB, level uint32) *testMachine {
+	tm := newTestMachine(tb)
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
+	return tm
 }
 
-func (g *rig) paid(key string) (token uint64) {
-	g.tb.Helper()
-	token = g.must(reserve(key, "a")).Record.Token
-	g.must(commit(key, token, "receipt-of-"+key))
+func (tm *testMachine) reserveAndCommit(key string) (token uint64) {
+	tm.tb.Helper()
+	token = tm.mustApply(reserveCmd(key, "a")).Record.Token
+	tm.mustApply(commitCmd(key, token, "receipt-of-"+key))
 	return token
 }
 
-// keptState has a kept key of each kind. The first was settled before the policy was set.
-func keptState(tb testing.TB) *rig {
-	g := rigAtLevel(tb, 7)
-	g.paid("order-earlier")
-	g.namespace("default", keepForever(true))
-	g.paid("order-paid")
-	g.must(fail("order-failed", g.must(reserve("order-failed", "a")).Record.Token, "declined"))
-	g.must(cancel("order-cancelled"))
-	g.must(release("order-released", g.must(reserve("order-released", "a")).Record.Token))
-	if res := g.pass(nineDays).must(sweep(0)); res.Kept != 4 || res.Removed != 1 || !res.Changed {
+// machineWithKeptKeys has a kept key of each kind. The first was settled before the policy was set.
+func machineWithKeptKeys(tb testing.TB) *testMachine {
+	tm := machineAtLevel(tb, 7)
+	tm.reserveAndCommit("order-earlier")
+	tm.putNamespace("default", keepForeverPolicy(true))
+	tm.reserveAndCommit("order-paid")
+	tm.mustApply(failCmd("order-failed", tm.mustApply(reserveCmd("order-failed", "a")).Record.Token, "declined"))
+	tm.mustApply(cancelCmd("order-cancelled"))
+	tm.mustApply(releaseCmd("order-released", tm.mustApply(reserveCmd("order-released", "a")).Record.Token))
+	if res := tm.advance(nineDays).mustApply(sweepCmd(0)); res.Kept != 4 || res.Removed != 1 || !res.Changed {
 		tb.Fatalf("sweep under keepForever = %+v, want 4 records kept and the released one removed", res)
 	}
-	return g
+	return tm
 }
 
-func (g *rig) refusesTheKeptKeys() {
-	g.tb.Helper()
+func (tm *testMachine) assertKeptKeysRefused() {
+	tm.tb.Helper()
 	for key, verdict := range map[string]Status{"order-earlier": Committed, "order-paid": Committed, "order-failed": Failed} {
-		other := reserve(key, "c")
-		other.RequestDigest = bHash
-		for _, c := range []*Command{reserve(key, "a"), reserve(key, "b"), other, cancel(key)} {
-			if r := g.refused(idem.CodeKeyExpired, c).Record; r == nil || r.Status != verdict {
-				g.tb.Fatalf("kept key %s is refused with the record %+v, want status %v", key, r, verdict)
+		other := reserveCmd(key, "c")
+		other.RequestDigest = digestB
+		for _, c := range []*Command{reserveCmd(key, "a"), reserveCmd(key, "b"), other, cancelCmd(key)} {
+			if r := tm.mustRefuse(idem.CodeKeyExpired, c).Record; r == nil || r.Status != verdict {
+				tm.tb.Fatalf("kept key %s is refused with the record %+v, want status %v", key, r, verdict)
 			}
 		}
 	}
-	g.refused(idem.CodeCancelled, reserve("order-cancelled", "b"))
-	audit(g.tb, g.m)
+	tm.mustRefuse(idem.CodeCancelled, reserveCmd("order-cancelled", "b"))
+	assertConsistent(tm.tb, tm.m)
 }
 
 func TestAKeptKeyIsRefusedAfterTenYears(t *testing.T) {
 	t.Parallel()
-	g := keptState(t)
+	tm := machineWithKeptKeys(t)
 	for year := range 10 {
-		if _, due := g.m.NextDue(); due {
+		if _, due := tm.m.NextDue(); due {
 			t.Fatal("a kept record is due for a sweep")
 		}
-		if res := g.pass(oneYear).must(sweep(0)); res.Changed {
+		if res := tm.advance(oneYear).mustApply(sweepCmd(0)); res.Changed {
 			t.Fatalf("sweep over records that are kept for ever = %+v, want no change", res)
 		}
-		g.refusesTheKeptKeys()
+		tm.assertKeptKeysRefused()
 		if year%2 == 0 {
-			g.m = restored(t, snapshotOf(t, g.m))
+			tm.m = loadSnapshot(t, snapshotOf(t, tm.m))
 			continue
 		}
-		g.m, _, _ = Open(g.m.store.engine)
-		filling := g.m.Fill()
+		tm.m, _, _ = Open(tm.m.store.engine)
+		filling := tm.m.Fill()
 		if whole, err := filling.ReadIndexes(func() bool { return false }); !whole || err != nil {
 			t.Fatalf("building the key filter over kept records = %t, %v; want it complete", whole, err)
 		}
-		g.m.Filled(filling)
+		tm.m.Filled(filling)
 	}
-	g.refusesTheKeptKeys()
-	g.must(reserve("order-released", "b"))
+	tm.assertKeptKeysRefused()
+	tm.mustApply(reserveCmd("order-released", "b"))
 }
 
 func TestNoLaterPolicyForgetsAKeptKey(t *testing.T) {
 	t.Parallel()
-	g := keptState(t)
-	g.paid("order-young")
-	g.namespace("default", keepForever(false))
-	g.namespace("default", rerunBoth())
-	if res := g.pass(oneYear).must(sweep(0)); res.Kept != 0 || res.Removed != 1 {
+	tm := machineWithKeptKeys(t)
+	tm.reserveAndCommit("order-young")
+	tm.putNamespace("default", keepForeverPolicy(false))
+	tm.putNamespace("default", rerunPolicy())
+	if res := tm.advance(oneYear).mustApply(sweepCmd(0)); res.Kept != 0 || res.Removed != 1 {
 		t.Fatalf("sweep after keepForever was turned off = %+v, want only the newest record removed, and none newly kept", res)
 	}
-	g.refusesTheKeptKeys()
+	tm.assertKeptKeysRefused()
 	var trail string
-	for _, e := range g.m.Audit(0, 100) {
+	for _, e := range tm.m.Audit(0, 100) {
 		trail += e.Detail + "\n"
 	}
 	if !strings.Contains(trail, "keepForever false to true") || !strings.Contains(trail, "keepForever true to false") {
@@ -109,15 +109,15 @@ func TestNoLaterPolicyForgetsAKeptKey(t *testing.T) {
 
 func TestAKeyThatWasClaimedUnderRerunIsKeptToo(t *testing.T) {
 	t.Parallel()
-	g := rigAtLevel(t, 7)
-	g.namespace("default", rerunBoth())
-	g.paid(key1)
-	g.namespace("default", rerunNone())
-	g.namespace("default", keepForever(true))
-	g.pass(nineDays).must(sweep(0))
-	g.namespace("default", keepForever(false))
-	g.namespace("default", rerunBoth())
-	g.refused(idem.CodeKeyExpired, reserve(key1, "b"))
+	tm := machineAtLevel(t, 7)
+	tm.putNamespace("default", rerunPolicy())
+	tm.reserveAndCommit(key1)
+	tm.putNamespace("default", noRerunPolicy())
+	tm.putNamespace("default", keepForeverPolicy(true))
+	tm.advance(nineDays).mustApply(sweepCmd(0))
+	tm.putNamespace("default", keepForeverPolicy(false))
+	tm.putNamespace("default", rerunPolicy())
+	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd(key1, "b"))
 }
 
 func TestKeepForeverContradictsRerun(t *testing.T) {
@@ -129,20 +129,20 @@ func TestKeepForeverContradictsRerun(t *testing.T) {
 		first, second *fsmpb.PolicyPatch
 		says          string
 	}{
-		{keepForever(true), &fsmpb.PolicyPatch{RerunOnExpired: new(true)}, "onExpired: "},
-		{keepForever(true), &fsmpb.PolicyPatch{RerunOnLeaseExpiry: new(true)}, "onLeaseExpiry: "},
-		{keepForever(true), &fsmpb.PolicyPatch{Preset: new("gateway")}, "onExpired: "},
-		{&fsmpb.PolicyPatch{RerunOnExpired: new(true)}, keepForever(true), "keepForever: contradicts onExpired"},
-		{&fsmpb.PolicyPatch{RerunOnLeaseExpiry: new(true)}, keepForever(true), "keepForever: contradicts onLeaseExpiry"},
+		{keepForeverPolicy(true), &fsmpb.PolicyPatch{RerunOnExpired: new(true)}, "onExpired: "},
+		{keepForeverPolicy(true), &fsmpb.PolicyPatch{RerunOnLeaseExpiry: new(true)}, "onLeaseExpiry: "},
+		{keepForeverPolicy(true), &fsmpb.PolicyPatch{Preset: new("gateway")}, "onExpired: "},
+		{&fsmpb.PolicyPatch{RerunOnExpired: new(true)}, keepForeverPolicy(true), "keepForever: contradicts onExpired"},
+		{&fsmpb.PolicyPatch{RerunOnLeaseExpiry: new(true)}, keepForeverPolicy(true), "keepForever: contradicts onLeaseExpiry"},
 		{nil, &fsmpb.PolicyPatch{Preset: new("gateway"), KeepForever: new(true)}, "keepForever: contradicts onExpired"},
 	} {
-		g := rigAtLevel(t, 7)
-		before := g.must(put(c.first)).Namespace
+		tm := machineAtLevel(t, 7)
+		before := tm.mustApply(put(c.first)).Namespace
 		c.second.TtlUs = new(Micros(time.Hour))
-		if res := g.refused(idem.CodeInvalidRequest, put(c.second)); !strings.HasPrefix(res.Detail, c.says) {
+		if res := tm.mustRefuse(idem.CodeInvalidRequest, put(c.second)); !strings.HasPrefix(res.Detail, c.says) {
 			t.Errorf("policy %v after %v: refusal = %s, want it to begin with %q", c.second, c.first, res.Detail, c.says)
 		}
-		if after, _ := g.m.Namespace("default"); after != before {
+		if after, _ := tm.m.Namespace("default"); after != before {
 			t.Errorf("%v after %v has changed the namespace", c.second, c.first)
 		}
 	}
@@ -160,36 +160,36 @@ func TestOnlyItsOwnFieldTurnsKeepForeverOff(t *testing.T) {
 
 func TestWhatAKeptRecordHas(t *testing.T) {
 	t.Parallel()
-	g := rigAtLevel(t, 7)
-	g.namespace("default", keepForever(true))
-	claim := reserve(key1, "a")
+	tm := machineAtLevel(t, 7)
+	tm.putNamespace("default", keepForeverPolicy(true))
+	claim := reserveCmd(key1, "a")
 	claim.CorrelationId, claim.Holder = "request-1", "a-host"
-	token := g.must(claim).Record.Token
-	done := commit(key1, token, "the-first-outcome")
-	before := g.must(done).Record
-	g.namespace("default", &fsmpb.PolicyPatch{Caller: new("header:A")})
-	g.pass(nineDays).must(sweep(0))
+	token := tm.mustApply(claim).Record.Token
+	done := commitCmd(key1, token, "the-first-outcome")
+	before := tm.mustApply(done).Record
+	tm.putNamespace("default", &fsmpb.PolicyPatch{Caller: new("header:A")})
+	tm.advance(nineDays).mustApply(sweepCmd(0))
 
-	r := g.rec(key1)
+	r := tm.mustGetRecord(key1)
 	if !r.Kept || r.Operation != "pay" || r.CorrelationID != "request-1" || r.CreatedAt != before.CreatedAt || r.SettledAt != before.SettledAt ||
 		r.Version != before.Version+1 || r.HasResponse || r.Holder != "" {
 		t.Errorf("kept record = %+v, want its operation, request id and times, the next version, no response or holder", r)
 	}
-	if stats := g.m.Stats(g.moment())["default"]; stats.Kept != 1 || stats.Expired != 1 || stats.Bytes > Size(before)-before.ResponseSize {
+	if stats := tm.m.Stats(tm.moment())["default"]; stats.Kept != 1 || stats.Expired != 1 || stats.Bytes > Size(before)-before.ResponseSize {
 		t.Errorf("stats = %+v, want 1 kept and expired record, whose response no longer counts", stats)
 	}
-	if ns, _ := g.m.Namespace("default"); len(ns.FormerCallers) != 1 || ns.Horizon != 0 {
+	if ns, _ := tm.m.Namespace("default"); len(ns.FormerCallers) != 1 || ns.Horizon != 0 {
 		t.Errorf("namespace with a kept record = %+v, want its former caller rule, and no horizon", ns)
 	}
-	renamed := reserve("order-by-the-new-rule", "b")
+	renamed := reserveCmd("order-by-the-new-rule", "b")
 	renamed.FormerKeys = []string{key1}
-	g.refused(idem.CodeKeyExpired, renamed)
-	if g.must(done).Changed {
+	tm.mustRefuse(idem.CodeKeyExpired, renamed)
+	if tm.mustApply(done).Changed {
 		t.Error("a repeated commit has changed the record")
 	}
-	g.refused(idem.CodeAlreadySettled, commit(key1, token, "another-result"))
+	tm.mustRefuse(idem.CodeAlreadySettled, commitCmd(key1, token, "another-result"))
 	bare := &Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: key1, Operation: "pay", AttemptId: "b"}
-	if res, local := g.m.Replay(bare, t0); local {
+	if res, local := tm.m.Replay(bare, t0); local {
 		t.Errorf("a node whose clock is behind replays %+v", res)
 	}
 }
@@ -198,103 +198,103 @@ func TestWhatAKeptRecordHas(t *testing.T) {
 func TestTheEntryOfASweepSeesWhatItKept(t *testing.T) {
 	t.Parallel()
 	for _, records := range []int{3, 2 * minSweptAsSpan} {
-		g := rigAtLevel(t, 7)
+		tm := machineAtLevel(t, 7)
 		for i := range records {
 			if i == records/2 {
-				g.namespace("default", keepForever(true))
+				tm.putNamespace("default", keepForeverPolicy(true))
 			}
-			g.paid(fmt.Sprintf("order-%04d", i))
+			tm.reserveAndCommit(fmt.Sprintf("order-%04d", i))
 		}
 		last := fmt.Sprintf("order-%04d", records-1)
-		results := g.pass(nineDays).entry(sweep(uint32(records-1)), sweep(0), reserve("order-0000", "b"), reserve(last, "b"))
+		results := tm.advance(nineDays).applyEntry(sweepCmd(uint32(records-1)), sweepCmd(0), reserveCmd("order-0000", "b"), reserveCmd(last, "b"))
 		if results[0].Kept != records-1 || !results[0].More || results[1].Kept != 1 {
 			t.Errorf("two sweeps of %d records = %+v, want the first to keep all but one, and the second the last", records, results[:2])
 		}
 		if results[2].Code != idem.CodeKeyExpired || results[3].Code != idem.CodeKeyExpired {
 			t.Errorf("reserves in the entry that kept %d records = %+v, want both refused as expired", records, results[2:])
 		}
-		audit(t, g.m)
+		assertConsistent(t, tm.m)
 	}
 }
 
 func TestALateCommitOfAKeptCancellationStaysKept(t *testing.T) {
 	t.Parallel()
-	g := rigAtLevel(t, 7)
-	g.namespace("default", keepForever(true))
-	token := g.must(reserve(key1, "a")).Record.Token
-	g.must(release(key1, token))
-	g.must(cancel(key1))
-	g.pass(nineDays).must(sweep(0))
-	g.namespace("default", keepForever(false))
-	g.must(commit(key1, token, "it-did-run"))
-	audit(t, g.m)
-	g.pass(oneYear).must(sweep(0))
-	if r := g.refused(idem.CodeKeyExpired, reserve(key1, "b")).Record; r.Status != Committed {
+	tm := machineAtLevel(t, 7)
+	tm.putNamespace("default", keepForeverPolicy(true))
+	token := tm.mustApply(reserveCmd(key1, "a")).Record.Token
+	tm.mustApply(releaseCmd(key1, token))
+	tm.mustApply(cancelCmd(key1))
+	tm.advance(nineDays).mustApply(sweepCmd(0))
+	tm.putNamespace("default", keepForeverPolicy(false))
+	tm.mustApply(commitCmd(key1, token, "it-did-run"))
+	assertConsistent(t, tm.m)
+	tm.advance(oneYear).mustApply(sweepCmd(0))
+	if r := tm.mustRefuse(idem.CodeKeyExpired, reserveCmd(key1, "b")).Record; r.Status != Committed {
 		t.Errorf("kept cancellation after a late commit = %+v, want it committed", r)
 	}
 }
 
 func TestARestoreTrustsKeptKeys(t *testing.T) {
 	t.Parallel()
-	g := keptState(t)
-	g.paid("order-young")
-	if removed := g.m.RemovedBy(g.now.Add(oneYear)); removed != 0 {
+	tm := machineWithKeptKeys(t)
+	tm.reserveAndCommit("order-young")
+	if removed := tm.m.RemovedBy(tm.now.Add(oneYear)); removed != 0 {
 		t.Errorf("a restore would report %d records as removed, want 0 under keepForever", removed)
 	}
-	g.pass(oneYear).restore()
-	g.refusesTheKeptKeys()
-	g.refused(idem.CodeKeyExpired, reserve("order-young", "b"))
-	res := g.must(settle(
-		settlement("order-paid", committed, "o1"), settlement("order-young", committed, "o1"),
-		settlement("order-earlier", failed, "o1"), settlement("order-imported", committed, "o1"),
+	tm.advance(oneYear).restoreFromBackup()
+	tm.assertKeptKeysRefused()
+	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd("order-young", "b"))
+	res := tm.mustApply(importCmd(
+		importedOutcome("order-paid", verdictCommitted, "o1"), importedOutcome("order-young", verdictCommitted, "o1"),
+		importedOutcome("order-earlier", verdictFailed, "o1"), importedOutcome("order-imported", verdictCommitted, "o1"),
 	))
 	if res.Recorded != 1 || len(res.Unsettled) != 1 || res.Unsettled[0].Key != "order-earlier" {
 		t.Errorf("import over kept keys = %+v, want 1 recorded and only order-earlier refused", res)
 	}
-	g.must(open("default"))
-	g.pass(oneYear).must(sweep(0))
-	g.refusesTheKeptKeys()
-	g.refused(idem.CodeKeyExpired, reserve("order-imported", "b"))
+	tm.mustApply(openNamespaceCmd("default"))
+	tm.advance(oneYear).mustApply(sweepCmd(0))
+	tm.assertKeptKeysRefused()
+	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd("order-imported", "b"))
 }
 
 func TestDeletingANamespaceRemovesItsKeptKeys(t *testing.T) {
 	t.Parallel()
-	g := rigAtLevel(t, 7)
-	g.namespace("shop", keepForever(true))
-	withdrawn := cancel(key1)
+	tm := machineAtLevel(t, 7)
+	tm.putNamespace("shop", keepForeverPolicy(true))
+	withdrawn := cancelCmd(key1)
 	withdrawn.Namespace = "shop"
-	g.must(withdrawn)
-	g.pass(nineDays).entry(sweep(0), &Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "shop", Force: true})
-	if g.m.RecordCount() != 0 || len(g.m.namespacesWithKeptForeverRecords()) != 0 {
-		t.Errorf("after deleting the namespace: %d records, want none, and no namespace with kept records", g.m.RecordCount())
+	tm.mustApply(withdrawn)
+	tm.advance(nineDays).applyEntry(sweepCmd(0), &Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "shop", Force: true})
+	if tm.m.RecordCount() != 0 || len(tm.m.namespacesWithKeptForeverRecords()) != 0 {
+		t.Errorf("after deleting the namespace: %d records, want none, and no namespace with kept records", tm.m.RecordCount())
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 }
 
 func TestKeptKeysOutgrowTheFilter(t *testing.T) {
 	t.Parallel()
-	g, random := keptState(t), rand.NewPCG(1, 1)
-	for f := g.m.store.filter; len(f.layers) <= maxFilterLayers; {
-		if g.m.FilterIsStale() {
+	tm, random := machineWithKeptKeys(t), rand.NewPCG(1, 1)
+	for f := tm.m.store.filter; len(f.layers) <= maxFilterLayers; {
+		if tm.m.FilterIsStale() {
 			t.Fatalf("the key filter is stale with %d layers, want that only above %d", len(f.layers), maxFilterLayers)
 		}
 		f.layers[len(f.layers)-1].freeKeys = 0
 		f.add(random.Uint64())
 	}
-	if !g.m.FilterIsStale() {
+	if !tm.m.FilterIsStale() {
 		t.Error("the key filter is not stale with too many layers, although each adds false positives")
 	}
 }
 
 func TestGoldenKeptKeys(t *testing.T) {
-	g := keptState(t)
-	g.paid("order-young")
-	checkGoldenState(t, "state_2_kept_forever.bin", g.m)
-	today := snapshotOf(t, g.m)
-	stored := golden(t, "snapshot_3_kept_forever.bin", today)
+	tm := machineWithKeptKeys(t)
+	tm.reserveAndCommit("order-young")
+	checkGoldenState(t, "state_2_kept_forever.bin", tm.m)
+	today := snapshotOf(t, tm.m)
+	stored := readGoldenFile(t, "snapshot_3_kept_forever.bin", today)
 	if !bytes.Equal(stored, today) {
 		t.Error("the snapshot with kept keys differs from its golden file")
 	}
-	g.m = restored(t, stored)
-	g.refusesTheKeptKeys()
+	tm.m = loadSnapshot(t, stored)
+	tm.assertKeptKeysRefused()
 }

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// sweptSpans is an engine that counts the spans that sweeps clear.
-type sweptSpans struct {
+// spanCountingEngine is an engine that counts the spans that sweeps clear.
+type spanCountingEngine struct {
 	Engine
 	n int
 }
 
-func (e *sweptSpans) Commit(changes []Change, cleared ...Span) {
+func (e *spanCountingEngine) Commit(changes []Change, cleared ...Span) {
 	for _, span := range cleared {
 		if span.Swept() {
 			e.n++
@@ -31,30 +31,30 @@ func TestLargeSweepsClearOnlyWhatTheyRemove(t *testing.T) {
 		entry          []*Command
 		removed, spans int
 	}{
-		"all":                     {[]*Command{sweep(MaxSweep)}, records, 1},
-		"up to the limit":         {[]*Command{sweep(minSweptAsSpan)}, minSweptAsSpan, 1},
-		"few":                     {[]*Command{sweep(minSweptAsSpan - 1)}, minSweptAsSpan - 1, 0},
-		"around a used record":    {[]*Command{reserve(key(7), "b"), sweep(MaxSweep)}, records - 1, 0},
-		"up to a used record":     {[]*Command{reserve(key(minSweptAsSpan), "b"), sweep(minSweptAsSpan)}, minSweptAsSpan, 1},
-		"twice in one entry":      {[]*Command{sweep(minSweptAsSpan), sweep(minSweptAsSpan)}, 2 * minSweptAsSpan, 1},
-		"and a key is used again": {[]*Command{sweep(MaxSweep), cancel(key(7))}, records - 1, 1},
+		"all":                     {[]*Command{sweepCmd(MaxSweep)}, records, 1},
+		"up to the limit":         {[]*Command{sweepCmd(minSweptAsSpan)}, minSweptAsSpan, 1},
+		"few":                     {[]*Command{sweepCmd(minSweptAsSpan - 1)}, minSweptAsSpan - 1, 0},
+		"around a used record":    {[]*Command{reserveCmd(key(7), "b"), sweepCmd(MaxSweep)}, records - 1, 0},
+		"up to a used record":     {[]*Command{reserveCmd(key(minSweptAsSpan), "b"), sweepCmd(minSweptAsSpan)}, minSweptAsSpan, 1},
+		"twice in one entry":      {[]*Command{sweepCmd(minSweptAsSpan), sweepCmd(minSweptAsSpan)}, 2 * minSweptAsSpan, 1},
+		"and a key is used again": {[]*Command{sweepCmd(MaxSweep), cancelCmd(key(7))}, records - 1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := &sweptSpans{Engine: NewMemory()}
-			g := &rig{tb: t, m: New(e), now: t0}
+			e := &spanCountingEngine{Engine: NewMemory()}
+			tm := &testMachine{tb: t, m: New(e), now: t0}
 			for i := range records {
-				g.must(commit(key(i), g.must(reserve(key(i), "a")).Record.Token, aHash))
+				tm.mustApply(commitCmd(key(i), tm.mustApply(reserveCmd(key(i), "a")).Record.Token, digestA))
 			}
 
-			g.pass(9 * 24 * time.Hour).entry(c.entry...)
-			audit(t, g.m)
-			if removed := records - int(g.m.RecordCount()); removed != c.removed || e.n != c.spans {
+			tm.advance(9 * 24 * time.Hour).applyEntry(c.entry...)
+			assertConsistent(t, tm.m)
+			if removed := records - int(tm.m.RecordCount()); removed != c.removed || e.n != c.spans {
 				t.Errorf("%d removed with %d spans, want %d with %d", removed, e.n, c.removed, c.spans)
 			}
 
-			g.pass(9 * 24 * time.Hour).must(sweep(MaxSweep))
-			if left := g.m.RecordCount(); left != 0 {
+			tm.advance(9 * 24 * time.Hour).mustApply(sweepCmd(MaxSweep))
+			if left := tm.m.RecordCount(); left != 0 {
 				t.Errorf("%d records are never removed", left)
 			}
 		})

@@ -10,18 +10,18 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// fill settles n keys, a thousand in each entry.
-func fill(g *rig, n int) {
-	g.tb.Helper()
+// commitManyKeys settles n keys, a thousand in each entry.
+func commitManyKeys(tm *testMachine, n int) {
+	tm.tb.Helper()
 	for i := 0; i < n; i += 1000 {
 		var claims, commits []*Command
 		for j := i; j < min(n, i+1000); j++ {
-			claims = append(claims, reserve(fmt.Sprintf("order-%08d", j), "a"))
+			claims = append(claims, reserveCmd(fmt.Sprintf("order-%08d", j), "a"))
 		}
-		for j, res := range g.entry(claims...) {
-			commits = append(commits, commit(claims[j].Key, res.Record.Token, "o1"))
+		for j, res := range tm.applyEntry(claims...) {
+			commits = append(commits, commitCmd(claims[j].Key, res.Record.Token, "o1"))
 		}
-		g.entry(commits...)
+		tm.applyEntry(commits...)
 	}
 }
 
@@ -29,54 +29,54 @@ func fill(g *rig, n int) {
 // each step is limited, however much is due.
 func TestB58_B60_SweepIsBoundedAndComplete(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	fill(g, 5000)
+	tm := newTestMachine(t)
+	commitManyKeys(tm, 5000)
 	// A ttl ends by time alone: nothing is due, and nothing is written.
-	before := g.rec("order-00000000")
-	if res := g.pass(24 * time.Hour).must(sweep(0)); res.Changed || res.More {
+	before := tm.mustGetRecord("order-00000000")
+	if res := tm.advance(24 * time.Hour).mustApply(sweepCmd(0)); res.Changed || res.More {
 		t.Fatalf("sweep at the end of the ttl = %+v, want nothing to do", res)
 	}
-	if after := g.rec("order-00000000"); after.Version != before.Version || stateName(g.m, after.Key) != "E" {
+	if after := tm.mustGetRecord("order-00000000"); after.Version != before.Version || matrixStateOf(tm.m, after.Key) != "E" {
 		t.Fatalf("record at the end of its ttl: version = %d, want it expired and still at version %d", after.Version, before.Version)
 	}
-	if _, ok := g.m.store.engine.Get(responseEngineKey(nil, before), nil); ok {
+	if _, ok := tm.m.store.engine.Get(responseEngineKey(nil, before), nil); ok {
 		t.Fatal("the response is kept beyond its ttl")
 	}
-	g.pass(7 * 24 * time.Hour)
-	if res := g.must(sweep(0)); res.Removed != DefaultSweepLimit || !res.More {
+	tm.advance(7 * 24 * time.Hour)
+	if res := tm.mustApply(sweepCmd(0)); res.Removed != DefaultSweepLimit || !res.More {
 		t.Fatalf("sweep without a limit = %+v, want %d removed and more due", res, DefaultSweepLimit)
 	}
-	if res := g.must(sweep(1 << 31)); res.Removed != 4000 || res.More {
+	if res := tm.mustApply(sweepCmd(1 << 31)); res.Removed != 4000 || res.More {
 		t.Fatalf("second sweep = %+v, want the other 4000 removed and no more due", res)
 	}
-	if st := g.m.Stats(g.moment())["default"]; st != (NamespaceStats{}) {
+	if st := tm.m.Stats(tm.moment())["default"]; st != (NamespaceStats{}) {
 		t.Fatalf("stats after everything was swept = %+v, want all zero", st)
 	}
-	if _, ok := g.m.NextDue(); ok {
+	if _, ok := tm.m.NextDue(); ok {
 		t.Fatal("a sweep is still due after everything was swept")
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 
-	fill(g, 12_000)
-	g.pass(8 * 24 * time.Hour)
-	if res := g.must(sweep(1 << 31)); res.Removed != MaxSweep {
+	commitManyKeys(tm, 12_000)
+	tm.advance(8 * 24 * time.Hour)
+	if res := tm.mustApply(sweepCmd(1 << 31)); res.Removed != MaxSweep {
 		t.Fatalf("sweep with a huge limit = %+v, want %d removed", res, MaxSweep)
 	}
 }
 
 func TestSweepInExpiryOrder(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
+	tm := newTestMachine(t)
 	for i, ttl := range []time.Duration{3 * time.Hour, time.Hour, 2 * time.Hour} {
-		c := reserve(fmt.Sprintf("order-%08d", i), "a")
+		c := reserveCmd(fmt.Sprintf("order-%08d", i), "a")
 		c.TtlUs = Micros(ttl)
-		r := g.must(c).Record
-		g.must(commit(r.Key, r.Token, "o1"))
+		r := tm.mustApply(c).Record
+		tm.mustApply(commitCmd(r.Key, r.Token, "o1"))
 	}
-	g.pass(8 * 24 * time.Hour)
+	tm.advance(8 * 24 * time.Hour)
 	for _, key := range []string{"order-00000001", "order-00000002", "order-00000000"} {
-		g.must(sweep(1))
-		if _, ok := g.m.Record("default", key); ok {
+		tm.mustApply(sweepCmd(1))
+		if _, ok := tm.m.Record("default", key); ok {
 			t.Fatalf("a sweep of one record has left %s, which expired first", key)
 		}
 	}
@@ -85,62 +85,62 @@ func TestSweepInExpiryOrder(t *testing.T) {
 // Claims that must not be removed do not delay the removal of others.
 func TestLapsedDoNotClogTheSweep(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	g.namespace("default", rerunBoth())
+	tm := newTestMachine(t)
+	tm.putNamespace("default", rerunPolicy())
 	for i := range 50 {
-		g.must(reserve(fmt.Sprintf("order-%08d", i), "a"))
+		tm.mustApply(reserveCmd(fmt.Sprintf("order-%08d", i), "a"))
 	}
-	g.namespace("default", rerunNone())
-	g.namespace("team", rerunBoth())
+	tm.putNamespace("default", noRerunPolicy())
+	tm.putNamespace("team", rerunPolicy())
 	for i := range 5 {
-		c := reserve(fmt.Sprintf("order-%08d", i), "a")
+		c := reserveCmd(fmt.Sprintf("order-%08d", i), "a")
 		c.Namespace = "team"
-		g.pass(time.Second).must(c)
+		tm.advance(time.Second).mustApply(c)
 	}
 
-	g.pass(9 * 24 * time.Hour)
-	if at, ok := g.m.NextDue(); !ok || at > g.now {
+	tm.advance(9 * 24 * time.Hour)
+	if at, ok := tm.m.NextDue(); !ok || at > tm.now {
 		t.Fatal("no sweep is due for lapsed claims past their retention")
 	}
-	if res := g.must(sweep(3)); res.Removed != 3 || !res.More {
+	if res := tm.mustApply(sweepCmd(3)); res.Removed != 3 || !res.More {
 		t.Fatalf("first sweep of 5 lapsed claims = %+v, want 3 removed and more due", res)
 	}
-	if res := g.must(sweep(3)); res.Removed != 2 || res.More {
+	if res := tm.mustApply(sweepCmd(3)); res.Removed != 2 || res.More {
 		t.Fatalf("second sweep of 5 lapsed claims = %+v, want 2 removed and no more due", res)
 	}
-	if _, ok := g.m.NextDue(); ok {
+	if _, ok := tm.m.NextDue(); ok {
 		t.Fatal("a sweep is due although only uncertain claims are left")
 	}
 
-	g.namespace("default", rerunBoth())
-	if res := g.must(sweep(30)); res.Removed != 30 || !res.More {
+	tm.putNamespace("default", rerunPolicy())
+	if res := tm.mustApply(sweepCmd(30)); res.Removed != 30 || !res.More {
 		t.Fatalf("sweep after the policy is rerun again = %+v, want 30 removed and more due", res)
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 }
 
 func TestStatsAndList(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	token := func(key string) uint64 { return g.must(reserve(key, "a")).Record.Token }
-	g.must(commit("order-committed", token("order-committed"), "o"))
-	g.must(fail("order-failed", token("order-failed"), "o"))
-	g.must(release("order-released", token("order-released")))
-	g.must(cancel("order-cancelled"))
-	g.must(commit("short-expired", func() uint64 {
-		c := reserve("short-expired", "a")
+	tm := newTestMachine(t)
+	token := func(key string) uint64 { return tm.mustApply(reserveCmd(key, "a")).Record.Token }
+	tm.mustApply(commitCmd("order-committed", token("order-committed"), "o"))
+	tm.mustApply(failCmd("order-failed", token("order-failed"), "o"))
+	tm.mustApply(releaseCmd("order-released", token("order-released")))
+	tm.mustApply(cancelCmd("order-cancelled"))
+	tm.mustApply(commitCmd("short-expired", func() uint64 {
+		c := reserveCmd("short-expired", "a")
 		c.TtlUs = Micros(time.Second)
-		return g.must(c).Record.Token
+		return tm.mustApply(c).Record.Token
 	}(), "o"))
-	g.must(reserve("order-uncertain", "a"))
-	g.pass(time.Minute)
-	g.must(reserve("order-pending", "a"))
+	tm.mustApply(reserveCmd("order-uncertain", "a"))
+	tm.advance(time.Minute)
+	tm.mustApply(reserveCmd("order-pending", "a"))
 
 	want := NamespaceStats{Records: 7, Pending: 1, Uncertain: 1, Committed: 1, Failed: 1, Released: 1, Cancelled: 1, Expired: 1}
 	want.OldestUncertain = t0.Add(30 * time.Second)
 	check := func() {
 		t.Helper()
-		st := g.m.Stats(g.moment())["default"]
+		st := tm.m.Stats(tm.moment())["default"]
 		want.Bytes = st.Bytes
 		if st != want {
 			t.Fatalf("stats = %+v, want %+v", st, want)
@@ -151,7 +151,7 @@ func TestStatsAndList(t *testing.T) {
 	list := func(o ListOptions) string {
 		s := ""
 		for range 20 {
-			recs, next := g.m.Records("default", o, g.moment())
+			recs, next := tm.m.Records("default", o, tm.moment())
 			for _, r := range recs {
 				s += r.Key + " "
 			}
@@ -186,7 +186,7 @@ func TestStatsAndList(t *testing.T) {
 			t.Errorf("list with %+v = %q, want %q", c.o, got, c.want)
 		}
 	}
-	if recs, next := g.m.Records("nowhere", ListOptions{Limit: 9}, g.moment()); recs != nil || next != "" {
+	if recs, next := tm.m.Records("nowhere", ListOptions{Limit: 9}, tm.moment()); recs != nil || next != "" {
 		t.Error("an unknown namespace is listed")
 	}
 }
@@ -194,41 +194,41 @@ func TestStatsAndList(t *testing.T) {
 // A filter that matches nothing cannot block the machine.
 func TestListingIsBounded(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	fill(g, maxVisited+500)
-	recs, next := g.m.Records("default", ListOptions{Status: "failed", Limit: 10}, g.moment())
+	tm := newTestMachine(t)
+	commitManyKeys(tm, maxVisited+500)
+	recs, next := tm.m.Records("default", ListOptions{Status: "failed", Limit: 10}, tm.moment())
 	if len(recs) != 0 || next != fmt.Sprintf("order-%08d", maxVisited-1) {
 		t.Fatalf("first page without matches: %d records, next %q; want none, and a stop after %d keys", len(recs), next, maxVisited)
 	}
-	if recs, next = g.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next}, g.moment()); len(recs) != 0 || next != "" {
+	if recs, next = tm.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next}, tm.moment()); len(recs) != 0 || next != "" {
 		t.Fatalf("last page without matches: %d records, next %q; want neither", len(recs), next)
 	}
 }
 
 func TestAuditTrail(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	r := g.must(reserve(key1, "a")).Record
-	c := release(key1, r.Token)
+	tm := newTestMachine(t)
+	r := tm.mustApply(reserveCmd(key1, "a")).Record
+	c := releaseCmd(key1, r.Token)
 	c.Actor, c.Reason, c.CorrelationId = "gw-1", "never sent", "corr"
-	g.must(c)
-	g.must(c) // a repeat changes nothing and is not recorded
-	r = g.must(reserve(key1, "b")).Record
-	g.refused("idempotency_in_flight", resolve(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED))
-	g.pass(time.Minute).must(resolve(key1, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
-	g.must(cancel(key1))
-	g.must(put("team", "c1", nil))
-	g.must(put("team", "c2", rerunBoth()))
-	in := reserve(key1, "a")
+	tm.mustApply(c)
+	tm.mustApply(c) // a repeat changes nothing and is not recorded
+	r = tm.mustApply(reserveCmd(key1, "b")).Record
+	tm.mustRefuse("idempotency_in_flight", resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED))
+	tm.advance(time.Minute).mustApply(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
+	tm.mustApply(cancelCmd(key1))
+	tm.mustApply(putNamespaceCmd("team", "c1", nil))
+	tm.mustApply(putNamespaceCmd("team", "c2", rerunPolicy()))
+	in := reserveCmd(key1, "a")
 	in.Namespace = "team"
-	g.must(in)
-	g.must(drop("team", "d1", true))
+	tm.mustApply(in)
+	tm.mustApply(deleteNamespaceCmd("team", "d1", true))
 
 	want := []string{
 		"release attempt 1", "resolve not_applied", "cancel ", "namespace.create ",
 		"namespace.change version 2: onLeaseExpiry uncertain to rerun, onExpired reject to rerun", "namespace.delete forced, with 1 records",
 	}
-	got := g.m.Audit(0, 99)
+	got := tm.m.Audit(0, 99)
 	for i, e := range got {
 		if e.Sequence != uint64(i+1) || i < len(want) && e.Action+" "+e.Detail != want[i] {
 			t.Errorf("audit entry %d = %v, want sequence %d of the trail %q", i, e, i+1, want)
@@ -242,10 +242,10 @@ func TestAuditTrail(t *testing.T) {
 		t.Errorf("audit entry of the release = %v, want its actor, reason, request id, key, namespace, time and index", e)
 	}
 
-	if page := g.m.Audit(2, 2); len(page) != 2 || page[0].Sequence != 3 || page[1].Sequence != 4 {
+	if page := tm.m.Audit(2, 2); len(page) != 2 || page[0].Sequence != 3 || page[1].Sequence != 4 {
 		t.Errorf("2 audit entries after sequence 2 = %v, want sequences 3 and 4", page)
 	}
-	if page := g.m.Audit(6, 2); page != nil {
+	if page := tm.m.Audit(6, 2); page != nil {
 		t.Errorf("audit entries after the last = %v, want none", page)
 	}
 
@@ -253,37 +253,37 @@ func TestAuditTrail(t *testing.T) {
 	// one by a person: it is still there after 11,000 releases.
 	var batch []*Command
 	for i := range AuditKept {
-		batch = append(batch, cancel(fmt.Sprintf("order-%08d", i+10)))
+		batch = append(batch, cancelCmd(fmt.Sprintf("order-%08d", i+10)))
 	}
-	g.entry(batch...)
-	all := g.m.Audit(0, 1<<30)
+	tm.applyEntry(batch...)
+	all := tm.m.Audit(0, 1<<30)
 	if len(all) != AuditKept+4 || all[0].Action != "resolve" || all[3].Action != "namespace.delete" || all[4].Sequence != 7 {
 		t.Errorf("full audit trail: %d entries, from %v; want the 4 by people and the last %d by programs", len(all), all[0], AuditKept)
 	}
-	if page := g.m.Audit(0, 5); len(page) != 5 || page[4].Sequence != 7 {
+	if page := tm.m.Audit(0, 5); len(page) != 5 || page[4].Sequence != 7 {
 		t.Errorf("first page of the full audit trail = %v, want 5 entries, up to sequence 7", page)
 	}
 
-	g.pass(AuditKeptFor + time.Microsecond).must(cancel("order-last"))
-	if all := g.m.Audit(0, 1<<30); len(all) != 1 || all[0].Action != "cancel" {
+	tm.advance(AuditKeptFor + time.Microsecond).mustApply(cancelCmd("order-last"))
+	if all := tm.m.Audit(0, 1<<30); len(all) != 1 || all[0].Action != "cancel" {
 		t.Errorf("audit trail after AuditKeptFor: %d entries, from %v; want only the new cancel", len(all), all[0])
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 }
 
 // A node that kept running still expects the removal of a record that was claimed again
 // since. A node that was restarted does not. Their sweeps must do the same.
 func TestSweepIsTheSameAfterARestart(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	g.must(release(key1, g.must(reserve(key1, "a")).Record.Token))
-	g.namespace("default", &fsmpb.PolicyPatch{Caller: proto.String("none")})
-	g.must(commit(key1, g.must(reserve(key1, "b")).Record.Token, "o1"))
-	restarted := &rig{tb: t, m: restored(t, snapshotOf(t, g.m)), now: g.now}
-	for _, replica := range []*rig{g, restarted} {
-		replica.pass(25 * time.Hour).must(sweep(MaxSweep))
+	tm := newTestMachine(t)
+	tm.mustApply(releaseCmd(key1, tm.mustApply(reserveCmd(key1, "a")).Record.Token))
+	tm.putNamespace("default", &fsmpb.PolicyPatch{Caller: proto.String("none")})
+	tm.mustApply(commitCmd(key1, tm.mustApply(reserveCmd(key1, "b")).Record.Token, "o1"))
+	restarted := &testMachine{tb: t, m: loadSnapshot(t, snapshotOf(t, tm.m)), now: tm.now}
+	for _, replica := range []*testMachine{tm, restarted} {
+		replica.advance(25 * time.Hour).mustApply(sweepCmd(MaxSweep))
 	}
-	if ns, _ := g.m.Namespace("default"); g.m.StateHash() != restarted.m.StateHash() || len(ns.FormerCallers) != 1 {
+	if ns, _ := tm.m.Namespace("default"); tm.m.StateHash() != restarted.m.StateHash() || len(ns.FormerCallers) != 1 {
 		t.Errorf("running replica after the sweep: namespace = %+v, want 1 former caller rule and the restarted one's hash", ns)
 	}
 }

@@ -23,7 +23,7 @@ func TestEverythingNewHasALevel(t *testing.T) {
 	for v := range fsmpb.Verdict_name {
 		commands[fsmpb.Verdict(v).String()] = &Command{Verdict: fsmpb.Verdict(v)}
 	}
-	eachField(func() (*Command, protoreflect.Message) {
+	visitCommandFields(func() (*Command, protoreflect.Message) {
 		c := new(Command)
 		return c, c.ProtoReflect()
 	}, func(name string, c *Command) { commands[name] = c })
@@ -39,7 +39,7 @@ func TestEverythingNewHasALevel(t *testing.T) {
 		}
 		slices.Sort(names)
 
-		closed := strings.Fields(string(golden(t, fmt.Sprintf("level_%d.txt", level), []byte(strings.Join(names, "\n")+"\n"))))
+		closed := strings.Fields(string(readGoldenFile(t, fmt.Sprintf("level_%d.txt", level), []byte(strings.Join(names, "\n")+"\n"))))
 		for name, c := range commands {
 			if slices.Contains(closed, name) != (LevelOf(c) <= level) {
 				t.Errorf("%s needs level %d, and level %d is closed: what is new must be in the table of features "+
@@ -49,10 +49,10 @@ func TestEverythingNewHasALevel(t *testing.T) {
 	}
 }
 
-// eachField visits every field that a command can have, also in its messages, with
+// visitCommandFields visits every field that a command can have, also in its messages, with
 // a command that has only that field. at returns a new command and the message in
 // it to visit.
-func eachField(at func() (*Command, protoreflect.Message), visit func(name string, c *Command)) {
+func visitCommandFields(at func() (*Command, protoreflect.Message), visit func(name string, c *Command)) {
 	_, m := at()
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
@@ -64,7 +64,7 @@ func eachField(at func() (*Command, protoreflect.Message), visit func(name strin
 			return c, m.Mutable(f).Message()
 		}
 		if f.Kind() == protoreflect.MessageKind {
-			eachField(part, visit)
+			visitCommandFields(part, visit)
 			continue
 		}
 
@@ -86,50 +86,50 @@ func eachField(at func() (*Command, protoreflect.Message), visit func(name strin
 
 func TestLevelRisesAndNeverFalls(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	to := func(level uint32, force bool) *Command {
+	tm := newTestMachine(t)
+	levelCmd := func(level uint32, force bool) *Command {
 		return &Command{Op: fsmpb.Op_OP_LEVEL, Level: level, Force: force, Actor: "ann"}
 	}
 	hold := &Command{Op: fsmpb.Op_OP_LEVEL, Hold: true}
-	stands := func(level uint32, held bool) {
+	assertLevel := func(level uint32, held bool) {
 		t.Helper()
-		for _, m := range []*Machine{g.m, restored(t, snapshotOf(t, g.m))} {
-			if m.Level() != level || m.LevelHeld() != held || m.StateHash() != g.m.StateHash() {
+		for _, m := range []*Machine{tm.m, loadSnapshot(t, snapshotOf(t, tm.m))} {
+			if m.Level() != level || m.LevelHeld() != held || m.StateHash() != tm.m.StateHash() {
 				t.Errorf("level %d, held %v; want %d, %v", m.Level(), m.LevelHeld(), level, held)
 			}
 		}
-		again, whole, err := Open(g.m.store.engine)
-		if err != nil || !whole || again.Level() != level || again.LevelHeld() != held || again.StateHash() != g.m.StateHash() {
+		again, whole, err := Open(tm.m.store.engine)
+		if err != nil || !whole || again.Level() != level || again.LevelHeld() != held || again.StateHash() != tm.m.StateHash() {
 			t.Errorf("reopened state: found %v, %v, level %d, held %v; want level %d, held %v and the same hash", whole, err, again.Level(), again.LevelHeld(), level, held)
 		}
 	}
 
-	before := g.m.StateHash()
-	g.must(to(1, false))
-	stands(1, false)
-	g.must(hold)
-	stands(1, true)
-	g.must(to(2, false)) // a hold prevents it
-	stands(1, true)
-	g.must(to(2, true))
-	stands(2, false)
-	g.must(to(1, true))
-	stands(2, false)
-	g.must(hold)
-	g.must(to(2, true)) // a hold can be undone
-	stands(2, false)
-	if g.m.StateHash() == before {
+	before := tm.m.StateHash()
+	tm.mustApply(levelCmd(1, false))
+	assertLevel(1, false)
+	tm.mustApply(hold)
+	assertLevel(1, true)
+	tm.mustApply(levelCmd(2, false)) // a hold prevents it
+	assertLevel(1, true)
+	tm.mustApply(levelCmd(2, true))
+	assertLevel(2, false)
+	tm.mustApply(levelCmd(1, true))
+	assertLevel(2, false)
+	tm.mustApply(hold)
+	tm.mustApply(levelCmd(2, true)) // a hold can be undone
+	assertLevel(2, false)
+	if tm.m.StateHash() == before {
 		t.Error("the level is not in the state hash")
 	}
 
-	g.refused("invalid_request", &Command{Op: fsmpb.Op_OP_LEVEL})
-	g.refused("invalid_request", &Command{Op: fsmpb.Op_OP_LEVEL, Level: 3, Hold: true})
+	tm.mustRefuse("invalid_request", &Command{Op: fsmpb.Op_OP_LEVEL})
+	tm.mustRefuse("invalid_request", &Command{Op: fsmpb.Op_OP_LEVEL, Level: 3, Hold: true})
 
-	var said []string
-	for _, e := range g.m.Audit(0, 100) {
-		said = append(said, e.Action+" "+e.Detail)
+	var trail []string
+	for _, e := range tm.m.Audit(0, 100) {
+		trail = append(trail, e.Action+" "+e.Detail)
 	}
-	if got := strings.Join(said, "; "); got != "level held at 1; level from 1 to 2; level held at 2; level no longer held at 2" {
+	if got := strings.Join(trail, "; "); got != "level held at 1; level from 1 to 2; level held at 2; level no longer held at 2" {
 		t.Errorf("audit trail = %q, want the hold at 1, the rise to 2, the hold at 2 and its end", got)
 	}
 }

@@ -15,8 +15,8 @@ import (
 // encoded and decoded again without a change. If it cannot, protobuf fails, too, or
 // finds unknown parts, and the error is one of the two.
 func FuzzDecodeEntry(f *testing.F) {
-	for _, e := range oneOfEach() {
-		b := encoded(f, e)
+	for _, e := range sampleEntryPerOp() {
+		b := mustEncodeEntry(f, e)
 		f.Add(b)
 		f.Add(b[entryHead:])
 	}
@@ -36,7 +36,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, b := range [][]byte{b, enveloped(b)} { // also with a correct checksum
+		for _, b := range [][]byte{b, addEntryHeader(b)} { // also with a correct checksum
 			e, err := DecodeEntry(b)
 			if CheckEntry(b) == nil {
 				p := new(Entry)
@@ -52,7 +52,7 @@ func FuzzDecodeEntry(f *testing.F) {
 				continue
 			}
 
-			raw := encoded(t, e)
+			raw := mustEncodeEntry(t, e)
 			if want, _ := (proto.MarshalOptions{Deterministic: true}).Marshal(e); !bytes.Equal(raw[entryHead:], want) {
 				t.Fatalf("EncodeEntry = %x\nwant the same as protobuf:\n%x", raw[entryHead:], want)
 			}
@@ -68,11 +68,11 @@ func FuzzDecodeEntry(f *testing.F) {
 // bytes are read as they are, and also as a list of frames (kind, length, payload)
 // that get correct checksums and a trailer, to reach the code behind those checks.
 func FuzzReadSnapshot(f *testing.F) {
-	for _, m := range []*Machine{New(NewMemory()), richState(f).m} {
+	for _, m := range []*Machine{New(NewMemory()), populatedMachine(f).m} {
 		b := snapshotOf(f, m)
 		f.Add(b)
 		var list []byte
-		for _, fr := range takeApart(f, b) {
+		for _, fr := range splitSnapshotFrames(f, b) {
 			list = binary.AppendUvarint(append(list, byte(fr.kind)), uint64(len(fr.payload)))
 			list = append(list, fr.payload...)
 		}
@@ -87,14 +87,14 @@ func FuzzReadSnapshot(f *testing.F) {
 			}
 			return
 		}
-		audit(t, m)
-		m.Apply(m.Index()+1, &Entry{Commands: []*Command{reserve(key1, "a"), sweep(0)}})
+		assertConsistent(t, m)
+		m.Apply(m.Index()+1, &Entry{Commands: []*Command{reserveCmd(key1, "a"), sweepCmd(0)}})
 	}
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		try(t, b)
 
-		var list []frame
+		var list []rawSnapshotFrame
 		var n fsmpb.SnapshotTrailer
 		for len(b) > 2 {
 			kind, size := snapshotFrameKind(b[0]), 0
@@ -105,7 +105,7 @@ func FuzzReadSnapshot(f *testing.F) {
 			b = b[1+k:]
 			size = int(min(v, uint64(len(b))))
 			if kind != frameTrailer {
-				list = append(list, frame{kind, b[:size]})
+				list = append(list, rawSnapshotFrame{kind, b[:size]})
 			}
 			switch kind {
 			case frameNamespace:
@@ -123,18 +123,18 @@ func FuzzReadSnapshot(f *testing.F) {
 		}
 
 		trailer, _ := proto.Marshal(&n)
-		try(t, putTogether(t, append(list, frame{frameTrailer, trailer})))
+		try(t, joinSnapshotFrames(t, append(list, rawSnapshotFrame{frameTrailer, trailer})))
 	})
 }
 
 // No content makes Apply panic, or damages the state.
 func FuzzApply(f *testing.F) {
-	for _, e := range oneOfEach() {
+	for _, e := range sampleEntryPerOp() {
 		b, _ := proto.Marshal(e)
 		f.Add(b, b)
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		m := richState(t).m
+		m := populatedMachine(t).m
 		for i, b := range [][]byte{first, second, first} {
 			e := new(Entry)
 			if proto.Unmarshal(b, e) != nil {
@@ -148,25 +148,25 @@ func FuzzApply(f *testing.F) {
 				m.Records(c.GetNamespace(), ListOptions{Prefix: c.GetKey(), Limit: int(c.GetLimit())}, m.Moment())
 			}
 		}
-		audit(t, m)
+		assertConsistent(t, m)
 		m.Stats(m.Moment())
 		m.NextDue()
-		restored(t, snapshotOf(t, m))
+		loadSnapshot(t, snapshotOf(t, m))
 	})
 }
 
 func TestApplyIsTotal(t *testing.T) {
 	t.Parallel()
-	g := richState(t)
+	tm := populatedMachine(t)
 	for _, e := range []*Entry{nil, {}, {Commands: []*Command{nil, {}, {Op: 99}, {Op: -1}}, TimeUs: -1}} {
-		for _, res := range g.m.Apply(g.m.Index()+1, e) {
+		for _, res := range tm.m.Apply(tm.m.Index()+1, e) {
 			if res.Code != "invalid_request" {
 				t.Errorf("result of a malformed command = %+v, want invalid_request", res)
 			}
 		}
 	}
-	if _, ok := g.m.Replay(nil, g.now); ok {
+	if _, ok := tm.m.Replay(nil, tm.now); ok {
 		t.Error("a nil command was replayed from memory")
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 }

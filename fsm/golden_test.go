@@ -15,13 +15,13 @@ import (
 
 // Earlier versions wrote the files in testdata. Files may only be added: a change
 // that needs -update for an existing file breaks every log and backup in use.
-var update = flag.Bool("update", false, "write golden files that are not there yet")
+var updateGolden = flag.Bool("update", false, "write golden files that are not there yet")
 
-func golden(t *testing.T, name string, today []byte) []byte {
+func readGoldenFile(t *testing.T, name string, today []byte) []byte {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	b, err := os.ReadFile(path)
-	if os.IsNotExist(err) && *update {
+	if os.IsNotExist(err) && *updateGolden {
 		if err := os.WriteFile(path, today, 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -34,9 +34,9 @@ func golden(t *testing.T, name string, today []byte) []byte {
 }
 
 func TestGoldenEntries(t *testing.T) {
-	for name, want := range oneOfEach() {
-		today := encoded(t, want)
-		b := golden(t, "entry_"+name+".bin", today)
+	for name, want := range sampleEntryPerOp() {
+		today := mustEncodeEntry(t, want)
+		b := readGoldenFile(t, "entry_"+name+".bin", today)
 		got, err := DecodeEntry(b)
 		if err != nil || !proto.Equal(got, want) {
 			t.Errorf("golden entry %s decodes to %v, %v; want %v", name, got, err, want)
@@ -48,26 +48,26 @@ func TestGoldenEntries(t *testing.T) {
 }
 
 func TestGoldenSnapshot(t *testing.T) {
-	rich, later := richState(t), richState(t)
-	later.namespace("default", &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(60_000_000)})
-	later.restore()
-	later.must(settle(settlement("order-0000000z", committed, "o1")))
-	later.must(redact("order-0000000a"))
-	kept, _ := releasedAt(t, keptEffectLevel, false)
+	rich, later := populatedMachine(t), populatedMachine(t)
+	later.putNamespace("default", &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(60_000_000)})
+	later.restoreFromBackup()
+	later.mustApply(importCmd(importedOutcome("order-0000000z", verdictCommitted, "o1")))
+	later.mustApply(redactCmd("order-0000000a"))
+	kept, _ := machineWithReleasedClaim(t, keptEffectLevel, false)
 	for name, m := range map[string]*Machine{
 		"snapshot_3.bin": rich.m, "snapshot_3_restored.bin": later.m, "snapshot_3_kept_effect.bin": kept.m,
-		"snapshot_3_encrypted.bin": rotatedState(t).m,
+		"snapshot_3_encrypted.bin": machineWithRotatedKey(t).m,
 	} {
 		today := snapshotOf(t, m)
-		b := golden(t, name, today)
-		got := restored(t, b)
+		b := readGoldenFile(t, name, today)
+		got := loadSnapshot(t, b)
 		if got.StateHash() != m.StateHash() {
 			t.Errorf("%s restores to another state", name)
 		}
 		if !bytes.Equal(b, snapshotOf(t, got)) || !bytes.Equal(b, today) {
 			t.Errorf("the snapshot differs from its golden file %s", name)
 		}
-		audit(t, got)
+		assertConsistent(t, got)
 	}
 }
 
@@ -75,8 +75,8 @@ func TestGoldenSnapshot(t *testing.T) {
 // everything beside them. New fields in a packed record once moved the fields after
 // them, and every node of a rolling upgrade would have halted.
 func TestGoldenState(t *testing.T) {
-	checkGoldenState(t, "state_2.bin", richState(t).m)
-	checkGoldenState(t, "state_2_encrypted.bin", rotatedState(t).m)
+	checkGoldenState(t, "state_2.bin", populatedMachine(t).m)
+	checkGoldenState(t, "state_2_encrypted.bin", machineWithRotatedKey(t).m)
 }
 
 func checkGoldenState(t *testing.T, name string, m *Machine) {
@@ -86,7 +86,7 @@ func checkGoldenState(t *testing.T, name string, m *Machine) {
 		today = protowire.AppendBytes(protowire.AppendBytes(today, key), value)
 		return true
 	})
-	b := golden(t, name, today)
+	b := readGoldenFile(t, name, today)
 	if !bytes.Equal(b, today) {
 		t.Errorf("the stored state differs from its golden file %s", name)
 	}

@@ -16,25 +16,25 @@ import (
 )
 
 const (
-	t0    Time = 1_800_000_000_000_000
-	aHash      = "sha256-aaaa"
-	bHash      = "sha256-bbbb"
-	key1       = "order-00000001"
+	t0      Time = 1_800_000_000_000_000
+	digestA      = "sha256-aaaa"
+	digestB      = "sha256-bbbb"
+	key1         = "order-00000001"
 )
 
-// keyBorn returns a UUIDv7 that was created at t, to the millisecond.
-func keyBorn(t Time, n int) string {
+// uuidV7At returns a UUIDv7 that was created at t, to the millisecond.
+func uuidV7At(t Time, n int) string {
 	ms := int64(t) / 1000
 	return fmt.Sprintf("%08x-%04x-7000-8000-%012x", ms>>16, ms&0xffff, n)
 }
 
-// rig drives a machine as a log does: every entry is encoded and decoded.
-type rig struct {
+// testMachine drives a machine as a log does: every entry is encoded and decoded.
+type testMachine struct {
 	tb  testing.TB
 	m   *Machine
 	now Time
 
-	leaseLags LeaseTime // how far lease time has fallen behind
+	leaseTimeLag LeaseTime // how far lease time has fallen behind
 }
 
 // Records returns a page, from a view like all callers.
@@ -56,180 +56,182 @@ func (m *Machine) Stats(now Moment) map[string]NamespaceStats {
 	return c.Largest(len(m.namespaces))
 }
 
-func newRig(tb testing.TB) *rig {
-	return &rig{tb: tb, m: New(NewMemory()), now: t0}
+func newTestMachine(tb testing.TB) *testMachine {
+	return &testMachine{tb: tb, m: New(NewMemory()), now: t0}
 }
 
 // leaseBase is lease time at t0. It differs from all other times.
 const leaseBase LeaseTime = 7_000_000_000
 
-// lease30 is how long a lease of 30 s really lasts.
-const lease30 = 30*time.Second + 30*time.Millisecond
+// leaseWithMargin is how long a lease of 30 s really lasts.
+const leaseWithMargin = 30*time.Second + 30*time.Millisecond
 
-// lease returns the present lease time. Both clocks run alike, except for
-// leaseLags.
-func (g *rig) lease() LeaseTime { return leaseBase + LeaseTime(g.now-t0) - g.leaseLags }
+// leaseTime returns the present lease time. Both clocks run alike, except for
+// leaseTimeLag.
+func (tm *testMachine) leaseTime() LeaseTime {
+	return leaseBase + LeaseTime(tm.now-t0) - tm.leaseTimeLag
+}
 
-func (g *rig) moment() Moment { return Moment{g.now, g.lease()} }
+func (tm *testMachine) moment() Moment { return Moment{tm.now, tm.leaseTime()} }
 
-func (g *rig) pass(d time.Duration) *rig { g.now = g.now.Add(d); return g }
+func (tm *testMachine) advance(d time.Duration) *testMachine { tm.now = tm.now.Add(d); return tm }
 
-func (g *rig) entry(commands ...*Command) []Result {
-	g.tb.Helper()
-	b, err := EncodeEntry(&Entry{TimeUs: int64(g.now), LeaseTimeUs: int64(g.lease()), Commands: commands})
+func (tm *testMachine) applyEntry(commands ...*Command) []Result {
+	tm.tb.Helper()
+	b, err := EncodeEntry(&Entry{TimeUs: int64(tm.now), LeaseTimeUs: int64(tm.leaseTime()), Commands: commands})
 	if err != nil {
-		g.tb.Fatal(err)
+		tm.tb.Fatal(err)
 	}
 	e, err := DecodeEntry(b)
 	if err != nil {
-		g.tb.Fatal(err)
+		tm.tb.Fatal(err)
 	}
-	return g.m.Apply(g.m.Index()+1, e)
+	return tm.m.Apply(tm.m.Index()+1, e)
 }
 
-func (g *rig) do(c *Command) Result {
-	g.tb.Helper()
-	return g.entry(c)[0]
+func (tm *testMachine) apply(c *Command) Result {
+	tm.tb.Helper()
+	return tm.applyEntry(c)[0]
 }
 
-// must applies a command that must not be refused.
-func (g *rig) must(c *Command) Result {
-	g.tb.Helper()
-	res := g.do(c)
+// mustApply applies a command that must not be refused.
+func (tm *testMachine) mustApply(c *Command) Result {
+	tm.tb.Helper()
+	res := tm.apply(c)
 	if res.Code != "" {
-		g.tb.Fatalf("%v %s: refused with %s (%s), want it accepted", c.Op, c.Key, res.Code, res.Detail)
+		tm.tb.Fatalf("%v %s: refused with %s (%s), want it accepted", c.Op, c.Key, res.Code, res.Detail)
 	}
 	return res
 }
 
-// refused applies a command that must be refused with code.
-func (g *rig) refused(code idem.Code, c *Command) Result {
-	g.tb.Helper()
-	res := g.do(c)
+// mustRefuse applies a command that must be refused with code.
+func (tm *testMachine) mustRefuse(code idem.Code, c *Command) Result {
+	tm.tb.Helper()
+	res := tm.apply(c)
 	if res.Code != code {
-		g.tb.Fatalf("%v %s%s (attempt %q): code = %q, outcome = %v; want it refused with %q", c.Op, c.Key, c.Fingerprint, c.AttemptId, res.Code, res.Outcome, code)
+		tm.tb.Fatalf("%v %s%s (attempt %q): code = %q, outcome = %v; want it refused with %q", c.Op, c.Key, c.Fingerprint, c.AttemptId, res.Code, res.Outcome, code)
 	}
 	return res
 }
 
-// restore turns the present state into a new cluster, as if from a backup.
-func (g *rig) restore() {
-	g.tb.Helper()
-	g.m = restored(g.tb, snapshotOf(g.tb, g.m))
-	g.m.FenceRestore(g.now, "cluster-2", true)
+// restoreFromBackup turns the present state into a new cluster, as if from a backup.
+func (tm *testMachine) restoreFromBackup() {
+	tm.tb.Helper()
+	tm.m = loadSnapshot(tm.tb, snapshotOf(tm.tb, tm.m))
+	tm.m.FenceRestore(tm.now, "cluster-2", true)
 }
 
-func (g *rig) rec(key string) *Record {
-	g.tb.Helper()
-	r, ok := g.m.Record("default", key)
+func (tm *testMachine) mustGetRecord(key string) *Record {
+	tm.tb.Helper()
+	r, ok := tm.m.Record("default", key)
 	if !ok {
-		g.tb.Fatalf("the record of %s is missing", key)
+		tm.tb.Fatalf("the record of %s is missing", key)
 	}
 	return r
 }
 
-func (g *rig) namespace(name string, patch *fsmpb.PolicyPatch) {
-	g.tb.Helper()
-	g.must(&Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: name, Policy: patch})
+func (tm *testMachine) putNamespace(name string, patch *fsmpb.PolicyPatch) {
+	tm.tb.Helper()
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: name, Policy: patch})
 }
 
-func reserve(key, attempt string) *Command {
-	return &Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: key, AttemptId: attempt, RequestDigest: aHash, Operation: "pay"}
+func reserveCmd(key, attempt string) *Command {
+	return &Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: key, AttemptId: attempt, RequestDigest: digestA, Operation: "pay"}
 }
 
-func trade(text, attempt string) *Command {
-	c := reserve("", attempt)
+func reserveTradeCmd(text, attempt string) *Command {
+	c := reserveCmd("", attempt)
 	c.Fingerprint = text
 	return c
 }
 
-func holder(op fsmpb.Op, key string, token uint64) *Command {
+func holderCmd(op fsmpb.Op, key string, token uint64) *Command {
 	return &Command{Op: op, Namespace: "default", Key: key, Token: token}
 }
 
-func commit(key string, token uint64, digest string) *Command {
-	c := holder(fsmpb.Op_OP_COMMIT, key, token)
+func commitCmd(key string, token uint64, digest string) *Command {
+	c := holderCmd(fsmpb.Op_OP_COMMIT, key, token)
 	c.OutcomeDigest, c.HasResponse, c.Response = digest, true, []byte(`{"id":"`+digest+`"}`)
 	return c
 }
 
-func fail(key string, token uint64, digest string) *Command {
-	c := holder(fsmpb.Op_OP_FAIL, key, token)
+func failCmd(key string, token uint64, digest string) *Command {
+	c := holderCmd(fsmpb.Op_OP_FAIL, key, token)
 	c.OutcomeDigest, c.ErrorCode = digest, "declined"
 	return c
 }
 
-func release(key string, token uint64) *Command {
-	return holder(fsmpb.Op_OP_RELEASE, key, token)
+func releaseCmd(key string, token uint64) *Command {
+	return holderCmd(fsmpb.Op_OP_RELEASE, key, token)
 }
 
-func extend(key string, token uint64) *Command {
-	return holder(fsmpb.Op_OP_EXTEND, key, token)
+func extendCmd(key string, token uint64) *Command {
+	return holderCmd(fsmpb.Op_OP_EXTEND, key, token)
 }
 
-func doubt(key string, token uint64) *Command {
-	c := holder(fsmpb.Op_OP_DOUBT, key, token)
+func doubtCmd(key string, token uint64) *Command {
+	c := holderCmd(fsmpb.Op_OP_DOUBT, key, token)
 	c.Reason = "the answer was cut"
 	return c
 }
 
-func resolve(key string, token uint64, v fsmpb.Verdict) *Command {
-	c := holder(fsmpb.Op_OP_RESOLVE, key, token)
+func resolveCmd(key string, token uint64, v fsmpb.Verdict) *Command {
+	c := holderCmd(fsmpb.Op_OP_RESOLVE, key, token)
 	c.Verdict, c.Reason, c.Actor = v, "looked at the exchange", "ann"
 	return c
 }
 
-func cancel(key string) *Command {
+func cancelCmd(key string) *Command {
 	return &Command{Op: fsmpb.Op_OP_CANCEL, Namespace: "default", Key: key, Reason: "withdrawn"}
 }
 
-func hold(ns string) *Command {
+func holdNamespaceCmd(ns string) *Command {
 	return &Command{Op: fsmpb.Op_OP_NAMESPACE_HOLD, Namespace: ns, Reason: "the first import", Actor: "ann"}
 }
 
-func open(ns string) *Command {
+func openNamespaceCmd(ns string) *Command {
 	return &Command{Op: fsmpb.Op_OP_NAMESPACE_OPEN, Namespace: ns, Reason: "all is in", Actor: "ann"}
 }
 
-func settle(list ...*fsmpb.Settlement) *Command {
+func importCmd(list ...*fsmpb.Settlement) *Command {
 	return &Command{Op: fsmpb.Op_OP_SETTLE, Namespace: "default", Reason: "from Redis", Actor: "ann", Settlements: list}
 }
 
-func settlement(key string, v fsmpb.Verdict, digest string) *fsmpb.Settlement {
+func importedOutcome(key string, v fsmpb.Verdict, digest string) *fsmpb.Settlement {
 	return &fsmpb.Settlement{Key: key, Verdict: v, OutcomeDigest: digest, HasResponse: true, Response: []byte(`{"id":"` + digest + `"}`)}
 }
 
-func redact(key string) *Command {
+func redactCmd(key string) *Command {
 	return &Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: key, Reason: "it names a person", Actor: "ann"}
 }
 
-func sweep(limit uint32) *Command { return &Command{Op: fsmpb.Op_OP_SWEEP, Limit: limit} }
+func sweepCmd(limit uint32) *Command { return &Command{Op: fsmpb.Op_OP_SWEEP, Limit: limit} }
 
-func rerunBoth() *fsmpb.PolicyPatch {
+func rerunPolicy() *fsmpb.PolicyPatch {
 	return &fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(true), RerunOnExpired: proto.Bool(true)}
 }
 
-func rerunNone() *fsmpb.PolicyPatch {
+func noRerunPolicy() *fsmpb.PolicyPatch {
 	return &fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(false), RerunOnExpired: proto.Bool(false)}
 }
 
 func snapshotOf(tb testing.TB, m *Machine) []byte {
 	tb.Helper()
 	var b bytes.Buffer
-	n, err := written(m, &b)
+	n, err := writeSnapshotTo(m, &b)
 	if err != nil || n != int64(b.Len()) {
 		tb.Fatalf("snapshot: WriteTo reports %d bytes and wrote %d, error %v; want equal counts and no error", n, b.Len(), err)
 	}
 	return b.Bytes()
 }
 
-func written(m *Machine, w io.Writer) (int64, error) {
+func writeSnapshotTo(m *Machine, w io.Writer) (int64, error) {
 	v := m.View()
 	defer v.Release()
 	return v.WriteTo(w)
 }
 
-func restored(tb testing.TB, b []byte) *Machine {
+func loadSnapshot(tb testing.TB, b []byte) *Machine {
 	tb.Helper()
 	m, err := ReadSnapshot(bytes.NewReader(b), NewMemory())
 	if err != nil {
@@ -238,9 +240,9 @@ func restored(tb testing.TB, b []byte) *Machine {
 	return m
 }
 
-// audit compares everything that is stored twice, and checks that the engine has
+// assertConsistent compares everything that is stored twice, and checks that the engine has
 // the whole state of the machine.
-func audit(tb testing.TB, m *Machine) {
+func assertConsistent(tb testing.TB, m *Machine) {
 	tb.Helper()
 	e := m.store.engine
 	sum := m.audit.sum
@@ -257,7 +259,7 @@ func audit(tb testing.TB, m *Machine) {
 		return true
 	})
 
-	orders := map[string]bool{} // the keys that the records have in the time indexes
+	indexKeys := map[string]bool{} // the keys that the records have in the time indexes
 	e.Scan(prefixSpan([]byte{kindRecord}), func(id, value []byte) bool {
 		ns, rest := splitRecordID(id[1:])
 		r := unpackRecord(value, ns, string(rest))
@@ -274,14 +276,14 @@ func audit(tb testing.TB, m *Machine) {
 			}
 		} else if r.Status != Pending {
 			key := removalIndexKey(nil, r)
-			orders[string(key)] = true
+			indexKeys[string(key)] = true
 			if got, ok := e.Get(key, nil); !ok || decodeRemovalEntry(got) != x {
 				tb.Fatalf("%s: entry in the removal index = %+v, found %v; want %+v", r.Key, got, ok, x)
 			}
 		} else {
-			orders[string(appendTimeIndexKey(nil, kindPending, r, int64(uncertainFromLeaseTime(r))))] = true
+			indexKeys[string(appendTimeIndexKey(nil, kindPending, r, int64(uncertainFromLeaseTime(r))))] = true
 			if at, ok := rerunnableClaimRemovalTime(r); ok {
-				orders[string(appendTimeIndexKey(nil, kindLapse, r, int64(at)))] = true
+				indexKeys[string(appendTimeIndexKey(nil, kindLapse, r, int64(at)))] = true
 			}
 		}
 
@@ -300,10 +302,10 @@ func audit(tb testing.TB, m *Machine) {
 
 	for _, kind := range []byte{kindRemoval, kindPending, kindLapse} {
 		e.Scan(prefixSpan([]byte{kind}), func(key, _ []byte) bool {
-			if !orders[string(key)] {
+			if !indexKeys[string(key)] {
 				tb.Fatalf("the time index entry %q belongs to no record", key)
 			}
-			delete(orders, string(key))
+			delete(indexKeys, string(key))
 			return true
 		})
 	}
@@ -316,8 +318,8 @@ func audit(tb testing.TB, m *Machine) {
 			return true
 		})
 	}
-	if len(orders) > 0 {
-		tb.Fatalf("entries of records are missing from the time indexes: %q", slices.Collect(maps.Keys(orders)))
+	if len(indexKeys) > 0 {
+		tb.Fatalf("entries of records are missing from the time indexes: %q", slices.Collect(maps.Keys(indexKeys)))
 	}
 
 	e.Scan(prefixSpan([]byte{kindFingerprint}), func(id, value []byte) bool {
@@ -339,7 +341,7 @@ func audit(tb testing.TB, m *Machine) {
 			sp.count != c.count || !maps.Equal(sp.epochs, c.epochs) {
 			tb.Fatalf("namespace %s: running counts = %+v, want %+v as in its records", name, sp, c)
 		}
-		auditExpiries(tb, m, name, c.expiries.added)
+		assertExpiryCounts(tb, m, name, c.expiries.added)
 	}
 
 	again, ok, err := Open(e)
@@ -354,7 +356,7 @@ func audit(tb testing.TB, m *Machine) {
 			o.bytes != sp.bytes || o.count != sp.count || !maps.Equal(o.epochs, sp.epochs) {
 			tb.Fatalf("namespace %s: counts after reopening = %+v, want %+v", name, o, sp)
 		}
-		auditExpiries(tb, again, name, want[name].expiries.added)
+		assertExpiryCounts(tb, again, name, want[name].expiries.added)
 	}
 
 	indexed := again.Fill()

@@ -14,8 +14,8 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// oneOfEach returns an entry for each op, with every field that belongs to it.
-func oneOfEach() map[string]*Entry {
+// sampleEntryPerOp returns an entry for each op, with every field that belongs to it.
+func sampleEntryPerOp() map[string]*Entry {
 	policy := &fsmpb.PolicyPatch{
 		Preset: proto.String("gateway"), TtlUs: proto.Int64(1000), RetentionUs: proto.Int64(0),
 		LeaseUs: proto.Int64(2000), MaxLeaseUs: proto.Int64(3000), RerunOnLeaseExpiry: proto.Bool(true),
@@ -26,7 +26,7 @@ func oneOfEach() map[string]*Entry {
 
 	commands := map[string]*Command{
 		"reserve": {
-			Op: fsmpb.Op_OP_RESERVE, Key: key1, Operation: "pay", RequestDigest: aHash, AttemptId: "attempt-0000000001",
+			Op: fsmpb.Op_OP_RESERVE, Key: key1, Operation: "pay", RequestDigest: digestA, AttemptId: "attempt-0000000001",
 			NotAfterUs: int64(t0) + 5, TtlUs: 6, LeaseUs: 7, CorrelationId: "corr",
 		},
 		"reserve_fingerprint": {Op: fsmpb.Op_OP_RESERVE, Fingerprint: "trade:kraken:BTC-USD:BUY:1:live", AttemptId: "attempt-0000000002"},
@@ -38,11 +38,11 @@ func oneOfEach() map[string]*Entry {
 			Op: fsmpb.Op_OP_COMMIT, Key: key1, Token: 1, Response: []byte{1, 0xff, 0}, HasResponse: true, OutcomeDigest: "o1",
 			EncryptionKey: 1 << 63, ClearSize: 2,
 		},
-		"settle_encrypted": settle(encrypted(settlement(key1, committed, "o1"), keyA)),
+		"settle_encrypted": importCmd(withEncryptedResponse(importedOutcome(key1, verdictCommitted, "o1"), encKeyA)),
 		"reserve_keyless":  {Op: fsmpb.Op_OP_RESERVE, Key: key1, AttemptId: "attempt-0000000001", LacksEncryptionKey: true},
 		"reserve_sent_key": {Op: fsmpb.Op_OP_RESERVE, Key: key1, AttemptId: "attempt-0000000001", SentKey: "order 7/é"},
 		"abandon":          {Op: fsmpb.Op_OP_ABANDON, Key: key1, AttemptId: "attempt-0000000001", FormerKeys: []string{"former-0001"}, Generation: 2},
-		"encryption_key":   {Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: keyA, Force: true, Credential: "admin", NotAfterUs: 9},
+		"encryption_key":   {Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: encKeyA, Force: true, Credential: "admin", NotAfterUs: 9},
 		"commit_omitted":   {Op: fsmpb.Op_OP_COMMIT, Key: key1, Token: 1, ResponseOmitted: true, OutcomeDigest: "o1"},
 		"fail":             {Op: fsmpb.Op_OP_FAIL, Key: key1, Token: 2, ErrorCode: "declined", OutcomeDigest: "o2"},
 		"release":          {Op: fsmpb.Op_OP_RELEASE, Key: key1, Token: 3, Reason: "never sent", Actor: "gw"},
@@ -57,14 +57,14 @@ func oneOfEach() map[string]*Entry {
 			Id: "n1", Instance: "i", HttpAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", Version: "v1",
 		}},
 		"token_put": {
-			Op: fsmpb.Op_OP_TOKEN_PUT, Grant: grantOf("gateway", RoleWrite, "secret", "orders", "payments"), ExpectedVersion: 4, Credential: "admin",
+			Op: fsmpb.Op_OP_TOKEN_PUT, Grant: newTestCredential("gateway", RoleWrite, "secret", "orders", "payments"), ExpectedVersion: 4, Credential: "admin",
 		},
 		"token_delete": {Op: fsmpb.Op_OP_TOKEN_DELETE, Grant: &fsmpb.Credential{Name: "gateway"}, ExpectedVersion: 4, Credential: "admin"},
 		"node_wish": {
 			Op: fsmpb.Op_OP_NODE_WISH, Node: &fsmpb.Node{Id: "n4", PeerAddress: "127.0.0.1:3"}, Wish: fsmpb.NodeWish_NODE_WISH_VOTER,
-			Join: &fsmpb.Secret{Sha256: hashed("token"), EndsAtUs: int64(t0) + 9},
+			Join: &fsmpb.Secret{Sha256: hashJoinToken("token"), EndsAtUs: int64(t0) + 9},
 		},
-		"node_join":  {Op: fsmpb.Op_OP_NODE_JOIN, Node: &fsmpb.Node{Id: "n4", Instance: "i"}, Join: &fsmpb.Secret{Sha256: hashed("token")}},
+		"node_join":  {Op: fsmpb.Op_OP_NODE_JOIN, Node: &fsmpb.Node{Id: "n4", Instance: "i"}, Join: &fsmpb.Secret{Sha256: hashJoinToken("token")}},
 		"node_drain": {Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: "n4"}, Hold: true},
 		"sweep":      {Op: fsmpb.Op_OP_SWEEP, Limit: 100},
 		"tick":       {Op: fsmpb.Op_OP_TICK, CheckIndex: 9, CheckHash: 1 << 63},
@@ -83,7 +83,7 @@ func oneOfEach() map[string]*Entry {
 		"namespace_open": {Op: fsmpb.Op_OP_NAMESPACE_OPEN, AttemptId: "c4", Reason: "all is in", Actor: "ann", ExpectedVersion: 3},
 		"namespace_lead": {Op: fsmpb.Op_OP_NAMESPACE_PUT, AttemptId: "c5", Policy: &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(60_000_000)}},
 		"settle": {Op: fsmpb.Op_OP_SETTLE, Reason: "from Redis", Actor: "ann", Settlements: []*fsmpb.Settlement{
-			settlement(key1, fsmpb.Verdict_VERDICT_COMMITTED, "o1"),
+			importedOutcome(key1, fsmpb.Verdict_VERDICT_COMMITTED, "o1"),
 			{
 				Key: "order-00000002", Verdict: fsmpb.Verdict_VERDICT_FAILED, ResponseOmitted: true,
 				OutcomeDigest: "o2", Redacted: []string{"/a"}, ErrorCode: "declined",
@@ -105,7 +105,7 @@ func oneOfEach() map[string]*Entry {
 	return out
 }
 
-func encoded(tb testing.TB, e *Entry) []byte {
+func mustEncodeEntry(tb testing.TB, e *Entry) []byte {
 	tb.Helper()
 	b, err := EncodeEntry(e)
 	if err != nil {
@@ -116,13 +116,13 @@ func encoded(tb testing.TB, e *Entry) []byte {
 
 func TestEntryRoundTrip(t *testing.T) {
 	t.Parallel()
-	for name, e := range oneOfEach() {
-		got, err := DecodeEntry(encoded(t, e))
+	for name, e := range sampleEntryPerOp() {
+		got, err := DecodeEntry(mustEncodeEntry(t, e))
 		if err != nil || !proto.Equal(got, e) {
 			t.Errorf("entry %s after a round trip = %v, %v; want %v", name, got, err, e)
 		}
 	}
-	if e, err := DecodeEntry(encoded(t, &Entry{})); err != nil || len(e.Commands) != 0 {
+	if e, err := DecodeEntry(mustEncodeEntry(t, &Entry{})); err != nil || len(e.Commands) != 0 {
 		t.Errorf("round trip of an empty entry: error = %v, want no error and no commands", err)
 	}
 }
@@ -130,7 +130,7 @@ func TestEntryRoundTrip(t *testing.T) {
 // Every flipped bit and every cut of an entry is refused.
 func TestDamagedEntry(t *testing.T) {
 	t.Parallel()
-	b := encoded(t, oneOfEach()["commit"])
+	b := mustEncodeEntry(t, sampleEntryPerOp()["commit"])
 	refused := func(b []byte, want ...error) {
 		t.Helper()
 		e, err := DecodeEntry(b)
@@ -164,7 +164,7 @@ func TestDamagedEntry(t *testing.T) {
 	}
 }
 
-func enveloped(payload []byte) []byte {
+func addEntryHeader(payload []byte) []byte {
 	b := append([]byte{entryVersion, 0, 0, 0, 0}, payload...)
 	binary.BigEndian.PutUint32(b[1:], entryChecksum(b))
 	return b
@@ -185,10 +185,10 @@ func TestEntryOfALaterVersion(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := DecodeEntry(enveloped(payload)); !errors.Is(err, ErrUnknownFormat) {
+		if _, err := DecodeEntry(addEntryHeader(payload)); !errors.Is(err, ErrUnknownFormat) {
 			t.Errorf("%s: DecodeEntry = %v, want ErrUnknownFormat", name, err)
 		}
-		if CheckEntry(enveloped(payload)) != nil {
+		if CheckEntry(addEntryHeader(payload)) != nil {
 			t.Errorf("%s: CheckEntry refuses the entry, want it to check only the version and checksum", name)
 		}
 		if _, err := EncodeEntry(e); !errors.Is(err, ErrUnknownFormat) {
@@ -196,13 +196,13 @@ func TestEntryOfALaterVersion(t *testing.T) {
 		}
 	}
 
-	all := oneOfEach()
+	all := sampleEntryPerOp()
 	for name, m := range map[string]func() (*Entry, proto.Message){
 		"entry":   func() (*Entry, proto.Message) { e := all["tick"]; return e, e },
 		"command": func() (*Entry, proto.Message) { e := all["sweep"]; return e, e.Commands[0] },
 		"policy":  func() (*Entry, proto.Message) { e := all["namespace_put"]; return e, e.Commands[0].Policy },
 		"node":    func() (*Entry, proto.Message) { e := all["node_info"]; return e, e.Commands[0].Node },
-		"batch":   func() (*Entry, proto.Message) { e := oneOfEach()["replays"]; return e, e.Commands[0].Replays },
+		"batch":   func() (*Entry, proto.Message) { e := sampleEntryPerOp()["replays"]; return e, e.Commands[0].Replays },
 		"outcome": func() (*Entry, proto.Message) { e := all["settle"]; return e, e.Commands[0].Settlements[1] },
 		"count":   func() (*Entry, proto.Message) { e := all["replays"]; return e, e.Commands[0].Replays.Counts[0] },
 	} {
@@ -212,15 +212,15 @@ func TestEntryOfALaterVersion(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := DecodeEntry(enveloped(payload)); !errors.Is(err, ErrUnknownFormat) {
+		if _, err := DecodeEntry(addEntryHeader(payload)); !errors.Is(err, ErrUnknownFormat) {
 			t.Errorf("unknown field in the %s: DecodeEntry = %v, want ErrUnknownFormat", name, err)
 		}
 	}
 
-	if _, err := DecodeEntry(enveloped([]byte{0xff})); !errors.Is(err, ErrDamaged) {
+	if _, err := DecodeEntry(addEntryHeader([]byte{0xff})); !errors.Is(err, ErrDamaged) {
 		t.Errorf("payload that is not protobuf: DecodeEntry = %v, want ErrDamaged", err)
 	}
-	if _, err := EncodeEntry(&Entry{Commands: []*Command{reserve("\xff", "a")}}); err == nil {
+	if _, err := EncodeEntry(&Entry{Commands: []*Command{reserveCmd("\xff", "a")}}); err == nil {
 		t.Error("a text that is no UTF-8 gets into the log")
 	}
 	if _, err := EncodeEntry(nil); err != nil {
@@ -230,23 +230,23 @@ func TestEntryOfALaterVersion(t *testing.T) {
 
 func TestResultProto(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	g.namespace("default", rerunBoth())
-	g.must(trade("trade:x", "a"))
+	tm := newTestMachine(t)
+	tm.putNamespace("default", rerunPolicy())
+	tm.mustApply(reserveTradeCmd("trade:x", "a"))
 	results := []Result{
-		g.pass(time10m).must(trade("trade:x", "b")), // has a previous attempt
-		g.do(trade("trade:x", "c")),
-		g.do(put("team", "c1", rerunBoth())),
-		g.do(sweep(1)),
-		g.do(reserve(key1, "")),
+		tm.advance(tenMinutes).mustApply(reserveTradeCmd("trade:x", "b")), // has a previous attempt
+		tm.apply(reserveTradeCmd("trade:x", "c")),
+		tm.apply(putNamespaceCmd("team", "c1", rerunPolicy())),
+		tm.apply(sweepCmd(1)),
+		tm.apply(reserveCmd(key1, "")),
 		{Removed: 1, More: true},
-		g.do(hold("default")),
-		g.do(settle(settlement(key1, fsmpb.Verdict_VERDICT_COMMITTED, "o1"), settlement(key1, fsmpb.Verdict_VERDICT_FAILED, "o1"))),
+		tm.apply(holdNamespaceCmd("default")),
+		tm.apply(importCmd(importedOutcome(key1, fsmpb.Verdict_VERDICT_COMMITTED, "o1"), importedOutcome(key1, fsmpb.Verdict_VERDICT_FAILED, "o1"))),
 	}
 	r := results[0].Record
-	c := commit(r.Key, r.Token, "o1")
+	c := commitCmd(r.Key, r.Token, "o1")
 	c.Redacted = []string{"/a"}
-	results = append(results, g.do(c), g.do(release(key1, 1)))
+	results = append(results, tm.apply(c), tm.apply(releaseCmd(key1, 1)))
 
 	for i := range results {
 		b, err := proto.Marshal(results[i].Proto())
@@ -278,7 +278,7 @@ func TestEntryIsProtobuf(t *testing.T) {
 		}
 		for range rapid.IntRange(0, 3).Draw(rt, "commands") {
 			c := new(Command)
-			anyFields(rt, c.ProtoReflect())
+			setRandomFields(rt, c.ProtoReflect())
 			c.Op = fsmpb.Op(rapid.IntRange(1, int(fsmpb.Op_OP_INIT)).Draw(rt, "op"))
 			c.Verdict = fsmpb.Verdict(rapid.IntRange(0, 3).Draw(rt, "verdict"))
 			e.Commands = append(e.Commands, c)
@@ -287,7 +287,7 @@ func TestEntryIsProtobuf(t *testing.T) {
 		if err != nil {
 			rt.Fatal(err)
 		}
-		got := encoded(t, e)
+		got := mustEncodeEntry(t, e)
 		if !bytes.Equal(got[entryHead:], want) {
 			rt.Fatalf("EncodeEntry = %x\nwant the same as protobuf:\n%x", got[entryHead:], want)
 		}
@@ -297,26 +297,26 @@ func TestEntryIsProtobuf(t *testing.T) {
 	})
 }
 
-// anyFields sets random fields of m to random values.
-func anyFields(rt *rapid.T, m protoreflect.Message) {
+// setRandomFields sets random fields of m to random values.
+func setRandomFields(rt *rapid.T, m protoreflect.Message) {
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
 		switch {
 		case !rapid.Bool().Draw(rt, f.TextName()):
 		case f.IsList():
 			for range rapid.IntRange(0, 3).Draw(rt, "n") {
-				m.Mutable(f).List().Append(anyValue(rt, f, m.Mutable(f).List().NewElement()))
+				m.Mutable(f).List().Append(randomFieldValue(rt, f, m.Mutable(f).List().NewElement()))
 			}
 		default:
-			m.Set(f, anyValue(rt, f, m.NewField(f)))
+			m.Set(f, randomFieldValue(rt, f, m.NewField(f)))
 		}
 	}
 }
 
-func anyValue(rt *rapid.T, f protoreflect.FieldDescriptor, empty protoreflect.Value) protoreflect.Value {
+func randomFieldValue(rt *rapid.T, f protoreflect.FieldDescriptor, empty protoreflect.Value) protoreflect.Value {
 	switch f.Kind() {
 	case protoreflect.MessageKind:
-		anyFields(rt, empty.Message())
+		setRandomFields(rt, empty.Message())
 		return empty
 	case protoreflect.StringKind:
 		return protoreflect.ValueOfString(rapid.String().Draw(rt, "text"))

@@ -41,145 +41,145 @@ var modelRows = map[string][]string{
 }
 
 type modelRecord struct {
-	state                           byte // P, S, R, C or K as stored; U, L, E and X follow from the time
-	attempt, digest, operation, out string
-	credentials                     string
-	token                           uint64
-	claims                          uint32
-	created, settled, exp, gone     Time
-	lease                           LeaseTime
-	doubted, unbound                bool
-	spent                           string // attempts, one letter each
-	ttl, keep                       time.Duration
-	laxLease, laxExpired            bool
-	from, until                     Time // the window of redriveFor; 0: none
-	redrives                        uint32
-	effect                          uint64 // the first token with its effect id; 0: none
-	byVerdict                       bool   // released by not_applied
-	encryptionKey                   uint64 // of its response
-	kept                            bool   // for ever
+	state                               byte // P, S, R, C or K as stored; U, L, E and X follow from the time
+	attempt, digest, operation, outcome string
+	credentials                         string
+	token                               uint64
+	claims                              uint32
+	created, settled, expires, removeAt Time
+	lease                               LeaseTime
+	doubted, unbound                    bool
+	spent                               string // attempts, one letter each
+	ttl, retention                      time.Duration
+	rerunLapsed, rerunExpired           bool
+	from, until                         Time // the window of redriveFor; 0: none
+	redrives                            uint32
+	effect                              uint64 // the first token with its effect id; 0: none
+	byVerdict                           bool   // released by not_applied
+	encryptionKey                       uint64 // of its response
+	kept                                bool   // for ever
 }
 
-type model struct {
-	now     Time
-	leases  LeaseTime
-	last    uint64
-	level   uint32
-	restore uint64 // its generation; 0: it was never restored
-	policy  map[string]Policy
-	horizon map[string]Time
-	held    map[string]Time         // since when; 0: not held
-	recs    map[string]*modelRecord // "namespace/key"
-	latest  map[string]string       // "namespace/fingerprint" to key
-	needed  map[uint64]Time         // until when each encryption key is needed
+type referenceModel struct {
+	now             Time
+	leaseTime       LeaseTime
+	lastToken       uint64
+	level           uint32
+	generation      uint64 // its generation; 0: it was never restored
+	policy          map[string]Policy
+	horizon         map[string]Time
+	heldSince       map[string]Time         // since when; 0: not held
+	recs            map[string]*modelRecord // "namespace/key"
+	fingerprintKeys map[string]string       // "namespace/fingerprint" to key
+	keyNeededUntil  map[uint64]Time         // until when each encryption key is needed
 }
 
-func (d *model) column(ns, key string) byte {
-	r, p := d.recs[ns+"/"+key], d.policy[ns]
+func (rm *referenceModel) matrixColumn(ns, key string) byte {
+	r, p := rm.recs[ns+"/"+key], rm.policy[ns]
 	if r == nil {
-		return d.absent(ns, key)
+		return rm.columnOfAbsentKey(ns, key)
 	}
-	switch takeover := r.laxLease && p.RerunOnLeaseExpiry; {
-	case r.state == 'P' && d.leases < r.lease && r.doubted && takeover:
+	switch takeover := r.rerunLapsed && p.RerunOnLeaseExpiry; {
+	case r.state == 'P' && rm.leaseTime < r.lease && r.doubted && takeover:
 		return 'D'
-	case r.state == 'P' && d.leases >= r.lease && takeover:
+	case r.state == 'P' && rm.leaseTime >= r.lease && takeover:
 		return 'L'
-	case r.state == 'P' && (r.doubted || d.leases >= r.lease):
+	case r.state == 'P' && (r.doubted || rm.leaseTime >= r.lease):
 		return 'U'
-	case r.state == 'S' && d.now >= r.exp && r.laxExpired && p.RerunOnExpired:
+	case r.state == 'S' && rm.now >= r.expires && r.rerunExpired && p.RerunOnExpired:
 		return 'X'
-	case r.state == 'S' && d.now >= r.exp:
+	case r.state == 'S' && rm.now >= r.expires:
 		return 'E'
 	}
 	return r.state
 }
 
-func (d *model) absent(ns, key string) byte {
-	if born, ok := modelBorn[key]; ok && born <= d.horizon[ns] {
+func (rm *referenceModel) columnOfAbsentKey(ns, key string) byte {
+	if born, ok := modelKeyCreationTimes[key]; ok && born <= rm.horizon[ns] {
 		return 'H'
 	}
 	return 'A'
 }
 
-// ahead reports whether a key was created further ahead than the namespace allows.
-func (d *model) ahead(ns, key string) bool {
-	p := d.policy[ns]
-	born, ok := modelBorn[key]
-	return ok && !p.RerunOnExpired && born > d.now+Time(Micros(min(p.Retention, p.BirthLead)))
+// isKeyTooFarAhead reports whether a key was created further ahead than the namespace allows.
+func (rm *referenceModel) isKeyTooFarAhead(ns, key string) bool {
+	p := rm.policy[ns]
+	born, ok := modelKeyCreationTimes[key]
+	return ok && !p.RerunOnExpired && born > rm.now+Time(Micros(min(p.Retention, p.BirthLead)))
 }
 
 // mayHaveRun reports whether the namespace is held and the key is not certainly
 // newer.
-func (d *model) mayHaveRun(ns, key string) bool {
-	p, since := d.policy[ns], d.held[ns]
+func (rm *referenceModel) mayHaveRun(ns, key string) bool {
+	p, since := rm.policy[ns], rm.heldSince[ns]
 	lead := Time(Micros(p.BirthLead))
-	born, ok := modelBorn[key]
-	return since != 0 && !(ok && !p.RerunOnExpired && born > since+lead && born <= d.now+lead)
+	born, ok := modelKeyCreationTimes[key]
+	return since != 0 && !(ok && !p.RerunOnExpired && born > since+lead && born <= rm.now+lead)
 }
 
 // The keys that carry a creation time, with that time.
-var modelBorn = func() map[string]Time {
+var modelKeyCreationTimes = func() map[string]Time {
 	out := map[string]Time{}
 	for i, after := range []time.Duration{0, 20 * time.Millisecond, time.Minute + 5*time.Millisecond, time.Minute + 45*time.Millisecond} {
 		t := t0.Add(after)
-		out[keyBorn(t, i)] = t
+		out[uuidV7At(t, i)] = t
 	}
 	return out
 }()
 
 // removable reports whether the retention of r is over, and nothing keeps it.
-func (d *model) removable(ns string, r *modelRecord) bool {
-	return d.now >= r.gone && !r.kept && (r.state == 'R' || !d.policy[ns].KeepForever)
+func (rm *referenceModel) removable(ns string, r *modelRecord) bool {
+	return rm.now >= r.removeAt && !r.kept && (r.state == 'R' || !rm.policy[ns].KeepForever)
 }
 
 // keepForEver reduces r to the fields that stay for ever.
 func (r *modelRecord) keepForEver() {
 	was := *r
 	*r = modelRecord{
-		kept: true, state: was.state, operation: was.operation, out: was.out, token: was.token, claims: was.claims,
-		created: was.created, settled: was.settled, exp: was.exp, ttl: was.ttl,
+		kept: true, state: was.state, operation: was.operation, outcome: was.outcome, token: was.token, claims: was.claims,
+		created: was.created, settled: was.settled, expires: was.expires, ttl: was.ttl,
 	}
 	if was.state == 'K' {
 		r.effect, r.from, r.until, r.redrives = was.effect, was.from, was.until, was.redrives
 	}
 }
 
-// noteOutcome ends the change of r to an outcome. A kept record stays kept, and replays nothing.
-func (d *model) noteOutcome(r *modelRecord) {
+// shrinkAgainIfKept ends the change of r to an outcome. A kept record stays kept, and replays nothing.
+func (rm *referenceModel) shrinkAgainIfKept(r *modelRecord) {
 	if r.kept {
-		r.exp = d.now
+		r.expires = rm.now
 		r.keepForEver()
 	}
 }
 
-// handsOn reports whether the next claim may get the effect id of r.
-func (d *model) handsOn(r *modelRecord) bool {
-	return d.level >= 4 && r.state == 'R' && !r.byVerdict && r.effect != 0
+// passesOnEffectID reports whether the next claim may get the effect id of r.
+func (rm *referenceModel) passesOnEffectID(r *modelRecord) bool {
+	return rm.level >= 4 && r.state == 'R' && !r.byVerdict && r.effect != 0
 }
 
-// key returns the key that a reserve means.
-func (d *model) key(c *Command) string {
+// keyOfCommand returns the key that a reserve means.
+func (rm *referenceModel) keyOfCommand(c *Command) string {
 	if c.Fingerprint == "" {
 		return c.Key
 	}
-	if key, ok := d.latest[c.Namespace+"/"+c.Fingerprint]; ok {
-		r := d.recs[c.Namespace+"/"+key]
-		if r != nil && (r.state == 'P' || (r.state == 'S' || d.handsOn(r)) && d.now-r.settled < Time(Micros(d.policy[c.Namespace].FingerprintWindow))) {
+	if key, ok := rm.fingerprintKeys[c.Namespace+"/"+c.Fingerprint]; ok {
+		r := rm.recs[c.Namespace+"/"+key]
+		if r != nil && (r.state == 'P' || (r.state == 'S' || rm.passesOnEffectID(r)) && rm.now-r.settled < Time(Micros(rm.policy[c.Namespace].FingerprintWindow))) {
 			return key
 		}
 	}
-	return fmt.Sprintf("%s:%d", c.Fingerprint, d.now/60_000_000)
+	return fmt.Sprintf("%s:%d", c.Fingerprint, rm.now/60_000_000)
 }
 
-// call returns the answer and changes the state as the cell says.
-func (d *model) call(c *Command) string {
+// applyCommand returns the answer and changes the state as the cell says.
+func (rm *referenceModel) applyCommand(c *Command) string {
 	if c.Op == fsmpb.Op_OP_ABANDON {
-		return d.abandon(c)
+		return rm.abandon(c)
 	}
 
-	key := d.key(c)
+	key := rm.keyOfCommand(c)
 	id := c.Namespace + "/" + key
-	r, p := d.recs[id], d.policy[c.Namespace]
+	r, p := rm.recs[id], rm.policy[c.Namespace]
 	row := ""
 	switch c.Op {
 	case fsmpb.Op_OP_RESERVE:
@@ -206,33 +206,33 @@ func (d *model) call(c *Command) string {
 		}
 	}
 
-	column := d.column(c.Namespace, key)
-	lost := d.mayHaveRun(c.Namespace, key)
+	column := rm.matrixColumn(c.Namespace, key)
+	lost := rm.mayHaveRun(c.Namespace, key)
 	starts := c.Op == fsmpb.Op_OP_RESERVE || c.Op == fsmpb.Op_OP_CANCEL
-	if lost && starts && r != nil && r.state != 'P' && d.removable(c.Namespace, r) {
-		column = d.absent(c.Namespace, key)
+	if lost && starts && r != nil && r.state != 'P' && rm.removable(c.Namespace, r) {
+		column = rm.columnOfAbsentKey(c.Namespace, key)
 	}
 
 	out := modelOutcome(c)
-	if (row == "settle" || row == "resolve") && r != nil && r.state == 'S' && r.out == out {
+	if (row == "settle" || row == "resolve") && r != nil && r.state == 'S' && r.outcome == out {
 		return "ok"
 	}
 	if column == 'A' && starts && lost {
 		return "held"
 	}
-	if column == 'A' && starts && d.ahead(c.Namespace, key) {
+	if column == 'A' && starts && rm.isKeyTooFarAhead(c.Namespace, key) {
 		return "invalid"
 	}
 	if r != nil && r.state == 'P' && (row == "mine" || row == "extend") && r.doubted {
 		return "uncertain"
 	}
-	if r != nil && row == "notapplied" && r.doubted && d.leases < r.lease && !c.Sure {
+	if r != nil && row == "notapplied" && r.doubted && rm.leaseTime < r.lease && !c.Sure {
 		return "in_flight"
 	}
 
 	redrive := row == "other" && strings.IndexByte("ULD", column) >= 0 && (r.until != 0 || c.RedriveForUs != 0)
 	if redrive {
-		if refusal := d.noRedrive(r, c); refusal != "" {
+		if refusal := rm.redriveRefusal(r, c); refusal != "" {
 			return refusal
 		}
 		column = 'L'
@@ -253,11 +253,11 @@ func (d *model) call(c *Command) string {
 		return "other_credentials"
 	}
 
-	if row == "notapplied" && c.AllAttempts && r != nil && d.handsOn(r) {
+	if row == "notapplied" && c.AllAttempts && r != nil && rm.passesOnEffectID(r) {
 		r.byVerdict, r.effect, r.from, r.until = true, 0, 0, 0
 	}
-	if row == "notapplied" && column == 'R' && c.Unbound && !r.unbound && d.level >= 7 {
-		if d.handsOn(r) {
+	if row == "notapplied" && column == 'R' && c.Unbound && !r.unbound && rm.level >= 7 {
+		if rm.passesOnEffectID(r) {
 			return "uncertain"
 		}
 		r.unbound = true
@@ -267,8 +267,8 @@ func (d *model) call(c *Command) string {
 	}
 
 	if r != nil && r.until != 0 && answer != "granted" {
-		fails := c.Op == fsmpb.Op_OP_FAIL || c.Verdict == failed
-		if row == "notapplied" && !c.AllAttempts || r.redrives > 0 && (row == "release" || fails && !c.AllAttempts || next == "P" && d.now >= r.until) {
+		fails := c.Op == fsmpb.Op_OP_FAIL || c.Verdict == verdictFailed
+		if row == "notapplied" && !c.AllAttempts || r.redrives > 0 && (row == "release" || fails && !c.AllAttempts || next == "P" && rm.now >= r.until) {
 			return "uncertain"
 		}
 	}
@@ -280,8 +280,8 @@ func (d *model) call(c *Command) string {
 	}
 
 	if r == nil {
-		r = &modelRecord{created: d.now}
-		d.recs[id] = r
+		r = &modelRecord{created: rm.now}
+		rm.recs[id] = r
 	}
 	switch next {
 	case "P":
@@ -290,69 +290,69 @@ func (d *model) call(c *Command) string {
 			created, spent := r.created, r.spent+r.attempt
 			spent = spent[max(0, len(spent)-maxSpentAttempts):]
 			if column == 'X' {
-				created = d.now
+				created = rm.now
 			}
-			d.last = max(d.last+1, uint64(d.now))
+			rm.lastToken = max(rm.lastToken+1, uint64(rm.now))
 			*r = modelRecord{
-				state: 'P', attempt: c.AttemptId, digest: c.RequestDigest, operation: c.Operation, token: d.last,
-				claims: r.claims + 1, created: created, ttl: p.TTL, keep: p.Retention,
-				laxLease: p.RerunOnLeaseExpiry, laxExpired: p.RerunOnExpired,
+				state: 'P', attempt: c.AttemptId, digest: c.RequestDigest, operation: c.Operation, token: rm.lastToken,
+				claims: r.claims + 1, created: created, ttl: p.TTL, retention: p.Retention,
+				rerunLapsed: p.RerunOnLeaseExpiry, rerunExpired: p.RerunOnExpired,
 				spent: spent, credentials: c.CredentialDigest,
 			}
 
 			if c.RedriveForUs != 0 {
-				r.laxLease, r.effect, r.from, r.until = false, d.last, d.now, d.now+Time(c.RedriveForUs)
+				r.rerunLapsed, r.effect, r.from, r.until = false, rm.lastToken, rm.now, rm.now+Time(c.RedriveForUs)
 			}
 			until := min(was.until, was.from+Time(c.RedriveForUs))
-			if redrive || d.handsOn(&was) && was.digest == r.digest && was.operation == r.operation && d.now.Add(p.Lease) <= until {
+			if redrive || rm.passesOnEffectID(&was) && was.digest == r.digest && was.operation == r.operation && rm.now.Add(p.Lease) <= until {
 				r.effect, r.from, r.until = was.effect, was.from, until
 			}
 			if redrive {
 				r.redrives, r.lease = was.redrives+1, was.lease
 			}
 			if c.Fingerprint != "" {
-				d.latest[c.Namespace+"/"+c.Fingerprint] = key
+				rm.fingerprintKeys[c.Namespace+"/"+c.Fingerprint] = key
 			}
 		}
 		if r.redrives > 0 {
-			p.Lease = min(p.Lease, r.until.Sub(d.now))
+			p.Lease = min(p.Lease, r.until.Sub(rm.now))
 		}
-		r.lease = max(r.lease, d.leases.Add(p.Lease+p.Lease/1000))
+		r.lease = max(r.lease, rm.leaseTime.Add(p.Lease+p.Lease/1000))
 	case "D":
 		r.doubted = true
 	case "S":
 		r.lease, r.doubted, r.unbound = 0, false, false
-		r.state, r.out, r.settled, r.exp = 'S', out, d.now, d.now.Add(r.ttl)
+		r.state, r.outcome, r.settled, r.expires = 'S', out, rm.now, rm.now.Add(r.ttl)
 		r.encryptionKey = c.EncryptionKey
-		r.gone = r.exp.Add(r.keep)
-		d.noteOutcome(r)
-		d.needed[r.encryptionKey] = max(d.needed[r.encryptionKey], r.exp)
+		r.removeAt = r.expires.Add(r.retention)
+		rm.shrinkAgainIfKept(r)
+		rm.keyNeededUntil[r.encryptionKey] = max(rm.keyNeededUntil[r.encryptionKey], r.expires)
 	case "R":
 		r.lease, r.doubted, r.unbound = 0, false, c.Unbound
-		r.state, r.settled, r.gone, r.byVerdict = 'R', d.now, d.now.Add(r.ttl), row == "notapplied"
-		if d.handsOn(r) {
-			r.gone = max(r.gone, r.until)
+		r.state, r.settled, r.removeAt, r.byVerdict = 'R', rm.now, rm.now.Add(r.ttl), row == "notapplied"
+		if rm.passesOnEffectID(r) {
+			r.removeAt = max(r.removeAt, r.until)
 		}
 	case "C":
 		*r = modelRecord{
-			state: 'C', created: d.now, gone: d.now.Add(p.TTL + p.Retention),
-			ttl: p.TTL, keep: p.Retention, laxLease: p.RerunOnLeaseExpiry, laxExpired: p.RerunOnExpired,
+			state: 'C', created: rm.now, removeAt: rm.now.Add(p.TTL + p.Retention),
+			ttl: p.TTL, retention: p.Retention, rerunLapsed: p.RerunOnLeaseExpiry, rerunExpired: p.RerunOnExpired,
 		}
 	case "K":
-		r.state, r.gone = 'K', d.now.Add(p.TTL+p.Retention)
-		r.laxExpired = r.laxExpired && p.RerunOnExpired
+		r.state, r.removeAt = 'K', rm.now.Add(p.TTL+p.Retention)
+		r.rerunExpired = r.rerunExpired && p.RerunOnExpired
 	}
 	return answer
 }
 
 // abandon is a release with the attempt's own token, or a doubt if the attempt is a redrive.
-func (d *model) abandon(c *Command) string {
-	key := d.key(c)
-	r := d.recs[c.Namespace+"/"+key]
+func (rm *referenceModel) abandon(c *Command) string {
+	key := rm.keyOfCommand(c)
+	r := rm.recs[c.Namespace+"/"+key]
 	switch {
-	case c.Generation < d.restore && d.level >= 7 && (r == nil || r.attempt != c.AttemptId):
+	case c.Generation < rm.generation && rm.level >= 7 && (r == nil || r.attempt != c.AttemptId):
 		return "unclaimed"
-	case c.Generation != d.restore:
+	case c.Generation != rm.generation:
 		return "stale_token"
 	case r == nil || r.attempt != c.AttemptId || r.state != 'P' && r.state != 'R':
 		return "unclaimed"
@@ -363,17 +363,17 @@ func (d *model) abandon(c *Command) string {
 	if r.state == 'P' && r.redrives > 0 {
 		own.Op = fsmpb.Op_OP_DOUBT
 	}
-	return d.call(own)
+	return rm.applyCommand(own)
 }
 
-// noRedrive returns the refusal of a redrive, or "".
-func (d *model) noRedrive(r *modelRecord, c *Command) string {
+// redriveRefusal returns the refusal of a redrive, or "".
+func (rm *referenceModel) redriveRefusal(r *modelRecord, c *Command) string {
 	switch {
 	case strings.Contains(r.spent, c.AttemptId):
 		return "attempt_spent"
-	case r.credentials != c.CredentialDigest, d.now.Add(d.policy[c.Namespace].Lease) > min(r.until, r.from+Time(c.RedriveForUs)):
+	case r.credentials != c.CredentialDigest, rm.now.Add(rm.policy[c.Namespace].Lease) > min(r.until, r.from+Time(c.RedriveForUs)):
 		return "uncertain"
-	case d.held[c.Namespace] != 0:
+	case rm.heldSince[c.Namespace] != 0:
 		return "held"
 	case r.doubted: // the windows here are shorter than the pause
 		return "in_flight"
@@ -381,38 +381,38 @@ func (d *model) noRedrive(r *modelRecord, c *Command) string {
 	return ""
 }
 
-// settle records an outcome without a claim.
-func (d *model) settle(ns, key string, commits bool, digest string) string {
+// importOutcome records an outcome without a claim.
+func (rm *referenceModel) importOutcome(ns, key string, commits bool, digest string) string {
 	id := ns + "/" + key
-	r, p, column := d.recs[id], d.policy[ns], d.column(ns, key)
+	r, p, column := rm.recs[id], rm.policy[ns], rm.matrixColumn(ns, key)
 	verdict := fmt.Sprint(commits)
 	switch {
-	case d.held[ns] == 0:
+	case rm.heldSince[ns] == 0:
 		return "namespace_not_held"
-	case r == nil && d.ahead(ns, key):
+	case r == nil && rm.isKeyTooFarAhead(ns, key):
 		return "key_invalid"
 	case column == 'P':
 		return "in_flight"
-	case (column == 'S' || column == 'E') && !d.removable(ns, r) && strings.HasPrefix(r.out, verdict):
+	case (column == 'S' || column == 'E') && !rm.removable(ns, r) && strings.HasPrefix(r.outcome, verdict):
 		return "stands"
-	case (column == 'S' || column == 'E') && !d.removable(ns, r):
+	case (column == 'S' || column == 'E') && !rm.removable(ns, r):
 		return "already_settled"
-	case d.level >= 4 && r != nil && r.state != 'S' && r.redrives > 0 && !commits:
+	case rm.level >= 4 && r != nil && r.state != 'S' && r.redrives > 0 && !commits:
 		return "uncertain"
 	case r == nil || r.state == 'S':
-		r = &modelRecord{created: d.now, ttl: p.TTL, keep: p.Retention, laxLease: p.RerunOnLeaseExpiry, laxExpired: p.RerunOnExpired}
-		d.recs[id] = r
+		r = &modelRecord{created: rm.now, ttl: p.TTL, retention: p.Retention, rerunLapsed: p.RerunOnLeaseExpiry, rerunExpired: p.RerunOnExpired}
+		rm.recs[id] = r
 	}
 	r.lease, r.doubted, r.unbound = 0, false, r.unbound || r.token == 0
-	r.state, r.out, r.settled, r.exp = 'S', verdict+digest, d.now, d.now.Add(r.ttl)
-	r.gone = r.exp.Add(r.keep)
-	d.noteOutcome(r)
+	r.state, r.outcome, r.settled, r.expires = 'S', verdict+digest, rm.now, rm.now.Add(r.ttl)
+	r.removeAt = r.expires.Add(r.retention)
+	rm.shrinkAgainIfKept(r)
 	return "settled"
 }
 
 // redact returns the answer to a redaction.
-func (d *model) redact(ns, key string) string {
-	switch column := d.column(ns, key); {
+func (rm *referenceModel) redact(ns, key string) string {
+	switch column := rm.matrixColumn(ns, key); {
 	case column == 'A' || column == 'H':
 		return "not_found"
 	case column == 'P':
@@ -420,7 +420,7 @@ func (d *model) redact(ns, key string) string {
 	case column == 'U' || column == 'L' || column == 'D':
 		return "uncertain"
 	}
-	d.recs[ns+"/"+key].encryptionKey = 0
+	rm.recs[ns+"/"+key].encryptionKey = 0
 	return "ok"
 }
 
@@ -430,28 +430,28 @@ func modelOutcome(c *Command) string {
 }
 
 // sweep removes or keeps everything that is due.
-func (d *model) sweep() (removed, kept int) {
+func (rm *referenceModel) sweep() (removed, kept int) {
 	rise := map[string]Time{}
-	for id, r := range d.recs {
+	for id, r := range rm.recs {
 		ns, key, _ := strings.Cut(id, "/")
-		lax := r.laxExpired && d.policy[ns].RerunOnExpired
-		switch column := d.column(ns, key); {
-		case column == 'P' || column == 'U' || column == 'D' || column == 'L' && d.leases < r.lease.Add(r.ttl+r.keep):
+		lax := r.rerunExpired && rm.policy[ns].RerunOnExpired
+		switch column := rm.matrixColumn(ns, key); {
+		case column == 'P' || column == 'U' || column == 'D' || column == 'L' && rm.leaseTime < r.lease.Add(r.ttl+r.retention):
 			continue
-		case column != 'L' && d.now < r.gone, r.kept:
+		case column != 'L' && rm.now < r.removeAt, r.kept:
 			continue
-		case column != 'L' && !d.removable(ns, r):
+		case column != 'L' && !rm.removable(ns, r):
 			r.keepForEver()
 			kept++
 			continue
 		case (r.state == 'S' || r.state == 'C' || r.state == 'K') && !lax:
-			rise[ns] = max(rise[ns], r.created, modelBorn[key])
+			rise[ns] = max(rise[ns], r.created, modelKeyCreationTimes[key])
 		}
-		delete(d.recs, id)
+		delete(rm.recs, id)
 		removed++
 	}
 	for ns, h := range rise {
-		d.horizon[ns] = max(d.horizon[ns], h)
+		rm.horizon[ns] = max(rm.horizon[ns], h)
 	}
 	return removed, kept
 }
@@ -465,41 +465,41 @@ func TestMachineAgainstModel(t *testing.T) {
 		return p
 	}
 	policies := []*fsmpb.PolicyPatch{
-		short(rerunNone()), short(rerunBoth()),
+		short(noRerunPolicy()), short(rerunPolicy()),
 		short(&fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(true), RerunOnExpired: proto.Bool(false), RejectDuplicates: proto.Bool(true)}),
 		short(&fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(false), RerunOnExpired: proto.Bool(true), RejectDuplicates: proto.Bool(false)}),
 	}
-	keys := append([]string{key1, "order-00000002"}, slices.Sorted(maps.Keys(modelBorn))...) // a seed must give the same cases
+	keys := append([]string{key1, "order-00000002"}, slices.Sorted(maps.Keys(modelKeyCreationTimes))...) // a seed must give the same cases
 
 	steps := 0
 	t.Cleanup(func() { t.Logf("%d operations of the machine as the model has them", steps) })
 	rapid.Check(t, func(rt *rapid.T) {
-		g := newRig(t)
-		g.now = t0 - t0%minute + minute - 30_000 // the end of a minute is near
-		d := &model{
-			leases: g.lease(),
-			policy: map[string]Policy{}, horizon: map[string]Time{}, held: map[string]Time{},
-			recs: map[string]*modelRecord{}, latest: map[string]string{}, needed: map[uint64]Time{},
+		tm := newTestMachine(t)
+		tm.now = t0 - t0%minute + minute - 30_000 // the end of a minute is near
+		rm := &referenceModel{
+			leaseTime: tm.leaseTime(),
+			policy:    map[string]Policy{}, horizon: map[string]Time{}, heldSince: map[string]Time{},
+			recs: map[string]*modelRecord{}, fingerprintKeys: map[string]string{}, keyNeededUntil: map[uint64]Time{},
 		}
-		d.level = rapid.SampledFrom([]uint32{Level, Level, Level, 6, 3}).Draw(rt, "level")
+		rm.level = rapid.SampledFrom([]uint32{Level, Level, Level, 6, 3}).Draw(rt, "level")
 		if rapid.IntRange(0, 2).Draw(rt, "restored") == 0 { // long ago, while it was empty, and without a hold
-			g.m.FenceRestore(0, "", false)
-			d.restore, d.last = 1, uint64(time.Hour.Microseconds())
-			d.horizon["team"] = 1
+			tm.m.FenceRestore(0, "", false)
+			rm.generation, rm.lastToken = 1, uint64(time.Hour.Microseconds())
+			rm.horizon["team"] = 1
 		}
-		g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: d.level})
+		tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: rm.level})
 
 		setPolicy := func(ns string, patch *fsmpb.PolicyPatch) {
 			patch = proto.CloneOf(patch)
-			if reruns := patch.GetRerunOnExpired() || patch.GetRerunOnLeaseExpiry(); d.level >= 7 {
+			if reruns := patch.GetRerunOnExpired() || patch.GetRerunOnLeaseExpiry(); rm.level >= 7 {
 				patch.KeepForever = new(!reruns && rapid.IntRange(0, 3).Draw(rt, "keep") > 0)
 			}
-			g.namespace(ns, patch)
-			d.policy[ns], _ = ApplyPatch(d.policy[ns], patch)
-			d.now = g.now
+			tm.putNamespace(ns, patch)
+			rm.policy[ns], _ = ApplyPatch(rm.policy[ns], patch)
+			rm.now = tm.now
 		}
 		for _, ns := range []string{"default", "team"} {
-			d.policy[ns], _ = Preset("strict")
+			rm.policy[ns], _ = Preset("strict")
 			setPolicy(ns, policies[rapid.IntRange(0, 3).Draw(rt, "policy")])
 		}
 
@@ -521,15 +521,15 @@ func TestMachineAgainstModel(t *testing.T) {
 		nsGen := rapid.SampledFrom(spaces)
 		for i := rapid.IntRange(fewestSteps, 60).Draw(rt, "steps"); i > 0; i-- {
 			// Often jump exactly to an edge, or a microsecond beside it.
-			if at, ok := g.m.NextDue(); ok && at > g.now && rapid.IntRange(0, 4).Draw(rt, "edge") == 0 {
-				g.now = max(g.now, at-1+Time(rapid.IntRange(0, 2).Draw(rt, "beside")))
+			if at, ok := tm.m.NextDue(); ok && at > tm.now && rapid.IntRange(0, 4).Draw(rt, "edge") == 0 {
+				tm.now = max(tm.now, at-1+Time(rapid.IntRange(0, 2).Draw(rt, "beside")))
 			} else {
-				g.now += Time(rapid.SampledFrom([]int{0, 1, 999, 2500, 4000, 5000, 9000, 30000}).Draw(rt, "pass"))
+				tm.now += Time(rapid.SampledFrom([]int{0, 1, 999, 2500, 4000, 5000, 9000, 30000}).Draw(rt, "pass"))
 			}
 			if rapid.IntRange(0, 7).Draw(rt, "lease time lags") == 0 {
-				g.leaseLags += min(3000, g.lease()-d.leases)
+				tm.leaseTimeLag += min(3000, tm.leaseTime()-rm.leaseTime)
 			}
-			d.now, d.leases = g.now, g.lease()
+			rm.now, rm.leaseTime = tm.now, tm.leaseTime()
 
 			ns := nsGen.Draw(rt, "ns")
 			kind := rapid.IntRange(0, 15).Draw(rt, "kind")
@@ -540,26 +540,26 @@ func TestMachineAgainstModel(t *testing.T) {
 			case 11:
 				setPolicy(ns, policies[rapid.IntRange(0, 3).Draw(rt, "policy")])
 			case 12:
-				res := g.must(sweep(MaxSweep))
-				if removed, kept := d.sweep(); res.Removed != removed || res.Kept != kept || res.More {
+				res := tm.mustApply(sweepCmd(MaxSweep))
+				if removed, kept := rm.sweep(); res.Removed != removed || res.Kept != kept || res.More {
 					rt.Fatalf("sweep = %+v, want %d removed and %d kept as in the model", res, removed, kept)
 				}
 			case 13:
 				if rapid.Bool().Draw(rt, "hold") {
-					if g.must(hold(ns)); d.held[ns] == 0 {
-						d.held[ns] = g.now
+					if tm.mustApply(holdNamespaceCmd(ns)); rm.heldSince[ns] == 0 {
+						rm.heldSince[ns] = tm.now
 					}
 				} else {
-					g.must(open(ns))
-					d.held[ns] = 0
+					tm.mustApply(openNamespaceCmd(ns))
+					rm.heldSince[ns] = 0
 				}
 
 			case 14:
 				key, commits := rapid.SampledFrom(keys).Draw(rt, "key"), rapid.Bool().Draw(rt, "commits")
-				verdict := map[bool]fsmpb.Verdict{true: committed, false: failed}[commits]
-				c := settle(settlement(key, verdict, "o1"))
+				verdict := map[bool]fsmpb.Verdict{true: verdictCommitted, false: verdictFailed}[commits]
+				c := importCmd(importedOutcome(key, verdict, "o1"))
 				c.Namespace = ns
-				want, res := d.settle(ns, key, commits, "o1"), g.do(c)
+				want, res := rm.importOutcome(ns, key, commits, "o1"), tm.apply(c)
 				got := "stands"
 				switch {
 				case res.Code != "":
@@ -574,9 +574,9 @@ func TestMachineAgainstModel(t *testing.T) {
 				}
 
 			case 15:
-				c := redact(rapid.SampledFrom(keys).Draw(rt, "key"))
+				c := redactCmd(rapid.SampledFrom(keys).Draw(rt, "key"))
 				c.Namespace = ns
-				want, got := d.redact(ns, c.Key), answerName(g.do(c))
+				want, got := rm.redact(ns, c.Key), resultName(tm.apply(c))
 				if got == "repeat" {
 					got = "ok"
 				}
@@ -589,7 +589,7 @@ func TestMachineAgainstModel(t *testing.T) {
 					Op:  ops[kind],
 					Key: rapid.SampledFrom(keys).Draw(rt, "key"), Namespace: ns,
 					AttemptId:     rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "attempt"),
-					RequestDigest: rapid.SampledFrom([]string{aHash, aHash, aHash, bHash}).Draw(rt, "request"),
+					RequestDigest: rapid.SampledFrom([]string{digestA, digestA, digestA, digestB}).Draw(rt, "request"),
 					Operation:     rapid.SampledFrom([]string{"pay", "pay", "pay", "refund"}).Draw(rt, "operation"),
 					OutcomeDigest: rapid.SampledFrom([]string{"o1", "o1", "o2"}).Draw(rt, "outcome"), HasResponse: true,
 					Verdict:          fsmpb.Verdict(rapid.IntRange(1, 3).Draw(rt, "verdict")),
@@ -598,33 +598,33 @@ func TestMachineAgainstModel(t *testing.T) {
 					RedriveForUs: rapid.SampledFrom(windows).Draw(rt, "window"), AllAttempts: rapid.Bool().Draw(rt, "all attempts"),
 				}
 
-				if d.level >= EncryptionLevel {
-					c.EncryptionKey = rapid.SampledFrom([]uint64{0, keyA, keyB}).Draw(rt, "encryption key")
+				if rm.level >= EncryptionLevel {
+					c.EncryptionKey = rapid.SampledFrom([]uint64{0, encKeyA, encKeyB}).Draw(rt, "encryption key")
 					c.LacksEncryptionKey = rapid.IntRange(0, 9).Draw(rt, "keyless") == 9
 				}
 				if c.Op != fsmpb.Op_OP_RESOLVE {
 					c.Verdict = 0
 				}
-				if key, ok := g.m.lookUpFingerprint(ns, "trade:x"); ok && rapid.Bool().Draw(rt, "of trade") {
+				if key, ok := tm.m.lookUpFingerprint(ns, "trade:x"); ok && rapid.Bool().Draw(rt, "of trade") {
 					c.Key = key
 				}
-				if d.level >= 6 && c.Op == fsmpb.Op_OP_RESERVE && rapid.IntRange(0, 5).Draw(rt, "abandon") == 5 {
-					c.Op, c.Generation = fsmpb.Op_OP_ABANDON, rapid.SampledFrom([]uint64{d.restore, d.restore, 0, d.restore + 1}).Draw(rt, "generation")
+				if rm.level >= 6 && c.Op == fsmpb.Op_OP_RESERVE && rapid.IntRange(0, 5).Draw(rt, "abandon") == 5 {
+					c.Op, c.Generation = fsmpb.Op_OP_ABANDON, rapid.SampledFrom([]uint64{rm.generation, rm.generation, 0, rm.generation + 1}).Draw(rt, "generation")
 				}
 				if ops[kind] == fsmpb.Op_OP_RESERVE && rapid.IntRange(0, 3).Draw(rt, "fp") == 0 {
 					c.Key, c.Fingerprint = "", "trade:x"
 				}
-				if r, ok := g.m.Record(ns, c.Key); ok && rapid.IntRange(0, 5).Draw(rt, "stale") > 0 {
+				if r, ok := tm.m.Record(ns, c.Key); ok && rapid.IntRange(0, 5).Draw(rt, "stale") > 0 {
 					c.Token = r.Token
 				}
 				if c.Token == 0 {
 					c.Token = 77
 				}
 
-				local, isLocal := g.m.Replay(c, g.now)
-				want := d.call(c)
-				res := g.do(c)
-				got := strings.TrimSuffix(answerName(res), "+1")
+				local, isLocal := tm.m.Replay(c, tm.now)
+				want := rm.applyCommand(c)
+				res := tm.apply(c)
+				got := strings.TrimSuffix(resultName(res), "+1")
 				if got == "repeat" || got == "ok" {
 					got = "ok"
 				}
@@ -636,13 +636,13 @@ func TestMachineAgainstModel(t *testing.T) {
 				}
 			}
 
-			compareModel(rt, d, g.m)
+			assertMatchesModel(rt, rm, tm.m)
 			steps++
 		}
 
-		audit(t, g.m)
-		b := snapshotOf(t, g.m)
-		if !bytes.Equal(b, snapshotOf(t, restored(t, b))) {
+		assertConsistent(t, tm.m)
+		b := snapshotOf(t, tm.m)
+		if !bytes.Equal(b, snapshotOf(t, loadSnapshot(t, b))) {
 			rt.Fatal("the snapshot of a restored machine differs from the one that it was restored from")
 		}
 	})
@@ -655,28 +655,28 @@ func (m *Machine) recordCount() (n int) {
 	return n
 }
 
-func compareModel(rt *rapid.T, d *model, m *Machine) {
-	if m.LastToken() != d.last || m.recordCount() != len(d.recs) {
-		rt.Fatalf("last fencing token = %d, want %d; records = %d, want %d as in the model", m.LastToken(), d.last, m.recordCount(), len(d.recs))
+func assertMatchesModel(rt *rapid.T, rm *referenceModel, m *Machine) {
+	if m.LastToken() != rm.lastToken || m.recordCount() != len(rm.recs) {
+		rt.Fatalf("last fencing token = %d, want %d; records = %d, want %d as in the model", m.LastToken(), rm.lastToken, m.recordCount(), len(rm.recs))
 	}
 
 	var needed []EncryptionKey
-	for _, id := range []uint64{keyA, keyB} {
-		if d.needed[id] > d.now {
-			needed = append(needed, EncryptionKey{id, d.needed[id]})
+	for _, id := range []uint64{encKeyA, encKeyB} {
+		if rm.keyNeededUntil[id] > rm.now {
+			needed = append(needed, EncryptionKey{id, rm.keyNeededUntil[id]})
 		}
 	}
-	if got := m.EncryptionKeys(d.now); !slices.Equal(got, needed) {
+	if got := m.EncryptionKeys(rm.now); !slices.Equal(got, needed) {
 		rt.Fatalf("needed encryption keys = %v, want %v as in the model", got, needed)
 	}
 
-	for ns := range d.policy {
-		if sp, _ := m.Namespace(ns); sp.Horizon != d.horizon[ns] {
-			rt.Fatalf("namespace %s: horizon = %d, want %d as in the model", ns, sp.Horizon, d.horizon[ns])
+	for ns := range rm.policy {
+		if sp, _ := m.Namespace(ns); sp.Horizon != rm.horizon[ns] {
+			rt.Fatalf("namespace %s: horizon = %d, want %d as in the model", ns, sp.Horizon, rm.horizon[ns])
 		}
 	}
 
-	for id, want := range d.recs {
+	for id, want := range rm.recs {
 		ns, key, _ := strings.Cut(id, "/")
 		r, ok := m.Record(ns, key)
 		if !ok {
@@ -690,7 +690,7 @@ func compareModel(rt *rapid.T, d *model, m *Machine) {
 		got := modelRecord{
 			state: letter, attempt: r.AttemptID, digest: r.RequestDigest, operation: r.Operation, token: r.Token,
 			claims: r.Attempt, created: r.CreatedAt, lease: r.LeaseEnd,
-			laxLease: r.RerunOnLeaseExpiry, laxExpired: r.RerunOnExpired, gone: r.RetainedUntil, encryptionKey: r.EncryptionKey,
+			rerunLapsed: r.RerunOnLeaseExpiry, rerunExpired: r.RerunOnExpired, removeAt: r.RetainedUntil, encryptionKey: r.EncryptionKey,
 			kept: r.Kept,
 		}
 		if e := r.Effect; e != nil {
@@ -708,16 +708,16 @@ func compareModel(rt *rapid.T, d *model, m *Machine) {
 		if r.CredentialDigest != w.credentials || len(r.Spent) != len(w.spent) {
 			rt.Fatalf("record %s: credentials %q, %d spent attempts; want %q and the attempts %q as in the model", id, r.CredentialDigest, len(r.Spent), w.credentials, w.spent)
 		}
-		got.settled, got.exp, got.ttl, got.keep = w.settled, w.exp, w.ttl, w.keep
+		got.settled, got.expires, got.ttl, got.retention = w.settled, w.expires, w.ttl, w.retention
 		if letter == 'S' {
-			got.exp, got.settled = r.ExpiresAt, r.SettledAt
+			got.expires, got.settled = r.ExpiresAt, r.SettledAt
 		}
-		got.out = w.out
+		got.outcome = w.outcome
 		if letter == 'S' {
-			got.out = fmt.Sprint(r.Status == Committed, r.OutcomeDigest)
+			got.outcome = fmt.Sprint(r.Status == Committed, r.OutcomeDigest)
 		}
 		if letter == 'C' {
-			got.laxLease = w.laxLease
+			got.rerunLapsed = w.rerunLapsed
 		}
 
 		if got != w {

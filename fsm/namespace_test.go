@@ -13,11 +13,11 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func put(name, call string, patch *fsmpb.PolicyPatch) *Command {
+func putNamespaceCmd(name, call string, patch *fsmpb.PolicyPatch) *Command {
 	return &Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: name, AttemptId: call, Policy: patch, Actor: "ann"}
 }
 
-func drop(name, call string, force bool) *Command {
+func deleteNamespaceCmd(name, call string, force bool) *Command {
 	return &Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: name, AttemptId: call, Force: force, Actor: "ann"}
 }
 
@@ -28,108 +28,108 @@ func TestDefaultNamespace(t *testing.T) {
 	if !ok || ns.Version != 1 || ns.CreatedAt != 0 || ns.Policy != strict {
 		t.Fatalf("default namespace of a new machine = %+v, want version 1, no creation time and the strict policy", ns)
 	}
-	newRig(t).refused("invalid_request", drop("default", "d", true))
+	newTestMachine(t).mustRefuse("invalid_request", deleteNamespaceCmd("default", "d", true))
 }
 
 func TestNamespacePut(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
+	tm := newTestMachine(t)
 	hour := &fsmpb.PolicyPatch{TtlUs: proto.Int64(Micros(time.Hour))}
-	res := g.must(put("team", "c1", hour))
+	res := tm.mustApply(putNamespaceCmd("team", "c1", hour))
 	if res.Outcome != OutcomeNamespaceCreated || !res.Changed || res.Namespace.Version != 1 || res.Namespace.Policy.TTL != time.Hour {
 		t.Fatalf("first put = %+v, want the namespace created at version 1 with a ttl of 1h", res)
 	}
-	if res = g.must(put("team", "c1", hour)); res.Outcome != OutcomeNamespaceCreated || res.Changed {
+	if res = tm.mustApply(putNamespaceCmd("team", "c1", hour)); res.Outcome != OutcomeNamespaceCreated || res.Changed {
 		t.Fatalf("repeated put = %+v, want the outcome created, without a change", res)
 	}
-	if res = g.must(put("team", "c2", hour)); res.Outcome != OutcomeNamespaceChanged || res.Changed || res.Namespace.Version != 1 {
+	if res = tm.mustApply(putNamespaceCmd("team", "c2", hour)); res.Outcome != OutcomeNamespaceChanged || res.Changed || res.Namespace.Version != 1 {
 		t.Fatalf("new put of the same policy = %+v, want the outcome changed, but no write and still version 1", res)
 	}
 
-	c := put("team", "c3", &fsmpb.PolicyPatch{Preset: proto.String("gateway"), TtlUs: proto.Int64(Micros(time.Minute))})
+	c := putNamespaceCmd("team", "c3", &fsmpb.PolicyPatch{Preset: proto.String("gateway"), TtlUs: proto.Int64(Micros(time.Minute))})
 	c.ExpectedVersion = 2
-	if res = g.refused("idempotency_stale_version", c); res.Namespace.Version != 1 {
+	if res = tm.mustRefuse("idempotency_stale_version", c); res.Namespace.Version != 1 {
 		t.Fatalf("put with a stale version = %+v, want the refusal to show version 1", res)
 	}
 	c.ExpectedVersion = 1
-	res = g.pass(time.Second).must(c)
+	res = tm.advance(time.Second).mustApply(c)
 	want, _ := Preset("gateway")
 	want.TTL = time.Minute
 	if res.Outcome != OutcomeNamespaceChanged || res.Namespace.Version != 2 || res.Namespace.Policy != want ||
-		res.Namespace.CreatedAt != t0 || res.Namespace.UpdatedAt != g.now {
+		res.Namespace.CreatedAt != t0 || res.Namespace.UpdatedAt != tm.now {
 		t.Fatalf("changed namespace = %+v, want version 2, updated now, with the policy %+v", res.Namespace, want)
 	}
 	// A repeat is recognised before expectedVersion is checked.
-	if res = g.must(c); res.Changed || res.Outcome != OutcomeNamespaceChanged {
+	if res = tm.mustApply(c); res.Changed || res.Outcome != OutcomeNamespaceChanged {
 		t.Fatalf("repeated put with expectedVersion = %+v, want the outcome changed, without a write", res)
 	}
 
-	c = put("other", "c4", nil)
+	c = putNamespaceCmd("other", "c4", nil)
 	c.ExpectedVersion = 1
-	g.refused("idempotency_stale_version", c)
-	c.ExpectedVersion, c.NotAfterUs = 0, int64(g.now)-1
-	g.refused("idempotency_unavailable", c)
-	if _, ok := g.m.Namespace("other"); ok {
+	tm.mustRefuse("idempotency_stale_version", c)
+	c.ExpectedVersion, c.NotAfterUs = 0, int64(tm.now)-1
+	tm.mustRefuse("idempotency_unavailable", c)
+	if _, ok := tm.m.Namespace("other"); ok {
 		t.Fatal("a refused put has created the namespace")
 	}
 
 	for _, name := range []string{"", "A", "-a", "a/b", "a b", strings.Repeat("a", 64)} {
-		g.refused("invalid_request", put(name, "c5", nil))
+		tm.mustRefuse("invalid_request", putNamespaceCmd(name, "c5", nil))
 	}
-	g.must(put(strings.Repeat("a", 63), "c6", nil))
-	audit(t, g.m)
+	tm.mustApply(putNamespaceCmd(strings.Repeat("a", 63), "c6", nil))
+	assertConsistent(t, tm.m)
 }
 
 func TestNamespaceDelete(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	g.must(put("team", "c1", nil))
-	g.must(put("tean", "c1", nil))
-	g.refused("namespace_not_found", drop("nowhere", "d", false))
+	tm := newTestMachine(t)
+	tm.mustApply(putNamespaceCmd("team", "c1", nil))
+	tm.mustApply(putNamespaceCmd("tean", "c1", nil))
+	tm.mustRefuse("namespace_not_found", deleteNamespaceCmd("nowhere", "d", false))
 	in := func(ns string, c *Command) *Command { c.Namespace = ns; return c }
 	for i := range 25 {
-		g.must(in("team", trade("trade:"+string(rune('a'+i)), "a")))
-		g.must(in("tean", reserve(key1+string(rune('a'+i)), "a")))
+		tm.mustApply(in("team", reserveTradeCmd("trade:"+string(rune('a'+i)), "a")))
+		tm.mustApply(in("tean", reserveCmd(key1+string(rune('a'+i)), "a")))
 	}
 
-	g.refused("namespace_not_empty", drop("team", "d1", false))
-	g.refused("namespace_retired", in("team", func() *Command { g.must(drop("team", "d1", true)); return reserve(key1, "b") }()))
-	if res := g.must(drop("team", "d1", true)); res.Changed || res.Outcome != OutcomeNamespaceDeleted {
+	tm.mustRefuse("namespace_not_empty", deleteNamespaceCmd("team", "d1", false))
+	tm.mustRefuse("namespace_retired", in("team", func() *Command { tm.mustApply(deleteNamespaceCmd("team", "d1", true)); return reserveCmd(key1, "b") }()))
+	if res := tm.mustApply(deleteNamespaceCmd("team", "d1", true)); res.Changed || res.Outcome != OutcomeNamespaceDeleted {
 		t.Fatalf("repeated deletion = %+v, want the outcome deleted, without a change", res)
 	}
-	g.refused("namespace_retired", drop("team", "d2", true))
+	tm.mustRefuse("namespace_retired", deleteNamespaceCmd("team", "d2", true))
 
 	// Every read must miss it at once.
 	key := "trade:a:30000000"
-	if _, ok := g.m.Record("team", key); ok {
+	if _, ok := tm.m.Record("team", key); ok {
 		t.Error("Record finds a key of the deleted namespace")
 	}
-	if recs, _ := g.m.Records("team", ListOptions{Limit: 99}, g.moment()); len(recs) != 0 {
+	if recs, _ := tm.m.Records("team", ListOptions{Limit: 99}, tm.moment()); len(recs) != 0 {
 		t.Error("Records lists keys of the deleted namespace")
 	}
-	if _, ok := g.m.Stats(g.moment())["team"]; ok {
+	if _, ok := tm.m.Stats(tm.moment())["team"]; ok {
 		t.Error("Stats counts the deleted namespace")
 	}
-	if ns, ok := g.m.Namespace("team"); !ok || !ns.Retired {
+	if ns, ok := tm.m.Namespace("team"); !ok || !ns.Retired {
 		t.Error("Namespace does not show the deleted namespace as retired")
 	}
 
 	// Nothing is left to sweep, and nothing of it is in the engine.
-	if _, ok := g.m.NextDue(); ok {
+	if _, ok := tm.m.NextDue(); ok {
 		t.Error("a sweep is due after the namespace was deleted")
 	}
-	g.m.store.engine.Scan(Span{nil, []byte{0xff}}, func(key, _ []byte) bool {
+	tm.m.store.engine.Scan(Span{nil, []byte{0xff}}, func(key, _ []byte) bool {
 		if bytes.Contains(key, []byte("team\x00")) {
 			t.Errorf("the engine still has the key %q of the deleted namespace", key)
 		}
 		return true
 	})
 
-	if !bytes.Equal(snapshotOf(t, g.m), snapshotOf(t, restored(t, snapshotOf(t, g.m)))) {
+	if !bytes.Equal(snapshotOf(t, tm.m), snapshotOf(t, loadSnapshot(t, snapshotOf(t, tm.m)))) {
 		t.Error("after the deletion, a restored machine writes another snapshot")
 	}
-	audit(t, g.m)
-	if g.m.Stats(g.moment())["tean"].Records != 25 {
+	assertConsistent(t, tm.m)
+	if tm.m.Stats(tm.moment())["tean"].Records != 25 {
 		t.Error("the deletion has changed the number of records in the neighbouring namespace")
 	}
 }
@@ -138,17 +138,17 @@ func TestNamespaceDelete(t *testing.T) {
 // removed, too.
 func TestNamespaceDeleteWithinAnEntry(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	g.must(put("team", "c1", nil))
+	tm := newTestMachine(t)
+	tm.mustApply(putNamespaceCmd("team", "c1", nil))
 	in := func(c *Command) *Command { c.Namespace = "team"; return c }
-	r := g.must(in(reserve(key1, "a"))).Record
-	old := g.must(in(trade("trade:a", "a"))).Record
-	g.must(in(commit(old.Key, old.Token, "o1")))
+	r := tm.mustApply(in(reserveCmd(key1, "a"))).Record
+	old := tm.mustApply(in(reserveTradeCmd("trade:a", "a"))).Record
+	tm.mustApply(in(commitCmd(old.Key, old.Token, "o1")))
 
-	g.pass(8 * 24 * time.Hour)
-	results := g.entry(
-		in(commit(key1, r.Token, "o1")), in(reserve("order-00000002", "a")), in(trade("trade:b", "a")), sweep(1),
-		drop("team", "d1", true), in(reserve("order-00000003", "a")), sweep(10),
+	tm.advance(8 * 24 * time.Hour)
+	results := tm.applyEntry(
+		in(commitCmd(key1, r.Token, "o1")), in(reserveCmd("order-00000002", "a")), in(reserveTradeCmd("trade:b", "a")), sweepCmd(1),
+		deleteNamespaceCmd("team", "d1", true), in(reserveCmd("order-00000003", "a")), sweepCmd(10),
 	)
 	if swept := results[3]; swept.Removed != 1 {
 		t.Errorf("sweep before the deletion = %+v, want 1 removed", swept)
@@ -160,13 +160,13 @@ func TestNamespaceDeleteWithinAnEntry(t *testing.T) {
 		t.Errorf("reserve after the deletion = %+v, want namespace_retired", got)
 	}
 
-	g.m.store.engine.Scan(Span{nil, []byte{0xff}}, func(key, _ []byte) bool {
+	tm.m.store.engine.Scan(Span{nil, []byte{0xff}}, func(key, _ []byte) bool {
 		if bytes.Contains(key, []byte("team\x00")) {
 			t.Errorf("the engine still has the key %q of the deleted namespace", key)
 		}
 		return true
 	})
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 }
 
 func TestApplyPatch(t *testing.T) {
@@ -217,10 +217,10 @@ func TestApplyPatch(t *testing.T) {
 			t.Errorf("%v: want %s refused, got %v", c.patch, c.field, err)
 		}
 
-		g := newRig(t)
-		before := g.m.sum
-		if res := g.do(put("default", "c", c.patch)); (res.Code == "invalid_request") != (c.field != "") ||
-			c.field != "" && (!strings.HasPrefix(res.Detail, c.field+": ") || g.m.sum != before) {
+		tm := newTestMachine(t)
+		before := tm.m.sum
+		if res := tm.apply(putNamespaceCmd("default", "c", c.patch)); (res.Code == "invalid_request") != (c.field != "") ||
+			c.field != "" && (!strings.HasPrefix(res.Detail, c.field+": ") || tm.m.sum != before) {
 			t.Errorf("namespace put with %v = %+v, want the refused field to be %q, and no change on a refusal", c.patch, res, c.field)
 		}
 	}
@@ -247,81 +247,81 @@ func TestApplyPatch(t *testing.T) {
 // not run again under the new one.
 func TestM_CallerRuleChanges(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
+	tm := newTestMachine(t)
 	set := func(rule string) *Namespace {
-		g.namespace("default", &fsmpb.PolicyPatch{Caller: &rule})
-		ns, _ := g.m.Namespace("default")
+		tm.putNamespace("default", &fsmpb.PolicyPatch{Caller: &rule})
+		ns, _ := tm.m.Namespace("default")
 		return ns
 	}
 	as := func(key string, epoch uint32, formers ...string) *Command {
-		c := reserve(key, "a"+key)
+		c := reserveCmd(key, "a"+key)
 		c.CallerEpoch, c.FormerKeys = epoch, formers
 		return c
 	}
 	if ns := set("none"); ns.CallerEpoch != 2 || ns.FormerCallers != nil { // nothing was claimed yet
 		t.Fatalf("empty namespace with a new caller rule = %+v, want epoch 2 and no former rules", ns)
 	}
-	g.refused("idempotency_caller_changed", as("former-done", 1))
-	g.must(commit("former-done", g.must(as("former-done", 2)).Record.Token, "o1"))
-	g.must(as("former-held", 2))
-	g.must(release("former-free", g.must(as("former-free", 2)).Record.Token))
+	tm.mustRefuse("idempotency_caller_changed", as("former-done", 1))
+	tm.mustApply(commitCmd("former-done", tm.mustApply(as("former-done", 2)).Record.Token, "o1"))
+	tm.mustApply(as("former-held", 2))
+	tm.mustApply(releaseCmd("former-free", tm.mustApply(as("former-free", 2)).Record.Token))
 
 	ns := set("header:X-User-Id")
 	if ns.CallerEpoch != 3 || len(ns.FormerCallers) != 1 || ns.FormerCallers[0] != (FormerCaller{"none", 2}) {
 		t.Fatalf("used namespace with a new caller rule = %+v, want epoch 3 and the former rule none of epoch 2", ns)
 	}
-	if _, local := g.m.Replay(as("former-done", 2), g.now); local {
+	if _, local := tm.m.Replay(as("former-done", 2), tm.now); local {
 		t.Fatal("a reserve under the former caller rule was replayed from memory")
 	}
-	g.refused("idempotency_caller_changed", as("former-done", 2))
-	if res := g.must(as("new-name-done", 3, "former-done")); res.Outcome != OutcomeReplayed || res.Record.Key != "former-done" {
+	tm.mustRefuse("idempotency_caller_changed", as("former-done", 2))
+	if res := tm.mustApply(as("new-name-done", 3, "former-done")); res.Outcome != OutcomeReplayed || res.Record.Key != "former-done" {
 		t.Fatalf("reserve of a key committed under its former name = %+v, want a replay of former-done", res)
 	}
-	g.refused("idempotency_in_flight", as("new-name-held", 3, "former-free", "former-held"))
-	if res := g.must(as("new-name-free", 3, "former-free")); res.Record.Key != "new-name-free" || res.Record.Attempt != 1 {
+	tm.mustRefuse("idempotency_in_flight", as("new-name-held", 3, "former-free", "former-held"))
+	if res := tm.mustApply(as("new-name-free", 3, "former-free")); res.Record.Key != "new-name-free" || res.Record.Attempt != 1 {
 		t.Fatalf("reserve of a key released under its former name = %+v, want attempt 1 under the new name", res)
 	}
 
 	// The former rule is forgotten with its last record.
-	g.m = restored(t, snapshotOf(t, g.m))
-	g.must(commit("former-held", g.rec("former-held").Token, "o1"))
-	g.pass(8*24*time.Hour - time.Microsecond).must(sweep(0))
-	if ns, _ = g.m.Namespace("default"); len(ns.FormerCallers) != 1 {
+	tm.m = loadSnapshot(t, snapshotOf(t, tm.m))
+	tm.mustApply(commitCmd("former-held", tm.mustGetRecord("former-held").Token, "o1"))
+	tm.advance(8*24*time.Hour - time.Microsecond).mustApply(sweepCmd(0))
+	if ns, _ = tm.m.Namespace("default"); len(ns.FormerCallers) != 1 {
 		t.Fatal("the former caller rule was forgotten while it still has records")
 	}
-	g.pass(time.Microsecond).must(sweep(0))
-	if ns, _ = g.m.Namespace("default"); len(ns.FormerCallers) != 0 || ns.CallerEpoch != 3 {
+	tm.advance(time.Microsecond).mustApply(sweepCmd(0))
+	if ns, _ = tm.m.Namespace("default"); len(ns.FormerCallers) != 0 || ns.CallerEpoch != 3 {
 		t.Fatalf("namespace after the former rule's last record was swept = %+v, want epoch 3 and no former rules", ns)
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 
 	// Too many former rules are refused, and nothing changes.
 	for i := range MaxFormerKeys + 1 {
 		key := "order-000000" + string(rune('a'+i))
-		g.must(as(key, 3+uint32(i)))
+		tm.mustApply(as(key, 3+uint32(i)))
 		if i < MaxFormerKeys {
 			set("rule " + key)
 		}
 	}
-	before := g.m.sum
-	if res := g.refused("invalid_request", put("default", "c9", &fsmpb.PolicyPatch{Caller: proto.String("one more")})); g.m.sum != before || res.Changed {
+	before := tm.m.sum
+	if res := tm.mustRefuse("invalid_request", putNamespaceCmd("default", "c9", &fsmpb.PolicyPatch{Caller: proto.String("one more")})); tm.m.sum != before || res.Changed {
 		t.Fatalf("the refusal of one caller rule too many has changed the state: %+v", res)
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 }
 
 // A key that does not carry its creation time, but whose caller has sent it, is
 // refused by the horizon, too.
 func TestKeyBornIsReported(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	c := reserve(key1, "a")
+	tm := newTestMachine(t)
+	c := reserveCmd(key1, "a")
 	c.KeyBornUs = int64(t0.Add(time.Hour))
-	g.must(commit(key1, g.must(c).Record.Token, "o1"))
-	g.pass(8 * 24 * time.Hour).must(sweep(0))
-	again := reserve(key1, "b")
+	tm.mustApply(commitCmd(key1, tm.mustApply(c).Record.Token, "o1"))
+	tm.advance(8 * 24 * time.Hour).mustApply(sweepCmd(0))
+	again := reserveCmd(key1, "b")
 	again.KeyBornUs = c.KeyBornUs
-	g.refused("idempotency_key_expired", again)
-	again.KeyBornUs = int64(g.now.Add(25 * time.Hour))
-	g.refused("idempotency_key_invalid", again)
+	tm.mustRefuse("idempotency_key_expired", again)
+	again.KeyBornUs = int64(tm.now.Add(25 * time.Hour))
+	tm.mustRefuse("idempotency_key_invalid", again)
 }

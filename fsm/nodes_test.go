@@ -10,134 +10,134 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func replays(node string, seq uint64, counts ...*fsmpb.ReplayCount) *Command {
+func replayCountsCmd(node string, seq uint64, counts ...*fsmpb.ReplayCount) *Command {
 	return &Command{Op: fsmpb.Op_OP_REPLAYS, Replays: &fsmpb.ReplayBatch{NodeId: node, Sequence: seq, Counts: counts}}
 }
 
 func TestReplayBatchesCountOnce(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	g.namespace("default", rerunBoth())
-	settled(g, key1, fsmpb.Op_OP_COMMIT)
-	r := g.rec(key1)
+	tm := newTestMachine(t)
+	tm.putNamespace("default", rerunPolicy())
+	reserveAndSettle(tm, key1, fsmpb.Op_OP_COMMIT)
+	r := tm.mustGetRecord(key1)
 	count := func(n uint64, at Time) *fsmpb.ReplayCount {
 		return &fsmpb.ReplayCount{Namespace: "default", Key: key1, Token: r.Token, Count: n, LastUs: int64(at)}
 	}
 	check := func(replays uint64, last Time) {
 		t.Helper()
-		if n := g.rec(key1); n.Replays != replays || n.LastReplayedAt != last || n.Version != r.Version || n.ExpiresAt != r.ExpiresAt {
+		if n := tm.mustGetRecord(key1); n.Replays != replays || n.LastReplayedAt != last || n.Version != r.Version || n.ExpiresAt != r.ExpiresAt {
 			t.Fatalf("record = %+v, want %d replays, the last at %d, and the same version and expiry", n, replays, last)
 		}
-		audit(t, g.m)
+		assertConsistent(t, tm.m)
 	}
-	g.pass(time.Minute)
-	g.must(reserve(key1, "b")) // the log answers it, and the node that serves it counts
+	tm.advance(time.Minute)
+	tm.mustApply(reserveCmd(key1, "b")) // the log answers it, and the node that serves it counts
 	check(0, 0)
-	g.must(replays("n1", 5, count(3, t0+7)))
+	tm.mustApply(replayCountsCmd("n1", 5, count(3, t0+7)))
 	check(3, t0+7)
 	for _, seq := range []uint64{5, 4, 0} { // repeats and late copies
-		if res := g.must(replays("n1", seq, count(3, t0+9))); res.Changed {
+		if res := tm.mustApply(replayCountsCmd("n1", seq, count(3, t0+9))); res.Changed {
 			t.Errorf("sequence %d is counted again", seq)
 		}
 	}
 	check(3, t0+7)
-	g.must(replays("n2", 1, count(1, t0+5))) // each node has its own sequence
+	tm.mustApply(replayCountsCmd("n2", 1, count(1, t0+5))) // each node has its own sequence
 
 	check(4, t0+7)
-	if g.m.ReplaySequence("n1") != 5 || g.m.ReplaySequence("n2") != 1 || g.m.ReplaySequence("n3") != 0 {
+	if tm.m.ReplaySequence("n1") != 5 || tm.m.ReplaySequence("n2") != 1 || tm.m.ReplaySequence("n3") != 0 {
 		t.Error("the replay sequences of n1, n2 and n3 are not 5, 1 and 0")
 	}
-	g.must(replays("n1", 6, count(math.MaxUint64, g.now+99), nil,
+	tm.mustApply(replayCountsCmd("n1", 6, count(math.MaxUint64, tm.now+99), nil,
 		&fsmpb.ReplayCount{Namespace: "x", Key: key1, Count: 1}, &fsmpb.ReplayCount{Namespace: "default", Key: "x", Count: 1}))
-	check(math.MaxUint64, g.now)
+	check(math.MaxUint64, tm.now)
 	// Replays do not count for a later claim.
-	g.pass(24 * time.Hour)
-	settled(g, key1, fsmpb.Op_OP_COMMIT)
-	g.must(replays("n1", 7, count(9, g.now)))
-	if n := g.rec(key1); n.Replays != 0 {
+	tm.advance(24 * time.Hour)
+	reserveAndSettle(tm, key1, fsmpb.Op_OP_COMMIT)
+	tm.mustApply(replayCountsCmd("n1", 7, count(9, tm.now)))
+	if n := tm.mustGetRecord(key1); n.Replays != 0 {
 		t.Fatalf("record of a later claim = %+v, want no replays of the earlier one counted", n)
 	}
-	g.m = restored(t, snapshotOf(t, g.m))
-	if res := g.must(replays("n1", 7)); res.Changed || g.m.ReplaySequence("n1") != 7 {
+	tm.m = loadSnapshot(t, snapshotOf(t, tm.m))
+	if res := tm.mustApply(replayCountsCmd("n1", 7)); res.Changed || tm.m.ReplaySequence("n1") != 7 {
 		t.Error("the replay sequence of n1 was lost in a snapshot")
 	}
-	g.refused("invalid_request", replays("", 8))
-	g.refused("invalid_request", &Command{Op: fsmpb.Op_OP_REPLAYS})
+	tm.mustRefuse("invalid_request", replayCountsCmd("", 8))
+	tm.mustRefuse("invalid_request", &Command{Op: fsmpb.Op_OP_REPLAYS})
 }
 
 func TestNodes(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
+	tm := newTestMachine(t)
 	info := func(id, addr string) *Command {
 		return &Command{Op: fsmpb.Op_OP_NODE_INFO, Node: &fsmpb.Node{Id: id, HttpAddress: addr, Version: "1"}}
 	}
-	g.must(info("n2", "b"))
-	g.must(replays("n1", 3))
-	v := g.m.View()
-	g.must(info("n1", "a"))
-	if res := g.must(info("n1", "a")); res.Changed {
+	tm.mustApply(info("n2", "b"))
+	tm.mustApply(replayCountsCmd("n1", 3))
+	v := tm.m.View()
+	tm.mustApply(info("n1", "a"))
+	if res := tm.mustApply(info("n1", "a")); res.Changed {
 		t.Error("a repeat of the same node info reports a change")
 	}
-	g.must(info("n1", "c"))
-	if n := g.m.Nodes(); len(n) != 2 || n[0].Node.Id != "n1" || n[0].Node.HttpAddress != "c" || n[1].Node.Id != "n2" || g.m.ReplaySequence("n1") != 3 {
+	tm.mustApply(info("n1", "c"))
+	if n := tm.m.Nodes(); len(n) != 2 || n[0].Node.Id != "n1" || n[0].Node.HttpAddress != "c" || n[1].Node.Id != "n2" || tm.m.ReplaySequence("n1") != 3 {
 		t.Errorf("nodes = %v, want n1 with its new address and its replay sequence, then n2", n)
 	}
 	var b bytes.Buffer
-	if _, err := v.WriteTo(&b); err != nil || restored(t, b.Bytes()).Nodes()[0].Node.HttpAddress != "" {
+	if _, err := v.WriteTo(&b); err != nil || loadSnapshot(t, b.Bytes()).Nodes()[0].Node.HttpAddress != "" {
 		t.Error("a view cannot be written, or shows node info from after it was taken")
 	}
-	g.refused("invalid_request", info("", "a"))
-	g.refused("invalid_request", &Command{Op: fsmpb.Op_OP_NODE_INFO})
-	audit(t, g.m)
+	tm.mustRefuse("invalid_request", info("", "a"))
+	tm.mustRefuse("invalid_request", &Command{Op: fsmpb.Op_OP_NODE_INFO})
+	assertConsistent(t, tm.m)
 }
 
 func TestInit(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
+	tm := newTestMachine(t)
 	id := func(s string) *Command { return &Command{Op: fsmpb.Op_OP_INIT, ClusterId: s} }
-	g.refused("invalid_request", id(""))
-	g.must(id("one"))
-	g.must(id("one"))
-	g.refused("invalid_request", id("two"))
-	if g.m.ClusterID() != "one" {
-		t.Errorf("cluster id after a second init = %q, want the first, one", g.m.ClusterID())
+	tm.mustRefuse("invalid_request", id(""))
+	tm.mustApply(id("one"))
+	tm.mustApply(id("one"))
+	tm.mustRefuse("invalid_request", id("two"))
+	if tm.m.ClusterID() != "one" {
+		t.Errorf("cluster id after a second init = %q, want the first, one", tm.m.ClusterID())
 	}
 }
 
 func TestTicksFindDivergence(t *testing.T) {
 	t.Parallel()
-	g, h := newRig(t), newRig(t)
-	tick := func(g *rig, index, hash uint64) {
-		g.must(&Command{Op: fsmpb.Op_OP_TICK, CheckIndex: index, CheckHash: hash})
+	tm, replica := newTestMachine(t), newTestMachine(t)
+	tick := func(tm *testMachine, index, hash uint64) {
+		tm.mustApply(&Command{Op: fsmpb.Op_OP_TICK, CheckIndex: index, CheckHash: hash})
 	}
-	both := func(c *Command) { g.must(c); h.must(c) }
+	both := func(c *Command) { tm.mustApply(c); replica.mustApply(c) }
 
-	both(reserve(key1, "a"))
-	tick(g, 0, 0)
-	tick(h, 0, 0)
-	i, hash := g.m.LastTick()
-	if i != 2 || hash != g.m.StateHash() {
-		t.Fatalf("LastTick = %d, %x; want index 2 and the state hash %x", i, hash, g.m.StateHash())
+	both(reserveCmd(key1, "a"))
+	tick(tm, 0, 0)
+	tick(replica, 0, 0)
+	i, hash := tm.m.LastTick()
+	if i != 2 || hash != tm.m.StateHash() {
+		t.Fatalf("LastTick = %d, %x; want index 2 and the state hash %x", i, hash, tm.m.StateHash())
 	}
 
-	both(cancel("order-00000002"))
-	tick(h, i, hash)
-	if _, _, _, ok := h.m.Diverged(); ok {
+	both(cancelCmd("order-00000002"))
+	tick(replica, i, hash)
+	if _, _, _, ok := replica.m.Diverged(); ok {
 		t.Fatal("equal replicas diverge")
 	}
-	tick(h, 1, 99) // there was no such tick
-	if _, _, _, ok := h.m.Diverged(); ok {
+	tick(replica, 1, 99) // there was no such tick
+	if _, _, _, ok := replica.m.Diverged(); ok {
 		t.Fatal("diverged at an index that was not recorded")
 	}
 
-	tick(h, i, hash+1)
-	tick(h, i, hash+2)
-	if at, ours, theirs, ok := h.m.Diverged(); !ok || at != i || ours != hash || theirs != hash+1 {
+	tick(replica, i, hash+1)
+	tick(replica, i, hash+2)
+	if at, ours, theirs, ok := replica.m.Diverged(); !ok || at != i || ours != hash || theirs != hash+1 {
 		t.Fatalf("Diverged = index %d, ours %x, theirs %x, %v; want %d, %x, %x, true", at, ours, theirs, ok, i, hash, hash+1)
 	}
 
 	// A restored machine knows the last tick.
-	r := restored(t, snapshotOf(t, g.m))
+	r := loadSnapshot(t, snapshotOf(t, tm.m))
 	r.Apply(9, &Entry{Commands: []*Command{{Op: fsmpb.Op_OP_TICK, CheckIndex: i, CheckHash: 1}}})
 	if _, _, _, ok := r.Diverged(); !ok {
 		t.Fatal("a machine restored from a snapshot misses a divergence at its last tick")
@@ -145,33 +145,33 @@ func TestTicksFindDivergence(t *testing.T) {
 
 	// Only the oldest ticks are forgotten.
 	for range ticksKept {
-		tick(g, 0, 0)
+		tick(tm, 0, 0)
 	}
-	tick(g, i, 1)
-	if _, _, _, ok := g.m.Diverged(); ok || len(g.m.ticks) != ticksKept {
+	tick(tm, i, 1)
+	if _, _, _, ok := tm.m.Diverged(); ok || len(tm.m.ticks) != ticksKept {
 		t.Fatal("the machine does not keep exactly the last ticksKept ticks")
 	}
-	tick(g, g.m.ticks[0].index, 1)
-	if _, _, _, ok := g.m.Diverged(); !ok {
+	tick(tm, tm.m.ticks[0].index, 1)
+	if _, _, _, ok := tm.m.Diverged(); !ok {
 		t.Fatal("a divergence at the oldest kept tick is missed")
 	}
 }
 
-func hashed(token string) []byte {
+func hashJoinToken(token string) []byte {
 	sum := sha256.Sum256([]byte(token))
 	return sum[:]
 }
 
 func TestNodesComeAndGo(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
+	tm := newTestMachine(t)
 	info := func(id, instance, address string) *Command {
 		return &Command{Op: fsmpb.Op_OP_NODE_INFO, Node: &fsmpb.Node{Id: id, Instance: instance, PeerAddress: address}}
 	}
 	invite := func(id, address, token string) *Command {
 		return &Command{
 			Op: fsmpb.Op_OP_NODE_WISH, Node: &fsmpb.Node{Id: id, PeerAddress: address}, Wish: fsmpb.NodeWish_NODE_WISH_VOTER,
-			Join: &fsmpb.Secret{Sha256: hashed(token), EndsAtUs: int64(g.now.Add(time.Hour))},
+			Join: &fsmpb.Secret{Sha256: hashJoinToken(token), EndsAtUs: int64(tm.now.Add(time.Hour))},
 		}
 	}
 	wish := func(id string, w fsmpb.NodeWish) *Command {
@@ -180,54 +180,54 @@ func TestNodesComeAndGo(t *testing.T) {
 	join := func(id, instance, token string) *Command {
 		return &Command{
 			Op: fsmpb.Op_OP_NODE_JOIN, Node: &fsmpb.Node{Id: id, Instance: instance, PeerAddress: "h4:1"},
-			Join: &fsmpb.Secret{Sha256: hashed(token)},
+			Join: &fsmpb.Secret{Sha256: hashJoinToken(token)},
 		}
 	}
-	g.must(info("n1", "disk 1", "h1:1"))
-	g.refused("node_conflict", invite("n1", "h4:1", "t"))
-	g.refused("node_conflict", invite("n4", "h1:1", "t"))
-	g.refused("forbidden", join("n4", "disk 4", "t"))
+	tm.mustApply(info("n1", "disk 1", "h1:1"))
+	tm.mustRefuse("node_conflict", invite("n1", "h4:1", "t"))
+	tm.mustRefuse("node_conflict", invite("n4", "h1:1", "t"))
+	tm.mustRefuse("forbidden", join("n4", "disk 4", "t"))
 
 	first := invite("n4", "h4:1", "t")
-	g.must(first)
-	if res := g.must(first); res.Changed {
+	tm.mustApply(first)
+	if res := tm.mustApply(first); res.Changed {
 		t.Error("a repeated invitation has changed the state")
 	}
-	g.must(invite("n4", "h4:1", "t2")) // the first token was lost
-	g.refused("forbidden", join("n4", "disk 4", "t"))
+	tm.mustApply(invite("n4", "h4:1", "t2")) // the first token was lost
+	tm.mustRefuse("forbidden", join("n4", "disk 4", "t"))
 	elsewhere := join("n4", "disk 4", "t2")
 	elsewhere.Node.PeerAddress = "h1:1"
-	g.refused("node_conflict", elsewhere)
-	g.must(join("n4", "disk 4", "t2"))
-	joined := g.m.Node("n4").Joined
-	if res := g.must(join("n4", "disk 4", "t2")); res.Changed || joined != g.m.Index()-1 {
-		t.Errorf("joined at index %d, repeated at %d, changed %v; want the first join's index and no change", joined, g.m.Index(), res.Changed)
+	tm.mustRefuse("node_conflict", elsewhere)
+	tm.mustApply(join("n4", "disk 4", "t2"))
+	joined := tm.m.Node("n4").Joined
+	if res := tm.mustApply(join("n4", "disk 4", "t2")); res.Changed || joined != tm.m.Index()-1 {
+		t.Errorf("joined at index %d, repeated at %d, changed %v; want the first join's index and no change", joined, tm.m.Index(), res.Changed)
 	}
-	g.refused("forbidden", join("n4", "another disk", "t2"))
-	g.refused("node_conflict", info("n4", "another disk", "h4:1"))
-	g.refused("node_conflict", invite("n4", "h4:1", "t3"))
+	tm.mustRefuse("forbidden", join("n4", "another disk", "t2"))
+	tm.mustRefuse("node_conflict", info("n4", "another disk", "h4:1"))
+	tm.mustRefuse("node_conflict", invite("n4", "h4:1", "t3"))
 
 	// The id is free once the node is out, and its disk is remembered until the new
 	// one joins.
-	g.must(wish("n4", fsmpb.NodeWish_NODE_WISH_OUT))
-	if w := g.m.Node("n4").Wish; w != fsmpb.NodeWish_NODE_WISH_VOTER {
+	tm.mustApply(wish("n4", fsmpb.NodeWish_NODE_WISH_OUT))
+	if w := tm.m.Node("n4").Wish; w != fsmpb.NodeWish_NODE_WISH_VOTER {
 		t.Errorf("wish after OUT without an earlier GONE = %v, want it still a voter", w)
 	}
-	g.must(wish("n4", fsmpb.NodeWish_NODE_WISH_GONE))
-	g.refused("node_conflict", invite("n4", "h4:1", "t3"))
-	g.must(wish("n4", fsmpb.NodeWish_NODE_WISH_OUT))
-	g.must(invite("n4", "h4:1", "t3"))
-	if n := g.m.Node("n4"); n.Node.Instance != "disk 4" || n.Joined != 0 {
+	tm.mustApply(wish("n4", fsmpb.NodeWish_NODE_WISH_GONE))
+	tm.mustRefuse("node_conflict", invite("n4", "h4:1", "t3"))
+	tm.mustApply(wish("n4", fsmpb.NodeWish_NODE_WISH_OUT))
+	tm.mustApply(invite("n4", "h4:1", "t3"))
+	if n := tm.m.Node("n4"); n.Node.Instance != "disk 4" || n.Joined != 0 {
 		t.Errorf("node invited again = %v, want its old disk remembered, and not yet joined", n)
 	}
-	g.pass(2 * time.Hour)
-	g.refused("forbidden", join("n4", "disk 5", "t3"))
+	tm.advance(2 * time.Hour)
+	tm.mustRefuse("forbidden", join("n4", "disk 5", "t3"))
 
-	g.must(&Command{Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: "n1"}, Hold: true})
-	if !g.m.Node("n1").Draining {
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: "n1"}, Hold: true})
+	if !tm.m.Node("n1").Draining {
 		t.Error("the node is not draining after a drain")
 	}
-	g.refused("invalid_request", wish("", fsmpb.NodeWish_NODE_WISH_GONE))
-	g.refused("invalid_request", wish("n9", fsmpb.NodeWish_NODE_WISH_VOTER))
-	audit(t, g.m)
+	tm.mustRefuse("invalid_request", wish("", fsmpb.NodeWish_NODE_WISH_GONE))
+	tm.mustRefuse("invalid_request", wish("n9", fsmpb.NodeWish_NODE_WISH_VOTER))
+	assertConsistent(t, tm.m)
 }

@@ -7,21 +7,21 @@ import "testing"
 // earlier order.
 func TestM_NoProbeUnderRerun(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	asked := func(key string) *Command {
-		c := reserve(key, "a")
+	tm := newTestMachine(t)
+	reserveWithProbe := func(key string) *Command {
+		c := reserveCmd(key, "a")
 		c.Probe = "http://shop/orders/7"
 		return c
 	}
-	r := g.must(asked(key1)).Record
-	if g.m = restored(t, snapshotOf(t, g.m)); g.rec(key1).Probe != "http://shop/orders/7" {
-		t.Errorf("pending record after a snapshot: probe = %q, want the URL of the reserve", g.rec(key1).Probe)
+	r := tm.mustApply(reserveWithProbe(key1)).Record
+	if tm.m = loadSnapshot(t, snapshotOf(t, tm.m)); tm.mustGetRecord(key1).Probe != "http://shop/orders/7" {
+		t.Errorf("pending record after a snapshot: probe = %q, want the URL of the reserve", tm.mustGetRecord(key1).Probe)
 	}
-	if g.must(commit(key1, r.Token, "d")); g.rec(key1).Probe != "" {
+	if tm.mustApply(commitCmd(key1, r.Token, "d")); tm.mustGetRecord(key1).Probe != "" {
 		t.Error("a settled record still has its probe")
 	}
-	g.namespace("default", rerunBoth())
-	if r := g.must(asked("order-00000002")).Record; r.Probe != "" {
+	tm.putNamespace("default", rerunPolicy())
+	if r := tm.mustApply(reserveWithProbe("order-00000002")).Record; r.Probe != "" {
 		t.Error("a key that may be used again has a probe")
 	}
 }

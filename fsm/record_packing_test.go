@@ -12,8 +12,8 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// anyRecord returns a record with random values, likely or not.
-func anyRecord(rt *rapid.T) *Record {
+// randomRecord returns a record with random values, likely or not.
+func randomRecord(rt *rapid.T) *Record {
 	text := func(label string) string {
 		return rapid.OneOf(
 			rapid.Just(""), rapid.String(),
@@ -94,7 +94,7 @@ func anyRecord(rt *rapid.T) *Record {
 func TestPack(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
-		r := anyRecord(rt)
+		r := randomRecord(rt)
 		b := append(packRecord(nil, r), r.Response...)
 		if got := unpackRecord(b, r.Namespace, r.Key); !cmp.Equal(got, r) {
 			rt.Fatalf("record after packing and unpacking (-got +want):\n%s", cmp.Diff(got, r))
@@ -111,16 +111,16 @@ func TestPack(t *testing.T) {
 // as differences.
 func TestPackIsSmall(t *testing.T) {
 	t.Parallel()
-	r := edgeRecord()
+	r := typicalCommittedRecord()
 	whole := len(r.Operation) + 32 + 32 + 16 // as bytes; key and response are stored elsewhere
 	if n := len(packRecord(nil, r)); n > whole+54 {
 		t.Errorf("the packed record has %d bytes, want at most 54 more than its %d of content", n, whole)
 	}
 }
 
-// edgeRecord returns a committed record as the HTTP API makes them: a 40-byte key,
+// typicalCommittedRecord returns a committed record as the HTTP API makes them: a 40-byte key,
 // a 64-byte response, digests, and a UUID as attempt.
-func edgeRecord() *Record {
+func typicalCommittedRecord() *Record {
 	m := New(NewMemory())
 	m.now = t0
 	sp := m.namespaces["default"]

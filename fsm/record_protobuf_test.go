@@ -17,7 +17,7 @@ func TestRecordFrameIsProtobuf(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		var p fsmpb.Record
-		recordToProto(&p, anyRecord(rt))
+		recordToProto(&p, randomRecord(rt))
 		p.Response = nil         // it has a frame of its own
 		r := recordFromProto(&p) // truncates durations to the microsecond
 		recordToProto(&p, r)
@@ -38,7 +38,7 @@ func TestRecordFrameIsProtobuf(t *testing.T) {
 // For any bytes, our decoder returns what protobuf returns. It refuses what
 // protobuf refuses or does not know.
 func FuzzRecordFrame(f *testing.F) {
-	f.Add(appendRecordProtobuf(nil, edgeRecord()))
+	f.Add(appendRecordProtobuf(nil, typicalCommittedRecord()))
 	f.Add([]byte{0x0a, 1, 0xff})             // not UTF-8
 	f.Add([]byte{0x28, 1, 0x28, 2})          // a field twice
 	f.Add([]byte{0x80, 0x02, 1})             // a field of a later version

@@ -10,26 +10,26 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func rigAt(t *testing.T, level uint32) *rig {
-	g := newRig(t)
-	g.must(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
-	return g
+func rigAt(t *testing.T, level uint32) *testMachine {
+	tm := newTestMachine(t)
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
+	return tm
 }
 
-// releasedAt returns a rig one minute after the holder has released a claim with a window
+// machineWithReleasedClaim returns a machine one minute after the holder has released a claim with a window
 // of one hour, and that claim.
-func releasedAt(t *testing.T, level uint32, unbound bool) (*rig, *Record) {
-	g := rigAt(t, level)
-	g.namespace("default", &fsmpb.PolicyPatch{TtlUs: proto.Int64(Micros(time.Second))})
-	first := g.must(retry("a")).Record
-	c := release(key1, first.Token)
+func machineWithReleasedClaim(t *testing.T, level uint32, unbound bool) (*testMachine, *Record) {
+	tm := rigAt(t, level)
+	tm.putNamespace("default", &fsmpb.PolicyPatch{TtlUs: proto.Int64(Micros(time.Second))})
+	first := tm.mustApply(redrivableReserve("a")).Record
+	c := releaseCmd(key1, first.Token)
 	c.Unbound = unbound
-	g.must(c)
-	return g.pass(time.Minute), first
+	tm.mustApply(c)
+	return tm.advance(time.Minute), first
 }
 
-func notApplied(token uint64) *Command {
-	return resolve(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED)
+func notAppliedCmd(token uint64) *Command {
+	return resolveCmd(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED)
 }
 
 func TestKeptEffect_WhoGetsIt(t *testing.T) {
@@ -37,74 +37,74 @@ func TestKeptEffect_WhoGetsIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		level   uint32
 		unbound bool
-		before  func(*rig, *Command)
+		before  func(*testMachine, *Command)
 		same    bool
 	}{
-		"the retry":                {4, false, func(*rig, *Command) {}, true},
-		"after an unbound release": {4, true, func(*rig, *Command) {}, true},
-		"with other credentials":   {4, true, func(_ *rig, c *Command) { c.CredentialDigest = "new" }, true},
-		"after a sweep":            {4, false, func(g *rig, _ *Command) { g.must(sweep(MaxSweep)) }, true},
-		"from a snapshot":          {4, false, func(g *rig, _ *Command) { g.m = restored(g.tb, snapshotOf(g.tb, g.m)) }, true},
-		"the last lease that fits": {4, false, func(g *rig, _ *Command) { g.pass(58*time.Minute + 30*time.Second) }, true},
-		"a lease beyond the window": {4, false, func(g *rig, _ *Command) {
-			g.pass(58*time.Minute + 30*time.Second + time.Microsecond)
+		"the retry":                {4, false, func(*testMachine, *Command) {}, true},
+		"after an unbound release": {4, true, func(*testMachine, *Command) {}, true},
+		"with other credentials":   {4, true, func(_ *testMachine, c *Command) { c.CredentialDigest = "new" }, true},
+		"after a sweep":            {4, false, func(tm *testMachine, _ *Command) { tm.mustApply(sweepCmd(MaxSweep)) }, true},
+		"from a snapshot":          {4, false, func(tm *testMachine, _ *Command) { tm.m = loadSnapshot(tm.tb, snapshotOf(tm.tb, tm.m)) }, true},
+		"the last lease that fits": {4, false, func(tm *testMachine, _ *Command) { tm.advance(58*time.Minute + 30*time.Second) }, true},
+		"a lease beyond the window": {4, false, func(tm *testMachine, _ *Command) {
+			tm.advance(58*time.Minute + 30*time.Second + time.Microsecond)
 		}, false},
-		"a shorter window":  {4, false, func(_ *rig, c *Command) { c.RedriveForUs = Micros(89 * time.Second) }, false},
-		"another request":   {4, true, func(_ *rig, c *Command) { c.RequestDigest = bHash }, false},
-		"another operation": {4, true, func(_ *rig, c *Command) { c.Operation = "refund" }, false},
-		"after a restore":   {4, false, func(g *rig, _ *Command) { g.restore(); g.must(open("default")) }, false},
-		"under a new name":  {4, false, func(_ *rig, c *Command) { c.Key, c.FormerKeys = "caller:1:"+key1, []string{key1} }, false},
-		"after a claim without redriveFor": {4, false, func(g *rig, _ *Command) {
-			g.must(release(key1, g.must(reserve(key1, "plain")).Record.Token))
+		"a shorter window":  {4, false, func(_ *testMachine, c *Command) { c.RedriveForUs = Micros(89 * time.Second) }, false},
+		"another request":   {4, true, func(_ *testMachine, c *Command) { c.RequestDigest = digestB }, false},
+		"another operation": {4, true, func(_ *testMachine, c *Command) { c.Operation = "refund" }, false},
+		"after a restore":   {4, false, func(tm *testMachine, _ *Command) { tm.restoreFromBackup(); tm.mustApply(openNamespaceCmd("default")) }, false},
+		"under a new name":  {4, false, func(_ *testMachine, c *Command) { c.Key, c.FormerKeys = "caller:1:"+key1, []string{key1} }, false},
+		"after a claim without redriveFor": {4, false, func(tm *testMachine, _ *Command) {
+			tm.mustApply(releaseCmd(key1, tm.mustApply(reserveCmd(key1, "plain")).Record.Token))
 		}, false},
-		"at level 3": {3, false, func(*rig, *Command) {}, false},
+		"at level 3": {3, false, func(*testMachine, *Command) {}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g, first := releasedAt(t, c.level, c.unbound)
-			next := retry("b")
-			c.before(g, next)
+			tm, first := machineWithReleasedClaim(t, c.level, c.unbound)
+			next := redrivableReserve("b")
+			c.before(tm, next)
 
-			got := g.must(next).Record.Effect
-			if c.same && *got != *first.Effect || !c.same && (got.ID == first.Effect.ID || got.From != g.now) {
+			got := tm.mustApply(next).Record.Effect
+			if c.same && *got != *first.Effect || !c.same && (got.ID == first.Effect.ID || got.From != tm.now) {
 				t.Errorf("claim after a release: effect = %+v, earlier effect = %+v; want it inherited: %t", got, first.Effect, c.same)
 			}
-			audit(t, g.m)
+			assertConsistent(t, tm.m)
 		})
 	}
 }
 
 func TestKeptEffect_TheRecordStaysUntilTheWindowEnds(t *testing.T) {
 	t.Parallel()
-	g, first := releasedAt(t, 4, false)
-	g.now = first.Effect.Until - 1
-	early := g.must(sweep(MaxSweep)).Removed
-	g.now++
-	if late := g.must(sweep(MaxSweep)).Removed; early != 0 || late != 1 {
+	tm, first := machineWithReleasedClaim(t, 4, false)
+	tm.now = first.Effect.Until - 1
+	early := tm.mustApply(sweepCmd(MaxSweep)).Removed
+	tm.now++
+	if late := tm.mustApply(sweepCmd(MaxSweep)).Removed; early != 0 || late != 1 {
 		t.Errorf("sweeps removed %d released records inside the redrive window and %d at its end, want 0 and 1", early, late)
 	}
-	if g, _ = releasedAt(t, 3, false); g.must(sweep(MaxSweep)).Removed != 1 {
+	if tm, _ = machineWithReleasedClaim(t, 3, false); tm.mustApply(sweepCmd(MaxSweep)).Removed != 1 {
 		t.Error("at level 3 the record outlives its ttl")
 	}
 }
 
 func TestKeptEffect_TheWindowCountsFromTheFirstAttempt(t *testing.T) {
 	t.Parallel()
-	g, first := releasedAt(t, 4, false)
-	if e := g.must(redriving("b", 10*time.Minute, 30*time.Second)).Record.Effect; e.From != first.Effect.From || e.Until != e.From.Add(10*time.Minute) {
+	tm, first := machineWithReleasedClaim(t, 4, false)
+	if e := tm.mustApply(reserveWithRedriveWindow("b", 10*time.Minute, 30*time.Second)).Record.Effect; e.From != first.Effect.From || e.Until != e.From.Add(10*time.Minute) {
 		t.Errorf("inherited effect = %+v, want a window of 10m from the start of the first effect %+v", e, first.Effect)
 	}
-	g.pass(8*time.Minute+31*time.Second).notRedriven(retry("c"), "after the window")
+	tm.advance(8*time.Minute+31*time.Second).mustRefuseAsUncertain(redrivableReserve("c"), "after the window")
 }
 
 func TestKeptEffect_TheClaimIsNoRedrive(t *testing.T) {
 	t.Parallel()
-	g, first := releasedAt(t, 4, false)
-	g.must(release(key1, g.must(retry("b")).Record.Token))
-	r := g.must(fail(key1, g.must(retry("c")).Record.Token, "o1")).Record
+	tm, first := machineWithReleasedClaim(t, 4, false)
+	tm.mustApply(releaseCmd(key1, tm.mustApply(redrivableReserve("b")).Record.Token))
+	r := tm.mustApply(failCmd(key1, tm.mustApply(redrivableReserve("c")).Record.Token, "o1")).Record
 	if *r.Effect != *first.Effect || r.Previous.Ended != "released" {
 		t.Errorf("after two releases: effect = %+v, previous attempt = %+v; want the first effect, and released", r.Effect, r.Previous)
 	}
-	for _, e := range g.m.Audit(0, 100) {
+	for _, e := range tm.m.Audit(0, 100) {
 		if e.Action == "redrive" {
 			t.Errorf("a claim after a release is audited as a redrive: %v", e)
 		}
@@ -113,45 +113,45 @@ func TestKeptEffect_TheClaimIsNoRedrive(t *testing.T) {
 
 func TestKeptEffect_NotAppliedLeadsToANewID(t *testing.T) {
 	t.Parallel()
-	g := rigAt(t, 4)
-	first := g.must(retry("a")).Record
-	g.pass(time.Minute).must(forAll(notApplied(first.Token)))
-	if e := g.must(retry("b")).Record.Effect; e.ID == first.Effect.ID {
+	tm := rigAt(t, 4)
+	first := tm.mustApply(redrivableReserve("a")).Record
+	tm.advance(time.Minute).mustApply(withAllAttempts(notAppliedCmd(first.Token)))
+	if e := tm.mustApply(redrivableReserve("b")).Record.Effect; e.ID == first.Effect.ID {
 		t.Errorf("effect after not_applied on an uncertain attempt = %+v, want a new id", e)
 	}
 
-	g, first = releasedAt(t, 4, true)
-	if g.must(notApplied(first.Token)).Changed {
+	tm, first = machineWithReleasedClaim(t, 4, true)
+	if tm.mustApply(notAppliedCmd(first.Token)).Changed {
 		t.Error("without allAttempts, the released record has changed")
 	}
-	stale := forAll(notApplied(first.Token))
+	stale := withAllAttempts(notAppliedCmd(first.Token))
 	stale.ExpectedVersion = first.Version
-	g.refused(idem.CodeStaleVersion, stale)
-	if res := g.must(forAll(notApplied(first.Token))); !res.Changed || res.Record.Effect != nil || !res.Record.Unbound || res.Record.Resolution.Actor != "ann" {
+	tm.mustRefuse(idem.CodeStaleVersion, stale)
+	if res := tm.mustApply(withAllAttempts(notAppliedCmd(first.Token))); !res.Changed || res.Record.Effect != nil || !res.Record.Unbound || res.Record.Resolution.Actor != "ann" {
 		t.Errorf("released record after not_applied with allAttempts = %+v, want no effect, unbound, resolved by ann", res.Record)
 	}
-	if g.must(forAll(notApplied(first.Token))).Changed {
+	if tm.mustApply(withAllAttempts(notAppliedCmd(first.Token))).Changed {
 		t.Error("the repeat has changed the record")
 	}
-	if r := g.must(retry("b")).Record; r.Effect.ID == first.Effect.ID || r.Previous.Ended != "not_applied" {
+	if r := tm.mustApply(redrivableReserve("b")).Record; r.Effect.ID == first.Effect.ID || r.Previous.Ended != "not_applied" {
 		t.Errorf("after not_applied on a released key: effect = %+v, previous attempt = %+v; want a new id, not_applied", r.Effect, r.Previous)
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 }
 
 // The key of a fingerprint has the minute in it, and a retry may come in the next one.
 func TestKeptEffect_OfAFingerprint(t *testing.T) {
 	t.Parallel()
 	for after, same := range map[time.Duration]bool{29 * time.Second: true, 30 * time.Second: false} {
-		g := rigAt(t, 4).pass(59 * time.Second)
+		tm := rigAt(t, 4).advance(59 * time.Second)
 		claim := func(attempt string) *Record {
-			c := retry(attempt)
+			c := redrivableReserve(attempt)
 			c.Key, c.Fingerprint = "", "trade:x"
-			return g.must(c).Record
+			return tm.mustApply(c).Record
 		}
 		first := claim("a")
-		g.must(release(first.Key, first.Token))
-		g.pass(after)
+		tm.mustApply(releaseCmd(first.Key, first.Token))
+		tm.advance(after)
 		if second := claim("b"); (second.Effect.ID == first.Effect.ID) != same {
 			t.Errorf("%v after a release: %s has the effect id %s, and %s had %s; want the same id: %t", after, second.Key, second.Effect.ID, first.Key, first.Effect.ID, same)
 		}

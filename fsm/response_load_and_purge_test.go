@@ -9,19 +9,19 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// metered is an engine that counts bytes.
-type metered struct {
+// byteCountingEngine is an engine that counts bytes.
+type byteCountingEngine struct {
 	Engine
 	read, written, largestBatch int
 }
 
-func (e *metered) Get(key, room []byte) ([]byte, bool) {
+func (e *byteCountingEngine) Get(key, room []byte) ([]byte, bool) {
 	b, ok := e.Engine.Get(key, room)
 	e.read += len(b) - len(room)
 	return b, ok
 }
 
-func (e *metered) Commit(changes []Change, cleared ...Span) {
+func (e *byteCountingEngine) Commit(changes []Change, cleared ...Span) {
 	batch := 0
 	for _, c := range changes {
 		batch += len(c.Value)
@@ -30,38 +30,38 @@ func (e *metered) Commit(changes []Change, cleared ...Span) {
 	e.Engine.Commit(changes, cleared...)
 }
 
-const largeSize = 60_000
+const largeResponseSize = 60_000
 
-func largeKey(i int) string      { return fmt.Sprintf("order-%04d", i) }
-func largeResponse(i int) []byte { return bytes.Repeat([]byte{'1' + byte(i%9)}, largeSize) }
+func largeResponseKey(i int) string { return fmt.Sprintf("order-%04d", i) }
+func largeResponse(i int) []byte    { return bytes.Repeat([]byte{'1' + byte(i%9)}, largeResponseSize) }
 
-// withLargeResponses returns a machine with n outcomes, none of them in its cache, and a
+// machineWithLargeResponses returns a machine with n outcomes, none of them in its cache, and a
 // duplicate of each.
-func withLargeResponses(t *testing.T, n int) (g *rig, e *metered, duplicates []*Command) {
-	e = &metered{Engine: NewMemory()}
-	g = &rig{tb: t, m: New(e), now: t0}
+func machineWithLargeResponses(t *testing.T, n int) (tm *testMachine, e *byteCountingEngine, duplicates []*Command) {
+	e = &byteCountingEngine{Engine: NewMemory()}
+	tm = &testMachine{tb: t, m: New(e), now: t0}
 	for i := range n {
-		c := commit(largeKey(i), g.must(reserve(largeKey(i), "a")).Record.Token, "sha256-1")
+		c := commitCmd(largeResponseKey(i), tm.mustApply(reserveCmd(largeResponseKey(i), "a")).Record.Token, "sha256-1")
 		c.Response, c.HasResponse = largeResponse(i), true
-		g.must(c)
-		duplicates = append(duplicates, reserve(largeKey(i), "b"))
+		tm.mustApply(c)
+		duplicates = append(duplicates, reserveCmd(largeResponseKey(i), "b"))
 	}
-	g.m.store.cache, e.read, e.written = newRecordCache(), 0, 0
-	return g, e, duplicates
+	tm.m.store.cache, e.read, e.written = newRecordCache(), 0, 0
+	return tm, e, duplicates
 }
 
 func TestCountingAReplayLeavesTheResponseAlone(t *testing.T) {
 	t.Parallel()
-	g, e, _ := withLargeResponses(t, 1)
+	tm, e, _ := machineWithLargeResponses(t, 1)
 	for i, cache := range []string{"cold", "warm"} {
 		e.read, e.written = 0, 0
-		g.must(&Command{Op: fsmpb.Op_OP_REPLAYS, Replays: &fsmpb.ReplayBatch{NodeId: "n1", Sequence: uint64(i + 1), Counts: []*fsmpb.ReplayCount{
-			{Namespace: DefaultNamespace, Key: largeKey(0), Token: g.m.LastToken(), Count: 1},
+		tm.mustApply(&Command{Op: fsmpb.Op_OP_REPLAYS, Replays: &fsmpb.ReplayBatch{NodeId: "n1", Sequence: uint64(i + 1), Counts: []*fsmpb.ReplayCount{
+			{Namespace: DefaultNamespace, Key: largeResponseKey(0), Token: tm.m.LastToken(), Count: 1},
 		}}})
-		if e.read+e.written >= largeSize {
-			t.Errorf("%s cache: counting a replay read %d bytes and wrote %d, want less than the response's %d", cache, e.read, e.written, largeSize)
+		if e.read+e.written >= largeResponseSize {
+			t.Errorf("%s cache: counting a replay read %d bytes and wrote %d, want less than the response's %d", cache, e.read, e.written, largeResponseSize)
 		}
-		if r := g.rec(largeKey(0)); r.Replays != uint64(i+1) || !bytes.Equal(r.Response, largeResponse(0)) {
+		if r := tm.mustGetRecord(largeResponseKey(0)); r.Replays != uint64(i+1) || !bytes.Equal(r.Response, largeResponse(0)) {
 			t.Errorf("%s cache: %d replays, a response of %d bytes; want %d and the original response", cache, r.Replays, len(r.Response), i+1)
 		}
 	}
@@ -81,14 +81,14 @@ func TestResponsesAreReadWithinABudget(t *testing.T) {
 			return all
 		},
 	} {
-		g, e, duplicates := withLargeResponses(t, 20)
-		results := ask(g.m, duplicates, 3*largeSize)
-		if e.read >= 4*largeSize {
-			t.Errorf("%s: replays read %d bytes with a budget of 3 responses, want less than %d", name, e.read, 4*largeSize)
+		tm, e, duplicates := machineWithLargeResponses(t, 20)
+		results := ask(tm.m, duplicates, 3*largeResponseSize)
+		if e.read >= 4*largeResponseSize {
+			t.Errorf("%s: replays read %d bytes with a budget of 3 responses, want less than %d", name, e.read, 4*largeResponseSize)
 		}
-		g.must(redact(largeKey(19)))
+		tm.mustApply(redactCmd(largeResponseKey(19)))
 		for i, r := range results {
-			whole, ok := g.m.WithResponse(r.Record)
+			whole, ok := tm.m.WithResponse(r.Record)
 			if r.Outcome != OutcomeReplayed || r.Record.LacksResponse(t0) != (i >= 3) || ok != (i < 19) || ok != bytes.Equal(whole.Response, largeResponse(i)) {
 				t.Errorf("%s, key %d: %v with %d bytes, later %d; want a replay, its response at once below key 3, later below 19", name, i, r.Outcome, len(r.Record.Response), len(whole.Response))
 			}
@@ -98,46 +98,46 @@ func TestResponsesAreReadWithinABudget(t *testing.T) {
 
 func TestAReplayBeforeARedactionInOneEntry(t *testing.T) {
 	t.Parallel()
-	g, _, again := withLargeResponses(t, 1)
-	r := g.entry(again[0], redact(largeKey(0)), again[0])
-	if !bytes.Equal(r[0].Record.Response, largeResponse(0)) || r[2].Record.Response != nil || g.rec(largeKey(0)).Response != nil {
+	tm, _, again := machineWithLargeResponses(t, 1)
+	r := tm.applyEntry(again[0], redactCmd(largeResponseKey(0)), again[0])
+	if !bytes.Equal(r[0].Record.Response, largeResponse(0)) || r[2].Record.Response != nil || tm.mustGetRecord(largeResponseKey(0)).Response != nil {
 		t.Errorf("replays have %d bytes before the redaction and %d after it; want the response, then none, and none stored", len(r[0].Record.Response), len(r[2].Record.Response))
 	}
 }
 
 func TestRestoresAndPagesAreLimitedInBytes(t *testing.T) {
 	t.Parallel()
-	g, _, _ := withLargeResponses(t, 100)
-	e := &metered{Engine: NewMemory()}
-	m, err := ReadSnapshot(bytes.NewReader(snapshotOf(t, g.m)), e)
-	if err != nil || e.largestBatch > restoreBatch+largeSize {
-		t.Fatalf("restore: largest batch = %d bytes, error = %v; want at most %d", e.largestBatch, err, restoreBatch+largeSize)
+	tm, _, _ := machineWithLargeResponses(t, 100)
+	e := &byteCountingEngine{Engine: NewMemory()}
+	m, err := ReadSnapshot(bytes.NewReader(snapshotOf(t, tm.m)), e)
+	if err != nil || e.largestBatch > restoreBatch+largeResponseSize {
+		t.Fatalf("restore: largest batch = %d bytes, error = %v; want at most %d", e.largestBatch, err, restoreBatch+largeResponseSize)
 	}
-	page, next := m.Records(DefaultNamespace, ListOptions{Limit: 100, Bytes: 2 * largeSize}, g.moment())
-	if len(page) != 2 || next != largeKey(1) || !bytes.Equal(page[1].Response, largeResponse(1)) {
-		t.Errorf("page limited to the bytes of 2 responses: %d records, next %q; want 2 whole ones, next %q", len(page), next, largeKey(1))
+	page, next := m.Records(DefaultNamespace, ListOptions{Limit: 100, Bytes: 2 * largeResponseSize}, tm.moment())
+	if len(page) != 2 || next != largeResponseKey(1) || !bytes.Equal(page[1].Response, largeResponse(1)) {
+		t.Errorf("page limited to the bytes of 2 responses: %d records, next %q; want 2 whole ones, next %q", len(page), next, largeResponseKey(1))
 	}
 }
 
 func TestOnlyWhatIsNewNeedsRoom(t *testing.T) {
 	t.Parallel()
-	g, _, again := withLargeResponses(t, 1)
-	token := g.must(reserve("pending-1", "a")).Record.Token
-	g.must(release("released-1", g.must(reserve("released-1", "a")).Record.Token))
-	traded := g.must(trade("trade:one", "a")).Record
-	g.must(commit(traded.Key, traded.Token, "sha256-1"))
-	renamed := reserve("new-name-1", "a")
-	renamed.FormerKeys = []string{largeKey(0)}
+	tm, _, again := machineWithLargeResponses(t, 1)
+	token := tm.mustApply(reserveCmd("pending-1", "a")).Record.Token
+	tm.mustApply(releaseCmd("released-1", tm.mustApply(reserveCmd("released-1", "a")).Record.Token))
+	traded := tm.mustApply(reserveTradeCmd("trade:one", "a")).Record
+	tm.mustApply(commitCmd(traded.Key, traded.Token, "sha256-1"))
+	renamed := reserveCmd("new-name-1", "a")
+	renamed.FormerKeys = []string{largeResponseKey(0)}
 	for c, want := range map[*Command]bool{
-		reserve("unknown-1", "a"): true, reserve("released-1", "b"): true, trade("trade:two", "a"): true, settle(): true,
-		again[0]: false, renamed: false, trade("trade:one", "b"): false, reserve("pending-1", "a"): false,
-		commit("pending-1", token, "sha256-1"): false, redact(largeKey(0)): false, sweep(1): false,
+		reserveCmd("unknown-1", "a"): true, reserveCmd("released-1", "b"): true, reserveTradeCmd("trade:two", "a"): true, importCmd(): true,
+		again[0]: false, renamed: false, reserveTradeCmd("trade:one", "b"): false, reserveCmd("pending-1", "a"): false,
+		commitCmd("pending-1", token, "sha256-1"): false, redactCmd(largeResponseKey(0)): false, sweepCmd(1): false,
 	} {
-		if got := g.m.NeedsRoom(c, g.now); got != want {
+		if got := tm.m.NeedsRoom(c, tm.now); got != want {
 			t.Errorf("NeedsRoom(%v) = %v, want %v", c, got, want)
 		}
 	}
-	if !g.m.NeedsRoom(trade("trade:one", "b"), g.now.Add(time.Hour)) {
+	if !tm.m.NeedsRoom(reserveTradeCmd("trade:one", "b"), tm.now.Add(time.Hour)) {
 		t.Error("NeedsRoom = false for the same trade after its window, want true")
 	}
 }

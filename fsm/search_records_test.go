@@ -13,7 +13,7 @@ import (
 func TestSearchReadsWhatWasPacked(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
-		r := anyRecord(rt)
+		r := randomRecord(rt)
 		got, want := string(appendSearchableFields(nil, packRecord(nil, r))), "\n"+r.Operation
 		if got != want+"\n"+r.CorrelationID && (got != want || r.CorrelationID != "") {
 			rt.Fatalf("searchable fields = %q, want the operation and request id of %+v", got, r)
@@ -21,9 +21,9 @@ func TestSearchReadsWhatWasPacked(t *testing.T) {
 	})
 }
 
-// viewWith returns a view whose namespace default has these records.
-func viewWith(t testing.TB, records []*Record) *View {
-	m := newRig(t).m
+// viewWithRecords returns a view whose namespace default has these records.
+func viewWithRecords(t testing.TB, records []*Record) *View {
+	m := newTestMachine(t).m
 	if _, ok := m.Namespace("default"); !ok {
 		m.sortedNamespaces.Set(&Namespace{Name: "default"})
 	}
@@ -62,7 +62,7 @@ func TestSearchPagesHaveEachMatchOnce(t *testing.T) {
 			}
 		}
 
-		v := viewWith(t, records)
+		v := viewWithRecords(t, records)
 		var got []string
 		for after, more := "", true; more; {
 			s := Search{Text: text, Prefix: prefix, Limit: rapid.IntRange(1, 4).Draw(rt, "limit"), MostScanned: rapid.IntRange(1, 9).Draw(rt, "most")}
@@ -86,9 +86,9 @@ func TestSearchPagesHaveEachMatchOnce(t *testing.T) {
 func TestSearchPausesAndAllocatesOnlyForMatches(t *testing.T) {
 	records := make([]*Record, 3*pauseAfter)
 	for i := range records {
-		records[i] = &Record{Key: fmt.Sprintf("order-%06d", i), Operation: "POST /pay", CorrelationID: keyBorn(t0, i)}
+		records[i] = &Record{Key: fmt.Sprintf("order-%06d", i), Operation: "POST /pay", CorrelationID: uuidV7At(t0, i)}
 	}
-	v := viewWith(t, records)
+	v := viewWithRecords(t, records)
 	pauses := 0
 	s := Search{Text: "refund", Limit: 1, MostScanned: len(records), Pause: func() bool { pauses++; return pauses < 2 }}
 	if next, more := s.In(v, "default", "", Moment{}); !more || next != records[2*pauseAfter-1].Key {

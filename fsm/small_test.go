@@ -27,7 +27,7 @@ func TestTime(t *testing.T) {
 // Commands without a token carry the deadline of their call.
 func TestTokenless(t *testing.T) {
 	t.Parallel()
-	for name, e := range oneOfEach() {
+	for name, e := range sampleEntryPerOp() {
 		c := e.Commands[0]
 		want := c.Op == fsmpb.Op_OP_RESERVE || c.Op == fsmpb.Op_OP_CANCEL || strings.HasPrefix(name, "namespace") || strings.HasPrefix(name, "token") ||
 			strings.HasPrefix(name, "node") && name != "node_info" || c.Op == fsmpb.Op_OP_LEVEL || c.Op == fsmpb.Op_OP_SETTLE || name == "redact" ||
@@ -40,15 +40,15 @@ func TestTokenless(t *testing.T) {
 
 func TestRefusalsOfRareForms(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	r := g.must(reserve(key1, "a")).Record
-	g.pass(time.Minute).refused("invalid_request", resolve(key1, r.Token, 0))
-	g.refused("invalid_request", put("new", "c", &fsmpb.PolicyPatch{TtlUs: proto.Int64(1)}))
-	g.must(put("team", "c1", nil))
-	c := drop("team", "d", false)
+	tm := newTestMachine(t)
+	r := tm.mustApply(reserveCmd(key1, "a")).Record
+	tm.advance(time.Minute).mustRefuse("invalid_request", resolveCmd(key1, r.Token, 0))
+	tm.mustRefuse("invalid_request", putNamespaceCmd("new", "c", &fsmpb.PolicyPatch{TtlUs: proto.Int64(1)}))
+	tm.mustApply(putNamespaceCmd("team", "c1", nil))
+	c := deleteNamespaceCmd("team", "d", false)
 	c.ExpectedVersion = 9
-	g.refused("idempotency_stale_version", c)
-	if !cmp.Equal(g.rec(key1), r) {
+	tm.mustRefuse("idempotency_stale_version", c)
+	if !cmp.Equal(tm.mustGetRecord(key1), r) {
 		t.Error("a refused command has changed the record")
 	}
 }
@@ -56,16 +56,16 @@ func TestRefusalsOfRareForms(t *testing.T) {
 // A record that no reader would accept is not written.
 func TestSnapshotFrameLimit(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	r := g.must(reserve(key1, "a")).Record
-	c := commit(key1, r.Token, "o1")
+	tm := newTestMachine(t)
+	r := tm.mustApply(reserveCmd(key1, "a")).Record
+	c := commitCmd(key1, r.Token, "o1")
 	c.Redacted = []string{strings.Repeat("x", frameMax)}
-	g.m.Apply(9, &Entry{TimeUs: int64(g.now), Commands: []*Command{c}})
-	v := g.m.View()
+	tm.m.Apply(9, &Entry{TimeUs: int64(tm.now), Commands: []*Command{c}})
+	v := tm.m.View()
 	if _, err := v.WriteTo(io.Discard); err == nil {
 		t.Error("a snapshot with a record larger than frameMax was written, want an error")
 	}
-	if v.StateHash() != g.m.StateHash() || v.Index() != 9 {
+	if v.StateHash() != tm.m.StateHash() || v.Index() != 9 {
 		t.Error("the view's state hash or index differs from the machine's")
 	}
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const time10m = 10 * time.Minute
+const tenMinutes = 10 * time.Minute
 
 func sameResult(a, b Result) bool {
 	return cmp.Equal(a, b, cmp.Transformer("record", func(r *Record) Record {
@@ -39,88 +39,88 @@ func sameResult(a, b Result) bool {
 	}), cmp.Comparer(func(a, b *fsmpb.Unsettled) bool { return proto.Equal(a, b) }), cmp.AllowUnexported(Namespace{}))
 }
 
-// richState returns a state with something of everything.
-func richState(tb testing.TB) *rig {
+// populatedMachine returns a state with something of everything.
+func populatedMachine(tb testing.TB) *testMachine {
 	tb.Helper()
-	g := newRig(tb)
-	g.must(&Command{Op: fsmpb.Op_OP_INIT, ClusterId: "cluster-1"})
-	g.must(&Command{Op: fsmpb.Op_OP_NODE_INFO, Node: &fsmpb.Node{Id: "n1", HttpAddress: "127.0.0.1:8701", Version: "v1"}})
-	g.must(replays("n2", 7))
+	tm := newTestMachine(tb)
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_INIT, ClusterId: "cluster-1"})
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_NODE_INFO, Node: &fsmpb.Node{Id: "n1", HttpAddress: "127.0.0.1:8701", Version: "v1"}})
+	tm.mustApply(replayCountsCmd("n2", 7))
 
-	old := keyBorn(t0, 1)
-	r := g.must(reserve(old, "a")).Record
-	g.must(commit(old, r.Token, "o1"))
-	g.pass(8 * 24 * time.Hour).must(sweep(0))
+	old := uuidV7At(t0, 1)
+	r := tm.mustApply(reserveCmd(old, "a")).Record
+	tm.mustApply(commitCmd(old, r.Token, "o1"))
+	tm.advance(8 * 24 * time.Hour).mustApply(sweepCmd(0))
 
-	g.must(put("team", "c1", rerunBoth()))
-	g.must(put("gone", "c2", nil))
-	g.must(put("empty", "c3", nil))
+	tm.mustApply(putNamespaceCmd("team", "c1", rerunPolicy()))
+	tm.mustApply(putNamespaceCmd("gone", "c2", nil))
+	tm.mustApply(putNamespaceCmd("empty", "c3", nil))
 	in := func(ns string, c *Command) *Command { c.Namespace = ns; return c }
-	g.must(in("gone", reserve(key1, "a")))
-	g.must(drop("gone", "d1", true))
-	g.must(drop("empty", "d2", false))
-	g.must(in("team", reserve(key1, "a")))
-	g.pass(time.Minute).must(in("team", reserve(key1, "b")))
+	tm.mustApply(in("gone", reserveCmd(key1, "a")))
+	tm.mustApply(deleteNamespaceCmd("gone", "d1", true))
+	tm.mustApply(deleteNamespaceCmd("empty", "d2", false))
+	tm.mustApply(in("team", reserveCmd(key1, "a")))
+	tm.advance(time.Minute).mustApply(in("team", reserveCmd(key1, "b")))
 
-	g.must(trade("trade:x", "a"))
+	tm.mustApply(reserveTradeCmd("trade:x", "a"))
 	for i, s := range []string{"a", "b", "c", "d", "e", "f"} {
 		key := "order-0000000" + s
-		r := g.must(reserve(key, "at-"+s)).Record
+		r := tm.mustApply(reserveCmd(key, "at-"+s)).Record
 		switch i {
 		case 0:
-			c := commit(key, r.Token, "o1")
+			c := commitCmd(key, r.Token, "o1")
 			c.Redacted = []string{"/secret"}
-			g.must(c)
-			g.must(replays("n1", 1, &fsmpb.ReplayCount{Namespace: "default", Key: key, Token: r.Token, Count: 3, LastUs: int64(g.now)}))
+			tm.mustApply(c)
+			tm.mustApply(replayCountsCmd("n1", 1, &fsmpb.ReplayCount{Namespace: "default", Key: key, Token: r.Token, Count: 3, LastUs: int64(tm.now)}))
 		case 1:
-			g.must(fail(key, r.Token, "o2"))
+			tm.mustApply(failCmd(key, r.Token, "o2"))
 		case 2:
-			g.must(release(key, r.Token))
+			tm.mustApply(releaseCmd(key, r.Token))
 		case 3:
-			g.must(release(key, r.Token))
-			g.must(cancel(key))
+			tm.mustApply(releaseCmd(key, r.Token))
+			tm.mustApply(cancelCmd(key))
 		case 4:
-			c := commit(key, r.Token, "o3")
+			c := commitCmd(key, r.Token, "o3")
 			c.ResponseOmitted = true
-			g.must(c)
+			tm.mustApply(c)
 		}
 	}
 
-	g.must(cancel("order-0000000g"))
-	c := in("team", reserve("order-0000000h", "a"))
+	tm.mustApply(cancelCmd("order-0000000g"))
+	c := in("team", reserveCmd("order-0000000h", "a"))
 	c.Holder, c.CredentialDigest, c.KeyBornUs = "host, 1, v1", "cred", int64(t0)
-	r = g.must(c).Record
-	g.must(in("team", doubt(r.Key, r.Token)))
-	c = resolve(r.Key, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED)
+	r = tm.mustApply(c).Record
+	tm.mustApply(in("team", doubtCmd(r.Key, r.Token)))
+	c = resolveCmd(r.Key, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED)
 	c.Sure = true
-	g.must(in("team", c))
-	r = g.must(in("team", reserve("order-0000000h", "b"))).Record
-	g.must(in("team", doubt(r.Key, r.Token)))
-	g.must(put("team", "c4", &fsmpb.PolicyPatch{Caller: proto.String("header:X-User")}))
-	g.must(&Command{Op: fsmpb.Op_OP_TICK})
-	return g
+	tm.mustApply(in("team", c))
+	r = tm.mustApply(in("team", reserveCmd("order-0000000h", "b"))).Record
+	tm.mustApply(in("team", doubtCmd(r.Key, r.Token)))
+	tm.mustApply(putNamespaceCmd("team", "c4", &fsmpb.PolicyPatch{Caller: proto.String("header:X-User")}))
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_TICK})
+	return tm
 }
 
 func TestSnapshotRoundTrip(t *testing.T) {
 	t.Parallel()
-	g := richState(t)
-	b := snapshotOf(t, g.m)
-	m := restored(t, b)
+	tm := populatedMachine(t)
+	b := snapshotOf(t, tm.m)
+	m := loadSnapshot(t, b)
 	if !bytes.Equal(b, snapshotOf(t, m)) {
 		t.Fatal("the snapshot of a restored machine differs from the one that it was restored from")
 	}
-	if m.StateHash() != g.m.StateHash() || m.Index() != g.m.Index() || m.Now() != g.m.Now() ||
-		m.ClusterID() != "cluster-1" || m.LastToken() != g.m.LastToken() {
+	if m.StateHash() != tm.m.StateHash() || m.Index() != tm.m.Index() || m.Now() != tm.m.Now() ||
+		m.ClusterID() != "cluster-1" || m.LastToken() != tm.m.LastToken() {
 		t.Fatal("the restored machine has another hash, index, time, cluster id or last fencing token")
 	}
-	if !cmp.Equal(m.Stats(g.moment()), g.m.Stats(g.moment())) {
+	if !cmp.Equal(m.Stats(tm.moment()), tm.m.Stats(tm.moment())) {
 		t.Fatal("the restored machine has other stats")
 	}
 	i, h := m.LastTick()
-	if j, k := g.m.LastTick(); i != j || h != k {
+	if j, k := tm.m.LastTick(); i != j || h != k {
 		t.Fatal("the restored machine has another last tick")
 	}
-	audit(t, m)
+	assertConsistent(t, m)
 
 	// An empty machine works, too, and so do readers that return a few bytes at a
 	// time.
@@ -144,35 +144,35 @@ func TestSnapshotRoundTrip(t *testing.T) {
 
 func TestSnapshotWriteFails(t *testing.T) {
 	t.Parallel()
-	b := snapshotOf(t, richState(t).m)
+	b := snapshotOf(t, populatedMachine(t).m)
 	full := errors.New("disk full")
-	for _, room := range []int{0, 1, 100, len(b) - 1} {
-		n, err := richState(t).m.View().WriteTo(&smallWriter{room: room, err: full})
-		if !errors.Is(err, full) || n != int64(room) {
-			t.Errorf("WriteTo with %d bytes of free space = %d, %v; want that many bytes and the writer's error", room, n, err)
+	for _, free := range []int{0, 1, 100, len(b) - 1} {
+		n, err := populatedMachine(t).m.View().WriteTo(&limitedWriter{free: free, err: full})
+		if !errors.Is(err, full) || n != int64(free) {
+			t.Errorf("WriteTo with %d bytes of free space = %d, %v; want that many bytes and the writer's error", free, n, err)
 		}
 	}
 }
 
-type smallWriter struct {
-	room int
+type limitedWriter struct {
+	free int
 	err  error
 }
 
-func (w *smallWriter) Write(b []byte) (int, error) {
-	if len(b) > w.room {
-		n := w.room
-		w.room = 0
+func (w *limitedWriter) Write(b []byte) (int, error) {
+	if len(b) > w.free {
+		n := w.free
+		w.free = 0
 		return n, w.err
 	}
-	w.room -= len(b)
+	w.free -= len(b)
 	return len(b), nil
 }
 
 // Every flipped bit and every cut of a snapshot is refused.
 func TestDamagedSnapshot(t *testing.T) {
 	t.Parallel()
-	b := snapshotOf(t, richState(t).m)
+	b := snapshotOf(t, populatedMachine(t).m)
 	refused := func(what string, b []byte) {
 		t.Helper()
 		if m, err := ReadSnapshot(bytes.NewReader(b), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
@@ -189,25 +189,25 @@ func TestDamagedSnapshot(t *testing.T) {
 	refused("twice", append(bytes.Clone(b), b...))
 }
 
-// frame is one frame of a snapshot. Tests split a snapshot into frames, and join them
+// rawSnapshotFrame is one frame of a snapshot. Tests split a snapshot into frames, and join them
 // again with correct checksums.
-type frame struct {
+type rawSnapshotFrame struct {
 	kind    snapshotFrameKind
 	payload []byte
 }
 
-func takeApart(tb testing.TB, b []byte) []frame {
+func splitSnapshotFrames(tb testing.TB, b []byte) []rawSnapshotFrame {
 	tb.Helper()
-	var out []frame
+	var out []rawSnapshotFrame
 	for b = b[len(snapshotMagic)+1:]; len(b) > 0; {
 		n := binary.BigEndian.Uint32(b)
-		out = append(out, frame{snapshotFrameKind(b[4]), b[frameHead : frameHead+n]})
+		out = append(out, rawSnapshotFrame{snapshotFrameKind(b[4]), b[frameHead : frameHead+n]})
 		b = b[frameHead+int(n)+frameTail:]
 	}
 	return out
 }
 
-func putTogether(tb testing.TB, list []frame) []byte {
+func joinSnapshotFrames(tb testing.TB, list []rawSnapshotFrame) []byte {
 	tb.Helper()
 	b := append([]byte(snapshotMagic), snapshotVersion)
 	for _, f := range list {
@@ -225,7 +225,7 @@ func putTogether(tb testing.TB, list []frame) []byte {
 	return b
 }
 
-func appendFrame(b []byte, f frame) []byte {
+func appendFrame(b []byte, f rawSnapshotFrame) []byte {
 	start := len(b)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(f.payload)))
 	b = append(append(b, byte(f.kind)), f.payload...)
@@ -236,36 +236,36 @@ func appendFrame(b []byte, f frame) []byte {
 // if all checksums are correct.
 func TestB16_UnknownOrMissingFrames(t *testing.T) {
 	t.Parallel()
-	b := snapshotOf(t, richState(t).m)
-	list := takeApart(t, b)
-	if !bytes.Equal(putTogether(t, list), b) {
+	b := snapshotOf(t, populatedMachine(t).m)
+	list := splitSnapshotFrames(t, b)
+	if !bytes.Equal(joinSnapshotFrames(t, list), b) {
 		t.Fatal("the test does not know the format")
 	}
 
-	refused := func(what string, list []frame) {
+	refused := func(what string, list []rawSnapshotFrame) {
 		t.Helper()
-		if m, err := ReadSnapshot(bytes.NewReader(putTogether(t, list)), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
+		if m, err := ReadSnapshot(bytes.NewReader(joinSnapshotFrames(t, list)), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: ReadSnapshot = %v, want ErrDamaged and no machine", what, err)
 		}
 	}
 
 	for i, f := range list {
 		what := fmt.Sprintf("frame %d of kind %d ", i, f.kind)
-		without := append(append([]frame(nil), list[:i]...), list[i+1:]...)
+		without := append(append([]rawSnapshotFrame(nil), list[:i]...), list[i+1:]...)
 		refused(what+"dropped", without)
-		twice := append(append(append([]frame(nil), list[:i]...), f, f), list[i+1:]...)
+		twice := append(append(append([]rawSnapshotFrame(nil), list[:i]...), f, f), list[i+1:]...)
 		refused(what+"twice", twice)
 		for _, kind := range []snapshotFrameKind{0, frameTrailer + 1, 255} {
-			strange := append(append(append([]frame(nil), list[:i]...), frame{kind, nil}), list[i:]...)
+			strange := append(append(append([]rawSnapshotFrame(nil), list[:i]...), rawSnapshotFrame{kind, nil}), list[i:]...)
 			refused(what+"after an unknown one", strange)
 		}
 		if i > 0 {
-			swapped := append([]frame(nil), list...)
+			swapped := append([]rawSnapshotFrame(nil), list...)
 			swapped[i], swapped[i-1] = swapped[i-1], swapped[i]
 			refused(what+"out of order", swapped)
 		}
 		// A field of a later version.
-		later := append([]frame(nil), list...)
+		later := append([]rawSnapshotFrame(nil), list...)
 		later[i].payload = append(bytes.Clone(f.payload), 0xfa, 0x7f, 0)
 		refused(what+"with an unknown field", later)
 	}
@@ -275,7 +275,7 @@ func TestB16_UnknownOrMissingFrames(t *testing.T) {
 		if f.kind != frameRecord {
 			continue
 		}
-		other := append([]frame(nil), list...)
+		other := append([]rawSnapshotFrame(nil), list...)
 		var r fsmpb.Record
 		if err := proto.Unmarshal(f.payload, &r); err != nil {
 			t.Fatal(err)
@@ -305,7 +305,7 @@ func TestB16_UnknownOrMissingFrames(t *testing.T) {
 	sum := sha256.Sum256(bad)
 	last.Sha256 = sum[:]
 	payload, _ := proto.Marshal(&last)
-	bad = appendFrame(bad, frame{frameTrailer, payload})
+	bad = appendFrame(bad, rawSnapshotFrame{frameTrailer, payload})
 	if m, err := ReadSnapshot(bytes.NewReader(bad), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
 		t.Errorf("wrong frame checksum: ReadSnapshot = %v, want ErrDamaged and no machine", err)
 	}
@@ -325,7 +325,7 @@ func TestB16_UnknownOrMissingFrames(t *testing.T) {
 		}
 		f(&tr)
 		payload, _ := proto.Marshal(&tr)
-		bad := appendFrame(bytes.Clone(b[:len(b)-frameHead-frameTail-len(list[len(list)-1].payload)]), frame{frameTrailer, payload})
+		bad := appendFrame(bytes.Clone(b[:len(b)-frameHead-frameTail-len(list[len(list)-1].payload)]), rawSnapshotFrame{frameTrailer, payload})
 		if m, err := ReadSnapshot(bytes.NewReader(bad), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
 			t.Errorf("trailer with other %s: ReadSnapshot = %v, want ErrDamaged and no machine", what, err)
 		}
@@ -339,10 +339,10 @@ func TestB16_UnknownOrMissingFrames(t *testing.T) {
 // is written.
 func TestB18_ViewDoesNotSeeLaterApplies(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	fill(g, 3000)
-	want := snapshotOf(t, g.m)
-	v := g.m.View()
+	tm := newTestMachine(t)
+	commitManyKeys(tm, 3000)
+	want := snapshotOf(t, tm.m)
+	v := tm.m.View()
 	done := make(chan []byte)
 	go func() {
 		var b bytes.Buffer
@@ -352,27 +352,27 @@ func TestB18_ViewDoesNotSeeLaterApplies(t *testing.T) {
 		done <- b.Bytes()
 	}()
 	for i := range 200 {
-		g.must(cancel(fmt.Sprintf("other-%08d", i)))
-		g.must(replays("n1", uint64(i+1), &fsmpb.ReplayCount{
-			Namespace: "default", Key: "order-00000007", Token: g.rec("order-00000007").Token, Count: 1,
+		tm.mustApply(cancelCmd(fmt.Sprintf("other-%08d", i)))
+		tm.mustApply(replayCountsCmd("n1", uint64(i+1), &fsmpb.ReplayCount{
+			Namespace: "default", Key: "order-00000007", Token: tm.mustGetRecord("order-00000007").Token, Count: 1,
 		}))
 	}
-	g.pass(9 * 24 * time.Hour).must(sweep(MaxSweep))
+	tm.advance(9 * 24 * time.Hour).mustApply(sweepCmd(MaxSweep))
 	if !bytes.Equal(nodetest.Receive(t, done), want) {
 		t.Fatal("the snapshot of a view has changed with later entries")
 	}
-	if n, err := v.WriteTo(io.Discard); err != nil || n != int64(len(want)) || v.Index() == g.m.Index() {
+	if n, err := v.WriteTo(io.Discard); err != nil || n != int64(len(want)) || v.Index() == tm.m.Index() {
 		t.Fatalf("second WriteTo of the view = %d, %v; want %d bytes, at the old index", n, err, len(want))
 	}
-	audit(t, g.m)
+	assertConsistent(t, tm.m)
 }
 
 // Taking a view costs the same at any size of the state.
 func TestViewAllocationsAreConstant(t *testing.T) {
 	allocs := func(n int) float64 {
-		g := newRig(t)
-		fill(g, n)
-		return testing.AllocsPerRun(10, func() { g.m.View() })
+		tm := newTestMachine(t)
+		commitManyKeys(tm, n)
+		return testing.AllocsPerRun(10, func() { tm.m.View() })
 	}
 	small, large := allocs(1000), allocs(nodetest.Length(20_000, 100_000))
 	if small != large || large > 20 {
@@ -417,7 +417,7 @@ func TestSnapshotAtEveryIndex(t *testing.T) {
 			}
 
 			for at := 0; at < len(snaps); at += nodetest.Length(5, 1) { // less than a window
-				m, end := restored(t, snaps[at]), min(at+window, len(log))
+				m, end := loadSnapshot(t, snaps[at]), min(at+window, len(log))
 				if m.StateHash() != hashes[at] || !bytes.Equal(snapshotOf(t, m), snaps[at]) {
 					t.Fatalf("the snapshot at index %d restores to another state", at)
 				}
@@ -432,7 +432,7 @@ func TestSnapshotAtEveryIndex(t *testing.T) {
 					}
 				}
 
-				audit(t, m)
+				assertConsistent(t, m)
 				if !bytes.Equal(snapshotOf(t, m), snaps[end]) {
 					t.Fatalf("a machine restored at index %d writes another snapshot than the original at %d", at, end)
 				}
@@ -446,15 +446,15 @@ func TestSnapshotAtEveryIndex(t *testing.T) {
 func randomLog(tb testing.TB, seed uint64, commands, perEntry int) ([]*Entry, *Machine) {
 	tb.Helper()
 	rnd := rand.New(rand.NewPCG(seed, uint64(perEntry)))
-	g := newRig(tb)
+	tm := newTestMachine(tb)
 	var log []*Entry
 	done, refused := map[fsmpb.Op]int{}, map[fsmpb.Op]int{}
 	for left := commands; left > 0; {
-		e := randomEntry(rnd, g)
+		e := randomEntry(rnd, tm)
 		e.Commands = e.Commands[:min(len(e.Commands), perEntry, left)]
 		left -= len(e.Commands)
 		log = append(log, e)
-		for i, res := range g.m.Apply(uint64(len(log)), e) {
+		for i, res := range tm.m.Apply(uint64(len(log)), e) {
 			if op := e.Commands[i].Op; res.Code == "" {
 				done[op]++
 			} else {
@@ -462,7 +462,7 @@ func randomLog(tb testing.TB, seed uint64, commands, perEntry int) ([]*Entry, *M
 			}
 		}
 	}
-	audit(tb, g.m)
+	assertConsistent(tb, tm.m)
 
 	for number := range fsmpb.Op_name {
 		op := fsmpb.Op(number)
@@ -480,7 +480,7 @@ func randomLog(tb testing.TB, seed uint64, commands, perEntry int) ([]*Entry, *M
 			tb.Errorf("the log has no %v that was refused", op)
 		}
 	}
-	return log, g.m
+	return log, tm.m
 }
 
 // weightedOps has each op as often as a useful log needs it.
@@ -501,32 +501,32 @@ var weightedOps = func() (ops []fsmpb.Op) {
 }()
 
 // randomEntry makes calls that are likely to affect the same keys.
-func randomEntry(rnd *rand.Rand, g *rig) *Entry {
+func randomEntry(rnd *rand.Rand, tm *testMachine) *Entry {
 	pick := func(s ...string) string { return s[rnd.IntN(len(s))] }
 	e := &Entry{}
-	g.pass(time.Duration(rnd.Int64N(int64(20 * time.Second))))
+	tm.advance(time.Duration(rnd.Int64N(int64(20 * time.Second))))
 	if rnd.IntN(25) == 0 {
-		g.pass(time.Duration(rnd.Int64N(int64(4 * 24 * time.Hour))))
+		tm.advance(time.Duration(rnd.Int64N(int64(4 * 24 * time.Hour))))
 	}
-	e.TimeUs, e.LeaseTimeUs = int64(g.now), int64(g.lease())
+	e.TimeUs, e.LeaseTimeUs = int64(tm.now), int64(tm.leaseTime())
 
 	for range 1 + rnd.IntN(6) {
 		ns, key := pick("default", "default", "team", "lax"), fmt.Sprintf("order-%08d", rnd.IntN(8))
 		if rnd.IntN(4) == 0 {
-			key = keyBorn(g.now-g.now%minute, rnd.IntN(2))
+			key = uuidV7At(tm.now-tm.now%minute, rnd.IntN(2))
 		}
-		token := g.m.LastToken() - uint64(rnd.IntN(2))
-		if r, ok := g.m.Record(ns, key); ok && rnd.IntN(4) > 0 {
+		token := tm.m.LastToken() - uint64(rnd.IntN(2))
+		if r, ok := tm.m.Record(ns, key); ok && rnd.IntN(4) > 0 {
 			token = r.Token
 		}
 
 		c := &Command{
 			Op: weightedOps[rnd.IntN(len(weightedOps))], Namespace: ns, Key: key, Token: token,
-			AttemptId: pick("a", "b", "c", fmt.Sprint(rnd.Uint32())), RequestDigest: pick(aHash, aHash, aHash, bHash),
+			AttemptId: pick("a", "b", "c", fmt.Sprint(rnd.Uint32())), RequestDigest: pick(digestA, digestA, digestA, digestB),
 			OutcomeDigest: pick("o1", "o2"), HasResponse: true, Response: []byte(pick("1", "22")),
 			Verdict: fsmpb.Verdict(1 + rnd.IntN(3)), Limit: uint32(rnd.IntN(4)), CorrelationId: pick("", "corr"),
 		}
-		c.EncryptionKey = []uint64{0, keyA, keyB}[rnd.IntN(3)]
+		c.EncryptionKey = []uint64{0, encKeyA, encKeyB}[rnd.IntN(3)]
 
 		switch c.Op {
 		case fsmpb.Op_OP_RESERVE:
@@ -537,9 +537,9 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 		case fsmpb.Op_OP_ABANDON:
 			c.Generation = uint64(rnd.IntN(2))
 		case fsmpb.Op_OP_NAMESPACE_PUT:
-			c.Policy = rerunNone()
+			c.Policy = noRerunPolicy()
 			if ns == "lax" {
-				c.Policy = rerunBoth()
+				c.Policy = rerunPolicy()
 			}
 			if rnd.IntN(3) == 0 {
 				c.Policy = &fsmpb.PolicyPatch{Preset: proto.String(pick("strict", "gateway"))}
@@ -553,12 +553,12 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 		case fsmpb.Op_OP_NODE_INFO:
 			c.Node = &fsmpb.Node{Id: pick("n1", "n2"), Version: pick("1", "2")}
 		case fsmpb.Op_OP_REPLAYS:
-			c.Replays = &fsmpb.ReplayBatch{NodeId: "n1", Sequence: g.m.ReplaySequence("n1") + uint64(rnd.IntN(2)), Counts: []*fsmpb.ReplayCount{
-				{Namespace: ns, Key: key, Token: token, Count: 2, LastUs: int64(g.now)},
+			c.Replays = &fsmpb.ReplayBatch{NodeId: "n1", Sequence: tm.m.ReplaySequence("n1") + uint64(rnd.IntN(2)), Counts: []*fsmpb.ReplayCount{
+				{Namespace: ns, Key: key, Token: token, Count: 2, LastUs: int64(tm.now)},
 			}}
 		case fsmpb.Op_OP_SETTLE:
 			for _, key := range []string{key, fmt.Sprintf("order-%08d", rnd.IntN(8))} {
-				c.Settlements = append(c.Settlements, settlement(key, c.Verdict, pick("o1", "o2")))
+				c.Settlements = append(c.Settlements, importedOutcome(key, c.Verdict, pick("o1", "o2")))
 			}
 
 		case fsmpb.Op_OP_INIT:
@@ -567,8 +567,8 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 			c.Hold, c.Force, c.Level = rnd.IntN(3) == 0, rnd.IntN(3) == 0, uint32(rnd.IntN(Level+1))
 		case fsmpb.Op_OP_TOKEN_PUT, fsmpb.Op_OP_TOKEN_DELETE:
 			name := pick("admin", "gateway", "on-call")
-			c.Grant = grantOf(name, Role(1+rnd.IntN(4)), pick("secret 1", "secret 2", "secret 3"), pick(AllNamespaces, "team"))
-			if old := g.m.Credentials().ByName(name); old != nil && rnd.IntN(4) > 0 {
+			c.Grant = newTestCredential(name, Role(1+rnd.IntN(4)), pick("secret 1", "secret 2", "secret 3"), pick(AllNamespaces, "team"))
+			if old := tm.m.Credentials().ByName(name); old != nil && rnd.IntN(4) > 0 {
 				c.ExpectedVersion = old.Version
 			}
 
@@ -576,8 +576,8 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 			id := pick("", "n1", "n2", "n3", "n4")
 			c.Node = &fsmpb.Node{Id: id, PeerAddress: id + ":1", Instance: pick("i1", "i2")}
 			c.Wish, c.Hold = fsmpb.NodeWish(rnd.IntN(5)), rnd.IntN(2) == 0
-			c.Join = &fsmpb.Secret{Sha256: hashed(pick("t1", "t2")), EndsAtUs: int64(g.now.Add(30 * 24 * time.Hour))}
-			for _, n := range g.m.Nodes() {
+			c.Join = &fsmpb.Secret{Sha256: hashJoinToken(pick("t1", "t2")), EndsAtUs: int64(tm.now.Add(30 * 24 * time.Hour))}
+			for _, n := range tm.m.Nodes() {
 				if c.Op == fsmpb.Op_OP_NODE_JOIN && n.Join != nil && n.Joined == 0 && rnd.IntN(4) > 0 {
 					c.Node.Id, c.Join = n.Node.Id, n.Join
 				}
@@ -592,7 +592,7 @@ func randomEntry(rnd *rand.Rand, g *rig) *Entry {
 // its place.
 func TestSnapshotReader(t *testing.T) {
 	t.Parallel()
-	m := richState(t).m
+	m := populatedMachine(t).m
 	b := snapshotOf(t, m)
 	read := func(b []byte) (ids []string, err error) {
 		s, err := NewSnapshotReader(bytes.NewReader(b))

@@ -41,11 +41,11 @@ func TestTheFilterOfALargeStateHasFewLayers(t *testing.T) {
 func TestABuiltFilterKnowsEveryKey(t *testing.T) {
 	t.Parallel()
 	for _, records := range []int{1, 999, 1000, 1001, 2500} {
-		g := newRig(t)
+		tm := newTestMachine(t)
 		for i := range records {
-			g.must(reserve(fmt.Sprintf("order-%04d", i), "a"))
+			tm.mustApply(reserveCmd(fmt.Sprintf("order-%04d", i), "a"))
 		}
-		again, _, err := Open(g.m.store.engine)
+		again, _, err := Open(tm.m.store.engine)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-func never() bool { return false }
+func neverStop() bool { return false }
 
-// reopened returns a machine without a filter, on a copy of the state that changes have altered.
-func reopened(t *testing.T, m *Machine, changes ...Change) *Machine {
+// reopenCopyWithChanges returns a machine without a filter, on a copy of the state that changes have altered.
+func reopenCopyWithChanges(t *testing.T, m *Machine, changes ...Change) *Machine {
 	t.Helper()
 	engine := m.store.engine.Freeze().(memoryEngine)
 	engine.Commit(changes)
@@ -22,8 +22,8 @@ func reopened(t *testing.T, m *Machine, changes ...Change) *Machine {
 	return again
 }
 
-// stored returns all keys of one kind, with their values.
-func stored(m *Machine, kind byte) (found []Change) {
+// storedEntriesOfKind returns all keys of one kind, with their values.
+func storedEntriesOfKind(m *Machine, kind byte) (found []Change) {
 	m.store.engine.Scan(prefixSpan([]byte{kind}), func(key, value []byte) bool {
 		found = append(found, Change{bytes.Clone(key), bytes.Clone(value)})
 		return true
@@ -37,29 +37,29 @@ func TestAFilterFromTheIndexesKnowsEveryRecord(t *testing.T) {
 	seen := map[Status]int{}
 	for seed := range uint64(6) {
 		rnd := rand.New(rand.NewPCG(seed, 66))
-		g := newRig(t)
-		step := func() { g.m.Apply(g.m.Index()+1, randomEntry(rnd, g)) }
+		tm := newTestMachine(t)
+		step := func() { tm.m.Apply(tm.m.Index()+1, randomEntry(rnd, tm)) }
 		for range 150 {
 			step()
-			g.m = reopened(t, g.m)
-			f := g.m.Fill()
+			tm.m = reopenCopyWithChanges(t, tm.m)
+			f := tm.m.Fill()
 			step()
-			if whole, err := f.ReadIndexes(never); !whole || err != nil {
-				t.Fatalf("seed %d, index %d: ReadIndexes = %t, %v; want it complete", seed, g.m.Index(), whole, err)
+			if whole, err := f.ReadIndexes(neverStop); !whole || err != nil {
+				t.Fatalf("seed %d, index %d: ReadIndexes = %t, %v; want it complete", seed, tm.m.Index(), whole, err)
 			}
 
 			step()
-			g.m.Filled(f)
-			for _, c := range stored(g.m, kindRecord) {
+			tm.m.Filled(f)
+			for _, c := range storedEntriesOfKind(tm.m, kindRecord) {
 				seen[unpackRecord(c.Value, "", "").Status]++
-				if !g.m.store.filter.mayContain(xxh64(c.Key[1:])) {
-					t.Fatalf("seed %d, index %d: the filter lacks %q", seed, g.m.Index(), c.Key[1:])
+				if !tm.m.store.filter.mayContain(xxh64(c.Key[1:])) {
+					t.Fatalf("seed %d, index %d: the filter lacks %q", seed, tm.m.Index(), c.Key[1:])
 				}
 			}
 
 			step()
-			if whole, err := f.CheckRecords(never); !whole || err != nil {
-				t.Fatalf("seed %d, index %d: CheckRecords = %t, %v; want it complete", seed, g.m.Index(), whole, err)
+			if whole, err := f.CheckRecords(neverStop); !whole || err != nil {
+				t.Fatalf("seed %d, index %d: CheckRecords = %t, %v; want it complete", seed, tm.m.Index(), whole, err)
 			}
 		}
 	}
@@ -71,21 +71,21 @@ func TestAFilterFromTheIndexesKnowsEveryRecord(t *testing.T) {
 	}
 }
 
-// mixedState has so many settled records, and as many pending ones.
-func mixedState(t *testing.T, records int) *Machine {
-	g := newRig(t)
+// machineWithSettledAndPending has so many settled records, and as many pending ones.
+func machineWithSettledAndPending(t *testing.T, records int) *Machine {
+	tm := newTestMachine(t)
 	for i := range records {
 		key := fmt.Sprint("settled-", i)
-		g.must(commit(key, g.must(reserve(key, "a")).Record.Token, "digest"))
-		g.must(reserve(fmt.Sprint("pending-", i), "a"))
+		tm.mustApply(commitCmd(key, tm.mustApply(reserveCmd(key, "a")).Record.Token, "digest"))
+		tm.mustApply(reserveCmd(fmt.Sprint("pending-", i), "a"))
 	}
-	return g.m
+	return tm.m
 }
 
 func TestBuildingTheKeyFilterFindsDamage(t *testing.T) {
 	t.Parallel()
-	m := mixedState(t, 3)
-	removals, claims, records := stored(m, kindRemoval), stored(m, kindPending), stored(m, kindRecord)
+	m := machineWithSettledAndPending(t, 3)
+	removals, claims, records := storedEntriesOfKind(m, kindRemoval), storedEntriesOfKind(m, kindPending), storedEntriesOfKind(m, kindRecord)
 	pending, settled := records[0], records[len(records)-1]
 	renamed := func(c Change) Change { return Change{append(bytes.Clone(c.Key), 'x'), c.Value} }
 
@@ -103,18 +103,18 @@ func TestBuildingTheKeyFilterFindsDamage(t *testing.T) {
 		"a changed settled record":   {[]Change{{settled.Key, pending.Value}}, "records"},
 		"an extra record":            {[]Change{renamed(settled)}, "records"},
 	} {
-		f := reopened(t, m, c.damage...).Fill()
+		f := reopenCopyWithChanges(t, m, c.damage...).Fill()
 		at := "indexes"
-		_, err := f.ReadIndexes(never)
+		_, err := f.ReadIndexes(neverStop)
 		if err == nil {
 			at = "records"
-			_, err = f.CheckRecords(never)
+			_, err = f.CheckRecords(neverStop)
 		}
 		if !errors.Is(err, ErrDamaged) || at != c.at {
 			t.Errorf("%s: %v in the %s, want damage in the %s", name, err, at, c.at)
 		}
 
-		_, err = reopened(t, m, c.damage...).CheckRecords(func(int64) bool { return false })
+		_, err = reopenCopyWithChanges(t, m, c.damage...).CheckRecords(func(int64) bool { return false })
 		if inRecords := c.damage[0].Key[0] == kindRecord; errors.Is(err, ErrDamaged) != inRecords {
 			t.Errorf("%s: CheckRecords alone = %v; want ErrDamaged: %t", name, err, inRecords)
 		}
@@ -124,11 +124,11 @@ func TestBuildingTheKeyFilterFindsDamage(t *testing.T) {
 // What a stopped build has read is neither a filter nor damage, even if stop says so only once.
 func TestAStoppedKeyFilterBuildIsNotWhole(t *testing.T) {
 	t.Parallel()
-	m := mixedState(t, verifyBatch+1)
+	m := machineWithSettledAndPending(t, verifyBatch+1)
 	for stopAt := 1; stopAt <= 3; stopAt++ {
 		for name, read := range map[string]func(*Filling, func() bool) (bool, error){"indexes": (*Filling).ReadIndexes, "records": (*Filling).Run} {
 			asked := 0
-			whole, err := read(reopened(t, m).Fill(), func() bool { asked++; return asked == stopAt })
+			whole, err := read(reopenCopyWithChanges(t, m).Fill(), func() bool { asked++; return asked == stopAt })
 			if whole || err != nil {
 				t.Errorf("key filter from the %s, stopped at poll %d: complete = %t, error = %v; want false and no error", name, stopAt, whole, err)
 			}

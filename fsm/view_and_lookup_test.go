@@ -10,20 +10,20 @@ import (
 // result shows none of their changes.
 func TestApplyGoesOnBesideAListing(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
-	fill(g, 3000)
+	tm := newTestMachine(t)
+	commitManyKeys(tm, 3000)
 	rests := 0
 	o := ListOptions{Status: "pending", Limit: 10, Rest: func() {
 		rests++
-		g.must(reserve(fmt.Sprintf("order-%08d-new", 2900+rests), "a"))
+		tm.mustApply(reserveCmd(fmt.Sprintf("order-%08d-new", 2900+rests), "a"))
 	}}
-	if recs, next := g.m.View().Records("default", o, g.moment()); len(recs) != 0 || next != "" {
+	if recs, next := tm.m.View().Records("default", o, tm.moment()); len(recs) != 0 || next != "" {
 		t.Errorf("listing of an earlier view: %d pending records, next %q; want neither", len(recs), next)
 	}
 	if rests != 3000/restAfter {
 		t.Errorf("the listing paused %d times, want %d", rests, 3000/restAfter)
 	}
-	if recs, _ := g.m.View().Records("default", ListOptions{Status: "pending", Limit: 10}, g.moment()); len(recs) != rests {
+	if recs, _ := tm.m.View().Records("default", ListOptions{Status: "pending", Limit: 10}, tm.moment()); len(recs) != rests {
 		t.Errorf("a new view lists %d pending records, want %d", len(recs), rests)
 	}
 }
@@ -32,30 +32,30 @@ func TestApplyGoesOnBesideAListing(t *testing.T) {
 // that have no metrics of their own.
 func TestCensusOfManyNamespaces(t *testing.T) {
 	t.Parallel()
-	g := newRig(t)
+	tm := newTestMachine(t)
 	for i := range 250 {
-		g.namespace(fmt.Sprintf("team-%03d", i), nil)
+		tm.putNamespace(fmt.Sprintf("team-%03d", i), nil)
 	}
 
 	claim := func(ns, key string) {
-		c := reserve(key, "a")
+		c := reserveCmd(key, "a")
 		c.Namespace = ns
-		g.must(c)
+		tm.mustApply(c)
 	}
 	for i := range 64 {
 		claim("team-007", fmt.Sprintf("order-%08d", i))
 	}
 	claim("team-100", key1)
-	g.pass(time.Second)
+	tm.advance(time.Second)
 	claim("team-200", key1)
-	g.pass(time.Minute)
+	tm.advance(time.Minute)
 	for i := range 2 {
 		claim("default", fmt.Sprintf("now-%08d", i))
 	}
 
-	c := NewCensus(g.moment())
+	c := NewCensus(tm.moment())
 	steps := 1
-	for c.Step(g.m) {
+	for c.Step(tm.m) {
 		claim("default", fmt.Sprintf("between-%08d", steps))
 		steps++
 	}

@@ -27,7 +27,7 @@ func TestASCIIValues(t *testing.T) {
 			if n >= tt.min && n <= tt.max {
 				code = ""
 			}
-			wantCode(t, fmt.Sprintf("%s of %d", tt.field, n), tt.check(strings.Repeat("a", n)), code, tt.field)
+			assertErrorCode(t, fmt.Sprintf("%s of %d", tt.field, n), tt.check(strings.Repeat("a", n)), code, tt.field)
 		}
 
 		for c := range 256 {
@@ -36,12 +36,12 @@ func TestASCIIValues(t *testing.T) {
 			if c > ' ' && c < 0x7f || c == ' ' && tt.spaces {
 				code, parts = "", nil
 			}
-			wantCode(t, fmt.Sprintf("%s %q", tt.field, s), tt.check(s), code, parts...)
+			assertErrorCode(t, fmt.Sprintf("%s %q", tt.field, s), tt.check(s), code, parts...)
 		}
 	}
 
-	wantCode(t, "the digest of the older documents", CheckRequestHash("req-37be50f9"), "")
-	wantCode(t, "a digest of ours", CheckRequestHash("sha256-"+strings.Repeat("0", 64)), "")
+	assertErrorCode(t, "the digest of the older documents", CheckRequestHash("req-37be50f9"), "")
+	assertErrorCode(t, "a digest of ours", CheckRequestHash("sha256-"+strings.Repeat("0", 64)), "")
 }
 
 func TestNamespaces(t *testing.T) {
@@ -55,9 +55,9 @@ func TestNamespaces(t *testing.T) {
 		if ok {
 			code = ""
 		}
-		wantCode(t, fmt.Sprintf("%q", s), CheckNamespace(s), code, "namespace")
+		assertErrorCode(t, fmt.Sprintf("%q", s), CheckNamespace(s), code, "namespace")
 	}
-	wantCode(t, "offset of the bad character", CheckNamespace("teamA"), CodeInvalidRequest, "'A'", "offset 4")
+	assertErrorCode(t, "offset of the bad character", CheckNamespace("teamA"), CodeInvalidRequest, "'A'", "offset 4")
 }
 
 func TestLinesOfText(t *testing.T) {
@@ -88,7 +88,7 @@ func TestLinesOfText(t *testing.T) {
 			if ok {
 				code = ""
 			}
-			wantCode(t, fmt.Sprintf("%s %q", field, s), tt.check(s), code, field)
+			assertErrorCode(t, fmt.Sprintf("%s %q", field, s), tt.check(s), code, field)
 		}
 	}
 }

@@ -46,15 +46,15 @@ func FuzzCanonical(f *testing.F) {
 		if again, err := Canonical(form); err != nil || !bytes.Equal(again, form) {
 			t.Fatalf("%q: the form %s is not its own form: %s, %v", data, form, again, err)
 		}
-		turned := reversed(t, data)
-		if other, err := Canonical(turned); err != nil || !bytes.Equal(other, form) {
-			t.Fatalf("%q and its reordering %q have different canonical forms: %s and %s, %v", data, turned, form, other, err)
+		reordered := reverseObjectMembers(t, data)
+		if other, err := Canonical(reordered); err != nil || !bytes.Equal(other, form) {
+			t.Fatalf("%q and its reordering %q have different canonical forms: %s and %s, %v", data, reordered, form, other, err)
 		}
 	})
 }
 
-// reversed returns v with the members of every object in reverse order.
-func reversed(t *testing.T, v jsontext.Value) jsontext.Value {
+// reverseObjectMembers returns v with the members of every object in reverse order.
+func reverseObjectMembers(t *testing.T, v jsontext.Value) jsontext.Value {
 	t.Helper()
 	dec := jsontext.NewDecoder(bytes.NewReader(v))
 	var read func() []byte

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// votersOf returns a cluster with a voter for each letter: w is well, n nearly full,
+// clusterWithVoters returns a cluster with a voter for each letter: w is well, n nearly full,
 // c catching up, f full, u unreachable and d drained.
-func votersOf(letters string) *ClusterStatus {
+func clusterWithVoters(letters string) *ClusterStatus {
 	s := &ClusterStatus{Quorum: Quorum{Voters: len(letters), Needed: len(letters)/2 + 1}}
 	for i, letter := range letters {
 		n := NodeStatus{
@@ -46,7 +46,7 @@ func TestWhichVotersCount(t *testing.T) {
 		{"wwwnu", 0, "---yy"},
 		{"w", 0, "-"},
 	} {
-		s := votersOf(c.voters)
+		s := clusterWithVoters(c.voters)
 		safe := ""
 		for i, n := range s.Nodes {
 			safe += map[bool]string{true: "y", false: "-"}[n.SafeToStop]
@@ -59,7 +59,7 @@ func TestWhichVotersCount(t *testing.T) {
 		}
 	}
 
-	s := votersOf("wwn")
+	s := clusterWithVoters("wwn")
 	if why := s.WhyNeeded(&s.Nodes[1], false); !strings.HasSuffix(why, "; the disk of n3 is nearly full") {
 		t.Errorf("WhyNeeded(n2) = %q, want it to end with the nearly full disk of n3", why)
 	}

@@ -96,7 +96,7 @@ func TestCanonicalRefuses(t *testing.T) {
 	} {
 		name := truncateForError(in)
 		got, err := Canonical(jsontext.Value(in))
-		wantCode(t, name, err, CodeInvalidRequest, part)
+		assertErrorCode(t, name, err, CodeInvalidRequest, part)
 		if got != nil {
 			t.Errorf("%s: Canonical returns bytes beside an error, want none", name)
 		}
@@ -112,9 +112,9 @@ func TestCanonicalRefuses(t *testing.T) {
 	}
 }
 
-// numberTable is the table in the documentation: which spellings are the same number.
+// equalNumberSpellings is the table in the documentation: which spellings are the same number.
 // Each line is one class, and different classes have different digests.
-var numberTable = [][]string{
+var equalNumberSpellings = [][]string{
 	{"0", "-0", "0.0", "-0.0", "0e0", "0E+5", "0e400", "0.000"},
 	{"1", "1.0", "1e0", "1.000", "10e-1", "0.1e1", "1E+0", "1.00000000000000000000000"},
 	{`"1"`},
@@ -144,7 +144,7 @@ var numberTable = [][]string{
 func TestB54_NumbersThatAreEqual(t *testing.T) {
 	t.Parallel()
 	seen := map[string]string{}
-	for _, class := range numberTable {
+	for _, class := range equalNumberSpellings {
 		first, err := Digest(jsontext.Value(class[0]))
 		if err != nil {
 			t.Errorf("Digest(%s) = %v, want it accepted", class[0], err)
@@ -208,7 +208,7 @@ func TestB54_MembersAndText(t *testing.T) {
 
 	for _, bad := range []string{`{"a":1,"a":1}`, `"\ud800"`, "1e400", "{"} {
 		_, err := Digest(jsontext.Value(bad))
-		wantCode(t, bad, err, CodeInvalidRequest, "request")
+		assertErrorCode(t, bad, err, CodeInvalidRequest, "request")
 	}
 
 	// Output of sha256sum for the four bytes null and for {"a":1}.
@@ -219,7 +219,7 @@ func TestB54_MembersAndText(t *testing.T) {
 		if got := digest(in); got != want {
 			t.Errorf("%q: %s, want %s", in, got, want)
 		}
-		wantCode(t, "the digest as a requestHash", CheckRequestHash(want), "")
+		assertErrorCode(t, "the digest as a requestHash", CheckRequestHash(want), "")
 	}
 }
 
@@ -266,7 +266,7 @@ func TestB53_DigestSeesEachPartOfTheOutcome(t *testing.T) {
 
 	// The response of an effect must be recordable, whatever numbers it contains.
 	a, err := OutcomeDigest("committed", "", jsontext.Value(`{"rate":0.1234567890123456789,"b":1}`), true)
-	wantCode(t, "19 digits", err, "")
+	assertErrorCode(t, "19 digits", err, "")
 	b, _ = OutcomeDigest("committed", "", jsontext.Value(`{"b":1, "rate":0.1234567890123456789}`), true)
 	if a != b {
 		t.Error("the same numbers, spelled alike, make another outcome")
@@ -274,7 +274,7 @@ func TestB53_DigestSeesEachPartOfTheOutcome(t *testing.T) {
 
 	for _, bad := range []string{"", "{", `{"a":1,"a":1e400}`, `["\ud800",1e400]`, strings.Repeat("[", 65) + strings.Repeat("]", 65)} {
 		_, err := OutcomeDigest("committed", "", jsontext.Value(bad), true)
-		wantCode(t, bad, err, CodeInvalidRequest, "response")
+		assertErrorCode(t, bad, err, CodeInvalidRequest, "response")
 	}
 }
 
@@ -294,7 +294,7 @@ func TestNumbersAgainstTheOracle(t *testing.T) {
 			return
 		}
 
-		if want := oracleNumber(t, s); string(form) != want {
+		if want := oracleFormatNumber(t, s); string(form) != want {
 			t.Fatalf("Canonical(%s) = %s, want %s as from the oracle", s, form, want)
 		}
 		if float64Of(s) != float64Of(string(form)) {
@@ -303,7 +303,7 @@ func TestNumbersAgainstTheOracle(t *testing.T) {
 		if again, err := Canonical(form); err != nil || string(again) != string(form) {
 			t.Fatalf("%s: %s is not its own form: %s, %v", s, form, again, err)
 		}
-		if _, n := significantDigits([]byte(s)); n <= 15 && !sameValue(t, s, string(form)) {
+		if _, n := significantDigits([]byte(s)); n <= 15 && !sameNumericValue(t, s, string(form)) {
 			t.Fatalf("Canonical(%s) = %s, want exactly the same value", s, form)
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// plainSeeds are edge cases of plain JSON.
-var plainSeeds = []string{
+// plainJSONSeeds are edge cases of plain JSON.
+var plainJSONSeeds = []string{
 	`{"b":1,"a":{"d":"x\n","c":[1,2.50,-0.5,true,false,null]}}`, `{"a":1,"b":2,"b":3}`, `{"b":1,"a":2,"b":3}`,
 	`{ "a" : 1 }`, `{"a":1}x`, `{"a":1,}`, `[1,]`, `{"a"}`,
 	"1.0", "-1.0", "0.0", "-0.0", "-0", "00", "01.5", "0.000001", "0.0000001", "-0.0000010", "100.00", "-10.50", "10.", ".5", "1.5e3", "1E5", "+1",
@@ -23,18 +23,18 @@ var plainSeeds = []string{
 	strings.Repeat("[", 16) + strings.Repeat("]", 16), strings.Repeat("[", 17) + strings.Repeat("]", 17),
 	strings.Repeat(`{"a":`, 17) + "1" + strings.Repeat("}", 17),
 	`"a\neyJhbGc.eyJzdWI.c2ln"`, `{"body":"{\"t\":\"eyJhbGc.eyJzdWI.c2ln\"}"}`, `"a\\neyJhbGc.eyJzdWI.c2ln"`,
-	manyMembers(31, false), manyMembers(32, true), manyMembers(33, true), manyMembers(33, false), manyMembers(99, false),
+	objectWithMembers(31, false), objectWithMembers(32, true), objectWithMembers(33, true), objectWithMembers(33, false), objectWithMembers(99, false),
 	`{"operations":[{"op":"reserve","key":"k"},{"op":"commit"}]}`, `{"operations":[{}]}`, `{"operations":[]}`,
 	`{"operations":[1]}`, `{"operations":[{"a":1}],"x":1}`, ` { "operations" : [ {"a":{"b":[1]}} , {"a":2 } ] } `,
 }
 
-// manyMembers returns an object with n members, in order or reversed.
-func manyMembers(n int, turned bool) string {
+// objectWithMembers returns an object with n members, in order or reversed.
+func objectWithMembers(n int, reverse bool) string {
 	var parts []string
 	for i := range n {
 		parts = append(parts, `"m`+strconv.Itoa(100+i)+`":`+strconv.Itoa(i))
 	}
-	if turned {
+	if reverse {
 		slices.Reverse(parts)
 	}
 	return "{" + strings.Join(parts, ",") + "}"
@@ -43,19 +43,19 @@ func manyMembers(n int, turned bool) string {
 // FuzzPlain compares each fast function with the slow one: what the fast one accepts
 // has the same result in both.
 func FuzzPlain(f *testing.F) {
-	for _, s := range slices.Concat(jsonSeeds, plainSeeds) {
+	for _, s := range slices.Concat(jsonSeeds, plainJSONSeeds) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		before := bytes.Clone(data)
-		checkPlain(t, data)
+		assertFastPathsMatchLibrary(t, data)
 		if !bytes.Equal(data, before) {
 			t.Fatalf("%q was changed to %q", before, data)
 		}
 	})
 }
 
-func checkPlain(t *testing.T, data []byte) {
+func assertFastPathsMatchLibrary(t *testing.T, data []byte) {
 	t.Helper()
 	const mark = "mark"
 	form, ok := appendCanonicalIfPlain([]byte(mark), data)
@@ -80,7 +80,7 @@ func checkPlain(t *testing.T, data []byte) {
 	}
 
 	if members, ok := PlainMembers(nil, data); ok {
-		if want := slowMembers(t, data); !slices.EqualFunc(members, want, sameMember) {
+		if want := readMembersWithLibrary(t, data); !slices.EqualFunc(members, want, sameMember) {
 			t.Fatalf("PlainMembers(%q) = %q, want the library's %q", data, members, want)
 		}
 	}
@@ -91,7 +91,7 @@ func checkPlain(t *testing.T, data []byte) {
 			t.Fatalf("PlainList(%q) has %d items, want the library's %d, %v", data, len(items), len(b.Operations), err)
 		}
 		for i, it := range items {
-			if want := slowMembers(t, b.Operations[i]); !bytes.Equal(it.Data, b.Operations[i]) || !slices.EqualFunc(it.Members, want, sameMember) {
+			if want := readMembersWithLibrary(t, b.Operations[i]); !bytes.Equal(it.Data, b.Operations[i]) || !slices.EqualFunc(it.Members, want, sameMember) {
 				t.Fatalf("PlainList(%q): item %d = %q, want the library's %q", data, i, it, want)
 			}
 		}
@@ -102,8 +102,8 @@ func sameMember(a, b Member) bool {
 	return bytes.Equal(a.Name, b.Name) && bytes.Equal(a.Value, b.Value)
 }
 
-// slowMembers reads the members of an object with the JSON library.
-func slowMembers(t *testing.T, data []byte) (members []Member) {
+// readMembersWithLibrary reads the members of an object with the JSON library.
+func readMembersWithLibrary(t *testing.T, data []byte) (members []Member) {
 	t.Helper()
 	dec := jsontext.NewDecoder(bytes.NewReader(data))
 	if tok, err := dec.ReadToken(); err != nil || tok.Kind() != '{' {
@@ -156,9 +156,9 @@ func TestPlain_WhatProgramsSendIsPlain(t *testing.T) {
 		{`{"\n":1}`, ""},
 		{"\"\xff\"", ""},
 		{`{"a":1} x`, ""},
-		{manyMembers(99, false), manyMembers(99, false)},
-		{manyMembers(32, true), manyMembers(32, false)},
-		{manyMembers(33, true), ""},
+		{objectWithMembers(99, false), objectWithMembers(99, false)},
+		{objectWithMembers(32, true), objectWithMembers(32, false)},
+		{objectWithMembers(33, true), ""},
 	} {
 		form, ok := appendCanonicalIfPlain(nil, []byte(c.v))
 		if ok != (c.form != "") || ok && string(form) != c.form {

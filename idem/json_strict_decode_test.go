@@ -66,7 +66,7 @@ func TestUnmarshalRefuses(t *testing.T) {
 	} {
 		var r ReserveRequest
 		err := Unmarshal([]byte(body), &r)
-		wantCode(t, truncateForError(body), err, CodeInvalidRequest, part)
+		assertErrorCode(t, truncateForError(body), err, CodeInvalidRequest, part)
 		if err != nil && len(err.Detail) > 500 {
 			t.Errorf("%s: the error's detail has %d bytes, want at most 500", truncateForError(body), len(err.Detail))
 		}
@@ -81,7 +81,7 @@ func TestUnmarshalRefuses(t *testing.T) {
 		`{"wait":"1s"}`:                            "wait is not a member",
 	} {
 		var s SettleRequest
-		wantCode(t, body, Unmarshal([]byte(body), &s), CodeInvalidRequest, part)
+		assertErrorCode(t, body, Unmarshal([]byte(body), &s), CodeInvalidRequest, part)
 	}
 
 	for body, part := range map[string]string{
@@ -90,14 +90,14 @@ func TestUnmarshalRefuses(t *testing.T) {
 		`{"maxRecords":1e3}`:  "maxRecords must be a whole number",
 	} {
 		var p Policy
-		wantCode(t, body, Unmarshal([]byte(body), &p), CodeInvalidRequest, part)
+		assertErrorCode(t, body, Unmarshal([]byte(body), &p), CodeInvalidRequest, part)
 	}
 
 	var list struct {
 		Operations []Fingerprint `json:"operations"`
 	}
-	wantCode(t, "no list", Unmarshal([]byte(`{"operations":{}}`), &list), CodeInvalidRequest, "operations must be an array")
-	wantCode(t, "in a list", Unmarshal([]byte(`{"operations":[{},{"mode":1}]}`), &list), CodeInvalidRequest, "/operations/1/mode must be a string")
+	assertErrorCode(t, "no list", Unmarshal([]byte(`{"operations":{}}`), &list), CodeInvalidRequest, "operations must be an array")
+	assertErrorCode(t, "in a list", Unmarshal([]byte(`{"operations":[{},{"mode":1}]}`), &list), CodeInvalidRequest, "/operations/1/mode must be a string")
 }
 
 func TestUnmarshalStopsInALongList(t *testing.T) {

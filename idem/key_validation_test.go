@@ -14,11 +14,11 @@ func TestKeyLengths(t *testing.T) {
 		if !ok {
 			code = CodeKeyInvalid
 		}
-		wantCode(t, fmt.Sprintf("%d characters", n), CheckKey(strings.Repeat("k", n)), code)
+		assertErrorCode(t, fmt.Sprintf("%d characters", n), CheckKey(strings.Repeat("k", n)), code)
 	}
-	wantCode(t, "7", CheckKey("seven-7"), CodeKeyInvalid, "key has 7 characters", "8 to 256")
-	wantCode(t, "257", CheckKey(strings.Repeat("k", 257)), CodeKeyInvalid, "257 characters")
-	wantCode(t, "runes", CheckKey("äöü"), CodeKeyInvalid, "3 characters", "6 bytes")
+	assertErrorCode(t, "7", CheckKey("seven-7"), CodeKeyInvalid, "key has 7 characters", "8 to 256")
+	assertErrorCode(t, "257", CheckKey(strings.Repeat("k", 257)), CodeKeyInvalid, "257 characters")
+	assertErrorCode(t, "runes", CheckKey("äöü"), CodeKeyInvalid, "3 characters", "6 bytes")
 }
 
 func TestKeyEveryByte(t *testing.T) {
@@ -29,10 +29,10 @@ func TestKeyEveryByte(t *testing.T) {
 		for _, at := range []int{0, 4, 8} {
 			key := "abcdefgh"[:at] + b + "abcdefgh"[at:]
 			if grammar.MatchString(b) {
-				wantCode(t, fmt.Sprintf("%q", key), CheckKey(key), "")
+				assertErrorCode(t, fmt.Sprintf("%q", key), CheckKey(key), "")
 				continue
 			}
-			wantCode(t, fmt.Sprintf("%q", key), CheckKey(key), CodeKeyInvalid,
+			assertErrorCode(t, fmt.Sprintf("%q", key), CheckKey(key), CodeKeyInvalid,
 				fmt.Sprintf("0x%02x", c), fmt.Sprintf("offset %d", at))
 		}
 	}
@@ -41,19 +41,19 @@ func TestKeyEveryByte(t *testing.T) {
 func TestB55_NoKeyIsMissingNotShared(t *testing.T) {
 	t.Parallel()
 	for _, s := range []string{"", " ", "        ", strings.Repeat(" ", 300), "\t\n\r ", "\u00a0\u2003\u3000"} {
-		wantCode(t, fmt.Sprintf("key %q", s), CheckKey(s), CodeKeyMissing, "key is missing")
+		assertErrorCode(t, fmt.Sprintf("key %q", s), CheckKey(s), CodeKeyMissing, "key is missing")
 		_, present, err := HeaderKey([]string{s})
 		if !present {
 			t.Errorf("header %q: an empty line counts as no line, and the fingerprint would be taken", s)
 		}
-		wantCode(t, fmt.Sprintf("header %q", s), err, CodeKeyMissing, "Idempotency-Key header")
+		assertErrorCode(t, fmt.Sprintf("header %q", s), err, CodeKeyMissing, "Idempotency-Key header")
 	}
 	for _, s := range []string{`""`, `"   "`, ` "" `} {
 		_, present, err := HeaderKey([]string{s})
 		if !present {
 			t.Errorf("HeaderKey reports the line %q as absent", s)
 		}
-		wantCode(t, "header "+s, err, CodeKeyMissing, "Idempotency-Key header")
+		assertErrorCode(t, "header "+s, err, CodeKeyMissing, "Idempotency-Key header")
 	}
 	var r ReserveRequest
 	if err := Unmarshal([]byte(`{"key":null}`), &r); err != nil || r.Key != nil {
@@ -111,7 +111,7 @@ func TestHeaderKey(t *testing.T) {
 		if !present || got != tt.key {
 			t.Errorf("%s: %q, present %v; want %q", tt.name, got, present, tt.key)
 		}
-		wantCode(t, tt.name, err, tt.code, tt.part)
+		assertErrorCode(t, tt.name, err, tt.code, tt.part)
 		if err != nil && !strings.Contains(err.Detail, "Idempotency-Key header") {
 			t.Errorf("%s: detail %q does not name the header", tt.name, err.Detail)
 		}
@@ -173,14 +173,14 @@ func TestToken(t *testing.T) {
 	}
 	for _, s := range []string{"", " ", "\t"} {
 		_, err := ParseToken(s)
-		wantCode(t, s, err, CodeTokenMissing, "token")
+		assertErrorCode(t, s, err, CodeTokenMissing, "token")
 	}
 	for _, s := range []string{
 		"0", "00", "01", "+1", "-1", " 1", "1 ", "1.0", "1e3", "0x1", "1_000", "null",
 		"18446744073709551616", "99999999999999999999", "１",
 	} {
 		got, err := ParseToken(s)
-		wantCode(t, s, err, CodeInvalidRequest, "token")
+		assertErrorCode(t, s, err, CodeInvalidRequest, "token")
 		if got != 0 {
 			t.Errorf("ParseToken(%q) = %d beside an error, want 0", s, got)
 		}

@@ -29,20 +29,20 @@ func oracleCanonical(t testing.TB, data []byte) string {
 		t.Fatalf("the oracle finds data after the end of %q", data)
 	}
 	var b strings.Builder
-	oracleValue(t, &b, v)
+	writeOracleValue(t, &b, v)
 	return b.String()
 }
 
-func oracleValue(t testing.TB, b *strings.Builder, v any) {
+func writeOracleValue(t testing.TB, b *strings.Builder, v any) {
 	switch v := v.(type) {
 	case nil:
 		b.WriteString("null")
 	case bool:
 		b.WriteString(strconv.FormatBool(v))
 	case string:
-		oracleString(b, v)
+		writeOracleString(b, v)
 	case stdjson.Number:
-		b.WriteString(oracleNumber(t, string(v)))
+		b.WriteString(oracleFormatNumber(t, string(v)))
 
 	case []any:
 		b.WriteByte('[')
@@ -50,7 +50,7 @@ func oracleValue(t testing.TB, b *strings.Builder, v any) {
 			if i > 0 {
 				b.WriteByte(',')
 			}
-			oracleValue(t, b, e)
+			writeOracleValue(t, b, e)
 		}
 		b.WriteByte(']')
 
@@ -67,16 +67,16 @@ func oracleValue(t testing.TB, b *strings.Builder, v any) {
 			if i > 0 {
 				b.WriteByte(',')
 			}
-			oracleString(b, name)
+			writeOracleString(b, name)
 			b.WriteByte(':')
-			oracleValue(t, b, v[name])
+			writeOracleValue(t, b, v[name])
 		}
 		b.WriteByte('}')
 	}
 }
 
-// oracleString implements RFC 8785 section 3.2.2.2.
-func oracleString(b *strings.Builder, s string) {
+// writeOracleString implements RFC 8785 section 3.2.2.2.
+func writeOracleString(b *strings.Builder, s string) {
 	b.WriteByte('"')
 	for _, r := range s {
 		switch {
@@ -102,9 +102,9 @@ func oracleString(b *strings.Builder, s string) {
 	b.WriteByte('"')
 }
 
-// oracleNumber keeps the digits of integers without an exponent, and formats other
+// oracleFormatNumber keeps the digits of integers without an exponent, and formats other
 // numbers with the steps of ECMA-262 Number::toString.
-func oracleNumber(t testing.TB, s string) string {
+func oracleFormatNumber(t testing.TB, s string) string {
 	if !strings.ContainsAny(s, ".eE") {
 		n, ok := new(big.Int).SetString(s, 10)
 		if !ok {
@@ -148,8 +148,8 @@ func oracleNumber(t testing.TB, s string) string {
 	return out + "e+" + strconv.Itoa(n-1)
 }
 
-// sameValue reports whether two JSON numbers have exactly the same value.
-func sameValue(t testing.TB, a, b string) bool {
+// sameNumericValue reports whether two JSON numbers have exactly the same value.
+func sameNumericValue(t testing.TB, a, b string) bool {
 	t.Helper()
 	x, ok := new(big.Rat).SetString(a)
 	y, ok2 := new(big.Rat).SetString(b)

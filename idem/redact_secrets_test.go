@@ -22,9 +22,9 @@ var (
 	pemKey      = "-----BEGIN " + "RSA PRIVATE KEY-----\nMIIB\n-----END RSA PRIVATE KEY-----\n"
 )
 
-// shapeOracle describes the secret shapes in the documentation with regular
+// secretValuePattern describes the secret shapes in the documentation with regular
 // expressions.
-var shapeOracle = regexp.MustCompile(strings.Join([]string{
+var secretValuePattern = regexp.MustCompile(strings.Join([]string{
 	`-----BEGIN [A-Z0-9 ]*PRIVATE KEY( BLOCK)?-----`,
 	`(^|[^A-Za-z0-9])eyJ[A-Za-z0-9_-]*\.[A-Za-z0-9_-]+\.`,
 	`(^|[^A-Za-z0-9])AKIA[A-Z0-9]{16}([^A-Za-z0-9]|$)`,
@@ -33,10 +33,10 @@ var shapeOracle = regexp.MustCompile(strings.Join([]string{
 	`(^|[^A-Za-z0-9])S[A-Z2-7]{55}([^A-Za-z0-9]|$)`,
 }, "|"))
 
-// nameOracle is the list of names in the documentation.
-var nameOracle = regexp.MustCompile(`^(password|passwd|secret|clientsecret|apikey|accesstoken|refreshtoken|privatekey|authorization|cookie|mnemonic|seed)$`)
+// secretNamePattern is the list of names in the documentation.
+var secretNamePattern = regexp.MustCompile(`^(password|passwd|secret|clientsecret|apikey|accesstoken|refreshtoken|privatekey|authorization|cookie|mnemonic|seed)$`)
 
-func foldName(s string) string {
+func normalizeFieldName(s string) string {
 	lower := func(r rune) rune {
 		switch {
 		case r == '_' || r == '-':
@@ -128,7 +128,7 @@ func TestRedactSecretPatterns(t *testing.T) {
 			if around[0] == "S" && !strings.HasPrefix(text, "-") {
 				continue // directly after a letter, so it is not a secret
 			}
-			if !shapeOracle.MatchString(s) {
+			if !secretValuePattern.MatchString(s) {
 				t.Errorf("the oracle finds no secret in %q", s)
 			}
 			quoted, _ := jsontext.AppendQuote(nil, s)
@@ -157,7 +157,7 @@ func TestRedactLosesNoOrdinaryText(t *testing.T) {
 		"-----BEGIN CERTIFICATE-----", "-----BEGIN PUBLIC KEY-----", "BEGIN PRIVATE KEY", "-----BEGIN RSA PRIVATE KEY", "---- PRIVATE KEY-----",
 		"the password is in the vault", "secret", "Bearer", "550e8400-e29b-41d4-a716-446655440000", strings.Repeat("-", 100),
 	} {
-		if shapeOracle.MatchString(text) {
+		if secretValuePattern.MatchString(text) {
 			t.Errorf("the oracle takes the ordinary text %q for a secret", text)
 		}
 		quoted, _ := jsontext.AppendQuote(nil, text)
@@ -195,7 +195,7 @@ func TestRedactRefuses(t *testing.T) {
 		`[{"secret":` + nest(63) + `}`: "deeper than 64",
 	} {
 		out, pointers, err := Redact(jsontext.Value(in))
-		wantCode(t, truncateForError(in), err, CodeInvalidRequest, "response", part)
+		assertErrorCode(t, truncateForError(in), err, CodeInvalidRequest, "response", part)
 		if out != nil || pointers != nil {
 			t.Errorf("%s: Redact returns a result beside an error, want none", truncateForError(in))
 		}
@@ -228,7 +228,7 @@ func checkRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
 	var walk func(before, after any, name string, named bool)
 	walk = func(before, after any, name string, named bool) {
 		text, isText := before.(string)
-		if named && nameOracle.MatchString(foldName(name)) || isText && shapeOracle.MatchString(text) {
+		if named && secretNamePattern.MatchString(normalizeFieldName(name)) || isText && secretValuePattern.MatchString(text) {
 			redacted++
 			if after != "[REDACTED]" {
 				t.Fatalf("%q: %v survives in %q", in, before, out)
