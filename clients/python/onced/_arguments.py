@@ -63,7 +63,7 @@ def key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
 
     def format_key(*args: Any, **kwargs: Any) -> Any:
         values = bind_arguments(args, kwargs)
-        if names and all([_is_int_or_nonempty_str(values.get(name)) for name in names]):  # much faster, and _Named would refuse nothing
+        if names and all([_is_int_or_nonempty_str(values.get(name)) for name in names]):  # much faster, and the formatter would refuse nothing
             return _keys.validate_and_stringify_key(template.format_map(values))
         return _keys.validate_and_stringify_key(_KeyTemplateFormatter().vformat(template, (), values))
 

@@ -29,7 +29,7 @@ def is_address(host: str) -> bool:
 
 
 def connect(host: str, port: int, timeout: float, deadline: float) -> socket.socket:
-    """Gives up at the deadline, or patience seconds after the last address was started."""
+    """Gives up at the deadline, or timeout seconds after the last address was started."""
     addresses = list(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
     error: OSError = TimeoutError("timed out")
     with selectors.DefaultSelector() as selector:
@@ -72,7 +72,7 @@ def _start_nonblocking_connect(address: Any) -> socket.socket:
 
 async def first_done(tasks: Collection[asyncio.Task[Any]], timeout: float) -> set[asyncio.Task[Any]]:
     """Waits for the first of the tasks, and returns those that are done. The time is counted in
-    steps, and a step that comes late counts once: a blocked loop must not make a sound node
+    steps, and a step that comes late counts once: a blocked loop must not make a healthy node
     look unreachable."""
     for _ in range(_TIMEOUT_STEPS):
         done = (await asyncio.wait(tasks, timeout=timeout / _TIMEOUT_STEPS, return_when=asyncio.FIRST_COMPLETED))[0]

@@ -37,7 +37,7 @@ class Defaulted:
         return bool(self._fields_with_default)
 
     async def read(self, request: Any, function: Callable[..., Any] | None) -> None:
-        """function: is given if the request is its arguments by name."""
+        """Finds the fields that have their default. Pass function if the request is its arguments by name."""
         if self._added_fields is not None and not self._added_fields:
             return
         await self._yield_to_other_tasks_if_due()

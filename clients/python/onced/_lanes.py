@@ -1,10 +1,10 @@
-"""Sends the tries for one node over a limited number of connections, and joins concurrent
+"""Sends the tries for one node over a limited number of connections, and combines concurrent
 tries into batches (docs/reference/api.md, "Batches").
 
-Tries are joined, not calls: budget, retries and fail-over stay with each call. Claims,
-settlements, renewals, reads and give-backs each have a lane with its own connections, so a burst of
-claims cannot hold up the work that is already running. A slow node gets larger requests, not more:
-each one in progress needs a connection, and the handshakes of many clients would make a late cluster later.
+Tries are batched, not calls: budget, retries and fail-over stay with each call. Claims, settlements,
+renewals, reads and abandons each have a batch queue with its own connections, so a burst of claims
+cannot hold up the work that is already running. A slow node gets larger requests, not more: each
+request in flight needs a connection, and the handshakes of many clients would slow the cluster further.
 No thread is started: in a blocking program the first caller of a batch sends it.
 """
 
@@ -21,14 +21,15 @@ from ._lineage import WrongCluster
 from ._signals import raise_if_from_signal
 from ._slots import ConnectionSlots
 
-#: Connections to one node, by lane. Further tries wait in a queue.
+#: Connections to one node, by batch queue. Further tries wait for one. "give-backs" is the queue for abandons.
 _CONNECTIONS = {"claims": 24, "settlements": 24, "renewals": 8, "reads": 16, "give-backs": 2}
 _LONG_POLL_CONNECTIONS = 32  # further connections, for reserves that wait at the node. Those beyond it poll
 _BATCHABLE_OPS = frozenset(("reserve", "commit", "fail", "release", "doubt", "extend", "abandon"))
-_LINGER = 0.01  # seconds for which a request in progress holds back a spare one
-_LINGER_GROWTH = 4  # each further request in progress multiplies that
-_MAX_LINGER_FACTOR = 64  # for which it holds back one that is not spare
-_SLOW_RESPONSES_PER_EXTRA_REQUEST, _MAX_EXTRA_REQUESTS = 32, 3  # so many slow decisions that held others back earn a spare request, up to so many
+_LINGER = 0.01  # seconds for which a request in flight delays the next, if extra requests are allowed
+_LINGER_GROWTH = 4  # each further request in flight multiplies that delay
+_MAX_LINGER_FACTOR = 64  # multiplies the delay if no extra request is allowed
+#: A node that stays slow while batches are queued is allowed extra requests in flight.
+_SLOW_RESPONSES_PER_EXTRA_REQUEST, _MAX_EXTRA_REQUESTS = 32, 3
 _MAX_QUEUED_FRACTION = 0.75  # of a try's time that it may wait for a connection. With less left, sending it would only add load
 _MIN_TIMEOUT_TO_BATCH = 5 * _LINGER  # a try with less time is sent alone
 _MAX_BATCH_ITEMS, _MAX_BATCH_BYTES, _MAX_ITEM_BYTES = 128, 96 << 10, 16 << 10
@@ -38,7 +39,7 @@ _TRANSPORT_ERRORS = (OSError, asyncio.TimeoutError, NeverSent, Unreadable, Wrong
 
 
 class Try:
-    """One request of a call."""
+    """One request of a call. lane is the name of its batch queue."""
 
     __slots__ = ("method", "op", "path", "lane", "headers", "data", "ends", "timeout", "wait", "sending", "unsure", "gate", "in_sent_batch", "result")
 
@@ -67,7 +68,7 @@ class Try:
 
 
 class _Batch:
-    """It ends with its least patient try, so a try joins only if that costs it at most half of its time."""
+    """A batch times out at the earliest deadline of its tries, so a try is added only if that costs it at most half of its time."""
 
     def __init__(self, requests: list[Try], mode: str, in_flight: _InFlightRequest | None = None) -> None:
         self.requests, self.mode, self.in_flight = requests, mode, in_flight
@@ -83,7 +84,7 @@ class _Batch:
 
 
 class _InFlightRequest:
-    """A request in progress. That of a batch includes the one for the tries that the node hands back."""
+    """A request in progress. For a batch, it lasts until the tries that the node wants resent have a response too."""
 
     __slots__ = ("started_at", "decided")
 
@@ -92,12 +93,12 @@ class _InFlightRequest:
 
 
 class Link:
-    """The lanes from one process or loop to one node. exchange makes a request."""
+    """The batch queues from one process or loop to one node. exchange makes a request."""
 
     def __init__(self, world: Any, exchange: Callable[[Try], Awaitable[Answer]], path: str, batching: bool) -> None:
         self.world, self.exchange, self.path = world, exchange, path
         self.long_poll_slots = ConnectionSlots(world, _LONG_POLL_CONNECTIONS)
-        self.slow_responses = 0  #: decisions that were slow and held others back, since a connection last broke
+        self.slow_responses = 0  #: slow responses that delayed queued batches, since a connection last broke
         self.batching_disabled_until = 0.0 if batching else float("inf")
         self.lanes = {name: _BatchQueue(self, ConnectionSlots(world, size)) for name, size in _CONNECTIONS.items()}
 
@@ -105,19 +106,20 @@ class Link:
 class _BatchQueue:
     def __init__(self, link: Link, slots: ConnectionSlots) -> None:
         self._link, self._world, self._slots = link, link.world, slots
-        self._lock = threading.RLock()  # guards all below, and gate, aboard and result of the tries
+        self._lock = threading.RLock()  # guards all below, and gate, in_sent_batch and result of the tries
         self._in_flight: list[_InFlightRequest] = []  # the oldest first
         self._long_polling = False  # a try that may wait at the node was sent at once, and is in progress
-        self._open_batches: list[_Batch] = []  # those that tries can still join
+        self._open_batches: list[_Batch] = []  # those that still accept tries
 
     async def send(self, request: Try) -> Answer:
         now, in_flight, long_polling = time.monotonic(), None, False
-        if request.op in _BATCHABLE_OPS and now >= self._link.batching_disabled_until and len(request.data) <= _MAX_ITEM_BYTES and request.timeout >= _MIN_TIMEOUT_TO_BATCH:
+        if (request.op in _BATCHABLE_OPS and now >= self._link.batching_disabled_until
+                and len(request.data) <= _MAX_ITEM_BYTES and request.timeout >= _MIN_TIMEOUT_TO_BATCH):
             with self._lock:
                 must_queue = bool(self._open_batches or now < self._next_send_time() or request.wait and self._long_polling)
                 if must_queue:
                     batch = self._add_to_batch(request)
-                elif request.wait:  # it holds nobody back: its age says nothing about the node
+                elif request.wait:  # it delays no batch, because its duration says nothing about the node
                     long_polling = self._long_polling = True
                 else:
                     in_flight = self._add_in_flight()
@@ -190,7 +192,7 @@ class _BatchQueue:
         return request.result
 
     def _next_send_time(self) -> float:
-        """Returns when the requests in progress stop holding back another."""
+        """Returns until when the requests in flight delay the next one."""
         if not self._in_flight:
             return 0.0
         others, extra = len(self._in_flight) - 1, min(self._link.slow_responses // _SLOW_RESPONSES_PER_EXTRA_REQUEST, _MAX_EXTRA_REQUESTS)
@@ -221,7 +223,7 @@ class _BatchQueue:
             await batch.sender_gate.wait(due)
 
     async def _send_batch(self, batch: _Batch) -> None:
-        """Sends a batch when its turn has come. Tries can join it until it has a connection."""
+        """Sends a batch when it is due. Tries can be added until it has a connection."""
         await self._wait_until_batch_is_due(batch)
         try:
             await self._slots.acquire(batch.ends - (1 - _MAX_QUEUED_FRACTION) * batch.timeout)
@@ -238,10 +240,10 @@ class _BatchQueue:
         except Exception:
             if self._world.blocking:  # it may be meant for the sender, as from a signal handler
                 raise
-            self._finish_batch_with_result(batch)  # each try meets it again by itself
+            self._finish_batch_with_result(batch)  # each try is sent alone, and gets the error there
 
     def _drop_cancelled_and_mark_sent(self, batch: _Batch) -> list[Try]:
-        """Drops the tries whose callers have left. One who leaves later must release its claim."""
+        """Drops the tries whose callers have stopped waiting. A caller that stops later must abandon its claim."""
         if batch in self._open_batches:
             self._open_batches.remove(batch)
         batch.requests = [request for request in batch.requests if request.gate]
@@ -273,7 +275,7 @@ class _BatchQueue:
                 elif request.gate:
                     to_resend.append(request)
             batch.requests = []
-            if to_resend:  # the node has answered the replays, whose callers need not wait for the rest
+            if to_resend:  # the node has returned the replays, whose callers need not wait for the rest
                 in_flight, batch.in_flight = batch.in_flight, None
                 if in_flight:
                     in_flight.decided = False
@@ -281,7 +283,7 @@ class _BatchQueue:
 
     def _handle_failed_batch(self, batch: _Batch, response: Answer) -> None:
         """Handles a response without results. One item, the size or the route may be the cause."""
-        too_large = b"too many large" in response.body  # a node that has no room for a batch still takes its tries
+        too_large = b"too many large" in response.body  # a node that refuses a batch for its size still takes single tries
         if response.status == 503 and response.headers.get("Onced-Node") and not too_large:  # a slow node must not get more requests
             self._finish_batch_with_result(batch, response)
             return
@@ -296,7 +298,7 @@ class _BatchQueue:
         self._finish_batch_with_result(batch)
 
     def _finish_batch_with_result(self, batch: _Batch, result: Answer | Exception | None = None) -> None:
-        """Gives one result to all tries of a batch that have none yet, and lands it. Every batch ends here."""
+        """Gives one result to all tries of a batch that have none yet, and ends its request in flight. Every batch ends here."""
         with self._lock:
             if batch in self._open_batches:
                 self._open_batches.remove(batch)

@@ -10,12 +10,12 @@ from urllib.parse import urlsplit
 
 ASK_TIMEOUT = 1.0  # seconds that an endpoint has to say whether it leads
 _MIN_SEARCH_BACKOFF, _MAX_SEARCH_BACKOFF = 1.0, 30.0  # between searches; it doubles while they find nothing
-_SKIP_UNRESPONSIVE_FOR = 30.0  # seconds for which an endpoint that gave no answer is not asked
+_SKIP_UNRESPONSIVE_FOR = 30.0  # seconds for which an endpoint that did not respond is not pinged
 _FORWARDED_WRITES_BEFORE_SEARCH = 8  # writes that pass a follower before a search
 _MAX_EXTRA_LATENCY = 0.005  # seconds that the leader may be further away: replays are best at the nearest node
 _PING_SAMPLES = 5  # on a busy machine a single round trip says little
 
-#: Returns whether an endpoint leads, or None if it does not answer, and the seconds that this took.
+#: Returns whether an endpoint leads, or None if it does not respond, and the seconds that this took.
 PingEndpoint = Callable[[str], Awaitable[tuple[Optional[bool], float]]]
 
 
@@ -27,13 +27,13 @@ class Leader:
         self.endpoint: str | None = None  #: where writes go first
         self._configured = configured
         self._members: Mapping[str, str] = {}  # ids by endpoint, as the cluster lists them
-        self._node_ids: dict[str, str] = {}  # ids by endpoint, as they answered last
-        self._multi_node_endpoints: set[str] = set()  # endpoints that have answered as different nodes
+        self._node_ids: dict[str, str] = {}  # ids by endpoint, from their last responses
+        self._multi_node_endpoints: set[str] = set()  # endpoints that have responded as different nodes
         self._skipped_until: dict[str, float] = {}  # until when
         self._forwarded_writes, self._search_at, self._backoff = 0, 0.0, _MIN_SEARCH_BACKOFF
 
     def heard(self, endpoint: str, node_id: str) -> None:
-        """Notes which node has answered at an endpoint."""
+        """Notes which node has responded at an endpoint."""
         if self._node_ids.get(endpoint, node_id) != node_id:
             self._multi_node_endpoints.add(endpoint)
         self._node_ids[endpoint] = node_id

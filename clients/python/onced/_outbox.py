@@ -18,7 +18,7 @@ from .errors import Refused, Unavailable
 
 _MAX_RESPONSE_BYTES = 64 << 20  # of responses. Beyond this, an outcome is kept without its response
 _MAX_OUTCOMES = 100_000
-_RESEND_TIMEOUT = 5.0  # seconds for the tries of one outcome, before the next has its turn
+_RESEND_TIMEOUT = 5.0  # seconds for the tries of one outcome, before the next is sent
 _RESEND_INTERVAL = 0.25  # seconds between rounds
 _MIN_CLOSE_TIMEOUT = 1.0  # seconds that close spends on outcomes older than settle_timeout
 _GROUP_SIZE = 128
@@ -75,7 +75,7 @@ class Outbox:
         self._sender: Any = None
 
     def _get_lock_resetting_after_fork(self) -> Any:
-        """Returns the lock. After a fork, the outcomes are the parent's to send."""
+        """Returns the lock. After a fork, only the parent sends the pending outcomes."""
         if self._pid != os.getpid():
             self._reset()
         return self._lock
@@ -85,7 +85,7 @@ class Outbox:
         return bool(self._pending)
 
     def keep(self, op: str, body: dict[str, Any], result: Result, generation: int, retry_after: float) -> bool:
-        """Reports whether there was room for the outcome."""
+        """Queues an outcome to be sent again. Returns False if the queue is full."""
         now = time.monotonic()
         fields = {name: Verbatim(json_bytes(value)) if name == "response" and not isinstance(value, Verbatim) else value
                   for name, value in result.members.items()}
@@ -118,7 +118,7 @@ class Outbox:
         return outcome is not None
 
     def resume(self) -> None:
-        """Makes sure that kept outcomes are being sent."""
+        """Makes sure that pending outcomes are being sent."""
         if not self._pending:
             return
         world = self._cluster.world
@@ -130,7 +130,7 @@ class Outbox:
                     log.debug("kept outcomes wait for the next call: %s", e)
 
     async def close(self) -> None:
-        """Sends what is kept until its settle_timeout is over, and logs the rest."""
+        """Sends the pending outcomes until their settle_timeout is over, and logs the rest."""
         with self._get_lock_resetting_after_fork():
             newest = max((outcome.queued_at for outcome in self._pending.values()), default=None)
         if newest is not None:
@@ -163,7 +163,7 @@ class Outbox:
                     self._sender = None
                     return
                 first = min(self._pending.values(), key=lambda outcome: outcome.not_before)
-            # While the cluster is away, one outcome at a time finds that out.
+            # While the cluster is unavailable, only one outcome at a time is sent.
             if first.not_before <= time.monotonic() and await self._resend_outcome(first, time.monotonic() + _RESEND_TIMEOUT):
                 for outcomes in self._due_outcomes_in_groups(time.monotonic()):
                     deadline = time.monotonic() + _RESEND_TIMEOUT

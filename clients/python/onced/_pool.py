@@ -1,7 +1,7 @@
 """The connections from one process or loop to one node.
 
 A handshake costs a node several times as much as a call, so a slow node must not get more of them.
-A connection outlives the try that has timed out on it, and so does a handshake. Each lane has
+A connection outlives the try that has timed out on it, and so does a handshake. Each batch queue has
 its own limits, so that outcomes and renewals do not wait for the connections of claims.
 """
 
@@ -13,21 +13,21 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
-_MAX_IDLE = 64  # idle connections that any lane may use
-_MAX_HANDSHAKES = 2  # that a lane may have in progress
-_MIN_CONNECT_TIMEOUT = 4.0  # seconds that a connection has at least to be made, however little its try has left
+_MAX_IDLE = 64  # idle connections that any batch queue may use
+_MAX_HANDSHAKES = 2  # that a batch queue may have in progress
+_MIN_CONNECT_TIMEOUT = 4.0  # seconds, however little time the try has left
 _DRAIN_TIMEOUT = 5.0  # seconds for which an overdue response is awaited
-_STALL_THRESHOLD = 2  # overdue responses from which a lane gets only one more connection in each _PACE
+_STALL_THRESHOLD = 2  # with this many overdue responses, a queue gets one new connection per _STALLED_CONNECT_INTERVAL
 _STALLED_CONNECT_INTERVAL = 1.0  # seconds
 
 
 class _PerQueueConnections:
-    """What one lane has of a pool."""
+    """The connections and waiting tries of one batch queue."""
 
     def __init__(self) -> None:
-        self.idle: list[Any] = []  #: connections that no other lane may take
+        self.idle: list[Any] = []  #: connections that no other queue may take
         self.waiters = 0  #: tries without a connection
-        self.gates: list[Any] = []  #: of those that are asleep
+        self.gates: list[Any] = []  #: at which those tries wait
         self.connecting = 0
         self.overdue = 0
         self.next_connect_at = 0.0  #: when it may have another connection although it is stalled
@@ -39,24 +39,24 @@ class _PerQueueConnections:
 
 
 class Pool:
-    """connect makes a connection by a deadline. The lanes limit how many are in use."""
+    """connect makes a connection by a deadline. The batch queues limit how many are in use."""
 
     def __init__(self, world: Any, connect: Callable[[float], Awaitable[Any]]) -> None:
         self._world, self._connect = world, connect
-        self._lock = threading.RLock()  # guards the shares. Idle connections are taken without it
+        self._lock = threading.RLock()  # guards the queues. Idle connections are taken without it
         self._idle: list[Any] = []
         self._queues: dict[str, _PerQueueConnections] = {}
         self._workers: list[Any] = []  # threads or tasks that connect, or await a response
         self._closed = False
 
     def idle(self, queue_name: str) -> Any:
-        """Returns a connection that the lane can use at once, or None."""
+        """Returns a connection that the batch queue can use at once, or None."""
         queue = self._queues.get(queue_name) or self._queues.setdefault(queue_name, _PerQueueConnections())
         return _pop_usable_connection(queue.idle) or (_pop_usable_connection(self._idle) if queue.overdue < _STALL_THRESHOLD else None)
 
     async def wait(self, queue_name: str, deadline: float) -> Any:
         """Returns the next connection that is free or new, after idle had none. If one cannot be made, all
-        tries that wait get its error, so that none of them stays with a node that is away."""
+        tries that wait get its error, so that none of them stays with an unreachable node."""
         if not self._world.can_queue():
             return await self._connect(deadline)
         queue = self._queues[queue_name]

@@ -17,7 +17,7 @@ from ._values import json_bytes
 from .errors import Failed, NotReplayable
 
 _MAX_RESULT_BYTES = 1 << 20  # bytes that a node accepts
-_PRESERVED_CONTAINERS = (dict, OrderedDict, Counter, list, tuple, deque, set, frozenset)  # containers that a replay has again
+_PRESERVED_CONTAINERS = (dict, OrderedDict, Counter, list, tuple, deque, set, frozenset)  # a replay returns these as the same type
 
 OMITTED = {"responseOmitted": True}
 
@@ -82,7 +82,7 @@ def _copy_plain_json(value: Any) -> Any:
 
 
 def _encode_with_type_tags(value: Any, lost_types: Set[str]) -> Any:
-    """Returns a value as JSON with tags, and adds to changed the classes that a replay lacks."""
+    """Returns a value as JSON with tags, and adds to lost_types the classes that a replay lacks."""
     if isinstance(value, enum.Enum):
         lost_types.add(type(value).__name__)
         return _encode_with_type_tags(value.value, lost_types)

@@ -1,5 +1,5 @@
-"""Tells the exception of a signal handler, such as a time limit, from an error of the network. Its
-class does not tell: many handlers raise TimeoutError."""
+"""Distinguishes the exception of a signal handler, such as a time limit, from a network error. The
+class is not enough, because many handlers raise TimeoutError."""
 
 from __future__ import annotations
 

@@ -168,7 +168,7 @@ class _TxAttempt:
 
     async def _transact_unless_marker_exists(self, outcome: str, after_insert: Callable[[], Awaitable[None]]) -> Optional[str]:
         """Begins a transaction and inserts the marker. If one is committed already, it returns its
-        outcome. Otherwise it calls then, and commits unless that raises."""
+        outcome. Otherwise it calls after_insert, and commits unless that raises."""
         db, tries = self._db, 0
         while True:
             tries += 1

@@ -1,4 +1,4 @@
-"""Keeps what a function of tx has left running away from its connection.
+"""Stops the tasks and threads that outlive a function of tx from using its connection.
 
 The function uses the caller's own connection. If one branch of ``asyncio.gather`` raises, the
 others go on, and would write after the rollback. So adapters call ``Fence.admit`` before each

@@ -1,5 +1,5 @@
-"""Finds the data of a request that its digest does not see. Digests are stored, so they cannot
-learn to see it: two requests that differ only there pass for one, and the user is warned."""
+"""Finds the data of a request that its digest leaves out. Digests are stored, so what they cover cannot
+change: two requests that differ only there count as the same, and the user is warned."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gives back the claims that may have been granted to attempts whose work never began and never will.
+"""Abandons the claims that may have been granted to attempts whose work never began and never will.
 Otherwise their keys would become uncertain, and a person would have to find out that nothing happened."""
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from .errors import Refused, refused
 
 _MAX_CLAIMS = 100_000
 _GROUP_SIZE = 128
-_ABANDON_TIMEOUT = 5.0  # seconds for the tries of one give-back, and for which close bears a silent cluster
+_ABANDON_TIMEOUT = 5.0  # seconds for the tries of one abandon, and that close waits for a cluster that does not respond
 _GROUP_INTERVAL = 0.05  # seconds between groups
-_MIN_RETRY_DELAY, _MAX_RETRY_DELAY = 0.25, 30.0  # before a claim is asked for again
-_MAX_BACKOFF = 5.0  # seconds without any give-back, while the cluster does not decide or outcomes wait
+_MIN_RETRY_DELAY, _MAX_RETRY_DELAY = 0.25, 30.0  # seconds before an abandon is sent again
+_MAX_BACKOFF = 5.0  # seconds without any abandon, while the cluster does not decide or outcomes wait
 _MIN_CLOSE_TIMEOUT = 1.0  # seconds that close spends on claims older than settle_timeout
 _ASSUMED_RESERVE_DEADLINE = timedelta(seconds=30)  # for which a reserve without a deadline may still arrive
 _UNSUPPORTED_RETRY_DELAY = 60.0  # seconds for which abandon is not tried after the cluster did not know it
@@ -53,8 +53,8 @@ class _UnusedClaim:
 
 
 class Unused:
-    """One thread or task sends them, and keeps no program alive. If it ends with its event loop, the
-    client's next call starts another."""
+    """The queue of claims to abandon. One thread or task sends them, and keeps no program alive. If it
+    ends with its event loop, the client's next call starts another."""
 
     def __init__(self, cluster: Sender, outbox: Outbox) -> None:
         self._cluster, self._outbox = cluster, outbox
@@ -68,17 +68,18 @@ class Unused:
     def _reset(self) -> None:
         self._pid, self._lock = os.getpid(), threading.RLock()
         self._pending: dict[str, _UnusedClaim] = {}
-        self._due: list[tuple[float, str]] = []  # a heap of the kept claims that are not being sent
+        self._due: list[tuple[float, str]] = []  # a heap of the pending claims that are not being sent
         self._sender: Any = None
 
     def _get_lock_resetting_after_fork(self) -> Any:
-        """Returns the lock. After a fork, the claims are the parent's to give back."""
+        """Returns the lock. After a fork, only the parent abandons the pending claims."""
         if self._pid != os.getpid():
             self._reset()
         return self._lock
 
     async def give_back(self, reserve: Tracked, generation: int, timeout: float, repeatable: bool = True, wait: float = 0.0) -> None:
-        """generation: is that from before the reserve. wait: the seconds that the caller spends on it."""
+        """Queues a claim to be abandoned. generation is the cluster's generation before the reserve, and
+        wait is how many seconds the caller itself spends on sending the abandon."""
         now = time.monotonic()
         claim = _UnusedClaim(reserve, generation, now + timeout, repeatable)
         with self._get_lock_resetting_after_fork():
@@ -96,7 +97,7 @@ class Unused:
             await self._try_abandon(claim, now + wait)
 
     def resume(self) -> bool:
-        """Makes sure that kept claims are being given back, and reports whether they are."""
+        """Makes sure that pending claims are being abandoned, and reports whether they are."""
         if not self._pending:
             return True
         world = self._cluster.world
@@ -110,7 +111,7 @@ class Unused:
         return True
 
     async def close(self, began: float) -> None:
-        """Asks once more for each claim, while the cluster decides. began is when the client began to close."""
+        """Tries once more to abandon each claim, as long as the cluster decides. began is when the client began to close."""
         with self._get_lock_resetting_after_fork():
             claims, sender = list(self._pending.values()), self._sender
         if sender:
@@ -137,7 +138,7 @@ class Unused:
                         "become uncertain: %s", self._cluster.nodes.namespace, why, keys)
 
     async def _abandon_loop(self) -> None:
-        """While the cluster is away, one claim at a time finds that out."""
+        """While the cluster is unavailable, it sends only one claim at a time."""
         world, backoff, size = self._cluster.world, _MIN_RETRY_DELAY, _GROUP_SIZE
         while True:
             outcomes_until = time.monotonic() + _MAX_BACKOFF
@@ -170,7 +171,7 @@ class Unused:
         return claims
 
     async def _try_abandon(self, claim: _UnusedClaim, deadline: float) -> float | None:
-        """Returns after how many seconds to ask again if the claim is still kept, or None if the cluster has not decided."""
+        """Returns after how many seconds to ask again if the claim is still pending, or None if the cluster has not decided."""
         if claim.attempt_id not in self._pending:
             return 0.0
         if time.monotonic() >= deadline:
@@ -206,7 +207,7 @@ class Unused:
         return 0.0
 
     async def _abandon_verifying_proxy_refusal(self, claim: _UnusedClaim, deadline: float) -> float:
-        """Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well.
+        """Tells a proxy that lacks the route from one that has no node to send to, which may return 404 as well.
         It asks with a reserve without a key, which every node refuses."""
         try:
             return await self._send_abandon(claim, deadline)
@@ -237,7 +238,7 @@ class Unused:
         return min(pause, (latest - now).total_seconds() + _GROUP_INTERVAL)
 
     async def _repeat_reserve_then_release(self, reserve: Tracked, deadline: float) -> None:
-        """A cluster without abandon names the token only to a reserve."""
+        """A cluster without abandon returns the fencing token only in response to a reserve."""
         again = Tracked({name: value for name, value in reserve.items() if name != "sentKey"})
         again.giving_back = True
         try:

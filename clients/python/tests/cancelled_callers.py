@@ -1,4 +1,4 @@
-"""Callers who leave claim nothing. It needs a cluster at ONCED_ENDPOINTS."""
+"""Cancelled callers leave no key claimed. It needs a cluster at ONCED_ENDPOINTS."""
 
 import asyncio
 import os

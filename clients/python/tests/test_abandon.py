@@ -1,4 +1,4 @@
-"""A claim whose work never began is given back, and needs no operator."""
+"""A claim whose work never began is abandoned, and needs no operator."""
 
 import asyncio
 import contextlib
@@ -23,7 +23,7 @@ logging.getLogger("onced").addHandler(logging.NullHandler())
 
 
 class ReserveLosingCluster(oncedtest.Cluster):
-    """A fake that goes away while it has a reserve."""
+    """A fake that goes down while it handles a reserve."""
 
     def __init__(self):
         super().__init__()
@@ -221,7 +221,7 @@ class RealNodes(unittest.IsolatedAsyncioTestCase):
     """With the cluster at ONCED_ENDPOINTS, of any release."""
 
     async def lose_grant_behind_proxy(self, status, refuses):
-        """Loses a grant, and returns the operations that follow. The proxy answers with status if refuses(op, those so far)."""
+        """Loses a grant, and returns the operations that follow. The proxy responds with status if refuses(op, those so far)."""
         async def proxy(*request):
             op = request[2].rpartition("/")[2]
             ops.append("keyless" if b'"key":""' in request[4] else op)

@@ -1,4 +1,4 @@
-"""A late node gets no further connections. The time is virtual, and the node is a function."""
+"""A slow node gets no further connections. The time is virtual, and the node is a function."""
 
 import asyncio
 import contextlib

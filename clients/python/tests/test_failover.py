@@ -1,4 +1,4 @@
-"""Other clusters, discovered addresses, names with a dark address, and proxies."""
+"""Other clusters, discovered addresses, names with an unreachable address, and proxies."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Of two requests that differ and share a key, the second never passes for the first in silence."""
+"""Of two requests that differ and share a key, the second is never replayed as the first without a warning."""
 
 import contextlib
 import dataclasses

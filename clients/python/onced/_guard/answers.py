@@ -1,4 +1,4 @@
-"""Records answers and replays them, in the forms of the gateway."""
+"""Records responses and replays them, in the forms of the gateway."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _MAX_DECOMPRESSED_BYTES = 64 << 20
 
 
 def record(response: Response, limit: int) -> Dict[str, Any]:
-    """Returns an answer as it is recorded, without its body if that is too large."""
+    """Returns a response as it is recorded, without its body if that is too large."""
     return next((form for form in _stored_response_candidates(response, limit) if len(json_bytes(form)) <= limit), {"status": response.status, "headers": []})
 
 
@@ -56,7 +56,7 @@ def _is_text_without_secrets(text: Optional[str]) -> bool:
 
 
 def replay(settled: Dict[str, Any], request: Request) -> Optional[Response]:
-    """Returns the answer in a settled record, if it has one. It was recorded by a guard, or by
+    """Returns the response in a settled record, if it has one. It was recorded by a guard, or by
     a person."""
     if settled.get("response") is None:
         return None
@@ -88,7 +88,7 @@ def _decode_stored_response(stored: Any) -> Optional[Response]:
 
 
 def _parse_handwritten_response(settled: Dict[str, Any]) -> Response:
-    """Reads what a person has written: an answer with a status, or only a body."""
+    """Reads what a person has written: a response with a status, or only a body."""
     status, body = 200, settled["response"]
     headers: Headers = []
     if settled["status"] == "failed":
@@ -100,7 +100,7 @@ def _parse_handwritten_response(settled: Dict[str, Any]) -> Response:
             headers = _filter_replayable_headers((name.encode(), value.encode()) for name, value in (written_headers.items() if isinstance(written_headers, dict) else written_headers))
             status, body = body["status"], body.get("body", "")
         except (AttributeError, TypeError, ValueError):
-            pass  # it only looks like an answer
+            pass  # it only looks like a response
     if isinstance(body, str):
         return Response(status, headers, body.encode())
     if "Content-Type" not in dict(headers):

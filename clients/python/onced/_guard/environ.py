@@ -1,4 +1,4 @@
-"""Reads requests and answers in the forms of WSGI, which Django has too."""
+"""Reads requests and responses in the forms of WSGI, which Django has too."""
 
 from __future__ import annotations
 

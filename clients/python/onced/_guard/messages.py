@@ -1,4 +1,4 @@
-"""Requests and answers, independent of the framework."""
+"""Requests and responses, independent of the framework."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Request(NamedTuple):
 
 
 class Response(NamedTuple):
-    """A complete answer."""
+    """A complete response."""
 
     status: int
     headers: Headers
@@ -61,7 +61,7 @@ def named(lines: Iterable[Tuple[str, str]]) -> Headers:
 
 def correlation_of(headers: Headers, key_headers: Sequence[str] = (), identity: str = "") -> str:
     """Returns the id under which proxies and the service log a request, or a new one. It is never
-    from the headers that are taken for the key, and never the caller's identity."""
+    from one of key_headers, and never the caller's identity."""
     for header in (CORRELATION_ID, REQUEST_ID):
         sent = "\n".join(value for name, value in headers if name == header)
         if header not in key_headers and sent != identity and is_correlation_id(sent):

@@ -76,7 +76,7 @@ class Policies:
 
     async def _set_caller_rule_if_safe(self, namespace: Dict[str, Any]) -> Dict[str, Any]:
         """Writes the rule, unless another guard may serve by the empty one. A gateway would
-        stop at "function", and would show answers to all callers at "none"."""
+        stop at "function", and would show responses to all callers at "none"."""
         if namespace.get("callerInUse"):
             return namespace
         try:

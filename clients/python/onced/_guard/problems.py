@@ -1,4 +1,4 @@
-"""The answers with which a guard refuses a request. They are those of the gateway."""
+"""The responses with which a guard refuses a request. They are those of the gateway."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _SHOWN_RECORD_FIELDS = ("status", "attempt", "version", "createdAt", "leaseExpir
 
 
 def problem(error: Error, namespace: str, correlation: str, status: int = 0) -> Response:
-    """Returns the answer for an error. status replaces that of its code."""
+    """Returns the response for an error. status replaces that of its code."""
     if not isinstance(error, Refused):
         cause = error.__cause__
         error = cause if isinstance(cause, Refused) and cause.code == error.code else Refused(error.code, str(error))

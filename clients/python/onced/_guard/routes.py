@@ -54,7 +54,7 @@ def _trim_path_segments(path: str) -> str:
 
 
 def path_variants(path: str, prefix: str) -> Set[str]:
-    """Returns what routers take a decoded path for, with and without the mount prefix."""
+    """Returns the ways in which routers may read a decoded path, with and without the mount prefix."""
     prefix = prefix.rstrip("/")
     paths = {path, path[len(prefix):] if (path + "/").startswith(prefix + "/") else prefix + path}
     paths |= {p.encode("latin-1", "replace").decode("utf-8", "replace") for p in paths}  # WSGI has bytes
@@ -85,7 +85,7 @@ class Routes:
         return any(m.strip().upper() in self._methods for m in methods) and (self._lowercase_paths.matches_any(spellings) or self._paths_without_final_slash.matches_any(spellings))
 
     def warn(self, method: str, path: str, header: str, remedy: str, kind: str = "header") -> None:
-        """Tells once for each route and header that a key has no effect."""
+        """Warns once for each route and header that a key has no effect."""
         cause = f"{method} {path_with_ids_masked(path)} {header[:100]}"
         if cause not in self._warned and len(self._warned) < MAX_WARNINGS:
             self._warned.add(cause)
@@ -124,7 +124,7 @@ def other_spellings(request: Request, recorded: Optional[str]) -> List[str]:
 
 
 def moves_slash(request: Request, response: Response, prefix: str, any_host: bool = False) -> bool:
-    """Reports whether an answer only tells the caller to add or drop the final slash."""
+    """Reports whether a response only tells the caller to add or drop the final slash."""
     if response.status not in (301, 307, 308):
         return False
     try:

@@ -23,7 +23,7 @@ class Statuses:
         return status in self._uncertain
 
     def warn_of_release(self, method: str, path: str, status: int) -> None:
-        """Tells once for each route and status that a key was freed, until the user has chosen."""
+        """Warns once for each route and status that a key was freed, until the user sets uncertain_statuses."""
         cause = (method, path_with_ids_masked(path), status)
         if self._configured or cause in self._warned or len(self._warned) >= MAX_WARNINGS:
             return

@@ -10,7 +10,7 @@ from .._values import json_bytes
 from ..errors import Error, _verdicts
 from .messages import Response, named
 
-#: the modules in which frameworks turn the exception of a handler into an answer. A verdict
+#: the modules in which frameworks turn the exception of a handler into a response. A verdict
 #: that is caught anywhere else says nothing, so that a 500 is a doubt.
 _ERROR_HANDLING_MODULES = frozenset((
     "flask.app", "django.core.handlers.base", "django.core.handlers.exception", "rest_framework.views",
@@ -52,7 +52,7 @@ def unwrapped(error: BaseException, noted: List[BaseException]) -> BaseException
 
 
 def answer_in(error: Any) -> Optional[Response]:
-    """Returns the answer that an exception of a framework stands for."""
+    """Returns the response that an exception of a framework stands for."""
     def is_http_exception_of_module(module: str) -> bool:
         return isinstance(error, getattr(sys.modules.get(module), "HTTPException", ()))
 
