@@ -103,36 +103,3 @@ func TestAnAbandonMayOvertakeItsReserveAfterARestore(t *testing.T) {
 		}
 	}
 }
-
-func TestSentKeyIsKeptUntilTheAttemptIsSettled(t *testing.T) {
-	t.Parallel()
-	for name, end := range map[string]func(token uint64) *Command{
-		"commit":  func(token uint64) *Command { return commitCmd(key1, token, "d") },
-		"release": func(token uint64) *Command { return releaseCmd(key1, token) },
-		"resolve": func(token uint64) *Command { return resolveCmd(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			tm, plain := newTestMachine(t), newTestMachine(t)
-			tm.putNamespace("default", rerunPolicy())
-			plain.putNamespace("default", rerunPolicy())
-
-			c := reserveCmd(key1, "a")
-			c.SentKey = "order 7"
-			r := tm.mustApply(c).Record
-			if Size(r) != Size(plain.mustApply(reserveCmd(key1, "a")).Record) {
-				t.Error("the sent key counts towards the quota")
-			}
-			if tm.m.StateHash() == plain.m.StateHash() {
-				t.Error("the sent key is not in the state hash")
-			}
-
-			tm.mustApply(doubtCmd(key1, r.Token))
-			if tm.m = loadSnapshot(t, snapshotOf(t, tm.m)); tm.mustGetRecord(key1).SentKey != "order 7" {
-				t.Errorf("uncertain record after a snapshot: sent key = %q, want %q", tm.mustGetRecord(key1).SentKey, c.SentKey)
-			}
-			if tm.advance(time.Hour).mustApply(end(r.Token)); tm.mustGetRecord(key1).SentKey != "" {
-				t.Error("the sent key outlasts its attempt")
-			}
-		})
-	}
-}

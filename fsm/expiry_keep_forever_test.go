@@ -19,12 +19,6 @@ const (
 
 func keepForeverPolicy(on bool) *fsmpb.PolicyPatch { return &fsmpb.PolicyPatch{KeepForever: &on} }
 
-func machineAtLevel(tb testing.TB, level uint32) *testMachine {
-	tm := newTestMachine(tb)
-	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
-	return tm
-}
-
 func (tm *testMachine) reserveAndCommit(key string) (token uint64) {
 	tm.tb.Helper()
 	token = tm.mustApply(reserveCmd(key, "a")).Record.Token

@@ -8,22 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/idem"
 )
-
-// commitManyKeys settles n keys, a thousand in each entry.
-func commitManyKeys(tm *testMachine, n int) {
-	tm.tb.Helper()
-	for i := 0; i < n; i += 1000 {
-		var claims, commits []*Command
-		for j := i; j < min(n, i+1000); j++ {
-			claims = append(claims, reserveCmd(fmt.Sprintf("order-%08d", j), "a"))
-		}
-		for j, res := range tm.applyEntry(claims...) {
-			commits = append(commits, commitCmd(claims[j].Key, res.Record.Token, "o1"))
-		}
-		tm.applyEntry(commits...)
-	}
-}
 
 // B58: everything whose time is over is removed, without being read first. B60:
 // each step is limited, however much is due.
@@ -119,158 +105,6 @@ func TestLapsedDoNotClogTheSweep(t *testing.T) {
 	assertConsistent(t, tm.m)
 }
 
-func TestStatsAndList(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	token := func(key string) uint64 { return tm.mustApply(reserveCmd(key, "a")).Record.Token }
-	tm.mustApply(commitCmd("order-committed", token("order-committed"), "o"))
-	tm.mustApply(failCmd("order-failed", token("order-failed"), "o"))
-	tm.mustApply(releaseCmd("order-released", token("order-released")))
-	tm.mustApply(cancelCmd("order-cancelled"))
-	tm.mustApply(commitCmd("short-expired", func() uint64 {
-		c := reserveCmd("short-expired", "a")
-		c.TtlUs = Micros(time.Second)
-		return tm.mustApply(c).Record.Token
-	}(), "o"))
-	tm.mustApply(reserveCmd("order-uncertain", "a"))
-	tm.advance(time.Minute)
-	tm.mustApply(reserveCmd("order-pending", "a"))
-
-	want := NamespaceStats{Records: 7, Pending: 1, Uncertain: 1, Committed: 1, Failed: 1, Released: 1, Cancelled: 1, Expired: 1}
-	want.OldestUncertain = t0.Add(30 * time.Second)
-	check := func() {
-		t.Helper()
-		st := tm.m.Stats(tm.moment())["default"]
-		want.Bytes = st.Bytes
-		if st != want {
-			t.Fatalf("stats = %+v, want %+v", st, want)
-		}
-	}
-	check()
-
-	list := func(o ListOptions) string {
-		s := ""
-		for range 20 {
-			recs, next := tm.m.Records("default", o, tm.moment())
-			for _, r := range recs {
-				s += r.Key + " "
-			}
-			if next == "" {
-				return s
-			}
-			s += "| "
-			o.After = next
-		}
-		return "endless"
-	}
-	for _, c := range []struct {
-		o    ListOptions
-		want string
-	}{
-		{ListOptions{Limit: 9}, "order-cancelled order-committed order-failed order-pending order-released order-uncertain short-expired "},
-		{ListOptions{Limit: 7}, "order-cancelled order-committed order-failed order-pending order-released order-uncertain short-expired "},
-		{ListOptions{Limit: 4}, "order-cancelled order-committed order-failed order-pending | order-released order-uncertain short-expired "},
-		{ListOptions{Limit: 4, Prefix: "short"}, "short-expired "},
-		{ListOptions{Limit: 4, Prefix: "short", After: "order-failed"}, "short-expired "},
-		{ListOptions{Limit: 4, Prefix: "order", After: "short"}, ""},
-		{ListOptions{Prefix: "order-c"}, "order-cancelled | order-committed "},
-		{ListOptions{Limit: 9, Status: "pending"}, "order-pending "},
-		{ListOptions{Limit: 9, Status: "uncertain"}, "order-uncertain "},
-		{ListOptions{Limit: 9, Status: "committed"}, "order-committed "},
-		{ListOptions{Limit: 9, Status: "failed"}, "order-failed "},
-		{ListOptions{Limit: 9, Status: "released"}, "order-released "},
-		{ListOptions{Limit: 9, Status: "cancelled"}, "order-cancelled "},
-		{ListOptions{Limit: 9, Status: "expired"}, "short-expired "},
-	} {
-		if got := list(c.o); got != c.want {
-			t.Errorf("list with %+v = %q, want %q", c.o, got, c.want)
-		}
-	}
-	if recs, next := tm.m.Records("nowhere", ListOptions{Limit: 9}, tm.moment()); recs != nil || next != "" {
-		t.Error("an unknown namespace is listed")
-	}
-}
-
-// A filter that matches nothing cannot block the machine.
-func TestListingIsBounded(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	commitManyKeys(tm, maxVisited+500)
-	recs, next := tm.m.Records("default", ListOptions{Status: "failed", Limit: 10}, tm.moment())
-	if len(recs) != 0 || next != fmt.Sprintf("order-%08d", maxVisited-1) {
-		t.Fatalf("first page without matches: %d records, next %q; want none, and a stop after %d keys", len(recs), next, maxVisited)
-	}
-	if recs, next = tm.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next}, tm.moment()); len(recs) != 0 || next != "" {
-		t.Fatalf("last page without matches: %d records, next %q; want neither", len(recs), next)
-	}
-}
-
-func TestAuditTrail(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	r := tm.mustApply(reserveCmd(key1, "a")).Record
-	c := releaseCmd(key1, r.Token)
-	c.Actor, c.Reason, c.CorrelationId = "gw-1", "never sent", "corr"
-	tm.mustApply(c)
-	tm.mustApply(c) // a repeat changes nothing and is not recorded
-	r = tm.mustApply(reserveCmd(key1, "b")).Record
-	tm.mustRefuse("idempotency_in_flight", resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED))
-	tm.advance(time.Minute).mustApply(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
-	tm.mustApply(cancelCmd(key1))
-	tm.mustApply(putNamespaceCmd("team", "c1", nil))
-	tm.mustApply(putNamespaceCmd("team", "c2", rerunPolicy()))
-	in := reserveCmd(key1, "a")
-	in.Namespace = "team"
-	tm.mustApply(in)
-	tm.mustApply(deleteNamespaceCmd("team", "d1", true))
-
-	want := []string{
-		"release attempt 1", "resolve not_applied", "cancel ", "namespace.create ",
-		"namespace.change version 2: onLeaseExpiry uncertain to rerun, onExpired reject to rerun", "namespace.delete forced, with 1 records",
-	}
-	got := tm.m.Audit(0, 99)
-	for i, e := range got {
-		if e.Sequence != uint64(i+1) || i < len(want) && e.Action+" "+e.Detail != want[i] {
-			t.Errorf("audit entry %d = %v, want sequence %d of the trail %q", i, e, i+1, want)
-		}
-	}
-	if len(got) != len(want) {
-		t.Fatalf("the audit trail has %d entries, want %d", len(got), len(want))
-	}
-	if e := got[0]; e.Actor != "gw-1" || e.Reason != "never sent" || e.CorrelationId != "corr" || e.Key != key1 ||
-		e.Namespace != "default" || e.TimeUs != int64(t0) || e.Index != 2 {
-		t.Errorf("audit entry of the release = %v, want its actor, reason, request id, key, namespace, time and index", e)
-	}
-
-	if page := tm.m.Audit(2, 2); len(page) != 2 || page[0].Sequence != 3 || page[1].Sequence != 4 {
-		t.Errorf("2 audit entries after sequence 2 = %v, want sequences 3 and 4", page)
-	}
-	if page := tm.m.Audit(6, 2); page != nil {
-		t.Errorf("audit entries after the last = %v, want none", page)
-	}
-
-	// The last AuditKept entries by programs are kept, and none of them displaces
-	// one by a person: it is still there after 11,000 releases.
-	var batch []*Command
-	for i := range AuditKept {
-		batch = append(batch, cancelCmd(fmt.Sprintf("order-%08d", i+10)))
-	}
-	tm.applyEntry(batch...)
-	all := tm.m.Audit(0, 1<<30)
-	if len(all) != AuditKept+4 || all[0].Action != "resolve" || all[3].Action != "namespace.delete" || all[4].Sequence != 7 {
-		t.Errorf("full audit trail: %d entries, from %v; want the 4 by people and the last %d by programs", len(all), all[0], AuditKept)
-	}
-	if page := tm.m.Audit(0, 5); len(page) != 5 || page[4].Sequence != 7 {
-		t.Errorf("first page of the full audit trail = %v, want 5 entries, up to sequence 7", page)
-	}
-
-	tm.advance(AuditKeptFor + time.Microsecond).mustApply(cancelCmd("order-last"))
-	if all := tm.m.Audit(0, 1<<30); len(all) != 1 || all[0].Action != "cancel" {
-		t.Errorf("audit trail after AuditKeptFor: %d entries, from %v; want only the new cancel", len(all), all[0])
-	}
-	assertConsistent(t, tm.m)
-}
-
 // A node that kept running still expects the removal of a record that was claimed again
 // since. A node that was restarted does not. Their sweeps must do the same.
 func TestSweepIsTheSameAfterARestart(t *testing.T) {
@@ -286,4 +120,136 @@ func TestSweepIsTheSameAfterARestart(t *testing.T) {
 	if ns, _ := tm.m.Namespace("default"); tm.m.StateHash() != restarted.m.StateHash() || len(ns.FormerCallers) != 1 {
 		t.Errorf("running replica after the sweep: namespace = %+v, want 1 former caller rule and the restarted one's hash", ns)
 	}
+}
+
+// B28: after a time without a leader, the first sweeps remove everything that
+// became due, however late. Until then, calls get the same answers as if it had
+// been removed in time.
+func TestB28_ALateSweepFindsEverything(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	commitManyKeys(tm, 1500)
+	tm.mustApply(cancelCmd("cancelled-0001"))
+	r := tm.mustApply(reserveCmd("released-0001", "a")).Record
+	tm.mustApply(releaseCmd("released-0001", r.Token))
+	tm.mustApply(reserveCmd("uncertain-0001", "a"))
+	tm.advance(30 * 24 * time.Hour)
+	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd("order-00000000", "b"))
+	for range 2 { // DefaultSweepLimit is 1,000
+		tm.mustApply(sweepCmd(0))
+	}
+	if st := tm.m.Stats(tm.moment())["default"]; st.Records != 1 || st.Uncertain != 1 {
+		t.Errorf("stats after two late sweeps = %+v, want only the uncertain record left", st)
+	}
+	if res := tm.mustApply(sweepCmd(0)); res.Changed || res.More {
+		t.Errorf("third sweep = %+v, want nothing left to do", res)
+	}
+	assertConsistent(t, tm.m)
+}
+
+// A key that carries its creation time has expired for ever once it may have run.
+func TestHorizon(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	ahead := uuidV7At(t0.Add(time.Hour), 1) // the clock of its maker is an hour ahead
+	r := tm.mustApply(reserveCmd(ahead, "a")).Record
+	tm.mustApply(commitCmd(ahead, r.Token, "o1"))
+	tm.advance(8*24*time.Hour - time.Microsecond).mustApply(sweepCmd(0))
+	tm.mustRefuse("idempotency_key_expired", reserveCmd(ahead, "b"))
+	tm.advance(time.Microsecond)
+	if res := tm.mustApply(sweepCmd(0)); res.Removed != 1 {
+		t.Fatalf("sweep at the end of the retention = %+v, want 1 removed", res)
+	}
+	tm.mustRefuse("idempotency_key_expired", reserveCmd(ahead, "b"))
+	tm.mustRefuse("idempotency_key_expired", cancelCmd(ahead))
+	tm.m = loadSnapshot(t, snapshotOf(t, tm.m))
+	tm.mustRefuse("idempotency_key_expired", reserveCmd(ahead, "b"))
+	tm.mustRefuse("idempotency_key_expired", reserveCmd(uuidV7At(t0.Add(time.Hour-time.Millisecond), 2), "b"))
+	tm.mustApply(reserveCmd(uuidV7At(t0.Add(time.Hour+time.Millisecond), 3), "b"))
+	tm.mustApply(reserveCmd(key1, "b")) // carries no creation time
+}
+
+func TestBornAhead(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	tm.mustApply(reserveCmd(uuidV7At(t0.Add(24*time.Hour), 1), "a"))
+	for _, d := range []time.Duration{24*time.Hour + time.Millisecond, 200 * 365 * 24 * time.Hour} {
+		tm.mustRefuse("idempotency_key_invalid", reserveCmd(uuidV7At(t0.Add(d), 2), "a"))
+		tm.mustRefuse("idempotency_key_invalid", cancelCmd(uuidV7At(t0.Add(d), 2)))
+	}
+	tm.mustRefuse("idempotency_key_invalid", reserveCmd("ffffffff-ffff-7000-8000-000000000000", "a"))
+	tm.putNamespace("default", &fsmpb.PolicyPatch{RetentionUs: proto.Int64(Micros(time.Hour))})
+	tm.mustApply(reserveCmd(uuidV7At(t0.Add(time.Hour), 3), "a"))
+	tm.mustRefuse("idempotency_key_invalid", reserveCmd(uuidV7At(t0.Add(time.Hour+time.Millisecond), 4), "a"))
+
+	// Under rerun nothing raises the horizon, and retention 0 is no limit.
+	tm.putNamespace("default", &fsmpb.PolicyPatch{Preset: proto.String("gateway")})
+	far := uuidV7At(t0.Add(48*time.Hour), 5)
+	tm.mustApply(cancelCmd(far))
+	tm.advance(5 * time.Minute).mustApply(sweepCmd(0))
+	if ns, _ := tm.m.Namespace("default"); ns.Horizon != 0 {
+		t.Fatal("a sweep under rerun has raised the horizon")
+	}
+	// A creation time far ahead never raises the horizon that far, whatever the
+	// policy has become.
+	tm.mustApply(cancelCmd(far))
+	tm.putNamespace("default", &fsmpb.PolicyPatch{Preset: proto.String("strict")})
+	tm.advance(5 * time.Minute).mustApply(sweepCmd(0))
+	if ns, _ := tm.m.Namespace("default"); ns.Horizon != tm.now.Add(-5*time.Minute) {
+		t.Fatalf("horizon after sweeping a key from the far future = %d µs from now, want its cancellation 5m ago", ns.Horizon-tm.now)
+	}
+}
+
+func TestRandomKeyThatReadsAsUUIDv7(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	random := uuidV7At(t0.Add(undatedBeyond+time.Millisecond), 1)
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: undatedLevel - 1})
+	tm.mustRefuse("idempotency_key_invalid", reserveCmd(random, "a"))
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: undatedLevel})
+	tm.mustRefuse("idempotency_key_invalid", reserveCmd(uuidV7At(t0.Add(undatedBeyond), 2), "a"))
+	tm.mustApply(commitCmd(random, tm.mustApply(reserveCmd(random, "a")).Record.Token, "o1"))
+	tm.advance(9 * 24 * time.Hour).mustApply(sweepCmd(0))
+	if ns, _ := tm.m.Namespace("default"); ns.Horizon != t0 {
+		t.Errorf("after sweeping an undated key, the horizon is %v after its claim, want 0s", ns.Horizon.Sub(t0))
+	}
+}
+
+// The removal of a cancelled key raises the horizon, unless all three say rerun:
+// the claim that was released, the policy at the cancellation, and the present one.
+func TestHorizonOfCancelled(t *testing.T) {
+	t.Parallel()
+	for i := range 8 {
+		claim, cancelled, today := i&1 != 0, i&2 != 0, i&4 != 0
+		tm := newTestMachine(t)
+		k := uuidV7At(t0, 1)
+		set := func(rerun bool) { tm.putNamespace("default", &fsmpb.PolicyPatch{RerunOnExpired: &rerun}) }
+		set(claim)
+		tm.mustApply(releaseCmd(k, tm.mustApply(reserveCmd(k, "a")).Record.Token))
+		set(cancelled)
+		tm.mustApply(cancelCmd(k))
+		set(today)
+		if res := tm.advance(8 * 24 * time.Hour).mustApply(sweepCmd(0)); res.Removed != 1 {
+			t.Fatalf("sweep of a cancelled key after its retention = %+v, want 1 removed", res)
+		}
+		if ns, _ := tm.m.Namespace("default"); (ns.Horizon == 0) != (claim && cancelled && today) {
+			t.Errorf("rerun at the claim %v, at the cancellation %v, now %v: horizon = %d, want 0 only with all three", claim, cancelled, today, ns.Horizon)
+		}
+	}
+}
+
+// A key that does not carry its creation time, but whose caller has sent it, is
+// refused by the horizon, too.
+func TestKeyBornIsReported(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	c := reserveCmd(key1, "a")
+	c.KeyBornUs = int64(t0.Add(time.Hour))
+	tm.mustApply(commitCmd(key1, tm.mustApply(c).Record.Token, "o1"))
+	tm.advance(8 * 24 * time.Hour).mustApply(sweepCmd(0))
+	again := reserveCmd(key1, "b")
+	again.KeyBornUs = c.KeyBornUs
+	tm.mustRefuse("idempotency_key_expired", again)
+	again.KeyBornUs = int64(tm.now.Add(25 * time.Hour))
+	tm.mustRefuse("idempotency_key_invalid", again)
 }

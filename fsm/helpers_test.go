@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/onced/onced/fsm/fsmpb"
@@ -370,4 +371,50 @@ func assertConsistent(tb testing.TB, m *Machine) {
 	if whole, err := f.Run(func() bool { return false }); !whole || err != nil {
 		tb.Fatalf("building the key filter from the records = %t, %v; want it complete", whole, err)
 	}
+}
+
+func machineAtLevel(tb testing.TB, level uint32) *testMachine {
+	tm := newTestMachine(tb)
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
+	return tm
+}
+
+// commitManyKeys settles n keys, a thousand in each entry.
+func commitManyKeys(tm *testMachine, n int) {
+	tm.tb.Helper()
+	for i := 0; i < n; i += 1000 {
+		var claims, commits []*Command
+		for j := i; j < min(n, i+1000); j++ {
+			claims = append(claims, reserveCmd(fmt.Sprintf("order-%08d", j), "a"))
+		}
+		for j, res := range tm.applyEntry(claims...) {
+			commits = append(commits, commitCmd(claims[j].Key, res.Record.Token, "o1"))
+		}
+		tm.applyEntry(commits...)
+	}
+}
+
+func sameResult(a, b Result) bool {
+	return cmp.Equal(a, b, cmp.Transformer("record", func(r *Record) Record {
+		if r == nil {
+			return Record{}
+		}
+		return *r
+	}), cmp.Transformer("namespace", func(ns *Namespace) Namespace {
+		if ns == nil {
+			return Namespace{}
+		}
+		n := *ns
+		n.hash, n.lastChangeID, n.Horizon = 0, "", 0
+		return n
+	}), cmp.Comparer(func(a, b *fsmpb.Unsettled) bool { return proto.Equal(a, b) }), cmp.AllowUnexported(Namespace{}))
+}
+
+func reopenMachine(tb testing.TB, m *Machine) *Machine {
+	tb.Helper()
+	again, ok, err := Open(m.store.engine)
+	if !ok || err != nil {
+		tb.Fatalf("reopening the engine = %t, %v; want its stored state", ok, err)
+	}
+	return again
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -228,46 +229,6 @@ func TestEntryOfALaterVersion(t *testing.T) {
 	}
 }
 
-func TestResultProto(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	tm.putNamespace("default", rerunPolicy())
-	tm.mustApply(reserveTradeCmd("trade:x", "a"))
-	results := []Result{
-		tm.advance(tenMinutes).mustApply(reserveTradeCmd("trade:x", "b")), // has a previous attempt
-		tm.apply(reserveTradeCmd("trade:x", "c")),
-		tm.apply(putNamespaceCmd("team", "c1", rerunPolicy())),
-		tm.apply(sweepCmd(1)),
-		tm.apply(reserveCmd(key1, "")),
-		{Removed: 1, More: true},
-		tm.apply(holdNamespaceCmd("default")),
-		tm.apply(importCmd(importedOutcome(key1, fsmpb.Verdict_VERDICT_COMMITTED, "o1"), importedOutcome(key1, fsmpb.Verdict_VERDICT_FAILED, "o1"))),
-	}
-	r := results[0].Record
-	c := commitCmd(r.Key, r.Token, "o1")
-	c.Redacted = []string{"/a"}
-	results = append(results, tm.apply(c), tm.apply(releaseCmd(key1, 1)))
-
-	for i := range results {
-		b, err := proto.Marshal(results[i].Proto())
-		if err != nil {
-			t.Fatal(err)
-		}
-		p := new(fsmpb.Result)
-		if err := proto.Unmarshal(b, p); err != nil {
-			t.Fatal(err)
-		}
-		got := ResultFromProto(p)
-		if !sameResult(got, results[i]) {
-			t.Errorf("result %d after a round trip through protobuf:\n got %+v\nwant %+v", i, got, results[i])
-		}
-	}
-
-	if got := ResultFromProto(nil); got.Record != nil || got.Namespace != nil {
-		t.Error("ResultFromProto(nil) has a record or a namespace")
-	}
-}
-
 // The entries that we encode by hand are identical with those of the protobuf
 // package, and are decoded alike, whichever fields of fsm.proto a command has.
 func TestEntryIsProtobuf(t *testing.T) {
@@ -335,4 +296,71 @@ func randomFieldValue(rt *rapid.T, f protoreflect.FieldDescriptor, empty protore
 	}
 	rt.Fatalf("the test cannot draw a value for a field of kind %v", f.Kind())
 	return empty
+}
+
+// Commands without a token carry the deadline of their call.
+func TestTokenless(t *testing.T) {
+	t.Parallel()
+	for name, e := range sampleEntryPerOp() {
+		c := e.Commands[0]
+		want := c.Op == fsmpb.Op_OP_RESERVE || c.Op == fsmpb.Op_OP_CANCEL || strings.HasPrefix(name, "namespace") || strings.HasPrefix(name, "token") ||
+			strings.HasPrefix(name, "node") && name != "node_info" || c.Op == fsmpb.Op_OP_LEVEL || c.Op == fsmpb.Op_OP_SETTLE || name == "redact" ||
+			c.Op == fsmpb.Op_OP_ENCRYPTION_KEY
+		if Tokenless(c) != want {
+			t.Errorf("Tokenless(%s) = %t, want %t", name, !want, want)
+		}
+	}
+}
+
+// If an entry can be decoded, protobuf decodes it to the same, and it can be
+// encoded and decoded again without a change. If it cannot, protobuf fails, too, or
+// finds unknown parts, and the error is one of the two.
+func FuzzDecodeEntry(f *testing.F) {
+	for _, e := range sampleEntryPerOp() {
+		b := mustEncodeEntry(f, e)
+		f.Add(b)
+		f.Add(b[entryHead:])
+	}
+	for _, command := range [][]byte{
+		{0x12, 1, 0xff},                          // not UTF-8
+		{0x08, 1, 0x08, 2},                       // a field twice
+		{0x82, 0x02, 0},                          // a field of a later version
+		{0x0d, 1, 2, 3, 4}, {0x13, 0x14}, {0x13}, // other wire types: a number, a group, a part of a group
+		{0x62, 0, 0x82, 1, 0},                         // empty response, empty path
+		{0xca, 1, 2, 0x0a, 0, 0xca, 1, 3, 0x12, 1, 1}, // two nodes are one
+		{0xca, 1, 2, 0x30, 1},                         // a later version's node
+		{0xda, 1, 4, 0x1a, 2, 0x30, 1},                // and its replay counts
+		{0x0a, 0x81, 0x00, 'a', 0x80}, {0x07}, {0x00}, // 1 in too many bytes, and cut off; no fields
+	} {
+		command = append([]byte{0x08, 1}, command...)
+		f.Add(append([]byte{0x12, byte(len(command))}, command...))
+	}
+
+	f.Fuzz(func(t *testing.T, b []byte) {
+		for _, b := range [][]byte{b, addEntryHeader(b)} { // also with a correct checksum
+			e, err := DecodeEntry(b)
+			if CheckEntry(b) == nil {
+				p := new(Entry)
+				reads := proto.Unmarshal(b[entryHead:], p) == nil && checkKnownEntryFields(p) == nil
+				if reads != (err == nil) || reads && !proto.Equal(e, p) {
+					t.Fatalf("DecodeEntry = %v, %v\nwant the same as protobuf:\n%v", e, err, p)
+				}
+			}
+			if err != nil {
+				if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrUnknownFormat) {
+					t.Fatalf("DecodeEntry: error = %v, want ErrDamaged or ErrUnknownFormat", err)
+				}
+				continue
+			}
+
+			raw := mustEncodeEntry(t, e)
+			if want, _ := (proto.MarshalOptions{Deterministic: true}).Marshal(e); !bytes.Equal(raw[entryHead:], want) {
+				t.Fatalf("EncodeEntry = %x\nwant the same as protobuf:\n%x", raw[entryHead:], want)
+			}
+			again, err := DecodeEntry(raw)
+			if err != nil || !proto.Equal(e, again) {
+				t.Fatalf("entry after a round trip = %v, %v; want %v", again, err, e)
+			}
+		}
+	})
 }

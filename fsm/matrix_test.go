@@ -522,20 +522,3 @@ func TestBeforeAllRows(t *testing.T) {
 	tm.mustApply(c)
 	assertConsistent(t, tm.m)
 }
-
-func TestConflictNamesWhichDiffers(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	tm.mustApply(reserveCmd(key1, "a"))
-	for want, f := range map[string]func(*Command){
-		"the key was used with another request":                       func(c *Command) { c.RequestDigest = "secret" },
-		"the key was used with another operation":                     func(c *Command) { c.Operation = "secret" },
-		"the key was used with another request and another operation": func(c *Command) { c.RequestDigest, c.Operation = "secret", "x" },
-	} {
-		c := reserveCmd(key1, "b")
-		f(c)
-		if res := tm.mustRefuse("idempotency_key_conflict", c); res.Detail != want {
-			t.Errorf("detail %q, want %q", res.Detail, want)
-		}
-	}
-}

@@ -2,7 +2,7 @@ package fsm
 
 import (
 	"bytes"
-	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -169,80 +169,6 @@ func TestNamespaceDeleteWithinAnEntry(t *testing.T) {
 	assertConsistent(t, tm.m)
 }
 
-func TestApplyPatch(t *testing.T) {
-	t.Parallel()
-	strict, _ := Preset("strict")
-	for _, c := range []struct {
-		field string // the refused field; "": accepted
-		patch *fsmpb.PolicyPatch
-	}{
-		{"", nil},
-		{"", &fsmpb.PolicyPatch{}},
-		{"preset", &fsmpb.PolicyPatch{Preset: proto.String("lax")}},
-		{"preset", &fsmpb.PolicyPatch{Preset: proto.String("")}},
-		{"ttl", &fsmpb.PolicyPatch{TtlUs: proto.Int64(999)}},
-		{"", &fsmpb.PolicyPatch{TtlUs: proto.Int64(1000)}},
-		{"", &fsmpb.PolicyPatch{TtlUs: proto.Int64(Micros(MaxTTL))}},
-		{"ttl", &fsmpb.PolicyPatch{TtlUs: proto.Int64(Micros(MaxTTL) + 1)}},
-		{"ttl", &fsmpb.PolicyPatch{TtlUs: proto.Int64(1 << 62)}},
-		{"retention", &fsmpb.PolicyPatch{RetentionUs: proto.Int64(-1)}},
-		{"", &fsmpb.PolicyPatch{RetentionUs: proto.Int64(0)}},
-		{"retention", &fsmpb.PolicyPatch{RetentionUs: proto.Int64(Micros(MaxTTL) + 1)}},
-		{"lease", &fsmpb.PolicyPatch{LeaseUs: proto.Int64(999)}},
-		{"", &fsmpb.PolicyPatch{LeaseUs: proto.Int64(1000)}},
-		{"", &fsmpb.PolicyPatch{LeaseUs: proto.Int64(Micros(time.Hour))}},
-		{"lease", &fsmpb.PolicyPatch{LeaseUs: proto.Int64(Micros(time.Hour) + 1)}},
-		{"maxLease", &fsmpb.PolicyPatch{MaxLeaseUs: proto.Int64(Micros(29 * time.Second))}},
-		{"lease", &fsmpb.PolicyPatch{MaxLeaseUs: proto.Int64(1000), LeaseUs: proto.Int64(2000)}},
-		{"", &fsmpb.PolicyPatch{MaxLeaseUs: proto.Int64(1000), LeaseUs: proto.Int64(1000)}},
-		{"maxLease", &fsmpb.PolicyPatch{MaxLeaseUs: proto.Int64(0)}},
-		{"maxResponseBytes", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(-1)}},
-		{"", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(0)}},
-		{"", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(256 << 10)}},
-		{"maxResponseBytes", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(256<<10 + 1)}},
-		{"maxRecords", &fsmpb.PolicyPatch{MaxRecords: proto.Int64(-1)}},
-		{"maxBytes", &fsmpb.PolicyPatch{MaxBytes: proto.Int64(-1)}},
-		{"maxBytes", &fsmpb.PolicyPatch{MaxBytes: proto.Int64(1<<62 + 1)}},
-		{"fingerprintWindow", &fsmpb.PolicyPatch{FingerprintWindowUs: proto.Int64(-1)}},
-		{"fingerprintWindow", &fsmpb.PolicyPatch{FingerprintWindowUs: proto.Int64(Micros(24*time.Hour) + 1)}},
-		{"birthLead", &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(0)}},
-		{"birthLead", &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(Micros(24*time.Hour) + 1)}},
-	} {
-		p, err := ApplyPatch(strict, c.patch)
-		var field *FieldError
-		switch {
-		case c.field == "" && err != nil:
-			t.Errorf("ApplyPatch(%v) = %v, want it accepted", c.patch, err)
-		case c.field != "" && (!errors.As(err, &field) || field.Field != c.field || p != strict):
-			t.Errorf("%v: want %s refused, got %v", c.patch, c.field, err)
-		}
-
-		tm := newTestMachine(t)
-		before := tm.m.sum
-		if res := tm.apply(putNamespaceCmd("default", "c", c.patch)); (res.Code == "invalid_request") != (c.field != "") ||
-			c.field != "" && (!strings.HasPrefix(res.Detail, c.field+": ") || tm.m.sum != before) {
-			t.Errorf("namespace put with %v = %+v, want the refused field to be %q, and no change on a refusal", c.patch, res, c.field)
-		}
-	}
-
-	// The preset is applied first, then the members.
-	p, err := ApplyPatch(strict, &fsmpb.PolicyPatch{
-		Preset: proto.String("gateway"), TtlUs: proto.Int64(5000), RetentionUs: proto.Int64(6000),
-		LeaseUs: proto.Int64(7000), MaxLeaseUs: proto.Int64(8000), RerunOnLeaseExpiry: proto.Bool(true),
-		RerunOnExpired: proto.Bool(false), RejectDuplicates: proto.Bool(false), Redact: proto.Bool(true),
-		MaxResponseBytes: proto.Int64(1), MaxRecords: proto.Int64(2), MaxBytes: proto.Int64(3),
-		FingerprintWindowUs: proto.Int64(9000), BirthLeadUs: proto.Int64(10_000),
-	})
-	want := Policy{
-		TTL: 5 * time.Millisecond, Retention: 6 * time.Millisecond, Lease: 7 * time.Millisecond, MaxLease: 8 * time.Millisecond,
-		RerunOnLeaseExpiry: true, Redact: true, MaxResponseBytes: 1, MaxRecords: 2, MaxBytes: 3, FingerprintWindow: 9 * time.Millisecond,
-		BirthLead: 10 * time.Millisecond,
-	}
-	if err != nil || p != want {
-		t.Errorf("ApplyPatch with a preset and all fields = %+v, %v; want %+v", p, err, want)
-	}
-}
-
 // After a change of the caller rule, a key with a record under its former name does
 // not run again under the new one.
 func TestM_CallerRuleChanges(t *testing.T) {
@@ -310,18 +236,22 @@ func TestM_CallerRuleChanges(t *testing.T) {
 	assertConsistent(t, tm.m)
 }
 
-// A key that does not carry its creation time, but whose caller has sent it, is
-// refused by the horizon, too.
-func TestKeyBornIsReported(t *testing.T) {
+func TestCallerInUse(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
-	c := reserveCmd(key1, "a")
-	c.KeyBornUs = int64(t0.Add(time.Hour))
-	tm.mustApply(commitCmd(key1, tm.mustApply(c).Record.Token, "o1"))
-	tm.advance(8 * 24 * time.Hour).mustApply(sweepCmd(0))
-	again := reserveCmd(key1, "b")
-	again.KeyBornUs = c.KeyBornUs
-	tm.mustRefuse("idempotency_key_expired", again)
-	again.KeyBornUs = int64(tm.now.Add(25 * time.Hour))
-	tm.mustRefuse("idempotency_key_invalid", again)
+	claim := func(epoch uint32, want bool) {
+		t.Helper()
+		c := reserveCmd(fmt.Sprint("order-000", tm.m.Index()), "a")
+		c.CallerEpoch = epoch
+		tm.mustApply(c)
+		if ns, _ := loadSnapshot(t, snapshotOf(t, tm.m)).Namespace("default"); ns.CallerInUse != want {
+			t.Errorf("callerInUse = %v after a claim with caller epoch %d, want %v", ns.CallerInUse, epoch, want)
+		}
+	}
+	claim(1, false) // older nodes must get the same state
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: CallerInUseLevel})
+	claim(0, false)
+	claim(1, true)
+	tm.putNamespace("default", &fsmpb.PolicyPatch{Caller: proto.String("none")})
+	claim(2, false)
 }

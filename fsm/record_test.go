@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
@@ -41,56 +43,13 @@ func TestM_SpentAttempts(t *testing.T) {
 	assertConsistent(t, tm.m)
 }
 
-// A key that was released with unbound accepts another request: a caller who was
-// refused does not block the key for its owner.
-func TestUnboundRelease(t *testing.T) {
+func TestRecordsAreImmutable(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
-	other := func(attempt string) *Command {
-		c := reserveCmd(key1, attempt)
-		c.RequestDigest, c.Operation = digestB, "refund"
-		return c
-	}
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
-	tm.mustApply(releaseCmd(key1, r.Token))
-	tm.mustRefuse("idempotency_key_conflict", other("b"))
-	r = tm.mustApply(reserveCmd(key1, "b")).Record
-	c := releaseCmd(key1, r.Token)
-	c.Unbound = true
-	tm.mustApply(c)
-	r = tm.mustApply(other("c")).Record
-	if r.RequestDigest != digestB || r.Attempt != 3 || r.Unbound {
-		t.Fatalf("claim after an unbound release = %+v, want attempt 3, bound to the new request", r)
-	}
-	tm.mustRefuse("idempotency_key_conflict", reserveCmd(key1, "d"))
-}
-
-// Credentials decide who may see an outcome, and nothing else.
-func TestM_OtherCredentials(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	by := func(attempt, credentials string) *Command {
-		c := reserveCmd(key1, attempt)
-		c.CredentialDigest = credentials
-		return c
-	}
-	r := tm.mustApply(by("a", "alice")).Record
-	tm.mustRefuse("idempotency_in_flight", by("b", "bob"))
-	tm.mustApply(releaseCmd(key1, r.Token))
-	r = tm.mustApply(by("c", "alice, later")).Record // a caller with a refreshed token can still run the key
+	was := *r
 	tm.mustApply(commitCmd(key1, r.Token, "o1"))
-	for _, credentials := range []string{"alice", "bob", ""} {
-		if res := tm.mustRefuse("idempotency_other_credentials", by("d", credentials)); res.Changed {
-			t.Fatal("a reserve that was refused for its credentials reports a change")
-		}
-		if _, local := tm.m.Replay(by("d", credentials), tm.now); local {
-			t.Fatal("a reserve with other credentials was decided from memory, want it left to the log")
-		}
-	}
-	if _, local := tm.m.Replay(by("d", "alice, later"), tm.now); !local {
-		t.Fatal("a duplicate with the same credentials was not replayed from memory")
-	}
-	if res := tm.mustApply(by("d", "alice, later")); res.Outcome != OutcomeReplayed {
-		t.Fatalf("duplicate with the same credentials = %+v, want replayed", res)
+	if !cmp.Equal(*r, was) {
+		t.Fatal("a record that was handed out has changed")
 	}
 }

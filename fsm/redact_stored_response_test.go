@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"io"
 	"slices"
 	"strings"
@@ -65,4 +66,43 @@ func TestAnOmittedResponseLeavesNoPointers(t *testing.T) {
 			t.Errorf("level %d: pointers of an omitted response = %q, and %q after a redaction; want %d each", level, stored, redacted, want)
 		}
 	}
+}
+
+// After a redaction the record looks as if the response had been too large to keep,
+// on every node and after a restart, and the bytes are gone.
+func TestRedactAResponse(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	r := tm.mustApply(reserveCmd(key1, "a")).Record
+	tm.mustRefuse("idempotency_in_flight", redactCmd(key1))
+	tm.mustRefuse("idempotency_not_found", redactCmd("order-00000002"))
+
+	c := commitCmd(key1, r.Token, "a-secret")
+	c.Redacted = []string{"/a-secret"}
+	tm.mustApply(c)
+	size := tm.m.namespaces["default"].bytes
+	res := tm.mustApply(redactCmd(key1))
+	if r := res.Record; !res.Changed || r.Status != Committed || r.HasResponse || !r.ResponseOmitted || r.Response != nil || r.Redacted != nil {
+		t.Errorf("redacted record = %+v, want it committed, with the response omitted and no pointers", r)
+	}
+	if tm.m.namespaces["default"].bytes >= size {
+		t.Error("the redacted response still counts towards the namespace's bytes")
+	}
+
+	if res := tm.mustApply(redactCmd(key1)); res.Changed {
+		t.Error("a repeated redaction has changed the record")
+	}
+	if res := tm.mustApply(reserveCmd(key1, "b")); res.Outcome != OutcomeReplayed || !res.Record.ResponseOmitted || res.Record.Response != nil {
+		t.Errorf("reserve after a redaction = %+v, want a replay with the response omitted", res)
+	}
+
+	tm.mustApply(commitCmd(key1, r.Token, "a-secret")) // the holder's repeat
+	tm.m.store.engine.Scan(Span{nil, []byte{0xff}}, func(key, value []byte) bool {
+		if bytes.Contains(value, []byte(`"a-secret"`)) {
+			t.Errorf("the engine key %q still has the redacted response", key)
+		}
+		return true
+	})
+	assertConsistent(t, tm.m)
+	assertConsistent(t, loadSnapshot(t, snapshotOf(t, tm.m)))
 }

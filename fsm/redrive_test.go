@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 )
@@ -231,24 +229,4 @@ func TestRedriveThatNobodyRetriesGoesToAPerson(t *testing.T) {
 	if st := tm.m.Stats(tm.moment())["default"]; st.Redrivable != 0 || st.NotRedrivable != 1 || st.OldestUncertain != first.LeaseExpiresAt {
 		t.Errorf("stats after the redrive window = %+v, want 1 not redrivable, uncertain since the end of its lease", st)
 	}
-}
-
-func TestCallerInUse(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	claim := func(epoch uint32, want bool) {
-		t.Helper()
-		c := reserveCmd(fmt.Sprint("order-000", tm.m.Index()), "a")
-		c.CallerEpoch = epoch
-		tm.mustApply(c)
-		if ns, _ := loadSnapshot(t, snapshotOf(t, tm.m)).Namespace("default"); ns.CallerInUse != want {
-			t.Errorf("callerInUse = %v after a claim with caller epoch %d, want %v", ns.CallerInUse, epoch, want)
-		}
-	}
-	claim(1, false) // older nodes must get the same state
-	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: CallerInUseLevel})
-	claim(0, false)
-	claim(1, true)
-	tm.putNamespace("default", &fsmpb.PolicyPatch{Caller: proto.String("none")})
-	claim(2, false)
 }

@@ -71,3 +71,31 @@ func TestUnbindingNeedsItsLevel(t *testing.T) {
 		t.Errorf("feature level of an unbind = %d, want 7", got)
 	}
 }
+
+// B43: a holder dies between its claim and its outcome. The claim ends with its own
+// lease, not with the ttl. It can be seen, it is never given to another caller by
+// itself, and a person's verdict is in the audit trail.
+func TestB43_HolderDiesBetweenClaimAndOutcome(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	token := tm.mustApply(reserveCmd(key1, "a")).Record.Token
+	tm.advance(29*time.Second).mustRefuse(idem.CodeInFlight, reserveCmd(key1, "b"))
+	tm.advance(leaseWithMargin - 29*time.Second)
+	for _, later := range []time.Duration{0, 24 * time.Hour, 365 * 24 * time.Hour} {
+		tm.advance(later).mustApply(sweepCmd(MaxSweep))
+		tm.mustRefuse(idem.CodeUncertain, reserveCmd(key1, "b"))
+		tm.mustRefuse(idem.CodeUncertain, cancelCmd(key1))
+		if st := tm.m.Stats(tm.moment())["default"]; st.Uncertain != 1 || st.OldestUncertain != t0.Add(30*time.Second) {
+			t.Fatalf("stats %v later = %+v, want 1 record, uncertain since the end of its lease", later, st)
+		}
+	}
+	tm.mustApply(resolveCmd(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
+	trail := tm.m.Audit(0, 10)
+	if last := trail[len(trail)-1]; last.Action != "resolve" || last.Key != key1 || last.Actor != "ann" || last.Reason == "" {
+		t.Errorf("last audit entry = %v, want ann's resolve of the key, with a reason", last)
+	}
+	if res := tm.mustApply(reserveCmd(key1, "b")); res.Record.Attempt != 2 || res.Record.Previous.Ended != "not_applied" {
+		t.Errorf("record of a reserve after not_applied = %+v, want attempt 2, the previous one ended as not_applied", res.Record)
+	}
+	tm.mustRefuse(idem.CodeStaleToken, commitCmd(key1, token, "o1")) // the dead holder wakes up
+}

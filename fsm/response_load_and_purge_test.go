@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/onced/onced/fsm/fsmpb"
 )
@@ -33,7 +32,8 @@ func (e *byteCountingEngine) Commit(changes []Change, cleared ...Span) {
 const largeResponseSize = 60_000
 
 func largeResponseKey(i int) string { return fmt.Sprintf("order-%04d", i) }
-func largeResponse(i int) []byte    { return bytes.Repeat([]byte{'1' + byte(i%9)}, largeResponseSize) }
+
+func largeResponse(i int) []byte { return bytes.Repeat([]byte{'1' + byte(i%9)}, largeResponseSize) }
 
 // machineWithLargeResponses returns a machine with n outcomes, none of them in its cache, and a
 // duplicate of each.
@@ -116,28 +116,5 @@ func TestRestoresAndPagesAreLimitedInBytes(t *testing.T) {
 	page, next := m.Records(DefaultNamespace, ListOptions{Limit: 100, Bytes: 2 * largeResponseSize}, tm.moment())
 	if len(page) != 2 || next != largeResponseKey(1) || !bytes.Equal(page[1].Response, largeResponse(1)) {
 		t.Errorf("page limited to the bytes of 2 responses: %d records, next %q; want 2 whole ones, next %q", len(page), next, largeResponseKey(1))
-	}
-}
-
-func TestOnlyWhatIsNewNeedsRoom(t *testing.T) {
-	t.Parallel()
-	tm, _, again := machineWithLargeResponses(t, 1)
-	token := tm.mustApply(reserveCmd("pending-1", "a")).Record.Token
-	tm.mustApply(releaseCmd("released-1", tm.mustApply(reserveCmd("released-1", "a")).Record.Token))
-	traded := tm.mustApply(reserveTradeCmd("trade:one", "a")).Record
-	tm.mustApply(commitCmd(traded.Key, traded.Token, "sha256-1"))
-	renamed := reserveCmd("new-name-1", "a")
-	renamed.FormerKeys = []string{largeResponseKey(0)}
-	for c, want := range map[*Command]bool{
-		reserveCmd("unknown-1", "a"): true, reserveCmd("released-1", "b"): true, reserveTradeCmd("trade:two", "a"): true, importCmd(): true,
-		again[0]: false, renamed: false, reserveTradeCmd("trade:one", "b"): false, reserveCmd("pending-1", "a"): false,
-		commitCmd("pending-1", token, "sha256-1"): false, redactCmd(largeResponseKey(0)): false, sweepCmd(1): false,
-	} {
-		if got := tm.m.NeedsRoom(c, tm.now); got != want {
-			t.Errorf("NeedsRoom(%v) = %v, want %v", c, got, want)
-		}
-	}
-	if !tm.m.NeedsRoom(reserveTradeCmd("trade:one", "b"), tm.now.Add(time.Hour)) {
-		t.Error("NeedsRoom = false for the same trade after its window, want true")
 	}
 }

@@ -163,82 +163,6 @@ func TestResponseTooLarge(t *testing.T) {
 	}
 }
 
-func TestQuota(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxRecords: proto.Int64(2)})
-	r1 := tm.mustApply(reserveCmd(key1, "a")).Record
-	tm.mustApply(cancelCmd("order-00000002"))
-	before := tm.m.LastToken()
-	tm.mustRefuse("quota_exceeded", reserveCmd("order-00000003", "a"))
-	tm.mustRefuse("quota_exceeded", cancelCmd("order-00000003"))
-	if tm.m.LastToken() != before {
-		t.Fatal("a refused claim took a token")
-	}
-	// Everything that exists already still works.
-	tm.mustApply(reserveCmd(key1, "a"))
-	tm.mustApply(extendCmd(key1, r1.Token))
-	tm.mustApply(releaseCmd(key1, r1.Token))
-	r1 = tm.mustApply(reserveCmd(key1, "b")).Record
-	tm.mustApply(commitCmd(key1, r1.Token, "o1"))
-	tm.mustApply(reserveCmd(key1, "c"))
-	// An expired record counts until it is removed.
-	tm.advance(24 * time.Hour).mustApply(sweepCmd(0))
-	tm.mustRefuse("quota_exceeded", reserveCmd("order-00000003", "a"))
-	tm.advance(7 * 24 * time.Hour).mustApply(sweepCmd(0))
-	tm.mustApply(reserveCmd("order-00000003", "a"))
-
-	// maxBytes, to the byte.
-	tm = newTestMachine(t)
-	size := Size(tm.mustApply(reserveCmd(key1, "a")).Record)
-	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxBytes: proto.Int64(2*size - 1)})
-	tm.mustRefuse("quota_exceeded", reserveCmd("order-00000002", "a"))
-	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxBytes: proto.Int64(2 * size)})
-	r := tm.mustApply(reserveCmd("order-00000002", "a")).Record
-	tm.mustApply(commitCmd(r.Key, r.Token, strings.Repeat("long", 999)))
-	assertConsistent(t, tm.m)
-}
-
-func TestDuplicateUnderReject(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	tm.putNamespace("default", &fsmpb.PolicyPatch{RejectDuplicates: proto.Bool(true)})
-	reserveAndSettle(tm, key1, fsmpb.Op_OP_FAIL)
-	if res := tm.mustRefuse("idempotency_duplicate", reserveCmd(key1, "mine")); res.Record.Status != Failed {
-		t.Fatal("the refusal of a duplicate does not show that the key failed")
-	}
-	c := reserveCmd(key1, "b")
-	c.Operation = "other"
-	tm.mustRefuse("idempotency_key_conflict", c)
-}
-
-// The commands of a batch are decided in order, at one time, and each sees the
-// effects of those before it.
-func TestEntryInOrder(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	res := tm.applyEntry(reserveCmd(key1, "a"), reserveCmd(key1, "b"), reserveCmd(key1, "a"), reserveCmd("order-00000002", "a"))
-	for i, want := range []string{"granted", "in_flight", "resumed", "granted"} {
-		if got := resultName(res[i]); got != want {
-			t.Errorf("command %d of the entry = %s, want %s", i, got, want)
-		}
-	}
-	if res[3].Record.Token != res[0].Record.Token+1 {
-		t.Error("two grants in one entry do not have consecutive fencing tokens")
-	}
-}
-
-func TestRecordsAreImmutable(t *testing.T) {
-	t.Parallel()
-	tm := newTestMachine(t)
-	r := tm.mustApply(reserveCmd(key1, "a")).Record
-	was := *r
-	tm.mustApply(commitCmd(key1, r.Token, "o1"))
-	if !cmp.Equal(*r, was) {
-		t.Fatal("a record that was handed out has changed")
-	}
-}
-
 // Leases have a clock of their own: log time that runs ahead of it, because it is
 // adjusted, ends no lease.
 func TestM_LeaseTime(t *testing.T) {
@@ -325,4 +249,28 @@ func TestTTLOfTheOutcome(t *testing.T) {
 	if r = tm.mustApply(c).Record; r.ExpiresAt != tm.now.Add(time.Minute) || r.TTL != time.Minute {
 		t.Fatalf("record of a commit with a ttl of 1m = %+v, want that ttl", r)
 	}
+}
+
+// A key that was released with unbound accepts another request: a caller who was
+// refused does not block the key for its owner.
+func TestUnboundRelease(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	other := func(attempt string) *Command {
+		c := reserveCmd(key1, attempt)
+		c.RequestDigest, c.Operation = digestB, "refund"
+		return c
+	}
+	r := tm.mustApply(reserveCmd(key1, "a")).Record
+	tm.mustApply(releaseCmd(key1, r.Token))
+	tm.mustRefuse("idempotency_key_conflict", other("b"))
+	r = tm.mustApply(reserveCmd(key1, "b")).Record
+	c := releaseCmd(key1, r.Token)
+	c.Unbound = true
+	tm.mustApply(c)
+	r = tm.mustApply(other("c")).Record
+	if r.RequestDigest != digestB || r.Attempt != 3 || r.Unbound {
+		t.Fatalf("claim after an unbound release = %+v, want attempt 3, bound to the new request", r)
+	}
+	tm.mustRefuse("idempotency_key_conflict", reserveCmd(key1, "d"))
 }

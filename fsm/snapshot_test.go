@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -20,24 +20,6 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
-
-const tenMinutes = 10 * time.Minute
-
-func sameResult(a, b Result) bool {
-	return cmp.Equal(a, b, cmp.Transformer("record", func(r *Record) Record {
-		if r == nil {
-			return Record{}
-		}
-		return *r
-	}), cmp.Transformer("namespace", func(ns *Namespace) Namespace {
-		if ns == nil {
-			return Namespace{}
-		}
-		n := *ns
-		n.hash, n.lastChangeID, n.Horizon = 0, "", 0
-		return n
-	}), cmp.Comparer(func(a, b *fsmpb.Unsettled) bool { return proto.Equal(a, b) }), cmp.AllowUnexported(Namespace{}))
-}
 
 // populatedMachine returns a state with something of everything.
 func populatedMachine(tb testing.TB) *testMachine {
@@ -441,153 +423,6 @@ func TestSnapshotAtEveryIndex(t *testing.T) {
 	}
 }
 
-// randomLog returns a log with that many commands, at most perEntry in an entry,
-// and the machine that has applied it. Every op is in it, accepted and refused.
-func randomLog(tb testing.TB, seed uint64, commands, perEntry int) ([]*Entry, *Machine) {
-	tb.Helper()
-	rnd := rand.New(rand.NewPCG(seed, uint64(perEntry)))
-	tm := newTestMachine(tb)
-	var log []*Entry
-	done, refused := map[fsmpb.Op]int{}, map[fsmpb.Op]int{}
-	for left := commands; left > 0; {
-		e := randomEntry(rnd, tm)
-		e.Commands = e.Commands[:min(len(e.Commands), perEntry, left)]
-		left -= len(e.Commands)
-		log = append(log, e)
-		for i, res := range tm.m.Apply(uint64(len(log)), e) {
-			if op := e.Commands[i].Op; res.Code == "" {
-				done[op]++
-			} else {
-				refused[op]++
-			}
-		}
-	}
-	assertConsistent(tb, tm.m)
-
-	for number := range fsmpb.Op_name {
-		op := fsmpb.Op(number)
-		if op == fsmpb.Op_OP_UNSPECIFIED {
-			continue
-		}
-		if done[op] == 0 {
-			tb.Errorf("the log has no %v that was done", op)
-		}
-		switch op {
-		case fsmpb.Op_OP_NODE_INFO, fsmpb.Op_OP_SWEEP, fsmpb.Op_OP_TICK, fsmpb.Op_OP_REPLAYS:
-			continue // the state never makes it fail
-		}
-		if refused[op] == 0 {
-			tb.Errorf("the log has no %v that was refused", op)
-		}
-	}
-	return log, tm.m
-}
-
-// weightedOps has each op as often as a useful log needs it.
-var weightedOps = func() (ops []fsmpb.Op) {
-	for op, weight := range map[fsmpb.Op]int{
-		fsmpb.Op_OP_RESERVE: 12, fsmpb.Op_OP_COMMIT: 4, fsmpb.Op_OP_FAIL: 2, fsmpb.Op_OP_RELEASE: 3, fsmpb.Op_OP_EXTEND: 3,
-		fsmpb.Op_OP_CANCEL: 1, fsmpb.Op_OP_RESOLVE: 3, fsmpb.Op_OP_NAMESPACE_PUT: 2, fsmpb.Op_OP_NAMESPACE_DELETE: 2,
-		fsmpb.Op_OP_NODE_INFO: 1, fsmpb.Op_OP_SWEEP: 2, fsmpb.Op_OP_TICK: 1, fsmpb.Op_OP_REPLAYS: 2, fsmpb.Op_OP_INIT: 1, fsmpb.Op_OP_DOUBT: 2, fsmpb.Op_OP_LEVEL: 1,
-		fsmpb.Op_OP_TOKEN_PUT: 1, fsmpb.Op_OP_TOKEN_DELETE: 1,
-		fsmpb.Op_OP_NODE_WISH: 3, fsmpb.Op_OP_NODE_JOIN: 3, fsmpb.Op_OP_NODE_DRAIN: 1,
-		fsmpb.Op_OP_NAMESPACE_HOLD: 1, fsmpb.Op_OP_NAMESPACE_OPEN: 2, fsmpb.Op_OP_SETTLE: 2, fsmpb.Op_OP_REDACT: 2,
-		fsmpb.Op_OP_ENCRYPTION_KEY: 1, fsmpb.Op_OP_ABANDON: 2,
-	} {
-		ops = append(ops, slices.Repeat([]fsmpb.Op{op}, weight)...)
-	}
-	slices.Sort(ops)
-	return ops
-}()
-
-// randomEntry makes calls that are likely to affect the same keys.
-func randomEntry(rnd *rand.Rand, tm *testMachine) *Entry {
-	pick := func(s ...string) string { return s[rnd.IntN(len(s))] }
-	e := &Entry{}
-	tm.advance(time.Duration(rnd.Int64N(int64(20 * time.Second))))
-	if rnd.IntN(25) == 0 {
-		tm.advance(time.Duration(rnd.Int64N(int64(4 * 24 * time.Hour))))
-	}
-	e.TimeUs, e.LeaseTimeUs = int64(tm.now), int64(tm.leaseTime())
-
-	for range 1 + rnd.IntN(6) {
-		ns, key := pick("default", "default", "team", "lax"), fmt.Sprintf("order-%08d", rnd.IntN(8))
-		if rnd.IntN(4) == 0 {
-			key = uuidV7At(tm.now-tm.now%minute, rnd.IntN(2))
-		}
-		token := tm.m.LastToken() - uint64(rnd.IntN(2))
-		if r, ok := tm.m.Record(ns, key); ok && rnd.IntN(4) > 0 {
-			token = r.Token
-		}
-
-		c := &Command{
-			Op: weightedOps[rnd.IntN(len(weightedOps))], Namespace: ns, Key: key, Token: token,
-			AttemptId: pick("a", "b", "c", fmt.Sprint(rnd.Uint32())), RequestDigest: pick(digestA, digestA, digestA, digestB),
-			OutcomeDigest: pick("o1", "o2"), HasResponse: true, Response: []byte(pick("1", "22")),
-			Verdict: fsmpb.Verdict(1 + rnd.IntN(3)), Limit: uint32(rnd.IntN(4)), CorrelationId: pick("", "corr"),
-		}
-		c.EncryptionKey = []uint64{0, encKeyA, encKeyB}[rnd.IntN(3)]
-
-		switch c.Op {
-		case fsmpb.Op_OP_RESERVE:
-			if rnd.IntN(3) == 0 {
-				c.Key, c.Fingerprint = "", pick("trade:x", "trade:y")
-			}
-			c.SentKey = pick("", "order 7")
-		case fsmpb.Op_OP_ABANDON:
-			c.Generation = uint64(rnd.IntN(2))
-		case fsmpb.Op_OP_NAMESPACE_PUT:
-			c.Policy = noRerunPolicy()
-			if ns == "lax" {
-				c.Policy = rerunPolicy()
-			}
-			if rnd.IntN(3) == 0 {
-				c.Policy = &fsmpb.PolicyPatch{Preset: proto.String(pick("strict", "gateway"))}
-			}
-
-		case fsmpb.Op_OP_NAMESPACE_DELETE:
-			c.Force = true
-			if rnd.IntN(7) > 0 { // a successful one ends the namespace for ever
-				c.Namespace = pick("default", "nowhere")
-			}
-		case fsmpb.Op_OP_NODE_INFO:
-			c.Node = &fsmpb.Node{Id: pick("n1", "n2"), Version: pick("1", "2")}
-		case fsmpb.Op_OP_REPLAYS:
-			c.Replays = &fsmpb.ReplayBatch{NodeId: "n1", Sequence: tm.m.ReplaySequence("n1") + uint64(rnd.IntN(2)), Counts: []*fsmpb.ReplayCount{
-				{Namespace: ns, Key: key, Token: token, Count: 2, LastUs: int64(tm.now)},
-			}}
-		case fsmpb.Op_OP_SETTLE:
-			for _, key := range []string{key, fmt.Sprintf("order-%08d", rnd.IntN(8))} {
-				c.Settlements = append(c.Settlements, importedOutcome(key, c.Verdict, pick("o1", "o2")))
-			}
-
-		case fsmpb.Op_OP_INIT:
-			c.ClusterId = pick("one", "two")
-		case fsmpb.Op_OP_LEVEL:
-			c.Hold, c.Force, c.Level = rnd.IntN(3) == 0, rnd.IntN(3) == 0, uint32(rnd.IntN(Level+1))
-		case fsmpb.Op_OP_TOKEN_PUT, fsmpb.Op_OP_TOKEN_DELETE:
-			name := pick("admin", "gateway", "on-call")
-			c.Grant = newTestCredential(name, Role(1+rnd.IntN(4)), pick("secret 1", "secret 2", "secret 3"), pick(AllNamespaces, "team"))
-			if old := tm.m.Credentials().ByName(name); old != nil && rnd.IntN(4) > 0 {
-				c.ExpectedVersion = old.Version
-			}
-
-		case fsmpb.Op_OP_NODE_WISH, fsmpb.Op_OP_NODE_JOIN, fsmpb.Op_OP_NODE_DRAIN:
-			id := pick("", "n1", "n2", "n3", "n4")
-			c.Node = &fsmpb.Node{Id: id, PeerAddress: id + ":1", Instance: pick("i1", "i2")}
-			c.Wish, c.Hold = fsmpb.NodeWish(rnd.IntN(5)), rnd.IntN(2) == 0
-			c.Join = &fsmpb.Secret{Sha256: hashJoinToken(pick("t1", "t2")), EndsAtUs: int64(tm.now.Add(30 * 24 * time.Hour))}
-			for _, n := range tm.m.Nodes() {
-				if c.Op == fsmpb.Op_OP_NODE_JOIN && n.Join != nil && n.Joined == 0 && rnd.IntN(4) > 0 {
-					c.Node.Id, c.Join = n.Node.Id, n.Join
-				}
-			}
-		}
-		e.Commands = append(e.Commands, c)
-	}
-	return e
-}
-
 // A backup can be checked record by record. Damage is found as in a restore, with
 // its place.
 func TestSnapshotReader(t *testing.T) {
@@ -634,6 +469,109 @@ func TestSnapshotReader(t *testing.T) {
 			if _, err := read(bad); !errors.Is(err, ErrDamaged) {
 				t.Fatalf("snapshot %s at byte %d: error = %v, want ErrDamaged", what, at, err)
 			}
+		}
+	}
+}
+
+// A record that no reader would accept is not written.
+func TestSnapshotFrameLimit(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	r := tm.mustApply(reserveCmd(key1, "a")).Record
+	c := commitCmd(key1, r.Token, "o1")
+	c.Redacted = []string{strings.Repeat("x", frameMax)}
+	tm.m.Apply(9, &Entry{TimeUs: int64(tm.now), Commands: []*Command{c}})
+	v := tm.m.View()
+	if _, err := v.WriteTo(io.Discard); err == nil {
+		t.Error("a snapshot with a record larger than frameMax was written, want an error")
+	}
+	if v.StateHash() != tm.m.StateHash() || v.Index() != 9 {
+		t.Error("the view's state hash or index differs from the machine's")
+	}
+}
+
+// A snapshot that can be read is complete. Otherwise the error is ErrDamaged. The
+// bytes are read as they are, and also as a list of frames (kind, length, payload)
+// that get correct checksums and a trailer, to reach the code behind those checks.
+func FuzzReadSnapshot(f *testing.F) {
+	for _, m := range []*Machine{New(NewMemory()), populatedMachine(f).m} {
+		b := snapshotOf(f, m)
+		f.Add(b)
+		var list []byte
+		for _, fr := range splitSnapshotFrames(f, b) {
+			list = binary.AppendUvarint(append(list, byte(fr.kind)), uint64(len(fr.payload)))
+			list = append(list, fr.payload...)
+		}
+		f.Add(list)
+	}
+
+	try := func(t *testing.T, b []byte) {
+		m, err := ReadSnapshot(bytes.NewReader(b), NewMemory())
+		if err != nil {
+			if !errors.Is(err, ErrDamaged) || m != nil {
+				t.Fatalf("ReadSnapshot: error = %v, want ErrDamaged and no machine", err)
+			}
+			return
+		}
+		assertConsistent(t, m)
+		m.Apply(m.Index()+1, &Entry{Commands: []*Command{reserveCmd(key1, "a"), sweepCmd(0)}})
+	}
+
+	f.Fuzz(func(t *testing.T, b []byte) {
+		try(t, b)
+
+		var list []rawSnapshotFrame
+		var n fsmpb.SnapshotTrailer
+		for len(b) > 2 {
+			kind, size := snapshotFrameKind(b[0]), 0
+			v, k := binary.Uvarint(b[1:])
+			if k <= 0 {
+				break
+			}
+			b = b[1+k:]
+			size = int(min(v, uint64(len(b))))
+			if kind != frameTrailer {
+				list = append(list, rawSnapshotFrame{kind, b[:size]})
+			}
+			switch kind {
+			case frameNamespace:
+				n.Namespaces++
+			case frameNode:
+				n.Nodes++
+			case frameRecord:
+				n.Records++
+			case frameFingerprint:
+				n.Fingerprints++
+			case frameAudit:
+				n.AuditEntries++
+			}
+			b = b[size:]
+		}
+
+		trailer, _ := proto.Marshal(&n)
+		try(t, joinSnapshotFrames(t, append(list, rawSnapshotFrame{frameTrailer, trailer})))
+	})
+}
+
+// B51: a response of any bytes is returned unchanged, after the log, a snapshot and
+// a replay.
+func TestB51_AnyBytesComeBack(t *testing.T) {
+	t.Parallel()
+	all := make([]byte, 256)
+	for i := range all {
+		all[i] = byte(i)
+	}
+	tm := newTestMachine(t)
+	for i, response := range [][]byte{all, {0}, {}, bytes.Repeat([]byte{0xff}, MaxResponseBytes/8), []byte(`"\u0000"`)} {
+		key := fmt.Sprintf("binary-%04d", i)
+		token := tm.mustApply(reserveCmd(key, "a")).Record.Token
+		c := commitCmd(key, token, "o1")
+		c.Response = response
+		tm.mustApply(c)
+		m := loadSnapshot(t, snapshotOf(t, tm.m))
+		res, ok := m.Replay(reserveCmd(key, "b"), tm.now)
+		if !ok || !res.Record.HasResponse || !bytes.Equal(res.Record.Response, response) {
+			t.Errorf("a response of %d bytes was not replayed unchanged after a snapshot: got %d bytes", len(response), len(res.Record.Response))
 		}
 	}
 }

@@ -28,46 +28,88 @@ func TestApplyGoesOnBesideAListing(t *testing.T) {
 	}
 }
 
-// A census lets Apply wait for a hundred namespaces at a time. It adds up those
-// that have no metrics of their own.
-func TestCensusOfManyNamespaces(t *testing.T) {
+func TestStatsAndList(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
-	for i := range 250 {
-		tm.putNamespace(fmt.Sprintf("team-%03d", i), nil)
-	}
-
-	claim := func(ns, key string) {
-		c := reserveCmd(key, "a")
-		c.Namespace = ns
-		tm.mustApply(c)
-	}
-	for i := range 64 {
-		claim("team-007", fmt.Sprintf("order-%08d", i))
-	}
-	claim("team-100", key1)
-	tm.advance(time.Second)
-	claim("team-200", key1)
+	token := func(key string) uint64 { return tm.mustApply(reserveCmd(key, "a")).Record.Token }
+	tm.mustApply(commitCmd("order-committed", token("order-committed"), "o"))
+	tm.mustApply(failCmd("order-failed", token("order-failed"), "o"))
+	tm.mustApply(releaseCmd("order-released", token("order-released")))
+	tm.mustApply(cancelCmd("order-cancelled"))
+	tm.mustApply(commitCmd("short-expired", func() uint64 {
+		c := reserveCmd("short-expired", "a")
+		c.TtlUs = Micros(time.Second)
+		return tm.mustApply(c).Record.Token
+	}(), "o"))
+	tm.mustApply(reserveCmd("order-uncertain", "a"))
 	tm.advance(time.Minute)
-	for i := range 2 {
-		claim("default", fmt.Sprintf("now-%08d", i))
-	}
+	tm.mustApply(reserveCmd("order-pending", "a"))
 
-	c := NewCensus(tm.moment())
-	steps := 1
-	for c.Step(tm.m) {
-		claim("default", fmt.Sprintf("between-%08d", steps))
-		steps++
+	want := NamespaceStats{Records: 7, Pending: 1, Uncertain: 1, Committed: 1, Failed: 1, Released: 1, Cancelled: 1, Expired: 1}
+	want.OldestUncertain = t0.Add(30 * time.Second)
+	check := func() {
+		t.Helper()
+		st := tm.m.Stats(tm.moment())["default"]
+		want.Bytes = st.Bytes
+		if st != want {
+			t.Fatalf("stats = %+v, want %+v", st, want)
+		}
 	}
-	if steps != 3 { // 251 namespaces
-		t.Errorf("the census of 251 namespaces took %d steps, want 3", steps)
-	}
+	check()
 
-	got := c.Largest(2)
-	if len(got) != 3 || got["team-007"].Uncertain != 64 || got["default"].Pending != 2 {
-		t.Errorf("Largest(2) = %+v, want team-007 with 64 uncertain, default with 2 pending, and the others", got)
+	list := func(o ListOptions) string {
+		s := ""
+		for range 20 {
+			recs, next := tm.m.Records("default", o, tm.moment())
+			for _, r := range recs {
+				s += r.Key + " "
+			}
+			if next == "" {
+				return s
+			}
+			s += "| "
+			o.After = next
+		}
+		return "endless"
 	}
-	if rest := got[OtherNamespaces]; rest.Records != 2 || rest.Uncertain != 2 || rest.OldestUncertain != t0.Add(30*time.Second) {
-		t.Errorf("sum of the other namespaces = %+v, want 2 uncertain records, and the time of the older one", rest)
+	for _, c := range []struct {
+		o    ListOptions
+		want string
+	}{
+		{ListOptions{Limit: 9}, "order-cancelled order-committed order-failed order-pending order-released order-uncertain short-expired "},
+		{ListOptions{Limit: 7}, "order-cancelled order-committed order-failed order-pending order-released order-uncertain short-expired "},
+		{ListOptions{Limit: 4}, "order-cancelled order-committed order-failed order-pending | order-released order-uncertain short-expired "},
+		{ListOptions{Limit: 4, Prefix: "short"}, "short-expired "},
+		{ListOptions{Limit: 4, Prefix: "short", After: "order-failed"}, "short-expired "},
+		{ListOptions{Limit: 4, Prefix: "order", After: "short"}, ""},
+		{ListOptions{Prefix: "order-c"}, "order-cancelled | order-committed "},
+		{ListOptions{Limit: 9, Status: "pending"}, "order-pending "},
+		{ListOptions{Limit: 9, Status: "uncertain"}, "order-uncertain "},
+		{ListOptions{Limit: 9, Status: "committed"}, "order-committed "},
+		{ListOptions{Limit: 9, Status: "failed"}, "order-failed "},
+		{ListOptions{Limit: 9, Status: "released"}, "order-released "},
+		{ListOptions{Limit: 9, Status: "cancelled"}, "order-cancelled "},
+		{ListOptions{Limit: 9, Status: "expired"}, "short-expired "},
+	} {
+		if got := list(c.o); got != c.want {
+			t.Errorf("list with %+v = %q, want %q", c.o, got, c.want)
+		}
+	}
+	if recs, next := tm.m.Records("nowhere", ListOptions{Limit: 9}, tm.moment()); recs != nil || next != "" {
+		t.Error("an unknown namespace is listed")
+	}
+}
+
+// A filter that matches nothing cannot block the machine.
+func TestListingIsBounded(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	commitManyKeys(tm, maxVisited+500)
+	recs, next := tm.m.Records("default", ListOptions{Status: "failed", Limit: 10}, tm.moment())
+	if len(recs) != 0 || next != fmt.Sprintf("order-%08d", maxVisited-1) {
+		t.Fatalf("first page without matches: %d records, next %q; want none, and a stop after %d keys", len(recs), next, maxVisited)
+	}
+	if recs, next = tm.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next}, tm.moment()); len(recs) != 0 || next != "" {
+		t.Fatalf("last page without matches: %d records, next %q; want neither", len(recs), next)
 	}
 }

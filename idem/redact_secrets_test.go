@@ -287,3 +287,39 @@ func TestRedactBoundsItsPointers(t *testing.T) {
 		}
 	}
 }
+
+// FuzzRedact: no secret remains, nothing else is lost, and redacting again changes
+// nothing.
+func FuzzRedact(f *testing.F) {
+	for _, s := range jsonSeeds {
+		f.Add([]byte(s))
+	}
+	for _, s := range []string{stellarSeed, awsKey, githubToken, stripeKey, jwt, pemKey} {
+		quoted, _ := jsontext.AppendQuote(nil, "x "+s+" y")
+		f.Add([]byte(`{"a":[` + string(quoted) + `],"Api-Key" : {"b":1} }`))
+		f.Add([]byte(quoted))
+	}
+
+	f.Fuzz(func(t *testing.T, data []byte) {
+		before := bytes.Clone(data)
+		out, pointers, err := Redact(data)
+		if !bytes.Equal(data, before) {
+			t.Fatalf("Redact has changed its input %q", before)
+		}
+		if bad := findJSONError("response", data, false); (bad == nil) != (err == nil) {
+			t.Fatalf("%q: Redact = %v, findJSONError = %v; want both or neither to refuse it", data, err, bad)
+		}
+		if err != nil {
+			return
+		}
+
+		checkRedacted(t, data, out, pointers)
+		again, same, err := Redact(out)
+		if err != nil || !bytes.Equal(again, out) {
+			t.Fatalf("redacting %q again = %q, %v; want it unchanged", out, again, err)
+		}
+		if len(same) > len(pointers) {
+			t.Fatalf("a second redaction finds more secrets: first %q, then %q", pointers, same)
+		}
+	})
+}
