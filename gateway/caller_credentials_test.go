@@ -56,36 +56,53 @@ func TestCredentials_OfAnyName(t *testing.T) {
 	}
 }
 
-// A replay suits callers that accept fewer encodings than the first one. A method in a
-// header makes a different request.
-func TestReplaysSuitEveryCaller(t *testing.T) {
+// Without a caller rule, credentials decide who may see an outcome, on every
+// gateway. They decide nothing else: a changed token does not execute a request again.
+func TestCredentials_DecideWhoIsShown(t *testing.T) {
 	t.Parallel()
-	upstream := startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
-		if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
-			w.Header().Set("Content-Encoding", "gzip")
+	b, at := startBankService(t)
+	one := b.startProxy(t, at, nil, gateway.Rule{})
+	two := b.startProxy(t, at, one, gateway.Rule{})
+
+	for i, c := range []struct{ owner, stranger string }{
+		{"Authorization: Bearer alice-1", "Authorization: Bearer bob-1"},
+		{"Authorization: Bearer alice-1", "Authorization: Bearer alice-2"}, // a refreshed token
+		{"Authorization: Bearer alice-1", "X-Nothing: "},
+		{"Authorization: Basic YWxpY2U6MQ==", "Authorization: Basic YWxpY2U6Mg=="},
+		{"Cookie: session=alice-1; _ga=1", "Cookie: session=bob-1; _ga=1"},
+		{"X-User-Id: alice", "X-Api-Key: bob"},
+	} {
+		key := fmt.Sprintf("order-%04d", i)
+		first := one.assertStatus(one.postPayment(key, c.owner), 200, "")
+		two.assertReplayed(first, two.postPayment(key, c.owner))
+		for _, gw := range []*testGateway{one, two} {
+			resp := gw.postPayment(key, c.stranger)
+			gw.assertRefused(resp, 422, "idempotency_other_credentials")
+			if !strings.Contains(string(resp.body), `"retryable":false,"safeNewKey":false`) {
+				t.Errorf("refusal of other credentials = %s, want retryable and safeNewKey both false", resp.body)
+			}
 		}
-		fmt.Fprint(w, `{"receipt":1}`)
-	})
-	gw := new(bankService).startProxy(t, upstream, nil, gateway.Rule{})
-	first := gw.assertStatus(gw.postPayment("order-0001", "Accept-Encoding: gzip, br"), 200, "")
-	gw.assertReplayed(first, gw.postPayment("order-0001", "Accept-Encoding: identity"))
-	if e := first.header.Get("Content-Encoding"); e != "" {
-		t.Errorf("the response is stored with Content-Encoding %s, which the next caller may not accept", e)
+		b.assertPayments(t, "alice", key, 1)
+		b.assertPayments(t, "bob", key, 0)
 	}
-	gw.assertRefused(gw.postPayment("order-0001", "X-HTTP-Method-Override: DELETE"), 422, "idempotency_key_conflict")
+
+	// Other cookies come and go.
+	first := one.assertStatus(one.postPayment("order-0100", "Cookie: session=alice-1; _ga=1"), 200, "")
+	two.assertReplayed(first, two.postPayment("order-0100", "Cookie: _ga=2; session=alice-1"))
 }
 
-// Clients use a new multipart boundary for each try.
-func TestFormsWithFiles(t *testing.T) {
+// A response that refuses the caller releases the key, and any request may use
+// it next.
+func TestCredentials_RefusedOnesBlockNobody(t *testing.T) {
 	t.Parallel()
-	upstream := startQuietServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"receipt":1}`) })
-	gw := new(bankService).startProxy(t, upstream, nil, gateway.Rule{})
-	send := func(boundary, file string) testResponse {
-		body := fmt.Sprintf("--%[1]s\r\nContent-Disposition: form-data; name=f; filename=f\r\n\r\n%[2]s\r\n--%[1]s--\r\n", boundary, file)
-		return gw.post("/pay", "order-0001", body, "Content-Type", "multipart/form-data; boundary="+boundary)
-	}
-	first := gw.assertStatus(send("one", "a file"), 200, "")
-	gw.assertReplayed(first, send("another", "a file"))
-	gw.assertRefused(send("one", "b file"), 422, "idempotency_key_conflict")
-	gw.assertRefused(send("one", "one"), 422, "idempotency_key_conflict")
+	b, at := startBankService(t)
+	gw := b.startProxy(t, at, nil, gateway.Rule{})
+	gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer alice-expired"), 401, "")
+	gw.assertKeyStatus(t, "order-0001", "released")
+	gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer alice-2"), 200, "")
+	b.assertPayments(t, "alice", "order-0001", 1)
+
+	gw.assertStatus(gw.post("/pay", "order-0002", `{"amount":"a guess"}`), 401, "")
+	gw.assertStatus(gw.postPayment("order-0002", "Authorization: Bearer alice-2"), 200, "")
+	b.assertPayments(t, "alice", "order-0002", 1)
 }

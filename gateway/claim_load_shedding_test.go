@@ -174,27 +174,6 @@ func TestWaitingClaims_HoldBackNoOutcomeAndNoDuplicate(t *testing.T) {
 	})
 }
 
-func TestCallerRule_IsOfferedByOneRequestAtATime(t *testing.T) {
-	t.Parallel()
-	for name, rule := range map[string]gateway.Rule{"middleware": {}, "gateway": {Upstream: parseURL(t, "http://127.0.0.1:1")}} {
-		synctest.Test(t, func(t *testing.T) {
-			var shop countingService
-			rule.Caller = gateway.Caller{Kind: gateway.CallerNone}
-			g := newSlowClusterGuard(t, rule, name == "gateway", shop.serveReceipt, func(r *http.Request) bool { return r.Method == "PUT" })
-			for i := range 20 {
-				g.startPost(fmt.Sprintf("order-%04d", i), "{}")
-			}
-			close(g.resume)
-			g.callers.Wait()
-			shop.assertRuns(t, 20)
-			if g.blockedCalls.Load() != 1 {
-				t.Errorf("%s: 20 concurrent requests sent the caller rule to the cluster %d times, want once",
-					name, g.blockedCalls.Load())
-			}
-		})
-	}
-}
-
 func TestWaitingClaims_ThroughTheProxy(t *testing.T) {
 	t.Parallel()
 	var shop countingService

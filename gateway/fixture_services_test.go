@@ -1,13 +1,18 @@
 package gateway_test
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/onced/onced/gateway"
@@ -73,18 +78,6 @@ func (b *bankService) assertPayments(t testing.TB, user, key string, times int) 
 	}
 }
 
-// newGatewayOnSameCluster adds another gateway in front of the same cluster.
-func (gw *testGateway) newGatewayOnSameCluster(rules ...gateway.Rule) *testGateway {
-	gw.t.Helper()
-	g := &testGateway{testCluster: gw.testCluster, t: gw.t, events: make(chan gateway.Event, 100_000)}
-	var err error
-	g.guard, err = gateway.New(gateway.Config{Client: gw.newClient(gw.t), Rules: rules, Observe: func(e gateway.Event) { g.events <- e }})
-	if err != nil {
-		gw.t.Fatal(err)
-	}
-	return g
-}
-
 // startQuietServer returns a server that does not log errors, for tests that cause them.
 func startQuietServer(t testing.TB, h http.HandlerFunc) string {
 	s := httptest.NewUnstartedServer(h)
@@ -92,4 +85,133 @@ func startQuietServer(t testing.TB, h http.HandlerFunc) string {
 	s.Start()
 	t.Cleanup(s.Close)
 	return s.URL
+}
+
+// startProxy puts a gateway in front of the bank.
+func (b *bankService) startProxy(t testing.TB, upstreamURL string, sharesClusterWith *testGateway, rule gateway.Rule) *testGateway {
+	t.Helper()
+	rule.Upstream, _ = url.Parse(upstreamURL)
+	var gw *testGateway
+	if sharesClusterWith == nil {
+		gw = newTestGateway(t, rule)
+	} else {
+		gw = sharesClusterWith.newGatewayOnSameCluster(rule)
+	}
+	gw.serve(gw.guard.Proxy())
+	return gw
+}
+
+// tcpUpstream is an upstream on plain sockets that counts the effects of requests.
+type tcpUpstream struct {
+	listener net.Listener
+	wg       sync.WaitGroup
+
+	mu      sync.Mutex // guards all below
+	effects map[string]int
+	conns   map[net.Conn]bool
+}
+
+// start listens, and passes each connection to serve.
+func (u *tcpUpstream) start(t testing.TB, serve func(net.Conn)) string {
+	t.Helper()
+	u.effects, u.conns = map[string]int{}, map[net.Conn]bool{}
+	var err error
+	if u.listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+		t.Fatal(err)
+	}
+
+	u.wg.Go(func() {
+		for {
+			conn, err := u.listener.Accept()
+			if err != nil {
+				return
+			}
+			u.mu.Lock()
+			u.conns[conn] = true
+			u.mu.Unlock()
+			u.wg.Go(func() {
+				defer conn.Close()
+				serve(conn)
+			})
+		}
+	})
+
+	t.Cleanup(func() {
+		u.listener.Close()
+		u.mu.Lock()
+		for c := range u.conns {
+			c.Close()
+		}
+		u.mu.Unlock()
+		u.wg.Wait()
+	})
+	return "http://" + u.listener.Addr().String()
+}
+
+// recordEffect counts an effect of the key, and returns the number of effects of all keys.
+func (u *tcpUpstream) recordEffect(key string) int {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.effects[key]++
+	n := 0
+	for _, c := range u.effects {
+		n += c
+	}
+	return n
+}
+
+func (u *tcpUpstream) effectCount(key string) int {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.effects[key]
+}
+
+// countingService is a service that counts its runs.
+type countingService struct{ runs atomic.Int64 }
+
+func (s *countingService) serveReceipt(w http.ResponseWriter, _ *http.Request) {
+	fmt.Fprint(w, "receipt ", s.runs.Add(1))
+}
+
+func (s *countingService) assertRuns(t testing.TB, want int64) {
+	t.Helper()
+	if got := s.runs.Load(); got != want {
+		t.Errorf("the service ran %d times, want %d", got, want)
+	}
+}
+
+// serveRequestedStatus responds with the status in the header Status.
+func (s *countingService) serveRequestedStatus(w http.ResponseWriter, r *http.Request) {
+	status, _ := strconv.Atoi(cmp.Or(r.Header.Get("Status"), "200"))
+	w.WriteHeader(status)
+	s.serveReceipt(w, r)
+}
+
+// echoBody streams the request's body back, with the status that a header asks for.
+func (s *countingService) echoBody(w http.ResponseWriter, r *http.Request) {
+	s.runs.Add(1)
+	body, _ := io.ReadAll(r.Body)
+	status, _ := strconv.Atoi(r.Header.Get("Status"))
+	w.WriteHeader(cmp.Or(status, 202))
+	w.(http.Flusher).Flush()
+	w.Write(body)
+}
+
+// startStatusEchoUpstream returns an upstream that responds with the status in the query and
+// counts its requests.
+func startStatusEchoUpstream(t *testing.T) (url string, runs *atomic.Int32) {
+	runs = new(atomic.Int32)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		n := runs.Add(1)
+		status, _ := strconv.Atoi(r.URL.Query().Get("status"))
+		if status == 200 {
+			w.Header().Set("Content-Type", "application/json")
+		}
+		w.WriteHeader(status)
+		if status != 204 && status != 304 {
+			fmt.Fprintf(w, `{"run":%d}`, n)
+		}
+	}))
+	t.Cleanup(s.Close)
+	return s.URL, runs
 }

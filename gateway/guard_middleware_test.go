@@ -2,15 +2,10 @@ package gateway_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
-	"net/url"
 	"runtime"
-	"strings"
-	"sync"
 	"testing"
 
 	"github.com/gorilla/mux"
@@ -129,12 +124,6 @@ func TestMiddleware_HangUpBeforeTheRun(t *testing.T) {
 	}
 }
 
-func (gw *testGateway) appliedIndex() uint64 {
-	gw.testCluster.mu.Lock()
-	defer gw.testCluster.mu.Unlock()
-	return gw.machine.Index()
-}
-
 // The context of a run has the values of the request's context, but does not end with
 // it.
 func TestMiddleware_Context(t *testing.T) {
@@ -154,95 +143,4 @@ func TestMiddleware_Context(t *testing.T) {
 		h.ServeHTTP(w, r.WithContext(ctx))
 	}))
 	gw.assertStatus(gw.post("/", "order-0001", ""), 201, "")
-}
-
-// After hundreds of concurrent requests there are as many goroutines as before. The
-// test runs alone, so that it counts nothing else. e2e has the same test for a process,
-// including its memory.
-func TestFlatUnderLoad(t *testing.T) {
-	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body)
-		_, _ = w.Write([]byte(strings.Repeat("x", 1000)))
-	}))
-	defer upstream.Close()
-	gw := startProxy(t, upstream.URL, gateway.Rule{})
-
-	callers := nodetest.Length(100, 500)
-	round := func(n int) {
-		var wg sync.WaitGroup
-		for c := range callers {
-			wg.Go(func() {
-				resp := gw.send(http.MethodPost, "/x", fmt.Sprintf("order-%d-%05d", n, c), `{"a":1}`)
-				if resp.status != 200 {
-					t.Errorf("request under load: response = %d %s (%v), want 200", resp.status, resp.body, resp.err)
-				}
-			})
-		}
-		wg.Wait()
-	}
-
-	round(0)
-	round(1)
-	before := runtime.NumGoroutine()
-	for n := range 5 {
-		round(2 + n)
-	}
-
-	// A kept connection has two goroutines on each side, and the number of kept
-	// connections varies. A leak would leave one goroutine for each request of the five
-	// rounds.
-	waitUntil(t, "the goroutines of finished requests have ended", func() bool {
-		return runtime.NumGoroutine() <= before+2*callers
-	})
-	t.Logf("goroutines after %d requests: %d, after %d: %d", 2*callers, before, 7*callers, runtime.NumGoroutine())
-}
-
-// Invalid rules are refused with the name of the field, and the old rules stay.
-func TestRules(t *testing.T) {
-	t.Parallel()
-	gw := newTestGateway(t, gateway.Rule{})
-	gw.serve(gw.guard.Middleware(http.NotFoundHandler()))
-	for field, rule := range map[string]gateway.Rule{
-		"path":             {Path: "orders"},
-		"path ":            {Path: "/a/*/b"},
-		"methods":          {Methods: []string{"post"}},
-		"keys":             {Keys: []gateway.KeySource{}},
-		"keys ":            {Keys: []gateway.KeySource{{Kind: "cookie", Name: "x"}}},
-		"key-mode":         {KeyMode: "mode"},
-		"operation":        {Operation: strings.Repeat("x", 129)},
-		"namespace":        {Namespace: "No"},
-		"upstream-timeout": {Timeout: -1},
-		"wait":             {Wait: -1},
-		"headers":          {Headers: []string{"Set-Cookie"}},
-		"upstream":         {Upstream: &url.URL{Scheme: "ftp", Host: "x"}},
-	} {
-		err := gw.guard.SetRules([]gateway.Rule{{Path: "/first"}, rule})
-		var of *gateway.RuleError
-		if !errors.As(err, &of) || of.Index != 1 || !strings.Contains(err.Error(), strings.TrimSpace(field)) {
-			t.Errorf("SetRules with an invalid %s = %v, want a RuleError with index 1 that names the field", field, err)
-		}
-	}
-	if err := gw.guard.SetRules([]gateway.Rule{{}, {}}); err == nil {
-		t.Error("SetRules accepted two rules for one path")
-	}
-	gw.assertStatus(gw.post("/x", "", ""), 400, "idempotency_key_missing")
-}
-
-func TestTexts(t *testing.T) {
-	t.Parallel()
-	for _, bad := range []string{"", "cookie:x", "header:", "header:a b", "body:x", "body:/~2", "fingerprint:order"} {
-		if err := new(gateway.KeySource).UnmarshalText([]byte(bad)); err == nil {
-			t.Errorf("the invalid key source %q is accepted", bad)
-		}
-	}
-	for _, bad := range []string{"", "409", "409=maybe", "1xx=commit", "600=fail", "=fail", "abc=fail"} {
-		if err := new(gateway.StatusRule).UnmarshalText([]byte(bad)); err == nil {
-			t.Errorf("the invalid status rule %q is accepted", bad)
-		}
-	}
-	for _, bad := range []string{"", "success=false", "/success"} {
-		if err := new(gateway.Match).UnmarshalText([]byte(bad)); err == nil {
-			t.Errorf("the invalid match %q is accepted", bad)
-		}
-	}
 }

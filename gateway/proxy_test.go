@@ -1,47 +1,18 @@
 package gateway_test
 
 import (
-	"cmp"
 	"fmt"
+	"io"
 	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
-
-func TestProxy_Location(t *testing.T) {
-	t.Parallel()
-	redirect := func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Location", r.Header.Get("To"))
-		w.WriteHeader(307)
-	}
-	at := startQuietServer(t, redirect)
-	host := parseURL(t, at).Host
-	gw := startProxy(t, at+"/base/", gateway.Rule{})
-	raw, _ := middlewareStarter(t)(gw.testCluster, redirect, gateway.Rule{}) // records it unchanged
-
-	for to, want := range map[string]string{
-		at + "/base/a%2Fb?c=%zz#d": "/a%2Fb?c=%zz#d", "HTTPS://" + host + "/base?a": "/?a", "//" + host + "/base/base/100%25": "/base/100%25",
-		at + "/base//shop.example": "/shop.example", at + `/base/\shop.example`: "/shop.example",
-		at + "/basement": "", at + "0/base/a": "", at + "@shop.example/base/a": "", "/base/thanks": "",
-	} {
-		raw.post("/pay", "old "+to, "", "To", to)
-		for i, resp := range []testResponse{
-			gw.send("GET", "/pay", "", "", "To", to),
-			gw.post("/pay", to, "", "To", to),
-			gw.post("/pay", to, ""),
-			gw.post("/pay", "old "+to, ""),
-		} {
-			if got := resp.header.Get("Location"); got != cmp.Or(want, to) {
-				t.Errorf("redirect to %s, response %d: Location = %q, want %q", to, i, got, cmp.Or(want, to))
-			}
-		}
-	}
-
-	if resp := gw.post("/pay", "order-0001", "", "To", "/base/pay/"); resp.header.Get("Location") != "/pay/" || resp.header.Get("Onced-Outcome") != "released" {
-		t.Errorf("redirect that adds a slash: headers = %v, want Location: /pay/ and Onced-Outcome: released", resp.header)
-	}
-}
 
 func TestProxy_Forwarded(t *testing.T) {
 	t.Parallel()
@@ -62,36 +33,59 @@ func TestProxy_Forwarded(t *testing.T) {
 	}
 }
 
-func TestProxy_PagesReadRefusals(t *testing.T) {
+func TestForwardedScheme_WarnsOnce(t *testing.T) {
 	t.Parallel()
-	const shop = "https://shop.example"
-	var asked countingService
-	gw, _ := proxyStarter(t)(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != "OPTIONS" {
-			panic(http.ErrAbortHandler)
-		}
-		if r.Header.Get("Origin") == shop && r.Header.Get("Access-Control-Request-Method") == "POST" && r.URL.Path != "/private" {
-			w.Header().Set("Access-Control-Allow-Origin", shop)
-			w.Header().Set("Access-Control-Allow-Credentials", "true")
-		}
-		asked.serveReceipt(w, r)
-	}, gateway.Rule{})
+	var shop countingService
+	gw, log := proxyStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{})
+	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-Forwarded-Proto", "http", "X-Forwarded-For", "192.0.2.1"), 200, "")
+	log.assertCount(t, 0, "level=")
+	gw.assertStatus(gw.send("GET", "/", "", "", "X-Forwarded-Proto", "https"), 200, "")
+	gw.assertStatus(gw.post("/pay", "order-0002", "{}", "X-Forwarded-Proto", "https"), 200, "")
+	log.assertCount(t, 1, "header=X-Forwarded-Proto from=127.0.0.1")
+	log.assertCount(t, 1, "add it to trusted-proxies")
 
-	gw.send("OPTIONS", "/seen", "", "", "Origin", shop, "Access-Control-Request-Method", "POST")
-	for _, c := range [][3]string{
-		{"/seen", shop, shop + "trueRetry-After"},
-		{"/pay", shop, shop + "trueRetry-After"},
-		{"/pay", "null", ""},
-		{"/private", shop, ""},
-	} {
-		for _, key := range []string{"", "order-0001", "order-0001"} {
-			h := gw.post(c[0], key, "", "Origin", c[1]).header
-			if h.Get("Access-Control-Allow-Origin")+h.Get("Access-Control-Allow-Credentials")+
-				h.Get("Access-Control-Expose-Headers") != c[2] || h.Get("Vary") != "Origin" {
-				t.Errorf("refusal at %s for the origin %s: headers = %v, want the CORS values %q and Vary: Origin",
-					c[0], c[1], h, c[2])
-			}
+	gw, log = proxyStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{TrustedProxies: loopbackNetworks})
+	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-Forwarded-Proto", "https"), 200, "")
+	log.assertCount(t, 0, "level=")
+}
+
+// After hundreds of concurrent requests there are as many goroutines as before. The
+// test runs alone, so that it counts nothing else. e2e has the same test for a process,
+// including its memory.
+func TestFlatUnderLoad(t *testing.T) {
+	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		_, _ = w.Write([]byte(strings.Repeat("x", 1000)))
+	}))
+	defer upstream.Close()
+	gw := startProxy(t, upstream.URL, gateway.Rule{})
+
+	callers := nodetest.Length(100, 500)
+	round := func(n int) {
+		var wg sync.WaitGroup
+		for c := range callers {
+			wg.Go(func() {
+				resp := gw.send(http.MethodPost, "/x", fmt.Sprintf("order-%d-%05d", n, c), `{"a":1}`)
+				if resp.status != 200 {
+					t.Errorf("request under load: response = %d %s (%v), want 200", resp.status, resp.body, resp.err)
+				}
+			})
 		}
+		wg.Wait()
 	}
-	asked.assertRuns(t, 4)
+
+	round(0)
+	round(1)
+	before := runtime.NumGoroutine()
+	for n := range 5 {
+		round(2 + n)
+	}
+
+	// A kept connection has two goroutines on each side, and the number of kept
+	// connections varies. A leak would leave one goroutine for each request of the five
+	// rounds.
+	waitUntil(t, "the goroutines of finished requests have ended", func() bool {
+		return runtime.NumGoroutine() <= before+2*callers
+	})
+	t.Logf("goroutines after %d requests: %d, after %d: %d", 2*callers, before, 7*callers, runtime.NumGoroutine())
 }

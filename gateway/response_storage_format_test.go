@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -384,13 +383,4 @@ func TestResolvedByAPerson(t *testing.T) {
 			t.Errorf("resolved with %s: replayed headers = %v, want Location: /charges/1", c.response, resp.header)
 		}
 	}
-}
-
-// fencingToken returns the fencing token of the key's latest claim.
-func (tc *testCluster) fencingToken(key string) (token string) {
-	tc.withLock(func() {
-		rec, _ := tc.machine.Record("default", key)
-		token = strconv.FormatUint(rec.Token, 10)
-	})
-	return token
 }

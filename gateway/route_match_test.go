@@ -82,25 +82,3 @@ func TestRoutes_HiddenAreNamed(t *testing.T) {
 	log.assertCount(t, 1, "route=/a/{id}/c wider=/a/*")
 	log.assertCount(t, 1, "route=/d wider=/*")
 }
-
-func TestUnguardedIsVisible(t *testing.T) {
-	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
-		gw, log := guard(startCluster(t), new(countingService).serveReceipt, gateway.Rule{Methods: []string{"PUT"}})
-		for _, c := range []struct {
-			method, path, key string
-			counted           bool
-		}{
-			{"POST", "/v1/orders/7", "k", true},
-			{"POST", "/v1/orders/8", "k", true},
-			{"POST", "/v2/orders/8", "k", true},
-			{"POST", "/login", "", false},
-			{"GET", "/orders", "k", false},
-			{"PUT", "/orders", "k", false},
-		} {
-			if gw.assertStatus(gw.send(c.method, c.path, c.key, ""), 200, ""); nodetest.Receive(t, gw.events).Unguarded != c.counted {
-				t.Errorf("request %+v: the event has Unguarded = %t, want %t", c, !c.counted, c.counted)
-			}
-		}
-		log.assertCount(t, 2, "Idempotency-Key")
-	})
-}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -16,15 +15,6 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
-
-func mustParseURL(t *testing.T, s string) *url.URL {
-	t.Helper()
-	u, err := url.Parse(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return u
-}
 
 // tradeService is a trade worker that fills orders. A test can make it fail softly.
 type tradeService struct {

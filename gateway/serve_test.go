@@ -10,9 +10,12 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // A request that cannot be guarded neither claims its key nor reaches the service.
@@ -123,4 +126,104 @@ func TestRefusals_UnknownCallerRule(t *testing.T) {
 	})))
 	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 503, "idempotency_unavailable")
 	gw.assertKeyStatus(t, "order-0001", "")
+}
+
+// If the cluster does not respond, the caller gets 503 with Retry-After, and the service
+// is not called.
+func TestB66_ClusterAway(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	upstream, runs := startStatusEchoUpstream(t)
+	gw, _ := startClusterAt(t, unusedAddress(t)).newGatewayWithLog(t, gateway.Rule{Upstream: parseURL(t, upstream)})
+	gw.serve(gw.guard.Proxy())
+	gw.guard.ExpectTimeout(gateway.RealClaimTimeout)
+	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
+	if resp := gw.assertStatus(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable"); resp.header.Get("Retry-After") == "" {
+		t.Errorf("503 while the cluster is unavailable: headers = %v, want Retry-After", resp.header)
+	}
+	// That does not depend on how long a duplicate would wait.
+	waits := startProxy(t, upstream, gateway.Rule{OnDuplicate: gateway.Wait, Wait: time.Hour})
+	waits.guard.ExpectTimeout(gateway.RealClaimTimeout)
+	waits.withLock(func() { waits.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
+	waits.assertStatus(waits.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
+	gw.testCluster.server.CloseClientConnections()
+	gw.testCluster.server.Listener.Close()
+	began := time.Now()
+	gw.assertStatus(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
+	t.Logf("answered after %s", time.Since(began))
+	gw.assertStatus(gw.send("GET", "/x?status=200", "", ""), 200, "") // reads still pass
+	if n := runs.Load(); n != 1 {
+		t.Errorf("the service ran %d times while the cluster was unavailable, want only the one GET", n)
+	}
+}
+
+// A body that is larger than the limit is refused, whether or not it has a
+// Content-Length.
+func TestTooLarge(t *testing.T) {
+	t.Parallel()
+	upstream, runs := startStatusEchoUpstream(t)
+	gw := startProxy(t, upstream, gateway.Rule{MaxRequestBody: 10})
+	gw.assertStatus(gw.post("/x?status=200", "order-0001", "12345678901", "Content-Type", "text/plain"), 413, "request_too_large")
+	req, _ := http.NewRequest("POST", gw.server.URL+"/x?status=200", io.MultiReader(strings.NewReader("12345678901")))
+	req.Header.Set("Idempotency-Key", "order-0001")
+	gw.assertStatus(gw.doRequest(req), 413, "request_too_large")
+	if runs.Load() != 0 {
+		t.Error("a request with a body over the limit reached the service")
+	}
+	gw.assertStatus(gw.post("/x?status=200", "order-0001", "1234567890", "Content-Type", "text/plain"), 200, "")
+}
+
+// Problems between the gateway and the cluster are not shown to the caller.
+func TestRefusals_OwnTrouble(t *testing.T) {
+	t.Parallel()
+	upstream, runs := startStatusEchoUpstream(t)
+	gw := startProxy(t, upstream, gateway.Rule{Namespace: "nowhere"})
+	gw.assertStatus(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
+	if runs.Load() != 0 {
+		t.Error("the service ran although the rule's namespace does not exist")
+	}
+}
+
+// Duplicates: replay, reject, wait.
+func TestDuplicates(t *testing.T) {
+	t.Parallel()
+	gate := make(chan struct{})
+	arrived := make(chan struct{}, 10)
+	handler := func(w http.ResponseWriter, r *http.Request) {
+		arrived <- struct{}{}
+		nodetest.Receive(t, gate)
+		w.WriteHeader(201)
+	}
+
+	t.Run("reject", func(t *testing.T) {
+		upstream, _ := startStatusEchoUpstream(t)
+		gw := startProxy(t, upstream, gateway.Rule{OnDuplicate: gateway.Reject})
+		gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 201, "")
+		resp := gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 409, "idempotency_duplicate")
+		if !strings.Contains(string(resp.body), `"status":"committed"`) {
+			t.Errorf("refusal of a duplicate = %s, want the status committed in it", resp.body)
+		}
+	})
+
+	t.Run("wait", func(t *testing.T) {
+		gw := startMiddleware(t, handler, gateway.Rule{OnDuplicate: gateway.Wait})
+		answers := make(chan testResponse, 3)
+		for range 3 {
+			go func() { answers <- gw.post("/x", "order-0001", "") }()
+		}
+		nodetest.Receive(t, arrived)
+		close(gate)
+		replayed := 0
+		for range 3 {
+			resp := gw.assertStatus(nodetest.Receive(t, answers), 201, "")
+			if resp.header.Get("Idempotent-Replayed") == "true" {
+				replayed++
+			}
+		}
+		if replayed != 2 || len(arrived) != 0 {
+			t.Errorf("two waiting duplicates: %d replays and %d further runs, want 2 and 0", replayed, len(arrived))
+		}
+	})
 }

@@ -14,7 +14,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
-	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // The key, the values and the signature are those of Adyen's page "Verify HMAC signatures".
@@ -141,66 +141,16 @@ func TestAnyWebhook_KeepsTheRecordsOfAPlainRoute(t *testing.T) {
 	})
 }
 
-func TestCompositeKey(t *testing.T) {
+func TestAnyWebhook_PendingEventGets503(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
-		var shop countingService
-		var source gateway.KeySource
-		if err := source.UnmarshalText([]byte("join:header:x-shop + query:topic+body:/id")); err != nil {
-			t.Fatal(err)
-		}
-		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{source, {Kind: "query", Name: "key"}}})
-
-		const form = "application/x-www-form-urlencoded"
-		long := strings.Repeat("x", 255)
-		for _, c := range []struct{ shop, query, body, media, want string }{
-			{"north", "topic=paid", `{"id":7}`, "", "north:paid:7"},
-			{"north", "topic=paid", "id=8", form, "north:paid:8"},
-			{"a:b", "topic=c", `{"id":"d"}`, "", "a%3Ab:c:d"},
-			{"a", "topic=b:c", `{"id":"d"}`, "", "a:b%3Ac:d"},
-			{"a", "topic=b%253Ac", `{"id":"d"}`, "", "a:b%253Ac:d"},
-			{"a", "topic=b", `{"id":"` + long + `"}`, "", fmt.Sprintf("sha256-%x", sha256.Sum256([]byte("a:b:"+long)))},
-			{"", "key=order%2D0001", "{}", "", "order-0001"},
-			{"north", "topic=paid", "{}", "", "400 idempotency_key_missing"},
-			{"north", "", `{"id":7}`, "", "400 idempotency_key_missing"},
-			{"north", "topic=", `{"id":7}`, "", "400 idempotency_key_missing"},
-			{"north", "topic=a&topic=b", `{"id":7}`, "", "400 idempotency_key_invalid"},
-			{"north", "topic=%ff", `{"id":7}`, "", "400 idempotency_key_invalid"},
-			{"north", "topic=paid&key=order-0002", `{"id":9}`, "", "400 idempotency_key_invalid"},
-		} {
-			var headers []string
-			if c.shop != "" {
-				headers = append(headers, "X-Shop", c.shop)
-			}
-			if c.media != "" {
-				headers = append(headers, "Content-Type", c.media)
-			}
-
-			first := gw.post("/pay?"+c.query, "", c.body, headers...)
-			if code, refused := strings.CutPrefix(c.want, "400 "); refused {
-				gw.assertStatus(first, 400, code)
-				continue
-			}
-			gw.assertReplayed(gw.assertStatus(first, 200, ""), gw.post("/pay?"+c.query, "", c.body, headers...))
-			gw.assertKeyStatus(t, idem.StoredKey(c.want, ""), "committed")
-		}
-
-		gw.assertStatus(gw.post("/pay", "", "{}"), 200, "")
-		shop.assertRuns(t, 8)
-	})
-}
-
-func FuzzKeySource(f *testing.F) {
-	for _, seed := range []string{"join:body:/a + header:b", "join:+", "join:join:query:a+query:b", "query:", "join:body:/a"} {
-		f.Add(seed)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		var first, again gateway.KeySource
-		if first.UnmarshalText([]byte(text)) != nil {
-			return
-		}
-		if err := again.UnmarshalText([]byte(first.String())); err != nil || again != first {
-			t.Errorf("key source %q is parsed as %v, and its String as %v (%v); want them equal",
-				text, first, again, err)
+		var gw *testGateway
+		during := make(chan testResponse, 1)
+		gw, _ = guard(startCluster(t), func(w http.ResponseWriter, _ *http.Request) {
+			during <- gw.send("POST", "/hook", "", adyenCopy)
+		}, adyenRule())
+		gw.assertStatus(gw.post("/hook", "", adyenGenuine), 200, "")
+		if resp := gw.assertStatus(nodetest.Receive(t, during), 503, "idempotency_in_flight"); resp.header.Get("Retry-After") == "" {
+			t.Error("the 503 for an event in flight has no Retry-After")
 		}
 	})
 }

@@ -1,12 +1,10 @@
 package gateway_test
 
 import (
-	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
-	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -55,16 +53,6 @@ func webhookEventBody(id, text string) string {
 func (gw *testGateway) deliverWebhook(sender, id, text string, headers ...string) testResponse {
 	body := webhookEventBody(id, text)
 	return gw.post("/hook", "", body, append(signedWebhookHeaders(sender, id, body, 0), headers...)...)
-}
-
-// echoBody streams the request's body back, with the status that a header asks for.
-func (s *countingService) echoBody(w http.ResponseWriter, r *http.Request) {
-	s.runs.Add(1)
-	body, _ := io.ReadAll(r.Body)
-	status, _ := strconv.Atoi(r.Header.Get("Status"))
-	w.WriteHeader(cmp.Or(status, 202))
-	w.(http.Flusher).Flush()
-	w.Write(body)
 }
 
 func TestWebhook_Presets(t *testing.T) {

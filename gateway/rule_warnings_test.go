@@ -1,0 +1,71 @@
+package gateway_test
+
+import (
+	"testing"
+
+	"github.com/onced/onced/gateway"
+)
+
+func TestOperation_WarnsOfWhatItHides(t *testing.T) {
+	t.Parallel()
+	post := []string{"POST"}
+	pay := gateway.Rule{Path: "/pay", Methods: post, Operation: "pay"}
+	for _, c := range []struct {
+		covers string
+		rules  []gateway.Rule
+	}{
+		{"several paths", []gateway.Rule{{Path: "/orders/{id}/capture", Methods: post, Operation: "pay"}}},
+		{"several paths", []gateway.Rule{{Methods: post, Operation: "pay"}}},
+		{"several methods", []gateway.Rule{{Path: "/pay", Operation: "pay"}}},
+		{"several methods", []gateway.Rule{{Path: "/pay", Methods: []string{"*"}, Operation: "pay"}}},
+		{"the paths of several routes", []gateway.Rule{pay, {Path: "/refund", Methods: post, Operation: "pay"}}},
+		{"", []gateway.Rule{pay, {Path: "/refund", Methods: post, Operation: "pay", Namespace: "refunds"}}},
+		{"", []gateway.Rule{pay, {Methods: []string{}, Operation: "pay"}}},
+		{"", []gateway.Rule{{Path: "/hook", Operation: "hook", Webhook: &gateway.Webhook{Preset: "webhook"}}}},
+	} {
+		gw, log := startCluster(t).newGatewayWithLog(t, c.rules...)
+		if err := gw.guard.SetRules(c.rules); err != nil {
+			t.Fatal(err)
+		}
+		log.assertCount(t, min(1, len(c.covers))*len(c.rules), "an operation covers "+c.covers)
+	}
+}
+
+// The warning's remedy keeps the earlier records, and compares the path of new ones.
+func TestOperation_CanBeRemoved(t *testing.T) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		before, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{Operation: "capture"})
+		first := before.assertStatus(before.post("/orders/1", "cart-0001", "{}"), 200, "")
+		gw, log := guard(before.testCluster, shop.serveReceipt, gateway.Rule{FormerOperations: []string{"capture"}})
+		gw.assertReplayed(first, gw.post("/orders/1", "cart-0001", "{}"))
+		gw.assertStatus(gw.post("/orders/1", "cart-0002", "{}"), 200, "")
+		gw.assertStatus(gw.post("/orders/2", "cart-0002", "{}"), 422, "idempotency_key_conflict")
+		shop.assertRuns(t, 2)
+		log.assertCount(t, 0, "level=")
+	})
+}
+
+func TestIgnore_SaysThatItNeedsJSON(t *testing.T) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		rule := gateway.Rule{Keys: []gateway.KeySource{{Kind: "body", Name: "/id"}}, Ignore: []gateway.Pattern{"/at"}}
+		form := []string{"Content-Type", "application/x-www-form-urlencoded"}
+		gw, log := guard(startCluster(t), shop.serveReceipt, rule)
+		gw.assertStatus(gw.post("/pay", "", `{"id":1,"cents":1}`), 200, "")
+		gw.assertStatus(gw.post("/pay", "", `{"id":1,"cents":2}`), 422, "idempotency_key_conflict")
+		gw.assertStatus(gw.post("/pay", "", "id=2&at=1", form...), 200, "")
+		log.assertCount(t, 0, "ignore")
+		for range 2 {
+			gw.assertStatus(gw.post("/pay", "", "id=2&at=2", form...), 422, "idempotency_key_conflict")
+		}
+		log.assertCount(t, 1, "ignore applies only")
+
+		rule.Webhook, rule.Ignore = &gateway.Webhook{Preset: "webhook"}, nil
+		gw, log = guard(startCluster(t), shop.serveReceipt, rule)
+		gw.assertStatus(gw.post("/hook", "", "id=2&at=1", form...), 200, "")
+		gw.assertStatus(gw.post("/hook", "", "id=2&at=2", form...), 503, codeNotAcknowledged)
+		log.assertCount(t, 1, "let the sender post JSON")
+		log.assertCount(t, 0, "list those fields in ignore")
+	})
+}
