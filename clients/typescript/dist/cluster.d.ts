@@ -1,6 +1,6 @@
 import { Background } from "./background.js";
 import { Backlog, Outcome } from "./backlog.js";
-import { GiveBacks } from "./givebacks.js";
+import { GiveBacks } from "./abandonqueue.js";
 import { Hold } from "./hold.js";
 import { Answer, Nodes } from "./nodes.js";
 import { Span } from "./span.js";

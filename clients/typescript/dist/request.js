@@ -2,7 +2,7 @@ import { byName, fromLatin1, utf8 } from "./bytes.js";
 import { MAX_DEPTH, canonical, digest, digestAtOnce } from "./canonical.js";
 import { sha256 } from "./platform.js";
 import { bytesTag, className, entry, hasToJSON, isPlain, kindOf, tag } from "./tags.js";
-import { checkContainer, checkFields, checkToJSON } from "./unseen.js";
+import { checkContainer, checkFields, checkToJSON } from "./unhashedfields.js";
 const sorted = (items) => byName(items.map((item) => [fromLatin1(utf8(canonical(item))), item])).map(([, item]) => item);
 /** Reports whether a value has only what JSON.parse makes, so that it is its own content. */
 function isData(value, depth) {

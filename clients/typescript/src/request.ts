@@ -2,7 +2,7 @@ import { byName, fromLatin1, utf8 } from "./bytes.js";
 import { MAX_DEPTH, canonical, digest, digestAtOnce } from "./canonical.js";
 import { sha256 } from "./platform.js";
 import { Members, Pairs, bytesTag, className, entry, hasToJSON, isPlain, kindOf, tag } from "./tags.js";
-import { checkContainer, checkFields, checkToJSON } from "./unseen.js";
+import { checkContainer, checkFields, checkToJSON } from "./unhashedfields.js";
 import type { Warn } from "./warnings.js";
 
 const sorted = (items: unknown[]): unknown[] => byName(items.map((item) => [fromLatin1(utf8(canonical(item))), item])).map(([, item]) => item);

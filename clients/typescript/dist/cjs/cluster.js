@@ -7,12 +7,12 @@ const canonical_js_1 = require("./canonical.js");
 const duration_js_1 = require("./duration.js");
 const effectid_js_1 = require("./effectid.js");
 const errors_js_1 = require("./errors.js");
-const former_js_1 = require("./former.js");
-const givebacks_js_1 = require("./givebacks.js");
+const addedfields_js_1 = require("./addedfields.js");
+const abandonqueue_js_1 = require("./abandonqueue.js");
 const hold_js_1 = require("./hold.js");
 const jsontext_js_1 = require("./jsontext.js");
 const keys_js_1 = require("./keys.js");
-const lookalikes_js_1 = require("./lookalikes.js");
+const requestclasses_js_1 = require("./requestclasses.js");
 const naming_js_1 = require("./naming.js");
 const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
@@ -31,7 +31,7 @@ class Cluster {
         this.settleTimeout = settleTimeout;
         this.warn = warn;
         this.doubts = new Map(); // when attempts were first known to be in doubt
-        this.lookalikes = new lookalikes_js_1.Lookalikes();
+        this.lookalikes = new requestclasses_js_1.Lookalikes();
         this.background = shared?.background ?? new background_js_1.Background();
         this.sentKeys = shared?.sentKeys ?? new naming_js_1.SentKeys();
         this.claiming = shared?.claiming ?? new Map();
@@ -41,7 +41,7 @@ class Cluster {
             generation: (deadline) => this.currentGeneration(deadline),
             idle: () => nodes.idle(),
         });
-        this.giveBacks = shared?.giveBacks ?? new givebacks_js_1.GiveBacks({
+        this.giveBacks = shared?.giveBacks ?? new abandonqueue_js_1.GiveBacks({
             namespace: nodes.namespace, background: this.background, settleTimeout,
             abandon: (body, deadline, oneRound) => this.abandon(body, deadline, oneRound),
             reserveNothing: (attemptId, deadline, oneRound) => this.nodes.call({ op: "reserve", body: { key: "", attemptId }, deadline, oneRound }, () => {
@@ -261,7 +261,7 @@ class Cluster {
     }
     /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
     async adoptRecord(call, reserve) {
-        const hadDigest = await (0, former_js_1.formerForms)(call.request, [call.addedFields ?? []].flat()), formers = [call.formerOperations ?? []].flat();
+        const hadDigest = await (0, addedfields_js_1.formerForms)(call.request, [call.addedFields ?? []].flat()), formers = [call.formerOperations ?? []].flat();
         // Records from before 0.1.0 have a digest in which every container is {}.
         const emptied = call.addedFields || call.formerRequest ? reserve.requestHash : await (0, canonical_js_1.digest)(call.request).catch(() => reserve.requestHash);
         if (!hadDigest && !formers.length && emptied === reserve.requestHash)

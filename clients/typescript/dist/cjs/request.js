@@ -6,7 +6,7 @@ const bytes_js_1 = require("./bytes.js");
 const canonical_js_1 = require("./canonical.js");
 const platform_js_1 = require("./platform.js");
 const tags_js_1 = require("./tags.js");
-const unseen_js_1 = require("./unseen.js");
+const unhashedfields_js_1 = require("./unhashedfields.js");
 const sorted = (items) => (0, bytes_js_1.byName)(items.map((item) => [(0, bytes_js_1.fromLatin1)((0, bytes_js_1.utf8)((0, canonical_js_1.canonical)(item))), item])).map(([, item]) => item);
 /** Reports whether a value has only what JSON.parse makes, so that it is its own content. */
 function isData(value, depth) {
@@ -57,7 +57,7 @@ class Content {
         let value = given;
         if ((0, tags_js_1.hasToJSON)(given)) {
             value = given.toJSON();
-            (0, unseen_js_1.checkToJSON)(given, value, this.warn);
+            (0, unhashedfields_js_1.checkToJSON)(given, value, this.warn);
         }
         if (typeof value !== "object" || value === null)
             return value;
@@ -65,10 +65,10 @@ class Content {
             throw new TypeError(`the request nests deeper than ${canonical_js_1.MAX_DEPTH} levels`);
         const container = this.container(value, depth);
         if (container !== undefined) {
-            (0, unseen_js_1.checkContainer)(value, this.warn);
+            (0, unhashedfields_js_1.checkContainer)(value, this.warn);
             return container;
         }
-        (0, unseen_js_1.checkFields)(value, this.warn);
+        (0, unhashedfields_js_1.checkFields)(value, this.warn);
         const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.item(item, depth)]));
         this.seen(given, members);
         return members;

@@ -10,7 +10,7 @@ import { warnings } from "../warnings.js";
 import { comparedHost, digested, formerlyDigested } from "./digest.js";
 import { acceptable, accepts } from "./encoding.js";
 import { Fields, Incoming, OVERRIDES, Outgoing, header, lines } from "./message.js";
-import { correlationOf, isCredential } from "./naming.js";
+import { correlationOf, isCredential } from "./correlation.js";
 import { operationOf, otherOperations, redirectedTo, samePath } from "./operation.js";
 import { Policies, Policy } from "./policy.js";
 import { problem, tooLarge } from "./problem.js";

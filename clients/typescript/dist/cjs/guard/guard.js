@@ -10,7 +10,7 @@ const warnings_js_1 = require("../warnings.js");
 const digest_js_1 = require("./digest.js");
 const encoding_js_1 = require("./encoding.js");
 const message_js_1 = require("./message.js");
-const naming_js_1 = require("./naming.js");
+const correlation_js_1 = require("./correlation.js");
 const operation_js_1 = require("./operation.js");
 const policy_js_1 = require("./policy.js");
 const problem_js_1 = require("./problem.js");
@@ -76,7 +76,7 @@ class Guard {
     }
     /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
     refuse(error, headers = []) {
-        return { answer: this.refusal(error, (0, naming_js_1.correlationOf)(headers, this.keyHeader)) };
+        return { answer: this.refusal(error, (0, correlation_js_1.correlationOf)(headers, this.keyHeader)) };
     }
     refusal(error, correlationId) {
         if (!(error instanceof errors_js_1.OncedError))
@@ -95,12 +95,12 @@ class Guard {
         let run, correlationId;
         try {
             const sender = await this.senderOf(request, of);
-            correlationId = (0, naming_js_1.correlationOf)(request.headers, this.keyHeader, sender.identity);
+            correlationId = (0, correlation_js_1.correlationOf)(request.headers, this.keyHeader, sender.identity);
             run = await this.admit(request, of, sender, correlationId, span);
         }
         catch (e) {
             span?.threw(e);
-            const answer = this.refusal(e, correlationId ?? (0, naming_js_1.correlationOf)(request.headers, this.keyHeader));
+            const answer = this.refusal(e, correlationId ?? (0, correlation_js_1.correlationOf)(request.headers, this.keyHeader));
             if (e instanceof errors_js_1.InFlight && e.key) {
                 if (await this.heldBySender(request, e.key))
                     answer.headers.push(["Onced-Guard", (0, message_js_1.header)(request.headers, "Onced-Guard")]);
@@ -173,7 +173,7 @@ class Guard {
     }
     /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
     async admit(request, of, { readings, identity }, correlationId, span) {
-        const { rules } = this, keepSentKey = rules.keepSentKey ?? !(0, naming_js_1.isCredential)(identity, request.headers, this.keyHeader);
+        const { rules } = this, keepSentKey = rules.keepSentKey ?? !(0, correlation_js_1.isCredential)(identity, request.headers, this.keyHeader);
         const call = {
             correlationId, sentKey: keepSentKey ? readings[readings.length - 1] : undefined, // as UTF-8, if it is
             operation: await (0, operation_js_1.operationOf)(request.method, request.path),

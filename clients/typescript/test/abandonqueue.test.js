@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import test from "node:test";
 import { promisify } from "node:util";
 import { Background } from "../dist/background.js";
-import { GiveBacks } from "../dist/givebacks.js";
+import { GiveBacks } from "../dist/abandonqueue.js";
 import { InFlight, NotStarted, Unavailable, Uncertain, Unrecorded, onced } from "../dist/index.js";
 import { Unanswered } from "../dist/nodes.js";
 import { Cluster } from "../dist/oncedtest.js";
