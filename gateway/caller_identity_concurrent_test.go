@@ -84,7 +84,8 @@ func TestCustomers_SharedKeys(t *testing.T) {
 				b.mu.Lock()
 				alice, bob := b.payments["alice "+key], b.payments["bob "+key]
 				b.mu.Unlock()
-				if c.shared && (alice+bob != 1 || a.status+o.status != 200+422) || !c.shared && (alice != 1 || bob != 1 || a.status != 200 || o.status != 200) {
+				if c.shared && (alice+bob != 1 || a.status+o.status != 200+422) || !c.shared && (alice != 1 || bob != 1 ||
+					a.status != 200 || o.status != 200) {
 					t.Errorf("key %s: alice paid %d times (status %d) and bob %d times (status %d); "+
 						"want one payment and a 200 each, or with shared keys one payment in all and one 422",
 						key, alice, a.status, bob, o.status)

@@ -81,7 +81,8 @@ func TestCaller_KeyBorn(t *testing.T) {
 	// A key that was created a month from now is refused.
 	ms := time.Now().AddDate(0, 1, 0).UnixMilli()
 	born := fmt.Sprintf("%08x-%04x", ms>>16, ms&0xffff)
-	gw.assertStatus(gw.postPayment(born+"-7000-8000-000000000001", "Authorization: Bearer alice-1"), 400, "idempotency_key_invalid")
+	gw.assertStatus(gw.postPayment(born+"-7000-8000-000000000001", "Authorization: Bearer alice-1"),
+		400, "idempotency_key_invalid")
 	gw.assertStatus(gw.postPayment(born+"-4000-8000-000000000001", "Authorization: Bearer alice-1"), 200, "")
 }
 

@@ -54,7 +54,8 @@ func TestSigner_RecordsWithoutTheSigner(t *testing.T) {
 		gw.assertStatus(gw.post("/pay", "order-0003", "", signatureHeaders("north", "Status", "500")...), 500, "")
 		gw.withLock(func() { gw.clockOffset += time.Minute })
 		gw.assertStatus(gw.post("/pay", "order-0002", "", signatureHeaders("north", "Status", "201")...), 201, "")
-		gw.assertStatus(gw.post("/pay", "order-0003", "", signatureHeaders("south", "Status", "201")...), 409, "idempotency_uncertain")
+		gw.assertStatus(gw.post("/pay", "order-0003", "", signatureHeaders("south", "Status", "201")...),
+			409, "idempotency_uncertain")
 		if a, _, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(seen) > 0 {
 			t.Errorf("attempt and redrive have the effect ids %q and %q, with %d further runs; want equal ids and none",
 				a, b, len(seen))

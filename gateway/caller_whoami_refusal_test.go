@@ -49,7 +49,8 @@ func nonceCheckingHandler(shop *countingService) http.HandlerFunc {
 func TestWhoami_WarnsOfHeadersThatWereNotSent(t *testing.T) {
 	t.Parallel()
 	var shop countingService
-	gw, log := proxyStarter(t)(startCluster(t), nonceCheckingHandler(&shop), gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id")})
+	gw, log := proxyStarter(t)(startCluster(t), nonceCheckingHandler(&shop),
+		gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id")})
 	for i := range 3 {
 		gw.assertStatus(gw.post("/posts", "post-0001", "{}",
 			"Cookie", "login=opensesame", "X-WP-Nonce", "fresh", "X-Other"+strings.Repeat("s", i), "1"), 401, "caller_unknown")

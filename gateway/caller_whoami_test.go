@@ -23,7 +23,8 @@ func TestCaller_Whoami(t *testing.T) {
 	gw.assertReplayed(first, gw.postPayment("order-0001", "Cookie: session=alice-3"))
 	gw.assertReplayed(first, gw.postPayment("order-0001", "Cookie: session=alice-3"))
 	if b.whoamiRequests != 4 {
-		t.Errorf("%d whoami requests for 2 requests with a cookie, want 2: cookies must not be cached", b.whoamiRequests-2)
+		t.Errorf("%d whoami requests for 2 requests with a cookie, want 2: cookies must not be cached",
+			b.whoamiRequests-2)
 	}
 	gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer bob-1"), 200, "")
 	gw.assertRefused(gw.postPayment("order-0001", "Authorization: Bearer alice-expired"), 401, "caller_unknown")
@@ -65,7 +66,8 @@ func TestCaller_WhoamiFails(t *testing.T) {
 				u.recordEffect("order-0001")
 			})
 
-			gw := new(bankService).startProxy(t, upstream, nil, gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id")})
+			gw := new(bankService).startProxy(t, upstream, nil,
+				gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id")})
 			gw.guard.ExpectTimeout(gateway.RealWhoamiTimeout)
 			if resp := gw.postPayment("order-0001", "Authorization: Bearer alice-1"); resp.status != 401 && resp.status != 503 {
 				t.Errorf("payment after a failed whoami: response = %d %s, want 401 or 503", resp.status, resp.body)

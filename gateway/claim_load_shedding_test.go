@@ -106,7 +106,8 @@ func TestWaitingClaims_AreBounded(t *testing.T) {
 					responses = append(responses, g.startPost(fmt.Sprintf("order-%04d", i), "ten bytes."))
 				}
 				for _, w := range responses[c.admitted:] {
-					if w.Code != 503 || w.Header().Get("Retry-After") != "1" || !strings.Contains(w.Body.String(), `"overloaded"`) {
+					if w.Code != 503 || w.Header().Get("Retry-After") != "1" ||
+						!strings.Contains(w.Body.String(), `"overloaded"`) {
 						t.Errorf("claim over the limit of waiting claims: %d %s, want 503 overloaded with Retry-After: 1",
 							w.Code, w.Body)
 					}

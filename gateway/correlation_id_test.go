@@ -132,7 +132,8 @@ func TestCorrelation_FromTheRequestID(t *testing.T) {
 			gw, _ := guard(tc, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Get(correlation) }, c.rule)
 
 			id := gw.assertStatus(gw.post("/pay", "order-0001", "{}", c.headers...), 200, "").header.Get(correlation)
-			if c.want != "" && id != c.want || c.want == "" && (id == "" || strings.Contains(id, "nginx") || id == "order-0001") {
+			if c.want != "" && id != c.want || c.want == "" && (id == "" || strings.Contains(id, "nginx") ||
+				id == "order-0001") {
 				t.Errorf("%s: correlation id = %q, want %q (empty means a new one)", name, id, c.want)
 			}
 
@@ -154,7 +155,8 @@ func TestCorrelation_FromTheRequestID(t *testing.T) {
 func TestCorrelation_IsNeverTheKey(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
-		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: "X-Correlation-Id"}}})
+		gw, _ := guard(startCluster(t), shop.serveReceipt,
+			gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: "X-Correlation-Id"}}})
 		gw.assertStatus(gw.post("/pay", "", "{}"), 400, "idempotency_key_missing")
 		shop.assertRuns(t, 0)
 	})

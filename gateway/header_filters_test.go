@@ -74,12 +74,18 @@ func TestUpgrade_OpensNoTunnel(t *testing.T) {
 	u, upstream := startUpgradingUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{})
 	allowing := startProxy(t, upstream, gateway.Rule{Upgrade: true})
+
 	for i, c := range []struct {
 		gw       *testGateway
 		protocol string
 		status   int
 	}{
-		{gw, "websocket", 200}, {gw, "h2c", 200}, {allowing, "h2c", 200}, {allowing, "websocket, HTTP/2.0", 200}, {allowing, "TLS/1.0", 200}, {allowing, "websocket", 101},
+		{gw, "websocket", 200},
+		{gw, "h2c", 200},
+		{allowing, "h2c", 200},
+		{allowing, "websocket, HTTP/2.0", 200},
+		{allowing, "TLS/1.0", 200},
+		{allowing, "websocket", 101},
 	} {
 		key := fmt.Sprintf("order-%04d", i)
 		if c.status != 101 {
@@ -92,6 +98,7 @@ func TestUpgrade_OpensNoTunnel(t *testing.T) {
 			t.Errorf("upgrade to %s: %s took effect %d times, want once", c.protocol, key, n)
 		}
 	}
+
 	// A guarded request never shares a connection with an upgrade, not even with a
 	// refused one.
 	allowing.assertStatus(allowing.send("GET", "/x", "", "", "Connection", "Upgrade", "Upgrade", "later"), 200, "")

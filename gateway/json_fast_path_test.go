@@ -73,7 +73,8 @@ func FuzzDecodeResponseFast(f *testing.F) {
 					continue
 				}
 				want, err := decodeStoredResponse([]byte(" " + v)) // the space avoids the fast path
-				if err != nil || a.status != want.status || !slices.Equal(a.headers, want.headers) || !bytes.Equal(a.body, want.body) {
+				if err != nil || a.status != want.status || !slices.Equal(a.headers, want.headers) ||
+					!bytes.Equal(a.body, want.body) {
 					t.Fatalf("decodeStoredResponseFast(%q) = %+v, want %+v (%v)", v, a, want, err)
 				}
 			}

@@ -17,7 +17,8 @@ func TestCompositeKey(t *testing.T) {
 		if err := source.UnmarshalText([]byte("join:header:x-shop + query:topic+body:/id")); err != nil {
 			t.Fatal(err)
 		}
-		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{source, {Kind: "query", Name: "key"}}})
+		gw, _ := guard(startCluster(t), shop.serveReceipt,
+			gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{source, {Kind: "query", Name: "key"}}})
 
 		const form = "application/x-www-form-urlencoded"
 		long := strings.Repeat("x", 255)

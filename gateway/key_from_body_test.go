@@ -96,7 +96,8 @@ func TestBodyKey_IsFoundOrRefused(t *testing.T) {
 			first, sent := send(gzip.BestCompression)
 			again, _ := send(gzip.HuffmanOnly)
 			runs := map[string]int64{guarded: 1, passes: 2}[c.want]
-			if shop.runs.Load() != runs || runs == 0 && first.code != c.want || runs > 0 && (string(first.body) != sent || again.status != 202) {
+			if shop.runs.Load() != runs || runs == 0 && first.code != c.want || runs > 0 && (string(first.body) != sent ||
+				again.status != 202) {
 				t.Errorf("%+q sent twice: %d runs, response %d %.200q, then %d; want %d runs (%s)",
 					c, shop.runs.Load(), first.status, first.body, again.status, runs, c.want)
 			}

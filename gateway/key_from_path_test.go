@@ -94,7 +94,8 @@ func TestPathKey_InAJoin(t *testing.T) {
 		if err := joined.UnmarshalText([]byte("join:path:shop + path:id + body:/payment")); err != nil {
 			t.Fatal("the source is refused:", err)
 		}
-		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{Path: "/{shop}/orders/{id}", Keys: []gateway.KeySource{joined}})
+		gw, _ := guard(startCluster(t), shop.serveReceipt,
+			gateway.Rule{Path: "/{shop}/orders/{id}", Keys: []gateway.KeySource{joined}})
 
 		gw.assertReplayed(gw.post("/books/orders/R7", "", `{"payment":1}`), gw.post("/books/orders/R7", "", `{"payment":1}`))
 		gw.assertStatus(gw.post("/books/orders/R7", "", "payment=2", "Content-Type", "application/x-www-form-urlencoded"), 200, "")

@@ -43,7 +43,8 @@ func TestB55_Keys(t *testing.T) {
 		"typed as text":  {gw.post(path, "order-0001", `{"meta":{"key":"order-0002"}}`, "Content-Type", "text/plain"), "idempotency_key_invalid"},
 	} {
 		if c.resp.status != 400 || c.resp.code != c.code {
-			t.Errorf("bad key (%s): response = %d %s %s, want 400 %s", name, c.resp.status, c.resp.code, c.resp.body, c.code)
+			t.Errorf("bad key (%s): response = %d %s %s, want 400 %s",
+				name, c.resp.status, c.resp.code, c.resp.body, c.code)
 		}
 	}
 	if n := runs.Load(); n != 0 {
@@ -108,7 +109,8 @@ func TestKey_ReadingsWithAMode(t *testing.T) {
 
 func TestKey_HeaderNameInAnyCase(t *testing.T) {
 	t.Parallel()
-	gw := startMiddleware(t, new(countingService).serveReceipt, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "header", Name: "X-Request-ID"}}})
+	gw := startMiddleware(t, new(countingService).serveReceipt,
+		gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "header", Name: "X-Request-ID"}}})
 	gw.assertReplayed(gw.post("/", "", "", "X-Request-ID", "7"), gw.post("/", "", "", "X-Request-ID", "7"))
 }
 
@@ -144,7 +146,8 @@ func TestKeyOptional(t *testing.T) {
 		}
 	}
 
-	inBody := startProxy(t, upstream, gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "body", Name: "/key"}}})
+	inBody := startProxy(t, upstream,
+		gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "body", Name: "/key"}}})
 	first := inBody.assertStatus(inBody.post("/x?status=201", "", `{"key":"order-0001"}`), 201, "")
 	inBody.assertReplayed(first, inBody.post("/x?status=201", "", `{"key":"order-0001"}`))
 

@@ -35,7 +35,8 @@ func TestSentKey(t *testing.T) {
 				caller, headers = "customer-4711", append(headers, c.header, "customer-4711")
 				tc.setPolicy(t, "default", `{"caller":"header:`+c.header+`"}`)
 			}
-			gw, log := guard(tc, shop.serveRequestedStatus, gateway.Rule{TrustedProxies: loopbackNetworks, KeepSentKey: c.keep})
+			gw, log := guard(tc, shop.serveRequestedStatus,
+				gateway.Rule{TrustedProxies: loopbackNetworks, KeepSentKey: c.keep})
 
 			gw.assertStatus(gw.post("/pay", c.key, "{}", headers...), 500, "")
 			rec := gw.waitForDoubtReason(idem.StoredKey(c.key, caller))

@@ -27,7 +27,8 @@ func TestObserve_TooMany(t *testing.T) {
 	w := httptest.NewRecorder()
 	h := g.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusCreated) }))
 	h.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/x", nil))
-	if w.Code != http.StatusCreated || len(events) != 1 || events[0].Outcome != "passed" || events[0].Would != "unobserved" {
+	if w.Code != http.StatusCreated || len(events) != 1 || events[0].Outcome != "passed" ||
+		events[0].Would != "unobserved" {
 		t.Errorf("request over the limit of observations: status %d, events %+v; want 201 and one passed, unobserved event",
 			w.Code, events)
 	}

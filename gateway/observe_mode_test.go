@@ -119,7 +119,8 @@ func TestObserve_AmbiguousPaths(t *testing.T) {
 			t.Fatal(err)
 		}
 		if resp := gw.post("/free/..%2fpay/x?status=201", "order-0001", ""); resp.status != want {
-			t.Errorf("ambiguous path beside a rule in mode %s: response = %d %s, want %d", mode, resp.status, resp.body, want)
+			t.Errorf("ambiguous path beside a rule in mode %s: response = %d %s, want %d",
+				mode, resp.status, resp.body, want)
 		}
 		nodetest.Receive(t, gw.events)
 	}

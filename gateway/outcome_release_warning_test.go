@@ -40,7 +40,8 @@ func TestBareStatus_NoWarningAfterSetAction(t *testing.T) {
 func TestProxy_WarnsOfADefaultRelease(t *testing.T) {
 	t.Parallel()
 	var shop countingService
-	gw, log := proxyStarter(t)(startCluster(t), shop.echoBody, gateway.Rule{Statuses: []gateway.StatusRule{{Status: 403, Action: gateway.Release}}})
+	gw, log := proxyStarter(t)(startCluster(t), shop.echoBody,
+		gateway.Rule{Statuses: []gateway.StatusRule{{Status: 403, Action: gateway.Release}}})
 	for i, status := range []int{429, 429, 401, 403, 400, 500, 200} {
 		gw.assertStatus(gw.post("/pay", fmt.Sprint("order-000", i), "{}", "Status", fmt.Sprint(status)), status, "")
 	}

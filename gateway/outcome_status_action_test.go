@@ -108,13 +108,15 @@ func TestRedirects(t *testing.T) {
 		gw.assertStatus(gw.post("/orders", "order-busy", ""), 200, "")
 
 		// A status setting wins, and a caller that follows the recorded redirect gets no replay of it.
-		old, _ := guard(gw.testCluster, router, gateway.Rule{Statuses: []gateway.StatusRule{{Status: 3, Action: gateway.Commit}}})
+		old, _ := guard(gw.testCluster, router,
+			gateway.Rule{Statuses: []gateway.StatusRule{{Status: 3, Action: gateway.Commit}}})
 		gw.assertReplayed(old.post("/orders", "order-kept", ""), gw.post("/orders", "order-kept", ""))
 		gw.assertStatus(gw.post("/orders/", "order-kept", ""), 422, "idempotency_key_conflict")
 		shop.assertRuns(t, 2)
 
 		// A 301 that a status setting releases does not bind the key to the path without the slash.
-		django, _ := guard(gw.testCluster, router, gateway.Rule{Statuses: []gateway.StatusRule{{Status: 301, Action: gateway.Release}}})
+		django, _ := guard(gw.testCluster, router,
+			gateway.Rule{Statuses: []gateway.StatusRule{{Status: 301, Action: gateway.Release}}})
 		gw.assertStatus(django.post("/orders", "order-moved", "", "Status", "301"), 301, "")
 		gw.assertReplayed(gw.assertStatus(django.post("/orders/", "order-moved", ""), 200, ""), django.post("/orders", "order-moved", ""))
 		shop.assertRuns(t, 3)

@@ -70,7 +70,8 @@ func TestDoubt_OrdinaryConflictNamesTheSetting(t *testing.T) {
 		gw.assertStatus(gw.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
 		log.assertCount(t, 1, `without effect, and never to a repeat of a request that has run or is running, set status = [\"409=fail\"]`)
 
-		gw, log = guard(startCluster(t), shop.serveRequestedStatus, gateway.Rule{Statuses: []gateway.StatusRule{{Status: 409, Action: gateway.Uncertain}}})
+		gw, log = guard(startCluster(t), shop.serveRequestedStatus,
+			gateway.Rule{Statuses: []gateway.StatusRule{{Status: 409, Action: gateway.Uncertain}}})
 		gw.assertStatus(gw.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
 		log.assertCount(t, 1, "a key is uncertain")
 		log.assertCount(t, 0, "409=fail")

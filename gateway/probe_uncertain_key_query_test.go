@@ -356,7 +356,9 @@ func TestProbe_KilledGateway(t *testing.T) {
 	gw.withLock(func() { gw.clockOffset = 24 * time.Hour })
 
 	stop := gw.startProber()
-	waitUntil(t, "the key of the killed gateway is settled", func() bool { return gw.getRecord(t, "order-0001").Status == "committed" })
+	waitUntil(t, "the key of the killed gateway is settled", func() bool {
+		return gw.getRecord(t, "order-0001").Status == "committed"
+	})
 	waitUntil(t, "the key that the service does not know is probed", func() bool { return s.probeCount() > 4 })
 	gw.assertKeyStatus(t, "order-0002", "uncertain")
 

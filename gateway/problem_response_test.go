@@ -91,13 +91,15 @@ func TestRefusals_SDKs(t *testing.T) {
 		{noUpstream.post("/x", "order-0001", "{}"), "upstream_unreachable", true},
 		{noUpstream.send("GET", "/x", "", ""), "upstream_failed", true},
 	} {
-		if c.resp.code != c.code || stripeGoWouldRetry(c.resp) != c.again || otherStripeSDKsWouldRetry(c.resp) != c.again {
+		if c.resp.code != c.code || stripeGoWouldRetry(c.resp) != c.again ||
+			otherStripeSDKsWouldRetry(c.resp) != c.again {
 			t.Errorf("%s: %d %s; sent again by stripe-go: %t, by the others: %t; want %t",
 				c.code, c.resp.status, c.resp.body, stripeGoWouldRetry(c.resp), otherStripeSDKsWouldRetry(c.resp), c.again)
 		}
 		var r sdkErrorBody
 		_ = json.Unmarshal(c.resp.body, &r)
-		if r.Retryable != c.again || r.Error.Code != c.code || r.Error.Message == "" || (r.Error.Type == "idempotency_error") == c.again {
+		if r.Retryable != c.again || r.Error.Code != c.code || r.Error.Message == "" ||
+			(r.Error.Type == "idempotency_error") == c.again {
 			t.Errorf("%s: SDKs read %+v, want that code, a message, retryable = %t, and idempotency_error only if final",
 				c.code, r, c.again)
 		}

@@ -48,14 +48,16 @@ func TestHop_UploadIsLastOnItsConnection(t *testing.T) {
 			}), gateway.Rule{Methods: []string{"POST"}, UpstreamIdle: 1 << 60})
 
 			for i := range int64(3) {
-				gw.assertStatus(gw.send(c.method, "/documents", fmt.Sprint("upload-000", i), strings.Repeat("x", 50_000), "Content-Type", "text/plain"), c.status, "")
+				gw.assertStatus(gw.send(c.method, "/documents", fmt.Sprint("upload-000", i), strings.Repeat("x", 50_000),
+					"Content-Type", "text/plain"), c.status, "")
 				if i == 0 {
 					waitUntil(t, "the gateway closes the connection", func() bool { return closed.Load() == 1 })
 				}
 
 				key := fmt.Sprint("payment-000", i)
 				first := gw.assertStatus(gw.post("/payments", key, "{}"), 201, "")
-				if next := gw.assertStatus(gw.post("/payments", key+"-next", "{}"), 201, ""); i == 0 && next.header.Get("X-Conn") != first.header.Get("X-Conn") {
+				next := gw.assertStatus(gw.post("/payments", key+"-next", "{}"), 201, "")
+				if i == 0 && next.header.Get("X-Conn") != first.header.Get("X-Conn") {
 					t.Error("the connection of a small request is not reused")
 				}
 				if n := u.effectCount(key); n != 1 {

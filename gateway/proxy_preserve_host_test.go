@@ -67,7 +67,8 @@ func TestPreserveHost_WhoamiAtAnotherServiceGetsItsOwnHost(t *testing.T) {
 	shop, provider := startQuietServer(t, identify), startQuietServer(t, identify)
 
 	for base, want := range map[string]string{"": "shop.example", shop: "shop.example", provider: parseURL(t, provider).Host} {
-		gw := startProxy(t, shop, gateway.Rule{PreserveHost: true, Caller: gateway.Caller{Kind: gateway.CallerWhoami, Name: base + "/me#/id"}})
+		gw := startProxy(t, shop,
+			gateway.Rule{PreserveHost: true, Caller: gateway.Caller{Kind: gateway.CallerWhoami, Name: base + "/me#/id"}})
 		gw.assertStatus(gw.postToHost("shop.example", "/pay", "order-0001"), 200, "")
 		if got := nodetest.Receive(t, asked); got != want {
 			t.Errorf("whoami at %s/me: Host = %s, want %s", base, got, want)

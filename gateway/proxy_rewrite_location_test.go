@@ -38,6 +38,7 @@ func TestProxy_Location(t *testing.T) {
 	}
 
 	if resp := gw.post("/pay", "order-0001", "", "To", "/base/pay/"); resp.header.Get("Location") != "/pay/" || resp.header.Get("Onced-Outcome") != "released" {
-		t.Errorf("redirect that adds a slash: headers = %v, want Location: /pay/ and Onced-Outcome: released", resp.header)
+		t.Errorf("redirect that adds a slash: headers = %v, want Location: /pay/ and Onced-Outcome: released",
+			resp.header)
 	}
 }

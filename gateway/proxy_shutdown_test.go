@@ -13,7 +13,8 @@ import (
 func TestDeadline(t *testing.T) {
 	t.Parallel()
 	service := parseURL(t, startQuietServer(t, echoHostAndBody))
-	gw := newTestGateway(t, gateway.Rule{Path: "/fast", Upstream: service}, gateway.Rule{Upstream: service, Timeout: time.Hour, ConnectWait: time.Minute})
+	gw := newTestGateway(t, gateway.Rule{Path: "/fast", Upstream: service},
+		gateway.Rule{Upstream: service, Timeout: time.Hour, ConnectWait: time.Minute})
 	gw.serve(gw.guard.Proxy())
 	stop := time.Now()
 	allowed := func() time.Duration { return gw.guard.Deadline(stop).Sub(stop) }

@@ -58,7 +58,8 @@ func TestTransport_CutAfterTheEffect(t *testing.T) {
 						// Reused until it is cut; then there is a new connection.
 						if use%dropEvery == 0 {
 							gw.assertStatus(resp, 502, "idempotency_uncertain")
-							gw.assertStatus(gw.send(method, "/orders", key, body, "Content-Type", "text/plain"), 409, "idempotency_uncertain")
+							gw.assertStatus(gw.send(method, "/orders", key, body, "Content-Type", "text/plain"),
+								409, "idempotency_uncertain")
 							gw.assertKeyStatus(t, key, "uncertain")
 						} else {
 							gw.assertStatus(resp, 200, "")
@@ -101,7 +102,8 @@ func TestTransport_UnguardedIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	for _, body := range []string{"", "abc"} {
 		u := &tcpUpstream{}
-		gw := startProxy(t, u.start(t, dropEveryNthResponse(u, 2)), gateway.Rule{UpstreamIdle: time.Hour, Methods: []string{"PATCH"}})
+		gw := startProxy(t, u.start(t, dropEveryNthResponse(u, 2)),
+			gateway.Rule{UpstreamIdle: time.Hour, Methods: []string{"PATCH"}})
 		gw.assertStatus(gw.post("/orders", "order-0001", body), 200, "")
 		gw.assertStatus(gw.post("/orders", "order-0002", body), 502, "upstream_failed")
 		if n := u.effectCount("order-0002"); n != 1 {
@@ -283,8 +285,10 @@ func TestTransport_DoubtIsUncertain(t *testing.T) {
 			}
 
 			gw.assertStatus(resp, c.status, "idempotency_uncertain")
-			if resp.header.Get("Onced-Outcome") != "uncertain" || !strings.Contains(string(resp.body), `"key":"order-0001"`) {
-				t.Errorf("response = %v %s, want Onced-Outcome: uncertain and the key in the body", resp.header, resp.body)
+			if resp.header.Get("Onced-Outcome") != "uncertain" ||
+				!strings.Contains(string(resp.body), `"key":"order-0001"`) {
+				t.Errorf("response = %v %s, want Onced-Outcome: uncertain and the key in the body",
+					resp.header, resp.body)
 			}
 
 			// At once: nobody has to wait for the end of the lease.

@@ -113,7 +113,9 @@ func TestUpstreams_RestartInTurn(t *testing.T) {
 		inst := instances[i%2]
 		waitForGrowth(&inst.served)
 		inst.unready.Store(true)
-		waitUntil(t, "the unready instance counts as down", func() bool { return !gw.guard.Upstreams()[inst.url.String()] })
+		waitUntil(t, "the unready instance counts as down", func() bool {
+			return !gw.guard.Upstreams()[inst.url.String()]
+		})
 		for c := range done {
 			waitForGrowth(&done[c])
 		}

@@ -86,7 +86,8 @@ func TestUpstreamTLS_FailedHandshake(t *testing.T) {
 			{own.caFile, "", "remote error: tls:"},
 			{own.caFile, other.issueCertFile("gateway"), "remote error: tls:"},
 		} {
-			gw, logged := startCluster(t).newGatewayWithLog(t, gateway.Rule{Upstream: service, UpstreamCAFile: c.ca, UpstreamClientCert: c.cert})
+			gw, logged := startCluster(t).newGatewayWithLog(t,
+				gateway.Rule{Upstream: service, UpstreamCAFile: c.ca, UpstreamClientCert: c.cert})
 			gw.serve(gw.guard.Proxy())
 			gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 502, "upstream_unreachable")
 			gw.assertKeyStatus(t, "order-0001", "released")

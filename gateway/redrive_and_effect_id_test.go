@@ -57,7 +57,8 @@ func TestRedrive_Responses(t *testing.T) {
 			key := fmt.Sprint("order-000", i)
 			first := gw.assertStatus(gw.post("/pay", key, "", "Status", "500"), 500, "")
 			gw.withLock(func() { gw.clockOffset += 2 * time.Second })
-			gw.assertStatus(gw.post("/pay", key, "", "Status", "201", "Authorization", "other"), 409, "idempotency_uncertain")
+			gw.assertStatus(gw.post("/pay", key, "", "Status", "201", "Authorization", "other"),
+				409, "idempotency_uncertain")
 			again := gw.assertStatus(gw.post("/pay", key, "", "Status", strconv.Itoa(c.status), "Stored", c.stored, "Body", c.body), c.status, "")
 
 			gw.assertKeyStatus(t, key, c.want)
@@ -85,7 +86,8 @@ func TestRedrive_OwnHeader(t *testing.T) {
 		})
 		log.assertCount(t, 1, "not longer than the lease")
 		log.assertCount(t, 1, "one account")
-		resp := gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "500", "X-Effect-Id", "mine", "X_effect_id", "mine", "Connection", "X-Effect-Id"), 500, "")
+		resp := gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "500",
+			"X-Effect-Id", "mine", "X_effect_id", "mine", "Connection", "X-Effect-Id"), 500, "")
 		if got := nodetest.Receive(t, seen); got[0] != "order-0001" || len(got[1]) != 32 || resp.header.Get("Retry-After") != "" {
 			t.Errorf("the service got key and effect id %q, the caller %v; want the sent key, the guard's id and no Retry-After",
 				got, resp.header)
@@ -96,7 +98,8 @@ func TestRedrive_OwnHeader(t *testing.T) {
 func TestRedrive_OldCluster(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen := make(chan [2]string, 2)
-		gw, log := guard(startCluster(t), effectIDRecordingHandler(seen), gateway.Rule{Path: "/pay", RedriveFor: time.Hour})
+		gw, log := guard(startCluster(t), effectIDRecordingHandler(seen),
+			gateway.Rule{Path: "/pay", RedriveFor: time.Hour})
 		gw.withLock(func() { gw.oldLevelCode = idem.CodeUpgradeNeeded })
 		gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "500"), 500, "")
 		gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
@@ -158,7 +161,8 @@ func TestRedrive_GrantedTooLate(t *testing.T) {
 	gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "500"), 500, "")
 	gw.setPolicy(t, "default", `{"lease":"1ms","maxLease":"1ms"}`)
 	gw.withLock(func() { gw.clockOffset += time.Minute })
-	if resp := gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain"); resp.header.Get("Retry-After") == "" || len(seen) != 1 {
+	resp := gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
+	if resp.header.Get("Retry-After") == "" || len(seen) != 1 {
 		t.Errorf("redrive granted after its lease: %d requests at the service, headers %v; want 1, and Retry-After",
 			len(seen), resp.header)
 	}
@@ -190,7 +194,8 @@ func TestRedrive_NoRerunWithoutAnID(t *testing.T) {
 		}{{"X-Effect-Id", "order-0001", 503}, {"Idempotency-Key", "", 503}, {"Idempotency-Key", "order-0001", 200}} {
 			var shop countingService
 			keys := []gateway.KeySource{{Kind: "header", Name: "Idempotency-Key"}, {Kind: "body", Name: "/key"}}
-			gw, _ := guard(tc, shop.serveReceipt, gateway.Rule{Path: "/pay", Namespace: "reruns", RedriveFor: time.Hour, EffectHeader: c.header, Keys: keys})
+			gw, _ := guard(tc, shop.serveReceipt,
+				gateway.Rule{Path: "/pay", Namespace: "reruns", RedriveFor: time.Hour, EffectHeader: c.header, Keys: keys})
 			gw.withLock(func() { gw.oldLevelCode = idem.CodeUpgradeNeeded })
 			if resp := gw.post("/pay", c.key, `{"key":"order-0001"}`); resp.status != c.status || (shop.runs.Load() == 1) != (c.status == 200) {
 				t.Errorf("row %d, old cluster that reruns: response = %d %s, want %d, and a run only with 200",

@@ -65,7 +65,8 @@ func TestAccounts(t *testing.T) {
 	b, at := startBankService(t)
 	gw := b.startProxy(t, at, nil, gateway.Rule{})
 	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_1"), 200, "")
-	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_2"), 422, "idempotency_key_conflict")
+	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_2"),
+		422, "idempotency_key_conflict")
 	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice"), 422, "idempotency_key_conflict")
 
 	w := startMiddleware(t, b.ServeHTTP, gateway.Rule{})
@@ -146,7 +147,8 @@ func parseIgnorePatterns(t *testing.T, list ...string) (out []gateway.Pattern) {
 func TestIgnore(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
-	gw := startProxy(t, upstream, gateway.Rule{Ignore: parseIgnorePatterns(t, "/sentAt", "/trace/*", "/lines/*/seen", "/a~1b", "/tags/0")})
+	gw := startProxy(t, upstream,
+		gateway.Rule{Ignore: parseIgnorePatterns(t, "/sentAt", "/trace/*", "/lines/*/seen", "/a~1b", "/tags/0")})
 	const first = `{"amount":1,"sentAt":"12:00","trace":{"span":1},` +
 		`"lines":[{"sku":"x","seen":1},{"sku":"y","seen":2}],"a/b":1,"tags":["t","u"],"deep":{"sentAt":1}}`
 	gw.assertStatus(gw.post("/x?status=201", "order-0001", first), 201, "")
@@ -235,7 +237,9 @@ func TestOtherWorkNeverPassesInSilence(t *testing.T) {
 				shop.runs.Store(0)
 				gw.assertStatus(first.send(gw, key, status), status, "")
 				if status == 500 {
-					waitUntil(t, "the doubt is recorded", func() bool { return gw.getRecord(t, key).Status == "uncertain" })
+					waitUntil(t, "the doubt is recorded", func() bool {
+						return gw.getRecord(t, key).Status == "uncertain"
+					})
 				}
 
 				gw.withLock(func() { gw.clockOffset += time.Second })

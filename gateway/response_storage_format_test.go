@@ -92,7 +92,8 @@ func TestB49_B51_ReplayIsExact(t *testing.T) {
 	for path, a := range answers {
 		key := "key-" + strings.ReplaceAll(path, "/", "0000")
 		first := gw.assertStatus(gw.post(path, key, ""), a.status, "")
-		if !bytes.Equal(first.body, a.body) || first.header.Get("Set-Cookie") == "" || first.header.Get("Server") != "exchange" {
+		if !bytes.Equal(first.body, a.body) || first.header.Get("Set-Cookie") == "" ||
+			first.header.Get("Server") != "exchange" {
 			t.Errorf("%s: first response = %v %.100q, want the service's whole body, Set-Cookie and Server",
 				path, first.header, first.body)
 		}
@@ -292,7 +293,8 @@ func TestReplay_ServerSentEvents(t *testing.T) {
 	gw.assertKeyStatus(t, "order-0001", "committed") // the end was sent after the outcome was recorded
 
 	again := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, "")
-	if string(again.body) != "data: 0\n\ndata: 1\n\ndata: 2\n\n" || again.header.Get("Content-Type") != "text/event-stream" {
+	if string(again.body) != "data: 0\n\ndata: 1\n\ndata: 2\n\n" ||
+		again.header.Get("Content-Type") != "text/event-stream" {
 		t.Errorf("replay = %v %q, want all three events as text/event-stream", again.header, again.body)
 	}
 }

@@ -76,7 +76,9 @@ func TestRoutes(t *testing.T) {
 
 func TestRoutes_HiddenAreNamed(t *testing.T) {
 	t.Parallel()
-	_, log := startCluster(t).newGatewayWithLog(t, gateway.Rule{Path: "/a/b"}, gateway.Rule{Path: "/a/{id}/c"}, gateway.Rule{Path: "/a/*"}, gateway.Rule{Path: "/a"},
+	_, log := startCluster(t).newGatewayWithLog(t,
+		gateway.Rule{Path: "/a/b"}, gateway.Rule{Path: "/a/{id}/c"}, gateway.Rule{Path: "/a/*"},
+		gateway.Rule{Path: "/a"},
 		gateway.Rule{Methods: []string{}}, gateway.Rule{Path: "/d"})
 	log.assertCount(t, 2, "WARN")
 	log.assertCount(t, 1, "route=/a/{id}/c wider=/a/*")

@@ -73,7 +73,8 @@ func TestHoox_KeyResolution(t *testing.T) {
 	t.Parallel()
 	gw, s := startTradingProxy(t)
 	gw.assertStatus(gw.post("/", "", tradeWithFields(`"idempotencyKey":"alert-0001"`)), 200, "")
-	gw.assertStatus(gw.post("/", "alert-0001", tradeWithFields(`"idempotencyKey":"alert-0001"`)), 409, "idempotency_duplicate")
+	gw.assertStatus(gw.post("/", "alert-0001", tradeWithFields(`"idempotencyKey":"alert-0001"`)),
+		409, "idempotency_duplicate")
 	gw.assertStatus(gw.post("/", "alert-0002", tradeBody), 200, "")
 	gw.assertStatus(gw.post("/", "alert-0002", tradeBody), 409, "idempotency_duplicate")
 	gw.assertStatus(gw.post("/", "", tradeBody), 200, "")

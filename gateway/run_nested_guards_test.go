@@ -14,7 +14,9 @@ func TestTwoGuardsInARow(t *testing.T) {
 		var shop countingService
 		tc := startCluster(t)
 		tc.setPolicy(t, "inner", `{}`)
-		inner, _ := tc.newGatewayWithLog(t, gateway.Rule{Path: "/same", OnDuplicate: gateway.Wait, Wait: time.Hour}, gateway.Rule{Path: "/apart", Namespace: "inner"})
+		inner, _ := tc.newGatewayWithLog(t,
+			gateway.Rule{Path: "/same", OnDuplicate: gateway.Wait, Wait: time.Hour},
+			gateway.Rule{Path: "/apart", Namespace: "inner"})
 		gw, log := guard(tc, inner.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch r.URL.Path {
 			case "/relay":

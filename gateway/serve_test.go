@@ -165,7 +165,8 @@ func TestTooLarge(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{MaxRequestBody: 10})
-	gw.assertStatus(gw.post("/x?status=200", "order-0001", "12345678901", "Content-Type", "text/plain"), 413, "request_too_large")
+	gw.assertStatus(gw.post("/x?status=200", "order-0001", "12345678901", "Content-Type", "text/plain"),
+		413, "request_too_large")
 	req, _ := http.NewRequest("POST", gw.server.URL+"/x?status=200", io.MultiReader(strings.NewReader("12345678901")))
 	req.Header.Set("Idempotency-Key", "order-0001")
 	gw.assertStatus(gw.doRequest(req), 413, "request_too_large")

@@ -94,7 +94,8 @@ func TestAnyWebhook_Adyen(t *testing.T) {
 		gw.withLock(func() { gw.clockOffset += 48 * time.Hour })
 		gw.assertStatus(gw.post("/hook", "", adyenCopy), 200, "")
 		gw.assertStatus(gw.post("/hook", "", adyenForged), 503, codeNotAcknowledged)
-		gw.assertStatus(gw.post("/hook", "", strings.Replace(adyenGenuine, "pspReference", "other", 1)), 400, "idempotency_key_missing")
+		gw.assertStatus(gw.post("/hook", "", strings.Replace(adyenGenuine, "pspReference", "other", 1)),
+			400, "idempotency_key_missing")
 		shop.assertRuns(t, 2)
 		log.assertCount(t, 2, "used with another body")
 		log.assertCount(t, 1, "its key is missing or malformed")

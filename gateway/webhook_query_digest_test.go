@@ -49,7 +49,8 @@ func TestWebhookQuery_ReleasedKeyRunsForAnyQuery(t *testing.T) {
 		rule := newWebhookRule("stripe")
 		rule.RedriveFor = time.Hour
 		gw, _ := guard(startCluster(t), shop.echoBody, rule)
-		before, _ := guard(gw.testCluster, shop.echoBody, gateway.Rule{Keys: []gateway.KeySource{{Kind: "body", Name: "/id"}}})
+		before, _ := guard(gw.testCluster, shop.echoBody,
+			gateway.Rule{Keys: []gateway.KeySource{{Kind: "body", Name: "/id"}}})
 		for id, c := range map[string]struct {
 			by          *testGateway
 			first, then string

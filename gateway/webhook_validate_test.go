@@ -191,7 +191,8 @@ func TestWebhook_SettledByOthers(t *testing.T) {
 func TestWebhook_RecordsFromBeforeThePreset(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
-		old, _ := guard(startCluster(t), shop.echoBody, gateway.Rule{Keys: []gateway.KeySource{{Kind: "body", Name: "/id"}}})
+		old, _ := guard(startCluster(t), shop.echoBody,
+			gateway.Rule{Keys: []gateway.KeySource{{Kind: "body", Name: "/id"}}})
 		gw, _ := guard(old.testCluster, shop.echoBody, newWebhookRule("stripe"))
 
 		for i, c := range []struct {
@@ -208,7 +209,8 @@ func TestWebhook_RecordsFromBeforeThePreset(t *testing.T) {
 		} {
 			id := fmt.Sprint("evt_0000", i)
 			old.assertStatus(old.post(c.path, "", webhookEventBody(id, ""), "Status", strconv.Itoa(c.status), "Authorization", "old"), c.status, "")
-			if changed, same := gw.deliverWebhook("stripe", id, "changed"), gw.deliverWebhook("stripe", id, ""); changed.status != c.changed || same.status != c.same {
+			changed, same := gw.deliverWebhook("stripe", id, "changed"), gw.deliverWebhook("stripe", id, "")
+			if changed.status != c.changed || same.status != c.same {
 				t.Errorf("earlier record %+v: a changed event gets %d and the same event %d, want %d and %d",
 					c, changed.status, same.status, c.changed, c.same)
 			}
