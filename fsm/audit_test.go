@@ -42,7 +42,8 @@ func TestAuditTrail(t *testing.T) {
 	}
 	if e := got[0]; e.Actor != "gw-1" || e.Reason != "never sent" || e.CorrelationId != "corr" || e.Key != key1 ||
 		e.Namespace != "default" || e.TimeUs != int64(t0) || e.Index != 2 {
-		t.Errorf("audit entry of the release = %v, want its actor, reason, request id, key, namespace, time and index", e)
+		t.Errorf("audit entry of the release = %v, want its actor, reason, request id, key, namespace, time and index",
+			e)
 	}
 
 	if page := tm.m.Audit(2, 2); len(page) != 2 || page[0].Sequence != 3 || page[1].Sequence != 4 {
@@ -60,8 +61,10 @@ func TestAuditTrail(t *testing.T) {
 	}
 	tm.applyEntry(batch...)
 	all := tm.m.Audit(0, 1<<30)
-	if len(all) != AuditKept+4 || all[0].Action != "resolve" || all[3].Action != "namespace.delete" || all[4].Sequence != 7 {
-		t.Errorf("full audit trail: %d entries, from %v; want the 4 by people and the last %d by programs", len(all), all[0], AuditKept)
+	if len(all) != AuditKept+4 || all[0].Action != "resolve" || all[3].Action != "namespace.delete" ||
+		all[4].Sequence != 7 {
+		t.Errorf("full audit trail: %d entries, from %v; want the 4 by people and the last %d by programs",
+			len(all), all[0], AuditKept)
 	}
 	if page := tm.m.Audit(0, 5); len(page) != 5 || page[4].Sequence != 7 {
 		t.Errorf("first page of the full audit trail = %v, want 5 entries, up to sequence 7", page)

@@ -65,7 +65,8 @@ func TestM_CredentialsComeAndGo(t *testing.T) {
 	if before.ByName("gateway") == nil {
 		t.Error("the deletion has changed a set of credentials that was read before it")
 	}
-	if e := tm.m.Audit(0, 10); len(e) != 3 || e[2].Action != "token.rm" || e[2].Credential != "admin" || e[2].Detail != "gateway write orders,payments" {
+	if e := tm.m.Audit(0, 10); len(e) != 3 || e[2].Action != "token.rm" || e[2].Credential != "admin" ||
+		e[2].Detail != "gateway write orders,payments" {
 		t.Errorf("audit trail = %v, want 3 entries, the last a token.rm of gateway by admin", e)
 	}
 	assertConsistent(t, tm.m)
@@ -118,21 +119,25 @@ func TestRotated(t *testing.T) {
 	c := &Credential{Credential: newTestCredential("gateway", RoleWrite, "one", "orders")}
 	now := t0
 	two, err := c.Rotated(hashSecret("two"), now, now.Add(time.Hour))
-	if err != nil || len(two.Secrets) != 2 || Time(two.Secrets[0].EndsAtUs) != now.Add(time.Hour) || two.Secrets[1].EndsAtUs != 0 {
+	if err != nil || len(two.Secrets) != 2 || Time(two.Secrets[0].EndsAtUs) != now.Add(time.Hour) ||
+		two.Secrets[1].EndsAtUs != 0 {
 		t.Fatalf("Rotated = %v, %v; want the old secret for an hour and the new one without an end", two, err)
 	}
 	if c.Secrets[0].EndsAtUs != 0 {
 		t.Error("Rotated has changed the original credential")
 	}
 	c = &Credential{Credential: two}
-	if _, err := c.Rotated(hashSecret("three"), now, now.Add(time.Hour)); err == nil || !strings.Contains(err.Error(), "overlap") {
+	if _, err := c.Rotated(hashSecret("three"), now, now.Add(time.Hour)); err == nil ||
+		!strings.Contains(err.Error(), "overlap") {
 		t.Errorf("rotation while two secrets are valid: error = %v, want one about the overlap", err)
 	}
-	if p, err := c.Rotated(hashSecret("three"), now, now); err != nil || len(p.Secrets) != 1 || !credentialHasSecretHash(p, hashSecret("three")) {
+	if p, err := c.Rotated(hashSecret("three"), now, now); err != nil || len(p.Secrets) != 1 ||
+		!credentialHasSecretHash(p, hashSecret("three")) {
 		t.Errorf("rotation without an overlap = %v, %v; want only the new secret", p, err)
 	}
 	later := now.Add(time.Hour)
-	if p, err := c.Rotated(hashSecret("three"), later, later.Add(time.Hour)); err != nil || len(p.Secrets) != 2 || credentialHasSecretHash(p, hashSecret("one")) {
+	if p, err := c.Rotated(hashSecret("three"), later, later.Add(time.Hour)); err != nil || len(p.Secrets) != 2 ||
+		credentialHasSecretHash(p, hashSecret("one")) {
 		t.Errorf("rotation after the first secret has ended = %v, %v; want two secrets, without the first", p, err)
 	}
 }

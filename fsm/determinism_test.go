@@ -60,7 +60,8 @@ func TestSameInAnotherProcess(t *testing.T) {
 		there := strings.SplitAfter(string(out), "\n")
 		for i, want := range strings.SplitAfter(strings.TrimSuffix(here.String(), "\n"), "\n") {
 			if i >= len(there) || strings.TrimSpace(there[i]) != strings.TrimSpace(want) {
-				t.Fatalf("a process with %v has another state at index %d; want the first line, got the second:\n%s%s", env, i+1, want, strings.Join(there[i:min(i+1, len(there))], ""))
+				t.Fatalf("a process with %v has another state at index %d; want the first line, got the second:\n%s%s",
+					env, i+1, want, strings.Join(there[i:min(i+1, len(there))], ""))
 			}
 		}
 	}

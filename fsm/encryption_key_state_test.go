@@ -55,8 +55,10 @@ func TestM_AKeyIsNeededUntilItsLastResponseExpires(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range []*Machine{tm.m, opened, loadSnapshot(t, snapshotOf(t, tm.m))} {
-			if got := m.EncryptionKeys(tm.now); !slices.Equal(got, want) || m.CurrentEncryptionKey() != encKeyB || m.StateHash() != tm.m.StateHash() {
-				t.Errorf("current encryption key = %x, needed keys = %v; want keys %v, %x current, and the same state hash", m.CurrentEncryptionKey(), got, want, encKeyB)
+			if got := m.EncryptionKeys(tm.now); !slices.Equal(got, want) || m.CurrentEncryptionKey() != encKeyB ||
+				m.StateHash() != tm.m.StateHash() {
+				t.Errorf("current encryption key = %x, needed keys = %v; "+
+					"want keys %v, %x current, and the same state hash", m.CurrentEncryptionKey(), got, want, encKeyB)
 			}
 		}
 	}
@@ -134,7 +136,8 @@ func TestOnlyResponsesUnderTheCurrentKeyAreAdmitted(t *testing.T) {
 		imported := importCmd(&fsmpb.Settlement{Key: key1}, withEncryptedResponse(importedOutcome(key1, verdictCommitted, "o1"), id))
 		for _, c := range []*Command{c, imported} {
 			if (on.Outdated(Basis{}, c) == "") != (id == encKeyB) || (off.Outdated(Basis{}, c) == "") != (id == 0) {
-				t.Errorf("%v under key %x: refusal = %q with encryption on, %q with it off; want only the current key admitted", c.Op, id, on.Outdated(Basis{}, c), off.Outdated(Basis{}, c))
+				t.Errorf("%v under key %x: refusal = %q with encryption on, %q with it off; "+
+					"want only the current key admitted", c.Op, id, on.Outdated(Basis{}, c), off.Outdated(Basis{}, c))
 			}
 		}
 	}

@@ -18,7 +18,8 @@ func assertExpiryCounts(tb testing.TB, m *Machine, namespace string, want map[in
 		return true
 	})
 	if !maps.Equal(stored, want) {
-		tb.Fatalf("namespace %s: stored expiry counts by minute = %v, want %v as in its records", namespace, stored, want)
+		tb.Fatalf("namespace %s: stored expiry counts by minute = %v, want %v as in its records",
+			namespace, stored, want)
 	}
 	for _, later := range []time.Duration{0, time.Minute, time.Hour, 400 * 24 * time.Hour} {
 		now := m.now.Add(later)
@@ -57,7 +58,8 @@ func TestPastMinutesTakeNoMemory(t *testing.T) {
 	for name, m := range map[string]*Machine{"running": tm.m, "opened": opened, "restored": loadSnapshot(t, snapshotOf(t, tm.m))} {
 		for _, sp := range m.namespaces {
 			if kept := cap(sp.expiries.coming) + len(sp.expiries.added); kept > 3*ttl {
-				t.Errorf("%s machine: expiry counts for %d minutes of namespace %s are in memory, want at most %d", name, kept, sp.ns.Name, 3*ttl)
+				t.Errorf("%s machine: expiry counts for %d minutes of namespace %s are in memory, want at most %d",
+					name, kept, sp.ns.Name, 3*ttl)
 			}
 		}
 		if got := m.Stats(tm.moment())["team"]; got.Expired != minutes-ttl-1 || got.Committed != ttl+1 {

@@ -89,7 +89,8 @@ func TestNoLaterPolicyForgetsAKeptKey(t *testing.T) {
 	tm.putNamespace("default", keepForeverPolicy(false))
 	tm.putNamespace("default", rerunPolicy())
 	if res := tm.advance(oneYear).mustApply(sweepCmd(0)); res.Kept != 0 || res.Removed != 1 {
-		t.Fatalf("sweep after keepForever was turned off = %+v, want only the newest record removed, and none newly kept", res)
+		t.Fatalf("sweep after keepForever was turned off = %+v, "+
+			"want only the newest record removed, and none newly kept", res)
 	}
 	tm.assertKeptKeysRefused()
 	var trail string
@@ -134,7 +135,8 @@ func TestKeepForeverContradictsRerun(t *testing.T) {
 		before := tm.mustApply(put(c.first)).Namespace
 		c.second.TtlUs = new(Micros(time.Hour))
 		if res := tm.mustRefuse(idem.CodeInvalidRequest, put(c.second)); !strings.HasPrefix(res.Detail, c.says) {
-			t.Errorf("policy %v after %v: refusal = %s, want it to begin with %q", c.second, c.first, res.Detail, c.says)
+			t.Errorf("policy %v after %v: refusal = %s, want it to begin with %q",
+				c.second, c.first, res.Detail, c.says)
 		}
 		if after, _ := tm.m.Namespace("default"); after != before {
 			t.Errorf("%v after %v has changed the namespace", c.second, c.first)
@@ -165,11 +167,14 @@ func TestWhatAKeptRecordHas(t *testing.T) {
 	tm.advance(nineDays).mustApply(sweepCmd(0))
 
 	r := tm.mustGetRecord(key1)
-	if !r.Kept || r.Operation != "pay" || r.CorrelationID != "request-1" || r.CreatedAt != before.CreatedAt || r.SettledAt != before.SettledAt ||
+	if !r.Kept || r.Operation != "pay" || r.CorrelationID != "request-1" || r.CreatedAt != before.CreatedAt ||
+		r.SettledAt != before.SettledAt ||
 		r.Version != before.Version+1 || r.HasResponse || r.Holder != "" {
-		t.Errorf("kept record = %+v, want its operation, request id and times, the next version, no response or holder", r)
+		t.Errorf("kept record = %+v, want its operation, request id and times, the next version, no response or holder",
+			r)
 	}
-	if stats := tm.m.Stats(tm.moment())["default"]; stats.Kept != 1 || stats.Expired != 1 || stats.Bytes > Size(before)-before.ResponseSize {
+	if stats := tm.m.Stats(tm.moment())["default"]; stats.Kept != 1 || stats.Expired != 1 ||
+		stats.Bytes > Size(before)-before.ResponseSize {
 		t.Errorf("stats = %+v, want 1 kept and expired record, whose response no longer counts", stats)
 	}
 	if ns, _ := tm.m.Namespace("default"); len(ns.FormerCallers) != 1 || ns.Horizon != 0 {
@@ -202,10 +207,12 @@ func TestTheEntryOfASweepSeesWhatItKept(t *testing.T) {
 		last := fmt.Sprintf("order-%04d", records-1)
 		results := tm.advance(nineDays).applyEntry(sweepCmd(uint32(records-1)), sweepCmd(0), reserveCmd("order-0000", "b"), reserveCmd(last, "b"))
 		if results[0].Kept != records-1 || !results[0].More || results[1].Kept != 1 {
-			t.Errorf("two sweeps of %d records = %+v, want the first to keep all but one, and the second the last", records, results[:2])
+			t.Errorf("two sweeps of %d records = %+v, want the first to keep all but one, and the second the last",
+				records, results[:2])
 		}
 		if results[2].Code != idem.CodeKeyExpired || results[3].Code != idem.CodeKeyExpired {
-			t.Errorf("reserves in the entry that kept %d records = %+v, want both refused as expired", records, results[2:])
+			t.Errorf("reserves in the entry that kept %d records = %+v, want both refused as expired",
+				records, results[2:])
 		}
 		assertConsistent(t, tm.m)
 	}
@@ -260,7 +267,8 @@ func TestDeletingANamespaceRemovesItsKeptKeys(t *testing.T) {
 	tm.mustApply(withdrawn)
 	tm.advance(nineDays).applyEntry(sweepCmd(0), &Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "shop", Force: true})
 	if tm.m.RecordCount() != 0 || len(tm.m.namespacesWithKeptForeverRecords()) != 0 {
-		t.Errorf("after deleting the namespace: %d records, want none, and no namespace with kept records", tm.m.RecordCount())
+		t.Errorf("after deleting the namespace: %d records, want none, and no namespace with kept records",
+			tm.m.RecordCount())
 	}
 	assertConsistent(t, tm.m)
 }

@@ -22,8 +22,10 @@ func TestB58_B60_SweepIsBoundedAndComplete(t *testing.T) {
 	if res := tm.advance(24 * time.Hour).mustApply(sweepCmd(0)); res.Changed || res.More {
 		t.Fatalf("sweep at the end of the ttl = %+v, want nothing to do", res)
 	}
-	if after := tm.mustGetRecord("order-00000000"); after.Version != before.Version || matrixStateOf(tm.m, after.Key) != "E" {
-		t.Fatalf("record at the end of its ttl: version = %d, want it expired and still at version %d", after.Version, before.Version)
+	if after := tm.mustGetRecord("order-00000000"); after.Version != before.Version ||
+		matrixStateOf(tm.m, after.Key) != "E" {
+		t.Fatalf("record at the end of its ttl: version = %d, want it expired and still at version %d",
+			after.Version, before.Version)
 	}
 	if _, ok := tm.m.store.engine.Get(responseEngineKey(nil, before), nil); ok {
 		t.Fatal("the response is kept beyond its ttl")
@@ -118,12 +120,13 @@ func TestSweepIsTheSameAfterARestart(t *testing.T) {
 		replica.advance(25 * time.Hour).mustApply(sweepCmd(MaxSweep))
 	}
 	if ns, _ := tm.m.Namespace("default"); tm.m.StateHash() != restarted.m.StateHash() || len(ns.FormerCallers) != 1 {
-		t.Errorf("running replica after the sweep: namespace = %+v, want 1 former caller rule and the restarted one's hash", ns)
+		t.Errorf("running replica after the sweep: namespace = %+v, "+
+			"want 1 former caller rule and the restarted one's hash", ns)
 	}
 }
 
 // B28: after a time without a leader, the first sweeps remove everything that
-// became due, however late. Until then, calls get the same answers as if it had
+// became due, however late. Until then, calls get the same results as if it had
 // been removed in time.
 func TestB28_ALateSweepFindsEverything(t *testing.T) {
 	t.Parallel()
@@ -196,7 +199,8 @@ func TestBornAhead(t *testing.T) {
 	tm.putNamespace("default", &fsmpb.PolicyPatch{Preset: proto.String("strict")})
 	tm.advance(5 * time.Minute).mustApply(sweepCmd(0))
 	if ns, _ := tm.m.Namespace("default"); ns.Horizon != tm.now.Add(-5*time.Minute) {
-		t.Fatalf("horizon after sweeping a key from the far future = %d µs from now, want its cancellation 5m ago", ns.Horizon-tm.now)
+		t.Fatalf("horizon after sweeping a key from the far future = %d µs from now, want its cancellation 5m ago",
+			ns.Horizon-tm.now)
 	}
 }
 
@@ -233,7 +237,8 @@ func TestHorizonOfCancelled(t *testing.T) {
 			t.Fatalf("sweep of a cancelled key after its retention = %+v, want 1 removed", res)
 		}
 		if ns, _ := tm.m.Namespace("default"); (ns.Horizon == 0) != (claim && cancelled && today) {
-			t.Errorf("rerun at the claim %v, at the cancellation %v, now %v: horizon = %d, want 0 only with all three", claim, cancelled, today, ns.Horizon)
+			t.Errorf("rerun at the claim %v, at the cancellation %v, now %v: horizon = %d, want 0 only with all three",
+				claim, cancelled, today, ns.Horizon)
 		}
 	}
 }

@@ -99,8 +99,10 @@ func TestLevelRisesAndNeverFalls(t *testing.T) {
 			}
 		}
 		again, whole, err := Open(tm.m.store.engine)
-		if err != nil || !whole || again.Level() != level || again.LevelHeld() != held || again.StateHash() != tm.m.StateHash() {
-			t.Errorf("reopened state: found %v, %v, level %d, held %v; want level %d, held %v and the same hash", whole, err, again.Level(), again.LevelHeld(), level, held)
+		if err != nil || !whole || again.Level() != level || again.LevelHeld() != held ||
+			again.StateHash() != tm.m.StateHash() {
+			t.Errorf("reopened state: found %v, %v, level %d, held %v; want level %d, held %v and the same hash",
+				whole, err, again.Level(), again.LevelHeld(), level, held)
 		}
 	}
 

@@ -69,7 +69,8 @@ func TestFingerprintWindowEdge(t *testing.T) {
 		tm.mustApply(commitCmd(r.Key, r.Token, "o1"))
 		tm.advance(30*time.Second + off*time.Microsecond)
 		if res := tm.mustApply(reserveTradeCmd("trade:x", "b")); (res.Record.Key == r.Key) != same {
-			t.Errorf("same trade %d µs from the window's end: key = %s; want the first key: %t", off, res.Record.Key, same)
+			t.Errorf("same trade %d µs from the window's end: key = %s; want the first key: %t",
+				off, res.Record.Key, same)
 		}
 	}
 }

@@ -110,7 +110,8 @@ func (tm *testMachine) mustRefuse(code idem.Code, c *Command) Result {
 	tm.tb.Helper()
 	res := tm.apply(c)
 	if res.Code != code {
-		tm.tb.Fatalf("%v %s%s (attempt %q): code = %q, outcome = %v; want it refused with %q", c.Op, c.Key, c.Fingerprint, c.AttemptId, res.Code, res.Outcome, code)
+		tm.tb.Fatalf("%v %s%s (attempt %q): code = %q, outcome = %v; want it refused with %q",
+			c.Op, c.Key, c.Fingerprint, c.AttemptId, res.Code, res.Outcome, code)
 	}
 	return res
 }
@@ -221,7 +222,8 @@ func snapshotOf(tb testing.TB, m *Machine) []byte {
 	var b bytes.Buffer
 	n, err := writeSnapshotTo(m, &b)
 	if err != nil || n != int64(b.Len()) {
-		tb.Fatalf("snapshot: WriteTo reports %d bytes and wrote %d, error %v; want equal counts and no error", n, b.Len(), err)
+		tb.Fatalf("snapshot: WriteTo reports %d bytes and wrote %d, error %v; want equal counts and no error",
+			n, b.Len(), err)
 	}
 	return b.Bytes()
 }
@@ -314,7 +316,8 @@ func assertConsistent(tb testing.TB, m *Machine) {
 		e.Scan(prefixSpan([]byte{kind}), func(place, _ []byte) bool {
 			ns, at, key := splitTimeIndexKey(place)
 			if first, ok := m.store.firstTimes[timeIndexID{kind, ns}]; !ok || Time(at) < first {
-				tb.Fatalf("%s is at %d in a time index, whose first time is noted as %d (known: %v); want no later than that", key, at, first, ok)
+				tb.Fatalf("%s is at %d in a time index, whose first time is noted as %d (known: %v); "+
+					"want no later than that", key, at, first, ok)
 			}
 			return true
 		})
@@ -350,7 +353,8 @@ func assertConsistent(tb testing.TB, m *Machine) {
 		tb.Fatalf("reopening the engine does not give the machine's state: found %v, error %v", ok, err)
 	}
 	if !maps.EqualFunc(again.store.claims, m.store.claims, maps.Equal[claimCountsByLeaseSecond]) {
-		tb.Fatalf("the running machine counts claims as %v, and the reopened one as %v; want the same", m.store.claims, again.store.claims)
+		tb.Fatalf("the running machine counts claims as %v, and the reopened one as %v; want the same",
+			m.store.claims, again.store.claims)
 	}
 	for name, sp := range m.namespaces {
 		if o := again.namespaces[name]; o == nil || o.sum != sp.sum || o.records != sp.records ||

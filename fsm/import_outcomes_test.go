@@ -44,18 +44,23 @@ func TestSettleWithoutAClaim(t *testing.T) {
 				continue
 			}
 
-			if again := tm.mustApply(importCmd(importedOutcome(k, v, "o2"))); again.Changed || len(again.Unsettled) != 0 {
-				t.Errorf("state %s: repeated import of %v = %+v, want it accepted without a change", state.name, v, again)
+			if again := tm.mustApply(importCmd(importedOutcome(k, v, "o2"))); again.Changed ||
+				len(again.Unsettled) != 0 {
+				t.Errorf("state %s: repeated import of %v = %+v, want it accepted without a change",
+					state.name, v, again)
 			}
-			if r.Status != statusForVerdict(v) || r.ExpiresAt != tm.now.Add(24*time.Hour) || string(r.Response) != `{"id":"o2"}` ||
+			if r.Status != statusForVerdict(v) || r.ExpiresAt != tm.now.Add(24*time.Hour) ||
+				string(r.Response) != `{"id":"o2"}` ||
 				r.Resolution == nil || r.Resolution.Actor != "ann" || r.Resolution.Reason != "from Redis" {
-				t.Errorf("state %s: record after an import of %v = %+v, want its verdict, response, actor, reason and a full ttl", state.name, v, r)
+				t.Errorf("state %s: record after an import of %v = %+v, "+
+					"want its verdict, response, actor, reason and a full ttl", state.name, v, r)
 			}
 
 			assertConsistent(t, tm.m)
 			tm.mustApply(openNamespaceCmd("default"))
 			if res := tm.mustApply(reserveCmd(k, "later")); res.Outcome != OutcomeReplayed {
-				t.Errorf("state %s: reserve after an import of %v: outcome = %v, want replayed", state.name, v, res.Outcome)
+				t.Errorf("state %s: reserve after an import of %v: outcome = %v, want replayed",
+					state.name, v, res.Outcome)
 			}
 		}
 	}
@@ -74,22 +79,33 @@ func TestSettledWithoutAClaimIsForEveryRequest(t *testing.T) {
 	)); res.Recorded != 2 || len(res.Unsettled) != 1 || res.Unsettled[0].Code != "invalid_request" {
 		t.Errorf("import = %+v, want 2 recorded, and the key without a verdict refused as invalid_request", res)
 	}
-	if list := tm.m.Audit(0, 10); len(list) != 2 || list[1].Action != "settle" || list[1].Detail != "2 outcomes recorded" {
+	if list := tm.m.Audit(0, 10); len(list) != 2 || list[1].Action != "settle" ||
+		list[1].Detail != "2 outcomes recorded" {
 		t.Errorf("audit trail = %v, want the hold and an import of 2 outcomes", list)
 	}
+
 	for _, digest := range []string{digestA, digestB} {
 		c := reserveCmd(key1, "a")
 		c.RequestDigest = digest
 		local, ok := tm.m.Replay(c, tm.now)
 		if res := tm.mustApply(c); res.Outcome != OutcomeReplayed || !ok || !sameResult(res, local) {
-			t.Errorf("reserve of an imported key with digest %s = %+v, want the same replay from the log and from memory", digest, res)
+			t.Errorf("reserve of an imported key with digest %s = %+v, "+
+				"want the same replay from the log and from memory", digest, res)
 		}
 		c.CredentialDigest = "somebody"
 		tm.mustRefuse("idempotency_duplicate", c)
 	}
-	tm.mustApply(&Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "default", Policy: &fsmpb.PolicyPatch{MaxRecords: proto.Int64(2), RetentionUs: proto.Int64(0)}})
-	res := tm.mustApply(importCmd(importedOutcome("order-00000004", verdictCommitted, "o1"), importedOutcome(uuidV7At(tm.now.Add(time.Second), 1), verdictCommitted, "o1")))
-	if len(res.Unsettled) != 2 || res.Unsettled[0].Code != "quota_exceeded" || res.Unsettled[1].Code != "idempotency_key_invalid" || res.Changed {
+
+	tm.mustApply(&Command{
+		Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "default",
+		Policy: &fsmpb.PolicyPatch{MaxRecords: proto.Int64(2), RetentionUs: proto.Int64(0)},
+	})
+	res := tm.mustApply(importCmd(
+		importedOutcome("order-00000004", verdictCommitted, "o1"),
+		importedOutcome(uuidV7At(tm.now.Add(time.Second), 1), verdictCommitted, "o1"),
+	))
+	if len(res.Unsettled) != 2 || res.Unsettled[0].Code != "quota_exceeded" ||
+		res.Unsettled[1].Code != "idempotency_key_invalid" || res.Changed {
 		t.Errorf("import over the quota and of a future key = %+v, want quota_exceeded, key_invalid and no change", res)
 	}
 	assertConsistent(t, tm.m)

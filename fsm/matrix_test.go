@@ -158,7 +158,7 @@ func TestMatrix(t *testing.T) {
 	}
 
 	const absent = "not_found not_found "
-	// Columns: A H P U L S E X R C K. "answer>STATE" changes the record.
+	// Columns: A H P U L S E X R C K. "result>STATE" changes the record.
 	rows := []struct {
 		name  string
 		cells string
@@ -372,7 +372,8 @@ func checkMatrixCell(t *testing.T, row, state, cell string, build func() *testMa
 	after, _ := tm.m.Record("default", k)
 	if !changes {
 		if after != nil && !cmp.Equal(before, *after) {
-			t.Errorf("%s, in state %s: the record has changed, want it unchanged:\n%s", row, describeState(state), cmp.Diff(before, *after))
+			t.Errorf("%s, in state %s: the record has changed, want it unchanged:\n%s",
+				row, describeState(state), cmp.Diff(before, *after))
 		}
 		if tm.m.StateHash() != twin.m.StateHash() || !bytes.Equal(snapshotOf(t, tm.m), snapshotOf(t, twin.m)) {
 			t.Errorf("%s, in state %s: the machine's state has changed, want it unchanged", row, describeState(state))
@@ -385,15 +386,18 @@ func checkMatrixCell(t *testing.T, row, state, cell string, build func() *testMa
 
 	switch {
 	case after == nil || matrixStateOf(tm.m, k) != next:
-		t.Errorf("%s, in state %s: next state = %s, want %s", row, describeState(state), describeState(matrixStateOf(tm.m, k)), describeState(next))
+		t.Errorf("%s, in state %s: next state = %s, want %s",
+			row, describeState(state), describeState(matrixStateOf(tm.m, k)), describeState(next))
 	case !cmp.Equal(after, res.Record) || !res.Changed:
 		t.Errorf("%s, in state %s: the result lacks the stored record, or reports no change", row, describeState(state))
 	case after.Version != before.Version+1:
 		t.Errorf("%s, in state %s: version = %d, want %d", row, describeState(state), after.Version, before.Version+1)
 	case strings.HasPrefix(want, "granted") && (after.Token <= before.Token || after.Attempt != before.Attempt+1):
-		t.Errorf("%s, in state %s: fencing token %d, attempt %d; want a token above %d and attempt %d", row, describeState(state), after.Token, after.Attempt, before.Token, before.Attempt+1)
+		t.Errorf("%s, in state %s: fencing token %d, attempt %d; want a token above %d and attempt %d",
+			row, describeState(state), after.Token, after.Attempt, before.Token, before.Attempt+1)
 	case want == "resumed" && (after.Token != before.Token || after.LeaseExpiresAt != tm.now.Add(30*time.Second)):
-		t.Errorf("%s, in state %s: the resumed claim has another fencing token, or no renewed lease", row, describeState(state))
+		t.Errorf("%s, in state %s: the resumed claim has another fencing token, or no renewed lease",
+			row, describeState(state))
 	}
 }
 
@@ -451,7 +455,8 @@ func TestMatrixSweep(t *testing.T) {
 			t.Errorf("state %s: sweep when due = %+v, want 1 removed and no more due", describeState(c.state), res)
 		}
 		if ns, _ := tm.m.Namespace("default"); (ns.Horizon == t0) != c.horizon || (ns.Horizon == 0) == c.horizon {
-			t.Errorf("state %s: horizon after the sweep = %d; want it raised to the record's creation: %t", describeState(c.state), ns.Horizon, c.horizon)
+			t.Errorf("state %s: horizon after the sweep = %d; want it raised to the record's creation: %t",
+				describeState(c.state), ns.Horizon, c.horizon)
 		}
 		assertConsistent(t, tm.m)
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // The model is the matrix of docs/reference/semantics.md, section 11, over a map. The call
-// selects the row and the record the column. The cell has the answer and the next
+// selects the row and the record the column. The cell has the result and the next
 // state. The model shares no code with the machine. Column D is a claim in doubt
 // that may be taken over when its lease ends.
 const modelColumns = "AHPULSEXRCKD"
@@ -164,14 +164,15 @@ func (rm *referenceModel) keyOfCommand(c *Command) string {
 	}
 	if key, ok := rm.fingerprintKeys[c.Namespace+"/"+c.Fingerprint]; ok {
 		r := rm.recs[c.Namespace+"/"+key]
-		if r != nil && (r.state == 'P' || (r.state == 'S' || rm.passesOnEffectID(r)) && rm.now-r.settled < Time(Micros(rm.policy[c.Namespace].FingerprintWindow))) {
+		if r != nil && (r.state == 'P' || (r.state == 'S' || rm.passesOnEffectID(r)) &&
+			rm.now-r.settled < Time(Micros(rm.policy[c.Namespace].FingerprintWindow))) {
 			return key
 		}
 	}
 	return fmt.Sprintf("%s:%d", c.Fingerprint, rm.now/60_000_000)
 }
 
-// applyCommand returns the answer and changes the state as the cell says.
+// applyCommand returns the result and changes the state as the cell says.
 func (rm *referenceModel) applyCommand(c *Command) string {
 	if c.Op == fsmpb.Op_OP_ABANDON {
 		return rm.abandon(c)
@@ -268,7 +269,8 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 
 	if r != nil && r.until != 0 && answer != "granted" {
 		fails := c.Op == fsmpb.Op_OP_FAIL || c.Verdict == verdictFailed
-		if row == "notapplied" && !c.AllAttempts || r.redrives > 0 && (row == "release" || fails && !c.AllAttempts || next == "P" && rm.now >= r.until) {
+		if row == "notapplied" && !c.AllAttempts ||
+			r.redrives > 0 && (row == "release" || fails && !c.AllAttempts || next == "P" && rm.now >= r.until) {
 			return "uncertain"
 		}
 	}
@@ -304,7 +306,8 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 				r.rerunLapsed, r.effect, r.from, r.until = false, rm.lastToken, rm.now, rm.now+Time(c.RedriveForUs)
 			}
 			until := min(was.until, was.from+Time(c.RedriveForUs))
-			if redrive || rm.passesOnEffectID(&was) && was.digest == r.digest && was.operation == r.operation && rm.now.Add(p.Lease) <= until {
+			if redrive ||
+				rm.passesOnEffectID(&was) && was.digest == r.digest && was.operation == r.operation && rm.now.Add(p.Lease) <= until {
 				r.effect, r.from, r.until = was.effect, was.from, until
 			}
 			if redrive {
@@ -410,7 +413,7 @@ func (rm *referenceModel) importOutcome(ns, key string, commits bool, digest str
 	return "settled"
 }
 
-// redact returns the answer to a redaction.
+// redact returns the result of a redaction.
 func (rm *referenceModel) redact(ns, key string) string {
 	switch column := rm.matrixColumn(ns, key); {
 	case column == 'A' || column == 'H':
@@ -609,7 +612,8 @@ func TestMachineAgainstModel(t *testing.T) {
 					c.Key = key
 				}
 				if rm.level >= 6 && c.Op == fsmpb.Op_OP_RESERVE && rapid.IntRange(0, 5).Draw(rt, "abandon") == 5 {
-					c.Op, c.Generation = fsmpb.Op_OP_ABANDON, rapid.SampledFrom([]uint64{rm.generation, rm.generation, 0, rm.generation + 1}).Draw(rt, "generation")
+					generations := []uint64{rm.generation, rm.generation, 0, rm.generation + 1}
+					c.Op, c.Generation = fsmpb.Op_OP_ABANDON, rapid.SampledFrom(generations).Draw(rt, "generation")
 				}
 				if ops[kind] == fsmpb.Op_OP_RESERVE && rapid.IntRange(0, 3).Draw(rt, "fp") == 0 {
 					c.Key, c.Fingerprint = "", "trade:x"
@@ -657,7 +661,8 @@ func (m *Machine) recordCount() (n int) {
 
 func assertMatchesModel(rt *rapid.T, rm *referenceModel, m *Machine) {
 	if m.LastToken() != rm.lastToken || m.recordCount() != len(rm.recs) {
-		rt.Fatalf("last fencing token = %d, want %d; records = %d, want %d as in the model", m.LastToken(), rm.lastToken, m.recordCount(), len(rm.recs))
+		rt.Fatalf("last fencing token = %d, want %d; records = %d, want %d as in the model",
+			m.LastToken(), rm.lastToken, m.recordCount(), len(rm.recs))
 	}
 
 	var needed []EncryptionKey
@@ -706,7 +711,8 @@ func assertMatchesModel(rt *rapid.T, rm *referenceModel, m *Machine) {
 		}
 		got.credentials, got.spent, got.doubted, got.unbound = w.credentials, w.spent, r.Doubted(), r.Unbound
 		if r.CredentialDigest != w.credentials || len(r.Spent) != len(w.spent) {
-			rt.Fatalf("record %s: credentials %q, %d spent attempts; want %q and the attempts %q as in the model", id, r.CredentialDigest, len(r.Spent), w.credentials, w.spent)
+			rt.Fatalf("record %s: credentials %q, %d spent attempts; want %q and the attempts %q as in the model",
+				id, r.CredentialDigest, len(r.Spent), w.credentials, w.spent)
 		}
 		got.settled, got.expires, got.ttl, got.retention = w.settled, w.expires, w.ttl, w.retention
 		if letter == 'S' {

@@ -20,10 +20,12 @@ func TestHoldAndOpen(t *testing.T) {
 	tm := newTestMachine(t)
 	before, _ := tm.m.Namespace("default")
 	res := tm.mustApply(holdNamespaceCmd("default"))
-	if ns := res.Namespace; !res.Changed || ns.HeldSince != tm.now || ns.HoldReason != "the first import" || ns.Version != before.Version+1 {
+	if ns := res.Namespace; !res.Changed || ns.HeldSince != tm.now || ns.HoldReason != "the first import" ||
+		ns.Version != before.Version+1 {
 		t.Errorf("hold = %+v, want the namespace held since now, with the reason and the next version", res)
 	}
-	if res := tm.advance(time.Second).mustApply(holdNamespaceCmd("default")); res.Changed || res.Namespace.HeldSince == tm.now {
+	if res := tm.advance(time.Second).mustApply(holdNamespaceCmd("default")); res.Changed ||
+		res.Namespace.HeldSince == tm.now {
 		t.Errorf("repeated hold = %+v, want no change", res)
 	}
 
@@ -37,7 +39,8 @@ func TestHoldAndOpen(t *testing.T) {
 	stale := openNamespaceCmd("default")
 	stale.ExpectedVersion = before.Version
 	tm.mustRefuse("idempotency_stale_version", stale)
-	if res := tm.mustApply(openNamespaceCmd("default")); !res.Changed || res.Namespace.Held() || res.Namespace.HoldReason != "" {
+	if res := tm.mustApply(openNamespaceCmd("default")); !res.Changed || res.Namespace.Held() ||
+		res.Namespace.HoldReason != "" {
 		t.Errorf("open = %+v, want the hold and its reason removed", res)
 	}
 	if res := tm.mustApply(openNamespaceCmd("default")); res.Changed {
@@ -71,7 +74,8 @@ func TestM_HeldKeysWithABirth(t *testing.T) {
 	tm.mustRefuse("idempotency_held", reserveCmd(uuidV7At(since.Add(time.Minute), 2), "a"))
 	late := uuidV7At(since.Add(time.Minute+ms), 3)
 	r := tm.mustApply(reserveCmd(late, "a")).Record
-	tm.mustRefuse("idempotency_held", reserveCmd(uuidV7At(tm.now.Add(time.Minute+ms), 4), "a")) // not "invalid", after which a new key would be safe
+	// The code is not "invalid", after which a new key would be safe.
+	tm.mustRefuse("idempotency_held", reserveCmd(uuidV7At(tm.now.Add(time.Minute+ms), 4), "a"))
 	tm.mustRefuse("idempotency_held", cancelCmd(uuidV7At(since.Add(time.Second), 1)))
 	tm.mustRefuse("idempotency_key_expired", reserveCmd(uuidV7At(since.Add(-time.Hour-ms), 5), "a"))
 
@@ -111,7 +115,8 @@ func TestM_RestoredHoldersMayBeLost(t *testing.T) {
 		tm.putNamespace("default", noRerunPolicy()) // the present policy says nothing about the past
 		tm.mustRefuse("idempotency_held", reserveCmd(key1, "a"))
 		if res := tm.apply(extendCmd(key1, r.Token)); (res.Code == "idempotency_held") != rerun {
-			t.Errorf("extend after a restore, claimed with rerun %v: code = %q, want idempotency_held only with rerun", rerun, res.Code)
+			t.Errorf("extend after a restore, claimed with rerun %v: code = %q, want idempotency_held only with rerun",
+				rerun, res.Code)
 		}
 		tm.mustApply(commitCmd(key1, r.Token, "o1")) // the work was done, so the record must say so
 	}
@@ -157,15 +162,19 @@ func TestRestoreBeginsAGeneration(t *testing.T) {
 	hash := tm.m.StateHash()
 	tm.m.FenceRestore(tm.advance(time.Hour).now, "cluster-2", true)
 	assertConsistent(t, tm.m)
-	if tm.m.Generation() != 1 || tm.m.RestoredFrom() != "cluster-1" || tm.m.ClusterID() != "cluster-2" || tm.m.Level() != 2 || tm.m.Now() != tm.now {
-		t.Errorf("after a restore: generation %d, from %s, cluster %s, level %d; want 1, cluster-1, cluster-2, 2, and its time", tm.m.Generation(), tm.m.RestoredFrom(), tm.m.ClusterID(), tm.m.Level())
+	if tm.m.Generation() != 1 || tm.m.RestoredFrom() != "cluster-1" || tm.m.ClusterID() != "cluster-2" ||
+		tm.m.Level() != 2 || tm.m.Now() != tm.now {
+		t.Errorf("after a restore: generation %d, from %s, cluster %s, level %d; "+
+			"want 1, cluster-1, cluster-2, 2, and its time",
+			tm.m.Generation(), tm.m.RestoredFrom(), tm.m.ClusterID(), tm.m.Level())
 	}
 	if len(tm.m.Nodes()) != 0 || tm.m.ReplaySequence("n2") != 0 || tm.m.StateHash() == hash {
 		t.Error("the nodes of the old cluster are not forgotten")
 	}
 	for _, ns := range tm.m.Namespaces() {
 		if !ns.Held() || !strings.Contains(ns.HoldReason, "2027-01-23T") {
-			t.Errorf("namespace %s after a restore = %+v, want it held, with the backup's time in the reason", ns.Name, ns)
+			t.Errorf("namespace %s after a restore = %+v, want it held, with the backup's time in the reason",
+				ns.Name, ns)
 		}
 	}
 	if ns, _ := tm.m.Namespace("gone"); ns.Held() {
@@ -174,8 +183,11 @@ func TestRestoreBeginsAGeneration(t *testing.T) {
 	assertAfterRestart := func(m *Machine, generation uint64) {
 		t.Helper()
 		for _, m := range []*Machine{loadSnapshot(t, snapshotOf(t, m)), reopenMachine(t, m)} {
-			if m.Generation() != generation || m.RestoredFrom() != tm.m.RestoredFrom() || m.restoredAt != tm.m.restoredAt || m.StateHash() != tm.m.StateHash() {
-				t.Errorf("after a restart: generation %d, from %q, first decision %d; want %d, %q, %d and the same hash", m.Generation(), m.RestoredFrom(), m.restoredAt, generation, tm.m.RestoredFrom(), tm.m.restoredAt)
+			if m.Generation() != generation || m.RestoredFrom() != tm.m.RestoredFrom() ||
+				m.restoredAt != tm.m.restoredAt || m.StateHash() != tm.m.StateHash() {
+				t.Errorf("after a restart: generation %d, from %q, first decision %d; "+
+					"want %d, %q, %d and the same hash",
+					m.Generation(), m.RestoredFrom(), m.restoredAt, generation, tm.m.RestoredFrom(), tm.m.restoredAt)
 			}
 		}
 	}
@@ -183,11 +195,13 @@ func TestRestoreBeginsAGeneration(t *testing.T) {
 	tm.advance(time.Hour).applyEntry()
 	tm.advance(time.Hour).applyEntry()
 	if tm.m.restoredAt != tm.now.Add(-time.Hour) {
-		t.Errorf("the first decision after the restore is noted at %d, want %d", tm.m.restoredAt, tm.now.Add(-time.Hour))
+		t.Errorf("the first decision after the restore is noted at %d, want %d",
+			tm.m.restoredAt, tm.now.Add(-time.Hour))
 	}
 	assertAfterRestart(tm.m, 1)
 	tm.m.FenceRestore(tm.now, "cluster-3", false)
-	if ns, _ := tm.m.Namespace("team"); tm.m.Generation() != 2 || tm.m.RestoredFrom() != "cluster-2 cluster-1" || tm.m.restoredAt != 1 || !ns.Held() {
+	if ns, _ := tm.m.Namespace("team"); tm.m.Generation() != 2 || tm.m.RestoredFrom() != "cluster-2 cluster-1" ||
+		tm.m.restoredAt != 1 || !ns.Held() {
 		t.Error("a second restore must begin generation 2, name both earlier clusters, reset restoredAt and keep the hold")
 	}
 	assertAfterRestart(tm.m, 2)
@@ -213,7 +227,8 @@ func TestARestoreKeepsAnEarlierHold(t *testing.T) {
 	for name, want := range map[string][2]Time{"moving": {first, first}, "default": {first, first.Add(time.Hour)}, "opened": {second, tm.now}} {
 		ns, _ := tm.m.Namespace(name)
 		if after, ok := ns.UnknownAfter(); !ok || TimeOf(after) != want[0] || ns.HeldSince != want[1] {
-			t.Errorf("after two restores, %s is held since %v (%s); want since %v, with keys unknown after %v", name, ns.HeldSince.Std(), ns.HoldReason, want[1].Std(), want[0].Std())
+			t.Errorf("after two restores, %s is held since %v (%s); want since %v, with keys unknown after %v",
+				name, ns.HeldSince.Std(), ns.HoldReason, want[1].Std(), want[0].Std())
 		}
 	}
 	if ns, _ := tm.m.Namespace("moving"); !strings.HasSuffix(ns.HoldReason, "it was held before: the first import") {
@@ -298,14 +313,18 @@ func assertNoRerunAfterRestore(t *testing.T, tm *testMachine, k string, token ui
 	for _, c := range []*Command{reserveCmd(k, "mine"), reserveCmd(k, "new"), other, cancelCmd(k)} {
 		res := tm.apply(c)
 		if res.Outcome == OutcomeReserved || c.Op == fsmpb.Op_OP_CANCEL && res.Changed || res.Code.SafeNewKey() {
-			t.Errorf("%s: %v of a key that ran after the backup = %q, %v; want it not granted, cancelled or called safe", what, c.Op, res.Code, res.Outcome)
+			t.Errorf("%s: %v of a key that ran after the backup = %q, %v; "+
+				"want it not granted, cancelled or called safe", what, c.Op, res.Code, res.Outcome)
 		}
 	}
+
 	if r, ok := tm.m.Record("default", k); token != 0 && (!ok || r.Token != token) {
 		if res := tm.apply(commitCmd(k, token, "new")); res.Code != "idempotency_stale_token" && res.Code != "idempotency_not_found" {
-			t.Errorf("%s: commit with a fencing token from after the backup = %q, %v; want stale_token or not_found", what, res.Code, res.Outcome)
+			t.Errorf("%s: commit with a fencing token from after the backup = %q, %v; want stale_token or not_found",
+				what, res.Code, res.Outcome)
 		}
 	}
+
 	// All runs are found and recorded. Then the namespace can be opened.
 	tm.advance(time.Hour)
 	res := tm.mustApply(importCmd(importedOutcome(k, verdictCommitted, "new")))
@@ -315,7 +334,8 @@ func assertNoRerunAfterRestore(t *testing.T, tm *testMachine, k string, token ui
 	tm.mustApply(openNamespaceCmd("default"))
 	tm.apply(sweepCmd(0))
 	if res := tm.apply(reserveCmd(k, "newer")); res.Outcome != OutcomeReplayed && res.Code != "idempotency_key_expired" {
-		t.Errorf("%s: reserve after the import and open = %q, %v; want it replayed or expired", what, res.Code, res.Outcome)
+		t.Errorf("%s: reserve after the import and open = %q, %v; want it replayed or expired",
+			what, res.Code, res.Outcome)
 	}
 }
 

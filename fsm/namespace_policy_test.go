@@ -63,7 +63,8 @@ func TestApplyPatch(t *testing.T) {
 		before := tm.m.sum
 		if res := tm.apply(putNamespaceCmd("default", "c", c.patch)); (res.Code == "invalid_request") != (c.field != "") ||
 			c.field != "" && (!strings.HasPrefix(res.Detail, c.field+": ") || tm.m.sum != before) {
-			t.Errorf("namespace put with %v = %+v, want the refused field to be %q, and no change on a refusal", c.patch, res, c.field)
+			t.Errorf("namespace put with %v = %+v, want the refused field to be %q, and no change on a refusal",
+				c.patch, res, c.field)
 		}
 	}
 

@@ -45,7 +45,8 @@ func TestCensusOfManyNamespaces(t *testing.T) {
 	if len(got) != 3 || got["team-007"].Uncertain != 64 || got["default"].Pending != 2 {
 		t.Errorf("Largest(2) = %+v, want team-007 with 64 uncertain, default with 2 pending, and the others", got)
 	}
-	if rest := got[OtherNamespaces]; rest.Records != 2 || rest.Uncertain != 2 || rest.OldestUncertain != t0.Add(30*time.Second) {
+	if rest := got[OtherNamespaces]; rest.Records != 2 || rest.Uncertain != 2 ||
+		rest.OldestUncertain != t0.Add(30*time.Second) {
 		t.Errorf("sum of the other namespaces = %+v, want 2 uncertain records, and the time of the older one", rest)
 	}
 }

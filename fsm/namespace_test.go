@@ -36,13 +36,15 @@ func TestNamespacePut(t *testing.T) {
 	tm := newTestMachine(t)
 	hour := &fsmpb.PolicyPatch{TtlUs: proto.Int64(Micros(time.Hour))}
 	res := tm.mustApply(putNamespaceCmd("team", "c1", hour))
-	if res.Outcome != OutcomeNamespaceCreated || !res.Changed || res.Namespace.Version != 1 || res.Namespace.Policy.TTL != time.Hour {
+	if res.Outcome != OutcomeNamespaceCreated || !res.Changed || res.Namespace.Version != 1 ||
+		res.Namespace.Policy.TTL != time.Hour {
 		t.Fatalf("first put = %+v, want the namespace created at version 1 with a ttl of 1h", res)
 	}
 	if res = tm.mustApply(putNamespaceCmd("team", "c1", hour)); res.Outcome != OutcomeNamespaceCreated || res.Changed {
 		t.Fatalf("repeated put = %+v, want the outcome created, without a change", res)
 	}
-	if res = tm.mustApply(putNamespaceCmd("team", "c2", hour)); res.Outcome != OutcomeNamespaceChanged || res.Changed || res.Namespace.Version != 1 {
+	if res = tm.mustApply(putNamespaceCmd("team", "c2", hour)); res.Outcome != OutcomeNamespaceChanged || res.Changed ||
+		res.Namespace.Version != 1 {
 		t.Fatalf("new put of the same policy = %+v, want the outcome changed, but no write and still version 1", res)
 	}
 
@@ -94,7 +96,8 @@ func TestNamespaceDelete(t *testing.T) {
 
 	tm.mustRefuse("namespace_not_empty", deleteNamespaceCmd("team", "d1", false))
 	tm.mustRefuse("namespace_retired", in("team", func() *Command { tm.mustApply(deleteNamespaceCmd("team", "d1", true)); return reserveCmd(key1, "b") }()))
-	if res := tm.mustApply(deleteNamespaceCmd("team", "d1", true)); res.Changed || res.Outcome != OutcomeNamespaceDeleted {
+	if res := tm.mustApply(deleteNamespaceCmd("team", "d1", true)); res.Changed ||
+		res.Outcome != OutcomeNamespaceDeleted {
 		t.Fatalf("repeated deletion = %+v, want the outcome deleted, without a change", res)
 	}
 	tm.mustRefuse("namespace_retired", deleteNamespaceCmd("team", "d2", true))
@@ -200,11 +203,13 @@ func TestM_CallerRuleChanges(t *testing.T) {
 		t.Fatal("a reserve under the former caller rule was replayed from memory")
 	}
 	tm.mustRefuse("idempotency_caller_changed", as("former-done", 2))
-	if res := tm.mustApply(as("new-name-done", 3, "former-done")); res.Outcome != OutcomeReplayed || res.Record.Key != "former-done" {
+	if res := tm.mustApply(as("new-name-done", 3, "former-done")); res.Outcome != OutcomeReplayed ||
+		res.Record.Key != "former-done" {
 		t.Fatalf("reserve of a key committed under its former name = %+v, want a replay of former-done", res)
 	}
 	tm.mustRefuse("idempotency_in_flight", as("new-name-held", 3, "former-free", "former-held"))
-	if res := tm.mustApply(as("new-name-free", 3, "former-free")); res.Record.Key != "new-name-free" || res.Record.Attempt != 1 {
+	if res := tm.mustApply(as("new-name-free", 3, "former-free")); res.Record.Key != "new-name-free" ||
+		res.Record.Attempt != 1 {
 		t.Fatalf("reserve of a key released under its former name = %+v, want attempt 1 under the new name", res)
 	}
 
@@ -230,7 +235,8 @@ func TestM_CallerRuleChanges(t *testing.T) {
 		}
 	}
 	before := tm.m.sum
-	if res := tm.mustRefuse("invalid_request", putNamespaceCmd("default", "c9", &fsmpb.PolicyPatch{Caller: proto.String("one more")})); tm.m.sum != before || res.Changed {
+	oneMore := putNamespaceCmd("default", "c9", &fsmpb.PolicyPatch{Caller: proto.String("one more")})
+	if res := tm.mustRefuse("invalid_request", oneMore); tm.m.sum != before || res.Changed {
 		t.Fatalf("the refusal of one caller rule too many has changed the state: %+v", res)
 	}
 	assertConsistent(t, tm.m)

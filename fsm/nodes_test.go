@@ -25,7 +25,8 @@ func TestReplayBatchesCountOnce(t *testing.T) {
 	}
 	check := func(replays uint64, last Time) {
 		t.Helper()
-		if n := tm.mustGetRecord(key1); n.Replays != replays || n.LastReplayedAt != last || n.Version != r.Version || n.ExpiresAt != r.ExpiresAt {
+		if n := tm.mustGetRecord(key1); n.Replays != replays || n.LastReplayedAt != last || n.Version != r.Version ||
+			n.ExpiresAt != r.ExpiresAt {
 			t.Fatalf("record = %+v, want %d replays, the last at %d, and the same version and expiry", n, replays, last)
 		}
 		assertConsistent(t, tm.m)
@@ -79,7 +80,8 @@ func TestNodes(t *testing.T) {
 		t.Error("a repeat of the same node info reports a change")
 	}
 	tm.mustApply(info("n1", "c"))
-	if n := tm.m.Nodes(); len(n) != 2 || n[0].Node.Id != "n1" || n[0].Node.HttpAddress != "c" || n[1].Node.Id != "n2" || tm.m.ReplaySequence("n1") != 3 {
+	if n := tm.m.Nodes(); len(n) != 2 || n[0].Node.Id != "n1" || n[0].Node.HttpAddress != "c" || n[1].Node.Id != "n2" ||
+		tm.m.ReplaySequence("n1") != 3 {
 		t.Errorf("nodes = %v, want n1 with its new address and its replay sequence, then n2", n)
 	}
 	var b bytes.Buffer
@@ -135,7 +137,8 @@ func TestNodesComeAndGo(t *testing.T) {
 	tm.mustApply(join("n4", "disk 4", "t2"))
 	joined := tm.m.Node("n4").Joined
 	if res := tm.mustApply(join("n4", "disk 4", "t2")); res.Changed || joined != tm.m.Index()-1 {
-		t.Errorf("joined at index %d, repeated at %d, changed %v; want the first join's index and no change", joined, tm.m.Index(), res.Changed)
+		t.Errorf("joined at index %d, repeated at %d, changed %v; want the first join's index and no change",
+			joined, tm.m.Index(), res.Changed)
 	}
 	tm.mustRefuse("forbidden", join("n4", "another disk", "t2"))
 	tm.mustRefuse("node_conflict", info("n4", "another disk", "h4:1"))

@@ -111,7 +111,8 @@ func TestAnEntryReadsOnlyWhatWasReadAhead(t *testing.T) {
 		tm.m.Apply(tm.m.Index()+1, e)
 		tm.m.Lapsed(before/second*second, tm.leaseTime()/second*second, 100, func(string, int64, []*Record) {})
 		if len(disk.missed) > 0 || disk.reads == 0 {
-			t.Errorf("%s: %d keys were prefetched, and Apply read %q from the disk; want all of its reads prefetched", name, disk.reads, disk.missed)
+			t.Errorf("%s: %d keys were prefetched, and Apply read %q from the disk; want all of its reads prefetched",
+				name, disk.reads, disk.missed)
 		}
 	}
 }
@@ -144,7 +145,8 @@ func TestAQueryReadsOnlyWhatWasReadAhead(t *testing.T) {
 		tm, disk := machineWithColdCache(t)
 		query(tm, disk)
 		if len(disk.missed) > 0 || disk.reads == 0 {
-			t.Errorf("%s: %d keys were prefetched, and the query read %q from the disk; want all of its reads prefetched", name, disk.reads, disk.missed)
+			t.Errorf("%s: %d keys were prefetched, and the query read %q from the disk; "+
+				"want all of its reads prefetched", name, disk.reads, disk.missed)
 		}
 	}
 }

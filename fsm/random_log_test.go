@@ -59,7 +59,8 @@ var weightedOps = func() (ops []fsmpb.Op) {
 	for op, weight := range map[fsmpb.Op]int{
 		fsmpb.Op_OP_RESERVE: 12, fsmpb.Op_OP_COMMIT: 4, fsmpb.Op_OP_FAIL: 2, fsmpb.Op_OP_RELEASE: 3, fsmpb.Op_OP_EXTEND: 3,
 		fsmpb.Op_OP_CANCEL: 1, fsmpb.Op_OP_RESOLVE: 3, fsmpb.Op_OP_NAMESPACE_PUT: 2, fsmpb.Op_OP_NAMESPACE_DELETE: 2,
-		fsmpb.Op_OP_NODE_INFO: 1, fsmpb.Op_OP_SWEEP: 2, fsmpb.Op_OP_TICK: 1, fsmpb.Op_OP_REPLAYS: 2, fsmpb.Op_OP_INIT: 1, fsmpb.Op_OP_DOUBT: 2, fsmpb.Op_OP_LEVEL: 1,
+		fsmpb.Op_OP_NODE_INFO: 1, fsmpb.Op_OP_SWEEP: 2, fsmpb.Op_OP_TICK: 1, fsmpb.Op_OP_REPLAYS: 2,
+		fsmpb.Op_OP_INIT: 1, fsmpb.Op_OP_DOUBT: 2, fsmpb.Op_OP_LEVEL: 1,
 		fsmpb.Op_OP_TOKEN_PUT: 1, fsmpb.Op_OP_TOKEN_DELETE: 1,
 		fsmpb.Op_OP_NODE_WISH: 3, fsmpb.Op_OP_NODE_JOIN: 3, fsmpb.Op_OP_NODE_DRAIN: 1,
 		fsmpb.Op_OP_NAMESPACE_HOLD: 1, fsmpb.Op_OP_NAMESPACE_OPEN: 2, fsmpb.Op_OP_SETTLE: 2, fsmpb.Op_OP_REDACT: 2,

@@ -24,6 +24,7 @@ func TestM_SpentAttempts(t *testing.T) {
 		},
 		func(r *Record) { tm.mustApply(commitCmd(key1, r.Token, "o1")); tm.advance(24 * time.Hour) }, // replaced after its ttl
 	}
+
 	for i := range 3 * len(endings) {
 		endings[i%len(endings)](tm.mustApply(reserveCmd(key1, fmt.Sprint("attempt", i))).Record)
 		for old := max(0, i-maxSpentAttempts+1); old <= i; old++ {
@@ -37,6 +38,7 @@ func TestM_SpentAttempts(t *testing.T) {
 			tm.m = loadSnapshot(t, snapshotOf(t, tm.m))
 		}
 	}
+
 	// While another attempt holds the key, a spent one does not wait for it either.
 	tm.mustApply(reserveCmd(key1, "holder"))
 	tm.mustRefuse("idempotency_attempt_spent", reserveCmd(key1, "attempt11"))

@@ -10,16 +10,10 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func rigAt(t *testing.T, level uint32) *testMachine {
-	tm := newTestMachine(t)
-	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
-	return tm
-}
-
 // machineWithReleasedClaim returns a machine one minute after the holder has released a claim with a window
 // of one hour, and that claim.
 func machineWithReleasedClaim(t *testing.T, level uint32, unbound bool) (*testMachine, *Record) {
-	tm := rigAt(t, level)
+	tm := machineAtLevel(t, level)
 	tm.putNamespace("default", &fsmpb.PolicyPatch{TtlUs: proto.Int64(Micros(time.Second))})
 	first := tm.mustApply(redrivableReserve("a")).Record
 	c := releaseCmd(key1, first.Token)
@@ -66,7 +60,8 @@ func TestKeptEffect_WhoGetsIt(t *testing.T) {
 
 			got := tm.mustApply(next).Record.Effect
 			if c.same && *got != *first.Effect || !c.same && (got.ID == first.Effect.ID || got.From != tm.now) {
-				t.Errorf("claim after a release: effect = %+v, earlier effect = %+v; want it inherited: %t", got, first.Effect, c.same)
+				t.Errorf("claim after a release: effect = %+v, earlier effect = %+v; want it inherited: %t",
+					got, first.Effect, c.same)
 			}
 			assertConsistent(t, tm.m)
 		})
@@ -80,7 +75,8 @@ func TestKeptEffect_TheRecordStaysUntilTheWindowEnds(t *testing.T) {
 	early := tm.mustApply(sweepCmd(MaxSweep)).Removed
 	tm.now++
 	if late := tm.mustApply(sweepCmd(MaxSweep)).Removed; early != 0 || late != 1 {
-		t.Errorf("sweeps removed %d released records inside the redrive window and %d at its end, want 0 and 1", early, late)
+		t.Errorf("sweeps removed %d released records inside the redrive window and %d at its end, want 0 and 1",
+			early, late)
 	}
 	if tm, _ = machineWithReleasedClaim(t, 3, false); tm.mustApply(sweepCmd(MaxSweep)).Removed != 1 {
 		t.Error("at level 3 the record outlives its ttl")
@@ -90,7 +86,8 @@ func TestKeptEffect_TheRecordStaysUntilTheWindowEnds(t *testing.T) {
 func TestKeptEffect_TheWindowCountsFromTheFirstAttempt(t *testing.T) {
 	t.Parallel()
 	tm, first := machineWithReleasedClaim(t, 4, false)
-	if e := tm.mustApply(reserveWithRedriveWindow("b", 10*time.Minute, 30*time.Second)).Record.Effect; e.From != first.Effect.From || e.Until != e.From.Add(10*time.Minute) {
+	e := tm.mustApply(reserveWithRedriveWindow("b", 10*time.Minute, 30*time.Second)).Record.Effect
+	if e.From != first.Effect.From || e.Until != e.From.Add(10*time.Minute) {
 		t.Errorf("inherited effect = %+v, want a window of 10m from the start of the first effect %+v", e, first.Effect)
 	}
 	tm.advance(8*time.Minute+31*time.Second).mustRefuseAsUncertain(redrivableReserve("c"), "after the window")
@@ -102,7 +99,8 @@ func TestKeptEffect_TheClaimIsNoRedrive(t *testing.T) {
 	tm.mustApply(releaseCmd(key1, tm.mustApply(redrivableReserve("b")).Record.Token))
 	r := tm.mustApply(failCmd(key1, tm.mustApply(redrivableReserve("c")).Record.Token, "o1")).Record
 	if *r.Effect != *first.Effect || r.Previous.Ended != "released" {
-		t.Errorf("after two releases: effect = %+v, previous attempt = %+v; want the first effect, and released", r.Effect, r.Previous)
+		t.Errorf("after two releases: effect = %+v, previous attempt = %+v; want the first effect, and released",
+			r.Effect, r.Previous)
 	}
 	for _, e := range tm.m.Audit(0, 100) {
 		if e.Action == "redrive" {
@@ -113,7 +111,7 @@ func TestKeptEffect_TheClaimIsNoRedrive(t *testing.T) {
 
 func TestKeptEffect_NotAppliedLeadsToANewID(t *testing.T) {
 	t.Parallel()
-	tm := rigAt(t, 4)
+	tm := machineAtLevel(t, 4)
 	first := tm.mustApply(redrivableReserve("a")).Record
 	tm.advance(time.Minute).mustApply(withAllAttempts(notAppliedCmd(first.Token)))
 	if e := tm.mustApply(redrivableReserve("b")).Record.Effect; e.ID == first.Effect.ID {
@@ -127,14 +125,18 @@ func TestKeptEffect_NotAppliedLeadsToANewID(t *testing.T) {
 	stale := withAllAttempts(notAppliedCmd(first.Token))
 	stale.ExpectedVersion = first.Version
 	tm.mustRefuse(idem.CodeStaleVersion, stale)
-	if res := tm.mustApply(withAllAttempts(notAppliedCmd(first.Token))); !res.Changed || res.Record.Effect != nil || !res.Record.Unbound || res.Record.Resolution.Actor != "ann" {
-		t.Errorf("released record after not_applied with allAttempts = %+v, want no effect, unbound, resolved by ann", res.Record)
+	if res := tm.mustApply(withAllAttempts(notAppliedCmd(first.Token))); !res.Changed || res.Record.Effect != nil ||
+		!res.Record.Unbound || res.Record.Resolution.Actor != "ann" {
+		t.Errorf("released record after not_applied with allAttempts = %+v, want no effect, unbound, resolved by ann",
+			res.Record)
 	}
 	if tm.mustApply(withAllAttempts(notAppliedCmd(first.Token))).Changed {
 		t.Error("the repeat has changed the record")
 	}
-	if r := tm.mustApply(redrivableReserve("b")).Record; r.Effect.ID == first.Effect.ID || r.Previous.Ended != "not_applied" {
-		t.Errorf("after not_applied on a released key: effect = %+v, previous attempt = %+v; want a new id, not_applied", r.Effect, r.Previous)
+	if r := tm.mustApply(redrivableReserve("b")).Record; r.Effect.ID == first.Effect.ID ||
+		r.Previous.Ended != "not_applied" {
+		t.Errorf("after not_applied on a released key: effect = %+v, previous attempt = %+v; "+
+			"want a new id, not_applied", r.Effect, r.Previous)
 	}
 	assertConsistent(t, tm.m)
 }
@@ -143,7 +145,7 @@ func TestKeptEffect_NotAppliedLeadsToANewID(t *testing.T) {
 func TestKeptEffect_OfAFingerprint(t *testing.T) {
 	t.Parallel()
 	for after, same := range map[time.Duration]bool{29 * time.Second: true, 30 * time.Second: false} {
-		tm := rigAt(t, 4).advance(59 * time.Second)
+		tm := machineAtLevel(t, 4).advance(59 * time.Second)
 		claim := func(attempt string) *Record {
 			c := redrivableReserve(attempt)
 			c.Key, c.Fingerprint = "", "trade:x"
@@ -153,7 +155,8 @@ func TestKeptEffect_OfAFingerprint(t *testing.T) {
 		tm.mustApply(releaseCmd(first.Key, first.Token))
 		tm.advance(after)
 		if second := claim("b"); (second.Effect.ID == first.Effect.ID) != same {
-			t.Errorf("%v after a release: %s has the effect id %s, and %s had %s; want the same id: %t", after, second.Key, second.Effect.ID, first.Key, first.Effect.ID, same)
+			t.Errorf("%v after a release: %s has the effect id %s, and %s had %s; want the same id: %t",
+				after, second.Key, second.Effect.ID, first.Key, first.Effect.ID, same)
 		}
 	}
 }

@@ -43,8 +43,11 @@ func TestRedriveKeepsTheEffectAndFencesTheOldToken(t *testing.T) {
 	second := tm.mustApply(redrivableReserve("b")).Record
 	want := *first.Effect
 	want.Redrives = 1
-	if *second.Effect != want || len(want.ID) != 32 || second.Token <= first.Token || second.Previous.Ended != "lapsed" {
-		t.Fatalf("redrive = %+v with effect %+v; want the effect %+v with 1 redrive, a higher token and a lapsed predecessor", second, second.Effect, first.Effect)
+	if *second.Effect != want || len(want.ID) != 32 || second.Token <= first.Token ||
+		second.Previous.Ended != "lapsed" {
+		t.Fatalf("redrive = %+v with effect %+v; "+
+			"want the effect %+v with 1 redrive, a higher token and a lapsed predecessor",
+			second, second.Effect, first.Effect)
 	}
 	if trail := tm.m.Audit(0, 9); len(trail) != 1 || trail[0].Action != "redrive" || trail[0].Key != key1 {
 		t.Errorf("audit trail = %v, want one redrive of the key", trail)
@@ -107,13 +110,16 @@ func TestRedriveLeasesEndInsideTheWindow(t *testing.T) {
 	tm.mustApply(doubtCmd(key1, first.Token))
 	second := tm.advance(time.Second).mustApply(redrivableReserve("b")).Record
 	if second.LeaseEnd != first.LeaseEnd {
-		t.Errorf("the lease of the redrive ends at %d, want %d like the longer one of the earlier attempt", second.LeaseEnd, first.LeaseEnd)
+		t.Errorf("the lease of the redrive ends at %d, want %d like the longer one of the earlier attempt",
+			second.LeaseEnd, first.LeaseEnd)
 	}
 	renewals := []*Command{extendCmd(key1, second.Token), redrivableReserve("b")}
 	tm.now = first.Effect.Until.Add(-time.Second)
 	for _, c := range renewals {
-		if res := tm.mustApply(c); res.LeaseRemaining != time.Second || res.Record.LeaseExpiresAt != first.Effect.Until {
-			t.Errorf("%v 1s before the redrive window ends: lease of %v, until %d; want 1s, until %d", c.Op, res.LeaseRemaining, res.Record.LeaseExpiresAt, first.Effect.Until)
+		if res := tm.mustApply(c); res.LeaseRemaining != time.Second ||
+			res.Record.LeaseExpiresAt != first.Effect.Until {
+			t.Errorf("%v 1s before the redrive window ends: lease of %v, until %d; want 1s, until %d",
+				c.Op, res.LeaseRemaining, res.Record.LeaseExpiresAt, first.Effect.Until)
 		}
 	}
 	tm.advance(time.Second)
@@ -174,7 +180,7 @@ func TestRedriveCannotBeFailedByAnImport(t *testing.T) {
 		{4, "a", verdictFailed, false},
 		{3, "ab", verdictFailed, false}, // older nodes must get the same state
 	} {
-		tm := rigAt(t, c.level)
+		tm := machineAtLevel(t, c.level)
 		for _, attempt := range c.attempts {
 			tm.mustApply(redrivableReserve(string(attempt)))
 			tm.advance(time.Minute)
@@ -182,8 +188,10 @@ func TestRedriveCannotBeFailedByAnImport(t *testing.T) {
 		tm.mustApply(holdNamespaceCmd("default"))
 		res := tm.mustApply(importCmd(importedOutcome(key1, c.verdict, "o1"), importedOutcome("order-00000002", verdictFailed, "o1")))
 		refused := len(res.Unsettled) == 1 && res.Unsettled[0].Code == string(idem.CodeUncertain) && strings.Contains(res.Unsettled[0].Detail, "allAttempts")
-		if refused != c.refused || tm.mustGetRecord(key1).Settled() == c.refused || !tm.mustGetRecord("order-00000002").Settled() {
-			t.Errorf("import in case %+v = %+v, want the first key refused only if the case says so, and the second recorded", c, res)
+		if refused != c.refused || tm.mustGetRecord(key1).Settled() == c.refused ||
+			!tm.mustGetRecord("order-00000002").Settled() {
+			t.Errorf("import in case %+v = %+v, "+
+				"want the first key refused only if the case says so, and the second recorded", c, res)
 		}
 	}
 }
@@ -212,7 +220,8 @@ func TestRedrivePauseDoubles(t *testing.T) {
 	for i, seconds := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60} {
 		pause := seconds * time.Second
 		tm.mustApply(doubtCmd(key1, tm.mustApply(redrivableReserve(fmt.Sprint(i))).Record.Token))
-		if got := tm.mustRefuse(idem.CodeInFlight, redrivableReserve("early")).RetryAfter; got != pause || tm.m.RedrivePause(tm.mustGetRecord(key1), redrivableReserve("early"), tm.leaseTime()) != pause {
+		if got := tm.mustRefuse(idem.CodeInFlight, redrivableReserve("early")).RetryAfter; got != pause ||
+			tm.m.RedrivePause(tm.mustGetRecord(key1), redrivableReserve("early"), tm.leaseTime()) != pause {
 			t.Fatalf("pause before redrive %d = %v, want %v from both the refusal and RedrivePause", i, got, pause)
 		}
 		tm.advance(pause)
@@ -226,7 +235,9 @@ func TestRedriveThatNobodyRetriesGoesToAPerson(t *testing.T) {
 		t.Errorf("stats inside the redrive window = %+v, want 1 uncertain and redrivable, and no OldestUncertain", st)
 	}
 	tm.advance(time.Hour)
-	if st := tm.m.Stats(tm.moment())["default"]; st.Redrivable != 0 || st.NotRedrivable != 1 || st.OldestUncertain != first.LeaseExpiresAt {
-		t.Errorf("stats after the redrive window = %+v, want 1 not redrivable, uncertain since the end of its lease", st)
+	if st := tm.m.Stats(tm.moment())["default"]; st.Redrivable != 0 || st.NotRedrivable != 1 ||
+		st.OldestUncertain != first.LeaseExpiresAt {
+		t.Errorf("stats after the redrive window = %+v, want 1 not redrivable, uncertain since the end of its lease",
+			st)
 	}
 }

@@ -23,7 +23,8 @@ func TestM_NoProbeUnderRerun(t *testing.T) {
 	}
 	r := tm.mustApply(reserveWithProbe(key1)).Record
 	if tm.m = loadSnapshot(t, snapshotOf(t, tm.m)); tm.mustGetRecord(key1).Probe != "http://shop/orders/7" {
-		t.Errorf("pending record after a snapshot: probe = %q, want the URL of the reserve", tm.mustGetRecord(key1).Probe)
+		t.Errorf("pending record after a snapshot: probe = %q, want the URL of the reserve",
+			tm.mustGetRecord(key1).Probe)
 	}
 	if tm.mustApply(commitCmd(key1, r.Token, "d")); tm.mustGetRecord(key1).Probe != "" {
 		t.Error("a settled record still has its probe")
@@ -58,7 +59,8 @@ func TestSentKeyIsKeptUntilTheAttemptIsSettled(t *testing.T) {
 
 			tm.mustApply(doubtCmd(key1, r.Token))
 			if tm.m = loadSnapshot(t, snapshotOf(t, tm.m)); tm.mustGetRecord(key1).SentKey != "order 7" {
-				t.Errorf("uncertain record after a snapshot: sent key = %q, want %q", tm.mustGetRecord(key1).SentKey, c.SentKey)
+				t.Errorf("uncertain record after a snapshot: sent key = %q, want %q",
+					tm.mustGetRecord(key1).SentKey, c.SentKey)
 			}
 			if tm.advance(time.Hour).mustApply(end(r.Token)); tm.mustGetRecord(key1).SentKey != "" {
 				t.Error("the sent key outlasts its attempt")

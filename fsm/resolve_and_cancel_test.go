@@ -91,11 +91,14 @@ func TestB43_HolderDiesBetweenClaimAndOutcome(t *testing.T) {
 	}
 	tm.mustApply(resolveCmd(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
 	trail := tm.m.Audit(0, 10)
-	if last := trail[len(trail)-1]; last.Action != "resolve" || last.Key != key1 || last.Actor != "ann" || last.Reason == "" {
+	if last := trail[len(trail)-1]; last.Action != "resolve" || last.Key != key1 || last.Actor != "ann" ||
+		last.Reason == "" {
 		t.Errorf("last audit entry = %v, want ann's resolve of the key, with a reason", last)
 	}
-	if res := tm.mustApply(reserveCmd(key1, "b")); res.Record.Attempt != 2 || res.Record.Previous.Ended != "not_applied" {
-		t.Errorf("record of a reserve after not_applied = %+v, want attempt 2, the previous one ended as not_applied", res.Record)
+	if res := tm.mustApply(reserveCmd(key1, "b")); res.Record.Attempt != 2 ||
+		res.Record.Previous.Ended != "not_applied" {
+		t.Errorf("record of a reserve after not_applied = %+v, want attempt 2, the previous one ended as not_applied",
+			res.Record)
 	}
 	tm.mustRefuse(idem.CodeStaleToken, commitCmd(key1, token, "o1")) // the dead holder wakes up
 }

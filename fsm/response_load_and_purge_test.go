@@ -59,10 +59,13 @@ func TestCountingAReplayLeavesTheResponseAlone(t *testing.T) {
 			{Namespace: DefaultNamespace, Key: largeResponseKey(0), Token: tm.m.LastToken(), Count: 1},
 		}}})
 		if e.read+e.written >= largeResponseSize {
-			t.Errorf("%s cache: counting a replay read %d bytes and wrote %d, want less than the response's %d", cache, e.read, e.written, largeResponseSize)
+			t.Errorf("%s cache: counting a replay read %d bytes and wrote %d, want less than the response's %d",
+				cache, e.read, e.written, largeResponseSize)
 		}
-		if r := tm.mustGetRecord(largeResponseKey(0)); r.Replays != uint64(i+1) || !bytes.Equal(r.Response, largeResponse(0)) {
-			t.Errorf("%s cache: %d replays, a response of %d bytes; want %d and the original response", cache, r.Replays, len(r.Response), i+1)
+		if r := tm.mustGetRecord(largeResponseKey(0)); r.Replays != uint64(i+1) ||
+			!bytes.Equal(r.Response, largeResponse(0)) {
+			t.Errorf("%s cache: %d replays, a response of %d bytes; want %d and the original response",
+				cache, r.Replays, len(r.Response), i+1)
 		}
 	}
 }
@@ -84,13 +87,18 @@ func TestResponsesAreReadWithinABudget(t *testing.T) {
 		tm, e, duplicates := machineWithLargeResponses(t, 20)
 		results := ask(tm.m, duplicates, 3*largeResponseSize)
 		if e.read >= 4*largeResponseSize {
-			t.Errorf("%s: replays read %d bytes with a budget of 3 responses, want less than %d", name, e.read, 4*largeResponseSize)
+			t.Errorf("%s: replays read %d bytes with a budget of 3 responses, want less than %d",
+				name, e.read, 4*largeResponseSize)
 		}
+
 		tm.mustApply(redactCmd(largeResponseKey(19)))
 		for i, r := range results {
 			whole, ok := tm.m.WithResponse(r.Record)
-			if r.Outcome != OutcomeReplayed || r.Record.LacksResponse(t0) != (i >= 3) || ok != (i < 19) || ok != bytes.Equal(whole.Response, largeResponse(i)) {
-				t.Errorf("%s, key %d: %v with %d bytes, later %d; want a replay, its response at once below key 3, later below 19", name, i, r.Outcome, len(r.Record.Response), len(whole.Response))
+			if r.Outcome != OutcomeReplayed || r.Record.LacksResponse(t0) != (i >= 3) || ok != (i < 19) ||
+				ok != bytes.Equal(whole.Response, largeResponse(i)) {
+				t.Errorf("%s, key %d: %v with %d bytes, later %d; "+
+					"want a replay, its response at once below key 3, later below 19",
+					name, i, r.Outcome, len(r.Record.Response), len(whole.Response))
 			}
 		}
 	}
@@ -100,8 +108,10 @@ func TestAReplayBeforeARedactionInOneEntry(t *testing.T) {
 	t.Parallel()
 	tm, _, again := machineWithLargeResponses(t, 1)
 	r := tm.applyEntry(again[0], redactCmd(largeResponseKey(0)), again[0])
-	if !bytes.Equal(r[0].Record.Response, largeResponse(0)) || r[2].Record.Response != nil || tm.mustGetRecord(largeResponseKey(0)).Response != nil {
-		t.Errorf("replays have %d bytes before the redaction and %d after it; want the response, then none, and none stored", len(r[0].Record.Response), len(r[2].Record.Response))
+	if !bytes.Equal(r[0].Record.Response, largeResponse(0)) || r[2].Record.Response != nil ||
+		tm.mustGetRecord(largeResponseKey(0)).Response != nil {
+		t.Errorf("replays have %d bytes before the redaction and %d after it; "+
+			"want the response, then none, and none stored", len(r[0].Record.Response), len(r[2].Record.Response))
 	}
 }
 
@@ -111,10 +121,12 @@ func TestRestoresAndPagesAreLimitedInBytes(t *testing.T) {
 	e := &byteCountingEngine{Engine: NewMemory()}
 	m, err := ReadSnapshot(bytes.NewReader(snapshotOf(t, tm.m)), e)
 	if err != nil || e.largestBatch > restoreBatch+largeResponseSize {
-		t.Fatalf("restore: largest batch = %d bytes, error = %v; want at most %d", e.largestBatch, err, restoreBatch+largeResponseSize)
+		t.Fatalf("restore: largest batch = %d bytes, error = %v; want at most %d",
+			e.largestBatch, err, restoreBatch+largeResponseSize)
 	}
 	page, next := m.Records(DefaultNamespace, ListOptions{Limit: 100, Bytes: 2 * largeResponseSize}, tm.moment())
 	if len(page) != 2 || next != largeResponseKey(1) || !bytes.Equal(page[1].Response, largeResponse(1)) {
-		t.Errorf("page limited to the bytes of 2 responses: %d records, next %q; want 2 whole ones, next %q", len(page), next, largeResponseKey(1))
+		t.Errorf("page limited to the bytes of 2 responses: %d records, next %q; want 2 whole ones, next %q",
+			len(page), next, largeResponseKey(1))
 	}
 }

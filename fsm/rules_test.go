@@ -34,11 +34,13 @@ func TestM_TokensOnlyRise(t *testing.T) {
 		t.Helper()
 		r := tm.mustApply(reserveCmd(key, attempt)).Record
 		if r.Token <= last || r.Token < uint64(tm.now) {
-			t.Fatalf("fencing token = %d, want it above the last one, %d, and at least the log time %d", r.Token, last, tm.now)
+			t.Fatalf("fencing token = %d, want it above the last one, %d, and at least the log time %d",
+				r.Token, last, tm.now)
 		}
 		last = r.Token
 		return r
 	}
+
 	r := next(key1, "a")
 	tm.mustApply(releaseCmd(key1, r.Token))
 	old := snapshotOf(t, tm.m)
@@ -48,6 +50,7 @@ func TestM_TokensOnlyRise(t *testing.T) {
 	next(key1, "c") // after the sweep
 	tm.m = loadSnapshot(t, snapshotOf(t, tm.m))
 	next("order-00000002", "d") // after a restart
+
 	tm.m = loadSnapshot(t, old)
 	tm.m.FenceRestore(tm.now, "c2", false) // a backup from before all that
 	next("order-00000003", "e")
@@ -68,7 +71,8 @@ func TestM_TTLFromSettlement(t *testing.T) {
 	tm.advance(48 * time.Hour) // longer than the ttl: it can still be settled, and is still replayed
 	r = tm.mustApply(commitCmd(key1, r.Token, "o1")).Record
 	if r.ExpiresAt != tm.now.Add(time.Hour) || r.RetainedUntil != tm.now.Add(time.Hour+7*24*time.Hour) {
-		t.Fatalf("late commit: expires at %d, retained until %d; want ttl and retention counted from the commit at %d", r.ExpiresAt, r.RetainedUntil, tm.now)
+		t.Fatalf("late commit: expires at %d, retained until %d; want ttl and retention counted from the commit at %d",
+			r.ExpiresAt, r.RetainedUntil, tm.now)
 	}
 	tm.advance(time.Hour - time.Microsecond)
 	if res := tm.mustApply(reserveCmd(key1, "b")); res.Outcome != OutcomeReplayed {
@@ -90,11 +94,13 @@ func TestM_RerunOfExpiredNeedsBoth(t *testing.T) {
 		tm.advance(24 * time.Hour)
 		res := tm.apply(reserveCmd(key1, "b"))
 		if (res.Outcome == OutcomeReserved) != c.granted {
-			t.Errorf("reserve of an expired key, rerun at the claim %v and now %v: result = %s, want a grant only with both", c.then, c.today, resultName(res))
+			t.Errorf("reserve of an expired key, rerun at the claim %v and now %v: result = %s, "+
+				"want a grant only with both", c.then, c.today, resultName(res))
 		}
 		if p := res.Record.Previous; c.granted &&
 			(p == nil || p.Ended != "expired" || p.Attempt != 1 || res.Record.CreatedAt != tm.now || res.Record.HasResponse) {
-			t.Errorf("rerun of an expired key = %+v, want a new record without a response, after the expired attempt 1", res.Record)
+			t.Errorf("rerun of an expired key = %+v, want a new record without a response, after the expired attempt 1",
+				res.Record)
 		}
 	}
 }
@@ -115,7 +121,8 @@ func TestM_TakeOverNeedsBoth(t *testing.T) {
 		res := tm.apply(reserveCmd(key1, "b"))
 		if !c.granted {
 			if res.Code != "idempotency_uncertain" {
-				t.Errorf("reserve after the lease, rerun at the claim %v and now %v: result = %s, want uncertain", c.then, c.today, resultName(res))
+				t.Errorf("reserve after the lease, rerun at the claim %v and now %v: result = %s, want uncertain",
+					c.then, c.today, resultName(res))
 			}
 			continue
 		}
@@ -190,7 +197,8 @@ func TestM_RepeatFirst(t *testing.T) {
 		r := tm.mustApply(reserveCmd(key1, "a")).Record
 		before := tm.m.sum
 		res := tm.mustRefuse("idempotency_stale_version", at(call(r.Token), 7))
-		if res.Detail != "expectedVersion is 7, the stored version is 1" || !cmp.Equal(res.Record, r) || tm.m.sum != before {
+		if res.Detail != "expectedVersion is 7, the stored version is 1" || !cmp.Equal(res.Record, r) ||
+			tm.m.sum != before {
 			t.Errorf("%s with a stale version = %+v, want both versions named and the record unchanged", name, res)
 		}
 		tm.mustApply(at(call(r.Token), 1))
@@ -339,12 +347,14 @@ func TestM_LocalReplayIsImmutable(t *testing.T) {
 		c := reserveCmd(key1, "b")
 		f(c)
 		if res, ok := tm.m.Replay(c, tm.now); ok {
-			t.Errorf("command that differs in %s: result from memory = %s, want it left to the log", name, resultName(res))
+			t.Errorf("command that differs in %s: result from memory = %s, want it left to the log",
+				name, resultName(res))
 		}
 	}
 
 	tm.putNamespace("default", &fsmpb.PolicyPatch{RejectDuplicates: proto.Bool(true)})
-	if res, ok := tm.m.Replay(reserveCmd(key1, "b"), tm.now); !ok || res.Code != "idempotency_duplicate" || !cmp.Equal(res.Record, r) {
+	if res, ok := tm.m.Replay(reserveCmd(key1, "b"), tm.now); !ok || res.Code != "idempotency_duplicate" ||
+		!cmp.Equal(res.Record, r) {
 		t.Errorf("duplicate from memory under RejectDuplicates = %+v, want idempotency_duplicate with the record", res)
 	}
 

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A search skips through a packed record by itself, so it must follow each change of pack.
+// A search skips through a packed record by itself, so it must follow each change of packRecord.
 func TestSearchReadsWhatWasPacked(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
@@ -92,13 +92,15 @@ func TestSearchPausesAndAllocatesOnlyForMatches(t *testing.T) {
 	pauses := 0
 	s := Search{Text: "refund", Limit: 1, MostScanned: len(records), Pause: func() bool { pauses++; return pauses < 2 }}
 	if next, more := s.In(v, "default", "", Moment{}); !more || next != records[2*pauseAfter-1].Key {
-		t.Errorf("search stopped at its second pause: next = %q, more = %v; want %q, true", next, more, records[2*pauseAfter-1].Key)
+		t.Errorf("search stopped at its second pause: next = %q, more = %v; want %q, true",
+			next, more, records[2*pauseAfter-1].Key)
 	}
 	allocations := testing.AllocsPerRun(3, func() {
 		s := Search{Text: "refund", Limit: 1, MostScanned: len(records)}
 		s.In(v, "default", "", Moment{})
 	})
 	if allocations > float64(len(records)/100) {
-		t.Errorf("a search without matches made %v allocations for %d records, want at most one per 100", allocations, len(records))
+		t.Errorf("a search without matches made %v allocations for %d records, want at most one per 100",
+			allocations, len(records))
 	}
 }

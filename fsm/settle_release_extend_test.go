@@ -75,10 +75,12 @@ func TestB45_Edges(t *testing.T) {
 		r := tm.mustApply(reserveCmd(key1, "a")).Record
 		res := at(tm, t0.Add(leaseWithMargin), off).apply(reserveCmd(key1, "b"))
 		if (res.Code == "idempotency_in_flight") != live || live && res.RetryAfter != time.Millisecond {
-			t.Errorf("reserve %+d µs from the lease's end: %s, retry after %v; want in_flight with 1ms only before the end", off, res.Code, res.RetryAfter)
+			t.Errorf("reserve %+d µs from the lease's end: %s, retry after %v; "+
+				"want in_flight with 1ms only before the end", off, res.Code, res.RetryAfter)
 		}
 		if st := tm.m.Stats(tm.moment())["default"]; (st.Pending == 1) != live || (st.Uncertain == 1) == live {
-			t.Errorf("stats %+d µs from the lease's end = %+v, want pending before the end and uncertain from then on", off, st)
+			t.Errorf("stats %+d µs from the lease's end = %+v, want pending before the end and uncertain from then on",
+				off, st)
 		}
 
 		tm.mustApply(commitCmd(key1, r.Token, "o1"))
@@ -86,17 +88,20 @@ func TestB45_Edges(t *testing.T) {
 		_, local := tm.m.Replay(reserveCmd(key1, "b"), r.ExpiresAt+off)
 		res = at(tm, r.ExpiresAt, off).apply(reserveCmd(key1, "b"))
 		if (res.Outcome == OutcomeReplayed) != live || local != live {
-			t.Errorf("reserve %+d µs from the ttl's end: %s, from memory %v; want replays only before the end", off, resultName(res), local)
+			t.Errorf("reserve %+d µs from the ttl's end: %s, from memory %v; want replays only before the end",
+				off, resultName(res), local)
 		}
 		if res := at(tm, r.RetainedUntil, off).mustApply(sweepCmd(0)); (res.Removed == 0) != live {
-			t.Errorf("sweep %+d µs from the retention's end = %+v, want the record to stay only before the end", off, res)
+			t.Errorf("sweep %+d µs from the retention's end = %+v, want the record to stay only before the end",
+				off, res)
 		}
 
 		tm = newTestMachine(t)
 		c := reserveCmd(key1, "a")
 		c.NotAfterUs = int64(t0)
 		if res := at(tm, t0, off).apply(c); (res.Code == "idempotency_unavailable") != (off > 0) {
-			t.Errorf("reserve %+d µs from its deadline: code = %s, want unavailable only after the deadline", off, res.Code)
+			t.Errorf("reserve %+d µs from its deadline: code = %s, want unavailable only after the deadline",
+				off, res.Code)
 		}
 	}
 }
@@ -139,8 +144,10 @@ func TestResponseTooLarge(t *testing.T) {
 		c := commitCmd(key, r.Token, "o1")
 		c.Response = []byte(strings.Repeat("1", n))
 		r = tm.mustApply(c).Record
-		if r.ResponseOmitted != omitted || r.HasResponse == omitted || (r.Response == nil) != omitted || r.Status != Committed {
-			t.Errorf("commit of %d bytes with a limit of 10: record = %+v; want committed, response omitted: %t", n, r, omitted)
+		if r.ResponseOmitted != omitted || r.HasResponse == omitted || (r.Response == nil) != omitted ||
+			r.Status != Committed {
+			t.Errorf("commit of %d bytes with a limit of 10: record = %+v; want committed, response omitted: %t",
+				n, r, omitted)
 		}
 		if res := tm.mustApply(c); res.Changed {
 			t.Error("a repeated commit has changed the record")
@@ -158,7 +165,8 @@ func TestResponseTooLarge(t *testing.T) {
 	}
 
 	r = tm.mustApply(reserveCmd("order-00000002", "a")).Record
-	if r = tm.mustApply(failCmd(r.Key, r.Token, "o2")).Record; r.HasResponse || r.ResponseOmitted || r.ErrorCode != "declined" {
+	if r = tm.mustApply(failCmd(r.Key, r.Token, "o2")).Record; r.HasResponse || r.ResponseOmitted ||
+		r.ErrorCode != "declined" {
 		t.Errorf("fail without a response: record = %+v, want the error code, and no response, stored or omitted", r)
 	}
 }
@@ -196,8 +204,10 @@ func TestM_Doubt(t *testing.T) {
 
 		r := tm.mustApply(reserveCmd(key1, "a")).Record
 		r = tm.advance(time.Second).mustApply(doubtCmd(key1, r.Token)).Record
-		if status, _, takeover := tm.m.ViewStatus(r, tm.moment()); status != "uncertain" || takeover || tm.m.InFlight(r, tm.leaseTime()) != rerun {
-			t.Fatalf("after a doubt, rerun %v: status %s, takeover %v; want uncertain, no takeover, in flight only with rerun", rerun, status, takeover)
+		if status, _, takeover := tm.m.ViewStatus(r, tm.moment()); status != "uncertain" || takeover ||
+			tm.m.InFlight(r, tm.leaseTime()) != rerun {
+			t.Fatalf("after a doubt, rerun %v: status %s, takeover %v; "+
+				"want uncertain, no takeover, in flight only with rerun", rerun, status, takeover)
 		}
 		if st := tm.m.Stats(tm.moment())["default"]; st.Uncertain != 1 || st.OldestUncertain != waits {
 			t.Fatalf("stats after a doubt = %+v, want 1 uncertain and OldestUncertain %d", st, waits)
@@ -222,7 +232,8 @@ func TestM_Doubt(t *testing.T) {
 		tm.m = loadSnapshot(t, before)
 		if res := tm.mustApply(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_COMMITTED)); res.Record.Doubted() ||
 			*res.Record.Resolution != (Resolution{"ann", "looked at the exchange", tm.now, t0.Add(time.Second)}) {
-			t.Fatalf("resolved record = %+v, want no doubt, and ann's resolution with the time of the doubt", res.Record)
+			t.Fatalf("resolved record = %+v, want no doubt, and ann's resolution with the time of the doubt",
+				res.Record)
 		}
 
 		tm.m = loadSnapshot(t, before)
@@ -231,14 +242,16 @@ func TestM_Doubt(t *testing.T) {
 		}
 
 		tm.m = loadSnapshot(t, before)
-		if res := tm.advance(leaseWithMargin).apply(reserveCmd(key1, "b")); (res.Code == "") != rerun || rerun && res.Record.Previous.Ended != "lapsed" {
-			t.Fatalf("reserve after the lease of a doubted claim, rerun %v = %+v, want a takeover only with rerun", rerun, res)
+		if res := tm.advance(leaseWithMargin).apply(reserveCmd(key1, "b")); (res.Code == "") != rerun ||
+			rerun && res.Record.Previous.Ended != "lapsed" {
+			t.Fatalf("reserve after the lease of a doubted claim, rerun %v = %+v, want a takeover only with rerun",
+				rerun, res)
 		}
 		assertConsistent(t, tm.m)
 	}
 }
 
-// The lease in the answer is the one that was granted, and an outcome may have a
+// The lease in the result is the one that was granted, and an outcome may have a
 // ttl of its own.
 func TestTTLOfTheOutcome(t *testing.T) {
 	t.Parallel()

@@ -131,7 +131,8 @@ func TestSnapshotWriteFails(t *testing.T) {
 	for _, free := range []int{0, 1, 100, len(b) - 1} {
 		n, err := populatedMachine(t).m.View().WriteTo(&limitedWriter{free: free, err: full})
 		if !errors.Is(err, full) || n != int64(free) {
-			t.Errorf("WriteTo with %d bytes of free space = %d, %v; want that many bytes and the writer's error", free, n, err)
+			t.Errorf("WriteTo with %d bytes of free space = %d, %v; want that many bytes and the writer's error",
+				free, n, err)
 		}
 	}
 }
@@ -226,7 +227,8 @@ func TestB16_UnknownOrMissingFrames(t *testing.T) {
 
 	refused := func(what string, list []rawSnapshotFrame) {
 		t.Helper()
-		if m, err := ReadSnapshot(bytes.NewReader(joinSnapshotFrames(t, list)), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
+		if m, err := ReadSnapshot(bytes.NewReader(joinSnapshotFrames(t, list)), NewMemory()); m != nil ||
+			!errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: ReadSnapshot = %v, want ErrDamaged and no machine", what, err)
 		}
 	}
@@ -358,7 +360,8 @@ func TestViewAllocationsAreConstant(t *testing.T) {
 	}
 	small, large := allocs(1000), allocs(nodetest.Length(20_000, 100_000))
 	if small != large || large > 20 {
-		t.Fatalf("View makes %v allocations at 1,000 records and %v at many, want the same and at most 20", small, large)
+		t.Fatalf("View makes %v allocations at 1,000 records and %v at many, want the same and at most 20",
+			small, large)
 	}
 }
 
@@ -410,7 +413,8 @@ func TestSnapshotAtEveryIndex(t *testing.T) {
 				for i := at; i < end; i++ {
 					m.Apply(uint64(i+1), log[i])
 					if m.StateHash() != hashes[i+1] {
-						t.Fatalf("a machine restored at index %d has another state hash than the original at %d", at, i+1)
+						t.Fatalf("a machine restored at index %d has another state hash than the original at %d",
+							at, i+1)
 					}
 				}
 
@@ -434,8 +438,10 @@ func TestSnapshotReader(t *testing.T) {
 		if err != nil {
 			return nil, err
 		}
-		if got := s.Machine(); got.Index() != m.Index() || got.ClusterID() != "cluster-1" || got.Moment() != m.Moment() {
-			t.Errorf("snapshot header: index %d, cluster %s, time %v; want %d, cluster-1, %v", got.Index(), got.ClusterID(), got.Moment(), m.Index(), m.Moment())
+		if got := s.Machine(); got.Index() != m.Index() || got.ClusterID() != "cluster-1" ||
+			got.Moment() != m.Moment() {
+			t.Errorf("snapshot header: index %d, cluster %s, time %v; want %d, cluster-1, %v",
+				got.Index(), got.ClusterID(), got.Moment(), m.Index(), m.Moment())
 		}
 
 		for {
@@ -571,7 +577,8 @@ func TestB51_AnyBytesComeBack(t *testing.T) {
 		m := loadSnapshot(t, snapshotOf(t, tm.m))
 		res, ok := m.Replay(reserveCmd(key, "b"), tm.now)
 		if !ok || !res.Record.HasResponse || !bytes.Equal(res.Record.Response, response) {
-			t.Errorf("a response of %d bytes was not replayed unchanged after a snapshot: got %d bytes", len(response), len(res.Record.Response))
+			t.Errorf("a response of %d bytes was not replayed unchanged after a snapshot: got %d bytes",
+				len(response), len(res.Record.Response))
 		}
 	}
 }

@@ -35,7 +35,8 @@ func TestTicksFindDivergence(t *testing.T) {
 	tick(replica, i, hash+1)
 	tick(replica, i, hash+2)
 	if at, ours, theirs, ok := replica.m.Diverged(); !ok || at != i || ours != hash || theirs != hash+1 {
-		t.Fatalf("Diverged = index %d, ours %x, theirs %x, %v; want %d, %x, %x, true", at, ours, theirs, ok, i, hash, hash+1)
+		t.Fatalf("Diverged = index %d, ours %x, theirs %x, %v; want %d, %x, %x, true",
+			at, ours, theirs, ok, i, hash, hash+1)
 	}
 
 	// A restored machine knows the last tick.

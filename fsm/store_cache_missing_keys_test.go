@@ -42,6 +42,7 @@ func TestAKeyThatPassesForNewIsNotGrantedAgain(t *testing.T) {
 	tm, _ := machineWithColdCache(t)
 	tm.m.store.misses.add(appendRecordID(nil, "default", "order-0001"))
 	if r := tm.mustApply(reserveCmd("order-0001", "b")); r.Outcome != OutcomeReplayed {
-		t.Errorf("reserve of a committed key that the cache of missing keys lists: outcome = %v, want replayed", r.Outcome)
+		t.Errorf("reserve of a committed key that the cache of missing keys lists: outcome = %v, want replayed",
+			r.Outcome)
 	}
 }

@@ -46,7 +46,8 @@ func TestRecordCacheNeverReturnsAnOlderRecord(t *testing.T) {
 			}
 
 			if !bytes.Equal(held, was) || c.bytes > c.maxBytes {
-				t.Fatalf("step %d: a returned record has changed, or the cache has %d bytes of at most %d", step, c.bytes, c.maxBytes)
+				t.Fatalf("step %d: a returned record has changed, or the cache has %d bytes of at most %d",
+					step, c.bytes, c.maxBytes)
 			}
 		}
 

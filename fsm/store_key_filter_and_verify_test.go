@@ -26,9 +26,11 @@ func TestTheFilterOfALargeStateHasFewLayers(t *testing.T) {
 			}
 		}
 		if len(f.layers) != c.layers || wrong > c.wrong {
-			t.Errorf("%d keys: %d layers and %d false positives, want %d and at most %d", c.keys, len(f.layers), wrong, c.layers, c.wrong)
+			t.Errorf("%d keys: %d layers and %d false positives, want %d and at most %d",
+				c.keys, len(f.layers), wrong, c.layers, c.wrong)
 		}
 	}
+
 	added.Seed(1, 1)
 	for i := range f.keys {
 		if !f.mayContain(added.Uint64()) {

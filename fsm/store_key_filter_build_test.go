@@ -130,7 +130,8 @@ func TestAStoppedKeyFilterBuildIsNotWhole(t *testing.T) {
 			asked := 0
 			whole, err := read(reopenCopyWithChanges(t, m).Fill(), func() bool { asked++; return asked == stopAt })
 			if whole || err != nil {
-				t.Errorf("key filter from the %s, stopped at poll %d: complete = %t, error = %v; want false and no error", name, stopAt, whole, err)
+				t.Errorf("key filter from the %s, stopped at poll %d: complete = %t, error = %v; "+
+					"want false and no error", name, stopAt, whole, err)
 			}
 		}
 	}

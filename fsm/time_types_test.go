@@ -12,7 +12,8 @@ func TestTime(t *testing.T) {
 	if u != Time(at.UnixMicro()) || u.Std() != at.Truncate(time.Microsecond).UTC() {
 		t.Errorf("TimeOf(%v) = %d, and back %v; want the same microsecond, in UTC", at, u, u.Std())
 	}
-	if u.Add(1999*time.Nanosecond) != u+1 || (u+5).Sub(u) != 5*time.Microsecond || Duration(Micros(time.Hour)) != time.Hour {
+	if u.Add(1999*time.Nanosecond) != u+1 || (u+5).Sub(u) != 5*time.Microsecond ||
+		Duration(Micros(time.Hour)) != time.Hour {
 		t.Error("Add, Sub or Duration does not count in whole microseconds")
 	}
 }

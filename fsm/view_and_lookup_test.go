@@ -107,7 +107,8 @@ func TestListingIsBounded(t *testing.T) {
 	commitManyKeys(tm, maxVisited+500)
 	recs, next := tm.m.Records("default", ListOptions{Status: "failed", Limit: 10}, tm.moment())
 	if len(recs) != 0 || next != fmt.Sprintf("order-%08d", maxVisited-1) {
-		t.Fatalf("first page without matches: %d records, next %q; want none, and a stop after %d keys", len(recs), next, maxVisited)
+		t.Fatalf("first page without matches: %d records, next %q; want none, and a stop after %d keys",
+			len(recs), next, maxVisited)
 	}
 	if recs, next = tm.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next}, tm.moment()); len(recs) != 0 || next != "" {
 		t.Fatalf("last page without matches: %d records, next %q; want neither", len(recs), next)

@@ -74,7 +74,8 @@ func TestFormatDuration(t *testing.T) {
 	for d := time.Duration(1); d > 0 && d < math.MaxInt64/7; d = d*7 + 3 {
 		for _, d := range []time.Duration{d, d.Truncate(time.Second), d.Truncate(time.Minute), d.Truncate(time.Hour)} {
 			if back, err := time.ParseDuration(FormatDuration(d)); err != nil || back != d {
-				t.Errorf("FormatDuration(%d) = %q, which parses as %d, %v; want the same duration", d, FormatDuration(d), back, err)
+				t.Errorf("FormatDuration(%d) = %q, which parses as %d, %v; want the same duration",
+					d, FormatDuration(d), back, err)
 			}
 		}
 	}

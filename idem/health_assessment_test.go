@@ -53,10 +53,12 @@ func TestTheVerdictOnACluster(t *testing.T) {
 		h := clusterWithRoles(c.roles).Assess()
 		text := h.Summary + " " + h.Detail + " " + h.Remedy
 		if h.State != c.state || !strings.Contains(text, c.says) || c.never != "" && strings.Contains(text, c.never) {
-			t.Errorf("health with the roles %s = %+v, want %s, saying %q and not %q", c.roles, h, c.state, c.says, c.never)
+			t.Errorf("health with the roles %s = %+v, want %s, saying %q and not %q",
+				c.roles, h, c.state, c.says, c.never)
 		}
 		if h.State.Failing() != (h.Remedy != "") {
-			t.Errorf("%s: the state %s has the remedy %q, want one exactly if the state is failing", c.roles, h.State, h.Remedy)
+			t.Errorf("%s: the state %s has the remedy %q, want one exactly if the state is failing",
+				c.roles, h.State, h.Remedy)
 		}
 	}
 }

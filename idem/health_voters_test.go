@@ -51,7 +51,8 @@ func TestWhichVotersCount(t *testing.T) {
 		for i, n := range s.Nodes {
 			safe += map[bool]string{true: "y", false: "-"}[n.SafeToStop]
 			if counts := strings.Contains("wd", c.voters[i:i+1]); counts != (n.NotCounted == "") {
-				t.Errorf("voters %s: %s has NotCounted = %q; want it counted: %t (nearly full: %t)", c.voters, n.ID, n.NotCounted, counts, n.NearlyFull)
+				t.Errorf("voters %s: %s has NotCounted = %q; want it counted: %t (nearly full: %t)",
+					c.voters, n.ID, n.NotCounted, counts, n.NearlyFull)
 			}
 		}
 		if s.Quorum.CanLose != c.canLose || safe != c.safe {

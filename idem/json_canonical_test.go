@@ -240,7 +240,8 @@ func FuzzCanonical(f *testing.F) {
 		}
 		reordered := reverseObjectMembers(t, data)
 		if other, err := Canonical(reordered); err != nil || !bytes.Equal(other, form) {
-			t.Fatalf("%q and its reordering %q have different canonical forms: %s and %s, %v", data, reordered, form, other, err)
+			t.Fatalf("%q and its reordering %q have different canonical forms: %s and %s, %v",
+				data, reordered, form, other, err)
 		}
 	})
 }

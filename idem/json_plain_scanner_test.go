@@ -68,7 +68,8 @@ func assertFastPathsMatchLibrary(t *testing.T, data []byte) {
 
 	if PlainCompact(data) {
 		v := jsontext.Value(bytes.Clone(data))
-		if err := v.Compact(jsontext.PreserveRawStrings(true)); err != nil || !bytes.Equal(v, data) || findJSONError("JSON", data, false) != nil {
+		if err := v.Compact(jsontext.PreserveRawStrings(true)); err != nil || !bytes.Equal(v, data) ||
+			findJSONError("JSON", data, false) != nil {
 			t.Fatalf("PlainCompact accepts %q, which is not valid compact JSON: the library gives %q, %v", data, v, err)
 		}
 	}
@@ -91,7 +92,8 @@ func assertFastPathsMatchLibrary(t *testing.T, data []byte) {
 			t.Fatalf("PlainList(%q) has %d items, want the library's %d, %v", data, len(items), len(b.Operations), err)
 		}
 		for i, it := range items {
-			if want := readMembersWithLibrary(t, b.Operations[i]); !bytes.Equal(it.Data, b.Operations[i]) || !slices.EqualFunc(it.Members, want, sameMember) {
+			if want := readMembersWithLibrary(t, b.Operations[i]); !bytes.Equal(it.Data, b.Operations[i]) ||
+				!slices.EqualFunc(it.Members, want, sameMember) {
 				t.Fatalf("PlainList(%q): item %d = %q, want the library's %q", data, i, it, want)
 			}
 		}

@@ -120,11 +120,15 @@ func TestUnmarshalStopsInALongList(t *testing.T) {
 		}
 		data := []byte(`{"items":` + list + `}`)
 		err := Unmarshal(data, &body)
-		if want == "" && (err != nil || len(body.Items) != strings.Count(list, "{")) || want != "" && (err == nil || !strings.Contains(err.Detail, want)) {
+		if want == "" && (err != nil || len(body.Items) != strings.Count(list, "{")) ||
+			want != "" && (err == nil || !strings.Contains(err.Detail, want)) {
 			t.Errorf("%.30s: %d items, %v; want %q", list, len(body.Items), err, want)
 		}
 	}
-	if items, _, ok := PlainList(nil, nil, []byte(`{"items":[`+full+`,`+full+`]}`), "items"); ok || len(items) > MaxListItems {
-		t.Errorf("PlainList has read %d items of an overlong list, want it to give up within %d", len(items), MaxListItems)
+
+	if items, _, ok := PlainList(nil, nil, []byte(`{"items":[`+full+`,`+full+`]}`), "items"); ok ||
+		len(items) > MaxListItems {
+		t.Errorf("PlainList has read %d items of an overlong list, want it to give up within %d",
+			len(items), MaxListItems)
 	}
 }

@@ -228,7 +228,8 @@ func checkRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
 	var walk func(before, after any, name string, named bool)
 	walk = func(before, after any, name string, named bool) {
 		text, isText := before.(string)
-		if named && secretNamePattern.MatchString(normalizeFieldName(name)) || isText && secretValuePattern.MatchString(text) {
+		if named && secretNamePattern.MatchString(normalizeFieldName(name)) ||
+			isText && secretValuePattern.MatchString(text) {
 			redacted++
 			if after != "[REDACTED]" {
 				t.Fatalf("%q: %v survives in %q", in, before, out)
@@ -262,7 +263,8 @@ func checkRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
 
 	walk(before, after, "", false)
 	if cut := slices.Contains(pointers, ""); redacted < len(pointers) || redacted > len(pointers) && !cut {
-		t.Fatalf("%q has %d values to redact, and got %d pointers %q; want one for each, or a list marked as cut", in, redacted, len(pointers), pointers)
+		t.Fatalf("%q has %d values to redact, and got %d pointers %q; want one for each, or a list marked as cut",
+			in, redacted, len(pointers), pointers)
 	}
 }
 
@@ -282,8 +284,10 @@ func TestRedactBoundsItsPointers(t *testing.T) {
 			t.Fatalf("%+v: not every secret is redacted: %v", c, err)
 		}
 		rest := []string{""}[:min(1, c.secrets-c.listed)]
-		if len(pointers) < c.listed || slices.Contains(pointers[:c.listed], "") || !slices.Equal(pointers[c.listed:], rest) {
-			t.Errorf("%+v: %d pointers: %.20q; want %d, followed by %q", c, len(pointers), pointers[:min(len(pointers), 200)], c.listed, rest)
+		if len(pointers) < c.listed || slices.Contains(pointers[:c.listed], "") ||
+			!slices.Equal(pointers[c.listed:], rest) {
+			t.Errorf("%+v: %d pointers: %.20q; want %d, followed by %q",
+				c, len(pointers), pointers[:min(len(pointers), 200)], c.listed, rest)
 		}
 	}
 }
