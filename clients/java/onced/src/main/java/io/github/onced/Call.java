@@ -39,7 +39,7 @@ public final class Call {
     }
 
     final String key;
-    final Identity identity;
+    final CallIdentity identity;
     final boolean transactional;
     final Duration ttl;
     final Duration lease;
@@ -49,7 +49,7 @@ public final class Call {
 
     private Call(
             String key,
-            Identity identity,
+            CallIdentity identity,
             boolean transactional,
             Duration ttl,
             Duration lease,
@@ -75,7 +75,7 @@ public final class Call {
     public static Call key(Object... parts) {
         String sent = Keys.join(parts);
         String stored = Keys.of(sent);
-        Identity identity = new Identity();
+        CallIdentity identity = new CallIdentity();
         identity.sentKey = stored.equals(sent) ? null : sent;
         return new Call(stored, identity, false, null, null, Duration.ZERO, null, null);
     }
@@ -98,7 +98,7 @@ public final class Call {
     }
 
     private static void checkOperation(String operation) {
-        if (operation == null || !Operations.fits(operation)) {
+        if (operation == null || !OperationNames.fits(operation)) {
             throw new IllegalArgumentException(
                     "an operation has at most 128 printable ASCII characters, unlike " + operation);
         }
@@ -114,8 +114,8 @@ public final class Call {
 
     /** Adds a form that this request had in an earlier version of the program, so that a retry still finds its record. */
     public Call formerRequest(Object request) {
-        Identity.Form form = new Identity.Form(request, List.of());
-        return with(next -> next.formerRequests = Identity.plus(next.formerRequests, form));
+        CallIdentity.Form form = new CallIdentity.Form(request, List.of());
+        return with(next -> next.formerRequests = CallIdentity.plus(next.formerRequests, form));
     }
 
     /**
@@ -148,21 +148,21 @@ public final class Call {
      * printable ASCII characters, or is null for none. The record of a Kafka message has the message's position instead.
      */
     public Call correlationId(String id) {
-        if (id != null && (id.isEmpty() || !Operations.fits(id))) {
+        if (id != null && (id.isEmpty() || !OperationNames.fits(id))) {
             throw new IllegalArgumentException("a correlation id has 1 to 128 printable ASCII characters");
         }
         return with(next -> next.correlationId = id);
     }
 
-    Call with(Consumer<Identity> change) {
-        Identity next = identity.copy();
+    Call with(Consumer<CallIdentity> change) {
+        CallIdentity next = identity.copy();
         change.accept(next);
         return new Call(key, next, transactional, ttl, lease, wait, redriveFor, delivery);
     }
 
     /** Returns the call for a copy of a message whose key another copy has. */
     Call withCopyKey() {
-        Identity next = identity.copy();
+        CallIdentity next = identity.copy();
         next.copyKey = null;
         next.sentKey = identity.copyKey.identity.sentKey;
         return new Call(identity.copyKey.key, next, transactional, ttl, lease, wait, redriveFor, delivery);
@@ -170,7 +170,7 @@ public final class Call {
 
     /** Returns the call with nothing of the application's, so that keeping it keeps no request in memory. */
     Call bare() {
-        return new Call(key, new Identity(), transactional, ttl, lease, wait, redriveFor, null);
+        return new Call(key, new CallIdentity(), transactional, ttl, lease, wait, redriveFor, null);
     }
 
     /** Says that the work runs in a transaction of its own. */

@@ -45,7 +45,7 @@ final class Digest {
     }
 
     /** The codec writes what the own mapper cannot, such as a message of Protocol Buffers. */
-    static String of(Object request, Codec codec, BlindSpots blindSpots) {
+    static String of(Object request, Codec codec, UnhashedFieldChecker blindSpots) {
         try {
             Written written = tree(request, codec);
             String digest = of(bytes(written.tree()));
@@ -93,13 +93,13 @@ final class Digest {
                 ObjectMapper mapper = out.getCodec() instanceof ObjectMapper own ? own : MAPPER;
                 ((Set<?>) value).forEach(item -> items.add(mapper.valueToTree(item)));
                 items.sort(Comparator.comparing(item -> utf8(canonical(item)), Arrays::compareUnsigned));
-                out.writeTree(Tags.tag("set", Json.NODES.arrayNode().addAll(items)));
+                out.writeTree(TypeTags.tag("set", Json.NODES.arrayNode().addAll(items)));
             };
         }
         if (type == byte[].class) {
             return (value, out) -> {
                 String text = Base64.getEncoder().encodeToString((byte[]) value);
-                out.writeTree(Tags.tag("bytes", Json.NODES.textNode(text.replaceAll(".{12}(?!$)", "$0 "))));
+                out.writeTree(TypeTags.tag("bytes", Json.NODES.textNode(text.replaceAll(".{12}(?!$)", "$0 "))));
             };
         }
         if (type.getName().startsWith("tools.jackson.databind.node.")) {
@@ -164,7 +164,7 @@ final class Digest {
                 || Double.isFinite(near) && shortest(near).equals(n)) {
             return number(n);
         }
-        return Tags.tag("decimal", Json.NODES.textNode(n.unscaledValue() + "e" + -n.scale()))
+        return TypeTags.tag("decimal", Json.NODES.textNode(n.unscaledValue() + "e" + -n.scale()))
                 .toString();
     }
 

@@ -48,10 +48,11 @@ final class Errors {
         for (int depth = 0; root.getCause() != null && depth < 100; depth++) {
             root = root.getCause();
         }
-        String name = Operations.shortened(error.getClass().getName());
+        String name = OperationNames.shortened(error.getClass().getName());
         return root.getClass() == error.getClass()
                 ? name
-                : name + ", caused by " + Operations.shortened(root.getClass().getName());
+                : name + ", caused by "
+                        + OperationNames.shortened(root.getClass().getName());
     }
 
     static boolean causedBy(Throwable error, Class<? extends Throwable> type) {

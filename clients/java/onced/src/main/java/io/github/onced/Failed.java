@@ -4,12 +4,12 @@ package io.github.onced;
 public final class Failed extends OncedException {
     private static final long serialVersionUID = 1L;
 
-    /** What the work gave as its response: any value, an {@link Encoded}, or null for none. */
+    /** What the work gave as its response: any value, an {@link EncodedResult}, or null for none. */
     final transient Object given;
 
     final boolean allAttempts;
     private final boolean replayed;
-    private final transient Results results;
+    private final transient ResultEncoding results;
 
     /** The code is recorded. It has 1 to 128 printable ASCII characters; any other is recorded as "failed". */
     public Failed(String code) {
@@ -38,7 +38,7 @@ public final class Failed extends OncedException {
             Throwable cause,
             boolean allAttempts,
             boolean replayed,
-            Results results) {
+            ResultEncoding results) {
         super(code != null && code.matches("[ -~]{1,128}") ? code : "failed", key, "failed with " + code, cause);
         this.given = given;
         this.allAttempts = allAttempts;
@@ -67,7 +67,7 @@ public final class Failed extends OncedException {
     /** Returns the recorded response, or null if there is none. */
     @SuppressWarnings("unchecked")
     public <T> T response(ResultType<T> type) {
-        if (given instanceof Encoded recorded) {
+        if (given instanceof EncodedResult recorded) {
             return recorded.json() == null
                     ? (T) recorded.value()
                     : (T) results.decode(key(), recorded.json(), type.type());

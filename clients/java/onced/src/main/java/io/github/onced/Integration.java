@@ -16,13 +16,13 @@ public final class Integration {
 
     /** Returns a default operation as it is recorded without a variant. Two names may have the same. */
     public static String recorded(String defaultOperation) {
-        return Operations.shortened(defaultOperation);
+        return OperationNames.shortened(defaultOperation);
     }
 
     /** Adds a name to the default operation if the work is ambiguous. Records with and without it are the call's own. */
     public static Call variant(Call call, String name, boolean ambiguous) {
-        Identity.Variant variant = new Identity.Variant(name, ambiguous);
-        return call.with(identity -> identity.variants = Identity.plus(identity.variants, variant));
+        CallIdentity.Variant variant = new CallIdentity.Variant(name, ambiguous);
+        return call.with(identity -> identity.variants = CallIdentity.plus(identity.variants, variant));
     }
 
     /**
@@ -37,8 +37,8 @@ public final class Integration {
 
     /** Adds the form that the request has without some parameters. Each counts as a field for {@link Call#addedFields}. */
     public static Call withoutParameters(Call call, Object request, List<String> parameters) {
-        Identity.Form form = new Identity.Form(request, List.copyOf(parameters));
-        return call.with(identity -> identity.formerRequests = Identity.plus(identity.formerRequests, form));
+        CallIdentity.Form form = new CallIdentity.Form(request, List.copyOf(parameters));
+        return call.with(identity -> identity.formerRequests = CallIdentity.plus(identity.formerRequests, form));
     }
 
     /** Returns whether a text is in the key as the caller gave it. */
@@ -60,8 +60,8 @@ public final class Integration {
      *     while the call keeps the request that it has now
      */
     public static Call source(Call call, String id, boolean inKey, Predicate<String> repeats) {
-        String text = Operations.fits(id) ? id : Digest.sha256(id.getBytes(StandardCharsets.UTF_8));
-        return call.with(identity -> identity.source = new Identity.Source(text, inKey, identity.request, repeats));
+        String text = OperationNames.fits(id) ? id : Digest.sha256(id.getBytes(StandardCharsets.UTF_8));
+        return call.with(identity -> identity.source = new CallIdentity.Source(text, inKey, identity.request, repeats));
     }
 
     /**

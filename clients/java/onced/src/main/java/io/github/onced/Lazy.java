@@ -78,7 +78,7 @@ final class Lazy {
     }
 
     private static void checkFinished(Type type) {
-        Kotlin.refuseResult(raw(type));
+        KotlinTypes.refuseResult(raw(type));
         if (isLazy(raw(type)) || isFuture(raw(type))) {
             throw new Refusal(raw(type));
         }

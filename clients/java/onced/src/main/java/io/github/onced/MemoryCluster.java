@@ -17,7 +17,7 @@ import java.util.Map;
  * It creates each namespace on its first use, with the default policy. Threads can share it.
  */
 public final class MemoryCluster {
-    private final Map<String, Memory> namespaces = new HashMap<>();
+    private final Map<String, MemoryNamespace> namespaces = new HashMap<>();
     private long now = System.currentTimeMillis();
 
     /** Creates a cluster without keys. Its clock shows the current time. */
@@ -40,7 +40,7 @@ public final class MemoryCluster {
         namespaces.values().forEach(namespace -> namespace.advanceTo(now));
     }
 
-    synchronized Memory namespace(String name) {
-        return namespaces.computeIfAbsent(name, unused -> new Memory(now));
+    synchronized MemoryNamespace namespace(String name) {
+        return namespaces.computeIfAbsent(name, unused -> new MemoryNamespace(now));
     }
 }

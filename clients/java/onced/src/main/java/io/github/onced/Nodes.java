@@ -25,20 +25,20 @@ final class Nodes {
     /** One try waits at a node for at most so long, so that a node that disappears is noticed. */
     static final long LONGEST_PARKED = 20_000;
 
-    final Protocol protocol;
-    private final Loop loop;
+    final NodeProtocol protocol;
+    private final EventLoop loop;
     private final Settings settings;
-    private final Discovery discovery;
-    private final Leader leader;
-    private final Map<String, Link> links = new HashMap<>();
+    private final EndpointDiscovery discovery;
+    private final LeaderSearch leader;
+    private final Map<String, NodeQueues> links = new HashMap<>();
     private String preferred; // the node that responded last
 
-    Nodes(Loop loop, Transport transport, Settings settings) {
+    Nodes(EventLoop loop, Transport transport, Settings settings) {
         this.loop = loop;
         this.settings = settings;
-        protocol = new Protocol(loop, transport, settings.namespace(), settings.lineage());
-        discovery = new Discovery(loop, this, settings);
-        leader = new Leader(loop, this, discovery);
+        protocol = new NodeProtocol(loop, transport, settings.namespace(), settings.lineage());
+        discovery = new EndpointDiscovery(loop, this, settings);
+        leader = new LeaderSearch(loop, this, discovery);
         preferred = settings.endpoints().get(0);
     }
 
@@ -49,13 +49,13 @@ final class Nodes {
 
     /** Sends one GET to one endpoint. */
     CompletableFuture<Response> ask(String base, String path, long limit) {
-        Lane.Message message = new Lane.Message(path, null, null, 0);
-        return link(base).exchange(new Lane.Try(message, limit, loop.now() + limit, new Loop.Caller()));
+        BatchQueue.Message message = new BatchQueue.Message(path, null, null, 0);
+        return link(base).exchange(new BatchQueue.Try(message, limit, loop.now() + limit, new EventLoop.Caller()));
     }
 
-    private Link link(String base) {
+    private NodeQueues link(String base) {
         return links.computeIfAbsent(
-                base, none -> new Link(loop, protocol, base, settings.maxConnections(), settings.batching()));
+                base, none -> new NodeQueues(loop, protocol, base, settings.maxConnections(), settings.batching()));
     }
 
     /** The cause of an error whose response is not from a node. */
@@ -83,8 +83,8 @@ final class Nodes {
         private final String followed;
         private final Map<String, Long> later = new HashMap<>(); // when each node that was tried may be asked again
         private final Set<String> tried = new HashSet<>(); // in this round
-        private Loop.Caller caller = new Loop.Caller();
-        private Tries tries = new Tries(0);
+        private EventLoop.Caller caller = new EventLoop.Caller();
+        private SentTries tries = new SentTries(0);
         private long waitUntil;
         private boolean oneRound;
         private int rounds;
@@ -105,14 +105,14 @@ final class Nodes {
         }
 
         /** Lets a reserve wait at a node for another attempt, and lets its caller leave. */
-        Exchange waiting(long until, Loop.Caller who) {
+        Exchange waiting(long until, EventLoop.Caller who) {
             waitUntil = until;
             caller = who;
             return this;
         }
 
         /** Has the tries of a reserve noted together with the earlier ones of its attempt. */
-        Exchange noting(Tries all) {
+        Exchange noting(SentTries all) {
             tries = all;
             return this;
         }
@@ -143,15 +143,15 @@ final class Nodes {
             }
             Instant notAfter = op.equals("reserve") ? protocol.clusterTime(deadline) : null;
             tries.add(notAfter);
-            Lane.Message message = new Lane.Message(op, body, notAfter, parked);
+            BatchQueue.Message message = new BatchQueue.Message(op, body, notAfter, parked);
             link(node)
-                    .exchange(new Lane.Try(message, Math.max(limit, 1), deadline, caller))
+                    .exchange(new BatchQueue.Try(message, Math.max(limit, 1), deadline, caller))
                     .whenComplete((response, error) -> {
                         try {
                             if (error == null) {
                                 read(node, response, notAfter);
                             } else {
-                                noResponse(node, Loop.unwrap(error));
+                                noResponse(node, EventLoop.unwrap(error));
                             }
                             if (!result.isDone()) {
                                 failOver(node);
@@ -178,7 +178,7 @@ final class Nodes {
                 }
                 note(problem);
                 // A node that refused only because its clock has jumped past the deadline can be asked again at once.
-                Instant time = Protocol.instant(response.head().time());
+                Instant time = NodeProtocol.instant(response.head().time());
                 boolean jumped = notAfter != null && time != null && time.isAfter(notAfter);
                 later.put(node, jumped ? 0 : loop.now() + problem.retryAfter().toMillis());
             } else {
@@ -236,7 +236,7 @@ final class Nodes {
                 discovery.failed(node);
             }
             later.put(node, 0L);
-            if (error instanceof Protocol.WrongCluster) {
+            if (error instanceof NodeProtocol.WrongCluster) {
                 note(Errors.refused("wrong_cluster", key, error.getMessage(), null));
                 return;
             }

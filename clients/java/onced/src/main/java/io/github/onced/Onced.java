@@ -35,23 +35,23 @@ public final class Onced implements AutoCloseable {
     private static final long SILENCE = 5000; // close stops waiting for a cluster that is silent for so long
     private static final ThreadLocal<Boolean> COMPLETING = ThreadLocal.withInitial(() -> false);
 
-    final Results results;
-    final Cluster cluster;
-    private final Loop loop;
+    final ResultEncoding results;
+    final ClusterClient cluster;
+    private final EventLoop loop;
     private final Transport transport;
     private final Codec codec;
     private final Executor executor;
     private final AtomicInteger calls = new AtomicInteger();
-    private final Counts counts = new Counts();
+    private final CallCounters counts = new CallCounters();
     private final AtomicBoolean closed = new AtomicBoolean();
 
-    Onced(Loop loop, Log log, Transport transport, Settings settings, Codec codec, Executor executor) {
+    Onced(EventLoop loop, Log log, Transport transport, Settings settings, Codec codec, Executor executor) {
         this.loop = loop;
         this.transport = transport;
         this.codec = codec;
         this.executor = executor;
-        results = new Results(codec, log);
-        cluster = new Cluster(loop, log, transport, settings);
+        results = new ResultEncoding(codec, log);
+        cluster = new ClusterClient(loop, log, transport, settings);
     }
 
     /** Returns a client that is configured by the ONCED_ variables. */
@@ -95,7 +95,7 @@ public final class Onced implements AutoCloseable {
     /** The same as {@link #once(Call, Class, Work)}, for a generic type. */
     @SuppressWarnings("unchecked")
     public <T> T once(Call call, ResultType<T> type, Work<? extends T> work) {
-        Run run = enter(call, type, work);
+        GuardedRun run = enter(call, type, work);
         try {
             return (T) run.await();
         } finally {
@@ -119,7 +119,7 @@ public final class Onced implements AutoCloseable {
     @SuppressWarnings("unchecked")
     public <T> CompletableFuture<T> onceAsync(
             Call call, ResultType<T> type, Work<? extends CompletionStage<? extends T>> work) {
-        Run run = enter(call, type, work);
+        GuardedRun run = enter(call, type, work);
         CompletableFuture<T> result = new CompletableFuture<>();
         result.whenComplete((value, error) -> {
             if (!run.outcome.isDone()) {
@@ -140,12 +140,12 @@ public final class Onced implements AutoCloseable {
         return result;
     }
 
-    private Run enter(Call call, ResultType<?> type, Work<?> work) {
+    private GuardedRun enter(Call call, ResultType<?> type, Work<?> work) {
         Objects.requireNonNull(call, "the call is null");
         Objects.requireNonNull(work, "the work is null");
         Lazy.check(Objects.requireNonNull(type, "the result's type is null").type());
-        Claim claim = new Claim(cluster, call, codec);
-        Run run = new Run(loop, results, call, claim, type.type(), work);
+        ReserveCall claim = new ReserveCall(cluster, call, codec);
+        GuardedRun run = new GuardedRun(loop, results, call, claim, type.type(), work);
         if (call.delivery != null) {
             call.delivery.admit(call.key, run.outcome);
         }
@@ -188,10 +188,13 @@ public final class Onced implements AutoCloseable {
             body.put("allAttempts", true);
         }
         Object given = failure.given;
-        conclude("fail", body, given == null || given instanceof Encoded ? (Encoded) given : results.encode(given));
+        conclude(
+                "fail",
+                body,
+                given == null || given instanceof EncodedResult ? (EncodedResult) given : results.encode(given));
     }
 
-    private void conclude(String op, ObjectNode body, Encoded response) {
+    private void conclude(String op, ObjectNode body, EncodedResult response) {
         await(() -> cluster.conclude(Outcome.of(op, body, response, cluster.nodes.protocol.generation)));
     }
 
@@ -260,7 +263,7 @@ public final class Onced implements AutoCloseable {
         if (closed.getAndSet(true)) {
             return;
         }
-        int own = Run.RUNNING.get() != null || COMPLETING.get() ? 1 : 0;
+        int own = GuardedRun.RUNNING.get() != null || COMPLETING.get() ? 1 : 0;
         long deadline = cluster.settleDeadline();
         long busy = loop.now();
         while (loop.now() < deadline) {
@@ -270,7 +273,7 @@ public final class Onced implements AutoCloseable {
                     || loop.now() > Math.max(busy, cluster.nodes.protocol.heard) + SILENCE) {
                 break;
             }
-            await(() -> loop.sleep(5, new Loop.Caller()));
+            await(() -> loop.sleep(5, new EventLoop.Caller()));
         }
         await(cluster.backlog::close);
         await(cluster.unused::close);
@@ -444,18 +447,18 @@ public final class Onced implements AutoCloseable {
                 log.warn("the keys are in memory, which is only for tests: another process runs the same work again");
                 Settings settings = memorySettings();
                 MemoryCluster keys = memory == null ? new MemoryCluster() : memory;
-                return new Onced(new Loop(), log, keys.namespace(settings.namespace()), settings, codec, executor);
+                return new Onced(new EventLoop(), log, keys.namespace(settings.namespace()), settings, codec, executor);
             }
             warnOfIgnoredNamespace(log);
             boolean given = token != null || tokenFile != null;
             String text = given ? token : variable("ONCED_TOKEN");
             text = text == null || text.isEmpty()
                     ? null
-                    : Http.checkToken(text, given ? "the setting token" : "ONCED_TOKEN");
+                    : HttpTransport.checkToken(text, given ? "the setting token" : "ONCED_TOKEN");
             Path file = text != null ? null : given ? tokenFile : file(null, "ONCED_TOKEN_FILE");
             Settings settings = settings(text != null || file != null);
-            Tls tls = Tls.of(file(caFile, "ONCED_CA_FILE"), file(clientCertificate, "ONCED_CLIENT_CERT"));
-            return new Onced(new Loop(), log, new Http(text, file, tls, log), settings, codec, executor);
+            TlsFiles tls = TlsFiles.of(file(caFile, "ONCED_CA_FILE"), file(clientCertificate, "ONCED_CLIENT_CERT"));
+            return new Onced(new EventLoop(), log, new HttpTransport(text, file, tls, log), settings, codec, executor);
         }
 
         /** To obey the variable would move the keys of programs that are in production. */
@@ -470,7 +473,7 @@ public final class Onced implements AutoCloseable {
 
         private Settings memorySettings() {
             return new Builder(Map.of())
-                    .endpoints(Memory.ENDPOINT)
+                    .endpoints(MemoryNamespace.ENDPOINT)
                     .namespace(Objects.requireNonNullElse(namespace, "default"))
                     .tryTimeout(Duration.ofMinutes(1)) // a debugger may stop all threads
                     .budget(Duration.ofMinutes(1))

@@ -17,9 +17,9 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
     private static final int DEEPEST = 8;
 
     /** Returns the names of the classes that others could stand in for, or null if there are none. */
-    Identity.Variant variant(Object request) {
+    CallIdentity.Variant variant(Object request) {
         boolean digested = value == request;
-        if (value == null || digested && Shape.of(value.getClass()).typed()) {
+        if (value == null || digested && JsonShape.of(value.getClass()).typed()) {
             return null; // Jackson writes a type id at the root, and not for the items of a collection
         }
         List<Class<?>> found = new ArrayList<>();
@@ -29,14 +29,14 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
         }
         boolean ambiguous = found.stream().distinct().anyMatch(type -> isAmbiguous(type, digested));
         List<String> names = found.stream().map(Class::getName).toList();
-        return new Identity.Variant("[" + String.join(",", names) + "]", ambiguous);
+        return new CallIdentity.Variant("[" + String.join(",", names) + "]", ambiguous);
     }
 
     /** Returns whether the application knows of each class that others could stand in for. */
     boolean areSuppressed() {
         List<Class<?>> found = new ArrayList<>();
         collect(value, found, 0);
-        return found.stream().allMatch(Shape::isSuppressed);
+        return found.stream().allMatch(JsonShape::isSuppressed);
     }
 
     private void collect(Object item, List<Class<?>> found, int depth) {
@@ -57,7 +57,7 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
             if (!(items instanceof List)) { // its order may differ at a retry
                 found.subList(first, found.size()).sort(Comparator.comparing(Class::getName));
             }
-        } else if (Shape.of(item.getClass()).isObject()) {
+        } else if (JsonShape.of(item.getClass()).isObject()) {
             Class<?> type = item.getClass();
             if (isUndeclared(type) || !rivalsOf(type).isEmpty()) {
                 found.add(type);
@@ -67,26 +67,26 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
 
     private boolean isAmbiguous(Class<?> type, boolean digested) {
         return isUndeclared(type)
-                || rivalsOf(type).stream().anyMatch(rival -> !digested || Shape.lookAlike(type, rival));
+                || rivalsOf(type).stream().anyMatch(rival -> !digested || JsonShape.lookAlike(type, rival));
     }
 
     /** The subclasses of a sealed type count as declared with it, because they are all known. */
     private boolean isUndeclared(Class<?> type) {
         return declared != null
                 && !declared.contains(type)
-                && Collections.disjoint(declared, Shape.of(type).sealedSupertypes());
+                && Collections.disjoint(declared, JsonShape.of(type).sealedSupertypes());
     }
 
     private List<Class<?>> rivalsOf(Class<?> type) {
-        List<Class<?>> siblings = Shape.of(type).siblings();
+        List<Class<?>> siblings = JsonShape.of(type).siblings();
         if (!alternatives) {
             return siblings;
         }
         List<Class<?>> rivals = new ArrayList<>(siblings);
         for (Class<?> other : declared) {
-            rivals.addAll(Shape.leavesOf(other));
+            rivals.addAll(JsonShape.leavesOf(other));
         }
-        rivals.removeIf(other -> other == type || !Shape.of(other).isObject());
+        rivals.removeIf(other -> other == type || !JsonShape.of(other).isObject());
         return rivals;
     }
 }

@@ -75,7 +75,7 @@ final class TxAttempt {
     }
 
     /** Returns the result in the committed marker. An exception other than Failed and NotStarted is a doubt. */
-    Encoded run(Tx.Work<?> work, Type type) throws Exception {
+    EncodedResult run(Tx.Work<?> work, Type type) throws Exception {
         try {
             return committed((connection, flush) -> work(connection, flush, work, type))
                     .outcome();
@@ -90,7 +90,7 @@ final class TxAttempt {
     /** Runs the work, and writes its result into the marker. */
     private void work(Connection connection, Runnable flush, Tx.Work<?> work, Type type) throws Exception {
         try {
-            try (TxFence fence = new TxFence(connection)) {
+            try (TxConnectionGuard fence = new TxConnectionGuard(connection)) {
                 Object value = work.run(fence.lent);
                 flush.run(); // first, so that the result has the ids and versions that the database has
                 written = TxMarker.of(onced.namespace(), key, onced.results.finish(value, type), null);
@@ -140,7 +140,7 @@ final class TxAttempt {
             throw stopRedrives(new Ended(cause));
         }
         if (written == null && cause instanceof Failed failed && failed.key() == null) {
-            Encoded response = failed.given == null ? null : onced.results.encode(failed.given);
+            EncodedResult response = failed.given == null ? null : onced.results.encode(failed.given);
             Failed forAll = new Failed(failed.code(), response, failed.getCause()).allAttempts();
             written = TxMarker.of(onced.namespace(), key, response, forAll);
             try {

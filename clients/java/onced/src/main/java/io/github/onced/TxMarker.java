@@ -16,7 +16,7 @@ import java.util.List;
  * @param response null if there is none
  * @param failure null if the work has succeeded
  */
-record TxMarker(String text, Encoded response, Failed failure) {
+record TxMarker(String text, EncodedResult response, Failed failure) {
     private static final JsonFactory JSON = JsonFactory.builder()
             .streamReadConstraints(StreamReadConstraints.builder()
                     .maxNumberLength(Integer.MAX_VALUE)
@@ -27,7 +27,7 @@ record TxMarker(String text, Encoded response, Failed failure) {
             .build();
 
     /** Makes the marker of this attempt. The restore runbook needs the namespace first, and one line. */
-    static TxMarker of(String namespace, String key, Encoded response, Failed failure) throws IOException {
+    static TxMarker of(String namespace, String key, EncodedResult response, Failed failure) throws IOException {
         StringWriter text = new StringWriter();
         try (JsonGenerator json = JSON.createGenerator(text)) {
             json.writeStartObject();
@@ -49,10 +49,10 @@ record TxMarker(String text, Encoded response, Failed failure) {
     }
 
     /** Reads the marker of another attempt, or returns null if it has no outcome. The response keeps its digits. */
-    static TxMarker parse(String text, Results results) {
+    static TxMarker parse(String text, ResultEncoding results) {
         String verdict = null;
         String code = null;
-        Encoded response = null;
+        EncodedResult response = null;
         try (JsonParser json = JSON.createParser(text.toCharArray())) {
             json.nextToken();
             for (String name; (name = json.nextFieldName()) != null; ) {
@@ -63,7 +63,7 @@ record TxMarker(String text, Encoded response, Failed failure) {
                 switch (name) {
                     case "verdict" -> verdict = json.getText();
                     case "errorCode" -> code = json.getText();
-                    case "response" -> response = new Encoded(text.substring(from, to), null, true);
+                    case "response" -> response = new EncodedResult(text.substring(from, to), null, true);
                     case "responseOmitted" -> response = value == JsonToken.VALUE_TRUE ? omitted() : response;
                     default -> {}
                 }
@@ -77,8 +77,8 @@ record TxMarker(String text, Encoded response, Failed failure) {
         return "committed".equals(verdict) ? new TxMarker(text, response == null ? omitted() : response, null) : null;
     }
 
-    private static Encoded omitted() {
-        return new Encoded(null, null, true);
+    private static EncodedResult omitted() {
+        return new EncodedResult(null, null, true);
     }
 
     /** Reads a JSON array of strings. */
@@ -94,7 +94,7 @@ record TxMarker(String text, Encoded response, Failed failure) {
     }
 
     /** Ends as the work of a guarded call does. */
-    Encoded outcome() {
+    EncodedResult outcome() {
         if (failure != null) {
             throw failure;
         }

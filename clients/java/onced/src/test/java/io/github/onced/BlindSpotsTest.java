@@ -38,8 +38,8 @@ import org.junit.jupiter.params.provider.MethodSource;
 
 /** What a request has and its digest lacks causes one warning, and nothing else does. */
 class BlindSpotsTest {
-    final Rig rig = new Rig(Onced.builder().endpoints(Memory.ENDPOINT)); // only for its log
-    final BlindSpots spots = new BlindSpots(new Log());
+    final Rig rig = new Rig(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
+    final UnhashedFieldChecker spots = new UnhashedFieldChecker(new Log());
 
     @AfterEach
     void close() {

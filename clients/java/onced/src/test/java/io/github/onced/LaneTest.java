@@ -17,7 +17,7 @@ class LaneTest {
     static final long START = 1_000_000;
 
     /** It runs all tasks in the test's thread, and delays each response by the node's latency. */
-    static final class Node extends Loop implements Transport {
+    static final class Node extends EventLoop implements Transport {
         final TreeMap<Long, List<Runnable>> tasks = new TreeMap<>();
         final List<Long> sent = new ArrayList<>();
         long clock = START;
@@ -79,14 +79,15 @@ class LaneTest {
     }
 
     final Node node = new Node();
-    final Link link = new Link(node, new Protocol(node, node, "default", null), "http://node", 64, true);
+    final NodeQueues link =
+            new NodeQueues(node, new NodeProtocol(node, node, "default", null), "http://node", 64, true);
     final List<Long> took = new ArrayList<>();
 
     void call(long after, String op, String key, long limit, long parked) {
-        Lane.Message message = new Lane.Message(op, "{\"key\":\"" + key + "\"}", null, parked);
+        BatchQueue.Message message = new BatchQueue.Message(op, "{\"key\":\"" + key + "\"}", null, parked);
         node.after(after, () -> {
             long began = node.now();
-            link.exchange(new Lane.Try(message, limit, began + 30_000, new Loop.Caller()))
+            link.exchange(new BatchQueue.Try(message, limit, began + 30_000, new EventLoop.Caller()))
                     .thenRun(() -> took.add(node.now() - began));
         });
     }

@@ -34,7 +34,7 @@ class LeaderTest {
         return tests.stream();
     }
 
-    static final class Play extends Loop implements Transport {
+    static final class Play extends EventLoop implements Transport {
         final AtomicLong clock = new AtomicLong(1_000_000);
         final Set<String> asked = ConcurrentHashMap.newKeySet();
         final Set<String> written = ConcurrentHashMap.newKeySet();

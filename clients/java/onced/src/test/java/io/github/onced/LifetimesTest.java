@@ -19,7 +19,7 @@ import org.junit.jupiter.api.Timeout;
 /** Plays clients/vectors/lifetimes.json with the cluster in memory. */
 @Timeout(300)
 class LifetimesTest {
-    final Rig rig = new Rig(Onced.builder().endpoints(Memory.ENDPOINT)); // only for its log
+    final Rig rig = new Rig(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
 
     @AfterEach
     void close() {

@@ -11,8 +11,9 @@ class NamespaceVariableTest {
     @ParameterizedTest
     @CsvSource({"shop, false, 1", "shop, true, 0", "default, false, 0"})
     void aClientWithoutANamespaceWarns(String variable, boolean named, int warnings) {
-        Onced.Builder builder = new Onced.Builder(Map.of("ONCED_NAMESPACE", variable)).endpoints(Memory.ENDPOINT);
-        try (Rig rig = new Rig(Onced.builder().endpoints(Memory.ENDPOINT)); // only for its log
+        Onced.Builder builder =
+                new Onced.Builder(Map.of("ONCED_NAMESPACE", variable)).endpoints(MemoryNamespace.ENDPOINT);
+        try (Rig rig = new Rig(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
                 Onced onced = (named ? builder.namespace("default") : builder).build()) {
             assertEquals("default", onced.namespace());
             assertEquals(

@@ -108,7 +108,7 @@ class NamingTest {
         assertEquals(3, rig.count("reserve"));
         assertEquals(List.of(), rig.logged);
         rig.network = Rig.Sent::pass;
-        rig.onced.cluster.noSentKeyUntil -= Cluster.OLDER_FOR;
+        rig.onced.cluster.noSentKeyUntil -= ClusterClient.OLDER_FOR;
         assertEquals(
                 Optional.of(sent),
                 whileItRuns(rig.onced, Call.key(sent).keepSentKey(true)).sentKey());

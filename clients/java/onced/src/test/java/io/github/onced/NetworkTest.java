@@ -167,7 +167,7 @@ class NetworkTest {
         Call call = Rig.call().lease(Duration.ofSeconds(3));
         AtomicInteger runs = new AtomicInteger();
         Settings settings = cluster.builder().budget(Duration.ofSeconds(2)).settings(false);
-        try (Onced onced = new Onced(new Loop(), new Log(), rig, settings, JacksonCodec.STANDARD, queued::add)) {
+        try (Onced onced = new Onced(new EventLoop(), new Log(), rig, settings, JacksonCodec.STANDARD, queued::add)) {
             rig.network = request -> request.is("extend") ? Rig.reply(502, "") : request.pass();
             CompletableFuture<Integer> result = onced.onceAsync(
                     call, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet()));
@@ -237,7 +237,7 @@ class NetworkTest {
     void beyondTheBoundResponsesGoBeforeVerdicts() throws Exception {
         client(b -> b);
         rig.network = request -> Rig.reply(502, "");
-        Backlog backlog = new Backlog(rig.onced.cluster, 2, 5);
+        OutcomeRetryQueue backlog = new OutcomeRetryQueue(rig.onced.cluster, 2, 5);
         for (int i = 1; i <= 3; i++) {
             backlog.keep(
                     new Outcome(

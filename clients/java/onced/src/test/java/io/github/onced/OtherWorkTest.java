@@ -33,7 +33,7 @@ class OtherWorkTest {
     static final DevCluster cluster = DevCluster.start();
 
     final Rig rig = new Rig(Rig.patient(cluster.builder()));
-    final Loop loop = new Loop();
+    final EventLoop loop = new EventLoop();
     final Random random = new Random(SEED);
 
     @AfterEach

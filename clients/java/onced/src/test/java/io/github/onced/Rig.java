@@ -39,7 +39,7 @@ final class Rig implements AutoCloseable, Transport {
     final Onced onced;
     volatile Network network = Sent::pass;
 
-    private final Http http = new Http(null, null, Tls.of(null, null), new Log());
+    private final HttpTransport http = new HttpTransport(null, null, TlsFiles.of(null, null), new Log());
     private final Logger logger = Logger.getLogger("io.github.onced");
     private final Handler handler = new Handler() {
         @Override
@@ -55,7 +55,7 @@ final class Rig implements AutoCloseable, Transport {
     };
 
     Rig(Onced.Builder builder) {
-        onced = new Onced(new Loop(), new Log(), this, builder.settings(false), JacksonCodec.STANDARD, null);
+        onced = new Onced(new EventLoop(), new Log(), this, builder.settings(false), JacksonCodec.STANDARD, null);
         logger.addHandler(handler);
         logger.setUseParentHandlers(false);
     }

@@ -145,7 +145,7 @@ class SlowNodeTest {
                 }
             };
             Settings settings = builder("http").tryTimeout(Rig.PATIENCE).settings(false);
-            try (Onced onced = new Onced(new Loop(), new Log(), network, settings, JacksonCodec.STANDARD, null)) {
+            try (Onced onced = new Onced(new EventLoop(), new Log(), network, settings, JacksonCodec.STANDARD, null)) {
                 start(onced, first);
                 Rig.until("sent", () -> rig.count("reserve") == 1);
                 CompletableFuture<Integer> held = start(onced, second);
@@ -171,7 +171,7 @@ class SlowNodeTest {
                 .tryTimeout(Duration.ofMillis(1000))
                 .settleTimeout(Duration.ofMillis(1))
                 .settings(false);
-        try (Onced onced = new Onced(new Loop(), new Log(), busy, settings, JacksonCodec.STANDARD, null)) {
+        try (Onced onced = new Onced(new EventLoop(), new Log(), busy, settings, JacksonCodec.STANDARD, null)) {
             List<CompletableFuture<Integer>> calls = many(onced, 50);
             Rig.until("the queue is older than a try", () -> timeouts.size() >= 50);
             List<Long> seen = List.copyOf(timeouts);

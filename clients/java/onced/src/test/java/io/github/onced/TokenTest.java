@@ -18,7 +18,7 @@ class TokenTest {
     @Test
     void aTokenStaysUntilItsSuccessorIsAccepted(@TempDir Path dir) throws Exception {
         Path file = Files.writeString(dir.resolve("token"), "old");
-        Token token = new Token(null, file, new Log(), () -> now);
+        ApiToken token = new ApiToken(null, file, new Log(), () -> now);
         for (Step step : List.of(
                 new Step("n", "old new", "n old old"),
                 new Step("ne", "old new", "ne old old"),

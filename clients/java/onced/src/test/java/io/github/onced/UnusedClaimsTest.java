@@ -191,7 +191,7 @@ class UnusedClaimsTest {
         Settings settings = Rig.patient(cluster.builder())
                 .settleTimeout(Duration.ofMillis(100))
                 .settings(false);
-        try (Onced full = new Onced(new Loop(), new Log(), rig, settings, JacksonCodec.STANDARD, task -> {
+        try (Onced full = new Onced(new EventLoop(), new Log(), rig, settings, JacksonCodec.STANDARD, task -> {
             throw new RejectedExecutionException();
         })) {
             rig.network = request -> request.is("release") ? Rig.reply(503, AWAY) : request.pass();
@@ -287,8 +287,8 @@ class UnusedClaimsTest {
     @Test
     void eachKeyBeyondTheBoundIsLoggedAndTheOthersAtClose() {
         rig.network = request -> Rig.reply(503, AWAY);
-        Loop loop = rig.onced.cluster.loop;
-        UnusedClaims unused = new UnusedClaims(rig.onced.cluster, 2);
+        EventLoop loop = rig.onced.cluster.loop;
+        AbandonQueue unused = new AbandonQueue(rig.onced.cluster, 2);
         loop.call(() -> {
                     Stream.of(1, 2, 3, 4).forEach(n -> unused.keep("unused-key-" + n, "attempt-" + n, 0));
                     return CompletableFuture.completedFuture(null);

@@ -93,7 +93,7 @@ class ValuesTest {
     }
 
     static String digest(Object request) {
-        return Digest.of(request, JacksonCodec.STANDARD, new BlindSpots(new Log()));
+        return Digest.of(request, JacksonCodec.STANDARD, new UnhashedFieldChecker(new Log()));
     }
 
     @Test
@@ -202,7 +202,7 @@ class ValuesTest {
         cases.forEach((json, value) ->
                 assertEquals(value, rig.onced.results.decode("key", json.replace('\'', '"'), value.getClass())));
         for (JsonNode data : values().get("data")) {
-            assertEquals(data, Tags.unwrap(data));
+            assertEquals(data, TypeTags.unwrap(data));
         }
     }
 

@@ -19,7 +19,7 @@ final class Entry {
     /** The innermost advice. Clones of an invocation share its attributes, in whichever thread they proceed. */
     static final MethodInterceptor GATE = invocation -> {
         Entry entry = (Entry) ((ProxyMethodInvocation) invocation).getUserAttribute(ATTRIBUTE);
-        return entry.enter(Chain.fork(invocation));
+        return entry.enter(AdviceChain.fork(invocation));
     };
 
     /** An Error, because advice for retries would wait and try again after an exception. No caller gets it. */
@@ -40,7 +40,7 @@ final class Entry {
     private final String name;
     private final Verdicts verdicts;
     private final boolean tx;
-    private final Repeats repeats;
+    private final RepeatingAdvice repeats;
     private final long began = Verdicts.now();
     private final CompletableFuture<Void> refused = new CompletableFuture<>(); // fails with Barred
 
@@ -53,7 +53,7 @@ final class Entry {
     private Throwable own; // the exception of the application that the verdict stands for
     private OncedException verdict;
 
-    Entry(String name, Verdicts verdicts, boolean tx, Repeats repeats) {
+    Entry(String name, Verdicts verdicts, boolean tx, RepeatingAdvice repeats) {
         this.repeats = repeats;
         this.name = name;
         this.verdicts = verdicts;
@@ -80,7 +80,7 @@ final class Entry {
     }
 
     private Object enter(MethodInvocation invocation) throws Throwable {
-        Object given = repeats.arePossible() ? Snapshot.of(invocation.getArguments()) : null;
+        Object given = repeats.arePossible() ? ArgumentSnapshot.of(invocation.getArguments()) : null;
         synchronized (this) {
             while (state == State.RUNNING && !closed) {
                 wait();

@@ -44,9 +44,9 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     final Method method;
     final Class<?> type;
     final Advisor gate = new DefaultPointcutAdvisor(this, Entry.GATE);
-    final Repeats repeats;
+    final RepeatingAdvice repeats;
     private final String name;
-    private final Namesakes namesakes;
+    private final GuardedBeans namesakes;
     private final Verdicts verdicts;
     private final ResultType<Object> result;
     private final CallTemplate calls;
@@ -55,7 +55,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
 
     OnceAdvisor(
             ConfigurableListableBeanFactory beans,
-            Namesakes namesakes,
+            GuardedBeans namesakes,
             String bean,
             Class<?> type,
             Method method,
@@ -63,11 +63,11 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         this.namesakes = namesakes;
         this.bean = bean;
         name = name(method);
-        repeats = new Repeats(name);
+        repeats = new RepeatingAdvice(name);
         this.method = method;
         this.type = type;
         try {
-            Chain.prepare();
+            AdviceChain.prepare();
             result = ResultType.ofType(resultType());
             calls = new CallTemplate(beans, type, method, once);
             verdicts = new Verdicts(once);
@@ -162,7 +162,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
 
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
-        MethodInvocation rest = Chain.fork(invocation);
+        MethodInvocation rest = AdviceChain.fork(invocation);
         if (!HAS_TRANSACTIONS) {
             return guard(rest);
         }

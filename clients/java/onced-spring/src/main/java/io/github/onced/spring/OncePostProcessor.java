@@ -30,7 +30,7 @@ import org.springframework.util.ReflectionUtils;
 /** Puts a proxy before each {@link Once} method, and stops the application if it cannot. */
 final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSingleton, Ordered {
     private final ConfigurableListableBeanFactory beans;
-    private final Namesakes namesakes;
+    private final GuardedBeans namesakes;
     private final Map<Class<?>, Map<Method, Once>> methods = new ConcurrentHashMap<>();
     private final Map<Bean, List<OnceAdvisor>> advisors = new ConcurrentHashMap<>();
     private volatile boolean started;
@@ -39,7 +39,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
 
     OncePostProcessor(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
-        namesakes = new Namesakes(beans);
+        namesakes = new GuardedBeans(beans);
     }
 
     /** Before those that keep the bean that they see, as for {@code @KafkaListener} and {@code @Scheduled}. */
@@ -108,7 +108,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
 
     private OnceAdvisor advisor(String name, Class<?> type, Method method, Once once) {
         OnceAdvisor advisor = new OnceAdvisor(beans, namesakes, name, type, method, once);
-        SelfCalls.caller(type, called -> advisor.matches(called, type)).ifPresent(caller -> {
+        SelfCallFinder.caller(type, called -> advisor.matches(called, type)).ifPresent(caller -> {
             throw OnceAdvisor.misuse(
                     method,
                     caller + " calls it on the same object, which goes round the proxy and is not guarded:"

@@ -94,8 +94,8 @@ public class OncedAutoConfiguration {
 
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static ClosingLast oncedClosingLast() {
-        return new ClosingLast();
+    static ClientCloser oncedClosingLast() {
+        return new ClientCloser();
     }
 
     @Bean

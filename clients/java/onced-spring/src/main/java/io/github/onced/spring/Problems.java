@@ -30,7 +30,7 @@ final class Problems implements HandlerExceptionResolver, Ordered {
         if (behindGuard || response.isCommitted() || !(Futures.causeOf(thrown) instanceof OncedException error)) {
             return null;
         }
-        Problem problem = Problem.of(error);
+        HttpProblem problem = HttpProblem.of(error);
         String correlation = RequestIds.of(request);
         if (problem.status() >= 500) { // the servlet container will not log it
             LOG.error("the request " + correlation + " gets " + problem.status() + " " + problem.code(), error);
@@ -43,7 +43,7 @@ final class Problems implements HandlerExceptionResolver, Ordered {
         return new ModelAndView();
     }
 
-    private static ObjectNode bodyOf(Problem problem, String key, String correlation) {
+    private static ObjectNode bodyOf(HttpProblem problem, String key, String correlation) {
         ObjectNode body = JsonNodeFactory.instance.objectNode();
         body.put("type", "https://onced.dev/problems/" + problem.type());
         body.put("title", problem.title());
@@ -72,7 +72,7 @@ final class Problems implements HandlerExceptionResolver, Ordered {
         return body;
     }
 
-    private static void write(Problem problem, ObjectNode body, HttpServletResponse response) throws IOException {
+    private static void write(HttpProblem problem, ObjectNode body, HttpServletResponse response) throws IOException {
         response.resetBuffer();
         response.setStatus(problem.status());
         response.setContentType("application/problem+json");

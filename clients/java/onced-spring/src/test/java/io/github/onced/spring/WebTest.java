@@ -217,7 +217,7 @@ class WebTest {
         String table = Files.readString(Path.of("../../../internal/errcode/table.go"));
         String reference = Files.readString(Path.of("../../../docs/reference/errors.md"));
         String ofGateway = reference.substring(reference.indexOf("## Responses of a gateway"));
-        Problem.BY_CODE.forEach((code, row) -> {
+        HttpProblem.BY_CODE.forEach((code, row) -> {
             assertThat(ofGateway).contains("(#" + code + ") | " + row.status() + " |");
             assertThat(table).contains("GuardResponse{" + row.status() + ", \"" + row.title() + "\"}");
         });

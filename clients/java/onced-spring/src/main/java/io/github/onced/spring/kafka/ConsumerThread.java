@@ -70,10 +70,10 @@ final class ConsumerThread {
 
     /** Looks at the container only now, so that a listener without guarded calls is left alone. */
     private void guard() {
-        Containers.unsupported(container).ifPresent(why -> {
+        ListenerContainers.unsupported(container).ifPresent(why -> {
             throw new Unsupported(why);
         });
-        List<Set<Class<?>>> methods = Containers.declaredClasses(container);
+        List<Set<Class<?>>> methods = ListenerContainers.declaredClasses(container);
         declared =
                 methods.isEmpty() ? null : methods.stream().flatMap(Set::stream).collect(Collectors.toSet());
         severalMethods = methods.size() > 1;
@@ -112,7 +112,7 @@ final class ConsumerThread {
         return group;
     }
 
-    DeadLetters deadLetters() {
+    DeadLetterPublisher deadLetters() {
         return handler.deadLetters();
     }
 

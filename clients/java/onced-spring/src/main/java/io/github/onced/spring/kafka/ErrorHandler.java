@@ -50,8 +50,8 @@ final class ErrorHandler implements InvocationHandler {
     private final CommonErrorHandler theirs;
     private final DefaultErrorHandler springs = new DefaultErrorHandler();
     private final DefaultErrorHandler recovering = new DefaultErrorHandler(this::recover);
-    private final DeadLetters deadLetters;
-    private final Holds holds;
+    private final DeadLetterPublisher deadLetters;
+    private final WaitingRecords holds;
     private volatile Boolean guarded; // null until the container has its listener, and somebody asks
 
     private ErrorHandler(
@@ -59,10 +59,10 @@ final class ErrorHandler implements InvocationHandler {
         this.container = container;
         this.retryNotStartedFor = retryNotStartedFor;
         theirs = container.getCommonErrorHandler();
-        deadLetters = new DeadLetters(container, deadLetterTopic);
-        holds = new Holds(container, deadLetters);
+        deadLetters = new DeadLetterPublisher(container, deadLetterTopic);
+        holds = new WaitingRecords(container, deadLetters);
         recovering.setResetStateOnRecoveryFailure(false);
-        Containers.futureReturning(container)
+        ListenerContainers.futureReturning(container)
                 .ifPresent(adapter -> adapter.setCallbackForAsyncFailure(this::futureFailed));
     }
 
@@ -86,7 +86,7 @@ final class ErrorHandler implements InvocationHandler {
 
     private boolean isGuarded() {
         if (guarded == null) {
-            boolean uses = Containers.usesKafkaCall(container);
+            boolean uses = ListenerContainers.usesKafkaCall(container);
             synchronized (this) {
                 guarded = uses || Boolean.TRUE.equals(guarded);
             }
@@ -94,7 +94,7 @@ final class ErrorHandler implements InvocationHandler {
         return guarded;
     }
 
-    DeadLetters deadLetters() {
+    DeadLetterPublisher deadLetters() {
         return deadLetters;
     }
 
@@ -138,7 +138,7 @@ final class ErrorHandler implements InvocationHandler {
             throw stop(refusal.get().getMessage(), thrown, records, consumer);
         }
         if (error.isEmpty()) {
-            if (theirs == null && Containers.isTransactional(container)) {
+            if (theirs == null && ListenerContainers.isTransactional(container)) {
                 // Without a handler the transaction is rolled back, and the AfterRollbackProcessor takes over. It does
                 // not learn of the records that the container has given to this handler.
                 if (method.getName().equals("handleRemaining")) {
@@ -149,11 +149,11 @@ final class ErrorHandler implements InvocationHandler {
             return AopUtils.invokeJoinpointUsingReflection(others(), method, args);
         }
 
-        Optional<String> unsupported = Containers.unsupported(container);
+        Optional<String> unsupported = ListenerContainers.unsupported(container);
         boolean handled;
         if (unsupported.isEmpty()) {
             handled = settle(error.get(), records.get(0));
-        } else if (Containers.returnsFuture(container)
+        } else if (ListenerContainers.returnsFuture(container)
                 && records.size() == 1
                 && hold(records.get(0)).deadLetter(reason(error.get()), Duration.ofMinutes(1))) {
             LOG.error(unsupported.get()); // Spring has acknowledged the record, so it cannot wait
@@ -176,14 +176,14 @@ final class ErrorHandler implements InvocationHandler {
         if (theirs != null) {
             return theirs;
         }
-        return isGuarded() && Containers.unsupported(container).isEmpty() ? recovering : springs;
+        return isGuarded() && ListenerContainers.unsupported(container).isEmpty() ? recovering : springs;
     }
 
     /** Returns whether the record's offset may be committed. Otherwise its partition is paused. */
     private boolean settle(OncedException error, ConsumerRecord<?, ?> record) {
-        Next next = Next.after(error);
+        FailedRecordAction next = FailedRecordAction.after(error);
         // After another call than the record's own, the rest of the listener may be undone.
-        if (next == Next.DONE
+        if (next == FailedRecordAction.DONE
                 && ConsumerThread.current()
                         .filter(thread -> thread.isRecordsKey(error.key()))
                         .isPresent()) {
@@ -191,10 +191,10 @@ final class ErrorHandler implements InvocationHandler {
                     + error.getMessage());
             return true;
         }
-        Holds.Hold hold = hold(record);
+        WaitingRecords.Hold hold = hold(record);
         boolean outcomeIsKept = error instanceof Uncertain && hold.hasWaitedFor("unrecorded");
-        boolean waits = next == Next.WAIT
-                || (next == Next.RETRY && !hold.isOverdue(error.code(), retryNotStartedFor))
+        boolean waits = next == FailedRecordAction.WAIT
+                || (next == FailedRecordAction.RETRY && !hold.isOverdue(error.code(), retryNotStartedFor))
                 || (outcomeIsKept && !hold.isOverdue(error.code(), KEPT_OUTCOME));
         if (!waits) {
             return hold.deadLetter(reason(error), PATIENCE);
@@ -229,7 +229,7 @@ final class ErrorHandler implements InvocationHandler {
         TopicPartition partition = new TopicPartition(record.topic(), record.partition());
         LOG.error("the future for " + partition + "@" + record.offset() + " has failed", thrown);
         Verdicts.behind(thrown).ifPresent(error -> {
-            Containers.unsupported(container).ifPresent(LOG::error);
+            ListenerContainers.unsupported(container).ifPresent(LOG::error);
             deadLetters.send(partition, record.offset(), reason(error));
         });
     }
@@ -240,24 +240,24 @@ final class ErrorHandler implements InvocationHandler {
         container.stopAbnormally(() -> {});
         ConsumerRecord<?, ?> first = records.get(0);
         String message = why + ". It is stopped at " + first.topic() + "-" + first.partition() + "@" + first.offset();
-        if (Containers.isTransactional(container)) {
+        if (ListenerContainers.isTransactional(container)) {
             throw new ConsumerThread.Fatal(message, thrown); // the AfterRollbackProcessor could skip the record
         }
         LOG.error(message, thrown);
         return new KafkaException(message, KafkaException.Level.DEBUG, thrown);
     }
 
-    private Holds.Hold hold(ConsumerRecord<?, ?> record) {
+    private WaitingRecords.Hold hold(ConsumerRecord<?, ?> record) {
         return holds.at(new TopicPartition(record.topic(), record.partition()), record.offset(), record.timestamp());
     }
 
-    private static DeadLetters.Reason reason(OncedException error) {
-        return new DeadLetters.Reason(
+    private static DeadLetterPublisher.Reason reason(OncedException error) {
+        return new DeadLetterPublisher.Reason(
                 error.key(), error instanceof Failed ? "failed" : error.code(), error.getMessage());
     }
 
-    private static DeadLetters.Reason reason(String cause, Exception thrown) {
-        return new DeadLetters.Reason(
+    private static DeadLetterPublisher.Reason reason(String cause, Exception thrown) {
+        return new DeadLetterPublisher.Reason(
                 null, cause, NestedExceptionUtils.getMostSpecificCause(thrown).toString());
     }
 

@@ -32,12 +32,12 @@ public final class KafkaCall {
      */
     public static Call of(ConsumerRecord<?, ?> record) {
         ConsumerThread thread = ConsumerThread.forGuardedCall();
-        Origin origin = Origin.of(record);
+        RecordPosition origin = RecordPosition.of(record);
         // The timestamp tells the records of a recreated topic from those that had their offsets before.
         List<Object> parts = List.of(
                 "kafka-at", thread.group(), origin.topic(), origin.partition(), origin.offset(), origin.timestamp());
         // A dead letter that is published again has the same key, but somebody may have edited its value.
-        boolean original = record.headers().lastHeader(Origin.HEADER) == null;
+        boolean original = record.headers().lastHeader(RecordPosition.HEADER) == null;
         return thread.remember(record, callOf(thread, record, parts, original));
     }
 
@@ -49,21 +49,21 @@ public final class KafkaCall {
     public static Call of(ConsumerRecord<?, ?> record, Object id, Object... more) {
         ConsumerThread thread = ConsumerThread.forGuardedCall();
         List<Object> parts = new ArrayList<>(
-                Arrays.asList("kafka", thread.group(), Origin.of(record).topic(), id));
+                Arrays.asList("kafka", thread.group(), RecordPosition.of(record).topic(), id));
         parts.addAll(Arrays.asList(more));
         return thread.remember(record, thread.withClassOf(record.value(), callOf(thread, record, parts, false)));
     }
 
     private static Call callOf(ConsumerThread thread, ConsumerRecord<?, ?> record, List<Object> parts, boolean inKey) {
-        Origin position = Origin.at(record);
-        DeadLetters deadLetters = thread.deadLetters();
+        RecordPosition position = RecordPosition.at(record);
+        DeadLetterPublisher deadLetters = thread.deadLetters();
         Call call = Integration.source(
                 Call.key(parts.toArray()).request(record.value()),
                 SOURCE + position,
                 inKey,
                 earlier -> repeats(position, earlier, deadLetters));
-        String topic = Origin.of(record).topic();
-        Header header = record.headers().lastHeader(DeadLetters.GROUP);
+        String topic = RecordPosition.of(record).topic();
+        Header header = record.headers().lastHeader(DeadLetterPublisher.GROUP);
         String failed = header == null || header.value() == null ? null : new String(header.value(), UTF_8);
         if (failed == null || failed.equals(thread.group()) || topic.equals(record.topic())) {
             return call;
@@ -76,9 +76,9 @@ public final class KafkaCall {
     }
 
     /** A message that was sent twice has the same bytes, even if the listener reads more of them by now. */
-    private static boolean repeats(Origin position, String source, DeadLetters broker) {
+    private static boolean repeats(RecordPosition position, String source, DeadLetterPublisher broker) {
         return source.startsWith(SOURCE)
-                && Origin.parse(source.substring(SOURCE.length()))
+                && RecordPosition.parse(source.substring(SOURCE.length()))
                         .filter(earlier -> earlier.topic().equals(position.topic()))
                         .filter(earlier -> broker.haveSameValue(earlier, position))
                         .isPresent();

@@ -52,8 +52,8 @@ public record OncedErrorHandling(String deadLetterTopic, Duration retryNotStarte
             throw new IllegalStateException("the container " + container.getListenerId()
                     + " is running: install onced's error handler before it starts");
         }
-        Internals.check();
-        Containers.checkAnnotations(container);
+        SpringKafkaInternals.check();
+        ListenerContainers.checkAnnotations(container);
         if (!ErrorHandler.isOurs(container.getCommonErrorHandler())) {
             container.setCommonErrorHandler(ErrorHandler.of(container, deadLetterTopic, retryNotStartedFor));
         }

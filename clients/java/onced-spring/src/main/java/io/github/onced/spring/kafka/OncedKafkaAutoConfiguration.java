@@ -72,7 +72,7 @@ public final class OncedKafkaAutoConfiguration {
         @SuppressWarnings("unchecked")
         private <C extends AbstractMessageListenerContainer<K, V>, K, V> void customize(
                 AbstractKafkaListenerContainerFactory<C, K, V> factory) {
-            var theirs = (ContainerCustomizer<K, V, C>) Internals.CUSTOMIZER.of(factory);
+            var theirs = (ContainerCustomizer<K, V, C>) SpringKafkaInternals.CUSTOMIZER.of(factory);
             factory.setContainerCustomizer(container -> {
                 if (theirs != null) {
                     theirs.configure(container);

@@ -1,0 +1,34 @@
+package io.github.onced.spring;
+
+import java.lang.reflect.Field;
+import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.framework.ReflectiveMethodInvocation;
+import org.springframework.util.ReflectionUtils;
+
+/**
+ * Keeps an interceptor from being passed by. An invocation only moves forward in its chain of advice, so a second {@code
+ * proceed()} goes straight to the method. Libraries clone the invocation first, but a loop written by hand often does
+ * not.
+ */
+final class AdviceChain {
+    // Spring has no method that moves an invocation back.
+    private static final Field POSITION =
+            ReflectionUtils.findField(ReflectiveMethodInvocation.class, "currentInterceptorIndex", int.class);
+
+    private AdviceChain() {}
+
+    /** Must be called before the first {@link #fork}. */
+    static void prepare() {
+        if (POSITION == null || !POSITION.trySetAccessible()) {
+            throw new IllegalStateException(
+                    "in this version of Spring, advice could repeat the method unseen: upgrade onced-spring");
+        }
+    }
+
+    /** Returns an invocation of the rest of the chain. The given one comes to the calling interceptor again. */
+    static MethodInvocation fork(MethodInvocation invocation) throws IllegalAccessException {
+        MethodInvocation rest = ((ReflectiveMethodInvocation) invocation).invocableClone(invocation.getArguments());
+        POSITION.setInt(invocation, POSITION.getInt(invocation) - 1);
+        return rest;
+    }
+}

@@ -1,0 +1,184 @@
+package io.github.onced.spring;
+
+import io.github.onced.spring.MethodBytecode.Member;
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.UncheckedIOException;
+import java.lang.reflect.Method;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.function.Predicate;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import org.springframework.asm.ClassReader;
+import org.springframework.asm.ClassVisitor;
+import org.springframework.asm.MethodVisitor;
+import org.springframework.asm.Opcodes;
+import org.springframework.asm.SpringAsmInfo;
+import org.springframework.asm.Type;
+import org.springframework.util.ClassUtils;
+
+/**
+ * Finds the calls that a bean makes on {@code this}, which go round its proxy. It follows {@code this} into inner
+ * classes, and into the methods and objects that it is passed to. It reports only certain calls: those in a method that
+ * has no other object of the bean's class, such as the injected proxy.
+ */
+final class SelfCallFinder {
+    private final ClassLoader loader;
+    private final Set<String> family; // the descriptors of the bean's class and its supertypes
+    private final Set<String> targets; // names with descriptors
+    private final Map<String, List<MethodBytecode>> bodies = new HashMap<>(); // by the internal name of the class
+
+    // Where the bean's this is known to get to.
+    private final Set<String> holders = new LinkedHashSet<>(); // classes
+    private final Set<Member> fields = new HashSet<>();
+    private final Set<MethodBytecode> receivers = new LinkedHashSet<>(); // as an argument
+
+    private SelfCallFinder(List<Class<?>> classes, Predicate<Method> guarded) {
+        loader = classes.get(0).getClassLoader();
+        family = classes.stream().map(Type::getDescriptor).collect(Collectors.toSet());
+        targets = classes.stream()
+                .flatMap(type ->
+                        Stream.concat(Arrays.stream(type.getDeclaredMethods()), Arrays.stream(type.getMethods())))
+                .filter(guarded)
+                .map(method -> method.getName() + Type.getMethodDescriptor(method))
+                .collect(Collectors.toSet());
+        classes.forEach(type -> holders.add(Type.getInternalName(type)));
+    }
+
+    /** Returns a method that calls a guarded one on the bean's own object. */
+    static Optional<String> caller(Class<?> bean, Predicate<Method> guarded) {
+        List<Class<?>> classes = Stream.concat(
+                        Stream.<Class<?>>iterate(bean, type -> type != null, Class::getSuperclass),
+                        ClassUtils.getAllInterfacesForClassAsSet(bean).stream())
+                .filter(type -> type.getClassLoader() != null)
+                .toList();
+        return new SelfCallFinder(classes, guarded).find().map(m -> m.owner().replace('/', '.') + "." + m.name());
+    }
+
+    private Optional<Member> find() {
+        int known;
+        do {
+            known = known();
+            List<MethodBytecode> reached = new ArrayList<>(receivers);
+            holders.forEach(holder ->
+                    bodiesOf(holder).stream().filter(body -> !body.isStatic).forEach(reached::add));
+            for (MethodBytecode body : reached) {
+                Set<String> self = typesOfThis(body);
+                for (Member call : body.calls) {
+                    if (self.contains(descriptorOf(call.owner()))
+                            && targets.contains(call.name() + call.descriptor())) {
+                        return Optional.of(body.method);
+                    }
+                    follow(body, self, call);
+                }
+            }
+        } while (known != known());
+        return Optional.empty();
+    }
+
+    private int known() {
+        return holders.size() + fields.size() + receivers.size();
+    }
+
+    /** Returns the types as which a method has the bean's own object, or none if it may also have another. */
+    private Set<String> typesOfThis(MethodBytecode body) {
+        if (body.hasAnother
+                || !fields.containsAll(body.reads)
+                || !(body.takes().isEmpty() || receivers.contains(body))) {
+            return Set.of();
+        }
+        Set<String> types = new HashSet<>(body.takes());
+        body.reads.forEach(field -> types.add(field.descriptor()));
+        if (!body.isStatic && isBeans(body.method.owner())) {
+            types.add(descriptorOf(body.method.owner()));
+        }
+        return types;
+    }
+
+    private void follow(MethodBytecode from, Set<String> self, Member call) {
+        boolean creates = call.name().equals("<init>");
+        String outer = descriptorOf(from.method.owner());
+        boolean mayBeInner = creates
+                && call.descriptor().startsWith("(" + outer)
+                && !from.isStatic
+                && holders.contains(from.method.owner())
+                && !(from.choosesOuter && self.isEmpty());
+        if (!mayBeInner && (self.isEmpty() || !from.passesBean(call))) {
+            return;
+        }
+        List<MethodBytecode> siblings = bodiesOf(call.owner());
+        MethodBytecode to = siblings.stream()
+                .filter(body -> body.method.equals(call))
+                .findFirst()
+                .orElse(null);
+        if (to == null || creates && isBeans(call.owner())) {
+            return;
+        }
+        if (mayBeInner) { // the enclosing object is this, whatever else the creator has
+            holders.add(call.owner());
+            for (Member field : to.writes) {
+                if (field.name().startsWith("this$")
+                        && fields.add(field)
+                        && to.takes().size() == 1) {
+                    receivers.add(to);
+                }
+            }
+        }
+        if (!to.takes().isEmpty() && self.containsAll(to.takes())) {
+            receivers.add(to);
+        }
+        if (creates && receivers.contains(to) && !typesOfThis(to).isEmpty()) {
+            holders.add(call.owner());
+            to.writes.stream()
+                    .filter(field -> siblings.stream()
+                            .noneMatch(other -> other.writes.contains(field)
+                                    && !other.method.name().equals("<init>")))
+                    .forEach(fields::add);
+        }
+    }
+
+    private boolean isBeans(String className) {
+        return family.contains(descriptorOf(className));
+    }
+
+    private static String descriptorOf(String className) {
+        return Type.getObjectType(className).getDescriptor();
+    }
+
+    private List<MethodBytecode> bodiesOf(String className) {
+        return bodies.computeIfAbsent(className, this::read);
+    }
+
+    private List<MethodBytecode> read(String className) {
+        List<MethodBytecode> methods = new ArrayList<>();
+        ClassVisitor collector = new ClassVisitor(SpringAsmInfo.ASM_VERSION) {
+            @Override
+            public MethodVisitor visitMethod(
+                    int access, String name, String descriptor, String generic, String[] thrown) {
+                if ((access & Opcodes.ACC_BRIDGE) != 0) {
+                    return null;
+                }
+                MethodBytecode body = new MethodBytecode(
+                        new Member(className, name, descriptor), (access & Opcodes.ACC_STATIC) != 0, family);
+                methods.add(body);
+                return body;
+            }
+        };
+        try (InputStream file = loader.getResourceAsStream(className + ".class")) {
+            if (file != null) { // a generated class has none
+                new ClassReader(file).accept(collector, ClassReader.SKIP_DEBUG);
+            }
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
+        return methods;
+    }
+}

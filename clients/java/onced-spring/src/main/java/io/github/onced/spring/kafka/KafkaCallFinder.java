@@ -1,0 +1,200 @@
+package io.github.onced.spring.kafka;
+
+import io.github.onced.spring.Once;
+import java.io.IOException;
+import java.io.InputStream;
+import java.lang.reflect.Field;
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Deque;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.IdentityHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.stream.Stream;
+import org.springframework.aop.framework.AopProxyUtils;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.asm.ClassReader;
+import org.springframework.asm.ClassVisitor;
+import org.springframework.asm.Handle;
+import org.springframework.asm.MethodVisitor;
+import org.springframework.asm.SpringAsmInfo;
+import org.springframework.asm.Type;
+import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
+
+/**
+ * Finds out whether a listener uses {@link KafkaCall} before it has done so: the first record after a start may be
+ * unreadable, and must not be skipped. It follows calls through the application's classes, and those of an interface
+ * to the objects that the listener holds.
+ */
+final class KafkaCallFinder {
+    private static final String KAFKA_CALL = KafkaCall.class.getName();
+    private static final List<String> LIBRARIES = List.of(
+            "java.",
+            "javax.",
+            "jakarta.",
+            "jdk.",
+            "kotlin.",
+            "org.springframework.",
+            "org.apache.",
+            "org.slf4j.",
+            "com.fasterxml.",
+            "tools.jackson.");
+    private static final int DEEPEST_FIELD = 4;
+    private static final int MOST_CLASSES = 1000;
+
+    /** The method is a name with its descriptor. */
+    private record Invocation(String owner, String method) {}
+
+    private final ClassLoader loader;
+    private final Class<?> listenerClass;
+    private final Set<Object> held = Collections.newSetFromMap(new IdentityHashMap<>());
+    private final Set<Class<?>> heldClasses = new HashSet<>();
+    private final Map<Class<?>, Map<String, List<Invocation>>> bodies = new HashMap<>();
+
+    KafkaCallFinder(Object listener) {
+        listenerClass = ClassUtils.getUserClass(AopUtils.getTargetClass(listener));
+        loader = listenerClass.getClassLoader();
+        hold(listener, 0);
+    }
+
+    boolean usesKafkaCall(Method method) {
+        return reaches(List.of(new Invocation(listenerClass.getName(), signatureOf(method))));
+    }
+
+    /** For a listener that is an object or a lambda. A lambda has no code of its own, so its host's lambdas count. */
+    boolean usesKafkaCall() {
+        boolean lambda = listenerClass.isHidden();
+        Class<?> type = lambda ? load(listenerClass.getName().replaceFirst("\\$\\$Lambda.*", "")) : listenerClass;
+        if (type == null) {
+            return false;
+        }
+        return reaches(Stream.of(ReflectionUtils.getAllDeclaredMethods(type))
+                .filter(method -> lambda || method.getName().equals("onMessage"))
+                .map(method -> new Invocation(type.getName(), signatureOf(method)))
+                .toList());
+    }
+
+    private void hold(Object object, int depth) {
+        Object target = object == null ? null : AopProxyUtils.getSingletonTarget(object);
+        if (target != null) {
+            hold(target, depth);
+        } else if (object != null && depth <= DEEPEST_FIELD && !isLibrary(object.getClass()) && held.add(object)) {
+            heldClasses.add(ClassUtils.getUserClass(object));
+            ReflectionUtils.doWithFields(
+                    object.getClass(), field -> hold(field.get(object), depth + 1), KafkaCallFinder::isReadable);
+        }
+    }
+
+    private static boolean isReadable(Field field) {
+        return !Modifier.isStatic(field.getModifiers()) && !field.getType().isPrimitive() && field.trySetAccessible();
+    }
+
+    private static boolean isLibrary(Class<?> type) {
+        return type.isArray() || LIBRARIES.stream().anyMatch(type.getName()::startsWith);
+    }
+
+    private boolean reaches(List<Invocation> starts) {
+        Deque<Invocation> open = new ArrayDeque<>(starts);
+        Set<Invocation> seen = new HashSet<>(starts);
+        while (!open.isEmpty() && bodies.size() < MOST_CLASSES) {
+            Invocation call = open.remove();
+            if (call.owner().equals(KAFKA_CALL)) {
+                return true;
+            }
+            for (Class<?> type : receiversOf(call)) {
+                List<Invocation> body = bodiesOf(type).getOrDefault(call.method(), List.of());
+                body.stream().filter(seen::add).forEach(open::add);
+            }
+        }
+        return false;
+    }
+
+    /** Returns the classes whose code may run for a call: its owner, held objects of that type, and their supertypes. */
+    private Set<Class<?>> receiversOf(Invocation call) {
+        Set<Class<?>> types = new HashSet<>();
+        Class<?> owner = load(call.owner());
+        if (owner != null && owner != Object.class) {
+            addWithSupertypes(owner, types);
+            heldClasses.stream().filter(owner::isAssignableFrom).forEach(type -> addWithSupertypes(type, types));
+        }
+        return types;
+    }
+
+    private static void addWithSupertypes(Class<?> type, Set<Class<?>> types) {
+        if (type != null && !isLibrary(type) && types.add(type)) {
+            addWithSupertypes(type.getSuperclass(), types);
+            Stream.of(type.getInterfaces()).forEach(face -> addWithSupertypes(face, types));
+        }
+    }
+
+    private Class<?> load(String name) {
+        try {
+            return ClassUtils.forName(name, loader);
+        } catch (ClassNotFoundException | LinkageError optional) {
+            return null;
+        }
+    }
+
+    private static String signatureOf(Method method) {
+        return method.getName() + Type.getMethodDescriptor(method);
+    }
+
+    private Map<String, List<Invocation>> bodiesOf(Class<?> type) {
+        return bodies.computeIfAbsent(type, this::read);
+    }
+
+    private Map<String, List<Invocation>> read(Class<?> type) {
+        Map<String, List<Invocation>> methods = new HashMap<>();
+        ClassVisitor collector = new ClassVisitor(SpringAsmInfo.ASM_VERSION) {
+            @Override
+            public MethodVisitor visitMethod(int access, String name, String descriptor, String generic, String[] x) {
+                return new Calls(methods.computeIfAbsent(name + descriptor, unused -> new ArrayList<>()));
+            }
+        };
+        try (InputStream file = type.getResourceAsStream(ClassUtils.getClassFileName(type))) {
+            if (file != null) { // a generated class has none
+                new ClassReader(file).accept(collector, ClassReader.SKIP_DEBUG);
+            }
+            for (Method method : type.getDeclaredMethods()) {
+                Once once = AnnotatedElementUtils.findMergedAnnotation(method, Once.class);
+                if (once != null && once.key().contains("@kafkaCall.")) {
+                    methods.put(signatureOf(method), List.of(new Invocation(KAFKA_CALL, "of")));
+                }
+            }
+        } catch (IOException | RuntimeException | LinkageError unreadable) {
+            return methods; // the first KafkaCall still shows that the listener is guarded
+        }
+        return methods;
+    }
+
+    private static final class Calls extends MethodVisitor {
+        private final List<Invocation> calls;
+
+        Calls(List<Invocation> calls) {
+            super(SpringAsmInfo.ASM_VERSION);
+            this.calls = calls;
+        }
+
+        @Override
+        public void visitMethodInsn(int opcode, String owner, String name, String descriptor, boolean ofInterface) {
+            calls.add(new Invocation(owner.replace('/', '.'), name + descriptor));
+        }
+
+        @Override
+        public void visitInvokeDynamicInsn(String name, String descriptor, Handle bootstrap, Object... arguments) {
+            for (Object argument : arguments) {
+                if (argument instanceof Handle target) {
+                    visitMethodInsn(0, target.getOwner(), target.getName(), target.getDesc(), false);
+                }
+            }
+        }
+    }
+}

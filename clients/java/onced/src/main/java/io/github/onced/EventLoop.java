@@ -1,0 +1,112 @@
+package io.github.onced;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BiFunction;
+import java.util.function.Function;
+import java.util.function.Supplier;
+
+/**
+ * The threads of a client. One thread owns the state of all requests and leases, so that state needs no locks. It never
+ * blocks and runs no code of the application, which therefore cannot delay a renewal. All threads are daemons that end
+ * when they are idle, so work that outlasts {@link Onced#close} can still record its outcome.
+ */
+class EventLoop {
+    private static final long ORIGIN = System.nanoTime() - TimeUnit.DAYS.toNanos(1);
+
+    /** For all that blocks. It starts a thread whenever none is free. */
+    final ExecutorService pool = new ThreadPoolExecutor(
+            0, Integer.MAX_VALUE, 10, TimeUnit.SECONDS, new SynchronousQueue<>(), daemons("onced-worker"));
+
+    private final ScheduledThreadPoolExecutor thread = new ScheduledThreadPoolExecutor(1, daemons("onced-loop"));
+
+    EventLoop() {
+        thread.setRemoveOnCancelPolicy(true);
+        thread.setKeepAliveTime(10, TimeUnit.SECONDS);
+        thread.allowCoreThreadTimeOut(true);
+    }
+
+    private static ThreadFactory daemons(String name) {
+        return task -> {
+            Thread thread = new Thread(null, task, name, 0, false);
+            thread.setDaemon(true);
+            return thread;
+        };
+    }
+
+    /** Returns the monotonic clock in milliseconds. Zero is long ago. */
+    long now() {
+        return (System.nanoTime() - ORIGIN) / 1_000_000;
+    }
+
+    /** Runs a request in a thread of its own. */
+    Future<?> block(Runnable request) {
+        return pool.submit(request);
+    }
+
+    void run(Runnable task) {
+        after(0, task);
+    }
+
+    Future<?> after(long millis, Runnable task) {
+        Runnable logged = () -> {
+            try {
+                task.run();
+            } catch (RuntimeException | Error e) {
+                Log.error("the client has an internal error", e);
+            }
+        };
+        return thread.schedule(logged, millis, TimeUnit.MILLISECONDS);
+    }
+
+    /** Starts a task on the loop, from any thread. */
+    <T> CompletableFuture<T> call(Supplier<CompletableFuture<T>> task) {
+        return CompletableFuture.supplyAsync(task, thread).thenCompose(Function.identity());
+    }
+
+    /** Returns a future that completes after a pause, or when the caller leaves. */
+    CompletableFuture<Void> sleep(long millis, Caller caller) {
+        CompletableFuture<Void> over = new CompletableFuture<>();
+        Future<?> timer = after(millis, () -> over.complete(null));
+        over.thenRun(() -> timer.cancel(false));
+        caller.onLeave(() -> over.complete(null));
+        return over;
+    }
+
+    /** Continues a future with another, which is chosen by its value or its unwrapped error. */
+    static <T, U> CompletableFuture<U> then(
+            CompletableFuture<T> first, BiFunction<T, Throwable, CompletableFuture<U>> next) {
+        return first.handle((value, error) -> next.apply(value, unwrap(error))).thenCompose(Function.identity());
+    }
+
+    static Throwable unwrap(Throwable error) {
+        boolean wrapped = error instanceof CompletionException || error instanceof ExecutionException;
+        return wrapped && error.getCause() != null ? unwrap(error.getCause()) : error;
+    }
+
+    /** Whoever waits for a call, and may leave. A call waits for one thing at a time. */
+    static final class Caller {
+        boolean left;
+        private Runnable stop = () -> {};
+
+        void onLeave(Runnable action) {
+            stop = action;
+            if (left) {
+                action.run();
+            }
+        }
+
+        void leave() {
+            left = true;
+            stop.run();
+        }
+    }
+}

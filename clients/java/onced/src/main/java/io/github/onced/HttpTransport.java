@@ -1,0 +1,125 @@
+package io.github.onced;
+
+import java.io.IOException;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpRequest.BodyPublisher;
+import java.net.http.HttpRequest.BodyPublishers;
+import java.net.http.HttpResponse;
+import java.nio.ByteBuffer;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.util.Map;
+import java.util.concurrent.Flow;
+import javax.net.ssl.SSLContext;
+
+/** The transport over the JDK's HttpClient, with the client's credentials. */
+final class HttpTransport implements Transport {
+    private final ApiToken token;
+    private final ReloadingFileValue<SSLContext> tls;
+    private HttpClient client;
+
+    HttpTransport(String fixedToken, Path tokenFile, TlsFiles files, Log log) {
+        token = new ApiToken(fixedToken, tokenFile, log, System::nanoTime);
+        tls = new ReloadingFileValue<>(files.files(), files::context, log);
+        client(); // now, so that no call spends its time on loading classes
+    }
+
+    static String checkToken(String text, String source) {
+        if (!text.strip().matches("[!-~]+")) {
+            throw new IllegalArgumentException(source + " has no API token, which is printable ASCII without spaces");
+        }
+        return text.strip();
+    }
+
+    private synchronized HttpClient client() {
+        SSLContext context = tls.get(false);
+        if (client == null || client.sslContext() != context) {
+            client = HttpClient.newBuilder()
+                    .version(HttpClient.Version.HTTP_1_1)
+                    .followRedirects(HttpClient.Redirect.NEVER)
+                    .proxy(HttpClient.Builder.NO_PROXY)
+                    .sslContext(context)
+                    .build();
+        }
+        return client;
+    }
+
+    @Override
+    public Reply send(String url, Map<String, String> headers, String body) throws IOException, InterruptedException {
+        return send(url, headers, body, () -> {});
+    }
+
+    @Override
+    public Reply send(String url, Map<String, String> headers, String body, Runnable connected)
+            throws IOException, InterruptedException {
+        if (body == null) {
+            connected.run(); // HttpClient shows its progress only by asking for a body
+        }
+        while (true) {
+            String shown = token.get();
+            Reply reply = exchange(url, headers, body == null ? null : new Body(body, connected), shown);
+            if (url.endsWith("/healthz") || !token.shouldResend(shown, reply.status())) { // that takes any token
+                return reply;
+            }
+        }
+    }
+
+    private Reply exchange(String url, Map<String, String> headers, Body sending, String shown)
+            throws IOException, InterruptedException {
+        HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url));
+        headers.forEach(request::header);
+        if (shown != null) {
+            request.header("Authorization", "Bearer " + shown);
+        }
+        if (sending != null) {
+            request.header("Content-Type", "application/json").POST(sending);
+        }
+        try {
+            // Not sendAsync, which delivers responses through the common pool: the application can fill that.
+            HttpResponse<byte[]> response = client().send(request.build(), HttpResponse.BodyHandlers.ofByteArray());
+            String text = new String(response.body(), StandardCharsets.UTF_8);
+            return new Reply(response.statusCode(), response.headers(), text);
+        } catch (IOException e) {
+            throw sending == null || sending.begun ? e : new NotSent(e.toString(), e);
+        }
+    }
+
+    /** Before Java 21 an HttpClient cannot be closed, and its connections end when it is collected. */
+    @Override
+    public synchronized void disconnect() {
+        try {
+            if (client != null) {
+                HttpClient.class.getMethod("shutdown").invoke(client);
+            }
+        } catch (ReflectiveOperationException e) {
+            // It is left to the collector.
+        }
+        client = null;
+    }
+
+    /** Knows whether it may have been sent. The exception does not say, since HttpClient can repeat a request. */
+    private static final class Body implements BodyPublisher {
+        private final BodyPublisher bytes;
+        private final Runnable connected;
+        volatile boolean begun;
+
+        Body(String text, Runnable connected) {
+            this.connected = connected;
+            bytes = BodyPublishers.ofString(text);
+        }
+
+        @Override
+        public long contentLength() {
+            return bytes.contentLength();
+        }
+
+        @Override
+        public void subscribe(Flow.Subscriber<? super ByteBuffer> subscriber) {
+            begun = true;
+            connected.run();
+            bytes.subscribe(subscriber);
+        }
+    }
+}

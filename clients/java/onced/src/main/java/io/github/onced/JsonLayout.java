@@ -1,0 +1,150 @@
+package io.github.onced;
+
+import com.fasterxml.jackson.annotation.JsonBackReference;
+import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
+import com.fasterxml.jackson.annotation.JsonIncludeProperties;
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
+import com.fasterxml.jackson.databind.BeanDescription;
+import com.fasterxml.jackson.databind.JavaType;
+import com.fasterxml.jackson.databind.introspect.AnnotatedClass;
+import com.fasterxml.jackson.databind.introspect.BeanPropertyDefinition;
+import java.lang.reflect.Field;
+import java.lang.reflect.Modifier;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.TreeSet;
+import java.util.concurrent.atomic.AtomicInteger;
+
+/**
+ * Compares the fields of a class with what Jackson is told to write of it.
+ *
+ * @param ignored the names of the fields that are not written
+ * @param slots the other fields
+ * @param hasTwin whether another class below its sealed supertypes could have the same JSON
+ * @param seemsTyped whether it has {@code @JsonTypeInfo}, but of a kind that writes no type id
+ */
+record JsonLayout(List<String> ignored, List<Slot> slots, boolean hasTwin, boolean seemsTyped) {
+    /**
+     * A field that is meant to be written.
+     *
+     * @param declared its class, or that of its items
+     * @param generic whether its type is not just a class
+     * @param typed whether a type id is written with its value
+     * @param twins whether its type names a sealed type that has twins, and no type id
+     * @param looks how many of its values have been looked for in a request's JSON
+     */
+    record Slot(Field field, Class<?> declared, boolean generic, boolean typed, boolean twins, AtomicInteger looks) {
+        String name() {
+            return field.getDeclaringClass().getName() + "." + field.getName();
+        }
+    }
+
+    private static final int DEEPEST = 8;
+
+    static JsonLayout of(Class<?> type) {
+        if (JsonShape.isSuppressed(type)) {
+            return new JsonLayout(List.of(), List.of(), false, false);
+        }
+        Map<String, BeanPropertyDefinition> written = new HashMap<>();
+        boolean known = true;
+        boolean open = false;
+        try {
+            BeanDescription bean = Digest.describe(type);
+            open = bean.findAnyGetter() != null;
+            bean.findProperties().stream()
+                    .filter(property -> property.couldSerialize() && !isIgnored(property, bean.getClassInfo()))
+                    .forEach(property -> written.put(lower(property.getInternalName()), property));
+        } catch (RuntimeException unreadable) {
+            known = false; // the codec writes it
+        }
+        TreeSet<String> ignored = new TreeSet<>();
+        List<Slot> slots = new ArrayList<>();
+        for (Field field : fieldsOf(type)) {
+            BeanPropertyDefinition property = written.get(lower(field.getName()));
+            boolean entries = open && Map.class.isAssignableFrom(field.getType());
+            if (property == null && known && !entries) {
+                ignored.add(field.getName());
+            } else if (mayHaveContent(field.getType()) && field.trySetAccessible()) {
+                slots.add(slotOf(field, property));
+            }
+        }
+        boolean seemsTyped = JsonShape.of(type).typed() && !writesId(type);
+        return new JsonLayout(List.copyOf(ignored), slots, hasTwin(type), seemsTyped);
+    }
+
+    /** Returns whether a field of this type can hold a text, a number or an object. */
+    private static boolean mayHaveContent(Class<?> type) {
+        return type != boolean.class && !type.isEnum() && !type.getName().startsWith("java.time.");
+    }
+
+    private static String lower(String name) {
+        return name.toLowerCase(Locale.ROOT);
+    }
+
+    private static boolean isIgnored(BeanPropertyDefinition property, AnnotatedClass type) {
+        JsonIgnoreProperties ignored = type.getAnnotation(JsonIgnoreProperties.class);
+        JsonIncludeProperties included = type.getAnnotation(JsonIncludeProperties.class);
+        return ignored != null
+                        && !ignored.allowGetters()
+                        && List.of(ignored.value()).contains(property.getName())
+                || included != null && !List.of(included.value()).contains(property.getName());
+    }
+
+    /** A transient field is by its declaration no part of the value, and a back reference only points to its owner. */
+    private static List<Field> fieldsOf(Class<?> type) {
+        List<Field> fields = new ArrayList<>();
+        for (Class<?> owner = type; owner != null && JsonShape.of(owner).isObject(); owner = owner.getSuperclass()) {
+            if (!JsonShape.isSuppressed(owner)) {
+                fields.addAll(List.of(owner.getDeclaredFields()));
+            }
+        }
+        fields.removeIf(field -> Modifier.isStatic(field.getModifiers())
+                || Modifier.isTransient(field.getModifiers())
+                || field.getName().contains("$")
+                || field.isAnnotationPresent(JsonBackReference.class)
+                || field.isAnnotationPresent(SuppressDigestWarning.class));
+        return fields;
+    }
+
+    private static Slot slotOf(Field field, BeanPropertyDefinition property) {
+        JavaType type = Digest.MAPPER.constructType(field.getGenericType());
+        JavaType item = type;
+        for (int depth = 0; depth < DEEPEST && item.getContentType() != null; depth++) {
+            item = item.getContentType();
+        }
+        boolean annotated = property != null && writesId(property.getAccessor().getAnnotation(JsonTypeInfo.class));
+        boolean typed = annotated || writesId(item.getRawClass());
+        boolean generic = !(field.getGenericType() instanceof Class);
+        return new Slot(
+                field, item.getRawClass(), generic, typed, !annotated && namesTwins(item, 0), new AtomicInteger());
+    }
+
+    private static boolean namesTwins(JavaType type, int depth) {
+        Class<?> declared = type.getRawClass();
+        if (declared.isSealed() && !writesId(declared)) {
+            List<Class<?>> leaves = JsonShape.leavesOf(declared).stream()
+                    .filter(leaf -> JsonShape.of(leaf).isObject() && !JsonShape.isSuppressed(leaf))
+                    .toList();
+            return leaves.stream().anyMatch(a -> leaves.stream().anyMatch(b -> a != b && JsonShape.lookAlike(a, b)));
+        }
+        return depth < DEEPEST
+                && type.getBindings().getTypeParameters().stream().anyMatch(inner -> namesTwins(inner, depth + 1));
+    }
+
+    private static boolean hasTwin(Class<?> type) {
+        return JsonShape.of(type).siblings().stream().anyMatch(sibling -> JsonShape.lookAlike(type, sibling));
+    }
+
+    /** Returns whether a value that is declared as this class is written with a type id. */
+    private static boolean writesId(Class<?> type) {
+        return JsonShape.of(type).typed()
+                && writesId(Digest.describe(type).getClassInfo().getAnnotation(JsonTypeInfo.class));
+    }
+
+    private static boolean writesId(JsonTypeInfo info) {
+        return info != null && info.use() != JsonTypeInfo.Id.NONE && info.use() != JsonTypeInfo.Id.DEDUCTION;
+    }
+}

@@ -1,0 +1,111 @@
+package io.github.onced;
+
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
+import com.fasterxml.jackson.databind.BeanDescription;
+import com.fasterxml.jackson.databind.introspect.BeanPropertyDefinition;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/**
+ * What a digest shows of a class.
+ *
+ * @param isObject whether it is a class of the application, and no collection, enum or tree of JSON
+ * @param typed whether it has {@code @JsonTypeInfo}
+ * @param siblings the other classes below its sealed supertypes
+ */
+record JsonShape(
+        boolean isObject, boolean typed, Set<String> fields, Set<Class<?>> sealedSupertypes, List<Class<?>> siblings) {
+    private static final JsonShape PLAIN = new JsonShape(false, false, Set.of(), Set.of(), List.of());
+    private static final List<String> LIBRARIES =
+            List.of("java.", "javax.", "jdk.", "sun.", "kotlin.", "com.fasterxml.jackson.", "tools.jackson.");
+    private static final List<Class<?>> VALUES =
+            List.of(Enum.class, Collection.class, Map.class, CharSequence.class, Number.class);
+
+    private static final ClassValue<JsonShape> SHAPES = new ClassValue<>() {
+        @Override
+        protected JsonShape computeValue(Class<?> type) {
+            return isPlain(type) ? PLAIN : read(type);
+        }
+    };
+
+    static JsonShape of(Class<?> type) {
+        return SHAPES.get(type);
+    }
+
+    /** Returns whether the class or one of its sealed supertypes has {@link SuppressDigestWarning}. */
+    static boolean isSuppressed(Class<?> type) {
+        return type.isAnnotationPresent(SuppressDigestWarning.class)
+                || of(type).sealedSupertypes.stream()
+                        .anyMatch(supertype -> supertype.isAnnotationPresent(SuppressDigestWarning.class));
+    }
+
+    /** The name of a generated or anonymous class may change with any build. */
+    private static boolean isPlain(Class<?> type) {
+        String name = type.getName();
+        return type.isArray()
+                || type.isPrimitive()
+                || type.isAnonymousClass()
+                || type.isHidden()
+                || name.contains("$$")
+                || name.contains("Proxy$")
+                || name.contains("$Mockito")
+                || name.contains("$HibernateProxy")
+                || LIBRARIES.stream().anyMatch(name::startsWith)
+                || VALUES.stream().anyMatch(value -> value.isAssignableFrom(type));
+    }
+
+    private static JsonShape read(Class<?> type) {
+        Set<String> fields = new HashSet<>();
+        boolean typed = false;
+        try {
+            BeanDescription bean = Digest.describe(type);
+            typed = bean.getClassInfo().hasAnnotation(JsonTypeInfo.class);
+            bean.findProperties().stream()
+                    .filter(BeanPropertyDefinition::couldSerialize)
+                    .forEach(property -> fields.add(property.getName()));
+        } catch (RuntimeException unreadable) {
+            fields.clear(); // the codec writes it, so it may look like any other
+        }
+        Set<Class<?>> sealed = new HashSet<>();
+        addSealedSupertypes(type, sealed);
+        List<Class<?>> siblings = sealed.stream()
+                .flatMap(supertype -> leavesOf(supertype).stream())
+                .filter(leaf -> leaf != type && !isPlain(leaf))
+                .distinct()
+                .toList();
+        return new JsonShape(true, typed, fields, sealed, siblings);
+    }
+
+    private static void addSealedSupertypes(Class<?> type, Set<Class<?>> found) {
+        if (type.isSealed()) {
+            found.add(type);
+        }
+        List<Class<?>> supertypes = new ArrayList<>(Arrays.asList(type.getInterfaces()));
+        if (type.getSuperclass() != null) {
+            supertypes.add(type.getSuperclass());
+        }
+        supertypes.forEach(supertype -> addSealedSupertypes(supertype, found));
+    }
+
+    /** Returns the classes below a sealed type that are not sealed, or else the type itself. */
+    static List<Class<?>> leavesOf(Class<?> type) {
+        if (!type.isSealed()) {
+            return List.of(type);
+        }
+        return Arrays.stream(type.getPermittedSubclasses())
+                .flatMap(subclass -> leavesOf(subclass).stream())
+                .toList();
+    }
+
+    /** Further fields make no difference, because those with their default are left out after a conflict. */
+    static boolean lookAlike(Class<?> one, Class<?> other) {
+        Set<String> a = of(one).fields;
+        Set<String> b = of(other).fields;
+        return a.containsAll(b) || b.containsAll(a);
+    }
+}

@@ -1,0 +1,133 @@
+package io.github.onced;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import java.io.IOException;
+import java.time.Instant;
+import java.time.format.DateTimeParseException;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+
+/** Exchanges requests with the nodes of one cluster, and rejects the responses of any other. */
+final class NodeProtocol {
+    static final class WrongCluster extends IOException {
+        private static final long serialVersionUID = 1L;
+
+        WrongCluster(String message) {
+            super(message);
+        }
+    }
+
+    /** It rises with each restore. */
+    long generation;
+    /** When a node last decided a request. */
+    volatile long heard;
+
+    private final EventLoop loop;
+    private final Transport transport;
+    private final String namespace;
+    private final String configured;
+    private String lineage;
+    private Long clockOffset; // the cluster's time minus the monotonic clock
+
+    NodeProtocol(EventLoop loop, Transport transport, String namespace, String lineage) {
+        this.loop = loop;
+        this.transport = transport;
+        this.namespace = namespace;
+        this.configured = lineage;
+        this.lineage = "any".equals(lineage) ? null : lineage;
+    }
+
+    /** Returns a moment of the monotonic clock in the cluster's time, or null if that is not known. */
+    Instant clusterTime(long moment) {
+        return clockOffset == null ? null : Instant.ofEpochMilli(moment + clockOffset + 1);
+    }
+
+    static Instant instant(String text) {
+        try {
+            return text.isEmpty() ? null : Instant.parse(text);
+        } catch (DateTimeParseException e) {
+            return null;
+        }
+    }
+
+    /** Sends a request that the node must decide within the timeout. Cancelling the future ends the request. */
+    CompletableFuture<Response> send(String base, BatchQueue.Message message, long timeout, Runnable connected) {
+        String op = message.op();
+        String url = base + (op.startsWith("/") ? op : "/v1/namespaces/" + namespace + (op.isEmpty() ? "" : "/" + op));
+        Map<String, String> headers = new HashMap<>();
+        headers.put("Accept", "application/json");
+        headers.put("User-Agent", "onced-java/" + Onced.VERSION);
+        // A little less than the timeout of the try, so that the node's own "no decision" arrives.
+        headers.put("Onced-Timeout", Math.max(1, Math.min(timeout - Math.min(timeout / 10, 500), 60_000)) + "ms");
+        if (lineage != null) {
+            headers.put("Onced-Lineage", lineage);
+        }
+        if (message.notAfter() != null) {
+            headers.put("Onced-Deadline", message.notAfter().toString());
+        }
+        long sent = loop.now();
+        CompletableFuture<Response> result = new CompletableFuture<>();
+        Runnable exchange = () -> {
+            try {
+                Transport.Reply reply = transport.send(url, headers, message.body(), connected);
+                Response response =
+                        new Response(reply.status(), Response.Head.of(reply.headers()), parse(reply.text()), sent);
+                loop.run(() -> {
+                    try {
+                        result.complete(check(base, response, message.parked() > 0 || loop.now() > sent + timeout));
+                    } catch (IOException | RuntimeException e) {
+                        result.completeExceptionally(e);
+                    }
+                });
+            } catch (IOException | InterruptedException | RuntimeException | Error e) {
+                loop.run(() -> result.completeExceptionally(e));
+            }
+        };
+        try {
+            Future<?> running = loop.block(exchange);
+            result.whenComplete((response, error) -> running.cancel(result.isCancelled()));
+        } catch (OutOfMemoryError e) {
+            loop.run(() -> result.completeExceptionally(new Transport.NotSent("no thread could be started", e)));
+        }
+        return result;
+    }
+
+    private static JsonNode parse(String text) {
+        try {
+            return Json.read(text);
+        } catch (IOException e) {
+            return Json.NODES.missingNode();
+        }
+    }
+
+    private Response check(String base, Response response, boolean slow) throws IOException {
+        Response.Head head = response.head();
+        // A response without a lineage comes from a proxy, from version 0.1.0, or from a node that is starting.
+        if (!head.lineage().isEmpty() && !"any".equals(configured)) {
+            if (lineage != null && !lineage.equals(head.lineage())) {
+                throw new WrongCluster(base + " belongs to another cluster (its lineage is " + head.lineage()
+                        + ", this client expects " + lineage + "): check the endpoints, or "
+                        + (configured == null ? "restart this program" : "correct the lineage or ONCED_LINEAGE")
+                        + " if the cluster was replaced on purpose");
+            }
+            lineage = head.lineage();
+        }
+        if (!head.node().isEmpty()) {
+            long told = Long.parseLong(head.generation());
+            if (told < generation) {
+                throw new IOException("it was left behind when the cluster was restored (generation " + told
+                        + ", the cluster is at " + generation + "): stop it, and remove it from the endpoints");
+            }
+            generation = told;
+            heard = response.status() < 500 ? loop.now() : heard;
+        }
+        Instant time = instant(head.time());
+        // If the call waited at the node or came late, its time is from long after the sending.
+        if (time != null && (!slow || clockOffset == null || loop.now() + clockOffset < time.toEpochMilli())) {
+            clockOffset = time.toEpochMilli() - response.sent();
+        }
+        return response;
+    }
+}

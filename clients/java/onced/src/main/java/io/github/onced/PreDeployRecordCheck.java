@@ -1,0 +1,114 @@
+package io.github.onced;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import java.util.List;
+import java.util.Optional;
+
+/**
+ * Decides after a conflict whether the record is the call's own after all, written by an earlier version of the
+ * program. It is never used on the loop.
+ */
+final class PreDeployRecordCheck {
+    enum Finding {
+        /** Claim the key with the record's operation and digest. */
+        OWN,
+        /** Claim the key that the call has for this case. */
+        ANOTHER_COPY,
+        CONFLICT
+    }
+
+    private final CallIdentity identity;
+    private final OperationNames operations;
+    private final String digest;
+    private final FormerDigestSearch formerDigests;
+    private final Log log;
+
+    PreDeployRecordCheck(CallIdentity identity, OperationNames operations, String digest, Log log) {
+        this.log = log;
+        this.identity = identity;
+        this.operations = operations;
+        this.digest = digest;
+        formerDigests = new FormerDigestSearch(identity, digest);
+    }
+
+    /** Returns whether any record could be the call's own, so that it is worth reading. */
+    boolean hasChance() {
+        return identity.source != null || operations.hasOthers() || !formerDigests.isEmpty();
+    }
+
+    Finding at(JsonNode record) {
+        String recorded = record.path("requestHash").asText();
+        if (recorded.isEmpty()) {
+            return Finding.CONFLICT;
+        }
+        String operation = record.path("operation").asText();
+        if (identity.copyKey != null && operations.isOfAnotherCopy(operation)) {
+            return Finding.ANOTHER_COPY;
+        }
+        OperationNames.Match match = operations.match(operation);
+        if (isOfSameMessage(record) && (identity.operation == null || match != OperationNames.Match.OTHER)) {
+            return Finding.OWN;
+        }
+        return switch (match) {
+            case SAME -> isSameRequest(recorded, record) ? Finding.OWN : Finding.CONFLICT;
+            // Without its new fields, a refund could be the capture that this operation does not tell it from.
+            case VAGUE -> recorded.equals(digest) ? probablyOwn(record) : Finding.CONFLICT;
+            case OTHER -> Finding.CONFLICT;
+        };
+    }
+
+    private Finding probablyOwn(JsonNode record) {
+        log.warn(
+                "a call of \"" + operations.current() + "\" has met a record that does not say which kind of work it is"
+                        + " for, and takes it for its own. If other work shares such keys, check that both were done."
+                        + " This ends when the records of earlier versions have expired",
+                record.path("key").asText());
+        return Finding.OWN;
+    }
+
+    private boolean isSameRequest(String recorded, JsonNode record) {
+        if (recorded.equals(digest)) {
+            return true;
+        }
+        Optional<List<String>> missing = formerDigests.find(recorded);
+        if (missing.isEmpty()) {
+            return isRepeatedMessage(record);
+        }
+        boolean guessed = identity.addedFields == null && !missing.get().isEmpty();
+        if (guessed && !isRepeatedMessage(record)) {
+            warnOfGuess(missing.get(), record);
+        }
+        return true;
+    }
+
+    /** Today's program can write such a record too, for a request of another class. */
+    private void warnOfGuess(List<String> missing, JsonNode record) {
+        Object request = identity.request;
+        String name = operations.current().isEmpty()
+                ? "a call with "
+                        + (request == null
+                                ? "no request"
+                                : "a " + request.getClass().getName())
+                : "the operation \"" + operations.current() + "\"";
+        log.warn(
+                name + " has taken a record for its own although that lacks some fields. If the request has gained"
+                        + " them, name them in addedFields. If the record is that of other work, this call may have"
+                        + " been skipped: check it, and give an empty addedFields, so that such calls are conflicts."
+                        + " Either ends this warning",
+                "the record " + record.path("key").asText() + " lacks " + missing);
+    }
+
+    private boolean isRepeatedMessage(JsonNode record) {
+        CallIdentity.Source source = identity.source;
+        return source != null
+                && source.request() == identity.request
+                && source.repeats().test(record.path("correlationId").asText());
+    }
+
+    private boolean isOfSameMessage(JsonNode record) {
+        CallIdentity.Source source = identity.source;
+        return source != null
+                && (source.inKey()
+                        || source.id().equals(record.path("correlationId").asText()));
+    }
+}

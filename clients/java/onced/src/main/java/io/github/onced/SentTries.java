@@ -1,0 +1,28 @@
+package io.github.onced;
+
+import java.time.Instant;
+
+/** What has become of the reserves of one attempt: whether one may have been applied, and until when one still may be. */
+final class SentTries {
+    /** The cluster's, when the first one began. */
+    final long generation;
+
+    boolean maybeApplied;
+    /** Whether one had no deadline, because the cluster's time was not known yet. */
+    boolean undated;
+    /** The latest deadline, in the cluster's time. */
+    Instant latest = Instant.MIN;
+
+    SentTries(long generation) {
+        this.generation = generation;
+    }
+
+    /** Notes a try's deadline, which may be null. */
+    void add(Instant deadline) {
+        if (deadline == null) {
+            undated = true;
+        } else if (deadline.isAfter(latest)) {
+            latest = deadline;
+        }
+    }
+}
