@@ -18,25 +18,27 @@ import java.util.concurrent.ThreadLocalRandom;
  * the cluster has decided, so that its key needs no operator.
  */
 final class AbandonQueue {
-    private static final int AT_ONCE = 128;
-    private static final long PACE = 50; // between rounds
-    private static final long PAUSE = 1000; // in its place while the cluster has trouble, and up to as much again
-    private static final long LONGEST_PAUSE = 60_000;
-    private static final long TIMEOUT = 10_000; // of one round
-    private static final Duration UNDATED = Duration.ofSeconds(30); // a reserve without a deadline may be so late
+    private static final int MAX_PER_ROUND = 128;
+    private static final long ROUND_PAUSE_MS = 50; // between rounds
+    private static final long OUTAGE_PAUSE_MS =
+            1000; // in its place while the cluster has trouble, and up to as much again
+    private static final long MAX_PAUSE_MS = 60_000;
+    private static final long ROUND_TIMEOUT_MS = 10_000; // of one round
+    private static final Duration MAX_RESERVE_DELAY =
+            Duration.ofSeconds(30); // a reserve without a deadline may be so late
     private static final Set<String> OUTCOMES = Set.of("released", "doubted", "unclaimed");
 
-    private static final class Unused {
+    private static final class UnusedClaim {
         final String key;
         final String attemptId;
         final SentTries tries;
-        long limit; // until when close waits for it, and a cluster below level 6 is tried
-        Runnable byReserve; // gives it back to such a cluster
-        int unclaimed; // how often the cluster has said so
+        long deadline; // until when close waits for it, and a cluster below level 6 is tried
+        Runnable fallback; // gives it back to such a cluster
+        int unclaimedResponses; // how often the cluster has said so
         long due;
-        long pause = PACE;
+        long pause = ROUND_PAUSE_MS;
 
-        Unused(String key, String attemptId, SentTries tries) {
+        UnusedClaim(String key, String attemptId, SentTries tries) {
             this.key = key;
             this.attemptId = attemptId;
             this.tries = tries;
@@ -45,21 +47,21 @@ final class AbandonQueue {
 
     private final ClusterClient cluster;
     private final EventLoop loop;
-    private final int most;
-    private final Set<Unused> all = new LinkedHashSet<>(); // guarded by this; the rest belongs to the loop
-    private final Queue<Unused> waiting = new PriorityQueue<>(Comparator.comparingLong(unused -> unused.due));
-    private final ExitHook atExit = new ExitHook("onced-unused", this::printAll);
+    private final int maxClaims;
+    private final Set<UnusedClaim> all = new LinkedHashSet<>(); // guarded by this; the rest belongs to the loop
+    private final Queue<UnusedClaim> waiting = new PriorityQueue<>(Comparator.comparingLong(claim -> claim.due));
+    private final ExitHook atExit = new ExitHook("onced-unused", this::printUnreleasedClaims);
     private Future<?> timer;
     private boolean sending;
     private boolean failing;
     private boolean closed;
     private long notBefore;
-    private long olderUntil;
+    private long abandonUnsupportedUntil;
 
-    AbandonQueue(ClusterClient cluster, int most) {
+    AbandonQueue(ClusterClient cluster, int maxClaims) {
         this.cluster = cluster;
         this.loop = cluster.loop;
-        this.most = most;
+        this.maxClaims = maxClaims;
     }
 
     synchronized int size() {
@@ -67,9 +69,9 @@ final class AbandonQueue {
     }
 
     /** Returns whether one is recent and open. A first "unclaimed" may have overtaken the reserve, so it takes two. */
-    synchronized boolean areAwaited() {
+    synchronized boolean shouldDelayClose() {
         long now = loop.now();
-        return all.stream().anyMatch(unused -> unused.unclaimed < 2 && now < unused.limit);
+        return all.stream().anyMatch(claim -> claim.unclaimedResponses < 2 && now < claim.deadline);
     }
 
     /**
@@ -77,91 +79,96 @@ final class AbandonQueue {
      *
      * @param reserve what to send to a cluster below level 6 before a release, or null to leave the key alone there
      */
-    void keep(Call call, String attemptId, SentTries tries, String reserve) {
-        Call bare = call.bare();
-        Unused unused = new Unused(call.key, attemptId, tries);
-        unused.limit = cluster.settleDeadline();
-        unused.byReserve = reserve == null ? () -> {} : () -> reserveAndRelease(unused, bare, reserve);
-        add(unused);
+    void addPossibleClaim(Call call, String attemptId, SentTries tries, String reserve) {
+        Call bare = call.withoutRequestData();
+        UnusedClaim claim = new UnusedClaim(call.key, attemptId, tries);
+        claim.deadline = cluster.settleDeadline();
+        claim.fallback = reserve == null ? () -> {} : () -> repeatReserveThenRelease(claim, bare, reserve);
+        add(claim);
     }
 
     /** Keeps an attempt that was granted its key, and could not release it in time. */
-    void keep(String key, String attemptId, long generation) {
-        Unused unused = new Unused(key, attemptId, new SentTries(generation));
-        unused.byReserve = () -> log(unused, "the cluster was away for too long");
-        add(unused);
+    void addUnreleasedClaim(String key, String attemptId, long generation) {
+        UnusedClaim claim = new UnusedClaim(key, attemptId, new SentTries(generation));
+        claim.fallback = () -> logUnreleasedClaim(claim, "the cluster was away for too long");
+        add(claim);
     }
 
-    private synchronized void add(Unused unused) {
-        if (loop.now() < olderUntil) {
-            unused.byReserve.run();
-        } else if (closed || all.size() >= most) {
-            log(unused, closed ? "the client is closed" : most + " such keys already wait");
+    private synchronized void add(UnusedClaim claim) {
+        if (loop.now() < abandonUnsupportedUntil) {
+            claim.fallback.run();
+        } else if (closed || all.size() >= maxClaims) {
+            logUnreleasedClaim(claim, closed ? "the client is closed" : maxClaims + " such keys already wait");
         } else {
-            all.add(unused);
-            atExit.set(true);
-            askAt(unused, loop.now());
-            schedule();
+            all.add(claim);
+            atExit.setEnabled(true);
+            scheduleAbandon(claim, loop.now());
+            scheduleNextRound();
         }
     }
 
-    private void askAt(Unused unused, long moment) {
-        unused.due = moment;
-        waiting.add(unused);
+    private void scheduleAbandon(UnusedClaim claim, long moment) {
+        claim.due = moment;
+        waiting.add(claim);
     }
 
-    private synchronized void forget(Unused unused) {
-        all.remove(unused);
-        atExit.set(!all.isEmpty());
+    private synchronized void remove(UnusedClaim claim) {
+        all.remove(claim);
+        atExit.setEnabled(!all.isEmpty());
     }
 
-    private void schedule() {
+    private void scheduleNextRound() {
         if (timer != null) {
             timer.cancel(false);
         }
         if (!sending && !closed && !waiting.isEmpty()) {
-            timer = loop.after(Math.max(notBefore, waiting.peek().due) - loop.now(), this::round);
+            timer = loop.runAfter(Math.max(notBefore, waiting.peek().due) - loop.now(), this::sendDueAbandons);
         }
     }
 
     /** While the cluster does not decide, a round has one call. Kept outcomes slow the rounds, so that they go first. */
-    private void round() {
-        List<Unused> some = new ArrayList<>();
-        while (some.size() < (failing ? 1 : AT_ONCE) && !waiting.isEmpty() && waiting.peek().due <= loop.now()) {
-            some.add(waiting.remove());
+    private void sendDueAbandons() {
+        List<UnusedClaim> batch = new ArrayList<>();
+        while (batch.size() < (failing ? 1 : MAX_PER_ROUND) && !waiting.isEmpty() && waiting.peek().due <= loop.now()) {
+            batch.add(waiting.remove());
         }
         sending = true;
-        failing = failing && some.isEmpty();
-        CompletableFuture.allOf(some.stream().map(this::abandon).toArray(CompletableFuture<?>[]::new))
+        failing = failing && batch.isEmpty();
+        CompletableFuture.allOf(batch.stream().map(this::tryAbandon).toArray(CompletableFuture<?>[]::new))
                 .whenComplete((none, error) -> {
-                    boolean slow = failing || cluster.backlog.size() > 0;
-                    long pause = slow ? PAUSE + ThreadLocalRandom.current().nextLong(PAUSE) : PACE;
+                    boolean slow = failing || cluster.outcomeRetryQueue.size() > 0;
+                    long pause = slow
+                            ? OUTAGE_PAUSE_MS + ThreadLocalRandom.current().nextLong(OUTAGE_PAUSE_MS)
+                            : ROUND_PAUSE_MS;
                     notBefore = Math.max(notBefore, loop.now() + pause);
                     sending = false;
-                    schedule();
+                    scheduleNextRound();
                 });
     }
 
-    private CompletableFuture<?> abandon(Unused unused) {
-        if (loop.now() < olderUntil) {
-            fallBack(unused);
+    private CompletableFuture<?> tryAbandon(UnusedClaim claim) {
+        if (loop.now() < abandonUnsupportedUntil) {
+            fallBackToReserveAndRelease(claim);
             return CompletableFuture.completedFuture(null);
         }
-        long deadline = loop.now() + TIMEOUT;
-        CompletableFuture<Response> first = send(unused, deadline);
-        return EventLoop.then(first, (response, error) -> proxyLacksRoute(error) ? checkProxy(unused, deadline) : first)
-                .whenComplete((response, error) -> read(unused, response, EventLoop.unwrap(error)));
+        long deadline = loop.now() + ROUND_TIMEOUT_MS;
+        CompletableFuture<Response> first = sendAbandon(claim, deadline);
+        return EventLoop.handleAndCompose(
+                        first,
+                        (response, error) ->
+                                proxyLacksRoute(error) ? abandonIfProxyReachesNode(claim, deadline) : first)
+                .whenComplete((response, error) -> handleResponse(claim, response, EventLoop.unwrapFutureError(error)));
     }
 
-    private CompletableFuture<Response> send(Unused unused, long deadline) {
-        String body = Json.object()
-                .put("key", unused.key)
-                .put("attemptId", unused.attemptId)
-                .put("generation", unused.tries.generation)
+    private CompletableFuture<Response> sendAbandon(UnusedClaim claim, long deadline) {
+        String body = Json.newObject()
+                .put("key", claim.key)
+                .put("attemptId", claim.attemptId)
+                .put("generation", claim.tries.generation)
                 .toString();
         return cluster.nodes
-                .call("abandon", unused.key, body, deadline, r -> OUTCOMES.contains(r.text("outcome")))
-                .oneRound(true)
+                .newCall("abandon", claim.key, body, deadline, r -> OUTCOMES.contains(r.textField("outcome")))
+                .tryEachNodeOnce(true)
                 .send();
     }
 
@@ -169,61 +176,64 @@ final class AbandonQueue {
      * Tells a proxy that lacks the route from one that has no node to send to, which may respond with 404 as well. It asks
      * with a reserve without a key, which every node refuses.
      */
-    private CompletableFuture<Response> checkProxy(Unused unused, long deadline) {
-        String body =
-                Json.object().put("key", "").put("attemptId", unused.attemptId).toString();
+    private CompletableFuture<Response> abandonIfProxyReachesNode(UnusedClaim claim, long deadline) {
+        String body = Json.newObject()
+                .put("key", "")
+                .put("attemptId", claim.attemptId)
+                .toString();
         CompletableFuture<Response> refusal = cluster.nodes
-                .call("reserve", unused.key, body, deadline, any -> false)
-                .oneRound(true)
+                .newCall("reserve", claim.key, body, deadline, any -> false)
+                .tryEachNodeOnce(true)
                 .send();
-        return EventLoop.then(refusal, (none, error) -> {
-            if (Errors.temporary(error) || proxyLacksRoute(error)) {
-                throw Errors.refused("idempotency_unavailable", unused.key, "the proxy reaches no node", null);
+        return EventLoop.handleAndCompose(refusal, (none, error) -> {
+            if (Errors.isTemporary(error) || proxyLacksRoute(error)) {
+                throw Errors.newRefused("idempotency_unavailable", claim.key, "the proxy reaches no node", null);
             }
-            return send(unused, deadline); // the nodes may have returned just now
+            return sendAbandon(claim, deadline); // the nodes may have returned just now
         });
     }
 
-    private synchronized void read(Unused unused, Response response, Throwable error) {
+    private synchronized void handleResponse(UnusedClaim claim, Response response, Throwable error) {
         if (closed) {
             return;
         }
-        if (error == null && response.text("outcome").equals("unclaimed")) {
-            unclaimed(unused, NodeProtocol.instant(response.head().time()));
+        if (error == null && response.textField("outcome").equals("unclaimed")) {
+            scheduleRecheckOrRemove(
+                    claim, NodeProtocol.parseInstant(response.headers().time()));
         } else if (error == null) {
-            forget(unused);
-        } else if (Errors.temporary(error) && !proxyLacksRoute(error)) {
+            remove(claim);
+        } else if (Errors.isTemporary(error) && !proxyLacksRoute(error)) {
             failing = true;
-            long told = ((Refused) error).retryAfter().toMillis();
-            notBefore = Math.max(notBefore, loop.now() + Math.min(told, LONGEST_PAUSE));
-            askAt(unused, loop.now());
-        } else if (isOlder(error) || proxyLacksRoute(error)) {
-            olderUntil = loop.now() + ClusterClient.OLDER_FOR;
-            fallBack(unused);
+            long retryAfterMs = ((Refused) error).retryAfter().toMillis();
+            notBefore = Math.max(notBefore, loop.now() + Math.min(retryAfterMs, MAX_PAUSE_MS));
+            scheduleAbandon(claim, loop.now());
+        } else if (isAbandonUnsupported(error) || proxyLacksRoute(error)) {
+            abandonUnsupportedUntil = loop.now() + ClusterClient.MISSING_FEATURE_CACHE_MS;
+            fallBackToReserveAndRelease(claim);
         } else {
-            forget(unused);
-            log(unused, error.getMessage());
+            remove(claim);
+            logUnreleasedClaim(claim, error.getMessage());
         }
     }
 
     /** The reserve may still arrive until its deadline. That can be far off, so the cluster is also asked before then. */
-    private void unclaimed(Unused unused, Instant time) {
-        SentTries tries = unused.tries;
-        long left = LONGEST_PAUSE;
+    private void scheduleRecheckOrRemove(UnusedClaim claim, Instant time) {
+        SentTries tries = claim.tries;
+        long left = MAX_PAUSE_MS;
         if (time != null) {
-            if (tries.undated) {
-                tries.undated = false;
-                tries.add(time.plus(UNDATED));
+            if (tries.sentWithoutDeadline) {
+                tries.sentWithoutDeadline = false;
+                tries.recordDeadline(time.plus(MAX_RESERVE_DELAY));
             }
-            if (time.isAfter(tries.latest)) {
-                forget(unused);
+            if (time.isAfter(tries.latestDeadline)) {
+                remove(claim);
                 return;
             }
-            left = Duration.between(time, tries.latest).toMillis() + PACE;
+            left = Duration.between(time, tries.latestDeadline).toMillis() + ROUND_PAUSE_MS;
         }
-        unused.unclaimed++;
-        askAt(unused, loop.now() + Math.min(left, unused.pause));
-        unused.pause = Math.min(20 * unused.pause, LONGEST_PAUSE);
+        claim.unclaimedResponses++;
+        scheduleAbandon(claim, loop.now() + Math.min(left, claim.pause));
+        claim.pause = Math.min(20 * claim.pause, MAX_PAUSE_MS);
     }
 
     private static boolean proxyLacksRoute(Throwable error) {
@@ -232,33 +242,38 @@ final class AbandonQueue {
                 && Set.of(403, 404, 405).contains(proxy.status);
     }
 
-    private static boolean isOlder(Throwable error) {
-        String code = Errors.code(error);
+    private static boolean isAbandonUnsupported(Throwable error) {
+        String code = Errors.codeOf(error);
         return code.equals("upgrade_needed")
                 || code.equals("route_not_found")
                 || code.equals("invalid_request") && error.getMessage().contains("op must be");
     }
 
-    private void fallBack(Unused unused) {
-        unused.byReserve.run();
-        forget(unused);
+    private void fallBackToReserveAndRelease(UnusedClaim claim) {
+        claim.fallback.run();
+        remove(claim);
     }
 
     /** A reserve can make a claim, and take over another holder's. So it is sent only for a short time. */
-    private void reserveAndRelease(Unused unused, Call call, String reserve) {
-        if (loop.now() >= unused.limit) {
-            log(unused, "the cluster was away for too long");
+    private void repeatReserveThenRelease(UnusedClaim claim, Call call, String reserve) {
+        if (loop.now() >= claim.deadline) {
+            logUnreleasedClaim(claim, "the cluster was away for too long");
             return;
         }
         CompletableFuture<Response> again = cluster.nodes
-                .call("reserve", call.key, reserve, unused.limit, ReserveCall.decides(call.key, unused.attemptId))
+                .newCall(
+                        "reserve",
+                        call.key,
+                        reserve,
+                        claim.deadline,
+                        ReserveCall.grantOrReplayMatcher(call.key, claim.attemptId))
                 .send();
-        cluster.background(EventLoop.then(again, (response, error) -> {
-            if (Errors.temporary(error)) {
-                log(unused, error.getMessage());
+        cluster.trackBackgroundTask(EventLoop.handleAndCompose(again, (response, error) -> {
+            if (Errors.isTemporary(error)) {
+                logUnreleasedClaim(claim, error.getMessage());
             }
             return error == null && response.status() == 201
-                    ? new LeaseKeeper(cluster, call, response).giveUp(null)
+                    ? new LeaseKeeper(cluster, call, response).releaseUnusedClaim(null)
                     : CompletableFuture.completedFuture(null);
         }));
     }
@@ -266,24 +281,24 @@ final class AbandonQueue {
     /** Logs those that are left. */
     synchronized CompletableFuture<Void> close() {
         closed = true;
-        all.forEach(unused -> log(unused, "the client is closed"));
+        all.forEach(claim -> logUnreleasedClaim(claim, "the client is closed"));
         all.clear();
         waiting.clear();
-        atExit.set(false);
-        schedule();
+        atExit.setEnabled(false);
+        scheduleNextRound();
         return CompletableFuture.completedFuture(null);
     }
 
-    private synchronized void printAll() {
-        all.forEach(unused -> System.err.println("onced: " + dropped(unused, "the process ends")));
+    private synchronized void printUnreleasedClaims() {
+        all.forEach(claim -> System.err.println("onced: " + unreleasedClaimMessage(claim, "the process ends")));
     }
 
-    private void log(Unused unused, String why) {
-        Log.warnOfKey(dropped(unused, why));
+    private void logUnreleasedClaim(UnusedClaim claim, String why) {
+        Log.warnAlways(unreleasedClaimMessage(claim, why));
     }
 
-    private String dropped(Unused unused, String why) {
-        return unused.key + " may be claimed for a call that ran nothing, and could not be released (" + why
+    private String unreleasedClaimMessage(UnusedClaim claim, String why) {
+        return claim.key + " may be claimed for a call that ran nothing, and could not be released (" + why
                 + "): if it becomes uncertain, check the record, and settle it with onced resolve -n "
                 + cluster.settings.namespace();
     }

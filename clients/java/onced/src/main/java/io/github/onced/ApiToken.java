@@ -11,7 +11,7 @@ import java.util.function.LongSupplier;
  * accepted, or the old one is refused.
  */
 final class ApiToken {
-    private static final long PAUSE = TimeUnit.SECONDS.toNanos(5);
+    private static final long RETRY_REFUSED_AFTER_NANOS = TimeUnit.SECONDS.toNanos(5);
 
     private final Path file; // null if the token is fixed
     private final ReloadingFileValue<String> saved;
@@ -36,7 +36,8 @@ final class ApiToken {
     /** Returns the token to send, or null. */
     synchronized String get() {
         String newest = saved.get(false);
-        boolean paused = refused != null && refused.equals(newest) && clock.getAsLong() - refusedAt < PAUSE;
+        boolean paused =
+                refused != null && refused.equals(newest) && clock.getAsLong() - refusedAt < RETRY_REFUSED_AFTER_NANOS;
         return paused ? current : newest;
     }
 
@@ -57,7 +58,7 @@ final class ApiToken {
         } else if (newest.equals(sent)) {
             refused = sent;
             refusedAt = clock.getAsLong();
-            log.warn("the previous API token stays in use: the cluster refuses the new one in " + file);
+            log.warnOnce("the previous API token stays in use: the cluster refuses the new one in " + file);
         }
         return !Objects.equals(get(), sent);
     }

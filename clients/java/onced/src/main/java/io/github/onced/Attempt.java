@@ -17,7 +17,7 @@ public interface Attempt {
 
     /** Returns the attempt whose work this thread is running. Throws {@link IllegalStateException} if there is none. */
     static Attempt current() {
-        Attempt attempt = GuardedRun.RUNNING.get();
+        Attempt attempt = GuardedRun.CURRENT_ATTEMPT.get();
         if (attempt == null) {
             throw new IllegalStateException("this thread is not running guarded work");
         }

@@ -19,17 +19,17 @@ import java.util.concurrent.Future;
  */
 final class BatchQueue {
     /** For how many milliseconds a request holds back a spare one. Each further one makes that four times as long. */
-    private static final long LINGER = 10;
+    private static final long LINGER_MS = 10;
     /** The same for one that is not spare. At this pace the connections last through an outage, in which replays go on. */
-    private static final long LONG_LINGER = 640;
+    private static final long LONG_LINGER_MS = 640;
     /** So many slow decisions that held others back earn a spare request. A distant cluster needs them. */
-    private static final int EARNED_BY = 32;
+    private static final int SLOW_RESPONSES_PER_EXTRA_REQUEST = 32;
 
-    private static final int MOST_SPARE = 3;
+    private static final int MAX_EXTRA_REQUESTS = 3;
 
-    private static final int MOST_ITEMS = 128;
-    private static final int MOST_CHARACTERS = 64 << 10;
-    private static final int LARGEST_ITEM = 16 << 10;
+    private static final int MAX_BATCH_ITEMS = 128;
+    private static final int MAX_BATCH_CHARACTERS = 64 << 10;
+    private static final int MAX_ITEM_CHARACTERS = 16 << 10;
 
     /**
      * What is sent.
@@ -37,191 +37,202 @@ final class BatchQueue {
      * @param op a route of the namespace, or a path from the root
      * @param body a JSON object with at least one field, or null for a GET
      * @param notAfter for claims, when the call ends in the cluster's time
-     * @param parked how long it may wait at the node for another attempt
+     * @param longPollMs how long it may wait at the node for another attempt
      */
-    record Message(String op, String body, Instant notAfter, long parked) {}
+    record Message(String op, String body, Instant notAfter, long longPollMs) {}
 
     /** A try of a call. The node has {@code limit} milliseconds to decide it, and the call ends at the deadline. */
-    record Try(Message message, long limit, long deadline, EventLoop.Caller caller) {}
+    record CallTry(Message message, long timeoutMs, long deadline, EventLoop.Cancellation cancellation) {}
 
     /** A try whose caller waits. */
-    private final class Pending extends CompletableFuture<Response> {
-        final Try asked;
-        final long queued = loop.now();
-        long ends; // 0 until it is sent
+    private final class QueuedRequest extends CompletableFuture<Response> {
+        final CallTry callTry;
+        final long queuedAt = loop.now();
+        long responseDeadline; // 0 until it is sent
         Future<?> timer;
-        Runnable leaveRequest = () -> {};
+        Runnable onGiveUp = () -> {};
 
-        Pending(Try asked) {
-            this.asked = asked;
+        QueuedRequest(CallTry callTry) {
+            this.callTry = callTry;
         }
 
         /** A try in a long queue does not count against the node while that works the queue off. */
-        long end() {
-            long length = asked.limit() + asked.message().parked();
-            return ends != 0 ? ends : Math.max(queued + length, Math.min(moved + length, asked.deadline()));
+        long timeoutAt() {
+            long length = callTry.timeoutMs() + callTry.message().longPollMs();
+            return responseDeadline != 0
+                    ? responseDeadline
+                    : Math.max(queuedAt + length, Math.min(lastDecisionAt + length, callTry.deadline()));
         }
 
-        void expire() {
-            long left = end() - loop.now();
+        void timeOutIfDue() {
+            long left = timeoutAt() - loop.now();
             if (left > 0) {
-                timer = loop.after(left, this::expire);
+                timer = loop.runAfter(left, this::timeOutIfDue);
             } else {
-                giveUp(ends == 0 ? "no connection was free in time" : "no response in time");
+                giveUp(responseDeadline == 0 ? "no connection was free in time" : "no response in time");
             }
         }
 
         void giveUp(String why) {
-            if (completeExceptionally(ends == 0 ? new Transport.NotSent(why, null) : new IOException(why))) {
-                leaveRequest.run();
+            if (completeExceptionally(
+                    responseDeadline == 0 ? new Transport.NotSent(why, null) : new IOException(why))) {
+                onGiveUp.run();
             }
         }
     }
 
     private final EventLoop loop;
-    private final NodeQueues link;
+    private final NodeQueues node;
     private final int connections;
-    private final String mode;
-    private final Deque<Pending> joinable = new ArrayDeque<>();
-    private final Deque<Pending> single = new ArrayDeque<>();
-    private final Deque<Long> began = new ArrayDeque<>(); // of the requests in flight that came from joinable
+    private final String batchMode;
+    private final Deque<QueuedRequest> batchable = new ArrayDeque<>();
+    private final Deque<QueuedRequest> unbatched = new ArrayDeque<>();
+    private final Deque<Long> inFlightSince = new ArrayDeque<>(); // of the requests in flight that came from joinable
     private final ConnectionSlots slots;
-    private long moved; // when the node last decided a request
+    private long lastDecisionAt; // when the node last decided a request
     private Future<?> timer;
 
-    BatchQueue(EventLoop loop, NodeQueues link, int connections, int handshakes, String mode) {
+    BatchQueue(EventLoop loop, NodeQueues node, int connections, int handshakes, String batchMode) {
         this.loop = loop;
-        this.link = link;
+        this.node = node;
         this.connections = connections;
-        this.mode = mode;
-        slots = new ConnectionSlots(loop, link, connections, handshakes, this::advance);
+        this.batchMode = batchMode;
+        slots = new ConnectionSlots(loop, node, connections, handshakes, this::sendDueRequests);
     }
 
-    boolean idle() {
-        return slots.used() == 0 && first(single) == null;
+    boolean isIdle() {
+        return slots.usedCount() == 0 && firstUnfinished(unbatched) == null;
     }
 
     /** Returns whether a try that goes alone would have to wait for another's response. */
-    boolean full() {
-        return slots.used() + single.size() >= connections;
+    boolean isFull() {
+        return slots.usedCount() + unbatched.size() >= connections;
     }
 
-    CompletableFuture<Response> send(Try asked, boolean join) {
-        Pending pending = new Pending(asked);
-        Message message = asked.message();
-        pending.timer = loop.after(asked.limit() + message.parked(), pending::expire);
-        pending.whenComplete((response, error) -> pending.timer.cancel(false));
+    CompletableFuture<Response> enqueue(CallTry callTry, boolean mayBatch) {
+        QueuedRequest request = new QueuedRequest(callTry);
+        Message message = callTry.message();
+        request.timer = loop.runAfter(callTry.timeoutMs() + message.longPollMs(), request::timeOutIfDue);
+        request.whenComplete((response, error) -> request.timer.cancel(false));
         // A try that was sent runs on, because its response says whether there is a claim to release.
-        asked.caller().onLeave(() -> {
-            if (pending.ends == 0 || message.parked() > 0) {
-                pending.giveUp("the call was cancelled");
+        callTry.cancellation().onCancel(() -> {
+            if (request.responseDeadline == 0 || message.longPollMs() > 0) {
+                request.giveUp("the call was cancelled");
             }
         });
-        boolean fits = join && message.body().length() <= LARGEST_ITEM && asked.limit() >= 5 * LINGER;
-        (fits ? joinable : single).add(pending);
-        advance();
-        return pending;
+        boolean fits =
+                mayBatch && message.body().length() <= MAX_ITEM_CHARACTERS && callTry.timeoutMs() >= 5 * LINGER_MS;
+        (fits ? batchable : unbatched).add(request);
+        sendDueRequests();
+        return request;
     }
 
     /** Sends what may be sent now, the oldest first. */
-    void advance() {
+    void sendDueRequests() {
         while (true) {
-            Pending joins = first(joinable);
-            Pending lone = first(single);
-            boolean alone = loop.now() < link.aloneUntil;
-            long hold = alone || joins == null ? 0 : heldUntil() - loop.now();
-            boolean gathers = !alone && joinable.size() < MOST_ITEMS && link.gathers(this);
-            boolean joined = joins != null && hold <= 0 && !gathers && (lone == null || joins.queued <= lone.queued);
-            if (!joined && lone == null) {
-                if (hold > 0) {
-                    advanceAfter(Math.min(hold, LINGER));
+            QueuedRequest firstBatchable = firstUnfinished(batchable);
+            QueuedRequest firstUnbatched = firstUnfinished(unbatched);
+            boolean alone = loop.now() < node.batchingDisabledUntil;
+            long delay = alone || firstBatchable == null ? 0 : nextBatchSendTime() - loop.now();
+            boolean awaitsCallers = !alone && batchable.size() < MAX_BATCH_ITEMS && node.shouldWaitForMoreCalls(this);
+            boolean batchIsDue = firstBatchable != null
+                    && delay <= 0
+                    && !awaitsCallers
+                    && (firstUnbatched == null || firstBatchable.queuedAt <= firstUnbatched.queuedAt);
+            if (!batchIsDue && firstUnbatched == null) {
+                if (delay > 0) {
+                    scheduleSend(Math.min(delay, LINGER_MS));
                 }
                 return;
             }
-            ConnectionSlots.Slot slot = slots.take();
+            ConnectionSlots.Slot slot = slots.tryAcquire();
             if (slot == null) {
-                if (slots.hasLate()) {
-                    advanceAfter(LINGER);
+                if (slots.hasOverdueRequest()) {
+                    scheduleSend(LINGER_MS);
                 }
                 return;
             }
-            if (joined) {
-                carry(slot, alone ? List.of(joinable.remove()) : nextBatch(), !alone);
+            if (batchIsDue) {
+                sendAndReleaseSlot(slot, alone ? List.of(batchable.remove()) : takeNextBatch(), !alone);
             } else {
-                carry(slot, List.of(single.remove()), false);
+                sendAndReleaseSlot(slot, List.of(unbatched.remove()), false);
             }
         }
     }
 
-    private void advanceAfter(long millis) {
+    private void scheduleSend(long millis) {
         if (timer == null) {
-            timer = loop.after(millis, () -> {
+            timer = loop.runAfter(millis, () -> {
                 timer = null;
-                advance();
+                sendDueRequests();
             });
         }
     }
 
-    private static Pending first(Deque<Pending> queue) {
+    private static QueuedRequest firstUnfinished(Deque<QueuedRequest> queue) {
         while (!queue.isEmpty() && queue.peek().isDone()) {
             queue.remove();
         }
         return queue.peek();
     }
 
-    private long heldUntil() {
-        if (began.size() >= Math.max(2, connections / 2)) {
-            return began.getLast() + LONG_LINGER;
+    private long nextBatchSendTime() {
+        if (inFlightSince.size() >= Math.max(2, connections / 2)) {
+            return inFlightSince.getLast() + LONG_LINGER_MS;
         }
-        if (began.isEmpty() || joinable.size() >= MOST_ITEMS) {
+        if (inFlightSince.isEmpty() || batchable.size() >= MAX_BATCH_ITEMS) {
             return 0;
         }
-        long spare = Math.min(link.slow / EARNED_BY, MOST_SPARE);
-        long until = began.getLast() + (began.size() > spare ? LONG_LINGER : LINGER << 2 * (began.size() - 1));
+        long extraRequests = Math.min(node.slowResponses / SLOW_RESPONSES_PER_EXTRA_REQUEST, MAX_EXTRA_REQUESTS);
+        long until = inFlightSince.getLast()
+                + (inFlightSince.size() > extraRequests ? LONG_LINGER_MS : LINGER_MS << 2 * (inFlightSince.size() - 1));
         int size = 0;
-        for (Pending pending : joinable) {
-            if (!pending.isDone()) {
+        for (QueuedRequest request : batchable) {
+            if (!request.isDone()) {
                 // A node that decides nothing can still replay, so no try spends more than a quarter of its time here.
-                until = Math.min(until, pending.queued + pending.asked.limit() / 4);
-                size += pending.asked.message().body().length();
+                until = Math.min(until, request.queuedAt + request.callTry.timeoutMs() / 4);
+                size += request.callTry.message().body().length();
             }
         }
-        long soonest = began.getLast() + LINGER;
-        return size >= MOST_CHARACTERS ? soonest : Math.max(soonest, until); // waiting cannot make a full batch larger
+        long soonest = inFlightSince.getLast() + LINGER_MS;
+        return size >= MAX_BATCH_CHARACTERS
+                ? soonest
+                : Math.max(soonest, until); // waiting cannot make a full batch larger
     }
 
-    private List<Pending> nextBatch() {
-        List<Pending> batch = new ArrayList<>();
-        for (int size = 0; size < MOST_CHARACTERS && batch.size() < MOST_ITEMS && first(joinable) != null; ) {
-            size += joinable.peek().asked.message().body().length();
-            batch.add(joinable.remove());
+    private List<QueuedRequest> takeNextBatch() {
+        List<QueuedRequest> batch = new ArrayList<>();
+        for (int size = 0;
+                size < MAX_BATCH_CHARACTERS && batch.size() < MAX_BATCH_ITEMS && firstUnfinished(batchable) != null; ) {
+            size += batchable.peek().callTry.message().body().length();
+            batch.add(batchable.remove());
         }
         return batch;
     }
 
     /** Occupies one connection until the tries are answered. */
-    private void carry(ConnectionSlots.Slot slot, List<Pending> tries, boolean holdsBack) {
-        Long at = loop.now();
-        if (holdsBack) {
-            began.add(at);
+    private void sendAndReleaseSlot(ConnectionSlots.Slot slot, List<QueuedRequest> tries, boolean delaysNextBatch) {
+        Long sentAt = loop.now();
+        if (delaysNextBatch) {
+            inFlightSince.add(sentAt);
         }
-        request(slot, tries, mode).whenComplete((last, error) -> {
+        sendBatch(slot, tries, batchMode).whenComplete((last, error) -> {
             if (error != null) {
                 tries.stream()
-                        .filter(pending -> !single.contains(pending))
-                        .forEach(pending -> pending.completeExceptionally(EventLoop.unwrap(error)));
+                        .filter(request -> !unbatched.contains(request))
+                        .forEach(request -> request.completeExceptionally(EventLoop.unwrapFutureError(error)));
             }
             slot.release(error == null);
-            boolean held = holdsBack && first(joinable) != null;
-            if (error == null && held && last.status() < 500 && loop.now() - at >= LINGER) {
-                link.slow++;
-            } else if (error != null && !(EventLoop.unwrap(error) instanceof CancellationException)) {
-                link.slow = 0; // the connections may all be gone
+            boolean delayedOthers = delaysNextBatch && firstUnfinished(batchable) != null;
+            if (error == null && delayedOthers && last.status() < 500 && loop.now() - sentAt >= LINGER_MS) {
+                node.slowResponses++;
+            } else if (error != null && !(EventLoop.unwrapFutureError(error) instanceof CancellationException)) {
+                node.slowResponses = 0; // the connections may all be gone
             }
-            if (holdsBack) {
-                began.remove(at);
+            if (delaysNextBatch) {
+                inFlightSince.remove(sentAt);
             }
-            advance();
+            sendDueRequests();
         });
     }
 
@@ -229,90 +240,91 @@ final class BatchQueue {
      * Sends tries with the timeout of the most patient one, and returns the last response. The request is late when all of
      * them have given up.
      */
-    private CompletableFuture<Response> request(ConnectionSlots.Slot slot, List<Pending> tries, String how) {
-        long ends = 0;
-        for (Pending pending : tries) {
-            pending.ends = pending.end();
+    private CompletableFuture<Response> sendBatch(ConnectionSlots.Slot slot, List<QueuedRequest> tries, String mode) {
+        long timeoutAt = 0;
+        for (QueuedRequest request : tries) {
+            request.responseDeadline = request.timeoutAt();
             // If the tries of a long queue all went out with no time left, the node would never decide one.
-            long useful = Math.min(loop.now() + pending.asked.limit() / 2, pending.asked.deadline());
-            ends = Math.max(ends, Math.max(pending.ends, useful));
+            long useful = Math.min(loop.now() + request.callTry.timeoutMs() / 2, request.callTry.deadline());
+            timeoutAt = Math.max(timeoutAt, Math.max(request.responseDeadline, useful));
         }
-        Message message = tries.size() == 1 ? tries.get(0).asked.message() : batch(tries, how);
-        long timeout = ends - loop.now() - message.parked();
-        CompletableFuture<Response> sent = link.send(message, timeout, () -> slot.connected.complete(null));
-        Runnable leave = () -> {
-            if (message.parked() > 0 && tries.get(0).asked.caller().left) {
+        Message message = tries.size() == 1 ? tries.get(0).callTry.message() : encodeBatch(tries, mode);
+        long timeout = timeoutAt - loop.now() - message.longPollMs();
+        CompletableFuture<Response> sent = node.sendNow(message, timeout, () -> slot.connected.complete(null));
+        Runnable onGiveUp = () -> {
+            if (message.longPollMs() > 0 && tries.get(0).callTry.cancellation().cancelled) {
                 sent.cancel(true); // the node must see that this caller waits no more
-            } else if (tries.stream().allMatch(Pending::isDone)) {
-                slot.late(sent);
+            } else if (tries.stream().allMatch(QueuedRequest::isDone)) {
+                slot.markOverdue(sent);
             }
         };
-        tries.forEach(pending -> pending.leaveRequest = leave);
+        tries.forEach(request -> request.onGiveUp = onGiveUp);
         return sent.thenCompose(response -> {
-            List<Pending> again = handOut(tries, response, how);
-            return again.isEmpty() ? CompletableFuture.completedFuture(response) : request(slot, again, "all");
+            List<QueuedRequest> toResend = assignResponses(tries, response, mode);
+            return toResend.isEmpty() ? CompletableFuture.completedFuture(response) : sendBatch(slot, toResend, "all");
         });
     }
 
-    private static Message batch(List<Pending> tries, String how) {
+    private static Message encodeBatch(List<QueuedRequest> tries, String mode) {
         StringJoiner items = new StringJoiner(",", "{\"operations\":[", "]}");
-        for (Pending pending : tries) {
-            Message m = pending.asked.message();
+        for (QueuedRequest request : tries) {
+            Message m = request.callTry.message();
             String deadline = m.notAfter() == null ? "" : "\"deadline\":\"" + m.notAfter() + "\",";
             items.add("{\"op\":\"" + m.op() + "\"," + deadline + m.body().substring(1));
         }
-        return new Message("batch?joined=" + how, items.toString(), null, 0);
+        return new Message("batch?joined=" + mode, items.toString(), null, 0);
     }
 
     /** Gives each try its response, and returns those that must be sent in another batch. */
-    private List<Pending> handOut(List<Pending> tries, Response response, String how) {
+    private List<QueuedRequest> assignResponses(List<QueuedRequest> tries, Response response, String mode) {
         int status = response.status();
-        link.responded = loop.now();
-        moved = status < 500 ? loop.now() : moved;
+        node.lastResponseAt = loop.now();
+        lastDecisionAt = status < 500 ? loop.now() : lastDecisionAt;
         JsonNode results = response.body().path("results");
         if (tries.size() == 1) {
             tries.get(0).complete(response);
             return List.of();
         }
         if (status != 200 || !results.isArray() || results.size() != tries.size()) {
-            refuse(tries, response);
+            handleFailedBatch(tries, response);
             return List.of();
         }
-        List<Pending> again = new ArrayList<>();
-        int answered = 0;
+        List<QueuedRequest> toResend = new ArrayList<>();
+        int completed = 0;
         for (int i = 0; i < tries.size(); i++) {
-            Pending pending = tries.get(i);
+            QueuedRequest request = tries.get(i);
             JsonNode body = results.get(i).path("body");
-            Response own = new Response(results.get(i).path("status").asInt(), response.head(), body, response.sent());
-            if (own.status() == 307 && own.text("again").equals("joined") && !how.equals("all")) {
-                again.add(pending);
+            Response own =
+                    new Response(results.get(i).path("status").asInt(), response.headers(), body, response.sentAt());
+            if (own.status() == 307 && own.textField("again").equals("joined") && !mode.equals("all")) {
+                toResend.add(request);
             } else if (own.status() == 307 || body.path("record").has("responseLeftOut")) {
-                single.add(pending);
+                unbatched.add(request);
             } else {
-                answered += pending.complete(own) ? 1 : 0;
+                completed += request.complete(own) ? 1 : 0;
             }
         }
-        link.answered(answered);
-        again.removeIf(Pending::isDone);
-        return again;
+        node.expectFollowUpCalls(completed);
+        toResend.removeIf(QueuedRequest::isDone);
+        return toResend;
     }
 
     /** Deals with a batch that has no results. If one try, the size or the route may be why, each is sent alone. */
-    private void refuse(List<Pending> tries, Response response) {
+    private void handleFailedBatch(List<QueuedRequest> tries, Response response) {
         int status = response.status();
         if (status != 503) {
-            boolean olderNode = response.text("detail").equals("query: unknown parameter \"joined\"");
-            link.aloneUntil = loop.now() + (olderNode ? 30_000 : 1000);
+            boolean olderNode = response.textField("detail").equals("query: unknown parameter \"joined\"");
+            node.batchingDisabledUntil = loop.now() + (olderNode ? 30_000 : 1000);
         }
         boolean alone = status >= 400 && status < 500 && status != 429
-                || response.text("code").equals("overloaded");
-        for (Pending pending : tries) {
+                || response.textField("code").equals("overloaded");
+        for (QueuedRequest request : tries) {
             if (alone) {
                 // If a node refused it, nothing was applied, and it queues like a new try.
-                pending.ends = response.head().node().isEmpty() ? pending.ends : 0;
-                single.add(pending);
+                request.responseDeadline = response.headers().node().isEmpty() ? request.responseDeadline : 0;
+                unbatched.add(request);
             } else {
-                pending.complete(response);
+                request.complete(response);
             }
         }
     }

@@ -27,7 +27,7 @@ public final class Call {
         /** Begins a delivery. A message that is delivered again needs a new one. */
         public Delivery() {}
 
-        void admit(String key, CompletableFuture<?> outcome) {
+        void registerKeyOrRefuse(String key, CompletableFuture<?> outcome) {
             if (outcomes.merge(key, outcome, (first, next) -> first.isCompletedExceptionally() ? next : first)
                     != outcome) {
                 String detail =
@@ -73,8 +73,8 @@ public final class Call {
      * @throws IllegalArgumentException if a part is null, empty, or an object's default text
      */
     public static Call key(Object... parts) {
-        String sent = Keys.join(parts);
-        String stored = Keys.of(sent);
+        String sent = Keys.joinParts(parts);
+        String stored = Keys.toStoredKey(sent);
         CallIdentity identity = new CallIdentity();
         identity.sentKey = stored.equals(sent) ? null : sent;
         return new Call(stored, identity, false, null, null, Duration.ZERO, null, null);
@@ -88,17 +88,17 @@ public final class Call {
     /** Names the kind of work, such as "payments.charge". The same key with another operation is a {@link Conflict}. */
     public Call operation(String operation) {
         checkOperation(operation);
-        return with(next -> next.operation = operation);
+        return withIdentity(next -> next.operation = operation);
     }
 
     /** Names what the operation was called before, so that a retry still finds those records. "" stands for none. */
     public Call formerOperations(String... operations) {
         Arrays.stream(operations).forEach(Call::checkOperation);
-        return with(next -> next.formerOperations = List.of(operations));
+        return withIdentity(next -> next.formerOperations = List.of(operations));
     }
 
     private static void checkOperation(String operation) {
-        if (operation == null || !OperationNames.fits(operation)) {
+        if (operation == null || !OperationNames.isShortAndPrintable(operation)) {
             throw new IllegalArgumentException(
                     "an operation has at most 128 printable ASCII characters, unlike " + operation);
         }
@@ -109,13 +109,13 @@ public final class Call {
      * field, see {@link #addedFields}.
      */
     public Call request(Object request) {
-        return with(next -> next.request = request);
+        return withIdentity(next -> next.request = request);
     }
 
     /** Adds a form that this request had in an earlier version of the program, so that a retry still finds its record. */
     public Call formerRequest(Object request) {
-        CallIdentity.Form form = new CallIdentity.Form(request, List.of());
-        return with(next -> next.formerRequests = CallIdentity.plus(next.formerRequests, form));
+        CallIdentity.FormerRequest form = new CallIdentity.FormerRequest(request, List.of());
+        return withIdentity(next -> next.formerRequests = CallIdentity.appendToCopy(next.formerRequests, form));
     }
 
     /**
@@ -131,7 +131,7 @@ public final class Call {
                 throw new IllegalArgumentException("addedFields takes the names of fields, and one is null or blank");
             }
         }
-        return with(next -> next.addedFields = List.of(fields));
+        return withIdentity(next -> next.addedFields = List.of(fields));
     }
 
     /**
@@ -140,7 +140,7 @@ public final class Call {
      * log and backups. The record drops it once the attempt is settled.
      */
     public Call keepSentKey(boolean on) {
-        return with(next -> next.keepSentKey = on);
+        return withIdentity(next -> next.keepSentKey = on);
     }
 
     /**
@@ -148,20 +148,20 @@ public final class Call {
      * printable ASCII characters, or is null for none. The record of a Kafka message has the message's position instead.
      */
     public Call correlationId(String id) {
-        if (id != null && (id.isEmpty() || !OperationNames.fits(id))) {
+        if (id != null && (id.isEmpty() || !OperationNames.isShortAndPrintable(id))) {
             throw new IllegalArgumentException("a correlation id has 1 to 128 printable ASCII characters");
         }
-        return with(next -> next.correlationId = id);
+        return withIdentity(next -> next.correlationId = id);
     }
 
-    Call with(Consumer<CallIdentity> change) {
+    Call withIdentity(Consumer<CallIdentity> change) {
         CallIdentity next = identity.copy();
         change.accept(next);
         return new Call(key, next, transactional, ttl, lease, wait, redriveFor, delivery);
     }
 
     /** Returns the call for a copy of a message whose key another copy has. */
-    Call withCopyKey() {
+    Call withKeyOfMessageCopy() {
         CallIdentity next = identity.copy();
         next.copyKey = null;
         next.sentKey = identity.copyKey.identity.sentKey;
@@ -169,7 +169,7 @@ public final class Call {
     }
 
     /** Returns the call with nothing of the application's, so that keeping it keeps no request in memory. */
-    Call bare() {
+    Call withoutRequestData() {
         return new Call(key, new CallIdentity(), transactional, ttl, lease, wait, redriveFor, null);
     }
 
@@ -180,17 +180,34 @@ public final class Call {
 
     /** Sets how long the outcome is replayed. The default is set in the namespace. */
     public Call ttl(Duration ttl) {
-        return new Call(key, identity, transactional, atLeast(1, "ttl", ttl), lease, wait, redriveFor, delivery);
+        return new Call(
+                key, identity, transactional, requireDurationAtLeast(1, "ttl", ttl), lease, wait, redriveFor, delivery);
     }
 
     /** Sets how long the key stays claimed if this program dies. The default is set in the namespace. */
     public Call lease(Duration lease) {
-        return new Call(key, identity, transactional, ttl, atLeast(1, "lease", lease), wait, redriveFor, delivery);
+        return new Call(
+                key,
+                identity,
+                transactional,
+                ttl,
+                requireDurationAtLeast(1, "lease", lease),
+                wait,
+                redriveFor,
+                delivery);
     }
 
     /** Sets how long to wait for the outcome if another call is doing the work. By default it is {@link InFlight} at once. */
     public Call waitFor(Duration wait) {
-        return new Call(key, identity, transactional, ttl, lease, atLeast(0, "waitFor", wait), redriveFor, delivery);
+        return new Call(
+                key,
+                identity,
+                transactional,
+                ttl,
+                lease,
+                requireDurationAtLeast(0, "waitFor", wait),
+                redriveFor,
+                delivery);
     }
 
     /**
@@ -199,7 +216,15 @@ public final class Call {
      * Otherwise the effect can happen twice.
      */
     public Call redriveFor(Duration window) {
-        return new Call(key, identity, transactional, ttl, lease, wait, atLeast(1000, "redriveFor", window), delivery);
+        return new Call(
+                key,
+                identity,
+                transactional,
+                ttl,
+                lease,
+                wait,
+                requireDurationAtLeast(1000, "redriveFor", window),
+                delivery);
     }
 
     /** Makes this a call of that delivery. {@code KafkaCall} does so for a record. */
@@ -208,7 +233,7 @@ public final class Call {
         return new Call(key, identity, transactional, ttl, lease, wait, redriveFor, delivery);
     }
 
-    static Duration atLeast(long millis, String name, Duration d) {
+    static Duration requireDurationAtLeast(long millis, String name, Duration d) {
         if (d == null || d.compareTo(Duration.ofMillis(millis)) < 0 || d.toDays() > 36_500) {
             throw new IllegalArgumentException(name + " must be between " + millis + " ms and 100 years, not " + d);
         }

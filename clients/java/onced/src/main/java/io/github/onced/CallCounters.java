@@ -7,7 +7,7 @@ import java.util.concurrent.atomic.LongAdder;
 
 /** Counts the guarded calls of a client by what their callers got. */
 final class CallCounters {
-    private static final Map<Class<?>, String> ERRORS = Map.of(
+    private static final Map<Class<?>, String> NAME_BY_ERROR = Map.of(
             Failed.class, "failed",
             NotStarted.class, "not_started",
             Unrecorded.class, "unrecorded",
@@ -22,12 +22,12 @@ final class CallCounters {
 
     CallCounters() {
         List.of("executed", "replayed", "uncertain").forEach(name -> counts.put(name, new LongAdder()));
-        ERRORS.values().stream().sorted().forEach(name -> counts.put(name, new LongAdder()));
+        NAME_BY_ERROR.values().stream().sorted().forEach(name -> counts.put(name, new LongAdder()));
     }
 
-    void add(boolean ran, Throwable error) {
+    void countCall(boolean ran, Throwable error) {
         String success = ran ? "executed" : "replayed";
-        String name = error == null ? success : ERRORS.getOrDefault(error.getClass(), "uncertain");
+        String name = error == null ? success : NAME_BY_ERROR.getOrDefault(error.getClass(), "uncertain");
         counts.get(name).increment();
     }
 

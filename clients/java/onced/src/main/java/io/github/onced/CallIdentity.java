@@ -14,34 +14,34 @@ final class CallIdentity {
      *
      * @param ambiguous whether there is such other work. Only then is the name recorded
      */
-    record Variant(String name, boolean ambiguous) {}
+    record OperationVariant(String name, boolean ambiguous) {}
 
     /**
      * The delivered message that a call is for.
      *
      * @param inKey whether the key names the message too, so that no other can have it
      * @param request what the program has made of the message
-     * @param repeats tells whether the message with another id has the same content. It may block
+     * @param hasSameContent tells whether the message with another id has the same content. It may block
      */
-    record Source(String id, boolean inKey, Object request, Predicate<String> repeats) {}
+    record SourceMessage(String id, boolean inKey, Object request, Predicate<String> hasSameContent) {}
 
     /**
      * What the request may have been in an earlier version of the program.
      *
-     * @param lacks the parameters that a framework has left out of it. It is empty if the application gave the form
+     * @param omittedParameters the parameters that a framework has left out of it. It is empty if the application gave the form
      */
-    record Form(Object request, List<String> lacks) {}
+    record FormerRequest(Object request, List<String> omittedParameters) {}
 
     String operation;
     String defaultOperation = "";
     Object request;
     List<String> formerOperations = List.of();
-    List<Form> formerRequests = List.of();
+    List<FormerRequest> formerRequests = List.of();
     List<String> addedFields; // null if any field may be new
-    List<Variant> variants = List.of();
+    List<OperationVariant> variants = List.of();
     RequestClasses classes; // null for those of the request
-    Source source;
-    String copy; // which of several copies of a message this is
+    SourceMessage source;
+    String copyName; // which of several copies of a message this is
     Call copyKey; // has the key if another copy has the call's own
     String sentKey; // null unless the stored key is a digest
     boolean keepSentKey;
@@ -58,7 +58,7 @@ final class CallIdentity {
         next.variants = variants;
         next.classes = classes;
         next.source = source;
-        next.copy = copy;
+        next.copyName = copyName;
         next.copyKey = copyKey;
         next.sentKey = sentKey;
         next.keepSentKey = keepSentKey;
@@ -66,7 +66,7 @@ final class CallIdentity {
         return next;
     }
 
-    static <T> List<T> plus(List<T> items, T item) {
+    static <T> List<T> appendToCopy(List<T> items, T item) {
         List<T> all = new ArrayList<>(items);
         all.add(item);
         return all;

@@ -8,30 +8,30 @@ import java.util.concurrent.atomic.AtomicInteger;
 /** Settles keys, and keeps count of what the client does in the background. */
 final class ClusterClient {
     /** For so long a cluster that has refused something new is taken for an older one. */
-    static final long OLDER_FOR = 60_000;
+    static final long MISSING_FEATURE_CACHE_MS = 60_000;
 
-    private static final int LARGEST = 1 << 20; // what a node accepts in one call
-    private static final Map<String, String> OUTCOMES = Map.of(
+    private static final int MAX_REQUEST_SIZE = 1 << 20; // what a node accepts in one call
+    private static final Map<String, String> OUTCOME_BY_OP = Map.of(
             "commit", "committed", "fail", "failed", "release", "released", "extend", "extended", "doubt", "doubted");
 
     final EventLoop loop;
     final Log log;
     final Settings settings;
     final Nodes nodes;
-    final OutcomeRetryQueue backlog;
-    final AbandonQueue unused;
-    final UnhashedFieldChecker blindSpots;
-    final AtomicInteger inBackground = new AtomicInteger();
-    volatile long noSentKeyUntil;
+    final OutcomeRetryQueue outcomeRetryQueue;
+    final AbandonQueue abandonQueue;
+    final UnhashedFieldChecker unhashedFieldChecker;
+    final AtomicInteger backgroundTasks = new AtomicInteger();
+    volatile long sentKeyUnsupportedUntil;
 
     ClusterClient(EventLoop loop, Log log, Transport transport, Settings settings) {
         this.loop = loop;
         this.log = log;
         this.settings = settings;
         nodes = new Nodes(loop, transport, settings);
-        backlog = new OutcomeRetryQueue(this, 100_000, 32 << 20);
-        unused = new AbandonQueue(this, 100_000);
-        blindSpots = new UnhashedFieldChecker(log);
+        outcomeRetryQueue = new OutcomeRetryQueue(this, 100_000, 32 << 20);
+        abandonQueue = new AbandonQueue(this, 100_000);
+        unhashedFieldChecker = new UnhashedFieldChecker(log);
     }
 
     long settleDeadline() {
@@ -39,81 +39,85 @@ final class ClusterClient {
     }
 
     /** Makes close wait for a task. */
-    <T> CompletableFuture<T> background(CompletableFuture<T> task) {
-        inBackground.incrementAndGet();
-        task.whenComplete((value, error) -> inBackground.decrementAndGet());
+    <T> CompletableFuture<T> trackBackgroundTask(CompletableFuture<T> task) {
+        backgroundTasks.incrementAndGet();
+        task.whenComplete((value, error) -> backgroundTasks.decrementAndGet());
         return task;
     }
 
     /** Returns whether close has nothing to wait for in the background. */
     boolean isIdle() {
-        return inBackground.get() == 0 && !unused.areAwaited();
+        return backgroundTasks.get() == 0 && !abandonQueue.shouldDelayClose();
     }
 
     /** Sends a call that has a fencing token. */
-    CompletableFuture<Response> settle(String op, String key, String body, long deadline, boolean oneRound) {
-        return nodes.call(
+    CompletableFuture<Response> sendSettle(String op, String key, String body, long deadline, boolean oneRound) {
+        return nodes.newCall(
                         op,
                         key,
                         body,
                         deadline,
-                        response -> response.text("outcome").equals(OUTCOMES.get(op))
+                        response -> response.textField("outcome").equals(OUTCOME_BY_OP.get(op))
                                 && response.body()
                                         .path("record")
                                         .path("key")
                                         .asText()
                                         .equals(key)
                                 && (!op.equals("extend") || response.body().has("leaseRemainingMs")))
-                .oneRound(oneRound)
+                .tryEachNodeOnce(oneRound)
                 .send();
     }
 
     /** Reads the record of a key. */
-    CompletableFuture<JsonNode> read(String key) {
+    CompletableFuture<JsonNode> getRecord(String key) {
         long deadline = loop.now() + settings.budget();
-        return nodes.call(
+        return nodes.newCall(
                         "records/" + key,
                         key,
                         null,
                         deadline,
-                        response -> response.text("key").equals(key))
+                        response -> response.textField("key").equals(key))
                 .send()
                 .thenApply(Response::body);
     }
 
     /** Reads the namespace, for a call with this key. */
-    CompletableFuture<Response> namespace(String key, long deadline, boolean oneRound) {
-        return nodes.call("", key, null, deadline, response -> response.body().has("policy"))
-                .oneRound(oneRound)
+    CompletableFuture<Response> getNamespace(String key, long deadline, boolean oneRound) {
+        return nodes.newCall(
+                        "", key, null, deadline, response -> response.body().has("policy"))
+                .tryEachNodeOnce(oneRound)
                 .send();
     }
 
     /** Records an outcome. If the cluster is unavailable it fails, and the backlog keeps the outcome. */
-    CompletableFuture<Void> conclude(Outcome outcome) {
-        return record(outcome, settleDeadline(), false).whenComplete((none, error) -> {
+    CompletableFuture<Void> sendOutcomeOrQueueRetry(Outcome outcome) {
+        return sendOutcome(outcome, settleDeadline(), false).whenComplete((none, error) -> {
             if (error == null) {
-                backlog.forget(outcome);
-            } else if (Errors.temporary(EventLoop.unwrap(error))) {
-                backlog.keep(
+                outcomeRetryQueue.remove(outcome);
+            } else if (Errors.isTemporary(EventLoop.unwrapFutureError(error))) {
+                outcomeRetryQueue.add(
                         outcome,
-                        ((Refused) EventLoop.unwrap(error)).retryAfter().toMillis());
+                        ((Refused) EventLoop.unwrapFutureError(error))
+                                .retryAfter()
+                                .toMillis());
             }
         });
     }
 
     /** Sends an outcome, without its response if that does not fit: the work was done, and the record must say so. */
-    CompletableFuture<Void> record(Outcome outcome, long deadline, boolean oneRound) {
-        if (outcome.size() > LARGEST) {
-            warnOfOmission(outcome);
-            return record(outcome.withoutResponse(), deadline, oneRound);
+    CompletableFuture<Void> sendOutcome(Outcome outcome, long deadline, boolean oneRound) {
+        if (outcome.responseSize() > MAX_REQUEST_SIZE) {
+            warnOfOmittedResponse(outcome);
+            return sendOutcome(outcome.withoutResponse(), deadline, oneRound);
         }
-        return EventLoop.then(
-                settle(outcome.op(), outcome.key(), outcome.body(), deadline, oneRound), (response, error) -> {
-                    String code = Errors.code(error);
+        return EventLoop.handleAndCompose(
+                sendSettle(outcome.op(), outcome.key(), outcome.requestBody(), deadline, oneRound),
+                (response, error) -> {
+                    String code = Errors.codeOf(error);
                     if (outcome.response() != null
                             && (code.equals("request_too_large") || code.equals("invalid_request"))) {
-                        return record(outcome.withoutResponse(), deadline, oneRound)
-                                .thenRun(() -> warnOfOmission(outcome));
+                        return sendOutcome(outcome.withoutResponse(), deadline, oneRound)
+                                .thenRun(() -> warnOfOmittedResponse(outcome));
                     }
                     if (error != null) {
                         return CompletableFuture.failedFuture(error);
@@ -121,22 +125,22 @@ final class ClusterClient {
                     JsonNode record = response.body().get("record");
                     if (outcome.response() != null
                             && record.path("responseOmitted").asBoolean()) {
-                        warnOfOmission(outcome);
+                        warnOfOmittedResponse(outcome);
                     }
-                    warnOfRedaction(record);
+                    warnIfResponseRedacted(record);
                     return CompletableFuture.completedFuture(null);
                 });
     }
 
-    private void warnOfOmission(Outcome outcome) {
-        log.warn(
+    private void warnOfOmittedResponse(Outcome outcome) {
+        log.warnOnce(
                 "a result is too large or too deep to be kept, so a retry does not get it: see the namespace's maxResponseBytes",
-                outcome.key() + ", " + outcome.size() + " characters");
+                outcome.key() + ", " + outcome.responseSize() + " characters");
     }
 
-    void warnOfRedaction(JsonNode record) {
+    void warnIfResponseRedacted(JsonNode record) {
         if (!record.path("redacted").isEmpty()) {
-            log.warn(
+            log.warnOnce(
                     "a retry of the operation \"" + record.path("operation").asText()
                             + "\" gets [REDACTED] in its result." + " To store secrets: onced ns set "
                             + settings.namespace() + " --redact=false",

@@ -12,27 +12,27 @@ import java.util.concurrent.Future;
  */
 final class ConnectionSlots {
     /** A node that has stopped responding gets a request so often, and a late request is ended for another so often. */
-    private static final long PROBE = 2000;
+    private static final long PROBE_INTERVAL_MS = 2000;
     /** For so long after its tries have ended, a request keeps its connection. A reserve must not come later than {@link AbandonQueue} expects. */
-    private static final long GRACE = 20_000;
+    private static final long OVERDUE_GRACE_MS = 20_000;
 
     /** The right to use one connection. */
     final class Slot {
         /** It completes in any thread. */
         final CompletableFuture<Void> connected = new CompletableFuture<>();
 
-        private CompletableFuture<?> late; // the request, once nobody waits for it
-        private long lateSince;
+        private CompletableFuture<?> overdueRequest; // the request, once nobody waits for it
+        private long overdueSince;
         private Future<?> timer;
         private boolean watched;
 
         /** Says that all tries of the request have timed out. */
-        void late(CompletableFuture<?> request) {
-            if (late == null && !request.isDone()) {
-                late = request;
-                lateSince = loop.now();
-                timer = loop.after(GRACE, () -> request.cancel(true));
-                loop.run(wake);
+        void markOverdue(CompletableFuture<?> request) {
+            if (overdueRequest == null && !request.isDone()) {
+                overdueRequest = request;
+                overdueSince = loop.now();
+                timer = loop.runAfter(OVERDUE_GRACE_MS, () -> request.cancel(true));
+                loop.run(wakeQueue);
             }
         }
 
@@ -42,59 +42,59 @@ final class ConnectionSlots {
                 timer.cancel(false);
             }
             if (used.remove(this) && responded) {
-                spare++;
+                freedConnections++;
             }
         }
     }
 
     private final EventLoop loop;
-    private final NodeQueues link;
-    private final int most;
-    private final int handshakes;
-    private final Runnable wake;
+    private final NodeQueues node;
+    private final int maxConnections;
+    private final int maxHandshakes;
+    private final Runnable wakeQueue;
     private final List<Slot> used = new ArrayList<>(); // the oldest first
-    private int spare; // connections that have become free during the handshakes under way
-    private long probeAt;
+    private int freedConnections; // connections that have become free during the handshakes under way
+    private long nextProbeAt;
 
-    /** Wake is run on the loop when a refused {@link #take} may succeed, unless that is because of a release. */
-    ConnectionSlots(EventLoop loop, NodeQueues link, int most, int handshakes, Runnable wake) {
+    /** Wake is run on the loop when a refused {@link #tryAcquire} may succeed, unless that is because of a release. */
+    ConnectionSlots(EventLoop loop, NodeQueues node, int maxConnections, int maxHandshakes, Runnable wakeQueue) {
         this.loop = loop;
-        this.link = link;
-        this.most = most;
-        this.handshakes = handshakes;
-        this.wake = wake;
+        this.node = node;
+        this.maxConnections = maxConnections;
+        this.maxHandshakes = maxHandshakes;
+        this.wakeQueue = wakeQueue;
     }
 
-    int used() {
+    int usedCount() {
         return used.size();
     }
 
-    /** Returns whether time alone can make a refused {@link #take} succeed. */
-    boolean hasLate() {
-        return used.stream().anyMatch(slot -> slot.late != null);
+    /** Returns whether time alone can make a refused {@link #tryAcquire} succeed. */
+    boolean hasOverdueRequest() {
+        return used.stream().anyMatch(slot -> slot.overdueRequest != null);
     }
 
     /** Returns a slot, or null if no request may begin now. */
-    Slot take() {
+    Slot tryAcquire() {
         int connecting = 0;
         boolean silent = false;
         for (Slot slot : used) {
             connecting += slot.connected.isDone() ? 0 : 1;
-            silent |= slot.late != null && slot.lateSince > link.responded;
+            silent |= slot.overdueRequest != null && slot.overdueSince > node.lastResponseAt;
         }
-        spare = connecting == 0 ? 0 : spare;
-        boolean waitsForHandshake = connecting >= handshakes && spare == 0;
-        boolean blocked = waitsForHandshake || used.size() >= most;
+        freedConnections = connecting == 0 ? 0 : freedConnections;
+        boolean waitsForHandshake = connecting >= maxHandshakes && freedConnections == 0;
+        boolean blocked = waitsForHandshake || used.size() >= maxConnections;
         if (blocked || silent) {
-            if (loop.now() < probeAt || blocked && !endLate(waitsForHandshake)) {
+            if (loop.now() < nextProbeAt || blocked && !cancelOldestOverdueRequest(waitsForHandshake)) {
                 if (waitsForHandshake) {
-                    watchHandshakes();
+                    wakeQueueAfterHandshakes();
                 }
                 return null;
             }
-            probeAt = loop.now() + PROBE;
-        } else if (connecting >= handshakes) {
-            spare--;
+            nextProbeAt = loop.now() + PROBE_INTERVAL_MS;
+        } else if (connecting >= maxHandshakes) {
+            freedConnections--;
         }
         Slot slot = new Slot();
         used.add(slot);
@@ -102,22 +102,22 @@ final class ConnectionSlots {
     }
 
     /** Ends the oldest late request, whose connection may be dead. Returns whether there was one. */
-    private boolean endLate(boolean inHandshake) {
+    private boolean cancelOldestOverdueRequest(boolean inHandshake) {
         for (Slot slot : used) {
-            if (slot.late != null && !(inHandshake && slot.connected.isDone())) {
+            if (slot.overdueRequest != null && !(inHandshake && slot.connected.isDone())) {
                 slot.release(false);
-                loop.run(() -> slot.late.cancel(true));
+                loop.run(() -> slot.overdueRequest.cancel(true));
                 return true;
             }
         }
         return false;
     }
 
-    private void watchHandshakes() {
+    private void wakeQueueAfterHandshakes() {
         for (Slot slot : used) {
             if (!slot.watched) { // if it has connected just now, this wakes the lane at once
                 slot.watched = true;
-                slot.connected.thenRun(() -> loop.run(wake));
+                slot.connected.thenRun(() -> loop.run(wakeQueue));
             }
         }
     }

@@ -27,29 +27,29 @@ import java.util.Set;
  */
 final class Digest {
     private static final int MAX_DEPTH = 64;
-    static final ObjectMapper MAPPER = builder().build();
+    static final ObjectMapper MAPPER = mapperBuilder().build();
 
     /** A request as JSON. */
-    record Written(JsonNode tree, boolean byCodec) {}
+    record RequestJson(JsonNode tree, boolean byCodec) {}
 
     private Digest() {}
 
-    static JsonMapper.Builder builder() {
-        return JacksonCodec.builder()
+    static JsonMapper.Builder mapperBuilder() {
+        return JacksonCodec.mapperBuilder()
                 .visibility(PropertyAccessor.FIELD, Visibility.ANY)
-                .addModule(JacksonCodec.writers("content", Digest::writerOf));
+                .addModule(JacksonCodec.serializerModule("content", Digest::customWriterFor));
     }
 
-    static BeanDescription describe(Class<?> type) {
+    static BeanDescription introspectClass(Class<?> type) {
         return MAPPER.getSerializationConfig().introspect(MAPPER.constructType(type));
     }
 
     /** The codec writes what the own mapper cannot, such as a message of Protocol Buffers. */
-    static String of(Object request, Codec codec, UnhashedFieldChecker blindSpots) {
+    static String of(Object request, Codec codec, UnhashedFieldChecker checker) {
         try {
-            Written written = tree(request, codec);
-            String digest = of(bytes(written.tree()));
-            blindSpots.check(request, written);
+            RequestJson written = toRequestJson(request, codec);
+            String digest = of(canonicalBytes(written.tree()));
+            checker.warnOfUnhashedFields(request, written);
             return digest;
         } catch (StackOverflowError e) {
             throw new IllegalArgumentException("the request contains itself");
@@ -60,19 +60,19 @@ final class Digest {
         return "sha256-" + sha256(canonical);
     }
 
-    static byte[] bytes(JsonNode request) {
-        return utf8(canonical(request));
+    static byte[] canonicalBytes(JsonNode request) {
+        return utf8(canonicalJson(request));
     }
 
-    private static Written tree(Object request, Codec codec) {
+    private static RequestJson toRequestJson(Object request, Codec codec) {
         try {
-            return new Written(MAPPER.valueToTree(request), false);
+            return new RequestJson(MAPPER.valueToTree(request), false);
         } catch (IllegalArgumentException e) {
-            if (codec != JacksonCodec.STANDARD && !Errors.causedBy(e, Lazy.Refusal.class)) {
+            if (codec != JacksonCodec.STANDARD && !Errors.isCausedBy(e, Lazy.Refusal.class)) {
                 try {
                     JsonNode written = JacksonCodec.EXACT.readTree(codec.encode(request));
                     if (!written.toString().contains("{}")) { // as which a lenient mapper writes what it cannot read
-                        return new Written(written, true);
+                        return new RequestJson(written, true);
                     }
                 } catch (Exception also) {
                     e.addSuppressed(also);
@@ -86,20 +86,20 @@ final class Digest {
     }
 
     /** Sets and bytes have the forms of clients/vectors/values.json. */
-    private static JacksonCodec.Writer writerOf(Class<?> type) {
+    private static JacksonCodec.Writer customWriterFor(Class<?> type) {
         if (Set.class.isAssignableFrom(type)) {
             return (value, out) -> {
                 List<JsonNode> items = new ArrayList<>();
                 ObjectMapper mapper = out.getCodec() instanceof ObjectMapper own ? own : MAPPER;
                 ((Set<?>) value).forEach(item -> items.add(mapper.valueToTree(item)));
-                items.sort(Comparator.comparing(item -> utf8(canonical(item)), Arrays::compareUnsigned));
-                out.writeTree(TypeTags.tag("set", Json.NODES.arrayNode().addAll(items)));
+                items.sort(Comparator.comparing(item -> utf8(canonicalJson(item)), Arrays::compareUnsigned));
+                out.writeTree(TypeTags.newTag("set", Json.NODES.arrayNode().addAll(items)));
             };
         }
         if (type == byte[].class) {
             return (value, out) -> {
                 String text = Base64.getEncoder().encodeToString((byte[]) value);
-                out.writeTree(TypeTags.tag("bytes", Json.NODES.textNode(text.replaceAll(".{12}(?!$)", "$0 "))));
+                out.writeTree(TypeTags.newTag("bytes", Json.NODES.textNode(text.replaceAll(".{12}(?!$)", "$0 "))));
             };
         }
         if (type.getName().startsWith("tools.jackson.databind.node.")) {
@@ -108,13 +108,13 @@ final class Digest {
         return null;
     }
 
-    private static String canonical(JsonNode value) {
+    private static String canonicalJson(JsonNode value) {
         StringBuilder out = new StringBuilder();
-        write(value, out, 0);
+        writeCanonical(value, out, 0);
         return out.toString();
     }
 
-    private static void write(JsonNode value, StringBuilder out, int depth) {
+    private static void writeCanonical(JsonNode value, StringBuilder out, int depth) {
         if (value.isContainerNode() && depth == MAX_DEPTH) {
             throw new IllegalArgumentException("the request nests deeper than " + MAX_DEPTH + " levels");
         }
@@ -124,20 +124,20 @@ final class Digest {
             names.sort(null);
             out.append('{');
             for (int i = 0; i < names.size(); i++) {
-                quote(names.get(i), out.append(i == 0 ? "" : ","));
-                write(value.get(names.get(i)), out.append(':'), depth + 1);
+                writeQuoted(names.get(i), out.append(i == 0 ? "" : ","));
+                writeCanonical(value.get(names.get(i)), out.append(':'), depth + 1);
             }
             out.append('}');
         } else if (value.isArray()) {
             out.append('[');
             for (int i = 0; i < value.size(); i++) {
-                write(value.get(i), out.append(i == 0 ? "" : ","), depth + 1);
+                writeCanonical(value.get(i), out.append(i == 0 ? "" : ","), depth + 1);
             }
             out.append(']');
         } else if (value.isTextual() || value.isBinary()) {
-            quote(value.asText(), out);
+            writeQuoted(value.asText(), out);
         } else if (value.isBigDecimal()) {
-            out.append(decimal(value.decimalValue().stripTrailingZeros()));
+            out.append(formatDecimal(value.decimalValue().stripTrailingZeros()));
         } else if (value.isFloatingPointNumber()) {
             double n = value.isFloat()
                     ? Double.parseDouble(NumberOutput.toString(value.floatValue(), true))
@@ -145,10 +145,10 @@ final class Digest {
             if (!Double.isFinite(n)) {
                 throw new IllegalArgumentException("the request has the number " + n + ", and JSON has none such");
             }
-            out.append(number(shortest(n)));
+            out.append(formatNumber(shortestDecimal(n)));
         } else if (value.isPojo()) { // a field with @JsonRawValue
             try {
-                write(JacksonCodec.EXACT.readTree(value.toString()), out, depth);
+                writeCanonical(JacksonCodec.EXACT.readTree(value.toString()), out, depth);
             } catch (IOException e) {
                 throw new IllegalArgumentException("the request has a raw value that is not JSON", e);
             }
@@ -158,25 +158,25 @@ final class Digest {
     }
 
     /** A decimal is a number if JSON's numbers tell it from all others. Otherwise it is a tag, so no digit is lost. */
-    private static String decimal(BigDecimal n) {
+    private static String formatDecimal(BigDecimal n) {
         double near = Double.parseDouble(n.toString());
         if (n.scale() <= 0 && n.precision() - n.scale() <= 21
-                || Double.isFinite(near) && shortest(near).equals(n)) {
-            return number(n);
+                || Double.isFinite(near) && shortestDecimal(near).equals(n)) {
+            return formatNumber(n);
         }
-        return TypeTags.tag("decimal", Json.NODES.textNode(n.unscaledValue() + "e" + -n.scale()))
+        return TypeTags.newTag("decimal", Json.NODES.textNode(n.unscaledValue() + "e" + -n.scale()))
                 .toString();
     }
 
     /** Double.toString gives too many digits before Java 19, and never fewer than two. */
-    private static BigDecimal shortest(double n) {
+    private static BigDecimal shortestDecimal(double n) {
         BigDecimal digits = new BigDecimal(NumberOutput.toString(n, true));
         BigDecimal one = digits.round(new MathContext(1));
         return (Double.parseDouble(one.toString()) == n ? one : digits).stripTrailingZeros();
     }
 
     /** Writes a number as ECMAScript does. */
-    private static String number(BigDecimal n) {
+    private static String formatNumber(BigDecimal n) {
         int exponent = n.precision() - n.scale() - 1;
         if (exponent >= -6 && exponent < 21) {
             return n.toPlainString();
@@ -184,8 +184,8 @@ final class Digest {
         return n.scaleByPowerOfTen(-exponent).toPlainString() + (exponent > 0 ? "e+" : "e") + exponent;
     }
 
-    private static void quote(String text, StringBuilder out) {
-        if (Json.broken(text)) {
+    private static void writeQuoted(String text, StringBuilder out) {
+        if (Json.hasUnpairedSurrogate(text)) {
             throw new IllegalArgumentException("the request has half of a surrogate pair, which is no text");
         }
         out.append('"');

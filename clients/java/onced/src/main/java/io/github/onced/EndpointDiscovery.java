@@ -15,114 +15,114 @@ import java.util.stream.Stream;
  * reach, for example behind a firewall. So a call fails over to one only if it has just responded.
  */
 final class EndpointDiscovery {
-    private static final long TIMEOUT = 2000;
-    private static final long FRESH = 2000; // for so long a response shows that an address can be reached
-    private static final long RECHECK = 500;
+    private static final long TIMEOUT_MS = 2000;
+    private static final long VERIFIED_FOR_MS = 2000; // for so long a response shows that an address can be reached
+    private static final long PING_INTERVAL_MS = 500;
 
-    final List<String> given;
+    final List<String> configured;
     /** The given endpoints, then the listed ones. */
     List<String> all;
     /** The ids of the listed members, by endpoint. */
     Map<String, String> members = Map.of();
     /** Whether the members have been asked for, or never will be. */
-    boolean asked;
+    boolean membersRequested;
 
     private final EventLoop loop;
     private final Nodes nodes;
-    private final boolean secret;
-    private final Map<String, Long> heard = new HashMap<>();
-    private final Map<String, Long> checkAt = new HashMap<>();
-    private int checking;
-    private CompletableFuture<Void> found = new CompletableFuture<>();
-    private long learnAt;
+    private final boolean hasToken;
+    private final Map<String, Long> lastResponseAt = new HashMap<>();
+    private final Map<String, Long> nextPingAt = new HashMap<>();
+    private int pingsInFlight;
+    private CompletableFuture<Void> pingResult = new CompletableFuture<>();
+    private long nextDiscoveryAt;
     private long pause = 1000;
-    private String tag; // the Onced-Members of the response after which the members were learned
+    private String membersTag; // the Onced-Members of the response after which the members were learned
 
     EndpointDiscovery(EventLoop loop, Nodes nodes, Settings settings) {
         this.loop = loop;
         this.nodes = nodes;
-        secret = settings.hasToken();
-        given = settings.endpoints();
-        all = given;
-        asked = !settings.discovery();
-        learnAt = asked ? Long.MAX_VALUE : 0;
+        hasToken = settings.hasToken();
+        configured = settings.endpoints();
+        all = configured;
+        membersRequested = !settings.discovery();
+        nextDiscoveryAt = membersRequested ? Long.MAX_VALUE : 0;
     }
 
-    void responded(String base) {
-        heard.put(base, loop.now());
+    void markReachable(String endpoint) {
+        lastResponseAt.put(endpoint, loop.now());
     }
 
-    void failed(String base) {
-        heard.remove(base);
+    void markUnverified(String endpoint) {
+        lastResponseAt.remove(endpoint);
     }
 
     /** Returns the endpoints that a call which began at that moment may wait for, in a circle from the first. */
-    List<String> usable(String first, long began) {
-        List<String> circle = new ArrayList<>(all);
-        Collections.rotate(circle, -Math.max(0, all.indexOf(first)));
-        circle.removeIf(base -> !reachable(base, began));
-        return circle;
+    List<String> usableInTryOrder(String first, long began) {
+        List<String> ordered = new ArrayList<>(all);
+        Collections.rotate(ordered, -Math.max(0, all.indexOf(first)));
+        ordered.removeIf(endpoint -> !isReachable(endpoint, began));
+        return ordered;
     }
 
-    private boolean reachable(String base, long began) {
-        return given.contains(base) || heard.getOrDefault(base, 0L) >= began - FRESH;
+    private boolean isReachable(String endpoint, long began) {
+        return configured.contains(endpoint) || lastResponseAt.getOrDefault(endpoint, 0L) >= began - VERIFIED_FOR_MS;
     }
 
     /** Checks the other addresses. Returns a future for the first success or the end of all, or null if none runs. */
-    CompletableFuture<Void> checkOthers(long began) {
-        for (String base : all) {
-            if (!reachable(base, began) && checkAt.getOrDefault(base, 0L) <= loop.now()) {
-                check(base);
+    CompletableFuture<Void> pingUnverifiedEndpoints(long began) {
+        for (String endpoint : all) {
+            if (!isReachable(endpoint, began) && nextPingAt.getOrDefault(endpoint, 0L) <= loop.now()) {
+                pingEndpoint(endpoint);
             }
         }
-        return checking == 0 ? null : found;
+        return pingsInFlight == 0 ? null : pingResult;
     }
 
-    private void check(String base) {
-        long next = loop.now() + RECHECK;
-        checkAt.put(base, Long.MAX_VALUE);
-        checking++;
-        nodes.ask(base, "/healthz", TIMEOUT).whenComplete((response, error) -> {
+    private void pingEndpoint(String endpoint) {
+        long next = loop.now() + PING_INTERVAL_MS;
+        nextPingAt.put(endpoint, Long.MAX_VALUE);
+        pingsInFlight++;
+        nodes.getFromEndpoint(endpoint, "/healthz", TIMEOUT_MS).whenComplete((response, error) -> {
             boolean reached = error == null
-                    && (response.status() == 200 || !response.head().node().isEmpty());
+                    && (response.status() == 200 || !response.headers().node().isEmpty());
             if (reached) {
-                responded(base);
+                markReachable(endpoint);
             }
-            checkAt.put(base, next);
-            if (--checking == 0 || reached) {
-                CompletableFuture<Void> waiting = found;
-                found = new CompletableFuture<>();
+            nextPingAt.put(endpoint, next);
+            if (--pingsInFlight == 0 || reached) {
+                CompletableFuture<Void> waiting = pingResult;
+                pingResult = new CompletableFuture<>();
                 waiting.complete(null);
             }
         });
     }
 
     /** Asks a node that has just decided a call for the members, if they have changed. */
-    void refresh(String base, String told) {
-        if (told.equals(tag) || loop.now() < learnAt || Endpoints.hasPath(base)) {
+    void discoverMembersIfDue(String endpoint, String reportedTag) {
+        if (reportedTag.equals(membersTag) || loop.now() < nextDiscoveryAt || Endpoints.hasPath(endpoint)) {
             return;
         }
-        learnAt = Long.MAX_VALUE;
-        nodes.ask(base, "/v1/cluster", TIMEOUT).whenComplete((response, error) -> {
-            asked = true;
+        nextDiscoveryAt = Long.MAX_VALUE;
+        nodes.getFromEndpoint(endpoint, "/v1/cluster", TIMEOUT_MS).whenComplete((response, error) -> {
+            membersRequested = true;
             if (error != null || !response.body().path("nodes").isArray()) {
-                learnAt = loop.now() + pause;
+                nextDiscoveryAt = loop.now() + pause;
                 pause = Math.min(2 * pause, 30_000);
                 return;
             }
             members = new LinkedHashMap<>();
             for (JsonNode node : response.body().get("nodes")) {
-                String other =
-                        Endpoints.neighbour(base, node.path("httpAddress").asText(""));
-                if (other != null && !(secret && Endpoints.exposed(other))) {
+                String other = Endpoints.trustedEndpointForMember(
+                        endpoint, node.path("httpAddress").asText(""));
+                if (other != null && !(hasToken && Endpoints.isUnencryptedRemote(other))) {
                     members.put(other, node.path("id").asText());
                 }
             }
-            all = Stream.concat(given.stream(), members.keySet().stream())
+            all = Stream.concat(configured.stream(), members.keySet().stream())
                     .distinct()
                     .toList();
-            tag = told;
-            learnAt = 0;
+            membersTag = reportedTag;
+            nextDiscoveryAt = 0;
             pause = 1000;
         });
     }

@@ -37,21 +37,21 @@ final class Endpoints {
         return base.indexOf('/', "https://".length()) >= 0;
     }
 
-    private static boolean local(String base) {
+    private static boolean isLocal(String base) {
         return URI.create(base).getHost().matches("(?i)localhost|127(\\.\\d+){3}|0\\.0\\.0\\.0|\\[::1?]");
     }
 
     /** Returns whether others on the network could read what is sent to it. */
-    static boolean exposed(String base) {
-        return !base.startsWith("https:") && !local(base);
+    static boolean isUnencryptedRemote(String base) {
+        return !base.startsWith("https:") && !isLocal(base);
     }
 
     /** Returns the endpoint for an address that a node has listed, or null if this client cannot or must not use it. */
-    static String neighbour(String node, String address) {
+    static String trustedEndpointForMember(String node, String address) {
         String scheme = node.substring(0, node.indexOf("://") + 3);
         try {
             String base = parse(address.contains("://") ? address : scheme + address);
-            return base.startsWith(scheme) && !hasPath(base) && (local(node) || !local(base)) ? base : null;
+            return base.startsWith(scheme) && !hasPath(base) && (isLocal(node) || !isLocal(base)) ? base : null;
         } catch (IllegalArgumentException e) {
             return null;
         }

@@ -6,7 +6,7 @@ import java.util.Set;
 
 /** What the errors of calls mean. */
 final class Errors {
-    private static final Set<String> LOST = Set.of(
+    private static final Set<String> CLAIM_LOST_CODES = Set.of(
             "idempotency_uncertain",
             "idempotency_stale_token",
             "idempotency_not_found",
@@ -18,44 +18,44 @@ final class Errors {
 
     private Errors() {}
 
-    static Refused refused(String code, String key, String detail, Throwable cause) {
+    static Refused newRefused(String code, String key, String detail, Throwable cause) {
         return Refused.of(new Refused.Problem(code, key, detail, Duration.ZERO, null, false), cause);
     }
 
     /** Returns the code of a refusal, or "" for any other error and for none. */
-    static String code(Throwable error) {
+    static String codeOf(Throwable error) {
         return error instanceof Refused refused ? refused.code() : "";
     }
 
     /** Returns what a refusal shows of the key. */
-    static JsonNode record(Throwable error) {
+    static JsonNode keyRecordOf(Throwable error) {
         return error instanceof Refused refused ? refused.problem.record() : Json.NODES.missingNode();
     }
 
     /** Returns whether somebody else or nobody holds the key, or it is settled. */
-    static boolean lost(Throwable error) {
-        return LOST.contains(code(error));
+    static boolean isClaimLost(Throwable error) {
+        return CLAIM_LOST_CODES.contains(codeOf(error));
     }
 
     /** Returns whether an error says nothing about the key, so that the same call may succeed later. */
-    static boolean temporary(Throwable error) {
-        return error instanceof Unavailable || code(error).equals("unauthorized");
+    static boolean isTemporary(Throwable error) {
+        return error instanceof Unavailable || codeOf(error).equals("unauthorized");
     }
 
     /** Names the type of an error, and that of its deepest cause. Their texts may have a customer's data. */
-    static String typesOf(Throwable error) {
+    static String describeErrorTypes(Throwable error) {
         Throwable root = error;
         for (int depth = 0; root.getCause() != null && depth < 100; depth++) {
             root = root.getCause();
         }
-        String name = OperationNames.shortened(error.getClass().getName());
+        String name = OperationNames.sanitizeAndTruncate(error.getClass().getName());
         return root.getClass() == error.getClass()
                 ? name
                 : name + ", caused by "
-                        + OperationNames.shortened(root.getClass().getName());
+                        + OperationNames.sanitizeAndTruncate(root.getClass().getName());
     }
 
-    static boolean causedBy(Throwable error, Class<? extends Throwable> type) {
+    static boolean isCausedBy(Throwable error, Class<? extends Throwable> type) {
         for (int depth = 0; error != null && depth < 100; depth++, error = error.getCause()) {
             if (type.isInstance(error)) {
                 return true;

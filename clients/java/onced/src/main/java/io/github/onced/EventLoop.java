@@ -24,9 +24,10 @@ class EventLoop {
 
     /** For all that blocks. It starts a thread whenever none is free. */
     final ExecutorService pool = new ThreadPoolExecutor(
-            0, Integer.MAX_VALUE, 10, TimeUnit.SECONDS, new SynchronousQueue<>(), daemons("onced-worker"));
+            0, Integer.MAX_VALUE, 10, TimeUnit.SECONDS, new SynchronousQueue<>(), daemonThreadFactory("onced-worker"));
 
-    private final ScheduledThreadPoolExecutor thread = new ScheduledThreadPoolExecutor(1, daemons("onced-loop"));
+    private final ScheduledThreadPoolExecutor thread =
+            new ScheduledThreadPoolExecutor(1, daemonThreadFactory("onced-loop"));
 
     EventLoop() {
         thread.setRemoveOnCancelPolicy(true);
@@ -34,7 +35,7 @@ class EventLoop {
         thread.allowCoreThreadTimeOut(true);
     }
 
-    private static ThreadFactory daemons(String name) {
+    private static ThreadFactory daemonThreadFactory(String name) {
         return task -> {
             Thread thread = new Thread(null, task, name, 0, false);
             thread.setDaemon(true);
@@ -48,15 +49,15 @@ class EventLoop {
     }
 
     /** Runs a request in a thread of its own. */
-    Future<?> block(Runnable request) {
+    Future<?> runBlocking(Runnable request) {
         return pool.submit(request);
     }
 
     void run(Runnable task) {
-        after(0, task);
+        runAfter(0, task);
     }
 
-    Future<?> after(long millis, Runnable task) {
+    Future<?> runAfter(long millis, Runnable task) {
         Runnable logged = () -> {
             try {
                 task.run();
@@ -68,45 +69,46 @@ class EventLoop {
     }
 
     /** Starts a task on the loop, from any thread. */
-    <T> CompletableFuture<T> call(Supplier<CompletableFuture<T>> task) {
+    <T> CompletableFuture<T> submit(Supplier<CompletableFuture<T>> task) {
         return CompletableFuture.supplyAsync(task, thread).thenCompose(Function.identity());
     }
 
     /** Returns a future that completes after a pause, or when the caller leaves. */
-    CompletableFuture<Void> sleep(long millis, Caller caller) {
+    CompletableFuture<Void> sleep(long millis, Cancellation cancellation) {
         CompletableFuture<Void> over = new CompletableFuture<>();
-        Future<?> timer = after(millis, () -> over.complete(null));
+        Future<?> timer = runAfter(millis, () -> over.complete(null));
         over.thenRun(() -> timer.cancel(false));
-        caller.onLeave(() -> over.complete(null));
+        cancellation.onCancel(() -> over.complete(null));
         return over;
     }
 
     /** Continues a future with another, which is chosen by its value or its unwrapped error. */
-    static <T, U> CompletableFuture<U> then(
+    static <T, U> CompletableFuture<U> handleAndCompose(
             CompletableFuture<T> first, BiFunction<T, Throwable, CompletableFuture<U>> next) {
-        return first.handle((value, error) -> next.apply(value, unwrap(error))).thenCompose(Function.identity());
+        return first.handle((value, error) -> next.apply(value, unwrapFutureError(error)))
+                .thenCompose(Function.identity());
     }
 
-    static Throwable unwrap(Throwable error) {
+    static Throwable unwrapFutureError(Throwable error) {
         boolean wrapped = error instanceof CompletionException || error instanceof ExecutionException;
-        return wrapped && error.getCause() != null ? unwrap(error.getCause()) : error;
+        return wrapped && error.getCause() != null ? unwrapFutureError(error.getCause()) : error;
     }
 
     /** Whoever waits for a call, and may leave. A call waits for one thing at a time. */
-    static final class Caller {
-        boolean left;
-        private Runnable stop = () -> {};
+    static final class Cancellation {
+        boolean cancelled;
+        private Runnable cancelAction = () -> {};
 
-        void onLeave(Runnable action) {
-            stop = action;
-            if (left) {
+        void onCancel(Runnable action) {
+            cancelAction = action;
+            if (cancelled) {
                 action.run();
             }
         }
 
-        void leave() {
-            left = true;
-            stop.run();
+        void cancel() {
+            cancelled = true;
+            cancelAction.run();
         }
     }
 }

@@ -3,17 +3,17 @@ package io.github.onced;
 /** Runs a task if the JVM ends while it is on. The task must write to standard error, because logging may be shut down. */
 final class ExitHook {
     private final Thread thread;
-    private boolean on;
+    private boolean enabled;
 
     ExitHook(String name, Runnable task) {
         thread = new Thread(task, name);
     }
 
-    synchronized void set(boolean wanted) {
-        if (wanted == on) {
+    synchronized void setEnabled(boolean wanted) {
+        if (wanted == enabled) {
             return;
         }
-        on = wanted;
+        enabled = wanted;
         try {
             if (wanted) {
                 Runtime.getRuntime().addShutdownHook(thread);

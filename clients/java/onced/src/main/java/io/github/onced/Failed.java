@@ -5,7 +5,7 @@ public final class Failed extends OncedException {
     private static final long serialVersionUID = 1L;
 
     /** What the work gave as its response: any value, an {@link EncodedResult}, or null for none. */
-    final transient Object given;
+    final transient Object givenResponse;
 
     final boolean allAttempts;
     private final boolean replayed;
@@ -34,13 +34,13 @@ public final class Failed extends OncedException {
     Failed(
             String key,
             String code,
-            Object given,
+            Object givenResponse,
             Throwable cause,
             boolean allAttempts,
             boolean replayed,
             ResultEncoding results) {
         super(code != null && code.matches("[ -~]{1,128}") ? code : "failed", key, "failed with " + code, cause);
-        this.given = given;
+        this.givenResponse = givenResponse;
         this.allAttempts = allAttempts;
         this.replayed = replayed;
         this.results = results;
@@ -51,7 +51,7 @@ public final class Failed extends OncedException {
      * the failure. Without this, a failure in a redrive leaves the key uncertain: an earlier attempt may have succeeded.
      */
     public Failed allAttempts() {
-        return new Failed(key(), code(), given, getCause(), true, replayed, results);
+        return new Failed(key(), code(), givenResponse, getCause(), true, replayed, results);
     }
 
     /** Returns whether an earlier attempt has failed, and nothing ran now. */
@@ -67,11 +67,11 @@ public final class Failed extends OncedException {
     /** Returns the recorded response, or null if there is none. */
     @SuppressWarnings("unchecked")
     public <T> T response(ResultType<T> type) {
-        if (given instanceof EncodedResult recorded) {
+        if (givenResponse instanceof EncodedResult recorded) {
             return recorded.json() == null
                     ? (T) recorded.value()
                     : (T) results.decode(key(), recorded.json(), type.type());
         }
-        return (T) given;
+        return (T) givenResponse;
     }
 }

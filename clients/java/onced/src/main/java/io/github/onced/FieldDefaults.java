@@ -28,7 +28,7 @@ final class FieldDefaults {
         }
         Object absent;
         try {
-            absent = field.get(without(bean, field.getMember().getName()));
+            absent = field.get(newInstanceWithoutMember(bean, field.getMember().getName()));
         } catch (Exception | LinkageError noDefault) {
             absent = zero;
         }
@@ -46,7 +46,7 @@ final class FieldDefaults {
     }
 
     /** Returns an object of the bean's class that was given no value for the member. */
-    private static Object without(Object bean, String member) throws ReflectiveOperationException {
+    private static Object newInstanceWithoutMember(Object bean, String member) throws ReflectiveOperationException {
         Class<?> type = bean.getClass();
         for (Constructor<?> constructor : type.getDeclaredConstructors()) {
             Class<?>[] parameters = constructor.getParameterTypes();
@@ -54,54 +54,55 @@ final class FieldDefaults {
             if (count > 0
                     && parameters[count] == int.class
                     && parameters[count + 1].getName().equals(KOTLIN_MARKER)) {
-                return withKotlinDefault(bean, member, constructor, count);
+                return newInstanceWithKotlinDefault(bean, member, constructor, count);
             }
         }
         if (!type.isRecord()) {
-            return create(type.getDeclaredConstructor(), List.of());
+            return newInstance(type.getDeclaredConstructor(), List.of());
         }
         List<Field> fields = new ArrayList<>();
         for (RecordComponent component : type.getRecordComponents()) {
             fields.add(type.getDeclaredField(component.getName()));
         }
         Class<?>[] types = fields.stream().map(Field::getType).toArray(Class<?>[]::new);
-        return create(type.getDeclaredConstructor(types), valuesOf(bean, fields, member));
+        return newInstance(type.getDeclaredConstructor(types), fieldValuesWithOneZeroed(bean, fields, member));
     }
 
     /** Kotlin's constructor has a mask after its parameters, with a bit for each that gets its default. */
-    private static Object withKotlinDefault(Object bean, String member, Constructor<?> constructor, int count)
-            throws ReflectiveOperationException {
+    private static Object newInstanceWithKotlinDefault(
+            Object bean, String member, Constructor<?> constructor, int count) throws ReflectiveOperationException {
         List<Field> fields = Arrays.stream(bean.getClass().getDeclaredFields())
                 .filter(field -> !Modifier.isStatic(field.getModifiers()))
                 .limit(count)
                 .toList();
         int mask = 0;
         for (int i = 0; i < fields.size(); i++) {
-            mask |= backs(fields.get(i).getName(), member) ? 1 << i : 0;
+            mask |= isBackingField(fields.get(i).getName(), member) ? 1 << i : 0;
         }
-        List<Object> arguments = valuesOf(bean, fields, member);
+        List<Object> arguments = fieldValuesWithOneZeroed(bean, fields, member);
         arguments.add(mask);
         arguments.add(null);
-        return create(constructor, arguments);
+        return newInstance(constructor, arguments);
     }
 
-    private static List<Object> valuesOf(Object bean, List<Field> fields, String absent) throws IllegalAccessException {
+    private static List<Object> fieldValuesWithOneZeroed(Object bean, List<Field> fields, String absent)
+            throws IllegalAccessException {
         List<Object> values = new ArrayList<>();
         for (Field field : fields) {
             field.setAccessible(true);
-            values.add(backs(field.getName(), absent) ? zeroOf(field.getType()) : field.get(bean));
+            values.add(isBackingField(field.getName(), absent) ? zeroOf(field.getType()) : field.get(bean));
         }
-        if (fields.stream().noneMatch(field -> backs(field.getName(), absent))) {
+        if (fields.stream().noneMatch(field -> isBackingField(field.getName(), absent))) {
             throw new IllegalArgumentException(absent + " is not a parameter of the constructor");
         }
         return values;
     }
 
-    static boolean backs(String field, String member) {
+    static boolean isBackingField(String field, String member) {
         return member.equals(field) || member.equalsIgnoreCase("get" + field);
     }
 
-    private static Object create(Constructor<?> constructor, List<Object> arguments)
+    private static Object newInstance(Constructor<?> constructor, List<Object> arguments)
             throws ReflectiveOperationException {
         constructor.setAccessible(true);
         return constructor.newInstance(arguments.toArray());

@@ -22,61 +22,61 @@ import java.util.Set;
  * their default. It calls the application's getters and constructors, so it is never used on the loop.
  */
 final class FormerDigestSearch {
-    private static final int MOST_DIGESTS = 1024;
-    private static final int FEWEST_DIGESTS = 16;
-    private static final long MOST_BYTES = 16 << 20;
-    private static final ThreadLocal<FormerDigestSearch> SEARCH = new ThreadLocal<>();
-    private static final ObjectMapper MAPPER = Digest.builder()
-            .annotationIntrospector(new FilterAll())
-            .filterProvider(new SimpleFilterProvider().setDefaultFilter(new LeaveOut()))
+    private static final int MAX_DIGESTS = 1024;
+    private static final int MIN_DIGESTS = 16;
+    private static final long MAX_BYTES = 16 << 20;
+    private static final ThreadLocal<FormerDigestSearch> CURRENT = new ThreadLocal<>();
+    private static final ObjectMapper MAPPER = Digest.mapperBuilder()
+            .annotationIntrospector(new FilterEveryClassIntrospector())
+            .filterProvider(new SimpleFilterProvider().setDefaultFilter(new OmitFieldsFilter()))
             .build();
 
     /** A field is left out of all objects in which it has its default, or of none. */
     private record Field(Class<?> owner, String name) {}
 
-    private final List<CallIdentity.Form> forms = new ArrayList<>(); // the request, then its former forms
-    private final List<String> added; // null if any field may be new
+    private final List<CallIdentity.FormerRequest> forms = new ArrayList<>(); // the request, then its former forms
+    private final List<String> addedFields; // null if any field may be new
     private final Set<Field> optional = new LinkedHashSet<>();
     private final Set<String> missing = new LinkedHashSet<>(); // from the form that was written last
     private Set<Field> leftOut; // null while the optional fields are collected
-    private int digests;
-    private long bytes;
+    private int digestsTried;
+    private long bytesHashed;
 
     /** The digest is that of the request when the call began. */
     FormerDigestSearch(CallIdentity identity, String digest) {
-        added = identity.addedFields;
+        addedFields = identity.addedFields;
         // The codec may have written the request, or an asynchronous caller may have changed it since.
         if (!digest.equals(digestOf(identity.request))) {
             return;
         }
-        forms.add(new CallIdentity.Form(identity.request, List.of()));
-        for (CallIdentity.Form form : identity.formerRequests) {
-            if (added == null || added.containsAll(form.lacks())) {
+        forms.add(new CallIdentity.FormerRequest(identity.request, List.of()));
+        for (CallIdentity.FormerRequest form : identity.formerRequests) {
+            if (addedFields == null || addedFields.containsAll(form.omittedParameters())) {
                 forms.add(form);
                 digestOf(form.request());
             }
         }
     }
 
-    boolean isEmpty() {
+    boolean hasNoCandidates() {
         return forms.isEmpty() || forms.size() == 1 && optional.isEmpty();
     }
 
     /** Returns the names of the fields that the form with this digest lacks, if there is such a form. */
-    Optional<List<String>> find(String digest) {
-        return contains(digest) ? Optional.of(List.copyOf(missing)) : Optional.empty();
+    Optional<List<String>> findOmissionsMatchingDigest(String digest) {
+        return anyOmissionMatches(digest) ? Optional.of(List.copyOf(missing)) : Optional.empty();
     }
 
     /** Tries the last fields first, since new ones are usually appended. Then it tries all choices, the small first. */
-    private boolean contains(String digest) {
+    private boolean anyOmissionMatches(String digest) {
         List<Field> fields = List.copyOf(optional);
-        for (int first = fields.size(); first >= 0 && !isSpent(); first--) {
-            if (matches(digest, fields.subList(first, fields.size()))) {
+        for (int first = fields.size(); first >= 0 && !isBudgetSpent(); first--) {
+            if (matchesWithoutFields(digest, fields.subList(first, fields.size()))) {
                 return true;
             }
         }
-        for (int size = 1; size < fields.size() && !isSpent(); size++) {
-            if (choose(digest, fields, size, new ArrayList<>())) {
+        for (int size = 1; size < fields.size() && !isBudgetSpent(); size++) {
+            if (anyFieldCombinationMatches(digest, fields, size, new ArrayList<>())) {
                 return true;
             }
         }
@@ -84,30 +84,31 @@ final class FormerDigestSearch {
     }
 
     /** Adds so many of the fields to those that are chosen, in every way. */
-    private boolean choose(String digest, List<Field> fields, int more, List<Field> chosen) {
+    private boolean anyFieldCombinationMatches(String digest, List<Field> fields, int more, List<Field> chosen) {
         if (more == 0) {
-            return matches(digest, chosen);
+            return matchesWithoutFields(digest, chosen);
         }
-        for (int last = fields.size() - 1; last >= more - 1 && !isSpent(); last--) {
-            if (choose(digest, fields.subList(0, last), more - 1, CallIdentity.plus(chosen, fields.get(last)))) {
+        for (int last = fields.size() - 1; last >= more - 1 && !isBudgetSpent(); last--) {
+            if (anyFieldCombinationMatches(
+                    digest, fields.subList(0, last), more - 1, CallIdentity.appendToCopy(chosen, fields.get(last)))) {
                 return true;
             }
         }
         return false;
     }
 
-    private boolean isSpent() {
-        int limit = MOST_DIGESTS + optional.size() + 1; // the last fields come twice
-        return forms.isEmpty() || digests >= limit || digests >= FEWEST_DIGESTS && bytes >= MOST_BYTES;
+    private boolean isBudgetSpent() {
+        int limit = MAX_DIGESTS + optional.size() + 1; // the last fields come twice
+        return forms.isEmpty() || digestsTried >= limit || digestsTried >= MIN_DIGESTS && bytesHashed >= MAX_BYTES;
     }
 
-    private boolean matches(String digest, List<Field> without) {
+    private boolean matchesWithoutFields(String digest, List<Field> without) {
         leftOut = new HashSet<>(without);
-        digests++;
-        for (CallIdentity.Form form : forms) {
+        digestsTried++;
+        for (CallIdentity.FormerRequest form : forms) {
             missing.clear();
             if (digest.equals(digestOf(form.request()))) {
-                missing.addAll(form.lacks());
+                missing.addAll(form.omittedParameters());
                 return true;
             }
         }
@@ -116,22 +117,22 @@ final class FormerDigestSearch {
 
     /** Returns null if the form has no digest. */
     private String digestOf(Object form) {
-        SEARCH.set(this);
+        CURRENT.set(this);
         try {
-            byte[] json = Digest.bytes(MAPPER.valueToTree(form));
-            bytes += json.length;
+            byte[] json = Digest.canonicalBytes(MAPPER.valueToTree(form));
+            bytesHashed += json.length;
             return Digest.of(json);
         } catch (IllegalArgumentException | StackOverflowError e) {
             return null;
         } finally {
-            SEARCH.remove();
+            CURRENT.remove();
         }
     }
 
-    private boolean leavesOut(Object bean, BeanPropertyWriter property) throws Exception {
+    private boolean shouldOmitField(Object bean, BeanPropertyWriter property) throws Exception {
         Field field = new Field(property.getMember().getDeclaringClass(), property.getName());
         if (leftOut == null) {
-            if (!optional.contains(field) && mayBeNew(property) && FieldDefaults.isDefault(bean, property)) {
+            if (!optional.contains(field) && mayBeAddedByDeploy(property) && FieldDefaults.isDefault(bean, property)) {
                 optional.add(field);
             }
             return false;
@@ -144,14 +145,14 @@ final class FormerDigestSearch {
     }
 
     /** A field that Jackson renames is known by both its names. */
-    private boolean mayBeNew(BeanPropertyWriter property) {
+    private boolean mayBeAddedByDeploy(BeanPropertyWriter property) {
         String member = property.getMember().getName();
-        return added == null
-                || added.contains(property.getName())
-                || added.stream().anyMatch(name -> FieldDefaults.backs(name, member));
+        return addedFields == null
+                || addedFields.contains(property.getName())
+                || addedFields.stream().anyMatch(name -> FieldDefaults.isBackingField(name, member));
     }
 
-    private static final class FilterAll extends JacksonAnnotationIntrospector {
+    private static final class FilterEveryClassIntrospector extends JacksonAnnotationIntrospector {
         private static final long serialVersionUID = 1L;
 
         @Override
@@ -161,11 +162,11 @@ final class FormerDigestSearch {
     }
 
     /** The entry of a map is no BeanPropertyWriter, so it always stays. */
-    private static final class LeaveOut extends SimpleBeanPropertyFilter {
+    private static final class OmitFieldsFilter extends SimpleBeanPropertyFilter {
         @Override
         public void serializeAsField(Object bean, JsonGenerator out, SerializerProvider all, PropertyWriter writer)
                 throws Exception {
-            if (!(writer instanceof BeanPropertyWriter property && SEARCH.get().leavesOut(bean, property))) {
+            if (!(writer instanceof BeanPropertyWriter property && CURRENT.get().shouldOmitField(bean, property))) {
                 writer.serializeAsField(bean, out, all);
             }
         }

@@ -15,14 +15,14 @@ import java.util.function.Supplier;
  * the caller's thread if that blocks, and otherwise in the client's pool; never on the loop.
  */
 final class GuardedRun {
-    static final ThreadLocal<Attempt> RUNNING = new ThreadLocal<>();
-    private static final int MOST_REFRESHES = 3;
+    static final ThreadLocal<Attempt> CURRENT_ATTEMPT = new ThreadLocal<>();
+    private static final int MAX_LEASE_REFRESHES = 3;
 
     private enum Phase {
         CLAIMING,
         WORKING,
         SETTLING,
-        LEFT
+        CANCELLED
     }
 
     /** Completes in a step, with what the caller gets. */
@@ -31,31 +31,31 @@ final class GuardedRun {
     private final EventLoop loop;
     private final ResultEncoding results;
     private final Call call;
-    private final ReserveCall claim;
+    private final ReserveCall reserveCall;
     private final Type type;
     private final Work<?> work;
     private final AtomicReference<Phase> phase = new AtomicReference<>(Phase.CLAIMING);
     private boolean blocking;
-    private Executor steps;
-    private Executor starter = Runnable::run;
-    private LeaseKeeper hold;
+    private Executor stepExecutor;
+    private Executor workExecutor = Runnable::run;
+    private LeaseKeeper leaseKeeper;
 
-    GuardedRun(EventLoop loop, ResultEncoding results, Call call, ReserveCall claim, Type type, Work<?> work) {
+    GuardedRun(EventLoop loop, ResultEncoding results, Call call, ReserveCall reserveCall, Type type, Work<?> work) {
         this.loop = loop;
         this.results = results;
         this.call = call;
-        this.claim = claim;
+        this.reserveCall = reserveCall;
         this.type = type;
         this.work = work;
     }
 
     /** Runs the steps in this thread until the call has ended. */
-    Object await() {
+    Object runBlocking() {
         BlockingQueue<Runnable> queue = new LinkedBlockingQueue<>();
         blocking = true;
-        steps = queue::add;
+        stepExecutor = queue::add;
         if (Thread.currentThread().isInterrupted()) {
-            NotStarted none = cancelled(new InterruptedException());
+            NotStarted none = newCancelledError(new InterruptedException());
             outcome.completeExceptionally(none);
             throw none;
         }
@@ -66,7 +66,7 @@ final class GuardedRun {
                 queue.take().run();
             } catch (InterruptedException e) {
                 interrupted = true;
-                leave(e); // if the work has run, its outcome is still recorded first
+                cancel(e); // if the work has run, its outcome is still recorded first
             }
         }
         if (interrupted) {
@@ -84,160 +84,167 @@ final class GuardedRun {
 
     /** Starts a call whose work returns a stage. The executor may be null. */
     void startAsync(Executor executor) {
-        steps = loop.pool;
-        starter = executor == null ? starter : executor;
+        stepExecutor = loop.pool;
+        workExecutor = executor == null ? workExecutor : executor;
         start();
     }
 
     /** Returns whether the call got its key, once it has ended. */
     boolean wasGranted() {
-        return hold != null;
+        return leaseKeeper != null;
     }
 
     /** Cancels the call unless its work has started. */
-    void leave(Throwable why) {
-        if (phase.compareAndSet(Phase.CLAIMING, Phase.LEFT)) {
-            claim.leave();
-            outcome.completeExceptionally(cancelled(why));
+    void cancel(Throwable why) {
+        if (phase.compareAndSet(Phase.CLAIMING, Phase.CANCELLED)) {
+            reserveCall.cancel();
+            outcome.completeExceptionally(newCancelledError(why));
         }
     }
 
-    private NotStarted cancelled(Throwable why) {
+    private NotStarted newCancelledError(Throwable why) {
         return new NotStarted(call.key, "the call was cancelled before its work started (" + why + ")", why, false);
     }
 
     private void start() {
-        claim.start();
-        step(claim.result, outcome::completeExceptionally, got -> {
-            if (got.hold() == null) {
-                outcome.complete(results.replay(got.record(), type));
+        reserveCall.start();
+        addStepAfter(reserveCall.result, outcome::completeExceptionally, reservation -> {
+            if (reservation.leaseKeeper() == null) {
+                outcome.complete(results.decodeReplayedOutcome(reservation.record(), type));
             } else {
-                hold = got.hold();
-                dispatch(0);
+                leaseKeeper = reservation.leaseKeeper();
+                submitWork(0);
             }
         });
     }
 
-    private <V> void step(CompletableFuture<V> after, Consumer<Throwable> failed, Consumer<V> next) {
+    private <V> void addStepAfter(CompletableFuture<V> after, Consumer<Throwable> failed, Consumer<V> next) {
         after.whenComplete((value, error) -> {
             Runnable step = () -> {
                 try {
                     if (error == null) {
                         next.accept(value);
                     } else {
-                        failed.accept(EventLoop.unwrap(error));
+                        failed.accept(EventLoop.unwrapFutureError(error));
                     }
                 } catch (RuntimeException | Error e) {
                     outcome.completeExceptionally(e);
                 }
             };
-            execute(step);
+            executeStep(step);
         });
     }
 
     /** If no thread can be started, a step waits for one. */
-    private void execute(Runnable step) {
+    private void executeStep(Runnable step) {
         try {
-            steps.execute(step);
+            stepExecutor.execute(step);
         } catch (OutOfMemoryError e) {
-            loop.after(100, () -> execute(step));
+            loop.runAfter(100, () -> executeStep(step));
         }
     }
 
-    private void dispatch(int refreshes) {
+    private void submitWork(int refreshes) {
         try {
-            starter.execute(() -> begin(refreshes));
+            workExecutor.execute(() -> checkLeaseAndRunWork(refreshes));
         } catch (RuntimeException | Error e) {
-            giveUp(e);
+            releaseUnusedClaim(e);
         }
     }
 
     /** Checks the lease right before the work, in the work's own thread. */
-    private void begin(int refreshes) {
+    private void checkLeaseAndRunWork(int refreshes) {
         if (blocking && Thread.currentThread().isInterrupted()) {
-            leave(new InterruptedException());
-        } else if (hold.begin()) {
+            cancel(new InterruptedException());
+        } else if (leaseKeeper.tryStartWork()) {
             if (phase.compareAndSet(Phase.CLAIMING, Phase.WORKING)) {
-                work();
+                runWork();
             }
-        } else if (refreshes < MOST_REFRESHES && phase.get() == Phase.CLAIMING) {
-            step(loop.call(hold::refresh), this::giveUp, none -> dispatch(refreshes + 1));
+        } else if (refreshes < MAX_LEASE_REFRESHES && phase.get() == Phase.CLAIMING) {
+            addStepAfter(
+                    loop.submit(leaseKeeper::ensureFreshLease),
+                    this::releaseUnusedClaim,
+                    none -> submitWork(refreshes + 1));
         } else {
-            giveUp(new IllegalStateException("the lease ends before its renewals arrive: ask for a longer lease"));
+            releaseUnusedClaim(
+                    new IllegalStateException("the lease ends before its renewals arrive: ask for a longer lease"));
         }
     }
 
-    private void giveUp(Throwable why) {
+    private void releaseUnusedClaim(Throwable why) {
         if (phase.compareAndSet(Phase.CLAIMING, Phase.SETTLING)) {
-            end(() -> hold.giveUp(why));
+            settleAndFailCall(() -> leaseKeeper.releaseUnusedClaim(why));
         }
     }
 
-    private void work() {
-        Attempt outer = RUNNING.get();
-        RUNNING.set(hold);
+    private void runWork() {
+        Attempt outer = CURRENT_ATTEMPT.get();
+        CURRENT_ATTEMPT.set(leaseKeeper);
         try {
-            Object value = work.run(hold);
+            Object value = work.run(leaseKeeper);
             if (blocking) {
-                returned(value);
+                commitResult(value);
             } else if (value instanceof CompletionStage<?> stage) {
-                step(ResultEncoding.futureOf(stage), this::threw, this::returned);
+                addStepAfter(ResultEncoding.futureOf(stage), this::settleAfterError, this::commitResult);
             } else {
                 throw new NullPointerException("the work of onceAsync returned null instead of a future");
             }
         } catch (Throwable e) {
-            threw(e);
+            settleAfterError(e);
         } finally {
-            RUNNING.set(outer);
+            CURRENT_ATTEMPT.set(outer);
         }
     }
 
-    private void returned(Object value) {
+    private void commitResult(Object value) {
         EncodedResult result;
         try {
-            result = results.finish(value, type);
+            result = results.awaitAndEncode(value, type);
         } catch (Throwable e) {
-            threw(e);
+            settleAfterError(e);
             return;
         }
-        step(loop.call(() -> hold.commit(result)), outcome::completeExceptionally, error -> {
+        addStepAfter(loop.submit(() -> leaseKeeper.commit(result)), outcome::completeExceptionally, error -> {
             if (error != null) {
                 throw error;
             }
-            outcome.complete(result.replayed() ? results.decode(hold.key(), result.json(), type) : result.value());
+            outcome.complete(
+                    result.replayed() ? results.decode(leaseKeeper.key(), result.json(), type) : result.value());
         });
     }
 
     /** Only what the work throws itself is a verdict. An error with a key comes from a nested call. */
-    private void threw(Throwable error) {
-        if (blocking && Errors.causedBy(error, InterruptedException.class) && EventLoop.unwrap(error) == error) {
+    private void settleAfterError(Throwable error) {
+        if (blocking
+                && Errors.isCausedBy(error, InterruptedException.class)
+                && EventLoop.unwrapFutureError(error) == error) {
             Thread.currentThread().interrupt(); // throwing it has cleared the flag
         }
         if (error instanceof NotStarted none && none.key() == null) {
-            end(() -> hold.release(none));
+            settleAndFailCall(() -> leaseKeeper.release(none));
         } else if (error instanceof Failed own && own.key() == null) {
             EncodedResult response;
             try {
-                response = own.given == null || own.given instanceof EncodedResult
-                        ? (EncodedResult) own.given
-                        : results.encode(own.given);
+                response = own.givenResponse == null || own.givenResponse instanceof EncodedResult
+                        ? (EncodedResult) own.givenResponse
+                        : results.encode(own.givenResponse);
             } catch (Error e) {
-                threw(e);
+                settleAfterError(e);
                 return;
             }
             boolean replayed = own.replayed() || response != null && response.replayed();
-            Failed told =
-                    new Failed(hold.key(), own.code(), response, own.getCause(), own.allAttempts, replayed, results);
-            end(() -> hold.fail(told));
+            Failed failure = new Failed(
+                    leaseKeeper.key(), own.code(), response, own.getCause(), own.allAttempts, replayed, results);
+            settleAndFailCall(() -> leaseKeeper.fail(failure));
         } else {
-            step(
-                    loop.call(() -> hold.doubt(error)),
+            addStepAfter(
+                    loop.submit(() -> leaseKeeper.reportDoubt(error)),
                     outcome::completeExceptionally,
                     uncertain -> outcome.completeExceptionally(error instanceof Error ? error : uncertain));
         }
     }
 
-    private void end(Supplier<CompletableFuture<OncedException>> settle) {
-        step(loop.call(settle), outcome::completeExceptionally, outcome::completeExceptionally);
+    private void settleAndFailCall(Supplier<CompletableFuture<OncedException>> settle) {
+        addStepAfter(loop.submit(settle), outcome::completeExceptionally, outcome::completeExceptionally);
     }
 }

@@ -22,8 +22,8 @@ final class HttpTransport implements Transport {
 
     HttpTransport(String fixedToken, Path tokenFile, TlsFiles files, Log log) {
         token = new ApiToken(fixedToken, tokenFile, log, System::nanoTime);
-        tls = new ReloadingFileValue<>(files.files(), files::context, log);
-        client(); // now, so that no call spends its time on loading classes
+        tls = new ReloadingFileValue<>(files.files(), files::newSslContext, log);
+        currentClient(); // now, so that no call spends its time on loading classes
     }
 
     static String checkToken(String text, String source) {
@@ -33,7 +33,7 @@ final class HttpTransport implements Transport {
         return text.strip();
     }
 
-    private synchronized HttpClient client() {
+    private synchronized HttpClient currentClient() {
         SSLContext context = tls.get(false);
         if (client == null || client.sslContext() != context) {
             client = HttpClient.newBuilder()
@@ -58,31 +58,32 @@ final class HttpTransport implements Transport {
             connected.run(); // HttpClient shows its progress only by asking for a body
         }
         while (true) {
-            String shown = token.get();
-            Reply reply = exchange(url, headers, body == null ? null : new Body(body, connected), shown);
-            if (url.endsWith("/healthz") || !token.shouldResend(shown, reply.status())) { // that takes any token
+            String apiToken = token.get();
+            Reply reply = sendOnce(url, headers, body == null ? null : new SendTrackingBody(body, connected), apiToken);
+            if (url.endsWith("/healthz") || !token.shouldResend(apiToken, reply.status())) { // that takes any token
                 return reply;
             }
         }
     }
 
-    private Reply exchange(String url, Map<String, String> headers, Body sending, String shown)
+    private Reply sendOnce(String url, Map<String, String> headers, SendTrackingBody body, String apiToken)
             throws IOException, InterruptedException {
         HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url));
         headers.forEach(request::header);
-        if (shown != null) {
-            request.header("Authorization", "Bearer " + shown);
+        if (apiToken != null) {
+            request.header("Authorization", "Bearer " + apiToken);
         }
-        if (sending != null) {
-            request.header("Content-Type", "application/json").POST(sending);
+        if (body != null) {
+            request.header("Content-Type", "application/json").POST(body);
         }
         try {
             // Not sendAsync, which delivers responses through the common pool: the application can fill that.
-            HttpResponse<byte[]> response = client().send(request.build(), HttpResponse.BodyHandlers.ofByteArray());
+            HttpResponse<byte[]> response =
+                    currentClient().send(request.build(), HttpResponse.BodyHandlers.ofByteArray());
             String text = new String(response.body(), StandardCharsets.UTF_8);
             return new Reply(response.statusCode(), response.headers(), text);
         } catch (IOException e) {
-            throw sending == null || sending.begun ? e : new NotSent(e.toString(), e);
+            throw body == null || body.begun ? e : new NotSent(e.toString(), e);
         }
     }
 
@@ -100,12 +101,12 @@ final class HttpTransport implements Transport {
     }
 
     /** Knows whether it may have been sent. The exception does not say, since HttpClient can repeat a request. */
-    private static final class Body implements BodyPublisher {
+    private static final class SendTrackingBody implements BodyPublisher {
         private final BodyPublisher bytes;
         private final Runnable connected;
         volatile boolean begun;
 
-        Body(String text, Runnable connected) {
+        SendTrackingBody(String text, Runnable connected) {
             this.connected = connected;
             bytes = BodyPublishers.ofString(text);
         }

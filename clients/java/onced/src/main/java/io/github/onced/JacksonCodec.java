@@ -23,7 +23,7 @@ import java.util.function.Function;
 /** The codec for a mapper of Jackson 2. */
 record JacksonCodec(ObjectMapper mapper) implements Codec {
     /** Keeps digits, scales, offsets and zones. It ignores unknown fields, which a newer program may have written. */
-    static final ObjectMapper EXACT = builder()
+    static final ObjectMapper EXACT = mapperBuilder()
             .enable(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
             .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
             .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
@@ -35,14 +35,14 @@ record JacksonCodec(ObjectMapper mapper) implements Codec {
     static final Codec STANDARD = new JacksonCodec(EXACT);
 
     /** Returns what the mappers of requests and of results have in common. */
-    static JsonMapper.Builder builder() {
+    static JsonMapper.Builder mapperBuilder() {
         Writer refuse = (value, out) -> {
             throw new Lazy.Refusal(value.getClass());
         };
         return JsonMapper.builder()
                 .addModules(new JavaTimeModule(), new Jdk8Module())
                 // Jackson would use up an iterator or a stream, and leave it empty for the application.
-                .addModule(writers("lazy", type -> Lazy.isLazy(type) || Lazy.isFuture(type) ? refuse : null))
+                .addModule(serializerModule("lazy", type -> Lazy.isLazy(type) || Lazy.isFuture(type) ? refuse : null))
                 .enable(SerializationFeature.WRITE_DATES_WITH_ZONE_ID)
                 .disable(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS)
                 .disable(SerializationFeature.WRITE_DURATIONS_AS_TIMESTAMPS);
@@ -53,7 +53,7 @@ record JacksonCodec(ObjectMapper mapper) implements Codec {
     }
 
     /** Returns a module that writes the classes for which the function has a writer. */
-    static SimpleModule writers(String name, Function<Class<?>, Writer> writerOf) {
+    static SimpleModule serializerModule(String name, Function<Class<?>, Writer> writerOf) {
         SimpleModule module = new SimpleModule("onced-" + name);
         module.setSerializers(new SimpleSerializers() {
             private static final long serialVersionUID = 1L;

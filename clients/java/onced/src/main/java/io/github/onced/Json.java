@@ -18,12 +18,12 @@ final class Json {
 
     private Json() {}
 
-    static ObjectNode object() {
+    static ObjectNode newObject() {
         return NODES.objectNode();
     }
 
     /** Returns a node that is written as this text. */
-    static JsonNode raw(String json) {
+    static JsonNode rawNode(String json) {
         return NODES.rawValueNode(new RawValue(json));
     }
 
@@ -41,7 +41,7 @@ final class Json {
     private static JsonNode read(JsonParser parser) throws IOException {
         switch (parser.currentToken()) {
             case START_OBJECT:
-                ObjectNode object = object();
+                ObjectNode object = newObject();
                 for (String name = parser.nextFieldName(); name != null; name = parser.nextFieldName()) {
                     parser.nextToken();
                     if (object.replace(name, read(parser)) != null) {
@@ -58,9 +58,11 @@ final class Json {
             case VALUE_STRING:
                 return NODES.textNode(parser.getText());
             case VALUE_NUMBER_INT:
-                return parser.getTextLength() < 19 ? NODES.numberNode(parser.getLongValue()) : raw(parser.getText());
+                return parser.getTextLength() < 19
+                        ? NODES.numberNode(parser.getLongValue())
+                        : rawNode(parser.getText());
             case VALUE_NUMBER_FLOAT:
-                return raw(parser.getText());
+                return rawNode(parser.getText());
             case VALUE_NULL:
                 return NODES.nullNode();
             default:
@@ -69,7 +71,7 @@ final class Json {
     }
 
     /** Returns whether a text has half of a surrogate pair, which UTF-8 would turn into a question mark. */
-    static boolean broken(String text) {
+    static boolean hasUnpairedSurrogate(String text) {
         for (int i = 0; i < text.length(); i++) {
             if (Character.isSurrogate(text.charAt(i)) && Character.isBmpCodePoint(text.codePointAt(i++))) {
                 return true;

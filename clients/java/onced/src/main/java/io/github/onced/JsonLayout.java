@@ -22,65 +22,72 @@ import java.util.concurrent.atomic.AtomicInteger;
  * Compares the fields of a class with what Jackson is told to write of it.
  *
  * @param ignored the names of the fields that are not written
- * @param slots the other fields
- * @param hasTwin whether another class below its sealed supertypes could have the same JSON
- * @param seemsTyped whether it has {@code @JsonTypeInfo}, but of a kind that writes no type id
+ * @param writtenFields the other fields
+ * @param hasLookalike whether another class below its sealed supertypes could have the same JSON
+ * @param hasTypeInfoWithoutId whether it has {@code @JsonTypeInfo}, but of a kind that writes no type id
  */
-record JsonLayout(List<String> ignored, List<Slot> slots, boolean hasTwin, boolean seemsTyped) {
+record JsonLayout(
+        List<String> ignored, List<WrittenField> writtenFields, boolean hasLookalike, boolean hasTypeInfoWithoutId) {
     /**
      * A field that is meant to be written.
      *
      * @param declared its class, or that of its items
      * @param generic whether its type is not just a class
-     * @param typed whether a type id is written with its value
-     * @param twins whether its type names a sealed type that has twins, and no type id
-     * @param looks how many of its values have been looked for in a request's JSON
+     * @param hasTypeId whether a type id is written with its value
+     * @param hasLookalikeSubtypes whether its type names a sealed type that has twins, and no type id
+     * @param checkCount how many of its values have been looked for in a request's JSON
      */
-    record Slot(Field field, Class<?> declared, boolean generic, boolean typed, boolean twins, AtomicInteger looks) {
+    record WrittenField(
+            Field field,
+            Class<?> declared,
+            boolean generic,
+            boolean hasTypeId,
+            boolean hasLookalikeSubtypes,
+            AtomicInteger checkCount) {
         String name() {
             return field.getDeclaringClass().getName() + "." + field.getName();
         }
     }
 
-    private static final int DEEPEST = 8;
+    private static final int MAX_DEPTH = 8;
 
     static JsonLayout of(Class<?> type) {
-        if (JsonShape.isSuppressed(type)) {
+        if (JsonShape.isWarningSuppressed(type)) {
             return new JsonLayout(List.of(), List.of(), false, false);
         }
         Map<String, BeanPropertyDefinition> written = new HashMap<>();
         boolean known = true;
-        boolean open = false;
+        boolean hasAnyGetter = false;
         try {
-            BeanDescription bean = Digest.describe(type);
-            open = bean.findAnyGetter() != null;
+            BeanDescription bean = Digest.introspectClass(type);
+            hasAnyGetter = bean.findAnyGetter() != null;
             bean.findProperties().stream()
                     .filter(property -> property.couldSerialize() && !isIgnored(property, bean.getClassInfo()))
-                    .forEach(property -> written.put(lower(property.getInternalName()), property));
+                    .forEach(property -> written.put(lowerCase(property.getInternalName()), property));
         } catch (RuntimeException unreadable) {
             known = false; // the codec writes it
         }
         TreeSet<String> ignored = new TreeSet<>();
-        List<Slot> slots = new ArrayList<>();
-        for (Field field : fieldsOf(type)) {
-            BeanPropertyDefinition property = written.get(lower(field.getName()));
-            boolean entries = open && Map.class.isAssignableFrom(field.getType());
+        List<WrittenField> writtenFields = new ArrayList<>();
+        for (Field field : dataFieldsOf(type)) {
+            BeanPropertyDefinition property = written.get(lowerCase(field.getName()));
+            boolean entries = hasAnyGetter && Map.class.isAssignableFrom(field.getType());
             if (property == null && known && !entries) {
                 ignored.add(field.getName());
-            } else if (mayHaveContent(field.getType()) && field.trySetAccessible()) {
-                slots.add(slotOf(field, property));
+            } else if (canHoldTextNumberOrObject(field.getType()) && field.trySetAccessible()) {
+                writtenFields.add(describeWrittenField(field, property));
             }
         }
-        boolean seemsTyped = JsonShape.of(type).typed() && !writesId(type);
-        return new JsonLayout(List.copyOf(ignored), slots, hasTwin(type), seemsTyped);
+        boolean hasTypeInfoWithoutId = JsonShape.of(type).hasTypeInfo() && !writesTypeId(type);
+        return new JsonLayout(List.copyOf(ignored), writtenFields, hasLookalikeSibling(type), hasTypeInfoWithoutId);
     }
 
     /** Returns whether a field of this type can hold a text, a number or an object. */
-    private static boolean mayHaveContent(Class<?> type) {
+    private static boolean canHoldTextNumberOrObject(Class<?> type) {
         return type != boolean.class && !type.isEnum() && !type.getName().startsWith("java.time.");
     }
 
-    private static String lower(String name) {
+    private static String lowerCase(String name) {
         return name.toLowerCase(Locale.ROOT);
     }
 
@@ -94,10 +101,12 @@ record JsonLayout(List<String> ignored, List<Slot> slots, boolean hasTwin, boole
     }
 
     /** A transient field is by its declaration no part of the value, and a back reference only points to its owner. */
-    private static List<Field> fieldsOf(Class<?> type) {
+    private static List<Field> dataFieldsOf(Class<?> type) {
         List<Field> fields = new ArrayList<>();
-        for (Class<?> owner = type; owner != null && JsonShape.of(owner).isObject(); owner = owner.getSuperclass()) {
-            if (!JsonShape.isSuppressed(owner)) {
+        for (Class<?> owner = type;
+                owner != null && JsonShape.of(owner).isApplicationClass();
+                owner = owner.getSuperclass()) {
+            if (!JsonShape.isWarningSuppressed(owner)) {
                 fields.addAll(List.of(owner.getDeclaredFields()));
             }
         }
@@ -109,42 +118,50 @@ record JsonLayout(List<String> ignored, List<Slot> slots, boolean hasTwin, boole
         return fields;
     }
 
-    private static Slot slotOf(Field field, BeanPropertyDefinition property) {
+    private static WrittenField describeWrittenField(Field field, BeanPropertyDefinition property) {
         JavaType type = Digest.MAPPER.constructType(field.getGenericType());
         JavaType item = type;
-        for (int depth = 0; depth < DEEPEST && item.getContentType() != null; depth++) {
+        for (int depth = 0; depth < MAX_DEPTH && item.getContentType() != null; depth++) {
             item = item.getContentType();
         }
-        boolean annotated = property != null && writesId(property.getAccessor().getAnnotation(JsonTypeInfo.class));
-        boolean typed = annotated || writesId(item.getRawClass());
+        boolean annotated =
+                property != null && writesTypeId(property.getAccessor().getAnnotation(JsonTypeInfo.class));
+        boolean typed = annotated || writesTypeId(item.getRawClass());
         boolean generic = !(field.getGenericType() instanceof Class);
-        return new Slot(
-                field, item.getRawClass(), generic, typed, !annotated && namesTwins(item, 0), new AtomicInteger());
+        return new WrittenField(
+                field,
+                item.getRawClass(),
+                generic,
+                typed,
+                !annotated && hasLookalikeSubtypes(item, 0),
+                new AtomicInteger());
     }
 
-    private static boolean namesTwins(JavaType type, int depth) {
+    private static boolean hasLookalikeSubtypes(JavaType type, int depth) {
         Class<?> declared = type.getRawClass();
-        if (declared.isSealed() && !writesId(declared)) {
-            List<Class<?>> leaves = JsonShape.leavesOf(declared).stream()
-                    .filter(leaf -> JsonShape.of(leaf).isObject() && !JsonShape.isSuppressed(leaf))
+        if (declared.isSealed() && !writesTypeId(declared)) {
+            List<Class<?>> leaves = JsonShape.leafSubclassesOf(declared).stream()
+                    .filter(leaf -> JsonShape.of(leaf).isApplicationClass() && !JsonShape.isWarningSuppressed(leaf))
                     .toList();
-            return leaves.stream().anyMatch(a -> leaves.stream().anyMatch(b -> a != b && JsonShape.lookAlike(a, b)));
+            return leaves.stream()
+                    .anyMatch(a -> leaves.stream().anyMatch(b -> a != b && JsonShape.mayHaveSameJson(a, b)));
         }
-        return depth < DEEPEST
-                && type.getBindings().getTypeParameters().stream().anyMatch(inner -> namesTwins(inner, depth + 1));
+        return depth < MAX_DEPTH
+                && type.getBindings().getTypeParameters().stream()
+                        .anyMatch(inner -> hasLookalikeSubtypes(inner, depth + 1));
     }
 
-    private static boolean hasTwin(Class<?> type) {
-        return JsonShape.of(type).siblings().stream().anyMatch(sibling -> JsonShape.lookAlike(type, sibling));
+    private static boolean hasLookalikeSibling(Class<?> type) {
+        return JsonShape.of(type).siblings().stream().anyMatch(sibling -> JsonShape.mayHaveSameJson(type, sibling));
     }
 
     /** Returns whether a value that is declared as this class is written with a type id. */
-    private static boolean writesId(Class<?> type) {
-        return JsonShape.of(type).typed()
-                && writesId(Digest.describe(type).getClassInfo().getAnnotation(JsonTypeInfo.class));
+    private static boolean writesTypeId(Class<?> type) {
+        return JsonShape.of(type).hasTypeInfo()
+                && writesTypeId(Digest.introspectClass(type).getClassInfo().getAnnotation(JsonTypeInfo.class));
     }
 
-    private static boolean writesId(JsonTypeInfo info) {
+    private static boolean writesTypeId(JsonTypeInfo info) {
         return info != null && info.use() != JsonTypeInfo.Id.NONE && info.use() != JsonTypeInfo.Id.DEDUCTION;
     }
 }

@@ -14,22 +14,26 @@ import java.util.Set;
 /**
  * What a digest shows of a class.
  *
- * @param isObject whether it is a class of the application, and no collection, enum or tree of JSON
- * @param typed whether it has {@code @JsonTypeInfo}
+ * @param isApplicationClass whether it is a class of the application, and no collection, enum or tree of JSON
+ * @param hasTypeInfo whether it has {@code @JsonTypeInfo}
  * @param siblings the other classes below its sealed supertypes
  */
 record JsonShape(
-        boolean isObject, boolean typed, Set<String> fields, Set<Class<?>> sealedSupertypes, List<Class<?>> siblings) {
+        boolean isApplicationClass,
+        boolean hasTypeInfo,
+        Set<String> fields,
+        Set<Class<?>> sealedSupertypes,
+        List<Class<?>> siblings) {
     private static final JsonShape PLAIN = new JsonShape(false, false, Set.of(), Set.of(), List.of());
-    private static final List<String> LIBRARIES =
+    private static final List<String> LIBRARY_PACKAGES =
             List.of("java.", "javax.", "jdk.", "sun.", "kotlin.", "com.fasterxml.jackson.", "tools.jackson.");
-    private static final List<Class<?>> VALUES =
+    private static final List<Class<?>> VALUE_TYPES =
             List.of(Enum.class, Collection.class, Map.class, CharSequence.class, Number.class);
 
     private static final ClassValue<JsonShape> SHAPES = new ClassValue<>() {
         @Override
         protected JsonShape computeValue(Class<?> type) {
-            return isPlain(type) ? PLAIN : read(type);
+            return isLibraryValueOrGenerated(type) ? PLAIN : introspect(type);
         }
     };
 
@@ -38,14 +42,14 @@ record JsonShape(
     }
 
     /** Returns whether the class or one of its sealed supertypes has {@link SuppressDigestWarning}. */
-    static boolean isSuppressed(Class<?> type) {
+    static boolean isWarningSuppressed(Class<?> type) {
         return type.isAnnotationPresent(SuppressDigestWarning.class)
                 || of(type).sealedSupertypes.stream()
                         .anyMatch(supertype -> supertype.isAnnotationPresent(SuppressDigestWarning.class));
     }
 
     /** The name of a generated or anonymous class may change with any build. */
-    private static boolean isPlain(Class<?> type) {
+    private static boolean isLibraryValueOrGenerated(Class<?> type) {
         String name = type.getName();
         return type.isArray()
                 || type.isPrimitive()
@@ -55,15 +59,15 @@ record JsonShape(
                 || name.contains("Proxy$")
                 || name.contains("$Mockito")
                 || name.contains("$HibernateProxy")
-                || LIBRARIES.stream().anyMatch(name::startsWith)
-                || VALUES.stream().anyMatch(value -> value.isAssignableFrom(type));
+                || LIBRARY_PACKAGES.stream().anyMatch(name::startsWith)
+                || VALUE_TYPES.stream().anyMatch(value -> value.isAssignableFrom(type));
     }
 
-    private static JsonShape read(Class<?> type) {
+    private static JsonShape introspect(Class<?> type) {
         Set<String> fields = new HashSet<>();
         boolean typed = false;
         try {
-            BeanDescription bean = Digest.describe(type);
+            BeanDescription bean = Digest.introspectClass(type);
             typed = bean.getClassInfo().hasAnnotation(JsonTypeInfo.class);
             bean.findProperties().stream()
                     .filter(BeanPropertyDefinition::couldSerialize)
@@ -74,8 +78,8 @@ record JsonShape(
         Set<Class<?>> sealed = new HashSet<>();
         addSealedSupertypes(type, sealed);
         List<Class<?>> siblings = sealed.stream()
-                .flatMap(supertype -> leavesOf(supertype).stream())
-                .filter(leaf -> leaf != type && !isPlain(leaf))
+                .flatMap(supertype -> leafSubclassesOf(supertype).stream())
+                .filter(leaf -> leaf != type && !isLibraryValueOrGenerated(leaf))
                 .distinct()
                 .toList();
         return new JsonShape(true, typed, fields, sealed, siblings);
@@ -93,17 +97,17 @@ record JsonShape(
     }
 
     /** Returns the classes below a sealed type that are not sealed, or else the type itself. */
-    static List<Class<?>> leavesOf(Class<?> type) {
+    static List<Class<?>> leafSubclassesOf(Class<?> type) {
         if (!type.isSealed()) {
             return List.of(type);
         }
         return Arrays.stream(type.getPermittedSubclasses())
-                .flatMap(subclass -> leavesOf(subclass).stream())
+                .flatMap(subclass -> leafSubclassesOf(subclass).stream())
                 .toList();
     }
 
     /** Further fields make no difference, because those with their default are left out after a conflict. */
-    static boolean lookAlike(Class<?> one, Class<?> other) {
+    static boolean mayHaveSameJson(Class<?> one, Class<?> other) {
         Set<String> a = of(one).fields;
         Set<String> b = of(other).fields;
         return a.containsAll(b) || b.containsAll(a);

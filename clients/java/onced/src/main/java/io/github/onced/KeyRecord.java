@@ -13,20 +13,20 @@ import java.util.Optional;
 public record KeyRecord(String key, String status, int attempt, String json) {
     /** Returns the key as its caller gave it. Only an unsettled record has it, with {@link Call#keepSentKey}. */
     public Optional<String> sentKey() {
-        return text("sentKey");
+        return textField("sentKey");
     }
 
     /** Returns the {@link Call#correlationId} of the last attempt. */
     public Optional<String> correlationId() {
-        return text("correlationId");
+        return textField("correlationId");
     }
 
     /** Returns why the holder has reported a doubt. It names the type of the error. */
     public Optional<String> doubtReason() {
-        return text("doubtReason");
+        return textField("doubtReason");
     }
 
-    private Optional<String> text(String field) {
+    private Optional<String> textField(String field) {
         try {
             return Optional.ofNullable(Json.read(json).path(field).textValue());
         } catch (IOException e) {

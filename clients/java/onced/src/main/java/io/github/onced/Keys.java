@@ -13,28 +13,28 @@ import java.util.regex.Pattern;
 
 /** Forms keys as the other clients do. */
 final class Keys {
-    private static final int LONGEST_SENT = 255;
+    private static final int MAX_SENT_KEY_LENGTH = 255;
     private static final Pattern VALID = Pattern.compile("[A-Za-z0-9._:-]{8,256}");
     private static final Pattern UNPRINTABLE = Pattern.compile("[\\p{Cc}\\p{Cf}\\p{Cs}\\p{Co}\\p{Zl}\\p{Zp}\\uFFFD]");
     private static final Pattern MISSING = Pattern.compile("[\\s\\p{Z}]*(null)?");
     /** What "charge:" + id leaves if the id is missing. */
     private static final Pattern MISSING_AT_END = Pattern.compile("[\\w.-]*:\\s*|[\\w.:-]*[:_-]null");
 
-    private static final Pattern DEFAULT_TEXT =
+    private static final Pattern DEFAULT_TO_STRING =
             Pattern.compile("(\\[[BCDFIJSZ]|;|[.$][A-Z][\\w$]*|/0x\\p{XDigit}+)@[0-9a-f]{5,8}(?![\\w.-])");
-    private static final byte[] PREFIX = "onced stored key 1\n".getBytes(StandardCharsets.UTF_8);
+    private static final byte[] HASH_PREFIX = "onced stored key 1\n".getBytes(StandardCharsets.UTF_8);
 
     private Keys() {}
 
     /** Returns the key as the caller means it. */
-    static String join(Object... parts) {
+    static String joinParts(Object... parts) {
         if (parts == null || parts.length == 0) {
             throw new IllegalArgumentException("the key is missing");
         }
         StringJoiner joined = new StringJoiner(":");
         for (int i = 0; i < parts.length; i++) {
             String text = parts[i] instanceof BigDecimal n ? n.toPlainString() : String.valueOf(parts[i]);
-            String fault = fault(parts[i], text, parts.length == 1);
+            String fault = whyPartIsInvalid(parts[i], text, parts.length == 1);
             if (fault != null) {
                 throw new IllegalArgumentException("part " + (i + 1) + " of the key " + fault);
             }
@@ -44,24 +44,24 @@ final class Keys {
     }
 
     /** Returns the stored form of a key. */
-    static String of(String key) {
+    static String toStoredKey(String key) {
         if (VALID.matcher(key).matches()) {
             return key;
         }
         byte[] bytes = key.getBytes(StandardCharsets.UTF_8);
-        ByteBuffer framed = ByteBuffer.allocate(PREFIX.length + Long.BYTES + bytes.length);
+        ByteBuffer framed = ByteBuffer.allocate(HASH_PREFIX.length + Long.BYTES + bytes.length);
         return "sent:"
                 + Digest.sha256(
-                        framed.put(PREFIX).putLong(bytes.length).put(bytes).array());
+                        framed.put(HASH_PREFIX).putLong(bytes.length).put(bytes).array());
     }
 
     /** Returns as much of a key as a record keeps. */
-    static String cut(String key) {
-        boolean fits = key.codePointCount(0, key.length()) <= LONGEST_SENT;
-        return fits ? key : key.substring(0, key.offsetByCodePoints(0, LONGEST_SENT));
+    static String truncateSentKey(String key) {
+        boolean fits = key.codePointCount(0, key.length()) <= MAX_SENT_KEY_LENGTH;
+        return fits ? key : key.substring(0, key.offsetByCodePoints(0, MAX_SENT_KEY_LENGTH));
     }
 
-    private static String fault(Object part, String text, boolean whole) {
+    private static String whyPartIsInvalid(Object part, String text, boolean whole) {
         if (part == null
                 || MISSING.matcher(text).matches()
                 || whole && MISSING_AT_END.matcher(text).matches()) {
@@ -77,14 +77,14 @@ final class Keys {
         }
         if (text.indexOf('@') >= 0
                 && (text.equals(part.getClass().getName() + "@" + Integer.toHexString(part.hashCode()))
-                        || DEFAULT_TEXT.matcher(text).find())) {
+                        || DEFAULT_TO_STRING.matcher(text).find())) {
             return "has an object's default text, which differs at a retry: use its id, not " + text;
         }
         return UNPRINTABLE.matcher(text).find() ? "has a character that is not printable" : null;
     }
 
     /** Returns a key that is in its stored form already. */
-    static String stored(String key) {
+    static String requireStoredKey(String key) {
         if (key == null || !VALID.matcher(key).matches()) {
             throw new IllegalArgumentException("\"" + key + "\" is not a stored key, which has 8 to 256 letters, digits"
                     + " and . _ : -; take it from an error, or from Call.key(...).storedKey()");

@@ -8,7 +8,7 @@ final class KotlinTypes {
         return type.getName().equals("kotlin.Unit");
     }
 
-    static Object unit(Class<?> type) {
+    static Object unitInstance(Class<?> type) {
         try {
             return type.getField("INSTANCE").get(null);
         } catch (ReflectiveOperationException e) {
@@ -16,7 +16,7 @@ final class KotlinTypes {
         }
     }
 
-    static void refuseResult(Class<?> type) {
+    static void rejectKotlinResult(Class<?> type) {
         if (type.getName().equals("kotlin.Result") || type.getName().equals("kotlin.Result$Failure")) {
             throw new IllegalArgumentException("a failed kotlin.Result would be recorded as a success:"
                     + " return the value and throw Failed, or return a sealed class with @JsonTypeInfo");

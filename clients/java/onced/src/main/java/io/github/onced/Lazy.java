@@ -11,7 +11,7 @@ import java.util.concurrent.Future;
 
 /** Knows the types whose work has not ended when they are returned. Futures are awaited, and the others refused. */
 final class Lazy {
-    private static final Set<String> NAMES = Set.of(
+    private static final Set<String> LAZY_TYPE_NAMES = Set.of(
             "java.util.stream.BaseStream",
             "java.util.Iterator",
             "java.util.Spliterator",
@@ -35,7 +35,7 @@ final class Lazy {
     private static final ClassValue<Boolean> LAZY = new ClassValue<>() {
         @Override
         protected Boolean computeValue(Class<?> type) {
-            return NAMES.contains(type.getName())
+            return LAZY_TYPE_NAMES.contains(type.getName())
                     || type.getName().contains("$$Lambda")
                     || type.getSuperclass() != null && get(type.getSuperclass())
                     || Arrays.stream(type.getInterfaces()).anyMatch(this::get);
@@ -62,37 +62,37 @@ final class Lazy {
     }
 
     /** Returns the type of what is recorded: the result of a future, or else the type itself. */
-    static Type recorded(Type type) {
-        if (!isFuture(raw(type))) {
+    static Type unwrapFutureType(Type type) {
+        if (!isFuture(rawClassOf(type))) {
             return type;
         }
         return type instanceof ParameterizedType generic ? generic.getActualTypeArguments()[0] : Object.class;
     }
 
     /** Refuses the type of a result if it is or contains a lazy one, or a future that a replay cannot make. */
-    static void check(Type type) {
-        if (isFuture(raw(type)) && !raw(type).isAssignableFrom(CompletableFuture.class)) {
-            throw new Refusal(raw(type));
+    static void checkResultType(Type type) {
+        if (isFuture(rawClassOf(type)) && !rawClassOf(type).isAssignableFrom(CompletableFuture.class)) {
+            throw new Refusal(rawClassOf(type));
         }
-        checkFinished(recorded(type));
+        rejectLazyOrFutureType(unwrapFutureType(type));
     }
 
-    private static void checkFinished(Type type) {
-        KotlinTypes.refuseResult(raw(type));
-        if (isLazy(raw(type)) || isFuture(raw(type))) {
-            throw new Refusal(raw(type));
+    private static void rejectLazyOrFutureType(Type type) {
+        KotlinTypes.rejectKotlinResult(rawClassOf(type));
+        if (isLazy(rawClassOf(type)) || isFuture(rawClassOf(type))) {
+            throw new Refusal(rawClassOf(type));
         }
         if (type instanceof ParameterizedType generic) {
-            Arrays.stream(generic.getActualTypeArguments()).forEach(Lazy::checkFinished);
+            Arrays.stream(generic.getActualTypeArguments()).forEach(Lazy::rejectLazyOrFutureType);
         }
     }
 
-    static Class<?> raw(Type type) {
+    static Class<?> rawClassOf(Type type) {
         if (type instanceof ParameterizedType generic) {
-            return raw(generic.getRawType());
+            return rawClassOf(generic.getRawType());
         }
         if (type instanceof WildcardType wildcard) {
-            return raw(wildcard.getUpperBounds()[0]);
+            return rawClassOf(wildcard.getUpperBounds()[0]);
         }
         return type instanceof Class<?> plain ? plain : Object.class;
     }

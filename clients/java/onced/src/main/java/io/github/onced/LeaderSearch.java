@@ -10,24 +10,24 @@ import java.util.concurrent.CompletableFuture;
 
 /** Finds the leader's endpoint, by the rules of docs/code/write-a-client.md. A write that goes there saves a hop. */
 final class LeaderSearch {
-    private static final long ASK_TIMEOUT = 1000;
-    private static final long SHUN = 30_000;
-    private static final long DETOUR =
+    private static final long PING_TIMEOUT_MS = 1000;
+    private static final long AVOID_FOR_MS = 30_000;
+    private static final long MAX_EXTRA_LATENCY_MS =
             5; // the leader may be so much further away: replays are best at the nearest node
-    private static final int FORWARDED = 8;
-    private static final int SAMPLES = 5;
+    private static final int FORWARDED_WRITES_BEFORE_SEARCH = 8;
+    private static final int LATENCY_SAMPLES = 5;
 
-    private record Health(boolean leads, long took) {}
+    private record PingResult(boolean isLeader, long latencyMs) {}
 
     private final EventLoop loop;
     private final Nodes nodes;
     private final EndpointDiscovery discovery;
-    private final Map<String, String> names = new HashMap<>(); // ids by endpoint, as they responded last
-    private final Set<String> varies = new HashSet<>(); // endpoints that have responded as different nodes
-    private final Map<String, Long> shunned = new HashMap<>();
-    private String endpoint;
-    private int forwarded;
-    private long searchAt;
+    private final Map<String, String> nodeIds = new HashMap<>(); // ids by endpoint, as they responded last
+    private final Set<String> multiNodeEndpoints = new HashSet<>(); // endpoints that have responded as different nodes
+    private final Map<String, Long> avoidUntil = new HashMap<>();
+    private String leaderEndpoint;
+    private int forwardedWrites;
+    private long nextSearchAt;
     private long pause = 1000;
 
     LeaderSearch(EventLoop loop, Nodes nodes, EndpointDiscovery discovery) {
@@ -37,101 +37,108 @@ final class LeaderSearch {
     }
 
     /** Returns where writes go first, or null. */
-    String endpoint() {
-        if (endpoint != null && !usable(endpoint)) {
-            endpoint = null;
+    String leaderEndpoint() {
+        if (leaderEndpoint != null && !isUsable(leaderEndpoint)) {
+            leaderEndpoint = null;
         }
-        return endpoint;
+        return leaderEndpoint;
     }
 
     /** Notes which node has responded at an endpoint. */
-    void heard(String base, String name) {
-        String before = name.isEmpty() ? null : names.put(base, name);
-        if (before != null && !before.equals(name)) {
-            varies.add(base);
+    void recordNodeId(String endpoint, String nodeId) {
+        String before = nodeId.isEmpty() ? null : nodeIds.put(endpoint, nodeId);
+        if (before != null && !before.equals(nodeId)) {
+            multiNodeEndpoints.add(endpoint);
         }
     }
 
-    void drop(String base) {
-        if (base.equals(endpoint)) {
-            endpoint = null;
+    void forgetIfLeader(String endpoint) {
+        if (endpoint.equals(leaderEndpoint)) {
+            leaderEndpoint = null;
         }
     }
 
-    void shun(String base) {
-        shunned.put(base, loop.now() + SHUN);
+    void avoidTemporarily(String endpoint) {
+        avoidUntil.put(endpoint, loop.now() + AVOID_FOR_MS);
     }
 
     /** Counts a write that the preferred endpoint has forwarded, and starts a search if one is due. */
-    void follow(String base, String leader) {
-        if (++forwarded < FORWARDED || loop.now() < searchAt || endpoint != null || balancer(base)) {
+    void searchForLeaderIfDue(String endpoint, String leader) {
+        if (++forwardedWrites < FORWARDED_WRITES_BEFORE_SEARCH
+                || loop.now() < nextSearchAt
+                || leaderEndpoint != null
+                || isLoadBalancer(endpoint)) {
             return;
         }
-        forwarded = 0;
+        forwardedWrites = 0;
         Map<String, String> members = discovery.members;
         // An address that the cluster does not list may be a balancer, which must not be bypassed.
         List<String> candidates = discovery.all.stream()
                 .filter(other ->
-                        members.containsKey(base) ? leader.equals(members.get(other)) : !members.containsKey(other))
-                .filter(other -> !other.equals(base) && usable(other))
+                        members.containsKey(endpoint) ? leader.equals(members.get(other)) : !members.containsKey(other))
+                .filter(other -> !other.equals(endpoint) && isUsable(other))
                 .toList();
         if (!candidates.isEmpty()) {
-            searchAt = Long.MAX_VALUE;
-            search(base, candidates.iterator());
+            nextSearchAt = Long.MAX_VALUE;
+            findNearbyLeader(endpoint, candidates.iterator());
         }
     }
 
-    private void search(String preferred, Iterator<String> candidates) {
-        String base = candidates.next();
-        health(base) // this one also connects
-                .thenCompose(far -> nearby(base, preferred, far.leads() ? SAMPLES : 0, ASK_TIMEOUT))
+    private void findNearbyLeader(String preferred, Iterator<String> candidates) {
+        String endpoint = candidates.next();
+        pingEndpoint(endpoint) // this one also connects
+                .thenCompose(ping ->
+                        isNearbyLeader(endpoint, preferred, ping.isLeader() ? LATENCY_SAMPLES : 0, PING_TIMEOUT_MS))
                 .thenAccept(near -> {
-                    if (near && usable(base) && !balancer(preferred)) {
-                        endpoint = base;
+                    if (near && isUsable(endpoint) && !isLoadBalancer(preferred)) {
+                        leaderEndpoint = endpoint;
                         pause = 1000;
                     } else if (candidates.hasNext()) {
-                        search(preferred, candidates);
+                        findNearbyLeader(preferred, candidates);
                         return;
                     }
-                    forwarded = 0;
-                    searchAt = loop.now() + pause;
+                    forwardedWrites = 0;
+                    nextSearchAt = loop.now() + pause;
                     pause = Math.min(2 * pause, 30_000);
                 });
     }
 
-    private CompletableFuture<Boolean> nearby(String base, String preferred, int samples, long fastest) {
+    private CompletableFuture<Boolean> isNearbyLeader(String endpoint, String preferred, int samples, long fastest) {
         if (samples == 0) {
             return CompletableFuture.completedFuture(false);
         }
-        return health(preferred)
-                .thenCompose(usual -> health(base).thenCompose(far -> {
-                    long near = Math.min(fastest, usual.took());
-                    return far.leads() && far.took() > near + DETOUR
-                            ? nearby(base, preferred, samples - 1, near)
-                            : CompletableFuture.completedFuture(far.leads());
+        return pingEndpoint(preferred)
+                .thenCompose(preferredPing -> pingEndpoint(endpoint).thenCompose(ping -> {
+                    long near = Math.min(fastest, preferredPing.latencyMs());
+                    return ping.isLeader() && ping.latencyMs() > near + MAX_EXTRA_LATENCY_MS
+                            ? isNearbyLeader(endpoint, preferred, samples - 1, near)
+                            : CompletableFuture.completedFuture(ping.isLeader());
                 }));
     }
 
-    private CompletableFuture<Health> health(String base) {
-        return nodes.ask(base, "/healthz", ASK_TIMEOUT).handle((response, error) -> {
+    private CompletableFuture<PingResult> pingEndpoint(String endpoint) {
+        return nodes.getFromEndpoint(endpoint, "/healthz", PING_TIMEOUT_MS).handle((response, error) -> {
             if (error != null) {
-                return new Health(false, ASK_TIMEOUT);
+                return new PingResult(false, PING_TIMEOUT_MS);
             }
-            String name = response.head().node();
-            heard(base, name);
+            String nodeId = response.headers().node();
+            recordNodeId(endpoint, nodeId);
             boolean leads = response.status() == 200
-                    && !name.isEmpty()
-                    && name.equals(response.head().leader());
-            return new Health(leads, loop.now() - response.sent());
+                    && !nodeId.isEmpty()
+                    && nodeId.equals(response.headers().leader());
+            return new PingResult(leads, loop.now() - response.sentAt());
         });
     }
 
-    private boolean balancer(String base) {
-        return Endpoints.hasPath(base)
-                || varies.contains(base) && !names.get(base).equals(discovery.members.get(base));
+    private boolean isLoadBalancer(String endpoint) {
+        return Endpoints.hasPath(endpoint)
+                || multiNodeEndpoints.contains(endpoint)
+                        && !nodeIds.get(endpoint).equals(discovery.members.get(endpoint));
     }
 
-    private boolean usable(String base) {
-        return discovery.all.contains(base) && !balancer(base) && shunned.getOrDefault(base, 0L) <= loop.now();
+    private boolean isUsable(String endpoint) {
+        return discovery.all.contains(endpoint)
+                && !isLoadBalancer(endpoint)
+                && avoidUntil.getOrDefault(endpoint, 0L) <= loop.now();
     }
 }

@@ -7,17 +7,17 @@ import java.util.concurrent.ConcurrentHashMap;
 /** The warnings of a client, each given once for its cause. */
 final class Log {
     private static final System.Logger LOGGER = System.getLogger("io.github.onced");
-    private static final int MOST_CAUSES = 1000;
+    private static final int MAX_REMEMBERED_WARNINGS = 1000;
 
     private final Set<String> warned = ConcurrentHashMap.newKeySet();
 
-    void warn(String message) {
-        warn(message, "");
+    void warnOnce(String message) {
+        warnOnce(message, "");
     }
 
     /** The detail may differ each time. */
-    void warn(String message, String detail) {
-        if (warned.size() >= MOST_CAUSES) {
+    void warnOnce(String message, String detail) {
+        if (warned.size() >= MAX_REMEMBERED_WARNINGS) {
             warned.clear();
         }
         if (warned.add(message)) {
@@ -26,7 +26,7 @@ final class Log {
     }
 
     /** Gives a warning about one key, however many there are. */
-    static void warnOfKey(String message) {
+    static void warnAlways(String message) {
         LOGGER.log(Level.WARNING, "onced: " + message);
     }
 

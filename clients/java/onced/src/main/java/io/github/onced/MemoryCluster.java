@@ -25,7 +25,7 @@ public final class MemoryCluster {
 
     /** Returns a builder of clients that share this cluster's keys. */
     public Onced.Builder builder() {
-        return Onced.builder().memory(this);
+        return Onced.builder().memoryCluster(this);
     }
 
     /** Lets a namespace never forget a key, as {@code onced ns set NAME --keep-forever} does. Returns this cluster. */
@@ -37,7 +37,7 @@ public final class MemoryCluster {
     /** Moves the clock forward, so that outcomes expire, windows for redrives end, and keys are forgotten. */
     public synchronized void advance(Duration by) {
         now += Math.max(0, by.toMillis());
-        namespaces.values().forEach(namespace -> namespace.advanceTo(now));
+        namespaces.values().forEach(namespace -> namespace.advanceClockTo(now));
     }
 
     synchronized MemoryNamespace namespace(String name) {

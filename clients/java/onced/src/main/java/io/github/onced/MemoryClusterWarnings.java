@@ -28,19 +28,20 @@ final class MemoryClusterWarnings {
 
     private final Log log = new Log();
 
-    void warnOfResult(String operation, JsonNode response) {
+    void warnIfResultTooLargeOrSecret(String operation, JsonNode response) {
         String result = operation.isEmpty() ? "a result" : "the result of " + operation;
         if (response.toString().getBytes(StandardCharsets.UTF_8).length > MAX_RESPONSE_BYTES) {
-            log.warn("the cluster in memory keeps " + result + ", but in a real cluster a retry gets NotReplayable, "
-                    + "unless the namespace has a larger maxResponseBytes");
+            log.warnOnce(
+                    "the cluster in memory keeps " + result + ", but in a real cluster a retry gets NotReplayable, "
+                            + "unless the namespace has a larger maxResponseBytes");
         } else if (hasSecret(response)) {
-            log.warn("the cluster in memory does not redact " + result + ", but in a real cluster a retry gets "
+            log.warnOnce("the cluster in memory does not redact " + result + ", but in a real cluster a retry gets "
                     + "\"[REDACTED]\" in place of its secrets, unless the namespace has --redact false");
         }
     }
 
-    void warnOfLease() {
-        log.warn("the clock of the cluster in memory has moved while a key was claimed. Its leases never end: "
+    void warnThatLeasesNeverEnd() {
+        log.warnOnce("the clock of the cluster in memory has moved while a key was claimed. Its leases never end: "
                 + "test the end of a lease with DevCluster");
     }
 

@@ -20,15 +20,15 @@ final class MemoryNamespace implements Transport {
     private static final long LEASE_MS = 3_600_000;
     private static final long TTL_MS = Duration.ofHours(24).toMillis();
     private static final long RETENTION_MS = Duration.ofHours(168).toMillis();
-    private static final long BIRTH_LEAD_MS = Duration.ofHours(24).toMillis();
+    private static final long MAX_KEY_TIME_AHEAD_MS = Duration.ofHours(24).toMillis();
     private static final Pattern UUID7 =
             Pattern.compile("(\\p{XDigit}{8})-(\\p{XDigit}{4})-7\\p{XDigit}{3}-[89abAB]\\p{XDigit}{3}-\\p{XDigit}{12}");
 
     private final Map<String, ObjectNode> records = new HashMap<>();
-    private final MemoryClusterWarnings limits = new MemoryClusterWarnings();
+    private final MemoryClusterWarnings warnings = new MemoryClusterWarnings();
     private long lastToken;
     private long now;
-    private long horizon; // a key that was created until then may have been removed
+    private long removalHorizon; // a key that was created until then may have been removed
     private boolean keepsForever;
 
     MemoryNamespace(long now) {
@@ -40,12 +40,12 @@ final class MemoryNamespace implements Transport {
     }
 
     /** Sets the time. Then it removes the records whose time is over, and lets outcomes expire. */
-    synchronized void advanceTo(long millis) {
+    synchronized void advanceClockTo(long millis) {
         now = millis;
         for (ObjectNode record : List.copyOf(records.values())) {
             String status = record.path("status").asText();
             if (status.equals("pending")) {
-                limits.warnOfLease();
+                warnings.warnThatLeasesNeverEnd();
             }
             if (List.of("committed", "failed").contains(status)
                     && now >= record.path("expiresMs").asLong()) {
@@ -58,20 +58,21 @@ final class MemoryNamespace implements Transport {
             String key = record.path("key").asText();
             records.remove(key);
             if (settled) {
-                long born = birth(key) <= now + BIRTH_LEAD_MS ? birth(key) : 0;
-                horizon = Math.max(horizon, Math.max(record.path("createdMs").asLong(), born));
+                long keyTime = uuid7Timestamp(key) <= now + MAX_KEY_TIME_AHEAD_MS ? uuid7Timestamp(key) : 0;
+                removalHorizon = Math.max(
+                        removalHorizon, Math.max(record.path("createdMs").asLong(), keyTime));
             }
         }
     }
 
     /** Returns when a UUIDv7 was created, and 0 for any other key. */
-    private static long birth(String key) {
+    private static long uuid7Timestamp(String key) {
         Matcher uuid = UUID7.matcher(key);
         return uuid.matches() ? Long.parseLong(uuid.group(1) + uuid.group(2), 16) : 0;
     }
 
     /** Reads a duration as the client writes it. */
-    private static long millis(JsonNode call, String name, long otherwise) {
+    private static long durationFieldMillis(JsonNode call, String name, long otherwise) {
         return call.has(name) ? Long.parseLong(call.get(name).asText().replace("ms", "")) : otherwise;
     }
 
@@ -79,7 +80,9 @@ final class MemoryNamespace implements Transport {
     public synchronized Reply send(String url, Map<String, String> headers, String body) throws IOException {
         String last = url.substring(url.lastIndexOf('/') + 1);
         if (body == null) {
-            return records.containsKey(last) ? reply(200, records.get(last)) : problem(404, "idempotency_not_found");
+            return records.containsKey(last)
+                    ? jsonReply(200, records.get(last))
+                    : problemReply(404, "idempotency_not_found");
         }
         JsonNode call = Json.read(body);
         ObjectNode record = records.get(call.path("key").asText());
@@ -87,79 +90,82 @@ final class MemoryNamespace implements Transport {
             return reserve(call, record);
         }
         if (last.equals("abandon")) { // the client then reserves again, and releases
-            return problem(404, "route_not_found");
+            return problemReply(404, "route_not_found");
         }
         if (record == null) {
-            return problem(404, "idempotency_not_found");
+            return problemReply(404, "idempotency_not_found");
         }
         if (!call.path("token").equals(record.path("token"))) {
-            return problem(409, "idempotency_stale_token");
+            return problemReply(409, "idempotency_stale_token");
         }
         return settle(last, call, record);
     }
 
     private Reply reserve(JsonNode call, ObjectNode record) {
         if (record == null) {
-            long born = birth(call.path("key").asText());
-            return born > 0 && born <= horizon
-                    ? problem(410, "idempotency_key_expired")
-                    : grant(call, Json.object(), false);
+            long keyTime = uuid7Timestamp(call.path("key").asText());
+            return keyTime > 0 && keyTime <= removalHorizon
+                    ? problemReply(410, "idempotency_key_expired")
+                    : grantClaim(call, Json.newObject(), false);
         }
         if (record.has("verdict")) {
-            ObjectNode problem = Json.object().put("status", 410).put("code", "idempotency_key_expired");
-            return reply(410, problem.set("verdict", record.get("verdict")));
+            ObjectNode problem = Json.newObject().put("status", 410).put("code", "idempotency_key_expired");
+            return jsonReply(410, problem.set("verdict", record.get("verdict")));
         }
         boolean same = record.path("requestHash").equals(call.path("requestHash"))
                 && record.path("operation").equals(call.path("operation"));
         if (!same && !record.has("unbound")) {
-            return problem(422, "idempotency_key_conflict");
+            return problemReply(422, "idempotency_key_conflict");
         }
         return switch (record.path("status").asText()) {
-            case "released" -> grant(call, record, same && inWindow(call, record));
-            case "pending" -> problem(409, "idempotency_in_flight");
+            case "released" -> grantClaim(call, record, same && isInRedriveWindow(call, record));
+            case "pending" -> problemReply(409, "idempotency_in_flight");
             case "uncertain" ->
-                inWindow(call, record) ? grant(call, record, true) : problem(409, "idempotency_uncertain");
-            default -> reply(200, outcome("replayed", record));
+                isInRedriveWindow(call, record)
+                        ? grantClaim(call, record, true)
+                        : problemReply(409, "idempotency_uncertain");
+            default -> jsonReply(200, outcomeBody("replayed", record));
         };
     }
 
     /** Returns whether a call may have the effect id of a record. */
-    private boolean inWindow(JsonNode call, ObjectNode record) {
-        return record.has("effectId") && call.has("redriveFor") && now < windowEnd(call, record);
+    private boolean isInRedriveWindow(JsonNode call, ObjectNode record) {
+        return record.has("effectId") && call.has("redriveFor") && now < redriveWindowEnd(call, record);
     }
 
     /** Of the windows of two attempts, the shorter one applies. */
-    private static long windowEnd(JsonNode call, ObjectNode record) {
-        long asked = record.path("effectSinceMs").asLong() + millis(call, "redriveFor", 0);
+    private static long redriveWindowEnd(JsonNode call, ObjectNode record) {
+        long asked = record.path("effectSinceMs").asLong() + durationFieldMillis(call, "redriveFor", 0);
         return Math.min(asked, record.path("redriveUntilMs").asLong());
     }
 
-    private Reply grant(JsonNode call, ObjectNode old, boolean sameEffect) {
-        ObjectNode record = Json.object().put("status", "pending").put("token", String.valueOf(++lastToken));
+    private Reply grantClaim(JsonNode call, ObjectNode old, boolean sameEffect) {
+        ObjectNode record = Json.newObject().put("status", "pending").put("token", String.valueOf(++lastToken));
         record.put("attempt", old.path("attempt").asInt() + 1);
-        copy(call, record, List.of("key", "operation", "requestHash", "attemptId", "correlationId", "sentKey"));
-        record.put("createdMs", old.path("createdMs").asLong(now)).put("ttlMs", millis(call, "ttl", TTL_MS));
+        copyFields(call, record, List.of("key", "operation", "requestHash", "attemptId", "correlationId", "sentKey"));
+        record.put("createdMs", old.path("createdMs").asLong(now))
+                .put("ttlMs", durationFieldMillis(call, "ttl", TTL_MS));
         boolean redrive = old.path("status").asText().equals("uncertain");
         if (call.has("redriveFor")) {
-            long until = sameEffect ? windowEnd(call, old) : now + millis(call, "redriveFor", 0);
+            long until = sameEffect ? redriveWindowEnd(call, old) : now + durationFieldMillis(call, "redriveFor", 0);
             record.put("redriveUntilMs", until)
                     .put("redriveUntil", Instant.ofEpochMilli(until).toString());
             record.put("effectId", UUID.randomUUID().toString().replace("-", ""))
                     .put("effectSinceMs", now);
             if (sameEffect) {
-                copy(old, record, List.of("effectId", "effectSinceMs"));
+                copyFields(old, record, List.of("effectId", "effectSinceMs"));
             }
             record.put("redrives", redrive ? old.path("redrives").asInt() + 1 : 0);
         }
         records.put(call.get("key").asText(), record);
-        ObjectNode grant = outcome("reserved", record).put("exclusive", true);
-        copy(record, grant, List.of("token", "attemptId", "attempt", "effectId", "redriveUntil", "redrives"));
+        ObjectNode grant = outcomeBody("reserved", record).put("exclusive", true);
+        copyFields(record, grant, List.of("token", "attemptId", "attempt", "effectId", "redriveUntil", "redrives"));
         if (old.has("attempt")) {
             grant.putObject("previousAttempt")
                     .put("attempt", old.get("attempt").asInt())
                     .put("ended", redrive ? "lapsed" : "released");
         }
-        return reply(201, grant);
+        return jsonReply(201, grant);
     }
 
     private Reply settle(String op, JsonNode call, ObjectNode record) {
@@ -174,47 +180,49 @@ final class MemoryNamespace implements Transport {
                 };
         if (status.equals("pending") || status.equals("uncertain")) {
             record.put("status", next);
-            copy(call, record, List.of("response", "responseOmitted", "errorCode", "unbound"));
+            copyFields(call, record, List.of("response", "responseOmitted", "errorCode", "unbound"));
             if (!next.equals("pending") && !next.equals("uncertain")) {
                 record.remove("sentKey");
                 scheduleRemoval(call, record);
-                limits.warnOfResult(record.path("operation").asText(), call.path("response"));
+                warnings.warnIfResultTooLargeOrSecret(record.path("operation").asText(), call.path("response"));
             }
             if (op.equals("doubt")) {
                 record.set("doubtReason", call.get("reason"));
             }
         } else if (!record.path("verdict").asText(status).equals(next)) {
-            return problem(409, status.equals("released") ? "idempotency_stale_token" : "idempotency_already_settled");
+            return problemReply(
+                    409, status.equals("released") ? "idempotency_stale_token" : "idempotency_already_settled");
         }
         String outcome = op.equals("doubt") ? "doubted" : next;
-        return reply(200, outcome(op.equals("extend") ? "extended" : outcome, record));
+        return jsonReply(200, outcomeBody(op.equals("extend") ? "extended" : outcome, record));
     }
 
     private void scheduleRemoval(JsonNode call, ObjectNode record) {
-        long expires = now + millis(call, "ttl", record.path("ttlMs").asLong());
+        long expires =
+                now + durationFieldMillis(call, "ttl", record.path("ttlMs").asLong());
         boolean released = record.path("status").asText().equals("released");
         long removal =
                 released ? Math.max(expires, record.path("redriveUntilMs").asLong()) : expires + RETENTION_MS;
         record.put("expiresMs", expires).put("removalMs", removal);
     }
 
-    private static void copy(JsonNode from, ObjectNode to, List<String> names) {
+    private static void copyFields(JsonNode from, ObjectNode to, List<String> names) {
         names.stream().filter(from::has).forEach(name -> to.set(name, from.get(name)));
     }
 
-    private static ObjectNode outcome(String outcome, ObjectNode record) {
-        return Json.object()
+    private static ObjectNode outcomeBody(String outcome, ObjectNode record) {
+        return Json.newObject()
                 .put("outcome", outcome)
                 .put("leaseRemainingMs", LEASE_MS)
                 .set("record", record);
     }
 
-    private static Reply problem(int status, String code) {
-        ObjectNode problem = Json.object().put("status", status).put("code", code);
-        return reply(status, code.equals("idempotency_in_flight") ? problem.put("retryAfterMs", 10) : problem);
+    private static Reply problemReply(int status, String code) {
+        ObjectNode problem = Json.newObject().put("status", status).put("code", code);
+        return jsonReply(status, code.equals("idempotency_in_flight") ? problem.put("retryAfterMs", 10) : problem);
     }
 
-    private static Reply reply(int status, JsonNode body) {
+    private static Reply jsonReply(int status, JsonNode body) {
         return new Reply(status, NO_HEADERS, body.toString());
     }
 }

@@ -22,12 +22,12 @@ final class NodeProtocol {
     /** It rises with each restore. */
     long generation;
     /** When a node last decided a request. */
-    volatile long heard;
+    volatile long lastDecisionAt;
 
     private final EventLoop loop;
     private final Transport transport;
     private final String namespace;
-    private final String configured;
+    private final String configuredLineage;
     private String lineage;
     private Long clockOffset; // the cluster's time minus the monotonic clock
 
@@ -35,16 +35,16 @@ final class NodeProtocol {
         this.loop = loop;
         this.transport = transport;
         this.namespace = namespace;
-        this.configured = lineage;
+        this.configuredLineage = lineage;
         this.lineage = "any".equals(lineage) ? null : lineage;
     }
 
     /** Returns a moment of the monotonic clock in the cluster's time, or null if that is not known. */
-    Instant clusterTime(long moment) {
+    Instant toClusterTime(long moment) {
         return clockOffset == null ? null : Instant.ofEpochMilli(moment + clockOffset + 1);
     }
 
-    static Instant instant(String text) {
+    static Instant parseInstant(String text) {
         try {
             return text.isEmpty() ? null : Instant.parse(text);
         } catch (DateTimeParseException e) {
@@ -53,9 +53,10 @@ final class NodeProtocol {
     }
 
     /** Sends a request that the node must decide within the timeout. Cancelling the future ends the request. */
-    CompletableFuture<Response> send(String base, BatchQueue.Message message, long timeout, Runnable connected) {
+    CompletableFuture<Response> send(String endpoint, BatchQueue.Message message, long timeout, Runnable connected) {
         String op = message.op();
-        String url = base + (op.startsWith("/") ? op : "/v1/namespaces/" + namespace + (op.isEmpty() ? "" : "/" + op));
+        String url =
+                endpoint + (op.startsWith("/") ? op : "/v1/namespaces/" + namespace + (op.isEmpty() ? "" : "/" + op));
         Map<String, String> headers = new HashMap<>();
         headers.put("Accept", "application/json");
         headers.put("User-Agent", "onced-java/" + Onced.VERSION);
@@ -72,11 +73,12 @@ final class NodeProtocol {
         Runnable exchange = () -> {
             try {
                 Transport.Reply reply = transport.send(url, headers, message.body(), connected);
-                Response response =
-                        new Response(reply.status(), Response.Head.of(reply.headers()), parse(reply.text()), sent);
+                Response response = new Response(
+                        reply.status(), Response.Headers.of(reply.headers()), parseJson(reply.text()), sent);
                 loop.run(() -> {
                     try {
-                        result.complete(check(base, response, message.parked() > 0 || loop.now() > sent + timeout));
+                        result.complete(checkClusterAndSyncClock(
+                                endpoint, response, message.longPollMs() > 0 || loop.now() > sent + timeout));
                     } catch (IOException | RuntimeException e) {
                         result.completeExceptionally(e);
                     }
@@ -86,7 +88,7 @@ final class NodeProtocol {
             }
         };
         try {
-            Future<?> running = loop.block(exchange);
+            Future<?> running = loop.runBlocking(exchange);
             result.whenComplete((response, error) -> running.cancel(result.isCancelled()));
         } catch (OutOfMemoryError e) {
             loop.run(() -> result.completeExceptionally(new Transport.NotSent("no thread could be started", e)));
@@ -94,7 +96,7 @@ final class NodeProtocol {
         return result;
     }
 
-    private static JsonNode parse(String text) {
+    private static JsonNode parseJson(String text) {
         try {
             return Json.read(text);
         } catch (IOException e) {
@@ -102,31 +104,31 @@ final class NodeProtocol {
         }
     }
 
-    private Response check(String base, Response response, boolean slow) throws IOException {
-        Response.Head head = response.head();
+    private Response checkClusterAndSyncClock(String endpoint, Response response, boolean slow) throws IOException {
+        Response.Headers headers = response.headers();
         // A response without a lineage comes from a proxy, from version 0.1.0, or from a node that is starting.
-        if (!head.lineage().isEmpty() && !"any".equals(configured)) {
-            if (lineage != null && !lineage.equals(head.lineage())) {
-                throw new WrongCluster(base + " belongs to another cluster (its lineage is " + head.lineage()
+        if (!headers.lineage().isEmpty() && !"any".equals(configuredLineage)) {
+            if (lineage != null && !lineage.equals(headers.lineage())) {
+                throw new WrongCluster(endpoint + " belongs to another cluster (its lineage is " + headers.lineage()
                         + ", this client expects " + lineage + "): check the endpoints, or "
-                        + (configured == null ? "restart this program" : "correct the lineage or ONCED_LINEAGE")
+                        + (configuredLineage == null ? "restart this program" : "correct the lineage or ONCED_LINEAGE")
                         + " if the cluster was replaced on purpose");
             }
-            lineage = head.lineage();
+            lineage = headers.lineage();
         }
-        if (!head.node().isEmpty()) {
-            long told = Long.parseLong(head.generation());
-            if (told < generation) {
-                throw new IOException("it was left behind when the cluster was restored (generation " + told
+        if (!headers.node().isEmpty()) {
+            long reported = Long.parseLong(headers.generation());
+            if (reported < generation) {
+                throw new IOException("it was left behind when the cluster was restored (generation " + reported
                         + ", the cluster is at " + generation + "): stop it, and remove it from the endpoints");
             }
-            generation = told;
-            heard = response.status() < 500 ? loop.now() : heard;
+            generation = reported;
+            lastDecisionAt = response.status() < 500 ? loop.now() : lastDecisionAt;
         }
-        Instant time = instant(head.time());
+        Instant time = parseInstant(headers.time());
         // If the call waited at the node or came late, its time is from long after the sending.
         if (time != null && (!slow || clockOffset == null || loop.now() + clockOffset < time.toEpochMilli())) {
-            clockOffset = time.toEpochMilli() - response.sent();
+            clockOffset = time.toEpochMilli() - response.sentAt();
         }
         return response;
     }

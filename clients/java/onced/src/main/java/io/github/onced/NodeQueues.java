@@ -12,86 +12,87 @@ final class NodeQueues {
      * The callers of a batch wake up one by one. If there are so many, the next batch waits for their next calls, but for
      * at most GATHER milliseconds: otherwise they would come in several small batches, which cost the nodes much more.
      */
-    private static final int CROWD = 8;
+    private static final int MIN_CALLERS_TO_AWAIT = 8;
 
-    private static final long GATHER = 4;
+    private static final long FOLLOW_UP_WAIT_MS = 4;
 
     /** Until then no batch is sent. */
-    long aloneUntil;
+    long batchingDisabledUntil;
     /** When the node last responded, whatever it said. */
-    long responded;
+    long lastResponseAt;
     /** Counts the decisions that were slow and held others back, since a connection last broke. */
-    long slow;
+    long slowResponses;
 
     private final EventLoop loop;
     private final NodeProtocol protocol;
-    private final String base;
+    private final String endpoint;
     private final boolean batching;
     private final BatchQueue claims;
-    private final BatchQueue waits;
+    private final BatchQueue longPolls;
     private final BatchQueue outcomes;
     private final BatchQueue renewals;
     private final BatchQueue others;
     private final BatchQueue abandons;
-    private int awaited; // callers that have their response, and have made no call since
-    private Future<?> gathering; // null unless they are waited for
+    private int awaitedCallers; // callers that have their response, and have made no call since
+    private Future<?> followUpTimer; // null unless they are waited for
 
-    NodeQueues(EventLoop loop, NodeProtocol protocol, String base, int connections, boolean batching) {
+    NodeQueues(EventLoop loop, NodeProtocol protocol, String endpoint, int connections, boolean batching) {
         this.loop = loop;
         this.protocol = protocol;
-        this.base = base;
+        this.endpoint = endpoint;
         this.batching = batching;
         int handshakes = batching ? 1 : 2;
         claims = new BatchQueue(loop, this, connections / 4, handshakes, "replays-first");
-        waits = new BatchQueue(loop, this, connections / 4 - 1, 1, "all");
+        longPolls = new BatchQueue(loop, this, connections / 4 - 1, 1, "all");
         outcomes = new BatchQueue(loop, this, connections / 4, handshakes, "all");
         renewals = new BatchQueue(loop, this, connections / 8, 1, "all");
         others = new BatchQueue(loop, this, connections / 8, 1, "all");
         abandons = new BatchQueue(loop, this, 1, 1, "all");
     }
 
-    CompletableFuture<Response> send(BatchQueue.Message message, long timeout, Runnable connected) {
-        return protocol.send(base, message, timeout, connected);
+    CompletableFuture<Response> sendNow(BatchQueue.Message message, long timeout, Runnable connected) {
+        return protocol.send(endpoint, message, timeout, connected);
     }
 
     /** Reports that a batch has answered so many callers. */
-    void answered(int callers) {
-        if (gathering != null) {
-            awaited += callers;
-        } else if (callers >= CROWD) {
-            awaited = callers;
-            gathering = loop.after(GATHER, this::gathered);
+    void expectFollowUpCalls(int callers) {
+        if (followUpTimer != null) {
+            awaitedCallers += callers;
+        } else if (callers >= MIN_CALLERS_TO_AWAIT) {
+            awaitedCallers = callers;
+            followUpTimer = loop.runAfter(FOLLOW_UP_WAIT_MS, this::stopWaitingForCalls);
         }
     }
 
     /** Returns whether a lane should wait for more calls. Renewals never do. */
-    boolean gathers(BatchQueue lane) {
-        return gathering != null && lane != renewals;
+    boolean shouldWaitForMoreCalls(BatchQueue queue) {
+        return followUpTimer != null && queue != renewals;
     }
 
-    private void gathered() {
-        gathering.cancel(false);
-        gathering = null;
-        outcomes.advance();
-        claims.advance();
-        abandons.advance();
+    private void stopWaitingForCalls() {
+        followUpTimer.cancel(false);
+        followUpTimer = null;
+        outcomes.sendDueRequests();
+        claims.sendDueRequests();
+        abandons.sendDueRequests();
     }
 
-    CompletableFuture<Response> exchange(BatchQueue.Try asked) {
-        CompletableFuture<Response> response = enqueue(asked);
-        if (gathering != null && --awaited <= 0) {
-            gathered();
+    CompletableFuture<Response> enqueue(BatchQueue.CallTry callTry) {
+        CompletableFuture<Response> response = enqueueByOperation(callTry);
+        if (followUpTimer != null && --awaitedCallers <= 0) {
+            stopWaitingForCalls();
         }
         return response;
     }
 
-    private CompletableFuture<Response> enqueue(BatchQueue.Try asked) {
-        return switch (asked.message().op()) {
-            case "reserve" -> asked.message().parked() > 0 ? await(asked) : claims.send(asked, batching);
-            case "extend" -> renewals.send(asked, batching);
-            case "commit", "fail", "release", "doubt" -> outcomes.send(asked, batching);
-            case "abandon" -> abandons.send(asked, batching);
-            default -> others.send(asked, false);
+    private CompletableFuture<Response> enqueueByOperation(BatchQueue.CallTry callTry) {
+        return switch (callTry.message().op()) {
+            case "reserve" ->
+                callTry.message().longPollMs() > 0 ? enqueueLongPoll(callTry) : claims.enqueue(callTry, batching);
+            case "extend" -> renewals.enqueue(callTry, batching);
+            case "commit", "fail", "release", "doubt" -> outcomes.enqueue(callTry, batching);
+            case "abandon" -> abandons.enqueue(callTry, batching);
+            default -> others.enqueue(callTry, false);
         };
     }
 
@@ -99,29 +100,29 @@ final class NodeQueues {
      * A reserve that waits at the node occupies a connection. Under load it is first sent without waiting, since most
      * are no duplicates. If no connection is free, its caller polls.
      */
-    private CompletableFuture<Response> await(BatchQueue.Try asked) {
-        long parked = asked.message().parked();
-        if (batching ? waits.idle() : !waits.full()) {
-            return waits.send(parking(asked, parked), false);
+    private CompletableFuture<Response> enqueueLongPoll(BatchQueue.CallTry callTry) {
+        long longPollMs = callTry.message().longPollMs();
+        if (batching ? longPolls.isIdle() : !longPolls.isFull()) {
+            return longPolls.enqueue(withLongPoll(callTry, longPollMs), false);
         }
-        long until = loop.now() + parked;
-        return claims.send(parking(asked, 0), batching).thenCompose(response -> {
+        long until = loop.now() + longPollMs;
+        return claims.enqueue(withLongPoll(callTry, 0), batching).thenCompose(response -> {
             long left = until - loop.now();
-            return response.text("code").equals("idempotency_in_flight") && !waits.full() && left > 0
-                    ? waits.send(parking(asked, left), false)
+            return response.textField("code").equals("idempotency_in_flight") && !longPolls.isFull() && left > 0
+                    ? longPolls.enqueue(withLongPoll(callTry, left), false)
                     : CompletableFuture.completedFuture(response);
         });
     }
 
-    private static BatchQueue.Try parking(BatchQueue.Try asked, long parked) {
-        BatchQueue.Message m = asked.message();
-        String body = parked == 0
+    private static BatchQueue.CallTry withLongPoll(BatchQueue.CallTry callTry, long longPollMs) {
+        BatchQueue.Message m = callTry.message();
+        String body = longPollMs == 0
                 ? m.body()
-                : "{\"wait\":\"" + parked + "ms\"," + m.body().substring(1);
-        return new BatchQueue.Try(
-                new BatchQueue.Message(m.op(), body, m.notAfter(), parked),
-                asked.limit(),
-                asked.deadline(),
-                asked.caller());
+                : "{\"wait\":\"" + longPollMs + "ms\"," + m.body().substring(1);
+        return new BatchQueue.CallTry(
+                new BatchQueue.Message(m.op(), body, m.notAfter(), longPollMs),
+                callTry.timeoutMs(),
+                callTry.deadline(),
+                callTry.cancellation());
     }
 }

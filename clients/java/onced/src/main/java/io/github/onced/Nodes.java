@@ -18,19 +18,19 @@ import java.util.function.Predicate;
 
 /** Calls a cluster through any of its nodes. Each try has the same attemptId or token, so a lost response does no harm. */
 final class Nodes {
-    private static final long SHORTEST_TRY = 250;
-    private static final long FIRST_PAUSE = 50;
-    private static final long LONGEST_PAUSE = 2000;
-    private static final long CHECK_PATIENCE = 250; // a call waits so long for a discovered address to respond
+    private static final long MIN_TRY_TIMEOUT_MS = 250;
+    private static final long FIRST_PAUSE_MS = 50;
+    private static final long MAX_PAUSE_MS = 2000;
+    private static final long PING_WAIT_MS = 250; // a call waits so long for a discovered address to respond
     /** One try waits at a node for at most so long, so that a node that disappears is noticed. */
-    static final long LONGEST_PARKED = 20_000;
+    static final long MAX_LONG_POLL_MS = 20_000;
 
     final NodeProtocol protocol;
     private final EventLoop loop;
     private final Settings settings;
     private final EndpointDiscovery discovery;
-    private final LeaderSearch leader;
-    private final Map<String, NodeQueues> links = new HashMap<>();
+    private final LeaderSearch leaderSearch;
+    private final Map<String, NodeQueues> queuesByEndpoint = new HashMap<>();
     private String preferred; // the node that responded last
 
     Nodes(EventLoop loop, Transport transport, Settings settings) {
@@ -38,24 +38,27 @@ final class Nodes {
         this.settings = settings;
         protocol = new NodeProtocol(loop, transport, settings.namespace(), settings.lineage());
         discovery = new EndpointDiscovery(loop, this, settings);
-        leader = new LeaderSearch(loop, this, discovery);
+        leaderSearch = new LeaderSearch(loop, this, discovery);
         preferred = settings.endpoints().get(0);
     }
 
     /** Prepares a call. Without a body it is a GET. Only a 2xx response that {@code fits} counts as a node's. */
-    Exchange call(String op, String key, String body, long deadline, Predicate<Response> fits) {
-        return new Exchange(op, key, body, deadline, fits);
+    RetryingCall newCall(String op, String key, String body, long deadline, Predicate<Response> isExpected) {
+        return new RetryingCall(op, key, body, deadline, isExpected);
     }
 
     /** Sends one GET to one endpoint. */
-    CompletableFuture<Response> ask(String base, String path, long limit) {
+    CompletableFuture<Response> getFromEndpoint(String endpoint, String path, long timeoutMs) {
         BatchQueue.Message message = new BatchQueue.Message(path, null, null, 0);
-        return link(base).exchange(new BatchQueue.Try(message, limit, loop.now() + limit, new EventLoop.Caller()));
+        return queuesFor(endpoint)
+                .enqueue(new BatchQueue.CallTry(
+                        message, timeoutMs, loop.now() + timeoutMs, new EventLoop.Cancellation()));
     }
 
-    private NodeQueues link(String base) {
-        return links.computeIfAbsent(
-                base, none -> new NodeQueues(loop, protocol, base, settings.maxConnections(), settings.batching()));
+    private NodeQueues queuesFor(String endpoint) {
+        return queuesByEndpoint.computeIfAbsent(
+                endpoint,
+                none -> new NodeQueues(loop, protocol, endpoint, settings.maxConnections(), settings.batching()));
     }
 
     /** The cause of an error whose response is not from a node. */
@@ -71,87 +74,87 @@ final class Nodes {
     }
 
     /** A call, and what its failed tries have shown. It ends with a response or with a {@link Refused}. */
-    final class Exchange {
+    final class RetryingCall {
         private final String op;
         private final String key;
         private final String body;
         private final long deadline;
-        private final Predicate<Response> fits;
+        private final Predicate<Response> isExpected;
         private final CompletableFuture<Response> result = new CompletableFuture<>();
         private final long began = loop.now();
-        private final String first;
-        private final String followed;
-        private final Map<String, Long> later = new HashMap<>(); // when each node that was tried may be asked again
+        private final String firstEndpoint;
+        private final String leaderEndpoint;
+        private final Map<String, Long> notBefore = new HashMap<>(); // when each node that was tried may be asked again
         private final Set<String> tried = new HashSet<>(); // in this round
-        private EventLoop.Caller caller = new EventLoop.Caller();
+        private EventLoop.Cancellation cancellation = new EventLoop.Cancellation();
         private SentTries tries = new SentTries(0);
         private long waitUntil;
         private boolean oneRound;
         private int rounds;
-        private int strangers;
-        private Refused last;
+        private int nonNodeResponses;
+        private Refused lastFailure;
 
-        private Exchange(String op, String key, String body, long deadline, Predicate<Response> fits) {
+        private RetryingCall(String op, String key, String body, long deadline, Predicate<Response> isExpected) {
             this.op = op;
             this.key = key;
             this.body = body;
             this.deadline = deadline;
-            this.fits = fits;
+            this.isExpected = isExpected;
             if (!discovery.all.contains(preferred)) {
-                preferred = discovery.given.get(0);
+                preferred = discovery.configured.get(0);
             }
-            first = preferred;
-            followed = body == null ? null : leader.endpoint();
+            firstEndpoint = preferred;
+            leaderEndpoint = body == null ? null : leaderSearch.leaderEndpoint();
         }
 
         /** Lets a reserve wait at a node for another attempt, and lets its caller leave. */
-        Exchange waiting(long until, EventLoop.Caller who) {
+        RetryingCall withLongPoll(long until, EventLoop.Cancellation callerCancellation) {
             waitUntil = until;
-            caller = who;
+            cancellation = callerCancellation;
             return this;
         }
 
         /** Has the tries of a reserve noted together with the earlier ones of its attempt. */
-        Exchange noting(SentTries all) {
+        RetryingCall recordTriesIn(SentTries all) {
             tries = all;
             return this;
         }
 
         /** Tries each node only once. */
-        Exchange oneRound(boolean on) {
+        RetryingCall tryEachNodeOnce(boolean on) {
             oneRound = on;
             return this;
         }
 
         CompletableFuture<Response> send() {
-            attempt(followed == null ? first : followed);
+            tryEndpoint(leaderEndpoint == null ? firstEndpoint : leaderEndpoint);
             return result;
         }
 
-        private void attempt(String node) {
-            if (caller.left) {
+        private void tryEndpoint(String node) {
+            if (cancellation.cancelled) {
                 giveUp();
                 return;
             }
             long now = loop.now();
             long left = deadline - now;
-            long parked =
-                    Math.max(0, Math.min(Math.min(waitUntil - now, LONGEST_PARKED), left - Math.min(1000, left / 4)));
-            long limit = Math.min(settings.tryTimeout(), left - parked);
+            long longPollMs =
+                    Math.max(0, Math.min(Math.min(waitUntil - now, MAX_LONG_POLL_MS), left - Math.min(1000, left / 4)));
+            long timeoutMs = Math.min(settings.tryTimeout(), left - longPollMs);
             if (discovery.all.size() > 1) {
-                limit = Math.min(limit, Math.max((left - parked) / 2, SHORTEST_TRY));
+                timeoutMs = Math.min(timeoutMs, Math.max((left - longPollMs) / 2, MIN_TRY_TIMEOUT_MS));
             }
-            Instant notAfter = op.equals("reserve") ? protocol.clusterTime(deadline) : null;
-            tries.add(notAfter);
-            BatchQueue.Message message = new BatchQueue.Message(op, body, notAfter, parked);
-            link(node)
-                    .exchange(new BatchQueue.Try(message, Math.max(limit, 1), deadline, caller))
+            Instant notAfter = op.equals("reserve") ? protocol.toClusterTime(deadline) : null;
+            tries.recordDeadline(notAfter);
+            BatchQueue.Message message = new BatchQueue.Message(op, body, notAfter, longPollMs);
+            queuesFor(node)
+                    .enqueue(new BatchQueue.CallTry(message, Math.max(timeoutMs, 1), deadline, cancellation))
                     .whenComplete((response, error) -> {
                         try {
                             if (error == null) {
-                                read(node, response, notAfter);
+                                handleResponse(node, response, notAfter);
                             } else {
-                                noResponse(node, EventLoop.unwrap(error));
+                                handleNoResponse(node, EventLoop.unwrapFutureError(error));
                             }
                             if (!result.isDone()) {
                                 failOver(node);
@@ -162,46 +165,48 @@ final class Nodes {
                     });
         }
 
-        private void read(String node, Response response, Instant notAfter) {
+        private void handleResponse(String node, Response response, Instant notAfter) {
             int status = response.status();
-            if (status / 100 == 2 && fits.test(response)) {
-                decided(node, response);
+            if (status / 100 == 2 && isExpected.test(response)) {
+                preferRespondingNode(node, response);
                 result.complete(response);
                 return;
             }
-            Refused problem = status / 100 == 2 ? null : problem(node, response);
+            Refused problem = status / 100 == 2 ? null : parseRefusal(node, response);
             if (problem == null) {
-                stranger(node, status);
+                handleNonNodeResponse(node, status);
             } else if (problem instanceof Unavailable) {
-                if (response.head().node().isEmpty()) {
-                    leader.shun(node);
+                if (response.headers().node().isEmpty()) {
+                    leaderSearch.avoidTemporarily(node);
                 }
-                note(problem);
+                recordFailure(problem);
                 // A node that refused only because its clock has jumped past the deadline can be asked again at once.
-                Instant time = NodeProtocol.instant(response.head().time());
+                Instant time = NodeProtocol.parseInstant(response.headers().time());
                 boolean jumped = notAfter != null && time != null && time.isAfter(notAfter);
-                later.put(node, jumped ? 0 : loop.now() + problem.retryAfter().toMillis());
+                notBefore.put(
+                        node, jumped ? 0 : loop.now() + problem.retryAfter().toMillis());
             } else {
-                decided(node, response);
+                preferRespondingNode(node, response);
                 result.completeExceptionally(problem);
             }
         }
 
         /** Reads a response that is not a 2xx. Returns null if neither a node nor a proxy before one would send it. */
-        private Refused problem(String node, Response response) {
+        private Refused parseRefusal(String node, Response response) {
             int status = response.status();
-            JsonNode told = response.body();
-            long exact = told.path("retryAfterMs").asLong();
+            JsonNode problemBody = response.body();
+            long exact = problemBody.path("retryAfterMs").asLong();
             Duration after = exact > 0
                     ? Duration.ofMillis(exact)
-                    : retryAfter(response.head().retryAfter());
-            String code = response.text("code");
-            if (!code.isEmpty() && told.path("status").asInt() == status) {
-                boolean unknown = !response.text("applied").equals("no") && !code.equals("wrong_cluster");
-                String detail = told.path("detail").asText(response.text("title"));
-                String verdict = told.path("verdict").textValue();
+                    : parseRetryAfter(response.headers().retryAfter());
+            String code = response.textField("code");
+            if (!code.isEmpty() && problemBody.path("status").asInt() == status) {
+                boolean unknown = !response.textField("applied").equals("no") && !code.equals("wrong_cluster");
+                String detail = problemBody.path("detail").asText(response.textField("title"));
+                String verdict = problemBody.path("verdict").textValue();
                 return Refused.of(
-                        new Refused.Problem(code, key, detail, after, verdict, unknown, told.path("record")), null);
+                        new Refused.Problem(code, key, detail, after, verdict, unknown, problemBody.path("record")),
+                        null);
             }
             code = switch (status) {
                 case 401 -> "unauthorized";
@@ -215,130 +220,135 @@ final class Nodes {
                     : Refused.of(new Refused.Problem(code, key, detail, after, null, true), new Stranger(status, ""));
         }
 
-        private void stranger(String node, int status) {
+        private void handleNonNodeResponse(String node, int status) {
             String hint = status == 400 && node.startsWith("http://") ? "; if it expects TLS, use https://" : "";
-            Stranger stranger = new Stranger(status, hint);
-            noResponse(node, stranger);
-            if (++strangers >= discovery.all.size()) {
-                note(Errors.refused(
+            Stranger notFromNode = new Stranger(status, hint);
+            handleNoResponse(node, notFromNode);
+            if (++nonNodeResponses >= discovery.all.size()) {
+                recordFailure(Errors.newRefused(
                         "idempotency_unavailable",
                         key,
                         "no endpoint is a node of onced, so check the endpoints: " + node + " responded with " + status
                                 + hint,
-                        stranger));
+                        notFromNode));
                 giveUp();
             }
         }
 
-        private void noResponse(String node, Throwable error) {
-            if (!caller.left) {
-                leader.shun(node);
-                discovery.failed(node);
+        private void handleNoResponse(String node, Throwable error) {
+            if (!cancellation.cancelled) {
+                leaderSearch.avoidTemporarily(node);
+                discovery.markUnverified(node);
             }
-            later.put(node, 0L);
+            notBefore.put(node, 0L);
             if (error instanceof NodeProtocol.WrongCluster) {
-                note(Errors.refused("wrong_cluster", key, error.getMessage(), null));
+                recordFailure(Errors.newRefused("wrong_cluster", key, error.getMessage(), null));
                 return;
             }
             tries.maybeApplied |= !(error instanceof Transport.NotSent);
             String why = error.getMessage() == null ? error.toString() : error.getMessage();
-            note(Errors.refused(
+            recordFailure(Errors.newRefused(
                     "idempotency_unavailable", key, "no node decided in time; " + node + ": " + why, error));
         }
 
         /** Another cluster at an endpoint says more than the silence of the rest. */
-        private void note(Refused problem) {
+        private void recordFailure(Refused problem) {
             tries.maybeApplied |= problem.problem.maybeApplied();
-            last = Errors.code(last).equals("wrong_cluster") ? last : problem;
+            lastFailure = Errors.codeOf(lastFailure).equals("wrong_cluster") ? lastFailure : problem;
         }
 
         private void giveUp() {
-            note(last != null ? last : Errors.refused("idempotency_unavailable", key, "the call was cancelled", null));
-            Refused.Problem p = last.problem;
+            recordFailure(
+                    lastFailure != null
+                            ? lastFailure
+                            : Errors.newRefused("idempotency_unavailable", key, "the call was cancelled", null));
+            Refused.Problem p = lastFailure.problem;
             result.completeExceptionally(Refused.of(
                     new Refused.Problem(p.code(), key, p.detail(), p.retryAfter(), null, tries.maybeApplied),
-                    last.getCause()));
+                    lastFailure.getCause()));
         }
 
         /** Keeps to a node that has decided a call, and looks for the leader if it is another. */
-        private void decided(String node, Response response) {
-            Response.Head head = response.head();
-            if (!node.equals(followed)) {
+        private void preferRespondingNode(String node, Response response) {
+            Response.Headers headers = response.headers();
+            if (!node.equals(leaderEndpoint)) {
                 preferred = node;
             }
-            discovery.responded(node);
-            leader.heard(node, head.node());
-            if (body != null && !head.node().isEmpty() && !head.node().equals(head.leader())) {
-                leader.drop(node);
+            discovery.markReachable(node);
+            leaderSearch.recordNodeId(node, headers.node());
+            if (body != null && !headers.node().isEmpty() && !headers.node().equals(headers.leader())) {
+                leaderSearch.forgetIfLeader(node);
                 // Only the list of members tells a node from a balancer, so wait for it.
-                if (!head.leader().isEmpty() && discovery.asked && node.equals(preferred)) {
-                    leader.follow(node, head.leader());
+                if (!headers.leader().isEmpty() && discovery.membersRequested && node.equals(preferred)) {
+                    leaderSearch.searchForLeaderIfDue(node, headers.leader());
                 }
             }
             if (response.status() < 300 || response.status() == 409) {
-                discovery.refresh(node, head.members());
+                discovery.discoverMembersIfDue(node, headers.members());
             }
         }
 
         private void failOver(String node) {
-            if (caller.left) { // which says nothing about the node
+            if (cancellation.cancelled) { // which says nothing about the node
                 giveUp();
                 return;
             }
-            leader.drop(node);
+            leaderSearch.forgetIfLeader(node);
             if (node.equals(preferred)) {
-                preferred = discovery.usable(node, began).stream()
+                preferred = discovery.usableInTryOrder(node, began).stream()
                         .filter(other -> !other.equals(node))
                         .findFirst()
-                        .orElse(discovery.given.get(0));
+                        .orElse(discovery.configured.get(0));
             }
             tried.add(node);
-            CompletableFuture<Void> checks = untried() == null ? discovery.checkOthers(began) : null;
+            CompletableFuture<Void> checks =
+                    firstUntriedEndpoint() == null ? discovery.pingUnverifiedEndpoints(began) : null;
             if (checks == null) {
-                next();
+                tryNextEndpoint();
                 return;
             }
-            CompletableFuture<Void> patience = loop.sleep(Math.min(CHECK_PATIENCE, deadline - loop.now()), caller);
-            checks.thenRun(() -> patience.complete(null));
-            patience.thenRun(this::next);
+            CompletableFuture<Void> pingedOrTimedOut =
+                    loop.sleep(Math.min(PING_WAIT_MS, deadline - loop.now()), cancellation);
+            checks.thenRun(() -> pingedOrTimedOut.complete(null));
+            pingedOrTimedOut.thenRun(this::tryNextEndpoint);
         }
 
-        private String untried() {
-            return discovery.usable(first, began).stream()
-                    .filter(node -> !tried.contains(node) && later.getOrDefault(node, 0L) <= loop.now())
+        private String firstUntriedEndpoint() {
+            return discovery.usableInTryOrder(firstEndpoint, began).stream()
+                    .filter(node -> !tried.contains(node) && notBefore.getOrDefault(node, 0L) <= loop.now())
                     .findFirst()
                     .orElse(null);
         }
 
         /** Tries the next node, after a pause if the round is over. */
-        private void next() {
-            String untried = untried();
+        private void tryNextEndpoint() {
+            String untried = firstUntriedEndpoint();
             if (untried != null && loop.now() < deadline) {
-                attempt(untried);
+                tryEndpoint(untried);
                 return;
             }
-            List<String> usable = discovery.usable(first, began);
+            List<String> usable = discovery.usableInTryOrder(firstEndpoint, began);
             String soonest = usable.stream()
-                    .min(Comparator.comparing(node -> later.getOrDefault(node, 0L)))
+                    .min(Comparator.comparing(node -> notBefore.getOrDefault(node, 0L)))
                     .orElseThrow();
             long jitter = ThreadLocalRandom.current()
-                    .nextLong(Math.min(FIRST_PAUSE << Math.min(rounds++, 10), LONGEST_PAUSE));
-            long resume = Math.max(loop.now(), later.getOrDefault(soonest, 0L)) + 1 + jitter;
+                    .nextLong(Math.min(FIRST_PAUSE_MS << Math.min(rounds++, 10), MAX_PAUSE_MS));
+            long resume = Math.max(loop.now(), notBefore.getOrDefault(soonest, 0L)) + 1 + jitter;
             if (oneRound || resume >= deadline) {
                 giveUp();
                 return;
             }
-            loop.sleep(resume - loop.now(), caller).thenRun(() -> {
+            loop.sleep(resume - loop.now(), cancellation).thenRun(() -> {
                 tried.clear();
-                attempt(discovery.usable(first, began).stream()
-                        .filter(node -> !later.containsKey(node))
+                tryEndpoint(discovery.usableInTryOrder(firstEndpoint, began).stream()
+                        .filter(node -> !notBefore.containsKey(node))
                         .findFirst()
                         .orElse(soonest));
             });
         }
     }
 
-    private static Duration retryAfter(String header) {
+    private static Duration parseRetryAfter(String header) {
         if (header.matches("\\d{0,9}")) {
             return Duration.ofSeconds(header.isEmpty() ? 0 : Long.parseLong(header));
         }

@@ -32,7 +32,7 @@ public final class Onced implements AutoCloseable {
     /** The version of this client. */
     public static final String VERSION = "0.6.0";
 
-    private static final long SILENCE = 5000; // close stops waiting for a cluster that is silent for so long
+    private static final long MAX_SILENCE_MS = 5000; // close stops waiting for a cluster that is silent for so long
     private static final ThreadLocal<Boolean> COMPLETING = ThreadLocal.withInitial(() -> false);
 
     final ResultEncoding results;
@@ -41,7 +41,7 @@ public final class Onced implements AutoCloseable {
     private final Transport transport;
     private final Codec codec;
     private final Executor executor;
-    private final AtomicInteger calls = new AtomicInteger();
+    private final AtomicInteger activeCalls = new AtomicInteger();
     private final CallCounters counts = new CallCounters();
     private final AtomicBoolean closed = new AtomicBoolean();
 
@@ -95,11 +95,11 @@ public final class Onced implements AutoCloseable {
     /** The same as {@link #once(Call, Class, Work)}, for a generic type. */
     @SuppressWarnings("unchecked")
     public <T> T once(Call call, ResultType<T> type, Work<? extends T> work) {
-        GuardedRun run = enter(call, type, work);
+        GuardedRun run = prepareRun(call, type, work);
         try {
-            return (T) run.await();
+            return (T) run.runBlocking();
         } finally {
-            calls.decrementAndGet();
+            activeCalls.decrementAndGet();
         }
     }
 
@@ -119,11 +119,11 @@ public final class Onced implements AutoCloseable {
     @SuppressWarnings("unchecked")
     public <T> CompletableFuture<T> onceAsync(
             Call call, ResultType<T> type, Work<? extends CompletionStage<? extends T>> work) {
-        GuardedRun run = enter(call, type, work);
+        GuardedRun run = prepareRun(call, type, work);
         CompletableFuture<T> result = new CompletableFuture<>();
         result.whenComplete((value, error) -> {
             if (!run.outcome.isDone()) {
-                run.leave(error == null ? new CancellationException() : error);
+                run.cancel(error == null ? new CancellationException() : error);
             }
         });
         run.outcome.whenComplete((value, error) -> {
@@ -134,41 +134,43 @@ public final class Onced implements AutoCloseable {
                 result.completeExceptionally(error);
             }
             COMPLETING.remove();
-            calls.decrementAndGet();
+            activeCalls.decrementAndGet();
         });
         run.startAsync(executor);
         return result;
     }
 
-    private GuardedRun enter(Call call, ResultType<?> type, Work<?> work) {
+    private GuardedRun prepareRun(Call call, ResultType<?> type, Work<?> work) {
         Objects.requireNonNull(call, "the call is null");
         Objects.requireNonNull(work, "the work is null");
-        Lazy.check(Objects.requireNonNull(type, "the result's type is null").type());
-        ReserveCall claim = new ReserveCall(cluster, call, codec);
-        GuardedRun run = new GuardedRun(loop, results, call, claim, type.type(), work);
+        Lazy.checkResultType(
+                Objects.requireNonNull(type, "the result's type is null").type());
+        ReserveCall reserveCall = new ReserveCall(cluster, call, codec);
+        GuardedRun run = new GuardedRun(loop, results, call, reserveCall, type.type(), work);
         if (call.delivery != null) {
-            call.delivery.admit(call.key, run.outcome);
+            call.delivery.registerKeyOrRefuse(call.key, run.outcome);
         }
-        if (!call.transactional && OpenTransactions.any()) {
-            warnOfTransaction(claim.operation(), work);
+        if (!call.transactional && OpenTransactions.isInWritableTransaction()) {
+            warnOfOpenTransaction(reserveCall.operation(), work);
         }
-        calls.incrementAndGet();
+        activeCalls.incrementAndGet();
         if (closed.get()) {
-            calls.decrementAndGet();
+            activeCalls.decrementAndGet();
             IllegalStateException refusal = new IllegalStateException("the onced client is closed");
             run.outcome.completeExceptionally(refusal);
             throw refusal;
         }
-        run.outcome.whenComplete((value, error) -> counts.add(run.wasGranted(), error));
+        run.outcome.whenComplete((value, error) -> counts.countCall(run.wasGranted(), error));
         return run;
     }
 
-    private void warnOfTransaction(String operation, Work<?> work) {
+    private void warnOfOpenTransaction(String operation, Work<?> work) {
         String name = operation.isEmpty()
                 ? "a call in " + work.getClass().getNestHost().getName()
                 : "the operation \"" + operation + "\"";
-        cluster.log.warn(name + " runs inside an open transaction. Its key is committed at once, so rows that it writes"
-                + " there are lost at a rollback, and no retry writes them: call it outside, or use Tx for it");
+        cluster.log.warnOnce(
+                name + " runs inside an open transaction. Its key is committed at once, so rows that it writes"
+                        + " there are lost at a rollback, and no retry writes them: call it outside, or use Tx for it");
     }
 
     /**
@@ -178,24 +180,25 @@ public final class Onced implements AutoCloseable {
      * @throws Refused if it is not recorded. After {@link Unavailable} the client keeps trying
      */
     public void commit(String key, String token, Object response) {
-        conclude("commit", attempt(key, token), results.encode(response));
+        sendOutcome("commit", newSettleBody(key, token), results.encode(response));
     }
 
     /** Like {@link #commit}, for work that has failed for good. */
     public void fail(String key, String token, Failed failure) {
-        ObjectNode body = attempt(key, token).put("errorCode", failure.code());
+        ObjectNode body = newSettleBody(key, token).put("errorCode", failure.code());
         if (failure.allAttempts) {
             body.put("allAttempts", true);
         }
-        Object given = failure.given;
-        conclude(
+        Object given = failure.givenResponse;
+        sendOutcome(
                 "fail",
                 body,
                 given == null || given instanceof EncodedResult ? (EncodedResult) given : results.encode(given));
     }
 
-    private void conclude(String op, ObjectNode body, EncodedResult response) {
-        await(() -> cluster.conclude(Outcome.of(op, body, response, cluster.nodes.protocol.generation)));
+    private void sendOutcome(String op, ObjectNode body, EncodedResult response) {
+        runOnLoopAndWait(() ->
+                cluster.sendOutcomeOrQueueRetry(Outcome.of(op, body, response, cluster.nodes.protocol.generation)));
     }
 
     /**
@@ -205,22 +208,22 @@ public final class Onced implements AutoCloseable {
      *     the key
      */
     public void release(String key, String token) {
-        String body = attempt(key, token).put("reason", "not started").toString();
-        await(() -> cluster.settle("release", key, body, cluster.settleDeadline(), false));
+        String body = newSettleBody(key, token).put("reason", "not started").toString();
+        runOnLoopAndWait(() -> cluster.sendSettle("release", key, body, cluster.settleDeadline(), false));
     }
 
-    private static ObjectNode attempt(String key, String token) {
+    private static ObjectNode newSettleBody(String key, String token) {
         if (token == null || !token.matches("\\d{1,20}")) {
             throw new IllegalArgumentException("a fencing token is a number, not " + token);
         }
-        return Json.object().put("key", Keys.stored(key)).put("token", token);
+        return Json.newObject().put("key", Keys.requireStoredKey(key)).put("token", token);
     }
 
     /** Returns the record of a key, if it has one. The key is in the form of {@link Call#storedKey}. */
     public Optional<KeyRecord> get(String key) {
-        String stored = Keys.stored(key);
+        String stored = Keys.requireStoredKey(key);
         try {
-            JsonNode record = await(() -> cluster.read(stored));
+            JsonNode record = runOnLoopAndWait(() -> cluster.getRecord(stored));
             return Optional.of(new KeyRecord(
                     key, record.path("status").asText(), record.path("attempt").asInt(), record.toString()));
         } catch (Refused e) {
@@ -232,9 +235,9 @@ public final class Onced implements AutoCloseable {
     }
 
     /** Waits for a call that has a deadline. An interrupt stays set. */
-    private <T> T await(Supplier<CompletableFuture<T>> task) {
+    private <T> T runOnLoopAndWait(Supplier<CompletableFuture<T>> task) {
         try {
-            return loop.call(task).join();
+            return loop.submit(task).join();
         } catch (CompletionException e) {
             throw e.getCause() instanceof Refused refused ? (Refused) refused.fillInStackTrace() : e;
         }
@@ -242,7 +245,7 @@ public final class Onced implements AutoCloseable {
 
     /** Returns how many outcomes wait in memory for the cluster to come back. */
     public int unrecorded() {
-        return cluster.backlog.size();
+        return cluster.outcomeRetryQueue.size();
     }
 
     /**
@@ -263,22 +266,22 @@ public final class Onced implements AutoCloseable {
         if (closed.getAndSet(true)) {
             return;
         }
-        int own = GuardedRun.RUNNING.get() != null || COMPLETING.get() ? 1 : 0;
+        int own = GuardedRun.CURRENT_ATTEMPT.get() != null || COMPLETING.get() ? 1 : 0;
         long deadline = cluster.settleDeadline();
         long busy = loop.now();
         while (loop.now() < deadline) {
-            if (calls.get() > own) {
+            if (activeCalls.get() > own) {
                 busy = loop.now();
-            } else if (await(() -> CompletableFuture.completedFuture(cluster.isIdle()))
-                    || loop.now() > Math.max(busy, cluster.nodes.protocol.heard) + SILENCE) {
+            } else if (runOnLoopAndWait(() -> CompletableFuture.completedFuture(cluster.isIdle()))
+                    || loop.now() > Math.max(busy, cluster.nodes.protocol.lastDecisionAt) + MAX_SILENCE_MS) {
                 break;
             }
-            await(() -> loop.sleep(5, new EventLoop.Caller()));
+            runOnLoopAndWait(() -> loop.sleep(5, new EventLoop.Cancellation()));
         }
-        await(cluster.backlog::close);
-        await(cluster.unused::close);
-        if (calls.get() > own || cluster.inBackground.get() > 0) {
-            cluster.log.warn(
+        runOnLoopAndWait(cluster.outcomeRetryQueue::close);
+        runOnLoopAndWait(cluster.abandonQueue::close);
+        if (activeCalls.get() > own || cluster.backgroundTasks.get() > 0) {
+            cluster.log.warnOnce(
                     "the client was closed before all calls had ended: if the process ends now, their keys may become uncertain");
         }
         transport.disconnect();
@@ -379,19 +382,19 @@ public final class Onced implements AutoCloseable {
 
         /** Sets how long a claim may take to be decided, besides its wait. The default is 10 s. */
         public Builder budget(Duration budget) {
-            this.budget = Call.atLeast(1, "budget", budget);
+            this.budget = Call.requireDurationAtLeast(1, "budget", budget);
             return this;
         }
 
         /** Sets after how long the next node is tried. The default is 5 s. */
         public Builder tryTimeout(Duration timeout) {
-            tryTimeout = Call.atLeast(1, "tryTimeout", timeout);
+            tryTimeout = Call.requireDurationAtLeast(1, "tryTimeout", timeout);
             return this;
         }
 
         /** Sets how long a call waits until its outcome is recorded, before {@link Unrecorded}. The default is 30 s. */
         public Builder settleTimeout(Duration timeout) {
-            settleTimeout = Call.atLeast(1, "settleTimeout", timeout);
+            settleTimeout = Call.requireDurationAtLeast(1, "settleTimeout", timeout);
             return this;
         }
 
@@ -431,7 +434,7 @@ public final class Onced implements AutoCloseable {
             return this;
         }
 
-        Builder memory(MemoryCluster cluster) {
+        Builder memoryCluster(MemoryCluster cluster) {
             memory = cluster;
             return inMemory(true);
         }
@@ -444,30 +447,34 @@ public final class Onced implements AutoCloseable {
         public Onced build() {
             Log log = new Log();
             if (inMemory) {
-                log.warn("the keys are in memory, which is only for tests: another process runs the same work again");
+                log.warnOnce(
+                        "the keys are in memory, which is only for tests: another process runs the same work again");
                 Settings settings = memorySettings();
                 MemoryCluster keys = memory == null ? new MemoryCluster() : memory;
                 return new Onced(new EventLoop(), log, keys.namespace(settings.namespace()), settings, codec, executor);
             }
             warnOfIgnoredNamespace(log);
             boolean given = token != null || tokenFile != null;
-            String text = given ? token : variable("ONCED_TOKEN");
+            String text = given ? token : environmentVariable("ONCED_TOKEN");
             text = text == null || text.isEmpty()
                     ? null
                     : HttpTransport.checkToken(text, given ? "the setting token" : "ONCED_TOKEN");
-            Path file = text != null ? null : given ? tokenFile : file(null, "ONCED_TOKEN_FILE");
-            Settings settings = settings(text != null || file != null);
-            TlsFiles tls = TlsFiles.of(file(caFile, "ONCED_CA_FILE"), file(clientCertificate, "ONCED_CLIENT_CERT"));
+            Path file = text != null ? null : given ? tokenFile : pathOrEnvironmentVariable(null, "ONCED_TOKEN_FILE");
+            Settings settings = buildSettings(text != null || file != null);
+            TlsFiles tls = TlsFiles.of(
+                    pathOrEnvironmentVariable(caFile, "ONCED_CA_FILE"),
+                    pathOrEnvironmentVariable(clientCertificate, "ONCED_CLIENT_CERT"));
             return new Onced(new EventLoop(), log, new HttpTransport(text, file, tls, log), settings, codec, executor);
         }
 
         /** To obey the variable would move the keys of programs that are in production. */
         private void warnOfIgnoredNamespace(Log log) {
-            String ignored = variable("ONCED_NAMESPACE");
+            String ignored = environmentVariable("ONCED_NAMESPACE");
             if (namespace == null && ignored != null && !ignored.equals("default")) {
-                log.warn("ONCED_NAMESPACE is \"" + ignored + "\", but this client ignores that variable, and uses the "
-                        + "namespace \"default\". Call namespace on the builder to end this warning. Keys do not move: "
-                        + "in another namespace, the retry of an earlier call runs again");
+                log.warnOnce(
+                        "ONCED_NAMESPACE is \"" + ignored + "\", but this client ignores that variable, and uses the "
+                                + "namespace \"default\". Call namespace on the builder to end this warning. Keys do not move: "
+                                + "in another namespace, the retry of an earlier call runs again");
             }
         }
 
@@ -479,26 +486,27 @@ public final class Onced implements AutoCloseable {
                     .budget(Duration.ofMinutes(1))
                     .discovery(false)
                     .batching(false)
-                    .settings(false);
+                    .buildSettings(false);
         }
 
-        Settings settings(boolean hasToken) {
+        Settings buildSettings(boolean hasToken) {
             List<String> nodes = endpoints;
             if (nodes == null || nodes.isEmpty()) {
                 String fallback = nodes == null ? "http://127.0.0.1:4747" : "";
-                nodes = Endpoints.parse(List.of(Objects.requireNonNullElse(variable("ONCED_ENDPOINTS"), fallback)));
+                nodes = Endpoints.parse(
+                        List.of(Objects.requireNonNullElse(environmentVariable("ONCED_ENDPOINTS"), fallback)));
             }
             if (nodes.isEmpty()) {
                 throw new IllegalArgumentException(
                         "the list of endpoints is empty: name a node, or set ONCED_ENDPOINTS");
             }
             for (String node : nodes) {
-                if (hasToken && Endpoints.exposed(node)) {
+                if (hasToken && Endpoints.isUnencryptedRemote(node)) {
                     throw new IllegalArgumentException("the API token is not sent to " + node
                             + ", where everybody on the way could read it: use https, or no token");
                 }
             }
-            String expected = lineage == null || lineage.isEmpty() ? variable("ONCED_LINEAGE") : lineage;
+            String expected = lineage == null || lineage.isEmpty() ? environmentVariable("ONCED_LINEAGE") : lineage;
             if (expected != null && !expected.matches("[\\w.-]{1,64}")) {
                 throw new IllegalArgumentException(
                         "\"" + expected + "\" is not a lineage: use the one that onced status shows, or \"any\"");
@@ -516,13 +524,13 @@ public final class Onced implements AutoCloseable {
                     maxConnections);
         }
 
-        private String variable(String name) {
+        private String environmentVariable(String name) {
             String text = environment.getOrDefault(name, "").strip();
             return text.isEmpty() ? null : text;
         }
 
-        private Path file(Path given, String name) {
-            return given != null || variable(name) == null ? given : Path.of(variable(name));
+        private Path pathOrEnvironmentVariable(Path given, String name) {
+            return given != null || environmentVariable(name) == null ? given : Path.of(environmentVariable(name));
         }
     }
 }

@@ -5,13 +5,13 @@ import java.lang.reflect.Method;
 /** Sees the transactions of {@link Tx} and of Spring in this thread. */
 final class OpenTransactions {
     private static final ThreadLocal<Boolean> IN_TX = new ThreadLocal<>();
-    private static final Method ACTIVE = ofSpring("isActualTransactionActive");
-    private static final Method READ_ONLY = ofSpring("isCurrentTransactionReadOnly");
+    private static final Method ACTIVE = findSpringMethod("isActualTransactionActive");
+    private static final Method READ_ONLY = findSpringMethod("isCurrentTransactionReadOnly");
 
     private OpenTransactions() {}
 
     /** Returns the work of a {@link Tx}, so that its transaction is seen while it runs. */
-    static <T> Tx.Work<T> seen(Tx.Work<T> work) {
+    static <T> Tx.Work<T> trackWhileRunning(Tx.Work<T> work) {
         return connection -> {
             Boolean outer = IN_TX.get();
             IN_TX.set(true);
@@ -24,7 +24,7 @@ final class OpenTransactions {
     }
 
     /** Returns whether this thread is in a transaction that may write. */
-    static boolean any() {
+    static boolean isInWritableTransaction() {
         if (IN_TX.get() != null) {
             return true;
         }
@@ -35,7 +35,7 @@ final class OpenTransactions {
         }
     }
 
-    private static Method ofSpring(String name) {
+    private static Method findSpringMethod(String name) {
         try {
             return Class.forName("org.springframework.transaction.support.TransactionSynchronizationManager")
                     .getMethod(name);

@@ -1,6 +1,6 @@
 package io.github.onced;
 
-import io.github.onced.CallIdentity.Variant;
+import io.github.onced.CallIdentity.OperationVariant;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
@@ -8,23 +8,23 @@ import java.util.regex.Pattern;
 
 /** The operation of a call, and the others under which its work may have been recorded. */
 final class OperationNames {
-    private static final int LONGEST = 128;
+    private static final int MAX_LENGTH = 128;
     private static final int HASH_DIGITS = 16;
-    private static final String COPY = "copy:";
+    private static final String COPY_PREFIX = "copy:";
     private static final Pattern UNPRINTABLE = Pattern.compile("[^ -~]");
 
     /** How a recorded operation relates to a call. */
     enum Match {
         SAME,
         /** It is the call's, from a time when that was not told from other work. */
-        VAGUE,
+        AMBIGUOUS,
         OTHER
     }
 
     private final CallIdentity identity;
     private final String base;
-    private final List<Variant> variants = new ArrayList<>();
-    private final List<Variant> used = new ArrayList<>();
+    private final List<OperationVariant> variants = new ArrayList<>();
+    private final List<OperationVariant> recordedVariants = new ArrayList<>();
 
     OperationNames(CallIdentity identity, Log log) {
         this.identity = identity;
@@ -33,63 +33,65 @@ final class OperationNames {
         variants.addAll(identity.variants);
         RequestClasses classes =
                 identity.classes == null ? new RequestClasses(identity.request, null, false) : identity.classes;
-        Variant byClass = classes.variant(identity.request);
+        OperationVariant byClass = classes.operationVariant(identity.request);
         if (byClass != null) {
             variants.add(byClass);
         }
-        if (named && byClass != null && byClass.ambiguous() && !classes.areSuppressed()) {
-            log.warn(
+        if (named && byClass != null && byClass.ambiguous() && !classes.areWarningsSuppressed()) {
+            log.warnOnce(
                     "the operation \"" + base + "\" does not tell a request from one of another class with the same"
                             + " fields, which would be skipped as a duplicate: move the operation to"
                             + " formerOperations, so that the class becomes part of it. If the key or the operation has the"
                             + " kind of request, end this warning with @SuppressDigestWarning on the class",
                     byClass.name());
         }
-        for (Variant variant : variants) {
+        for (OperationVariant variant : variants) {
             if (variant.ambiguous() && !named) {
-                used.add(variant);
+                recordedVariants.add(variant);
             }
         }
-        if (identity.copy != null) {
-            Variant copy = new Variant(copyPrefix(), true);
+        if (identity.copyName != null) {
+            OperationVariant copy = new OperationVariant(messageCopyPrefix(), true);
             variants.add(copy);
-            used.add(copy);
+            recordedVariants.add(copy);
         }
     }
 
     /** Returns the operation for a new record. It may be empty. */
-    String current() {
-        return compose(base, used);
+    String forNewRecord() {
+        return joinWithVariants(base, recordedVariants);
     }
 
-    boolean hasOthers() {
+    boolean hasAlternativeNames() {
         return !variants.isEmpty() || !identity.formerOperations.isEmpty();
     }
 
     /** It begins the operation, so that it can be read even in one that is hashed. */
-    private String copyPrefix() {
-        return COPY + hash(identity.copy) + ":";
+    private String messageCopyPrefix() {
+        return COPY_PREFIX + hash(identity.copyName) + ":";
     }
 
-    boolean isOfAnotherCopy(String recorded) {
-        return identity.copy != null && recorded.startsWith(COPY) && !recorded.startsWith(copyPrefix());
+    boolean isOfAnotherMessageCopy(String recorded) {
+        return identity.copyName != null
+                && recorded.startsWith(COPY_PREFIX)
+                && !recorded.startsWith(messageCopyPrefix());
     }
 
-    Match match(String recorded) {
+    Match matchRecorded(String recorded) {
         Match best = Match.OTHER;
         for (int mask = 0; mask < 1 << variants.size(); mask++) {
-            List<Variant> chosen = new ArrayList<>();
+            List<OperationVariant> chosen = new ArrayList<>();
             for (int i = 0; i < variants.size(); i++) {
                 if ((mask >> i & 1) == 1) {
                     chosen.add(variants.get(i));
                 }
             }
-            for (String name : CallIdentity.plus(identity.formerOperations, base)) {
-                if (compose(name, chosen).equals(recorded)) {
-                    if (chosen.containsAll(used)) {
+            for (String name : CallIdentity.appendToCopy(identity.formerOperations, base)) {
+                if (joinWithVariants(name, chosen).equals(recorded)) {
+                    if (chosen.containsAll(recordedVariants)) {
                         return Match.SAME;
                     }
-                    best = Match.VAGUE;
+                    best = Match.AMBIGUOUS;
                 }
             }
         }
@@ -97,32 +99,33 @@ final class OperationNames {
     }
 
     /** The result is a stored format. */
-    private static String compose(String name, List<Variant> variants) {
+    private static String joinWithVariants(String name, List<OperationVariant> variants) {
         if (variants.isEmpty()) {
-            return shortened(name);
+            return sanitizeAndTruncate(name);
         }
         StringBuilder joined = new StringBuilder(name);
-        for (Variant variant : variants) {
-            joined.insert(variant.name().startsWith(COPY) ? 0 : joined.length(), variant.name());
+        for (OperationVariant variant : variants) {
+            joined.insert(variant.name().startsWith(COPY_PREFIX) ? 0 : joined.length(), variant.name());
         }
         String whole = joined.toString();
-        if (fits(whole)) {
+        if (isShortAndPrintable(whole)) {
             return whole;
         }
         String start = UNPRINTABLE.matcher(whole).replaceAll("?");
-        return start.substring(0, Math.min(start.length(), LONGEST - HASH_DIGITS - 1)) + "#" + hash(whole);
+        return start.substring(0, Math.min(start.length(), MAX_LENGTH - HASH_DIGITS - 1)) + "#" + hash(whole);
     }
 
     private static String hash(String text) {
         return Digest.sha256(text.getBytes(StandardCharsets.UTF_8)).substring(0, HASH_DIGITS);
     }
 
-    static String shortened(String name) {
-        String printable = fits(name) ? name : UNPRINTABLE.matcher(name).replaceAll("?");
-        return printable.substring(Math.max(0, printable.length() - LONGEST));
+    static String sanitizeAndTruncate(String name) {
+        String printable =
+                isShortAndPrintable(name) ? name : UNPRINTABLE.matcher(name).replaceAll("?");
+        return printable.substring(Math.max(0, printable.length() - MAX_LENGTH));
     }
 
-    static boolean fits(String text) {
-        return text.length() <= LONGEST && !UNPRINTABLE.matcher(text).find();
+    static boolean isShortAndPrintable(String text) {
+        return text.length() <= MAX_LENGTH && !UNPRINTABLE.matcher(text).find();
     }
 }

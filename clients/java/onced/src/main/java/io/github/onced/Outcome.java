@@ -22,7 +22,7 @@ record Outcome(String op, ObjectNode fields, String response, boolean omitted, l
     }
 
     /** Names the attempt. */
-    String id() {
+    String attemptLabel() {
         return key() + " (fencing token " + fields.get("token").asText() + ")";
     }
 
@@ -30,7 +30,7 @@ record Outcome(String op, ObjectNode fields, String response, boolean omitted, l
         return op.equals("commit") ? "committed" : "failed";
     }
 
-    int size() {
+    int responseSize() {
         return response == null ? 0 : response.length();
     }
 
@@ -38,7 +38,7 @@ record Outcome(String op, ObjectNode fields, String response, boolean omitted, l
         return new Outcome(op, fields, null, true, generation);
     }
 
-    String body() {
+    String requestBody() {
         String text = fields.toString();
         String more = omitted ? ",\"responseOmitted\":true" : response == null ? "" : ",\"response\":" + response;
         return text.substring(0, text.length() - 1) + more + "}";

@@ -9,24 +9,24 @@ import java.util.concurrent.ThreadLocalRandom;
 
 /** Outcomes that could not be recorded in time. They are sent again until the client is closed. */
 final class OutcomeRetryQueue {
-    private static final long PAUSE = 1000; // between rounds, and up to as much again
-    private static final long TIMEOUT = 10_000; // of one outcome in one round
-    private static final int AT_ONCE = 256;
+    private static final long ROUND_PAUSE_MS = 1000; // between rounds, and up to as much again
+    private static final long SEND_TIMEOUT_MS = 10_000; // of one outcome in one round
+    private static final int MAX_CONCURRENT_SENDS = 256;
 
     private final ClusterClient cluster;
-    private final int mostOutcomes;
-    private final long mostCharacters;
+    private final int maxOutcomes;
+    private final long maxCharacters;
     private final Map<String, Outcome> outcomes = new LinkedHashMap<>(); // guarded by this
-    private final ExitHook atExit = new ExitHook("onced-unrecorded", this::printAll);
-    private long characters;
+    private final ExitHook atExit = new ExitHook("onced-unrecorded", this::printLostOutcomes);
+    private long queuedCharacters;
     private long notBefore; // by Retry-After
     private boolean retrying;
     private boolean closed;
 
-    OutcomeRetryQueue(ClusterClient cluster, int mostOutcomes, long mostCharacters) {
+    OutcomeRetryQueue(ClusterClient cluster, int maxOutcomes, long maxCharacters) {
         this.cluster = cluster;
-        this.mostOutcomes = mostOutcomes;
-        this.mostCharacters = mostCharacters;
+        this.maxOutcomes = maxOutcomes;
+        this.maxCharacters = maxCharacters;
     }
 
     synchronized int size() {
@@ -34,42 +34,44 @@ final class OutcomeRetryQueue {
     }
 
     /** Keeps an outcome: without its response if there is no room for that. */
-    synchronized void keep(Outcome outcome, long retryAfter) {
-        forget(outcome);
-        if (closed || size() >= mostOutcomes) {
-            Log.error(lost(outcome, closed ? "the client is closed" : size() + " outcomes already wait"), null);
+    synchronized void add(Outcome outcome, long retryAfter) {
+        remove(outcome);
+        if (closed || size() >= maxOutcomes) {
+            Log.error(
+                    lostOutcomeMessage(outcome, closed ? "the client is closed" : size() + " outcomes already wait"),
+                    null);
             return;
         }
-        boolean fits = outcome.response() == null || characters + outcome.size() <= mostCharacters;
+        boolean fits = outcome.response() == null || queuedCharacters + outcome.responseSize() <= maxCharacters;
         if (!fits) {
-            cluster.log.warn(
+            cluster.log.warnOnce(
                     "too many results wait for the cluster, so further outcomes are kept without their result");
         }
         Outcome kept = fits ? outcome : outcome.withoutResponse();
-        outcomes.put(kept.id(), kept);
-        characters += kept.size();
+        outcomes.put(kept.attemptLabel(), kept);
+        queuedCharacters += kept.responseSize();
         notBefore = cluster.loop.now() + retryAfter;
         if (!retrying) {
-            watchExit(true);
-            retryLater();
+            setRetrying(true);
+            scheduleRetry();
         }
     }
 
-    synchronized void forget(Outcome outcome) {
-        Outcome kept = outcomes.isEmpty() ? null : outcomes.remove(outcome.id());
-        characters -= kept == null ? 0 : kept.size();
+    synchronized void remove(Outcome outcome) {
+        Outcome kept = outcomes.isEmpty() ? null : outcomes.remove(outcome.attemptLabel());
+        queuedCharacters -= kept == null ? 0 : kept.responseSize();
     }
 
-    private void retryLater() {
-        long pause = Math.max(PAUSE, notBefore - cluster.loop.now())
-                + ThreadLocalRandom.current().nextLong(PAUSE);
-        cluster.loop.after(
+    private void scheduleRetry() {
+        long pause = Math.max(ROUND_PAUSE_MS, notBefore - cluster.loop.now())
+                + ThreadLocalRandom.current().nextLong(ROUND_PAUSE_MS);
+        cluster.loop.runAfter(
                 pause,
-                () -> flush(1, TIMEOUT).whenComplete((none, error) -> {
+                () -> flush(1, SEND_TIMEOUT_MS).whenComplete((none, error) -> {
                     if (size() > 0) {
-                        retryLater();
+                        scheduleRetry();
                     } else {
-                        watchExit(false);
+                        setRetrying(false);
                     }
                 }));
     }
@@ -80,54 +82,54 @@ final class OutcomeRetryQueue {
             return CompletableFuture.completedFuture(null);
         }
         long deadline = cluster.loop.now() + timeout;
-        List<Outcome> some = outcomes.values().stream().limit(count).toList();
+        List<Outcome> batch = outcomes.values().stream().limit(count).toList();
         // Before a failure is sent, a response must show whether the cluster was restored.
-        CompletableFuture<?> asked =
-                some.stream().anyMatch(outcome -> outcome.op().equals("fail"))
-                        ? cluster.namespace(null, deadline, true)
+        CompletableFuture<?> generationChecked =
+                batch.stream().anyMatch(outcome -> outcome.op().equals("fail"))
+                        ? cluster.getNamespace(null, deadline, true)
                         : CompletableFuture.completedFuture(null);
-        return EventLoop.then(
-                        asked,
-                        (none, error) -> Errors.temporary(error)
+        return EventLoop.handleAndCompose(
+                        generationChecked,
+                        (none, error) -> Errors.isTemporary(error)
                                 ? CompletableFuture.<Void>failedFuture(error)
-                                : CompletableFuture.allOf(some.stream()
-                                        .map(outcome -> send(outcome, deadline))
+                                : CompletableFuture.allOf(batch.stream()
+                                        .map(outcome -> resend(outcome, deadline))
                                         .toArray(CompletableFuture<?>[]::new)))
-                .thenCompose(none -> cluster.loop.call(() -> flush(AT_ONCE, timeout)));
+                .thenCompose(none -> cluster.loop.submit(() -> flush(MAX_CONCURRENT_SENDS, timeout)));
     }
 
-    private CompletableFuture<Void> send(Outcome outcome, long deadline) {
+    private CompletableFuture<Void> resend(Outcome outcome, long deadline) {
         // A restored cluster may have forgotten a later attempt that succeeded.
         boolean outdated = outcome.op().equals("fail") && cluster.nodes.protocol.generation > outcome.generation();
         CompletableFuture<Void> sent = outdated
                 ? CompletableFuture.failedFuture(new IllegalStateException("the cluster was restored from a backup"))
-                : cluster.record(outcome, deadline, true);
-        return EventLoop.then(sent, (none, error) -> {
+                : cluster.sendOutcome(outcome, deadline, true);
+        return EventLoop.handleAndCompose(sent, (none, error) -> {
             synchronized (this) {
-                if (!outcomes.containsKey(outcome.id())) { // it was settled by hand meanwhile
+                if (!outcomes.containsKey(outcome.attemptLabel())) { // it was settled by hand meanwhile
                     return CompletableFuture.completedFuture(null);
                 }
-                if (Errors.temporary(error)) {
+                if (Errors.isTemporary(error)) {
                     // To the end of the queue, so that it cannot block the others.
-                    keep(
-                            outcomes.get(outcome.id()),
+                    add(
+                            outcomes.get(outcome.attemptLabel()),
                             ((Refused) error).retryAfter().toMillis());
                     return CompletableFuture.failedFuture(error);
                 }
-                if (error != null && !recordedBefore(outcome, error)) {
-                    Log.error(lost(outcome, error.getMessage()), null);
+                if (error != null && !wasRecordedByEarlierTry(outcome, error)) {
+                    Log.error(lostOutcomeMessage(outcome, error.getMessage()), null);
                 }
-                forget(outcome);
+                remove(outcome);
                 return CompletableFuture.completedFuture(null);
             }
         });
     }
 
     /** Returns whether an earlier try, with the response that was dropped since, got through. */
-    private static boolean recordedBefore(Outcome outcome, Throwable error) {
-        JsonNode record = Errors.record(error);
+    private static boolean wasRecordedByEarlierTry(Outcome outcome, Throwable error) {
+        JsonNode record = Errors.keyRecordOf(error);
         return outcome.omitted()
-                && Errors.code(error).equals("idempotency_already_settled")
+                && Errors.codeOf(error).equals("idempotency_already_settled")
                 && record.path("status").asText().equals(outcome.verdict())
                 && !record.has("resolution");
     }
@@ -135,30 +137,33 @@ final class OutcomeRetryQueue {
     /** Gives the outcomes one more try, unless a node has asked for a long pause, and logs those that are left. */
     CompletableFuture<Void> close() {
         long pause = size() == 0 ? 0 : notBefore - cluster.loop.now();
-        CompletableFuture<Void> tried = pause > 2 * PAUSE
+        CompletableFuture<Void> tried = pause > 2 * ROUND_PAUSE_MS
                 ? CompletableFuture.completedFuture(null)
-                : cluster.loop.sleep(pause, new EventLoop.Caller()).thenCompose(none -> flush(1, 2 * PAUSE));
+                : cluster.loop
+                        .sleep(pause, new EventLoop.Cancellation())
+                        .thenCompose(none -> flush(1, 2 * ROUND_PAUSE_MS));
         return tried.handle((none, error) -> {
             synchronized (this) {
                 closed = true;
-                List.copyOf(outcomes.values()).forEach(outcome -> keep(outcome, 0));
-                watchExit(false);
+                List.copyOf(outcomes.values()).forEach(outcome -> add(outcome, 0));
+                setRetrying(false);
                 return null;
             }
         });
     }
 
-    private void watchExit(boolean on) {
+    private void setRetrying(boolean on) {
         retrying = on;
-        atExit.set(on);
+        atExit.setEnabled(on);
     }
 
-    private synchronized void printAll() {
-        outcomes.values().forEach(outcome -> System.err.println("onced: " + lost(outcome, "the process ends")));
+    private synchronized void printLostOutcomes() {
+        outcomes.values()
+                .forEach(outcome -> System.err.println("onced: " + lostOutcomeMessage(outcome, "the process ends")));
     }
 
-    private String lost(Outcome outcome, String why) {
-        return outcome.id() + " has " + outcome.verdict() + ", but that is not recorded (" + why
+    private String lostOutcomeMessage(Outcome outcome, String why) {
+        return outcome.attemptLabel() + " has " + outcome.verdict() + ", but that is not recorded (" + why
                 + "): check the record, and settle it with onced resolve -n " + cluster.settings.namespace();
     }
 }

@@ -32,34 +32,35 @@ final class PreDeployRecordCheck {
     }
 
     /** Returns whether any record could be the call's own, so that it is worth reading. */
-    boolean hasChance() {
-        return identity.source != null || operations.hasOthers() || !formerDigests.isEmpty();
+    boolean couldMatchAnyRecord() {
+        return identity.source != null || operations.hasAlternativeNames() || !formerDigests.hasNoCandidates();
     }
 
-    Finding at(JsonNode record) {
+    Finding classifyRecord(JsonNode record) {
         String recorded = record.path("requestHash").asText();
         if (recorded.isEmpty()) {
             return Finding.CONFLICT;
         }
         String operation = record.path("operation").asText();
-        if (identity.copyKey != null && operations.isOfAnotherCopy(operation)) {
+        if (identity.copyKey != null && operations.isOfAnotherMessageCopy(operation)) {
             return Finding.ANOTHER_COPY;
         }
-        OperationNames.Match match = operations.match(operation);
+        OperationNames.Match match = operations.matchRecorded(operation);
         if (isOfSameMessage(record) && (identity.operation == null || match != OperationNames.Match.OTHER)) {
             return Finding.OWN;
         }
         return switch (match) {
             case SAME -> isSameRequest(recorded, record) ? Finding.OWN : Finding.CONFLICT;
             // Without its new fields, a refund could be the capture that this operation does not tell it from.
-            case VAGUE -> recorded.equals(digest) ? probablyOwn(record) : Finding.CONFLICT;
+            case AMBIGUOUS -> recorded.equals(digest) ? acceptAmbiguousRecordWithWarning(record) : Finding.CONFLICT;
             case OTHER -> Finding.CONFLICT;
         };
     }
 
-    private Finding probablyOwn(JsonNode record) {
-        log.warn(
-                "a call of \"" + operations.current() + "\" has met a record that does not say which kind of work it is"
+    private Finding acceptAmbiguousRecordWithWarning(JsonNode record) {
+        log.warnOnce(
+                "a call of \"" + operations.forNewRecord()
+                        + "\" has met a record that does not say which kind of work it is"
                         + " for, and takes it for its own. If other work shares such keys, check that both were done."
                         + " This ends when the records of earlier versions have expired",
                 record.path("key").asText());
@@ -70,27 +71,27 @@ final class PreDeployRecordCheck {
         if (recorded.equals(digest)) {
             return true;
         }
-        Optional<List<String>> missing = formerDigests.find(recorded);
+        Optional<List<String>> missing = formerDigests.findOmissionsMatchingDigest(recorded);
         if (missing.isEmpty()) {
             return isRepeatedMessage(record);
         }
         boolean guessed = identity.addedFields == null && !missing.get().isEmpty();
         if (guessed && !isRepeatedMessage(record)) {
-            warnOfGuess(missing.get(), record);
+            warnOfUnlistedAddedFields(missing.get(), record);
         }
         return true;
     }
 
     /** Today's program can write such a record too, for a request of another class. */
-    private void warnOfGuess(List<String> missing, JsonNode record) {
+    private void warnOfUnlistedAddedFields(List<String> missing, JsonNode record) {
         Object request = identity.request;
-        String name = operations.current().isEmpty()
+        String name = operations.forNewRecord().isEmpty()
                 ? "a call with "
                         + (request == null
                                 ? "no request"
                                 : "a " + request.getClass().getName())
-                : "the operation \"" + operations.current() + "\"";
-        log.warn(
+                : "the operation \"" + operations.forNewRecord() + "\"";
+        log.warnOnce(
                 name + " has taken a record for its own although that lacks some fields. If the request has gained"
                         + " them, name them in addedFields. If the record is that of other work, this call may have"
                         + " been skipped: check it, and give an empty addedFields, so that such calls are conflicts."
@@ -99,14 +100,14 @@ final class PreDeployRecordCheck {
     }
 
     private boolean isRepeatedMessage(JsonNode record) {
-        CallIdentity.Source source = identity.source;
+        CallIdentity.SourceMessage source = identity.source;
         return source != null
                 && source.request() == identity.request
-                && source.repeats().test(record.path("correlationId").asText());
+                && source.hasSameContent().test(record.path("correlationId").asText());
     }
 
     private boolean isOfSameMessage(JsonNode record) {
-        CallIdentity.Source source = identity.source;
+        CallIdentity.SourceMessage source = identity.source;
         return source != null
                 && (source.inKey()
                         || source.id().equals(record.path("correlationId").asText()));

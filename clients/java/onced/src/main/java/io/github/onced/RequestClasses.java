@@ -14,52 +14,52 @@ import java.util.Set;
  * amount). It looks into collections, and not into objects. {@link Integration#classes} explains the components.
  */
 record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives) {
-    private static final int DEEPEST = 8;
+    private static final int MAX_DEPTH = 8;
 
     /** Returns the names of the classes that others could stand in for, or null if there are none. */
-    CallIdentity.Variant variant(Object request) {
+    CallIdentity.OperationVariant operationVariant(Object request) {
         boolean digested = value == request;
-        if (value == null || digested && JsonShape.of(value.getClass()).typed()) {
+        if (value == null || digested && JsonShape.of(value.getClass()).hasTypeInfo()) {
             return null; // Jackson writes a type id at the root, and not for the items of a collection
         }
         List<Class<?>> found = new ArrayList<>();
-        collect(value, found, 0);
+        collectConfusableClasses(value, found, 0);
         if (found.isEmpty()) {
             return null;
         }
         boolean ambiguous = found.stream().distinct().anyMatch(type -> isAmbiguous(type, digested));
         List<String> names = found.stream().map(Class::getName).toList();
-        return new CallIdentity.Variant("[" + String.join(",", names) + "]", ambiguous);
+        return new CallIdentity.OperationVariant("[" + String.join(",", names) + "]", ambiguous);
     }
 
     /** Returns whether the application knows of each class that others could stand in for. */
-    boolean areSuppressed() {
+    boolean areWarningsSuppressed() {
         List<Class<?>> found = new ArrayList<>();
-        collect(value, found, 0);
-        return found.stream().allMatch(JsonShape::isSuppressed);
+        collectConfusableClasses(value, found, 0);
+        return found.stream().allMatch(JsonShape::isWarningSuppressed);
     }
 
-    private void collect(Object item, List<Class<?>> found, int depth) {
-        if (item == null || depth > DEEPEST) {
+    private void collectConfusableClasses(Object item, List<Class<?>> found, int depth) {
+        if (item == null || depth > MAX_DEPTH) {
             return;
         }
         if (item instanceof Optional<?> optional) {
-            collect(optional.orElse(null), found, depth + 1);
+            collectConfusableClasses(optional.orElse(null), found, depth + 1);
         } else if (item instanceof Object[] array) {
             for (Object inner : array) {
-                collect(inner, found, depth + 1);
+                collectConfusableClasses(inner, found, depth + 1);
             }
         } else if (item instanceof Map<?, ?> map) {
-            collect(map.values(), found, depth + 1);
+            collectConfusableClasses(map.values(), found, depth + 1);
         } else if (item instanceof Collection<?> items) {
             int first = found.size();
-            items.forEach(inner -> collect(inner, found, depth + 1));
+            items.forEach(inner -> collectConfusableClasses(inner, found, depth + 1));
             if (!(items instanceof List)) { // its order may differ at a retry
                 found.subList(first, found.size()).sort(Comparator.comparing(Class::getName));
             }
-        } else if (JsonShape.of(item.getClass()).isObject()) {
+        } else if (JsonShape.of(item.getClass()).isApplicationClass()) {
             Class<?> type = item.getClass();
-            if (isUndeclared(type) || !rivalsOf(type).isEmpty()) {
+            if (isUndeclared(type) || !alternativeClassesOf(type).isEmpty()) {
                 found.add(type);
             }
         }
@@ -67,7 +67,8 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
 
     private boolean isAmbiguous(Class<?> type, boolean digested) {
         return isUndeclared(type)
-                || rivalsOf(type).stream().anyMatch(rival -> !digested || JsonShape.lookAlike(type, rival));
+                || alternativeClassesOf(type).stream()
+                        .anyMatch(other -> !digested || JsonShape.mayHaveSameJson(type, other));
     }
 
     /** The subclasses of a sealed type count as declared with it, because they are all known. */
@@ -77,16 +78,16 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
                 && Collections.disjoint(declared, JsonShape.of(type).sealedSupertypes());
     }
 
-    private List<Class<?>> rivalsOf(Class<?> type) {
+    private List<Class<?>> alternativeClassesOf(Class<?> type) {
         List<Class<?>> siblings = JsonShape.of(type).siblings();
         if (!alternatives) {
             return siblings;
         }
-        List<Class<?>> rivals = new ArrayList<>(siblings);
+        List<Class<?>> others = new ArrayList<>(siblings);
         for (Class<?> other : declared) {
-            rivals.addAll(JsonShape.leavesOf(other));
+            others.addAll(JsonShape.leafSubclassesOf(other));
         }
-        rivals.removeIf(other -> other == type || !JsonShape.of(other).isObject());
-        return rivals;
+        others.removeIf(other -> other == type || !JsonShape.of(other).isApplicationClass());
+        return others;
     }
 }

@@ -15,18 +15,18 @@ import java.util.function.Predicate;
 
 /** The reserve of one call, with its retries and its wait. */
 final class ReserveCall {
-    private static final String HOLDER = holder();
+    private static final String HOLDER = defaultHolderName();
 
     /** The right to do the work, or else the record of who did. */
-    record Result(LeaseKeeper hold, JsonNode record) {}
+    record Reservation(LeaseKeeper leaseKeeper, JsonNode record) {}
 
-    final CompletableFuture<Result> result = new CompletableFuture<>();
+    final CompletableFuture<Reservation> result = new CompletableFuture<>();
 
     private final ClusterClient cluster;
     private final EventLoop loop;
-    private final ObjectNode fields = Json.object();
-    private final EventLoop.Caller caller = new EventLoop.Caller();
-    private final Set<String> amended = new HashSet<>();
+    private final ObjectNode fields = Json.newObject();
+    private final EventLoop.Cancellation cancellation = new EventLoop.Cancellation();
+    private final Set<String> retriedErrors = new HashSet<>();
     private final long waitUntil;
     private final OperationNames operations;
     private final String digest;
@@ -40,23 +40,23 @@ final class ReserveCall {
         this.cluster = cluster;
         this.loop = cluster.loop;
         this.call = call;
-        digest = Digest.of(call.identity.request, codec, cluster.blindSpots);
+        digest = Digest.of(call.identity.request, codec, cluster.unhashedFieldChecker);
         operations = new OperationNames(call.identity, cluster.log);
         fields.put("key", call.key).put("holder", HOLDER);
-        describe(operations.current(), digest);
-        CallIdentity.Source source = call.identity.source;
+        setOperationAndDigest(operations.forNewRecord(), digest);
+        CallIdentity.SourceMessage source = call.identity.source;
         String correlationId = source == null ? call.identity.correlationId : source.id();
         if (correlationId != null) {
             fields.put("correlationId", correlationId);
         }
-        put(fields, "ttl", call.ttl);
-        put(fields, "lease", call.lease);
-        put(fields, "redriveFor", call.redriveFor);
+        putDuration(fields, "ttl", call.ttl);
+        putDuration(fields, "lease", call.lease);
+        putDuration(fields, "redriveFor", call.redriveFor);
         newAttempt();
         waitUntil = loop.now() + call.wait.toMillis();
     }
 
-    private void describe(String operation, String requestHash) {
+    private void setOperationAndDigest(String operation, String requestHash) {
         fields.put("requestHash", requestHash);
         if (operation.isEmpty()) {
             fields.remove("operation");
@@ -66,10 +66,10 @@ final class ReserveCall {
     }
 
     String operation() {
-        return operations.current();
+        return operations.forNewRecord();
     }
 
-    static ObjectNode put(ObjectNode body, String field, Duration d) {
+    static ObjectNode putDuration(ObjectNode body, String field, Duration d) {
         return d == null ? body : body.put(field, d.toMillis() + "ms");
     }
 
@@ -78,13 +78,13 @@ final class ReserveCall {
         attemptId = UUID.randomUUID().toString();
         fields.put("attemptId", attemptId);
         tries = null;
-        write();
+        encodeBody();
     }
 
-    private void write() {
+    private void encodeBody() {
         CallIdentity identity = call.identity;
-        if (identity.keepSentKey && identity.sentKey != null && loop.now() >= cluster.noSentKeyUntil) {
-            fields.put("sentKey", Keys.cut(identity.sentKey));
+        if (identity.keepSentKey && identity.sentKey != null && loop.now() >= cluster.sentKeyUnsupportedUntil) {
+            fields.put("sentKey", Keys.truncateSentKey(identity.sentKey));
         } else {
             fields.remove("sentKey");
         }
@@ -96,134 +96,139 @@ final class ReserveCall {
     }
 
     /** Ends the claim, from any thread, and releases in the background what it was or will be granted. */
-    void leave() {
-        cluster.background(loop.call(() -> {
-            caller.leave();
-            return result.thenCompose(got -> got.hold() == null
+    void cancel() {
+        cluster.trackBackgroundTask(loop.submit(() -> {
+            cancellation.cancel();
+            return result.thenCompose(reservation -> reservation.leaseKeeper() == null
                     ? CompletableFuture.completedFuture(null)
-                    : got.hold().giveUp(null));
+                    : reservation.leaseKeeper().releaseUnusedClaim(null));
         }));
     }
 
     private void reserve() {
-        long asked = loop.now();
+        long sentAt = loop.now();
         if (tries == null) {
             tries = new SentTries(cluster.nodes.protocol.generation);
         }
         long deadline = waitUntil + cluster.settings.budget();
         cluster.nodes
-                .call("reserve", call.key, body, deadline, decides(call.key, attemptId))
-                .waiting(waitUntil, caller)
-                .noting(tries)
+                .newCall("reserve", call.key, body, deadline, grantOrReplayMatcher(call.key, attemptId))
+                .withLongPoll(waitUntil, cancellation)
+                .recordTriesIn(tries)
                 .send()
-                .thenApply(this::resultOf)
-                .whenComplete((got, error) -> {
+                .thenApply(this::decodeReservation)
+                .whenComplete((reservation, error) -> {
                     if (error == null) {
-                        result.complete(got);
+                        result.complete(reservation);
                     } else {
-                        refused(EventLoop.unwrap(error), asked);
+                        handleRefusal(EventLoop.unwrapFutureError(error), sentAt);
                     }
                 });
     }
 
-    private Result resultOf(Response response) {
+    private Reservation decodeReservation(Response response) {
         if (response.status() == 201) {
-            return new Result(new LeaseKeeper(cluster, call, response), null);
+            return new Reservation(new LeaseKeeper(cluster, call, response), null);
         }
-        cluster.warnOfRedaction(response.body().get("record"));
-        return new Result(null, response.body().get("record"));
+        cluster.warnIfResponseRedacted(response.body().get("record"));
+        return new Reservation(null, response.body().get("record"));
     }
 
     /** The work may start only if this attempt was granted this key. */
-    static Predicate<Response> decides(String key, String attemptId) {
-        return response -> decides(response, key, attemptId);
+    static Predicate<Response> grantOrReplayMatcher(String key, String attemptId) {
+        return response -> isGrantOrReplay(response, key, attemptId);
     }
 
-    private static boolean decides(Response response, String key, String attemptId) {
+    private static boolean isGrantOrReplay(Response response, String key, String attemptId) {
         JsonNode record = response.body().path("record");
         String status = record.path("status").asText();
         if (!record.path("key").asText().equals(key)) {
             return false;
         }
-        if (response.text("outcome").equals("replayed")) {
+        if (response.textField("outcome").equals("replayed")) {
             return response.status() == 200 && (status.equals("committed") || status.equals("failed"));
         }
-        return response.text("outcome").equals("reserved")
+        return response.textField("outcome").equals("reserved")
                 && response.status() == 201
-                && response.text("attemptId").equals(attemptId)
-                && !response.text("token").isEmpty()
+                && response.textField("attemptId").equals(attemptId)
+                && !response.textField("token").isEmpty()
                 && response.body().path("leaseRemainingMs").asLong(-1) >= 0;
     }
 
-    private void refused(Throwable error, long asked) {
-        String code = Errors.code(error);
+    private void handleRefusal(Throwable error, long sentAt) {
+        String code = Errors.codeOf(error);
         long now = loop.now();
         if (error instanceof InFlight busy && now < waitUntil) {
             // If a node does not wait as long as it was asked to, do not call it in a tight loop.
-            boolean early = now - asked < Math.min(waitUntil - asked, Nodes.LONGEST_PARKED) / 2;
+            boolean early = now - sentAt < Math.min(waitUntil - sentAt, Nodes.MAX_LONG_POLL_MS) / 2;
             long pause = busy.retryAfter().isZero()
                     ? 1000
                     : Math.min(busy.retryAfter().toMillis(), 1000);
-            loop.sleep(early ? Math.min(pause, waitUntil - now) : 0, caller).thenRun(this::reserve);
-        } else if (code.equals("idempotency_attempt_spent") && amended.add(code)) {
+            loop.sleep(early ? Math.min(pause, waitUntil - now) : 0, cancellation)
+                    .thenRun(this::reserve);
+        } else if (code.equals("idempotency_attempt_spent") && retriedErrors.add(code)) {
             // The response was lost for so long that the key went on without it. Nothing ran with this attemptId.
             newAttempt();
             reserve();
-        } else if (fields.has("sentKey") && isUnknown("sentKey", error)) {
-            cluster.noSentKeyUntil = now + ClusterClient.OLDER_FOR;
-            write();
+        } else if (fields.has("sentKey") && isUnknownFieldError("sentKey", error)) {
+            cluster.sentKeyUnsupportedUntil = now + ClusterClient.MISSING_FEATURE_CACHE_MS;
+            encodeBody();
             reserve();
-        } else if (fields.has("redriveFor") && (code.equals("upgrade_needed") || isUnknown("redriveFor", error))) {
-            withoutRedrive();
-        } else if (error instanceof Conflict conflict && amended.add(code + call.key)) {
-            lookAgain(conflict);
+        } else if (fields.has("redriveFor")
+                && (code.equals("upgrade_needed") || isUnknownFieldError("redriveFor", error))) {
+            reserveWithoutRedrive();
+        } else if (error instanceof Conflict conflict && retriedErrors.add(code + call.key)) {
+            checkConflictingRecord(conflict);
         } else if (code.equals("idempotency_uncertain")) {
             result.completeExceptionally(new Uncertain(call.key, null, null, error));
         } else {
-            fail(error);
+            failAndAbandonPossibleClaim(error);
         }
     }
 
     /** Ends the call. A claim that was granted although its response was lost would become uncertain. */
-    private void fail(Throwable error) {
+    private void failAndAbandonPossibleClaim(Throwable error) {
         if (tries.maybeApplied && !(error instanceof Conflict)) {
             // After a decision, a second reserve could take the key over from the attempt that holds it.
-            String again =
+            String reserveBody =
                     error instanceof Unavailable ? fields.without("sentKey").toString() : null;
-            cluster.unused.keep(call, attemptId, tries, again);
+            cluster.abandonQueue.addPossibleClaim(call, attemptId, tries, reserveBody);
         }
         result.completeExceptionally(error);
     }
 
     /** Reads the record after a conflict, and reserves once more if it is this call's in a former form. */
-    private void lookAgain(Conflict conflict) {
+    private void checkConflictingRecord(Conflict conflict) {
         CallIdentity identity = call.identity;
         CompletableFuture.supplyAsync(
                         () -> new PreDeployRecordCheck(identity, operations, digest, cluster.log), loop.pool)
-                .thenCompose(look -> {
-                    if (!look.hasChance()) {
+                .thenCompose(check -> {
+                    if (!check.couldMatchAnyRecord()) {
                         throw conflict;
                     }
-                    return loop.call(() -> cluster.read(call.key))
-                            .thenAcceptAsync(record -> follow(look.at(record), record, conflict), loop.pool);
+                    return loop.submit(() -> cluster.getRecord(call.key))
+                            .thenAcceptAsync(
+                                    record ->
+                                            reserveAgainUnlessConflict(check.classifyRecord(record), record, conflict),
+                                    loop.pool);
                 })
                 .exceptionally(thrown -> {
-                    Throwable error = EventLoop.unwrap(thrown);
+                    Throwable error = EventLoop.unwrapFutureError(thrown);
                     loop.run(() -> result.completeExceptionally(error instanceof Unavailable ? error : conflict));
                     return null;
                 });
     }
 
-    private void follow(PreDeployRecordCheck.Finding finding, JsonNode record, Conflict conflict) {
+    private void reserveAgainUnlessConflict(PreDeployRecordCheck.Finding finding, JsonNode record, Conflict conflict) {
         if (finding == PreDeployRecordCheck.Finding.CONFLICT) {
             throw conflict;
         }
         loop.run(() -> {
             if (finding == PreDeployRecordCheck.Finding.ANOTHER_COPY) {
-                call = call.withCopyKey();
+                call = call.withKeyOfMessageCopy();
                 fields.put("key", call.key);
             } else {
-                describe(
+                setOperationAndDigest(
                         record.path("operation").asText(),
                         record.path("requestHash").asText());
             }
@@ -233,38 +238,38 @@ final class ReserveCall {
     }
 
     /** Returns whether an older node has refused this field. */
-    private static boolean isUnknown(String field, Throwable error) {
-        return Errors.code(error).equals("invalid_request")
+    private static boolean isUnknownFieldError(String field, Throwable error) {
+        return Errors.codeOf(error).equals("invalid_request")
                 && error.getMessage().contains(field + " is not a member");
     }
 
     /** Reserves again for a cluster below feature level 3, unless that would repeat the work with another effect id. */
-    private void withoutRedrive() {
-        cluster.namespace(call.key, loop.now() + cluster.settings.budget(), false)
+    private void reserveWithoutRedrive() {
+        cluster.getNamespace(call.key, loop.now() + cluster.settings.budget(), false)
                 .whenComplete((response, error) -> {
                     if (error != null) {
-                        fail(EventLoop.unwrap(error));
+                        failAndAbandonPossibleClaim(EventLoop.unwrapFutureError(error));
                     } else if (response.body()
                             .at("/policy/onLeaseExpiry")
                             .asText()
                             .equals("rerun")) {
-                        fail(Errors.refused(
+                        failAndAbandonPossibleClaim(Errors.newRefused(
                                 "upgrade_needed",
                                 call.key,
                                 "redriveFor needs feature level 3: with onLeaseExpiry rerun, this cluster would repeat the work with another effect id",
                                 null));
                     } else {
-                        cluster.log.warn(
+                        cluster.log.warnOnce(
                                 "redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
                         fields.remove("redriveFor");
-                        write();
+                        encodeBody();
                         reserve();
                     }
                 });
     }
 
     /** Returns who this process is, for people who read a record. It asks no name server, which could take long. */
-    private static String holder() {
+    private static String defaultHolderName() {
         String host;
         try {
             host = Files.readString(Path.of("/proc/sys/kernel/hostname"));

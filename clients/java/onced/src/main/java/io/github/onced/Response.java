@@ -7,11 +7,11 @@ import java.net.http.HttpHeaders;
  * The response to a try. All tries of a batch share its head.
  *
  * @param body a missing node if it is not JSON
- * @param sent when the request was sent, by the monotonic clock: a lease counts from here
+ * @param sentAt when the request was sent, by the monotonic clock: a lease counts from here
  */
-record Response(int status, Head head, JsonNode body, long sent) {
+record Response(int status, Headers headers, JsonNode body, long sentAt) {
     /** The headers that a client reads. One that is absent is empty. */
-    record Head(
+    record Headers(
             String node,
             String leader,
             String members,
@@ -19,8 +19,8 @@ record Response(int status, Head head, JsonNode body, long sent) {
             String lineage,
             String generation,
             String retryAfter) {
-        static Head of(HttpHeaders h) {
-            return new Head(
+        static Headers of(HttpHeaders h) {
+            return new Headers(
                     h.firstValue("Onced-Node").orElse(""),
                     h.firstValue("Onced-Leader").orElse(""),
                     h.firstValue("Onced-Members").orElse(""),
@@ -32,7 +32,7 @@ record Response(int status, Head head, JsonNode body, long sent) {
     }
 
     /** Returns a field of the body, or "". */
-    String text(String field) {
+    String textField(String field) {
         return body.path(field).asText("");
     }
 }

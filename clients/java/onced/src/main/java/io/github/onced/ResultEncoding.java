@@ -28,7 +28,7 @@ final class ResultEncoding {
     }
 
     /** Awaits a value that is a future, refuses one that is lazy, and encodes it. It warns if a replay will differ. */
-    EncodedResult finish(Object value, Type type) throws Exception {
+    EncodedResult awaitAndEncode(Object value, Type type) throws Exception {
         if (value instanceof EncodedResult done) {
             return done;
         }
@@ -38,22 +38,22 @@ final class ResultEncoding {
                 finished =
                         (finished instanceof CompletionStage<?> stage ? futureOf(stage) : (Future<?>) finished).get();
             } catch (ExecutionException e) {
-                if (EventLoop.unwrap(e) instanceof Error error) {
+                if (EventLoop.unwrapFutureError(e) instanceof Error error) {
                     throw error;
                 }
-                throw EventLoop.unwrap(e) instanceof Exception cause ? cause : e;
+                throw EventLoop.unwrapFutureError(e) instanceof Exception cause ? cause : e;
             }
         }
         if (finished != null && Lazy.isLazy(finished.getClass())) {
             throw new Lazy.Refusal(finished.getClass());
         }
         if (finished != null) {
-            KotlinTypes.refuseResult(finished.getClass());
+            KotlinTypes.rejectKotlinResult(finished.getClass());
         }
-        if (finished != value && !Lazy.isFuture(Lazy.raw(type))) {
-            log.warn("a future is replayed as its value, because the result's type is " + type.getTypeName());
+        if (finished != value && !Lazy.isFuture(Lazy.rawClassOf(type))) {
+            log.warnOnce("a future is replayed as its value, because the result's type is " + type.getTypeName());
         }
-        return new EncodedResult(encode(finished, Lazy.recorded(type)).json(), value, false);
+        return new EncodedResult(encode(finished, Lazy.unwrapFutureType(type)).json(), value, false);
     }
 
     /** Not every stage supports toCompletableFuture. */
@@ -71,18 +71,20 @@ final class ResultEncoding {
 
     /** Encodes a value, and warns if a replay as this type will differ. */
     EncodedResult encode(Object value, Type type) {
-        EncodedResult encoded = write(value, type);
+        EncodedResult encoded = encodeOrOmit(value, type);
         if (encoded.json() != null && value != null) {
             String what = "a result of type " + type.getTypeName();
             try {
-                if (!same(value, decode(null, encoded.json(), type))) {
-                    log.warn(what + " will be different when it is replayed: declare its exact type, such as a record,"
-                            + " or give the client a codec that keeps it");
+                if (!haveSameContent(value, decode(null, encoded.json(), type))) {
+                    log.warnOnce(
+                            what + " will be different when it is replayed: declare its exact type, such as a record,"
+                                    + " or give the client a codec that keeps it");
                 }
             } catch (NotReplayable e) {
-                log.warn(what + " cannot be read back, so a retry gets NotReplayable", String.valueOf(e.getCause()));
+                log.warnOnce(
+                        what + " cannot be read back, so a retry gets NotReplayable", String.valueOf(e.getCause()));
             } catch (RuntimeException | StackOverflowError e) {
-                log.warn(what + " cannot be compared with its replay, which may be different", e.toString());
+                log.warnOnce(what + " cannot be compared with its replay, which may be different", e.toString());
             }
         }
         return encoded;
@@ -90,27 +92,28 @@ final class ResultEncoding {
 
     /** Encodes a value whose reader is not known. One that has no JSON is recorded as omitted: the work was done. */
     EncodedResult encode(Object value) {
-        return write(value, Object.class);
+        return encodeOrOmit(value, Object.class);
     }
 
-    private EncodedResult write(Object value, Type type) {
+    private EncodedResult encodeOrOmit(Object value, Type type) {
         try {
-            String json = value == null || KotlinTypes.isUnit(value.getClass()) ? "null" : json(value, type);
-            if (codec != JacksonCodec.STANDARD || json.contains(TypeTags.MARK)) {
-                json = TypeTags.escape(Json.read(json)).toString(); // which also shows that it is one JSON value
+            String json = value == null || KotlinTypes.isUnit(value.getClass()) ? "null" : toJson(value, type);
+            if (codec != JacksonCodec.STANDARD || json.contains(TypeTags.TAG_FIELD)) {
+                json = TypeTags.escapeLookalikes(Json.read(json))
+                        .toString(); // which also shows that it is one JSON value
             }
-            if (Json.broken(json)) {
+            if (Json.hasUnpairedSurrogate(json)) {
                 throw new IllegalArgumentException("it has half of a surrogate pair, which is no text");
             }
             return new EncodedResult(json, value, false);
         } catch (Exception | StackOverflowError e) {
             String name = value.getClass().getName();
-            log.warn("a " + name + " cannot be written as JSON, so a retry does not get it", e.toString());
+            log.warnOnce("a " + name + " cannot be written as JSON, so a retry does not get it", e.toString());
             return new EncodedResult(null, value, false);
         }
     }
 
-    private String json(Object value, Type type) throws Exception {
+    private String toJson(Object value, Type type) throws Exception {
         if (type instanceof ParameterizedType) {
             try {
                 return codec.encode(value, type);
@@ -122,21 +125,21 @@ final class ResultEncoding {
     }
 
     Object decode(String key, String json, Type type) {
-        if (Lazy.isFuture(Lazy.raw(type))) {
-            return CompletableFuture.completedFuture(decode(key, json, Lazy.recorded(type)));
+        if (Lazy.isFuture(Lazy.rawClassOf(type))) {
+            return CompletableFuture.completedFuture(decode(key, json, Lazy.unwrapFutureType(type)));
         }
         if (type == void.class || type == Void.class) {
             return null;
         }
-        if (KotlinTypes.isUnit(Lazy.raw(type))) {
-            return KotlinTypes.unit(Lazy.raw(type));
+        if (KotlinTypes.isUnit(Lazy.rawClassOf(type))) {
+            return KotlinTypes.unitInstance(Lazy.rawClassOf(type));
         }
         if (json == null) {
             throw new NotReplayable(key, "its result was not kept", null);
         }
         try {
             return codec.decode(
-                    json.contains(TypeTags.MARK)
+                    json.contains(TypeTags.TAG_FIELD)
                             ? TypeTags.unwrap(Json.read(json)).toString()
                             : json,
                     type);
@@ -146,7 +149,7 @@ final class ResultEncoding {
     }
 
     /** Returns the value of a settled record, or throws its failure. */
-    Object replay(JsonNode record, Type type) {
+    Object decodeReplayedOutcome(JsonNode record, Type type) {
         String key = record.path("key").asText();
         boolean kept = record.has("response") && !record.path("responseOmitted").asBoolean();
         String json = kept ? record.get("response").toString() : null;
@@ -158,22 +161,24 @@ final class ResultEncoding {
     }
 
     /** Compares by content, also where a class has no equals of its own. */
-    private static boolean same(Object a, Object b) {
+    private static boolean haveSameContent(Object a, Object b) {
         if (Objects.deepEquals(a, b) || a == null || b == null) {
             return Objects.deepEquals(a, b);
         }
         if (a instanceof Optional<?> x && b instanceof Optional<?> y) {
-            return same(x.orElse(null), y.orElse(null));
+            return haveSameContent(x.orElse(null), y.orElse(null));
         }
         if (a instanceof Map<?, ?> x && b instanceof Map<?, ?> y) {
-            return x.keySet().equals(y.keySet()) && x.keySet().stream().allMatch(k -> same(x.get(k), y.get(k)));
+            return x.keySet().equals(y.keySet())
+                    && x.keySet().stream().allMatch(k -> haveSameContent(x.get(k), y.get(k)));
         }
         if (a instanceof Collection<?> x && b instanceof Collection<?> y) {
-            return a instanceof List == b instanceof List && same(x.toArray(), y.toArray());
+            return a instanceof List == b instanceof List && haveSameContent(x.toArray(), y.toArray());
         }
         if (a.getClass().isArray() && b.getClass().isArray()) {
             return Array.getLength(a) == Array.getLength(b)
-                    && IntStream.range(0, Array.getLength(a)).allMatch(i -> same(Array.get(a, i), Array.get(b, i)));
+                    && IntStream.range(0, Array.getLength(a))
+                            .allMatch(i -> haveSameContent(Array.get(a, i), Array.get(b, i)));
         }
         if (a.getClass() != b.getClass() || a instanceof Enum || a.getClass().getClassLoader() == null) {
             return false;
@@ -182,7 +187,7 @@ final class ResultEncoding {
             for (Field field : type.getDeclaredFields()) {
                 boolean counts = (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0;
                 try {
-                    if (counts && !(field.trySetAccessible() && same(field.get(a), field.get(b)))) {
+                    if (counts && !(field.trySetAccessible() && haveSameContent(field.get(a), field.get(b)))) {
                         return false;
                     }
                 } catch (IllegalAccessException e) {

@@ -16,16 +16,16 @@ public class ResultType<T> {
             throw new IllegalArgumentException("name the type, as in new ResultType<List<Receipt>>() {}");
         }
         type = declared.getActualTypeArguments()[0];
-        if (hasVariable(type)) {
+        if (hasTypeVariable(type)) {
             throw new IllegalArgumentException(
                     type.getTypeName() + " has a type variable, which is not known at run time: name the class");
         }
     }
 
-    private static boolean hasVariable(Type type) {
+    private static boolean hasTypeVariable(Type type) {
         return type instanceof TypeVariable
                 || type instanceof ParameterizedType generic
-                        && Arrays.stream(generic.getActualTypeArguments()).anyMatch(ResultType::hasVariable);
+                        && Arrays.stream(generic.getActualTypeArguments()).anyMatch(ResultType::hasTypeVariable);
     }
 
     private ResultType(Type type) {
@@ -48,7 +48,7 @@ public class ResultType<T> {
      * @throws IllegalArgumentException if the type does its work later, as a Stream, an Iterator, a Mono or a Flux does
      */
     public static void check(Type type) {
-        Lazy.check(type);
+        Lazy.checkResultType(type);
     }
 
     /** Returns the type. */

@@ -9,20 +9,20 @@ final class SentTries {
 
     boolean maybeApplied;
     /** Whether one had no deadline, because the cluster's time was not known yet. */
-    boolean undated;
+    boolean sentWithoutDeadline;
     /** The latest deadline, in the cluster's time. */
-    Instant latest = Instant.MIN;
+    Instant latestDeadline = Instant.MIN;
 
     SentTries(long generation) {
         this.generation = generation;
     }
 
     /** Notes a try's deadline, which may be null. */
-    void add(Instant deadline) {
+    void recordDeadline(Instant deadline) {
         if (deadline == null) {
-            undated = true;
-        } else if (deadline.isAfter(latest)) {
-            latest = deadline;
+            sentWithoutDeadline = true;
+        } else if (deadline.isAfter(latestDeadline)) {
+            latestDeadline = deadline;
         }
     }
 }

@@ -39,15 +39,15 @@ record TlsFiles(Path ca, Path certificate, Path key) {
     }
 
     /** Takes the texts of the files. */
-    SSLContext context(List<String> texts) {
+    SSLContext newSslContext(List<String> texts) {
         try {
             if (texts.isEmpty()) {
                 return SSLContext.getDefault();
             }
             SSLContext context = SSLContext.getInstance("TLS");
             context.init(
-                    certificate == null ? null : identity(texts.get(texts.size() - 2), texts.get(texts.size() - 1)),
-                    ca == null ? null : trust(texts.get(0)),
+                    certificate == null ? null : keyManagers(texts.get(texts.size() - 2), texts.get(texts.size() - 1)),
+                    ca == null ? null : trustManagers(texts.get(0)),
                     null);
             return context;
         } catch (GeneralSecurityException | IOException | IllegalArgumentException e) {
@@ -55,9 +55,9 @@ record TlsFiles(Path ca, Path certificate, Path key) {
         }
     }
 
-    private TrustManager[] trust(String pem) throws GeneralSecurityException, IOException {
-        KeyStore store = emptyStore();
-        for (Certificate authority : certificates(ca, pem)) {
+    private TrustManager[] trustManagers(String pem) throws GeneralSecurityException, IOException {
+        KeyStore store = emptyKeyStore();
+        for (Certificate authority : parseCertificates(ca, pem)) {
             store.setCertificateEntry("ca" + store.size(), authority);
         }
         TrustManagerFactory factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
@@ -65,9 +65,10 @@ record TlsFiles(Path ca, Path certificate, Path key) {
         return factory.getTrustManagers();
     }
 
-    private KeyManager[] identity(String certificatePem, String keyPem) throws GeneralSecurityException, IOException {
-        Certificate[] chain = certificates(certificate, certificatePem).toArray(new Certificate[0]);
-        List<byte[]> keys = blocks("PRIVATE KEY", keyPem);
+    private KeyManager[] keyManagers(String certificatePem, String keyPem)
+            throws GeneralSecurityException, IOException {
+        Certificate[] chain = parseCertificates(certificate, certificatePem).toArray(new Certificate[0]);
+        List<byte[]> keys = decodePemBlocks("PRIVATE KEY", keyPem);
         if (keys.isEmpty()) {
             throw new IllegalArgumentException(key + " has no private key that begins with BEGIN PRIVATE KEY;"
                     + " openssl pkcs8 -topk8 -nocrypt converts other forms");
@@ -75,22 +76,22 @@ record TlsFiles(Path ca, Path certificate, Path key) {
         PrivateKey secret = KeyFactory.getInstance(chain[0].getPublicKey().getAlgorithm())
                 .generatePrivate(new PKCS8EncodedKeySpec(keys.get(0)));
         char[] password = "in memory".toCharArray();
-        KeyStore store = emptyStore();
+        KeyStore store = emptyKeyStore();
         store.setKeyEntry("client", secret, password, chain);
         KeyManagerFactory factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
         factory.init(store, password);
         return factory.getKeyManagers();
     }
 
-    private static KeyStore emptyStore() throws GeneralSecurityException, IOException {
+    private static KeyStore emptyKeyStore() throws GeneralSecurityException, IOException {
         KeyStore store = KeyStore.getInstance("PKCS12");
         store.load(null, null);
         return store;
     }
 
-    private static List<Certificate> certificates(Path file, String pem) throws GeneralSecurityException {
+    private static List<Certificate> parseCertificates(Path file, String pem) throws GeneralSecurityException {
         List<Certificate> found = new ArrayList<>();
-        for (byte[] block : blocks("CERTIFICATE", pem)) {
+        for (byte[] block : decodePemBlocks("CERTIFICATE", pem)) {
             found.add(CertificateFactory.getInstance("X.509").generateCertificate(new ByteArrayInputStream(block)));
         }
         if (found.isEmpty()) {
@@ -99,7 +100,7 @@ record TlsFiles(Path ca, Path certificate, Path key) {
         return found;
     }
 
-    private static List<byte[]> blocks(String label, String pem) {
+    private static List<byte[]> decodePemBlocks(String label, String pem) {
         return Pattern.compile("-----BEGIN " + label + "-----([^-]*)-----END")
                 .matcher(pem)
                 .results()

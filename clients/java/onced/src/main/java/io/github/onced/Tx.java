@@ -16,7 +16,7 @@ import javax.sql.DataSource;
  * </pre>
  */
 public final class Tx {
-    private static final Duration WINDOW = Duration.ofHours(24);
+    private static final Duration DEFAULT_REDRIVE_WINDOW = Duration.ofHours(24);
 
     private final Onced onced;
     private final Database database;
@@ -31,7 +31,7 @@ public final class Tx {
     private Tx(Onced onced, Database database) {
         this.onced = Objects.requireNonNull(onced, "the client is null");
         this.database = database;
-        TxAttempt.setIsolation(database.isolation());
+        TxAttempt.isolationStatement(database.isolation());
         DataSource source = Objects.requireNonNull(database.dataSource(), "the DataSource is null");
         String product;
         try (Connection connection = source.getConnection()) {
@@ -76,9 +76,10 @@ public final class Tx {
         database.check();
         try {
             return (T) onced.once(
-                    (call.redriveFor == null ? call.redriveFor(WINDOW) : call).inTransaction(),
+                    (call.redriveFor == null ? call.redriveFor(DEFAULT_REDRIVE_WINDOW) : call).inTransaction(),
                     ResultType.ofType(type.type()),
-                    attempt -> new TxAttempt(onced, database, attempt).run(OpenTransactions.seen(work), type.type()));
+                    attempt -> new TxAttempt(onced, database, attempt)
+                            .run(OpenTransactions.trackWhileRunning(work), type.type()));
         } catch (Uncertain doubt) {
             // Each retry would find the same marker.
             throw doubt.getCause() instanceof TxAttempt.Ended ? doubt.withoutRedrive() : doubt;

@@ -1,14 +1,14 @@
 package io.github.onced;
 
-import static io.github.onced.TxStatements.MARK;
-import static io.github.onced.TxStatements.OTHER_TABLES;
-import static io.github.onced.TxStatements.READ;
-import static io.github.onced.TxStatements.REVISIT;
+import static io.github.onced.TxStatements.FIND_MARKER_IN_OTHER_SCHEMAS;
+import static io.github.onced.TxStatements.HAS_OTHER_MARKER_TABLES;
+import static io.github.onced.TxStatements.INSERT_MARKER;
+import static io.github.onced.TxStatements.READ_MARKER;
+import static io.github.onced.TxStatements.RESTORE_ROLE_AND_PATH;
+import static io.github.onced.TxStatements.ROLLBACK_TO_SAVEPOINT;
 import static io.github.onced.TxStatements.SAVEPOINT;
-import static io.github.onced.TxStatements.SEARCH;
-import static io.github.onced.TxStatements.STORE;
-import static io.github.onced.TxStatements.SWITCH;
-import static io.github.onced.TxStatements.UNDO;
+import static io.github.onced.TxStatements.STORE_OUTCOME;
+import static io.github.onced.TxStatements.SWITCH_ROLE_AND_PATH;
 
 import java.lang.reflect.Type;
 import java.sql.Connection;
@@ -20,34 +20,34 @@ import java.util.Map;
 
 /** One attempt of {@link Tx}. The marker's primary key is the effect id, so only one of all attempts can commit. */
 final class TxAttempt {
-    private static final String TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, "
+    private static final String CREATE_TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, "
             + "created_at timestamptz NOT NULL DEFAULT now())";
     private static final String SERIALIZATION_FAILURE = "40001";
     private static final Map<String, String> REMEDIES = Map.of( // by SQLSTATE
             "42P01",
-            ". Create the table: " + TABLE,
+            ". Create the table: " + CREATE_TABLE,
             "42P10",
             ". effect_id alone must be unique in onced_effects, or a retry runs the work again: "
                     + "run CREATE UNIQUE INDEX ON onced_effects (effect_id), "
                     + "or move the rows of a partitioned table into a plain one");
     private static final List<String> SAVEPOINT_GONE = List.of("25P01", "3B001"); // no transaction, or another one
-    private static final int MOST_BEGINS = 10;
+    private static final int MAX_BEGINS = 10;
     private static final Database.Body COMMIT = (connection, flush) -> {};
     private static final System.Logger LOG = System.getLogger("io.github.onced");
 
     private final Onced onced;
     private final Database database;
     private final String key;
-    private final String id;
+    private final String effectId;
     private final boolean redrive;
 
-    private List<String> began; // the result of MARK, once the marker is inserted
-    private TxMarker written; // the outcome that this attempt has tried to commit
-    private String found; // the outcome that the current transaction has read from a marker
+    private List<String> sessionAtInsert; // the result of MARK, once the marker is inserted
+    private TxMarker writtenMarker; // the outcome that this attempt has tried to commit
+    private String foundOutcome; // the outcome that the current transaction has read from a marker
     private boolean inserted; // the current transaction has inserted the marker
-    private boolean marked; // another transaction has committed the marker
-    private boolean undone; // the work's writes are certainly gone
-    private boolean ended; // the work has ended the transaction
+    private boolean markerExists; // another transaction has committed the marker
+    private boolean rolledBack; // the work's writes are certainly gone
+    private boolean endedByWork; // the work has ended the transaction
 
     /** No retry can settle the key. */
     static final class Ended extends Exception {
@@ -70,17 +70,17 @@ final class TxAttempt {
         this.onced = onced;
         this.database = database;
         key = attempt.key();
-        id = attempt.effectId();
+        effectId = attempt.effectId();
         redrive = attempt.redrives() > 0;
     }
 
     /** Returns the result in the committed marker. An exception other than Failed and NotStarted is a doubt. */
     EncodedResult run(Tx.Work<?> work, Type type) throws Exception {
         try {
-            return committed((connection, flush) -> work(connection, flush, work, type))
-                    .outcome();
+            return runOnceAndReturnMarker((connection, flush) -> runWorkAndStoreResult(connection, flush, work, type))
+                    .resultOrThrow();
         } catch (Error e) {
-            if (ended) {
+            if (endedByWork) {
                 stopRedrives(e);
             }
             throw e;
@@ -88,40 +88,54 @@ final class TxAttempt {
     }
 
     /** Runs the work, and writes its result into the marker. */
-    private void work(Connection connection, Runnable flush, Tx.Work<?> work, Type type) throws Exception {
+    private void runWorkAndStoreResult(Connection connection, Runnable flush, Tx.Work<?> work, Type type)
+            throws Exception {
         try {
-            try (TxConnectionGuard fence = new TxConnectionGuard(connection)) {
-                Object value = work.run(fence.lent);
+            try (TxConnectionGuard guard = new TxConnectionGuard(connection)) {
+                Object value = work.run(guard.guardedConnection);
                 flush.run(); // first, so that the result has the ids and versions that the database has
-                written = TxMarker.of(onced.namespace(), key, onced.results.finish(value, type), null);
+                writtenMarker = TxMarker.of(onced.namespace(), key, onced.results.awaitAndEncode(value, type), null);
             }
-            String switched = query(connection, SWITCH, began.get(0), began.get(1), began.get(2));
-            List<String> was = switched == null ? null : TxMarker.strings(switched);
-            ended = was == null || query(connection, STORE, written.text(), id, was.get(0), was.get(1)) == null;
-            if (ended) {
+            String switched = query(
+                    connection,
+                    SWITCH_ROLE_AND_PATH,
+                    sessionAtInsert.get(0),
+                    sessionAtInsert.get(1),
+                    sessionAtInsert.get(2));
+            List<String> previous = switched == null ? null : TxMarker.parseStringArray(switched);
+            endedByWork = previous == null
+                    || query(
+                                    connection,
+                                    STORE_OUTCOME,
+                                    writtenMarker.text(),
+                                    effectId,
+                                    previous.get(0),
+                                    previous.get(1))
+                            == null;
+            if (endedByWork) {
                 throw new SQLException("the marker is not in the transaction any more");
             }
         } catch (Exception | Error e) {
             try {
-                query(connection, UNDO);
-                undone = true;
+                query(connection, ROLLBACK_TO_SAVEPOINT);
+                rolledBack = true;
             } catch (SQLException gone) {
-                ended |= SAVEPOINT_GONE.contains(state(gone));
+                endedByWork |= SAVEPOINT_GONE.contains(sqlState(gone));
             }
             throw e;
         }
     }
 
     /** Returns the committed marker, of this attempt or of another. */
-    private TxMarker committed(Database.Body work) throws Exception {
+    private TxMarker runOnceAndReturnMarker(Database.Body work) throws Exception {
         try {
-            return mark("", work);
+            return transactUnlessMarkerExists("", work);
         } catch (Ended e) {
             throw e;
         } catch (Exception e) {
             boolean interrupted = Thread.interrupted() || e instanceof InterruptedException;
             try { // a pool would give an interrupted thread no connection
-                return decide(e);
+                return findOutcomeAfterError(e);
             } finally {
                 if (interrupted) {
                     Thread.currentThread().interrupt();
@@ -131,34 +145,34 @@ final class TxAttempt {
     }
 
     /** Settles after an error, in a new transaction, by what the marker says. */
-    private TxMarker decide(Exception cause) throws Exception {
-        if (began == null) {
-            String remedy = REMEDIES.getOrDefault(state(cause), "");
-            throw marked ? cause : new NotStarted("the marker could not be written: " + cause + remedy, cause);
+    private TxMarker findOutcomeAfterError(Exception cause) throws Exception {
+        if (sessionAtInsert == null) {
+            String remedy = REMEDIES.getOrDefault(sqlState(cause), "");
+            throw markerExists ? cause : new NotStarted("the marker could not be written: " + cause + remedy, cause);
         }
-        if (ended) {
+        if (endedByWork) {
             throw stopRedrives(new Ended(cause));
         }
-        if (written == null && cause instanceof Failed failed && failed.key() == null) {
-            EncodedResult response = failed.given == null ? null : onced.results.encode(failed.given);
+        if (writtenMarker == null && cause instanceof Failed failed && failed.key() == null) {
+            EncodedResult response = failed.givenResponse == null ? null : onced.results.encode(failed.givenResponse);
             Failed forAll = new Failed(failed.code(), response, failed.getCause()).allAttempts();
-            written = TxMarker.of(onced.namespace(), key, response, forAll);
+            writtenMarker = TxMarker.of(onced.namespace(), key, response, forAll);
             try {
-                return mark(written.text(), COMMIT);
+                return transactUnlessMarkerExists(writtenMarker.text(), COMMIT);
             } catch (SQLException | RuntimeException e) {
                 cause = e;
             }
-        } else if (undone) {
-            throw notStarted(cause);
+        } else if (rolledBack) {
+            throw asNotStarted(cause);
         }
         try {
-            TxMarker committed = mark("", (connection, flush) -> {
+            TxMarker committed = transactUnlessMarkerExists("", (connection, flush) -> {
                 throw new RollBack();
             });
             LOG.log(System.Logger.Level.WARNING, key + ": the marker is committed, despite this error", cause);
             return committed;
         } catch (RollBack noMarker) {
-            throw notStarted(cause);
+            throw asNotStarted(cause);
         } catch (SQLException | RuntimeException e) {
             throw new SQLException("the transaction may be committed, and its marker cannot be read: " + e, cause);
         }
@@ -167,7 +181,7 @@ final class TxAttempt {
     /** What the work wrote after its own ROLLBACK may stand, so this commits a marker without an outcome. */
     private <E extends Throwable> E stopRedrives(E error) {
         try {
-            mark("", COMMIT);
+            transactUnlessMarkerExists("", COMMIT);
         } catch (Ended alreadyThere) {
             return error;
         } catch (Exception e) {
@@ -180,34 +194,34 @@ final class TxAttempt {
      * Begins a transaction and inserts the marker. If one is committed already, it returns that. Otherwise it calls
      * then, and commits unless that throws.
      */
-    private TxMarker mark(String outcome, Database.Body then) throws Exception {
+    private TxMarker transactUnlessMarkerExists(String outcome, Database.Body then) throws Exception {
         for (int begins = 1; ; begins++) {
             inserted = false;
-            found = null;
+            foundOutcome = null;
             try {
                 database.transact((connection, flush) -> {
-                    insert(connection, outcome);
+                    insertMarker(connection, outcome);
                     if (inserted) {
                         then.run(connection, flush);
                     } else {
-                        read(connection);
+                        readExistingMarker(connection);
                     }
                 });
             } catch (Exception e) {
-                if ("".equals(found)) {
+                if ("".equals(foundOutcome)) {
                     throw new Ended(null);
                 }
                 // With a serialization failure here, the other attempt has committed after our snapshot.
-                if (inserted || !state(e).equals(SERIALIZATION_FAILURE) || begins == MOST_BEGINS) {
+                if (inserted || !sqlState(e).equals(SERIALIZATION_FAILURE) || begins == MAX_BEGINS) {
                     throw e;
                 }
                 continue;
             }
-            boolean own = inserted || written != null && found.equals(written.text());
+            boolean own = inserted || writtenMarker != null && foundOutcome.equals(writtenMarker.text());
             if (own) {
-                return written;
+                return writtenMarker;
             }
-            TxMarker marker = TxMarker.parse(found, onced.results);
+            TxMarker marker = TxMarker.parse(foundOutcome, onced.results);
             if (marker == null) {
                 throw new Ended(null);
             }
@@ -215,49 +229,49 @@ final class TxAttempt {
         }
     }
 
-    private void insert(Connection connection, String outcome) throws Exception {
-        String isolation = setIsolation(database.isolation());
+    private void insertMarker(Connection connection, String outcome) throws Exception {
+        String isolation = isolationStatement(database.isolation());
         if (isolation != null) {
             query(connection, isolation);
         }
-        if (began == null) {
+        if (sessionAtInsert == null) {
             query(connection, SAVEPOINT);
         } else {
-            query(connection, REVISIT, began.get(0), began.get(1));
+            query(connection, RESTORE_ROLE_AND_PATH, sessionAtInsert.get(0), sessionAtInsert.get(1));
         }
-        if (redrive && query(connection, OTHER_TABLES, id) != null) {
-            query(connection, SEARCH);
+        if (redrive && query(connection, HAS_OTHER_MARKER_TABLES, effectId) != null) {
+            query(connection, FIND_MARKER_IN_OTHER_SCHEMAS);
         }
-        String row = query(connection, MARK, id, outcome);
+        String row = query(connection, INSERT_MARKER, effectId, outcome);
         if (row == null) {
             return;
         }
-        List<String> settings = TxMarker.strings(row);
+        List<String> settings = TxMarker.parseStringArray(row);
         if (settings.get(3).equals("u")) {
             throw new SQLException("onced_effects is unlogged, so a crash of PostgreSQL would lose its markers: "
                     + "run ALTER TABLE onced_effects SET LOGGED");
         }
         inserted = true;
-        if (began == null) {
-            began = settings;
+        if (sessionAtInsert == null) {
+            sessionAtInsert = settings;
         }
     }
 
     /** Reads the marker that another transaction has inserted. It counts only once this one has committed. */
-    private void read(Connection connection) throws Exception {
-        marked = true;
-        found = query(connection, READ, id);
-        if (found == null) {
+    private void readExistingMarker(Connection connection) throws Exception {
+        markerExists = true;
+        foundOutcome = query(connection, READ_MARKER, effectId);
+        if (foundOutcome == null) {
             throw new SQLException(
                     "another attempt has committed the marker, but it is in another schema or hidden from this role");
         }
-        if (found.isEmpty()) {
+        if (foundOutcome.isEmpty()) {
             throw new RollBack();
         }
     }
 
     /** Returns the statement for a level, or null. The driver would set it for the session, which PgBouncer shares. */
-    static String setIsolation(int level) {
+    static String isolationStatement(int level) {
         return level < 0
                 ? null
                 : "SET TRANSACTION ISOLATION LEVEL "
@@ -285,13 +299,13 @@ final class TxAttempt {
         }
     }
 
-    private static String state(Exception e) {
+    private static String sqlState(Exception e) {
         return e instanceof SQLException coded && coded.getSQLState() != null ? coded.getSQLState() : "";
     }
 
-    private static NotStarted notStarted(Exception cause) {
-        return cause instanceof NotStarted told && told.key() == null
-                ? told
+    private static NotStarted asNotStarted(Exception cause) {
+        return cause instanceof NotStarted notStarted && notStarted.key() == null
+                ? notStarted
                 : new NotStarted("nothing was committed: " + cause, cause);
     }
 }

@@ -12,33 +12,36 @@ import java.util.concurrent.locks.ReentrantReadWriteLock;
 
 /** Lends a connection to the work. It keeps the work from ending the transaction, and its threads from writing later. */
 final class TxConnectionGuard implements AutoCloseable {
-    private static final Set<String> ALWAYS = Set.of("close", "isClosed", "cancel", "toString", "hashCode");
+    private static final Set<String> ALWAYS_ALLOWED = Set.of("close", "isClosed", "cancel", "toString", "hashCode");
 
-    final Connection lent;
+    final Connection guardedConnection;
     private final ReadWriteLock inUse = new ReentrantReadWriteLock();
     private boolean closed;
     private SQLException refused;
 
     TxConnectionGuard(Connection connection) {
-        lent = (Connection) wrap(Connection.class, connection);
+        guardedConnection = (Connection) newGuardedProxy(Connection.class, connection);
     }
 
-    private Object wrap(Class<?> type, Object target) {
+    private Object newGuardedProxy(Class<?> type, Object target) {
         return Proxy.newProxyInstance(
                 TxConnectionGuard.class.getClassLoader(),
                 new Class<?>[] {type},
                 (proxy, method, args) -> switch (method.getName()) {
                     case "equals" -> proxy == args[0];
-                    case "getConnection" -> lent;
-                    case "unwrap" -> ((Class<?>) args[0]).isInstance(proxy) ? proxy : fenced(target, method, args);
+                    case "getConnection" -> guardedConnection;
+                    case "unwrap" ->
+                        ((Class<?>) args[0]).isInstance(proxy) ? proxy : invokeIfAllowed(target, method, args);
                     // As in try-with-resources. The connection goes back when the transaction has ended.
-                    case "close" -> proxy == lent ? null : call(target, method, args);
+                    case "close" -> proxy == guardedConnection ? null : invoke(target, method, args);
                     default ->
-                        ALWAYS.contains(method.getName()) ? call(target, method, args) : fenced(target, method, args);
+                        ALWAYS_ALLOWED.contains(method.getName())
+                                ? invoke(target, method, args)
+                                : invokeIfAllowed(target, method, args);
                 });
     }
 
-    private Object fenced(Object target, Method method, Object[] args) throws Throwable {
+    private Object invokeIfAllowed(Object target, Method method, Object[] args) throws Throwable {
         inUse.readLock().lock();
         try {
             if (closed) {
@@ -50,9 +53,9 @@ final class TxConnectionGuard implements AutoCloseable {
                         + ": return to commit, throw to roll back, or use a savepoint");
                 throw refused;
             }
-            Object result = call(target, method, args);
+            Object result = invoke(target, method, args);
             return Statement.class.isAssignableFrom(method.getReturnType())
-                    ? wrap(method.getReturnType(), result)
+                    ? newGuardedProxy(method.getReturnType(), result)
                     : result;
         } finally {
             inUse.readLock().unlock();
@@ -67,7 +70,7 @@ final class TxConnectionGuard implements AutoCloseable {
         };
     }
 
-    private static Object call(Object target, Method method, Object[] args) throws Throwable {
+    private static Object invoke(Object target, Method method, Object[] args) throws Throwable {
         try {
             return method.invoke(target, args);
         } catch (InvocationTargetException e) {

@@ -64,7 +64,7 @@ record TxMarker(String text, EncodedResult response, Failed failure) {
                     case "verdict" -> verdict = json.getText();
                     case "errorCode" -> code = json.getText();
                     case "response" -> response = new EncodedResult(text.substring(from, to), null, true);
-                    case "responseOmitted" -> response = value == JsonToken.VALUE_TRUE ? omitted() : response;
+                    case "responseOmitted" -> response = value == JsonToken.VALUE_TRUE ? omittedResult() : response;
                     default -> {}
                 }
             }
@@ -74,15 +74,17 @@ record TxMarker(String text, EncodedResult response, Failed failure) {
         if ("failed".equals(verdict)) {
             return new TxMarker(text, response, new Failed(null, code, response, null, true, true, results));
         }
-        return "committed".equals(verdict) ? new TxMarker(text, response == null ? omitted() : response, null) : null;
+        return "committed".equals(verdict)
+                ? new TxMarker(text, response == null ? omittedResult() : response, null)
+                : null;
     }
 
-    private static EncodedResult omitted() {
+    private static EncodedResult omittedResult() {
         return new EncodedResult(null, null, true);
     }
 
     /** Reads a JSON array of strings. */
-    static List<String> strings(String array) throws IOException {
+    static List<String> parseStringArray(String array) throws IOException {
         List<String> items = new ArrayList<>();
         try (JsonParser json = JSON.createParser(array)) {
             json.nextToken();
@@ -94,7 +96,7 @@ record TxMarker(String text, EncodedResult response, Failed failure) {
     }
 
     /** Ends as the work of a guarded call does. */
-    EncodedResult outcome() {
+    EncodedResult resultOrThrow() {
         if (failure != null) {
             throw failure;
         }

@@ -3,30 +3,32 @@ package io.github.onced;
 /** The statements of {@link Tx}. They are the same in all languages, and client/tx_statements.go explains them. */
 final class TxStatements {
     static final String SAVEPOINT = "SAVEPOINT onced_effect";
-    static final String UNDO = "ROLLBACK TO SAVEPOINT onced_effect";
-    static final String MARK = "INSERT INTO onced_effects (effect_id, outcome) VALUES (?, NULLIF(?, '')) "
+    static final String ROLLBACK_TO_SAVEPOINT = "ROLLBACK TO SAVEPOINT onced_effect";
+    static final String INSERT_MARKER = "INSERT INTO onced_effects (effect_id, outcome) VALUES (?, NULLIF(?, '')) "
             + "ON CONFLICT (effect_id) DO NOTHING RETURNING json_build_array(current_setting('role'), "
             + "(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) "
             + "|| ', ' || current_setting('search_path'), txid_current()::text, "
             + "(SELECT relpersistence FROM pg_class WHERE oid = to_regclass('onced_effects')))::text";
-    private static final String DURABLE = "set_config('client_min_messages', 'warning', true) || "
+    private static final String DURABLE_COMMIT_SETTINGS = "set_config('client_min_messages', 'warning', true) || "
             + "set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'local'), true)";
-    static final String SWITCH = "SELECT json_build_array(current_setting('role'), current_setting('search_path'), "
-            + "set_config('role', ?, true), set_config('search_path', ?, true))::text WHERE txid_current()::text = ?";
-    static final String STORE = "UPDATE onced_effects SET outcome = ? WHERE effect_id = ? AND outcome IS NULL "
+    static final String SWITCH_ROLE_AND_PATH =
+            "SELECT json_build_array(current_setting('role'), current_setting('search_path'), "
+                    + "set_config('role', ?, true), set_config('search_path', ?, true))::text WHERE txid_current()::text = ?";
+    static final String STORE_OUTCOME = "UPDATE onced_effects SET outcome = ? WHERE effect_id = ? AND outcome IS NULL "
             + "RETURNING set_config('role', ?, true) || set_config('search_path', ?, true) || "
-            + DURABLE;
-    static final String REVISIT = "SELECT set_config('role', ?, true) || set_config('search_path', ?, true) "
-            + "|| set_config('lock_timeout', '5s', true) || "
-            + DURABLE;
-    static final String READ = "UPDATE onced_effects SET outcome = outcome WHERE effect_id = ? "
+            + DURABLE_COMMIT_SETTINGS;
+    static final String RESTORE_ROLE_AND_PATH =
+            "SELECT set_config('role', ?, true) || set_config('search_path', ?, true) "
+                    + "|| set_config('lock_timeout', '5s', true) || "
+                    + DURABLE_COMMIT_SETTINGS;
+    static final String READ_MARKER = "UPDATE onced_effects SET outcome = outcome WHERE effect_id = ? "
             + "AND outcome IS DISTINCT FROM '{\"namespace\": null, \"copy\": true}' "
             + "RETURNING coalesce(outcome, '') || left("
-            + DURABLE
+            + DURABLE_COMMIT_SETTINGS
             + ", 0)";
-    static final String OTHER_TABLES = "SELECT set_config('onced.effect_id', ?, true) FROM pg_class "
+    static final String HAS_OTHER_MARKER_TABLES = "SELECT set_config('onced.effect_id', ?, true) FROM pg_class "
             + "WHERE relname = 'onced_effects' AND oid <> to_regclass('onced_effects') LIMIT 1";
-    static final String SEARCH = """
+    static final String FIND_MARKER_IN_OTHER_SCHEMAS = """
             DO $$ DECLARE
               wanted text := current_setting('onced.effect_id');
               own oid := to_regclass('onced_effects');

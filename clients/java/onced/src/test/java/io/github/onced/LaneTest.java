@@ -33,7 +33,7 @@ class LaneTest {
         }
 
         @Override
-        Future<?> after(long millis, Runnable task) {
+        Future<?> runAfter(long millis, Runnable task) {
             CompletableFuture<Void> timer = new CompletableFuture<>();
             tasks.computeIfAbsent(clock + millis, none -> new ArrayList<>()).add(() -> {
                 if (timer.complete(null)) {
@@ -45,12 +45,12 @@ class LaneTest {
 
         @Override
         void run(Runnable task) {
-            after(nextDelay, task);
+            runAfter(nextDelay, task);
             nextDelay = 0;
         }
 
         @Override
-        Future<?> block(Runnable request) {
+        Future<?> runBlocking(Runnable request) {
             request.run();
             return CompletableFuture.completedFuture(null);
         }
@@ -60,7 +60,7 @@ class LaneTest {
             sent.add(clock - START);
             most = Math.max(most, ++active);
             nextDelay = takes + (body.contains("\"wait\"") ? 20_000 : 0);
-            after(nextDelay, () -> active--);
+            runAfter(nextDelay, () -> active--);
             if (broken) {
                 throw new IOException("the connection broke");
             }
@@ -85,9 +85,9 @@ class LaneTest {
 
     void call(long after, String op, String key, long limit, long parked) {
         BatchQueue.Message message = new BatchQueue.Message(op, "{\"key\":\"" + key + "\"}", null, parked);
-        node.after(after, () -> {
+        node.runAfter(after, () -> {
             long began = node.now();
-            link.exchange(new BatchQueue.Try(message, limit, began + 30_000, new EventLoop.Caller()))
+            link.enqueue(new BatchQueue.CallTry(message, limit, began + 30_000, new EventLoop.Cancellation()))
                     .thenRun(() -> took.add(node.now() - began));
         });
     }

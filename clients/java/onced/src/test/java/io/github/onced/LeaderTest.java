@@ -57,9 +57,9 @@ class LeaderTest {
         }
 
         @Override
-        Future<?> block(Runnable request) {
+        Future<?> runBlocking(Runnable request) {
             tasks.incrementAndGet();
-            return super.block(request);
+            return super.runBlocking(request);
         }
 
         void all(JsonNode c) throws Exception {
@@ -68,7 +68,7 @@ class LeaderTest {
             Settings settings = new Onced.Builder(Map.of())
                     .endpoints(endpoints)
                     .discovery(c.path("discovery").asBoolean(true))
-                    .settings(false);
+                    .buildSettings(false);
             Nodes nodes = new Nodes(this, this, settings);
             for (JsonNode next : c.get("steps")) {
                 step = next;
@@ -90,12 +90,12 @@ class LeaderTest {
         }
 
         String decider(Nodes nodes, String body) throws Exception {
-            Response response = call(() -> nodes.call(
-                                    body == null ? "" : "commit", "k", body, now() + 100_000, any -> true)
-                            .send())
+            Response response = submit(
+                            () -> nodes.newCall(body == null ? "" : "commit", "k", body, now() + 100_000, any -> true)
+                                    .send())
                     .get(2, TimeUnit.MINUTES);
             Rig.until("idle", () -> tasks.get() == 0);
-            return response.text("host");
+            return response.textField("host");
         }
 
         @Override

@@ -108,7 +108,7 @@ class NamingTest {
         assertEquals(3, rig.count("reserve"));
         assertEquals(List.of(), rig.logged);
         rig.network = Rig.Sent::pass;
-        rig.onced.cluster.noSentKeyUntil -= ClusterClient.OLDER_FOR;
+        rig.onced.cluster.sentKeyUnsupportedUntil -= ClusterClient.MISSING_FEATURE_CACHE_MS;
         assertEquals(
                 Optional.of(sent),
                 whileItRuns(rig.onced, Call.key(sent).keepSentKey(true)).sentKey());

@@ -105,7 +105,7 @@ class NetworkTest {
         allSucceed(before);
         assertEquals(
                 "invalid_request",
-                Errors.code(
+                Errors.codeOf(
                         assertThrows(CompletionException.class, refused::join).getCause()));
         assertSame(deep, omitted.join());
         assertEquals("committed", Rig.status(rig.onced, tooDeep));
@@ -166,7 +166,7 @@ class NetworkTest {
         List<Runnable> queued = new CopyOnWriteArrayList<>();
         Call call = Rig.call().lease(Duration.ofSeconds(3));
         AtomicInteger runs = new AtomicInteger();
-        Settings settings = cluster.builder().budget(Duration.ofSeconds(2)).settings(false);
+        Settings settings = cluster.builder().budget(Duration.ofSeconds(2)).buildSettings(false);
         try (Onced onced = new Onced(new EventLoop(), new Log(), rig, settings, JacksonCodec.STANDARD, queued::add)) {
             rig.network = request -> request.is("extend") ? Rig.reply(502, "") : request.pass();
             CompletableFuture<Integer> result = onced.onceAsync(
@@ -239,9 +239,13 @@ class NetworkTest {
         rig.network = request -> Rig.reply(502, "");
         OutcomeRetryQueue backlog = new OutcomeRetryQueue(rig.onced.cluster, 2, 5);
         for (int i = 1; i <= 3; i++) {
-            backlog.keep(
+            backlog.add(
                     new Outcome(
-                            "commit", Json.object().put("key", "kept-key-" + i).put("token", "7"), "1234", false, 0),
+                            "commit",
+                            Json.newObject().put("key", "kept-key-" + i).put("token", "7"),
+                            "1234",
+                            false,
+                            0),
                     0);
         }
         assertEquals(2, backlog.size());
@@ -249,7 +253,7 @@ class NetworkTest {
         Rig.until(
                 "sent without its response",
                 () -> rig.sent.stream().anyMatch(request -> request.body().matches(".*kept-key-2.*responseOmitted.*")));
-        rig.onced.cluster.loop.call(backlog::close).join();
+        rig.onced.cluster.loop.submit(backlog::close).join();
     }
 
     @Test

@@ -160,7 +160,7 @@ class OtherWorkTest {
 
     String outcome(Call call, String state, Recipe first, Recipe second) {
         String pair = "seed " + SEED + ", " + state + ": " + first.request() + " then " + second.request();
-        Settings settings = Rig.patient(cluster.builder()).discovery(false).settings(false);
+        Settings settings = Rig.patient(cluster.builder()).discovery(false).buildSettings(false);
         Onced onced = new Onced(loop, new Log(), rig, settings, JacksonCodec.STANDARD, null); // it has not warned yet
         rig.logged.clear();
         leave(onced, call.request(first.request()), state);

@@ -55,7 +55,7 @@ final class Rig implements AutoCloseable, Transport {
     };
 
     Rig(Onced.Builder builder) {
-        onced = new Onced(new EventLoop(), new Log(), this, builder.settings(false), JacksonCodec.STANDARD, null);
+        onced = new Onced(new EventLoop(), new Log(), this, builder.buildSettings(false), JacksonCodec.STANDARD, null);
         logger.addHandler(handler);
         logger.setUseParentHandlers(false);
     }

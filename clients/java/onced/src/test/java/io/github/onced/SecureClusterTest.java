@@ -245,14 +245,14 @@ class SecureClusterTest {
                     List<CompletableFuture<Integer>> queued = SlowNodeTest.many(near, 200);
                     assertEquals(7, near.once(done, Integer.class, attempt -> 8));
                     SlowNodeTest.allAreUnavailable(refused);
-                    assertTrue(onced.cluster.unused.size() > 0);
+                    assertTrue(onced.cluster.abandonQueue.size() > 0);
                     signal("CONT", followers);
                     queued.forEach(call -> assertEquals(1, call.join()));
                 } finally {
                     signal("CONT", followers);
                 }
             }
-            Rig.until("given back", () -> onced.cluster.unused.size() == 0);
+            Rig.until("given back", () -> onced.cluster.abandonQueue.size() == 0);
             calls.forEach(call -> assertTrue(Rig.status(patient, call).matches("none|released"), call.toString()));
         }
     }

@@ -144,7 +144,7 @@ class SlowNodeTest {
                     return reply;
                 }
             };
-            Settings settings = builder("http").tryTimeout(Rig.PATIENCE).settings(false);
+            Settings settings = builder("http").tryTimeout(Rig.PATIENCE).buildSettings(false);
             try (Onced onced = new Onced(new EventLoop(), new Log(), network, settings, JacksonCodec.STANDARD, null)) {
                 start(onced, first);
                 Rig.until("sent", () -> rig.count("reserve") == 1);
@@ -170,7 +170,7 @@ class SlowNodeTest {
                 .batching(false)
                 .tryTimeout(Duration.ofMillis(1000))
                 .settleTimeout(Duration.ofMillis(1))
-                .settings(false);
+                .buildSettings(false);
         try (Onced onced = new Onced(new EventLoop(), new Log(), busy, settings, JacksonCodec.STANDARD, null)) {
             List<CompletableFuture<Integer>> calls = many(onced, 50);
             Rig.until("the queue is older than a try", () -> timeouts.size() >= 50);

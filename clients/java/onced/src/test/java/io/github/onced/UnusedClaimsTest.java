@@ -72,7 +72,7 @@ class UnusedClaimsTest {
     }
 
     void untilNoneIsKept() throws InterruptedException {
-        Rig.until("given back", () -> rig.onced.cluster.unused.size() == 0);
+        Rig.until("given back", () -> rig.onced.cluster.abandonQueue.size() == 0);
     }
 
     @Test
@@ -190,7 +190,7 @@ class UnusedClaimsTest {
     void aGrantThatCouldNotBeReleasedInTimeIsKeptToo() throws Exception {
         Settings settings = Rig.patient(cluster.builder())
                 .settleTimeout(Duration.ofMillis(100))
-                .settings(false);
+                .buildSettings(false);
         try (Onced full = new Onced(new EventLoop(), new Log(), rig, settings, JacksonCodec.STANDARD, task -> {
             throw new RejectedExecutionException();
         })) {
@@ -218,7 +218,7 @@ class UnusedClaimsTest {
         rig.onced.once(Rig.call(), Integer.class, attempt -> 1);
         isUnavailable(call);
         Rig.until("logged", () -> rig.told(call.storedKey()));
-        assertEquals(0, rig.onced.cluster.unused.size());
+        assertEquals(0, rig.onced.cluster.abandonQueue.size());
         assertTrue(rig.sent.stream().anyMatch(r -> r.is("abandon") && r.body().contains("\"generation\":3")));
     }
 
@@ -289,14 +289,14 @@ class UnusedClaimsTest {
         rig.network = request -> Rig.reply(503, AWAY);
         EventLoop loop = rig.onced.cluster.loop;
         AbandonQueue unused = new AbandonQueue(rig.onced.cluster, 2);
-        loop.call(() -> {
-                    Stream.of(1, 2, 3, 4).forEach(n -> unused.keep("unused-key-" + n, "attempt-" + n, 0));
+        loop.submit(() -> {
+                    Stream.of(1, 2, 3, 4).forEach(n -> unused.addUnreleasedClaim("unused-key-" + n, "attempt-" + n, 0));
                     return CompletableFuture.completedFuture(null);
                 })
                 .join();
         assertTrue(rig.told("unused-key-3") && rig.told("unused-key-4"));
         assertFalse(rig.told("unused-key-2"));
-        loop.call(unused::close).join();
+        loop.submit(unused::close).join();
         assertEquals(4, rig.logged.size());
     }
 }

@@ -81,14 +81,14 @@ class VectorsTest {
                                     .join()
                             : onced.once(call, Object.class, work));
         } catch (RuntimeException e) {
-            if (EventLoop.unwrap(e) instanceof Failed failed) {
+            if (EventLoop.unwrapFutureError(e) instanceof Failed failed) {
                 return result.put("failed", failed.code()).putPOJO("response", failed.response(Object.class));
             }
             return result.put(
                     "error",
                     e instanceof IllegalArgumentException
                             ? "invalid_request"
-                            : ((OncedException) EventLoop.unwrap(e)).code());
+                            : ((OncedException) EventLoop.unwrapFutureError(e)).code());
         }
     }
 

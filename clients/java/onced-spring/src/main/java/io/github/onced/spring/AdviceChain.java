@@ -12,23 +12,23 @@ import org.springframework.util.ReflectionUtils;
  */
 final class AdviceChain {
     // Spring has no method that moves an invocation back.
-    private static final Field POSITION =
+    private static final Field INTERCEPTOR_INDEX =
             ReflectionUtils.findField(ReflectiveMethodInvocation.class, "currentInterceptorIndex", int.class);
 
     private AdviceChain() {}
 
-    /** Must be called before the first {@link #fork}. */
-    static void prepare() {
-        if (POSITION == null || !POSITION.trySetAccessible()) {
+    /** Must be called before the first {@link #cloneAndRewind}. */
+    static void requireRewindSupport() {
+        if (INTERCEPTOR_INDEX == null || !INTERCEPTOR_INDEX.trySetAccessible()) {
             throw new IllegalStateException(
                     "in this version of Spring, advice could repeat the method unseen: upgrade onced-spring");
         }
     }
 
     /** Returns an invocation of the rest of the chain. The given one comes to the calling interceptor again. */
-    static MethodInvocation fork(MethodInvocation invocation) throws IllegalAccessException {
+    static MethodInvocation cloneAndRewind(MethodInvocation invocation) throws IllegalAccessException {
         MethodInvocation rest = ((ReflectiveMethodInvocation) invocation).invocableClone(invocation.getArguments());
-        POSITION.setInt(invocation, POSITION.getInt(invocation) - 1);
+        INTERCEPTOR_INDEX.setInt(invocation, INTERCEPTOR_INDEX.getInt(invocation) - 1);
         return rest;
     }
 }

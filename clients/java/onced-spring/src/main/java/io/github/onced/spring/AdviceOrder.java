@@ -24,82 +24,85 @@ final class AdviceOrder implements BeanPostProcessor {
     private final Set<String> warned = ConcurrentHashMap.newKeySet(); // a prototype comes here again and again
 
     /** Adds the advisor right before that of transactions, or else last. Its gate goes to the very end. */
-    static void insert(Advised proxy, OnceAdvisor once) {
+    static void insertBeforeTransactions(Advised proxy, OnceAdvisor once) {
         Advisor[] chain = proxy.getAdvisors();
         int at = 0;
-        while (at < chain.length && !is(chain[at], "TransactionInterceptor")) {
+        while (at < chain.length && !adviceClassNameContains(chain[at], "TransactionInterceptor")) {
             at++;
         }
         proxy.addAdvisor(at, once);
-        proxy.addAdvisor(once.gate);
+        proxy.addAdvisor(once.entryGate);
     }
 
     /** A later post-processor may have appended advice. */
-    static void keepGatesLast(Advised proxy) {
+    static void keepEntryGatesInnermost(Advised proxy) {
         for (Advisor advisor : proxy.getAdvisors()) {
             if (advisor instanceof OnceAdvisor once) {
-                proxy.removeAdvisor(once.gate);
+                proxy.removeAdvisor(once.entryGate);
                 List<Advisor> chain = List.of(proxy.getAdvisors());
-                if (chain.stream().skip(chain.indexOf(once)).anyMatch(inner -> mayRepeat(inner, once))) {
-                    once.repeats.expect();
+                if (chain.stream().skip(chain.indexOf(once)).anyMatch(inner -> mayRepeatMethod(inner, once))) {
+                    once.repeats.markPresent();
                 }
-                proxy.addAdvisor(once.gate);
+                proxy.addAdvisor(once.entryGate);
             }
         }
     }
 
-    private static boolean mayRepeat(Advisor inner, OnceAdvisor once) {
-        boolean applies = !(inner instanceof PointcutAdvisor advisor) || once.isIn(advisor.getPointcut());
-        return applies && !(inner instanceof OnceAdvisor) && !is(inner, "TransactionInterceptor");
+    private static boolean mayRepeatMethod(Advisor inner, OnceAdvisor once) {
+        boolean applies = !(inner instanceof PointcutAdvisor advisor) || once.isMatchedBy(advisor.getPointcut());
+        return applies && !(inner instanceof OnceAdvisor) && !adviceClassNameContains(inner, "TransactionInterceptor");
     }
 
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
         if (bean instanceof Advised proxy) {
-            keepGatesLast(proxy);
+            keepEntryGatesInnermost(proxy);
             List<Advisor> chain = List.of(proxy.getAdvisors());
             for (int i = 0; i < chain.size(); i++) {
                 if (chain.get(i) instanceof OnceAdvisor once) {
-                    chain.subList(i, chain.size()).forEach(inner -> check(proxy, once, inner));
+                    chain.subList(i, chain.size()).forEach(inner -> copyOutwardOrWarnOfInnerAdvice(proxy, once, inner));
                 }
             }
         }
         return bean;
     }
 
-    private void check(Advised proxy, OnceAdvisor once, Advisor inner) {
+    private void copyOutwardOrWarnOfInnerAdvice(Advised proxy, OnceAdvisor once, Advisor inner) {
         if (!(inner instanceof PointcutAdvisor advisor)
                 || inner instanceof OnceAdvisor
                 || inner.getAdvice() == Entry.GATE
-                || !once.isIn(advisor.getPointcut())) {
+                || !once.isMatchedBy(advisor.getPointcut())) {
             return;
         }
-        if (is(inner, "MethodValidationInterceptor") || isSecurity(inner)) {
+        if (adviceClassNameContains(inner, "MethodValidationInterceptor") || isSecurityAdvice(inner)) {
             // These run outside as well. Or a replay would be unchecked, and a refusal would leave the key uncertain.
             proxy.addAdvisor(proxy.indexOf((Advisor) once), new DefaultPointcutAdvisor(once, inner.getAdvice()));
         } else if (Stream.of("TransactionInterceptor", "ExceptionTranslationInterceptor")
-                .noneMatch(name -> is(inner, name))) {
+                .noneMatch(name -> adviceClassNameContains(inner, name))) {
             String name = inner instanceof AspectJPrecedenceInformation aspect
                     ? "the aspect '" + aspect.getAspectName() + "'"
                     : inner.getAdvice().getClass().getName();
-            String warning = OnceAdvisor.name(once.method) + ": " + name + " runs inside it, so a replay skips that."
-                    + " If it must see every call, as a check of permissions must, give it a lower order than transactions";
+            String warning =
+                    OnceAdvisor.describeMethod(once.method) + ": " + name + " runs inside it, so a replay skips that."
+                            + " If it must see every call, as a check of permissions must, give it a lower order than transactions";
             if (warned.add(warning)) {
                 LOG.warn(warning);
             }
         }
     }
 
-    private static boolean isSecurity(Advisor advisor) {
-        return classes(advisor).anyMatch(type -> type.getName().startsWith("org.springframework.security."));
+    private static boolean isSecurityAdvice(Advisor advisor) {
+        return adviceClassHierarchy(advisor)
+                .anyMatch(type -> type.getName().startsWith("org.springframework.security."));
     }
 
     /** It goes by names, because the application need not have these libraries. */
-    private static boolean is(Advisor advisor, String name) {
-        return classes(advisor).anyMatch(type -> type.getSimpleName().contains(name));
+    private static boolean adviceClassNameContains(Advisor advisor, String name) {
+        return adviceClassHierarchy(advisor)
+                .anyMatch(type -> type.getSimpleName().contains(name));
     }
 
-    private static Stream<Class<?>> classes(Advisor advisor) {
+    private static Stream<Class<?>> adviceClassHierarchy(Advisor advisor) {
         return Stream.iterate(advisor.getAdvice().getClass(), type -> type != null, Class::getSuperclass);
     }
 }

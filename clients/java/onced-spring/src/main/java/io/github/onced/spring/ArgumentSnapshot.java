@@ -20,21 +20,21 @@ import org.springframework.util.ReflectionUtils;
  * place. It calls no getter, because an argument that is no part of the request may be a stream or a servlet's request.
  */
 final class ArgumentSnapshot {
-    private static final int DEEPEST = 64;
+    private static final int MAX_DEPTH = 64;
     /** Their equals and hashCode show their content. */
-    private static final List<String> VALUES =
+    private static final List<String> VALUE_PACKAGES =
             List.of("java.", "javax.", "jdk.", "sun.", "kotlin.", "com.fasterxml.jackson.", "tools.jackson.");
     /** Their collections load their items when they are read. */
-    private static final List<String> LAZY = List.of("org.hibernate.", "org.eclipse.persistence.");
+    private static final List<String> LAZY_LOADING_PACKAGES = List.of("org.hibernate.", "org.eclipse.persistence.");
     /** Their fields lead into a running server or a session. */
-    private static final List<String> FRAMEWORKS =
+    private static final List<String> FRAMEWORK_PACKAGES =
             List.of("org.springframework.", "org.apache.", "org.eclipse.", "io.undertow.", "com.zaxxer.");
 
     /** An object that is compared as it is. The hash notices a change in place. */
-    private record Opaque(Object value, int hash) {
+    private record UncopiedValue(Object value, int hash) {
         @Override
         public boolean equals(Object other) {
-            return other instanceof Opaque that
+            return other instanceof UncopiedValue that
                     && hash == that.hash
                     && (value == that.value || value.equals(that.value));
         }
@@ -64,18 +64,18 @@ final class ArgumentSnapshot {
         }
         Object copy = copies.get(value);
         if (copy == null) {
-            copy = new Opaque(value, 0); // for a reference back to it
+            copy = new UncopiedValue(value, 0); // for a reference back to it
             copies.put(value, copy);
-            copy = depth > DEEPEST ? copy : contentOf(value, depth + 1);
+            copy = depth > MAX_DEPTH ? copy : copyContent(value, depth + 1);
             copies.put(value, copy);
         }
         return copy;
     }
 
-    private Object contentOf(Object value, int depth) {
+    private Object copyContent(Object value, int depth) {
         Class<?> type = value.getClass();
-        if (isIn(LAZY, type) || type.getName().contains("$HibernateProxy")) {
-            return new Opaque(value, 0); // it would be loaded
+        if (isInPackages(LAZY_LOADING_PACKAGES, type) || type.getName().contains("$HibernateProxy")) {
+            return new UncopiedValue(value, 0); // it would be loaded
         }
         if (value instanceof byte[] bytes) {
             return ByteBuffer.wrap(bytes.clone());
@@ -103,13 +103,15 @@ final class ArgumentSnapshot {
             all.forEach((key, item) -> entries.put(copy(key, depth), copy(item, depth)));
             return entries;
         }
-        if (isIn(VALUES, type)) {
-            return new Opaque(value, value.hashCode());
+        if (isInPackages(VALUE_PACKAGES, type)) {
+            return new UncopiedValue(value, value.hashCode());
         }
-        return isIn(FRAMEWORKS, type) || type.isHidden() ? new Opaque(value, 0) : fieldsOf(value, depth);
+        return isInPackages(FRAMEWORK_PACKAGES, type) || type.isHidden()
+                ? new UncopiedValue(value, 0)
+                : copyFields(value, depth);
     }
 
-    private Object fieldsOf(Object value, int depth) {
+    private Object copyFields(Object value, int depth) {
         List<Object> fields = new ArrayList<>(List.of(value.getClass()));
         for (Class<?> type = value.getClass();
                 type != Object.class && type != Record.class;
@@ -119,13 +121,14 @@ final class ArgumentSnapshot {
                     continue;
                 }
                 boolean readable = field.trySetAccessible();
-                fields.add(readable ? copy(ReflectionUtils.getField(field, value), depth) : new Opaque(value, 0));
+                fields.add(
+                        readable ? copy(ReflectionUtils.getField(field, value), depth) : new UncopiedValue(value, 0));
             }
         }
         return fields;
     }
 
-    private static boolean isIn(List<String> packages, Class<?> type) {
+    private static boolean isInPackages(List<String> packages, Class<?> type) {
         return packages.stream().anyMatch(type.getName()::startsWith);
     }
 }

@@ -29,13 +29,13 @@ import org.springframework.expression.spel.standard.SpelExpressionParser;
 
 /** Makes the {@link Call} of a {@link Once} method from its arguments. */
 final class CallTemplate {
-    private static final ParameterNameDiscoverer NAMES = new DefaultParameterNameDiscoverer();
+    private static final ParameterNameDiscoverer PARAMETER_NAMES = new DefaultParameterNameDiscoverer();
 
     final String recordedOperation; // null if the method names its own
     private final ConfigurableBeanFactory beans;
     private final Method method;
     private final String defaultOperation;
-    private final Set<Class<?>> declared;
+    private final Set<Class<?>> parameterClasses;
     private final List<String> parameters = new ArrayList<>();
     private final SpelExpression key;
     private final SpelExpression request; // null for the arguments
@@ -47,13 +47,13 @@ final class CallTemplate {
         // With the method's name alone, one bean's handle(event) would be replayed for another's.
         defaultOperation = type.getName() + "." + method.getName();
         recordedOperation = once.operation().isEmpty() ? Integration.recorded(defaultOperation) : null;
-        declared = Parameters.classesOf(method, type);
-        String[] names = NAMES.getParameterNames(method);
+        parameterClasses = Parameters.classesOf(method, type);
+        String[] names = PARAMETER_NAMES.getParameterNames(method);
         for (int i = 0; i < method.getParameterCount(); i++) {
             parameters.add(names == null ? "p" + i : names[i]);
         }
-        key = parse(once.key());
-        request = once.request().isEmpty() ? null : parse(once.request());
+        key = parseExpression(once.key());
+        request = once.request().isEmpty() ? null : parseExpression(once.request());
         if (!once.operation().isEmpty()) {
             String operation = beans.resolveEmbeddedValue(once.operation());
             options.add(call -> call.operation(operation));
@@ -71,35 +71,36 @@ final class CallTemplate {
         if (once.keepSentKey()) {
             options.add(call -> call.keepSentKey(true));
         }
-        duration("ttl", once.ttl(), Call::ttl);
-        duration("lease", once.lease(), Call::lease);
-        duration("waitFor", once.waitFor(), Call::waitFor);
-        duration("redriveFor", once.redriveFor(), Call::redriveFor);
+        addDurationOption("ttl", once.ttl(), Call::ttl);
+        addDurationOption("lease", once.lease(), Call::lease);
+        addDurationOption("waitFor", once.waitFor(), Call::waitFor);
+        addDurationOption("redriveFor", once.redriveFor(), Call::redriveFor);
         withOptions(Call.key("checked-at-the-start"));
     }
 
-    private SpelExpression parse(String expression) {
+    private SpelExpression parseExpression(String expression) {
         List<String> variables = new ArrayList<>(List.of("#this"));
-        String[] names = NAMES.getParameterNames(method);
+        String[] names = PARAMETER_NAMES.getParameterNames(method);
         for (int i = 0; i < method.getParameterCount(); i++) {
             variables.addAll(List.of("#p" + i, "#a" + i, names == null ? "" : "#" + names[i]));
         }
         SpelExpression parsed = new SpelExpressionParser().parseRaw(expression);
-        checkVariables(parsed.getAST(), variables, names == null ? ": compile with -parameters, or use #p0" : "");
+        rejectUnknownVariables(
+                parsed.getAST(), variables, names == null ? ": compile with -parameters, or use #p0" : "");
         return parsed;
     }
 
     /** SpEL takes an unknown variable for null. */
-    private static void checkVariables(SpelNode node, List<String> variables, String hint) {
+    private static void rejectUnknownVariables(SpelNode node, List<String> variables, String hint) {
         if (node instanceof VariableReference && !variables.contains(node.toStringAST())) {
             throw new IllegalArgumentException(node.toStringAST() + " is not a parameter of the method" + hint);
         }
         for (int i = 0; i < node.getChildCount(); i++) {
-            checkVariables(node.getChild(i), variables, hint);
+            rejectUnknownVariables(node.getChild(i), variables, hint);
         }
     }
 
-    private void duration(String name, String given, BiFunction<Call, Duration, Call> setter) {
+    private void addDurationOption(String name, String given, BiFunction<Call, Duration, Call> setter) {
         if (given.isEmpty()) {
             return;
         }
@@ -112,39 +113,41 @@ final class CallTemplate {
     }
 
     Call callFor(Object[] arguments, UnaryOperator<Call> variants) {
-        MethodBasedEvaluationContext context = new MethodBasedEvaluationContext(null, method, arguments, NAMES);
+        MethodBasedEvaluationContext context =
+                new MethodBasedEvaluationContext(null, method, arguments, PARAMETER_NAMES);
         context.setBeanResolver(new BeanFactoryResolver(beans));
         try {
             Object id = key.getValue(context);
             if (id instanceof Call whole) {
                 return withOptions(request == null ? whole : whole.request(request.getValue(context)));
             }
-            checkOperands(key.getAST(), new ExpressionState(context));
-            Call call = variants.apply(Integration.defaultOperation(keyOf(key.getAST(), id), defaultOperation));
+            rejectMissingKeyParts(key.getAST(), new ExpressionState(context));
+            Call call = variants.apply(Integration.defaultOperation(callWithKey(key.getAST(), id), defaultOperation));
             if (request == null) {
-                return withOptions(withArguments(call, Arrays.asList(arguments)));
+                return withOptions(withArgumentsAsRequest(call, Arrays.asList(arguments)));
             }
             Object named = request.getValue(context);
             boolean isArgument = Arrays.stream(arguments).anyMatch(argument -> argument == named);
-            return withOptions(Integration.classes(call.request(named), named, isArgument ? declared : null, false));
+            return withOptions(
+                    Integration.classes(call.request(named), named, isArgument ? parameterClasses : null, false));
         } catch (EvaluationException | IllegalArgumentException e) {
             throw new IllegalArgumentException(
-                    OnceAdvisor.name(method) + ": " + e.getMessage() + "; nothing was run", e);
+                    OnceAdvisor.describeMethod(method) + ": " + e.getMessage() + "; nothing was run", e);
         }
     }
 
     /** The last arguments may be new parameters. Only those can be left out, or the others would change places. */
-    private Call withArguments(Call call, List<Object> arguments) {
-        Call result = Integration.classes(call.request(arguments), arguments, declared, false);
+    private Call withArgumentsAsRequest(Call call, List<Object> arguments) {
+        Call result = Integration.classes(call.request(arguments), arguments, parameterClasses, false);
         Class<?>[] types = method.getParameterTypes();
-        for (int last = arguments.size() - 1; last >= 0 && isAbsent(arguments.get(last), types[last]); last--) {
-            List<String> lacks = parameters.subList(last, arguments.size());
-            result = Integration.withoutParameters(result, arguments.subList(0, last), lacks);
+        for (int last = arguments.size() - 1; last >= 0 && isEmptyArgument(arguments.get(last), types[last]); last--) {
+            List<String> omitted = parameters.subList(last, arguments.size());
+            result = Integration.withoutParameters(result, arguments.subList(0, last), omitted);
         }
         return result;
     }
 
-    private static boolean isAbsent(Object argument, Class<?> type) {
+    private static boolean isEmptyArgument(Object argument, Class<?> type) {
         if (type.isPrimitive()) {
             return argument.equals(false) || argument instanceof Number number && number.doubleValue() == 0;
         }
@@ -152,22 +155,22 @@ final class CallTemplate {
     }
 
     /** Without this, all orders that lack an id would share the key "order:null". */
-    private static void checkOperands(SpelNode node, ExpressionState state) {
-        for (int i = 0; joins(node) && i < node.getChildCount(); i++) {
+    private static void rejectMissingKeyParts(SpelNode node, ExpressionState state) {
+        for (int i = 0; isConcatenationOrList(node) && i < node.getChildCount(); i++) {
             SpelNode operand = node.getChild(i);
-            if (joins(operand)) {
-                checkOperands(operand, state);
+            if (isConcatenationOrList(operand)) {
+                rejectMissingKeyParts(operand, state);
             } else if (!(operand instanceof StringLiteral)) {
-                keyOf(operand, Arrays.asList(operand.getValue(state), "rest")); // it may be a prefix, like "pay:"
+                callWithKey(operand, Arrays.asList(operand.getValue(state), "rest")); // it may be a prefix, like "pay:"
             }
         }
     }
 
-    private static boolean joins(SpelNode node) {
+    private static boolean isConcatenationOrList(SpelNode node) {
         return node instanceof OpPlus || node instanceof InlineList;
     }
 
-    private static Call keyOf(SpelNode source, Object id) {
+    private static Call callWithKey(SpelNode source, Object id) {
         Object[] parts = id instanceof List<?> list ? list.toArray() : new Object[] {id};
         for (Object part : parts) {
             if (part == null || part.toString().isBlank()) {

@@ -10,8 +10,8 @@ import java.util.concurrent.TimeoutException;
 
 /** Reads a key, which needs a quorum, the namespace and a valid API token. It never holds up a probe for long. */
 final class ClusterHealth {
-    private static final long PATIENCE_MS = 500;
-    private static final long SILENCE_MS = 3000; // a slower response counts as none
+    private static final long MAX_WAIT_MS = 500;
+    private static final long RESPONSE_TIMEOUT_MS = 3000; // a slower response counts as none
 
     /** The error is null if the cluster has responded. */
     record Report(String error, Map<String, Object> details) {}
@@ -26,7 +26,7 @@ final class ClusterHealth {
     }
 
     Report check() {
-        String error = await();
+        String error = awaitReadError();
         Map<String, Object> details = new LinkedHashMap<>();
         details.put("namespace", client.namespace());
         details.put("unrecorded", client.unrecorded());
@@ -36,37 +36,37 @@ final class ClusterHealth {
         return new Report(error, details);
     }
 
-    private String await() {
+    private String awaitReadError() {
         FutureTask<?> current;
         long waited;
         synchronized (this) {
             if (read == null || read.isDone()) {
-                start();
+                startBackgroundRead();
             }
             current = read;
             waited = TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - began);
         }
         try {
-            current.get(PATIENCE_MS, TimeUnit.MILLISECONDS);
+            current.get(MAX_WAIT_MS, TimeUnit.MILLISECONDS);
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
         } catch (ExecutionException | TimeoutException e) {
-            if (waited > SILENCE_MS && lastError == null) {
+            if (waited > RESPONSE_TIMEOUT_MS && lastError == null) {
                 return "the cluster has not responded for " + waited + " ms";
             }
         }
         return lastError;
     }
 
-    private void start() {
+    private void startBackgroundRead() {
         began = System.nanoTime();
-        read = new FutureTask<>(this::readKey, null);
+        read = new FutureTask<>(this::readHealthKey, null);
         Thread thread = new Thread(read, "onced-health");
         thread.setDaemon(true);
         thread.start();
     }
 
-    private void readKey() {
+    private void readHealthKey() {
         try {
             client.get("onced:health");
             lastError = null;

@@ -19,7 +19,7 @@ final class Entry {
     /** The innermost advice. Clones of an invocation share its attributes, in whichever thread they proceed. */
     static final MethodInterceptor GATE = invocation -> {
         Entry entry = (Entry) ((ProxyMethodInvocation) invocation).getUserAttribute(ATTRIBUTE);
-        return entry.enter(AdviceChain.fork(invocation));
+        return entry.enterMethodOnce(AdviceChain.cloneAndRewind(invocation));
     };
 
     /** An Error, because advice for retries would wait and try again after an exception. No caller gets it. */
@@ -41,7 +41,7 @@ final class Entry {
     private final Verdicts verdicts;
     private final boolean tx;
     private final RepeatingAdvice repeats;
-    private final long began = Verdicts.now();
+    private final long began = Verdicts.currentSequenceNumber();
     private final CompletableFuture<Void> refused = new CompletableFuture<>(); // fails with Barred
 
     private State state = State.OUTSIDE;
@@ -50,7 +50,7 @@ final class Entry {
     private Throwable thrown;
     private boolean rolledBack;
     private boolean closed;
-    private Throwable own; // the exception of the application that the verdict stands for
+    private Throwable applicationException; // the exception of the application that the verdict stands for
     private OncedException verdict;
 
     Entry(String name, Verdicts verdicts, boolean tx, RepeatingAdvice repeats) {
@@ -61,7 +61,7 @@ final class Entry {
     }
 
     /** Runs the advice and the method, as the work of a guarded call. */
-    Object run(MethodInvocation invocation) throws Exception {
+    Object runAdviceAndMethod(MethodInvocation invocation) throws Exception {
         ((ProxyMethodInvocation) invocation).setUserAttribute(ATTRIBUTE, this);
         try {
             Object result = invocation.proceed();
@@ -71,7 +71,7 @@ final class Entry {
             }
             return result;
         } catch (Throwable e) {
-            Throwable meaning = close(e);
+            Throwable meaning = closeAndClassifyError(e);
             if (meaning instanceof Error error) {
                 throw error;
             }
@@ -79,63 +79,64 @@ final class Entry {
         }
     }
 
-    private Object enter(MethodInvocation invocation) throws Throwable {
-        Object given = repeats.arePossible() ? ArgumentSnapshot.of(invocation.getArguments()) : null;
+    private Object enterMethodOnce(MethodInvocation invocation) throws Throwable {
+        Object given = repeats.isPresent() ? ArgumentSnapshot.of(invocation.getArguments()) : null;
         synchronized (this) {
             while (state == State.RUNNING && !closed) {
                 wait();
             }
-            Throwable failure = failure();
+            Throwable failure = methodFailure();
             if (state == State.ENDED && failure == null && !rolledBack) {
                 if (given == null || !given.equals(arguments)) {
-                    repeats.expect(); // in case the advice was added to the running application
-                    throw bar("has called the method again with other arguments, and that work was not done. Give the"
-                            + " advice a lower order than transactions and each of its calls a key of its own, or"
-                            + " move its loop into the method");
+                    repeats.markPresent(); // in case the advice was added to the running application
+                    throw refuseEntry(
+                            "has called the method again with other arguments, and that work was not done. Give the"
+                                    + " advice a lower order than transactions and each of its calls a key of its own, or"
+                                    + " move its loop into the method");
                 }
-                repeats.warn();
+                repeats.warnOnce();
                 return value;
             }
             boolean again = state == State.ENDED && !tx && verdictOf(failure) instanceof NotStarted;
             if (closed || state != State.OUTSIDE && !again) {
-                throw bar("may not run the method again, nor after the claim has ended");
+                throw refuseEntry("may not run the method again, nor after the claim has ended");
             }
             state = State.RUNNING;
             arguments = given;
             rolledBack = false;
         }
         if (OnceAdvisor.HAS_TRANSACTIONS) {
-            OpenTransaction.unlessCommitted(this::rollBack);
+            OpenTransaction.onRollback(this::markRolledBack);
         }
         try {
             Object result = invocation.proceed();
-            end(result, null);
+            recordMethodOutcome(result, null);
             return result;
         } catch (Throwable e) {
-            end(null, e);
+            recordMethodOutcome(null, e);
             throw e;
         }
     }
 
-    private Barred bar(String why) {
+    private Barred refuseEntry(String why) {
         Barred refusal = new Barred(name, why);
         refused.completeExceptionally(refusal);
         return refusal;
     }
 
-    private synchronized void end(Object result, Throwable error) {
+    private synchronized void recordMethodOutcome(Object result, Throwable error) {
         state = State.ENDED;
         value = result;
         thrown = error;
         notifyAll();
     }
 
-    private synchronized void rollBack() {
+    private synchronized void markRolledBack() {
         rolledBack = true;
     }
 
     /** Returns what the method has thrown or its future has failed with, or else null. */
-    private Throwable failure() {
+    private Throwable methodFailure() {
         if (state != State.ENDED) {
             return null;
         }
@@ -143,61 +144,62 @@ final class Entry {
     }
 
     /** Bars the method for all threads, and returns what an error of the advice means for the key. */
-    private synchronized Throwable close(Throwable error) {
+    private synchronized Throwable closeAndClassifyError(Throwable error) {
         closed = true;
         if (state == State.OUTSIDE) {
-            if (isVerdict(error)) {
+            if (isOwnFailedOrNotStarted(error)) {
                 return error;
             }
-            return verdicts.of(error, began) instanceof NotStarted told
-                    ? standFor(error, told)
+            return verdicts.forException(error, began) instanceof NotStarted mapped
+                    ? rememberVerdictFor(error, mapped)
                     : new NotStarted("the method was not entered: " + error, error);
         }
-        Throwable failure = failure();
+        Throwable failure = methodFailure();
         Throwable reported = refused.isDone() && failure != null ? failure : error;
         // An error that does not come from the method, such as that of an open circuit, says nothing about its work.
-        if (failure == null || Verdicts.causes(reported).noneMatch(cause -> cause == failure)) {
-            boolean misleads = reported instanceof Barred || reported instanceof NotStarted && isVerdict(reported);
+        if (failure == null || Verdicts.causeChain(reported).noneMatch(cause -> cause == failure)) {
+            boolean misleads =
+                    reported instanceof Barred || reported instanceof NotStarted && isOwnFailedOrNotStarted(reported);
             return misleads
                     ? new IllegalStateException(name + " was entered before its advice threw " + reported)
                     : reported;
         }
-        if (isVerdict(reported)) {
+        if (isOwnFailedOrNotStarted(reported)) {
             return reported;
         }
-        OncedException told = verdicts.of(reported, began);
-        return told == null ? reported : standFor(reported, told);
+        OncedException mapped = verdicts.forException(reported, began);
+        return mapped == null ? reported : rememberVerdictFor(reported, mapped);
     }
 
     private OncedException verdictOf(Throwable failure) {
-        return isVerdict(failure) ? (OncedException) failure : verdicts.of(failure, began);
+        return isOwnFailedOrNotStarted(failure) ? (OncedException) failure : verdicts.forException(failure, began);
     }
 
     /** One with a key comes from a nested call. */
-    private static boolean isVerdict(Throwable error) {
+    private static boolean isOwnFailedOrNotStarted(Throwable error) {
         return (error instanceof NotStarted || error instanceof Failed) && ((OncedException) error).key() == null;
     }
 
-    private OncedException standFor(Throwable exception, OncedException told) {
-        own = exception;
-        verdict = told;
-        return told;
+    private OncedException rememberVerdictFor(Throwable exception, OncedException mapped) {
+        applicationException = exception;
+        verdict = mapped;
+        return mapped;
     }
 
-    synchronized boolean hasReturned() {
+    synchronized boolean hasMethodReturned() {
         return state == State.ENDED && thrown == null;
     }
 
     /** Returns what the caller gets in place of an error of onced: its own exception, once that verdict is recorded. */
-    synchronized Throwable forCaller(OncedException error) {
-        if (own == null) {
+    synchronized Throwable exceptionForCaller(OncedException error) {
+        if (applicationException == null) {
             return error;
         }
         if (error.getClass() != verdict.getClass() || error instanceof Failed failed && failed.replayed()) {
-            error.addSuppressed(own);
+            error.addSuppressed(applicationException);
             return error;
         }
-        Verdicts.remember(own, error);
-        return own;
+        Verdicts.rememberForException(applicationException, error);
+        return applicationException;
     }
 }

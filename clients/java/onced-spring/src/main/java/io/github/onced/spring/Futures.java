@@ -21,7 +21,7 @@ final class Futures {
                 future.get();
             }
         } catch (ExecutionException e) {
-            throw causeOf(e);
+            throw unwrapError(e);
         }
     }
 
@@ -34,7 +34,7 @@ final class Futures {
             }
             return null;
         } catch (ExecutionException | CancellationException e) {
-            return causeOf(e);
+            return unwrapError(e);
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             return e;
@@ -61,8 +61,8 @@ final class Futures {
     }
 
     /** Takes off the wrappers that futures put around an error. */
-    static Throwable causeOf(Throwable error) {
-        return Verdicts.causes(error)
+    static Throwable unwrapError(Throwable error) {
+        return Verdicts.causeChain(error)
                 .filter(cause -> !(cause instanceof ExecutionException || cause instanceof CompletionException))
                 .findFirst()
                 .orElse(error);

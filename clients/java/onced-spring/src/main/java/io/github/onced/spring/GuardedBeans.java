@@ -17,7 +17,7 @@ import org.springframework.util.ClassUtils;
 /** Knows the guarded beans, and tells apart methods with one default operation: overloads, and beans of one class. */
 final class GuardedBeans {
     private final ConfigurableListableBeanFactory beans;
-    private final Map<String, List<OnceAdvisor>> guarded = new ConcurrentHashMap<>(); // by the name of the bean
+    private final Map<String, List<OnceAdvisor>> advisorsByBean = new ConcurrentHashMap<>(); // by the name of the bean
     private volatile Map<OnceAdvisor, UnaryOperator<Call>> variants = new ConcurrentHashMap<>();
 
     GuardedBeans(ConfigurableListableBeanFactory beans) {
@@ -26,41 +26,41 @@ final class GuardedBeans {
 
     /** Returns whether the bean is new. A further name for a guarded object has no advisors. */
     boolean add(String bean, List<OnceAdvisor> advisors) {
-        boolean added = guarded.put(bean, advisors) != advisors;
+        boolean added = advisorsByBean.put(bean, advisors) != advisors;
         if (added) {
             variants = new ConcurrentHashMap<>();
         }
         return added;
     }
 
-    boolean has(String bean) {
-        return guarded.containsKey(bean);
+    boolean contains(String bean) {
+        return advisorsByBean.containsKey(bean);
     }
 
-    List<OnceAdvisor> all() {
-        return guarded.values().stream().flatMap(List::stream).toList();
+    List<OnceAdvisor> allAdvisors() {
+        return advisorsByBean.values().stream().flatMap(List::stream).toList();
     }
 
-    UnaryOperator<Call> variantsOf(OnceAdvisor advisor) {
+    UnaryOperator<Call> operationVariantsOf(OnceAdvisor advisor) {
         Map<OnceAdvisor, UnaryOperator<Call>> known = variants;
         UnaryOperator<Call> found = known.get(advisor);
         if (found == null) {
-            found = find(advisor); // outside the map's lock, because it asks Spring
+            found = computeOperationVariants(advisor); // outside the map's lock, because it asks Spring
             known.put(advisor, found);
         }
         return found;
     }
 
     /** The names are a stored format. */
-    private UnaryOperator<Call> find(OnceAdvisor advisor) {
+    private UnaryOperator<Call> computeOperationVariants(OnceAdvisor advisor) {
         String parameters = Arrays.stream(advisor.method.getParameterTypes())
                 .map(Class::getTypeName)
                 .collect(Collectors.joining(",", "(", ")"));
         String bean = "@" + advisor.bean;
-        boolean overloaded = all().stream().anyMatch(other -> isOverload(advisor, other));
-        boolean hasTwin = !advisor.bean.startsWith("(inner bean)") // whose name changes with each start
-                && beansOf(advisor.type).size() > 1;
-        return call -> Integration.variant(Integration.variant(call, parameters, overloaded), bean, hasTwin);
+        boolean overloaded = allAdvisors().stream().anyMatch(other -> isOverload(advisor, other));
+        boolean sharesClass = !advisor.bean.startsWith("(inner bean)") // whose name changes with each start
+                && beanNamesOfClass(advisor.type).size() > 1;
+        return call -> Integration.variant(Integration.variant(call, parameters, overloaded), bean, sharesClass);
     }
 
     private static boolean isOverload(OnceAdvisor one, OnceAdvisor other) {
@@ -70,16 +70,16 @@ final class GuardedBeans {
     }
 
     /** Those that do not exist yet count too, as far as their definitions show their class. */
-    private Set<String> beansOf(Class<?> type) {
+    private Set<String> beanNamesOfClass(Class<?> type) {
         Set<String> names = new HashSet<>();
         for (String name : beans.getBeanNamesForType(type, true, false)) {
             Class<?> declared = beans.getType(name, false);
             boolean isScopedProxy = beans.containsBean(ScopedProxyUtils.getTargetBeanName(name));
-            if (!has(name) && !isScopedProxy && declared != null && ClassUtils.getUserClass(declared) == type) {
+            if (!contains(name) && !isScopedProxy && declared != null && ClassUtils.getUserClass(declared) == type) {
                 names.add(name);
             }
         }
-        all().stream().filter(other -> other.type == type).forEach(other -> names.add(other.bean));
+        allAdvisors().stream().filter(other -> other.type == type).forEach(other -> names.add(other.bean));
         return names;
     }
 }

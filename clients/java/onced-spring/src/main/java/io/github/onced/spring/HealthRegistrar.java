@@ -34,19 +34,19 @@ final class HealthRegistrar implements ImportBeanDefinitionRegistrar {
 
     @Override
     public void registerBeanDefinitions(AnnotationMetadata importer, BeanDefinitionRegistry registry) {
-        boolean usual = environment.getProperty("management.health.defaults.enabled", Boolean.class, true);
-        boolean enabled = environment.getProperty("management.health.onced.enabled", Boolean.class, usual);
+        boolean enabledByDefault = environment.getProperty("management.health.defaults.enabled", Boolean.class, true);
+        boolean enabled = environment.getProperty("management.health.onced.enabled", Boolean.class, enabledByDefault);
         if (!enabled || Stream.of(BEAN, "oncedHealthContributor").anyMatch(registry::containsBeanDefinition)) {
             return;
         }
         INTERFACES.stream()
                 .filter(name -> ClassUtils.isPresent(name, loader))
                 .findFirst()
-                .map(name -> definitionOf(ClassUtils.resolveClassName(name, loader)))
+                .map(name -> indicatorBeanDefinition(ClassUtils.resolveClassName(name, loader)))
                 .ifPresent(definition -> registry.registerBeanDefinition(BEAN, definition));
     }
 
-    private <T> RootBeanDefinition definitionOf(Class<T> type) {
+    private <T> RootBeanDefinition indicatorBeanDefinition(Class<T> type) {
         return new RootBeanDefinition(
                 type, () -> type.cast(Proxy.newProxyInstance(loader, new Class<?>[] {type}, new Indicator())));
     }
@@ -65,17 +65,17 @@ final class HealthRegistrar implements ImportBeanDefinitionRegistrar {
                 case "equals" -> proxy == arguments[0];
                 case "hashCode" -> hashCode();
                 case "toString" -> BEAN;
-                default -> healthAs(method.getReturnType());
+                default -> buildHealth(method.getReturnType());
             };
         }
 
         /** UNKNOWN ranks below UP, so it leaves the application's status as it is. */
-        private Object healthAs(Class<?> type) throws ReflectiveOperationException {
+        private Object buildHealth(Class<?> type) throws ReflectiveOperationException {
             ClusterHealth.Report report = client == null
                     ? new ClusterHealth.Report("no client", Map.of("error", "mark one of the clients as @Primary"))
                     : health.check();
-            String trouble = required ? "DOWN" : "UNKNOWN";
-            String status = report.error() == null ? "UP" : trouble;
+            String errorStatus = required ? "DOWN" : "UNKNOWN";
+            String status = report.error() == null ? "UP" : errorStatus;
             Object builder = type.getMethod("status", String.class).invoke(null, status);
             builder.getClass().getMethod("withDetails", Map.class).invoke(builder, report.details());
             return builder.getClass().getMethod("build").invoke(builder);

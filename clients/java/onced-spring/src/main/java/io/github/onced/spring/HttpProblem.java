@@ -21,14 +21,17 @@ import java.util.stream.Collectors;
  */
 record HttpProblem(
         String type, String code, int status, String title, String detail, Duration retryAfter, String verdict) {
-    private static final Duration SOON = Duration.ofSeconds(1);
-    private static final String RETRY = "retry later with the same key";
-    private static final String CHECK = "check what the first request did before you use a new key";
+    private static final Duration DEFAULT_RETRY_AFTER = Duration.ofSeconds(1);
+    private static final String RETRY_ADVICE = "retry later with the same key";
+    private static final String CHECK_ADVICE = "check what the first request did before you use a new key";
 
-    private static final HttpProblem UNAVAILABLE = passing("idempotency_unavailable", 503, "Idempotency unavailable");
-    private static final HttpProblem UNCERTAIN = lasting("idempotency_uncertain", 409, "Outcome uncertain", CHECK);
-    private static final HttpProblem DUPLICATE = lasting("idempotency_duplicate", 409, "Duplicate request", CHECK);
-    private static final HttpProblem NOT_STARTED = passing("upstream_unreachable", 502, "Upstream unreachable");
+    private static final HttpProblem UNAVAILABLE =
+            newRetryable("idempotency_unavailable", 503, "Idempotency unavailable");
+    private static final HttpProblem UNCERTAIN =
+            newPermanent("idempotency_uncertain", 409, "Outcome uncertain", CHECK_ADVICE);
+    private static final HttpProblem DUPLICATE =
+            newPermanent("idempotency_duplicate", 409, "Duplicate request", CHECK_ADVICE);
+    private static final HttpProblem NOT_STARTED = newRetryable("upstream_unreachable", 502, "Upstream unreachable");
 
     /** The rows of internal/errcode/table.go that a guarded call can meet. Any other refusal is the service's trouble. */
     static final Map<String, HttpProblem> BY_CODE = List.of(
@@ -36,48 +39,53 @@ record HttpProblem(
                     UNCERTAIN,
                     DUPLICATE,
                     NOT_STARTED,
-                    lasting("idempotency_key_expired", 410, "Idempotency key expired", CHECK),
-                    lasting(
+                    newPermanent("idempotency_key_expired", 410, "Idempotency key expired", CHECK_ADVICE),
+                    newPermanent(
                             "idempotency_key_conflict",
                             422,
                             "Idempotency key used for another request",
                             "send the original request, or use a new key for this one"),
-                    lasting("idempotency_other_credentials", 422, "Idempotency key used with other credentials", CHECK),
-                    lasting("idempotency_cancelled", 409, "Idempotency key cancelled", CHECK),
-                    lasting("idempotency_held", 409, "Idempotency key held", CHECK),
-                    passing("idempotency_in_flight", 409, "Attempt in flight"),
-                    passing("quota_exceeded", 429, "Quota exceeded"),
-                    passing("overloaded", 503, "Overloaded"),
-                    passing("upgrade_needed", 503, "Upgrade needed"))
+                    newPermanent(
+                            "idempotency_other_credentials",
+                            422,
+                            "Idempotency key used with other credentials",
+                            CHECK_ADVICE),
+                    newPermanent("idempotency_cancelled", 409, "Idempotency key cancelled", CHECK_ADVICE),
+                    newPermanent("idempotency_held", 409, "Idempotency key held", CHECK_ADVICE),
+                    newRetryable("idempotency_in_flight", 409, "Attempt in flight"),
+                    newRetryable("quota_exceeded", 429, "Quota exceeded"),
+                    newRetryable("overloaded", 503, "Overloaded"),
+                    newRetryable("upgrade_needed", 503, "Upgrade needed"))
             .stream()
             .collect(Collectors.toMap(HttpProblem::code, problem -> problem));
 
-    private static HttpProblem passing(String code, int status, String title) {
-        return new HttpProblem(code, code, status, title, RETRY, SOON, null);
+    private static HttpProblem newRetryable(String code, int status, String title) {
+        return new HttpProblem(code, code, status, title, RETRY_ADVICE, DEFAULT_RETRY_AFTER, null);
     }
 
-    private static HttpProblem lasting(String code, int status, String title, String detail) {
+    private static HttpProblem newPermanent(String code, int status, String title, String detail) {
         return new HttpProblem(code, code, status, title, detail, null, null);
     }
 
     static HttpProblem of(OncedException error) {
         if (error instanceof Refused refused) {
             HttpProblem row = BY_CODE.getOrDefault(refused.code(), UNAVAILABLE);
-            boolean told = row.retryable() && !refused.retryAfter().isZero();
-            return row.with(
+            boolean hasRetryAfter = row.retryable() && !refused.retryAfter().isZero();
+            return row.copyWith(
                     row.status,
-                    told ? refused.retryAfter() : row.retryAfter,
+                    hasRetryAfter ? refused.retryAfter() : row.retryAfter,
                     refused.verdict().orElse(null));
         }
         if (error instanceof Uncertain uncertain) {
             int status = uncertain.token().isPresent() ? 502 : UNCERTAIN.status; // 502 for the call that ran the work
-            return UNCERTAIN.with(status, uncertain.redriveUntil().isPresent() ? SOON : null, null);
+            return UNCERTAIN.copyWith(status, uncertain.redriveUntil().isPresent() ? DEFAULT_RETRY_AFTER : null, null);
         }
         if (error instanceof Unrecorded) {
-            return UNCERTAIN.with(502, SOON, null); // a retry gets the outcome once the client has recorded it
+            return UNCERTAIN.copyWith(
+                    502, DEFAULT_RETRY_AFTER, null); // a retry gets the outcome once the client has recorded it
         }
         if (error instanceof NotReplayable) {
-            return DUPLICATE.with(DUPLICATE.status, null, "committed");
+            return DUPLICATE.copyWith(DUPLICATE.status, null, "committed");
         }
         if (error instanceof Failed) {
             return new HttpProblem(
@@ -86,8 +94,8 @@ record HttpProblem(
         return error instanceof NotStarted ? NOT_STARTED : UNAVAILABLE;
     }
 
-    private HttpProblem with(int otherStatus, Duration otherRetryAfter, String knownVerdict) {
-        String advice = otherRetryAfter == null ? detail : RETRY;
+    private HttpProblem copyWith(int otherStatus, Duration otherRetryAfter, String knownVerdict) {
+        String advice = otherRetryAfter == null ? detail : RETRY_ADVICE;
         return new HttpProblem(type, code, otherStatus, title, advice, otherRetryAfter, knownVerdict);
     }
 

@@ -24,55 +24,55 @@ final class MethodBytecode extends MethodVisitor {
     final List<Member> reads = new ArrayList<>(); // only fields of the bean's types
     final List<Member> writes = new ArrayList<>();
     final List<Member> calls = new ArrayList<>();
-    boolean hasAnother; // from a static field, a result, a cast or new
-    boolean choosesOuter; // it may have other.new Inner()
+    boolean mayHaveOtherInstance; // from a static field, a result, a cast or new
+    boolean mayNameOuterInstance; // it may have other.new Inner()
 
-    private final Set<String> family;
+    private final Set<String> beanTypes;
 
     /** The family has the descriptors of the bean's class and its supertypes. */
-    MethodBytecode(Member method, boolean isStatic, Set<String> family) {
+    MethodBytecode(Member method, boolean isStatic, Set<String> beanTypes) {
         super(SpringAsmInfo.ASM_VERSION);
         this.method = method;
         this.isStatic = isStatic;
-        this.family = family;
+        this.beanTypes = beanTypes;
     }
 
-    private boolean mentions(String descriptor) {
-        return family.stream().anyMatch(descriptor::contains);
+    private boolean mentionsBeanType(String descriptor) {
+        return beanTypes.stream().anyMatch(descriptor::contains);
     }
 
     /** Returns the descriptors of those parameters that can bring an object of the bean's types. */
-    List<String> takes() {
+    List<String> beanTypedParameters() {
         return method.parameters().stream()
                 .map(Type::getDescriptor)
-                .filter(this::mentions)
+                .filter(this::mentionsBeanType)
                 .toList();
     }
 
-    boolean passesBean(Member call) {
-        return call.parameters().stream().map(Type::getDescriptor).anyMatch(family::contains);
+    boolean passesBeanAsArgument(Member call) {
+        return call.parameters().stream().map(Type::getDescriptor).anyMatch(beanTypes::contains);
     }
 
     @Override
     public void visitFieldInsn(int opcode, String owner, String name, String descriptor) {
-        if (mentions(descriptor)) {
+        if (mentionsBeanType(descriptor)) {
             switch (opcode) {
                 case Opcodes.GETFIELD -> reads.add(new Member(owner, name, descriptor));
                 case Opcodes.PUTFIELD -> writes.add(new Member(owner, name, descriptor));
-                default -> hasAnother = true;
+                default -> mayHaveOtherInstance = true;
             }
         }
     }
 
     @Override
     public void visitTypeInsn(int opcode, String type) {
-        hasAnother |= mentions(Type.getObjectType(type).getDescriptor());
+        mayHaveOtherInstance |= mentionsBeanType(Type.getObjectType(type).getDescriptor());
     }
 
     @Override
     public void visitMethodInsn(int opcode, String owner, String name, String descriptor, boolean ofInterface) {
-        hasAnother |= mentions(Type.getReturnType(descriptor).getDescriptor());
-        choosesOuter |= name.equals("requireNonNull");
+        mayHaveOtherInstance |= mentionsBeanType(Type.getReturnType(descriptor).getDescriptor());
+        mayNameOuterInstance |= name.equals("requireNonNull");
         calls.add(new Member(owner, name, descriptor));
     }
 
@@ -85,7 +85,7 @@ final class MethodBytecode extends MethodVisitor {
             if (captured.length > 0
                     && Arrays.stream(signature.getArgumentTypes())
                             .map(Type::getDescriptor)
-                            .noneMatch(this::mentions)) {
+                            .noneMatch(this::mentionsBeanType)) {
                 calls.add(new Member(
                         bound ? captured[0].getInternalName() : target.getOwner(), target.getName(), target.getDesc()));
             }

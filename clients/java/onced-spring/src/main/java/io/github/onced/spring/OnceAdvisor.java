@@ -36,52 +36,54 @@ import org.springframework.util.function.SingletonSupplier;
 
 /** Guards one {@link Once} method of a class. */
 final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutAdvisor, MethodInterceptor {
-    static final boolean HAS_TRANSACTIONS = has("org.springframework.transaction.TransactionManager");
-    private static final boolean HAS_SERVLETS = has("jakarta.servlet.http.HttpServletRequest")
-            && has("org.springframework.web.context.request.RequestContextHolder");
+    static final boolean HAS_TRANSACTIONS = isClassPresent("org.springframework.transaction.TransactionManager");
+    private static final boolean HAS_SERVLETS = isClassPresent("jakarta.servlet.http.HttpServletRequest")
+            && isClassPresent("org.springframework.web.context.request.RequestContextHolder");
 
     final String bean;
     final Method method;
     final Class<?> type;
-    final Advisor gate = new DefaultPointcutAdvisor(this, Entry.GATE);
+    final Advisor entryGate = new DefaultPointcutAdvisor(this, Entry.GATE);
     final RepeatingAdvice repeats;
     private final String name;
-    private final GuardedBeans namesakes;
+    private final GuardedBeans guardedBeans;
     private final Verdicts verdicts;
     private final ResultType<Object> result;
-    private final CallTemplate calls;
+    private final CallTemplate callTemplate;
     private final Supplier<Onced> onced;
     private final Supplier<Tx> tx; // null without tx = true
 
     OnceAdvisor(
             ConfigurableListableBeanFactory beans,
-            GuardedBeans namesakes,
+            GuardedBeans guardedBeans,
             String bean,
             Class<?> type,
             Method method,
             Once once) {
-        this.namesakes = namesakes;
+        this.guardedBeans = guardedBeans;
         this.bean = bean;
-        name = name(method);
+        name = describeMethod(method);
         repeats = new RepeatingAdvice(name);
         this.method = method;
         this.type = type;
         try {
-            AdviceChain.prepare();
+            AdviceChain.requireRewindSupport();
             result = ResultType.ofType(resultType());
-            calls = new CallTemplate(beans, type, method, once);
+            callTemplate = new CallTemplate(beans, type, method, once);
             verdicts = new Verdicts(once);
         } catch (RuntimeException e) {
-            throw misuse(method, e);
+            throw newMisuseError(method, e);
         }
         if (listensBeforeCommit() && !hasAnnotation("Async")) {
-            throw misuse(method, "in the phase BEFORE_COMMIT the transaction can still roll back: use AFTER_COMMIT");
+            throw newMisuseError(
+                    method, "in the phase BEFORE_COMMIT the transaction can still roll back: use AFTER_COMMIT");
         }
-        if (once.tx() && !has("org.springframework.jdbc.datasource.ConnectionHolder")) {
-            throw misuse(method, "tx = true needs spring-jdbc, which the starters for JDBC and JPA have");
+        if (once.tx() && !isClassPresent("org.springframework.jdbc.datasource.ConnectionHolder")) {
+            throw newMisuseError(method, "tx = true needs spring-jdbc, which the starters for JDBC and JPA have");
         }
         if (once.tx() && isFuture(method.getReturnType()) && !hasAnnotation("Async")) {
-            throw misuse(method, "with tx = true, the work of a returned future would be outside the transaction");
+            throw newMisuseError(
+                    method, "with tx = true, the work of a returned future would be outside the transaction");
         }
         onced = SingletonSupplier.of(() -> beans.getBean(Onced.class));
         tx = once.tx() ? SingletonSupplier.of(() -> Tx.of(onced.get(), SpringDatabase.of(beans, type, method))) : null;
@@ -96,7 +98,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
                     "a failed kotlin.Result would be replayed as a success:"
                             + " return the value and name the exception in failedFor, or return a sealed class with @JsonTypeInfo");
         }
-        if (isOpen(ResolvableType.forMethodReturnType(method, type))) {
+        if (hasUnresolvedTypeVariable(ResolvableType.forMethodReturnType(method, type))) {
             throw new IllegalArgumentException("a replay cannot know what " + method.getGenericReturnType() + " is");
         }
         Type resolved = GenericTypeResolver.resolveType(method.getGenericReturnType(), type);
@@ -105,20 +107,20 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     }
 
     /** Returns whether the type has a variable that the bean's class does not fix. */
-    private boolean isOpen(ResolvableType declared) {
+    private boolean hasUnresolvedTypeVariable(ResolvableType declared) {
         if (declared.getType() instanceof TypeVariable<?> variable) {
             return GenericTypeResolver.resolveType(variable, type).equals(variable)
                     || variable.getGenericDeclaration() instanceof Method;
         }
         return declared.getType() instanceof ParameterizedType
-                && Arrays.stream(declared.getGenerics()).anyMatch(this::isOpen);
+                && Arrays.stream(declared.getGenerics()).anyMatch(this::hasUnresolvedTypeVariable);
     }
 
     private static boolean isFuture(Class<?> type) {
         return Future.class.isAssignableFrom(type) || CompletionStage.class.isAssignableFrom(type);
     }
 
-    private static boolean has(String className) {
+    private static boolean isClassPresent(String className) {
         return ClassUtils.isPresent(className, Once.class.getClassLoader());
     }
 
@@ -131,7 +133,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
 
     /** Returns the default operation as it is recorded without a variant, or null if the method names its own. */
     String recordedOperation() {
-        return calls.recordedOperation;
+        return callTemplate.recordedOperation;
     }
 
     private boolean hasAnnotation(String simpleName) {
@@ -141,54 +143,54 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     }
 
     /** Returns whether other advice applies to this method too, be it called on the class or on an interface. */
-    boolean isIn(Pointcut pointcut) {
+    boolean isMatchedBy(Pointcut pointcut) {
         return pointcut.getClassFilter().matches(type)
                 && Stream.concat(
                                 Stream.of(method),
                                 ClassUtils.getAllInterfacesForClassAsSet(type).stream()
-                                        .flatMap(face -> Arrays.stream(face.getMethods()))
+                                        .flatMap(iface -> Arrays.stream(iface.getMethods()))
                                         .filter(m -> matches(m, type)))
                         .anyMatch(called -> pointcut.getMethodMatcher().matches(called, type));
     }
 
     /** Finds the client and the transaction manager, which do not exist yet when the proxy is made. */
-    void prepare() {
+    void resolveDependencies() {
         try {
             (tx == null ? onced : tx).get();
         } catch (RuntimeException e) {
-            throw misuse(method, e);
+            throw newMisuseError(method, e);
         }
     }
 
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
-        MethodInvocation rest = AdviceChain.fork(invocation);
+        MethodInvocation rest = AdviceChain.cloneAndRewind(invocation);
         if (!HAS_TRANSACTIONS) {
-            return guard(rest);
+            return invokeGuarded(rest);
         }
-        OpenTransaction.refuse(name);
+        OpenTransaction.rejectIfActive(name);
         Runnable resume = OpenTransaction.suspendFinished();
         try {
-            return guard(rest);
+            return invokeGuarded(rest);
         } finally {
             resume.run();
         }
     }
 
-    private Object guard(MethodInvocation invocation) throws Throwable {
-        Call described = calls.callFor(invocation.getArguments(), namesakes.variantsOf(this));
-        Call call = HAS_SERVLETS ? RequestIds.name(described) : described;
+    private Object invokeGuarded(MethodInvocation invocation) throws Throwable {
+        Call described = callTemplate.callFor(invocation.getArguments(), guardedBeans.operationVariantsOf(this));
+        Call call = HAS_SERVLETS ? RequestIds.addToCall(described) : described;
         Entry entry = new Entry(name, verdicts, tx != null, repeats);
         try {
             return tx == null
-                    ? onced.get().once(call, result, attempt -> entry.run(invocation))
-                    : tx.get().once(call, result, connection -> entry.run(invocation));
+                    ? onced.get().once(call, result, attempt -> entry.runAdviceAndMethod(invocation))
+                    : tx.get().once(call, result, connection -> entry.runAdviceAndMethod(invocation));
         } catch (OncedException e) {
-            Throwable told = entry.forCaller(e);
-            if (told != e && entry.hasReturned() && isFuture(method.getReturnType())) {
-                return CompletableFuture.failedFuture(told); // as the method has reported it
+            Throwable callerError = entry.exceptionForCaller(e);
+            if (callerError != e && entry.hasMethodReturned() && isFuture(method.getReturnType())) {
+                return CompletableFuture.failedFuture(callerError); // as the method has reported it
             }
-            throw told;
+            throw callerError;
         }
     }
 
@@ -207,15 +209,15 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         return this;
     }
 
-    static String name(Method method) {
+    static String describeMethod(Method method) {
         return "@Once on " + ClassUtils.getQualifiedMethodName(method);
     }
 
-    static IllegalStateException misuse(Method method, String why) {
-        return new IllegalStateException(name(method) + ": " + why);
+    static IllegalStateException newMisuseError(Method method, String why) {
+        return new IllegalStateException(describeMethod(method) + ": " + why);
     }
 
-    private static IllegalStateException misuse(Method method, RuntimeException cause) {
-        return new IllegalStateException(name(method) + ": " + cause.getMessage(), cause);
+    private static IllegalStateException newMisuseError(Method method, RuntimeException cause) {
+        return new IllegalStateException(describeMethod(method) + ": " + cause.getMessage(), cause);
     }
 }

@@ -30,7 +30,7 @@ import org.springframework.util.ReflectionUtils;
 /** Puts a proxy before each {@link Once} method, and stops the application if it cannot. */
 final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSingleton, Ordered {
     private final ConfigurableListableBeanFactory beans;
-    private final GuardedBeans namesakes;
+    private final GuardedBeans guardedBeans;
     private final Map<Class<?>, Map<Method, Once>> methods = new ConcurrentHashMap<>();
     private final Map<Bean, List<OnceAdvisor>> advisors = new ConcurrentHashMap<>();
     private volatile boolean started;
@@ -39,7 +39,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
 
     OncePostProcessor(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
-        namesakes = new GuardedBeans(beans);
+        guardedBeans = new GuardedBeans(beans);
     }
 
     /** Before those that keep the bean that they see, as for {@code @KafkaListener} and {@code @Scheduled}. */
@@ -53,71 +53,73 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
         if (bean instanceof AopInfrastructureBean) { // such as a scoped proxy, whose target comes here too
             return bean;
         }
-        Class<?> type = classOf(bean);
-        for (Class<?> face :
+        Class<?> type = targetClassOf(bean);
+        for (Class<?> iface :
                 Proxy.isProxyClass(bean.getClass()) ? bean.getClass().getInterfaces() : new Class<?>[0]) {
-            if (Proxy.isProxyClass(type) || !face.isAssignableFrom(type)) {
-                annotated(face).keySet().forEach(method -> {
-                    throw OnceAdvisor.misuse(
+            if (Proxy.isProxyClass(type) || !iface.isAssignableFrom(type)) {
+                onceMethodsOf(iface).keySet().forEach(method -> {
+                    throw OnceAdvisor.newMisuseError(
                             method, "a library implements this interface: guard a method that calls it");
                 });
             }
         }
-        if (annotated(type).isEmpty()) {
+        if (onceMethodsOf(type).isEmpty()) {
             return bean;
         }
         if (bean instanceof Advised proxy
                 && Arrays.stream(proxy.getAdvisors()).anyMatch(OnceAdvisor.class::isInstance)) {
-            if (!namesakes.has(name)) { // one object under two names
-                namesakes.add(name, List.of());
+            if (!guardedBeans.contains(name)) { // one object under two names
+                guardedBeans.add(name, List.of());
             }
             return bean;
         }
         List<OnceAdvisor> own = advisors.computeIfAbsent(new Bean(name, type), this::advisorsOf);
         for (OnceAdvisor advisor : own) {
-            String why = whyUnreachable(bean, type, advisor.method);
-            if (why == null && isCallback(name, type, advisor.method)) {
+            String why = whyProxyCannotIntercept(bean, type, advisor.method);
+            if (why == null && isLifecycleCallback(name, type, advisor.method)) {
                 why = "Spring calls it without the proxy when the bean is created or destroyed";
             }
             if (why != null) {
-                throw OnceAdvisor.misuse(advisor.method, why + ", so its calls would not be guarded");
+                throw OnceAdvisor.newMisuseError(advisor.method, why + ", so its calls would not be guarded");
             }
         }
-        if (namesakes.add(name, own) && started) { // a lazy bean's first call may come when Spring gives out no beans
-            own.forEach(OnceAdvisor::prepare);
+        if (guardedBeans.add(name, own)
+                && started) { // a lazy bean's first call may come when Spring gives out no beans
+            own.forEach(OnceAdvisor::resolveDependencies);
         }
         if (bean instanceof Advised proxy) {
-            own.forEach(advisor -> AdviceOrder.insert(proxy, advisor));
+            own.forEach(advisor -> AdviceOrder.insertBeforeTransactions(proxy, advisor));
             return bean;
         }
         ProxyFactory factory = new ProxyFactory(bean);
         factory.setProxyTargetClass(true);
-        own.forEach(advisor -> AdviceOrder.insert(factory, advisor));
+        own.forEach(advisor -> AdviceOrder.insertBeforeTransactions(factory, advisor));
         return factory.getProxy(beans.getBeanClassLoader());
     }
 
-    private static Class<?> classOf(Object bean) {
+    private static Class<?> targetClassOf(Object bean) {
         return ClassUtils.getUserClass(AopProxyUtils.ultimateTargetClass(bean));
     }
 
     private List<OnceAdvisor> advisorsOf(Bean bean) {
-        return annotated(bean.type()).entrySet().stream()
-                .map(entry -> advisor(bean.name(), bean.type(), entry.getKey(), entry.getValue()))
+        return onceMethodsOf(bean.type()).entrySet().stream()
+                .map(entry -> newAdvisor(bean.name(), bean.type(), entry.getKey(), entry.getValue()))
                 .toList();
     }
 
-    private OnceAdvisor advisor(String name, Class<?> type, Method method, Once once) {
-        OnceAdvisor advisor = new OnceAdvisor(beans, namesakes, name, type, method, once);
-        SelfCallFinder.caller(type, called -> advisor.matches(called, type)).ifPresent(caller -> {
-            throw OnceAdvisor.misuse(
-                    method,
-                    caller + " calls it on the same object, which goes round the proxy and is not guarded:"
-                            + " call it from another bean, or inject this one with @Lazy");
-        });
+    private OnceAdvisor newAdvisor(String name, Class<?> type, Method method, Once once) {
+        OnceAdvisor advisor = new OnceAdvisor(beans, guardedBeans, name, type, method, once);
+        SelfCallFinder.findCallingMethod(type, called -> advisor.matches(called, type))
+                .ifPresent(caller -> {
+                    throw OnceAdvisor.newMisuseError(
+                            method,
+                            caller + " calls it on the same object, which goes round the proxy and is not guarded:"
+                                    + " call it from another bean, or inject this one with @Lazy");
+                });
         return advisor;
     }
 
-    private boolean isCallback(String name, Class<?> type, Method method) {
+    private boolean isLifecycleCallback(String name, Class<?> type, Method method) {
         List<String> callbacks = new ArrayList<>();
         if (beans.containsBeanDefinition(name)) {
             BeanDefinition definition = beans.getMergedBeanDefinition(name);
@@ -131,11 +133,11 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
                 || AnnotatedElementUtils.isAnnotated(method, "jakarta.annotation.PreDestroy");
     }
 
-    private Map<Method, Once> annotated(Class<?> type) {
-        return methods.computeIfAbsent(type, OncePostProcessor::findAnnotated);
+    private Map<Method, Once> onceMethodsOf(Class<?> type) {
+        return methods.computeIfAbsent(type, OncePostProcessor::findOnceMethods);
     }
 
-    private static Map<Method, Once> findAnnotated(Class<?> type) {
+    private static Map<Method, Once> findOnceMethods(Class<?> type) {
         MethodIntrospector.MetadataLookup<Once> lookup =
                 method -> AnnotatedElementUtils.findMergedAnnotation(method, Once.class);
         return AnnotationUtils.isCandidateClass(type, Once.class)
@@ -143,7 +145,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
                 : Map.of();
     }
 
-    private static String whyUnreachable(Object bean, Class<?> type, Method method) {
+    private static String whyProxyCannotIntercept(Object bean, Class<?> type, Method method) {
         int modifiers = method.getModifiers();
         boolean byInterfaces = AopUtils.isJdkDynamicProxy(bean);
         int bad = modifiers & (Modifier.PRIVATE | Modifier.STATIC | (byInterfaces ? 0 : Modifier.FINAL));
@@ -152,7 +154,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
         }
         if (byInterfaces) {
             boolean declared = Arrays.stream(bean.getClass().getInterfaces())
-                    .flatMap(face -> Arrays.stream(face.getMethods()))
+                    .flatMap(iface -> Arrays.stream(iface.getMethods()))
                     .anyMatch(m -> AopUtils.getMostSpecificMethod(m, type).equals(method));
             return declared ? null : "the bean's proxy has only the methods of its interfaces";
         }
@@ -168,22 +170,22 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
     public void afterSingletonsInstantiated() {
         for (String name : beans.getSingletonNames()) {
             Object bean = beans.getSingleton(name);
-            if (bean instanceof Advised proxy && namesakes.has(name)) {
-                AdviceOrder.keepGatesLast(proxy);
+            if (bean instanceof Advised proxy && guardedBeans.contains(name)) {
+                AdviceOrder.keepEntryGatesInnermost(proxy);
             }
-            if (bean == null || namesakes.has(name) || bean instanceof AopInfrastructureBean) {
+            if (bean == null || guardedBeans.contains(name) || bean instanceof AopInfrastructureBean) {
                 continue;
             }
-            Set<Method> own = annotated(classOf(bean)).keySet();
+            Set<Method> own = onceMethodsOf(targetClassOf(bean)).keySet();
             if (!own.isEmpty() && !isMock(bean)) {
-                throw OnceAdvisor.misuse(
+                throw OnceAdvisor.newMisuseError(
                         own.iterator().next(),
                         "the bean '" + name + "' has no proxy. It was registered as an instance, or a "
                                 + "BeanPostProcessor needs it and has to inject it with @Lazy");
             }
         }
         started = true;
-        namesakes.all().forEach(OnceAdvisor::prepare);
+        guardedBeans.allAdvisors().forEach(OnceAdvisor::resolveDependencies);
     }
 
     /** Tests register the mocks of {@code @MockitoBean} as instances. */
@@ -192,8 +194,9 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
             return false;
         }
         Class<?> mockito = ClassUtils.resolveClassName("org.mockito.Mockito", beans.getBeanClassLoader());
-        Method ask = ClassUtils.getMethod(mockito, "mockingDetails", Object.class);
-        Object details = ReflectionUtils.invokeMethod(ask, null, bean);
-        return (Boolean) ReflectionUtils.invokeMethod(ClassUtils.getMethod(ask.getReturnType(), "isMock"), details);
+        Method mockingDetails = ClassUtils.getMethod(mockito, "mockingDetails", Object.class);
+        Object details = ReflectionUtils.invokeMethod(mockingDetails, null, bean);
+        return (Boolean)
+                ReflectionUtils.invokeMethod(ClassUtils.getMethod(mockingDetails.getReturnType(), "isMock"), details);
     }
 }

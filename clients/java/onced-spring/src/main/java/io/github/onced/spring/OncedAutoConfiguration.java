@@ -30,14 +30,14 @@ public class OncedAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean
     Onced onced(Environment environment, BeanFactory beans) {
-        Onced.Builder builder = OncedProperties.of(environment).builder();
-        Codec codec = beans.getBeanProvider(Codec.class).getIfAvailable(() -> mapperOf(beans));
+        Onced.Builder builder = OncedProperties.of(environment).toClientBuilder();
+        Codec codec = beans.getBeanProvider(Codec.class).getIfAvailable(() -> codecFromMapperBean(beans));
         return (codec == null ? builder : builder.codec(codec)).build();
     }
 
-    private static Codec mapperOf(BeanFactory beans) {
+    private static Codec codecFromMapperBean(BeanFactory beans) {
         boolean jackson3 = ClassUtils.isPresent("tools.jackson.databind.json.JsonMapper", Once.class.getClassLoader());
-        Codec codec = jackson3 ? Jackson3.codec(beans) : null;
+        Codec codec = jackson3 ? Jackson3Codec.fromMapperBean(beans) : null;
         if (codec != null) {
             return codec;
         }
@@ -46,10 +46,10 @@ public class OncedAutoConfiguration {
     }
 
     /** A class of its own, which is loaded only if Jackson 3 is there. */
-    private record Jackson3(JsonMapper mapper) implements Codec {
-        static Codec codec(BeanFactory beans) {
+    private record Jackson3Codec(JsonMapper mapper) implements Codec {
+        static Codec fromMapperBean(BeanFactory beans) {
             JsonMapper mapper = beans.getBeanProvider(JsonMapper.class).getIfAvailable();
-            return mapper == null ? null : new Jackson3(mapper);
+            return mapper == null ? null : new Jackson3Codec(mapper);
         }
 
         @Override

@@ -41,38 +41,38 @@ record OncedProperties(
         return Binder.get(environment).bindOrCreate("onced", Bindable.of(OncedProperties.class), strict);
     }
 
-    Onced.Builder builder() {
+    Onced.Builder toClientBuilder() {
         Onced.Builder builder = Onced.builder();
-        set(endpoints == null || endpoints.isEmpty() ? null : endpoints, builder::endpoints);
-        set(namespace, builder::namespace);
-        set(text(token), builder::token);
-        set(text(token) == null ? path(tokenFile) : null, builder::tokenFile);
-        set(path(caFile), builder::caFile);
-        set(path(clientCert), builder::clientCertificate);
-        set(text(lineage), builder::lineage);
-        set(budget, builder::budget);
-        set(tryTimeout, builder::tryTimeout);
-        set(settleTimeout, builder::settleTimeout);
-        set(discovery, builder::discovery);
-        set(batching, builder::batching);
-        set(maxConnections, builder::maxConnections);
-        set(inMemory, builder::inMemory);
+        setIfPresent(endpoints == null || endpoints.isEmpty() ? null : endpoints, builder::endpoints);
+        setIfPresent(namespace, builder::namespace);
+        setIfPresent(textOrNull(token), builder::token);
+        setIfPresent(textOrNull(token) == null ? pathOrNull(tokenFile) : null, builder::tokenFile);
+        setIfPresent(pathOrNull(caFile), builder::caFile);
+        setIfPresent(pathOrNull(clientCert), builder::clientCertificate);
+        setIfPresent(textOrNull(lineage), builder::lineage);
+        setIfPresent(budget, builder::budget);
+        setIfPresent(tryTimeout, builder::tryTimeout);
+        setIfPresent(settleTimeout, builder::settleTimeout);
+        setIfPresent(discovery, builder::discovery);
+        setIfPresent(batching, builder::batching);
+        setIfPresent(maxConnections, builder::maxConnections);
+        setIfPresent(inMemory, builder::inMemory);
         return builder;
     }
 
-    private static <T> void set(T value, Consumer<T> setter) {
+    private static <T> void setIfPresent(T value, Consumer<T> setter) {
         if (value != null) {
             setter.accept(value);
         }
     }
 
     /** An empty variable counts as unset, as in the other clients. */
-    private static String text(String value) {
+    private static String textOrNull(String value) {
         return StringUtils.hasText(value) ? value.strip() : null;
     }
 
-    private static Path path(String value) {
-        return text(value) == null ? null : Path.of(text(value));
+    private static Path pathOrNull(String value) {
+        return textOrNull(value) == null ? null : Path.of(textOrNull(value));
     }
 
     @Override

@@ -39,7 +39,7 @@ final class OpenTransaction {
     }
 
     /** Runs the action if the thread has a transaction, and that ends without a commit. */
-    static void unlessCommitted(Runnable action) {
+    static void onRollback(Runnable action) {
         if (TransactionSynchronizationManager.isSynchronizationActive()) {
             TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
                 @Override
@@ -52,7 +52,7 @@ final class OpenTransaction {
         }
     }
 
-    static void refuse(String what) {
+    static void rejectIfActive(String what) {
         if (TransactionSynchronizationManager.isActualTransactionActive() && !hasFinished()) {
             String name = TransactionSynchronizationManager.getCurrentTransactionName();
             throw new IllegalStateException(what + " was called inside " + (name == null ? "a" : "the") + " transaction"

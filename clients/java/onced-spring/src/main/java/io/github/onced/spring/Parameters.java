@@ -13,21 +13,21 @@ public final class Parameters {
     public static Set<Class<?>> classesOf(Method method, Class<?> bean) {
         Set<Class<?>> classes = new HashSet<>();
         for (int i = 0; i < method.getParameterCount(); i++) {
-            add(ResolvableType.forMethodParameter(method, i, bean), classes, 0);
+            collectClasses(ResolvableType.forMethodParameter(method, i, bean), classes, 0);
         }
         return classes;
     }
 
-    private static void add(ResolvableType type, Set<Class<?>> classes, int depth) {
+    private static void collectClasses(ResolvableType type, Set<Class<?>> classes, int depth) {
         if (depth > 8) { // a type variable may be bounded by itself
             return;
         }
         classes.add(type.toClass());
         if (type.isArray()) {
-            add(type.getComponentType(), classes, depth + 1);
+            collectClasses(type.getComponentType(), classes, depth + 1);
         }
         for (ResolvableType argument : type.getGenerics()) {
-            add(argument, classes, depth + 1);
+            collectClasses(argument, classes, depth + 1);
         }
     }
 }

@@ -27,7 +27,7 @@ final class Problems implements HandlerExceptionResolver, Ordered {
             HttpServletRequest request, HttpServletResponse response, Object handler, Exception thrown) {
         // A gateway would take the status for a verdict on its own key, and a 429 would release that.
         boolean behindGuard = request.getHeader("Onced-Guard") != null;
-        if (behindGuard || response.isCommitted() || !(Futures.causeOf(thrown) instanceof OncedException error)) {
+        if (behindGuard || response.isCommitted() || !(Futures.unwrapError(thrown) instanceof OncedException error)) {
             return null;
         }
         HttpProblem problem = HttpProblem.of(error);
@@ -36,14 +36,14 @@ final class Problems implements HandlerExceptionResolver, Ordered {
             LOG.error("the request " + correlation + " gets " + problem.status() + " " + problem.code(), error);
         }
         try {
-            write(problem, bodyOf(problem, error.key(), correlation), response);
+            writeResponse(problem, problemJson(problem, error.key(), correlation), response);
         } catch (IOException gone) {
             LOG.debug("the caller has disconnected", gone);
         }
         return new ModelAndView();
     }
 
-    private static ObjectNode bodyOf(HttpProblem problem, String key, String correlation) {
+    private static ObjectNode problemJson(HttpProblem problem, String key, String correlation) {
         ObjectNode body = JsonNodeFactory.instance.objectNode();
         body.put("type", "https://onced.dev/problems/" + problem.type());
         body.put("title", problem.title());
@@ -72,13 +72,15 @@ final class Problems implements HandlerExceptionResolver, Ordered {
         return body;
     }
 
-    private static void write(HttpProblem problem, ObjectNode body, HttpServletResponse response) throws IOException {
+    private static void writeResponse(HttpProblem problem, ObjectNode body, HttpServletResponse response)
+            throws IOException {
         response.resetBuffer();
         response.setStatus(problem.status());
         response.setContentType("application/problem+json");
         response.setHeader("Cache-Control", "no-store");
         response.setHeader("Stripe-Should-Retry", String.valueOf(problem.retryable()));
-        response.setHeader(RequestIds.CORRELATION, body.get("correlationId").asText());
+        response.setHeader(
+                RequestIds.CORRELATION_HEADER, body.get("correlationId").asText());
         if (problem.retryable()) {
             response.setHeader(
                     "Retry-After", String.valueOf((problem.retryAfter().toMillis() + 999) / 1000));

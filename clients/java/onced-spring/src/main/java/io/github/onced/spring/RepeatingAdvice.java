@@ -10,22 +10,22 @@ final class RepeatingAdvice {
 
     private final String name;
     private final AtomicBoolean warned = new AtomicBoolean();
-    private volatile boolean possible;
+    private volatile boolean present;
 
     RepeatingAdvice(String name) {
         this.name = name;
     }
 
     /** Notes that there is such advice. A method without any does not pay for a copy of its arguments. */
-    void expect() {
-        possible = true;
+    void markPresent() {
+        present = true;
     }
 
-    boolean arePossible() {
-        return possible;
+    boolean isPresent() {
+        return present;
     }
 
-    void warn() {
+    void warnOnce() {
         if (!warned.getAndSet(true)) {
             LOG.warn(name + ": advice inside the claim has called the method again with equal arguments, and has got"
                     + " the first result. If that call was work of its own, it was skipped: move the advice's loop into"

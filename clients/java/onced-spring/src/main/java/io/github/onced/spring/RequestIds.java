@@ -13,22 +13,22 @@ import org.springframework.web.context.request.ServletRequestAttributes;
 
 /** Finds the id under which proxies and logs know an HTTP request. It is loaded only in an application with servlets. */
 final class RequestIds {
-    static final String CORRELATION = "X-Correlation-ID";
+    static final String CORRELATION_HEADER = "X-Correlation-ID";
 
-    private static final List<String> HEADERS = List.of(CORRELATION, "X-Request-Id");
+    private static final List<String> HEADERS = List.of(CORRELATION_HEADER, "X-Request-Id");
     private static final Pattern VALID = Pattern.compile("[ -~]{1,128}");
     private static final String ATTRIBUTE = RequestIds.class.getName();
 
     private RequestIds() {}
 
     /** Gives the call the id of the request that this thread serves, if it serves one. */
-    static Call name(Call call) {
+    static Call addToCall(Call call) {
         if (!(RequestContextHolder.getRequestAttributes() instanceof ServletRequestAttributes attributes)) {
             return call;
         }
         try {
             HttpServletRequest request = attributes.getRequest();
-            String id = idOf(request, candidate -> !Integration.keyHas(call, candidate));
+            String id = findOrGenerateId(request, candidate -> !Integration.keyHas(call, candidate));
             request.setAttribute(ATTRIBUTE, id);
             return Integration.defaultCorrelationId(call, id);
         } catch (RuntimeException recycled) { // a thread may have inherited a request that has ended
@@ -38,11 +38,11 @@ final class RequestIds {
 
     /** Returns the id that the request's last guarded call has got, or else one that a call would get. */
     static String of(HttpServletRequest request) {
-        return idOf(request, candidate -> true);
+        return findOrGenerateId(request, candidate -> true);
     }
 
     /** A header that supplies the key must not become the id, which is logged and stays in the record. */
-    private static String idOf(HttpServletRequest request, Predicate<String> allowed) {
+    private static String findOrGenerateId(HttpServletRequest request, Predicate<String> allowed) {
         if (request.getAttribute(ATTRIBUTE) instanceof String known && allowed.test(known)) {
             return known;
         }

@@ -32,29 +32,29 @@ import org.springframework.util.ClassUtils;
  */
 final class SelfCallFinder {
     private final ClassLoader loader;
-    private final Set<String> family; // the descriptors of the bean's class and its supertypes
-    private final Set<String> targets; // names with descriptors
+    private final Set<String> beanTypes; // the descriptors of the bean's class and its supertypes
+    private final Set<String> guardedMethods; // names with descriptors
     private final Map<String, List<MethodBytecode>> bodies = new HashMap<>(); // by the internal name of the class
 
     // Where the bean's this is known to get to.
-    private final Set<String> holders = new LinkedHashSet<>(); // classes
-    private final Set<Member> fields = new HashSet<>();
-    private final Set<MethodBytecode> receivers = new LinkedHashSet<>(); // as an argument
+    private final Set<String> classesHoldingThis = new LinkedHashSet<>(); // classes
+    private final Set<Member> fieldsHoldingThis = new HashSet<>();
+    private final Set<MethodBytecode> methodsReceivingThis = new LinkedHashSet<>(); // as an argument
 
     private SelfCallFinder(List<Class<?>> classes, Predicate<Method> guarded) {
         loader = classes.get(0).getClassLoader();
-        family = classes.stream().map(Type::getDescriptor).collect(Collectors.toSet());
-        targets = classes.stream()
+        beanTypes = classes.stream().map(Type::getDescriptor).collect(Collectors.toSet());
+        guardedMethods = classes.stream()
                 .flatMap(type ->
                         Stream.concat(Arrays.stream(type.getDeclaredMethods()), Arrays.stream(type.getMethods())))
                 .filter(guarded)
                 .map(method -> method.getName() + Type.getMethodDescriptor(method))
                 .collect(Collectors.toSet());
-        classes.forEach(type -> holders.add(Type.getInternalName(type)));
+        classes.forEach(type -> classesHoldingThis.add(Type.getInternalName(type)));
     }
 
     /** Returns a method that calls a guarded one on the bean's own object. */
-    static Optional<String> caller(Class<?> bean, Predicate<Method> guarded) {
+    static Optional<String> findCallingMethod(Class<?> bean, Predicate<Method> guarded) {
         List<Class<?>> classes = Stream.concat(
                         Stream.<Class<?>>iterate(bean, type -> type != null, Class::getSuperclass),
                         ClassUtils.getAllInterfacesForClassAsSet(bean).stream())
@@ -66,98 +66,99 @@ final class SelfCallFinder {
     private Optional<Member> find() {
         int known;
         do {
-            known = known();
-            List<MethodBytecode> reached = new ArrayList<>(receivers);
-            holders.forEach(holder ->
-                    bodiesOf(holder).stream().filter(body -> !body.isStatic).forEach(reached::add));
+            known = reachedCount();
+            List<MethodBytecode> reached = new ArrayList<>(methodsReceivingThis);
+            classesHoldingThis.forEach(holder -> methodBodiesOf(holder).stream()
+                    .filter(body -> !body.isStatic)
+                    .forEach(reached::add));
             for (MethodBytecode body : reached) {
                 Set<String> self = typesOfThis(body);
                 for (Member call : body.calls) {
                     if (self.contains(descriptorOf(call.owner()))
-                            && targets.contains(call.name() + call.descriptor())) {
+                            && guardedMethods.contains(call.name() + call.descriptor())) {
                         return Optional.of(body.method);
                     }
-                    follow(body, self, call);
+                    followThisIntoCall(body, self, call);
                 }
             }
-        } while (known != known());
+        } while (known != reachedCount());
         return Optional.empty();
     }
 
-    private int known() {
-        return holders.size() + fields.size() + receivers.size();
+    private int reachedCount() {
+        return classesHoldingThis.size() + fieldsHoldingThis.size() + methodsReceivingThis.size();
     }
 
     /** Returns the types as which a method has the bean's own object, or none if it may also have another. */
     private Set<String> typesOfThis(MethodBytecode body) {
-        if (body.hasAnother
-                || !fields.containsAll(body.reads)
-                || !(body.takes().isEmpty() || receivers.contains(body))) {
+        if (body.mayHaveOtherInstance
+                || !fieldsHoldingThis.containsAll(body.reads)
+                || !(body.beanTypedParameters().isEmpty() || methodsReceivingThis.contains(body))) {
             return Set.of();
         }
-        Set<String> types = new HashSet<>(body.takes());
+        Set<String> types = new HashSet<>(body.beanTypedParameters());
         body.reads.forEach(field -> types.add(field.descriptor()));
-        if (!body.isStatic && isBeans(body.method.owner())) {
+        if (!body.isStatic && isBeanType(body.method.owner())) {
             types.add(descriptorOf(body.method.owner()));
         }
         return types;
     }
 
-    private void follow(MethodBytecode from, Set<String> self, Member call) {
+    private void followThisIntoCall(MethodBytecode from, Set<String> self, Member call) {
         boolean creates = call.name().equals("<init>");
         String outer = descriptorOf(from.method.owner());
         boolean mayBeInner = creates
                 && call.descriptor().startsWith("(" + outer)
                 && !from.isStatic
-                && holders.contains(from.method.owner())
-                && !(from.choosesOuter && self.isEmpty());
-        if (!mayBeInner && (self.isEmpty() || !from.passesBean(call))) {
+                && classesHoldingThis.contains(from.method.owner())
+                && !(from.mayNameOuterInstance && self.isEmpty());
+        if (!mayBeInner && (self.isEmpty() || !from.passesBeanAsArgument(call))) {
             return;
         }
-        List<MethodBytecode> siblings = bodiesOf(call.owner());
+        List<MethodBytecode> siblings = methodBodiesOf(call.owner());
         MethodBytecode to = siblings.stream()
                 .filter(body -> body.method.equals(call))
                 .findFirst()
                 .orElse(null);
-        if (to == null || creates && isBeans(call.owner())) {
+        if (to == null || creates && isBeanType(call.owner())) {
             return;
         }
         if (mayBeInner) { // the enclosing object is this, whatever else the creator has
-            holders.add(call.owner());
+            classesHoldingThis.add(call.owner());
             for (Member field : to.writes) {
                 if (field.name().startsWith("this$")
-                        && fields.add(field)
-                        && to.takes().size() == 1) {
-                    receivers.add(to);
+                        && fieldsHoldingThis.add(field)
+                        && to.beanTypedParameters().size() == 1) {
+                    methodsReceivingThis.add(to);
                 }
             }
         }
-        if (!to.takes().isEmpty() && self.containsAll(to.takes())) {
-            receivers.add(to);
+        if (!to.beanTypedParameters().isEmpty() && self.containsAll(to.beanTypedParameters())) {
+            methodsReceivingThis.add(to);
         }
-        if (creates && receivers.contains(to) && !typesOfThis(to).isEmpty()) {
-            holders.add(call.owner());
+        if (creates && methodsReceivingThis.contains(to) && !typesOfThis(to).isEmpty()) {
+            classesHoldingThis.add(call.owner());
             to.writes.stream()
                     .filter(field -> siblings.stream()
                             .noneMatch(other -> other.writes.contains(field)
                                     && !other.method.name().equals("<init>")))
-                    .forEach(fields::add);
+                    .forEach(fieldsHoldingThis::add);
         }
     }
 
-    private boolean isBeans(String className) {
-        return family.contains(descriptorOf(className));
+    private boolean isBeanType(String className) {
+        return beanTypes.contains(descriptorOf(className));
     }
 
     private static String descriptorOf(String className) {
         return Type.getObjectType(className).getDescriptor();
     }
 
-    private List<MethodBytecode> bodiesOf(String className) {
-        return bodies.computeIfAbsent(className, this::read);
+    private List<MethodBytecode> methodBodiesOf(String className) {
+        return bodies.computeIfAbsent(className, this::readBytecode);
     }
 
-    private List<MethodBytecode> read(String className) {
+    private List<MethodBytecode> readBytecode(String className) {
         List<MethodBytecode> methods = new ArrayList<>();
         ClassVisitor collector = new ClassVisitor(SpringAsmInfo.ASM_VERSION) {
             @Override
@@ -167,7 +168,7 @@ final class SelfCallFinder {
                     return null;
                 }
                 MethodBytecode body = new MethodBytecode(
-                        new Member(className, name, descriptor), (access & Opcodes.ACC_STATIC) != 0, family);
+                        new Member(className, name, descriptor), (access & Opcodes.ACC_STATIC) != 0, beanTypes);
                 methods.add(body);
                 return body;
             }

@@ -109,7 +109,7 @@ public final class SpringDatabase implements Database {
 
     @Override
     public void check() {
-        OpenTransaction.refuse("tx");
+        OpenTransaction.rejectIfActive("tx");
     }
 
     @Override
@@ -124,7 +124,7 @@ public final class SpringDatabase implements Database {
 
     private void inNewTransaction(Body body) throws Exception {
         TransactionStatus status = manager.getTransaction(definition);
-        Watch watch;
+        TransactionGuard guard;
         try {
             if (!status.isNewTransaction()
                     || !(TransactionSynchronizationManager.getResource(dataSource)
@@ -133,9 +133,9 @@ public final class SpringDatabase implements Database {
                         "the manager has begun no new transaction on its DataSource");
             }
             TransactionSynchronizationManager.setCurrentTransactionIsolationLevel(isolation < 0 ? null : isolation);
-            watch = new Watch(holder.getConnection());
-            TransactionSynchronizationManager.registerSynchronization(watch);
-            body.run(watch.connection, () -> {
+            guard = new TransactionGuard(holder.getConnection());
+            TransactionSynchronizationManager.registerSynchronization(guard);
+            body.run(guard.connection, () -> {
                 if (status.isRollbackOnly()) {
                     throw new UnexpectedRollbackException("the transaction was marked as rollback-only");
                 }
@@ -150,18 +150,18 @@ public final class SpringDatabase implements Database {
             throw e;
         }
         manager.commit(status);
-        if (watch.aborted != null) {
-            throw watch.aborted;
+        if (guard.aborted != null) {
+            throw guard.aborted;
         }
     }
 
     /** Keeps the work inside one transaction, and finds out whether a callback has aborted that. */
-    private static final class Watch implements TransactionSynchronization {
+    private static final class TransactionGuard implements TransactionSynchronization {
         final Connection connection;
         SQLException aborted;
         private boolean ending;
 
-        Watch(Connection connection) {
+        TransactionGuard(Connection connection) {
             this.connection = connection;
         }
 

@@ -16,30 +16,30 @@ import java.util.stream.Stream;
 
 /** Turns the application's exceptions into verdicts, by {@link Once#failedFor} and {@link Once#notStartedFor}. */
 public final class Verdicts {
-    private static final AtomicLong CLOCK = new AtomicLong();
+    private static final AtomicLong SEQUENCE = new AtomicLong();
     private static final ReferenceQueue<Throwable> COLLECTED = new ReferenceQueue<>();
-    private static final Map<Thrown, Recorded> RECORDED = new ConcurrentHashMap<>();
+    private static final Map<WeakExceptionKey, RecordedVerdict> RECORDED = new ConcurrentHashMap<>();
 
     /** The error must not refer to the exception, or neither would ever be collected. */
-    private record Recorded(OncedException error, long at) {}
+    private record RecordedVerdict(OncedException error, long sequenceNumber) {}
 
-    private final Map<Class<?>, Boolean> isFinal = new HashMap<>();
+    private final Map<Class<?>, Boolean> meansFailed = new HashMap<>();
 
     Verdicts(Once once) {
         for (Class<?> type : once.failedFor()) {
-            add(type, true);
+            registerExceptionType(type, true);
         }
         for (Class<?> type : once.notStartedFor()) {
-            add(type, false);
+            registerExceptionType(type, false);
         }
     }
 
-    private void add(Class<?> type, boolean failed) {
+    private void registerExceptionType(Class<?> type, boolean failed) {
         if (OncedException.class.isAssignableFrom(type)) {
             throw new IllegalArgumentException(
                     "failedFor and notStartedFor never match onced's own errors: remove " + type.getSimpleName());
         }
-        if (isFinal.computeIfAbsent(type, unused -> failed) != failed) {
+        if (meansFailed.computeIfAbsent(type, unused -> failed) != failed) {
             throw new IllegalArgumentException(
                     type.getSimpleName() + " is in both failedFor and notStartedFor: remove it from one");
         }
@@ -51,20 +51,22 @@ public final class Verdicts {
      * was recorded for it.
      */
     public static Optional<OncedException> behind(Throwable thrown) {
-        return causes(thrown)
-                .map(cause -> errorSince(0, cause))
+        return causeChain(thrown)
+                .map(cause -> errorRecordedSince(0, cause))
                 .filter(Objects::nonNull)
                 .findFirst();
     }
 
     /** Returns the verdict for an exception in a call that began at this moment, or null if there is none. */
-    OncedException of(Throwable thrown, long began) {
-        if (thrown == null || isFinal.isEmpty() || causes(thrown).anyMatch(cause -> errorSince(began, cause) != null)) {
+    OncedException forException(Throwable thrown, long began) {
+        if (thrown == null
+                || meansFailed.isEmpty()
+                || causeChain(thrown).anyMatch(cause -> errorRecordedSince(began, cause) != null)) {
             return null; // what a nested call throws says nothing about the rest of the method
         }
         for (Class<?> type = thrown.getClass(); type != null; type = type.getSuperclass()) {
-            if (isFinal.containsKey(type)) {
-                return isFinal.get(type)
+            if (meansFailed.containsKey(type)) {
+                return meansFailed.get(type)
                         ? new Failed(thrown.getClass().getSimpleName())
                         : new NotStarted("the work did not start: " + thrown);
             }
@@ -73,41 +75,41 @@ public final class Verdicts {
     }
 
     /** An exception that is a constant may have been recorded by an earlier call. */
-    private static OncedException errorSince(long moment, Throwable thrown) {
+    private static OncedException errorRecordedSince(long moment, Throwable thrown) {
         if (thrown instanceof OncedException error) {
             return error;
         }
-        Recorded recorded = RECORDED.get(new Thrown(thrown, null));
-        return recorded != null && recorded.at() > moment ? recorded.error() : null;
+        RecordedVerdict recorded = RECORDED.get(new WeakExceptionKey(thrown, null));
+        return recorded != null && recorded.sequenceNumber() > moment ? recorded.error() : null;
     }
 
-    static long now() {
-        return CLOCK.get();
+    static long currentSequenceNumber() {
+        return SEQUENCE.get();
     }
 
-    static void remember(Throwable thrown, OncedException error) {
+    static void rememberForException(Throwable thrown, OncedException error) {
         for (Reference<?> gone = COLLECTED.poll(); gone != null; gone = COLLECTED.poll()) {
             RECORDED.remove(gone);
         }
-        RECORDED.put(new Thrown(thrown, COLLECTED), new Recorded(error, CLOCK.incrementAndGet()));
+        RECORDED.put(new WeakExceptionKey(thrown, COLLECTED), new RecordedVerdict(error, SEQUENCE.incrementAndGet()));
     }
 
-    static Stream<Throwable> causes(Throwable thrown) {
+    static Stream<Throwable> causeChain(Throwable thrown) {
         return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(100); // they can form a circle
     }
 
     /** Compares by identity, because exceptions of Kotlin may be equal. */
-    private static final class Thrown extends WeakReference<Throwable> {
+    private static final class WeakExceptionKey extends WeakReference<Throwable> {
         private final int hash;
 
-        Thrown(Throwable thrown, ReferenceQueue<Throwable> queue) {
+        WeakExceptionKey(Throwable thrown, ReferenceQueue<Throwable> queue) {
             super(thrown, queue);
             hash = System.identityHashCode(thrown);
         }
 
         @Override
         public boolean equals(Object other) {
-            return this == other || other instanceof Thrown that && get() != null && get() == that.get();
+            return this == other || other instanceof WeakExceptionKey that && get() != null && get() == that.get();
         }
 
         @Override

@@ -295,7 +295,7 @@ class EntriesTest {
                     .invoke(apps.get(place).getBean(Bank.class), key, work);
             return (String) (result instanceof CompletableFuture<?> future ? future.get() : result);
         } catch (ReflectiveOperationException | ExecutionException e) {
-            return Futures.causeOf(e.getCause()).getClass().getSimpleName();
+            return Futures.unwrapError(e.getCause()).getClass().getSimpleName();
         }
     }
 

@@ -71,21 +71,21 @@ public final class DevCluster implements AutoCloseable, BeforeAllCallback, After
             }
             Thread atExit = new Thread(process::destroyForcibly);
             Runtime.getRuntime().addShutdownHook(atExit);
-            StringBuffer said = new StringBuffer();
-            List<String> endpoints = endpointsOf(process, said);
+            StringBuffer startupOutput = new StringBuffer();
+            List<String> endpoints = readEndpointsFromOutput(process, startupOutput);
             DevCluster cluster = new DevCluster(process, atExit, endpoints);
             if (!endpoints.isEmpty()) {
                 return cluster;
             }
             cluster.close();
             if (process.exitValue() != 78 || tries == 10) { // 78: a port is taken
-                throw new IllegalStateException("onced dev did not become ready: " + said);
+                throw new IllegalStateException("onced dev did not become ready: " + startupOutput);
             }
         }
     }
 
     /** Reads the output for as long as the process runs. Returns an empty list if it never says that it is ready. */
-    private static List<String> endpointsOf(Process process, StringBuffer said) {
+    private static List<String> readEndpointsFromOutput(Process process, StringBuffer startupOutput) {
         CompletableFuture<List<String>> ready = new CompletableFuture<>();
         Thread reader = new Thread(
                 () -> {
@@ -101,12 +101,12 @@ public final class DevCluster implements AutoCloseable, BeforeAllCallback, After
                                         .forEach(url -> found.add(url.asText()));
                                 ready.complete(List.copyOf(found));
                             } else {
-                                said.append(line).append('\n');
+                                startupOutput.append(line).append('\n');
                             }
                         }
                         process.onExit().join();
                     } catch (IOException e) {
-                        said.append(e);
+                        startupOutput.append(e);
                     }
                     ready.complete(List.of());
                 },

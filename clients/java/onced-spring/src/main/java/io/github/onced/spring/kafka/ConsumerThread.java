@@ -18,12 +18,12 @@ final class ConsumerThread {
     private static final ThreadLocal<ConsumerThread> CURRENT = new ThreadLocal<>();
 
     /** Passes a container's events on. Those of a consumer's start and end come in its own thread. */
-    record Tracker(ApplicationEventPublisher next) implements ApplicationEventPublisher {
+    record LifecycleTracker(ApplicationEventPublisher next) implements ApplicationEventPublisher {
         @Override
         public void publishEvent(Object event) {
             if (event instanceof ConsumerStartingEvent starting
                     && starting.getSource() instanceof AbstractMessageListenerContainer<?, ?> container
-                    && ErrorHandler.isOurs(container.getCommonErrorHandler())) {
+                    && ErrorHandler.isOncedHandler(container.getCommonErrorHandler())) {
                 CURRENT.set(new ConsumerThread(container));
             } else if (event instanceof ConsumerStoppedEvent) {
                 CURRENT.remove();
@@ -56,28 +56,28 @@ final class ConsumerThread {
     private final String group;
     private final ErrorHandler handler;
     private boolean guarded;
-    private Set<Class<?>> declared; // null if the listener has no annotated methods
+    private Set<Class<?>> parameterClasses; // null if the listener has no annotated methods
     private boolean severalMethods;
     private String lastKey;
-    private ConsumerRecord<?, ?> inHand;
+    private ConsumerRecord<?, ?> currentRecord;
     private Call.Delivery delivery;
 
     private ConsumerThread(AbstractMessageListenerContainer<?, ?> container) {
         this.container = container;
         this.group = container.getGroupId();
-        this.handler = ErrorHandler.behind(container.getCommonErrorHandler());
+        this.handler = ErrorHandler.fromProxy(container.getCommonErrorHandler());
     }
 
     /** Looks at the container only now, so that a listener without guarded calls is left alone. */
-    private void guard() {
-        ListenerContainers.unsupported(container).ifPresent(why -> {
+    private void checkContainerAndMarkGuarded() {
+        ListenerContainers.whyUnsupported(container).ifPresent(why -> {
             throw new Unsupported(why);
         });
-        List<Set<Class<?>>> methods = ListenerContainers.declaredClasses(container);
-        declared =
+        List<Set<Class<?>>> methods = ListenerContainers.listenerParameterClasses(container);
+        parameterClasses =
                 methods.isEmpty() ? null : methods.stream().flatMap(Set::stream).collect(Collectors.toSet());
         severalMethods = methods.size() > 1;
-        handler.guard();
+        handler.markGuarded();
         guarded = true;
     }
 
@@ -85,7 +85,7 @@ final class ConsumerThread {
         return Optional.ofNullable(CURRENT.get());
     }
 
-    static ConsumerThread forGuardedCall() {
+    static ConsumerThread requireCurrent() {
         ConsumerThread thread = CURRENT.get();
         if (thread == null && KafkaUtils.getConsumerGroupId() != null) {
             throw new Fatal(
@@ -98,7 +98,7 @@ final class ConsumerThread {
                     + " elsewhere the group is unknown, and the offset is committed whatever becomes of the call");
         }
         if (!thread.guarded) {
-            thread.guard();
+            thread.checkContainerAndMarkGuarded();
         }
         return thread;
     }
@@ -117,14 +117,14 @@ final class ConsumerThread {
     }
 
     /** Lets the value's class count where the listener may get another class with the same fields. */
-    Call withClassOf(Object value, Call call) {
-        return Integration.classes(call, value, declared, severalMethods);
+    Call withValueClass(Object value, Call call) {
+        return Integration.classes(call, value, parameterClasses, severalMethods);
     }
 
     /** Returns the call as one of this delivery. A record that is fetched again is another object. */
-    Call remember(ConsumerRecord<?, ?> record, Call call) {
-        if (record != inHand) {
-            inHand = record;
+    Call bindToDelivery(ConsumerRecord<?, ?> record, Call call) {
+        if (record != currentRecord) {
+            currentRecord = record;
             delivery = new Call.Delivery();
         }
         lastKey = call.storedKey();
@@ -133,11 +133,11 @@ final class ConsumerThread {
 
     /** After an error, a container that does not seek delivers the same object again. */
     void endDelivery() {
-        inHand = null;
+        currentRecord = null;
     }
 
     /** Returns whether this is the key of the record in hand, and not that of some other call of the listener. */
-    boolean isRecordsKey(String key) {
+    boolean isCurrentRecordKey(String key) {
         return key != null && key.equals(lastKey);
     }
 }

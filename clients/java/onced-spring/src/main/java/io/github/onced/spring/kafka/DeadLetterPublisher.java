@@ -33,10 +33,10 @@ import org.springframework.kafka.listener.AbstractMessageListenerContainer;
  * because the application may have no serializer for what its deserializer made, or the deserializer has failed.
  */
 final class DeadLetterPublisher {
-    static final String GROUP = "onced-group";
+    static final String GROUP_HEADER = "onced-group";
     private static final Log LOG = LogFactory.getLog(OncedErrorHandling.class);
     private static final Duration TIMEOUT = Duration.ofSeconds(15);
-    private static final int MAX_DETAIL = 1000;
+    private static final int MAX_DETAIL_LENGTH = 1000;
 
     /** Why a record is a dead letter. The key is null if no call was made. */
     record Reason(String key, String cause, String detail) {}
@@ -71,7 +71,7 @@ final class DeadLetterPublisher {
     Future<?> send(TopicPartition source, long offset, Reason reason) {
         return thread.submit(() -> {
             try {
-                copy(source, offset, reason);
+                copyToDeadLetterTopic(source, offset, reason);
                 return null;
             } catch (ExecutionException | RuntimeException e) {
                 LOG.error(source + "@" + offset + " could not be copied to " + topicFor(source) + ": " + e);
@@ -83,7 +83,7 @@ final class DeadLetterPublisher {
     /** Returns whether the broker still has both records, and their values have the same bytes. */
     boolean haveSameValue(RecordPosition one, RecordPosition other) {
         try {
-            return thread.submit(() -> Arrays.equals(valueAt(one), valueAt(other)))
+            return thread.submit(() -> Arrays.equals(fetchValueAt(one), fetchValueAt(other)))
                     .get();
         } catch (ExecutionException e) {
             LOG.warn(one + " could not be compared with " + other + ", which has the same key: " + e.getCause());
@@ -93,9 +93,9 @@ final class DeadLetterPublisher {
         return false;
     }
 
-    private byte[] valueAt(RecordPosition position) {
+    private byte[] fetchValueAt(RecordPosition position) {
         ConsumerRecord<byte[], byte[]> record =
-                read(new TopicPartition(position.topic(), position.partition()), position.offset());
+                fetchRecord(new TopicPartition(position.topic(), position.partition()), position.offset());
         if (record.timestamp() != position.timestamp()) {
             throw new IllegalStateException("the topic has another record there now");
         }
@@ -116,7 +116,7 @@ final class DeadLetterPublisher {
         });
     }
 
-    private void copy(TopicPartition source, long offset, Reason reason)
+    private void copyToDeadLetterTopic(TopicPartition source, long offset, Reason reason)
             throws ExecutionException, InterruptedException {
         String topic = topicFor(source);
         Pattern subscribed = container.getContainerProperties().getTopicPattern();
@@ -125,19 +125,22 @@ final class DeadLetterPublisher {
             throw new IllegalStateException("the listener would read its own dead letters for ever:"
                     + " change its topics, or onced.kafka.dead-letter-topic");
         }
-        ConsumerRecord<byte[], byte[]> record = read(source, offset);
+        ConsumerRecord<byte[], byte[]> record = fetchRecord(source, offset);
         Headers headers = new RecordHeaders(record.headers().toArray());
-        if (headers.lastHeader(RecordPosition.HEADER) == null) {
-            set(headers, RecordPosition.HEADER, RecordPosition.of(record).toString());
+        if (headers.lastHeader(RecordPosition.ORIGIN_HEADER) == null) {
+            setHeader(
+                    headers,
+                    RecordPosition.ORIGIN_HEADER,
+                    RecordPosition.originalOf(record).toString());
         }
         String detail = reason.detail();
-        set(headers, "onced-key", reason.key());
-        set(headers, "onced-cause", reason.cause());
-        set(headers, "onced-detail", detail.substring(0, Math.min(detail.length(), MAX_DETAIL)));
-        set(headers, GROUP, container.getGroupId());
+        setHeader(headers, "onced-key", reason.key());
+        setHeader(headers, "onced-cause", reason.cause());
+        setHeader(headers, "onced-detail", detail.substring(0, Math.min(detail.length(), MAX_DETAIL_LENGTH)));
+        setHeader(headers, GROUP_HEADER, container.getGroupId());
         if (writer == null) {
             writer = new KafkaProducer<>(
-                    connection(Map.of(
+                    connectionConfig(Map.of(
                             ProducerConfig.ACKS_CONFIG,
                             "all",
                             ProducerConfig.MAX_BLOCK_MS_CONFIG,
@@ -158,10 +161,10 @@ final class DeadLetterPublisher {
                 + " needs an operator, and was copied to " + topic + ": " + reason.cause() + ": " + detail);
     }
 
-    private ConsumerRecord<byte[], byte[]> read(TopicPartition source, long offset) {
+    private ConsumerRecord<byte[], byte[]> fetchRecord(TopicPartition source, long offset) {
         if (reader == null) {
             reader = new KafkaConsumer<>(
-                    connection(Map.of(
+                    connectionConfig(Map.of(
                             ConsumerConfig.AUTO_OFFSET_RESET_CONFIG,
                             "none",
                             ConsumerConfig.ALLOW_AUTO_CREATE_TOPICS_CONFIG,
@@ -183,7 +186,7 @@ final class DeadLetterPublisher {
         throw new IllegalStateException("the broker did not return the record: it is down, or has deleted it");
     }
 
-    private static void set(Headers headers, String name, String value) {
+    private static void setHeader(Headers headers, String name, String value) {
         headers.remove(name);
         if (value != null) {
             headers.add(name, value.getBytes(StandardCharsets.UTF_8));
@@ -191,8 +194,8 @@ final class DeadLetterPublisher {
     }
 
     /** Returns the brokers and credentials of the container's consumers, with these settings added. */
-    private Map<String, Object> connection(Map<String, Object> added) {
-        Map<String, Object> config = new HashMap<>(ListenerContainers.config(container));
+    private Map<String, Object> connectionConfig(Map<String, Object> added) {
+        Map<String, Object> config = new HashMap<>(ListenerContainers.consumerConfig(container));
         config.keySet()
                 .removeIf(name -> ConsumerConfig.configNames().contains(name)
                         && !AdminClientConfig.configNames().contains(name));

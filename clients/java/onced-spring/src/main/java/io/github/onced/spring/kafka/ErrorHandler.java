@@ -40,33 +40,33 @@ final class ErrorHandler implements InvocationHandler {
     private static final Log LOG = LogFactory.getLog(OncedErrorHandling.class);
 
     /** How long a consumer stands still for a dead letter. After that only the partition waits. */
-    private static final Duration PATIENCE = Duration.ofSeconds(1);
+    private static final Duration DEAD_LETTER_WAIT = Duration.ofSeconds(1);
 
     /** How long the client may need, after an outage, to record an outcome that it has kept. */
-    private static final Duration KEPT_OUTCOME = Duration.ofSeconds(30);
+    private static final Duration QUEUED_OUTCOME_WAIT = Duration.ofSeconds(30);
 
     private final AbstractMessageListenerContainer<?, ?> container;
     private final Duration retryNotStartedFor;
-    private final CommonErrorHandler theirs;
-    private final DefaultErrorHandler springs = new DefaultErrorHandler();
-    private final DefaultErrorHandler recovering = new DefaultErrorHandler(this::recover);
+    private final CommonErrorHandler applicationHandler;
+    private final DefaultErrorHandler springDefaultHandler = new DefaultErrorHandler();
+    private final DefaultErrorHandler deadLetteringHandler = new DefaultErrorHandler(this::deadLetterAfterRetries);
     private final DeadLetterPublisher deadLetters;
-    private final WaitingRecords holds;
+    private final WaitingRecords waitingRecords;
     private volatile Boolean guarded; // null until the container has its listener, and somebody asks
 
     private ErrorHandler(
             AbstractMessageListenerContainer<?, ?> container, String deadLetterTopic, Duration retryNotStartedFor) {
         this.container = container;
         this.retryNotStartedFor = retryNotStartedFor;
-        theirs = container.getCommonErrorHandler();
+        applicationHandler = container.getCommonErrorHandler();
         deadLetters = new DeadLetterPublisher(container, deadLetterTopic);
-        holds = new WaitingRecords(container, deadLetters);
-        recovering.setResetStateOnRecoveryFailure(false);
-        ListenerContainers.futureReturning(container)
-                .ifPresent(adapter -> adapter.setCallbackForAsyncFailure(this::futureFailed));
+        waitingRecords = new WaitingRecords(container, deadLetters);
+        deadLetteringHandler.setResetStateOnRecoveryFailure(false);
+        ListenerContainers.findFutureReturningListener(container)
+                .ifPresent(adapter -> adapter.setCallbackForAsyncFailure(this::handleFailedFuture));
     }
 
-    static CommonErrorHandler of(
+    static CommonErrorHandler newProxy(
             AbstractMessageListenerContainer<?, ?> container, String deadLetterTopic, Duration retryNotStartedFor) {
         return (CommonErrorHandler) Proxy.newProxyInstance(
                 CommonErrorHandler.class.getClassLoader(),
@@ -75,12 +75,12 @@ final class ErrorHandler implements InvocationHandler {
     }
 
     /** The handler must be ours. */
-    static ErrorHandler behind(CommonErrorHandler handler) {
+    static ErrorHandler fromProxy(CommonErrorHandler handler) {
         return (ErrorHandler) Proxy.getInvocationHandler(handler);
     }
 
     /** From now on no record is skipped, whatever its error. */
-    synchronized void guard() {
+    synchronized void markGuarded() {
         guarded = true;
     }
 
@@ -98,7 +98,7 @@ final class ErrorHandler implements InvocationHandler {
         return deadLetters;
     }
 
-    static boolean isOurs(CommonErrorHandler handler) {
+    static boolean isOncedHandler(CommonErrorHandler handler) {
         return handler != null
                 && Proxy.isProxyClass(handler.getClass())
                 && Proxy.getInvocationHandler(handler) instanceof ErrorHandler;
@@ -114,8 +114,9 @@ final class ErrorHandler implements InvocationHandler {
             case "handleBatch", "handleBatchAndReturnRemaining" ->
                 ((ConsumerRecords<?, ?>) args[1]).forEach(records::add);
             case "handleOtherException" -> {
-                if (args[0] instanceof RecordDeserializationException unreadable && others() == recovering) {
-                    skip(unreadable, (Consumer<?, ?>) args[1]);
+                if (args[0] instanceof RecordDeserializationException unreadable
+                        && handlerForOtherErrors() == deadLetteringHandler) {
+                    deadLetterUnreadableRecord(unreadable, (Consumer<?, ?>) args[1]);
                     return null;
                 }
             }
@@ -126,45 +127,46 @@ final class ErrorHandler implements InvocationHandler {
             default -> {}
         }
         if (records.isEmpty()) {
-            return AopUtils.invokeJoinpointUsingReflection(others(), method, args);
+            return AopUtils.invokeJoinpointUsingReflection(handlerForOtherErrors(), method, args);
         }
 
         ConsumerThread.current().ifPresent(ConsumerThread::endDelivery);
         Exception thrown = (Exception) args[0];
         Consumer<?, ?> consumer = (Consumer<?, ?>) args[2];
         Optional<OncedException> error = Verdicts.behind(thrown);
-        Optional<ConsumerThread.Unsupported> refusal = outermost(thrown, ConsumerThread.Unsupported.class);
+        Optional<ConsumerThread.Unsupported> refusal = findOutermostCause(thrown, ConsumerThread.Unsupported.class);
         if (refusal.isPresent()) {
-            throw stop(refusal.get().getMessage(), thrown, records, consumer);
+            throw stopContainer(refusal.get().getMessage(), thrown, records, consumer);
         }
         if (error.isEmpty()) {
-            if (theirs == null && ListenerContainers.isTransactional(container)) {
+            if (applicationHandler == null && ListenerContainers.isTransactional(container)) {
                 // Without a handler the transaction is rolled back, and the AfterRollbackProcessor takes over. It does
                 // not learn of the records that the container has given to this handler.
                 if (method.getName().equals("handleRemaining")) {
-                    seek(records.subList(1, records.size()), consumer);
+                    seekBackTo(records.subList(1, records.size()), consumer);
                 }
                 throw thrown;
             }
-            return AopUtils.invokeJoinpointUsingReflection(others(), method, args);
+            return AopUtils.invokeJoinpointUsingReflection(handlerForOtherErrors(), method, args);
         }
 
-        Optional<String> unsupported = ListenerContainers.unsupported(container);
+        Optional<String> unsupported = ListenerContainers.whyUnsupported(container);
         boolean handled;
         if (unsupported.isEmpty()) {
-            handled = settle(error.get(), records.get(0));
+            handled = handleOncedError(error.get(), records.get(0));
         } else if (ListenerContainers.returnsFuture(container)
                 && records.size() == 1
-                && hold(records.get(0)).deadLetter(reason(error.get()), Duration.ofMinutes(1))) {
+                && waitingRecordFor(records.get(0))
+                        .deadLetterOrPause(deadLetterReason(error.get()), Duration.ofMinutes(1))) {
             LOG.error(unsupported.get()); // Spring has acknowledged the record, so it cannot wait
             handled = true;
         } else {
-            throw stop(unsupported.get(), thrown, records, consumer);
+            throw stopContainer(unsupported.get(), thrown, records, consumer);
         }
         if (method.getName().equals("handleOne")) {
             return handled;
         }
-        seek(records.subList(handled ? 1 : 0, records.size()), consumer);
+        seekBackTo(records.subList(handled ? 1 : 0, records.size()), consumer);
         if (!handled) { // the container commits the record's offset if this method returns
             throw new KafkaException("the record will be delivered again", KafkaException.Level.DEBUG, thrown);
         }
@@ -172,50 +174,57 @@ final class ErrorHandler implements InvocationHandler {
     }
 
     /** Returns the handler for errors that are not onced's. A listener that is not guarded keeps Spring's. */
-    private CommonErrorHandler others() {
-        if (theirs != null) {
-            return theirs;
+    private CommonErrorHandler handlerForOtherErrors() {
+        if (applicationHandler != null) {
+            return applicationHandler;
         }
-        return isGuarded() && ListenerContainers.unsupported(container).isEmpty() ? recovering : springs;
+        return isGuarded() && ListenerContainers.whyUnsupported(container).isEmpty()
+                ? deadLetteringHandler
+                : springDefaultHandler;
     }
 
     /** Returns whether the record's offset may be committed. Otherwise its partition is paused. */
-    private boolean settle(OncedException error, ConsumerRecord<?, ?> record) {
-        FailedRecordAction next = FailedRecordAction.after(error);
+    private boolean handleOncedError(OncedException error, ConsumerRecord<?, ?> record) {
+        FailedRecordAction action = FailedRecordAction.forError(error);
         // After another call than the record's own, the rest of the listener may be undone.
-        if (next == FailedRecordAction.DONE
+        if (action == FailedRecordAction.DONE
                 && ConsumerThread.current()
-                        .filter(thread -> thread.isRecordsKey(error.key()))
+                        .filter(thread -> thread.isCurrentRecordKey(error.key()))
                         .isPresent()) {
             LOG.info(record.topic() + "-" + record.partition() + "@" + record.offset() + " was handled before: "
                     + error.getMessage());
             return true;
         }
-        WaitingRecords.Hold hold = hold(record);
-        boolean outcomeIsKept = error instanceof Uncertain && hold.hasWaitedFor("unrecorded");
-        boolean waits = next == FailedRecordAction.WAIT
-                || (next == FailedRecordAction.RETRY && !hold.isOverdue(error.code(), retryNotStartedFor))
-                || (outcomeIsKept && !hold.isOverdue(error.code(), KEPT_OUTCOME));
+        WaitingRecords.WaitingRecord waiting = waitingRecordFor(record);
+        boolean outcomeIsKept = error instanceof Uncertain && waiting.hasWaitedForCause("unrecorded");
+        boolean waits = action == FailedRecordAction.WAIT
+                || (action == FailedRecordAction.RETRY && !waiting.isOverdue(error.code(), retryNotStartedFor))
+                || (outcomeIsKept && !waiting.isOverdue(error.code(), QUEUED_OUTCOME_WAIT));
         if (!waits) {
-            return hold.deadLetter(reason(error), PATIENCE);
+            return waiting.deadLetterOrPause(deadLetterReason(error), DEAD_LETTER_WAIT);
         }
-        hold.pause(error.code(), error.getMessage(), error instanceof Refused r ? r.retryAfter() : Duration.ZERO);
+        waiting.pausePartition(
+                error.code(), error.getMessage(), error instanceof Refused r ? r.retryAfter() : Duration.ZERO);
         return false;
     }
 
     /** Takes a record that Spring's default handler has given up, and would skip. */
-    private void recover(ConsumerRecord<?, ?> record, Exception thrown) {
-        String cause = outermost(thrown, DeserializationException.class).isPresent() ? "unreadable" : "listener_error";
-        if (!hold(record).deadLetter(reason(cause, thrown), PATIENCE)) {
+    private void deadLetterAfterRetries(ConsumerRecord<?, ?> record, Exception thrown) {
+        String cause =
+                findOutermostCause(thrown, DeserializationException.class).isPresent()
+                        ? "unreadable"
+                        : "listener_error";
+        if (!waitingRecordFor(record).deadLetterOrPause(deadLetterReason(cause, thrown), DEAD_LETTER_WAIT)) {
             throw new KafkaException("the record is not on the dead-letter topic yet");
         }
     }
 
     /** Takes a record at which poll has thrown. The consumer's position is still at that record. */
-    private void skip(RecordDeserializationException unreadable, Consumer<?, ?> consumer) {
+    private void deadLetterUnreadableRecord(RecordDeserializationException unreadable, Consumer<?, ?> consumer) {
         TopicPartition partition = unreadable.topicPartition();
-        if (holds.at(partition, unreadable.offset(), unreadable.timestamp())
-                .deadLetter(reason("unreadable", unreadable), PATIENCE)) {
+        if (waitingRecords
+                .getOrCreate(partition, unreadable.offset(), unreadable.timestamp())
+                .deadLetterOrPause(deadLetterReason("unreadable", unreadable), DEAD_LETTER_WAIT)) {
             consumer.seek(partition, unreadable.offset() + 1);
             AckMode mode = container.getContainerProperties().getAckMode();
             if (mode != AckMode.MANUAL && mode != AckMode.MANUAL_IMMEDIATE) {
@@ -225,18 +234,18 @@ final class ErrorHandler implements InvocationHandler {
     }
 
     /** Spring Kafka 3 only logs a failed future. Version 4 replaces this callback, and calls the error handler. */
-    private void futureFailed(ConsumerRecord<?, ?> record, RuntimeException thrown) {
+    private void handleFailedFuture(ConsumerRecord<?, ?> record, RuntimeException thrown) {
         TopicPartition partition = new TopicPartition(record.topic(), record.partition());
         LOG.error("the future for " + partition + "@" + record.offset() + " has failed", thrown);
         Verdicts.behind(thrown).ifPresent(error -> {
-            ListenerContainers.unsupported(container).ifPresent(LOG::error);
-            deadLetters.send(partition, record.offset(), reason(error));
+            ListenerContainers.whyUnsupported(container).ifPresent(LOG::error);
+            deadLetters.send(partition, record.offset(), deadLetterReason(error));
         });
     }
 
-    private KafkaException stop(
+    private KafkaException stopContainer(
             String why, Exception thrown, List<ConsumerRecord<?, ?>> records, Consumer<?, ?> consumer) {
-        seek(records, consumer);
+        seekBackTo(records, consumer);
         container.stopAbnormally(() -> {});
         ConsumerRecord<?, ?> first = records.get(0);
         String message = why + ". It is stopped at " + first.topic() + "-" + first.partition() + "@" + first.offset();
@@ -247,29 +256,30 @@ final class ErrorHandler implements InvocationHandler {
         return new KafkaException(message, KafkaException.Level.DEBUG, thrown);
     }
 
-    private WaitingRecords.Hold hold(ConsumerRecord<?, ?> record) {
-        return holds.at(new TopicPartition(record.topic(), record.partition()), record.offset(), record.timestamp());
+    private WaitingRecords.WaitingRecord waitingRecordFor(ConsumerRecord<?, ?> record) {
+        return waitingRecords.getOrCreate(
+                new TopicPartition(record.topic(), record.partition()), record.offset(), record.timestamp());
     }
 
-    private static DeadLetterPublisher.Reason reason(OncedException error) {
+    private static DeadLetterPublisher.Reason deadLetterReason(OncedException error) {
         return new DeadLetterPublisher.Reason(
                 error.key(), error instanceof Failed ? "failed" : error.code(), error.getMessage());
     }
 
-    private static DeadLetterPublisher.Reason reason(String cause, Exception thrown) {
+    private static DeadLetterPublisher.Reason deadLetterReason(String cause, Exception thrown) {
         return new DeadLetterPublisher.Reason(
                 null, cause, NestedExceptionUtils.getMostSpecificCause(thrown).toString());
     }
 
     /** Has the next poll return these records again. */
-    private static void seek(List<ConsumerRecord<?, ?>> records, Consumer<?, ?> consumer) {
+    private static void seekBackTo(List<ConsumerRecord<?, ?>> records, Consumer<?, ?> consumer) {
         Map<TopicPartition, Long> first = new HashMap<>();
         records.forEach(r -> first.putIfAbsent(new TopicPartition(r.topic(), r.partition()), r.offset()));
         first.keySet().retainAll(consumer.assignment());
         first.forEach(consumer::seek);
     }
 
-    private static <T> Optional<T> outermost(Throwable thrown, Class<T> type) {
+    private static <T> Optional<T> findOutermostCause(Throwable thrown, Class<T> type) {
         return Stream.iterate(thrown, t -> t != null, Throwable::getCause)
                 .limit(100) // causes can form a circle
                 .filter(type::isInstance)

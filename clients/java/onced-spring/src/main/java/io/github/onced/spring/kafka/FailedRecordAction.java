@@ -20,7 +20,7 @@ enum FailedRecordAction {
     /** An operator must look at this record. */
     DEAD_LETTER;
 
-    private static final Set<String> OF_THE_RECORD = Set.of(
+    private static final Set<String> RECORD_SPECIFIC_CODES = Set.of(
             "idempotency_key_expired",
             "idempotency_duplicate",
             "idempotency_uncertain",
@@ -32,7 +32,7 @@ enum FailedRecordAction {
             "invalid_request",
             "request_too_large");
 
-    static FailedRecordAction after(OncedException error) {
+    static FailedRecordAction forError(OncedException error) {
         if (error instanceof NotReplayable) {
             return DONE;
         }
@@ -54,7 +54,7 @@ enum FailedRecordAction {
             if (refused.code().equals("key_used_twice")) {
                 return RETRY; // a listener that repeats itself after an error gets its replay in the next delivery
             }
-            if (!OF_THE_RECORD.contains(refused.code())) {
+            if (!RECORD_SPECIFIC_CODES.contains(refused.code())) {
                 return WAIT; // in flight, unavailable, held, full, not allowed, or a code of a later version
             }
             boolean settled = refused.code().equals("idempotency_key_expired")

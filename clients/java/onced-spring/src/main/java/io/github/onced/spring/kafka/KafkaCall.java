@@ -22,7 +22,7 @@ import org.apache.kafka.common.header.Header;
  * }</pre>
  */
 public final class KafkaCall {
-    private static final String SOURCE = "kafka:";
+    private static final String SOURCE_PREFIX = "kafka:";
 
     KafkaCall() {}
 
@@ -31,14 +31,14 @@ public final class KafkaCall {
      * that the producer sent twice is handled twice.
      */
     public static Call of(ConsumerRecord<?, ?> record) {
-        ConsumerThread thread = ConsumerThread.forGuardedCall();
-        RecordPosition origin = RecordPosition.of(record);
+        ConsumerThread thread = ConsumerThread.requireCurrent();
+        RecordPosition origin = RecordPosition.originalOf(record);
         // The timestamp tells the records of a recreated topic from those that had their offsets before.
         List<Object> parts = List.of(
                 "kafka-at", thread.group(), origin.topic(), origin.partition(), origin.offset(), origin.timestamp());
         // A dead letter that is published again has the same key, but somebody may have edited its value.
-        boolean original = record.headers().lastHeader(RecordPosition.HEADER) == null;
-        return thread.remember(record, callOf(thread, record, parts, original));
+        boolean original = record.headers().lastHeader(RecordPosition.ORIGIN_HEADER) == null;
+        return thread.bindToDelivery(record, buildCall(thread, record, parts, original));
     }
 
     /**
@@ -47,38 +47,40 @@ public final class KafkaCall {
      * @throws IllegalArgumentException if a part is null or empty
      */
     public static Call of(ConsumerRecord<?, ?> record, Object id, Object... more) {
-        ConsumerThread thread = ConsumerThread.forGuardedCall();
-        List<Object> parts = new ArrayList<>(
-                Arrays.asList("kafka", thread.group(), RecordPosition.of(record).topic(), id));
+        ConsumerThread thread = ConsumerThread.requireCurrent();
+        List<Object> parts = new ArrayList<>(Arrays.asList(
+                "kafka", thread.group(), RecordPosition.originalOf(record).topic(), id));
         parts.addAll(Arrays.asList(more));
-        return thread.remember(record, thread.withClassOf(record.value(), callOf(thread, record, parts, false)));
+        return thread.bindToDelivery(
+                record, thread.withValueClass(record.value(), buildCall(thread, record, parts, false)));
     }
 
-    private static Call callOf(ConsumerThread thread, ConsumerRecord<?, ?> record, List<Object> parts, boolean inKey) {
-        RecordPosition position = RecordPosition.at(record);
+    private static Call buildCall(
+            ConsumerThread thread, ConsumerRecord<?, ?> record, List<Object> parts, boolean inKey) {
+        RecordPosition position = RecordPosition.currentOf(record);
         DeadLetterPublisher deadLetters = thread.deadLetters();
         Call call = Integration.source(
                 Call.key(parts.toArray()).request(record.value()),
-                SOURCE + position,
+                SOURCE_PREFIX + position,
                 inKey,
-                earlier -> repeats(position, earlier, deadLetters));
-        String topic = RecordPosition.of(record).topic();
-        Header header = record.headers().lastHeader(DeadLetterPublisher.GROUP);
-        String failed = header == null || header.value() == null ? null : new String(header.value(), UTF_8);
-        if (failed == null || failed.equals(thread.group()) || topic.equals(record.topic())) {
+                earlier -> isDuplicateMessage(position, earlier, deadLetters));
+        String topic = RecordPosition.originalOf(record).topic();
+        Header header = record.headers().lastHeader(DeadLetterPublisher.GROUP_HEADER);
+        String failedGroup = header == null || header.value() == null ? null : new String(header.value(), UTF_8);
+        if (failedGroup == null || failedGroup.equals(thread.group()) || topic.equals(record.topic())) {
             return call;
         }
         // The letters of all groups have one key. The first keeps it, because an older reader may have used it.
-        Call own = record.topic().equals(deadLetters.topicFor(topic, failed))
-                ? Call.key("kafka-letter", failed, call.storedKey())
+        Call own = record.topic().equals(deadLetters.topicFor(topic, failedGroup))
+                ? Call.key("kafka-letter", failedGroup, call.storedKey())
                 : null;
-        return Integration.copy(call, failed, own);
+        return Integration.copy(call, failedGroup, own);
     }
 
     /** A message that was sent twice has the same bytes, even if the listener reads more of them by now. */
-    private static boolean repeats(RecordPosition position, String source, DeadLetterPublisher broker) {
-        return source.startsWith(SOURCE)
-                && RecordPosition.parse(source.substring(SOURCE.length()))
+    private static boolean isDuplicateMessage(RecordPosition position, String source, DeadLetterPublisher broker) {
+        return source.startsWith(SOURCE_PREFIX)
+                && RecordPosition.parse(source.substring(SOURCE_PREFIX.length()))
                         .filter(earlier -> earlier.topic().equals(position.topic()))
                         .filter(earlier -> broker.haveSameValue(earlier, position))
                         .isPresent();

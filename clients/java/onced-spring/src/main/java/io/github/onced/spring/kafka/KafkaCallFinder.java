@@ -36,7 +36,7 @@ import org.springframework.util.ReflectionUtils;
  */
 final class KafkaCallFinder {
     private static final String KAFKA_CALL = KafkaCall.class.getName();
-    private static final List<String> LIBRARIES = List.of(
+    private static final List<String> LIBRARY_PACKAGES = List.of(
             "java.",
             "javax.",
             "jakarta.",
@@ -47,49 +47,55 @@ final class KafkaCallFinder {
             "org.slf4j.",
             "com.fasterxml.",
             "tools.jackson.");
-    private static final int DEEPEST_FIELD = 4;
-    private static final int MOST_CLASSES = 1000;
+    private static final int MAX_FIELD_DEPTH = 4;
+    private static final int MAX_CLASSES = 1000;
 
     /** The method is a name with its descriptor. */
     private record Invocation(String owner, String method) {}
 
     private final ClassLoader loader;
     private final Class<?> listenerClass;
-    private final Set<Object> held = Collections.newSetFromMap(new IdentityHashMap<>());
-    private final Set<Class<?>> heldClasses = new HashSet<>();
+    private final Set<Object> referencedObjects = Collections.newSetFromMap(new IdentityHashMap<>());
+    private final Set<Class<?>> referencedClasses = new HashSet<>();
     private final Map<Class<?>, Map<String, List<Invocation>>> bodies = new HashMap<>();
 
     KafkaCallFinder(Object listener) {
         listenerClass = ClassUtils.getUserClass(AopUtils.getTargetClass(listener));
         loader = listenerClass.getClassLoader();
-        hold(listener, 0);
+        collectReferencedObjects(listener, 0);
     }
 
     boolean usesKafkaCall(Method method) {
-        return reaches(List.of(new Invocation(listenerClass.getName(), signatureOf(method))));
+        return reachesKafkaCall(List.of(new Invocation(listenerClass.getName(), signatureOf(method))));
     }
 
     /** For a listener that is an object or a lambda. A lambda has no code of its own, so its host's lambdas count. */
     boolean usesKafkaCall() {
         boolean lambda = listenerClass.isHidden();
-        Class<?> type = lambda ? load(listenerClass.getName().replaceFirst("\\$\\$Lambda.*", "")) : listenerClass;
+        Class<?> type =
+                lambda ? loadClassOrNull(listenerClass.getName().replaceFirst("\\$\\$Lambda.*", "")) : listenerClass;
         if (type == null) {
             return false;
         }
-        return reaches(Stream.of(ReflectionUtils.getAllDeclaredMethods(type))
+        return reachesKafkaCall(Stream.of(ReflectionUtils.getAllDeclaredMethods(type))
                 .filter(method -> lambda || method.getName().equals("onMessage"))
                 .map(method -> new Invocation(type.getName(), signatureOf(method)))
                 .toList());
     }
 
-    private void hold(Object object, int depth) {
+    private void collectReferencedObjects(Object object, int depth) {
         Object target = object == null ? null : AopProxyUtils.getSingletonTarget(object);
         if (target != null) {
-            hold(target, depth);
-        } else if (object != null && depth <= DEEPEST_FIELD && !isLibrary(object.getClass()) && held.add(object)) {
-            heldClasses.add(ClassUtils.getUserClass(object));
+            collectReferencedObjects(target, depth);
+        } else if (object != null
+                && depth <= MAX_FIELD_DEPTH
+                && !isLibrary(object.getClass())
+                && referencedObjects.add(object)) {
+            referencedClasses.add(ClassUtils.getUserClass(object));
             ReflectionUtils.doWithFields(
-                    object.getClass(), field -> hold(field.get(object), depth + 1), KafkaCallFinder::isReadable);
+                    object.getClass(),
+                    field -> collectReferencedObjects(field.get(object), depth + 1),
+                    KafkaCallFinder::isReadable);
         }
     }
 
@@ -98,19 +104,19 @@ final class KafkaCallFinder {
     }
 
     private static boolean isLibrary(Class<?> type) {
-        return type.isArray() || LIBRARIES.stream().anyMatch(type.getName()::startsWith);
+        return type.isArray() || LIBRARY_PACKAGES.stream().anyMatch(type.getName()::startsWith);
     }
 
-    private boolean reaches(List<Invocation> starts) {
+    private boolean reachesKafkaCall(List<Invocation> starts) {
         Deque<Invocation> open = new ArrayDeque<>(starts);
         Set<Invocation> seen = new HashSet<>(starts);
-        while (!open.isEmpty() && bodies.size() < MOST_CLASSES) {
+        while (!open.isEmpty() && bodies.size() < MAX_CLASSES) {
             Invocation call = open.remove();
             if (call.owner().equals(KAFKA_CALL)) {
                 return true;
             }
-            for (Class<?> type : receiversOf(call)) {
-                List<Invocation> body = bodiesOf(type).getOrDefault(call.method(), List.of());
+            for (Class<?> type : possibleReceiverClasses(call)) {
+                List<Invocation> body = callsByMethod(type).getOrDefault(call.method(), List.of());
                 body.stream().filter(seen::add).forEach(open::add);
             }
         }
@@ -118,12 +124,12 @@ final class KafkaCallFinder {
     }
 
     /** Returns the classes whose code may run for a call: its owner, held objects of that type, and their supertypes. */
-    private Set<Class<?>> receiversOf(Invocation call) {
+    private Set<Class<?>> possibleReceiverClasses(Invocation call) {
         Set<Class<?>> types = new HashSet<>();
-        Class<?> owner = load(call.owner());
+        Class<?> owner = loadClassOrNull(call.owner());
         if (owner != null && owner != Object.class) {
             addWithSupertypes(owner, types);
-            heldClasses.stream().filter(owner::isAssignableFrom).forEach(type -> addWithSupertypes(type, types));
+            referencedClasses.stream().filter(owner::isAssignableFrom).forEach(type -> addWithSupertypes(type, types));
         }
         return types;
     }
@@ -131,11 +137,11 @@ final class KafkaCallFinder {
     private static void addWithSupertypes(Class<?> type, Set<Class<?>> types) {
         if (type != null && !isLibrary(type) && types.add(type)) {
             addWithSupertypes(type.getSuperclass(), types);
-            Stream.of(type.getInterfaces()).forEach(face -> addWithSupertypes(face, types));
+            Stream.of(type.getInterfaces()).forEach(iface -> addWithSupertypes(iface, types));
         }
     }
 
-    private Class<?> load(String name) {
+    private Class<?> loadClassOrNull(String name) {
         try {
             return ClassUtils.forName(name, loader);
         } catch (ClassNotFoundException | LinkageError optional) {
@@ -147,16 +153,16 @@ final class KafkaCallFinder {
         return method.getName() + Type.getMethodDescriptor(method);
     }
 
-    private Map<String, List<Invocation>> bodiesOf(Class<?> type) {
-        return bodies.computeIfAbsent(type, this::read);
+    private Map<String, List<Invocation>> callsByMethod(Class<?> type) {
+        return bodies.computeIfAbsent(type, this::readCallsFromBytecode);
     }
 
-    private Map<String, List<Invocation>> read(Class<?> type) {
+    private Map<String, List<Invocation>> readCallsFromBytecode(Class<?> type) {
         Map<String, List<Invocation>> methods = new HashMap<>();
         ClassVisitor collector = new ClassVisitor(SpringAsmInfo.ASM_VERSION) {
             @Override
             public MethodVisitor visitMethod(int access, String name, String descriptor, String generic, String[] x) {
-                return new Calls(methods.computeIfAbsent(name + descriptor, unused -> new ArrayList<>()));
+                return new CallCollector(methods.computeIfAbsent(name + descriptor, unused -> new ArrayList<>()));
             }
         };
         try (InputStream file = type.getResourceAsStream(ClassUtils.getClassFileName(type))) {
@@ -175,10 +181,10 @@ final class KafkaCallFinder {
         return methods;
     }
 
-    private static final class Calls extends MethodVisitor {
+    private static final class CallCollector extends MethodVisitor {
         private final List<Invocation> calls;
 
-        Calls(List<Invocation> calls) {
+        CallCollector(List<Invocation> calls) {
             super(SpringAsmInfo.ASM_VERSION);
             this.calls = calls;
         }

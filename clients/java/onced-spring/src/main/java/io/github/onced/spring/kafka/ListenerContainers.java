@@ -30,18 +30,20 @@ final class ListenerContainers {
     private ListenerContainers() {}
 
     /** Returns why a record with a guarded call could be lost, or run twice, in this container. */
-    static Optional<String> unsupported(AbstractMessageListenerContainer<?, ?> container) {
+    static Optional<String> whyUnsupported(AbstractMessageListenerContainer<?, ?> container) {
         String why = null;
-        if (listeners(container).stream().anyMatch(BatchMessageListener.class::isInstance)) {
+        if (listenerChain(container).stream().anyMatch(BatchMessageListener.class::isInstance)) {
             why = "it is a batch listener, whose error does not say which record it is for: take one record at a time";
-        } else if (listeners(container).stream().anyMatch(KafkaBackoffAwareMessageListenerAdapter.class::isInstance)) {
+        } else if (listenerChain(container).stream()
+                .anyMatch(KafkaBackoffAwareMessageListenerAdapter.class::isInstance)) {
             why = "it has retry topics, where a record gets another key and can run twice: remove @RetryableTopic";
         } else if (returnsFuture(container)) {
             why = "it returns a future, and Spring commits the offset even if that fails: wait for it in the listener";
         } else if (container.getContainerProperties().isAsyncAcks()) {
             why = "it has asynchronous acknowledgments, so a record cannot be delivered again: turn async-acks off";
-        } else if (Boolean.parseBoolean(String.valueOf(config(container).get(ConsumerConfig.ENABLE_AUTO_COMMIT_CONFIG))
-                .strip())) {
+        } else if (Boolean.parseBoolean(
+                String.valueOf(consumerConfig(container).get(ConsumerConfig.ENABLE_AUTO_COMMIT_CONFIG))
+                        .strip())) {
             why = "its consumer also commits the offsets of records that were not handled: turn enable.auto.commit off";
         } else if (isTransactional(container)) {
             why = "its container has a transaction manager, which can roll back after the key is committed:"
@@ -49,19 +51,19 @@ final class ListenerContainers {
         } else if (container.getGroupId() == null) {
             why = "it has no consumer group, which is part of the key: set groupId";
         }
-        return Optional.ofNullable(why).map(w -> refusal(container, w));
+        return Optional.ofNullable(why).map(w -> refusalMessage(container, w));
     }
 
     /** Refuses, before any record is read, a listener method whose {@link Once} would not do what it promises. */
     static void checkAnnotations(AbstractMessageListenerContainer<?, ?> container) {
-        for (Object listener : listeners(container)) {
-            for (HandlerMethod handler : handlers(listener)) {
+        for (Object listener : listenerChain(container)) {
+            for (HandlerMethod handler : handlerMethods(listener)) {
                 Class<?> bean = AopUtils.getTargetClass(handler.getBean());
                 Method method = AopUtils.getMostSpecificMethod(handler.getMethod(), bean);
                 Once once = AnnotatedElementUtils.findMergedAnnotation(method, Once.class);
                 if (once != null) {
-                    unsupported(container)
-                            .or(() -> misuse(listener, method, once).map(why -> refusal(container, why)))
+                    whyUnsupported(container)
+                            .or(() -> findOnceMisuse(listener, method, once).map(why -> refusalMessage(container, why)))
                             .ifPresent(why -> {
                                 throw new IllegalStateException(
                                         "@Once on " + bean.getSimpleName() + "." + method.getName() + ": " + why);
@@ -73,8 +75,8 @@ final class ListenerContainers {
 
     /** Returns whether the listener has {@link Once}, or its code shows that it uses {@link KafkaCall}. */
     static boolean usesKafkaCall(AbstractMessageListenerContainer<?, ?> container) {
-        for (Object listener : listeners(container)) {
-            List<HandlerMethod> handlers = handlers(listener);
+        for (Object listener : listenerChain(container)) {
+            List<HandlerMethod> handlers = handlerMethods(listener);
             if (handlers.isEmpty() && new KafkaCallFinder(listener).usesKafkaCall()) {
                 return true;
             }
@@ -88,14 +90,14 @@ final class ListenerContainers {
     }
 
     /** Returns, for each method of an annotated listener, the classes that its parameters name. */
-    static List<Set<Class<?>>> declaredClasses(AbstractMessageListenerContainer<?, ?> container) {
-        return listeners(container).stream()
-                .flatMap(listener -> handlers(listener).stream())
+    static List<Set<Class<?>>> listenerParameterClasses(AbstractMessageListenerContainer<?, ?> container) {
+        return listenerChain(container).stream()
+                .flatMap(listener -> handlerMethods(listener).stream())
                 .map(handler -> Parameters.classesOf(handler.getMethod(), AopUtils.getTargetClass(handler.getBean())))
                 .toList();
     }
 
-    private static Optional<String> misuse(Object listener, Method method, Once once) {
+    private static Optional<String> findOnceMisuse(Object listener, Method method, Once once) {
         String why = null;
         if (!once.key().contains("@kafkaCall.")) {
             why = "its key lacks the consumer group, so a second group would skip the records:"
@@ -103,7 +105,7 @@ final class ListenerContainers {
         } else if (Arrays.asList(method.getParameterTypes()).contains(Acknowledgment.class)) {
             why = "it would acknowledge before its work is committed, and never at a replay:"
                     + " let the container acknowledge";
-        } else if (SpringKafkaInternals.ERROR_HANDLER.of(listener) != null) {
+        } else if (SpringKafkaInternals.ERROR_HANDLER.readFieldOf(listener) != null) {
             why = "its errorHandler would get onced's errors first, and can swallow them: use a CommonErrorHandler";
         } else if (AnnotatedElementUtils.hasAnnotation(method, Async.class)
                 || AnnotatedElementUtils.hasAnnotation(method.getDeclaringClass(), Async.class)) {
@@ -112,17 +114,17 @@ final class ListenerContainers {
         return Optional.ofNullable(why);
     }
 
-    private static String refusal(AbstractMessageListenerContainer<?, ?> container, String why) {
+    private static String refusalMessage(AbstractMessageListenerContainer<?, ?> container, String why) {
         return "onced cannot guard the listener " + container.getListenerId() + ", because " + why;
     }
 
     static boolean returnsFuture(AbstractMessageListenerContainer<?, ?> container) {
-        return futureReturning(container).isPresent();
+        return findFutureReturningListener(container).isPresent();
     }
 
-    static Optional<MessagingMessageListenerAdapter<?, ?>> futureReturning(
+    static Optional<MessagingMessageListenerAdapter<?, ?>> findFutureReturningListener(
             AbstractMessageListenerContainer<?, ?> container) {
-        for (Object listener : listeners(container)) {
+        for (Object listener : listenerChain(container)) {
             if (listener instanceof MessagingMessageListenerAdapter<?, ?> adapter && adapter.isAsyncReplies()) {
                 return Optional.of(adapter);
             }
@@ -137,8 +139,9 @@ final class ListenerContainers {
     }
 
     /** Returns the settings of the container's consumers. */
-    static Map<String, Object> config(AbstractMessageListenerContainer<?, ?> container) {
-        ConsumerFactory<?, ?> factory = (ConsumerFactory<?, ?>) SpringKafkaInternals.CONSUMER_FACTORY.of(container);
+    static Map<String, Object> consumerConfig(AbstractMessageListenerContainer<?, ?> container) {
+        ConsumerFactory<?, ?> factory =
+                (ConsumerFactory<?, ?>) SpringKafkaInternals.CONSUMER_FACTORY.readFieldOf(container);
         Map<String, Object> config = new HashMap<>(factory.getConfigurationProperties());
         Properties overrides = container.getContainerProperties().getKafkaConsumerProperties();
         overrides.stringPropertyNames().forEach(name -> config.put(name, overrides.getProperty(name)));
@@ -147,7 +150,7 @@ final class ListenerContainers {
     }
 
     /** Returns the container's listener, and those that it wraps. */
-    private static List<Object> listeners(AbstractMessageListenerContainer<?, ?> container) {
+    private static List<Object> listenerChain(AbstractMessageListenerContainer<?, ?> container) {
         List<Object> chain = new ArrayList<>();
         Object listener = container.getContainerProperties().getMessageListener();
         while (listener != null) {
@@ -157,16 +160,17 @@ final class ListenerContainers {
         return chain;
     }
 
-    private static List<HandlerMethod> handlers(Object listener) {
-        Object adapter =
-                listener instanceof MessagingMessageListenerAdapter ? SpringKafkaInternals.ADAPTER.of(listener) : null;
+    private static List<HandlerMethod> handlerMethods(Object listener) {
+        Object adapter = listener instanceof MessagingMessageListenerAdapter
+                ? SpringKafkaInternals.ADAPTER.readFieldOf(listener)
+                : null;
         if (adapter == null) {
             return List.of();
         }
-        if (SpringKafkaInternals.ONLY_METHOD.of(adapter) instanceof HandlerMethod only) {
+        if (SpringKafkaInternals.ONLY_METHOD.readFieldOf(adapter) instanceof HandlerMethod only) {
             return List.of(only);
         }
-        return ((List<?>) SpringKafkaInternals.METHODS.of(SpringKafkaInternals.DELEGATE.of(adapter)))
+        return ((List<?>) SpringKafkaInternals.METHODS.readFieldOf(SpringKafkaInternals.DELEGATE.readFieldOf(adapter)))
                 .stream().map(HandlerMethod.class::cast).toList();
     }
 }

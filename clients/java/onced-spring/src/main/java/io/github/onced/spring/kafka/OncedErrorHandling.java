@@ -42,24 +42,24 @@ public record OncedErrorHandling(String deadLetterTopic, Duration retryNotStarte
      *     or this version of Spring Kafka lacks something that the handler needs
      */
     public void install(AbstractMessageListenerContainer<?, ?> container) {
-        offer(container);
-        ErrorHandler.behind(container.getCommonErrorHandler()).guard();
+        installForOncedErrors(container);
+        ErrorHandler.fromProxy(container.getCommonErrorHandler()).markGuarded();
     }
 
     /** Like {@link #install}, but errors that are not onced's stay Spring's unless the listener is guarded. */
-    void offer(AbstractMessageListenerContainer<?, ?> container) {
+    void installForOncedErrors(AbstractMessageListenerContainer<?, ?> container) {
         if (container.isRunning()) {
             throw new IllegalStateException("the container " + container.getListenerId()
                     + " is running: install onced's error handler before it starts");
         }
-        SpringKafkaInternals.check();
+        SpringKafkaInternals.requireAllPresent();
         ListenerContainers.checkAnnotations(container);
-        if (!ErrorHandler.isOurs(container.getCommonErrorHandler())) {
-            container.setCommonErrorHandler(ErrorHandler.of(container, deadLetterTopic, retryNotStartedFor));
+        if (!ErrorHandler.isOncedHandler(container.getCommonErrorHandler())) {
+            container.setCommonErrorHandler(ErrorHandler.newProxy(container, deadLetterTopic, retryNotStartedFor));
         }
-        if (!(container.getApplicationEventPublisher() instanceof ConsumerThread.Tracker)) {
+        if (!(container.getApplicationEventPublisher() instanceof ConsumerThread.LifecycleTracker)) {
             container.setApplicationEventPublisher(
-                    new ConsumerThread.Tracker(container.getApplicationEventPublisher()));
+                    new ConsumerThread.LifecycleTracker(container.getApplicationEventPublisher()));
         }
     }
 }

@@ -43,26 +43,26 @@ public final class OncedKafkaAutoConfiguration {
     }
 
     @Bean
-    static Installer oncedErrorHandlingInstaller(ListableBeanFactory beans) {
-        return new Installer(beans);
+    static ErrorHandlerInstaller oncedErrorHandlingInstaller(ListableBeanFactory beans) {
+        return new ErrorHandlerInstaller(beans);
     }
 
     /**
      * Reaches each container when its factory makes it, which may be long after the start. It reaches those that exist at
      * the start once more, because retry topics and post-processors replace the handler after the factory is done.
      */
-    static final class Installer implements BeanPostProcessor, SmartLifecycle {
+    static final class ErrorHandlerInstaller implements BeanPostProcessor, SmartLifecycle {
         private final ListableBeanFactory beans;
         private volatile boolean running;
 
-        Installer(ListableBeanFactory beans) {
+        ErrorHandlerInstaller(ListableBeanFactory beans) {
             this.beans = beans;
         }
 
         @Override
         public Object postProcessAfterInitialization(Object bean, String name) {
             if (bean instanceof AbstractKafkaListenerContainerFactory<?, ?, ?> factory) {
-                customize(factory);
+                addContainerCustomizer(factory);
             } else if (bean instanceof MessageListenerContainer container) {
                 install(container);
             }
@@ -70,12 +70,12 @@ public final class OncedKafkaAutoConfiguration {
         }
 
         @SuppressWarnings("unchecked")
-        private <C extends AbstractMessageListenerContainer<K, V>, K, V> void customize(
+        private <C extends AbstractMessageListenerContainer<K, V>, K, V> void addContainerCustomizer(
                 AbstractKafkaListenerContainerFactory<C, K, V> factory) {
-            var theirs = (ContainerCustomizer<K, V, C>) SpringKafkaInternals.CUSTOMIZER.of(factory);
+            var existing = (ContainerCustomizer<K, V, C>) SpringKafkaInternals.CUSTOMIZER.readFieldOf(factory);
             factory.setContainerCustomizer(container -> {
-                if (theirs != null) {
-                    theirs.configure(container);
+                if (existing != null) {
+                    existing.configure(container);
                 }
                 install(container);
             });
@@ -95,7 +95,7 @@ public final class OncedKafkaAutoConfiguration {
 
         private void install(MessageListenerContainer any) {
             if (any instanceof AbstractMessageListenerContainer<?, ?> container && !container.isRunning()) {
-                beans.getBean(OncedErrorHandling.class).offer(container);
+                beans.getBean(OncedErrorHandling.class).installForOncedErrors(container);
             }
         }
 

@@ -9,26 +9,26 @@ import org.apache.kafka.common.header.Header;
 
 /** Where a message was first published. A dead letter carries this along, so it keeps its key when it is sent again. */
 record RecordPosition(String topic, int partition, long offset, long timestamp) {
-    static final String HEADER = "onced-origin";
-    private static final Pattern FORM = Pattern.compile("([\\w.-]{1,249}):(\\d{1,9}):(\\d{1,18}):(-1|\\d{1,18})");
+    static final String ORIGIN_HEADER = "onced-origin";
+    private static final Pattern FORMAT = Pattern.compile("([\\w.-]{1,249}):(\\d{1,9}):(\\d{1,18}):(-1|\\d{1,18})");
 
-    static RecordPosition of(ConsumerRecord<?, ?> record) {
-        Header header = record.headers().lastHeader(HEADER);
+    static RecordPosition originalOf(ConsumerRecord<?, ?> record) {
+        Header header = record.headers().lastHeader(ORIGIN_HEADER);
         if (header == null) {
-            return at(record);
+            return currentOf(record);
         }
         return parse(header.value() == null ? "" : new String(header.value(), StandardCharsets.UTF_8))
                 .orElseThrow(() -> new IllegalArgumentException(
-                        "the header " + HEADER + " must be TOPIC:PARTITION:OFFSET:TIMESTAMP"));
+                        "the header " + ORIGIN_HEADER + " must be TOPIC:PARTITION:OFFSET:TIMESTAMP"));
     }
 
     /** Returns where this very record is, whatever its headers say. */
-    static RecordPosition at(ConsumerRecord<?, ?> record) {
+    static RecordPosition currentOf(ConsumerRecord<?, ?> record) {
         return new RecordPosition(record.topic(), record.partition(), record.offset(), record.timestamp());
     }
 
     static Optional<RecordPosition> parse(String text) {
-        Matcher m = FORM.matcher(text);
+        Matcher m = FORMAT.matcher(text);
         if (!m.matches()) {
             return Optional.empty();
         }

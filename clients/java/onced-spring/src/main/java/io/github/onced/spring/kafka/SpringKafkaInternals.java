@@ -27,7 +27,7 @@ enum SpringKafkaInternals {
     METHODS(DelegatingInvocableHandler.class, "handlers", List.class);
 
     /** {@link ErrorHandler} knows these by name. Under another, onced's errors would go to a handler that skips. */
-    private static final List<String> HANDLING = List.of(
+    private static final List<String> HANDLER_METHOD_NAMES = List.of(
             "handleOne", "handleRemaining", "handleBatch", "handleBatchAndReturnRemaining", "handleOtherException");
 
     private final Class<?> owner;
@@ -42,29 +42,29 @@ enum SpringKafkaInternals {
     }
 
     /** Throws if anything is missing. Otherwise that would show only in a consumer's thread, or at the first error. */
-    static void check() {
-        Arrays.stream(values()).forEach(SpringKafkaInternals::field);
-        for (String name : HANDLING) {
+    static void requireAllPresent() {
+        Arrays.stream(values()).forEach(SpringKafkaInternals::requireField);
+        for (String name : HANDLER_METHOD_NAMES) {
             if (Arrays.stream(CommonErrorHandler.class.getMethods())
                     .map(Method::getName)
                     .noneMatch(name::equals)) {
-                throw missing(CommonErrorHandler.class, name);
+                throw newMissingMemberError(CommonErrorHandler.class, name);
             }
         }
     }
 
-    Object of(Object object) {
-        return ReflectionUtils.getField(field(), object);
+    Object readFieldOf(Object object) {
+        return ReflectionUtils.getField(requireField(), object);
     }
 
-    private Field field() {
+    private Field requireField() {
         if (field == null) {
-            throw missing(owner, name);
+            throw newMissingMemberError(owner, name);
         }
         return field;
     }
 
-    private static IllegalStateException missing(Class<?> owner, String name) {
+    private static IllegalStateException newMissingMemberError(Class<?> owner, String name) {
         return new IllegalStateException(
                 "onced-spring cannot guard listeners with this version of Spring Kafka, because "
                         + owner.getSimpleName() + "." + name + " is gone or has changed:"

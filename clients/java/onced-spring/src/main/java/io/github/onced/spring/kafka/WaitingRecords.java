@@ -23,11 +23,11 @@ final class WaitingRecords {
     private static final Log LOG = LogFactory.getLog(OncedErrorHandling.class);
     private static final String DEAD_LETTER = "dead_letter";
     private static final long FIRST_PAUSE_MS = 100;
-    private static final long LONGEST_PAUSE_MS = 5000;
+    private static final long MAX_PAUSE_MS = 5000;
     private static final Duration LOG_EVERY = Duration.ofMinutes(1);
     private static final Duration FORGET_AFTER = Duration.ofMinutes(10);
 
-    private final Map<TopicPartition, Hold> holds = new ConcurrentHashMap<>();
+    private final Map<TopicPartition, WaitingRecord> byPartition = new ConcurrentHashMap<>();
     private final MessageListenerContainer container;
     private final DeadLetterPublisher deadLetters;
 
@@ -36,23 +36,23 @@ final class WaitingRecords {
         this.deadLetters = deadLetters;
     }
 
-    Hold at(TopicPartition partition, long offset, long timestamp) {
-        return holds.compute(
+    WaitingRecord getOrCreate(TopicPartition partition, long offset, long timestamp) {
+        return byPartition.compute(
                 partition,
                 (p, old) -> old != null
                                 && old.offset == offset
                                 && old.timestamp == timestamp
-                                && since(old.pausedAt).compareTo(FORGET_AFTER) < 0
+                                && elapsedSince(old.pausedAt).compareTo(FORGET_AFTER) < 0
                         ? old
-                        : new Hold(partition, offset, timestamp));
+                        : new WaitingRecord(partition, offset, timestamp));
     }
 
-    private static Duration since(long nanos) {
+    private static Duration elapsedSince(long nanos) {
         return Duration.ofNanos(System.nanoTime() - nanos);
     }
 
     /** One record that has failed. Its methods are synchronized because a rebalance hands it to another thread. */
-    final class Hold {
+    final class WaitingRecord {
         private final TopicPartition partition;
         private final long offset;
         private final long timestamp;
@@ -62,26 +62,26 @@ final class WaitingRecords {
         private String cause;
         private long causeAt;
         private long loggedAt;
-        private Future<?> letter;
+        private Future<?> pendingDeadLetter;
 
-        private Hold(TopicPartition partition, long offset, long timestamp) {
+        private WaitingRecord(TopicPartition partition, long offset, long timestamp) {
             this.partition = partition;
             this.offset = offset;
             this.timestamp = timestamp;
         }
 
-        synchronized boolean hasWaitedFor(String cause) {
+        synchronized boolean hasWaitedForCause(String cause) {
             return causes.contains(cause);
         }
 
         /** Returns whether the record has waited so long for this cause alone, or has been given up already. */
         synchronized boolean isOverdue(String cause, Duration limit) {
             return DEAD_LETTER.equals(this.cause)
-                    || (cause.equals(this.cause) ? since(causeAt) : Duration.ZERO).compareTo(limit) >= 0;
+                    || (cause.equals(this.cause) ? elapsedSince(causeAt) : Duration.ZERO).compareTo(limit) >= 0;
         }
 
         /** Pauses the partition for a while. The caller has the record delivered again. */
-        synchronized void pause(String cause, String detail, Duration atLeast) {
+        synchronized void pausePartition(String cause, String detail, Duration atLeast) {
             pausedAt = System.nanoTime();
             boolean changed = !cause.equals(this.cause);
             if (changed) {
@@ -89,10 +89,10 @@ final class WaitingRecords {
                 causes.add(cause);
                 causeAt = pausedAt;
             }
-            if (changed || since(loggedAt).compareTo(LOG_EVERY) > 0) {
+            if (changed || elapsedSince(loggedAt).compareTo(LOG_EVERY) > 0) {
                 loggedAt = pausedAt;
                 LOG.warn(partition + "@" + offset + " of the group " + container.getGroupId() + " has waited for "
-                        + since(causeAt).toSeconds() + " s, and will be delivered again: " + detail);
+                        + elapsedSince(causeAt).toSeconds() + " s, and will be delivered again: " + detail);
             }
             MessageListenerContainer owner = ConsumerThread.current()
                     .<MessageListenerContainer>map(ConsumerThread::container)
@@ -103,31 +103,31 @@ final class WaitingRecords {
                                 Math.max(pauseMs, atLeast.toMillis()), TimeUnit.MILLISECONDS, Runnable::run)
                         .execute(() -> owner.resumePartition(partition));
             }
-            pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS);
+            pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS);
         }
 
         /**
          * Returns true once the record is on the dead-letter topic. Otherwise the partition is paused, and the caller has
          * the record delivered again.
          */
-        synchronized boolean deadLetter(DeadLetterPublisher.Reason reason, Duration patience) {
-            if (letter == null) {
-                letter = deadLetters.send(partition, offset, reason);
+        synchronized boolean deadLetterOrPause(DeadLetterPublisher.Reason reason, Duration timeout) {
+            if (pendingDeadLetter == null) {
+                pendingDeadLetter = deadLetters.send(partition, offset, reason);
             }
             String topic = deadLetters.topicFor(partition);
             String detail = "the dead-letter topic " + topic + " has not taken it yet";
             try {
-                letter.get(patience.toMillis(), TimeUnit.MILLISECONDS);
-                holds.remove(partition, this);
+                pendingDeadLetter.get(timeout.toMillis(), TimeUnit.MILLISECONDS);
+                byPartition.remove(partition, this);
                 return true;
             } catch (ExecutionException e) {
-                letter = null; // the cause is logged, and the next delivery tries again
+                pendingDeadLetter = null; // the cause is logged, and the next delivery tries again
             } catch (InterruptedException e) {
                 Thread.currentThread().interrupt();
             } catch (TimeoutException e) {
                 LOG.debug(detail);
             }
-            pause(DEAD_LETTER, detail, Duration.ZERO);
+            pausePartition(DEAD_LETTER, detail, Duration.ZERO);
             return false;
         }
     }

@@ -618,7 +618,7 @@ class ErrorHandlerIT {
         for (String origin : List.of("", "t:0:1", "t:0:1:x", "t:99999999999:1:1", "t:0:1:1\n")) {
             var record = new ConsumerRecord<>(topic, 0, 0, "a", "a");
             record.headers().add("onced-origin", origin.getBytes(UTF_8));
-            assertThatThrownBy(() -> RecordPosition.of(record)).hasMessageContaining("onced-origin must be");
+            assertThatThrownBy(() -> RecordPosition.originalOf(record)).hasMessageContaining("onced-origin must be");
         }
         var running = start(container(this::guarded));
         assertThatThrownBy(() -> handling.install(running)).hasMessageContaining("is running");
