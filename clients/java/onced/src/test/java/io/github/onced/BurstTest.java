@@ -60,10 +60,13 @@ class BurstTest {
         /** The client is never closed, and one lease is still being renewed when main ends. */
         public static void main(String[] arguments) throws Exception {
             String mode = arguments[0];
-            Onced onced = Rig.patient(new Onced.Builder(Map.of()))
+            Onced onced = ClientFixture.patient(new Onced.Builder(Map.of()))
                     .endpoints(arguments[1])
                     .build();
-            onced.onceAsync(Rig.call().lease(Duration.ofSeconds(1)), Void.class, attempt -> new CompletableFuture<>());
+            onced.onceAsync(
+                    ClientFixture.call().lease(Duration.ofSeconds(1)),
+                    Void.class,
+                    attempt -> new CompletableFuture<>());
             AtomicIntegerArray runs = new AtomicIntegerArray(CALLS);
             CompletableFuture<Void> go = new CompletableFuture<>();
             List<CompletableFuture<Integer>> results = new ArrayList<>();

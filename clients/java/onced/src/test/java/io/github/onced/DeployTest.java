@@ -30,7 +30,7 @@ class DeployTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    final Rig rig = new Rig(Rig.patient(cluster.builder()));
+    final ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
 
     @AfterEach
     void close() {
@@ -48,7 +48,7 @@ class DeployTest {
     }
 
     String after(Object first, Object second) {
-        Call call = Rig.call();
+        Call call = ClientFixture.call();
         return second(call.request(first), call.request(second));
     }
 
@@ -79,7 +79,7 @@ class DeployTest {
     @Test
     void aFormerFormThatWasNotNamedWarnsOnceForEachOperation() {
         for (String operation : List.of("pay", "pay", "bill")) {
-            Call call = Rig.call().operation(operation);
+            Call call = ClientFixture.call().operation(operation);
             assertEquals(
                     "replayed", second(call.request(new V1("a", 5, null)), call.request(new V2("a", null, 5, null))));
         }
@@ -95,7 +95,7 @@ class DeployTest {
 
     @Test
     void onlyNamedFieldsMayBeMissing() {
-        Call call = Rig.call();
+        Call call = ClientFixture.call();
         Call old = call.request(List.of(new V1("a", 5, null)));
         Call now = call.request(List.of(v3(null, 5, false)));
         assertEquals("replayed", second(old, now.addedFields("coupon", "gift", "tags", "next")));
@@ -177,7 +177,7 @@ class DeployTest {
 
     @Test
     void anUncertainKeyIsRedrivenWithItsEffectId() {
-        Call call = Rig.call().redriveFor(Duration.ofHours(1)).waitFor(Rig.PATIENCE);
+        Call call = ClientFixture.call().redriveFor(Duration.ofHours(1)).waitFor(ClientFixture.PATIENCE);
         List<String> ids = new ArrayList<>();
         assertThrows(
                 Uncertain.class,
@@ -223,10 +223,11 @@ class DeployTest {
 
     @Test
     void aRecordThatCannotBeReadIsNoConflict() {
-        try (Rig brief = new Rig(cluster.builder().budget(Duration.ofSeconds(2)))) {
-            Call call = Rig.call();
+        try (ClientFixture brief = new ClientFixture(cluster.builder().budget(Duration.ofSeconds(2)))) {
+            Call call = ClientFixture.call();
             rig.onced.once(call.request(new V1("a", 5, null)), String.class, attempt -> "first");
-            brief.network = request -> request.url().contains("/records/") ? Rig.reply(503, "") : request.pass();
+            brief.network =
+                    request -> request.url().contains("/records/") ? ClientFixture.reply(503, "") : request.pass();
             assertThrows(
                     Unavailable.class,
                     () -> brief.onced.once(call.request(v3(null, 5, false)), String.class, attempt -> "second"));
@@ -235,14 +236,14 @@ class DeployTest {
 
     @Test
     void formerNamesAndFormsCombineWithNewFields() {
-        Call call = Rig.call();
+        Call call = ClientFixture.call();
         Call old = call.operation("charge").request(new V1("a", 5, null));
         Call renamed = call.operation("pay").request(v3(null, 5, false));
         assertEquals("conflict", second(old, renamed));
         assertEquals("replayed", second(old, renamed.formerOperations("bill", "charge")));
         assertEquals("conflict", second(old, renamed.formerOperations("charge").request(v3(null, 6, false))));
         assertEquals("replayed", second(old, old.request("new form").formerRequest(v3(null, 5, false))));
-        Call unnamed = Rig.call();
+        Call unnamed = ClientFixture.call();
         assertEquals("replayed", second(unnamed, unnamed.operation("pay").formerOperations("")));
     }
 
@@ -279,7 +280,7 @@ class DeployTest {
 
     @Test
     void aLongOperationIsHashed() {
-        Call call = Integration.defaultOperation(Rig.call(), "x".repeat(200));
+        Call call = Integration.defaultOperation(ClientFixture.call(), "x".repeat(200));
         Call first = Integration.variant(call, "(int)", true);
         assertEquals("conflict", second(first, Integration.variant(call, "(long)", true)));
         assertEquals("replayed", second(first, Integration.variant(call, "(int)", false)));
@@ -295,11 +296,11 @@ class DeployTest {
 
     @Test
     void whatTheDigestCannotSeeIsSaid() {
-        rig.onced.once(Rig.call().request(new Transfer(5, "DE1")), Void.class, attempt -> null);
+        rig.onced.once(ClientFixture.call().request(new Transfer(5, "DE1")), Void.class, attempt -> null);
         assertTrue(rig.told("write-only fields [iban]"), rig.logged.toString());
-        rig.onced.once(Rig.call().request(new Batch(List.of())), Void.class, attempt -> null);
+        rig.onced.once(ClientFixture.call().request(new Batch(List.of())), Void.class, attempt -> null);
         assertTrue(rig.told("Batch.commands"), rig.logged.toString());
-        rig.onced.once(Rig.call().operation("book").request(new Refund("a", 5)), Void.class, attempt -> null);
+        rig.onced.once(ClientFixture.call().operation("book").request(new Refund("a", 5)), Void.class, attempt -> null);
         assertTrue(rig.told("\"book\" does not tell"), rig.logged.toString());
     }
 
@@ -312,7 +313,7 @@ class DeployTest {
 
     @Test
     void aSuppressedWarningChangesNoOperation() {
-        rig.onced.once(Rig.call().operation("book").request(new Debit(5)), Void.class, attempt -> null);
+        rig.onced.once(ClientFixture.call().operation("book").request(new Debit(5)), Void.class, attempt -> null);
         assertEquals("conflict", after(new Debit(5), new Credit(5)));
         assertEquals(List.of(), rig.logged);
     }

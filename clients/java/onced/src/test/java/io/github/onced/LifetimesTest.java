@@ -19,7 +19,8 @@ import org.junit.jupiter.api.Timeout;
 /** Plays clients/vectors/lifetimes.json with the cluster in memory. */
 @Timeout(300)
 class LifetimesTest {
-    final Rig rig = new Rig(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
+    final ClientFixture rig =
+            new ClientFixture(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
 
     @AfterEach
     void close() {
@@ -94,7 +95,7 @@ class LifetimesTest {
     boolean warns(String text, MemoryCluster cluster, Work<Object> work) {
         rig.logged.clear();
         try (Onced onced = cluster.builder().build()) {
-            onced.once(Rig.call(), Object.class, work);
+            onced.once(ClientFixture.call(), Object.class, work);
         }
         return rig.logged.stream().anyMatch(line -> line.contains(text));
     }

@@ -13,7 +13,8 @@ class NamespaceVariableTest {
     void aClientWithoutANamespaceWarns(String variable, boolean named, int warnings) {
         Onced.Builder builder =
                 new Onced.Builder(Map.of("ONCED_NAMESPACE", variable)).endpoints(MemoryNamespace.ENDPOINT);
-        try (Rig rig = new Rig(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
+        try (ClientFixture rig =
+                        new ClientFixture(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
                 Onced onced = (named ? builder.namespace("default") : builder).build()) {
             assertEquals("default", onced.namespace());
             assertEquals(

@@ -36,16 +36,16 @@ class NetworkTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    Rig rig;
+    ClientFixture rig;
 
     Onced client(UnaryOperator<Onced.Builder> settings) {
-        rig = new Rig(settings.apply(Rig.patient(cluster.builder())));
+        rig = new ClientFixture(settings.apply(ClientFixture.patient(cluster.builder())));
         return rig.onced;
     }
 
     @AfterEach
     void close() {
-        rig.network = Rig.Sent::pass;
+        rig.network = ClientFixture.Sent::pass;
         rig.close();
     }
 
@@ -54,7 +54,9 @@ class NetworkTest {
     }
 
     List<CompletableFuture<Object>> many(int count) {
-        return IntStream.range(0, count).mapToObj(i -> start(Rig.call(), i)).toList();
+        return IntStream.range(0, count)
+                .mapToObj(i -> start(ClientFixture.call(), i))
+                .toList();
     }
 
     static void allSucceed(List<CompletableFuture<Object>> calls) {
@@ -72,7 +74,7 @@ class NetworkTest {
     @ValueSource(booleans = {true, false})
     void concurrentCallsAreJoinedWithinTheLimitOnConnections(boolean batching) {
         client(b -> b.batching(batching).maxConnections(16));
-        start(Rig.call(), 0).join();
+        start(ClientFixture.call(), 0).join();
         assertEquals(0, batches());
         AtomicInteger open = new AtomicInteger();
         AtomicInteger most = new AtomicInteger();
@@ -98,8 +100,8 @@ class NetworkTest {
             deep = List.of(deep);
         }
         List<CompletableFuture<Object>> before = many(50);
-        CompletableFuture<Object> refused = start(Rig.call().lease(Duration.ofDays(3000)), 1);
-        Call tooDeep = Rig.call();
+        CompletableFuture<Object> refused = start(ClientFixture.call().lease(Duration.ofDays(3000)), 1);
+        Call tooDeep = ClientFixture.call();
         CompletableFuture<Object> omitted = start(tooDeep, deep);
         allSucceed(many(50));
         allSucceed(before);
@@ -108,13 +110,13 @@ class NetworkTest {
                 Errors.codeOf(
                         assertThrows(CompletionException.class, refused::join).getCause()));
         assertSame(deep, omitted.join());
-        assertEquals("committed", Rig.status(rig.onced, tooDeep));
+        assertEquals("committed", ClientFixture.status(rig.onced, tooDeep));
     }
 
     @Test
     void callsGoAloneIfAProxyRefusesBatches() {
         client(b -> b);
-        rig.network = request -> request.url().contains("batch") ? Rig.reply(403, "no") : request.pass();
+        rig.network = request -> request.url().contains("batch") ? ClientFixture.reply(403, "no") : request.pass();
         allSucceed(many(200));
         assertTrue(batches() > 0);
     }
@@ -124,7 +126,7 @@ class NetworkTest {
         client(b -> b.maxConnections(8));
         CountDownLatch open = new CountDownLatch(1);
         List<CompletableFuture<Object>> stuck = new ArrayList<>();
-        rig.onced.once(Rig.call().lease(Duration.ofSeconds(3)), Integer.class, attempt -> {
+        rig.onced.once(ClientFixture.call().lease(Duration.ofSeconds(3)), Integer.class, attempt -> {
             rig.network = request -> {
                 if (request.is("reserve")) {
                     open.await();
@@ -133,7 +135,7 @@ class NetworkTest {
             };
             stuck.addAll(many(300));
             long before = rig.count("extend");
-            Rig.until("renewals", () -> rig.count("extend") >= before + 2);
+            ClientFixture.until("renewals", () -> rig.count("extend") >= before + 2);
             return 7;
         });
         assertTrue(stuck.stream().noneMatch(CompletableFuture::isDone));
@@ -143,8 +145,8 @@ class NetworkTest {
 
     @Test
     void aSlowRequestDoesNotHoldBackLaterCalls() throws Exception {
-        client(b -> b.tryTimeout(Rig.PATIENCE));
-        Call slow = Rig.call();
+        client(b -> b.tryTimeout(ClientFixture.PATIENCE));
+        Call slow = ClientFixture.call();
         CountDownLatch open = new CountDownLatch(1);
         rig.network = request -> {
             if (request.body().contains(slow.storedKey())) {
@@ -153,7 +155,7 @@ class NetworkTest {
             return request.pass();
         };
         CompletableFuture<Object> held = start(slow, 7);
-        Rig.until("sent", () -> rig.count("reserve") == 1);
+        ClientFixture.until("sent", () -> rig.count("reserve") == 1);
         allSucceed(many(50));
         assertFalse(held.isDone());
         open.countDown();
@@ -164,16 +166,17 @@ class NetworkTest {
     void workThatWaitedForItsExecutorDoesNotStartAfterItsLease() throws Exception {
         client(b -> b);
         List<Runnable> queued = new CopyOnWriteArrayList<>();
-        Call call = Rig.call().lease(Duration.ofSeconds(3));
+        Call call = ClientFixture.call().lease(Duration.ofSeconds(3));
         AtomicInteger runs = new AtomicInteger();
         Settings settings = cluster.builder().budget(Duration.ofSeconds(2)).buildSettings(false);
         try (Onced onced = new Onced(new EventLoop(), new Log(), rig, settings, JacksonCodec.STANDARD, queued::add)) {
-            rig.network = request -> request.is("extend") ? Rig.reply(502, "") : request.pass();
+            rig.network = request -> request.is("extend") ? ClientFixture.reply(502, "") : request.pass();
             CompletableFuture<Integer> result = onced.onceAsync(
                     call, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet()));
-            Rig.until(
+            ClientFixture.until(
                     "the lease ends",
-                    () -> !queued.isEmpty() && Rig.status(rig.onced, call).equals("uncertain"));
+                    () -> !queued.isEmpty()
+                            && ClientFixture.status(rig.onced, call).equals("uncertain"));
             queued.get(0).run();
             assertInstanceOf(
                     NotStarted.class,
@@ -184,11 +187,11 @@ class NetworkTest {
 
     /** Ends the work of a call while the cluster is away. */
     void unrecorded(Call call, Object outcome) {
-        rig.network = Rig.Sent::pass;
+        rig.network = ClientFixture.Sent::pass;
         Unrecorded error = assertThrows(
                 Unrecorded.class,
                 () -> rig.onced.once(call, Object.class, attempt -> {
-                    rig.network = request -> Rig.reply(502, "");
+                    rig.network = request -> ClientFixture.reply(502, "");
                     if (outcome instanceof Failed failure) {
                         throw failure;
                     }
@@ -202,32 +205,32 @@ class NetworkTest {
     void outcomesAreKeptUntilTheClusterIsBack() throws Exception {
         client(b -> b.settleTimeout(Duration.ofMillis(200)));
         for (Object outcome : List.of(7, new Failed("declined"))) {
-            Call call = Rig.call();
+            Call call = ClientFixture.call();
             unrecorded(call, outcome);
-            rig.network = Rig.Sent::pass;
-            Rig.until("recorded", () -> rig.onced.unrecorded() == 0);
-            assertEquals(outcome instanceof Failed ? "failed" : "committed", Rig.status(rig.onced, call));
+            rig.network = ClientFixture.Sent::pass;
+            ClientFixture.until("recorded", () -> rig.onced.unrecorded() == 0);
+            assertEquals(outcome instanceof Failed ? "failed" : "committed", ClientFixture.status(rig.onced, call));
         }
     }
 
     @Test
     void aKeptFailureIsNotSentToARestoredCluster() throws Exception {
         client(b -> b.settleTimeout(Duration.ofMillis(200)));
-        Call call = Rig.call();
+        Call call = ClientFixture.call();
         unrecorded(call, new Failed("declined"));
         rig.network = request -> {
             Transport.Reply reply = request.pass();
-            return Rig.reply(reply.status(), reply.text(), "Onced-Node", "n1", "Onced-Generation", "99");
+            return ClientFixture.reply(reply.status(), reply.text(), "Onced-Node", "n1", "Onced-Generation", "99");
         };
-        Rig.until("given up", () -> rig.onced.unrecorded() == 0);
+        ClientFixture.until("given up", () -> rig.onced.unrecorded() == 0);
         assertTrue(rig.told("restored from a backup"));
-        assertNotEquals("failed", Rig.status(rig.onced, call));
+        assertNotEquals("failed", ClientFixture.status(rig.onced, call));
     }
 
     @Test
     void closeLogsWhatItCouldNotRecord() {
         client(b -> b.settleTimeout(Duration.ofMillis(200)));
-        Call call = Rig.call();
+        Call call = ClientFixture.call();
         unrecorded(call, 7);
         rig.onced.close();
         assertTrue(rig.told(call.storedKey() + " (fencing token "));
@@ -236,7 +239,7 @@ class NetworkTest {
     @Test
     void beyondTheBoundResponsesGoBeforeVerdicts() throws Exception {
         client(b -> b);
-        rig.network = request -> Rig.reply(502, "");
+        rig.network = request -> ClientFixture.reply(502, "");
         OutcomeRetryQueue backlog = new OutcomeRetryQueue(rig.onced.cluster, 2, 5);
         for (int i = 1; i <= 3; i++) {
             backlog.add(
@@ -250,7 +253,7 @@ class NetworkTest {
         }
         assertEquals(2, backlog.size());
         assertTrue(rig.told("kept-key-3"));
-        Rig.until(
+        ClientFixture.until(
                 "sent without its response",
                 () -> rig.sent.stream().anyMatch(request -> request.body().matches(".*kept-key-2.*responseOmitted.*")));
         rig.onced.cluster.loop.submit(backlog::close).join();
@@ -262,9 +265,9 @@ class NetworkTest {
         Work<Void> never = attempt -> {
             throw new AssertionError("it ran");
         };
-        Rig.until(
+        ClientFixture.until(
                 "a node says so in time",
-                () -> assertThrows(Unavailable.class, () -> rig.onced.once(Rig.call(), Void.class, never))
+                () -> assertThrows(Unavailable.class, () -> rig.onced.once(ClientFixture.call(), Void.class, never))
                         .code()
                         .equals("wrong_cluster"));
     }
@@ -276,7 +279,7 @@ class NetworkTest {
         try (ServerSocket silent = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
             ProxySelector.setDefault(ProxySelector.of((InetSocketAddress) silent.getLocalSocketAddress()));
             try (Onced onced = cluster.builder().budget(Duration.ofSeconds(30)).build()) {
-                assertEquals(7, onced.once(Rig.call(), Integer.class, attempt -> 7));
+                assertEquals(7, onced.once(ClientFixture.call(), Integer.class, attempt -> 7));
             }
         } finally {
             ProxySelector.setDefault(usual);

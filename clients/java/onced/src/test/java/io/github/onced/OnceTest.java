@@ -43,9 +43,9 @@ class OnceTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    final Rig rig = new Rig(Rig.patient(cluster.builder()));
+    final ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
     final Onced onced = rig.onced;
-    final Call call = Rig.call();
+    final Call call = ClientFixture.call();
     final AtomicInteger runs = new AtomicInteger();
     final Work<Integer> count = attempt -> runs.incrementAndGet();
 
@@ -55,7 +55,7 @@ class OnceTest {
     }
 
     String status() {
-        return Rig.status(onced, call);
+        return ClientFixture.status(onced, call);
     }
 
     <E extends Throwable> E fails(Class<E> type, Call with, Exception thrown) {
@@ -121,7 +121,7 @@ class OnceTest {
                 fails(NotStarted.class, call, new NotStarted()).key());
         assertThrows(Conflict.class, () -> onced.once(call.request(2), Integer.class, count));
         assertEquals(1, onced.once(call, Integer.class, count));
-        Call other = Rig.call();
+        Call other = ClientFixture.call();
         fails(NotStarted.class, other, new NotStarted().unbound());
         assertEquals(2, onced.once(other.request(2), Integer.class, count));
     }
@@ -147,7 +147,7 @@ class OnceTest {
         IOException timeout = new IOException("timed out");
         Uncertain first = fails(Uncertain.class, call, timeout);
         assertSame(timeout, first.getCause());
-        Rig.until("the doubt arrives", () -> status().equals("uncertain"));
+        ClientFixture.until("the doubt arrives", () -> status().equals("uncertain"));
         assertEquals(
                 Optional.empty(),
                 assertThrows(Uncertain.class, () -> onced.once(call, Integer.class, count))
@@ -169,7 +169,7 @@ class OnceTest {
                 () -> onced.once(call, Integer.class, attempt -> {
                     throw new StackOverflowError();
                 }));
-        Rig.until("uncertain", () -> status().equals("uncertain"));
+        ClientFixture.until("uncertain", () -> status().equals("uncertain"));
     }
 
     @Test
@@ -178,12 +178,12 @@ class OnceTest {
             assertThrows(
                     Uncertain.class,
                     () -> onced.once(
-                            Rig.call(),
+                            ClientFixture.call(),
                             Integer.class,
-                            outer -> onced.once(Rig.call(), Integer.class, a -> {
+                            outer -> onced.once(ClientFixture.call(), Integer.class, a -> {
                                 throw inner;
                             })));
-            fails(Uncertain.class, Rig.call(), new CompletionException(inner));
+            fails(Uncertain.class, ClientFixture.call(), new CompletionException(inner));
         }
     }
 
@@ -191,11 +191,11 @@ class OnceTest {
     void aDuplicateIsInFlightOrWaits() throws Exception {
         CompletableFuture<Integer> work = new CompletableFuture<>();
         CompletableFuture<Integer> first = onced.onceAsync(call, Integer.class, attempt -> work);
-        Rig.until("claimed", () -> status().equals("pending"));
+        ClientFixture.until("claimed", () -> status().equals("pending"));
         assertThrows(InFlight.class, () -> onced.once(call, Integer.class, count));
         assertThrows(InFlight.class, () -> onced.once(call.waitFor(Duration.ofMillis(50)), Integer.class, count));
         List<CompletableFuture<Integer>> waiting = Stream.generate(() -> onced.onceAsync(
-                        call.waitFor(Rig.PATIENCE),
+                        call.waitFor(ClientFixture.PATIENCE),
                         Integer.class,
                         a -> CompletableFuture.completedFuture(count.run(a))))
                 .limit(40) // more than can wait at the node
@@ -225,10 +225,11 @@ class OnceTest {
                 onced.once(call, type, attempt -> null).toCompletableFuture().getNow(null));
         assertThrows(
                 NotStarted.class,
-                () -> onced.once(Rig.call(), type, a -> CompletableFuture.failedStage(new NotStarted())));
+                () -> onced.once(ClientFixture.call(), type, a -> CompletableFuture.failedStage(new NotStarted())));
         assertThrows(
                 Uncertain.class,
-                () -> onced.once(Rig.call(), Object.class, a -> CompletableFuture.failedFuture(new IOException())));
+                () -> onced.once(
+                        ClientFixture.call(), Object.class, a -> CompletableFuture.failedFuture(new IOException())));
     }
 
     @Test
@@ -277,27 +278,27 @@ class OnceTest {
     void anInterruptDuringTheWorkStaysSet() throws Exception {
         fails(Uncertain.class, call, new IllegalStateException(new InterruptedException()));
         assertTrue(Thread.interrupted());
-        Rig.until("uncertain", () -> status().equals("uncertain"));
-        Call finishes = Rig.call();
+        ClientFixture.until("uncertain", () -> status().equals("uncertain"));
+        Call finishes = ClientFixture.call();
         assertEquals(7, onced.once(finishes, Integer.class, attempt -> {
             Thread.currentThread().interrupt();
             return 7;
         }));
         assertTrue(Thread.interrupted());
-        assertEquals("committed", Rig.status(onced, finishes));
+        assertEquals("committed", ClientFixture.status(onced, finishes));
     }
 
     @Test
     void cancelledFuturesRunAndCommitOrRunNothingAndLeaveNoClaim() {
         Set<Call> ran = ConcurrentHashMap.newKeySet();
-        List<Call> calls = Stream.generate(Rig::call).limit(300).toList();
+        List<Call> calls = Stream.generate(ClientFixture::call).limit(300).toList();
         List<CompletableFuture<Boolean>> futures = calls.stream()
                 .map(one -> onced.onceAsync(one, Boolean.class, a -> CompletableFuture.completedFuture(ran.add(one))))
                 .toList();
         futures.forEach(future -> future.cancel(true));
         onced.close();
         for (Call one : calls) {
-            String status = Rig.status(onced, one);
+            String status = ClientFixture.status(onced, one);
             assertTrue(status.matches(ran.contains(one) ? "committed" : "none|released"), status);
         }
         assertThrows(IllegalStateException.class, () -> onced.once(call, Integer.class, count));
@@ -310,15 +311,15 @@ class OnceTest {
             runs.incrementAndGet();
             return work;
         });
-        Rig.until("started", () -> runs.get() == 1);
+        ClientFixture.until("started", () -> runs.get() == 1);
         result.cancel(true);
         work.complete(7);
-        assertEquals(7, onced.once(call.waitFor(Rig.PATIENCE), Integer.class, count));
+        assertEquals(7, onced.once(call.waitFor(ClientFixture.PATIENCE), Integer.class, count));
     }
 
     @Test
     void anExecutorThatRefusesTheWorkReleasesTheKey() {
-        try (Onced full = Rig.patient(cluster.builder())
+        try (Onced full = ClientFixture.patient(cluster.builder())
                 .executor(task -> {
                     throw new RejectedExecutionException();
                 })
@@ -334,7 +335,7 @@ class OnceTest {
 
     @Test
     void aRedriveHasTheSameEffectIdAndCannotRelease() throws Exception {
-        Call redriven = call.redriveFor(Duration.ofHours(1)).waitFor(Rig.PATIENCE);
+        Call redriven = call.redriveFor(Duration.ofHours(1)).waitFor(ClientFixture.PATIENCE);
         List<String> seen = new ArrayList<>();
         for (Exception thrown : List.of(new IOException(), new NotStarted(), new Failed("declined"))) {
             Uncertain error = assertThrows(
@@ -345,7 +346,7 @@ class OnceTest {
                         throw thrown;
                     }));
             assertTrue(error.redriveUntil().isPresent());
-            Rig.until("uncertain", () -> status().equals("uncertain"));
+            ClientFixture.until("uncertain", () -> status().equals("uncertain"));
         }
         assertEquals(Collections.nCopies(3, seen.get(0)), seen);
         fails(Failed.class, redriven, new Failed("declined").allAttempts());
@@ -360,7 +361,7 @@ class OnceTest {
         }
         try {
             assertEquals(7, onced.once(call.lease(Duration.ofSeconds(3)), Integer.class, attempt -> {
-                Rig.until("renewals", () -> rig.count("extend") >= 2);
+                ClientFixture.until("renewals", () -> rig.count("extend") >= 2);
                 return 7;
             }));
         } finally {

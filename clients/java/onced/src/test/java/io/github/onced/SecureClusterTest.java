@@ -90,7 +90,7 @@ class SecureClusterTest {
                 "ONCED_TOKEN",
                 Files.readString(dir.resolve("admin/env.sh")).replaceAll("(?s).*ONCED_TOKEN='?([^'\n]+).*", "$1"));
         try (Onced onced = builder(Map.of()).build()) {
-            Rig.until("the first token is known", () -> {
+            ClientFixture.until("the first token is known", () -> {
                 try {
                     return works(onced);
                 } catch (Refused e) {
@@ -108,11 +108,11 @@ class SecureClusterTest {
     static Onced.Builder builder(Map<String, String> changes) {
         Map<String, String> variables = new HashMap<>(environment);
         variables.putAll(changes);
-        return Rig.patient(new Onced.Builder(variables));
+        return ClientFixture.patient(new Onced.Builder(variables));
     }
 
     static boolean works(Onced onced) {
-        return onced.once(Rig.call(), Boolean.class, attempt -> true);
+        return onced.once(ClientFixture.call(), Boolean.class, attempt -> true);
     }
 
     @ParameterizedTest
@@ -215,8 +215,8 @@ class SecureClusterTest {
 
     @Test
     void withoutAQuorumReplaysGoOnAndNoUnusedClaimIsLeft() throws Exception {
-        Call done = Rig.call();
-        List<Call> calls = Stream.generate(Rig::call).limit(200).toList();
+        Call done = ClientFixture.call();
+        List<Call> calls = Stream.generate(ClientFixture::call).limit(200).toList();
         try (Onced patient = builder(Map.of()).build();
                 Onced onced = builder(Map.of())
                         .budget(Duration.ofSeconds(3))
@@ -232,7 +232,7 @@ class SecureClusterTest {
                     .discovery(false)
                     .build()) {
                 assertTrue(works(near));
-                Rig.until(
+                ClientFixture.until(
                         "connected",
                         () -> SlowNodeTest.start(onced, done)
                                 .handle((value, error) -> error == null)
@@ -252,8 +252,9 @@ class SecureClusterTest {
                     signal("CONT", followers);
                 }
             }
-            Rig.until("given back", () -> onced.cluster.abandonQueue.size() == 0);
-            calls.forEach(call -> assertTrue(Rig.status(patient, call).matches("none|released"), call.toString()));
+            ClientFixture.until("given back", () -> onced.cluster.abandonQueue.size() == 0);
+            calls.forEach(
+                    call -> assertTrue(ClientFixture.status(patient, call).matches("none|released"), call.toString()));
         }
     }
 
@@ -266,8 +267,8 @@ class SecureClusterTest {
         ExecutorService callers = Executors.newFixedThreadPool(32);
         try (Onced onced = builder(Map.of("ONCED_ENDPOINTS", endpoint)).build()) {
             List<Future<Integer>> results = IntStream.range(0, 2 * runs.length())
-                    .mapToObj(i -> callers.submit(() ->
-                            onced.once(Call.key("leader-kill", i / 2).waitFor(Rig.PATIENCE), Integer.class, attempt -> {
+                    .mapToObj(i -> callers.submit(() -> onced.once(
+                            Call.key("leader-kill", i / 2).waitFor(ClientFixture.PATIENCE), Integer.class, attempt -> {
                                 if (total.incrementAndGet() == 200) {
                                     nodes.get(leader).destroyForcibly().waitFor();
                                 }

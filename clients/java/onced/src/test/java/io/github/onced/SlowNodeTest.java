@@ -31,12 +31,12 @@ class SlowNodeTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    Relay relay;
+    StallingProxy relay;
     long began;
 
     @BeforeEach
     void start() throws IOException {
-        relay = new Relay(cluster.endpoints().get(0));
+        relay = new StallingProxy(cluster.endpoints().get(0));
     }
 
     @AfterEach
@@ -45,7 +45,7 @@ class SlowNodeTest {
     }
 
     Onced.Builder builder(String scheme) {
-        return Rig.patient(cluster.builder())
+        return ClientFixture.patient(cluster.builder())
                 .endpoints(scheme + "://" + relay.address())
                 .discovery(false);
     }
@@ -64,7 +64,9 @@ class SlowNodeTest {
     }
 
     static List<CompletableFuture<Integer>> many(Onced onced, int count) {
-        return Stream.generate(() -> start(onced, Rig.call())).limit(count).toList();
+        return Stream.generate(() -> start(onced, ClientFixture.call()))
+                .limit(count)
+                .toList();
     }
 
     static void allAreUnavailable(List<CompletableFuture<Integer>> calls) {
@@ -78,11 +80,11 @@ class SlowNodeTest {
     @Test
     void callsThatComeDuringAStallShareConnections() throws Exception {
         try (Onced onced = builder("http").build()) {
-            start(onced, Rig.call()).join();
+            start(onced, ClientFixture.call()).join();
             stall();
             List<CompletableFuture<Integer>> calls = new ArrayList<>();
             for (int i = 0; i < 80; i++) {
-                calls.add(start(onced, Rig.call()));
+                calls.add(start(onced, ClientFixture.call()));
                 Thread.sleep(5); // the rate of the load
             }
             int connections = relay.connections();
@@ -96,10 +98,11 @@ class SlowNodeTest {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void timeoutsDoNotBecomeNewConnections(boolean batching) throws Exception {
-        try (Rig rig = new Rig(builder("http").batching(batching).tryTimeout(Duration.ofMillis(200)))) {
+        try (ClientFixture rig =
+                new ClientFixture(builder("http").batching(batching).tryTimeout(Duration.ofMillis(200)))) {
             stall();
             List<CompletableFuture<Integer>> calls = many(rig.onced, 100);
-            Rig.until("many tries have timed out", () -> periods(1000) >= 3);
+            ClientFixture.until("many tries have timed out", () -> periods(1000) >= 3);
             int connections = relay.connections();
             long most = (batching ? 8 : 13) + periods(2000);
             relay.resume();
@@ -120,11 +123,11 @@ class SlowNodeTest {
 
     @Test
     void aHandshakeThatHangsHoldsUpNoOpenConnection() throws Exception {
-        Call first = Rig.call();
-        Call second = Rig.call();
+        Call first = ClientFixture.call();
+        Call second = ClientFixture.call();
         CountDownLatch connecting = new CountDownLatch(1);
         CountDownLatch connected = new CountDownLatch(1);
-        try (Rig rig = new Rig(builder("http"))) {
+        try (ClientFixture rig = new ClientFixture(builder("http"))) {
             Transport network = new Transport() {
                 @Override
                 public Reply send(String url, Map<String, String> headers, String body) {
@@ -144,10 +147,11 @@ class SlowNodeTest {
                     return reply;
                 }
             };
-            Settings settings = builder("http").tryTimeout(Rig.PATIENCE).buildSettings(false);
+            Settings settings =
+                    builder("http").tryTimeout(ClientFixture.PATIENCE).buildSettings(false);
             try (Onced onced = new Onced(new EventLoop(), new Log(), network, settings, JacksonCodec.STANDARD, null)) {
                 start(onced, first);
-                Rig.until("sent", () -> rig.count("reserve") == 1);
+                ClientFixture.until("sent", () -> rig.count("reserve") == 1);
                 CompletableFuture<Integer> held = start(onced, second);
                 connecting.await();
                 many(onced, 20).forEach(call -> assertEquals(1, call.join()));
@@ -163,7 +167,7 @@ class SlowNodeTest {
         Transport busy = (url, headers, body) -> {
             timeouts.add(Long.parseLong(headers.get("Onced-Timeout").replace("ms", "")));
             Thread.sleep(50); // the latency of the node
-            return Rig.reply(503, "");
+            return ClientFixture.reply(503, "");
         };
         Settings settings = builder("http")
                 .maxConnections(8)
@@ -173,7 +177,7 @@ class SlowNodeTest {
                 .buildSettings(false);
         try (Onced onced = new Onced(new EventLoop(), new Log(), busy, settings, JacksonCodec.STANDARD, null)) {
             List<CompletableFuture<Integer>> calls = many(onced, 50);
-            Rig.until("the queue is older than a try", () -> timeouts.size() >= 50);
+            ClientFixture.until("the queue is older than a try", () -> timeouts.size() >= 50);
             List<Long> seen = List.copyOf(timeouts);
             calls.forEach(call -> call.cancel(true));
             assertTrue(seen.stream().filter(millis -> millis < 300).count() < 3, seen.toString());
@@ -186,24 +190,26 @@ class SlowNodeTest {
                 .maxConnections(8)
                 .tryTimeout(Duration.ofMillis(500))
                 .build()) {
-            onced.get(Rig.call().storedKey()); // reads have one connection
+            onced.get(ClientFixture.call().storedKey()); // reads have one connection
             relay.forget();
-            assertTrue(onced.get(Rig.call().storedKey()).isEmpty());
+            assertTrue(onced.get(ClientFixture.call().storedKey()).isEmpty());
             assertTrue(relay.connections() > 1);
         }
     }
 
     @Test
     void renewalsAndOutcomesPassDuplicatesThatWait() throws Exception {
-        try (Rig rig = new Rig(builder("http").maxConnections(8))) {
-            Call call = Rig.call().lease(Duration.ofSeconds(3)).waitFor(Rig.PATIENCE);
+        try (ClientFixture rig = new ClientFixture(builder("http").maxConnections(8))) {
+            Call call = ClientFixture.call().lease(Duration.ofSeconds(3)).waitFor(ClientFixture.PATIENCE);
             List<CompletableFuture<Integer>> duplicates = new ArrayList<>();
             rig.onced.once(call, Integer.class, attempt -> {
                 Stream.generate(() -> start(rig.onced, call)).limit(200).forEach(duplicates::add);
                 assertEquals(
-                        1, start(rig.onced, Rig.call().waitFor(Rig.PATIENCE)).join());
+                        1,
+                        start(rig.onced, ClientFixture.call().waitFor(ClientFixture.PATIENCE))
+                                .join());
                 long before = rig.count("extend");
-                Rig.until("a renewal", () -> rig.count("extend") > before);
+                ClientFixture.until("a renewal", () -> rig.count("extend") > before);
                 return 7;
             });
             duplicates.forEach(duplicate -> assertEquals(7, duplicate.join()));

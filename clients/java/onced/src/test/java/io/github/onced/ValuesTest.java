@@ -49,7 +49,7 @@ class ValuesTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    final Rig rig = new Rig(Rig.patient(cluster.builder()));
+    final ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
 
     @AfterEach
     void close() {
@@ -85,7 +85,7 @@ class ValuesTest {
             -0.0);
 
     static <T> T replayed(Onced onced, ResultType<T> type, T value) {
-        Call call = Rig.call();
+        Call call = ClientFixture.call();
         assertSame(value, onced.once(call, type, attempt -> value));
         return onced.once(call, type, attempt -> {
             throw new AssertionError("it ran twice");
@@ -141,18 +141,21 @@ class ValuesTest {
                 "[REDACTED]");
         cases.forEach((value, warning) -> {
             ResultType<Object> type = ResultType.ofType(value.getClass());
-            Call call = Rig.call();
+            Call call = ClientFixture.call();
             assertSame(value, rig.onced.once(call, type, attempt -> value));
             assertTrue(rig.told(warning), warning + " in " + rig.logged);
-            assertEquals("committed", Rig.status(rig.onced, call));
+            assertEquals("committed", ClientFixture.status(rig.onced, call));
             if (!(value instanceof Secret)) {
                 assertThrows(NotReplayable.class, () -> rig.onced.once(call, type, attempt -> value));
             }
         });
-        rig.onced.once(Rig.call(), Object.class, attempt -> RECEIPT);
+        rig.onced.once(ClientFixture.call(), Object.class, attempt -> RECEIPT);
         assertTrue(rig.told("java.lang.Object will be different"));
         assertTrue(rig.onced
-                .once(Rig.call(), Pages.class, attempt -> new Pages(List.of(1).iterator()))
+                .once(
+                        ClientFixture.call(),
+                        Pages.class,
+                        attempt -> new Pages(List.of(1).iterator()))
                 .rest()
                 .hasNext());
     }
@@ -173,8 +176,9 @@ class ValuesTest {
                 Codec.jackson(two),
                 Codec.of(
                         three::writeValueAsString, (json, type) -> three.readValue(json, three.constructType(type))))) {
-            try (Onced onced = Rig.patient(cluster.builder()).codec(codec).build()) {
-                Call call = Rig.call().request(order);
+            try (Onced onced =
+                    ClientFixture.patient(cluster.builder()).codec(codec).build()) {
+                Call call = ClientFixture.call().request(order);
                 onced.once(call, Order.class, attempt -> order);
                 assertEquals(order, onced.once(call, Order.class, attempt -> null));
                 assertEquals(
@@ -252,8 +256,8 @@ class ValuesTest {
                 .writer()
                 .with(com.fasterxml.jackson.core.StreamWriteFeature.USE_FAST_DOUBLE_WRITER)
                 .writeValueAsString(request);
-        String body =
-                "{\"key\":\"" + Rig.call().storedKey() + "\",\"request\":" + json.replace("4.9E-324", "5e-324") + "}";
+        String body = "{\"key\":\"" + ClientFixture.call().storedKey() + "\",\"request\":"
+                + json.replace("4.9E-324", "5e-324") + "}";
         String reply = rig.send(cluster.endpoints().get(0) + "/v1/namespaces/default/reserve", Map.of(), body)
                 .text();
         assertEquals(digest(request), Json.read(reply).at("/record/requestHash").asText(), reply);
@@ -268,7 +272,7 @@ class ValuesTest {
                 new Object(), Double.NaN, "\ud800", circle, new Pages(rest), Stream.of(1), (Runnable) () -> {})) {
             assertThrows(
                     IllegalArgumentException.class,
-                    () -> rig.onced.once(Rig.call().request(request), Void.class, a -> null));
+                    () -> rig.onced.once(ClientFixture.call().request(request), Void.class, a -> null));
         }
         assertTrue(rest.hasNext());
         assertEquals(List.of(), rig.sent);

@@ -179,7 +179,9 @@ class OnceTest {
 
     @BeforeAll
     static void start() {
-        app = Apps.of(cluster, Setup.class, Bank.class).properties("window=1h").run();
+        app = TestApps.of(cluster, Setup.class, Bank.class)
+                .properties("window=1h")
+                .run();
         bank = app.getBean(Bank.class);
     }
 
@@ -198,8 +200,8 @@ class OnceTest {
         assertThat(bank.charge(new Order(7, 100))).isEqualTo(bank.charge(new Order(7, 100)));
         assertThat(bank.handle("a")).isEqualTo(bank.handle("a"));
         assertThat(runs).hasValue(2);
-        assertThat(Apps.status(cluster, "charge:7:1")).isEqualTo("committed");
-        assertThat(Apps.status(cluster, "inherited:a")).isEqualTo("committed");
+        assertThat(TestApps.status(cluster, "charge:7:1")).isEqualTo("committed");
+        assertThat(TestApps.status(cluster, "inherited:a")).isEqualTo("committed");
     }
 
     @Test
@@ -222,9 +224,9 @@ class OnceTest {
         assertThatIllegalArgumentException().isThrownBy(() -> bank.handle(null));
         assertThatIllegalArgumentException().isThrownBy(() -> bank.joined("pay:", null));
         bank.joined("pay:", "1");
-        assertThat(Apps.status(cluster, "pay:1:end")).isEqualTo("committed");
+        assertThat(TestApps.status(cluster, "pay:1:end")).isEqualTo("committed");
         assertThat(runs).hasValue(0);
-        assertThat(Apps.status(cluster, "charge:null:1")).isEqualTo("none");
+        assertThat(TestApps.status(cluster, "charge:null:1")).isEqualTo("none");
     }
 
     @Test
@@ -298,7 +300,7 @@ class OnceTest {
     @Test
     void argumentsAreValidatedBeforeTheClaim() {
         assertThatThrownBy(() -> bank.validated("invalid-1", -1)).isInstanceOf(ConstraintViolationException.class);
-        assertThat(Apps.status(cluster, "invalid-1")).isEqualTo("none");
+        assertThat(TestApps.status(cluster, "invalid-1")).isEqualTo("none");
     }
 
     @Test
@@ -316,7 +318,7 @@ class OnceTest {
 
     @Test
     void aMethodOfTheSameNameInAnotherBeanIsNotSkipped() {
-        try (var other = Apps.of(cluster, Mailer.class).run()) {
+        try (var other = TestApps.of(cluster, Mailer.class).run()) {
             bank.handle("shared");
             assertThatThrownBy(() -> other.getBean(Mailer.class).handle("shared"))
                     .isInstanceOf(Conflict.class);
@@ -419,7 +421,7 @@ class OnceTest {
 
     @Test
     void aBeanMayCallItselfThroughItsProxy() {
-        try (var other = Apps.of(cluster, Careful.class).run()) {
+        try (var other = TestApps.of(cluster, Careful.class).run()) {
             Careful bean = other.getBean(Careful.class);
             assertThat(List.of(bean.byOverload(), bean.byProvider(), bean.byReference(), bean.byArgument(bean)))
                     .containsOnly(bean.unbound().apply(bean, "careful-1"));
@@ -447,7 +449,8 @@ class OnceTest {
     @Test
     @SuppressWarnings("unchecked")
     void anInterfaceCanHaveTheAnnotationAndTheProxy() {
-        try (var other = Apps.of(cluster, ByInterfaces.class, FinalPayer.class).run()) {
+        try (var other =
+                TestApps.of(cluster, ByInterfaces.class, FinalPayer.class).run()) {
             Payer<String> payer = other.getBean(Payer.class);
             assertThat(AopUtils.isJdkDynamicProxy(payer)).isTrue();
             assertThat(List.of(payer.pay("interface-1"), payer.pay("interface-1")))
@@ -463,7 +466,7 @@ class OnceTest {
         }
 
         public static void main(String[] args) {
-            try (var bare = Apps.of(args[0], Bare.class).run()) {
+            try (var bare = TestApps.of(args[0], Bare.class).run()) {
                 Bare bean = bare.getBean(Bare.class);
                 System.out.print(bean.run("bare-0001").equals(bean.run("bare-0001")));
             }
@@ -478,7 +481,7 @@ class OnceTest {
                                 + "micrometer-core|spring-web|tomcat|actuator|spring-boot-(health|micrometer|servlet|web)|kotlin|"
                                 + "spring-boot-(jdbc|jpa|sql|data|hibernate|jackson|transaction|persistence|kafka)).*"))
                 .collect(Collectors.joining(File.pathSeparator));
-        Process process = Apps.java(
+        Process process = TestApps.java(
                         path, Bare.class.getName(), cluster.endpoints().get(0))
                 .start();
         assertThat(new String(process.getInputStream().readAllBytes())).endsWith("true");

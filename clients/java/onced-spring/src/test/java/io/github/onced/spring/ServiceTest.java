@@ -124,7 +124,7 @@ class ServiceTest {
     @BeforeAll
     static void start(@TempDir Path classes) throws Exception {
         String path = System.getProperty("java.class.path");
-        Process compiler = Apps.java(
+        Process compiler = TestApps.java(
                         path,
                         "org.jetbrains.kotlin.cli.jvm.K2JVMCompiler",
                         "-no-stdlib",
@@ -155,7 +155,7 @@ class ServiceTest {
         Class<?>[] beans = Stream.of(names)
                 .map(name -> ClassUtils.resolveClassName(name, kotlin))
                 .toArray(Class<?>[]::new);
-        return Apps.of(cluster, beans).resourceLoader(new DefaultResourceLoader(kotlin));
+        return TestApps.of(cluster, beans).resourceLoader(new DefaultResourceLoader(kotlin));
     }
 
     @AfterAll
@@ -238,6 +238,6 @@ class ServiceTest {
         "NotOpen, the method is final"
     })
     void whatCannotBeGuardedInKotlinStopsTheStart(String bean, String says) {
-        StartTest.refused(with("shop." + bean), "@Once on shop." + bean + ".pay", says);
+        StartupChecksTest.refused(with("shop." + bean), "@Once on shop." + bean + ".pay", says);
     }
 }

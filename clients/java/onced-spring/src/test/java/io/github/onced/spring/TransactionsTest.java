@@ -208,7 +208,7 @@ class TransactionsTest {
     void nothingIsLeft(ThrowingCallable call, String says) {
         assertThatThrownBy(call).isInstanceOf(NotStarted.class).hasMessageContaining(says);
         assertThat(rows()).isZero();
-        assertThat(Apps.status(cluster, key)).isEqualTo("released");
+        assertThat(TestApps.status(cluster, key)).isEqualTo("released");
     }
 
     static TransactionTemplate template(String manager, int propagation) {
@@ -240,7 +240,7 @@ class TransactionsTest {
         shop.plain(key, sellsWith(new TransactionSynchronization() {
             @Override
             public void afterCommit() {
-                atCommit[0] = Apps.status(cluster, key);
+                atCommit[0] = TestApps.status(cluster, key);
             }
         }));
         assertThat(atCommit).containsExactly("pending");
@@ -260,7 +260,7 @@ class TransactionsTest {
                 assertThatIllegalStateException().isThrownBy(() -> tx.once(Call.key(key), int.class, c -> 1));
             });
         }
-        assertThat(Apps.status(cluster, key)).isEqualTo("none");
+        assertThat(TestApps.status(cluster, key)).isEqualTo("none");
         tx.once(Call.key(key), Sale.class, connection -> sell(key));
         assertThat(rows()).isOne();
     }
@@ -328,7 +328,7 @@ class TransactionsTest {
             }
         }));
         assertThat(result).isEqualTo(key);
-        assertThat(Apps.status(cluster, key)).isEqualTo("committed");
+        assertThat(TestApps.status(cluster, key)).isEqualTo("committed");
         key += "-audit";
         assertThat(rows()).isOne();
     }

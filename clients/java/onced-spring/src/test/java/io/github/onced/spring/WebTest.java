@@ -274,13 +274,13 @@ class WebTest {
 
     @Test
     void aTestNeedsNoCluster() throws IOException {
-        try (var memory = Apps.of(cluster, Payments.class)
+        try (var memory = TestApps.of(cluster, Payments.class)
                 .properties("onced.in-memory=true")
                 .run()) {
             Payments payments = memory.getBean(Payments.class);
             assertThat(payments.charge(key, "ok")).isEqualTo(payments.charge(key, "ok"));
             assertThat(memory.getBean(Onced.class).get(key)).isPresent();
-            assertThat(Apps.status(cluster, key)).isEqualTo("none");
+            assertThat(TestApps.status(cluster, key)).isEqualTo("none");
         }
     }
 

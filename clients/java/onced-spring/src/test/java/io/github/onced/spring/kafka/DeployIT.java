@@ -1,7 +1,7 @@
 package io.github.onced.spring.kafka;
 
-import static io.github.onced.spring.kafka.Parts.await;
-import static io.github.onced.spring.kafka.Parts.awaitCommitted;
+import static io.github.onced.spring.kafka.KafkaFixture.await;
+import static io.github.onced.spring.kafka.KafkaFixture.awaitCommitted;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
@@ -39,11 +39,11 @@ class DeployIT {
     private static final Duration OUTAGE = LONG ? Duration.ofMinutes(1) : Duration.ZERO;
     private static final String KEY = "@kafkaCall.of(#record, #record.value().id())";
 
-    private final String topic = Parts.topic(2);
-    private final String group = Parts.unique("group");
+    private final String topic = KafkaFixture.topic(2);
+    private final String group = KafkaFixture.unique("group");
     private final String schema = group.replace('-', '_');
     private final JdbcTemplate outside =
-            new JdbcTemplate(new DriverManagerDataSource(Parts.JDBC + "&currentSchema=" + schema));
+            new JdbcTemplate(new DriverManagerDataSource(KafkaFixture.JDBC + "&currentSchema=" + schema));
     private int payments;
     private int records;
 
@@ -99,16 +99,16 @@ class DeployIT {
     }
 
     /** Starts a version with a group that has no offsets. */
-    private ConfigurableApplicationContext deploy(Class<?> version, Relay database) throws Exception {
+    private ConfigurableApplicationContext deploy(Class<?> version, TcpProxy database) throws Exception {
         await("the group is empty", () -> !hasMembers());
-        if (Parts.committed(group) > 0) {
-            Parts.ADMIN.deleteConsumerGroups(List.of(group)).all().get();
+        if (KafkaFixture.committed(group) > 0) {
+            KafkaFixture.ADMIN.deleteConsumerGroups(List.of(group)).all().get();
         }
-        List<String> arguments = new ArrayList<>(Parts.bootArguments());
+        List<String> arguments = new ArrayList<>(KafkaFixture.bootArguments());
         arguments.removeIf(argument -> argument.startsWith("--spring.datasource.url"));
         arguments.addAll(List.of(
                 "--topic=" + topic,
-                "--spring.datasource.url=" + Parts.JDBC.replaceFirst(":\\d+/", ":" + database.port() + "/")
+                "--spring.datasource.url=" + KafkaFixture.JDBC.replaceFirst(":\\d+/", ":" + database.port() + "/")
                         + "&currentSchema=" + schema,
                 "--spring.datasource.hikari.connection-timeout=1000",
                 "--spring.kafka.listener.concurrency=2",
@@ -121,8 +121,8 @@ class DeployIT {
     }
 
     private boolean hasMembers() throws Exception {
-        return Parts.committed(group) > 0
-                && !Parts.ADMIN
+        return KafkaFixture.committed(group) > 0
+                && !KafkaFixture.ADMIN
                         .describeConsumerGroups(List.of(group))
                         .all()
                         .get()
@@ -145,7 +145,7 @@ class DeployIT {
     private void publish(int id, int cents) throws Exception {
         String coupon = id % 3 == 0 ? ",\"coupon\":\"spring\"" : "";
         String json = "{\"id\":\"p-" + id + "\",\"cents\":" + cents + coupon + "}";
-        Parts.send(List.of(new ProducerRecord<>(topic, id % 2, null, json.getBytes(UTF_8))));
+        KafkaFixture.send(List.of(new ProducerRecord<>(topic, id % 2, null, json.getBytes(UTF_8))));
         records++;
     }
 
@@ -163,7 +163,7 @@ class DeployIT {
     void everyMessageIsBookedOnce() throws Exception {
         outside.execute("CREATE SCHEMA " + schema + "; CREATE TABLE ledger (id text); CREATE TABLE onced_effects"
                 + " (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())");
-        try (Relay database = new Relay(URI.create(Parts.variable("ONCED_TEST_POSTGRES")))) {
+        try (TcpProxy database = new TcpProxy(URI.create(KafkaFixture.variable("ONCED_TEST_POSTGRES")))) {
             database.open = true;
             FutureTask<Void> load;
             try (var before = deploy(Before.class, database)) {
@@ -184,7 +184,7 @@ class DeployIT {
             try (var back = deploy(Before.class, database)) {
                 produce();
                 awaitCommitted(group, records);
-                assertThat(Parts.read(topic + "-dlt")).isEmpty();
+                assertThat(KafkaFixture.read(topic + "-dlt")).isEmpty();
                 publish(3, 999);
                 awaitCommitted(group, records);
                 assertThat(back.isRunning()).isTrue();
@@ -193,12 +193,12 @@ class DeployIT {
         assertThat(outside.queryForList("SELECT id FROM ledger", String.class))
                 .hasSize(payments)
                 .doesNotHaveDuplicates();
-        assertThat(Parts.read(topic + "-dlt"))
+        assertThat(KafkaFixture.read(topic + "-dlt"))
                 .singleElement()
-                .matches(letter -> Parts.text(letter).contains("999"));
+                .matches(letter -> KafkaFixture.text(letter).contains("999"));
     }
 
-    private void outage(Relay database, FutureTask<Void> load, Onced client) throws Exception {
+    private void outage(TcpProxy database, FutureTask<Void> load, Onced client) throws Exception {
         long ends = System.nanoTime() + OUTAGE.toNanos();
         database.cut();
         load.get();

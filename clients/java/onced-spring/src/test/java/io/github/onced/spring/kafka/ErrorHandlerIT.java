@@ -1,10 +1,10 @@
 package io.github.onced.spring.kafka;
 
-import static io.github.onced.spring.kafka.Parts.await;
-import static io.github.onced.spring.kafka.Parts.awaitCommitted;
-import static io.github.onced.spring.kafka.Parts.committed;
-import static io.github.onced.spring.kafka.Parts.header;
-import static io.github.onced.spring.kafka.Parts.send;
+import static io.github.onced.spring.kafka.KafkaFixture.await;
+import static io.github.onced.spring.kafka.KafkaFixture.awaitCommitted;
+import static io.github.onced.spring.kafka.KafkaFixture.committed;
+import static io.github.onced.spring.kafka.KafkaFixture.header;
+import static io.github.onced.spring.kafka.KafkaFixture.send;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
@@ -62,13 +62,13 @@ import org.springframework.util.backoff.FixedBackOff;
 @Execution(ExecutionMode.CONCURRENT)
 class ErrorHandlerIT {
     private static final Onced ONCED =
-            Onced.builder().endpoints(Parts.ENDPOINTS).build();
+            Onced.builder().endpoints(KafkaFixture.ENDPOINTS).build();
 
-    private final String topic = Parts.topic(2);
-    private final String group = Parts.unique("group");
+    private final String topic = KafkaFixture.topic(2);
+    private final String group = KafkaFixture.unique("group");
     private final Map<String, Object> config = new HashMap<>(Map.of(
             "bootstrap.servers",
-            Parts.BROKER,
+            KafkaFixture.BROKER,
             "auto.offset.reset",
             "earliest",
             "heartbeat.interval.ms",
@@ -148,8 +148,8 @@ class ErrorHandlerIT {
     }
 
     private List<String> deadLetters() {
-        return Parts.read(topic + "-dlt").stream()
-                .map(letter -> Parts.text(letter) + " " + header(letter, "onced-cause"))
+        return KafkaFixture.read(topic + "-dlt").stream()
+                .map(letter -> KafkaFixture.text(letter) + " " + header(letter, "onced-cause"))
                 .toList();
     }
 
@@ -221,7 +221,7 @@ class ErrorHandlerIT {
 
     @Test
     void waitsThroughAnOutageBeforeAndAfterTheWork() throws Exception {
-        try (Relay relay = new Relay(URI.create(Parts.ENDPOINTS.split(",")[0]));
+        try (TcpProxy relay = new TcpProxy(URI.create(KafkaFixture.ENDPOINTS.split(",")[0]));
                 Onced onced = Onced.builder()
                         .endpoints("http://127.0.0.1:" + relay.port())
                         .discovery(false)
@@ -294,7 +294,7 @@ class ErrorHandlerIT {
                         "conflict idempotency_key_conflict",
                         "not-started not_started",
                         "bug listener_error");
-        var letter = Parts.read(topic + "-dlt").get(1);
+        var letter = KafkaFixture.read(topic + "-dlt").get(1);
         assertThat(header(letter, "onced-key")).isEqualTo("kafka:" + group + ":" + topic + ":failed");
         assertThat(header(letter, "onced-group")).isEqualTo(group);
         assertThat(header(letter, "onced-origin")).startsWith(topic + ":0:1:");
@@ -355,11 +355,11 @@ class ErrorHandlerIT {
             throw new IOException("timeout");
         })));
         awaitCommitted(group, 1);
-        var letter = Parts.read(topic + "-dlt").get(0);
+        var letter = KafkaFixture.read(topic + "-dlt").get(0);
         send(List.of(new ProducerRecord<>(topic, 1, letter.key(), letter.value(), letter.headers())));
         awaitCommitted(group, 2);
         assertThat(effects).containsExactly("a");
-        assertThat(Parts.read(topic + "-dlt"))
+        assertThat(KafkaFixture.read(topic + "-dlt"))
                 .extracting(again -> header(again, "onced-key"))
                 .containsExactly(header(letter, "onced-key"), header(letter, "onced-key"));
     }
@@ -390,16 +390,16 @@ class ErrorHandlerIT {
         // The broker learns of a new topic after the controller has confirmed it.
         await(
                 "the broker knows " + topic,
-                () -> Parts.ADMIN.listTopics().names().get().contains(topic));
+                () -> KafkaFixture.ADMIN.listTopics().names().get().contains(topic));
         var resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
         var change = new AlterConfigOp(new ConfigEntry("max.message.bytes", "" + bytes), AlterConfigOp.OpType.SET);
-        Parts.ADMIN
+        KafkaFixture.ADMIN
                 .incrementalAlterConfigs(Map.of(resource, List.of(change)))
                 .all()
                 .get();
         await(
                 "the limit holds",
-                () -> Parts.ADMIN
+                () -> KafkaFixture.ADMIN
                         .describeConfigs(List.of(resource))
                         .all()
                         .get()
@@ -439,7 +439,7 @@ class ErrorHandlerIT {
         start(container(this::guarded));
         awaitCommitted(group, 4);
         assertThat(effects).containsExactly(1, 2);
-        var letters = Parts.read(topic + "-dlt");
+        var letters = KafkaFixture.read(topic + "-dlt");
         assertThat(letters).extracting(l -> header(l, "onced-cause")).containsExactly("unreadable", "unreadable");
         assertThat(letters.get(0).key()).isEqualTo(bad.key());
         assertThat(letters.get(0).value()).isEqualTo(large);
@@ -466,9 +466,9 @@ class ErrorHandlerIT {
         start(container);
         awaitCommitted(group, 1);
         container.stop();
-        Parts.ADMIN.deleteTopics(List.of(topic)).all().get();
+        KafkaFixture.ADMIN.deleteTopics(List.of(topic)).all().get();
         awaitCommitted(group, 0);
-        Parts.create(topic, 2, Map.of());
+        KafkaFixture.create(topic, 2, Map.of());
         sendAndForgetTopic(System.currentTimeMillis());
         container.start();
         awaitCommitted(group, 1);
@@ -477,7 +477,7 @@ class ErrorHandlerIT {
 
     /** The shared producer would keep asking for the topic, and the broker creates a missing one when it is asked. */
     private void sendAndForgetTopic(long timestamp) throws Exception {
-        Map<String, Object> broker = Map.of("bootstrap.servers", Parts.BROKER);
+        Map<String, Object> broker = Map.of("bootstrap.servers", KafkaFixture.BROKER);
         try (var producer = new KafkaProducer<>(broker, new StringSerializer(), new StringSerializer())) {
             producer.send(new ProducerRecord<>(topic, 0, timestamp, null, "a")).get();
         }
@@ -551,7 +551,7 @@ class ErrorHandlerIT {
         await(
                 "it has left its group",
                 () -> committed(group) > 0
-                        || Parts.ADMIN
+                        || KafkaFixture.ADMIN
                                 .describeConsumerGroups(List.of(group))
                                 .all()
                                 .get()
@@ -604,7 +604,7 @@ class ErrorHandlerIT {
 
     private static DefaultKafkaProducerFactory<String, String> producers(Map<String, Object> more) {
         Map<String, Object> config = new HashMap<>(more);
-        config.put("bootstrap.servers", Parts.BROKER);
+        config.put("bootstrap.servers", KafkaFixture.BROKER);
         return new DefaultKafkaProducerFactory<>(config, new StringSerializer(), new StringSerializer());
     }
 

@@ -1,8 +1,8 @@
 package io.github.onced.spring.kafka;
 
-import static io.github.onced.spring.kafka.Parts.awaitCommitted;
-import static io.github.onced.spring.kafka.Parts.header;
-import static io.github.onced.spring.kafka.Parts.send;
+import static io.github.onced.spring.kafka.KafkaFixture.awaitCommitted;
+import static io.github.onced.spring.kafka.KafkaFixture.header;
+import static io.github.onced.spring.kafka.KafkaFixture.send;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.junit.jupiter.params.provider.Arguments.arguments;
@@ -45,8 +45,8 @@ class ListenersIT {
     private static final String KEY = "@kafkaCall.of(#record, #record.key())";
     private static final List<String> EFFECTS = new CopyOnWriteArrayList<>();
 
-    private final String topic = Parts.topic(1);
-    private final String group = Parts.unique("group");
+    private final String topic = KafkaFixture.topic(1);
+    private final String group = KafkaFixture.unique("group");
 
     ListenersIT() throws Exception {
         EFFECTS.clear();
@@ -61,7 +61,7 @@ class ListenersIT {
     }
 
     private ConfigurableApplicationContext run(Class<?> listener, String... more) {
-        List<String> arguments = new ArrayList<>(Parts.bootArguments());
+        List<String> arguments = new ArrayList<>(KafkaFixture.bootArguments());
         arguments.addAll(List.of("--topic=" + topic, "--spring.kafka.consumer.group-id=" + group));
         arguments.addAll(List.of(more));
         arguments.add("--logging.level.org.springframework.boot=off"); // the refusals that are expected
@@ -81,12 +81,12 @@ class ListenersIT {
 
     @Test
     void anAnnotatedListenerNeedsNoSetup() throws Exception {
-        Parts.create(group + ".dead", 1, Map.of());
+        KafkaFixture.create(group + ".dead", 1, Map.of());
         send(topic, 0, "a", "bad", "a", "bad", "b");
         try (var application = run(Good.class, "--onced.kafka.dead-letter-topic={group}.dead")) {
             awaitCommitted(group, 5);
             assertThat(EFFECTS).containsExactly("a", "bad", "b");
-            assertThat(Parts.read(group + ".dead"))
+            assertThat(KafkaFixture.read(group + ".dead"))
                     .extracting(letter -> header(letter, "onced-key"))
                     .hasSize(2)
                     .containsOnly("kafka:" + group + ":" + topic + ":bad");
@@ -98,7 +98,7 @@ class ListenersIT {
             later.setupMessageListener((MessageListener<?, ?>)
                     record -> EFFECTS.add(KafkaCall.of(record, "id").storedKey()));
             later.start();
-            Parts.await("a container made later has run", () -> EFFECTS.size() == 8 || !later.isRunning());
+            KafkaFixture.await("a container made later has run", () -> EFFECTS.size() == 8 || !later.isRunning());
             later.stop();
             assertThat(EFFECTS).contains("kafka:" + group + "-later:" + topic + ":id");
         }
@@ -158,8 +158,8 @@ class ListenersIT {
     }
 
     private List<String> deadLetters() {
-        return Parts.read(topic + "-dlt").stream()
-                .map(letter -> Parts.text(letter) + " " + header(letter, "onced-cause"))
+        return KafkaFixture.read(topic + "-dlt").stream()
+                .map(letter -> KafkaFixture.text(letter) + " " + header(letter, "onced-cause"))
                 .toList();
     }
 
@@ -190,7 +190,7 @@ class ListenersIT {
             awaitCommitted(group, 2);
             assertThat(EFFECTS).containsExactlyInAnyOrder("failed", "not_started");
 
-            var letters = Parts.read(topic + "-dlt");
+            var letters = KafkaFixture.read(topic + "-dlt");
             for (var letter : letters) { // a crash can leave two copies
                 send(List.of(new ProducerRecord<>(letter.topic(), 0, letter.key(), letter.value(), letter.headers())));
             }
@@ -239,8 +239,8 @@ class ListenersIT {
             awaitCommitted(topic + "-new", 2);
             assertThat(application.isRunning()).isTrue();
         }
-        assertThat(Parts.read(topic + "-dlt"))
-                .extracting(letter -> Parts.text(letter) + " " + header(letter, "onced-group"))
+        assertThat(KafkaFixture.read(topic + "-dlt"))
+                .extracting(letter -> KafkaFixture.text(letter) + " " + header(letter, "onced-group"))
                 .containsExactlyInAnyOrder("a " + topic + "-new", "b " + topic + "-old");
     }
 
@@ -260,9 +260,12 @@ class ListenersIT {
     void theFailureOfAReturnedFutureIsADeadLetter() throws Exception {
         send(topic, 0, "a", "b");
         try (var application = run(FutureWithItsOwnKey.class, "--spring.kafka.listener.poll-timeout=200ms")) {
-            Parts.await(
-                    "both are dead letters", () -> Parts.read(topic + "-dlt").size() >= 2);
-            assertThat(Parts.read(topic + "-dlt")).extracting(Parts::text).containsOnly("a", "b");
+            KafkaFixture.await(
+                    "both are dead letters",
+                    () -> KafkaFixture.read(topic + "-dlt").size() >= 2);
+            assertThat(KafkaFixture.read(topic + "-dlt"))
+                    .extracting(KafkaFixture::text)
+                    .containsOnly("a", "b");
             assertThat(application.isRunning()).isTrue();
         }
     }

@@ -1,7 +1,7 @@
 package io.github.onced.spring.kafka;
 
-import static io.github.onced.spring.kafka.Parts.await;
-import static io.github.onced.spring.kafka.Parts.header;
+import static io.github.onced.spring.kafka.KafkaFixture.await;
+import static io.github.onced.spring.kafka.KafkaFixture.header;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
@@ -39,8 +39,8 @@ class ProofIT {
     @TempDir(cleanup = CleanupMode.ON_SUCCESS)
     Path logs;
 
-    private final String topic = Parts.topic(PARTITIONS);
-    private final SingleConnectionDataSource database = new SingleConnectionDataSource(Parts.JDBC, true);
+    private final String topic = KafkaFixture.topic(PARTITIONS);
+    private final SingleConnectionDataSource database = new SingleConnectionDataSource(KafkaFixture.JDBC, true);
     private final JdbcTemplate sql = new JdbcTemplate(database);
     private final List<Consumer> started = new ArrayList<>();
     private int sent;
@@ -124,9 +124,11 @@ class ProofIT {
         }
         for (String group : GROUPS) {
             // The deadline is for a standstill: a busy machine may need long for all of them.
-            while (Parts.committed(topic + "-" + group) < MESSAGES) {
+            while (KafkaFixture.committed(topic + "-" + group) < MESSAGES) {
                 long rows = rows();
-                await(group + " goes on", () -> rows() > rows || Parts.committed(topic + "-" + group) == MESSAGES);
+                await(
+                        group + " goes on",
+                        () -> rows() > rows || KafkaFixture.committed(topic + "-" + group) == MESSAGES);
             }
         }
         SoftAssertions.assertSoftly(this::check);
@@ -135,7 +137,7 @@ class ProofIT {
     private void check(SoftAssertions softly) {
         Set<String> all = new HashSet<>(
                 IntStream.range(0, MESSAGES).mapToObj(i -> "m-" + i).toList());
-        var letters = Parts.read(topic + "-dlt");
+        var letters = KafkaFixture.read(topic + "-dlt");
         for (String name : GROUPS) {
             String group = topic + "-" + name;
             List<String> rows =
@@ -145,7 +147,7 @@ class ProofIT {
                     .toList();
             Set<String> lost = new HashSet<>(all);
             rows.forEach(lost::remove);
-            dead.forEach(letter -> lost.remove(Parts.text(letter)));
+            dead.forEach(letter -> lost.remove(KafkaFixture.text(letter)));
             List<String> committed = new ArrayList<>();
             List<String> left = new ArrayList<>();
             for (JsonNode record : records((name.endsWith("a") ? "kafka:" : "kafka-at:") + group + ":")) {
@@ -196,7 +198,7 @@ class ProofIT {
 
     private boolean hasPartitions(Consumer consumer) throws Exception {
         List<String> groups = GROUPS.stream().map(name -> topic + "-" + name).toList();
-        return Parts.ADMIN.describeConsumerGroups(groups).describedGroups().values().stream()
+        return KafkaFixture.ADMIN.describeConsumerGroups(groups).describedGroups().values().stream()
                 .allMatch(group -> group.toCompletionStage()
                         .thenApply(found -> found.members().stream()
                                 .anyMatch(member -> member.clientId().startsWith(consumer.log.getFileName() + "-")
@@ -218,7 +220,7 @@ class ProofIT {
             byte[] id = ("m-" + sent).getBytes(UTF_8);
             records.add(new ProducerRecord<>(topic, sent % PARTITIONS, id, id));
         }
-        Parts.send(records);
+        KafkaFixture.send(records);
     }
 
     private Consumer start() throws IOException {
@@ -238,7 +240,7 @@ class ProofIT {
                 // Shorter than the lease, so that the next consumer finds the key in flight.
                 "--spring.kafka.consumer.properties.session.timeout.ms=5000",
                 "--spring.kafka.consumer.properties.heartbeat.interval.ms=500"));
-        command.addAll(Parts.bootArguments());
+        command.addAll(KafkaFixture.bootArguments());
         Process process = new ProcessBuilder(command)
                 .redirectErrorStream(true)
                 .redirectOutput(log.toFile())
@@ -249,7 +251,8 @@ class ProofIT {
 
     private static JsonNode records(String prefix) {
         try {
-            String json = run(Parts.variable("ONCED_BIN"), "key", "ls", "--all", "--prefix", prefix, "-o", "json");
+            String json =
+                    run(KafkaFixture.variable("ONCED_BIN"), "key", "ls", "--all", "--prefix", prefix, "-o", "json");
             return new ObjectMapper().readTree(json).path("records");
         } catch (Exception e) {
             throw new AssertionError(e);

@@ -78,7 +78,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 
 /** Counts the entries into a method, with each kind of advice inside and outside of {@link Once}. */
 @Timeout(300)
-class EntriesTest {
+class EntryTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
@@ -255,7 +255,7 @@ class EntriesTest {
     }
 
     static ConfigurableApplicationContext start(Class<?> setup, int order) {
-        return Apps.of(cluster, Common.class, setup, Manager.class, Bank.class)
+        return TestApps.of(cluster, Common.class, setup, Manager.class, Bank.class)
                 .properties("order=" + order)
                 .run();
     }
@@ -352,7 +352,7 @@ class EntriesTest {
     @MethodSource("all")
     void workThatDidNotStartRunsLater(String method, String place) throws Exception {
         assertThat(call(method, place, new Down(), new Down(), new Down())).isEqualTo("Down");
-        assertThat(Apps.status(cluster, key)).isEqualTo("released");
+        assertThat(TestApps.status(cluster, key)).isEqualTo("released");
         assertThat(call(method, place)).isEqualTo("entry " + entries.get());
     }
 
@@ -394,7 +394,7 @@ class EntriesTest {
         TransactionTemplate outer = new TransactionTemplate(apps.get("inside").getBean(Manager.class));
         outer.executeWithoutResult(status -> assertThatIllegalStateException()
                 .isThrownBy(() -> apps.get("inside").getBean(Bank.class).transactional(key, () -> "entered")));
-        assertThat(Apps.status(cluster, key)).isEqualTo("none");
+        assertThat(TestApps.status(cluster, key)).isEqualTo("none");
     }
 
     @Test
@@ -433,7 +433,7 @@ class EntriesTest {
     @ParameterizedTest
     @ValueSource(strings = {"inside", "outside"})
     void aLoopOverOneInvocationDoesNotRepeatATimeout(String place) throws Exception {
-        custom = EntriesTest::loop;
+        custom = EntryTest::loop;
         assertDoubt(call("custom", place, new IOException("timeout")), place);
         assertThat(entries).hasValue(1);
     }
@@ -441,7 +441,7 @@ class EntriesTest {
     @ParameterizedTest
     @ValueSource(strings = {"inside", "outside"})
     void aLoopOverOneInvocationHasItsLastTryRecorded(String place) throws Exception {
-        custom = EntriesTest::loop;
+        custom = EntryTest::loop;
         assertThat(call("custom", place, new Down(), new Down())).isEqualTo("entry 3");
         assertThat(call("custom", place)).isEqualTo("entry 3");
     }
@@ -534,7 +534,7 @@ class EntriesTest {
             withPayees(call, new Batch("a"));
             return withPayees(call, new Batch("a"));
         };
-        try (Warnings warnings = new Warnings()) {
+        try (WarningCollector warnings = new WarningCollector()) {
             assertThat(payOut(new Batch("a"))).isEqualTo("entry 1");
             assertThat(warnings.messages).singleElement().asString().contains("customPayouts", "equal arguments");
         }

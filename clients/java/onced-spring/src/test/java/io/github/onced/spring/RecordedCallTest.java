@@ -26,7 +26,7 @@ import org.springframework.context.annotation.Lazy;
 import tools.jackson.databind.json.JsonMapper;
 
 /** What a call is recorded as: its operation, its arguments and its result. */
-class NamesTest {
+class RecordedCallTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
@@ -117,7 +117,7 @@ class NamesTest {
 
     @BeforeAll
     static void start() {
-        app = Apps.of(cluster, Beans.class).run();
+        app = TestApps.of(cluster, Beans.class).run();
         ledger = app.getBean("ledger", Ledger.class);
     }
 
@@ -178,7 +178,7 @@ class NamesTest {
 
     @Test
     void theyCauseAWarningUnlessTheyAreNamed() {
-        try (Warnings warnings = new Warnings()) {
+        try (WarningCollector warnings = new WarningCollector()) {
             asReleased(Ledger.class, "named", key + "-1", Map.of("cents", 0), null);
             assertThat(ledger.named(key + "-1", new Captured(0), null, false)).isEqualTo("by the release");
             asReleased(Ledger.class, "named", key + "-2", Map.of(), null);
@@ -232,7 +232,7 @@ class NamesTest {
     @ValueSource(ints = {2, 3})
     void aResultIsWrittenWithItsDeclaredTypeAndAllItsFields(int jackson) {
         Object mapper = jackson == 2 ? new ObjectMapper().findAndRegisterModules() : new JsonMapper();
-        try (var other = Apps.of(cluster, Results.class)
+        try (var other = TestApps.of(cluster, Results.class)
                 .initializers(context -> context.getBeanFactory().registerSingleton("mapper", mapper))
                 .run()) {
             Results results = other.getBean(Results.class);

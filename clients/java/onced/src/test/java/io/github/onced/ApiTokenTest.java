@@ -10,7 +10,7 @@ import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
-class TokenTest {
+class ApiTokenTest {
     private long now;
 
     private record Step(String saved, String valid, String sent) {}

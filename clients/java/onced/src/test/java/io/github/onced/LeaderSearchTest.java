@@ -21,7 +21,7 @@ import org.junit.jupiter.api.DynamicTest;
 import org.junit.jupiter.api.TestFactory;
 
 /** Plays clients/vectors/leader.json, with simulated nodes and a clock that only the case moves. */
-class LeaderTest {
+class LeaderSearchTest {
     @TestFactory
     Stream<DynamicTest> cases() throws Exception {
         List<DynamicTest> tests = new ArrayList<>();
@@ -94,7 +94,7 @@ class LeaderTest {
                             () -> nodes.newCall(body == null ? "" : "commit", "k", body, now() + 100_000, any -> true)
                                     .send())
                     .get(2, TimeUnit.MINUTES);
-            Rig.until("idle", () -> tasks.get() == 0);
+            ClientFixture.until("idle", () -> tasks.get() == 0);
             return response.textField("host");
         }
 
@@ -115,7 +115,8 @@ class LeaderTest {
                     ? "{'status':503,'code':'idempotency_unavailable','applied':'no'}"
                     : "{'host':'" + host
                             + "','nodes':[{'id':'n1','httpAddress':'n1'},{'id':'n2','httpAddress':'n2'},{'id':'n3','httpAddress':'n3'}]}";
-            return Rig.reply(busy ? 503 : 200, text.replace('\'', '"'), "Onced-Node", node, "Onced-Leader", leader);
+            return ClientFixture.reply(
+                    busy ? 503 : 200, text.replace('\'', '"'), "Onced-Node", node, "Onced-Leader", leader);
         }
     }
 }

@@ -37,8 +37,9 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 
 /** What a request has and its digest lacks causes one warning, and nothing else does. */
-class BlindSpotsTest {
-    final Rig rig = new Rig(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
+class UnhashedFieldCheckerTest {
+    final ClientFixture rig =
+            new ClientFixture(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
     final UnhashedFieldChecker spots = new UnhashedFieldChecker(new Log());
 
     @AfterEach

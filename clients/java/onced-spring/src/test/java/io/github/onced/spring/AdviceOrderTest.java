@@ -36,7 +36,7 @@ import org.springframework.transaction.annotation.EnableTransactionManagement;
 import org.springframework.transaction.annotation.Transactional;
 
 /** Advice that is ordered inside transactions, and so inside {@link Once}. */
-class AdviceTest {
+class AdviceOrderTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
@@ -101,7 +101,7 @@ class AdviceTest {
     @BeforeAll
     static void start() {
         log.start();
-        app = Apps.of(cluster, Setup.class, Bank.class, Inside.class, Outside.class)
+        app = TestApps.of(cluster, Setup.class, Bank.class, Inside.class, Outside.class)
                 .properties("logging.level." + Once.class.getName() + "=warn")
                 .initializers(context -> ((Logger) LoggerFactory.getLogger(Once.class)).addAppender(log))
                 .run();
@@ -141,7 +141,7 @@ class AdviceTest {
     @Test
     void aDeniedCallClaimsNothing() {
         assertThatThrownBy(() -> as("GUEST", Bank::before, "denied-01")).isInstanceOf(AccessDeniedException.class);
-        assertThat(Apps.status(cluster, "denied-01")).isEqualTo("none");
+        assertThat(TestApps.status(cluster, "denied-01")).isEqualTo("none");
     }
 
     @Test

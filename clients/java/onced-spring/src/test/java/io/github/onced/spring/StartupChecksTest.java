@@ -42,7 +42,7 @@ import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
 /** What stops an application at its start. */
-class StartTest {
+class StartupChecksTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
@@ -409,7 +409,7 @@ class StartTest {
     @ParameterizedTest
     @MethodSource("misuses")
     void aMethodThatCannotBeGuarded(Class<?> bean, String says) {
-        refused(Apps.of(cluster, bean), "@Once on ", ".pay: ", says);
+        refused(TestApps.of(cluster, bean), "@Once on ", ".pay: ", says);
     }
 
     @Test
@@ -422,7 +422,8 @@ class StartTest {
     }
 
     private static SpringApplicationBuilder withInstance(Good good) {
-        return Apps.of(cluster).initializers(context -> context.getBeanFactory().registerSingleton("good", good));
+        return TestApps.of(cluster)
+                .initializers(context -> context.getBeanFactory().registerSingleton("good", good));
     }
 
     @ParameterizedTest
@@ -436,14 +437,14 @@ class StartTest {
         "onced.client-cert=/no/such/cert, /no/such/cert"
     })
     void aMistakeInAProperty(String property, String says) {
-        refused(Apps.of(cluster).properties(property), says);
+        refused(TestApps.of(cluster).properties(property), says);
     }
 
     @Test
     void aMistypedSystemProperty() {
         System.setProperty("onced.namspace", "payments");
         try {
-            refused(Apps.of(cluster), "onced.namspace");
+            refused(TestApps.of(cluster), "onced.namspace");
         } finally {
             System.clearProperty("onced.namspace");
         }
@@ -455,7 +456,7 @@ class StartTest {
         StandardEnvironment environment = new StandardEnvironment();
         String name = StandardEnvironment.SYSTEM_ENVIRONMENT_PROPERTY_SOURCE_NAME;
         environment.getPropertySources().replace(name, new SystemEnvironmentPropertySource(name, variables));
-        try (var app = Apps.of(cluster).environment(environment).run()) {
+        try (var app = TestApps.of(cluster).environment(environment).run()) {
             assertThat(app.getBean(Onced.class).namespace()).isEqualTo("payments");
         }
     }

@@ -10,7 +10,7 @@ import org.slf4j.LoggerFactory;
 import org.slf4j.bridge.SLF4JBridgeHandler;
 
 /** Collects what onced warns of in a running application. */
-final class Warnings extends AppenderBase<ILoggingEvent> implements AutoCloseable {
+final class WarningCollector extends AppenderBase<ILoggingEvent> implements AutoCloseable {
     final List<String> messages = new CopyOnWriteArrayList<>();
 
     private final Logger logger = (Logger) LoggerFactory.getLogger("io.github.onced");
@@ -20,7 +20,7 @@ final class Warnings extends AppenderBase<ILoggingEvent> implements AutoCloseabl
             new SLF4JBridgeHandler(); // Boot removes its own when any application ends
     private final Level usual = logger.getLevel();
 
-    Warnings() {
+    WarningCollector() {
         start();
         logger.setLevel(Level.WARN);
         clients.setLevel(java.util.logging.Level.WARNING);

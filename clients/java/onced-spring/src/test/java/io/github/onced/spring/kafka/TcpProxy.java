@@ -11,12 +11,12 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
 
 /** Passes connections on to a server while it is open. */
-final class Relay implements AutoCloseable {
+final class TcpProxy implements AutoCloseable {
     private final ServerSocket server = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"));
     private final List<Socket> sockets = new CopyOnWriteArrayList<>();
     volatile boolean open;
 
-    Relay(URI target) throws IOException {
+    TcpProxy(URI target) throws IOException {
         background(() -> {
             while (true) {
                 Socket in = server.accept();

@@ -11,7 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 
 /** Stands before a node, counts the connections, and can stall them as a paused process does. */
-final class Relay implements AutoCloseable {
+final class StallingProxy implements AutoCloseable {
     private final ServerSocket server = new ServerSocket(0, 1000, InetAddress.getLoopbackAddress());
     private final List<Socket> accepted = new CopyOnWriteArrayList<>();
     private final URI node;
@@ -22,7 +22,7 @@ final class Relay implements AutoCloseable {
         void run() throws IOException;
     }
 
-    Relay(String endpoint) throws IOException {
+    StallingProxy(String endpoint) throws IOException {
         node = URI.create(endpoint);
         start(() -> {
             while (true) {

@@ -17,7 +17,7 @@ import org.junit.jupiter.api.extension.RegisterExtension;
 
 /** The client with its keys in memory, against a real cluster. */
 @Timeout(300)
-class MemoryTest {
+class MemoryClusterTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
@@ -58,7 +58,7 @@ class MemoryTest {
     @Test
     void itDecidesAsAClusterDoes() {
         try (Onced memory = Onced.builder().inMemory(true).build();
-                Onced real = Rig.patient(cluster.builder()).build()) {
+                Onced real = ClientFixture.patient(cluster.builder()).build()) {
             assertEquals(story(real), story(memory));
             assertEquals(real.counts(), memory.counts());
             for (String outcome : List.of("executed", "replayed", "failed", "not_started", "conflict", "in_flight")) {
@@ -71,7 +71,7 @@ class MemoryTest {
     void onlyARedriveRunsAnUncertainKey() {
         try (Onced memory = Onced.builder().inMemory(true).build()) {
             List<String> ids = new ArrayList<>();
-            Call call = Rig.call().redriveFor(Duration.ofHours(1));
+            Call call = ClientFixture.call().redriveFor(Duration.ofHours(1));
             Work<Integer> work = attempt -> {
                 ids.add(attempt.effectId());
                 if (attempt.redrives() == 0) {
@@ -81,7 +81,7 @@ class MemoryTest {
             };
             assertThrows(Uncertain.class, () -> memory.once(call, Integer.class, work));
             assertThrows(Uncertain.class, () -> memory.once(Call.key(call.storedKey()), Integer.class, work));
-            assertEquals(1, memory.once(call.waitFor(Rig.PATIENCE), Integer.class, work));
+            assertEquals(1, memory.once(call.waitFor(ClientFixture.PATIENCE), Integer.class, work));
             assertEquals(List.of(ids.get(0), ids.get(0)), ids);
         }
     }

@@ -13,7 +13,7 @@ import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 
 /** A late node gets no further connections. The time is virtual, and the node is a function. */
-class LaneTest {
+class BatchQueueTest {
     static final long START = 1_000_000;
 
     /** It runs all tasks in the test's thread, and delays each response by the node's latency. */
@@ -66,7 +66,7 @@ class LaneTest {
             }
             int tries = Json.read(body).path("operations").size();
             String results = String.join(",", Collections.nCopies(tries, "{\"status\":200,\"body\":{}}"));
-            return Rig.reply(200, "{\"results\":[" + results + "]}");
+            return ClientFixture.reply(200, "{\"results\":[" + results + "]}");
         }
 
         void finish() {

@@ -24,7 +24,7 @@ import org.junit.jupiter.api.extension.RegisterExtension;
  * see". An unchanged retry is always recognised.
  */
 @Timeout(600)
-class OtherWorkTest {
+class KeyReuseTest {
     static final long SEED = Long.getLong("seed", 67);
     static final int PAIRS = 240;
     static final List<String> STATES = List.of("committed", "released", "redrivable");
@@ -32,7 +32,7 @@ class OtherWorkTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    final Rig rig = new Rig(Rig.patient(cluster.builder()));
+    final ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
     final EventLoop loop = new EventLoop();
     final Random random = new Random(SEED);
 
@@ -63,7 +63,7 @@ class OtherWorkTest {
             String id,
             int cents,
 
-            @JsonSerialize(using = BlindSpotsTest.Mask.class)
+            @JsonSerialize(using = UnhashedFieldCheckerTest.Mask.class)
             String reason) {}
 
     record Envelope<T>(T payload) {}
@@ -148,7 +148,9 @@ class OtherWorkTest {
             Recipe first = new Recipe(random.nextInt(9), 10 * random.nextInt(3), reason(), random.nextInt(5));
             Recipe second = changed(first);
             String state = STATES.get(i % 3);
-            Call call = random.nextBoolean() ? Rig.call() : Rig.call().operation("apply");
+            Call call = random.nextBoolean()
+                    ? ClientFixture.call()
+                    : ClientFixture.call().operation("apply");
             call = random.nextInt(4) == 0 ? call.addedFields() : call;
             call = state.equals("redrivable") ? call.redriveFor(Duration.ofHours(1)) : call;
             seen.add(state + " " + outcome(call, state, first, second));
@@ -160,7 +162,8 @@ class OtherWorkTest {
 
     String outcome(Call call, String state, Recipe first, Recipe second) {
         String pair = "seed " + SEED + ", " + state + ": " + first.request() + " then " + second.request();
-        Settings settings = Rig.patient(cluster.builder()).discovery(false).buildSettings(false);
+        Settings settings =
+                ClientFixture.patient(cluster.builder()).discovery(false).buildSettings(false);
         Onced onced = new Onced(loop, new Log(), rig, settings, JacksonCodec.STANDARD, null); // it has not warned yet
         rig.logged.clear();
         leave(onced, call.request(first.request()), state);

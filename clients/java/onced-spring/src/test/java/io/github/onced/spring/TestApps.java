@@ -9,8 +9,8 @@ import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.support.GenericApplicationContext;
 
 /** Starts small applications. */
-final class Apps {
-    private Apps() {}
+final class TestApps {
+    private TestApps() {}
 
     /** Has these beans, and of the auto-configurations only onced's. */
     static SpringApplicationBuilder of(String endpoints, Class<?>... beans) {

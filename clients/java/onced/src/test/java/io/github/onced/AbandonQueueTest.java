@@ -28,7 +28,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 /** A key whose work never began needs no operator. The node is real, and the test controls the network. */
 @Timeout(300)
-class UnusedClaimsTest {
+class AbandonQueueTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
@@ -38,14 +38,14 @@ class UnusedClaimsTest {
 
     static final String NO_ROUTE = "{\"status\":404,\"code\":\"route_not_found\"}";
 
-    final Onced other = Rig.patient(cluster.builder()).build();
-    final Call call = Rig.call();
+    final Onced other = ClientFixture.patient(cluster.builder()).build();
+    final Call call = ClientFixture.call();
     final AtomicInteger runs = new AtomicInteger();
-    Rig rig = new Rig(Rig.patient(cluster.builder()));
+    ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
 
     @AfterEach
     void close() {
-        rig.network = Rig.Sent::pass;
+        rig.network = ClientFixture.Sent::pass;
         rig.close();
         other.close();
         assertEquals(0, runs.get());
@@ -53,17 +53,17 @@ class UnusedClaimsTest {
 
     void use(Onced.Builder builder) {
         rig.close();
-        rig = new Rig(builder);
+        rig = new ClientFixture(builder);
     }
 
     /** Grants each reserve, and loses its response. Everything else goes this way. */
-    void loseGrants(Rig.Network rest) {
+    void loseGrants(ClientFixture.Network rest) {
         rig.network = request -> {
             if (!request.is("reserve")) {
                 return rest.carry(request);
             }
             request.pass();
-            return Rig.reply(503, LOST);
+            return ClientFixture.reply(503, LOST);
         };
     }
 
@@ -72,52 +72,52 @@ class UnusedClaimsTest {
     }
 
     void untilNoneIsKept() throws InterruptedException {
-        Rig.until("given back", () -> rig.onced.cluster.abandonQueue.size() == 0);
+        ClientFixture.until("given back", () -> rig.onced.cluster.abandonQueue.size() == 0);
     }
 
     @Test
     void itIsGivenBackAfterAnOutageBeyondTheSettleTimeout() throws Exception {
-        use(Rig.patient(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
-        loseGrants(request -> Rig.reply(503, AWAY));
+        use(ClientFixture.patient(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
+        loseGrants(request -> ClientFixture.reply(503, AWAY));
         isUnavailable(call);
-        Rig.until("asked again", () -> rig.count("abandon") >= 2);
-        assertEquals("pending", Rig.status(other, call));
-        rig.network = Rig.Sent::pass;
+        ClientFixture.until("asked again", () -> rig.count("abandon") >= 2);
+        assertEquals("pending", ClientFixture.status(other, call));
+        rig.network = ClientFixture.Sent::pass;
         untilNoneIsKept();
-        assertEquals("released", Rig.status(other, call));
+        assertEquals("released", ClientFixture.status(other, call));
         assertEquals(1, rig.count("reserve"));
         assertEquals(List.of(), rig.logged);
     }
 
     @Test
     void manyCostAnOutageOneCallInEachRoundAndThenShareRequests() throws Exception {
-        loseGrants(request -> Rig.reply(503, AWAY));
+        loseGrants(request -> ClientFixture.reply(503, AWAY));
         isUnavailable(call);
-        Rig.until("the outage is known", () -> rig.count("abandon") >= 2);
-        List<Call> calls = Stream.generate(Rig::call).limit(300).toList();
+        ClientFixture.until("the outage is known", () -> rig.count("abandon") >= 2);
+        List<Call> calls = Stream.generate(ClientFixture::call).limit(300).toList();
         calls.stream()
                 .map(one -> rig.onced.onceAsync(
                         one, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet())))
                 .toList()
                 .forEach(future -> assertThrows(CompletionException.class, future::join));
         long before = rig.count("abandon");
-        Rig.until("another round", () -> rig.count("abandon") > before);
+        ClientFixture.until("another round", () -> rig.count("abandon") > before);
         assertTrue(rig.sent.stream().noneMatch(request -> request.body().contains("\"op\":\"abandon\"")));
-        rig.network = Rig.Sent::pass;
+        rig.network = ClientFixture.Sent::pass;
         untilNoneIsKept();
-        calls.forEach(one -> assertEquals("released", Rig.status(other, one)));
+        calls.forEach(one -> assertEquals("released", ClientFixture.status(other, one)));
         assertTrue(rig.count("abandon") < 100, "requests: " + rig.count("abandon"));
     }
 
     @Test
     void aReserveThatArrivesAfterTheAbandonIsGivenBackToo() throws Exception {
-        rig.onced.once(Rig.call(), Integer.class, attempt -> 1); // now reserves have a deadline
-        CompletableFuture<Rig.Sent> delayed = new CompletableFuture<>();
+        rig.onced.once(ClientFixture.call(), Integer.class, attempt -> 1); // now reserves have a deadline
+        CompletableFuture<ClientFixture.Sent> delayed = new CompletableFuture<>();
         CompletableFuture<Void> unclaimed = new CompletableFuture<>();
         rig.network = request -> {
             if (request.is("reserve")) {
                 delayed.complete(request);
-                return Rig.reply(503, LOST);
+                return ClientFixture.reply(503, LOST);
             }
             Transport.Reply reply = request.pass();
             if (reply.text().contains("unclaimed")) {
@@ -127,10 +127,10 @@ class UnusedClaimsTest {
         };
         isUnavailable(call);
         unclaimed.join();
-        assertEquals("none", Rig.status(other, call));
+        assertEquals("none", ClientFixture.status(other, call));
         assertEquals(201, delayed.join().pass().status());
         untilNoneIsKept();
-        assertEquals("released", Rig.status(other, call));
+        assertEquals("released", ClientFixture.status(other, call));
     }
 
     @ParameterizedTest
@@ -139,17 +139,17 @@ class UnusedClaimsTest {
             throws Exception {
         Instant start = Instant.now();
         if (knowsTime) {
-            rig.onced.once(Rig.call(), Integer.class, attempt -> 1);
+            rig.onced.once(ClientFixture.call(), Integer.class, attempt -> 1);
         }
         AtomicInteger asked = new AtomicInteger();
         List<Integer> seconds = List.of(tooEarly, lateEnough);
         rig.network = request -> request.is("abandon")
-                ? Rig.reply(
+                ? ClientFixture.reply(
                         200,
                         "{\"outcome\":\"unclaimed\"}",
                         "Onced-Time",
                         start.plusSeconds(seconds.get(asked.getAndIncrement())).toString())
-                : Rig.reply(503, LOST);
+                : ClientFixture.reply(503, LOST);
         isUnavailable(call);
         untilNoneIsKept();
         assertEquals(2, asked.get());
@@ -159,10 +159,10 @@ class UnusedClaimsTest {
     @Test
     void anotherHoldersClaimStays() throws Exception {
         other.once(call, Integer.class, attempt -> {
-            loseGrants(Rig.Sent::pass);
+            loseGrants(ClientFixture.Sent::pass);
             isUnavailable(call);
-            Rig.until("asked again", () -> rig.count("abandon") >= 2);
-            assertEquals("pending", Rig.status(other, call));
+            ClientFixture.until("asked again", () -> rig.count("abandon") >= 2);
+            assertEquals("pending", ClientFixture.status(other, call));
             return 1;
         });
         rig.onced.close();
@@ -173,7 +173,7 @@ class UnusedClaimsTest {
     void aRefusalAfterAnUnansweredTryGivesItBack() throws Exception {
         rig.network = request -> {
             if (request.is("reserve") && rig.count("reserve") > 1) {
-                return Rig.reply(403, "");
+                return ClientFixture.reply(403, "");
             }
             Transport.Reply reply = request.pass();
             if (request.is("reserve")) {
@@ -183,24 +183,25 @@ class UnusedClaimsTest {
         };
         assertThrows(Refused.class, () -> rig.onced.once(call, Integer.class, attempt -> runs.incrementAndGet()));
         rig.onced.close();
-        assertEquals("released", Rig.status(other, call));
+        assertEquals("released", ClientFixture.status(other, call));
     }
 
     @Test
     void aGrantThatCouldNotBeReleasedInTimeIsKeptToo() throws Exception {
-        Settings settings = Rig.patient(cluster.builder())
+        Settings settings = ClientFixture.patient(cluster.builder())
                 .settleTimeout(Duration.ofMillis(100))
                 .buildSettings(false);
         try (Onced full = new Onced(new EventLoop(), new Log(), rig, settings, JacksonCodec.STANDARD, task -> {
             throw new RejectedExecutionException();
         })) {
-            rig.network = request -> request.is("release") ? Rig.reply(503, AWAY) : request.pass();
+            rig.network = request -> request.is("release") ? ClientFixture.reply(503, AWAY) : request.pass();
             CompletableFuture<Integer> result =
                     full.onceAsync(call, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet()));
             assertInstanceOf(
                     NotStarted.class,
                     assertThrows(CompletionException.class, result::join).getCause());
-            Rig.until("released", () -> Rig.status(other, call).equals("released"));
+            ClientFixture.until(
+                    "released", () -> ClientFixture.status(other, call).equals("released"));
             assertEquals(0, rig.count("doubt")); // after one, the cluster would not release the key
         }
     }
@@ -209,15 +210,16 @@ class UnusedClaimsTest {
     void afterARestoreItIsDroppedAndLogged() throws Exception {
         rig.network = request -> {
             if (request.is("abandon")) {
-                return Rig.reply(409, "{\"status\":409,\"code\":\"idempotency_stale_token\"}");
+                return ClientFixture.reply(409, "{\"status\":409,\"code\":\"idempotency_stale_token\"}");
             }
             boolean lost = request.body().contains(call.storedKey());
-            Transport.Reply reply = lost ? Rig.reply(503, LOST) : request.pass();
-            return Rig.reply(reply.status(), reply.text(), "Onced-Node", "n1", "Onced-Generation", lost ? "4" : "3");
+            Transport.Reply reply = lost ? ClientFixture.reply(503, LOST) : request.pass();
+            return ClientFixture.reply(
+                    reply.status(), reply.text(), "Onced-Node", "n1", "Onced-Generation", lost ? "4" : "3");
         };
-        rig.onced.once(Rig.call(), Integer.class, attempt -> 1);
+        rig.onced.once(ClientFixture.call(), Integer.class, attempt -> 1);
         isUnavailable(call);
-        Rig.until("logged", () -> rig.told(call.storedKey()));
+        ClientFixture.until("logged", () -> rig.told(call.storedKey()));
         assertEquals(0, rig.onced.cluster.abandonQueue.size());
         assertTrue(rig.sent.stream().anyMatch(r -> r.is("abandon") && r.body().contains("\"generation\":3")));
     }
@@ -227,36 +229,41 @@ class UnusedClaimsTest {
     })
     void anOlderClusterGetsAReserveAndARelease(int status, String code, String detail) throws Exception {
         String refusal = "{\"status\":" + status + ",\"code\":\"" + code + "\",\"detail\":\"" + detail + "\"}";
-        for (Call one : List.of(call, Rig.call())) {
+        for (Call one : List.of(call, ClientFixture.call())) {
             AtomicInteger reserves = new AtomicInteger();
             rig.network = request -> {
                 if (request.is("abandon")) {
-                    return Rig.reply(status, refusal);
+                    return ClientFixture.reply(status, refusal);
                 }
                 Transport.Reply reply = request.pass();
-                return request.is("reserve") && reserves.incrementAndGet() == 1 ? Rig.reply(503, LOST) : reply;
+                return request.is("reserve") && reserves.incrementAndGet() == 1
+                        ? ClientFixture.reply(503, LOST)
+                        : reply;
             };
             isUnavailable(one);
-            Rig.until("released", () -> Rig.status(other, one).equals("released"));
+            ClientFixture.until(
+                    "released", () -> ClientFixture.status(other, one).equals("released"));
         }
         assertEquals(1, rig.count("abandon"));
     }
 
     /** Loses a grant, and returns the operations that follow. The proxy gets each, and how many there were. */
     List<String> behindAProxy(int status, BiPredicate<String, Integer> refuses) throws Exception {
-        use(Rig.patient(cluster.builder()).endpoints(cluster.endpoints().get(0)).discovery(false));
+        use(ClientFixture.patient(cluster.builder())
+                .endpoints(cluster.endpoints().get(0))
+                .discovery(false));
         List<String> ops = new CopyOnWriteArrayList<>();
         rig.network = request -> {
             String op = request.url().substring(request.url().lastIndexOf('/') + 1);
             ops.add(request.body().contains("\"key\":\"\"") ? "keyless" : op);
             if (ops.size() == 1) {
                 request.pass();
-                return Rig.reply(503, LOST);
+                return ClientFixture.reply(503, LOST);
             }
-            return refuses.test(op, ops.size() - 1) ? Rig.reply(status, "<html>") : request.pass();
+            return refuses.test(op, ops.size() - 1) ? ClientFixture.reply(status, "<html>") : request.pass();
         };
         isUnavailable(call);
-        Rig.until("released", () -> Rig.status(other, call).equals("released"));
+        ClientFixture.until("released", () -> ClientFixture.status(other, call).equals("released"));
         return List.copyOf(ops).subList(1, ops.size());
     }
 
@@ -277,16 +284,17 @@ class UnusedClaimsTest {
 
     @Test
     void butNotAfterTheSettleTimeout() throws Exception {
-        use(Rig.patient(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
-        loseGrants(request -> rig.count("abandon") == 1 ? Rig.reply(503, AWAY) : Rig.reply(404, NO_ROUTE));
+        use(ClientFixture.patient(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
+        loseGrants(request ->
+                rig.count("abandon") == 1 ? ClientFixture.reply(503, AWAY) : ClientFixture.reply(404, NO_ROUTE));
         isUnavailable(call);
-        Rig.until("logged", () -> rig.told(call.storedKey()));
+        ClientFixture.until("logged", () -> rig.told(call.storedKey()));
         assertEquals(1, rig.count("reserve"));
     }
 
     @Test
     void eachKeyBeyondTheBoundIsLoggedAndTheOthersAtClose() {
-        rig.network = request -> Rig.reply(503, AWAY);
+        rig.network = request -> ClientFixture.reply(503, AWAY);
         EventLoop loop = rig.onced.cluster.loop;
         AbandonQueue unused = new AbandonQueue(rig.onced.cluster, 2);
         loop.submit(() -> {

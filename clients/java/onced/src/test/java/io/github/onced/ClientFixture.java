@@ -16,7 +16,7 @@ import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 
 /** A client whose requests a test can watch, hold and break, with the messages that it logs. */
-final class Rig implements AutoCloseable, Transport {
+final class ClientFixture implements AutoCloseable, Transport {
     static final Duration PATIENCE = Duration.ofMinutes(2);
 
     /** A request, and how to let it reach its node. */
@@ -54,7 +54,7 @@ final class Rig implements AutoCloseable, Transport {
         public void close() {}
     };
 
-    Rig(Onced.Builder builder) {
+    ClientFixture(Onced.Builder builder) {
         onced = new Onced(new EventLoop(), new Log(), this, builder.buildSettings(false), JacksonCodec.STANDARD, null);
         logger.addHandler(handler);
         logger.setUseParentHandlers(false);

@@ -43,7 +43,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 
 /** Guarded calls in and after a transaction on PostgreSQL. It counts rows. */
 @Timeout(300)
-class EventsTest {
+class TransactionEventsTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
@@ -130,7 +130,7 @@ class EventsTest {
                 DROP SCHEMA IF EXISTS events CASCADE; CREATE SCHEMA events; CREATE TABLE payouts (id text);
                 CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text,
                   created_at timestamptz NOT NULL DEFAULT now())""");
-        app = Apps.of(cluster, Setup.class, Payouts.class, Listeners.class).run();
+        app = TestApps.of(cluster, Setup.class, Payouts.class, Listeners.class).run();
         transaction = new TransactionTemplate(app.getBean(JdbcTransactionManager.class));
     }
 
@@ -146,12 +146,12 @@ class EventsTest {
             app.publishEvent(new Placed(id, how));
             status.setRollbackOnly();
         });
-        assertThat(Apps.status(cluster, id)).isEqualTo("none");
+        assertThat(TestApps.status(cluster, id)).isEqualTo("none");
         for (int i = 0; i < 2; i++) {
             transaction.executeWithoutResult(status -> app.publishEvent(new Placed(id, how)));
             assertThat(rows()).isOne();
         }
-        assertThat(Apps.status(cluster, id)).isEqualTo("committed");
+        assertThat(TestApps.status(cluster, id)).isEqualTo("committed");
         assertThat(TransactionSynchronizationManager.getResourceMap()).isEmpty();
     }
 

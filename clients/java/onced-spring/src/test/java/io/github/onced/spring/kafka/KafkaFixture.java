@@ -24,7 +24,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /** The broker, the database and the cluster that scripts/spring-kafka.sh has started. */
-final class Parts {
+final class KafkaFixture {
     static final String BROKER = variable("ONCED_TEST_KAFKA");
     static final String ENDPOINTS = variable("ONCED_ENDPOINTS");
     private static final URI POSTGRES = URI.create(variable("ONCED_TEST_POSTGRES"));
@@ -36,7 +36,7 @@ final class Parts {
             new ByteArraySerializer(),
             new ByteArraySerializer());
 
-    private Parts() {}
+    private KafkaFixture() {}
 
     static String variable(String name) {
         return Objects.requireNonNull(System.getenv(name), name + " is not set: run scripts/spring-kafka.sh");

@@ -20,11 +20,11 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 /** An unsettled record names its request. */
 @Timeout(300)
-class NamingTest {
+class KeyRecordTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    final Rig rig = new Rig(Rig.patient(cluster.builder()));
+    final ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
     final String sent = "mail:ada@example.com é " + UUID.randomUUID();
 
     @AfterEach
@@ -40,14 +40,16 @@ class NamingTest {
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
     void anUncertainRecordHasTheKeyTheIdAndTheTypeOfTheError(boolean inMemory) throws Exception {
-        try (Onced onced = Rig.patient(cluster.builder()).inMemory(inMemory).build()) {
+        try (Onced onced =
+                ClientFixture.patient(cluster.builder()).inMemory(inMemory).build()) {
             Call call = Call.key(sent).keepSentKey(true).correlationId("req-7");
             Uncertain doubt = assertThrows(
                     Uncertain.class,
                     () -> onced.once(call, Void.class, attempt -> {
                         throw new IllegalStateException("card 4242", new SocketTimeoutException("card 4242"));
                     }));
-            Rig.until("doubted", () -> Rig.status(onced, call).equals("uncertain"));
+            ClientFixture.until(
+                    "doubted", () -> ClientFixture.status(onced, call).equals("uncertain"));
             KeyRecord record = onced.get(call.storedKey()).orElseThrow();
             assertEquals(Optional.of(sent), record.sentKey());
             assertEquals(Optional.of("req-7"), record.correlationId());
@@ -63,7 +65,7 @@ class NamingTest {
 
     @Test
     void theKeyIsSentOnlyIfItIsWantedAndADigest() {
-        for (Call call : List.of(Call.key(sent), Rig.call().keepSentKey(true))) {
+        for (Call call : List.of(Call.key(sent), ClientFixture.call().keepSentKey(true))) {
             rig.onced.once(call, Integer.class, attempt -> 1);
         }
         assertTrue(rig.sent.stream().noneMatch(request -> request.body().contains("sentKey")));
@@ -80,7 +82,8 @@ class NamingTest {
     @Test
     void anInvalidIdIsRefusedAtOnce() {
         for (String id : List.of("", "a\nb", "é", "x".repeat(129))) {
-            assertThrows(IllegalArgumentException.class, () -> Rig.call().correlationId(id));
+            assertThrows(
+                    IllegalArgumentException.class, () -> ClientFixture.call().correlationId(id));
         }
     }
 
@@ -90,7 +93,7 @@ class NamingTest {
             for (String field : fields) {
                 if (request.body().contains("\"" + field + "\"")) {
                     String detail = "body: " + field + " is not a member of this request";
-                    return Rig.reply(
+                    return ClientFixture.reply(
                             400, "{\"status\":400,\"code\":\"invalid_request\",\"detail\":\"" + detail + "\"}");
                 }
             }
@@ -107,7 +110,7 @@ class NamingTest {
         }
         assertEquals(3, rig.count("reserve"));
         assertEquals(List.of(), rig.logged);
-        rig.network = Rig.Sent::pass;
+        rig.network = ClientFixture.Sent::pass;
         rig.onced.cluster.sentKeyUnsupportedUntil -= ClusterClient.MISSING_FEATURE_CACHE_MS;
         assertEquals(
                 Optional.of(sent),

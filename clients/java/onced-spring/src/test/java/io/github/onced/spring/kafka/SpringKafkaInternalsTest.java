@@ -20,7 +20,7 @@ import org.springframework.kafka.listener.ConcurrentMessageListenerContainer;
 import org.springframework.kafka.listener.ContainerProperties;
 
 /** The real Spring Kafka, in which one member has another name. */
-class InternalsTest {
+class SpringKafkaInternalsTest {
     public static class Install implements Runnable {
         @Override
         public void run() {
@@ -66,7 +66,7 @@ class InternalsTest {
         private final String member;
 
         Renaming(String member) {
-            super(InternalsTest.class.getClassLoader());
+            super(SpringKafkaInternalsTest.class.getClassLoader());
             this.member = member;
         }
 
