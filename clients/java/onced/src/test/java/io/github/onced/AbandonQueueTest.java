@@ -38,99 +38,100 @@ class AbandonQueueTest {
 
     static final String NO_ROUTE = "{\"status\":404,\"code\":\"route_not_found\"}";
 
-    final Onced other = ClientFixture.patient(cluster.builder()).build();
-    final Call call = ClientFixture.call();
+    final Onced other = ClientFixture.withLongTimeouts(cluster.builder()).build();
+    final Call call = ClientFixture.randomCall();
     final AtomicInteger runs = new AtomicInteger();
-    ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
+    ClientFixture fixture = new ClientFixture(ClientFixture.withLongTimeouts(cluster.builder()));
 
     @AfterEach
     void close() {
-        rig.network = ClientFixture.Sent::pass;
-        rig.close();
+        fixture.network = ClientFixture.SentRequest::forwardToNode;
+        fixture.close();
         other.close();
         assertEquals(0, runs.get());
     }
 
-    void use(Onced.Builder builder) {
-        rig.close();
-        rig = new ClientFixture(builder);
+    void replaceClient(Onced.Builder builder) {
+        fixture.close();
+        fixture = new ClientFixture(builder);
     }
 
     /** Grants each reserve, and loses its response. Everything else goes this way. */
-    void loseGrants(ClientFixture.Network rest) {
-        rig.network = request -> {
-            if (!request.is("reserve")) {
-                return rest.carry(request);
+    void dropReserveResponses(ClientFixture.Network rest) {
+        fixture.network = request -> {
+            if (!request.hasOperation("reserve")) {
+                return rest.handle(request);
             }
-            request.pass();
-            return ClientFixture.reply(503, LOST);
+            request.forwardToNode();
+            return ClientFixture.newReply(503, LOST);
         };
     }
 
-    void isUnavailable(Call made) {
-        assertThrows(Unavailable.class, () -> rig.onced.once(made, Integer.class, attempt -> runs.incrementAndGet()));
+    void assertUnavailable(Call made) {
+        assertThrows(
+                Unavailable.class, () -> fixture.onced.once(made, Integer.class, attempt -> runs.incrementAndGet()));
     }
 
-    void untilNoneIsKept() throws InterruptedException {
-        ClientFixture.until("given back", () -> rig.onced.cluster.abandonQueue.size() == 0);
-    }
-
-    @Test
-    void itIsGivenBackAfterAnOutageBeyondTheSettleTimeout() throws Exception {
-        use(ClientFixture.patient(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
-        loseGrants(request -> ClientFixture.reply(503, AWAY));
-        isUnavailable(call);
-        ClientFixture.until("asked again", () -> rig.count("abandon") >= 2);
-        assertEquals("pending", ClientFixture.status(other, call));
-        rig.network = ClientFixture.Sent::pass;
-        untilNoneIsKept();
-        assertEquals("released", ClientFixture.status(other, call));
-        assertEquals(1, rig.count("reserve"));
-        assertEquals(List.of(), rig.logged);
+    void waitUntilQueueIsEmpty() throws InterruptedException {
+        ClientFixture.waitUntil("given back", () -> fixture.onced.cluster.abandonQueue.size() == 0);
     }
 
     @Test
-    void manyCostAnOutageOneCallInEachRoundAndThenShareRequests() throws Exception {
-        loseGrants(request -> ClientFixture.reply(503, AWAY));
-        isUnavailable(call);
-        ClientFixture.until("the outage is known", () -> rig.count("abandon") >= 2);
-        List<Call> calls = Stream.generate(ClientFixture::call).limit(300).toList();
+    void aClaimIsAbandonedAfterAnOutageBeyondTheSettleTimeout() throws Exception {
+        replaceClient(ClientFixture.withLongTimeouts(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
+        dropReserveResponses(request -> ClientFixture.newReply(503, AWAY));
+        assertUnavailable(call);
+        ClientFixture.waitUntil("asked again", () -> fixture.countRequests("abandon") >= 2);
+        assertEquals("pending", ClientFixture.keyStatus(other, call));
+        fixture.network = ClientFixture.SentRequest::forwardToNode;
+        waitUntilQueueIsEmpty();
+        assertEquals("released", ClientFixture.keyStatus(other, call));
+        assertEquals(1, fixture.countRequests("reserve"));
+        assertEquals(List.of(), fixture.logged);
+    }
+
+    @Test
+    void abandonsAreSentOnePerRoundInAnOutageAndBatchedAfterIt() throws Exception {
+        dropReserveResponses(request -> ClientFixture.newReply(503, AWAY));
+        assertUnavailable(call);
+        ClientFixture.waitUntil("the outage is known", () -> fixture.countRequests("abandon") >= 2);
+        List<Call> calls = Stream.generate(ClientFixture::randomCall).limit(300).toList();
         calls.stream()
-                .map(one -> rig.onced.onceAsync(
+                .map(one -> fixture.onced.onceAsync(
                         one, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet())))
                 .toList()
                 .forEach(future -> assertThrows(CompletionException.class, future::join));
-        long before = rig.count("abandon");
-        ClientFixture.until("another round", () -> rig.count("abandon") > before);
-        assertTrue(rig.sent.stream().noneMatch(request -> request.body().contains("\"op\":\"abandon\"")));
-        rig.network = ClientFixture.Sent::pass;
-        untilNoneIsKept();
-        calls.forEach(one -> assertEquals("released", ClientFixture.status(other, one)));
-        assertTrue(rig.count("abandon") < 100, "requests: " + rig.count("abandon"));
+        long before = fixture.countRequests("abandon");
+        ClientFixture.waitUntil("another round", () -> fixture.countRequests("abandon") > before);
+        assertTrue(fixture.sent.stream().noneMatch(request -> request.body().contains("\"op\":\"abandon\"")));
+        fixture.network = ClientFixture.SentRequest::forwardToNode;
+        waitUntilQueueIsEmpty();
+        calls.forEach(one -> assertEquals("released", ClientFixture.keyStatus(other, one)));
+        assertTrue(fixture.countRequests("abandon") < 100, "requests: " + fixture.countRequests("abandon"));
     }
 
     @Test
-    void aReserveThatArrivesAfterTheAbandonIsGivenBackToo() throws Exception {
-        rig.onced.once(ClientFixture.call(), Integer.class, attempt -> 1); // now reserves have a deadline
-        CompletableFuture<ClientFixture.Sent> delayed = new CompletableFuture<>();
+    void aReserveThatArrivesAfterTheAbandonIsAbandonedToo() throws Exception {
+        fixture.onced.once(ClientFixture.randomCall(), Integer.class, attempt -> 1); // now reserves have a deadline
+        CompletableFuture<ClientFixture.SentRequest> delayed = new CompletableFuture<>();
         CompletableFuture<Void> unclaimed = new CompletableFuture<>();
-        rig.network = request -> {
-            if (request.is("reserve")) {
+        fixture.network = request -> {
+            if (request.hasOperation("reserve")) {
                 delayed.complete(request);
-                return ClientFixture.reply(503, LOST);
+                return ClientFixture.newReply(503, LOST);
             }
-            Transport.Reply reply = request.pass();
+            Transport.Reply reply = request.forwardToNode();
             if (reply.text().contains("unclaimed")) {
                 unclaimed.complete(null);
             }
             return reply;
         };
-        isUnavailable(call);
+        assertUnavailable(call);
         unclaimed.join();
-        assertEquals("none", ClientFixture.status(other, call));
-        assertEquals(201, delayed.join().pass().status());
-        untilNoneIsKept();
-        assertEquals("released", ClientFixture.status(other, call));
+        assertEquals("none", ClientFixture.keyStatus(other, call));
+        assertEquals(201, delayed.join().forwardToNode().status());
+        waitUntilQueueIsEmpty();
+        assertEquals("released", ClientFixture.keyStatus(other, call));
     }
 
     @ParameterizedTest
@@ -139,89 +140,91 @@ class AbandonQueueTest {
             throws Exception {
         Instant start = Instant.now();
         if (knowsTime) {
-            rig.onced.once(ClientFixture.call(), Integer.class, attempt -> 1);
+            fixture.onced.once(ClientFixture.randomCall(), Integer.class, attempt -> 1);
         }
         AtomicInteger asked = new AtomicInteger();
         List<Integer> seconds = List.of(tooEarly, lateEnough);
-        rig.network = request -> request.is("abandon")
-                ? ClientFixture.reply(
+        fixture.network = request -> request.hasOperation("abandon")
+                ? ClientFixture.newReply(
                         200,
                         "{\"outcome\":\"unclaimed\"}",
                         "Onced-Time",
                         start.plusSeconds(seconds.get(asked.getAndIncrement())).toString())
-                : ClientFixture.reply(503, LOST);
-        isUnavailable(call);
-        untilNoneIsKept();
+                : ClientFixture.newReply(503, LOST);
+        assertUnavailable(call);
+        waitUntilQueueIsEmpty();
         assertEquals(2, asked.get());
-        assertEquals(List.of(), rig.logged);
+        assertEquals(List.of(), fixture.logged);
     }
 
     @Test
     void anotherHoldersClaimStays() throws Exception {
         other.once(call, Integer.class, attempt -> {
-            loseGrants(ClientFixture.Sent::pass);
-            isUnavailable(call);
-            ClientFixture.until("asked again", () -> rig.count("abandon") >= 2);
-            assertEquals("pending", ClientFixture.status(other, call));
+            dropReserveResponses(ClientFixture.SentRequest::forwardToNode);
+            assertUnavailable(call);
+            ClientFixture.waitUntil("asked again", () -> fixture.countRequests("abandon") >= 2);
+            assertEquals("pending", ClientFixture.keyStatus(other, call));
             return 1;
         });
-        rig.onced.close();
-        assertTrue(rig.told(call.storedKey() + " may be claimed"), rig.logged.toString());
+        fixture.onced.close();
+        assertTrue(fixture.hasLogged(call.storedKey() + " may be claimed"), fixture.logged.toString());
     }
 
     @Test
-    void aRefusalAfterAnUnansweredTryGivesItBack() throws Exception {
-        rig.network = request -> {
-            if (request.is("reserve") && rig.count("reserve") > 1) {
-                return ClientFixture.reply(403, "");
+    void aRefusalAfterALostResponseAbandonsTheClaim() throws Exception {
+        fixture.network = request -> {
+            if (request.hasOperation("reserve") && fixture.countRequests("reserve") > 1) {
+                return ClientFixture.newReply(403, "");
             }
-            Transport.Reply reply = request.pass();
-            if (request.is("reserve")) {
+            Transport.Reply reply = request.forwardToNode();
+            if (request.hasOperation("reserve")) {
                 throw new IOException("the connection broke");
             }
             return reply;
         };
-        assertThrows(Refused.class, () -> rig.onced.once(call, Integer.class, attempt -> runs.incrementAndGet()));
-        rig.onced.close();
-        assertEquals("released", ClientFixture.status(other, call));
+        assertThrows(Refused.class, () -> fixture.onced.once(call, Integer.class, attempt -> runs.incrementAndGet()));
+        fixture.onced.close();
+        assertEquals("released", ClientFixture.keyStatus(other, call));
     }
 
     @Test
-    void aGrantThatCouldNotBeReleasedInTimeIsKeptToo() throws Exception {
-        Settings settings = ClientFixture.patient(cluster.builder())
+    void aGrantThatCouldNotBeReleasedInTimeIsAbandonedLater() throws Exception {
+        Settings settings = ClientFixture.withLongTimeouts(cluster.builder())
                 .settleTimeout(Duration.ofMillis(100))
                 .buildSettings(false);
-        try (Onced full = new Onced(new EventLoop(), new Log(), rig, settings, JacksonCodec.STANDARD, task -> {
+        try (Onced full = new Onced(new EventLoop(), new Log(), fixture, settings, JacksonCodec.STANDARD, task -> {
             throw new RejectedExecutionException();
         })) {
-            rig.network = request -> request.is("release") ? ClientFixture.reply(503, AWAY) : request.pass();
+            fixture.network = request ->
+                    request.hasOperation("release") ? ClientFixture.newReply(503, AWAY) : request.forwardToNode();
             CompletableFuture<Integer> result =
                     full.onceAsync(call, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet()));
             assertInstanceOf(
                     NotStarted.class,
                     assertThrows(CompletionException.class, result::join).getCause());
-            ClientFixture.until(
-                    "released", () -> ClientFixture.status(other, call).equals("released"));
-            assertEquals(0, rig.count("doubt")); // after one, the cluster would not release the key
+            ClientFixture.waitUntil(
+                    "released", () -> ClientFixture.keyStatus(other, call).equals("released"));
+            assertEquals(0, fixture.countRequests("doubt")); // after one, the cluster would not release the key
         }
     }
 
     @Test
-    void afterARestoreItIsDroppedAndLogged() throws Exception {
-        rig.network = request -> {
-            if (request.is("abandon")) {
-                return ClientFixture.reply(409, "{\"status\":409,\"code\":\"idempotency_stale_token\"}");
+    void afterARestoreTheAbandonIsDroppedAndLogged() throws Exception {
+        fixture.network = request -> {
+            if (request.hasOperation("abandon")) {
+                return ClientFixture.newReply(409, "{\"status\":409,\"code\":\"idempotency_stale_token\"}");
             }
             boolean lost = request.body().contains(call.storedKey());
-            Transport.Reply reply = lost ? ClientFixture.reply(503, LOST) : request.pass();
-            return ClientFixture.reply(
+            Transport.Reply reply = lost ? ClientFixture.newReply(503, LOST) : request.forwardToNode();
+            return ClientFixture.newReply(
                     reply.status(), reply.text(), "Onced-Node", "n1", "Onced-Generation", lost ? "4" : "3");
         };
-        rig.onced.once(ClientFixture.call(), Integer.class, attempt -> 1);
-        isUnavailable(call);
-        ClientFixture.until("logged", () -> rig.told(call.storedKey()));
-        assertEquals(0, rig.onced.cluster.abandonQueue.size());
-        assertTrue(rig.sent.stream().anyMatch(r -> r.is("abandon") && r.body().contains("\"generation\":3")));
+        fixture.onced.once(ClientFixture.randomCall(), Integer.class, attempt -> 1);
+        assertUnavailable(call);
+        ClientFixture.waitUntil("logged", () -> fixture.hasLogged(call.storedKey()));
+        assertEquals(0, fixture.onced.cluster.abandonQueue.size());
+        assertTrue(fixture.sent.stream()
+                .anyMatch(r -> r.hasOperation("abandon") && r.body().contains("\"generation\":3")));
     }
 
     @ParameterizedTest
@@ -229,41 +232,44 @@ class AbandonQueueTest {
     })
     void anOlderClusterGetsAReserveAndARelease(int status, String code, String detail) throws Exception {
         String refusal = "{\"status\":" + status + ",\"code\":\"" + code + "\",\"detail\":\"" + detail + "\"}";
-        for (Call one : List.of(call, ClientFixture.call())) {
+        for (Call one : List.of(call, ClientFixture.randomCall())) {
             AtomicInteger reserves = new AtomicInteger();
-            rig.network = request -> {
-                if (request.is("abandon")) {
-                    return ClientFixture.reply(status, refusal);
+            fixture.network = request -> {
+                if (request.hasOperation("abandon")) {
+                    return ClientFixture.newReply(status, refusal);
                 }
-                Transport.Reply reply = request.pass();
-                return request.is("reserve") && reserves.incrementAndGet() == 1
-                        ? ClientFixture.reply(503, LOST)
+                Transport.Reply reply = request.forwardToNode();
+                return request.hasOperation("reserve") && reserves.incrementAndGet() == 1
+                        ? ClientFixture.newReply(503, LOST)
                         : reply;
             };
-            isUnavailable(one);
-            ClientFixture.until(
-                    "released", () -> ClientFixture.status(other, one).equals("released"));
+            assertUnavailable(one);
+            ClientFixture.waitUntil(
+                    "released", () -> ClientFixture.keyStatus(other, one).equals("released"));
         }
-        assertEquals(1, rig.count("abandon"));
+        assertEquals(1, fixture.countRequests("abandon"));
     }
 
     /** Loses a grant, and returns the operations that follow. The proxy gets each, and how many there were. */
-    List<String> behindAProxy(int status, BiPredicate<String, Integer> refuses) throws Exception {
-        use(ClientFixture.patient(cluster.builder())
+    List<String> runBehindRefusingProxy(int status, BiPredicate<String, Integer> refuses) throws Exception {
+        replaceClient(ClientFixture.withLongTimeouts(cluster.builder())
                 .endpoints(cluster.endpoints().get(0))
                 .discovery(false));
         List<String> ops = new CopyOnWriteArrayList<>();
-        rig.network = request -> {
+        fixture.network = request -> {
             String op = request.url().substring(request.url().lastIndexOf('/') + 1);
             ops.add(request.body().contains("\"key\":\"\"") ? "keyless" : op);
             if (ops.size() == 1) {
-                request.pass();
-                return ClientFixture.reply(503, LOST);
+                request.forwardToNode();
+                return ClientFixture.newReply(503, LOST);
             }
-            return refuses.test(op, ops.size() - 1) ? ClientFixture.reply(status, "<html>") : request.pass();
+            return refuses.test(op, ops.size() - 1)
+                    ? ClientFixture.newReply(status, "<html>")
+                    : request.forwardToNode();
         };
-        isUnavailable(call);
-        ClientFixture.until("released", () -> ClientFixture.status(other, call).equals("released"));
+        assertUnavailable(call);
+        ClientFixture.waitUntil(
+                "released", () -> ClientFixture.keyStatus(other, call).equals("released"));
         return List.copyOf(ops).subList(1, ops.size());
     }
 
@@ -272,39 +278,40 @@ class AbandonQueueTest {
     void aProxyWithoutTheRouteGetsAReserveAndARelease(int status) throws Exception {
         assertEquals(
                 List.of("abandon", "keyless", "abandon", "reserve", "release"),
-                behindAProxy(status, (op, count) -> op.equals("abandon")));
+                runBehindRefusingProxy(status, (op, count) -> op.equals("abandon")));
     }
 
     @Test
     void aProxyThatRespondsWith404WhileItHasNoNodeIsAnOutage() throws Exception {
         assertEquals(
                 List.of("abandon", "keyless", "abandon", "keyless", "abandon"),
-                behindAProxy(404, (op, count) -> count <= 3));
+                runBehindRefusingProxy(404, (op, count) -> count <= 3));
     }
 
     @Test
-    void butNotAfterTheSettleTimeout() throws Exception {
-        use(ClientFixture.patient(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
-        loseGrants(request ->
-                rig.count("abandon") == 1 ? ClientFixture.reply(503, AWAY) : ClientFixture.reply(404, NO_ROUTE));
-        isUnavailable(call);
-        ClientFixture.until("logged", () -> rig.told(call.storedKey()));
-        assertEquals(1, rig.count("reserve"));
+    void anOlderClusterGetsNoReserveAfterTheSettleTimeout() throws Exception {
+        replaceClient(ClientFixture.withLongTimeouts(cluster.builder()).settleTimeout(Duration.ofMillis(1)));
+        dropReserveResponses(request -> fixture.countRequests("abandon") == 1
+                ? ClientFixture.newReply(503, AWAY)
+                : ClientFixture.newReply(404, NO_ROUTE));
+        assertUnavailable(call);
+        ClientFixture.waitUntil("logged", () -> fixture.hasLogged(call.storedKey()));
+        assertEquals(1, fixture.countRequests("reserve"));
     }
 
     @Test
     void eachKeyBeyondTheBoundIsLoggedAndTheOthersAtClose() {
-        rig.network = request -> ClientFixture.reply(503, AWAY);
-        EventLoop loop = rig.onced.cluster.loop;
-        AbandonQueue unused = new AbandonQueue(rig.onced.cluster, 2);
+        fixture.network = request -> ClientFixture.newReply(503, AWAY);
+        EventLoop loop = fixture.onced.cluster.loop;
+        AbandonQueue unused = new AbandonQueue(fixture.onced.cluster, 2);
         loop.submit(() -> {
                     Stream.of(1, 2, 3, 4).forEach(n -> unused.addUnreleasedClaim("unused-key-" + n, "attempt-" + n, 0));
                     return CompletableFuture.completedFuture(null);
                 })
                 .join();
-        assertTrue(rig.told("unused-key-3") && rig.told("unused-key-4"));
-        assertFalse(rig.told("unused-key-2"));
+        assertTrue(fixture.hasLogged("unused-key-3") && fixture.hasLogged("unused-key-4"));
+        assertFalse(fixture.hasLogged("unused-key-2"));
         loop.submit(unused::close).join();
-        assertEquals(4, rig.logged.size());
+        assertEquals(4, fixture.logged.size());
     }
 }

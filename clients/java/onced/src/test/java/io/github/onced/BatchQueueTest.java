@@ -17,7 +17,7 @@ class BatchQueueTest {
     static final long START = 1_000_000;
 
     /** It runs all tasks in the test's thread, and delays each response by the node's latency. */
-    static final class Node extends EventLoop implements Transport {
+    static final class SimulatedNode extends EventLoop implements Transport {
         final TreeMap<Long, List<Runnable>> tasks = new TreeMap<>();
         final List<Long> sent = new ArrayList<>();
         long clock = START;
@@ -66,10 +66,10 @@ class BatchQueueTest {
             }
             int tries = Json.read(body).path("operations").size();
             String results = String.join(",", Collections.nCopies(tries, "{\"status\":200,\"body\":{}}"));
-            return ClientFixture.reply(200, "{\"results\":[" + results + "]}");
+            return ClientFixture.newReply(200, "{\"results\":[" + results + "]}");
         }
 
-        void finish() {
+        void runAllTasks() {
             most = 0;
             while (!tasks.isEmpty()) {
                 clock = tasks.firstKey();
@@ -78,73 +78,73 @@ class BatchQueueTest {
         }
     }
 
-    final Node node = new Node();
-    final NodeQueues link =
+    final SimulatedNode node = new SimulatedNode();
+    final NodeQueues queues =
             new NodeQueues(node, new NodeProtocol(node, node, "default", null), "http://node", 64, true);
     final List<Long> took = new ArrayList<>();
 
-    void call(long after, String op, String key, long limit, long parked) {
-        BatchQueue.Message message = new BatchQueue.Message(op, "{\"key\":\"" + key + "\"}", null, parked);
+    void scheduleCall(long after, String op, String key, long limit, long longPollMs) {
+        BatchQueue.Message message = new BatchQueue.Message(op, "{\"key\":\"" + key + "\"}", null, longPollMs);
         node.runAfter(after, () -> {
             long began = node.now();
-            link.enqueue(new BatchQueue.CallTry(message, limit, began + 30_000, new EventLoop.Cancellation()))
+            queues.enqueue(new BatchQueue.CallTry(message, limit, began + 30_000, new EventLoop.Cancellation()))
                     .thenRun(() -> took.add(node.now() - began));
         });
     }
 
-    void reserves(int count, long every) {
+    void runReserves(int count, long every) {
         took.clear();
         for (int i = 0; i < count; i++) {
-            call(i * every, "reserve", "k", 5000, 0);
+            scheduleCall(i * every, "reserve", "k", 5000, 0);
         }
-        node.finish();
+        node.runAllTasks();
     }
 
     @Test
     void onlyANodeThatStaysSlowGetsMoreConnections() {
-        reserves(70, 70);
+        runReserves(70, 70);
         assertEquals(1, node.most);
-        reserves(500, 70);
-        reserves(70, 70);
+        runReserves(500, 70);
+        runReserves(70, 70);
         assertEquals(Collections.nCopies(70, 200L), took);
         node.broken = true;
-        reserves(1, 0);
+        runReserves(1, 0);
         node.broken = false;
-        reserves(70, 70);
+        runReserves(70, 70);
         assertEquals(1, node.most);
     }
 
     @Test
     void aStalledNodeGetsARequestNowAndThenForItsReplays() {
         node.takes = 4000;
-        reserves(150, 10);
+        runReserves(150, 10);
         assertEquals(List.of(0L, 640L, 1280L, 1920L), node.sent);
     }
 
     @Test
-    void aHurriedTryWaitsForAQuarterOfItsTimeAlsoBehindAPatientOne() {
+    void aTryQueuesForAQuarterOfItsTimeoutEvenBehindALongerOne() {
         node.takes = 4000;
-        call(100, "reserve", "k", 200, 0);
-        reserves(2, 20);
+        scheduleCall(100, "reserve", "k", 200, 0);
+        runReserves(2, 20);
         assertEquals(List.of(0L, 150L), node.sent);
     }
 
     @Test
     void fullBatchesAndOtherKindsDoNotWait() {
-        call(0, "commit", "k", 5000, 0);
-        call(0, "extend", "k", 5000, 0);
+        scheduleCall(0, "commit", "k", 5000, 0);
+        scheduleCall(0, "extend", "k", 5000, 0);
         for (int i = 0; i < 5; i++) {
-            call(20, "commit", "k".repeat(16_000), 5000, 0);
+            scheduleCall(20, "commit", "k".repeat(16_000), 5000, 0);
         }
-        reserves(1 + 2 * 128, 0);
+        runReserves(1 + 2 * 128, 0);
         assertEquals(List.of(0L, 0L, 0L, 0L, 0L, 20L), node.sent);
     }
 
     @Test
-    void aDuplicateThatWaitsAtTheNodeHoldsNobodyBack() {
-        call(0, "reserve", "k", 5000, 20_000);
-        call(20, "reserve", "k", 5000, 0);
-        node.finish();
+    void aLongPollDelaysNoOtherCall() {
+        scheduleCall(0, "reserve", "k", 5000, 20_000);
+        scheduleCall(20, "reserve", "k", 5000, 0);
+        node.runAllTasks();
         assertEquals(List.of(200L, 20_200L), took);
     }
 }

@@ -30,7 +30,7 @@ class BurstTest {
 
     @ParameterizedTest
     @ValueSource(strings = {"threads", "futures"})
-    void fiveThousandCallsAtOnce(String mode, @TempDir Path dir) throws Exception {
+    void fiveThousandConcurrentCallsSucceedWithFewOpenFiles(String mode, @TempDir Path dir) throws Exception {
         Path output = dir.resolve("output");
         Process jvm = new ProcessBuilder(
                         "sh",
@@ -60,11 +60,11 @@ class BurstTest {
         /** The client is never closed, and one lease is still being renewed when main ends. */
         public static void main(String[] arguments) throws Exception {
             String mode = arguments[0];
-            Onced onced = ClientFixture.patient(new Onced.Builder(Map.of()))
+            Onced onced = ClientFixture.withLongTimeouts(new Onced.Builder(Map.of()))
                     .endpoints(arguments[1])
                     .build();
             onced.onceAsync(
-                    ClientFixture.call().lease(Duration.ofSeconds(1)),
+                    ClientFixture.randomCall().lease(Duration.ofSeconds(1)),
                     Void.class,
                     attempt -> new CompletableFuture<>());
             AtomicIntegerArray runs = new AtomicIntegerArray(CALLS);

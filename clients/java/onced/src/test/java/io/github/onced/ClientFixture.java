@@ -17,27 +17,27 @@ import java.util.logging.Logger;
 
 /** A client whose requests a test can watch, hold and break, with the messages that it logs. */
 final class ClientFixture implements AutoCloseable, Transport {
-    static final Duration PATIENCE = Duration.ofMinutes(2);
+    static final Duration LONG_TIMEOUT = Duration.ofMinutes(2);
 
     /** A request, and how to let it reach its node. */
-    record Sent(String url, String body, Work<Reply> forward) {
-        boolean is(String op) {
+    record SentRequest(String url, String body, Work<Reply> forward) {
+        boolean hasOperation(String op) {
             return url.endsWith("/" + op) || body.contains("\"op\":\"" + op + "\"");
         }
 
-        Reply pass() throws Exception {
+        Reply forwardToNode() throws Exception {
             return forward.run(null);
         }
     }
 
     interface Network {
-        Reply carry(Sent request) throws Exception;
+        Reply handle(SentRequest request) throws Exception;
     }
 
-    final List<Sent> sent = new CopyOnWriteArrayList<>();
+    final List<SentRequest> sent = new CopyOnWriteArrayList<>();
     final List<String> logged = new CopyOnWriteArrayList<>();
     final Onced onced;
-    volatile Network network = Sent::pass;
+    volatile Network network = SentRequest::forwardToNode;
 
     private final HttpTransport http = new HttpTransport(null, null, TlsFiles.of(null, null), new Log());
     private final Logger logger = Logger.getLogger("io.github.onced");
@@ -60,27 +60,27 @@ final class ClientFixture implements AutoCloseable, Transport {
         logger.setUseParentHandlers(false);
     }
 
-    static Onced.Builder patient(Onced.Builder builder) {
-        return builder.budget(PATIENCE).settleTimeout(PATIENCE).tryTimeout(Duration.ofSeconds(30));
+    static Onced.Builder withLongTimeouts(Onced.Builder builder) {
+        return builder.budget(LONG_TIMEOUT).settleTimeout(LONG_TIMEOUT).tryTimeout(Duration.ofSeconds(30));
     }
 
-    static Call call() {
+    static Call randomCall() {
         return Call.key("test", UUID.randomUUID());
     }
 
-    static void until(String what, BooleanSupplier reached) throws InterruptedException {
-        long end = System.nanoTime() + PATIENCE.toNanos();
+    static void waitUntil(String what, BooleanSupplier reached) throws InterruptedException {
+        long end = System.nanoTime() + LONG_TIMEOUT.toNanos();
         while (!reached.getAsBoolean()) {
             assertTrue(System.nanoTime() < end, what);
             Thread.sleep(5);
         }
     }
 
-    static String status(Onced onced, Call call) {
+    static String keyStatus(Onced onced, Call call) {
         return onced.get(call.storedKey()).map(KeyRecord::status).orElse("none");
     }
 
-    static Reply reply(int status, String body, String... headers) {
+    static Reply newReply(int status, String body, String... headers) {
         Map<String, List<String>> all = new HashMap<>();
         for (int i = 0; i < headers.length; i += 2) {
             all.put(headers[i], List.of(headers[i + 1]));
@@ -88,20 +88,20 @@ final class ClientFixture implements AutoCloseable, Transport {
         return new Reply(status, HttpHeaders.of(all, (name, value) -> true), body);
     }
 
-    long count(String op) {
-        return sent.stream().filter(request -> request.is(op)).count();
+    long countRequests(String op) {
+        return sent.stream().filter(request -> request.hasOperation(op)).count();
     }
 
-    boolean told(String text) {
+    boolean hasLogged(String text) {
         return logged.stream().anyMatch(line -> line.contains(text));
     }
 
     @Override
     public Reply send(String url, Map<String, String> headers, String body) throws IOException, InterruptedException {
-        Sent request = new Sent(url, body == null ? "" : body, none -> http.send(url, headers, body));
+        SentRequest request = new SentRequest(url, body == null ? "" : body, none -> http.send(url, headers, body));
         sent.add(request);
         try {
-            return network.carry(request);
+            return network.handle(request);
         } catch (IOException | InterruptedException e) {
             throw e;
         } catch (Exception e) {

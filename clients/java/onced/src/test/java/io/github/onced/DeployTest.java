@@ -30,26 +30,26 @@ class DeployTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    final ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
+    final ClientFixture fixture = new ClientFixture(ClientFixture.withLongTimeouts(cluster.builder()));
 
     @AfterEach
     void close() {
-        rig.close();
+        fixture.close();
     }
 
     /** Returns "replayed" or "conflict". The second call must not run. */
-    String second(Call first, Call second) {
-        rig.onced.once(first, String.class, attempt -> "replayed");
+    String outcomeOfSecondCall(Call first, Call second) {
+        fixture.onced.once(first, String.class, attempt -> "replayed");
         try {
-            return rig.onced.once(second, String.class, attempt -> "ran twice");
+            return fixture.onced.once(second, String.class, attempt -> "ran twice");
         } catch (Conflict e) {
             return "conflict";
         }
     }
 
-    String after(Object first, Object second) {
-        Call call = ClientFixture.call();
-        return second(call.request(first), call.request(second));
+    String outcomeOfSecondRequest(Object first, Object second) {
+        Call call = ClientFixture.randomCall();
+        return outcomeOfSecondCall(call.request(first), call.request(second));
     }
 
     record V1(String id, int cents, String note) {}
@@ -58,33 +58,34 @@ class DeployTest {
 
     record V3(String id, String coupon, int cents, String note, boolean gift, List<String> tags, Optional<V1> next) {}
 
-    static V3 v3(String coupon, int cents, boolean gift) {
+    static V3 newV3Request(String coupon, int cents, boolean gift) {
         return new V3("a", coupon, cents, null, gift, List.of(), Optional.empty());
     }
 
     @Test
     void fieldsOfSeveralDeploysMakeNoDifferenceWhileTheyHaveTheirDefault() {
         V1 first = new V1("a", 5, null);
-        assertEquals("replayed", after(first, new V2("a", null, 5, null)));
-        assertEquals("replayed", after(first, v3(null, 5, false)));
-        assertEquals("replayed", after(new V2("a", null, 5, null), v3(null, 5, false)));
-        assertEquals("replayed", after(new V2("a", "x", 5, null), v3("x", 5, false)));
-        assertEquals("conflict", after(first, v3(null, 6, false)));
-        assertEquals("conflict", after(first, v3(null, 0, false)));
-        assertEquals("conflict", after(first, v3("x", 5, false)));
-        assertEquals("conflict", after(first, v3(null, 5, true)));
-        assertEquals("conflict", after(new V1("a", 5, "noted"), v3(null, 5, false)));
+        assertEquals("replayed", outcomeOfSecondRequest(first, new V2("a", null, 5, null)));
+        assertEquals("replayed", outcomeOfSecondRequest(first, newV3Request(null, 5, false)));
+        assertEquals("replayed", outcomeOfSecondRequest(new V2("a", null, 5, null), newV3Request(null, 5, false)));
+        assertEquals("replayed", outcomeOfSecondRequest(new V2("a", "x", 5, null), newV3Request("x", 5, false)));
+        assertEquals("conflict", outcomeOfSecondRequest(first, newV3Request(null, 6, false)));
+        assertEquals("conflict", outcomeOfSecondRequest(first, newV3Request(null, 0, false)));
+        assertEquals("conflict", outcomeOfSecondRequest(first, newV3Request("x", 5, false)));
+        assertEquals("conflict", outcomeOfSecondRequest(first, newV3Request(null, 5, true)));
+        assertEquals("conflict", outcomeOfSecondRequest(new V1("a", 5, "noted"), newV3Request(null, 5, false)));
     }
 
     @Test
-    void aFormerFormThatWasNotNamedWarnsOnceForEachOperation() {
+    void anUnlistedAddedFieldWarnsOnceForEachOperation() {
         for (String operation : List.of("pay", "pay", "bill")) {
-            Call call = ClientFixture.call().operation(operation);
+            Call call = ClientFixture.randomCall().operation(operation);
             assertEquals(
-                    "replayed", second(call.request(new V1("a", 5, null)), call.request(new V2("a", null, 5, null))));
+                    "replayed",
+                    outcomeOfSecondCall(call.request(new V1("a", 5, null)), call.request(new V2("a", null, 5, null))));
         }
-        assertEquals(2, rig.logged.size(), rig.logged.toString());
-        assertTrue(rig.logged.get(0).matches(".*\"pay\".*addedFields.*lacks \\[coupon].*"), rig.logged.get(0));
+        assertEquals(2, fixture.logged.size(), fixture.logged.toString());
+        assertTrue(fixture.logged.get(0).matches(".*\"pay\".*addedFields.*lacks \\[coupon].*"), fixture.logged.get(0));
     }
 
     record Renamed(
@@ -95,33 +96,36 @@ class DeployTest {
 
     @Test
     void onlyNamedFieldsMayBeMissing() {
-        Call call = ClientFixture.call();
+        Call call = ClientFixture.randomCall();
         Call old = call.request(List.of(new V1("a", 5, null)));
-        Call now = call.request(List.of(v3(null, 5, false)));
-        assertEquals("replayed", second(old, now.addedFields("coupon", "gift", "tags", "next")));
-        assertEquals("conflict", second(old, now.addedFields("coupon", "gift", "tags")));
+        Call now = call.request(List.of(newV3Request(null, 5, false)));
+        assertEquals("replayed", outcomeOfSecondCall(old, now.addedFields("coupon", "gift", "tags", "next")));
+        assertEquals("conflict", outcomeOfSecondCall(old, now.addedFields("coupon", "gift", "tags")));
         assertEquals(
                 "conflict",
-                second(old, call.request(List.of(new V2("a", "x", 5, null))).addedFields("coupon")));
+                outcomeOfSecondCall(
+                        old, call.request(List.of(new V2("a", "x", 5, null))).addedFields("coupon")));
         Call renamed = call.request(List.of(new Renamed("a", 5, null, null)));
-        assertEquals("replayed", second(old, renamed.addedFields("coupon_code")));
-        assertEquals("replayed", second(old, renamed.addedFields("coupon")));
-        assertEquals("replayed", second(old, now.addedFields().formerRequest(List.of(new V1("a", 5, null)))));
-        rig.sent.clear();
-        assertEquals("conflict", second(old, now.addedFields()));
-        assertTrue(rig.sent.stream().noneMatch(request -> request.url().contains("/records/")));
-        assertEquals(List.of(), rig.logged);
+        assertEquals("replayed", outcomeOfSecondCall(old, renamed.addedFields("coupon_code")));
+        assertEquals("replayed", outcomeOfSecondCall(old, renamed.addedFields("coupon")));
+        assertEquals(
+                "replayed", outcomeOfSecondCall(old, now.addedFields().formerRequest(List.of(new V1("a", 5, null)))));
+        fixture.sent.clear();
+        assertEquals("conflict", outcomeOfSecondCall(old, now.addedFields()));
+        assertTrue(fixture.sent.stream().noneMatch(request -> request.url().contains("/records/")));
+        assertEquals(List.of(), fixture.logged);
         assertThrows(IllegalArgumentException.class, () -> call.addedFields("coupon", " "));
     }
 
     @Test
-    void soItIsInsideCollections() {
+    void addedFieldsMayBeMissingInsideCollections() {
         V1 a = new V1("a", 1, null);
         V1 b = new V1("b", 2, "n");
         V2 newA = new V2("a", null, 1, null);
         V2 newB = new V2("b", null, 2, "n");
-        assertEquals("replayed", after(Map.of("all", List.of(a, b)), Map.of("all", List.of(newA, newB))));
-        assertEquals("replayed", after(Set.of(a, b), Set.of(newA, newB)));
+        assertEquals(
+                "replayed", outcomeOfSecondRequest(Map.of("all", List.of(a, b)), Map.of("all", List.of(newA, newB))));
+        assertEquals("replayed", outcomeOfSecondRequest(Set.of(a, b), Set.of(newA, newB)));
     }
 
     static class Bean {
@@ -146,15 +150,15 @@ class DeployTest {
     @Test
     void theDefaultIsWhatTheClassMakesOfAMissingField() {
         Map<String, Object> before = Map.of("cents", 5);
-        assertEquals("replayed", after(before, new Bean()));
-        assertEquals("replayed", after(before, new Normal(5, null)));
-        assertEquals("conflict", after(before, new Normal(5, "USD")));
+        assertEquals("replayed", outcomeOfSecondRequest(before, new Bean()));
+        assertEquals("replayed", outcomeOfSecondRequest(before, new Normal(5, null)));
+        assertEquals("conflict", outcomeOfSecondRequest(before, new Normal(5, "USD")));
         Bean uncaptured = new Bean();
         uncaptured.capture = false;
-        assertEquals("conflict", after(before, uncaptured));
+        assertEquals("conflict", outcomeOfSecondRequest(before, uncaptured));
         Sparse leftOut = new Sparse();
         leftOut.capture = false;
-        assertEquals("conflict", after(leftOut, new Sparse()));
+        assertEquals("conflict", outcomeOfSecondRequest(leftOut, new Sparse()));
     }
 
     static class Open {
@@ -169,25 +173,25 @@ class DeployTest {
 
     @Test
     void theEntryOfAMapIsNeverLeftOut() {
-        assertEquals("conflict", after(Map.of(), Collections.singletonMap("limit", null)));
+        assertEquals("conflict", outcomeOfSecondRequest(Map.of(), Collections.singletonMap("limit", null)));
         Open cleared = new Open();
         cleared.more.put("limit", null);
-        assertEquals("conflict", after(new Open(), cleared));
+        assertEquals("conflict", outcomeOfSecondRequest(new Open(), cleared));
     }
 
     @Test
     void anUncertainKeyIsRedrivenWithItsEffectId() {
-        Call call = ClientFixture.call().redriveFor(Duration.ofHours(1)).waitFor(ClientFixture.PATIENCE);
+        Call call = ClientFixture.randomCall().redriveFor(Duration.ofHours(1)).waitFor(ClientFixture.LONG_TIMEOUT);
         List<String> ids = new ArrayList<>();
         assertThrows(
                 Uncertain.class,
-                () -> rig.onced.once(call.request(new V1("a", 5, null)), Void.class, attempt -> {
+                () -> fixture.onced.once(call.request(new V1("a", 5, null)), Void.class, attempt -> {
                     ids.add(attempt.effectId());
                     throw new IOException("timeout");
                 }));
-        rig.onced
+        fixture.onced
                 .onceAsync(
-                        call.request(v3(null, 5, false)),
+                        call.request(newV3Request(null, 5, false)),
                         Boolean.class,
                         attempt -> CompletableFuture.completedFuture(ids.add(attempt.effectId())))
                 .join();
@@ -212,39 +216,48 @@ class DeployTest {
     record Wider(Wide wide, V3 order, V2 other, Bean bean, Normal normal, V1 last, Open open) {}
 
     @Test
-    void theSearchIsBoundedAndAsksTheClusterOnce() {
+    void theFormerDigestSearchIsBoundedAndReadsTheRecordOnce() {
         Wide wide = new Wide(1, null, null, null, null, null, null, null, null, null, null, null, null);
-        Wider wider = new Wider(wide, v3(null, 0, false), new V2(null, null, 0, null), new Bean(), null, null, null);
-        assertEquals("conflict", after("other", wider)); // it has 2^30 forms
-        assertEquals(2, rig.count("reserve"));
+        Wider wider = new Wider(
+                wide, newV3Request(null, 0, false), new V2(null, null, 0, null), new Bean(), null, null, null);
+        assertEquals("conflict", outcomeOfSecondRequest("other", wider)); // it has 2^30 forms
+        assertEquals(2, fixture.countRequests("reserve"));
         assertEquals(
-                1, rig.sent.stream().filter(r -> r.url().contains("/records/")).count());
+                1,
+                fixture.sent.stream().filter(r -> r.url().contains("/records/")).count());
     }
 
     @Test
     void aRecordThatCannotBeReadIsNoConflict() {
         try (ClientFixture brief = new ClientFixture(cluster.builder().budget(Duration.ofSeconds(2)))) {
-            Call call = ClientFixture.call();
-            rig.onced.once(call.request(new V1("a", 5, null)), String.class, attempt -> "first");
-            brief.network =
-                    request -> request.url().contains("/records/") ? ClientFixture.reply(503, "") : request.pass();
+            Call call = ClientFixture.randomCall();
+            fixture.onced.once(call.request(new V1("a", 5, null)), String.class, attempt -> "first");
+            brief.network = request ->
+                    request.url().contains("/records/") ? ClientFixture.newReply(503, "") : request.forwardToNode();
             assertThrows(
                     Unavailable.class,
-                    () -> brief.onced.once(call.request(v3(null, 5, false)), String.class, attempt -> "second"));
+                    () -> brief.onced.once(
+                            call.request(newV3Request(null, 5, false)), String.class, attempt -> "second"));
         }
     }
 
     @Test
     void formerNamesAndFormsCombineWithNewFields() {
-        Call call = ClientFixture.call();
+        Call call = ClientFixture.randomCall();
         Call old = call.operation("charge").request(new V1("a", 5, null));
-        Call renamed = call.operation("pay").request(v3(null, 5, false));
-        assertEquals("conflict", second(old, renamed));
-        assertEquals("replayed", second(old, renamed.formerOperations("bill", "charge")));
-        assertEquals("conflict", second(old, renamed.formerOperations("charge").request(v3(null, 6, false))));
-        assertEquals("replayed", second(old, old.request("new form").formerRequest(v3(null, 5, false))));
-        Call unnamed = ClientFixture.call();
-        assertEquals("replayed", second(unnamed, unnamed.operation("pay").formerOperations("")));
+        Call renamed = call.operation("pay").request(newV3Request(null, 5, false));
+        assertEquals("conflict", outcomeOfSecondCall(old, renamed));
+        assertEquals("replayed", outcomeOfSecondCall(old, renamed.formerOperations("bill", "charge")));
+        assertEquals(
+                "conflict",
+                outcomeOfSecondCall(old, renamed.formerOperations("charge").request(newV3Request(null, 6, false))));
+        assertEquals(
+                "replayed",
+                outcomeOfSecondCall(old, old.request("new form").formerRequest(newV3Request(null, 5, false))));
+        Call unnamed = ClientFixture.randomCall();
+        assertEquals(
+                "replayed",
+                outcomeOfSecondCall(unnamed, unnamed.operation("pay").formerOperations("")));
     }
 
     sealed interface Command {}
@@ -258,32 +271,34 @@ class DeployTest {
     record Hold(String account) implements Command {}
 
     @Test
-    void aClassWithTheSameFieldsIsOtherWork() {
+    void anotherClassWithTheSameFieldsConflicts() {
         Capture capture = new Capture("a", 5);
-        assertEquals("replayed", after(capture, capture));
-        assertEquals("conflict", after(capture, new Refund("a", 5)));
-        assertEquals("conflict", after(capture, new Reversal("a", 5, null)));
-        assertEquals("conflict", after(Map.of("do", List.of(capture)), Map.of("do", List.of(new Refund("a", 5)))));
-        assertEquals(List.of(), rig.logged);
+        assertEquals("replayed", outcomeOfSecondRequest(capture, capture));
+        assertEquals("conflict", outcomeOfSecondRequest(capture, new Refund("a", 5)));
+        assertEquals("conflict", outcomeOfSecondRequest(capture, new Reversal("a", 5, null)));
+        assertEquals(
+                "conflict",
+                outcomeOfSecondRequest(Map.of("do", List.of(capture)), Map.of("do", List.of(new Refund("a", 5)))));
+        assertEquals(List.of(), fixture.logged);
     }
 
     /** A map has the digest and the operation that 0.2.0 gives to a record. */
     @Test
     void recordsAreSharedWithReleasedClients() {
         Map<String, Object> released = Map.of("id", "a", "cents", 5);
-        assertEquals("replayed", after(new Hold("x"), Map.of("account", "x")));
-        assertFalse(rig.told("takes it for its own"));
-        assertEquals("replayed", after(released, new Capture("a", 5)));
-        assertTrue(rig.told("takes it for its own"));
-        assertEquals("conflict", after(released, new Reversal("a", 5, null)));
+        assertEquals("replayed", outcomeOfSecondRequest(new Hold("x"), Map.of("account", "x")));
+        assertFalse(fixture.hasLogged("takes it for its own"));
+        assertEquals("replayed", outcomeOfSecondRequest(released, new Capture("a", 5)));
+        assertTrue(fixture.hasLogged("takes it for its own"));
+        assertEquals("conflict", outcomeOfSecondRequest(released, new Reversal("a", 5, null)));
     }
 
     @Test
     void aLongOperationIsHashed() {
-        Call call = Integration.defaultOperation(ClientFixture.call(), "x".repeat(200));
+        Call call = Integration.defaultOperation(ClientFixture.randomCall(), "x".repeat(200));
         Call first = Integration.variant(call, "(int)", true);
-        assertEquals("conflict", second(first, Integration.variant(call, "(long)", true)));
-        assertEquals("replayed", second(first, Integration.variant(call, "(int)", false)));
+        assertEquals("conflict", outcomeOfSecondCall(first, Integration.variant(call, "(long)", true)));
+        assertEquals("replayed", outcomeOfSecondCall(first, Integration.variant(call, "(int)", false)));
     }
 
     record Transfer(
@@ -295,13 +310,14 @@ class DeployTest {
     record Batch(List<Command> commands) {}
 
     @Test
-    void whatTheDigestCannotSeeIsSaid() {
-        rig.onced.once(ClientFixture.call().request(new Transfer(5, "DE1")), Void.class, attempt -> null);
-        assertTrue(rig.told("write-only fields [iban]"), rig.logged.toString());
-        rig.onced.once(ClientFixture.call().request(new Batch(List.of())), Void.class, attempt -> null);
-        assertTrue(rig.told("Batch.commands"), rig.logged.toString());
-        rig.onced.once(ClientFixture.call().operation("book").request(new Refund("a", 5)), Void.class, attempt -> null);
-        assertTrue(rig.told("\"book\" does not tell"), rig.logged.toString());
+    void warnsOfWhatTheDigestOmits() {
+        fixture.onced.once(ClientFixture.randomCall().request(new Transfer(5, "DE1")), Void.class, attempt -> null);
+        assertTrue(fixture.hasLogged("write-only fields [iban]"), fixture.logged.toString());
+        fixture.onced.once(ClientFixture.randomCall().request(new Batch(List.of())), Void.class, attempt -> null);
+        assertTrue(fixture.hasLogged("Batch.commands"), fixture.logged.toString());
+        fixture.onced.once(
+                ClientFixture.randomCall().operation("book").request(new Refund("a", 5)), Void.class, attempt -> null);
+        assertTrue(fixture.hasLogged("\"book\" does not tell"), fixture.logged.toString());
     }
 
     @SuppressDigestWarning
@@ -313,8 +329,9 @@ class DeployTest {
 
     @Test
     void aSuppressedWarningChangesNoOperation() {
-        rig.onced.once(ClientFixture.call().operation("book").request(new Debit(5)), Void.class, attempt -> null);
-        assertEquals("conflict", after(new Debit(5), new Credit(5)));
-        assertEquals(List.of(), rig.logged);
+        fixture.onced.once(
+                ClientFixture.randomCall().operation("book").request(new Debit(5)), Void.class, attempt -> null);
+        assertEquals("conflict", outcomeOfSecondRequest(new Debit(5), new Credit(5)));
+        assertEquals(List.of(), fixture.logged);
     }
 }

@@ -14,7 +14,7 @@ class EffectIdTest {
     void nothingComesBetweenTheIdAndItsSuffix() {
         try (Onced onced = Onced.builder().inMemory(true).build()) {
             List<String> ids = onced.once(
-                    ClientFixture.call().redriveFor(Duration.ofHours(1)),
+                    ClientFixture.randomCall().redriveFor(Duration.ofHours(1)),
                     new ResultType<List<String>>() {},
                     attempt -> List.of(attempt.effectId(), attempt.effectIdWith(""), attempt.effectIdWith("-mail")));
             assertEquals(List.of(ids.get(0), ids.get(0), ids.get(0) + "-mail"), ids);
@@ -26,7 +26,8 @@ class EffectIdTest {
         try (Onced onced = Onced.builder().inMemory(true).build()) {
             Uncertain error = assertThrows(
                     Uncertain.class,
-                    () -> onced.once(ClientFixture.call(), String.class, attempt -> attempt.effectIdWith("-charge")));
+                    () -> onced.once(
+                            ClientFixture.randomCall(), String.class, attempt -> attempt.effectIdWith("-charge")));
             assertInstanceOf(IllegalStateException.class, error.getCause());
         }
     }

@@ -24,15 +24,15 @@ class KeyRecordTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    final ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
+    final ClientFixture fixture = new ClientFixture(ClientFixture.withLongTimeouts(cluster.builder()));
     final String sent = "mail:ada@example.com é " + UUID.randomUUID();
 
     @AfterEach
     void close() {
-        rig.close();
+        fixture.close();
     }
 
-    static KeyRecord whileItRuns(Onced onced, Call call) {
+    static KeyRecord recordWhileRunning(Onced onced, Call call) {
         return onced.once(
                 call, KeyRecord.class, attempt -> onced.get(attempt.key()).orElseThrow());
     }
@@ -40,23 +40,24 @@ class KeyRecordTest {
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
     void anUncertainRecordHasTheKeyTheIdAndTheTypeOfTheError(boolean inMemory) throws Exception {
-        try (Onced onced =
-                ClientFixture.patient(cluster.builder()).inMemory(inMemory).build()) {
+        try (Onced onced = ClientFixture.withLongTimeouts(cluster.builder())
+                .inMemory(inMemory)
+                .build()) {
             Call call = Call.key(sent).keepSentKey(true).correlationId("req-7");
             Uncertain doubt = assertThrows(
                     Uncertain.class,
                     () -> onced.once(call, Void.class, attempt -> {
                         throw new IllegalStateException("card 4242", new SocketTimeoutException("card 4242"));
                     }));
-            ClientFixture.until(
-                    "doubted", () -> ClientFixture.status(onced, call).equals("uncertain"));
+            ClientFixture.waitUntil(
+                    "doubted", () -> ClientFixture.keyStatus(onced, call).equals("uncertain"));
             KeyRecord record = onced.get(call.storedKey()).orElseThrow();
             assertEquals(Optional.of(sent), record.sentKey());
             assertEquals(Optional.of("req-7"), record.correlationId());
             String reason = record.doubtReason().orElseThrow();
             assertTrue(reason.matches(".*IllegalStateException.*SocketTimeoutException"), reason);
             assertFalse(record.json().contains("card"), record.json());
-            assertFalse(doubt.getMessage().contains("ada@") || rig.told("ada@"));
+            assertFalse(doubt.getMessage().contains("ada@") || fixture.hasLogged("ada@"));
             onced.commit(doubt.key(), doubt.token().orElseThrow(), 1);
             assertEquals(
                     Optional.empty(), onced.get(call.storedKey()).orElseThrow().sentKey());
@@ -64,65 +65,68 @@ class KeyRecordTest {
     }
 
     @Test
-    void theKeyIsSentOnlyIfItIsWantedAndADigest() {
-        for (Call call : List.of(Call.key(sent), ClientFixture.call().keepSentKey(true))) {
-            rig.onced.once(call, Integer.class, attempt -> 1);
+    void theSentKeyIsKeptOnlyIfRequestedAndTheKeyIsHashed() {
+        for (Call call : List.of(Call.key(sent), ClientFixture.randomCall().keepSentKey(true))) {
+            fixture.onced.once(call, Integer.class, attempt -> 1);
         }
-        assertTrue(rig.sent.stream().noneMatch(request -> request.body().contains("sentKey")));
+        assertTrue(fixture.sent.stream().noneMatch(request -> request.body().contains("sentKey")));
     }
 
     @Test
     void aLongKeyIsCutBetweenCharacters() {
         String start = "😀".repeat(255);
-        KeyRecord record = whileItRuns(rig.onced, Call.key(start + sent).keepSentKey(true));
+        KeyRecord record =
+                recordWhileRunning(fixture.onced, Call.key(start + sent).keepSentKey(true));
         assertEquals(Optional.of(start), record.sentKey());
-        assertTrue(rig.sent.get(0).body().contains("\"" + start + "\""));
+        assertTrue(fixture.sent.get(0).body().contains("\"" + start + "\""));
     }
 
     @Test
-    void anInvalidIdIsRefusedAtOnce() {
+    void anInvalidCorrelationIdIsRefusedAtOnce() {
         for (String id : List.of("", "a\nb", "é", "x".repeat(129))) {
             assertThrows(
-                    IllegalArgumentException.class, () -> ClientFixture.call().correlationId(id));
+                    IllegalArgumentException.class,
+                    () -> ClientFixture.randomCall().correlationId(id));
         }
     }
 
     /** Refuses the first of these fields that a reserve has, as an older node does. */
-    void refuse(String... fields) {
-        rig.network = request -> {
+    void rejectAsUnknownFields(String... fields) {
+        fixture.network = request -> {
             for (String field : fields) {
                 if (request.body().contains("\"" + field + "\"")) {
                     String detail = "body: " + field + " is not a member of this request";
-                    return ClientFixture.reply(
+                    return ClientFixture.newReply(
                             400, "{\"status\":400,\"code\":\"invalid_request\",\"detail\":\"" + detail + "\"}");
                 }
             }
-            return request.pass();
+            return request.forwardToNode();
         };
     }
 
     @Test
-    void anOlderNodeCostsOnlyTheSentKeyAndIsRemembered() {
-        refuse("sentKey");
+    void theSentKeyIsOmittedOnceAnOlderNodeHasRefusedIt() {
+        rejectAsUnknownFields("sentKey");
         for (int i = 0; i < 2; i++) {
             Call call = Call.key(sent, i).keepSentKey(true).redriveFor(Duration.ofHours(1));
-            assertTrue(whileItRuns(rig.onced, call).json().contains("redriveUntil"));
+            assertTrue(recordWhileRunning(fixture.onced, call).json().contains("redriveUntil"));
         }
-        assertEquals(3, rig.count("reserve"));
-        assertEquals(List.of(), rig.logged);
-        rig.network = ClientFixture.Sent::pass;
-        rig.onced.cluster.sentKeyUnsupportedUntil -= ClusterClient.MISSING_FEATURE_CACHE_MS;
+        assertEquals(3, fixture.countRequests("reserve"));
+        assertEquals(List.of(), fixture.logged);
+        fixture.network = ClientFixture.SentRequest::forwardToNode;
+        fixture.onced.cluster.sentKeyUnsupportedUntil -= ClusterClient.MISSING_FEATURE_CACHE_MS;
         assertEquals(
                 Optional.of(sent),
-                whileItRuns(rig.onced, Call.key(sent).keepSentKey(true)).sentKey());
+                recordWhileRunning(fixture.onced, Call.key(sent).keepSentKey(true))
+                        .sentKey());
     }
 
     @ParameterizedTest
     @ValueSource(strings = {"redriveFor", "redriveFor sentKey", "sentKey redriveFor"})
     void eachFieldIsLeftOutOnlyIfItIsRefused(String fields) {
-        refuse(fields.split(" "));
-        KeyRecord record =
-                whileItRuns(rig.onced, Call.key(sent).keepSentKey(true).redriveFor(Duration.ofHours(1)));
+        rejectAsUnknownFields(fields.split(" "));
+        KeyRecord record = recordWhileRunning(
+                fixture.onced, Call.key(sent).keepSentKey(true).redriveFor(Duration.ofHours(1)));
         assertEquals(!fields.contains("sentKey"), record.sentKey().isPresent());
     }
 }

@@ -32,13 +32,13 @@ class KeyReuseTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    final ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
+    final ClientFixture fixture = new ClientFixture(ClientFixture.withLongTimeouts(cluster.builder()));
     final EventLoop loop = new EventLoop();
     final Random random = new Random(SEED);
 
     @AfterEach
     void close() {
-        rig.close();
+        fixture.close();
     }
 
     record Capture(String id, int cents) {}
@@ -95,16 +95,16 @@ class KeyReuseTest {
         }
     }
 
-    String reason() {
+    String randomReason() {
         return random.nextInt(3) > 0 ? null : random.nextBoolean() ? "late" : "broken";
     }
 
-    Recipe changed(Recipe first) {
+    Recipe mutateRecipe(Recipe first) {
         while (true) {
             Recipe next =
                     switch (random.nextInt(8)) {
                         case 0 -> new Recipe(first.kind, 10 * random.nextInt(3), first.reason, first.wrapper);
-                        case 1, 2 -> new Recipe(first.kind, first.cents, reason(), first.wrapper);
+                        case 1, 2 -> new Recipe(first.kind, first.cents, randomReason(), first.wrapper);
                         case 3 -> new Recipe(first.kind, first.cents, first.reason, random.nextInt(5));
                         default -> new Recipe(random.nextInt(9), first.cents, first.reason, first.wrapper);
                     };
@@ -115,7 +115,7 @@ class KeyReuseTest {
     }
 
     /** The row for Java: the requests differ only in a class that is not sealed. */
-    static boolean isNamedRow(Recipe first, Recipe second) {
+    static boolean isDocumentedLimitation(Recipe first, Recipe second) {
         boolean sealed = first.command() instanceof Entry && second.command() instanceof Entry;
         return !sealed
                 && first.kind != second.kind
@@ -123,7 +123,7 @@ class KeyReuseTest {
     }
 
     /** Leaves a new key in this state. */
-    static void leave(Onced onced, Call call, String state) {
+    static void putKeyInState(Onced onced, Call call, String state) {
         switch (state) {
             case "committed" -> assertEquals("first", onced.once(call, String.class, attempt -> "first"));
             case "released" ->
@@ -142,42 +142,44 @@ class KeyReuseTest {
     }
 
     @Test
-    void otherWorkNeverPassesInSilence() {
+    void anotherRequestConflictsWarnsOrIsADocumentedLimitation() {
         Set<String> seen = new TreeSet<>();
         for (int i = 0; i < PAIRS; i++) {
-            Recipe first = new Recipe(random.nextInt(9), 10 * random.nextInt(3), reason(), random.nextInt(5));
-            Recipe second = changed(first);
+            Recipe first = new Recipe(random.nextInt(9), 10 * random.nextInt(3), randomReason(), random.nextInt(5));
+            Recipe second = mutateRecipe(first);
             String state = STATES.get(i % 3);
             Call call = random.nextBoolean()
-                    ? ClientFixture.call()
-                    : ClientFixture.call().operation("apply");
+                    ? ClientFixture.randomCall()
+                    : ClientFixture.randomCall().operation("apply");
             call = random.nextInt(4) == 0 ? call.addedFields() : call;
             call = state.equals("redrivable") ? call.redriveFor(Duration.ofHours(1)) : call;
-            seen.add(state + " " + outcome(call, state, first, second));
+            seen.add(state + " " + outcomeOfKeyReuse(call, state, first, second));
         }
         for (String state : STATES) {
             assertTrue(seen.containsAll(List.of(state + " conflict", state + " warning")), seen.toString());
         }
     }
 
-    String outcome(Call call, String state, Recipe first, Recipe second) {
+    String outcomeOfKeyReuse(Call call, String state, Recipe first, Recipe second) {
         String pair = "seed " + SEED + ", " + state + ": " + first.request() + " then " + second.request();
-        Settings settings =
-                ClientFixture.patient(cluster.builder()).discovery(false).buildSettings(false);
-        Onced onced = new Onced(loop, new Log(), rig, settings, JacksonCodec.STANDARD, null); // it has not warned yet
-        rig.logged.clear();
-        leave(onced, call.request(first.request()), state);
+        Settings settings = ClientFixture.withLongTimeouts(cluster.builder())
+                .discovery(false)
+                .buildSettings(false);
+        Onced onced =
+                new Onced(loop, new Log(), fixture, settings, JacksonCodec.STANDARD, null); // it has not warned yet
+        fixture.logged.clear();
+        putKeyInState(onced, call.request(first.request()), state);
         String outcome = "conflict";
-        if (isTaken(onced, call.request(second.request()))) {
-            outcome = rig.logged.isEmpty() ? "row" : "warning";
-            assertTrue(outcome.equals("warning") || isNamedRow(first, second), pair);
+        if (isAcceptedWithoutConflict(onced, call.request(second.request()))) {
+            outcome = fixture.logged.isEmpty() ? "row" : "warning";
+            assertTrue(outcome.equals("warning") || isDocumentedLimitation(first, second), pair);
         }
-        assertTrue(isTaken(onced, call.request(first.request())), pair);
+        assertTrue(isAcceptedWithoutConflict(onced, call.request(first.request())), pair);
         return outcome;
     }
 
     /** A redrive has to wait for its pause, but the record has accepted its request by then. */
-    static boolean isTaken(Onced onced, Call call) {
+    static boolean isAcceptedWithoutConflict(Onced onced, Call call) {
         try {
             onced.once(call, String.class, attempt -> {
                 throw new NotStarted();

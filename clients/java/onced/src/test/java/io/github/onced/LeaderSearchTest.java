@@ -23,18 +23,18 @@ import org.junit.jupiter.api.TestFactory;
 /** Plays clients/vectors/leader.json, with simulated nodes and a clock that only the case moves. */
 class LeaderSearchTest {
     @TestFactory
-    Stream<DynamicTest> cases() throws Exception {
+    Stream<DynamicTest> choosesEndpointsAsTheSharedVectorsSay() throws Exception {
         List<DynamicTest> tests = new ArrayList<>();
         for (JsonNode c : VectorsTest.JSON
                 .readTree(Path.of("../../vectors/leader.json").toFile())
                 .get("cases")) {
-            tests.add(DynamicTest.dynamicTest(c.get("name").asText(), () -> new Play().all(c)));
+            tests.add(DynamicTest.dynamicTest(c.get("name").asText(), () -> new VectorPlayer().runCase(c)));
         }
         assertFalse(tests.isEmpty());
         return tests.stream();
     }
 
-    static final class Play extends EventLoop implements Transport {
+    static final class VectorPlayer extends EventLoop implements Transport {
         final AtomicLong clock = new AtomicLong(1_000_000);
         final Set<String> asked = ConcurrentHashMap.newKeySet();
         final Set<String> written = ConcurrentHashMap.newKeySet();
@@ -62,7 +62,7 @@ class LeaderSearchTest {
             return super.runBlocking(request);
         }
 
-        void all(JsonNode c) throws Exception {
+        void runCase(JsonNode c) throws Exception {
             List<String> endpoints = new ArrayList<>();
             c.get("endpoints").forEach(host -> endpoints.add(host.asText()));
             Settings settings = new Onced.Builder(Map.of())
@@ -78,23 +78,23 @@ class LeaderSearchTest {
                 written.clear();
                 String last = null;
                 for (int i = 0; i < step.path("writes").asInt(20); i++) {
-                    last = decider(nodes, "{\"key\":\"k\"}");
+                    last = callAndReturnRespondingNode(nodes, "{\"key\":\"k\"}");
                 }
                 assertEquals(step.get("last").asText(), last, step.toString());
                 step.path("unasked").forEach(host -> assertFalse(asked.contains(host.asText()), step.toString()));
                 step.path("unwritten").forEach(host -> assertFalse(written.contains(host.asText()), step.toString()));
                 if (step.has("reads")) {
-                    assertEquals(step.get("reads").asText(), decider(nodes, null));
+                    assertEquals(step.get("reads").asText(), callAndReturnRespondingNode(nodes, null));
                 }
             }
         }
 
-        String decider(Nodes nodes, String body) throws Exception {
+        String callAndReturnRespondingNode(Nodes nodes, String body) throws Exception {
             Response response = submit(
                             () -> nodes.newCall(body == null ? "" : "commit", "k", body, now() + 100_000, any -> true)
                                     .send())
                     .get(2, TimeUnit.MINUTES);
-            ClientFixture.until("idle", () -> tasks.get() == 0);
+            ClientFixture.waitUntil("idle", () -> tasks.get() == 0);
             return response.textField("host");
         }
 
@@ -115,7 +115,7 @@ class LeaderSearchTest {
                     ? "{'status':503,'code':'idempotency_unavailable','applied':'no'}"
                     : "{'host':'" + host
                             + "','nodes':[{'id':'n1','httpAddress':'n1'},{'id':'n2','httpAddress':'n2'},{'id':'n3','httpAddress':'n3'}]}";
-            return ClientFixture.reply(
+            return ClientFixture.newReply(
                     busy ? 503 : 200, text.replace('\'', '"'), "Onced-Node", node, "Onced-Leader", leader);
         }
     }

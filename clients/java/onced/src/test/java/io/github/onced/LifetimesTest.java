@@ -19,15 +19,15 @@ import org.junit.jupiter.api.Timeout;
 /** Plays clients/vectors/lifetimes.json with the cluster in memory. */
 @Timeout(300)
 class LifetimesTest {
-    final ClientFixture rig =
+    final ClientFixture fixture =
             new ClientFixture(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
 
     @AfterEach
     void close() {
-        rig.close();
+        fixture.close();
     }
 
-    static JsonNode vectors(String name) throws IOException {
+    static JsonNode loadVectors(String name) throws IOException {
         JsonNode list = new ObjectMapper()
                 .readTree(Path.of("../../vectors/lifetimes.json").toFile())
                 .path(name);
@@ -36,7 +36,7 @@ class LifetimesTest {
     }
 
     /** Returns which attempt ran, and what the caller got. */
-    static List<String> call(MemoryCluster cluster, int number, JsonNode step, Map<String, Integer> effects) {
+    static List<String> runStep(MemoryCluster cluster, int number, JsonNode step, Map<String, Integer> effects) {
         Call call =
                 Call.key(step.path("key").asText()).request(step.path("request").asText());
         if (step.has("ttlMs")) {
@@ -73,8 +73,8 @@ class LifetimesTest {
     }
 
     @Test
-    void itAnswersAsTheStateMachineDoes() throws IOException {
-        for (JsonNode story : vectors("cases")) {
+    void memoryClusterRespondsAsTheStateMachineDoes() throws IOException {
+        for (JsonNode story : loadVectors("cases")) {
             MemoryCluster cluster = new MemoryCluster();
             story.path("keepForever").forEach(name -> cluster.keepForever(name.asText()));
             Map<String, Integer> effects = new HashMap<>();
@@ -86,31 +86,32 @@ class LifetimesTest {
                 }
                 List<String> want =
                         List.of(step.path("ran").asText(), step.path("gets").asText());
-                assertEquals(want, call(cluster, number, step, effects), story.path("name") + ", step " + number);
+                assertEquals(want, runStep(cluster, number, step, effects), story.path("name") + ", step " + number);
             }
         }
     }
 
     /** Returns whether a call in a new cluster causes a warning. */
-    boolean warns(String text, MemoryCluster cluster, Work<Object> work) {
-        rig.logged.clear();
+    boolean logsWarning(String text, MemoryCluster cluster, Work<Object> work) {
+        fixture.logged.clear();
         try (Onced onced = cluster.builder().build()) {
-            onced.once(ClientFixture.call(), Object.class, work);
+            onced.once(ClientFixture.randomCall(), Object.class, work);
         }
-        return rig.logged.stream().anyMatch(line -> line.contains(text));
+        return fixture.logged.stream().anyMatch(line -> line.contains(text));
     }
 
     @Test
-    void itWarnsOfWhatItDoesNotImitate() throws IOException {
-        for (JsonNode result : vectors("results")) {
-            boolean warned = warns("does not redact", new MemoryCluster(), attempt -> result.get("value"));
+    void memoryClusterWarnsOfWhatItDoesNotImitate() throws IOException {
+        for (JsonNode result : loadVectors("results")) {
+            boolean warned = logsWarning("does not redact", new MemoryCluster(), attempt -> result.get("value"));
             assertEquals(result.path("redacted").asBoolean(), warned, result.toString());
         }
         for (int length : List.of(65_534, 65_535)) { // and two quotes
-            assertEquals(length > 65_534, warns("NotReplayable", new MemoryCluster(), attempt -> "x".repeat(length)));
+            assertEquals(
+                    length > 65_534, logsWarning("NotReplayable", new MemoryCluster(), attempt -> "x".repeat(length)));
         }
         MemoryCluster cluster = new MemoryCluster();
-        assertEquals(true, warns("leases never end", cluster, attempt -> {
+        assertEquals(true, logsWarning("leases never end", cluster, attempt -> {
             cluster.advance(Duration.ofHours(1));
             return 1;
         }));

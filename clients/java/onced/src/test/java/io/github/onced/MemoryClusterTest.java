@@ -22,7 +22,7 @@ class MemoryClusterTest {
     static final DevCluster cluster = DevCluster.start();
 
     /** Makes random calls, and returns all that the work and the callers have seen. */
-    static List<String> story(Onced onced) {
+    static List<String> outcomesOfRandomCalls(Onced onced) {
         Random random = new Random(1);
         List<String> seen = new ArrayList<>();
         for (int i = 0; i < 150; i++) {
@@ -56,10 +56,10 @@ class MemoryClusterTest {
     }
 
     @Test
-    void itDecidesAsAClusterDoes() {
+    void memoryClusterDecidesAsARealOneDoes() {
         try (Onced memory = Onced.builder().inMemory(true).build();
-                Onced real = ClientFixture.patient(cluster.builder()).build()) {
-            assertEquals(story(real), story(memory));
+                Onced real = ClientFixture.withLongTimeouts(cluster.builder()).build()) {
+            assertEquals(outcomesOfRandomCalls(real), outcomesOfRandomCalls(memory));
             assertEquals(real.counts(), memory.counts());
             for (String outcome : List.of("executed", "replayed", "failed", "not_started", "conflict", "in_flight")) {
                 assertTrue(memory.counts().get(outcome) > 0, outcome);
@@ -71,7 +71,7 @@ class MemoryClusterTest {
     void onlyARedriveRunsAnUncertainKey() {
         try (Onced memory = Onced.builder().inMemory(true).build()) {
             List<String> ids = new ArrayList<>();
-            Call call = ClientFixture.call().redriveFor(Duration.ofHours(1));
+            Call call = ClientFixture.randomCall().redriveFor(Duration.ofHours(1));
             Work<Integer> work = attempt -> {
                 ids.add(attempt.effectId());
                 if (attempt.redrives() == 0) {
@@ -81,7 +81,7 @@ class MemoryClusterTest {
             };
             assertThrows(Uncertain.class, () -> memory.once(call, Integer.class, work));
             assertThrows(Uncertain.class, () -> memory.once(Call.key(call.storedKey()), Integer.class, work));
-            assertEquals(1, memory.once(call.waitFor(ClientFixture.PATIENCE), Integer.class, work));
+            assertEquals(1, memory.once(call.waitFor(ClientFixture.LONG_TIMEOUT), Integer.class, work));
             assertEquals(List.of(ids.get(0), ids.get(0)), ids);
         }
     }

@@ -13,13 +13,13 @@ class NamespaceVariableTest {
     void aClientWithoutANamespaceWarns(String variable, boolean named, int warnings) {
         Onced.Builder builder =
                 new Onced.Builder(Map.of("ONCED_NAMESPACE", variable)).endpoints(MemoryNamespace.ENDPOINT);
-        try (ClientFixture rig =
+        try (ClientFixture fixture =
                         new ClientFixture(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
                 Onced onced = (named ? builder.namespace("default") : builder).build()) {
             assertEquals("default", onced.namespace());
             assertEquals(
                     warnings,
-                    rig.logged.stream()
+                    fixture.logged.stream()
                             .filter(line -> line.contains("ONCED_NAMESPACE"))
                             .count());
         }

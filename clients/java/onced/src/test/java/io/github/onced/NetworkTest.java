@@ -36,127 +36,128 @@ class NetworkTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    ClientFixture rig;
+    ClientFixture fixture;
 
-    Onced client(UnaryOperator<Onced.Builder> settings) {
-        rig = new ClientFixture(settings.apply(ClientFixture.patient(cluster.builder())));
-        return rig.onced;
+    Onced newClient(UnaryOperator<Onced.Builder> settings) {
+        fixture = new ClientFixture(settings.apply(ClientFixture.withLongTimeouts(cluster.builder())));
+        return fixture.onced;
     }
 
     @AfterEach
     void close() {
-        rig.network = ClientFixture.Sent::pass;
-        rig.close();
+        fixture.network = ClientFixture.SentRequest::forwardToNode;
+        fixture.close();
     }
 
-    CompletableFuture<Object> start(Call call, Object value) {
-        return rig.onced.onceAsync(call, Object.class, attempt -> CompletableFuture.completedFuture(value));
+    CompletableFuture<Object> startCall(Call call, Object value) {
+        return fixture.onced.onceAsync(call, Object.class, attempt -> CompletableFuture.completedFuture(value));
     }
 
-    List<CompletableFuture<Object>> many(int count) {
+    List<CompletableFuture<Object>> startCalls(int count) {
         return IntStream.range(0, count)
-                .mapToObj(i -> start(ClientFixture.call(), i))
+                .mapToObj(i -> startCall(ClientFixture.randomCall(), i))
                 .toList();
     }
 
-    static void allSucceed(List<CompletableFuture<Object>> calls) {
+    static void assertAllSucceed(List<CompletableFuture<Object>> calls) {
         IntStream.range(0, calls.size())
                 .forEach(i -> assertEquals(i, calls.get(i).join()));
     }
 
-    long batches() {
-        return rig.sent.stream()
+    long countBatches() {
+        return fixture.sent.stream()
                 .filter(request -> request.url().contains("batch?joined"))
                 .count();
     }
 
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
-    void concurrentCallsAreJoinedWithinTheLimitOnConnections(boolean batching) {
-        client(b -> b.batching(batching).maxConnections(16));
-        start(ClientFixture.call(), 0).join();
-        assertEquals(0, batches());
+    void concurrentCallsAreBatchedWithinTheConnectionLimit(boolean batching) {
+        newClient(b -> b.batching(batching).maxConnections(16));
+        startCall(ClientFixture.randomCall(), 0).join();
+        assertEquals(0, countBatches());
         AtomicInteger open = new AtomicInteger();
         AtomicInteger most = new AtomicInteger();
-        rig.network = request -> {
+        fixture.network = request -> {
             most.accumulateAndGet(open.incrementAndGet(), Math::max);
             try {
                 Thread.sleep(5); // a network with some latency
-                return request.pass();
+                return request.forwardToNode();
             } finally {
                 open.decrementAndGet();
             }
         };
-        allSucceed(many(300));
-        assertEquals(batching, batches() > 0);
+        assertAllSucceed(startCalls(300));
+        assertEquals(batching, countBatches() > 0);
         assertTrue(most.get() <= 16, "connections: " + most);
     }
 
     @Test
-    void aBadCallDoesNotFailItsNeighbours() {
-        client(b -> b);
+    void aBadCallDoesNotFailTheRestOfItsBatch() {
+        newClient(b -> b);
         Object deep = 1;
         for (int i = 0; i < 70; i++) {
             deep = List.of(deep);
         }
-        List<CompletableFuture<Object>> before = many(50);
-        CompletableFuture<Object> refused = start(ClientFixture.call().lease(Duration.ofDays(3000)), 1);
-        Call tooDeep = ClientFixture.call();
-        CompletableFuture<Object> omitted = start(tooDeep, deep);
-        allSucceed(many(50));
-        allSucceed(before);
+        List<CompletableFuture<Object>> before = startCalls(50);
+        CompletableFuture<Object> refused = startCall(ClientFixture.randomCall().lease(Duration.ofDays(3000)), 1);
+        Call tooDeep = ClientFixture.randomCall();
+        CompletableFuture<Object> omitted = startCall(tooDeep, deep);
+        assertAllSucceed(startCalls(50));
+        assertAllSucceed(before);
         assertEquals(
                 "invalid_request",
                 Errors.codeOf(
                         assertThrows(CompletionException.class, refused::join).getCause()));
         assertSame(deep, omitted.join());
-        assertEquals("committed", ClientFixture.status(rig.onced, tooDeep));
+        assertEquals("committed", ClientFixture.keyStatus(fixture.onced, tooDeep));
     }
 
     @Test
-    void callsGoAloneIfAProxyRefusesBatches() {
-        client(b -> b);
-        rig.network = request -> request.url().contains("batch") ? ClientFixture.reply(403, "no") : request.pass();
-        allSucceed(many(200));
-        assertTrue(batches() > 0);
+    void callsAreSentUnbatchedIfAProxyRefusesBatches() {
+        newClient(b -> b);
+        fixture.network = request ->
+                request.url().contains("batch") ? ClientFixture.newReply(403, "no") : request.forwardToNode();
+        assertAllSucceed(startCalls(200));
+        assertTrue(countBatches() > 0);
     }
 
     @Test
     void renewalsAndOutcomesPassClaimsThatHang() throws Exception {
-        client(b -> b.maxConnections(8));
+        newClient(b -> b.maxConnections(8));
         CountDownLatch open = new CountDownLatch(1);
         List<CompletableFuture<Object>> stuck = new ArrayList<>();
-        rig.onced.once(ClientFixture.call().lease(Duration.ofSeconds(3)), Integer.class, attempt -> {
-            rig.network = request -> {
-                if (request.is("reserve")) {
+        fixture.onced.once(ClientFixture.randomCall().lease(Duration.ofSeconds(3)), Integer.class, attempt -> {
+            fixture.network = request -> {
+                if (request.hasOperation("reserve")) {
                     open.await();
                 }
-                return request.pass();
+                return request.forwardToNode();
             };
-            stuck.addAll(many(300));
-            long before = rig.count("extend");
-            ClientFixture.until("renewals", () -> rig.count("extend") >= before + 2);
+            stuck.addAll(startCalls(300));
+            long before = fixture.countRequests("extend");
+            ClientFixture.waitUntil("renewals", () -> fixture.countRequests("extend") >= before + 2);
             return 7;
         });
         assertTrue(stuck.stream().noneMatch(CompletableFuture::isDone));
         open.countDown();
-        allSucceed(stuck);
+        assertAllSucceed(stuck);
     }
 
     @Test
     void aSlowRequestDoesNotHoldBackLaterCalls() throws Exception {
-        client(b -> b.tryTimeout(ClientFixture.PATIENCE));
-        Call slow = ClientFixture.call();
+        newClient(b -> b.tryTimeout(ClientFixture.LONG_TIMEOUT));
+        Call slow = ClientFixture.randomCall();
         CountDownLatch open = new CountDownLatch(1);
-        rig.network = request -> {
+        fixture.network = request -> {
             if (request.body().contains(slow.storedKey())) {
                 open.await();
             }
-            return request.pass();
+            return request.forwardToNode();
         };
-        CompletableFuture<Object> held = start(slow, 7);
-        ClientFixture.until("sent", () -> rig.count("reserve") == 1);
-        allSucceed(many(50));
+        CompletableFuture<Object> held = startCall(slow, 7);
+        ClientFixture.waitUntil("sent", () -> fixture.countRequests("reserve") == 1);
+        assertAllSucceed(startCalls(50));
         assertFalse(held.isDone());
         open.countDown();
         assertEquals(7, held.join());
@@ -164,19 +165,21 @@ class NetworkTest {
 
     @Test
     void workThatWaitedForItsExecutorDoesNotStartAfterItsLease() throws Exception {
-        client(b -> b);
+        newClient(b -> b);
         List<Runnable> queued = new CopyOnWriteArrayList<>();
-        Call call = ClientFixture.call().lease(Duration.ofSeconds(3));
+        Call call = ClientFixture.randomCall().lease(Duration.ofSeconds(3));
         AtomicInteger runs = new AtomicInteger();
         Settings settings = cluster.builder().budget(Duration.ofSeconds(2)).buildSettings(false);
-        try (Onced onced = new Onced(new EventLoop(), new Log(), rig, settings, JacksonCodec.STANDARD, queued::add)) {
-            rig.network = request -> request.is("extend") ? ClientFixture.reply(502, "") : request.pass();
+        try (Onced onced =
+                new Onced(new EventLoop(), new Log(), fixture, settings, JacksonCodec.STANDARD, queued::add)) {
+            fixture.network = request ->
+                    request.hasOperation("extend") ? ClientFixture.newReply(502, "") : request.forwardToNode();
             CompletableFuture<Integer> result = onced.onceAsync(
                     call, Integer.class, a -> CompletableFuture.completedFuture(runs.incrementAndGet()));
-            ClientFixture.until(
+            ClientFixture.waitUntil(
                     "the lease ends",
                     () -> !queued.isEmpty()
-                            && ClientFixture.status(rig.onced, call).equals("uncertain"));
+                            && ClientFixture.keyStatus(fixture.onced, call).equals("uncertain"));
             queued.get(0).run();
             assertInstanceOf(
                     NotStarted.class,
@@ -186,61 +189,62 @@ class NetworkTest {
     }
 
     /** Ends the work of a call while the cluster is away. */
-    void unrecorded(Call call, Object outcome) {
-        rig.network = ClientFixture.Sent::pass;
+    void runUntilUnrecorded(Call call, Object outcome) {
+        fixture.network = ClientFixture.SentRequest::forwardToNode;
         Unrecorded error = assertThrows(
                 Unrecorded.class,
-                () -> rig.onced.once(call, Object.class, attempt -> {
-                    rig.network = request -> ClientFixture.reply(502, "");
+                () -> fixture.onced.once(call, Object.class, attempt -> {
+                    fixture.network = request -> ClientFixture.newReply(502, "");
                     if (outcome instanceof Failed failure) {
                         throw failure;
                     }
                     return outcome;
                 }));
         assertEquals(outcome instanceof Failed ? null : outcome, error.value());
-        assertEquals(1, rig.onced.unrecorded());
+        assertEquals(1, fixture.onced.unrecorded());
     }
 
     @Test
     void outcomesAreKeptUntilTheClusterIsBack() throws Exception {
-        client(b -> b.settleTimeout(Duration.ofMillis(200)));
+        newClient(b -> b.settleTimeout(Duration.ofMillis(200)));
         for (Object outcome : List.of(7, new Failed("declined"))) {
-            Call call = ClientFixture.call();
-            unrecorded(call, outcome);
-            rig.network = ClientFixture.Sent::pass;
-            ClientFixture.until("recorded", () -> rig.onced.unrecorded() == 0);
-            assertEquals(outcome instanceof Failed ? "failed" : "committed", ClientFixture.status(rig.onced, call));
+            Call call = ClientFixture.randomCall();
+            runUntilUnrecorded(call, outcome);
+            fixture.network = ClientFixture.SentRequest::forwardToNode;
+            ClientFixture.waitUntil("recorded", () -> fixture.onced.unrecorded() == 0);
+            assertEquals(
+                    outcome instanceof Failed ? "failed" : "committed", ClientFixture.keyStatus(fixture.onced, call));
         }
     }
 
     @Test
-    void aKeptFailureIsNotSentToARestoredCluster() throws Exception {
-        client(b -> b.settleTimeout(Duration.ofMillis(200)));
-        Call call = ClientFixture.call();
-        unrecorded(call, new Failed("declined"));
-        rig.network = request -> {
-            Transport.Reply reply = request.pass();
-            return ClientFixture.reply(reply.status(), reply.text(), "Onced-Node", "n1", "Onced-Generation", "99");
+    void aQueuedFailureIsNotSentToARestoredCluster() throws Exception {
+        newClient(b -> b.settleTimeout(Duration.ofMillis(200)));
+        Call call = ClientFixture.randomCall();
+        runUntilUnrecorded(call, new Failed("declined"));
+        fixture.network = request -> {
+            Transport.Reply reply = request.forwardToNode();
+            return ClientFixture.newReply(reply.status(), reply.text(), "Onced-Node", "n1", "Onced-Generation", "99");
         };
-        ClientFixture.until("given up", () -> rig.onced.unrecorded() == 0);
-        assertTrue(rig.told("restored from a backup"));
-        assertNotEquals("failed", ClientFixture.status(rig.onced, call));
+        ClientFixture.waitUntil("given up", () -> fixture.onced.unrecorded() == 0);
+        assertTrue(fixture.hasLogged("restored from a backup"));
+        assertNotEquals("failed", ClientFixture.keyStatus(fixture.onced, call));
     }
 
     @Test
     void closeLogsWhatItCouldNotRecord() {
-        client(b -> b.settleTimeout(Duration.ofMillis(200)));
-        Call call = ClientFixture.call();
-        unrecorded(call, 7);
-        rig.onced.close();
-        assertTrue(rig.told(call.storedKey() + " (fencing token "));
+        newClient(b -> b.settleTimeout(Duration.ofMillis(200)));
+        Call call = ClientFixture.randomCall();
+        runUntilUnrecorded(call, 7);
+        fixture.onced.close();
+        assertTrue(fixture.hasLogged(call.storedKey() + " (fencing token "));
     }
 
     @Test
-    void beyondTheBoundResponsesGoBeforeVerdicts() throws Exception {
-        client(b -> b);
-        rig.network = request -> ClientFixture.reply(502, "");
-        OutcomeRetryQueue backlog = new OutcomeRetryQueue(rig.onced.cluster, 2, 5);
+    void aFullRetryQueueDropsResponsesBeforeVerdicts() throws Exception {
+        newClient(b -> b);
+        fixture.network = request -> ClientFixture.newReply(502, "");
+        OutcomeRetryQueue backlog = new OutcomeRetryQueue(fixture.onced.cluster, 2, 5);
         for (int i = 1; i <= 3; i++) {
             backlog.add(
                     new Outcome(
@@ -252,34 +256,37 @@ class NetworkTest {
                     0);
         }
         assertEquals(2, backlog.size());
-        assertTrue(rig.told("kept-key-3"));
-        ClientFixture.until(
+        assertTrue(fixture.hasLogged("kept-key-3"));
+        ClientFixture.waitUntil(
                 "sent without its response",
-                () -> rig.sent.stream().anyMatch(request -> request.body().matches(".*kept-key-2.*responseOmitted.*")));
-        rig.onced.cluster.loop.submit(backlog::close).join();
+                () -> fixture.sent.stream()
+                        .anyMatch(request -> request.body().matches(".*kept-key-2.*responseOmitted.*")));
+        fixture.onced.cluster.loop.submit(backlog::close).join();
     }
 
     @Test
-    void anotherClusterRunsNothing() throws Exception {
-        client(b -> b.lineage("another").settleTimeout(Duration.ofSeconds(1)).budget(Duration.ofSeconds(1)));
+    void noWorkRunsAgainstTheWrongCluster() throws Exception {
+        newClient(b -> b.lineage("another").settleTimeout(Duration.ofSeconds(1)).budget(Duration.ofSeconds(1)));
         Work<Void> never = attempt -> {
             throw new AssertionError("it ran");
         };
-        ClientFixture.until(
+        ClientFixture.waitUntil(
                 "a node says so in time",
-                () -> assertThrows(Unavailable.class, () -> rig.onced.once(ClientFixture.call(), Void.class, never))
+                () -> assertThrows(
+                                Unavailable.class,
+                                () -> fixture.onced.once(ClientFixture.randomCall(), Void.class, never))
                         .code()
                         .equals("wrong_cluster"));
     }
 
     @Test
     void theJvmsProxyIsNotUsed() throws Exception {
-        client(b -> b);
+        newClient(b -> b);
         ProxySelector usual = ProxySelector.getDefault();
         try (ServerSocket silent = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
             ProxySelector.setDefault(ProxySelector.of((InetSocketAddress) silent.getLocalSocketAddress()));
             try (Onced onced = cluster.builder().budget(Duration.ofSeconds(30)).build()) {
-                assertEquals(7, onced.once(ClientFixture.call(), Integer.class, attempt -> 7));
+                assertEquals(7, onced.once(ClientFixture.randomCall(), Integer.class, attempt -> 7));
             }
         } finally {
             ProxySelector.setDefault(usual);

@@ -43,22 +43,22 @@ class OnceTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    final ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
-    final Onced onced = rig.onced;
-    final Call call = ClientFixture.call();
+    final ClientFixture fixture = new ClientFixture(ClientFixture.withLongTimeouts(cluster.builder()));
+    final Onced onced = fixture.onced;
+    final Call call = ClientFixture.randomCall();
     final AtomicInteger runs = new AtomicInteger();
     final Work<Integer> count = attempt -> runs.incrementAndGet();
 
     @AfterEach
     void close() {
-        rig.close();
+        fixture.close();
     }
 
-    String status() {
-        return ClientFixture.status(onced, call);
+    String keyStatus() {
+        return ClientFixture.keyStatus(onced, call);
     }
 
-    <E extends Throwable> E fails(Class<E> type, Call with, Exception thrown) {
+    <E extends Throwable> E assertCallThrows(Class<E> type, Call with, Exception thrown) {
         return assertThrows(
                 type,
                 () -> onced.once(with, Integer.class, attempt -> {
@@ -67,10 +67,10 @@ class OnceTest {
     }
 
     @Test
-    void aDeliveryHasOneCallForAKey() {
+    void aSecondCallWithAKeyInOneDeliveryIsRefused() {
         Call first =
                 call.within(new Call.Delivery()).request(1).operation("pay").ttl(Duration.ofHours(1));
-        fails(NotStarted.class, first, new NotStarted());
+        assertCallThrows(NotStarted.class, first, new NotStarted());
         Thread.currentThread().interrupt();
         assertThrows(NotStarted.class, () -> onced.once(first, Integer.class, count));
         assertTrue(Thread.interrupted());
@@ -108,21 +108,21 @@ class OnceTest {
         assertEquals(1, onced.once(call.request(10), Integer.class, count));
         assertThrows(Conflict.class, () -> onced.once(call.request(11), Integer.class, count));
         assertThrows(Conflict.class, () -> onced.once(call.request(10).operation("other"), Integer.class, count));
-        assertTrue(rig.sent.stream()
-                .anyMatch(sent -> sent.is("commit") && sent.body().contains("\"ttl\":\"10800000ms\"")));
+        assertTrue(fixture.sent.stream()
+                .anyMatch(sent -> sent.hasOperation("commit") && sent.body().contains("\"ttl\":\"10800000ms\"")));
         assertEquals(1, runs.get());
-        assertEquals(List.of(), rig.logged);
+        assertEquals(List.of(), fixture.logged);
     }
 
     @Test
     void notStartedRunsAgainAndUnboundTakesAnotherRequest() {
         assertEquals(
                 call.storedKey(),
-                fails(NotStarted.class, call, new NotStarted()).key());
+                assertCallThrows(NotStarted.class, call, new NotStarted()).key());
         assertThrows(Conflict.class, () -> onced.once(call.request(2), Integer.class, count));
         assertEquals(1, onced.once(call, Integer.class, count));
-        Call other = ClientFixture.call();
-        fails(NotStarted.class, other, new NotStarted().unbound());
+        Call other = ClientFixture.randomCall();
+        assertCallThrows(NotStarted.class, other, new NotStarted().unbound());
         assertEquals(2, onced.once(other.request(2), Integer.class, count));
     }
 
@@ -131,7 +131,7 @@ class OnceTest {
     @Test
     void aFailureIsReplayed() {
         Decline why = new Decline("limit", new BigDecimal("10.50"));
-        Failed first = fails(Failed.class, call, new Failed("declined", why));
+        Failed first = assertCallThrows(Failed.class, call, new Failed("declined", why));
         Failed again = assertThrows(Failed.class, () -> onced.once(call, Integer.class, count));
         assertEquals(
                 List.of("declined", why, false),
@@ -145,9 +145,9 @@ class OnceTest {
     @ValueSource(strings = {"committed", "failed", "released"})
     void anyOtherExceptionIsUncertainUntilItIsSettled(String verdict) throws Exception {
         IOException timeout = new IOException("timed out");
-        Uncertain first = fails(Uncertain.class, call, timeout);
+        Uncertain first = assertCallThrows(Uncertain.class, call, timeout);
         assertSame(timeout, first.getCause());
-        ClientFixture.until("the doubt arrives", () -> status().equals("uncertain"));
+        ClientFixture.waitUntil("the doubt arrives", () -> keyStatus().equals("uncertain"));
         assertEquals(
                 Optional.empty(),
                 assertThrows(Uncertain.class, () -> onced.once(call, Integer.class, count))
@@ -158,7 +158,7 @@ class OnceTest {
             case "failed" -> onced.fail(first.key(), token, new Failed("declined"));
             default -> onced.release(first.key(), token);
         }
-        assertEquals(verdict, status());
+        assertEquals(verdict, keyStatus());
         assertEquals(0, runs.get());
     }
 
@@ -169,7 +169,7 @@ class OnceTest {
                 () -> onced.once(call, Integer.class, attempt -> {
                     throw new StackOverflowError();
                 }));
-        ClientFixture.until("uncertain", () -> status().equals("uncertain"));
+        ClientFixture.waitUntil("uncertain", () -> keyStatus().equals("uncertain"));
     }
 
     @Test
@@ -178,12 +178,12 @@ class OnceTest {
             assertThrows(
                     Uncertain.class,
                     () -> onced.once(
-                            ClientFixture.call(),
+                            ClientFixture.randomCall(),
                             Integer.class,
-                            outer -> onced.once(ClientFixture.call(), Integer.class, a -> {
+                            outer -> onced.once(ClientFixture.randomCall(), Integer.class, a -> {
                                 throw inner;
                             })));
-            fails(Uncertain.class, ClientFixture.call(), new CompletionException(inner));
+            assertCallThrows(Uncertain.class, ClientFixture.randomCall(), new CompletionException(inner));
         }
     }
 
@@ -191,11 +191,11 @@ class OnceTest {
     void aDuplicateIsInFlightOrWaits() throws Exception {
         CompletableFuture<Integer> work = new CompletableFuture<>();
         CompletableFuture<Integer> first = onced.onceAsync(call, Integer.class, attempt -> work);
-        ClientFixture.until("claimed", () -> status().equals("pending"));
+        ClientFixture.waitUntil("claimed", () -> keyStatus().equals("pending"));
         assertThrows(InFlight.class, () -> onced.once(call, Integer.class, count));
         assertThrows(InFlight.class, () -> onced.once(call.waitFor(Duration.ofMillis(50)), Integer.class, count));
         List<CompletableFuture<Integer>> waiting = Stream.generate(() -> onced.onceAsync(
-                        call.waitFor(ClientFixture.PATIENCE),
+                        call.waitFor(ClientFixture.LONG_TIMEOUT),
                         Integer.class,
                         a -> CompletableFuture.completedFuture(count.run(a))))
                 .limit(40) // more than can wait at the node
@@ -215,7 +215,7 @@ class OnceTest {
                 type,
                 attempt -> CompletableFuture.supplyAsync(
                         () -> {
-                            assertEquals("pending", status());
+                            assertEquals("pending", keyStatus());
                             return ids;
                         },
                         CompletableFuture.delayedExecutor(100, TimeUnit.MILLISECONDS)));
@@ -225,11 +225,14 @@ class OnceTest {
                 onced.once(call, type, attempt -> null).toCompletableFuture().getNow(null));
         assertThrows(
                 NotStarted.class,
-                () -> onced.once(ClientFixture.call(), type, a -> CompletableFuture.failedStage(new NotStarted())));
+                () -> onced.once(
+                        ClientFixture.randomCall(), type, a -> CompletableFuture.failedStage(new NotStarted())));
         assertThrows(
                 Uncertain.class,
                 () -> onced.once(
-                        ClientFixture.call(), Object.class, a -> CompletableFuture.failedFuture(new IOException())));
+                        ClientFixture.randomCall(),
+                        Object.class,
+                        a -> CompletableFuture.failedFuture(new IOException())));
     }
 
     @Test
@@ -242,7 +245,7 @@ class OnceTest {
                 new ResultType<CompletableFuture<List<Stream<String>>>>() {})) {
             assertThrows(IllegalArgumentException.class, () -> onced.once(call, type, attempt -> null));
         }
-        assertEquals(List.of(), rig.sent);
+        assertEquals(List.of(), fixture.sent);
         Uncertain hidden = assertThrows(Uncertain.class, () -> onced.once(call, Object.class, attempt -> Stream.of(1)));
         assertTrue(hidden.getMessage().contains("does its work later"));
     }
@@ -252,53 +255,53 @@ class OnceTest {
         Thread.currentThread().interrupt();
         assertThrows(NotStarted.class, () -> onced.once(call, Integer.class, count));
         assertTrue(Thread.interrupted());
-        assertEquals(List.of(), rig.sent);
+        assertEquals(List.of(), fixture.sent);
     }
 
     @Test
     void anInterruptDuringTheClaimReleasesTheKey() {
         Thread caller = Thread.currentThread();
         CountDownLatch left = new CountDownLatch(1);
-        rig.network = request -> {
-            if (request.is("reserve")) {
+        fixture.network = request -> {
+            if (request.hasOperation("reserve")) {
                 caller.interrupt();
                 left.await();
             }
-            return request.pass();
+            return request.forwardToNode();
         };
         assertThrows(NotStarted.class, () -> onced.once(call, Integer.class, count));
         left.countDown();
         onced.close();
         assertTrue(Thread.interrupted());
-        assertEquals("released", status());
+        assertEquals("released", keyStatus());
         assertEquals(0, runs.get());
     }
 
     @Test
     void anInterruptDuringTheWorkStaysSet() throws Exception {
-        fails(Uncertain.class, call, new IllegalStateException(new InterruptedException()));
+        assertCallThrows(Uncertain.class, call, new IllegalStateException(new InterruptedException()));
         assertTrue(Thread.interrupted());
-        ClientFixture.until("uncertain", () -> status().equals("uncertain"));
-        Call finishes = ClientFixture.call();
+        ClientFixture.waitUntil("uncertain", () -> keyStatus().equals("uncertain"));
+        Call finishes = ClientFixture.randomCall();
         assertEquals(7, onced.once(finishes, Integer.class, attempt -> {
             Thread.currentThread().interrupt();
             return 7;
         }));
         assertTrue(Thread.interrupted());
-        assertEquals("committed", ClientFixture.status(onced, finishes));
+        assertEquals("committed", ClientFixture.keyStatus(onced, finishes));
     }
 
     @Test
     void cancelledFuturesRunAndCommitOrRunNothingAndLeaveNoClaim() {
         Set<Call> ran = ConcurrentHashMap.newKeySet();
-        List<Call> calls = Stream.generate(ClientFixture::call).limit(300).toList();
+        List<Call> calls = Stream.generate(ClientFixture::randomCall).limit(300).toList();
         List<CompletableFuture<Boolean>> futures = calls.stream()
                 .map(one -> onced.onceAsync(one, Boolean.class, a -> CompletableFuture.completedFuture(ran.add(one))))
                 .toList();
         futures.forEach(future -> future.cancel(true));
         onced.close();
         for (Call one : calls) {
-            String status = ClientFixture.status(onced, one);
+            String status = ClientFixture.keyStatus(onced, one);
             assertTrue(status.matches(ran.contains(one) ? "committed" : "none|released"), status);
         }
         assertThrows(IllegalStateException.class, () -> onced.once(call, Integer.class, count));
@@ -311,15 +314,15 @@ class OnceTest {
             runs.incrementAndGet();
             return work;
         });
-        ClientFixture.until("started", () -> runs.get() == 1);
+        ClientFixture.waitUntil("started", () -> runs.get() == 1);
         result.cancel(true);
         work.complete(7);
-        assertEquals(7, onced.once(call.waitFor(ClientFixture.PATIENCE), Integer.class, count));
+        assertEquals(7, onced.once(call.waitFor(ClientFixture.LONG_TIMEOUT), Integer.class, count));
     }
 
     @Test
     void anExecutorThatRefusesTheWorkReleasesTheKey() {
-        try (Onced full = ClientFixture.patient(cluster.builder())
+        try (Onced full = ClientFixture.withLongTimeouts(cluster.builder())
                 .executor(task -> {
                     throw new RejectedExecutionException();
                 })
@@ -330,12 +333,12 @@ class OnceTest {
                     NotStarted.class,
                     assertThrows(CompletionException.class, result::join).getCause());
         }
-        assertEquals("released", status());
+        assertEquals("released", keyStatus());
     }
 
     @Test
     void aRedriveHasTheSameEffectIdAndCannotRelease() throws Exception {
-        Call redriven = call.redriveFor(Duration.ofHours(1)).waitFor(ClientFixture.PATIENCE);
+        Call redriven = call.redriveFor(Duration.ofHours(1)).waitFor(ClientFixture.LONG_TIMEOUT);
         List<String> seen = new ArrayList<>();
         for (Exception thrown : List.of(new IOException(), new NotStarted(), new Failed("declined"))) {
             Uncertain error = assertThrows(
@@ -346,11 +349,11 @@ class OnceTest {
                         throw thrown;
                     }));
             assertTrue(error.redriveUntil().isPresent());
-            ClientFixture.until("uncertain", () -> status().equals("uncertain"));
+            ClientFixture.waitUntil("uncertain", () -> keyStatus().equals("uncertain"));
         }
         assertEquals(Collections.nCopies(3, seen.get(0)), seen);
-        fails(Failed.class, redriven, new Failed("declined").allAttempts());
-        assertEquals("failed", status());
+        assertCallThrows(Failed.class, redriven, new Failed("declined").allAttempts());
+        assertEquals("failed", keyStatus());
     }
 
     @Test
@@ -361,7 +364,7 @@ class OnceTest {
         }
         try {
             assertEquals(7, onced.once(call.lease(Duration.ofSeconds(3)), Integer.class, attempt -> {
-                ClientFixture.until("renewals", () -> rig.count("extend") >= 2);
+                ClientFixture.waitUntil("renewals", () -> fixture.countRequests("extend") >= 2);
                 return 7;
             }));
         } finally {
@@ -370,7 +373,7 @@ class OnceTest {
     }
 
     @Test
-    void aLostLeaseIsTold() {
+    void aLostLeaseIsReportedToTheWork() {
         assertThrows(
                 Unrecorded.class,
                 () -> onced.once(call.lease(Duration.ofSeconds(3)), Integer.class, attempt -> {

@@ -41,7 +41,7 @@ class SecureClusterTest {
     static final Map<String, Process> nodes = new HashMap<>();
     static final Map<String, String> environment = new HashMap<>();
 
-    static ProcessBuilder command(String... arguments) {
+    static ProcessBuilder oncedCommand(String... arguments) {
         List<String> words = new ArrayList<>(List.of(System.getenv().getOrDefault("ONCED_BIN", "onced")));
         words.addAll(List.of(arguments));
         ProcessBuilder command =
@@ -50,8 +50,8 @@ class SecureClusterTest {
         return command;
     }
 
-    static String onced(String... arguments) throws Exception {
-        ProcessBuilder command = command(arguments);
+    static String runOnced(String... arguments) throws Exception {
+        ProcessBuilder command = oncedCommand(arguments);
         command.environment().putAll(environment);
         Process process = command.start();
         String output = new String(process.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
@@ -72,7 +72,7 @@ class SecureClusterTest {
             init.add("n" + n + "=127.0.0.1:" + http.getLocalPort() + ":" + peer.getLocalPort());
             endpoints.add("https://127.0.0.1:" + http.getLocalPort());
         }
-        onced(init.toArray(String[]::new));
+        runOnced(init.toArray(String[]::new));
         dir = dir.resolve("cluster");
         for (ServerSocket socket : free) {
             socket.close();
@@ -80,7 +80,7 @@ class SecureClusterTest {
         for (String id : List.of("n1", "n2", "n3")) {
             nodes.put(
                     id,
-                    command("server", "--config", id + "/onced.toml")
+                    oncedCommand("server", "--config", id + "/onced.toml")
                             .redirectOutput(dir.resolve(id + ".log").toFile())
                             .start());
         }
@@ -89,10 +89,10 @@ class SecureClusterTest {
         environment.put(
                 "ONCED_TOKEN",
                 Files.readString(dir.resolve("admin/env.sh")).replaceAll("(?s).*ONCED_TOKEN='?([^'\n]+).*", "$1"));
-        try (Onced onced = builder(Map.of()).build()) {
-            ClientFixture.until("the first token is known", () -> {
+        try (Onced onced = builderWithEnvironment(Map.of()).build()) {
+            ClientFixture.waitUntil("the first token is known", () -> {
                 try {
-                    return works(onced);
+                    return callSucceeds(onced);
                 } catch (Refused e) {
                     return false;
                 }
@@ -105,69 +105,71 @@ class SecureClusterTest {
         nodes.values().forEach(node -> node.destroyForcibly().onExit().join());
     }
 
-    static Onced.Builder builder(Map<String, String> changes) {
+    static Onced.Builder builderWithEnvironment(Map<String, String> changes) {
         Map<String, String> variables = new HashMap<>(environment);
         variables.putAll(changes);
-        return ClientFixture.patient(new Onced.Builder(variables));
+        return ClientFixture.withLongTimeouts(new Onced.Builder(variables));
     }
 
-    static boolean works(Onced onced) {
-        return onced.once(ClientFixture.call(), Boolean.class, attempt -> true);
+    static boolean callSucceeds(Onced onced) {
+        return onced.once(ClientFixture.randomCall(), Boolean.class, attempt -> true);
     }
 
     @ParameterizedTest
     @ValueSource(strings = {"UTF-8", "UTF-16LE", "UTF-16BE"})
-    void filesAreReadAsPeopleSaveThem(String charset) throws Exception {
+    void credentialFilesAreReadInCommonEncodings(String charset) throws Exception {
         Path token = Files.write(
                 dir.resolve("token"), ("\uFEFF" + environment.get("ONCED_TOKEN") + " \r\n\r\n").getBytes(charset));
         String pem = Files.readString(dir.resolve("admin/ca.crt")).replace("\n", " \r\n");
         Path ca = Files.write(dir.resolve("saved.crt"), ("\uFEFF" + pem).getBytes(charset));
-        try (Onced onced = builder(
+        try (Onced onced = builderWithEnvironment(
                         Map.of("ONCED_TOKEN", " ", "ONCED_TOKEN_FILE", token + "\r", "ONCED_CA_FILE", ca.toString()))
                 .build()) {
-            assertTrue(works(onced));
+            assertTrue(callSucceeds(onced));
         }
     }
 
     @Test
     void aTokenFileIsReadAgainWhenItsTokenIsRefused() throws Exception {
         Path file = Files.writeString(dir.resolve("rotated"), "onced_unknown");
-        try (Onced onced = builder(Map.of()).tokenFile(file).build()) {
+        try (Onced onced = builderWithEnvironment(Map.of()).tokenFile(file).build()) {
             assertEquals(
                     "unauthorized",
-                    assertThrows(Refused.class, () -> works(onced)).code());
+                    assertThrows(Refused.class, () -> callSucceeds(onced)).code());
             Files.writeString(file, environment.get("ONCED_TOKEN"));
-            assertTrue(works(onced));
+            assertTrue(callSucceeds(onced));
         }
     }
 
     @Test
     void aCertificateTakesThePlaceOfAToken() {
-        try (Onced onced = builder(Map.of(
+        try (Onced onced = builderWithEnvironment(Map.of(
                         "ONCED_TOKEN",
                         "",
                         "ONCED_CLIENT_CERT",
                         dir.resolve("n1/tls/node.crt").toString()))
                 .build()) {
-            assertTrue(works(onced));
+            assertTrue(callSucceeds(onced));
         }
     }
 
     @Test
     void aNodeOfAnUnknownAuthorityIsNotTrusted() {
-        try (Onced onced = builder(Map.of("ONCED_CA_FILE", ""))
+        try (Onced onced = builderWithEnvironment(Map.of("ONCED_CA_FILE", ""))
                 .budget(Duration.ofSeconds(2))
                 .build()) {
-            assertThrows(Unavailable.class, () -> works(onced));
+            assertThrows(Unavailable.class, () -> callSucceeds(onced));
         }
     }
 
     @Test
     void plainHttpAtANodeWithTlsNamesTheCause() {
         String plain = environment.get("ONCED_ENDPOINTS").replace("https:", "http:");
-        try (Onced onced = builder(Map.of("ONCED_ENDPOINTS", plain, "ONCED_CA_FILE", "", "ONCED_TOKEN", ""))
+        try (Onced onced = builderWithEnvironment(
+                        Map.of("ONCED_ENDPOINTS", plain, "ONCED_CA_FILE", "", "ONCED_TOKEN", ""))
                 .build()) {
-            String message = assertThrows(Unavailable.class, () -> works(onced)).getMessage();
+            String message =
+                    assertThrows(Unavailable.class, () -> callSucceeds(onced)).getMessage();
             assertTrue(message.contains("use https://"), message);
         }
     }
@@ -177,25 +179,30 @@ class SecureClusterTest {
         Path empty = Files.writeString(dir.resolve("empty"), "\n");
         Map<String, Executable> cases = Map.of(
                 "use https",
-                        () -> builder(Map.of("ONCED_ENDPOINTS", "onced.invalid:4747"))
+                        () -> builderWithEnvironment(Map.of("ONCED_ENDPOINTS", "onced.invalid:4747"))
                                 .build(),
-                "no base URL", () -> builder(Map.of()).endpoints("ftp://127.0.0.1"),
+                "no base URL", () -> builderWithEnvironment(Map.of()).endpoints("ftp://127.0.0.1"),
                 "endpoints is empty",
                         () -> new Onced.Builder(Map.of()).endpoints(List.of()).build(),
                 "ONCED_TOKEN has no API token",
-                        () -> builder(Map.of("ONCED_TOKEN", "a\r\nX: b")).build(),
+                        () -> builderWithEnvironment(Map.of("ONCED_TOKEN", "a\r\nX: b"))
+                                .build(),
                 "empty has no API token",
-                        () -> builder(Map.of()).tokenFile(empty).build(),
+                        () -> builderWithEnvironment(Map.of()).tokenFile(empty).build(),
                 "empty has no certificate",
-                        () -> builder(Map.of()).caFile(empty).build(),
+                        () -> builderWithEnvironment(Map.of()).caFile(empty).build(),
                 "absent cannot be read",
-                        () -> builder(Map.of()).caFile(dir.resolve("absent")).build(),
+                        () -> builderWithEnvironment(Map.of())
+                                .caFile(dir.resolve("absent"))
+                                .build(),
                 "no private key",
-                        () -> builder(Map.of())
+                        () -> builderWithEnvironment(Map.of())
                                 .clientCertificate(dir.resolve("admin/ca.crt"))
                                 .build(),
-                "not a lineage", () -> builder(Map.of("ONCED_LINEAGE", "a b")).build(),
-                "a namespace has", () -> builder(Map.of()).namespace("../shop"));
+                "not a lineage",
+                        () -> builderWithEnvironment(Map.of("ONCED_LINEAGE", "a b"))
+                                .build(),
+                "a namespace has", () -> builderWithEnvironment(Map.of()).namespace("../shop"));
         cases.forEach((cause, build) -> {
             String message =
                     assertThrows(IllegalArgumentException.class, build, cause).getMessage();
@@ -203,7 +210,7 @@ class SecureClusterTest {
         });
     }
 
-    static void signal(String signal, List<Process> processes) throws Exception {
+    static void sendSignal(String signal, List<Process> processes) throws Exception {
         for (Process process : processes) {
             assertEquals(
                     0,
@@ -215,60 +222,63 @@ class SecureClusterTest {
 
     @Test
     void withoutAQuorumReplaysGoOnAndNoUnusedClaimIsLeft() throws Exception {
-        Call done = ClientFixture.call();
-        List<Call> calls = Stream.generate(ClientFixture::call).limit(200).toList();
-        try (Onced patient = builder(Map.of()).build();
-                Onced onced = builder(Map.of())
+        Call done = ClientFixture.randomCall();
+        List<Call> calls = Stream.generate(ClientFixture::randomCall).limit(200).toList();
+        try (Onced patient = builderWithEnvironment(Map.of()).build();
+                Onced onced = builderWithEnvironment(Map.of())
                         .budget(Duration.ofSeconds(3))
                         .settleTimeout(Duration.ofSeconds(1))
                         .build()) {
             patient.once(done, Integer.class, attempt -> 7);
-            String leader = onced("leader", "show");
+            String leader = runOnced("leader", "show");
             String endpoint = environment.get("ONCED_ENDPOINTS").split(", ")[Integer.parseInt(leader.substring(1)) - 1];
             List<Process> followers = nodes.values().stream()
                     .filter(node -> node != nodes.get(leader) && node.isAlive())
                     .toList();
-            try (Onced near = builder(Map.of("ONCED_ENDPOINTS", endpoint))
+            try (Onced near = builderWithEnvironment(Map.of("ONCED_ENDPOINTS", endpoint))
                     .discovery(false)
                     .build()) {
-                assertTrue(works(near));
-                ClientFixture.until(
+                assertTrue(callSucceeds(near));
+                ClientFixture.waitUntil(
                         "connected",
-                        () -> SlowNodeTest.start(onced, done)
+                        () -> SlowNodeTest.startCall(onced, done)
                                 .handle((value, error) -> error == null)
                                 .join());
-                signal("STOP", followers);
+                sendSignal("STOP", followers);
                 try {
                     List<CompletableFuture<Integer>> refused = calls.stream()
-                            .map(call -> SlowNodeTest.start(onced, call))
+                            .map(call -> SlowNodeTest.startCall(onced, call))
                             .toList();
-                    List<CompletableFuture<Integer>> queued = SlowNodeTest.many(near, 200);
+                    List<CompletableFuture<Integer>> queued = SlowNodeTest.startCalls(near, 200);
                     assertEquals(7, near.once(done, Integer.class, attempt -> 8));
-                    SlowNodeTest.allAreUnavailable(refused);
+                    SlowNodeTest.assertAllUnavailable(refused);
                     assertTrue(onced.cluster.abandonQueue.size() > 0);
-                    signal("CONT", followers);
+                    sendSignal("CONT", followers);
                     queued.forEach(call -> assertEquals(1, call.join()));
                 } finally {
-                    signal("CONT", followers);
+                    sendSignal("CONT", followers);
                 }
             }
-            ClientFixture.until("given back", () -> onced.cluster.abandonQueue.size() == 0);
-            calls.forEach(
-                    call -> assertTrue(ClientFixture.status(patient, call).matches("none|released"), call.toString()));
+            ClientFixture.waitUntil("given back", () -> onced.cluster.abandonQueue.size() == 0);
+            calls.forEach(call ->
+                    assertTrue(ClientFixture.keyStatus(patient, call).matches("none|released"), call.toString()));
         }
     }
 
     @Test
     void everyKeyRunsOnceWhileTheOnlyGivenNodeLeadsAndIsKilled() throws Exception {
-        String leader = onced("leader", "show");
+        String leader = runOnced("leader", "show");
         String endpoint = environment.get("ONCED_ENDPOINTS").split(", ")[Integer.parseInt(leader.substring(1)) - 1];
         AtomicIntegerArray runs = new AtomicIntegerArray(600);
         AtomicInteger total = new AtomicInteger();
         ExecutorService callers = Executors.newFixedThreadPool(32);
-        try (Onced onced = builder(Map.of("ONCED_ENDPOINTS", endpoint)).build()) {
+        try (Onced onced =
+                builderWithEnvironment(Map.of("ONCED_ENDPOINTS", endpoint)).build()) {
             List<Future<Integer>> results = IntStream.range(0, 2 * runs.length())
                     .mapToObj(i -> callers.submit(() -> onced.once(
-                            Call.key("leader-kill", i / 2).waitFor(ClientFixture.PATIENCE), Integer.class, attempt -> {
+                            Call.key("leader-kill", i / 2).waitFor(ClientFixture.LONG_TIMEOUT),
+                            Integer.class,
+                            attempt -> {
                                 if (total.incrementAndGet() == 200) {
                                     nodes.get(leader).destroyForcibly().waitFor();
                                 }

@@ -31,45 +31,45 @@ class SlowNodeTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    StallingProxy relay;
+    StallingProxy proxy;
     long began;
 
     @BeforeEach
-    void start() throws IOException {
-        relay = new StallingProxy(cluster.endpoints().get(0));
+    void startCall() throws IOException {
+        proxy = new StallingProxy(cluster.endpoints().get(0));
     }
 
     @AfterEach
     void close() throws IOException {
-        relay.close();
+        proxy.close();
     }
 
-    Onced.Builder builder(String scheme) {
-        return ClientFixture.patient(cluster.builder())
-                .endpoints(scheme + "://" + relay.address())
+    Onced.Builder builderThroughProxy(String scheme) {
+        return ClientFixture.withLongTimeouts(cluster.builder())
+                .endpoints(scheme + "://" + proxy.address())
                 .discovery(false);
     }
 
-    void stall() {
+    void stallNode() {
         began = System.nanoTime();
-        relay.stall();
+        proxy.stall();
     }
 
-    long periods(long millis) {
+    long periodsSinceStall(long millis) {
         return (System.nanoTime() - began) / 1_000_000 / millis;
     }
 
-    static CompletableFuture<Integer> start(Onced onced, Call call) {
+    static CompletableFuture<Integer> startCall(Onced onced, Call call) {
         return onced.onceAsync(call, Integer.class, attempt -> CompletableFuture.completedFuture(1));
     }
 
-    static List<CompletableFuture<Integer>> many(Onced onced, int count) {
-        return Stream.generate(() -> start(onced, ClientFixture.call()))
+    static List<CompletableFuture<Integer>> startCalls(Onced onced, int count) {
+        return Stream.generate(() -> startCall(onced, ClientFixture.randomCall()))
                 .limit(count)
                 .toList();
     }
 
-    static void allAreUnavailable(List<CompletableFuture<Integer>> calls) {
+    static void assertAllUnavailable(List<CompletableFuture<Integer>> calls) {
         for (CompletableFuture<Integer> call : calls) {
             assertInstanceOf(
                     Unavailable.class,
@@ -79,17 +79,17 @@ class SlowNodeTest {
 
     @Test
     void callsThatComeDuringAStallShareConnections() throws Exception {
-        try (Onced onced = builder("http").build()) {
-            start(onced, ClientFixture.call()).join();
-            stall();
+        try (Onced onced = builderThroughProxy("http").build()) {
+            startCall(onced, ClientFixture.randomCall()).join();
+            stallNode();
             List<CompletableFuture<Integer>> calls = new ArrayList<>();
             for (int i = 0; i < 80; i++) {
-                calls.add(start(onced, ClientFixture.call()));
+                calls.add(startCall(onced, ClientFixture.randomCall()));
                 Thread.sleep(5); // the rate of the load
             }
-            int connections = relay.connections();
-            long most = 4 + periods(640);
-            relay.resume();
+            int connections = proxy.connectionCount();
+            long most = 4 + periodsSinceStall(640);
+            proxy.resume();
             calls.forEach(call -> assertEquals(1, call.join()));
             assertTrue(connections <= most, connections + " connections, at most " + most);
         }
@@ -98,36 +98,39 @@ class SlowNodeTest {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void timeoutsDoNotBecomeNewConnections(boolean batching) throws Exception {
-        try (ClientFixture rig =
-                new ClientFixture(builder("http").batching(batching).tryTimeout(Duration.ofMillis(200)))) {
-            stall();
-            List<CompletableFuture<Integer>> calls = many(rig.onced, 100);
-            ClientFixture.until("many tries have timed out", () -> periods(1000) >= 3);
-            int connections = relay.connections();
-            long most = (batching ? 8 : 13) + periods(2000);
-            relay.resume();
+        try (ClientFixture fixture =
+                new ClientFixture(builderThroughProxy("http").batching(batching).tryTimeout(Duration.ofMillis(200)))) {
+            stallNode();
+            List<CompletableFuture<Integer>> calls = startCalls(fixture.onced, 100);
+            ClientFixture.waitUntil("many tries have timed out", () -> periodsSinceStall(1000) >= 3);
+            int connections = proxy.connectionCount();
+            long most = (batching ? 8 : 13) + periodsSinceStall(2000);
+            proxy.resume();
             calls.forEach(call -> assertEquals(1, call.join()));
             assertTrue(connections <= most, connections + " connections, at most " + most);
         }
     }
 
     @Test
-    void fewHandshakesAreUnderWay() {
-        try (Onced onced =
-                builder("https").batching(false).budget(Duration.ofSeconds(2)).build()) {
-            stall();
-            allAreUnavailable(many(onced, 100));
-            assertTrue(relay.connections() <= 4 + periods(2000), relay.connections() + " connections");
+    void concurrentHandshakesAreLimited() {
+        try (Onced onced = builderThroughProxy("https")
+                .batching(false)
+                .budget(Duration.ofSeconds(2))
+                .build()) {
+            stallNode();
+            assertAllUnavailable(startCalls(onced, 100));
+            assertTrue(
+                    proxy.connectionCount() <= 4 + periodsSinceStall(2000), proxy.connectionCount() + " connections");
         }
     }
 
     @Test
     void aHandshakeThatHangsHoldsUpNoOpenConnection() throws Exception {
-        Call first = ClientFixture.call();
-        Call second = ClientFixture.call();
+        Call first = ClientFixture.randomCall();
+        Call second = ClientFixture.randomCall();
         CountDownLatch connecting = new CountDownLatch(1);
         CountDownLatch connected = new CountDownLatch(1);
-        try (ClientFixture rig = new ClientFixture(builder("http"))) {
+        try (ClientFixture fixture = new ClientFixture(builderThroughProxy("http"))) {
             Transport network = new Transport() {
                 @Override
                 public Reply send(String url, Map<String, String> headers, String body) {
@@ -142,19 +145,20 @@ class SlowNodeTest {
                         connected.await();
                     }
                     ready.run();
-                    Reply reply = rig.send(url, headers, body);
+                    Reply reply = fixture.send(url, headers, body);
                     connecting.await();
                     return reply;
                 }
             };
-            Settings settings =
-                    builder("http").tryTimeout(ClientFixture.PATIENCE).buildSettings(false);
+            Settings settings = builderThroughProxy("http")
+                    .tryTimeout(ClientFixture.LONG_TIMEOUT)
+                    .buildSettings(false);
             try (Onced onced = new Onced(new EventLoop(), new Log(), network, settings, JacksonCodec.STANDARD, null)) {
-                start(onced, first);
-                ClientFixture.until("sent", () -> rig.count("reserve") == 1);
-                CompletableFuture<Integer> held = start(onced, second);
+                startCall(onced, first);
+                ClientFixture.waitUntil("sent", () -> fixture.countRequests("reserve") == 1);
+                CompletableFuture<Integer> held = startCall(onced, second);
                 connecting.await();
-                many(onced, 20).forEach(call -> assertEquals(1, call.join()));
+                startCalls(onced, 20).forEach(call -> assertEquals(1, call.join()));
                 assertFalse(held.isDone());
                 connected.countDown();
             }
@@ -167,17 +171,17 @@ class SlowNodeTest {
         Transport busy = (url, headers, body) -> {
             timeouts.add(Long.parseLong(headers.get("Onced-Timeout").replace("ms", "")));
             Thread.sleep(50); // the latency of the node
-            return ClientFixture.reply(503, "");
+            return ClientFixture.newReply(503, "");
         };
-        Settings settings = builder("http")
+        Settings settings = builderThroughProxy("http")
                 .maxConnections(8)
                 .batching(false)
                 .tryTimeout(Duration.ofMillis(1000))
                 .settleTimeout(Duration.ofMillis(1))
                 .buildSettings(false);
         try (Onced onced = new Onced(new EventLoop(), new Log(), busy, settings, JacksonCodec.STANDARD, null)) {
-            List<CompletableFuture<Integer>> calls = many(onced, 50);
-            ClientFixture.until("the queue is older than a try", () -> timeouts.size() >= 50);
+            List<CompletableFuture<Integer>> calls = startCalls(onced, 50);
+            ClientFixture.waitUntil("the queue is older than a try", () -> timeouts.size() >= 50);
             List<Long> seen = List.copyOf(timeouts);
             calls.forEach(call -> call.cancel(true));
             assertTrue(seen.stream().filter(millis -> millis < 300).count() < 3, seen.toString());
@@ -185,31 +189,32 @@ class SlowNodeTest {
     }
 
     @Test
-    void connectionsThatAreDeadGiveWay() {
-        try (Onced onced = builder("http")
+    void deadConnectionsAreReplaced() {
+        try (Onced onced = builderThroughProxy("http")
                 .maxConnections(8)
                 .tryTimeout(Duration.ofMillis(500))
                 .build()) {
-            onced.get(ClientFixture.call().storedKey()); // reads have one connection
-            relay.forget();
-            assertTrue(onced.get(ClientFixture.call().storedKey()).isEmpty());
-            assertTrue(relay.connections() > 1);
+            onced.get(ClientFixture.randomCall().storedKey()); // reads have one connection
+            proxy.blackholeOpenConnections();
+            assertTrue(onced.get(ClientFixture.randomCall().storedKey()).isEmpty());
+            assertTrue(proxy.connectionCount() > 1);
         }
     }
 
     @Test
     void renewalsAndOutcomesPassDuplicatesThatWait() throws Exception {
-        try (ClientFixture rig = new ClientFixture(builder("http").maxConnections(8))) {
-            Call call = ClientFixture.call().lease(Duration.ofSeconds(3)).waitFor(ClientFixture.PATIENCE);
+        try (ClientFixture fixture =
+                new ClientFixture(builderThroughProxy("http").maxConnections(8))) {
+            Call call = ClientFixture.randomCall().lease(Duration.ofSeconds(3)).waitFor(ClientFixture.LONG_TIMEOUT);
             List<CompletableFuture<Integer>> duplicates = new ArrayList<>();
-            rig.onced.once(call, Integer.class, attempt -> {
-                Stream.generate(() -> start(rig.onced, call)).limit(200).forEach(duplicates::add);
+            fixture.onced.once(call, Integer.class, attempt -> {
+                Stream.generate(() -> startCall(fixture.onced, call)).limit(200).forEach(duplicates::add);
                 assertEquals(
                         1,
-                        start(rig.onced, ClientFixture.call().waitFor(ClientFixture.PATIENCE))
+                        startCall(fixture.onced, ClientFixture.randomCall().waitFor(ClientFixture.LONG_TIMEOUT))
                                 .join());
-                long before = rig.count("extend");
-                ClientFixture.until("a renewal", () -> rig.count("extend") > before);
+                long before = fixture.countRequests("extend");
+                ClientFixture.waitUntil("a renewal", () -> fixture.countRequests("extend") > before);
                 return 7;
             });
             duplicates.forEach(duplicate -> assertEquals(7, duplicate.join()));

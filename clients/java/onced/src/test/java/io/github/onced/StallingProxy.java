@@ -24,19 +24,19 @@ final class StallingProxy implements AutoCloseable {
 
     StallingProxy(String endpoint) throws IOException {
         node = URI.create(endpoint);
-        start(() -> {
+        startDaemon(() -> {
             while (true) {
                 Socket caller = server.accept();
                 int number = accepted.size();
                 accepted.add(caller);
                 Socket target = new Socket(node.getHost(), node.getPort());
-                start(() -> copy(caller, target, number));
-                start(() -> copy(target, caller, number));
+                startDaemon(() -> forwardBytes(caller, target, number));
+                startDaemon(() -> forwardBytes(target, caller, number));
             }
         });
     }
 
-    private static void start(Task task) {
+    private static void startDaemon(Task task) {
         Thread thread = new Thread(() -> {
             try {
                 task.run();
@@ -48,7 +48,7 @@ final class StallingProxy implements AutoCloseable {
         thread.start();
     }
 
-    private void copy(Socket from, Socket to, int number) throws IOException {
+    private void forwardBytes(Socket from, Socket to, int number) throws IOException {
         try (from;
                 to) {
             to.setTcpNoDelay(true);
@@ -67,7 +67,7 @@ final class StallingProxy implements AutoCloseable {
         return "127.0.0.1:" + server.getLocalPort();
     }
 
-    int connections() {
+    int connectionCount() {
         return accepted.size();
     }
 
@@ -80,7 +80,7 @@ final class StallingProxy implements AutoCloseable {
     }
 
     /** Drops all that today's connections carry from now on, as a firewall does that has forgotten them. */
-    void forget() {
+    void blackholeOpenConnections() {
         dead = accepted.size();
     }
 

@@ -38,17 +38,17 @@ import org.junit.jupiter.params.provider.MethodSource;
 
 /** What a request has and its digest lacks causes one warning, and nothing else does. */
 class UnhashedFieldCheckerTest {
-    final ClientFixture rig =
+    final ClientFixture fixture =
             new ClientFixture(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
-    final UnhashedFieldChecker spots = new UnhashedFieldChecker(new Log());
+    final UnhashedFieldChecker checker = new UnhashedFieldChecker(new Log());
 
     @AfterEach
     void close() {
-        rig.close();
+        fixture.close();
     }
 
     String digest(Object request) {
-        return Digest.of(request, JacksonCodec.STANDARD, spots);
+        return Digest.of(request, JacksonCodec.STANDARD, checker);
     }
 
     static class Mask extends JsonSerializer<Object> {
@@ -135,7 +135,7 @@ class UnhashedFieldCheckerTest {
     record Envelope<T>(String id, T payload) {}
 
     /** Each makes a request whose digest lacks the account. */
-    static Stream<Function<String, Object>> hidingAField() {
+    static Stream<Function<String, Object>> requestsWithUnhashedField() {
         return Stream.of(
                 iban -> new Ignored(5, iban),
                 iban -> new WriteOnly(5, iban),
@@ -153,11 +153,13 @@ class UnhashedFieldCheckerTest {
     }
 
     @ParameterizedTest
-    @MethodSource("hidingAField")
-    void aHiddenFieldIsNamed(Function<String, Object> request) {
+    @MethodSource("requestsWithUnhashedField")
+    void warnsOfAnUnhashedField(Function<String, Object> request) {
         assertEquals(digest(request.apply("DE1234")), digest(request.apply("DE5678")));
-        assertEquals(1, rig.logged.size(), rig.logged.toString());
-        assertTrue(rig.logged.get(0).matches(".*(\\.iban,|\\[iban]).*@SuppressDigestWarning.*"), rig.logged.get(0));
+        assertEquals(1, fixture.logged.size(), fixture.logged.toString());
+        assertTrue(
+                fixture.logged.get(0).matches(".*(\\.iban,|\\[iban]).*@SuppressDigestWarning.*"),
+                fixture.logged.get(0));
     }
 
     sealed interface Command {}
@@ -184,7 +186,7 @@ class UnhashedFieldCheckerTest {
 
     record Sell(int cents) implements Typed {}
 
-    static Stream<List<Object>> hidingAClass() {
+    static Stream<List<Object>> requestPairsWithUnhashedClass() {
         return Stream.of(
                 List.of(new Envelope<>("a", new Capture(5)), new Envelope<>("a", new Refund(5))),
                 List.of(new Order(new Envelope<>("a", new Capture(5))), new Order(new Envelope<>("a", new Refund(5)))),
@@ -193,17 +195,17 @@ class UnhashedFieldCheckerTest {
     }
 
     @ParameterizedTest
-    @MethodSource("hidingAClass")
-    void aHiddenClassIsNamed(List<Object> pair) {
+    @MethodSource("requestPairsWithUnhashedClass")
+    void warnsOfAnUnhashedClass(List<Object> pair) {
         assertEquals(digest(pair.get(0)), digest(pair.get(1)));
-        assertEquals(1, rig.logged.size(), rig.logged.toString());
-        assertTrue(rig.told("does not show the class of"));
+        assertEquals(1, fixture.logged.size(), fixture.logged.toString());
+        assertTrue(fixture.hasLogged("does not show the class of"));
     }
 
     @Test
-    void soIsOneWhoseTypeInfoWritesNothing() {
+    void warnsOfAClassWhoseTypeInfoWritesNoId() {
         assertEquals(digest(new Debit(5)), digest(new Credit(5)));
-        assertTrue(rig.told("the class of " + Debit.class.getName()), rig.logged.toString());
+        assertTrue(fixture.hasLogged("the class of " + Debit.class.getName()), fixture.logged.toString());
     }
 
     @JsonNaming(PropertyNamingStrategies.SnakeCaseStrategy.class)
@@ -278,6 +280,6 @@ class UnhashedFieldCheckerTest {
         digest(List.of(
                 new Money(1050, "eur"), new Linked(), new Known(5, "t0k3n", new Refund(1)), new AllKnown("t0k3n")));
         digest(new Buy(5));
-        assertEquals(List.of(), rig.logged);
+        assertEquals(List.of(), fixture.logged);
     }
 }

@@ -49,11 +49,11 @@ class ValuesTest {
     @RegisterExtension
     static final DevCluster cluster = DevCluster.start();
 
-    final ClientFixture rig = new ClientFixture(ClientFixture.patient(cluster.builder()));
+    final ClientFixture fixture = new ClientFixture(ClientFixture.withLongTimeouts(cluster.builder()));
 
     @AfterEach
     void close() {
-        rig.close();
+        fixture.close();
     }
 
     record Line(BigDecimal amount, Optional<String> note) {}
@@ -84,8 +84,8 @@ class ValuesTest {
             BigInteger.TEN.pow(30),
             -0.0);
 
-    static <T> T replayed(Onced onced, ResultType<T> type, T value) {
-        Call call = ClientFixture.call();
+    static <T> T runAndReplay(Onced onced, ResultType<T> type, T value) {
+        Call call = ClientFixture.randomCall();
         assertSame(value, onced.once(call, type, attempt -> value));
         return onced.once(call, type, attempt -> {
             throw new AssertionError("it ran twice");
@@ -98,16 +98,19 @@ class ValuesTest {
 
     @Test
     void standardTypesReplayEqualWithoutAWarning() {
-        assertEquals(List.of(RECEIPT), replayed(rig.onced, new ResultType<List<Receipt>>() {}, List.of(RECEIPT)));
         assertEquals(
-                new BigDecimal("10.50"), replayed(rig.onced, ResultType.of(Object.class), new BigDecimal("10.50")));
-        assertEquals(7L, replayed(rig.onced, ResultType.of(Long.class), 7L));
-        assertNull(replayed(rig.onced, ResultType.of(Void.class), null));
-        assertArrayEquals(new byte[] {-1, 0}, replayed(rig.onced, ResultType.of(byte[].class), new byte[] {-1, 0}));
+                List.of(RECEIPT), runAndReplay(fixture.onced, new ResultType<List<Receipt>>() {}, List.of(RECEIPT)));
+        assertEquals(
+                new BigDecimal("10.50"),
+                runAndReplay(fixture.onced, ResultType.of(Object.class), new BigDecimal("10.50")));
+        assertEquals(7L, runAndReplay(fixture.onced, ResultType.of(Long.class), 7L));
+        assertNull(runAndReplay(fixture.onced, ResultType.of(Void.class), null));
+        assertArrayEquals(
+                new byte[] {-1, 0}, runAndReplay(fixture.onced, ResultType.of(byte[].class), new byte[] {-1, 0}));
         Map<String, Object> tagLike = Map.of("$onced", "set", "value", List.of(1));
-        assertEquals(tagLike, replayed(rig.onced, ResultType.of(Object.class), tagLike));
-        assertEquals(7, replayed(rig.onced, ResultType.of(Bean.class), new Bean()).count);
-        assertEquals(List.of(), rig.logged);
+        assertEquals(tagLike, runAndReplay(fixture.onced, ResultType.of(Object.class), tagLike));
+        assertEquals(7, runAndReplay(fixture.onced, ResultType.of(Bean.class), new Bean()).count);
+        assertEquals(List.of(), fixture.logged);
     }
 
     static class Bean {
@@ -127,7 +130,7 @@ class ValuesTest {
     record Pages(Iterator<Integer> rest) {}
 
     @Test
-    void theFirstCallSaysWhatARetryWillLack() {
+    void theFirstCallWarnsOfWhatAReplayWillLack() {
         Map<Object, String> cases = Map.of(
                 new OneWay(1, 2),
                 "cannot be read back",
@@ -141,19 +144,19 @@ class ValuesTest {
                 "[REDACTED]");
         cases.forEach((value, warning) -> {
             ResultType<Object> type = ResultType.ofType(value.getClass());
-            Call call = ClientFixture.call();
-            assertSame(value, rig.onced.once(call, type, attempt -> value));
-            assertTrue(rig.told(warning), warning + " in " + rig.logged);
-            assertEquals("committed", ClientFixture.status(rig.onced, call));
+            Call call = ClientFixture.randomCall();
+            assertSame(value, fixture.onced.once(call, type, attempt -> value));
+            assertTrue(fixture.hasLogged(warning), warning + " in " + fixture.logged);
+            assertEquals("committed", ClientFixture.keyStatus(fixture.onced, call));
             if (!(value instanceof Secret)) {
-                assertThrows(NotReplayable.class, () -> rig.onced.once(call, type, attempt -> value));
+                assertThrows(NotReplayable.class, () -> fixture.onced.once(call, type, attempt -> value));
             }
         });
-        rig.onced.once(ClientFixture.call(), Object.class, attempt -> RECEIPT);
-        assertTrue(rig.told("java.lang.Object will be different"));
-        assertTrue(rig.onced
+        fixture.onced.once(ClientFixture.randomCall(), Object.class, attempt -> RECEIPT);
+        assertTrue(fixture.hasLogged("java.lang.Object will be different"));
+        assertTrue(fixture.onced
                 .once(
-                        ClientFixture.call(),
+                        ClientFixture.randomCall(),
                         Pages.class,
                         attempt -> new Pages(List.of(1).iterator()))
                 .rest()
@@ -176,13 +179,15 @@ class ValuesTest {
                 Codec.jackson(two),
                 Codec.of(
                         three::writeValueAsString, (json, type) -> three.readValue(json, three.constructType(type))))) {
-            try (Onced onced =
-                    ClientFixture.patient(cluster.builder()).codec(codec).build()) {
-                Call call = ClientFixture.call().request(order);
+            try (Onced onced = ClientFixture.withLongTimeouts(cluster.builder())
+                    .codec(codec)
+                    .build()) {
+                Call call = ClientFixture.randomCall().request(order);
                 onced.once(call, Order.class, attempt -> order);
                 assertEquals(order, onced.once(call, Order.class, attempt -> null));
                 assertEquals(
-                        "7", rig.onced.once(call, Map.class, attempt -> null).get("order_id"));
+                        "7",
+                        fixture.onced.once(call, Map.class, attempt -> null).get("order_id"));
             }
         }
         assertEquals(digest(Map.of("a", List.of(1))), digest(three.readTree("{\"a\":[1]}")));
@@ -204,13 +209,13 @@ class ValuesTest {
                 "{'$onced':'map','value':[[7,'a'],{'b':'c'}]}",
                 new HashMap<>(Map.of("7", "a", "b", "c")));
         cases.forEach((json, value) ->
-                assertEquals(value, rig.onced.results.decode("key", json.replace('\'', '"'), value.getClass())));
-        for (JsonNode data : values().get("data")) {
+                assertEquals(value, fixture.onced.results.decode("key", json.replace('\'', '"'), value.getClass())));
+        for (JsonNode data : loadValueVectors().get("data")) {
             assertEquals(data, TypeTags.unwrap(data));
         }
     }
 
-    static JsonNode values() throws IOException {
+    static JsonNode loadValueVectors() throws IOException {
         return Json.read(Files.readString(Path.of("../../vectors/values.json")));
     }
 
@@ -225,8 +230,8 @@ class ValuesTest {
     record Roles(Set<Object> all) {}
 
     @Test
-    void requestsCountByContent() throws Exception {
-        JsonNode requests = values().get("requests");
+    void requestsAreComparedByContent() throws Exception {
+        JsonNode requests = loadValueVectors().get("requests");
         assertEquals(digest(requests.get(0).get("json")), digest(Set.of(9, 10, "a")));
         assertEquals(digest(requests.get(3).get("json")), digest(new byte[] {-1}));
         assertEquals(
@@ -256,9 +261,9 @@ class ValuesTest {
                 .writer()
                 .with(com.fasterxml.jackson.core.StreamWriteFeature.USE_FAST_DOUBLE_WRITER)
                 .writeValueAsString(request);
-        String body = "{\"key\":\"" + ClientFixture.call().storedKey() + "\",\"request\":"
+        String body = "{\"key\":\"" + ClientFixture.randomCall().storedKey() + "\",\"request\":"
                 + json.replace("4.9E-324", "5e-324") + "}";
-        String reply = rig.send(cluster.endpoints().get(0) + "/v1/namespaces/default/reserve", Map.of(), body)
+        String reply = fixture.send(cluster.endpoints().get(0) + "/v1/namespaces/default/reserve", Map.of(), body)
                 .text();
         assertEquals(digest(request), Json.read(reply).at("/record/requestHash").asText(), reply);
     }
@@ -272,10 +277,10 @@ class ValuesTest {
                 new Object(), Double.NaN, "\ud800", circle, new Pages(rest), Stream.of(1), (Runnable) () -> {})) {
             assertThrows(
                     IllegalArgumentException.class,
-                    () -> rig.onced.once(ClientFixture.call().request(request), Void.class, a -> null));
+                    () -> fixture.onced.once(ClientFixture.randomCall().request(request), Void.class, a -> null));
         }
         assertTrue(rest.hasNext());
-        assertEquals(List.of(), rig.sent);
+        assertEquals(List.of(), fixture.sent);
     }
 
     @Test
@@ -301,7 +306,7 @@ class ValuesTest {
         for (String whole : List.of("charge:", "charge:null", "charge-null")) {
             assertThrows(IllegalArgumentException.class, () -> Call.key(whole));
         }
-        assertThrows(IllegalArgumentException.class, () -> rig.onced.get("../../cluster"));
+        assertThrows(IllegalArgumentException.class, () -> fixture.onced.get("../../cluster"));
     }
 
     @Test

@@ -26,7 +26,7 @@ class VectorsTest {
 
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
-    void allCases(boolean async) throws Exception {
+    void passesAllSharedVectors(boolean async) throws Exception {
         String program = System.getenv("ONCED_VECTORS");
         Process player = (program == null
                         ? new ProcessBuilder("go", "run", "../../vectors")
@@ -34,7 +34,7 @@ class VectorsTest {
                 .start();
         try {
             String url = player.inputReader().readLine();
-            JsonNode cases = ask(url + "/cases", null);
+            JsonNode cases = fetchJson(url + "/cases", null);
             assertTrue(cases.size() > 80, "cases: " + cases.size());
             List<String> wrong = new ArrayList<>();
             for (JsonNode c : cases) {
@@ -44,11 +44,11 @@ class VectorsTest {
                         .endpoints(endpoints)
                         .token(c.path("token").asText())
                         .build()) {
-                    ask(c.get("result").asText(), play(onced, c, async))
+                    fetchJson(c.get("result").asText(), runCase(onced, c, async))
                             .forEach(fault -> wrong.add(c.get("name") + ": " + fault));
                 }
             }
-            ask(url + "/verdict", null).forEach(fault -> wrong.add(fault.asText()));
+            fetchJson(url + "/verdict", null).forEach(fault -> wrong.add(fault.asText()));
             assertEquals(List.of(), wrong);
         } finally {
             player.descendants().forEach(ProcessHandle::destroyForcibly);
@@ -56,13 +56,13 @@ class VectorsTest {
         }
     }
 
-    static JsonNode play(Onced onced, JsonNode c, boolean async) throws Exception {
+    static JsonNode runCase(Onced onced, JsonNode c, boolean async) throws Exception {
         Call call = Call.key(c.get("key").asText())
                 .operation(c.get("operation").asText())
                 .request(JSON.readValue(c.get("request").asText(), Object.class))
                 .waitFor(Duration.parse("PT" + c.path("wait").asText("0s")));
         Work<Object> work = attempt -> {
-            JsonNode does = ask(c.get("run").asText(), null);
+            JsonNode does = fetchJson(c.get("run").asText(), null);
             return switch (does.path("raises").asText()) {
                 case "" ->
                     JSON.treeToValue(
@@ -92,7 +92,7 @@ class VectorsTest {
         }
     }
 
-    static JsonNode ask(String url, JsonNode body) throws Exception {
+    static JsonNode fetchJson(String url, JsonNode body) throws Exception {
         HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url));
         if (body != null) {
             request.POST(HttpRequest.BodyPublishers.ofString(body.toString()));

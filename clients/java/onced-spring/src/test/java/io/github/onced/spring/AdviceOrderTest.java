@@ -101,7 +101,7 @@ class AdviceOrderTest {
     @BeforeAll
     static void start() {
         log.start();
-        app = TestApps.of(cluster, Setup.class, Bank.class, Inside.class, Outside.class)
+        app = TestApps.builder(cluster, Setup.class, Bank.class, Inside.class, Outside.class)
                 .properties("logging.level." + Once.class.getName() + "=warn")
                 .initializers(context -> ((Logger) LoggerFactory.getLogger(Once.class)).addAppender(log))
                 .run();
@@ -118,36 +118,37 @@ class AdviceOrderTest {
         SecurityContextHolder.clearContext();
     }
 
-    static boolean as(String role, BiFunction<Bank, String, Boolean> method, String key) {
+    static boolean callWithRole(String role, BiFunction<Bank, String, Boolean> method, String key) {
         SecurityContextHolder.getContext()
                 .setAuthentication(new TestingAuthenticationToken("user", "", "ROLE_" + role));
         return method.apply(app.getBean(Bank.class), key);
     }
 
-    static void checksReplays(BiFunction<Bank, String, Boolean> method, String key) {
-        assertThat(as("TELLER", method, key)).isTrue();
-        assertThatThrownBy(() -> as("GUEST", method, key)).isInstanceOf(AccessDeniedException.class);
-        assertThat(as("TELLER", method, key)).isTrue();
+    static void assertReplaysAreAuthorized(BiFunction<Bank, String, Boolean> method, String key) {
+        assertThat(callWithRole("TELLER", method, key)).isTrue();
+        assertThatThrownBy(() -> callWithRole("GUEST", method, key)).isInstanceOf(AccessDeniedException.class);
+        assertThat(callWithRole("TELLER", method, key)).isTrue();
         assertThat(effects).containsOnlyOnce(key);
     }
 
     @Test
     void aReplayIsAuthorized() {
-        checksReplays(Bank::before, "before-01");
-        checksReplays(Bank::secured, "secured-01");
-        checksReplays(Bank::after, "after-001");
+        assertReplaysAreAuthorized(Bank::before, "before-01");
+        assertReplaysAreAuthorized(Bank::secured, "secured-01");
+        assertReplaysAreAuthorized(Bank::after, "after-001");
     }
 
     @Test
     void aDeniedCallClaimsNothing() {
-        assertThatThrownBy(() -> as("GUEST", Bank::before, "denied-01")).isInstanceOf(AccessDeniedException.class);
-        assertThat(TestApps.status(cluster, "denied-01")).isEqualTo("none");
+        assertThatThrownBy(() -> callWithRole("GUEST", Bank::before, "denied-01"))
+                .isInstanceOf(AccessDeniedException.class);
+        assertThat(TestApps.keyStatus(cluster, "denied-01")).isEqualTo("none");
     }
 
     @Test
     void theStartWarnsOfOtherAdviceThatAReplaySkips() {
-        as("GUEST", Bank::audited, "audited-1");
-        as("GUEST", Bank::audited, "audited-1");
+        callWithRole("GUEST", Bank::audited, "audited-1");
+        callWithRole("GUEST", Bank::audited, "audited-1");
         assertThat(effects).containsExactly("outside", "inside", "audited-1", "outside");
         assertThat(log.list)
                 .extracting(ILoggingEvent::getMessage)

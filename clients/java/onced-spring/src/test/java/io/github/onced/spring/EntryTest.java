@@ -249,13 +249,13 @@ class EntryTest {
     }
 
     @BeforeAll
-    static void start() {
-        apps.put("outside", start(Outside.class, -10));
-        apps.put("inside", start(Inside.class, 10));
+    static void startApp() {
+        apps.put("outside", startApp(Outside.class, -10));
+        apps.put("inside", startApp(Inside.class, 10));
     }
 
-    static ConfigurableApplicationContext start(Class<?> setup, int order) {
-        return TestApps.of(cluster, Common.class, setup, Manager.class, Bank.class)
+    static ConfigurableApplicationContext startApp(Class<?> setup, int order) {
+        return TestApps.builder(cluster, Common.class, setup, Manager.class, Bank.class)
                 .properties("order=" + order)
                 .run();
     }
@@ -270,17 +270,17 @@ class EntryTest {
         managerFailsAt = null;
     }
 
-    static Stream<Arguments> all() {
+    static Stream<Arguments> allAdviceCases() {
         return Stream.of("transactional", "async", "cacheable", "springRetry", "resilience4j", "resilience4jFuture")
                 .flatMap(method -> Stream.of(Arguments.of(method, "inside"), Arguments.of(method, "outside")));
     }
 
-    static Stream<Arguments> retries() {
-        return all().filter(row -> row.get()[0].toString().matches("springRetry|resilience4j.*"));
+    static Stream<Arguments> retryAdviceCases() {
+        return allAdviceCases().filter(row -> row.get()[0].toString().matches("springRetry|resilience4j.*"));
     }
 
     /** Each entry throws the next of the errors, or else returns. Returns the result, or the name of the error. */
-    String call(String method, String place, Exception... errors) throws Exception {
+    String callFailingWith(String method, String place, Exception... errors) throws Exception {
         int before = entries.get();
         Callable<String> work = () -> {
             int entry = entries.incrementAndGet();
@@ -305,7 +305,7 @@ class EntryTest {
     }
 
     @Test
-    void theAdviceIsWhereTheTestsSay() {
+    void theFixturesOrderAdviceInsideAndOutsideOnce() {
         apps.forEach((place, app) -> {
             List<String> chain = Stream.of(((Advised) app.getBean(Bank.class)).getAdvisors())
                     .map(advisor -> advisor.getAdvice().getClass().getSimpleName())
@@ -324,42 +324,43 @@ class EntryTest {
     }
 
     @ParameterizedTest
-    @MethodSource("all")
+    @MethodSource("allAdviceCases")
     void aResultIsReplayed(String method, String place) throws Exception {
-        assertThat(call(method, place)).isEqualTo("entry 1");
+        assertThat(callFailingWith(method, place)).isEqualTo("entry 1");
         apps.get(place).getBean(CacheManager.class).getCache("results").clear();
-        assertThat(call(method, place)).isEqualTo("entry 1");
+        assertThat(callFailingWith(method, place)).isEqualTo("entry 1");
         assertThat(entries).hasValue(1);
     }
 
     @ParameterizedTest
-    @MethodSource("all")
+    @MethodSource("allAdviceCases")
     void aTimeoutIsNeverRepeated(String method, String place) throws Exception {
-        assertDoubt(call(method, place, new IOException("timeout")), place);
-        assertThat(call(method, place)).isIn("Uncertain", "InFlight");
+        assertDoubt(callFailingWith(method, place, new IOException("timeout")), place);
+        assertThat(callFailingWith(method, place)).isIn("Uncertain", "InFlight");
         assertThat(entries).hasValue(1);
     }
 
     @ParameterizedTest
-    @MethodSource("all")
+    @MethodSource("allAdviceCases")
     void aFailureIsNeverRepeated(String method, String place) throws Exception {
-        assertThat(call(method, place, new Failed("declined"))).isEqualTo("Failed");
-        assertThat(call(method, place)).isEqualTo("Failed");
+        assertThat(callFailingWith(method, place, new Failed("declined"))).isEqualTo("Failed");
+        assertThat(callFailingWith(method, place)).isEqualTo("Failed");
         assertThat(entries).hasValue(1);
     }
 
     @ParameterizedTest
-    @MethodSource("all")
+    @MethodSource("allAdviceCases")
     void workThatDidNotStartRunsLater(String method, String place) throws Exception {
-        assertThat(call(method, place, new Down(), new Down(), new Down())).isEqualTo("Down");
-        assertThat(TestApps.status(cluster, key)).isEqualTo("released");
-        assertThat(call(method, place)).isEqualTo("entry " + entries.get());
+        assertThat(callFailingWith(method, place, new Down(), new Down(), new Down()))
+                .isEqualTo("Down");
+        assertThat(TestApps.keyStatus(cluster, key)).isEqualTo("released");
+        assertThat(callFailingWith(method, place)).isEqualTo("entry " + entries.get());
     }
 
     @ParameterizedTest
-    @MethodSource("retries")
+    @MethodSource("retryAdviceCases")
     void aRetryEntersAgainOnlyAfterItsOwnNotStarted(String method, String place) throws Exception {
-        assertThat(call(method, place, new Down(), new Down())).isEqualTo("entry 3");
+        assertThat(callFailingWith(method, place, new Down(), new Down())).isEqualTo("entry 3");
     }
 
     @ParameterizedTest
@@ -379,46 +380,47 @@ class EntryTest {
     @ParameterizedTest
     @ValueSource(strings = {"inside", "outside"})
     void aTimeoutInTheSecondEntryEndsTheRetries(String place) throws Exception {
-        assertDoubt(call("springRetry", place, new NotStarted(), new IOException()), place);
+        assertDoubt(callFailingWith("springRetry", place, new NotStarted(), new IOException()), place);
         assertThat(entries).hasValue(2);
     }
 
     @Test
     void aFallbackDoesNotHideARefusedRetry() throws Exception {
-        assertThat(call("withFallback", "inside", new IOException("timeout"))).isEqualTo("Uncertain");
+        assertThat(callFailingWith("withFallback", "inside", new IOException("timeout")))
+                .isEqualTo("Uncertain");
         assertThat(entries).hasValue(1);
     }
 
     @Test
-    void aTransactionAroundItIsRefused() {
+    void aTransactionAroundOnceIsRefused() {
         TransactionTemplate outer = new TransactionTemplate(apps.get("inside").getBean(Manager.class));
         outer.executeWithoutResult(status -> assertThatIllegalStateException()
                 .isThrownBy(() -> apps.get("inside").getBean(Bank.class).transactional(key, () -> "entered")));
-        assertThat(TestApps.status(cluster, key)).isEqualTo("none");
+        assertThat(TestApps.keyStatus(cluster, key)).isEqualTo("none");
     }
 
     @Test
     void aTransactionThatCannotBeginFreesTheKey() throws Exception {
         managerFailsAt = "begin";
-        assertThat(call("transactional", "inside")).isEqualTo("NotStarted");
+        assertThat(callFailingWith("transactional", "inside")).isEqualTo("NotStarted");
         managerFailsAt = null;
-        assertThat(call("transactional", "inside")).isEqualTo("entry 1");
+        assertThat(callFailingWith("transactional", "inside")).isEqualTo("entry 1");
     }
 
-    static Object again(MethodInvocation call) throws Throwable {
+    static Object proceedOnClone(MethodInvocation call) throws Throwable {
         return ((ProxyMethodInvocation) call).invocableClone().proceed();
     }
 
-    static Object orNull(MethodInvocation call) {
+    static Object proceedOrNull(MethodInvocation call) {
         try {
-            return again(call);
+            return proceedOnClone(call);
         } catch (Throwable e) {
             return null;
         }
     }
 
     /** A retry as people write it, without a clone of the invocation. */
-    static Object loop(MethodInvocation call) throws Throwable {
+    static Object proceedUpToThreeTimes(MethodInvocation call) throws Throwable {
         for (int tries = 1; ; tries++) {
             try {
                 return call.proceed();
@@ -433,17 +435,17 @@ class EntryTest {
     @ParameterizedTest
     @ValueSource(strings = {"inside", "outside"})
     void aLoopOverOneInvocationDoesNotRepeatATimeout(String place) throws Exception {
-        custom = EntryTest::loop;
-        assertDoubt(call("custom", place, new IOException("timeout")), place);
+        custom = EntryTest::proceedUpToThreeTimes;
+        assertDoubt(callFailingWith("custom", place, new IOException("timeout")), place);
         assertThat(entries).hasValue(1);
     }
 
     @ParameterizedTest
     @ValueSource(strings = {"inside", "outside"})
     void aLoopOverOneInvocationHasItsLastTryRecorded(String place) throws Exception {
-        custom = EntryTest::loop;
-        assertThat(call("custom", place, new Down(), new Down())).isEqualTo("entry 3");
-        assertThat(call("custom", place)).isEqualTo("entry 3");
+        custom = EntryTest::proceedUpToThreeTimes;
+        assertThat(callFailingWith("custom", place, new Down(), new Down())).isEqualTo("entry 3");
+        assertThat(callFailingWith("custom", place)).isEqualTo("entry 3");
     }
 
     @Test
@@ -460,31 +462,31 @@ class EntryTest {
 
     @Test
     void aSecondEntryGetsTheFirstResult() throws Exception {
-        custom = call -> again(call) == null ? null : again(call);
-        assertThat(call("custom", "inside")).isEqualTo("entry 1");
+        custom = call -> proceedOnClone(call) == null ? null : proceedOnClone(call);
+        assertThat(callFailingWith("custom", "inside")).isEqualTo("entry 1");
         assertThat(entries).hasValue(1);
     }
 
     @Test
-    void soDoesOneInAnotherThread() throws Exception {
+    void aSecondEntryInAnotherThreadGetsTheFirstResult() throws Exception {
         custom = call -> {
-            CompletableFuture<Object> hedge = CompletableFuture.supplyAsync(() -> orNull(call));
-            assertThat(again(call)).isEqualTo(hedge.join());
+            CompletableFuture<Object> hedge = CompletableFuture.supplyAsync(() -> proceedOrNull(call));
+            assertThat(proceedOnClone(call)).isEqualTo(hedge.join());
             return hedge.join();
         };
-        assertThat(call("custom", "inside")).isEqualTo("entry 1");
+        assertThat(callFailingWith("custom", "inside")).isEqualTo("entry 1");
         assertThat(entries).hasValue(1);
     }
 
     @Test
-    void butNotIfItsTransactionDidNotCommit() throws Exception {
+    void aSecondEntryIsRefusedIfTheFirstDidNotCommit() throws Exception {
         TransactionTemplate own = new TransactionTemplate(apps.get("inside").getBean(Manager.class));
         managerFailsAt = "commit";
         custom = call -> {
-            assertThatThrownBy(() -> own.execute(status -> orNull(call))).hasMessageContaining("broke");
-            return own.execute(status -> orNull(call));
+            assertThatThrownBy(() -> own.execute(status -> proceedOrNull(call))).hasMessageContaining("broke");
+            return own.execute(status -> proceedOrNull(call));
         };
-        assertThat(call("custom", "inside")).isEqualTo("Uncertain");
+        assertThat(callFailingWith("custom", "inside")).isEqualTo("Uncertain");
         assertThat(entries).hasValue(1);
     }
 
@@ -494,7 +496,7 @@ class EntryTest {
                 .customPayouts(key, payees, () -> "entry " + entries.incrementAndGet());
     }
 
-    static Object withPayees(MethodInvocation call, Object payees) throws Throwable {
+    static Object proceedWithPayees(MethodInvocation call, Object payees) throws Throwable {
         Object[] arguments = call.getArguments().clone();
         arguments[1] = payees;
         return ((ProxyMethodInvocation) call).invocableClone(arguments).proceed();
@@ -509,7 +511,7 @@ class EntryTest {
                 batch.payees.clear();
                 batch.payees.add(payee);
                 try {
-                    withPayees(
+                    proceedWithPayees(
                             call,
                             how.equals("one bean") ? batch : how.equals("one buffer") ? batch.payees : List.of(payee));
                 } catch (Error e) {
@@ -530,9 +532,9 @@ class EntryTest {
     @Test
     void aSecondEntryWithACopyOfTheArgumentsWarnsOnce() throws Exception {
         custom = call -> {
-            withPayees(call, new Batch("a"));
-            withPayees(call, new Batch("a"));
-            return withPayees(call, new Batch("a"));
+            proceedWithPayees(call, new Batch("a"));
+            proceedWithPayees(call, new Batch("a"));
+            return proceedWithPayees(call, new Batch("a"));
         };
         try (WarningCollector warnings = new WarningCollector()) {
             assertThat(payOut(new Batch("a"))).isEqualTo("entry 1");
@@ -545,10 +547,11 @@ class EntryTest {
     @ValueSource(booleans = {true, false})
     void adviceCannotFreeTheKeyAfterAnEntry(boolean ownException) throws Exception {
         custom = call -> {
-            orNull(call);
+            proceedOrNull(call);
             throw ownException ? new Down() : new NotStarted();
         };
-        assertThat(call("custom", "inside", new IOException("timeout"))).isEqualTo("Uncertain");
+        assertThat(callFailingWith("custom", "inside", new IOException("timeout")))
+                .isEqualTo("Uncertain");
     }
 
     @Test
@@ -558,8 +561,8 @@ class EntryTest {
             queued[0] = call;
             throw new IllegalStateException("the time limit has passed");
         };
-        assertThat(call("custom", "inside")).isEqualTo("NotStarted");
-        CompletableFuture.runAsync(() -> orNull(queued[0])).join();
+        assertThat(callFailingWith("custom", "inside")).isEqualTo("NotStarted");
+        CompletableFuture.runAsync(() -> proceedOrNull(queued[0])).join();
         assertThat(entries).hasValue(0);
     }
 
@@ -568,7 +571,7 @@ class EntryTest {
         CountDownLatch entered = new CountDownLatch(1);
         CompletableFuture<String> response = new CompletableFuture<>();
         custom = call -> {
-            new Thread(new FutureTask<>(() -> orNull(call))).start();
+            new Thread(new FutureTask<>(() -> proceedOrNull(call))).start();
             entered.await();
             throw new Down();
         };

@@ -179,7 +179,7 @@ class OnceTest {
 
     @BeforeAll
     static void start() {
-        app = TestApps.of(cluster, Setup.class, Bank.class)
+        app = TestApps.builder(cluster, Setup.class, Bank.class)
                 .properties("window=1h")
                 .run();
         bank = app.getBean(Bank.class);
@@ -200,8 +200,8 @@ class OnceTest {
         assertThat(bank.charge(new Order(7, 100))).isEqualTo(bank.charge(new Order(7, 100)));
         assertThat(bank.handle("a")).isEqualTo(bank.handle("a"));
         assertThat(runs).hasValue(2);
-        assertThat(TestApps.status(cluster, "charge:7:1")).isEqualTo("committed");
-        assertThat(TestApps.status(cluster, "inherited:a")).isEqualTo("committed");
+        assertThat(TestApps.keyStatus(cluster, "charge:7:1")).isEqualTo("committed");
+        assertThat(TestApps.keyStatus(cluster, "inherited:a")).isEqualTo("committed");
     }
 
     @Test
@@ -224,13 +224,13 @@ class OnceTest {
         assertThatIllegalArgumentException().isThrownBy(() -> bank.handle(null));
         assertThatIllegalArgumentException().isThrownBy(() -> bank.joined("pay:", null));
         bank.joined("pay:", "1");
-        assertThat(TestApps.status(cluster, "pay:1:end")).isEqualTo("committed");
+        assertThat(TestApps.keyStatus(cluster, "pay:1:end")).isEqualTo("committed");
         assertThat(runs).hasValue(0);
-        assertThat(TestApps.status(cluster, "charge:null:1")).isEqualTo("none");
+        assertThat(TestApps.keyStatus(cluster, "charge:null:1")).isEqualTo("none");
     }
 
     @Test
-    void aCallIsTakenAsItIs() {
+    void aCallFromTheKeyExpressionIsUsedUnchanged() {
         assertThat(bank.whole("123", Thread.currentThread())).isEqualTo(bank.whole("123", null));
         assertThat(cluster.client().once(new Calls().of("123"), Long.class, attempt -> 9L))
                 .isEqualTo(1);
@@ -300,7 +300,7 @@ class OnceTest {
     @Test
     void argumentsAreValidatedBeforeTheClaim() {
         assertThatThrownBy(() -> bank.validated("invalid-1", -1)).isInstanceOf(ConstraintViolationException.class);
-        assertThat(TestApps.status(cluster, "invalid-1")).isEqualTo("none");
+        assertThat(TestApps.keyStatus(cluster, "invalid-1")).isEqualTo("none");
     }
 
     @Test
@@ -318,7 +318,7 @@ class OnceTest {
 
     @Test
     void aMethodOfTheSameNameInAnotherBeanIsNotSkipped() {
-        try (var other = TestApps.of(cluster, Mailer.class).run()) {
+        try (var other = TestApps.builder(cluster, Mailer.class).run()) {
             bank.handle("shared");
             assertThatThrownBy(() -> other.getBean(Mailer.class).handle("shared"))
                     .isInstanceOf(Conflict.class);
@@ -326,13 +326,13 @@ class OnceTest {
     }
 
     /** Calls its own method in ways that pass the proxy. */
-    static class Careful extends Scoped {
+    static class CallsItselfThroughProxy extends Scoped {
         @Autowired
         @Lazy
-        Careful self;
+        CallsItselfThroughProxy self;
 
         @Autowired
-        ObjectProvider<Careful> provider;
+        ObjectProvider<CallsItselfThroughProxy> provider;
 
         @Override
         Receipt charge(String key) {
@@ -355,12 +355,12 @@ class OnceTest {
             return Optional.of("careful-1").map(self::charge).orElseThrow();
         }
 
-        Receipt byArgument(Careful given) {
+        Receipt byArgument(CallsItselfThroughProxy given) {
             return given.charge("careful-1");
         }
 
-        BiFunction<Careful, String, Receipt> unbound() {
-            return Careful::charge;
+        BiFunction<CallsItselfThroughProxy, String, Receipt> unbound() {
+            return CallsItselfThroughProxy::charge;
         }
 
         class Inner {
@@ -375,20 +375,20 @@ class OnceTest {
             }
         }
 
-        record Holder(Careful bean) {
+        record Holder(CallsItselfThroughProxy bean) {
             Receipt go() {
                 return bean.charge("careful-1");
             }
         }
 
         static class Changing {
-            Careful bean;
+            CallsItselfThroughProxy bean;
 
-            Changing(Careful first) {
+            Changing(CallsItselfThroughProxy first) {
                 bean = first;
             }
 
-            void set(Careful next) {
+            void set(CallsItselfThroughProxy next) {
                 bean = next;
             }
 
@@ -402,7 +402,7 @@ class OnceTest {
         }
 
         List<Receipt> byNestedClasses() {
-            Careful proxy = self;
+            CallsItselfThroughProxy proxy = self;
             Supplier<Receipt> captured = new Supplier<>() {
                 @Override
                 public Receipt get() {
@@ -421,8 +421,9 @@ class OnceTest {
 
     @Test
     void aBeanMayCallItselfThroughItsProxy() {
-        try (var other = TestApps.of(cluster, Careful.class).run()) {
-            Careful bean = other.getBean(Careful.class);
+        try (var other =
+                TestApps.builder(cluster, CallsItselfThroughProxy.class).run()) {
+            CallsItselfThroughProxy bean = other.getBean(CallsItselfThroughProxy.class);
             assertThat(List.of(bean.byOverload(), bean.byProvider(), bean.byReference(), bean.byArgument(bean)))
                     .containsOnly(bean.unbound().apply(bean, "careful-1"));
             assertThat(bean.byNestedClasses()).containsOnly(bean.byInnerClassOfTheProxy());
@@ -450,7 +451,7 @@ class OnceTest {
     @SuppressWarnings("unchecked")
     void anInterfaceCanHaveTheAnnotationAndTheProxy() {
         try (var other =
-                TestApps.of(cluster, ByInterfaces.class, FinalPayer.class).run()) {
+                TestApps.builder(cluster, ByInterfaces.class, FinalPayer.class).run()) {
             Payer<String> payer = other.getBean(Payer.class);
             assertThat(AopUtils.isJdkDynamicProxy(payer)).isTrue();
             assertThat(List.of(payer.pay("interface-1"), payer.pay("interface-1")))
@@ -459,30 +460,30 @@ class OnceTest {
     }
 
     /** An application that has no optional library. */
-    static class Bare {
+    static class MinimalApp {
         @Once(key = "#key")
         String run(String key) {
             return UUID.randomUUID().toString();
         }
 
         public static void main(String[] args) {
-            try (var bare = TestApps.of(args[0], Bare.class).run()) {
-                Bare bean = bare.getBean(Bare.class);
+            try (var bare = TestApps.builder(args[0], MinimalApp.class).run()) {
+                MinimalApp bean = bare.getBean(MinimalApp.class);
                 System.out.print(bean.run("bare-0001").equals(bean.run("bare-0001")));
             }
         }
     }
 
     @Test
-    void itNeedsNoOptionalLibrary() throws Exception {
+    void onceNeedsNoOptionalLibrary() throws Exception {
         String path = Arrays.stream(System.getProperty("java.class.path").split(File.pathSeparator))
                 .filter(jar ->
                         !jar.matches(".*(spring-(tx|jdbc|orm|data|retry|kafka|security)|tools.jackson|aspectj|mockito|"
                                 + "micrometer-core|spring-web|tomcat|actuator|spring-boot-(health|micrometer|servlet|web)|kotlin|"
                                 + "spring-boot-(jdbc|jpa|sql|data|hibernate|jackson|transaction|persistence|kafka)).*"))
                 .collect(Collectors.joining(File.pathSeparator));
-        Process process = TestApps.java(
-                        path, Bare.class.getName(), cluster.endpoints().get(0))
+        Process process = TestApps.javaCommand(
+                        path, MinimalApp.class.getName(), cluster.endpoints().get(0))
                 .start();
         assertThat(new String(process.getInputStream().readAllBytes())).endsWith("true");
     }

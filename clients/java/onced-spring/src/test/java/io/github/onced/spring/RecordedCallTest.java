@@ -117,7 +117,7 @@ class RecordedCallTest {
 
     @BeforeAll
     static void start() {
-        app = TestApps.of(cluster, Beans.class).run();
+        app = TestApps.builder(cluster, Beans.class).run();
         ledger = app.getBean("ledger", Ledger.class);
     }
 
@@ -127,26 +127,26 @@ class RecordedCallTest {
     }
 
     /** Makes the call that version 0.2.0 makes for a method. */
-    String asReleased(Class<?> bean, String method, Object... arguments) {
+    String callAsReleasedClient(Class<?> bean, String method, Object... arguments) {
         Call call =
                 Call.key(arguments[0]).operation(bean.getName() + "." + method).request(Arrays.asList(arguments));
         return cluster.client().once(call, String.class, attempt -> "by the release");
     }
 
     @Test
-    void anOverloadIsOtherWork() {
+    void anOverloadConflicts() {
         assertThat(ledger.book(key, new Captured(5))).isEqualTo(ledger.book(key, new Captured(5)));
         assertThatThrownBy(() -> ledger.book(key, new Refunded(5))).isInstanceOf(Conflict.class);
     }
 
     @Test
-    void soIsAnArgumentOfAnotherClass() {
+    void anArgumentOfAnotherClassConflicts() {
         assertThat(ledger.any(key, new Captured(5))).isEqualTo(ledger.any(key, new Captured(5)));
         assertThatThrownBy(() -> ledger.any(key, new Refunded(5))).isInstanceOf(Conflict.class);
     }
 
     @Test
-    void soIsAnotherBeanOfTheClassUnlessTheOperationIsNamed() {
+    void anotherBeanOfTheClassConflictsUnlessTheOperationIsNamed() {
         Sender mail = app.getBean("mail", Sender.class);
         mail.send(key);
         Sender sms = app.getBean("sms", Sender.class);
@@ -155,41 +155,41 @@ class RecordedCallTest {
     }
 
     @Test
-    void ambiguousWorkFindsTheRecordsOfARelease() {
-        asReleased(Ledger.class, "book", key, Map.of("cents", 5));
+    void ambiguousWorkFindsTheRecordsOfAReleasedClient() {
+        callAsReleasedClient(Ledger.class, "book", key, Map.of("cents", 5));
         assertThat(ledger.book(key, new Captured(5))).isEqualTo("by the release");
         assertThatThrownBy(() -> ledger.book(key, new Captured(6))).isInstanceOf(Conflict.class);
     }
 
     @Test
-    void aReleaseFindsTheRecordsOfAllOtherWork() {
+    void aReleasedClientFindsTheRecordsOfUnambiguousWork() {
         ledger.pay(key, new Captured(5), null, false);
-        assertThat(asReleased(Ledger.class, "pay", key, new Captured(5), null, false))
+        assertThat(callAsReleasedClient(Ledger.class, "pay", key, new Captured(5), null, false))
                 .isEqualTo("paid now");
     }
 
     @Test
     void newParametersMakeNoDifferenceWhileTheyAreEmpty() {
-        asReleased(Ledger.class, "pay", key, new Captured(5));
+        callAsReleasedClient(Ledger.class, "pay", key, new Captured(5));
         assertThat(ledger.pay(key, new Captured(5), null, false)).isEqualTo("by the release");
         assertThatThrownBy(() -> ledger.pay(key, new Captured(5), "x", false)).isInstanceOf(Conflict.class);
         assertThatThrownBy(() -> ledger.pay(key, new Captured(5), null, true)).isInstanceOf(Conflict.class);
     }
 
     @Test
-    void theyCauseAWarningUnlessTheyAreNamed() {
+    void newParametersCauseAWarningUnlessListedInAddedFields() {
         try (WarningCollector warnings = new WarningCollector()) {
-            asReleased(Ledger.class, "named", key + "-1", Map.of("cents", 0), null);
+            callAsReleasedClient(Ledger.class, "named", key + "-1", Map.of("cents", 0), null);
             assertThat(ledger.named(key + "-1", new Captured(0), null, false)).isEqualTo("by the release");
-            asReleased(Ledger.class, "named", key + "-2", Map.of(), null);
+            callAsReleasedClient(Ledger.class, "named", key + "-2", Map.of(), null);
             assertThat(ledger.named(key + "-2", new Captured(0), null, false)).isEqualTo("by the release");
-            asReleased(Ledger.class, "named", key + "-3", Map.of("cents", 0));
+            callAsReleasedClient(Ledger.class, "named", key + "-3", Map.of("cents", 0));
             assertThatThrownBy(() -> ledger.named(key + "-3", new Captured(0), null, false))
                     .isInstanceOf(Conflict.class);
-            asReleased(Ledger.class, "strict", key + "-4");
+            callAsReleasedClient(Ledger.class, "strict", key + "-4");
             assertThatThrownBy(() -> ledger.strict(key + "-4", null)).isInstanceOf(Conflict.class);
             assertThat(warnings.messages).isEmpty();
-            asReleased(Ledger.class, "guessed", key);
+            callAsReleasedClient(Ledger.class, "guessed", key);
             assertThat(ledger.guessed(key, null)).isEqualTo("by the release");
             assertThat(warnings.messages).singleElement().asString().contains("Ledger.guessed", "lacks [coupon]");
         }
@@ -232,7 +232,7 @@ class RecordedCallTest {
     @ValueSource(ints = {2, 3})
     void aResultIsWrittenWithItsDeclaredTypeAndAllItsFields(int jackson) {
         Object mapper = jackson == 2 ? new ObjectMapper().findAndRegisterModules() : new JsonMapper();
-        try (var other = TestApps.of(cluster, Results.class)
+        try (var other = TestApps.builder(cluster, Results.class)
                 .initializers(context -> context.getBeanFactory().registerSingleton("mapper", mapper))
                 .run()) {
             Results results = other.getBean(Results.class);

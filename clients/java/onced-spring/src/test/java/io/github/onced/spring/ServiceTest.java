@@ -124,7 +124,7 @@ class ServiceTest {
     @BeforeAll
     static void start(@TempDir Path classes) throws Exception {
         String path = System.getProperty("java.class.path");
-        Process compiler = TestApps.java(
+        Process compiler = TestApps.javaCommand(
                         path,
                         "org.jetbrains.kotlin.cli.jvm.K2JVMCompiler",
                         "-no-stdlib",
@@ -146,16 +146,16 @@ class ServiceTest {
         String jackson = ClassUtils.isPresent(moved, kotlin)
                 ? moved
                 : "org.springframework.boot.autoconfigure.jackson.JacksonAutoConfiguration";
-        app = with("shop.Payments", "shop.InKotlin", Payments.class.getName(), InJava.class.getName())
+        app = appWithBeans("shop.Payments", "shop.InKotlin", Payments.class.getName(), InJava.class.getName())
                 .sources(kotlin.loadClass(jackson))
                 .run();
     }
 
-    static SpringApplicationBuilder with(String... names) {
+    static SpringApplicationBuilder appWithBeans(String... names) {
         Class<?>[] beans = Stream.of(names)
                 .map(name -> ClassUtils.resolveClassName(name, kotlin))
                 .toArray(Class<?>[]::new);
-        return TestApps.of(cluster, beans).resourceLoader(new DefaultResourceLoader(kotlin));
+        return TestApps.builder(cluster, beans).resourceLoader(new DefaultResourceLoader(kotlin));
     }
 
     @AfterAll
@@ -164,13 +164,13 @@ class ServiceTest {
         kotlin.close();
     }
 
-    static Stream<Named<Service>> services() {
+    static Stream<Named<Service>> javaAndKotlinServices() {
         List<Service> both = app.getBeanProvider(Service.class).stream().toList();
         assertThat(both).hasSize(2);
         return both.stream().map(service -> Named.of(service.getClass().getSimpleName(), service));
     }
 
-    Runnable throwing(RuntimeException error) {
+    Runnable bankThatThrows(RuntimeException error) {
         return () -> {
             bank.run();
             throw error;
@@ -178,7 +178,7 @@ class ServiceTest {
     }
 
     @ParameterizedTest
-    @MethodSource("services")
+    @MethodSource("javaAndKotlinServices")
     void resultsAreReplayed(Service service) {
         assertThat(service.charge(id, 5, bank)).isEqualTo(service.charge(id, 5, bank));
         assertThatThrownBy(() -> service.charge(id, 6, bank)).isInstanceOf(Conflict.class);
@@ -188,31 +188,33 @@ class ServiceTest {
     }
 
     @ParameterizedTest
-    @MethodSource("services")
+    @MethodSource("javaAndKotlinServices")
     void aDeclinedPaymentStaysDeclined(Service service) {
         Service.Declined declined = new Service.Declined();
-        assertThatThrownBy(() -> service.charge(id, 5, throwing(declined))).isSameAs(declined);
+        assertThatThrownBy(() -> service.charge(id, 5, bankThatThrows(declined)))
+                .isSameAs(declined);
         assertThatThrownBy(() -> service.charge(id, 5, bank))
                 .isInstanceOfSatisfying(Failed.class, e -> assertThat(e.code()).isEqualTo("Declined"));
         assertThat(runs).hasValue(1);
     }
 
     @ParameterizedTest
-    @MethodSource("services")
+    @MethodSource("javaAndKotlinServices")
     void onlyWorkThatDidNotStartRunsAgain(Service service) {
         Service.Down down = new Service.Down();
         for (int i = 0; i < 2; i++) {
-            assertThatThrownBy(() -> service.charge(id, 5, throwing(down))).isSameAs(down);
+            assertThatThrownBy(() -> service.charge(id, 5, bankThatThrows(down)))
+                    .isSameAs(down);
         }
         for (int i = 0; i < 2; i++) {
-            assertThatThrownBy(() -> service.charge(id, 5, throwing(new IllegalStateException(down))))
+            assertThatThrownBy(() -> service.charge(id, 5, bankThatThrows(new IllegalStateException(down))))
                     .isInstanceOf(Uncertain.class);
         }
         assertThat(runs).hasValue(3);
     }
 
     @ParameterizedTest
-    @MethodSource("services")
+    @MethodSource("javaAndKotlinServices")
     void aRetryAfterADeployIsReplayed(Service service) {
         service.beforeDeploy(id, bank);
         service.afterDeploy(id, null, bank);
@@ -221,7 +223,7 @@ class ServiceTest {
     }
 
     @ParameterizedTest
-    @MethodSource("services")
+    @MethodSource("javaAndKotlinServices")
     void aRefundIsNoDuplicateOfItsCapture(Service service) {
         service.execute(id, false, bank);
         service.execute(id, false, bank);
@@ -238,6 +240,6 @@ class ServiceTest {
         "NotOpen, the method is final"
     })
     void whatCannotBeGuardedInKotlinStopsTheStart(String bean, String says) {
-        StartupChecksTest.refused(with("shop." + bean), "@Once on shop." + bean + ".pay", says);
+        StartupChecksTest.assertStartFails(appWithBeans("shop." + bean), "@Once on shop." + bean + ".pay", says);
     }
 }

@@ -62,7 +62,7 @@ class ShutdownTest {
     @CsvSource({"false, false", "true, false", "false, true"})
     void anExecutorWorksOffItsQueueBeforeTheClientIsClosed(boolean ownClient, boolean lazy) {
         paid.set(0);
-        SpringApplicationBuilder builder = TestApps.of(cluster, Setup.class, Payouts.class)
+        SpringApplicationBuilder builder = TestApps.builder(cluster, Setup.class, Payouts.class)
                 .lazyInitialization(lazy)
                 .initializers((GenericApplicationContext context) -> {
                     if (ownClient) {

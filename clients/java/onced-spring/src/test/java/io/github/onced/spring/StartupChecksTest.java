@@ -356,7 +356,7 @@ class StartupChecksTest {
                 type.getClassLoader(), new Class<?>[] {type}, (proxy, method, args) -> method.invoke(target, args)));
     }
 
-    static Stream<Arguments> misuses() {
+    static Stream<Arguments> misuseCases() {
         return Stream.of(
                 arguments(Private.class, "the method is private"),
                 arguments(InheritsFinal.class, "the method is final"),
@@ -396,7 +396,7 @@ class StartupChecksTest {
                 arguments(NeedsEarly.class, "'good' has no proxy"));
     }
 
-    static void refused(SpringApplicationBuilder app, String... says) {
+    static void assertStartFails(SpringApplicationBuilder app, String... says) {
         assertThatThrownBy(() -> app.run().close()).satisfies(e -> {
             StringBuilder messages = new StringBuilder();
             for (Throwable cause = e; cause != null; cause = cause.getCause()) {
@@ -407,22 +407,22 @@ class StartupChecksTest {
     }
 
     @ParameterizedTest
-    @MethodSource("misuses")
-    void aMethodThatCannotBeGuarded(Class<?> bean, String says) {
-        refused(TestApps.of(cluster, bean), "@Once on ", ".pay: ", says);
+    @MethodSource("misuseCases")
+    void aMethodThatCannotBeGuardedStopsTheStart(Class<?> bean, String says) {
+        assertStartFails(TestApps.builder(cluster, bean), "@Once on ", ".pay: ", says);
     }
 
     @Test
-    void anInstanceHasNoProxyUnlessItIsAMock() {
-        refused(withInstance(new Good()), "'good' has no proxy");
+    void aRegisteredInstanceStopsTheStartUnlessItIsAMock() {
+        assertStartFails(appWithRegisteredInstance(new Good()), "'good' has no proxy");
         Good mock = Mockito.mock(Good.class, Mockito.withSettings().mockMaker(MockMakers.SUBCLASS));
-        try (var app = withInstance(mock).run()) {
+        try (var app = appWithRegisteredInstance(mock).run()) {
             assertThat(app.getBean(Good.class)).isSameAs(mock);
         }
     }
 
-    private static SpringApplicationBuilder withInstance(Good good) {
-        return TestApps.of(cluster)
+    private static SpringApplicationBuilder appWithRegisteredInstance(Good good) {
+        return TestApps.builder(cluster)
                 .initializers(context -> context.getBeanFactory().registerSingleton("good", good));
     }
 
@@ -436,15 +436,15 @@ class StartupChecksTest {
         "onced.ca-file=/no/such/ca, /no/such/ca",
         "onced.client-cert=/no/such/cert, /no/such/cert"
     })
-    void aMistakeInAProperty(String property, String says) {
-        refused(TestApps.of(cluster).properties(property), says);
+    void aMistakeInAPropertyStopsTheStart(String property, String says) {
+        assertStartFails(TestApps.builder(cluster).properties(property), says);
     }
 
     @Test
-    void aMistypedSystemProperty() {
+    void aMistypedSystemPropertyStopsTheStart() {
         System.setProperty("onced.namspace", "payments");
         try {
-            refused(TestApps.of(cluster), "onced.namspace");
+            assertStartFails(TestApps.builder(cluster), "onced.namspace");
         } finally {
             System.clearProperty("onced.namspace");
         }
@@ -456,7 +456,7 @@ class StartupChecksTest {
         StandardEnvironment environment = new StandardEnvironment();
         String name = StandardEnvironment.SYSTEM_ENVIRONMENT_PROPERTY_SOURCE_NAME;
         environment.getPropertySources().replace(name, new SystemEnvironmentPropertySource(name, variables));
-        try (var app = TestApps.of(cluster).environment(environment).run()) {
+        try (var app = TestApps.builder(cluster).environment(environment).run()) {
             assertThat(app.getBean(Onced.class).namespace()).isEqualTo("payments");
         }
     }

@@ -13,7 +13,7 @@ final class TestApps {
     private TestApps() {}
 
     /** Has these beans, and of the auto-configurations only onced's. */
-    static SpringApplicationBuilder of(String endpoints, Class<?>... beans) {
+    static SpringApplicationBuilder builder(String endpoints, Class<?>... beans) {
         return new SpringApplicationBuilder(OncedAutoConfiguration.class)
                 .web(WebApplicationType.NONE)
                 .registerShutdownHook(false)
@@ -22,12 +22,12 @@ final class TestApps {
                         List.of(beans).forEach(bean -> context.registerBean(bean)));
     }
 
-    static SpringApplicationBuilder of(DevCluster cluster, Class<?>... beans) {
-        return of(String.join(",", cluster.endpoints()), beans);
+    static SpringApplicationBuilder builder(DevCluster cluster, Class<?>... beans) {
+        return builder(String.join(",", cluster.endpoints()), beans);
     }
 
     /** Returns the command that runs a class in a JVM of its own. */
-    static ProcessBuilder java(String classPath, String... classAndArguments) {
+    static ProcessBuilder javaCommand(String classPath, String... classAndArguments) {
         String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
         List<String> command =
                 new ArrayList<>(List.of(java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classPath));
@@ -36,7 +36,7 @@ final class TestApps {
     }
 
     /** Returns the status of a key, or "none". */
-    static String status(DevCluster cluster, String key) {
+    static String keyStatus(DevCluster cluster, String key) {
         return cluster.client().get(key).map(record -> record.status()).orElse("none");
     }
 }

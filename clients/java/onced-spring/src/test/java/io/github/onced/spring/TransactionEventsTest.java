@@ -60,25 +60,25 @@ class TransactionEventsTest {
         @TransactionalEventListener(condition = "#event.how == 'plain'")
         @Once(key = "#event.id")
         public void plain(Placed event) {
-            write(event.id());
+            insertPayout(event.id());
         }
 
         @TransactionalEventListener(condition = "#event.how == 'tx'")
         @Once(key = "#event.id", tx = true)
         public void tx(Placed event) {
-            write(event.id());
+            insertPayout(event.id());
         }
 
         @Once(key = "#id")
         @Transactional
         public void transactional(String id) {
-            write(id);
+            insertPayout(id);
         }
 
         @Once(key = "#id", request = "#id", tx = true, failedFor = IOException.class)
         @Retryable(backoff = @Backoff(1))
         public Object retried(String id, Callable<?> work) throws Exception {
-            write(id);
+            insertPayout(id);
             return work.call();
         }
     }
@@ -98,7 +98,7 @@ class TransactionEventsTest {
         @TransactionalEventListener(condition = "#event.how == 'Tx'")
         public void direct(Placed event) {
             Tx.of(onced, SpringDatabase.of(transaction.getTransactionManager()))
-                    .once(Call.key(event.id()), Integer.class, connection -> write(event.id()));
+                    .once(Call.key(event.id()), Integer.class, connection -> insertPayout(event.id()));
         }
     }
 
@@ -111,11 +111,11 @@ class TransactionEventsTest {
         }
     }
 
-    static int write(String id) {
+    static int insertPayout(String id) {
         return jdbc.update("INSERT INTO payouts VALUES (?)", id);
     }
 
-    int rows() {
+    int countRows() {
         return jdbc.queryForObject("SELECT count(*) FROM payouts WHERE id = ?", Integer.class, id);
     }
 
@@ -130,7 +130,8 @@ class TransactionEventsTest {
                 DROP SCHEMA IF EXISTS events CASCADE; CREATE SCHEMA events; CREATE TABLE payouts (id text);
                 CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text,
                   created_at timestamptz NOT NULL DEFAULT now())""");
-        app = TestApps.of(cluster, Setup.class, Payouts.class, Listeners.class).run();
+        app = TestApps.builder(cluster, Setup.class, Payouts.class, Listeners.class)
+                .run();
         transaction = new TransactionTemplate(app.getBean(JdbcTransactionManager.class));
     }
 
@@ -146,12 +147,12 @@ class TransactionEventsTest {
             app.publishEvent(new Placed(id, how));
             status.setRollbackOnly();
         });
-        assertThat(TestApps.status(cluster, id)).isEqualTo("none");
+        assertThat(TestApps.keyStatus(cluster, id)).isEqualTo("none");
         for (int i = 0; i < 2; i++) {
             transaction.executeWithoutResult(status -> app.publishEvent(new Placed(id, how)));
-            assertThat(rows()).isOne();
+            assertThat(countRows()).isOne();
         }
-        assertThat(TestApps.status(cluster, id)).isEqualTo("committed");
+        assertThat(TestApps.keyStatus(cluster, id)).isEqualTo("committed");
         assertThat(TransactionSynchronizationManager.getResourceMap()).isEmpty();
     }
 
@@ -166,7 +167,7 @@ class TransactionEventsTest {
                 }))
                 .isInstanceOf(NotStarted.class);
         assertThat(entries).containsExactly(1);
-        assertThat(rows()).isZero();
+        assertThat(countRows()).isZero();
     }
 
     @Test
@@ -177,7 +178,7 @@ class TransactionEventsTest {
         };
         assertThatThrownBy(() -> app.getBean(Payouts.class).retried(id, work)).isSameAs(declined);
         assertThatThrownBy(() -> app.getBean(Payouts.class).retried(id, work)).isInstanceOf(Failed.class);
-        assertThat(rows()).isZero();
+        assertThat(countRows()).isZero();
     }
 
     @Test
@@ -189,9 +190,10 @@ class TransactionEventsTest {
         logger.setFilter(record -> !warnings.add(record.getMessage()));
         try (Onced onced = cluster.builder().build()) {
             for (int i = 0; i < 2; i++) {
-                plain(onced, "outside");
-                transaction.execute(status -> plain(onced, "in-spring"));
-                Tx.of(onced, database).once(Call.key(UUID.randomUUID()), Integer.class, c -> plain(onced, "in-tx"));
+                callWithoutTx(onced, "outside");
+                transaction.execute(status -> callWithoutTx(onced, "in-spring"));
+                Tx.of(onced, database)
+                        .once(Call.key(UUID.randomUUID()), Integer.class, c -> callWithoutTx(onced, "in-tx"));
             }
         } finally {
             logger.setFilter(null);
@@ -202,7 +204,7 @@ class TransactionEventsTest {
         assertThat(warnings.get(1)).contains("\"in-tx\" runs inside an open transaction");
     }
 
-    static int plain(Onced onced, String operation) {
+    static int callWithoutTx(Onced onced, String operation) {
         return onced.once(Call.key(UUID.randomUUID()).operation(operation), Integer.class, attempt -> 1);
     }
 }

@@ -123,7 +123,7 @@ class TransactionsTest {
         @Async
         @Once(key = "#key", tx = true)
         public CompletableFuture<String> later(String key) {
-            return CompletableFuture.completedFuture(sell(key).id);
+            return CompletableFuture.completedFuture(persistSale(key).id);
         }
 
         @Once(key = "#key", tx = true)
@@ -189,47 +189,47 @@ class TransactionsTest {
         key = test.getTestMethod().orElseThrow().getName();
     }
 
-    static Sale sell(String id) {
+    static Sale persistSale(String id) {
         Sale sale = new Sale();
         sale.id = id;
         entities.persist(sale);
         return sale;
     }
 
-    int rows() {
+    int countRows() {
         return outside.queryForObject("SELECT count(*) FROM sales WHERE id = ?", Integer.class, key);
     }
 
-    String marker(String schema) {
+    String readMarker(String schema) {
         String sql = "SELECT max(outcome) FROM " + schema + ".onced_effects WHERE outcome::json->>'key' = ?";
         return outside.queryForObject(sql, String.class, key);
     }
 
-    void nothingIsLeft(ThrowingCallable call, String says) {
+    void assertRolledBackAndReleased(ThrowingCallable call, String says) {
         assertThatThrownBy(call).isInstanceOf(NotStarted.class).hasMessageContaining(says);
-        assertThat(rows()).isZero();
-        assertThat(TestApps.status(cluster, key)).isEqualTo("released");
+        assertThat(countRows()).isZero();
+        assertThat(TestApps.keyStatus(cluster, key)).isEqualTo("released");
     }
 
-    static TransactionTemplate template(String manager, int propagation) {
+    static TransactionTemplate transactionTemplate(String manager, int propagation) {
         TransactionTemplate template = new TransactionTemplate(app.getBean(manager, PlatformTransactionManager.class));
         template.setPropagationBehavior(propagation);
         return template;
     }
 
-    Callable<?> sellsWith(TransactionSynchronization callback) {
+    Callable<?> saleWithCallback(TransactionSynchronization callback) {
         return () -> {
             TransactionSynchronizationManager.registerSynchronization(callback);
-            return sell(key).id;
+            return persistSale(key).id;
         };
     }
 
     @Test
     void theResultIsFlushedAndWrittenByTheApplicationsMapper() throws Exception {
-        shop.tx(key + "-first", () -> sell(key));
+        shop.tx(key + "-first", () -> persistSale(key));
         shop.note(key);
         assertThat(shop.note(key).version).isEqualTo(1);
-        assertThat(marker("springtx")).contains("\"note_text\"").doesNotContain("\n");
+        assertThat(readMarker("springtx")).contains("\"note_text\"").doesNotContain("\n");
         assertThat(outside.queryForObject("SELECT version FROM sales WHERE id = ?", Integer.class, key))
                 .isEqualTo(1);
     }
@@ -237,22 +237,24 @@ class TransactionsTest {
     @Test
     void theKeyIsCommittedAfterTheRowsOfTransactional() throws Exception {
         String[] atCommit = {null};
-        shop.plain(key, sellsWith(new TransactionSynchronization() {
+        shop.plain(key, saleWithCallback(new TransactionSynchronization() {
             @Override
             public void afterCommit() {
-                atCommit[0] = TestApps.status(cluster, key);
+                atCommit[0] = TestApps.keyStatus(cluster, key);
             }
         }));
         assertThat(atCommit).containsExactly("pending");
         // The flush at the commit fails.
-        assertThatThrownBy(() -> shop.plain(key + "-again", () -> sell(key))).isInstanceOf(Uncertain.class);
+        assertThatThrownBy(() -> shop.plain(key + "-again", () -> persistSale(key)))
+                .isInstanceOf(Uncertain.class);
     }
 
     @Test
     void aCallInsideATransactionIsRefusedBeforeTheClaim() {
         Tx tx = Tx.of(app.getBean(Onced.class), SpringDatabase.of(app.getBean(PlatformTransactionManager.class)));
         for (boolean readOnly : new boolean[] {false, true}) {
-            TransactionTemplate outer = template("transactionManager", TransactionDefinition.PROPAGATION_REQUIRED);
+            TransactionTemplate outer =
+                    transactionTemplate("transactionManager", TransactionDefinition.PROPAGATION_REQUIRED);
             outer.setReadOnly(readOnly);
             outer.executeWithoutResult(status -> {
                 assertThatIllegalStateException().isThrownBy(() -> shop.plain(key, () -> 1));
@@ -260,16 +262,16 @@ class TransactionsTest {
                 assertThatIllegalStateException().isThrownBy(() -> tx.once(Call.key(key), int.class, c -> 1));
             });
         }
-        assertThat(TestApps.status(cluster, key)).isEqualTo("none");
-        tx.once(Call.key(key), Sale.class, connection -> sell(key));
-        assertThat(rows()).isOne();
+        assertThat(TestApps.keyStatus(cluster, key)).isEqualTo("none");
+        tx.once(Call.key(key), Sale.class, connection -> persistSale(key));
+        assertThat(countRows()).isOne();
     }
 
     @Test
     void aCheckedExceptionRollsBack() {
-        nothingIsLeft(
+        assertRolledBackAndReleased(
                 () -> shop.annotated(key, () -> {
-                    sell(key);
+                    persistSale(key);
                     entities.flush();
                     throw new IOException("no stock");
                 }),
@@ -280,14 +282,15 @@ class TransactionsTest {
     void aFailureRollsBackAndIsReplayed() {
         for (int i = 0; i < 2; i++) {
             assertThatThrownBy(() -> shop.annotated(key, () -> {
-                        sell(key);
+                        persistSale(key);
                         throw new Failed("declined", 7);
                     }))
                     .isInstanceOfSatisfying(
                             Failed.class, f -> assertThat(f.response(int.class)).isEqualTo(7));
         }
-        assertThat(rows()).isZero();
-        assertThat(marker("springtx")).endsWith("\"verdict\":\"failed\",\"response\":7,\"errorCode\":\"declined\"}");
+        assertThat(countRows()).isZero();
+        assertThat(readMarker("springtx"))
+                .endsWith("\"verdict\":\"failed\",\"response\":7,\"errorCode\":\"declined\"}");
     }
 
     @Test
@@ -296,59 +299,59 @@ class TransactionsTest {
             TransactionAspectSupport.currentTransactionStatus().setRollbackOnly();
             return "sold";
         };
-        nothingIsLeft(() -> shop.annotated(key, work), "rollback-only");
+        assertRolledBackAndReleased(() -> shop.annotated(key, work), "rollback-only");
         key += "-jdbc";
-        nothingIsLeft(() -> shop.inSecond(key, work), "rollback-only");
+        assertRolledBackAndReleased(() -> shop.inSecond(key, work), "rollback-only");
     }
 
     @Test
     void aFlushThatFailsFreesTheKey() {
-        nothingIsLeft(() -> shop.tx(key, () -> sell(key).noteText = "\0"), "0x00");
+        assertRolledBackAndReleased(() -> shop.tx(key, () -> persistSale(key).noteText = "\0"), "0x00");
     }
 
     @Test
     void anotherTransactionInsideIsRefused() {
         for (TransactionTemplate inner : new TransactionTemplate[] {
-            template("transactionManager", TransactionDefinition.PROPAGATION_REQUIRES_NEW),
-            template("transactionManager", TransactionDefinition.PROPAGATION_NOT_SUPPORTED),
-            template("second", TransactionDefinition.PROPAGATION_REQUIRED)
+            transactionTemplate("transactionManager", TransactionDefinition.PROPAGATION_REQUIRES_NEW),
+            transactionTemplate("transactionManager", TransactionDefinition.PROPAGATION_NOT_SUPPORTED),
+            transactionTemplate("second", TransactionDefinition.PROPAGATION_REQUIRED)
         }) {
-            nothingIsLeft(() -> shop.tx(key, () -> inner.execute(status -> 1)), "REQUIRES_NEW");
+            assertRolledBackAndReleased(() -> shop.tx(key, () -> inner.execute(status -> 1)), "REQUIRES_NEW");
         }
     }
 
     @Test
     void afterTheCommitACallbackMayHaveATransactionAndMayFail() throws Exception {
-        Object result = shop.tx(key, sellsWith(new TransactionSynchronization() {
+        Object result = shop.tx(key, saleWithCallback(new TransactionSynchronization() {
             @Override
             public void afterCommit() {
-                template("transactionManager", TransactionDefinition.PROPAGATION_REQUIRES_NEW)
-                        .execute(status -> sell(key + "-audit"));
+                transactionTemplate("transactionManager", TransactionDefinition.PROPAGATION_REQUIRES_NEW)
+                        .execute(status -> persistSale(key + "-audit"));
                 throw new IllegalStateException("the mail server is down");
             }
         }));
         assertThat(result).isEqualTo(key);
-        assertThat(TestApps.status(cluster, key)).isEqualTo("committed");
+        assertThat(TestApps.keyStatus(cluster, key)).isEqualTo("committed");
         key += "-audit";
-        assertThat(rows()).isOne();
+        assertThat(countRows()).isOne();
     }
 
     @Test
     void aCommitThatRollsBackInSilenceIsNoSuccess() {
-        Callable<?> work = sellsWith(new TransactionSynchronization() {
+        Callable<?> work = saleWithCallback(new TransactionSynchronization() {
             @Override
             public void beforeCompletion() {
                 jdbc.execute("SELECT 1/0");
             }
         });
-        nothingIsLeft(() -> shop.tx(key, work), "aborted");
+        assertRolledBackAndReleased(() -> shop.tx(key, work), "aborted");
     }
 
     @Test
     void transactionalChoosesTheManagerAndTheIsolation() throws Exception {
         shop.inSecond(key, () -> 1);
-        assertThat(marker("springtx")).isNull();
-        assertThat(marker("springtx_second")).contains("committed");
+        assertThat(readMarker("springtx")).isNull();
+        assertThat(readMarker("springtx_second")).contains("committed");
         assertThat(shop.annotated(key + "-2", () -> jdbc.queryForObject("SHOW transaction_isolation", String.class)))
                 .isEqualTo("repeatable read");
     }
@@ -357,17 +360,17 @@ class TransactionsTest {
     void eachRetryHasATransactionOfItsOwn() throws Exception {
         int[] runs = {0};
         shop.retried(key, () -> {
-            sell(key);
+            persistSale(key);
             return jdbc.queryForObject("SELECT 1/" + runs[0]++, Integer.class);
         });
         assertThat(runs).containsExactly(2);
-        assertThat(rows()).isOne();
+        assertThat(countRows()).isOne();
     }
 
     @Test
     void anAsyncMethodHasItsTransactionInItsThread() {
         assertThat(shop.later(key).join()).isEqualTo(shop.later(key).join());
-        assertThat(rows()).isOne();
+        assertThat(countRows()).isOne();
     }
 
     /** The entity manager outlives the transactions, bound as OpenEntityManagerInViewInterceptor binds it. */
@@ -378,13 +381,13 @@ class TransactionsTest {
             TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(open));
             assertThat(entities.find(Sale.class, key)).isNull();
             assertThatThrownBy(() -> shop.tx(key + "-fails", () -> {
-                        sell(key);
+                        persistSale(key);
                         throw new Failed("declined");
                     }))
                     .isInstanceOf(Failed.class);
-            assertThat(rows()).isZero();
-            shop.tx(key, () -> sell(key));
-            assertThat(rows()).isOne();
+            assertThat(countRows()).isZero();
+            shop.tx(key, () -> persistSale(key));
+            assertThat(countRows()).isOne();
         } finally {
             TransactionSynchronizationManager.unbindResource(factory);
         }
@@ -392,11 +395,11 @@ class TransactionsTest {
 
     // The rest uses Tx with plain JDBC.
 
-    Object once(DataSource source, Tx.Work<?> work) {
+    Object runInTx(DataSource source, Tx.Work<?> work) {
         return Tx.of(cluster.client(), source).once(Call.key(key).waitFor(Duration.ofMinutes(1)), Object.class, work);
     }
 
-    PreparedStatement insert(Connection connection) throws SQLException {
+    PreparedStatement prepareInsert(Connection connection) throws SQLException {
         PreparedStatement insert = connection.prepareStatement("INSERT INTO sales (id) VALUES (?)");
         insert.setString(1, key);
         return insert;
@@ -405,16 +408,18 @@ class TransactionsTest {
     @Test
     void aStatementIsRefusedAfterTheWork() {
         PreparedStatement[] kept = {null};
-        once(jdbc.getDataSource(), connection -> (kept[0] = insert(connection)).getConnection() == connection);
+        runInTx(
+                jdbc.getDataSource(),
+                connection -> (kept[0] = prepareInsert(connection)).getConnection() == connection);
         assertThatThrownBy(kept[0]::execute).hasMessageContaining("has ended");
-        assertThat(marker("springtx")).contains("\"response\":true");
+        assertThat(readMarker("springtx")).contains("\"response\":true");
     }
 
     @Test
     void anIgnoredRefusalOfRollbackCommitsNothing() {
-        nothingIsLeft(
-                () -> once(jdbc.getDataSource(), connection -> {
-                    insert(connection).execute();
+        assertRolledBackAndReleased(
+                () -> runInTx(jdbc.getDataSource(), connection -> {
+                    prepareInsert(connection).execute();
                     assertThatThrownBy(connection::rollback).isInstanceOf(SQLException.class);
                     return "cancelled";
                 }),
@@ -423,11 +428,11 @@ class TransactionsTest {
 
     @Test
     void anInterruptRollsBackAndStaysSet() {
-        nothingIsLeft(
+        assertRolledBackAndReleased(
                 () -> {
                     try {
-                        once(jdbc.getDataSource(), connection -> {
-                            insert(connection).execute();
+                        runInTx(jdbc.getDataSource(), connection -> {
+                            prepareInsert(connection).execute();
                             throw new InterruptedException();
                         });
                     } finally {
@@ -439,13 +444,15 @@ class TransactionsTest {
 
     @Test
     void afterAnErrorARetryDoesTheWork() {
-        assertThatThrownBy(() -> once(jdbc.getDataSource(), connection -> {
-                    insert(connection).execute();
+        assertThatThrownBy(() -> runInTx(jdbc.getDataSource(), connection -> {
+                    prepareInsert(connection).execute();
                     throw new StackOverflowError();
                 }))
                 .isInstanceOf(StackOverflowError.class);
-        assertThat(rows()).isZero();
-        assertThat(once(jdbc.getDataSource(), connection -> insert(connection).executeUpdate()))
+        assertThat(countRows()).isZero();
+        assertThat(runInTx(
+                        jdbc.getDataSource(),
+                        connection -> prepareInsert(connection).executeUpdate()))
                 .isEqualTo(1);
     }
 
@@ -454,27 +461,28 @@ class TransactionsTest {
         try (HikariDataSource pool = new HikariDataSource()) {
             pool.setJdbcUrl(url + "_none");
             pool.setMaximumPoolSize(1);
-            nothingIsLeft(() -> once(new DriverManagerDataSource(url + "_none"), c -> 1), "CREATE TABLE onced_effects");
+            assertRolledBackAndReleased(
+                    () -> runInTx(new DriverManagerDataSource(url + "_none"), c -> 1), "CREATE TABLE onced_effects");
             pool.setAutoCommit(false);
             pool.setSchema("springtx");
             Tx.of(cluster.client(), pool, Connection.TRANSACTION_SERIALIZABLE)
                     .once(
                             Call.key(key),
                             int.class,
-                            connection -> insert(connection).executeUpdate());
-            assertThat(rows()).isOne();
+                            connection -> prepareInsert(connection).executeUpdate());
+            assertThat(countRows()).isOne();
         }
     }
 
     @Test
     void aConnectionWithTheWritesOfAnotherTransactionIsRefused() {
-        template("transactionManager", TransactionDefinition.PROPAGATION_REQUIRED)
+        transactionTemplate("transactionManager", TransactionDefinition.PROPAGATION_REQUIRED)
                 .executeWithoutResult(status -> {
                     jdbc.update("INSERT INTO sales (id) VALUES (?)", key);
                     DataSource shared = new TransactionAwareDataSourceProxy(jdbc.getDataSource());
-                    nothingIsLeft(() -> once(shared, connection -> 1), "inside a transaction");
+                    assertRolledBackAndReleased(() -> runInTx(shared, connection -> 1), "inside a transaction");
                 });
-        assertThat(rows()).isOne();
+        assertThat(countRows()).isOne();
     }
 
     @Test

@@ -97,7 +97,7 @@ class WebTest {
     @Import({Payments.class, Api.class, OwnHandler.class})
     static class Setup {}
 
-    static ConfigurableApplicationContext run(DevCluster nodes, String... more) {
+    static ConfigurableApplicationContext startApp(DevCluster nodes, String... more) {
         List<String> arguments = new ArrayList<>(List.of(
                 "--spring.main.web-application-type=servlet",
                 "--server.address=127.0.0.1",
@@ -119,7 +119,7 @@ class WebTest {
 
     @BeforeAll
     static void start() {
-        app = run(cluster);
+        app = startApp(cluster);
     }
 
     @AfterAll
@@ -141,7 +141,7 @@ class WebTest {
         return get(app, "/charge?key=" + key + "&how=" + how, headers);
     }
 
-    static JsonNode problem(HttpResponse<String> response, int status, String code, boolean retryable)
+    static JsonNode assertProblem(HttpResponse<String> response, int status, String code, boolean retryable)
             throws Exception {
         assertThat(response.statusCode()).as(response.body()).isEqualTo(status);
         assertThat(response.headers().firstValue("Content-Type")).hasValue("application/problem+json");
@@ -163,13 +163,14 @@ class WebTest {
         "declined, 422, declined, false",
         "down, 502, upstream_unreachable, true"
     })
-    void theMethodsErrorsAreProblems(String how, int status, String code, boolean retryable) throws Exception {
-        JsonNode body = problem(charge(how, "X-Correlation-ID", "c-\"1"), status, code, retryable);
+    void errorsOfTheMethodBecomeProblemResponses(String how, int status, String code, boolean retryable)
+            throws Exception {
+        JsonNode body = assertProblem(charge(how, "X-Correlation-ID", "c-\"1"), status, code, retryable);
         assertThat(body.get("correlationId").asText()).isEqualTo("c-\"1");
     }
 
     @Test
-    void soAreRefusals() throws Exception {
+    void refusalsBecomeProblemResponses() throws Exception {
         CompletableFuture<Void> claimed = new CompletableFuture<>();
         CompletableFuture<String> work = new CompletableFuture<>();
         Call call =
@@ -179,8 +180,8 @@ class WebTest {
             return work;
         });
         claimed.join();
-        problem(charge("ok"), 409, "idempotency_in_flight", true);
-        problem(charge("other"), 422, "idempotency_key_conflict", false);
+        assertProblem(charge("ok"), 409, "idempotency_in_flight", true);
+        assertProblem(charge("other"), 422, "idempotency_key_conflict", false);
         assertThat(charge("other", "Onced-Guard", "a.b").statusCode()).isEqualTo(500);
         work.complete("paid");
         holder.join();
@@ -198,7 +199,7 @@ class WebTest {
                 correlation.replace("KEY", sent).replace("LONG", "x".repeat(129)),
                 "X-Request-Id",
                 request.replace("KEY", sent));
-        String id = problem(response, 502, "idempotency_uncertain", false)
+        String id = assertProblem(response, 502, "idempotency_uncertain", false)
                 .get("correlationId")
                 .asText();
         assertThat(id).matches(expected.isEmpty() ? "[0-9a-f-]{36}" : expected);
@@ -223,7 +224,7 @@ class WebTest {
         });
     }
 
-    double calls(String outcome) {
+    double callCountMetric(String outcome) {
         return app.getBean(MeterRegistry.class)
                 .get("onced.calls")
                 .tag("outcome", outcome)
@@ -234,11 +235,11 @@ class WebTest {
     @Test
     void callsAreCounted() throws Exception {
         List<String> outcomes = List.of("executed", "replayed", "conflict");
-        List<Double> before = outcomes.stream().map(this::calls).toList();
+        List<Double> before = outcomes.stream().map(this::callCountMetric).toList();
         for (String how : List.of("ok", "ok", "ok", "other")) {
             charge(how);
         }
-        assertThat(outcomes.stream().map(this::calls))
+        assertThat(outcomes.stream().map(this::callCountMetric))
                 .containsExactly(before.get(0) + 1, before.get(1) + 2, before.get(2) + 1);
         assertThat(app.getBean(MeterRegistry.class)
                         .get("onced.unrecorded")
@@ -248,7 +249,7 @@ class WebTest {
     }
 
     /** Returns the application's status, once onced's is as given. */
-    static String overallWhen(ConfigurableApplicationContext of, String status) throws Exception {
+    static String overallHealthWhenOncedIs(ConfigurableApplicationContext of, String status) throws Exception {
         while (true) {
             JsonNode health = json.readTree(get(of, "/actuator/health").body());
             if (health.at("/components/onced/status").asText().equals(status)) {
@@ -262,25 +263,25 @@ class WebTest {
     @CsvSource({"false, UNKNOWN, UP", "true, DOWN, DOWN"})
     void anOutageChangesTheOverallHealthOnlyIfAsked(boolean required, String own, String overall) throws Exception {
         DevCluster brief = DevCluster.start();
-        try (var other = run(brief, "--onced.health-required=" + required, "--onced.budget=1s")) {
-            assertThat(overallWhen(other, "UP")).isEqualTo("UP");
+        try (var other = startApp(brief, "--onced.health-required=" + required, "--onced.budget=1s")) {
+            assertThat(overallHealthWhenOncedIs(other, "UP")).isEqualTo("UP");
             brief.close();
-            assertThat(overallWhen(other, own)).isEqualTo(overall);
-            problem(get(other, "/charge?how=ok&key=" + key), 503, "idempotency_unavailable", true);
+            assertThat(overallHealthWhenOncedIs(other, own)).isEqualTo(overall);
+            assertProblem(get(other, "/charge?how=ok&key=" + key), 503, "idempotency_unavailable", true);
         } finally {
             brief.close();
         }
     }
 
     @Test
-    void aTestNeedsNoCluster() throws IOException {
-        try (var memory = TestApps.of(cluster, Payments.class)
+    void anInMemoryApplicationNeedsNoCluster() throws IOException {
+        try (var memory = TestApps.builder(cluster, Payments.class)
                 .properties("onced.in-memory=true")
                 .run()) {
             Payments payments = memory.getBean(Payments.class);
             assertThat(payments.charge(key, "ok")).isEqualTo(payments.charge(key, "ok"));
             assertThat(memory.getBean(Onced.class).get(key)).isPresent();
-            assertThat(TestApps.status(cluster, key)).isEqualTo("none");
+            assertThat(TestApps.keyStatus(cluster, key)).isEqualTo("none");
         }
     }
 

@@ -39,8 +39,8 @@ class DeployIT {
     private static final Duration OUTAGE = LONG ? Duration.ofMinutes(1) : Duration.ZERO;
     private static final String KEY = "@kafkaCall.of(#record, #record.value().id())";
 
-    private final String topic = KafkaFixture.topic(2);
-    private final String group = KafkaFixture.unique("group");
+    private final String topic = KafkaFixture.createTopicWithDeadLetters(2);
+    private final String group = KafkaFixture.uniqueName("group");
     private final String schema = group.replace('-', '_');
     private final JdbcTemplate outside =
             new JdbcTemplate(new DriverManagerDataSource(KafkaFixture.JDBC + "&currentSchema=" + schema));
@@ -100,8 +100,8 @@ class DeployIT {
 
     /** Starts a version with a group that has no offsets. */
     private ConfigurableApplicationContext deploy(Class<?> version, TcpProxy database) throws Exception {
-        await("the group is empty", () -> !hasMembers());
-        if (KafkaFixture.committed(group) > 0) {
+        await("the group is empty", () -> !groupHasMembers());
+        if (KafkaFixture.committedRecords(group) > 0) {
             KafkaFixture.ADMIN.deleteConsumerGroups(List.of(group)).all().get();
         }
         List<String> arguments = new ArrayList<>(KafkaFixture.bootArguments());
@@ -120,8 +120,8 @@ class DeployIT {
         return SpringApplication.run(version, arguments.toArray(String[]::new));
     }
 
-    private boolean hasMembers() throws Exception {
-        return KafkaFixture.committed(group) > 0
+    private boolean groupHasMembers() throws Exception {
+        return KafkaFixture.committedRecords(group) > 0
                 && !KafkaFixture.ADMIN
                         .describeConsumerGroups(List.of(group))
                         .all()
@@ -149,13 +149,13 @@ class DeployIT {
         records++;
     }
 
-    private FutureTask<Void> load() {
+    private FutureTask<Void> produceInBackground() {
         FutureTask<Void> task = new FutureTask<>(this::produce);
         new Thread(task).start();
         return task;
     }
 
-    private int rows() {
+    private int countRows() {
         return outside.queryForObject("SELECT count(*) FROM ledger", Integer.class);
     }
 
@@ -163,28 +163,29 @@ class DeployIT {
     void everyMessageIsBookedOnce() throws Exception {
         outside.execute("CREATE SCHEMA " + schema + "; CREATE TABLE ledger (id text); CREATE TABLE onced_effects"
                 + " (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())");
-        try (TcpProxy database = new TcpProxy(URI.create(KafkaFixture.variable("ONCED_TEST_POSTGRES")))) {
+        try (TcpProxy database =
+                new TcpProxy(URI.create(KafkaFixture.requireEnvironmentVariable("ONCED_TEST_POSTGRES")))) {
             database.open = true;
             FutureTask<Void> load;
             try (var before = deploy(Before.class, database)) {
                 produce();
                 awaitCommitted(group, records);
-                load = load();
+                load = produceInBackground();
                 assertThat(before.isRunning()).isTrue();
             }
             try (var after = deploy(After.class, database)) {
                 load.get();
                 awaitCommitted(group, records);
-                int booked = rows();
-                load = load();
-                await("it is booking", () -> rows() > booked);
-                outage(database, load, after.getBean(Onced.class));
+                int booked = countRows();
+                load = produceInBackground();
+                await("it is booking", () -> countRows() > booked);
+                simulateDatabaseOutage(database, load, after.getBean(Onced.class));
                 awaitCommitted(group, records);
             }
             try (var back = deploy(Before.class, database)) {
                 produce();
                 awaitCommitted(group, records);
-                assertThat(KafkaFixture.read(topic + "-dlt")).isEmpty();
+                assertThat(KafkaFixture.readAllRecords(topic + "-dlt")).isEmpty();
                 publish(3, 999);
                 awaitCommitted(group, records);
                 assertThat(back.isRunning()).isTrue();
@@ -193,21 +194,21 @@ class DeployIT {
         assertThat(outside.queryForList("SELECT id FROM ledger", String.class))
                 .hasSize(payments)
                 .doesNotHaveDuplicates();
-        assertThat(KafkaFixture.read(topic + "-dlt"))
+        assertThat(KafkaFixture.readAllRecords(topic + "-dlt"))
                 .singleElement()
-                .matches(letter -> KafkaFixture.text(letter).contains("999"));
+                .matches(letter -> KafkaFixture.valueText(letter).contains("999"));
     }
 
-    private void outage(TcpProxy database, FutureTask<Void> load, Onced client) throws Exception {
+    private void simulateDatabaseOutage(TcpProxy database, FutureTask<Void> load, Onced client) throws Exception {
         long ends = System.nanoTime() + OUTAGE.toNanos();
-        database.cut();
+        database.cutConnections();
         load.get();
         produce();
         await("deliveries have failed", () -> {
             Map<String, Long> counts = client.counts();
             return counts.get("not_started") + counts.get("uncertain") >= 3 && System.nanoTime() - ends > 0;
         });
-        assertThat(rows()).isLessThan(payments);
+        assertThat(countRows()).isLessThan(payments);
         database.open = true;
     }
 }

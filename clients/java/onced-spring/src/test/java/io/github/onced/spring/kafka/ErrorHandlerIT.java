@@ -2,7 +2,7 @@ package io.github.onced.spring.kafka;
 
 import static io.github.onced.spring.kafka.KafkaFixture.await;
 import static io.github.onced.spring.kafka.KafkaFixture.awaitCommitted;
-import static io.github.onced.spring.kafka.KafkaFixture.committed;
+import static io.github.onced.spring.kafka.KafkaFixture.committedRecords;
 import static io.github.onced.spring.kafka.KafkaFixture.header;
 import static io.github.onced.spring.kafka.KafkaFixture.send;
 import static java.nio.charset.StandardCharsets.UTF_8;
@@ -64,8 +64,8 @@ class ErrorHandlerIT {
     private static final Onced ONCED =
             Onced.builder().endpoints(KafkaFixture.ENDPOINTS).build();
 
-    private final String topic = KafkaFixture.topic(2);
-    private final String group = KafkaFixture.unique("group");
+    private final String topic = KafkaFixture.createTopicWithDeadLetters(2);
+    private final String group = KafkaFixture.uniqueName("group");
     private final Map<String, Object> config = new HashMap<>(Map.of(
             "bootstrap.servers",
             KafkaFixture.BROKER,
@@ -96,12 +96,12 @@ class ErrorHandlerIT {
         ONCED.close();
     }
 
-    private ConcurrentMessageListenerContainer<String, Object> container(
+    private ConcurrentMessageListenerContainer<String, Object> newContainer(
             Consumer<ConsumerRecord<String, Object>> listener) {
-        return container(new ContainerProperties(topic), listener);
+        return newContainer(new ContainerProperties(topic), listener);
     }
 
-    private ConcurrentMessageListenerContainer<String, Object> container(
+    private ConcurrentMessageListenerContainer<String, Object> newContainer(
             ContainerProperties properties, Consumer<ConsumerRecord<String, Object>> listener) {
         properties.setGroupId(group);
         properties.setPollTimeout(200);
@@ -115,14 +115,14 @@ class ErrorHandlerIT {
         return container;
     }
 
-    private ConcurrentMessageListenerContainer<String, Object> start(
+    private ConcurrentMessageListenerContainer<String, Object> installHandlerAndStart(
             ConcurrentMessageListenerContainer<String, Object> container) {
         handling.install(container);
         container.start();
         return container;
     }
 
-    private void guarded(ConsumerRecord<String, Object> record) {
+    private void handleOnce(ConsumerRecord<String, Object> record) {
         ONCED.once(KafkaCall.of(record, record.key()), Boolean.class, attempt -> effects.add(record.value()));
     }
 
@@ -131,7 +131,7 @@ class ErrorHandlerIT {
     }
 
     /** Keeps the key in flight until the returned future completes. */
-    private CompletableFuture<Boolean> inFlight(String id) {
+    private CompletableFuture<Boolean> keepKeyInFlight(String id) {
         CompletableFuture<Boolean> claimed = new CompletableFuture<>();
         CompletableFuture<Boolean> outcome = new CompletableFuture<>();
         ONCED.onceAsync(callOf(id), Boolean.class, attempt -> {
@@ -143,22 +143,22 @@ class ErrorHandlerIT {
         return outcome;
     }
 
-    private long delivered(String id) {
+    private long countDeliveries(String id) {
         return deliveries.stream().filter(id::equals).count();
     }
 
     private List<String> deadLetters() {
-        return KafkaFixture.read(topic + "-dlt").stream()
-                .map(letter -> KafkaFixture.text(letter) + " " + header(letter, "onced-cause"))
+        return KafkaFixture.readAllRecords(topic + "-dlt").stream()
+                .map(letter -> KafkaFixture.valueText(letter) + " " + header(letter, "onced-cause"))
                 .toList();
     }
 
     @Test
     void waitsLongerThanThePollIntervalAndStaysInItsGroup() throws Exception {
         config.put("max.poll.interval.ms", 25_000);
-        var holder = inFlight("held");
+        var holder = keepKeyInFlight("held");
         AtomicInteger assignments = new AtomicInteger();
-        var container = container(this::guarded);
+        var container = newContainer(this::handleOnce);
         container.getContainerProperties().setConsumerRebalanceListener(new ConsumerRebalanceListener() {
             @Override
             public void onPartitionsRevoked(Collection<TopicPartition> partitions) {}
@@ -169,15 +169,15 @@ class ErrorHandlerIT {
             }
         });
         send(topic, 0, "before", "held", "after");
-        start(container);
-        await("it is delivered", () -> delivered("held") > 0);
+        installHandlerAndStart(container);
+        await("it is delivered", () -> countDeliveries("held") > 0);
         send(topic, 1, "beside");
         awaitCommitted(group, 2);
         long began = System.nanoTime();
         int assigned = assignments.get();
         await("the poll interval is over", () -> System.nanoTime() - began > 26_000_000_000L);
         assertThat(effects).containsExactly("before", "beside");
-        assertThat(committed(group)).isEqualTo(2);
+        assertThat(committedRecords(group)).isEqualTo(2);
 
         holder.completeExceptionally(new NotStarted());
         awaitCommitted(group, 4);
@@ -195,21 +195,21 @@ class ErrorHandlerIT {
             config.put("group.protocol", "consumer");
             config.remove("heartbeat.interval.ms");
         }
-        var holders = List.of(inFlight("held0"), inFlight("held1"));
+        var holders = List.of(keepKeyInFlight("held0"), keepKeyInFlight("held1"));
         send(topic, 0, "held0", "after0");
         send(topic, 1, "held1", "after1");
-        var first = start(container(this::guarded));
-        await("both wait", () -> delivered("held0") > 1 && delivered("held1") > 1);
+        var first = installHandlerAndStart(newContainer(this::handleOnce));
+        await("both wait", () -> countDeliveries("held0") > 1 && countDeliveries("held1") > 1);
         AtomicInteger atSecond = new AtomicInteger();
-        var second = start(container(record -> {
+        var second = installHandlerAndStart(newContainer(record -> {
             atSecond.incrementAndGet();
-            guarded(record);
+            handleOnce(record);
         }));
         await("one waits at the second consumer", () -> atSecond.get() > 1);
         first.stop();
         second.stop();
         await("both have ended", () -> !first.isChildRunning() && !second.isChildRunning());
-        assertThat(committed(group)).isZero();
+        assertThat(committedRecords(group)).isZero();
 
         first.start();
         holders.get(0).complete(true);
@@ -229,15 +229,17 @@ class ErrorHandlerIT {
                         .settleTimeout(Duration.ofSeconds(1))
                         .build()) {
             send(topic, 0, "a");
-            start(container(record -> onced.once(KafkaCall.of(record), Boolean.class, attempt -> {
-                relay.cut();
+            installHandlerAndStart(newContainer(record -> onced.once(KafkaCall.of(record), Boolean.class, attempt -> {
+                relay.cutConnections();
                 return effects.add(record.value());
             })));
-            await("it is delivered again", () -> delivered("a") > 1);
+            await("it is delivered again", () -> countDeliveries("a") > 1);
             relay.open = true;
             await("it has run", () -> effects.size() == 1);
-            long before = delivered("a");
-            await("it is delivered again, or given up", () -> delivered("a") > before || committed(group) > 0);
+            long before = countDeliveries("a");
+            await(
+                    "it is delivered again, or given up",
+                    () -> countDeliveries("a") > before || committedRecords(group) > 0);
             relay.open = true;
             awaitCommitted(group, 1);
             assertThat(effects).containsExactly("a");
@@ -248,7 +250,7 @@ class ErrorHandlerIT {
     @Test
     void waitsWhileARedriveCanSettleTheKey() throws Exception {
         send(topic, 0, "second-time", "never");
-        start(container(record -> {
+        installHandlerAndStart(newContainer(record -> {
             Duration window = Duration.ofSeconds(record.key().equals("never") ? 12 : 3600);
             Call call = KafkaCall.of(record).lease(Duration.ofSeconds(8)).redriveFor(window);
             ONCED.once(call, Boolean.class, attempt -> {
@@ -268,7 +270,7 @@ class ErrorHandlerIT {
         handling = new OncedErrorHandling(null, Duration.ofSeconds(1));
         ONCED.once(callOf("conflict").request("another"), Boolean.class, attempt -> true);
         send(topic, 0, "uncertain", "failed", "conflict", "not-started", "bug", "good");
-        start(container(record -> {
+        installHandlerAndStart(newContainer(record -> {
             if (record.key().equals("bug")) {
                 throw new IllegalStateException("outside the call");
             }
@@ -286,7 +288,7 @@ class ErrorHandlerIT {
         }));
         awaitCommitted(group, 6);
         assertThat(effects).containsExactly("uncertain", "failed", "good");
-        assertThat(delivered("not-started")).isGreaterThan(1);
+        assertThat(countDeliveries("not-started")).isGreaterThan(1);
         assertThat(deadLetters())
                 .containsExactly(
                         "uncertain idempotency_uncertain",
@@ -294,7 +296,7 @@ class ErrorHandlerIT {
                         "conflict idempotency_key_conflict",
                         "not-started not_started",
                         "bug listener_error");
-        var letter = KafkaFixture.read(topic + "-dlt").get(1);
+        var letter = KafkaFixture.readAllRecords(topic + "-dlt").get(1);
         assertThat(header(letter, "onced-key")).isEqualTo("kafka:" + group + ":" + topic + ":failed");
         assertThat(header(letter, "onced-group")).isEqualTo(group);
         assertThat(header(letter, "onced-origin")).startsWith(topic + ":0:1:");
@@ -305,7 +307,7 @@ class ErrorHandlerIT {
     void aSecondCallWithTheRecordsKeyIsNoReplay() throws Exception {
         handling = new OncedErrorHandling(null, Duration.ofSeconds(1));
         send(topic, 0, "made-twice", "used-twice", "nested");
-        start(container(record -> {
+        installHandlerAndStart(newContainer(record -> {
             String id = record.key();
             Call call = KafkaCall.of(record, id);
             ONCED.once(
@@ -329,18 +331,18 @@ class ErrorHandlerIT {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void aListenerThatRepeatsItselfGetsItsReplayInTheNextDelivery(boolean seeks) throws Exception {
-        var container = container(record -> {
-            guarded(record);
-            if (delivered("a") == 1) {
-                guarded(record); // as a retry does, after what follows the call has failed
+        var container = newContainer(record -> {
+            handleOnce(record);
+            if (countDeliveries("a") == 1) {
+                handleOnce(record); // as a retry does, after what follows the call has failed
             }
         });
         var theirs = new DefaultErrorHandler();
         theirs.setSeekAfterError(seeks);
         container.setCommonErrorHandler(theirs);
         send(topic, 0, "a");
-        start(container);
-        await("it is delivered again", () -> delivered("a") > 1);
+        installHandlerAndStart(container);
+        await("it is delivered again", () -> countDeliveries("a") > 1);
         awaitCommitted(group, 1);
         assertThat(deliveries).containsExactly("a", "a");
         assertThat(effects).containsExactly("a");
@@ -350,16 +352,16 @@ class ErrorHandlerIT {
     @Test
     void aDeadLetterThatIsSentAgainKeepsItsKey() throws Exception {
         send(topic, 0, "a");
-        start(container(record -> ONCED.once(KafkaCall.of(record), Boolean.class, attempt -> {
+        installHandlerAndStart(newContainer(record -> ONCED.once(KafkaCall.of(record), Boolean.class, attempt -> {
             effects.add(record.value());
             throw new IOException("timeout");
         })));
         awaitCommitted(group, 1);
-        var letter = KafkaFixture.read(topic + "-dlt").get(0);
+        var letter = KafkaFixture.readAllRecords(topic + "-dlt").get(0);
         send(List.of(new ProducerRecord<>(topic, 1, letter.key(), letter.value(), letter.headers())));
         awaitCommitted(group, 2);
         assertThat(effects).containsExactly("a");
-        assertThat(KafkaFixture.read(topic + "-dlt"))
+        assertThat(KafkaFixture.readAllRecords(topic + "-dlt"))
                 .extracting(again -> header(again, "onced-key"))
                 .containsExactly(header(letter, "onced-key"), header(letter, "onced-key"));
     }
@@ -367,26 +369,26 @@ class ErrorHandlerIT {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void aRecordWaitsUntilTheDeadLetterTopicTakesIt(boolean oncedError) throws Exception {
-        limit(topic + "-dlt", 100);
+        setMaxMessageBytes(topic + "-dlt", 100);
         AtomicInteger tries = new AtomicInteger();
         send(topic, 0, "bad", "good");
-        start(container(record -> {
+        installHandlerAndStart(newContainer(record -> {
             if (record.key().equals("bad")) {
                 tries.incrementAndGet();
                 throw oncedError ? new Failed("declined") : new ClassCastException();
             }
-            guarded(record);
+            handleOnce(record);
         }));
-        await("it was refused often", () -> tries.get() > 5 || committed(group) > 0);
-        assertThat(committed(group)).isZero();
+        await("it was refused often", () -> tries.get() > 5 || committedRecords(group) > 0);
+        assertThat(committedRecords(group)).isZero();
         assertThat(effects).isEmpty();
 
-        limit(topic + "-dlt", 100_000);
+        setMaxMessageBytes(topic + "-dlt", 100_000);
         awaitCommitted(group, 2);
         assertThat(deadLetters()).containsExactly(oncedError ? "bad failed" : "bad listener_error");
     }
 
-    private static void limit(String topic, int bytes) throws Exception {
+    private static void setMaxMessageBytes(String topic, int bytes) throws Exception {
         // The broker learns of a new topic after the controller has confirmed it.
         await(
                 "the broker knows " + topic,
@@ -410,13 +412,13 @@ class ErrorHandlerIT {
     }
 
     @Test
-    void aListenerDoesNotFeedItsOwnSubscription() throws Exception {
+    void noDeadLetterGoesToATopicThatTheListenerReads() throws Exception {
         send(topic, 0, "bad");
-        start(container(new ContainerProperties(Pattern.compile(topic + ".*")), record -> {
+        installHandlerAndStart(newContainer(new ContainerProperties(Pattern.compile(topic + ".*")), record -> {
             throw new Failed("declined");
         }));
-        await("it was refused often", () -> delivered("bad") > 3);
-        assertThat(committed(group)).isZero();
+        await("it was refused often", () -> countDeliveries("bad") > 3);
+        assertThat(committedRecords(group)).isZero();
         assertThat(deadLetters()).isEmpty();
     }
 
@@ -425,8 +427,8 @@ class ErrorHandlerIT {
     void anUnreadableRecordIsCopiedByteForByte(boolean wrapped) throws Exception {
         config.put("value.deserializer", wrapped ? ErrorHandlingDeserializer.class : IntegerDeserializer.class);
         config.put(ErrorHandlingDeserializer.VALUE_DESERIALIZER_CLASS, IntegerDeserializer.class);
-        limit(topic, 4 << 20);
-        limit(topic + "-dlt", 4 << 20);
+        setMaxMessageBytes(topic, 4 << 20);
+        setMaxMessageBytes(topic + "-dlt", 4 << 20);
         byte[] large = new byte[2 << 20];
         new Random(1).nextBytes(large);
         var bad = new ProducerRecord<>(topic, 0, new byte[] {-1, 0}, large);
@@ -436,10 +438,10 @@ class ErrorHandlerIT {
                 bad,
                 new ProducerRecord<>(topic, 0, new byte[] {'b'}, new byte[] {0, 0, 0, 2}),
                 new ProducerRecord<>(topic, 0, null, new byte[] {'x'})));
-        start(container(this::guarded));
+        installHandlerAndStart(newContainer(this::handleOnce));
         awaitCommitted(group, 4);
         assertThat(effects).containsExactly(1, 2);
-        var letters = KafkaFixture.read(topic + "-dlt");
+        var letters = KafkaFixture.readAllRecords(topic + "-dlt");
         assertThat(letters).extracting(l -> header(l, "onced-cause")).containsExactly("unreadable", "unreadable");
         assertThat(letters.get(0).key()).isEqualTo(bad.key());
         assertThat(letters.get(0).value()).isEqualTo(large);
@@ -449,10 +451,10 @@ class ErrorHandlerIT {
     @Test
     void eachGroupHandlesAMessageThatWasSentTwiceOnce() throws Exception {
         send(topic, 0, "a", "a");
-        start(container(this::guarded));
-        var other = container(this::guarded);
+        installHandlerAndStart(newContainer(this::handleOnce));
+        var other = newContainer(this::handleOnce);
         other.getContainerProperties().setGroupId(group + "-other");
-        start(other);
+        installHandlerAndStart(other);
         awaitCommitted(group, 2);
         awaitCommitted(group + "-other", 2);
         assertThat(effects).containsExactly("a", "a");
@@ -460,15 +462,15 @@ class ErrorHandlerIT {
 
     @Test
     void aRecreatedTopicHasNewKeys() throws Exception {
-        var container = container(
+        var container = newContainer(
                 record -> ONCED.once(KafkaCall.of(record), Boolean.class, attempt -> effects.add(record.timestamp())));
         sendAndForgetTopic(System.currentTimeMillis() - 1000);
-        start(container);
+        installHandlerAndStart(container);
         awaitCommitted(group, 1);
         container.stop();
         KafkaFixture.ADMIN.deleteTopics(List.of(topic)).all().get();
         awaitCommitted(group, 0);
-        KafkaFixture.create(topic, 2, Map.of());
+        KafkaFixture.createTopic(topic, 2, Map.of());
         sendAndForgetTopic(System.currentTimeMillis());
         container.start();
         awaitCommitted(group, 1);
@@ -488,7 +490,7 @@ class ErrorHandlerIT {
         ONCED.once(callOf("own"), String.class, attempt -> "not a number");
         ONCED.once(Call.key(group, "step"), String.class, attempt -> "not a number");
         send(topic, 0, "own", "other");
-        start(container(record -> ONCED.once(
+        installHandlerAndStart(newContainer(record -> ONCED.once(
                 record.key().equals("own") ? KafkaCall.of(record, "own") : Call.key(group, "step"),
                 Integer.class,
                 attempt -> 1)));
@@ -502,18 +504,18 @@ class ErrorHandlerIT {
         List<Object> skipped = new CopyOnWriteArrayList<>();
         var theirs = new DefaultErrorHandler((record, e) -> skipped.add(record.value()), new FixedBackOff(0, 0));
         theirs.setSeekAfterError(seeks);
-        var holder = inFlight("held");
-        var container = container(record -> {
+        var holder = keepKeyInFlight("held");
+        var container = newContainer(record -> {
             switch (record.key()) {
                 case "bug" -> throw new IllegalStateException();
                 case "failed" -> throw new Failed("declined");
-                default -> guarded(record);
+                default -> handleOnce(record);
             }
         });
         container.setCommonErrorHandler(theirs);
         send(topic, 0, "bug", "held", "failed", "good");
-        start(container);
-        await("it is delivered again", () -> delivered("held") > 2 || skipped.size() > 1);
+        installHandlerAndStart(container);
+        await("it is delivered again", () -> countDeliveries("held") > 2 || skipped.size() > 1);
         holder.completeExceptionally(new NotStarted());
         awaitCommitted(group, 4);
         assertThat(skipped).containsExactly("bug");
@@ -524,7 +526,7 @@ class ErrorHandlerIT {
     @ParameterizedTest
     @ValueSource(strings = {"batch", "auto-commit", "async-acks", "transaction", "no handler", "replaced handler"})
     void aContainerThatCouldLoseARecordStops(String kind) throws Exception {
-        var container = unsafe(kind, this::guarded);
+        var container = newUnsafeContainer(kind, this::handleOnce);
         send(topic, 0, "a", "b");
         if (!kind.equals("no handler")) {
             handling.install(container);
@@ -539,18 +541,19 @@ class ErrorHandlerIT {
 
     @ParameterizedTest
     @ValueSource(strings = {"batch", "auto-commit", "transaction"})
-    void itAlsoStopsAtAnErrorOfACallWithAnotherKey(String kind) throws Exception {
-        var holder = inFlight("a");
+    void anUnsafeContainerStopsAtAnErrorOfACallWithAnotherKey(String kind) throws Exception {
+        var holder = keepKeyInFlight("a");
         send(topic, 0, "a", "b");
-        awaitStopped(start(unsafe(kind, record -> ONCED.once(callOf(record.key()), Boolean.class, attempt -> true))));
+        awaitStopped(installHandlerAndStart(
+                newUnsafeContainer(kind, record -> ONCED.once(callOf(record.key()), Boolean.class, attempt -> true))));
         holder.complete(true);
     }
 
     private void awaitStopped(ConcurrentMessageListenerContainer<String, Object> container) throws Exception {
-        await("it stops, or skips", () -> !container.isRunning() || committed(group) > 0);
+        await("it stops, or skips", () -> !container.isRunning() || committedRecords(group) > 0);
         await(
                 "it has left its group",
-                () -> committed(group) > 0
+                () -> committedRecords(group) > 0
                         || KafkaFixture.ADMIN
                                 .describeConsumerGroups(List.of(group))
                                 .all()
@@ -558,16 +561,16 @@ class ErrorHandlerIT {
                                 .get(group)
                                 .members()
                                 .isEmpty());
-        assertThat(committed(group)).isZero();
+        assertThat(committedRecords(group)).isZero();
         assertThat(container.isInExpectedState()).isFalse();
     }
 
     @ParameterizedTest
     @ValueSource(strings = {"batch", "auto-commit", "transaction"})
-    void suchAContainerWorksAsBeforeWithoutGuardedCalls(String kind) throws Exception {
+    void anUnsafeContainerWorksWithoutGuardedCalls(String kind) throws Exception {
         config.put("auto.commit.interval.ms", 100);
         AtomicBoolean failed = new AtomicBoolean();
-        var container = unsafe(kind, record -> {
+        var container = newUnsafeContainer(kind, record -> {
             if (record.key().equals("flaky") && !failed.getAndSet(true)) {
                 throw new IllegalStateException();
             }
@@ -579,15 +582,15 @@ class ErrorHandlerIT {
         container.setAfterRollbackProcessor(new DefaultAfterRollbackProcessor<>(new FixedBackOff(0, 3)));
         send(topic, 0, "flaky", "bug", "good");
         send(topic, 1, "beside");
-        start(container);
+        installHandlerAndStart(container);
         awaitCommitted(group, 4);
         assertThat(effects).contains("flaky", "good", "beside");
         assertThat(deadLetters()).isEmpty();
     }
 
-    private ConcurrentMessageListenerContainer<String, Object> unsafe(
+    private ConcurrentMessageListenerContainer<String, Object> newUnsafeContainer(
             String kind, Consumer<ConsumerRecord<String, Object>> listener) {
-        var container = container(listener);
+        var container = newContainer(listener);
         ContainerProperties properties = container.getContainerProperties();
         switch (kind) {
             case "batch" ->
@@ -596,13 +599,13 @@ class ErrorHandlerIT {
             case "async-acks" -> properties.setAsyncAcks(true);
             case "transaction" ->
                 properties.setKafkaAwareTransactionManager(
-                        new KafkaTransactionManager<>(producers(Map.of("transactional.id", group))));
+                        new KafkaTransactionManager<>(producerFactory(Map.of("transactional.id", group))));
             default -> {}
         }
         return container;
     }
 
-    private static DefaultKafkaProducerFactory<String, String> producers(Map<String, Object> more) {
+    private static DefaultKafkaProducerFactory<String, String> producerFactory(Map<String, Object> more) {
         Map<String, Object> config = new HashMap<>(more);
         config.put("bootstrap.servers", KafkaFixture.BROKER);
         return new DefaultKafkaProducerFactory<>(config, new StringSerializer(), new StringSerializer());
@@ -620,7 +623,7 @@ class ErrorHandlerIT {
             record.headers().add("onced-origin", origin.getBytes(UTF_8));
             assertThatThrownBy(() -> RecordPosition.originalOf(record)).hasMessageContaining("onced-origin must be");
         }
-        var running = start(container(this::guarded));
+        var running = installHandlerAndStart(newContainer(this::handleOnce));
         assertThatThrownBy(() -> handling.install(running)).hasMessageContaining("is running");
     }
 }

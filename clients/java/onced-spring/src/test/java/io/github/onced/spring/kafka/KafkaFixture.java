@@ -25,9 +25,9 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /** The broker, the database and the cluster that scripts/spring-kafka.sh has started. */
 final class KafkaFixture {
-    static final String BROKER = variable("ONCED_TEST_KAFKA");
-    static final String ENDPOINTS = variable("ONCED_ENDPOINTS");
-    private static final URI POSTGRES = URI.create(variable("ONCED_TEST_POSTGRES"));
+    static final String BROKER = requireEnvironmentVariable("ONCED_TEST_KAFKA");
+    static final String ENDPOINTS = requireEnvironmentVariable("ONCED_ENDPOINTS");
+    private static final URI POSTGRES = URI.create(requireEnvironmentVariable("ONCED_TEST_POSTGRES"));
     static final String JDBC = "jdbc:postgresql://" + POSTGRES.getHost() + ":" + POSTGRES.getPort() + POSTGRES.getPath()
             + "?user=" + POSTGRES.getUserInfo();
     static final Admin ADMIN = Admin.create(Map.of("bootstrap.servers", BROKER));
@@ -38,7 +38,7 @@ final class KafkaFixture {
 
     private KafkaFixture() {}
 
-    static String variable(String name) {
+    static String requireEnvironmentVariable(String name) {
         return Objects.requireNonNull(System.getenv(name), name + " is not set: run scripts/spring-kafka.sh");
     }
 
@@ -57,19 +57,19 @@ final class KafkaFixture {
                         + "org.springframework.boot.hibernate.autoconfigure.HibernateJpaAutoConfiguration");
     }
 
-    static String unique(String prefix) {
+    static String uniqueName(String prefix) {
         return prefix + "-" + UUID.randomUUID().toString().substring(0, 8);
     }
 
     /** Creates a topic, and its dead-letter topic. */
-    static String topic(int partitions) throws Exception {
-        String name = unique("topic");
-        create(name, partitions, Map.of());
-        create(name + "-dlt", 1, Map.of());
+    static String createTopicWithDeadLetters(int partitions) throws Exception {
+        String name = uniqueName("topic");
+        createTopic(name, partitions, Map.of());
+        createTopic(name + "-dlt", 1, Map.of());
         return name;
     }
 
-    static void create(String topic, int partitions, Map<String, String> config) throws Exception {
+    static void createTopic(String topic, int partitions, Map<String, String> config) throws Exception {
         ADMIN.createTopics(List.of(new NewTopic(topic, partitions, (short) 1).configs(config)))
                 .all()
                 .get();
@@ -90,18 +90,18 @@ final class KafkaFixture {
     }
 
     /** Returns how many records of all its partitions the group has committed. */
-    static long committed(String group) throws Exception {
+    static long committedRecords(String group) throws Exception {
         return ADMIN.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get().values().stream()
                 .mapToLong(offset -> offset == null ? 0 : offset.offset())
                 .sum();
     }
 
     static void awaitCommitted(String group, long records) throws Exception {
-        await(group + " has committed " + records + " records", () -> committed(group) == records);
+        await(group + " has committed " + records + " records", () -> committedRecords(group) == records);
     }
 
     /** Returns all that a topic with one partition has now. */
-    static List<ConsumerRecord<byte[], byte[]>> read(String topic) {
+    static List<ConsumerRecord<byte[], byte[]>> readAllRecords(String topic) {
         Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", BROKER, "fetch.max.wait.ms", 10));
         try (var consumer = new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
             TopicPartition partition = new TopicPartition(topic, 0);
@@ -121,7 +121,7 @@ final class KafkaFixture {
         return header == null ? null : new String(header.value(), UTF_8);
     }
 
-    static String text(ConsumerRecord<byte[], byte[]> record) {
+    static String valueText(ConsumerRecord<byte[], byte[]> record) {
         return new String(record.value(), UTF_8);
     }
 

@@ -45,8 +45,8 @@ class ListenersIT {
     private static final String KEY = "@kafkaCall.of(#record, #record.key())";
     private static final List<String> EFFECTS = new CopyOnWriteArrayList<>();
 
-    private final String topic = KafkaFixture.topic(1);
-    private final String group = KafkaFixture.unique("group");
+    private final String topic = KafkaFixture.createTopicWithDeadLetters(1);
+    private final String group = KafkaFixture.uniqueName("group");
 
     ListenersIT() throws Exception {
         EFFECTS.clear();
@@ -60,7 +60,7 @@ class ListenersIT {
         }
     }
 
-    private ConfigurableApplicationContext run(Class<?> listener, String... more) {
+    private ConfigurableApplicationContext startApp(Class<?> listener, String... more) {
         List<String> arguments = new ArrayList<>(KafkaFixture.bootArguments());
         arguments.addAll(List.of("--topic=" + topic, "--spring.kafka.consumer.group-id=" + group));
         arguments.addAll(List.of(more));
@@ -81,12 +81,12 @@ class ListenersIT {
 
     @Test
     void anAnnotatedListenerNeedsNoSetup() throws Exception {
-        KafkaFixture.create(group + ".dead", 1, Map.of());
+        KafkaFixture.createTopic(group + ".dead", 1, Map.of());
         send(topic, 0, "a", "bad", "a", "bad", "b");
-        try (var application = run(Good.class, "--onced.kafka.dead-letter-topic={group}.dead")) {
+        try (var application = startApp(Good.class, "--onced.kafka.dead-letter-topic={group}.dead")) {
             awaitCommitted(group, 5);
             assertThat(EFFECTS).containsExactly("a", "bad", "b");
-            assertThat(KafkaFixture.read(group + ".dead"))
+            assertThat(KafkaFixture.readAllRecords(group + ".dead"))
                     .extracting(letter -> header(letter, "onced-key"))
                     .hasSize(2)
                     .containsOnly("kafka:" + group + ":" + topic + ":bad");
@@ -148,7 +148,7 @@ class ListenersIT {
     void anEventOfAnotherClassIsNoDuplicate() throws Exception {
         send(topic, 0, "capture", "capture", "refund");
         try (var application =
-                run(AnyEvent.class, "--spring.kafka.consumer.value-deserializer=" + Events.class.getName())) {
+                startApp(AnyEvent.class, "--spring.kafka.consumer.value-deserializer=" + Events.class.getName())) {
             awaitCommitted(topic + "-handlers", 3);
             awaitCommitted(topic + "-any", 3);
             assertThat(application.isRunning()).isTrue();
@@ -158,8 +158,8 @@ class ListenersIT {
     }
 
     private List<String> deadLetters() {
-        return KafkaFixture.read(topic + "-dlt").stream()
-                .map(letter -> KafkaFixture.text(letter) + " " + header(letter, "onced-cause"))
+        return KafkaFixture.readAllRecords(topic + "-dlt").stream()
+                .map(letter -> KafkaFixture.valueText(letter) + " " + header(letter, "onced-cause"))
                 .toList();
     }
 
@@ -186,11 +186,11 @@ class ListenersIT {
     @Test
     void ownExceptionsAreVerdictsAndEachGroupsLetterIsReadOnce() throws Exception {
         send(topic, 0, "twelve");
-        try (var application = run(Tickets.class, "--onced.kafka.retry-not-started-for=0s")) {
+        try (var application = startApp(Tickets.class, "--onced.kafka.retry-not-started-for=0s")) {
             awaitCommitted(group, 2);
             assertThat(EFFECTS).containsExactlyInAnyOrder("failed", "not_started");
 
-            var letters = KafkaFixture.read(topic + "-dlt");
+            var letters = KafkaFixture.readAllRecords(topic + "-dlt");
             for (var letter : letters) { // a crash can leave two copies
                 send(List.of(new ProducerRecord<>(letter.topic(), 0, letter.key(), letter.value(), letter.headers())));
             }
@@ -234,13 +234,13 @@ class ListenersIT {
     @Test
     void otherErrorsStaySpringsUnlessTheListenerIsGuarded() throws Exception {
         send(topic, 0, "a", "b");
-        try (var application = run(Mixed.class)) {
+        try (var application = startApp(Mixed.class)) {
             awaitCommitted(topic + "-old", 2);
             awaitCommitted(topic + "-new", 2);
             assertThat(application.isRunning()).isTrue();
         }
-        assertThat(KafkaFixture.read(topic + "-dlt"))
-                .extracting(letter -> KafkaFixture.text(letter) + " " + header(letter, "onced-group"))
+        assertThat(KafkaFixture.readAllRecords(topic + "-dlt"))
+                .extracting(letter -> KafkaFixture.valueText(letter) + " " + header(letter, "onced-group"))
                 .containsExactlyInAnyOrder("a " + topic + "-new", "b " + topic + "-old");
     }
 
@@ -259,12 +259,12 @@ class ListenersIT {
     @Test
     void theFailureOfAReturnedFutureIsADeadLetter() throws Exception {
         send(topic, 0, "a", "b");
-        try (var application = run(FutureWithItsOwnKey.class, "--spring.kafka.listener.poll-timeout=200ms")) {
+        try (var application = startApp(FutureWithItsOwnKey.class, "--spring.kafka.listener.poll-timeout=200ms")) {
             KafkaFixture.await(
                     "both are dead letters",
-                    () -> KafkaFixture.read(topic + "-dlt").size() >= 2);
-            assertThat(KafkaFixture.read(topic + "-dlt"))
-                    .extracting(KafkaFixture::text)
+                    () -> KafkaFixture.readAllRecords(topic + "-dlt").size() >= 2);
+            assertThat(KafkaFixture.readAllRecords(topic + "-dlt"))
+                    .extracting(KafkaFixture::valueText)
                     .containsOnly("a", "b");
             assertThat(application.isRunning()).isTrue();
         }
@@ -317,7 +317,7 @@ class ListenersIT {
         public void on(ConsumerRecord<String, String> record) {}
     }
 
-    static Stream<Arguments> unsafe() {
+    static Stream<Arguments> unsafeListenerCases() {
         String none = "--nothing";
         return Stream.of(
                 arguments(Good.class, "--spring.kafka.listener.type=batch", "it is a batch listener"),
@@ -335,8 +335,8 @@ class ListenersIT {
     }
 
     @ParameterizedTest
-    @MethodSource
-    void unsafe(Class<?> listener, String argument, String why) {
-        assertThatThrownBy(() -> run(listener, argument).close()).hasStackTraceContaining(why);
+    @MethodSource("unsafeListenerCases")
+    void anUnsafeListenerStopsTheStart(Class<?> listener, String argument, String why) {
+        assertThatThrownBy(() -> startApp(listener, argument).close()).hasStackTraceContaining(why);
     }
 }

@@ -52,32 +52,32 @@ class ProofConsumer {
     @KafkaListener(topics = "${topic}", groupId = "${topic}-tx-a")
     @Once(key = "@kafkaCall.of(#record, #record.key())", lease = "10s", tx = true)
     public void txById(ConsumerRecord<String, String> record) throws Exception {
-        write(DataSourceUtils.getConnection(database), record, "tx");
+        insertRow(DataSourceUtils.getConnection(database), record, "tx");
     }
 
     @KafkaListener(topics = "${topic}", groupId = "${topic}-tx-b")
     public void txByPosition(ConsumerRecord<String, String> record) {
-        tx.once(KafkaCall.of(record).lease(LEASE), Boolean.class, connection -> write(connection, record, "tx"));
+        tx.once(KafkaCall.of(record).lease(LEASE), Boolean.class, connection -> insertRow(connection, record, "tx"));
     }
 
     @KafkaListener(topics = "${topic}", groupId = "${topic}-plain-a")
     @Once(key = "@kafkaCall.of(#record, #record.key())", lease = "10s")
     public void plainById(ConsumerRecord<String, String> record) throws Exception {
-        writeAtOnce(record);
+        insertWithAutocommit(record);
     }
 
     @KafkaListener(topics = "${topic}", groupId = "${topic}-plain-b")
     public void plainByPosition(ConsumerRecord<String, String> record) {
-        onced.once(KafkaCall.of(record).lease(LEASE), Boolean.class, attempt -> writeAtOnce(record));
+        onced.once(KafkaCall.of(record).lease(LEASE), Boolean.class, attempt -> insertWithAutocommit(record));
     }
 
-    private boolean writeAtOnce(ConsumerRecord<String, String> record) throws Exception {
+    private boolean insertWithAutocommit(ConsumerRecord<String, String> record) throws Exception {
         try (Connection connection = database.getConnection()) {
-            return write(connection, record, "plain");
+            return insertRow(connection, record, "plain");
         }
     }
 
-    private static boolean write(Connection connection, ConsumerRecord<String, String> record, String kind)
+    private static boolean insertRow(Connection connection, ConsumerRecord<String, String> record, String kind)
             throws Exception {
         try (PreparedStatement insert = connection.prepareStatement("INSERT INTO handled VALUES (?, ?, ?)")) {
             insert.setString(1, KafkaUtils.getConsumerGroupId());

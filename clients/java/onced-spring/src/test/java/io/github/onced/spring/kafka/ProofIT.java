@@ -39,7 +39,7 @@ class ProofIT {
     @TempDir(cleanup = CleanupMode.ON_SUCCESS)
     Path logs;
 
-    private final String topic = KafkaFixture.topic(PARTITIONS);
+    private final String topic = KafkaFixture.createTopicWithDeadLetters(PARTITIONS);
     private final SingleConnectionDataSource database = new SingleConnectionDataSource(KafkaFixture.JDBC, true);
     private final JdbcTemplate sql = new JdbcTemplate(database);
     private final List<Consumer> started = new ArrayList<>();
@@ -48,25 +48,25 @@ class ProofIT {
     ProofIT() throws Exception {}
 
     private record Consumer(Process process, Path log) {
-        long said(String text) throws IOException {
+        long countLogLines(String text) throws IOException {
             return new String(Files.readAllBytes(log), UTF_8)
                     .lines()
                     .filter(line -> line.contains(text))
                     .count();
         }
 
-        void awaitSaid(String text, long before) throws Exception {
+        void awaitLogLine(String text, long before) throws Exception {
             await("'" + text + "' is in " + log, () -> {
                 assertThat(process.isAlive()).as(log + " is alive").isTrue();
-                return said(text) > before;
+                return countLogLines(text) > before;
             });
         }
 
-        void tell(String line) throws Exception {
-            long before = said("obeyed " + line);
+        void sendCommand(String line) throws Exception {
+            long before = countLogLines("obeyed " + line);
             process.getOutputStream().write((line + "\n").getBytes(UTF_8));
             process.getOutputStream().flush();
-            awaitSaid("obeyed " + line, before);
+            awaitLogLine("obeyed " + line, before);
         }
     }
 
@@ -81,31 +81,31 @@ class ProofIT {
         sql.execute("CREATE TABLE IF NOT EXISTS handled (consumer_group text, id text, redrives int)");
         sql.execute("CREATE TABLE IF NOT EXISTS onced_effects (effect_id text PRIMARY KEY, outcome text,"
                 + " created_at timestamptz NOT NULL DEFAULT now())");
-        List<Consumer> alive = new ArrayList<>(List.of(start(), start()));
+        List<Consumer> alive = new ArrayList<>(List.of(startConsumer(), startConsumer()));
         int wave = MESSAGES / FAULTS.size();
         for (String fault : FAULTS) {
             for (Consumer consumer : alive) {
-                consumer.tell("thaw"); // it has started
+                consumer.sendCommand("thaw"); // it has started
             }
             // The oldest consumer is caught inside its work. The faults hit the others wherever they are.
             Consumer victim = alive.get(0);
             await("it has partitions in each group", () -> hasPartitions(victim));
-            long rows = rows();
-            send(wave / 2);
-            await("the consumers are at work", () -> rows() > rows + wave / 4);
-            long tx = victim.said("frozen tx");
-            long plain = victim.said("frozen plain");
-            victim.tell("freeze");
-            send(wave - wave / 2);
-            victim.awaitSaid("frozen tx", tx);
-            victim.awaitSaid("frozen plain", plain);
+            long rows = countRows();
+            sendMessages(wave / 2);
+            await("the consumers are at work", () -> countRows() > rows + wave / 4);
+            long tx = victim.countLogLines("frozen tx");
+            long plain = victim.countLogLines("frozen plain");
+            victim.sendCommand("freeze");
+            sendMessages(wave - wave / 2);
+            victim.awaitLogLine("frozen tx", tx);
+            victim.awaitLogLine("frozen plain", plain);
 
-            String leader = fault.equals("leader") || fault.equals("both") ? cluster("leader") : null;
+            String leader = fault.equals("leader") || fault.equals("both") ? runClusterScript("leader") : null;
             if (leader != null) {
-                cluster("kill", leader);
+                runClusterScript("kill", leader);
             }
             if (fault.equals("leader") || fault.equals("stop")) {
-                victim.tell("thaw");
+                victim.sendCommand("thaw");
             }
             if (!fault.equals("leader")) {
                 ProcessHandle process = victim.process.toHandle(); // which leaves its input open
@@ -114,30 +114,30 @@ class ProofIT {
                 victim.process.waitFor();
                 alive.remove(0);
                 if (sent < MESSAGES) {
-                    alive.add(start());
+                    alive.add(startConsumer());
                 }
             }
             if (leader != null) {
-                await("another node leads", () -> !cluster("leader").equals(leader));
-                cluster("restart", leader);
+                await("another node leads", () -> !runClusterScript("leader").equals(leader));
+                runClusterScript("restart", leader);
             }
         }
         for (String group : GROUPS) {
             // The deadline is for a standstill: a busy machine may need long for all of them.
-            while (KafkaFixture.committed(topic + "-" + group) < MESSAGES) {
-                long rows = rows();
+            while (KafkaFixture.committedRecords(topic + "-" + group) < MESSAGES) {
+                long rows = countRows();
                 await(
                         group + " goes on",
-                        () -> rows() > rows || KafkaFixture.committed(topic + "-" + group) == MESSAGES);
+                        () -> countRows() > rows || KafkaFixture.committedRecords(topic + "-" + group) == MESSAGES);
             }
         }
-        SoftAssertions.assertSoftly(this::check);
+        SoftAssertions.assertSoftly(this::assertNothingLostOrRepeated);
     }
 
-    private void check(SoftAssertions softly) {
+    private void assertNothingLostOrRepeated(SoftAssertions softly) {
         Set<String> all = new HashSet<>(
                 IntStream.range(0, MESSAGES).mapToObj(i -> "m-" + i).toList());
-        var letters = KafkaFixture.read(topic + "-dlt");
+        var letters = KafkaFixture.readAllRecords(topic + "-dlt");
         for (String name : GROUPS) {
             String group = topic + "-" + name;
             List<String> rows =
@@ -147,10 +147,10 @@ class ProofIT {
                     .toList();
             Set<String> lost = new HashSet<>(all);
             rows.forEach(lost::remove);
-            dead.forEach(letter -> lost.remove(KafkaFixture.text(letter)));
+            dead.forEach(letter -> lost.remove(KafkaFixture.valueText(letter)));
             List<String> committed = new ArrayList<>();
             List<String> left = new ArrayList<>();
-            for (JsonNode record : records((name.endsWith("a") ? "kafka:" : "kafka-at:") + group + ":")) {
+            for (JsonNode record : listKeyRecords((name.endsWith("a") ? "kafka:" : "kafka-at:") + group + ":")) {
                 (record.path("status").asText().equals("committed") ? committed : left)
                         .add(record.path("key").asText());
             }
@@ -210,11 +210,11 @@ class ProofIT {
                         .join());
     }
 
-    private long rows() {
+    private long countRows() {
         return sql.queryForObject("SELECT count(*) FROM handled", Long.class);
     }
 
-    private void send(int count) throws Exception {
+    private void sendMessages(int count) throws Exception {
         List<ProducerRecord<byte[], byte[]>> records = new ArrayList<>();
         for (int i = 0; i < count; i++, sent++) {
             byte[] id = ("m-" + sent).getBytes(UTF_8);
@@ -223,7 +223,7 @@ class ProofIT {
         KafkaFixture.send(records);
     }
 
-    private Consumer start() throws IOException {
+    private Consumer startConsumer() throws IOException {
         Path log = logs.resolve("consumer-" + started.size());
         List<String> command = new ArrayList<>(List.of(
                 Path.of(System.getProperty("java.home"), "bin", "java").toString(),
@@ -249,23 +249,30 @@ class ProofIT {
         return started.get(started.size() - 1);
     }
 
-    private static JsonNode records(String prefix) {
+    private static JsonNode listKeyRecords(String prefix) {
         try {
-            String json =
-                    run(KafkaFixture.variable("ONCED_BIN"), "key", "ls", "--all", "--prefix", prefix, "-o", "json");
+            String json = runCommand(
+                    KafkaFixture.requireEnvironmentVariable("ONCED_BIN"),
+                    "key",
+                    "ls",
+                    "--all",
+                    "--prefix",
+                    prefix,
+                    "-o",
+                    "json");
             return new ObjectMapper().readTree(json).path("records");
         } catch (Exception e) {
             throw new AssertionError(e);
         }
     }
 
-    private static String cluster(String... arguments) throws Exception {
+    private static String runClusterScript(String... arguments) throws Exception {
         List<String> command = new ArrayList<>(List.of("../../../scripts/cluster.sh"));
         command.addAll(List.of(arguments));
-        return run(command.toArray(String[]::new));
+        return runCommand(command.toArray(String[]::new));
     }
 
-    private static String run(String... command) throws Exception {
+    private static String runCommand(String... command) throws Exception {
         Process process = new ProcessBuilder(command).start();
         String output = new String(process.getInputStream().readAllBytes(), UTF_8);
         String errors = new String(process.getErrorStream().readAllBytes(), UTF_8);

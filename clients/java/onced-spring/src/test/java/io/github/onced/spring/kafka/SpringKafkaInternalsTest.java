@@ -43,29 +43,29 @@ class SpringKafkaInternalsTest {
                 "handleOne",
                 "handleRemaining"
             })
-    void aVersionWithoutItIsRefusedBeforeAnyConsumerStarts(String member) {
+    void aVersionWithoutANeededMemberIsRefusedBeforeAnyConsumerStarts(String member) {
         assertThatThrownBy(() -> installWithout(member))
                 .isInstanceOf(IllegalStateException.class)
                 .hasMessageContainingAll("this version of Spring Kafka", "." + member + " is gone");
     }
 
     @Test
-    void otherChangesDoNotMatter() {
+    void aVersionWithoutAnUnusedMemberIsAccepted() {
         assertThatCode(() -> installWithout("beanName")).doesNotThrowAnyException();
     }
 
     private static void installWithout(String member) throws ReflectiveOperationException {
-        ((Runnable) new Renaming(member)
+        ((Runnable) new MemberRenamingClassLoader(member)
                         .loadClass(Install.class.getName())
                         .getConstructor()
                         .newInstance())
                 .run();
     }
 
-    private static final class Renaming extends ClassLoader {
+    private static final class MemberRenamingClassLoader extends ClassLoader {
         private final String member;
 
-        Renaming(String member) {
+        MemberRenamingClassLoader(String member) {
             super(SpringKafkaInternalsTest.class.getClassLoader());
             this.member = member;
         }

@@ -17,7 +17,7 @@ final class TcpProxy implements AutoCloseable {
     volatile boolean open;
 
     TcpProxy(URI target) throws IOException {
-        background(() -> {
+        runInBackground(() -> {
             while (true) {
                 Socket in = server.accept();
                 sockets.add(in);
@@ -27,13 +27,13 @@ final class TcpProxy implements AutoCloseable {
                 }
                 Socket out = new Socket(target.getHost(), target.getPort());
                 sockets.add(out);
-                background(() -> in.getInputStream().transferTo(out.getOutputStream()));
-                background(() -> out.getInputStream().transferTo(in.getOutputStream()));
+                runInBackground(() -> in.getInputStream().transferTo(out.getOutputStream()));
+                runInBackground(() -> out.getInputStream().transferTo(in.getOutputStream()));
             }
         });
     }
 
-    private static void background(Callable<?> work) {
+    private static void runInBackground(Callable<?> work) {
         new Thread(new FutureTask<>(work)).start();
     }
 
@@ -41,7 +41,7 @@ final class TcpProxy implements AutoCloseable {
         return server.getLocalPort();
     }
 
-    void cut() throws IOException {
+    void cutConnections() throws IOException {
         open = false;
         for (Socket socket : sockets) {
             socket.close();
@@ -51,6 +51,6 @@ final class TcpProxy implements AutoCloseable {
     @Override
     public void close() throws IOException {
         server.close();
-        cut();
+        cutConnections();
     }
 }
