@@ -2,129 +2,129 @@ import { isTemporary } from "./backlog.js";
 import { refused } from "./errors.js";
 import { Stranger } from "./nodes.js";
 import { now } from "./platform.js";
-import { retries } from "./retries.js";
+import { retryScheduler } from "./retries.js";
 import { logError, logKeys, messageOf } from "./warnings.js";
-const MOST = 100_000;
-const AT_ONCE = 128;
-const ROUND = 1000; // ms after which a round leaves the rest to the next one
-const SILENCE = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
-const UNDATED = 30_000; // ms for which a reserve without a deadline may be under way
-const OLD_FOR = 60_000; // ms for which a cluster that lacks abandon is not asked again
+const MAX_CLAIMS = 100_000;
+const MAX_CONCURRENT_ABANDONS = 128;
+const ROUND_DURATION = 1000; // ms after which a round leaves the rest to the next one
+const REQUEST_TIMEOUT = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
+const MAX_RESERVE_DELAY = 30_000; // ms for which a reserve without a deadline may be under way
+const UNSUPPORTED_RECHECK_INTERVAL = 60_000; // ms for which a cluster that lacks abandon is not asked again
 function proxyLacksRoute(error) {
     const { cause } = error;
     return cause instanceof Stranger && [403, 404, 405].includes(cause.status);
 }
-function isOlder({ code, detail }) {
+function isAbandonUnsupported({ code, detail }) {
     return code === "upgrade_needed" || code === "route_not_found" || (code === "invalid_request" && detail.includes("op must be"));
 }
-export class GiveBacks {
-    constructor(cluster, most = MOST) {
+export class AbandonQueue {
+    constructor(cluster, maxClaims = MAX_CLAIMS) {
         this.cluster = cluster;
-        this.most = most;
+        this.maxClaims = maxClaims;
         this.urgent = false;
         this.due = new Set();
-        this.later = new Map(); // from when each is due
-        this.resting = false; // the last round has left some to the next
-        this.moved = -Infinity; // when one was last added or decided
-        this.oldUntil = -Infinity;
+        this.scheduled = new Map(); // from when each is due
+        this.awaitsNextRound = false; // the last round has left some to the next
+        this.lastProgressAt = -Infinity; // when one was last added or decided
+        this.unsupportedUntil = -Infinity;
     }
     get size() {
-        return this.due.size + this.later.size;
+        return this.due.size + this.scheduled.size;
     }
-    get patience() {
-        return Math.min(SILENCE, this.cluster.settleTimeout);
+    get requestTimeout() {
+        return Math.min(REQUEST_TIMEOUT, this.cluster.settleTimeout);
     }
-    add(unused) {
-        if (now() < this.oldUntil)
-            return this.inFormerWay(unused);
-        if (this.size >= this.most)
-            return this.logDropped(unused, `${this.size} claims already wait to be given back`);
-        this.later.set(unused, Infinity);
-        retries.add(this);
-        this.cluster.background.start(this.begin(unused));
+    add(claim) {
+        if (now() < this.unsupportedUntil)
+            return this.releaseOnOlderCluster(claim);
+        if (this.size >= this.maxClaims)
+            return this.logDroppedClaim(claim, `${this.size} claims already wait to be given back`);
+        this.scheduled.set(claim, Infinity);
+        retryScheduler.addQueue(this);
+        this.cluster.background.start(this.abandonAfterReserveEnds(claim));
     }
     /** It must not overtake its own reserve, or the claim would stay until that one's deadline. */
-    async begin(unused) {
-        await unused.tries.underWay;
-        this.later.delete(unused);
-        this.due.add(unused);
-        this.moved = now();
-        if (!this.resting)
-            await this.round();
+    async abandonAfterReserveEnds(claim) {
+        await claim.tries.underWay;
+        this.scheduled.delete(claim);
+        this.due.add(claim);
+        this.lastProgressAt = now();
+        if (!this.awaitsNextRound)
+            await this.runOrJoinRound();
     }
     async retry() {
-        this.wake(now());
-        await this.round();
+        this.markScheduledClaimsDue(now());
+        await this.runOrJoinRound();
         await this.cluster.idle();
     }
     /** Asks once more for each claim, for as long as the cluster decides. A silent one gets at least `lastTry` milliseconds. */
     async flush(lastTry) {
         const ends = now() + this.cluster.settleTimeout;
-        await this.running;
-        this.wake(Number.MAX_VALUE);
-        await this.round(ends, () => Math.max(now() + Math.min(lastTry, this.patience), this.moved + this.patience));
+        await this.currentRound;
+        this.markScheduledClaimsDue(Number.MAX_VALUE);
+        await this.runOrJoinRound(ends, () => Math.max(now() + Math.min(lastTry, this.requestTimeout), this.lastProgressAt + this.requestTimeout));
     }
-    wake(until) {
-        for (const [unused, at] of this.later) {
+    markScheduledClaimsDue(until) {
+        for (const [claim, at] of this.scheduled) {
             if (at > until)
                 continue;
-            this.later.delete(unused);
-            this.due.add(unused);
+            this.scheduled.delete(claim);
+            this.due.add(claim);
         }
     }
     /** Sends those that are due, until one gets no decision. Without `deadline` each node is tried once. */
-    async round(ends = now() + ROUND, deadline) {
+    async runOrJoinRound(ends = now() + ROUND_DURATION, deadline) {
         if (this.due.size)
-            this.running ??= this.sendAll(ends, deadline);
-        await this.running;
+            this.currentRound ??= this.abandonDueClaims(ends, deadline);
+        await this.currentRound;
     }
-    async sendAll(ends, deadline) {
+    async abandonDueClaims(ends, deadline) {
         // One first: an outage costs one request in each round, however many claims wait.
-        for (let count = 1; this.due.size && (count === 1 || now() < ends); count = AT_ONCE) {
-            const some = [];
-            for (const unused of this.due)
-                if (some.push(unused) === count)
+        for (let count = 1; this.due.size && (count === 1 || now() < ends); count = MAX_CONCURRENT_ABANDONS) {
+            const batch = [];
+            for (const claim of this.due)
+                if (batch.push(claim) === count)
                     break;
-            const until = deadline?.() ?? now() + this.patience;
-            const decided = await Promise.all(some.map((unused) => this.send(unused, until, !deadline)));
+            const until = deadline?.() ?? now() + this.requestTimeout;
+            const decided = await Promise.all(batch.map((claim) => this.tryAbandon(claim, until, !deadline)));
             if (decided.includes(false))
                 break;
             if (count === 1)
-                ends = Math.max(ends, now() + ROUND); // a slow cluster still gets one batch
+                ends = Math.max(ends, now() + ROUND_DURATION); // a slow cluster still gets one batch
         }
-        this.running = undefined;
-        this.resting = this.due.size > 0;
+        this.currentRound = undefined;
+        this.awaitsNextRound = this.due.size > 0;
         if (!this.size)
-            retries.delete(this);
+            retryScheduler.removeQueue(this);
     }
     /** Reports whether the cluster has decided. */
-    async send(unused, deadline, oneRound) {
+    async tryAbandon(claim, deadline, oneRound) {
         try {
-            if (now() < this.oldUntil)
-                this.inFormerWay(unused);
+            if (now() < this.unsupportedUntil)
+                this.releaseOnOlderCluster(claim);
             else
-                this.judge(unused, await this.abandonThroughProxy(unused, deadline, oneRound));
+                this.scheduleRecheckIfUnclaimed(claim, await this.abandonVerifyingProxyRefusal(claim, deadline, oneRound));
         }
         catch (e) {
             if (isTemporary(e) && !proxyLacksRoute(e)) {
-                this.due.delete(unused);
-                this.due.add(unused); // to the end, so that it cannot block the others
+                this.due.delete(claim);
+                this.due.add(claim); // to the end, so that it cannot block the others
                 return false;
             }
-            if (proxyLacksRoute(e) || isOlder(e)) {
-                this.oldUntil = now() + OLD_FOR;
-                this.inFormerWay(unused);
+            if (proxyLacksRoute(e) || isAbandonUnsupported(e)) {
+                this.unsupportedUntil = now() + UNSUPPORTED_RECHECK_INTERVAL;
+                this.releaseOnOlderCluster(claim);
             }
             else {
-                this.logDropped(unused, messageOf(e));
+                this.logDroppedClaim(claim, messageOf(e));
             }
         }
-        this.due.delete(unused);
-        this.moved = now();
+        this.due.delete(claim);
+        this.lastProgressAt = now();
         return true;
     }
     /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-    async abandonThroughProxy({ body }, deadline, oneRound) {
+    async abandonVerifyingProxyRefusal({ body }, deadline, oneRound) {
         try {
             return await this.cluster.abandon(body, deadline, oneRound);
         }
@@ -132,37 +132,37 @@ export class GiveBacks {
             if (!proxyLacksRoute(e))
                 throw e;
         }
-        await this.cluster.reserveNothing(body.attemptId, deadline, oneRound).catch((e) => {
+        await this.cluster.pingWithEmptyReserve(body.attemptId, deadline, oneRound).catch((e) => {
             if (isTemporary(e) || proxyLacksRoute(e))
                 throw refused("idempotency_unavailable", "the proxy reaches no node");
         });
         return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
     }
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
-    judge(unused, { outcome, time }) {
+    scheduleRecheckIfUnclaimed(claim, { outcome, time }) {
         if (outcome !== "unclaimed")
             return;
-        const { tries } = unused;
+        const { tries } = claim;
         if (tries.undated)
-            tries.deadline = Math.max(tries.deadline, time + UNDATED);
+            tries.deadline = Math.max(tries.deadline, time + MAX_RESERVE_DELAY);
         tries.undated = false;
         if (time <= tries.deadline)
-            this.later.set(unused, now() + tries.deadline - time + 1);
+            this.scheduled.set(claim, now() + tries.deadline - time + 1);
     }
-    inFormerWay(unused) {
-        this.cluster.background.start(unused.formerly().catch((e) => {
+    releaseOnOlderCluster(claim) {
+        this.cluster.background.start(claim.formerly().catch((e) => {
             if (isTemporary(e))
-                this.logDropped(unused, messageOf(e)); // any other refusal says that the attempt holds no claim
+                this.logDroppedClaim(claim, messageOf(e)); // any other refusal says that the attempt holds no claim
         }));
     }
-    logDropped({ body }, why) {
-        logError(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.remedy}`);
+    logDroppedClaim({ body }, why) {
+        logError(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.operatorAdvice}`);
     }
     report() {
-        const keys = [...this.due, ...this.later.keys()].map(({ body }) => String(body.key));
-        logKeys("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.remedy);
+        const keys = [...this.due, ...this.scheduled.keys()].map(({ body }) => String(body.key));
+        logKeys("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.operatorAdvice);
     }
-    get remedy() {
+    get operatorAdvice() {
         return `if such a key becomes uncertain, check that this process is its holder, and settle it with onced resolve -n ${this.cluster.namespace}`;
     }
 }

@@ -2,22 +2,22 @@
 // fields that the user names may be missing: to any other, null may mean "remove it" and absence "leave it".
 import { canonical } from "./canonical.js";
 import { isServer, nextTurn, now, sha256 } from "./platform.js";
-import { Content } from "./request.js";
-import { isPlain } from "./tags.js";
-const MOST = 1024; // digests: all subsets of 10 fields, or any 3 of 17
-const LEAST = 16; // however large the request is
-const MOST_BYTES = 16 << 20; // that are hashed for one conflict
-const SLICE = 4; // ms after which a search lets the event loop go on
+import { NormalizedRequest } from "./request.js";
+import { isPlainObject } from "./tags.js";
+const MAX_DIGESTS = 1024; // digests: all subsets of 10 fields, or any 3 of 17
+const MIN_DIGESTS = 16; // however large the request is
+const MAX_HASHED_BYTES = 16 << 20; // that are hashed for one conflict
+const TIME_SLICE = 4; // ms after which a search lets the event loop go on
 /** Returns a function that reports whether the request has a digest without some of its added fields, or undefined if none of them is null. */
-export async function formerForms(request, added) {
+export async function digestMatcherWithoutAddedFields(request, added) {
     if (!added.length)
         return undefined;
     const named = [...new Set(added)].map((name) => ({ name, byType: new Map() }));
-    const content = await Content.of(request, () => undefined, (object, members) => {
+    const content = await NormalizedRequest.of(request, () => undefined, (object, members) => {
         for (const { name, byType } of named) {
             if (members[name] !== null)
                 continue;
-            const type = isPlain(object) ? Object.keys(members).sort().join() : Object.getPrototypeOf(object);
+            const type = isPlainObject(object) ? Object.keys(members).sort().join() : Object.getPrototypeOf(object);
             if (!byType.has(type))
                 byType.set(type, []);
             byType.get(type)?.push(members);
@@ -27,44 +27,44 @@ export async function formerForms(request, added) {
     const inOneType = named.flatMap(({ name, byType }) => Array.from(byType.values(), (objects) => ({ name, objects })));
     if (!everywhere.length)
         return undefined;
-    return (wanted) => search(content, forms(everywhere, inOneType), wanted);
+    return (wanted) => anyOmissionMatchesDigest(content, fieldSetsToOmit(everywhere, inOneType), wanted);
 }
 /** A type may have gained a field that another type has always had. */
-function* forms(everywhere, inOneType) {
+function* fieldSetsToOmit(everywhere, inOneType) {
     yield* subsets(everywhere);
     if (inOneType.length > everywhere.length)
         yield* subsets(inOneType);
 }
-async function search(content, candidates, wanted) {
+async function anyOmissionMatchesDigest(content, candidates, wanted) {
     let tried = 0, bytes = 0, sliceEnds = -Infinity;
     for (const dropped of candidates) {
         if (now() >= sliceEnds) {
-            await ownTurn();
-            sliceEnds = now() + SLICE;
+            await yieldToEventLoop();
+            sliceEnds = now() + TIME_SLICE;
         }
-        assign(dropped, undefined);
-        content.sort();
+        setFieldsTo(dropped, undefined);
+        content.sortSetsAndMaps();
         const text = canonical(content.json);
-        assign(dropped, null);
+        setFieldsTo(dropped, null);
         if (`sha256-${await sha256(text)}` === wanted)
             return true;
         tried++;
         bytes += text.length;
-        if (tried === MOST || (tried >= LEAST && bytes >= MOST_BYTES))
+        if (tried === MAX_DIGESTS || (tried >= MIN_DIGESTS && bytes >= MAX_HASHED_BYTES))
             break;
     }
     return false;
 }
 let lastTurn = Promise.resolve();
 /** Waits for a turn of the event loop that no other search has, so that many conflicts hold it no longer than one. */
-function ownTurn() {
+function yieldToEventLoop() {
     const turn = () => new Promise((resolve) => nextTurn(resolve));
     if (!isServer())
         return turn(); // the turn of another request may never come
     lastTurn = lastTurn.then(turn);
     return lastTurn;
 }
-function assign(fields, value) {
+function setFieldsTo(fields, value) {
     for (const { name, objects } of fields) {
         for (const object of objects)
             object[name] = value;
@@ -75,18 +75,18 @@ function* subsets(items) {
     for (let count = 1; count <= items.length; count++)
         yield items.slice(-count);
     for (let count = 1; count < items.length; count++) {
-        const sets = choices(items, items.length, count);
+        const sets = combinations(items, items.length, count);
         sets.next(); // the last ones
         yield* sets;
     }
 }
-function* choices(items, below, count) {
+function* combinations(items, below, count) {
     if (count === 0) {
         yield [];
         return;
     }
     for (let i = below - 1; i >= count - 1; i--) {
-        for (const rest of choices(items, i, count - 1))
+        for (const rest of combinations(items, i, count - 1))
             yield [items[i], ...rest];
     }
 }

@@ -2,10 +2,10 @@
 export class Background {
     constructor() {
         this.running = 0;
-        this.waiting = [];
+        this.idleWaiters = [];
         this.end = () => {
-            if (--this.running === 0 && this.waiting.length)
-                for (const resolve of this.waiting.splice(0))
+            if (--this.running === 0 && this.idleWaiters.length)
+                for (const resolve of this.idleWaiters.splice(0))
                     resolve();
         };
     }
@@ -19,6 +19,6 @@ export class Background {
     }
     async idle() {
         while (this.running)
-            await new Promise((resolve) => this.waiting.push(resolve));
+            await new Promise((resolve) => this.idleWaiters.push(resolve));
     }
 }

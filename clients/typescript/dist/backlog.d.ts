@@ -1,5 +1,5 @@
 import type { Verbatim } from "./jsontext.js";
-import { Retried } from "./retries.js";
+import { RetryQueue } from "./retries.js";
 import { Warn } from "./warnings.js";
 /** How work has ended. */
 export interface Outcome {
@@ -13,7 +13,7 @@ export interface Outcome {
     warn: Warn;
 }
 /** What a Backlog needs of a cluster. Calls try each node once. */
-export interface Recorder {
+export interface OutcomeRecorder {
     readonly namespace: string;
     record(outcome: Outcome, deadline: number): Promise<void>;
     /** Asks the cluster for its generation. */
@@ -23,15 +23,15 @@ export interface Recorder {
 }
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export declare const isTemporary: (error: unknown) => boolean;
-export declare class Backlog implements Retried {
+export declare class OutcomeRetryQueue implements RetryQueue {
     private readonly cluster;
-    private readonly mostOutcomes;
-    private readonly mostCharacters;
+    private readonly maxOutcomes;
+    private readonly maxCharacters;
     readonly urgent = true;
     private readonly outcomes;
-    private characters;
+    private responseCharacters;
     private notBefore;
-    constructor(cluster: Recorder, mostOutcomes?: number, mostCharacters?: number);
+    constructor(cluster: OutcomeRecorder, maxOutcomes?: number, maxCharacters?: number);
     get size(): number;
     has(key: string, token: string): boolean;
     /** Keeps an outcome: without its response if there is no room for that. */
@@ -43,8 +43,8 @@ export declare class Backlog implements Retried {
     /** Makes one round, and leaves no request behind. */
     retry(): Promise<void>;
     /** Reports whether the outcome has left the backlog. */
-    private send;
+    private resend;
     /** Logs the outcomes that are left. */
     report(): void;
-    private get remedy();
+    private get operatorAdvice();
 }

@@ -1,71 +1,71 @@
 // Outcomes that could not be recorded in time. They are sent again for as long as the process lives.
 import { Unavailable } from "./errors.js";
 import { now } from "./platform.js";
-import { retries } from "./retries.js";
+import { retryScheduler } from "./retries.js";
 import { logError, logKeys, messageOf } from "./warnings.js";
-const MOST_OUTCOMES = 100_000, MOST_CHARACTERS = 32 << 20; // the second is for their responses
-const TIMEOUT = 10_000; // ms; of one outcome in one round
-const AT_ONCE = 256;
+const MAX_OUTCOMES = 100_000, MAX_RESPONSE_CHARACTERS = 32 << 20; // the second is for their responses
+const RESEND_TIMEOUT = 10_000; // ms; of one outcome in one round
+const MAX_CONCURRENT_RESENDS = 256;
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export const isTemporary = (error) => error instanceof Unavailable || error?.code === "unauthorized";
-const idOf = ({ body }) => `${body.key} ${body.token}`;
-const sizeOf = ({ response }) => (typeof response === "object" ? response.text.length : 0);
-const nameOf = ({ op, body }) => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
-export class Backlog {
-    constructor(cluster, mostOutcomes = MOST_OUTCOMES, mostCharacters = MOST_CHARACTERS) {
+const outcomeId = ({ body }) => `${body.key} ${body.token}`;
+const responseSize = ({ response }) => (typeof response === "object" ? response.text.length : 0);
+const describeOutcome = ({ op, body }) => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
+export class OutcomeRetryQueue {
+    constructor(cluster, maxOutcomes = MAX_OUTCOMES, maxCharacters = MAX_RESPONSE_CHARACTERS) {
         this.cluster = cluster;
-        this.mostOutcomes = mostOutcomes;
-        this.mostCharacters = mostCharacters;
+        this.maxOutcomes = maxOutcomes;
+        this.maxCharacters = maxCharacters;
         this.urgent = true;
         this.outcomes = new Map();
-        this.characters = 0;
+        this.responseCharacters = 0;
         this.notBefore = 0; // by Retry-After
     }
     get size() {
         return this.outcomes.size;
     }
     has(key, token) {
-        return this.outcomes.has(idOf({ body: { key, token } }));
+        return this.outcomes.has(outcomeId({ body: { key, token } }));
     }
     /** Keeps an outcome: without its response if there is no room for that. */
     keep(outcome, retryAfter = 0) {
         this.forget(outcome);
-        if (this.size >= this.mostOutcomes) {
-            logError(`${nameOf(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.remedy}`);
+        if (this.size >= this.maxOutcomes) {
+            logError(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.operatorAdvice}`);
             return;
         }
-        if (this.characters + sizeOf(outcome) > this.mostCharacters) {
+        if (this.responseCharacters + responseSize(outcome) > this.maxCharacters) {
             outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
             outcome = { ...outcome, response: "omitted" };
         }
-        this.outcomes.set(idOf(outcome), outcome);
-        this.characters += sizeOf(outcome);
+        this.outcomes.set(outcomeId(outcome), outcome);
+        this.responseCharacters += responseSize(outcome);
         this.notBefore = now() + retryAfter;
-        retries.add(this);
+        retryScheduler.addQueue(this);
     }
     /** Drops the outcome of this attempt, if one is kept. */
     forget(outcome) {
-        const kept = this.size ? this.outcomes.get(idOf(outcome)) : undefined;
+        const kept = this.size ? this.outcomes.get(outcomeId(outcome)) : undefined;
         if (!kept)
             return;
-        this.outcomes.delete(idOf(kept));
-        this.characters -= sizeOf(kept);
+        this.outcomes.delete(outcomeId(kept));
+        this.responseCharacters -= responseSize(kept);
         if (!this.size)
-            retries.delete(this);
+            retryScheduler.removeQueue(this);
     }
     /** Sends the outcomes until one gets no decision within `timeout` milliseconds. */
-    async flush(timeout = TIMEOUT) {
+    async flush(timeout = RESEND_TIMEOUT) {
         if (now() < this.notBefore)
             return;
         // One first: an outage costs one request in each round, however many outcomes wait.
-        for (let count = 1; this.size; count = AT_ONCE) {
-            const some = [];
+        for (let count = 1; this.size; count = MAX_CONCURRENT_RESENDS) {
+            const batch = [];
             for (const outcome of this.outcomes.values())
-                if (some.push(outcome) === count)
+                if (batch.push(outcome) === count)
                     break;
-            let asked;
-            const deadline = now() + timeout, generation = () => (asked ??= this.cluster.generation(deadline));
-            if ((await Promise.all(some.map((outcome) => this.send(outcome, deadline, generation)))).includes(false))
+            let generationRequest;
+            const deadline = now() + timeout, generation = () => (generationRequest ??= this.cluster.generation(deadline));
+            if ((await Promise.all(batch.map((outcome) => this.resend(outcome, deadline, generation)))).includes(false))
                 return;
         }
     }
@@ -75,7 +75,7 @@ export class Backlog {
         await this.cluster.idle();
     }
     /** Reports whether the outcome has left the backlog. */
-    async send(outcome, deadline, generation) {
+    async resend(outcome, deadline, generation) {
         try {
             // A restored cluster may have forgotten a later attempt that succeeded.
             if (outcome.op === "fail" && (await generation()) > outcome.generation)
@@ -83,31 +83,31 @@ export class Backlog {
             await this.cluster.record(outcome, deadline);
         }
         catch (e) {
-            if (!this.outcomes.has(idOf(outcome)))
+            if (!this.outcomes.has(outcomeId(outcome)))
                 return true; // it was settled meanwhile
             if (isTemporary(e)) {
                 this.notBefore = now() + e.retryAfter;
-                const kept = this.outcomes.get(idOf(outcome));
-                this.outcomes.delete(idOf(kept));
-                this.outcomes.set(idOf(kept), kept); // to the end, so that it cannot block the others
+                const kept = this.outcomes.get(outcomeId(outcome));
+                this.outcomes.delete(outcomeId(kept));
+                this.outcomes.set(outcomeId(kept), kept); // to the end, so that it cannot block the others
                 return false;
             }
-            if (!recordedBefore(outcome, e))
-                logError(`${nameOf(outcome)} could not be recorded (${messageOf(e)}): ${this.remedy}`);
+            if (!wasRecordedByEarlierTry(outcome, e))
+                logError(`${describeOutcome(outcome)} could not be recorded (${messageOf(e)}): ${this.operatorAdvice}`);
         }
         this.forget(outcome);
         return true;
     }
     /** Logs the outcomes that are left. */
     report() {
-        logKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(nameOf), this.remedy);
+        logKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(describeOutcome), this.operatorAdvice);
     }
-    get remedy() {
+    get operatorAdvice() {
         return `check the record, and settle it with onced resolve -n ${this.cluster.namespace}`;
     }
 }
 /** Reports whether an error means that an earlier try, with the response that was dropped since, got through. */
-function recordedBefore({ op, response }, error) {
+function wasRecordedByEarlierTry({ op, response }, error) {
     const { code, record } = error;
     return response === "omitted" && code === "idempotency_already_settled" && record?.status === (op === "commit" ? "committed" : "failed") && !record.resolution;
 }

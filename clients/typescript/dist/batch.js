@@ -1,15 +1,15 @@
 // The format of a joined batch: many tries in one request, each answered as if it had come alone.
-import { itemTexts, memberText } from "./jsontext.js";
-export function batchOf(tries, mode) {
+import { rawJsonArrayItems, rawJsonMember } from "./jsontext.js";
+export function buildBatchRequest(tries, mode) {
     const { token, connectTimeout } = tries[tries.length - 1];
-    return { op: `batch?joined=${mode}`, method: "POST", body: `{"operations":[${tries.map(item).join()}]}`, token, connectTimeout, parked: 0 };
+    return { op: `batch?joined=${mode}`, method: "POST", body: `{"operations":[${tries.map(encodeBatchItem).join()}]}`, token, connectTimeout, parked: 0 };
 }
 /** Every body is an object with at least one field. */
-function item({ op, notAfter, traceparent, body = "" }) {
+function encodeBatchItem({ op, notAfter, traceparent, body = "" }) {
     return `{"op":"${op}",${notAfter ? `"deadline":"${notAfter}",` : ""}${traceparent ? `"traceparent":${JSON.stringify(traceparent)},` : ""}${body.slice(1)}`;
 }
 /** Splits the response to a batch of `count` tries. Returns undefined if it does not have their results. */
-export function resultsOf(response, count) {
+export function parseBatchResults(response, count) {
     const { results } = (response.body ?? {}), { head, sent } = response;
     if (response.status !== 200 || !Array.isArray(results) || results.length !== count || !results.every(Boolean))
         return undefined;
@@ -19,15 +19,15 @@ export function resultsOf(response, count) {
             return body?.again === "joined" ? "joined" : "alone";
         if (body?.record?.responseLeftOut)
             return "alone"; // the batch had no room for it
-        return { status, head, body, sent, text: () => memberText((texts ??= itemTexts(memberText(response.text(), "results")))[i], "body") };
+        return { status, head, body, sent, text: () => rawJsonMember((texts ??= rawJsonArrayItems(rawJsonMember(response.text(), "results")))[i], "body") };
     });
 }
 /** Reports whether one of the tries, the size or the route may be why a batch has no results. */
-export function retryAlone({ status }) {
+export function shouldRetryUnbatched({ status }) {
     return status >= 400 && status < 500 && status !== 429;
 }
 /** Returns for how many milliseconds no batch is sent to a node after this response. A cluster that is slow or busy goes on getting batches. */
-export function pauseAfter({ status, body }) {
+export function batchingPauseAfterFailure({ status, body }) {
     if ([429, 502, 503, 504].includes(status))
         return 0;
     return body?.detail === 'query: unknown parameter "joined"' ? 30_000 : 1000;

@@ -1,7 +1,7 @@
 // Conversions between bytes and text.
 import { nodeBuffer } from "./platform.js";
 let encoder, decoder;
-export const utf8 = (text) => (encoder ??= new TextEncoder()).encode(text);
+export const toUtf8 = (text) => (encoder ??= new TextEncoder()).encode(text);
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
 export function fromUtf8(bytes) {
     try {
@@ -11,7 +11,7 @@ export function fromUtf8(bytes) {
         return undefined;
     }
 }
-export function latin1(text) {
+export function toLatin1(text) {
     const bytes = new Uint8Array(text.length);
     for (let i = 0; i < text.length; i++)
         bytes[i] = text.charCodeAt(i);
@@ -23,23 +23,23 @@ export function fromLatin1(bytes) {
         text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + 8192));
     return text;
 }
-export const base64 = (bytes) => nodeBuffer()?.from(bytes).toString("base64") ?? btoa(fromLatin1(bytes));
+export const toBase64 = (bytes) => nodeBuffer()?.from(bytes).toString("base64") ?? btoa(fromLatin1(bytes));
 /** Returns base64 in groups that are too short for redaction to take them for a secret. */
-export function grouped(bytes) {
-    const dense = base64(bytes);
+export function toSpacedBase64(bytes) {
+    const dense = toBase64(bytes);
     let text = dense.slice(0, 12);
     for (let at = 12; at < dense.length; at += 12)
         text += ` ${dense.slice(at, at + 12)}`;
     return text;
 }
-export const ungrouped = (text) => latin1(atob(text.replace(/ /g, "")));
+export const fromSpacedBase64 = (text) => toLatin1(atob(text.replace(/ /g, "")));
 export function concat(list) {
     const all = new Uint8Array(list.reduce((sum, b) => sum + b.length, 0));
     list.reduce((at, b) => (all.set(b, at), at + b.length), 0);
     return all;
 }
 /** Joins parts, each with its length, so that different lists never have the same bytes. */
-export function framed(parts) {
+export function joinWithLengthPrefixes(parts) {
     return concat(parts.flatMap((part) => {
         const length = new Uint8Array(8);
         new DataView(length.buffer).setUint32(4, part.length);
@@ -47,4 +47,4 @@ export function framed(parts) {
     }));
 }
 /** Sorts pairs by their first element. Equal ones keep their order. */
-export const byName = (pairs) => [...pairs].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
+export const sortPairsByName = (pairs) => [...pairs].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));

@@ -1,25 +1,25 @@
 import { Background } from "./background.js";
-import { Backlog, isTemporary } from "./backlog.js";
+import { OutcomeRetryQueue, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
 import { effectIdOf } from "./effectid.js";
 import { Conflict, Expired, NotStarted, Refused, Unavailable, Uncertain, refused } from "./errors.js";
-import { formerForms } from "./addedfields.js";
-import { GiveBacks } from "./abandonqueue.js";
+import { digestMatcherWithoutAddedFields } from "./addedfields.js";
+import { AbandonQueue } from "./abandonqueue.js";
 import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
-import { Verbatim, memberText } from "./jsontext.js";
-import { API_KEY, KEY_REMEDY } from "./keys.js";
-import { Lookalikes } from "./requestclasses.js";
-import { SentKeys, isCorrelationId } from "./naming.js";
+import { Verbatim, rawJsonMember } from "./jsontext.js";
+import { VALID_KEY, INVALID_KEY_HINT } from "./keys.js";
+import { RequestClassTracker } from "./requestclasses.js";
+import { SentKeyField, isCorrelationId } from "./naming.js";
 import { Unanswered, Unreadable } from "./nodes.js";
 import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
-import { requestDigest, requestDigestAtOnce } from "./request.js";
-import { retries } from "./retries.js";
-import { traced } from "./span.js";
-const LARGEST = 1 << 20; // bytes that a node accepts
-const LAST_TRY = 1000; // ms that idle gives the outcomes that are not recorded yet
-const MOST_DOUBTS = 20_000; // attempts that are remembered
+import { requestDigest, tryRequestDigestSync } from "./request.js";
+import { retryScheduler } from "./retries.js";
+import { traceCall } from "./span.js";
+const MAX_RESPONSE_BYTES = 1 << 20; // bytes that a node accepts
+const LAST_TRY_TIMEOUT = 1000; // ms that idle gives the outcomes that are not recorded yet
+const MAX_TRACKED_DOUBTS = 20_000; // attempts that are remembered
 /** Claims and settles keys. */
 export class Cluster {
     constructor(nodes, budget, settleTimeout, warn, shared) {
@@ -27,21 +27,21 @@ export class Cluster {
         this.budget = budget;
         this.settleTimeout = settleTimeout;
         this.warn = warn;
-        this.doubts = new Map(); // when attempts were first known to be in doubt
-        this.lookalikes = new Lookalikes();
+        this.doubtFirstSeenAt = new Map(); // when attempts were first known to be in doubt
+        this.requestClasses = new RequestClassTracker();
         this.background = shared?.background ?? new Background();
-        this.sentKeys = shared?.sentKeys ?? new SentKeys();
-        this.claiming = shared?.claiming ?? new Map();
-        this.backlog = shared?.backlog ?? new Backlog({
+        this.sentKeys = shared?.sentKeys ?? new SentKeyField();
+        this.abortableClaims = shared?.abortableClaims ?? new Map();
+        this.backlog = shared?.backlog ?? new OutcomeRetryQueue({
             namespace: nodes.namespace,
-            record: (outcome, deadline) => this.record(outcome, deadline, true),
-            generation: (deadline) => this.currentGeneration(deadline),
+            record: (outcome, deadline) => this.sendOutcome(outcome, deadline, true),
+            generation: (deadline) => this.fetchGeneration(deadline),
             idle: () => nodes.idle(),
         });
-        this.giveBacks = shared?.giveBacks ?? new GiveBacks({
+        this.giveBacks = shared?.giveBacks ?? new AbandonQueue({
             namespace: nodes.namespace, background: this.background, settleTimeout,
-            abandon: (body, deadline, oneRound) => this.abandon(body, deadline, oneRound),
-            reserveNothing: (attemptId, deadline, oneRound) => this.nodes.call({ op: "reserve", body: { key: "", attemptId }, deadline, oneRound }, () => {
+            abandon: (body, deadline, oneRound) => this.sendAbandon(body, deadline, oneRound),
+            pingWithEmptyReserve: (attemptId, deadline, oneRound) => this.nodes.call({ op: "reserve", body: { key: "", attemptId }, deadline, oneRound }, () => {
                 throw new Unreadable("the response accepts a reserve without a key");
             }),
             idle: () => nodes.idle(),
@@ -62,11 +62,11 @@ export class Cluster {
     /** Waits for the work that is still running in the background. */
     async idle() {
         // Callers that were just aborted have yet to start giving their keys back.
-        await Promise.allSettled([...this.claiming].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
+        await Promise.allSettled([...this.abortableClaims].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
         await this.background.idle();
-        await this.backlog.flush(LAST_TRY);
+        await this.backlog.flush(LAST_TRY_TIMEOUT);
         this.backlog.report();
-        await this.giveBacks.flush(LAST_TRY);
+        await this.giveBacks.flush(LAST_TRY_TIMEOUT);
         await this.background.idle(); // an older cluster takes claims back in the background
         this.giveBacks.report();
         await this.nodes.idle();
@@ -78,12 +78,12 @@ export class Cluster {
      * attempt.
      */
     doubtedFor(token) {
-        const attempt = `${this.nodes.generation} ${token}`, since = this.doubts.get(attempt);
+        const attempt = `${this.nodes.generation} ${token}`, since = this.doubtFirstSeenAt.get(attempt);
         if (since !== undefined)
             return now() - since;
-        if (this.doubts.size >= MOST_DOUBTS)
-            this.doubts.clear();
-        this.doubts.set(attempt, now());
+        if (this.doubtFirstSeenAt.size >= MAX_TRACKED_DOUBTS)
+            this.doubtFirstSeenAt.clear();
+        this.doubtFirstSeenAt.set(attempt, now());
         return 0;
     }
     /** Does the work if nobody has done it, and returns the outcome. */
@@ -92,9 +92,9 @@ export class Cluster {
     }
     /** Like once, for work that settles its key itself. */
     withHold(call, work) {
-        return traced(this.nodes.namespace, call?.operation, (span) => this.claimAndWork(call, work, span));
+        return traceCall(this.nodes.namespace, call?.operation, (span) => this.claimAndRun(call, work, span));
     }
-    async claimAndWork(call, work, span) {
+    async claimAndRun(call, work, span) {
         const claimed = await this.claim(call, span), warn = this.warnAbout(call.operation);
         if ("record" in claimed) {
             if (mayBeRounded(claimed.record.response))
@@ -119,47 +119,47 @@ export class Cluster {
     }
     /** Returns a Hold if the caller must do the work, otherwise the record. */
     claim(call, span) {
-        const claim = call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+        const claim = call.probe ? this.claimProbingIfUncertain(call, call.probe) : this.claimWithoutProbe(call);
         if (!span)
             return claim;
-        span.calls(call.key, call.operation);
+        span.setKeyAndOperation(call.key, call.operation);
         return claim.then((claimed) => {
             if ("hold" in claimed)
-                span.granted(claimed.hold.attempt.number);
+                span.noteClaimGranted(claimed.hold.attempt.number);
             else
-                span.replays(claimed.record);
+                span.noteReplay(claimed.record);
             return claimed;
         });
     }
-    async claimAsking(call, probe) {
+    async claimProbingIfUncertain(call, probe) {
         settler(this, probe); // throws at once if the probe is not valid
-        return this.claimOnce(call).catch(async (e) => {
+        return this.claimWithoutProbe(call).catch(async (e) => {
             if (!(e instanceof Uncertain) || !(await untilKnown(this, call, probe, e)))
                 throw e;
-            return this.claimOnce(call);
+            return this.claimWithoutProbe(call);
         });
     }
-    claimOnce(call) {
+    claimWithoutProbe(call) {
         if (this.backlog.size || this.giveBacks.size)
-            retries.hurry();
-        const claim = this.take(call);
+            retryScheduler.retryNowIfDue();
+        const claim = this.claimKey(call);
         if (!call.signal)
             return claim;
-        this.claiming.set(claim, call.signal);
-        return claim.finally(() => this.claiming.delete(claim));
+        this.abortableClaims.set(claim, call.signal);
+        return claim.finally(() => this.abortableClaims.delete(claim));
     }
-    async take(call) {
+    async claimKey(call) {
         const reserve = { key: call.key, operation: call.operation ?? "", holder: await holder() };
         if (call.more)
             Object.assign(reserve, call.more);
         try {
-            reserve.requestHash = requestDigestAtOnce(call.request) ?? (await this.digestOf(call));
+            reserve.requestHash = tryRequestDigestSync(call.request) ?? (await this.digestRequestAndWarn(call));
         }
         catch (e) {
             throw refused("invalid_request", e.message, { cause: e });
         }
         if (call.sentKey !== undefined)
-            reserve.sentKey = this.sentKeys.field(call.sentKey, call.key);
+            reserve.sentKey = this.sentKeys.valueForReserve(call.sentKey, call.key);
         if (isCorrelationId(call.correlationId))
             reserve.correlationId = call.correlationId;
         else if (call.correlationId)
@@ -176,16 +176,16 @@ export class Cluster {
         reserve.attemptId = randomIdAtOnce() ?? (await randomId());
         const tries = new Unanswered(), { generation } = this.nodes;
         try {
-            const granted = await this.negotiate(call, reserve, tries, deadline, waitUntil);
+            const granted = await this.reserveWithFallbacks(call, reserve, tries, deadline, waitUntil);
             if (granted.body.outcome === "replayed")
-                return { record: granted.body.record, response: () => memberText(memberText(granted.text(), "record"), "response") };
+                return { record: granted.body.record, response: () => rawJsonMember(rawJsonMember(granted.text(), "record"), "response") };
             const hold = new Hold(this, granted, call);
             if (call.redriveFor !== undefined && !effectIdOf(hold.attempt) && !call.idOptional) {
                 hold.attempt.effectId = await randomId();
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
             if (!hold.beginAtOnce())
-                await hold.begin((why) => this.giveBack(reserve, generation, tries, failing(why)));
+                await hold.begin((why) => this.abandonPossibleClaim(reserve, generation, tries, rejectWith(why)));
             return { hold };
         }
         catch (e) {
@@ -193,13 +193,13 @@ export class Cluster {
                 throw e;
             e.key ??= call.key;
             if (e.code === "idempotency_key_invalid")
-                e.message += `; ${KEY_REMEDY}`;
+                e.message += `; ${INVALID_KEY_HINT}`;
             if (tries.any && e instanceof Unavailable) {
                 e.applied = "unknown";
-                this.giveBack(reserve, generation, tries, this.reserveAndRelease(reserve));
+                this.abandonPossibleClaim(reserve, generation, tries, this.reserveThenReleaseFallback(reserve));
             }
             else if (tries.any && !(e instanceof Conflict || e instanceof Expired)) {
-                this.giveBack(reserve, generation, tries, nothing); // an earlier try may yet get the key that this one was refused
+                this.abandonPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
             }
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
@@ -209,20 +209,20 @@ export class Cluster {
         }
     }
     /** Digests a request that is not plain data, and warns of what that does not see. */
-    async digestOf({ key, operation, request }) {
+    async digestRequestAndWarn({ key, operation, request }) {
         const warn = this.warnAbout(operation), classes = new Set();
         const requestHash = await requestDigest(request, warn, classes);
-        this.lookalikes.check(`${key} ${operation} ${requestHash}`, classes, warn);
+        this.requestClasses.warnIfClassesDiffer(`${key} ${operation} ${requestHash}`, classes, warn);
         return requestHash;
     }
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
-    async negotiate(call, reserve, tries, deadline, waitUntil) {
+    async reserveWithFallbacks(call, reserve, tries, deadline, waitUntil) {
         for (const seen = new Set();;) {
             try {
                 return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
             }
             catch (e) {
-                if (e instanceof Refused && this.sentKeys.dropAfter(e, reserve))
+                if (e instanceof Refused && this.sentKeys.dropIfUnsupported(e, reserve))
                     continue;
                 if (!(e instanceof Refused) || seen.has(e.code))
                     throw e;
@@ -234,7 +234,7 @@ export class Cluster {
                     tries.any = false;
                 }
                 else if (e instanceof Conflict) {
-                    if (await this.adoptRecord(call, reserve))
+                    if (await this.adaptReserveToPreDeployRecord(call, reserve))
                         continue;
                     if (!call.formerRequest)
                         throw e;
@@ -257,27 +257,27 @@ export class Cluster {
         }
     }
     /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
-    async adoptRecord(call, reserve) {
-        const hadDigest = await formerForms(call.request, [call.addedFields ?? []].flat()), formers = [call.formerOperations ?? []].flat();
+    async adaptReserveToPreDeployRecord(call, reserve) {
+        const matchesFormerDigest = await digestMatcherWithoutAddedFields(call.request, [call.addedFields ?? []].flat()), formerOperations = [call.formerOperations ?? []].flat();
         // Records from before 0.1.0 have a digest in which every container is {}.
-        const emptied = call.addedFields || call.formerRequest ? reserve.requestHash : await digest(call.request).catch(() => reserve.requestHash);
-        if (!hadDigest && !formers.length && emptied === reserve.requestHash)
+        const emptyContainersDigest = call.addedFields || call.formerRequest ? reserve.requestHash : await digest(call.request).catch(() => reserve.requestHash);
+        if (!matchesFormerDigest && !formerOperations.length && emptyContainersDigest === reserve.requestHash)
             return false;
         const record = await this.get(call.key).catch((e) => {
             if (isTemporary(e))
                 throw Object.assign(e, { applied: "no" }); // a Conflict would tell the caller not to retry
         });
-        if (!record || (record.operation !== reserve.operation && !formers.includes(String(record.operation))))
+        if (!record || (record.operation !== reserve.operation && !formerOperations.includes(String(record.operation))))
             return false;
         if (record.requestHash === reserve.requestHash) {
             if (record.operation === reserve.operation)
                 return false;
         }
-        else if (record.requestHash === emptied) {
+        else if (record.requestHash === emptyContainersDigest) {
             this.warnAbout(call.operation)("a request counts as the same as its record only if each Map, Set or other container in it is taken for {}, as before version 0.1.0. "
                 + "It may be other work. If no record is that old, set addedFields: [], which makes this a conflict and ends this warning", "containers");
         }
-        else if (!(await hadDigest?.(record.requestHash))) {
+        else if (!(await matchesFormerDigest?.(record.requestHash))) {
             return false;
         }
         reserve.operation = record.operation;
@@ -285,12 +285,12 @@ export class Cluster {
         return true;
     }
     reserve(reserve, deadline, waitUntil, signal, unanswered) {
-        const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (answer) => granted(reserve, answer));
-        return now() < waitUntil ? this.whileInFlight(send, waitUntil, signal) : send();
+        const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (response) => checkReserveResponse(reserve, response));
+        return now() < waitUntil ? this.retryWhileKeyInFlight(send, waitUntil, signal) : send();
     }
-    async whileInFlight(send, waitUntil, signal) {
+    async retryWhileKeyInFlight(send, waitUntil, signal) {
         for (;;) {
-            const asked = now();
+            const sentAt = now();
             try {
                 return await send();
             }
@@ -299,15 +299,15 @@ export class Cluster {
                 if (!(e instanceof Refused) || e.code !== "idempotency_in_flight" || at >= waitUntil)
                     throw e;
                 // If a node does not wait as long as it was asked to, do not call it in a tight loop.
-                if (at - asked < Math.min(waitUntil - asked, 20_000) / 2)
+                if (at - sentAt < Math.min(waitUntil - sentAt, 20_000) / 2)
                     await sleep(Math.min(e.retryAfter || 1000, 1000, waitUntil - at), signal);
             }
         }
     }
     /** Returns the record of a key. */
     async get(key) {
-        if (!API_KEY.test(key)) { // it would change the path
-            throw refused("idempotency_key_invalid", `${JSON.stringify(key)} is not a valid key: a key has 8 to 256 letters, digits and . _ : -; ${KEY_REMEDY}`);
+        if (!VALID_KEY.test(key)) { // it would change the path
+            throw refused("idempotency_key_invalid", `${JSON.stringify(key)} is not a valid key: a key has 8 to 256 letters, digits and . _ : -; ${INVALID_KEY_HINT}`);
         }
         return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: now() + this.budget }, ({ body }) => {
             if (body.key !== key || !body.status)
@@ -321,16 +321,16 @@ export class Cluster {
     }
     /** Sends a call that settles a key. */
     settle(op, outcome, body, deadline = now() + this.settleTimeout, oneRound = false) {
-        return this.nodes.call({ op, body, deadline, oneRound }, (answer) => {
-            if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key)
+        return this.nodes.call({ op, body, deadline, oneRound }, (response) => {
+            if (response.body.outcome !== outcome || response.body.record?.key !== body.key)
                 throw new Unreadable("the response does not match this call");
-            return answer;
+            return response;
         });
     }
     /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
     async conclude(outcome) {
         try {
-            await this.record(outcome, now() + this.settleTimeout, false);
+            await this.sendOutcome(outcome, now() + this.settleTimeout, false);
             this.backlog.forget(outcome);
         }
         catch (e) {
@@ -340,13 +340,13 @@ export class Cluster {
         }
     }
     /** Sends an outcome, without its response if that does not fit. */
-    async record({ op, body, response, warn }, deadline, oneRound) {
+    async sendOutcome({ op, body, response, warn }, deadline, oneRound) {
         const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", merged(body, more), deadline, oneRound);
-        const dropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-        if (response instanceof Verbatim && response.text.length <= LARGEST) {
+        const warnResultDropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
+        if (response instanceof Verbatim && response.text.length <= MAX_RESPONSE_BYTES) {
             try {
                 const { record } = (await send({ response })).body;
-                return record.responseOmitted ? dropped() : warnRedacted(record, warn);
+                return record.responseOmitted ? warnResultDropped() : warnRedacted(record, warn);
             }
             catch (e) {
                 if (!["request_too_large", "invalid_request"].includes(e.code))
@@ -356,9 +356,9 @@ export class Cluster {
         // The work was done, and the record must say so.
         await send(response ? { responseOmitted: true } : {});
         if (response instanceof Verbatim)
-            dropped();
+            warnResultDropped();
     }
-    async currentGeneration(deadline) {
+    async fetchGeneration(deadline) {
         await this.nodes.call({ op: "", method: "GET", deadline, oneRound: true }, () => undefined).catch((e) => {
             if (isTemporary(e))
                 throw e; // any other response has the generation too
@@ -374,10 +374,10 @@ export class Cluster {
         });
     }
     /** Gives back the claim that an attempt may hold. Its work must never begin. */
-    giveBack({ key, formerKeys, attemptId }, generation, tries, formerly) {
+    abandonPossibleClaim({ key, formerKeys, attemptId }, generation, tries, formerly) {
         this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
     }
-    abandon(body, deadline, oneRound) {
+    sendAbandon(body, deadline, oneRound) {
         return this.nodes.call({ op: "abandon", body, deadline, oneRound }, ({ body: { outcome }, head }) => {
             const time = Date.parse(head?.time ?? "");
             if (outcome === "released" || outcome === "doubted" || (outcome === "unclaimed" && time))
@@ -389,7 +389,7 @@ export class Cluster {
      * Returns what gives a claim back below feature level 6. Its time is limited, counted from now,
      * because a late reserve could take over the claim of another holder.
      */
-    reserveAndRelease(reserve) {
+    reserveThenReleaseFallback(reserve) {
         const deadline = now() + this.settleTimeout;
         return async () => {
             if (now() >= deadline)
@@ -402,16 +402,16 @@ export class Cluster {
         };
     }
 }
-const nothing = async () => undefined;
-const failing = (why) => () => Promise.reject(why);
+const doNothing = async () => undefined;
+const rejectWith = (why) => () => Promise.reject(why);
 /** Checks a 2xx answer: the work may start only if this attempt was granted this key. */
-function granted(reserve, answer) {
-    const { outcome, record, attemptId, token, leaseRemainingMs } = answer.body;
-    const ours = record?.key === reserve.key || reserve.formerKeys?.includes(record?.key);
-    const good = outcome === "replayed"
-        ? answer.status === 200 && ["committed", "failed"].includes(record?.status)
-        : outcome === "reserved" && answer.status === 201 && attemptId === reserve.attemptId && /^\d+$/.test(token) && leaseRemainingMs >= 0;
-    if (!ours || !good)
-        throw new Unreadable(`the response (${answer.status}) grants nothing to this attempt`);
-    return answer;
+function checkReserveResponse(reserve, response) {
+    const { outcome, record, attemptId, token, leaseRemainingMs } = response.body;
+    const keyMatches = record?.key === reserve.key || reserve.formerKeys?.includes(record?.key);
+    const isValid = outcome === "replayed"
+        ? response.status === 200 && ["committed", "failed"].includes(record?.status)
+        : outcome === "reserved" && response.status === 201 && attemptId === reserve.attemptId && /^\d+$/.test(token) && leaseRemainingMs >= 0;
+    if (!keyMatches || !isValid)
+        throw new Unreadable(`the response (${response.status}) grants nothing to this attempt`);
+    return response;
 }

@@ -1,51 +1,51 @@
 // The connections to one node. Each kind of call has its own share, so that renewals and outcomes
 // never wait behind claims, and claims never behind duplicates that wait for another attempt.
-import { Lane } from "./lane.js";
+import { BatchQueue } from "./lane.js";
 import { nextTurn, now } from "./platform.js";
-const OUTCOMES = ["commit", "fail", "release", "doubt"];
+const OUTCOME_OPS = ["commit", "fail", "release", "doubt"];
 export class Connections {
-    constructor(send, most, batches) {
+    constructor(send, maxConnections, isBatchingEnabled) {
         this.send = send;
-        this.batches = batches;
-        this.aloneUntil = 0;
-        this.slow = 0;
-        this.gatherings = 0;
-        const quarter = Math.floor(most / 4), eighth = Math.floor(most / 8), one = most < Infinity ? 1 : Infinity;
-        this.lanes = {
-            claims: new Lane(this, quarter, "replays-first"), waits: new Lane(this, quarter - 1), outcomes: new Lane(this, quarter),
-            renewals: new Lane(this, eighth), giveBacks: new Lane(this, one), others: new Lane(this, eighth),
+        this.isBatchingEnabled = isBatchingEnabled;
+        this.batchingDisabledUntil = 0;
+        this.slowDecisions = 0;
+        this.pendingDeliveries = 0;
+        const quarter = Math.floor(maxConnections / 4), eighth = Math.floor(maxConnections / 8), one = maxConnections < Infinity ? 1 : Infinity;
+        this.queues = {
+            claims: new BatchQueue(this, quarter, "replays-first"), waits: new BatchQueue(this, quarter - 1), outcomes: new BatchQueue(this, quarter),
+            renewals: new BatchQueue(this, eighth), abandons: new BatchQueue(this, one), others: new BatchQueue(this, eighth),
         };
     }
     exchange(message) {
-        const { op } = message, { claims, outcomes, renewals, giveBacks, others } = this.lanes;
+        const { op } = message, { claims, outcomes, renewals, abandons, others } = this.queues;
         if (message.parked)
-            return this.wait(message);
-        const lane = op === "reserve" ? claims : op === "extend" ? renewals : OUTCOMES.includes(op) ? outcomes : op === "abandon" ? giveBacks : others;
-        return lane.send(message, lane !== others && this.batches());
+            return this.sendLongPollReserve(message);
+        const queue = op === "reserve" ? claims : op === "extend" ? renewals : OUTCOME_OPS.includes(op) ? outcomes : op === "abandon" ? abandons : others;
+        return queue.sendOrEnqueue(message, queue !== others && this.isBatchingEnabled());
     }
     /**
      * A reserve that waits at the node occupies a connection. Under load it is first sent without
      * waiting, since most are no duplicates. If no connection is free, its caller polls.
      */
-    async wait(message) {
-        const { claims, waits } = this.lanes, join = this.batches(), began = now();
-        if (join ? !waits.idle : waits.full) {
-            const response = await claims.send({ ...message, parked: 0 }, join);
+    async sendLongPollReserve(message) {
+        const { claims, waits } = this.queues, mayBatch = this.isBatchingEnabled(), began = now();
+        if (mayBatch ? !waits.isIdle : waits.isFull) {
+            const response = await claims.sendOrEnqueue({ ...message, parked: 0 }, mayBatch);
             const parked = Math.trunc(message.parked - (now() - began));
-            if (response.body?.code !== "idempotency_in_flight" || waits.full || parked < 1)
+            if (response.body?.code !== "idempotency_in_flight" || waits.isFull || parked < 1)
                 return response;
             message = { ...message, parked };
         }
-        return waits.send({ ...message, body: `${message.body?.slice(0, -1)},"wait":"${message.parked}ms"}` }, false);
+        return waits.sendOrEnqueue({ ...message, body: `${message.body?.slice(0, -1)},"wait":"${message.parked}ms"}` }, false);
     }
-    gather() {
-        this.gatheringSince ??= now();
-        this.gatherings++;
+    delayBatchesUntilNextTurn() {
+        this.deliveringSince ??= now();
+        this.pendingDeliveries++;
         nextTurn(() => {
-            if (!--this.gatherings)
-                this.gatheringSince = undefined;
-            for (const lane of Object.values(this.lanes))
-                lane.advance();
+            if (!--this.pendingDeliveries)
+                this.deliveringSince = undefined;
+            for (const queue of Object.values(this.queues))
+                queue.sendDueRequests();
         });
     }
 }

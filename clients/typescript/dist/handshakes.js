@@ -1,40 +1,40 @@
 // Limits the connections that a lane is opening. A handshake costs a node as much as many calls, so a slow node must not get more of them.
 import { now } from "./platform.js";
-const MOST = 2;
-const PATIENCE = 3000; // ms after which a handshake makes room for another, because its packets may be lost
-export class Handshakes {
+const MAX_HANDSHAKES = 2;
+const STALLED_AFTER = 3000; // ms after which a handshake makes room for another, because its packets may be lost
+export class HandshakeLimiter {
     constructor() {
-        this.began = []; // the oldest first
-        this.spare = false; // a response has just freed a connection
-        this.exceeded = { limit: 0, until: 0 };
+        this.startTimes = []; // the oldest first
+        this.hasFreeConnection = false; // a response has just freed a connection
+        this.lastTimeout = { limit: 0, until: 0 };
     }
     /** Whether another request may be sent. */
-    get allowed() {
-        const { began } = this;
-        return this.spare || began.length < MOST || began[began.length - MOST] <= now() - PATIENCE;
+    get allowsRequest() {
+        const { startTimes } = this;
+        return this.hasFreeConnection || startTimes.length < MAX_HANDSHAKES || startTimes[startTimes.length - MAX_HANDSHAKES] <= now() - STALLED_AFTER;
     }
     /** Notes a request. If it has yet to get its connection, `ended` is called when it has, or never will. */
-    sent(connecting, ended) {
-        this.spare = false;
+    noteRequestSent(connecting, ended) {
+        this.hasFreeConnection = false;
         if (!connecting)
             return;
         const at = now();
-        this.began.push(at);
+        this.startTimes.push(at);
         void connecting.then(() => {
-            this.began.splice(this.began.indexOf(at), 1);
+            this.startTimes.splice(this.startTimes.indexOf(at), 1);
             ended();
         });
     }
-    responded() {
-        this.spare = true;
-        this.exceeded.until = 0;
+    noteResponse() {
+        this.hasFreeConnection = true;
+        this.lastTimeout.until = 0;
     }
     /** Notes that a connect took longer than `limit` milliseconds. */
-    timedOut(limit) {
-        this.exceeded = { limit, until: now() + PATIENCE };
+    noteConnectTimeout(limit) {
+        this.lastTimeout = { limit, until: now() + STALLED_AFTER };
     }
     /** Reports whether a try would not get a connection within its limit, as the last connect shows. */
-    hopeless(connectTimeout = Infinity) {
-        return connectTimeout <= this.exceeded.limit && now() < this.exceeded.until;
+    wouldConnectTimeOut(connectTimeout = Infinity) {
+        return connectTimeout <= this.lastTimeout.limit && now() < this.lastTimeout.until;
     }
 }

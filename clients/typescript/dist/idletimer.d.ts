@@ -1,2 +1,2 @@
 /** Sets a timer that does not keep the process alive. */
-export declare function idleTimer(run: () => void, ms: number): ReturnType<typeof setTimeout>;
+export declare function setUnrefTimeout(run: () => void, ms: number): ReturnType<typeof setTimeout>;

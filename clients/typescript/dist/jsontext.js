@@ -1,9 +1,9 @@
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
-import { byName } from "./bytes.js";
+import { sortPairsByName } from "./bytes.js";
 import { MAX_DEPTH, canonical } from "./canonical.js";
 import { merged } from "./platform.js";
 /** Returns the tokens of well-formed JSON, without commas and colons, each with its offset. */
-function* tokens(text) {
+function* tokenizeJson(text) {
     const start = /["{}[\]]|[\w.+-]+/g;
     for (let found = start.exec(text); found; found = start.exec(text)) {
         if (found[0] === '"') {
@@ -16,11 +16,11 @@ function* tokens(text) {
     }
 }
 /** Returns the numbers of well-formed JSON as they are written. */
-export const numbersOf = (text) => Array.from(tokens(text), ([token]) => token).filter((token) => /^[-\d]/.test(token));
+export const numbersOf = (text) => Array.from(tokenizeJson(text), ([token]) => token).filter((token) => /^[-\d]/.test(token));
 /** Returns the text of a member of a well-formed JSON object, or "" if there is none. */
-export function memberText(text, name) {
+export function rawJsonMember(text, name) {
     let depth = 0, from = 0, member;
-    for (const [token, at] of tokens(text)) {
+    for (const [token, at] of tokenizeJson(text)) {
         if (depth === 1 && member === undefined && token[0] === '"') {
             member = JSON.parse(token);
             continue;
@@ -40,10 +40,10 @@ export function memberText(text, name) {
     return "";
 }
 /** Returns the texts of the objects in a well-formed JSON array of objects. */
-export function itemTexts(text) {
+export function rawJsonArrayItems(text) {
     const items = [];
     let depth = 0, from = 0;
-    for (const [token, at] of tokens(text)) {
+    for (const [token, at] of tokenizeJson(text)) {
         if ((token === "{" || token === "[") && depth++ === 1)
             from = at;
         if ((token === "}" || token === "]") && --depth === 1)
@@ -52,41 +52,41 @@ export function itemTexts(text) {
     return items;
 }
 /** Returns the canonical form of a document as the cluster defines it. Throws if it has none. */
-export function canonicalText(text) {
+export function canonicalizeJsonText(text) {
     JSON.parse(text);
-    const rest = tokens(text), next = () => rest.next().value[0];
-    function value(token, depth) {
+    const rest = tokenizeJson(text), nextToken = () => rest.next().value[0];
+    function canonicalValue(token, depth) {
         if (token !== "[" && token !== "{")
-            return /^[-\d]/.test(token) ? number(token) : canonical(JSON.parse(token));
+            return /^[-\d]/.test(token) ? canonicalNumber(token) : canonical(JSON.parse(token));
         if (depth === MAX_DEPTH)
             throw new TypeError(`it nests deeper than ${MAX_DEPTH} levels`);
         if (token === "[") {
             const items = [];
-            for (let item = next(); item !== "]"; item = next())
-                items.push(value(item, depth + 1));
+            for (let item = nextToken(); item !== "]"; item = nextToken())
+                items.push(canonicalValue(item, depth + 1));
             return `[${items.join()}]`;
         }
         const members = new Map();
-        for (let quoted = next(); quoted !== "}"; quoted = next()) {
+        for (let quoted = nextToken(); quoted !== "}"; quoted = nextToken()) {
             const name = JSON.parse(quoted);
             if (members.has(name))
                 throw new TypeError(`it has the field ${quoted} twice`);
-            members.set(name, value(next(), depth + 1));
+            members.set(name, canonicalValue(nextToken(), depth + 1));
         }
-        return `{${byName(members).map(([name, member]) => `${canonical(name)}:${member}`).join()}}`;
+        return `{${sortPairsByName(members).map(([name, member]) => `${canonical(name)}:${member}`).join()}}`;
     }
-    return value(next(), 0);
+    return canonicalValue(nextToken(), 0);
 }
-const significant = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
+const significantDigits = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
 /** Integers keep their digits. Other numbers must not have the form of a different one. */
-function number(token) {
+function canonicalNumber(token) {
     const value = Number(token), form = canonical(value);
     if (/^-?\d+$/.test(token))
         return value === 0 ? "0" : token;
-    const digits = significant(token);
+    const digits = significantDigits(token);
     if (!digits || (digits.length === 17 && Math.abs(value) >= 2 ** -1022 && !Number.isInteger(value)))
         return form;
-    if (digits.length > 17 || significant(value.toExponential(digits.length - 1)) !== digits)
+    if (digits.length > 17 || significantDigits(value.toExponential(digits.length - 1)) !== digits)
         throw new TypeError(`no float holds ${token}`);
     return form;
 }

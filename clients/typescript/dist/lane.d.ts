@@ -1,6 +1,6 @@
 import { BatchMode } from "./batch.js";
 import type { Message, NodeResponse } from "./protocol.js";
-import { InFlight } from "./transport.js";
+import { InFlightRequest } from "./transport.js";
 /** One try of a call. */
 export interface Try extends Message {
     /** Milliseconds that the node has to decide. They count from when the queue last moved. */
@@ -16,48 +16,48 @@ export interface Try extends Message {
     };
 }
 /** What the lanes of a node share. */
-export interface Link {
-    send(message: Message, timeout: number): InFlight<NodeResponse>;
+export interface SharedEndpointState {
+    send(message: Message, timeout: number): InFlightRequest<NodeResponse>;
     /** Until then no batch is sent. */
-    aloneUntil: number;
+    batchingDisabledUntil: number;
     /** Counts the decisions that were slow and held others back, since a connection last broke. */
-    slow: number;
+    slowDecisions: number;
     /** Since when responses are being handed out. Their callers are about to make their next calls. */
-    gatheringSince?: number;
+    deliveringSince?: number;
     /** Sets gatheringSince, until the responses that have arrived are handed out. */
-    gather(): void;
+    delayBatchesUntilNextTurn(): void;
 }
-export declare class Lane {
-    private readonly link;
-    private readonly connections;
+export declare class BatchQueue {
+    private readonly endpoint;
+    private readonly maxConnections;
     private readonly mode;
-    private readonly joinable;
-    private readonly single;
-    private active;
-    private readonly began;
-    private moved;
+    private readonly batchable;
+    private readonly unbatched;
+    private inFlight;
+    private readonly batchStartTimes;
+    private lastDecisionAt;
     private timer?;
     private readonly handshakes;
-    constructor(link: Link, connections: number, mode?: BatchMode);
-    get idle(): boolean;
+    constructor(endpoint: SharedEndpointState, maxConnections: number, mode?: BatchMode);
+    get isIdle(): boolean;
     /** Whether one more try that is sent alone would have to wait for a response to another. */
-    get full(): boolean;
-    send(message: Try, join: boolean): Promise<NodeResponse>;
+    get isFull(): boolean;
+    sendOrEnqueue(message: Try, mayBatch: boolean): Promise<NodeResponse>;
     /** Sends what may be sent now, the oldest first. */
-    readonly advance: () => void;
-    private wakeIn;
-    private heldUntil;
+    readonly sendDueRequests: () => void;
+    private scheduleSendIn;
+    private nextSendTime;
     /** Returns how many tries fit into the next batch. */
-    private fitting;
+    private nextBatchSize;
     /** A try in a long queue does not count against the node while that works the queue off. */
-    private endOf;
-    private expire;
+    private timeoutAt;
+    private cancelIfTimedOut;
     /** Occupies one connection until the tries are answered. */
-    private carry;
+    private sendBatchUntilDone;
     /** Sends the tries that wait for a connection to another node, as soon as connects of their own would have. */
-    private turnAway;
+    private failQueuedAfterConnectTimeout;
     /** Sends tries with the timeout of the most patient one. It occupies its connection until the result is settled. */
-    private request;
+    private sendHttpRequest;
     /** Gives each try its response, and returns those that must be sent in another batch. */
-    private handOut;
+    private deliverResponses;
 }

@@ -1,34 +1,34 @@
 import { now } from "./platform.js";
-const FIRST_PAUSE = 1000, LONGEST_PAUSE = 30_000; // ms between searches; it doubles while they find nothing
-const SHUN = 30_000; // ms for which an endpoint that gave no answer is not asked
-const FORWARDED = 8; // writes that pass a follower before a search
-const DETOUR = 5; // ms that the leader may be further away: replays are best at the nearest node
-const SAMPLES = 5; // on a busy machine a single round trip says little
+const FIRST_PAUSE = 1000, MAX_PAUSE = 30_000; // ms between searches; it doubles while they find nothing
+const SKIP_SILENT_FOR = 30_000; // ms for which an endpoint that gave no answer is not asked
+const FORWARDED_WRITES_BEFORE_SEARCH = 8; // writes that pass a follower before a search
+const MAX_EXTRA_LATENCY = 5; // ms that the leader may be further away: replays are best at the nearest node
+const LATENCY_SAMPLES = 5; // on a busy machine a single round trip says little
 /**
  * Finds the leader's endpoint, by the rules of docs/code/write-a-client.md. A write that goes there
  * saves the hop through a follower.
  */
 export class Leader {
-    constructor(given, ask) {
-        this.given = given;
-        this.ask = ask;
+    constructor(configuredEndpoints, pingEndpoint) {
+        this.configuredEndpoints = configuredEndpoints;
+        this.pingEndpoint = pingEndpoint;
         this.members = new Map(); // ids by endpoint, as the cluster lists them
-        this.names = new Map(); // ids by endpoint, as they answered last
-        this.varies = new Set(); // endpoints that have answered as different nodes
-        this.shunned = new Map(); // until when
-        this.forwarded = 0;
-        this.searchAt = 0;
+        this.nodeIds = new Map(); // ids by endpoint, as they answered last
+        this.multiNodeEndpoints = new Set(); // endpoints that have answered as different nodes
+        this.skippedUntil = new Map(); // until when
+        this.forwardedWrites = 0;
+        this.nextSearchAt = 0;
         this.pause = FIRST_PAUSE;
     }
     /** Notes which node has answered at an endpoint. */
     heard(base, name) {
-        if ((this.names.get(base) ?? name) !== name)
-            this.varies.add(base);
-        this.names.set(base, name);
+        if ((this.nodeIds.get(base) ?? name) !== name)
+            this.multiNodeEndpoints.add(base);
+        this.nodeIds.set(base, name);
     }
     listed(members) {
         this.members = members;
-        if (this.endpoint && !this.usable(this.endpoint))
+        if (this.endpoint && !this.isUsableEndpoint(this.endpoint))
             this.endpoint = undefined;
     }
     drop(base) {
@@ -36,46 +36,46 @@ export class Leader {
             this.endpoint = undefined;
     }
     shun(base) {
-        this.shunned.set(base, now() + SHUN);
+        this.skippedUntil.set(base, now() + SKIP_SILENT_FOR);
     }
     /** Counts a write that the preferred endpoint has forwarded, and starts a search if one is due. */
     follow(base, leader) {
-        if (++this.forwarded < FORWARDED || now() < this.searchAt || this.endpoint || this.balancer(base))
+        if (++this.forwardedWrites < FORWARDED_WRITES_BEFORE_SEARCH || now() < this.nextSearchAt || this.endpoint || this.isLoadBalancer(base))
             return;
         const { members } = this;
         // An address that the cluster does not list may be a balancer, which must not be bypassed.
-        const peers = members.has(base) ? [...members.keys()].filter((other) => members.get(other) === leader) : this.given.filter((other) => !members.has(other));
-        const candidates = peers.filter((other) => other !== base && this.usable(other));
-        this.forwarded = 0;
+        const peers = members.has(base) ? [...members.keys()].filter((other) => members.get(other) === leader) : this.configuredEndpoints.filter((other) => !members.has(other));
+        const candidates = peers.filter((other) => other !== base && this.isUsableEndpoint(other));
+        this.forwardedWrites = 0;
         if (candidates.length)
-            this.searching = this.search(base, candidates);
+            this.searching = this.searchForLeader(base, candidates);
     }
-    async search(preferred, candidates) {
-        this.searchAt = Infinity;
+    async searchForLeader(preferred, candidates) {
+        this.nextSearchAt = Infinity;
         for (const base of candidates) {
-            if ((await this.leadsNearby(base, preferred)) && this.usable(base) && !this.balancer(preferred)) {
+            if ((await this.isNearbyLeader(base, preferred)) && this.isUsableEndpoint(base) && !this.isLoadBalancer(preferred)) {
                 [this.endpoint, this.pause] = [base, FIRST_PAUSE];
                 break;
             }
         }
-        [this.forwarded, this.searchAt] = [0, now() + this.pause];
-        this.pause = Math.min(2 * this.pause, LONGEST_PAUSE);
+        [this.forwardedWrites, this.nextSearchAt] = [0, now() + this.pause];
+        this.pause = Math.min(2 * this.pause, MAX_PAUSE);
     }
-    async leadsNearby(base, preferred) {
-        let far = await this.ask(base), near = Infinity; // this one also connects
-        for (let i = 0; i < SAMPLES && far.leads; i++) {
-            near = Math.min(near, (await this.ask(preferred)).took);
-            far = await this.ask(base);
-            if (far.leads && far.took <= near + DETOUR)
+    async isNearbyLeader(base, preferred) {
+        let far = await this.pingEndpoint(base), near = Infinity; // this one also connects
+        for (let i = 0; i < LATENCY_SAMPLES && far.leads; i++) {
+            near = Math.min(near, (await this.pingEndpoint(preferred)).took);
+            far = await this.pingEndpoint(base);
+            if (far.leads && far.took <= near + MAX_EXTRA_LATENCY)
                 return true;
         }
         return false;
     }
-    balancer(base) {
-        return new URL(base).pathname !== "/" || (this.varies.has(base) && this.members.get(base) !== this.names.get(base));
+    isLoadBalancer(base) {
+        return new URL(base).pathname !== "/" || (this.multiNodeEndpoints.has(base) && this.members.get(base) !== this.nodeIds.get(base));
     }
-    usable(base) {
-        const known = this.members.has(base) || this.given.includes(base);
-        return known && !this.balancer(base) && (this.shunned.get(base) ?? 0) <= now();
+    isUsableEndpoint(base) {
+        const known = this.members.has(base) || this.configuredEndpoints.includes(base);
+        return known && !this.isLoadBalancer(base) && (this.skippedUntil.get(base) ?? 0) <= now();
     }
 }

@@ -1,49 +1,49 @@
 import { now } from "./platform.js";
-const LONGEST_KEY = 255; // characters
-const OMIT_FOR = 60_000; // ms
-const LONGEST_CHAIN = 4; // errors that are looked at, each the cause of the one before
+const MAX_SENT_KEY_LENGTH = 255; // characters
+const OMIT_SENT_KEY_FOR = 60_000; // ms
+const MAX_CAUSE_DEPTH = 4; // errors that are looked at, each the cause of the one before
 export const isCorrelationId = (id) => typeof id === "string" && /^[ -~]{1,128}$/.test(id);
 /** Sends keys as their callers sent them, unless a node of 0.3.0 or older has just refused one. */
-export class SentKeys {
+export class SentKeyField {
     constructor() {
         this.omitUntil = -Infinity;
     }
     /** Returns the field `sentKey` of a reserve. */
-    field(sent, stored) {
+    valueForReserve(sent, stored) {
         if (typeof sent !== "string" || !sent || sent === stored || now() < this.omitUntil)
             return undefined;
-        return [...sent.slice(0, 2 * LONGEST_KEY)].slice(0, LONGEST_KEY).join("").replace(/[\p{Surrogate}\p{Cc}]/gu, "\ufffd");
+        return [...sent.slice(0, 2 * MAX_SENT_KEY_LENGTH)].slice(0, MAX_SENT_KEY_LENGTH).join("").replace(/[\p{Surrogate}\p{Cc}]/gu, "\ufffd");
     }
     /** Takes the field out of a reserve if it was refused for it, and reports whether it was. */
-    dropAfter({ code, detail }, reserve) {
+    dropIfUnsupported({ code, detail }, reserve) {
         if (reserve.sentKey === undefined || code !== "invalid_request" || !detail.includes("sentKey is not a member"))
             return false;
         reserve.sentKey = undefined;
-        this.omitUntil = now() + OMIT_FOR;
+        this.omitUntil = now() + OMIT_SENT_KEY_FOR;
         return true;
     }
 }
-const reasons = new WeakMap();
+const doubtReasons = new WeakMap();
 /** Gives an error that this package has made the reason to record if it leaves a key uncertain. */
-export function withReason(error, reason) {
-    reasons.set(error, reason);
+export function withDoubtReason(error, reason) {
+    doubtReasons.set(error, reason);
     return error;
 }
 /** Returns the reason of a doubt. It never has an error's text, which may hold secrets or a customer's data. */
-export const reasonOf = (error) => reasons.get(error) ?? `the work ended with ${describe(error)}`;
+export const reasonOf = (error) => doubtReasons.get(error) ?? `the work ended with ${describeErrorTypes(error)}`;
 /** Names the types of an error and of its causes, and says if it is a timeout. */
-export function describe(error) {
+export function describeErrorTypes(error) {
     const chain = [error];
-    while (chain.length < LONGEST_CHAIN) {
+    while (chain.length < MAX_CAUSE_DEPTH) {
         const { cause } = Object(chain[chain.length - 1]);
         if (cause === undefined)
             break;
         chain.push(cause);
     }
-    const types = [...new Set(chain.map(typeOf))].join(", caused by ");
+    const types = [...new Set(chain.map(errorTypeName))].join(", caused by ");
     return chain.some(isTimeout) ? `a timeout (${types})` : types;
 }
-function typeOf(error) {
+function errorTypeName(error) {
     if (typeof error !== "object" || error === null)
         return typeof error;
     const { constructor, name } = error;

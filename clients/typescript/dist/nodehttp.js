@@ -1,45 +1,45 @@
 // Sends requests with node:http and node:https, for what fetch cannot do: use given certificates, and ignore a proxy.
 import { node, now } from "./platform.js";
-import { BadFile, aborted, bodyOf, limitConnect } from "./transport.js";
-const RECHECK = 1000; // ms after which the files are looked at again
+import { BadFile, newAbortError, decodeBodyChunks, startConnectTimeout } from "./transport.js";
+const FILE_CHECK_INTERVAL = 1000; // ms after which the files are looked at again
 /** If a name has several addresses, the next one is tried after 250 ms. Idle connections are closed before a balancer does it. */
-const POOL = { keepAlive: true, timeout: 30_000, autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 250 };
+const AGENT_OPTIONS = { keepAlive: true, timeout: 30_000, autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 250 };
 /** Returns a transport for http:// that no proxy variable applies to. */
-export function directHttp() {
+export function proxylessHttpTransport() {
     let pool;
-    return throughPool("connect", () => (pool ??= node("http").then((module) => ({ module, agent: new module.Agent(POOL) }))));
+    return pooledTransport("connect", () => (pool ??= node("http").then((module) => ({ module, agent: new module.Agent(AGENT_OPTIONS) }))));
 }
 /** Returns a transport for https:// with the CA certificates and the client certificate in these files, which may change. */
-export function httpsWith(caFile, certificate) {
-    let made, latest, checked = 0;
-    async function check() {
+export function httpsTransportWithCertificates(caFile, certificate) {
+    let pool, latest, checkedAt = 0;
+    async function reloadCertificatesIfChanged() {
         const fs = await node("fs/promises");
         const files = [caFile, certificate].filter((name) => Boolean(name));
         const stamp = (await Promise.all(files.map((name) => fs.stat(name)))).map((s) => s.mtimeMs).join();
-        if (made?.stamp !== stamp) {
+        if (pool?.stamp !== stamp) {
             const cert = certificate && (await fs.readFile(certificate));
             const key = certificate && (await fs.readFile(certificate.replace(/\.[^./\\]*$/, ".key")).catch(() => cert));
             const ca = caFile && (await fs.readFile(caFile));
             if (ca && !ca.includes("CERTIFICATE-----"))
                 throw new Error(`${caFile} has no certificate in PEM format`); // Node would ignore it
             const module = await node("https"), { createSecureContext } = await node("tls");
-            made = { stamp, module, agent: new module.Agent({ ...POOL, secureContext: createSecureContext({ ca: ca || undefined, cert, key }) }) };
+            pool = { stamp, module, agent: new module.Agent({ ...AGENT_OPTIONS, secureContext: createSecureContext({ ca: ca || undefined, cert, key }) }) };
         }
-        return made;
+        return pool;
     }
-    return throughPool("secureConnect", () => {
-        if (!latest || now() - checked >= RECHECK) {
-            checked = Infinity; // calls that start together share one check, and so one pool
-            latest = check().catch((e) => Promise.reject(new BadFile("the CA file or the client certificate", e)));
-            latest.then(() => (checked = now()), () => (latest = undefined));
+    return pooledTransport("secureConnect", () => {
+        if (!latest || now() - checkedAt >= FILE_CHECK_INTERVAL) {
+            checkedAt = Infinity; // calls that start together share one check, and so one pool
+            latest = reloadCertificatesIfChanged().catch((e) => Promise.reject(new BadFile("the CA file or the client certificate", e)));
+            latest.then(() => (checkedAt = now()), () => (latest = undefined));
         }
         return latest;
     });
 }
-function throughPool(connected, pool) {
+function pooledTransport(connected, pool) {
     return ({ base, path, method, headers, body, connectTimeout }) => {
-        let request, stopped, hasConnection;
-        const connecting = new Promise((resolve) => (hasConnection = resolve));
+        let request, stopped, markConnected;
+        const connecting = new Promise((resolve) => (markConnected = resolve));
         const response = pool().then(({ module, agent }) => new Promise((resolve, reject) => {
             if (stopped)
                 throw stopped;
@@ -47,27 +47,27 @@ function throughPool(connected, pool) {
                 const parts = [];
                 message.on("data", (part) => parts.push(part));
                 message.on("error", reject);
-                message.on("end", () => resolve({ status: message.statusCode, header: (name) => message.headers[name.toLowerCase()], text: bodyOf(parts) }));
+                message.on("end", () => resolve({ status: message.statusCode, header: (name) => message.headers[name.toLowerCase()], text: decodeBodyChunks(parts) }));
             }));
             sent.on("error", reject);
             sent.on("socket", (socket) => {
                 if (sent.reusedSocket || !socket.connecting)
-                    return hasConnection();
-                socket.on(connected, hasConnection);
+                    return markConnected();
+                socket.on(connected, markConnected);
                 if (connectTimeout === undefined)
                     return;
-                const endLimit = limitConnect(connectTimeout, (why) => sent.destroy(why));
+                const cancelConnectTimeout = startConnectTimeout(connectTimeout, (why) => sent.destroy(why));
                 for (const event of [connected, "close"])
-                    socket.on(event, endLimit);
+                    socket.on(event, cancelConnectTimeout);
             });
             sent.end(body);
         }));
-        response.then(hasConnection, hasConnection);
+        response.then(markConnected, markConnected);
         return {
             response,
             connecting,
             stop() {
-                stopped = aborted();
+                stopped = newAbortError();
                 request?.destroy(stopped);
             },
         };

@@ -7,36 +7,36 @@ export class WrongCluster extends Error {
 /** Exchanges messages with the nodes of one cluster, and rejects the responses of any other. */
 export class Protocol {
     /** Without `configured` the first lineage that a node names is kept. "any" accepts all. */
-    constructor(transport, namespace, configured) {
+    constructor(transport, namespace, configuredLineage) {
         this.transport = transport;
         this.namespace = namespace;
-        this.configured = configured;
+        this.configuredLineage = configuredLineage;
         /** It rises with each restore. */
         this.generation = 0;
-        this.formatted = { at: 0, text: "" };
-        if (configured !== undefined && !/^[\w.-]{1,64}$/.test(configured)) {
-            throw new TypeError(`lineage: ${JSON.stringify(configured)} is not valid: use the lineage that "onced status" shows, or "any"`);
+        this.lastFormattedTime = { at: 0, text: "" };
+        if (configuredLineage !== undefined && !/^[\w.-]{1,64}$/.test(configuredLineage)) {
+            throw new TypeError(`lineage: ${JSON.stringify(configuredLineage)} is not valid: use the lineage that "onced status" shows, or "any"`);
         }
-        if (configured !== "any")
-            this.lineage = configured;
+        if (configuredLineage !== "any")
+            this.lineage = configuredLineage;
     }
     /** Returns a moment of the monotonic clock in the cluster's time, if that is known. */
     clusterTime(moment) {
-        if (!this.time)
+        if (!this.clusterTimeSample)
             return undefined;
-        const at = Math.trunc(this.time.told + moment - this.time.sent + 1);
-        if (at !== this.formatted.at)
-            this.formatted = { at, text: new Date(at).toISOString() };
-        return this.formatted.text;
+        const at = Math.trunc(this.clusterTimeSample.clusterMs + moment - this.clusterTimeSample.sent + 1);
+        if (at !== this.lastFormattedTime.at)
+            this.lastFormattedTime = { at, text: new Date(at).toISOString() };
+        return this.lastFormattedTime.text;
     }
     /** Sends a message that the node must decide within `timeout` milliseconds. */
     send(base, message, timeout) {
         const { op, method, body, connectTimeout, parked } = message, sent = now();
         const path = op.startsWith("/") ? op : `/v1/namespaces/${this.namespace}${op && "/"}${op}`;
-        const { response, connecting, stop } = this.transport({ base, path, method, body, connectTimeout, headers: this.headers(message, timeout) });
-        return { response: response.then((got) => this.read(base, got, sent, parked > 0)), connecting, stop };
+        const { response, connecting, stop } = this.transport({ base, path, method, body, connectTimeout, headers: this.buildRequestHeaders(message, timeout) });
+        return { response: response.then((got) => this.checkAndParseResponse(base, got, sent, parked > 0)), connecting, stop };
     }
-    headers({ body, token, notAfter, traceparent, version: expected }, timeout) {
+    buildRequestHeaders({ body, token, notAfter, traceparent, version: expected }, timeout) {
         const headers = {
             Accept: "application/json",
             // A little less than the timeout of the try, so that the node's own "no decision" arrives.
@@ -58,34 +58,34 @@ export class Protocol {
             headers.Authorization = `Bearer ${token}`;
         return headers;
     }
-    read(base, { status, header, text }, sent, parked) {
+    checkAndParseResponse(base, { status, header, text }, sent, parked) {
         this.checkLineage(base, header("Onced-Lineage"));
         const head = { node: header("Onced-Node") ?? "", leader: header("Onced-Leader") ?? "", members: header("Onced-Members") ?? "", time: header("Onced-Time") ?? "", header };
         if (head.node)
             this.checkGeneration(base, Number(header("Onced-Generation") ?? 0));
-        const told = Date.parse(head.time);
+        const clusterMs = Date.parse(head.time);
         // If the call waited at the node, its log time is from long after the sending.
-        if (told && (!parked || !this.time || this.time.told + now() - this.time.sent < told))
-            this.time = { told, sent };
-        return { status, head, body: parse(text), text: () => text, sent };
+        if (clusterMs && (!parked || !this.clusterTimeSample || this.clusterTimeSample.clusterMs + now() - this.clusterTimeSample.sent < clusterMs))
+            this.clusterTimeSample = { clusterMs, sent };
+        return { status, head, body: tryParseJson(text), text: () => text, sent };
     }
     /** A response without the header comes from a proxy, from version 0.1.0, or from a node that is starting. */
-    checkLineage(base, told) {
-        if (!told || this.configured === "any" || (this.lineage ??= told) === told)
+    checkLineage(base, reported) {
+        if (!reported || this.configuredLineage === "any" || (this.lineage ??= reported) === reported)
             return;
-        const remedy = this.configured ? "correct the option lineage or ONCED_LINEAGE" : "restart this program";
-        throw new WrongCluster(`${base} belongs to another cluster (its lineage is ${told}, this client expects ${this.lineage}): ` +
+        const remedy = this.configuredLineage ? "correct the option lineage or ONCED_LINEAGE" : "restart this program";
+        throw new WrongCluster(`${base} belongs to another cluster (its lineage is ${reported}, this client expects ${this.lineage}): ` +
             `check the endpoints, or ${remedy} if the cluster was replaced on purpose`);
     }
-    checkGeneration(base, told) {
-        if (told < this.generation) {
-            throw new Error(`${base} was left behind when the cluster was restored (generation ${told}, the cluster is at ${this.generation}): ` +
+    checkGeneration(base, reported) {
+        if (reported < this.generation) {
+            throw new Error(`${base} was left behind when the cluster was restored (generation ${reported}, the cluster is at ${this.generation}): ` +
                 "its responses are discarded; stop it, and remove it from the endpoints");
         }
-        this.generation = told;
+        this.generation = reported;
     }
 }
-function parse(text) {
+function tryParseJson(text) {
     try {
         return JSON.parse(text) ?? {};
     }

@@ -1,27 +1,27 @@
 import { Members } from "./tags.js";
 import type { Warn } from "./warnings.js";
 /** Like requestDigest, but undefined unless the request is plain data, and can be digested without waiting. */
-export declare const requestDigestAtOnce: (request: unknown) => string | undefined;
+export declare const tryRequestDigestSync: (request: unknown) => string | undefined;
 /** Returns the digest of a request in which containers count by their content. It adds the names of its classes to `classes`. */
 export declare function requestDigest(request: unknown, warn: Warn, classes?: Set<string>): Promise<string>;
 /** Gets each object with fields, and the copy that stands for it. */
-type Seen = (object: object, members: Members) => void;
+type ObjectVisitor = (object: object, members: Members) => void;
 /** What counts of a request. */
-export declare class Content {
+export declare class NormalizedRequest {
     private readonly warn;
-    private readonly seen;
+    private readonly visitObject;
     json: unknown;
     private readonly files;
     private readonly unordered;
     private constructor();
-    static of(request: unknown, warn: Warn, seen: Seen): Promise<Content>;
+    static of(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedRequest>;
     /** Puts the items of sets and maps into their canonical order. */
-    sort(): void;
-    private read;
-    private item;
-    private pairs;
+    sortSetsAndMaps(): void;
+    private normalize;
+    private normalizeItem;
+    private normalizePairs;
     /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
-    private container;
-    private withoutOrder;
+    private normalizeContainer;
+    private tagUnorderedContainer;
 }
 export {};

@@ -1,11 +1,11 @@
-import { byName, fromLatin1, utf8 } from "./bytes.js";
+import { sortPairsByName, fromLatin1, toUtf8 } from "./bytes.js";
 import { MAX_DEPTH, canonical, digest, digestAtOnce } from "./canonical.js";
 import { sha256 } from "./platform.js";
-import { bytesTag, className, entry, hasToJSON, isPlain, kindOf, tag } from "./tags.js";
-import { checkContainer, checkFields, checkToJSON } from "./unhashedfields.js";
-const sorted = (items) => byName(items.map((item) => [fromLatin1(utf8(canonical(item))), item])).map(([, item]) => item);
+import { encodeTaggedBytes, className, encodeMapEntry, hasToJSON, isPlainObject, builtinClassName, withTypeTag } from "./tags.js";
+import { warnIfContainerHasExtraFields, warnIfObjectHasUnhashedFields, warnIfToJsonOmitsFields } from "./unhashedfields.js";
+const sortByCanonicalJson = (items) => sortPairsByName(items.map((item) => [fromLatin1(toUtf8(canonical(item))), item])).map(([, item]) => item);
 /** Reports whether a value has only what JSON.parse makes, so that it is its own content. */
-function isData(value, depth) {
+function isPlainJsonData(value, depth) {
     if (typeof value !== "object" || value === null)
         return typeof value !== "function" && typeof value !== "bigint";
     const array = Array.isArray(value);
@@ -13,89 +13,89 @@ function isData(value, depth) {
         return false;
     const items = Object.values(value);
     const fields = array ? value.length : Object.getOwnPropertyNames(value).length + Object.getOwnPropertySymbols(value).length;
-    return items.length === fields && items.every((item) => isData(item, depth + 1));
+    return items.length === fields && items.every((item) => isPlainJsonData(item, depth + 1));
 }
 /** Like requestDigest, but undefined unless the request is plain data, and can be digested without waiting. */
-export const requestDigestAtOnce = (request) => (isData(request, 0) ? digestAtOnce(request) : undefined);
+export const tryRequestDigestSync = (request) => (isPlainJsonData(request, 0) ? digestAtOnce(request) : undefined);
 /** Returns the digest of a request in which containers count by their content. It adds the names of its classes to `classes`. */
 export async function requestDigest(request, warn, classes) {
-    if (isData(request, 0))
+    if (isPlainJsonData(request, 0))
         return digest(request);
-    const content = await Content.of(request, warn, (object) => {
-        if (!isPlain(object))
+    const content = await NormalizedRequest.of(request, warn, (object) => {
+        if (!isPlainObject(object))
             classes?.add(className(object));
     });
     return digest(content.json);
 }
 /** What counts of a request. */
-export class Content {
-    constructor(warn, seen) {
+export class NormalizedRequest {
+    constructor(warn, visitObject) {
         this.warn = warn;
-        this.seen = seen;
+        this.visitObject = visitObject;
         this.files = [];
         this.unordered = []; // the tags of sets and maps, inner ones first
     }
-    static async of(request, warn, seen) {
-        const content = new Content(warn, seen);
-        content.json = content.read(request, 0);
+    static async of(request, warn, visitObject) {
+        const content = new NormalizedRequest(warn, visitObject);
+        content.json = content.normalize(request, 0);
         for (const [file, members] of content.files)
             members.sha256 = await sha256(new Uint8Array(await file.arrayBuffer()));
-        content.sort();
+        content.sortSetsAndMaps();
         return content;
     }
     /** Puts the items of sets and maps into their canonical order. */
-    sort() {
+    sortSetsAndMaps() {
         for (const container of this.unordered)
-            container.value = sorted(container.value);
+            container.value = sortByCanonicalJson(container.value);
     }
-    read(given, depth) {
+    normalize(given, depth) {
         let value = given;
         if (hasToJSON(given)) {
             value = given.toJSON();
-            checkToJSON(given, value, this.warn);
+            warnIfToJsonOmitsFields(given, value, this.warn);
         }
         if (typeof value !== "object" || value === null)
             return value;
         if (depth === MAX_DEPTH)
             throw new TypeError(`the request nests deeper than ${MAX_DEPTH} levels`);
-        const container = this.container(value, depth);
+        const container = this.normalizeContainer(value, depth);
         if (container !== undefined) {
-            checkContainer(value, this.warn);
+            warnIfContainerHasExtraFields(value, this.warn);
             return container;
         }
-        checkFields(value, this.warn);
-        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.item(item, depth)]));
-        this.seen(given, members);
+        warnIfObjectHasUnhashedFields(value, this.warn);
+        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeItem(item, depth)]));
+        this.visitObject(given, members);
         return members;
     }
-    item(item, depth) {
-        return typeof item === "object" ? this.read(item, depth + 1) : item;
+    normalizeItem(item, depth) {
+        return typeof item === "object" ? this.normalize(item, depth + 1) : item;
     }
-    pairs(given, depth) {
-        return Array.from(given, ([key, item]) => [this.item(key, depth), this.item(item, depth)]);
+    normalizePairs(given, depth) {
+        return Array.from(given, ([key, item]) => [this.normalizeItem(key, depth), this.normalizeItem(item, depth)]);
     }
     /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
-    container(value, depth) {
+    normalizeContainer(value, depth) {
         if (Array.isArray(value))
-            return value.map((item) => this.item(item, depth));
-        switch (kindOf(value)) {
+            return value.map((item) => this.normalizeItem(item, depth));
+        switch (builtinClassName(value)) {
             case "Map": {
-                const map = value, read = this.pairs(map, depth);
+                const map = value, read = this.normalizePairs(map, depth);
                 // An empty one needs its tag: {} is the former digest of every Map, and would match them all.
                 if (map.size && [...map.keys()].every((key) => typeof key === "string"))
                     return Object.fromEntries(read);
-                return this.withoutOrder("map", read.map(([key, item]) => entry(key, item)));
+                return this.tagUnorderedContainer("map", read.map(([key, item]) => encodeMapEntry(key, item)));
             }
             case "Set":
-                return this.withoutOrder("set", Array.from(value, (item) => this.item(item ?? null, depth)));
+                return this.tagUnorderedContainer("set", Array.from(value, (item) => this.normalizeItem(item ?? null, depth)));
             case "URLSearchParams":
             case "Headers":
             case "FormData":
-                return tag("pairs", this.pairs(byName(value), depth).map(([name, item]) => entry(name, item)));
+                return withTypeTag("pairs", this.normalizePairs(sortPairsByName(value), depth).map(([name, item]) => encodeMapEntry(name, item)));
             case "ArrayBuffer":
             case "SharedArrayBuffer":
             case "DataView":
-                return bytesTag(value);
+                return encodeTaggedBytes(value);
             case "Blob":
             case "File": {
                 const file = value, members = { name: file.name, type: file.type };
@@ -103,7 +103,7 @@ export class Content {
                 return members;
             }
             case "RegExp":
-                return tag("regexp", [value.source, value.flags]);
+                return withTypeTag("regexp", [value.source, value.flags]);
             case "Number":
             case "Boolean":
             case "BigInt":
@@ -111,8 +111,8 @@ export class Content {
         }
         return undefined;
     }
-    withoutOrder(type, items) {
-        const container = tag(type, items);
+    tagUnorderedContainer(type, items) {
+        const container = withTypeTag(type, items);
         this.unordered.push(container);
         return container;
     }

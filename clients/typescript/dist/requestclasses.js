@@ -1,17 +1,17 @@
-const MOST = 4096; // calls that are remembered
+const MAX_REMEMBERED_CALLS = 4096; // calls that are remembered
 /** Remembers the classes in the latest requests. */
-export class Lookalikes {
+export class RequestClassTracker {
     constructor() {
         this.classes = new Map();
     }
     /** Warns if the same call had other classes before. `call` has its key, operation and digest. */
-    check(call, classes, warn) {
+    warnIfClassesDiffer(call, classes, warn) {
         if (!classes.size)
             return;
         const names = [...classes].sort().join(", ");
         const before = this.classes.get(call);
         if (before === undefined) {
-            if (this.classes.size >= MOST)
+            if (this.classes.size >= MAX_REMEMBERED_CALLS)
                 this.classes.clear();
             this.classes.set(call, names);
         }

@@ -1,18 +1,18 @@
 import { MAX_DEPTH } from "./canonical.js";
-import { bytesTag, className, entry, hasToJSON, hidesContent, isObject, isPlain, kindOf, tag } from "./tags.js";
+import { encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasHiddenContent, isObject, isPlainObject, builtinClassName, withTypeTag } from "./tags.js";
 import { messageOf } from "./warnings.js";
 /** Refuses, before a claim, what would not do its work when it is called. */
 export function checkWork(run) {
     if (typeof run !== "function")
         throw new TypeError("the work must be a function, as in () => pay(order)");
-    if (kindOf(run).endsWith("GeneratorFunction"))
+    if (builtinClassName(run).endsWith("GeneratorFunction"))
         throw new TypeError("a generator works only after it has returned: use a function that returns an array");
 }
 /** Waits for work that a returned value still stands for: a generator, or promises inside it. */
 export async function finished(value) {
     if (typeof value !== "object" || value === null)
         return value;
-    if (/^((Async)?Generator|Iterator Helper)$/.test(kindOf(value))) {
+    if (/^((Async)?Generator|Iterator Helper)$/.test(builtinClassName(value))) {
         const items = [];
         for await (const item of value)
             items.push(item);
@@ -23,13 +23,13 @@ export async function finished(value) {
         let inside = [];
         if (Array.isArray(item) || item instanceof Map || item instanceof Set)
             inside = item.values();
-        else if (isObject(item) && isPlain(item))
+        else if (isObject(item) && isPlainObject(item))
             inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
         for (const inner of inside)
             if (typeof inner === "object")
                 found.add(inner);
     }
-    const promises = [...found].filter((item) => kindOf(item) === "Promise");
+    const promises = [...found].filter((item) => builtinClassName(item) === "Promise");
     for (const end of promises.length ? await Promise.allSettled(promises) : []) {
         // Wrapped, because a NotStarted of one part says nothing about the others.
         if (end.status === "rejected")
@@ -43,108 +43,108 @@ export async function finished(value) {
  */
 export function resultOf(value, warn) {
     try {
-        const writer = new Writer(warn), { json = null, first = null } = writer.write(value, "", 0, false);
-        return writer.beyondJson ? { json: writer.write(value, "", 0, true).json, first: value } : { json, first };
+        const encoder = new ResultEncoder(warn), { json = null, first = null } = encoder.encode(value, "", 0, false);
+        return encoder.stringifyWouldThrow ? { json: encoder.encode(value, "", 0, true).json, first: value } : { json, first };
     }
     catch (e) {
         warn(`the result cannot be recorded (${messageOf(e)}): a retry gets NotReplayable`);
         return { json: undefined, first: value };
     }
 }
-class Writer {
+class ResultEncoder {
     constructor(warn) {
         this.warn = warn;
         /** JSON.stringify would refuse the value. */
-        this.beyondJson = false;
-        this.converted = 0; // values that the first caller gets from their toJSON
+        this.stringifyWouldThrow = false;
+        this.toJsonCalls = 0; // values that the first caller gets from their toJSON
     }
     /** With `exact` the first caller keeps the original, so dates and buffers need tags too. */
-    write(given, name, depth, exact) {
+    encode(given, name, depth, exact) {
         let value = given;
-        if (exact && kindOf(value) === "Date" && value.toJSON())
-            return { json: tag("datetime", value.toJSON()), first: value };
-        if (exact && kindOf(value) === "Uint8Array" && hasToJSON(value))
-            return { json: bytesTag(given, "Buffer"), first: value };
+        if (exact && builtinClassName(value) === "Date" && value.toJSON())
+            return { json: withTypeTag("datetime", value.toJSON()), first: value };
+        if (exact && builtinClassName(value) === "Uint8Array" && hasToJSON(value))
+            return { json: encodeTaggedBytes(given, "Buffer"), first: value };
         if (hasToJSON(value)) {
             if (exact)
-                this.differs(className(value));
+                this.warnReplayWillDiffer(className(value));
             else
-                this.converted++;
+                this.toJsonCalls++;
             value = value.toJSON(name);
         }
-        if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(kindOf(value)))
+        if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(builtinClassName(value)))
             value = value.valueOf();
         if (typeof value !== "object" || value === null)
-            return { json: this.scalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0
+            return { json: this.encodeScalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0
         if (depth === MAX_DEPTH)
             throw new TypeError(`it is circular, or nests deeper than ${MAX_DEPTH} levels`);
         if (Array.isArray(value)) {
-            const items = Array.from(value, (item, i) => this.write(item, String(i), depth + 1, exact));
+            const items = Array.from(value, (item, i) => this.encode(item, String(i), depth + 1, exact));
             return { json: items.map((item) => item.json ?? null), first: items.map((item) => item.first ?? null) };
         }
-        const json = this.tagged(value, (item) => this.write(item, "", depth + 1, true).json ?? null);
-        return json ? { json, first: value } : this.object(value, depth, exact);
+        const json = this.encodeBuiltinWithTypeTag(value, (item) => this.encode(item, "", depth + 1, true).json ?? null);
+        return json ? { json, first: value } : this.encodeObject(value, depth, exact);
     }
-    scalar(value, exact) {
+    encodeScalar(value, exact) {
         switch (typeof value) {
             case "bigint":
-                this.beyondJson ||= !exact;
-                return tag("bigint", String(value));
+                this.stringifyWouldThrow ||= !exact;
+                return withTypeTag("bigint", String(value));
             case "number":
-                return Number.isFinite(value) ? value : tag("number", String(value));
+                return Number.isFinite(value) ? value : withTypeTag("number", String(value));
             case "string":
-                return this.text(value);
+                return this.replaceLoneSurrogates(value);
             case "function":
             case "symbol":
-                this.differs(typeof value);
+                this.warnReplayWillDiffer(typeof value);
                 return undefined;
         }
         return value;
     }
-    text(value) {
+    replaceLoneSurrogates(value) {
         if (!/[\ud800-\udfff]/.test(value))
             return value;
-        const whole = value.replace(/\p{Surrogate}/gu, "\ufffd");
-        if (whole !== value)
+        const wellFormed = value.replace(/\p{Surrogate}/gu, "\ufffd");
+        if (wellFormed !== value)
             this.warn("the result has half of a surrogate pair, which is no text: a retry gets U+FFFD in its place");
-        return whole;
+        return wellFormed;
     }
-    tagged(value, inner) {
-        const kind = kindOf(value), entries = () => Array.from(value, ([key, item]) => entry(inner(key), inner(item)));
+    encodeBuiltinWithTypeTag(value, encodeItem) {
+        const kind = builtinClassName(value), encodeEntries = () => Array.from(value, ([key, item]) => encodeMapEntry(encodeItem(key), encodeItem(item)));
         switch (kind) {
             case "Map":
-                return tag("map", entries());
+                return withTypeTag("map", encodeEntries());
             case "Set":
-                return tag("set", Array.from(value, inner));
+                return withTypeTag("set", Array.from(value, encodeItem));
             case "URLSearchParams":
-                return tag("pairs", entries());
+                return withTypeTag("pairs", encodeEntries());
             case "Headers":
             case "FormData":
-                return tag("pairs", entries(), kind);
+                return withTypeTag("pairs", encodeEntries(), kind);
             case "Uint8Array":
-                return bytesTag(value);
+                return encodeTaggedBytes(value);
             case "ArrayBuffer":
             case "DataView":
-                return bytesTag(value, kind);
+                return encodeTaggedBytes(value, kind);
             case "RegExp":
-                return tag("regexp", [value.source, value.flags]);
+                return withTypeTag("regexp", [value.source, value.flags]);
         }
         return undefined;
     }
-    object(value, depth, exact) {
-        const before = this.converted;
-        const members = Object.entries(value).map(([name, item]) => ({ name, ...this.write(item, name, depth + 1, exact) }));
-        const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.text(member.name), member.json]));
-        const lossy = hidesContent(value) || ArrayBuffer.isView(value) || (exact && !isPlain(value));
+    encodeObject(value, depth, exact) {
+        const before = this.toJsonCalls;
+        const members = Object.entries(value).map(([name, item]) => ({ name, ...this.encode(item, name, depth + 1, exact) }));
+        const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.replaceLoneSurrogates(member.name), member.json]));
+        const lossy = hasHiddenContent(value) || ArrayBuffer.isView(value) || (exact && !isPlainObject(value));
         if (lossy)
-            this.differs(className(value));
-        const original = lossy && this.converted === before; // a Date in it must be a string for every caller
+            this.warnReplayWillDiffer(className(value));
+        const original = lossy && this.toJsonCalls === before; // a Date in it must be a string for every caller
         return {
-            json: "$onced" in json ? tag("object", json) : json,
+            json: "$onced" in json ? withTypeTag("object", json) : json,
             first: original ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),
         };
     }
-    differs(what) {
+    warnReplayWillDiffer(what) {
         this.warn(`the result has a ${what}, of which a retry gets only what JSON.stringify shows: return plain data, or give it a toJSON method`);
     }
 }

@@ -1,47 +1,47 @@
 // The rounds in which a process sends again what the cluster has not decided.
-import { idleTimer } from "./idletimer.js";
+import { setUnrefTimeout } from "./idletimer.js";
 import { now } from "./platform.js";
-import { stillConnecting } from "./transport.js";
-const PAUSE = 1000; // ms between rounds, and up to as much again
+import { abortedConnectTimeLeft } from "./transport.js";
+const ROUND_PAUSE = 1000; // ms between rounds, and up to as much again
 /**
  * Retries all backlogs of the process together. A request keeps the process alive and the pause
  * does not, so there must be moments without any request, in which an idle process ends.
  */
-class Retries {
+class RetryScheduler {
     constructor() {
-        this.backlogs = new Set();
+        this.queues = new Set();
         this.running = false;
-        this.ended = -Infinity;
-        this.report = () => this.backlogs.forEach((backlog) => backlog.report());
+        this.lastRoundEndedAt = -Infinity;
+        this.logUnsentCalls = () => this.queues.forEach((queue) => queue.report());
     }
-    add(backlog) {
-        if (!this.backlogs.size && typeof process !== "undefined")
-            process.on?.("exit", this.report);
-        this.backlogs.add(backlog);
-        this.schedule();
+    addQueue(queue) {
+        if (!this.queues.size && typeof process !== "undefined")
+            process.on?.("exit", this.logUnsentCalls);
+        this.queues.add(queue);
+        this.scheduleNextRound();
     }
-    delete(backlog) {
-        this.backlogs.delete(backlog);
-        if (!this.backlogs.size && typeof process !== "undefined")
-            process.off?.("exit", this.report);
+    removeQueue(queue) {
+        this.queues.delete(queue);
+        if (!this.queues.size && typeof process !== "undefined")
+            process.off?.("exit", this.logUnsentCalls);
     }
     /** Tells that the program is making calls, so that a round cannot be what keeps it alive. */
-    hurry() {
-        if (!this.running && now() - this.ended >= PAUSE)
-            void this.round();
+    retryNowIfDue() {
+        if (!this.running && now() - this.lastRoundEndedAt >= ROUND_PAUSE)
+            void this.retryAllQueues();
     }
-    schedule() {
-        if (!this.running && this.backlogs.size)
-            this.timer ??= idleTimer(() => void this.round(), stillConnecting() + PAUSE * (1 + Math.random()));
+    scheduleNextRound() {
+        if (!this.running && this.queues.size)
+            this.timer ??= setUnrefTimeout(() => void this.retryAllQueues(), abortedConnectTimeLeft() + ROUND_PAUSE * (1 + Math.random()));
     }
-    async round() {
+    async retryAllQueues() {
         clearTimeout(this.timer);
         [this.timer, this.running] = [undefined, true];
         for (const urgent of [true, false]) {
-            await Promise.allSettled([...this.backlogs].filter((backlog) => backlog.urgent === urgent).map((backlog) => backlog.retry()));
+            await Promise.allSettled([...this.queues].filter((queue) => queue.urgent === urgent).map((queue) => queue.retry()));
         }
-        [this.running, this.ended] = [false, now()];
-        this.schedule();
+        [this.running, this.lastRoundEndedAt] = [false, now()];
+        this.scheduleNextRound();
     }
 }
-export const retries = new Retries();
+export const retryScheduler = new RetryScheduler();

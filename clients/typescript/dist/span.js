@@ -5,10 +5,10 @@ import { sha256 } from "./platform.js";
 import { version } from "./version.js";
 // All copies of @opentelemetry/api 1.x find the SDK by these symbols. To use them needs no
 // import, which a bundler could not resolve in a program without that package.
-const API = Symbol.for("opentelemetry.js.api.1");
+const OTEL_API = Symbol.for("opentelemetry.js.api.1");
 const ACTIVE_SPAN = Symbol.for("OpenTelemetry Context Key SPAN");
-const ERROR = 2;
-const registered = () => globalThis[API];
+const STATUS_ERROR = 2;
+const otelGlobals = () => globalThis[OTEL_API];
 function ignoreErrors(useTracer) {
     try {
         return useTracer();
@@ -22,20 +22,20 @@ function spanName(operation) {
     return operation ? `onced ${/^[A-Z-]+(?= )/.exec(operation)?.[0] ?? operation}` : "onced";
 }
 /** Returns the header `traceparent` of the current span, unless the tracer fails or gives what no header can carry. */
-export function currentTraceparent(ask = activeTraceparent) {
-    const value = ignoreErrors(ask);
+export function currentTraceparent(getTraceparent = activeTraceparent) {
+    const value = ignoreErrors(getTraceparent);
     return typeof value === "string" && /^[!-~]+$/.test(value) ? value : undefined;
 }
 /** Returns OpenTelemetry's active span in the format of the header `traceparent`. */
 function activeTraceparent() {
-    const span = registered()?.context?.active().getValue(ACTIVE_SPAN);
+    const span = otelGlobals()?.context?.active().getValue(ACTIVE_SPAN);
     if (!span)
         return undefined;
     const { traceId, spanId, traceFlags } = span.spanContext();
     return /[^0]/.test(traceId) ? `00-${traceId}-${spanId}-${traceFlags.toString(16).padStart(2, "0")}` : undefined;
 }
 /** Collects what becomes of a call. */
-export class Span {
+export class CallSpan {
     constructor(span, namespace) {
         this.span = span;
         this.namespace = namespace;
@@ -43,23 +43,23 @@ export class Span {
         this.operation = "";
     }
     /** Notes which call this is. */
-    calls(key, operation = "") {
+    setKeyAndOperation(key, operation = "") {
         this.key = key;
         this.operation = operation;
     }
-    granted(attempt) {
+    noteClaimGranted(attempt) {
         this.attempt = attempt;
     }
-    replays(record) {
+    noteReplay(record) {
         this.record = record;
         this.attempt = record.attempt;
         this.outcome = record.status;
     }
     /** Notes the error that ends the call, unless the outcome is known. */
-    threw(error) {
-        this.outcome ??= this.outcomeOf(error);
+    noteError(error) {
+        this.outcome ??= this.outcomeOfError(error);
     }
-    outcomeOf(error) {
+    outcomeOfError(error) {
         if (error instanceof Failed)
             return "failed";
         if (error instanceof NotStarted)
@@ -71,11 +71,11 @@ export class Span {
         return error instanceof OncedError ? error.code : "interrupted";
     }
     async end(threw) {
-        await this.describe(threw).catch(() => undefined);
+        await this.writeAttributesAndStatus(threw).catch(() => undefined);
         ignoreErrors(() => this.span.end());
     }
     /** Gives the span its name, attributes, status and link. It rejects if the tracer throws, as dd-trace does at a link. */
-    async describe(threw) {
+    async writeAttributesAndStatus(threw) {
         const { span, operation, record } = this, outcome = this.outcome ?? "committed";
         if (operation)
             span.updateName(spanName(operation));
@@ -86,17 +86,17 @@ export class Span {
         if (this.key && typeof this.key === "string")
             span.setAttributes({ "onced.key_hash": (await sha256(this.key)).slice(0, 16) });
         if (threw || outcome !== "committed")
-            span.setStatus({ code: ERROR, message: outcome });
+            span.setStatus({ code: STATUS_ERROR, message: outcome });
         const work = /^00-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})$/.exec(String(record?.traceparent));
         if (work)
             span.addLink?.({ context: { traceId: work[1], spanId: work[2], traceFlags: parseInt(work[3], 16), isRemote: true } });
     }
 }
 /** Runs a guarded call in a span. `run` is called once, and gets no span if nothing would record it. */
-export function traced(namespace, operation, run) {
+export function traceCall(namespace, operation, run) {
     let result;
-    ignoreErrors(() => registered()?.trace?.getTracer("onced", version).startActiveSpan(spanName(operation), (started) => {
-        result ??= runInSpan(started.isRecording() ? new Span(started, namespace) : undefined, run);
+    ignoreErrors(() => otelGlobals()?.trace?.getTracer("onced", version).startActiveSpan(spanName(operation), (started) => {
+        result ??= runInSpan(started.isRecording() ? new CallSpan(started, namespace) : undefined, run);
     }));
     return (result ??= run());
 }
@@ -107,7 +107,7 @@ async function runInSpan(span, run) {
     }
     catch (e) {
         threw = true;
-        span?.threw(e);
+        span?.noteError(e);
         throw e;
     }
     finally {

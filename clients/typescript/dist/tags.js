@@ -1,29 +1,29 @@
 // Tags stand for values that JSON has no form for. clients/vectors/values.json lists them.
-import { grouped, ungrouped } from "./bytes.js";
+import { toSpacedBase64, fromSpacedBase64 } from "./bytes.js";
 import { nodeBuffer } from "./platform.js";
 /** Returns the built-in class of a value. Unlike instanceof it works across realms. */
-export const kindOf = (value) => Object.prototype.toString.call(value).slice(8, -1);
+export const builtinClassName = (value) => Object.prototype.toString.call(value).slice(8, -1);
 export const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
 /** Reports whether an object has no class. */
-export const isPlain = (value) => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
+export const isPlainObject = (value) => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
 export const hasToJSON = (value) => typeof value?.toJSON === "function";
-export const className = (value) => value.constructor?.name || kindOf(value);
-export const tag = (type, value, as) => ({ $onced: type, value, ...(as && { as }) });
+export const className = (value) => value.constructor?.name || builtinClassName(value);
+export const withTypeTag = (type, value, as) => ({ $onced: type, value, ...(as && { as }) });
 /** A text key becomes a member's name, so that redaction finds it. */
-export const entry = (key, value) => (typeof key === "string" ? { [key]: value } : [key, value]);
-export const bytesTag = (data, as) => tag("bytes", grouped(ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data)), as);
+export const encodeMapEntry = (key, value) => (typeof key === "string" ? { [key]: value } : [key, value]);
+export const encodeTaggedBytes = (data, as) => withTypeTag("bytes", toSpacedBase64(ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data)), as);
 /** Reports whether an object has content that its enumerable members do not show. */
-export function hidesContent(value) {
-    if (isPlain(value) || ArrayBuffer.isView(value))
+export function hasHiddenContent(value) {
+    if (isPlainObject(value) || ArrayBuffer.isView(value))
         return false;
-    if (!Object.keys(value).length || kindOf(value) !== "Object" || Object.getOwnPropertySymbols(value).length)
+    if (!Object.keys(value).length || builtinClassName(value) !== "Object" || Object.getOwnPropertySymbols(value).length)
         return true;
     const prototype = Object.getPrototypeOf(value);
-    if (!hiding.has(prototype))
-        hiding.set(prototype, hasPrivateFields(prototype));
-    return hiding.get(prototype) === true;
+    if (!privateFieldsCache.has(prototype))
+        privateFieldsCache.set(prototype, hasPrivateFields(prototype));
+    return privateFieldsCache.get(prototype) === true;
 }
-const hiding = new WeakMap(); // by prototype
+const privateFieldsCache = new WeakMap(); // by prototype
 /** A private field shows only in the source of its class, or by its getter. */
 function hasPrivateFields(prototype) {
     for (let type = prototype; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
@@ -39,80 +39,80 @@ export function untag(json) {
     if (!isObject(json))
         return json;
     if (!("$onced" in json))
-        return members(json);
+        return decodeObject(json);
     try {
-        need(Object.keys(json).every((name) => ["$onced", "value", "as", "zone"].includes(name)));
-        return read(json);
+        assertWellFormedTag(Object.keys(json).every((name) => ["$onced", "value", "as", "zone"].includes(name)));
+        return decodeTaggedValue(json);
     }
     catch {
         return json;
     }
 }
-function need(condition) {
+function assertWellFormedTag(condition) {
     if (!condition)
         throw new TypeError("a malformed tag");
 }
-function members(json) {
-    need(isObject(json));
+function decodeObject(json) {
+    assertWellFormedTag(isObject(json));
     return Object.fromEntries(Object.entries(json).map(([name, value]) => [name, untag(value)]));
 }
-function list(json) {
-    need(Array.isArray(json));
+function expectArray(json) {
+    assertWellFormedTag(Array.isArray(json));
     return json;
 }
-function text(json, form = /^/) {
-    need(typeof json === "string" && json !== "[REDACTED]" && form.test(json));
+function expectString(json, form = /^/) {
+    assertWellFormedTag(typeof json === "string" && json !== "[REDACTED]" && form.test(json));
     return json;
 }
-function entries(json) {
-    return list(json).map((item) => {
-        const pair = Array.isArray(item) ? item.map(untag) : Object.entries(members(item)).flat();
-        need(pair.length === 2);
+function decodeMapEntries(json) {
+    return expectArray(json).map((item) => {
+        const pair = Array.isArray(item) ? item.map(untag) : Object.entries(decodeObject(item)).flat();
+        assertWellFormedTag(pair.length === 2);
         return [pair[0], pair[1]];
     });
 }
-function read(json) {
+function decodeTaggedValue(json) {
     const { $onced: type, value, as } = json;
     switch (type) {
         case "object":
-            return members(value);
+            return decodeObject(value);
         case "list":
-            return untag(list(value));
+            return untag(expectArray(value));
         case "map":
         case "set": {
-            const made = type === "map" ? new Map(entries(value)) : new Set(list(value).map(untag));
-            need(made.size === list(value).length); // redaction can make items equal
-            return made;
+            const decoded = type === "map" ? new Map(decodeMapEntries(value)) : new Set(expectArray(value).map(untag));
+            assertWellFormedTag(decoded.size === expectArray(value).length); // redaction can make items equal
+            return decoded;
         }
         case "pairs": {
-            const made = as === "Headers" ? new Headers() : as === "FormData" ? new FormData() : new URLSearchParams();
-            for (const [name, item] of entries(value)) {
-                need(typeof item === "string");
-                made.append(text(name), item);
+            const decoded = as === "Headers" ? new Headers() : as === "FormData" ? new FormData() : new URLSearchParams();
+            for (const [name, item] of decodeMapEntries(value)) {
+                assertWellFormedTag(typeof item === "string");
+                decoded.append(expectString(name), item);
             }
-            return made;
+            return decoded;
         }
         case "bytes": {
-            const bytes = ungrouped(text(value));
+            const bytes = fromSpacedBase64(expectString(value));
             if (as === "Buffer")
                 return nodeBuffer()?.from(bytes) ?? bytes;
             return as === "ArrayBuffer" ? bytes.buffer : as === "DataView" ? new DataView(bytes.buffer) : bytes;
         }
         case "bigint":
-            return BigInt(text(value, /^-?\d+$/));
+            return BigInt(expectString(value, /^-?\d+$/));
         case "number":
-            return Number(text(value, /^(NaN|-?Infinity)$/));
+            return Number(expectString(value, /^(NaN|-?Infinity)$/));
         case "datetime": {
-            const date = new Date(text(value, /T.*(Z|[+-]\d\d:\d\d)$/));
-            need(!Number.isNaN(date.getTime()));
+            const date = new Date(expectString(value, /T.*(Z|[+-]\d\d:\d\d)$/));
+            assertWellFormedTag(!Number.isNaN(date.getTime()));
             return date;
         }
         case "uuid":
         case "path":
         case "ip":
-            return text(value);
+            return expectString(value);
         case "regexp":
-            return new RegExp(text(list(value)[0]), text(list(value)[1]));
+            return new RegExp(expectString(expectArray(value)[0]), expectString(expectArray(value)[1]));
     }
     return json;
 }

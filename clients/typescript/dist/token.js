@@ -1,7 +1,7 @@
 // The API token, as a text or in a file.
 import { node, now } from "./platform.js";
 import { BadFile } from "./transport.js";
-const REREAD = 5000; // ms
+const RELOAD_INTERVAL = 5000; // ms
 /** Returns the token without the white space around it. */
 export function tokenOf(text) {
     const token = text.trim();
@@ -17,43 +17,43 @@ export class TokenFile {
     constructor(file, warn) {
         this.file = file;
         this.warn = warn;
-        this.paused = false; // the candidate was refused, and is tried again after the next read
+        this.candidateRefused = false; // the candidate was refused, and is tried again after the next read
         this.readAt = -Infinity;
     }
     get() {
-        if (now() - this.readAt <= REREAD)
-            return this.next();
-        this.paused = false;
-        return this.reload().then(() => this.next());
+        if (now() - this.readAt <= RELOAD_INTERVAL)
+            return this.candidateOrCurrentToken();
+        this.candidateRefused = false;
+        return this.reload().then(() => this.candidateOrCurrentToken());
     }
     accepted(sent) {
         // A batch has the token of its last call, so a paused candidate may not have been sent.
-        if (sent && sent === this.candidate && !this.paused)
-            this.promote();
+        if (sent && sent === this.candidate && !this.candidateRefused)
+            this.promoteCandidateToken();
     }
     async refused(sent) {
         await this.reload();
         if (this.candidate && sent === this.candidate) {
-            this.paused = true;
+            this.candidateRefused = true;
             this.warn(`the previous API token stays in use: the cluster refuses the new one in ${this.file}`);
         }
         else if (this.candidate && sent === this.current) {
-            this.promote();
+            this.promoteCandidateToken();
         }
-        return this.next() !== sent;
+        return this.candidateOrCurrentToken() !== sent;
     }
-    next() {
-        return this.candidate && !this.paused ? this.candidate : this.current;
+    candidateOrCurrentToken() {
+        return this.candidate && !this.candidateRefused ? this.candidate : this.current;
     }
-    promote() {
+    promoteCandidateToken() {
         this.current = this.candidate;
         this.candidate = undefined;
     }
     /** Concurrent calls share one read. */
     reload() {
-        return (this.reading ??= this.read().finally(() => (this.reading = undefined)));
+        return (this.reading ??= this.readTokenFile().finally(() => (this.reading = undefined)));
     }
-    async read() {
+    async readTokenFile() {
         const { readFile } = await node("fs/promises"), { file } = this;
         try {
             const bytes = await readFile(file);
@@ -62,7 +62,7 @@ export class TokenFile {
             if (token.includes(" ") && this.current && this.current !== token)
                 throw new TypeError("it has a space, which tokens do not have");
             if (token)
-                this.take(token);
+                this.setCandidateToken(token);
             else
                 this.warn(`the token's file ${file} is empty, so ${this.current ? "the previous API token stays in use" : "calls have no API token"}`);
         }
@@ -75,11 +75,11 @@ export class TokenFile {
         }
         this.readAt = now();
     }
-    take(saved) {
+    setCandidateToken(saved) {
         if (saved === this.candidate)
             return;
         this.current ??= saved;
         this.candidate = saved === this.current ? undefined : saved;
-        this.paused = false;
+        this.candidateRefused = false;
     }
 }

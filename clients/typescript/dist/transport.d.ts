@@ -15,13 +15,13 @@ export interface HttpResponse {
     text: string;
 }
 /** A request in flight. It is stopped without an AbortSignal, which costs more than the rest of a call. */
-export interface InFlight<T> {
+export interface InFlightRequest<T> {
     response: Promise<T>;
     /** Set if it may have to open a connection. It is resolved when that has succeeded or failed, which can be after `stop`. */
     connecting?: Promise<void>;
     stop(): void;
 }
-export type Transport = (request: HttpRequest) => InFlight<HttpResponse>;
+export type Transport = (request: HttpRequest) => InFlightRequest<HttpResponse>;
 /** No byte of the request was sent. */
 export declare class NotSent extends Error {
 }
@@ -34,16 +34,16 @@ export declare class ConnectTimeout extends NotSent {
 export declare class BadFile extends NotSent {
     constructor(what: string, cause: unknown);
 }
-export declare const aborted: () => Error;
+export declare const newAbortError: () => Error;
 /**
  * Calls giveUp when a connect has used up its time, unless the returned function is called first. The time is counted in
  * steps, and a step that comes late counts once: a blocked event loop must not make a sound node look unreachable.
  */
-export declare function limitConnect(timeout: number, giveUp: (why: Error) => void): () => void;
-export declare const bodyOf: (parts: Uint8Array[]) => string;
+export declare function startConnectTimeout(timeout: number, onTimeout: (why: Error) => void): () => void;
+export declare const decodeBodyChunks: (parts: Uint8Array[]) => string;
 /** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
-export declare const stillConnecting: () => number;
-export declare const throughFetch: (fetch: Fetch) => Transport;
+export declare const abortedConnectTimeLeft: () => number;
+export declare const fetchTransport: (fetch: Fetch) => Transport;
 interface Dispatcher {
     dispatch(request: object, handler: object): unknown;
 }
@@ -52,5 +52,5 @@ export declare function globalDispatcher(): Dispatcher | undefined;
 /** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
 export declare function obeysProxyVariables(): boolean;
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
-export declare function throughDispatcher(dispatcher: Dispatcher, { base, path, method, headers, body, connectTimeout }: HttpRequest): InFlight<HttpResponse>;
+export declare function sendThroughDispatcher(dispatcher: Dispatcher, { base, path, method, headers, body, connectTimeout }: HttpRequest): InFlightRequest<HttpResponse>;
 export {};

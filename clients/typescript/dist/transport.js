@@ -19,37 +19,37 @@ export class BadFile extends NotSent {
         super(`${what} cannot be used: ${cause.message}`, { cause });
     }
 }
-export const aborted = () => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
+export const newAbortError = () => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
 /**
  * Calls giveUp when a connect has used up its time, unless the returned function is called first. The time is counted in
  * steps, and a step that comes late counts once: a blocked event loop must not make a sound node look unreachable.
  */
-export function limitConnect(timeout, giveUp) {
-    let steps = CONNECT_STEPS, timer = setTimeout(step, timeout / CONNECT_STEPS);
-    function step() {
+export function startConnectTimeout(timeout, onTimeout) {
+    let steps = CONNECT_STEPS, timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);
+    function countDownTimeout() {
         if (--steps)
-            timer = setTimeout(step, timeout / CONNECT_STEPS);
+            timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);
         else
-            giveUp(new ConnectTimeout(timeout));
+            onTimeout(new ConnectTimeout(timeout));
     }
     return () => clearTimeout(timer);
 }
 let decoder;
-export const bodyOf = (parts) => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
-let abandoned = -Infinity;
+export const decodeBodyChunks = (parts) => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
+let lastStoppedAt = -Infinity;
 /** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
-export const stillConnecting = () => Math.max(0, abandoned + UNDICI_CONNECT_TIMEOUT - now());
-export const throughFetch = (fetch) => ({ base, path, method, headers, body }) => {
-    const ends = new AbortController();
+export const abortedConnectTimeLeft = () => Math.max(0, lastStoppedAt + UNDICI_CONNECT_TIMEOUT - now());
+export const fetchTransport = (fetch) => ({ base, path, method, headers, body }) => {
+    const controller = new AbortController();
     async function send() {
-        const reply = await fetch(base + path, { method, headers, body, signal: ends.signal, redirect: "manual" });
+        const reply = await fetch(base + path, { method, headers, body, signal: controller.signal, redirect: "manual" });
         return { status: reply.status, header: (name) => reply.headers.get(name), text: await reply.text() };
     }
     return {
         response: send(),
         stop() {
-            abandoned = now();
-            ends.abort();
+            lastStoppedAt = now();
+            controller.abort();
         },
     };
 };
@@ -57,16 +57,16 @@ export const throughFetch = (fetch) => ({ base, path, method, headers, body }) =
 // first handler interface. From version 8 that is a wrapper, and the second name has the original.
 const DISPATCHERS = [Symbol.for("undici.globalDispatcher.1"), Symbol.for("undici.globalDispatcher.2")];
 const dispatchers = globalThis;
-let seenFetch, isNodes = false;
+let seenFetch, isNodeFetch = false;
 /** Returns what the global fetch sends through, if that is Node's own and nobody has replaced it. */
 export function globalDispatcher() {
     if (seenFetch !== globalThis.fetch) {
         seenFetch = globalThis.fetch;
-        isNodes = typeof seenFetch === "function" && /internal\/deps\/undici|lazyUndici\(\)/.test(Function.prototype.toString.call(seenFetch));
+        isNodeFetch = typeof seenFetch === "function" && /internal\/deps\/undici|lazyUndici\(\)/.test(Function.prototype.toString.call(seenFetch));
         if (typeof Headers === "function")
             new Headers(); // makes Node load undici
     }
-    return isNodes ? dispatchers[DISPATCHERS[0]] : undefined;
+    return isNodeFetch ? dispatchers[DISPATCHERS[0]] : undefined;
 }
 /** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
 export function obeysProxyVariables() {
@@ -78,7 +78,7 @@ export function obeysProxyVariables() {
     return DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
 }
 /** Returns the last value of a header in a list of names and values. Only names of the right length are decoded. */
-function valueOf(fields, name) {
+function lastHeaderValue(fields, name) {
     for (let i = fields.length - 2; i >= 0; i -= 2) {
         if (fields[i].length === name.length && fields[i].toString().toLowerCase() === name.toLowerCase())
             return fields[i + 1].toString();
@@ -86,26 +86,26 @@ function valueOf(fields, name) {
     return undefined;
 }
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
-export function throughDispatcher(dispatcher, { base, path, method, headers, body, connectTimeout }) {
+export function sendThroughDispatcher(dispatcher, { base, path, method, headers, body, connectTimeout }) {
     let abort, stopped, fail, ended = false;
     function stop(why) {
         if (!abort)
-            abandoned = now();
+            lastStoppedAt = now();
         fail((stopped = why));
         abort?.(why);
     }
-    let endLimit, connected;
+    let cancelConnectTimeout, connected;
     const response = new Promise((resolve, reject) => {
         const slash = base.indexOf("/", base.indexOf("//") + 2), parts = [];
         let status = 0, fields = [];
         fail = (why) => {
             ended = true;
-            endLimit?.();
+            cancelConnectTimeout?.();
             reject(why);
         };
         dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
             onConnect(given) {
-                endLimit?.();
+                cancelConnectTimeout?.();
                 connected?.();
                 if (stopped)
                     given(stopped);
@@ -120,9 +120,9 @@ export function throughDispatcher(dispatcher, { base, path, method, headers, bod
             onData: (part) => parts.push(part) > 0,
             onComplete() {
                 ended = true;
-                endLimit?.();
+                cancelConnectTimeout?.();
                 connected?.();
-                resolve({ status, header: (name) => valueOf(fields, name), text: bodyOf(parts) });
+                resolve({ status, header: (name) => lastHeaderValue(fields, name), text: decodeBodyChunks(parts) });
             },
             onError(why) {
                 connected?.();
@@ -132,6 +132,6 @@ export function throughDispatcher(dispatcher, { base, path, method, headers, bod
     });
     const connecting = abort || ended ? undefined : new Promise((resolve) => (connected = resolve));
     if (connecting && connectTimeout !== undefined)
-        endLimit = limitConnect(connectTimeout, stop);
-    return { response, connecting, stop: () => stop(aborted()) };
+        cancelConnectTimeout = startConnectTimeout(connectTimeout, stop);
+    return { response, connecting, stop: () => stop(newAbortError()) };
 }

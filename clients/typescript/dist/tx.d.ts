@@ -28,28 +28,28 @@ export declare class Transaction<H> {
     private readonly namespace;
     private readonly run;
     private readonly isolation?;
-    private readonly id;
-    private began?;
-    private written?;
-    private marked;
-    private undone;
-    private ended;
+    private readonly effectId;
+    private markerSession?;
+    private writtenOutcome?;
+    private markerExists;
+    private rolledBack;
+    private endedByFunction;
     constructor(db: Database<H>, hold: Hold, namespace: string, run: (db: H, attempt: Attempt) => unknown, isolation?: Isolation | undefined);
     /** Runs the function unless its marker exists, and settles the key. */
     settle(): Promise<unknown>;
     /** Returns the outcome of the committed marker. An error other than NotStarted is a doubt. */
-    private committed;
+    private runOnceAndReturnMarker;
     /**
      * Begins a transaction and inserts the marker. If one is committed already, it returns its
      * outcome. Otherwise it calls `then`, and commits unless that throws.
      */
-    private mark;
+    private transactUnlessMarkerExists;
     /** Sends the first statements of a transaction. Returns false if another transaction has inserted the marker. */
-    private insert;
+    private insertMarker;
     /** Runs the function, and writes its result into the marker. */
-    private work;
+    private runAndStoreResult;
     /** Settles after an error, in a new transaction, by what the marker says. */
-    private decide;
+    private findOutcomeAfterError;
     /** Returns the text of the outcome that this attempt writes. */
-    private prepare;
+    private prepareOutcomeToWrite;
 }

@@ -1,23 +1,23 @@
 // An effect and its marker in one PostgreSQL transaction.
 import { Failed, NotStarted, OncedError, Uncertain, isVerdict } from "./errors.js";
 import { replay, warnRounded } from "./hold.js";
-import { Verbatim, memberText } from "./jsontext.js";
+import { Verbatim, rawJsonMember } from "./jsontext.js";
 import { finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
-import { insideTx } from "./txnested.js";
-import { MARK, OTHER_TABLES, READ, REVISIT, SAVEPOINT, SEARCH, STORE, SWITCH, UNDO } from "./txstatements.js";
+import { runMarkedAsInsideTx } from "./txnested.js";
+import { SQL_MARK, SQL_OTHER_TABLES, SQL_READ, SQL_REVISIT, SQL_SAVEPOINT, SQL_SEARCH, SQL_STORE, SQL_SWITCH, SQL_UNDO } from "./txstatements.js";
 import { messageOf } from "./warnings.js";
-const TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())";
+const CREATE_TABLE = "CREATE TABLE onced_effects (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())";
 /** By SQLSTATE. */
 const REMEDIES = {
-    "42P01": `; run ${TABLE}`,
+    "42P01": `; run ${CREATE_TABLE}`,
     "42P10": "; effect_id alone must be unique in onced_effects, or a retry runs the work again: run "
         + "CREATE UNIQUE INDEX ON onced_effects (effect_id), or move the rows of a partitioned table into a plain one",
 };
-const UNLOGGED = "onced_effects is unlogged, so a crash of PostgreSQL would lose its markers: run ALTER TABLE onced_effects SET LOGGED";
+const UNLOGGED_TABLE_MESSAGE = "onced_effects is unlogged, so a crash of PostgreSQL would lose its markers: run ALTER TABLE onced_effects SET LOGGED";
 const SERIALIZATION_FAILURE = "40001";
 const SAVEPOINT_GONE = ["25P01", "3B001"]; // no transaction, or another one
-const MOST_BEGINS = 10;
+const MAX_BEGINS = 10;
 const ROLL_BACK = new Error("nothing to commit");
 class Ended extends Error {
     constructor() {
@@ -25,11 +25,11 @@ class Ended extends Error {
         this.message = "the function ended the transaction itself, so a part of its work may be committed: check that, then run onced resolve. Leave COMMIT and ROLLBACK to tx";
     }
 }
-const membersOf = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
+const resultToResponseFields = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
-const notStarted = (cause, remedy = "") => cause instanceof NotStarted ? cause : Object.assign(new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause }), statusOf(cause));
+const asNotStartedError = (cause, remedy = "") => cause instanceof NotStarted ? cause : Object.assign(new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause }), httpErrorFields(cause));
 /** Returns the fields by which frameworks and guards know an error of http-errors or Hono, so that a 404 does not become a 500 or a doubt. */
-function statusOf(error) {
+function httpErrorFields(error) {
     const { status, statusCode, expose, headers, res, getResponse } = Object(error);
     if (typeof getResponse === "function")
         return { status, res, getResponse: getResponse.bind(error) };
@@ -43,17 +43,17 @@ export class Transaction {
         this.namespace = namespace;
         this.run = run;
         this.isolation = isolation;
-        this.marked = false; // another attempt has committed the marker
-        this.undone = false; // the function's writes are certainly gone
-        this.ended = false; // the function has ended the transaction
-        this.id = String(hold.attempt.effectId);
+        this.markerExists = false; // another attempt has committed the marker
+        this.rolledBack = false; // the function's writes are certainly gone
+        this.endedByFunction = false; // the function has ended the transaction
+        this.effectId = String(hold.attempt.effectId);
     }
     /** Runs the function unless its marker exists, and settles the key. */
     async settle() {
         const { hold } = this;
         let text, outcome;
         try {
-            text = await this.committed();
+            text = await this.runOnceAndReturnMarker();
             outcome = JSON.parse(text || "{}");
             if (!["committed", "failed"].includes(outcome.verdict))
                 throw new Ended();
@@ -63,11 +63,11 @@ export class Transaction {
             // Without a window, because each retry would find the same marker.
             throw cause instanceof Ended ? new Uncertain(`${key}: ${cause.message}`, key, token, { cause }) : error;
         }
-        const own = text === this.written?.text ? this.written.own : undefined;
+        const own = text === this.writtenOutcome?.text ? this.writtenOutcome.own : undefined;
         if (own && !(own instanceof Failed))
             return hold.record(own);
         // As text, because another language may have written numbers that JavaScript would round.
-        const json = "response" in outcome ? new Verbatim(memberText(text, "response")) : undefined;
+        const json = "response" in outcome ? new Verbatim(rawJsonMember(text, "response")) : undefined;
         if (json && !own)
             warnRounded(json.text, hold.warn);
         if (outcome.verdict === "failed") {
@@ -78,30 +78,30 @@ export class Transaction {
         return replay({ ...outcome, key: hold.attempt.key, status: "committed" }, hold.warn);
     }
     /** Returns the outcome of the committed marker. An error other than NotStarted is a doubt. */
-    async committed() {
+    async runOnceAndReturnMarker() {
         try {
-            return (await this.mark("", (tx) => this.work(tx))) ?? String(this.written?.text);
+            return (await this.transactUnlessMarkerExists("", (tx) => this.runAndStoreResult(tx))) ?? String(this.writtenOutcome?.text);
         }
         catch (e) {
-            if (this.began)
-                return this.decide(e);
-            throw this.marked ? e : notStarted(e, REMEDIES[String(sqlState(e))]);
+            if (this.markerSession)
+                return this.findOutcomeAfterError(e);
+            throw this.markerExists ? e : asNotStartedError(e, REMEDIES[String(sqlState(e))]);
         }
     }
     /**
      * Begins a transaction and inserts the marker. If one is committed already, it returns its
      * outcome. Otherwise it calls `then`, and commits unless that throws.
      */
-    async mark(outcome, then) {
+    async transactUnlessMarkerExists(outcome, then) {
         for (let begins = 1;; begins++) {
             let inserted = false, found;
             try {
                 await this.db.transact(async (tx) => {
-                    inserted = await this.insert(tx, outcome);
+                    inserted = await this.insertMarker(tx, outcome);
                     if (inserted)
                         return then?.(tx);
-                    this.marked = true;
-                    found = await tx.query(READ, this.id);
+                    this.markerExists = true;
+                    found = await tx.query(SQL_READ, this.effectId);
                     if (found === undefined)
                         throw new Error("another attempt has committed the marker, but it is in another schema or hidden from this role");
                     if (found === "")
@@ -113,73 +113,73 @@ export class Transaction {
                 if (found === "")
                     return found;
                 // With a serialization failure here, the other attempt has committed after our snapshot.
-                if (inserted || sqlState(e) !== SERIALIZATION_FAILURE || begins === MOST_BEGINS)
+                if (inserted || sqlState(e) !== SERIALIZATION_FAILURE || begins === MAX_BEGINS)
                     throw e;
             }
         }
     }
     /** Sends the first statements of a transaction. Returns false if another transaction has inserted the marker. */
-    async insert(tx, outcome) {
-        await (this.began ? tx.query(REVISIT, ...this.began.slice(0, 2)) : tx.query(SAVEPOINT));
-        if (this.hold.attempt.redrives && (await tx.query(OTHER_TABLES, this.id)) !== undefined)
-            await tx.query(SEARCH);
-        const marked = await tx.query(MARK, this.id, outcome);
+    async insertMarker(tx, outcome) {
+        await (this.markerSession ? tx.query(SQL_REVISIT, ...this.markerSession.slice(0, 2)) : tx.query(SQL_SAVEPOINT));
+        if (this.hold.attempt.redrives && (await tx.query(SQL_OTHER_TABLES, this.effectId)) !== undefined)
+            await tx.query(SQL_SEARCH);
+        const marked = await tx.query(SQL_MARK, this.effectId, outcome);
         if (marked === undefined)
             return false;
-        const began = JSON.parse(marked);
-        if (began[3] === "u")
-            throw new Error(UNLOGGED);
-        this.began ??= began;
+        const session = JSON.parse(marked);
+        if (session[3] === "u")
+            throw new Error(UNLOGGED_TABLE_MESSAGE);
+        this.markerSession ??= session;
         return true;
     }
     /** Runs the function, and writes its result into the marker. */
-    async work(tx) {
+    async runAndStoreResult(tx) {
         const { attempt, warn } = this.hold;
         try {
             attempt.signal.throwIfAborted();
-            const own = await tx.lend(async (handle) => resultOf(await finished(await insideTx(() => this.run(handle, attempt))), warn));
-            const text = this.prepare(own, { verdict: "committed", ...membersOf(own) });
-            const was = await tx.query(SWITCH, ...(this.began ?? []).slice(0, 3));
-            this.ended = was === undefined || (await tx.query(STORE, text, this.id, ...JSON.parse(was).slice(0, 2))) === undefined;
-            if (this.ended)
+            const own = await tx.lend(async (handle) => resultOf(await finished(await runMarkedAsInsideTx(() => this.run(handle, attempt))), warn));
+            const text = this.prepareOutcomeToWrite(own, { verdict: "committed", ...resultToResponseFields(own) });
+            const previousSession = await tx.query(SQL_SWITCH, ...(this.markerSession ?? []).slice(0, 3));
+            this.endedByFunction = previousSession === undefined || (await tx.query(SQL_STORE, text, this.effectId, ...JSON.parse(previousSession).slice(0, 2))) === undefined;
+            if (this.endedByFunction)
                 throw new Error("the marker is not in the transaction any more");
         }
         catch (e) {
-            await tx.query(UNDO).then(() => (this.undone = true), (fault) => (this.ended ||= SAVEPOINT_GONE.includes(sqlState(fault))));
+            await tx.query(SQL_UNDO).then(() => (this.rolledBack = true), (fault) => (this.endedByFunction ||= SAVEPOINT_GONE.includes(sqlState(fault))));
             throw e;
         }
     }
     /** Settles after an error, in a new transaction, by what the marker says. */
-    async decide(cause) {
-        if (this.ended) {
-            await this.mark(""); // what it wrote after its ROLLBACK may be there, so a marker without an outcome must stop redrives
+    async findOutcomeAfterError(cause) {
+        if (this.endedByFunction) {
+            await this.transactUnlessMarkerExists(""); // what it wrote after its ROLLBACK may be there, so a marker without an outcome must stop redrives
             throw new Ended(undefined, { cause });
         }
         if (cause instanceof OncedError && cause.key)
             throw cause; // from another call inside the function, which had an effect outside
         if (isVerdict(cause) && cause instanceof Failed) {
-            const response = cause.response === undefined ? {} : membersOf(resultOf(cause.response, this.hold.warn));
-            const text = this.prepare(cause, { verdict: "failed", errorCode: cause.code, ...response });
+            const response = cause.response === undefined ? {} : resultToResponseFields(resultOf(cause.response, this.hold.warn));
+            const text = this.prepareOutcomeToWrite(cause, { verdict: "failed", errorCode: cause.code, ...response });
             try {
-                return (await this.mark(text)) ?? text;
+                return (await this.transactUnlessMarkerExists(text)) ?? text;
             }
             catch (e) {
                 cause = e;
             }
         }
-        else if (this.undone) {
-            throw notStarted(cause);
+        else if (this.rolledBack) {
+            throw asNotStartedError(cause);
         }
         try {
-            return String(await this.mark("", () => Promise.reject(ROLL_BACK)));
+            return String(await this.transactUnlessMarkerExists("", () => Promise.reject(ROLL_BACK)));
         }
         catch (e) {
-            throw e === ROLL_BACK ? notStarted(cause) : new Error(`the transaction may have been committed, and its marker cannot be read: ${messageOf(e)}`, { cause });
+            throw e === ROLL_BACK ? asNotStartedError(cause) : new Error(`the transaction may have been committed, and its marker cannot be read: ${messageOf(e)}`, { cause });
         }
     }
     /** Returns the text of the outcome that this attempt writes. */
-    prepare(own, outcome) {
-        this.written = { own, text: JSON.stringify({ namespace: this.namespace, key: this.hold.attempt.key, ...outcome }) };
-        return this.written.text;
+    prepareOutcomeToWrite(own, outcome) {
+        this.writtenOutcome = { own, text: JSON.stringify({ namespace: this.namespace, key: this.hold.attempt.key, ...outcome }) };
+        return this.writtenOutcome.text;
     }
 }

@@ -1,11 +1,11 @@
 /** Admits queries while the function runs. */
-export declare class Gate {
+export declare class QueryGate {
     open: boolean;
     private readonly pending;
     /** Throws if the function has ended. */
-    admit(): void;
+    throwIfClosed(): void;
     /** Sends a query of the function. */
-    pass<T>(send: () => PromiseLike<T>): Promise<T>;
+    sendQueryIfOpen<T>(send: () => PromiseLike<T>): Promise<T>;
     /** Runs the function. Queries that it has not awaited still belong to its transaction. */
-    during<T>(use: () => Promise<T>): Promise<T>;
+    openWhileRunning<T>(use: () => Promise<T>): Promise<T>;
 }

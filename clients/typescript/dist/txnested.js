@@ -3,7 +3,7 @@ import { node } from "./platform.js";
 let storage;
 let loading; // only by the first tx, because it slows all promises in older versions of Node
 /** Calls the function of `tx`. A runtime without AsyncLocalStorage gives no warning. */
-export async function insideTx(use) {
+export async function runMarkedAsInsideTx(use) {
     await (loading ??= node("async_hooks").then(({ AsyncLocalStorage }) => (storage = new AsyncLocalStorage())).catch(() => undefined));
     const state = { open: true };
     try {

@@ -17,13 +17,13 @@ export interface Pool<C extends Connection> {
     connect(callback: never): void;
 }
 /** Where the clients come from, and what the function gets in place of one. */
-export interface Source {
+export interface ConnectionSource {
     acquire(): Promise<Connection>;
     release(client: Connection, broken: boolean): void;
     /** Calls `body` in an ORM's transaction on `client`. `end` settles as the real one ends. */
-    enter?(client: Connection, body: (handle: unknown) => Promise<unknown>, end: Promise<unknown>): PromiseLike<unknown>;
+    runInOrmTransaction?(client: Connection, body: (handle: unknown) => Promise<unknown>, end: Promise<unknown>): PromiseLike<unknown>;
 }
-export declare const fromPool: (pool: Pool<Connection>) => Source;
-export declare function nodePostgres(source: Source): Database<unknown>;
+export declare const poolConnectionSource: (pool: Pool<Connection>) => ConnectionSource;
+export declare function nodePostgresAdapter(source: ConnectionSource): Database<unknown>;
 /** Such a COMMIT succeeds, although the standby may lack the transaction. */
-export declare const WARNED = "PostgreSQL has warned at COMMIT, as it does when a wait for a synchronous standby is cancelled";
+export declare const COMMIT_WARNING_MESSAGE = "PostgreSQL has warned at COMMIT, as it does when a wait for a synchronous standby is cancelled";

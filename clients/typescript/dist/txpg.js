@@ -1,13 +1,13 @@
-import { Gate } from "./txgate.js";
-export const fromPool = (pool) => ({ acquire: () => pool.connect(), release: (client, broken) => client.release(broken) });
-export function nodePostgres(source) {
+import { QueryGate } from "./txgate.js";
+export const poolConnectionSource = (pool) => ({ acquire: () => pool.connect(), release: (client, broken) => client.release(broken) });
+export function nodePostgresAdapter(source) {
     return {
         transact(run, isolation) {
-            const end = connected(source, async (client) => {
+            const end = withConnection(source, async (client) => {
                 await client.query(isolation ? `BEGIN ISOLATION LEVEL ${isolation}` : "BEGIN");
                 await run({
                     query: async (statement, ...values) => Object.values((await client.query(statement, values)).rows[0] ?? {})[0],
-                    lend: (use) => new Loan(client).lend(use, source, end),
+                    lend: (use) => new BorrowedConnection(client).runUserFunction(use, source, end),
                 });
                 await commit(client);
             });
@@ -16,88 +16,88 @@ export function nodePostgres(source) {
     };
 }
 /** Such a COMMIT succeeds, although the standby may lack the transaction. */
-export const WARNED = "PostgreSQL has warned at COMMIT, as it does when a wait for a synchronous standby is cancelled";
+export const COMMIT_WARNING_MESSAGE = "PostgreSQL has warned at COMMIT, as it does when a wait for a synchronous standby is cancelled";
 async function commit(client) {
     const notices = client;
     let warned = false;
-    const warn = () => { warned = true; };
-    notices.on("notice", warn);
+    const markWarned = () => { warned = true; };
+    notices.on("notice", markWarned);
     try {
         const { command } = (await client.query("COMMIT"));
         if (command === "ROLLBACK")
             throw new Error("PostgreSQL rolled back at COMMIT, because a statement had failed");
         if (warned)
-            throw new Error(WARNED);
+            throw new Error(COMMIT_WARNING_MESSAGE);
     }
     finally {
-        notices.off("notice", warn);
+        notices.off("notice", markWarned);
     }
 }
-async function connected(source, use) {
+async function withConnection(source, use) {
     const client = await source.acquire();
     let broken = false;
-    const broke = () => { broken = true; };
-    client.on("error", broke); // without a listener a lost connection ends the process
+    const markBroken = () => { broken = true; };
+    client.on("error", markBroken); // without a listener a lost connection ends the process
     try {
         await use(client);
     }
     catch (e) {
-        await client.query("ROLLBACK").catch(broke);
+        await client.query("ROLLBACK").catch(markBroken);
         throw e;
     }
     finally {
         source.release(client, broken);
-        client.off("error", broke);
+        client.off("error", markBroken);
     }
 }
-const BEGIN = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b([\w\s,]*)(?:;\s*)?$/i;
-const END = /^\s*(?:(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?\s*(?:;\s*)?$/i;
+const BEGIN_STATEMENT = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b([\w\s,]*)(?:;\s*)?$/i;
+const END_STATEMENT = /^\s*(?:(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?\s*(?:;\s*)?$/i;
 /** The use of a client by one function. */
-class Loan {
+class BorrowedConnection {
     constructor(client) {
         this.client = client;
-        this.gate = new Gate();
-        this.entering = false; // an ORM is beginning or ending what it takes for its transaction
-        this.nested = false; // the function has begun a transaction of its own
+        this.gate = new QueryGate();
+        this.insideOrmWrapper = false; // an ORM is beginning or ending what it takes for its transaction
+        this.inNestedTransaction = false; // the function has begun a transaction of its own
     }
-    async lend(use, source, end) {
+    async runUserFunction(use, source, end) {
         let result;
-        const body = (handle) => (result = this.gate.during(() => use(handle)));
-        this.entering = Boolean(source.enter);
+        const body = (handle) => (result = this.gate.openWhileRunning(() => use(handle)));
+        this.insideOrmWrapper = Boolean(source.runInOrmTransaction);
         try {
-            await (source.enter ? source.enter(this.handle(), body, end) : body(this.handle()));
+            await (source.runInOrmTransaction ? source.runInOrmTransaction(this.newClientProxy(), body, end) : body(this.newClientProxy()));
         }
         catch (e) {
             if (!result)
                 throw e;
         }
         finally {
-            this.entering = false;
+            this.insideOrmWrapper = false;
         }
         const value = await result;
-        if (this.nested)
-            this.refuse("must end the transaction that it has begun");
+        if (this.inNestedTransaction)
+            this.throwMisuseError("must end the transaction that it has begun");
         if (this.misuse)
             throw this.misuse; // the function has caught it
         return value;
     }
     /** Returns what passes for the client. */
-    handle() {
+    newClientProxy() {
         const own = { query: this.query.bind(this), release: () => undefined };
-        const holder = (name) => (Object.hasOwn(own, name) ? own : this.client);
-        return new Proxy(this.client, { get: (_, name) => Reflect.get(holder(name), name), set: (_, name, value) => Reflect.set(holder(name), name, value) });
+        const propertyOwner = (name) => (Object.hasOwn(own, name) ? own : this.client);
+        return new Proxy(this.client, { get: (_, name) => Reflect.get(propertyOwner(name), name), set: (_, name, value) => Reflect.set(propertyOwner(name), name, value) });
     }
     /** Takes the arguments of `query` in all their forms. */
     query(config, ...more) {
         const send = this.client.query.bind(this.client);
         const { text = "", callback, submit } = typeof config === "string" ? { text: config } : config;
         if (submit) { // a cursor or a stream
-            this.gate.admit();
+            this.gate.throwIfClosed();
             return send(config, ...more);
         }
-        const response = this.entering && !this.gate.open && (BEGIN.test(text) || END.test(text))
+        const response = this.insideOrmWrapper && !this.gate.open && (BEGIN_STATEMENT.test(text) || END_STATEMENT.test(text))
             ? Promise.resolve({ command: text, rowCount: null, rows: [] })
-            : this.gate.pass(() => send(this.savepoint(text) ?? (callback ? { ...config, callback: undefined } : config), more.find(Array.isArray)));
+            : this.gate.sendQueryIfOpen(() => send(this.rewriteAsSavepoint(text) ?? (callback ? { ...config, callback: undefined } : config), more.find(Array.isArray)));
         const done = [...more, callback].find((argument) => typeof argument === "function");
         if (!done)
             return response;
@@ -105,21 +105,21 @@ class Loan {
         return undefined;
     }
     /** Returns what takes the place of BEGIN, COMMIT or ROLLBACK, and nothing for other statements. */
-    savepoint(text) {
-        const begin = BEGIN.exec(text), end = END.exec(text);
+    rewriteAsSavepoint(text) {
+        const begin = BEGIN_STATEMENT.exec(text), end = END_STATEMENT.exec(text);
         if (!begin && !end)
             return undefined;
-        if (begin && this.nested)
-            this.refuse("can have only one transaction of its own at a time");
-        if (end && !this.nested)
-            this.refuse("must leave COMMIT and ROLLBACK to tx");
-        this.nested = Boolean(begin);
+        if (begin && this.inNestedTransaction)
+            this.throwMisuseError("can have only one transaction of its own at a time");
+        if (end && !this.inNestedTransaction)
+            this.throwMisuseError("must leave COMMIT and ROLLBACK to tx");
+        this.inNestedTransaction = Boolean(begin);
         // PostgreSQL refuses another isolation level than that of the whole.
         if (begin)
             return `SAVEPOINT onced_nested${begin[1].trim() && `; SET TRANSACTION ${begin[1]}`}`;
         return `${end?.[1] ? "" : "ROLLBACK TO SAVEPOINT onced_nested; "}RELEASE SAVEPOINT onced_nested`;
     }
-    refuse(rule) {
+    throwMisuseError(rule) {
         throw (this.misuse ??= new Error(`the function of tx ${rule}`));
     }
 }

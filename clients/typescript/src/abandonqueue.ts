@@ -5,18 +5,18 @@ import { isTemporary } from "./backlog.js";
 import { Refused, refused } from "./errors.js";
 import { Stranger, Unanswered } from "./nodes.js";
 import { now } from "./platform.js";
-import { Retried, retries } from "./retries.js";
+import { RetryQueue, retryScheduler } from "./retries.js";
 import { logError, logKeys, messageOf } from "./warnings.js";
 
-const MOST = 100_000;
-const AT_ONCE = 128;
-const ROUND = 1000; // ms after which a round leaves the rest to the next one
-const SILENCE = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
-const UNDATED = 30_000; // ms for which a reserve without a deadline may be under way
-const OLD_FOR = 60_000; // ms for which a cluster that lacks abandon is not asked again
+const MAX_CLAIMS = 100_000;
+const MAX_CONCURRENT_ABANDONS = 128;
+const ROUND_DURATION = 1000; // ms after which a round leaves the rest to the next one
+const REQUEST_TIMEOUT = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
+const MAX_RESERVE_DELAY = 30_000; // ms for which a reserve without a deadline may be under way
+const UNSUPPORTED_RECHECK_INTERVAL = 60_000; // ms for which a cluster that lacks abandon is not asked again
 
 /** An attempt that may hold a claim. */
-export interface Unused {
+export interface UnusedClaim {
   /** The body of its abandon. */
   body: Record<string, unknown>;
   tries: Unanswered;
@@ -25,14 +25,14 @@ export interface Unused {
 }
 
 /** What GiveBacks needs of a cluster. */
-export interface Abandoner {
+export interface AbandonSender {
   readonly namespace: string;
   readonly background: Background;
   readonly settleTimeout: number;
   /** Returns the outcome, and the cluster's time in milliseconds. */
-  abandon(body: Unused["body"], deadline: number, oneRound: boolean): Promise<{ outcome: string; time: number }>;
+  abandon(body: UnusedClaim["body"], deadline: number, oneRound: boolean): Promise<{ outcome: string; time: number }>;
   /** Sends a reserve without a key, which every node refuses. */
-  reserveNothing(attemptId: unknown, deadline: number, oneRound: boolean): Promise<unknown>;
+  pingWithEmptyReserve(attemptId: unknown, deadline: number, oneRound: boolean): Promise<unknown>;
   /** Waits for the requests that the calls have left behind. */
   idle(): Promise<void>;
 }
@@ -42,150 +42,150 @@ function proxyLacksRoute(error: unknown): boolean {
   return cause instanceof Stranger && [403, 404, 405].includes(cause.status);
 }
 
-function isOlder({ code, detail }: Refused): boolean {
+function isAbandonUnsupported({ code, detail }: Refused): boolean {
   return code === "upgrade_needed" || code === "route_not_found" || (code === "invalid_request" && detail.includes("op must be"));
 }
 
-export class GiveBacks implements Retried {
+export class AbandonQueue implements RetryQueue {
   readonly urgent = false;
-  private readonly due = new Set<Unused>();
-  private readonly later = new Map<Unused, number>(); // from when each is due
-  private running?: Promise<void>;
-  private resting = false; // the last round has left some to the next
-  private moved = -Infinity; // when one was last added or decided
-  private oldUntil = -Infinity;
+  private readonly due = new Set<UnusedClaim>();
+  private readonly scheduled = new Map<UnusedClaim, number>(); // from when each is due
+  private currentRound?: Promise<void>;
+  private awaitsNextRound = false; // the last round has left some to the next
+  private lastProgressAt = -Infinity; // when one was last added or decided
+  private unsupportedUntil = -Infinity;
 
-  constructor(private readonly cluster: Abandoner, private readonly most = MOST) {}
+  constructor(private readonly cluster: AbandonSender, private readonly maxClaims = MAX_CLAIMS) {}
 
   get size(): number {
-    return this.due.size + this.later.size;
+    return this.due.size + this.scheduled.size;
   }
 
-  private get patience(): number {
-    return Math.min(SILENCE, this.cluster.settleTimeout);
+  private get requestTimeout(): number {
+    return Math.min(REQUEST_TIMEOUT, this.cluster.settleTimeout);
   }
 
-  add(unused: Unused): void {
-    if (now() < this.oldUntil) return this.inFormerWay(unused);
-    if (this.size >= this.most) return this.logDropped(unused, `${this.size} claims already wait to be given back`);
-    this.later.set(unused, Infinity);
-    retries.add(this);
-    this.cluster.background.start(this.begin(unused));
+  add(claim: UnusedClaim): void {
+    if (now() < this.unsupportedUntil) return this.releaseOnOlderCluster(claim);
+    if (this.size >= this.maxClaims) return this.logDroppedClaim(claim, `${this.size} claims already wait to be given back`);
+    this.scheduled.set(claim, Infinity);
+    retryScheduler.addQueue(this);
+    this.cluster.background.start(this.abandonAfterReserveEnds(claim));
   }
 
   /** It must not overtake its own reserve, or the claim would stay until that one's deadline. */
-  private async begin(unused: Unused): Promise<void> {
-    await unused.tries.underWay;
-    this.later.delete(unused);
-    this.due.add(unused);
-    this.moved = now();
-    if (!this.resting) await this.round();
+  private async abandonAfterReserveEnds(claim: UnusedClaim): Promise<void> {
+    await claim.tries.underWay;
+    this.scheduled.delete(claim);
+    this.due.add(claim);
+    this.lastProgressAt = now();
+    if (!this.awaitsNextRound) await this.runOrJoinRound();
   }
 
   async retry(): Promise<void> {
-    this.wake(now());
-    await this.round();
+    this.markScheduledClaimsDue(now());
+    await this.runOrJoinRound();
     await this.cluster.idle();
   }
 
   /** Asks once more for each claim, for as long as the cluster decides. A silent one gets at least `lastTry` milliseconds. */
   async flush(lastTry: number): Promise<void> {
     const ends = now() + this.cluster.settleTimeout;
-    await this.running;
-    this.wake(Number.MAX_VALUE);
-    await this.round(ends, () => Math.max(now() + Math.min(lastTry, this.patience), this.moved + this.patience));
+    await this.currentRound;
+    this.markScheduledClaimsDue(Number.MAX_VALUE);
+    await this.runOrJoinRound(ends, () => Math.max(now() + Math.min(lastTry, this.requestTimeout), this.lastProgressAt + this.requestTimeout));
   }
 
-  private wake(until: number): void {
-    for (const [unused, at] of this.later) {
+  private markScheduledClaimsDue(until: number): void {
+    for (const [claim, at] of this.scheduled) {
       if (at > until) continue;
-      this.later.delete(unused);
-      this.due.add(unused);
+      this.scheduled.delete(claim);
+      this.due.add(claim);
     }
   }
 
   /** Sends those that are due, until one gets no decision. Without `deadline` each node is tried once. */
-  private async round(ends = now() + ROUND, deadline?: () => number): Promise<void> {
-    if (this.due.size) this.running ??= this.sendAll(ends, deadline);
-    await this.running;
+  private async runOrJoinRound(ends = now() + ROUND_DURATION, deadline?: () => number): Promise<void> {
+    if (this.due.size) this.currentRound ??= this.abandonDueClaims(ends, deadline);
+    await this.currentRound;
   }
 
-  private async sendAll(ends: number, deadline?: () => number): Promise<void> {
+  private async abandonDueClaims(ends: number, deadline?: () => number): Promise<void> {
     // One first: an outage costs one request in each round, however many claims wait.
-    for (let count = 1; this.due.size && (count === 1 || now() < ends); count = AT_ONCE) {
-      const some: Unused[] = [];
-      for (const unused of this.due) if (some.push(unused) === count) break;
-      const until = deadline?.() ?? now() + this.patience;
-      const decided = await Promise.all(some.map((unused) => this.send(unused, until, !deadline)));
+    for (let count = 1; this.due.size && (count === 1 || now() < ends); count = MAX_CONCURRENT_ABANDONS) {
+      const batch: UnusedClaim[] = [];
+      for (const claim of this.due) if (batch.push(claim) === count) break;
+      const until = deadline?.() ?? now() + this.requestTimeout;
+      const decided = await Promise.all(batch.map((claim) => this.tryAbandon(claim, until, !deadline)));
       if (decided.includes(false)) break;
-      if (count === 1) ends = Math.max(ends, now() + ROUND); // a slow cluster still gets one batch
+      if (count === 1) ends = Math.max(ends, now() + ROUND_DURATION); // a slow cluster still gets one batch
     }
-    this.running = undefined;
-    this.resting = this.due.size > 0;
-    if (!this.size) retries.delete(this);
+    this.currentRound = undefined;
+    this.awaitsNextRound = this.due.size > 0;
+    if (!this.size) retryScheduler.removeQueue(this);
   }
 
   /** Reports whether the cluster has decided. */
-  private async send(unused: Unused, deadline: number, oneRound: boolean): Promise<boolean> {
+  private async tryAbandon(claim: UnusedClaim, deadline: number, oneRound: boolean): Promise<boolean> {
     try {
-      if (now() < this.oldUntil) this.inFormerWay(unused);
-      else this.judge(unused, await this.abandonThroughProxy(unused, deadline, oneRound));
+      if (now() < this.unsupportedUntil) this.releaseOnOlderCluster(claim);
+      else this.scheduleRecheckIfUnclaimed(claim, await this.abandonVerifyingProxyRefusal(claim, deadline, oneRound));
     } catch (e) {
       if (isTemporary(e) && !proxyLacksRoute(e)) {
-        this.due.delete(unused);
-        this.due.add(unused); // to the end, so that it cannot block the others
+        this.due.delete(claim);
+        this.due.add(claim); // to the end, so that it cannot block the others
         return false;
       }
-      if (proxyLacksRoute(e) || isOlder(e as Refused)) {
-        this.oldUntil = now() + OLD_FOR;
-        this.inFormerWay(unused);
+      if (proxyLacksRoute(e) || isAbandonUnsupported(e as Refused)) {
+        this.unsupportedUntil = now() + UNSUPPORTED_RECHECK_INTERVAL;
+        this.releaseOnOlderCluster(claim);
       } else {
-        this.logDropped(unused, messageOf(e));
+        this.logDroppedClaim(claim, messageOf(e));
       }
     }
-    this.due.delete(unused);
-    this.moved = now();
+    this.due.delete(claim);
+    this.lastProgressAt = now();
     return true;
   }
 
   /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-  private async abandonThroughProxy({ body }: Unused, deadline: number, oneRound: boolean): ReturnType<Abandoner["abandon"]> {
+  private async abandonVerifyingProxyRefusal({ body }: UnusedClaim, deadline: number, oneRound: boolean): ReturnType<AbandonSender["abandon"]> {
     try {
       return await this.cluster.abandon(body, deadline, oneRound);
     } catch (e) {
       if (!proxyLacksRoute(e)) throw e;
     }
-    await this.cluster.reserveNothing(body.attemptId, deadline, oneRound).catch((e) => {
+    await this.cluster.pingWithEmptyReserve(body.attemptId, deadline, oneRound).catch((e) => {
       if (isTemporary(e) || proxyLacksRoute(e)) throw refused("idempotency_unavailable", "the proxy reaches no node");
     });
     return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
   }
 
   /** "No such claim" is final only once no try of the reserve can arrive any more. */
-  private judge(unused: Unused, { outcome, time }: { outcome: string; time: number }): void {
+  private scheduleRecheckIfUnclaimed(claim: UnusedClaim, { outcome, time }: { outcome: string; time: number }): void {
     if (outcome !== "unclaimed") return;
-    const { tries } = unused;
-    if (tries.undated) tries.deadline = Math.max(tries.deadline, time + UNDATED);
+    const { tries } = claim;
+    if (tries.undated) tries.deadline = Math.max(tries.deadline, time + MAX_RESERVE_DELAY);
     tries.undated = false;
-    if (time <= tries.deadline) this.later.set(unused, now() + tries.deadline - time + 1);
+    if (time <= tries.deadline) this.scheduled.set(claim, now() + tries.deadline - time + 1);
   }
 
-  private inFormerWay(unused: Unused): void {
-    this.cluster.background.start(unused.formerly().catch((e) => {
-      if (isTemporary(e)) this.logDropped(unused, messageOf(e)); // any other refusal says that the attempt holds no claim
+  private releaseOnOlderCluster(claim: UnusedClaim): void {
+    this.cluster.background.start(claim.formerly().catch((e) => {
+      if (isTemporary(e)) this.logDroppedClaim(claim, messageOf(e)); // any other refusal says that the attempt holds no claim
     }));
   }
 
-  private logDropped({ body }: Unused, why: string): void {
-    logError(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.remedy}`);
+  private logDroppedClaim({ body }: UnusedClaim, why: string): void {
+    logError(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.operatorAdvice}`);
   }
 
   report(): void {
-    const keys = [...this.due, ...this.later.keys()].map(({ body }) => String(body.key));
-    logKeys("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.remedy);
+    const keys = [...this.due, ...this.scheduled.keys()].map(({ body }) => String(body.key));
+    logKeys("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.operatorAdvice);
   }
 
-  private get remedy(): string {
+  private get operatorAdvice(): string {
     return `if such a key becomes uncertain, check that this process is its holder, and settle it with onced resolve -n ${this.cluster.namespace}`;
   }
 }

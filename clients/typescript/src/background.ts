@@ -2,7 +2,7 @@
 
 export class Background {
   private running = 0;
-  private waiting: (() => void)[] = [];
+  private idleWaiters: (() => void)[] = [];
 
   /** Counts one piece of work, until `end` is called. */
   begin(): void {
@@ -10,7 +10,7 @@ export class Background {
   }
 
   readonly end = (): void => {
-    if (--this.running === 0 && this.waiting.length) for (const resolve of this.waiting.splice(0)) resolve();
+    if (--this.running === 0 && this.idleWaiters.length) for (const resolve of this.idleWaiters.splice(0)) resolve();
   };
 
   start(work: Promise<unknown>): void {
@@ -19,6 +19,6 @@ export class Background {
   }
 
   async idle(): Promise<void> {
-    while (this.running) await new Promise<void>((resolve) => this.waiting.push(resolve));
+    while (this.running) await new Promise<void>((resolve) => this.idleWaiters.push(resolve));
   }
 }

@@ -2,12 +2,12 @@
 import { Refused, Unavailable } from "./errors.js";
 import type { Verbatim } from "./jsontext.js";
 import { now } from "./platform.js";
-import { Retried, retries } from "./retries.js";
+import { RetryQueue, retryScheduler } from "./retries.js";
 import { Warn, logError, logKeys, messageOf } from "./warnings.js";
 
-const MOST_OUTCOMES = 100_000, MOST_CHARACTERS = 32 << 20; // the second is for their responses
-const TIMEOUT = 10_000; // ms; of one outcome in one round
-const AT_ONCE = 256;
+const MAX_OUTCOMES = 100_000, MAX_RESPONSE_CHARACTERS = 32 << 20; // the second is for their responses
+const RESEND_TIMEOUT = 10_000; // ms; of one outcome in one round
+const MAX_CONCURRENT_RESENDS = 256;
 
 /** How work has ended. */
 export interface Outcome {
@@ -22,7 +22,7 @@ export interface Outcome {
 }
 
 /** What a Backlog needs of a cluster. Calls try each node once. */
-export interface Recorder {
+export interface OutcomeRecorder {
   readonly namespace: string;
   record(outcome: Outcome, deadline: number): Promise<void>;
   /** Asks the cluster for its generation. */
@@ -34,62 +34,62 @@ export interface Recorder {
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export const isTemporary = (error: unknown): boolean => error instanceof Unavailable || (error as Refused | undefined)?.code === "unauthorized";
 
-const idOf = ({ body }: Pick<Outcome, "body">): string => `${body.key} ${body.token}`;
-const sizeOf = ({ response }: Outcome): number => (typeof response === "object" ? response.text.length : 0);
-const nameOf = ({ op, body }: Outcome): string => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
+const outcomeId = ({ body }: Pick<Outcome, "body">): string => `${body.key} ${body.token}`;
+const responseSize = ({ response }: Outcome): number => (typeof response === "object" ? response.text.length : 0);
+const describeOutcome = ({ op, body }: Outcome): string => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 
-export class Backlog implements Retried {
+export class OutcomeRetryQueue implements RetryQueue {
   readonly urgent = true;
   private readonly outcomes = new Map<string, Outcome>();
-  private characters = 0;
+  private responseCharacters = 0;
   private notBefore = 0; // by Retry-After
 
-  constructor(private readonly cluster: Recorder, private readonly mostOutcomes = MOST_OUTCOMES, private readonly mostCharacters = MOST_CHARACTERS) {}
+  constructor(private readonly cluster: OutcomeRecorder, private readonly maxOutcomes = MAX_OUTCOMES, private readonly maxCharacters = MAX_RESPONSE_CHARACTERS) {}
 
   get size(): number {
     return this.outcomes.size;
   }
 
   has(key: string, token: string): boolean {
-    return this.outcomes.has(idOf({ body: { key, token } }));
+    return this.outcomes.has(outcomeId({ body: { key, token } }));
   }
 
   /** Keeps an outcome: without its response if there is no room for that. */
   keep(outcome: Outcome, retryAfter = 0): void {
     this.forget(outcome);
-    if (this.size >= this.mostOutcomes) {
-      logError(`${nameOf(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.remedy}`);
+    if (this.size >= this.maxOutcomes) {
+      logError(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.operatorAdvice}`);
       return;
     }
-    if (this.characters + sizeOf(outcome) > this.mostCharacters) {
+    if (this.responseCharacters + responseSize(outcome) > this.maxCharacters) {
       outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
       outcome = { ...outcome, response: "omitted" };
     }
-    this.outcomes.set(idOf(outcome), outcome);
-    this.characters += sizeOf(outcome);
+    this.outcomes.set(outcomeId(outcome), outcome);
+    this.responseCharacters += responseSize(outcome);
     this.notBefore = now() + retryAfter;
-    retries.add(this);
+    retryScheduler.addQueue(this);
   }
 
   /** Drops the outcome of this attempt, if one is kept. */
   forget(outcome: Outcome): void {
-    const kept = this.size ? this.outcomes.get(idOf(outcome)) : undefined;
+    const kept = this.size ? this.outcomes.get(outcomeId(outcome)) : undefined;
     if (!kept) return;
-    this.outcomes.delete(idOf(kept));
-    this.characters -= sizeOf(kept);
-    if (!this.size) retries.delete(this);
+    this.outcomes.delete(outcomeId(kept));
+    this.responseCharacters -= responseSize(kept);
+    if (!this.size) retryScheduler.removeQueue(this);
   }
 
   /** Sends the outcomes until one gets no decision within `timeout` milliseconds. */
-  async flush(timeout = TIMEOUT): Promise<void> {
+  async flush(timeout = RESEND_TIMEOUT): Promise<void> {
     if (now() < this.notBefore) return;
     // One first: an outage costs one request in each round, however many outcomes wait.
-    for (let count = 1; this.size; count = AT_ONCE) {
-      const some: Outcome[] = [];
-      for (const outcome of this.outcomes.values()) if (some.push(outcome) === count) break;
-      let asked: Promise<number> | undefined;
-      const deadline = now() + timeout, generation = (): Promise<number> => (asked ??= this.cluster.generation(deadline));
-      if ((await Promise.all(some.map((outcome) => this.send(outcome, deadline, generation)))).includes(false)) return;
+    for (let count = 1; this.size; count = MAX_CONCURRENT_RESENDS) {
+      const batch: Outcome[] = [];
+      for (const outcome of this.outcomes.values()) if (batch.push(outcome) === count) break;
+      let generationRequest: Promise<number> | undefined;
+      const deadline = now() + timeout, generation = (): Promise<number> => (generationRequest ??= this.cluster.generation(deadline));
+      if ((await Promise.all(batch.map((outcome) => this.resend(outcome, deadline, generation)))).includes(false)) return;
     }
   }
 
@@ -100,21 +100,21 @@ export class Backlog implements Retried {
   }
 
   /** Reports whether the outcome has left the backlog. */
-  private async send(outcome: Outcome, deadline: number, generation: () => Promise<number>): Promise<boolean> {
+  private async resend(outcome: Outcome, deadline: number, generation: () => Promise<number>): Promise<boolean> {
     try {
       // A restored cluster may have forgotten a later attempt that succeeded.
       if (outcome.op === "fail" && (await generation()) > outcome.generation) throw new Error("the cluster was restored from a backup since");
       await this.cluster.record(outcome, deadline);
     } catch (e) {
-      if (!this.outcomes.has(idOf(outcome))) return true; // it was settled meanwhile
+      if (!this.outcomes.has(outcomeId(outcome))) return true; // it was settled meanwhile
       if (isTemporary(e)) {
         this.notBefore = now() + (e as Refused).retryAfter;
-        const kept = this.outcomes.get(idOf(outcome))!;
-        this.outcomes.delete(idOf(kept));
-        this.outcomes.set(idOf(kept), kept); // to the end, so that it cannot block the others
+        const kept = this.outcomes.get(outcomeId(outcome))!;
+        this.outcomes.delete(outcomeId(kept));
+        this.outcomes.set(outcomeId(kept), kept); // to the end, so that it cannot block the others
         return false;
       }
-      if (!recordedBefore(outcome, e)) logError(`${nameOf(outcome)} could not be recorded (${messageOf(e)}): ${this.remedy}`);
+      if (!wasRecordedByEarlierTry(outcome, e)) logError(`${describeOutcome(outcome)} could not be recorded (${messageOf(e)}): ${this.operatorAdvice}`);
     }
     this.forget(outcome);
     return true;
@@ -122,16 +122,16 @@ export class Backlog implements Retried {
 
   /** Logs the outcomes that are left. */
   report(): void {
-    logKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(nameOf), this.remedy);
+    logKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(describeOutcome), this.operatorAdvice);
   }
 
-  private get remedy(): string {
+  private get operatorAdvice(): string {
     return `check the record, and settle it with onced resolve -n ${this.cluster.namespace}`;
   }
 }
 
 /** Reports whether an error means that an earlier try, with the response that was dropped since, got through. */
-function recordedBefore({ op, response }: Outcome, error: unknown): boolean {
+function wasRecordedByEarlierTry({ op, response }: Outcome, error: unknown): boolean {
   const { code, record } = error as Refused;
   return response === "omitted" && code === "idempotency_already_settled" && record?.status === (op === "commit" ? "committed" : "failed") && !record.resolution;
 }

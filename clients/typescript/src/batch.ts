@@ -1,5 +1,5 @@
 // The format of a joined batch: many tries in one request, each answered as if it had come alone.
-import { itemTexts, memberText } from "./jsontext.js";
+import { rawJsonArrayItems, rawJsonMember } from "./jsontext.js";
 import type { Message, NodeResponse } from "./protocol.js";
 
 /** With "replays-first" a node answers the replays at once, even without a quorum, and hands the other tries back. */
@@ -8,39 +8,39 @@ export type BatchMode = "replays-first" | "all";
 /** The response to a try, or how it must be sent again. */
 export type BatchResult = NodeResponse | "joined" | "alone";
 
-interface Results {
+interface BatchResponseBody {
   results?: { status: number; body?: { again?: string; record?: { responseLeftOut?: boolean } } }[];
 }
 
-export function batchOf(tries: Message[], mode: BatchMode): Message {
+export function buildBatchRequest(tries: Message[], mode: BatchMode): Message {
   const { token, connectTimeout } = tries[tries.length - 1];
-  return { op: `batch?joined=${mode}`, method: "POST", body: `{"operations":[${tries.map(item).join()}]}`, token, connectTimeout, parked: 0 };
+  return { op: `batch?joined=${mode}`, method: "POST", body: `{"operations":[${tries.map(encodeBatchItem).join()}]}`, token, connectTimeout, parked: 0 };
 }
 
 /** Every body is an object with at least one field. */
-function item({ op, notAfter, traceparent, body = "" }: Message): string {
+function encodeBatchItem({ op, notAfter, traceparent, body = "" }: Message): string {
   return `{"op":"${op}",${notAfter ? `"deadline":"${notAfter}",` : ""}${traceparent ? `"traceparent":${JSON.stringify(traceparent)},` : ""}${body.slice(1)}`;
 }
 
 /** Splits the response to a batch of `count` tries. Returns undefined if it does not have their results. */
-export function resultsOf(response: NodeResponse, count: number): BatchResult[] | undefined {
-  const { results } = (response.body ?? {}) as Results, { head, sent } = response;
+export function parseBatchResults(response: NodeResponse, count: number): BatchResult[] | undefined {
+  const { results } = (response.body ?? {}) as BatchResponseBody, { head, sent } = response;
   if (response.status !== 200 || !Array.isArray(results) || results.length !== count || !results.every(Boolean)) return undefined;
   let texts: string[] | undefined;
   return results.map(({ status, body }, i) => {
     if (status === 307) return body?.again === "joined" ? "joined" : "alone";
     if (body?.record?.responseLeftOut) return "alone"; // the batch had no room for it
-    return { status, head, body, sent, text: () => memberText((texts ??= itemTexts(memberText(response.text(), "results")))[i], "body") };
+    return { status, head, body, sent, text: () => rawJsonMember((texts ??= rawJsonArrayItems(rawJsonMember(response.text(), "results")))[i], "body") };
   });
 }
 
 /** Reports whether one of the tries, the size or the route may be why a batch has no results. */
-export function retryAlone({ status }: NodeResponse): boolean {
+export function shouldRetryUnbatched({ status }: NodeResponse): boolean {
   return status >= 400 && status < 500 && status !== 429;
 }
 
 /** Returns for how many milliseconds no batch is sent to a node after this response. A cluster that is slow or busy goes on getting batches. */
-export function pauseAfter({ status, body }: NodeResponse): number {
+export function batchingPauseAfterFailure({ status, body }: NodeResponse): number {
   if ([429, 502, 503, 504].includes(status)) return 0;
   return (body as { detail?: string } | undefined)?.detail === 'query: unknown parameter "joined"' ? 30_000 : 1000;
 }

@@ -3,7 +3,7 @@ import { nodeBuffer } from "./platform.js";
 
 let encoder: TextEncoder | undefined, decoder: TextDecoder | undefined;
 
-export const utf8 = (text: string): Uint8Array => (encoder ??= new TextEncoder()).encode(text);
+export const toUtf8 = (text: string): Uint8Array => (encoder ??= new TextEncoder()).encode(text);
 
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
 export function fromUtf8(bytes: Uint8Array): string | undefined {
@@ -14,7 +14,7 @@ export function fromUtf8(bytes: Uint8Array): string | undefined {
   }
 }
 
-export function latin1(text: string): Uint8Array {
+export function toLatin1(text: string): Uint8Array {
   const bytes = new Uint8Array(text.length);
   for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i);
   return bytes;
@@ -26,17 +26,17 @@ export function fromLatin1(bytes: Uint8Array): string {
   return text;
 }
 
-export const base64 = (bytes: Uint8Array): string => nodeBuffer()?.from(bytes).toString("base64") ?? btoa(fromLatin1(bytes));
+export const toBase64 = (bytes: Uint8Array): string => nodeBuffer()?.from(bytes).toString("base64") ?? btoa(fromLatin1(bytes));
 
 /** Returns base64 in groups that are too short for redaction to take them for a secret. */
-export function grouped(bytes: Uint8Array): string {
-  const dense = base64(bytes);
+export function toSpacedBase64(bytes: Uint8Array): string {
+  const dense = toBase64(bytes);
   let text = dense.slice(0, 12);
   for (let at = 12; at < dense.length; at += 12) text += ` ${dense.slice(at, at + 12)}`;
   return text;
 }
 
-export const ungrouped = (text: string): Uint8Array => latin1(atob(text.replace(/ /g, "")));
+export const fromSpacedBase64 = (text: string): Uint8Array => toLatin1(atob(text.replace(/ /g, "")));
 
 export function concat(list: Uint8Array[]): Uint8Array {
   const all = new Uint8Array(list.reduce((sum, b) => sum + b.length, 0));
@@ -45,7 +45,7 @@ export function concat(list: Uint8Array[]): Uint8Array {
 }
 
 /** Joins parts, each with its length, so that different lists never have the same bytes. */
-export function framed(parts: Uint8Array[]): Uint8Array {
+export function joinWithLengthPrefixes(parts: Uint8Array[]): Uint8Array {
   return concat(parts.flatMap((part) => {
     const length = new Uint8Array(8);
     new DataView(length.buffer).setUint32(4, part.length);
@@ -54,4 +54,4 @@ export function framed(parts: Uint8Array[]): Uint8Array {
 }
 
 /** Sorts pairs by their first element. Equal ones keep their order. */
-export const byName = <T>(pairs: Iterable<[string, T]>): [string, T][] => [...pairs].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
+export const sortPairsByName = <T>(pairs: Iterable<[string, T]>): [string, T][] => [...pairs].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));

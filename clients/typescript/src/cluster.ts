@@ -1,31 +1,31 @@
 import { Background } from "./background.js";
-import { Backlog, Outcome, isTemporary } from "./backlog.js";
+import { OutcomeRetryQueue, Outcome, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
 import { effectIdOf } from "./effectid.js";
 import { Conflict, Expired, NotStarted, Refused, Unavailable, Uncertain, refused } from "./errors.js";
-import { formerForms } from "./addedfields.js";
-import { GiveBacks } from "./abandonqueue.js";
+import { digestMatcherWithoutAddedFields } from "./addedfields.js";
+import { AbandonQueue } from "./abandonqueue.js";
 import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
-import { Verbatim, memberText } from "./jsontext.js";
-import { API_KEY, KEY_REMEDY } from "./keys.js";
-import { Lookalikes } from "./requestclasses.js";
-import { SentKeys, isCorrelationId } from "./naming.js";
+import { Verbatim, rawJsonMember } from "./jsontext.js";
+import { VALID_KEY, INVALID_KEY_HINT } from "./keys.js";
+import { RequestClassTracker } from "./requestclasses.js";
+import { SentKeyField, isCorrelationId } from "./naming.js";
 import { Answer, Nodes, Unanswered, Unreadable } from "./nodes.js";
 import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
-import { requestDigest, requestDigestAtOnce } from "./request.js";
-import { retries } from "./retries.js";
-import { Span, traced } from "./span.js";
+import { requestDigest, tryRequestDigestSync } from "./request.js";
+import { retryScheduler } from "./retries.js";
+import { CallSpan, traceCall } from "./span.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
 import type { Warn } from "./warnings.js";
 
-const LARGEST = 1 << 20; // bytes that a node accepts
-const LAST_TRY = 1000; // ms that idle gives the outcomes that are not recorded yet
-const MOST_DOUBTS = 20_000; // attempts that are remembered
+const MAX_RESPONSE_BYTES = 1 << 20; // bytes that a node accepts
+const LAST_TRY_TIMEOUT = 1000; // ms that idle gives the outcomes that are not recorded yet
+const MAX_TRACKED_DOUBTS = 20_000; // attempts that are remembered
 
 /** A call with what only this package sets. */
-export interface Claim extends Call {
+export interface ClaimRequest extends Call {
   /** Returns the request as earlier versions digested it. It is tried after a conflict. */
   formerRequest?: () => Promise<unknown>;
   /** The work can do without an `effectId` if the cluster gives none. */
@@ -33,7 +33,7 @@ export interface Claim extends Call {
 }
 
 /** The right to do the work, or the record of who did, with a function that returns its response as JSON text. */
-export type Claimed = { hold: Hold } | { record: KeyRecord; response: () => string };
+export type ClaimResult = { hold: Hold } | { record: KeyRecord; response: () => string };
 
 /** Some members of a namespace as in the API. */
 export interface Namespace {
@@ -48,28 +48,28 @@ export interface Namespace {
 
 /** Claims and settles keys. */
 export class Cluster {
-  private readonly doubts = new Map<string, number>(); // when attempts were first known to be in doubt
-  private readonly lookalikes = new Lookalikes();
+  private readonly doubtFirstSeenAt = new Map<string, number>(); // when attempts were first known to be in doubt
+  private readonly requestClasses = new RequestClassTracker();
   readonly background: Background;
-  readonly backlog: Backlog;
-  readonly giveBacks: GiveBacks;
-  private readonly sentKeys: SentKeys;
-  private readonly claiming: Map<Promise<unknown>, AbortSignal>;
+  readonly backlog: OutcomeRetryQueue;
+  readonly giveBacks: AbandonQueue;
+  private readonly sentKeys: SentKeyField;
+  private readonly abortableClaims: Map<Promise<unknown>, AbortSignal>;
 
   constructor(readonly nodes: Nodes, readonly budget: number, readonly settleTimeout: number, readonly warn: Warn, shared?: Cluster) {
     this.background = shared?.background ?? new Background();
-    this.sentKeys = shared?.sentKeys ?? new SentKeys();
-    this.claiming = shared?.claiming ?? new Map();
-    this.backlog = shared?.backlog ?? new Backlog({
+    this.sentKeys = shared?.sentKeys ?? new SentKeyField();
+    this.abortableClaims = shared?.abortableClaims ?? new Map();
+    this.backlog = shared?.backlog ?? new OutcomeRetryQueue({
       namespace: nodes.namespace,
-      record: (outcome, deadline) => this.record(outcome, deadline, true),
-      generation: (deadline) => this.currentGeneration(deadline),
+      record: (outcome, deadline) => this.sendOutcome(outcome, deadline, true),
+      generation: (deadline) => this.fetchGeneration(deadline),
       idle: () => nodes.idle(),
     });
-    this.giveBacks = shared?.giveBacks ?? new GiveBacks({
+    this.giveBacks = shared?.giveBacks ?? new AbandonQueue({
       namespace: nodes.namespace, background: this.background, settleTimeout,
-      abandon: (body, deadline, oneRound) => this.abandon(body, deadline, oneRound),
-      reserveNothing: (attemptId, deadline, oneRound) => this.nodes.call({ op: "reserve", body: { key: "", attemptId }, deadline, oneRound }, () => {
+      abandon: (body, deadline, oneRound) => this.sendAbandon(body, deadline, oneRound),
+      pingWithEmptyReserve: (attemptId, deadline, oneRound) => this.nodes.call({ op: "reserve", body: { key: "", attemptId }, deadline, oneRound }, () => {
         throw new Unreadable("the response accepts a reserve without a key");
       }),
       idle: () => nodes.idle(),
@@ -94,11 +94,11 @@ export class Cluster {
   /** Waits for the work that is still running in the background. */
   async idle(): Promise<void> {
     // Callers that were just aborted have yet to start giving their keys back.
-    await Promise.allSettled([...this.claiming].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
+    await Promise.allSettled([...this.abortableClaims].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
     await this.background.idle();
-    await this.backlog.flush(LAST_TRY);
+    await this.backlog.flush(LAST_TRY_TIMEOUT);
     this.backlog.report();
-    await this.giveBacks.flush(LAST_TRY);
+    await this.giveBacks.flush(LAST_TRY_TIMEOUT);
     await this.background.idle(); // an older cluster takes claims back in the background
     this.giveBacks.report();
     await this.nodes.idle();
@@ -111,10 +111,10 @@ export class Cluster {
    * attempt.
    */
   doubtedFor(token: string): number {
-    const attempt = `${this.nodes.generation} ${token}`, since = this.doubts.get(attempt);
+    const attempt = `${this.nodes.generation} ${token}`, since = this.doubtFirstSeenAt.get(attempt);
     if (since !== undefined) return now() - since;
-    if (this.doubts.size >= MOST_DOUBTS) this.doubts.clear();
-    this.doubts.set(attempt, now());
+    if (this.doubtFirstSeenAt.size >= MAX_TRACKED_DOUBTS) this.doubtFirstSeenAt.clear();
+    this.doubtFirstSeenAt.set(attempt, now());
     return 0;
   }
 
@@ -125,10 +125,10 @@ export class Cluster {
 
   /** Like once, for work that settles its key itself. */
   withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown> {
-    return traced(this.nodes.namespace, call?.operation, (span) => this.claimAndWork(call, work, span));
+    return traceCall(this.nodes.namespace, call?.operation, (span) => this.claimAndRun(call, work, span));
   }
 
-  private async claimAndWork(call: Call, work: (hold: Hold) => Promise<unknown>, span?: Span): Promise<unknown> {
+  private async claimAndRun(call: Call, work: (hold: Hold) => Promise<unknown>, span?: CallSpan): Promise<unknown> {
     const claimed = await this.claim(call, span), warn = this.warnAbout(call.operation);
     if ("record" in claimed) {
       if (mayBeRounded(claimed.record.response)) warnRounded(claimed.response(), warn);
@@ -147,42 +147,42 @@ export class Cluster {
   }
 
   /** Returns a Hold if the caller must do the work, otherwise the record. */
-  claim(call: Claim, span?: Span): Promise<Claimed> {
-    const claim = call.probe ? this.claimAsking(call, call.probe) : this.claimOnce(call);
+  claim(call: ClaimRequest, span?: CallSpan): Promise<ClaimResult> {
+    const claim = call.probe ? this.claimProbingIfUncertain(call, call.probe) : this.claimWithoutProbe(call);
     if (!span) return claim;
-    span.calls(call.key, call.operation);
+    span.setKeyAndOperation(call.key, call.operation);
     return claim.then((claimed) => {
-      if ("hold" in claimed) span.granted(claimed.hold.attempt.number);
-      else span.replays(claimed.record);
+      if ("hold" in claimed) span.noteClaimGranted(claimed.hold.attempt.number);
+      else span.noteReplay(claimed.record);
       return claimed;
     });
   }
 
-  private async claimAsking(call: Claim, probe: NonNullable<Claim["probe"]>): Promise<Claimed> {
+  private async claimProbingIfUncertain(call: ClaimRequest, probe: NonNullable<ClaimRequest["probe"]>): Promise<ClaimResult> {
     settler(this, probe); // throws at once if the probe is not valid
-    return this.claimOnce(call).catch(async (e) => {
+    return this.claimWithoutProbe(call).catch(async (e) => {
       if (!(e instanceof Uncertain) || !(await untilKnown(this, call, probe, e))) throw e;
-      return this.claimOnce(call);
+      return this.claimWithoutProbe(call);
     });
   }
 
-  private claimOnce(call: Claim): Promise<Claimed> {
-    if (this.backlog.size || this.giveBacks.size) retries.hurry();
-    const claim = this.take(call);
+  private claimWithoutProbe(call: ClaimRequest): Promise<ClaimResult> {
+    if (this.backlog.size || this.giveBacks.size) retryScheduler.retryNowIfDue();
+    const claim = this.claimKey(call);
     if (!call.signal) return claim;
-    this.claiming.set(claim, call.signal);
-    return claim.finally(() => this.claiming.delete(claim));
+    this.abortableClaims.set(claim, call.signal);
+    return claim.finally(() => this.abortableClaims.delete(claim));
   }
 
-  private async take(call: Claim): Promise<Claimed> {
+  private async claimKey(call: ClaimRequest): Promise<ClaimResult> {
     const reserve: Record<string, unknown> = { key: call.key, operation: call.operation ?? "", holder: await holder() };
     if (call.more) Object.assign(reserve, call.more);
     try {
-      reserve.requestHash = requestDigestAtOnce(call.request) ?? (await this.digestOf(call));
+      reserve.requestHash = tryRequestDigestSync(call.request) ?? (await this.digestRequestAndWarn(call));
     } catch (e) {
       throw refused("invalid_request", (e as Error).message, { cause: e });
     }
-    if (call.sentKey !== undefined) reserve.sentKey = this.sentKeys.field(call.sentKey, call.key);
+    if (call.sentKey !== undefined) reserve.sentKey = this.sentKeys.valueForReserve(call.sentKey, call.key);
     if (isCorrelationId(call.correlationId)) reserve.correlationId = call.correlationId;
     else if (call.correlationId) this.warnAbout(call.operation)("a correlationId is left out of its record: use a string of 1 to 128 printable ASCII characters");
     if (call.ttl !== undefined) reserve.ttl = written(call.ttl);
@@ -194,24 +194,24 @@ export class Cluster {
     reserve.attemptId = randomIdAtOnce() ?? (await randomId());
     const tries = new Unanswered(), { generation } = this.nodes;
     try {
-      const granted = await this.negotiate(call, reserve, tries, deadline, waitUntil);
-      if (granted.body.outcome === "replayed") return { record: granted.body.record, response: () => memberText(memberText(granted.text(), "record"), "response") };
+      const granted = await this.reserveWithFallbacks(call, reserve, tries, deadline, waitUntil);
+      if (granted.body.outcome === "replayed") return { record: granted.body.record, response: () => rawJsonMember(rawJsonMember(granted.text(), "record"), "response") };
       const hold = new Hold(this, granted, call);
       if (call.redriveFor !== undefined && !effectIdOf(hold.attempt) && !call.idOptional) {
         hold.attempt.effectId = await randomId();
         this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
       }
-      if (!hold.beginAtOnce()) await hold.begin((why) => this.giveBack(reserve, generation, tries, failing(why)));
+      if (!hold.beginAtOnce()) await hold.begin((why) => this.abandonPossibleClaim(reserve, generation, tries, rejectWith(why)));
       return { hold };
     } catch (e) {
       if (!(e instanceof Refused)) throw e;
       e.key ??= call.key;
-      if (e.code === "idempotency_key_invalid") e.message += `; ${KEY_REMEDY}`;
+      if (e.code === "idempotency_key_invalid") e.message += `; ${INVALID_KEY_HINT}`;
       if (tries.any && e instanceof Unavailable) {
         e.applied = "unknown";
-        this.giveBack(reserve, generation, tries, this.reserveAndRelease(reserve));
+        this.abandonPossibleClaim(reserve, generation, tries, this.reserveThenReleaseFallback(reserve));
       } else if (tries.any && !(e instanceof Conflict || e instanceof Expired)) {
-        this.giveBack(reserve, generation, tries, nothing); // an earlier try may yet get the key that this one was refused
+        this.abandonPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
       }
       if (e.code === "idempotency_uncertain") {
         const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
@@ -222,20 +222,20 @@ export class Cluster {
   }
 
   /** Digests a request that is not plain data, and warns of what that does not see. */
-  private async digestOf({ key, operation, request }: Claim): Promise<string> {
+  private async digestRequestAndWarn({ key, operation, request }: ClaimRequest): Promise<string> {
     const warn = this.warnAbout(operation), classes = new Set<string>();
     const requestHash = await requestDigest(request, warn, classes);
-    this.lookalikes.check(`${key} ${operation} ${requestHash}`, classes, warn);
+    this.requestClasses.warnIfClassesDiffer(`${key} ${operation} ${requestHash}`, classes, warn);
     return requestHash;
   }
 
   /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
-  private async negotiate(call: Claim, reserve: Record<string, unknown>, tries: Unanswered, deadline: number, waitUntil: number): Promise<Answer> {
+  private async reserveWithFallbacks(call: ClaimRequest, reserve: Record<string, unknown>, tries: Unanswered, deadline: number, waitUntil: number): Promise<Answer> {
     for (const seen = new Set<string>(); ; ) {
       try {
         return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
       } catch (e) {
-        if (e instanceof Refused && this.sentKeys.dropAfter(e, reserve)) continue;
+        if (e instanceof Refused && this.sentKeys.dropIfUnsupported(e, reserve)) continue;
         if (!(e instanceof Refused) || seen.has(e.code)) throw e;
         seen.add(e.code);
         if (e.code === "idempotency_attempt_spent") {
@@ -244,7 +244,7 @@ export class Cluster {
           reserve.attemptId = await randomId();
           tries.any = false;
         } else if (e instanceof Conflict) {
-          if (await this.adoptRecord(call, reserve)) continue;
+          if (await this.adaptReserveToPreDeployRecord(call, reserve)) continue;
           if (!call.formerRequest) throw e;
           const former = await digest(await call.formerRequest()).catch(() => reserve.requestHash);
           if (former === reserve.requestHash) throw e;
@@ -263,21 +263,21 @@ export class Cluster {
   }
 
   /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
-  private async adoptRecord(call: Claim, reserve: Record<string, unknown>): Promise<boolean> {
-    const hadDigest = await formerForms(call.request, [call.addedFields ?? []].flat()), formers = [call.formerOperations ?? []].flat();
+  private async adaptReserveToPreDeployRecord(call: ClaimRequest, reserve: Record<string, unknown>): Promise<boolean> {
+    const matchesFormerDigest = await digestMatcherWithoutAddedFields(call.request, [call.addedFields ?? []].flat()), formerOperations = [call.formerOperations ?? []].flat();
     // Records from before 0.1.0 have a digest in which every container is {}.
-    const emptied = call.addedFields || call.formerRequest ? reserve.requestHash : await digest(call.request).catch(() => reserve.requestHash);
-    if (!hadDigest && !formers.length && emptied === reserve.requestHash) return false;
+    const emptyContainersDigest = call.addedFields || call.formerRequest ? reserve.requestHash : await digest(call.request).catch(() => reserve.requestHash);
+    if (!matchesFormerDigest && !formerOperations.length && emptyContainersDigest === reserve.requestHash) return false;
     const record = await this.get(call.key).catch((e) => {
       if (isTemporary(e)) throw Object.assign(e, { applied: "no" }); // a Conflict would tell the caller not to retry
     });
-    if (!record || (record.operation !== reserve.operation && !formers.includes(String(record.operation)))) return false;
+    if (!record || (record.operation !== reserve.operation && !formerOperations.includes(String(record.operation)))) return false;
     if (record.requestHash === reserve.requestHash) {
       if (record.operation === reserve.operation) return false;
-    } else if (record.requestHash === emptied) {
+    } else if (record.requestHash === emptyContainersDigest) {
       this.warnAbout(call.operation)("a request counts as the same as its record only if each Map, Set or other container in it is taken for {}, as before version 0.1.0. "
         + "It may be other work. If no record is that old, set addedFields: [], which makes this a conflict and ends this warning", "containers");
-    } else if (!(await hadDigest?.(record.requestHash))) {
+    } else if (!(await matchesFormerDigest?.(record.requestHash))) {
       return false;
     }
     reserve.operation = record.operation;
@@ -286,28 +286,28 @@ export class Cluster {
   }
 
   private reserve(reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal, unanswered?: Unanswered): Promise<Answer> {
-    const send = (): Promise<Answer> => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (answer) => granted(reserve, answer));
-    return now() < waitUntil ? this.whileInFlight(send, waitUntil, signal) : send();
+    const send = (): Promise<Answer> => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (response) => checkReserveResponse(reserve, response));
+    return now() < waitUntil ? this.retryWhileKeyInFlight(send, waitUntil, signal) : send();
   }
 
-  private async whileInFlight(send: () => Promise<Answer>, waitUntil: number, signal?: AbortSignal): Promise<Answer> {
+  private async retryWhileKeyInFlight(send: () => Promise<Answer>, waitUntil: number, signal?: AbortSignal): Promise<Answer> {
     for (;;) {
-      const asked = now();
+      const sentAt = now();
       try {
         return await send();
       } catch (e) {
         const at = now();
         if (!(e instanceof Refused) || e.code !== "idempotency_in_flight" || at >= waitUntil) throw e;
         // If a node does not wait as long as it was asked to, do not call it in a tight loop.
-        if (at - asked < Math.min(waitUntil - asked, 20_000) / 2) await sleep(Math.min(e.retryAfter || 1000, 1000, waitUntil - at), signal);
+        if (at - sentAt < Math.min(waitUntil - sentAt, 20_000) / 2) await sleep(Math.min(e.retryAfter || 1000, 1000, waitUntil - at), signal);
       }
     }
   }
 
   /** Returns the record of a key. */
   async get(key: string): Promise<KeyRecord> {
-    if (!API_KEY.test(key)) { // it would change the path
-      throw refused("idempotency_key_invalid", `${JSON.stringify(key)} is not a valid key: a key has 8 to 256 letters, digits and . _ : -; ${KEY_REMEDY}`);
+    if (!VALID_KEY.test(key)) { // it would change the path
+      throw refused("idempotency_key_invalid", `${JSON.stringify(key)} is not a valid key: a key has 8 to 256 letters, digits and . _ : -; ${INVALID_KEY_HINT}`);
     }
     return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: now() + this.budget }, ({ body }) => {
       if (body.key !== key || !body.status) throw new Unreadable("the response is not the record that was asked for");
@@ -322,16 +322,16 @@ export class Cluster {
 
   /** Sends a call that settles a key. */
   settle(op: string, outcome: string, body: Record<string, unknown>, deadline = now() + this.settleTimeout, oneRound = false): Promise<Answer> {
-    return this.nodes.call({ op, body, deadline, oneRound }, (answer) => {
-      if (answer.body.outcome !== outcome || answer.body.record?.key !== body.key) throw new Unreadable("the response does not match this call");
-      return answer;
+    return this.nodes.call({ op, body, deadline, oneRound }, (response) => {
+      if (response.body.outcome !== outcome || response.body.record?.key !== body.key) throw new Unreadable("the response does not match this call");
+      return response;
     });
   }
 
   /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
   async conclude(outcome: Outcome): Promise<void> {
     try {
-      await this.record(outcome, now() + this.settleTimeout, false);
+      await this.sendOutcome(outcome, now() + this.settleTimeout, false);
       this.backlog.forget(outcome);
     } catch (e) {
       if (isTemporary(e)) this.backlog.keep(outcome, (e as Refused).retryAfter);
@@ -340,23 +340,23 @@ export class Cluster {
   }
 
   /** Sends an outcome, without its response if that does not fit. */
-  private async record({ op, body, response, warn }: Outcome, deadline: number, oneRound: boolean): Promise<void> {
+  private async sendOutcome({ op, body, response, warn }: Outcome, deadline: number, oneRound: boolean): Promise<void> {
     const send = (more: Record<string, unknown>): Promise<Answer> => this.settle(op, op === "commit" ? "committed" : "failed", merged(body, more), deadline, oneRound);
-    const dropped = (): void => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-    if (response instanceof Verbatim && response.text.length <= LARGEST) {
+    const warnResultDropped = (): void => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
+    if (response instanceof Verbatim && response.text.length <= MAX_RESPONSE_BYTES) {
       try {
         const { record } = (await send({ response })).body;
-        return record.responseOmitted ? dropped() : warnRedacted(record, warn);
+        return record.responseOmitted ? warnResultDropped() : warnRedacted(record, warn);
       } catch (e) {
         if (!["request_too_large", "invalid_request"].includes((e as Refused).code)) throw e;
       }
     }
     // The work was done, and the record must say so.
     await send(response ? { responseOmitted: true } : {});
-    if (response instanceof Verbatim) dropped();
+    if (response instanceof Verbatim) warnResultDropped();
   }
 
-  private async currentGeneration(deadline: number): Promise<number> {
+  private async fetchGeneration(deadline: number): Promise<number> {
     await this.nodes.call({ op: "", method: "GET", deadline, oneRound: true }, () => undefined).catch((e) => {
       if (isTemporary(e)) throw e; // any other response has the generation too
     });
@@ -372,11 +372,11 @@ export class Cluster {
   }
 
   /** Gives back the claim that an attempt may hold. Its work must never begin. */
-  private giveBack({ key, formerKeys, attemptId }: Record<string, unknown>, generation: number, tries: Unanswered, formerly: () => Promise<void>): void {
+  private abandonPossibleClaim({ key, formerKeys, attemptId }: Record<string, unknown>, generation: number, tries: Unanswered, formerly: () => Promise<void>): void {
     this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
   }
 
-  private abandon(body: Record<string, unknown>, deadline: number, oneRound: boolean): Promise<{ outcome: string; time: number }> {
+  private sendAbandon(body: Record<string, unknown>, deadline: number, oneRound: boolean): Promise<{ outcome: string; time: number }> {
     return this.nodes.call({ op: "abandon", body, deadline, oneRound }, ({ body: { outcome }, head }) => {
       const time = Date.parse(head?.time ?? "");
       if (outcome === "released" || outcome === "doubted" || (outcome === "unclaimed" && time)) return { outcome, time };
@@ -388,7 +388,7 @@ export class Cluster {
    * Returns what gives a claim back below feature level 6. Its time is limited, counted from now,
    * because a late reserve could take over the claim of another holder.
    */
-  private reserveAndRelease(reserve: Record<string, unknown>): () => Promise<void> {
+  private reserveThenReleaseFallback(reserve: Record<string, unknown>): () => Promise<void> {
     const deadline = now() + this.settleTimeout;
     return async () => {
       if (now() >= deadline) throw refused("idempotency_unavailable", "it is too late for a cluster below feature level 6");
@@ -400,17 +400,17 @@ export class Cluster {
   }
 }
 
-const nothing = async (): Promise<void> => undefined;
+const doNothing = async (): Promise<void> => undefined;
 
-const failing = (why: unknown) => (): Promise<void> => Promise.reject(why);
+const rejectWith = (why: unknown) => (): Promise<void> => Promise.reject(why);
 
 /** Checks a 2xx answer: the work may start only if this attempt was granted this key. */
-function granted(reserve: Record<string, unknown>, answer: Answer): Answer {
-  const { outcome, record, attemptId, token, leaseRemainingMs } = answer.body;
-  const ours = record?.key === reserve.key || (reserve.formerKeys as string[] | undefined)?.includes(record?.key);
-  const good = outcome === "replayed"
-    ? answer.status === 200 && ["committed", "failed"].includes(record?.status)
-    : outcome === "reserved" && answer.status === 201 && attemptId === reserve.attemptId && /^\d+$/.test(token) && leaseRemainingMs >= 0;
-  if (!ours || !good) throw new Unreadable(`the response (${answer.status}) grants nothing to this attempt`);
-  return answer;
+function checkReserveResponse(reserve: Record<string, unknown>, response: Answer): Answer {
+  const { outcome, record, attemptId, token, leaseRemainingMs } = response.body;
+  const keyMatches = record?.key === reserve.key || (reserve.formerKeys as string[] | undefined)?.includes(record?.key);
+  const isValid = outcome === "replayed"
+    ? response.status === 200 && ["committed", "failed"].includes(record?.status)
+    : outcome === "reserved" && response.status === 201 && attemptId === reserve.attemptId && /^\d+$/.test(token) && leaseRemainingMs >= 0;
+  if (!keyMatches || !isValid) throw new Unreadable(`the response (${response.status}) grants nothing to this attempt`);
+  return response;
 }

@@ -1,54 +1,54 @@
 // The connections to one node. Each kind of call has its own share, so that renewals and outcomes
 // never wait behind claims, and claims never behind duplicates that wait for another attempt.
-import { Lane, Link, Try } from "./lane.js";
+import { BatchQueue, SharedEndpointState, Try } from "./lane.js";
 import { nextTurn, now } from "./platform.js";
 import type { NodeResponse } from "./protocol.js";
 
-const OUTCOMES = ["commit", "fail", "release", "doubt"];
+const OUTCOME_OPS = ["commit", "fail", "release", "doubt"];
 
-export class Connections implements Link {
-  aloneUntil = 0;
-  slow = 0;
-  gatheringSince?: number;
-  private gatherings = 0;
-  private readonly lanes: Record<"claims" | "waits" | "outcomes" | "renewals" | "giveBacks" | "others", Lane>;
+export class Connections implements SharedEndpointState {
+  batchingDisabledUntil = 0;
+  slowDecisions = 0;
+  deliveringSince?: number;
+  private pendingDeliveries = 0;
+  private readonly queues: Record<"claims" | "waits" | "outcomes" | "renewals" | "abandons" | "others", BatchQueue>;
 
-  constructor(readonly send: Link["send"], most: number, private readonly batches: () => boolean) {
-    const quarter = Math.floor(most / 4), eighth = Math.floor(most / 8), one = most < Infinity ? 1 : Infinity;
-    this.lanes = {
-      claims: new Lane(this, quarter, "replays-first"), waits: new Lane(this, quarter - 1), outcomes: new Lane(this, quarter),
-      renewals: new Lane(this, eighth), giveBacks: new Lane(this, one), others: new Lane(this, eighth),
+  constructor(readonly send: SharedEndpointState["send"], maxConnections: number, private readonly isBatchingEnabled: () => boolean) {
+    const quarter = Math.floor(maxConnections / 4), eighth = Math.floor(maxConnections / 8), one = maxConnections < Infinity ? 1 : Infinity;
+    this.queues = {
+      claims: new BatchQueue(this, quarter, "replays-first"), waits: new BatchQueue(this, quarter - 1), outcomes: new BatchQueue(this, quarter),
+      renewals: new BatchQueue(this, eighth), abandons: new BatchQueue(this, one), others: new BatchQueue(this, eighth),
     };
   }
 
   exchange(message: Try): Promise<NodeResponse> {
-    const { op } = message, { claims, outcomes, renewals, giveBacks, others } = this.lanes;
-    if (message.parked) return this.wait(message);
-    const lane = op === "reserve" ? claims : op === "extend" ? renewals : OUTCOMES.includes(op) ? outcomes : op === "abandon" ? giveBacks : others;
-    return lane.send(message, lane !== others && this.batches());
+    const { op } = message, { claims, outcomes, renewals, abandons, others } = this.queues;
+    if (message.parked) return this.sendLongPollReserve(message);
+    const queue = op === "reserve" ? claims : op === "extend" ? renewals : OUTCOME_OPS.includes(op) ? outcomes : op === "abandon" ? abandons : others;
+    return queue.sendOrEnqueue(message, queue !== others && this.isBatchingEnabled());
   }
 
   /**
    * A reserve that waits at the node occupies a connection. Under load it is first sent without
    * waiting, since most are no duplicates. If no connection is free, its caller polls.
    */
-  private async wait(message: Try): Promise<NodeResponse> {
-    const { claims, waits } = this.lanes, join = this.batches(), began = now();
-    if (join ? !waits.idle : waits.full) {
-      const response = await claims.send({ ...message, parked: 0 }, join);
+  private async sendLongPollReserve(message: Try): Promise<NodeResponse> {
+    const { claims, waits } = this.queues, mayBatch = this.isBatchingEnabled(), began = now();
+    if (mayBatch ? !waits.isIdle : waits.isFull) {
+      const response = await claims.sendOrEnqueue({ ...message, parked: 0 }, mayBatch);
       const parked = Math.trunc(message.parked - (now() - began));
-      if ((response.body as { code?: string } | undefined)?.code !== "idempotency_in_flight" || waits.full || parked < 1) return response;
+      if ((response.body as { code?: string } | undefined)?.code !== "idempotency_in_flight" || waits.isFull || parked < 1) return response;
       message = { ...message, parked };
     }
-    return waits.send({ ...message, body: `${message.body?.slice(0, -1)},"wait":"${message.parked}ms"}` }, false);
+    return waits.sendOrEnqueue({ ...message, body: `${message.body?.slice(0, -1)},"wait":"${message.parked}ms"}` }, false);
   }
 
-  gather(): void {
-    this.gatheringSince ??= now();
-    this.gatherings++;
+  delayBatchesUntilNextTurn(): void {
+    this.deliveringSince ??= now();
+    this.pendingDeliveries++;
     nextTurn(() => {
-      if (!--this.gatherings) this.gatheringSince = undefined;
-      for (const lane of Object.values(this.lanes)) lane.advance();
+      if (!--this.pendingDeliveries) this.deliveringSince = undefined;
+      for (const queue of Object.values(this.queues)) queue.sendDueRequests();
     });
   }
 }

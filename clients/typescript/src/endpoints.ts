@@ -1,32 +1,32 @@
 // The base URLs of nodes: as users write them, and as the cluster lists them.
 import { env } from "./platform.js";
-import { isObject, kindOf } from "./tags.js";
+import { isObject, builtinClassName } from "./tags.js";
 import type { Warn } from "./warnings.js";
 
-const DEFAULT = "http://127.0.0.1:4747";
-const WITH_PATH = /^\s*(\w+:\/\/)?[^/,]*[^/,:]\/[^:]*$/; // one URL, even if its path has a comma
+const DEFAULT_ENDPOINT = "http://127.0.0.1:4747";
+const URL_WITH_PATH = /^\s*(\w+:\/\/)?[^/,]*[^/,:]\/[^:]*$/; // one URL, even if its path has a comma
 
 /** Parses a list of endpoints in the format of ONCED_ENDPOINTS. */
-const nodesOf = (text: string): string[] => text.split(",").map((part) => part.trim()).filter(Boolean);
+const splitEndpointList = (text: string): string[] => text.split(",").map((part) => part.trim()).filter(Boolean);
 
 /** Returns the endpoints in a URL, in a text that may have several with commas, or in a list of such. */
-function endpointsOf(given: unknown): string[] {
-  if (typeof given === "string") return WITH_PATH.test(given) ? [given] : nodesOf(given).length ? nodesOf(given) : [""];
+function toEndpointList(given: unknown): string[] {
+  if (typeof given === "string") return URL_WITH_PATH.test(given) ? [given] : splitEndpointList(given).length ? splitEndpointList(given) : [""];
   if (given instanceof URL) return [given.href];
-  if (Array.isArray(given) || given instanceof Set) return [...given].flatMap(endpointsOf);
+  if (Array.isArray(given) || given instanceof Set) return [...given].flatMap(toEndpointList);
   const hint = isObject(given) ? ": options come second, as in onced(endpoints, options)" : "";
-  throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${kindOf(given)}${hint}`);
+  throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${builtinClassName(given)}${hint}`);
 }
 
 /** Returns the endpoints of a client. An empty list never stands for the default address, where another cluster may run. */
 export function configuredEndpoints(given: unknown, warn: Warn): string[] {
-  let list = given === undefined ? [] : endpointsOf(given);
+  let list = given === undefined ? [] : toEndpointList(given);
   if (!list.length) {
-    list = nodesOf(env("ONCED_ENDPOINTS") ?? "");
+    list = splitEndpointList(env("ONCED_ENDPOINTS") ?? "");
     if (given !== undefined && !list.length) throw new TypeError("endpoints: the list is empty: name a node, or pass undefined to use ONCED_ENDPOINTS or the default address");
     if (given !== undefined) warn("the list of endpoints is empty, so ONCED_ENDPOINTS is used: pass undefined if that is intended");
   }
-  return list.length ? [...new Set(list.map(parseEndpoint))] : [DEFAULT];
+  return list.length ? [...new Set(list.map(parseEndpoint))] : [DEFAULT_ENDPOINT];
 }
 
 function parseEndpoint(text: string): string {
@@ -44,10 +44,10 @@ function parseEndpoint(text: string): string {
 }
 
 /** Reports whether base is valid only on the machine itself, such as localhost. */
-const onlyThere = (base: string): boolean => /^(localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\])$/.test(new URL(base).hostname);
+const isLocalOnlyHost = (base: string): boolean => /^(localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\])$/.test(new URL(base).hostname);
 
 /** Reports whether others on the network could read what is sent to base. */
-export const exposes = (base: string): boolean => !base.startsWith("https:") && !onlyThere(base);
+export const exposes = (base: string): boolean => !base.startsWith("https:") && !isLocalOnlyHost(base);
 
 /**
  * Returns the endpoint of a node that another node has listed. Returns undefined if this client
@@ -59,7 +59,7 @@ export function neighbour(node: string, address?: string): string | undefined {
   const { protocol } = new URL(node);
   try {
     const base = parseEndpoint(address.includes("://") ? address : `${protocol}//${address}`), url = new URL(base);
-    return url.protocol !== protocol || url.pathname !== "/" || (onlyThere(base) && !onlyThere(node)) ? undefined : base;
+    return url.protocol !== protocol || url.pathname !== "/" || (isLocalOnlyHost(base) && !isLocalOnlyHost(node)) ? undefined : base;
   } catch {
     return undefined;
   }

@@ -1,10 +1,10 @@
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
-import { byName } from "./bytes.js";
+import { sortPairsByName } from "./bytes.js";
 import { MAX_DEPTH, canonical } from "./canonical.js";
 import { merged } from "./platform.js";
 
 /** Returns the tokens of well-formed JSON, without commas and colons, each with its offset. */
-function* tokens(text: string): Generator<[string, number]> {
+function* tokenizeJson(text: string): Generator<[string, number]> {
   const start = /["{}[\]]|[\w.+-]+/g;
   for (let found = start.exec(text); found; found = start.exec(text)) {
     if (found[0] === '"') {
@@ -17,12 +17,12 @@ function* tokens(text: string): Generator<[string, number]> {
 }
 
 /** Returns the numbers of well-formed JSON as they are written. */
-export const numbersOf = (text: string): string[] => Array.from(tokens(text), ([token]) => token).filter((token) => /^[-\d]/.test(token));
+export const numbersOf = (text: string): string[] => Array.from(tokenizeJson(text), ([token]) => token).filter((token) => /^[-\d]/.test(token));
 
 /** Returns the text of a member of a well-formed JSON object, or "" if there is none. */
-export function memberText(text: string, name: string): string {
+export function rawJsonMember(text: string, name: string): string {
   let depth = 0, from = 0, member: string | undefined;
-  for (const [token, at] of tokens(text)) {
+  for (const [token, at] of tokenizeJson(text)) {
     if (depth === 1 && member === undefined && token[0] === '"') {
       member = JSON.parse(token);
       continue;
@@ -38,10 +38,10 @@ export function memberText(text: string, name: string): string {
 }
 
 /** Returns the texts of the objects in a well-formed JSON array of objects. */
-export function itemTexts(text: string): string[] {
+export function rawJsonArrayItems(text: string): string[] {
   const items: string[] = [];
   let depth = 0, from = 0;
-  for (const [token, at] of tokens(text)) {
+  for (const [token, at] of tokenizeJson(text)) {
     if ((token === "{" || token === "[") && depth++ === 1) from = at;
     if ((token === "}" || token === "]") && --depth === 1) items.push(text.slice(from, at + 1));
   }
@@ -49,37 +49,37 @@ export function itemTexts(text: string): string[] {
 }
 
 /** Returns the canonical form of a document as the cluster defines it. Throws if it has none. */
-export function canonicalText(text: string): string {
+export function canonicalizeJsonText(text: string): string {
   JSON.parse(text);
-  const rest = tokens(text), next = (): string => rest.next().value[0];
-  function value(token: string, depth: number): string {
-    if (token !== "[" && token !== "{") return /^[-\d]/.test(token) ? number(token) : canonical(JSON.parse(token));
+  const rest = tokenizeJson(text), nextToken = (): string => rest.next().value[0];
+  function canonicalValue(token: string, depth: number): string {
+    if (token !== "[" && token !== "{") return /^[-\d]/.test(token) ? canonicalNumber(token) : canonical(JSON.parse(token));
     if (depth === MAX_DEPTH) throw new TypeError(`it nests deeper than ${MAX_DEPTH} levels`);
     if (token === "[") {
       const items: string[] = [];
-      for (let item = next(); item !== "]"; item = next()) items.push(value(item, depth + 1));
+      for (let item = nextToken(); item !== "]"; item = nextToken()) items.push(canonicalValue(item, depth + 1));
       return `[${items.join()}]`;
     }
     const members = new Map<string, string>();
-    for (let quoted = next(); quoted !== "}"; quoted = next()) {
+    for (let quoted = nextToken(); quoted !== "}"; quoted = nextToken()) {
       const name: string = JSON.parse(quoted);
       if (members.has(name)) throw new TypeError(`it has the field ${quoted} twice`);
-      members.set(name, value(next(), depth + 1));
+      members.set(name, canonicalValue(nextToken(), depth + 1));
     }
-    return `{${byName(members).map(([name, member]) => `${canonical(name)}:${member}`).join()}}`;
+    return `{${sortPairsByName(members).map(([name, member]) => `${canonical(name)}:${member}`).join()}}`;
   }
-  return value(next(), 0);
+  return canonicalValue(nextToken(), 0);
 }
 
-const significant = (token: string): string => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
+const significantDigits = (token: string): string => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
 
 /** Integers keep their digits. Other numbers must not have the form of a different one. */
-function number(token: string): string {
+function canonicalNumber(token: string): string {
   const value = Number(token), form = canonical(value);
   if (/^-?\d+$/.test(token)) return value === 0 ? "0" : token;
-  const digits = significant(token);
+  const digits = significantDigits(token);
   if (!digits || (digits.length === 17 && Math.abs(value) >= 2 ** -1022 && !Number.isInteger(value))) return form;
-  if (digits.length > 17 || significant(value.toExponential(digits.length - 1)) !== digits) throw new TypeError(`no float holds ${token}`);
+  if (digits.length > 17 || significantDigits(value.toExponential(digits.length - 1)) !== digits) throw new TypeError(`no float holds ${token}`);
   return form;
 }
 

@@ -1,24 +1,24 @@
 // A queue of tries of one kind for one node. It limits their connections, and joins those that wait into batches.
 // Tries are joined, not calls: budget, retries and failover stay with each call.
 // A slow node gets larger requests, not more: the handshakes of many clients would make a late cluster later.
-import { BatchMode, batchOf, pauseAfter, resultsOf, retryAlone } from "./batch.js";
-import { Handshakes } from "./handshakes.js";
-import { idleTimer } from "./idletimer.js";
+import { BatchMode, buildBatchRequest, batchingPauseAfterFailure, parseBatchResults, shouldRetryUnbatched } from "./batch.js";
+import { HandshakeLimiter } from "./handshakes.js";
+import { setUnrefTimeout } from "./idletimer.js";
 import { nextTurn, now, onAbort } from "./platform.js";
 import type { Message, NodeResponse } from "./protocol.js";
-import { ConnectTimeout, InFlight, NotSent, aborted } from "./transport.js";
+import { ConnectTimeout, InFlightRequest, NotSent, newAbortError } from "./transport.js";
 
 /** How long a request in flight holds back a spare one, in ms. Each further one makes that four times as long. */
 const LINGER = 10;
 /** How long it holds back one that is not spare. It applies to full batches too once half of the connections are busy. The rest then last through an outage, in which replays go on. */
 const LONG_LINGER = 500;
 /** So many slow decisions that held others back earn a spare request, up to so many. A distant cluster needs them. */
-const EARNED_BY = 32, MOST_SPARE = 3;
+const SLOW_DECISIONS_PER_SPARE = 32, MAX_SPARE_REQUESTS = 3;
 /** How long a request keeps its connection after its callers have left, in ms. Closing it would cost a slow node another handshake. */
-const LATE = 3000;
+const LATE_RESPONSE_WAIT = 3000;
 /** If the program was busy for longer than a timeout, a response that has arrived is read first. */
-const GRACE = 10;
-const MOST_ITEMS = 128, MOST_CHARACTERS = 64 << 10, LARGEST_ITEM = 16 << 10;
+const TIMEOUT_GRACE = 10;
+const MAX_BATCH_ITEMS = 128, MAX_BATCH_CHARACTERS = 64 << 10, MAX_ITEM_CHARACTERS = 16 << 10;
 
 /** One try of a call. */
 export interface Try extends Message {
@@ -34,228 +34,228 @@ export interface Try extends Message {
 }
 
 /** What the lanes of a node share. */
-export interface Link {
-  send(message: Message, timeout: number): InFlight<NodeResponse>;
+export interface SharedEndpointState {
+  send(message: Message, timeout: number): InFlightRequest<NodeResponse>;
   /** Until then no batch is sent. */
-  aloneUntil: number;
+  batchingDisabledUntil: number;
   /** Counts the decisions that were slow and held others back, since a connection last broke. */
-  slow: number;
+  slowDecisions: number;
   /** Since when responses are being handed out. Their callers are about to make their next calls. */
-  gatheringSince?: number;
+  deliveringSince?: number;
   /** Sets gatheringSince, until the responses that have arrived are handed out. */
-  gather(): void;
+  delayBatchesUntilNextTurn(): void;
 }
 
 /** A try whose caller waits. */
-class Pending {
-  readonly queued = now();
+class QueuedRequest {
+  readonly queuedAt = now();
   /** When the try ends. It is fixed once it has been sent. */
-  ends?: number;
+  expiresAt?: number;
   done = false;
   timer?: ReturnType<typeof setTimeout>;
-  unwatch?: () => void;
+  removeAbortListener?: () => void;
   /** Leaves the request that carries it. */
-  leave?: (pending: Pending) => void;
+  leaveBatch?: (pending: QueuedRequest) => void;
 
   constructor(readonly message: Try, readonly resolve: (response: NodeResponse) => void, private readonly reject: (error: unknown) => void) {}
 
   /** Reports whether it was still open. */
-  close(): boolean {
+  markDone(): boolean {
     if (this.done) return false;
     clearTimeout(this.timer);
-    this.unwatch?.();
+    this.removeAbortListener?.();
     return (this.done = true);
   }
 
   fail(error: unknown): void {
-    if (this.close()) this.reject(error);
+    if (this.markDone()) this.reject(error);
   }
 
-  giveUp(): void {
-    this.fail(this.ends === undefined ? new NotSent(this.message.signal?.aborted ? "the call was aborted" : "no connection was free in time") : aborted());
-    this.leave?.(this);
+  cancel(): void {
+    this.fail(this.expiresAt === undefined ? new NotSent(this.message.signal?.aborted ? "the call was aborted" : "no connection was free in time") : newAbortError());
+    this.leaveBatch?.(this);
   }
 }
 
-export class Lane {
-  private readonly joinable: Pending[] = [];
-  private readonly single: Pending[] = [];
-  private active = 0; // requests in flight
-  private readonly began: number[] = []; // of those that came from `joinable`, the oldest first
-  private moved = -Infinity; // when the node last decided a request
+export class BatchQueue {
+  private readonly batchable: QueuedRequest[] = [];
+  private readonly unbatched: QueuedRequest[] = [];
+  private inFlight = 0; // requests in flight
+  private readonly batchStartTimes: number[] = []; // of those that came from `joinable`, the oldest first
+  private lastDecisionAt = -Infinity; // when the node last decided a request
   private timer?: ReturnType<typeof setTimeout>;
-  private readonly handshakes = new Handshakes();
+  private readonly handshakes = new HandshakeLimiter();
 
-  constructor(private readonly link: Link, private readonly connections: number, private readonly mode: BatchMode = "all") {}
+  constructor(private readonly endpoint: SharedEndpointState, private readonly maxConnections: number, private readonly mode: BatchMode = "all") {}
 
-  get idle(): boolean {
-    return this.active === 0;
+  get isIdle(): boolean {
+    return this.inFlight === 0;
   }
 
   /** Whether one more try that is sent alone would have to wait for a response to another. */
-  get full(): boolean {
-    return this.active + this.single.length >= this.connections;
+  get isFull(): boolean {
+    return this.inFlight + this.unbatched.length >= this.maxConnections;
   }
 
-  send(message: Try, join: boolean): Promise<NodeResponse> {
+  sendOrEnqueue(message: Try, mayBatch: boolean): Promise<NodeResponse> {
     return new Promise((resolve, reject) => {
-      const pending = new Pending(message, resolve, reject), { signal, limit, parked, body = "" } = message;
-      if (signal?.aborted) return pending.giveUp();
-      if (!this.handshakes.allowed && this.handshakes.hopeless(message.connectTimeout)) return pending.fail(new ConnectTimeout(Number(message.connectTimeout)));
-      if (signal) pending.unwatch = onAbort(signal, () => pending.giveUp());
-      pending.timer = setTimeout(() => this.expire(pending, false), Math.ceil(limit + parked));
-      (join && body.length <= LARGEST_ITEM && limit >= 5 * LINGER ? this.joinable : this.single).push(pending);
-      this.advance();
+      const pending = new QueuedRequest(message, resolve, reject), { signal, limit, parked, body = "" } = message;
+      if (signal?.aborted) return pending.cancel();
+      if (!this.handshakes.allowsRequest && this.handshakes.wouldConnectTimeOut(message.connectTimeout)) return pending.fail(new ConnectTimeout(Number(message.connectTimeout)));
+      if (signal) pending.removeAbortListener = onAbort(signal, () => pending.cancel());
+      pending.timer = setTimeout(() => this.cancelIfTimedOut(pending, false), Math.ceil(limit + parked));
+      (mayBatch && body.length <= MAX_ITEM_CHARACTERS && limit >= 5 * LINGER ? this.batchable : this.unbatched).push(pending);
+      this.sendDueRequests();
     });
   }
 
   /** Sends what may be sent now, the oldest first. */
-  readonly advance = (): void => {
-    const { joinable, single } = this;
-    while (this.active < this.connections) {
-      while (joinable[0]?.done) joinable.shift();
-      while (single[0]?.done) single.shift();
-      if (!joinable.length && !single.length) break;
-      const at = now(), alone = at < this.link.aloneUntil;
-      const hold = !joinable.length ? Infinity : alone ? 0 : this.heldUntil() - at;
-      if (!this.handshakes.allowed) return this.wakeIn(LINGER);
-      if (hold <= 0 && !(single[0]?.queued < joinable[0].queued)) void this.carry(alone ? [joinable.shift()!] : joinable.splice(0, this.fitting()), !alone);
-      else if (single.length) void this.carry([single.shift()!], false);
-      else return this.wakeIn(Math.min(hold, LINGER));
+  readonly sendDueRequests = (): void => {
+    const { batchable, unbatched } = this;
+    while (this.inFlight < this.maxConnections) {
+      while (batchable[0]?.done) batchable.shift();
+      while (unbatched[0]?.done) unbatched.shift();
+      if (!batchable.length && !unbatched.length) break;
+      const at = now(), alone = at < this.endpoint.batchingDisabledUntil;
+      const delay = !batchable.length ? Infinity : alone ? 0 : this.nextSendTime() - at;
+      if (!this.handshakes.allowsRequest) return this.scheduleSendIn(LINGER);
+      if (delay <= 0 && !(unbatched[0]?.queuedAt < batchable[0].queuedAt)) void this.sendBatchUntilDone(alone ? [batchable.shift()!] : batchable.splice(0, this.nextBatchSize()), !alone);
+      else if (unbatched.length) void this.sendBatchUntilDone([unbatched.shift()!], false);
+      else return this.scheduleSendIn(Math.min(delay, LINGER));
     }
     clearTimeout(this.timer);
     this.timer = undefined;
   };
 
-  private wakeIn(ms: number): void {
+  private scheduleSendIn(ms: number): void {
     this.timer ??= setTimeout(() => {
       this.timer = undefined;
-      this.advance();
+      this.sendDueRequests();
     }, Math.ceil(ms));
   }
 
-  private heldUntil(): number {
-    const { began } = this, latest = began.length ? began[began.length - 1] : -Infinity;
-    if (began.length >= this.connections / 2) return latest + LONG_LINGER;
-    if (this.joinable.length >= MOST_ITEMS) return -Infinity;
-    const soonest = Math.max(latest, this.link.gatheringSince ?? -Infinity) + LINGER;
-    if (!began.length || this.fitting() < this.joinable.length) return soonest; // waiting cannot make a full batch larger
-    const spare = Math.min(Math.floor(this.link.slow / EARNED_BY), MOST_SPARE);
-    let until = latest + (began.length > spare ? LONG_LINGER : LINGER * 4 ** (began.length - 1));
+  private nextSendTime(): number {
+    const { batchStartTimes } = this, latest = batchStartTimes.length ? batchStartTimes[batchStartTimes.length - 1] : -Infinity;
+    if (batchStartTimes.length >= this.maxConnections / 2) return latest + LONG_LINGER;
+    if (this.batchable.length >= MAX_BATCH_ITEMS) return -Infinity;
+    const soonest = Math.max(latest, this.endpoint.deliveringSince ?? -Infinity) + LINGER;
+    if (!batchStartTimes.length || this.nextBatchSize() < this.batchable.length) return soonest; // waiting cannot make a full batch larger
+    const spare = Math.min(Math.floor(this.endpoint.slowDecisions / SLOW_DECISIONS_PER_SPARE), MAX_SPARE_REQUESTS);
+    let until = latest + (batchStartTimes.length > spare ? LONG_LINGER : LINGER * 4 ** (batchStartTimes.length - 1));
     // A node that decides nothing can still replay, so no try spends more than a quarter of its time here.
-    for (const { done, queued, message } of this.joinable) if (!done) until = Math.min(until, queued + message.limit / 4);
+    for (const { done, queuedAt, message } of this.batchable) if (!done) until = Math.min(until, queuedAt + message.limit / 4);
     return Math.max(soonest, until);
   }
 
   /** Returns how many tries fit into the next batch. */
-  private fitting(): number {
+  private nextBatchSize(): number {
     let count = 0, size = 0;
-    while (count < Math.min(this.joinable.length, MOST_ITEMS) && size < MOST_CHARACTERS) size += this.joinable[count++].message.body?.length ?? 0;
+    while (count < Math.min(this.batchable.length, MAX_BATCH_ITEMS) && size < MAX_BATCH_CHARACTERS) size += this.batchable[count++].message.body?.length ?? 0;
     return count;
   }
 
   /** A try in a long queue does not count against the node while that works the queue off. */
-  private endOf({ ends, queued, message: { limit, parked, deadline } }: Pending): number {
-    return ends ?? Math.max(queued + limit + parked, Math.min(this.moved + limit + parked, deadline));
+  private timeoutAt({ expiresAt, queuedAt, message: { limit, parked, deadline } }: QueuedRequest): number {
+    return expiresAt ?? Math.max(queuedAt + limit + parked, Math.min(this.lastDecisionAt + limit + parked, deadline));
   }
 
-  private expire(pending: Pending, graced: boolean): void {
-    const left = this.endOf(pending) - now();
-    if (left > GRACE) pending.timer = setTimeout(() => this.expire(pending, false), Math.ceil(left));
-    else if (!graced) pending.timer = setTimeout(() => this.expire(pending, true), GRACE);
-    else pending.giveUp();
+  private cancelIfTimedOut(pending: QueuedRequest, hadGrace: boolean): void {
+    const left = this.timeoutAt(pending) - now();
+    if (left > TIMEOUT_GRACE) pending.timer = setTimeout(() => this.cancelIfTimedOut(pending, false), Math.ceil(left));
+    else if (!hadGrace) pending.timer = setTimeout(() => this.cancelIfTimedOut(pending, true), TIMEOUT_GRACE);
+    else pending.cancel();
   }
 
   /** Occupies one connection until the tries are answered. */
-  private async carry(tries: Pending[], holdsBack: boolean): Promise<void> {
-    const began = now(), joined = tries.length > 1;
-    let closed = false; // a duplicate has left while it waited
+  private async sendBatchUntilDone(tries: QueuedRequest[], holdsBack: boolean): Promise<void> {
+    const began = now(), batched = tries.length > 1;
+    let longPollCancelled = false; // a duplicate has left while it waited
     let decided = false;
-    this.active++;
-    if (holdsBack) this.began.push(began);
+    this.inFlight++;
+    if (holdsBack) this.batchStartTimes.push(began);
     for (let mode = this.mode; (tries = tries.filter((pending) => !pending.done)).length; mode = "all") {
       try {
-        const response = await this.request(tries, mode);
+        const response = await this.sendHttpRequest(tries, mode);
         decided = response.status < 500;
-        tries = this.handOut(tries, response, mode);
+        tries = this.deliverResponses(tries, response, mode);
       } catch (e) {
         decided = false;
-        if ((e as Error | undefined)?.name !== "AbortError") this.link.slow = 0; // the connections may all be gone
-        closed = tries[0].message.parked > 0 && tries[0].done;
+        if ((e as Error | undefined)?.name !== "AbortError") this.endpoint.slowDecisions = 0; // the connections may all be gone
+        longPollCancelled = tries[0].message.parked > 0 && tries[0].done;
         for (const pending of tries) pending.fail(e);
-        if (e instanceof ConnectTimeout && this.moved < began) this.turnAway(e);
+        if (e instanceof ConnectTimeout && this.lastDecisionAt < began) this.failQueuedAfterConnectTimeout(e);
       }
     }
     // Its place stays taken, or impatient callers would open one connection after another.
-    if (closed && this.connections < Infinity) await new Promise<void>((rested) => idleTimer(rested, LATE));
-    this.active--;
-    if (holdsBack) this.began.splice(this.began.indexOf(began), 1);
-    const held = holdsBack && this.joinable.length > 0;
-    if (held && decided && now() - began >= LINGER) this.link.slow++;
-    if (joined || held) this.link.gather(); // a lone caller is never delayed
-    this.advance();
+    if (longPollCancelled && this.maxConnections < Infinity) await new Promise<void>((resolve) => setUnrefTimeout(resolve, LATE_RESPONSE_WAIT));
+    this.inFlight--;
+    if (holdsBack) this.batchStartTimes.splice(this.batchStartTimes.indexOf(began), 1);
+    const held = holdsBack && this.batchable.length > 0;
+    if (held && decided && now() - began >= LINGER) this.endpoint.slowDecisions++;
+    if (batched || held) this.endpoint.delayBatchesUntilNextTurn(); // a lone caller is never delayed
+    this.sendDueRequests();
   }
 
   /** Sends the tries that wait for a connection to another node, as soon as connects of their own would have. */
-  private turnAway(error: ConnectTimeout): void {
-    this.handshakes.timedOut(error.limit);
-    for (const pending of [...this.joinable, ...this.single]) {
-      if (pending.ends === undefined && this.handshakes.hopeless(pending.message.connectTimeout)) pending.fail(error);
+  private failQueuedAfterConnectTimeout(error: ConnectTimeout): void {
+    this.handshakes.noteConnectTimeout(error.limit);
+    for (const pending of [...this.batchable, ...this.unbatched]) {
+      if (pending.expiresAt === undefined && this.handshakes.wouldConnectTimeOut(pending.message.connectTimeout)) pending.fail(error);
     }
   }
 
   /** Sends tries with the timeout of the most patient one. It occupies its connection until the result is settled. */
-  private request(tries: Pending[], mode: BatchMode): Promise<NodeResponse> {
-    let ends = -Infinity, aboard = tries.length, late: ReturnType<typeof setTimeout> | undefined;
-    for (const pending of tries) ends = Math.max(ends, (pending.ends = this.endOf(pending)));
-    const message = tries.length === 1 ? tries[0].message : batchOf(tries.map((pending) => pending.message), mode);
-    const { response, connecting, stop } = this.link.send(message, ends - now() - message.parked);
-    this.handshakes.sent(connecting, this.advance);
+  private sendHttpRequest(tries: QueuedRequest[], mode: BatchMode): Promise<NodeResponse> {
+    let ends = -Infinity, waitingCallers = tries.length, lateTimer: ReturnType<typeof setTimeout> | undefined;
+    for (const pending of tries) ends = Math.max(ends, (pending.expiresAt = this.timeoutAt(pending)));
+    const message = tries.length === 1 ? tries[0].message : buildBatchRequest(tries.map((pending) => pending.message), mode);
+    const { response, connecting, stop } = this.endpoint.send(message, ends - now() - message.parked);
+    this.handshakes.noteRequestSent(connecting, this.sendDueRequests);
     const result = new Promise<NodeResponse>((resolve, reject) => {
-      const end = (): void => {
+      const abortRequest = (): void => {
         stop();
-        reject(aborted()); // the connection counts as free even if a fetch ignores its signal
+        reject(newAbortError()); // the connection counts as free even if a fetch ignores its signal
       };
-      const leave = (pending: Pending): void => {
+      const leaveBatch = (pending: QueuedRequest): void => {
         pending.message.watcher?.outlived(result);
-        if (--aboard) return;
+        if (--waitingCallers) return;
         // The node must see a waiting duplicate leave, or it could grant the key to nobody.
-        if (message.parked || this.connections === Infinity || tries.every((each) => each.message.background)) end();
-        else late = setTimeout(end, LATE);
+        if (message.parked || this.maxConnections === Infinity || tries.every((each) => each.message.background)) abortRequest();
+        else lateTimer = setTimeout(abortRequest, LATE_RESPONSE_WAIT);
       };
-      for (const pending of tries) pending.leave = leave;
+      for (const pending of tries) pending.leaveBatch = leaveBatch;
       response.then((got) => {
-        clearTimeout(late);
-        this.handshakes.responded();
+        clearTimeout(lateTimer);
+        this.handshakes.noteResponse();
         resolve(got);
       }, (e) => {
-        clearTimeout(late);
+        clearTimeout(lateTimer);
         reject(e);
       });
     });
-    for (const pending of tries) if (pending.done) pending.leave?.(pending); // the transport itself has aborted its signal
+    for (const pending of tries) if (pending.done) pending.leaveBatch?.(pending); // the transport itself has aborted its signal
     return result;
   }
 
   /** Gives each try its response, and returns those that must be sent in another batch. */
-  private handOut(tries: Pending[], response: NodeResponse, mode: BatchMode): Pending[] {
-    if (response.status < 500) this.moved = now();
+  private deliverResponses(tries: QueuedRequest[], response: NodeResponse, mode: BatchMode): QueuedRequest[] {
+    if (response.status < 500) this.lastDecisionAt = now();
     if (tries.length === 1) {
-      if (tries[0].close()) tries[0].resolve(response);
+      if (tries[0].markDone()) tries[0].resolve(response);
       return [];
     }
-    const results = resultsOf(response, tries.length), again: Pending[] = [];
-    if (!results) this.link.aloneUntil = Math.max(this.link.aloneUntil, now() + pauseAfter(response));
-    const common = !results && retryAlone(response) ? "alone" : response;
+    const results = parseBatchResults(response, tries.length), again: QueuedRequest[] = [];
+    if (!results) this.endpoint.batchingDisabledUntil = Math.max(this.endpoint.batchingDisabledUntil, now() + batchingPauseAfterFailure(response));
+    const common = !results && shouldRetryUnbatched(response) ? "alone" : response;
     for (const [i, pending] of tries.entries()) {
       const result = results?.[i] ?? common;
-      pending.leave = undefined;
+      pending.leaveBatch = undefined;
       if (result === "joined" && mode !== "all") {
         again.push(pending);
       } else if (typeof result === "string") {
-        if (response.head.node && !results) pending.ends = undefined; // the node applied nothing, so it queues like a new try
-        this.single.push(pending);
-      } else if (pending.close()) {
+        if (response.head.node && !results) pending.expiresAt = undefined; // the node applied nothing, so it queues like a new try
+        this.unbatched.push(pending);
+      } else if (pending.markDone()) {
         // Each lease is checked in a turn of its own. Otherwise all checks would pass before the
         // first work starts, and work that blocks would let the next start after its lease.
         if (result.status === 201 || pending.message.op === "extend") nextTurn(() => pending.resolve(result));

@@ -1,10 +1,10 @@
 import { now } from "./platform.js";
 
-const FIRST_PAUSE = 1000, LONGEST_PAUSE = 30_000; // ms between searches; it doubles while they find nothing
-const SHUN = 30_000; // ms for which an endpoint that gave no answer is not asked
-const FORWARDED = 8; // writes that pass a follower before a search
-const DETOUR = 5; // ms that the leader may be further away: replays are best at the nearest node
-const SAMPLES = 5; // on a busy machine a single round trip says little
+const FIRST_PAUSE = 1000, MAX_PAUSE = 30_000; // ms between searches; it doubles while they find nothing
+const SKIP_SILENT_FOR = 30_000; // ms for which an endpoint that gave no answer is not asked
+const FORWARDED_WRITES_BEFORE_SEARCH = 8; // writes that pass a follower before a search
+const MAX_EXTRA_LATENCY = 5; // ms that the leader may be further away: replays are best at the nearest node
+const LATENCY_SAMPLES = 5; // on a busy machine a single round trip says little
 
 /** Whether an endpoint leads, and the milliseconds that it took to say so. */
 export interface Health {
@@ -22,24 +22,24 @@ export class Leader {
   /** The latest search. */
   searching?: Promise<void>;
   private members = new Map<string, string>(); // ids by endpoint, as the cluster lists them
-  private readonly names = new Map<string, string>(); // ids by endpoint, as they answered last
-  private readonly varies = new Set<string>(); // endpoints that have answered as different nodes
-  private readonly shunned = new Map<string, number>(); // until when
-  private forwarded = 0;
-  private searchAt = 0;
+  private readonly nodeIds = new Map<string, string>(); // ids by endpoint, as they answered last
+  private readonly multiNodeEndpoints = new Set<string>(); // endpoints that have answered as different nodes
+  private readonly skippedUntil = new Map<string, number>(); // until when
+  private forwardedWrites = 0;
+  private nextSearchAt = 0;
   private pause = FIRST_PAUSE;
 
-  constructor(private readonly given: string[], private readonly ask: (base: string) => Promise<Health>) {}
+  constructor(private readonly configuredEndpoints: string[], private readonly pingEndpoint: (base: string) => Promise<Health>) {}
 
   /** Notes which node has answered at an endpoint. */
   heard(base: string, name: string): void {
-    if ((this.names.get(base) ?? name) !== name) this.varies.add(base);
-    this.names.set(base, name);
+    if ((this.nodeIds.get(base) ?? name) !== name) this.multiNodeEndpoints.add(base);
+    this.nodeIds.set(base, name);
   }
 
   listed(members: Map<string, string>): void {
     this.members = members;
-    if (this.endpoint && !this.usable(this.endpoint)) this.endpoint = undefined;
+    if (this.endpoint && !this.isUsableEndpoint(this.endpoint)) this.endpoint = undefined;
   }
 
   drop(base: string): void {
@@ -47,48 +47,48 @@ export class Leader {
   }
 
   shun(base: string): void {
-    this.shunned.set(base, now() + SHUN);
+    this.skippedUntil.set(base, now() + SKIP_SILENT_FOR);
   }
 
   /** Counts a write that the preferred endpoint has forwarded, and starts a search if one is due. */
   follow(base: string, leader: string): void {
-    if (++this.forwarded < FORWARDED || now() < this.searchAt || this.endpoint || this.balancer(base)) return;
+    if (++this.forwardedWrites < FORWARDED_WRITES_BEFORE_SEARCH || now() < this.nextSearchAt || this.endpoint || this.isLoadBalancer(base)) return;
     const { members } = this;
     // An address that the cluster does not list may be a balancer, which must not be bypassed.
-    const peers = members.has(base) ? [...members.keys()].filter((other) => members.get(other) === leader) : this.given.filter((other) => !members.has(other));
-    const candidates = peers.filter((other) => other !== base && this.usable(other));
-    this.forwarded = 0;
-    if (candidates.length) this.searching = this.search(base, candidates);
+    const peers = members.has(base) ? [...members.keys()].filter((other) => members.get(other) === leader) : this.configuredEndpoints.filter((other) => !members.has(other));
+    const candidates = peers.filter((other) => other !== base && this.isUsableEndpoint(other));
+    this.forwardedWrites = 0;
+    if (candidates.length) this.searching = this.searchForLeader(base, candidates);
   }
 
-  private async search(preferred: string, candidates: string[]): Promise<void> {
-    this.searchAt = Infinity;
+  private async searchForLeader(preferred: string, candidates: string[]): Promise<void> {
+    this.nextSearchAt = Infinity;
     for (const base of candidates) {
-      if ((await this.leadsNearby(base, preferred)) && this.usable(base) && !this.balancer(preferred)) {
+      if ((await this.isNearbyLeader(base, preferred)) && this.isUsableEndpoint(base) && !this.isLoadBalancer(preferred)) {
         [this.endpoint, this.pause] = [base, FIRST_PAUSE];
         break;
       }
     }
-    [this.forwarded, this.searchAt] = [0, now() + this.pause];
-    this.pause = Math.min(2 * this.pause, LONGEST_PAUSE);
+    [this.forwardedWrites, this.nextSearchAt] = [0, now() + this.pause];
+    this.pause = Math.min(2 * this.pause, MAX_PAUSE);
   }
 
-  private async leadsNearby(base: string, preferred: string): Promise<boolean> {
-    let far = await this.ask(base), near = Infinity; // this one also connects
-    for (let i = 0; i < SAMPLES && far.leads; i++) {
-      near = Math.min(near, (await this.ask(preferred)).took);
-      far = await this.ask(base);
-      if (far.leads && far.took <= near + DETOUR) return true;
+  private async isNearbyLeader(base: string, preferred: string): Promise<boolean> {
+    let far = await this.pingEndpoint(base), near = Infinity; // this one also connects
+    for (let i = 0; i < LATENCY_SAMPLES && far.leads; i++) {
+      near = Math.min(near, (await this.pingEndpoint(preferred)).took);
+      far = await this.pingEndpoint(base);
+      if (far.leads && far.took <= near + MAX_EXTRA_LATENCY) return true;
     }
     return false;
   }
 
-  private balancer(base: string): boolean {
-    return new URL(base).pathname !== "/" || (this.varies.has(base) && this.members.get(base) !== this.names.get(base));
+  private isLoadBalancer(base: string): boolean {
+    return new URL(base).pathname !== "/" || (this.multiNodeEndpoints.has(base) && this.members.get(base) !== this.nodeIds.get(base));
   }
 
-  private usable(base: string): boolean {
-    const known = this.members.has(base) || this.given.includes(base);
-    return known && !this.balancer(base) && (this.shunned.get(base) ?? 0) <= now();
+  private isUsableEndpoint(base: string): boolean {
+    const known = this.members.has(base) || this.configuredEndpoints.includes(base);
+    return known && !this.isLoadBalancer(base) && (this.skippedUntil.get(base) ?? 0) <= now();
   }
 }

@@ -1,6 +1,6 @@
 // The headers of a call and of its response, and what a client learns from them about its cluster.
 import { inBrowser, now } from "./platform.js";
-import type { HttpResponse, InFlight, Transport } from "./transport.js";
+import type { HttpResponse, InFlightRequest, Transport } from "./transport.js";
 import { version } from "./version.js";
 
 /** One HTTP request to a node: a try of a call, or a batch of tries. */
@@ -41,35 +41,35 @@ export class WrongCluster extends Error {}
 export class Protocol {
   /** It rises with each restore. */
   generation = 0;
-  private time?: { told: number; sent: number }; // the cluster's time, as known from its responses
-  private formatted = { at: 0, text: "" };
+  private clusterTimeSample?: { clusterMs: number; sent: number }; // the cluster's time, as known from its responses
+  private lastFormattedTime = { at: 0, text: "" };
   private lineage?: string;
 
   /** Without `configured` the first lineage that a node names is kept. "any" accepts all. */
-  constructor(private readonly transport: Transport, private readonly namespace: string, private readonly configured?: string) {
-    if (configured !== undefined && !/^[\w.-]{1,64}$/.test(configured)) {
-      throw new TypeError(`lineage: ${JSON.stringify(configured)} is not valid: use the lineage that "onced status" shows, or "any"`);
+  constructor(private readonly transport: Transport, private readonly namespace: string, private readonly configuredLineage?: string) {
+    if (configuredLineage !== undefined && !/^[\w.-]{1,64}$/.test(configuredLineage)) {
+      throw new TypeError(`lineage: ${JSON.stringify(configuredLineage)} is not valid: use the lineage that "onced status" shows, or "any"`);
     }
-    if (configured !== "any") this.lineage = configured;
+    if (configuredLineage !== "any") this.lineage = configuredLineage;
   }
 
   /** Returns a moment of the monotonic clock in the cluster's time, if that is known. */
   clusterTime(moment: number): string | undefined {
-    if (!this.time) return undefined;
-    const at = Math.trunc(this.time.told + moment - this.time.sent + 1);
-    if (at !== this.formatted.at) this.formatted = { at, text: new Date(at).toISOString() };
-    return this.formatted.text;
+    if (!this.clusterTimeSample) return undefined;
+    const at = Math.trunc(this.clusterTimeSample.clusterMs + moment - this.clusterTimeSample.sent + 1);
+    if (at !== this.lastFormattedTime.at) this.lastFormattedTime = { at, text: new Date(at).toISOString() };
+    return this.lastFormattedTime.text;
   }
 
   /** Sends a message that the node must decide within `timeout` milliseconds. */
-  send(base: string, message: Message, timeout: number): InFlight<NodeResponse> {
+  send(base: string, message: Message, timeout: number): InFlightRequest<NodeResponse> {
     const { op, method, body, connectTimeout, parked } = message, sent = now();
     const path = op.startsWith("/") ? op : `/v1/namespaces/${this.namespace}${op && "/"}${op}`;
-    const { response, connecting, stop } = this.transport({ base, path, method, body, connectTimeout, headers: this.headers(message, timeout) });
-    return { response: response.then((got) => this.read(base, got, sent, parked > 0)), connecting, stop };
+    const { response, connecting, stop } = this.transport({ base, path, method, body, connectTimeout, headers: this.buildRequestHeaders(message, timeout) });
+    return { response: response.then((got) => this.checkAndParseResponse(base, got, sent, parked > 0)), connecting, stop };
   }
 
-  private headers({ body, token, notAfter, traceparent, version: expected }: Message, timeout: number): Record<string, string> {
+  private buildRequestHeaders({ body, token, notAfter, traceparent, version: expected }: Message, timeout: number): Record<string, string> {
     const headers: Record<string, string> = {
       Accept: "application/json",
       // A little less than the timeout of the try, so that the node's own "no decision" arrives.
@@ -85,34 +85,34 @@ export class Protocol {
     return headers;
   }
 
-  private read(base: string, { status, header, text }: HttpResponse, sent: number, parked: boolean): NodeResponse {
+  private checkAndParseResponse(base: string, { status, header, text }: HttpResponse, sent: number, parked: boolean): NodeResponse {
     this.checkLineage(base, header("Onced-Lineage"));
     const head = { node: header("Onced-Node") ?? "", leader: header("Onced-Leader") ?? "", members: header("Onced-Members") ?? "", time: header("Onced-Time") ?? "", header };
     if (head.node) this.checkGeneration(base, Number(header("Onced-Generation") ?? 0));
-    const told = Date.parse(head.time);
+    const clusterMs = Date.parse(head.time);
     // If the call waited at the node, its log time is from long after the sending.
-    if (told && (!parked || !this.time || this.time.told + now() - this.time.sent < told)) this.time = { told, sent };
-    return { status, head, body: parse(text), text: () => text, sent };
+    if (clusterMs && (!parked || !this.clusterTimeSample || this.clusterTimeSample.clusterMs + now() - this.clusterTimeSample.sent < clusterMs)) this.clusterTimeSample = { clusterMs, sent };
+    return { status, head, body: tryParseJson(text), text: () => text, sent };
   }
 
   /** A response without the header comes from a proxy, from version 0.1.0, or from a node that is starting. */
-  private checkLineage(base: string, told?: string | null): void {
-    if (!told || this.configured === "any" || (this.lineage ??= told) === told) return;
-    const remedy = this.configured ? "correct the option lineage or ONCED_LINEAGE" : "restart this program";
-    throw new WrongCluster(`${base} belongs to another cluster (its lineage is ${told}, this client expects ${this.lineage}): ` +
+  private checkLineage(base: string, reported?: string | null): void {
+    if (!reported || this.configuredLineage === "any" || (this.lineage ??= reported) === reported) return;
+    const remedy = this.configuredLineage ? "correct the option lineage or ONCED_LINEAGE" : "restart this program";
+    throw new WrongCluster(`${base} belongs to another cluster (its lineage is ${reported}, this client expects ${this.lineage}): ` +
       `check the endpoints, or ${remedy} if the cluster was replaced on purpose`);
   }
 
-  private checkGeneration(base: string, told: number): void {
-    if (told < this.generation) {
-      throw new Error(`${base} was left behind when the cluster was restored (generation ${told}, the cluster is at ${this.generation}): ` +
+  private checkGeneration(base: string, reported: number): void {
+    if (reported < this.generation) {
+      throw new Error(`${base} was left behind when the cluster was restored (generation ${reported}, the cluster is at ${this.generation}): ` +
         "its responses are discarded; stop it, and remove it from the endpoints");
     }
-    this.generation = told;
+    this.generation = reported;
   }
 }
 
-function parse(text: string): unknown {
+function tryParseJson(text: string): unknown {
   try {
     return JSON.parse(text) ?? {};
   } catch {

@@ -1,105 +1,105 @@
-import { byName, fromLatin1, utf8 } from "./bytes.js";
+import { sortPairsByName, fromLatin1, toUtf8 } from "./bytes.js";
 import { MAX_DEPTH, canonical, digest, digestAtOnce } from "./canonical.js";
 import { sha256 } from "./platform.js";
-import { Members, Pairs, bytesTag, className, entry, hasToJSON, isPlain, kindOf, tag } from "./tags.js";
-import { checkContainer, checkFields, checkToJSON } from "./unhashedfields.js";
+import { Members, Pairs, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, isPlainObject, builtinClassName, withTypeTag } from "./tags.js";
+import { warnIfContainerHasExtraFields, warnIfObjectHasUnhashedFields, warnIfToJsonOmitsFields } from "./unhashedfields.js";
 import type { Warn } from "./warnings.js";
 
-const sorted = (items: unknown[]): unknown[] => byName(items.map((item) => [fromLatin1(utf8(canonical(item))), item])).map(([, item]) => item);
+const sortByCanonicalJson = (items: unknown[]): unknown[] => sortPairsByName(items.map((item) => [fromLatin1(toUtf8(canonical(item))), item])).map(([, item]) => item);
 
 /** Reports whether a value has only what JSON.parse makes, so that it is its own content. */
-function isData(value: unknown, depth: number): boolean {
+function isPlainJsonData(value: unknown, depth: number): boolean {
   if (typeof value !== "object" || value === null) return typeof value !== "function" && typeof value !== "bigint";
   const array = Array.isArray(value);
   if (!(array || Object.getPrototypeOf(value) === Object.prototype) || depth >= MAX_DEPTH || hasToJSON(value)) return false;
   const items = Object.values(value);
   const fields = array ? value.length : Object.getOwnPropertyNames(value).length + Object.getOwnPropertySymbols(value).length;
-  return items.length === fields && items.every((item) => isData(item, depth + 1));
+  return items.length === fields && items.every((item) => isPlainJsonData(item, depth + 1));
 }
 
 /** Like requestDigest, but undefined unless the request is plain data, and can be digested without waiting. */
-export const requestDigestAtOnce = (request: unknown): string | undefined => (isData(request, 0) ? digestAtOnce(request) : undefined);
+export const tryRequestDigestSync = (request: unknown): string | undefined => (isPlainJsonData(request, 0) ? digestAtOnce(request) : undefined);
 
 /** Returns the digest of a request in which containers count by their content. It adds the names of its classes to `classes`. */
 export async function requestDigest(request: unknown, warn: Warn, classes?: Set<string>): Promise<string> {
-  if (isData(request, 0)) return digest(request);
-  const content = await Content.of(request, warn, (object) => {
-    if (!isPlain(object)) classes?.add(className(object));
+  if (isPlainJsonData(request, 0)) return digest(request);
+  const content = await NormalizedRequest.of(request, warn, (object) => {
+    if (!isPlainObject(object)) classes?.add(className(object));
   });
   return digest(content.json);
 }
 
 /** Gets each object with fields, and the copy that stands for it. */
-type Seen = (object: object, members: Members) => void;
+type ObjectVisitor = (object: object, members: Members) => void;
 
 /** What counts of a request. */
-export class Content {
+export class NormalizedRequest {
   json: unknown;
   private readonly files: [Blob, Members][] = [];
   private readonly unordered: Members[] = []; // the tags of sets and maps, inner ones first
 
-  private constructor(private readonly warn: Warn, private readonly seen: Seen) {}
+  private constructor(private readonly warn: Warn, private readonly visitObject: ObjectVisitor) {}
 
-  static async of(request: unknown, warn: Warn, seen: Seen): Promise<Content> {
-    const content = new Content(warn, seen);
-    content.json = content.read(request, 0);
+  static async of(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedRequest> {
+    const content = new NormalizedRequest(warn, visitObject);
+    content.json = content.normalize(request, 0);
     for (const [file, members] of content.files) members.sha256 = await sha256(new Uint8Array(await file.arrayBuffer()));
-    content.sort();
+    content.sortSetsAndMaps();
     return content;
   }
 
   /** Puts the items of sets and maps into their canonical order. */
-  sort(): void {
-    for (const container of this.unordered) container.value = sorted(container.value as unknown[]);
+  sortSetsAndMaps(): void {
+    for (const container of this.unordered) container.value = sortByCanonicalJson(container.value as unknown[]);
   }
 
-  private read(given: unknown, depth: number): unknown {
+  private normalize(given: unknown, depth: number): unknown {
     let value = given;
     if (hasToJSON(given)) {
       value = given.toJSON();
-      checkToJSON(given, value, this.warn);
+      warnIfToJsonOmitsFields(given, value, this.warn);
     }
     if (typeof value !== "object" || value === null) return value;
     if (depth === MAX_DEPTH) throw new TypeError(`the request nests deeper than ${MAX_DEPTH} levels`);
-    const container = this.container(value, depth);
+    const container = this.normalizeContainer(value, depth);
     if (container !== undefined) {
-      checkContainer(value, this.warn);
+      warnIfContainerHasExtraFields(value, this.warn);
       return container;
     }
-    checkFields(value, this.warn);
-    const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.item(item, depth)]));
-    this.seen(given as object, members);
+    warnIfObjectHasUnhashedFields(value, this.warn);
+    const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeItem(item, depth)]));
+    this.visitObject(given as object, members);
     return members;
   }
 
-  private item(item: unknown, depth: number): unknown {
-    return typeof item === "object" ? this.read(item, depth + 1) : item;
+  private normalizeItem(item: unknown, depth: number): unknown {
+    return typeof item === "object" ? this.normalize(item, depth + 1) : item;
   }
 
-  private pairs(given: Iterable<[unknown, unknown]>, depth: number): [unknown, unknown][] {
-    return Array.from(given, ([key, item]) => [this.item(key, depth), this.item(item, depth)]);
+  private normalizePairs(given: Iterable<[unknown, unknown]>, depth: number): [unknown, unknown][] {
+    return Array.from(given, ([key, item]) => [this.normalizeItem(key, depth), this.normalizeItem(item, depth)]);
   }
 
   /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
-  private container(value: object, depth: number): unknown {
-    if (Array.isArray(value)) return value.map((item) => this.item(item, depth));
-    switch (kindOf(value)) {
+  private normalizeContainer(value: object, depth: number): unknown {
+    if (Array.isArray(value)) return value.map((item) => this.normalizeItem(item, depth));
+    switch (builtinClassName(value)) {
       case "Map": {
-        const map = value as Map<unknown, unknown>, read = this.pairs(map, depth);
+        const map = value as Map<unknown, unknown>, read = this.normalizePairs(map, depth);
         // An empty one needs its tag: {} is the former digest of every Map, and would match them all.
         if (map.size && [...map.keys()].every((key) => typeof key === "string")) return Object.fromEntries(read);
-        return this.withoutOrder("map", read.map(([key, item]) => entry(key, item)));
+        return this.tagUnorderedContainer("map", read.map(([key, item]) => encodeMapEntry(key, item)));
       }
       case "Set":
-        return this.withoutOrder("set", Array.from(value as Set<unknown>, (item) => this.item(item ?? null, depth)));
+        return this.tagUnorderedContainer("set", Array.from(value as Set<unknown>, (item) => this.normalizeItem(item ?? null, depth)));
       case "URLSearchParams":
       case "Headers":
       case "FormData":
-        return tag("pairs", this.pairs(byName(value as Pairs), depth).map(([name, item]) => entry(name, item)));
+        return withTypeTag("pairs", this.normalizePairs(sortPairsByName(value as Pairs), depth).map(([name, item]) => encodeMapEntry(name, item)));
       case "ArrayBuffer":
       case "SharedArrayBuffer":
       case "DataView":
-        return bytesTag(value as ArrayBuffer);
+        return encodeTaggedBytes(value as ArrayBuffer);
       case "Blob":
       case "File": {
         const file = value as File, members = { name: file.name, type: file.type };
@@ -107,7 +107,7 @@ export class Content {
         return members;
       }
       case "RegExp":
-        return tag("regexp", [(value as RegExp).source, (value as RegExp).flags]);
+        return withTypeTag("regexp", [(value as RegExp).source, (value as RegExp).flags]);
       case "Number":
       case "Boolean":
       case "BigInt":
@@ -116,8 +116,8 @@ export class Content {
     return undefined;
   }
 
-  private withoutOrder(type: string, items: unknown[]): Members {
-    const container = tag(type, items);
+  private tagUnorderedContainer(type: string, items: unknown[]): Members {
+    const container = withTypeTag(type, items);
     this.unordered.push(container);
     return container;
   }

@@ -1,19 +1,19 @@
 // A digest has the fields of a request, and not its classes. So a Refund passes for a Capture with the same fields.
 import type { Warn } from "./warnings.js";
 
-const MOST = 4096; // calls that are remembered
+const MAX_REMEMBERED_CALLS = 4096; // calls that are remembered
 
 /** Remembers the classes in the latest requests. */
-export class Lookalikes {
+export class RequestClassTracker {
   private readonly classes = new Map<string, string>();
 
   /** Warns if the same call had other classes before. `call` has its key, operation and digest. */
-  check(call: string, classes: Set<string>, warn: Warn): void {
+  warnIfClassesDiffer(call: string, classes: Set<string>, warn: Warn): void {
     if (!classes.size) return;
     const names = [...classes].sort().join(", ");
     const before = this.classes.get(call);
     if (before === undefined) {
-      if (this.classes.size >= MOST) this.classes.clear();
+      if (this.classes.size >= MAX_REMEMBERED_CALLS) this.classes.clear();
       this.classes.set(call, names);
     } else if (before !== names) {
       warn(`a request with ${names} counts as the same as one with ${before}, because it has the same key and fields, and classes are not compared. `

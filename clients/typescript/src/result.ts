@@ -1,5 +1,5 @@
 import { MAX_DEPTH } from "./canonical.js";
-import { Members, Pairs, bytesTag, className, entry, hasToJSON, hidesContent, isObject, isPlain, kindOf, tag } from "./tags.js";
+import { Members, Pairs, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasHiddenContent, isObject, isPlainObject, builtinClassName, withTypeTag } from "./tags.js";
 import { Warn, messageOf } from "./warnings.js";
 
 /** What a function returned, ready to be recorded. */
@@ -13,13 +13,13 @@ export interface Result {
 /** Refuses, before a claim, what would not do its work when it is called. */
 export function checkWork(run: unknown): void {
   if (typeof run !== "function") throw new TypeError("the work must be a function, as in () => pay(order)");
-  if (kindOf(run).endsWith("GeneratorFunction")) throw new TypeError("a generator works only after it has returned: use a function that returns an array");
+  if (builtinClassName(run).endsWith("GeneratorFunction")) throw new TypeError("a generator works only after it has returned: use a function that returns an array");
 }
 
 /** Waits for work that a returned value still stands for: a generator, or promises inside it. */
 export async function finished(value: unknown): Promise<unknown> {
   if (typeof value !== "object" || value === null) return value;
-  if (/^((Async)?Generator|Iterator Helper)$/.test(kindOf(value))) {
+  if (/^((Async)?Generator|Iterator Helper)$/.test(builtinClassName(value))) {
     const items: unknown[] = [];
     for await (const item of value as AsyncIterable<unknown>) items.push(item);
     value = items;
@@ -28,10 +28,10 @@ export async function finished(value: unknown): Promise<unknown> {
   for (const item of found) {
     let inside: Iterable<unknown> = [];
     if (Array.isArray(item) || item instanceof Map || item instanceof Set) inside = item.values();
-    else if (isObject(item) && isPlain(item)) inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
+    else if (isObject(item) && isPlainObject(item)) inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
     for (const inner of inside) if (typeof inner === "object") found.add(inner);
   }
-  const promises = [...found].filter((item) => kindOf(item) === "Promise");
+  const promises = [...found].filter((item) => builtinClassName(item) === "Promise");
   for (const end of promises.length ? await Promise.allSettled(promises) : []) {
     // Wrapped, because a NotStarted of one part says nothing about the others.
     if (end.status === "rejected") throw new Error("a promise in the result was rejected", { cause: end.reason });
@@ -45,103 +45,103 @@ export async function finished(value: unknown): Promise<unknown> {
  */
 export function resultOf(value: unknown, warn: Warn): Result {
   try {
-    const writer = new Writer(warn), { json = null, first = null } = writer.write(value, "", 0, false);
-    return writer.beyondJson ? { json: writer.write(value, "", 0, true).json, first: value } : { json, first };
+    const encoder = new ResultEncoder(warn), { json = null, first = null } = encoder.encode(value, "", 0, false);
+    return encoder.stringifyWouldThrow ? { json: encoder.encode(value, "", 0, true).json, first: value } : { json, first };
   } catch (e) {
     warn(`the result cannot be recorded (${messageOf(e)}): a retry gets NotReplayable`);
     return { json: undefined, first: value };
   }
 }
 
-class Writer {
+class ResultEncoder {
   /** JSON.stringify would refuse the value. */
-  beyondJson = false;
-  private converted = 0; // values that the first caller gets from their toJSON
+  stringifyWouldThrow = false;
+  private toJsonCalls = 0; // values that the first caller gets from their toJSON
 
   constructor(private readonly warn: Warn) {}
 
   /** With `exact` the first caller keeps the original, so dates and buffers need tags too. */
-  write(given: unknown, name: string, depth: number, exact: boolean): Result {
+  encode(given: unknown, name: string, depth: number, exact: boolean): Result {
     let value = given;
-    if (exact && kindOf(value) === "Date" && (value as Date).toJSON()) return { json: tag("datetime", (value as Date).toJSON()), first: value };
-    if (exact && kindOf(value) === "Uint8Array" && hasToJSON(value)) return { json: bytesTag(given as Uint8Array, "Buffer"), first: value };
+    if (exact && builtinClassName(value) === "Date" && (value as Date).toJSON()) return { json: withTypeTag("datetime", (value as Date).toJSON()), first: value };
+    if (exact && builtinClassName(value) === "Uint8Array" && hasToJSON(value)) return { json: encodeTaggedBytes(given as Uint8Array, "Buffer"), first: value };
     if (hasToJSON(value)) {
-      if (exact) this.differs(className(value));
-      else this.converted++;
+      if (exact) this.warnReplayWillDiffer(className(value));
+      else this.toJsonCalls++;
       value = value.toJSON(name);
     }
-    if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(kindOf(value))) value = value.valueOf();
-    if (typeof value !== "object" || value === null) return { json: this.scalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0
+    if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(builtinClassName(value))) value = value.valueOf();
+    if (typeof value !== "object" || value === null) return { json: this.encodeScalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0
     if (depth === MAX_DEPTH) throw new TypeError(`it is circular, or nests deeper than ${MAX_DEPTH} levels`);
     if (Array.isArray(value)) {
-      const items = Array.from(value, (item, i) => this.write(item, String(i), depth + 1, exact));
+      const items = Array.from(value, (item, i) => this.encode(item, String(i), depth + 1, exact));
       return { json: items.map((item) => item.json ?? null), first: items.map((item) => item.first ?? null) };
     }
-    const json = this.tagged(value, (item) => this.write(item, "", depth + 1, true).json ?? null);
-    return json ? { json, first: value } : this.object(value, depth, exact);
+    const json = this.encodeBuiltinWithTypeTag(value, (item) => this.encode(item, "", depth + 1, true).json ?? null);
+    return json ? { json, first: value } : this.encodeObject(value, depth, exact);
   }
 
-  private scalar(value: unknown, exact: boolean): unknown {
+  private encodeScalar(value: unknown, exact: boolean): unknown {
     switch (typeof value) {
       case "bigint":
-        this.beyondJson ||= !exact;
-        return tag("bigint", String(value));
+        this.stringifyWouldThrow ||= !exact;
+        return withTypeTag("bigint", String(value));
       case "number":
-        return Number.isFinite(value) ? value : tag("number", String(value));
+        return Number.isFinite(value) ? value : withTypeTag("number", String(value));
       case "string":
-        return this.text(value);
+        return this.replaceLoneSurrogates(value);
       case "function":
       case "symbol":
-        this.differs(typeof value);
+        this.warnReplayWillDiffer(typeof value);
         return undefined;
     }
     return value;
   }
 
-  private text(value: string): string {
+  private replaceLoneSurrogates(value: string): string {
     if (!/[\ud800-\udfff]/.test(value)) return value;
-    const whole = value.replace(/\p{Surrogate}/gu, "\ufffd");
-    if (whole !== value) this.warn("the result has half of a surrogate pair, which is no text: a retry gets U+FFFD in its place");
-    return whole;
+    const wellFormed = value.replace(/\p{Surrogate}/gu, "\ufffd");
+    if (wellFormed !== value) this.warn("the result has half of a surrogate pair, which is no text: a retry gets U+FFFD in its place");
+    return wellFormed;
   }
 
-  private tagged(value: object, inner: (item: unknown) => unknown): Members | undefined {
-    const kind = kindOf(value), entries = (): unknown[] => Array.from(value as Pairs, ([key, item]) => entry(inner(key), inner(item)));
+  private encodeBuiltinWithTypeTag(value: object, encodeItem: (item: unknown) => unknown): Members | undefined {
+    const kind = builtinClassName(value), encodeEntries = (): unknown[] => Array.from(value as Pairs, ([key, item]) => encodeMapEntry(encodeItem(key), encodeItem(item)));
     switch (kind) {
       case "Map":
-        return tag("map", entries());
+        return withTypeTag("map", encodeEntries());
       case "Set":
-        return tag("set", Array.from(value as Set<unknown>, inner));
+        return withTypeTag("set", Array.from(value as Set<unknown>, encodeItem));
       case "URLSearchParams":
-        return tag("pairs", entries());
+        return withTypeTag("pairs", encodeEntries());
       case "Headers":
       case "FormData":
-        return tag("pairs", entries(), kind);
+        return withTypeTag("pairs", encodeEntries(), kind);
       case "Uint8Array":
-        return bytesTag(value as Uint8Array);
+        return encodeTaggedBytes(value as Uint8Array);
       case "ArrayBuffer":
       case "DataView":
-        return bytesTag(value as ArrayBuffer, kind);
+        return encodeTaggedBytes(value as ArrayBuffer, kind);
       case "RegExp":
-        return tag("regexp", [(value as RegExp).source, (value as RegExp).flags]);
+        return withTypeTag("regexp", [(value as RegExp).source, (value as RegExp).flags]);
     }
     return undefined;
   }
 
-  private object(value: object, depth: number, exact: boolean): Result {
-    const before = this.converted;
-    const members = Object.entries(value).map(([name, item]) => ({ name, ...this.write(item, name, depth + 1, exact) }));
-    const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.text(member.name), member.json]));
-    const lossy = hidesContent(value) || ArrayBuffer.isView(value) || (exact && !isPlain(value));
-    if (lossy) this.differs(className(value));
-    const original = lossy && this.converted === before; // a Date in it must be a string for every caller
+  private encodeObject(value: object, depth: number, exact: boolean): Result {
+    const before = this.toJsonCalls;
+    const members = Object.entries(value).map(([name, item]) => ({ name, ...this.encode(item, name, depth + 1, exact) }));
+    const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.replaceLoneSurrogates(member.name), member.json]));
+    const lossy = hasHiddenContent(value) || ArrayBuffer.isView(value) || (exact && !isPlainObject(value));
+    if (lossy) this.warnReplayWillDiffer(className(value));
+    const original = lossy && this.toJsonCalls === before; // a Date in it must be a string for every caller
     return {
-      json: "$onced" in json ? tag("object", json) : json,
+      json: "$onced" in json ? withTypeTag("object", json) : json,
       first: original ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),
     };
   }
 
-  private differs(what: string): void {
+  private warnReplayWillDiffer(what: string): void {
     this.warn(`the result has a ${what}, of which a retry gets only what JSON.stringify shows: return plain data, or give it a toJSON method`);
   }
 }

@@ -1,14 +1,14 @@
 // The rounds in which a process sends again what the cluster has not decided.
-import { idleTimer } from "./idletimer.js";
+import { setUnrefTimeout } from "./idletimer.js";
 import { now } from "./platform.js";
-import { stillConnecting } from "./transport.js";
+import { abortedConnectTimeLeft } from "./transport.js";
 
-const PAUSE = 1000; // ms between rounds, and up to as much again
+const ROUND_PAUSE = 1000; // ms between rounds, and up to as much again
 
 declare const process: Partial<Record<"on" | "off", (event: "exit", listener: () => void) => unknown>> | undefined;
 
 /** A backlog of calls. */
-export interface Retried {
+export interface RetryQueue {
   /** It goes before the others in each round. */
   readonly urgent: boolean;
   /** Makes one round, and leaves no request behind. */
@@ -21,42 +21,42 @@ export interface Retried {
  * Retries all backlogs of the process together. A request keeps the process alive and the pause
  * does not, so there must be moments without any request, in which an idle process ends.
  */
-class Retries {
-  private readonly backlogs = new Set<Retried>();
+class RetryScheduler {
+  private readonly queues = new Set<RetryQueue>();
   private timer?: ReturnType<typeof setTimeout>;
   private running = false;
-  private ended = -Infinity;
-  private readonly report = (): void => this.backlogs.forEach((backlog) => backlog.report());
+  private lastRoundEndedAt = -Infinity;
+  private readonly logUnsentCalls = (): void => this.queues.forEach((queue) => queue.report());
 
-  add(backlog: Retried): void {
-    if (!this.backlogs.size && typeof process !== "undefined") process.on?.("exit", this.report);
-    this.backlogs.add(backlog);
-    this.schedule();
+  addQueue(queue: RetryQueue): void {
+    if (!this.queues.size && typeof process !== "undefined") process.on?.("exit", this.logUnsentCalls);
+    this.queues.add(queue);
+    this.scheduleNextRound();
   }
 
-  delete(backlog: Retried): void {
-    this.backlogs.delete(backlog);
-    if (!this.backlogs.size && typeof process !== "undefined") process.off?.("exit", this.report);
+  removeQueue(queue: RetryQueue): void {
+    this.queues.delete(queue);
+    if (!this.queues.size && typeof process !== "undefined") process.off?.("exit", this.logUnsentCalls);
   }
 
   /** Tells that the program is making calls, so that a round cannot be what keeps it alive. */
-  hurry(): void {
-    if (!this.running && now() - this.ended >= PAUSE) void this.round();
+  retryNowIfDue(): void {
+    if (!this.running && now() - this.lastRoundEndedAt >= ROUND_PAUSE) void this.retryAllQueues();
   }
 
-  private schedule(): void {
-    if (!this.running && this.backlogs.size) this.timer ??= idleTimer(() => void this.round(), stillConnecting() + PAUSE * (1 + Math.random()));
+  private scheduleNextRound(): void {
+    if (!this.running && this.queues.size) this.timer ??= setUnrefTimeout(() => void this.retryAllQueues(), abortedConnectTimeLeft() + ROUND_PAUSE * (1 + Math.random()));
   }
 
-  private async round(): Promise<void> {
+  private async retryAllQueues(): Promise<void> {
     clearTimeout(this.timer);
     [this.timer, this.running] = [undefined, true];
     for (const urgent of [true, false]) {
-      await Promise.allSettled([...this.backlogs].filter((backlog) => backlog.urgent === urgent).map((backlog) => backlog.retry()));
+      await Promise.allSettled([...this.queues].filter((queue) => queue.urgent === urgent).map((queue) => queue.retry()));
     }
-    [this.running, this.ended] = [false, now()];
-    this.schedule();
+    [this.running, this.lastRoundEndedAt] = [false, now()];
+    this.scheduleNextRound();
   }
 }
 
-export const retries = new Retries();
+export const retryScheduler = new RetryScheduler();

@@ -1,40 +1,40 @@
 // Tags stand for values that JSON has no form for. clients/vectors/values.json lists them.
-import { grouped, ungrouped } from "./bytes.js";
+import { toSpacedBase64, fromSpacedBase64 } from "./bytes.js";
 import { nodeBuffer } from "./platform.js";
 
 export type Members = Record<string, unknown>;
 export type Pairs = Iterable<[string, unknown]>;
 
 /** Returns the built-in class of a value. Unlike instanceof it works across realms. */
-export const kindOf = (value: unknown): string => Object.prototype.toString.call(value).slice(8, -1);
+export const builtinClassName = (value: unknown): string => Object.prototype.toString.call(value).slice(8, -1);
 
 export const isObject = (value: unknown): value is Members => typeof value === "object" && value !== null && !Array.isArray(value);
 
 /** Reports whether an object has no class. */
-export const isPlain = (value: object): boolean => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
+export const isPlainObject = (value: object): boolean => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
 
 export const hasToJSON = (value: unknown): value is { toJSON(name?: string): unknown } => typeof (value as Members | undefined)?.toJSON === "function";
 
-export const className = (value: object): string => value.constructor?.name || kindOf(value);
+export const className = (value: object): string => value.constructor?.name || builtinClassName(value);
 
-export const tag = (type: string, value: unknown, as?: string): Members => ({ $onced: type, value, ...(as && { as }) });
+export const withTypeTag = (type: string, value: unknown, as?: string): Members => ({ $onced: type, value, ...(as && { as }) });
 
 /** A text key becomes a member's name, so that redaction finds it. */
-export const entry = (key: unknown, value: unknown): unknown => (typeof key === "string" ? { [key]: value } : [key, value]);
+export const encodeMapEntry = (key: unknown, value: unknown): unknown => (typeof key === "string" ? { [key]: value } : [key, value]);
 
-export const bytesTag = (data: ArrayBuffer | ArrayBufferView, as?: string): Members =>
-  tag("bytes", grouped(ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data)), as);
+export const encodeTaggedBytes = (data: ArrayBuffer | ArrayBufferView, as?: string): Members =>
+  withTypeTag("bytes", toSpacedBase64(ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data)), as);
 
 /** Reports whether an object has content that its enumerable members do not show. */
-export function hidesContent(value: object): boolean {
-  if (isPlain(value) || ArrayBuffer.isView(value)) return false;
-  if (!Object.keys(value).length || kindOf(value) !== "Object" || Object.getOwnPropertySymbols(value).length) return true;
+export function hasHiddenContent(value: object): boolean {
+  if (isPlainObject(value) || ArrayBuffer.isView(value)) return false;
+  if (!Object.keys(value).length || builtinClassName(value) !== "Object" || Object.getOwnPropertySymbols(value).length) return true;
   const prototype = Object.getPrototypeOf(value);
-  if (!hiding.has(prototype)) hiding.set(prototype, hasPrivateFields(prototype));
-  return hiding.get(prototype) === true;
+  if (!privateFieldsCache.has(prototype)) privateFieldsCache.set(prototype, hasPrivateFields(prototype));
+  return privateFieldsCache.get(prototype) === true;
 }
 
-const hiding = new WeakMap<object, boolean>(); // by prototype
+const privateFieldsCache = new WeakMap<object, boolean>(); // by prototype
 
 /** A private field shows only in the source of its class, or by its getter. */
 function hasPrivateFields(prototype: object): boolean {
@@ -48,83 +48,83 @@ function hasPrivateFields(prototype: object): boolean {
 export function untag(json: unknown): unknown {
   if (Array.isArray(json)) return json.map(untag);
   if (!isObject(json)) return json;
-  if (!("$onced" in json)) return members(json);
+  if (!("$onced" in json)) return decodeObject(json);
   try {
-    need(Object.keys(json).every((name) => ["$onced", "value", "as", "zone"].includes(name)));
-    return read(json);
+    assertWellFormedTag(Object.keys(json).every((name) => ["$onced", "value", "as", "zone"].includes(name)));
+    return decodeTaggedValue(json);
   } catch {
     return json;
   }
 }
 
-function need(condition: boolean): asserts condition {
+function assertWellFormedTag(condition: boolean): asserts condition {
   if (!condition) throw new TypeError("a malformed tag");
 }
 
-function members(json: unknown): Members {
-  need(isObject(json));
+function decodeObject(json: unknown): Members {
+  assertWellFormedTag(isObject(json));
   return Object.fromEntries(Object.entries(json).map(([name, value]) => [name, untag(value)]));
 }
 
-function list(json: unknown): unknown[] {
-  need(Array.isArray(json));
+function expectArray(json: unknown): unknown[] {
+  assertWellFormedTag(Array.isArray(json));
   return json;
 }
 
-function text(json: unknown, form = /^/): string {
-  need(typeof json === "string" && json !== "[REDACTED]" && form.test(json));
+function expectString(json: unknown, form = /^/): string {
+  assertWellFormedTag(typeof json === "string" && json !== "[REDACTED]" && form.test(json));
   return json;
 }
 
-function entries(json: unknown): [unknown, unknown][] {
-  return list(json).map((item) => {
-    const pair = Array.isArray(item) ? item.map(untag) : Object.entries(members(item)).flat();
-    need(pair.length === 2);
+function decodeMapEntries(json: unknown): [unknown, unknown][] {
+  return expectArray(json).map((item) => {
+    const pair = Array.isArray(item) ? item.map(untag) : Object.entries(decodeObject(item)).flat();
+    assertWellFormedTag(pair.length === 2);
     return [pair[0], pair[1]];
   });
 }
 
-function read(json: Members): unknown {
+function decodeTaggedValue(json: Members): unknown {
   const { $onced: type, value, as } = json;
   switch (type) {
     case "object":
-      return members(value);
+      return decodeObject(value);
     case "list":
-      return untag(list(value));
+      return untag(expectArray(value));
     case "map":
     case "set": {
-      const made = type === "map" ? new Map(entries(value)) : new Set(list(value).map(untag));
-      need(made.size === list(value).length); // redaction can make items equal
-      return made;
+      const decoded = type === "map" ? new Map(decodeMapEntries(value)) : new Set(expectArray(value).map(untag));
+      assertWellFormedTag(decoded.size === expectArray(value).length); // redaction can make items equal
+      return decoded;
     }
     case "pairs": {
-      const made = as === "Headers" ? new Headers() : as === "FormData" ? new FormData() : new URLSearchParams();
-      for (const [name, item] of entries(value)) {
-        need(typeof item === "string");
-        made.append(text(name), item);
+      const decoded = as === "Headers" ? new Headers() : as === "FormData" ? new FormData() : new URLSearchParams();
+      for (const [name, item] of decodeMapEntries(value)) {
+        assertWellFormedTag(typeof item === "string");
+        decoded.append(expectString(name), item);
       }
-      return made;
+      return decoded;
     }
     case "bytes": {
-      const bytes = ungrouped(text(value));
+      const bytes = fromSpacedBase64(expectString(value));
       if (as === "Buffer") return nodeBuffer()?.from(bytes) ?? bytes;
       return as === "ArrayBuffer" ? bytes.buffer : as === "DataView" ? new DataView(bytes.buffer) : bytes;
     }
     case "bigint":
-      return BigInt(text(value, /^-?\d+$/));
+      return BigInt(expectString(value, /^-?\d+$/));
     case "number":
-      return Number(text(value, /^(NaN|-?Infinity)$/));
+      return Number(expectString(value, /^(NaN|-?Infinity)$/));
     case "datetime": {
-      const date = new Date(text(value, /T.*(Z|[+-]\d\d:\d\d)$/));
-      need(!Number.isNaN(date.getTime()));
+      const date = new Date(expectString(value, /T.*(Z|[+-]\d\d:\d\d)$/));
+      assertWellFormedTag(!Number.isNaN(date.getTime()));
       return date;
     }
     case "uuid":
     case "path":
     case "ip":
-      return text(value);
+      return expectString(value);
     case "regexp":
-      return new RegExp(text(list(value)[0]), text(list(value)[1]));
+      return new RegExp(expectString(expectArray(value)[0]), expectString(expectArray(value)[1]));
   }
   return json;
 }

@@ -3,7 +3,7 @@ import { node, now } from "./platform.js";
 import { BadFile } from "./transport.js";
 import type { Warn } from "./warnings.js";
 
-const REREAD = 5000; // ms
+const RELOAD_INTERVAL = 5000; // ms
 
 /** Returns the token without the white space around it. */
 export function tokenOf(text: string): string {
@@ -27,56 +27,56 @@ export interface Token {
 export class TokenFile implements Token {
   private current?: string;
   private candidate?: string; // what the file has, if that is another token
-  private paused = false; // the candidate was refused, and is tried again after the next read
+  private candidateRefused = false; // the candidate was refused, and is tried again after the next read
   private readAt = -Infinity;
   private reading?: Promise<void>;
 
   constructor(private readonly file: string, private readonly warn: Warn) {}
 
   get(): string | undefined | Promise<string | undefined> {
-    if (now() - this.readAt <= REREAD) return this.next();
-    this.paused = false;
-    return this.reload().then(() => this.next());
+    if (now() - this.readAt <= RELOAD_INTERVAL) return this.candidateOrCurrentToken();
+    this.candidateRefused = false;
+    return this.reload().then(() => this.candidateOrCurrentToken());
   }
 
   accepted(sent: string | undefined): void {
     // A batch has the token of its last call, so a paused candidate may not have been sent.
-    if (sent && sent === this.candidate && !this.paused) this.promote();
+    if (sent && sent === this.candidate && !this.candidateRefused) this.promoteCandidateToken();
   }
 
   async refused(sent: string | undefined): Promise<boolean> {
     await this.reload();
     if (this.candidate && sent === this.candidate) {
-      this.paused = true;
+      this.candidateRefused = true;
       this.warn(`the previous API token stays in use: the cluster refuses the new one in ${this.file}`);
     } else if (this.candidate && sent === this.current) {
-      this.promote();
+      this.promoteCandidateToken();
     }
-    return this.next() !== sent;
+    return this.candidateOrCurrentToken() !== sent;
   }
 
-  private next(): string | undefined {
-    return this.candidate && !this.paused ? this.candidate : this.current;
+  private candidateOrCurrentToken(): string | undefined {
+    return this.candidate && !this.candidateRefused ? this.candidate : this.current;
   }
 
-  private promote(): void {
+  private promoteCandidateToken(): void {
     this.current = this.candidate;
     this.candidate = undefined;
   }
 
   /** Concurrent calls share one read. */
   private reload(): Promise<void> {
-    return (this.reading ??= this.read().finally(() => (this.reading = undefined)));
+    return (this.reading ??= this.readTokenFile().finally(() => (this.reading = undefined)));
   }
 
-  private async read(): Promise<void> {
+  private async readTokenFile(): Promise<void> {
     const { readFile } = await node("fs/promises"), { file } = this;
     try {
       const bytes: Uint8Array = await readFile(file);
       const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8"; // by the byte order mark
       const token = tokenOf(new TextDecoder(encoding).decode(bytes));
       if (token.includes(" ") && this.current && this.current !== token) throw new TypeError("it has a space, which tokens do not have");
-      if (token) this.take(token);
+      if (token) this.setCandidateToken(token);
       else this.warn(`the token's file ${file} is empty, so ${this.current ? "the previous API token stays in use" : "calls have no API token"}`);
     } catch (e) {
       // If the file cannot be read, for example because it is being replaced, use the previous token.
@@ -87,10 +87,10 @@ export class TokenFile implements Token {
     this.readAt = now();
   }
 
-  private take(saved: string): void {
+  private setCandidateToken(saved: string): void {
     if (saved === this.candidate) return;
     this.current ??= saved;
     this.candidate = saved === this.current ? undefined : saved;
-    this.paused = false;
+    this.candidateRefused = false;
   }
 }

@@ -23,14 +23,14 @@ export interface HttpResponse {
 }
 
 /** A request in flight. It is stopped without an AbortSignal, which costs more than the rest of a call. */
-export interface InFlight<T> {
+export interface InFlightRequest<T> {
   response: Promise<T>;
   /** Set if it may have to open a connection. It is resolved when that has succeeded or failed, which can be after `stop`. */
   connecting?: Promise<void>;
   stop(): void;
 }
 
-export type Transport = (request: HttpRequest) => InFlight<HttpResponse>;
+export type Transport = (request: HttpRequest) => InFlightRequest<HttpResponse>;
 
 /** No byte of the request was sent. */
 export class NotSent extends Error {}
@@ -49,41 +49,41 @@ export class BadFile extends NotSent {
   }
 }
 
-export const aborted = (): Error => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
+export const newAbortError = (): Error => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
 
 /**
  * Calls giveUp when a connect has used up its time, unless the returned function is called first. The time is counted in
  * steps, and a step that comes late counts once: a blocked event loop must not make a sound node look unreachable.
  */
-export function limitConnect(timeout: number, giveUp: (why: Error) => void): () => void {
-  let steps = CONNECT_STEPS, timer = setTimeout(step, timeout / CONNECT_STEPS);
-  function step(): void {
-    if (--steps) timer = setTimeout(step, timeout / CONNECT_STEPS);
-    else giveUp(new ConnectTimeout(timeout));
+export function startConnectTimeout(timeout: number, onTimeout: (why: Error) => void): () => void {
+  let steps = CONNECT_STEPS, timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);
+  function countDownTimeout(): void {
+    if (--steps) timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);
+    else onTimeout(new ConnectTimeout(timeout));
   }
   return () => clearTimeout(timer);
 }
 
 let decoder: TextDecoder | undefined;
 
-export const bodyOf = (parts: Uint8Array[]): string => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
+export const decodeBodyChunks = (parts: Uint8Array[]): string => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
 
-let abandoned = -Infinity;
+let lastStoppedAt = -Infinity;
 
 /** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
-export const stillConnecting = (): number => Math.max(0, abandoned + UNDICI_CONNECT_TIMEOUT - now());
+export const abortedConnectTimeLeft = (): number => Math.max(0, lastStoppedAt + UNDICI_CONNECT_TIMEOUT - now());
 
-export const throughFetch = (fetch: Fetch): Transport => ({ base, path, method, headers, body }) => {
-  const ends = new AbortController();
+export const fetchTransport = (fetch: Fetch): Transport => ({ base, path, method, headers, body }) => {
+  const controller = new AbortController();
   async function send(): Promise<HttpResponse> {
-    const reply = await fetch(base + path, { method, headers, body, signal: ends.signal, redirect: "manual" });
+    const reply = await fetch(base + path, { method, headers, body, signal: controller.signal, redirect: "manual" });
     return { status: reply.status, header: (name) => reply.headers.get(name), text: await reply.text() };
   }
   return {
     response: send(),
     stop() {
-      abandoned = now();
-      ends.abort();
+      lastStoppedAt = now();
+      controller.abort();
     },
   };
 };
@@ -96,16 +96,16 @@ interface Dispatcher {
 // first handler interface. From version 8 that is a wrapper, and the second name has the original.
 const DISPATCHERS = [Symbol.for("undici.globalDispatcher.1"), Symbol.for("undici.globalDispatcher.2")];
 const dispatchers = globalThis as unknown as Record<symbol, Dispatcher | undefined>;
-let seenFetch: unknown, isNodes = false;
+let seenFetch: unknown, isNodeFetch = false;
 
 /** Returns what the global fetch sends through, if that is Node's own and nobody has replaced it. */
 export function globalDispatcher(): Dispatcher | undefined {
   if (seenFetch !== globalThis.fetch) {
     seenFetch = globalThis.fetch;
-    isNodes = typeof seenFetch === "function" && /internal\/deps\/undici|lazyUndici\(\)/.test(Function.prototype.toString.call(seenFetch));
+    isNodeFetch = typeof seenFetch === "function" && /internal\/deps\/undici|lazyUndici\(\)/.test(Function.prototype.toString.call(seenFetch));
     if (typeof Headers === "function") new Headers(); // makes Node load undici
   }
-  return isNodes ? dispatchers[DISPATCHERS[0]] : undefined;
+  return isNodeFetch ? dispatchers[DISPATCHERS[0]] : undefined;
 }
 
 /** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
@@ -119,7 +119,7 @@ export function obeysProxyVariables(): boolean {
 type Field = string | Uint8Array;
 
 /** Returns the last value of a header in a list of names and values. Only names of the right length are decoded. */
-function valueOf(fields: Field[], name: string): string | undefined {
+function lastHeaderValue(fields: Field[], name: string): string | undefined {
   for (let i = fields.length - 2; i >= 0; i -= 2) {
     if (fields[i].length === name.length && fields[i].toString().toLowerCase() === name.toLowerCase()) return fields[i + 1].toString();
   }
@@ -127,25 +127,25 @@ function valueOf(fields: Field[], name: string): string | undefined {
 }
 
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
-export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, headers, body, connectTimeout }: HttpRequest): InFlight<HttpResponse> {
+export function sendThroughDispatcher(dispatcher: Dispatcher, { base, path, method, headers, body, connectTimeout }: HttpRequest): InFlightRequest<HttpResponse> {
   let abort: ((why: Error) => void) | undefined, stopped: Error | undefined, fail: (why: Error) => void, ended = false;
   function stop(why: Error): void {
-    if (!abort) abandoned = now();
+    if (!abort) lastStoppedAt = now();
     fail((stopped = why));
     abort?.(why);
   }
-  let endLimit: (() => void) | undefined, connected: (() => void) | undefined;
+  let cancelConnectTimeout: (() => void) | undefined, connected: (() => void) | undefined;
   const response = new Promise<HttpResponse>((resolve, reject) => {
     const slash = base.indexOf("/", base.indexOf("//") + 2), parts: Uint8Array[] = [];
     let status = 0, fields: Field[] = [];
     fail = (why) => {
       ended = true;
-      endLimit?.();
+      cancelConnectTimeout?.();
       reject(why);
     };
     dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
       onConnect(given: (why: Error) => void) { // called before anything is written
-        endLimit?.();
+        cancelConnectTimeout?.();
         connected?.();
         if (stopped) given(stopped);
         else abort = given;
@@ -158,9 +158,9 @@ export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, 
       onData: (part: Uint8Array) => parts.push(part) > 0,
       onComplete() {
         ended = true;
-        endLimit?.();
+        cancelConnectTimeout?.();
         connected?.();
-        resolve({ status, header: (name) => valueOf(fields, name), text: bodyOf(parts) });
+        resolve({ status, header: (name) => lastHeaderValue(fields, name), text: decodeBodyChunks(parts) });
       },
       onError(why: Error) {
         connected?.();
@@ -169,6 +169,6 @@ export function throughDispatcher(dispatcher: Dispatcher, { base, path, method, 
     });
   });
   const connecting = abort || ended ? undefined : new Promise<void>((resolve) => (connected = resolve));
-  if (connecting && connectTimeout !== undefined) endLimit = limitConnect(connectTimeout, stop);
-  return { response, connecting, stop: () => stop(aborted()) };
+  if (connecting && connectTimeout !== undefined) cancelConnectTimeout = startConnectTimeout(connectTimeout, stop);
+  return { response, connecting, stop: () => stop(newAbortError()) };
 }

@@ -2,22 +2,22 @@
 // Promise.all throws, the others go on, and would write after the rollback.
 import { now } from "./platform.js";
 
-const PATIENCE = 2000; // ms that queries may follow each other after the function has returned
-const TURNS = 100; // microtasks in which an ORM gets a query to its connection
+const DRAIN_TIMEOUT = 2000; // ms that queries may follow each other after the function has returned
+const DRAIN_MICROTASKS = 100; // microtasks in which an ORM gets a query to its connection
 
 /** Admits queries while the function runs. */
-export class Gate {
+export class QueryGate {
   open = false;
   private readonly pending = new Set<Promise<unknown>>();
 
   /** Throws if the function has ended. */
-  admit(): void {
+  throwIfClosed(): void {
     if (!this.open) throw new Error("the function of tx has ended, so this query would be outside its transaction: await it inside the function");
   }
 
   /** Sends a query of the function. */
-  async pass<T>(send: () => PromiseLike<T>): Promise<T> {
-    this.admit();
+  async sendQueryIfOpen<T>(send: () => PromiseLike<T>): Promise<T> {
+    this.throwIfClosed();
     const response = Promise.resolve(send());
     this.pending.add(response);
     try {
@@ -28,13 +28,13 @@ export class Gate {
   }
 
   /** Runs the function. Queries that it has not awaited still belong to its transaction. */
-  async during<T>(use: () => Promise<T>): Promise<T> {
+  async openWhileRunning<T>(use: () => Promise<T>): Promise<T> {
     this.open = true;
     try {
-      const value = await use(), deadline = now() + PATIENCE;
+      const value = await use(), deadline = now() + DRAIN_TIMEOUT;
       do {
         await Promise.allSettled(this.pending);
-        for (let turn = 0; turn < TURNS; turn++) await undefined;
+        for (let turn = 0; turn < DRAIN_MICROTASKS; turn++) await undefined;
       } while (this.pending.size && now() < deadline);
       return value;
     } finally {

@@ -11,7 +11,7 @@ let storage: Storage | undefined;
 let loading: Promise<unknown> | undefined; // only by the first tx, because it slows all promises in older versions of Node
 
 /** Calls the function of `tx`. A runtime without AsyncLocalStorage gives no warning. */
-export async function insideTx<T>(use: () => T): Promise<Awaited<T>> {
+export async function runMarkedAsInsideTx<T>(use: () => T): Promise<Awaited<T>> {
   await (loading ??= node("async_hooks").then(({ AsyncLocalStorage }) => (storage = new AsyncLocalStorage())).catch(() => undefined));
   const state = { open: true };
   try {

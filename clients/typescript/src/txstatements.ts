@@ -1,29 +1,29 @@
 // The statements of `tx`. They are the same in all languages, and client/tx_statements.go explains them.
-export const SAVEPOINT = "SAVEPOINT onced_effect";
-export const UNDO = "ROLLBACK TO SAVEPOINT onced_effect";
-export const MARK = "INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) "
+export const SQL_SAVEPOINT = "SAVEPOINT onced_effect";
+export const SQL_UNDO = "ROLLBACK TO SAVEPOINT onced_effect";
+export const SQL_MARK = "INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) "
   + "ON CONFLICT (effect_id) DO NOTHING RETURNING json_build_array(current_setting('role'), "
   + "(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) "
   + "|| ', ' || current_setting('search_path'), txid_current()::text, "
   + "(SELECT relpersistence FROM pg_class WHERE oid = to_regclass('onced_effects')))::text";
-const DURABLE = "set_config('client_min_messages', 'warning', true) || "
+const SQL_DURABLE = "set_config('client_min_messages', 'warning', true) || "
   + "set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'local'), true)";
-export const SWITCH = "SELECT json_build_array(current_setting('role'), current_setting('search_path'), "
+export const SQL_SWITCH = "SELECT json_build_array(current_setting('role'), current_setting('search_path'), "
   + "set_config('role', $1, true), set_config('search_path', $2, true))::text WHERE txid_current()::text = $3";
-export const STORE = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL "
+export const SQL_STORE = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL "
   + "RETURNING set_config('role', $3, true) || set_config('search_path', $4, true) || "
-  + DURABLE;
-export const REVISIT = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) "
+  + SQL_DURABLE;
+export const SQL_REVISIT = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) "
   + "|| set_config('lock_timeout', '5s', true) || "
-  + DURABLE;
-export const READ = "UPDATE onced_effects SET outcome = outcome WHERE effect_id = $1 "
+  + SQL_DURABLE;
+export const SQL_READ = "UPDATE onced_effects SET outcome = outcome WHERE effect_id = $1 "
   + "AND outcome IS DISTINCT FROM '{\"namespace\": null, \"copy\": true}' "
   + "RETURNING coalesce(outcome, '') || left("
-  + DURABLE
+  + SQL_DURABLE
   + ", 0)";
-export const OTHER_TABLES = "SELECT set_config('onced.effect_id', $1, true) FROM pg_class "
+export const SQL_OTHER_TABLES = "SELECT set_config('onced.effect_id', $1, true) FROM pg_class "
   + "WHERE relname = 'onced_effects' AND oid <> to_regclass('onced_effects') LIMIT 1";
-export const SEARCH = `DO $$ DECLARE
+export const SQL_SEARCH = `DO $$ DECLARE
   wanted text := current_setting('onced.effect_id');
   own oid := to_regclass('onced_effects');
   own_role text := current_setting('role');

@@ -1,6 +1,6 @@
-const MOST = 256; // causes that are remembered
-const MOST_LISTED = 100; // keys in a message
-const LONGEST = 300; // characters of a cause
+const MAX_REMEMBERED_CAUSES = 256; // causes that are remembered
+const MAX_LISTED_KEYS = 100; // keys in a message
+const MAX_CAUSE_LENGTH = 300; // characters of a cause
 
 /** Prints a warning once for each cause. The default cause is the message. */
 export type Warn = (message: string, cause?: string) => void;
@@ -9,9 +9,9 @@ export type Warn = (message: string, cause?: string) => void;
 export function warnings(): Warn {
   const seen = new Set<string>();
   return (message, cause = message) => {
-    const name = cause.slice(0, LONGEST);
+    const name = cause.slice(0, MAX_CAUSE_LENGTH);
     if (seen.has(name)) return;
-    if (seen.size === MOST) seen.delete([...seen][0]);
+    if (seen.size === MAX_REMEMBERED_CAUSES) seen.delete([...seen][0]);
     seen.add(name);
     console.warn(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
   };
@@ -22,7 +22,7 @@ export const logError = (message: string): void => console.error(`onced: ${messa
 
 /** Prints keys that need an operator, in as many lines as they take. */
 export function logKeys(what: string, keys: string[], remedy: string): void {
-  for (let at = 0; at < keys.length; at += MOST_LISTED) logError(`${what}: ${keys.slice(at, at + MOST_LISTED).join(", ")}; ${remedy}`);
+  for (let at = 0; at < keys.length; at += MAX_LISTED_KEYS) logError(`${what}: ${keys.slice(at, at + MAX_LISTED_KEYS).join(", ")}; ${remedy}`);
 }
 
 /** Returns the text of anything that was thrown. */

@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import test from "node:test";
 import { promisify } from "node:util";
 import { Background } from "../dist/background.js";
-import { GiveBacks } from "../dist/abandonqueue.js";
+import { AbandonQueue } from "../dist/abandonqueue.js";
 import { InFlight, NotStarted, Unavailable, Uncertain, Unrecorded, onced } from "../dist/index.js";
 import { Unanswered } from "../dist/nodes.js";
 import { Cluster } from "../dist/oncedtest.js";
@@ -193,7 +193,7 @@ test("a proxy that answers 404 while it has no node is an outage", async (t) => 
 test("an outage costs one request in a round, and each claim beyond the limit is logged", async (t) => {
   const said = errors(t), background = new Background();
   let down = true, asked = 0;
-  const giveBacks = new GiveBacks({
+  const giveBacks = new AbandonQueue({
     background, namespace: "shop", settleTimeout: 1000, idle: async () => {},
     abandon: async () => (asked++, down ? Promise.reject(new Unavailable("idempotency_unavailable")) : { outcome: "released" }),
   }, 300);

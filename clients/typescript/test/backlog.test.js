@@ -5,7 +5,7 @@ import { once } from "node:events";
 import test from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { Backlog } from "../dist/backlog.js";
+import { OutcomeRetryQueue } from "../dist/backlog.js";
 import { Failed, NotStarted, Refused, Unrecorded, onced } from "../dist/index.js";
 import { Verbatim } from "../dist/jsontext.js";
 import { Cluster } from "../dist/oncedtest.js";
@@ -134,7 +134,7 @@ test("past its limits the backlog drops responses first, and then says which out
     sent.push([body.key, response.text ?? response]);
     if (body.key === "b") throw new Refused("idempotency_already_settled", "", { record: { status: "committed" } }); // its first try got through
   };
-  const backlog = new Backlog({ namespace: "shop", record, idle() {} }, 3, 10);
+  const backlog = new OutcomeRetryQueue({ namespace: "shop", record, idle() {} }, 3, 10);
   const keep = (key, text) => backlog.keep({ op: "commit", body: { key, token: "7" }, response: new Verbatim(text), warn: (line) => warned.push(line) });
   for (const [key, text] of [["a", "123456"], ["a", "123456"], ["b", "123456"], ["c", "1234"], ["d", "1"]]) keep(key, text);
   await backlog.flush();

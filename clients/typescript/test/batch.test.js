@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import test from "node:test";
 import { Conflict, Failed, NotStarted, Unavailable, onced } from "../dist/index.js";
-import { itemTexts } from "../dist/jsontext.js";
+import { rawJsonArrayItems } from "../dist/jsontext.js";
 import { api, dice, endpoint, eventually, front, gate, never, newClient, newKey, throws, warnings } from "./support.js";
 
 const PATIENT = { discovery: false, budget: 100_000, tryTimeout: 100_000, settleTimeout: 100_000 };
@@ -167,6 +167,6 @@ test("the items of any array of objects keep their text", () => {
   const value = (depth) => [text, () => -roll(99) / 7, () => null, () => object(depth), () => [value(depth + 1), {}]][roll(depth > 3 ? 3 : 5)]();
   for (let round = 0; round < 2000; round++) {
     const items = Array.from({ length: roll(5) }, () => JSON.stringify(object(0), null, roll(2)));
-    assert.deepEqual(itemTexts(`[ ${items.join(" ,")}]`), items);
+    assert.deepEqual(rawJsonArrayItems(`[ ${items.join(" ,")}]`), items);
   }
 });

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import test from "node:test";
 import { rootCertificates } from "node:tls";
 import { onced } from "../dist/index.js";
-import { httpsWith } from "../dist/nodehttp.js";
+import { httpsTransportWithCertificates } from "../dist/nodehttp.js";
 
 test("calls share one pool and one TLS context, until the certificates change", async (t) => {
   const dir = await mkdtemp(`${tmpdir()}/onced-`), file = `${dir}/ca.crt`, agents = new Set();
@@ -19,7 +19,7 @@ test("calls share one pool and one TLS context, until the certificates change", 
   syncBuiltinESMExports();
   let now = 0;
   t.mock.method(performance, "now", () => now);
-  const send = httpsWith(file), call = () => send({ base: "https://onced.test", path: "/" }).response;
+  const send = httpsTransportWithCertificates(file), call = () => send({ base: "https://onced.test", path: "/" }).response;
   await assert.rejects(call(), /ENOENT.*ca\.crt/);
   await writeFile(file, rootCertificates[0]);
   for (const [changed, pools] of [[1, 1], [1, 1], [2, 2]]) {

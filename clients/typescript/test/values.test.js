@@ -5,10 +5,10 @@ import test from "node:test";
 import { runInNewContext, runInThisContext } from "node:vm";
 import { canonical, digest } from "../dist/canonical.js";
 import { Conflict, Failed, NotReplayable, NotStarted, Uncertain, keyOf, onced } from "../dist/index.js";
-import { canonicalText, memberText } from "../dist/jsontext.js";
+import { canonicalizeJsonText, rawJsonMember } from "../dist/jsontext.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { randomId } from "../dist/platform.js";
-import { requestDigest, requestDigestAtOnce } from "../dist/request.js";
+import { requestDigest, tryRequestDigestSync } from "../dist/request.js";
 import { resultOf } from "../dist/result.js";
 import { untag } from "../dist/tags.js";
 import { api, dice, endpoint, load, never, newKey, throws, warnings } from "./support.js";
@@ -165,11 +165,11 @@ test("random JSON texts have the cluster's digest, or none for both", async () =
   for (let round = 0; round < 10; round++) {
     await Promise.all(Array.from({ length: 30 }, value).map(async (json) => {
       const body = `{"key": "${newKey()}", "request": ${json} }`;
-      assert.equal(memberText(body, "request"), json);
+      assert.equal(rawJsonMember(body, "request"), json);
       const { record } = await api("POST", "default/reserve", body);
       kinds.add(Boolean(record));
-      if (record) assert.equal(`sha256-${createHash("sha256").update(canonicalText(json)).digest("hex")}`, record.requestHash, json);
-      else assert.throws(() => canonicalText(json), TypeError, json);
+      if (record) assert.equal(`sha256-${createHash("sha256").update(canonicalizeJsonText(json)).digest("hex")}`, record.requestHash, json);
+      else assert.throws(() => canonicalizeJsonText(json), TypeError, json);
     }));
   }
   assert.equal(kinds.size, 2);
@@ -180,8 +180,8 @@ test("the first caller gets no -0, because a retry does not", () => {
 });
 
 test("a digest that needs no waiting is the same as any other", { skip: !process.getBuiltinModule }, async () => {
-  for (const request of [undefined, null, 0, "", [], { b: [1, null], a: undefined }]) assert.equal(requestDigestAtOnce(request), await digest(request));
-  for (const request of [new Map(), [new Set()], "x".repeat(1 << 17)]) assert.equal(requestDigestAtOnce(request), undefined);
+  for (const request of [undefined, null, 0, "", [], { b: [1, null], a: undefined }]) assert.equal(tryRequestDigestSync(request), await digest(request));
+  for (const request of [new Map(), [new Set()], "x".repeat(1 << 17)]) assert.equal(tryRequestDigestSync(request), undefined);
   for (let code = 0; code < 256; code++) assert.equal(canonical(`a${String.fromCharCode(code)}`), JSON.stringify(`a${String.fromCharCode(code)}`));
 });
 

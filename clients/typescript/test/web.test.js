@@ -1,7 +1,7 @@
 // What is special to onced/web. conformance/ checks what all guards share.
 import assert from "node:assert/strict";
 import test from "node:test";
-import { record } from "../dist/guard/record.js";
+import { encodeResponseForRecord } from "../dist/guard/record.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { attemptOf, idempotent } from "../dist/web.js";
 import { api, dice, gate, load, never, newClient, newKey, request, throws, warnings } from "./support.js";
@@ -115,7 +115,7 @@ test("a body is kept as text exactly if the cluster does not redact it", async (
   const client = await newClient(), key = newKey();
   await client.once({ key }, () => texts);
   for (const [i, stored] of (await client.once({ key }, never)).entries()) {
-    assert.equal("body" in record({ status: 200, headers: [], body: Buffer.from(texts[i].padEnd(900)) }, 1000), stored === texts[i], texts[i]);
+    assert.equal("body" in encodeResponseForRecord({ status: 200, headers: [], body: Buffer.from(texts[i].padEnd(900)) }, 1000), stored === texts[i], texts[i]);
   }
 });
 

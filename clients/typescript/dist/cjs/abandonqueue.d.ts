@@ -1,8 +1,8 @@
 import type { Background } from "./background.js";
 import { Unanswered } from "./nodes.js";
-import { Retried } from "./retries.js";
+import { RetryQueue } from "./retries.js";
 /** An attempt that may hold a claim. */
-export interface Unused {
+export interface UnusedClaim {
     /** The body of its abandon. */
     body: Record<string, unknown>;
     tries: Unanswered;
@@ -10,51 +10,51 @@ export interface Unused {
     formerly(): Promise<void>;
 }
 /** What GiveBacks needs of a cluster. */
-export interface Abandoner {
+export interface AbandonSender {
     readonly namespace: string;
     readonly background: Background;
     readonly settleTimeout: number;
     /** Returns the outcome, and the cluster's time in milliseconds. */
-    abandon(body: Unused["body"], deadline: number, oneRound: boolean): Promise<{
+    abandon(body: UnusedClaim["body"], deadline: number, oneRound: boolean): Promise<{
         outcome: string;
         time: number;
     }>;
     /** Sends a reserve without a key, which every node refuses. */
-    reserveNothing(attemptId: unknown, deadline: number, oneRound: boolean): Promise<unknown>;
+    pingWithEmptyReserve(attemptId: unknown, deadline: number, oneRound: boolean): Promise<unknown>;
     /** Waits for the requests that the calls have left behind. */
     idle(): Promise<void>;
 }
-export declare class GiveBacks implements Retried {
+export declare class AbandonQueue implements RetryQueue {
     private readonly cluster;
-    private readonly most;
+    private readonly maxClaims;
     readonly urgent = false;
     private readonly due;
-    private readonly later;
-    private running?;
-    private resting;
-    private moved;
-    private oldUntil;
-    constructor(cluster: Abandoner, most?: number);
+    private readonly scheduled;
+    private currentRound?;
+    private awaitsNextRound;
+    private lastProgressAt;
+    private unsupportedUntil;
+    constructor(cluster: AbandonSender, maxClaims?: number);
     get size(): number;
-    private get patience();
-    add(unused: Unused): void;
+    private get requestTimeout();
+    add(claim: UnusedClaim): void;
     /** It must not overtake its own reserve, or the claim would stay until that one's deadline. */
-    private begin;
+    private abandonAfterReserveEnds;
     retry(): Promise<void>;
     /** Asks once more for each claim, for as long as the cluster decides. A silent one gets at least `lastTry` milliseconds. */
     flush(lastTry: number): Promise<void>;
-    private wake;
+    private markScheduledClaimsDue;
     /** Sends those that are due, until one gets no decision. Without `deadline` each node is tried once. */
-    private round;
-    private sendAll;
+    private runOrJoinRound;
+    private abandonDueClaims;
     /** Reports whether the cluster has decided. */
-    private send;
+    private tryAbandon;
     /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-    private abandonThroughProxy;
+    private abandonVerifyingProxyRefusal;
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
-    private judge;
-    private inFormerWay;
-    private logDropped;
+    private scheduleRecheckIfUnclaimed;
+    private releaseOnOlderCluster;
+    private logDroppedClaim;
     report(): void;
-    private get remedy();
+    private get operatorAdvice();
 }

@@ -1,133 +1,133 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.GiveBacks = void 0;
+exports.AbandonQueue = void 0;
 const backlog_js_1 = require("./backlog.js");
 const errors_js_1 = require("./errors.js");
 const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
 const retries_js_1 = require("./retries.js");
 const warnings_js_1 = require("./warnings.js");
-const MOST = 100_000;
-const AT_ONCE = 128;
-const ROUND = 1000; // ms after which a round leaves the rest to the next one
-const SILENCE = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
-const UNDATED = 30_000; // ms for which a reserve without a deadline may be under way
-const OLD_FOR = 60_000; // ms for which a cluster that lacks abandon is not asked again
+const MAX_CLAIMS = 100_000;
+const MAX_CONCURRENT_ABANDONS = 128;
+const ROUND_DURATION = 1000; // ms after which a round leaves the rest to the next one
+const REQUEST_TIMEOUT = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
+const MAX_RESERVE_DELAY = 30_000; // ms for which a reserve without a deadline may be under way
+const UNSUPPORTED_RECHECK_INTERVAL = 60_000; // ms for which a cluster that lacks abandon is not asked again
 function proxyLacksRoute(error) {
     const { cause } = error;
     return cause instanceof nodes_js_1.Stranger && [403, 404, 405].includes(cause.status);
 }
-function isOlder({ code, detail }) {
+function isAbandonUnsupported({ code, detail }) {
     return code === "upgrade_needed" || code === "route_not_found" || (code === "invalid_request" && detail.includes("op must be"));
 }
-class GiveBacks {
-    constructor(cluster, most = MOST) {
+class AbandonQueue {
+    constructor(cluster, maxClaims = MAX_CLAIMS) {
         this.cluster = cluster;
-        this.most = most;
+        this.maxClaims = maxClaims;
         this.urgent = false;
         this.due = new Set();
-        this.later = new Map(); // from when each is due
-        this.resting = false; // the last round has left some to the next
-        this.moved = -Infinity; // when one was last added or decided
-        this.oldUntil = -Infinity;
+        this.scheduled = new Map(); // from when each is due
+        this.awaitsNextRound = false; // the last round has left some to the next
+        this.lastProgressAt = -Infinity; // when one was last added or decided
+        this.unsupportedUntil = -Infinity;
     }
     get size() {
-        return this.due.size + this.later.size;
+        return this.due.size + this.scheduled.size;
     }
-    get patience() {
-        return Math.min(SILENCE, this.cluster.settleTimeout);
+    get requestTimeout() {
+        return Math.min(REQUEST_TIMEOUT, this.cluster.settleTimeout);
     }
-    add(unused) {
-        if ((0, platform_js_1.now)() < this.oldUntil)
-            return this.inFormerWay(unused);
-        if (this.size >= this.most)
-            return this.logDropped(unused, `${this.size} claims already wait to be given back`);
-        this.later.set(unused, Infinity);
-        retries_js_1.retries.add(this);
-        this.cluster.background.start(this.begin(unused));
+    add(claim) {
+        if ((0, platform_js_1.now)() < this.unsupportedUntil)
+            return this.releaseOnOlderCluster(claim);
+        if (this.size >= this.maxClaims)
+            return this.logDroppedClaim(claim, `${this.size} claims already wait to be given back`);
+        this.scheduled.set(claim, Infinity);
+        retries_js_1.retryScheduler.addQueue(this);
+        this.cluster.background.start(this.abandonAfterReserveEnds(claim));
     }
     /** It must not overtake its own reserve, or the claim would stay until that one's deadline. */
-    async begin(unused) {
-        await unused.tries.underWay;
-        this.later.delete(unused);
-        this.due.add(unused);
-        this.moved = (0, platform_js_1.now)();
-        if (!this.resting)
-            await this.round();
+    async abandonAfterReserveEnds(claim) {
+        await claim.tries.underWay;
+        this.scheduled.delete(claim);
+        this.due.add(claim);
+        this.lastProgressAt = (0, platform_js_1.now)();
+        if (!this.awaitsNextRound)
+            await this.runOrJoinRound();
     }
     async retry() {
-        this.wake((0, platform_js_1.now)());
-        await this.round();
+        this.markScheduledClaimsDue((0, platform_js_1.now)());
+        await this.runOrJoinRound();
         await this.cluster.idle();
     }
     /** Asks once more for each claim, for as long as the cluster decides. A silent one gets at least `lastTry` milliseconds. */
     async flush(lastTry) {
         const ends = (0, platform_js_1.now)() + this.cluster.settleTimeout;
-        await this.running;
-        this.wake(Number.MAX_VALUE);
-        await this.round(ends, () => Math.max((0, platform_js_1.now)() + Math.min(lastTry, this.patience), this.moved + this.patience));
+        await this.currentRound;
+        this.markScheduledClaimsDue(Number.MAX_VALUE);
+        await this.runOrJoinRound(ends, () => Math.max((0, platform_js_1.now)() + Math.min(lastTry, this.requestTimeout), this.lastProgressAt + this.requestTimeout));
     }
-    wake(until) {
-        for (const [unused, at] of this.later) {
+    markScheduledClaimsDue(until) {
+        for (const [claim, at] of this.scheduled) {
             if (at > until)
                 continue;
-            this.later.delete(unused);
-            this.due.add(unused);
+            this.scheduled.delete(claim);
+            this.due.add(claim);
         }
     }
     /** Sends those that are due, until one gets no decision. Without `deadline` each node is tried once. */
-    async round(ends = (0, platform_js_1.now)() + ROUND, deadline) {
+    async runOrJoinRound(ends = (0, platform_js_1.now)() + ROUND_DURATION, deadline) {
         if (this.due.size)
-            this.running ??= this.sendAll(ends, deadline);
-        await this.running;
+            this.currentRound ??= this.abandonDueClaims(ends, deadline);
+        await this.currentRound;
     }
-    async sendAll(ends, deadline) {
+    async abandonDueClaims(ends, deadline) {
         // One first: an outage costs one request in each round, however many claims wait.
-        for (let count = 1; this.due.size && (count === 1 || (0, platform_js_1.now)() < ends); count = AT_ONCE) {
-            const some = [];
-            for (const unused of this.due)
-                if (some.push(unused) === count)
+        for (let count = 1; this.due.size && (count === 1 || (0, platform_js_1.now)() < ends); count = MAX_CONCURRENT_ABANDONS) {
+            const batch = [];
+            for (const claim of this.due)
+                if (batch.push(claim) === count)
                     break;
-            const until = deadline?.() ?? (0, platform_js_1.now)() + this.patience;
-            const decided = await Promise.all(some.map((unused) => this.send(unused, until, !deadline)));
+            const until = deadline?.() ?? (0, platform_js_1.now)() + this.requestTimeout;
+            const decided = await Promise.all(batch.map((claim) => this.tryAbandon(claim, until, !deadline)));
             if (decided.includes(false))
                 break;
             if (count === 1)
-                ends = Math.max(ends, (0, platform_js_1.now)() + ROUND); // a slow cluster still gets one batch
+                ends = Math.max(ends, (0, platform_js_1.now)() + ROUND_DURATION); // a slow cluster still gets one batch
         }
-        this.running = undefined;
-        this.resting = this.due.size > 0;
+        this.currentRound = undefined;
+        this.awaitsNextRound = this.due.size > 0;
         if (!this.size)
-            retries_js_1.retries.delete(this);
+            retries_js_1.retryScheduler.removeQueue(this);
     }
     /** Reports whether the cluster has decided. */
-    async send(unused, deadline, oneRound) {
+    async tryAbandon(claim, deadline, oneRound) {
         try {
-            if ((0, platform_js_1.now)() < this.oldUntil)
-                this.inFormerWay(unused);
+            if ((0, platform_js_1.now)() < this.unsupportedUntil)
+                this.releaseOnOlderCluster(claim);
             else
-                this.judge(unused, await this.abandonThroughProxy(unused, deadline, oneRound));
+                this.scheduleRecheckIfUnclaimed(claim, await this.abandonVerifyingProxyRefusal(claim, deadline, oneRound));
         }
         catch (e) {
             if ((0, backlog_js_1.isTemporary)(e) && !proxyLacksRoute(e)) {
-                this.due.delete(unused);
-                this.due.add(unused); // to the end, so that it cannot block the others
+                this.due.delete(claim);
+                this.due.add(claim); // to the end, so that it cannot block the others
                 return false;
             }
-            if (proxyLacksRoute(e) || isOlder(e)) {
-                this.oldUntil = (0, platform_js_1.now)() + OLD_FOR;
-                this.inFormerWay(unused);
+            if (proxyLacksRoute(e) || isAbandonUnsupported(e)) {
+                this.unsupportedUntil = (0, platform_js_1.now)() + UNSUPPORTED_RECHECK_INTERVAL;
+                this.releaseOnOlderCluster(claim);
             }
             else {
-                this.logDropped(unused, (0, warnings_js_1.messageOf)(e));
+                this.logDroppedClaim(claim, (0, warnings_js_1.messageOf)(e));
             }
         }
-        this.due.delete(unused);
-        this.moved = (0, platform_js_1.now)();
+        this.due.delete(claim);
+        this.lastProgressAt = (0, platform_js_1.now)();
         return true;
     }
     /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-    async abandonThroughProxy({ body }, deadline, oneRound) {
+    async abandonVerifyingProxyRefusal({ body }, deadline, oneRound) {
         try {
             return await this.cluster.abandon(body, deadline, oneRound);
         }
@@ -135,38 +135,38 @@ class GiveBacks {
             if (!proxyLacksRoute(e))
                 throw e;
         }
-        await this.cluster.reserveNothing(body.attemptId, deadline, oneRound).catch((e) => {
+        await this.cluster.pingWithEmptyReserve(body.attemptId, deadline, oneRound).catch((e) => {
             if ((0, backlog_js_1.isTemporary)(e) || proxyLacksRoute(e))
                 throw (0, errors_js_1.refused)("idempotency_unavailable", "the proxy reaches no node");
         });
         return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
     }
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
-    judge(unused, { outcome, time }) {
+    scheduleRecheckIfUnclaimed(claim, { outcome, time }) {
         if (outcome !== "unclaimed")
             return;
-        const { tries } = unused;
+        const { tries } = claim;
         if (tries.undated)
-            tries.deadline = Math.max(tries.deadline, time + UNDATED);
+            tries.deadline = Math.max(tries.deadline, time + MAX_RESERVE_DELAY);
         tries.undated = false;
         if (time <= tries.deadline)
-            this.later.set(unused, (0, platform_js_1.now)() + tries.deadline - time + 1);
+            this.scheduled.set(claim, (0, platform_js_1.now)() + tries.deadline - time + 1);
     }
-    inFormerWay(unused) {
-        this.cluster.background.start(unused.formerly().catch((e) => {
+    releaseOnOlderCluster(claim) {
+        this.cluster.background.start(claim.formerly().catch((e) => {
             if ((0, backlog_js_1.isTemporary)(e))
-                this.logDropped(unused, (0, warnings_js_1.messageOf)(e)); // any other refusal says that the attempt holds no claim
+                this.logDroppedClaim(claim, (0, warnings_js_1.messageOf)(e)); // any other refusal says that the attempt holds no claim
         }));
     }
-    logDropped({ body }, why) {
-        (0, warnings_js_1.logError)(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.remedy}`);
+    logDroppedClaim({ body }, why) {
+        (0, warnings_js_1.logError)(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.operatorAdvice}`);
     }
     report() {
-        const keys = [...this.due, ...this.later.keys()].map(({ body }) => String(body.key));
-        (0, warnings_js_1.logKeys)("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.remedy);
+        const keys = [...this.due, ...this.scheduled.keys()].map(({ body }) => String(body.key));
+        (0, warnings_js_1.logKeys)("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.operatorAdvice);
     }
-    get remedy() {
+    get operatorAdvice() {
         return `if such a key becomes uncertain, check that this process is its holder, and settle it with onced resolve -n ${this.cluster.namespace}`;
     }
 }
-exports.GiveBacks = GiveBacks;
+exports.AbandonQueue = AbandonQueue;

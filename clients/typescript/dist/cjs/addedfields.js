@@ -1,26 +1,26 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.formerForms = formerForms;
+exports.digestMatcherWithoutAddedFields = digestMatcherWithoutAddedFields;
 // Recognises the request of a record from before a deploy, which lacks fields that are null now. Only the
 // fields that the user names may be missing: to any other, null may mean "remove it" and absence "leave it".
 const canonical_js_1 = require("./canonical.js");
 const platform_js_1 = require("./platform.js");
 const request_js_1 = require("./request.js");
 const tags_js_1 = require("./tags.js");
-const MOST = 1024; // digests: all subsets of 10 fields, or any 3 of 17
-const LEAST = 16; // however large the request is
-const MOST_BYTES = 16 << 20; // that are hashed for one conflict
-const SLICE = 4; // ms after which a search lets the event loop go on
+const MAX_DIGESTS = 1024; // digests: all subsets of 10 fields, or any 3 of 17
+const MIN_DIGESTS = 16; // however large the request is
+const MAX_HASHED_BYTES = 16 << 20; // that are hashed for one conflict
+const TIME_SLICE = 4; // ms after which a search lets the event loop go on
 /** Returns a function that reports whether the request has a digest without some of its added fields, or undefined if none of them is null. */
-async function formerForms(request, added) {
+async function digestMatcherWithoutAddedFields(request, added) {
     if (!added.length)
         return undefined;
     const named = [...new Set(added)].map((name) => ({ name, byType: new Map() }));
-    const content = await request_js_1.Content.of(request, () => undefined, (object, members) => {
+    const content = await request_js_1.NormalizedRequest.of(request, () => undefined, (object, members) => {
         for (const { name, byType } of named) {
             if (members[name] !== null)
                 continue;
-            const type = (0, tags_js_1.isPlain)(object) ? Object.keys(members).sort().join() : Object.getPrototypeOf(object);
+            const type = (0, tags_js_1.isPlainObject)(object) ? Object.keys(members).sort().join() : Object.getPrototypeOf(object);
             if (!byType.has(type))
                 byType.set(type, []);
             byType.get(type)?.push(members);
@@ -30,44 +30,44 @@ async function formerForms(request, added) {
     const inOneType = named.flatMap(({ name, byType }) => Array.from(byType.values(), (objects) => ({ name, objects })));
     if (!everywhere.length)
         return undefined;
-    return (wanted) => search(content, forms(everywhere, inOneType), wanted);
+    return (wanted) => anyOmissionMatchesDigest(content, fieldSetsToOmit(everywhere, inOneType), wanted);
 }
 /** A type may have gained a field that another type has always had. */
-function* forms(everywhere, inOneType) {
+function* fieldSetsToOmit(everywhere, inOneType) {
     yield* subsets(everywhere);
     if (inOneType.length > everywhere.length)
         yield* subsets(inOneType);
 }
-async function search(content, candidates, wanted) {
+async function anyOmissionMatchesDigest(content, candidates, wanted) {
     let tried = 0, bytes = 0, sliceEnds = -Infinity;
     for (const dropped of candidates) {
         if ((0, platform_js_1.now)() >= sliceEnds) {
-            await ownTurn();
-            sliceEnds = (0, platform_js_1.now)() + SLICE;
+            await yieldToEventLoop();
+            sliceEnds = (0, platform_js_1.now)() + TIME_SLICE;
         }
-        assign(dropped, undefined);
-        content.sort();
+        setFieldsTo(dropped, undefined);
+        content.sortSetsAndMaps();
         const text = (0, canonical_js_1.canonical)(content.json);
-        assign(dropped, null);
+        setFieldsTo(dropped, null);
         if (`sha256-${await (0, platform_js_1.sha256)(text)}` === wanted)
             return true;
         tried++;
         bytes += text.length;
-        if (tried === MOST || (tried >= LEAST && bytes >= MOST_BYTES))
+        if (tried === MAX_DIGESTS || (tried >= MIN_DIGESTS && bytes >= MAX_HASHED_BYTES))
             break;
     }
     return false;
 }
 let lastTurn = Promise.resolve();
 /** Waits for a turn of the event loop that no other search has, so that many conflicts hold it no longer than one. */
-function ownTurn() {
+function yieldToEventLoop() {
     const turn = () => new Promise((resolve) => (0, platform_js_1.nextTurn)(resolve));
     if (!(0, platform_js_1.isServer)())
         return turn(); // the turn of another request may never come
     lastTurn = lastTurn.then(turn);
     return lastTurn;
 }
-function assign(fields, value) {
+function setFieldsTo(fields, value) {
     for (const { name, objects } of fields) {
         for (const object of objects)
             object[name] = value;
@@ -78,18 +78,18 @@ function* subsets(items) {
     for (let count = 1; count <= items.length; count++)
         yield items.slice(-count);
     for (let count = 1; count < items.length; count++) {
-        const sets = choices(items, items.length, count);
+        const sets = combinations(items, items.length, count);
         sets.next(); // the last ones
         yield* sets;
     }
 }
-function* choices(items, below, count) {
+function* combinations(items, below, count) {
     if (count === 0) {
         yield [];
         return;
     }
     for (let i = below - 1; i >= count - 1; i--) {
-        for (const rest of choices(items, i, count - 1))
+        for (const rest of combinations(items, i, count - 1))
             yield [items[i], ...rest];
     }
 }

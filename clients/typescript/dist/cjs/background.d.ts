@@ -1,6 +1,6 @@
 export declare class Background {
     private running;
-    private waiting;
+    private idleWaiters;
     /** Counts one piece of work, until `end` is called. */
     begin(): void;
     readonly end: () => void;

@@ -5,10 +5,10 @@ exports.Background = void 0;
 class Background {
     constructor() {
         this.running = 0;
-        this.waiting = [];
+        this.idleWaiters = [];
         this.end = () => {
-            if (--this.running === 0 && this.waiting.length)
-                for (const resolve of this.waiting.splice(0))
+            if (--this.running === 0 && this.idleWaiters.length)
+                for (const resolve of this.idleWaiters.splice(0))
                     resolve();
         };
     }
@@ -22,7 +22,7 @@ class Background {
     }
     async idle() {
         while (this.running)
-            await new Promise((resolve) => this.waiting.push(resolve));
+            await new Promise((resolve) => this.idleWaiters.push(resolve));
     }
 }
 exports.Background = Background;

@@ -1,21 +1,21 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.batchOf = batchOf;
-exports.resultsOf = resultsOf;
-exports.retryAlone = retryAlone;
-exports.pauseAfter = pauseAfter;
+exports.buildBatchRequest = buildBatchRequest;
+exports.parseBatchResults = parseBatchResults;
+exports.shouldRetryUnbatched = shouldRetryUnbatched;
+exports.batchingPauseAfterFailure = batchingPauseAfterFailure;
 // The format of a joined batch: many tries in one request, each answered as if it had come alone.
 const jsontext_js_1 = require("./jsontext.js");
-function batchOf(tries, mode) {
+function buildBatchRequest(tries, mode) {
     const { token, connectTimeout } = tries[tries.length - 1];
-    return { op: `batch?joined=${mode}`, method: "POST", body: `{"operations":[${tries.map(item).join()}]}`, token, connectTimeout, parked: 0 };
+    return { op: `batch?joined=${mode}`, method: "POST", body: `{"operations":[${tries.map(encodeBatchItem).join()}]}`, token, connectTimeout, parked: 0 };
 }
 /** Every body is an object with at least one field. */
-function item({ op, notAfter, traceparent, body = "" }) {
+function encodeBatchItem({ op, notAfter, traceparent, body = "" }) {
     return `{"op":"${op}",${notAfter ? `"deadline":"${notAfter}",` : ""}${traceparent ? `"traceparent":${JSON.stringify(traceparent)},` : ""}${body.slice(1)}`;
 }
 /** Splits the response to a batch of `count` tries. Returns undefined if it does not have their results. */
-function resultsOf(response, count) {
+function parseBatchResults(response, count) {
     const { results } = (response.body ?? {}), { head, sent } = response;
     if (response.status !== 200 || !Array.isArray(results) || results.length !== count || !results.every(Boolean))
         return undefined;
@@ -25,15 +25,15 @@ function resultsOf(response, count) {
             return body?.again === "joined" ? "joined" : "alone";
         if (body?.record?.responseLeftOut)
             return "alone"; // the batch had no room for it
-        return { status, head, body, sent, text: () => (0, jsontext_js_1.memberText)((texts ??= (0, jsontext_js_1.itemTexts)((0, jsontext_js_1.memberText)(response.text(), "results")))[i], "body") };
+        return { status, head, body, sent, text: () => (0, jsontext_js_1.rawJsonMember)((texts ??= (0, jsontext_js_1.rawJsonArrayItems)((0, jsontext_js_1.rawJsonMember)(response.text(), "results")))[i], "body") };
     });
 }
 /** Reports whether one of the tries, the size or the route may be why a batch has no results. */
-function retryAlone({ status }) {
+function shouldRetryUnbatched({ status }) {
     return status >= 400 && status < 500 && status !== 429;
 }
 /** Returns for how many milliseconds no batch is sent to a node after this response. A cluster that is slow or busy goes on getting batches. */
-function pauseAfter({ status, body }) {
+function batchingPauseAfterFailure({ status, body }) {
     if ([429, 502, 503, 504].includes(status))
         return 0;
     return body?.detail === 'query: unknown parameter "joined"' ? 30_000 : 1000;

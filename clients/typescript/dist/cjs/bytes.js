@@ -1,17 +1,17 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.byName = exports.ungrouped = exports.base64 = exports.utf8 = void 0;
+exports.sortPairsByName = exports.fromSpacedBase64 = exports.toBase64 = exports.toUtf8 = void 0;
 exports.fromUtf8 = fromUtf8;
-exports.latin1 = latin1;
+exports.toLatin1 = toLatin1;
 exports.fromLatin1 = fromLatin1;
-exports.grouped = grouped;
+exports.toSpacedBase64 = toSpacedBase64;
 exports.concat = concat;
-exports.framed = framed;
+exports.joinWithLengthPrefixes = joinWithLengthPrefixes;
 // Conversions between bytes and text.
 const platform_js_1 = require("./platform.js");
 let encoder, decoder;
-const utf8 = (text) => (encoder ??= new TextEncoder()).encode(text);
-exports.utf8 = utf8;
+const toUtf8 = (text) => (encoder ??= new TextEncoder()).encode(text);
+exports.toUtf8 = toUtf8;
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
 function fromUtf8(bytes) {
     try {
@@ -21,7 +21,7 @@ function fromUtf8(bytes) {
         return undefined;
     }
 }
-function latin1(text) {
+function toLatin1(text) {
     const bytes = new Uint8Array(text.length);
     for (let i = 0; i < text.length; i++)
         bytes[i] = text.charCodeAt(i);
@@ -33,25 +33,25 @@ function fromLatin1(bytes) {
         text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + 8192));
     return text;
 }
-const base64 = (bytes) => (0, platform_js_1.nodeBuffer)()?.from(bytes).toString("base64") ?? btoa(fromLatin1(bytes));
-exports.base64 = base64;
+const toBase64 = (bytes) => (0, platform_js_1.nodeBuffer)()?.from(bytes).toString("base64") ?? btoa(fromLatin1(bytes));
+exports.toBase64 = toBase64;
 /** Returns base64 in groups that are too short for redaction to take them for a secret. */
-function grouped(bytes) {
-    const dense = (0, exports.base64)(bytes);
+function toSpacedBase64(bytes) {
+    const dense = (0, exports.toBase64)(bytes);
     let text = dense.slice(0, 12);
     for (let at = 12; at < dense.length; at += 12)
         text += ` ${dense.slice(at, at + 12)}`;
     return text;
 }
-const ungrouped = (text) => latin1(atob(text.replace(/ /g, "")));
-exports.ungrouped = ungrouped;
+const fromSpacedBase64 = (text) => toLatin1(atob(text.replace(/ /g, "")));
+exports.fromSpacedBase64 = fromSpacedBase64;
 function concat(list) {
     const all = new Uint8Array(list.reduce((sum, b) => sum + b.length, 0));
     list.reduce((at, b) => (all.set(b, at), at + b.length), 0);
     return all;
 }
 /** Joins parts, each with its length, so that different lists never have the same bytes. */
-function framed(parts) {
+function joinWithLengthPrefixes(parts) {
     return concat(parts.flatMap((part) => {
         const length = new Uint8Array(8);
         new DataView(length.buffer).setUint32(4, part.length);
@@ -59,5 +59,5 @@ function framed(parts) {
     }));
 }
 /** Sorts pairs by their first element. Equal ones keep their order. */
-const byName = (pairs) => [...pairs].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
-exports.byName = byName;
+const sortPairsByName = (pairs) => [...pairs].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
+exports.sortPairsByName = sortPairsByName;

@@ -1,20 +1,20 @@
 import { Background } from "./background.js";
-import { Backlog, Outcome } from "./backlog.js";
-import { GiveBacks } from "./abandonqueue.js";
+import { OutcomeRetryQueue, Outcome } from "./backlog.js";
+import { AbandonQueue } from "./abandonqueue.js";
 import { Hold } from "./hold.js";
 import { Answer, Nodes } from "./nodes.js";
-import { Span } from "./span.js";
+import { CallSpan } from "./span.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
 import type { Warn } from "./warnings.js";
 /** A call with what only this package sets. */
-export interface Claim extends Call {
+export interface ClaimRequest extends Call {
     /** Returns the request as earlier versions digested it. It is tried after a conflict. */
     formerRequest?: () => Promise<unknown>;
     /** The work can do without an `effectId` if the cluster gives none. */
     idOptional?: boolean;
 }
 /** The right to do the work, or the record of who did, with a function that returns its response as JSON text. */
-export type Claimed = {
+export type ClaimResult = {
     hold: Hold;
 } | {
     record: KeyRecord;
@@ -40,13 +40,13 @@ export declare class Cluster {
     readonly budget: number;
     readonly settleTimeout: number;
     readonly warn: Warn;
-    private readonly doubts;
-    private readonly lookalikes;
+    private readonly doubtFirstSeenAt;
+    private readonly requestClasses;
     readonly background: Background;
-    readonly backlog: Backlog;
-    readonly giveBacks: GiveBacks;
+    readonly backlog: OutcomeRetryQueue;
+    readonly giveBacks: AbandonQueue;
     private readonly sentKeys;
-    private readonly claiming;
+    private readonly abortableClaims;
     constructor(nodes: Nodes, budget: number, settleTimeout: number, warn: Warn, shared?: Cluster);
     /** Returns the cluster with another time limit. Both share warnings and background work. */
     within(limit: number): Cluster;
@@ -67,20 +67,20 @@ export declare class Cluster {
     once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T>;
     /** Like once, for work that settles its key itself. */
     withHold(call: Call, work: (hold: Hold) => Promise<unknown>): Promise<unknown>;
-    private claimAndWork;
+    private claimAndRun;
     /** Returns a Hold if the caller must do the work, otherwise the record. */
-    claim(call: Claim, span?: Span): Promise<Claimed>;
-    private claimAsking;
-    private claimOnce;
-    private take;
+    claim(call: ClaimRequest, span?: CallSpan): Promise<ClaimResult>;
+    private claimProbingIfUncertain;
+    private claimWithoutProbe;
+    private claimKey;
     /** Digests a request that is not plain data, and warns of what that does not see. */
-    private digestOf;
+    private digestRequestAndWarn;
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
-    private negotiate;
+    private reserveWithFallbacks;
     /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
-    private adoptRecord;
+    private adaptReserveToPreDeployRecord;
     private reserve;
-    private whileInFlight;
+    private retryWhileKeyInFlight;
     /** Returns the record of a key. */
     get(key: string): Promise<KeyRecord>;
     /** Records what happened to an uncertain attempt, and returns the record of the key. */
@@ -90,16 +90,16 @@ export declare class Cluster {
     /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
     conclude(outcome: Outcome): Promise<void>;
     /** Sends an outcome, without its response if that does not fit. */
-    private record;
-    private currentGeneration;
+    private sendOutcome;
+    private fetchGeneration;
     /** Returns the namespace, after changing its policy if one is given. */
     namespace(policy?: Namespace["policy"], version?: number): Promise<Namespace>;
     /** Gives back the claim that an attempt may hold. Its work must never begin. */
-    private giveBack;
-    private abandon;
+    private abandonPossibleClaim;
+    private sendAbandon;
     /**
      * Returns what gives a claim back below feature level 6. Its time is limited, counted from now,
      * because a late reserve could take over the claim of another holder.
      */
-    private reserveAndRelease;
+    private reserveThenReleaseFallback;
 }

@@ -4,97 +4,97 @@ exports.Discovery = void 0;
 // The endpoints of a client: those that it was given, and those that the cluster lists.
 const endpoints_js_1 = require("./endpoints.js");
 const platform_js_1 = require("./platform.js");
-const FIRST_PAUSE = 1000, LONGEST_PAUSE = 30_000; // ms after a failed request for the members; it doubles each time
+const FIRST_PAUSE = 1000, MAX_PAUSE = 30_000; // ms after a failed request for the members; it doubles each time
 const TIMEOUT = 2000; // ms; of a request for the members, and of a health check
-const FRESH = 2000; // ms for which a response shows that an address can be reached
-const RECHECK = 500; // ms between the health checks of one address
+const REACHABLE_FOR = 2000; // ms for which a response shows that an address can be reached
+const HEALTH_CHECK_INTERVAL = 500; // ms between the health checks of one address
 /**
  * A listed address may be out of reach, for example behind a balancer and a firewall. So a call
  * fails over to one only if it has just responded, if need be to a health check in the background.
  */
 class Discovery {
-    constructor(given, enabled, secret, ask, listed) {
-        this.given = given;
-        this.secret = secret;
-        this.ask = ask;
-        this.listed = listed;
+    constructor(configuredEndpoints, enabled, hasApiToken, sendGet, onMembers) {
+        this.configuredEndpoints = configuredEndpoints;
+        this.hasApiToken = hasApiToken;
+        this.sendGet = sendGet;
+        this.onMembers = onMembers;
         this.pause = FIRST_PAUSE;
-        this.heard = new Map(); // when an address last responded, unless it has failed since
-        this.checks = new Map();
-        this.all = given;
+        this.lastResponseAt = new Map(); // when an address last responded, unless it has failed since
+        this.healthChecks = new Map();
+        this.all = configuredEndpoints;
         this.asked = !enabled;
-        this.learnAt = enabled ? -Infinity : Infinity;
+        this.nextFetchAt = enabled ? -Infinity : Infinity;
     }
-    responded(base) {
-        this.heard.set(base, (0, platform_js_1.now)());
+    responded(endpoint) {
+        this.lastResponseAt.set(endpoint, (0, platform_js_1.now)());
     }
-    failed(base) {
-        this.heard.delete(base);
+    failed(endpoint) {
+        this.lastResponseAt.delete(endpoint);
     }
     /** Returns the endpoints that a call which began at `began` may wait for, in a circle from `first`. */
     usable(first, began) {
         const at = Math.max(0, this.all.indexOf(first));
-        return [...this.all.slice(at), ...this.all.slice(0, at)].filter((base) => this.reachable(base, began));
+        return [...this.all.slice(at), ...this.all.slice(0, at)].filter((endpoint) => this.isEndpointReachable(endpoint, began));
     }
-    reachable(base, began) {
-        return this.given.includes(base) || (this.heard.get(base) ?? -Infinity) >= began - FRESH;
+    isEndpointReachable(endpoint, began) {
+        return this.configuredEndpoints.includes(endpoint) || (this.lastResponseAt.get(endpoint) ?? -Infinity) >= began - REACHABLE_FOR;
     }
     /** Checks the other addresses. While checks run, it returns a promise for the first success, or for the end of all. */
     checkOthers(began) {
-        for (const base of this.all) {
-            const last = this.checks.get(base);
-            if (this.reachable(base, began) || last?.running || (last && (0, platform_js_1.now)() - last.began < RECHECK))
+        for (const endpoint of this.all) {
+            const last = this.healthChecks.get(endpoint);
+            if (this.isEndpointReachable(endpoint, began) || last?.running || (last && (0, platform_js_1.now)() - last.began < HEALTH_CHECK_INTERVAL))
                 continue;
-            this.checks.set(base, { began: (0, platform_js_1.now)(), running: this.check(base) });
+            this.healthChecks.set(endpoint, { began: (0, platform_js_1.now)(), running: this.pingEndpoint(endpoint) });
         }
-        if (!this.running().length)
+        if (!this.runningHealthChecks().length)
             return undefined;
-        if (!this.found) {
+        if (!this.anyReachable) {
             let resolve;
-            this.found = { promise: new Promise((done) => (resolve = done)), resolve };
+            this.anyReachable = { promise: new Promise((done) => (resolve = done)), resolve };
         }
-        return this.found.promise;
+        return this.anyReachable.promise;
     }
-    running() {
-        return [...this.checks.values()].flatMap(({ running }) => running ?? []);
+    runningHealthChecks() {
+        return [...this.healthChecks.values()].flatMap(({ running }) => running ?? []);
     }
-    async check(base) {
-        const reached = await this.ask(base, "/healthz", TIMEOUT).then(({ status, head }) => status === 200 || head.node !== "", () => false);
+    async pingEndpoint(endpoint) {
+        const reached = await this.sendGet(endpoint, "/healthz", TIMEOUT).then(({ status, head }) => status === 200 || head.node !== "", () => false);
         if (reached)
-            this.responded(base);
-        this.checks.get(base).running = undefined;
-        if (!reached && this.running().length)
+            this.responded(endpoint);
+        this.healthChecks.get(endpoint).running = undefined;
+        if (!reached && this.runningHealthChecks().length)
             return;
-        this.found?.resolve();
-        this.found = undefined;
+        this.anyReachable?.resolve();
+        this.anyReachable = undefined;
     }
     /** Asks a node that has just decided a call for the members, if they have changed. */
-    refresh(base, tag) {
-        if (tag !== this.tag && (0, platform_js_1.now)() >= this.learnAt && !/\/\/.*\//.test(base))
-            this.learning = this.learn(base, tag);
+    refresh(endpoint, tag) {
+        if (tag !== this.membersTag && (0, platform_js_1.now)() >= this.nextFetchAt && !/\/\/.*\//.test(endpoint))
+            this.membersRequest = this.fetchMemberEndpoints(endpoint, tag);
     }
-    async learn(base, tag) {
-        this.learnAt = (0, platform_js_1.now)() + TIMEOUT + this.pause; // an edge runtime may drop the request without a trace
+    async fetchMemberEndpoints(endpoint, tag) {
+        this.nextFetchAt = (0, platform_js_1.now)() + TIMEOUT + this.pause; // an edge runtime may drop the request without a trace
         try {
-            const members = new Map(), { body } = await this.ask(base, "/v1/cluster", TIMEOUT);
+            const members = new Map(), { body } = await this.sendGet(endpoint, "/v1/cluster", TIMEOUT);
             for (const { id, httpAddress } of body.nodes) {
-                const other = (0, endpoints_js_1.neighbour)(base, httpAddress);
-                if (other && !(this.secret && (0, endpoints_js_1.exposes)(other)))
+                const other = (0, endpoints_js_1.neighbour)(endpoint, httpAddress);
+                if (other && !(this.hasApiToken && (0, endpoints_js_1.exposes)(other)))
                     members.set(other, id);
             }
-            this.all = [...new Set([...this.given, ...members.keys()])];
-            this.listed(members);
-            [this.tag, this.learnAt, this.pause] = [tag, -Infinity, FIRST_PAUSE];
+            this.all = [...new Set([...this.configuredEndpoints, ...members.keys()])];
+            this.onMembers(members);
+            [this.membersTag, this.nextFetchAt, this.pause] = [tag, -Infinity, FIRST_PAUSE];
         }
         catch {
-            this.learnAt = (0, platform_js_1.now)() + this.pause; // keep the known members, and ask again
-            this.pause = Math.min(2 * this.pause, LONGEST_PAUSE);
+            this.nextFetchAt = (0, platform_js_1.now)() + this.pause; // keep the known members, and ask again
+            this.pause = Math.min(2 * this.pause, MAX_PAUSE);
         }
         this.asked = true;
     }
     /** Waits for the requests that are in flight. */
     async idle() {
-        await Promise.all([this.learning, ...this.running()]);
+        await Promise.all([this.membersRequest, ...this.runningHealthChecks()]);
     }
 }
 exports.Discovery = Discovery;

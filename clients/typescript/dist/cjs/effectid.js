@@ -2,7 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.warningOfMissingId = exports.effectIdOf = void 0;
 exports.effectIdWith = effectIdWith;
-const REMEDY = "only a call with redriveFor has one, and it does not pass to the guarded calls inside";
+const MISSING_ID_HINT = "only a call with redriveFor has one, and it does not pass to the guarded calls inside";
 /** Returns the effect id of an attempt, without a warning if it has none. */
 const effectIdOf = (attempt) => ("effectId" in attempt ? attempt.effectId : undefined);
 exports.effectIdOf = effectIdOf;
@@ -14,26 +14,26 @@ function effectIdWith(attempt, suffix = "") {
     if (typeof suffix !== "string")
         throw new TypeError(`the suffix of an effect id is a string, not ${String(suffix)}`);
     if (typeof attempt !== "object" || attempt === null)
-        throw new Error(`there is no attempt, and so no effect id: ${REMEDY}`);
+        throw new Error(`there is no attempt, and so no effect id: ${MISSING_ID_HINT}`);
     const id = (0, exports.effectIdOf)(attempt);
     // Not NotStarted: the work may have had other effects by now.
     if (!id)
-        throw new Error(`${attempt.key} has no effect id: ${REMEDY}`);
+        throw new Error(`${attempt.key} has no effect id: ${MISSING_ID_HINT}`);
     return id + suffix;
 }
 /** Warns when a missing id is read: in a template, it is the same text for every key. */
-class MissingId {
+class MissingEffectIdWarner {
     constructor(warn) {
         this.warn = warn;
     }
     get(attempt, name) {
         if (name === "effectId" && attempt.effectId === undefined) {
-            this.warn(`the work reads an effectId that is undefined: ${REMEDY}. A receiver that gets a key such as "undefined-charge" takes all `
+            this.warn(`the work reads an effectId that is undefined: ${MISSING_ID_HINT}. A receiver that gets a key such as "undefined-charge" takes all `
                 + "calls for one. Use effectIdWith(attempt, suffix), which fails without an id");
         }
         return Reflect.get(attempt, name);
     }
 }
 /** Returns an attempt without an effect id as its work gets it. A getter would make `"effectId" in attempt` true. */
-const warningOfMissingId = (attempt, warn) => new Proxy(attempt, new MissingId(warn));
+const warningOfMissingId = (attempt, warn) => new Proxy(attempt, new MissingEffectIdWarner(warn));
 exports.warningOfMissingId = warningOfMissingId;

@@ -1,14 +1,14 @@
-export declare class Handshakes {
-    private readonly began;
-    private spare;
-    private exceeded;
+export declare class HandshakeLimiter {
+    private readonly startTimes;
+    private hasFreeConnection;
+    private lastTimeout;
     /** Whether another request may be sent. */
-    get allowed(): boolean;
+    get allowsRequest(): boolean;
     /** Notes a request. If it has yet to get its connection, `ended` is called when it has, or never will. */
-    sent(connecting: Promise<void> | undefined, ended: () => void): void;
-    responded(): void;
+    noteRequestSent(connecting: Promise<void> | undefined, ended: () => void): void;
+    noteResponse(): void;
     /** Notes that a connect took longer than `limit` milliseconds. */
-    timedOut(limit: number): void;
+    noteConnectTimeout(limit: number): void;
     /** Reports whether a try would not get a connection within its limit, as the last connect shows. */
-    hopeless(connectTimeout?: number): boolean;
+    wouldConnectTimeOut(connectTimeout?: number): boolean;
 }

@@ -1,11 +1,11 @@
 /** The keys that the API takes. */
-export declare const API_KEY: RegExp;
+export declare const VALID_KEY: RegExp;
 export declare const UNPRINTABLE: RegExp;
 /** What an object without a toString of its own leaves in a text. */
-export declare const OBJECT_TEXT: RegExp;
+export declare const DEFAULT_OBJECT_STRING: RegExp;
 /** What a missing id leaves in a key. */
 export declare const EMPTY_PART: RegExp;
-export declare const KEY_REMEDY = "await keyOf(text) makes a key of any printable text";
+export declare const INVALID_KEY_HINT = "await keyOf(text) makes a key of any printable text";
 /**
  * Returns the key of the record if the client's own key is not valid in the API, or belongs to
  * one of several callers.

@@ -1,27 +1,27 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.KEY_REMEDY = exports.EMPTY_PART = exports.OBJECT_TEXT = exports.UNPRINTABLE = exports.API_KEY = void 0;
+exports.INVALID_KEY_HINT = exports.EMPTY_PART = exports.DEFAULT_OBJECT_STRING = exports.UNPRINTABLE = exports.VALID_KEY = void 0;
 exports.storedKey = storedKey;
 exports.keyOf = keyOf;
 const bytes_js_1 = require("./bytes.js");
 const errors_js_1 = require("./errors.js");
 const platform_js_1 = require("./platform.js");
 /** The keys that the API takes. */
-exports.API_KEY = /^[A-Za-z0-9._:-]{8,256}$/;
+exports.VALID_KEY = /^[A-Za-z0-9._:-]{8,256}$/;
 exports.UNPRINTABLE = /[\p{C}\p{Zl}\p{Zp}]/u;
 /** What an object without a toString of its own leaves in a text. */
-exports.OBJECT_TEXT = /\[object [^[\]]+\]/;
+exports.DEFAULT_OBJECT_STRING = /\[object [^[\]]+\]/;
 /** What a missing id leaves in a key. */
 exports.EMPTY_PART = /^\s*(:|$)|:\s*$|(^|[:./_-])(undefined|null|NaN)(:|$)/;
-exports.KEY_REMEDY = "await keyOf(text) makes a key of any printable text";
+exports.INVALID_KEY_HINT = "await keyOf(text) makes a key of any printable text";
 /**
  * Returns the key of the record if the client's own key is not valid in the API, or belongs to
  * one of several callers.
  */
 async function storedKey(sent, caller = "") {
-    if (!caller && exports.API_KEY.test(sent) && !/^(sent|caller|trade):/.test(sent))
+    if (!caller && exports.VALID_KEY.test(sent) && !/^(sent|caller|trade):/.test(sent))
         return sent;
-    return (caller ? "caller:" : "sent:") + (await (0, platform_js_1.sha256)((0, bytes_js_1.concat)([(0, bytes_js_1.utf8)("onced stored key 1\n"), (0, bytes_js_1.framed)((caller ? [sent, caller] : [sent]).map(bytes_js_1.utf8))])));
+    return (caller ? "caller:" : "sent:") + (await (0, platform_js_1.sha256)((0, bytes_js_1.concat)([(0, bytes_js_1.toUtf8)("onced stored key 1\n"), (0, bytes_js_1.joinWithLengthPrefixes)((caller ? [sent, caller] : [sent]).map(bytes_js_1.toUtf8))])));
 }
 /**
  * Makes a key of any printable text, such as `pay:ann@example.com`, as `wrap` does. A text
@@ -30,12 +30,12 @@ async function storedKey(sent, caller = "") {
 async function keyOf(text) {
     if (typeof text !== "string")
         throw (0, errors_js_1.refused)("idempotency_key_invalid", `a key is a string, and this is of type ${typeof text}`);
-    if (exports.API_KEY.test(text))
+    if (exports.VALID_KEY.test(text))
         return text;
     if (!text.trim())
         throw (0, errors_js_1.refused)("idempotency_key_missing", "the key is empty");
     const faults = [
-        [exports.OBJECT_TEXT, "an object's default text: use its id"], [exports.EMPTY_PART, "an empty part: an id is missing"], [exports.UNPRINTABLE, "a character that is not printable"],
+        [exports.DEFAULT_OBJECT_STRING, "an object's default text: use its id"], [exports.EMPTY_PART, "an empty part: an id is missing"], [exports.UNPRINTABLE, "a character that is not printable"],
     ];
     const fault = faults.find(([pattern]) => pattern.test(text));
     if (fault)

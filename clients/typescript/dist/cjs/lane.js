@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Lane = void 0;
+exports.BatchQueue = void 0;
 // A queue of tries of one kind for one node. It limits their connections, and joins those that wait into batches.
 // Tries are joined, not calls: budget, retries and failover stay with each call.
 // A slow node gets larger requests, not more: the handshakes of many clients would make a late cluster later.
@@ -14,248 +14,248 @@ const LINGER = 10;
 /** How long it holds back one that is not spare. It applies to full batches too once half of the connections are busy. The rest then last through an outage, in which replays go on. */
 const LONG_LINGER = 500;
 /** So many slow decisions that held others back earn a spare request, up to so many. A distant cluster needs them. */
-const EARNED_BY = 32, MOST_SPARE = 3;
+const SLOW_DECISIONS_PER_SPARE = 32, MAX_SPARE_REQUESTS = 3;
 /** How long a request keeps its connection after its callers have left, in ms. Closing it would cost a slow node another handshake. */
-const LATE = 3000;
+const LATE_RESPONSE_WAIT = 3000;
 /** If the program was busy for longer than a timeout, a response that has arrived is read first. */
-const GRACE = 10;
-const MOST_ITEMS = 128, MOST_CHARACTERS = 64 << 10, LARGEST_ITEM = 16 << 10;
+const TIMEOUT_GRACE = 10;
+const MAX_BATCH_ITEMS = 128, MAX_BATCH_CHARACTERS = 64 << 10, MAX_ITEM_CHARACTERS = 16 << 10;
 /** A try whose caller waits. */
-class Pending {
+class QueuedRequest {
     constructor(message, resolve, reject) {
         this.message = message;
         this.resolve = resolve;
         this.reject = reject;
-        this.queued = (0, platform_js_1.now)();
+        this.queuedAt = (0, platform_js_1.now)();
         this.done = false;
     }
     /** Reports whether it was still open. */
-    close() {
+    markDone() {
         if (this.done)
             return false;
         clearTimeout(this.timer);
-        this.unwatch?.();
+        this.removeAbortListener?.();
         return (this.done = true);
     }
     fail(error) {
-        if (this.close())
+        if (this.markDone())
             this.reject(error);
     }
-    giveUp() {
-        this.fail(this.ends === undefined ? new transport_js_1.NotSent(this.message.signal?.aborted ? "the call was aborted" : "no connection was free in time") : (0, transport_js_1.aborted)());
-        this.leave?.(this);
+    cancel() {
+        this.fail(this.expiresAt === undefined ? new transport_js_1.NotSent(this.message.signal?.aborted ? "the call was aborted" : "no connection was free in time") : (0, transport_js_1.newAbortError)());
+        this.leaveBatch?.(this);
     }
 }
-class Lane {
-    constructor(link, connections, mode = "all") {
-        this.link = link;
-        this.connections = connections;
+class BatchQueue {
+    constructor(endpoint, maxConnections, mode = "all") {
+        this.endpoint = endpoint;
+        this.maxConnections = maxConnections;
         this.mode = mode;
-        this.joinable = [];
-        this.single = [];
-        this.active = 0; // requests in flight
-        this.began = []; // of those that came from `joinable`, the oldest first
-        this.moved = -Infinity; // when the node last decided a request
-        this.handshakes = new handshakes_js_1.Handshakes();
+        this.batchable = [];
+        this.unbatched = [];
+        this.inFlight = 0; // requests in flight
+        this.batchStartTimes = []; // of those that came from `joinable`, the oldest first
+        this.lastDecisionAt = -Infinity; // when the node last decided a request
+        this.handshakes = new handshakes_js_1.HandshakeLimiter();
         /** Sends what may be sent now, the oldest first. */
-        this.advance = () => {
-            const { joinable, single } = this;
-            while (this.active < this.connections) {
-                while (joinable[0]?.done)
-                    joinable.shift();
-                while (single[0]?.done)
-                    single.shift();
-                if (!joinable.length && !single.length)
+        this.sendDueRequests = () => {
+            const { batchable, unbatched } = this;
+            while (this.inFlight < this.maxConnections) {
+                while (batchable[0]?.done)
+                    batchable.shift();
+                while (unbatched[0]?.done)
+                    unbatched.shift();
+                if (!batchable.length && !unbatched.length)
                     break;
-                const at = (0, platform_js_1.now)(), alone = at < this.link.aloneUntil;
-                const hold = !joinable.length ? Infinity : alone ? 0 : this.heldUntil() - at;
-                if (!this.handshakes.allowed)
-                    return this.wakeIn(LINGER);
-                if (hold <= 0 && !(single[0]?.queued < joinable[0].queued))
-                    void this.carry(alone ? [joinable.shift()] : joinable.splice(0, this.fitting()), !alone);
-                else if (single.length)
-                    void this.carry([single.shift()], false);
+                const at = (0, platform_js_1.now)(), alone = at < this.endpoint.batchingDisabledUntil;
+                const delay = !batchable.length ? Infinity : alone ? 0 : this.nextSendTime() - at;
+                if (!this.handshakes.allowsRequest)
+                    return this.scheduleSendIn(LINGER);
+                if (delay <= 0 && !(unbatched[0]?.queuedAt < batchable[0].queuedAt))
+                    void this.sendBatchUntilDone(alone ? [batchable.shift()] : batchable.splice(0, this.nextBatchSize()), !alone);
+                else if (unbatched.length)
+                    void this.sendBatchUntilDone([unbatched.shift()], false);
                 else
-                    return this.wakeIn(Math.min(hold, LINGER));
+                    return this.scheduleSendIn(Math.min(delay, LINGER));
             }
             clearTimeout(this.timer);
             this.timer = undefined;
         };
     }
-    get idle() {
-        return this.active === 0;
+    get isIdle() {
+        return this.inFlight === 0;
     }
     /** Whether one more try that is sent alone would have to wait for a response to another. */
-    get full() {
-        return this.active + this.single.length >= this.connections;
+    get isFull() {
+        return this.inFlight + this.unbatched.length >= this.maxConnections;
     }
-    send(message, join) {
+    sendOrEnqueue(message, mayBatch) {
         return new Promise((resolve, reject) => {
-            const pending = new Pending(message, resolve, reject), { signal, limit, parked, body = "" } = message;
+            const pending = new QueuedRequest(message, resolve, reject), { signal, limit, parked, body = "" } = message;
             if (signal?.aborted)
-                return pending.giveUp();
-            if (!this.handshakes.allowed && this.handshakes.hopeless(message.connectTimeout))
+                return pending.cancel();
+            if (!this.handshakes.allowsRequest && this.handshakes.wouldConnectTimeOut(message.connectTimeout))
                 return pending.fail(new transport_js_1.ConnectTimeout(Number(message.connectTimeout)));
             if (signal)
-                pending.unwatch = (0, platform_js_1.onAbort)(signal, () => pending.giveUp());
-            pending.timer = setTimeout(() => this.expire(pending, false), Math.ceil(limit + parked));
-            (join && body.length <= LARGEST_ITEM && limit >= 5 * LINGER ? this.joinable : this.single).push(pending);
-            this.advance();
+                pending.removeAbortListener = (0, platform_js_1.onAbort)(signal, () => pending.cancel());
+            pending.timer = setTimeout(() => this.cancelIfTimedOut(pending, false), Math.ceil(limit + parked));
+            (mayBatch && body.length <= MAX_ITEM_CHARACTERS && limit >= 5 * LINGER ? this.batchable : this.unbatched).push(pending);
+            this.sendDueRequests();
         });
     }
-    wakeIn(ms) {
+    scheduleSendIn(ms) {
         this.timer ??= setTimeout(() => {
             this.timer = undefined;
-            this.advance();
+            this.sendDueRequests();
         }, Math.ceil(ms));
     }
-    heldUntil() {
-        const { began } = this, latest = began.length ? began[began.length - 1] : -Infinity;
-        if (began.length >= this.connections / 2)
+    nextSendTime() {
+        const { batchStartTimes } = this, latest = batchStartTimes.length ? batchStartTimes[batchStartTimes.length - 1] : -Infinity;
+        if (batchStartTimes.length >= this.maxConnections / 2)
             return latest + LONG_LINGER;
-        if (this.joinable.length >= MOST_ITEMS)
+        if (this.batchable.length >= MAX_BATCH_ITEMS)
             return -Infinity;
-        const soonest = Math.max(latest, this.link.gatheringSince ?? -Infinity) + LINGER;
-        if (!began.length || this.fitting() < this.joinable.length)
+        const soonest = Math.max(latest, this.endpoint.deliveringSince ?? -Infinity) + LINGER;
+        if (!batchStartTimes.length || this.nextBatchSize() < this.batchable.length)
             return soonest; // waiting cannot make a full batch larger
-        const spare = Math.min(Math.floor(this.link.slow / EARNED_BY), MOST_SPARE);
-        let until = latest + (began.length > spare ? LONG_LINGER : LINGER * 4 ** (began.length - 1));
+        const spare = Math.min(Math.floor(this.endpoint.slowDecisions / SLOW_DECISIONS_PER_SPARE), MAX_SPARE_REQUESTS);
+        let until = latest + (batchStartTimes.length > spare ? LONG_LINGER : LINGER * 4 ** (batchStartTimes.length - 1));
         // A node that decides nothing can still replay, so no try spends more than a quarter of its time here.
-        for (const { done, queued, message } of this.joinable)
+        for (const { done, queuedAt, message } of this.batchable)
             if (!done)
-                until = Math.min(until, queued + message.limit / 4);
+                until = Math.min(until, queuedAt + message.limit / 4);
         return Math.max(soonest, until);
     }
     /** Returns how many tries fit into the next batch. */
-    fitting() {
+    nextBatchSize() {
         let count = 0, size = 0;
-        while (count < Math.min(this.joinable.length, MOST_ITEMS) && size < MOST_CHARACTERS)
-            size += this.joinable[count++].message.body?.length ?? 0;
+        while (count < Math.min(this.batchable.length, MAX_BATCH_ITEMS) && size < MAX_BATCH_CHARACTERS)
+            size += this.batchable[count++].message.body?.length ?? 0;
         return count;
     }
     /** A try in a long queue does not count against the node while that works the queue off. */
-    endOf({ ends, queued, message: { limit, parked, deadline } }) {
-        return ends ?? Math.max(queued + limit + parked, Math.min(this.moved + limit + parked, deadline));
+    timeoutAt({ expiresAt, queuedAt, message: { limit, parked, deadline } }) {
+        return expiresAt ?? Math.max(queuedAt + limit + parked, Math.min(this.lastDecisionAt + limit + parked, deadline));
     }
-    expire(pending, graced) {
-        const left = this.endOf(pending) - (0, platform_js_1.now)();
-        if (left > GRACE)
-            pending.timer = setTimeout(() => this.expire(pending, false), Math.ceil(left));
-        else if (!graced)
-            pending.timer = setTimeout(() => this.expire(pending, true), GRACE);
+    cancelIfTimedOut(pending, hadGrace) {
+        const left = this.timeoutAt(pending) - (0, platform_js_1.now)();
+        if (left > TIMEOUT_GRACE)
+            pending.timer = setTimeout(() => this.cancelIfTimedOut(pending, false), Math.ceil(left));
+        else if (!hadGrace)
+            pending.timer = setTimeout(() => this.cancelIfTimedOut(pending, true), TIMEOUT_GRACE);
         else
-            pending.giveUp();
+            pending.cancel();
     }
     /** Occupies one connection until the tries are answered. */
-    async carry(tries, holdsBack) {
-        const began = (0, platform_js_1.now)(), joined = tries.length > 1;
-        let closed = false; // a duplicate has left while it waited
+    async sendBatchUntilDone(tries, holdsBack) {
+        const began = (0, platform_js_1.now)(), batched = tries.length > 1;
+        let longPollCancelled = false; // a duplicate has left while it waited
         let decided = false;
-        this.active++;
+        this.inFlight++;
         if (holdsBack)
-            this.began.push(began);
+            this.batchStartTimes.push(began);
         for (let mode = this.mode; (tries = tries.filter((pending) => !pending.done)).length; mode = "all") {
             try {
-                const response = await this.request(tries, mode);
+                const response = await this.sendHttpRequest(tries, mode);
                 decided = response.status < 500;
-                tries = this.handOut(tries, response, mode);
+                tries = this.deliverResponses(tries, response, mode);
             }
             catch (e) {
                 decided = false;
                 if (e?.name !== "AbortError")
-                    this.link.slow = 0; // the connections may all be gone
-                closed = tries[0].message.parked > 0 && tries[0].done;
+                    this.endpoint.slowDecisions = 0; // the connections may all be gone
+                longPollCancelled = tries[0].message.parked > 0 && tries[0].done;
                 for (const pending of tries)
                     pending.fail(e);
-                if (e instanceof transport_js_1.ConnectTimeout && this.moved < began)
-                    this.turnAway(e);
+                if (e instanceof transport_js_1.ConnectTimeout && this.lastDecisionAt < began)
+                    this.failQueuedAfterConnectTimeout(e);
             }
         }
         // Its place stays taken, or impatient callers would open one connection after another.
-        if (closed && this.connections < Infinity)
-            await new Promise((rested) => (0, idletimer_js_1.idleTimer)(rested, LATE));
-        this.active--;
+        if (longPollCancelled && this.maxConnections < Infinity)
+            await new Promise((resolve) => (0, idletimer_js_1.setUnrefTimeout)(resolve, LATE_RESPONSE_WAIT));
+        this.inFlight--;
         if (holdsBack)
-            this.began.splice(this.began.indexOf(began), 1);
-        const held = holdsBack && this.joinable.length > 0;
+            this.batchStartTimes.splice(this.batchStartTimes.indexOf(began), 1);
+        const held = holdsBack && this.batchable.length > 0;
         if (held && decided && (0, platform_js_1.now)() - began >= LINGER)
-            this.link.slow++;
-        if (joined || held)
-            this.link.gather(); // a lone caller is never delayed
-        this.advance();
+            this.endpoint.slowDecisions++;
+        if (batched || held)
+            this.endpoint.delayBatchesUntilNextTurn(); // a lone caller is never delayed
+        this.sendDueRequests();
     }
     /** Sends the tries that wait for a connection to another node, as soon as connects of their own would have. */
-    turnAway(error) {
-        this.handshakes.timedOut(error.limit);
-        for (const pending of [...this.joinable, ...this.single]) {
-            if (pending.ends === undefined && this.handshakes.hopeless(pending.message.connectTimeout))
+    failQueuedAfterConnectTimeout(error) {
+        this.handshakes.noteConnectTimeout(error.limit);
+        for (const pending of [...this.batchable, ...this.unbatched]) {
+            if (pending.expiresAt === undefined && this.handshakes.wouldConnectTimeOut(pending.message.connectTimeout))
                 pending.fail(error);
         }
     }
     /** Sends tries with the timeout of the most patient one. It occupies its connection until the result is settled. */
-    request(tries, mode) {
-        let ends = -Infinity, aboard = tries.length, late;
+    sendHttpRequest(tries, mode) {
+        let ends = -Infinity, waitingCallers = tries.length, lateTimer;
         for (const pending of tries)
-            ends = Math.max(ends, (pending.ends = this.endOf(pending)));
-        const message = tries.length === 1 ? tries[0].message : (0, batch_js_1.batchOf)(tries.map((pending) => pending.message), mode);
-        const { response, connecting, stop } = this.link.send(message, ends - (0, platform_js_1.now)() - message.parked);
-        this.handshakes.sent(connecting, this.advance);
+            ends = Math.max(ends, (pending.expiresAt = this.timeoutAt(pending)));
+        const message = tries.length === 1 ? tries[0].message : (0, batch_js_1.buildBatchRequest)(tries.map((pending) => pending.message), mode);
+        const { response, connecting, stop } = this.endpoint.send(message, ends - (0, platform_js_1.now)() - message.parked);
+        this.handshakes.noteRequestSent(connecting, this.sendDueRequests);
         const result = new Promise((resolve, reject) => {
-            const end = () => {
+            const abortRequest = () => {
                 stop();
-                reject((0, transport_js_1.aborted)()); // the connection counts as free even if a fetch ignores its signal
+                reject((0, transport_js_1.newAbortError)()); // the connection counts as free even if a fetch ignores its signal
             };
-            const leave = (pending) => {
+            const leaveBatch = (pending) => {
                 pending.message.watcher?.outlived(result);
-                if (--aboard)
+                if (--waitingCallers)
                     return;
                 // The node must see a waiting duplicate leave, or it could grant the key to nobody.
-                if (message.parked || this.connections === Infinity || tries.every((each) => each.message.background))
-                    end();
+                if (message.parked || this.maxConnections === Infinity || tries.every((each) => each.message.background))
+                    abortRequest();
                 else
-                    late = setTimeout(end, LATE);
+                    lateTimer = setTimeout(abortRequest, LATE_RESPONSE_WAIT);
             };
             for (const pending of tries)
-                pending.leave = leave;
+                pending.leaveBatch = leaveBatch;
             response.then((got) => {
-                clearTimeout(late);
-                this.handshakes.responded();
+                clearTimeout(lateTimer);
+                this.handshakes.noteResponse();
                 resolve(got);
             }, (e) => {
-                clearTimeout(late);
+                clearTimeout(lateTimer);
                 reject(e);
             });
         });
         for (const pending of tries)
             if (pending.done)
-                pending.leave?.(pending); // the transport itself has aborted its signal
+                pending.leaveBatch?.(pending); // the transport itself has aborted its signal
         return result;
     }
     /** Gives each try its response, and returns those that must be sent in another batch. */
-    handOut(tries, response, mode) {
+    deliverResponses(tries, response, mode) {
         if (response.status < 500)
-            this.moved = (0, platform_js_1.now)();
+            this.lastDecisionAt = (0, platform_js_1.now)();
         if (tries.length === 1) {
-            if (tries[0].close())
+            if (tries[0].markDone())
                 tries[0].resolve(response);
             return [];
         }
-        const results = (0, batch_js_1.resultsOf)(response, tries.length), again = [];
+        const results = (0, batch_js_1.parseBatchResults)(response, tries.length), again = [];
         if (!results)
-            this.link.aloneUntil = Math.max(this.link.aloneUntil, (0, platform_js_1.now)() + (0, batch_js_1.pauseAfter)(response));
-        const common = !results && (0, batch_js_1.retryAlone)(response) ? "alone" : response;
+            this.endpoint.batchingDisabledUntil = Math.max(this.endpoint.batchingDisabledUntil, (0, platform_js_1.now)() + (0, batch_js_1.batchingPauseAfterFailure)(response));
+        const common = !results && (0, batch_js_1.shouldRetryUnbatched)(response) ? "alone" : response;
         for (const [i, pending] of tries.entries()) {
             const result = results?.[i] ?? common;
-            pending.leave = undefined;
+            pending.leaveBatch = undefined;
             if (result === "joined" && mode !== "all") {
                 again.push(pending);
             }
             else if (typeof result === "string") {
                 if (response.head.node && !results)
-                    pending.ends = undefined; // the node applied nothing, so it queues like a new try
-                this.single.push(pending);
+                    pending.expiresAt = undefined; // the node applied nothing, so it queues like a new try
+                this.unbatched.push(pending);
             }
-            else if (pending.close()) {
+            else if (pending.markDone()) {
                 // Each lease is checked in a turn of its own. Otherwise all checks would pass before the
                 // first work starts, and work that blocks would let the next start after its lease.
                 if (result.status === 201 || pending.message.op === "extend")
@@ -267,4 +267,4 @@ class Lane {
         return again;
     }
 }
-exports.Lane = Lane;
+exports.BatchQueue = BatchQueue;

@@ -8,20 +8,20 @@ export interface Health {
  * saves the hop through a follower.
  */
 export declare class Leader {
-    private readonly given;
-    private readonly ask;
+    private readonly configuredEndpoints;
+    private readonly pingEndpoint;
     /** Where writes go first. */
     endpoint?: string;
     /** The latest search. */
     searching?: Promise<void>;
     private members;
-    private readonly names;
-    private readonly varies;
-    private readonly shunned;
-    private forwarded;
-    private searchAt;
+    private readonly nodeIds;
+    private readonly multiNodeEndpoints;
+    private readonly skippedUntil;
+    private forwardedWrites;
+    private nextSearchAt;
     private pause;
-    constructor(given: string[], ask: (base: string) => Promise<Health>);
+    constructor(configuredEndpoints: string[], pingEndpoint: (base: string) => Promise<Health>);
     /** Notes which node has answered at an endpoint. */
     heard(base: string, name: string): void;
     listed(members: Map<string, string>): void;
@@ -29,8 +29,8 @@ export declare class Leader {
     shun(base: string): void;
     /** Counts a write that the preferred endpoint has forwarded, and starts a search if one is due. */
     follow(base: string, leader: string): void;
-    private search;
-    private leadsNearby;
-    private balancer;
-    private usable;
+    private searchForLeader;
+    private isNearbyLeader;
+    private isLoadBalancer;
+    private isUsableEndpoint;
 }

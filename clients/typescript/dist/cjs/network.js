@@ -10,10 +10,10 @@ function networkOf(options) {
     if (typeof maxConnections !== "number" || !(maxConnections >= 8))
         throw new TypeError(`maxConnections: use a number of at least 8, not ${maxConnections}`);
     if (fetch)
-        return { transport: (0, transport_js_1.throughFetch)(fetch), batches: () => batch ?? false, maxConnections };
+        return { transport: (0, transport_js_1.fetchTransport)(fetch), batches: () => batch ?? false, maxConnections };
     const caFile = options.caFile ?? (0, platform_js_1.env)("ONCED_CA_FILE"), certificate = options.certificate ?? (0, platform_js_1.env)("ONCED_CLIENT_CERT");
-    const secure = caFile || certificate ? (0, nodehttp_js_1.httpsWith)(caFile, certificate) : undefined, direct = (0, nodehttp_js_1.directHttp)();
-    const globalFetch = (0, transport_js_1.throughFetch)((url, init) => globalThis.fetch(url, init));
+    const secure = caFile || certificate ? (0, nodehttp_js_1.httpsTransportWithCertificates)(caFile, certificate) : undefined, direct = (0, nodehttp_js_1.proxylessHttpTransport)();
+    const globalFetch = (0, transport_js_1.fetchTransport)((url, init) => globalThis.fetch(url, init));
     const transport = (request) => {
         const plain = !request.base.startsWith("https:");
         if (secure && !plain)
@@ -22,7 +22,7 @@ function networkOf(options) {
         if (plain && request.headers.Authorization && (0, transport_js_1.obeysProxyVariables)())
             return direct(request);
         const dispatcher = (0, transport_js_1.globalDispatcher)();
-        return dispatcher ? (0, transport_js_1.throughDispatcher)(dispatcher, request) : globalFetch(request);
+        return dispatcher ? (0, transport_js_1.sendThroughDispatcher)(dispatcher, request) : globalFetch(request);
     };
     return { transport, batches: () => batch ?? (secure !== undefined || (0, transport_js_1.globalDispatcher)() !== undefined), maxConnections };
 }

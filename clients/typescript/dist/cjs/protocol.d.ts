@@ -1,4 +1,4 @@
-import type { HttpResponse, InFlight, Transport } from "./transport.js";
+import type { HttpResponse, InFlightRequest, Transport } from "./transport.js";
 /** One HTTP request to a node: a try of a call, or a batch of tries. */
 export interface Message {
     /** A route of the namespace, or a path from the root. */
@@ -34,20 +34,20 @@ export declare class WrongCluster extends Error {
 export declare class Protocol {
     private readonly transport;
     private readonly namespace;
-    private readonly configured?;
+    private readonly configuredLineage?;
     /** It rises with each restore. */
     generation: number;
-    private time?;
-    private formatted;
+    private clusterTimeSample?;
+    private lastFormattedTime;
     private lineage?;
     /** Without `configured` the first lineage that a node names is kept. "any" accepts all. */
-    constructor(transport: Transport, namespace: string, configured?: string | undefined);
+    constructor(transport: Transport, namespace: string, configuredLineage?: string | undefined);
     /** Returns a moment of the monotonic clock in the cluster's time, if that is known. */
     clusterTime(moment: number): string | undefined;
     /** Sends a message that the node must decide within `timeout` milliseconds. */
-    send(base: string, message: Message, timeout: number): InFlight<NodeResponse>;
-    private headers;
-    private read;
+    send(base: string, message: Message, timeout: number): InFlightRequest<NodeResponse>;
+    private buildRequestHeaders;
+    private checkAndParseResponse;
     /** A response without the header comes from a proxy, from version 0.1.0, or from a node that is starting. */
     private checkLineage;
     private checkGeneration;

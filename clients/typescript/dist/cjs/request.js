@@ -1,15 +1,15 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Content = exports.requestDigestAtOnce = void 0;
+exports.NormalizedRequest = exports.tryRequestDigestSync = void 0;
 exports.requestDigest = requestDigest;
 const bytes_js_1 = require("./bytes.js");
 const canonical_js_1 = require("./canonical.js");
 const platform_js_1 = require("./platform.js");
 const tags_js_1 = require("./tags.js");
 const unhashedfields_js_1 = require("./unhashedfields.js");
-const sorted = (items) => (0, bytes_js_1.byName)(items.map((item) => [(0, bytes_js_1.fromLatin1)((0, bytes_js_1.utf8)((0, canonical_js_1.canonical)(item))), item])).map(([, item]) => item);
+const sortByCanonicalJson = (items) => (0, bytes_js_1.sortPairsByName)(items.map((item) => [(0, bytes_js_1.fromLatin1)((0, bytes_js_1.toUtf8)((0, canonical_js_1.canonical)(item))), item])).map(([, item]) => item);
 /** Reports whether a value has only what JSON.parse makes, so that it is its own content. */
-function isData(value, depth) {
+function isPlainJsonData(value, depth) {
     if (typeof value !== "object" || value === null)
         return typeof value !== "function" && typeof value !== "bigint";
     const array = Array.isArray(value);
@@ -17,90 +17,90 @@ function isData(value, depth) {
         return false;
     const items = Object.values(value);
     const fields = array ? value.length : Object.getOwnPropertyNames(value).length + Object.getOwnPropertySymbols(value).length;
-    return items.length === fields && items.every((item) => isData(item, depth + 1));
+    return items.length === fields && items.every((item) => isPlainJsonData(item, depth + 1));
 }
 /** Like requestDigest, but undefined unless the request is plain data, and can be digested without waiting. */
-const requestDigestAtOnce = (request) => (isData(request, 0) ? (0, canonical_js_1.digestAtOnce)(request) : undefined);
-exports.requestDigestAtOnce = requestDigestAtOnce;
+const tryRequestDigestSync = (request) => (isPlainJsonData(request, 0) ? (0, canonical_js_1.digestAtOnce)(request) : undefined);
+exports.tryRequestDigestSync = tryRequestDigestSync;
 /** Returns the digest of a request in which containers count by their content. It adds the names of its classes to `classes`. */
 async function requestDigest(request, warn, classes) {
-    if (isData(request, 0))
+    if (isPlainJsonData(request, 0))
         return (0, canonical_js_1.digest)(request);
-    const content = await Content.of(request, warn, (object) => {
-        if (!(0, tags_js_1.isPlain)(object))
+    const content = await NormalizedRequest.of(request, warn, (object) => {
+        if (!(0, tags_js_1.isPlainObject)(object))
             classes?.add((0, tags_js_1.className)(object));
     });
     return (0, canonical_js_1.digest)(content.json);
 }
 /** What counts of a request. */
-class Content {
-    constructor(warn, seen) {
+class NormalizedRequest {
+    constructor(warn, visitObject) {
         this.warn = warn;
-        this.seen = seen;
+        this.visitObject = visitObject;
         this.files = [];
         this.unordered = []; // the tags of sets and maps, inner ones first
     }
-    static async of(request, warn, seen) {
-        const content = new Content(warn, seen);
-        content.json = content.read(request, 0);
+    static async of(request, warn, visitObject) {
+        const content = new NormalizedRequest(warn, visitObject);
+        content.json = content.normalize(request, 0);
         for (const [file, members] of content.files)
             members.sha256 = await (0, platform_js_1.sha256)(new Uint8Array(await file.arrayBuffer()));
-        content.sort();
+        content.sortSetsAndMaps();
         return content;
     }
     /** Puts the items of sets and maps into their canonical order. */
-    sort() {
+    sortSetsAndMaps() {
         for (const container of this.unordered)
-            container.value = sorted(container.value);
+            container.value = sortByCanonicalJson(container.value);
     }
-    read(given, depth) {
+    normalize(given, depth) {
         let value = given;
         if ((0, tags_js_1.hasToJSON)(given)) {
             value = given.toJSON();
-            (0, unhashedfields_js_1.checkToJSON)(given, value, this.warn);
+            (0, unhashedfields_js_1.warnIfToJsonOmitsFields)(given, value, this.warn);
         }
         if (typeof value !== "object" || value === null)
             return value;
         if (depth === canonical_js_1.MAX_DEPTH)
             throw new TypeError(`the request nests deeper than ${canonical_js_1.MAX_DEPTH} levels`);
-        const container = this.container(value, depth);
+        const container = this.normalizeContainer(value, depth);
         if (container !== undefined) {
-            (0, unhashedfields_js_1.checkContainer)(value, this.warn);
+            (0, unhashedfields_js_1.warnIfContainerHasExtraFields)(value, this.warn);
             return container;
         }
-        (0, unhashedfields_js_1.checkFields)(value, this.warn);
-        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.item(item, depth)]));
-        this.seen(given, members);
+        (0, unhashedfields_js_1.warnIfObjectHasUnhashedFields)(value, this.warn);
+        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeItem(item, depth)]));
+        this.visitObject(given, members);
         return members;
     }
-    item(item, depth) {
-        return typeof item === "object" ? this.read(item, depth + 1) : item;
+    normalizeItem(item, depth) {
+        return typeof item === "object" ? this.normalize(item, depth + 1) : item;
     }
-    pairs(given, depth) {
-        return Array.from(given, ([key, item]) => [this.item(key, depth), this.item(item, depth)]);
+    normalizePairs(given, depth) {
+        return Array.from(given, ([key, item]) => [this.normalizeItem(key, depth), this.normalizeItem(item, depth)]);
     }
     /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
-    container(value, depth) {
+    normalizeContainer(value, depth) {
         if (Array.isArray(value))
-            return value.map((item) => this.item(item, depth));
-        switch ((0, tags_js_1.kindOf)(value)) {
+            return value.map((item) => this.normalizeItem(item, depth));
+        switch ((0, tags_js_1.builtinClassName)(value)) {
             case "Map": {
-                const map = value, read = this.pairs(map, depth);
+                const map = value, read = this.normalizePairs(map, depth);
                 // An empty one needs its tag: {} is the former digest of every Map, and would match them all.
                 if (map.size && [...map.keys()].every((key) => typeof key === "string"))
                     return Object.fromEntries(read);
-                return this.withoutOrder("map", read.map(([key, item]) => (0, tags_js_1.entry)(key, item)));
+                return this.tagUnorderedContainer("map", read.map(([key, item]) => (0, tags_js_1.encodeMapEntry)(key, item)));
             }
             case "Set":
-                return this.withoutOrder("set", Array.from(value, (item) => this.item(item ?? null, depth)));
+                return this.tagUnorderedContainer("set", Array.from(value, (item) => this.normalizeItem(item ?? null, depth)));
             case "URLSearchParams":
             case "Headers":
             case "FormData":
-                return (0, tags_js_1.tag)("pairs", this.pairs((0, bytes_js_1.byName)(value), depth).map(([name, item]) => (0, tags_js_1.entry)(name, item)));
+                return (0, tags_js_1.withTypeTag)("pairs", this.normalizePairs((0, bytes_js_1.sortPairsByName)(value), depth).map(([name, item]) => (0, tags_js_1.encodeMapEntry)(name, item)));
             case "ArrayBuffer":
             case "SharedArrayBuffer":
             case "DataView":
-                return (0, tags_js_1.bytesTag)(value);
+                return (0, tags_js_1.encodeTaggedBytes)(value);
             case "Blob":
             case "File": {
                 const file = value, members = { name: file.name, type: file.type };
@@ -108,7 +108,7 @@ class Content {
                 return members;
             }
             case "RegExp":
-                return (0, tags_js_1.tag)("regexp", [value.source, value.flags]);
+                return (0, tags_js_1.withTypeTag)("regexp", [value.source, value.flags]);
             case "Number":
             case "Boolean":
             case "BigInt":
@@ -116,10 +116,10 @@ class Content {
         }
         return undefined;
     }
-    withoutOrder(type, items) {
-        const container = (0, tags_js_1.tag)(type, items);
+    tagUnorderedContainer(type, items) {
+        const container = (0, tags_js_1.withTypeTag)(type, items);
         this.unordered.push(container);
         return container;
     }
 }
-exports.Content = Content;
+exports.NormalizedRequest = NormalizedRequest;

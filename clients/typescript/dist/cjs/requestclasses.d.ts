@@ -1,7 +1,7 @@
 import type { Warn } from "./warnings.js";
 /** Remembers the classes in the latest requests. */
-export declare class Lookalikes {
+export declare class RequestClassTracker {
     private readonly classes;
     /** Warns if the same call had other classes before. `call` has its key, operation and digest. */
-    check(call: string, classes: Set<string>, warn: Warn): void;
+    warnIfClassesDiffer(call: string, classes: Set<string>, warn: Warn): void;
 }

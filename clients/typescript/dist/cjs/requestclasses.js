@@ -1,20 +1,20 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Lookalikes = void 0;
-const MOST = 4096; // calls that are remembered
+exports.RequestClassTracker = void 0;
+const MAX_REMEMBERED_CALLS = 4096; // calls that are remembered
 /** Remembers the classes in the latest requests. */
-class Lookalikes {
+class RequestClassTracker {
     constructor() {
         this.classes = new Map();
     }
     /** Warns if the same call had other classes before. `call` has its key, operation and digest. */
-    check(call, classes, warn) {
+    warnIfClassesDiffer(call, classes, warn) {
         if (!classes.size)
             return;
         const names = [...classes].sort().join(", ");
         const before = this.classes.get(call);
         if (before === undefined) {
-            if (this.classes.size >= MOST)
+            if (this.classes.size >= MAX_REMEMBERED_CALLS)
                 this.classes.clear();
             this.classes.set(call, names);
         }
@@ -24,4 +24,4 @@ class Lookalikes {
         }
     }
 }
-exports.Lookalikes = Lookalikes;
+exports.RequestClassTracker = RequestClassTracker;

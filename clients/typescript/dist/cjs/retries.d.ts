@@ -1,5 +1,5 @@
 /** A backlog of calls. */
-export interface Retried {
+export interface RetryQueue {
     /** It goes before the others in each round. */
     readonly urgent: boolean;
     /** Makes one round, and leaves no request behind. */
@@ -11,18 +11,18 @@ export interface Retried {
  * Retries all backlogs of the process together. A request keeps the process alive and the pause
  * does not, so there must be moments without any request, in which an idle process ends.
  */
-declare class Retries {
-    private readonly backlogs;
+declare class RetryScheduler {
+    private readonly queues;
     private timer?;
     private running;
-    private ended;
-    private readonly report;
-    add(backlog: Retried): void;
-    delete(backlog: Retried): void;
+    private lastRoundEndedAt;
+    private readonly logUnsentCalls;
+    addQueue(queue: RetryQueue): void;
+    removeQueue(queue: RetryQueue): void;
     /** Tells that the program is making calls, so that a round cannot be what keeps it alive. */
-    hurry(): void;
-    private schedule;
-    private round;
+    retryNowIfDue(): void;
+    private scheduleNextRound;
+    private retryAllQueues;
 }
-export declare const retries: Retries;
+export declare const retryScheduler: RetryScheduler;
 export {};

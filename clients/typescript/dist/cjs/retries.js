@@ -1,50 +1,50 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.retries = void 0;
+exports.retryScheduler = void 0;
 // The rounds in which a process sends again what the cluster has not decided.
 const idletimer_js_1 = require("./idletimer.js");
 const platform_js_1 = require("./platform.js");
 const transport_js_1 = require("./transport.js");
-const PAUSE = 1000; // ms between rounds, and up to as much again
+const ROUND_PAUSE = 1000; // ms between rounds, and up to as much again
 /**
  * Retries all backlogs of the process together. A request keeps the process alive and the pause
  * does not, so there must be moments without any request, in which an idle process ends.
  */
-class Retries {
+class RetryScheduler {
     constructor() {
-        this.backlogs = new Set();
+        this.queues = new Set();
         this.running = false;
-        this.ended = -Infinity;
-        this.report = () => this.backlogs.forEach((backlog) => backlog.report());
+        this.lastRoundEndedAt = -Infinity;
+        this.logUnsentCalls = () => this.queues.forEach((queue) => queue.report());
     }
-    add(backlog) {
-        if (!this.backlogs.size && typeof process !== "undefined")
-            process.on?.("exit", this.report);
-        this.backlogs.add(backlog);
-        this.schedule();
+    addQueue(queue) {
+        if (!this.queues.size && typeof process !== "undefined")
+            process.on?.("exit", this.logUnsentCalls);
+        this.queues.add(queue);
+        this.scheduleNextRound();
     }
-    delete(backlog) {
-        this.backlogs.delete(backlog);
-        if (!this.backlogs.size && typeof process !== "undefined")
-            process.off?.("exit", this.report);
+    removeQueue(queue) {
+        this.queues.delete(queue);
+        if (!this.queues.size && typeof process !== "undefined")
+            process.off?.("exit", this.logUnsentCalls);
     }
     /** Tells that the program is making calls, so that a round cannot be what keeps it alive. */
-    hurry() {
-        if (!this.running && (0, platform_js_1.now)() - this.ended >= PAUSE)
-            void this.round();
+    retryNowIfDue() {
+        if (!this.running && (0, platform_js_1.now)() - this.lastRoundEndedAt >= ROUND_PAUSE)
+            void this.retryAllQueues();
     }
-    schedule() {
-        if (!this.running && this.backlogs.size)
-            this.timer ??= (0, idletimer_js_1.idleTimer)(() => void this.round(), (0, transport_js_1.stillConnecting)() + PAUSE * (1 + Math.random()));
+    scheduleNextRound() {
+        if (!this.running && this.queues.size)
+            this.timer ??= (0, idletimer_js_1.setUnrefTimeout)(() => void this.retryAllQueues(), (0, transport_js_1.abortedConnectTimeLeft)() + ROUND_PAUSE * (1 + Math.random()));
     }
-    async round() {
+    async retryAllQueues() {
         clearTimeout(this.timer);
         [this.timer, this.running] = [undefined, true];
         for (const urgent of [true, false]) {
-            await Promise.allSettled([...this.backlogs].filter((backlog) => backlog.urgent === urgent).map((backlog) => backlog.retry()));
+            await Promise.allSettled([...this.queues].filter((queue) => queue.urgent === urgent).map((queue) => queue.retry()));
         }
-        [this.running, this.ended] = [false, (0, platform_js_1.now)()];
-        this.schedule();
+        [this.running, this.lastRoundEndedAt] = [false, (0, platform_js_1.now)()];
+        this.scheduleNextRound();
     }
 }
-exports.retries = new Retries();
+exports.retryScheduler = new RetryScheduler();

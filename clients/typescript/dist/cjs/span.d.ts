@@ -21,9 +21,9 @@ interface OtelSpan {
     end(): void;
 }
 /** Returns the header `traceparent` of the current span, unless the tracer fails or gives what no header can carry. */
-export declare function currentTraceparent(ask?: () => string | undefined): string | undefined;
+export declare function currentTraceparent(getTraceparent?: () => string | undefined): string | undefined;
 /** Collects what becomes of a call. */
-export declare class Span {
+export declare class CallSpan {
     private readonly span;
     private readonly namespace;
     /** The status of the key, or the code of a refusal. */
@@ -34,16 +34,16 @@ export declare class Span {
     private record?;
     constructor(span: OtelSpan, namespace: string);
     /** Notes which call this is. */
-    calls(key: string, operation?: string): void;
-    granted(attempt: number): void;
-    replays(record: KeyRecord): void;
+    setKeyAndOperation(key: string, operation?: string): void;
+    noteClaimGranted(attempt: number): void;
+    noteReplay(record: KeyRecord): void;
     /** Notes the error that ends the call, unless the outcome is known. */
-    threw(error: unknown): void;
-    private outcomeOf;
+    noteError(error: unknown): void;
+    private outcomeOfError;
     end(threw: boolean): Promise<void>;
     /** Gives the span its name, attributes, status and link. It rejects if the tracer throws, as dd-trace does at a link. */
-    private describe;
+    private writeAttributesAndStatus;
 }
 /** Runs a guarded call in a span. `run` is called once, and gets no span if nothing would record it. */
-export declare function traced<T>(namespace: string, operation: string | undefined, run: (span?: Span) => Promise<T>): Promise<T>;
+export declare function traceCall<T>(namespace: string, operation: string | undefined, run: (span?: CallSpan) => Promise<T>): Promise<T>;
 export {};

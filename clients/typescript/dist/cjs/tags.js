@@ -1,42 +1,42 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.bytesTag = exports.entry = exports.tag = exports.className = exports.hasToJSON = exports.isPlain = exports.isObject = exports.kindOf = void 0;
-exports.hidesContent = hidesContent;
+exports.encodeTaggedBytes = exports.encodeMapEntry = exports.withTypeTag = exports.className = exports.hasToJSON = exports.isPlainObject = exports.isObject = exports.builtinClassName = void 0;
+exports.hasHiddenContent = hasHiddenContent;
 exports.untag = untag;
 // Tags stand for values that JSON has no form for. clients/vectors/values.json lists them.
 const bytes_js_1 = require("./bytes.js");
 const platform_js_1 = require("./platform.js");
 /** Returns the built-in class of a value. Unlike instanceof it works across realms. */
-const kindOf = (value) => Object.prototype.toString.call(value).slice(8, -1);
-exports.kindOf = kindOf;
+const builtinClassName = (value) => Object.prototype.toString.call(value).slice(8, -1);
+exports.builtinClassName = builtinClassName;
 const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
 exports.isObject = isObject;
 /** Reports whether an object has no class. */
-const isPlain = (value) => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
-exports.isPlain = isPlain;
+const isPlainObject = (value) => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
+exports.isPlainObject = isPlainObject;
 const hasToJSON = (value) => typeof value?.toJSON === "function";
 exports.hasToJSON = hasToJSON;
-const className = (value) => value.constructor?.name || (0, exports.kindOf)(value);
+const className = (value) => value.constructor?.name || (0, exports.builtinClassName)(value);
 exports.className = className;
-const tag = (type, value, as) => ({ $onced: type, value, ...(as && { as }) });
-exports.tag = tag;
+const withTypeTag = (type, value, as) => ({ $onced: type, value, ...(as && { as }) });
+exports.withTypeTag = withTypeTag;
 /** A text key becomes a member's name, so that redaction finds it. */
-const entry = (key, value) => (typeof key === "string" ? { [key]: value } : [key, value]);
-exports.entry = entry;
-const bytesTag = (data, as) => (0, exports.tag)("bytes", (0, bytes_js_1.grouped)(ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data)), as);
-exports.bytesTag = bytesTag;
+const encodeMapEntry = (key, value) => (typeof key === "string" ? { [key]: value } : [key, value]);
+exports.encodeMapEntry = encodeMapEntry;
+const encodeTaggedBytes = (data, as) => (0, exports.withTypeTag)("bytes", (0, bytes_js_1.toSpacedBase64)(ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data)), as);
+exports.encodeTaggedBytes = encodeTaggedBytes;
 /** Reports whether an object has content that its enumerable members do not show. */
-function hidesContent(value) {
-    if ((0, exports.isPlain)(value) || ArrayBuffer.isView(value))
+function hasHiddenContent(value) {
+    if ((0, exports.isPlainObject)(value) || ArrayBuffer.isView(value))
         return false;
-    if (!Object.keys(value).length || (0, exports.kindOf)(value) !== "Object" || Object.getOwnPropertySymbols(value).length)
+    if (!Object.keys(value).length || (0, exports.builtinClassName)(value) !== "Object" || Object.getOwnPropertySymbols(value).length)
         return true;
     const prototype = Object.getPrototypeOf(value);
-    if (!hiding.has(prototype))
-        hiding.set(prototype, hasPrivateFields(prototype));
-    return hiding.get(prototype) === true;
+    if (!privateFieldsCache.has(prototype))
+        privateFieldsCache.set(prototype, hasPrivateFields(prototype));
+    return privateFieldsCache.get(prototype) === true;
 }
-const hiding = new WeakMap(); // by prototype
+const privateFieldsCache = new WeakMap(); // by prototype
 /** A private field shows only in the source of its class, or by its getter. */
 function hasPrivateFields(prototype) {
     for (let type = prototype; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
@@ -52,80 +52,80 @@ function untag(json) {
     if (!(0, exports.isObject)(json))
         return json;
     if (!("$onced" in json))
-        return members(json);
+        return decodeObject(json);
     try {
-        need(Object.keys(json).every((name) => ["$onced", "value", "as", "zone"].includes(name)));
-        return read(json);
+        assertWellFormedTag(Object.keys(json).every((name) => ["$onced", "value", "as", "zone"].includes(name)));
+        return decodeTaggedValue(json);
     }
     catch {
         return json;
     }
 }
-function need(condition) {
+function assertWellFormedTag(condition) {
     if (!condition)
         throw new TypeError("a malformed tag");
 }
-function members(json) {
-    need((0, exports.isObject)(json));
+function decodeObject(json) {
+    assertWellFormedTag((0, exports.isObject)(json));
     return Object.fromEntries(Object.entries(json).map(([name, value]) => [name, untag(value)]));
 }
-function list(json) {
-    need(Array.isArray(json));
+function expectArray(json) {
+    assertWellFormedTag(Array.isArray(json));
     return json;
 }
-function text(json, form = /^/) {
-    need(typeof json === "string" && json !== "[REDACTED]" && form.test(json));
+function expectString(json, form = /^/) {
+    assertWellFormedTag(typeof json === "string" && json !== "[REDACTED]" && form.test(json));
     return json;
 }
-function entries(json) {
-    return list(json).map((item) => {
-        const pair = Array.isArray(item) ? item.map(untag) : Object.entries(members(item)).flat();
-        need(pair.length === 2);
+function decodeMapEntries(json) {
+    return expectArray(json).map((item) => {
+        const pair = Array.isArray(item) ? item.map(untag) : Object.entries(decodeObject(item)).flat();
+        assertWellFormedTag(pair.length === 2);
         return [pair[0], pair[1]];
     });
 }
-function read(json) {
+function decodeTaggedValue(json) {
     const { $onced: type, value, as } = json;
     switch (type) {
         case "object":
-            return members(value);
+            return decodeObject(value);
         case "list":
-            return untag(list(value));
+            return untag(expectArray(value));
         case "map":
         case "set": {
-            const made = type === "map" ? new Map(entries(value)) : new Set(list(value).map(untag));
-            need(made.size === list(value).length); // redaction can make items equal
-            return made;
+            const decoded = type === "map" ? new Map(decodeMapEntries(value)) : new Set(expectArray(value).map(untag));
+            assertWellFormedTag(decoded.size === expectArray(value).length); // redaction can make items equal
+            return decoded;
         }
         case "pairs": {
-            const made = as === "Headers" ? new Headers() : as === "FormData" ? new FormData() : new URLSearchParams();
-            for (const [name, item] of entries(value)) {
-                need(typeof item === "string");
-                made.append(text(name), item);
+            const decoded = as === "Headers" ? new Headers() : as === "FormData" ? new FormData() : new URLSearchParams();
+            for (const [name, item] of decodeMapEntries(value)) {
+                assertWellFormedTag(typeof item === "string");
+                decoded.append(expectString(name), item);
             }
-            return made;
+            return decoded;
         }
         case "bytes": {
-            const bytes = (0, bytes_js_1.ungrouped)(text(value));
+            const bytes = (0, bytes_js_1.fromSpacedBase64)(expectString(value));
             if (as === "Buffer")
                 return (0, platform_js_1.nodeBuffer)()?.from(bytes) ?? bytes;
             return as === "ArrayBuffer" ? bytes.buffer : as === "DataView" ? new DataView(bytes.buffer) : bytes;
         }
         case "bigint":
-            return BigInt(text(value, /^-?\d+$/));
+            return BigInt(expectString(value, /^-?\d+$/));
         case "number":
-            return Number(text(value, /^(NaN|-?Infinity)$/));
+            return Number(expectString(value, /^(NaN|-?Infinity)$/));
         case "datetime": {
-            const date = new Date(text(value, /T.*(Z|[+-]\d\d:\d\d)$/));
-            need(!Number.isNaN(date.getTime()));
+            const date = new Date(expectString(value, /T.*(Z|[+-]\d\d:\d\d)$/));
+            assertWellFormedTag(!Number.isNaN(date.getTime()));
             return date;
         }
         case "uuid":
         case "path":
         case "ip":
-            return text(value);
+            return expectString(value);
         case "regexp":
-            return new RegExp(text(list(value)[0]), text(list(value)[1]));
+            return new RegExp(expectString(expectArray(value)[0]), expectString(expectArray(value)[1]));
     }
     return json;
 }

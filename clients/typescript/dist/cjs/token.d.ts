@@ -17,17 +17,17 @@ export declare class TokenFile implements Token {
     private readonly warn;
     private current?;
     private candidate?;
-    private paused;
+    private candidateRefused;
     private readAt;
     private reading?;
     constructor(file: string, warn: Warn);
     get(): string | undefined | Promise<string | undefined>;
     accepted(sent: string | undefined): void;
     refused(sent: string | undefined): Promise<boolean>;
-    private next;
-    private promote;
+    private candidateOrCurrentToken;
+    private promoteCandidateToken;
     /** Concurrent calls share one read. */
     private reload;
-    private read;
-    private take;
+    private readTokenFile;
+    private setCandidateToken;
 }

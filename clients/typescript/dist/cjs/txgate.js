@@ -1,25 +1,25 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Gate = void 0;
+exports.QueryGate = void 0;
 // Keeps what a function of `tx` has left running away from its connection. If one branch of
 // Promise.all throws, the others go on, and would write after the rollback.
 const platform_js_1 = require("./platform.js");
-const PATIENCE = 2000; // ms that queries may follow each other after the function has returned
-const TURNS = 100; // microtasks in which an ORM gets a query to its connection
+const DRAIN_TIMEOUT = 2000; // ms that queries may follow each other after the function has returned
+const DRAIN_MICROTASKS = 100; // microtasks in which an ORM gets a query to its connection
 /** Admits queries while the function runs. */
-class Gate {
+class QueryGate {
     constructor() {
         this.open = false;
         this.pending = new Set();
     }
     /** Throws if the function has ended. */
-    admit() {
+    throwIfClosed() {
         if (!this.open)
             throw new Error("the function of tx has ended, so this query would be outside its transaction: await it inside the function");
     }
     /** Sends a query of the function. */
-    async pass(send) {
-        this.admit();
+    async sendQueryIfOpen(send) {
+        this.throwIfClosed();
         const response = Promise.resolve(send());
         this.pending.add(response);
         try {
@@ -30,13 +30,13 @@ class Gate {
         }
     }
     /** Runs the function. Queries that it has not awaited still belong to its transaction. */
-    async during(use) {
+    async openWhileRunning(use) {
         this.open = true;
         try {
-            const value = await use(), deadline = (0, platform_js_1.now)() + PATIENCE;
+            const value = await use(), deadline = (0, platform_js_1.now)() + DRAIN_TIMEOUT;
             do {
                 await Promise.allSettled(this.pending);
-                for (let turn = 0; turn < TURNS; turn++)
+                for (let turn = 0; turn < DRAIN_MICROTASKS; turn++)
                     await undefined;
             } while (this.pending.size && (0, platform_js_1.now)() < deadline);
             return value;
@@ -47,4 +47,4 @@ class Gate {
         }
     }
 }
-exports.Gate = Gate;
+exports.QueryGate = QueryGate;

@@ -1,32 +1,32 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.SEARCH = exports.OTHER_TABLES = exports.READ = exports.REVISIT = exports.STORE = exports.SWITCH = exports.MARK = exports.UNDO = exports.SAVEPOINT = void 0;
+exports.SQL_SEARCH = exports.SQL_OTHER_TABLES = exports.SQL_READ = exports.SQL_REVISIT = exports.SQL_STORE = exports.SQL_SWITCH = exports.SQL_MARK = exports.SQL_UNDO = exports.SQL_SAVEPOINT = void 0;
 // The statements of `tx`. They are the same in all languages, and client/tx_statements.go explains them.
-exports.SAVEPOINT = "SAVEPOINT onced_effect";
-exports.UNDO = "ROLLBACK TO SAVEPOINT onced_effect";
-exports.MARK = "INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) "
+exports.SQL_SAVEPOINT = "SAVEPOINT onced_effect";
+exports.SQL_UNDO = "ROLLBACK TO SAVEPOINT onced_effect";
+exports.SQL_MARK = "INSERT INTO onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) "
     + "ON CONFLICT (effect_id) DO NOTHING RETURNING json_build_array(current_setting('role'), "
     + "(SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('onced_effects')) "
     + "|| ', ' || current_setting('search_path'), txid_current()::text, "
     + "(SELECT relpersistence FROM pg_class WHERE oid = to_regclass('onced_effects')))::text";
-const DURABLE = "set_config('client_min_messages', 'warning', true) || "
+const SQL_DURABLE = "set_config('client_min_messages', 'warning', true) || "
     + "set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'local'), true)";
-exports.SWITCH = "SELECT json_build_array(current_setting('role'), current_setting('search_path'), "
+exports.SQL_SWITCH = "SELECT json_build_array(current_setting('role'), current_setting('search_path'), "
     + "set_config('role', $1, true), set_config('search_path', $2, true))::text WHERE txid_current()::text = $3";
-exports.STORE = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL "
+exports.SQL_STORE = "UPDATE onced_effects SET outcome = $1 WHERE effect_id = $2 AND outcome IS NULL "
     + "RETURNING set_config('role', $3, true) || set_config('search_path', $4, true) || "
-    + DURABLE;
-exports.REVISIT = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) "
+    + SQL_DURABLE;
+exports.SQL_REVISIT = "SELECT set_config('role', $1, true) || set_config('search_path', $2, true) "
     + "|| set_config('lock_timeout', '5s', true) || "
-    + DURABLE;
-exports.READ = "UPDATE onced_effects SET outcome = outcome WHERE effect_id = $1 "
+    + SQL_DURABLE;
+exports.SQL_READ = "UPDATE onced_effects SET outcome = outcome WHERE effect_id = $1 "
     + "AND outcome IS DISTINCT FROM '{\"namespace\": null, \"copy\": true}' "
     + "RETURNING coalesce(outcome, '') || left("
-    + DURABLE
+    + SQL_DURABLE
     + ", 0)";
-exports.OTHER_TABLES = "SELECT set_config('onced.effect_id', $1, true) FROM pg_class "
+exports.SQL_OTHER_TABLES = "SELECT set_config('onced.effect_id', $1, true) FROM pg_class "
     + "WHERE relname = 'onced_effects' AND oid <> to_regclass('onced_effects') LIMIT 1";
-exports.SEARCH = `DO $$ DECLARE
+exports.SQL_SEARCH = `DO $$ DECLARE
   wanted text := current_setting('onced.effect_id');
   own oid := to_regclass('onced_effects');
   own_role text := current_setting('role');

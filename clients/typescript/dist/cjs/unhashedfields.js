@@ -1,83 +1,83 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.checkFields = checkFields;
-exports.checkContainer = checkContainer;
-exports.checkToJSON = checkToJSON;
+exports.warnIfObjectHasUnhashedFields = warnIfObjectHasUnhashedFields;
+exports.warnIfContainerHasExtraFields = warnIfContainerHasExtraFields;
+exports.warnIfToJsonOmitsFields = warnIfToJsonOmitsFields;
 // Warns of the parts of a request that its digest does not see.
 const tags_js_1 = require("./tags.js");
-const MOST_NAMED = 5; // fields in a message
-const DEEPEST = 4; // levels in which a value is looked for
+const MAX_LISTED_FIELDS = 5; // fields in a message
+const MAX_SEARCH_DEPTH = 4; // levels in which a value is looked for
 const MASK = /\*\*\*|redacted/i;
 const RISK = "so different requests may count as the same";
-function listed(names) {
-    return names.slice(0, MOST_NAMED).join(", ") + (names.length > MOST_NAMED ? " and more" : "");
+function formatFieldList(names) {
+    return names.slice(0, MAX_LISTED_FIELDS).join(", ") + (names.length > MAX_LISTED_FIELDS ? " and more" : "");
 }
 const isScalar = (value) => value !== undefined && typeof value !== "function" && (typeof value !== "object" || value === null);
-function warnOfFields(value, names, warn) {
+function warnOfUnhashedFields(value, names, warn) {
     if (!names.length)
         return;
     const name = (0, tags_js_1.className)(value);
-    warn(`the request has ${name === "Object" ? "an object" : `a ${name}`} with fields that are not compared (${listed(names)}), ${RISK}. `
+    warn(`the request has ${name === "Object" ? "an object" : `a ${name}`} with fields that are not compared (${formatFieldList(names)}), ${RISK}. `
         + "To end this warning, pass a copy with ordinary fields for all that matters", `fields of ${name}`);
 }
 /** Checks an object that counts by its own enumerable fields. */
-function checkFields(value, warn) {
+function warnIfObjectHasUnhashedFields(value, warn) {
     if (ArrayBuffer.isView(value))
         return;
-    if ((0, tags_js_1.hidesContent)(value)) {
+    if ((0, tags_js_1.hasHiddenContent)(value)) {
         warn(`the request has a ${(0, tags_js_1.className)(value)} whose content cannot all be read, ${RISK}: give it a toJSON method`);
         return;
     }
-    const fields = value, unseen = [];
+    const fields = value, unhashed = [];
     for (const name of Reflect.ownKeys(value)) {
         const enumerable = Object.prototype.propertyIsEnumerable.call(value, name);
         if (typeof name === "symbol") {
             if (enumerable && typeof fields[name] !== "function")
-                unseen.push(String(name));
+                unhashed.push(String(name));
         }
         else if (!enumerable && !name.startsWith("__") && isScalar(Object.getOwnPropertyDescriptor(value, name)?.value)) {
-            unseen.push(name); // libraries keep their own state in objects, or under names like __v
+            unhashed.push(name); // libraries keep their own state in objects, or under names like __v
         }
     }
     const parent = Object.getPrototypeOf(value);
     if (parent && !Object.hasOwn(parent, "constructor")) { // as from Object.create(defaults)
-        unseen.push(...Object.keys(parent).filter((name) => !Object.hasOwn(value, name) && typeof parent[name] !== "function"));
+        unhashed.push(...Object.keys(parent).filter((name) => !Object.hasOwn(value, name) && typeof parent[name] !== "function"));
     }
-    warnOfFields(value, unseen, warn);
+    warnOfUnhashedFields(value, unhashed, warn);
 }
 /** Checks an array, map or set, which counts only by its items. */
-function checkContainer(value, warn) {
+function warnIfContainerHasExtraFields(value, warn) {
     if (Array.isArray(value))
-        warnOfFields(value, Object.keys(value).slice(value.length), warn);
+        warnOfUnhashedFields(value, Object.keys(value).slice(value.length), warn);
     else if (value instanceof Map || value instanceof Set)
-        warnOfFields(value, Object.keys(value), warn);
+        warnOfUnhashedFields(value, Object.keys(value), warn);
 }
-const lossy = new WeakMap(); // by prototype: what its toJSON was found to lack
+const omittedFieldsCache = new WeakMap(); // by prototype: what its toJSON was found to lack
 /** Checks that what toJSON has returned shows all fields of its object. A method for output often omits or masks some. */
-function checkToJSON(value, json, warn) {
-    if (typeof value !== "object" || value === null || json === value || ArrayBuffer.isView(value) || (0, tags_js_1.kindOf)(value) === "Date")
+function warnIfToJsonOmitsFields(value, json, warn) {
+    if (typeof value !== "object" || value === null || json === value || ArrayBuffer.isView(value) || (0, tags_js_1.builtinClassName)(value) === "Date")
         return;
     const prototype = Object.getPrototypeOf(value);
-    const unseen = lossy.get(prototype) ?? lacking(value, json);
-    if (!unseen.length)
+    const unhashed = omittedFieldsCache.get(prototype) ?? fieldsOmittedByToJson(value, json);
+    if (!unhashed.length)
         return;
-    if (!(0, tags_js_1.isPlain)(value))
-        lossy.set(prototype, unseen);
+    if (!(0, tags_js_1.isPlainObject)(value))
+        omittedFieldsCache.set(prototype, unhashed);
     const name = (0, tags_js_1.className)(value);
-    warn(`the request has a ${name} whose toJSON seems to omit or mask ${listed(unseen)}, ${RISK}. `
+    warn(`the request has a ${name} whose toJSON seems to omit or mask ${formatFieldList(unhashed)}, ${RISK}. `
         + "To end this warning, pass plain data with all that matters. If nothing is missing, pass the result of toJSON(), which has the same digest", `toJSON of ${name}`);
 }
-function lacking(value, json) {
+function fieldsOmittedByToJson(value, json) {
     try {
-        return typeof json === "object" && json !== null ? omitted(value, json) : masked(value, String(json));
+        return typeof json === "object" && json !== null ? fieldsMissingFromJsonObject(value, json) : fieldsMissingFromJsonString(value, String(json));
     }
     catch {
         return ["a field that cannot be read"]; // its getter must not fail the call
     }
 }
 /** Returns the fields that the object from toJSON lacks. One may have another name there, or another type. */
-function omitted(value, json) {
-    const members = json, unseen = [];
+function fieldsMissingFromJsonObject(value, json) {
+    const members = json, unhashed = [];
     let shown;
     for (const [name, field] of Object.entries(value)) {
         const member = members[name] ?? members[name.replace(/^_/, "")];
@@ -87,39 +87,39 @@ function omitted(value, json) {
             if (member !== undefined && !(typeof member === "string" && MASK.test(member)))
                 continue; // it is formatted
         }
-        shown ??= new Set(scalarsOf(json));
-        if (!scalarsOf(field).every((scalar) => shown?.has(scalar)))
-            unseen.push(name);
+        shown ??= new Set(collectScalarsAsStrings(json));
+        if (!collectScalarsAsStrings(field).every((scalar) => shown?.has(scalar)))
+            unhashed.push(name);
     }
-    return [...unseen, ...unreadPrivateFields(value).filter((name) => !(name.slice(1) in json))];
+    return [...unhashed, ...privateFieldsOmittedByToJson(value).filter((name) => !(name.slice(1) in json))];
 }
 /** Returns the fields that the text from toJSON lacks. Numbers do not count, since dates and decimals keep theirs in other forms. */
-function masked(value, json) {
+function fieldsMissingFromJsonString(value, json) {
     const texts = Object.entries(value).filter(([, field]) => typeof field === "string" && !json.toLowerCase().includes(field.toLowerCase()));
     if (texts.length && typeof value.valueOf?.() !== "number")
         return texts.map(([name]) => name);
-    return MASK.test(json) && (0, tags_js_1.kindOf)(value) === "Object" ? ["its value"] : [];
+    return MASK.test(json) && (0, tags_js_1.builtinClassName)(value) === "Object" ? ["its value"] : [];
 }
 /** Returns the texts of the scalars in a value. */
-function scalarsOf(value, depth = 0) {
+function collectScalarsAsStrings(value, depth = 0) {
     if (value === undefined || value === null || typeof value === "function")
         return [];
     if (typeof value !== "object")
         return [String(value).trim().toLowerCase()];
-    if (depth === DEEPEST || ArrayBuffer.isView(value))
+    if (depth === MAX_SEARCH_DEPTH || ArrayBuffer.isView(value))
         return [];
-    if ((0, tags_js_1.kindOf)(value) === "Date")
-        return scalarsOf(value.toJSON());
+    if ((0, tags_js_1.builtinClassName)(value) === "Date")
+        return collectScalarsAsStrings(value.toJSON());
     const items = value instanceof Map || value instanceof Set ? [...value.values()] : Object.values(value);
-    return items.flatMap((item) => scalarsOf(item, depth + 1));
+    return items.flatMap((item) => collectScalarsAsStrings(item, depth + 1));
 }
-const unread = new WeakMap(); // by prototype
+const omittedPrivateFieldsCache = new WeakMap(); // by prototype
 /** Returns the private fields of an object's classes that its toJSON does not mention. They show only in the source. */
-function unreadPrivateFields(value) {
-    if ((0, tags_js_1.isPlain)(value))
+function privateFieldsOmittedByToJson(value) {
+    if ((0, tags_js_1.isPlainObject)(value))
         return [];
     const prototype = Object.getPrototypeOf(value);
-    let names = unread.get(prototype);
+    let names = omittedPrivateFieldsCache.get(prototype);
     if (names)
         return names;
     const fields = new Set(), mentioned = new Set();
@@ -130,6 +130,6 @@ function unreadPrivateFields(value) {
             mentioned.add(word);
     }
     names = [...fields].filter((name) => !mentioned.has(name)).map((name) => `#${name}`);
-    unread.set(prototype, names);
+    omittedPrivateFieldsCache.set(prototype, names);
     return names;
 }

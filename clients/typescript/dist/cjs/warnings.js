@@ -3,17 +3,17 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.messageOf = exports.logError = void 0;
 exports.warnings = warnings;
 exports.logKeys = logKeys;
-const MOST = 256; // causes that are remembered
-const MOST_LISTED = 100; // keys in a message
-const LONGEST = 300; // characters of a cause
+const MAX_REMEMBERED_CAUSES = 256; // causes that are remembered
+const MAX_LISTED_KEYS = 100; // keys in a message
+const MAX_CAUSE_LENGTH = 300; // characters of a cause
 /** Returns a Warn that writes to stderr. It forgets the oldest causes if there are many. */
 function warnings() {
     const seen = new Set();
     return (message, cause = message) => {
-        const name = cause.slice(0, LONGEST);
+        const name = cause.slice(0, MAX_CAUSE_LENGTH);
         if (seen.has(name))
             return;
-        if (seen.size === MOST)
+        if (seen.size === MAX_REMEMBERED_CAUSES)
             seen.delete([...seen][0]);
         seen.add(name);
         console.warn(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
@@ -24,8 +24,8 @@ const logError = (message) => console.error(`onced: ${message.replace(/\p{Cc}/gu
 exports.logError = logError;
 /** Prints keys that need an operator, in as many lines as they take. */
 function logKeys(what, keys, remedy) {
-    for (let at = 0; at < keys.length; at += MOST_LISTED)
-        (0, exports.logError)(`${what}: ${keys.slice(at, at + MOST_LISTED).join(", ")}; ${remedy}`);
+    for (let at = 0; at < keys.length; at += MAX_LISTED_KEYS)
+        (0, exports.logError)(`${what}: ${keys.slice(at, at + MAX_LISTED_KEYS).join(", ")}; ${remedy}`);
 }
 /** Returns the text of anything that was thrown. */
 const messageOf = (error) => error?.message || String(error);

@@ -1,24 +1,24 @@
 import { node } from "../platform.js";
 import { header, without } from "./message.js";
-const coding = (name) => name.trim().toLowerCase().replace(/^x-gzip$/, "gzip");
+const normalizeEncodingName = (name) => name.trim().toLowerCase().replace(/^x-gzip$/, "gzip");
 /** Reports whether the Accept-Encoding of a request allows a content coding. */
-export function accepts(request, wanted) {
+export function acceptsEncoding(request, wanted) {
     const offers = header(request, "Accept-Encoding").split(",").map((offer) => offer.split(";"));
-    const offer = offers.find(([name]) => coding(name) === wanted) ?? offers.find(([name]) => coding(name) === "*");
+    const offer = offers.find(([name]) => normalizeEncodingName(name) === wanted) ?? offers.find(([name]) => normalizeEncodingName(name) === "*");
     return offer !== undefined && !offer.some((parameter) => /^q\s*=\s*0(\.0*)?$/i.test(parameter.trim()));
 }
 /** Decodes a replay whose encoding the request does not accept. */
-export async function acceptable(answer, request) {
-    const used = coding(header(answer.headers, "Content-Encoding"));
-    if (!["gzip", "deflate", "br"].includes(used) || accepts(request, used))
-        return answer;
+export async function decompressUnlessAccepted(response, request) {
+    const used = normalizeEncodingName(header(response.headers, "Content-Encoding"));
+    if (!["gzip", "deflate", "br"].includes(used) || acceptsEncoding(request, used))
+        return response;
     try {
         const body = used === "br"
-            ? (await node("zlib")).brotliDecompressSync(answer.body)
-            : await new Response(new Blob([answer.body]).stream().pipeThrough(new DecompressionStream(used))).arrayBuffer();
-        return { ...answer, headers: without(answer.headers, ["Content-Encoding"]), body: new Uint8Array(body) };
+            ? (await node("zlib")).brotliDecompressSync(response.body)
+            : await new Response(new Blob([response.body]).stream().pipeThrough(new DecompressionStream(used))).arrayBuffer();
+        return { ...response, headers: without(response.headers, ["Content-Encoding"]), body: new Uint8Array(body) };
     }
     catch {
-        return answer; // it is not what its header says, so it goes out as it did the first time
+        return response; // it is not what its header says, so it goes out as it did the first time
     }
 }

@@ -3,7 +3,7 @@ import { Fields, Incoming, Outgoing } from "./message.js";
 import { Rules } from "./rules.js";
 import { Run } from "./run.js";
 import { SessionWarnings } from "./sessions.js";
-import { Statuses } from "./statuses.js";
+import { HttpStatusRules } from "./statuses.js";
 /** The headers to add to the handler's answer, or the answer if the handler did not run. */
 export type Served = {
     first: Fields;
@@ -18,9 +18,9 @@ export declare class Guard<R> {
     /** The name of the header that has the key. */
     readonly keyHeader: string;
     /** For the other parts of this package. */
-    readonly statuses: Statuses;
+    readonly statuses: HttpStatusRules;
     private readonly cluster;
-    private readonly policies;
+    private readonly policyCache;
     private readonly methods;
     private readonly warn;
     readonly sessionWarnings: SessionWarnings;
@@ -35,25 +35,25 @@ export declare class Guard<R> {
     refuse(error: unknown, headers?: Fields): {
         answer: Outgoing;
     };
-    private refusal;
+    private refusalResponse;
     /**
      * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
      * handle was called, its answer goes to the caller with the headers in `first`.
      */
     serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served>;
-    private answer;
+    private claimRunAndRespond;
     /** Lets Client.idle wait for an outcome whose caller may have gone. */
-    private tracked;
-    private prepare;
+    private trackInBackground;
+    private setHandlerRequestHeaders;
     /** Reports whether a gateway that forwarded the request says that it holds this record. */
-    private heldBySender;
+    private isKeyHeldByGateway;
     /** Reports whether another guard in this process holds this record for the same request. */
-    private heldBy;
+    private isKeyHeldByOuterGuard;
     /** Returns who sent a request, and with which key. Throws refusals. */
-    private senderOf;
+    private readKeyAndCaller;
     /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-    private admit;
+    private claimOrReplay;
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
-    private claim;
-    private refuseOmitted;
+    private claimTryingPathAndHashVariants;
+    private refuseReplayWithoutBody;
 }

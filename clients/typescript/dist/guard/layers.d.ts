@@ -14,7 +14,7 @@ export interface Application {
  * Calls `see` with each error of the application before any error handler gets it. Layers are not
  * inserted, because that would shift the position of the requests that are under way.
  */
-export declare function watchErrors(app: Application | undefined, see: (error: unknown, request: object) => void): void;
+export declare function watchErrors(app: Application | undefined, onError: (error: unknown, request: object) => void): void;
 /** Reports whether an error was made by http-errors, as those of Express and its body parsers are. A status alone may be another service's. */
 export declare function isHttpError(error: unknown): boolean;
 export {};

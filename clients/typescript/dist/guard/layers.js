@@ -4,14 +4,14 @@ const watched = new WeakSet(); // applications, and the prototypes of their laye
  * Calls `see` with each error of the application before any error handler gets it. Layers are not
  * inserted, because that would shift the position of the requests that are under way.
  */
-export function watchErrors(app, see) {
+export function watchErrors(app, onError) {
     if (!app || watched.has(app))
         return;
     watched.add(app);
     if (app.parent)
-        return watchErrors(app.parent, see);
+        return watchErrors(app.parent, onError);
     app.use?.((error, request, _response, next) => {
-        see(error, request);
+        onError(error, request);
         next(error);
     });
     const layer = (app._router ?? app.router)?.stack?.[0], shared = layer && Object.getPrototypeOf(layer);
@@ -21,7 +21,7 @@ export function watchErrors(app, see) {
     watched.add(shared);
     const handle = shared[name];
     shared[name] = function (error, request, response, next) {
-        see(error, request);
+        onError(error, request);
         return handle.call(this, error, request, response, next);
     };
 }

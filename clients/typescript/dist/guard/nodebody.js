@@ -1,5 +1,5 @@
 // The body of a request in Express: as a parser left it, or read here and put back.
-import { concat, utf8 } from "../bytes.js";
+import { concat, toUtf8 } from "../bytes.js";
 import { canonical } from "../canonical.js";
 import { Refused } from "../errors.js";
 import { override, sleep } from "../platform.js";
@@ -11,8 +11,8 @@ const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept");
  * Reports whether a body that was put back can no longer reach its parser. Those of Express 5 skip
  * it as soon as the socket has ended, which is before the request is destroyed.
  */
-export const bodyLost = (request) => unread(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
-const unread = (request) => Boolean(request[BYTES]) && !request.readableEnded;
+export const bodyLost = (request) => hasUnreadBody(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
+const hasUnreadBody = (request) => Boolean(request[BYTES]) && !request.readableEnded;
 /**
  * Keeps a body that was put back readable after a hang-up, until it is read or `answer` settles.
  * Node destroys the request when its socket closes, and the parsers of Express 5 take a body for
@@ -20,31 +20,31 @@ const unread = (request) => Boolean(request[BYTES]) && !request.readableEnded;
  */
 export function keepBody(request, answer) {
     const { socket, destroy } = request;
-    if (!socket || request[KEPT] || !unread(request))
+    if (!socket || request[KEPT] || !hasUnreadBody(request))
         return;
     if (!socket[KEPT] && Object.hasOwn(socket, "readable"))
         return; // an adapter's imitation of a socket
-    let putOff;
+    let deferredDestroy;
     request[KEPT] = true;
     override(request, "destroy", (error) => {
         if (!request[KEPT] || !socket.destroyed)
             return destroy.call(request, error);
-        putOff ??= () => destroy.call(request, error);
+        deferredDestroy ??= () => destroy.call(request, error);
         return request;
     });
     socket[KEPT] = (socket[KEPT] ?? 0) + 1;
     Object.defineProperty(socket, "readable", { configurable: true, writable: true, value: true });
-    const end = () => {
+    const stopKeepingBody = () => {
         if (!request[KEPT])
             return;
         request[KEPT] = false;
         if (!--socket[KEPT])
             delete socket.readable;
         if (!request.readableEnded)
-            putOff?.(); // a stream that has ended destroys itself, without an error
+            deferredDestroy?.(); // a stream that has ended destroys itself, without an error
     };
-    request.on("end", end);
-    answer.then(end, end);
+    request.on("end", stopKeepingBody);
+    answer.then(stopKeepingBody, stopKeepingBody);
 }
 export async function bodyOf(request, limit) {
     const { headers, body } = request, length = Number(headers["content-length"]);
@@ -60,22 +60,22 @@ export async function bodyOf(request, limit) {
     if (request.readableEnded === false && !request.readableDidRead && !request.readableFlowing && !request.readableEncoding) {
         if (length > limit)
             throw tooLarge(limit);
-        return { body: (request[BYTES] = await peek(request, limit)) };
+        return { body: (request[BYTES] = await peekWholeBody(request, limit)) };
     }
     if (request.complete === false && request.destroyed)
         throw cutBody();
-    if (!parsedWhole(request)) {
+    if (!isBodyFullyParsed(request)) {
         throw new TypeError("onced: the body was read, and request.body does not have all of it: put idempotent() before the middleware that reads it, such as multer");
     }
     try {
         // Bodies with the same value are the same request, because the handler sees only the value.
-        return { body: utf8(typeof body === "string" ? body : canonical(body)), json: body };
+        return { body: toUtf8(typeof body === "string" ? body : canonical(body)), json: body };
     }
     catch (e) {
         throw new Refused("invalid_request", messageOf(e));
     }
 }
-function parsedWhole(request) {
+function isBodyFullyParsed(request) {
     const { body, headers } = request, type = headers["content-type"] ?? "";
     if (body === undefined || request.complete === false)
         return false;
@@ -89,7 +89,7 @@ function parsedWhole(request) {
     return /json/i.test(type) && (Boolean(headers["content-encoding"]) || !(Number(headers["content-length"]) >= '{"a":1}'.length));
 }
 /** Reads the whole body, and puts it back before the stream ends. */
-async function peek(request, limit) {
+async function peekWholeBody(request, limit) {
     if (request.headers["transfer-encoding"])
         await sleep(0); // it may be empty, and then listening would end it
     if (request.destroyed)
@@ -99,7 +99,7 @@ async function peek(request, limit) {
     return new Promise((resolve, reject) => {
         const parts = [];
         let size = 0;
-        const look = () => {
+        const readAvailableChunks = () => {
             while (request.readableLength && !request.destroyed) {
                 const part = request.read();
                 parts.push(part);
@@ -107,8 +107,8 @@ async function peek(request, limit) {
             }
             if (!request.complete && !request.destroyed && size <= limit)
                 return;
-            request.off("readable", look);
-            request.off("close", look);
+            request.off("readable", readAvailableChunks);
+            request.off("close", readAvailableChunks);
             if (request.destroyed)
                 return reject(cutBody());
             if (size > limit)
@@ -117,7 +117,7 @@ async function peek(request, limit) {
             request.unshift(bytes);
             resolve(bytes);
         };
-        request.on("readable", look);
-        request.on("close", look);
+        request.on("readable", readAvailableChunks);
+        request.on("close", readAvailableChunks);
     });
 }

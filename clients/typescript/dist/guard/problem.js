@@ -1,6 +1,6 @@
-import { utf8 } from "../bytes.js";
+import { toUtf8 } from "../bytes.js";
 import { Refused, Uncertain } from "../errors.js";
-import { CORRELATION } from "./message.js";
+import { CORRELATION_HEADER } from "./message.js";
 const PROBLEMS = {
     idempotency_key_missing: [400, "Idempotency key missing"],
     idempotency_key_invalid: [400, "Idempotency key invalid"],
@@ -20,14 +20,14 @@ const PROBLEMS = {
     upgrade_needed: [503, "Upgrade needed"],
     idempotency_unavailable: [503, "Idempotency unavailable"],
 };
-const SHOWN = ["status", "attempt", "version", "createdAt", "leaseExpiresAt", "expiresAt"]; // of a record
+const SHOWN_RECORD_FIELDS = ["status", "attempt", "version", "createdAt", "leaseExpiresAt", "expiresAt"]; // of a record
 export const tooLarge = (limit) => new Refused("request_too_large", `the body is larger than the ${limit} bytes that are guarded`);
 export const cutBody = () => new Refused("invalid_request", "the body did not arrive completely; nothing was run");
 /** Returns the answer for a request that was not run. `probed`: a retry asks about an uncertain key. */
-export function problem(error, warn, probed, correlationId) {
-    const told = error instanceof Refused ? error : error.cause instanceof Refused ? error.cause : undefined;
-    let { code } = error, detail = told?.detail || error.message;
-    if (!Object.hasOwn(PROBLEMS, code) || (code === "idempotency_unavailable" && told?.applied)) {
+export function problemResponse(error, warn, probed, correlationId) {
+    const refusal = error instanceof Refused ? error : error.cause instanceof Refused ? error.cause : undefined;
+    let { code } = error, detail = refusal?.detail || error.message;
+    if (!Object.hasOwn(PROBLEMS, code) || (code === "idempotency_unavailable" && refusal?.applied)) {
         // Problems between this service and the cluster are not shown to its callers.
         warn(`requests get 503, because the cluster does not serve this service: ${error.message}`, code);
         [code, detail] = ["idempotency_unavailable", "the cluster does not serve this service, whose log says why; nothing was run"];
@@ -36,17 +36,17 @@ export function problem(error, warn, probed, correlationId) {
         warn(error.message, "a probe did not settle a key");
     const [status, title] = PROBLEMS[code];
     const retryable = status >= 429 || code === "idempotency_in_flight" || (error instanceof Uncertain && (probed || Boolean(error.redriveUntil)));
-    const retryAfterMs = retryable ? told?.retryAfter || 1000 : undefined;
-    const headers = [["Content-Type", "application/problem+json"], ["Cache-Control", "no-store"], ["Stripe-Should-Retry", String(retryable)], [CORRELATION, correlationId]];
+    const retryAfterMs = retryable ? refusal?.retryAfter || 1000 : undefined;
+    const headers = [["Content-Type", "application/problem+json"], ["Cache-Control", "no-store"], ["Stripe-Should-Retry", String(retryable)], [CORRELATION_HEADER, correlationId]];
     if (retryAfterMs)
         headers.push(["Retry-After", String(Math.ceil(retryAfterMs / 1000))]);
     const body = {
         type: `https://onced.dev/problems/${code}`, title, status, detail, code, retryable,
         safeNewKey: ["idempotency_key_missing", "idempotency_key_invalid", "idempotency_cancelled"].includes(code),
-        key: error.key, verdict: told?.verdict, retryAfterMs, correlationId,
-        record: told?.record && Object.fromEntries(Object.entries(told.record).filter(([name]) => SHOWN.includes(name))),
+        key: error.key, verdict: refusal?.verdict, retryAfterMs, correlationId,
+        record: refusal?.record && Object.fromEntries(Object.entries(refusal.record).filter(([name]) => SHOWN_RECORD_FIELDS.includes(name))),
         // Stripe's SDKs take an answer without this member for the requested object.
         error: { type: retryable ? "api_error" : "idempotency_error", code, message: detail, status: retryable ? String(status) : undefined },
     };
-    return { status, headers, body: utf8(JSON.stringify(body)) };
+    return { status, headers, body: toUtf8(JSON.stringify(body)) };
 }

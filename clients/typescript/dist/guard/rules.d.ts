@@ -57,12 +57,12 @@ export interface Rules<R> {
     /** The largest body that is guarded. Default: 1 MiB. */
     maxBody?: number | undefined;
 }
-export declare const CHANGING: string[];
+export declare const MUTATING_METHODS: string[];
 /** Returns the guarded methods in upper case. */
-export declare function methodsOf<R>({ methods }: Rules<R>): string[];
-export declare const keyHeaderOf: <R>(rules: Rules<R>) => string;
-export declare const effectHeaderOf: <R>(rules: Rules<R>) => string;
+export declare function guardedMethods<R>({ methods }: Rules<R>): string[];
+export declare const keyHeaderName: <R>(rules: Rules<R>) => string;
+export declare const effectIdHeaderName: <R>(rules: Rules<R>) => string;
 /** Reports whether the effect id goes into a header in which callers send a key. */
-export declare const replacesKey: <R>(rules: Rules<R>) => boolean;
+export declare const effectIdReplacesKeyHeader: <R>(rules: Rules<R>) => boolean;
 /** Throws if the rules cannot work. */
-export declare function checkRules<R>(rules: Rules<R>): void;
+export declare function validateRules<R>(rules: Rules<R>): void;

@@ -1,17 +1,17 @@
 import { ms } from "../duration.js";
 import { HEADER_NAME, headerName } from "./message.js";
-export const CHANGING = ["POST", "PUT", "PATCH", "DELETE"];
+export const MUTATING_METHODS = ["POST", "PUT", "PATCH", "DELETE"];
 /** Returns the guarded methods in upper case. */
-export function methodsOf({ methods = CHANGING }) {
-    return String(methods ?? CHANGING).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? CHANGING : [method]));
+export function guardedMethods({ methods = MUTATING_METHODS }) {
+    return String(methods ?? MUTATING_METHODS).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? MUTATING_METHODS : [method]));
 }
-const USUAL_HEADER = "Idempotency-Key";
-export const keyHeaderOf = (rules) => headerName(rules.keyHeader ?? USUAL_HEADER);
-export const effectHeaderOf = (rules) => headerName(rules.effectHeader ?? USUAL_HEADER);
+const DEFAULT_KEY_HEADER = "Idempotency-Key";
+export const keyHeaderName = (rules) => headerName(rules.keyHeader ?? DEFAULT_KEY_HEADER);
+export const effectIdHeaderName = (rules) => headerName(rules.effectHeader ?? DEFAULT_KEY_HEADER);
 /** Reports whether the effect id goes into a header in which callers send a key. */
-export const replacesKey = (rules) => [USUAL_HEADER, keyHeaderOf(rules)].includes(effectHeaderOf(rules));
+export const effectIdReplacesKeyHeader = (rules) => [DEFAULT_KEY_HEADER, keyHeaderName(rules)].includes(effectIdHeaderName(rules));
 /** Throws if the rules cannot work. */
-export function checkRules(rules) {
+export function validateRules(rules) {
     if (rules?.caller !== "none" && typeof rules?.caller !== "function") {
         throw new TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone');
     }
@@ -36,9 +36,9 @@ export function checkRules(rules) {
     }
     if (!(ms(rules.redriveFor) >= ms("1s") && ms(rules.redriveFor) <= ms("720h")))
         throw new TypeError('redriveFor: use "1s" to "720h"');
-    if (!HEADER_NAME.test(effectHeaderOf(rules)))
+    if (!HEADER_NAME.test(effectIdHeaderName(rules)))
         throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is not a header name`);
-    if (rules.probe && replacesKey(rules)) {
+    if (rules.probe && effectIdReplacesKeyHeader(rules)) {
         throw new TypeError("probe: it asks about the caller's key, which redriveFor replaces: name another header in effectHeader");
     }
 }

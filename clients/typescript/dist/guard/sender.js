@@ -1,23 +1,23 @@
 // Who sent a request, with which key, and what its record is called.
 import { Refused } from "../errors.js";
-import { OBJECT_TEXT, UNPRINTABLE, storedKey } from "../keys.js";
+import { DEFAULT_OBJECT_STRING, UNPRINTABLE, storedKey } from "../keys.js";
 import { hmac } from "../platform.js";
 import { messageOf } from "../warnings.js";
-import { asUtf8 } from "./message.js";
-const MOST_FORMER_KEYS = 4;
+import { decodeHeaderAsUtf8 } from "./message.js";
+const MAX_FORMER_KEYS = 4;
 /**
  * Returns the readings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
-export function sentKeys(name, lines) {
+export function parseKeyHeader(name, lines) {
     if (!lines.length)
         throw new Refused("idempotency_key_missing", `the request has no ${name} header: send one that names this intent`);
     const text = lines[0].trim(), quoted = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/.exec(text);
     // There is no fallback: a part of a key, or one of two keys, would be a different key.
     if (!quoted && /^"|,/.test(text))
         throw new Refused("idempotency_key_invalid", `the ${name} header has more than one key, or a broken one: send exactly one`);
-    const readings = quoted ? [quoted[1].replace(/\\(.)/g, "$1")] : [text, asUtf8(lines[0])?.replace(/^[ \t]+|[ \t]+$/g, "") ?? text];
-    const valid = [...new Set(readings)].filter((key) => [...key].length <= 255 && !UNPRINTABLE.test(key));
+    const keyDecodings = quoted ? [quoted[1].replace(/\\(.)/g, "$1")] : [text, decodeHeaderAsUtf8(lines[0])?.replace(/^[ \t]+|[ \t]+$/g, "") ?? text];
+    const valid = [...new Set(keyDecodings)].filter((key) => [...key].length <= 255 && !UNPRINTABLE.test(key));
     if (lines.length > 1 || !valid.length)
         throw new Refused("idempotency_key_invalid", `the key in ${name} has 1 to 255 printable characters, and is there once`);
     if (!valid[0].trim())
@@ -25,16 +25,16 @@ export function sentKeys(name, lines) {
     return valid;
 }
 /** Reports whether an identity is a typical value for "not signed in". */
-const nobody = (identity) => /^(null|\(null\)|nil|none|undefined)?$/i.test(identity.replace(/^[ \-0]+|[ \-0]+$/g, ""));
+const isAnonymousIdentity = (identity) => /^(null|\(null\)|nil|none|undefined)?$/i.test(identity.replace(/^[ \-0]+|[ \-0]+$/g, ""));
 /** Returns the identity that the caller function gives. Refuses one that names nobody. */
-export async function identityOf(caller, warn) {
+export async function requireCallerIdentity(caller, warn) {
     try {
         const value = await caller(), identity = String(value ?? "");
-        if (OBJECT_TEXT.test(identity) || typeof value === "function" || value === false || Number.isNaN(value) || identity === "AnonymousUser") {
-            const what = typeof value === "function" ? "a function" : OBJECT_TEXT.exec(identity)?.[0] ?? identity;
+        if (DEFAULT_OBJECT_STRING.test(identity) || typeof value === "function" || value === false || Number.isNaN(value) || identity === "AnonymousUser") {
+            const what = typeof value === "function" ? "a function" : DEFAULT_OBJECT_STRING.exec(identity)?.[0] ?? identity;
             warn(`caller returned ${what}, which names nobody, so the request got 401: return the id of the authenticated user, as in user.id`, "caller names nobody");
         }
-        else if (!nobody(identity)) {
+        else if (!isAnonymousIdentity(identity)) {
             return identity;
         }
     }
@@ -43,16 +43,16 @@ export async function identityOf(caller, warn) {
     }
     throw new Refused("caller_unknown", "it is not known who sent the request; nothing was run");
 }
-export async function addressOf(readings, identity, policy) {
-    const names = readings.flatMap((sent) => [policy.rule, ...policy.formers].map((rule) => storedKey(sent, rule === "function" ? identity : "")));
-    const [key, ...formerKeys] = new Set(await Promise.all(names)), [sent] = readings;
+export async function deriveStoredKeys(keyDecodings, identity, policy) {
+    const names = keyDecodings.flatMap((sent) => [policy.callerRule, ...policy.formerRules].map((rule) => storedKey(sent, rule === "function" ? identity : "")));
+    const [key, ...formerKeys] = new Set(await Promise.all(names)), [sent] = keyDecodings;
     const hashes = [];
     if (identity)
-        for (const reading of readings)
-            hashes.push(`sha256-${await hmac(`onced identity 1\nfunction\n${identity}`, `0  ${reading}`)}`);
-    if (!identity || policy.formers.includes("none"))
+        for (const decoding of keyDecodings)
+            hashes.push(`sha256-${await hmac(`onced identity 1\nfunction\n${identity}`, `0  ${decoding}`)}`);
+    if (!identity || policy.formerRules.includes("none"))
         hashes.push(undefined);
     // A UUIDv7 contains the time when it was created, which its hash hides.
-    const dated = key !== sent && /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i.test(sent);
-    return { key, formerKeys: formerKeys.slice(0, MOST_FORMER_KEYS), hashes, keyBornMs: dated ? parseInt(sent.slice(0, 13).replace("-", ""), 16) : undefined };
+    const isHashedUuid7 = key !== sent && /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i.test(sent);
+    return { key, formerKeys: formerKeys.slice(0, MAX_FORMER_KEYS), hashes, keyBornMs: isHashedUuid7 ? parseInt(sent.slice(0, 13).replace("-", ""), 16) : undefined };
 }

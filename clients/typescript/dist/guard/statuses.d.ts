@@ -1,5 +1,5 @@
 import type { Warn } from "../warnings.js";
-export declare class Statuses {
+export declare class HttpStatusRules {
     private readonly uncertain;
     private readonly warn;
     private readonly warned;

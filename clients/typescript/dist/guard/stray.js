@@ -2,18 +2,18 @@
 import { isObject } from "../tags.js";
 /** The bytes of a body that are searched. */
 export const MOST_SEARCHED = 64 << 10;
-const MOST_VALUES = 2000; // of a parsed body
+const MAX_SEARCHED_VALUES = 2000; // of a parsed body
 /** A name, and the start of a text or number: in JSON, in GraphQL, in a query or form, and in a multipart form. */
-const FIELD = /(?:%5B|(?<![\w%-]))([\w-]{0,32}dempoten[\w-]{0,24})(?:\\?"?\s{0,9}:\s{0,9}(?:\\?"[^"\\]|\d)|(?:\]|%5D)?=[^&]|\]?"\r\n)/i;
+const KEY_LIKE_FIELD = /(?:%5B|(?<![\w%-]))([\w-]{0,32}dempoten[\w-]{0,24})(?:\\?"?\s{0,9}:\s{0,9}(?:\\?"[^"\\]|\d)|(?:\]|%5D)?=[^&]|\]?"\r\n)/i;
 /** Returns the name of a field that looks like a key. The text may be the beginning of a body. */
-export const fieldInText = (text) => (/dempoten/i.test(text) ? FIELD.exec(text)?.[1] : undefined);
+export const findKeyLikeFieldInText = (text) => (/dempoten/i.test(text) ? KEY_LIKE_FIELD.exec(text)?.[1] : undefined);
 /** The same for a body as a parser has left it. */
-export function fieldInBody(body) {
+export function findKeyLikeFieldInBody(body) {
     const values = [body];
     for (const value of values) {
         if (value instanceof Uint8Array)
-            return fieldInText(new TextDecoder().decode(value.subarray(0, MOST_SEARCHED)));
-        const inText = typeof value === "string" && fieldInText(value.slice(0, MOST_SEARCHED));
+            return findKeyLikeFieldInText(new TextDecoder().decode(value.subarray(0, MOST_SEARCHED)));
+        const inText = typeof value === "string" && findKeyLikeFieldInText(value.slice(0, MOST_SEARCHED));
         if (inText)
             return inText;
         if (!isObject(value) && !Array.isArray(value))
@@ -22,7 +22,7 @@ export function fieldInBody(body) {
             const hasValue = typeof member === "number" || (typeof member === "string" && member !== "");
             if (hasValue && /^[\w-]{0,32}dempoten[\w-]{0,24}$/i.test(name))
                 return name;
-            if (values.length < MOST_VALUES)
+            if (values.length < MAX_SEARCHED_VALUES)
                 values.push(member);
         }
     }

@@ -1,31 +1,31 @@
-import type { Claim, Claimed, Cluster } from "../cluster.js";
+import type { ClaimRequest, ClaimResult, Cluster } from "../cluster.js";
 import { ms } from "../duration.js";
 import { effectIdOf } from "../effectid.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
 import type { Client } from "../index.js";
 import { merged, sha256 } from "../platform.js";
-import { Span, traced } from "../span.js";
+import { CallSpan, traceCall } from "../span.js";
 import type { KeyRecord } from "../types.js";
 import { warnings } from "../warnings.js";
-import { comparedHost, digested, formerlyDigested } from "./digest.js";
-import { acceptable, accepts } from "./encoding.js";
-import { Fields, Incoming, OVERRIDES, Outgoing, header, lines } from "./message.js";
-import { correlationOf, isCredential } from "./correlation.js";
-import { operationOf, otherOperations, redirectedTo, samePath } from "./operation.js";
-import { Policies, Policy } from "./policy.js";
-import { problem, tooLarge } from "./problem.js";
-import { OMITTED, replay } from "./record.js";
-import { Rules, checkRules, effectHeaderOf, keyHeaderOf, methodsOf, replacesKey } from "./rules.js";
-import { Run, runOf } from "./run.js";
-import { Sender, addressOf, identityOf, sentKeys } from "./sender.js";
+import { hostForDigest, requestDigestInput, legacyRequestDigestInput } from "./digest.js";
+import { decompressUnlessAccepted, acceptsEncoding } from "./encoding.js";
+import { Fields, Incoming, METHOD_OVERRIDE_HEADERS, Outgoing, header, headerValues } from "./message.js";
+import { readOrCreateCorrelationId, identityLooksLikeCredential } from "./correlation.js";
+import { httpOperationName, alternativeOperationNames, redirectTargetPath, isEquivalentPath } from "./operation.js";
+import { PolicyCache, Policy } from "./policy.js";
+import { problemResponse, tooLarge } from "./problem.js";
+import { OMITTED_HEADER, buildReplayResponse } from "./record.js";
+import { Rules, validateRules, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
+import { Run, runOfRequest } from "./run.js";
+import { KeyAndCaller, deriveStoredKeys, requireCallerIdentity, parseKeyHeader } from "./sender.js";
 import { SessionWarnings } from "./sessions.js";
-import { Statuses } from "./statuses.js";
-import { fieldInBody, fieldInText } from "./stray.js";
-import { warnIfKeyed, warnUnguarded } from "./unguarded.js";
+import { HttpStatusRules } from "./statuses.js";
+import { findKeyLikeFieldInBody, findKeyLikeFieldInText } from "./stray.js";
+import { warnIfUnguardedHasKey, warnOfIgnoredIdempotencyKey } from "./unguarded.js";
 
-const DECIDED = 3000; // ms for a claim, and for recording an answer
-const LEASE = "40s";
-const RECORD = "Onced-Record";
+const DECISION_TIMEOUT = 3000; // ms for a claim, and for recording an answer
+const DEFAULT_LEASE = "40s";
+const RECORD_HEADER = "Onced-Record";
 
 /** The headers to add to the handler's answer, or the answer if the handler did not run. */
 export type Served = { first: Fields } | { answer: Outgoing };
@@ -36,25 +36,25 @@ export class Guard<R> {
   /** The name of the header that has the key. */
   readonly keyHeader: string;
   /** For the other parts of this package. */
-  readonly statuses: Statuses;
+  readonly statuses: HttpStatusRules;
   private readonly cluster: Cluster;
-  private readonly policies: Policies;
+  private readonly policyCache: PolicyCache;
   private readonly methods: string[];
   private readonly warn = warnings(); // apart from the client's, because callers choose the paths
   readonly sessionWarnings = new SessionWarnings(this.warn);
 
   constructor(private readonly client: Client, private readonly rules: Rules<R>) {
     if (!client?.cluster) throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
-    checkRules(rules);
+    validateRules(rules);
     this.maxBody = rules.maxBody ?? 1 << 20;
-    this.keyHeader = keyHeaderOf(rules);
-    this.methods = methodsOf(rules);
-    this.statuses = new Statuses(rules.uncertainStatuses, this.warn);
-    this.cluster = client.cluster.within(DECIDED);
-    this.policies = new Policies(this.cluster, rules.caller === "none" ? "none" : "function");
+    this.keyHeader = keyHeaderName(rules);
+    this.methods = guardedMethods(rules);
+    this.statuses = new HttpStatusRules(rules.uncertainStatuses, this.warn);
+    this.cluster = client.cluster.within(DECISION_TIMEOUT);
+    this.policyCache = new PolicyCache(this.cluster, rules.caller === "none" ? "none" : "function");
     if (rules.redriveFor === undefined) return;
     if (rules.caller === "none") this.cluster.warn('redriveFor with caller "none": all callers must use one account at the receiver, or an effect can happen twice');
-    if (ms(rules.redriveFor) <= ms(rules.lease ?? LEASE)) this.cluster.warn("redriveFor is not longer than the lease, so no key will be redriven");
+    if (ms(rules.redriveFor) <= ms(rules.lease ?? DEFAULT_LEASE)) this.cluster.warn("redriveFor is not longer than the lease, so no key will be redriven");
   }
 
   /** Reports whether a request must go through serve. */
@@ -64,31 +64,31 @@ export class Guard<R> {
 
   /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
   covers(request: Omit<Incoming, "body">): boolean {
-    const { method, headers } = request, keyed = lines(headers, this.keyHeader).length > 0;
+    const { method, headers } = request, keyed = headerValues(headers, this.keyHeader).length > 0;
     if (this.guards(method, keyed)) return true;
-    const overrides = headers.some(([name, value]) => OVERRIDES.includes(name) && value.split(",").some((other) => this.guards(other.trim(), keyed)));
+    const overrides = headers.some(([name, value]) => METHOD_OVERRIDE_HEADERS.includes(name) && value.split(",").some((other) => this.guards(other.trim(), keyed)));
     if (overrides && keyed) return true;
     if (overrides) this.warn(`${method} ${request.path.slice(0, 200)} overrides its method, has no key, and is not guarded: add ${method} to methods`, `override ${method}`);
-    warnIfKeyed(request, this.keyHeader, this.guards(method, true), this.warn);
+    warnIfUnguardedHasKey(request, this.keyHeader, this.guards(method, true), this.warn);
     return false;
   }
 
   /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
   search(request: Omit<Incoming, "body">, body: unknown): void {
     const remedy = `if it is the key, send it in the header ${this.keyHeader}`;
-    const parameter = fieldInText(request.query), field = fieldInBody(body);
-    if (parameter) warnUnguarded(request, `query parameter ${parameter}`, remedy, this.warn);
-    if (field) warnUnguarded(request, `field ${field}`, remedy, this.warn);
+    const parameter = findKeyLikeFieldInText(request.query), field = findKeyLikeFieldInBody(body);
+    if (parameter) warnOfIgnoredIdempotencyKey(request, `query parameter ${parameter}`, remedy, this.warn);
+    if (field) warnOfIgnoredIdempotencyKey(request, `field ${field}`, remedy, this.warn);
   }
 
   /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
   refuse(error: unknown, headers: Fields = []): { answer: Outgoing } {
-    return { answer: this.refusal(error, correlationOf(headers, this.keyHeader)) };
+    return { answer: this.refusalResponse(error, readOrCreateCorrelationId(headers, this.keyHeader)) };
   }
 
-  private refusal(error: unknown, correlationId: string): Outgoing {
+  private refusalResponse(error: unknown, correlationId: string): Outgoing {
     if (!(error instanceof OncedError)) throw error;
-    return problem(error, this.cluster.warn, Boolean(this.rules.probe), correlationId);
+    return problemResponse(error, this.cluster.warn, Boolean(this.rules.probe), correlationId);
   }
 
   /**
@@ -96,37 +96,37 @@ export class Guard<R> {
    * handle was called, its answer goes to the caller with the headers in `first`.
    */
   serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served> {
-    return traced(this.cluster.nodes.namespace, undefined, (span) => this.answer(request, of, handle, span));
+    return traceCall(this.cluster.nodes.namespace, undefined, (span) => this.claimRunAndRespond(request, of, handle, span));
   }
 
-  private async answer(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>, span?: Span): Promise<Served> {
-    const outer = runOf(of);
+  private async claimRunAndRespond(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>, span?: CallSpan): Promise<Served> {
+    const outer = runOfRequest(of);
     let run: Run | Outgoing, correlationId: string | undefined;
     try {
-      const sender = await this.senderOf(request, of);
-      correlationId = correlationOf(request.headers, this.keyHeader, sender.identity);
-      run = await this.admit(request, of, sender, correlationId, span);
+      const sender = await this.readKeyAndCaller(request, of);
+      correlationId = readOrCreateCorrelationId(request.headers, this.keyHeader, sender.identity);
+      run = await this.claimOrReplay(request, of, sender, correlationId, span);
     } catch (e) {
-      span?.threw(e);
-      const answer = this.refusal(e, correlationId ?? correlationOf(request.headers, this.keyHeader));
+      span?.noteError(e);
+      const answer = this.refusalResponse(e, correlationId ?? readOrCreateCorrelationId(request.headers, this.keyHeader));
       if (e instanceof InFlight && e.key) {
-        if (await this.heldBySender(request, e.key)) answer.headers.push(["Onced-Guard", header(request.headers, "Onced-Guard")]);
-        if (outer && this.heldBy(outer, e.key)) outer.blocksInner = true;
+        if (await this.isKeyHeldByGateway(request, e.key)) answer.headers.push(["Onced-Guard", header(request.headers, "Onced-Guard")]);
+        if (outer && this.isKeyHeldByOuterGuard(outer, e.key)) outer.blocksInner = true;
       }
       return { answer };
     }
-    if (!(run instanceof Run)) return { answer: await acceptable(run, request.headers) };
-    this.prepare(run, request.headers);
+    if (!(run instanceof Run)) return { answer: await decompressUnlessAccepted(run, request.headers) };
+    this.setHandlerRequestHeaders(run, request.headers);
     run.attach(of);
     let answer: Outgoing;
     try {
       answer = await handle(run);
     } catch (e) {
-      const outcome = await this.tracked(run.failed(e));
+      const outcome = await this.trackInBackground(run.failed(e));
       if (span) span.outcome = outcome;
       throw e;
     }
-    const first = await this.tracked(run.answered(answer));
+    const first = await this.trackInBackground(run.answered(answer));
     if (span) span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
     if (run.omitted) {
       const gets = this.rules.onOmitted === "refuse" ? '409 (onOmitted is "refuse")' : 'an empty body, or 409 with onOmitted: "refuse"';
@@ -136,70 +136,70 @@ export class Guard<R> {
   }
 
   /** Lets Client.idle wait for an outcome whose caller may have gone. */
-  private tracked<T>(work: Promise<T>): Promise<T> {
+  private trackInBackground<T>(work: Promise<T>): Promise<T> {
     this.cluster.start(work);
     return work;
   }
 
-  private prepare({ changes, hold }: Run, headers: Fields): void {
-    if (lines(headers, "Onced-Guard").length) changes.set("Onced-Guard", undefined);
+  private setHandlerRequestHeaders({ changes, hold }: Run, headers: Fields): void {
+    if (headerValues(headers, "Onced-Guard").length) changes.set("Onced-Guard", undefined);
     // Every guard can decode gzip for a retry that does not accept it.
-    if (header(headers, "Accept-Encoding")) changes.set("Accept-Encoding", accepts(headers, "gzip") ? "gzip" : "identity");
+    if (header(headers, "Accept-Encoding")) changes.set("Accept-Encoding", acceptsEncoding(headers, "gzip") ? "gzip" : "identity");
     // Some servers read an underscore as a hyphen.
-    for (const [name] of headers) if (name === RECORD || name === "Onced_record") changes.set(name, undefined);
+    for (const [name] of headers) if (name === RECORD_HEADER || name === "Onced_record") changes.set(name, undefined);
     if (this.rules.redriveFor === undefined) return;
-    changes.set(RECORD, hold.attempt.key);
+    changes.set(RECORD_HEADER, hold.attempt.key);
     const effectId = effectIdOf(hold.attempt);
-    if (effectId || !replacesKey(this.rules)) changes.set(effectHeaderOf(this.rules), effectId);
+    if (effectId || !effectIdReplacesKeyHeader(this.rules)) changes.set(effectIdHeaderName(this.rules), effectId);
   }
 
   /** Reports whether a gateway that forwarded the request says that it holds this record. */
-  private async heldBySender({ headers }: Incoming, key: string): Promise<boolean> {
+  private async isKeyHeldByGateway({ headers }: Incoming, key: string): Promise<boolean> {
     const named = /^[\da-f]{32}\.([\da-f]{64})$/.exec(header(headers, "Onced-Guard"));
     return named !== null && named[1] === (await sha256(`${this.cluster.nodes.namespace}\n${key}`));
   }
 
   /** Reports whether another guard in this process holds this record for the same request. */
-  private heldBy(outer: Run | undefined, key: string): boolean {
+  private isKeyHeldByOuterGuard(outer: Run | undefined, key: string): boolean {
     return outer?.guard !== this && outer?.hold.attempt.key === key && outer.cluster.nodes.namespace === this.cluster.nodes.namespace;
   }
 
   /** Returns who sent a request, and with which key. Throws refusals. */
-  private async senderOf(request: Incoming, of: R): Promise<Sender> {
-    const { rules } = this, { caller } = rules, readings = sentKeys(this.keyHeader, lines(request.headers, this.keyHeader));
+  private async readKeyAndCaller(request: Incoming, of: R): Promise<KeyAndCaller> {
+    const { rules } = this, { caller } = rules, keyDecodings = parseKeyHeader(this.keyHeader, headerValues(request.headers, this.keyHeader));
     if (request.body.length > this.maxBody) throw tooLarge(this.maxBody);
-    const identity = caller === "none" ? "" : await identityOf(() => caller.call(rules, of), this.cluster.warn);
-    return { readings, identity };
+    const identity = caller === "none" ? "" : await requireCallerIdentity(() => caller.call(rules, of), this.cluster.warn);
+    return { keyDecodings, identity };
   }
 
   /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-  private async admit(request: Incoming, of: R, { readings, identity }: Sender, correlationId: string, span?: Span): Promise<Run | Outgoing> {
-    const { rules } = this, keepSentKey = rules.keepSentKey ?? !isCredential(identity, request.headers, this.keyHeader);
+  private async claimOrReplay(request: Incoming, of: R, { keyDecodings, identity }: KeyAndCaller, correlationId: string, span?: CallSpan): Promise<Run | Outgoing> {
+    const { rules } = this, keepSentKey = rules.keepSentKey ?? !identityLooksLikeCredential(identity, request.headers, this.keyHeader);
     const call = {
-      correlationId, sentKey: keepSentKey ? readings[readings.length - 1] : undefined, // as UTF-8, if it is
-      operation: await operationOf(request.method, request.path),
-      request: await digested(request, this.cluster.warn), formerRequest: () => formerlyDigested(request),
-      ttl: rules.ttl, lease: rules.lease ?? LEASE, redriveFor: rules.redriveFor,
-      idOptional: effectHeaderOf(rules) === this.keyHeader, // without an id the handler still gets the caller's key
+      correlationId, sentKey: keepSentKey ? keyDecodings[keyDecodings.length - 1] : undefined, // as UTF-8, if it is
+      operation: await httpOperationName(request.method, request.path),
+      request: await requestDigestInput(request, this.cluster.warn), formerRequest: () => legacyRequestDigestInput(request),
+      ttl: rules.ttl, lease: rules.lease ?? DEFAULT_LEASE, redriveFor: rules.redriveFor,
+      idOptional: effectIdHeaderName(rules) === this.keyHeader, // without an id the handler still gets the caller's key
     };
     for (let tries = 1; ; tries++) {
-      const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await addressOf(readings, identity, policy);
+      const policy = await this.policyCache.get(), { key, formerKeys, hashes, keyBornMs } = await deriveStoredKeys(keyDecodings, identity, policy);
       const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
       // With shared keys, a question about this caller could settle the attempt of another.
-      const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
-      const wait = this.heldBy(runOf(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
+      const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: keyDecodings[0], caller: identity } } : undefined;
+      const wait = this.isKeyHeldByOuterGuard(runOfRequest(of), key) || (await this.isKeyHeldByGateway(request, key)) ? 0 : rules.wait;
       try {
-        return await this.claim(request, merged(call, { key, more, probe, wait }), hashes, policy, span);
+        return await this.claimTryingPathAndHashVariants(request, merged(call, { key, more, probe, wait }), hashes, policy, span);
       } catch (e) {
         if ((e as Refused).code !== "idempotency_caller_changed" || tries === 3) throw e;
-        this.policies.forget(policy);
+        this.policyCache.invalidate(policy);
       }
     }
   }
 
   /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
-  private async claim(request: Incoming, call: Claim, hashes: (string | undefined)[], policy: Policy, span?: Span): Promise<Run | Outgoing> {
-    let { operation } = call, claimed: Claimed | undefined, conflict: Conflict | undefined, spellings: string[] = [];
+  private async claimTryingPathAndHashVariants(request: Incoming, call: ClaimRequest, hashes: (string | undefined)[], policy: Policy, span?: CallSpan): Promise<Run | Outgoing> {
+    let { operation } = call, claimed: ClaimResult | undefined, conflict: Conflict | undefined, spellings: string[] = [];
     while (!claimed) {
       try {
         claimed = await this.cluster.claim(merged(call, { operation, more: merged(call.more ?? {}, { credentialHash: hashes[0] }) }), span);
@@ -210,31 +210,31 @@ export class Guard<R> {
         }
         if (!(e instanceof Conflict)) throw e;
         if (!conflict && e.detail.includes("operation")) {
-          spellings = await otherOperations(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
+          spellings = await alternativeOperationNames(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
         }
         conflict ??= e;
         operation = spellings.shift();
-        if (operation === undefined) throw withHintOfHost(conflict, request);
+        if (operation === undefined) throw addHostHintToConflict(conflict, request);
       }
     }
     if ("hold" in claimed) return new Run(this, this.client.cluster, claimed.hold, policy, request);
-    const { record, response } = claimed, answer = replay(record, response);
+    const { record, response } = claimed, answer = buildReplayResponse(record, response);
     if (!answer) throw new Refused("idempotency_duplicate", `the key has an outcome (${record.status}), but no response was stored to replay`, { key: record.key, record });
-    const target = redirectedTo(request, answer);
-    if (conflict && target !== undefined && samePath(target, request.path)) throw conflict; // its replay would loop
-    return this.rules.onOmitted === "refuse" && header(answer.headers, OMITTED) ? this.refuseOmitted(record, answer.status, call) : answer;
+    const target = redirectTargetPath(request, answer);
+    if (conflict && target !== undefined && isEquivalentPath(target, request.path)) throw conflict; // its replay would loop
+    return this.rules.onOmitted === "refuse" && header(answer.headers, OMITTED_HEADER) ? this.refuseReplayWithoutBody(record, answer.status, call) : answer;
   }
 
-  private refuseOmitted(record: KeyRecord, status: number, { correlationId = "" }: Claim): Outgoing {
+  private refuseReplayWithoutBody(record: KeyRecord, status: number, { correlationId = "" }: ClaimRequest): Outgoing {
     const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
-    const answer = this.refusal(new Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
-    answer.headers.push([OMITTED, "true"]);
+    const answer = this.refusalResponse(new Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
+    answer.headers.push([OMITTED_HEADER, "true"]);
     return answer;
   }
 }
 
 /** Appends to the detail of a conflict that its cause may be the Host. */
-function withHintOfHost(conflict: Conflict, { headers }: Incoming): Conflict {
-  if (!conflict.detail.includes("another request") || !comparedHost(headers)) return conflict;
+function addHostHintToConflict(conflict: Conflict, { headers }: Incoming): Conflict {
+  if (!conflict.detail.includes("another request") || !hostForDigest(headers)) return conflict;
   return new Conflict(conflict.code, `${conflict.detail}; the Host header is compared too, so a retry must use the same name and port`, conflict);
 }

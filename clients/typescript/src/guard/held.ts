@@ -1,15 +1,15 @@
-import { concat, utf8 } from "../bytes.js";
+import { concat, toUtf8 } from "../bytes.js";
 import { nodeBuffer, override } from "../platform.js";
-import { Fields, Outgoing, declaredLength, headerName, lines, without } from "./message.js";
+import { Fields, Outgoing, declaredLength, headerName, headerValues, without } from "./message.js";
 import { FOR_THE_GUARD } from "./record.js";
 
 type Method = (...args: unknown[]) => unknown;
 
 const HELD = Symbol();
-const SETTERS = ["setHeader", "appendHeader", "removeHeader"] as const;
+const HEADER_SETTERS = ["setHeader", "appendHeader", "removeHeader"] as const;
 
 /** What is used of Node's ServerResponse. */
-export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | "addTrailers" | (typeof SETTERS)[number], Method> {
+export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | "addTrailers" | (typeof HEADER_SETTERS)[number], Method> {
   /** The innermost guard that holds it. */
   [HELD]?: Held;
   statusCode: number;
@@ -39,7 +39,7 @@ function trailersOf({ _trailer: text }: NodeResponse): Fields | undefined {
 
 export function setFields(response: NodeResponse, fields: Fields): void {
   for (const [name] of fields) {
-    const values = lines(fields, name);
+    const values = headerValues(fields, name);
     response.setHeader(name, values.length === 1 ? values[0] : values);
   }
 }
@@ -54,39 +54,39 @@ export class Held {
   private resolve!: (answer: Outgoing) => void;
   private reject!: (error: unknown) => void;
   private head?: { status: number; message: string; headers: Fields };
-  private readonly parts: Uint8Array[] = [];
+  private readonly chunks: Uint8Array[] = [];
   private size = 0;
   private body?: Uint8Array; // set when the answer is complete
   private ended = false;
   private released = false;
-  private readonly write: Method;
-  private readonly end: Method;
-  private readonly undo: (() => void)[] = [];
-  private afterwards?: () => void;
+  private readonly originalWrite: Method;
+  private readonly originalEnd: Method;
+  private readonly restoreSteps: (() => void)[] = [];
+  private afterRelease?: () => void;
 
   constructor(private readonly response: NodeResponse) {
     this.answer = new Promise((resolve, reject) => ([this.resolve, this.reject] = [resolve, reject]));
     const { write, end, writeHead } = response;
-    [this.write, this.end] = [write.bind(response), end.bind(response)];
-    this.undo.push(() => (response.writeHead = writeHead)); // hooks of inner middleware have run
-    this.replace("writeHead", (status, ...more) => this.writeHead(Number(status), more));
-    this.replace("flushHeaders", () => this.take([]));
-    this.replace("write", (...args) => {
-      this.take(args);
+    [this.originalWrite, this.originalEnd] = [write.bind(response), end.bind(response)];
+    this.restoreSteps.push(() => (response.writeHead = writeHead)); // hooks of inner middleware have run
+    this.overrideResponseMethod("writeHead", (status, ...more) => this.writeHead(Number(status), more));
+    this.overrideResponseMethod("flushHeaders", () => this.bufferChunk([]));
+    this.overrideResponseMethod("write", (...args) => {
+      this.bufferChunk(args);
       for (const done of args) if (typeof done === "function") queueMicrotask(() => done());
       return true;
     });
-    this.replace("end", (...args) => {
+    this.overrideResponseMethod("end", (...args) => {
       if (this.head && !this.body && response.statusCode >= 500 && response.statusCode !== this.head.status) this.fail(new Error("the handler failed in the middle of its response"));
-      this.take(args);
+      this.bufferChunk(args);
       for (const done of args) if (typeof done === "function") response.once("finish", () => done());
       this.ended = true;
-      this.finish();
+      this.completeBufferedResponse();
       return response;
     });
-    for (const name of SETTERS) {
+    for (const name of HEADER_SETTERS) {
       const set = response[name];
-      this.replace(name, (...args) => {
+      this.overrideResponseMethod(name, (...args) => {
         if (!this.head) return set.apply(response, args);
         if (this.body) return response; // an error could end the process before the answer is recorded
         throw Object.assign(new Error("Cannot set headers after they are sent to the client"), { code: "ERR_HTTP_HEADERS_SENT" });
@@ -94,9 +94,9 @@ export class Held {
     }
     const outer = response[HELD];
     response[HELD] = this;
-    this.undo.push(() => (response[HELD] = outer ?? this));
-    this.pretend("headersSent", Held.headersSent);
-    this.pretend("writableEnded", Held.writableEnded);
+    this.restoreSteps.push(() => (response[HELD] = outer ?? this));
+    this.overrideResponseGetter("headersSent", Held.headersSent);
+    this.overrideResponseGetter("writableEnded", Held.writableEnded);
   }
 
   // All responses share these. Getters of their own would keep each alive until V8's next full collection.
@@ -120,39 +120,39 @@ export class Held {
   /** Sends the complete answer, with more headers. */
   release(more: Fields): void {
     const { response, head, body } = this;
-    this.restore();
+    this.restoreOriginalResponse();
     try {
       Object.assign(response, { statusCode: head?.status, statusMessage: head?.message });
       for (const name of FOR_THE_GUARD) response.removeHeader(name);
       setFields(response, more);
-      (this.ended ? this.end : this.write)(body && (nodeBuffer()?.from(body) ?? body));
+      (this.ended ? this.originalEnd : this.originalWrite)(body && (nodeBuffer()?.from(body) ?? body));
     } finally {
-      this.afterwards?.();
+      this.afterRelease?.();
     }
   }
 
   /** Closes the connection, so that the caller notices that the answer is incomplete. */
   abort(): void {
     this.response.destroy();
-    this.restore();
-    this.afterwards?.();
+    this.restoreOriginalResponse();
+    this.afterRelease?.();
   }
 
-  private restore(): void {
+  private restoreOriginalResponse(): void {
     this.released = true;
-    for (const step of this.undo) step();
+    for (const step of this.restoreSteps) step();
   }
 
   /** Replaces a method until the release. It is not put back, because inner middleware may have wrapped it. */
-  private replace(name: "write" | "end" | "writeHead" | "flushHeaders" | (typeof SETTERS)[number], by: Method): void {
+  private overrideResponseMethod(name: "write" | "end" | "writeHead" | "flushHeaders" | (typeof HEADER_SETTERS)[number], replacement: Method): void {
     const { response } = this, original = response[name];
-    if (original) override(response, name, (...args) => (this.released ? original.apply(response, args) : by(...args)));
+    if (original) override(response, name, (...args) => (this.released ? original.apply(response, args) : replacement(...args)));
   }
 
-  private pretend(name: string, get: () => boolean): void {
+  private overrideResponseGetter(name: string, get: () => boolean): void {
     const { response } = this, before = Object.getOwnPropertyDescriptor(response, name);
     Object.defineProperty(response, name, { configurable: true, get });
-    this.undo.push(() => (before ? Object.defineProperty(response, name, before) : Reflect.deleteProperty(response, name)));
+    this.restoreSteps.push(() => (before ? Object.defineProperty(response, name, before) : Reflect.deleteProperty(response, name)));
   }
 
   private writeHead(status: number, more: unknown[]): NodeResponse {
@@ -169,37 +169,37 @@ export class Held {
     return response;
   }
 
-  private take([chunk, encoding]: unknown[]): void {
+  private bufferChunk([chunk, encoding]: unknown[]): void {
     if (this.body) return;
     let bytes: Uint8Array = new Uint8Array();
-    if (typeof chunk === "string") bytes = nodeBuffer()?.from(chunk, typeof encoding === "string" ? encoding : "utf8") ?? utf8(chunk);
+    if (typeof chunk === "string") bytes = nodeBuffer()?.from(chunk, typeof encoding === "string" ? encoding : "utf8") ?? toUtf8(chunk);
     else if (ArrayBuffer.isView(chunk)) bytes = new Uint8Array(chunk as Uint8Array); // a copy: the writer may reuse it
     else if (chunk && typeof chunk !== "function") throw new TypeError("a response chunk must be a string, a Buffer or a Uint8Array");
     if (!this.head) this.response.writeHead(this.response.statusCode); // as Node does, for hooks of inner middleware
-    this.parts.push(bytes);
+    this.chunks.push(bytes);
     this.size += bytes.length;
-    if (this.size >= (declaredLength(this.head?.headers ?? []) ?? Infinity)) this.finish();
+    if (this.size >= (declaredLength(this.head?.headers ?? []) ?? Infinity)) this.completeBufferedResponse();
   }
 
-  private finish(): void {
+  private completeBufferedResponse(): void {
     if (this.body || !this.head) return;
     const { status, headers } = this.head;
-    this.body = concat(this.parts.splice(0)).subarray(0, declaredLength(headers));
-    this.keepOpen();
-    const last = declaredLength(headers) === undefined ? trailersOf(this.response) : undefined, trailers = last && [...new Set(last.map(([name]) => name))];
-    this.resolve(last && trailers ? { status, headers: [...without(headers, trailers), ...last], body: this.body, trailers } : { status, headers, body: this.body });
+    this.body = concat(this.chunks.splice(0)).subarray(0, declaredLength(headers));
+    this.deferSocketDestroy();
+    const trailerFields = declaredLength(headers) === undefined ? trailersOf(this.response) : undefined, trailers = trailerFields && [...new Set(trailerFields.map(([name]) => name))];
+    this.resolve(trailerFields && trailers ? { status, headers: [...without(headers, trailers), ...trailerFields], body: this.body, trailers } : { status, headers, body: this.body });
   }
 
   /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
-  private keepOpen(): void {
+  private deferSocketDestroy(): void {
     const { socket } = this.response;
     if (!socket) return;
     const { destroy } = socket;
     override(socket, "destroy", (error) => {
       if (error || this.released) return destroy.call(socket, error);
-      this.afterwards = () => setTimeout(() => socket.destroy());
+      this.afterRelease = () => setTimeout(() => socket.destroy());
       return socket;
     });
-    this.undo.push(() => (socket.destroy = destroy));
+    this.restoreSteps.push(() => (socket.destroy = destroy));
   }
 }

@@ -21,12 +21,12 @@ const watched = new WeakSet<object>(); // applications, and the prototypes of th
  * Calls `see` with each error of the application before any error handler gets it. Layers are not
  * inserted, because that would shift the position of the requests that are under way.
  */
-export function watchErrors(app: Application | undefined, see: (error: unknown, request: object) => void): void {
+export function watchErrors(app: Application | undefined, onError: (error: unknown, request: object) => void): void {
   if (!app || watched.has(app)) return;
   watched.add(app);
-  if (app.parent) return watchErrors(app.parent, see);
+  if (app.parent) return watchErrors(app.parent, onError);
   app.use?.((error, request, _response, next) => { // for the default error handler, which is no layer
-    see(error, request);
+    onError(error, request);
     next(error);
   });
   const layer = (app._router ?? app.router)?.stack?.[0], shared = layer && Object.getPrototypeOf(layer);
@@ -35,7 +35,7 @@ export function watchErrors(app: Application | undefined, see: (error: unknown, 
   watched.add(shared);
   const handle: ErrorHandler = shared[name];
   shared[name] = function (this: unknown, error: unknown, request: object, response: unknown, next: Next): unknown {
-    see(error, request);
+    onError(error, request);
     return handle.call(this, error, request, response, next);
   };
 }

@@ -1,5 +1,5 @@
 // The body of a request in Express: as a parser left it, or read here and put back.
-import { concat, utf8 } from "../bytes.js";
+import { concat, toUtf8 } from "../bytes.js";
 import { canonical } from "../canonical.js";
 import { Refused } from "../errors.js";
 import { override, sleep } from "../platform.js";
@@ -48,9 +48,9 @@ export interface NodeRequest {
  * it as soon as the socket has ended, which is before the request is destroyed.
  */
 export const bodyLost = (request: NodeRequest): boolean =>
-  unread(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
+  hasUnreadBody(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
 
-const unread = (request: NodeRequest): boolean => Boolean(request[BYTES]) && !request.readableEnded;
+const hasUnreadBody = (request: NodeRequest): boolean => Boolean(request[BYTES]) && !request.readableEnded;
 
 /**
  * Keeps a body that was put back readable after a hang-up, until it is read or `answer` settles.
@@ -59,25 +59,25 @@ const unread = (request: NodeRequest): boolean => Boolean(request[BYTES]) && !re
  */
 export function keepBody(request: NodeRequest, answer: Promise<unknown>): void {
   const { socket, destroy } = request;
-  if (!socket || request[KEPT] || !unread(request)) return;
+  if (!socket || request[KEPT] || !hasUnreadBody(request)) return;
   if (!socket[KEPT] && Object.hasOwn(socket, "readable")) return; // an adapter's imitation of a socket
-  let putOff: (() => void) | undefined;
+  let deferredDestroy: (() => void) | undefined;
   request[KEPT] = true;
   override(request, "destroy", (error) => {
     if (!request[KEPT] || !socket.destroyed) return destroy.call(request, error);
-    putOff ??= () => destroy.call(request, error);
+    deferredDestroy ??= () => destroy.call(request, error);
     return request;
   });
   socket[KEPT] = (socket[KEPT] ?? 0) + 1;
   Object.defineProperty(socket, "readable", { configurable: true, writable: true, value: true });
-  const end = (): void => {
+  const stopKeepingBody = (): void => {
     if (!request[KEPT]) return;
     request[KEPT] = false;
     if (!--socket[KEPT]!) delete socket.readable;
-    if (!request.readableEnded) putOff?.(); // a stream that has ended destroys itself, without an error
+    if (!request.readableEnded) deferredDestroy?.(); // a stream that has ended destroys itself, without an error
   };
-  request.on("end", end);
-  answer.then(end, end);
+  request.on("end", stopKeepingBody);
+  answer.then(stopKeepingBody, stopKeepingBody);
 }
 
 export async function bodyOf(request: NodeRequest, limit: number): Promise<Pick<Incoming, "body" | "json">> {
@@ -90,21 +90,21 @@ export async function bodyOf(request: NodeRequest, limit: number): Promise<Pick<
   if (ArrayBuffer.isView(body)) return { body: body as Uint8Array };
   if (request.readableEnded === false && !request.readableDidRead && !request.readableFlowing && !request.readableEncoding) {
     if (length > limit) throw tooLarge(limit);
-    return { body: (request[BYTES] = await peek(request, limit)) };
+    return { body: (request[BYTES] = await peekWholeBody(request, limit)) };
   }
   if (request.complete === false && request.destroyed) throw cutBody();
-  if (!parsedWhole(request)) {
+  if (!isBodyFullyParsed(request)) {
     throw new TypeError("onced: the body was read, and request.body does not have all of it: put idempotent() before the middleware that reads it, such as multer");
   }
   try {
     // Bodies with the same value are the same request, because the handler sees only the value.
-    return { body: utf8(typeof body === "string" ? body : canonical(body)), json: body };
+    return { body: toUtf8(typeof body === "string" ? body : canonical(body)), json: body };
   } catch (e) {
     throw new Refused("invalid_request", messageOf(e));
   }
 }
 
-function parsedWhole(request: NodeRequest): boolean {
+function isBodyFullyParsed(request: NodeRequest): boolean {
   const { body, headers } = request, type = headers["content-type"] ?? "";
   if (body === undefined || request.complete === false) return false;
   if (!isObject(body)) return true;
@@ -115,29 +115,29 @@ function parsedWhole(request: NodeRequest): boolean {
 }
 
 /** Reads the whole body, and puts it back before the stream ends. */
-async function peek(request: NodeRequest, limit: number): Promise<Uint8Array> {
+async function peekWholeBody(request: NodeRequest, limit: number): Promise<Uint8Array> {
   if (request.headers["transfer-encoding"]) await sleep(0); // it may be empty, and then listening would end it
   if (request.destroyed) throw cutBody();
   if (request.complete && !request.readableLength && !request.headers["content-length"]) return new Uint8Array();
   return new Promise((resolve, reject) => {
     const parts: Uint8Array[] = [];
     let size = 0;
-    const look = (): void => {
+    const readAvailableChunks = (): void => {
       while (request.readableLength && !request.destroyed) {
         const part = request.read();
         parts.push(part);
         size += part.length;
       }
       if (!request.complete && !request.destroyed && size <= limit) return;
-      request.off("readable", look);
-      request.off("close", look);
+      request.off("readable", readAvailableChunks);
+      request.off("close", readAvailableChunks);
       if (request.destroyed) return reject(cutBody());
       if (size > limit) return reject(tooLarge(limit));
       const bytes = concat(parts);
       request.unshift(bytes);
       resolve(bytes);
     };
-    request.on("readable", look);
-    request.on("close", look);
+    request.on("readable", readAvailableChunks);
+    request.on("close", readAvailableChunks);
   });
 }

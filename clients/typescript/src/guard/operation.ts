@@ -2,54 +2,54 @@
 import { digest } from "../canonical.js";
 import { Incoming, Outgoing, header } from "./message.js";
 
-export async function operationOf(method: string, path: string): Promise<string> {
+export async function httpOperationName(method: string, path: string): Promise<string> {
   const name = `${method.toUpperCase()} ${path}`;
   return /^[ -~]{0,128}$/.test(name) ? name : `${method.toUpperCase()} ${await digest(name)}`;
 }
 
 /** Returns one spelling for all escapings of a path. An escaped slash stays different from a slash. */
-function normal(path: string, escaped = /[^\w$&+,.:;=@~-]/g): string {
+function normalizePathEscaping(path: string, escaped = /[^\w$&+,.:;=@~-]/g): string {
   return path.split("/").map((segment) => segment
     .replace(/%([\da-f]{2})/gi, (_, code) => String.fromCharCode(parseInt(code, 16)))
     .replace(escaped, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase().padStart(2, "0")}`)).join("/");
 }
 
-const otherSlash = (path: string): string => (path.endsWith("/") ? path.slice(0, -1) : `${path}/`);
+const toggleTrailingSlash = (path: string): string => (path.endsWith("/") ? path.slice(0, -1) : `${path}/`);
 
-export const samePath = (a: string, b: string): boolean => [normal(a), otherSlash(normal(a))].includes(normal(b));
+export const isEquivalentPath = (a: string, b: string): boolean => [normalizePathEscaping(a), toggleTrailingSlash(normalizePathEscaping(a))].includes(normalizePathEscaping(b));
 
 /**
  * Returns other names that the request's operation may be recorded under. `stored` is the
  * record's, if it can be read. Without it, or if it is a digest, the usual spellings are guessed.
  */
-export async function otherOperations({ method, path }: Incoming, stored?: string): Promise<string[]> {
+export async function alternativeOperationNames({ method, path }: Incoming, stored?: string): Promise<string[]> {
   const prefix = `${method.toUpperCase()} `;
-  if (stored?.startsWith(prefix) && samePath(stored.slice(prefix.length), path)) return [stored];
-  const usual = [path, normal(path), normal(path, /[^\w.~-]/g), normal(path, /[^\w$&+,.:;=@~!'()*-]/g)];
-  const spellings = new Set(usual.flatMap((spelling) => [spelling, otherSlash(spelling)]));
+  if (stored?.startsWith(prefix) && isEquivalentPath(stored.slice(prefix.length), path)) return [stored];
+  const usual = [path, normalizePathEscaping(path), normalizePathEscaping(path, /[^\w.~-]/g), normalizePathEscaping(path, /[^\w$&+,.:;=@~!'()*-]/g)];
+  const spellings = new Set(usual.flatMap((spelling) => [spelling, toggleTrailingSlash(spelling)]));
   spellings.delete(path);
-  const names = await Promise.all([...spellings].map((spelling) => operationOf(method, spelling)));
+  const names = await Promise.all([...spellings].map((spelling) => httpOperationName(method, spelling)));
   return names.filter((name) => stored === undefined || name === stored);
 }
 
 /** Returns the path that a 301, 307 or 308 leads to, if it changes neither host nor query. */
-export function redirectedTo(request: Incoming, answer: Outgoing): string | undefined {
-  const location = header(answer.headers, "Location");
-  if (![301, 307, 308].includes(answer.status) || !location) return undefined;
+export function redirectTargetPath(request: Incoming, response: Outgoing): string | undefined {
+  const location = header(response.headers, "Location");
+  if (![301, 307, 308].includes(response.status) || !location) return undefined;
   try {
     const from = new URL(`http://${header(request.headers, "Host") || "localhost"}${request.path}?${request.query}`), to = new URL(location, from);
-    const ours = [from.host, header(request.headers, "X-Forwarded-Host"), request.host].includes(to.host);
-    return ours && to.search === from.search ? to.pathname : undefined;
+    const sameHost = [from.host, header(request.headers, "X-Forwarded-Host"), request.host].includes(to.host);
+    return sameHost && to.search === from.search ? to.pathname : undefined;
   } catch {
     return undefined;
   }
 }
 
 /** Reports whether an answer only asks for the same request with or without the final slash. */
-export function isSlashRedirect(request: Incoming, answer: Outgoing): boolean {
-  const to = redirectedTo(request, answer);
+export function isTrailingSlashRedirect(request: Incoming, response: Outgoing): boolean {
+  const to = redirectTargetPath(request, response);
   // Clients follow a 301 with GET, so a handler may send it after its effect.
-  return answer.status !== 301 && to !== undefined && normal(to) === otherSlash(normal(request.path));
+  return response.status !== 301 && to !== undefined && normalizePathEscaping(to) === toggleTrailingSlash(normalizePathEscaping(request.path));
 }
 
 /** Guesses the route of a path. A segment with a digit is taken for an id, unless it is a version. */

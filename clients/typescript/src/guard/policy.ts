@@ -2,80 +2,80 @@ import type { Cluster, Namespace } from "../cluster.js";
 import { Refused } from "../errors.js";
 import { now } from "../platform.js";
 
-const POLICY_AGE = 30_000; // ms
+const MAX_POLICY_AGE = 30_000; // ms
 
 /** What a guard needs to know of its namespace. */
 export interface Policy {
   /** The caller rule: the guard's own, or "" if callers share their keys. */
-  rule: string;
+  callerRule: string;
   epoch?: number;
-  formers: string[];
+  formerRules: string[];
   /** The bytes of a recorded answer. */
-  limit: number;
+  maxResponseBytes: number;
   /** A key whose lease has ended runs again. */
-  reruns: boolean;
+  rerunsOnLeaseExpiry: boolean;
 }
 
 /**
  * Keeps the last policy, so that replays go on without a quorum. An old one is safe: a reserve
  * names its epoch, and is refused if the caller rule has changed.
  */
-export class Policies {
-  private known?: Policy;
-  private asking?: Promise<Policy>;
-  private asked = 0;
+export class PolicyCache {
+  private cached?: Policy;
+  private fetching?: Promise<Policy>;
+  private fetchedAt = 0;
 
-  constructor(private readonly cluster: Cluster, private readonly own: "none" | "function") {}
+  constructor(private readonly cluster: Cluster, private readonly ownRule: "none" | "function") {}
 
   async get(): Promise<Policy> {
-    if (this.known && now() - this.asked < POLICY_AGE) return this.known;
-    if (!this.asking) {
-      this.asking = this.agree().then((policy) => (this.known = policy)).finally(() => {
-        this.asking = undefined;
-        this.asked = now();
+    if (this.cached && now() - this.fetchedAt < MAX_POLICY_AGE) return this.cached;
+    if (!this.fetching) {
+      this.fetching = this.fetchAndCheckCallerRule().then((policy) => (this.cached = policy)).finally(() => {
+        this.fetching = undefined;
+        this.fetchedAt = now();
       });
-      this.cluster.start(this.asking);
+      this.cluster.start(this.fetching);
     }
-    return this.known ?? this.asking;
+    return this.cached ?? this.fetching;
   }
 
   /** Discards a policy that the cluster has called out of date. */
-  forget(policy: Policy): void {
-    if (this.known === policy) this.known = undefined;
+  invalidate(policy: Policy): void {
+    if (this.cached === policy) this.cached = undefined;
   }
 
   /** Makes sure that the guard forms keys as its namespace says. Otherwise a retry could run again. */
-  private async agree(): Promise<Policy> {
-    const { cluster, own } = this;
-    const { name, policy, callerEpoch, formerCallers } = await this.propose(await cluster.namespace());
-    const rule = policy.caller ?? "", formers = formerCallers ?? [], command = `onced ns set ${name} --caller ${own}`;
-    const foreign = [rule, ...formers].find((other) => !["", "none", own].includes(other)), differs = rule && rule !== own;
+  private async fetchAndCheckCallerRule(): Promise<Policy> {
+    const { cluster, ownRule } = this;
+    const { name, policy, callerEpoch, formerCallers } = await this.setCallerRuleIfUnset(await cluster.namespace());
+    const callerRule = policy.caller ?? "", formerRules = formerCallers ?? [], command = `onced ns set ${name} --caller ${ownRule}`;
+    const foreign = [callerRule, ...formerRules].find((other) => !["", "none", ownRule].includes(other)), differs = callerRule && callerRule !== ownRule;
     if (foreign) {
-      cluster.warn(`namespace ${name} names records by the caller rule "${foreign}", so this service with "${own}" would run their retries again. `
+      cluster.warn(`namespace ${name} names records by the caller rule "${foreign}", so this service with "${ownRule}" would run their retries again. `
         + "Serve it by that rule while it has such records, or use another namespace");
     }
-    if (differs && !foreign) cluster.warn(`namespace ${name} identifies callers by "${rule}", and this service by "${own}": use another namespace, or ${command}`);
+    if (differs && !foreign) cluster.warn(`namespace ${name} identifies callers by "${callerRule}", and this service by "${ownRule}": use another namespace, or ${command}`);
     if (foreign || differs) {
       throw new Refused("idempotency_unavailable", "the service and its namespace identify callers in different ways; nothing was run");
     }
-    if (!rule) cluster.warn(`namespace ${name} has no caller rule, so callers share their keys. If no other guard depends on that: ${command}`);
-    return { rule, formers, epoch: callerEpoch || undefined, limit: policy.maxResponseBytes || 1 << 16, reruns: policy.onLeaseExpiry === "rerun" };
+    if (!callerRule) cluster.warn(`namespace ${name} has no caller rule, so callers share their keys. If no other guard depends on that: ${command}`);
+    return { callerRule, formerRules, epoch: callerEpoch || undefined, maxResponseBytes: policy.maxResponseBytes || 1 << 16, rerunsOnLeaseExpiry: policy.onLeaseExpiry === "rerun" };
   }
 
   /** Writes the guard's rule into a namespace that has none, unless another guard may serve without one. */
-  private async propose(told: Namespace): Promise<Namespace> {
-    if (told.policy.caller || told.callerInUse) return told;
+  private async setCallerRuleIfUnset(namespace: Namespace): Promise<Namespace> {
+    if (namespace.policy.caller || namespace.callerInUse) return namespace;
     try {
       // "none" would stop a gateway from comparing credentials, so it needs proof that there is none.
-      if (this.own === "none" && (told.callerInUse === undefined || !(await this.empty()))) return told;
-      return await this.cluster.namespace({ caller: this.own }, told.version);
+      if (this.ownRule === "none" && (namespace.callerInUse === undefined || !(await this.isNamespaceEmpty()))) return namespace;
+      return await this.cluster.namespace({ caller: this.ownRule }, namespace.version);
     } catch (e) {
       if (!["idempotency_stale_version", "forbidden"].includes((e as Refused).code)) throw e;
       return this.cluster.namespace();
     }
   }
 
-  private empty(): Promise<boolean> {
+  private isNamespaceEmpty(): Promise<boolean> {
     return this.cluster.nodes.call({ op: "records?limit=1", method: "GET", deadline: now() + this.cluster.budget }, ({ body }) => body.records?.length === 0 && !body.nextCursor);
   }
 }

@@ -1,17 +1,17 @@
 // Answers as they are recorded. The forms are those of the gateway.
-import { base64, byName, fromLatin1, fromUtf8, grouped, latin1, ungrouped, utf8 } from "../bytes.js";
-import { memberText } from "../jsontext.js";
+import { toBase64, sortPairsByName, fromLatin1, fromUtf8, toSpacedBase64, toLatin1, fromSpacedBase64, toUtf8 } from "../bytes.js";
+import { rawJsonMember } from "../jsontext.js";
 import { Members, isObject } from "../tags.js";
 import type { KeyRecord } from "../types.js";
-import { Fields, HEADER_NAME, Outgoing, asUtf8, header, headerName, without } from "./message.js";
+import { Fields, HEADER_NAME, Outgoing, decodeHeaderAsUtf8, header, headerName, without } from "./message.js";
 
 /** Headers of an answer that are meant for the guard, and do not reach the caller. */
 export const FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
-export const OMITTED = "Onced-Response-Omitted";
-export const NEVER_KEPT = [ // headers that belong to one connection, one caller or one moment
+export const OMITTED_HEADER = "Onced-Response-Omitted";
+export const UNRECORDED_HEADERS = [ // headers that belong to one connection, one caller or one moment
   "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
   "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
-  "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", OMITTED, ...FOR_THE_GUARD,
+  "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", OMITTED_HEADER, ...FOR_THE_GUARD,
 ];
 /** What the cluster redacts in a text (idem/secret_detection.go), except for JWTs. */
 const SECRET = /-----BEGIN [A-Z\d ]*PRIVATE KEY( BLOCK)?-----|(?<![A-Za-z\d])((AKIA[A-Z\d]{16}|S[A-Z2-7]{55})(?![A-Za-z\d])|gh[a-z]_[A-Za-z\d]{16}|sk_(live|test)_[A-Za-z\d])/;
@@ -23,88 +23,88 @@ function survivesRedaction(text: string | undefined): boolean {
 }
 
 /** Returns an answer in at most limit bytes of JSON, if need be without its body and headers. */
-export function record(answer: Outgoing, limit: number): Members {
-  for (const form of forms(answer, limit)) {
+export function encodeResponseForRecord(response: Outgoing, limit: number): Members {
+  for (const form of candidateResponseEncodings(response, limit)) {
     const text = JSON.stringify(form);
-    if (3 * text.length <= limit || utf8(text).length <= limit) return form;
+    if (3 * text.length <= limit || toUtf8(text).length <= limit) return form;
   }
-  return { status: answer.status, headers: [] };
+  return { status: response.status, headers: [] };
 }
 
 /** Reports whether a recorded response lacks its body. */
 export const lacksBody = (recorded: Members): boolean => !("body" in recorded || "bodyBase64" in recorded);
 
 /** Yields the forms of an answer, the preferred one first. */
-function* forms({ status, headers, body, trailers }: Outgoing, limit: number): Generator<Members> {
+function* candidateResponseEncodings({ status, headers, body, trailers }: Outgoing, limit: number): Generator<Members> {
   const perConnection = header(headers, "Connection").split(",").map((name) => headerName(name.trim()));
-  const kept = byName(without(headers, [...NEVER_KEPT, ...perConnection]));
+  const kept = sortPairsByName(without(headers, [...UNRECORDED_HEADERS, ...perConnection]));
   if (trailers?.length) kept.push(["Trailer", trailers.join(", ")]);
-  const head = { status, headersBase64: kept.map(([name, value]) => grouped(latin1(`${name}: ${value}`))) };
-  if (body.length <= limit) yield { status, headersBase64: head.headersBase64, bodyBase64: grouped(body) };
-  const texts = kept.map(([name, value]) => [name, asUtf8(value)]);
+  const head = { status, headersBase64: kept.map(([name, value]) => toSpacedBase64(toLatin1(`${name}: ${value}`))) };
+  if (body.length <= limit) yield { status, headersBase64: head.headersBase64, bodyBase64: toSpacedBase64(body) };
+  const texts = kept.map(([name, value]) => [name, decodeHeaderAsUtf8(value)]);
   const shortHead = texts.flat().every(survivesRedaction) ? { status, headers: texts } : head;
   if (body.length <= limit) {
     const text = fromUtf8(body);
     if (survivesRedaction(text)) yield { ...shortHead, body: text };
-    const dense = base64(body);
-    yield { ...shortHead, bodyBase64: survivesRedaction(dense) ? dense : grouped(body) };
+    const dense = toBase64(body);
+    yield { ...shortHead, bodyBase64: survivesRedaction(dense) ? dense : toSpacedBase64(body) };
   }
   yield head;
   yield shortHead;
 }
 
 /** Returns the replay of a settled record, if it has an answer. `text` returns its response as JSON. */
-export function replay(settled: KeyRecord, text: () => string): Outgoing | undefined {
+export function buildReplayResponse(settled: KeyRecord, text: () => string): Outgoing | undefined {
   // A Failed that a handler threw is an answer even without a response.
   if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution)) return undefined;
-  const { status, headers, body } = recorded(settled.response) ?? resolved(settled, text());
+  const { status, headers, body } = decodeRecordedResponse(settled.response) ?? decodeResponseFromResolve(settled, text());
   const valid = headers.filter(([name, value]) => HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
-  const kept = without(valid.map(([name, value]) => [headerName(name), value]), NEVER_KEPT);
+  const kept = without(valid.map(([name, value]) => [headerName(name), value]), UNRECORDED_HEADERS);
   kept.push(["Idempotent-Replayed", "true"]);
   const trailers = header(valid, "Trailer").split(", ").filter((name) => header(kept, name));
   if (body) return trailers.length ? { status, headers: kept, body, trailers } : { status, headers: kept, body };
-  return { status, headers: [...without(kept, ["Content-Encoding"]), [OMITTED, "true"]], body: new Uint8Array() };
+  return { status, headers: [...without(kept, ["Content-Encoding"]), [OMITTED_HEADER, "true"]], body: new Uint8Array() };
 }
 
-type Kept = Omit<Outgoing, "body"> & { body?: Uint8Array };
+type StoredResponse = Omit<Outgoing, "body"> & { body?: Uint8Array };
 
 /** Tells an answer from a body that happens to have a member `status`. */
-function isAnswer(value: unknown, members: string[]): value is Members & { status: number } {
+function looksLikeHttpResponse(value: unknown, members: string[]): value is Members & { status: number } {
   return isObject(value) && typeof value.status === "number" && /^[2-5]\d\d$/.test(String(value.status))
     && Object.keys(value).every((name) => name === "status" || members.includes(name));
 }
 
 /** Reads headers that were written as text: a list of pairs, or an object. */
-function fields(told: unknown): Fields | undefined {
-  const pairs: unknown = isObject(told) ? Object.entries(told) : told ?? [];
+function decodeTextHeaders(given: unknown): Fields | undefined {
+  const pairs: unknown = isObject(given) ? Object.entries(given) : given ?? [];
   if (!Array.isArray(pairs) || !pairs.every((pair) => Array.isArray(pair) && pair.length === 2 && pair.every((part) => typeof part === "string"))) return undefined;
-  return pairs.map(([name, value]) => [headerName(name), fromLatin1(utf8(value))]);
+  return pairs.map(([name, value]) => [headerName(name), fromLatin1(toUtf8(value))]);
 }
 
 /** Reads what a guard has recorded. */
-function recorded(response: unknown): Kept | undefined {
-  if (!isAnswer(response, ["headers", "headersBase64", "body", "bodyBase64"]) || isObject(response.headers)) return undefined;
-  const { status, body, bodyBase64, headersBase64 } = response, headers = fields(response.headers);
+function decodeRecordedResponse(response: unknown): StoredResponse | undefined {
+  if (!looksLikeHttpResponse(response, ["headers", "headersBase64", "body", "bodyBase64"]) || isObject(response.headers)) return undefined;
+  const { status, body, bodyBase64, headersBase64 } = response, headers = decodeTextHeaders(response.headers);
   if (!headers || typeof (body ?? bodyBase64 ?? "") !== "string") return undefined;
   try {
     for (const line of (headersBase64 ?? []) as string[]) {
-      const [name, value = ""] = fromLatin1(ungrouped(line)).split(/: ([^]*)/);
+      const [name, value = ""] = fromLatin1(fromSpacedBase64(line)).split(/: ([^]*)/);
       headers.push([name, value]);
     }
-    return { status, headers, body: typeof body === "string" ? utf8(body) : typeof bodyBase64 === "string" ? ungrouped(bodyBase64) : undefined };
+    return { status, headers, body: typeof body === "string" ? toUtf8(body) : typeof bodyBase64 === "string" ? fromSpacedBase64(bodyBase64) : undefined };
   } catch {
     return undefined;
   }
 }
 
 /** Reads what a person or a probe has given: a whole answer, or only a body. */
-function resolved({ status: verdict, errorCode = "", response }: KeyRecord, text: string): Kept {
+function decodeResponseFromResolve({ status: verdict, errorCode = "", response }: KeyRecord, text: string): StoredResponse {
   let status = verdict === "failed" ? Number(/^http_([45]\d\d)$/.exec(errorCode)?.[1] ?? 422) : 200, headers: Fields = [];
-  if (isAnswer(response, ["headers", "body"])) {
-    const told = fields(response.headers);
-    if (told) [status, headers, text] = [response.status, told, memberText(text, "body")];
+  if (looksLikeHttpResponse(response, ["headers", "body"])) {
+    const given = decodeTextHeaders(response.headers);
+    if (given) [status, headers, text] = [response.status, given, rawJsonMember(text, "body")];
   }
-  if (text.startsWith('"')) return { status, headers, body: utf8(JSON.parse(text)) };
+  if (text.startsWith('"')) return { status, headers, body: toUtf8(JSON.parse(text)) };
   if (text && !header(headers, "Content-Type")) headers.push(["Content-Type", "application/json"]);
-  return { status, headers, body: utf8(text) };
+  return { status, headers, body: toUtf8(text) };
 }

@@ -60,24 +60,24 @@ export interface Rules<R> {
   maxBody?: number | undefined;
 }
 
-export const CHANGING = ["POST", "PUT", "PATCH", "DELETE"];
+export const MUTATING_METHODS = ["POST", "PUT", "PATCH", "DELETE"];
 
 /** Returns the guarded methods in upper case. */
-export function methodsOf<R>({ methods = CHANGING }: Rules<R>): string[] {
-  return String(methods ?? CHANGING).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? CHANGING : [method]));
+export function guardedMethods<R>({ methods = MUTATING_METHODS }: Rules<R>): string[] {
+  return String(methods ?? MUTATING_METHODS).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? MUTATING_METHODS : [method]));
 }
 
-const USUAL_HEADER = "Idempotency-Key";
+const DEFAULT_KEY_HEADER = "Idempotency-Key";
 
-export const keyHeaderOf = <R>(rules: Rules<R>): string => headerName(rules.keyHeader ?? USUAL_HEADER);
+export const keyHeaderName = <R>(rules: Rules<R>): string => headerName(rules.keyHeader ?? DEFAULT_KEY_HEADER);
 
-export const effectHeaderOf = <R>(rules: Rules<R>): string => headerName(rules.effectHeader ?? USUAL_HEADER);
+export const effectIdHeaderName = <R>(rules: Rules<R>): string => headerName(rules.effectHeader ?? DEFAULT_KEY_HEADER);
 
 /** Reports whether the effect id goes into a header in which callers send a key. */
-export const replacesKey = <R>(rules: Rules<R>): boolean => [USUAL_HEADER, keyHeaderOf(rules)].includes(effectHeaderOf(rules));
+export const effectIdReplacesKeyHeader = <R>(rules: Rules<R>): boolean => [DEFAULT_KEY_HEADER, keyHeaderName(rules)].includes(effectIdHeaderName(rules));
 
 /** Throws if the rules cannot work. */
-export function checkRules<R>(rules: Rules<R>): void {
+export function validateRules<R>(rules: Rules<R>): void {
   if (rules?.caller !== "none" && typeof rules?.caller !== "function") {
     throw new TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone');
   }
@@ -97,8 +97,8 @@ export function checkRules<R>(rules: Rules<R>): void {
     return;
   }
   if (!(ms(rules.redriveFor) >= ms("1s") && ms(rules.redriveFor) <= ms("720h"))) throw new TypeError('redriveFor: use "1s" to "720h"');
-  if (!HEADER_NAME.test(effectHeaderOf(rules))) throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is not a header name`);
-  if (rules.probe && replacesKey(rules)) {
+  if (!HEADER_NAME.test(effectIdHeaderName(rules))) throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is not a header name`);
+  if (rules.probe && effectIdReplacesKeyHeader(rules)) {
     throw new TypeError("probe: it asks about the caller's key, which redriveFor replaces: name another header in effectHeader");
   }
 }

@@ -2,24 +2,24 @@ import type { Cluster } from "../cluster.js";
 import { ms } from "../duration.js";
 import { Failed, NotStarted, Unrecorded, isVerdict } from "../errors.js";
 import type { Hold } from "../hold.js";
-import { describe, withReason } from "../naming.js";
+import { describeErrorTypes, withDoubtReason } from "../naming.js";
 import type { Attempt } from "../types.js";
 import { logError, messageOf } from "../warnings.js";
 import { Fields, Incoming, Outgoing, declaredLength, hasBody, header } from "./message.js";
-import { isSlashRedirect, routeOf } from "./operation.js";
+import { isTrailingSlashRedirect, routeOf } from "./operation.js";
 import type { Policy } from "./policy.js";
-import { lacksBody, record } from "./record.js";
+import { lacksBody, encodeResponseForRecord } from "./record.js";
 import type { SessionWarnings } from "./sessions.js";
-import type { Statuses } from "./statuses.js";
+import type { HttpStatusRules } from "./statuses.js";
 
 // Shared by all copies of this package.
-const runs = (): WeakMap<object, Run> => ((globalThis as unknown as Record<symbol, WeakMap<object, Run>>)[Symbol.for("onced.runs")] ??= new WeakMap());
+const runsByRequest = (): WeakMap<object, Run> => ((globalThis as unknown as Record<symbol, WeakMap<object, Run>>)[Symbol.for("onced.runs")] ??= new WeakMap());
 
 /** Returns the run of the nearest guard that a framework's request has passed. */
-export const runOf = (request: unknown): Run | undefined => runs().get(request as object);
+export const runOfRequest = (request: unknown): Run | undefined => runsByRequest().get(request as object);
 
 /** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
-export const attemptOf = (request: object): Attempt | undefined => runOf(request)?.hold.attempt;
+export const attemptOf = (request: object): Attempt | undefined => runOfRequest(request)?.hold.attempt;
 
 /** A request that has its claim. It decides what the handler's answer means for the key. */
 export class Run {
@@ -28,7 +28,7 @@ export class Run {
   /** An error that left the handler, and that the framework made an answer of. */
   thrown?: unknown;
   /** An error that left the handler, and that is not one of the framework's HTTP errors. */
-  private escaped?: unknown;
+  private escapedError?: unknown;
   /** Set by an inner guard that ran nothing, because this one holds its record. */
   blocksInner = false;
   /** The response was too large, and is recorded without its body. */
@@ -40,36 +40,36 @@ export class Run {
   /** A retry will get the response as a replay. */
   private isRecorded = false;
 
-  constructor(readonly guard: { readonly statuses: Statuses; readonly sessionWarnings: SessionWarnings }, readonly cluster: Cluster, readonly hold: Hold, private readonly policy: Policy, private readonly request: Incoming) {}
+  constructor(readonly guard: { readonly statuses: HttpStatusRules; readonly sessionWarnings: SessionWarnings }, readonly cluster: Cluster, readonly hold: Hold, private readonly policy: Policy, private readonly request: Incoming) {}
 
   /** Lets attemptOf and inner guards find this run by the framework's request. */
   attach(request: unknown): void {
-    if (typeof request === "object" && request !== null) runs().set(request, this);
+    if (typeof request === "object" && request !== null) runsByRequest().set(request, this);
   }
 
   /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */
   noteEscape(error: unknown): void {
-    if (!isVerdict(error)) this.escaped ??= error;
+    if (!isVerdict(error)) this.escapedError ??= error;
   }
 
   /** Says that the caller has gone, and the answer may never end. */
   hungUp(): void {
-    if (!this.policy.reruns) this.hold.abandon(); // otherwise a retry could run beside the handler
+    if (!this.policy.rerunsOnLeaseExpiry) this.hold.abandon(); // otherwise a retry could run beside the handler
   }
 
   /** Records what an answer stands for, and returns the headers that say so. */
-  async answered(answer: Outgoing): Promise<Fields> {
+  async answered(response: Outgoing): Promise<Fields> {
     const { attempt } = this.hold;
-    this.takeTtl(header(answer.headers, "Onced-Ttl"));
-    const recorded = record(answer, this.policy.limit), error = this.judge(answer, recorded);
-    if (error) withReason(error, this.reasonOf(answer));
+    this.applyTtlHeader(header(response.headers, "Onced-Ttl"));
+    const recorded = encodeResponseForRecord(response, this.policy.maxResponseBytes), error = this.errorForResponse(response, recorded);
+    if (error) withDoubtReason(error, this.doubtReasonFor(response));
     this.isRecorded = !error || (error instanceof Failed && error.response === recorded);
     this.omitted = this.isRecorded && lacksBody(recorded);
-    this.warnOfCookies(answer.headers);
-    if (this.isRecorded) this.guard.sessionWarnings.warnOfSessionHeaders(() => this.routeName(), answer.headers);
-    const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
+    this.warnOfCookies(response.headers);
+    if (this.isRecorded) this.guard.sessionWarnings.warnOfSessionHeaders(() => this.routeName(), response.headers);
+    const outcome = await (error ? this.failed(error) : this.settleOrRetryInBackground((hold) => hold.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
     const headers: Fields = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
-    if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !header(answer.headers, "Retry-After")) {
+    if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !header(response.headers, "Retry-After")) {
       headers.push(["Retry-After", String(Math.min(2 ** (attempt.redrives ?? 0), 60))]);
     }
     return headers;
@@ -87,21 +87,21 @@ export class Run {
 
   /** Records what an error stands for, and returns the outcome. */
   failed(error: unknown): Promise<string> {
-    return this.settle(async (by) => {
-      const told = await by.failWith(error);
-      if (told instanceof Unrecorded) return "unrecorded";
-      if (told instanceof NotStarted || told instanceof Failed) return told instanceof Failed ? "failed" : "released";
-      this.cluster.warn(`${told.message} (${messageOf(error)}). onced uncertain -n ${this.cluster.nodes.namespace} lists such keys`, "a key is in doubt");
+    return this.settleOrRetryInBackground(async (hold) => {
+      const outcome = await hold.failWith(error);
+      if (outcome instanceof Unrecorded) return "unrecorded";
+      if (outcome instanceof NotStarted || outcome instanceof Failed) return outcome instanceof Failed ? "failed" : "released";
+      this.cluster.warn(`${outcome.message} (${messageOf(error)}). onced uncertain -n ${this.cluster.nodes.namespace} lists such keys`, "a key is in doubt");
       return "uncertain";
     });
   }
 
-  private async settle(say: (by: Hold) => Promise<string>): Promise<string> {
-    const outcome = await say(this.hold);
+  private async settleOrRetryInBackground(sendOutcome: (hold: Hold) => Promise<string>): Promise<string> {
+    const outcome = await sendOutcome(this.hold);
     if (outcome === "unrecorded") {
       const { cluster } = this, { key, token } = this.hold.attempt;
       cluster.warn(`${key}: the outcome is not recorded yet; trying again in the background`, outcome);
-      cluster.start(say(this.hold.through(cluster)).then((again) => {
+      cluster.start(sendOutcome(this.hold.through(cluster)).then((again) => {
         if (again !== "unrecorded" || cluster.backlog.has(key, token)) return;
         logError(`the outcome of ${key} (fencing token ${token}) could not be recorded: check the record, and settle it with onced resolve -n ${cluster.nodes.namespace}`);
       }));
@@ -110,8 +110,8 @@ export class Run {
   }
 
   /** Returns undefined if the answer commits, otherwise the error that it stands for. */
-  private judge(answer: Outgoing, recorded: unknown): Error | undefined {
-    const { status, headers } = answer, { thrown } = this;
+  private errorForResponse(response: Outgoing, recorded: unknown): Error | undefined {
+    const { status, headers } = response, { thrown } = this;
     const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
     if (this.blocksInner && status === 409) {
       this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
@@ -119,9 +119,9 @@ export class Run {
     }
     // An error handler that answers with a success may have done the work in another way.
     if (isVerdict(thrown) && !success) return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
-    if (this.isCut(answer)) return new Error("the response ended before its Content-Length");
-    if (this.escaped !== undefined && (refusal || isSlashRedirect(this.request, answer))) {
-      const name = (this.escaped as object).constructor?.name ?? "an error";
+    if (this.isBodyTruncated(response)) return new Error("the response ended before its Content-Length");
+    if (this.escapedError !== undefined && (refusal || isTrailingSlashRedirect(this.request, response))) {
+      const name = (this.escapedError as object).constructor?.name ?? "an error";
       this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
         + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
       return new Error(`the response was ${status}, after ${name}`);
@@ -129,24 +129,24 @@ export class Run {
     const { statuses } = this.guard;
     if (statuses.doubts(status)) return new Error(`the response was ${status}`);
     if (statuses.releases(status) && !this.hold.attempt.redrives) statuses.warnOfRelease(this.routeName(), status);
-    if (statuses.releases(status) || isSlashRedirect(this.request, answer)) return new NotStarted(`the response was ${status}`, { unbound: status < 425 });
+    if (statuses.releases(status) || isTrailingSlashRedirect(this.request, response)) return new NotStarted(`the response was ${status}`, { unbound: status < 425 });
     if (refusal && status !== 408 && status !== 409) return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
     // In a redrive, a redirect says nothing about the earlier attempts.
     return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the response was ${status}`);
   }
 
-  private isCut({ status, headers, body }: Outgoing): boolean {
+  private isBodyTruncated({ status, headers, body }: Outgoing): boolean {
     return hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0);
   }
 
   /** Says what came back, for the record of an uncertain key. */
-  private reasonOf(answer: Outgoing): string {
-    const error = this.escaped ?? this.thrown, response = `the response was ${answer.status}`;
-    if (this.isCut(answer)) return `${response}, and ended before its Content-Length`;
-    return error === undefined ? response : `${response}, after ${describe(error)}`;
+  private doubtReasonFor(response: Outgoing): string {
+    const error = this.escapedError ?? this.thrown, reason = `the response was ${response.status}`;
+    if (this.isBodyTruncated(response)) return `${reason}, and ended before its Content-Length`;
+    return error === undefined ? reason : `${reason}, after ${describeErrorTypes(error)}`;
   }
 
-  private takeTtl(text: string): void {
+  private applyTtlHeader(text: string): void {
     if (!text) return;
     try {
       if (ms(text) < 1 || ms(text) > ms("8760h")) throw new RangeError(`${text} is not between 1ms and 8760h`);

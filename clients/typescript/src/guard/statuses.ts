@@ -1,10 +1,10 @@
 // The statuses that free a key. A guard cannot see whether one comes from another service, after the effect.
 import type { Warn } from "../warnings.js";
 
-const RELEASING = [401, 403, 407, 425, 429];
-const MOST_WARNINGS = 200; // callers choose the paths
+const RELEASING_STATUSES = [401, 403, 407, 425, 429];
+const MAX_WARNINGS = 200; // callers choose the paths
 
-export class Statuses {
+export class HttpStatusRules {
   private readonly warned = new Set<string>();
 
   constructor(private readonly uncertain: readonly number[] | undefined, private readonly warn: Warn) {}
@@ -15,13 +15,13 @@ export class Statuses {
   }
 
   releases(status: number): boolean {
-    return RELEASING.includes(status);
+    return RELEASING_STATUSES.includes(status);
   }
 
   /** Warns once for each route and status, unless the user has chosen the uncertain statuses. */
   warnOfRelease(route: string, status: number): void {
     const cause = `${status} ${route}`;
-    if (this.uncertain || this.warned.has(cause) || this.warned.size >= MOST_WARNINGS) return;
+    if (this.uncertain || this.warned.has(cause) || this.warned.size >= MAX_WARNINGS) return;
     this.warned.add(cause);
     this.warn(`${route} responded with ${status}, so the key is released and a retry runs again. If the handler can pass on a ${status} from another service `
       + `after its effect, map such errors to 502, or set uncertainStatuses: [${status}]. Otherwise set uncertainStatuses: [] to end this warning`, cause);

@@ -15,7 +15,7 @@ export interface Clock {
 }
 
 /** The members of all calls. Each call has only some of them. */
-interface Body {
+interface CallBody {
   key: string;
   token?: string;
   attemptId?: string;
@@ -41,45 +41,45 @@ interface Body {
 }
 
 /** Returns when a key was created, if it is a UUIDv7 or its caller says so. Otherwise it returns 0. */
-function birthOf(key: string, told = 0): number {
+function keyCreationTime(key: string, reported = 0): number {
   const uuid = UUID7.exec(key);
-  return uuid ? parseInt(uuid[1] + uuid[2], 16) : told;
+  return uuid ? parseInt(uuid[1] + uuid[2], 16) : reported;
 }
 
-const leaseOf = (asked: Duration = 30_000): number => Math.min(ms(asked), 3_600_000);
+const cappedLeaseMs = (requested: Duration = 30_000): number => Math.min(ms(requested), 3_600_000);
 
 export class Refusal {
   constructor(readonly code: string, readonly members: Record<string, unknown> = {}) {}
 }
 
-const notAllAttempts = (): Refusal => new Refusal("idempotency_uncertain", { detail: "the verdict does not cover every attempt with this effectId" });
+const allAttemptsRequiredError = (): Refusal => new Refusal("idempotency_uncertain", { detail: "the verdict does not cover every attempt with this effectId" });
 
 /** The state of one key. */
-class Rec {
+class KeyState {
   attempt = 0;
-  spent: string[] = []; // attemptIds whose claim was released
+  spentAttemptIds: string[] = []; // attemptIds whose claim was released
   state: "pending" | "doubted" | "committed" | "failed" | "released" = "released";
   unbound = true; // the next claim may be for another request
   outcome: Record<string, unknown> = {};
-  whole = ""; // with which outcomes are compared
+  canonicalOutcome = ""; // with which outcomes are compared
   request = "";
   operation = "";
   credentials = "";
   attemptId = "";
   token = "";
   leaseEnds = 0;
-  settled = 0;
+  settledAt = 0;
   ttl = 0;
   ended?: string; // how the previous attempt ended
-  doubted = 0; // when
+  doubtedAt = 0; // when
   doubtReason?: string;
   sentKey?: string;
   correlationId?: string;
   effect?: { id: string; from: number; until: number; redrives: number };
   windowAtRelease = 0; // a released record stays while its effect id may be used again
-  kept = false; // for ever
+  keptForever = false; // for ever
 
-  constructor(readonly created: number, readonly born: number) {}
+  constructor(readonly createdAt: number, readonly keyCreatedAt: number) {}
 
   get isSettled(): boolean {
     return this.state === "committed" || this.state === "failed";
@@ -87,20 +87,20 @@ class Rec {
 
   /** When the record is due for removal. That is never while it is pending or uncertain. */
   get retainedUntil(): number {
-    if (this.isSettled) return this.settled + this.ttl + RETENTION;
-    return this.state === "released" ? Math.max(this.settled + this.ttl, this.windowAtRelease) : Infinity;
+    if (this.isSettled) return this.settledAt + this.ttl + RETENTION;
+    return this.state === "released" ? Math.max(this.settledAt + this.ttl, this.windowAtRelease) : Infinity;
   }
 
-  get window(): Record<string, unknown> {
+  get redriveWindowFields(): Record<string, unknown> {
     return this.effect ? { redriveUntil: new Date(this.effect.until).toISOString(), redrives: this.effect.redrives || undefined } : {};
   }
 
-  leaseLeft(now: number): number {
+  leaseRemaining(now: number): number {
     return Math.max(0, Math.round((this.leaseEnds - now) / 1.001));
   }
 
   status(now: number): string {
-    if (this.isSettled && now >= this.settled + this.ttl) return "expired";
+    if (this.isSettled && now >= this.settledAt + this.ttl) return "expired";
     if (this.state === "doubted" || (this.state === "pending" && now >= this.leaseEnds)) return "uncertain";
     return this.state;
   }
@@ -110,8 +110,8 @@ class Rec {
 export class Namespace {
   private caller = "";
   private callerInUse = false;
-  private horizon = 0; // a key that was created until then may have been removed
-  private readonly records = new Map<string, Rec>();
+  private expiryHorizon = 0; // a key that was created until then may have been removed
+  private readonly records = new Map<string, KeyState>();
 
   constructor(readonly name: string, private readonly clock: Clock, private keepForever: boolean, private readonly warn: Warn) {}
 
@@ -126,26 +126,26 @@ export class Namespace {
   /** Removes the records whose time is over, or keeps them for ever. */
   sweep(): void {
     for (const [key, record] of this.records) {
-      if (record.kept || this.now < record.retainedUntil) continue;
+      if (record.keptForever || this.now < record.retainedUntil) continue;
       if (record.isSettled && this.keepForever) {
-        Object.assign(record, { kept: true, effect: undefined });
+        Object.assign(record, { keptForever: true, effect: undefined });
         continue;
       }
       this.records.delete(key);
-      if (record.isSettled) this.horizon = Math.max(this.horizon, record.created, record.born <= this.now + DAY ? record.born : 0);
+      if (record.isSettled) this.expiryHorizon = Math.max(this.expiryHorizon, record.createdAt, record.keyCreatedAt <= this.now + DAY ? record.keyCreatedAt : 0);
     }
   }
 
   /** Answers one call, or throws a Refusal. `request` is the digest of a reserve's request. */
-  answer(op: string | undefined, key: string | undefined, body: Body, request: string): [number, Record<string, unknown>] {
+  answer(op: string | undefined, key: string | undefined, body: CallBody, request: string): [number, Record<string, unknown>] {
     switch (op) {
       case undefined:
-        return [200, this.policy(body)];
+        return [200, this.updateAndGetPolicy(body)];
       case "reserve":
         return this.reserve(body, request);
       case "commit":
       case "fail":
-        return [200, this.conclude(op === "commit" ? "committed" : "failed", body)];
+        return [200, this.commitOrFail(op === "commit" ? "committed" : "failed", body)];
       case "release":
         return [200, this.release(body, false)];
       case "abandon":
@@ -157,12 +157,12 @@ export class Namespace {
       case "resolve":
         return [200, this.resolve(body)];
       case "records":
-        return [200, key === undefined ? { records: [...this.records.keys()].map((name) => this.shown(name)) } : this.record(key)];
+        return [200, key === undefined ? { records: [...this.records.keys()].map((name) => this.recordForResponse(name)) } : this.getRecord(key)];
     }
     throw new Refusal("route_not_found", { detail: `oncedtest does not know ${op}` });
   }
 
-  private policy({ caller = this.caller, keepForever = this.keepForever, ...others }: Body): Record<string, unknown> {
+  private updateAndGetPolicy({ caller = this.caller, keepForever = this.keepForever, ...others }: CallBody): Record<string, unknown> {
     for (const name of Object.keys(others)) this.warn(`oncedtest ignores ${name} in the policy of a namespace: test that with a real cluster, such as onced dev`);
     if (caller !== this.caller) this.callerInUse = false;
     this.caller = caller;
@@ -171,7 +171,7 @@ export class Namespace {
     return { name: this.name, version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy };
   }
 
-  private reserve(body: Body, request: string): [number, Record<string, unknown>] {
+  private reserve(body: CallBody, request: string): [number, Record<string, unknown>] {
     const { key = "", attemptId = "", operation = "", credentialHash = "" } = body;
     if (!key.trim()) throw new Refusal("idempotency_key_missing");
     if (!/^[A-Za-z0-9._:-]{8,256}$/.test(key)) {
@@ -179,11 +179,11 @@ export class Namespace {
     }
     const window = body.redriveFor === undefined ? undefined : ms(body.redriveFor);
     if (window !== undefined && (window < 1000 || window > 30 * DAY)) throw new Refusal("invalid_request", { detail: "redriveFor is not between 1s and 720h" });
-    const born = birthOf(key, body.keyBornMs);
-    if (!this.records.has(key) && born > 0 && born <= this.horizon) {
+    const keyCreatedAt = keyCreationTime(key, body.keyBornMs);
+    if (!this.records.has(key) && keyCreatedAt > 0 && keyCreatedAt <= this.expiryHorizon) {
       throw new Refusal("idempotency_key_expired", { detail: "keys of this age have expired and cannot be run again" });
     }
-    const record = this.records.get(key) ?? new Rec(this.now, born);
+    const record = this.records.get(key) ?? new KeyState(this.now, keyCreatedAt);
     this.records.set(key, record);
     const status = record.status(this.now);
     if (status === "expired") throw new Refusal("idempotency_key_expired", { verdict: record.state });
@@ -193,17 +193,17 @@ export class Namespace {
     }
     if (record.isSettled) {
       if (record.credentials !== credentialHash) throw new Refusal("idempotency_other_credentials");
-      return [200, { outcome: "replayed", record: this.shown(key) }];
+      return [200, { outcome: "replayed", record: this.recordForResponse(key) }];
     }
     const resumed = status !== "released" && record.attemptId === attemptId;
-    if (resumed) this.checkRenewal(record);
+    if (resumed) this.checkLeaseRenewable(record);
     else if (status === "uncertain" && !record.effect && !window) throw new Refusal("idempotency_uncertain");
     if (!resumed) {
-      if (record.spent.includes(attemptId)) throw new Refusal("idempotency_attempt_spent");
+      if (record.spentAttemptIds.includes(attemptId)) throw new Refusal("idempotency_attempt_spent");
       if (status === "pending") throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 }); // a client that waits tries again soon
       this.clock.lastToken = Math.max(this.clock.lastToken + 1, this.now * 1000);
-      if (status === "uncertain") this.redrive(record, window, credentialHash, body.lease);
-      else record.effect = window ? this.effectOf(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
+      if (status === "uncertain") this.prepareRedrive(record, window, credentialHash, body.lease);
+      else record.effect = window ? this.newOrReusedEffectId(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
       this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
       Object.assign(record, {
         attempt: record.attempt + 1, attemptId, token: String(this.clock.lastToken), state: "pending", unbound: false,
@@ -213,50 +213,50 @@ export class Namespace {
     }
     const { token, attempt, ended } = record;
     const previousAttempt = ended && { attempt: attempt - 1, ended };
-    const effect = { effectId: record.effect?.id, ...record.window };
-    return [201, { outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
+    const effect = { effectId: record.effect?.id, ...record.redriveWindowFields };
+    return [201, { outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt, ...this.grantOrExtendLease(record, body.lease), record: this.recordForResponse(key) }];
   }
 
   /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
-  private effectOf(released: Rec["effect"], window: number, lease?: Duration): Rec["effect"] {
+  private newOrReusedEffectId(released: KeyState["effect"], window: number, lease?: Duration): KeyState["effect"] {
     const until = released ? Math.min(released.until, released.from + window) : 0;
-    if (released && this.now + leaseOf(lease) <= until) return { ...released, until };
+    if (released && this.now + cappedLeaseMs(lease) <= until) return { ...released, until };
     return { id: this.clock.lastToken.toString(16).padStart(32, "0"), from: this.now, until: this.now + window, redrives: 0 };
   }
 
   /** Prepares an uncertain record for its next attempt, or refuses that. */
-  private redrive(record: Rec, window: number | undefined, credentials: string, lease?: Duration): void {
+  private prepareRedrive(record: KeyState, window: number | undefined, credentials: string, lease?: Duration): void {
     const { effect } = record;
     if (!effect || !window || record.credentials !== credentials) {
       throw new Refusal("idempotency_uncertain", { detail: "both attempts need redriveFor and the same credentials" });
     }
     const until = Math.min(effect.until, effect.from + window);
-    if (this.now + Math.max(leaseOf(lease), record.leaseLeft(this.now)) > until) throw new Refusal("idempotency_uncertain", { detail: "a lease would end after the window" });
-    if (record.state === "doubted" && this.now < record.doubted + Math.min(1000 * 2 ** effect.redrives, 60_000)) {
+    if (this.now + Math.max(cappedLeaseMs(lease), record.leaseRemaining(this.now)) > until) throw new Refusal("idempotency_uncertain", { detail: "a lease would end after the window" });
+    if (record.state === "doubted" && this.now < record.doubtedAt + Math.min(1000 * 2 ** effect.redrives, 60_000)) {
       throw new Refusal("idempotency_in_flight", { detail: "a redrive waits after a doubt: advance the clock", retryAfterMs: 10 });
     }
-    Object.assign(record, { effect: { ...effect, until, redrives: effect.redrives + 1 }, ended: "lapsed", spent: [...record.spent, record.attemptId].slice(-8) });
+    Object.assign(record, { effect: { ...effect, until, redrives: effect.redrives + 1 }, ended: "lapsed", spentAttemptIds: [...record.spentAttemptIds, record.attemptId].slice(-8) });
   }
 
-  private checkRenewal({ state, effect }: Rec): void {
+  private checkLeaseRenewable({ state, effect }: KeyState): void {
     if (state === "doubted" || (effect?.redrives && this.now >= effect.until)) throw new Refusal("idempotency_uncertain");
   }
 
-  private doubt(body: Body): Record<string, unknown> {
-    const record = this.unsettled(body, true);
-    if (record.state !== "doubted") Object.assign(record, { state: "doubted", doubted: this.now, doubtReason: body.reason });
-    return { outcome: "doubted", record: this.shown(body.key) };
+  private doubt(body: CallBody): Record<string, unknown> {
+    const record = this.requireUnsettledRecord(body, true);
+    if (record.state !== "doubted") Object.assign(record, { state: "doubted", doubtedAt: this.now, doubtReason: body.reason });
+    return { outcome: "doubted", record: this.recordForResponse(body.key) };
   }
 
-  private lease(record: Rec, asked?: Duration): Record<string, unknown> {
-    const most = record.effect?.redrives ? record.effect.until - this.now : Infinity;
-    record.leaseEnds = Math.max(record.leaseEnds, this.now + 1.001 * Math.min(leaseOf(asked), most));
-    const left = Math.min(record.leaseLeft(this.now), most);
+  private grantOrExtendLease(record: KeyState, requested?: Duration): Record<string, unknown> {
+    const maxLease = record.effect?.redrives ? record.effect.until - this.now : Infinity;
+    record.leaseEnds = Math.max(record.leaseEnds, this.now + 1.001 * Math.min(cappedLeaseMs(requested), maxLease));
+    const left = Math.min(record.leaseRemaining(this.now), maxLease);
     return { leaseRemaining: `${left}ms`, leaseRemainingMs: left };
   }
 
   /** Returns the record that the token belongs to. */
-  private held(body: Body): Rec {
+  private recordForFencingToken(body: CallBody): KeyState {
     if (!body.token) throw new Refusal("idempotency_token_missing");
     const record = this.records.get(body.key);
     if (!record?.attempt) throw new Refusal("idempotency_not_found");
@@ -264,43 +264,43 @@ export class Namespace {
     return record;
   }
 
-  private conclude(state: "committed" | "failed", body: Body): Record<string, unknown> {
-    const record = this.held(body), { response, errorCode, responseOmitted } = body;
-    const whole = canonical([state, { response, errorCode, responseOmitted }]);
+  private commitOrFail(state: "committed" | "failed", body: CallBody): Record<string, unknown> {
+    const record = this.recordForFencingToken(body), { response, errorCode, responseOmitted } = body;
+    const canonicalOutcome = canonical([state, { response, errorCode, responseOmitted }]);
     const large = new TextEncoder().encode(JSON.stringify(response) ?? "").length > 1 << 16;
     if (record.isSettled) {
-      if (record.whole !== whole) throw new Refusal("idempotency_already_settled", { record: this.shown(body.key) });
+      if (record.canonicalOutcome !== canonicalOutcome) throw new Refusal("idempotency_already_settled", { record: this.recordForResponse(body.key) });
     } else {
-      if (state === "failed" && record.effect?.redrives && !body.allAttempts) throw notAllAttempts();
+      if (state === "failed" && record.effect?.redrives && !body.allAttempts) throw allAttemptsRequiredError();
       const outcome = large ? { errorCode, responseOmitted: true } : { response, errorCode, responseOmitted };
-      Object.assign(record, { state, outcome, whole, settled: this.now, ttl: ms(body.ttl ?? record.ttl) });
+      Object.assign(record, { state, outcome, canonicalOutcome, settledAt: this.now, ttl: ms(body.ttl ?? record.ttl) });
       if (!large && hasSecret(response)) {
         this.warn(`oncedtest does not redact the result of ${JSON.stringify(record.operation)}, but in a real cluster a retry gets "[REDACTED]" in place of its secrets, `
           + "unless the namespace has --redact false");
       }
     }
-    return { outcome: state, record: this.shown(body.key) };
+    return { outcome: state, record: this.recordForResponse(body.key) };
   }
 
-  private unsettled(body: Body, held = false): Rec {
-    const record = this.held(body);
-    if (record.isSettled) throw new Refusal("idempotency_already_settled", { record: this.shown(body.key) });
-    if (held && record.state === "released") throw new Refusal("idempotency_stale_token");
+  private requireUnsettledRecord(body: CallBody, mustBeHeld = false): KeyState {
+    const record = this.recordForFencingToken(body);
+    if (record.isSettled) throw new Refusal("idempotency_already_settled", { record: this.recordForResponse(body.key) });
+    if (mustBeHeld && record.state === "released") throw new Refusal("idempotency_stale_token");
     return record;
   }
 
-  private release(body: Body, resolved: boolean): Record<string, unknown> {
-    const record = this.unsettled(body);
+  private release(body: CallBody, resolved: boolean): Record<string, unknown> {
+    const record = this.requireUnsettledRecord(body);
     if (record.state !== "released") {
-      if (resolved ? record.effect && !body.allAttempts : record.effect?.redrives) throw notAllAttempts();
-      Object.assign(record, { state: "released", ended: "released", unbound: Boolean(body.unbound), leaseEnds: 0, spent: [...record.spent, record.attemptId].slice(-8) });
-      record.settled = this.now;
+      if (resolved ? record.effect && !body.allAttempts : record.effect?.redrives) throw allAttemptsRequiredError();
+      Object.assign(record, { state: "released", ended: "released", unbound: Boolean(body.unbound), leaseEnds: 0, spentAttemptIds: [...record.spentAttemptIds, record.attemptId].slice(-8) });
+      record.settledAt = this.now;
       record.windowAtRelease = resolved ? 0 : record.effect?.until ?? 0;
     }
-    return { outcome: "released", record: this.shown(body.key) };
+    return { outcome: "released", record: this.recordForResponse(body.key) };
   }
 
-  private abandon({ key, attemptId }: Body): Record<string, unknown> {
+  private abandon({ key, attemptId }: CallBody): Record<string, unknown> {
     if (!attemptId) throw new Refusal("invalid_request", { detail: "attemptId is missing" });
     const record = this.records.get(key);
     if (!record || record.attemptId !== attemptId || record.isSettled) return { outcome: "unclaimed" };
@@ -308,20 +308,20 @@ export class Namespace {
     return record.state === "doubted" || (record.state === "pending" && record.effect?.redrives) ? this.doubt(own) : this.release(own, false);
   }
 
-  private extend(body: Body): Record<string, unknown> {
-    const record = this.unsettled(body, true);
-    this.checkRenewal(record);
-    return { outcome: "extended", ...this.lease(record, body.lease), record: this.shown(body.key) };
+  private extend(body: CallBody): Record<string, unknown> {
+    const record = this.requireUnsettledRecord(body, true);
+    this.checkLeaseRenewable(record);
+    return { outcome: "extended", ...this.grantOrExtendLease(record, body.lease), record: this.recordForResponse(body.key) };
   }
 
-  private resolve(body: Body): Record<string, unknown> {
-    const record = this.held(body), { verdict } = body;
+  private resolve(body: CallBody): Record<string, unknown> {
+    const record = this.recordForFencingToken(body), { verdict } = body;
     if (!verdict) throw new Refusal("invalid_request", { detail: "verdict is missing" });
     const underWay = record.state === "doubted" && verdict === "not_applied" && !body.sure && this.now < record.leaseEnds;
     if (underWay || record.status(this.now) === "pending") throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 });
     if (verdict === "not_applied") {
       const handsOnEffect = record.state === "released" && record.ended === "released" && record.effect;
-      if (handsOnEffect && body.unbound && !record.unbound && !body.allAttempts) throw notAllAttempts();
+      if (handsOnEffect && body.unbound && !record.unbound && !body.allAttempts) throw allAttemptsRequiredError();
       const dropsEffect = handsOnEffect && body.allAttempts;
       const ended = record.state === "released" && !dropsEffect ? record.ended : verdict;
       if (dropsEffect) record.effect = undefined;
@@ -329,25 +329,25 @@ export class Namespace {
       record.ended = ended;
       record.unbound ||= Boolean(body.unbound);
     } else if (record.state !== verdict || "response" in body || "errorCode" in body) {
-      this.conclude(verdict, body);
+      this.commitOrFail(verdict, body);
     }
-    return { outcome: "resolved", record: this.shown(body.key) };
+    return { outcome: "resolved", record: this.recordForResponse(body.key) };
   }
 
-  private record(key: string): Record<string, unknown> {
+  private getRecord(key: string): Record<string, unknown> {
     const record = this.records.get(key);
     if (!record?.attempt) throw new Refusal("idempotency_not_found");
-    const shown = this.shown(key), token = shown.status === "uncertain" ? record.token : undefined;
-    const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseLeft(this.now) < effect.until) || undefined;
+    const shown = this.recordForResponse(key), token = shown.status === "uncertain" ? record.token : undefined;
+    const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseRemaining(this.now) < effect.until) || undefined;
     const sentKey = record.state === "pending" || record.state === "doubted" ? record.sentKey : undefined;
     const names = { sentKey, correlationId: record.correlationId, doubtReason: record.state === "doubted" ? record.doubtReason : undefined };
     return { ...shown, ...names, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
   }
 
-  private shown(key: string): Record<string, unknown> {
+  private recordForResponse(key: string): Record<string, unknown> {
     const record = this.records.get(key)!, status = record.status(this.now);
     const { response, errorCode, responseOmitted } = record.outcome;
-    const shown = { key, status, operation: record.operation, attempt: record.attempt, errorCode, ...record.window };
+    const shown = { key, status, operation: record.operation, attempt: record.attempt, errorCode, ...record.redriveWindowFields };
     return status === "expired" ? shown : { ...shown, response, responseOmitted };
   }
 }

@@ -1,8 +1,8 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.digested = digested;
-exports.formerlyDigested = formerlyDigested;
-exports.comparedHost = comparedHost;
+exports.requestDigestInput = requestDigestInput;
+exports.legacyRequestDigestInput = legacyRequestDigestInput;
+exports.hostForDigest = hostForDigest;
 // What makes one request different from another: its query, its body, and the account that it
 // chooses. The gateway's digest is the definition.
 const bytes_js_1 = require("../bytes.js");
@@ -12,79 +12,79 @@ const platform_js_1 = require("../platform.js");
 const request_js_1 = require("../request.js");
 const message_js_1 = require("./message.js");
 // Headers with these words in their names choose an account.
-const ACCOUNT = /account|tenant|org|project|workspace|merchant|company|behalf|impersonat|stripecontext/;
-const TOKEN = "[\\w!#$%&'*+.^`|~{}-]+";
-const MEDIA = new RegExp(`^${TOKEN}(/${TOKEN})?$`);
-const PARAMETER = new RegExp(`\\s*;\\s*(${TOKEN})\\s*=\\s*(?:(${TOKEN})|"((?:[^"\\\\]|\\\\.)*)")`, "gy");
+const ACCOUNT_HEADER = /account|tenant|org|project|workspace|merchant|company|behalf|impersonat|stripecontext/;
+const MIME_TOKEN = "[\\w!#$%&'*+.^`|~{}-]+";
+const MEDIA_TYPE = new RegExp(`^${MIME_TOKEN}(/${MIME_TOKEN})?$`);
+const PARAMETER = new RegExp(`\\s*;\\s*(${MIME_TOKEN})\\s*=\\s*(?:(${MIME_TOKEN})|"((?:[^"\\\\]|\\\\.)*)")`, "gy");
 /** Returns what is digested of a request. */
-async function digested(request, warn) {
-    const what = head(request, text), types = (0, message_js_1.lines)(request.headers, "Content-Type"), media = mediaType(types[0] ?? "");
-    if (request.body.length && !what.contentEncoding && /^application\/json$|\+json$/.test(media?.type ?? "")) {
+async function requestDigestInput(request, warn) {
+    const input = queryAndHeadersForDigest(request, decodeUtf8OrQuote), types = (0, message_js_1.headerValues)(request.headers, "Content-Type"), media = parseMediaType(types[0] ?? "");
+    if (request.body.length && !input.contentEncoding && /^application\/json$|\+json$/.test(media?.type ?? "")) {
         // A parser for text leaves the document as a string of the declared length.
         const parsed = request.json !== undefined && !(typeof request.json === "string" && request.body.length === (0, message_js_1.declaredLength)(request.headers));
         try {
-            return (0, platform_js_1.merged)(what, { json: parsed ? await (0, request_js_1.requestDigest)(request.json, warn) : `sha256-${await (0, platform_js_1.sha256)((0, jsontext_js_1.canonicalText)((0, bytes_js_1.fromUtf8)(request.body) ?? ""))}` });
+            return (0, platform_js_1.merged)(input, { json: parsed ? await (0, request_js_1.requestDigest)(request.json, warn) : `sha256-${await (0, platform_js_1.sha256)((0, jsontext_js_1.canonicalizeJsonText)((0, bytes_js_1.fromUtf8)(request.body) ?? ""))}` });
         }
         catch {
             // it has no canonical form: compare the bytes
         }
     }
     if (types.length !== 1 || !media?.type.startsWith("multipart/"))
-        return withBytes(what, request.body);
-    const others = (0, bytes_js_1.byName)(media.parameters).filter(([name]) => name !== "boundary").map(parameter);
-    return withBytes(what, request.body, [media.type, ...others].join("; "), media.parameters.get("boundary"));
+        return withBodyHash(input, request.body);
+    const others = (0, bytes_js_1.sortPairsByName)(media.parameters).filter(([name]) => name !== "boundary").map(formatMediaParameter);
+    return withBodyHash(input, request.body, [media.type, ...others].join("; "), media.parameters.get("boundary"));
 }
 /** Returns what earlier versions of this package digested. Their records are still replayed. */
-async function formerlyDigested(request) {
-    const what = head(request, String), types = (0, message_js_1.lines)(request.headers, "Content-Type"), type = types.length === 1 ? types[0] : "";
-    if (request.body.length && !what.contentEncoding && /^[^;]*[/+]json *(;|$)/i.test(type)) {
+async function legacyRequestDigestInput(request) {
+    const input = queryAndHeadersForDigest(request, String), types = (0, message_js_1.headerValues)(request.headers, "Content-Type"), type = types.length === 1 ? types[0] : "";
+    if (request.body.length && !input.contentEncoding && /^[^;]*[/+]json *(;|$)/i.test(type)) {
         try {
-            return { ...what, json: await (0, canonical_js_1.digest)(request.json ?? withShortNumbers(new TextDecoder("utf-8", { fatal: true }).decode(request.body))) };
+            return { ...input, json: await (0, canonical_js_1.digest)(request.json ?? parseJsonRejectingLongNumbers(new TextDecoder("utf-8", { fatal: true }).decode(request.body))) };
         }
         catch {
             // compare the bytes
         }
     }
     const multipart = /^(multipart\/[\w.+-]+); *boundary="?([^";]+)"?$/i.exec(type);
-    return withBytes(what, request.body, multipart?.[1].toLowerCase(), multipart?.[2]);
+    return withBodyHash(input, request.body, multipart?.[1].toLowerCase(), multipart?.[2]);
 }
-function withShortNumbers(json) {
+function parseJsonRejectingLongNumbers(json) {
     if ((0, jsontext_js_1.numbersOf)(json).some((number) => number.replace(/[eE].*|[-.]|^0+/g, "").length > 15))
         throw new TypeError("a long number");
     return JSON.parse(json);
 }
 /** Returns the Host as the digest covers it, or "". An IP address chooses no account: it is that of one of several equal servers. */
-function comparedHost(headers) {
-    const host = (0, message_js_1.lines)(headers, "Host").join("");
+function hostForDigest(headers) {
+    const host = (0, message_js_1.headerValues)(headers, "Host").join("");
     return /^(\d+\.\d+\.\d+\.\d+|\[.*\])(:\d*)?$/.test(host) ? "" : host.toLowerCase();
 }
-function head({ query, headers }, read) {
-    const account = (0, bytes_js_1.byName)(headers.filter(([name]) => ACCOUNT.test(name.toLowerCase().replace(/[-_.]/g, "")) && !name.startsWith("Sec-"))).flat();
-    const host = comparedHost(headers);
+function queryAndHeadersForDigest({ query, headers }, decode) {
+    const account = (0, bytes_js_1.sortPairsByName)(headers.filter(([name]) => ACCOUNT_HEADER.test(name.toLowerCase().replace(/[-_.]/g, "")) && !name.startsWith("Sec-"))).flat();
+    const host = hostForDigest(headers);
     if (host)
         account.push("Host", host);
-    const optional = (values) => (values.length ? values.map(read) : undefined);
+    const decodeUnlessEmpty = (values) => (values.length ? values.map(decode) : undefined);
     return {
-        query: read(query), contentType: (0, message_js_1.lines)(headers, "Content-Type").map(read), contentEncoding: optional((0, message_js_1.lines)(headers, "Content-Encoding")),
-        account: optional(account), method: optional(message_js_1.OVERRIDES.flatMap((name) => (0, message_js_1.lines)(headers, name))),
+        query: decode(query), contentType: (0, message_js_1.headerValues)(headers, "Content-Type").map(decode), contentEncoding: decodeUnlessEmpty((0, message_js_1.headerValues)(headers, "Content-Encoding")),
+        account: decodeUnlessEmpty(account), method: decodeUnlessEmpty(message_js_1.METHOD_OVERRIDE_HEADERS.flatMap((name) => (0, message_js_1.headerValues)(headers, name))),
     };
 }
 /** Adds the body's bytes, without the boundary, which clients make anew for each try. */
-async function withBytes(what, body, type, boundary) {
+async function withBodyHash(input, body, type, boundary) {
     const parts = boundary ? `\r\n${(0, bytes_js_1.fromLatin1)(body)}`.split(`\r\n--${boundary}`) : [];
-    return parts.length > 2 ? { ...what, contentType: [type], parts: await (0, platform_js_1.sha256)((0, bytes_js_1.framed)(parts.map(bytes_js_1.latin1))) } : (0, platform_js_1.merged)(what, { raw: await (0, platform_js_1.sha256)(body) });
+    return parts.length > 2 ? { ...input, contentType: [type], parts: await (0, platform_js_1.sha256)((0, bytes_js_1.joinWithLengthPrefixes)(parts.map(bytes_js_1.toLatin1))) } : (0, platform_js_1.merged)(input, { raw: await (0, platform_js_1.sha256)(body) });
 }
 /** Reads bytes as UTF-8. If they are not, it quotes them as Go's strconv.QuoteToASCII does. */
-function text(value) {
-    return (0, message_js_1.asUtf8)(value) ?? JSON.stringify(value).replace(/[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[\x7f-\xff]/g, (bytes) => {
-        const point = (0, message_js_1.asUtf8)(bytes)?.codePointAt(0) ?? 0;
+function decodeUtf8OrQuote(value) {
+    return (0, message_js_1.decodeHeaderAsUtf8)(value) ?? JSON.stringify(value).replace(/[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[\x7f-\xff]/g, (bytes) => {
+        const point = (0, message_js_1.decodeHeaderAsUtf8)(bytes)?.codePointAt(0) ?? 0;
         if (point < 0x80)
-            return (0, platform_js_1.hex)((0, bytes_js_1.latin1)(bytes)).replace(/../g, "\\x$&");
+            return (0, platform_js_1.hex)((0, bytes_js_1.toLatin1)(bytes)).replace(/../g, "\\x$&");
         return point > 0xffff ? `\\U${point.toString(16).padStart(8, "0")}` : `\\u${point.toString(16).padStart(4, "0")}`;
     });
 }
 /** Parses a Content-Type. Returns undefined if it is malformed. */
-function mediaType(value) {
+function parseMediaType(value) {
     const [base] = value.split(";"), type = base.trim().toLowerCase(), parameters = new Map();
     let end = base.length;
     for (const [whole, name, token, quoted] of end < value.length ? value.slice(end).matchAll(PARAMETER) : []) {
@@ -94,11 +94,11 @@ function mediaType(value) {
         parameters.set(name.toLowerCase(), given);
         end += whole.length;
     }
-    return MEDIA.test(type) && ["", ";"].includes(value.slice(end).trim()) ? { type, parameters } : undefined;
+    return MEDIA_TYPE.test(type) && ["", ";"].includes(value.slice(end).trim()) ? { type, parameters } : undefined;
 }
 /** Writes a parameter as Go's mime.FormatMediaType does. */
-function parameter([name, value]) {
+function formatMediaParameter([name, value]) {
     if (/[^\t -~]/.test(value))
-        return `${name}*=utf-8''${value.replace(/[^\w!#$&+.^`|~{}-]/g, (c) => `%${(0, platform_js_1.hex)((0, bytes_js_1.latin1)(c)).toUpperCase()}`)}`;
-    return new RegExp(`^${TOKEN}$`).test(value) ? `${name}=${value}` : `${name}="${value.replace(/["\\]/g, "\\$&")}"`;
+        return `${name}*=utf-8''${value.replace(/[^\w!#$&+.^`|~{}-]/g, (c) => `%${(0, platform_js_1.hex)((0, bytes_js_1.toLatin1)(c)).toUpperCase()}`)}`;
+    return new RegExp(`^${MIME_TOKEN}$`).test(value) ? `${name}=${value}` : `${name}="${value.replace(/["\\]/g, "\\$&")}"`;
 }

@@ -1,5 +1,5 @@
 import { Fields, Outgoing } from "./message.js";
 /** Reports whether the Accept-Encoding of a request allows a content coding. */
-export declare function accepts(request: Fields, wanted: string): boolean;
+export declare function acceptsEncoding(request: Fields, wanted: string): boolean;
 /** Decodes a replay whose encoding the request does not accept. */
-export declare function acceptable(answer: Outgoing, request: Fields): Promise<Outgoing>;
+export declare function decompressUnlessAccepted(response: Outgoing, request: Fields): Promise<Outgoing>;

@@ -22,9 +22,9 @@ const sessions_js_1 = require("./sessions.js");
 const statuses_js_1 = require("./statuses.js");
 const stray_js_1 = require("./stray.js");
 const unguarded_js_1 = require("./unguarded.js");
-const DECIDED = 3000; // ms for a claim, and for recording an answer
-const LEASE = "40s";
-const RECORD = "Onced-Record";
+const DECISION_TIMEOUT = 3000; // ms for a claim, and for recording an answer
+const DEFAULT_LEASE = "40s";
+const RECORD_HEADER = "Onced-Record";
 /** Answers each request with a key once. */
 class Guard {
     constructor(client, rules) {
@@ -34,18 +34,18 @@ class Guard {
         this.sessionWarnings = new sessions_js_1.SessionWarnings(this.warn);
         if (!client?.cluster)
             throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
-        (0, rules_js_1.checkRules)(rules);
+        (0, rules_js_1.validateRules)(rules);
         this.maxBody = rules.maxBody ?? 1 << 20;
-        this.keyHeader = (0, rules_js_1.keyHeaderOf)(rules);
-        this.methods = (0, rules_js_1.methodsOf)(rules);
-        this.statuses = new statuses_js_1.Statuses(rules.uncertainStatuses, this.warn);
-        this.cluster = client.cluster.within(DECIDED);
-        this.policies = new policy_js_1.Policies(this.cluster, rules.caller === "none" ? "none" : "function");
+        this.keyHeader = (0, rules_js_1.keyHeaderName)(rules);
+        this.methods = (0, rules_js_1.guardedMethods)(rules);
+        this.statuses = new statuses_js_1.HttpStatusRules(rules.uncertainStatuses, this.warn);
+        this.cluster = client.cluster.within(DECISION_TIMEOUT);
+        this.policyCache = new policy_js_1.PolicyCache(this.cluster, rules.caller === "none" ? "none" : "function");
         if (rules.redriveFor === undefined)
             return;
         if (rules.caller === "none")
             this.cluster.warn('redriveFor with caller "none": all callers must use one account at the receiver, or an effect can happen twice');
-        if ((0, duration_js_1.ms)(rules.redriveFor) <= (0, duration_js_1.ms)(rules.lease ?? LEASE))
+        if ((0, duration_js_1.ms)(rules.redriveFor) <= (0, duration_js_1.ms)(rules.lease ?? DEFAULT_LEASE))
             this.cluster.warn("redriveFor is not longer than the lease, so no key will be redriven");
     }
     /** Reports whether a request must go through serve. */
@@ -54,76 +54,76 @@ class Guard {
     }
     /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
     covers(request) {
-        const { method, headers } = request, keyed = (0, message_js_1.lines)(headers, this.keyHeader).length > 0;
+        const { method, headers } = request, keyed = (0, message_js_1.headerValues)(headers, this.keyHeader).length > 0;
         if (this.guards(method, keyed))
             return true;
-        const overrides = headers.some(([name, value]) => message_js_1.OVERRIDES.includes(name) && value.split(",").some((other) => this.guards(other.trim(), keyed)));
+        const overrides = headers.some(([name, value]) => message_js_1.METHOD_OVERRIDE_HEADERS.includes(name) && value.split(",").some((other) => this.guards(other.trim(), keyed)));
         if (overrides && keyed)
             return true;
         if (overrides)
             this.warn(`${method} ${request.path.slice(0, 200)} overrides its method, has no key, and is not guarded: add ${method} to methods`, `override ${method}`);
-        (0, unguarded_js_1.warnIfKeyed)(request, this.keyHeader, this.guards(method, true), this.warn);
+        (0, unguarded_js_1.warnIfUnguardedHasKey)(request, this.keyHeader, this.guards(method, true), this.warn);
         return false;
     }
     /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
     search(request, body) {
         const remedy = `if it is the key, send it in the header ${this.keyHeader}`;
-        const parameter = (0, stray_js_1.fieldInText)(request.query), field = (0, stray_js_1.fieldInBody)(body);
+        const parameter = (0, stray_js_1.findKeyLikeFieldInText)(request.query), field = (0, stray_js_1.findKeyLikeFieldInBody)(body);
         if (parameter)
-            (0, unguarded_js_1.warnUnguarded)(request, `query parameter ${parameter}`, remedy, this.warn);
+            (0, unguarded_js_1.warnOfIgnoredIdempotencyKey)(request, `query parameter ${parameter}`, remedy, this.warn);
         if (field)
-            (0, unguarded_js_1.warnUnguarded)(request, `field ${field}`, remedy, this.warn);
+            (0, unguarded_js_1.warnOfIgnoredIdempotencyKey)(request, `field ${field}`, remedy, this.warn);
     }
     /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
     refuse(error, headers = []) {
-        return { answer: this.refusal(error, (0, correlation_js_1.correlationOf)(headers, this.keyHeader)) };
+        return { answer: this.refusalResponse(error, (0, correlation_js_1.readOrCreateCorrelationId)(headers, this.keyHeader)) };
     }
-    refusal(error, correlationId) {
+    refusalResponse(error, correlationId) {
         if (!(error instanceof errors_js_1.OncedError))
             throw error;
-        return (0, problem_js_1.problem)(error, this.cluster.warn, Boolean(this.rules.probe), correlationId);
+        return (0, problem_js_1.problemResponse)(error, this.cluster.warn, Boolean(this.rules.probe), correlationId);
     }
     /**
      * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
      * handle was called, its answer goes to the caller with the headers in `first`.
      */
     serve(request, of, handle) {
-        return (0, span_js_1.traced)(this.cluster.nodes.namespace, undefined, (span) => this.answer(request, of, handle, span));
+        return (0, span_js_1.traceCall)(this.cluster.nodes.namespace, undefined, (span) => this.claimRunAndRespond(request, of, handle, span));
     }
-    async answer(request, of, handle, span) {
-        const outer = (0, run_js_1.runOf)(of);
+    async claimRunAndRespond(request, of, handle, span) {
+        const outer = (0, run_js_1.runOfRequest)(of);
         let run, correlationId;
         try {
-            const sender = await this.senderOf(request, of);
-            correlationId = (0, correlation_js_1.correlationOf)(request.headers, this.keyHeader, sender.identity);
-            run = await this.admit(request, of, sender, correlationId, span);
+            const sender = await this.readKeyAndCaller(request, of);
+            correlationId = (0, correlation_js_1.readOrCreateCorrelationId)(request.headers, this.keyHeader, sender.identity);
+            run = await this.claimOrReplay(request, of, sender, correlationId, span);
         }
         catch (e) {
-            span?.threw(e);
-            const answer = this.refusal(e, correlationId ?? (0, correlation_js_1.correlationOf)(request.headers, this.keyHeader));
+            span?.noteError(e);
+            const answer = this.refusalResponse(e, correlationId ?? (0, correlation_js_1.readOrCreateCorrelationId)(request.headers, this.keyHeader));
             if (e instanceof errors_js_1.InFlight && e.key) {
-                if (await this.heldBySender(request, e.key))
+                if (await this.isKeyHeldByGateway(request, e.key))
                     answer.headers.push(["Onced-Guard", (0, message_js_1.header)(request.headers, "Onced-Guard")]);
-                if (outer && this.heldBy(outer, e.key))
+                if (outer && this.isKeyHeldByOuterGuard(outer, e.key))
                     outer.blocksInner = true;
             }
             return { answer };
         }
         if (!(run instanceof run_js_1.Run))
-            return { answer: await (0, encoding_js_1.acceptable)(run, request.headers) };
-        this.prepare(run, request.headers);
+            return { answer: await (0, encoding_js_1.decompressUnlessAccepted)(run, request.headers) };
+        this.setHandlerRequestHeaders(run, request.headers);
         run.attach(of);
         let answer;
         try {
             answer = await handle(run);
         }
         catch (e) {
-            const outcome = await this.tracked(run.failed(e));
+            const outcome = await this.trackInBackground(run.failed(e));
             if (span)
                 span.outcome = outcome;
             throw e;
         }
-        const first = await this.tracked(run.answered(answer));
+        const first = await this.trackInBackground(run.answered(answer));
         if (span)
             span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
         if (run.omitted) {
@@ -133,72 +133,72 @@ class Guard {
         return { first };
     }
     /** Lets Client.idle wait for an outcome whose caller may have gone. */
-    tracked(work) {
+    trackInBackground(work) {
         this.cluster.start(work);
         return work;
     }
-    prepare({ changes, hold }, headers) {
-        if ((0, message_js_1.lines)(headers, "Onced-Guard").length)
+    setHandlerRequestHeaders({ changes, hold }, headers) {
+        if ((0, message_js_1.headerValues)(headers, "Onced-Guard").length)
             changes.set("Onced-Guard", undefined);
         // Every guard can decode gzip for a retry that does not accept it.
         if ((0, message_js_1.header)(headers, "Accept-Encoding"))
-            changes.set("Accept-Encoding", (0, encoding_js_1.accepts)(headers, "gzip") ? "gzip" : "identity");
+            changes.set("Accept-Encoding", (0, encoding_js_1.acceptsEncoding)(headers, "gzip") ? "gzip" : "identity");
         // Some servers read an underscore as a hyphen.
         for (const [name] of headers)
-            if (name === RECORD || name === "Onced_record")
+            if (name === RECORD_HEADER || name === "Onced_record")
                 changes.set(name, undefined);
         if (this.rules.redriveFor === undefined)
             return;
-        changes.set(RECORD, hold.attempt.key);
+        changes.set(RECORD_HEADER, hold.attempt.key);
         const effectId = (0, effectid_js_1.effectIdOf)(hold.attempt);
-        if (effectId || !(0, rules_js_1.replacesKey)(this.rules))
-            changes.set((0, rules_js_1.effectHeaderOf)(this.rules), effectId);
+        if (effectId || !(0, rules_js_1.effectIdReplacesKeyHeader)(this.rules))
+            changes.set((0, rules_js_1.effectIdHeaderName)(this.rules), effectId);
     }
     /** Reports whether a gateway that forwarded the request says that it holds this record. */
-    async heldBySender({ headers }, key) {
+    async isKeyHeldByGateway({ headers }, key) {
         const named = /^[\da-f]{32}\.([\da-f]{64})$/.exec((0, message_js_1.header)(headers, "Onced-Guard"));
         return named !== null && named[1] === (await (0, platform_js_1.sha256)(`${this.cluster.nodes.namespace}\n${key}`));
     }
     /** Reports whether another guard in this process holds this record for the same request. */
-    heldBy(outer, key) {
+    isKeyHeldByOuterGuard(outer, key) {
         return outer?.guard !== this && outer?.hold.attempt.key === key && outer.cluster.nodes.namespace === this.cluster.nodes.namespace;
     }
     /** Returns who sent a request, and with which key. Throws refusals. */
-    async senderOf(request, of) {
-        const { rules } = this, { caller } = rules, readings = (0, sender_js_1.sentKeys)(this.keyHeader, (0, message_js_1.lines)(request.headers, this.keyHeader));
+    async readKeyAndCaller(request, of) {
+        const { rules } = this, { caller } = rules, keyDecodings = (0, sender_js_1.parseKeyHeader)(this.keyHeader, (0, message_js_1.headerValues)(request.headers, this.keyHeader));
         if (request.body.length > this.maxBody)
             throw (0, problem_js_1.tooLarge)(this.maxBody);
-        const identity = caller === "none" ? "" : await (0, sender_js_1.identityOf)(() => caller.call(rules, of), this.cluster.warn);
-        return { readings, identity };
+        const identity = caller === "none" ? "" : await (0, sender_js_1.requireCallerIdentity)(() => caller.call(rules, of), this.cluster.warn);
+        return { keyDecodings, identity };
     }
     /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
-    async admit(request, of, { readings, identity }, correlationId, span) {
-        const { rules } = this, keepSentKey = rules.keepSentKey ?? !(0, correlation_js_1.isCredential)(identity, request.headers, this.keyHeader);
+    async claimOrReplay(request, of, { keyDecodings, identity }, correlationId, span) {
+        const { rules } = this, keepSentKey = rules.keepSentKey ?? !(0, correlation_js_1.identityLooksLikeCredential)(identity, request.headers, this.keyHeader);
         const call = {
-            correlationId, sentKey: keepSentKey ? readings[readings.length - 1] : undefined, // as UTF-8, if it is
-            operation: await (0, operation_js_1.operationOf)(request.method, request.path),
-            request: await (0, digest_js_1.digested)(request, this.cluster.warn), formerRequest: () => (0, digest_js_1.formerlyDigested)(request),
-            ttl: rules.ttl, lease: rules.lease ?? LEASE, redriveFor: rules.redriveFor,
-            idOptional: (0, rules_js_1.effectHeaderOf)(rules) === this.keyHeader, // without an id the handler still gets the caller's key
+            correlationId, sentKey: keepSentKey ? keyDecodings[keyDecodings.length - 1] : undefined, // as UTF-8, if it is
+            operation: await (0, operation_js_1.httpOperationName)(request.method, request.path),
+            request: await (0, digest_js_1.requestDigestInput)(request, this.cluster.warn), formerRequest: () => (0, digest_js_1.legacyRequestDigestInput)(request),
+            ttl: rules.ttl, lease: rules.lease ?? DEFAULT_LEASE, redriveFor: rules.redriveFor,
+            idOptional: (0, rules_js_1.effectIdHeaderName)(rules) === this.keyHeader, // without an id the handler still gets the caller's key
         };
         for (let tries = 1;; tries++) {
-            const policy = await this.policies.get(), { key, formerKeys, hashes, keyBornMs } = await (0, sender_js_1.addressOf)(readings, identity, policy);
+            const policy = await this.policyCache.get(), { key, formerKeys, hashes, keyBornMs } = await (0, sender_js_1.deriveStoredKeys)(keyDecodings, identity, policy);
             const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
             // With shared keys, a question about this caller could settle the attempt of another.
-            const probe = rules.probe && (policy.rule || !identity) ? { ...rules.probe, asked: { key: readings[0], caller: identity } } : undefined;
-            const wait = this.heldBy((0, run_js_1.runOf)(of), key) || (await this.heldBySender(request, key)) ? 0 : rules.wait;
+            const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: keyDecodings[0], caller: identity } } : undefined;
+            const wait = this.isKeyHeldByOuterGuard((0, run_js_1.runOfRequest)(of), key) || (await this.isKeyHeldByGateway(request, key)) ? 0 : rules.wait;
             try {
-                return await this.claim(request, (0, platform_js_1.merged)(call, { key, more, probe, wait }), hashes, policy, span);
+                return await this.claimTryingPathAndHashVariants(request, (0, platform_js_1.merged)(call, { key, more, probe, wait }), hashes, policy, span);
             }
             catch (e) {
                 if (e.code !== "idempotency_caller_changed" || tries === 3)
                     throw e;
-                this.policies.forget(policy);
+                this.policyCache.invalidate(policy);
             }
         }
     }
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
-    async claim(request, call, hashes, policy, span) {
+    async claimTryingPathAndHashVariants(request, call, hashes, policy, span) {
         let { operation } = call, claimed, conflict, spellings = [];
         while (!claimed) {
             try {
@@ -212,35 +212,35 @@ class Guard {
                 if (!(e instanceof errors_js_1.Conflict))
                     throw e;
                 if (!conflict && e.detail.includes("operation")) {
-                    spellings = await (0, operation_js_1.otherOperations)(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
+                    spellings = await (0, operation_js_1.alternativeOperationNames)(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
                 }
                 conflict ??= e;
                 operation = spellings.shift();
                 if (operation === undefined)
-                    throw withHintOfHost(conflict, request);
+                    throw addHostHintToConflict(conflict, request);
             }
         }
         if ("hold" in claimed)
             return new run_js_1.Run(this, this.client.cluster, claimed.hold, policy, request);
-        const { record, response } = claimed, answer = (0, record_js_1.replay)(record, response);
+        const { record, response } = claimed, answer = (0, record_js_1.buildReplayResponse)(record, response);
         if (!answer)
             throw new errors_js_1.Refused("idempotency_duplicate", `the key has an outcome (${record.status}), but no response was stored to replay`, { key: record.key, record });
-        const target = (0, operation_js_1.redirectedTo)(request, answer);
-        if (conflict && target !== undefined && (0, operation_js_1.samePath)(target, request.path))
+        const target = (0, operation_js_1.redirectTargetPath)(request, answer);
+        if (conflict && target !== undefined && (0, operation_js_1.isEquivalentPath)(target, request.path))
             throw conflict; // its replay would loop
-        return this.rules.onOmitted === "refuse" && (0, message_js_1.header)(answer.headers, record_js_1.OMITTED) ? this.refuseOmitted(record, answer.status, call) : answer;
+        return this.rules.onOmitted === "refuse" && (0, message_js_1.header)(answer.headers, record_js_1.OMITTED_HEADER) ? this.refuseReplayWithoutBody(record, answer.status, call) : answer;
     }
-    refuseOmitted(record, status, { correlationId = "" }) {
+    refuseReplayWithoutBody(record, status, { correlationId = "" }) {
         const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
-        const answer = this.refusal(new errors_js_1.Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
-        answer.headers.push([record_js_1.OMITTED, "true"]);
+        const answer = this.refusalResponse(new errors_js_1.Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
+        answer.headers.push([record_js_1.OMITTED_HEADER, "true"]);
         return answer;
     }
 }
 exports.Guard = Guard;
 /** Appends to the detail of a conflict that its cause may be the Host. */
-function withHintOfHost(conflict, { headers }) {
-    if (!conflict.detail.includes("another request") || !(0, digest_js_1.comparedHost)(headers))
+function addHostHintToConflict(conflict, { headers }) {
+    if (!conflict.detail.includes("another request") || !(0, digest_js_1.hostForDigest)(headers))
         return conflict;
     return new errors_js_1.Conflict(conflict.code, `${conflict.detail}; the Host header is compared too, so a retry must use the same name and port`, conflict);
 }

@@ -1,9 +1,9 @@
 import { Fields, Outgoing } from "./message.js";
 type Method = (...args: unknown[]) => unknown;
 declare const HELD: unique symbol;
-declare const SETTERS: readonly ["setHeader", "appendHeader", "removeHeader"];
+declare const HEADER_SETTERS: readonly ["setHeader", "appendHeader", "removeHeader"];
 /** What is used of Node's ServerResponse. */
-export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | "addTrailers" | (typeof SETTERS)[number], Method> {
+export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "flushHeaders" | "addTrailers" | (typeof HEADER_SETTERS)[number], Method> {
     /** The innermost guard that holds it. */
     [HELD]?: Held;
     statusCode: number;
@@ -32,15 +32,15 @@ export declare class Held {
     private resolve;
     private reject;
     private head?;
-    private readonly parts;
+    private readonly chunks;
     private size;
     private body?;
     private ended;
     private released;
-    private readonly write;
-    private readonly end;
-    private readonly undo;
-    private afterwards?;
+    private readonly originalWrite;
+    private readonly originalEnd;
+    private readonly restoreSteps;
+    private afterRelease?;
     constructor(response: NodeResponse);
     private static headersSent;
     private static writableEnded;
@@ -51,14 +51,14 @@ export declare class Held {
     release(more: Fields): void;
     /** Closes the connection, so that the caller notices that the answer is incomplete. */
     abort(): void;
-    private restore;
+    private restoreOriginalResponse;
     /** Replaces a method until the release. It is not put back, because inner middleware may have wrapped it. */
-    private replace;
-    private pretend;
+    private overrideResponseMethod;
+    private overrideResponseGetter;
     private writeHead;
-    private take;
-    private finish;
+    private bufferChunk;
+    private completeBufferedResponse;
     /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
-    private keepOpen;
+    private deferSocketDestroy;
 }
 export {};

@@ -8,7 +8,7 @@ const platform_js_1 = require("../platform.js");
 const message_js_1 = require("./message.js");
 const record_js_1 = require("./record.js");
 const HELD = Symbol();
-const SETTERS = ["setHeader", "appendHeader", "removeHeader"];
+const HEADER_SETTERS = ["setHeader", "appendHeader", "removeHeader"];
 function fieldsOf(response) {
     const fields = [];
     for (const [name, value] of Object.entries(response.getHeaders())) {
@@ -23,7 +23,7 @@ function trailersOf({ _trailer: text }) {
 }
 function setFields(response, fields) {
     for (const [name] of fields) {
-        const values = (0, message_js_1.lines)(fields, name);
+        const values = (0, message_js_1.headerValues)(fields, name);
         response.setHeader(name, values.length === 1 ? values[0] : values);
     }
 }
@@ -34,38 +34,38 @@ function setFields(response, fields) {
 class Held {
     constructor(response) {
         this.response = response;
-        this.parts = [];
+        this.chunks = [];
         this.size = 0;
         this.ended = false;
         this.released = false;
-        this.undo = [];
+        this.restoreSteps = [];
         this.answer = new Promise((resolve, reject) => ([this.resolve, this.reject] = [resolve, reject]));
         const { write, end, writeHead } = response;
-        [this.write, this.end] = [write.bind(response), end.bind(response)];
-        this.undo.push(() => (response.writeHead = writeHead)); // hooks of inner middleware have run
-        this.replace("writeHead", (status, ...more) => this.writeHead(Number(status), more));
-        this.replace("flushHeaders", () => this.take([]));
-        this.replace("write", (...args) => {
-            this.take(args);
+        [this.originalWrite, this.originalEnd] = [write.bind(response), end.bind(response)];
+        this.restoreSteps.push(() => (response.writeHead = writeHead)); // hooks of inner middleware have run
+        this.overrideResponseMethod("writeHead", (status, ...more) => this.writeHead(Number(status), more));
+        this.overrideResponseMethod("flushHeaders", () => this.bufferChunk([]));
+        this.overrideResponseMethod("write", (...args) => {
+            this.bufferChunk(args);
             for (const done of args)
                 if (typeof done === "function")
                     queueMicrotask(() => done());
             return true;
         });
-        this.replace("end", (...args) => {
+        this.overrideResponseMethod("end", (...args) => {
             if (this.head && !this.body && response.statusCode >= 500 && response.statusCode !== this.head.status)
                 this.fail(new Error("the handler failed in the middle of its response"));
-            this.take(args);
+            this.bufferChunk(args);
             for (const done of args)
                 if (typeof done === "function")
                     response.once("finish", () => done());
             this.ended = true;
-            this.finish();
+            this.completeBufferedResponse();
             return response;
         });
-        for (const name of SETTERS) {
+        for (const name of HEADER_SETTERS) {
             const set = response[name];
-            this.replace(name, (...args) => {
+            this.overrideResponseMethod(name, (...args) => {
                 if (!this.head)
                     return set.apply(response, args);
                 if (this.body)
@@ -75,9 +75,9 @@ class Held {
         }
         const outer = response[HELD];
         response[HELD] = this;
-        this.undo.push(() => (response[HELD] = outer ?? this));
-        this.pretend("headersSent", Held.headersSent);
-        this.pretend("writableEnded", Held.writableEnded);
+        this.restoreSteps.push(() => (response[HELD] = outer ?? this));
+        this.overrideResponseGetter("headersSent", Held.headersSent);
+        this.overrideResponseGetter("writableEnded", Held.writableEnded);
     }
     // All responses share these. Getters of their own would keep each alive until V8's next full collection.
     static headersSent() {
@@ -96,39 +96,39 @@ class Held {
     /** Sends the complete answer, with more headers. */
     release(more) {
         const { response, head, body } = this;
-        this.restore();
+        this.restoreOriginalResponse();
         try {
             Object.assign(response, { statusCode: head?.status, statusMessage: head?.message });
             for (const name of record_js_1.FOR_THE_GUARD)
                 response.removeHeader(name);
             setFields(response, more);
-            (this.ended ? this.end : this.write)(body && ((0, platform_js_1.nodeBuffer)()?.from(body) ?? body));
+            (this.ended ? this.originalEnd : this.originalWrite)(body && ((0, platform_js_1.nodeBuffer)()?.from(body) ?? body));
         }
         finally {
-            this.afterwards?.();
+            this.afterRelease?.();
         }
     }
     /** Closes the connection, so that the caller notices that the answer is incomplete. */
     abort() {
         this.response.destroy();
-        this.restore();
-        this.afterwards?.();
+        this.restoreOriginalResponse();
+        this.afterRelease?.();
     }
-    restore() {
+    restoreOriginalResponse() {
         this.released = true;
-        for (const step of this.undo)
+        for (const step of this.restoreSteps)
             step();
     }
     /** Replaces a method until the release. It is not put back, because inner middleware may have wrapped it. */
-    replace(name, by) {
+    overrideResponseMethod(name, replacement) {
         const { response } = this, original = response[name];
         if (original)
-            (0, platform_js_1.override)(response, name, (...args) => (this.released ? original.apply(response, args) : by(...args)));
+            (0, platform_js_1.override)(response, name, (...args) => (this.released ? original.apply(response, args) : replacement(...args)));
     }
-    pretend(name, get) {
+    overrideResponseGetter(name, get) {
         const { response } = this, before = Object.getOwnPropertyDescriptor(response, name);
         Object.defineProperty(response, name, { configurable: true, get });
-        this.undo.push(() => (before ? Object.defineProperty(response, name, before) : Reflect.deleteProperty(response, name)));
+        this.restoreSteps.push(() => (before ? Object.defineProperty(response, name, before) : Reflect.deleteProperty(response, name)));
     }
     writeHead(status, more) {
         const { response } = this;
@@ -147,34 +147,34 @@ class Held {
         this.head = { status, message: response.statusMessage, headers: fieldsOf(response) };
         return response;
     }
-    take([chunk, encoding]) {
+    bufferChunk([chunk, encoding]) {
         if (this.body)
             return;
         let bytes = new Uint8Array();
         if (typeof chunk === "string")
-            bytes = (0, platform_js_1.nodeBuffer)()?.from(chunk, typeof encoding === "string" ? encoding : "utf8") ?? (0, bytes_js_1.utf8)(chunk);
+            bytes = (0, platform_js_1.nodeBuffer)()?.from(chunk, typeof encoding === "string" ? encoding : "utf8") ?? (0, bytes_js_1.toUtf8)(chunk);
         else if (ArrayBuffer.isView(chunk))
             bytes = new Uint8Array(chunk); // a copy: the writer may reuse it
         else if (chunk && typeof chunk !== "function")
             throw new TypeError("a response chunk must be a string, a Buffer or a Uint8Array");
         if (!this.head)
             this.response.writeHead(this.response.statusCode); // as Node does, for hooks of inner middleware
-        this.parts.push(bytes);
+        this.chunks.push(bytes);
         this.size += bytes.length;
         if (this.size >= ((0, message_js_1.declaredLength)(this.head?.headers ?? []) ?? Infinity))
-            this.finish();
+            this.completeBufferedResponse();
     }
-    finish() {
+    completeBufferedResponse() {
         if (this.body || !this.head)
             return;
         const { status, headers } = this.head;
-        this.body = (0, bytes_js_1.concat)(this.parts.splice(0)).subarray(0, (0, message_js_1.declaredLength)(headers));
-        this.keepOpen();
-        const last = (0, message_js_1.declaredLength)(headers) === undefined ? trailersOf(this.response) : undefined, trailers = last && [...new Set(last.map(([name]) => name))];
-        this.resolve(last && trailers ? { status, headers: [...(0, message_js_1.without)(headers, trailers), ...last], body: this.body, trailers } : { status, headers, body: this.body });
+        this.body = (0, bytes_js_1.concat)(this.chunks.splice(0)).subarray(0, (0, message_js_1.declaredLength)(headers));
+        this.deferSocketDestroy();
+        const trailerFields = (0, message_js_1.declaredLength)(headers) === undefined ? trailersOf(this.response) : undefined, trailers = trailerFields && [...new Set(trailerFields.map(([name]) => name))];
+        this.resolve(trailerFields && trailers ? { status, headers: [...(0, message_js_1.without)(headers, trailers), ...trailerFields], body: this.body, trailers } : { status, headers, body: this.body });
     }
     /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
-    keepOpen() {
+    deferSocketDestroy() {
         const { socket } = this.response;
         if (!socket)
             return;
@@ -182,10 +182,10 @@ class Held {
         (0, platform_js_1.override)(socket, "destroy", (error) => {
             if (error || this.released)
                 return destroy.call(socket, error);
-            this.afterwards = () => setTimeout(() => socket.destroy());
+            this.afterRelease = () => setTimeout(() => socket.destroy());
             return socket;
         });
-        this.undo.push(() => (socket.destroy = destroy));
+        this.restoreSteps.push(() => (socket.destroy = destroy));
     }
 }
 exports.Held = Held;

@@ -20,17 +20,17 @@ export interface Outgoing {
     /** The names of the headers that are sent after the body, where the framework can. */
     trailers?: string[];
 }
-export declare const CORRELATION = "X-Correlation-Id";
+export declare const CORRELATION_HEADER = "X-Correlation-Id";
 export declare const HEADER_NAME: RegExp;
 /** Headers that make some services treat a request as one with another method. */
-export declare const OVERRIDES: string[];
+export declare const METHOD_OVERRIDE_HEADERS: string[];
 /** Returns the name of a header in the form Http-Header. */
 export declare function headerName(name: string): string;
-export declare function lines(headers: Fields, name: string): string[];
+export declare function headerValues(headers: Fields, name: string): string[];
 export declare const header: (headers: Fields, name: string) => string;
 export declare const without: (headers: Fields, names: string[]) => Fields;
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
-export declare const asUtf8: (value: string) => string | undefined;
+export declare const decodeHeaderAsUtf8: (value: string) => string | undefined;
 export declare const hasBody: (status: number) => boolean;
 /** Returns the Content-Length, if there is a valid one. */
 export declare function declaredLength(headers: Fields): number | undefined;

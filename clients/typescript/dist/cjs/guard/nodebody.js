@@ -16,9 +16,9 @@ const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept");
  * Reports whether a body that was put back can no longer reach its parser. Those of Express 5 skip
  * it as soon as the socket has ended, which is before the request is destroyed.
  */
-const bodyLost = (request) => unread(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
+const bodyLost = (request) => hasUnreadBody(request) && Boolean(request.destroyed || (!request[KEPT] && (request.socket?.destroyed || request.socket?.readableEnded)));
 exports.bodyLost = bodyLost;
-const unread = (request) => Boolean(request[BYTES]) && !request.readableEnded;
+const hasUnreadBody = (request) => Boolean(request[BYTES]) && !request.readableEnded;
 /**
  * Keeps a body that was put back readable after a hang-up, until it is read or `answer` settles.
  * Node destroys the request when its socket closes, and the parsers of Express 5 take a body for
@@ -26,31 +26,31 @@ const unread = (request) => Boolean(request[BYTES]) && !request.readableEnded;
  */
 function keepBody(request, answer) {
     const { socket, destroy } = request;
-    if (!socket || request[KEPT] || !unread(request))
+    if (!socket || request[KEPT] || !hasUnreadBody(request))
         return;
     if (!socket[KEPT] && Object.hasOwn(socket, "readable"))
         return; // an adapter's imitation of a socket
-    let putOff;
+    let deferredDestroy;
     request[KEPT] = true;
     (0, platform_js_1.override)(request, "destroy", (error) => {
         if (!request[KEPT] || !socket.destroyed)
             return destroy.call(request, error);
-        putOff ??= () => destroy.call(request, error);
+        deferredDestroy ??= () => destroy.call(request, error);
         return request;
     });
     socket[KEPT] = (socket[KEPT] ?? 0) + 1;
     Object.defineProperty(socket, "readable", { configurable: true, writable: true, value: true });
-    const end = () => {
+    const stopKeepingBody = () => {
         if (!request[KEPT])
             return;
         request[KEPT] = false;
         if (!--socket[KEPT])
             delete socket.readable;
         if (!request.readableEnded)
-            putOff?.(); // a stream that has ended destroys itself, without an error
+            deferredDestroy?.(); // a stream that has ended destroys itself, without an error
     };
-    request.on("end", end);
-    answer.then(end, end);
+    request.on("end", stopKeepingBody);
+    answer.then(stopKeepingBody, stopKeepingBody);
 }
 async function bodyOf(request, limit) {
     const { headers, body } = request, length = Number(headers["content-length"]);
@@ -66,22 +66,22 @@ async function bodyOf(request, limit) {
     if (request.readableEnded === false && !request.readableDidRead && !request.readableFlowing && !request.readableEncoding) {
         if (length > limit)
             throw (0, problem_js_1.tooLarge)(limit);
-        return { body: (request[BYTES] = await peek(request, limit)) };
+        return { body: (request[BYTES] = await peekWholeBody(request, limit)) };
     }
     if (request.complete === false && request.destroyed)
         throw (0, problem_js_1.cutBody)();
-    if (!parsedWhole(request)) {
+    if (!isBodyFullyParsed(request)) {
         throw new TypeError("onced: the body was read, and request.body does not have all of it: put idempotent() before the middleware that reads it, such as multer");
     }
     try {
         // Bodies with the same value are the same request, because the handler sees only the value.
-        return { body: (0, bytes_js_1.utf8)(typeof body === "string" ? body : (0, canonical_js_1.canonical)(body)), json: body };
+        return { body: (0, bytes_js_1.toUtf8)(typeof body === "string" ? body : (0, canonical_js_1.canonical)(body)), json: body };
     }
     catch (e) {
         throw new errors_js_1.Refused("invalid_request", (0, warnings_js_1.messageOf)(e));
     }
 }
-function parsedWhole(request) {
+function isBodyFullyParsed(request) {
     const { body, headers } = request, type = headers["content-type"] ?? "";
     if (body === undefined || request.complete === false)
         return false;
@@ -95,7 +95,7 @@ function parsedWhole(request) {
     return /json/i.test(type) && (Boolean(headers["content-encoding"]) || !(Number(headers["content-length"]) >= '{"a":1}'.length));
 }
 /** Reads the whole body, and puts it back before the stream ends. */
-async function peek(request, limit) {
+async function peekWholeBody(request, limit) {
     if (request.headers["transfer-encoding"])
         await (0, platform_js_1.sleep)(0); // it may be empty, and then listening would end it
     if (request.destroyed)
@@ -105,7 +105,7 @@ async function peek(request, limit) {
     return new Promise((resolve, reject) => {
         const parts = [];
         let size = 0;
-        const look = () => {
+        const readAvailableChunks = () => {
             while (request.readableLength && !request.destroyed) {
                 const part = request.read();
                 parts.push(part);
@@ -113,8 +113,8 @@ async function peek(request, limit) {
             }
             if (!request.complete && !request.destroyed && size <= limit)
                 return;
-            request.off("readable", look);
-            request.off("close", look);
+            request.off("readable", readAvailableChunks);
+            request.off("close", readAvailableChunks);
             if (request.destroyed)
                 return reject((0, problem_js_1.cutBody)());
             if (size > limit)
@@ -123,7 +123,7 @@ async function peek(request, limit) {
             request.unshift(bytes);
             resolve(bytes);
         };
-        request.on("readable", look);
-        request.on("close", look);
+        request.on("readable", readAvailableChunks);
+        request.on("close", readAvailableChunks);
     });
 }

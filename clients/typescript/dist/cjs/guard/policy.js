@@ -1,64 +1,64 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Policies = void 0;
+exports.PolicyCache = void 0;
 const errors_js_1 = require("../errors.js");
 const platform_js_1 = require("../platform.js");
-const POLICY_AGE = 30_000; // ms
+const MAX_POLICY_AGE = 30_000; // ms
 /**
  * Keeps the last policy, so that replays go on without a quorum. An old one is safe: a reserve
  * names its epoch, and is refused if the caller rule has changed.
  */
-class Policies {
-    constructor(cluster, own) {
+class PolicyCache {
+    constructor(cluster, ownRule) {
         this.cluster = cluster;
-        this.own = own;
-        this.asked = 0;
+        this.ownRule = ownRule;
+        this.fetchedAt = 0;
     }
     async get() {
-        if (this.known && (0, platform_js_1.now)() - this.asked < POLICY_AGE)
-            return this.known;
-        if (!this.asking) {
-            this.asking = this.agree().then((policy) => (this.known = policy)).finally(() => {
-                this.asking = undefined;
-                this.asked = (0, platform_js_1.now)();
+        if (this.cached && (0, platform_js_1.now)() - this.fetchedAt < MAX_POLICY_AGE)
+            return this.cached;
+        if (!this.fetching) {
+            this.fetching = this.fetchAndCheckCallerRule().then((policy) => (this.cached = policy)).finally(() => {
+                this.fetching = undefined;
+                this.fetchedAt = (0, platform_js_1.now)();
             });
-            this.cluster.start(this.asking);
+            this.cluster.start(this.fetching);
         }
-        return this.known ?? this.asking;
+        return this.cached ?? this.fetching;
     }
     /** Discards a policy that the cluster has called out of date. */
-    forget(policy) {
-        if (this.known === policy)
-            this.known = undefined;
+    invalidate(policy) {
+        if (this.cached === policy)
+            this.cached = undefined;
     }
     /** Makes sure that the guard forms keys as its namespace says. Otherwise a retry could run again. */
-    async agree() {
-        const { cluster, own } = this;
-        const { name, policy, callerEpoch, formerCallers } = await this.propose(await cluster.namespace());
-        const rule = policy.caller ?? "", formers = formerCallers ?? [], command = `onced ns set ${name} --caller ${own}`;
-        const foreign = [rule, ...formers].find((other) => !["", "none", own].includes(other)), differs = rule && rule !== own;
+    async fetchAndCheckCallerRule() {
+        const { cluster, ownRule } = this;
+        const { name, policy, callerEpoch, formerCallers } = await this.setCallerRuleIfUnset(await cluster.namespace());
+        const callerRule = policy.caller ?? "", formerRules = formerCallers ?? [], command = `onced ns set ${name} --caller ${ownRule}`;
+        const foreign = [callerRule, ...formerRules].find((other) => !["", "none", ownRule].includes(other)), differs = callerRule && callerRule !== ownRule;
         if (foreign) {
-            cluster.warn(`namespace ${name} names records by the caller rule "${foreign}", so this service with "${own}" would run their retries again. `
+            cluster.warn(`namespace ${name} names records by the caller rule "${foreign}", so this service with "${ownRule}" would run their retries again. `
                 + "Serve it by that rule while it has such records, or use another namespace");
         }
         if (differs && !foreign)
-            cluster.warn(`namespace ${name} identifies callers by "${rule}", and this service by "${own}": use another namespace, or ${command}`);
+            cluster.warn(`namespace ${name} identifies callers by "${callerRule}", and this service by "${ownRule}": use another namespace, or ${command}`);
         if (foreign || differs) {
             throw new errors_js_1.Refused("idempotency_unavailable", "the service and its namespace identify callers in different ways; nothing was run");
         }
-        if (!rule)
+        if (!callerRule)
             cluster.warn(`namespace ${name} has no caller rule, so callers share their keys. If no other guard depends on that: ${command}`);
-        return { rule, formers, epoch: callerEpoch || undefined, limit: policy.maxResponseBytes || 1 << 16, reruns: policy.onLeaseExpiry === "rerun" };
+        return { callerRule, formerRules, epoch: callerEpoch || undefined, maxResponseBytes: policy.maxResponseBytes || 1 << 16, rerunsOnLeaseExpiry: policy.onLeaseExpiry === "rerun" };
     }
     /** Writes the guard's rule into a namespace that has none, unless another guard may serve without one. */
-    async propose(told) {
-        if (told.policy.caller || told.callerInUse)
-            return told;
+    async setCallerRuleIfUnset(namespace) {
+        if (namespace.policy.caller || namespace.callerInUse)
+            return namespace;
         try {
             // "none" would stop a gateway from comparing credentials, so it needs proof that there is none.
-            if (this.own === "none" && (told.callerInUse === undefined || !(await this.empty())))
-                return told;
-            return await this.cluster.namespace({ caller: this.own }, told.version);
+            if (this.ownRule === "none" && (namespace.callerInUse === undefined || !(await this.isNamespaceEmpty())))
+                return namespace;
+            return await this.cluster.namespace({ caller: this.ownRule }, namespace.version);
         }
         catch (e) {
             if (!["idempotency_stale_version", "forbidden"].includes(e.code))
@@ -66,8 +66,8 @@ class Policies {
             return this.cluster.namespace();
         }
     }
-    empty() {
+    isNamespaceEmpty() {
         return this.cluster.nodes.call({ op: "records?limit=1", method: "GET", deadline: (0, platform_js_1.now)() + this.cluster.budget }, ({ body }) => body.records?.length === 0 && !body.nextCursor);
     }
 }
-exports.Policies = Policies;
+exports.PolicyCache = PolicyCache;

@@ -4,4 +4,4 @@ import { Outgoing } from "./message.js";
 export declare const tooLarge: (limit: number) => Refused;
 export declare const cutBody: () => Refused;
 /** Returns the answer for a request that was not run. `probed`: a retry asks about an uncertain key. */
-export declare function problem(error: OncedError, warn: Warn, probed: boolean, correlationId: string): Outgoing;
+export declare function problemResponse(error: OncedError, warn: Warn, probed: boolean, correlationId: string): Outgoing;

@@ -1,25 +1,25 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.replacesKey = exports.effectHeaderOf = exports.keyHeaderOf = exports.CHANGING = void 0;
-exports.methodsOf = methodsOf;
-exports.checkRules = checkRules;
+exports.effectIdReplacesKeyHeader = exports.effectIdHeaderName = exports.keyHeaderName = exports.MUTATING_METHODS = void 0;
+exports.guardedMethods = guardedMethods;
+exports.validateRules = validateRules;
 const duration_js_1 = require("../duration.js");
 const message_js_1 = require("./message.js");
-exports.CHANGING = ["POST", "PUT", "PATCH", "DELETE"];
+exports.MUTATING_METHODS = ["POST", "PUT", "PATCH", "DELETE"];
 /** Returns the guarded methods in upper case. */
-function methodsOf({ methods = exports.CHANGING }) {
-    return String(methods ?? exports.CHANGING).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? exports.CHANGING : [method]));
+function guardedMethods({ methods = exports.MUTATING_METHODS }) {
+    return String(methods ?? exports.MUTATING_METHODS).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? exports.MUTATING_METHODS : [method]));
 }
-const USUAL_HEADER = "Idempotency-Key";
-const keyHeaderOf = (rules) => (0, message_js_1.headerName)(rules.keyHeader ?? USUAL_HEADER);
-exports.keyHeaderOf = keyHeaderOf;
-const effectHeaderOf = (rules) => (0, message_js_1.headerName)(rules.effectHeader ?? USUAL_HEADER);
-exports.effectHeaderOf = effectHeaderOf;
+const DEFAULT_KEY_HEADER = "Idempotency-Key";
+const keyHeaderName = (rules) => (0, message_js_1.headerName)(rules.keyHeader ?? DEFAULT_KEY_HEADER);
+exports.keyHeaderName = keyHeaderName;
+const effectIdHeaderName = (rules) => (0, message_js_1.headerName)(rules.effectHeader ?? DEFAULT_KEY_HEADER);
+exports.effectIdHeaderName = effectIdHeaderName;
 /** Reports whether the effect id goes into a header in which callers send a key. */
-const replacesKey = (rules) => [USUAL_HEADER, (0, exports.keyHeaderOf)(rules)].includes((0, exports.effectHeaderOf)(rules));
-exports.replacesKey = replacesKey;
+const effectIdReplacesKeyHeader = (rules) => [DEFAULT_KEY_HEADER, (0, exports.keyHeaderName)(rules)].includes((0, exports.effectIdHeaderName)(rules));
+exports.effectIdReplacesKeyHeader = effectIdReplacesKeyHeader;
 /** Throws if the rules cannot work. */
-function checkRules(rules) {
+function validateRules(rules) {
     if (rules?.caller !== "none" && typeof rules?.caller !== "function") {
         throw new TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone');
     }
@@ -44,9 +44,9 @@ function checkRules(rules) {
     }
     if (!((0, duration_js_1.ms)(rules.redriveFor) >= (0, duration_js_1.ms)("1s") && (0, duration_js_1.ms)(rules.redriveFor) <= (0, duration_js_1.ms)("720h")))
         throw new TypeError('redriveFor: use "1s" to "720h"');
-    if (!message_js_1.HEADER_NAME.test((0, exports.effectHeaderOf)(rules)))
+    if (!message_js_1.HEADER_NAME.test((0, exports.effectIdHeaderName)(rules)))
         throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is not a header name`);
-    if (rules.probe && (0, exports.replacesKey)(rules)) {
+    if (rules.probe && (0, exports.effectIdReplacesKeyHeader)(rules)) {
         throw new TypeError("probe: it asks about the caller's key, which redriveFor replaces: name another header in effectHeader");
     }
 }

@@ -4,15 +4,15 @@ import type { Attempt } from "../types.js";
 import { Fields, Incoming, Outgoing } from "./message.js";
 import type { Policy } from "./policy.js";
 import type { SessionWarnings } from "./sessions.js";
-import type { Statuses } from "./statuses.js";
+import type { HttpStatusRules } from "./statuses.js";
 /** Returns the run of the nearest guard that a framework's request has passed. */
-export declare const runOf: (request: unknown) => Run | undefined;
+export declare const runOfRequest: (request: unknown) => Run | undefined;
 /** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
 export declare const attemptOf: (request: object) => Attempt | undefined;
 /** A request that has its claim. It decides what the handler's answer means for the key. */
 export declare class Run {
     readonly guard: {
-        readonly statuses: Statuses;
+        readonly statuses: HttpStatusRules;
         readonly sessionWarnings: SessionWarnings;
     };
     readonly cluster: Cluster;
@@ -24,7 +24,7 @@ export declare class Run {
     /** An error that left the handler, and that the framework made an answer of. */
     thrown?: unknown;
     /** An error that left the handler, and that is not one of the framework's HTTP errors. */
-    private escaped?;
+    private escapedError?;
     /** Set by an inner guard that ran nothing, because this one holds its record. */
     blocksInner: boolean;
     /** The response was too large, and is recorded without its body. */
@@ -36,7 +36,7 @@ export declare class Run {
     /** A retry will get the response as a replay. */
     private isRecorded;
     constructor(guard: {
-        readonly statuses: Statuses;
+        readonly statuses: HttpStatusRules;
         readonly sessionWarnings: SessionWarnings;
     }, cluster: Cluster, hold: Hold, policy: Policy, request: Incoming);
     /** Lets attemptOf and inner guards find this run by the framework's request. */
@@ -46,17 +46,17 @@ export declare class Run {
     /** Says that the caller has gone, and the answer may never end. */
     hungUp(): void;
     /** Records what an answer stands for, and returns the headers that say so. */
-    answered(answer: Outgoing): Promise<Fields>;
+    answered(response: Outgoing): Promise<Fields>;
     /** Warns if the first caller gets a cookie that a replay will lack. */
     warnOfCookies(headers: Fields): void;
     private routeName;
     /** Records what an error stands for, and returns the outcome. */
     failed(error: unknown): Promise<string>;
-    private settle;
+    private settleOrRetryInBackground;
     /** Returns undefined if the answer commits, otherwise the error that it stands for. */
-    private judge;
-    private isCut;
+    private errorForResponse;
+    private isBodyTruncated;
     /** Says what came back, for the record of an uncertain key. */
-    private reasonOf;
-    private takeTtl;
+    private doubtReasonFor;
+    private applyTtlHeader;
 }

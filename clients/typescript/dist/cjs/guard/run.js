@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Run = exports.attemptOf = exports.runOf = void 0;
+exports.Run = exports.attemptOf = exports.runOfRequest = void 0;
 const duration_js_1 = require("../duration.js");
 const errors_js_1 = require("../errors.js");
 const naming_js_1 = require("../naming.js");
@@ -9,12 +9,12 @@ const message_js_1 = require("./message.js");
 const operation_js_1 = require("./operation.js");
 const record_js_1 = require("./record.js");
 // Shared by all copies of this package.
-const runs = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
+const runsByRequest = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
 /** Returns the run of the nearest guard that a framework's request has passed. */
-const runOf = (request) => runs().get(request);
-exports.runOf = runOf;
+const runOfRequest = (request) => runsByRequest().get(request);
+exports.runOfRequest = runOfRequest;
 /** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
-const attemptOf = (request) => (0, exports.runOf)(request)?.hold.attempt;
+const attemptOf = (request) => (0, exports.runOfRequest)(request)?.hold.attempt;
 exports.attemptOf = attemptOf;
 /** A request that has its claim. It decides what the handler's answer means for the key. */
 class Run {
@@ -38,33 +38,33 @@ class Run {
     /** Lets attemptOf and inner guards find this run by the framework's request. */
     attach(request) {
         if (typeof request === "object" && request !== null)
-            runs().set(request, this);
+            runsByRequest().set(request, this);
     }
     /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */
     noteEscape(error) {
         if (!(0, errors_js_1.isVerdict)(error))
-            this.escaped ??= error;
+            this.escapedError ??= error;
     }
     /** Says that the caller has gone, and the answer may never end. */
     hungUp() {
-        if (!this.policy.reruns)
+        if (!this.policy.rerunsOnLeaseExpiry)
             this.hold.abandon(); // otherwise a retry could run beside the handler
     }
     /** Records what an answer stands for, and returns the headers that say so. */
-    async answered(answer) {
+    async answered(response) {
         const { attempt } = this.hold;
-        this.takeTtl((0, message_js_1.header)(answer.headers, "Onced-Ttl"));
-        const recorded = (0, record_js_1.record)(answer, this.policy.limit), error = this.judge(answer, recorded);
+        this.applyTtlHeader((0, message_js_1.header)(response.headers, "Onced-Ttl"));
+        const recorded = (0, record_js_1.encodeResponseForRecord)(response, this.policy.maxResponseBytes), error = this.errorForResponse(response, recorded);
         if (error)
-            (0, naming_js_1.withReason)(error, this.reasonOf(answer));
+            (0, naming_js_1.withDoubtReason)(error, this.doubtReasonFor(response));
         this.isRecorded = !error || (error instanceof errors_js_1.Failed && error.response === recorded);
         this.omitted = this.isRecorded && (0, record_js_1.lacksBody)(recorded);
-        this.warnOfCookies(answer.headers);
+        this.warnOfCookies(response.headers);
         if (this.isRecorded)
-            this.guard.sessionWarnings.warnOfSessionHeaders(() => this.routeName(), answer.headers);
-        const outcome = await (error ? this.failed(error) : this.settle((by) => by.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
+            this.guard.sessionWarnings.warnOfSessionHeaders(() => this.routeName(), response.headers);
+        const outcome = await (error ? this.failed(error) : this.settleOrRetryInBackground((hold) => hold.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
         const headers = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
-        if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !(0, message_js_1.header)(answer.headers, "Retry-After")) {
+        if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !(0, message_js_1.header)(response.headers, "Retry-After")) {
             headers.push(["Retry-After", String(Math.min(2 ** (attempt.redrives ?? 0), 60))]);
         }
         return headers;
@@ -80,22 +80,22 @@ class Run {
     }
     /** Records what an error stands for, and returns the outcome. */
     failed(error) {
-        return this.settle(async (by) => {
-            const told = await by.failWith(error);
-            if (told instanceof errors_js_1.Unrecorded)
+        return this.settleOrRetryInBackground(async (hold) => {
+            const outcome = await hold.failWith(error);
+            if (outcome instanceof errors_js_1.Unrecorded)
                 return "unrecorded";
-            if (told instanceof errors_js_1.NotStarted || told instanceof errors_js_1.Failed)
-                return told instanceof errors_js_1.Failed ? "failed" : "released";
-            this.cluster.warn(`${told.message} (${(0, warnings_js_1.messageOf)(error)}). onced uncertain -n ${this.cluster.nodes.namespace} lists such keys`, "a key is in doubt");
+            if (outcome instanceof errors_js_1.NotStarted || outcome instanceof errors_js_1.Failed)
+                return outcome instanceof errors_js_1.Failed ? "failed" : "released";
+            this.cluster.warn(`${outcome.message} (${(0, warnings_js_1.messageOf)(error)}). onced uncertain -n ${this.cluster.nodes.namespace} lists such keys`, "a key is in doubt");
             return "uncertain";
         });
     }
-    async settle(say) {
-        const outcome = await say(this.hold);
+    async settleOrRetryInBackground(sendOutcome) {
+        const outcome = await sendOutcome(this.hold);
         if (outcome === "unrecorded") {
             const { cluster } = this, { key, token } = this.hold.attempt;
             cluster.warn(`${key}: the outcome is not recorded yet; trying again in the background`, outcome);
-            cluster.start(say(this.hold.through(cluster)).then((again) => {
+            cluster.start(sendOutcome(this.hold.through(cluster)).then((again) => {
                 if (again !== "unrecorded" || cluster.backlog.has(key, token))
                     return;
                 (0, warnings_js_1.logError)(`the outcome of ${key} (fencing token ${token}) could not be recorded: check the record, and settle it with onced resolve -n ${cluster.nodes.namespace}`);
@@ -104,8 +104,8 @@ class Run {
         return outcome;
     }
     /** Returns undefined if the answer commits, otherwise the error that it stands for. */
-    judge(answer, recorded) {
-        const { status, headers } = answer, { thrown } = this;
+    errorForResponse(response, recorded) {
+        const { status, headers } = response, { thrown } = this;
         const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
         if (this.blocksInner && status === 409) {
             this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
@@ -114,10 +114,10 @@ class Run {
         // An error handler that answers with a success may have done the work in another way.
         if ((0, errors_js_1.isVerdict)(thrown) && !success)
             return thrown instanceof errors_js_1.Failed && refusal ? new errors_js_1.Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
-        if (this.isCut(answer))
+        if (this.isBodyTruncated(response))
             return new Error("the response ended before its Content-Length");
-        if (this.escaped !== undefined && (refusal || (0, operation_js_1.isSlashRedirect)(this.request, answer))) {
-            const name = this.escaped.constructor?.name ?? "an error";
+        if (this.escapedError !== undefined && (refusal || (0, operation_js_1.isTrailingSlashRedirect)(this.request, response))) {
+            const name = this.escapedError.constructor?.name ?? "an error";
             this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
                 + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
             return new Error(`the response was ${status}, after ${name}`);
@@ -127,24 +127,24 @@ class Run {
             return new Error(`the response was ${status}`);
         if (statuses.releases(status) && !this.hold.attempt.redrives)
             statuses.warnOfRelease(this.routeName(), status);
-        if (statuses.releases(status) || (0, operation_js_1.isSlashRedirect)(this.request, answer))
+        if (statuses.releases(status) || (0, operation_js_1.isTrailingSlashRedirect)(this.request, response))
             return new errors_js_1.NotStarted(`the response was ${status}`, { unbound: status < 425 });
         if (refusal && status !== 408 && status !== 409)
             return new errors_js_1.Failed(`http_${status}`, recorded, { allAttempts: (0, message_js_1.header)(headers, "Idempotent-Replayed") === "true" });
         // In a redrive, a redirect says nothing about the earlier attempts.
         return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the response was ${status}`);
     }
-    isCut({ status, headers, body }) {
+    isBodyTruncated({ status, headers, body }) {
         return (0, message_js_1.hasBody)(status) && this.request.method !== "HEAD" && body.length < ((0, message_js_1.declaredLength)(headers) ?? 0);
     }
     /** Says what came back, for the record of an uncertain key. */
-    reasonOf(answer) {
-        const error = this.escaped ?? this.thrown, response = `the response was ${answer.status}`;
-        if (this.isCut(answer))
-            return `${response}, and ended before its Content-Length`;
-        return error === undefined ? response : `${response}, after ${(0, naming_js_1.describe)(error)}`;
+    doubtReasonFor(response) {
+        const error = this.escapedError ?? this.thrown, reason = `the response was ${response.status}`;
+        if (this.isBodyTruncated(response))
+            return `${reason}, and ended before its Content-Length`;
+        return error === undefined ? reason : `${reason}, after ${(0, naming_js_1.describeErrorTypes)(error)}`;
     }
-    takeTtl(text) {
+    applyTtlHeader(text) {
         if (!text)
             return;
         try {

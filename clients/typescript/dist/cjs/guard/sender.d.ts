@@ -1,23 +1,23 @@
 import { Warn } from "../warnings.js";
 import type { Policy } from "./policy.js";
 /** The readings of a request's key, and its caller's identity, which is empty if there is one caller alone. */
-export interface Sender {
-    readings: string[];
+export interface KeyAndCaller {
+    keyDecodings: string[];
     identity: string;
 }
 /**
  * Returns the readings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
-export declare function sentKeys(name: string, lines: string[]): string[];
+export declare function parseKeyHeader(name: string, lines: string[]): string[];
 /** Returns the identity that the caller function gives. Refuses one that names nobody. */
-export declare function identityOf(caller: () => unknown, warn: Warn): Promise<string>;
+export declare function requireCallerIdentity(caller: () => unknown, warn: Warn): Promise<string>;
 /** How a request is known to the cluster. */
-export interface Address {
+export interface StoredKeys {
     key: string;
     formerKeys: string[];
     /** The credentialHash of a new record, then those that an existing one may have. */
     hashes: (string | undefined)[];
     keyBornMs?: number;
 }
-export declare function addressOf(readings: string[], identity: string, policy: Policy): Promise<Address>;
+export declare function deriveStoredKeys(keyDecodings: string[], identity: string, policy: Policy): Promise<StoredKeys>;

@@ -1,28 +1,28 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.sentKeys = sentKeys;
-exports.identityOf = identityOf;
-exports.addressOf = addressOf;
+exports.parseKeyHeader = parseKeyHeader;
+exports.requireCallerIdentity = requireCallerIdentity;
+exports.deriveStoredKeys = deriveStoredKeys;
 // Who sent a request, with which key, and what its record is called.
 const errors_js_1 = require("../errors.js");
 const keys_js_1 = require("../keys.js");
 const platform_js_1 = require("../platform.js");
 const warnings_js_1 = require("../warnings.js");
 const message_js_1 = require("./message.js");
-const MOST_FORMER_KEYS = 4;
+const MAX_FORMER_KEYS = 4;
 /**
  * Returns the readings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
-function sentKeys(name, lines) {
+function parseKeyHeader(name, lines) {
     if (!lines.length)
         throw new errors_js_1.Refused("idempotency_key_missing", `the request has no ${name} header: send one that names this intent`);
     const text = lines[0].trim(), quoted = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/.exec(text);
     // There is no fallback: a part of a key, or one of two keys, would be a different key.
     if (!quoted && /^"|,/.test(text))
         throw new errors_js_1.Refused("idempotency_key_invalid", `the ${name} header has more than one key, or a broken one: send exactly one`);
-    const readings = quoted ? [quoted[1].replace(/\\(.)/g, "$1")] : [text, (0, message_js_1.asUtf8)(lines[0])?.replace(/^[ \t]+|[ \t]+$/g, "") ?? text];
-    const valid = [...new Set(readings)].filter((key) => [...key].length <= 255 && !keys_js_1.UNPRINTABLE.test(key));
+    const keyDecodings = quoted ? [quoted[1].replace(/\\(.)/g, "$1")] : [text, (0, message_js_1.decodeHeaderAsUtf8)(lines[0])?.replace(/^[ \t]+|[ \t]+$/g, "") ?? text];
+    const valid = [...new Set(keyDecodings)].filter((key) => [...key].length <= 255 && !keys_js_1.UNPRINTABLE.test(key));
     if (lines.length > 1 || !valid.length)
         throw new errors_js_1.Refused("idempotency_key_invalid", `the key in ${name} has 1 to 255 printable characters, and is there once`);
     if (!valid[0].trim())
@@ -30,16 +30,16 @@ function sentKeys(name, lines) {
     return valid;
 }
 /** Reports whether an identity is a typical value for "not signed in". */
-const nobody = (identity) => /^(null|\(null\)|nil|none|undefined)?$/i.test(identity.replace(/^[ \-0]+|[ \-0]+$/g, ""));
+const isAnonymousIdentity = (identity) => /^(null|\(null\)|nil|none|undefined)?$/i.test(identity.replace(/^[ \-0]+|[ \-0]+$/g, ""));
 /** Returns the identity that the caller function gives. Refuses one that names nobody. */
-async function identityOf(caller, warn) {
+async function requireCallerIdentity(caller, warn) {
     try {
         const value = await caller(), identity = String(value ?? "");
-        if (keys_js_1.OBJECT_TEXT.test(identity) || typeof value === "function" || value === false || Number.isNaN(value) || identity === "AnonymousUser") {
-            const what = typeof value === "function" ? "a function" : keys_js_1.OBJECT_TEXT.exec(identity)?.[0] ?? identity;
+        if (keys_js_1.DEFAULT_OBJECT_STRING.test(identity) || typeof value === "function" || value === false || Number.isNaN(value) || identity === "AnonymousUser") {
+            const what = typeof value === "function" ? "a function" : keys_js_1.DEFAULT_OBJECT_STRING.exec(identity)?.[0] ?? identity;
             warn(`caller returned ${what}, which names nobody, so the request got 401: return the id of the authenticated user, as in user.id`, "caller names nobody");
         }
-        else if (!nobody(identity)) {
+        else if (!isAnonymousIdentity(identity)) {
             return identity;
         }
     }
@@ -48,16 +48,16 @@ async function identityOf(caller, warn) {
     }
     throw new errors_js_1.Refused("caller_unknown", "it is not known who sent the request; nothing was run");
 }
-async function addressOf(readings, identity, policy) {
-    const names = readings.flatMap((sent) => [policy.rule, ...policy.formers].map((rule) => (0, keys_js_1.storedKey)(sent, rule === "function" ? identity : "")));
-    const [key, ...formerKeys] = new Set(await Promise.all(names)), [sent] = readings;
+async function deriveStoredKeys(keyDecodings, identity, policy) {
+    const names = keyDecodings.flatMap((sent) => [policy.callerRule, ...policy.formerRules].map((rule) => (0, keys_js_1.storedKey)(sent, rule === "function" ? identity : "")));
+    const [key, ...formerKeys] = new Set(await Promise.all(names)), [sent] = keyDecodings;
     const hashes = [];
     if (identity)
-        for (const reading of readings)
-            hashes.push(`sha256-${await (0, platform_js_1.hmac)(`onced identity 1\nfunction\n${identity}`, `0  ${reading}`)}`);
-    if (!identity || policy.formers.includes("none"))
+        for (const decoding of keyDecodings)
+            hashes.push(`sha256-${await (0, platform_js_1.hmac)(`onced identity 1\nfunction\n${identity}`, `0  ${decoding}`)}`);
+    if (!identity || policy.formerRules.includes("none"))
         hashes.push(undefined);
     // A UUIDv7 contains the time when it was created, which its hash hides.
-    const dated = key !== sent && /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i.test(sent);
-    return { key, formerKeys: formerKeys.slice(0, MOST_FORMER_KEYS), hashes, keyBornMs: dated ? parseInt(sent.slice(0, 13).replace("-", ""), 16) : undefined };
+    const isHashedUuid7 = key !== sent && /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i.test(sent);
+    return { key, formerKeys: formerKeys.slice(0, MAX_FORMER_KEYS), hashes, keyBornMs: isHashedUuid7 ? parseInt(sent.slice(0, 13).replace("-", ""), 16) : undefined };
 }

@@ -1,24 +1,24 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.fieldInText = exports.MOST_SEARCHED = void 0;
-exports.fieldInBody = fieldInBody;
+exports.findKeyLikeFieldInText = exports.MOST_SEARCHED = void 0;
+exports.findKeyLikeFieldInBody = findKeyLikeFieldInBody;
 // Finds a key in the query or body of a request that passes unguarded for lack of one.
 const tags_js_1 = require("../tags.js");
 /** The bytes of a body that are searched. */
 exports.MOST_SEARCHED = 64 << 10;
-const MOST_VALUES = 2000; // of a parsed body
+const MAX_SEARCHED_VALUES = 2000; // of a parsed body
 /** A name, and the start of a text or number: in JSON, in GraphQL, in a query or form, and in a multipart form. */
-const FIELD = /(?:%5B|(?<![\w%-]))([\w-]{0,32}dempoten[\w-]{0,24})(?:\\?"?\s{0,9}:\s{0,9}(?:\\?"[^"\\]|\d)|(?:\]|%5D)?=[^&]|\]?"\r\n)/i;
+const KEY_LIKE_FIELD = /(?:%5B|(?<![\w%-]))([\w-]{0,32}dempoten[\w-]{0,24})(?:\\?"?\s{0,9}:\s{0,9}(?:\\?"[^"\\]|\d)|(?:\]|%5D)?=[^&]|\]?"\r\n)/i;
 /** Returns the name of a field that looks like a key. The text may be the beginning of a body. */
-const fieldInText = (text) => (/dempoten/i.test(text) ? FIELD.exec(text)?.[1] : undefined);
-exports.fieldInText = fieldInText;
+const findKeyLikeFieldInText = (text) => (/dempoten/i.test(text) ? KEY_LIKE_FIELD.exec(text)?.[1] : undefined);
+exports.findKeyLikeFieldInText = findKeyLikeFieldInText;
 /** The same for a body as a parser has left it. */
-function fieldInBody(body) {
+function findKeyLikeFieldInBody(body) {
     const values = [body];
     for (const value of values) {
         if (value instanceof Uint8Array)
-            return (0, exports.fieldInText)(new TextDecoder().decode(value.subarray(0, exports.MOST_SEARCHED)));
-        const inText = typeof value === "string" && (0, exports.fieldInText)(value.slice(0, exports.MOST_SEARCHED));
+            return (0, exports.findKeyLikeFieldInText)(new TextDecoder().decode(value.subarray(0, exports.MOST_SEARCHED)));
+        const inText = typeof value === "string" && (0, exports.findKeyLikeFieldInText)(value.slice(0, exports.MOST_SEARCHED));
         if (inText)
             return inText;
         if (!(0, tags_js_1.isObject)(value) && !Array.isArray(value))
@@ -27,7 +27,7 @@ function fieldInBody(body) {
             const hasValue = typeof member === "number" || (typeof member === "string" && member !== "");
             if (hasValue && /^[\w-]{0,32}dempoten[\w-]{0,24}$/i.test(name))
                 return name;
-            if (values.length < MOST_VALUES)
+            if (values.length < MAX_SEARCHED_VALUES)
                 values.push(member);
         }
     }

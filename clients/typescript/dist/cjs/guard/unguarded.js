@@ -1,24 +1,24 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.warnIfKeyed = warnIfKeyed;
-exports.warnUnguarded = warnUnguarded;
+exports.warnIfUnguardedHasKey = warnIfUnguardedHasKey;
+exports.warnOfIgnoredIdempotencyKey = warnOfIgnoredIdempotencyKey;
 const operation_js_1 = require("./operation.js");
 /** Headers in which APIs take an idempotency key. X-Request-Id is not one: proxies make a new one for each try. */
-const KEY_LIKE = /idempoten|^(paypal|repeatability)requestid$/;
-const SAFE = ["GET", "HEAD", "OPTIONS", "TRACE", "QUERY"];
+const KEY_LIKE_HEADER = /idempoten|^(paypal|repeatability)requestid$/;
+const SAFE_METHODS = ["GET", "HEAD", "OPTIONS", "TRACE", "QUERY"];
 /** `methodGuarded`: the request would be guarded if it had a key in `keyHeader`. */
-function warnIfKeyed({ method, path, headers }, keyHeader, methodGuarded, warn) {
-    if (SAFE.includes(method.toUpperCase()))
+function warnIfUnguardedHasKey({ method, path, headers }, keyHeader, methodGuarded, warn) {
+    if (SAFE_METHODS.includes(method.toUpperCase()))
         return;
     for (const [name] of headers) {
-        if (name !== keyHeader && !KEY_LIKE.test(name.toLowerCase().replace(/[-_.]/g, "")))
+        if (name !== keyHeader && !KEY_LIKE_HEADER.test(name.toLowerCase().replace(/[-_.]/g, "")))
             continue;
         const shown = name.slice(0, 100);
         const remedy = methodGuarded ? `the key is read from ${keyHeader}; to use this header, set keyHeader: "${shown}"` : `add ${method} to methods`;
-        warnUnguarded({ method, path }, `header ${shown}`, remedy, warn);
+        warnOfIgnoredIdempotencyKey({ method, path }, `header ${shown}`, remedy, warn);
     }
 }
 /** Warns once for each route and place of a key. */
-function warnUnguarded({ method, path }, place, remedy, warn) {
-    warn(`${method} ${path.slice(0, 200)} has the ${place} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${place} ${(0, operation_js_1.routeOf)(path)}`);
+function warnOfIgnoredIdempotencyKey({ method, path }, location, remedy, warn) {
+    warn(`${method} ${path.slice(0, 200)} has the ${location} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${location} ${(0, operation_js_1.routeOf)(path)}`);
 }

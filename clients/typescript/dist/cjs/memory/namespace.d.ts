@@ -6,7 +6,7 @@ export interface Clock {
     lastToken: number;
 }
 /** The members of all calls. Each call has only some of them. */
-interface Body {
+interface CallBody {
     key: string;
     token?: string;
     attemptId?: string;
@@ -43,7 +43,7 @@ export declare class Namespace {
     private readonly warn;
     private caller;
     private callerInUse;
-    private horizon;
+    private expiryHorizon;
     private readonly records;
     constructor(name: string, clock: Clock, keepForever: boolean, warn: Warn);
     private get now();
@@ -51,25 +51,25 @@ export declare class Namespace {
     /** Removes the records whose time is over, or keeps them for ever. */
     sweep(): void;
     /** Answers one call, or throws a Refusal. `request` is the digest of a reserve's request. */
-    answer(op: string | undefined, key: string | undefined, body: Body, request: string): [number, Record<string, unknown>];
-    private policy;
+    answer(op: string | undefined, key: string | undefined, body: CallBody, request: string): [number, Record<string, unknown>];
+    private updateAndGetPolicy;
     private reserve;
     /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
-    private effectOf;
+    private newOrReusedEffectId;
     /** Prepares an uncertain record for its next attempt, or refuses that. */
-    private redrive;
-    private checkRenewal;
+    private prepareRedrive;
+    private checkLeaseRenewable;
     private doubt;
-    private lease;
+    private grantOrExtendLease;
     /** Returns the record that the token belongs to. */
-    private held;
-    private conclude;
-    private unsettled;
+    private recordForFencingToken;
+    private commitOrFail;
+    private requireUnsettledRecord;
     private release;
     private abandon;
     private extend;
     private resolve;
-    private record;
-    private shown;
+    private getRecord;
+    private recordForResponse;
 }
 export {};

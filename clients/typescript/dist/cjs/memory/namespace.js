@@ -9,11 +9,11 @@ const DAY = 86_400_000;
 const RETENTION = 7 * DAY;
 const UUID7 = /^([\da-f]{8})-([\da-f]{4})-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i;
 /** Returns when a key was created, if it is a UUIDv7 or its caller says so. Otherwise it returns 0. */
-function birthOf(key, told = 0) {
+function keyCreationTime(key, reported = 0) {
     const uuid = UUID7.exec(key);
-    return uuid ? parseInt(uuid[1] + uuid[2], 16) : told;
+    return uuid ? parseInt(uuid[1] + uuid[2], 16) : reported;
 }
-const leaseOf = (asked = 30_000) => Math.min((0, duration_js_1.ms)(asked), 3_600_000);
+const cappedLeaseMs = (requested = 30_000) => Math.min((0, duration_js_1.ms)(requested), 3_600_000);
 class Refusal {
     constructor(code, members = {}) {
         this.code = code;
@@ -21,29 +21,29 @@ class Refusal {
     }
 }
 exports.Refusal = Refusal;
-const notAllAttempts = () => new Refusal("idempotency_uncertain", { detail: "the verdict does not cover every attempt with this effectId" });
+const allAttemptsRequiredError = () => new Refusal("idempotency_uncertain", { detail: "the verdict does not cover every attempt with this effectId" });
 /** The state of one key. */
-class Rec {
-    constructor(created, born) {
-        this.created = created;
-        this.born = born;
+class KeyState {
+    constructor(createdAt, keyCreatedAt) {
+        this.createdAt = createdAt;
+        this.keyCreatedAt = keyCreatedAt;
         this.attempt = 0;
-        this.spent = []; // attemptIds whose claim was released
+        this.spentAttemptIds = []; // attemptIds whose claim was released
         this.state = "released";
         this.unbound = true; // the next claim may be for another request
         this.outcome = {};
-        this.whole = ""; // with which outcomes are compared
+        this.canonicalOutcome = ""; // with which outcomes are compared
         this.request = "";
         this.operation = "";
         this.credentials = "";
         this.attemptId = "";
         this.token = "";
         this.leaseEnds = 0;
-        this.settled = 0;
+        this.settledAt = 0;
         this.ttl = 0;
-        this.doubted = 0; // when
+        this.doubtedAt = 0; // when
         this.windowAtRelease = 0; // a released record stays while its effect id may be used again
-        this.kept = false; // for ever
+        this.keptForever = false; // for ever
     }
     get isSettled() {
         return this.state === "committed" || this.state === "failed";
@@ -51,17 +51,17 @@ class Rec {
     /** When the record is due for removal. That is never while it is pending or uncertain. */
     get retainedUntil() {
         if (this.isSettled)
-            return this.settled + this.ttl + RETENTION;
-        return this.state === "released" ? Math.max(this.settled + this.ttl, this.windowAtRelease) : Infinity;
+            return this.settledAt + this.ttl + RETENTION;
+        return this.state === "released" ? Math.max(this.settledAt + this.ttl, this.windowAtRelease) : Infinity;
     }
-    get window() {
+    get redriveWindowFields() {
         return this.effect ? { redriveUntil: new Date(this.effect.until).toISOString(), redrives: this.effect.redrives || undefined } : {};
     }
-    leaseLeft(now) {
+    leaseRemaining(now) {
         return Math.max(0, Math.round((this.leaseEnds - now) / 1.001));
     }
     status(now) {
-        if (this.isSettled && now >= this.settled + this.ttl)
+        if (this.isSettled && now >= this.settledAt + this.ttl)
             return "expired";
         if (this.state === "doubted" || (this.state === "pending" && now >= this.leaseEnds))
             return "uncertain";
@@ -77,7 +77,7 @@ class Namespace {
         this.warn = warn;
         this.caller = "";
         this.callerInUse = false;
-        this.horizon = 0; // a key that was created until then may have been removed
+        this.expiryHorizon = 0; // a key that was created until then may have been removed
         this.records = new Map();
     }
     get now() {
@@ -89,27 +89,27 @@ class Namespace {
     /** Removes the records whose time is over, or keeps them for ever. */
     sweep() {
         for (const [key, record] of this.records) {
-            if (record.kept || this.now < record.retainedUntil)
+            if (record.keptForever || this.now < record.retainedUntil)
                 continue;
             if (record.isSettled && this.keepForever) {
-                Object.assign(record, { kept: true, effect: undefined });
+                Object.assign(record, { keptForever: true, effect: undefined });
                 continue;
             }
             this.records.delete(key);
             if (record.isSettled)
-                this.horizon = Math.max(this.horizon, record.created, record.born <= this.now + DAY ? record.born : 0);
+                this.expiryHorizon = Math.max(this.expiryHorizon, record.createdAt, record.keyCreatedAt <= this.now + DAY ? record.keyCreatedAt : 0);
         }
     }
     /** Answers one call, or throws a Refusal. `request` is the digest of a reserve's request. */
     answer(op, key, body, request) {
         switch (op) {
             case undefined:
-                return [200, this.policy(body)];
+                return [200, this.updateAndGetPolicy(body)];
             case "reserve":
                 return this.reserve(body, request);
             case "commit":
             case "fail":
-                return [200, this.conclude(op === "commit" ? "committed" : "failed", body)];
+                return [200, this.commitOrFail(op === "commit" ? "committed" : "failed", body)];
             case "release":
                 return [200, this.release(body, false)];
             case "abandon":
@@ -121,11 +121,11 @@ class Namespace {
             case "resolve":
                 return [200, this.resolve(body)];
             case "records":
-                return [200, key === undefined ? { records: [...this.records.keys()].map((name) => this.shown(name)) } : this.record(key)];
+                return [200, key === undefined ? { records: [...this.records.keys()].map((name) => this.recordForResponse(name)) } : this.getRecord(key)];
         }
         throw new Refusal("route_not_found", { detail: `oncedtest does not know ${op}` });
     }
-    policy({ caller = this.caller, keepForever = this.keepForever, ...others }) {
+    updateAndGetPolicy({ caller = this.caller, keepForever = this.keepForever, ...others }) {
         for (const name of Object.keys(others))
             this.warn(`oncedtest ignores ${name} in the policy of a namespace: test that with a real cluster, such as onced dev`);
         if (caller !== this.caller)
@@ -145,11 +145,11 @@ class Namespace {
         const window = body.redriveFor === undefined ? undefined : (0, duration_js_1.ms)(body.redriveFor);
         if (window !== undefined && (window < 1000 || window > 30 * DAY))
             throw new Refusal("invalid_request", { detail: "redriveFor is not between 1s and 720h" });
-        const born = birthOf(key, body.keyBornMs);
-        if (!this.records.has(key) && born > 0 && born <= this.horizon) {
+        const keyCreatedAt = keyCreationTime(key, body.keyBornMs);
+        if (!this.records.has(key) && keyCreatedAt > 0 && keyCreatedAt <= this.expiryHorizon) {
             throw new Refusal("idempotency_key_expired", { detail: "keys of this age have expired and cannot be run again" });
         }
-        const record = this.records.get(key) ?? new Rec(this.now, born);
+        const record = this.records.get(key) ?? new KeyState(this.now, keyCreatedAt);
         this.records.set(key, record);
         const status = record.status(this.now);
         if (status === "expired")
@@ -161,23 +161,23 @@ class Namespace {
         if (record.isSettled) {
             if (record.credentials !== credentialHash)
                 throw new Refusal("idempotency_other_credentials");
-            return [200, { outcome: "replayed", record: this.shown(key) }];
+            return [200, { outcome: "replayed", record: this.recordForResponse(key) }];
         }
         const resumed = status !== "released" && record.attemptId === attemptId;
         if (resumed)
-            this.checkRenewal(record);
+            this.checkLeaseRenewable(record);
         else if (status === "uncertain" && !record.effect && !window)
             throw new Refusal("idempotency_uncertain");
         if (!resumed) {
-            if (record.spent.includes(attemptId))
+            if (record.spentAttemptIds.includes(attemptId))
                 throw new Refusal("idempotency_attempt_spent");
             if (status === "pending")
                 throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 }); // a client that waits tries again soon
             this.clock.lastToken = Math.max(this.clock.lastToken + 1, this.now * 1000);
             if (status === "uncertain")
-                this.redrive(record, window, credentialHash, body.lease);
+                this.prepareRedrive(record, window, credentialHash, body.lease);
             else
-                record.effect = window ? this.effectOf(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
+                record.effect = window ? this.newOrReusedEffectId(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
             this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
             Object.assign(record, {
                 attempt: record.attempt + 1, attemptId, token: String(this.clock.lastToken), state: "pending", unbound: false,
@@ -187,48 +187,48 @@ class Namespace {
         }
         const { token, attempt, ended } = record;
         const previousAttempt = ended && { attempt: attempt - 1, ended };
-        const effect = { effectId: record.effect?.id, ...record.window };
-        return [201, { outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt, ...this.lease(record, body.lease), record: this.shown(key) }];
+        const effect = { effectId: record.effect?.id, ...record.redriveWindowFields };
+        return [201, { outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt, ...this.grantOrExtendLease(record, body.lease), record: this.recordForResponse(key) }];
     }
     /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
-    effectOf(released, window, lease) {
+    newOrReusedEffectId(released, window, lease) {
         const until = released ? Math.min(released.until, released.from + window) : 0;
-        if (released && this.now + leaseOf(lease) <= until)
+        if (released && this.now + cappedLeaseMs(lease) <= until)
             return { ...released, until };
         return { id: this.clock.lastToken.toString(16).padStart(32, "0"), from: this.now, until: this.now + window, redrives: 0 };
     }
     /** Prepares an uncertain record for its next attempt, or refuses that. */
-    redrive(record, window, credentials, lease) {
+    prepareRedrive(record, window, credentials, lease) {
         const { effect } = record;
         if (!effect || !window || record.credentials !== credentials) {
             throw new Refusal("idempotency_uncertain", { detail: "both attempts need redriveFor and the same credentials" });
         }
         const until = Math.min(effect.until, effect.from + window);
-        if (this.now + Math.max(leaseOf(lease), record.leaseLeft(this.now)) > until)
+        if (this.now + Math.max(cappedLeaseMs(lease), record.leaseRemaining(this.now)) > until)
             throw new Refusal("idempotency_uncertain", { detail: "a lease would end after the window" });
-        if (record.state === "doubted" && this.now < record.doubted + Math.min(1000 * 2 ** effect.redrives, 60_000)) {
+        if (record.state === "doubted" && this.now < record.doubtedAt + Math.min(1000 * 2 ** effect.redrives, 60_000)) {
             throw new Refusal("idempotency_in_flight", { detail: "a redrive waits after a doubt: advance the clock", retryAfterMs: 10 });
         }
-        Object.assign(record, { effect: { ...effect, until, redrives: effect.redrives + 1 }, ended: "lapsed", spent: [...record.spent, record.attemptId].slice(-8) });
+        Object.assign(record, { effect: { ...effect, until, redrives: effect.redrives + 1 }, ended: "lapsed", spentAttemptIds: [...record.spentAttemptIds, record.attemptId].slice(-8) });
     }
-    checkRenewal({ state, effect }) {
+    checkLeaseRenewable({ state, effect }) {
         if (state === "doubted" || (effect?.redrives && this.now >= effect.until))
             throw new Refusal("idempotency_uncertain");
     }
     doubt(body) {
-        const record = this.unsettled(body, true);
+        const record = this.requireUnsettledRecord(body, true);
         if (record.state !== "doubted")
-            Object.assign(record, { state: "doubted", doubted: this.now, doubtReason: body.reason });
-        return { outcome: "doubted", record: this.shown(body.key) };
+            Object.assign(record, { state: "doubted", doubtedAt: this.now, doubtReason: body.reason });
+        return { outcome: "doubted", record: this.recordForResponse(body.key) };
     }
-    lease(record, asked) {
-        const most = record.effect?.redrives ? record.effect.until - this.now : Infinity;
-        record.leaseEnds = Math.max(record.leaseEnds, this.now + 1.001 * Math.min(leaseOf(asked), most));
-        const left = Math.min(record.leaseLeft(this.now), most);
+    grantOrExtendLease(record, requested) {
+        const maxLease = record.effect?.redrives ? record.effect.until - this.now : Infinity;
+        record.leaseEnds = Math.max(record.leaseEnds, this.now + 1.001 * Math.min(cappedLeaseMs(requested), maxLease));
+        const left = Math.min(record.leaseRemaining(this.now), maxLease);
         return { leaseRemaining: `${left}ms`, leaseRemainingMs: left };
     }
     /** Returns the record that the token belongs to. */
-    held(body) {
+    recordForFencingToken(body) {
         if (!body.token)
             throw new Refusal("idempotency_token_missing");
         const record = this.records.get(body.key);
@@ -238,44 +238,44 @@ class Namespace {
             throw new Refusal("idempotency_stale_token", { detail: "another attempt holds the key" });
         return record;
     }
-    conclude(state, body) {
-        const record = this.held(body), { response, errorCode, responseOmitted } = body;
-        const whole = (0, canonical_js_1.canonical)([state, { response, errorCode, responseOmitted }]);
+    commitOrFail(state, body) {
+        const record = this.recordForFencingToken(body), { response, errorCode, responseOmitted } = body;
+        const canonicalOutcome = (0, canonical_js_1.canonical)([state, { response, errorCode, responseOmitted }]);
         const large = new TextEncoder().encode(JSON.stringify(response) ?? "").length > 1 << 16;
         if (record.isSettled) {
-            if (record.whole !== whole)
-                throw new Refusal("idempotency_already_settled", { record: this.shown(body.key) });
+            if (record.canonicalOutcome !== canonicalOutcome)
+                throw new Refusal("idempotency_already_settled", { record: this.recordForResponse(body.key) });
         }
         else {
             if (state === "failed" && record.effect?.redrives && !body.allAttempts)
-                throw notAllAttempts();
+                throw allAttemptsRequiredError();
             const outcome = large ? { errorCode, responseOmitted: true } : { response, errorCode, responseOmitted };
-            Object.assign(record, { state, outcome, whole, settled: this.now, ttl: (0, duration_js_1.ms)(body.ttl ?? record.ttl) });
+            Object.assign(record, { state, outcome, canonicalOutcome, settledAt: this.now, ttl: (0, duration_js_1.ms)(body.ttl ?? record.ttl) });
             if (!large && (0, secrets_js_1.hasSecret)(response)) {
                 this.warn(`oncedtest does not redact the result of ${JSON.stringify(record.operation)}, but in a real cluster a retry gets "[REDACTED]" in place of its secrets, `
                     + "unless the namespace has --redact false");
             }
         }
-        return { outcome: state, record: this.shown(body.key) };
+        return { outcome: state, record: this.recordForResponse(body.key) };
     }
-    unsettled(body, held = false) {
-        const record = this.held(body);
+    requireUnsettledRecord(body, mustBeHeld = false) {
+        const record = this.recordForFencingToken(body);
         if (record.isSettled)
-            throw new Refusal("idempotency_already_settled", { record: this.shown(body.key) });
-        if (held && record.state === "released")
+            throw new Refusal("idempotency_already_settled", { record: this.recordForResponse(body.key) });
+        if (mustBeHeld && record.state === "released")
             throw new Refusal("idempotency_stale_token");
         return record;
     }
     release(body, resolved) {
-        const record = this.unsettled(body);
+        const record = this.requireUnsettledRecord(body);
         if (record.state !== "released") {
             if (resolved ? record.effect && !body.allAttempts : record.effect?.redrives)
-                throw notAllAttempts();
-            Object.assign(record, { state: "released", ended: "released", unbound: Boolean(body.unbound), leaseEnds: 0, spent: [...record.spent, record.attemptId].slice(-8) });
-            record.settled = this.now;
+                throw allAttemptsRequiredError();
+            Object.assign(record, { state: "released", ended: "released", unbound: Boolean(body.unbound), leaseEnds: 0, spentAttemptIds: [...record.spentAttemptIds, record.attemptId].slice(-8) });
+            record.settledAt = this.now;
             record.windowAtRelease = resolved ? 0 : record.effect?.until ?? 0;
         }
-        return { outcome: "released", record: this.shown(body.key) };
+        return { outcome: "released", record: this.recordForResponse(body.key) };
     }
     abandon({ key, attemptId }) {
         if (!attemptId)
@@ -287,12 +287,12 @@ class Namespace {
         return record.state === "doubted" || (record.state === "pending" && record.effect?.redrives) ? this.doubt(own) : this.release(own, false);
     }
     extend(body) {
-        const record = this.unsettled(body, true);
-        this.checkRenewal(record);
-        return { outcome: "extended", ...this.lease(record, body.lease), record: this.shown(body.key) };
+        const record = this.requireUnsettledRecord(body, true);
+        this.checkLeaseRenewable(record);
+        return { outcome: "extended", ...this.grantOrExtendLease(record, body.lease), record: this.recordForResponse(body.key) };
     }
     resolve(body) {
-        const record = this.held(body), { verdict } = body;
+        const record = this.recordForFencingToken(body), { verdict } = body;
         if (!verdict)
             throw new Refusal("invalid_request", { detail: "verdict is missing" });
         const underWay = record.state === "doubted" && verdict === "not_applied" && !body.sure && this.now < record.leaseEnds;
@@ -301,7 +301,7 @@ class Namespace {
         if (verdict === "not_applied") {
             const handsOnEffect = record.state === "released" && record.ended === "released" && record.effect;
             if (handsOnEffect && body.unbound && !record.unbound && !body.allAttempts)
-                throw notAllAttempts();
+                throw allAttemptsRequiredError();
             const dropsEffect = handsOnEffect && body.allAttempts;
             const ended = record.state === "released" && !dropsEffect ? record.ended : verdict;
             if (dropsEffect)
@@ -311,24 +311,24 @@ class Namespace {
             record.unbound ||= Boolean(body.unbound);
         }
         else if (record.state !== verdict || "response" in body || "errorCode" in body) {
-            this.conclude(verdict, body);
+            this.commitOrFail(verdict, body);
         }
-        return { outcome: "resolved", record: this.shown(body.key) };
+        return { outcome: "resolved", record: this.recordForResponse(body.key) };
     }
-    record(key) {
+    getRecord(key) {
         const record = this.records.get(key);
         if (!record?.attempt)
             throw new Refusal("idempotency_not_found");
-        const shown = this.shown(key), token = shown.status === "uncertain" ? record.token : undefined;
-        const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseLeft(this.now) < effect.until) || undefined;
+        const shown = this.recordForResponse(key), token = shown.status === "uncertain" ? record.token : undefined;
+        const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseRemaining(this.now) < effect.until) || undefined;
         const sentKey = record.state === "pending" || record.state === "doubted" ? record.sentKey : undefined;
         const names = { sentKey, correlationId: record.correlationId, doubtReason: record.state === "doubted" ? record.doubtReason : undefined };
         return { ...shown, ...names, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
     }
-    shown(key) {
+    recordForResponse(key) {
         const record = this.records.get(key), status = record.status(this.now);
         const { response, errorCode, responseOmitted } = record.outcome;
-        const shown = { key, status, operation: record.operation, attempt: record.attempt, errorCode, ...record.window };
+        const shown = { key, status, operation: record.operation, attempt: record.attempt, errorCode, ...record.redriveWindowFields };
         return status === "expired" ? shown : { ...shown, response, responseOmitted };
     }
 }

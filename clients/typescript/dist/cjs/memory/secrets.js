@@ -2,13 +2,13 @@
 // Recognises the results that a real cluster redacts (docs/reference/semantics.md, "Redaction").
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.hasSecret = hasSecret;
-const NAMES = ["password", "passwd", "secret", "clientsecret", "apikey", "accesstoken", "refreshtoken", "privatekey", "authorization", "cookie", "mnemonic", "seed"];
-const SHAPES = /-----BEGIN [A-Z\d ]*PRIVATE KEY|(?<![A-Za-z\d])(eyJ[\w-]*\.[\w-]+\.|gh[a-z]_[A-Za-z\d]{16}|sk_(live|test)_[A-Za-z\d]|(AKIA[A-Z\d]{16}|S[A-Z2-7]{55})(?![A-Za-z\d]))/;
+const SECRET_FIELD_NAMES = ["password", "passwd", "secret", "clientsecret", "apikey", "accesstoken", "refreshtoken", "privatekey", "authorization", "cookie", "mnemonic", "seed"];
+const SECRET_PATTERNS = /-----BEGIN [A-Z\d ]*PRIVATE KEY|(?<![A-Za-z\d])(eyJ[\w-]*\.[\w-]+\.|gh[a-z]_[A-Za-z\d]{16}|sk_(live|test)_[A-Za-z\d]|(AKIA[A-Z\d]{16}|S[A-Z2-7]{55})(?![A-Za-z\d]))/;
 /** Reports whether a JSON value has a field with the name of a secret, or a text in the shape of one. */
 function hasSecret(value) {
     if (typeof value === "string")
-        return SHAPES.test(value);
+        return SECRET_PATTERNS.test(value);
     if (typeof value !== "object" || value === null)
         return false;
-    return Object.entries(value).some(([name, item]) => NAMES.includes(name.replace(/[_-]/g, "").toLowerCase()) || hasSecret(item));
+    return Object.entries(value).some(([name, item]) => SECRET_FIELD_NAMES.includes(name.replace(/[_-]/g, "").toLowerCase()) || hasSecret(item));
 }
