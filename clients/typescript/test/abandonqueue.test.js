@@ -8,19 +8,19 @@ import { AbandonQueue } from "../dist/abandonqueue.js";
 import { InFlight, NotStarted, Unavailable, Uncertain, Unrecorded, onced } from "../dist/index.js";
 import { Unanswered } from "../dist/nodes.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { endpoint, eventually, front, gate, never, newKey, program, throws } from "./support.js";
+import { endpoint, eventually, startProxy, newGate, mustNotRun, newKey, nodeArgsForScript, throwing } from "./support.js";
 
-const problem = (status, code, more) => [status, { status, code, ...more }];
-const UNDECIDED = problem(503, "idempotency_unavailable", { applied: "unknown", retryAfterMs: 1e9 });
+const problemResponse = (status, code, more) => [status, { status, code, ...more }];
+const UNDECIDED = problemResponse(503, "idempotency_unavailable", { applied: "unknown", retryAfterMs: 1e9 });
 
-function errors(t) {
-  const said = [];
-  t.mock.method(console, "error", (line) => said.push(line));
-  return said;
+function captureErrorLogs(t) {
+  const logged = [];
+  t.mock.method(console, "error", (line) => logged.push(line));
+  return logged;
 }
 
 /** Returns a cluster in memory whose responses `rules` may replace, by op. A rule gets a function that applies the call. */
-function rigged(options) {
+function clusterWithResponseOverrides(options) {
   const cluster = new Cluster(), answer = cluster.answer.bind(cluster), rules = {}, calls = [];
   cluster.answer = async (method, path, body) => {
     const op = path.split("/").at(-1), apply = () => answer(method, path, body);
@@ -29,40 +29,40 @@ function rigged(options) {
   };
   return { cluster, rules, calls, client: cluster.client({ settleTimeout: 200, ...options }), ops: () => calls.splice(0).map(({ op }) => op) };
 }
-const lose = async (apply) => (await apply(), UNDECIDED);
+const applyAndLoseResponse = async (apply) => (await apply(), UNDECIDED);
 
 /** Returns a function that moves the client's clock. */
-function clock(t) {
+function mockClock(t) {
   const real = performance.now.bind(performance);
   let skipped = 0;
   t.mock.method(performance, "now", () => real() + skipped);
   return (ms) => (skipped += ms);
 }
 
-test("a real cluster takes claims back in batches, and a redrive becomes uncertain again", async (t) => {
-  const { url, calls } = await front(t, async ({ op, body }, pass) => {
+test("a real cluster abandons claims in batches, and a redrive becomes uncertain again", async (t) => {
+  const { url, calls } = await startProxy(t, async ({ op, body }, pass) => {
     const answer = await pass();
     if ((body.operations?.[0].op ?? op) !== "reserve" || answer.status === 409) return answer;
     return { status: 503, headers: { "Onced-Node": "n1" }, text: JSON.stringify(UNDECIDED[1]) };
   });
   const direct = onced(endpoint, { budget: 60_000 }), client = onced(url, { discovery: false, budget: 60_000 }), keys = Array.from({ length: 40 }, newKey);
-  await Promise.all(keys.map((key) => assert.rejects(client.once({ key }, never), { applied: "unknown" })));
+  await Promise.all(keys.map((key) => assert.rejects(client.once({ key }, mustNotRun), { applied: "unknown" })));
   await client.idle();
   for (const key of keys) assert.equal((await direct.get(key)).status, "released");
   assert.ok(calls.some(({ body }) => body.operations?.[0].op === "abandon"));
 
   const call = { key: newKey(), redriveFor: "1h", wait: "1m" };
-  await assert.rejects(direct.once(call, throws()), Uncertain);
-  await assert.rejects(client.once(call, never), Unavailable);
+  await assert.rejects(direct.once(call, throwing()), Uncertain);
+  await assert.rejects(client.once(call, mustNotRun), Unavailable);
   await client.idle();
   const { status, redrives } = await direct.get(call.key);
   assert.deepEqual([status, redrives, client.cluster.giveBacks.size], ["uncertain", 1, 0]);
 });
 
-test("a claim is given back after an outage of any length, by no second reserve", async (t) => {
-  const skip = clock(t), { cluster, rules, client, ops } = rigged(), key = newKey();
-  Object.assign(rules, { reserve: lose, abandon: () => UNDECIDED });
-  await assert.rejects(client.once({ key }, never), Unavailable);
+test("a claim is abandoned after an outage of any length, without a second reserve", async (t) => {
+  const skip = mockClock(t), { cluster, rules, client, ops } = clusterWithResponseOverrides(), key = newKey();
+  Object.assign(rules, { reserve: applyAndLoseResponse, abandon: () => UNDECIDED });
+  await assert.rejects(client.once({ key }, mustNotRun), Unavailable);
   await client.cluster.background.idle();
   skip(3_600_000);
   cluster.advance("1h");
@@ -74,12 +74,12 @@ test("a claim is given back after an outage of any length, by no second reserve"
 
 for (const [dated, wait, arrives] of [[true, 9000, true], [true, 9000, false], [false, 29_000, true], [false, 29_000, false]]) {
   test(`a reserve that ${arrives ? "arrives after its abandon" : "never arrives"} is awaited ${dated ? "until its deadline" : "for 30 s, if it had no deadline"}`, async (t) => {
-    errors(t);
-    const skip = clock(t), { cluster, rules, client } = rigged(), key = newKey();
+    captureErrorLogs(t);
+    const skip = mockClock(t), { cluster, rules, client } = clusterWithResponseOverrides(), key = newKey();
     if (dated) await client.once({ key: newKey() }, () => 1);
     let arrive;
     rules.reserve = (apply) => ((arrive = apply), UNDECIDED);
-    await assert.rejects(client.once({ key }, never), Unavailable);
+    await assert.rejects(client.once({ key }, mustNotRun), Unavailable);
     await client.idle();
     cluster.advance(wait);
     await client.idle();
@@ -92,13 +92,13 @@ for (const [dated, wait, arrives] of [[true, 9000, true], [true, 9000, false], [
   });
 }
 
-test("a try without a response is given back although the next one is refused", async (t) => {
-  errors(t);
-  const { cluster, rules, client } = rigged(), key = newKey();
+test("a try without a response is abandoned although the next one is refused", async (t) => {
+  captureErrorLogs(t);
+  const { cluster, rules, client } = clusterWithResponseOverrides(), key = newKey();
   let late;
   await cluster.client().once({ key }, async () => {
-    rules.reserve = (apply) => (late ? apply() : ((late = apply), problem(503, "idempotency_unavailable", { applied: "unknown" })));
-    await assert.rejects(client.once({ key }, never), InFlight);
+    rules.reserve = (apply) => (late ? apply() : ((late = apply), problemResponse(503, "idempotency_unavailable", { applied: "unknown" })));
+    await assert.rejects(client.once({ key }, mustNotRun), InFlight);
     throw new NotStarted();
   }).catch((e) => assert.ok(e instanceof NotStarted, e));
   await late();
@@ -107,24 +107,24 @@ test("a try without a response is given back although the next one is refused", 
   assert.equal(cluster.status(key), "released");
 });
 
-test("a grant that came too late to start is given back after an outage", async (t) => {
-  errors(t);
-  const skip = clock(t), { cluster, rules, client } = rigged(), key = newKey();
+test("a grant that came too late to start is abandoned after an outage", async (t) => {
+  captureErrorLogs(t);
+  const skip = mockClock(t), { cluster, rules, client } = clusterWithResponseOverrides(), key = newKey();
   Object.assign(rules, { reserve: (apply) => (skip(29_000), apply()), extend: () => UNDECIDED, release: () => UNDECIDED });
-  await assert.rejects(client.once({ key }, never), NotStarted);
+  await assert.rejects(client.once({ key }, mustNotRun), NotStarted);
   await client.idle();
   assert.equal(cluster.status(key), "released");
 });
 
 test("an attempt whose work has begun is never abandoned", async (t) => {
-  errors(t);
-  const { rules, client, ops } = rigged();
+  captureErrorLogs(t);
+  const { rules, client, ops } = clusterWithResponseOverrides();
   let first = true;
   rules.reserve = async (apply) => {
     const answer = await apply();
-    return first ? ((first = false), problem(503, "idempotency_unavailable", { applied: "unknown" })) : answer;
+    return first ? ((first = false), problemResponse(503, "idempotency_unavailable", { applied: "unknown" })) : answer;
   };
-  rules.commit = () => problem(503, "idempotency_unavailable");
+  rules.commit = () => problemResponse(503, "idempotency_unavailable");
   await assert.rejects(client.once({ key: newKey() }, () => 1), Unrecorded);
   delete rules.commit;
   await client.idle();
@@ -132,7 +132,7 @@ test("an attempt whose work has begun is never abandoned", async (t) => {
 });
 
 test("an abandon carries the generation from before its reserve, and a refusal is logged", async (t) => {
-  const said = errors(t), { cluster, rules, calls, client } = rigged(), send = cluster.fetch.bind(cluster), key = newKey();
+  const logged = captureErrorLogs(t), { cluster, rules, calls, client } = clusterWithResponseOverrides(), send = cluster.fetch.bind(cluster), key = newKey();
   let generation = "3";
   cluster.fetch = async (...args) => {
     const reply = await send(...args);
@@ -140,41 +140,41 @@ test("an abandon carries the generation from before its reserve, and a refusal i
   };
   await client.once({ key: newKey() }, () => 1);
   generation = "4";
-  Object.assign(rules, { reserve: lose, abandon: () => problem(409, "idempotency_stale_token") });
-  await assert.rejects(client.once({ key, more: { formerKeys: ["former-key"] } }, never), Unavailable);
+  Object.assign(rules, { reserve: applyAndLoseResponse, abandon: () => problemResponse(409, "idempotency_stale_token") });
+  await assert.rejects(client.once({ key, more: { formerKeys: ["former-key"] } }, mustNotRun), Unavailable);
   await client.idle();
   assert.deepEqual(calls.at(-1).body, { key, formerKeys: ["former-key"], attemptId: calls.at(-2).body.attemptId, generation: 3 });
-  assert.match(said.join("\n"), new RegExp(`^onced: ${key} ran nothing.*idempotency_stale_token[^\\n]*$`));
+  assert.match(logged.join("\n"), new RegExp(`^onced: ${key} ran nothing.*idempotency_stale_token[^\\n]*$`));
 });
 
-for (const older of [problem(503, "upgrade_needed"), problem(404, "route_not_found"), problem(400, "invalid_request", { detail: "op must be reserve or commit" })]) {
-  test(`after ${older[1].code} claims are given back in the former way for a minute, and never late`, async (t) => {
-    const said = errors(t), skip = clock(t), { cluster, rules, client, ops } = rigged({ settleTimeout: 30_000 });
+for (const older of [problemResponse(503, "upgrade_needed"), problemResponse(404, "route_not_found"), problemResponse(400, "invalid_request", { detail: "op must be reserve or commit" })]) {
+  test(`after ${older[1].code} claims are abandoned by a reserve and a release for a minute, and never late`, async (t) => {
+    const logged = captureErrorLogs(t), skip = mockClock(t), { cluster, rules, client, ops } = clusterWithResponseOverrides({ settleTimeout: 30_000 });
     async function giveBack(key) {
-      rules.reserve = (apply) => (delete rules.reserve, lose(apply));
-      await assert.rejects(client.once({ key }, never), Unavailable);
+      rules.reserve = (apply) => (delete rules.reserve, applyAndLoseResponse(apply));
+      await assert.rejects(client.once({ key }, mustNotRun), Unavailable);
       await client.idle();
       return [cluster.status(key), ...ops().slice(1)];
     }
     rules.abandon = () => older;
     assert.deepEqual(await giveBack(newKey()), ["released", "abandon", "reserve", "release"]);
-    assert.deepEqual([await giveBack(newKey()), said], [["released", "reserve", "release"], []]);
+    assert.deepEqual([await giveBack(newKey()), logged], [["released", "reserve", "release"], []]);
     skip(61_000);
     rules.abandon = () => (skip(31_000), older);
     assert.deepEqual(await giveBack("too-late"), ["pending", "abandon"]);
-    assert.match(said.join(), /too-late ran nothing/);
+    assert.match(logged.join(), /too-late ran nothing/);
   });
 }
 
 /** Loses a grant, and returns the operations that follow. The proxy answers with `status` if `refuses(op, how many so far)`. */
-async function behindAProxy(t, status, refuses) {
-  const { url, calls } = await front(t, async ({ op }, pass) => {
+async function loseGrantBehindProxy(t, status, refuses) {
+  const { url, calls } = await startProxy(t, async ({ op }, pass) => {
     if (calls.length > 1) return refuses(op, calls.length - 1) ? { status, text: "<html>" } : pass();
     await pass();
     return { status: 503, headers: { "Onced-Node": "n1" }, text: JSON.stringify(UNDECIDED[1]) };
   });
   const client = onced(url, { discovery: false, budget: 60_000, settleTimeout: 60_000 }), key = newKey();
-  await assert.rejects(client.once({ key }, never), Unavailable);
+  await assert.rejects(client.once({ key }, mustNotRun), Unavailable);
   await eventually(async () => (await client.idle(), client.cluster.giveBacks.size === 0));
   assert.equal((await onced(endpoint, { budget: 60_000 }).get(key)).status, "released");
   return calls.slice(1).map(({ op, body }) => (body.key ? op : "keyless"));
@@ -182,45 +182,45 @@ async function behindAProxy(t, status, refuses) {
 
 for (const status of [403, 404, 405]) {
   test(`a proxy that answers abandon with ${status} gets a reserve and a release`, async (t) => {
-    assert.deepEqual(await behindAProxy(t, status, (op) => op === "abandon"), ["abandon", "keyless", "abandon", "reserve", "release"]);
+    assert.deepEqual(await loseGrantBehindProxy(t, status, (op) => op === "abandon"), ["abandon", "keyless", "abandon", "reserve", "release"]);
   });
 }
 
 test("a proxy that answers 404 while it has no node is an outage", async (t) => {
-  assert.deepEqual(await behindAProxy(t, 404, (_, count) => count <= 3), ["abandon", "keyless", "abandon", "keyless", "abandon"]);
+  assert.deepEqual(await loseGrantBehindProxy(t, 404, (_, count) => count <= 3), ["abandon", "keyless", "abandon", "keyless", "abandon"]);
 });
 
 test("an outage costs one request in a round, and each claim beyond the limit is logged", async (t) => {
-  const said = errors(t), background = new Background();
+  const logged = captureErrorLogs(t), background = new Background();
   let down = true, asked = 0;
-  const giveBacks = new AbandonQueue({
+  const queue = new AbandonQueue({
     background, namespace: "shop", settleTimeout: 1000, idle: async () => {},
     abandon: async () => (asked++, down ? Promise.reject(new Unavailable("idempotency_unavailable")) : { outcome: "released" }),
   }, 300);
-  for (let i = 0; i < 302; i++) giveBacks.add({ body: { key: `order-${i}` }, tries: new Unanswered(), formerly: never });
+  for (let i = 0; i < 302; i++) queue.add({ body: { key: `order-${i}` }, tries: new Unanswered(), formerly: mustNotRun });
   await background.idle();
-  await giveBacks.retry();
-  assert.deepEqual([asked, said.map((line) => line.split(" ")[1])], [2, ["order-300", "order-301"]]);
+  await queue.retry();
+  assert.deepEqual([asked, logged.map((line) => line.split(" ")[1])], [2, ["order-300", "order-301"]]);
   down = false;
-  await giveBacks.retry();
-  assert.deepEqual([asked, giveBacks.size], [302, 0]);
+  await queue.retry();
+  assert.deepEqual([asked, queue.size], [302, 0]);
 });
 
 test("an abandon that hangs holds up no outcome", async (t) => {
-  const open = gate(), asked = gate(), { rules, client } = rigged({ maxConnections: 8, settleTimeout: 60_000 }), said = errors(t);
+  const open = newGate(), asked = newGate(), { rules, client } = clusterWithResponseOverrides({ maxConnections: 8, settleTimeout: 60_000 }), logged = captureErrorLogs(t);
   await client.once({ key: newKey() }, async () => {
-    Object.assign(rules, { reserve: lose, abandon: (apply) => (asked.open(), open.then(apply)) });
-    for (let i = 0; i < 10; i++) await assert.rejects(client.once({ key: newKey() }, never), Unavailable);
+    Object.assign(rules, { reserve: applyAndLoseResponse, abandon: (apply) => (asked.open(), open.then(apply)) });
+    for (let i = 0; i < 10; i++) await assert.rejects(client.once({ key: newKey() }, mustNotRun), Unavailable);
     await asked;
   });
   open.open();
   await client.idle();
-  assert.deepEqual(said, []);
+  assert.deepEqual(logged, []);
 });
 
-test("a claim that waits to be given back keeps no process alive, and is logged at its end", async (t) => {
-  const { url } = await front(t, () => new Promise(() => {}));
-  const { stderr } = await promisify(execFile)(process.execPath, program(`
+test("a claim that waits to be abandoned keeps no process alive, and is logged at its end", async (t) => {
+  const { url } = await startProxy(t, () => new Promise(() => {}));
+  const { stderr } = await promisify(execFile)(process.execPath, nodeArgsForScript(`
     await onced("${url}", { budget: 500, settleTimeout: 500 }).once({ key: "order-0001" }, () => process.exit(3)).catch(() => {});`), { timeout: 60_000 });
   assert.match(stderr, /ran nothing.*order-0001/);
 });

@@ -4,7 +4,7 @@ import test from "node:test";
 import { Connections } from "../dist/connections.js";
 
 /** Returns a node, with `offer`, which makes the tries { after, ...message } and returns how long each has taken. */
-function virtual(t) {
+function fakeNodeWithVirtualTime(t) {
   const timers = new Set(), node = { takes: 200, broken: false, active: 0, most: 0, sent: [] };
   let clock = 0;
   t.mock.method(performance, "now", () => clock);
@@ -49,39 +49,39 @@ function virtual(t) {
   return node;
 }
 
-const every = (ms, count) => Array.from({ length: count }, (_, i) => ({ after: ms * i }));
+const triesAtIntervals = (ms, count) => Array.from({ length: count }, (_, i) => ({ after: ms * i }));
 
 test("only a node that stays slow gets more connections", async (t) => {
-  const node = virtual(t);
-  await node.offer(every(70, 70));
+  const node = fakeNodeWithVirtualTime(t);
+  await node.offer(triesAtIntervals(70, 70));
   assert.equal(node.most, 1);
-  await node.offer(every(70, 500));
-  assert.equal(Math.max(...(await node.offer(every(70, 70)))), 200);
+  await node.offer(triesAtIntervals(70, 500));
+  assert.equal(Math.max(...(await node.offer(triesAtIntervals(70, 70)))), 200);
   node.broken = true;
   await node.offer([{}]);
   node.broken = false;
-  await node.offer(every(70, 70));
+  await node.offer(triesAtIntervals(70, 70));
   assert.equal(node.most, 1);
 });
 
 test("a stalled node gets a request now and then, for its replays", async (t) => {
-  const node = Object.assign(virtual(t), { takes: 4000 });
-  await node.offer(every(5, 250));
+  const node = Object.assign(fakeNodeWithVirtualTime(t), { takes: 4000 });
+  await node.offer(triesAtIntervals(5, 250));
   assert.deepEqual(node.sent, [0, 500, 1000, 1500]);
 });
 
-test("a hurried try waits for a quarter of its time, also behind a patient one", async (t) => {
-  const node = Object.assign(virtual(t), { takes: 4000 });
+test("a try with a short timeout queues for a quarter of it, also behind one with a long timeout", async (t) => {
+  const node = Object.assign(fakeNodeWithVirtualTime(t), { takes: 4000 });
   await node.offer([{}, { after: 20 }, { after: 100, limit: 200 }]);
   assert.deepEqual(node.sent, [0, 150]);
 });
 
 test("full batches and other kinds do not wait", async (t) => {
-  const node = virtual(t), large = { after: 20, op: "commit", body: JSON.stringify({ key: "k".repeat(16_000) }) };
-  await node.offer([...every(0, 1 + 2 * 128), { op: "commit" }, { op: "extend" }, ...Array(6).fill(large)]);
+  const node = fakeNodeWithVirtualTime(t), large = { after: 20, op: "commit", body: JSON.stringify({ key: "k".repeat(16_000) }) };
+  await node.offer([...triesAtIntervals(0, 1 + 2 * 128), { op: "commit" }, { op: "extend" }, ...Array(6).fill(large)]);
   assert.deepEqual(node.sent.slice(0, 6), [0, 0, 0, 0, 0, 20]);
 });
 
 test("a duplicate that waits at the node holds nobody back", async (t) => {
-  assert.deepEqual(await virtual(t).offer([{ parked: 20_000 }, { after: 20 }]), [20_200, 200]);
+  assert.deepEqual(await fakeNodeWithVirtualTime(t).offer([{ parked: 20_000 }, { after: 20 }]), [20_200, 200]);
 });

@@ -6,39 +6,39 @@ import https from "node:https";
 import { tmpdir } from "node:os";
 import test from "node:test";
 import { promisify } from "node:util";
-import { front, newKey, program } from "./support.js";
+import { startProxy, newKey, nodeArgsForScript } from "./support.js";
 
-const run = promisify(execFile);
+const execFileAsync = promisify(execFile);
 
-async function burst(count, endpoints, options, call = {}) {
-  const job = program(`
+async function runCallBurst(count, endpoints, options, call = {}) {
+  const job = nodeArgsForScript(`
     import { appendFileSync } from "node:fs";
     const client = onced(${JSON.stringify(endpoints)}, { budget: 120_000, settleTimeout: 120_000, ...${JSON.stringify(options)} });
     let runs = 0;
     const pay = (i) => client.once({ key: "${newKey()}:" + i, ...${JSON.stringify(call)} }, () => (appendFileSync("/dev/null", "paid"), runs++, i));
     const all = async () => (await Promise.all(Array.from({ length: ${count} }, (_, i) => pay(i)))).filter((result, i) => result === i).length;
     console.log(await all(), await all(), runs);`);
-  const { stdout } = await run("sh", ["-c", 'ulimit -n 256 && exec "$@"', "sh", process.execPath, ...job]);
+  const { stdout } = await execFileAsync("sh", ["-c", 'ulimit -n 256 && exec "$@"', "sh", process.execPath, ...job]);
   assert.equal(stdout, `${count} ${count} ${count}\n`);
 }
 
-test("with the default options", () => burst(5000));
+test("a burst of calls runs once each with the default options", () => runCallBurst(5000));
 
-test("calls that would wait for a duplicate", () => burst(5000, undefined, {}, { wait: "1m" }));
+test("a burst of calls that would wait for a duplicate runs once each", () => runCallBurst(5000, undefined, {}, { wait: "1m" }));
 
-test("without batches", () => burst(1000, undefined, { batch: false }));
+test("a burst of calls runs once each without batches", () => runCallBurst(1000, undefined, { batch: false }));
 
-test("with TLS and a token file", async (t) => {
+test("a burst of calls runs once each with TLS and a token file", async (t) => {
   const dir = await mkdtemp(`${tmpdir()}/onced-`), [caFile, keyFile, tokenFile] = ["ca.crt", "ca.key", "token"].map((name) => `${dir}/${name}`);
   t.after(() => rm(dir, { recursive: true }));
-  await run("openssl", ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-out", caFile, "-keyout", keyFile]);
+  await execFileAsync("openssl", ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-out", caFile, "-keyout", keyFile]);
   await writeFile(tokenFile, "secret");
   const keys = { cert: await readFile(caFile), key: await readFile(keyFile) }, tokens = new Set();
-  const { url } = await front(t, ({ headers }, pass) => {
+  const { url } = await startProxy(t, ({ headers }, pass) => {
     tokens.add(headers.authorization);
     delete headers.authorization;
     return pass();
   }, (listener) => https.createServer(keys, listener));
-  await burst(5000, url.replace("http:", "https:"), { caFile, tokenFile });
+  await runCallBurst(5000, url.replace("http:", "https:"), { caFile, tokenFile });
   assert.deepEqual([...tokens], ["Bearer secret"]);
 });

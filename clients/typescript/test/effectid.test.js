@@ -4,10 +4,10 @@ import test from "node:test";
 import { Conflict, NotStarted, Uncertain, effectIdWith } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { attemptOf, idempotent } from "../dist/web.js";
-import { newKey, request, throws, warnings } from "./support.js";
+import { newKey, newKeyedRequest, throwing, captureWarnings } from "./support.js";
 
 test("a redrive sends the same id and suffix", async (t) => {
-  const said = warnings(t), cluster = new Cluster(), call = { key: newKey(), redriveFor: "1h" }, sent = [];
+  const logged = captureWarnings(t), cluster = new Cluster(), call = { key: newKey(), redriveFor: "1h" }, sent = [];
   for (let n = 0; n < 2; n++) {
     await assert.rejects(cluster.client().once(call, (attempt) => {
       sent.push([attempt.effectId, effectIdWith(attempt), effectIdWith(attempt, "-mail")]);
@@ -17,7 +17,7 @@ test("a redrive sends the same id and suffix", async (t) => {
   }
   const [[id]] = sent;
   assert.match(id, /^[\da-f]{32}$/);
-  assert.deepEqual([sent, said], [Array(2).fill([id, id, `${id}-mail`]), []]);
+  assert.deepEqual([sent, logged], [Array(2).fill([id, id, `${id}-mail`]), []]);
 });
 
 test("without an id, the key is not released", async () => {
@@ -30,25 +30,25 @@ test("without an id, the key is not released", async () => {
 });
 
 test("reading a missing id warns once, and nothing else does", async (t) => {
-  const said = warnings(t), client = new Cluster().client();
+  const logged = captureWarnings(t), client = new Cluster().client();
   const seen = await client.once({ key: newKey() }, (attempt) => ["effectId" in attempt, JSON.stringify(attempt).includes("effectId"), { ...attempt }.signal.aborted]);
-  assert.deepEqual([seen, said], [[false, false, false], []]);
+  assert.deepEqual([seen, logged], [[false, false, false], []]);
   for (const own of ["a", "b"]) assert.equal(await client.once({ key: newKey() }, ({ effectId }) => effectId ?? own), own);
-  assert.equal(said.length, 1);
-  assert.match(said[0], /redriveFor/);
+  assert.equal(logged.length, 1);
+  assert.match(logged[0], /redriveFor/);
 });
 
-test("a handler is warned too", async (t) => {
-  const said = warnings(t);
-  await idempotent(new Cluster().client(), { caller: "none" }, (sent) => new Response(`${attemptOf(sent).effectId}-charge`))(request(newKey()));
-  assert.match(said.join(), /undefined-charge/);
+test("a handler that reads a missing effect id is warned", async (t) => {
+  const logged = captureWarnings(t);
+  await idempotent(new Cluster().client(), { caller: "none" }, (sent) => new Response(`${attemptOf(sent).effectId}-charge`))(newKeyedRequest(newKey()));
+  assert.match(logged.join(), /undefined-charge/);
 });
 
 test("a decline frees the key for another card", async () => {
   const client = new Cluster().client();
   for (const unbound of [true, false]) {
     const key = newKey();
-    await assert.rejects(client.once({ key, request: "first" }, throws(new NotStarted("declined", { unbound }))), NotStarted);
+    await assert.rejects(client.once({ key, request: "first" }, throwing(new NotStarted("declined", { unbound }))), NotStarted);
     const second = await client.once({ key, request: "second" }, () => "paid").catch((e) => e.constructor);
     assert.equal(second, unbound ? "paid" : Conflict);
   }

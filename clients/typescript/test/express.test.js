@@ -7,27 +7,27 @@ import { gzipSync } from "node:zlib";
 import { attemptOf, idempotent } from "../dist/express.js";
 import { Failed, NotStarted } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { gate, listen, load, never, newKey, warnings } from "./support.js";
+import { newGate, startServer, requireModule, mustNotRun, newKey, captureWarnings } from "./support.js";
 
-const json = (body, more) => ({ headers: { "Content-Type": "application/json", ...more }, body });
-const upload = (boundary, content) => ({
+const jsonRequest = (body, more) => ({ headers: { "Content-Type": "application/json", ...more }, body });
+const multipartUpload = (boundary, content) => ({
   headers: { "Content-Type": `multipart/form-data; boundary=${boundary}` },
   body: `--${boundary}\r\nContent-Disposition: form-data; name="f"; filename="a"\r\n\r\n${content}\r\n--${boundary}--\r\n`,
 });
 
-const closed = (stream) => new Promise((done) => stream.once("close", done));
+const waitForClose = (stream) => new Promise((done) => stream.once("close", done));
 
 for (const name of ["express", "express4"]) {
-  const express = load(name);
+  const express = requireModule(name);
   const check = (title, body) => test(`${name}: ${title}`, async (t) => {
     const cluster = new Cluster(), client = cluster.client(), app = express().set("env", "test"), send = cluster.fetch.bind(cluster);
     cluster.fetch = (...args) => new Promise((done) => setTimeout(done, 2)).then(() => send(...args)); // as over a network, Express goes on meanwhile
-    await body({ app, cluster, client, key: newKey(), said: warnings(t), post: await listen(t, app), guard: (rules) => idempotent(client, { caller: "none", ...rules }) });
+    await body({ app, cluster, client, key: newKey(), said: captureWarnings(t), post: await startServer(t, app), guard: (rules) => idempotent(client, { caller: "none", ...rules }) });
   });
 
   for (const [how, hangUp] of [["ends", (socket) => Promise.all([once(socket, "end"), socket.push(null)])], ["breaks", (socket) => socket.destroy()]]) {
     check(`no handler runs without its body if the connection ${how} during the claim`, async ({ app, post, guard, key, cluster }) => {
-      const bodies = [], settled = gate(), send = cluster.fetch;
+      const bodies = [], settled = newGate(), send = cluster.fetch;
       let socket, claims = 0;
       app.use((req, _, next) => next(void (socket = req.socket)), guard(), express.json(), (req, res) => res.json(bodies.push(req.body)));
       cluster.fetch = async (url, init) => {
@@ -36,9 +36,9 @@ for (const name of ["express", "express4"]) {
         if (/\/(release|commit|fail|doubt)$/.test(url)) settled.open();
         return answer;
       };
-      await assert.rejects(post(key, json('{"amount":1}')));
+      await assert.rejects(post(key, jsonRequest('{"amount":1}')));
       await settled;
-      assert.equal((await post(key, json('{"amount":1}'))).status, 200);
+      assert.equal((await post(key, jsonRequest('{"amount":1}'))).status, 200);
       assert.deepEqual(bodies, [{ amount: 1 }]);
     });
   }
@@ -46,7 +46,7 @@ for (const name of ["express", "express4"]) {
   const leavings = {
     "has ended": (req) => Promise.all([once(req.socket, "end"), req.socket.push(null)]),
     "is closing": (req) => req.socket.destroy(),
-    "has closed": (req, gone) => Promise.all([closed(req.socket), gone.abort()]),
+    "has closed": (req, gone) => Promise.all([waitForClose(req.socket), gone.abort()]),
   };
   for (const [how, hangUp] of Object.entries(leavings)) {
     check(`a parser behind asynchronous middleware gets the body if the connection ${how}`, async ({ app, post, guard, client }) => {
@@ -60,13 +60,13 @@ for (const name of ["express", "express4"]) {
         res.json(value);
         setImmediate(answered.open);
       };
-      app.use(guard(), slow, express.json(), load("multer")().single("f"));
+      app.use(guard(), slow, express.json(), requireModule("multer")().single("f"));
       app.use((req, res) => answer(res, req.file ? JSON.parse(req.file.buffer) : req.body ?? "no body"));
       app.use((error, req, res, next) => (error ? answer(res, error.message) : next()));
       const chunked = { "Transfer-Encoding": "chunked" };
-      for (const init of [json(text), json(text, chunked), json(gzipSync(text), { "Content-Encoding": "gzip" }), upload("a", text), json(""), json("", chunked)]) {
+      for (const init of [jsonRequest(text), jsonRequest(text, chunked), jsonRequest(gzipSync(text), { "Content-Encoding": "gzip" }), multipartUpload("a", text), jsonRequest(""), jsonRequest("", chunked)]) {
         const key = newKey();
-        [gone, answered] = [new AbortController(), gate()];
+        [gone, answered] = [new AbortController(), newGate()];
         await assert.rejects(post(key, { ...init, signal: gone.signal }));
         await answered;
         await client.idle();
@@ -77,13 +77,13 @@ for (const name of ["express", "express4"]) {
   }
 
   check("pipelined requests keep their bodies, and close when they are read or answered", async ({ app, post, guard, client }) => {
-    const arrived = gate(), requests = [], closings = [], bodies = [], inner = new Cluster().client();
+    const arrived = newGate(), requests = [], closings = [], bodies = [], inner = new Cluster().client();
     app.post("/port", (req, res) => res.json(req.socket.localPort));
     app.use(guard(), async (req, res, next) => {
       const place = requests.push(req) - 1;
-      closings.push(closed(req));
+      closings.push(waitForClose(req));
       if (place === 2) arrived.open();
-      await (place ? closings[place - 1] : closed(req.socket));
+      await (place ? closings[place - 1] : waitForClose(req.socket));
       next();
     }, idempotent(inner, { caller: "none" }), express.json(), (req, res) => res.json(bodies.push(req.body?.amount)));
     const socket = connect(Number((await post(newKey(), { path: "/port" })).text), "127.0.0.1");
@@ -98,14 +98,14 @@ for (const name of ["express", "express4"]) {
   });
 
   check("before the parsers, it reads the body and puts it back", async ({ app, post, guard, key }) => {
-    app.use(guard({ maxBody: 400_000 }), express.json({ limit: "1mb" }), load("multer")().single("f"), (req, res) => res.json(req.file?.size ?? req.body?.length ?? 0));
+    app.use(guard({ maxBody: 400_000 }), express.json({ limit: "1mb" }), requireModule("multer")().single("f"), (req, res) => res.json(req.file?.size ?? req.body?.length ?? 0));
     for (const headers of [{}, { "Transfer-Encoding": "chunked" }]) {
-      for (const n of [0, 1, 150_000]) assert.equal((await post(newKey(), json(n ? `[${Array(n).fill(1)}]` : "", headers))).text, String(n));
-      assert.equal((await post(newKey(), json(" ".repeat(400_001), { ...headers, Connection: "keep-alive" }))).status, 413);
+      for (const n of [0, 1, 150_000]) assert.equal((await post(newKey(), jsonRequest(n ? `[${Array(n).fill(1)}]` : "", headers))).text, String(n));
+      assert.equal((await post(newKey(), jsonRequest(" ".repeat(400_001), { ...headers, Connection: "keep-alive" }))).status, 413);
     }
-    assert.equal((await post(key, upload("a", "one"))).text, "3");
-    assert.equal((await post(key, upload("b", "one"))).headers["idempotent-replayed"], "true");
-    assert.equal((await post(key, upload("a", "two"))).status, 422);
+    assert.equal((await post(key, multipartUpload("a", "one"))).text, "3");
+    assert.equal((await post(key, multipartUpload("b", "one"))).headers["idempotent-replayed"], "true");
+    assert.equal((await post(key, multipartUpload("a", "two"))).status, 422);
   });
 
   check("after the parsers, other bodies are conflicts", async ({ app, post, guard }) => {
@@ -117,9 +117,9 @@ for (const name of ["express", "express4"]) {
   });
 
   check("a body that a parser kept in part claims nothing", async ({ app, post, guard, key, cluster }) => {
-    app.post("/pay", load("multer")().single("f"), guard(), never);
-    app.post("/own", express.text(), (req, res, next) => req.resume().on("end", next), guard(), never);
-    for (const init of [upload("a", "one"), { ...json('{"a":1}'), path: "/own" }]) assert.match((await post(key, init)).text, /put idempotent\(\) before/);
+    app.post("/pay", requireModule("multer")().single("f"), guard(), mustNotRun);
+    app.post("/own", express.text(), (req, res, next) => req.resume().on("end", next), guard(), mustNotRun);
+    for (const init of [multipartUpload("a", "one"), { ...jsonRequest('{"a":1}'), path: "/own" }]) assert.match((await post(key, init)).text, /put idempotent\(\) before/);
     assert.equal(cluster.status(key), undefined);
   });
 
@@ -131,7 +131,7 @@ for (const name of ["express", "express4"]) {
       head(req, res) { res.writeHead(201, "Charged", { "X-A": ["1", "2"] }).end(`${res.headersSent} ${res.writableEnded}`); },
       reuses(req, res) { const part = Buffer.from("aa"); res.write(part, () => res.end(part.fill("b"))); },
       file(req, res) { res.sendFile("LICENSE", { root: new URL("..", import.meta.url).pathname }); },
-      compressed: [load("compression")({ threshold: 0 }), (req, res) => res.send("paid")],
+      compressed: [requireModule("compression")({ threshold: 0 }), (req, res) => res.send("paid")],
     };
     for (const [path, handler] of Object.entries(handlers)) {
       app.post(`/bare/${path}`, handler).post(`/guarded/${path}`, guard(), handler);
@@ -169,7 +169,7 @@ for (const name of ["express", "express4"]) {
   });
 
   check("after a hang-up the lease ends, and a late answer is recorded", async ({ app, post, guard, key, client, cluster }) => {
-    const gone = new AbortController(), answered = gate();
+    const gone = new AbortController(), answered = newGate();
     app.post("/pay", guard({ lease: "600ms" }), async (req, res) => {
       gone.abort();
       await once(attemptOf(req).signal, "abort");
@@ -185,8 +185,8 @@ for (const name of ["express", "express4"]) {
 
   check("two guards in a row leave no doubt", async ({ app, post, guard, key, cluster, said }) => {
     const one = guard();
-    app.use(one).post("/pay", guard({ wait: "1h" }), never).post("/same", one, (req, res) => res.send("paid"));
-    assert.deepEqual([(await post(key, json("{}"))).status, cluster.status(key)], [409, "released"]);
+    app.use(one).post("/pay", guard({ wait: "1h" }), mustNotRun).post("/same", one, (req, res) => res.send("paid"));
+    assert.deepEqual([(await post(key, jsonRequest("{}"))).status, cluster.status(key)], [409, "released"]);
     assert.match(said.join(), /one guard, or two namespaces/);
     assert.equal((await post(key, { path: "/same" })).text, "paid");
   });
@@ -194,7 +194,7 @@ for (const name of ["express", "express4"]) {
   check("a redrive has the same effect id, on named routes only", async ({ app, post, guard, key, cluster }) => {
     const ids = [];
     app.post("/pay", guard({ redriveFor: "1h" }), (req, res) => res.sendStatus(ids.push(req.get("Idempotency-Key"), attemptOf(req).effectId) > 2 ? 201 : 500));
-    app.use(guard({ redriveFor: "1h" }), never);
+    app.use(guard({ redriveFor: "1h" }), mustNotRun);
     assert.equal((await post(key)).headers["retry-after"], "1");
     cluster.advance("1s");
     assert.deepEqual([(await post(key)).status, new Set(ids).size, ids[0].length], [201, 1, 32]);

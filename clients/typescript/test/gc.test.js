@@ -7,10 +7,10 @@ import vm from "node:vm";
 import { idempotent } from "../dist/express.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { idempotent as guarded } from "../dist/web.js";
-import { listen, load, newKey, request } from "./support.js";
+import { startServer, requireModule, newKey, newKeyedRequest } from "./support.js";
 
 v8.setFlagsFromString("--expose-gc");
-const collect = vm.runInNewContext("gc");
+const collectGarbage = vm.runInNewContext("gc");
 
 const BALLAST_BYTES = 1_000_000;
 const newBallast = () => Array.from({ length: 25 }, () => new Array(BALLAST_BYTES / 25 / 8).fill(0.5));
@@ -22,8 +22,8 @@ async function assertBallastIsFreed(send) {
     const before = process.memoryUsage().heapUsed;
     assert.equal((await send()).status, 200);
     await setImmediate();
-    collect({ type: "minor" });
-    collect({ type: "minor" });
+    collectGarbage({ type: "minor" });
+    collectGarbage({ type: "minor" });
     growth.push(process.memoryUsage().heapUsed - before);
   }
   const median = growth.sort((a, b) => a - b)[10];
@@ -32,7 +32,7 @@ async function assertBallastIsFreed(send) {
 
 for (const name of ["express", "express4"]) {
   test(`${name}: a finished request is freed`, async (t) => {
-    const app = load(name)(), post = await listen(t, app);
+    const app = requireModule(name)(), post = await startServer(t, app);
     app.post("/pay", idempotent(new Cluster().client(), { caller: "none" }), (incoming, response) => {
       incoming.ballast = newBallast();
       response.end();
@@ -46,6 +46,6 @@ test("Hono: a finished request is freed", async () => {
     context.set("ballast", newBallast());
     return context.text("paid");
   });
-  const app = new (load("hono").Hono)().post("*", (context) => pay(context.req.raw, context));
-  await assertBallastIsFreed(() => app.fetch(request(newKey())));
+  const app = new (requireModule("hono").Hono)().post("*", (context) => pay(context.req.raw, context));
+  await assertBallastIsFreed(() => app.fetch(newKeyedRequest(newKey())));
 });

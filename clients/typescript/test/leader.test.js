@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 import { onced, version } from "../dist/index.js";
-import { load, newKey } from "./support.js";
+import { requireModule, newKey } from "./support.js";
 
-for (const { name, endpoints, discovery, steps } of load("../../vectors/leader.json").cases) {
+for (const { name, endpoints, discovery, steps } of requireModule("../../vectors/leader.json").cases) {
   test(name, async (t) => {
     let now = 1000, step, calls;
     t.mock.method(performance, "now", () => now);
@@ -49,6 +49,6 @@ test("from every real node, writes find the leader", async () => {
       },
     });
     for (const deadline = Date.now() + 90_000; led < 5; await client.cancel(newKey(), "test")) assert.ok(Date.now() < deadline);
-    assert.deepEqual([agent, version], [`onced-typescript/${version}`, load("../package.json").version]);
+    assert.deepEqual([agent, version], [`onced-typescript/${version}`, requireModule("../package.json").version]);
   }
 });

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 import { Refused, onced } from "../dist/index.js";
-import { endpoint, gate, never, newClient, newKey } from "./support.js";
+import { endpoint, newGate, mustNotRun, newClient, newKey } from "./support.js";
 
 test("idle waits for a caller who was just aborted, and the node is not blamed", async () => {
-  const caller = new AbortController(), granted = gate(), key = newKey(), asked = [];
+  const caller = new AbortController(), granted = newGate(), key = newKey(), asked = [];
   const client = onced([endpoint, `${endpoint}/other`], {
     discovery: false, budget: 60_000, tryTimeout: 60_000,
     async fetch(url, init) {
@@ -16,7 +16,7 @@ test("idle waits for a caller who was just aborted, and the node is not blamed",
       return new Promise((_, reject) => init.signal.addEventListener("abort", () => reject(init.signal.reason)));
     },
   });
-  const call = assert.rejects(client.once({ key, signal: caller.signal }, never), Refused);
+  const call = assert.rejects(client.once({ key, signal: caller.signal }, mustNotRun), Refused);
   await granted;
   caller.abort();
   await client.idle();
@@ -25,7 +25,7 @@ test("idle waits for a caller who was just aborted, and the node is not blamed",
   await call;
 });
 
-test("256 callers leave, five times", async () => {
+test("256 callers that abort together leave no claim behind", async () => {
   const client = await newClient({}, { budget: 60_000, tryTimeout: 60_000 });
   for (const after of [1, 2, 16, 64, 200]) {
     const callers = Array.from({ length: 256 }, () => new AbortController()), ran = [];

@@ -3,13 +3,13 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { Failed, NotStarted } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { load, warnings } from "./support.js";
+import { requireModule, captureWarnings } from "./support.js";
 
-const { cases, results } = load("../../vectors/lifetimes.json"), key = "order-7001";
+const { cases, results } = requireModule("../../vectors/lifetimes.json"), key = "order-7001";
 assert.ok(cases.length);
 
 /** Returns which attempt ran, and what the caller got. */
-async function call(cluster, number, { namespace, key, request, ttlMs, redriveForMs, ends }, effects) {
+async function runVectorCall(cluster, number, { namespace, key, request, ttlMs, redriveForMs, ends }, effects) {
   const client = cluster.client({ namespace }), ran = [];
   const gets = await client.once({ key, request, ttl: ttlMs, redriveFor: redriveForMs }, (attempt) => {
     ran.push(`attempt ${attempt.number}`);
@@ -26,30 +26,30 @@ for (const { name, keepForever, steps } of cases) {
     const cluster = new Cluster({ keepForever }), effects = new Set();
     for (const [number, step] of steps.entries()) {
       if (step.advanceMs) cluster.advance(step.advanceMs);
-      else assert.deepEqual([number, ...await call(cluster, number, step, effects)], [number, step.ran ?? "", step.gets]);
+      else assert.deepEqual([number, ...await runVectorCall(cluster, number, step, effects)], [number, step.ran ?? "", step.gets]);
     }
   });
 }
 
-test("it warns of what a real cluster redacts, and of another policy", async (t) => {
-  const said = warnings(t);
+test("the cluster in memory warns of what a real cluster redacts, and of another policy", async (t) => {
+  const logged = captureWarnings(t);
   for (const { value, redacted } of results) {
     await new Cluster().client().once({ key }, () => value);
-    assert.equal(said.splice(0).join().includes("does not redact"), redacted, JSON.stringify(value));
+    assert.equal(logged.splice(0).join().includes("does not redact"), redacted, JSON.stringify(value));
   }
   await new Cluster().answer("PUT", "/v1/namespaces/shop", { ttl: "1h", keepForever: true });
-  assert.deepEqual(said.map((line) => line.includes("ignores ttl")), [true]);
+  assert.deepEqual(logged.map((line) => line.includes("ignores ttl")), [true]);
 });
 
-test("it warns of a misspelt option", (t) => {
-  const said = warnings(t);
+test("the cluster in memory warns of a misspelt option", (t) => {
+  const logged = captureWarnings(t);
   new Cluster({ keepForever: true });
-  assert.deepEqual(said, []);
+  assert.deepEqual(logged, []);
   new Cluster({ keepForEver: true });
-  assert.deepEqual(said.map((line) => line.includes("ignores the option keepForEver")), [true]);
+  assert.deepEqual(logged.map((line) => line.includes("ignores the option keepForEver")), [true]);
 });
 
-test("which namespaces keep their keys", async () => {
+test("keepForever chooses the namespaces that keep their keys", async () => {
   for (const [keepForever, want] of [[true, ["expired", "expired"]], ["shop", [undefined, "expired"]], [undefined, [undefined, undefined]]]) {
     const cluster = new Cluster({ keepForever });
     for (const namespace of ["default", "shop"]) await cluster.client({ namespace }).once({ key }, () => 1);
@@ -59,9 +59,9 @@ test("which namespaces keep their keys", async () => {
 });
 
 test("status finds a key in any namespace", async (t) => {
-  const said = warnings(t), cluster = new Cluster();
+  const logged = captureWarnings(t), cluster = new Cluster();
   for (const [namespace, warns] of [["shop", 0], ["mail", 1]]) {
     await cluster.client({ namespace }).once({ key }, () => 1);
-    assert.deepEqual([[key].map(cluster.status, cluster), said.length], [["committed"], warns]);
+    assert.deepEqual([[key].map(cluster.status, cluster), logged.length], [["committed"], warns]);
   }
 });

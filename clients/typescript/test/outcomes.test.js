@@ -9,22 +9,22 @@ import { idempotent } from "../dist/express.js";
 import { Conflict, NotStarted, Unavailable } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { idempotent as guarded } from "../dist/web.js";
-import { listen, load, never, newKey, request, warnings } from "./support.js";
+import { startServer, requireModule, mustNotRun, newKey, newKeyedRequest, captureWarnings } from "./support.js";
 
 /** Calls Stripe's SDK, whose API responds with the status. */
-async function sdk(t, status) {
+async function stripeCallWithStatus(t, status) {
   const api = http.createServer((_, response) => Object.assign(response, { statusCode: status }).end('{"error": {"message": "no"}}')).listen(0, "127.0.0.1");
   await once(api, "listening");
   t.after(() => {
     api.close();
     api.closeAllConnections();
   });
-  const stripe = new (load("stripe"))("sk_test_1", { host: "127.0.0.1", port: api.address().port, protocol: "http", maxNetworkRetries: 0 });
+  const stripe = new (requireModule("stripe"))("sk_test_1", { host: "127.0.0.1", port: api.address().port, protocol: "http", maxNetworkRetries: 0 });
   return () => stripe.customers.retrieve("cus_1");
 }
 
 for (const name of ["express", "express4"]) {
-  const express = load(name), httpError = createRequire(load.resolve(name))("http-errors");
+  const express = requireModule(name), httpError = createRequire(requireModule.resolve(name))("http-errors");
   const respond = (error, _request, response, next) => (error ? response.sendStatus(error.statusCode) : next());
   const mounts = {
     "a route": (app, guard, handler) => app.post("/pay", guard, handler),
@@ -34,26 +34,26 @@ for (const name of ["express", "express4"]) {
     "another application": (app, guard, handler) => app.use(express().use(guard), express().use(handler)),
   };
   for (const [where, mount] of Object.entries(mounts)) {
-    test(`${name}: an error that leaves ${where}`, async (t) => {
-      const said = warnings(t), cluster = new Cluster(), app = express().set("env", "test"), post = await listen(t, app);
+    test(`${name}: an SDK's error makes the key uncertain if it leaves ${where}`, async (t) => {
+      const logged = captureWarnings(t), cluster = new Cluster(), app = express().set("env", "test"), post = await startServer(t, app);
       let work;
       mount(app, idempotent(cluster.client(), { caller: "none" }), (_request, _response, next) => void work().catch(next));
       for (const [status, own] of [[429, "released"], [401, "released"], [402, "failed"]]) {
-        for (const [next, want] of [[await sdk(t, status), "uncertain"], [() => Promise.reject(httpError(status)), own]]) {
+        for (const [next, want] of [[await stripeCallWithStatus(t, status), "uncertain"], [() => Promise.reject(httpError(status)), own]]) {
           const key = newKey();
           work = next;
           assert.deepEqual([(await post(key)).status, cluster.status(key)], [status, want]);
         }
       }
-      assert.equal(said.filter((line) => line.includes("StripeRateLimitError left a handler")).length, 1);
+      assert.equal(logged.filter((line) => line.includes("StripeRateLimitError left a handler")).length, 1);
     });
   }
 
   test(`${name}: the README's error class is a refusal, and one with only a status is not`, async (t) => {
-    warnings(t);
+    captureWarnings(t);
     const [printed] = /^class ValidationError [^]*?^}/m.exec(readFileSync(new URL("../README.md", import.meta.url), "utf8"));
     for (const [source, want] of [[printed, "failed"], [printed.replace("expose", "isOperational"), "uncertain"]]) {
-      const cluster = new Cluster(), app = express(), post = await listen(t, app), key = newKey();
+      const cluster = new Cluster(), app = express(), post = await startServer(t, app), key = newKey();
       const ValidationError = new Function(`return ${source}`)();
       app.post("/pay", idempotent(cluster.client(), { caller: "none" }), () => { throw new ValidationError(); });
       app.use(respond);
@@ -62,8 +62,8 @@ for (const name of ["express", "express4"]) {
   });
 
   test(`${name}: a body that its parser refuses fails the key`, async (t) => {
-    const cluster = new Cluster(), app = express().set("env", "test"), post = await listen(t, app), key = newKey();
-    app.use(idempotent(cluster.client(), { caller: "none" }), express.json(), never);
+    const cluster = new Cluster(), app = express().set("env", "test"), post = await startServer(t, app), key = newKey();
+    app.use(idempotent(cluster.client(), { caller: "none" }), express.json(), mustNotRun);
     assert.deepEqual([(await post(key, { headers: { "Content-Type": "application/json" }, body: "{" })).status, cluster.status(key)], [400, "failed"]);
   });
 
@@ -92,13 +92,13 @@ test("a conflict names the Host if that is compared", async () => {
   assert.match((await (await postTo("127.0.0.1")).json()).detail, /^the key was used [^;]+$/);
 });
 
-test("Hono: an error that onError has answered", async (t) => {
-  warnings(t);
-  const { Hono } = load("hono"), { HTTPException } = load("hono/http-exception"), cluster = new Cluster();
+test("Hono: an error that onError handles leaves the key uncertain, unless it is an HTTPException", async (t) => {
+  captureWarnings(t);
+  const { Hono } = requireModule("hono"), { HTTPException } = requireModule("hono/http-exception"), cluster = new Cluster();
   const guard = guarded(cluster.client(), { caller: "none" }, (_, c, next) => next().then(() => c.res));
-  for (const [work, want] of [[await sdk(t, 429), "uncertain"], [() => Promise.reject(new HTTPException(429)), "released"]]) {
+  for (const [work, want] of [[await stripeCallWithStatus(t, 429), "uncertain"], [() => Promise.reject(new HTTPException(429)), "released"]]) {
     const app = new Hono().onError((_, c) => c.body(null, 429)).use((c, next) => guard(c.req.raw, c, next)).post("/pay", work), key = newKey();
-    assert.deepEqual([(await app.fetch(request(key))).status, cluster.status(key)], [429, want]);
+    assert.deepEqual([(await app.fetch(newKeyedRequest(key))).status, cluster.status(key)], [429, want]);
   }
 });
 
@@ -133,7 +133,7 @@ test("a class gains fields that are null, and its operation is renamed", async (
       cluster.advance("1m");
       const now = { ...call, operation: "pay", request: Object.assign(new Order(), change) };
       for (const half of [{ formerOperations: ["charge"] }, { addedFields: ["gift", "coupon"] }, { formerOperations: ["charge"], addedFields: ["gift"] }]) {
-        await assert.rejects(client.once({ ...now, ...half }, never), Conflict);
+        await assert.rejects(client.once({ ...now, ...half }, mustNotRun), Conflict);
       }
       for (let i = 0; i < 2; i++) {
         const got = await client.once({ ...now, formerOperations: ["charge"], addedFields: ["gift", "coupon"] }, work()).catch((e) => e.code);
@@ -148,14 +148,14 @@ test("a record that cannot be read is no conflict", async () => {
   const cluster = new Cluster(), answer = cluster.answer.bind(cluster);
   await cluster.client().once({ key: "order-7001", request: { sku: "a" } }, () => 1);
   cluster.answer = (method, path, body) => (path.includes("/records/") ? [503, { status: 503, code: "idempotency_unavailable" }] : answer(method, path, body));
-  await assert.rejects(cluster.client({ budget: 200 }).once({ key: "order-7001", request: new Line("a"), addedFields: ["gift"] }, never), Unavailable);
+  await assert.rejects(cluster.client({ budget: 200 }).once({ key: "order-7001", request: new Line("a"), addedFields: ["gift"] }, mustNotRun), Unavailable);
 });
 
 test("two wrapped functions with one operation cause a warning", (t) => {
-  const said = warnings(t), client = new Cluster().client({ namespace: newKey() }), key = (event) => `event:${event.id}`;
+  const logged = captureWarnings(t), client = new Cluster().client({ namespace: newKey() }), key = (event) => `event:${event.id}`;
   for (let i = 0; i < 2; i++) client.wrap((event) => `billed ${event.id}`, { key });
   client.wrap((event) => `mailed ${event.id}`, { key, operation: "mail" });
-  assert.deepEqual(said, []);
+  assert.deepEqual(logged, []);
   for (let i = 0; i < 2; i++) client.wrap((event) => `mailed ${event.id}`, { key });
-  assert.match(said.join("\n"), /^onced: two wrapped functions have the operation ""[^\n]*$/);
+  assert.match(logged.join("\n"), /^onced: two wrapped functions have the operation ""[^\n]*$/);
 });

@@ -7,7 +7,7 @@ import test from "node:test";
 import { fileURLToPath } from "node:url";
 import * as imported from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { load, newKey, throws } from "./support.js";
+import { requireModule, newKey, throwing } from "./support.js";
 
 for (const folder of ["..", "../../.."]) {
   test(`packed from ${folder}, it has a licence, types, and every entry for require and import`, (t) => {
@@ -17,8 +17,8 @@ for (const folder of ["..", "../../.."]) {
     const archive = run("npm", "pack", "--offline", "--silent", "--cache", "cache", fileURLToPath(new URL(folder, import.meta.url)));
     run("tar", "xzf", archive, "-C", "node_modules/onced", "--strip-components", "1");
     assert.deepEqual(readFileSync(`${cwd}/node_modules/onced/LICENSE`), readFileSync(new URL("../../../LICENSE", import.meta.url)));
-    const { version, dependencies } = load(`${cwd}/node_modules/onced/package.json`);
-    assert.deepEqual([version, dependencies], [load("../package.json").version, undefined]);
+    const { version, dependencies } = requireModule(`${cwd}/node_modules/onced/package.json`);
+    assert.deepEqual([version, dependencies], [requireModule("../package.json").version, undefined]);
     run(process.execPath, "-e", `for (const name of ["onced", "onced/web", "onced/express", "onced/oncedtest"]) {
       assert.ok(!util.types.isModuleNamespaceObject(require(name)) && fs.existsSync(require.resolve(name).replace(/js$/, "d.ts")));
       import(name).then((module) => assert.deepStrictEqual(Object.keys(module), Object.keys(require(name)).sort()));
@@ -27,11 +27,11 @@ for (const folder of ["..", "../../.."]) {
 }
 
 test("require and import recognise each other's errors", async () => {
-  const required = load("../dist/cjs/index.js");
+  const required = requireModule("../dist/cjs/index.js");
   class Declined extends required.Failed {}
   const kinds = (error) => Object.keys(imported).filter((name) => /^[A-Z]/.test(name) && error instanceof imported[name]);
   assert.deepEqual([new required.Conflict("x"), new Declined(), new Error(), null].map(kinds), [["Conflict", "OncedError", "Refused"], ["Failed", "OncedError"], [], []]);
   assert.deepEqual([new Declined() instanceof Declined, new required.Failed() instanceof Declined], [true, false]);
-  await assert.rejects(new Cluster().client().once({ key: newKey() }, throws(new required.NotStarted())), imported.NotStarted);
-  await assert.rejects(new (load("../dist/cjs/oncedtest.js").Cluster)().client().once({ key: newKey() }, throws(new imported.Failed())), required.Failed);
+  await assert.rejects(new Cluster().client().once({ key: newKey() }, throwing(new required.NotStarted())), imported.NotStarted);
+  await assert.rejects(new (requireModule("../dist/cjs/oncedtest.js").Cluster)().client().once({ key: newKey() }, throwing(new imported.Failed())), required.Failed);
 });

@@ -3,13 +3,13 @@ import test from "node:test";
 import { Failed, InFlight, NotStarted, Uncertain } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { idempotent } from "../dist/web.js";
-import { never, newClient, newKey, request, throws, warnings } from "./support.js";
+import { mustNotRun, newClient, newKey, newKeyedRequest, throwing, captureWarnings } from "./support.js";
 
 /** Returns a call whose next attempt is a redrive. */
-async function inDoubt() {
+async function newUncertainCall() {
   const cluster = new Cluster(), client = cluster.client(), call = { key: newKey(), redriveFor: "1h" };
-  await assert.rejects(client.once(call, throws()), Uncertain);
-  await assert.rejects(client.once(call, never), InFlight);
+  await assert.rejects(client.once(call, throwing()), Uncertain);
+  await assert.rejects(client.once(call, mustNotRun), InFlight);
   cluster.advance("1s");
   return { cluster, client, call };
 }
@@ -18,18 +18,18 @@ test("a retry runs with the same effectId", async () => {
   const client = await newClient(), call = { key: newKey(), redriveFor: "1h", wait: "30s" };
   const { cause: first, redriveUntil } = await client.once(call, (attempt) => { throw attempt; }).catch((e) => e);
   assert.match(`${first.effectId} ${redriveUntil}`, /^[\da-f]{32} \d{4}-/);
-  await assert.rejects(client.once({ key: call.key }, never), Uncertain);
+  await assert.rejects(client.once({ key: call.key }, mustNotRun), Uncertain);
   const { cause: second, token } = await client.once(call, (attempt) => { throw attempt; }).catch((e) => e);
   assert.deepEqual([second.effectId, second.redrives], [first.effectId, 1]);
   await assert.rejects(client.fail(call.key, token, "declined"), /allAttempts/);
   await client.fail(call.key, token, "declined", null, { allAttempts: true });
-  await assert.rejects(client.once(call, never), Failed);
+  await assert.rejects(client.once(call, mustNotRun), Failed);
 });
 
-test("a redrive's no is a doubt, unless it covers all attempts", async () => {
+test("a redrive that fails or does not start is a doubt, unless it covers all attempts", async () => {
   for (const [error, want] of [[new NotStarted(), Uncertain], [new Failed(), Uncertain], [new Failed("no", 1, { allAttempts: true }), Failed]]) {
-    const { cluster, client, call } = await inDoubt();
-    await assert.rejects(client.once(call, throws(error)), want);
+    const { cluster, client, call } = await newUncertainCall();
+    await assert.rejects(client.once(call, throwing(error)), want);
     assert.equal(cluster.status(call.key), want.name.toLowerCase());
   }
 });
@@ -43,7 +43,7 @@ test("a first attempt that was redriven meanwhile does not say that nothing ran"
   }), Uncertain);
 });
 
-test("nor does one whose claim came after the redrive", async () => {
+test("a first attempt whose claim came after the redrive does not say that nothing ran", async () => {
   const cluster = new Cluster(), client = cluster.client(), call = { key: newKey(), redriveFor: "1h" };
   const send = cluster.fetch.bind(cluster), ran = [];
   cluster.fetch = async (...args) => {
@@ -59,7 +59,7 @@ test("nor does one whose claim came after the redrive", async () => {
 
 test("a redrive's unused claim gets a doubt", async () => {
   for (const lost of [true, false]) {
-    const { cluster, client, call } = await inDoubt(), stop = new AbortController(), send = cluster.fetch.bind(cluster), ran = [];
+    const { cluster, client, call } = await newUncertainCall(), stop = new AbortController(), send = cluster.fetch.bind(cluster), ran = [];
     cluster.fetch = async (...args) => {
       cluster.fetch = send;
       const reply = await send(...args);
@@ -73,46 +73,46 @@ test("a redrive's unused claim gets a doubt", async () => {
 });
 
 test("a probe's not_applied counts only if it is final", async () => {
-  const { cluster, client, call } = await inDoubt();
+  const { cluster, client, call } = await newUncertainCall();
   cluster.advance("1m");
   await assert.rejects(client.probe(call.key, { ask: () => ({ verdict: "not_applied" }), finalAfter: 1 }), /every attempt/);
   assert.equal((await client.probe(call.key, { ask: ({ effectId }) => ({ verdict: "not_applied", final: Boolean(effectId) }) })).status, "released");
 });
 
 test("in a redrive a guard takes only a success or a replayed failure for an outcome", async (t) => {
-  warnings(t);
+  captureWarnings(t);
   for (const [status, want, headers] of [[201, "committed"], [402, "failed", { "Idempotent-Replayed": "true" }], ...[303, 401, 402, 404, 409, 429].map((s) => [s, "uncertain"])]) {
     const cluster = new Cluster(), key = newKey(), answers = [{ status: 500 }, { status, headers }];
     const guarded = idempotent(cluster.client(), { caller: "none", redriveFor: "1h" }, () => new Response("", answers.shift()));
-    await guarded(request(key));
+    await guarded(newKeyedRequest(key));
     cluster.advance("1s");
-    const answer = await guarded(request(key));
+    const answer = await guarded(newKeyedRequest(key));
     assert.deepEqual([answer.status, answer.headers.get("Onced-Outcome"), cluster.status(key)], [status, want, want]);
   }
 });
 
 test("below level 3 the work runs without redrive", async (t) => {
-  const said = warnings(t);
+  const logged = captureWarnings(t);
   for (const problem of [{ status: 409, code: "upgrade_needed" }, { status: 400, code: "invalid_request", detail: "redriveFor is not a member of this call" }]) {
     const old = { fetch: async (url, init) => (/redriveFor|allAttempts/.test(init.body) ? new Response(JSON.stringify(problem), problem) : fetch(url, init)) };
     const client = await newClient({}, old), key = newKey(), call = () => ({ key: newKey(), redriveFor: "1h" });
     const id = await client.once(call(), ({ effectId }) => effectId);
-    assert.match(said.splice(0).join(), new RegExp(`level 3.*${id}`));
-    await assert.rejects(client.once(call(), throws(new Failed("no", 1, { allAttempts: true }))), Failed);
+    assert.match(logged.splice(0).join(), new RegExp(`level 3.*${id}`));
+    await assert.rejects(client.once(call(), throwing(new Failed("no", 1, { allAttempts: true }))), Failed);
     const guarded = idempotent(client, { caller: () => 7, redriveFor: "1h" }, ({ headers }) => new Response(headers.get("Idempotency-Key")));
-    assert.equal(await (await guarded(request(key))).text(), key);
+    assert.equal(await (await guarded(newKeyedRequest(key))).text(), key);
     const reruns = await newClient({ onLeaseExpiry: "rerun" }, old), rules = { caller: () => 7, redriveFor: "1h" };
-    await assert.rejects(reruns.once(call(), never), { code: "upgrade_needed" });
-    const refusal = await idempotent(reruns, { ...rules, effectHeader: "X-Effect" }, never)(request(key));
+    await assert.rejects(reruns.once(call(), mustNotRun), { code: "upgrade_needed" });
+    const refusal = await idempotent(reruns, { ...rules, effectHeader: "X-Effect" }, mustNotRun)(newKeyedRequest(key));
     assert.deepEqual([refusal.status, (await refusal.json()).code], [503, "upgrade_needed"]);
-    assert.equal((await idempotent(reruns, rules, () => new Response())(request(key))).status, 200);
+    assert.equal((await idempotent(reruns, rules, () => new Response())(newKeyedRequest(key))).status, 200);
   }
 });
 
 test("settings that cannot work are refused at once", () => {
   const client = new Cluster().client();
-  for (const rules of [{ redriveFor: 10 }, { redriveFor: "31d" }, { effectHeader: "X-Id" }, { redriveFor: "1h", effectHeader: "a b" }, { redriveFor: "1h", probe: { ask: never } }]) {
-    assert.throws(() => idempotent(client, { caller: () => 7, ...rules }, never), TypeError);
+  for (const rules of [{ redriveFor: 10 }, { redriveFor: "31d" }, { effectHeader: "X-Id" }, { redriveFor: "1h", effectHeader: "a b" }, { redriveFor: "1h", probe: { ask: mustNotRun } }]) {
+    assert.throws(() => idempotent(client, { caller: () => 7, ...rules }, mustNotRun), TypeError);
   }
-  assert.throws(() => client.wrap(never, { key: newKey, redriveFor: "1h" }), /effectId/);
+  assert.throws(() => client.wrap(mustNotRun, { key: newKey, redriveFor: "1h" }), /effectId/);
 });

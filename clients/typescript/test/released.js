@@ -9,46 +9,46 @@ class Money {
   get cents() { return this.#cents; }
 }
 
-const wrapped = (value, key = "pay:0001") => (client, _, ran) =>
+const wrappedCallInput = (value, key = "pay:0001") => (client, _, ran) =>
   client.wrap(function pay() { return ran(value); }, { key: () => key })({ value });
-const posted = (headers, body, path = "/pay") => async (client, idempotent, ran) => {
+const httpPostInput = (headers, body, path = "/pay") => async (client, idempotent, ran) => {
   const guarded = idempotent(client, { caller: () => 7 }, () => ran(new Response("paid", { status: 201, headers: { Location: "/1" } })));
   return (await guarded(new Request(`http://shop.example${path}`, { method: "POST", headers: { "Idempotency-Key": "order-0001", ...headers }, body }))).text();
 };
-const json = (body, type = "application/json") => posted({ "Content-Type": type }, body);
-const multipart = (type) => posted({ "Content-Type": type }, "--b\r\n\r\nx\r\n--b--\r\n");
+const jsonPostInput = (body, type = "application/json") => httpPostInput({ "Content-Type": type }, body);
+const multipartPostInput = (type) => httpPostInput({ "Content-Type": type }, "--b\r\n\r\nx\r\n--b--\r\n");
 
 /** Still written in the same way. */
-export const same = {
-  plain: wrapped({ b: [1.5, -0, 1e21, null, undefined], a: "é😀", c: undefined, 10: true }),
-  nothing: wrapped(undefined),
-  "with toJSON": wrapped([new Date(0), new Date(NaN), new URL("http://shop.example"), Buffer.from("ab")]),
-  "private field": wrapped(new Money()),
-  "typed array": wrapped(new Int16Array([1, -2])),
-  "member __proto__": wrapped(JSON.parse('{"__proto__": {"a": 1}}')),
-  ...Object.fromEntries(["trade:7001", "sent:0001", "caller:0001", "payment:", "pay:undefined"].map((key) => [key, wrapped(1, key)])),
-  "POST JSON": json('{"b": 1.0, "a": "\\u00e9"}'),
-  "POST broken JSON": json("{"),
-  "POST multipart": multipart("multipart/form-data; boundary=b"),
-  "POST account": posted({ "Stripe-Account": "acct_1" }, "a=1", "/a%40b/?x=1"),
-  "POST long path": posted({}, "", `/${"a".repeat(200)}`),
-  "POST key in UTF-8": posted({ "Idempotency-Key": "geb\xc3\xbchr-voil\xc3\xa0" }),
-  "POST quoted key": posted({ "Idempotency-Key": '"a \\"b\\""' }),
+export const inputsWithSameDigest = {
+  plain: wrappedCallInput({ b: [1.5, -0, 1e21, null, undefined], a: "é😀", c: undefined, 10: true }),
+  nothing: wrappedCallInput(undefined),
+  "with toJSON": wrappedCallInput([new Date(0), new Date(NaN), new URL("http://shop.example"), Buffer.from("ab")]),
+  "private field": wrappedCallInput(new Money()),
+  "typed array": wrappedCallInput(new Int16Array([1, -2])),
+  "member __proto__": wrappedCallInput(JSON.parse('{"__proto__": {"a": 1}}')),
+  ...Object.fromEntries(["trade:7001", "sent:0001", "caller:0001", "payment:", "pay:undefined"].map((key) => [key, wrappedCallInput(1, key)])),
+  "POST JSON": jsonPostInput('{"b": 1.0, "a": "\\u00e9"}'),
+  "POST broken JSON": jsonPostInput("{"),
+  "POST multipart": multipartPostInput("multipart/form-data; boundary=b"),
+  "POST account": httpPostInput({ "Stripe-Account": "acct_1" }, "a=1", "/a%40b/?x=1"),
+  "POST long path": httpPostInput({}, "", `/${"a".repeat(200)}`),
+  "POST key in UTF-8": httpPostInput({ "Idempotency-Key": "geb\xc3\xbchr-voil\xc3\xa0" }),
+  "POST quoted key": httpPostInput({ "Idempotency-Key": '"a \\"b\\""' }),
 };
 
 /** Now written with another digest. */
-export const corrected = {
-  containers: wrapped([new Map([["a", 1]]), new Set([1]), new URLSearchParams("a=1"), new ArrayBuffer(1), /a/]),
-  "POST long integer": json('{"id": 9007199254740993}'),
-  "POST member twice": json('{"a": 1, "a": 2}'),
-  "POST byte order mark": json("\ufeff{}"),
-  "POST text/json": json("{}", "text/json"),
-  "POST multipart with charset": multipart("multipart/form-data; charset=utf-8; boundary=b"),
-  "POST account in UTF-8": posted({ "X-Tenant": "M\xc3\xbcller" }),
+export const inputsWithNewDigest = {
+  containers: wrappedCallInput([new Map([["a", 1]]), new Set([1]), new URLSearchParams("a=1"), new ArrayBuffer(1), /a/]),
+  "POST long integer": jsonPostInput('{"id": 9007199254740993}'),
+  "POST member twice": jsonPostInput('{"a": 1, "a": 2}'),
+  "POST byte order mark": jsonPostInput("\ufeff{}"),
+  "POST text/json": jsonPostInput("{}", "text/json"),
+  "POST multipart with charset": multipartPostInput("multipart/form-data; charset=utf-8; boundary=b"),
+  "POST account in UTF-8": httpPostInput({ "X-Tenant": "M\xc3\xbcller" }),
 };
 
 /** Returns what the package in a folder sends to the cluster for an input. */
-export async function written(dist, input) {
+export async function captureClusterWrites(dist, input) {
   const [{ Cluster }, { idempotent }] = await Promise.all(["oncedtest", "web"].map((name) => import(`${dist}/${name}.js`)));
   const cluster = new Cluster(), answer = cluster.answer.bind(cluster), sent = {};
   cluster.answer = (method, path, body) => (Object.assign(sent, body), answer(method, path, body));
@@ -59,6 +59,6 @@ export async function written(dist, input) {
 
 if (import.meta.url === pathToFileURL(process.argv[1]).href) {
   const rows = [];
-  for (const [name, input] of Object.entries({ ...same, ...corrected })) rows.push(`  "${name}": ${JSON.stringify(await written(pathToFileURL(process.argv[2]), input))}`);
+  for (const [name, input] of Object.entries({ ...inputsWithSameDigest, ...inputsWithNewDigest })) rows.push(`  "${name}": ${JSON.stringify(await captureClusterWrites(pathToFileURL(process.argv[2]), input))}`);
   console.log(`{\n${rows.join(",\n")}\n}`);
 }

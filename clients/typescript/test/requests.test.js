@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { Conflict, NotStarted } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { dice, never, newClient, newKey, throws, warnings } from "./support.js";
+import { seededRandomInts, mustNotRun, newClient, newKey, throwing, captureWarnings } from "./support.js";
 
 class Update {
   constructor(fields) { Object.assign(this, fields); }
@@ -77,31 +77,31 @@ const SURROUNDINGS = [
 const RECORDS = { committed: undefined, released: new NotStarted(), redrivable: new Error("the response is lost") };
 
 test("of two requests that differ, the second gets a conflict or a warning", async (t) => {
-  const said = warnings(t), roll = dice(67);
+  const logged = captureWarnings(t), roll = seededRandomInts(67);
   for (const [difference, [want, make]] of Object.entries(DIFFERENCES)) {
     for (const [state, error] of Object.entries(RECORDS)) {
       for (let round = 0; round < 4; round++) {
         const around = Array.from({ length: roll(4) }, () => SURROUNDINGS[roll(SURROUNDINGS.length)]), first = roll(2);
         const cluster = new Cluster(), client = cluster.client(), name = `${difference}, ${state}, in ${around.join(" in ")}`;
         const call = (n, work) => client.once({ key: "order-7001", request: around.reduce((inner, wrap) => wrap(inner), make(n)), redriveFor: "1h" }, work);
-        said.length = 0;
-        await call(first, error ? throws(error) : () => "paid").catch(() => undefined);
+        logged.length = 0;
+        await call(first, error ? throwing(error) : () => "paid").catch(() => undefined);
         await client.idle();
         cluster.advance("1m");
         const conflict = (await call(1 - first, () => "paid").catch((e) => e)) instanceof Conflict;
-        if (want === CONFLICT) assert.deepEqual([conflict, said], [true, []], name);
-        if (want === WARNING) assert.ok(conflict || said.length, name);
+        if (want === CONFLICT) assert.deepEqual([conflict, logged], [true, []], name);
+        if (want === WARNING) assert.ok(conflict || logged.length, name);
         if (want === LISTED) assert.equal(conflict, false, name);
-        assert.equal(await call(first, error && conflict ? () => "paid" : never), "paid", name);
+        assert.equal(await call(first, error && conflict ? () => "paid" : mustNotRun), "paid", name);
       }
     }
   }
 });
 
 test("a warning names the class and its fields, once for each operation", async (t) => {
-  const said = warnings(t), client = new Cluster().client();
+  const logged = captureWarnings(t), client = new Cluster().client();
   for (const operation of ["pay", "pay", "refund"]) await client.once({ key: newKey(), operation, request: new Account(newKey()) }, () => 1);
-  assert.deepEqual(said.map((line) => /^onced: (\w+): .*Account whose toJSON .* iban, .*To end this warning/.exec(line)[1]), ["pay", "refund"]);
+  assert.deepEqual(logged.map((line) => /^onced: (\w+): .*Account whose toJSON .* iban, .*To end this warning/.exec(line)[1]), ["pay", "refund"]);
 });
 
 test("requests of which all is compared print no warning", async (t) => {
@@ -120,20 +120,20 @@ test("requests of which all is compared print no warning", async (t) => {
     valueOf() { return this.ms; }
     toJSON() { return new Date(this.ms).toJSON(); }
   }
-  const said = warnings(t), client = new Cluster().client();
+  const logged = captureWarnings(t), client = new Cluster().client();
   for (const request of [
     new Money(), new Renamed({ _orderId: "A7", total: 500, at: new Date(0), lines: [{ sku: "a" }] }), new Decimal({ digits: [1, 5], exponent: -1 }), new Day({ ms: 0, locale: "en" }),
     [new Date(0), new URL("http://shop.test"), Buffer.from("ab"), new Set([1]), new Headers({ a: "1" })], Object.assign(Object.create(null), { a: 1 }),
     Object.defineProperties({ a: 1 }, { __v: { value: true }, response: { value: {} } }), new Capture({ amount: 10 }), new Refund({ amount: 10 }),
   ]) {
     const key = newKey();
-    for (const work of [() => 1, never]) await client.once({ key, request }, work);
+    for (const work of [() => 1, mustNotRun]) await client.once({ key, request }, work);
   }
-  assert.deepEqual(said, []);
+  assert.deepEqual(logged, []);
 });
 
 test("only the added fields may be missing, and only while they are null", async (t) => {
-  const said = warnings(t), client = await newClient(), line = (sku, more) => ({ sku, note: null, ...more });
+  const logged = captureWarnings(t), client = await newClient(), line = (sku, more) => ({ sku, note: null, ...more });
   const before = { amount: 10, lines: [line("a"), line("b")], tags: new Set([{ z: 1 }, { b: 1 }]) };
   for (const [change, addedFields, same] of [
     [{ coupon: null }, ["coupon"], true], [{ coupon: undefined }, [], true], [{ coupon: null }, [], false], [{ coupon: null }, undefined, false],
@@ -142,20 +142,20 @@ test("only the added fields may be missing, and only while they are null", async
     [{ lines: [line("a", { gift: null }), line("b", { gift: null })] }, ["coupon", "gift", "note"], true],
     [{ tags: new Set([{ a: null, z: 1 }, { b: 1 }]) }, ["a"], true],
   ]) {
-    const key = newKey(), pay = client.wrap(never, { key: () => key, operation: "pay", addedFields });
+    const key = newKey(), pay = client.wrap(mustNotRun, { key: () => key, operation: "pay", addedFields });
     await client.once({ key, operation: "pay", request: before }, () => "paid");
     assert.equal(await pay({ ...before, ...change }).catch((e) => e.name), same ? "paid" : "Conflict", JSON.stringify([change, addedFields]));
   }
-  assert.deepEqual(said, []);
+  assert.deepEqual(logged, []);
 });
 
 test("addedFields ends the search for containers that were once taken for {}", async () => {
   const client = new Cluster().client(), key = newKey();
   await client.once({ key, request: { limits: {} } }, () => 1);
-  await assert.rejects(client.once({ key, request: { limits: new Map([["day", 5]]) }, addedFields: [] }, never), Conflict);
+  await assert.rejects(client.once({ key, request: { limits: new Map([["day", 5]]) }, addedFields: [] }, mustNotRun), Conflict);
 });
 
-test("searches take turns with the event loop, one at a time", async (t) => {
+test("searches for added fields yield to the event loop, one at a time", async (t) => {
   const addedFields = [..."abcdef"], client = new Cluster().client({ budget: 1e9, tryTimeout: 1e9 }), key = newKey(), forms = 2 ** addedFields.length - 1;
   await client.once({ key }, () => 1);
   let clock = performance.now(), turns = 0;
@@ -166,6 +166,6 @@ test("searches take turns with the event loop, one at a time", async (t) => {
   });
   t.after(() => clearImmediate(counter));
   const request = Object.fromEntries(addedFields.map((name) => [name, null]));
-  await Promise.all([1, 2, 3].map(() => assert.rejects(client.once({ key, request, addedFields }, never), Conflict)));
+  await Promise.all([1, 2, 3].map(() => assert.rejects(client.once({ key, request, addedFields }, mustNotRun), Conflict)));
   assert.ok(turns >= 3 * forms, `${turns} turns`);
 });

@@ -4,12 +4,12 @@ import test from "node:test";
 import { idempotent as forExpress } from "../dist/express.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { idempotent as forWeb } from "../dist/web.js";
-import { listen, load, newKey, request, warnings } from "./support.js";
+import { startServer, requireModule, newKey, newKeyedRequest, captureWarnings } from "./support.js";
 
-const routesIn = (said) => said.map((line) => /POST (\S+) sets a cookie/.exec(line)?.[1]);
+const routesInCookieWarnings = (logged) => logged.map((line) => /POST (\S+) sets a cookie/.exec(line)?.[1]);
 
 test("express: only a cookie that a replay lacks is logged", async (t) => {
-  const said = warnings(t), app = load("express")();
+  const logged = captureWarnings(t), app = requireModule("express")();
   app.use((_, response, next) => {
     response.cookie("csrf", "1");
     const { writeHead } = response; // as express-session does
@@ -25,17 +25,17 @@ test("express: only a cookie that a replay lacks is logged", async (t) => {
     response.locals.user = 7;
     response.sendStatus(201);
   });
-  const post = await listen(t, app);
+  const post = await startServer(t, app);
   for (const path of ["/pay", "/login", "/login"]) await post(newKey(), { path });
-  assert.deepEqual(routesIn(said), ["/login"]);
+  assert.deepEqual(routesInCookieWarnings(logged), ["/login"]);
 });
 
 test("hono: only a cookie that a replay lacks is logged", async (t) => {
-  const said = warnings(t), app = new (load("hono").Hono)();
+  const logged = captureWarnings(t), app = new (requireModule("hono").Hono)();
   const guard = forWeb(new Cluster().client(), { caller: "none" }, async (_, c, next) => (await next(), c.res));
   app.use((c, next) => (c.header("Set-Cookie", "csrf=1"), next())).use((c, next) => guard(c.req.raw, c, next));
   app.post("/pay", (c) => c.body(null, 201));
   app.post("/login", (c) => (c.header("Set-Cookie", "sid=2", { append: true }), c.body(null, 201)));
-  for (const path of ["/pay", "/login", "/login"]) await app.fetch(request(newKey(), { path }));
-  assert.deepEqual(routesIn(said), ["/login"]);
+  for (const path of ["/pay", "/login", "/login"]) await app.fetch(newKeyedRequest(newKey(), { path }));
+  assert.deepEqual(routesInCookieWarnings(logged), ["/login"]);
 });

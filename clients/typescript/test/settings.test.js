@@ -8,37 +8,37 @@ import { idempotent as express } from "../dist/express.js";
 import { onced } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { idempotent as web } from "../dist/web.js";
-import { never, warnings } from "./support.js";
+import { mustNotRun, captureWarnings } from "./support.js";
 
 const A = "http://127.0.0.1:22001", B = "http://127.0.0.1:22002";
 
 test("endpoints are a list or a text", (t) => {
-  const said = warnings(t), nodes = (...args) => onced(...args).cluster.nodes.given;
+  const logged = captureWarnings(t), nodes = (...args) => onced(...args).cluster.nodes.given;
   for (const given of [[A, B], new Set([A, B]), [new URL(A), B], `${A}/, ${B}`, "127.0.0.1:22001, 127.0.0.1:22002"]) assert.deepEqual(nodes(given), [A, B]);
   assert.deepEqual([nodes(new URL(A)), nodes(`${A}/a,b`)], [[A], [`${A}/a,b`]]);
   for (const wrong of [null, 4747, [A, undefined]]) assert.throws(() => onced(wrong), /^TypeError: endpoints: /);
   for (const blank of ["", ",", [""]]) assert.throws(() => onced(blank), /no base URL/);
   assert.throws(() => onced({ namespace: "shop" }), /options come second/);
-  assert.deepEqual([said.length, nodes(A, B)], [0, [A]]);
-  assert.match(said.join(), /second argument is ignored/);
+  assert.deepEqual([logged.length, nodes(A, B)], [0, [A]]);
+  assert.match(logged.join(), /second argument is ignored/);
   onced(A, { endpoints: [B] });
-  assert.match(said.join(), /option endpoints is ignored/);
+  assert.match(logged.join(), /option endpoints is ignored/);
 });
 
 test("an empty list never means the default address", (t) => {
-  const said = warnings(t), { ONCED_ENDPOINTS } = process.env;
+  const logged = captureWarnings(t), { ONCED_ENDPOINTS } = process.env;
   t.after(() => Object.assign(process.env, { ONCED_ENDPOINTS }));
   process.env.ONCED_ENDPOINTS = B;
-  assert.deepEqual([onced().cluster.nodes.given, said.length], [[B], 0]);
-  assert.deepEqual([onced([]).cluster.nodes.given, said.length], [[B], 1]);
+  assert.deepEqual([onced().cluster.nodes.given, logged.length], [[B], 0]);
+  assert.deepEqual([onced([]).cluster.nodes.given, logged.length], [[B], 1]);
   delete process.env.ONCED_ENDPOINTS;
   for (const empty of [[], new Set(), [[]]]) assert.throws(() => onced(empty), /^TypeError: endpoints: the list is empty/);
   assert.deepEqual(onced().cluster.nodes.given, ["http://127.0.0.1:4747"]);
 });
 
-test("endpoints are no client", () => {
+test("endpoints in place of a client are refused", () => {
   for (const guard of [express, web]) {
-    for (const wrong of [A, [A], onced, undefined]) assert.throws(() => guard(wrong, { caller: "none" }, never), /^TypeError: client: /);
+    for (const wrong of [A, [A], onced, undefined]) assert.throws(() => guard(wrong, { caller: "none" }, mustNotRun), /^TypeError: client: /);
   }
 });
 
@@ -62,12 +62,12 @@ test("a token file may have a byte order mark", async (t) => {
 });
 
 test("a token file that goes bad leaves the token, with a warning", async (t) => {
-  const dir = await mkdtemp(`${tmpdir()}/onced-`), tokenFile = `${dir}/token`, said = warnings(t), sent = new Set();
+  const dir = await mkdtemp(`${tmpdir()}/onced-`), tokenFile = `${dir}/token`, logged = captureWarnings(t), sent = new Set();
   t.after(() => rm(dir, { recursive: true }));
   let now = performance.now();
   t.mock.method(performance, "now", () => now);
   await writeFile(tokenFile, "secret");
-  const client = onced("https://onced.test", { tokenFile, fetch: noting("Authorization", sent), discovery: false });
+  const client = onced("https://onced.test", { tokenFile, fetch: headerRecordingFetch("Authorization", sent), discovery: false });
   await client.once({ key: "order-0001" }, () => 1);
   for (const [saved, cause] of [["one\ntwo", "has a character"], ["Bearer other", "has a space"], ["", "is empty"], [undefined, "ENOENT"]]) {
     await (saved === undefined ? rm(tokenFile) : writeFile(tokenFile, saved));
@@ -75,17 +75,17 @@ test("a token file that goes bad leaves the token, with a warning", async (t) =>
       now += 60_000;
       await client.get("order-0001");
     }
-    assert.equal(said.length, 1);
-    const line = said.pop();
+    assert.equal(logged.length, 1);
+    const line = logged.pop();
     for (const part of ["previous API token", tokenFile, cause]) assert.ok(line.includes(part), line);
   }
   assert.deepEqual([...sent], ["Bearer secret"]);
 });
 
-test("a token stays until its successor is accepted", async (t) => {
+test("an API token stays in use until the new one is accepted", async (t) => {
   const dir = await mkdtemp(`${tmpdir()}/onced-`), tokenFile = `${dir}/token`, cluster = new Cluster();
   t.after(() => rm(dir, { recursive: true }));
-  warnings(t);
+  captureWarnings(t);
   await cluster.client().once({ key: "order-0001" }, () => 1);
   let now = performance.now(), sent, valid;
   t.mock.method(performance, "now", () => now);
@@ -99,13 +99,13 @@ test("a token stays until its successor is accepted", async (t) => {
   ]) {
     await writeFile(tokenFile, saved);
     [now, sent, valid] = [now + 60_000, [], accepted];
-    for (let i = 0; i < 2; i++) await client.once({ key: "order-0001" }, never).catch(() => undefined);
+    for (let i = 0; i < 2; i++) await client.once({ key: "order-0001" }, mustNotRun).catch(() => undefined);
     assert.equal(sent.join(" "), want);
   }
 });
 
 /** Returns a fetch for an in-memory cluster that notes the values of a header. */
-function noting(name, sent, cluster = new Cluster()) {
+function headerRecordingFetch(name, sent, cluster = new Cluster()) {
   return (url, init) => {
     sent.add(init.headers[name]);
     return cluster.fetch(url, init);
@@ -118,7 +118,7 @@ test("a token or a lineage may end with a line break", async (t) => {
     t.after(() => (process.env[variable] = before));
     process.env[variable] = "dev\n";
     for (const given of [{}, { [option]: " dev\r\n" }]) {
-      await onced("https://onced.test", { ...given, fetch: noting(header, sent), discovery: false }).once({ key: "order-0001" }, () => 1);
+      await onced("https://onced.test", { ...given, fetch: headerRecordingFetch(header, sent), discovery: false }).once({ key: "order-0001" }, () => 1);
     }
     assert.deepEqual([...sent], [want]);
   }
@@ -126,7 +126,7 @@ test("a token or a lineage may end with a line break", async (t) => {
 });
 
 test("a file that cannot be used is named, and nothing counts as sent", async (t) => {
-  const dir = await mkdtemp(`${tmpdir()}/onced-`), said = warnings(t);
+  const dir = await mkdtemp(`${tmpdir()}/onced-`), logged = captureWarnings(t);
   t.after(() => rm(dir, { recursive: true }));
   await writeFile(`${dir}/notes`, "one\ntwo\n");
   for (const option of ["tokenFile", "caFile"]) {
@@ -138,14 +138,14 @@ test("a file that cannot be used is named, and nothing counts as sent", async (t
       assert.equal(error.applied, "no");
     }
   }
-  assert.deepEqual(said, []);
+  assert.deepEqual(logged, []);
 });
 
 test("a certificate that is not accepted explains more than a later failure", async () => {
   const fetch = async (url) => {
     throw new TypeError("fetch failed", { cause: { code: url.startsWith(A) ? "CERT_HAS_EXPIRED" : "ECONNREFUSED" } });
   };
-  await assert.rejects(onced([A, B], { fetch, budget: 50 }).once({ key: "order-0001" }, never), { applied: "no", message: /CERT_HAS_EXPIRED.*ONCED_CA_FILE/ });
+  await assert.rejects(onced([A, B], { fetch, budget: 50 }).once({ key: "order-0001" }, mustNotRun), { applied: "no", message: /CERT_HAS_EXPIRED.*ONCED_CA_FILE/ });
 });
 
 test("a node that expects TLS is named", async () => {
@@ -154,20 +154,20 @@ test("a node that expects TLS is named", async () => {
 });
 
 test("a namespace stays one segment of the path", async (t) => {
-  const said = warnings(t), urls = [];
+  const logged = captureWarnings(t), urls = [];
   const fetch = async (url) => (urls.push(url), Response.json({ status: 400, code: "invalid_request" }, { status: 400 }));
-  await assert.rejects(onced(A, { fetch, namespace: "a b/../shop?" }).once({ key: "order-0001" }, never), { code: "invalid_request" });
+  await assert.rejects(onced(A, { fetch, namespace: "a b/../shop?" }).once({ key: "order-0001" }, mustNotRun), { code: "invalid_request" });
   assert.deepEqual(urls, [`${A}/v1/namespaces/a%20b%2F..%2Fshop%3F/reserve`]);
   onced(A, { namespace: "" });
-  assert.match(said.join(), /namespace is empty/);
+  assert.match(logged.join(), /namespace is empty/);
 });
 
 test("ONCED_NAMESPACE is not obeyed, and a warning says so", (t) => {
-  const said = warnings(t);
+  const logged = captureWarnings(t);
   t.after(() => delete process.env.ONCED_NAMESPACE);
   for (const [variable, namespace, warns] of [["shop", undefined, 1], ["shop", "default", 0], ["shop", "shop", 0], ["default", undefined, 0], [" ", undefined, 0]]) {
     process.env.ONCED_NAMESPACE = variable;
     assert.equal(onced(A, { namespace }).cluster.nodes.namespace, namespace ?? "default");
-    assert.equal(said.splice(0).filter((line) => line.includes('ONCED_NAMESPACE is "shop"')).length, warns);
+    assert.equal(logged.splice(0).filter((line) => line.includes('ONCED_NAMESPACE is "shop"')).length, warns);
   }
 });

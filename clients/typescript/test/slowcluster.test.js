@@ -7,14 +7,14 @@ import { tmpdir } from "node:os";
 import test from "node:test";
 import { rootCertificates } from "node:tls";
 import { Unavailable, onced } from "../dist/index.js";
-import { endpoint, eventually, front, never, newKey } from "./support.js";
+import { endpoint, eventually, startProxy, mustNotRun, newKey } from "./support.js";
 
-const PATIENT = { discovery: false, budget: 100_000, tryTimeout: 100_000, settleTimeout: 100_000 };
-const many = (count, make) => Promise.all(Array.from({ length: count }, (_, i) => make(i)));
-const pay = (client, more) => client.once({ key: newKey(), ...more }, () => 1);
+const LONG_TIMEOUTS = { discovery: false, budget: 100_000, tryTimeout: 100_000, settleTimeout: 100_000 };
+const runConcurrently = (count, make) => Promise.all(Array.from({ length: count }, (_, i) => make(i)));
+const callWithNewKey = (client, more) => client.once({ key: newKey(), ...more }, () => 1);
 
 /** Returns a function that tells how many connections a server has got. */
-function counted(server) {
+function countConnections(server) {
   let count = 0;
   server.on("connection", () => count++);
   return () => count;
@@ -22,7 +22,7 @@ function counted(server) {
 
 test("a response that comes after its caller has left keeps its connection", async (t) => {
   let caller, left;
-  const { url, server } = await front(t, async ({ op }, pass) => {
+  const { url, server } = await startProxy(t, async ({ op }, pass) => {
     const answer = await pass();
     if (op === "reserve") {
       caller.abort();
@@ -30,17 +30,17 @@ test("a response that comes after its caller has left keeps its connection", asy
     }
     return answer;
   });
-  const opened = counted(server), client = onced(url, PATIENT);
+  const opened = countConnections(server), client = onced(url, LONG_TIMEOUTS);
   for (let i = 0; i < 20; i++) {
     caller = new AbortController();
-    await (left = assert.rejects(client.once({ key: newKey(), signal: caller.signal }, never), Unavailable));
+    await (left = assert.rejects(client.once({ key: newKey(), signal: caller.signal }, mustNotRun), Unavailable));
     await client.idle();
   }
   assert.ok(opened() <= 4, `${opened()} connections`);
 });
 
 test("a try that times out keeps its connection for a while, and then frees it", async (t) => {
-  const { url, server } = await front(t, () => new Promise(() => {})), closed = [];
+  const { url, server } = await startProxy(t, () => new Promise(() => {})), closed = [];
   server.on("connection", (socket) => socket.on("close", () => closed.push(performance.now())));
   await assert.rejects(onced(url, { discovery: false, budget: 100 }).get("order-0001"), Unavailable);
   const failed = performance.now();
@@ -51,15 +51,15 @@ test("a try that times out keeps its connection for a while, and then frees it",
 test("duplicates that leave one after another do not open a connection each", async (t) => {
   let caller;
   const inFlight = { status: 409, text: JSON.stringify({ status: 409, code: "idempotency_in_flight" }) }, began = performance.now();
-  const { url, calls } = await front(t, ({ op, body }) => {
+  const { url, calls } = await startProxy(t, ({ op, body }) => {
     if (op === "abandon") return { status: 200, text: '{"outcome":"released"}' };
     if (body.wait || calls.filter((call) => call.body.attemptId === body.attemptId).length > 1) caller.abort();
     return body.wait ? new Promise(() => {}) : inFlight;
   });
-  const client = onced(url, { ...PATIENT, maxConnections: 8 });
+  const client = onced(url, { ...LONG_TIMEOUTS, maxConnections: 8 });
   for (let i = 0; i < 4; i++) {
     caller = new AbortController();
-    await assert.rejects(pay(client, { wait: "1m", signal: caller.signal }), Unavailable);
+    await assert.rejects(callWithNewKey(client, { wait: "1m", signal: caller.signal }), Unavailable);
   }
   await client.idle();
   assert.ok(calls.filter(({ body }) => body.wait).length <= 1 + (performance.now() - began) / 3000);
@@ -72,8 +72,8 @@ for (const transport of ["fetch", "caFile"]) {
     const dir = await mkdtemp(`${tmpdir()}/onced-`), caFile = transport === "caFile" ? `${dir}/ca.crt` : undefined;
     await writeFile(`${dir}/ca.crt`, rootCertificates[0]);
     t.after(() => (mute.close(), sockets.forEach((socket) => socket.destroy()), rm(dir, { recursive: true })));
-    const client = onced([`https://127.0.0.1:${mute.address().port}`, endpoint], { ...PATIENT, caFile, batch: false }), began = performance.now();
-    await many(50, () => pay(client));
+    const client = onced([`https://127.0.0.1:${mute.address().port}`, endpoint], { ...LONG_TIMEOUTS, caFile, batch: false }), began = performance.now();
+    await runConcurrently(50, () => callWithNewKey(client));
     assert.ok(sockets.length <= 2 + (2 * (performance.now() - began)) / 3000, `${sockets.length} connections`);
   });
 }
@@ -82,18 +82,18 @@ for (const [status, code] of [[503, "overloaded"], [504, undefined]]) {
   test(`batches are not split after a ${status}`, async (t) => {
     let refusals = 2;
     const text = JSON.stringify({ status, code, applied: "no" });
-    const { url, calls } = await front(t, ({ body }, pass) => (body.operations?.[0].op === "reserve" && refusals-- > 0 ? { status, text } : pass()));
-    const client = onced(url, PATIENT);
-    await many(120, () => pay(client));
+    const { url, calls } = await startProxy(t, ({ body }, pass) => (body.operations?.[0].op === "reserve" && refusals-- > 0 ? { status, text } : pass()));
+    const client = onced(url, LONG_TIMEOUTS);
+    await runConcurrently(120, () => callWithNewKey(client));
     assert.ok(refusals < 0 && calls.filter(({ op }) => op === "reserve").length < 20, `${calls.length} requests`);
   });
 }
 
 test("duplicates that find no connection to wait on ask again, also while connections are being opened", async (t) => {
-  const { url, calls } = await front(t), key = newKey(), client = onced(url, { ...PATIENT, batch: false });
+  const { url, calls } = await startProxy(t), key = newKey(), client = onced(url, { ...LONG_TIMEOUTS, batch: false });
   let duplicates;
   await client.once({ key }, async () => {
-    duplicates = many(40, () => client.once({ key, wait: "100s" }, never));
+    duplicates = runConcurrently(40, () => client.once({ key, wait: "100s" }, mustNotRun));
     await eventually(() => new Set(calls.flatMap(({ body }) => body.attemptId ?? [])).size === 41);
     return 7;
   });

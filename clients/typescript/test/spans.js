@@ -4,22 +4,22 @@ import { createHash } from "node:crypto";
 import test from "node:test";
 import { Failed, NotStarted, onced } from "../dist/index.js";
 import { idempotent } from "../dist/web.js";
-import { endpoint, load, never, newKey, request, throws } from "./support.js";
+import { endpoint, requireModule, mustNotRun, newKey, newKeyedRequest, throwing } from "./support.js";
 
 const client = onced(endpoint, { budget: 60_000 }); // before the SDK is set up
-const { SpanStatusCode, trace } = load("@opentelemetry/api");
-const { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } = load("@opentelemetry/sdk-trace-node");
-const exported = new InMemorySpanExporter();
-new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exported)] }).register();
-test.beforeEach(() => exported.reset());
+const { SpanStatusCode, trace } = requireModule("@opentelemetry/api");
+const { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } = requireModule("@opentelemetry/sdk-trace-node");
+const spanExporter = new InMemorySpanExporter();
+new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spanExporter)] }).register();
+test.beforeEach(() => spanExporter.reset());
 
-const outcomes = () => exported.getFinishedSpans().map(({ attributes, status }) => [attributes["onced.outcome"], attributes["onced.replayed"], status.code !== SpanStatusCode.ERROR]);
+const spanOutcomes = () => spanExporter.getFinishedSpans().map(({ attributes, status }) => [attributes["onced.outcome"], attributes["onced.replayed"], status.code !== SpanStatusCode.ERROR]);
 
 test("a replay links to the work", async () => {
   const key = newKey(), charge = () => client.once({ key, operation: "charge" }, () => trace.getActiveSpan().spanContext().spanId);
   const [parent, inside] = await trace.getTracer("shop").startActiveSpan("request", async (span) => [span.spanContext().spanId, await charge()]);
   await charge();
-  const [work, replay] = exported.getFinishedSpans();
+  const [work, replay] = spanExporter.getFinishedSpans();
   assert.deepEqual([work.name, work.parentSpanContext.spanId, work.spanContext().spanId], ["onced charge", parent, inside]);
   const want = {
     "onced.namespace": "default", "onced.operation": "charge", "onced.key_hash": createHash("sha256").update(key).digest("hex").slice(0, 16),
@@ -32,11 +32,11 @@ test("a replay links to the work", async () => {
 test("errors are outcomes, without their text", async () => {
   const key = newKey();
   for (const [suffix, error] of [["a", new NotStarted("Ann")], ["a", new Failed("Ann")], ["a"], ["b", new Error("Ann")]]) {
-    await assert.rejects(client.once({ key: key + suffix }, throws(error)));
+    await assert.rejects(client.once({ key: key + suffix }, throwing(error)));
   }
-  await assert.rejects(client.once({ key: `${key}a`, operation: "other" }, never));
-  assert.deepEqual(outcomes(), [["released", false, false], ["failed", false, false], ["failed", true, false], ["uncertain", false, false], ["idempotency_key_conflict", false, false]]);
-  assert.doesNotMatch(JSON.stringify(exported.getFinishedSpans().map(({ attributes, status, events }) => [attributes, status, events])), /Ann/);
+  await assert.rejects(client.once({ key: `${key}a`, operation: "other" }, mustNotRun));
+  assert.deepEqual(spanOutcomes(), [["released", false, false], ["failed", false, false], ["failed", true, false], ["uncertain", false, false], ["idempotency_key_conflict", false, false]]);
+  assert.doesNotMatch(JSON.stringify(spanExporter.getFinishedSpans().map(({ attributes, status, events }) => [attributes, status, events])), /Ann/);
 });
 
 test("each call of a batch keeps its own span, unless the option names another", async () => {
@@ -48,32 +48,32 @@ test("each call of a batch keeps its own span, unless the option names another",
   assert.equal((await client.get(key)).traceparent, own);
 });
 
-test("the middleware", async () => {
+test("the middleware makes a span with the outcome of each request", async () => {
   const key = newKey();
   for (const [status, path] of [[429, "/pay"], [200, "/pay"], [200, "/pay"], [200, "/refund"]]) {
-    await idempotent(client, { caller: "none", uncertainStatuses: [] }, () => new Response(null, { status }))(request(key, { path }));
+    await idempotent(client, { caller: "none", uncertainStatuses: [] }, () => new Response(null, { status }))(newKeyedRequest(key, { path }));
   }
   await client.idle();
-  assert.deepEqual(outcomes(), [["released", false, false], ["committed", false, true], ["committed", true, true], ["idempotency_key_conflict", false, false]]);
-  assert.equal(exported.getFinishedSpans()[0].name, "onced POST");
-  assert.equal(exported.getFinishedSpans()[0].attributes["onced.operation"], "POST /pay");
+  assert.deepEqual(spanOutcomes(), [["released", false, false], ["committed", false, true], ["committed", true, true], ["idempotency_key_conflict", false, false]]);
+  assert.equal(spanExporter.getFinishedSpans()[0].name, "onced POST");
+  assert.equal(spanExporter.getFinishedSpans()[0].attributes["onced.operation"], "POST /pay");
 });
 
-async function checkResults(of) {
+async function assertCallsStillWork(of) {
   const key = newKey(), broke = new Error("the work broke");
   let charges = 0;
   const charge = () => of.once({ key, operation: "charge" }, () => ++charges);
   assert.deepEqual([await charge(), await charge()], [1, 1]);
-  await assert.rejects(of.once({ key: newKey() }, throws(broke)), (e) => e.cause === broke);
+  await assert.rejects(of.once({ key: newKey() }, throwing(broke)), (e) => e.cause === broke);
   const pay = idempotent(of, { caller: "none" }, () => new Response(`receipt ${++charges}`)), order = newKey();
-  for (let i = 0; i < 2; i++) assert.equal(await (await pay(request(order))).text(), "receipt 2");
+  for (let i = 0; i < 2; i++) assert.equal(await (await pay(newKeyedRequest(order))).text(), "receipt 2");
   await of.idle();
 }
 
 test("a tracer changes no result", async (t) => {
   const tracer = trace.getTracer("onced");
   const spans = Object.getPrototypeOf(tracer.startSpan("sample")), tracers = Object.getPrototypeOf(tracer);
-  const broken = throws(new TypeError("the tracer broke")), { startActiveSpan } = tracers;
+  const broken = throwing(new TypeError("the tracer broke")), { startActiveSpan } = tracers;
   const faults = [
     ...["spanContext", "isRecording", "updateName", "setAttributes", "setStatus", "addLink", "end"].map((method) => [method, spans, method, broken]),
     ["getTracer", NodeTracerProvider.prototype, "getTracer", broken],
@@ -83,9 +83,9 @@ test("a tracer changes no result", async (t) => {
   for (const [name, owner, method, fault] of faults) {
     await t.test(name, async (t) => {
       const { mock } = t.mock.method(owner, method, fault);
-      await checkResults(client);
+      await assertCallsStillWork(client);
       assert.ok(mock.callCount() > 0);
     });
   }
-  for (const traceparent of [broken, () => "two\nlines", () => 7]) await checkResults(onced(endpoint, { budget: 60_000, traceparent }));
+  for (const traceparent of [broken, () => "two\nlines", () => 7]) await assertCallsStillWork(onced(endpoint, { budget: 60_000, traceparent }));
 });

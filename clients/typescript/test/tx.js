@@ -6,11 +6,11 @@ import { idempotent } from "../dist/express.js";
 import { Failed, NotStarted, Uncertain, Unrecorded } from "../dist/index.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { idempotent as guarded } from "../dist/web.js";
-import { gate, listen, load, never, newKey, request, warnings } from "./support.js";
+import { newGate, startServer, requireModule, mustNotRun, newKey, newKeyedRequest, captureWarnings } from "./support.js";
 
-const pg = load("pg"), connectionString = process.env.ONCED_TEST_POSTGRES ?? assert.fail("run this under scripts/postgres.sh");
-const insert = async (db, key) => (await db.query("INSERT INTO orders (key) VALUES ($1) RETURNING id", [key])).rows[0].id;
-const ids = async (pool, key) => (await pool.query("SELECT id FROM orders WHERE key = $1", [key])).rows.map((row) => row.id);
+const pg = requireModule("pg"), connectionString = process.env.ONCED_TEST_POSTGRES ?? assert.fail("run this under scripts/postgres.sh");
+const insertOrder = async (db, key) => (await db.query("INSERT INTO orders (key) VALUES ($1) RETURNING id", [key])).rows[0].id;
+const orderIds = async (pool, key) => (await pool.query("SELECT id FROM orders WHERE key = $1", [key])).rows.map((row) => row.id);
 
 async function setUp(t, settings = "") {
   const schema = `test_${newKey()}`, config = { connectionString, options: `-c search_path=${schema} ${settings}`, max: 20 }, pool = new pg.Pool(config);
@@ -25,9 +25,9 @@ async function setUp(t, settings = "") {
 test("an error undoes the writes and frees the key", async (t) => {
   const { pool, client, key } = await setUp(t);
   for (const fault of [(db) => db.query("nonsense"), (db) => db.query("nonsense").catch(() => "swallowed"), (db) => db.query("SELECT pg_terminate_backend(pg_backend_pid())")]) {
-    await assert.rejects(client.tx(pool, { key }, (db) => insert(db, key).then(() => fault(db))), NotStarted);
+    await assert.rejects(client.tx(pool, { key }, (db) => insertOrder(db, key).then(() => fault(db))), NotStarted);
   }
-  assert.deepEqual([await client.tx(pool, { key }, (db) => insert(db, key))], await ids(pool, key));
+  assert.deepEqual([await client.tx(pool, { key }, (db) => insertOrder(db, key))], await orderIds(pool, key));
 });
 
 test("a redrive takes a result or a failure from the marker", async (t) => {
@@ -35,7 +35,7 @@ test("a redrive takes a result or a failure from the marker", async (t) => {
   for (const fails of [false, true]) {
     const key = newKey();
     await assert.rejects(client.tx(pool, { key }, async (db) => {
-      await insert(db, key);
+      await insertOrder(db, key);
       cluster.down = true;
       if (fails) throw new Failed("declined", value);
       return value;
@@ -43,10 +43,10 @@ test("a redrive takes a result or a failure from the marker", async (t) => {
     cluster.down = false;
     cluster.advance("1m");
     for (let i = 0; i < 2; i++) {
-      if (fails) await assert.rejects(client.tx(pool, { key }, never), { code: "declined", response: value, replayed: true });
-      else assert.deepEqual(await client.tx(pool, { key }, never), value);
+      if (fails) await assert.rejects(client.tx(pool, { key }, mustNotRun), { code: "declined", response: value, replayed: true });
+      else assert.deepEqual(await client.tx(pool, { key }, mustNotRun), value);
     }
-    assert.equal((await ids(pool, key)).length, fails ? 0 : 1);
+    assert.equal((await orderIds(pool, key)).length, fails ? 0 : 1);
   }
 });
 
@@ -57,34 +57,34 @@ test("a function that ends the transaction itself does not run again", async (t)
     for (let i = 0; i < 2; i++) {
       await assert.rejects(client.tx(pool, { key }, async (db) => {
         await db.query(`/* unseen */ ${end}`);
-        await insert(db, key);
+        await insertOrder(db, key);
         if (error) throw error;
       }), Uncertain);
       cluster.advance("1s");
     }
-    assert.equal((await ids(pool, key)).length, 1);
+    assert.equal((await orderIds(pool, key)).length, 1);
   }
 });
 
 for (const isolation of ["read\\ committed", "serializable"]) {
   test(`a redrive waits for a paused attempt: ${isolation}`, async (t) => {
-    const { pool, client, cluster, key } = await setUp(t, `-c default_transaction_isolation=${isolation}`), began = gate(), resume = gate();
-    const first = client.tx(pool, { key }, (db) => (began.open(db.processID), resume.then(() => insert(db, key)))).catch((e) => e.code);
+    const { pool, client, cluster, key } = await setUp(t, `-c default_transaction_isolation=${isolation}`), began = newGate(), resume = newGate();
+    const first = client.tx(pool, { key }, (db) => (began.open(db.processID), resume.then(() => insertOrder(db, key)))).catch((e) => e.code);
     const pid = await began;
     cluster.advance("1m");
-    const second = client.tx(pool, { key }, never);
+    const second = client.tx(pool, { key }, mustNotRun);
     while (!(await pool.query("SELECT FROM pg_stat_activity WHERE $1 = ANY (pg_blocking_pids(pid))", [pid])).rowCount);
     resume.open();
-    assert.deepEqual([await first, await second], ["unrecorded", ...(await ids(pool, key))]);
+    assert.deepEqual([await first, await second], ["unrecorded", ...(await orderIds(pool, key))]);
   });
 }
 
 test("mistakes of set-up name their remedy", async (t) => {
   const { pool, client, cluster, key } = await setUp(t);
-  await assert.rejects(client.tx(new pg.Client({ connectionString }), { key }, never), /needs a Pool/);
+  await assert.rejects(client.tx(new pg.Client({ connectionString }), { key }, mustNotRun), /needs a Pool/);
   assert.equal(cluster.status(key), undefined);
   await pool.query("DROP TABLE onced_effects");
-  await assert.rejects(client.tx(pool, { key }, never), { name: "NotStarted", message: /CREATE TABLE onced_effects/ });
+  await assert.rejects(client.tx(pool, { key }, mustNotRun), { name: "NotStarted", message: /CREATE TABLE onced_effects/ });
 });
 
 test("the handle passes for the client, until the function ends", async (t) => {
@@ -112,9 +112,9 @@ test("a transaction of the function is a savepoint, or is refused", async (t) =>
     [["BEGIN", "INSERT"], 0], [["BEGIN", "BEGIN", "INSERT", "COMMIT"], 0], [["INSERT", "ROLLBACK"], 0],
   ]) {
     const key = newKey(), told = await client.tx(pool, { key }, async (db) => {
-      for (const statement of statements) await (statement === "INSERT" ? insert(db, key) : db.query(statement)).catch(() => undefined);
+      for (const statement of statements) await (statement === "INSERT" ? insertOrder(db, key) : db.query(statement)).catch(() => undefined);
     }).then(() => "placed", (e) => e.name);
-    assert.deepEqual([told, (await ids(pool, key)).length], [rows ? "placed" : "NotStarted", rows], statements.join());
+    assert.deepEqual([told, (await orderIds(pool, key)).length], [rows ? "placed" : "NotStarted", rows], statements.join());
   }
 });
 
@@ -126,41 +126,41 @@ test("a COMMIT that rolls back commits no key", async (t) => {
       return pg.Client.prototype.query.call(db, text, values);
     };
   });
-  await assert.rejects(client.tx(pool, { key }, (db) => insert(db, key)), { name: "NotStarted", message: /rolled back at COMMIT/ });
-  assert.deepEqual([cluster.status(key), await ids(pool, key)], ["released", []]);
+  await assert.rejects(client.tx(pool, { key }, (db) => insertOrder(db, key)), { name: "NotStarted", message: /rolled back at COMMIT/ });
+  assert.deepEqual([cluster.status(key), await orderIds(pool, key)], ["released", []]);
 });
 
 test("once inside the function is warned of, once for each operation", async (t) => {
-  const { pool, client, key } = await setUp(t), said = warnings(t), returned = gate();
+  const { pool, client, key } = await setUp(t), logged = captureWarnings(t), returned = newGate();
   const once = (operation) => client.once({ key: newKey(), operation }, () => 1);
   let later;
   await client.tx(pool, { key }, async (db) => {
-    await insert(db, key);
+    await insertOrder(db, key);
     await Promise.all([once("credit"), once("credit"), client.tx(pool, { key: newKey(), operation: "inner" }, () => 1)]);
     later = returned.then(() => once("mail"));
   });
   returned.open();
   await later;
-  assert.equal(said.length, 1);
-  assert.match(said[0], /credit was called inside the transaction/);
+  assert.equal(logged.length, 1);
+  assert.match(logged[0], /credit was called inside the transaction/);
 });
 
 test("an error of http-errors keeps its status, and that of an SDK does not", async (t) => {
   const { pool, client, key } = await setUp(t);
-  for (const [error, status] of [[load("http-errors")(404), 404], [Object.assign(new Error("of an SDK"), { status: 429, statusCode: 429 }), undefined]]) {
+  for (const [error, status] of [[requireModule("http-errors")(404), 404], [Object.assign(new Error("of an SDK"), { status: 429, statusCode: 429 }), undefined]]) {
     const told = await client.tx(pool, { key }, () => Promise.reject(error)).catch((e) => e);
     assert.deepEqual([told.name, told.cause, told.status], ["NotStarted", error, status]);
   }
 });
 
 test("a framework's error that leaves the function settles a guard's key by its status", async (t) => {
-  const { pool, client, cluster } = await setUp(t), { Hono } = load("hono"), { HTTPException } = load("hono/http-exception");
+  const { pool, client, cluster } = await setUp(t), { Hono } = requireModule("hono"), { HTTPException } = requireModule("hono/http-exception");
   const refuse = (error) => client.tx(pool, { key: newKey() }, () => Promise.reject(error));
-  const express = load("express")().set("env", "test"), post = await listen(t, express);
-  express.post("/pay", idempotent(client, { caller: "none" }), (_request, _response, next) => void refuse(load("http-errors")(404)).catch(next));
+  const express = requireModule("express")().set("env", "test"), post = await startServer(t, express);
+  express.post("/pay", idempotent(client, { caller: "none" }), (_request, _response, next) => void refuse(requireModule("http-errors")(404)).catch(next));
   const guard = guarded(client, { caller: "none" }, () => refuse(new HTTPException(404))), hono = new Hono().post("/pay", (c) => guard(c.req.raw, c));
   hono.onError((error) => error.getResponse()); // the default of Hono 4.0 goes by the class
-  for (const send of [post, (key) => hono.fetch(request(key))]) {
+  for (const send of [post, (key) => hono.fetch(newKeyedRequest(key))]) {
     const key = newKey();
     assert.deepEqual([(await send(key)).status, cluster.status(key)], [404, "failed"]);
   }

@@ -11,17 +11,17 @@ import { randomId } from "../dist/platform.js";
 import { requestDigest, tryRequestDigestSync } from "../dist/request.js";
 import { resultOf } from "../dist/result.js";
 import { untag } from "../dist/tags.js";
-import { api, dice, endpoint, load, never, newKey, throws, warnings } from "./support.js";
+import { callNamespaceApi, seededRandomInts, endpoint, requireModule, mustNotRun, newKey, throwing, captureWarnings } from "./support.js";
 
 const client = onced(endpoint);
-const form = (value) => {
+const formDataWith = (value) => {
   const data = new FormData();
   data.append("a", value);
   return data;
 };
-async function twice(value, by = client) {
+async function runAndReplay(value, by = client) {
   const key = newKey();
-  return [await by.once({ key }, () => value), await by.once({ key }, never).catch((e) => e)];
+  return [await by.once({ key }, () => value), await by.once({ key }, mustNotRun).catch((e) => e)];
 }
 class Money {
   #cents;
@@ -31,7 +31,7 @@ class Money {
 }
 
 test("the tags are those of the other languages", async () => {
-  const { results, data, requests } = load("../../vectors/values.json");
+  const { results, data, requests } = requireModule("../../vectors/values.json");
   for (const { json, javascript } of results.filter((row) => row.javascript)) {
     assert.deepEqual(resultOf(runInThisContext(javascript), assert.fail).json, json);
     assert.deepEqual(untag(json), runInThisContext(javascript));
@@ -46,49 +46,49 @@ test("a key takes any printable id", async () => {
   for (const id of [...ids, ...ids]) receipts.add(await pay({ id }));
   assert.equal(receipts.size, ids.length);
   for (const id of [{}, "", " ", "a\nb", "a@b:undefined", Promise.resolve(1)]) await assert.rejects(pay({ id }), { code: "idempotency_key_invalid" });
-  await assert.rejects(client.once({ key: "pay:7" }, never), /keyOf/);
+  await assert.rejects(client.once({ key: "pay:7" }, mustNotRun), /keyOf/);
   assert.equal(await new Cluster().client().wrap(() => "paid", { key: ({ id }) => id })({ id: 7 }), "paid");
   const text = `${newKey()}@`;
-  await assert.rejects(client.wrap(throws(), { key: () => text })({}), { key: await keyOf(text) });
+  await assert.rejects(client.wrap(throwing(), { key: () => text })({}), { key: await keyOf(text) });
 });
 
 test("containers in a request count by their content", async () => {
   for (const make of [
-    (n) => new Map([[{ n }, 1]]), (n) => [new Set([new Set([n])])], (n) => new URLSearchParams({ n }), (n) => new Headers({ n }), form,
-    (n) => form(new Blob([n])), (n) => new DataView(Uint8Array.of(0, n).buffer, 1), (n) => new RegExp(n), (n) => runInNewContext(`new Set([${n}])`),
+    (n) => new Map([[{ n }, 1]]), (n) => [new Set([new Set([n])])], (n) => new URLSearchParams({ n }), (n) => new Headers({ n }), formDataWith,
+    (n) => formDataWith(new Blob([n])), (n) => new DataView(Uint8Array.of(0, n).buffer, 1), (n) => new RegExp(n), (n) => runInNewContext(`new Set([${n}])`),
     (n) => new Map(n === "1" ? [] : [["a", 1]]), (n) => ({ toJSON: () => new Set([n]) }), (n) => new URLSearchParams(n === "1" ? "a=1&a=2" : "a=2&a=1"),
   ]) {
     const fake = new Cluster().client(), key = newKey();
     await fake.once({ key, request: make("1") }, () => 1);
-    assert.equal(await fake.once({ key, request: make("1") }, never), 1);
-    await assert.rejects(fake.once({ key, request: make("2") }, never), Conflict, String(make));
+    assert.equal(await fake.once({ key, request: make("1") }, mustNotRun), 1);
+    await assert.rejects(fake.once({ key, request: make("2") }, mustNotRun), Conflict, String(make));
   }
   assert.equal(await requestDigest([new Set([1, 2]), new URLSearchParams("a=1&b=2")]), await requestDigest([new Set([2, 1]), new URLSearchParams("b=2&a=1")]));
 });
 
 test("hidden content of a request warns once", async (t) => {
-  const said = warnings(t);
+  const logged = captureWarnings(t);
   for (const request of [new Money(1), new Money(2), new (class Order { id = 1; })()]) await client.once({ key: newKey(), request }, () => 1);
-  assert.match(said.join("\n"), /^onced: .*Money.*toJSON.*$/);
+  assert.match(logged.join("\n"), /^onced: .*Money.*toJSON.*$/);
 });
 
 test("standard values are replayed with their types", async (t) => {
-  const said = warnings(t);
+  const logged = captureWarnings(t);
   for (const value of [
     { id: 2n ** 70n, at: new Date(0), raw: Buffer.from("ab") }, new Map([["__proto__", new Set([new Date(1)])]]), [NaN, Uint8Array.of(1, 2).subarray(1)],
     { $onced: "object", value: { $onced: 1n } },
-  ]) assert.deepEqual(await twice(value), [value, value]);
-  for (const value of [form("1"), new Headers({ a: "1" })]) {
-    const [, again] = await twice(value);
+  ]) assert.deepEqual(await runAndReplay(value), [value, value]);
+  for (const value of [formDataWith("1"), new Headers({ a: "1" })]) {
+    const [, again] = await runAndReplay(value);
     assert.deepEqual([again.constructor, [...again]], [value.constructor, [["a", "1"]]]);
   }
   const key = newKey(), response = new Set([1n]);
-  for (const run of [throws(new Failed("declined", response)), never]) await assert.rejects(client.once({ key }, run), { response });
-  assert.deepEqual(said, []);
+  for (const run of [throwing(new Failed("declined", response)), mustNotRun]) await assert.rejects(client.once({ key }, run), { response });
+  assert.deepEqual(logged, []);
 });
 
 test("the first call warns if a retry will differ, and keeps its value", async (t) => {
-  const said = warnings(t), circle = {};
+  const logged = captureWarnings(t), circle = {};
   circle.a = circle.b = circle;
   for (const [value, replayed, warning] of [
     [new Response("paid"), {}, /Response/], [new Money(1), { currency: "EUR" }, /toJSON/], ["a😀".slice(0, 2), "a\ufffd", /surrogate/],
@@ -97,18 +97,18 @@ test("the first call warns if a retry will differ, and keeps its value", async (
   ]) {
     const key = newKey();
     assert.equal((await client.once({ key }, () => [value]))[0], value);
-    assert.match(said.splice(0).join(), warning);
-    const retry = onced(endpoint).once({ key }, never);
+    assert.match(logged.splice(0).join(), warning);
+    const retry = onced(endpoint).once({ key }, mustNotRun);
     if (replayed === NotReplayable) await assert.rejects(retry, NotReplayable);
     else assert.deepEqual(await retry, [replayed]);
-    assert.equal(said.splice(0).length, value instanceof Map ? 1 : 0);
+    assert.equal(logged.splice(0).length, value instanceof Map ? 1 : 0);
   }
 });
 
 test("a Date in a class with a getter is a string for every caller", async (t) => {
-  warnings(t);
+  captureWarnings(t);
   const receipt = new (class { at = new Date(0); get year() { return 1970; } })();
-  assert.deepEqual(await twice(receipt), Array(2).fill({ at: "1970-01-01T00:00:00.000Z" }));
+  assert.deepEqual(await runAndReplay(receipt), Array(2).fill({ at: "1970-01-01T00:00:00.000Z" }));
 });
 
 test("a wrapped method keeps its this and its arguments", async () => {
@@ -156,7 +156,7 @@ test("callers who leave together claim nothing", async () => {
 });
 
 test("random JSON texts have the cluster's digest, or none for both", async () => {
-  const roll = dice(29), pick = (...list) => list[roll(list.length)], digits = (n) => Array.from({ length: n }, () => roll(10)).join("");
+  const roll = seededRandomInts(29), pick = (...list) => list[roll(list.length)], digits = (n) => Array.from({ length: n }, () => roll(10)).join("");
   const text = () => pick('"a"', '"\\u0061"', '"\\\\"', '"\\"]}"', '"😀"', '"\uffee"', '""', '"10"', '"9"', '"__proto__"', pick('"b"', '"\\ud800"'));
   const number = () => `${pick("", "-")}${pick("0", 1 + digits(roll(19)))}${pick("", `.${digits(1 + roll(17))}`, ".0")}${pick("", "", `e${roll(660) - 330}`)}`;
   const some = (make) => Array.from({ length: roll(4) }, make).join(pick(",", " ,\n"));
@@ -166,7 +166,7 @@ test("random JSON texts have the cluster's digest, or none for both", async () =
     await Promise.all(Array.from({ length: 30 }, value).map(async (json) => {
       const body = `{"key": "${newKey()}", "request": ${json} }`;
       assert.equal(rawJsonMember(body, "request"), json);
-      const { record } = await api("POST", "default/reserve", body);
+      const { record } = await callNamespaceApi("POST", "default/reserve", body);
       kinds.add(Boolean(record));
       if (record) assert.equal(`sha256-${createHash("sha256").update(canonicalizeJsonText(json)).digest("hex")}`, record.requestHash, json);
       else assert.throws(() => canonicalizeJsonText(json), TypeError, json);
