@@ -182,20 +182,24 @@ export class Cluster {
     } catch (e) {
       throw refused("invalid_request", (e as Error).message, { cause: e });
     }
+
     if (call.sentKey !== undefined) reserve.sentKey = this.sentKeys.valueForReserve(call.sentKey, call.key);
     if (isCorrelationId(call.correlationId)) reserve.correlationId = call.correlationId;
     else if (call.correlationId) this.warnAbout(call.operation)("a correlationId is left out of its record: use a string of 1 to 128 printable ASCII characters");
     if (call.ttl !== undefined) reserve.ttl = written(call.ttl);
     if (call.lease !== undefined) reserve.lease = written(call.lease);
     if (call.redriveFor !== undefined) reserve.redriveFor = written(call.redriveFor);
+
     const waitUntil = now() + ms(call.wait ?? 0), deadline = waitUntil + this.budget;
     // Generated for this call, and never taken from the caller: a second call with the same
     // attemptId would get the first one's claim, and repeat what may already have run.
     reserve.attemptId = randomIdAtOnce() ?? (await randomId());
     const tries = new Unanswered(), { generation } = this.nodes;
+
     try {
       const granted = await this.reserveWithFallbacks(call, reserve, tries, deadline, waitUntil);
       if (granted.body.outcome === "replayed") return { record: granted.body.record, response: () => rawJsonMember(rawJsonMember(granted.text(), "record"), "response") };
+
       const hold = new Hold(this, granted, call);
       if (call.redriveFor !== undefined && !effectIdOf(hold.attempt) && !call.idOptional) {
         hold.attempt.effectId = await randomId();
@@ -207,12 +211,14 @@ export class Cluster {
       if (!(e instanceof Refused)) throw e;
       e.key ??= call.key;
       if (e.code === "idempotency_key_invalid") e.message += `; ${INVALID_KEY_HINT}`;
+
       if (tries.any && e instanceof Unavailable) {
         e.applied = "unknown";
         this.abandonPossibleClaim(reserve, generation, tries, this.reserveThenReleaseFallback(reserve));
       } else if (tries.any && !(e instanceof Conflict || e instanceof Expired)) {
         this.abandonPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
       }
+
       if (e.code === "idempotency_uncertain") {
         const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
         throw new Uncertain(`${call.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, call.key, undefined, { cause: e });
@@ -238,6 +244,7 @@ export class Cluster {
         if (e instanceof Refused && this.sentKeys.dropIfUnsupported(e, reserve)) continue;
         if (!(e instanceof Refused) || seen.has(e.code)) throw e;
         seen.add(e.code);
+
         if (e.code === "idempotency_attempt_spent") {
           // The answer was lost for so long that the key went on without it. Nothing ran with
           // this attemptId, so the call can start again with a new one.

@@ -173,6 +173,7 @@ export class BatchQueue {
     let decided = false;
     this.inFlight++;
     if (holdsBack) this.batchStartTimes.push(began);
+
     for (let mode = this.mode; (tries = tries.filter((pending) => !pending.done)).length; mode = "all") {
       try {
         const response = await this.sendHttpRequest(tries, mode);
@@ -186,10 +187,12 @@ export class BatchQueue {
         if (e instanceof ConnectTimeout && this.lastDecisionAt < began) this.failQueuedAfterConnectTimeout(e);
       }
     }
+
     // Its place stays taken, or impatient callers would open one connection after another.
     if (longPollCancelled && this.maxConnections < Infinity) await new Promise<void>((resolve) => setUnrefTimeout(resolve, LATE_RESPONSE_WAIT));
     this.inFlight--;
     if (holdsBack) this.batchStartTimes.splice(this.batchStartTimes.indexOf(began), 1);
+
     const held = holdsBack && this.batchable.length > 0;
     if (held && decided && now() - began >= LINGER) this.endpoint.slowDecisions++;
     if (batched || held) this.endpoint.delayBatchesUntilNextTurn(); // a lone caller is never delayed
@@ -211,6 +214,7 @@ export class BatchQueue {
     const message = tries.length === 1 ? tries[0].message : buildBatchRequest(tries.map((pending) => pending.message), mode);
     const { response, connecting, stop } = this.endpoint.send(message, ends - now() - message.parked);
     this.handshakes.noteRequestSent(connecting, this.sendDueRequests);
+
     const result = new Promise<NodeResponse>((resolve, reject) => {
       const abortRequest = (): void => {
         stop();
@@ -224,6 +228,7 @@ export class BatchQueue {
         else lateTimer = setTimeout(abortRequest, LATE_RESPONSE_WAIT);
       };
       for (const pending of tries) pending.leaveBatch = leaveBatch;
+
       response.then((got) => {
         clearTimeout(lateTimer);
         this.handshakes.noteResponse();
@@ -233,6 +238,7 @@ export class BatchQueue {
         reject(e);
       });
     });
+
     for (const pending of tries) if (pending.done) pending.leaveBatch?.(pending); // the transport itself has aborted its signal
     return result;
   }
@@ -244,9 +250,11 @@ export class BatchQueue {
       if (tries[0].markDone()) tries[0].resolve(response);
       return [];
     }
+
     const results = parseBatchResults(response, tries.length), again: QueuedRequest[] = [];
     if (!results) this.endpoint.batchingDisabledUntil = Math.max(this.endpoint.batchingDisabledUntil, now() + batchingPauseAfterFailure(response));
     const common = !results && shouldRetryUnbatched(response) ? "alone" : response;
+
     for (const [i, pending] of tries.entries()) {
       const result = results?.[i] ?? common;
       pending.leaveBatch = undefined;

@@ -63,6 +63,7 @@ function pooledTransport(connected: "connect" | "secureConnect", pool: () => Pro
   return ({ base, path, method, headers, body, connectTimeout }) => {
     let request: ClientRequest | undefined, stopped: Error | undefined, markConnected!: () => void;
     const connecting = new Promise<void>((resolve) => (markConnected = resolve));
+
     const response = pool().then(({ module, agent }) => new Promise<HttpResponse>((resolve, reject) => {
       if (stopped) throw stopped;
       const sent = (request = module.request(base + path, { method, headers, agent }, (message) => {
@@ -71,6 +72,7 @@ function pooledTransport(connected: "connect" | "secureConnect", pool: () => Pro
         message.on("error", reject);
         message.on("end", () => resolve({ status: message.statusCode, header: (name) => message.headers[name.toLowerCase()], text: decodeBodyChunks(parts) }));
       }));
+
       sent.on("error", reject);
       sent.on("socket", (socket: Emitter & { connecting?: boolean }) => {
         if (sent.reusedSocket || !socket.connecting) return markConnected();
@@ -82,6 +84,7 @@ function pooledTransport(connected: "connect" | "secureConnect", pool: () => Pro
       sent.end(body);
     }));
     response.then(markConnected, markConnected);
+
     return {
       response,
       connecting,

@@ -83,6 +83,7 @@ export class NormalizedRequest {
   /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
   private normalizeContainer(value: object, depth: number): unknown {
     if (Array.isArray(value)) return value.map((item) => this.normalizeItem(item, depth));
+
     switch (builtinClassName(value)) {
       case "Map": {
         const map = value as Map<unknown, unknown>, read = this.normalizePairs(map, depth);
@@ -90,24 +91,30 @@ export class NormalizedRequest {
         if (map.size && [...map.keys()].every((key) => typeof key === "string")) return Object.fromEntries(read);
         return this.tagUnorderedContainer("map", read.map(([key, item]) => encodeMapEntry(key, item)));
       }
+
       case "Set":
         return this.tagUnorderedContainer("set", Array.from(value as Set<unknown>, (item) => this.normalizeItem(item ?? null, depth)));
+
       case "URLSearchParams":
       case "Headers":
       case "FormData":
         return withTypeTag("pairs", this.normalizePairs(sortPairsByName(value as Pairs), depth).map(([name, item]) => encodeMapEntry(name, item)));
+
       case "ArrayBuffer":
       case "SharedArrayBuffer":
       case "DataView":
         return encodeTaggedBytes(value as ArrayBuffer);
+
       case "Blob":
       case "File": {
         const file = value as File, members = { name: file.name, type: file.type };
         this.files.push([file, members]);
         return members;
       }
+
       case "RegExp":
         return withTypeTag("regexp", [(value as RegExp).source, (value as RegExp).flags]);
+
       case "Number":
       case "Boolean":
       case "BigInt":

@@ -91,12 +91,14 @@ function decodeTaggedValue(json: Members): unknown {
       return decodeObject(value);
     case "list":
       return untag(expectArray(value));
+
     case "map":
     case "set": {
       const decoded = type === "map" ? new Map(decodeMapEntries(value)) : new Set(expectArray(value).map(untag));
       assertWellFormedTag(decoded.size === expectArray(value).length); // redaction can make items equal
       return decoded;
     }
+
     case "pairs": {
       const decoded = as === "Headers" ? new Headers() : as === "FormData" ? new FormData() : new URLSearchParams();
       for (const [name, item] of decodeMapEntries(value)) {
@@ -105,20 +107,24 @@ function decodeTaggedValue(json: Members): unknown {
       }
       return decoded;
     }
+
     case "bytes": {
       const bytes = fromSpacedBase64(expectString(value));
       if (as === "Buffer") return nodeBuffer()?.from(bytes) ?? bytes;
       return as === "ArrayBuffer" ? bytes.buffer : as === "DataView" ? new DataView(bytes.buffer) : bytes;
     }
+
     case "bigint":
       return BigInt(expectString(value, /^-?\d+$/));
     case "number":
       return Number(expectString(value, /^(NaN|-?Infinity)$/));
+
     case "datetime": {
       const date = new Date(expectString(value, /T.*(Z|[+-]\d\d:\d\d)$/));
       assertWellFormedTag(!Number.isNaN(date.getTime()));
       return date;
     }
+
     case "uuid":
     case "path":
     case "ip":

@@ -134,6 +134,7 @@ export function sendThroughDispatcher(dispatcher: Dispatcher, { base, path, meth
     fail((stopped = why));
     abort?.(why);
   }
+
   let cancelConnectTimeout: (() => void) | undefined, connected: (() => void) | undefined;
   const response = new Promise<HttpResponse>((resolve, reject) => {
     const slash = base.indexOf("/", base.indexOf("//") + 2), parts: Uint8Array[] = [];
@@ -143,6 +144,7 @@ export function sendThroughDispatcher(dispatcher: Dispatcher, { base, path, meth
       cancelConnectTimeout?.();
       reject(why);
     };
+
     dispatcher.dispatch({ origin: slash < 0 ? base : base.slice(0, slash), path: slash < 0 ? path : base.slice(slash) + path, method, headers, body }, {
       onConnect(given: (why: Error) => void) { // called before anything is written
         cancelConnectTimeout?.();
@@ -168,6 +170,7 @@ export function sendThroughDispatcher(dispatcher: Dispatcher, { base, path, meth
       },
     });
   });
+
   const connecting = abort || ended ? undefined : new Promise<void>((resolve) => (connected = resolve));
   if (connecting && connectTimeout !== undefined) cancelConnectTimeout = startConnectTimeout(connectTimeout, stop);
   return { response, connecting, stop: () => stop(newAbortError()) };

@@ -21,12 +21,14 @@ for (const { name, endpoints, discovery, steps } of requireModule("../../vectors
         return Response.json({ ...record, outcome: "cancelled", record, nodes }, { headers });
       },
     });
+
     for (step of steps) {
       [now, calls] = [now + 1000 * (step.after ?? 0), []];
       for (let i = 0; i < (step.writes ?? 20); i++) {
         await client.cancel(record.key, "test");
         await client.idle();
       }
+
       assert.equal(calls.findLast(({ method }) => method === "POST").host, step.last);
       assert.deepEqual(calls.filter(({ method, host }) => step.unasked?.includes(host) || (method === "POST" && step.unwritten?.includes(host))), []);
       if (step.reads) {

@@ -116,6 +116,7 @@ export class Guard<R> {
       return { answer };
     }
     if (!(run instanceof Run)) return { answer: await decompressUnlessAccepted(run, request.headers) };
+
     this.setHandlerRequestHeaders(run, request.headers);
     run.attach(of);
     let answer: Outgoing;
@@ -126,6 +127,7 @@ export class Guard<R> {
       if (span) span.outcome = outcome;
       throw e;
     }
+
     const first = await this.trackInBackground(run.answered(answer));
     if (span) span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
     if (run.omitted) {
@@ -208,6 +210,7 @@ export class Guard<R> {
           hashes = hashes.slice(1);
           continue;
         }
+
         if (!(e instanceof Conflict)) throw e;
         if (!conflict && e.detail.includes("operation")) {
           spellings = await alternativeOperationNames(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
@@ -218,6 +221,7 @@ export class Guard<R> {
       }
     }
     if ("hold" in claimed) return new Run(this, this.client.cluster, claimed.hold, policy, request);
+
     const { record, response } = claimed, answer = buildReplayResponse(record, response);
     if (!answer) throw new Refused("idempotency_duplicate", `the key has an outcome (${record.status}), but no response was stored to replay`, { key: record.key, record });
     const target = redirectTargetPath(request, answer);

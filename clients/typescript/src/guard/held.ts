@@ -69,6 +69,7 @@ export class Held {
     const { write, end, writeHead } = response;
     [this.originalWrite, this.originalEnd] = [write.bind(response), end.bind(response)];
     this.restoreSteps.push(() => (response.writeHead = writeHead)); // hooks of inner middleware have run
+
     this.overrideResponseMethod("writeHead", (status, ...more) => this.writeHead(Number(status), more));
     this.overrideResponseMethod("flushHeaders", () => this.bufferChunk([]));
     this.overrideResponseMethod("write", (...args) => {
@@ -84,6 +85,7 @@ export class Held {
       this.completeBufferedResponse();
       return response;
     });
+
     for (const name of HEADER_SETTERS) {
       const set = response[name];
       this.overrideResponseMethod(name, (...args) => {
@@ -92,6 +94,7 @@ export class Held {
         throw Object.assign(new Error("Cannot set headers after they are sent to the client"), { code: "ERR_HTTP_HEADERS_SENT" });
       });
     }
+
     const outer = response[HELD];
     response[HELD] = this;
     this.restoreSteps.push(() => (response[HELD] = outer ?? this));

@@ -119,6 +119,7 @@ async function peekWholeBody(request: NodeRequest, limit: number): Promise<Uint8
   if (request.headers["transfer-encoding"]) await sleep(0); // it may be empty, and then listening would end it
   if (request.destroyed) throw cutBody();
   if (request.complete && !request.readableLength && !request.headers["content-length"]) return new Uint8Array();
+
   return new Promise((resolve, reject) => {
     const parts: Uint8Array[] = [];
     let size = 0;
@@ -129,6 +130,7 @@ async function peekWholeBody(request: NodeRequest, limit: number): Promise<Uint8
         size += part.length;
       }
       if (!request.complete && !request.destroyed && size <= limit) return;
+
       request.off("readable", readAvailableChunks);
       request.off("close", readAvailableChunks);
       if (request.destroyed) return reject(cutBody());
@@ -137,6 +139,7 @@ async function peekWholeBody(request: NodeRequest, limit: number): Promise<Uint8
       request.unshift(bytes);
       resolve(bytes);
     };
+
     request.on("readable", readAvailableChunks);
     request.on("close", readAvailableChunks);
   });

@@ -179,10 +179,12 @@ export class Namespace {
     }
     const window = body.redriveFor === undefined ? undefined : ms(body.redriveFor);
     if (window !== undefined && (window < 1000 || window > 30 * DAY)) throw new Refusal("invalid_request", { detail: "redriveFor is not between 1s and 720h" });
+
     const keyCreatedAt = keyCreationTime(key, body.keyBornMs);
     if (!this.records.has(key) && keyCreatedAt > 0 && keyCreatedAt <= this.expiryHorizon) {
       throw new Refusal("idempotency_key_expired", { detail: "keys of this age have expired and cannot be run again" });
     }
+
     const record = this.records.get(key) ?? new KeyState(this.now, keyCreatedAt);
     this.records.set(key, record);
     const status = record.status(this.now);
@@ -195,6 +197,7 @@ export class Namespace {
       if (record.credentials !== credentialHash) throw new Refusal("idempotency_other_credentials");
       return [200, { outcome: "replayed", record: this.recordForResponse(key) }];
     }
+
     const resumed = status !== "released" && record.attemptId === attemptId;
     if (resumed) this.checkLeaseRenewable(record);
     else if (status === "uncertain" && !record.effect && !window) throw new Refusal("idempotency_uncertain");
@@ -211,6 +214,7 @@ export class Namespace {
         correlationId: body.correlationId, sentKey: body.sentKey ?? (status === "uncertain" ? record.sentKey : undefined),
       });
     }
+
     const { token, attempt, ended } = record;
     const previousAttempt = ended && { attempt: attempt - 1, ended };
     const effect = { effectId: record.effect?.id, ...record.redriveWindowFields };
