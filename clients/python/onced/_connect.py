@@ -32,6 +32,7 @@ def connect(host: str, port: int, timeout: float, deadline: float) -> socket.soc
     """Gives up at the deadline, or timeout seconds after the last address was started."""
     addresses = list(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
     error: OSError = TimeoutError("timed out")
+
     with selectors.DefaultSelector() as selector:
         try:
             timeout_at = deadline
@@ -43,10 +44,12 @@ def connect(host: str, port: int, timeout: float, deadline: float) -> socket.soc
                         error = e
                         continue
                     timeout_at = min(deadline, time.monotonic() + timeout)
+
                 remaining = max(0.001, timeout_at - time.monotonic())
                 ready = selector.select(min(remaining, _NEXT_ADDRESS_DELAY) if addresses else remaining)
                 if not ready and time.monotonic() >= timeout_at:
                     raise TimeoutError("timed out")
+
                 for key, _ in ready:
                     sock: Any = selector.unregister(key.fileobj).fileobj
                     code = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
@@ -87,6 +90,7 @@ async def connect_async(host: str, port: int, timeout: float) -> socket.socket:
     addresses = list(await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
     error: BaseException = TimeoutError("timed out")
     tries: dict[asyncio.Task[None], socket.socket] = {}
+
     try:
         while addresses or tries:
             if addresses:
@@ -98,9 +102,11 @@ async def connect_async(host: str, port: int, timeout: float) -> socket.socket:
                     continue
                 sock.setblocking(False)
                 tries[loop.create_task(loop.sock_connect(sock, address[4]))] = sock
+
             done = await first_done(tries, _NEXT_ADDRESS_DELAY if addresses else timeout)
             if not done and not addresses:
                 raise TimeoutError("timed out")
+
             for task in done:
                 failure = task.exception()
                 if failure is None:

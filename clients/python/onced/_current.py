@@ -61,7 +61,8 @@ class _WarnIfMissingEffectIdDescriptor:
             caller_frame = sys._getframe(1)
             if caller_frame.f_globals.get("__name__") != "dataclasses" and caller_frame.f_code.co_name != "__eq__":
                 warn_once("%s:%d reads an effect_id that is None: %s. A receiver that gets a key such as 'None-charge' takes all calls for one. "
-                          "Use attempt().effect_id_with(suffix), which fails without an id", caller_frame.f_code.co_filename, caller_frame.f_lineno, _NO_EFFECT_ID_HINT)
+                          "Use attempt().effect_id_with(suffix), which fails without an id",
+                          caller_frame.f_code.co_filename, caller_frame.f_lineno, _NO_EFFECT_ID_HINT)
         return effect_id
 
     def __set__(self, attempt: Attempt, effect_id: Optional[str]) -> None:

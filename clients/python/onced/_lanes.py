@@ -125,6 +125,7 @@ class _BatchQueue:
                     in_flight = self._add_in_flight()
             if must_queue and (response := await self._await_batched_response(request, batch)):
                 return response
+
         try:
             slots = self._link.long_poll_slots
             if not (request.wait and slots.try_acquire()):
@@ -263,6 +264,7 @@ class _BatchQueue:
         if len(results) != len(batch.requests):
             self._handle_failed_batch(batch, response)
             return
+
         to_resend = []
         with self._lock:
             for request, (status, body) in zip(batch.requests, results):
@@ -275,6 +277,7 @@ class _BatchQueue:
                 elif request.gate:
                     to_resend.append(request)
             batch.requests = []
+
             if to_resend:  # the node has returned the replays, whose callers need not wait for the rest
                 in_flight, batch.in_flight = batch.in_flight, None
                 if in_flight:

@@ -36,12 +36,14 @@ def content(value: Any, dumped: Any, reveal: Callable[[Any], Any], unseen: Set[F
         return dumped
     if is_secret(value):
         return reveal(value.get_secret_value())
+
     for flag, root in ("__pydantic_root_model__", "root"), ("__custom_root_type__", "__root__"):
         if getattr(type(value), flag, False):
             _unseen.note_missing(value, (root,), unseen)
             return content(getattr(value, root), dumped, reveal, unseen, field or (type(value), root))
     if isinstance(dumped, dict) and (is_model(value) or dataclasses.is_dataclass(value)):
         return _normalize_dumped_fields(value, dumped, reveal, unseen)
+
     _unseen.note_additions(value, unseen)
     if isinstance(dumped, dict) and isinstance(value, Mapping) and len(value) == len(dumped):
         if field and any(name not in dumped if type(name) is str else is_secret(name) for name in value):
@@ -52,6 +54,7 @@ def content(value: Any, dumped: Any, reveal: Callable[[Any], Any], unseen: Set[F
         if isinstance(value, (set, frozenset)):
             items.sort(key=lambda v: (0, v) if isinstance(v, (int, float)) else (1, json.dumps(v, sort_keys=True)))
         return items
+
     if is_model(value) or dataclasses.is_dataclass(value):
         _unseen.note_missing(value, (), unseen)
     elif field and not _unseen.is_lossless_dump(value, dumped):

@@ -59,10 +59,12 @@ class Pool:
         tries that wait get its error, so that none of them stays with an unreachable node."""
         if not self._world.can_queue():
             return await self._connect(deadline)
+
         queue = self._queues[queue_name]
         with self._lock:
             queue.waiters += 1
             known_failure = queue.failure
+
         try:
             while True:
                 with self._lock:
@@ -73,6 +75,7 @@ class Pool:
                     now = time.monotonic()
                     if now >= deadline:
                         raise TimeoutError("earlier requests are still unanswered" if queue.overdue else "timed out")
+
                     paused = queue.overdue >= _STALL_THRESHOLD and now < queue.next_connect_at
                     should_connect = not paused and queue.connecting < min(queue.waiters, _MAX_HANDSHAKES)
                     if should_connect:
@@ -82,6 +85,7 @@ class Pool:
                         queue.connecting += 1
                     gate = self._world.gate()
                     queue.gates.append(gate)
+
                 if should_connect and not self._start_background_worker(self._open_connection(queue, max(deadline, now + _MIN_CONNECT_TIMEOUT))):
                     await self._open_connection(queue, deadline)
                 await gate.wait(min(deadline, queue.next_connect_at) if paused else deadline)

@@ -22,7 +22,8 @@ class Proofs:
 
     def begin(self, addresses: Iterable[str], now: float) -> list[str]:
         """Returns the addresses that are to be pinged now."""
-        due = [endpoint for endpoint in addresses if endpoint not in self.proven and (endpoint not in self._pings or now >= self._pings[endpoint][0] + _PING_RETRY_DELAY)]
+        due = [endpoint for endpoint in addresses
+               if endpoint not in self.proven and (endpoint not in self._pings or now >= self._pings[endpoint][0] + _PING_RETRY_DELAY)]
         self._pings.update(dict.fromkeys(due, (now + PROOF_TIMEOUT, True)))
         return due
 

@@ -93,6 +93,7 @@ def _encode_with_type_tags(value: Any, lost_types: Set[str]) -> Any:
     tagged = scalar(value)
     if tagged:
         return tagged
+
     if type(value) not in _PRESERVED_CONTAINERS:
         lost_types.add(type(value).__name__)
     if _models.is_model(value):
@@ -102,10 +103,12 @@ def _encode_with_type_tags(value: Any, lost_types: Set[str]) -> Any:
             return _encode_with_type_tags(value.model_dump() if hasattr(value, "model_dump") else value.dict(), lost_types)
     if _models.is_secret(value):
         return str(value)
+
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         value = {f.name: getattr(value, f.name) for f in dataclasses.fields(value)}
     elif isinstance(value, SimpleNamespace):
         value = vars(value)
+
     if isinstance(value, Mapping):
         if isinstance(value, (OrderedDict, Counter)) or not all(isinstance(name, str) for name in value):
             return tag("map", [entry(_encode_with_type_tags(k, lost_types), _encode_with_type_tags(v, lost_types)) for k, v in value.items()], value)

@@ -62,6 +62,7 @@ def scalar(value: Any) -> Optional[Dict[str, Any]]:
     """Returns the tag of a value that contains no others, or None."""
     if isinstance(value, (bytes, bytearray, memoryview)):
         return tag("bytes", encode_spaced_base64(bytes(value)), value)
+
     if isinstance(value, Decimal):
         return tag("decimal", str(value))
     if isinstance(value, Fraction):
@@ -70,6 +71,7 @@ def scalar(value: Any) -> Optional[Dict[str, Any]]:
         return tag("complex", [value.real, value.imag])
     if isinstance(value, range):
         return tag("range", [value.start, value.stop, value.step])
+
     if isinstance(value, datetime):
         zone = {"zone": value.tzinfo.key} if isinstance(value.tzinfo, ZoneInfo) and value.tzinfo.key else {}
         return {**tag("datetime", value.isoformat()), **zone}
@@ -78,10 +80,12 @@ def scalar(value: Any) -> Optional[Dict[str, Any]]:
     if isinstance(value, timedelta):
         whole, part = divmod(abs(value // timedelta(microseconds=1)), 10**6)
         return tag("duration", f"{'-' if value.days < 0 else ''}{whole}.{part:06}")
+
     if isinstance(value, UUID):
         return tag("uuid", str(value))
     if isinstance(value, PurePath):
         return tag("path", str(value), value)
+
     if isinstance(value, (ipaddress.IPv4Network, ipaddress.IPv6Network)):
         return {**tag("ip", str(value)), "as": "network"}
     if isinstance(value, (ipaddress.IPv4Interface, ipaddress.IPv6Interface)):

@@ -175,6 +175,7 @@ class _TxAttempt:
             inserted, found = False, None
             if self._marker_session and db.in_transaction():
                 raise ConnectionError("the transaction could not be rolled back")
+
             try:
                 with contextlib.ExitStack() as commit:
                     async with db.transaction():
@@ -232,6 +233,7 @@ class _TxAttempt:
                     await run.drain()
                 await db.flush()
                 result = result_of(value, self._call.operation, self._call.converted)
+
             text = self._encode_and_remember_outcome(result, verdict="committed", **result.members)
             previous_settings = await db.query(sql.SWITCH, *self._marker_session[:3])
             if previous_settings is None or await db.query(sql.STORE, text, str(attempt().effect_id), *json.loads(previous_settings)[:2]) is None:
@@ -255,6 +257,7 @@ class _TxAttempt:
             raise _Ended() from error
         if isinstance(error, Error) and error.key is not None:
             raise error  # from another call inside the function, which had an effect outside
+
         if isinstance(error, Failed):
             members = {} if error.response is None else result_of(error.response, self._call.operation).members
             error.all_attempts = True
@@ -267,6 +270,7 @@ class _TxAttempt:
                 return self._parse_marker(text if found is None else found)
         elif self._rolled_back:
             raise _wrap_as_not_started(error)
+
         try:
             found = await self._transact_unless_marker_exists("", _raise_to_roll_back)
         except _RollBack:

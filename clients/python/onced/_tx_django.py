@@ -15,7 +15,7 @@ from ._tx_adapters import first_column_as_text, to_psycopg_placeholders
 
 _IGNORED_SQL_PARTS = re.compile(r"""--[^\n]*|/\*.*?\*/|'[^']*'|"[^"]*"|`[^`]*`|%\(\w+\)s|\bfor\s+(?:no\s+key\s+)?update\b""", re.S)
 _READ_KEYWORDS = frozenset(("select", "with", "values", "table", "show", "explain", "describe", "declare", "fetch", "close",
-                    "set", "reset", "pragma", "begin", "start", "savepoint", "release", "rollback", "commit"))
+                            "set", "reset", "pragma", "begin", "start", "savepoint", "release", "rollback", "commit"))
 _WRITE_KEYWORDS = frozenset(("into", "update", "delete"))
 
 

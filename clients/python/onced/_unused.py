@@ -144,17 +144,20 @@ class Unused:
             outcomes_until = time.monotonic() + _MAX_BACKOFF
             while self._outbox.has_pending and time.monotonic() < outcomes_until:
                 await world.sleep(_GROUP_INTERVAL)
+
             with self._get_lock_resetting_after_fork():
                 if not self._pending:
                     self._sender, self._due = None, []
                     return
                 claims = self._pop_due_claims(size)
+
             deadline = time.monotonic() + _ABANDON_TIMEOUT
             pauses = await world.together([self._try_abandon(claim, deadline) for claim in claims])
             with self._get_lock_resetting_after_fork():
                 for claim, pause in zip(claims, pauses):
                     if claim.attempt_id in self._pending:
                         heapq.heappush(self._due, (time.monotonic() + (pause or 0.0), claim.attempt_id))
+
             if claims and all(pause is None for pause in pauses):
                 await world.sleep(backoff)
                 backoff, size = min(2 * backoff, _MAX_BACKOFF), 1

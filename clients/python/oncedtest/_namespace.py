@@ -129,8 +129,9 @@ class Namespace:
 
     def answer(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
         """Answers one call, or raises Refusal."""
-        handler = {"": self._update_and_get_policy, "reserve": self._reserve_key, "commit": self._commit_or_fail, "fail": self._commit_or_fail, "release": self._release_claim,
-                "extend": self._extend_lease, "doubt": self._mark_uncertain, "abandon": self._abandon_unused_claim, "resolve": self._resolve_uncertain_key, "records": self._get_or_list_records}.get(op)
+        handler = {"": self._update_and_get_policy, "reserve": self._reserve_key, "commit": self._commit_or_fail, "fail": self._commit_or_fail,
+                   "release": self._release_claim, "extend": self._extend_lease, "doubt": self._mark_uncertain, "abandon": self._abandon_unused_claim,
+                   "resolve": self._resolve_uncertain_key, "records": self._get_or_list_records}.get(op)
         if handler is None:
             raise Refusal("route_not_found", f"oncedtest does not know {op}")
         return handler(op, body)
@@ -166,6 +167,7 @@ class Namespace:
         window = seconds(body.get("redriveFor", 0))
         if "redriveFor" in body and not 1 <= window <= 30 * _DAY:
             raise Refusal("invalid_request", "redriveFor is not from 1s to 720h")
+
         names = (key, *body.get("formerKeys", ()))
         key = next((name for name in names if name in self.records and self.records[name].state != "released"), key)
         key_created = _key_creation_time(key, body)
@@ -175,6 +177,7 @@ class Namespace:
         status = record.status(self._now)
         if status == "expired":
             raise Refusal("idempotency_key_expired", verdict=record.state)
+
         identity = (body.get("requestHash") or canonical.digest(body.get("request")), body.get("operation", ""))
         if record.identity != identity and not (status == "released" and record.unbound):
             other = [what for what, old, new in zip(("another request", "another operation"), record.identity, identity) if old != new]
@@ -183,6 +186,7 @@ class Namespace:
             if record.credentials != body.get("credentialHash", ""):
                 raise Refusal("idempotency_other_credentials")
             return 200, {"outcome": "replayed", "record": self._record_to_json(key, record)}
+
         resumed = status != "released" and record.attempt_id == attempt_id
         if resumed and record.state == "doubted":
             raise Refusal("idempotency_uncertain")
@@ -194,6 +198,7 @@ class Namespace:
             if status == "pending":
                 # A client that waits tries again soon.
                 raise Refusal("idempotency_in_flight", retryAfterMs=10)
+
             if status == "uncertain":
                 self._redrive_uncertain_key(record, body, window)
             else:
@@ -204,8 +209,10 @@ class Namespace:
             record.credentials = body.get("credentialHash", "")
             record.ttl = seconds(body.get("ttl") or _DAY)
             record.operator_fields = {name: body[name] for name in ("sentKey", "correlationId") if body.get(name)}
+
         response = self._grant_or_extend_lease(record, body)
-        response.update(outcome="reserved", token=record.token, attemptId=attempt_id, attempt=record.attempt, resumed=resumed, record=self._record_to_json(key, record))
+        response.update(outcome="reserved", token=record.token, attemptId=attempt_id, attempt=record.attempt, resumed=resumed,
+                        record=self._record_to_json(key, record))
         if record.effect:
             response.update(record.redrive_window_fields(), effectId=record.effect.id)
         else:

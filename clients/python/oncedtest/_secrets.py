@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 
 _SECRET_FIELD_NAMES = frozenset(("password", "passwd", "secret", "clientsecret", "apikey", "accesstoken", "refreshtoken", "privatekey", "authorization",
-                    "cookie", "mnemonic", "seed"))
+                                 "cookie", "mnemonic", "seed"))
 _SECRET_PATTERN = re.compile(r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY|(?<![A-Za-z0-9])(eyJ[\w-]*\.[\w-]+\.|gh[a-z]_[A-Za-z0-9]{16}|sk_(live|test)_[A-Za-z0-9]"
-                     r"|(AKIA[A-Z0-9]{16}|S[A-Z2-7]{55})(?![A-Za-z0-9]))")
+                             r"|(AKIA[A-Z0-9]{16}|S[A-Z2-7]{55})(?![A-Za-z0-9]))")
 
 
 def has_secret(value: object) -> bool:

@@ -255,7 +255,8 @@ class Django(CommonDriverTests, unittest.TestCase):
         self.addCleanup(django.db.connections["ledger"].close)
         entry = secrets.token_hex(8)
         insert = f"INSERT INTO orders (key) VALUES ('{entry}')"
-        for write in (create, create_ignoring_errors, Entry.objects.all().delete, lambda: Entry.objects.update(key=entry), raw_sql_runner("TRUNCATE orders"), raw_sql_runner(f"SELECT 1; {insert}"),
+        for write in (create, create_ignoring_errors, Entry.objects.all().delete, lambda: Entry.objects.update(key=entry),
+                      raw_sql_runner("TRUNCATE orders"), raw_sql_runner(f"SELECT 1; {insert}"),
                       raw_sql_runner(f"WITH new AS ({insert} RETURNING 1) TABLE new"), raw_sql_runner(psycopg.sql.SQL(insert))):
             self.assertRaisesRegex(NotStarted, "the database 'ledger'", self.place_order, lambda sql, write=write: write())
         self.assertEqual((self.status_and_row_count(), Entry.objects.filter(key=entry).count()), (("released", 0), 0))

@@ -23,7 +23,7 @@ def build_receipt(fields: Any) -> Receipt:
 
 
 def check_blocking_return_types(client: Onced, a: Callable[[], Dict[str, Decimal]], b: Callable[[], UUID], c: Callable[[], List[Receipt]],
-             d: Callable[[], Optional[Receipt]], e: Callable[[], ReceiptDict], f: Callable[[], Dict[str, Any]]) -> None:
+                                d: Callable[[], Optional[Receipt]], e: Callable[[], ReceiptDict], f: Callable[[], Dict[str, Any]]) -> None:
     once = client.once(key="{id}", ttl="1h")
     assert_type(once(a)(), Dict[str, Decimal])
     assert_type(once(b)(), str)

@@ -61,7 +61,7 @@ class Spans(unittest.TestCase):
             self.assertRaises(Error, guarded, self.key + key, error)
         self.assertRaises(Error, self.client.once(key=self.key + "a", operation="other")(self.fail))
         self.assertEqual(exported_span_outcomes(), [("released", False, False), ("failed", False, False), ("failed", True, False), ("uncertain", False, False),
-                                      ("idempotency_key_conflict", False, False)])
+                                                    ("idempotency_key_conflict", False, False)])
         self.assertNotIn("Ann", "".join(span.to_json() for span in exported.get_finished_spans()))
 
     def test_each_asyncio_call_has_its_own_span(self):
@@ -94,7 +94,8 @@ class Spans(unittest.TestCase):
             environ = {"REQUEST_METHOD": "POST", "PATH_INFO": path, "SCRIPT_NAME": "", "HTTP_IDEMPOTENCY_KEY": self.key, "HTTP_X_STATUS": status, "wsgi.input": io.BytesIO()}
             wsgiref.util.setup_testing_defaults(environ)
             list(guarded(environ, lambda *_: None))
-        self.assertEqual(exported_span_outcomes(), [("released", False, False), ("committed", False, True), ("committed", True, True), ("idempotency_key_conflict", False, False)])
+        self.assertEqual(exported_span_outcomes(), [("released", False, False), ("committed", False, True), ("committed", True, True),
+                                                    ("idempotency_key_conflict", False, False)])
         self.assertEqual(exported.get_finished_spans()[0].name, "onced POST")
         self.assertEqual(exported.get_finished_spans()[0].attributes["onced.operation"], "POST /pay")
 

@@ -98,7 +98,8 @@ class BatchQueues(unittest.TestCase):
         self.assertEqual(self.sent[:2], [0, 0.15])
 
     def test_full_batches_and_other_kinds_do_not_wait(self):
-        self.run_concurrently(*(self.send_and_time_request() for _ in range(1 + 2 * 128)), self.send_and_time_request(op="commit", lane="settlements"), self.send_and_time_request(op="extend", lane="renewals"))
+        self.run_concurrently(*(self.send_and_time_request() for _ in range(1 + 2 * 128)),
+                              self.send_and_time_request(op="commit", lane="settlements"), self.send_and_time_request(op="extend", lane="renewals"))
         self.assertEqual(self.sent, [0] * 5)
 
     def test_a_duplicate_that_waits_at_the_node_holds_nobody_back(self):

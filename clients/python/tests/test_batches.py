@@ -91,7 +91,8 @@ class AsyncioBatching(unittest.IsolatedAsyncioTestCase):
         async with self.client.claim(taken, request={}, operation="work") as claim:
             waiting = [self.start_call(first), self.start_call(taken, wait=TIMEOUT)][1]
             results = await asyncio.gather(
-                self.start_call(done), self.start_call(taken), self.start_call(other, operation="another"), self.start_call("short"), self.start_call(new_keys(1)[0], ttl="9999d"),
+                self.start_call(done), self.start_call(taken), self.start_call(other, operation="another"),
+                self.start_call("short"), self.start_call(new_keys(1)[0], ttl="9999d"),
                 self.start_call(failing, Failed()), self.start_call(unstarted, NotStarted()), self.start_call(fresh), return_exceptions=True)
             await claim.commit("theirs")
         self.assertEqual([type(result) for result in results], [int, InFlight, Conflict, Refused, Refused, Failed, NotStarted, str])

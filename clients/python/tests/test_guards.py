@@ -290,7 +290,8 @@ class EscapedErrors(GuardTestCase):
                  "before_request": (lambda: post_to_flask(pay, before=raise_rate_limit), "released")}
         for post in post_to_fastapi, post_to_flask:
             for name, handler, want in (
-                ("after", raise_after_view(pay), "uncertain"), ("translated", translate_connection_error(pay_then_lose_connection), "uncertain"), ("retried", raise_on_retry(pay_then_lose_connection), "uncertain"),
+                ("after", raise_after_view(pay), "uncertain"), ("translated", translate_connection_error(pay_then_lose_connection), "uncertain"),
+                ("retried", raise_on_retry(pay_then_lose_connection), "uncertain"),
                 ("before", raise_before_view(pay), "released"), ("before, inside another", raise_after_view(raise_before_view(pay)), "released"),
                 ("after, inside another", translate_connection_error(raise_after_view(pay)), "uncertain"),
             ):

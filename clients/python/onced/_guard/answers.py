@@ -35,7 +35,8 @@ def _stored_response_candidates(response: Response, limit: int) -> Iterator[Dict
     """Yields the forms that redaction does not change, the preferred one first."""
     hop_by_hop = (header_name(name.strip()) for name in response.header("Connection").split(","))
     kept = sorted(response.without(*UNRECORDED_HEADERS, *hop_by_hop).headers, key=lambda line: line[0])
-    head: Dict[str, Any] = {"status": response.status, "headersBase64": [encode_spaced_base64(f"{name}: {value}".encode("latin-1", "replace")) for name, value in kept]}
+    head: Dict[str, Any] = {"status": response.status,
+                            "headersBase64": [encode_spaced_base64(f"{name}: {value}".encode("latin-1", "replace")) for name, value in kept]}
     fits = len(response.body) <= limit
     if fits:
         spaced_body = encode_spaced_base64(response.body)
@@ -97,7 +98,8 @@ def _parse_handwritten_response(settled: Dict[str, Any]) -> Response:
     if _looks_like_http_response(body, "headers", "body"):
         try:
             written_headers = body.get("headers") or {}
-            headers = _filter_replayable_headers((name.encode(), value.encode()) for name, value in (written_headers.items() if isinstance(written_headers, dict) else written_headers))
+            headers = _filter_replayable_headers((name.encode(), value.encode())
+                                                 for name, value in (written_headers.items() if isinstance(written_headers, dict) else written_headers))
             status, body = body["status"], body.get("body", "")
         except (AttributeError, TypeError, ValueError):
             pass  # it only looks like a response
@@ -110,7 +112,8 @@ def _parse_handwritten_response(settled: Dict[str, Any]) -> Response:
 
 def _filter_replayable_headers(lines: Any) -> Headers:
     headers = ((header_name(name.decode("latin-1")), value.decode("latin-1")) for name, value in lines)
-    return [(name, value) for name, value in headers if name not in UNRECORDED_HEADERS and re.fullmatch(HEADER_NAME_PATTERN, name) and not re.search("[\r\n\0]", value)]
+    return [(name, value) for name, value in headers
+            if name not in UNRECORDED_HEADERS and re.fullmatch(HEADER_NAME_PATTERN, name) and not re.search("[\r\n\0]", value)]
 
 
 def accepts(request: Request, coding: str) -> bool:

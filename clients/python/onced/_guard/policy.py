@@ -56,6 +56,7 @@ class Policies:
         namespace = await self._cluster.namespace()
         if not namespace["policy"].get("caller"):
             namespace = await self._set_caller_rule_if_safe(namespace)
+
         name, rule, former_rules = namespace["name"], namespace["policy"].get("caller") or "", tuple(namespace.get("formerCallers") or ())
         foreign = [other for other in (rule, *former_rules) if other not in ("", "none", self._rule)]
         differs = rule not in ("", self._rule)
@@ -70,6 +71,7 @@ class Policies:
         if not rule:
             warn_once("namespace %s has no caller rule, and this service may not set one, so callers share their keys. "
                       "If all its guards can follow the rule: onced ns set %s --caller %s", name, name, self._rule)
+
         policy = NamespacePolicy(namespace["callerEpoch"], rule, former_rules, namespace["policy"].get("maxResponseBytes") or 1 << 16)
         self._cached, self._fetched_at = policy, time.monotonic()
         return policy

@@ -46,6 +46,7 @@ def problem(error: Error, namespace: str, correlation: str, status: int = 0) -> 
         warn_once("requests in namespace %s are refused: %s", namespace, str(error), level=logging.ERROR)
         code = code if code in _STATUS_AND_TITLE else "idempotency_unavailable"
         detail = "the cluster does not decide for this service, whose log says why; nothing was run"
+
     status, title = status or _STATUS_AND_TITLE[code][0], _STATUS_AND_TITLE[code][1]
     retryable = code in _RETRYABLE_CODES or code == "idempotency_uncertain" and error.retry_after > 0
     fields: Dict[str, Any] = {
@@ -56,6 +57,7 @@ def problem(error: Error, namespace: str, correlation: str, status: int = 0) -> 
     }
     record = {name: value for name, value in (error.record or {}).items() if name in _SHOWN_RECORD_FIELDS}
     fields.update({name: value for name, value in (("key", error.key), ("verdict", error.verdict), ("record", record)) if value})
+
     headers = [("Content-Type", "application/problem+json"), ("Cache-Control", "no-store"), ("Stripe-Should-Retry", str(retryable).lower())]
     if retryable:
         fields["error"]["status"], fields["retryAfterMs"] = str(status), round(1000 * (error.retry_after or 1))

@@ -31,7 +31,8 @@ class Redrive:
             return
         if any(not path.strip("/*") for path in windows):
             raise ValueError("redrive_for: name the paths whose handlers pass the effect id to each of their effects; any other handler would run twice")
-        if not re.fullmatch(HEADER_NAME_PATTERN, header) or self._effect_header in (*UNRECORDED_HEADERS, RECORD, "Host", "Cookie", "Content-Type", "Content-Encoding", "Accept-Encoding"):
+        if (not re.fullmatch(HEADER_NAME_PATTERN, header)
+                or self._effect_header in (*UNRECORDED_HEADERS, RECORD, "Host", "Cookie", "Content-Type", "Content-Encoding", "Accept-Encoding")):
             raise ValueError(f"effect_header: {header!r} cannot carry the effect id: use a header such as X-Effect-Id")
         if probes and self._is_key_header:
             raise ValueError("effect_header: the probe asks by the caller's key, which the effect id would replace: name another header, such as X-Effect-Id")

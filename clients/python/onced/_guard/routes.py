@@ -82,7 +82,8 @@ class Routes:
     def may_cover(self, methods: Iterable[str], path: str, prefix: str) -> bool:
         """Reports whether a lenient router would take a request for a guarded one."""
         spellings = {s for p in path_variants(path, prefix) for s in (p.lower(), posixpath.normpath(p.lower()))}
-        return any(m.strip().upper() in self._methods for m in methods) and (self._lowercase_paths.matches_any(spellings) or self._paths_without_final_slash.matches_any(spellings))
+        return any(m.strip().upper() in self._methods for m in methods) and (
+            self._lowercase_paths.matches_any(spellings) or self._paths_without_final_slash.matches_any(spellings))
 
     def warn(self, method: str, path: str, header: str, remedy: str, kind: str = "header") -> None:
         """Warns once for each route and header that a key has no effect."""
