@@ -24,8 +24,8 @@ export class AbandonQueue {
         this.urgent = false;
         this.due = new Set();
         this.scheduled = new Map(); // from when each is due
-        this.awaitsNextRound = false; // the last round has left some to the next
-        this.lastProgressAt = -Infinity; // when one was last added or decided
+        this.awaitsNextRound = false; // the last round has left claims for the next one
+        this.lastProgressAt = -Infinity; // when a claim was last added or decided
         this.unsupportedUntil = -Infinity;
     }
     get size() {
@@ -43,7 +43,7 @@ export class AbandonQueue {
         retryScheduler.addQueue(this);
         this.cluster.background.start(this.abandonAfterReserveEnds(claim));
     }
-    /** It must not overtake its own reserve, or the claim would stay until that one's deadline. */
+    /** An abandon must not overtake its reserve, or the claim would stay until the reserve's deadline. */
     async abandonAfterReserveEnds(claim) {
         await claim.tries.underWay;
         this.scheduled.delete(claim);
@@ -72,14 +72,14 @@ export class AbandonQueue {
             this.due.add(claim);
         }
     }
-    /** Sends those that are due, until one gets no decision. Without `deadline` each node is tried once. */
+    /** Sends the abandons that are due, until one gets no decision. Without `deadline` each node is tried once. */
     async runOrJoinRound(ends = now() + ROUND_DURATION, deadline) {
         if (this.due.size)
             this.currentRound ??= this.abandonDueClaims(ends, deadline);
         await this.currentRound;
     }
     async abandonDueClaims(ends, deadline) {
-        // One first: an outage costs one request in each round, however many claims wait.
+        // Send one first, so that an outage costs one request in each round, however many claims wait.
         for (let count = 1; this.due.size && (count === 1 || now() < ends); count = MAX_CONCURRENT_ABANDONS) {
             const batch = [];
             for (const claim of this.due)
@@ -123,7 +123,7 @@ export class AbandonQueue {
         this.lastProgressAt = now();
         return true;
     }
-    /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
+    /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
     async abandonVerifyingProxyRefusal({ body }, deadline, oneRound) {
         try {
             return await this.cluster.abandon(body, deadline, oneRound);

@@ -27,7 +27,7 @@ export class OutcomeRetryQueue {
     has(key, token) {
         return this.outcomes.has(outcomeId({ body: { key, token } }));
     }
-    /** Keeps an outcome: without its response if there is no room for that. */
+    /** Keeps an outcome: without its response if the responses would exceed their limit. */
     keep(outcome, retryAfter = 0) {
         this.forget(outcome);
         if (this.size >= this.maxOutcomes) {
@@ -57,7 +57,7 @@ export class OutcomeRetryQueue {
     async flush(timeout = RESEND_TIMEOUT) {
         if (now() < this.notBefore)
             return;
-        // One first: an outage costs one request in each round, however many outcomes wait.
+        // Send one first, so that an outage costs one request in each round, however many outcomes wait.
         for (let count = 1; this.size; count = MAX_CONCURRENT_RESENDS) {
             const batch = [];
             for (const outcome of this.outcomes.values())
@@ -74,7 +74,7 @@ export class OutcomeRetryQueue {
         await this.flush();
         await this.cluster.idle();
     }
-    /** Reports whether the outcome has left the backlog. */
+    /** Reports whether the outcome has left the queue. */
     async resend(outcome, deadline, generation) {
         try {
             // A restored cluster may have forgotten a later attempt that succeeded.

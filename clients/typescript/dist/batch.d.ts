@@ -1,5 +1,5 @@
 import type { Message, NodeResponse } from "./protocol.js";
-/** With "replays-first" a node answers the replays at once, even without a quorum, and hands the other tries back. */
+/** With "replays-first" a node answers the replays at once, even without a quorum, and returns the other tries undecided. */
 export type BatchMode = "replays-first" | "all";
 /** The response to a try, or how it must be sent again. */
 export type BatchResult = NodeResponse | "joined" | "alone";

@@ -1,4 +1,4 @@
-// The format of a joined batch: many tries in one request, each answered as if it had come alone.
+// The format of a batch: many tries in one request, each with the same response as if it had come alone.
 import { rawJsonArrayItems, rawJsonMember } from "./jsontext.js";
 export function buildBatchRequest(tries, mode) {
     const { token, connectTimeout } = tries[tries.length - 1];
@@ -18,7 +18,7 @@ export function parseBatchResults(response, count) {
         if (status === 307)
             return body?.again === "joined" ? "joined" : "alone";
         if (body?.record?.responseLeftOut)
-            return "alone"; // the batch had no room for it
+            return "alone"; // it did not fit into the batch's response
         return { status, head, body, sent, text: () => rawJsonMember((texts ??= rawJsonArrayItems(rawJsonMember(response.text(), "results")))[i], "body") };
     });
 }

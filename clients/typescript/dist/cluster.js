@@ -61,13 +61,13 @@ export class Cluster {
     }
     /** Waits for the work that is still running in the background. */
     async idle() {
-        // Callers that were just aborted have yet to start giving their keys back.
+        // Callers that were just aborted have yet to start abandoning their claims.
         await Promise.allSettled([...this.abortableClaims].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
         await this.background.idle();
         await this.backlog.flush(LAST_TRY_TIMEOUT);
         this.backlog.report();
         await this.giveBacks.flush(LAST_TRY_TIMEOUT);
-        await this.background.idle(); // an older cluster takes claims back in the background
+        await this.background.idle(); // with an older cluster, claims are released in the background
         this.giveBacks.report();
         await this.nodes.idle();
     }
@@ -208,7 +208,7 @@ export class Cluster {
             throw e;
         }
     }
-    /** Digests a request that is not plain data, and warns of what that does not see. */
+    /** Digests a request that is not plain data, and warns of the parts that the digest omits. */
     async digestRequestAndWarn({ key, operation, request }) {
         const warn = this.warnAbout(operation), classes = new Set();
         const requestHash = await requestDigest(request, warn, classes);
@@ -228,7 +228,7 @@ export class Cluster {
                     throw e;
                 seen.add(e.code);
                 if (e.code === "idempotency_attempt_spent") {
-                    // The answer was lost for so long that the key went on without it. Nothing ran with
+                    // The response was lost for so long that the key went on without it. Nothing ran with
                     // this attemptId, so the call can start again with a new one.
                     reserve.attemptId = await randomId();
                     tries.any = false;
@@ -373,7 +373,7 @@ export class Cluster {
             return body;
         });
     }
-    /** Gives back the claim that an attempt may hold. Its work must never begin. */
+    /** Abandons the claim that an attempt may hold. Its work must never begin. */
     abandonPossibleClaim({ key, formerKeys, attemptId }, generation, tries, formerly) {
         this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
     }
@@ -386,7 +386,7 @@ export class Cluster {
         });
     }
     /**
-     * Returns what gives a claim back below feature level 6. Its time is limited, counted from now,
+     * Returns a function that releases a claim below feature level 6. Its time is limited, counted from now,
      * because a late reserve could take over the claim of another holder.
      */
     reserveThenReleaseFallback(reserve) {
@@ -404,7 +404,7 @@ export class Cluster {
 }
 const doNothing = async () => undefined;
 const rejectWith = (why) => () => Promise.reject(why);
-/** Checks a 2xx answer: the work may start only if this attempt was granted this key. */
+/** Checks a 2xx response: the work may start only if this attempt was granted this key. */
 function checkReserveResponse(reserve, response) {
     const { outcome, record, attemptId, token, leaseRemainingMs } = response.body;
     const keyMatches = record?.key === reserve.key || reserve.formerKeys?.includes(record?.key);

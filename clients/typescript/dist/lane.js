@@ -1,16 +1,19 @@
-// A queue of tries of one kind for one node. It limits their connections, and joins those that wait into batches.
-// Tries are joined, not calls: budget, retries and failover stay with each call.
-// A slow node gets larger requests, not more: the handshakes of many clients would make a late cluster later.
+// A queue of tries of one kind for one node. It limits their connections, and batches those that wait.
+// Tries are batched, not calls: budget, retries and failover stay with each call.
+// A slow node gets larger requests, not more: the handshakes of many clients would slow the cluster down further.
 import { buildBatchRequest, batchingPauseAfterFailure, parseBatchResults, shouldRetryUnbatched } from "./batch.js";
 import { HandshakeLimiter } from "./handshakes.js";
 import { setUnrefTimeout } from "./idletimer.js";
 import { nextTurn, now, onAbort } from "./platform.js";
 import { ConnectTimeout, NotSent, newAbortError } from "./transport.js";
-/** How long a request in flight holds back a spare one, in ms. Each further one makes that four times as long. */
+/** How long a request in flight delays a spare (extra concurrent) request, in ms. Each further one makes that four times as long. */
 const LINGER = 10;
-/** How long it holds back one that is not spare. It applies to full batches too once half of the connections are busy. The rest then last through an outage, in which replays go on. */
+/**
+ * The delay when no spare request is allowed. It applies to full batches too once half of the connections are busy,
+ * so that the other half lasts through an outage, in which replays go on.
+ */
 const LONG_LINGER = 500;
-/** So many slow decisions that held others back earn a spare request, up to so many. A distant cluster needs them. */
+/** Slow decisions that delay other tries allow spare requests, which a distant cluster needs. */
 const SLOW_DECISIONS_PER_SPARE = 32, MAX_SPARE_REQUESTS = 3;
 /** How long a request keeps its connection after its callers have left, in ms. Closing it would cost a slow node another handshake. */
 const LATE_RESPONSE_WAIT = 3000;
@@ -51,7 +54,7 @@ export class BatchQueue {
         this.batchable = [];
         this.unbatched = [];
         this.inFlight = 0; // requests in flight
-        this.batchStartTimes = []; // of those that came from `joinable`, the oldest first
+        this.batchStartTimes = []; // of the requests in flight that came from `batchable`, the oldest first
         this.lastDecisionAt = -Infinity; // when the node last decided a request
         this.handshakes = new HandshakeLimiter();
         /** Sends what may be sent now, the oldest first. */
@@ -130,7 +133,7 @@ export class BatchQueue {
             size += this.batchable[count++].message.body?.length ?? 0;
         return count;
     }
-    /** A try in a long queue does not count against the node while that works the queue off. */
+    /** The timeout of a queued try restarts, within its deadline, whenever the node decides a request. */
     timeoutAt({ expiresAt, queuedAt, message: { limit, parked, deadline } }) {
         return expiresAt ?? Math.max(queuedAt + limit + parked, Math.min(this.lastDecisionAt + limit + parked, deadline));
     }
@@ -168,7 +171,7 @@ export class BatchQueue {
                     this.failQueuedAfterConnectTimeout(e);
             }
         }
-        // Its place stays taken, or impatient callers would open one connection after another.
+        // The connection stays counted as busy, or callers that abort would open one connection after another.
         if (longPollCancelled && this.maxConnections < Infinity)
             await new Promise((resolve) => setUnrefTimeout(resolve, LATE_RESPONSE_WAIT));
         this.inFlight--;
@@ -181,7 +184,7 @@ export class BatchQueue {
             this.endpoint.delayBatchesUntilNextTurn(); // a lone caller is never delayed
         this.sendDueRequests();
     }
-    /** Sends the tries that wait for a connection to another node, as soon as connects of their own would have. */
+    /** Fails the queued tries whose own connect would have timed out too, so that they go to another node. */
     failQueuedAfterConnectTimeout(error) {
         this.handshakes.noteConnectTimeout(error.limit);
         for (const pending of [...this.batchable, ...this.unbatched]) {
@@ -189,7 +192,7 @@ export class BatchQueue {
                 pending.fail(error);
         }
     }
-    /** Sends tries with the timeout of the most patient one. It occupies its connection until the result is settled. */
+    /** Sends tries with the longest of their timeouts. The request occupies its connection until the result is settled. */
     sendHttpRequest(tries, mode) {
         let ends = -Infinity, waitingCallers = tries.length, lateTimer;
         for (const pending of tries)

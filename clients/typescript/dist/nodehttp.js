@@ -1,7 +1,7 @@
 // Sends requests with node:http and node:https, for what fetch cannot do: use given certificates, and ignore a proxy.
 import { node, now } from "./platform.js";
 import { BadFile, newAbortError, decodeBodyChunks, startConnectTimeout } from "./transport.js";
-const FILE_CHECK_INTERVAL = 1000; // ms after which the files are looked at again
+const FILE_CHECK_INTERVAL = 1000; // ms after which the files are checked again
 /** If a name has several addresses, the next one is tried after 250 ms. Idle connections are closed before a balancer does it. */
 const AGENT_OPTIONS = { keepAlive: true, timeout: 30_000, autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 250 };
 /** Returns a transport for http:// that no proxy variable applies to. */

@@ -6,7 +6,7 @@ export class WrongCluster extends Error {
 }
 /** Exchanges messages with the nodes of one cluster, and rejects the responses of any other. */
 export class Protocol {
-    /** Without `configured` the first lineage that a node names is kept. "any" accepts all. */
+    /** Without `configuredLineage` the first lineage that a node names is kept. "any" accepts all. */
     constructor(transport, namespace, configuredLineage) {
         this.transport = transport;
         this.namespace = namespace;

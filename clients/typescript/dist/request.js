@@ -27,7 +27,7 @@ export async function requestDigest(request, warn, classes) {
     });
     return digest(content.json);
 }
-/** What counts of a request. */
+/** The parts of a request that its digest covers. */
 export class NormalizedRequest {
     constructor(warn, visitObject) {
         this.warn = warn;

@@ -27,7 +27,7 @@ export class TokenFile {
         return this.reload().then(() => this.candidateOrCurrentToken());
     }
     accepted(sent) {
-        // A batch has the token of its last call, so a paused candidate may not have been sent.
+        // A batch has the token of its last call, so a refused candidate may not have been sent.
         if (sent && sent === this.candidate && !this.candidateRefused)
             this.promoteCandidateToken();
     }

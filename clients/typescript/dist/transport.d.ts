@@ -36,8 +36,8 @@ export declare class BadFile extends NotSent {
 }
 export declare const newAbortError: () => Error;
 /**
- * Calls giveUp when a connect has used up its time, unless the returned function is called first. The time is counted in
- * steps, and a step that comes late counts once: a blocked event loop must not make a sound node look unreachable.
+ * Calls onTimeout when a connect has used up its time, unless the returned function is called first. The time is counted in
+ * steps, and a step that comes late counts once: a blocked event loop must not make a healthy node look unreachable.
  */
 export declare function startConnectTimeout(timeout: number, onTimeout: (why: Error) => void): () => void;
 export declare const decodeBodyChunks: (parts: Uint8Array[]) => string;

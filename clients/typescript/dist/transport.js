@@ -21,8 +21,8 @@ export class BadFile extends NotSent {
 }
 export const newAbortError = () => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
 /**
- * Calls giveUp when a connect has used up its time, unless the returned function is called first. The time is counted in
- * steps, and a step that comes late counts once: a blocked event loop must not make a sound node look unreachable.
+ * Calls onTimeout when a connect has used up its time, unless the returned function is called first. The time is counted in
+ * steps, and a step that comes late counts once: a blocked event loop must not make a healthy node look unreachable.
  */
 export function startConnectTimeout(timeout, onTimeout) {
     let steps = CONNECT_STEPS, timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);

@@ -1,4 +1,4 @@
-// Keeps what a function of `tx` has left running away from its connection. If one branch of
+// Blocks the queries that a function of `tx` sends after it has ended. If one branch of
 // Promise.all throws, the others go on, and would write after the rollback.
 import { now } from "./platform.js";
 const DRAIN_TIMEOUT = 2000; // ms that queries may follow each other after the function has returned

@@ -1,4 +1,4 @@
-// Sees a call of `once` inside the function of `tx`.
+// Detects a call of `once` inside the function of `tx`.
 import { node } from "./platform.js";
 let storage;
 let loading; // only by the first tx, because it slows all promises in older versions of Node

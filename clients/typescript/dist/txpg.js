@@ -81,7 +81,7 @@ class BorrowedConnection {
             throw this.misuse; // the function has caught it
         return value;
     }
-    /** Returns what passes for the client. */
+    /** Returns the proxy that the function gets as its client. */
     newClientProxy() {
         const own = { query: this.query.bind(this), release: () => undefined };
         const propertyOwner = (name) => (Object.hasOwn(own, name) ? own : this.client);

@@ -1,5 +1,5 @@
-// Claims that may have been granted to attempts whose work never began and never will. They are given
-// back for as long as the process lives. Otherwise an operator would have to find out that nothing happened.
+// Claims that may have been granted to attempts whose work never began and never will. They are abandoned
+// with retries for as long as the process lives. Otherwise an operator would have to find out that nothing happened.
 import type { Background } from "./background.js";
 import { isTemporary } from "./backlog.js";
 import { Refused, refused } from "./errors.js";
@@ -20,11 +20,11 @@ export interface UnusedClaim {
   /** The body of its abandon. */
   body: Record<string, unknown>;
   tries: Unanswered;
-  /** Gives the claim back in the way of clusters below feature level 6. */
+  /** Releases the claim on a cluster below feature level 6. */
   formerly(): Promise<void>;
 }
 
-/** What GiveBacks needs of a cluster. */
+/** What an AbandonQueue needs of a cluster. */
 export interface AbandonSender {
   readonly namespace: string;
   readonly background: Background;
@@ -51,8 +51,8 @@ export class AbandonQueue implements RetryQueue {
   private readonly due = new Set<UnusedClaim>();
   private readonly scheduled = new Map<UnusedClaim, number>(); // from when each is due
   private currentRound?: Promise<void>;
-  private awaitsNextRound = false; // the last round has left some to the next
-  private lastProgressAt = -Infinity; // when one was last added or decided
+  private awaitsNextRound = false; // the last round has left claims for the next one
+  private lastProgressAt = -Infinity; // when a claim was last added or decided
   private unsupportedUntil = -Infinity;
 
   constructor(private readonly cluster: AbandonSender, private readonly maxClaims = MAX_CLAIMS) {}
@@ -73,7 +73,7 @@ export class AbandonQueue implements RetryQueue {
     this.cluster.background.start(this.abandonAfterReserveEnds(claim));
   }
 
-  /** It must not overtake its own reserve, or the claim would stay until that one's deadline. */
+  /** An abandon must not overtake its reserve, or the claim would stay until the reserve's deadline. */
   private async abandonAfterReserveEnds(claim: UnusedClaim): Promise<void> {
     await claim.tries.underWay;
     this.scheduled.delete(claim);
@@ -104,14 +104,14 @@ export class AbandonQueue implements RetryQueue {
     }
   }
 
-  /** Sends those that are due, until one gets no decision. Without `deadline` each node is tried once. */
+  /** Sends the abandons that are due, until one gets no decision. Without `deadline` each node is tried once. */
   private async runOrJoinRound(ends = now() + ROUND_DURATION, deadline?: () => number): Promise<void> {
     if (this.due.size) this.currentRound ??= this.abandonDueClaims(ends, deadline);
     await this.currentRound;
   }
 
   private async abandonDueClaims(ends: number, deadline?: () => number): Promise<void> {
-    // One first: an outage costs one request in each round, however many claims wait.
+    // Send one first, so that an outage costs one request in each round, however many claims wait.
     for (let count = 1; this.due.size && (count === 1 || now() < ends); count = MAX_CONCURRENT_ABANDONS) {
       const batch: UnusedClaim[] = [];
       for (const claim of this.due) if (batch.push(claim) === count) break;
@@ -148,7 +148,7 @@ export class AbandonQueue implements RetryQueue {
     return true;
   }
 
-  /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
+  /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
   private async abandonVerifyingProxyRefusal({ body }: UnusedClaim, deadline: number, oneRound: boolean): ReturnType<AbandonSender["abandon"]> {
     try {
       return await this.cluster.abandon(body, deadline, oneRound);

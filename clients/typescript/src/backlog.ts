@@ -16,12 +16,12 @@ export interface Outcome {
   body: Record<string, unknown>;
   /** "omitted": there was one, and it is not stored. */
   response?: Verbatim | "omitted";
-  /** The cluster's, when the key was granted. */
+  /** The cluster's generation when the key was granted. */
   generation: number;
   warn: Warn;
 }
 
-/** What a Backlog needs of a cluster. Calls try each node once. */
+/** What an OutcomeRetryQueue needs of a cluster. Calls try each node once. */
 export interface OutcomeRecorder {
   readonly namespace: string;
   record(outcome: Outcome, deadline: number): Promise<void>;
@@ -54,7 +54,7 @@ export class OutcomeRetryQueue implements RetryQueue {
     return this.outcomes.has(outcomeId({ body: { key, token } }));
   }
 
-  /** Keeps an outcome: without its response if there is no room for that. */
+  /** Keeps an outcome: without its response if the responses would exceed their limit. */
   keep(outcome: Outcome, retryAfter = 0): void {
     this.forget(outcome);
     if (this.size >= this.maxOutcomes) {
@@ -83,7 +83,7 @@ export class OutcomeRetryQueue implements RetryQueue {
   /** Sends the outcomes until one gets no decision within `timeout` milliseconds. */
   async flush(timeout = RESEND_TIMEOUT): Promise<void> {
     if (now() < this.notBefore) return;
-    // One first: an outage costs one request in each round, however many outcomes wait.
+    // Send one first, so that an outage costs one request in each round, however many outcomes wait.
     for (let count = 1; this.size; count = MAX_CONCURRENT_RESENDS) {
       const batch: Outcome[] = [];
       for (const outcome of this.outcomes.values()) if (batch.push(outcome) === count) break;
@@ -99,7 +99,7 @@ export class OutcomeRetryQueue implements RetryQueue {
     await this.cluster.idle();
   }
 
-  /** Reports whether the outcome has left the backlog. */
+  /** Reports whether the outcome has left the queue. */
   private async resend(outcome: Outcome, deadline: number, generation: () => Promise<number>): Promise<boolean> {
     try {
       // A restored cluster may have forgotten a later attempt that succeeded.

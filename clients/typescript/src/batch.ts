@@ -1,8 +1,8 @@
-// The format of a joined batch: many tries in one request, each answered as if it had come alone.
+// The format of a batch: many tries in one request, each with the same response as if it had come alone.
 import { rawJsonArrayItems, rawJsonMember } from "./jsontext.js";
 import type { Message, NodeResponse } from "./protocol.js";
 
-/** With "replays-first" a node answers the replays at once, even without a quorum, and hands the other tries back. */
+/** With "replays-first" a node answers the replays at once, even without a quorum, and returns the other tries undecided. */
 export type BatchMode = "replays-first" | "all";
 
 /** The response to a try, or how it must be sent again. */
@@ -29,7 +29,7 @@ export function parseBatchResults(response: NodeResponse, count: number): BatchR
   let texts: string[] | undefined;
   return results.map(({ status, body }, i) => {
     if (status === 307) return body?.again === "joined" ? "joined" : "alone";
-    if (body?.record?.responseLeftOut) return "alone"; // the batch had no room for it
+    if (body?.record?.responseLeftOut) return "alone"; // it did not fit into the batch's response
     return { status, head, body, sent, text: () => rawJsonMember((texts ??= rawJsonArrayItems(rawJsonMember(response.text(), "results")))[i], "body") };
   });
 }

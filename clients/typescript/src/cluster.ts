@@ -93,13 +93,13 @@ export class Cluster {
 
   /** Waits for the work that is still running in the background. */
   async idle(): Promise<void> {
-    // Callers that were just aborted have yet to start giving their keys back.
+    // Callers that were just aborted have yet to start abandoning their claims.
     await Promise.allSettled([...this.abortableClaims].filter(([, signal]) => signal.aborted).map(([claim]) => claim));
     await this.background.idle();
     await this.backlog.flush(LAST_TRY_TIMEOUT);
     this.backlog.report();
     await this.giveBacks.flush(LAST_TRY_TIMEOUT);
-    await this.background.idle(); // an older cluster takes claims back in the background
+    await this.background.idle(); // with an older cluster, claims are released in the background
     this.giveBacks.report();
     await this.nodes.idle();
   }
@@ -227,7 +227,7 @@ export class Cluster {
     }
   }
 
-  /** Digests a request that is not plain data, and warns of what that does not see. */
+  /** Digests a request that is not plain data, and warns of the parts that the digest omits. */
   private async digestRequestAndWarn({ key, operation, request }: ClaimRequest): Promise<string> {
     const warn = this.warnAbout(operation), classes = new Set<string>();
     const requestHash = await requestDigest(request, warn, classes);
@@ -246,7 +246,7 @@ export class Cluster {
         seen.add(e.code);
 
         if (e.code === "idempotency_attempt_spent") {
-          // The answer was lost for so long that the key went on without it. Nothing ran with
+          // The response was lost for so long that the key went on without it. Nothing ran with
           // this attemptId, so the call can start again with a new one.
           reserve.attemptId = await randomId();
           tries.any = false;
@@ -378,7 +378,7 @@ export class Cluster {
     });
   }
 
-  /** Gives back the claim that an attempt may hold. Its work must never begin. */
+  /** Abandons the claim that an attempt may hold. Its work must never begin. */
   private abandonPossibleClaim({ key, formerKeys, attemptId }: Record<string, unknown>, generation: number, tries: Unanswered, formerly: () => Promise<void>): void {
     this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
   }
@@ -392,7 +392,7 @@ export class Cluster {
   }
 
   /**
-   * Returns what gives a claim back below feature level 6. Its time is limited, counted from now,
+   * Returns a function that releases a claim below feature level 6. Its time is limited, counted from now,
    * because a late reserve could take over the claim of another holder.
    */
   private reserveThenReleaseFallback(reserve: Record<string, unknown>): () => Promise<void> {
@@ -411,7 +411,7 @@ const doNothing = async (): Promise<void> => undefined;
 
 const rejectWith = (why: unknown) => (): Promise<void> => Promise.reject(why);
 
-/** Checks a 2xx answer: the work may start only if this attempt was granted this key. */
+/** Checks a 2xx response: the work may start only if this attempt was granted this key. */
 function checkReserveResponse(reserve: Record<string, unknown>, response: Answer): Answer {
   const { outcome, record, attemptId, token, leaseRemainingMs } = response.body;
   const keyMatches = record?.key === reserve.key || (reserve.formerKeys as string[] | undefined)?.includes(record?.key);

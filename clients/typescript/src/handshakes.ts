@@ -1,8 +1,8 @@
-// Limits the connections that a lane is opening. A handshake costs a node as much as many calls, so a slow node must not get more of them.
+// Limits the connections that a batch queue is opening. A handshake costs a node as much as many calls, so a slow node must not get more of them.
 import { now } from "./platform.js";
 
 const MAX_HANDSHAKES = 2;
-const STALLED_AFTER = 3000; // ms after which a handshake makes room for another, because its packets may be lost
+const STALLED_AFTER = 3000; // ms after which a handshake no longer blocks another, because its packets may be lost
 
 export class HandshakeLimiter {
   private readonly startTimes: number[] = []; // the oldest first

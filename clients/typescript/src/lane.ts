@@ -1,6 +1,6 @@
-// A queue of tries of one kind for one node. It limits their connections, and joins those that wait into batches.
-// Tries are joined, not calls: budget, retries and failover stay with each call.
-// A slow node gets larger requests, not more: the handshakes of many clients would make a late cluster later.
+// A queue of tries of one kind for one node. It limits their connections, and batches those that wait.
+// Tries are batched, not calls: budget, retries and failover stay with each call.
+// A slow node gets larger requests, not more: the handshakes of many clients would slow the cluster down further.
 import { BatchMode, buildBatchRequest, batchingPauseAfterFailure, parseBatchResults, shouldRetryUnbatched } from "./batch.js";
 import { HandshakeLimiter } from "./handshakes.js";
 import { setUnrefTimeout } from "./idletimer.js";
@@ -8,11 +8,14 @@ import { nextTurn, now, onAbort } from "./platform.js";
 import type { Message, NodeResponse } from "./protocol.js";
 import { ConnectTimeout, InFlightRequest, NotSent, newAbortError } from "./transport.js";
 
-/** How long a request in flight holds back a spare one, in ms. Each further one makes that four times as long. */
+/** How long a request in flight delays a spare (extra concurrent) request, in ms. Each further one makes that four times as long. */
 const LINGER = 10;
-/** How long it holds back one that is not spare. It applies to full batches too once half of the connections are busy. The rest then last through an outage, in which replays go on. */
+/**
+ * The delay when no spare request is allowed. It applies to full batches too once half of the connections are busy,
+ * so that the other half lasts through an outage, in which replays go on.
+ */
 const LONG_LINGER = 500;
-/** So many slow decisions that held others back earn a spare request, up to so many. A distant cluster needs them. */
+/** Slow decisions that delay other tries allow spare requests, which a distant cluster needs. */
 const SLOW_DECISIONS_PER_SPARE = 32, MAX_SPARE_REQUESTS = 3;
 /** How long a request keeps its connection after its callers have left, in ms. Closing it would cost a slow node another handshake. */
 const LATE_RESPONSE_WAIT = 3000;
@@ -29,20 +32,20 @@ export interface Try extends Message {
   signal?: AbortSignal;
   /** It must not keep the process alive, so its request ends with it. */
   background?: boolean;
-  /** Is told if the try ends before its request. */
+  /** Is notified if the try ends before its request. */
   watcher?: { outlived(request: Promise<unknown>): void };
 }
 
-/** What the lanes of a node share. */
+/** What the batch queues of a node share. */
 export interface SharedEndpointState {
   send(message: Message, timeout: number): InFlightRequest<NodeResponse>;
   /** Until then no batch is sent. */
   batchingDisabledUntil: number;
   /** Counts the decisions that were slow and held others back, since a connection last broke. */
   slowDecisions: number;
-  /** Since when responses are being handed out. Their callers are about to make their next calls. */
+  /** Since when responses are being delivered. Their callers are about to make their next calls. */
   deliveringSince?: number;
-  /** Sets gatheringSince, until the responses that have arrived are handed out. */
+  /** Sets deliveringSince until the responses that have arrived are delivered. */
   delayBatchesUntilNextTurn(): void;
 }
 
@@ -54,7 +57,7 @@ class QueuedRequest {
   done = false;
   timer?: ReturnType<typeof setTimeout>;
   removeAbortListener?: () => void;
-  /** Leaves the request that carries it. */
+  /** Removes the try from its HTTP request. */
   leaveBatch?: (pending: QueuedRequest) => void;
 
   constructor(readonly message: Try, readonly resolve: (response: NodeResponse) => void, private readonly reject: (error: unknown) => void) {}
@@ -81,7 +84,7 @@ export class BatchQueue {
   private readonly batchable: QueuedRequest[] = [];
   private readonly unbatched: QueuedRequest[] = [];
   private inFlight = 0; // requests in flight
-  private readonly batchStartTimes: number[] = []; // of those that came from `joinable`, the oldest first
+  private readonly batchStartTimes: number[] = []; // of the requests in flight that came from `batchable`, the oldest first
   private lastDecisionAt = -Infinity; // when the node last decided a request
   private timer?: ReturnType<typeof setTimeout>;
   private readonly handshakes = new HandshakeLimiter();
@@ -154,7 +157,7 @@ export class BatchQueue {
     return count;
   }
 
-  /** A try in a long queue does not count against the node while that works the queue off. */
+  /** The timeout of a queued try restarts, within its deadline, whenever the node decides a request. */
   private timeoutAt({ expiresAt, queuedAt, message: { limit, parked, deadline } }: QueuedRequest): number {
     return expiresAt ?? Math.max(queuedAt + limit + parked, Math.min(this.lastDecisionAt + limit + parked, deadline));
   }
@@ -188,7 +191,7 @@ export class BatchQueue {
       }
     }
 
-    // Its place stays taken, or impatient callers would open one connection after another.
+    // The connection stays counted as busy, or callers that abort would open one connection after another.
     if (longPollCancelled && this.maxConnections < Infinity) await new Promise<void>((resolve) => setUnrefTimeout(resolve, LATE_RESPONSE_WAIT));
     this.inFlight--;
     if (holdsBack) this.batchStartTimes.splice(this.batchStartTimes.indexOf(began), 1);
@@ -199,7 +202,7 @@ export class BatchQueue {
     this.sendDueRequests();
   }
 
-  /** Sends the tries that wait for a connection to another node, as soon as connects of their own would have. */
+  /** Fails the queued tries whose own connect would have timed out too, so that they go to another node. */
   private failQueuedAfterConnectTimeout(error: ConnectTimeout): void {
     this.handshakes.noteConnectTimeout(error.limit);
     for (const pending of [...this.batchable, ...this.unbatched]) {
@@ -207,7 +210,7 @@ export class BatchQueue {
     }
   }
 
-  /** Sends tries with the timeout of the most patient one. It occupies its connection until the result is settled. */
+  /** Sends tries with the longest of their timeouts. The request occupies its connection until the result is settled. */
   private sendHttpRequest(tries: QueuedRequest[], mode: BatchMode): Promise<NodeResponse> {
     let ends = -Infinity, waitingCallers = tries.length, lateTimer: ReturnType<typeof setTimeout> | undefined;
     for (const pending of tries) ends = Math.max(ends, (pending.expiresAt = this.timeoutAt(pending)));

@@ -45,7 +45,7 @@ export class Protocol {
   private lastFormattedTime = { at: 0, text: "" };
   private lineage?: string;
 
-  /** Without `configured` the first lineage that a node names is kept. "any" accepts all. */
+  /** Without `configuredLineage` the first lineage that a node names is kept. "any" accepts all. */
   constructor(private readonly transport: Transport, private readonly namespace: string, private readonly configuredLineage?: string) {
     if (configuredLineage !== undefined && !/^[\w.-]{1,64}$/.test(configuredLineage)) {
       throw new TypeError(`lineage: ${JSON.stringify(configuredLineage)} is not valid: use the lineage that "onced status" shows, or "any"`);

@@ -32,7 +32,7 @@ export async function requestDigest(request: unknown, warn: Warn, classes?: Set<
 /** Gets each object with fields, and the copy that stands for it. */
 type ObjectVisitor = (object: object, members: Members) => void;
 
-/** What counts of a request. */
+/** The parts of a request that its digest covers. */
 export class NormalizedRequest {
   json: unknown;
   private readonly files: [Blob, Members][] = [];

@@ -7,7 +7,7 @@ const ROUND_PAUSE = 1000; // ms between rounds, and up to as much again
 
 declare const process: Partial<Record<"on" | "off", (event: "exit", listener: () => void) => unknown>> | undefined;
 
-/** A backlog of calls. */
+/** A queue of calls to send again. */
 export interface RetryQueue {
   /** It goes before the others in each round. */
   readonly urgent: boolean;
@@ -18,7 +18,7 @@ export interface RetryQueue {
 }
 
 /**
- * Retries all backlogs of the process together. A request keeps the process alive and the pause
+ * Runs all retry queues of the process together. A request keeps the process alive and the pause
  * does not, so there must be moments without any request, in which an idle process ends.
  */
 class RetryScheduler {
@@ -39,7 +39,7 @@ class RetryScheduler {
     if (!this.queues.size && typeof process !== "undefined") process.off?.("exit", this.logUnsentCalls);
   }
 
-  /** Tells that the program is making calls, so that a round cannot be what keeps it alive. */
+  /** Is called while the program makes calls, when a round cannot be what keeps the process alive. */
   retryNowIfDue(): void {
     if (!this.running && now() - this.lastRoundEndedAt >= ROUND_PAUSE) void this.retryAllQueues();
   }

@@ -40,7 +40,7 @@ export class TokenFile implements Token {
   }
 
   accepted(sent: string | undefined): void {
-    // A batch has the token of its last call, so a paused candidate may not have been sent.
+    // A batch has the token of its last call, so a refused candidate may not have been sent.
     if (sent && sent === this.candidate && !this.candidateRefused) this.promoteCandidateToken();
   }
 

@@ -75,7 +75,7 @@ function httpErrorFields(error: unknown): object {
 /** One attempt at a transaction. */
 export class Transaction<H> {
   private readonly effectId: string;
-  private markerSession?: string[]; // the result of MARK, once the marker is inserted
+  private markerSession?: string[]; // the result of SQL_MARK, once the marker is inserted
   private writtenOutcome?: { text: string; own: Result | Failed }; // the outcome that this attempt has tried to commit
   private markerExists = false; // another attempt has committed the marker
   private rolledBack = false; // the function's writes are certainly gone

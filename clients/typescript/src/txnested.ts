@@ -1,4 +1,4 @@
-// Sees a call of `once` inside the function of `tx`.
+// Detects a call of `once` inside the function of `tx`.
 import { node } from "./platform.js";
 import type { Warn } from "./warnings.js";
 

@@ -109,7 +109,7 @@ class BorrowedConnection {
     return value;
   }
 
-  /** Returns what passes for the client. */
+  /** Returns the proxy that the function gets as its client. */
   private newClientProxy(): Connection {
     const own = { query: this.query.bind(this), release: () => undefined };
     const propertyOwner = (name: PropertyKey): object => (Object.hasOwn(own, name) ? own : this.client);

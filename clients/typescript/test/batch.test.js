@@ -1,4 +1,4 @@
-// Concurrent calls are joined and queued, and each still ends as if it had gone alone.
+// Concurrent calls are batched and queued, and each still ends as if it had gone alone.
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import test from "node:test";

@@ -1,4 +1,4 @@
-// A late node gets no further connections. The time is virtual, and the node is a function.
+// A slow node gets no further connections. The time is virtual, and the node is a function.
 import assert from "node:assert/strict";
 import test from "node:test";
 import { Connections } from "../dist/connections.js";
@@ -42,7 +42,7 @@ function fakeNodeWithVirtualTime(t) {
       clock = next.at;
       next.run();
       await new Promise(setImmediate);
-      await new Promise(setImmediate); // a lane gathers for one turn
+      await new Promise(setImmediate); // a batch queue waits for one turn after it has delivered responses
     }
     return took;
   };

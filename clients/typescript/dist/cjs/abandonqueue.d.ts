@@ -6,10 +6,10 @@ export interface UnusedClaim {
     /** The body of its abandon. */
     body: Record<string, unknown>;
     tries: Unanswered;
-    /** Gives the claim back in the way of clusters below feature level 6. */
+    /** Releases the claim on a cluster below feature level 6. */
     formerly(): Promise<void>;
 }
-/** What GiveBacks needs of a cluster. */
+/** What an AbandonQueue needs of a cluster. */
 export interface AbandonSender {
     readonly namespace: string;
     readonly background: Background;
@@ -38,18 +38,18 @@ export declare class AbandonQueue implements RetryQueue {
     get size(): number;
     private get requestTimeout();
     add(claim: UnusedClaim): void;
-    /** It must not overtake its own reserve, or the claim would stay until that one's deadline. */
+    /** An abandon must not overtake its reserve, or the claim would stay until the reserve's deadline. */
     private abandonAfterReserveEnds;
     retry(): Promise<void>;
     /** Asks once more for each claim, for as long as the cluster decides. A silent one gets at least `lastTry` milliseconds. */
     flush(lastTry: number): Promise<void>;
     private markScheduledClaimsDue;
-    /** Sends those that are due, until one gets no decision. Without `deadline` each node is tried once. */
+    /** Sends the abandons that are due, until one gets no decision. Without `deadline` each node is tried once. */
     private runOrJoinRound;
     private abandonDueClaims;
     /** Reports whether the cluster has decided. */
     private tryAbandon;
-    /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
+    /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
     private abandonVerifyingProxyRefusal;
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
     private scheduleRecheckIfUnclaimed;

@@ -27,8 +27,8 @@ class AbandonQueue {
         this.urgent = false;
         this.due = new Set();
         this.scheduled = new Map(); // from when each is due
-        this.awaitsNextRound = false; // the last round has left some to the next
-        this.lastProgressAt = -Infinity; // when one was last added or decided
+        this.awaitsNextRound = false; // the last round has left claims for the next one
+        this.lastProgressAt = -Infinity; // when a claim was last added or decided
         this.unsupportedUntil = -Infinity;
     }
     get size() {
@@ -46,7 +46,7 @@ class AbandonQueue {
         retries_js_1.retryScheduler.addQueue(this);
         this.cluster.background.start(this.abandonAfterReserveEnds(claim));
     }
-    /** It must not overtake its own reserve, or the claim would stay until that one's deadline. */
+    /** An abandon must not overtake its reserve, or the claim would stay until the reserve's deadline. */
     async abandonAfterReserveEnds(claim) {
         await claim.tries.underWay;
         this.scheduled.delete(claim);
@@ -75,14 +75,14 @@ class AbandonQueue {
             this.due.add(claim);
         }
     }
-    /** Sends those that are due, until one gets no decision. Without `deadline` each node is tried once. */
+    /** Sends the abandons that are due, until one gets no decision. Without `deadline` each node is tried once. */
     async runOrJoinRound(ends = (0, platform_js_1.now)() + ROUND_DURATION, deadline) {
         if (this.due.size)
             this.currentRound ??= this.abandonDueClaims(ends, deadline);
         await this.currentRound;
     }
     async abandonDueClaims(ends, deadline) {
-        // One first: an outage costs one request in each round, however many claims wait.
+        // Send one first, so that an outage costs one request in each round, however many claims wait.
         for (let count = 1; this.due.size && (count === 1 || (0, platform_js_1.now)() < ends); count = MAX_CONCURRENT_ABANDONS) {
             const batch = [];
             for (const claim of this.due)
@@ -126,7 +126,7 @@ class AbandonQueue {
         this.lastProgressAt = (0, platform_js_1.now)();
         return true;
     }
-    /** Tells a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
+    /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
     async abandonVerifyingProxyRefusal({ body }, deadline, oneRound) {
         try {
             return await this.cluster.abandon(body, deadline, oneRound);

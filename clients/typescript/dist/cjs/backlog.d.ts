@@ -8,11 +8,11 @@ export interface Outcome {
     body: Record<string, unknown>;
     /** "omitted": there was one, and it is not stored. */
     response?: Verbatim | "omitted";
-    /** The cluster's, when the key was granted. */
+    /** The cluster's generation when the key was granted. */
     generation: number;
     warn: Warn;
 }
-/** What a Backlog needs of a cluster. Calls try each node once. */
+/** What an OutcomeRetryQueue needs of a cluster. Calls try each node once. */
 export interface OutcomeRecorder {
     readonly namespace: string;
     record(outcome: Outcome, deadline: number): Promise<void>;
@@ -34,7 +34,7 @@ export declare class OutcomeRetryQueue implements RetryQueue {
     constructor(cluster: OutcomeRecorder, maxOutcomes?: number, maxCharacters?: number);
     get size(): number;
     has(key: string, token: string): boolean;
-    /** Keeps an outcome: without its response if there is no room for that. */
+    /** Keeps an outcome: without its response if the responses would exceed their limit. */
     keep(outcome: Outcome, retryAfter?: number): void;
     /** Drops the outcome of this attempt, if one is kept. */
     forget(outcome: Outcome): void;
@@ -42,7 +42,7 @@ export declare class OutcomeRetryQueue implements RetryQueue {
     flush(timeout?: number): Promise<void>;
     /** Makes one round, and leaves no request behind. */
     retry(): Promise<void>;
-    /** Reports whether the outcome has left the backlog. */
+    /** Reports whether the outcome has left the queue. */
     private resend;
     /** Logs the outcomes that are left. */
     report(): void;

@@ -4,7 +4,7 @@ exports.buildBatchRequest = buildBatchRequest;
 exports.parseBatchResults = parseBatchResults;
 exports.shouldRetryUnbatched = shouldRetryUnbatched;
 exports.batchingPauseAfterFailure = batchingPauseAfterFailure;
-// The format of a joined batch: many tries in one request, each answered as if it had come alone.
+// The format of a batch: many tries in one request, each with the same response as if it had come alone.
 const jsontext_js_1 = require("./jsontext.js");
 function buildBatchRequest(tries, mode) {
     const { token, connectTimeout } = tries[tries.length - 1];
@@ -24,7 +24,7 @@ function parseBatchResults(response, count) {
         if (status === 307)
             return body?.again === "joined" ? "joined" : "alone";
         if (body?.record?.responseLeftOut)
-            return "alone"; // the batch had no room for it
+            return "alone"; // it did not fit into the batch's response
         return { status, head, body, sent, text: () => (0, jsontext_js_1.rawJsonMember)((texts ??= (0, jsontext_js_1.rawJsonArrayItems)((0, jsontext_js_1.rawJsonMember)(response.text(), "results")))[i], "body") };
     });
 }

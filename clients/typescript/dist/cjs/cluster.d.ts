@@ -73,7 +73,7 @@ export declare class Cluster {
     private claimProbingIfUncertain;
     private claimWithoutProbe;
     private claimKey;
-    /** Digests a request that is not plain data, and warns of what that does not see. */
+    /** Digests a request that is not plain data, and warns of the parts that the digest omits. */
     private digestRequestAndWarn;
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
     private reserveWithFallbacks;
@@ -94,11 +94,11 @@ export declare class Cluster {
     private fetchGeneration;
     /** Returns the namespace, after changing its policy if one is given. */
     namespace(policy?: Namespace["policy"], version?: number): Promise<Namespace>;
-    /** Gives back the claim that an attempt may hold. Its work must never begin. */
+    /** Abandons the claim that an attempt may hold. Its work must never begin. */
     private abandonPossibleClaim;
     private sendAbandon;
     /**
-     * Returns what gives a claim back below feature level 6. Its time is limited, counted from now,
+     * Returns a function that releases a claim below feature level 6. Its time is limited, counted from now,
      * because a late reserve could take over the claim of another holder.
      */
     private reserveThenReleaseFallback;

@@ -40,7 +40,7 @@ function parseEndpoint(text) {
         url = new URL(base);
     }
     catch {
-        // told below
+        // reported below
     }
     if (!url || !/^https?:$/.test(url.protocol) || url.username || url.search || url.hash) {
         throw new TypeError(`${JSON.stringify(text)} is no base URL of a node, such as http://127.0.0.1:4747`);

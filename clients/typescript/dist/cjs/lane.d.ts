@@ -10,21 +10,21 @@ export interface Try extends Message {
     signal?: AbortSignal;
     /** It must not keep the process alive, so its request ends with it. */
     background?: boolean;
-    /** Is told if the try ends before its request. */
+    /** Is notified if the try ends before its request. */
     watcher?: {
         outlived(request: Promise<unknown>): void;
     };
 }
-/** What the lanes of a node share. */
+/** What the batch queues of a node share. */
 export interface SharedEndpointState {
     send(message: Message, timeout: number): InFlightRequest<NodeResponse>;
     /** Until then no batch is sent. */
     batchingDisabledUntil: number;
     /** Counts the decisions that were slow and held others back, since a connection last broke. */
     slowDecisions: number;
-    /** Since when responses are being handed out. Their callers are about to make their next calls. */
+    /** Since when responses are being delivered. Their callers are about to make their next calls. */
     deliveringSince?: number;
-    /** Sets gatheringSince, until the responses that have arrived are handed out. */
+    /** Sets deliveringSince until the responses that have arrived are delivered. */
     delayBatchesUntilNextTurn(): void;
 }
 export declare class BatchQueue {
@@ -49,14 +49,14 @@ export declare class BatchQueue {
     private nextSendTime;
     /** Returns how many tries fit into the next batch. */
     private nextBatchSize;
-    /** A try in a long queue does not count against the node while that works the queue off. */
+    /** The timeout of a queued try restarts, within its deadline, whenever the node decides a request. */
     private timeoutAt;
     private cancelIfTimedOut;
     /** Occupies one connection until the tries are answered. */
     private sendBatchUntilDone;
-    /** Sends the tries that wait for a connection to another node, as soon as connects of their own would have. */
+    /** Fails the queued tries whose own connect would have timed out too, so that they go to another node. */
     private failQueuedAfterConnectTimeout;
-    /** Sends tries with the timeout of the most patient one. It occupies its connection until the result is settled. */
+    /** Sends tries with the longest of their timeouts. The request occupies its connection until the result is settled. */
     private sendHttpRequest;
     /** Gives each try its response, and returns those that must be sent in another batch. */
     private deliverResponses;

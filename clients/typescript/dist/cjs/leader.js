@@ -3,7 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.Leader = void 0;
 const platform_js_1 = require("./platform.js");
 const FIRST_PAUSE = 1000, MAX_PAUSE = 30_000; // ms between searches; it doubles while they find nothing
-const SKIP_SILENT_FOR = 30_000; // ms for which an endpoint that gave no answer is not asked
+const SKIP_SILENT_FOR = 30_000; // ms for which an endpoint that gave no response is not asked
 const FORWARDED_WRITES_BEFORE_SEARCH = 8; // writes that pass a follower before a search
 const MAX_EXTRA_LATENCY = 5; // ms that the leader may be further away: replays are best at the nearest node
 const LATENCY_SAMPLES = 5; // on a busy machine a single round trip says little

@@ -40,7 +40,7 @@ export declare class Protocol {
     private clusterTimeSample?;
     private lastFormattedTime;
     private lineage?;
-    /** Without `configured` the first lineage that a node names is kept. "any" accepts all. */
+    /** Without `configuredLineage` the first lineage that a node names is kept. "any" accepts all. */
     constructor(transport: Transport, namespace: string, configuredLineage?: string | undefined);
     /** Returns a moment of the monotonic clock in the cluster's time, if that is known. */
     clusterTime(moment: number): string | undefined;

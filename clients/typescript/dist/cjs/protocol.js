@@ -10,7 +10,7 @@ class WrongCluster extends Error {
 exports.WrongCluster = WrongCluster;
 /** Exchanges messages with the nodes of one cluster, and rejects the responses of any other. */
 class Protocol {
-    /** Without `configured` the first lineage that a node names is kept. "any" accepts all. */
+    /** Without `configuredLineage` the first lineage that a node names is kept. "any" accepts all. */
     constructor(transport, namespace, configuredLineage) {
         this.transport = transport;
         this.namespace = namespace;

@@ -6,7 +6,7 @@ export declare const tryRequestDigestSync: (request: unknown) => string | undefi
 export declare function requestDigest(request: unknown, warn: Warn, classes?: Set<string>): Promise<string>;
 /** Gets each object with fields, and the copy that stands for it. */
 type ObjectVisitor = (object: object, members: Members) => void;
-/** What counts of a request. */
+/** The parts of a request that its digest covers. */
 export declare class NormalizedRequest {
     private readonly warn;
     private readonly visitObject;

@@ -32,7 +32,7 @@ async function requestDigest(request, warn, classes) {
     });
     return (0, canonical_js_1.digest)(content.json);
 }
-/** What counts of a request. */
+/** The parts of a request that its digest covers. */
 class NormalizedRequest {
     constructor(warn, visitObject) {
         this.warn = warn;

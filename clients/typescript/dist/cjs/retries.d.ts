@@ -1,4 +1,4 @@
-/** A backlog of calls. */
+/** A queue of calls to send again. */
 export interface RetryQueue {
     /** It goes before the others in each round. */
     readonly urgent: boolean;
@@ -8,7 +8,7 @@ export interface RetryQueue {
     report(): void;
 }
 /**
- * Retries all backlogs of the process together. A request keeps the process alive and the pause
+ * Runs all retry queues of the process together. A request keeps the process alive and the pause
  * does not, so there must be moments without any request, in which an idle process ends.
  */
 declare class RetryScheduler {
@@ -19,7 +19,7 @@ declare class RetryScheduler {
     private readonly logUnsentCalls;
     addQueue(queue: RetryQueue): void;
     removeQueue(queue: RetryQueue): void;
-    /** Tells that the program is making calls, so that a round cannot be what keeps it alive. */
+    /** Is called while the program makes calls, when a round cannot be what keeps the process alive. */
     retryNowIfDue(): void;
     private scheduleNextRound;
     private retryAllQueues;

@@ -7,7 +7,7 @@ const platform_js_1 = require("./platform.js");
 const transport_js_1 = require("./transport.js");
 const ROUND_PAUSE = 1000; // ms between rounds, and up to as much again
 /**
- * Retries all backlogs of the process together. A request keeps the process alive and the pause
+ * Runs all retry queues of the process together. A request keeps the process alive and the pause
  * does not, so there must be moments without any request, in which an idle process ends.
  */
 class RetryScheduler {
@@ -28,7 +28,7 @@ class RetryScheduler {
         if (!this.queues.size && typeof process !== "undefined")
             process.off?.("exit", this.logUnsentCalls);
     }
-    /** Tells that the program is making calls, so that a round cannot be what keeps it alive. */
+    /** Is called while the program makes calls, when a round cannot be what keeps the process alive. */
     retryNowIfDue() {
         if (!this.running && (0, platform_js_1.now)() - this.lastRoundEndedAt >= ROUND_PAUSE)
             void this.retryAllQueues();

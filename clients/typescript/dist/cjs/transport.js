@@ -32,8 +32,8 @@ exports.BadFile = BadFile;
 const newAbortError = () => Object.assign(new Error("the request was aborted"), { name: "AbortError" });
 exports.newAbortError = newAbortError;
 /**
- * Calls giveUp when a connect has used up its time, unless the returned function is called first. The time is counted in
- * steps, and a step that comes late counts once: a blocked event loop must not make a sound node look unreachable.
+ * Calls onTimeout when a connect has used up its time, unless the returned function is called first. The time is counted in
+ * steps, and a step that comes late counts once: a blocked event loop must not make a healthy node look unreachable.
  */
 function startConnectTimeout(timeout, onTimeout) {
     let steps = CONNECT_STEPS, timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);

@@ -2,7 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.runMarkedAsInsideTx = runMarkedAsInsideTx;
 exports.warnInsideTx = warnInsideTx;
-// Sees a call of `once` inside the function of `tx`.
+// Detects a call of `once` inside the function of `tx`.
 const platform_js_1 = require("./platform.js");
 let storage;
 let loading; // only by the first tx, because it slows all promises in older versions of Node

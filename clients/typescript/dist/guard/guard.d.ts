@@ -4,7 +4,7 @@ import { Rules } from "./rules.js";
 import { Run } from "./run.js";
 import { SessionWarnings } from "./sessions.js";
 import { HttpStatusRules } from "./statuses.js";
-/** The headers to add to the handler's answer, or the answer if the handler did not run. */
+/** The headers to add to the handler's response, or the response if the handler did not run. */
 export type Served = {
     first: Fields;
 } | {
@@ -31,14 +31,14 @@ export declare class Guard<R> {
     covers(request: Omit<Incoming, "body">): boolean;
     /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
     search(request: Omit<Incoming, "body">, body: unknown): void;
-    /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
+    /** Returns the response for the refusal of a request with these headers. Any other error is thrown on. */
     refuse(error: unknown, headers?: Fields): {
         answer: Outgoing;
     };
     private refusalResponse;
     /**
-     * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
-     * handle was called, its answer goes to the caller with the headers in `first`.
+     * Answers a request: with handle if it is the first, otherwise with the recorded response. If
+     * handle was called, its response goes to the caller with the headers in `first`.
      */
     serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served>;
     private claimRunAndRespond;
@@ -51,7 +51,7 @@ export declare class Guard<R> {
     private isKeyHeldByOuterGuard;
     /** Returns who sent a request, and with which key. Throws refusals. */
     private readKeyAndCaller;
-    /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
+    /** Returns a Run if the handler must run, otherwise the recorded response. Throws refusals. */
     private claimOrReplay;
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
     private claimTryingPathAndHashVariants;

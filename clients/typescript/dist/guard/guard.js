@@ -19,7 +19,7 @@ import { SessionWarnings } from "./sessions.js";
 import { HttpStatusRules } from "./statuses.js";
 import { findKeyLikeFieldInBody, findKeyLikeFieldInText } from "./stray.js";
 import { warnIfUnguardedHasKey, warnOfIgnoredIdempotencyKey } from "./unguarded.js";
-const DECISION_TIMEOUT = 3000; // ms for a claim, and for recording an answer
+const DECISION_TIMEOUT = 3000; // ms for a claim, and for recording a response
 const DEFAULT_LEASE = "40s";
 const RECORD_HEADER = "Onced-Record";
 /** Answers each request with a key once. */
@@ -71,7 +71,7 @@ export class Guard {
         if (field)
             warnOfIgnoredIdempotencyKey(request, `field ${field}`, remedy, this.warn);
     }
-    /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
+    /** Returns the response for the refusal of a request with these headers. Any other error is thrown on. */
     refuse(error, headers = []) {
         return { answer: this.refusalResponse(error, readOrCreateCorrelationId(headers, this.keyHeader)) };
     }
@@ -81,8 +81,8 @@ export class Guard {
         return problemResponse(error, this.cluster.warn, Boolean(this.rules.probe), correlationId);
     }
     /**
-     * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
-     * handle was called, its answer goes to the caller with the headers in `first`.
+     * Answers a request: with handle if it is the first, otherwise with the recorded response. If
+     * handle was called, its response goes to the caller with the headers in `first`.
      */
     serve(request, of, handle) {
         return traceCall(this.cluster.nodes.namespace, undefined, (span) => this.claimRunAndRespond(request, of, handle, span));
@@ -168,7 +168,7 @@ export class Guard {
         const identity = caller === "none" ? "" : await requireCallerIdentity(() => caller.call(rules, of), this.cluster.warn);
         return { keyDecodings, identity };
     }
-    /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
+    /** Returns a Run if the handler must run, otherwise the recorded response. Throws refusals. */
     async claimOrReplay(request, of, { keyDecodings, identity }, correlationId, span) {
         const { rules } = this, keepSentKey = rules.keepSentKey ?? !identityLooksLikeCredential(identity, request.headers, this.keyHeader);
         const call = {

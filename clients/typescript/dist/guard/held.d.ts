@@ -22,12 +22,12 @@ export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "fl
 export declare function fieldsOf(response: NodeResponse): Fields;
 export declare function setFields(response: NodeResponse, fields: Fields): void;
 /**
- * Holds an answer back until it is recorded. To the framework it looks as if it were being sent,
+ * Holds a response back until it is recorded. To the framework it looks as if it were being sent,
  * and once it is complete nothing changes it.
  */
 export declare class Held {
     private readonly response;
-    /** The complete answer. */
+    /** The complete response. */
     readonly answer: Promise<Outgoing>;
     private resolve;
     private reject;
@@ -45,11 +45,11 @@ export declare class Held {
     private static headersSent;
     private static writableEnded;
     get begun(): boolean;
-    /** Says that the answer will not be completed. This does nothing if it is. */
+    /** Says that the response will not be completed. This does nothing if it is. */
     fail(error: unknown): void;
-    /** Sends the complete answer, with more headers. */
+    /** Sends the complete response, with more headers. */
     release(more: Fields): void;
-    /** Closes the connection, so that the caller notices that the answer is incomplete. */
+    /** Closes the connection, so that the caller notices that the response is incomplete. */
     abort(): void;
     private restoreOriginalResponse;
     /** Replaces a method until the release. It is not put back, because inner middleware may have wrapped it. */
@@ -58,7 +58,7 @@ export declare class Held {
     private writeHead;
     private bufferChunk;
     private completeBufferedResponse;
-    /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
+    /** After an error, Express closes the connection of a response that looks sent. That must wait until it is. */
     private deferSocketDestroy;
 }
 export {};

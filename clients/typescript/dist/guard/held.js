@@ -23,7 +23,7 @@ export function setFields(response, fields) {
     }
 }
 /**
- * Holds an answer back until it is recorded. To the framework it looks as if it were being sent,
+ * Holds a response back until it is recorded. To the framework it looks as if it were being sent,
  * and once it is complete nothing changes it.
  */
 export class Held {
@@ -64,7 +64,7 @@ export class Held {
                 if (!this.head)
                     return set.apply(response, args);
                 if (this.body)
-                    return response; // an error could end the process before the answer is recorded
+                    return response; // an error could end the process before the response is recorded
                 throw Object.assign(new Error("Cannot set headers after they are sent to the client"), { code: "ERR_HTTP_HEADERS_SENT" });
             });
         }
@@ -84,11 +84,11 @@ export class Held {
     get begun() {
         return this.head !== undefined;
     }
-    /** Says that the answer will not be completed. This does nothing if it is. */
+    /** Says that the response will not be completed. This does nothing if it is. */
     fail(error) {
         this.reject(error);
     }
-    /** Sends the complete answer, with more headers. */
+    /** Sends the complete response, with more headers. */
     release(more) {
         const { response, head, body } = this;
         this.restoreOriginalResponse();
@@ -103,7 +103,7 @@ export class Held {
             this.afterRelease?.();
         }
     }
-    /** Closes the connection, so that the caller notices that the answer is incomplete. */
+    /** Closes the connection, so that the caller notices that the response is incomplete. */
     abort() {
         this.response.destroy();
         this.restoreOriginalResponse();
@@ -168,7 +168,7 @@ export class Held {
         const trailerFields = declaredLength(headers) === undefined ? trailersOf(this.response) : undefined, trailers = trailerFields && [...new Set(trailerFields.map(([name]) => name))];
         this.resolve(trailerFields && trailers ? { status, headers: [...without(headers, trailers), ...trailerFields], body: this.body, trailers } : { status, headers, body: this.body });
     }
-    /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
+    /** After an error, Express closes the connection of a response that looks sent. That must wait until it is. */
     deferSocketDestroy() {
         const { socket } = this.response;
         if (!socket)

@@ -1,7 +1,7 @@
 // Express shows an error only to the layers after the one that threw it, and the first of them may respond.
 const watched = new WeakSet(); // applications, and the prototypes of their layers
 /**
- * Calls `see` with each error of the application before any error handler gets it. Layers are not
+ * Calls `onError` with each error of the application before any error handler gets it. Layers are not
  * inserted, because that would shift the position of the requests that are under way.
  */
 export function watchErrors(app, onError) {

@@ -12,7 +12,7 @@ export interface Incoming {
     /** The body as JSON, if it has already been parsed. */
     json?: unknown;
 }
-/** A complete answer. */
+/** A complete response. */
 export interface Outgoing {
     status: number;
     headers: Fields;

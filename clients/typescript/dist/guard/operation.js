@@ -41,7 +41,7 @@ export function redirectTargetPath(request, response) {
         return undefined;
     }
 }
-/** Reports whether an answer only asks for the same request with or without the final slash. */
+/** Reports whether a response only asks for the same request with or without the final slash. */
 export function isTrailingSlashRedirect(request, response) {
     const to = redirectTargetPath(request, response);
     // Clients follow a 301 with GET, so a handler may send it after its effect.

@@ -23,7 +23,7 @@ const PROBLEMS = {
 const SHOWN_RECORD_FIELDS = ["status", "attempt", "version", "createdAt", "leaseExpiresAt", "expiresAt"]; // of a record
 export const tooLarge = (limit) => new Refused("request_too_large", `the body is larger than the ${limit} bytes that are guarded`);
 export const cutBody = () => new Refused("invalid_request", "the body did not arrive completely; nothing was run");
-/** Returns the answer for a request that was not run. `probed`: a retry asks about an uncertain key. */
+/** Returns the response for a request that was not run. `probed`: a retry asks about an uncertain key. */
 export function problemResponse(error, warn, probed, correlationId) {
     const refusal = error instanceof Refused ? error : error.cause instanceof Refused ? error.cause : undefined;
     let { code } = error, detail = refusal?.detail || error.message;
@@ -45,7 +45,7 @@ export function problemResponse(error, warn, probed, correlationId) {
         safeNewKey: ["idempotency_key_missing", "idempotency_key_invalid", "idempotency_cancelled"].includes(code),
         key: error.key, verdict: refusal?.verdict, retryAfterMs, correlationId,
         record: refusal?.record && Object.fromEntries(Object.entries(refusal.record).filter(([name]) => SHOWN_RECORD_FIELDS.includes(name))),
-        // Stripe's SDKs take an answer without this member for the requested object.
+        // Stripe's SDKs take a response without this member for the requested object.
         error: { type: retryable ? "api_error" : "idempotency_error", code, message: detail, status: retryable ? String(status) : undefined },
     };
     return { status, headers, body: toUtf8(JSON.stringify(body)) };

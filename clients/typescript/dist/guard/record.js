@@ -1,9 +1,9 @@
-// Answers as they are recorded. The forms are those of the gateway.
+// Responses as they are recorded. The forms are those of the gateway.
 import { toBase64, sortPairsByName, fromLatin1, fromUtf8, toSpacedBase64, toLatin1, fromSpacedBase64, toUtf8 } from "../bytes.js";
 import { rawJsonMember } from "../jsontext.js";
 import { isObject } from "../tags.js";
 import { HEADER_NAME, decodeHeaderAsUtf8, header, headerName, without } from "./message.js";
-/** Headers of an answer that are meant for the guard, and do not reach the caller. */
+/** Headers of a response that are meant for the guard, and do not reach the caller. */
 export const FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
 export const OMITTED_HEADER = "Onced-Response-Omitted";
 export const UNRECORDED_HEADERS = [
@@ -18,7 +18,7 @@ const BEFORE_TWO_DOTS = /(?<![\w-])[\w-]+(?=\.[\w-]+\.)/g;
 function survivesRedaction(text) {
     return text !== undefined && !SECRET.test(text) && !text.match(BEFORE_TWO_DOTS)?.some((part) => /(^|[_-])eyJ/.test(part));
 }
-/** Returns an answer in at most limit bytes of JSON, if need be without its body and headers. */
+/** Returns a response in at most limit bytes of JSON, if need be without its body and headers. */
 export function encodeResponseForRecord(response, limit) {
     for (const form of candidateResponseEncodings(response, limit)) {
         const text = JSON.stringify(form);
@@ -29,7 +29,7 @@ export function encodeResponseForRecord(response, limit) {
 }
 /** Reports whether a recorded response lacks its body. */
 export const lacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
-/** Yields the forms of an answer, the preferred one first. */
+/** Yields the forms of a response, the preferred one first. */
 function* candidateResponseEncodings({ status, headers, body, trailers }, limit) {
     const perConnection = header(headers, "Connection").split(",").map((name) => headerName(name.trim()));
     const kept = sortPairsByName(without(headers, [...UNRECORDED_HEADERS, ...perConnection]));
@@ -50,9 +50,9 @@ function* candidateResponseEncodings({ status, headers, body, trailers }, limit)
     yield head;
     yield shortHead;
 }
-/** Returns the replay of a settled record, if it has an answer. `text` returns its response as JSON. */
+/** Returns the replay of a settled record, if it has a response. `text` returns its response as JSON. */
 export function buildReplayResponse(settled, text) {
-    // A Failed that a handler threw is an answer even without a response.
+    // A Failed that a handler threw is a response even without a response.
     if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution))
         return undefined;
     const { status, headers, body } = decodeRecordedResponse(settled.response) ?? decodeResponseFromResolve(settled, text());
@@ -64,7 +64,7 @@ export function buildReplayResponse(settled, text) {
         return trailers.length ? { status, headers: kept, body, trailers } : { status, headers: kept, body };
     return { status, headers: [...without(kept, ["Content-Encoding"]), [OMITTED_HEADER, "true"]], body: new Uint8Array() };
 }
-/** Tells an answer from a body that happens to have a member `status`. */
+/** Distinguishes a response from a body that happens to have a member `status`. */
 function looksLikeHttpResponse(value, members) {
     return isObject(value) && typeof value.status === "number" && /^[2-5]\d\d$/.test(String(value.status))
         && Object.keys(value).every((name) => name === "status" || members.includes(name));
@@ -94,7 +94,7 @@ function decodeRecordedResponse(response) {
         return undefined;
     }
 }
-/** Reads what a person or a probe has given: a whole answer, or only a body. */
+/** Reads what a person or a probe has given: a whole response, or only a body. */
 function decodeResponseFromResolve({ status: verdict, errorCode = "", response }, text) {
     let status = verdict === "failed" ? Number(/^http_([45]\d\d)$/.exec(errorCode)?.[1] ?? 422) : 200, headers = [];
     if (looksLikeHttpResponse(response, ["headers", "body"])) {

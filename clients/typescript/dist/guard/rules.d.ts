@@ -4,8 +4,8 @@ import type { Probe } from "../index.js";
 export interface Rules<R> {
     /**
      * Returns who sent a request, as a value that never changes, such as a user's number.
-     * Different callers can then use the same key, and do not see each other's answers. Use
-     * "none" if there is only one caller, or if all may see each other's answers.
+     * Different callers can then use the same key, and do not see each other's responses. Use
+     * "none" if there is only one caller, or if all may see each other's responses.
      *
      * A replay does not reach the handler, so the caller must be authenticated here or before.
      */
@@ -35,14 +35,14 @@ export interface Rules<R> {
      * digest. Default: true, unless `caller` returns the value of a header that looks like a credential.
      */
     keepSentKey?: boolean | undefined;
-    /** How long an answer is replayed. */
+    /** How long a response is replayed. */
     ttl?: Duration | undefined;
-    /** How long a duplicate waits for the first answer. Default: it gets 409 at once. */
+    /** How long a duplicate waits for the first response. Default: it gets 409 at once. */
     wait?: Duration | undefined;
     /**
      * Finds out what happened to a request whose handler threw an error or died, when the request
      * is repeated. It gets the key that was sent, and `caller`: as members of the record, or in
-     * the URL. Its `response` is JSON, or an answer as in docs/gateway/start.md.
+     * the URL. Its `response` is JSON, or a response as in docs/gateway/start.md.
      */
     probe?: Probe | undefined;
     /** How long a key stays claimed if the program dies. Default: 40 s. */

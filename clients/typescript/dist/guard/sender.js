@@ -6,7 +6,7 @@ import { messageOf } from "../warnings.js";
 import { decodeHeaderAsUtf8 } from "./message.js";
 const MAX_FORMER_KEYS = 4;
 /**
- * Returns the readings of the key's header, plain or in quotes. The first names new
+ * Returns the decodings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
 export function parseKeyHeader(name, lines) {

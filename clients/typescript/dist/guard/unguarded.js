@@ -14,7 +14,7 @@ export function warnIfUnguardedHasKey({ method, path, headers }, keyHeader, meth
         warnOfIgnoredIdempotencyKey({ method, path }, `header ${shown}`, remedy, warn);
     }
 }
-/** Warns once for each route and place of a key. */
+/** Warns once for each route and location of a key. */
 export function warnOfIgnoredIdempotencyKey({ method, path }, location, remedy, warn) {
     warn(`${method} ${path.slice(0, 200)} has the ${location} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${location} ${routeOf(path)}`);
 }

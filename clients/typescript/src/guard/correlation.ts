@@ -5,7 +5,7 @@ import { CORRELATION_HEADER, Fields, headerValues } from "./message.js";
 
 const ID_HEADERS = [CORRELATION_HEADER, "X-Request-Id"];
 const CREDENTIAL_HEADER = /auth|token|key|secret|password|credential|jwt|assertion|oidc|cert|sess|sid|cookie/i;
-const MIN_MATCH_LENGTH = 8; // characters from which one text is not in another by chance
+const MIN_MATCH_LENGTH = 8; // characters; a shorter text may be part of another by chance
 
 /** Reports whether a caller function seems to have taken an identity from this value of a header. */
 function headerRevealsIdentity(value: string, identity: string): boolean {

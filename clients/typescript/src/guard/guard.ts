@@ -23,11 +23,11 @@ import { HttpStatusRules } from "./statuses.js";
 import { findKeyLikeFieldInBody, findKeyLikeFieldInText } from "./stray.js";
 import { warnIfUnguardedHasKey, warnOfIgnoredIdempotencyKey } from "./unguarded.js";
 
-const DECISION_TIMEOUT = 3000; // ms for a claim, and for recording an answer
+const DECISION_TIMEOUT = 3000; // ms for a claim, and for recording a response
 const DEFAULT_LEASE = "40s";
 const RECORD_HEADER = "Onced-Record";
 
-/** The headers to add to the handler's answer, or the answer if the handler did not run. */
+/** The headers to add to the handler's response, or the response if the handler did not run. */
 export type Served = { first: Fields } | { answer: Outgoing };
 
 /** Answers each request with a key once. */
@@ -81,7 +81,7 @@ export class Guard<R> {
     if (field) warnOfIgnoredIdempotencyKey(request, `field ${field}`, remedy, this.warn);
   }
 
-  /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
+  /** Returns the response for the refusal of a request with these headers. Any other error is thrown on. */
   refuse(error: unknown, headers: Fields = []): { answer: Outgoing } {
     return { answer: this.refusalResponse(error, readOrCreateCorrelationId(headers, this.keyHeader)) };
   }
@@ -92,8 +92,8 @@ export class Guard<R> {
   }
 
   /**
-   * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
-   * handle was called, its answer goes to the caller with the headers in `first`.
+   * Answers a request: with handle if it is the first, otherwise with the recorded response. If
+   * handle was called, its response goes to the caller with the headers in `first`.
    */
   serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served> {
     return traceCall(this.cluster.nodes.namespace, undefined, (span) => this.claimRunAndRespond(request, of, handle, span));
@@ -174,7 +174,7 @@ export class Guard<R> {
     return { keyDecodings, identity };
   }
 
-  /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
+  /** Returns a Run if the handler must run, otherwise the recorded response. Throws refusals. */
   private async claimOrReplay(request: Incoming, of: R, { keyDecodings, identity }: KeyAndCaller, correlationId: string, span?: CallSpan): Promise<Run | Outgoing> {
     const { rules } = this, keepSentKey = rules.keepSentKey ?? !identityLooksLikeCredential(identity, request.headers, this.keyHeader);
     const call = {

@@ -45,18 +45,18 @@ export function setFields(response: NodeResponse, fields: Fields): void {
 }
 
 /**
- * Holds an answer back until it is recorded. To the framework it looks as if it were being sent,
+ * Holds a response back until it is recorded. To the framework it looks as if it were being sent,
  * and once it is complete nothing changes it.
  */
 export class Held {
-  /** The complete answer. */
+  /** The complete response. */
   readonly answer: Promise<Outgoing>;
   private resolve!: (answer: Outgoing) => void;
   private reject!: (error: unknown) => void;
   private head?: { status: number; message: string; headers: Fields };
   private readonly chunks: Uint8Array[] = [];
   private size = 0;
-  private body?: Uint8Array; // set when the answer is complete
+  private body?: Uint8Array; // set when the response is complete
   private ended = false;
   private released = false;
   private readonly originalWrite: Method;
@@ -90,7 +90,7 @@ export class Held {
       const set = response[name];
       this.overrideResponseMethod(name, (...args) => {
         if (!this.head) return set.apply(response, args);
-        if (this.body) return response; // an error could end the process before the answer is recorded
+        if (this.body) return response; // an error could end the process before the response is recorded
         throw Object.assign(new Error("Cannot set headers after they are sent to the client"), { code: "ERR_HTTP_HEADERS_SENT" });
       });
     }
@@ -115,12 +115,12 @@ export class Held {
     return this.head !== undefined;
   }
 
-  /** Says that the answer will not be completed. This does nothing if it is. */
+  /** Says that the response will not be completed. This does nothing if it is. */
   fail(error: unknown): void {
     this.reject(error);
   }
 
-  /** Sends the complete answer, with more headers. */
+  /** Sends the complete response, with more headers. */
   release(more: Fields): void {
     const { response, head, body } = this;
     this.restoreOriginalResponse();
@@ -134,7 +134,7 @@ export class Held {
     }
   }
 
-  /** Closes the connection, so that the caller notices that the answer is incomplete. */
+  /** Closes the connection, so that the caller notices that the response is incomplete. */
   abort(): void {
     this.response.destroy();
     this.restoreOriginalResponse();
@@ -193,7 +193,7 @@ export class Held {
     this.resolve(trailerFields && trailers ? { status, headers: [...without(headers, trailers), ...trailerFields], body: this.body, trailers } : { status, headers, body: this.body });
   }
 
-  /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
+  /** After an error, Express closes the connection of a response that looks sent. That must wait until it is. */
   private deferSocketDestroy(): void {
     const { socket } = this.response;
     if (!socket) return;

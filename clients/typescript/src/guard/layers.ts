@@ -18,7 +18,7 @@ export interface Application {
 const watched = new WeakSet<object>(); // applications, and the prototypes of their layers
 
 /**
- * Calls `see` with each error of the application before any error handler gets it. Layers are not
+ * Calls `onError` with each error of the application before any error handler gets it. Layers are not
  * inserted, because that would shift the position of the requests that are under way.
  */
 export function watchErrors(app: Application | undefined, onError: (error: unknown, request: object) => void): void {

@@ -16,7 +16,7 @@ export interface Incoming {
   json?: unknown;
 }
 
-/** A complete answer. */
+/** A complete response. */
 export interface Outgoing {
   status: number;
   headers: Fields;

@@ -45,7 +45,7 @@ export function redirectTargetPath(request: Incoming, response: Outgoing): strin
   }
 }
 
-/** Reports whether an answer only asks for the same request with or without the final slash. */
+/** Reports whether a response only asks for the same request with or without the final slash. */
 export function isTrailingSlashRedirect(request: Incoming, response: Outgoing): boolean {
   const to = redirectTargetPath(request, response);
   // Clients follow a 301 with GET, so a handler may send it after its effect.

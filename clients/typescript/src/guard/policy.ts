@@ -10,7 +10,7 @@ export interface Policy {
   callerRule: string;
   epoch?: number;
   formerRules: string[];
-  /** The bytes of a recorded answer. */
+  /** The bytes of a recorded response. */
   maxResponseBytes: number;
   /** A key whose lease has ended runs again. */
   rerunsOnLeaseExpiry: boolean;

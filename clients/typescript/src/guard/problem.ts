@@ -28,7 +28,7 @@ export const tooLarge = (limit: number): Refused => new Refused("request_too_lar
 
 export const cutBody = (): Refused => new Refused("invalid_request", "the body did not arrive completely; nothing was run");
 
-/** Returns the answer for a request that was not run. `probed`: a retry asks about an uncertain key. */
+/** Returns the response for a request that was not run. `probed`: a retry asks about an uncertain key. */
 export function problemResponse(error: OncedError, warn: Warn, probed: boolean, correlationId: string): Outgoing {
   const refusal = error instanceof Refused ? error : error.cause instanceof Refused ? error.cause : undefined;
   let { code } = error, detail = refusal?.detail || error.message;
@@ -48,7 +48,7 @@ export function problemResponse(error: OncedError, warn: Warn, probed: boolean, 
     safeNewKey: ["idempotency_key_missing", "idempotency_key_invalid", "idempotency_cancelled"].includes(code),
     key: error.key, verdict: refusal?.verdict, retryAfterMs, correlationId,
     record: refusal?.record && Object.fromEntries(Object.entries(refusal.record).filter(([name]) => SHOWN_RECORD_FIELDS.includes(name))),
-    // Stripe's SDKs take an answer without this member for the requested object.
+    // Stripe's SDKs take a response without this member for the requested object.
     error: { type: retryable ? "api_error" : "idempotency_error", code, message: detail, status: retryable ? String(status) : undefined },
   };
   return { status, headers, body: toUtf8(JSON.stringify(body)) };

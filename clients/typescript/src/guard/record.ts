@@ -1,11 +1,11 @@
-// Answers as they are recorded. The forms are those of the gateway.
+// Responses as they are recorded. The forms are those of the gateway.
 import { toBase64, sortPairsByName, fromLatin1, fromUtf8, toSpacedBase64, toLatin1, fromSpacedBase64, toUtf8 } from "../bytes.js";
 import { rawJsonMember } from "../jsontext.js";
 import { Members, isObject } from "../tags.js";
 import type { KeyRecord } from "../types.js";
 import { Fields, HEADER_NAME, Outgoing, decodeHeaderAsUtf8, header, headerName, without } from "./message.js";
 
-/** Headers of an answer that are meant for the guard, and do not reach the caller. */
+/** Headers of a response that are meant for the guard, and do not reach the caller. */
 export const FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
 export const OMITTED_HEADER = "Onced-Response-Omitted";
 export const UNRECORDED_HEADERS = [ // headers that belong to one connection, one caller or one moment
@@ -22,7 +22,7 @@ function survivesRedaction(text: string | undefined): boolean {
   return text !== undefined && !SECRET.test(text) && !text.match(BEFORE_TWO_DOTS)?.some((part) => /(^|[_-])eyJ/.test(part));
 }
 
-/** Returns an answer in at most limit bytes of JSON, if need be without its body and headers. */
+/** Returns a response in at most limit bytes of JSON, if need be without its body and headers. */
 export function encodeResponseForRecord(response: Outgoing, limit: number): Members {
   for (const form of candidateResponseEncodings(response, limit)) {
     const text = JSON.stringify(form);
@@ -34,7 +34,7 @@ export function encodeResponseForRecord(response: Outgoing, limit: number): Memb
 /** Reports whether a recorded response lacks its body. */
 export const lacksBody = (recorded: Members): boolean => !("body" in recorded || "bodyBase64" in recorded);
 
-/** Yields the forms of an answer, the preferred one first. */
+/** Yields the forms of a response, the preferred one first. */
 function* candidateResponseEncodings({ status, headers, body, trailers }: Outgoing, limit: number): Generator<Members> {
   const perConnection = header(headers, "Connection").split(",").map((name) => headerName(name.trim()));
   const kept = sortPairsByName(without(headers, [...UNRECORDED_HEADERS, ...perConnection]));
@@ -53,9 +53,9 @@ function* candidateResponseEncodings({ status, headers, body, trailers }: Outgoi
   yield shortHead;
 }
 
-/** Returns the replay of a settled record, if it has an answer. `text` returns its response as JSON. */
+/** Returns the replay of a settled record, if it has a response. `text` returns its response as JSON. */
 export function buildReplayResponse(settled: KeyRecord, text: () => string): Outgoing | undefined {
-  // A Failed that a handler threw is an answer even without a response.
+  // A Failed that a handler threw is a response even without a response.
   if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution)) return undefined;
   const { status, headers, body } = decodeRecordedResponse(settled.response) ?? decodeResponseFromResolve(settled, text());
   const valid = headers.filter(([name, value]) => HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
@@ -68,7 +68,7 @@ export function buildReplayResponse(settled: KeyRecord, text: () => string): Out
 
 type StoredResponse = Omit<Outgoing, "body"> & { body?: Uint8Array };
 
-/** Tells an answer from a body that happens to have a member `status`. */
+/** Distinguishes a response from a body that happens to have a member `status`. */
 function looksLikeHttpResponse(value: unknown, members: string[]): value is Members & { status: number } {
   return isObject(value) && typeof value.status === "number" && /^[2-5]\d\d$/.test(String(value.status))
     && Object.keys(value).every((name) => name === "status" || members.includes(name));
@@ -97,7 +97,7 @@ function decodeRecordedResponse(response: unknown): StoredResponse | undefined {
   }
 }
 
-/** Reads what a person or a probe has given: a whole answer, or only a body. */
+/** Reads what a person or a probe has given: a whole response, or only a body. */
 function decodeResponseFromResolve({ status: verdict, errorCode = "", response }: KeyRecord, text: string): StoredResponse {
   let status = verdict === "failed" ? Number(/^http_([45]\d\d)$/.exec(errorCode)?.[1] ?? 422) : 200, headers: Fields = [];
   if (looksLikeHttpResponse(response, ["headers", "body"])) {

@@ -21,11 +21,11 @@ export const runOfRequest = (request: unknown): Run | undefined => runsByRequest
 /** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
 export const attemptOf = (request: object): Attempt | undefined => runOfRequest(request)?.hold.attempt;
 
-/** A request that has its claim. It decides what the handler's answer means for the key. */
+/** A request that has its claim. It decides what the handler's response means for the key. */
 export class Run {
   /** Request headers that the handler must see changed, or not at all. */
   readonly changes = new Map<string, string | undefined>();
-  /** An error that left the handler, and that the framework made an answer of. */
+  /** An error that left the handler, and that the framework made a response of. */
   thrown?: unknown;
   /** An error that left the handler, and that is not one of the framework's HTTP errors. */
   private escapedError?: unknown;
@@ -52,12 +52,12 @@ export class Run {
     if (!isVerdict(error)) this.escapedError ??= error;
   }
 
-  /** Says that the caller has gone, and the answer may never end. */
+  /** Says that the caller has gone, and the response may never end. */
   hungUp(): void {
     if (!this.policy.rerunsOnLeaseExpiry) this.hold.abandon(); // otherwise a retry could run beside the handler
   }
 
-  /** Records what an answer stands for, and returns the headers that say so. */
+  /** Records what a response stands for, and returns the headers that say so. */
   async answered(response: Outgoing): Promise<Fields> {
     const { attempt } = this.hold;
     this.applyTtlHeader(header(response.headers, "Onced-Ttl"));
@@ -109,7 +109,7 @@ export class Run {
     return outcome;
   }
 
-  /** Returns undefined if the answer commits, otherwise the error that it stands for. */
+  /** Returns undefined if the response commits, otherwise the error that it stands for. */
   private errorForResponse(response: Outgoing, recorded: unknown): Error | undefined {
     const { status, headers } = response, { thrown } = this;
     const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;

@@ -18,7 +18,7 @@ export function warnIfUnguardedHasKey({ method, path, headers }: Omit<Incoming, 
   }
 }
 
-/** Warns once for each route and place of a key. */
+/** Warns once for each route and location of a key. */
 export function warnOfIgnoredIdempotencyKey({ method, path }: Pick<Incoming, "method" | "path">, location: string, remedy: string, warn: Warn): void {
   warn(`${method} ${path.slice(0, 200)} has the ${location} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${location} ${routeOf(path)}`);
 }

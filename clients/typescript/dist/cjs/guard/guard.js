@@ -22,7 +22,7 @@ const sessions_js_1 = require("./sessions.js");
 const statuses_js_1 = require("./statuses.js");
 const stray_js_1 = require("./stray.js");
 const unguarded_js_1 = require("./unguarded.js");
-const DECISION_TIMEOUT = 3000; // ms for a claim, and for recording an answer
+const DECISION_TIMEOUT = 3000; // ms for a claim, and for recording a response
 const DEFAULT_LEASE = "40s";
 const RECORD_HEADER = "Onced-Record";
 /** Answers each request with a key once. */
@@ -74,7 +74,7 @@ class Guard {
         if (field)
             (0, unguarded_js_1.warnOfIgnoredIdempotencyKey)(request, `field ${field}`, remedy, this.warn);
     }
-    /** Returns the answer for the refusal of a request with these headers. Any other error is thrown on. */
+    /** Returns the response for the refusal of a request with these headers. Any other error is thrown on. */
     refuse(error, headers = []) {
         return { answer: this.refusalResponse(error, (0, correlation_js_1.readOrCreateCorrelationId)(headers, this.keyHeader)) };
     }
@@ -84,8 +84,8 @@ class Guard {
         return (0, problem_js_1.problemResponse)(error, this.cluster.warn, Boolean(this.rules.probe), correlationId);
     }
     /**
-     * Answers a request: with handle if it is the first, otherwise with the recorded answer. If
-     * handle was called, its answer goes to the caller with the headers in `first`.
+     * Answers a request: with handle if it is the first, otherwise with the recorded response. If
+     * handle was called, its response goes to the caller with the headers in `first`.
      */
     serve(request, of, handle) {
         return (0, span_js_1.traceCall)(this.cluster.nodes.namespace, undefined, (span) => this.claimRunAndRespond(request, of, handle, span));
@@ -171,7 +171,7 @@ class Guard {
         const identity = caller === "none" ? "" : await (0, sender_js_1.requireCallerIdentity)(() => caller.call(rules, of), this.cluster.warn);
         return { keyDecodings, identity };
     }
-    /** Returns a Run if the handler must run, otherwise the recorded answer. Throws refusals. */
+    /** Returns a Run if the handler must run, otherwise the recorded response. Throws refusals. */
     async claimOrReplay(request, of, { keyDecodings, identity }, correlationId, span) {
         const { rules } = this, keepSentKey = rules.keepSentKey ?? !(0, correlation_js_1.identityLooksLikeCredential)(identity, request.headers, this.keyHeader);
         const call = {

@@ -28,7 +28,7 @@ function setFields(response, fields) {
     }
 }
 /**
- * Holds an answer back until it is recorded. To the framework it looks as if it were being sent,
+ * Holds a response back until it is recorded. To the framework it looks as if it were being sent,
  * and once it is complete nothing changes it.
  */
 class Held {
@@ -69,7 +69,7 @@ class Held {
                 if (!this.head)
                     return set.apply(response, args);
                 if (this.body)
-                    return response; // an error could end the process before the answer is recorded
+                    return response; // an error could end the process before the response is recorded
                 throw Object.assign(new Error("Cannot set headers after they are sent to the client"), { code: "ERR_HTTP_HEADERS_SENT" });
             });
         }
@@ -89,11 +89,11 @@ class Held {
     get begun() {
         return this.head !== undefined;
     }
-    /** Says that the answer will not be completed. This does nothing if it is. */
+    /** Says that the response will not be completed. This does nothing if it is. */
     fail(error) {
         this.reject(error);
     }
-    /** Sends the complete answer, with more headers. */
+    /** Sends the complete response, with more headers. */
     release(more) {
         const { response, head, body } = this;
         this.restoreOriginalResponse();
@@ -108,7 +108,7 @@ class Held {
             this.afterRelease?.();
         }
     }
-    /** Closes the connection, so that the caller notices that the answer is incomplete. */
+    /** Closes the connection, so that the caller notices that the response is incomplete. */
     abort() {
         this.response.destroy();
         this.restoreOriginalResponse();
@@ -173,7 +173,7 @@ class Held {
         const trailerFields = (0, message_js_1.declaredLength)(headers) === undefined ? trailersOf(this.response) : undefined, trailers = trailerFields && [...new Set(trailerFields.map(([name]) => name))];
         this.resolve(trailerFields && trailers ? { status, headers: [...(0, message_js_1.without)(headers, trailers), ...trailerFields], body: this.body, trailers } : { status, headers, body: this.body });
     }
-    /** After an error, Express closes the connection of an answer that looks sent. That must wait until it is. */
+    /** After an error, Express closes the connection of a response that looks sent. That must wait until it is. */
     deferSocketDestroy() {
         const { socket } = this.response;
         if (!socket)

@@ -11,7 +11,7 @@ export interface Application {
     use?(handler: ErrorHandler): unknown;
 }
 /**
- * Calls `see` with each error of the application before any error handler gets it. Layers are not
+ * Calls `onError` with each error of the application before any error handler gets it. Layers are not
  * inserted, because that would shift the position of the requests that are under way.
  */
 export declare function watchErrors(app: Application | undefined, onError: (error: unknown, request: object) => void): void;

@@ -5,7 +5,7 @@ exports.watchErrors = watchErrors;
 exports.isHttpError = isHttpError;
 const watched = new WeakSet(); // applications, and the prototypes of their layers
 /**
- * Calls `see` with each error of the application before any error handler gets it. Layers are not
+ * Calls `onError` with each error of the application before any error handler gets it. Layers are not
  * inserted, because that would shift the position of the requests that are under way.
  */
 function watchErrors(app, onError) {

@@ -29,7 +29,7 @@ const tooLarge = (limit) => new errors_js_1.Refused("request_too_large", `the bo
 exports.tooLarge = tooLarge;
 const cutBody = () => new errors_js_1.Refused("invalid_request", "the body did not arrive completely; nothing was run");
 exports.cutBody = cutBody;
-/** Returns the answer for a request that was not run. `probed`: a retry asks about an uncertain key. */
+/** Returns the response for a request that was not run. `probed`: a retry asks about an uncertain key. */
 function problemResponse(error, warn, probed, correlationId) {
     const refusal = error instanceof errors_js_1.Refused ? error : error.cause instanceof errors_js_1.Refused ? error.cause : undefined;
     let { code } = error, detail = refusal?.detail || error.message;
@@ -51,7 +51,7 @@ function problemResponse(error, warn, probed, correlationId) {
         safeNewKey: ["idempotency_key_missing", "idempotency_key_invalid", "idempotency_cancelled"].includes(code),
         key: error.key, verdict: refusal?.verdict, retryAfterMs, correlationId,
         record: refusal?.record && Object.fromEntries(Object.entries(refusal.record).filter(([name]) => SHOWN_RECORD_FIELDS.includes(name))),
-        // Stripe's SDKs take an answer without this member for the requested object.
+        // Stripe's SDKs take a response without this member for the requested object.
         error: { type: retryable ? "api_error" : "idempotency_error", code, message: detail, status: retryable ? String(status) : undefined },
     };
     return { status, headers, body: (0, bytes_js_1.toUtf8)(JSON.stringify(body)) };

@@ -3,12 +3,12 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.lacksBody = exports.UNRECORDED_HEADERS = exports.OMITTED_HEADER = exports.FOR_THE_GUARD = void 0;
 exports.encodeResponseForRecord = encodeResponseForRecord;
 exports.buildReplayResponse = buildReplayResponse;
-// Answers as they are recorded. The forms are those of the gateway.
+// Responses as they are recorded. The forms are those of the gateway.
 const bytes_js_1 = require("../bytes.js");
 const jsontext_js_1 = require("../jsontext.js");
 const tags_js_1 = require("../tags.js");
 const message_js_1 = require("./message.js");
-/** Headers of an answer that are meant for the guard, and do not reach the caller. */
+/** Headers of a response that are meant for the guard, and do not reach the caller. */
 exports.FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
 exports.OMITTED_HEADER = "Onced-Response-Omitted";
 exports.UNRECORDED_HEADERS = [
@@ -23,7 +23,7 @@ const BEFORE_TWO_DOTS = /(?<![\w-])[\w-]+(?=\.[\w-]+\.)/g;
 function survivesRedaction(text) {
     return text !== undefined && !SECRET.test(text) && !text.match(BEFORE_TWO_DOTS)?.some((part) => /(^|[_-])eyJ/.test(part));
 }
-/** Returns an answer in at most limit bytes of JSON, if need be without its body and headers. */
+/** Returns a response in at most limit bytes of JSON, if need be without its body and headers. */
 function encodeResponseForRecord(response, limit) {
     for (const form of candidateResponseEncodings(response, limit)) {
         const text = JSON.stringify(form);
@@ -35,7 +35,7 @@ function encodeResponseForRecord(response, limit) {
 /** Reports whether a recorded response lacks its body. */
 const lacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
 exports.lacksBody = lacksBody;
-/** Yields the forms of an answer, the preferred one first. */
+/** Yields the forms of a response, the preferred one first. */
 function* candidateResponseEncodings({ status, headers, body, trailers }, limit) {
     const perConnection = (0, message_js_1.header)(headers, "Connection").split(",").map((name) => (0, message_js_1.headerName)(name.trim()));
     const kept = (0, bytes_js_1.sortPairsByName)((0, message_js_1.without)(headers, [...exports.UNRECORDED_HEADERS, ...perConnection]));
@@ -56,9 +56,9 @@ function* candidateResponseEncodings({ status, headers, body, trailers }, limit)
     yield head;
     yield shortHead;
 }
-/** Returns the replay of a settled record, if it has an answer. `text` returns its response as JSON. */
+/** Returns the replay of a settled record, if it has a response. `text` returns its response as JSON. */
 function buildReplayResponse(settled, text) {
-    // A Failed that a handler threw is an answer even without a response.
+    // A Failed that a handler threw is a response even without a response.
     if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution))
         return undefined;
     const { status, headers, body } = decodeRecordedResponse(settled.response) ?? decodeResponseFromResolve(settled, text());
@@ -70,7 +70,7 @@ function buildReplayResponse(settled, text) {
         return trailers.length ? { status, headers: kept, body, trailers } : { status, headers: kept, body };
     return { status, headers: [...(0, message_js_1.without)(kept, ["Content-Encoding"]), [exports.OMITTED_HEADER, "true"]], body: new Uint8Array() };
 }
-/** Tells an answer from a body that happens to have a member `status`. */
+/** Distinguishes a response from a body that happens to have a member `status`. */
 function looksLikeHttpResponse(value, members) {
     return (0, tags_js_1.isObject)(value) && typeof value.status === "number" && /^[2-5]\d\d$/.test(String(value.status))
         && Object.keys(value).every((name) => name === "status" || members.includes(name));
@@ -100,7 +100,7 @@ function decodeRecordedResponse(response) {
         return undefined;
     }
 }
-/** Reads what a person or a probe has given: a whole answer, or only a body. */
+/** Reads what a person or a probe has given: a whole response, or only a body. */
 function decodeResponseFromResolve({ status: verdict, errorCode = "", response }, text) {
     let status = verdict === "failed" ? Number(/^http_([45]\d\d)$/.exec(errorCode)?.[1] ?? 422) : 200, headers = [];
     if (looksLikeHttpResponse(response, ["headers", "body"])) {

@@ -9,7 +9,7 @@ import type { HttpStatusRules } from "./statuses.js";
 export declare const runOfRequest: (request: unknown) => Run | undefined;
 /** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
 export declare const attemptOf: (request: object) => Attempt | undefined;
-/** A request that has its claim. It decides what the handler's answer means for the key. */
+/** A request that has its claim. It decides what the handler's response means for the key. */
 export declare class Run {
     readonly guard: {
         readonly statuses: HttpStatusRules;
@@ -21,7 +21,7 @@ export declare class Run {
     private readonly request;
     /** Request headers that the handler must see changed, or not at all. */
     readonly changes: Map<string, string | undefined>;
-    /** An error that left the handler, and that the framework made an answer of. */
+    /** An error that left the handler, and that the framework made a response of. */
     thrown?: unknown;
     /** An error that left the handler, and that is not one of the framework's HTTP errors. */
     private escapedError?;
@@ -43,9 +43,9 @@ export declare class Run {
     attach(request: unknown): void;
     /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */
     noteEscape(error: unknown): void;
-    /** Says that the caller has gone, and the answer may never end. */
+    /** Says that the caller has gone, and the response may never end. */
     hungUp(): void;
-    /** Records what an answer stands for, and returns the headers that say so. */
+    /** Records what a response stands for, and returns the headers that say so. */
     answered(response: Outgoing): Promise<Fields>;
     /** Warns if the first caller gets a cookie that a replay will lack. */
     warnOfCookies(headers: Fields): void;
@@ -53,7 +53,7 @@ export declare class Run {
     /** Records what an error stands for, and returns the outcome. */
     failed(error: unknown): Promise<string>;
     private settleOrRetryInBackground;
-    /** Returns undefined if the answer commits, otherwise the error that it stands for. */
+    /** Returns undefined if the response commits, otherwise the error that it stands for. */
     private errorForResponse;
     private isBodyTruncated;
     /** Says what came back, for the record of an uncertain key. */

@@ -16,7 +16,7 @@ exports.runOfRequest = runOfRequest;
 /** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
 const attemptOf = (request) => (0, exports.runOfRequest)(request)?.hold.attempt;
 exports.attemptOf = attemptOf;
-/** A request that has its claim. It decides what the handler's answer means for the key. */
+/** A request that has its claim. It decides what the handler's response means for the key. */
 class Run {
     constructor(guard, cluster, hold, policy, request) {
         this.guard = guard;
@@ -45,12 +45,12 @@ class Run {
         if (!(0, errors_js_1.isVerdict)(error))
             this.escapedError ??= error;
     }
-    /** Says that the caller has gone, and the answer may never end. */
+    /** Says that the caller has gone, and the response may never end. */
     hungUp() {
         if (!this.policy.rerunsOnLeaseExpiry)
             this.hold.abandon(); // otherwise a retry could run beside the handler
     }
-    /** Records what an answer stands for, and returns the headers that say so. */
+    /** Records what a response stands for, and returns the headers that say so. */
     async answered(response) {
         const { attempt } = this.hold;
         this.applyTtlHeader((0, message_js_1.header)(response.headers, "Onced-Ttl"));
@@ -103,7 +103,7 @@ class Run {
         }
         return outcome;
     }
-    /** Returns undefined if the answer commits, otherwise the error that it stands for. */
+    /** Returns undefined if the response commits, otherwise the error that it stands for. */
     errorForResponse(response, recorded) {
         const { status, headers } = response, { thrown } = this;
         const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;

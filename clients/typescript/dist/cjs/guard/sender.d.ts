@@ -1,12 +1,12 @@
 import { Warn } from "../warnings.js";
 import type { Policy } from "./policy.js";
-/** The readings of a request's key, and its caller's identity, which is empty if there is one caller alone. */
+/** The decodings of a request's key, and its caller's identity, which is empty if there is one caller alone. */
 export interface KeyAndCaller {
     keyDecodings: string[];
     identity: string;
 }
 /**
- * Returns the readings of the key's header, plain or in quotes. The first names new
+ * Returns the decodings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
 export declare function parseKeyHeader(name: string, lines: string[]): string[];

@@ -11,7 +11,7 @@ const warnings_js_1 = require("../warnings.js");
 const message_js_1 = require("./message.js");
 const MAX_FORMER_KEYS = 4;
 /**
- * Returns the readings of the key's header, plain or in quotes. The first names new
+ * Returns the decodings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
 function parseKeyHeader(name, lines) {

@@ -2,5 +2,5 @@ import type { Warn } from "../warnings.js";
 import type { Incoming } from "./message.js";
 /** `methodGuarded`: the request would be guarded if it had a key in `keyHeader`. */
 export declare function warnIfUnguardedHasKey({ method, path, headers }: Omit<Incoming, "body">, keyHeader: string, methodGuarded: boolean, warn: Warn): void;
-/** Warns once for each route and place of a key. */
+/** Warns once for each route and location of a key. */
 export declare function warnOfIgnoredIdempotencyKey({ method, path }: Pick<Incoming, "method" | "path">, location: string, remedy: string, warn: Warn): void;

@@ -18,7 +18,7 @@ function warnIfUnguardedHasKey({ method, path, headers }, keyHeader, methodGuard
         warnOfIgnoredIdempotencyKey({ method, path }, `header ${shown}`, remedy, warn);
     }
 }
-/** Warns once for each route and place of a key. */
+/** Warns once for each route and location of a key. */
 function warnOfIgnoredIdempotencyKey({ method, path }, location, remedy, warn) {
     warn(`${method} ${path.slice(0, 200)} has the ${location} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${location} ${(0, operation_js_1.routeOf)(path)}`);
 }
