@@ -27,6 +27,7 @@ func checkCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			for _, reason := range report.Reasons {
 				limits.Progress("wrong: %s", reason)
 			}
@@ -37,7 +38,9 @@ func checkCommand() *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().DurationVar(&limits.Within, "within", chaos.CheckTime, "how long it may take; what it does not decide fails the check")
+
+	cmd.Flags().DurationVar(&limits.Within, "within", chaos.CheckTime,
+		"how long it may take; what it does not decide fails the check")
 	return cmd
 }
 

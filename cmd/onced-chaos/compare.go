@@ -32,17 +32,20 @@ fault that had no effect does.`,
 			if c.Rounds < 1 {
 				return usagef("--rounds %d: use 1 or more", c.Rounds)
 			}
+
 			if c.Etcd, err = exec.LookPath(c.Etcd); err != nil {
 				return usagef("--etcd: %w", err)
 			}
 			if c.Onced, err = findOnced(*onced); err != nil {
 				return err
 			}
+
 			c.Progress = progress(cmd)
 			table, faults, err := chaos.Compare(cmd.Context(), c)
 			if err != nil {
 				return err
 			}
+
 			fmt.Fprint(cmd.OutOrStdout(), table)
 			if updateDoc != "" {
 				if err := docblock.Chaos.Write(file, block, table); err != nil {
@@ -53,6 +56,7 @@ fault that had no effect does.`,
 			return nil
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&c.Etcd, "etcd", "etcd", "the etcd program")
 	f.IntVar(&c.Rounds, "rounds", 3, "how often each system gets each fault")

@@ -31,15 +31,18 @@ sentence and exit code 70, 71 or 78, or answer for every key as it did before.`,
 			if c.Binary, err = findOnced(*onced); err != nil {
 				return err
 			}
+
 			if c.Dir, err = os.MkdirTemp("", "onced-chaos-"); err != nil {
 				return err
 			}
 			defer os.RemoveAll(c.Dir)
+
 			c.Progress = progress(cmd)
 			report, err := chaos.DamageRun(cmd.Context(), c)
 			if err != nil {
 				return err
 			}
+
 			for _, w := range report.Wrong {
 				c.Progress("wrong: %s", w)
 			}
@@ -49,6 +52,7 @@ sentence and exit code 70, 71 or 78, or answer for every key as it did before.`,
 			if !report.Pass() {
 				c.Progress("again: onced-chaos damage --times %d --seed %d", c.Times, c.Seed)
 			}
+
 			fmt.Fprintln(cmd.OutOrStdout(), report.Verdict())
 			if !report.Pass() {
 				return errFailed
@@ -56,6 +60,7 @@ sentence and exit code 70, 71 or 78, or answer for every key as it did before.`,
 			return nil
 		},
 	}
+
 	cmd.Flags().IntVar(&c.Times, "times", 100, "data directories to damage")
 	cmd.Flags().Uint64Var(&c.Seed, "seed", 0, "of the damage (default: any)")
 	addFormerFlags(cmd, nil)

@@ -1,5 +1,5 @@
 // Command onced-chaos runs fault-injection tests on a local cluster: it starts
-// real onced nodes, lets clients and faults at them, and checks every answer.
+// real onced nodes, runs clients and faults against them, and checks every response.
 package main
 
 import (
@@ -56,14 +56,18 @@ program, or else the one in PATH.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
+
 	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
+
 	onced := root.PersistentFlags().String("onced", "", "the onced program to test (default: beside this program, or in PATH)")
-	root.AddCommand(runCommand(onced), matrixCommand(onced), compareCommand(onced), damageCommand(onced), faultsCommand(), checkCommand(), ledgerCommand(), callersCommand(), summaryCommand())
+	root.AddCommand(runCommand(onced), matrixCommand(onced), compareCommand(onced), damageCommand(onced),
+		faultsCommand(), checkCommand(), ledgerCommand(), callersCommand(), summaryCommand())
 	cmdline.AcceptDays(root)
+
 	cmd, err := root.ExecuteContextC(ctx)
 	_, misuse := errors.AsType[usageError](err)
 	switch {
@@ -74,7 +78,7 @@ program, or else the one in PATH.`,
 	case errors.Is(err, chaos.ErrInterrupted) || ctx.Err() != nil:
 		fmt.Fprintf(stderr, "onced-chaos: %v\n", err)
 		return exitInterrupted
-	case misuse || cmd == root: // cobra's own, of a command that does not exist
+	case misuse || cmd == root: // an error at the root is cobra's, for an unknown command
 		fmt.Fprintf(stderr, "onced-chaos: %v\n  see: %s --help\n", err, cmd.CommandPath())
 		return exitUsage
 	}
@@ -82,7 +86,7 @@ program, or else the one in PATH.`,
 	return exitFailed
 }
 
-// progress returns what prints a line for people.
+// progress returns a function that prints a line to stderr.
 func progress(cmd *cobra.Command) func(format string, args ...any) {
 	return func(format string, args ...any) { fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...) }
 }
@@ -104,7 +108,8 @@ func findOnced(named string) (string, error) {
 	}
 	path, err := exec.LookPath("onced")
 	if err != nil {
-		return "", usagef("there is no onced program beside this one or in PATH: build it (go build ./cmd/onced) and name it with --onced")
+		return "", usagef(
+			"there is no onced program beside this one or in PATH: build it (go build ./cmd/onced) and name it with --onced")
 	}
 	return filepath.Abs(path)
 }
@@ -128,7 +133,7 @@ func faultsCommand() *cobra.Command {
 	}
 }
 
-// noArgs is cobra.NoArgs as a mistake in the command line.
+// noArgs is like cobra.NoArgs, but returns a usageError.
 func noArgs(_ *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return usagef("unexpected: %s", strings.Join(args, " "))

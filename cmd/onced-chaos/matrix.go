@@ -42,12 +42,14 @@ run. It needs Linux and root. A cell that fails keeps its directory.`,
 			if err := o.check(patterns); err != nil {
 				return err
 			}
+
 			if o.list {
 				for _, c := range o.Cells {
 					fmt.Fprintln(cmd.OutOrStdout(), c.Name())
 				}
 				return nil
 			}
+
 			if o.Binary, err = findOnced(*onced); err != nil {
 				return err
 			}
@@ -58,6 +60,7 @@ run. It needs Linux and root. A cell that fails keeps its directory.`,
 			return o.run(cmd)
 		},
 	}
+
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.BoolVar(&o.list, "list", false, "print the names of the cells, and run none")
@@ -107,7 +110,8 @@ func (o *matrixOptions) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	if failed := report.Failed(); len(failed) > 0 {
-		o.Progress("kept: %s\nagain: onced-chaos matrix%s --seed %d %s", o.Dir, o.Surge.Flags(), o.Seed, strings.Join(failed, " "))
+		o.Progress("kept: %s\nagain: onced-chaos matrix%s --seed %d %s",
+			o.Dir, o.Surge.Flags(), o.Seed, strings.Join(failed, " "))
 		fmt.Fprintln(cmd.OutOrStdout(), report.Verdict())
 		return errFailed
 	}

@@ -49,6 +49,7 @@ func runCommand(onced *string) *cobra.Command {
 			if err := o.check(); err != nil {
 				return err
 			}
+
 			if o.Binary, err = findOnced(*onced); err != nil {
 				return err
 			}
@@ -58,37 +59,48 @@ func runCommand(onced *string) *cobra.Command {
 			if err := o.findPrograms(); err != nil {
 				return err
 			}
+
 			o.Progress, o.onced = progress(cmd), *onced
 			return o.run(cmd)
 		},
 	}
+
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.IntVar(&o.Nodes, "nodes", 3, "nodes to run, 1 to 9")
 	f.DurationVar(&o.For, "for", time.Minute, "how long load and faults go on")
 	f.IntVar(&o.AtLeast, "at-least", 0, "faults to inject, however long it takes")
-	f.BoolVar(&o.KillBothRoles, "kill-both-roles", false, "kill the leader and a follower among the first faults, however long it takes")
-	f.StringVar(&o.faults, "faults", "basic", "faults to inject, by name, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands, archive (see: onced-chaos faults)")
+	f.BoolVar(&o.KillBothRoles, "kill-both-roles", false,
+		"kill the leader and a follower among the first faults, however long it takes")
+	f.StringVar(&o.faults, "faults", "basic",
+		"faults to inject, by name, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands, archive (see: onced-chaos faults)")
 	f.StringVar(&o.Workload, "workload", chaos.OrderOnce, "what clients do: "+strings.Join(chaos.Workloads, " or "))
 	f.IntVar(&o.Clients, "clients", 24, "clients at work at once")
-	f.DurationVar(&o.Rest, "rest", 0, "how long clients rest between two steps, except when a fault begins; keeps the history of a long run small")
+	f.DurationVar(&o.Rest, "rest", 0,
+		"how long clients rest between two steps, except when a fault begins; keeps the history of a long run small")
 	addSurgeFlags(cmd, &o.Surge)
-	f.StringVar(&o.Release, "upgrade-from", "", "the onced program of a release: the nodes start with it, and are upgraded between the first faults")
+	f.StringVar(&o.Release, "upgrade-from", "",
+		"the onced program of a release: the nodes start with it, and are upgraded between the first faults")
 	f.StringVar(&o.Weed, "weed", "weed", "the SeaweedFS program, which is the S3 server for faults of the archive")
-	f.BoolVar(&o.SkipImport, "skip-import", false, "after the restore, open the namespace without importing what ran; the run must then fail")
+	f.BoolVar(&o.SkipImport, "skip-import", false,
+		"after the restore, open the namespace without importing what ran; the run must then fail")
+
 	f.Uint64Var(&o.Seed, "seed", 0, "of workload and faults (default: any)")
 	f.StringVar(&o.Dir, "dir", "", "where data, logs and history go (default: a directory that goes when the run passes)")
 	f.BoolVar(&o.keep, "keep", false, "keep the directory when the run passes, too")
-	f.StringVar(&o.timeline, "timeline", "", "the SVG `file` for the picture of the run (default: timeline.svg in --dir, or else a file in the temporary directory)")
+	f.StringVar(&o.timeline, "timeline", "",
+		"the SVG `file` for the picture of the run (default: timeline.svg in --dir, or else a file in the temporary directory)")
 	f.StringVarP(&o.format, "output", "o", "text", "text, json, or md (tables of all figures)")
 	f.BoolVar(&o.Plaintext, "plaintext", false, "no TLS between the nodes and with clients")
-	f.DurationVar(&o.CheckWithin, "check-within", chaos.CheckTime, "how long the check may take; what it does not decide fails the run")
-	f.StringVar(&o.updateDoc, "update-doc", "", "FILE#BLOCK: put the tables of a run that passed into that block of a document; FILE#BLOCK/NAME: only one row, as in cmd/onced-chaos/README.md")
+	f.DurationVar(&o.CheckWithin, "check-within", chaos.CheckTime,
+		"how long the check may take; what it does not decide fails the run")
+	f.StringVar(&o.updateDoc, "update-doc", "",
+		"FILE#BLOCK: put the tables of a run that passed into that block of a document; FILE#BLOCK/NAME: only one row, as in cmd/onced-chaos/README.md")
 	addFormerFlags(cmd, &o)
 	return cmd
 }
 
-// check holds the flags against what they may be, and reads the faults.
+// check validates the flags, and parses the faults.
 func (o *runOptions) check() (err error) {
 	switch {
 	case !slices.Contains([]string{"text", "json", "md"}, o.format):
@@ -110,6 +122,7 @@ func (o *runOptions) check() (err error) {
 	case o.updateDoc != "" && !strings.Contains(o.updateDoc, "#"):
 		return usagef("--update-doc %q: use FILE#BLOCK", o.updateDoc)
 	}
+
 	if o.Faults, err = chaos.ParseFaults(o.faults); err != nil {
 		return usagef("--faults: %w", err)
 	}
@@ -123,6 +136,7 @@ func (o *runOptions) check() (err error) {
 	case o.KillBothRoles && (len(o.Faults) == 0 || o.Nodes < 2):
 		return usagef("--kill-both-roles needs --faults, and at least two nodes")
 	}
+
 	if err := prepareTimelineFile(o.timeline); err != nil {
 		return usagef("--timeline: %w", err)
 	}
@@ -152,6 +166,7 @@ func (o *runOptions) again() string {
 	if o.AtLeast > 0 {
 		atLeast = fmt.Sprintf(" --at-least %d", o.AtLeast)
 	}
+
 	more := ""
 	if o.Rest > 0 {
 		more = fmt.Sprintf(" --rest %v", o.Rest)
@@ -171,6 +186,7 @@ func (o *runOptions) again() string {
 	if o.SkipImport {
 		more += " --skip-import"
 	}
+
 	return fmt.Sprintf("onced-chaos run --nodes %d --for %v%s --faults %s --workload %s --clients %d%s --seed %d",
 		o.Nodes, o.For, atLeast, o.faults, o.Workload, o.Clients, more+o.Surge.Flags(), o.Seed)
 }
@@ -179,22 +195,25 @@ func (o *runOptions) run(cmd *cobra.Command) (err error) {
 	made := o.Dir == ""
 	if made {
 		o.Dir, err = os.MkdirTemp("", "onced-chaos-")
-	} else if o.Dir, err = filepath.Abs(o.Dir); err == nil { // where things are mounted is told so
+	} else if o.Dir, err = filepath.Abs(o.Dir); err == nil { // the kernel lists mounts by absolute paths
 		err = os.MkdirAll(o.Dir, 0o700)
 	}
 	if err != nil {
 		return usagef("--dir: %w", err)
 	}
+
 	o.Command = o.again()
 	report, err := chaos.Run(cmd.Context(), o.Config)
 	if err != nil {
 		return o.notMade(cmd.Context(), err, made)
 	}
+
 	report.Commit = cmp.Or(o.commit, report.Commit)
 	o.explain(report, made)
 	for _, reason := range report.Reasons {
 		o.Progress("wrong: %s", reason)
 	}
+
 	if !report.Pass {
 		o.Progress("kept: %s\nagain: %s", o.Dir, report.Command)
 		if report.Linearizable == "undecided" {
@@ -203,11 +222,13 @@ func (o *runOptions) run(cmd *cobra.Command) (err error) {
 	} else if made && !o.keep {
 		_ = os.RemoveAll(o.Dir)
 	}
+
 	if o.updateDoc != "" && report.Pass {
 		if err := o.document(report); err != nil {
 			return err
 		}
 	}
+
 	if err := o.print(cmd, report); err != nil {
 		return err
 	}
@@ -224,7 +245,8 @@ func (o *runOptions) notMade(ctx context.Context, err error, made bool) error {
 		return fmt.Errorf("%w: look at %s", err, o.Dir)
 	case made && !o.keep:
 		_ = os.RemoveAll(o.Dir)
-		return fmt.Errorf("%w; what was started is ended and removed. To keep the history next time: %s --keep", chaos.ErrInterrupted, o.Command)
+		return fmt.Errorf("%w; what was started is ended and removed. To keep the history next time: %s --keep",
+			chaos.ErrInterrupted, o.Command)
 	}
 	return fmt.Errorf("%w; what was started is ended. To check what there is: onced-chaos check %s", chaos.ErrInterrupted, o.Dir)
 }

@@ -15,7 +15,8 @@ func addSurgeFlags(cmd *cobra.Command, s *chaos.Surge) {
 	f.IntVar(&s.Rate, "surge", 0, "also place so many orders a second, however slowly the cluster responds")
 	f.IntVar(&s.Clients, "surge-clients", 100, "Go clients that place them")
 	f.IntVar(&s.Gateways, "surge-gateways", 4, "gateways that place them")
-	f.IntVar(&s.Plain, "surge-plain", 0, "under --surge, place so many more orders a second through 20 services that use no client library")
+	f.IntVar(&s.Plain, "surge-plain", 0,
+		"under --surge, place so many more orders a second through 20 services that use no client library")
 	f.Float64Var(&s.Cores, "cores", 0, "how much of a core each node gets under --surge; needs root (default: no limit)")
 }
 

@@ -41,7 +41,8 @@ func (a *administrator) run(ctx context.Context) {
 		a.holdAndOpen(ctx, ns)
 		if old := a.rounds - adminNamespaces; old >= 0 {
 			// 410 answers a repeat, after the first response was lost.
-			a.call(ctx, http.MethodDelete, fmt.Sprint("admin-", old, "?force=true"), "", http.StatusOK, http.StatusNoContent, http.StatusNotFound, http.StatusGone)
+			a.call(ctx, http.MethodDelete, fmt.Sprint("admin-", old, "?force=true"), "",
+				http.StatusOK, http.StatusNoContent, http.StatusNotFound, http.StatusGone)
 		}
 		if ctx.Err() != nil {
 			return
@@ -70,15 +71,18 @@ func (a *administrator) pick(values ...string) string { return values[a.rng.IntN
 func (a *administrator) policy() string {
 	return fmt.Sprintf(`{"ttl":%q,"retention":%q,"lease":%q,"onLeaseExpiry":%q,"onExpired":%q,"onDuplicate":%q,`+
 		`"redact":%s,"maxResponseBytes":%s,"maxRecords":%s,"fingerprintWindow":%q,"birthLead":%q,"caller":%q}`,
-		a.pick("1s", "3s", "8s"), a.pick("0s", "2s", "1h"), a.pick("200ms", "30s"), a.pick("uncertain", "rerun"), a.pick("reject", "rerun"), a.pick("replay", "reject"),
-		a.pick("true", "false"), a.pick("1024", "65536"), a.pick("0", "100"), a.pick("1s", "1m"), a.pick("1m", "24h"), a.pick("", "header:X-User-Id", "header:X-Tenant"))
+		a.pick("1s", "3s", "8s"), a.pick("0s", "2s", "1h"), a.pick("200ms", "30s"),
+		a.pick("uncertain", "rerun"), a.pick("reject", "rerun"), a.pick("replay", "reject"),
+		a.pick("true", "false"), a.pick("1024", "65536"), a.pick("0", "100"),
+		a.pick("1s", "1m"), a.pick("1m", "24h"), a.pick("", "header:X-User-Id", "header:X-Tenant"))
 }
 
 // redact checks that a redacted response is gone, and that its key does not run again.
 func (a *administrator) redact(ctx context.Context, ns string) {
 	const key, response = "redacted-key", "to-be-forgotten"
 	token, _ := a.reserve(ctx, ns, key, `,"ttl":"1h","lease":"5m"`, http.StatusCreated)
-	a.call(ctx, http.MethodPost, ns+"/commit", fmt.Sprintf(`{"key":%q,"token":%q,"response":%q}`, key, token, response), http.StatusOK)
+	a.call(ctx, http.MethodPost, ns+"/commit",
+		fmt.Sprintf(`{"key":%q,"token":%q,"response":%q}`, key, token, response), http.StatusOK)
 	a.call(ctx, http.MethodPost, ns+"/redact", fmt.Sprintf(`{"key":%q,"reason":"asked","actor":"chaos"}`, key), http.StatusOK)
 	if record := a.call(ctx, http.MethodGet, ns+"/records/"+key, "", http.StatusOK); strings.Contains(record, response) {
 		a.wrong = append(a.wrong, "a redacted response is still returned: "+record)
@@ -90,7 +94,8 @@ func (a *administrator) redact(ctx context.Context, ns string) {
 func (a *administrator) holdAndOpen(ctx context.Context, ns string) {
 	const why = `{"reason":"a test","actor":"chaos"}`
 	a.call(ctx, http.MethodPost, ns+"/hold", why, http.StatusOK)
-	if _, body := a.reserve(ctx, ns, "while-held", "", http.StatusConflict); body != "" && !strings.Contains(body, "idempotency_held") {
+	if _, body := a.reserve(ctx, ns, "while-held", "", http.StatusConflict); body != "" &&
+		!strings.Contains(body, "idempotency_held") {
 		a.wrong = append(a.wrong, "a new key in the held namespace "+ns+": "+body)
 	}
 	for token := ""; token == "" && ctx.Err() == nil && len(a.wrong) == 0; { // a late copy of the hold may follow the first open
@@ -101,7 +106,8 @@ func (a *administrator) holdAndOpen(ctx context.Context, ns string) {
 
 // reserve makes a new attempt. token is empty unless the key was granted.
 func (a *administrator) reserve(ctx context.Context, ns, key, more string, want ...int) (token, body string) {
-	body = a.call(ctx, http.MethodPost, ns+"/reserve", fmt.Sprintf(`{"key":%q,"attemptId":%q%s}`, key, newAttempt(a.rng), more), want...)
+	body = a.call(ctx, http.MethodPost, ns+"/reserve",
+		fmt.Sprintf(`{"key":%q,"attemptId":%q%s}`, key, newAttempt(a.rng), more), want...)
 	var grant struct {
 		Token string `json:"token"`
 	}
@@ -127,7 +133,8 @@ func (a *administrator) call(ctx context.Context, method, path, body string, wan
 
 // send returns the status 0 if no response arrives.
 func (a *administrator) send(ctx context.Context, method, path, body string) (int, string) {
-	req, err := http.NewRequestWithContext(ctx, method, a.nodes.All[a.rng.IntN(len(a.nodes.All))].url(path), strings.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method,
+		a.nodes.All[a.rng.IntN(len(a.nodes.All))].url(path), strings.NewReader(body))
 	if err != nil {
 		return 0, ""
 	}

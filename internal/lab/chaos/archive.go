@@ -30,7 +30,7 @@ const (
 const (
 	archivePrefix = "chaos"
 	restoreTime   = 2 * time.Minute
-	statusRest    = 100 * time.Millisecond // between two looks at the archive's status
+	statusRest    = 100 * time.Millisecond // between two polls of the archive's status
 )
 
 // ArchiveReport has the results of a run with an archive.
@@ -42,7 +42,8 @@ type ArchiveReport struct {
 }
 
 func (a *ArchiveReport) String() string {
-	return fmt.Sprintf("restores=%d removed_objects=%d forgotten_fills=%d retried_orders=%d", a.Restores, a.Removed, a.Forgotten, a.Retried)
+	return fmt.Sprintf("restores=%d removed_objects=%d forgotten_fills=%d retried_orders=%d",
+		a.Restores, a.Removed, a.Forgotten, a.Retried)
 }
 
 // archiving is the archive of a run: a real S3 server, which the nodes reach through a proxy.
@@ -99,10 +100,12 @@ func (c *Nodes) ownStatus(ctx context.Context, n *Node) (idem.NodeStatus, error)
 func (c *Nodes) awaitArchived(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTime)
 	defer cancel()
+
 	for _, n := range c.All {
 		if n.release != "" {
 			continue
 		}
+
 		var wanted uint64
 		var last idem.ArchiveStatus
 		err := poll(ctx, func() (bool, error) {
@@ -163,9 +166,12 @@ type restored struct {
 
 // restore runs onced backup restore for a node. The state must have the hash that the nodes had
 // at its index, and the index must be at least promised.
-func (r *runner) restore(ctx context.Context, n *Node, dataDir string, promised uint64, flags ...string) (got restored, err error) {
+func (r *runner) restore(
+	ctx context.Context, n *Node, dataDir string, promised uint64, flags ...string,
+) (got restored, err error) {
 	ctx, cancel := context.WithTimeout(ctx, restoreTime)
 	defer cancel()
+
 	a := r.rig.nodes.archive
 	cmd := exec.CommandContext(ctx, r.Binary, "backup", "restore", a.server.URL(archivePrefix), "-o", "json",
 		"--data-dir", dataDir, "--node-id", n.ID, "--peer-advertise", n.advertise)
@@ -173,6 +179,7 @@ func (r *runner) restore(ctx context.Context, n *Node, dataDir string, promised 
 	cmd.Env = append(os.Environ(), a.server.Env()...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
+
 	out, err := cmd.Output()
 	if err == nil {
 		err = json.Unmarshal(out, &got)
@@ -180,6 +187,7 @@ func (r *runner) restore(ctx context.Context, n *Node, dataDir string, promised 
 	if err != nil {
 		return got, fmt.Errorf("%s: %w: %s", strings.Join(cmd.Args[1:], " "), err, strings.TrimSpace(stderr.String()))
 	}
+
 	if err := a.traces.read(r.rig.nodes.machines()); err != nil {
 		return got, err
 	}
@@ -203,7 +211,8 @@ func (r *runner) drill(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = r.restore(ctx, nodes.All[0], filepath.Join(r.Dir, "drill"), promised, "--dry-run", "--ignore-running", "--until", fmt.Sprint(promised))
+	_, err = r.restore(ctx, nodes.All[0], filepath.Join(r.Dir, "drill"), promised,
+		"--dry-run", "--ignore-running", "--until", fmt.Sprint(promised))
 	return err
 }
 
@@ -238,6 +247,7 @@ func (t *traces) readFile(path string) error {
 	if _, err := f.Seek(t.offsets[path], io.SeekStart); err != nil {
 		return err
 	}
+
 	lines := bufio.NewReader(f)
 	for {
 		line, err := lines.ReadString('\n')
@@ -248,6 +258,7 @@ func (t *traces) readFile(path string) error {
 			return err
 		}
 		t.offsets[path] += int64(len(line))
+
 		var index uint64
 		var hash string
 		if _, err := fmt.Sscan(line, &index, &hash); err != nil || len(hash) != 16 {

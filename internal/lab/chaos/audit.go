@@ -35,11 +35,13 @@ func audit(ctx context.Context, c *Caller, nodes []*Node, rng *rand.Rand, newest
 			keys = append(keys, o.Key)
 		}
 	}
+
 	if newest > 0 {
 		keys = keys[max(0, len(keys)-newest):]
 	}
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
+
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(24)
 	for _, key := range keys {
@@ -112,7 +114,8 @@ func (h *hashes) add(node string, index uint64, hash string) {
 	}
 	for other, its := range at {
 		if its != hash && len(h.differ) < 10 {
-			h.differ = append(h.differ, fmt.Sprintf("at index %d the state of %s is %s, that of %s is %s", index, node, hash, other, its))
+			h.differ = append(h.differ, fmt.Sprintf("at index %d the state of %s is %s, that of %s is %s",
+				index, node, hash, other, its))
 		}
 	}
 	at[node] = hash
@@ -131,7 +134,7 @@ func (h *hashes) compared() (n int, differ []string) {
 	return n, h.differ
 }
 
-// watch calls look again and again until ctx ends.
+// watch calls collect again and again until ctx ends.
 func (h *hashes) watch(ctx context.Context, c *Nodes, every time.Duration) {
 	for ctx.Err() == nil {
 		h.look(ctx, c)

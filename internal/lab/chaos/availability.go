@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// The judge of availability. It looks while the node is still sick.
+// The checks of availability. They run while the node is still unhealthy.
 
 const (
 	resumeWithin = 20 * time.Second // writes go on after the leader got sick
@@ -29,6 +29,7 @@ func (t *trial) judgeAvailability(ctx context.Context, writers []*writer, before
 			return err
 		}
 	}
+
 	grace := time.Duration(0) // in which writes may fail
 	if cell.on == onLeader {
 		grace = resumeWithin
@@ -36,12 +37,14 @@ func (t *trial) judgeAvailability(ctx context.Context, writers []*writer, before
 	if cell.killsLeader {
 		grace = electWithin
 	}
+
 	from := t.now()
 	// A later call may still be under way when judgeReserve kills a node.
 	t.steady = [2]time.Time{time.Now().Add(grace), time.Now().Add(max(grace, resumeWithin) + steadyFor - writeTime)}
 	if err := pause(ctx, max(grace, resumeWithin)+steadyFor); err != nil {
 		return err
 	}
+
 	healthy := slices.DeleteFunc(slices.Clone(writers), func(w *writer) bool { return w.node != nil && w.node == t.sick })
 	for _, w := range healthy {
 		gap, wrong := judgeWrites(w, from, t.now(), grace)
@@ -52,10 +55,12 @@ func (t *trial) judgeAvailability(ctx context.Context, writers []*writer, before
 			t.result.wrong("through %s, %s", w.name, wrong)
 		}
 	}
+
 	if cell.fastAgain > 0 && cell.on == onLeader {
 		t.judgeSpeed(ctx, healthy, from)
 	}
 	t.judgeReadiness(ctx, writers)
+
 	status, err := t.status(ctx)
 	if err != nil {
 		t.result.wrong("a healthy node gives no status: %v", err)
@@ -90,7 +95,8 @@ func judgeWrites(w *writer, from, to, grace time.Duration) (gap time.Duration, w
 	switch {
 	case len(failed) > 0:
 		last := failed[len(failed)-1]
-		wrong = fmt.Sprintf("%d of %d writes failed after %v, the last at %.1f s: %v", len(failed), len(late), grace, (last.began - from).Seconds(), last.err)
+		wrong = fmt.Sprintf("%d of %d writes failed after %v, the last at %.1f s: %v",
+			len(failed), len(late), grace, (last.began - from).Seconds(), last.err)
 	case gap > max(grace, resumeWithin) || len(late) == 0:
 		wrong = fmt.Sprintf("no write succeeded for %.1f s", gap.Seconds())
 	}
@@ -160,8 +166,8 @@ func (t *trial) judgeReadiness(ctx context.Context, writers []*writer) {
 	}
 }
 
-// judgeReserve takes the status at its word. If it counts the sick node, as many healthy
-// nodes are killed as it says may be lost, and a write must succeed all the same.
+// judgeReserve tests how many nodes the status says may be lost. If the status counts the unhealthy
+// node, that many healthy nodes are killed, and a write must still succeed.
 func (t *trial) judgeReserve(ctx context.Context, writers []*writer, status idem.ClusterStatus) {
 	mayLose := status.Quorum.CanLose
 	if mayLose < t.Nodes/2 {
@@ -182,8 +188,10 @@ func (t *trial) judgeReserve(ctx context.Context, writers []*writer, status idem
 		return slices.ContainsFunc(writers, func(w *writer) bool { return w.succeededSince(from) }), nil
 	})
 	if err != nil {
-		t.result.wrong("the status said that %d may be lost, but without %s no write succeeded for %v", mayLose, victims[0].ID, electWithin)
+		t.result.wrong("the status said that %d may be lost, but without %s no write succeeded for %v",
+			mayLose, victims[0].ID, electWithin)
 		return
 	}
-	t.result.note("%s is counted, and writes went on %.1f s after %s was killed", t.sick.ID, (t.now() - from).Seconds(), victims[0].ID)
+	t.result.note("%s is counted, and writes went on %.1f s after %s was killed",
+		t.sick.ID, (t.now() - from).Seconds(), victims[0].ID)
 }

@@ -31,18 +31,18 @@ func TestTheJudgeOfAvailability(t *testing.T) {
 	}{
 		{"all is well", "..............................", 0, time.Second, ""},
 		{"a fail-over", "xxxxx.........................", resumeWithin, 6 * time.Second, ""},
-		{"a follower is sick, and a write fails", ".....x........................", 0, 2 * time.Second, "1 of 30 writes failed"},
-		{"too late", "xxxxxxxxxxxxxxxxxxxxxx........", resumeWithin, 23 * time.Second, "2 of 10 writes failed"},
-		{"a relapse", "xxx.......................x...", resumeWithin, 4 * time.Second, "1 of 10 writes failed"},
+		{"a follower is unhealthy, and a write fails", ".....x........................", 0, 2 * time.Second, "1 of 30 writes failed"},
+		{"writes resume too late", "xxxxxxxxxxxxxxxxxxxxxx........", resumeWithin, 23 * time.Second, "2 of 10 writes failed"},
+		{"a write fails again", "xxx.......................x...", resumeWithin, 4 * time.Second, "1 of 10 writes failed"},
 		{"a call hangs", "...............               ", resumeWithin, 15 * time.Second, "no write succeeded for 15.0 s"},
 	} {
 		gap, wrong := judgeWrites(writerOf(c.seconds), 0, 30*time.Second, c.grace)
 		if gap != c.gap || !strings.HasPrefix(wrong, c.wrong) || (wrong == "") != (c.wrong == "") {
-			t.Errorf("%s: %v, %q; want %v, %q", c.name, gap, wrong, c.gap, c.wrong)
+			t.Errorf("%s: longest gap = %v, failure = %q; want %v, %q", c.name, gap, wrong, c.gap, c.wrong)
 		}
 	}
 	if at, fast := firstFastWrites(writerOf("...x.....").writes, time.Second); !fast || at != 4*time.Second {
-		t.Errorf("fast writes begin at %v, %t", at, fast)
+		t.Errorf("five fast writes after a failed one: begin at %v, found = %t; want 4s, true", at, fast)
 	}
 	if _, fast := firstFastWrites(writerOf(".........").writes, time.Second/2); fast {
 		t.Error("slow writes count as fast")

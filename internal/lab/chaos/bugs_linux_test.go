@@ -31,6 +31,7 @@ func newLab(t *testing.T, n int, mkfs []string) *lab {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all, err := loopback(n+1, dir)
 	if err != nil {
 		t.Fatal(err)
@@ -43,6 +44,7 @@ func newLab(t *testing.T, n int, mkfs []string) *lab {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { fabric.Close() })
+
 	for _, node := range all[:n] {
 		if mkfs == nil {
 			continue
@@ -58,6 +60,7 @@ func newLab(t *testing.T, n int, mkfs []string) *lab {
 			}
 		})
 	}
+
 	nodes := newNodes(binary, dir, all[:n], all[n])
 	t.Cleanup(nodes.killAll)
 	if err := nodes.startAll(t.Context()); err != nil {
@@ -66,6 +69,7 @@ func newLab(t *testing.T, n int, mkfs []string) *lab {
 	if err := nodes.put(t.Context(), all[0], "/v1/namespaces/orders", policyOf("orders").json()); err != nil {
 		t.Fatal(err)
 	}
+
 	c := NewCaller(h, callTime)
 	all[0].trustedBy(c.http)
 	t.Cleanup(c.Close)
@@ -117,7 +121,7 @@ func (l *lab) kept() {
 	f.checkLinear(l.t.Context(), parts, Limits{})
 	f.checkReplays(parts)
 	for _, r := range f.Reasons {
-		l.t.Error(r)
+		l.t.Errorf("the history breaks the contract: %s", r)
 	}
 	l.t.Logf("%d outcomes replayed by each of %d nodes, %d calls explained", n, len(l.nodes.All), len(l.history.Ops()))
 }
@@ -161,7 +165,7 @@ func TestB24_LyingSyncOfAMinority(t *testing.T) {
 			l.moreAcks(100)
 			proof, err := hurt.heal(t.Context())
 			if err != nil || proof == "" {
-				t.Errorf("the lie had no effect: %q, %v", proof, err)
+				t.Errorf("ending the fault synclies: proof = %q, error = %v; want a proof of its effect", proof, err)
 				return
 			}
 			t.Log(hurt.target, proof)
@@ -173,14 +177,14 @@ func TestB24_LyingSyncOfAMinority(t *testing.T) {
 	l.kept()
 }
 
-// TestB31_NoRoomToGrow: a log without room waits, and continues when there is room.
-// If there is none for a long time, the node ends with an explanation. Nothing is
-// lost.
+// TestB31_NoRoomToGrow: a log that cannot grow waits, and continues when there is free space.
+// If there is none for a long time, the node ends with an explanation. Nothing is lost.
 func TestB31_NoRoomToGrow(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "prlimit")
 	l := newLab(t, 1, nil)
 	n := l.nodes.All[0]
+
 	limit := func(bytes string) {
 		if err := command("prlimit", "--pid", strconv.Itoa(n.process().Pid()), "--fsize="+bytes+":"); err != nil {
 			t.Error(err)
@@ -190,10 +194,11 @@ func TestB31_NoRoomToGrow(t *testing.T) {
 		log, _ := os.ReadFile(n.Log)
 		return strings.Count(string(log), "file too large")
 	}
+
 	l.writing(func() {
 		l.moreAcks(40)
 		limit("65536")
-		soon(t, "it says why it cannot write", func() bool { return complaints() > 0 })
+		soon(t, "the node logs why it cannot write", func() bool { return complaints() > 0 })
 		limit("unlimited")
 		l.moreAcks(40)
 		limit("65536")
@@ -202,17 +207,19 @@ func TestB31_NoRoomToGrow(t *testing.T) {
 			n.kill()
 		}
 	})
+
 	log, err := os.ReadFile(n.Log)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if code := n.process().Cmd.ProcessState.ExitCode(); code != 71 {
-		t.Errorf("it ended with %d: %s", code, n.lastWords())
+		t.Errorf("a node whose log cannot grow: exit code = %d, want 71: %s", code, n.lastWords())
 	}
 	if strings.Contains(string(log), "goroutine ") {
-		t.Error("it ended with a stack trace")
+		t.Error("a node whose log cannot grow ended with a stack trace")
 	}
 	t.Log(n.lastWords())
+
 	if err := l.nodes.startAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}

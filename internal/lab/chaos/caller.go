@@ -81,17 +81,21 @@ func (c *Caller) Batch(ctx context.Context, node *Node, query string, ops []*Op)
 		items[i] = o.members()
 		items[i]["op"] = o.Kind
 	}
-	status, header, body, err := c.send(ctx, node, http.MethodPost, "/v1/namespaces/"+ops[0].NS+"/batch"+query, toJSON(map[string]any{"operations": items}), 0)
+
+	status, header, body, err := c.send(ctx, node, http.MethodPost, "/v1/namespaces/"+ops[0].NS+"/batch"+query,
+		toJSON(map[string]any{"operations": items}), 0)
 	ended := c.history.now()
 	if errors.Is(err, errNotSent) {
 		return err
 	}
+
 	var answer idem.BatchAnswer
 	if err == nil && status == http.StatusOK {
 		if err = json.Unmarshal(body, &answer); err == nil && len(answer.Results) != len(ops) {
 			err = errors.New("batch answer has " + strconv.Itoa(len(answer.Results)) + " results")
 		}
 	}
+
 	for i, o := range ops {
 		o.Return, o.Leader = ended, header.Get("Onced-Leader")
 		switch {
@@ -125,6 +129,7 @@ func (o *Op) members() map[string]any {
 	} else {
 		m["fingerprint"] = printOf(o.Fingerprint)
 	}
+
 	put := func(name, value string) {
 		if value != "" {
 			m[name] = value
@@ -135,6 +140,7 @@ func (o *Op) members() map[string]any {
 			m[name] = millis(ms)
 		}
 	}
+
 	duration("lease", o.Lease)
 	if o.Kind == Reserve {
 		request, operation, _ := strings.Cut(o.Request, "|")
@@ -147,10 +153,12 @@ func (o *Op) members() map[string]any {
 		put("credentialHash", o.Credential)
 		return m
 	}
+
 	if o.Kind == Cancel {
 		m["reason"] = "no longer wanted"
 		return m
 	}
+
 	put("token", o.Token)
 	put("errorCode", o.ErrorCode)
 	if o.Response != "" {
@@ -162,6 +170,7 @@ func (o *Op) members() map[string]any {
 	if o.ExpectedVersion != 0 {
 		m["expectedVersion"] = o.ExpectedVersion
 	}
+
 	switch {
 	case o.Kind == Resolve:
 		m["verdict"], m["reason"], m["actor"] = o.Verdict, "looked at the exchange", "judge"
@@ -185,11 +194,14 @@ func toJSON(v any) string {
 }
 
 // send sends one request. The error is errNotSent if no connection could be made.
-func (c *Caller) send(ctx context.Context, node *Node, method, path, text string, wait time.Duration) (int, http.Header, []byte, error) {
+func (c *Caller) send(
+	ctx context.Context, node *Node, method, path, text string, wait time.Duration,
+) (int, http.Header, []byte, error) {
 	// A node that a fault has stopped does not answer. Wait a little longer than
 	// the node would have had.
 	ctx, cancel := context.WithTimeout(ctx, c.timeout+wait+500*time.Millisecond)
 	defer cancel()
+
 	// Not a *bytes.Reader: with one the transport could send it twice.
 	var body io.Reader
 	if text != "" {
@@ -205,6 +217,7 @@ func (c *Caller) send(ctx context.Context, node *Node, method, path, text string
 		req.ContentLength = int64(len(text))
 	}
 	withToken(req)
+
 	res, err := c.http.Do(req)
 	if err != nil {
 		if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
@@ -226,6 +239,7 @@ func (o *Op) take(status int, header http.Header, body []byte, err error) {
 		o.Fate, o.Cause = Unknown, err.Error()
 		return
 	}
+
 	a := &Answer{Status: status}
 	var p idem.Problem
 	switch {
@@ -259,6 +273,7 @@ func (o *Op) take(status int, header http.Header, body []byte, err error) {
 			return
 		}
 	}
+
 	a.Index, _ = strconv.ParseUint(header.Get("Onced-Index"), 10, 64)
 	a.Time = parseTime(header.Get("Onced-Time"))
 	a.Local = a.Says == "replayed" || a.Says == "duplicate"
@@ -282,6 +297,7 @@ func (a *Answer) read(body []byte) error {
 	if err := json.Unmarshal(body, &raw); err != nil {
 		return err
 	}
+
 	a.Says, a.Token, a.AttemptID = raw.Outcome, raw.Token, raw.AttemptID
 	a.Resumed = raw.Resumed != nil && *raw.Resumed
 	if raw.LeaseRemainingMs != nil {
@@ -290,6 +306,7 @@ func (a *Answer) read(body []byte) error {
 	if p := raw.PreviousAttempt; p != nil {
 		a.Ended, a.Previous = p.Ended, p.Attempt
 	}
+
 	r := new(idem.Record)
 	if err := json.Unmarshal(raw.Record, r); err != nil {
 		return err

@@ -86,7 +86,8 @@ func (f *Findings) checkOrder(ops []*Op) {
 		// A read may have the index of the last entry, but not a later one.
 		if last != nil && (o.Answer.Index < last.Answer.Index || o.Kind != Get && o.Answer.Index == last.Answer.Index) {
 			f.Linearizable = false
-			f.wrong(nil, "call %d on %s/%s was decided at index %d, but call %d on %s/%s, which had ended before, at index %d", o.ID, o.NS, o.Key, o.Answer.Index, last.ID, last.NS, last.Key, last.Answer.Index)
+			f.wrong(nil, "call %d on %s/%s was decided at index %d, but call %d on %s/%s, which had ended before, at index %d",
+				o.ID, o.NS, o.Key, o.Answer.Index, last.ID, last.NS, last.Key, last.Answer.Index)
 		}
 	}
 }
@@ -101,6 +102,7 @@ func (f *Findings) checkLog(ops []*Op) {
 		}
 	}
 	sort.SliceStable(log, func(i, j int) bool { return log[i].Answer.Index < log[j].Answer.Index })
+
 	owner := map[string]*Op{} // by token
 	highest, highestBefore := "", ""
 	for i, o := range log {
@@ -108,20 +110,24 @@ func (f *Findings) checkLog(ops []*Op) {
 			before := log[i-1]
 			if o.Answer.Time < before.Answer.Time {
 				f.Linearizable = false
-				f.wrong(nil, "time fell along the log: %d at index %d, %d at index %d", before.Answer.Time, before.Answer.Index, o.Answer.Time, o.Answer.Index)
+				f.wrong(nil, "time fell along the log: %d at index %d, %d at index %d",
+					before.Answer.Time, before.Answer.Index, o.Answer.Time, o.Answer.Index)
 			}
 			if o.Answer.Index != before.Answer.Index {
 				highestBefore = highest
 			}
 		}
+
 		if !o.grants() || o.Answer.Resumed {
 			continue
 		}
 		token := o.Answer.Token
 		if other, ok := owner[token]; ok {
-			f.wrong(&f.DoubleGrants, "token %s was granted twice: to call %d on %s/%s and call %d on %s/%s", token, other.ID, other.NS, other.Key, o.ID, o.NS, o.Key)
+			f.wrong(&f.DoubleGrants, "token %s was granted twice: to call %d on %s/%s and call %d on %s/%s",
+				token, other.ID, other.NS, other.Key, o.ID, o.NS, o.Key)
 		}
 		owner[token] = o
+
 		if highestBefore != "" && !tokenLess(highestBefore, token) {
 			f.Linearizable = false
 			f.wrong(nil, "tokens fell along the log: %s at index %d, after %s", token, o.Answer.Index, highestBefore)
@@ -143,6 +149,7 @@ func (f *Findings) checkReplays(parts [][]*Op) {
 			if o.Fate != Known || !o.Answer.Record.settled() || o.Answer.Record.Text == "" {
 				continue
 			}
+
 			r := o.Answer.Record
 			which := [2]int64{int64(r.Version)}
 			if p.TTL < longKept { // the record may have been removed, and started again at version 1
@@ -151,12 +158,15 @@ func (f *Findings) checkReplays(parts [][]*Op) {
 			if first, ok := texts[which]; !ok {
 				texts[which] = o
 			} else if first.Answer.Record.Text != r.Text {
-				f.wrong(&f.DifferingReplays, "%s/%s: call %d was shown %s, call %d %s", o.NS, o.Key, first.ID, first.Answer.Record.Text, o.ID, r.Text)
+				f.wrong(&f.DifferingReplays, "%s/%s: call %d was shown %s, call %d %s",
+					o.NS, o.Key, first.ID, first.Answer.Record.Text, o.ID, r.Text)
 			}
+
 			if acked == nil || o.Return < acked.Return {
 				acked = o
 			}
 		}
+
 		if acked != nil && !p.RerunExpired && p.TTL >= longKept {
 			f.checkKept(part, acked)
 		}
@@ -170,11 +180,13 @@ func (f *Findings) checkKept(part []*Op, acked *Op) {
 		if o.Fate != Known || o.Call < acked.Return || o.Kind != Reserve && o.Kind != Get {
 			continue
 		}
-		if r := o.Answer.Record; o.Answer.Says == "conflict" || r.settled() && (r.Text == "" || r.Text == acked.Answer.Record.Text) {
+		if r := o.Answer.Record; o.Answer.Says == "conflict" ||
+			r.settled() && (r.Text == "" || r.Text == acked.Answer.Record.Text) {
 			continue
 		} else if r.settled() {
 			if r.Version != acked.Answer.Record.Version { // otherwise they were compared already
-				f.wrong(&f.DifferingReplays, "%s/%s: acknowledged to call %d as %s, shown to call %d as %s", o.NS, o.Key, acked.ID, acked.Answer.Record.Text, o.ID, r.Text)
+				f.wrong(&f.DifferingReplays, "%s/%s: acknowledged to call %d as %s, shown to call %d as %s",
+					o.NS, o.Key, acked.ID, acked.Answer.Record.Text, o.ID, r.Text)
 			}
 			continue
 		}
@@ -197,7 +209,8 @@ func (f *Findings) checkGrants(parts [][]*Op) {
 			}
 			n := o.Answer.Record.Attempt
 			if first, ok := byAttempt[n]; ok && (first.AttemptID != o.AttemptID || first.Answer.Token != o.Answer.Token) {
-				f.wrong(&f.DoubleGrants, "%s/%s: attempt %d was granted to call %d and to call %d", o.NS, o.Key, n, first.ID, o.ID)
+				f.wrong(&f.DoubleGrants, "%s/%s: attempt %d was granted to call %d and to call %d",
+					o.NS, o.Key, n, first.ID, o.ID)
 			}
 			byAttempt[n] = o
 		}
@@ -211,11 +224,13 @@ func (f *Findings) checkFills(parts [][]*Op, fills []Fill) {
 	for _, x := range fills {
 		byKey[x.NS+"/"+x.Key] = append(byKey[x.NS+"/"+x.Key], x)
 	}
+
 	for key, list := range byKey {
 		if len(list) > 1 {
 			f.wrong(&f.DoubleGrants, "%s was filled %d times: by %s and %s", key, len(list), list[0].Attempt, list[1].Attempt)
 		}
 	}
+
 	for _, part := range parts {
 		if part[0].NS != "orders" {
 			continue
@@ -228,7 +243,8 @@ func (f *Findings) checkFills(parts [][]*Op, fills []Fill) {
 			if len(list) == 0 {
 				f.wrong(&f.LostOutcomes, "%s/%s: committed in call %d, but never filled", o.NS, o.Key, o.ID)
 			} else if o.Answer.Record.Response != "" && o.Answer.Record.Response != filled(list[0]) {
-				f.wrong(&f.DifferingReplays, "%s/%s: call %d was shown %s, the exchange has %s", o.NS, o.Key, o.ID, o.Answer.Record.Response, filled(list[0]))
+				f.wrong(&f.DifferingReplays, "%s/%s: call %d was shown %s, the exchange has %s",
+					o.NS, o.Key, o.ID, o.Answer.Record.Response, filled(list[0]))
 			}
 			break
 		}
@@ -296,6 +312,7 @@ func (f *Findings) checkLeases(parts [][]*Op) {
 				holders = append(holders, held{o, o.Call + o.Answer.Left*int64(time.Millisecond)})
 			}
 		}
+
 		for _, h := range holders {
 			token := h.Token
 			if h.Kind == Reserve {
@@ -306,7 +323,8 @@ func (f *Findings) checkLeases(parts [][]*Op) {
 				if o.Fate != Known || o.Return >= h.until || o.Answer.Index <= h.Answer.Index || !o.ends(h, token) {
 					continue
 				}
-				if o.grants() && o.Answer.Record.Redrives == 0 || !before(doubted, o) && !(o.Kind == Resolve && before(settled, o)) {
+				if o.grants() && o.Answer.Record.Redrives == 0 ||
+					!before(doubted, o) && !(o.Kind == Resolve && before(settled, o)) {
 					f.wrong(nil, "%s/%s: call %d was told a lease of %d ms, and %v before its end, by its own clock, call %d: %s",
 						o.NS, o.Key, h.ID, h.Answer.Left, time.Duration(h.until-o.Return), o.ID, o)
 				}
@@ -347,7 +365,7 @@ func (o *Op) outlived() bool {
 }
 
 // checkSpent finds attempts that were granted a key again after they had lost it or
-// given it back. It also finds attempts that were refused as spent although they
+// released it. It also finds attempts that were refused as spent although they
 // had never asked before.
 func (f *Findings) checkSpent(parts [][]*Op) {
 	for _, part := range parts {
@@ -366,8 +384,10 @@ func (f *Findings) checkSpent(parts [][]*Op) {
 			case o.grants() && o.Answer.Record != nil:
 				for _, g := range asked[o.AttemptID] {
 					if g.grants() && g.Answer.Record != nil && g.Answer.Record.Created == o.Answer.Record.Created &&
-						g.Answer.Record.Attempt < o.Answer.Record.Attempt && o.Answer.Record.Attempt-g.Answer.Record.Attempt <= spentKept {
-						f.wrong(&f.DoubleGrants, "%s/%s: attempt %s held the key in call %d, and was granted it again in call %d", o.NS, o.Key, tail(o.AttemptID), g.ID, o.ID)
+						g.Answer.Record.Attempt < o.Answer.Record.Attempt &&
+						o.Answer.Record.Attempt-g.Answer.Record.Attempt <= spentKept {
+						f.wrong(&f.DoubleGrants, "%s/%s: attempt %s held the key in call %d, and was granted it again in call %d",
+							o.NS, o.Key, tail(o.AttemptID), g.ID, o.ID)
 					}
 				}
 			}

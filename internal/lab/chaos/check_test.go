@@ -94,7 +94,7 @@ func TestTheCheckerBarks(t *testing.T) {
 			},
 			func(f *Findings) bool { return !f.Linearizable },
 		},
-		"a key that came later than its place in the log": { // only the check over all keys finds it
+		"calls on a key begin after later log entries were acknowledged": { // only the check over all keys finds it
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
 				var end int64
 				for _, o := range ops {
@@ -121,7 +121,10 @@ func TestTheCheckerBarks(t *testing.T) {
 		"a lost outcome": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
 				o := find(t, ops, 5, replayedOp)
-				o.Answer = &Answer{Says: "uncertain", Status: 409, Index: o.Answer.Index, Time: o.Answer.Time, Record: &Seen{Status: "uncertain", Attempt: 1, Version: 1}}
+				o.Answer = &Answer{
+					Says: "uncertain", Status: 409, Index: o.Answer.Index, Time: o.Answer.Time,
+					Record: &Seen{Status: "uncertain", Attempt: 1, Version: 1},
+				}
 				return ops, fills
 			},
 			func(f *Findings) bool { return f.LostOutcomes > 0 && !f.Linearizable },
@@ -190,7 +193,7 @@ func TestTheCheckerBarks(t *testing.T) {
 			},
 			func(f *Findings) bool { return !f.Linearizable },
 		},
-		"an index that was over, on another key": {
+		"an index below that of an earlier call on another key": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
 				o := find(t, ops, 6, func(o *Op) bool { return o.Kind == Commit })
 				first := find(t, ops, 0, func(x *Op) bool { return x.Key == o.Key })
@@ -230,7 +233,9 @@ func TestTheCheckerBarks(t *testing.T) {
 			ops, fills := orderHistory(t, 8)
 			ops, fills = c.spoil(t, ops, fills)
 			if f := Check(t.Context(), ops, fills, Limits{}); !c.count(f) {
-				t.Errorf("double grants %d, lost %d, differing %d, linearizable %v: %q", f.DoubleGrants, f.LostOutcomes, f.DifferingReplays, f.Linearizable, f.Reasons)
+				t.Errorf("Check misjudges this history: double grants %d, lost %d, differing %d, linearizable %v: %q; "+
+					"want only the good one to pass, and each violation in its own count",
+					f.DoubleGrants, f.LostOutcomes, f.DifferingReplays, f.Linearizable, f.Reasons)
 			}
 		})
 	}
@@ -249,6 +254,7 @@ func TestTheCheckerBarksAtAnyChange(t *testing.T) {
 		for o.Fate != Known || o.Answer.Record == nil {
 			o = ops[rng.IntN(len(ops))]
 		}
+
 		switch rng.IntN(4) {
 		case 0:
 			o.Answer.Record.Version++
@@ -262,6 +268,7 @@ func TestTheCheckerBarksAtAnyChange(t *testing.T) {
 				o.Answer.Record.Status = "pending"
 			}
 		}
+
 		tried++
 		var part []*Op
 		for _, x := range ops {
@@ -273,8 +280,9 @@ func TestTheCheckerBarksAtAnyChange(t *testing.T) {
 			caught++
 		}
 	}
+
 	if caught < tried*9/10 {
-		t.Errorf("%d of %d changes were noticed", caught, tried)
+		t.Errorf("the checker noticed %d of %d changed responses, want at least 90 %%", caught, tried)
 	}
 }
 
@@ -292,7 +300,7 @@ func TestEarlyLeasesAreFound(t *testing.T) {
 	}{
 		{"uncertain in time", "short", 401 * time.Millisecond, false, "uncertain", false},
 		{"uncertain early", "short", 360 * time.Millisecond, false, "uncertain", true},
-		{"uncertain by the holder's word", "short", 360 * time.Millisecond, true, "uncertain", false},
+		{"uncertain after the holder's doubt", "short", 360 * time.Millisecond, true, "uncertain", false},
 		{"taken over in time", "rerun", 301 * time.Millisecond, false, "reserved", false},
 		{"taken over early", "rerun", 270 * time.Millisecond, false, "reserved", true},
 		{"taken over early, in spite of a doubt", "rerun", 270 * time.Millisecond, true, "reserved", true},
@@ -308,18 +316,22 @@ func TestEarlyLeasesAreFound(t *testing.T) {
 				ops = append(ops, op)
 				return op
 			}
+
 			r := do(0, &Op{Kind: Reserve, Request: "r|", AttemptID: "the-first-attempt"})
 			r.Answer.Left = policyOf(c.ns).Lease
 			if c.doubt {
 				do(time.Millisecond, &Op{Kind: Doubt, Token: r.Answer.Token})
 			}
+
 			o.now = o.now.Add(time.Duration(policyOf(c.ns).Lease+10) * time.Millisecond)
 			if other := do(c.after, &Op{Kind: Reserve, Request: "r|", AttemptID: "another-attempt"}); other.Answer.Says != c.says {
-				t.Fatalf("the other was told %s", other)
+				t.Fatalf("reserve by another attempt: %s, want %s", other, c.says)
 			}
+
 			f := Check(t.Context(), ops, nil, Limits{})
 			if !f.Linearizable || (len(f.Reasons) == 1 && strings.Contains(f.Reasons[0], "before its end")) != c.early || !c.early && len(f.Reasons) > 0 {
-				t.Errorf("linearizable %v: %q", f.Linearizable, f.Reasons)
+				t.Errorf("Check: linearizable = %v, reasons = %q; want linearizable, and an early lease reported: %v",
+					f.Linearizable, f.Reasons, c.early)
 			}
 		})
 	}
@@ -339,10 +351,10 @@ func TestSpentAttemptsAreFound(t *testing.T) {
 	f := &Findings{}
 	f.checkSpent([][]*Op{part[:2]})
 	if f.DoubleGrants != 0 {
-		t.Errorf("two attempts: %q", f.Reasons)
+		t.Errorf("grants to two attempts: %d double grants, want 0: %q", f.DoubleGrants, f.Reasons)
 	}
 	if f.checkSpent([][]*Op{part}); f.DoubleGrants != 1 {
-		t.Errorf("the first again: %q", f.Reasons)
+		t.Errorf("a new grant to a spent attempt: %d double grants, want 1: %q", f.DoubleGrants, f.Reasons)
 	}
 	// Seed 1676: a node repeated a command after 500 ms. The first copy had been
 	// granted for 453 ms, and the key was taken over since.
@@ -350,7 +362,7 @@ func TestSpentAttemptsAreFound(t *testing.T) {
 		told := &Op{Kind: Reserve, AttemptID: "attempt-one", Fate: Known, Lease: 453, Return: int64(took), Answer: &Answer{Says: "attempt_spent"}}
 		f := &Findings{Linearizable: true}
 		if f.checkSpent([][]*Op{{told}}); f.Linearizable != sound {
-			t.Errorf("told that it is spent after %v: %v, want %v", took, f.Linearizable, sound)
+			t.Errorf("attempt_spent after %v of a 453 ms lease: linearizable = %v, want %v", took, f.Linearizable, sound)
 		}
 	}
 }
@@ -361,7 +373,7 @@ func TestKeptHistories(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.jsonl")
 	if err != nil || len(files) < 3 {
-		t.Fatalf("histories: %v, %v", files, err)
+		t.Fatalf("stored histories = %v, error = %v; want at least 3", files, err)
 	}
 	for _, file := range files {
 		ops, err := ReadHistory(file)
@@ -370,7 +382,7 @@ func TestKeptHistories(t *testing.T) {
 		}
 		f := Check(t.Context(), ops, nil, Limits{})
 		for _, r := range f.Reasons {
-			t.Errorf("%s: %s", file, r)
+			t.Errorf("Check rejects the valid history %s: %s", file, r)
 		}
 	}
 }
@@ -385,7 +397,7 @@ func TestEarlyCopiesExplainRepeatedCalls(t *testing.T) {
 	for copies, want := range map[copies]bool{noCopies: false, earlyCopies: true} {
 		s := newSearch(t.Context(), ops, copies)
 		if got := porcupine.CheckOperations(s.model(), s.operations()); got != want {
-			t.Errorf("copies %d: explained is %v", copies, got)
+			t.Errorf("search with copy mode %d: found an order = %v, want %v", copies, got, want)
 		}
 	}
 }
@@ -396,7 +408,7 @@ func TestKeptViolations(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/violations/*.jsonl")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("histories: %v, %v", files, err)
+		t.Fatalf("stored violations = %v, error = %v; want at least 1", files, err)
 	}
 	for _, file := range files {
 		ops, err := ReadHistory(file)
@@ -404,7 +416,7 @@ func TestKeptViolations(t *testing.T) {
 			t.Fatal(err)
 		}
 		if f := Check(t.Context(), ops, nil, Limits{}); f.Linearizable || len(f.Reasons) == 0 {
-			t.Errorf("%s is explained now", file)
+			t.Errorf("Check accepts %s, want it reported as not linearizable", file)
 		}
 	}
 }

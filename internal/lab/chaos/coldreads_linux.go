@@ -34,11 +34,13 @@ func pageOut(pid int, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	process, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
 		return err
 	}
 	defer unix.Close(process)
+
 	for line := range strings.Lines(string(maps)) {
 		if !strings.Contains(line, dir) {
 			continue
@@ -47,8 +49,10 @@ func pageOut(pid int, dir string) error {
 		if _, err := fmt.Sscanf(line, "%x-%x", &from, &to); err != nil {
 			return err
 		}
+
 		iovec := [2]uintptr{from, min(to-from, diskSize)}
-		_, _, errno := unix.Syscall6(unix.SYS_PROCESS_MADVISE, uintptr(process), uintptr(unsafe.Pointer(&iovec)), 1, unix.MADV_PAGEOUT, 0, 0)
+		_, _, errno := unix.Syscall6(unix.SYS_PROCESS_MADVISE,
+			uintptr(process), uintptr(unsafe.Pointer(&iovec)), 1, unix.MADV_PAGEOUT, 0, 0)
 		if errno != 0 {
 			return fmt.Errorf("process_madvise: %w", errno)
 		}

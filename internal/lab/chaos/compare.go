@@ -94,12 +94,14 @@ func Compare(ctx context.Context, c CompareConfig) (table string, faults int, er
 	if err != nil {
 		return "", 0, err
 	}
+
 	var cells []*comparison
 	for _, s := range comparedSicknesses {
 		cells = append(cells,
 			&comparison{comparedSickness: s, contender: oncedContender{}, name: "onced", program: c.Onced},
 			&comparison{comparedSickness: s, contender: etcdContender{}, name: "etcd", program: c.Etcd})
 	}
+
 	for range c.Rounds {
 		var running sync.WaitGroup
 		errs := make([]error, len(cells))
@@ -114,9 +116,11 @@ func Compare(ctx context.Context, c CompareConfig) (table string, faults int, er
 			return "", 0, err
 		}
 	}
+
 	table = fmt.Sprintf("| the leader | measured | onced | etcd %s |\n|---|---|---|---|\n", version)
 	for row := range slices.Chunk(cells, 2) {
-		table += fmt.Sprintf("| %s | %s | %s | %s |\n", row[0].about, row[0].measured, figures(row[0].rounds), figures(row[1].rounds))
+		table += fmt.Sprintf("| %s | %s | %s | %s |\n",
+			row[0].about, row[0].measured, figures(row[0].rounds), figures(row[1].rounds))
 	}
 	return table, c.Rounds * len(cells), nil
 }
@@ -150,6 +154,7 @@ func (c *comparison) open(ctx context.Context, t *trial) error {
 	if err := writePID(t.Dir); err != nil {
 		return err
 	}
+
 	all, fabric, err := t.build()
 	if err != nil {
 		return err
@@ -157,12 +162,14 @@ func (c *comparison) open(ctx context.Context, t *trial) error {
 	if err := t.equip(all, fabric); err != nil {
 		return err
 	}
+
 	nodes := newNodes(c.program, t.Dir, all[:t.Nodes], nil)
 	nodes.http.Transport = t.caller.http.Transport // it keeps its connections, as clients do
 	t.rig = &rig{nodes: nodes, fabric: fabric, history: t.history, dir: t.Dir}
 	if err := c.start(ctx, nodes); err != nil {
 		return err
 	}
+
 	err = awaitThat(ctx, "nobody leads", func() bool {
 		i := slices.IndexFunc(nodes.All, func(n *Node) bool { return c.leads(ctx, nodes, n) })
 		if i >= 0 {
@@ -173,6 +180,7 @@ func (c *comparison) open(ctx context.Context, t *trial) error {
 	if err != nil || !c.readsOldKeys {
 		return err
 	}
+
 	if err := c.storeOldKeys(ctx, t); err != nil {
 		return err
 	}
@@ -200,6 +208,7 @@ func (c *comparison) watch(ctx context.Context, t *trial) error {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer stop()
+
 	nodes := t.rig.nodes
 	writers := c.startWriters(load, t, &calls)
 	err := awaitThat(ctx, "writes are slow without any fault: the machine may be too busy", func() bool {
@@ -211,6 +220,7 @@ func (c *comparison) watch(ctx context.Context, t *trial) error {
 	if !c.leads(ctx, nodes, t.sick) {
 		return errors.New("the leader changed without any fault")
 	}
+
 	cure, err := c.inject(load, t)
 	if err != nil {
 		return fmt.Errorf("the sickness could not be injected: %w", err)
@@ -224,9 +234,11 @@ func (c *comparison) watch(ctx context.Context, t *trial) error {
 			}
 		})
 	}
+
 	_ = pause(ctx, watchFor)
 	figure := c.worstFigure(ctx, t, slices.DeleteFunc(writers, func(w *writer) bool { return w.node == t.sick }), from)
 	replaced := slices.ContainsFunc(t.healthy(), func(n *Node) bool { return c.leads(ctx, nodes, n) })
+
 	proof, err := cure()
 	if err != nil || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
@@ -234,6 +246,7 @@ func (c *comparison) watch(ctx context.Context, t *trial) error {
 	if proof == "" {
 		return errors.New("the sickness had no effect")
 	}
+
 	c.rounds = append(c.rounds, figure)
 	t.Progress("%-5s %-30s %s; %s; another node leads: %t", c.name, c.about, figures([]time.Duration{figure}), proof, replaced)
 	return nil

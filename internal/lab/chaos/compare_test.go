@@ -24,6 +24,7 @@ func TestTheFiguresOfTheComparison(t *testing.T) {
 		}
 		return w
 	}
+
 	refused := errors.New("503")
 	ports, reads, syncs := comparedSicknesses[0], comparedSicknesses[1], comparedSicknesses[2]
 	for _, c := range []struct {
@@ -39,7 +40,7 @@ func TestTheFiguresOfTheComparison(t *testing.T) {
 	} {
 		got := figures([]time.Duration{c.sickness.measure(c.writer, 0, watchFor)})
 		if got != c.want {
-			t.Errorf("the leader %s: %s, want %s", c.sickness.about, got, c.want)
+			t.Errorf("the leader %s: table cell = %s, want %s", c.sickness.about, got, c.want)
 		}
 	}
 }

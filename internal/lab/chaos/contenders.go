@@ -82,10 +82,13 @@ func (etcdContender) claim(ctx context.Context, c *Nodes, n *Node, key string) e
 func (etcdContender) storeOldKeys(ctx context.Context, t *trial) error {
 	var puts []any
 	for i := range oldKeys {
-		puts = append(puts, map[string]any{"requestPut": map[string][]byte{"key": []byte(oldKey(i)), "value": []byte(oldResponse())}})
+		puts = append(puts, map[string]any{
+			"requestPut": map[string][]byte{"key": []byte(oldKey(i)), "value": []byte(oldResponse())},
+		})
 	}
 	for some := range slices.Chunk(puts, 100) { // a transaction takes up to 128
-		if err := t.rig.nodes.send(ctx, http.MethodPost, t.sick, "/v3/kv/txn", toJSON(map[string]any{"success": some})); err != nil {
+		if err := t.rig.nodes.send(ctx, http.MethodPost, t.sick, "/v3/kv/txn",
+			toJSON(map[string]any{"success": some})); err != nil {
 			return err
 		}
 	}

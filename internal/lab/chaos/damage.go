@@ -51,7 +51,8 @@ func (r *DamageReport) Verdict() string {
 	if r.Pass() {
 		word = "PASS"
 	}
-	return fmt.Sprintf("%s seed=%d damages=%d refused=%d harmless=%d silent=%d wrong=%d", word, r.Seed, r.Times, r.Refused, r.Harmless, len(r.Silent), len(r.Wrong))
+	return fmt.Sprintf("%s seed=%d damages=%d refused=%d harmless=%d silent=%d wrong=%d",
+		word, r.Seed, r.Times, r.Refused, r.Harmless, len(r.Silent), len(r.Wrong))
 }
 
 // The keys in a data directory that will be damaged.
@@ -71,6 +72,7 @@ func DamageRun(ctx context.Context, c DamageConfig) (*DamageReport, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var next, done atomic.Int64
 	var reportMu sync.Mutex // guards r
 	group, ctx := errgroup.WithContext(ctx)
@@ -84,6 +86,7 @@ func DamageRun(ctx context.Context, c DamageConfig) (*DamageReport, error) {
 			if err := w.fill(ctx); err != nil {
 				return err
 			}
+
 			for {
 				n := next.Add(1)
 				if n > int64(c.Times) || ctx.Err() != nil {
@@ -93,6 +96,7 @@ func DamageRun(ctx context.Context, c DamageConfig) (*DamageReport, error) {
 				if ctx.Err() != nil {
 					return ctx.Err()
 				}
+
 				reportMu.Lock()
 				switch {
 				case errors.Is(err, errSilent):
@@ -105,12 +109,14 @@ func DamageRun(ctx context.Context, c DamageConfig) (*DamageReport, error) {
 					r.Harmless++
 				}
 				if d := done.Add(1); d%100 == 0 {
-					c.Progress("%d of %d: %d refused, %d harmless, %d silent, %d wrong", d, c.Times, r.Refused, r.Harmless, len(r.Silent), len(r.Wrong))
+					c.Progress("%d of %d: %d refused, %d harmless, %d silent, %d wrong",
+						d, c.Times, r.Refused, r.Harmless, len(r.Silent), len(r.Wrong))
 				}
 				reportMu.Unlock()
 			}
 		})
 	}
+
 	if err := group.Wait(); err != nil {
 		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 			err = ErrInterrupted
@@ -176,6 +182,7 @@ func (d *damager) fill(ctx context.Context) error {
 	if err := d.nodes.put(ctx, d.node, "/v1/namespaces/orders", policyOf("orders").json()); err != nil {
 		return err
 	}
+
 	call := func(o *Op) error {
 		if err := d.caller.Do(ctx, d.node, o); err != nil {
 			return err
@@ -185,6 +192,7 @@ func (d *damager) fill(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	for i := range damageKeys {
 		key := newKey(d.rng, d.rng.Uint64(), i%2 == 0)
 		o := &Op{NS: "orders", Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttempt(d.rng), Lease: 3600_000}
@@ -192,7 +200,10 @@ func (d *damager) fill(ctx context.Context) error {
 			return err
 		}
 		if i >= damagePending {
-			settle := &Op{NS: "orders", Key: key, Kind: Commit, Token: o.Answer.Token, Verdict: "committed", Response: strconv.Quote(strings.Repeat(key, 1+i))}
+			settle := &Op{
+				NS: "orders", Key: key, Kind: Commit, Token: o.Answer.Token, Verdict: "committed",
+				Response: strconv.Quote(strings.Repeat(key, 1+i)),
+			}
 			if err := call(settle); err != nil {
 				return err
 			}
@@ -204,6 +215,7 @@ func (d *damager) fill(ctx context.Context) error {
 		}
 		d.asks = append(d.asks, &Op{NS: "orders", Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttempt(d.rng)})
 	}
+
 	told, err := d.ask(ctx)
 	if err != nil {
 		return err
@@ -219,7 +231,10 @@ func (d *damager) snapshot(ctx context.Context, call func(*Op) error, o *Op) err
 	defer cancel()
 	return poll(ctx, func() (bool, error) {
 		for range 20 {
-			again := &Op{NS: "orders", Key: o.Key, Kind: Commit, Token: o.Answer.Token, Verdict: "committed", Response: strconv.Quote(strings.Repeat(o.Key, 1+damageKeys*3/4))}
+			again := &Op{
+				NS: "orders", Key: o.Key, Kind: Commit, Token: o.Answer.Token, Verdict: "committed",
+				Response: strconv.Quote(strings.Repeat(o.Key, 1+damageKeys*3/4)),
+			}
 			if err := call(again); err != nil {
 				return false, err
 			}
@@ -255,6 +270,7 @@ func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refuse
 	if err := errors.Join(os.RemoveAll(d.node.data()), os.RemoveAll(d.node.Log), copyPrivate(d.node.data(), d.good)); err != nil {
 		return "", false, err
 	}
+
 	damage := flipBits
 	if rng.IntN(4) == 0 {
 		damage = truncateFile
@@ -262,10 +278,12 @@ func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refuse
 	if what, err = damageOne(d.node.data(), damage, rng); err != nil {
 		return what, false, err
 	}
+
 	defer d.node.kill()
 	if err := d.nodes.start(d.node); err != nil {
 		return what, false, err
 	}
+
 	within, cancel := context.WithTimeout(ctx, silentTime)
 	defer cancel()
 	err = poll(within, func() (bool, error) {
@@ -278,6 +296,7 @@ func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refuse
 	if err != nil {
 		return what, false, fmt.Errorf("%w after %v: %s", errSilent, silentTime, d.node.lastWords())
 	}
+
 	told, err := d.ask(ctx)
 	if d.node.running() {
 		// It answers, but may be about to end because of damage that it has just
@@ -291,6 +310,7 @@ func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refuse
 	if !d.node.running() {
 		return what, true, d.refusal()
 	}
+
 	for key, want := range d.want {
 		if told[key] != want {
 			return what, false, fmt.Errorf("%s: told %q, and before the damage %q", key, told[key], want)

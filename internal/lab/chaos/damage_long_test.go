@@ -16,6 +16,7 @@ func TestDamagedStarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !r.Pass() || r.Harmless == 0 {
-		t.Errorf("%s: %q, %q", r.Verdict(), r.Wrong, r.Silent)
+		t.Errorf("starts on damaged data: %s, wrong %q, silent %q; want PASS with at least one harmless damage",
+			r.Verdict(), r.Wrong, r.Silent)
 	}
 }

@@ -18,20 +18,20 @@ func TestADamageReportBarks(t *testing.T) {
 		r    DamageReport
 		pass bool
 	}{
-		"good":                   {DamageReport{Times: 3, Refused: 1, Harmless: 2}, true},
-		"a wrong answer":         {DamageReport{Times: 3, Refused: 1, Harmless: 1, Wrong: []string{"w"}}, false},
-		"nothing was refused":    {DamageReport{Times: 3, Harmless: 3}, false},
-		"one is not accounted":   {DamageReport{Times: 3, Refused: 1, Harmless: 1}, false},
-		"one neither way, quiet": {DamageReport{Times: 3, Refused: 1, Harmless: 1, Silent: []string{"s"}}, false},
-		"and not of the number":  {DamageReport{Times: 3, Refused: 1, Harmless: 2, Silent: []string{"s"}}, false},
+		"good":                     {DamageReport{Times: 3, Refused: 1, Harmless: 2}, true},
+		"a wrong answer":           {DamageReport{Times: 3, Refused: 1, Harmless: 1, Wrong: []string{"w"}}, false},
+		"nothing was refused":      {DamageReport{Times: 3, Harmless: 3}, false},
+		"a start is not counted":   {DamageReport{Times: 3, Refused: 1, Harmless: 1}, false},
+		"a node is silent":         {DamageReport{Times: 3, Refused: 1, Harmless: 1, Silent: []string{"s"}}, false},
+		"silent, with full counts": {DamageReport{Times: 3, Refused: 1, Harmless: 2, Silent: []string{"s"}}, false},
 	} {
 		if c.r.Pass() != c.pass {
-			t.Errorf("%s: %s", name, c.r.Verdict())
+			t.Errorf("%s: verdict = %s, want a pass: %v", name, c.r.Verdict(), c.pass)
 		}
 	}
 }
 
-// TestFlipsHitWhatIsWritten: most of a log is room for later entries, and a flipped
+// TestFlipsHitWhatIsWritten: most of a log is free space for later entries, and a flipped
 // bit there is not damage.
 func TestFlipsHitWhatIsWritten(t *testing.T) {
 	t.Parallel()
@@ -54,7 +54,7 @@ func TestFlipsHitWhatIsWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(b[100:], segment[100:]) {
-			t.Errorf("seed %d, %s: behind what is written", seed, what)
+			t.Errorf("seed %d, %s: the log's free space was changed, want only its 100 written bytes", seed, what)
 		}
 	}
 }
@@ -64,7 +64,10 @@ func TestAnUnfinishedSnapshotIsNotDamaged(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	const finished, unfinished = "snapshots/2-60-1798300000000/", "snapshots/2-90-1798300020000.tmp/"
-	for _, name := range []string{"identity.json", "raft.db", finished + "state.bin", finished + "meta.json", finished + "meta.json.sum", unfinished + "state.bin"} {
+	for _, name := range []string{
+		"identity.json", "raft.db",
+		finished + "state.bin", finished + "meta.json", finished + "meta.json.sum", unfinished + "state.bin",
+	} {
 		path := filepath.Join(dir, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("data"), 0o600)); err != nil {
 			t.Fatal(err)
@@ -72,7 +75,7 @@ func TestAnUnfinishedSnapshotIsNotDamaged(t *testing.T) {
 	}
 	for seed := range uint64(30) {
 		if what, err := damageOne(dir, flipBits, rand.New(rand.NewPCG(seed, 1))); err != nil {
-			t.Errorf("seed %d, %s: %v", seed, what, err)
+			t.Errorf("seed %d, %s: damaging a directory with an unfinished snapshot failed: %v", seed, what, err)
 		}
 	}
 }

@@ -37,16 +37,19 @@ func (r *runner) loseEverything(ctx context.Context) (*disaster, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	nodes.archive.proxy.spoil(func(*http.Request, *rand.Rand) s3Handler { return swallow })
 	defer nodes.archive.proxy.spoil(nil)
 	if err := r.awaitNewOrders(ctx); err != nil {
 		return nil, err
 	}
+
 	r.load.pace.rush(ctx)
 	r.to = r.history.now()
 	if _, err := killAll(ctx, r.rig, rand.New(rand.NewPCG(r.Seed, 0))); err != nil {
 		return nil, err
 	}
+
 	for _, n := range nodes.machines() {
 		// A node that has joined keeps its backups and its witness beside its settings.
 		err = errors.Join(err, os.RemoveAll(n.data()), os.RemoveAll(filepath.Join(nodes.folder, n.ID, "backups")))
@@ -106,6 +109,7 @@ func (d *disaster) recover(ctx context.Context) error {
 	defer history.Close()
 	caller := &Caller{history: history, http: d.caller.http, timeout: callTime}
 	d.load = &load{caller: caller, nodes: d.rig.nodes, exchange: d.runner.load.exchange}
+
 	if err := d.restoreCluster(ctx); err != nil {
 		return err
 	}
@@ -116,6 +120,7 @@ func (d *disaster) recover(ctx context.Context) error {
 	if err := d.retry(ctx, orders); err != nil {
 		return err
 	}
+
 	fills, err := ReadLedger(d.fills)
 	if err != nil {
 		return err
@@ -170,7 +175,8 @@ func (d *disaster) openNamespace(ctx context.Context, orders map[string]*order) 
 		if err := d.importFills(ctx, ran); err != nil {
 			return err
 		}
-		d.Progress("imported %d fills from the exchange's book; the restored cluster had refused %d of them as unknown", len(ran), d.report.Archive.Forgotten)
+		d.Progress("imported %d fills from the exchange's book; the restored cluster had refused %d of them as unknown",
+			len(ran), d.report.Archive.Forgotten)
 	}
 	return nodes.operate(ctx, "ns", "open", "orders", "--reason", "all that ran is settled")
 }
@@ -179,7 +185,8 @@ func (d *disaster) openNamespace(ctx context.Context, orders map[string]*order) 
 func (d *disaster) recentFills() (ran []Fill, err error) {
 	since := d.restored.UnknownAfter
 	if since.IsZero() || since.After(d.restored.Time) {
-		return nil, fmt.Errorf("the restored state ends at %v, and the operator is to look for keys from %v on", d.restored.Time, since)
+		return nil, fmt.Errorf("the restored state ends at %v, and the operator is to look for keys from %v on",
+			d.restored.Time, since)
 	}
 	fills, err := ReadLedger(d.fills)
 	for _, f := range fills {
@@ -194,7 +201,10 @@ func (d *disaster) recentFills() (ran []Fill, err error) {
 func (d *disaster) retryEarly(ctx context.Context, ran []Fill, orders map[string]*order) error {
 	rng := rand.New(rand.NewPCG(d.Seed, 1<<43))
 	for _, f := range ran {
-		o := &Op{Client: auditClient, NS: f.NS, Key: f.Key, Kind: Reserve, Request: orders[f.Key].request, AttemptID: newAttempt(rng)}
+		o := &Op{
+			Client: auditClient, NS: f.NS, Key: f.Key, Kind: Reserve,
+			Request: orders[f.Key].request, AttemptID: newAttempt(rng),
+		}
 		if err := d.load.call(ctx, rng, o); err != nil {
 			return err
 		}
@@ -253,15 +263,17 @@ func (d *disaster) retry(ctx context.Context, orders map[string]*order) error {
 }
 
 // checkRestored compares the last response for each order in the restored cluster with the
-// exchange's book, and with the outcomes that were acknowledged up to the restored index.
+// exchange's ledger, and with the outcomes that were acknowledged up to the restored index.
 // Check counts the orders that were filled twice.
 func checkRestored(before, after []*Op, fills []Fill, restoredIndex uint64) *Findings {
 	wanted := map[string]string{} // outcomes, by key
 	for _, o := range before {
-		if o.NS == "orders" && o.acknowledged() && o.Answer.Index <= restoredIndex && o.Answer.Record.settled() && !o.Answer.Unreadable {
+		if o.NS == "orders" && o.acknowledged() && o.Answer.Index <= restoredIndex &&
+			o.Answer.Record.settled() && !o.Answer.Unreadable {
 			wanted[o.Key] = o.Answer.Record.outcome()
 		}
 	}
+
 	isFilled := map[string]bool{}
 	for _, x := range fills {
 		if wanted[x.Key] == "" {
@@ -269,6 +281,7 @@ func checkRestored(before, after []*Op, fills []Fill, restoredIndex uint64) *Fin
 		}
 		isFilled[x.Key] = true
 	}
+
 	f := &Findings{}
 	for _, part := range partition(after) {
 		last := part[len(part)-1]
@@ -280,7 +293,8 @@ func checkRestored(before, after []*Op, fills []Fill, restoredIndex uint64) *Fin
 		case isDecided && last.Answer.Record.outcome() != want:
 			f.wrong(&f.DifferingReplays, "orders/%s had the outcome %q, and after the restore: %s", last.Key, want, last)
 		case isSettled && (last.Answer.Record.Status == "committed") != isFilled[last.Key]:
-			f.wrong(&f.LostOutcomes, "orders/%s is %s after the restore, and the exchange's book disagrees", last.Key, last.Answer.Record.Status)
+			f.wrong(&f.LostOutcomes, "orders/%s is %s after the restore, and the exchange's book disagrees",
+				last.Key, last.Answer.Record.Status)
 		case isSettled:
 		case last.Fate == Known && last.Answer.Says == "expired" && birthOf(last.Key) != 0:
 			// A UUIDv7 from before a restore never runs. Its caller needs a new key.

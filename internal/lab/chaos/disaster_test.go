@@ -15,6 +15,7 @@ func TestOutcomesAfterARestoreAreChecked(t *testing.T) {
 		return []*Op{{NS: "orders", Key: key, Kind: Reserve, Fate: Known, Answer: &Answer{Says: says, Status: 200, Index: index, Record: record}}}
 	}
 	paid, declined := &Seen{Status: "committed", Response: filled(fill)}, &Seen{Status: "failed", ErrorCode: "refused"}
+
 	for name, c := range map[string]struct {
 		before, after []*Op
 		fills         []Fill
@@ -33,7 +34,7 @@ func TestOutcomesAfterARestoreAreChecked(t *testing.T) {
 	} {
 		reasons := strings.Join(checkRestored(c.before, c.after, c.fills, 100).Reasons, "\n")
 		if (reasons == "") != (c.wrong == "") || !strings.Contains(reasons, c.wrong) {
-			t.Errorf("%s: %q, want %q", name, reasons, c.wrong)
+			t.Errorf("%s: checkRestored reports %q, want %q", name, reasons, c.wrong)
 		}
 	}
 }
@@ -50,11 +51,13 @@ func TestRestoredStatesAreComparedWithTheTrace(t *testing.T) {
 		}
 		return all.read(nodes)
 	}
+
 	for _, text := range []string{"7 " + seven + "\n8 0000", "7 " + seven + "\n8 " + eight + "\n"} {
 		if err := read(nodes[0], text); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := all.check(restored{Index: 8, StateHash: eight}, 8); err != nil {
 		t.Error(err)
 	}
@@ -64,9 +67,10 @@ func TestRestoredStatesAreComparedWithTheTrace(t *testing.T) {
 		"no node has applied": {Index: 9, StateHash: eight},
 	} {
 		if err := all.check(got, 8); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%+v: %v, want %q", got, err, says)
+			t.Errorf("check of the restore %+v: error = %v, want %q", got, err, says)
 		}
 	}
+
 	if err := read(nodes[1], "7 "+eight+"\n"); err == nil {
 		t.Error("nodes with different states were not noticed")
 	}

@@ -135,16 +135,22 @@ func (p *proxies) carry(in net.Conn, to int) {
 		return
 	}
 	defer p.forget(in)
+
 	_ = in.SetReadDeadline(time.Now().Add(helloTime))
 	caller := in
 	if c := p.nodes[to].tls; c != nil {
-		caller = tls.Server(in, &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*c.Get().Cert}, ClientAuth: tls.RequestClientCert})
+		caller = tls.Server(in, &tls.Config{
+			MinVersion:   tls.VersionTLS13,
+			Certificates: []tls.Certificate{*c.Get().Cert},
+			ClientAuth:   tls.RequestClientCert,
+		})
 	}
 	hello, id, err := readHelloFrom(caller)
 	if err != nil {
 		return
 	}
 	_ = in.SetReadDeadline(time.Time{})
+
 	from := -1
 	for i, n := range p.nodes {
 		if n.ID == id {
@@ -154,6 +160,7 @@ func (p *proxies) carry(in net.Conn, to int) {
 	if from < 0 || !p.track(in, pair{from, to}) {
 		return
 	}
+
 	// Opening a connection needs both directions.
 	if !p.pass(from, to, len(hello)) || !p.pass(to, from, 0) {
 		return
@@ -168,13 +175,19 @@ func (p *proxies) carry(in net.Conn, to int) {
 		return
 	}
 	defer p.forget(out)
+
 	called := out
 	if c := p.nodes[from].tls; c != nil {
-		called = tls.Client(out, &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*c.Get().Cert}, InsecureSkipVerify: true})
+		called = tls.Client(out, &tls.Config{
+			MinVersion:         tls.VersionTLS13,
+			Certificates:       []tls.Certificate{*c.Get().Cert},
+			InsecureSkipVerify: true,
+		})
 	}
 	if _, err := called.Write(hello); err != nil {
 		return
 	}
+
 	var done sync.WaitGroup
 	done.Add(2)
 	go func() { defer done.Done(); p.copy(called, caller, from, to) }()
@@ -337,10 +350,12 @@ func readHelloFrom(c io.Reader) (hello []byte, id string, err error) {
 	if n > 64<<10 {
 		return nil, "", fmt.Errorf("a hello of %d bytes", n)
 	}
+
 	hello = append(head, make([]byte, n)...)
 	if _, err := io.ReadFull(c, hello[5:]); err != nil {
 		return nil, "", err
 	}
+
 	for b := hello[5:]; len(b) > 0; {
 		num, typ, tag := protowire.ConsumeTag(b)
 		if tag < 0 {

@@ -70,7 +70,7 @@ func (w *wire) connect() {
 		w.t.Cleanup(func() { w.here.Close() })
 		hello := make([]byte, len(frame))
 		if _, err := io.ReadFull(w.here, hello); err != nil || string(hello) != string(frame) {
-			w.t.Fatalf("the hello came as %q: %v", hello, err)
+			w.t.Fatalf("hello through the proxy = %q, error = %v; want %q", hello, err, frame)
 		}
 	case <-time.After(nodetest.Limit):
 		w.t.Fatal("no connection came through")
@@ -110,7 +110,7 @@ func TestACutLinkCarriesNothing(t *testing.T) {
 		t.Error("the other way is cut, too")
 	}
 	if n, _, _ := w.p.Stopped(); n != 1 {
-		t.Errorf("%d bytes counted as held, 1 was", n)
+		t.Errorf("the cut link counts %d bytes as held, want 1", n)
 	}
 	if err := w.p.Heal(); err != nil {
 		t.Fatal(err)
@@ -137,7 +137,7 @@ func TestACutLinkConnectsNobody(t *testing.T) {
 		_, _ = c.Write(append(binary.BigEndian.AppendUint32([]byte{'R'}, uint32(len(body))), body...))
 		select {
 		case <-w.accepted:
-			t.Errorf("a connection came about over the cut %v", cut)
+			t.Errorf("a connection was opened over the cut link %v", cut)
 		case <-time.After(short):
 		}
 	}
@@ -150,10 +150,10 @@ func TestADelayedLinkIsLate(t *testing.T) {
 	w.p.Slow(2 * short)
 	began := time.Now()
 	if !arrives(t, w.there, w.here, nodetest.Limit) {
-		t.Fatal("nothing came")
+		t.Fatal("no byte got through the delayed link")
 	}
 	if d := time.Since(began); d < 2*short {
-		t.Errorf("a byte took %v over a link that takes %v", d, 2*short)
+		t.Errorf("a byte took %v over the delayed link, want at least %v", d, 2*short)
 	}
 }
 

@@ -90,7 +90,8 @@ func between(rng *rand.Rand, lo, hi time.Duration) time.Duration {
 
 // Faults returns all faults, in the order of the documents.
 func Faults() []*Fault {
-	return slices.Concat(processFaults, linkFaults, networkFaults, diskFaults, damageFaults, limitFaults, clockFaults, operateFaults, encryptionFaults, commandFaults, archiveFaults)
+	return slices.Concat(processFaults, linkFaults, networkFaults, diskFaults, damageFaults, limitFaults,
+		clockFaults, operateFaults, encryptionFaults, commandFaults, archiveFaults)
 }
 
 // FaultNames returns the names of all faults.
@@ -132,11 +133,13 @@ func ParseFaults(list string) ([]*Fault, error) {
 			out = append(out, f)
 		}
 	}
+
 	for _, name := range strings.Split(list, ",") {
 		name = strings.TrimSpace(name)
 		if name == "" || name == "none" {
 			continue
 		}
+
 		in, isSet := faultSets[name]
 		found := false
 		for _, f := range Faults() {
@@ -146,9 +149,11 @@ func ParseFaults(list string) ([]*Fault, error) {
 			}
 		}
 		if !found {
-			return nil, fmt.Errorf("no fault is named %q: use %s, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands, archive", name, strings.Join(FaultNames(), ", "))
+			return nil, fmt.Errorf("no fault is named %q: use %s, or a set: basic, links, net, disk, power, damage, limit, clock, operate, commands, archive",
+				name, strings.Join(FaultNames(), ", "))
 		}
 	}
+
 	if len(out) == 0 {
 		return nil, nil
 	}
@@ -218,12 +223,14 @@ func (m *nemesis) run(ctx context.Context, length time.Duration, atLeast int) (d
 		_ = pause(ctx, time.Until(until))
 		return nil
 	}
+
 	var deck []*Fault
 	for ctx.Err() == nil && (time.Now().Before(until) || len(done) < atLeast || len(m.steps) > 0) {
 		if len(deck) == 0 {
 			deck = append(deck, m.faults...)
 			m.rng.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 		}
+
 		// Let the cluster work for a while, so that every fault meets load.
 		if pause(ctx, between(m.rng, 300*time.Millisecond, 900*time.Millisecond)) != nil {
 			break
@@ -234,6 +241,7 @@ func (m *nemesis) run(ctx context.Context, length time.Duration, atLeast int) (d
 		} else {
 			f, deck = deck[0], deck[1:]
 		}
+
 		m.pace.rush(ctx)
 		i := m.one(ctx, f)
 		done = append(done, i)
@@ -255,6 +263,7 @@ func (m *nemesis) one(ctx context.Context, f *Fault) *Injected {
 		m.repair(ctx)
 		return i
 	}
+
 	i.Target, i.Leader, i.struck = hurt.target, hurt.leader, hurt.struck
 	i.lasts = f.Fails && !hurt.keepsMajority
 	if i.struck == 0 {
@@ -262,6 +271,7 @@ func (m *nemesis) one(ctx context.Context, f *Fault) *Injected {
 	}
 	_ = pause(ctx, hurt.hold)
 	i.Held = time.Duration(m.history.now() - i.began).Seconds()
+
 	// A fault must always be ended, even if the run is cancelled.
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), recoverTime+changeTime)
 	defer cancel()
@@ -272,6 +282,7 @@ func (m *nemesis) one(ctx context.Context, f *Fault) *Injected {
 			}
 		}()
 	}
+
 	i.Proof, err = hurt.heal(end)
 	i.active = period{cmp.Or(hurt.struck, i.began), m.history.now()}
 	switch {
@@ -283,6 +294,7 @@ func (m *nemesis) one(ctx context.Context, f *Fault) *Injected {
 	if ctx.Err() != nil {
 		return i // the run was cancelled
 	}
+
 	healed := time.Now()
 	if err := m.nodes.awaitReady(ctx, recoverTime, m.nodes.All...); err != nil {
 		i.Trouble = join(i.Trouble, err.Error())

@@ -50,6 +50,7 @@ func sickArchive(s spoiler) func(context.Context, *rig, *rand.Rand) (*injured, e
 		a := r.nodes.archive
 		hurt := &injured{target: "archive", struck: r.history.now(), hold: a.outageLength(rng)}
 		a.proxy.spoil(s)
+
 		if rng.IntN(2) == 0 {
 			n, leads := r.victim(ctx, rng)
 			hurt.target, hurt.leader = "archive+"+n.ID, leads
@@ -59,15 +60,18 @@ func sickArchive(s spoiler) func(context.Context, *rig, *rand.Rand) (*injured, e
 				return nil, err
 			}
 		}
+
 		hurt.heal = func(ctx context.Context) (string, error) {
 			err := r.awaitWriteBesideFault(ctx)
 			spoilt := a.proxy.spoil(nil)
 			if err != nil {
 				return "", err
 			}
+
 			ended := time.Now()
 			err = r.nodes.awaitArchived(ctx)
-			return fmt.Sprintf("%d requests spoilt, writes went on, and the archive caught up in %.1f s", spoilt, time.Since(ended).Seconds()), err
+			return fmt.Sprintf("%d requests spoilt, writes went on, and the archive caught up in %.1f s",
+				spoilt, time.Since(ended).Seconds()), err
 		}
 		return hurt, nil
 	}

@@ -42,7 +42,7 @@ func fallBehind(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	return hurt, nil
 }
 
-// withCommands runs the commands while the fault of sicken lasts.
+// withCommands runs the commands while the fault of inject lasts.
 func withCommands(sicken injection) injection {
 	return func(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		if len(r.nodes.All) < 3 {
@@ -55,13 +55,17 @@ func withCommands(sicken injection) injection {
 		if hurt.struck == 0 {
 			hurt.struck = r.history.now()
 		}
-		a := &aim{rig: r, rng: rng, sick: r.nodes.All[slices.IndexFunc(r.nodes.All, func(n *Node) bool { return n.ID == hurt.target })]}
+
+		a := &aim{
+			rig: r, rng: rng,
+			sick: r.nodes.All[slices.IndexFunc(r.nodes.All, func(n *Node) bool { return n.ID == hurt.target })],
+		}
 		trouble, cure := a.run(ctx), hurt.heal
 		hurt.hold = 0
 		hurt.heal = func(ctx context.Context) (string, error) {
 			proof, err := cure(ctx)
 			if trouble == nil && a.removed {
-				// A node that has learned of its removal has ended, and needs no cure.
+				// A node that has learned of its removal has ended, and needs no healing.
 				if err = a.sick.refused("was removed from the cluster"); err == nil {
 					err = r.nodes.admit(ctx, a.sick)
 				}

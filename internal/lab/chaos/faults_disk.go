@@ -38,7 +38,7 @@ func (r *rig) revive(n *Node) (string, error) {
 }
 
 // cutPower cuts the power of victims, and restores it while the nodes are down. It
-// returns when it struck.
+// returns when the power was cut.
 func (r *rig) cutPower(victims []*Node) (struck int64, err error) {
 	name := fmt.Sprintf("canary%d", time.Now().UnixNano()%1e9)
 	for _, n := range victims {
@@ -46,16 +46,19 @@ func (r *rig) cutPower(victims []*Node) (struck int64, err error) {
 			return 0, err
 		}
 	}
+
 	struck = r.history.now()
 	for _, n := range victims {
 		if err := n.disk.powerCut(); err != nil {
 			return 0, err
 		}
 	}
+
 	// A host stops when it loses power: no process may continue without its disk.
 	for _, n := range victims {
 		_ = n.process().Signal(syscall.SIGKILL)
 	}
+
 	lost := 0
 	for _, n := range victims {
 		n.kill()
@@ -126,16 +129,18 @@ func diskFull(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		log, _ := os.ReadFile(n.Log)
 		return strings.Count(string(log), "no space left on device")
 	}
+
 	before := complaints()
 	bytes, err := n.disk.fill()
 	if err != nil {
 		return nil, err
 	}
 	wasFull := !n.disk.writable()
+
 	return &injured{
 		target: n.ID, leader: leads, hold: between(rng, 4*time.Second, 8*time.Second),
 		heal: func(context.Context) (string, error) {
-			// The node may have made room meanwhile, by deleting files that it no longer needs.
+			// The node may have freed space meanwhile, by deleting files that it no longer needs.
 			full := wasFull || complaints() > before || !n.disk.writable()
 			if err := n.disk.empty(); err != nil {
 				return "", err
@@ -154,12 +159,14 @@ func diskHang(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	if err := n.disk.freeze(); err != nil {
 		return nil, err
 	}
+
 	stuck := make(chan time.Duration, 1)
 	began := time.Now()
 	go func() { // our own write, which must wait like those of the node
 		n.disk.writable()
 		stuck <- time.Since(began)
 	}()
+
 	hold := between(rng, 2*time.Second, 6*time.Second)
 	return &injured{
 		target: n.ID, leader: leads, hold: hold,
@@ -210,12 +217,13 @@ func (r *rig) tamper(n *Node, inject string) (t *tampering, err error) {
 	return r.tamperWith(n, syncCalls, inject)
 }
 
-// tamperWith is tamper for other system calls.
+// tamperWith is straceSyncs for other system calls.
 func (r *rig) tamperWith(n *Node, calls, inject string) (t *tampering, err error) {
 	log := filepath.Join(r.dir, n.ID+".strace")
 	_ = os.Remove(log)
 	p, err := startProcess(filepath.Join(r.dir, "strace.log"), nil,
-		"strace", "-f", "-q", "-o", log, "-e", "trace="+calls, "-e", "inject="+calls+":"+inject, "-p", fmt.Sprint(n.process().Pid()))
+		"strace", "-f", "-q", "-o", log, "-e", "trace="+calls, "-e", "inject="+calls+":"+inject,
+		"-p", fmt.Sprint(n.process().Pid()))
 	if err != nil {
 		return nil, err
 	}
@@ -241,7 +249,7 @@ func (t *tampering) bite(ctx context.Context) {
 		if n, err := t.times(); n > 0 || err != nil {
 			return
 		}
-		time.Sleep(50 * time.Millisecond) // before it looks again
+		time.Sleep(50 * time.Millisecond) // before it polls again
 	}
 }
 
@@ -306,7 +314,8 @@ func syncLies(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 			if err := errors.Join(err, stopped); err != nil {
 				return "", err
 			}
-			proof, err := r.afterDamage(ctx, n, fmt.Sprintf("%d syncs did nothing, %d bytes of a canary lost", times, n.lostBytes))
+			proof, err := r.afterDamage(ctx, n,
+				fmt.Sprintf("%d syncs did nothing, %d bytes of a canary lost", times, n.lostBytes))
 			if times == 0 {
 				proof = ""
 			}
@@ -327,7 +336,9 @@ var damageFaults = []*Fault{
 // refuseTime is how long a damaged node may take until it refuses or serves.
 const refuseTime = 20 * time.Second
 
-func damageWith(damage func(path string, rng *rand.Rand) (string, error)) func(context.Context, *rig, *rand.Rand) (*injured, error) {
+func damageWith(
+	damage func(path string, rng *rand.Rand) (string, error),
+) func(context.Context, *rig, *rand.Rand) (*injured, error) {
 	return func(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		n, leads := r.victim(ctx, rng)
 		struck := r.history.now()
@@ -384,7 +395,7 @@ func flipBits(path string, rng *rand.Rand) (string, error) {
 	}
 	used := len(b)
 	if filepath.Base(filepath.Dir(path)) == "log" {
-		// The rest is zeros, which are room for later entries.
+		// The rest is zeros, which are free space for later entries.
 		used = max(1, len(bytes.TrimRight(b, "\x00")))
 	}
 	flips := 1 + rng.IntN(8)
@@ -410,6 +421,7 @@ func (r *rig) afterDamage(ctx context.Context, n *Node, what string) (string, er
 	if err := r.nodes.start(n); err != nil {
 		return "", err
 	}
+
 	call, cancel := context.WithTimeout(ctx, refuseTime)
 	defer cancel()
 	ready := false
@@ -421,6 +433,7 @@ func (r *rig) afterDamage(ctx context.Context, n *Node, what string) (string, er
 		ready = err == nil
 		return ready, nil
 	})
+
 	switch {
 	case ready:
 		return what + "; harmless", nil
@@ -429,6 +442,7 @@ func (r *rig) afterDamage(ctx context.Context, n *Node, what string) (string, er
 		n.kill()
 		return what + "; it did not serve, and was replaced", r.anew(ctx, n)
 	}
+
 	code := n.process().Cmd.ProcessState.ExitCode()
 	if code != 70 && code != 71 && code != 78 {
 		return what, fmt.Errorf("the damaged node ended with %d: %s", code, n.lastWords())

@@ -80,6 +80,7 @@ func keyless(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 			return nil, err
 		}
 	}
+
 	n, leads := r.victim(ctx, rng)
 	caller, err := r.newFailOpenCaller(n)
 	if err != nil {
@@ -88,17 +89,20 @@ func keyless(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	if err := caller.call(ctx); err != nil {
 		return nil, errors.Join(err, caller.client.Close())
 	}
+
 	struck := r.history.now()
 	n.kill()
 	if err := errors.Join(r.writeKeys(nil, n), r.nodes.start(n), r.awaitKeyless(ctx, n)); err != nil {
 		return nil, errors.Join(err, caller.client.Close())
 	}
+
 	heal := func(ctx context.Context) (string, error) {
 		refusal := caller.call(ctx)
 		err := errors.Join(caller.client.Close(), r.writeKeys(r.keys, n), r.nodes.awaitReady(ctx, recoverTime, n))
 		r.keyless = append(r.keyless, [2]int64{struck, r.history.now()})
 		if caller.runs != 1 || !errors.Is(refusal, client.ErrDuplicate) {
-			err = errors.Join(err, fmt.Errorf("a caller that fails open ran its work %d times, and was told: %v", caller.runs, refusal))
+			err = errors.Join(err, fmt.Errorf("a caller that fails open ran its work %d times, and was told: %v",
+				caller.runs, refusal))
 		}
 		return "it was not ready, and a caller that fails open got idempotency_duplicate", err
 	}
@@ -124,7 +128,8 @@ type failOpenCaller struct {
 
 func (r *rig) newFailOpenCaller(n *Node) (*failOpenCaller, error) {
 	c, err := client.New(
-		client.WithEndpoints(n.url("")), client.WithoutDiscovery(), client.WithToken(clusterToken), client.WithNamespace("default"),
+		client.WithEndpoints(n.url("")), client.WithoutDiscovery(),
+		client.WithToken(clusterToken), client.WithNamespace("default"),
 		client.WithTransport(r.nodes.http.Transport), client.WithLogger(slog.New(slog.DiscardHandler)),
 	)
 	return &failOpenCaller{client: c, key: fmt.Sprint("fail-open-", r.history.now())}, err
@@ -135,7 +140,8 @@ func (f *failOpenCaller) call(ctx context.Context) error {
 		f.runs++
 		return "charged", nil
 	}
-	_, err := client.Do(ctx, f.client, client.Call{Key: f.key, Operation: "charge", ClaimTimeout: recoverTime}, work, client.FailOpen())
+	_, err := client.Do(ctx, f.client, client.Call{Key: f.key, Operation: "charge", ClaimTimeout: recoverTime},
+		work, client.FailOpen())
 	return err
 }
 

@@ -32,6 +32,7 @@ func noDescriptors(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error
 	if err := command("prlimit", "--pid", pid, "--nofile=8:"); err != nil {
 		return nil, err
 	}
+
 	return &injured{
 		target: n.ID, leader: leads, hold: between(rng, time.Second, 4*time.Second),
 		heal: func(context.Context) (string, error) {
@@ -41,6 +42,7 @@ func noDescriptors(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error
 					unanswered++
 				}
 			}
+
 			if n.running() {
 				if err := command("prlimit", "--pid", pid, "--nofile="+before+":"); err != nil {
 					// It may be ending now: a node needs new files for its log.
@@ -49,6 +51,7 @@ func noDescriptors(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error
 					}
 				}
 			}
+
 			n.blame(func() bool { return strings.Contains(n.lastWords(), syscall.EMFILE.Error()) })
 			fate, err := r.revive(n)
 			if unanswered == 0 {
@@ -86,6 +89,7 @@ func newGroup(controller string, pid int, settings map[string]string) (*group, e
 	if err != nil {
 		return nil, err
 	}
+
 	g := &group{}
 	for _, line := range strings.Split(string(b), "\n") {
 		if part := strings.SplitN(line, ":", 3); len(part) == 3 && part[1] == controller {
@@ -95,6 +99,7 @@ func newGroup(controller string, pid int, settings map[string]string) (*group, e
 	if g.home == "" {
 		return nil, fmt.Errorf("there is no %s controller of version 1 here", controller)
 	}
+
 	if g.Group, err = cgroup.New(controller); err != nil {
 		return nil, err
 	}
@@ -180,6 +185,7 @@ func littleMemory(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error)
 	if err != nil {
 		return nil, err
 	}
+
 	return &injured{
 		target: n.ID, leader: leads, hold: between(rng, 2*time.Second, 5*time.Second),
 		heal: func(ctx context.Context) (string, error) {
@@ -188,6 +194,7 @@ func littleMemory(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error)
 			defer cancel()
 			_ = poll(within, func() (bool, error) { return g.read("memory.failcnt", "") > 0, nil })
 			times, most := g.read("memory.failcnt", ""), g.read("memory.max_usage_in_bytes", "")
+
 			if err := g.free(n); err != nil {
 				return "", err
 			}

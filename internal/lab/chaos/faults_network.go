@@ -89,6 +89,7 @@ func flap(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		cancel()
 		return nil, err
 	}
+
 	up, down := between(rng, 50*time.Millisecond, 300*time.Millisecond), between(rng, 100*time.Millisecond, 500*time.Millisecond)
 	go func() {
 		for work.Err() == nil {
@@ -105,6 +106,7 @@ func flap(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		}
 		done <- nil
 	}()
+
 	return &injured{
 		target: n.ID, leader: leads, hold: between(rng, 2*time.Second, 4*time.Second),
 		heal: func(context.Context) (string, error) {

@@ -64,6 +64,7 @@ func joinUnderKills(ctx context.Context, r *rig, rng *rand.Rand) (*injured, erro
 	if rng.IntN(3) == 0 {
 		victim, leads = guest, false
 	}
+
 	wait, down := between(rng, 0, time.Second), between(rng, 0, 500*time.Millisecond)
 	killed := make(chan error, 1)
 	ctx, cancel := context.WithCancel(ctx)
@@ -82,12 +83,14 @@ func joinUnderKills(ctx context.Context, r *rig, rng *rand.Rand) (*injured, erro
 		}
 		killed <- err
 	}()
+
 	if err := r.nodes.admit(ctx, guest); err != nil {
 		return nil, err
 	}
 	if err := <-killed; err != nil {
 		return nil, err
 	}
+
 	return &injured{
 		target: guest.ID + "+" + victim.ID, leader: leads,
 		heal: func(ctx context.Context) (string, error) {
@@ -116,7 +119,10 @@ func removeLeader(ctx context.Context, r *rig, _ *rand.Rand) (*injured, error) {
 	if err := r.anew(ctx, n); err != nil {
 		return nil, err
 	}
-	return &injured{struck: struck, target: n.ID, leader: true, heal: provedBy("it ended with 78, and got a vote with an empty disk")}, nil
+	return &injured{
+		struck: struck, target: n.ID, leader: true,
+		heal: provedBy("it ended with 78, and got a vote with an empty disk"),
+	}, nil
 }
 
 // provedBy returns the heal function of a fault that has already ended.
@@ -125,13 +131,14 @@ func provedBy(proof string) func(context.Context) (string, error) {
 }
 
 // oldData gives a node an old copy of its data, from before more keys were settled.
-// Any node that knows better must tell it, even if that is a single node that has
+// Any node that has seen its newer log must refuse it, even if that is a single node that has
 // just started.
 func oldData(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	n, leads := r.victim(ctx, rng)
 	old, newest := filepath.Join(r.dir, n.ID+".old"), filepath.Join(r.dir, n.ID+".newest")
 	defer os.RemoveAll(old)
 	defer os.RemoveAll(newest)
+
 	err := n.stop(ctx)
 	if err == nil {
 		err = copyPrivate(old, n.data())
@@ -148,11 +155,13 @@ func oldData(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	struck := r.history.now()
 	n.kill()
 	if err := errors.Join(copyPrivate(newest, n.data()), os.RemoveAll(n.data()), copyPrivate(n.data(), old)); err != nil {
 		return nil, err
 	}
+
 	proof, err := r.leaveOne(ctx, n, rng)
 	if err != nil {
 		return nil, err
@@ -163,6 +172,7 @@ func oldData(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	if err := n.refused("is an old copy"); err != nil {
 		return nil, err
 	}
+
 	othersKeptRunning := true
 	for _, other := range r.nodes.All {
 		if other != n && !other.running() {
@@ -173,6 +183,7 @@ func oldData(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 			}
 		}
 	}
+
 	if rng.IntN(2) == 0 {
 		proof, err = proof+"; removed and added anew", r.anew(ctx, n)
 	} else if err = errors.Join(os.RemoveAll(n.data()), copyPrivate(n.data(), newest)); err == nil {
@@ -208,8 +219,8 @@ func (r *rig) furtherOn(ctx context.Context, n *Node) error {
 	return nil
 }
 
-// leaveOne stops all other nodes in one of three cases. In the others it leaves one
-// running, and in half of these it restarts that one.
+// leaveOne chooses which other nodes run when n starts. Each case is equally likely: all of them,
+// only one, or only one that was just restarted.
 func (r *rig) leaveOne(ctx context.Context, n *Node, rng *rand.Rand) (proof string, err error) {
 	others := slices.DeleteFunc(slices.Clone(r.nodes.All), func(x *Node) bool { return x == n })
 	way, witness := rng.IntN(3), others[rng.IntN(len(others))]
@@ -241,6 +252,7 @@ func renew(_ context.Context, r *rig, _ *rand.Rand) (*injured, error) {
 			return nil, err
 		}
 	}
+
 	return &injured{struck: struck, target: "all", heal: func(ctx context.Context) (string, error) {
 		for _, n := range r.nodes.All {
 			tlsDir := filepath.Join(r.nodes.folder, n.ID, "tls")
@@ -248,6 +260,7 @@ func renew(_ context.Context, r *rig, _ *rand.Rand) (*injured, error) {
 			if err != nil {
 				return "", err
 			}
+
 			for _, address := range []string{n.HTTP, n.Peer} {
 				err := poll(ctx, func() (bool, error) {
 					shown, err := r.nodes.certificateAt(ctx, address)

@@ -109,6 +109,7 @@ func oversleep(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	followers := slices.DeleteFunc(slices.Clone(r.nodes.All), func(n *Node) bool { return n == leader })
 	all := func(s syscall.Signal) (errs error) {
 		for _, n := range followers {
@@ -116,12 +117,14 @@ func oversleep(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		}
 		return errs
 	}
+
 	struck := r.history.now()
 	err = all(syscall.SIGSTOP)
 	_ = pause(ctx, between(rng, time.Second, 5*time.Second))
 	if err := errors.Join(err, leader.process().Signal(syscall.SIGSTOP), all(syscall.SIGCONT)); err != nil {
 		return nil, err
 	}
+
 	return &injured{
 		struck: struck, target: "all", leader: true, hold: between(rng, 2*time.Second, 3*time.Second),
 		heal: func(ctx context.Context) (string, error) {
@@ -248,6 +251,7 @@ func slowDown(ctx context.Context, n *Node, rng *rand.Rand) *injured {
 		}
 		done <- stops
 	}()
+
 	return &injured{
 		target: n.ID, hold: between(rng, time.Second, 4*time.Second),
 		heal: func(context.Context) (string, error) {

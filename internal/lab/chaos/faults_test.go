@@ -18,21 +18,55 @@ import (
 // bites names, for every fault, the test that shows its effect. TestRun and the
 // runs of scripts/chaos.sh show it on nodes.
 var bites = map[string]string{
-	"kill": "TestAKilledProcessIsGone", "kill-all": "TestAKilledProcessIsGone", "restart": "TestRun", "rolling": "TestRun", "stop-all": "TestRun",
-	"pause": "TestAStoppedProcessDoesNothing", "throttle": "TestAStoppedProcessDoesNothing", "oversleep": "TestAStoppedProcessDoesNothing",
-	"isolate": "TestACutLinkCarriesNothing", "oneway": "TestACutLinkCarriesNothing", "split": "TestACutLinkCarriesNothing", "flap": "TestACutLinkCarriesNothing",
-	"delay": "TestADelayedLinkIsLate", "reset": "TestAResetEndsConnections",
-	"loss": "TestNamespaces", "linkdown": "TestNamespaces", "linkflap": "TestNamespaces",
-	"powercut": "TestAPowerCutTakesWhatWasNotSynced", "powercut-two": "TestAPowerCutTakesWhatWasNotSynced", "powercut-all": "TestAPowerCutTakesWhatWasNotSynced",
-	"diskfull": "TestAFullDiskTakesNothing", "diskhang": "TestAFrozenDiskWaits", "diskreadonly": "TestAReadOnlyDiskTakesNothing",
-	"syncfails": "TestTamperedSyncs", "syncslow": "TestTamperedSyncs", "synclies": "TestALyingSyncLosesData",
-	"bitflip": "TestDamage", "truncate": "TestDamage", "wipe": "TestDamage",
-	"fds": "TestNoDescriptorsLeft", "cpu": "TestLittleCPU", "memory": "TestLittleMemory",
-	"join": "TestOperateFaults", "joinkill": "TestOperateFaults", "removeleader": "TestOperateFaults", "olddata": "TestOperateFaults", "renew": "TestOperateFaults",
-	"encrypt": "TestEncryptionFaults", "keyless": "TestEncryptionFaults",
-	"commands-dead": "TestCommandFaults", "commands-paused": "TestCommandFaults", "commands-behind": "TestCommandFaults", "commands-full": "TestAFullDiskTakesNothing",
-	"archivehangs": "TestSpoiltRequestsToS3", "archivefails": "TestSpoiltRequestsToS3", "archivecuts": "TestSpoiltRequestsToS3",
-	"clockahead": "TestTheClockFileMovesTheWall", "clockbehind": "TestTheClockFileMovesTheWall", "clockrestart": "TestTheClockFileMovesTheWall",
+	"kill":            "TestAKilledProcessIsGone",
+	"kill-all":        "TestAKilledProcessIsGone",
+	"restart":         "TestRun",
+	"rolling":         "TestRun",
+	"stop-all":        "TestRun",
+	"pause":           "TestAStoppedProcessDoesNothing",
+	"throttle":        "TestAStoppedProcessDoesNothing",
+	"oversleep":       "TestAStoppedProcessDoesNothing",
+	"isolate":         "TestACutLinkCarriesNothing",
+	"oneway":          "TestACutLinkCarriesNothing",
+	"split":           "TestACutLinkCarriesNothing",
+	"flap":            "TestACutLinkCarriesNothing",
+	"delay":           "TestADelayedLinkIsLate",
+	"reset":           "TestAResetEndsConnections",
+	"loss":            "TestNamespaces",
+	"linkdown":        "TestNamespaces",
+	"linkflap":        "TestNamespaces",
+	"powercut":        "TestAPowerCutTakesWhatWasNotSynced",
+	"powercut-two":    "TestAPowerCutTakesWhatWasNotSynced",
+	"powercut-all":    "TestAPowerCutTakesWhatWasNotSynced",
+	"diskfull":        "TestAFullDiskTakesNothing",
+	"diskhang":        "TestAFrozenDiskWaits",
+	"diskreadonly":    "TestAReadOnlyDiskTakesNothing",
+	"syncfails":       "TestTamperedSyncs",
+	"syncslow":        "TestTamperedSyncs",
+	"synclies":        "TestALyingSyncLosesData",
+	"bitflip":         "TestDamage",
+	"truncate":        "TestDamage",
+	"wipe":            "TestDamage",
+	"fds":             "TestNoDescriptorsLeft",
+	"cpu":             "TestLittleCPU",
+	"memory":          "TestLittleMemory",
+	"join":            "TestOperateFaults",
+	"joinkill":        "TestOperateFaults",
+	"removeleader":    "TestOperateFaults",
+	"olddata":         "TestOperateFaults",
+	"renew":           "TestOperateFaults",
+	"encrypt":         "TestEncryptionFaults",
+	"keyless":         "TestEncryptionFaults",
+	"commands-dead":   "TestCommandFaults",
+	"commands-paused": "TestCommandFaults",
+	"commands-behind": "TestCommandFaults",
+	"commands-full":   "TestAFullDiskTakesNothing",
+	"archivehangs":    "TestSpoiltRequestsToS3",
+	"archivefails":    "TestSpoiltRequestsToS3",
+	"archivecuts":     "TestSpoiltRequestsToS3",
+	"clockahead":      "TestTheClockFileMovesTheWall",
+	"clockbehind":     "TestTheClockFileMovesTheWall",
+	"clockrestart":    "TestTheClockFileMovesTheWall",
 }
 
 func TestEveryFaultIsDescribedAndBites(t *testing.T) {
@@ -51,17 +85,19 @@ func TestEveryFaultIsDescribedAndBites(t *testing.T) {
 			source = append(source, b...)
 		}
 	}
+
 	seen := map[string]bool{}
 	for _, f := range Faults() {
 		if f.Name == "" || f.About == "" || f.Inject == nil || seen[f.Name] {
-			t.Errorf("%q: no name of its own, no description or no injection", f.Name)
+			t.Errorf("the fault %q lacks a unique name, a description or an Inject function", f.Name)
 		}
 		seen[f.Name] = true
 		test := bites[f.Name]
 		if test == "" || !bytes.Contains(source, []byte("func "+test+"(")) {
-			t.Errorf("%s: the test %q that shows that it bites is missing", f.Name, test)
+			t.Errorf("%s: the test %q that shows its effect is missing", f.Name, test)
 		}
 	}
+
 	if len(seen) < 20 {
 		t.Errorf("%d kinds of fault, at least 20 are wanted", len(seen))
 	}
@@ -71,12 +107,12 @@ func TestParseFaults(t *testing.T) {
 	t.Parallel()
 	for list, want := range map[string]int{"kill": 1, "kill, pause,kill": 2, "none": 0, "": 0, "links": 2} {
 		if got, err := ParseFaults(list); err != nil || len(got) != want {
-			t.Errorf("%q: %d faults, %v", list, len(got), err)
+			t.Errorf("ParseFaults(%q) = %d faults, error %v; want %d", list, len(got), err, want)
 		}
 	}
 	for list, says := range map[string]string{"kil": `"kil"`, "delay,loss": "two runs", "archive,loss": "two runs"} {
 		if _, err := ParseFaults(list); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%q: %v", list, err)
+			t.Errorf("ParseFaults(%q): error = %v, want one with %s", list, err, says)
 		}
 	}
 }
@@ -108,10 +144,10 @@ func TestAKilledProcessIsGone(t *testing.T) {
 	pid := p.Pid()
 	p.Kill()
 	if err := syscall.Kill(pid, 0); err != syscall.ESRCH {
-		t.Errorf("the process is still there: %v", err)
+		t.Errorf("signal to a killed process: error = %v, want ESRCH", err)
 	}
 	if code, ended := p.Wait(time.Second); !ended || code != -1 {
-		t.Errorf("exit code %d, %v", code, ended)
+		t.Errorf("killed process: exit code = %d, ended = %v; want -1, true", code, ended)
 	}
 }
 

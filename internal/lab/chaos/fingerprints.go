@@ -21,7 +21,10 @@ const (
 
 // printOf returns the members of the fingerprint for a symbol.
 func printOf(symbol string) map[string]any {
-	return map[string]any{"kind": "trade", "exchange": "chaos", "symbol": symbol, "action": "BUY", "quantity": "1", "mode": "live"}
+	return map[string]any{
+		"kind": "trade", "exchange": "chaos", "symbol": symbol,
+		"action": "BUY", "quantity": "1", "mode": "live",
+	}
 }
 
 // minuteOf returns the minute at the end of a fingerprint's key, or -1 for other
@@ -52,7 +55,11 @@ func (w *load) trade(ctx context.Context, client int, rng *rand.Rand) {
 	if o.Fate != Known || o.Key == "" {
 		return
 	}
-	settle := &Op{Client: client, NS: tradesNS, Key: o.Key, Kind: Commit, Verdict: "committed", Response: `{"by":"` + o.AttemptID + `"}`}
+
+	settle := &Op{
+		Client: client, NS: tradesNS, Key: o.Key, Kind: Commit, Verdict: "committed",
+		Response: `{"by":"` + o.AttemptID + `"}`,
+	}
 	switch o.Answer.Says {
 	case "reserved":
 		_ = pause(ctx, between(rng, 0, 60*time.Millisecond))
@@ -90,6 +97,7 @@ func (f *Findings) checkPrints(ops []*Op) {
 		if o.Fingerprint == "" || o.Fate != Known {
 			continue
 		}
+
 		switch {
 		case o.Key == "":
 			f.wrong(nil, "call %d by the fingerprint %s was not told which key it means: %s", o.ID, o.Fingerprint, o)
@@ -97,19 +105,24 @@ func (f *Findings) checkPrints(ops []*Op) {
 		case o.grants() && !o.Answer.Resumed:
 			claims[o.Fingerprint] = append(claims[o.Fingerprint], o)
 		}
+
 		now := o.Answer.Time / 60_000
 		switch m := minuteOf(o.Key); {
 		case m > now || m < 0:
-			f.wrong(nil, "call %d by the fingerprint %s was decided in minute %d, and told the key %s", o.ID, o.Fingerprint, now, o.Key)
+			f.wrong(nil, "call %d by the fingerprint %s was decided in minute %d, and told the key %s",
+				o.ID, o.Fingerprint, now, o.Key)
 		case m < now && o.Answer.Record.Settled != 0 && o.Answer.Time > o.Answer.Record.Settled+printWindow+1:
-			f.wrong(nil, "call %d by the fingerprint %s was told %s, which was settled more than the window before", o.ID, o.Fingerprint, o.Key)
+			f.wrong(nil, "call %d by the fingerprint %s was told %s, which was settled more than the window before",
+				o.ID, o.Fingerprint, o.Key)
 		}
 	}
+
 	for print, list := range claims {
 		sort.SliceStable(list, func(i, j int) bool { return list[i].Answer.Index < list[j].Answer.Index })
 		for i, o := range list[min(1, len(list)):] {
 			if before := list[i]; before.Key != o.Key && !over(byKey[before.Key], o) {
-				f.wrong(&f.DoubleGrants, "the fingerprint %s was granted to call %d as %s, while %s of call %d was neither settled for the window nor given back", print, o.ID, o.Key, before.Key, before.ID)
+				f.wrong(&f.DoubleGrants, "the fingerprint %s was granted to call %d as %s, while %s of call %d was neither settled for the window nor given back",
+					print, o.ID, o.Key, before.Key, before.ID)
 			}
 		}
 	}
@@ -156,6 +169,7 @@ func spread(ops []*Op) []*Op {
 	if len(keys) == 0 {
 		return ops
 	}
+
 	out := make([]*Op, 0, len(ops))
 	for _, o := range ops {
 		switch {

@@ -46,7 +46,7 @@ func TestThePrintsBark(t *testing.T) {
 		"claimed beside an open claim": {func(ops []*Op) []*Op {
 			return append(ops[:2:2], ops[4:]...) // without the commit
 		}, true},
-		"a commit that nobody was told of": {func(ops []*Op) []*Op {
+		"a commit whose response was lost": {func(ops []*Op) []*Op {
 			ops[2].Fate, ops[2].Answer = Unknown, nil
 			return append(ops[:3:3], ops[4:]...)
 		}, false},
@@ -54,7 +54,7 @@ func TestThePrintsBark(t *testing.T) {
 			ops[2].Answer.Record.Settled = ops[4].Answer.Time - printWindow/2
 			return append(ops[:3:3], ops[4:]...)
 		}, true},
-		"an old key behind the window": {func(ops []*Op) []*Op {
+		"an old key after the window": {func(ops []*Op) []*Op {
 			ops[3].Answer.Time += 2 * printWindow
 			return ops[:4]
 		}, true},
@@ -62,11 +62,12 @@ func TestThePrintsBark(t *testing.T) {
 		f := &Findings{Linearizable: true}
 		f.checkPrints(c.spoil(printHistory(t)))
 		if bad := len(f.Reasons) > 0; bad != c.bad {
-			t.Errorf("%s: %q", name, f.Reasons)
+			t.Errorf("%s: the check of fingerprints reports %q, want a violation: %v", name, f.Reasons, c.bad)
 		}
 	}
+
 	f := Check(t.Context(), printHistory(t), nil, Limits{})
 	if len(f.Reasons) > 0 || f.Keys != 3 {
-		t.Errorf("%d keys: %q", f.Keys, f.Reasons)
+		t.Errorf("Check of a correct history: %d keys, violations %q; want 3 keys and no violation", f.Keys, f.Reasons)
 	}
 }

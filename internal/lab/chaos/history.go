@@ -323,6 +323,7 @@ func (o *Op) String() string {
 			fmt.Fprintf(&b, " %s=%s", p.name, p.value)
 		}
 	}
+
 	for _, p := range []struct {
 		name  string
 		value int64
@@ -331,6 +332,7 @@ func (o *Op) String() string {
 			fmt.Fprintf(&b, " %s=%d", p.name, p.value)
 		}
 	}
+
 	if o.Sure {
 		b.WriteString(" sure")
 	}
@@ -340,11 +342,13 @@ func (o *Op) String() string {
 	if o.Unbound {
 		b.WriteString(" unbound")
 	}
+
 	b.WriteString(" -> ")
 	if o.Fate != Known {
 		b.WriteString(string(o.Fate))
 		return b.String()
 	}
+
 	a := o.Answer
 	fmt.Fprintf(&b, "%d %s @%d #%d", a.Status, a.Says, a.Time, a.Index)
 	if a.Resumed {

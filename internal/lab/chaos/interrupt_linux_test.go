@@ -31,6 +31,7 @@ func interrupted(t *testing.T, s syscall.Signal, until string, args ...string) (
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// The kernel ends the child with this thread. Without the lock, another test's
 	// goroutine could end the thread.
 	runtime.LockOSThread()
@@ -40,6 +41,7 @@ func interrupted(t *testing.T, s syscall.Signal, until string, args ...string) (
 	}
 	stuck := time.AfterFunc(90*time.Second, func() { _ = cmd.Process.Kill() })
 	defer stuck.Stop()
+
 	var text strings.Builder
 	sent := false
 	for lines := bufio.NewScanner(stderr); lines.Scan(); {
@@ -52,8 +54,9 @@ func interrupted(t *testing.T, s syscall.Signal, until string, args ...string) (
 		}
 	}
 	_ = cmd.Wait()
+
 	if !sent {
-		t.Errorf("%q was never said", until)
+		t.Errorf("onced-chaos never printed %q, so the signal was not sent", until)
 	}
 	return cmd.ProcessState.ExitCode(), cmd.Process.Pid, text.String()
 }
@@ -76,11 +79,13 @@ func TestAnInterruptedRunLeavesNothing(t *testing.T) {
 			if until == " for " {
 				length = "10m"
 			}
+
 			code, pid, said := interrupted(t, s, until, "run", "--for", length, "--faults", "isolate,linkdown,powercut",
 				"--workload", Mixed, "--seed", "5", "--dir", dir)
 			if code != 130 {
-				t.Errorf("exit code %d: %s", code, said)
+				t.Errorf("interrupted run: exit code = %d, want 130: %s", code, said)
 			}
+
 			for _, ns := range netnsNames() {
 				if strings.HasPrefix(ns, fmt.Sprintf("%s%d-", netnsMark, pid)) {
 					t.Errorf("the namespace %s is still there", ns)
@@ -92,6 +97,7 @@ func TestAnInterruptedRunLeavesNothing(t *testing.T) {
 			if loops, _ := exec.Command("losetup", "-l", "-n", "-O", "BACK-FILE").Output(); strings.Contains(string(loops), dir) {
 				t.Errorf("a loop device is still there: %s", loops)
 			}
+
 			commands, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 			for _, c := range commands {
 				if b, _ := os.ReadFile(c); strings.Contains(string(b), dir) {
@@ -110,6 +116,7 @@ func TestAnInterruptedCheckEnds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w := bufio.NewWriter(f)
 	for seed := range uint64(3) {
 		for _, op := range newOracle(t).hardHistory(rand.New(rand.NewPCG(seed, 13)), "mixed", 150) {
@@ -126,10 +133,12 @@ func TestAnInterruptedCheckEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Close()
+
 	if err := os.WriteFile(filepath.Join(dir, "ledger.jsonl"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	if code, _, said := interrupted(t, syscall.SIGINT, "checking: ", "check", dir); code != 130 {
-		t.Errorf("exit code %d: %s", code, said)
+		t.Errorf("interrupted check: exit code = %d, want 130: %s", code, said)
 	}
 }

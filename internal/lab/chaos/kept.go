@@ -23,7 +23,7 @@ const (
 )
 
 // shop pays orders in a namespace that keeps its keys, and repeats old ones all the time. Each
-// grant is filled at the exchange, so Check finds an order that was forgotten. The shop has a
+// grant is filled at the exchange, so Check finds an order that was forgotten. It has a
 // history of its own, because the model removes every record after its retention.
 type shop struct {
 	load
@@ -76,7 +76,8 @@ func (s *shop) repeat(ctx context.Context, o paidOrder) {
 	switch a := s.pay(ctx, o.key); {
 	case a == nil || a.Says != "expired":
 	case a.Verdict != "committed":
-		s.wrong = append(s.wrong, fmt.Sprintf("%s/%s was committed, and has expired with the verdict %q", keptNS, o.key, a.Verdict))
+		s.wrong = append(s.wrong, fmt.Sprintf("%s/%s was committed, and has expired with the verdict %q",
+			keptNS, o.key, a.Verdict))
 	case a.Time > o.at+forgottenAfter.Milliseconds():
 		s.late++
 	}
@@ -119,7 +120,8 @@ func (r *runner) closeShop(ctx context.Context) {
 	}
 	r.report.KeptRepeats = s.late
 	r.report.Reasons = append(r.report.Reasons, s.wrong...)
-	r.Progress("%d orders were paid where keys are kept for ever, and %d repeats were refused after their retention", len(s.paid), s.late)
+	r.Progress("%d orders were paid where keys are kept for ever, and %d repeats were refused after their retention",
+		len(s.paid), s.late)
 	if s.late == 0 && r.Release == "" && r.For >= 5*forgottenAfter {
 		r.report.wrong("no repeat of a kept key was refused after its retention")
 	}

@@ -27,8 +27,8 @@ type Fill struct {
 }
 
 // ServeLedger is the exchange. It is a process of its own, so that nothing that
-// happens to nodes or gateways affects it. It fills every order that it gets: it is
-// a witness, not a guard. A fill is on disk before it is answered. POST / fills an
+// happens to nodes or gateways affects it. It fills every order that it gets, duplicates
+// too. A fill is on disk before it is answered. POST / fills an
 // order, and GET /?ns=&key= returns the fills of a key. It serves until ctx ends.
 func ServeLedger(ctx context.Context, l net.Listener, path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -64,16 +64,19 @@ type ledgerServer struct {
 func (s *ledgerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.fillsMu.Lock()
 	defer s.fillsMu.Unlock()
+
 	if r.Method == http.MethodGet {
 		q := r.URL.Query()
 		_ = json.MarshalWrite(w, s.byKey[q.Get("ns")+"/"+q.Get("key")])
 		return
 	}
+
 	var f Fill
 	if err := json.UnmarshalRead(r.Body, &f); err != nil || f.Key == "" {
 		http.Error(w, "a fill names its key", http.StatusBadRequest)
 		return
 	}
+
 	s.next++
 	f.ID, f.Time = s.next, time.Now().UnixMilli()
 	line, err := json.Marshal(f)
@@ -87,6 +90,7 @@ func (s *ledgerServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
+
 	s.byKey[f.NS+"/"+f.Key] = append(s.byKey[f.NS+"/"+f.Key], f)
 	_, _ = w.Write(line)
 }

@@ -83,6 +83,7 @@ func explainAll(ctx context.Context, parts [][]*Op, l Limits) (none []unexplaine
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.Within)
 	defer cancel()
+
 	began := time.Now()
 	for _, within := range []time.Duration{l.Within / 100, l.Within / 6, l.Within} {
 		var open []unexplained
@@ -95,9 +96,11 @@ func explainAll(ctx context.Context, parts [][]*Op, l Limits) (none []unexplaine
 			}
 		}, func(done int) {
 			if l.Progress != nil {
-				l.Progress("checking: %d of %d keys after %.0f s of at most %.0f s, %d not explained, %d put off", done, len(parts), time.Since(began).Seconds(), l.Within.Seconds(), len(none), len(open))
+				l.Progress("checking: %d of %d keys after %.0f s of at most %.0f s, %d not explained, %d put off",
+					done, len(parts), time.Since(began).Seconds(), l.Within.Seconds(), len(none), len(open))
 			}
 		})
+
 		parts = nil
 		for _, u := range open {
 			parts = append(parts, u.part)
@@ -107,13 +110,17 @@ func explainAll(ctx context.Context, parts [][]*Op, l Limits) (none []unexplaine
 			break
 		}
 	}
+
 	sort.Slice(none, func(i, j int) bool { return none[i].part[0].ID < none[j].part[0].ID })
 	return none
 }
 
 // explainEach explains parts on all processors. It calls take for one part at a
 // time, and progress now and then.
-func explainEach(ctx context.Context, parts [][]*Op, within time.Duration, take func(done int, u unexplained), progress func(done int)) {
+func explainEach(
+	ctx context.Context, parts [][]*Op, within time.Duration,
+	take func(done int, u unexplained), progress func(done int),
+) {
 	work, found := make(chan []*Op), make(chan unexplained)
 	var all sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
@@ -123,6 +130,7 @@ func explainEach(ctx context.Context, parts [][]*Op, within time.Duration, take 
 			}
 		})
 	}
+
 	go func() {
 		for _, part := range parts {
 			work <- part
@@ -131,6 +139,7 @@ func explainEach(ctx context.Context, parts [][]*Op, within time.Duration, take 
 		all.Wait()
 		close(found)
 	}()
+
 	tick := time.NewTicker(progressTime)
 	defer tick.Stop()
 	for done := 0; ; {
@@ -154,7 +163,8 @@ func (f *Findings) checkLinear(ctx context.Context, parts [][]*Op, l Limits) {
 		ns, key, calls := u.part[0].NS, u.part[0].Key, len(u.part)
 		if u.result == porcupine.Unknown {
 			f.Undecided++
-			f.wrong(nil, "%s/%s: not decided: the time for the check was over before an order of its %d calls was found or ruled out; `onced-chaos check DIRECTORY --within 1h` goes on", ns, key, calls)
+			f.wrong(nil, "%s/%s: not decided: the time for the check was over before an order of its %d calls was found or ruled out; `onced-chaos check DIRECTORY --within 1h` goes on",
+				ns, key, calls)
 			continue
 		}
 		f.Linearizable = false

@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// The matrix makes one node sick in every way that it can be: each thing that a node needs
-// is slow, hangs or fails, on the leader and on a follower. Unlike a Fault, a sickness stays
-// while the cluster is judged.
+// The matrix makes one node unhealthy in every possible way: each thing that a node needs
+// is slow, hangs or fails, on the leader and on a follower. Unlike a Fault, a matrixFault stays
+// while the cluster is checked.
 
 // The columns of the matrix.
 const (
@@ -27,7 +27,7 @@ const (
 	failing = "failing"
 )
 
-// Whom a cell makes sick.
+// The nodes that a cell makes unhealthy.
 const (
 	onLeader   = "leader"
 	onFollower = "follower"
@@ -129,7 +129,8 @@ func (r *CellResult) String() string {
 	if len(r.Wrong) > 0 {
 		word = "FAILS"
 	}
-	line := fmt.Sprintf("%-5s %-32s %4.1f s without a write (%s); %s", word, r.Name(), r.LongestGap.Seconds(), r.slowest, strings.Join(r.Notes, "; "))
+	line := fmt.Sprintf("%-5s %-32s %4.1f s without a write (%s); %s",
+		word, r.Name(), r.LongestGap.Seconds(), r.slowest, strings.Join(r.Notes, "; "))
 	return strings.Join(append([]string{line}, r.Wrong...), "\n      wrong: ")
 }
 
@@ -221,14 +222,17 @@ func (t *trial) run(ctx context.Context) error {
 	if err := t.startSurge(ctx); err != nil {
 		return fmt.Errorf("the surge did not start: %w", err)
 	}
+
 	if err := t.underLoad(ctx); err != nil {
 		return err
 	}
+
 	t.stopSurge(ctx)
 	t.audit(ctx)
 	if len(t.surges) > 0 {
 		t.judgeSurge(t.steady[0], t.steady[1])
 	}
+
 	t.end()
 	t.Faults = nil // underLoad has checked that the sickness had an effect
 	t.judge(ctx)
@@ -257,7 +261,7 @@ func (t *trial) choose(ctx context.Context) error {
 	return t.result.prepare(ctx, t)
 }
 
-// healthy returns the nodes that are not sick.
+// healthy returns the nodes that the fault does not hit.
 func (t *trial) healthy() []*Node {
 	return slices.DeleteFunc(slices.Clone(t.rig.nodes.All), func(n *Node) bool { return n == t.sick })
 }
@@ -277,12 +281,14 @@ func (t *trial) underLoad(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	t.from = t.history.now()
 	_ = pause(ctx, time.Second) // the sickness meets open connections
 	before, err := t.status(ctx)
 	if err != nil {
 		return err
 	}
+
 	cure, err := t.result.inject(load, t)
 	if err != nil {
 		return fmt.Errorf("the sickness could not be injected: %w", err)
@@ -295,13 +301,14 @@ func (t *trial) underLoad(ctx context.Context) error {
 	case proof == "":
 		t.result.wrong("the sickness had no effect")
 	}
+
 	t.result.Notes = slices.Insert(t.result.Notes, 0, proof)
 	t.to = t.history.now()
 	return t.recover(ctx)
 }
 
 // recover starts the nodes that have ended, as a service manager would. One may still be
-// on its way out.
+// shutting down.
 func (t *trial) recover(ctx context.Context) error {
 	if t.sick != nil {
 		t.sick.process().Wait(time.Second)

@@ -22,11 +22,11 @@ func TestSelectingCells(t *testing.T) {
 			names = append(names, c.Name())
 		}
 		if got := strings.Join(names, " "); err != nil || got != want {
-			t.Errorf("%s: %s, %v", pattern, got, err)
+			t.Errorf("SelectCells(%q) = %s, error %v; want %s", pattern, got, err, want)
 		}
 	}
 	if _, err := SelectCells([]string{"files", "sync"}); err == nil || !strings.Contains(err.Error(), `"sync"`) {
-		t.Errorf("a misspelt row: %v", err)
+		t.Errorf("SelectCells with the misspelt row sync: error = %v, want one that names it", err)
 	}
 	sampled := map[string]bool{}
 	for seed := range uint64(200) {
@@ -35,7 +35,7 @@ func TestSelectingCells(t *testing.T) {
 		}
 	}
 	if len(sampled) != len(Cells()) {
-		t.Errorf("samples reach %d of %d cells", len(sampled), len(Cells()))
+		t.Errorf("200 samples reach %d cells, want all %d", len(sampled), len(Cells()))
 	}
 }
 
@@ -48,12 +48,12 @@ func TestTheTableHasEveryCell(t *testing.T) {
 	table := r.Markdown()
 	for i, c := range Cells() {
 		if strings.Count(table, fmt.Sprintf("%d.0", 100+i)) != 1 {
-			t.Errorf("%s is not once in\n%s", c.Name(), table)
+			t.Errorf("the figure of %s is not exactly once in the table:\n%s", c.Name(), table)
 		}
 	}
 	r.Results[3].wrong("no write")
 	if !strings.HasPrefix(r.Verdict(), "FAIL") {
-		t.Error(r.Verdict())
+		t.Errorf("verdict with a failed cell = %s, want FAIL", r.Verdict())
 	}
 }
 
@@ -61,13 +61,13 @@ func FuzzDNSResponse(f *testing.F) {
 	query := "\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x02n1\x07cluster\x04test\x00\x00\x01\x00\x01"
 	addresses := map[string]netip.Addr{"n1": netip.MustParseAddr("10.99.0.1")}
 	if r := dnsResponse([]byte(query), addresses); net.IP(r[len(r)-4:]).String() != "10.99.0.1" {
-		f.Fatalf("the response is %x", r)
+		f.Fatalf("DNS response for n1 = %x, want the address 10.99.0.1", r)
 	}
 	f.Add([]byte(query))
 	f.Add([]byte(query[:14]))
 	f.Fuzz(func(t *testing.T, query []byte) {
 		if r := dnsResponse(query, addresses); r != nil && string(r[:2]) != string(query[:2]) {
-			t.Errorf("the response %x has another id", r)
+			t.Errorf("the response %x does not have the id of its query", r)
 		}
 	})
 }

@@ -33,7 +33,8 @@ func (r *MatrixReport) Verdict() string {
 	for _, c := range r.Results {
 		longest = max(longest, c.LongestGap)
 	}
-	return fmt.Sprintf("%s seed=%d faults=%d failed=%d longest_gap_ms=%d", word, r.Seed, len(r.Results), len(r.Failed()), longest.Milliseconds())
+	return fmt.Sprintf("%s seed=%d faults=%d failed=%d longest_gap_ms=%d",
+		word, r.Seed, len(r.Results), len(r.Failed()), longest.Milliseconds())
 }
 
 // Markdown returns the longest times without a write as tables, for cmd/onced-chaos/README.md.
@@ -47,11 +48,13 @@ func (r *MatrixReport) Markdown() string {
 		case c.on == onAll:
 			fmt.Fprintf(&others, "| %s | %s s |\n", c.about, gaps[c.Name()])
 		case c.nodes != 3:
-			fmt.Fprintf(&others, "| the leader of %d nodes: %s, %s | %s s |\n", c.nodes, rowTitles[c.row], c.column, gaps[c.Name()])
+			fmt.Fprintf(&others, "| the leader of %d nodes: %s, %s | %s s |\n",
+				c.nodes, rowTitles[c.row], c.column, gaps[c.Name()])
 		case !slices.ContainsFunc(rows, func(s *sickness) bool { return s.row == c.row }):
 			rows = append(rows, c.sickness)
 		}
 	}
+
 	var b strings.Builder
 	b.WriteString("| one node of three: leader / follower | slow | hanging | failing |\n|---|---|---|---|\n")
 	for _, first := range rows {

@@ -25,7 +25,7 @@ func (c *Nodes) operate(ctx context.Context, args ...string) error {
 	return err
 }
 
-// outputOf is operate, and returns the standard output.
+// outputOf is like runCLI, but also returns the standard output.
 func (c *Nodes) outputOf(ctx context.Context, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTime)
 	defer cancel()
@@ -43,7 +43,8 @@ func (c *Nodes) outputOf(ctx context.Context, args ...string) ([]byte, error) {
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w: %s", strings.Join(args[len(c.All[0].enter)+1:], " "), err, strings.TrimSpace(string(out)+stderr.String()))
+		return nil, fmt.Errorf("%s: %w: %s",
+			strings.Join(args[len(c.All[0].enter)+1:], " "), err, strings.TrimSpace(string(out)+stderr.String()))
 	}
 	return out, nil
 }
@@ -54,6 +55,7 @@ func (c *Nodes) admit(ctx context.Context, n *Node) error {
 	if err := errors.Join(os.RemoveAll(folder), os.RemoveAll(n.data())); err != nil {
 		return err
 	}
+
 	_, port, err := net.SplitHostPort(n.advertise)
 	if err != nil {
 		return err
@@ -66,6 +68,7 @@ func (c *Nodes) admit(ctx context.Context, n *Node) error {
 			return err
 		}
 	}
+
 	n.joined, n.release = filepath.Join(folder, "onced.toml"), ""
 	if err := c.start(n); err != nil {
 		return err

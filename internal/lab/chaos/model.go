@@ -126,6 +126,7 @@ func (s *state) learn(r *Seen, status string) bool {
 	if r.AttemptID != "" && r.AttemptID != s.attemptID {
 		return false
 	}
+
 	pin := func(known *span, shown int64) bool {
 		if shown == 0 {
 			return true
@@ -136,6 +137,7 @@ func (s *state) learn(r *Seen, status string) bool {
 		*known = at(shown)
 		return true
 	}
+
 	if s.phase == pending {
 		return pin(&s.shown, r.Lease)
 	}
@@ -158,7 +160,8 @@ func (s state) String() string {
 		}
 		return "absent"
 	case pending:
-		return fmt.Sprintf("pending a%d v%d %s lease=%v doubted=%v token=%s", s.attempt, s.version, tail(s.attemptID), s.shown, s.doubted, s.token)
+		return fmt.Sprintf("pending a%d v%d %s lease=%v doubted=%v token=%s",
+			s.attempt, s.version, tail(s.attemptID), s.shown, s.doubted, s.token)
 	case settled:
 		return fmt.Sprintf("%s a%d v%d expires=%v token=%s", s.outcome, s.attempt, s.version, s.expires, s.token)
 	case released:
@@ -240,11 +243,13 @@ func (v view) reserve(o *Op, p *Policy) []decided {
 	case colX:
 		return v.claims(o, p, "expired")
 	}
+
 	if v.s.request != o.Request && !v.s.unbound {
 		d := v.says("conflict")
 		d.shows = false
 		return []decided{d}
 	}
+
 	switch {
 	case v.col == colS && p.RejectRepeats:
 		return []decided{v.says("duplicate")}
@@ -465,6 +470,7 @@ func (v view) resolve(o *Op) decided {
 			return v.says("stale_token")
 		}
 	}
+
 	if v.stale(o) {
 		return v.says("stale_version")
 	}
@@ -493,7 +499,10 @@ func (v view) cancel(p *Policy) decided {
 	d := v.says("cancelled")
 	d.shows = true
 	if v.col != colR { // a new record
-		d.s = state{version: v.s.version, now: v.s.now, maxToken: v.s.maxToken, past: v.s.past, retention: p.Retention, ttl: p.TTL}
+		d.s = state{
+			version: v.s.version, now: v.s.now, maxToken: v.s.maxToken, past: v.s.past,
+			retention: p.Retention, ttl: p.TTL,
+		}
 	}
 	d.s.phase = cancelled
 	d.s.notApplied = false

@@ -38,7 +38,7 @@ func newOracle(t testing.TB) *oracle {
 			RerunOnLeaseExpiry: &p.RerunLease, RerunOnExpired: &p.RerunExpired, RejectDuplicates: &p.RejectRepeats, Redact: new(false),
 		}
 		if res := o.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: p.Name, Policy: patch}); res.Code != "" {
-			t.Fatalf("policy %s: %s %s", p.Name, res.Code, res.Detail)
+			t.Fatalf("the state machine refuses the policy of %s: %s %s", p.Name, res.Code, res.Detail)
 		}
 	}
 	return o
@@ -122,7 +122,10 @@ func (o *oracle) millis(t fsm.Time) int64 { return int64(t) / 1000 }
 
 func (o *oracle) seen(r *fsm.Record, secret bool) *Seen {
 	status, _, _ := o.m.ViewStatus(r, o.m.Moment())
-	s := &Seen{Status: status, Attempt: r.Attempt, Version: r.Version, Created: o.millis(r.CreatedAt), Expires: o.millis(r.ExpiresAt), Retained: o.millis(r.RetainedUntil)}
+	s := &Seen{
+		Status: status, Attempt: r.Attempt, Version: r.Version,
+		Created: o.millis(r.CreatedAt), Expires: o.millis(r.ExpiresAt), Retained: o.millis(r.RetainedUntil),
+	}
 	if r.Status == fsm.Pending {
 		s.Lease = o.millis(r.LeaseExpiresAt)
 	} else {
@@ -159,11 +162,13 @@ func (o *oracle) history(rng *rand.Rand, n int, lost float64) []*Op {
 		ns := mixedNamespaces[rng.IntN(len(mixedNamespaces))]
 		x := pool.pick(rng, ns)
 		op := x.op(i, rng)
+
 		// Steps from nothing to a whole lease, so that edges are hit.
 		o.now = o.now.Add(time.Duration(rng.Int64N(int64([]time.Duration{1, 2 * time.Millisecond, 40 * time.Millisecond}[rng.IntN(3)]))))
 		if rng.IntN(30) == 0 {
 			o.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 50})
 		}
+
 		clock += 1 + rng.Int64N(1000)
 		op.ID = i + 1
 		op.Call, op.Return = clock-rng.Int64N(3000), clock+rng.Int64N(3000)
@@ -177,6 +182,7 @@ func (o *oracle) history(rng *rand.Rand, n int, lost float64) []*Op {
 		} else {
 			op.Answer = o.decide(op)
 		}
+
 		x.learn(op)
 		ops = append(ops, op)
 	}
@@ -197,9 +203,10 @@ func TestModelExplainsTheMachine(t *testing.T) {
 				says[op.Kind+" "+op.Answer.Says]++
 			}
 		}
+
 		f := Check(t.Context(), ops, nil, Limits{})
 		for _, r := range f.Reasons {
-			t.Errorf("seed %d: %s", seed, r)
+			t.Errorf("seed %d: the state machine's responses break the model of the contract: %s", seed, r)
 		}
 		for _, part := range f.Unexplained[:min(1, len(f.Unexplained))] {
 			for _, op := range part {
@@ -207,6 +214,7 @@ func TestModelExplainsTheMachine(t *testing.T) {
 			}
 		}
 	}
+
 	// The histories must contain all the interesting cases.
 	for _, want := range []string{
 		"reserve reserved", "reserve in_flight", "reserve uncertain", "reserve conflict", "reserve replayed", "reserve duplicate",
@@ -216,7 +224,7 @@ func TestModelExplainsTheMachine(t *testing.T) {
 		"release uncertain", "resolve uncertain",
 	} {
 		if says[want] == 0 {
-			t.Errorf("nothing was answered %q", want)
+			t.Errorf("the histories have no call and response %q, want at least one", want)
 		}
 	}
 }
@@ -239,6 +247,7 @@ func (o *oracle) hardHistory(rng *rand.Rand, ns string, n int) (ops []*Op) {
 			o.decide(late[j])
 			late = slices.Delete(late, j, j+1)
 		}
+
 		clock += 1000
 		op := x.op(i, rng)
 		op.ID, op.Fate = i+1, Known
@@ -262,6 +271,7 @@ func (o *oracle) hardHistory(rng *rand.Rand, ns string, n int) (ops []*Op) {
 		default:
 			op.Answer = o.decide(op)
 		}
+
 		x.learn(op)
 		ops = append(ops, op)
 	}
@@ -282,7 +292,7 @@ func TestHardHistoriesAreDecided(t *testing.T) {
 			began := time.Now()
 			f := Check(t.Context(), ops, nil, limit)
 			for _, r := range f.Reasons {
-				t.Errorf("%s, seed %d: %s", ns, seed, r)
+				t.Errorf("%s, seed %d: the state machine's responses break the model of the contract: %s", ns, seed, r)
 			}
 			good := time.Since(began)
 			// The same history with one impossible answer.
@@ -294,7 +304,8 @@ func TestHardHistoriesAreDecided(t *testing.T) {
 			began = time.Now()
 			f = Check(t.Context(), ops, nil, limit)
 			if f.Linearizable || f.Undecided > 0 {
-				t.Errorf("%s, seed %d: a wrong answer: linearizable %v, undecided %d: %q", ns, seed, f.Linearizable, f.Undecided, f.Reasons)
+				t.Errorf("%s, seed %d: with an impossible response, linearizable = %v, undecided = %d; want false, 0: %q",
+					ns, seed, f.Linearizable, f.Undecided, f.Reasons)
 			}
 			t.Logf("%s, seed %d: %d calls: %v, with a wrong answer %v", ns, seed, len(ops), good, time.Since(began))
 		}
@@ -311,11 +322,12 @@ func TestACheckEnds(t *testing.T) {
 	r.take(f)
 	r.conclude()
 	if f.Undecided != 1 || r.Pass || r.Linearizable != "undecided" || len(r.Reasons) != 1 {
-		t.Errorf("undecided %d, %s: %q", f.Undecided, r.Verdict(), r.Reasons)
+		t.Errorf("check without time: %d keys undecided, verdict %s, reasons %q; want 1, FAIL as undecided, one reason",
+			f.Undecided, r.Verdict(), r.Reasons)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if f := Check(ctx, ops, nil, Limits{}); f.Undecided != 1 || len(f.Unexplained) != 1 {
-		t.Errorf("a check that was called off: %+v", f)
+		t.Errorf("cancelled check = %+v, want one key undecided and unexplained", f)
 	}
 }

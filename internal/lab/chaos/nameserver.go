@@ -28,10 +28,12 @@ func useNames(t *trial, nodes []*Node) error {
 	if err := os.WriteFile(conf, []byte("nameserver 127.0.0.1\n"), 0o600); err != nil {
 		return err
 	}
+
 	addresses := map[string]netip.Addr{}
 	for _, n := range nodes {
 		addresses[n.ID] = netip.MustParseAddrPort(n.Peer).Addr()
 	}
+
 	t.nameServers = map[*Node]*nameServer{}
 	for i, n := range nodes {
 		s := &nameServer{addresses: addresses}
@@ -43,6 +45,7 @@ func useNames(t *trial, nodes []*Node) error {
 		t.closers = append(t.closers, s.conn.Close)
 		t.nameServers[n] = s
 		go s.serve()
+
 		n.advertise = n.ID + ".cluster.test:4748"
 		// Only the node's own mount namespace sees the file.
 		n.enter = append(n.enter, "unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, conf)

@@ -60,6 +60,7 @@ func (f *netns) build() error {
 			err = run(append([]string{"-n", sw}, args...)...)
 		}
 	}
+
 	for i := 0; err == nil && i <= f.nodes; i++ { // the last one is for the clients
 		ns, port := f.namespace(i), f.port(i)
 		for _, args := range [][]string{
@@ -78,6 +79,7 @@ func (f *netns) build() error {
 	if err != nil {
 		return err
 	}
+
 	return f.nft("table bridge f {\n counter dropped { }\n chain fw { type filter hook forward priority 0; policy accept; }\n}\n")
 }
 
@@ -125,7 +127,8 @@ func (f *netns) apply() error {
 			ports = append(ports, strconv.Quote(f.port(i)))
 		}
 		list := "{ " + strings.Join(ports, ", ") + " }"
-		fmt.Fprintf(&b, "add rule bridge f fw iifname %s oifname %s numgen random mod 100 < %d counter name dropped drop\n", list, list, f.loss)
+		fmt.Fprintf(&b, "add rule bridge f fw iifname %s oifname %s numgen random mod 100 < %d counter name dropped drop\n",
+			list, list, f.loss)
 	}
 	return f.nft(b.String())
 }

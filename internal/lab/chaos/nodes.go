@@ -39,7 +39,7 @@ type Node struct {
 
 	advertise string      // host:port at which the others reach it
 	enter     []string    // command prefix that starts it in its network namespace; may be empty
-	tls       *pki.Source // see certify; nil: plaintext
+	tls       *pki.Source // see issueCertificates; nil: plaintext
 	tlsDir    string      // the folder of its certificates
 	args      []string
 	joined    string // the settings from its invitation; "": it is one of the first members
@@ -56,7 +56,7 @@ type Node struct {
 
 	procMu sync.Mutex // guards all below
 	proc   *localcluster.Process
-	fault  func() bool // see blame; nil: none
+	fault  func() bool // see setKilledByFaultCheck; nil: none
 }
 
 // Nodes is a whole cluster of real processes on this host.
@@ -67,7 +67,7 @@ type Nodes struct {
 	folder  string // made by onced init, and extended by onced node add
 	members string // the first members, for --cluster
 	http    *http.Client
-	rest    time.Duration // after each look at a node that is not ready
+	rest    time.Duration // after each poll of a node that is not ready
 	archive *archiving    // nil: the nodes have none
 }
 
@@ -77,18 +77,22 @@ func newNodes(binary, dir string, all []*Node, guest *Node) *Nodes {
 	for _, n := range all {
 		members = append(members, n.ID+"="+n.advertise)
 	}
+
 	c := &Nodes{
-		All: all, Guest: guest, binary: binary, folder: filepath.Join(dir, "cluster"), members: strings.Join(members, ","), http: freshClient(),
+		All: all, Guest: guest, binary: binary, folder: filepath.Join(dir, "cluster"),
+		members: strings.Join(members, ","), http: freshClient(),
 	}
 	if all[0].usualTimeouts { // several such clusters share the processors
 		c.http.Timeout, c.rest = 10*time.Second, 200*time.Millisecond
 	}
+
 	for _, n := range c.machines() {
 		if n.Dir == "" {
 			n.Dir = filepath.Join(dir, n.ID)
 		}
 		n.Log = filepath.Join(dir, n.ID+".log")
 		n.Clock = filepath.Join(dir, n.ID+".clock")
+
 		n.args = localcluster.Node{ID: n.ID, HTTP: n.HTTP, Peer: n.Peer, Data: n.data()}.Args(
 			"--peer-advertise", n.advertise,
 			"--snapshot-threshold", "3000", "--drain-delay", "300ms",
@@ -129,7 +133,10 @@ func (c *Nodes) any(rng *rand.Rand) *Node {
 
 // freshClient returns a client that opens a new connection for each call.
 func freshClient() *http.Client {
-	return &http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: usualDialer.DialContext}}
+	return &http.Client{
+		Timeout:   3 * time.Second,
+		Transport: &http.Transport{DisableKeepAlives: true, DialContext: usualDialer.DialContext},
+	}
 }
 
 // data returns the node's data directory.
@@ -156,17 +163,20 @@ func (c *Nodes) start(n *Node) error {
 	if err := os.MkdirAll(n.Dir, 0o700); err != nil {
 		return err
 	}
+
 	args := slices.Concat(n.enter, []string{cmp.Or(n.release, c.binary)}, n.args)
 	if n.joined == "" {
 		args = append(args, "--cluster", c.members)
 	} else {
 		args = append(args, "--config", n.joined)
 	}
+
 	env := []string{"CHAOS_CLOCK_FILE=" + n.Clock, "GOTRACEBACK=all"}
 	if c.archive != nil && n.release == "" {
 		flags, variables := c.archive.settings(n)
 		args, env = append(args, flags...), append(env, variables...)
 	}
+
 	p, err := startProcess(cmp.Or(n.output, n.Log), env, args...)
 	if err != nil {
 		return err
@@ -252,6 +262,7 @@ func (c *Nodes) killAll() {
 func (c *Nodes) awaitReady(ctx context.Context, within time.Duration, nodes ...*Node) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+
 	for _, n := range nodes {
 		err := poll(ctx, func() (bool, error) {
 			if n.endedByFault() {
@@ -266,6 +277,7 @@ func (c *Nodes) awaitReady(ctx context.Context, within time.Duration, nodes ...*
 			}
 			return true, nil
 		})
+
 		if errors.Is(err, context.DeadlineExceeded) {
 			_, why := c.get(context.WithoutCancel(ctx), n, "/readyz")
 			err = fmt.Errorf("%s is not ready after %v: %v", n.ID, within, why)
@@ -438,7 +450,10 @@ func certify(binary, folder string, all []*Node) error {
 			return err
 		}
 		var err error
-		if n.tls, err = pki.Open(pki.Files{Cert: filepath.Join(n.tlsDir, "node.crt"), CA: filepath.Join(n.tlsDir, "ca.crt")}, nil, nil); err != nil {
+		if n.tls, err = pki.Open(pki.Files{
+			Cert: filepath.Join(n.tlsDir, "node.crt"),
+			CA:   filepath.Join(n.tlsDir, "ca.crt"),
+		}, nil, nil); err != nil {
 			return err
 		}
 	}

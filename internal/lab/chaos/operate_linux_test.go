@@ -17,7 +17,7 @@ func TestOperateFaults(t *testing.T) {
 func TestCommandFaults(t *testing.T) {
 	faults, err := ParseFaults("commands")
 	if err != nil || len(faults) != 3 {
-		t.Fatal(faults, err)
+		t.Fatalf("ParseFaults of the set commands = %v, error %v; want 3 faults", faults, err)
 	}
 	injectEach(t, faults)
 }
@@ -35,17 +35,19 @@ func injectEach(t *testing.T, faults []*Fault) {
 			t.Fatal(err)
 		}
 	}
+
 	l.writing(func() {
 		for _, f := range faults {
 			l.moreAcks(20)
 			hurt, err := f.Inject(t.Context(), l.rig, rand.New(rand.NewPCG(1, 1)))
 			if err != nil {
-				t.Errorf("%s: %v", f.Name, err)
+				t.Errorf("injecting the fault %s failed: %v", f.Name, err)
 				return
 			}
+
 			proof, err := hurt.heal(t.Context())
 			if err != nil || proof == "" {
-				t.Errorf("%s: %q, %v", f.Name, proof, err)
+				t.Errorf("ending the fault %s: proof = %q, error = %v; want a proof of its effect", f.Name, proof, err)
 				return
 			}
 			t.Log(f.Name, hurt.target, proof)
@@ -55,6 +57,7 @@ func injectEach(t *testing.T, faults []*Fault) {
 			}
 		}
 	})
+
 	l.kept()
 }
 
@@ -78,6 +81,7 @@ func TestMaintenance(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		order := rng.Perm(len(all))
 		n, asked, missing := all[order[0]], all[order[1]], all[order[2]]
 		if round%2 == 1 {
@@ -85,17 +89,20 @@ func TestMaintenance(t *testing.T) {
 		}
 		_, err := l.nodes.get(t.Context(), asked, "/v1/cluster/maintenance?node="+n.ID)
 		if err != nil && !strings.HasPrefix(err.Error(), "412 ") {
-			t.Fatal(err)
+			t.Fatalf("maintenance check for %s: %v, want status 200 or 412", n.ID, err)
 		}
+
 		n.kill()
 		goesOn := l.writes(asked)
 		if err == nil && !goesOn {
-			soon(t, "writes go on without "+n.ID+", as was said", func() bool { return l.writes(asked) })
+			soon(t, "writes go on without "+n.ID+", as the maintenance check promised",
+				func() bool { return l.writes(asked) })
 		}
 		if err != nil && goesOn {
-			t.Errorf("writes go on without %s, and it was said: %v", n.ID, err)
+			t.Errorf("writes go on without %s, but the maintenance check refused its stop: %v", n.ID, err)
 		}
 		t.Logf("%d votes, %s missing: %v, without %s: %v, %v", len(all), missing.ID, round%2 == 1, n.ID, goesOn, err)
+
 		for _, x := range all {
 			if !x.running() {
 				if err := l.nodes.start(x); err != nil {

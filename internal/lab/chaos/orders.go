@@ -17,7 +17,7 @@ type order struct {
 	alive   map[string]bool
 }
 
-// begin and end record whether the gateway of an attempt is alive. The judge must
+// markAlive and markEnded record whether the gateway of an attempt is alive. resolveUncertain must
 // know that before it says that an attempt did not run and will not.
 func (o *order) begin(attempt string) {
 	o.aliveMu.Lock()
@@ -60,6 +60,7 @@ func (w *load) orders(ctx context.Context, client int, rng *rand.Rand) {
 		}
 	}
 	w.ordersMu.Unlock()
+
 	var all sync.WaitGroup
 	for range gateways {
 		own := rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
@@ -119,6 +120,7 @@ func (g *gateway) attempt(ctx context.Context, attempt string) (again bool) {
 		if g.rng.IntN(3) == 0 {
 			o.Wait = 200 + g.rng.Int64N(800)
 		}
+
 		sent := time.Now()
 		if g.call(ctx, g.rng, o) != nil {
 			return false
@@ -129,6 +131,7 @@ func (g *gateway) attempt(ctx context.Context, attempt string) (again bool) {
 			}
 			continue
 		}
+
 		switch o.Answer.Says {
 		case "reserved":
 			return g.hold(ctx, o.Answer, sent, lease)
@@ -171,6 +174,7 @@ func (g *gateway) hold(ctx context.Context, grant *Answer, sent time.Time, lease
 	case 4: // slow, but still within its lease
 		_ = pause(ctx, time.Duration(lease/2)*time.Millisecond)
 	}
+
 	for time.Since(sent) > time.Duration(lease)*time.Millisecond*8/10 {
 		o := g.op(Extend)
 		o.Token, o.Lease = grant.Token, lease
@@ -186,10 +190,13 @@ func (g *gateway) hold(ctx context.Context, grant *Answer, sent time.Time, lease
 			return false // no longer holds the key
 		}
 	}
-	fill, err := g.exchange.fill(context.WithoutCancel(ctx), Fill{NS: "orders", Key: g.order.key, Attempt: grant.AttemptID, Token: grant.Token})
+
+	fill, err := g.exchange.fill(context.WithoutCancel(ctx),
+		Fill{NS: "orders", Key: g.order.key, Attempt: grant.AttemptID, Token: grant.Token})
 	if err != nil || g.mishap() == 0 {
 		return false // dies after it has placed the order
 	}
+
 	o := g.op(Commit)
 	o.Token, o.Verdict, o.Response = grant.Token, "committed", filled(fill)
 	g.settle(ctx, o)
@@ -227,7 +234,8 @@ func (g *gateway) judge(ctx context.Context) error {
 	if err := g.call(ctx, g.rng, look); err != nil {
 		return err
 	}
-	if look.Fate != Known || look.Answer.Record == nil || look.Answer.Record.Status != "uncertain" || g.order.isAlive(look.Answer.Record.AttemptID) {
+	if look.Fate != Known || look.Answer.Record == nil || look.Answer.Record.Status != "uncertain" ||
+		g.order.isAlive(look.Answer.Record.AttemptID) {
 		return pause(ctx, 50*time.Millisecond)
 	}
 	holder := look.Answer.Record

@@ -13,7 +13,7 @@ func TestClientsRestExceptAroundAFault(t *testing.T) {
 			t.Helper()
 			p.wait(t.Context())
 			if got := time.Since(began); got != want {
-				t.Fatalf("a step at %v, want %v", got, want)
+				t.Fatalf("the client's next step is at %v, want %v", got, want)
 			}
 		}
 		time.Sleep(300 * time.Millisecond)

@@ -27,11 +27,12 @@ func (e effect) until() span    { return e.from.add(e.window) }
 
 // redrive decides a reserve of an uncertain key, if either attempt has redriveFor.
 func (v view) redrive(o *Op, p *Policy) []decided {
-	out := []decided{v.says("attempt_spent")} // see claims
+	out := []decided{v.says("attempt_spent")} // see claimOrSpent
 	e := v.s.effect
 	if !e.declared() || o.RedriveFor == 0 || o.Credential != e.credential { // rules 1 and 2
 		return append(out, v.says("uncertain"))
 	}
+
 	e.window = min(e.window, o.RedriveFor) // rule 3
 	e.redrives++
 	longest := leaseOf(o, p)
@@ -44,6 +45,7 @@ func (v view) redrive(o *Op, p *Policy) []decided {
 	if v.t.lo+leaseOf(o, p) > e.until().hi {
 		return out
 	}
+
 	if v.s.doubted { // the pause is in lease time
 		out = append(out, v.says("in_flight"))
 	}
@@ -56,7 +58,7 @@ func (v view) redrive(o *Op, p *Policy) []decided {
 // keepsEffect reports whether the holder has released a claim with redriveFor (rule 5).
 func (s state) keepsEffect() bool { return s.phase == released && !s.notApplied && s.effect.declared() }
 
-// claimsAfterRelease is claims for a key that its holder has released. The claim gets the
+// claimsAfterRelease is claimOrSpent for a key that its holder has released. The claim gets the
 // same effect if its lease ends inside the window (rule 5).
 func (v view) claimsAfterRelease(o *Op, p *Policy) []decided {
 	out := v.claims(o, p, "released")
@@ -155,7 +157,8 @@ func (f *Findings) checkEffects(ops []*Op) {
 		r := o.Answer.Record
 		now := origin{o.NS, o.Key, r.Created}
 		if was, seen := origins[r.EffectID]; seen && was != now {
-			f.wrong(&f.DoubleGrants, "%s/%s: call %d got the effect id %s, which is that of %s/%s", o.NS, o.Key, o.ID, r.EffectID, was.ns, was.key)
+			f.wrong(&f.DoubleGrants, "%s/%s: call %d got the effect id %s, which is that of %s/%s",
+				o.NS, o.Key, o.ID, r.EffectID, was.ns, was.key)
 		}
 		origins[r.EffectID] = now
 	}

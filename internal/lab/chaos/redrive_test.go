@@ -46,7 +46,7 @@ func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
 			op.Call, op.Return = int64(o.now)*1000, int64(o.now)*1000+1
 			op.Answer = o.decide(&op)
 			if op.Answer.Status >= 300 {
-				t.Fatal(&op)
+				t.Fatalf("the state machine refuses a call that follows the rules of redrive: %s", &op)
 			}
 			ops = append(ops, &op)
 			return &op
@@ -54,9 +54,11 @@ func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
 		reserve := func(key string) *Op {
 			return do(key, Op{Kind: Reserve, Request: "a|", AttemptID: newAttempt(rng), RedriveFor: 2000})
 		}
+
 		c := calls{first: reserve("order-0001"), second: reserve("order-0001")}
 		c.extend = do("order-0001", Op{Kind: Extend, Token: c.second.Answer.Token, Lease: 2000})
 		c.fail = do("order-0001", Op{Kind: Fail, Token: c.second.Answer.Token, Verdict: "failed", ErrorCode: "no", AllAttempts: true})
+
 		c.other = reserve("order-0002")
 		c.freed = do("order-0002", Op{Kind: Resolve, Token: c.other.Answer.Token, Verdict: "not_applied", AllAttempts: true})
 		c.anew = reserve("order-0002")
@@ -65,9 +67,10 @@ func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
 		do("order-0002", Op{Kind: Release, Token: c.kept.Answer.Token})
 		c.dropped = do("order-0002", Op{Kind: Resolve, Token: c.kept.Answer.Token, Verdict: "not_applied", AllAttempts: true})
 		c.last = reserve("order-0002")
+
 		spoil(c)
 		if f := Check(t.Context(), ops, nil, Limits{}); (len(f.Reasons) == 0) != (name == "") {
-			t.Errorf("rule %q: %q", name, f.Reasons)
+			t.Errorf("broken rule %q: Check reports %q, want a violation exactly if a rule is broken", name, f.Reasons)
 		}
 	}
 }

@@ -77,7 +77,8 @@ func (r *Report) take(f *Findings) {
 
 // conclude sets Pass if nothing is wrong.
 func (r *Report) conclude() {
-	r.Pass = len(r.Reasons) == 0 && r.DoubleGrants == 0 && r.LostOutcomes == 0 && r.DifferingReplays == 0 && r.Linearizable == "yes"
+	r.Pass = len(r.Reasons) == 0 && r.DoubleGrants == 0 && r.LostOutcomes == 0 && r.DifferingReplays == 0 &&
+		r.Linearizable == "yes"
 }
 
 func (r *Report) passOrFail() string {
@@ -90,7 +91,8 @@ func (r *Report) passOrFail() string {
 // Verdict returns the last line of a run's output.
 func (r *Report) Verdict() string {
 	line := fmt.Sprintf("%s seed=%d operations=%d faults=%d double_grants=%d lost_outcomes=%d differing_replays=%d linearizable=%s longest_gap_ms=%d",
-		r.passOrFail(), r.Seed, r.Operations, len(r.Faults), r.DoubleGrants, r.LostOutcomes, r.DifferingReplays, r.Linearizable, r.LongestGapMs)
+		r.passOrFail(), r.Seed, r.Operations, len(r.Faults),
+		r.DoubleGrants, r.LostOutcomes, r.DifferingReplays, r.Linearizable, r.LongestGapMs)
 	if r.Surge != nil {
 		line += fmt.Sprintf(" %s recovery_ms=%d", r.Surge, r.Surge.RecoveryMs)
 	}
@@ -128,7 +130,8 @@ func quantile(sorted []int64, q float64) int64 {
 
 // RowHead returns the head of the table for the run's row. Runs with an archive have their own.
 func (r *Report) RowHead() string {
-	head, rule := "| run | `onced-chaos run` with | commit | operations | faults | longest time without a write |", "|---|---|---|--:|--:|--:|"
+	head, rule := "| run | `onced-chaos run` with | commit | operations | faults | longest time without a write |",
+		"|---|---|---|--:|--:|--:|"
 	if r.Archive != nil {
 		head += " restores compared | objects removed | fills to import | orders retried | filled twice |"
 		rule += "--:|--:|--:|--:|--:|"
@@ -154,6 +157,7 @@ func (r *Report) Markdown() string {
 	line("")
 	line("    %s", r.Verdict())
 	line("")
+
 	line("| figure | reached |")
 	line("|---|---|")
 	line("| nodes, workload, load | %d, %s, %.0f s |", r.Nodes, r.Workload, r.LoadSeconds)
@@ -170,10 +174,12 @@ func (r *Report) Markdown() string {
 	}
 	line("| log time from this machine's clock, at most | %d ms |", r.WorstSkewMs)
 	if f := r.failOvers("kill", "restart", "pause", "isolate"); len(f) > 0 {
-		line("| leader lost (kill, stop, pause, isolate) to the next acknowledged write | median %d ms, p99 %d ms, of %d |", quantile(f, 0.5), quantile(f, 0.99), len(f))
+		line("| leader lost (kill, stop, pause, isolate) to the next acknowledged write | median %d ms, p99 %d ms, of %d |",
+			quantile(f, 0.5), quantile(f, 0.99), len(f))
 	}
 	line("| time: load, audit, check | %.0f s, %.1f s, %.1f s |", r.LoadSeconds, r.AuditSeconds, r.CheckSeconds)
 	line("")
+
 	line("| fault | times | on the leader | next acknowledged write, median and worst | one proof of effect |")
 	line("|---|---|---|---|---|")
 	for _, f := range Faults() {
@@ -194,6 +200,7 @@ func (r *Report) Markdown() string {
 				proof = i.Proof
 			}
 		}
+
 		if times == 0 {
 			continue
 		}

@@ -17,7 +17,8 @@ func (r *Report) Summary(timelineFile string) string {
 		}
 	}
 
-	add("Done:", fmt.Sprintf("clients placed orders at %s for %.0f s, under %s", countOf(r.Nodes, "node"), r.LoadSeconds, countOf(len(r.Faults), "fault")))
+	add("Done:", fmt.Sprintf("clients placed orders at %s for %.0f s, under %s",
+		countOf(r.Nodes, "node"), r.LoadSeconds, countOf(len(r.Faults), "fault")))
 	add("", r.describeKills()...)
 	add("Not reached:", cmp.Or(strings.Join(r.NotReached, ", "), "nothing; every kind of fault that was asked for has happened"))
 	add("Checked:", r.describeChecks()...)

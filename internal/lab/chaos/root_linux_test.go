@@ -60,7 +60,7 @@ func TestAPowerCutTakesWhatWasNotSynced(t *testing.T) {
 		t.Fatal(err)
 	}
 	if lost, err := d.lost("bird"); err != nil || lost != 400 {
-		t.Errorf("%d bytes were lost, 400 were not synced: %v", lost, err)
+		t.Errorf("the power cut lost %d bytes, error = %v; want the 400 that were not synced", lost, err)
 	}
 	if !d.writable() {
 		t.Error("the disk takes nothing when the power is back")
@@ -81,6 +81,7 @@ func TestALyingSyncLosesData(t *testing.T) {
 		if err := syncDirectory(d.mount); err != nil {
 			t.Fatal(err)
 		}
+
 		args := []string{"dd", "if=/dev/zero", "of=" + path, "bs=4096", "count=1", "conv=fdatasync,notrunc"}
 		if lies {
 			args = append([]string{"strace", "-f", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e", "inject=fdatasync,fsync:retval=0"}, args...)
@@ -88,6 +89,7 @@ func TestALyingSyncLosesData(t *testing.T) {
 		if err := command(args[0], args[1:]...); err != nil {
 			t.Fatal(err)
 		}
+
 		if err := d.powerCut(); err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +98,8 @@ func TestALyingSyncLosesData(t *testing.T) {
 		}
 		b, err := os.ReadFile(path)
 		if err != nil || lies == (len(b) == 4096) {
-			t.Errorf("sync lies %v: %d bytes are there after the power cut: %v", lies, len(b), err)
+			t.Errorf("sync lies = %v: %d bytes survive the power cut, error = %v; want all 4096 only after a real sync",
+				lies, len(b), err)
 		}
 	}
 }
@@ -115,7 +118,7 @@ func TestTamperedSyncs(t *testing.T) {
 		t.Error("a failing sync was taken for a good one")
 	}
 	if took, err := sync("delay_enter=300000"); err != nil || took < 300*time.Millisecond {
-		t.Errorf("a sync that is to take 300 ms more took %v: %v", took, err)
+		t.Errorf("a delayed sync took %v, error = %v; want success after at least 300 ms", took, err)
 	}
 }
 
@@ -126,7 +129,7 @@ func TestAFullDiskTakesNothing(t *testing.T) {
 	t.Parallel()
 	d := testDisk(t)
 	if n, err := d.fill(); err != nil || n < diskSize/2 {
-		t.Fatalf("%d bytes filled: %v", n, err)
+		t.Fatalf("filling the disk wrote %d bytes, error = %v; want at least %d", n, err, diskSize/2)
 	}
 	if d.writable() {
 		t.Error("a full disk takes writes")
@@ -193,14 +196,16 @@ func TestNamespaces(t *testing.T) {
 			}
 		}
 	})
+
 	var conns [2]net.PacketConn
 	for i := range conns {
 		inside := f.inside(i, func() { conns[i], err = net.ListenPacket("udp4", f.address(i)+":700") })
 		if inside != nil || err != nil {
-			t.Fatal(inside, err)
+			t.Fatalf("cannot listen for UDP in namespace %d: entering: %v, listening: %v", i, inside, err)
 		}
 		defer conns[i].Close()
 	}
+
 	// passes reports whether one of n datagrams gets from one node to the other.
 	passes := func(from, to, n int) bool {
 		word := fmt.Sprint(time.Now().UnixNano())
@@ -220,6 +225,7 @@ func TestNamespaces(t *testing.T) {
 		}
 	}
 	soon(t, "datagrams pass both ways", func() bool { return passes(0, 1, 3) && passes(1, 0, 3) })
+
 	if err := f.Cut(0, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -228,20 +234,22 @@ func TestNamespaces(t *testing.T) {
 	}
 	soon(t, "datagrams pass the other way", func() bool { return passes(1, 0, 3) })
 	if n, _, err := f.Stopped(); err != nil || n < 3 {
-		t.Errorf("%d packets counted: %v", n, err)
+		t.Errorf("the cut counts %d dropped packets, error = %v; want at least 3", n, err)
 	}
 	if err := f.Heal(); err != nil {
 		t.Fatal(err)
 	}
+
 	before, _, _ := f.Stopped()
 	if err := f.Lose(50); err != nil {
 		t.Fatal(err)
 	}
 	passes(0, 1, 200)
 	if after, _, _ := f.Stopped(); after-before < 50 || after-before > 150 {
-		t.Errorf("of 200 packets %d were lost at 50 %%", after-before)
+		t.Errorf("of 200 packets %d were lost at 50 %%, want 50 to 150", after-before)
 	}
 	_ = f.Heal()
+
 	if err := f.Link(0, "down"); err != nil {
 		t.Fatal(err)
 	}
@@ -252,13 +260,15 @@ func TestNamespaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	soon(t, "datagrams pass again", func() bool { return passes(0, 1, 3) && passes(1, 0, 3) })
+
 	// A client dials from the clients' namespace.
 	var l net.Listener
 	inside := f.inside(0, func() { l, err = net.Listen("tcp4", f.address(0)+":4747") })
 	if inside != nil || err != nil {
-		t.Fatal(inside, err)
+		t.Fatalf("cannot listen for TCP in the first node's namespace: entering: %v, listening: %v", inside, err)
 	}
 	defer l.Close()
+
 	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Limit)
 	defer cancel()
 	c, err := f.dial(ctx, "tcp4", l.Addr().String())
@@ -266,13 +276,14 @@ func TestNamespaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	got, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer got.Close()
 	if from, _, _ := net.SplitHostPort(got.RemoteAddr().String()); from != f.address(2) {
-		t.Errorf("the client came from %s, its namespace is %s", from, f.address(2))
+		t.Errorf("the client came from %s, want its namespace's address %s", from, f.address(2))
 	}
 }
 
@@ -284,13 +295,13 @@ func TestNoDescriptorsLeft(t *testing.T) {
 	p := start(t, "sh", "-c", "while true; do sleep 0.05; : <>/dev/null || exit 9; done")
 	limit, err := softLimit(strconv.Itoa(p.Pid()))
 	if err != nil || limit == "3" {
-		t.Fatal(limit, err)
+		t.Fatalf("limit of open files before the fault = %q, error = %v; want another than 3", limit, err)
 	}
 	if err := command("prlimit", "--pid", strconv.Itoa(p.Pid()), "--nofile=3:"); err != nil {
 		t.Fatal(err)
 	}
 	if code, ended := p.Wait(20 * time.Second); !ended || code == 0 {
-		t.Errorf("a process without descriptors went on: %d, %v", code, ended)
+		t.Errorf("a process without descriptors: exit code = %d, ended = %v; want it to fail", code, ended)
 	}
 }
 
@@ -320,7 +331,7 @@ func TestLittleCPU(t *testing.T) {
 	t.Parallel()
 	p := start(t, "sh", "-c", "while :; do :; done")
 	g, _ := groupHere(t, "cpu", p, map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
-	soon(t, "it is throttled", func() bool { return g.read("cpu.stat", "nr_throttled") > 2 })
+	soon(t, "the process is throttled", func() bool { return g.read("cpu.stat", "nr_throttled") > 2 })
 }
 
 func TestLittleMemory(t *testing.T) {
@@ -332,7 +343,7 @@ func TestLittleMemory(t *testing.T) {
 	if err := os.WriteFile(begin, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "the limit is hit", func() bool { return g.read("memory.failcnt", "") > 0 })
+	soon(t, "the memory limit is hit", func() bool { return g.read("memory.failcnt", "") > 0 })
 }
 
 // The kernel may kill a node for its memory just when the limit is lifted. That is
@@ -345,8 +356,9 @@ func TestAKillByTheLimitIsNoEndOfItsOwn(t *testing.T) {
 		g, n := groupHere(t, "memory", p, map[string]string{"memory.limit_in_bytes": "8388608"})
 		n.blame(func() bool { return g.killed(n) })
 		if n.endedByFault() {
-			t.Error("it runs still")
+			t.Error("a running process counts as ended by the fault")
 		}
+
 		if starved {
 			if err := os.WriteFile(begin, nil, 0o600); err != nil {
 				t.Fatal(err)
@@ -355,16 +367,18 @@ func TestAKillByTheLimitIsNoEndOfItsOwn(t *testing.T) {
 			p.Kill()
 		}
 		if _, ended := p.Wait(20 * time.Second); !ended {
-			t.Fatal("it did not end")
+			t.Fatalf("over the memory limit = %v: the process still runs after 20 s, want it killed", starved)
 		}
 		if n.endedByFault() != starved {
-			t.Errorf("killed for its memory: %v, and said otherwise", starved)
+			t.Errorf("the process counts as killed by the memory limit: %v, want %v", !starved, starved)
 		}
+
 		c := &Nodes{binary: "true", http: freshClient()}
 		n.ID, n.Dir, n.Log = "n1", t.TempDir(), filepath.Join(t.TempDir(), "n1.log")
 		err := c.awaitReady(t.Context(), 20*time.Second, n) // the second process ends at once
 		if started := n.process() != p; started != starved || err == nil || !strings.Contains(err.Error(), "ended instead of getting ready") {
-			t.Errorf("starved %v: started again %v, %v", starved, started, err)
+			t.Errorf("awaitReady: restarted = %v, error = %v; want %v, and an error that the node ended",
+				started, err, starved)
 		}
 	}
 }

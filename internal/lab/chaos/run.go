@@ -3,8 +3,8 @@
 // of effects and with a replay of every acknowledged outcome.
 //
 // These are the parts, in the order of a run. Nodes are the processes, behind a
-// Fabric that can cut them from each other, and on disks that can fail. A workload
-// makes calls through a Caller, which writes a History. A nemesis injects Faults,
+// Network that can cut them from each other, and on disks that can fail. A workload
+// makes calls through a Caller, which writes a History. A faultScheduler injects Faults,
 // and each must prove that it had an effect. A ledger, in a process of its own, is
 // the exchange that fills orders. Check makes the verdict.
 //
@@ -53,7 +53,7 @@ type Config struct {
 	Weed       string // the program of SeaweedFS
 	SkipImport bool   // the operator leaves out a step of the runbook, so the run must fail
 
-	Rest        time.Duration // of each client between two steps, at most; see pace
+	Rest        time.Duration // of each client between two steps, at most; see pacer
 	Surge       Surge
 	Plaintext   bool          // no TLS between nodes or with clients
 	CheckWithin time.Duration // Limits.Within
@@ -80,6 +80,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err := r.startSurge(ctx); err != nil {
 		return nil, err
 	}
+
 	began := time.Now()
 	r.work(ctx)
 	r.recordTimeline()
@@ -88,6 +89,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if ctx.Err() != nil {
 		return nil, ErrInterrupted
 	}
+
 	if r.disaster == nil {
 		r.audit(ctx)
 	} else if err := r.disaster.recover(ctx); err != nil {
@@ -97,6 +99,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if ctx.Err() != nil {
 		return nil, ErrInterrupted
 	}
+
 	// The checks need no node, so end them all first, to have the processors free.
 	r.end()
 	r.judge(ctx)
@@ -140,6 +143,7 @@ func (r *runner) open(ctx context.Context) (err error) {
 		return err
 	}
 	r.caller = NewCaller(r.history, callTime)
+
 	all, fabric, err := r.build()
 	if err != nil {
 		return err
@@ -154,12 +158,14 @@ func (r *runner) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	all[0].trustedBy(r.caller.http)
 	nodes := newNodes(r.Binary, r.Dir, all[:r.Nodes], all[r.Nodes])
 	if f, ok := fabric.(*netns); ok {
 		f.enter(nodes.http)
 	}
 	r.rig = &rig{nodes: nodes, fabric: fabric, history: r.history, dir: r.Dir}
+
 	if has(r.Faults, keyFiles) {
 		if err := r.rig.giveKeyFiles(); err != nil {
 			return err
@@ -173,6 +179,7 @@ func (r *runner) open(ctx context.Context) (err error) {
 	for _, n := range nodes.All {
 		n.release = r.Release
 	}
+
 	exchange, err := r.startLedger(ctx)
 	if err != nil {
 		return err
@@ -185,7 +192,11 @@ func (r *runner) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	r.load = &load{caller: r.caller, nodes: nodes, exchange: exchange, seed: r.Seed, slots: newSlots(r.Seed), pace: newPace(r.Rest)}
+
+	r.load = &load{
+		caller: r.caller, nodes: nodes, exchange: exchange,
+		seed: r.Seed, slots: newSlots(r.Seed), pace: newPace(r.Rest),
+	}
 	r.load.plainKeys = has(r.Faults, archive)
 	if r.Workload == Mixed {
 		if r.shop, err = r.newShop(); err != nil {
@@ -206,7 +217,8 @@ func (r *runner) build() ([]*Node, Fabric, error) {
 			continue
 		}
 		if tagged, err := hasMovableClock(r.Binary); err != nil || !tagged {
-			return nil, nil, errors.Join(err, fmt.Errorf("faults %s need an onced that was built with -tags chaos", namesWith(r.Faults, special)))
+			return nil, nil, errors.Join(err, fmt.Errorf("faults %s need an onced that was built with -tags chaos",
+				namesWith(r.Faults, special)))
 		}
 	}
 	if has(r.Faults, certificates) && r.Plaintext {
@@ -217,6 +229,7 @@ func (r *runner) build() ([]*Node, Fabric, error) {
 			return nil, nil, fmt.Errorf("fault %s needs root", f.Name)
 		}
 	}
+
 	var all []*Node
 	var fabric Fabric
 	var err error
@@ -231,6 +244,7 @@ func (r *runner) build() ([]*Node, Fabric, error) {
 	} else if all, err = loopback(r.Nodes+1, r.Dir); err != nil {
 		return nil, nil, err
 	}
+
 	if !r.Plaintext {
 		if err := certify(r.Binary, filepath.Join(r.Dir, "cluster"), all); err != nil {
 			return nil, nil, err
@@ -242,6 +256,7 @@ func (r *runner) build() ([]*Node, Fabric, error) {
 		}
 		r.closers = append(r.closers, fabric.Close)
 	}
+
 	if has(r.Faults, disks) {
 		for _, n := range all[:r.Nodes] {
 			if n.disk, err = newDisk(filepath.Join(r.Dir, n.ID+".img"), n.Dir); err != nil {
@@ -290,11 +305,17 @@ func (r *runner) work(ctx context.Context) {
 	for i, n := range r.rig.nodes.All {
 		all.Go(func() { r.load.placeOrdersAt(load, n, r.Clients+i) })
 	}
-	admin := &administrator{nodes: r.rig.nodes, rng: rand.New(rand.NewPCG(r.Seed, 1<<41)), rest: max(r.Rest/8, 20*time.Millisecond)}
+
+	admin := &administrator{
+		nodes: r.rig.nodes,
+		rng:   rand.New(rand.NewPCG(r.Seed, 1<<41)),
+		rest:  max(r.Rest/8, 20*time.Millisecond),
+	}
 	if r.Workload == Mixed {
 		all.Go(func() { admin.run(load) })
 		all.Go(func() { r.shop.run(load, max(r.Rest/8, 20*time.Millisecond)) })
 	}
+
 	rng := rand.New(rand.NewPCG(r.Seed, 0))
 	m := &nemesis{
 		rig: r.rig, faults: r.Faults, rng: rng, progress: r.Progress, pace: r.load.pace,
@@ -310,12 +331,14 @@ func (r *runner) work(ctx context.Context) {
 	if r.KillBothRoles {
 		m.steps = slices.Concat(killsOfBothRoles, m.steps)
 	}
+
 	r.from = r.history.now()
 	r.report.Faults = m.run(ctx, r.For, r.AtLeast)
 	r.changes, r.keyless = r.rig.changes, r.rig.keyless
 	// Calls that are under way after the last fault may still get an answer.
 	_ = pause(ctx, time.Second)
 	r.to = r.history.now()
+
 	// After a fault that has failed the run, the disks stay as evidence.
 	troubled := slices.ContainsFunc(r.report.Faults, func(i *Injected) bool { return i.Trouble != "" })
 	if has(r.Faults, archive) && !troubled {
@@ -324,6 +347,7 @@ func (r *runner) work(ctx context.Context) {
 			r.report.wrong("the disaster: %v", err)
 		}
 	}
+
 	stop()
 	all.Wait()
 	if r.report.AdminRounds = admin.rounds; r.Workload == Mixed {
@@ -332,6 +356,7 @@ func (r *runner) work(ctx context.Context) {
 	for _, why := range admin.wrong {
 		r.report.wrong("administration: %s", why)
 	}
+
 	for _, i := range r.report.Faults {
 		if w := r.history.firstAckAfter(i.struck); w > 0 && i.struck > 0 {
 			i.WriteMs = (w - i.struck) / int64(time.Millisecond)
@@ -366,11 +391,14 @@ func (r *runner) audit(ctx context.Context) {
 	if trouble(r.rig.nodes.checkAllRunning()) {
 		return
 	}
+
 	rng := rand.New(rand.NewPCG(r.Seed, 1<<40))
-	r.Progress("load is over after %d calls: all nodes are stopped and started, and every acknowledged outcome asked of each", len(r.history.Ops()))
+	r.Progress("load is over after %d calls: all nodes are stopped and started, and every acknowledged outcome asked of each",
+		len(r.history.Ops()))
 	if trouble(r.hashes.converge(ctx, r.rig.nodes)) {
 		return
 	}
+
 	for _, n := range r.rig.nodes.All {
 		if trouble(n.stop(ctx)) {
 			return
@@ -379,6 +407,7 @@ func (r *runner) audit(ctx context.Context) {
 	if trouble(r.rig.nodes.startAll(ctx)) {
 		return
 	}
+
 	began := time.Now()
 	n, err := audit(ctx, r.caller, r.rig.nodes.All, rng, 0)
 	trouble(err)
@@ -400,6 +429,7 @@ func (r *runner) judge(ctx context.Context) {
 	}
 	f := Check(ctx, r.history.Ops(), fills, Limits{Within: r.CheckWithin, Progress: r.Progress})
 	r.report.take(f)
+
 	if after := r.afterRestore; after != nil {
 		r.report.LostOutcomes += after.LostOutcomes
 		r.report.DifferingReplays += after.DifferingReplays
@@ -408,6 +438,7 @@ func (r *runner) judge(ctx context.Context) {
 	if err := checkUnreadable(r.history.Ops(), r.keyless); err != nil {
 		r.report.wrong("%v", err)
 	}
+
 	r.report.Fills = len(fills)
 	r.report.CheckSeconds = time.Since(began).Seconds()
 	r.report.LongestGapMs = r.history.longestGap(r.from, r.to).Milliseconds()
@@ -415,17 +446,21 @@ func (r *runner) judge(ctx context.Context) {
 		r.report.ChangeGapMs = max(r.report.ChangeGapMs, r.history.longestGap(c[0], c[1]).Milliseconds())
 	}
 	if r.report.Changes = len(r.changes); len(r.changes) > 0 {
-		r.Progress("while members came and went, %d times, no more than %d ms passed without an acknowledged write", r.report.Changes, r.report.ChangeGapMs)
+		r.Progress("while members came and went, %d times, no more than %d ms passed without an acknowledged write",
+			r.report.Changes, r.report.ChangeGapMs)
 	}
+
 	r.report.WorstSkewMs = r.history.worstSkew().Milliseconds()
 	if r.report.WorstSkewMs > mostSkew.Milliseconds() {
 		r.report.wrong("log time was %d ms from the true time, more than %v", r.report.WorstSkewMs, mostSkew)
 	}
+
 	compared, differ := r.hashes.compared()
 	r.report.Hashes = compared
 	for _, d := range differ {
 		r.report.wrong("diverged: %s", d)
 	}
+
 	for _, i := range r.report.Faults {
 		if i.Trouble != "" {
 			r.report.wrong("fault %s on %s at %.1f s: %s", i.Name, i.Target, i.At, i.Trouble)
@@ -434,6 +469,7 @@ func (r *runner) judge(ctx context.Context) {
 	if n := len(r.report.Faults); len(r.Faults) > 0 && n < max(1, r.AtLeast) {
 		r.report.wrong("%d faults were injected, and at least %d wanted", n, max(1, r.AtLeast))
 	}
+
 	r.report.conclude()
 	if len(f.Unexplained) > 0 {
 		if err := draw(ctx, filepath.Join(r.Dir, "linearizability.html"), f.Unexplained[0]); err != nil {

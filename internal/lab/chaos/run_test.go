@@ -32,27 +32,35 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	report, err := Run(context.Background(), Config{
-		Binary: binary, Program: binary + "-chaos", Nodes: 3, For: nodetest.Length(2*time.Second, 6*time.Second), Faults: faults, Workload: Mixed, Clients: nodetest.Length(4, 12), Seed: 1, Dir: dir, Progress: t.Logf,
+		Binary: binary, Program: binary + "-chaos", Nodes: 3, For: nodetest.Length(2*time.Second, 6*time.Second),
+		Faults: faults, Workload: Mixed, Clients: nodetest.Length(4, 12), Seed: 1, Dir: dir, Progress: t.Logf,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, reason := range report.Reasons {
-		t.Error(reason)
+		t.Errorf("the run under faults failed a check: %s", reason)
 	}
 	if !report.Pass || report.Operations < 100 || len(report.Faults) == 0 || report.Audited == 0 || report.Fills == 0 || report.Hashes == 0 {
-		t.Errorf("%s: audited %d, filled %d, compared %d", report.Verdict(), report.Audited, report.Fills, report.Hashes)
+		t.Errorf("%s: audited %d, filled %d, compared %d; want PASS, 100 operations, a fault, and each count above 0",
+			report.Verdict(), report.Audited, report.Fills, report.Hashes)
 	}
-	form := regexp.MustCompile(`^(PASS|FAIL) seed=\d+ operations=\d+ faults=\d+ double_grants=\d+ lost_outcomes=\d+ differing_replays=\d+ linearizable=(yes|no|undecided) longest_gap_ms=\d+$`)
+	form := regexp.MustCompile(`^(PASS|FAIL) seed=\d+ operations=\d+ faults=\d+ double_grants=\d+ ` +
+		`lost_outcomes=\d+ differing_replays=\d+ linearizable=(yes|no|undecided) longest_gap_ms=\d+$`)
 	if !form.MatchString(report.Verdict()) {
-		t.Errorf("the verdict has another form: %s", report.Verdict())
+		t.Errorf("verdict = %s, want a match of %s", report.Verdict(), form)
 	}
+
 	// CheckAgain on the stored files must have the same result.
 	again, err := CheckAgain(t.Context(), dir, Limits{})
 	if err != nil || !again.Pass || again.Operations != report.Operations {
-		t.Errorf("checked again: %+v, %v", again, err)
+		t.Errorf("check of the stored history = %+v, error %v; want a pass with %d operations",
+			again, err, report.Operations)
 	}
+
 	// If an outcome in the history is changed, the check must find it.
 	ops, err := ReadHistory(filepath.Join(dir, "history.jsonl"))
 	if err != nil {
@@ -64,6 +72,7 @@ func TestRun(t *testing.T) {
 			break
 		}
 	}
+
 	fills, err := ReadLedger(filepath.Join(dir, "ledger.jsonl"))
 	if err != nil {
 		t.Fatal(err)
@@ -72,12 +81,13 @@ func TestRun(t *testing.T) {
 	if f.Linearizable || len(f.Unexplained) != 1 {
 		t.Errorf("a changed outcome was not noticed: %v", f.Reasons)
 	}
+
 	picture := filepath.Join(dir, "picture.html")
 	if err := draw(t.Context(), picture, f.Unexplained[0]); err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(picture); err != nil || info.Size() < 1000 {
-		t.Errorf("no picture: %v", err)
+		t.Errorf("the picture of the violation is missing or under 1000 bytes: error = %v", err)
 	}
 }
 

@@ -111,6 +111,7 @@ func (p *s3Proxy) forward(r *http.Request, body io.Reader) (*http.Response, []by
 	if r.ContentLength == 0 {
 		body = nil
 	}
+
 	// A request that has left a node may still arrive after the node has given up.
 	out, err := http.NewRequestWithContext(context.Background(), r.Method, p.upstream+r.RequestURI, body)
 	if err != nil {
@@ -122,6 +123,7 @@ func (p *s3Proxy) forward(r *http.Request, body io.Reader) (*http.Response, []by
 		return nil, nil, err
 	}
 	defer res.Body.Close()
+
 	if r.Method == http.MethodDelete && res.StatusCode < 300 {
 		p.spoilMu.Lock()
 		p.deleted[path.Base(path.Dir(r.URL.Path))]++

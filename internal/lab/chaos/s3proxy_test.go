@@ -25,7 +25,7 @@ func TestSpoiltRequestsToS3(t *testing.T) {
 	}{
 		"passed on":            {method: http.MethodPut, arrives: "uploaded, <nil>", returns: "200 response"},
 		"refused":              {handler: failure, method: http.MethodPut, returns: "500 <Error><Code>InternalError"},
-		"refused after all":    {handler: doneBut(failure), method: http.MethodPut, arrives: "uploaded, <nil>", returns: "500 <Error>"},
+		"stored, but refused":  {handler: doneBut(failure), method: http.MethodPut, arrives: "uploaded, <nil>", returns: "500 <Error>"},
 		"stored, and no reply": {handler: doneBut(swallow), method: http.MethodPut, arrives: "uploaded, <nil>", returns: "broken", hangs: true},
 		"an upload cut":        {handler: cutOff, method: http.MethodPut, arrives: "uplo, unexpected EOF", returns: "broken"},
 		"a download cut":       {handler: cutOff, method: http.MethodGet, arrives: "uploaded, <nil>", returns: "broken after resp"},
@@ -44,17 +44,19 @@ func TestSpoiltRequestsToS3(t *testing.T) {
 				_, _ = io.WriteString(w, "response")
 			}))
 			defer server.Close()
+
 			p, err := newS3Proxy(server.URL, 1)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer p.Close()
 			p.spoil(func(*http.Request, *rand.Rand) s3Handler { return c.handler })
+
 			if got := callProxy(ctx, c.method, p.endpoint+"/bucket/object"); !strings.HasPrefix(got, c.returns) {
 				t.Errorf("the client got %q, want %q", got, c.returns)
 			}
 			if c.arrives == "" && len(arrived) > 0 {
-				t.Errorf("the server got %q", nodetest.Receive(t, arrived))
+				t.Errorf("the server got %q, want no request", nodetest.Receive(t, arrived))
 			}
 			if c.arrives != "" {
 				if got := nodetest.Receive(t, arrived); got != c.arrives {
@@ -62,7 +64,7 @@ func TestSpoiltRequestsToS3(t *testing.T) {
 				}
 			}
 			if p.hasSpoilt() != (c.handler != nil) {
-				t.Errorf("%d requests count as spoilt", p.spoil(nil))
+				t.Errorf("%d requests count as faulted, want some exactly if a fault is set", p.spoil(nil))
 			}
 		})
 	}

@@ -113,6 +113,7 @@ func (s *search) order() {
 		}
 	}
 	sort.SliceStable(log, func(i, j int) bool { return place(log[i]) < place(log[j]) })
+
 	for i, o := range log {
 		if i == 0 || place(o) != place(log[i-1]) {
 			s.ranks = append(s.ranks, rank{ended: math.MaxInt64, before: math.MaxInt64})
@@ -127,6 +128,7 @@ func (s *search) order() {
 			s.ranks[r].shows, s.ranks[r].by = max(s.ranks[r].shows, seen.Version), o.Answer.Time
 		}
 	}
+
 	for r := len(s.ranks) - 2; r >= 0; r-- {
 		here, next := &s.ranks[r], &s.ranks[r+1]
 		here.before = min(here.before, next.before)
@@ -134,6 +136,7 @@ func (s *search) order() {
 			here.shows, here.by = next.shows, next.by
 		}
 	}
+
 	sort.SliceStable(s.replays, func(i, j int) bool { return s.replays[i].Return < s.replays[j].Return })
 	for i := range s.replays {
 		s.replays[i].rank = -1
@@ -185,7 +188,7 @@ func (t told) with(i int) told {
 	return t[:j] + told([]byte{byte(i >> 8), byte(i)}) + t[j:]
 }
 
-// contains reports whether t has all elements of u.
+// contains reports whether s has all elements of u.
 func (t told) contains(u told) bool {
 	for j := 0; j < len(u); j += 2 {
 		if !t.has(int(u[j])<<8 | int(u[j+1])) {
@@ -195,8 +198,8 @@ func (t told) contains(u told) bool {
 	return true
 }
 
-// from returns t without the elements below i. missing is the first element from
-// closed up to i that t lacks, or -1.
+// from returns s without the elements below i. missing is the first element from
+// closed up to i that s lacks, or -1.
 func (t told) from(closed, i int) (left told, missing int) {
 	for j := closed; j < i; j++ {
 		if !t.has(j) {
@@ -222,7 +225,7 @@ type spot struct {
 
 var seedOfPlaces = maphash.MakeSeed()
 
-// seal sets the hash of n. Its places must be complete and all different.
+// seal sets the hash of s. Its candidates must be complete and all different.
 func (n spot) seal() *spot {
 	n.hash = uint64(n.rank)<<32 ^ uint64(n.done)<<16 ^ uint64(n.closed)
 	for _, p := range n.places {
@@ -283,7 +286,7 @@ func (s *search) model() porcupine.Model {
 	}
 }
 
-// front is a set of places in which none covers another. A place covers another one
+// front is a set of candidates in which none covers another. A candidate covers another one
 // if they differ only in times, in since or in the explained replays, and every
 // continuation of the other is also possible from it.
 type front struct {
@@ -295,13 +298,14 @@ func newFront(room int) *front {
 	return &front{list: make([]place, 0, room), like: make(map[place][]place, room)}
 }
 
-// add adds p, and returns false if another place covers it.
+// add adds p, and returns false if another candidate covers it.
 func (f *front) add(p place) bool {
 	core := p
 	core.now, core.lease, core.shown, core.expires, core.retained = 0, span{}, span{}, span{}, span{}
 	core.since, core.told, core.effect.from = 0, "", span{}
 	for _, q := range f.like[core] {
-		if q.now <= p.now && q.lease.contains(p.lease) && q.shown.contains(p.shown) && q.expires.contains(p.expires) && q.retained.contains(p.retained) &&
+		if q.now <= p.now && q.lease.contains(p.lease) && q.shown.contains(p.shown) &&
+			q.expires.contains(p.expires) && q.retained.contains(p.retained) &&
 			q.effect.from.contains(p.effect.from) && q.since <= p.since && q.told.contains(p.told) {
 			return false
 		}
@@ -320,6 +324,7 @@ func (s *search) step(ctx context.Context, n *spot, o *Op) *spot {
 	if upcoming < 0 || n.done == s.ranks[upcoming].size {
 		upcoming++
 	}
+
 	if logged {
 		if r != upcoming {
 			return nil
@@ -329,6 +334,7 @@ func (s *search) step(ctx context.Context, n *spot, o *Op) *spot {
 		}
 		next.done++
 	}
+
 	if upcoming < len(s.ranks) {
 		if o.Kind == theEnd {
 			return nil
@@ -337,6 +343,7 @@ func (s *search) step(ctx context.Context, n *spot, o *Op) *spot {
 		w.until, w.shows, w.by = u.time, u.shows, u.by
 		w.before = min(w.before, u.before)
 	}
+
 	next.closed = max(n.closed, s.ended(o.Call))
 	behind := newFront(len(n.places))
 	stuck := o
@@ -358,6 +365,7 @@ func (s *search) step(ctx context.Context, n *spot, o *Op) *spot {
 			behind.add(place{to, p.since, p.told})
 		}
 	}
+
 	next.places = behind.list
 	if len(next.places) == 0 || ctx.Err() != nil || s.ctx.Err() != nil {
 		if before := s.stuck.Load(); before == nil || before.rank < upcoming {
@@ -369,8 +377,8 @@ func (s *search) step(ctx context.Context, n *spot, o *Op) *spot {
 }
 
 // window is where calls with an unknown result may be in the log: after rank, not
-// later than the log time until, and only if they began by before. shows is the
-// next version that an answer shows, or 0, and by is its log time.
+// later than the log time until, and only if they began by before. nextVersion is the
+// next version that an answer shows, or 0, and nextVersionTime is its log time.
 type window struct {
 	rank   int
 	until  int64
@@ -390,13 +398,14 @@ func (s *search) tell(p place, closed, rank int) place {
 	return p
 }
 
-// reach returns the places of n, and all places that calls with an unknown result
+// reach returns the candidates of n, and all those that calls with an unknown result
 // can have led to.
 func (s *search) reach(ctx context.Context, n *spot, w window) []place {
 	f := newFront(len(n.places))
 	for _, p := range n.places {
 		f.add(s.tell(p, n.closed, w.rank))
 	}
+
 	for from, applied := 0, 0; from < len(f.list); applied++ {
 		reached := f.list[from:]
 		from = len(f.list)
@@ -414,6 +423,7 @@ func (s *search) reach(ctx context.Context, n *spot, w window) []place {
 				if u.Token != "" && u.Token != p.token {
 					continue // not_found or stale_token: nothing changes
 				}
+
 				for _, d := range p.decide(u, span{p.now, w.until}, s.policy, s.birth) {
 					if !d.wrote || w.misses(d.s, s.policy) {
 						continue

@@ -49,18 +49,21 @@ func useShares(t *trial, nodes []*Node) error {
 	if err != nil {
 		return err
 	}
+
 	for _, n := range nodes {
 		s := &share{link: filepath.Join(base, n.ID+"-mount"), dir: filepath.Join(base, n.ID+"-share")}
 		t.shares[n] = s
 		if err := errors.Join(os.MkdirAll(s.dir, 0o700), s.leadTo(s.dir)); err != nil {
 			return err
 		}
+
 		if t.result.column == slow {
 			if s.disk, err = newDisk(s.dir+".img", s.dir); err != nil {
 				return err
 			}
 			t.closers = append(t.closers, s.disk.remove)
 		}
+
 		if t.result.row == "archive" {
 			n.flags = append(n.flags, "--archive", filepath.Join(s.link, "archive"))
 		} else {
@@ -70,8 +73,8 @@ func useShares(t *trial, nodes []*Node) error {
 	return nil
 }
 
-// sickShares makes the share of the sick node, or of every node, slow, hang or fail. Before the
-// cure, the status must warn, and each such node must stop and start again.
+// sickShares makes the share of the victim, or of every node, slow, hang or fail. Before the
+// fault ends, the status must warn, and each such node must stop and start again.
 func sickShares(ctx context.Context, t *trial) (cure, error) {
 	victims := []*Node{t.sick}
 	if t.sick == nil {

@@ -128,6 +128,7 @@ func (t *trial) trace(ctx context.Context, n *Node, calls, inject string) (cure,
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, biteTime)
 	defer cancel()
 	err = poll(ctx, func() (bool, error) {
@@ -138,6 +139,7 @@ func (t *trial) trace(ctx context.Context, n *Node, calls, inject string) (cure,
 		s.p.Kill()
 		return nil, fmt.Errorf("strace did not attach: %w", err)
 	}
+
 	return func() (string, error) {
 		if _, err := s.stop(); err != nil {
 			return "", err
@@ -156,6 +158,7 @@ func slowDisks(ctx context.Context, t *trial) (cure, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var cures []cure
 	cureAll := func() (proof string, errs error) {
 		for _, c := range cures {
@@ -164,6 +167,7 @@ func slowDisks(ctx context.Context, t *trial) (cure, error) {
 		}
 		return proof, errs
 	}
+
 	for _, n := range append(slices.DeleteFunc(t.healthy(), func(n *Node) bool { return n == leader }), leader) {
 		if n == leader && t.result.killsLeader {
 			t.sick = leader
@@ -200,6 +204,7 @@ func coolCaches(ctx context.Context, t *trial) error {
 	for i := range oldKeys {
 		outcomes = append(outcomes, map[string]string{"key": oldKey(i), "verdict": "committed", "response": oldResponse()})
 	}
+
 	nodes := t.rig.nodes
 	for _, step := range []string{"hold", "settle", "open"} {
 		body := map[string]any{"actor": "matrix", "reason": "old keys"}
@@ -213,6 +218,7 @@ func coolCaches(ctx context.Context, t *trial) error {
 	if _, err := nodes.get(ctx, t.sick, "/v1/namespaces/default/records/"+oldKey(0)); err != nil { // it has applied them
 		return err
 	}
+
 	if err := t.sick.stop(ctx); err != nil {
 		return err
 	}
@@ -277,7 +283,9 @@ func firewallRule(hook, rule string) injector {
 			}
 			return string(out), nil
 		}
-		_, err := nft(fmt.Sprintf("add table ip sick; add chain ip sick c { type filter hook %s priority 0; }; add rule ip sick c %s", hook, rule))
+		_, err := nft(fmt.Sprintf(
+			"add table ip sick; add chain ip sick c { type filter hook %s priority 0; }; add rule ip sick c %s",
+			hook, rule))
 		return func() (string, error) {
 			rules, err := nft("list table ip sick")
 			if err != nil {
@@ -310,7 +318,8 @@ func withoutDescriptors(_ context.Context, t *trial) (cure, error) {
 }
 
 func throttled(_ context.Context, t *trial) (cure, error) {
-	g, err := newGroup("cpu", t.sick.process().Pid(), map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "1000"})
+	g, err := newGroup("cpu", t.sick.process().Pid(),
+		map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "1000"})
 	return func() (string, error) {
 		proof := counted(int(g.read("cpu.stat", "nr_throttled")), "times throttled")
 		return proof, g.leave(t.sick)

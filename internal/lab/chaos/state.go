@@ -121,6 +121,7 @@ func (s state) views(t span, p *Policy, birth int64) (out []view) {
 	switch s.phase {
 	case absent:
 		out = s.viewsAbsent(t, p, birth)
+
 	case pending:
 		if live, ok := liveAt(s, t, s.lease); ok {
 			live.s.lease = live.s.lease.above(t)
@@ -129,6 +130,7 @@ func (s state) views(t span, p *Policy, birth int64) (out []view) {
 			}
 			out = append(out, live)
 		}
+
 		over, ok := overAt(s, t, s.lease)
 		if !ok {
 			break
@@ -139,12 +141,14 @@ func (s state) views(t span, p *Policy, birth int64) (out []view) {
 			out = append(out, s.removed(over.t, span{s.lapse(), forever}, false, p, birth)...)
 		}
 		out = append(out, over)
+
 	case settled:
 		if live, ok := liveAt(s, t, s.expires); ok {
 			live.s.expires = live.s.expires.above(t)
 			live.col = colS
 			out = append(out, live)
 		}
+
 		over, ok := overAt(s, t, s.expires)
 		if !ok {
 			break
@@ -161,9 +165,11 @@ func (s state) views(t span, p *Policy, birth int64) (out []view) {
 			out = append(out, swept)
 		}
 		out = append(out, s.removed(over.t, s.retained, !p.RerunExpired, p, birth)...)
+
 	case released:
 		out = append(out, view{colR, t, s})
 		out = append(out, s.removed(t, s.retained, false, p, birth)...)
+
 	case cancelled:
 		col := colC
 		if s.claimed {
@@ -202,7 +208,8 @@ func (s state) memories() []state {
 	out := []state{s.undropped()}
 	if x := s.past; x.version != 0 {
 		out = append(out, state{
-			phase: settled, request: x.request, outcome: x.outcome, attempt: x.attempt, version: x.version, expires: x.expires, retained: x.retained,
+			phase: settled, request: x.request, outcome: x.outcome, attempt: x.attempt, version: x.version,
+			expires: x.expires, retained: x.retained,
 		})
 	}
 	return out

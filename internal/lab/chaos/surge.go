@@ -27,7 +27,8 @@ func (s Surge) Flags() string {
 	if s.Rate == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" --surge %d --surge-clients %d --surge-gateways %d --surge-plain %d --cores %g", s.Rate, s.Clients, s.Gateways, s.Plain, s.Cores)
+	return fmt.Sprintf(" --surge %d --surge-clients %d --surge-gateways %d --surge-plain %d --cores %g",
+		s.Rate, s.Clients, s.Gateways, s.Plain, s.Cores)
 }
 
 // SurgeReport has the results of that load.
@@ -92,11 +93,13 @@ func (r *runner) startSurge(ctx context.Context) error {
 	if r.Surge.Rate == 0 {
 		return nil
 	}
+
 	s, err := r.addSurge(ctx, surgeNamespace)
 	if err != nil {
 		return err
 	}
 	s.settles = true
+
 	callers := []string{r.Program, "callers"}
 	if err := s.StartClients(ctx, s.cluster, callers, r.Surge.Clients); err != nil {
 		return err
@@ -106,6 +109,7 @@ func (r *runner) startSurge(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := s.Connect(ctx); err != nil {
 		return err
 	}
@@ -115,6 +119,7 @@ func (r *runner) startSurge(ctx context.Context) error {
 	if err := r.startPlainCallers(ctx); err != nil {
 		return err
 	}
+
 	r.report.Surge = s.report
 	s.from = s.SetRate(float64(r.Surge.Rate))
 	return r.limitNodes(r.Surge.Cores)
@@ -171,7 +176,8 @@ func (r *runner) awaitSurgeRecovery(ctx context.Context) error {
 		took, recovered := s.AwaitRecovery(ctx, from, surgeRecovery)
 		s.report.RecoveryMs = max(s.report.RecoveryMs, took.Milliseconds())
 		if !recovered {
-			return fmt.Errorf("orders in %s still failed or were slow %v later; the commonest error, %s", s.cluster.Namespace, surgeRecovery, s.CommonestError())
+			return fmt.Errorf("orders in %s still failed or were slow %v later; the commonest error, %s",
+				s.cluster.Namespace, surgeRecovery, s.CommonestError())
 		}
 	}
 	return nil
@@ -215,7 +221,8 @@ func (t *trial) judgeSurge(from, to time.Time) {
 	for _, s := range t.surges {
 		f := s.Between(from, to)
 		if f.Failed > 0 || f.Orders == 0 {
-			t.result.wrong("%d calls of %d orders of the surge failed when all must succeed; the commonest error, %s", f.Failed, f.Orders, s.CommonestError())
+			t.result.wrong("%d calls of %d orders of the surge failed when all must succeed; the commonest error, %s",
+				f.Failed, f.Orders, s.CommonestError())
 		}
 		t.result.note("%s", s.report)
 	}

@@ -22,6 +22,7 @@ func TestSurge(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := report.Surge; !report.Pass || s.Orders < 10 || s.Effects < 10 || report.Plain.Effects < 10 {
-		t.Errorf("%s: %v", report.Verdict(), report.Reasons)
+		t.Errorf("kill under a surge: %s: %v; want PASS, 10 orders, and 10 effects from each kind of caller",
+			report.Verdict(), report.Reasons)
 	}
 }

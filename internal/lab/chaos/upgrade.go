@@ -43,7 +43,10 @@ func finishUpgrade(ctx context.Context, r *rig, _ *rand.Rand) (*injured, error) 
 		return nil, err
 	}
 	// A release that has the same feature level leaves nothing to finish.
-	return &injured{target: "all", heal: provedBy(fmt.Sprintf("the feature level was %d, and is %d", before.Active, after.Active))}, nil
+	return &injured{
+		target: "all",
+		heal:   provedBy(fmt.Sprintf("the feature level was %d, and is %d", before.Active, after.Active)),
+	}, nil
 }
 
 // upgradeCommand repeats a command of onced upgrade until it succeeds: the leader may not know

@@ -23,7 +23,7 @@ const (
 	// Mixed: every operation, in any order, with right and wrong tokens, requests
 	// and versions. It uses hot and cold keys in namespaces with short leases and
 	// ttls. It also places orders, and an administrator changes policies, redacts, holds
-	// and opens. A shop repeats its orders in a namespace that keeps its keys for ever.
+	// and opens. One client repeats its orders in a namespace that keeps its keys for ever.
 	Mixed = "mixed"
 )
 
@@ -248,6 +248,7 @@ func (w *load) batch(ctx context.Context, client int, rng *rand.Rand, ns string)
 	if len(ops) == 0 {
 		return
 	}
+
 	query := []string{"", "?joined=replays-first", "?joined=all"}[rng.IntN(3)]
 	for {
 		err := w.caller.Batch(context.WithoutCancel(ctx), w.nodes.any(rng), query, ops)
@@ -258,15 +259,17 @@ func (w *load) batch(ctx context.Context, client int, rng *rand.Rand, ns string)
 			return
 		}
 	}
+
 	for i, x := range on {
 		x.learn(ops[i])
 	}
 }
 
-// op returns a random call on x.
+// op returns a random call on k.
 func (x *slot) op(client int, rng *rand.Rand) *Op {
 	x.slotMu.Lock()
 	defer x.slotMu.Unlock()
+
 	o := &Op{Client: client, NS: x.ns, Key: x.key}
 	token := latest(rng, x.tokens)
 	roll := rng.IntN(100)
@@ -276,6 +279,7 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 	if commit := roll >= 45 && roll < 58 || roll >= 83 && roll < 90; commit && x.ns == redriveNS && rng.IntN(8) > 0 {
 		roll = []int{0, 0, 0, 71, 74, 74}[rng.IntN(6)] // reserve, doubt or extend: only an open key is redriven
 	}
+
 	switch {
 	case roll < 45:
 		o.Kind = Reserve
@@ -322,6 +326,7 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 	default:
 		o.Kind = Get
 	}
+
 	if x.ns == redriveNS {
 		o.askForRedrives(rng)
 	}

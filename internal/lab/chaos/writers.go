@@ -26,7 +26,7 @@ type write struct {
 	err          error
 }
 
-// writer claims one new key after the other, always by the same way.
+// writer claims one new key after the other, always through the same node or client.
 type writer struct {
 	name string
 	node *Node // nil: it uses a client that knows all nodes
@@ -82,23 +82,29 @@ func (t *trial) startWriters(ctx context.Context, running *sync.WaitGroup) (writ
 		i := t.rig.place(t.sick)
 		urls[0], urls[i] = urls[i], urls[0]
 	}
+
 	transport := t.caller.http.Transport.(*http.Transport).Clone()
 	all, err := client.New(client.WithEndpoints(urls...), client.WithToken(clusterToken),
 		client.WithTransport(transport), client.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return nil, err
 	}
+
 	caller := &Caller{history: t.history, http: t.caller.http, timeout: writeTime}
 	for i, n := range t.rig.nodes.All {
 		w, rng := &writer{name: n.ID, node: n}, rand.New(rand.NewPCG(t.Seed, 1<<42+uint64(i)))
 		writers = append(writers, w)
 		running.Go(func() {
 			w.run(ctx, t.history, func() error {
-				o := &Op{Client: t.Clients + i, NS: "orders", Kind: Reserve, Key: newKey(rng, t.Seed, false), Request: "1|place", AttemptID: newAttempt(rng)}
+				o := &Op{
+					Client: t.Clients + i, NS: "orders", Kind: Reserve,
+					Key: newKey(rng, t.Seed, false), Request: "1|place", AttemptID: newAttempt(rng),
+				}
 				return claimAt(ctx, caller, n, o)
 			})
 		})
 	}
+
 	w, rng := &writer{name: "the client"}, rand.New(rand.NewPCG(t.Seed, 1<<43))
 	running.Go(func() {
 		defer transport.CloseIdleConnections()
