@@ -145,6 +145,7 @@ final class BatchQueue {
                 }
                 return;
             }
+
             ConnectionSlots.Slot slot = slots.tryAcquire();
             if (slot == null) {
                 if (slots.hasOverdueRequest()) {
@@ -152,6 +153,7 @@ final class BatchQueue {
                 }
                 return;
             }
+
             if (batchIsDue) {
                 sendAndReleaseSlot(slot, alone ? List.of(batchable.remove()) : takeNextBatch(), !alone);
             } else {
@@ -280,6 +282,7 @@ final class BatchQueue {
         int status = response.status();
         node.lastResponseAt = loop.now();
         lastDecisionAt = status < 500 ? loop.now() : lastDecisionAt;
+
         JsonNode results = response.body().path("results");
         if (tries.size() == 1) {
             tries.get(0).complete(response);
@@ -289,6 +292,7 @@ final class BatchQueue {
             handleFailedBatch(tries, response);
             return List.of();
         }
+
         List<QueuedRequest> toResend = new ArrayList<>();
         int completed = 0;
         for (int i = 0; i < tries.size(); i++) {
@@ -304,6 +308,7 @@ final class BatchQueue {
                 completed += request.complete(own) ? 1 : 0;
             }
         }
+
         node.expectFollowUpCalls(completed);
         toResend.removeIf(QueuedRequest::isDone);
         return toResend;

@@ -118,6 +118,7 @@ final class Digest {
         if (value.isContainerNode() && depth == MAX_DEPTH) {
             throw new IllegalArgumentException("the request nests deeper than " + MAX_DEPTH + " levels");
         }
+
         if (value.isObject()) {
             List<String> names = new ArrayList<>();
             value.fieldNames().forEachRemaining(names::add);

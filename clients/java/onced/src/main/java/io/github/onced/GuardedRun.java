@@ -59,6 +59,7 @@ final class GuardedRun {
             outcome.completeExceptionally(none);
             throw none;
         }
+
         start();
         boolean interrupted = false;
         while (!outcome.isDone()) {
@@ -72,6 +73,7 @@ final class GuardedRun {
         if (interrupted) {
             Thread.currentThread().interrupt();
         }
+
         Throwable error = outcome.handle((value, thrown) -> thrown).join();
         if (error instanceof Error fatal) {
             throw fatal;

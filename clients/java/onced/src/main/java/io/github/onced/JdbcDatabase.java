@@ -19,6 +19,7 @@ record JdbcDatabase(DataSource dataSource, int isolation) implements Database {
                 throw new IllegalStateException(
                         "the DataSource gave a connection that is inside a transaction, which could still roll back");
             }
+
             try {
                 body.run(connection, () -> {});
                 connection.clearWarnings();
@@ -36,6 +37,7 @@ record JdbcDatabase(DataSource dataSource, int isolation) implements Database {
                 }
                 throw e;
             }
+
             connection.setAutoCommit(autoCommit);
         }
     }

@@ -49,12 +49,14 @@ final class Json {
                     }
                 }
                 return object;
+
             case START_ARRAY:
                 ArrayNode array = NODES.arrayNode();
                 while (parser.nextToken() != JsonToken.END_ARRAY) {
                     array.add(read(parser));
                 }
                 return array;
+
             case VALUE_STRING:
                 return NODES.textNode(parser.getText());
             case VALUE_NUMBER_INT:

@@ -55,6 +55,7 @@ record JsonLayout(
         if (JsonShape.isWarningSuppressed(type)) {
             return new JsonLayout(List.of(), List.of(), false, false);
         }
+
         Map<String, BeanPropertyDefinition> written = new HashMap<>();
         boolean known = true;
         boolean hasAnyGetter = false;
@@ -67,6 +68,7 @@ record JsonLayout(
         } catch (RuntimeException unreadable) {
             known = false; // the codec writes it
         }
+
         TreeSet<String> ignored = new TreeSet<>();
         List<WrittenField> writtenFields = new ArrayList<>();
         for (Field field : dataFieldsOf(type)) {
@@ -78,6 +80,7 @@ record JsonLayout(
                 writtenFields.add(describeWrittenField(field, property));
             }
         }
+
         boolean hasTypeInfoWithoutId = JsonShape.of(type).hasTypeInfo() && !writesTypeId(type);
         return new JsonLayout(List.copyOf(ignored), writtenFields, hasLookalikeSibling(type), hasTypeInfoWithoutId);
     }

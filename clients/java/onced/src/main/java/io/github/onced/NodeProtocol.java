@@ -57,6 +57,7 @@ final class NodeProtocol {
         String op = message.op();
         String url =
                 endpoint + (op.startsWith("/") ? op : "/v1/namespaces/" + namespace + (op.isEmpty() ? "" : "/" + op));
+
         Map<String, String> headers = new HashMap<>();
         headers.put("Accept", "application/json");
         headers.put("User-Agent", "onced-java/" + Onced.VERSION);
@@ -68,6 +69,7 @@ final class NodeProtocol {
         if (message.notAfter() != null) {
             headers.put("Onced-Deadline", message.notAfter().toString());
         }
+
         long sent = loop.now();
         CompletableFuture<Response> result = new CompletableFuture<>();
         Runnable exchange = () -> {
@@ -87,6 +89,7 @@ final class NodeProtocol {
                 loop.run(() -> result.completeExceptionally(e));
             }
         };
+
         try {
             Future<?> running = loop.runBlocking(exchange);
             result.whenComplete((response, error) -> running.cancel(result.isCancelled()));

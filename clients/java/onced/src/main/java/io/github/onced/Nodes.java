@@ -136,6 +136,7 @@ final class Nodes {
                 giveUp();
                 return;
             }
+
             long now = loop.now();
             long left = deadline - now;
             long longPollMs =
@@ -144,6 +145,7 @@ final class Nodes {
             if (discovery.all.size() > 1) {
                 timeoutMs = Math.min(timeoutMs, Math.max((left - longPollMs) / 2, MIN_TRY_TIMEOUT_MS));
             }
+
             Instant notAfter = op.equals("reserve") ? protocol.toClusterTime(deadline) : null;
             tries.recordDeadline(notAfter);
             BatchQueue.Message message = new BatchQueue.Message(op, body, notAfter, longPollMs);

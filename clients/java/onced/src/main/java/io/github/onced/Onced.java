@@ -500,17 +500,20 @@ public final class Onced implements AutoCloseable {
                 throw new IllegalArgumentException(
                         "the list of endpoints is empty: name a node, or set ONCED_ENDPOINTS");
             }
+
             for (String node : nodes) {
                 if (hasToken && Endpoints.isUnencryptedRemote(node)) {
                     throw new IllegalArgumentException("the API token is not sent to " + node
                             + ", where everybody on the way could read it: use https, or no token");
                 }
             }
+
             String expected = lineage == null || lineage.isEmpty() ? environmentVariable("ONCED_LINEAGE") : lineage;
             if (expected != null && !expected.matches("[\\w.-]{1,64}")) {
                 throw new IllegalArgumentException(
                         "\"" + expected + "\" is not a lineage: use the one that onced status shows, or \"any\"");
             }
+
             return new Settings(
                     nodes,
                     Objects.requireNonNullElse(namespace, "default"),

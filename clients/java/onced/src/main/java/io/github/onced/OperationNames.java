@@ -30,6 +30,7 @@ final class OperationNames {
         this.identity = identity;
         boolean named = identity.operation != null;
         base = named ? identity.operation : identity.defaultOperation;
+
         variants.addAll(identity.variants);
         RequestClasses classes =
                 identity.classes == null ? new RequestClasses(identity.request, null, false) : identity.classes;
@@ -45,6 +46,7 @@ final class OperationNames {
                             + " kind of request, end this warning with @SuppressDigestWarning on the class",
                     byClass.name());
         }
+
         for (OperationVariant variant : variants) {
             if (variant.ambiguous() && !named) {
                 recordedVariants.add(variant);

@@ -158,6 +158,7 @@ final class ReserveCall {
     private void handleRefusal(Throwable error, long sentAt) {
         String code = Errors.codeOf(error);
         long now = loop.now();
+
         if (error instanceof InFlight busy && now < waitUntil) {
             // If a node does not wait as long as it was asked to, do not call it in a tight loop.
             boolean early = now - sentAt < Math.min(waitUntil - sentAt, Nodes.MAX_LONG_POLL_MS) / 2;

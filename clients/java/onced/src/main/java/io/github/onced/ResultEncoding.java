@@ -165,6 +165,7 @@ final class ResultEncoding {
         if (Objects.deepEquals(a, b) || a == null || b == null) {
             return Objects.deepEquals(a, b);
         }
+
         if (a instanceof Optional<?> x && b instanceof Optional<?> y) {
             return haveSameContent(x.orElse(null), y.orElse(null));
         }
@@ -180,6 +181,7 @@ final class ResultEncoding {
                     && IntStream.range(0, Array.getLength(a))
                             .allMatch(i -> haveSameContent(Array.get(a, i), Array.get(b, i)));
         }
+
         if (a.getClass() != b.getClass() || a instanceof Enum || a.getClass().getClassLoader() == null) {
             return false;
         }

@@ -96,6 +96,7 @@ final class TxAttempt {
                 flush.run(); // first, so that the result has the ids and versions that the database has
                 writtenMarker = TxMarker.of(onced.namespace(), key, onced.results.awaitAndEncode(value, type), null);
             }
+
             String switched = query(
                     connection,
                     SWITCH_ROLE_AND_PATH,
@@ -153,6 +154,7 @@ final class TxAttempt {
         if (endedByWork) {
             throw stopRedrives(new Ended(cause));
         }
+
         if (writtenMarker == null && cause instanceof Failed failed && failed.key() == null) {
             EncodedResult response = failed.givenResponse == null ? null : onced.results.encode(failed.givenResponse);
             Failed forAll = new Failed(failed.code(), response, failed.getCause()).allAttempts();
@@ -165,6 +167,7 @@ final class TxAttempt {
         } else if (rolledBack) {
             throw asNotStarted(cause);
         }
+
         try {
             TxMarker committed = transactUnlessMarkerExists("", (connection, flush) -> {
                 throw new RollBack();
@@ -217,10 +220,12 @@ final class TxAttempt {
                 }
                 continue;
             }
+
             boolean own = inserted || writtenMarker != null && foundOutcome.equals(writtenMarker.text());
             if (own) {
                 return writtenMarker;
             }
+
             TxMarker marker = TxMarker.parse(foundOutcome, onced.results);
             if (marker == null) {
                 throw new Ended(null);

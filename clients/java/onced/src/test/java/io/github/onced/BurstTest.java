@@ -67,6 +67,7 @@ class BurstTest {
                     ClientFixture.randomCall().lease(Duration.ofSeconds(1)),
                     Void.class,
                     attempt -> new CompletableFuture<>());
+
             AtomicIntegerArray runs = new AtomicIntegerArray(CALLS);
             CompletableFuture<Void> go = new CompletableFuture<>();
             List<CompletableFuture<Integer>> results = new ArrayList<>();
@@ -86,8 +87,10 @@ class BurstTest {
                                         },
                                         task -> new Thread(null, task, "caller", 256 << 10).start()));
             }
+
             go.complete(null);
             results.forEach(result -> assertEquals(1, result.join()));
+
             IntStream.range(0, CALLS)
                     .mapToObj(n -> onced.onceAsync(
                             Call.key("burst", mode, n),

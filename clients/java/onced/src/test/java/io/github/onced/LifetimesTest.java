@@ -45,6 +45,7 @@ class LifetimesTest {
         if (step.has("redriveForMs")) {
             call = call.redriveFor(Duration.ofMillis(step.path("redriveForMs").asLong()));
         }
+
         List<String> ran = new ArrayList<>();
         String gets;
         try (Onced onced =
@@ -69,6 +70,7 @@ class LifetimesTest {
         } catch (OncedException e) {
             gets = e.code();
         }
+
         return List.of(String.join(", ", ran), gets);
     }
 

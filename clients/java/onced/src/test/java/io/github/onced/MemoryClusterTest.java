@@ -30,6 +30,7 @@ class MemoryClusterTest {
                     .request(random.nextInt(8) == 0)
                     .operation(random.nextInt(8) == 0 ? "other" : "");
             int ending = random.nextInt(6);
+
             try {
                 seen.add(call + " "
                         + onced.once(call, BigDecimal.class, attempt -> {
@@ -50,6 +51,7 @@ class MemoryClusterTest {
             } catch (OncedException e) {
                 seen.add(e.code());
             }
+
             seen.add(onced.get(call.storedKey()).map(KeyRecord::status).orElse("none"));
         }
         return seen;

@@ -72,11 +72,13 @@ class SecureClusterTest {
             init.add("n" + n + "=127.0.0.1:" + http.getLocalPort() + ":" + peer.getLocalPort());
             endpoints.add("https://127.0.0.1:" + http.getLocalPort());
         }
+
         runOnced(init.toArray(String[]::new));
         dir = dir.resolve("cluster");
         for (ServerSocket socket : free) {
             socket.close();
         }
+
         for (String id : List.of("n1", "n2", "n3")) {
             nodes.put(
                     id,
@@ -84,11 +86,13 @@ class SecureClusterTest {
                             .redirectOutput(dir.resolve(id + ".log").toFile())
                             .start());
         }
+
         environment.put("ONCED_ENDPOINTS", String.join(", ", endpoints));
         environment.put("ONCED_CA_FILE", dir.resolve("admin/ca.crt").toString());
         environment.put(
                 "ONCED_TOKEN",
                 Files.readString(dir.resolve("admin/env.sh")).replaceAll("(?s).*ONCED_TOKEN='?([^'\n]+).*", "$1"));
+
         try (Onced onced = builderWithEnvironment(Map.of()).build()) {
             ClientFixture.waitUntil("the first token is known", () -> {
                 try {
@@ -203,6 +207,7 @@ class SecureClusterTest {
                         () -> builderWithEnvironment(Map.of("ONCED_LINEAGE", "a b"))
                                 .build(),
                 "a namespace has", () -> builderWithEnvironment(Map.of()).namespace("../shop"));
+
         cases.forEach((cause, build) -> {
             String message =
                     assertThrows(IllegalArgumentException.class, build, cause).getMessage();
@@ -230,6 +235,7 @@ class SecureClusterTest {
                         .settleTimeout(Duration.ofSeconds(1))
                         .build()) {
             patient.once(done, Integer.class, attempt -> 7);
+
             String leader = runOnced("leader", "show");
             String endpoint = environment.get("ONCED_ENDPOINTS").split(", ")[Integer.parseInt(leader.substring(1)) - 1];
             List<Process> followers = nodes.values().stream()
@@ -244,6 +250,7 @@ class SecureClusterTest {
                         () -> SlowNodeTest.startCall(onced, done)
                                 .handle((value, error) -> error == null)
                                 .join());
+
                 sendSignal("STOP", followers);
                 try {
                     List<CompletableFuture<Integer>> refused = calls.stream()
@@ -259,6 +266,7 @@ class SecureClusterTest {
                     sendSignal("CONT", followers);
                 }
             }
+
             ClientFixture.waitUntil("given back", () -> onced.cluster.abandonQueue.size() == 0);
             calls.forEach(call ->
                     assertTrue(ClientFixture.keyStatus(patient, call).matches("none|released"), call.toString()));

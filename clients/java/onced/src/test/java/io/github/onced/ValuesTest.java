@@ -142,6 +142,7 @@ class ValuesTest {
                 "too large",
                 new Secret("hunter2"),
                 "[REDACTED]");
+
         cases.forEach((value, warning) -> {
             ResultType<Object> type = ResultType.ofType(value.getClass());
             Call call = ClientFixture.randomCall();
@@ -152,6 +153,7 @@ class ValuesTest {
                 assertThrows(NotReplayable.class, () -> fixture.onced.once(call, type, attempt -> value));
             }
         });
+
         fixture.onced.once(ClientFixture.randomCall(), Object.class, attempt -> RECEIPT);
         assertTrue(fixture.hasLogged("java.lang.Object will be different"));
         assertTrue(fixture.onced

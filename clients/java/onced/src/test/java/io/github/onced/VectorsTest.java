@@ -61,6 +61,7 @@ class VectorsTest {
                 .operation(c.get("operation").asText())
                 .request(JSON.readValue(c.get("request").asText(), Object.class))
                 .waitFor(Duration.parse("PT" + c.path("wait").asText("0s")));
+
         Work<Object> work = attempt -> {
             JsonNode does = fetchJson(c.get("run").asText(), null);
             return switch (does.path("raises").asText()) {
@@ -72,6 +73,7 @@ class VectorsTest {
                 default -> throw new IllegalStateException("broke");
             };
         };
+
         ObjectNode result = JSON.createObjectNode();
         try {
             return result.putPOJO(

@@ -77,6 +77,7 @@ final class ArgumentSnapshot {
         if (isInPackages(LAZY_LOADING_PACKAGES, type) || type.getName().contains("$HibernateProxy")) {
             return new UncopiedValue(value, 0); // it would be loaded
         }
+
         if (value instanceof byte[] bytes) {
             return ByteBuffer.wrap(bytes.clone());
         }
@@ -86,6 +87,7 @@ final class ArgumentSnapshot {
         if (value instanceof Optional<?> optional) {
             return optional.map(inner -> copy(inner, depth));
         }
+
         if (type.isArray()) {
             List<Object> items = new ArrayList<>();
             for (int i = 0; i < Array.getLength(value); i++) {
@@ -103,6 +105,7 @@ final class ArgumentSnapshot {
             all.forEach((key, item) -> entries.put(copy(key, depth), copy(item, depth)));
             return entries;
         }
+
         if (isInPackages(VALUE_PACKAGES, type)) {
             return new UncopiedValue(value, value.hashCode());
         }

@@ -44,9 +44,11 @@ final class CallTemplate {
     CallTemplate(ConfigurableBeanFactory beans, Class<?> type, Method method, Once once) {
         this.beans = beans;
         this.method = method;
+
         // With the method's name alone, one bean's handle(event) would be replayed for another's.
         defaultOperation = type.getName() + "." + method.getName();
         recordedOperation = once.operation().isEmpty() ? Integration.recorded(defaultOperation) : null;
+
         parameterClasses = Parameters.classesOf(method, type);
         String[] names = PARAMETER_NAMES.getParameterNames(method);
         for (int i = 0; i < method.getParameterCount(); i++) {
@@ -54,6 +56,7 @@ final class CallTemplate {
         }
         key = parseExpression(once.key());
         request = once.request().isEmpty() ? null : parseExpression(once.request());
+
         if (!once.operation().isEmpty()) {
             String operation = beans.resolveEmbeddedValue(once.operation());
             options.add(call -> call.operation(operation));
@@ -75,6 +78,7 @@ final class CallTemplate {
         addDurationOption("lease", once.lease(), Call::lease);
         addDurationOption("waitFor", once.waitFor(), Call::waitFor);
         addDurationOption("redriveFor", once.redriveFor(), Call::redriveFor);
+
         withOptions(Call.key("checked-at-the-start"));
     }
 

@@ -85,6 +85,7 @@ final class Entry {
             while (state == State.RUNNING && !closed) {
                 wait();
             }
+
             Throwable failure = methodFailure();
             if (state == State.ENDED && failure == null && !rolledBack) {
                 if (given == null || !given.equals(arguments)) {
@@ -97,6 +98,7 @@ final class Entry {
                 repeats.warnOnce();
                 return value;
             }
+
             boolean again = state == State.ENDED && !tx && verdictOf(failure) instanceof NotStarted;
             if (closed || state != State.OUTSIDE && !again) {
                 throw refuseEntry("may not run the method again, nor after the claim has ended");
@@ -105,6 +107,7 @@ final class Entry {
             arguments = given;
             rolledBack = false;
         }
+
         if (OnceAdvisor.HAS_TRANSACTIONS) {
             OpenTransaction.onRollback(this::markRolledBack);
         }

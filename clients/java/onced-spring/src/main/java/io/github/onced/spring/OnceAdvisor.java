@@ -66,6 +66,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         repeats = new RepeatingAdvice(name);
         this.method = method;
         this.type = type;
+
         try {
             AdviceChain.requireRewindSupport();
             result = ResultType.ofType(resultType());
@@ -74,6 +75,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         } catch (RuntimeException e) {
             throw newMisuseError(method, e);
         }
+
         if (listensBeforeCommit() && !hasAnnotation("Async")) {
             throw newMisuseError(
                     method, "in the phase BEFORE_COMMIT the transaction can still roll back: use AFTER_COMMIT");
@@ -85,6 +87,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
             throw newMisuseError(
                     method, "with tx = true, the work of a returned future would be outside the transaction");
         }
+
         onced = SingletonSupplier.of(() -> beans.getBean(Onced.class));
         tx = once.tx() ? SingletonSupplier.of(() -> Tx.of(onced.get(), SpringDatabase.of(beans, type, method))) : null;
     }

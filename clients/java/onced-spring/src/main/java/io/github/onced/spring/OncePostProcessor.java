@@ -53,6 +53,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
         if (bean instanceof AopInfrastructureBean) { // such as a scoped proxy, whose target comes here too
             return bean;
         }
+
         Class<?> type = targetClassOf(bean);
         for (Class<?> iface :
                 Proxy.isProxyClass(bean.getClass()) ? bean.getClass().getInterfaces() : new Class<?>[0]) {
@@ -63,6 +64,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
                 });
             }
         }
+
         if (onceMethodsOf(type).isEmpty()) {
             return bean;
         }
@@ -73,6 +75,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
             }
             return bean;
         }
+
         List<OnceAdvisor> own = advisors.computeIfAbsent(new Bean(name, type), this::advisorsOf);
         for (OnceAdvisor advisor : own) {
             String why = whyProxyCannotIntercept(bean, type, advisor.method);
@@ -83,10 +86,12 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
                 throw OnceAdvisor.newMisuseError(advisor.method, why + ", so its calls would not be guarded");
             }
         }
+
         if (guardedBeans.add(name, own)
                 && started) { // a lazy bean's first call may come when Spring gives out no beans
             own.forEach(OnceAdvisor::resolveDependencies);
         }
+
         if (bean instanceof Advised proxy) {
             own.forEach(advisor -> AdviceOrder.insertBeforeTransactions(proxy, advisor));
             return bean;

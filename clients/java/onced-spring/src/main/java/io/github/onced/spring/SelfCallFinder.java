@@ -115,6 +115,7 @@ final class SelfCallFinder {
         if (!mayBeInner && (self.isEmpty() || !from.passesBeanAsArgument(call))) {
             return;
         }
+
         List<MethodBytecode> siblings = methodBodiesOf(call.owner());
         MethodBytecode to = siblings.stream()
                 .filter(body -> body.method.equals(call))
@@ -123,6 +124,7 @@ final class SelfCallFinder {
         if (to == null || creates && isBeanType(call.owner())) {
             return;
         }
+
         if (mayBeInner) { // the enclosing object is this, whatever else the creator has
             classesHoldingThis.add(call.owner());
             for (Member field : to.writes) {
@@ -133,6 +135,7 @@ final class SelfCallFinder {
                 }
             }
         }
+
         if (!to.beanTypedParameters().isEmpty() && self.containsAll(to.beanTypedParameters())) {
             methodsReceivingThis.add(to);
         }

@@ -132,9 +132,11 @@ public final class SpringDatabase implements Database {
                 throw new IllegalTransactionStateException(
                         "the manager has begun no new transaction on its DataSource");
             }
+
             TransactionSynchronizationManager.setCurrentTransactionIsolationLevel(isolation < 0 ? null : isolation);
             guard = new TransactionGuard(holder.getConnection());
             TransactionSynchronizationManager.registerSynchronization(guard);
+
             body.run(guard.connection, () -> {
                 if (status.isRollbackOnly()) {
                     throw new UnexpectedRollbackException("the transaction was marked as rollback-only");
@@ -149,6 +151,7 @@ public final class SpringDatabase implements Database {
             }
             throw e;
         }
+
         manager.commit(status);
         if (guard.aborted != null) {
             throw guard.aborted;

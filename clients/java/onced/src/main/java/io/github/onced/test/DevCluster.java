@@ -48,6 +48,7 @@ public final class DevCluster implements AutoCloseable, BeforeAllCallback, After
         if (nodes < 1 || nodes > 5) {
             throw new IllegalArgumentException("a development cluster has 1 to 5 nodes, not " + nodes);
         }
+
         String program = System.getenv().getOrDefault("ONCED_BIN", "").strip();
         for (int tries = 1; ; tries++) {
             // Not the default port, where a program that is not under test would find this cluster.
@@ -62,6 +63,7 @@ public final class DevCluster implements AutoCloseable, BeforeAllCallback, After
                     "-o",
                     "json");
             command.environment().keySet().removeIf(name -> name.startsWith("ONCED_"));
+
             Process process;
             try {
                 process = command.redirectErrorStream(true).start();
@@ -71,12 +73,14 @@ public final class DevCluster implements AutoCloseable, BeforeAllCallback, After
             }
             Thread atExit = new Thread(process::destroyForcibly);
             Runtime.getRuntime().addShutdownHook(atExit);
+
             StringBuffer startupOutput = new StringBuffer();
             List<String> endpoints = readEndpointsFromOutput(process, startupOutput);
             DevCluster cluster = new DevCluster(process, atExit, endpoints);
             if (!endpoints.isEmpty()) {
                 return cluster;
             }
+
             cluster.close();
             if (process.exitValue() != 78 || tries == 10) { // 78: a port is taken
                 throw new IllegalStateException("onced dev did not become ready: " + startupOutput);
@@ -111,6 +115,7 @@ public final class DevCluster implements AutoCloseable, BeforeAllCallback, After
                     ready.complete(List.of());
                 },
                 "onced-dev");
+
         reader.setDaemon(true);
         reader.start();
         return ready.completeOnTimeout(List.of(), 2, TimeUnit.MINUTES).join();

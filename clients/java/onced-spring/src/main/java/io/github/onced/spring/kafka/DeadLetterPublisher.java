@@ -125,6 +125,7 @@ final class DeadLetterPublisher {
             throw new IllegalStateException("the listener would read its own dead letters for ever:"
                     + " change its topics, or onced.kafka.dead-letter-topic");
         }
+
         ConsumerRecord<byte[], byte[]> record = fetchRecord(source, offset);
         Headers headers = new RecordHeaders(record.headers().toArray());
         if (headers.lastHeader(RecordPosition.ORIGIN_HEADER) == null) {
@@ -138,6 +139,7 @@ final class DeadLetterPublisher {
         setHeader(headers, "onced-cause", reason.cause());
         setHeader(headers, "onced-detail", detail.substring(0, Math.min(detail.length(), MAX_DETAIL_LENGTH)));
         setHeader(headers, GROUP_HEADER, container.getGroupId());
+
         if (writer == null) {
             writer = new KafkaProducer<>(
                     connectionConfig(Map.of(
@@ -155,6 +157,7 @@ final class DeadLetterPublisher {
                     new ByteArraySerializer(),
                     new ByteArraySerializer());
         }
+
         writer.send(new ProducerRecord<>(topic, null, record.key(), record.value(), headers))
                 .get();
         LOG.error(source + "@" + offset + " of the group " + container.getGroupId()

@@ -42,6 +42,7 @@ enum FailedRecordAction {
         if (error instanceof Uncertain uncertain) {
             return uncertain.redriveUntil().isPresent() ? WAIT : DEAD_LETTER;
         }
+
         if (error instanceof Unrecorded unrecorded) {
             Throwable why = unrecorded.getCause();
             boolean redriven = unrecorded.redriveUntil().isPresent()
@@ -50,6 +51,7 @@ enum FailedRecordAction {
             // After any other refusal of the outcome the key may be free, and the work would run again.
             return redriven || why instanceof Unavailable || why instanceof NotStarted ? WAIT : DEAD_LETTER;
         }
+
         if (error instanceof Refused refused) {
             if (refused.code().equals("key_used_twice")) {
                 return RETRY; // a listener that repeats itself after an error gets its replay in the next delivery
@@ -61,6 +63,7 @@ enum FailedRecordAction {
                     || refused.code().equals("idempotency_duplicate");
             return settled && refused.verdict().orElse("").equals("committed") ? DONE : DEAD_LETTER;
         }
+
         return DEAD_LETTER; // it has failed
     }
 }

@@ -163,6 +163,7 @@ class DeployIT {
     void everyMessageIsBookedOnce() throws Exception {
         outside.execute("CREATE SCHEMA " + schema + "; CREATE TABLE ledger (id text); CREATE TABLE onced_effects"
                 + " (effect_id text PRIMARY KEY, outcome text, created_at timestamptz NOT NULL DEFAULT now())");
+
         try (TcpProxy database =
                 new TcpProxy(URI.create(KafkaFixture.requireEnvironmentVariable("ONCED_TEST_POSTGRES")))) {
             database.open = true;
@@ -173,6 +174,7 @@ class DeployIT {
                 load = produceInBackground();
                 assertThat(before.isRunning()).isTrue();
             }
+
             try (var after = deploy(After.class, database)) {
                 load.get();
                 awaitCommitted(group, records);
@@ -182,6 +184,7 @@ class DeployIT {
                 simulateDatabaseOutage(database, load, after.getBean(Onced.class));
                 awaitCommitted(group, records);
             }
+
             try (var back = deploy(Before.class, database)) {
                 produce();
                 awaitCommitted(group, records);
@@ -191,6 +194,7 @@ class DeployIT {
                 assertThat(back.isRunning()).isTrue();
             }
         }
+
         assertThat(outside.queryForList("SELECT id FROM ledger", String.class))
                 .hasSize(payments)
                 .doesNotHaveDuplicates();

@@ -270,6 +270,7 @@ class ErrorHandlerIT {
         handling = new OncedErrorHandling(null, Duration.ofSeconds(1));
         ONCED.once(callOf("conflict").request("another"), Boolean.class, attempt -> true);
         send(topic, 0, "uncertain", "failed", "conflict", "not-started", "bug", "good");
+
         installHandlerAndStart(newContainer(record -> {
             if (record.key().equals("bug")) {
                 throw new IllegalStateException("outside the call");
@@ -287,6 +288,7 @@ class ErrorHandlerIT {
             });
         }));
         awaitCommitted(group, 6);
+
         assertThat(effects).containsExactly("uncertain", "failed", "good");
         assertThat(countDeliveries("not-started")).isGreaterThan(1);
         assertThat(deadLetters())
@@ -296,6 +298,7 @@ class ErrorHandlerIT {
                         "conflict idempotency_key_conflict",
                         "not-started not_started",
                         "bug listener_error");
+
         var letter = KafkaFixture.readAllRecords(topic + "-dlt").get(1);
         assertThat(header(letter, "onced-key")).isEqualTo("kafka:" + group + ":" + topic + ":failed");
         assertThat(header(letter, "onced-group")).isEqualTo(group);
