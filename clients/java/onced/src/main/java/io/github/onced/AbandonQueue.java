@@ -20,12 +20,12 @@ import java.util.concurrent.ThreadLocalRandom;
 final class AbandonQueue {
     private static final int MAX_PER_ROUND = 128;
     private static final long ROUND_PAUSE_MS = 50; // between rounds
-    private static final long OUTAGE_PAUSE_MS =
-            1000; // in its place while the cluster has trouble, and up to as much again
+    // Between rounds, plus up to as much jitter.
+    private static final long OUTAGE_PAUSE_MS = 1000;
     private static final long MAX_PAUSE_MS = 60_000;
     private static final long ROUND_TIMEOUT_MS = 10_000; // of one round
-    private static final Duration MAX_RESERVE_DELAY =
-            Duration.ofSeconds(30); // a reserve without a deadline may be so late
+    // A reserve without a deadline may arrive this late.
+    private static final Duration MAX_RESERVE_DELAY = Duration.ofSeconds(30);
     private static final Set<String> OUTCOMES = Set.of("released", "doubted", "unclaimed");
 
     private static final class UnusedClaim {
@@ -33,8 +33,8 @@ final class AbandonQueue {
         final String attemptId;
         final SentTries tries;
         long deadline; // until when close waits for it, and a cluster below level 6 is tried
-        Runnable fallback; // gives it back to such a cluster
-        int unclaimedResponses; // how often the cluster has said so
+        Runnable fallback; // replaces the abandon in such a cluster
+        int unclaimedResponses;
         long due;
         long pause = ROUND_PAUSE_MS;
 
@@ -68,7 +68,10 @@ final class AbandonQueue {
         return all.size();
     }
 
-    /** Returns whether one is recent and open. A first "unclaimed" may have overtaken the reserve, so it takes two. */
+    /**
+     * Returns whether a recent claim is undecided. That ends only with the second "unclaimed", because the first
+     * abandon may have overtaken the reserve.
+     */
     synchronized boolean shouldDelayClose() {
         long now = loop.now();
         return all.stream().anyMatch(claim -> claim.unclaimedResponses < 2 && now < claim.deadline);
@@ -126,7 +129,7 @@ final class AbandonQueue {
         }
     }
 
-    /** While the cluster does not decide, a round has one call. Kept outcomes slow the rounds, so that they go first. */
+    /** While the cluster does not decide, a round has one call. Queued outcomes slow the rounds, so that they go first. */
     private void sendDueAbandons() {
         List<UnusedClaim> batch = new ArrayList<>();
         while (batch.size() < (failing ? 1 : MAX_PER_ROUND) && !waiting.isEmpty() && waiting.peek().due <= loop.now()) {

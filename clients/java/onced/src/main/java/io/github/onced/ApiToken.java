@@ -41,7 +41,7 @@ final class ApiToken {
         return paused ? current : newest;
     }
 
-    /** Learns from the status of a response, and returns whether another token may succeed. */
+    /** Records the status of a response, and returns whether another token may succeed. */
     synchronized boolean shouldResend(String sent, int status) {
         if (file == null) {
             return false;

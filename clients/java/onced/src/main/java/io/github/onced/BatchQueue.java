@@ -13,16 +13,19 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 
 /**
- * A queue of tries of one kind for one node. It limits their connections, and joins those that wait into batches. Tries
- * are joined, not calls: budget, retries and failover stay with each call. A slow node gets larger requests, not more:
- * the handshakes of many clients would make a late cluster later.
+ * A queue of tries of one kind for one node. It limits their connections, and batches those that wait. It batches
+ * tries, not calls: budget, retries and failover stay with each call. A slow node gets larger requests, not more of
+ * them, because the handshakes of many clients would slow it further.
  */
 final class BatchQueue {
-    /** For how many milliseconds a request holds back a spare one. Each further one makes that four times as long. */
+    /** How long a request in flight delays an extra one. Each further request in flight multiplies that by four. */
     private static final long LINGER_MS = 10;
-    /** The same for one that is not spare. At this pace the connections last through an outage, in which replays go on. */
+    /**
+     * The delay once the extra requests are used up. At this pace the connections last through an outage, in which
+     * replays go on.
+     */
     private static final long LONG_LINGER_MS = 640;
-    /** So many slow decisions that held others back earn a spare request. A distant cluster needs them. */
+    /** This many slow decisions that delayed other tries allow one extra request. A distant cluster needs them. */
     private static final int SLOW_RESPONSES_PER_EXTRA_REQUEST = 32;
 
     private static final int MAX_EXTRA_REQUESTS = 3;
@@ -41,7 +44,7 @@ final class BatchQueue {
      */
     record Message(String op, String body, Instant notAfter, long longPollMs) {}
 
-    /** A try of a call. The node has {@code limit} milliseconds to decide it, and the call ends at the deadline. */
+    /** A try of a call. The node has {@code timeoutMs} to decide it, and the call ends at the deadline. */
     record CallTry(Message message, long timeoutMs, long deadline, EventLoop.Cancellation cancellation) {}
 
     /** A try whose caller waits. */
@@ -56,7 +59,7 @@ final class BatchQueue {
             this.callTry = callTry;
         }
 
-        /** A try in a long queue does not count against the node while that works the queue off. */
+        /** A queued try gets more time, up to its deadline, while the node keeps deciding earlier requests. */
         long timeoutAt() {
             long length = callTry.timeoutMs() + callTry.message().longPollMs();
             return responseDeadline != 0
@@ -87,7 +90,7 @@ final class BatchQueue {
     private final String batchMode;
     private final Deque<QueuedRequest> batchable = new ArrayDeque<>();
     private final Deque<QueuedRequest> unbatched = new ArrayDeque<>();
-    private final Deque<Long> inFlightSince = new ArrayDeque<>(); // of the requests in flight that came from joinable
+    private final Deque<Long> inFlightSince = new ArrayDeque<>(); // of the requests in flight that came from batchable
     private final ConnectionSlots slots;
     private long lastDecisionAt; // when the node last decided a request
     private Future<?> timer;
@@ -212,7 +215,7 @@ final class BatchQueue {
         return batch;
     }
 
-    /** Occupies one connection until the tries are answered. */
+    /** Occupies one connection until the tries have their responses. */
     private void sendAndReleaseSlot(ConnectionSlots.Slot slot, List<QueuedRequest> tries, boolean delaysNextBatch) {
         Long sentAt = loop.now();
         if (delaysNextBatch) {
@@ -239,7 +242,7 @@ final class BatchQueue {
     }
 
     /**
-     * Sends tries with the timeout of the most patient one, and returns the last response. The request is late when all of
+     * Sends tries with the longest of their timeouts, and returns the last response. The request is overdue when all of
      * them have given up.
      */
     private CompletableFuture<Response> sendBatch(ConnectionSlots.Slot slot, List<QueuedRequest> tries, String mode) {

@@ -7,7 +7,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 
 /** Settles keys, and keeps count of what the client does in the background. */
 final class ClusterClient {
-    /** For so long a cluster that has refused something new is taken for an older one. */
+    /** How long the client remembers that the cluster has refused a newer feature. */
     static final long MISSING_FEATURE_CACHE_MS = 60_000;
 
     private static final int MAX_REQUEST_SIZE = 1 << 20; // what a node accepts in one call
@@ -89,7 +89,7 @@ final class ClusterClient {
                 .send();
     }
 
-    /** Records an outcome. If the cluster is unavailable it fails, and the backlog keeps the outcome. */
+    /** Records an outcome. If the cluster is unavailable it fails, and the retry queue keeps the outcome. */
     CompletableFuture<Void> sendOutcomeOrQueueRetry(Outcome outcome) {
         return sendOutcome(outcome, settleDeadline(), false).whenComplete((none, error) -> {
             if (error == null) {

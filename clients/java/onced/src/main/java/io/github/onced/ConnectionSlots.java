@@ -6,14 +6,17 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 
 /**
- * The connections of a lane. A handshake costs a node more than a call, and most when it is slow already. So few are
- * under way at once, and a request that nobody waits for any more keeps its connection: its late response frees that for
- * the next one.
+ * The connections of a batch queue. A handshake costs a node more than a call, most of all when the node is slow. So
+ * few handshakes run at once, and an overdue request, for which nobody waits any more, keeps its connection. When its
+ * response arrives, the next request reuses that connection.
  */
 final class ConnectionSlots {
-    /** A node that has stopped responding gets a request so often, and a late request is ended for another so often. */
+    /** How often a silent node gets a request, and how often an overdue request is cancelled to free its slot. */
     private static final long PROBE_INTERVAL_MS = 2000;
-    /** For so long after its tries have ended, a request keeps its connection. A reserve must not come later than {@link AbandonQueue} expects. */
+    /**
+     * How long an overdue request keeps its connection. A reserve must not arrive later than {@link AbandonQueue}
+     * expects.
+     */
     private static final long OVERDUE_GRACE_MS = 20_000;
 
     /** The right to use one connection. */
@@ -56,7 +59,7 @@ final class ConnectionSlots {
     private int freedConnections; // connections that have become free during the handshakes under way
     private long nextProbeAt;
 
-    /** Wake is run on the loop when a refused {@link #tryAcquire} may succeed, unless that is because of a release. */
+    /** {@code wakeQueue} runs on the loop when a refused {@link #tryAcquire} may succeed, except after a release. */
     ConnectionSlots(EventLoop loop, NodeQueues node, int maxConnections, int maxHandshakes, Runnable wakeQueue) {
         this.loop = loop;
         this.node = node;
@@ -101,7 +104,7 @@ final class ConnectionSlots {
         return slot;
     }
 
-    /** Ends the oldest late request, whose connection may be dead. Returns whether there was one. */
+    /** Cancels the oldest overdue request, whose connection may be dead. Returns whether there was one. */
     private boolean cancelOldestOverdueRequest(boolean inHandshake) {
         for (Slot slot : used) {
             if (slot.overdueRequest != null && !(inHandshake && slot.connected.isDone())) {
@@ -115,7 +118,7 @@ final class ConnectionSlots {
 
     private void wakeQueueAfterHandshakes() {
         for (Slot slot : used) {
-            if (!slot.watched) { // if it has connected just now, this wakes the lane at once
+            if (!slot.watched) { // if it has connected just now, this wakes the queue at once
                 slot.watched = true;
                 slot.connected.thenRun(() -> loop.run(wakeQueue));
             }

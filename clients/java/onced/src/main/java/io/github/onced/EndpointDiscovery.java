@@ -16,7 +16,7 @@ import java.util.stream.Stream;
  */
 final class EndpointDiscovery {
     private static final long TIMEOUT_MS = 2000;
-    private static final long VERIFIED_FOR_MS = 2000; // for so long a response shows that an address can be reached
+    private static final long VERIFIED_FOR_MS = 2000; // how long a response shows that an address can be reached
     private static final long PING_INTERVAL_MS = 500;
 
     final List<String> configured;

@@ -73,7 +73,7 @@ class EventLoop {
         return CompletableFuture.supplyAsync(task, thread).thenCompose(Function.identity());
     }
 
-    /** Returns a future that completes after a pause, or when the caller leaves. */
+    /** Returns a future that completes after a pause, or when the call is cancelled. */
     CompletableFuture<Void> sleep(long millis, Cancellation cancellation) {
         CompletableFuture<Void> over = new CompletableFuture<>();
         Future<?> timer = runAfter(millis, () -> over.complete(null));
@@ -94,7 +94,7 @@ class EventLoop {
         return wrapped && error.getCause() != null ? unwrapFutureError(error.getCause()) : error;
     }
 
-    /** Whoever waits for a call, and may leave. A call waits for one thing at a time. */
+    /** Lets a caller cancel its call. One action is enough, because a call waits for one thing at a time. */
     static final class Cancellation {
         boolean cancelled;
         private Runnable cancelAction = () -> {};

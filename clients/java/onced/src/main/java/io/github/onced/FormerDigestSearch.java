@@ -83,7 +83,7 @@ final class FormerDigestSearch {
         return false;
     }
 
-    /** Adds so many of the fields to those that are chosen, in every way. */
+    /** Tries every way to add {@code more} of the fields to those that are chosen. */
     private boolean anyFieldCombinationMatches(String digest, List<Field> fields, int more, List<Field> chosen) {
         if (more == 0) {
             return matchesWithoutFields(digest, chosen);

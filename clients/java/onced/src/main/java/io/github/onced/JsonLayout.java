@@ -34,7 +34,7 @@ record JsonLayout(
      * @param declared its class, or that of its items
      * @param generic whether its type is not just a class
      * @param hasTypeId whether a type id is written with its value
-     * @param hasLookalikeSubtypes whether its type names a sealed type that has twins, and no type id
+     * @param hasLookalikeSubtypes whether its type names a sealed type with lookalike subtypes, and no type id
      * @param checkCount how many of its values have been looked for in a request's JSON
      */
     record WrittenField(

@@ -12,8 +12,8 @@ import java.util.concurrent.CompletableFuture;
 final class LeaderSearch {
     private static final long PING_TIMEOUT_MS = 1000;
     private static final long AVOID_FOR_MS = 30_000;
-    private static final long MAX_EXTRA_LATENCY_MS =
-            5; // the leader may be so much further away: replays are best at the nearest node
+    // The leader may be this much further away: replays are best at the nearest node.
+    private static final long MAX_EXTRA_LATENCY_MS = 5;
     private static final int FORWARDED_WRITES_BEFORE_SEARCH = 8;
     private static final int LATENCY_SAMPLES = 5;
 

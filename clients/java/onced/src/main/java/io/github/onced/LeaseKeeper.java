@@ -16,8 +16,8 @@ import java.util.concurrent.Future;
  * {@link #tryStartWork} are for any thread, and the others for the loop.
  */
 final class LeaseKeeper implements Attempt {
-    private static final long DOUBT_WAIT_MS = 1000; // a caller waits so long until the cluster knows of a doubt
-    private static final long LATE_RENEWAL_TIMEOUT_MS = 2000; // a renewal gets so long after the end of its lease
+    private static final long DOUBT_WAIT_MS = 1000; // how long a caller waits for its doubt to be recorded
+    private static final long LATE_RENEWAL_TIMEOUT_MS = 2000; // for a renewal after the end of its lease
     private static final Duration MAX_TTL = Duration.ofDays(365);
 
     /** It counts from the moment at which its request was sent. */

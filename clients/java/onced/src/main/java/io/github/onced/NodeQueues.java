@@ -4,13 +4,14 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 
 /**
- * The connections to one node. Each kind of call has its own share, so that renewals and outcomes never wait behind
- * claims, and claims never behind duplicates that wait for another attempt, or behind claims that are given back.
+ * The batch queues of one node. Each kind of call has its own connections, so that renewals and outcomes never wait behind
+ * claims, and claims never behind duplicates that wait for another attempt, or behind abandons.
  */
 final class NodeQueues {
     /**
-     * The callers of a batch wake up one by one. If there are so many, the next batch waits for their next calls, but for
-     * at most GATHER milliseconds: otherwise they would come in several small batches, which cost the nodes much more.
+     * The callers of a batch wake up one by one. If there are at least this many, the next batch waits up to
+     * FOLLOW_UP_WAIT_MS for their next calls. Otherwise those would come in several small batches, which cost the nodes
+     * much more.
      */
     private static final int MIN_CALLERS_TO_AWAIT = 8;
 
@@ -54,7 +55,7 @@ final class NodeQueues {
         return protocol.send(endpoint, message, timeout, connected);
     }
 
-    /** Reports that a batch has answered so many callers. */
+    /** Notes how many callers have just got their response from a batch. */
     void expectFollowUpCalls(int callers) {
         if (followUpTimer != null) {
             awaitedCallers += callers;
@@ -64,7 +65,7 @@ final class NodeQueues {
         }
     }
 
-    /** Returns whether a lane should wait for more calls. Renewals never do. */
+    /** Returns whether a queue should wait for more calls. Renewals never do. */
     boolean shouldWaitForMoreCalls(BatchQueue queue) {
         return followUpTimer != null && queue != renewals;
     }

@@ -21,8 +21,8 @@ final class Nodes {
     private static final long MIN_TRY_TIMEOUT_MS = 250;
     private static final long FIRST_PAUSE_MS = 50;
     private static final long MAX_PAUSE_MS = 2000;
-    private static final long PING_WAIT_MS = 250; // a call waits so long for a discovered address to respond
-    /** One try waits at a node for at most so long, so that a node that disappears is noticed. */
+    private static final long PING_WAIT_MS = 250; // a call waits this long for a discovered address to respond
+    /** One try waits at a node for at most this long, so that a node that disappears is noticed. */
     static final long MAX_LONG_POLL_MS = 20_000;
 
     final NodeProtocol protocol;
@@ -42,7 +42,7 @@ final class Nodes {
         preferred = settings.endpoints().get(0);
     }
 
-    /** Prepares a call. Without a body it is a GET. Only a 2xx response that {@code fits} counts as a node's. */
+    /** Prepares a call. Without a body it is a GET. Only a 2xx response that passes {@code isExpected} counts as a node's. */
     RetryingCall newCall(String op, String key, String body, long deadline, Predicate<Response> isExpected) {
         return new RetryingCall(op, key, body, deadline, isExpected);
     }
@@ -107,14 +107,14 @@ final class Nodes {
             leaderEndpoint = body == null ? null : leaderSearch.leaderEndpoint();
         }
 
-        /** Lets a reserve wait at a node for another attempt, and lets its caller leave. */
+        /** Lets a reserve wait at a node for another attempt, and lets its caller cancel. */
         RetryingCall withLongPoll(long until, EventLoop.Cancellation callerCancellation) {
             waitUntil = until;
             cancellation = callerCancellation;
             return this;
         }
 
-        /** Has the tries of a reserve noted together with the earlier ones of its attempt. */
+        /** Records the tries of a reserve together with the earlier ones of its attempt. */
         RetryingCall recordTriesIn(SentTries all) {
             tries = all;
             return this;
@@ -253,7 +253,7 @@ final class Nodes {
                     "idempotency_unavailable", key, "no node decided in time; " + node + ": " + why, error));
         }
 
-        /** Another cluster at an endpoint says more than the silence of the rest. */
+        /** Keeps the last failure, except that wrong_cluster stays: it is more useful than a later timeout. */
         private void recordFailure(Refused problem) {
             tries.maybeApplied |= problem.problem.maybeApplied();
             lastFailure = Errors.codeOf(lastFailure).equals("wrong_cluster") ? lastFailure : problem;
@@ -270,7 +270,7 @@ final class Nodes {
                     lastFailure.getCause()));
         }
 
-        /** Keeps to a node that has decided a call, and looks for the leader if it is another. */
+        /** Prefers a node that has decided a call, and looks for the leader if it is another. */
         private void preferRespondingNode(String node, Response response) {
             Response.Headers headers = response.headers();
             if (!node.equals(leaderEndpoint)) {

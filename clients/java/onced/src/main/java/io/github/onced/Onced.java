@@ -32,7 +32,7 @@ public final class Onced implements AutoCloseable {
     /** The version of this client. */
     public static final String VERSION = "0.6.0";
 
-    private static final long MAX_SILENCE_MS = 5000; // close stops waiting for a cluster that is silent for so long
+    private static final long MAX_SILENCE_MS = 5000; // close stops waiting for a cluster that is silent for this long
     private static final ThreadLocal<Boolean> COMPLETING = ThreadLocal.withInitial(() -> false);
 
     final ResultEncoding results;

@@ -16,7 +16,7 @@ final class OperationNames {
     /** How a recorded operation relates to a call. */
     enum Match {
         SAME,
-        /** It is the call's, from a time when that was not told from other work. */
+        /** The call's operation, recorded before a variant distinguished it from other work. */
         AMBIGUOUS,
         OTHER
     }
@@ -68,7 +68,7 @@ final class OperationNames {
         return !variants.isEmpty() || !identity.formerOperations.isEmpty();
     }
 
-    /** It begins the operation, so that it can be read even in one that is hashed. */
+    /** The prefix comes first, so that it stays readable in an operation that is hashed. */
     private String messageCopyPrefix() {
         return COPY_PREFIX + hash(identity.copyName) + ":";
     }

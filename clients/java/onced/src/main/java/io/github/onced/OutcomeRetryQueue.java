@@ -9,7 +9,7 @@ import java.util.concurrent.ThreadLocalRandom;
 
 /** Outcomes that could not be recorded in time. They are sent again until the client is closed. */
 final class OutcomeRetryQueue {
-    private static final long ROUND_PAUSE_MS = 1000; // between rounds, and up to as much again
+    private static final long ROUND_PAUSE_MS = 1000; // between rounds, plus up to as much jitter
     private static final long SEND_TIMEOUT_MS = 10_000; // of one outcome in one round
     private static final int MAX_CONCURRENT_SENDS = 256;
 
@@ -33,7 +33,7 @@ final class OutcomeRetryQueue {
         return outcomes.size();
     }
 
-    /** Keeps an outcome: without its response if there is no room for that. */
+    /** Queues an outcome, and drops its response if the queue has no space for that. */
     synchronized void add(Outcome outcome, long retryAfter) {
         remove(outcome);
         if (closed || size() >= maxOutcomes) {

@@ -4,11 +4,11 @@ import java.time.Instant;
 
 /** What has become of the reserves of one attempt: whether one may have been applied, and until when one still may be. */
 final class SentTries {
-    /** The cluster's, when the first one began. */
+    /** The cluster's generation when the first reserve began. */
     final long generation;
 
     boolean maybeApplied;
-    /** Whether one had no deadline, because the cluster's time was not known yet. */
+    /** Whether a reserve had no deadline, because the cluster's time was not known yet. */
     boolean sentWithoutDeadline;
     /** The latest deadline, in the cluster's time. */
     Instant latestDeadline = Instant.MIN;

@@ -41,7 +41,7 @@ final class TxAttempt {
     private final String effectId;
     private final boolean redrive;
 
-    private List<String> sessionAtInsert; // the result of MARK, once the marker is inserted
+    private List<String> sessionAtInsert; // the result of INSERT_MARKER, once the marker is inserted
     private TxMarker writtenMarker; // the outcome that this attempt has tried to commit
     private String foundOutcome; // the outcome that the current transaction has read from a marker
     private boolean inserted; // the current transaction has inserted the marker

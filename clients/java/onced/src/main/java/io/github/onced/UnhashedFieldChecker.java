@@ -90,7 +90,7 @@ final class UnhashedFieldChecker {
             this.requestJson = requestJson;
         }
 
-        /** The value is in the slot, whose object is in the outer slot. Both are null at the top of the request. */
+        /** The value is in the field, whose object is in the outer field. Both are null at the top of the request. */
         void visit(Object value, WrittenField field, WrittenField outer, int depth)
                 throws ReflectiveOperationException {
             if (value == null || depth > MAX_DEPTH || ++visitedValues > MAX_VALUES) {
@@ -143,7 +143,7 @@ final class UnhashedFieldChecker {
             return !field.hasTypeId() && !field.hasLookalikeSubtypes() && field.declared() != type && !fixedOutside;
         }
 
-        /** What only the codec can write, such as a message of Protocol Buffers, has numbers for its own use. */
+        /** Skips numbers if the codec wrote the request: a message of Protocol Buffers has internal ones. */
         private void warnIfMissingFromJson(Object value, WrittenField field) {
             if (field == null
                     || field.checkCount().get() >= MAX_CHECKS

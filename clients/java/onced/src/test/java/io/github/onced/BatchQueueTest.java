@@ -12,7 +12,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 
-/** A late node gets no further connections. The time is virtual, and the node is a function. */
+/** A slow node gets no further connections. The time is virtual, and the node is a function. */
 class BatchQueueTest {
     static final long START = 1_000_000;
 

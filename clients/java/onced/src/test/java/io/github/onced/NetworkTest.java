@@ -30,7 +30,7 @@ import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Joined calls, late grants and outages, against a real node behind a network that the test controls. */
+/** Batched calls, late grants and outages, against a real node behind a network that the test controls. */
 @Timeout(300)
 class NetworkTest {
     @RegisterExtension

@@ -6,7 +6,7 @@ import org.springframework.aop.framework.ReflectiveMethodInvocation;
 import org.springframework.util.ReflectionUtils;
 
 /**
- * Keeps an interceptor from being passed by. An invocation only moves forward in its chain of advice, so a second {@code
+ * Keeps an interceptor from being bypassed. An invocation only moves forward in its chain of advice, so a second {@code
  * proceed()} goes straight to the method. Libraries clone the invocation first, but a loop written by hand often does
  * not.
  */

@@ -75,7 +75,8 @@ final class AdviceOrder implements BeanPostProcessor {
             return;
         }
         if (adviceClassNameContains(inner, "MethodValidationInterceptor") || isSecurityAdvice(inner)) {
-            // These run outside as well. Or a replay would be unchecked, and a refusal would leave the key uncertain.
+            // These run outside too. Otherwise a replay would be unchecked, and a refusal would leave the key
+            // uncertain.
             proxy.addAdvisor(proxy.indexOf((Advisor) once), new DefaultPointcutAdvisor(once, inner.getAdvice()));
         } else if (Stream.of("TransactionInterceptor", "ExceptionTranslationInterceptor")
                 .noneMatch(name -> adviceClassNameContains(inner, name))) {

@@ -66,7 +66,7 @@ final class Entry {
         try {
             Object result = invocation.proceed();
             Futures.await(result, refused); // advice that gets an Error in another thread may never complete its future
-            if (refused.isDone()) { // a fallback has answered in place of the method
+            if (refused.isDone()) { // a fallback has returned a value in place of the method
                 throw Futures.failureOf(refused);
             }
             return result;
@@ -146,7 +146,7 @@ final class Entry {
         return thrown != null ? thrown : Futures.failureOf(value);
     }
 
-    /** Bars the method for all threads, and returns what an error of the advice means for the key. */
+    /** Lets no thread enter the method any more, and returns what an error of the advice means for the key. */
     private synchronized Throwable closeAndClassifyError(Throwable error) {
         closed = true;
         if (state == State.OUTSIDE) {

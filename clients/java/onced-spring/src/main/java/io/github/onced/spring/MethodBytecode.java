@@ -29,7 +29,7 @@ final class MethodBytecode extends MethodVisitor {
 
     private final Set<String> beanTypes;
 
-    /** The family has the descriptors of the bean's class and its supertypes. */
+    /** The bean types are the descriptors of the bean's class and its supertypes. */
     MethodBytecode(Member method, boolean isStatic, Set<String> beanTypes) {
         super(SpringAsmInfo.ASM_VERSION);
         this.method = method;

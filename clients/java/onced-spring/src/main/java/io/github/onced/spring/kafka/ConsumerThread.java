@@ -136,7 +136,7 @@ final class ConsumerThread {
         currentRecord = null;
     }
 
-    /** Returns whether this is the key of the record in hand, and not that of some other call of the listener. */
+    /** Returns whether this is the key of the current record, and not that of some other call of the listener. */
     boolean isCurrentRecordKey(String key) {
         return key != null && key.equals(lastKey);
     }

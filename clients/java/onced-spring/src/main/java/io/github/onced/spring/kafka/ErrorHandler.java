@@ -39,7 +39,7 @@ import org.springframework.kafka.support.serializer.DeserializationException;
 final class ErrorHandler implements InvocationHandler {
     private static final Log LOG = LogFactory.getLog(OncedErrorHandling.class);
 
-    /** How long a consumer stands still for a dead letter. After that only the partition waits. */
+    /** How long a consumer blocks for a dead letter. After that only the partition waits. */
     private static final Duration DEAD_LETTER_WAIT = Duration.ofSeconds(1);
 
     /** How long the client may need, after an outage, to record an outcome that it has kept. */

@@ -13,7 +13,7 @@ import java.util.Set;
 enum FailedRecordAction {
     /** The work was done earlier, and only its result is gone. */
     DONE,
-    /** Time mends it, or an operator does so for all records at once. */
+    /** The error passes with time, or an operator fixes it for all records at once. */
     WAIT,
     /** The work did not start. That may pass, or be the fault of this record. */
     RETRY,

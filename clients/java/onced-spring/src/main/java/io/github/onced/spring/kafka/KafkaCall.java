@@ -70,7 +70,7 @@ public final class KafkaCall {
         if (failedGroup == null || failedGroup.equals(thread.group()) || topic.equals(record.topic())) {
             return call;
         }
-        // The letters of all groups have one key. The first keeps it, because an older reader may have used it.
+        // The dead letters of all groups have one key. The first keeps it, because an older reader may have used it.
         Call own = record.topic().equals(deadLetters.topicFor(topic, failedGroup))
                 ? Call.key("kafka-letter", failedGroup, call.storedKey())
                 : null;
