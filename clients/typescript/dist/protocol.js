@@ -65,7 +65,8 @@ export class Protocol {
             this.checkGeneration(base, Number(header("Onced-Generation") ?? 0));
         const clusterMs = Date.parse(head.time);
         // If the call waited at the node, its log time is from long after the sending.
-        if (clusterMs && (!parked || !this.clusterTimeSample || this.clusterTimeSample.clusterMs + now() - this.clusterTimeSample.sent < clusterMs))
+        if (clusterMs && (!parked || !this.clusterTimeSample
+            || this.clusterTimeSample.clusterMs + now() - this.clusterTimeSample.sent < clusterMs))
             this.clusterTimeSample = { clusterMs, sent };
         return { status, head, body: tryParseJson(text), text: () => text, sent };
     }

@@ -30,7 +30,10 @@ function drizzleAdapter(db) {
     const kind = primary.constructor[Symbol.for("drizzle:entityKind")];
     if (kind !== "NodePgDatabase" || !isPool(session.client))
         throwUnusableDatabase("Drizzle", "it needs drizzle-orm/node-postgres with a Pool");
-    return nodePostgresAdapter({ ...poolConnectionSource(session.client), runInOrmTransaction: (client, body) => Object.assign(Object.create(session), { client }).transaction(body) });
+    return nodePostgresAdapter({
+        ...poolConnectionSource(session.client),
+        runInOrmTransaction: (client, body) => Object.assign(Object.create(session), { client }).transaction(body),
+    });
 }
 function knexAdapter(db) {
     if (db.isTransaction)

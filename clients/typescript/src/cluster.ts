@@ -293,7 +293,8 @@ export class Cluster {
   }
 
   private reserve(reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal, unanswered?: Unanswered): Promise<Answer> {
-    const send = (): Promise<Answer> => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (response) => checkReserveResponse(reserve, response));
+    const send = (): Promise<Answer> =>
+      this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (response) => checkReserveResponse(reserve, response));
     return now() < waitUntil ? this.retryWhileKeyInFlight(send, waitUntil, signal) : send();
   }
 

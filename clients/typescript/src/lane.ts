@@ -122,7 +122,9 @@ export class BatchQueue {
       const at = now(), alone = at < this.endpoint.batchingDisabledUntil;
       const delay = !batchable.length ? Infinity : alone ? 0 : this.nextSendTime() - at;
       if (!this.handshakes.allowsRequest) return this.scheduleSendIn(LINGER);
-      if (delay <= 0 && !(unbatched[0]?.queuedAt < batchable[0].queuedAt)) void this.sendBatchUntilDone(alone ? [batchable.shift()!] : batchable.splice(0, this.nextBatchSize()), !alone);
+      if (delay <= 0 && !(unbatched[0]?.queuedAt < batchable[0].queuedAt)) void this.sendBatchUntilDone(
+        alone ? [batchable.shift()!] : batchable.splice(0, this.nextBatchSize()), !alone,
+      );
       else if (unbatched.length) void this.sendBatchUntilDone([unbatched.shift()!], false);
       else return this.scheduleSendIn(Math.min(delay, LINGER));
     }

@@ -49,7 +49,8 @@ function throwUnusableDatabase(name: string, why: string): never {
 
 /** Returns the adapter for what was passed to `tx`, or throws if there is none. */
 export function adapt(db: unknown, isolation?: Isolation): Database<unknown> {
-  if (isolation !== undefined && !Object.hasOwn(PRISMA_ISOLATION_LEVELS, isolation)) throw new TypeError(`isolation must be one of: ${Object.keys(PRISMA_ISOLATION_LEVELS).join(", ")}`);
+  if (isolation !== undefined && !Object.hasOwn(PRISMA_ISOLATION_LEVELS, isolation))
+    throw new TypeError(`isolation must be one of: ${Object.keys(PRISMA_ISOLATION_LEVELS).join(", ")}`);
   if (isPool(db)) return nodePostgresAdapter(poolConnectionSource(db));
   if (hasProperty(db, "$queryRawUnsafe")) return prismaAdapter(db as Prisma);
   if (hasProperty(db, "transact")) return db as Database<unknown>;
@@ -63,7 +64,10 @@ function drizzleAdapter(db: Drizzle): Database<unknown> {
   if (hasProperty(db, "rollback")) throwUnusableDatabase("Drizzle", IN_TRANSACTION_MESSAGE);
   const kind = (primary.constructor as unknown as Record<symbol, unknown>)[Symbol.for("drizzle:entityKind")];
   if (kind !== "NodePgDatabase" || !isPool(session.client)) throwUnusableDatabase("Drizzle", "it needs drizzle-orm/node-postgres with a Pool");
-  return nodePostgresAdapter({ ...poolConnectionSource(session.client), runInOrmTransaction: (client, body) => Object.assign(Object.create(session), { client }).transaction(body) });
+  return nodePostgresAdapter({
+    ...poolConnectionSource(session.client),
+    runInOrmTransaction: (client, body) => Object.assign(Object.create(session), { client }).transaction(body),
+  });
 }
 
 function knexAdapter(db: Knex): Database<unknown> {

@@ -166,7 +166,9 @@ export class Held {
         this.body = concat(this.chunks.splice(0)).subarray(0, declaredLength(headers));
         this.deferSocketDestroy();
         const trailerFields = declaredLength(headers) === undefined ? trailersOf(this.response) : undefined, trailers = trailerFields && [...new Set(trailerFields.map(([name]) => name))];
-        this.resolve(trailerFields && trailers ? { status, headers: [...without(headers, trailers), ...trailerFields], body: this.body, trailers } : { status, headers, body: this.body });
+        this.resolve(trailerFields && trailers
+            ? { status, headers: [...without(headers, trailers), ...trailerFields], body: this.body, trailers }
+            : { status, headers, body: this.body });
     }
     /** After an error, Express closes the connection of a response that looks sent. That must wait until it is. */
     deferSocketDestroy() {

@@ -57,7 +57,9 @@ export class Run {
         this.warnOfCookies(response.headers);
         if (this.isRecorded)
             this.guard.sessionWarnings.warnOfSessionHeaders(() => this.routeName(), response.headers);
-        const outcome = await (error ? this.failed(error) : this.settleOrRetryInBackground((hold) => hold.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
+        const outcome = await (error
+            ? this.failed(error)
+            : this.settleOrRetryInBackground((hold) => hold.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
         const headers = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
         if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !header(response.headers, "Retry-After")) {
             headers.push(["Retry-After", String(Math.min(2 ** (attempt.redrives ?? 0), 60))]);

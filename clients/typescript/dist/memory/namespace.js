@@ -184,7 +184,10 @@ export class Namespace {
         const { token, attempt, ended } = record;
         const previousAttempt = ended && { attempt: attempt - 1, ended };
         const effect = { effectId: record.effect?.id, ...record.redriveWindowFields };
-        return [201, { outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt, ...this.grantOrExtendLease(record, body.lease), record: this.recordForResponse(key) }];
+        return [201, {
+                outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt,
+                ...this.grantOrExtendLease(record, body.lease), record: this.recordForResponse(key),
+            }];
     }
     /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
     newOrReusedEffectId(released, window, lease) {
@@ -205,7 +208,10 @@ export class Namespace {
         if (record.state === "doubted" && this.now < record.doubtedAt + Math.min(1000 * 2 ** effect.redrives, 60_000)) {
             throw new Refusal("idempotency_in_flight", { detail: "a redrive waits after a doubt: advance the clock", retryAfterMs: 10 });
         }
-        Object.assign(record, { effect: { ...effect, until, redrives: effect.redrives + 1 }, ended: "lapsed", spentAttemptIds: [...record.spentAttemptIds, record.attemptId].slice(-8) });
+        Object.assign(record, {
+            effect: { ...effect, until, redrives: effect.redrives + 1 }, ended: "lapsed",
+            spentAttemptIds: [...record.spentAttemptIds, record.attemptId].slice(-8),
+        });
     }
     checkLeaseRenewable({ state, effect }) {
         if (state === "doubted" || (effect?.redrives && this.now >= effect.until))
@@ -267,7 +273,10 @@ export class Namespace {
         if (record.state !== "released") {
             if (resolved ? record.effect && !body.allAttempts : record.effect?.redrives)
                 throw allAttemptsRequiredError();
-            Object.assign(record, { state: "released", ended: "released", unbound: Boolean(body.unbound), leaseEnds: 0, spentAttemptIds: [...record.spentAttemptIds, record.attemptId].slice(-8) });
+            Object.assign(record, {
+                state: "released", ended: "released", unbound: Boolean(body.unbound), leaseEnds: 0,
+                spentAttemptIds: [...record.spentAttemptIds, record.attemptId].slice(-8),
+            });
             record.settledAt = this.now;
             record.windowAtRelease = resolved ? 0 : record.effect?.until ?? 0;
         }

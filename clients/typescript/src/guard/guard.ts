@@ -200,7 +200,9 @@ export class Guard<R> {
   }
 
   /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
-  private async claimTryingPathAndHashVariants(request: Incoming, call: ClaimRequest, hashes: (string | undefined)[], policy: Policy, span?: CallSpan): Promise<Run | Outgoing> {
+  private async claimTryingPathAndHashVariants(
+    request: Incoming, call: ClaimRequest, hashes: (string | undefined)[], policy: Policy, span?: CallSpan,
+  ): Promise<Run | Outgoing> {
     let { operation } = call, claimed: ClaimResult | undefined, conflict: Conflict | undefined, spellings: string[] = [];
     while (!claimed) {
       try {

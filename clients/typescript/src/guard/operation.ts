@@ -16,7 +16,8 @@ function normalizePathEscaping(path: string, escaped = /[^\w$&+,.:;=@~-]/g): str
 
 const toggleTrailingSlash = (path: string): string => (path.endsWith("/") ? path.slice(0, -1) : `${path}/`);
 
-export const isEquivalentPath = (a: string, b: string): boolean => [normalizePathEscaping(a), toggleTrailingSlash(normalizePathEscaping(a))].includes(normalizePathEscaping(b));
+export const isEquivalentPath = (a: string, b: string): boolean =>
+  [normalizePathEscaping(a), toggleTrailingSlash(normalizePathEscaping(a))].includes(normalizePathEscaping(b));
 
 /**
  * Returns other names that the request's operation may be recorded under. `stored` is the

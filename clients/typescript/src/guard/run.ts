@@ -40,7 +40,10 @@ export class Run {
   /** A retry will get the response as a replay. */
   private isRecorded = false;
 
-  constructor(readonly guard: { readonly statuses: HttpStatusRules; readonly sessionWarnings: SessionWarnings }, readonly cluster: Cluster, readonly hold: Hold, private readonly policy: Policy, private readonly request: Incoming) {}
+  constructor(
+    readonly guard: { readonly statuses: HttpStatusRules; readonly sessionWarnings: SessionWarnings },
+    readonly cluster: Cluster, readonly hold: Hold, private readonly policy: Policy, private readonly request: Incoming,
+  ) {}
 
   /** Lets attemptOf and inner guards find this run by the framework's request. */
   attach(request: unknown): void {
@@ -67,7 +70,9 @@ export class Run {
     this.omitted = this.isRecorded && lacksBody(recorded);
     this.warnOfCookies(response.headers);
     if (this.isRecorded) this.guard.sessionWarnings.warnOfSessionHeaders(() => this.routeName(), response.headers);
-    const outcome = await (error ? this.failed(error) : this.settleOrRetryInBackground((hold) => hold.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
+    const outcome = await (error
+      ? this.failed(error)
+      : this.settleOrRetryInBackground((hold) => hold.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
     const headers: Fields = [["Idempotent-Replayed", "false"], ["Onced-Outcome", outcome]];
     if (outcome === "uncertain" && Date.parse(attempt.redriveUntil ?? "") > Date.now() && !header(response.headers, "Retry-After")) {
       headers.push(["Retry-After", String(Math.min(2 ** (attempt.redrives ?? 0), 60))]);

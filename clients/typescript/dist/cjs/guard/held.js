@@ -171,7 +171,9 @@ class Held {
         this.body = (0, bytes_js_1.concat)(this.chunks.splice(0)).subarray(0, (0, message_js_1.declaredLength)(headers));
         this.deferSocketDestroy();
         const trailerFields = (0, message_js_1.declaredLength)(headers) === undefined ? trailersOf(this.response) : undefined, trailers = trailerFields && [...new Set(trailerFields.map(([name]) => name))];
-        this.resolve(trailerFields && trailers ? { status, headers: [...(0, message_js_1.without)(headers, trailers), ...trailerFields], body: this.body, trailers } : { status, headers, body: this.body });
+        this.resolve(trailerFields && trailers
+            ? { status, headers: [...(0, message_js_1.without)(headers, trailers), ...trailerFields], body: this.body, trailers }
+            : { status, headers, body: this.body });
     }
     /** After an error, Express closes the connection of a response that looks sent. That must wait until it is. */
     deferSocketDestroy() {

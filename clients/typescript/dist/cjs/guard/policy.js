@@ -48,7 +48,10 @@ class PolicyCache {
         }
         if (!callerRule)
             cluster.warn(`namespace ${name} has no caller rule, so callers share their keys. If no other guard depends on that: ${command}`);
-        return { callerRule, formerRules, epoch: callerEpoch || undefined, maxResponseBytes: policy.maxResponseBytes || 1 << 16, rerunsOnLeaseExpiry: policy.onLeaseExpiry === "rerun" };
+        return {
+            callerRule, formerRules, epoch: callerEpoch || undefined,
+            maxResponseBytes: policy.maxResponseBytes || 1 << 16, rerunsOnLeaseExpiry: policy.onLeaseExpiry === "rerun",
+        };
     }
     /** Writes the guard's rule into a namespace that has none, unless another guard may serve without one. */
     async setCallerRuleIfUnset(namespace) {
