@@ -22,7 +22,7 @@ func checkCommand() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			limits.Progress = progress(cmd)
+			limits.Progress = progressPrinter(cmd)
 			report, err := chaos.CheckAgain(cmd.Context(), args[0], limits)
 			if err != nil {
 				return err

@@ -40,7 +40,7 @@ fault that had no effect does.`,
 				return err
 			}
 
-			c.Progress = progress(cmd)
+			c.Progress = progressPrinter(cmd)
 			table, faults, err := chaos.Compare(cmd.Context(), c)
 			if err != nil {
 				return err

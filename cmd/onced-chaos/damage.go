@@ -37,7 +37,7 @@ sentence and exit code 70, 71 or 78, or answer for every key as it did before.`,
 			}
 			defer os.RemoveAll(c.Dir)
 
-			c.Progress = progress(cmd)
+			c.Progress = progressPrinter(cmd)
 			report, err := chaos.DamageRun(cmd.Context(), c)
 			if err != nil {
 				return err
@@ -63,6 +63,6 @@ sentence and exit code 70, 71 or 78, or answer for every key as it did before.`,
 
 	cmd.Flags().IntVar(&c.Times, "times", 100, "data directories to damage")
 	cmd.Flags().Uint64Var(&c.Seed, "seed", 0, "of the damage (default: any)")
-	addFormerFlags(cmd, nil)
+	addDeprecatedFlags(cmd, nil)
 	return cmd
 }

@@ -6,10 +6,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// addFormerFlags lets run or damage take the flags that it had under onced chaos. They
+// addDeprecatedFlags lets run or damage take the flags that it had under onced chaos. They
 // are hidden from the help, and print a note. o is nil for damage.
-func addFormerFlags(cmd *cobra.Command, o *runOptions) {
-	former := func(name, note string, to *string) {
+func addDeprecatedFlags(cmd *cobra.Command, o *runOptions) {
+	addFlag := func(name, note string, to *string) {
 		cmd.Flags().Func(name, "", func(value string) error {
 			fmt.Fprintf(cmd.ErrOrStderr(), "note: --%s %s\n", name, note)
 			*to = value
@@ -17,9 +17,9 @@ func addFormerFlags(cmd *cobra.Command, o *runOptions) {
 		})
 		cmd.Flag(name).Hidden = true
 	}
-	former("log-store", "has no effect: a node always keeps its log in a write-ahead log", new(string))
+	addFlag("log-store", "has no effect: a node always keeps its log in a write-ahead log", new(string))
 	if o != nil {
-		former("into", "is now --update-doc", &o.updateDoc)
-		former("commit", "can be left out: the commit is read from the onced program", &o.commit)
+		addFlag("into", "is now --update-doc", &o.updateDoc)
+		addFlag("commit", "can be left out: the commit is read from the onced program", &o.commit)
 	}
 }

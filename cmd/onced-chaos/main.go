@@ -86,8 +86,8 @@ program, or else the one in PATH.`,
 	return exitFailed
 }
 
-// progress returns a function that prints a line to stderr.
-func progress(cmd *cobra.Command) func(format string, args ...any) {
+// progressPrinter returns a function that prints a line to stderr.
+func progressPrinter(cmd *cobra.Command) func(format string, args ...any) {
 	return func(format string, args ...any) { fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...) }
 }
 

@@ -39,7 +39,7 @@ run. It needs Linux and root. A cell that fails keeps its directory.`,
 			if !cmd.Flags().Changed("seed") {
 				o.Seed = uint64(rand.Uint32())
 			}
-			if err := o.check(patterns); err != nil {
+			if err := o.validate(patterns); err != nil {
 				return err
 			}
 
@@ -56,7 +56,7 @@ run. It needs Linux and root. A cell that fails keeps its directory.`,
 			if o.Program, err = os.Executable(); err != nil {
 				return err
 			}
-			o.Progress = progress(cmd)
+			o.Progress = progressPrinter(cmd)
 			return o.run(cmd)
 		},
 	}
@@ -72,8 +72,8 @@ run. It needs Linux and root. A cell that fails keeps its directory.`,
 	return cmd
 }
 
-// check checks the flags, and selects the cells.
-func (o *matrixOptions) check(patterns []string) (err error) {
+// validate checks the flags, and selects the cells.
+func (o *matrixOptions) validate(patterns []string) (err error) {
 	switch {
 	case o.Parallel < 1:
 		return usagef("--parallel %d: use 1 or more", o.Parallel)

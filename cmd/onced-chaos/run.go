@@ -46,7 +46,7 @@ func runCommand(onced *string) *cobra.Command {
 			if !cmd.Flags().Changed("seed") {
 				o.Seed = uint64(rand.Uint32())
 			}
-			if err := o.check(); err != nil {
+			if err := o.validate(); err != nil {
 				return err
 			}
 
@@ -60,7 +60,7 @@ func runCommand(onced *string) *cobra.Command {
 				return err
 			}
 
-			o.Progress, o.onced = progress(cmd), *onced
+			o.Progress, o.onced = progressPrinter(cmd), *onced
 			return o.run(cmd)
 		},
 	}
@@ -96,12 +96,12 @@ func runCommand(onced *string) *cobra.Command {
 		"how long the check may take; what it does not decide fails the run")
 	f.StringVar(&o.updateDoc, "update-doc", "",
 		"FILE#BLOCK: put the tables of a run that passed into that block of a document; FILE#BLOCK/NAME: only one row, as in cmd/onced-chaos/README.md")
-	addFormerFlags(cmd, &o)
+	addDeprecatedFlags(cmd, &o)
 	return cmd
 }
 
-// check validates the flags, and parses the faults.
-func (o *runOptions) check() (err error) {
+// validate validates the flags, and parses the faults.
+func (o *runOptions) validate() (err error) {
 	switch {
 	case !slices.Contains([]string{"text", "json", "md"}, o.format):
 		return usagef("--output %q: use text, json or md", o.format)
@@ -160,8 +160,8 @@ func (o *runOptions) findPrograms() (err error) {
 	return err
 }
 
-// again returns the command line that makes this run again.
-func (o *runOptions) again() string {
+// rerunCommandLine returns the command line that makes this run again.
+func (o *runOptions) rerunCommandLine() string {
 	atLeast := ""
 	if o.AtLeast > 0 {
 		atLeast = fmt.Sprintf(" --at-least %d", o.AtLeast)
@@ -192,8 +192,8 @@ func (o *runOptions) again() string {
 }
 
 func (o *runOptions) run(cmd *cobra.Command) (err error) {
-	made := o.Dir == ""
-	if made {
+	dirIsTemporary := o.Dir == ""
+	if dirIsTemporary {
 		o.Dir, err = os.MkdirTemp("", "onced-chaos-")
 	} else if o.Dir, err = filepath.Abs(o.Dir); err == nil { // the kernel lists mounts by absolute paths
 		err = os.MkdirAll(o.Dir, 0o700)
@@ -202,14 +202,14 @@ func (o *runOptions) run(cmd *cobra.Command) (err error) {
 		return usagef("--dir: %w", err)
 	}
 
-	o.Command = o.again()
+	o.Command = o.rerunCommandLine()
 	report, err := chaos.Run(cmd.Context(), o.Config)
 	if err != nil {
-		return o.notMade(cmd.Context(), err, made)
+		return o.explainAbortedRun(cmd.Context(), err, dirIsTemporary)
 	}
 
 	report.Commit = cmp.Or(o.commit, report.Commit)
-	o.explain(report, made)
+	o.saveTimelineAndSummarize(report, dirIsTemporary)
 	for _, reason := range report.Reasons {
 		o.Progress("wrong: %s", reason)
 	}
@@ -219,17 +219,17 @@ func (o *runOptions) run(cmd *cobra.Command) (err error) {
 		if report.Linearizable == "undecided" {
 			o.Progress("to go on with the check: onced-chaos check %s --within 1h", o.Dir)
 		}
-	} else if made && !o.keep {
+	} else if dirIsTemporary && !o.keep {
 		_ = os.RemoveAll(o.Dir)
 	}
 
 	if o.updateDoc != "" && report.Pass {
-		if err := o.document(report); err != nil {
+		if err := o.writeDocBlock(report); err != nil {
 			return err
 		}
 	}
 
-	if err := o.print(cmd, report); err != nil {
+	if err := o.printReport(cmd, report); err != nil {
 		return err
 	}
 	if !report.Pass {
@@ -238,12 +238,12 @@ func (o *runOptions) run(cmd *cobra.Command) (err error) {
 	return nil
 }
 
-// notMade says what is left of a run that did not come to a verdict.
-func (o *runOptions) notMade(ctx context.Context, err error, made bool) error {
+// explainAbortedRun says what is left of a run that did not come to a verdict.
+func (o *runOptions) explainAbortedRun(ctx context.Context, err error, dirIsTemporary bool) error {
 	switch {
 	case !errors.Is(err, chaos.ErrInterrupted) && ctx.Err() == nil:
 		return fmt.Errorf("%w: look at %s", err, o.Dir)
-	case made && !o.keep:
+	case dirIsTemporary && !o.keep:
 		_ = os.RemoveAll(o.Dir)
 		return fmt.Errorf("%w; what was started is ended and removed. To keep the history next time: %s --keep",
 			chaos.ErrInterrupted, o.Command)
@@ -251,8 +251,8 @@ func (o *runOptions) notMade(ctx context.Context, err error, made bool) error {
 	return fmt.Errorf("%w; what was started is ended. To check what there is: onced-chaos check %s", chaos.ErrInterrupted, o.Dir)
 }
 
-// print writes the report, and its verdict as the last line.
-func (o *runOptions) print(cmd *cobra.Command, report *chaos.Report) error {
+// printReport writes the report, and its verdict as the last line.
+func (o *runOptions) printReport(cmd *cobra.Command, report *chaos.Report) error {
 	out := cmd.OutOrStdout()
 	switch o.format {
 	case "json":
@@ -270,8 +270,8 @@ func (o *runOptions) print(cmd *cobra.Command, report *chaos.Report) error {
 	return nil
 }
 
-// document puts the tables of a report where --update-doc says.
-func (o *runOptions) document(r *chaos.Report) error {
+// writeDocBlock puts the tables of a report where --update-doc says.
+func (o *runOptions) writeDocBlock(r *chaos.Report) error {
 	file, block, _ := strings.Cut(o.updateDoc, "#")
 	var err error
 	if table, row, isRow := strings.Cut(block, "/"); isRow {

@@ -20,8 +20,8 @@ func prepareTimelineFile(file string) error {
 	return nil
 }
 
-// explain saves the timeline, and prints the summary. A timeline that cannot be saved does not change the verdict.
-func (o *runOptions) explain(report *chaos.Report, dirIsTemporary bool) {
+// saveTimelineAndSummarize saves the timeline, and prints the summary. A timeline that cannot be saved does not change the verdict.
+func (o *runOptions) saveTimelineAndSummarize(report *chaos.Report, dirIsTemporary bool) {
 	usualFile := filepath.Join(o.Dir, "timeline.svg")
 	if dirIsTemporary {
 		usualFile = o.Dir + ".svg"

@@ -17,14 +17,14 @@ func summaryCommand() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.ExactArgs(5),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return summarize(args[0], args[1], args[2], args[3], args[4])
+			return writeSummaryRow(args[0], args[1], args[2], args[3], args[4])
 		},
 	}
 }
 
-// summarize writes the row of one part of the long run, from the last line of its output. The
+// writeSummaryRow writes the row of one part of the long run, from the last line of its output. The
 // rows of another commit or machine are removed.
-func summarize(page, commit, machine, part, lastLine string) error {
+func writeSummaryRow(page, commit, machine, part, lastLine string) error {
 	if !strings.HasPrefix(lastLine, "PASS ") {
 		return usagef("only a run that has passed gets a row, and this one ended with %q", lastLine)
 	}

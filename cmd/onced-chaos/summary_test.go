@@ -17,11 +17,11 @@ func TestTheSummaryHasOnlyRunsThatPassed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for part, line := range map[string]string{"links": "PASS seed=1 operations=88 faults=7", "matrix": "PASS seed=2 faults=9 failed=0"} {
-		if err := summarize(page, "abc", "2 cores", part, line); err != nil {
+		if err := writeSummaryRow(page, "abc", "2 cores", part, line); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if summarize(page, "abc", "2 cores", "orders", "FAIL seed=3 operations=5 faults=1") == nil {
+	if writeSummaryRow(page, "abc", "2 cores", "orders", "FAIL seed=3 operations=5 faults=1") == nil {
 		t.Error("a failed run was accepted")
 	}
 	written, _ := os.ReadFile(page)

@@ -47,7 +47,7 @@ func callersCommand() *cobra.Command {
 		Hidden:             true,
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := saveCallersProcessorTime(); err != nil {
+			if err := reduceCallersCPUUse(); err != nil {
 				return err
 			}
 			return gocallers.Main(args, cmd.InOrStdin(), cmd.OutOrStdout())
@@ -55,9 +55,9 @@ func callersCommand() *cobra.Command {
 	}
 }
 
-// saveCallersProcessorTime drops work that puts no load on the nodes. This process stands for a
+// reduceCallersCPUUse drops work that puts no load on the nodes. This process stands for a
 // hundred machines, and if it falls behind, its late orders count against the cluster.
-func saveCallersProcessorTime() error {
+func reduceCallersCPUUse() error {
 	debug.SetGCPercent(800)
 	// Go adds a P-384 key share to each handshake, for servers without ML-KEM. No node uses it.
 	return os.Setenv("GODEBUG", "tlsdemote256ecc=0,"+os.Getenv("GODEBUG"))

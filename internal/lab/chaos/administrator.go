@@ -21,27 +21,27 @@ import (
 // Each round has a new namespace: a request that has timed out may still be applied, and
 // must not undo a step of a later round.
 type administrator struct {
-	nodes *Nodes
-	rng   *rand.Rand
-	rest  time.Duration // between two calls
+	nodes        *Nodes
+	rng          *rand.Rand
+	callInterval time.Duration // between two calls
 
-	rounds int      // that were completed
-	wrong  []string // responses that break the contract
+	rounds     int      // that were completed
+	violations []string // responses that break the contract
 }
 
-// adminNamespaces is how many namespaces of earlier rounds are kept.
-const adminNamespaces = 30
+// maxAdminNamespaces is how many namespaces of earlier rounds are kept.
+const maxAdminNamespaces = 30
 
 // run makes rounds until ctx ends.
 func (a *administrator) run(ctx context.Context) {
-	for len(a.wrong) == 0 {
+	for len(a.violations) == 0 {
 		ns := fmt.Sprint("admin-", a.rounds)
 		a.changePolicies(ctx, ns)
 		a.redact(ctx, ns)
 		a.holdAndOpen(ctx, ns)
-		if old := a.rounds - adminNamespaces; old >= 0 {
+		if old := a.rounds - maxAdminNamespaces; old >= 0 {
 			// 410 answers a repeat, after the first response was lost.
-			a.call(ctx, http.MethodDelete, fmt.Sprint("admin-", old, "?force=true"), "",
+			a.callUntilDecided(ctx, http.MethodDelete, fmt.Sprint("admin-", old, "?force=true"), "",
 				http.StatusOK, http.StatusNoContent, http.StatusNotFound, http.StatusGone)
 		}
 		if ctx.Err() != nil {
@@ -54,13 +54,13 @@ func (a *administrator) run(ctx context.Context) {
 // changePolicies changes the policy between the claims of keys, and leaves some claims open.
 func (a *administrator) changePolicies(ctx context.Context, ns string) {
 	for range 2 {
-		a.call(ctx, http.MethodPut, ns, a.policy(), http.StatusOK, http.StatusCreated)
+		a.callUntilDecided(ctx, http.MethodPut, ns, a.randomPolicy(), http.StatusOK, http.StatusCreated)
 		for i := range 3 {
 			key := fmt.Sprint("changing-", i)
 			// A key of the first pass may be settled, claimed or expired by now.
 			token, _ := a.reserve(ctx, ns, key, "", http.StatusCreated, http.StatusOK, http.StatusConflict, http.StatusGone)
 			if op := a.pick("release", "release", "commit", "commit", "doubt", ""); token != "" && op != "" {
-				a.call(ctx, http.MethodPost, ns+"/"+op, fmt.Sprintf(`{"key":%q,"token":%q}`, key, token))
+				a.callUntilDecided(ctx, http.MethodPost, ns+"/"+op, fmt.Sprintf(`{"key":%q,"token":%q}`, key, token))
 			}
 		}
 	}
@@ -68,7 +68,7 @@ func (a *administrator) changePolicies(ctx context.Context, ns string) {
 
 func (a *administrator) pick(values ...string) string { return values[a.rng.IntN(len(values))] }
 
-func (a *administrator) policy() string {
+func (a *administrator) randomPolicy() string {
 	return fmt.Sprintf(`{"ttl":%q,"retention":%q,"lease":%q,"onLeaseExpiry":%q,"onExpired":%q,"onDuplicate":%q,`+
 		`"redact":%s,"maxResponseBytes":%s,"maxRecords":%s,"fingerprintWindow":%q,"birthLead":%q,"caller":%q}`,
 		a.pick("1s", "3s", "8s"), a.pick("0s", "2s", "1h"), a.pick("200ms", "30s"),
@@ -81,11 +81,11 @@ func (a *administrator) policy() string {
 func (a *administrator) redact(ctx context.Context, ns string) {
 	const key, response = "redacted-key", "to-be-forgotten"
 	token, _ := a.reserve(ctx, ns, key, `,"ttl":"1h","lease":"5m"`, http.StatusCreated)
-	a.call(ctx, http.MethodPost, ns+"/commit",
+	a.callUntilDecided(ctx, http.MethodPost, ns+"/commit",
 		fmt.Sprintf(`{"key":%q,"token":%q,"response":%q}`, key, token, response), http.StatusOK)
-	a.call(ctx, http.MethodPost, ns+"/redact", fmt.Sprintf(`{"key":%q,"reason":"asked","actor":"chaos"}`, key), http.StatusOK)
-	if record := a.call(ctx, http.MethodGet, ns+"/records/"+key, "", http.StatusOK); strings.Contains(record, response) {
-		a.wrong = append(a.wrong, "a redacted response is still returned: "+record)
+	a.callUntilDecided(ctx, http.MethodPost, ns+"/redact", fmt.Sprintf(`{"key":%q,"reason":"asked","actor":"chaos"}`, key), http.StatusOK)
+	if record := a.callUntilDecided(ctx, http.MethodGet, ns+"/records/"+key, "", http.StatusOK); strings.Contains(record, response) {
+		a.violations = append(a.violations, "a redacted response is still returned: "+record)
 	}
 	a.reserve(ctx, ns, key, "", http.StatusOK, http.StatusConflict)
 }
@@ -93,21 +93,21 @@ func (a *administrator) redact(ctx context.Context, ns string) {
 // holdAndOpen checks that a held namespace grants no new key.
 func (a *administrator) holdAndOpen(ctx context.Context, ns string) {
 	const why = `{"reason":"a test","actor":"chaos"}`
-	a.call(ctx, http.MethodPost, ns+"/hold", why, http.StatusOK)
+	a.callUntilDecided(ctx, http.MethodPost, ns+"/hold", why, http.StatusOK)
 	if _, body := a.reserve(ctx, ns, "while-held", "", http.StatusConflict); body != "" &&
 		!strings.Contains(body, "idempotency_held") {
-		a.wrong = append(a.wrong, "a new key in the held namespace "+ns+": "+body)
+		a.violations = append(a.violations, "a new key in the held namespace "+ns+": "+body)
 	}
-	for token := ""; token == "" && ctx.Err() == nil && len(a.wrong) == 0; { // a late copy of the hold may follow the first open
-		a.call(ctx, http.MethodPost, ns+"/open", why, http.StatusOK)
+	for token := ""; token == "" && ctx.Err() == nil && len(a.violations) == 0; { // a late copy of the hold may follow the first open
+		a.callUntilDecided(ctx, http.MethodPost, ns+"/open", why, http.StatusOK)
 		token, _ = a.reserve(ctx, ns, newKey(a.rng, 0, false), `,"lease":"5m"`, http.StatusCreated, http.StatusConflict)
 	}
 }
 
 // reserve makes a new attempt. token is empty unless the key was granted.
 func (a *administrator) reserve(ctx context.Context, ns, key, more string, want ...int) (token, body string) {
-	body = a.call(ctx, http.MethodPost, ns+"/reserve",
-		fmt.Sprintf(`{"key":%q,"attemptId":%q%s}`, key, newAttempt(a.rng), more), want...)
+	body = a.callUntilDecided(ctx, http.MethodPost, ns+"/reserve",
+		fmt.Sprintf(`{"key":%q,"attemptId":%q%s}`, key, newAttemptID(a.rng), more), want...)
 	var grant struct {
 		Token string `json:"token"`
 	}
@@ -115,16 +115,16 @@ func (a *administrator) reserve(ctx context.Context, ns, key, more string, want 
 	return grant.Token, body
 }
 
-// call sends a request to random nodes until one decides it, and returns the response's body.
+// callUntilDecided sends a request to random nodes until one decides it, and returns the response's body.
 // Its status must be one of want, if there are any. It returns "" once ctx has ended.
-func (a *administrator) call(ctx context.Context, method, path, body string, want ...int) string {
-	for pause(ctx, a.rest) == nil {
+func (a *administrator) callUntilDecided(ctx context.Context, method, path, body string, want ...int) string {
+	for sleepCtx(ctx, a.callInterval) == nil {
 		status, text := a.send(ctx, method, "/v1/namespaces/"+path, body)
 		if status == 0 || status == http.StatusServiceUnavailable {
 			continue
 		}
 		if len(want) > 0 && !slices.Contains(want, status) || status == http.StatusBadRequest || status >= 500 {
-			a.wrong = append(a.wrong, fmt.Sprintf("%s %s %s: %d %s", method, path, body, status, strings.TrimSpace(text)))
+			a.violations = append(a.violations, fmt.Sprintf("%s %s %s: %d %s", method, path, body, status, strings.TrimSpace(text)))
 		}
 		return text
 	}
@@ -139,8 +139,8 @@ func (a *administrator) send(ctx context.Context, method, path, body string) (in
 		return 0, ""
 	}
 	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set("Onced-Timeout", callTime.String())
-	withToken(req)
+	req.Header.Set("Onced-Timeout", callTimeout.String())
+	setAPIToken(req)
 	res, err := a.nodes.http.Do(req)
 	if err != nil {
 		return 0, ""

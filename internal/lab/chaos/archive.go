@@ -28,9 +28,9 @@ const (
 )
 
 const (
-	archivePrefix = "chaos"
-	restoreTime   = 2 * time.Minute
-	statusRest    = 100 * time.Millisecond // between two polls of the archive's status
+	archivePrefix      = "chaos"
+	restoreTimeout     = 2 * time.Minute
+	statusPollInterval = 100 * time.Millisecond // between two polls of the archive's status
 )
 
 // ArchiveReport has the results of a run with an archive.
@@ -46,11 +46,11 @@ func (a *ArchiveReport) String() string {
 		a.Restores, a.Removed, a.Forgotten, a.Retried)
 }
 
-// archiving is the archive of a run: a real S3 server, which the nodes reach through a proxy.
-type archiving struct {
+// s3Archive is the archive of a run: a real S3 server, which the nodes reach through a proxy.
+type s3Archive struct {
 	server  *locals3.Server
 	proxy   *s3Proxy
-	traces  traces
+	traces  stateHashTraces
 	outages int
 }
 
@@ -70,22 +70,22 @@ func (r *runner) startArchive(ctx context.Context) error {
 		return err
 	}
 	r.closers = append(r.closers, proxy.Close)
-	r.rig.nodes.archive = &archiving{server: server, proxy: proxy}
+	r.rig.nodes.archive = &s3Archive{server: server, proxy: proxy}
 	r.report.Archive = &ArchiveReport{}
 	return nil
 }
 
-// settings returns the flags and the environment with which a node archives.
-func (a *archiving) settings(n *Node) (flags, env []string) {
+// nodeFlagsAndEnv returns the flags and the environment with which a node archives.
+func (a *s3Archive) nodeFlagsAndEnv(n *Node) (flags, env []string) {
 	proxied := locals3.Server{Endpoint: a.proxy.endpoint}
 	flags = []string{"--archive", proxied.URL(archivePrefix), "--archive-keep", archiveKeep.String()}
-	env = append(proxied.Env(), "ONCED_ARCHIVE_BASE_EVERY="+archiveBaseEvery.String(), "CHAOS_HASH_FILE="+traceFile(n))
+	env = append(proxied.Env(), "ONCED_ARCHIVE_BASE_EVERY="+archiveBaseEvery.String(), "CHAOS_HASH_FILE="+hashTracePath(n))
 	return flags, env
 }
 
 // ownStatus returns what a node that archives says about itself.
-func (c *Nodes) ownStatus(ctx context.Context, n *Node) (idem.NodeStatus, error) {
-	s, err := c.status(ctx, n)
+func (ns *Nodes) ownStatus(ctx context.Context, n *Node) (idem.NodeStatus, error) {
+	s, err := ns.status(ctx, n)
 	if err != nil {
 		return idem.NodeStatus{}, err
 	}
@@ -97,21 +97,21 @@ func (c *Nodes) ownStatus(ctx context.Context, n *Node) (idem.NodeStatus, error)
 }
 
 // awaitArchived waits until each node has archived what it has applied by now, and reports no error.
-func (c *Nodes) awaitArchived(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, changeTime)
+func (ns *Nodes) awaitArchived(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, memberChangeTimeout)
 	defer cancel()
 
-	for _, n := range c.All {
-		if n.release != "" {
+	for _, n := range ns.All {
+		if n.releaseBinary != "" {
 			continue
 		}
 
 		var wanted uint64
 		var last idem.ArchiveStatus
 		err := poll(ctx, func() (bool, error) {
-			s, err := c.ownStatus(ctx, n)
+			s, err := ns.ownStatus(ctx, n)
 			if err != nil {
-				return false, pause(ctx, statusRest)
+				return false, sleepCtx(ctx, statusPollInterval)
 			}
 			if last = *s.Archive; wanted == 0 {
 				wanted = s.AppliedIndex
@@ -119,33 +119,33 @@ func (c *Nodes) awaitArchived(ctx context.Context) error {
 			if last.Index >= wanted && last.Error == "" {
 				return true, nil
 			}
-			return false, pause(ctx, statusRest)
+			return false, sleepCtx(ctx, statusPollInterval)
 		})
 		if err != nil {
-			return fmt.Errorf("%s has not archived index %d after %v: %+v", n.ID, wanted, changeTime, last)
+			return fmt.Errorf("%s has not archived index %d after %v: %+v", n.ID, wanted, memberChangeTimeout, last)
 		}
 	}
 	return nil
 }
 
-// promisedIndex returns the highest index that a restore would reach, by the nodes' status. It
+// awaitRestorableIndex returns the highest index that a restore would reach, by the nodes' status. It
 // waits until that is the index of a traced hash.
-func (c *Nodes) promisedIndex(ctx context.Context) (index uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, recoverTime)
+func (ns *Nodes) awaitRestorableIndex(ctx context.Context) (index uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	err = poll(ctx, func() (bool, error) {
-		for _, n := range c.All {
-			if s, err := c.ownStatus(ctx, n); err == nil {
+		for _, n := range ns.All {
+			if s, err := ns.ownStatus(ctx, n); err == nil {
 				index = max(index, s.Archive.Index)
 			}
 		}
-		if err := c.archive.traces.read(c.machines()); err != nil {
+		if err := ns.archive.traces.read(ns.allWithSpare()); err != nil {
 			return false, err
 		}
-		if c.archive.traces.hashes[index] != "" {
+		if ns.archive.traces.hashes[index] != "" {
 			return true, nil
 		}
-		return false, pause(ctx, statusRest)
+		return false, sleepCtx(ctx, statusPollInterval)
 	})
 	if err != nil {
 		return 0, fmt.Errorf("the nodes' status promises a restore up to index %d, and none has applied that: %w", index, err)
@@ -153,8 +153,8 @@ func (c *Nodes) promisedIndex(ctx context.Context) (index uint64, err error) {
 	return index, nil
 }
 
-// restored is the output of onced backup restore.
-type restored struct {
+// restoreOutput is the output of onced backup restore.
+type restoreOutput struct {
 	Index     uint64    `json:"index"`
 	Time      time.Time `json:"time"`
 	StateHash string    `json:"stateHash"`
@@ -168,8 +168,8 @@ type restored struct {
 // at its index, and the index must be at least promised.
 func (r *runner) restore(
 	ctx context.Context, n *Node, dataDir string, promised uint64, flags ...string,
-) (got restored, err error) {
-	ctx, cancel := context.WithTimeout(ctx, restoreTime)
+) (got restoreOutput, err error) {
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 
 	a := r.rig.nodes.archive
@@ -188,18 +188,18 @@ func (r *runner) restore(
 		return got, fmt.Errorf("%s: %w: %s", strings.Join(cmd.Args[1:], " "), err, strings.TrimSpace(stderr.String()))
 	}
 
-	if err := a.traces.read(r.rig.nodes.machines()); err != nil {
+	if err := a.traces.read(r.rig.nodes.allWithSpare()); err != nil {
 		return got, err
 	}
-	if err := a.traces.check(got, promised); err != nil {
+	if err := a.traces.checkRestore(got, promised); err != nil {
 		return got, err
 	}
 	r.report.Archive.Restores++
 	return got, nil
 }
 
-// drill rehearses a restore up to where the nodes say that it would reach, while they run.
-func (r *runner) drill(ctx context.Context) error {
+// rehearseRestore rehearses a restore up to where the nodes say that it would reach, while they run.
+func (r *runner) rehearseRestore(ctx context.Context) error {
 	nodes := r.rig.nodes
 	if nodes.archive == nil {
 		return nil
@@ -207,7 +207,7 @@ func (r *runner) drill(ctx context.Context) error {
 	// Objects are kept for seconds, so a node could remove the base that the restore is reading.
 	nodes.archive.proxy.deleting.Lock()
 	defer nodes.archive.proxy.deleting.Unlock()
-	promised, err := nodes.promisedIndex(ctx)
+	promised, err := nodes.awaitRestorableIndex(ctx)
 	if err != nil {
 		return err
 	}
@@ -216,29 +216,29 @@ func (r *runner) drill(ctx context.Context) error {
 	return err
 }
 
-// traces has the state hash after each entry, as the nodes wrote it down when they applied the
+// stateHashTraces has the state hash after each entry, as the nodes wrote it down when they applied the
 // entry. It does not pass through the archive.
-type traces struct {
+type stateHashTraces struct {
 	hashes  map[uint64]string
 	offsets map[string]int64 // by file: how much was read
 }
 
-func traceFile(n *Node) string { return strings.TrimSuffix(n.Log, ".log") + ".hashes" }
+func hashTracePath(n *Node) string { return strings.TrimSuffix(n.Log, ".log") + ".hashes" }
 
 // read takes the lines that are new since the last call.
-func (t *traces) read(nodes []*Node) error {
+func (t *stateHashTraces) read(nodes []*Node) error {
 	if t.hashes == nil {
 		t.hashes, t.offsets = map[uint64]string{}, map[string]int64{}
 	}
 	for _, n := range nodes {
-		if err := t.readFile(traceFile(n)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := t.readFile(hashTracePath(n)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *traces) readFile(path string) error {
+func (t *stateHashTraces) readFile(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -271,8 +271,8 @@ func (t *traces) readFile(path string) error {
 	}
 }
 
-// check compares a restored state with the trace.
-func (t *traces) check(got restored, promised uint64) error {
+// checkRestore compares a restored state with the trace.
+func (t *stateHashTraces) checkRestore(got restoreOutput, promised uint64) error {
 	switch had := t.hashes[got.Index]; {
 	case got.Index < promised:
 		return fmt.Errorf("a restore ends at index %d, and the status had promised %d", got.Index, promised)

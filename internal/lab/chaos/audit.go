@@ -13,19 +13,19 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// auditClient is the client number of the auditor in the history.
-const auditClient = 1_000_000
+// auditClientID is the client number of the auditor in the history.
+const auditClientID = 1_000_000
 
-// audit asks every node for every acknowledged outcome, as a duplicate would, in
+// auditOutcomes asks every node for every acknowledged outcome, as a duplicate would, in
 // the namespaces that keep outcomes through the run. It adds the answers to the
 // history, and the checks compare them. newest limits it to the outcomes that were
 // acknowledged last; 0: all. It returns how many it asked for, and an error if a
 // node did not answer in time.
-func audit(ctx context.Context, c *Caller, nodes []*Node, rng *rand.Rand, newest int) (int, error) {
+func auditOutcomes(ctx context.Context, c *Caller, nodes []*Node, rng *rand.Rand, newest int) (int, error) {
 	requests := map[string]string{}
 	var keys []string
 	for _, o := range c.history.Ops() {
-		if policyOf(o.NS).TTL < longKept {
+		if policyOf(o.NS).TTL < longTTLMs {
 			continue
 		}
 		if o.Kind == Reserve && requests[o.Key] == "" {
@@ -47,11 +47,11 @@ func audit(ctx context.Context, c *Caller, nodes []*Node, rng *rand.Rand, newest
 	for _, key := range keys {
 		attempts := make([]string, len(nodes))
 		for i := range attempts {
-			attempts[i] = newAttempt(rng)
+			attempts[i] = newAttemptID(rng)
 		}
 		group.Go(func() error {
 			for i, n := range nodes {
-				if err := auditOne(ctx, c, n, key, requests[key], attempts[i]); err != nil {
+				if err := auditKeyAtNode(ctx, c, n, key, requests[key], attempts[i]); err != nil {
 					return err
 				}
 			}
@@ -61,33 +61,35 @@ func audit(ctx context.Context, c *Caller, nodes []*Node, rng *rand.Rand, newest
 	return len(keys), group.Wait()
 }
 
-func auditOne(ctx context.Context, c *Caller, n *Node, key, request, attempt string) error {
+func auditKeyAtNode(ctx context.Context, c *Caller, n *Node, key, request, attempt string) error {
 	for tries := 0; ; tries++ {
-		o := &Op{Client: auditClient, NS: "orders", Key: key, Kind: Reserve, Request: request, AttemptID: attempt}
+		o := &Op{Client: auditClientID, NS: "orders", Key: key, Kind: Reserve, Request: request, AttemptID: attempt}
 		err := c.Do(ctx, n, o)
 		switch {
-		case err == nil && o.Fate == Known:
+		case err == nil && o.Fate == FateKnown:
 			return nil
 		case tries == 20:
 			return fmt.Errorf("%s did not answer for %s: %w", n.ID, key, errors.Join(err, errors.New(o.Cause)))
 		}
-		if err := pause(ctx, 100*time.Millisecond); err != nil {
+		if err := sleepCtx(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}
 }
 
-// hashes records which state hash each node had at which index.
-type hashes struct {
-	hashesMu sync.Mutex // guards both
-	byIndex  map[uint64]map[string]string
-	differ   []string
+// stateHashChecker records which state hash each node had at which index.
+type stateHashChecker struct {
+	hashesMu   sync.Mutex // guards both
+	byIndex    map[uint64]map[string]string
+	mismatches []string
 }
 
-func newHashes() *hashes { return &hashes{byIndex: map[uint64]map[string]string{}} }
+func newStateHashChecker() *stateHashChecker {
+	return &stateHashChecker{byIndex: map[uint64]map[string]string{}}
+}
 
-// look asks every node for its state hash.
-func (h *hashes) look(ctx context.Context, c *Nodes) {
+// collect asks every node for its state hash.
+func (h *stateHashChecker) collect(ctx context.Context, c *Nodes) {
 	for _, n := range c.All {
 		if !n.running() {
 			continue
@@ -104,7 +106,7 @@ func (h *hashes) look(ctx context.Context, c *Nodes) {
 	}
 }
 
-func (h *hashes) add(node string, index uint64, hash string) {
+func (h *stateHashChecker) add(node string, index uint64, hash string) {
 	h.hashesMu.Lock()
 	defer h.hashesMu.Unlock()
 	at := h.byIndex[index]
@@ -113,17 +115,17 @@ func (h *hashes) add(node string, index uint64, hash string) {
 		h.byIndex[index] = at
 	}
 	for other, its := range at {
-		if its != hash && len(h.differ) < 10 {
-			h.differ = append(h.differ, fmt.Sprintf("at index %d the state of %s is %s, that of %s is %s",
+		if its != hash && len(h.mismatches) < 10 {
+			h.mismatches = append(h.mismatches, fmt.Sprintf("at index %d the state of %s is %s, that of %s is %s",
 				index, node, hash, other, its))
 		}
 	}
 	at[node] = hash
 }
 
-// compared returns the number of indexes at which at least two nodes were seen, and
+// results returns the number of indexes at which at least two nodes were seen, and
 // the differences.
-func (h *hashes) compared() (n int, differ []string) {
+func (h *stateHashChecker) results() (n int, differ []string) {
 	h.hashesMu.Lock()
 	defer h.hashesMu.Unlock()
 	for at := range maps.Values(h.byIndex) {
@@ -131,23 +133,23 @@ func (h *hashes) compared() (n int, differ []string) {
 			n++
 		}
 	}
-	return n, h.differ
+	return n, h.mismatches
 }
 
 // watch calls collect again and again until ctx ends.
-func (h *hashes) watch(ctx context.Context, c *Nodes, every time.Duration) {
+func (h *stateHashChecker) watch(ctx context.Context, c *Nodes, every time.Duration) {
 	for ctx.Err() == nil {
-		h.look(ctx, c)
-		_ = pause(ctx, every)
+		h.collect(ctx, c)
+		_ = sleepCtx(ctx, every)
 	}
 }
 
-// converge waits until all nodes were seen at the same index.
-func (h *hashes) converge(ctx context.Context, c *Nodes) error {
+// awaitSameIndex waits until all nodes were seen at the same index.
+func (h *stateHashChecker) awaitSameIndex(ctx context.Context, c *Nodes) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	err := poll(ctx, func() (bool, error) {
-		h.look(ctx, c)
+		h.collect(ctx, c)
 		h.hashesMu.Lock()
 		defer h.hashesMu.Unlock()
 		newest := uint64(0)

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// writerOf has a write for each second: '.' succeeded, 'x' failed, and ' ' was not made.
-func writerOf(seconds string) *writer {
-	w := &writer{}
+// writerFromPattern has a write for each second: '.' succeeded, 'x' failed, and ' ' was not made.
+func writerFromPattern(seconds string) *availabilityWriter {
+	w := &availabilityWriter{}
 	for i, mark := range seconds {
-		x := write{began: time.Duration(i) * time.Second, ended: time.Duration(i+1) * time.Second}
+		x := timedWrite{began: time.Duration(i) * time.Second, ended: time.Duration(i+1) * time.Second}
 		if mark == 'x' {
 			x.err = errors.New("503")
 		}
@@ -30,21 +30,21 @@ func TestTheJudgeOfAvailability(t *testing.T) {
 		wrong         string
 	}{
 		{"all is well", "..............................", 0, time.Second, ""},
-		{"a fail-over", "xxxxx.........................", resumeWithin, 6 * time.Second, ""},
+		{"a fail-over", "xxxxx.........................", writesResumeWithin, 6 * time.Second, ""},
 		{"a follower is unhealthy, and a write fails", ".....x........................", 0, 2 * time.Second, "1 of 30 writes failed"},
-		{"writes resume too late", "xxxxxxxxxxxxxxxxxxxxxx........", resumeWithin, 23 * time.Second, "2 of 10 writes failed"},
-		{"a write fails again", "xxx.......................x...", resumeWithin, 4 * time.Second, "1 of 10 writes failed"},
-		{"a call hangs", "...............               ", resumeWithin, 15 * time.Second, "no write succeeded for 15.0 s"},
+		{"writes resume too late", "xxxxxxxxxxxxxxxxxxxxxx........", writesResumeWithin, 23 * time.Second, "2 of 10 writes failed"},
+		{"a write fails again", "xxx.......................x...", writesResumeWithin, 4 * time.Second, "1 of 10 writes failed"},
+		{"a call hangs", "...............               ", writesResumeWithin, 15 * time.Second, "no write succeeded for 15.0 s"},
 	} {
-		gap, wrong := judgeWrites(writerOf(c.seconds), 0, 30*time.Second, c.grace)
+		gap, wrong := checkWrites(writerFromPattern(c.seconds), 0, 30*time.Second, c.grace)
 		if gap != c.gap || !strings.HasPrefix(wrong, c.wrong) || (wrong == "") != (c.wrong == "") {
 			t.Errorf("%s: longest gap = %v, failure = %q; want %v, %q", c.name, gap, wrong, c.gap, c.wrong)
 		}
 	}
-	if at, fast := firstFastWrites(writerOf("...x.....").writes, time.Second); !fast || at != 4*time.Second {
+	if at, fast := firstFastWrites(writerFromPattern("...x.....").writes, time.Second); !fast || at != 4*time.Second {
 		t.Errorf("five fast writes after a failed one: begin at %v, found = %t; want 4s, true", at, fast)
 	}
-	if _, fast := firstFastWrites(writerOf(".........").writes, time.Second/2); fast {
+	if _, fast := firstFastWrites(writerFromPattern(".........").writes, time.Second/2); fast {
 		t.Error("slow writes count as fast")
 	}
 }

@@ -14,42 +14,42 @@ import (
 	"time"
 )
 
-// lab is a cluster that a test controls.
-type lab struct {
-	*rig
+// testCluster is a cluster that a test controls.
+type testCluster struct {
+	*faultEnv
 	t      *testing.T
 	caller *Caller
-	load   *load
+	load   *loadGenerator
 }
 
-// newLab starts n nodes. If mkfs is not nil, each has a disk of its own.
-func newLab(t *testing.T, n int, mkfs []string) *lab {
+// startTestCluster starts n nodes. If mkfs is not nil, each has a disk of its own.
+func startTestCluster(t *testing.T, n int, mkfs []string) *testCluster {
 	t.Helper()
-	binary := onced(t)
+	binary := buildOnced(t)
 	dir := t.TempDir()
 	h, err := NewHistory("")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	all, err := loopback(n+1, dir)
+	all, err := newLoopbackNodes(n+1, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := certify(binary, filepath.Join(dir, "cluster"), all); err != nil {
+	if err := issueCertificates(binary, filepath.Join(dir, "cluster"), all); err != nil {
 		t.Fatal(err)
 	}
-	fabric, err := newProxies(all)
+	network, err := newProxyNetwork(all)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { fabric.Close() })
+	t.Cleanup(func() { network.Close() })
 
 	for _, node := range all[:n] {
 		if mkfs == nil {
 			continue
 		}
-		d, err := newDisk(filepath.Join(dir, node.ID+".img"), node.Dir, mkfs...)
+		d, err := newLoopDisk(filepath.Join(dir, node.ID+".img"), node.Dir, mkfs...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -70,19 +70,19 @@ func newLab(t *testing.T, n int, mkfs []string) *lab {
 		t.Fatal(err)
 	}
 
-	c := NewCaller(h, callTime)
-	all[0].trustedBy(c.http)
+	c := NewCaller(h, callTimeout)
+	all[0].addRootCATo(c.http)
 	t.Cleanup(c.Close)
-	return &lab{
-		t: t, caller: c, rig: &rig{nodes: nodes, fabric: fabric, history: h, dir: dir},
-		load: &load{caller: c, nodes: nodes, seed: 1},
+	return &testCluster{
+		t: t, caller: c, faultEnv: &faultEnv{nodes: nodes, network: network, history: h, dir: dir},
+		load: &loadGenerator{caller: c, nodes: nodes, seed: 1},
 	}
 }
 
-// writing makes clients reserve and commit new keys with large responses, until the
+// withWriteLoad makes clients reserve and commit new keys with large responses, until the
 // given function returns.
-func (l *lab) writing(until func()) {
-	ctx, cancel := context.WithCancel(l.t.Context())
+func (tc *testCluster) withWriteLoad(until func()) {
+	ctx, cancel := context.WithCancel(tc.t.Context())
 	var all sync.WaitGroup
 	for i := range 8 {
 		rng := rand.New(rand.NewPCG(2, uint64(i)))
@@ -90,11 +90,11 @@ func (l *lab) writing(until func()) {
 		go func() {
 			defer all.Done()
 			for ctx.Err() == nil {
-				r := &Op{Client: i, NS: "orders", Key: newKey(rng, 1, true), Kind: Reserve, Request: "a|", AttemptID: newAttempt(rng)}
-				if l.load.call(ctx, rng, r) != nil || !r.grants() {
+				r := &Op{Client: i, NS: "orders", Key: newKey(rng, 1, true), Kind: Reserve, Request: "a|", AttemptID: newAttemptID(rng)}
+				if tc.load.call(ctx, rng, r) != nil || !r.wasGranted() {
 					continue
 				}
-				_ = l.load.call(ctx, rng, &Op{
+				_ = tc.load.call(ctx, rng, &Op{
 					Client: i, NS: "orders", Key: r.Key, Kind: Commit, Token: r.Answer.Token, Verdict: "committed",
 					Response: strconv.Quote(strings.Repeat(r.Key, 500)),
 				})
@@ -106,41 +106,41 @@ func (l *lab) writing(until func()) {
 	all.Wait()
 }
 
-// kept asks every node for every acknowledged outcome, and checks all calls.
-func (l *lab) kept() {
-	l.t.Helper()
-	n, err := audit(l.t.Context(), l.caller, l.nodes.All, rand.New(rand.NewPCG(1, 1)), 0)
+// assertNoOutcomeLost asks every node for every acknowledged outcome, and checks all calls.
+func (tc *testCluster) assertNoOutcomeLost() {
+	tc.t.Helper()
+	n, err := auditOutcomes(tc.t.Context(), tc.caller, tc.nodes.All, rand.New(rand.NewPCG(1, 1)), 0)
 	if err != nil {
-		l.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	if n == 0 {
-		l.t.Fatal("nothing was acknowledged")
+		tc.t.Fatal("nothing was acknowledged")
 	}
 	f := &Findings{Linearizable: true}
-	parts := partition(l.history.Ops())
-	f.checkLinear(l.t.Context(), parts, Limits{})
+	parts := groupOpsByKey(tc.history.Ops())
+	f.checkLinearizable(tc.t.Context(), parts, Limits{})
 	f.checkReplays(parts)
 	for _, r := range f.Reasons {
-		l.t.Errorf("the history breaks the contract: %s", r)
+		tc.t.Errorf("the history breaks the contract: %s", r)
 	}
-	l.t.Logf("%d outcomes replayed by each of %d nodes, %d calls explained", n, len(l.nodes.All), len(l.history.Ops()))
+	tc.t.Logf("%d outcomes replayed by each of %d nodes, %d calls explained", n, len(tc.nodes.All), len(tc.history.Ops()))
 }
 
-// moreAcks waits until n more writes were acknowledged.
-func (l *lab) moreAcks(n int) {
-	l.t.Helper()
+// awaitMoreAcks waits until n more writes were acknowledged.
+func (tc *testCluster) awaitMoreAcks(n int) {
+	tc.t.Helper()
 	acks := func() int {
-		l.history.opsMu.Lock()
-		defer l.history.opsMu.Unlock()
-		return len(l.history.acks)
+		tc.history.opsMu.Lock()
+		defer tc.history.opsMu.Unlock()
+		return len(tc.history.acks)
 	}
 	before := acks()
-	soon(l.t, "writes are acknowledged", func() bool { return acks() >= before+n })
+	waitUntil(tc.t, "writes are acknowledged", func() bool { return acks() >= before+n })
 }
 
-// size returns the size of a node's log.
-func (n *Node) size() (bytes int64) {
-	files, _ := filepath.Glob(filepath.Join(n.data(), "log", "*"))
+// logSize returns the size of a node's log.
+func (n *Node) logSize() (bytes int64) {
+	files, _ := filepath.Glob(filepath.Join(n.dataDir(), "log", "*"))
 	for _, path := range files {
 		if info, err := os.Stat(path); err == nil {
 			bytes += info.Size()
@@ -154,27 +154,27 @@ func (n *Node) size() (bytes int64) {
 func TestB24_LyingSyncOfAMinority(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "mkfs.ext4", "losetup", "xfs_io", "strace")
-	l := newLab(t, 3, []string{})
-	l.writing(func() {
+	tc := startTestCluster(t, 3, []string{})
+	tc.withWriteLoad(func() {
 		for range 2 {
-			hurt, err := syncLies(t.Context(), l.rig, rand.New(rand.NewPCG(5, 5)))
+			fault, err := injectSkippedSyncs(t.Context(), tc.faultEnv, rand.New(rand.NewPCG(5, 5)))
 			if err != nil {
 				t.Error(err)
 				return
 			}
-			l.moreAcks(100)
-			proof, err := hurt.heal(t.Context())
+			tc.awaitMoreAcks(100)
+			proof, err := fault.heal(t.Context())
 			if err != nil || proof == "" {
 				t.Errorf("ending the fault synclies: proof = %q, error = %v; want a proof of its effect", proof, err)
 				return
 			}
-			t.Log(hurt.target, proof)
-			if err := l.nodes.awaitReady(t.Context(), recoverTime, l.nodes.All...); err != nil {
+			t.Log(fault.target, proof)
+			if err := tc.nodes.awaitReady(t.Context(), recoveryTimeout, tc.nodes.All...); err != nil {
 				t.Error(err)
 			}
 		}
 	})
-	l.kept()
+	tc.assertNoOutcomeLost()
 }
 
 // TestB31_NoRoomToGrow: a log that cannot grow waits, and continues when there is free space.
@@ -182,11 +182,11 @@ func TestB24_LyingSyncOfAMinority(t *testing.T) {
 func TestB31_NoRoomToGrow(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "prlimit")
-	l := newLab(t, 1, nil)
-	n := l.nodes.All[0]
+	tc := startTestCluster(t, 1, nil)
+	n := tc.nodes.All[0]
 
 	limit := func(bytes string) {
-		if err := command("prlimit", "--pid", strconv.Itoa(n.process().Pid()), "--fsize="+bytes+":"); err != nil {
+		if err := runProgram("prlimit", "--pid", strconv.Itoa(n.process().Pid()), "--fsize="+bytes+":"); err != nil {
 			t.Error(err)
 		}
 	}
@@ -195,12 +195,12 @@ func TestB31_NoRoomToGrow(t *testing.T) {
 		return strings.Count(string(log), "file too large")
 	}
 
-	l.writing(func() {
-		l.moreAcks(40)
+	tc.withWriteLoad(func() {
+		tc.awaitMoreAcks(40)
 		limit("65536")
-		soon(t, "the node logs why it cannot write", func() bool { return complaints() > 0 })
+		waitUntil(t, "the node logs why it cannot write", func() bool { return complaints() > 0 })
 		limit("unlimited")
-		l.moreAcks(40)
+		tc.awaitMoreAcks(40)
 		limit("65536")
 		if _, ended := n.process().Wait(30 * time.Second); !ended {
 			t.Error("the node goes on with a log that cannot grow")
@@ -213,17 +213,17 @@ func TestB31_NoRoomToGrow(t *testing.T) {
 		t.Fatal(err)
 	}
 	if code := n.process().Cmd.ProcessState.ExitCode(); code != 71 {
-		t.Errorf("a node whose log cannot grow: exit code = %d, want 71: %s", code, n.lastWords())
+		t.Errorf("a node whose log cannot grow: exit code = %d, want 71: %s", code, n.lastLogMessage())
 	}
 	if strings.Contains(string(log), "goroutine ") {
 		t.Error("a node whose log cannot grow ended with a stack trace")
 	}
-	t.Log(n.lastWords())
+	t.Log(n.lastLogMessage())
 
-	if err := l.nodes.startAll(t.Context()); err != nil {
+	if err := tc.nodes.startAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	l.kept()
+	tc.assertNoOutcomeLost()
 }
 
 // TestB23_B32_PowerCutAsTheFileGrows: a single node loses power just after its log
@@ -233,24 +233,24 @@ func TestB23_B32_PowerCutAsTheFileGrows(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			needRoot(t, "mkfs.ext4", "losetup", "xfs_io")
-			l := newLab(t, 1, mkfs)
-			n := l.nodes.All[0]
-			l.writing(func() {
+			tc := startTestCluster(t, 1, mkfs)
+			n := tc.nodes.All[0]
+			tc.withWriteLoad(func() {
 				for range 3 {
-					l.moreAcks(40)
-					before := n.size()
-					soon(t, "the log grows", func() bool { return n.size() > before })
-					if _, err := l.cutPower(l.nodes.All); err != nil {
+					tc.awaitMoreAcks(40)
+					before := n.logSize()
+					waitUntil(t, "the log grows", func() bool { return n.logSize() > before })
+					if _, err := tc.cutPower(tc.nodes.All); err != nil {
 						t.Error(err)
 						return
 					}
-					if err := l.nodes.startAll(t.Context()); err != nil {
+					if err := tc.nodes.startAll(t.Context()); err != nil {
 						t.Error(err)
 						return
 					}
 				}
 			})
-			l.kept()
+			tc.assertNoOutcomeLost()
 		})
 	}
 }

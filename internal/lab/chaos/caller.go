@@ -22,7 +22,7 @@ import (
 // errNotSent means that a call reached no node: nobody listened.
 var errNotSent = errors.New("the node does not listen")
 
-var usualDialer = &net.Dialer{Timeout: time.Second}
+var defaultDialer = &net.Dialer{Timeout: time.Second}
 
 // Caller makes single calls, each to one node and exactly once, and records the
 // results. It never retries, because the history must have the answer to each try.
@@ -36,7 +36,7 @@ type Caller struct {
 func NewCaller(h *History, timeout time.Duration) *Caller {
 	return &Caller{history: h, timeout: timeout, http: &http.Client{
 		Transport: &http.Transport{
-			DialContext:         usualDialer.DialContext,
+			DialContext:         defaultDialer.DialContext,
 			MaxIdleConnsPerHost: 64, IdleConnTimeout: 10 * time.Second,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -56,7 +56,7 @@ func (c *Caller) Do(ctx context.Context, node *Node, o *Op) error {
 		method, path = http.MethodGet, path+"records/"+o.Key
 	} else {
 		path += o.Kind
-		text = toJSON(o.members())
+		text = toJSON(o.requestBody())
 	}
 	o.Call = c.history.now()
 	status, header, body, err := c.send(ctx, node, method, path, text, time.Duration(o.Wait)*time.Millisecond)
@@ -65,7 +65,7 @@ func (c *Caller) Do(ctx context.Context, node *Node, o *Op) error {
 		return err
 	}
 	o.Leader = header.Get("Onced-Leader")
-	o.take(status, header, body, err)
+	o.setResult(status, header, body, err)
 	c.record(o)
 	return nil
 }
@@ -78,7 +78,7 @@ func (c *Caller) Batch(ctx context.Context, node *Node, query string, ops []*Op)
 	began := c.history.now()
 	for i, o := range ops {
 		o.Node, o.Batch, o.Call = node.ID, number, began
-		items[i] = o.members()
+		items[i] = o.requestBody()
 		items[i]["op"] = o.Kind
 	}
 
@@ -100,13 +100,13 @@ func (c *Caller) Batch(ctx context.Context, node *Node, query string, ops []*Op)
 		o.Return, o.Leader = ended, header.Get("Onced-Leader")
 		switch {
 		case status == http.StatusBadRequest && bytes.Contains(body, []byte("joined")):
-			o.Fate, o.Cause = Nothing, "this version has no joined batches"
+			o.Fate, o.Cause = FateNotApplied, "this version has no joined batches"
 		case err != nil || status != http.StatusOK:
-			o.take(status, header, body, err)
+			o.setResult(status, header, body, err)
 		case answer.Results[i].Status == http.StatusTemporaryRedirect:
-			o.Fate, o.Cause = Nothing, "handed back"
+			o.Fate, o.Cause = FateNotApplied, "handed back"
 		default:
-			o.take(answer.Results[i].Status, header, answer.Results[i].Body, nil)
+			o.setResult(answer.Results[i].Status, header, answer.Results[i].Body, nil)
 		}
 		c.record(o)
 	}
@@ -115,19 +115,19 @@ func (c *Caller) Batch(ctx context.Context, node *Node, query string, ops []*Op)
 
 // record adds o to the history. It skips failed reads, which say nothing.
 func (c *Caller) record(o *Op) {
-	if o.Kind == Get && o.Fate != Known {
+	if o.Kind == Get && o.Fate != FateKnown {
 		return
 	}
 	c.history.add(o)
 }
 
-// members returns the body of o.
-func (o *Op) members() map[string]any {
+// requestBody returns the body of o.
+func (o *Op) requestBody() map[string]any {
 	m := map[string]any{}
 	if o.Fingerprint == "" {
 		m["key"] = o.Key
 	} else {
-		m["fingerprint"] = printOf(o.Fingerprint)
+		m["fingerprint"] = tradeFingerprint(o.Fingerprint)
 	}
 
 	put := func(name, value string) {
@@ -137,7 +137,7 @@ func (o *Op) members() map[string]any {
 	}
 	duration := func(name string, ms int64) {
 		if ms != 0 {
-			m[name] = millis(ms)
+			m[name] = formatMillis(ms)
 		}
 	}
 
@@ -216,7 +216,7 @@ func (c *Caller) send(
 		req.Header.Set("Content-Type", "application/json")
 		req.ContentLength = int64(len(text))
 	}
-	withToken(req)
+	setAPIToken(req)
 
 	res, err := c.http.Do(req)
 	if err != nil {
@@ -233,10 +233,10 @@ func (c *Caller) send(
 	return res.StatusCode, res.Header, bytes.Clone(b), nil
 }
 
-// take records the result in o.
-func (o *Op) take(status int, header http.Header, body []byte, err error) {
+// setResult records the result in o.
+func (o *Op) setResult(status int, header http.Header, body []byte, err error) {
 	if err != nil {
-		o.Fate, o.Cause = Unknown, err.Error()
+		o.Fate, o.Cause = FateUnknown, err.Error()
 		return
 	}
 
@@ -245,39 +245,39 @@ func (o *Op) take(status int, header http.Header, body []byte, err error) {
 	switch {
 	case status >= 400:
 		if json.Unmarshal(body, &p) != nil || p.Code == "" {
-			o.Fate, o.Cause = Unknown, "answered "+strconv.Itoa(status)+" "+string(body)
+			o.Fate, o.Cause = FateUnknown, "answered "+strconv.Itoa(status)+" "+string(body)
 			return
 		}
 		a.Says = strings.TrimPrefix(strings.TrimPrefix(string(p.Code), "idempotency_"), "key_")
 		if p.Applied == idem.AppliedNo || p.Applied == idem.AppliedUnknown {
-			o.Fate, o.Cause = Unknown, string(p.Code)+": "+p.Detail
+			o.Fate, o.Cause = FateUnknown, string(p.Code)+": "+p.Detail
 			if p.Applied == idem.AppliedNo {
-				o.Fate = Nothing
+				o.Fate = FateNotApplied
 			}
 			return
 		}
 		a.Verdict = p.Verdict
-		a.Record = see(p.Record, nil)
+		a.Record = summarizeRecord(p.Record, nil)
 		a.noteUnreadable(p.Record)
 	case o.Kind == Get:
 		r := new(idem.Record)
 		if err := json.Unmarshal(body, r); err != nil {
-			o.Fate, o.Cause = Unknown, err.Error()
+			o.Fate, o.Cause = FateUnknown, err.Error()
 			return
 		}
-		a.Says, a.Record = "ok", see(r, body)
+		a.Says, a.Record = "ok", summarizeRecord(r, body)
 		a.noteUnreadable(r)
 	default:
-		if err := a.read(body); err != nil {
-			o.Fate, o.Cause = Unknown, err.Error()
+		if err := a.parseBody(body); err != nil {
+			o.Fate, o.Cause = FateUnknown, err.Error()
 			return
 		}
 	}
 
 	a.Index, _ = strconv.ParseUint(header.Get("Onced-Index"), 10, 64)
-	a.Time = parseTime(header.Get("Onced-Time"))
+	a.Time = parseUnixMillis(header.Get("Onced-Time"))
 	a.Local = a.Says == "replayed" || a.Says == "duplicate"
-	o.Fate, o.Answer = Known, a
+	o.Fate, o.Answer = FateKnown, a
 	if o.Fingerprint != "" {
 		if o.Key = p.Key; a.Record != nil && a.Record.Key != "" {
 			o.Key = a.Record.Key
@@ -288,8 +288,8 @@ func (o *Op) take(status int, header http.Header, body []byte, err error) {
 	}
 }
 
-// read parses the answer to a call on a key.
-func (a *Answer) read(body []byte) error {
+// parseBody parses the answer to a call on a key.
+func (a *Answer) parseBody(body []byte) error {
 	var raw struct {
 		idem.Answer
 		Record jsontext.Value `json:"record"`
@@ -311,36 +311,36 @@ func (a *Answer) read(body []byte) error {
 	if err := json.Unmarshal(raw.Record, r); err != nil {
 		return err
 	}
-	a.Record = see(r, raw.Record)
+	a.Record = summarizeRecord(r, raw.Record)
 	a.noteUnreadable(r)
 	if a.Says == "reserved" { // holders read these beside the record
-		a.Record.EffectID, a.Record.Until, a.Record.Redrives = raw.EffectID, parseTime(raw.RedriveUntil), raw.Redrives
+		a.Record.EffectID, a.Record.Until, a.Record.Redrives = raw.EffectID, parseUnixMillis(raw.RedriveUntil), raw.Redrives
 	}
 	return nil
 }
 
-// see returns what the checks need of a record. text is the record as it was sent,
+// summarizeRecord returns what the checks need of a record. text is the record as it was sent,
 // or nil if only a part of it was.
-func see(r *idem.Record, text []byte) *Seen {
+func summarizeRecord(r *idem.Record, text []byte) *Seen {
 	if r == nil {
 		return nil
 	}
 	s := &Seen{
 		Key: r.Key, Status: r.Status, Attempt: r.Attempt, Version: r.Version,
-		Created: parseTime(r.CreatedAt), Lease: parseTime(r.LeaseExpiresAt), Settled: parseTime(r.SettledAt),
-		Expires: parseTime(r.ExpiresAt), Retained: parseTime(r.RetainedUntil),
+		Created: parseUnixMillis(r.CreatedAt), Lease: parseUnixMillis(r.LeaseExpiresAt), Settled: parseUnixMillis(r.SettledAt),
+		Expires: parseUnixMillis(r.ExpiresAt), Retained: parseUnixMillis(r.RetainedUntil),
 		ErrorCode: r.ErrorCode, Response: string(r.Response), Token: r.Token, AttemptID: r.AttemptID,
-		EffectID: r.EffectID, Until: parseTime(r.RedriveUntil), Redrives: r.Redrives,
+		EffectID: r.EffectID, Until: parseUnixMillis(r.RedriveUntil), Redrives: r.Redrives,
 	}
 	if text != nil && s.settled() {
-		s.Text = invariant(text)
+		s.Text = stripVaryingFields(text)
 	}
 	return s
 }
 
-// invariant returns a settled record without the members that may differ between
+// stripVaryingFields returns a settled record without the members that may differ between
 // two replays: replay counts, and what only the holder sees.
-func invariant(text []byte) string {
+func stripVaryingFields(text []byte) string {
 	var members map[string]jsontext.Value
 	if json.Unmarshal(text, &members) != nil {
 		return string(text)
@@ -355,8 +355,8 @@ func invariant(text []byte) string {
 	return string(b)
 }
 
-// parseTime converts a time of the API to milliseconds; 0: none.
-func parseTime(s string) int64 {
+// parseUnixMillis converts a time of the API to milliseconds; 0: none.
+func parseUnixMillis(s string) int64 {
 	t, err := time.Parse(time.RFC3339Nano, s)
 	if err != nil {
 		return 0
@@ -373,4 +373,4 @@ func tokenHash() string {
 	return hex.EncodeToString(sum[:])
 }
 
-func withToken(r *http.Request) { r.Header.Set("Authorization", "Bearer "+clusterToken) }
+func setAPIToken(r *http.Request) { r.Header.Set("Authorization", "Bearer "+clusterToken) }

@@ -24,11 +24,11 @@ type Findings struct {
 	Unexplained [][]*Op
 }
 
-// longKept is the ttl, in milliseconds, from which on no outcome expires within a
+// longTTLMs is the ttl, in milliseconds, from which on no outcome expires within a
 // run.
-const longKept = 3600_000
+const longTTLMs = 3600_000
 
-func (f *Findings) wrong(count *int, format string, args ...any) {
+func (f *Findings) addViolation(count *int, format string, args ...any) {
 	if count != nil {
 		*count++
 	}
@@ -48,27 +48,27 @@ func (f *Findings) wrong(count *int, format string, args ...any) {
 // ends within the limits, or soon after ctx.
 func Check(ctx context.Context, ops []*Op, fills []Fill, l Limits) *Findings {
 	f := &Findings{Operations: len(ops), Linearizable: true}
-	parts := partition(spread(ops))
+	parts := groupOpsByKey(expandUnknownFingerprintCalls(ops))
 	f.Keys = len(parts)
-	f.checkLinear(ctx, parts, l)
-	f.checkPrints(ops)
-	f.checkOrder(ops)
-	f.checkLog(ops)
+	f.checkLinearizable(ctx, parts, l)
+	f.checkFingerprints(ops)
+	f.checkRealTimeOrder(ops)
+	f.checkTimeAndTokensRise(ops)
 	f.checkReplays(parts)
-	f.checkGrants(parts)
+	f.checkDoubleGrants(parts)
 	f.checkLeases(parts)
-	f.checkSpent(parts)
-	f.checkEffects(ops)
+	f.checkSpentAttempts(parts)
+	f.checkEffectIDsUnique(ops)
 	f.checkFills(parts, fills)
 	return f
 }
 
-// checkOrder compares the order of the log, over all keys, with real time: a call
+// checkRealTimeOrder compares the order of the log, over all keys, with real time: a call
 // that began after another one was answered must come later in the log.
-func (f *Findings) checkOrder(ops []*Op) {
+func (f *Findings) checkRealTimeOrder(ops []*Op) {
 	var began []*Op
 	for _, o := range ops {
-		if o.Fate == Known && o.Answer.Index > 0 && !o.Answer.Local {
+		if o.Fate == FateKnown && o.Answer.Index > 0 && !o.Answer.Local {
 			began = append(began, o)
 		}
 	}
@@ -86,18 +86,18 @@ func (f *Findings) checkOrder(ops []*Op) {
 		// A read may have the index of the last entry, but not a later one.
 		if last != nil && (o.Answer.Index < last.Answer.Index || o.Kind != Get && o.Answer.Index == last.Answer.Index) {
 			f.Linearizable = false
-			f.wrong(nil, "call %d on %s/%s was decided at index %d, but call %d on %s/%s, which had ended before, at index %d",
+			f.addViolation(nil, "call %d on %s/%s was decided at index %d, but call %d on %s/%s, which had ended before, at index %d",
 				o.ID, o.NS, o.Key, o.Answer.Index, last.ID, last.NS, last.Key, last.Answer.Index)
 		}
 	}
 }
 
-// checkLog checks what all keys share: along the log, log time never falls and
+// checkTimeAndTokensRise checks what all keys share: along the log, log time never falls and
 // tokens rise.
-func (f *Findings) checkLog(ops []*Op) {
+func (f *Findings) checkTimeAndTokensRise(ops []*Op) {
 	var log []*Op
 	for _, o := range ops {
-		if o.Fate == Known && o.Answer.Index > 0 && o.Kind != Get && !o.Answer.Local {
+		if o.Fate == FateKnown && o.Answer.Index > 0 && o.Kind != Get && !o.Answer.Local {
 			log = append(log, o)
 		}
 	}
@@ -110,7 +110,7 @@ func (f *Findings) checkLog(ops []*Op) {
 			before := log[i-1]
 			if o.Answer.Time < before.Answer.Time {
 				f.Linearizable = false
-				f.wrong(nil, "time fell along the log: %d at index %d, %d at index %d",
+				f.addViolation(nil, "time fell along the log: %d at index %d, %d at index %d",
 					before.Answer.Time, before.Answer.Index, o.Answer.Time, o.Answer.Index)
 			}
 			if o.Answer.Index != before.Answer.Index {
@@ -118,19 +118,19 @@ func (f *Findings) checkLog(ops []*Op) {
 			}
 		}
 
-		if !o.grants() || o.Answer.Resumed {
+		if !o.wasGranted() || o.Answer.Resumed {
 			continue
 		}
 		token := o.Answer.Token
 		if other, ok := owner[token]; ok {
-			f.wrong(&f.DoubleGrants, "token %s was granted twice: to call %d on %s/%s and call %d on %s/%s",
+			f.addViolation(&f.DoubleGrants, "token %s was granted twice: to call %d on %s/%s and call %d on %s/%s",
 				token, other.ID, other.NS, other.Key, o.ID, o.NS, o.Key)
 		}
 		owner[token] = o
 
 		if highestBefore != "" && !tokenLess(highestBefore, token) {
 			f.Linearizable = false
-			f.wrong(nil, "tokens fell along the log: %s at index %d, after %s", token, o.Answer.Index, highestBefore)
+			f.addViolation(nil, "tokens fell along the log: %s at index %d, after %s", token, o.Answer.Index, highestBefore)
 		}
 		if tokenLess(highest, token) {
 			highest = token
@@ -146,19 +146,19 @@ func (f *Findings) checkReplays(parts [][]*Op) {
 		texts := map[[2]int64]*Op{} // by version, because a settled record never changes
 		var acked *Op               // the first call whose outcome was acknowledged
 		for _, o := range part {
-			if o.Fate != Known || !o.Answer.Record.settled() || o.Answer.Record.Text == "" {
+			if o.Fate != FateKnown || !o.Answer.Record.settled() || o.Answer.Record.Text == "" {
 				continue
 			}
 
 			r := o.Answer.Record
 			which := [2]int64{int64(r.Version)}
-			if p.TTL < longKept { // the record may have been removed, and started again at version 1
+			if p.TTL < longTTLMs { // the record may have been removed, and started again at version 1
 				which[1] = r.Settled
 			}
 			if first, ok := texts[which]; !ok {
 				texts[which] = o
 			} else if first.Answer.Record.Text != r.Text {
-				f.wrong(&f.DifferingReplays, "%s/%s: call %d was shown %s, call %d %s",
+				f.addViolation(&f.DifferingReplays, "%s/%s: call %d was shown %s, call %d %s",
 					o.NS, o.Key, first.ID, first.Answer.Record.Text, o.ID, r.Text)
 			}
 
@@ -167,17 +167,17 @@ func (f *Findings) checkReplays(parts [][]*Op) {
 			}
 		}
 
-		if acked != nil && !p.RerunExpired && p.TTL >= longKept {
-			f.checkKept(part, acked)
+		if acked != nil && !p.RerunExpired && p.TTL >= longTTLMs {
+			f.checkOutcomeNotLost(part, acked)
 		}
 	}
 }
 
-// checkKept checks that every call that began after an outcome was acknowledged got
+// checkOutcomeNotLost checks that every call that began after an outcome was acknowledged got
 // that outcome, if it cannot expire within the run.
-func (f *Findings) checkKept(part []*Op, acked *Op) {
+func (f *Findings) checkOutcomeNotLost(part []*Op, acked *Op) {
 	for _, o := range part {
-		if o.Fate != Known || o.Call < acked.Return || o.Kind != Reserve && o.Kind != Get {
+		if o.Fate != FateKnown || o.Call < acked.Return || o.Kind != Reserve && o.Kind != Get {
 			continue
 		}
 		if r := o.Answer.Record; o.Answer.Says == "conflict" ||
@@ -185,31 +185,31 @@ func (f *Findings) checkKept(part []*Op, acked *Op) {
 			continue
 		} else if r.settled() {
 			if r.Version != acked.Answer.Record.Version { // otherwise they were compared already
-				f.wrong(&f.DifferingReplays, "%s/%s: acknowledged to call %d as %s, shown to call %d as %s",
+				f.addViolation(&f.DifferingReplays, "%s/%s: acknowledged to call %d as %s, shown to call %d as %s",
 					o.NS, o.Key, acked.ID, acked.Answer.Record.Text, o.ID, r.Text)
 			}
 			continue
 		}
-		f.wrong(&f.LostOutcomes, "%s/%s: call %d was told an outcome, and call %d after it: %s", o.NS, o.Key, acked.ID, o.ID, o)
+		f.addViolation(&f.LostOutcomes, "%s/%s: call %d was told an outcome, and call %d after it: %s", o.NS, o.Key, acked.ID, o.ID, o)
 	}
 }
 
-// checkGrants finds attempts that were granted twice. Until a key is removed, each
+// checkDoubleGrants finds attempts that were granted twice. Until a key is removed, each
 // of its attempt numbers belongs to one claim.
-func (f *Findings) checkGrants(parts [][]*Op) {
+func (f *Findings) checkDoubleGrants(parts [][]*Op) {
 	for _, part := range parts {
 		p := policyOf(part[0].NS)
-		if p.TTL < longKept {
+		if p.TTL < longTTLMs {
 			continue // the record may be removed within the run, and the numbers start again at 1
 		}
 		byAttempt := map[uint32]*Op{}
 		for _, o := range part {
-			if !o.grants() || o.Answer.Record == nil {
+			if !o.wasGranted() || o.Answer.Record == nil {
 				continue
 			}
 			n := o.Answer.Record.Attempt
 			if first, ok := byAttempt[n]; ok && (first.AttemptID != o.AttemptID || first.Answer.Token != o.Answer.Token) {
-				f.wrong(&f.DoubleGrants, "%s/%s: attempt %d was granted to call %d and to call %d",
+				f.addViolation(&f.DoubleGrants, "%s/%s: attempt %d was granted to call %d and to call %d",
 					o.NS, o.Key, n, first.ID, o.ID)
 			}
 			byAttempt[n] = o
@@ -227,7 +227,7 @@ func (f *Findings) checkFills(parts [][]*Op, fills []Fill) {
 
 	for key, list := range byKey {
 		if len(list) > 1 {
-			f.wrong(&f.DoubleGrants, "%s was filled %d times: by %s and %s", key, len(list), list[0].Attempt, list[1].Attempt)
+			f.addViolation(&f.DoubleGrants, "%s was filled %d times: by %s and %s", key, len(list), list[0].Attempt, list[1].Attempt)
 		}
 	}
 
@@ -237,14 +237,14 @@ func (f *Findings) checkFills(parts [][]*Op, fills []Fill) {
 		}
 		list := byKey[part[0].NS+"/"+part[0].Key]
 		for _, o := range part {
-			if o.Fate != Known || !o.Answer.Record.settled() || o.Answer.Record.Status != "committed" {
+			if o.Fate != FateKnown || !o.Answer.Record.settled() || o.Answer.Record.Status != "committed" {
 				continue
 			}
 			if len(list) == 0 {
-				f.wrong(&f.LostOutcomes, "%s/%s: committed in call %d, but never filled", o.NS, o.Key, o.ID)
-			} else if o.Answer.Record.Response != "" && o.Answer.Record.Response != filled(list[0]) {
-				f.wrong(&f.DifferingReplays, "%s/%s: call %d was shown %s, the exchange has %s",
-					o.NS, o.Key, o.ID, o.Answer.Record.Response, filled(list[0]))
+				f.addViolation(&f.LostOutcomes, "%s/%s: committed in call %d, but never filled", o.NS, o.Key, o.ID)
+			} else if o.Answer.Record.Response != "" && o.Answer.Record.Response != fillResponse(list[0]) {
+				f.addViolation(&f.DifferingReplays, "%s/%s: call %d was shown %s, the exchange has %s",
+					o.NS, o.Key, o.ID, o.Answer.Record.Response, fillResponse(list[0]))
 			}
 			break
 		}
@@ -268,10 +268,10 @@ func CheckAgain(ctx context.Context, dir string, l Limits) (*Report, error) {
 		return nil, ErrInterrupted
 	}
 	r := &Report{Linearizable: "no"}
-	r.take(f)
-	r.conclude()
+	r.addFindings(f)
+	r.decidePass()
 	if len(f.Unexplained) > 0 {
-		err = draw(ctx, filepath.Join(dir, "linearizability.html"), f.Unexplained[0])
+		err = drawKeyHistory(ctx, filepath.Join(dir, "linearizability.html"), f.Unexplained[0])
 	}
 	return r, err
 }
@@ -280,8 +280,8 @@ func CheckAgain(ctx context.Context, dir string, l Limits) (*Report, error) {
 // log time, which can differ from a holder's clock: it would accept a lease that
 // log time has ended early.
 
-// held is a grant or a renewal, as its holder sees it.
-type held struct {
+// heldLease is a grant or a renewal, as its holder sees it.
+type heldLease struct {
 	*Op
 	until int64 // by the history's clock, the lease lasts at least until then
 }
@@ -293,7 +293,7 @@ type held struct {
 // a redrive may follow it.
 func (f *Findings) checkLeases(parts [][]*Op) {
 	for _, part := range parts {
-		var holders []held
+		var holders []heldLease
 		doubted, settled := map[string]int64{}, map[string]int64{} // by token: when first asked for
 		first := func(of map[string]int64, o *Op) {
 			if at, ok := of[o.Token]; !ok || o.Call < at {
@@ -302,14 +302,14 @@ func (f *Findings) checkLeases(parts [][]*Op) {
 		}
 		for _, o := range part {
 			switch {
-			case o.Fate == Nothing:
+			case o.Fate == FateNotApplied:
 			case o.Kind == Doubt:
 				first(doubted, o)
 			case o.Kind == Commit || o.Kind == Fail || o.Kind == Release:
 				first(settled, o)
 			}
-			if o.Fate == Known && o.Answer.Left > 0 && o.Answer.Record != nil {
-				holders = append(holders, held{o, o.Call + o.Answer.Left*int64(time.Millisecond)})
+			if o.Fate == FateKnown && o.Answer.Left > 0 && o.Answer.Record != nil {
+				holders = append(holders, heldLease{o, o.Call + o.Answer.Left*int64(time.Millisecond)})
 			}
 		}
 
@@ -320,12 +320,12 @@ func (f *Findings) checkLeases(parts [][]*Op) {
 			}
 			before := func(of map[string]int64, o *Op) bool { at, ok := of[token]; return ok && at < o.Return }
 			for _, o := range part {
-				if o.Fate != Known || o.Return >= h.until || o.Answer.Index <= h.Answer.Index || !o.ends(h, token) {
+				if o.Fate != FateKnown || o.Return >= h.until || o.Answer.Index <= h.Answer.Index || !o.endsLease(h, token) {
 					continue
 				}
-				if o.grants() && o.Answer.Record.Redrives == 0 ||
+				if o.wasGranted() && o.Answer.Record.Redrives == 0 ||
 					!before(doubted, o) && !(o.Kind == Resolve && before(settled, o)) {
-					f.wrong(nil, "%s/%s: call %d was told a lease of %d ms, and %v before its end, by its own clock, call %d: %s",
+					f.addViolation(nil, "%s/%s: call %d was told a lease of %d ms, and %v before its end, by its own clock, call %d: %s",
 						o.NS, o.Key, h.ID, h.Answer.Left, time.Duration(h.until-o.Return), o.ID, o)
 				}
 			}
@@ -333,30 +333,30 @@ func (f *Findings) checkLeases(parts [][]*Op) {
 	}
 }
 
-// ends reports whether the answer to o means that h no longer holds the key.
-func (o *Op) ends(h held, token string) bool {
+// endsLease reports whether the answer to o means that h no longer holds the key.
+func (o *Op) endsLease(h heldLease, token string) bool {
 	r, claim := o.Answer.Record, h.Answer.Record
 	switch {
 	case o.Kind == Resolve:
 		return o.Answer.Says == "resolved" && o.Token == token
 	case r == nil || r.Created != claim.Created: // another record, or a later intent
 		return false
-	case o.grants():
+	case o.wasGranted():
 		return !o.Answer.Resumed && o.Answer.Ended == "lapsed" && o.Answer.Previous == claim.Attempt
 	}
 	return r.Status == "uncertain" && r.Attempt == claim.Attempt
 }
 
-// spentKept is how many earlier attempts a record remembers.
-const spentKept = 8
+// maxSpentAttempts is how many earlier attempts a record remembers.
+const maxSpentAttempts = 8
 
 // shortestLease is shorter than the lease of any namespace here.
 const shortestLease = 100 * time.Millisecond
 
-// outlived reports whether a call took longer than its lease. A node repeats a
+// outlastedLease reports whether a call took longer than its lease. A node repeats a
 // command with an unknown result. The first copy may have been granted, and the key
 // taken over, before the second copy was decided.
-func (o *Op) outlived() bool {
+func (o *Op) outlastedLease() bool {
 	lease := time.Duration(o.Lease) * time.Millisecond
 	if o.Lease == 0 {
 		lease = shortestLease
@@ -364,30 +364,30 @@ func (o *Op) outlived() bool {
 	return time.Duration(o.Return-o.Call) >= lease
 }
 
-// checkSpent finds attempts that were granted a key again after they had lost it or
+// checkSpentAttempts finds attempts that were granted a key again after they had lost it or
 // released it. It also finds attempts that were refused as spent although they
 // had never asked before.
-func (f *Findings) checkSpent(parts [][]*Op) {
+func (f *Findings) checkSpentAttempts(parts [][]*Op) {
 	for _, part := range parts {
 		asked := map[string][]*Op{}
 		for _, o := range part {
-			if o.Kind == Reserve && o.Fate != Nothing {
+			if o.Kind == Reserve && o.Fate != FateNotApplied {
 				asked[o.AttemptID] = append(asked[o.AttemptID], o)
 			}
 		}
 		for _, o := range part {
 			switch {
-			case o.Fate != Known || o.Kind != Reserve || o.Fingerprint != "":
-			case o.Answer.Says == "attempt_spent" && len(asked[o.AttemptID]) == 1 && !o.outlived():
+			case o.Fate != FateKnown || o.Kind != Reserve || o.Fingerprint != "":
+			case o.Answer.Says == "attempt_spent" && len(asked[o.AttemptID]) == 1 && !o.outlastedLease():
 				f.Linearizable = false
-				f.wrong(nil, "%s/%s: call %d was told that its attempt is spent, which had never asked before", o.NS, o.Key, o.ID)
-			case o.grants() && o.Answer.Record != nil:
+				f.addViolation(nil, "%s/%s: call %d was told that its attempt is spent, which had never asked before", o.NS, o.Key, o.ID)
+			case o.wasGranted() && o.Answer.Record != nil:
 				for _, g := range asked[o.AttemptID] {
-					if g.grants() && g.Answer.Record != nil && g.Answer.Record.Created == o.Answer.Record.Created &&
+					if g.wasGranted() && g.Answer.Record != nil && g.Answer.Record.Created == o.Answer.Record.Created &&
 						g.Answer.Record.Attempt < o.Answer.Record.Attempt &&
-						o.Answer.Record.Attempt-g.Answer.Record.Attempt <= spentKept {
-						f.wrong(&f.DoubleGrants, "%s/%s: attempt %s held the key in call %d, and was granted it again in call %d",
-							o.NS, o.Key, tail(o.AttemptID), g.ID, o.ID)
+						o.Answer.Record.Attempt-g.Answer.Record.Attempt <= maxSpentAttempts {
+						f.addViolation(&f.DoubleGrants, "%s/%s: attempt %s held the key in call %d, and was granted it again in call %d",
+							o.NS, o.Key, shortID(o.AttemptID), g.ID, o.ID)
 					}
 				}
 			}

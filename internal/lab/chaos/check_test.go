@@ -10,37 +10,37 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// orderHistory returns a correct history of orders, which were reserved, filled,
+// validOrderHistory returns a correct history of orders, which were reserved, filled,
 // committed, and replayed to others.
-func orderHistory(t *testing.T, keys int) (ops []*Op, fills []Fill) {
+func validOrderHistory(t *testing.T, keys int) (ops []*Op, fills []Fill) {
 	t.Helper()
-	o := newOracle(t)
+	d := newFSMDriver(t)
 	rng := rand.New(rand.NewPCG(3, 4))
 	clock := int64(0)
 	do := func(op *Op) *Op {
 		clock += 1000
-		o.now = o.now.Add(3_000_000)
-		op.ID, op.Client, op.NS, op.Call, op.Return, op.Fate = len(ops)+1, len(ops), "orders", clock, clock+900, Known
-		op.Answer = o.decide(op)
+		d.now = d.now.Add(3_000_000)
+		op.ID, op.Client, op.NS, op.Call, op.Return, op.Fate = len(ops)+1, len(ops), "orders", clock, clock+900, FateKnown
+		op.Answer = d.applyOp(op)
 		ops = append(ops, op)
 		return op
 	}
 	for i := range keys {
-		key := newKeyAt(o.clock(), rng, 1, i%2 == 0)
-		r := do(&Op{Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttempt(rng)})
-		do(&Op{Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttempt(rng)}) // in flight
+		key := newKeyAt(d.clock(), rng, 1, i%2 == 0)
+		r := do(&Op{Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttemptID(rng)})
+		do(&Op{Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttemptID(rng)}) // in flight
 		fill := Fill{ID: i + 1, NS: "orders", Key: key, Attempt: r.AttemptID, Token: r.Answer.Token}
 		fills = append(fills, fill)
-		do(&Op{Key: key, Kind: Commit, Token: r.Answer.Token, Verdict: "committed", Response: filled(fill)})
+		do(&Op{Key: key, Kind: Commit, Token: r.Answer.Token, Verdict: "committed", Response: fillResponse(fill)})
 		for range 3 {
-			do(&Op{Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttempt(rng)})
+			do(&Op{Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttemptID(rng)})
 		}
 	}
 	return ops, fills
 }
 
-// find returns the i-th op for which f returns true.
-func find(t *testing.T, ops []*Op, i int, f func(*Op) bool) *Op {
+// findNthOp returns the i-th op for which f returns true.
+func findNthOp(t *testing.T, ops []*Op, i int, f func(*Op) bool) *Op {
 	t.Helper()
 	for _, o := range ops {
 		if f(o) {
@@ -54,7 +54,7 @@ func find(t *testing.T, ops []*Op, i int, f func(*Op) bool) *Op {
 	return nil
 }
 
-func replayedOp(o *Op) bool { return o.Fate == Known && o.Answer.Says == "replayed" }
+func isReplayed(o *Op) bool { return o.Fate == FateKnown && o.Answer.Says == "replayed" }
 
 // TestTheCheckerBarks checks that a correct history passes, and that each way to
 // spoil it is found and counted in the right place.
@@ -70,8 +70,8 @@ func TestTheCheckerBarks(t *testing.T) {
 		},
 		"a second grant": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				o := find(t, ops, 3, func(o *Op) bool { return o.Answer.Says == "in_flight" })
-				first := find(t, ops, 0, func(x *Op) bool { return x.Key == o.Key })
+				o := findNthOp(t, ops, 3, func(o *Op) bool { return o.Answer.Says == "in_flight" })
+				first := findNthOp(t, ops, 0, func(x *Op) bool { return x.Key == o.Key })
 				a := *first.Answer
 				a.AttemptID, a.Index, a.Time = o.AttemptID, o.Answer.Index, o.Answer.Time
 				a.Token += "9"
@@ -82,14 +82,14 @@ func TestTheCheckerBarks(t *testing.T) {
 		},
 		"the same token twice": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				find(t, ops, 4, (*Op).grants).Answer.Token = find(t, ops, 2, (*Op).grants).Answer.Token
+				findNthOp(t, ops, 4, (*Op).wasGranted).Answer.Token = findNthOp(t, ops, 2, (*Op).wasGranted).Answer.Token
 				return ops, fills
 			},
 			func(f *Findings) bool { return f.DoubleGrants > 0 },
 		},
 		"a token that fell": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				find(t, ops, 4, (*Op).grants).Answer.Token = "17"
+				findNthOp(t, ops, 4, (*Op).wasGranted).Answer.Token = "17"
 				return ops, fills
 			},
 			func(f *Findings) bool { return !f.Linearizable },
@@ -100,7 +100,7 @@ func TestTheCheckerBarks(t *testing.T) {
 				for _, o := range ops {
 					end = max(end, o.Return)
 				}
-				key := find(t, ops, 0, (*Op).grants).Key
+				key := findNthOp(t, ops, 0, (*Op).wasGranted).Key
 				for _, o := range ops {
 					if o.Key == key {
 						o.Call, o.Return = o.Call+end, o.Return+end
@@ -120,7 +120,7 @@ func TestTheCheckerBarks(t *testing.T) {
 		},
 		"a lost outcome": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				o := find(t, ops, 5, replayedOp)
+				o := findNthOp(t, ops, 5, isReplayed)
 				o.Answer = &Answer{
 					Says: "uncertain", Status: 409, Index: o.Answer.Index, Time: o.Answer.Time,
 					Record: &Seen{Status: "uncertain", Attempt: 1, Version: 1},
@@ -131,8 +131,8 @@ func TestTheCheckerBarks(t *testing.T) {
 		},
 		"an outcome lost so that it runs again": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				o := find(t, ops, 5, replayedOp)
-				a := *find(t, ops, 0, func(x *Op) bool { return x.Key == o.Key }).Answer
+				o := findNthOp(t, ops, 5, isReplayed)
+				a := *findNthOp(t, ops, 0, func(x *Op) bool { return x.Key == o.Key }).Answer
 				a.Token, a.AttemptID, a.Time, a.Index = "99999999999999999", o.AttemptID, o.Answer.Time, o.Answer.Index
 				o.Answer = &a
 				return ops, fills
@@ -141,7 +141,7 @@ func TestTheCheckerBarks(t *testing.T) {
 		},
 		"another body": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				r := find(t, ops, 7, replayedOp).Answer.Record
+				r := findNthOp(t, ops, 7, isReplayed).Answer.Record
 				r.Response = strings.Replace(r.Response, "1.10", "1.1", 1)
 				r.Text = strings.Replace(r.Text, "1.10", "1.1", 1)
 				return ops, fills
@@ -150,7 +150,7 @@ func TestTheCheckerBarks(t *testing.T) {
 		},
 		"another byte in a record": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				r := find(t, ops, 7, replayedOp).Answer.Record
+				r := findNthOp(t, ops, 7, isReplayed).Answer.Record
 				r.Text += " "
 				return ops, fills
 			},
@@ -158,21 +158,21 @@ func TestTheCheckerBarks(t *testing.T) {
 		},
 		"a stale token accepted": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				find(t, ops, 2, func(o *Op) bool { return o.Kind == Commit }).Token = "5"
+				findNthOp(t, ops, 2, func(o *Op) bool { return o.Kind == Commit }).Token = "5"
 				return ops, fills
 			},
 			func(f *Findings) bool { return !f.Linearizable },
 		},
 		"time fell": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				find(t, ops, 2, func(o *Op) bool { return o.Kind == Commit }).Answer.Time -= 60_000
+				findNthOp(t, ops, 2, func(o *Op) bool { return o.Kind == Commit }).Answer.Time -= 60_000
 				return ops, fills
 			},
 			func(f *Findings) bool { return !f.Linearizable },
 		},
 		"time fell between keys": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				o := find(t, ops, 2, func(o *Op) bool { return o.Kind == Commit })
+				o := findNthOp(t, ops, 2, func(o *Op) bool { return o.Kind == Commit })
 				for _, x := range ops {
 					if x.Key == o.Key {
 						a := *x.Answer
@@ -195,8 +195,8 @@ func TestTheCheckerBarks(t *testing.T) {
 		},
 		"an index below that of an earlier call on another key": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				o := find(t, ops, 6, func(o *Op) bool { return o.Kind == Commit })
-				first := find(t, ops, 0, func(x *Op) bool { return x.Key == o.Key })
+				o := findNthOp(t, ops, 6, func(o *Op) bool { return o.Kind == Commit })
+				first := findNthOp(t, ops, 0, func(x *Op) bool { return x.Key == o.Key })
 				first.Answer.Index = ops[0].Answer.Index + 1
 				return ops, fills
 			},
@@ -204,8 +204,8 @@ func TestTheCheckerBarks(t *testing.T) {
 		},
 		"an answer before its call": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				o := find(t, ops, 5, replayedOp)
-				first := find(t, ops, 0, func(x *Op) bool { return x.Key == o.Key })
+				o := findNthOp(t, ops, 5, isReplayed)
+				first := findNthOp(t, ops, 0, func(x *Op) bool { return x.Key == o.Key })
 				o.Call, o.Return = first.Call-20, first.Call-10
 				return ops, fills
 			},
@@ -213,15 +213,15 @@ func TestTheCheckerBarks(t *testing.T) {
 		},
 		"nothing applied, but it was": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				o := find(t, ops, 2, func(o *Op) bool { return o.Kind == Commit })
-				o.Fate, o.Answer = Nothing, nil
+				o := findNthOp(t, ops, 2, func(o *Op) bool { return o.Kind == Commit })
+				o.Fate, o.Answer = FateNotApplied, nil
 				return ops, fills
 			},
 			func(f *Findings) bool { return !f.Linearizable },
 		},
 		"an internal error": {
 			func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill) {
-				o := find(t, ops, 5, replayedOp)
+				o := findNthOp(t, ops, 5, isReplayed)
 				o.Answer = &Answer{Says: "internal", Status: 500}
 				return ops, fills
 			},
@@ -230,7 +230,7 @@ func TestTheCheckerBarks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ops, fills := orderHistory(t, 8)
+			ops, fills := validOrderHistory(t, 8)
 			ops, fills = c.spoil(t, ops, fills)
 			if f := Check(t.Context(), ops, fills, Limits{}); !c.count(f) {
 				t.Errorf("Check misjudges this history: double grants %d, lost %d, differing %d, linearizable %v: %q; "+
@@ -249,9 +249,9 @@ func TestTheCheckerBarksAtAnyChange(t *testing.T) {
 	caught, tried := 0, 0
 	for seed := range uint64(40) {
 		rng := rand.New(rand.NewPCG(seed, 9))
-		ops := newOracle(t).history(rng, 600, 0.02)
+		ops := newFSMDriver(t).randomHistory(rng, 600, 0.02)
 		o := ops[rng.IntN(len(ops))]
-		for o.Fate != Known || o.Answer.Record == nil {
+		for o.Fate != FateKnown || o.Answer.Record == nil {
 			o = ops[rng.IntN(len(ops))]
 		}
 
@@ -276,7 +276,7 @@ func TestTheCheckerBarksAtAnyChange(t *testing.T) {
 				part = append(part, x)
 			}
 		}
-		if explain(t.Context(), part, time.Second).result != porcupine.Ok {
+		if linearizeKey(t.Context(), part, time.Second).result != porcupine.Ok {
 			caught++
 		}
 	}
@@ -307,12 +307,12 @@ func TestEarlyLeasesAreFound(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			o := newOracle(t)
+			d := newFSMDriver(t)
 			var ops []*Op
 			do := func(at time.Duration, op *Op) *Op {
-				op.ID, op.NS, op.Key, op.Fate = len(ops)+1, c.ns, "lease-key-1", Known
+				op.ID, op.NS, op.Key, op.Fate = len(ops)+1, c.ns, "lease-key-1", FateKnown
 				op.Call, op.Return = int64(at), int64(at)+1000
-				op.Answer = o.decide(op)
+				op.Answer = d.applyOp(op)
 				ops = append(ops, op)
 				return op
 			}
@@ -323,7 +323,7 @@ func TestEarlyLeasesAreFound(t *testing.T) {
 				do(time.Millisecond, &Op{Kind: Doubt, Token: r.Answer.Token})
 			}
 
-			o.now = o.now.Add(time.Duration(policyOf(c.ns).Lease+10) * time.Millisecond)
+			d.now = d.now.Add(time.Duration(policyOf(c.ns).Lease+10) * time.Millisecond)
 			if other := do(c.after, &Op{Kind: Reserve, Request: "r|", AttemptID: "another-attempt"}); other.Answer.Says != c.says {
 				t.Fatalf("reserve by another attempt: %s, want %s", other, c.says)
 			}
@@ -343,25 +343,25 @@ func TestSpentAttemptsAreFound(t *testing.T) {
 	t.Parallel()
 	grant := func(id int, attemptID string, attempt uint32) *Op {
 		return &Op{
-			ID: id, NS: "rerun", Key: "spent-key-1", Kind: Reserve, AttemptID: attemptID, Fate: Known,
+			ID: id, NS: "rerun", Key: "spent-key-1", Kind: Reserve, AttemptID: attemptID, Fate: FateKnown,
 			Answer: &Answer{Says: "reserved", Status: 201, Record: &Seen{Status: "pending", Attempt: attempt, Created: 1}},
 		}
 	}
 	part := []*Op{grant(1, "attempt-one", 1), grant(2, "attempt-two", 2), grant(3, "attempt-one", 3)}
 	f := &Findings{}
-	f.checkSpent([][]*Op{part[:2]})
+	f.checkSpentAttempts([][]*Op{part[:2]})
 	if f.DoubleGrants != 0 {
 		t.Errorf("grants to two attempts: %d double grants, want 0: %q", f.DoubleGrants, f.Reasons)
 	}
-	if f.checkSpent([][]*Op{part}); f.DoubleGrants != 1 {
+	if f.checkSpentAttempts([][]*Op{part}); f.DoubleGrants != 1 {
 		t.Errorf("a new grant to a spent attempt: %d double grants, want 1: %q", f.DoubleGrants, f.Reasons)
 	}
 	// Seed 1676: a node repeated a command after 500 ms. The first copy had been
 	// granted for 453 ms, and the key was taken over since.
 	for took, sound := range map[time.Duration]bool{400 * time.Millisecond: false, 511 * time.Millisecond: true} {
-		told := &Op{Kind: Reserve, AttemptID: "attempt-one", Fate: Known, Lease: 453, Return: int64(took), Answer: &Answer{Says: "attempt_spent"}}
+		told := &Op{Kind: Reserve, AttemptID: "attempt-one", Fate: FateKnown, Lease: 453, Return: int64(took), Answer: &Answer{Says: "attempt_spent"}}
 		f := &Findings{Linearizable: true}
-		if f.checkSpent([][]*Op{{told}}); f.Linearizable != sound {
+		if f.checkSpentAttempts([][]*Op{{told}}); f.Linearizable != sound {
 			t.Errorf("attempt_spent after %v of a 453 ms lease: linearizable = %v, want %v", took, f.Linearizable, sound)
 		}
 	}
@@ -394,9 +394,9 @@ func TestEarlyCopiesExplainRepeatedCalls(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for copies, want := range map[copies]bool{noCopies: false, earlyCopies: true} {
-		s := newSearch(t.Context(), ops, copies)
-		if got := porcupine.CheckOperations(s.model(), s.operations()); got != want {
+	for copies, want := range map[copyMode]bool{noCopies: false, earlyCopies: true} {
+		l := newLinearizer(t.Context(), ops, copies)
+		if got := porcupine.CheckOperations(l.model(), l.operations()); got != want {
 			t.Errorf("search with copy mode %d: found an order = %v, want %v", copies, got, want)
 		}
 	}

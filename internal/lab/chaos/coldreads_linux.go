@@ -22,14 +22,14 @@ func dropPageCache(n *Node, dir string) error {
 	if err := n.disk.sync(); err != nil {
 		return err
 	}
-	if err := pageOut(n.process().Pid(), dir); err != nil {
+	if err := evictMappedPages(n.process().Pid(), dir); err != nil {
 		return err
 	}
 	return localcluster.DropCache(dir)
 }
 
-// pageOut evicts what a process has mapped of the files in dir. Fadvise skips such pages.
-func pageOut(pid int, dir string) error {
+// evictMappedPages evicts what a process has mapped of the files in dir. Fadvise skips such pages.
+func evictMappedPages(pid int, dir string) error {
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
 		return err
@@ -60,16 +60,16 @@ func pageOut(pid int, dir string) error {
 	return nil
 }
 
-// stalledReads lets the sick node read 16 bytes a second from its disk, so that one page
+// stallDiskReads lets the unhealthy node read 16 bytes a second from its disk, so that one page
 // takes four minutes.
-func stalledReads(_ context.Context, t *trial) (cure, error) {
+func stallDiskReads(_ context.Context, cr *cellRun) (healFunc, error) {
 	const limit = "blkio.throttle.read_bps_device"
-	number, err := os.ReadFile("/sys/block/" + filepath.Base(t.sick.disk.loop) + "/dev")
+	number, err := os.ReadFile("/sys/block/" + filepath.Base(cr.victim.disk.loop) + "/dev")
 	if err != nil {
 		return nil, err
 	}
 	device := strings.TrimSpace(string(number))
-	g, err := newGroup("blkio", t.sick.process().Pid(), map[string]string{limit: device + " 16"})
+	g, err := moveToNewCgroup("blkio", cr.victim.process().Pid(), map[string]string{limit: device + " 16"})
 	if err != nil {
 		return nil, err
 	}
@@ -79,6 +79,6 @@ func stalledReads(_ context.Context, t *trial) (cure, error) {
 		var reads int
 		_, _ = fmt.Sscan(after, &reads)
 		lifted := os.WriteFile(filepath.Join(g.Dir, limit), []byte(device+" 0"), 0o644)
-		return counted(reads, "reads hung"), errors.Join(err, lifted, g.leave(t.sick))
+		return proofIfNonzero(reads, "reads hung"), errors.Join(err, lifted, g.moveBackAndRemove(cr.victim))
 	}, nil
 }

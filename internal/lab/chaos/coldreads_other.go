@@ -4,5 +4,5 @@ package chaos
 
 import "context"
 
-func dropPageCache(*Node, string) error                  { return errNotHere }
-func stalledReads(context.Context, *trial) (cure, error) { return nil, errNotHere }
+func dropPageCache(*Node, string) error                          { return errUnsupported }
+func stallDiskReads(context.Context, *cellRun) (healFunc, error) { return nil, errUnsupported }

@@ -14,57 +14,57 @@ import (
 	"time"
 )
 
-// The comparison gives the leaders of onced and of etcd the same sickness under the same
+// The comparison gives the leaders of onced and of etcd the same fault under the same
 // load. It measures, and does not judge.
 
 const (
-	watchFor  = time.Minute
-	fastWrite = 350 * time.Millisecond // half of a slow sync
+	comparisonDuration = time.Minute
+	fastWriteLimit     = 350 * time.Millisecond // half of a slow sync
 )
 
-// comparedSickness is a row of the comparison.
-type comparedSickness struct {
+// comparedFault is a row of the comparison.
+type comparedFault struct {
 	about, measured string // for the table
-	inject          injector
+	inject          matrixInjector
 	readsOldKeys    bool // the leader gets duplicates of keys that are in no cache
-	// measure returns the figure of one writer, or watchFor or more if it did not recover.
-	measure func(w *writer, from, to time.Duration) time.Duration
+	// measure returns the figure of one writer, or comparisonDuration or more if it did not recover.
+	measure func(w *availabilityWriter, from, to time.Duration) time.Duration
 }
 
-var comparedSicknesses = []comparedSickness{
+var comparedFaults = []comparedFault{
 	{
-		about: "has both ports closed", inject: firewallRule("input", "tcp dport { 4747, 4748 } "+refuses),
-		measured: "longest time without a write", measure: (*writer).longestGap,
+		about: "has both ports closed", inject: firewallRuleFault("input", "tcp dport { 4747, 4748 } "+nftReset),
+		measured: "longest time without a write", measure: (*availabilityWriter).longestGap,
 	},
 	{
-		about: "hangs in a read from its disk", inject: stalledReads, readsOldKeys: true,
-		measured: "longest time without a write", measure: (*writer).longestGap,
+		about: "hangs in a read from its disk", inject: stallDiskReads, readsOldKeys: true,
+		measured: "longest time without a write", measure: (*availabilityWriter).longestGap,
 	},
 	{
-		about: "takes 700 ms for each sync", inject: traced(syncCalls, "delay_enter=700ms"),
-		measured: "time until writes are fast again", measure: untilFast,
+		about: "takes 700 ms for each sync", inject: syscallFault(syncSyscalls, "delay_enter=700ms"),
+		measured: "time until writes are fast again", measure: timeUntilFastWrites,
 	},
 }
 
-// untilFast returns how long after from the writes of w were fast again.
-func untilFast(w *writer, from, _ time.Duration) time.Duration {
+// timeUntilFastWrites returns how long after from the writes of w were fast again.
+func timeUntilFastWrites(w *availabilityWriter, from, _ time.Duration) time.Duration {
 	writes := w.since(from)
-	slices.SortFunc(writes, func(a, b write) int { return cmp.Compare(a.began, b.began) })
-	at, fast := firstFastWrites(writes, fastWrite)
+	slices.SortFunc(writes, func(a, b timedWrite) int { return cmp.Compare(a.began, b.began) })
+	at, fast := firstFastWrites(writes, fastWriteLimit)
 	if !fast {
-		return watchFor
+		return comparisonDuration
 	}
 	return at - from
 }
 
-// figures returns a cell of the table, with the figure of each round.
-func figures(rounds []time.Duration) string {
+// formatRoundTimes returns a cell of the table, with the figure of each round.
+func formatRoundTimes(rounds []time.Duration) string {
 	var texts []string
 	for _, d := range slices.Sorted(slices.Values(rounds)) {
-		if d < watchFor {
+		if d < comparisonDuration {
 			texts = append(texts, fmt.Sprintf("%.1f s", d.Seconds()))
 		} else {
-			texts = append(texts, fmt.Sprintf("not within %.0f s", watchFor.Seconds()))
+			texts = append(texts, fmt.Sprintf("not within %.0f s", comparisonDuration.Seconds()))
 		}
 	}
 	return strings.Join(texts, ", ")
@@ -77,10 +77,10 @@ type CompareConfig struct {
 	Progress    func(format string, args ...any)
 }
 
-// comparison is a cell of the table: one system with one sickness.
-type comparison struct {
-	comparedSickness
-	contender
+// comparisonCell is a cell of the table: one system with one fault.
+type comparisonCell struct {
+	comparedFault
+	comparedSystem
 	name, program string
 	rounds        []time.Duration
 }
@@ -95,18 +95,18 @@ func Compare(ctx context.Context, c CompareConfig) (table string, faults int, er
 		return "", 0, err
 	}
 
-	var cells []*comparison
-	for _, s := range comparedSicknesses {
+	var cells []*comparisonCell
+	for _, s := range comparedFaults {
 		cells = append(cells,
-			&comparison{comparedSickness: s, contender: oncedContender{}, name: "onced", program: c.Onced},
-			&comparison{comparedSickness: s, contender: etcdContender{}, name: "etcd", program: c.Etcd})
+			&comparisonCell{comparedFault: s, comparedSystem: oncedSystem{}, name: "onced", program: c.Onced},
+			&comparisonCell{comparedFault: s, comparedSystem: etcdSystem{}, name: "etcd", program: c.Etcd})
 	}
 
 	for range c.Rounds {
 		var running sync.WaitGroup
 		errs := make([]error, len(cells))
 		for i, cell := range cells { // at once, so that both systems meet the same machine
-			running.Go(func() { errs[i] = cell.round(ctx, c.Progress) })
+			running.Go(func() { errs[i] = cell.runRound(ctx, c.Progress) })
 		}
 		running.Wait()
 		if ctx.Err() != nil {
@@ -120,60 +120,60 @@ func Compare(ctx context.Context, c CompareConfig) (table string, faults int, er
 	table = fmt.Sprintf("| the leader | measured | onced | etcd %s |\n|---|---|---|---|\n", version)
 	for row := range slices.Chunk(cells, 2) {
 		table += fmt.Sprintf("| %s | %s | %s | %s |\n",
-			row[0].about, row[0].measured, figures(row[0].rounds), figures(row[1].rounds))
+			row[0].about, row[0].measured, formatRoundTimes(row[0].rounds), formatRoundTimes(row[1].rounds))
 	}
 	return table, c.Rounds * len(cells), nil
 }
 
-// round measures once, on a new cluster. After an error its directory stays.
-func (c *comparison) round(ctx context.Context, progress func(string, ...any)) error {
+// runRound measures once, on a new cluster. After an error its directory stays.
+func (c *comparisonCell) runRound(ctx context.Context, progress func(string, ...any)) error {
 	dir, err := os.MkdirTemp("", "onced-chaos-")
 	if err != nil {
 		return err
 	}
-	config := Config{Nodes: 3, Dir: dir, Plaintext: true, Faults: []*Fault{{Needs: namespaces}}, Progress: progress}
+	config := Config{Nodes: 3, Dir: dir, Plaintext: true, Faults: []*Fault{{Needs: needsNetns}}, Progress: progress}
 	if c.readsOldKeys {
-		config.Faults = append(config.Faults, &Fault{Needs: disks})
+		config.Faults = append(config.Faults, &Fault{Needs: needsDisks})
 	}
-	t := &trial{runner: &runner{Config: config}, result: &CellResult{Cell: Cell{&sickness{}, onLeader, 3}}}
-	err = c.open(ctx, t)
+	cr := &cellRun{runner: &runner{Config: config}, result: &CellResult{Cell: Cell{&matrixFault{}, onLeader, 3}}}
+	err = c.startCluster(ctx, cr)
 	if err == nil {
-		err = c.watch(ctx, t)
+		err = c.measureUnderFault(ctx, cr)
 	}
-	t.close()
+	cr.close()
 	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%s, whose leader %s: %w (kept: %s)", c.name, c.about, err, dir)
 	}
 	return os.RemoveAll(dir)
 }
 
-// open starts the cluster, and chooses its leader to get sick.
-func (c *comparison) open(ctx context.Context, t *trial) error {
-	t.history, _ = NewHistory("") // only its clock is used
-	t.caller = NewCaller(t.history, writeTime)
-	if err := writePID(t.Dir); err != nil {
+// startCluster starts the cluster, and chooses its leader to get unhealthy.
+func (c *comparisonCell) startCluster(ctx context.Context, cr *cellRun) error {
+	cr.history, _ = NewHistory("") // only its clock is used
+	cr.caller = NewCaller(cr.history, writeTimeout)
+	if err := writePID(cr.Dir); err != nil {
 		return err
 	}
 
-	all, fabric, err := t.build()
+	all, network, err := cr.buildNetworkAndDisks()
 	if err != nil {
 		return err
 	}
-	if err := t.equip(all, fabric); err != nil {
+	if err := cr.configureNodes(all, network); err != nil {
 		return err
 	}
 
-	nodes := newNodes(c.program, t.Dir, all[:t.Nodes], nil)
-	nodes.http.Transport = t.caller.http.Transport // it keeps its connections, as clients do
-	t.rig = &rig{nodes: nodes, fabric: fabric, history: t.history, dir: t.Dir}
+	nodes := newNodes(c.program, cr.Dir, all[:cr.Nodes], nil)
+	nodes.http.Transport = cr.caller.http.Transport // it keeps its connections, as clients do
+	cr.rig = &faultEnv{nodes: nodes, network: network, history: cr.history, dir: cr.Dir}
 	if err := c.start(ctx, nodes); err != nil {
 		return err
 	}
 
-	err = awaitThat(ctx, "nobody leads", func() bool {
+	err = awaitCondition(ctx, "nobody leads", func() bool {
 		i := slices.IndexFunc(nodes.All, func(n *Node) bool { return c.leads(ctx, nodes, n) })
 		if i >= 0 {
-			t.sick = nodes.All[i]
+			cr.victim = nodes.All[i]
 		}
 		return i >= 0
 	})
@@ -181,65 +181,67 @@ func (c *comparison) open(ctx context.Context, t *trial) error {
 		return err
 	}
 
-	if err := c.storeOldKeys(ctx, t); err != nil {
+	if err := c.storeOldKeys(ctx, cr); err != nil {
 		return err
 	}
 	// The load brings back what new keys need. The Raft log stays in the cache: otherwise an
 	// append would have to read its page, and the fault would be a hanging write.
-	return dropPageCache(t.sick, filepath.Join(t.sick.data(), c.stateDir()))
+	return dropPageCache(cr.victim, filepath.Join(cr.victim.dataDir(), c.stateDir()))
 }
 
-// awaitThat waits until holds returns true. wrong says what it means if it never does.
-func awaitThat(ctx context.Context, wrong string, holds func() bool) error {
-	for end := time.Now().Add(watchFor); !holds(); {
+// awaitCondition waits until holds returns true. wrong says what it means if it never does.
+func awaitCondition(ctx context.Context, wrong string, holds func() bool) error {
+	for end := time.Now().Add(comparisonDuration); !holds(); {
 		if time.Now().After(end) {
 			return errors.New(wrong)
 		}
-		if err := pause(ctx, writeEvery); err != nil {
+		if err := sleepCtx(ctx, writeEvery); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// watch makes the leader sick under load, and adds the figure of the worse healthy node.
-func (c *comparison) watch(ctx context.Context, t *trial) error {
+// measureUnderFault makes the leader unhealthy under load, and adds the figure of the worse healthy node.
+func (c *comparisonCell) measureUnderFault(ctx context.Context, cr *cellRun) error {
 	load, stop := context.WithCancel(ctx)
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer stop()
 
-	nodes := t.rig.nodes
-	writers := c.startWriters(load, t, &calls)
-	err := awaitThat(ctx, "writes are slow without any fault: the machine may be too busy", func() bool {
-		return !slices.ContainsFunc(writers, func(w *writer) bool { return untilFast(w, t.now()-3*time.Second, 0) >= watchFor })
+	nodes := cr.rig.nodes
+	writers := c.startWriters(load, cr, &calls)
+	err := awaitCondition(ctx, "writes are slow without any fault: the machine may be too busy", func() bool {
+		return !slices.ContainsFunc(writers, func(w *availabilityWriter) bool {
+			return timeUntilFastWrites(w, cr.now()-3*time.Second, 0) >= comparisonDuration
+		})
 	})
 	if err != nil {
 		return err
 	}
-	if !c.leads(ctx, nodes, t.sick) {
+	if !c.leads(ctx, nodes, cr.victim) {
 		return errors.New("the leader changed without any fault")
 	}
 
-	cure, err := c.inject(load, t)
+	heal, err := c.inject(load, cr)
 	if err != nil {
 		return fmt.Errorf("the sickness could not be injected: %w", err)
 	}
-	from := t.now()
+	from := cr.now()
 	if c.readsOldKeys {
 		calls.Go(func() {
 			for i := 1; load.Err() == nil; i += 7 {
-				_ = c.claim(load, nodes, t.sick, oldKey(i))
-				_ = pause(load, time.Second)
+				_ = c.claim(load, nodes, cr.victim, oldKey(i))
+				_ = sleepCtx(load, time.Second)
 			}
 		})
 	}
 
-	_ = pause(ctx, watchFor)
-	figure := c.worstFigure(ctx, t, slices.DeleteFunc(writers, func(w *writer) bool { return w.node == t.sick }), from)
-	replaced := slices.ContainsFunc(t.healthy(), func(n *Node) bool { return c.leads(ctx, nodes, n) })
+	_ = sleepCtx(ctx, comparisonDuration)
+	figure := c.worstMeasurement(ctx, cr, slices.DeleteFunc(writers, func(w *availabilityWriter) bool { return w.node == cr.victim }), from)
+	replaced := slices.ContainsFunc(cr.healthyNodes(), func(n *Node) bool { return c.leads(ctx, nodes, n) })
 
-	proof, err := cure()
+	proof, err := heal()
 	if err != nil || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
@@ -248,30 +250,32 @@ func (c *comparison) watch(ctx context.Context, t *trial) error {
 	}
 
 	c.rounds = append(c.rounds, figure)
-	t.Progress("%-5s %-30s %s; %s; another node leads: %t", c.name, c.about, figures([]time.Duration{figure}), proof, replaced)
+	cr.Progress("%-5s %-30s %s; %s; another node leads: %t", c.name, c.about, formatRoundTimes([]time.Duration{figure}), proof, replaced)
 	return nil
 }
 
-// worstFigure first waits for the end of an outage that is under way, so that a late one
+// worstMeasurement first waits for the end of an outage that is under way, so that a late one
 // does not look short.
-func (c *comparison) worstFigure(ctx context.Context, t *trial, writers []*writer, from time.Duration) (worst time.Duration) {
-	end := t.now()
+func (c *comparisonCell) worstMeasurement(ctx context.Context, cr *cellRun, writers []*availabilityWriter, from time.Duration) (worst time.Duration) {
+	end := cr.now()
 	for _, w := range writers {
-		_ = poll(ctx, func() (bool, error) { return w.succeededSince(end) || w.longestGap(from, t.now()) >= watchFor, nil })
-		worst = max(worst, c.measure(w, from, t.now()))
+		_ = poll(ctx, func() (bool, error) {
+			return w.succeededSince(end) || w.longestGap(from, cr.now()) >= comparisonDuration, nil
+		})
+		worst = max(worst, c.measure(w, from, cr.now()))
 	}
 	return worst
 }
 
 // startWriters claims new keys through each node. Unlike in the matrix, no claim waits for
 // the one before it: otherwise a figure would show how long a system takes to give up a call.
-func (c *comparison) startWriters(ctx context.Context, t *trial, calls *sync.WaitGroup) (writers []*writer) {
-	for _, n := range t.rig.nodes.All {
-		w := &writer{name: n.ID, node: n}
+func (c *comparisonCell) startWriters(ctx context.Context, cr *cellRun, calls *sync.WaitGroup) (writers []*availabilityWriter) {
+	for _, n := range cr.rig.nodes.All {
+		w := &availabilityWriter{name: n.ID, node: n}
 		writers = append(writers, w)
 		calls.Go(func() {
-			for pause(ctx, writeEvery) == nil {
-				calls.Go(func() { w.record(t.history, func() error { return c.claim(ctx, t.rig.nodes, n, rand.Text()) }) })
+			for sleepCtx(ctx, writeEvery) == nil {
+				calls.Go(func() { w.record(cr.history, func() error { return c.claim(ctx, cr.rig.nodes, n, rand.Text()) }) })
 			}
 		})
 	}

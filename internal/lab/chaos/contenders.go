@@ -10,35 +10,37 @@ import (
 	"strings"
 )
 
-// contender is a system in the comparison. Its nodes are those of a trial, with the same
+// comparedSystem is a system in the comparison. Its nodes are those of a cellRun, with the same
 // addresses and disks.
-type contender interface {
+type comparedSystem interface {
 	start(ctx context.Context, c *Nodes) error
 	leads(ctx context.Context, c *Nodes, n *Node) bool
 	// claim takes a key if it is free, and otherwise reads its response.
 	claim(ctx context.Context, c *Nodes, n *Node, key string) error
-	// storeOldKeys stores responses that the sick node then has in no cache of its own.
-	storeOldKeys(ctx context.Context, t *trial) error
+	// storeOldKeys stores responses that the unhealthy node then has in no cache of its own.
+	storeOldKeys(ctx context.Context, t *cellRun) error
 	// stateDir returns where a node keeps its state, within its data directory.
 	stateDir() string
 }
 
-type oncedContender struct{}
+type oncedSystem struct{}
 
-func (oncedContender) start(ctx context.Context, c *Nodes) error { return c.startAll(ctx) }
+func (oncedSystem) start(ctx context.Context, c *Nodes) error { return c.startAll(ctx) }
 
-func (oncedContender) leads(ctx context.Context, c *Nodes, n *Node) bool { return c.leads(ctx, n) }
+func (oncedSystem) leads(ctx context.Context, c *Nodes, n *Node) bool { return c.leads(ctx, n) }
 
-func (oncedContender) claim(ctx context.Context, c *Nodes, n *Node, key string) error {
+func (oncedSystem) claim(ctx context.Context, c *Nodes, n *Node, key string) error {
 	return c.send(ctx, http.MethodPost, n, "/v1/namespaces/default/reserve", toJSON(map[string]string{"key": key}))
 }
 
-func (oncedContender) storeOldKeys(ctx context.Context, t *trial) error { return coolCaches(ctx, t) }
+func (oncedSystem) storeOldKeys(ctx context.Context, cr *cellRun) error {
+	return storeUncachedKeys(ctx, cr)
+}
 
-func (oncedContender) stateDir() string { return "state" }
+func (oncedSystem) stateDir() string { return "state" }
 
-// etcdContender is etcd with its defaults, called through its JSON gateway.
-type etcdContender struct{}
+// etcdSystem is etcd with its defaults, called through its JSON gateway.
+type etcdSystem struct{}
 
 func etcdVersion(ctx context.Context, program string) (string, error) {
 	said, err := exec.CommandContext(ctx, program, "--version").Output()
@@ -52,9 +54,9 @@ func etcdVersion(ctx context.Context, program string) (string, error) {
 	return string(found[1]), nil
 }
 
-func (etcdContender) start(_ context.Context, c *Nodes) (err error) {
+func (etcdSystem) start(_ context.Context, c *Nodes) (err error) {
 	for _, n := range c.All {
-		n.proc, err = startProcess(n.Log, nil, append(n.enter, c.binary, "--name", n.ID, "--data-dir", n.data(),
+		n.proc, err = startProcess(n.Log, nil, append(n.commandPrefix, c.binary, "--name", n.ID, "--data-dir", n.dataDir(),
 			"--listen-client-urls", n.url(""), "--advertise-client-urls", n.url(""),
 			"--listen-peer-urls", "http://"+n.Peer, "--initial-advertise-peer-urls", "http://"+n.Peer,
 			"--initial-cluster", strings.ReplaceAll(c.members, "=", "=http://"))...)
@@ -65,12 +67,12 @@ func (etcdContender) start(_ context.Context, c *Nodes) (err error) {
 	return nil
 }
 
-func (etcdContender) leads(ctx context.Context, c *Nodes, n *Node) bool {
+func (etcdSystem) leads(ctx context.Context, c *Nodes, n *Node) bool {
 	metrics, _ := c.get(ctx, n, "/metrics")
 	return strings.Contains(string(metrics), "\netcd_server_is_leader 1\n")
 }
 
-func (etcdContender) claim(ctx context.Context, c *Nodes, n *Node, key string) error {
+func (etcdSystem) claim(ctx context.Context, c *Nodes, n *Node, key string) error {
 	k := toJSON([]byte(key))
 	return c.send(ctx, http.MethodPost, n, "/v3/kv/txn", fmt.Sprintf(`{
 		"compare": [{"key": %s, "target": "CREATE", "createRevision": 0}],
@@ -79,21 +81,21 @@ func (etcdContender) claim(ctx context.Context, c *Nodes, n *Node, key string) e
 }
 
 // storeOldKeys needs no restart, because etcd leaves the caching of values to the kernel.
-func (etcdContender) storeOldKeys(ctx context.Context, t *trial) error {
+func (etcdSystem) storeOldKeys(ctx context.Context, cr *cellRun) error {
 	var puts []any
-	for i := range oldKeys {
+	for i := range oldKeyCount {
 		puts = append(puts, map[string]any{
-			"requestPut": map[string][]byte{"key": []byte(oldKey(i)), "value": []byte(oldResponse())},
+			"requestPut": map[string][]byte{"key": []byte(oldKey(i)), "value": []byte(incompressibleResponse())},
 		})
 	}
 	for some := range slices.Chunk(puts, 100) { // a transaction takes up to 128
-		if err := t.rig.nodes.send(ctx, http.MethodPost, t.sick, "/v3/kv/txn",
+		if err := cr.rig.nodes.send(ctx, http.MethodPost, cr.victim, "/v3/kv/txn",
 			toJSON(map[string]any{"success": some})); err != nil {
 			return err
 		}
 	}
 	// Before it computes a hash, etcd moves them from its buffer to its file.
-	return t.rig.nodes.send(ctx, http.MethodPost, t.sick, "/v3/maintenance/hash", "{}")
+	return cr.rig.nodes.send(ctx, http.MethodPost, cr.victim, "/v3/maintenance/hash", "{}")
 }
 
-func (etcdContender) stateDir() string { return "member/snap" }
+func (etcdSystem) stateDir() string { return "member/snap" }

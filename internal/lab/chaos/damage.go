@@ -57,8 +57,8 @@ func (r *DamageReport) Verdict() string {
 
 // The keys in a data directory that will be damaged.
 const (
-	damageKeys    = 48
-	damagePending = 8 // of these, still claimed
+	damageKeys        = 48
+	damagePendingKeys = 8 // of these, still claimed
 )
 
 // DamageRun creates the data of a cluster of one with acknowledged outcomes, and
@@ -78,12 +78,12 @@ func DamageRun(ctx context.Context, c DamageConfig) (*DamageReport, error) {
 	group, ctx := errgroup.WithContext(ctx)
 	for i := range workers {
 		group.Go(func() error {
-			w, err := newDamager(c, i, base+2*i)
+			w, err := newDamageWorker(c, i, base+2*i)
 			if err != nil {
 				return err
 			}
 			defer w.close()
-			if err := w.fill(ctx); err != nil {
+			if err := w.createIntactData(ctx); err != nil {
 				return err
 			}
 
@@ -92,14 +92,14 @@ func DamageRun(ctx context.Context, c DamageConfig) (*DamageReport, error) {
 				if n > int64(c.Times) || ctx.Err() != nil {
 					return ctx.Err()
 				}
-				what, refused, err := w.once(ctx, rand.New(rand.NewPCG(c.Seed, uint64(n))))
+				what, refused, err := w.startOnDamagedCopy(ctx, rand.New(rand.NewPCG(c.Seed, uint64(n))))
 				if ctx.Err() != nil {
 					return ctx.Err()
 				}
 
 				reportMu.Lock()
 				switch {
-				case errors.Is(err, errSilent):
+				case errors.Is(err, errNeitherEndedNorReady):
 					r.Silent = append(r.Silent, fmt.Sprintf("damage %d, %s: %v", n, what, err))
 				case err != nil:
 					r.Wrong = append(r.Wrong, fmt.Sprintf("damage %d, %s: %v", n, what, err))
@@ -126,25 +126,25 @@ func DamageRun(ctx context.Context, c DamageConfig) (*DamageReport, error) {
 	return r, nil
 }
 
-// errSilent means that a damaged node neither ended nor served.
-var errSilent = errors.New("neither ended nor ready")
+// errNeitherEndedNorReady means that a damaged node neither ended nor served.
+var errNeitherEndedNorReady = errors.New("neither ended nor ready")
 
-// silentTime is how long a node may do neither.
-const silentTime = 20 * time.Second
+// damagedStartTimeout is how long a node may do neither.
+const damagedStartTimeout = 20 * time.Second
 
-// damager makes damaged copies of one data directory.
-type damager struct {
-	nodes  *Nodes
-	node   *Node
-	caller *Caller
-	good   string // the undamaged directory
-	rng    *rand.Rand
+// damageWorker makes damaged copies of one data directory.
+type damageWorker struct {
+	nodes     *Nodes
+	node      *Node
+	caller    *Caller
+	intactDir string // the undamaged directory
+	rng       *rand.Rand
 
-	asks []*Op             // a duplicate for each key
-	want map[string]string // the expected answer, by key
+	duplicates []*Op             // a duplicate for each key
+	want       map[string]string // the expected answer, by key
 }
 
-func newDamager(c DamageConfig, i, port int) (*damager, error) {
+func newDamageWorker(c DamageConfig, i, port int) (*damageWorker, error) {
 	h, err := NewHistory("")
 	if err != nil {
 		return nil, err
@@ -152,30 +152,30 @@ func newDamager(c DamageConfig, i, port int) (*damager, error) {
 	dir := filepath.Join(c.Dir, "d"+strconv.Itoa(i))
 	at := func(p int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(p)) }
 	n := &Node{ID: "n1", HTTP: at(port), Peer: at(port + 1), advertise: at(port + 1), Dir: dir}
-	if err := certify(c.Binary, dir+".cluster", []*Node{n}); err != nil {
+	if err := issueCertificates(c.Binary, dir+".cluster", []*Node{n}); err != nil {
 		return nil, err
 	}
 	caller := NewCaller(h, 10*time.Second)
-	n.trustedBy(caller.http)
+	n.addRootCATo(caller.http)
 	nodes := newNodes(c.Binary, c.Dir, []*Node{n}, nil)
 	n.Log = filepath.Join(c.Dir, "d"+strconv.Itoa(i)+".log")
 	n.args = append(n.args, "--snapshot-threshold", "60")
-	return &damager{
-		nodes: nodes, node: n, caller: caller, good: dir + ".good",
+	return &damageWorker{
+		nodes: nodes, node: n, caller: caller, intactDir: dir + ".good",
 		rng: rand.New(rand.NewPCG(c.Seed, 1<<32+uint64(i))), want: map[string]string{},
 	}, nil
 }
 
-func (d *damager) close() {
+func (d *damageWorker) close() {
 	d.nodes.killAll()
 	d.caller.Close()
 	_ = os.RemoveAll(d.node.Dir)
-	_ = os.RemoveAll(d.good)
+	_ = os.RemoveAll(d.intactDir)
 }
 
-// fill makes the node acknowledge outcomes until it has taken a snapshot, and some
+// createIntactData makes the node acknowledge outcomes until it has taken a snapshot, and some
 // more after that. Then it keeps the directory as a kill leaves it.
-func (d *damager) fill(ctx context.Context) error {
+func (d *damageWorker) createIntactData(ctx context.Context) error {
 	if err := d.nodes.startAll(ctx); err != nil {
 		return err
 	}
@@ -195,11 +195,11 @@ func (d *damager) fill(ctx context.Context) error {
 
 	for i := range damageKeys {
 		key := newKey(d.rng, d.rng.Uint64(), i%2 == 0)
-		o := &Op{NS: "orders", Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttempt(d.rng), Lease: 3600_000}
+		o := &Op{NS: "orders", Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttemptID(d.rng), Lease: 3600_000}
 		if err := call(o); err != nil {
 			return err
 		}
-		if i >= damagePending {
+		if i >= damagePendingKeys {
 			settle := &Op{
 				NS: "orders", Key: key, Kind: Commit, Token: o.Answer.Token, Verdict: "committed",
 				Response: strconv.Quote(strings.Repeat(key, 1+i)),
@@ -209,24 +209,24 @@ func (d *damager) fill(ctx context.Context) error {
 			}
 		}
 		if i == damageKeys*3/4 {
-			if err := d.snapshot(ctx, call, o); err != nil {
+			if err := d.awaitSnapshot(ctx, call, o); err != nil {
 				return err
 			}
 		}
-		d.asks = append(d.asks, &Op{NS: "orders", Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttempt(d.rng)})
+		d.duplicates = append(d.duplicates, &Op{NS: "orders", Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttemptID(d.rng)})
 	}
 
-	told, err := d.ask(ctx)
+	responses, err := d.sendDuplicates(ctx)
 	if err != nil {
 		return err
 	}
-	d.want = told
+	d.want = responses
 	d.node.kill()
-	return copyPrivate(d.good, d.node.data())
+	return copyDirOwnerOnly(d.intactDir, d.node.dataDir())
 }
 
-// snapshot waits for a snapshot. It repeats a settled call to make log entries.
-func (d *damager) snapshot(ctx context.Context, call func(*Op) error, o *Op) error {
+// awaitSnapshot waits for a snapshot. It repeats a settled call to make log entries.
+func (d *damageWorker) awaitSnapshot(ctx context.Context, call func(*Op) error, o *Op) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	return poll(ctx, func() (bool, error) {
@@ -239,35 +239,35 @@ func (d *damager) snapshot(ctx context.Context, call func(*Op) error, o *Op) err
 				return false, err
 			}
 		}
-		return len(finishedSnapshots(d.node.data())) > 0, nil
+		return len(finishedSnapshots(d.node.dataDir())) > 0, nil
 	})
 }
 
-// ask returns the present answer to a duplicate of every key.
-func (d *damager) ask(ctx context.Context) (map[string]string, error) {
-	ops := make([]*Op, len(d.asks))
-	for i, o := range d.asks {
-		ops[i] = o.again()
+// sendDuplicates returns the present answer to a duplicate of every key.
+func (d *damageWorker) sendDuplicates(ctx context.Context) (map[string]string, error) {
+	ops := make([]*Op, len(d.duplicates))
+	for i, o := range d.duplicates {
+		ops[i] = o.cloneForRetry()
 	}
 	if err := d.caller.Batch(ctx, d.node, "", ops); err != nil {
 		return nil, err
 	}
-	told := map[string]string{}
+	responses := map[string]string{}
 	for _, o := range ops {
-		if o.Fate != Known {
+		if o.Fate != FateKnown {
 			return nil, errors.New(o.Cause)
 		}
-		told[o.Key] = o.Answer.Says
+		responses[o.Key] = o.Answer.Says
 		if r := o.Answer.Record; r != nil {
-			told[o.Key] += fmt.Sprintf(" a%d v%d %s", r.Attempt, r.Version, r.Text)
+			responses[o.Key] += fmt.Sprintf(" a%d v%d %s", r.Attempt, r.Version, r.Text)
 		}
 	}
-	return told, nil
+	return responses, nil
 }
 
-// once damages a copy and starts the node on it.
-func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refused bool, err error) {
-	if err := errors.Join(os.RemoveAll(d.node.data()), os.RemoveAll(d.node.Log), copyPrivate(d.node.data(), d.good)); err != nil {
+// startOnDamagedCopy damages a copy and starts the node on it.
+func (d *damageWorker) startOnDamagedCopy(ctx context.Context, rng *rand.Rand) (what string, refused bool, err error) {
+	if err := errors.Join(os.RemoveAll(d.node.dataDir()), os.RemoveAll(d.node.Log), copyDirOwnerOnly(d.node.dataDir(), d.intactDir)); err != nil {
 		return "", false, err
 	}
 
@@ -275,7 +275,7 @@ func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refuse
 	if rng.IntN(4) == 0 {
 		damage = truncateFile
 	}
-	if what, err = damageOne(d.node.data(), damage, rng); err != nil {
+	if what, err = damageRandomFile(d.node.dataDir(), damage, rng); err != nil {
 		return what, false, err
 	}
 
@@ -284,7 +284,7 @@ func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refuse
 		return what, false, err
 	}
 
-	within, cancel := context.WithTimeout(ctx, silentTime)
+	within, cancel := context.WithTimeout(ctx, damagedStartTimeout)
 	defer cancel()
 	err = poll(within, func() (bool, error) {
 		if !d.node.running() {
@@ -294,10 +294,10 @@ func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refuse
 		return err == nil, nil
 	})
 	if err != nil {
-		return what, false, fmt.Errorf("%w after %v: %s", errSilent, silentTime, d.node.lastWords())
+		return what, false, fmt.Errorf("%w after %v: %s", errNeitherEndedNorReady, damagedStartTimeout, d.node.lastLogMessage())
 	}
 
-	told, err := d.ask(ctx)
+	responses, err := d.sendDuplicates(ctx)
 	if d.node.running() {
 		// It answers, but may be about to end because of damage that it has just
 		// found.
@@ -308,34 +308,34 @@ func (d *damager) once(ctx context.Context, rng *rand.Rand) (what string, refuse
 		}
 	}
 	if !d.node.running() {
-		return what, true, d.refusal()
+		return what, true, d.checkRefusal()
 	}
 
 	for key, want := range d.want {
-		if told[key] != want {
-			return what, false, fmt.Errorf("%s: told %q, and before the damage %q", key, told[key], want)
+		if responses[key] != want {
+			return what, false, fmt.Errorf("%s: told %q, and before the damage %q", key, responses[key], want)
 		}
 	}
 	return what, false, nil
 }
 
-// refusal checks how the node ended.
-func (d *damager) refusal() error {
+// checkRefusal checks how the node ended.
+func (d *damageWorker) checkRefusal() error {
 	code := d.node.process().Cmd.ProcessState.ExitCode()
 	log, err := os.ReadFile(d.node.Log)
 	switch {
 	case err != nil:
 		return err
 	case code != 70 && code != 71 && code != 78:
-		return fmt.Errorf("it ended with %d: %s", code, d.node.lastWords())
+		return fmt.Errorf("it ended with %d: %s", code, d.node.lastLogMessage())
 	case strings.Contains(string(log), "goroutine "):
-		return fmt.Errorf("it ended with %d, but a stack trace: %s", code, d.node.lastWords())
+		return fmt.Errorf("it ended with %d, but a stack trace: %s", code, d.node.lastLogMessage())
 	}
 	return nil
 }
 
-// copyPrivate copies a directory so that only the owner can read the copy.
-func copyPrivate(to, from string) error {
+// copyDirOwnerOnly copies a directory so that only the owner can read the copy.
+func copyDirOwnerOnly(to, from string) error {
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
 		return err
 	}

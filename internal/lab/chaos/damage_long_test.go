@@ -10,7 +10,7 @@ import (
 // makes a thousand.
 func TestDamagedStarts(t *testing.T) {
 	t.Parallel()
-	binary := onced(t)
+	binary := buildOnced(t)
 	r, err := DamageRun(t.Context(), DamageConfig{Binary: binary, Times: 24, Seed: 3, Dir: t.TempDir(), Progress: t.Logf})
 	if err != nil {
 		t.Fatal(err)

@@ -74,7 +74,7 @@ func TestAnUnfinishedSnapshotIsNotDamaged(t *testing.T) {
 		}
 	}
 	for seed := range uint64(30) {
-		if what, err := damageOne(dir, flipBits, rand.New(rand.NewPCG(seed, 1))); err != nil {
+		if what, err := damageRandomFile(dir, flipBits, rand.New(rand.NewPCG(seed, 1))); err != nil {
 			t.Errorf("seed %d, %s: damaging a directory with an unfinished snapshot failed: %v", seed, what, err)
 		}
 	}

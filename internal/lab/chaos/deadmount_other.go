@@ -2,4 +2,4 @@
 
 package chaos
 
-func newDeadMount(string) (*deadMount, error) { return nil, errNotHere }
+func newDeadMount(string) (*deadMount, error) { return nil, errUnsupported }

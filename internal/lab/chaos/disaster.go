@@ -18,49 +18,49 @@ import (
 // object. Without them, the runbook might have nothing to do.
 const unarchivedOrders = 20
 
-// disaster is the end of a run with an archive: all nodes and disks are lost under load, and an
+// disasterRecovery is the end of a run with an archive: all nodes and disks are lost under load, and an
 // operator follows the runbook of docs/repair/restore.md.
-type disaster struct {
+type disasterRecovery struct {
 	*runner
-	promised uint64 // by the nodes' status, just before
-	restored restored
-	load     *load // of the restored cluster. It has a history of its own, because the model knows no restore
+	promisedIndex uint64 // by the nodes' status, just before
+	restored      restoreOutput
+	load          *loadGenerator // of the restored cluster. It has a history of its own, because the model knows no restore
 }
 
-// loseEverything kills all nodes and deletes their disks. It must be called under load.
-func (r *runner) loseEverything(ctx context.Context) (*disaster, error) {
+// destroyAllNodes kills all nodes and deletes their disks. It must be called under load.
+func (r *runner) destroyAllNodes(ctx context.Context) (*disasterRecovery, error) {
 	nodes := r.rig.nodes
-	if err := r.awaitRemoval(ctx); err != nil {
+	if err := r.awaitArchivePruning(ctx); err != nil {
 		return nil, err
 	}
-	promised, err := nodes.promisedIndex(ctx)
+	promised, err := nodes.awaitRestorableIndex(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	nodes.archive.proxy.spoil(func(*http.Request, *rand.Rand) s3Handler { return swallow })
-	defer nodes.archive.proxy.spoil(nil)
+	nodes.archive.proxy.setFault(func(*http.Request, *rand.Rand) s3Handler { return neverRespond })
+	defer nodes.archive.proxy.setFault(nil)
 	if err := r.awaitNewOrders(ctx); err != nil {
 		return nil, err
 	}
 
-	r.load.pace.rush(ctx)
+	r.load.pacer.startBurst(ctx)
 	r.to = r.history.now()
-	if _, err := killAll(ctx, r.rig, rand.New(rand.NewPCG(r.Seed, 0))); err != nil {
+	if _, err := killAllNodes(ctx, r.rig, rand.New(rand.NewPCG(r.Seed, 0))); err != nil {
 		return nil, err
 	}
 
-	for _, n := range nodes.machines() {
+	for _, n := range nodes.allWithSpare() {
 		// A node that has joined keeps its backups and its witness beside its settings.
-		err = errors.Join(err, os.RemoveAll(n.data()), os.RemoveAll(filepath.Join(nodes.folder, n.ID, "backups")))
+		err = errors.Join(err, os.RemoveAll(n.dataDir()), os.RemoveAll(filepath.Join(nodes.clusterDir, n.ID, "backups")))
 	}
 	r.Progress("all nodes were killed under load, and their disks deleted")
-	return &disaster{runner: r, promised: promised}, err
+	return &disasterRecovery{runner: r, promisedIndex: promised}, err
 }
 
-// awaitRemoval waits until the nodes have removed objects of every kind.
-func (r *runner) awaitRemoval(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, archiveKeep+recoverTime)
+// awaitArchivePruning waits until the nodes have removed objects of every kind.
+func (r *runner) awaitArchivePruning(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, archiveKeep+recoveryTimeout)
 	defer cancel()
 	var deleted map[string]int
 	err := poll(ctx, func() (bool, error) {
@@ -77,15 +77,15 @@ func (r *runner) awaitRemoval(ctx context.Context) error {
 // awaitNewOrders waits until unarchivedOrders were granted and committed. Only keys without a
 // creation time count: a restored cluster refuses the others even without the runbook.
 func (r *runner) awaitNewOrders(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, recoverTime)
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	seen, granted, committed := len(r.history.Ops()), map[string]bool{}, 0
 	err := poll(ctx, func() (bool, error) {
 		for _, o := range r.history.Ops()[seen:] {
 			seen++
 			switch {
-			case o.NS != "orders" || birthOf(o.Key) != 0:
-			case o.grants():
+			case o.NS != "orders" || keyCreationTime(o.Key) != 0:
+			case o.wasGranted():
 				granted[o.Key] = true
 			case o.Kind == Commit && o.acknowledged() && granted[o.Key]:
 				committed++
@@ -94,21 +94,21 @@ func (r *runner) awaitNewOrders(ctx context.Context) error {
 		return committed >= unarchivedOrders, nil
 	})
 	if err != nil {
-		return fmt.Errorf("only %d orders were committed in %v while the archive hung", committed, recoverTime)
+		return fmt.Errorf("only %d orders were committed in %v while the archive hung", committed, recoveryTimeout)
 	}
 	return nil
 }
 
-// recover restores the cluster, lets the callers retry every order, and checks the outcomes.
+// restoreAndVerify restores the cluster, lets the callers retry every order, and checks the outcomes.
 // The clients of the old cluster must have ended.
-func (d *disaster) recover(ctx context.Context) error {
+func (d *disasterRecovery) restoreAndVerify(ctx context.Context) error {
 	history, err := NewHistory(filepath.Join(d.Dir, "history-restored.jsonl"))
 	if err != nil {
 		return err
 	}
 	defer history.Close()
-	caller := &Caller{history: history, http: d.caller.http, timeout: callTime}
-	d.load = &load{caller: caller, nodes: d.rig.nodes, exchange: d.runner.load.exchange}
+	caller := &Caller{history: history, http: d.caller.http, timeout: callTimeout}
+	d.load = &loadGenerator{caller: caller, nodes: d.rig.nodes, exchange: d.runner.load.exchange}
 
 	if err := d.restoreCluster(ctx); err != nil {
 		return err
@@ -117,33 +117,33 @@ func (d *disaster) recover(ctx context.Context) error {
 	if err := d.openNamespace(ctx, orders); err != nil {
 		return err
 	}
-	if err := d.retry(ctx, orders); err != nil {
+	if err := d.retryAllOrders(ctx, orders); err != nil {
 		return err
 	}
 
-	fills, err := ReadLedger(d.fills)
+	fills, err := ReadLedger(d.ledgerPath)
 	if err != nil {
 		return err
 	}
 	d.afterRestore = checkRestored(d.history.Ops(), history.Ops(), fills, d.restored.Index)
 	d.report.Archive.Retried = len(orders)
-	return newHashes().converge(ctx, d.rig.nodes)
+	return newStateHashChecker().awaitSameIndex(ctx, d.rig.nodes)
 }
 
 // restoreCluster restores the first node, and lets the others join.
-func (d *disaster) restoreCluster(ctx context.Context) (err error) {
+func (d *disasterRecovery) restoreCluster(ctx context.Context) (err error) {
 	nodes := d.rig.nodes
 	first := nodes.All[0]
-	if d.restored, err = d.restore(ctx, first, first.data(), d.promised); err != nil {
+	if d.restored, err = d.restore(ctx, first, first.dataDir(), d.promisedIndex); err != nil {
 		return err
 	}
 	d.Progress("restored index %d from the base of index %d and %d segments: the nodes had that state, %s",
 		d.restored.Index, d.restored.BaseIndex, d.restored.Segments, d.restored.StateHash)
-	if err := errors.Join(nodes.start(first), nodes.awaitReady(ctx, recoverTime, first)); err != nil {
+	if err := errors.Join(nodes.start(first), nodes.awaitReady(ctx, recoveryTimeout, first)); err != nil {
 		return err
 	}
 	for _, n := range nodes.All[1:] {
-		if err := nodes.admit(ctx, n); err != nil {
+		if err := nodes.addMember(ctx, n); err != nil {
 			return err
 		}
 	}
@@ -162,13 +162,13 @@ func ordersOf(ops []*Op) map[string]*order {
 }
 
 // openNamespace imports what the exchange has filled since the restored state, and ends the hold.
-func (d *disaster) openNamespace(ctx context.Context, orders map[string]*order) error {
+func (d *disasterRecovery) openNamespace(ctx context.Context, orders map[string]*order) error {
 	nodes := d.rig.nodes
 	ran, err := d.recentFills()
 	if err != nil {
 		return err
 	}
-	if err := d.retryEarly(ctx, ran, orders); err != nil {
+	if err := d.retryBeforeImport(ctx, ran, orders); err != nil {
 		return err
 	}
 	if !d.SkipImport {
@@ -178,40 +178,40 @@ func (d *disaster) openNamespace(ctx context.Context, orders map[string]*order) 
 		d.Progress("imported %d fills from the exchange's book; the restored cluster had refused %d of them as unknown",
 			len(ran), d.report.Archive.Forgotten)
 	}
-	return nodes.operate(ctx, "ns", "open", "orders", "--reason", "all that ran is settled")
+	return nodes.runCLI(ctx, "ns", "open", "orders", "--reason", "all that ran is settled")
 }
 
 // recentFills returns the fills since the time that the restore has named.
-func (d *disaster) recentFills() (ran []Fill, err error) {
+func (d *disasterRecovery) recentFills() (ran []Fill, err error) {
 	since := d.restored.UnknownAfter
 	if since.IsZero() || since.After(d.restored.Time) {
 		return nil, fmt.Errorf("the restored state ends at %v, and the operator is to look for keys from %v on",
 			d.restored.Time, since)
 	}
-	fills, err := ReadLedger(d.fills)
+	fills, err := ReadLedger(d.ledgerPath)
 	for _, f := range fills {
-		if f.NS == "orders" && f.Time >= since.Add(-mostSkew).UnixMilli() { // the exchange's clock is not log time
+		if f.NS == "orders" && f.Time >= since.Add(-allowedLogTimeSkew).UnixMilli() { // the exchange's clock is not log time
 			ran = append(ran, f)
 		}
 	}
 	return ran, err
 }
 
-// retryEarly repeats filled orders before the import, as impatient callers do. None may be granted.
-func (d *disaster) retryEarly(ctx context.Context, ran []Fill, orders map[string]*order) error {
+// retryBeforeImport repeats filled orders before the import, as impatient callers do. None may be granted.
+func (d *disasterRecovery) retryBeforeImport(ctx context.Context, ran []Fill, orders map[string]*order) error {
 	rng := rand.New(rand.NewPCG(d.Seed, 1<<43))
 	for _, f := range ran {
 		o := &Op{
-			Client: auditClient, NS: f.NS, Key: f.Key, Kind: Reserve,
-			Request: orders[f.Key].request, AttemptID: newAttempt(rng),
+			Client: auditClientID, NS: f.NS, Key: f.Key, Kind: Reserve,
+			Request: orders[f.Key].request, AttemptID: newAttemptID(rng),
 		}
 		if err := d.load.call(ctx, rng, o); err != nil {
 			return err
 		}
-		if o.grants() {
+		if o.wasGranted() {
 			return fmt.Errorf("%s was filled, and the restored cluster granted it again while it was held", f.Key)
 		}
-		if o.Fate == Known && o.Answer.Says == "held" {
+		if o.Fate == FateKnown && o.Answer.Says == "held" {
 			d.report.Archive.Forgotten++
 		}
 	}
@@ -222,37 +222,37 @@ func (d *disaster) retryEarly(ctx context.Context, ran []Fill, orders map[string
 }
 
 // importFills repeats onced import until it takes all keys. It refuses those whose lease still runs.
-func (d *disaster) importFills(ctx context.Context, ran []Fill) error {
+func (d *disasterRecovery) importFills(ctx context.Context, ran []Fill) error {
 	var rows strings.Builder
 	for _, f := range ran {
-		fmt.Fprintf(&rows, `{"key":%q,"verdict":"committed","response":%s}`+"\n", f.Key, filled(f))
+		fmt.Fprintf(&rows, `{"key":%q,"verdict":"committed","response":%s}`+"\n", f.Key, fillResponse(f))
 	}
 	file := filepath.Join(d.Dir, "ran.jsonl")
 	if err := os.WriteFile(file, []byte(rows.String()), 0o600); err != nil {
 		return err
 	}
-	deadline := time.Now().Add(recoverTime)
+	deadline := time.Now().Add(recoveryTimeout)
 	for {
-		err := d.rig.nodes.operate(ctx, "import", "-n", "orders", "--stored", "--from", file)
-		if err == nil || time.Now().After(deadline) || pause(ctx, 500*time.Millisecond) != nil {
+		err := d.rig.nodes.runCLI(ctx, "import", "-n", "orders", "--stored", "--from", file)
+		if err == nil || time.Now().After(deadline) || sleepCtx(ctx, 500*time.Millisecond) != nil {
 			return err
 		}
 	}
 }
 
-// retry places every order again, through gateways that do not die.
-func (d *disaster) retry(ctx context.Context, orders map[string]*order) error {
+// retryAllOrders places every order again, through gateways that do not die.
+func (d *disasterRecovery) retryAllOrders(ctx context.Context, orders map[string]*order) error {
 	d.Progress("the namespace is open: the callers retry all %d orders", len(orders))
 	var all errgroup.Group
 	all.SetLimit(24)
 	rng := rand.New(rand.NewPCG(d.Seed, 1<<44))
-	limit := changeTime + time.Duration(len(orders))*10*time.Millisecond
+	limit := memberChangeTimeout + time.Duration(len(orders))*10*time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for _, o := range orders {
-		g := &gateway{load: d.load, order: o, steady: true, rng: rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))}
+		g := &simulatedGateway{loadGenerator: d.load, order: o, reliable: true, rng: rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))}
 		all.Go(func() error {
-			g.carryOut(ctx)
+			g.processOrder(ctx)
 			return ctx.Err()
 		})
 	}
@@ -277,29 +277,29 @@ func checkRestored(before, after []*Op, fills []Fill, restoredIndex uint64) *Fin
 	isFilled := map[string]bool{}
 	for _, x := range fills {
 		if wanted[x.Key] == "" {
-			wanted[x.Key] = outcome("committed", "", filled(x))
+			wanted[x.Key] = encodeOutcome("committed", "", fillResponse(x))
 		}
 		isFilled[x.Key] = true
 	}
 
 	f := &Findings{}
-	for _, part := range partition(after) {
+	for _, part := range groupOpsByKey(after) {
 		last := part[len(part)-1]
 		want, isDecided := wanted[last.Key]
-		isSettled := last.Fate == Known && last.Answer.Record.settled()
+		isSettled := last.Fate == FateKnown && last.Answer.Record.settled()
 		switch {
 		case isDecided && !isSettled:
-			f.wrong(&f.LostOutcomes, "orders/%s had the outcome %q, and after the restore: %s", last.Key, want, last)
+			f.addViolation(&f.LostOutcomes, "orders/%s had the outcome %q, and after the restore: %s", last.Key, want, last)
 		case isDecided && last.Answer.Record.outcome() != want:
-			f.wrong(&f.DifferingReplays, "orders/%s had the outcome %q, and after the restore: %s", last.Key, want, last)
+			f.addViolation(&f.DifferingReplays, "orders/%s had the outcome %q, and after the restore: %s", last.Key, want, last)
 		case isSettled && (last.Answer.Record.Status == "committed") != isFilled[last.Key]:
-			f.wrong(&f.LostOutcomes, "orders/%s is %s after the restore, and the exchange's book disagrees",
+			f.addViolation(&f.LostOutcomes, "orders/%s is %s after the restore, and the exchange's book disagrees",
 				last.Key, last.Answer.Record.Status)
 		case isSettled:
-		case last.Fate == Known && last.Answer.Says == "expired" && birthOf(last.Key) != 0:
+		case last.Fate == FateKnown && last.Answer.Says == "expired" && keyCreationTime(last.Key) != 0:
 			// A UUIDv7 from before a restore never runs. Its caller needs a new key.
 		default:
-			f.wrong(nil, "orders/%s has no outcome after the restore: %s", last.Key, last)
+			f.addViolation(nil, "orders/%s has no outcome after the restore: %s", last.Key, last)
 		}
 	}
 	return f

@@ -12,9 +12,9 @@ func TestOutcomesAfterARestoreAreChecked(t *testing.T) {
 	const plain, uuid = "order-1", "019b6000-0000-7000-8000-000000000000"
 	fill := Fill{ID: 1, NS: "orders", Key: plain, Attempt: "first"}
 	op := func(key, says string, index uint64, record *Seen) []*Op {
-		return []*Op{{NS: "orders", Key: key, Kind: Reserve, Fate: Known, Answer: &Answer{Says: says, Status: 200, Index: index, Record: record}}}
+		return []*Op{{NS: "orders", Key: key, Kind: Reserve, Fate: FateKnown, Answer: &Answer{Says: says, Status: 200, Index: index, Record: record}}}
 	}
-	paid, declined := &Seen{Status: "committed", Response: filled(fill)}, &Seen{Status: "failed", ErrorCode: "refused"}
+	paid, declined := &Seen{Status: "committed", Response: fillResponse(fill)}, &Seen{Status: "failed", ErrorCode: "refused"}
 
 	for name, c := range map[string]struct {
 		before, after []*Op
@@ -44,9 +44,9 @@ func TestRestoredStatesAreComparedWithTheTrace(t *testing.T) {
 	const seven, eight = "0000000000000007", "0000000000000008"
 	dir := t.TempDir()
 	nodes := []*Node{{Log: filepath.Join(dir, "n1.log")}, {Log: filepath.Join(dir, "n2.log")}}
-	var all traces
+	var all stateHashTraces
 	read := func(n *Node, text string) error {
-		if err := os.WriteFile(traceFile(n), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(hashTracePath(n), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		return all.read(nodes)
@@ -58,15 +58,15 @@ func TestRestoredStatesAreComparedWithTheTrace(t *testing.T) {
 		}
 	}
 
-	if err := all.check(restored{Index: 8, StateHash: eight}, 8); err != nil {
+	if err := all.checkRestore(restoreOutput{Index: 8, StateHash: eight}, 8); err != nil {
 		t.Error(err)
 	}
-	for says, got := range map[string]restored{
+	for says, got := range map[string]restoreOutput{
 		"had promised 8":      {Index: 7, StateHash: seven},
 		"the nodes had":       {Index: 8, StateHash: seven},
 		"no node has applied": {Index: 9, StateHash: eight},
 	} {
-		if err := all.check(got, 8); err == nil || !strings.Contains(err.Error(), says) {
+		if err := all.checkRestore(got, 8); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("check of the restore %+v: error = %v, want %q", got, err, says)
 		}
 	}

@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// disk is a node's own file system: ext4 in a file, on a loop device, mounted where
+// loopDisk is a node's own file system: ext4 in a file, on a loop device, mounted where
 // the node keeps its data.
-type disk struct {
+type loopDisk struct {
 	image string
 	mount string
 	loop  string // /dev/loopN, while mounted
@@ -24,11 +24,11 @@ type disk struct {
 // diskSize is enough for the longest runs; the file is sparse.
 const diskSize = 512 << 20
 
-// newDisk creates a file system and mounts it at mount. options are further options
+// newLoopDisk creates a file system and mounts it at mount. options are further options
 // of mkfs.ext4. It needs root.
-func newDisk(image, mount string, options ...string) (*disk, error) {
+func newLoopDisk(image, mount string, options ...string) (*loopDisk, error) {
 	removeStaleDisks()
-	d := &disk{image: image, mount: mount}
+	d := &loopDisk{image: image, mount: mount}
 	f, err := os.Create(image)
 	if err != nil {
 		return nil, err
@@ -38,7 +38,7 @@ func newDisk(image, mount string, options ...string) (*disk, error) {
 		err = os.MkdirAll(mount, 0o700)
 	}
 	if err == nil {
-		err = command("mkfs.ext4", append(append([]string{"-q", "-F", "-E", "lazy_itable_init=0"}, options...), image)...)
+		err = runProgram("mkfs.ext4", append(append([]string{"-q", "-F", "-E", "lazy_itable_init=0"}, options...), image)...)
 	}
 	if err == nil {
 		err = d.attach()
@@ -51,20 +51,20 @@ func newDisk(image, mount string, options ...string) (*disk, error) {
 
 // attach mounts d. After an error in the file system, the kernel makes it
 // read-only.
-func (d *disk) attach() error {
+func (d *loopDisk) attach() error {
 	out, err := exec.Command("losetup", "--find", "--show", d.image).Output()
 	if err != nil {
 		return fmt.Errorf("losetup %s: %w", d.image, err)
 	}
 	d.loop = strings.TrimSpace(string(out))
-	if err := command("mount", "-o", "errors=remount-ro", d.loop, d.mount); err != nil {
+	if err := runProgram("mount", "-o", "errors=remount-ro", d.loop, d.mount); err != nil {
 		return errors.Join(err, d.detach())
 	}
 	return nil
 }
 
 // detach unmounts d. Nothing may use it any more.
-func (d *disk) detach() error {
+func (d *loopDisk) detach() error {
 	if d.loop == "" {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (d *disk) detach() error {
 			err = nil
 			break
 		}
-		if err = command("umount", d.mount); err == nil {
+		if err = runProgram("umount", d.mount); err == nil {
 			break
 		}
 		t := time.NewTimer(100 * time.Millisecond) // a killed process needs a moment to close its files
@@ -83,7 +83,7 @@ func (d *disk) detach() error {
 	if err != nil {
 		return err
 	}
-	if err := command("losetup", "-d", d.loop); err != nil {
+	if err := runProgram("losetup", "-d", d.loop); err != nil {
 		return err
 	}
 	d.loop = ""
@@ -91,14 +91,14 @@ func (d *disk) detach() error {
 }
 
 // remove unmounts d for good.
-func (d *disk) remove() error {
+func (d *loopDisk) remove() error {
 	if d.loop != "" {
 		// It must also work if the disk is frozen or cut.
 		_ = exec.Command("fsfreeze", "-u", d.mount).Run()
 	}
 	err := d.detach()
 	if err != nil {
-		err = errors.Join(err, command("umount", "-l", d.mount), command("losetup", "-d", d.loop))
+		err = errors.Join(err, runProgram("umount", "-l", d.mount), runProgram("losetup", "-d", d.loop))
 	}
 	return errors.Join(err, os.Remove(d.image))
 }
@@ -109,20 +109,20 @@ func isMounted(path string) bool {
 }
 
 // powerCut simulates a loss of power: from now on, only synced data is on the disk.
-func (d *disk) powerCut() error { return command("xfs_io", "-x", "-c", "shutdown", d.mount) }
+func (d *loopDisk) powerCut() error { return runProgram("xfs_io", "-x", "-c", "shutdown", d.mount) }
 
 // powerOn mounts d again, with what is on the disk.
-func (d *disk) powerOn() error {
-	if err := d.release(); err != nil {
+func (d *loopDisk) powerOn() error {
+	if err := d.detachAndWait(); err != nil {
 		return err
 	}
 	return d.attach()
 }
 
-// release unmounts d, and waits until no loop device has the image. A mount namespace
+// detachAndWait unmounts d, and waits until no loop device has the image. A mount namespace
 // that was made meanwhile, as for a container, has a copy of the mount, whose device would
 // write stale blocks under the next mount. Removing the mount point ends all copies.
-func (d *disk) release() error {
+func (d *loopDisk) detachAndWait() error {
 	if err := d.detach(); err != nil {
 		return err
 	}
@@ -140,8 +140,8 @@ func (d *disk) release() error {
 	}
 }
 
-// canary writes two files, and syncs only the first.
-func (d *disk) canary(name string) error {
+// writeCanary writes two files, and syncs only the first.
+func (d *loopDisk) writeCanary(name string) error {
 	for _, sync := range []bool{true, false} {
 		f, err := os.Create(d.canaryPath(name, sync))
 		if err != nil {
@@ -160,16 +160,16 @@ func (d *disk) canary(name string) error {
 	return nil
 }
 
-func (d *disk) canaryPath(name string, sync bool) string {
+func (d *loopDisk) canaryPath(name string, sync bool) string {
 	if sync {
 		return filepath.Join(d.mount, name+"-synced")
 	}
 	return filepath.Join(d.mount, name+"-unsynced")
 }
 
-// lost returns how many bytes of the canary were lost in a power cut. It returns an
+// lostCanaryBytes returns how many bytes of the canary were lost in a power cut. It returns an
 // error if the disk has lost synced data.
-func (d *disk) lost(name string) (int, error) {
+func (d *loopDisk) lostCanaryBytes(name string) (int, error) {
 	want := strings.Repeat(name, 100)
 	if b, err := os.ReadFile(d.canaryPath(name, true)); string(b) != want {
 		return 0, fmt.Errorf("what was synced is gone: %d bytes, %w", len(b), err)
@@ -192,14 +192,14 @@ func syncDirectory(path string) error {
 }
 
 // freeze blocks every write to d, and thaw releases them.
-func (d *disk) freeze() error { return command("fsfreeze", "-f", d.mount) }
-func (d *disk) thaw() error   { return command("fsfreeze", "-u", d.mount) }
+func (d *loopDisk) freeze() error { return runProgram("fsfreeze", "-f", d.mount) }
+func (d *loopDisk) thaw() error   { return runProgram("fsfreeze", "-u", d.mount) }
 
 // sync syncs everything that was written to d.
-func (d *disk) sync() error { return command("sync", "-f", d.mount) }
+func (d *loopDisk) sync() error { return runProgram("sync", "-f", d.mount) }
 
 // fill uses all free space, and returns how much that was.
-func (d *disk) fill() (int64, error) {
+func (d *loopDisk) fill() (int64, error) {
 	f, err := os.Create(filepath.Join(d.mount, "filler"))
 	if err != nil {
 		return 0, err
@@ -225,20 +225,20 @@ func (d *disk) fill() (int64, error) {
 	return total, nil
 }
 
-// empty removes what fill wrote, and syncs that: otherwise a power cut as the next
+// removeFiller removes what fill wrote, and syncs that: otherwise a power cut as the next
 // fault would bring the filler back.
-func (d *disk) empty() error {
+func (d *loopDisk) removeFiller() error {
 	return errors.Join(os.Remove(filepath.Join(d.mount, "filler")), d.sync())
 }
 
-// readOnly makes the kernel find an error in d, so that it becomes read-only.
-func (d *disk) readOnly() error {
+// makeReadOnly makes the kernel find an error in d, so that it becomes read-only.
+func (d *loopDisk) makeReadOnly() error {
 	return os.WriteFile("/sys/fs/ext4/"+filepath.Base(d.loop)+"/trigger_fs_error", []byte("chaos"), 0o200)
 }
 
 // repair checks and repairs d after an error, and mounts it again.
-func (d *disk) repair() error {
-	if err := d.release(); err != nil {
+func (d *loopDisk) repair() error {
+	if err := d.detachAndWait(); err != nil {
 		return err
 	}
 	out, err := exec.Command("e2fsck", "-fy", d.image).CombinedOutput()
@@ -252,7 +252,7 @@ func (d *disk) repair() error {
 }
 
 // writable reports whether a file can be created on d and synced.
-func (d *disk) writable() bool {
+func (d *loopDisk) writable() bool {
 	path := filepath.Join(d.mount, "probe")
 	f, err := os.Create(path)
 	if err != nil {
@@ -263,8 +263,8 @@ func (d *disk) writable() bool {
 	return err == nil
 }
 
-// command runs a system program. The error has its output.
-func command(name string, args ...string) error {
+// runProgram runs a system program. The error has its output.
+func runProgram(name string, args ...string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
@@ -281,8 +281,8 @@ func writePID(dir string) error {
 	return os.WriteFile(filepath.Join(dir, pidFile), []byte(strconv.Itoa(os.Getpid())), 0o600)
 }
 
-// isDead reports whether the process with this pid has certainly ended.
-func isDead(text string) bool {
+// isProcessDead reports whether the process with this pid has certainly ended.
+func isProcessDead(text string) bool {
 	pid, err := strconv.Atoi(strings.TrimSpace(text))
 	return err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
 }
@@ -300,10 +300,10 @@ func removeStaleDisks() {
 			continue
 		}
 		pid, err := os.ReadFile(filepath.Join(filepath.Dir(f[1]), pidFile))
-		if err != nil || !isDead(string(pid)) {
+		if err != nil || !isProcessDead(string(pid)) {
 			continue
 		}
-		d := disk{image: f[1], mount: strings.TrimSuffix(f[1], ".img"), loop: f[0]}
+		d := loopDisk{image: f[1], mount: strings.TrimSuffix(f[1], ".img"), loop: f[0]}
 		_ = d.remove()
 	}
 }

@@ -18,37 +18,37 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// Fabric is the network between the nodes. It can cut nodes from each other, while
+// Network is the network between the nodes. It can cut nodes from each other, while
 // clients still reach all of them. Nodes are numbered by their index in Nodes.All.
-// A fabric has one disturbance at a time, and Heal ends it.
-type Fabric interface {
+// A network has one disturbance at a time, and Heal ends it.
+type Network interface {
 	// Cut blocks everything from one node to another, in this direction.
 	Cut(from, to int) error
 	// Heal ends every disturbance.
 	Heal() error
-	// Stopped returns how much was blocked since the fabric began, and the unit.
-	Stopped() (n int64, unit string, err error)
-	// Close removes the fabric.
+	// BlockedCount returns how much was blocked since the network began, and the unit.
+	BlockedCount() (n int64, unit string, err error)
+	// Close removes the network.
 	Close() error
 }
 
-// errNotHere means that a fabric does not support a fault.
-var errNotHere = errors.New("not with this network")
+// errUnsupported means that a network does not support a fault.
+var errUnsupported = errors.New("not with this network")
 
-// isolate cuts a node from all others, in both directions.
-func isolate(f Fabric, nodes, node int) error {
+// cutAllLinksOf cuts a node from all others, in both directions.
+func cutAllLinksOf(network Network, nodes, node int) error {
 	var errs error
 	for other := range nodes {
 		if other != node {
-			errs = errors.Join(errs, f.Cut(node, other), f.Cut(other, node))
+			errs = errors.Join(errs, network.Cut(node, other), network.Cut(other, node))
 		}
 	}
 	return errs
 }
 
-// loopback returns n nodes on 127.0.0.1. They reach each other through addresses
-// for newProxies, which this process can cut without root. dir is for their files.
-func loopback(n int, dir string) ([]*Node, error) {
+// newLoopbackNodes returns n nodes on 127.0.0.1. They reach each other through addresses
+// for newProxyNetwork, which this process can cut without root. dir is for their files.
+func newLoopbackNodes(n int, dir string) ([]*Node, error) {
 	base, err := localcluster.FreePorts(3 * n)
 	if err != nil {
 		return nil, err
@@ -64,42 +64,42 @@ func loopback(n int, dir string) ([]*Node, error) {
 	return nodes, nil
 }
 
-// helloTime is how long a new connection may take to send its hello.
-const helloTime = 5 * time.Second
+// helloTimeout is how long a new connection may take to send its hello.
+const helloTimeout = 5 * time.Second
 
-// proxies are in front of the inter-node ports. The first frame of a connection
+// proxyNetwork are in front of the inter-node ports. The first frame of a connection
 // says which node it comes from. After that each direction of the connection
 // follows the link between the two nodes. A cut link holds its data, as TCP does on
 // a network that loses packets, and delivers it after the cut if the connection
 // still exists. With TLS between the nodes nobody outside can see who calls, so a
 // proxy has the certificates of both.
-type proxies struct {
+type proxyNetwork struct {
 	nodes     []*Node
 	listeners []net.Listener
-	stopped   atomic.Int64 // bytes that were held or delayed, and connections that were reset
+	blocked   atomic.Int64 // bytes that were held or delayed, and connections that were reset
 	tasks     sync.WaitGroup
 
 	linksMu sync.Mutex // guards all below
-	links   map[[2]int]*link
-	conns   map[net.Conn]pair
+	links   map[[2]int]*proxyLink
+	conns   map[net.Conn]nodePair
 	closed  bool
 }
 
-// pair has the indexes of the nodes at both ends of a connection.
-type pair struct{ from, to int }
+// nodePair has the indexes of the nodes at both ends of a connection.
+type nodePair struct{ from, to int }
 
-// link is one direction between two nodes.
-type link struct {
+// proxyLink is one direction between two nodes.
+type proxyLink struct {
 	cut   bool
 	delay time.Duration
 	open  chan struct{} // closed when a cut ends
 }
 
-func newProxies(nodes []*Node) (*proxies, error) {
-	p := &proxies{nodes: nodes, links: map[[2]int]*link{}, conns: map[net.Conn]pair{}}
+func newProxyNetwork(nodes []*Node) (*proxyNetwork, error) {
+	p := &proxyNetwork{nodes: nodes, links: map[[2]int]*proxyLink{}, conns: map[net.Conn]nodePair{}}
 	for i, n := range nodes {
 		for j := range nodes {
-			p.links[[2]int{i, j}] = &link{}
+			p.links[[2]int{i, j}] = &proxyLink{}
 		}
 		l, err := net.Listen("tcp", n.advertise)
 		if err != nil {
@@ -113,7 +113,7 @@ func newProxies(nodes []*Node) (*proxies, error) {
 	return p, nil
 }
 
-func (p *proxies) accept(l net.Listener, to int) {
+func (p *proxyNetwork) accept(l net.Listener, to int) {
 	defer p.tasks.Done()
 	for {
 		c, err := l.Accept()
@@ -123,20 +123,20 @@ func (p *proxies) accept(l net.Listener, to int) {
 		p.tasks.Add(1)
 		go func() {
 			defer p.tasks.Done()
-			p.carry(c, to)
+			p.serveConn(c, to)
 		}()
 	}
 }
 
-// carry serves one connection to node to.
-func (p *proxies) carry(in net.Conn, to int) {
+// serveConn serves one connection to node to.
+func (p *proxyNetwork) serveConn(in net.Conn, to int) {
 	defer in.Close()
-	if !p.track(in, pair{-1, to}) {
+	if !p.track(in, nodePair{-1, to}) {
 		return
 	}
-	defer p.forget(in)
+	defer p.untrack(in)
 
-	_ = in.SetReadDeadline(time.Now().Add(helloTime))
+	_ = in.SetReadDeadline(time.Now().Add(helloTimeout))
 	caller := in
 	if c := p.nodes[to].tls; c != nil {
 		caller = tls.Server(in, &tls.Config{
@@ -157,24 +157,24 @@ func (p *proxies) carry(in net.Conn, to int) {
 			from = i
 		}
 	}
-	if from < 0 || !p.track(in, pair{from, to}) {
+	if from < 0 || !p.track(in, nodePair{from, to}) {
 		return
 	}
 
 	// Opening a connection needs both directions.
-	if !p.pass(from, to, len(hello)) || !p.pass(to, from, 0) {
+	if !p.awaitLink(from, to, len(hello)) || !p.awaitLink(to, from, 0) {
 		return
 	}
 	out, err := net.DialTimeout("tcp", p.nodes[to].Peer, time.Second)
 	if err != nil {
-		reset(in)
+		resetConn(in)
 		return
 	}
 	defer out.Close()
-	if !p.track(out, pair{from, to}) {
+	if !p.track(out, nodePair{from, to}) {
 		return
 	}
-	defer p.forget(out)
+	defer p.untrack(out)
 
 	called := out
 	if c := p.nodes[from].tls; c != nil {
@@ -196,14 +196,14 @@ func (p *proxies) carry(in net.Conn, to int) {
 }
 
 // copy copies the bytes of one direction. When one direction ends, both do.
-func (p *proxies) copy(dst, src net.Conn, from, to int) {
+func (p *proxyNetwork) copy(dst, src net.Conn, from, to int) {
 	defer dst.Close()
 	defer src.Close()
 	b := make([]byte, 64<<10)
 	for {
 		n, err := src.Read(b)
 		if n > 0 {
-			if !p.pass(from, to, n) {
+			if !p.awaitLink(from, to, n) {
 				return
 			}
 			if _, err := dst.Write(b[:n]); err != nil {
@@ -216,9 +216,9 @@ func (p *proxies) copy(dst, src net.Conn, from, to int) {
 	}
 }
 
-// pass waits until the link lets n bytes through. It returns false if the proxies
+// awaitLink waits until the link lets n bytes through. It returns false if the proxies
 // are closed.
-func (p *proxies) pass(from, to, n int) bool {
+func (p *proxyNetwork) awaitLink(from, to, n int) bool {
 	counted := false
 	for {
 		p.linksMu.Lock()
@@ -229,7 +229,7 @@ func (p *proxies) pass(from, to, n int) bool {
 			return false
 		}
 		if (cut || delay > 0) && !counted {
-			p.stopped.Add(int64(n))
+			p.blocked.Add(int64(n))
 			counted = true
 		}
 		if !cut {
@@ -243,7 +243,7 @@ func (p *proxies) pass(from, to, n int) bool {
 	}
 }
 
-func (p *proxies) track(c net.Conn, between pair) bool {
+func (p *proxyNetwork) track(c net.Conn, between nodePair) bool {
 	p.linksMu.Lock()
 	defer p.linksMu.Unlock()
 	if p.closed {
@@ -254,14 +254,14 @@ func (p *proxies) track(c net.Conn, between pair) bool {
 	return true
 }
 
-func (p *proxies) forget(c net.Conn) {
+func (p *proxyNetwork) untrack(c net.Conn) {
 	p.linksMu.Lock()
 	defer p.linksMu.Unlock()
 	delete(p.conns, c)
 }
 
-// Cut implements Fabric.
-func (p *proxies) Cut(from, to int) error {
+// Cut implements Network.
+func (p *proxyNetwork) Cut(from, to int) error {
 	p.linksMu.Lock()
 	defer p.linksMu.Unlock()
 	l := p.links[[2]int{from, to}]
@@ -271,8 +271,8 @@ func (p *proxies) Cut(from, to int) error {
 	return nil
 }
 
-// Slow delays everything on every link by d, in each direction.
-func (p *proxies) Slow(d time.Duration) {
+// SetDelay delays everything on every link by d, in each direction.
+func (p *proxyNetwork) SetDelay(d time.Duration) {
 	p.linksMu.Lock()
 	defer p.linksMu.Unlock()
 	for _, l := range p.links {
@@ -282,7 +282,7 @@ func (p *proxies) Slow(d time.Duration) {
 
 // Reset ends every connection of a node at once, with a reset, and returns their
 // number.
-func (p *proxies) Reset(node int) int {
+func (p *proxyNetwork) Reset(node int) int {
 	p.linksMu.Lock()
 	var conns []net.Conn
 	for c, between := range p.conns {
@@ -292,21 +292,21 @@ func (p *proxies) Reset(node int) int {
 	}
 	p.linksMu.Unlock()
 	for _, c := range conns {
-		reset(c)
+		resetConn(c)
 	}
-	p.stopped.Add(int64(len(conns)))
+	p.blocked.Add(int64(len(conns)))
 	return len(conns)
 }
 
-func reset(c net.Conn) {
+func resetConn(c net.Conn) {
 	if t, ok := c.(*net.TCPConn); ok {
 		_ = t.SetLinger(0)
 	}
 	c.Close()
 }
 
-// Heal implements Fabric.
-func (p *proxies) Heal() error {
+// Heal implements Network.
+func (p *proxyNetwork) Heal() error {
 	p.linksMu.Lock()
 	defer p.linksMu.Unlock()
 	for _, l := range p.links {
@@ -319,11 +319,13 @@ func (p *proxies) Heal() error {
 	return nil
 }
 
-// Stopped implements Fabric: the bytes that were held or delayed.
-func (p *proxies) Stopped() (int64, string, error) { return p.stopped.Load(), "bytes held", nil }
+// BlockedCount implements Network: the bytes that were held or delayed.
+func (p *proxyNetwork) BlockedCount() (int64, string, error) {
+	return p.blocked.Load(), "bytes held", nil
+}
 
-// Close implements Fabric.
-func (p *proxies) Close() error {
+// Close implements Network.
+func (p *proxyNetwork) Close() error {
 	p.linksMu.Lock()
 	p.closed = true
 	for c := range p.conns {

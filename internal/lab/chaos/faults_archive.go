@@ -10,28 +10,28 @@ import (
 )
 
 var archiveFaults = []*Fault{
-	{Name: "archivehangs", About: "the archive's S3 server never responds, although it carries out some requests", Needs: archive, Inject: sickArchive(hangRequests)},
-	{Name: "archivefails", About: "it responds with errors, also to requests that it has carried out", Needs: archive, Inject: sickArchive(failRequests)},
-	{Name: "archivecuts", About: "most uploads to it and downloads from it break off in the middle", Needs: archive, Inject: sickArchive(cutRequests)},
+	{Name: "archivehangs", About: "the archive's S3 server never responds, although it carries out some requests", Needs: needsArchive, Inject: archiveFault(hangRequests)},
+	{Name: "archivefails", About: "it responds with errors, also to requests that it has carried out", Needs: needsArchive, Inject: archiveFault(failRequests)},
+	{Name: "archivecuts", About: "most uploads to it and downloads from it break off in the middle", Needs: needsArchive, Inject: archiveFault(cutRequests)},
 }
 
 func hangRequests(_ *http.Request, rng *rand.Rand) s3Handler {
 	if rng.IntN(3) == 0 {
-		return doneBut(swallow)
+		return forwardThen(neverRespond)
 	}
-	return swallow
+	return neverRespond
 }
 
 func failRequests(_ *http.Request, rng *rand.Rand) s3Handler {
 	switch rng.IntN(4) {
 	case 0:
-		return refuse(http.StatusServiceUnavailable, "SlowDown")
+		return respondS3Error(http.StatusServiceUnavailable, "SlowDown")
 	case 1:
-		return refuse(http.StatusForbidden, "AccessDenied")
+		return respondS3Error(http.StatusForbidden, "AccessDenied")
 	case 2:
-		return refuse(http.StatusInternalServerError, "InternalError")
+		return respondS3Error(http.StatusInternalServerError, "InternalError")
 	}
-	return doneBut(refuse(http.StatusInternalServerError, "InternalError"))
+	return forwardThen(respondS3Error(http.StatusInternalServerError, "InternalError"))
 }
 
 // cutRequests lets some requests pass, so that bases get under way and stay incomplete.
@@ -39,64 +39,64 @@ func cutRequests(r *http.Request, rng *rand.Rand) s3Handler {
 	if r.Method == http.MethodDelete || rng.IntN(3) == 0 {
 		return nil
 	}
-	return cutOff
+	return cutTransferHalfway
 }
 
-// sickArchive returns a fault that spoils the requests to the archive. In half of the cases a
+// archiveFault returns a fault that disrupts the requests to the archive. In half of the cases a
 // node is killed meanwhile, and must start without the archive. Writes must go on, and every
 // node must catch up afterwards.
-func sickArchive(s spoiler) func(context.Context, *rig, *rand.Rand) (*injured, error) {
-	return func(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-		a := r.nodes.archive
-		hurt := &injured{target: "archive", struck: r.history.now(), hold: a.outageLength(rng)}
-		a.proxy.spoil(s)
+func archiveFault(s s3FaultPicker) func(context.Context, *faultEnv, *rand.Rand) (*activeFault, error) {
+	return func(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+		a := env.nodes.archive
+		fault := &activeFault{target: "archive", effectiveAt: env.history.now(), duration: a.outageLength(rng)}
+		a.proxy.setFault(s)
 
 		if rng.IntN(2) == 0 {
-			n, leads := r.victim(ctx, rng)
-			hurt.target, hurt.leader = "archive+"+n.ID, leads
+			n, leads := env.pickVictim(ctx, rng)
+			fault.target, fault.hitLeader = "archive+"+n.ID, leads
 			n.kill()
-			if err := errors.Join(r.nodes.start(n), r.nodes.awaitReady(ctx, recoverTime, n)); err != nil {
-				a.proxy.spoil(nil)
+			if err := errors.Join(env.nodes.start(n), env.nodes.awaitReady(ctx, recoveryTimeout, n)); err != nil {
+				a.proxy.setFault(nil)
 				return nil, err
 			}
 		}
 
-		hurt.heal = func(ctx context.Context) (string, error) {
-			err := r.awaitWriteBesideFault(ctx)
-			spoilt := a.proxy.spoil(nil)
+		fault.heal = func(ctx context.Context) (string, error) {
+			err := env.awaitWriteDuringArchiveFault(ctx)
+			faulted := a.proxy.setFault(nil)
 			if err != nil {
 				return "", err
 			}
 
 			ended := time.Now()
-			err = r.nodes.awaitArchived(ctx)
+			err = env.nodes.awaitArchived(ctx)
 			return fmt.Sprintf("%d requests spoilt, writes went on, and the archive caught up in %.1f s",
-				spoilt, time.Since(ended).Seconds()), err
+				faulted, time.Since(ended).Seconds()), err
 		}
-		return hurt, nil
+		return fault, nil
 	}
 }
 
 // outageLength returns some seconds. After each fault has come once, every fourth outage lasts
 // longer than the archive keeps its objects.
-func (a *archiving) outageLength(rng *rand.Rand) time.Duration {
+func (a *s3Archive) outageLength(rng *rand.Rand) time.Duration {
 	a.outages++
 	if a.outages%4 == 0 {
-		return between(rng, archiveKeep, 2*archiveKeep)
+		return randomDuration(rng, archiveKeep, 2*archiveKeep)
 	}
-	return between(rng, time.Second, 3*time.Second)
+	return randomDuration(rng, time.Second, 3*time.Second)
 }
 
-// awaitWriteBesideFault waits until a request to the archive was spoilt, and a write after it
+// awaitWriteDuringArchiveFault waits until a request to the archive was disrupted, and a write after it
 // was acknowledged.
-func (r *rig) awaitWriteBesideFault(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, recoverTime)
+func (env *faultEnv) awaitWriteDuringArchiveFault(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
-	if poll(ctx, func() (bool, error) { return r.nodes.archive.proxy.hasSpoilt(), nil }) != nil {
+	if poll(ctx, func() (bool, error) { return env.nodes.archive.proxy.hasFaultedRequest(), nil }) != nil {
 		return errors.New("no node has called the archive")
 	}
-	from := r.history.now()
-	if poll(ctx, func() (bool, error) { return r.history.firstAckAfter(from) > 0, nil }) != nil {
+	from := env.history.now()
+	if poll(ctx, func() (bool, error) { return env.history.firstAckAfter(from) > 0, nil }) != nil {
 		return errors.New("no write succeeds while the archive is sick")
 	}
 	return nil

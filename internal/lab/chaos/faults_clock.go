@@ -11,22 +11,22 @@ import (
 
 // Faults of wall clocks. Builds with the tag chaos read their clock from a file.
 var clockFaults = []*Fault{
-	{Name: "clockahead", About: "one node's wall clock a day ahead, and back", Needs: clocks, Inject: clockBy(86400)},
-	{Name: "clockbehind", About: "one node's wall clock a day behind, and back", Needs: clocks, Inject: clockBy(-86400)},
-	{Name: "clockrestart", About: "one node killed, started with its wall clock a day off, and put right", Needs: clocks, Inject: clockRestart},
+	{Name: "clockahead", About: "one node's wall clock a day ahead, and back", Needs: needsMovableClock, Inject: shiftClockBy(86400)},
+	{Name: "clockbehind", About: "one node's wall clock a day behind, and back", Needs: needsMovableClock, Inject: shiftClockBy(-86400)},
+	{Name: "clockrestart", About: "one node killed, started with its wall clock a day off, and put right", Needs: needsMovableClock, Inject: restartWithWrongClock},
 }
 
-func (n *Node) setClock(seconds int64) error {
+func (n *Node) setClockOffset(seconds int64) error {
 	return os.WriteFile(n.Clock, []byte(strconv.FormatInt(seconds, 10)), 0o600)
 }
 
-// offsetOf returns how far the clock of n is ahead, as another node sees it.
-func (r *rig) offsetOf(ctx context.Context, n *Node) int64 {
-	for _, other := range r.nodes.All {
+// clockOffsetOf returns how far the clock of n is ahead, as another node sees it.
+func (env *faultEnv) clockOffsetOf(ctx context.Context, n *Node) int64 {
+	for _, other := range env.nodes.All {
 		if other == n || !other.running() {
 			continue
 		}
-		s, err := r.nodes.status(ctx, other)
+		s, err := env.nodes.status(ctx, other)
 		if err != nil {
 			continue
 		}
@@ -39,12 +39,12 @@ func (r *rig) offsetOf(ctx context.Context, n *Node) int64 {
 	return 0
 }
 
-func (r *rig) clockFault(ctx context.Context, n *Node, leads bool, seconds int64, rng *rand.Rand) *injured {
-	return &injured{
-		target: n.ID, leader: leads, hold: between(rng, 2*time.Second, 5*time.Second),
+func (env *faultEnv) clockFault(ctx context.Context, n *Node, leads bool, seconds int64, rng *rand.Rand) *activeFault {
+	return &activeFault{
+		target: n.ID, hitLeader: leads, duration: randomDuration(rng, 2*time.Second, 5*time.Second),
 		heal: func(context.Context) (string, error) {
-			seen := r.offsetOf(ctx, n)
-			if err := n.setClock(0); err != nil {
+			seen := env.clockOffsetOf(ctx, n)
+			if err := n.setClockOffset(0); err != nil {
 				return "", err
 			}
 			if off := time.Duration(seen) * time.Millisecond; off.Abs() < time.Duration(seconds).Abs()*time.Second/2 {
@@ -55,31 +55,31 @@ func (r *rig) clockFault(ctx context.Context, n *Node, leads bool, seconds int64
 	}
 }
 
-func clockBy(seconds int64) func(context.Context, *rig, *rand.Rand) (*injured, error) {
-	return func(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-		n, leads := r.victim(ctx, rng)
-		if err := n.setClock(seconds); err != nil {
+func shiftClockBy(seconds int64) func(context.Context, *faultEnv, *rand.Rand) (*activeFault, error) {
+	return func(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+		n, leads := env.pickVictim(ctx, rng)
+		if err := n.setClockOffset(seconds); err != nil {
 			return nil, err
 		}
-		return r.clockFault(ctx, n, leads, seconds, rng), nil
+		return env.clockFault(ctx, n, leads, seconds, rng), nil
 	}
 }
 
-func clockRestart(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
-	struck := r.history.now()
+func restartWithWrongClock(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
+	effectiveAt := env.history.now()
 	n.kill()
 	seconds := []int64{86400, -86400}[rng.IntN(2)]
-	if err := n.setClock(seconds); err != nil {
+	if err := n.setClockOffset(seconds); err != nil {
 		return nil, err
 	}
-	if err := r.nodes.start(n); err != nil {
+	if err := env.nodes.start(n); err != nil {
 		return nil, err
 	}
-	if err := r.nodes.awaitReady(ctx, recoverTime, n); err != nil {
+	if err := env.nodes.awaitReady(ctx, recoveryTimeout, n); err != nil {
 		return nil, err
 	}
-	hurt := r.clockFault(ctx, n, leads, seconds, rng)
-	hurt.struck = struck
-	return hurt, nil
+	fault := env.clockFault(ctx, n, leads, seconds, rng)
+	fault.effectiveAt = effectiveAt
+	return fault, nil
 }

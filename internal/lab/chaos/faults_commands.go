@@ -12,91 +12,91 @@ import (
 	"time"
 )
 
-// An operator's commands, aimed at a node that is sick. Each may fail, but none may stop the
+// An operator's commands, aimed at a node that is unhealthy. Each may fail, but none may stop the
 // writes of the other nodes.
 var commandFaults = []*Fault{
-	{Name: "commands-dead", About: aimedAt + "was killed", Inject: withCommands(kill)},
-	{Name: "commands-paused", About: aimedAt + "is stopped (SIGSTOP)", Inject: withCommands(pauseNode)},
-	{Name: "commands-behind", About: aimedAt + "was away and now gets 5 % of the time", Inject: withCommands(fallBehind)},
-	{Name: "commands-full", About: aimedAt + "has no space left", Root: true, Needs: disks, Inject: withCommands(diskFull)},
+	{Name: "commands-dead", About: commandFaultAbout + "was killed", Inject: withOperatorCommands(killRandomNode)},
+	{Name: "commands-paused", About: commandFaultAbout + "is stopped (SIGSTOP)", Inject: withOperatorCommands(pauseNode)},
+	{Name: "commands-behind", About: commandFaultAbout + "was away and now gets 5 % of the time", Inject: withOperatorCommands(makeNodeLag)},
+	{Name: "commands-full", About: commandFaultAbout + "has no space left", Root: true, Needs: needsDisks, Inject: withOperatorCommands(injectFullDisk)},
 }
 
-const aimedAt = "leader move, node drain, backup save and node remove, aimed at a node that "
+const commandFaultAbout = "leader move, node drain, backup save and node remove, aimed at a node that "
 
-// writesResume is how long after a command the next write must be acknowledged. It leaves
+// writeAfterCommandTimeout is how long after a command the next write must be acknowledged. It leaves
 // time for several elections on a busy host.
-const writesResume = 10 * time.Second
+const writeAfterCommandTimeout = 10 * time.Second
 
-type injection = func(context.Context, *rig, *rand.Rand) (*injured, error)
+type injectFunc = func(context.Context, *faultEnv, *rand.Rand) (*activeFault, error)
 
-// fallBehind lets a node miss entries, and then lets it catch up only slowly.
-func fallBehind(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
-	struck := r.history.now()
+// makeNodeLag lets a node miss entries, and then lets it catch up only slowly.
+func makeNodeLag(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
+	effectiveAt := env.history.now()
 	n.kill()
-	if err := errors.Join(pause(ctx, between(rng, time.Second, 2*time.Second)), r.nodes.start(n)); err != nil {
+	if err := errors.Join(sleepCtx(ctx, randomDuration(rng, time.Second, 2*time.Second)), env.nodes.start(n)); err != nil {
 		return nil, err
 	}
-	hurt := slowDown(ctx, n, rng)
-	hurt.leader, hurt.struck = leads, struck
-	return hurt, nil
+	fault := throttleWithSignals(ctx, n, rng)
+	fault.hitLeader, fault.effectiveAt = leads, effectiveAt
+	return fault, nil
 }
 
-// withCommands runs the commands while the fault of inject lasts.
-func withCommands(sicken injection) injection {
-	return func(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-		if len(r.nodes.All) < 3 {
+// withOperatorCommands runs the commands while the fault of inject lasts.
+func withOperatorCommands(inject injectFunc) injectFunc {
+	return func(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+		if len(env.nodes.All) < 3 {
 			return nil, errors.New("it needs at least three nodes")
 		}
-		hurt, err := sicken(ctx, r, rng)
+		fault, err := inject(ctx, env, rng)
 		if err != nil {
 			return nil, err
 		}
-		if hurt.struck == 0 {
-			hurt.struck = r.history.now()
+		if fault.effectiveAt == 0 {
+			fault.effectiveAt = env.history.now()
 		}
 
-		a := &aim{
-			rig: r, rng: rng,
-			sick: r.nodes.All[slices.IndexFunc(r.nodes.All, func(n *Node) bool { return n.ID == hurt.target })],
+		r := &commandRound{
+			faultEnv: env, rng: rng,
+			victim: env.nodes.All[slices.IndexFunc(env.nodes.All, func(n *Node) bool { return n.ID == fault.target })],
 		}
-		trouble, cure := a.run(ctx), hurt.heal
-		hurt.hold = 0
-		hurt.heal = func(ctx context.Context) (string, error) {
-			proof, err := cure(ctx)
-			if trouble == nil && a.removed {
+		trouble, heal := r.run(ctx), fault.heal
+		fault.duration = 0
+		fault.heal = func(ctx context.Context) (string, error) {
+			proof, err := heal(ctx)
+			if trouble == nil && r.removed {
 				// A node that has learned of its removal has ended, and needs no healing.
-				if err = a.sick.refused("was removed from the cluster"); err == nil {
-					err = r.nodes.admit(ctx, a.sick)
+				if err = r.victim.awaitRefusalExit("was removed from the cluster"); err == nil {
+					err = env.nodes.addMember(ctx, r.victim)
 				}
 			}
 			if proof != "" {
-				proof += "; " + strings.Join(a.results, ", ")
+				proof += "; " + strings.Join(r.results, ", ")
 			}
 			return proof, errors.Join(trouble, err)
 		}
-		return hurt, nil
+		return fault, nil
 	}
 }
 
-// aim is one round of commands at a sick node.
-type aim struct {
-	*rig
+// commandRound is one round of commands at an unhealthy node.
+type commandRound struct {
+	*faultEnv
 	rng     *rand.Rand
-	sick    *Node
+	victim  *Node
 	results []string // of the commands, for the proof
 	removed bool
 }
 
 // run gives the commands in a random order. It removes the node in one of three rounds.
-func (a *aim) run(ctx context.Context) error {
-	if err := a.awaitWrite(ctx, "the fault"); err != nil {
+func (r *commandRound) run(ctx context.Context) error {
+	if err := r.awaitWrite(ctx, "the fault"); err != nil {
 		return err
 	}
-	steps := []func(context.Context) error{a.moveLeader, a.drain, a.saveBackup}
-	a.rng.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
-	if a.rng.IntN(3) == 0 {
-		steps = append(steps, a.remove)
+	steps := []func(context.Context) error{r.moveLeader, r.drain, r.saveBackup}
+	r.rng.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
+	if r.rng.IntN(3) == 0 {
+		steps = append(steps, r.removeVictim)
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
@@ -106,87 +106,87 @@ func (a *aim) run(ctx context.Context) error {
 	return nil
 }
 
-// endpoints returns the flag that names the other nodes, in a random order.
-func (a *aim) endpoints(sickFirst bool) string {
+// endpointsFlag returns the flag that names the other nodes, in a random order.
+func (r *commandRound) endpointsFlag(sickFirst bool) string {
 	var urls []string
 	if sickFirst {
-		urls = append(urls, a.sick.url(""))
+		urls = append(urls, r.victim.url(""))
 	}
-	for _, i := range a.rng.Perm(len(a.nodes.All)) {
-		if n := a.nodes.All[i]; n != a.sick {
+	for _, i := range r.rng.Perm(len(r.nodes.All)) {
+		if n := r.nodes.All[i]; n != r.victim {
 			urls = append(urls, n.url(""))
 		}
 	}
 	return "--endpoints=" + strings.Join(urls, ",")
 }
 
-// try runs a command that may fail.
-func (a *aim) try(ctx context.Context, args ...string) {
+// tryCommand runs a command that may fail.
+func (r *commandRound) tryCommand(ctx context.Context, args ...string) {
 	result := " succeeded"
-	if a.nodes.operate(ctx, append(args, a.endpoints(false))...) != nil {
+	if r.nodes.runCLI(ctx, append(args, r.endpointsFlag(false))...) != nil {
 		result = " failed"
 	}
-	a.results = append(a.results, strings.Join(args, " ")+result)
+	r.results = append(r.results, strings.Join(args, " ")+result)
 }
 
-// insist repeats a command until it succeeds, as an operator would during an election.
-func (a *aim) insist(ctx context.Context, command func() error) (err error) {
+// retryCommand repeats a command until it succeeds, as an operator would during an election.
+func (r *commandRound) retryCommand(ctx context.Context, command func() error) (err error) {
 	for began := time.Now(); ; {
-		if err = command(); err == nil || time.Since(began) > recoverTime || pause(ctx, 200*time.Millisecond) != nil {
+		if err = command(); err == nil || time.Since(began) > recoveryTimeout || sleepCtx(ctx, 200*time.Millisecond) != nil {
 			return err
 		}
 	}
 }
 
 // awaitWrite waits until a write that begins now is acknowledged.
-func (a *aim) awaitWrite(ctx context.Context, after string) error {
-	from := a.history.now()
-	ctx, cancel := context.WithTimeout(ctx, writesResume)
+func (r *commandRound) awaitWrite(ctx context.Context, after string) error {
+	from := r.history.now()
+	ctx, cancel := context.WithTimeout(ctx, writeAfterCommandTimeout)
 	defer cancel()
-	if poll(ctx, func() (bool, error) { return a.history.firstAckAfter(from) > 0, nil }) != nil {
-		return fmt.Errorf("no write was acknowledged for %v after %s (%s)", writesResume, after, strings.Join(a.results, ", "))
+	if poll(ctx, func() (bool, error) { return r.history.firstAckAfter(from) > 0, nil }) != nil {
+		return fmt.Errorf("no write was acknowledged for %v after %s (%s)", writeAfterCommandTimeout, after, strings.Join(r.results, ", "))
 	}
 	return nil
 }
 
-func (a *aim) moveLeader(ctx context.Context) error {
-	for range 1 + a.rng.IntN(3) {
-		a.try(ctx, "leader", "move", a.sick.ID)
+func (r *commandRound) moveLeader(ctx context.Context) error {
+	for range 1 + r.rng.IntN(3) {
+		r.tryCommand(ctx, "leader", "move", r.victim.ID)
 	}
-	if a.rng.IntN(2) == 0 {
-		a.try(ctx, "leader", "move")
+	if r.rng.IntN(2) == 0 {
+		r.tryCommand(ctx, "leader", "move")
 	}
-	return a.awaitWrite(ctx, "leader move")
+	return r.awaitWrite(ctx, "leader move")
 }
 
-// drain drains the sick node, or any other, and takes that back.
-func (a *aim) drain(ctx context.Context) error {
-	n := a.sick
-	if a.rng.IntN(2) == 0 {
-		n = a.nodes.All[a.rng.IntN(len(a.nodes.All))]
+// drain drains the unhealthy node, or any other, and takes that back.
+func (r *commandRound) drain(ctx context.Context) error {
+	n := r.victim
+	if r.rng.IntN(2) == 0 {
+		n = r.nodes.All[r.rng.IntN(len(r.nodes.All))]
 	}
-	a.try(ctx, "node", "drain", n.ID)
-	return errors.Join(a.awaitWrite(ctx, "node drain"), a.insist(ctx, func() error {
-		return a.nodes.operate(ctx, "node", "drain", n.ID, "--undo", a.endpoints(false))
+	r.tryCommand(ctx, "node", "drain", n.ID)
+	return errors.Join(r.awaitWrite(ctx, "node drain"), r.retryCommand(ctx, func() error {
+		return r.nodes.runCLI(ctx, "node", "drain", n.ID, "--undo", r.endpointsFlag(false))
 	}))
 }
 
-// saveBackup asks the sick node first. The command must get a whole backup all the same.
-func (a *aim) saveBackup(ctx context.Context) error {
-	file := filepath.Join(a.dir, "backup.onced")
+// saveBackup asks the unhealthy node first. The command must get a whole backup all the same.
+func (r *commandRound) saveBackup(ctx context.Context) error {
+	file := filepath.Join(r.dir, "backup.onced")
 	defer os.Remove(file)
-	if err := a.insist(ctx, func() error {
-		return a.nodes.operate(ctx, "backup", "save", file, "--timeout=1s", a.endpoints(true))
+	if err := r.retryCommand(ctx, func() error {
+		return r.nodes.runCLI(ctx, "backup", "save", file, "--timeout=1s", r.endpointsFlag(true))
 	}); err != nil {
 		return err
 	}
-	a.results = append(a.results, "backup saved")
-	return errors.Join(a.nodes.operate(ctx, "backup", "verify", file), a.awaitWrite(ctx, "backup save"))
+	r.results = append(r.results, "backup saved")
+	return errors.Join(r.nodes.runCLI(ctx, "backup", "verify", file), r.awaitWrite(ctx, "backup save"))
 }
 
-func (a *aim) remove(ctx context.Context) error {
-	err := a.insist(ctx, func() error {
-		err := a.nodes.operate(ctx, "node", "remove", a.sick.ID, a.endpoints(false))
+func (r *commandRound) removeVictim(ctx context.Context) error {
+	err := r.retryCommand(ctx, func() error {
+		err := r.nodes.runCLI(ctx, "node", "remove", r.victim.ID, r.endpointsFlag(false))
 		if err != nil && strings.Contains(err.Error(), "there is no") {
 			return nil // an earlier try was applied
 		}
@@ -195,6 +195,6 @@ func (a *aim) remove(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.removed, a.results = true, append(a.results, "removed")
-	return a.awaitWrite(ctx, "node remove")
+	r.removed, r.results = true, append(r.results, "removed")
+	return r.awaitWrite(ctx, "node remove")
 }

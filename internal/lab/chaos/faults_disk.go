@@ -16,38 +16,38 @@ import (
 )
 
 var diskFaults = []*Fault{
-	{Name: "powercut", About: "power lost under one node: what it did not sync is gone", Root: true, Needs: disks, Inject: powerCut},
-	{Name: "powercut-two", About: "power lost under two nodes at once", Root: true, Needs: disks, Fails: true, Inject: powerCutTwo},
-	{Name: "powercut-all", About: "power lost under all nodes at once", Root: true, Needs: disks, Fails: true, Inject: powerCutAll},
-	{Name: "diskfull", About: "no space left for one node", Root: true, Needs: disks, Inject: diskFull},
-	{Name: "diskhang", About: "one node's disk does not answer (fsfreeze)", Root: true, Needs: disks, Inject: diskHang},
-	{Name: "diskreadonly", About: "one node's disk turns read-only after an error", Root: true, Needs: disks, Inject: diskReadOnly},
-	{Name: "syncfails", About: "fdatasync of one node fails with EIO (strace)", Root: true, Inject: syncFails},
-	{Name: "syncslow", About: "fdatasync of one node takes 200 ms more (strace)", Root: true, Inject: syncSlow},
-	{Name: "synclies", About: "fdatasync of one node does nothing and says yes, then its power is lost", Root: true, Needs: disks, Inject: syncLies},
+	{Name: "powercut", About: "power lost under one node: what it did not sync is gone", Root: true, Needs: needsDisks, Inject: injectPowerCut},
+	{Name: "powercut-two", About: "power lost under two nodes at once", Root: true, Needs: needsDisks, StopsWrites: true, Inject: injectPowerCutOnTwo},
+	{Name: "powercut-all", About: "power lost under all nodes at once", Root: true, Needs: needsDisks, StopsWrites: true, Inject: injectPowerCutOnAll},
+	{Name: "diskfull", About: "no space left for one node", Root: true, Needs: needsDisks, Inject: injectFullDisk},
+	{Name: "diskhang", About: "one node's disk does not answer (fsfreeze)", Root: true, Needs: needsDisks, Inject: injectHangingDisk},
+	{Name: "diskreadonly", About: "one node's disk turns read-only after an error", Root: true, Needs: needsDisks, Inject: injectReadOnlyDisk},
+	{Name: "syncfails", About: "fdatasync of one node fails with EIO (strace)", Root: true, Inject: injectFailingSyncs},
+	{Name: "syncslow", About: "fdatasync of one node takes 200 ms more (strace)", Root: true, Inject: injectSlowSyncs},
+	{Name: "synclies", About: "fdatasync of one node does nothing and says yes, then its power is lost", Root: true, Needs: needsDisks, Inject: injectSkippedSyncs},
 }
 
-// revive starts n again if its fault has ended it, and returns the exit code as
+// restartIfEnded starts n again if its fault has ended it, and returns the exit code as
 // text.
-func (r *rig) revive(n *Node) (string, error) {
+func (env *faultEnv) restartIfEnded(n *Node) (string, error) {
 	if n.running() {
 		return "it went on", nil
 	}
 	code := n.process().Cmd.ProcessState.ExitCode()
-	return fmt.Sprintf("it ended with %d", code), r.nodes.start(n)
+	return fmt.Sprintf("it ended with %d", code), env.nodes.start(n)
 }
 
 // cutPower cuts the power of victims, and restores it while the nodes are down. It
 // returns when the power was cut.
-func (r *rig) cutPower(victims []*Node) (struck int64, err error) {
+func (env *faultEnv) cutPower(victims []*Node) (effectiveAt int64, err error) {
 	name := fmt.Sprintf("canary%d", time.Now().UnixNano()%1e9)
 	for _, n := range victims {
-		if err := n.disk.canary(name); err != nil {
+		if err := n.disk.writeCanary(name); err != nil {
 			return 0, err
 		}
 	}
 
-	struck = r.history.now()
+	effectiveAt = env.history.now()
 	for _, n := range victims {
 		if err := n.disk.powerCut(); err != nil {
 			return 0, err
@@ -65,7 +65,7 @@ func (r *rig) cutPower(victims []*Node) (struck int64, err error) {
 		if err := n.disk.powerOn(); err != nil {
 			return 0, err
 		}
-		bytes, err := n.disk.lost(name)
+		bytes, err := n.disk.lostCanaryBytes(name)
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", n.ID, err)
 		}
@@ -75,22 +75,22 @@ func (r *rig) cutPower(victims []*Node) (struck int64, err error) {
 	if lost == 0 {
 		return 0, errors.New("no byte was lost")
 	}
-	return struck, nil
+	return effectiveAt, nil
 }
 
-func (r *rig) powerFault(victims []*Node, leads bool, target string, rng *rand.Rand) (*injured, error) {
-	struck, err := r.cutPower(victims)
+func (env *faultEnv) powerFault(victims []*Node, leads bool, target string, rng *rand.Rand) (*activeFault, error) {
+	effectiveAt, err := env.cutPower(victims)
 	if err != nil {
 		return nil, err
 	}
-	return &injured{
-		struck: struck, keepsMajority: 2*len(victims) < len(r.nodes.All),
-		target: target, leader: leads, hold: between(rng, 50*time.Millisecond, time.Second),
+	return &activeFault{
+		effectiveAt: effectiveAt, keepsMajority: 2*len(victims) < len(env.nodes.All),
+		target: target, hitLeader: leads, duration: randomDuration(rng, 50*time.Millisecond, time.Second),
 		heal: func(context.Context) (string, error) {
 			lost := 0
 			for _, n := range victims {
 				lost += n.lostBytes
-				if err := r.nodes.start(n); err != nil {
+				if err := env.nodes.start(n); err != nil {
 					return "", err
 				}
 			}
@@ -99,32 +99,32 @@ func (r *rig) powerFault(victims []*Node, leads bool, target string, rng *rand.R
 	}, nil
 }
 
-func powerCut(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
-	return r.powerFault([]*Node{n}, leads, n.ID, rng)
+func injectPowerCut(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
+	return env.powerFault([]*Node{n}, leads, n.ID, rng)
 }
 
-func powerCutTwo(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
+func injectPowerCutOnTwo(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
 	victims := []*Node{n}
-	if len(r.nodes.All) > 1 {
-		m := r.nodes.All[(r.place(n)+1+rng.IntN(len(r.nodes.All)-1))%len(r.nodes.All)]
+	if len(env.nodes.All) > 1 {
+		m := env.nodes.All[(env.nodeIndex(n)+1+rng.IntN(len(env.nodes.All)-1))%len(env.nodes.All)]
 		victims = append(victims, m)
-		leads = leads || m == r.nodes.leader(ctx)
+		leads = leads || m == env.nodes.leader(ctx)
 	}
 	var names []string
 	for _, n := range victims {
 		names = append(names, n.ID)
 	}
-	return r.powerFault(victims, leads, strings.Join(names, "+"), rng)
+	return env.powerFault(victims, leads, strings.Join(names, "+"), rng)
 }
 
-func powerCutAll(_ context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	return r.powerFault(r.nodes.All, true, "all", rng)
+func injectPowerCutOnAll(_ context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	return env.powerFault(env.nodes.All, true, "all", rng)
 }
 
-func diskFull(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
+func injectFullDisk(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
 	complaints := func() int {
 		log, _ := os.ReadFile(n.Log)
 		return strings.Count(string(log), "no space left on device")
@@ -137,15 +137,15 @@ func diskFull(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	}
 	wasFull := !n.disk.writable()
 
-	return &injured{
-		target: n.ID, leader: leads, hold: between(rng, 4*time.Second, 8*time.Second),
+	return &activeFault{
+		target: n.ID, hitLeader: leads, duration: randomDuration(rng, 4*time.Second, 8*time.Second),
 		heal: func(context.Context) (string, error) {
 			// The node may have freed space meanwhile, by deleting files that it no longer needs.
 			full := wasFull || complaints() > before || !n.disk.writable()
-			if err := n.disk.empty(); err != nil {
+			if err := n.disk.removeFiller(); err != nil {
 				return "", err
 			}
-			fate, err := r.revive(n)
+			fate, err := env.restartIfEnded(n)
 			if !full {
 				return "", err
 			}
@@ -154,8 +154,8 @@ func diskFull(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	}, nil
 }
 
-func diskHang(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
+func injectHangingDisk(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
 	if err := n.disk.freeze(); err != nil {
 		return nil, err
 	}
@@ -167,9 +167,9 @@ func diskHang(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		stuck <- time.Since(began)
 	}()
 
-	hold := between(rng, 2*time.Second, 6*time.Second)
-	return &injured{
-		target: n.ID, leader: leads, hold: hold,
+	hold := randomDuration(rng, 2*time.Second, 6*time.Second)
+	return &activeFault{
+		target: n.ID, hitLeader: leads, duration: hold,
 		heal: func(context.Context) (string, error) {
 			if err := n.disk.thaw(); err != nil {
 				return "", err
@@ -178,7 +178,7 @@ func diskHang(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 			// A node that ends because its disk hangs can only end now.
 			p := n.process()
 			p.Wait(500 * time.Millisecond)
-			fate, err := r.revive(n)
+			fate, err := env.restartIfEnded(n)
 			if waited < hold/2 {
 				return "", err
 			}
@@ -187,13 +187,13 @@ func diskHang(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	}, nil
 }
 
-func diskReadOnly(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
-	if err := n.disk.readOnly(); err != nil {
+func injectReadOnlyDisk(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
+	if err := n.disk.makeReadOnly(); err != nil {
 		return nil, err
 	}
-	return &injured{
-		target: n.ID, leader: leads, hold: between(rng, time.Second, 4*time.Second),
+	return &activeFault{
+		target: n.ID, hitLeader: leads, duration: randomDuration(rng, time.Second, 4*time.Second),
 		heal: func(context.Context) (string, error) {
 			refused := !n.disk.writable()
 			fate := "it went on"
@@ -205,80 +205,80 @@ func diskReadOnly(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error)
 				return "", err
 			}
 			if !refused {
-				return "", r.nodes.start(n)
+				return "", env.nodes.start(n)
 			}
-			return "no write went through; " + fate, r.nodes.start(n)
+			return "no write went through; " + fate, env.nodes.start(n)
 		},
 	}, nil
 }
 
-// tamper makes strace change what syncs of n do, until it is stopped.
-func (r *rig) tamper(n *Node, inject string) (t *tampering, err error) {
-	return r.tamperWith(n, syncCalls, inject)
+// straceSyncs makes strace change what syncs of n do, until it is stopped.
+func (env *faultEnv) straceSyncs(n *Node, inject string) (s *straceInjector, err error) {
+	return env.straceSyscalls(n, syncSyscalls, inject)
 }
 
-// tamperWith is straceSyncs for other system calls.
-func (r *rig) tamperWith(n *Node, calls, inject string) (t *tampering, err error) {
-	log := filepath.Join(r.dir, n.ID+".strace")
+// straceSyscalls is straceSyncs for other system calls.
+func (env *faultEnv) straceSyscalls(n *Node, calls, inject string) (s *straceInjector, err error) {
+	log := filepath.Join(env.dir, n.ID+".strace")
 	_ = os.Remove(log)
-	p, err := startProcess(filepath.Join(r.dir, "strace.log"), nil,
+	p, err := startProcess(filepath.Join(env.dir, "strace.log"), nil,
 		"strace", "-f", "-q", "-o", log, "-e", "trace="+calls, "-e", "inject="+calls+":"+inject,
 		"-p", fmt.Sprint(n.process().Pid()))
 	if err != nil {
 		return nil, err
 	}
-	return &tampering{p, log}, nil
+	return &straceInjector{p, log}, nil
 }
 
-// tampering is an strace that changes what syncs of a node do.
-type tampering struct {
-	p   *localcluster.Process
-	log string
+// straceInjector is an strace that changes what syncs of a node do.
+type straceInjector struct {
+	process *localcluster.Process
+	log     string
 }
 
-// times returns how many syncs it has changed so far.
-func (t *tampering) times() (int, error) {
-	b, err := os.ReadFile(t.log)
+// injectedCount returns how many syncs it has changed so far.
+func (s *straceInjector) injectedCount() (int, error) {
+	b, err := os.ReadFile(s.log)
 	return bytes.Count(b, []byte("INJECTED")) + bytes.Count(b, []byte("DELAYED")), err
 }
 
-// bite waits until it has changed a sync. A node that has just returned, or that
+// awaitFirstInjection waits until it has changed a sync. A node that has just returned, or that
 // the leader retries only now and then, may not sync for seconds.
-func (t *tampering) bite(ctx context.Context) {
-	for end := time.Now().Add(biteTime); time.Now().Before(end) && ctx.Err() == nil; {
-		if n, err := t.times(); n > 0 || err != nil {
+func (s *straceInjector) awaitFirstInjection(ctx context.Context) {
+	for end := time.Now().Add(faultEffectTimeout); time.Now().Before(end) && ctx.Err() == nil; {
+		if n, err := s.injectedCount(); n > 0 || err != nil {
 			return
 		}
 		time.Sleep(50 * time.Millisecond) // before it polls again
 	}
 }
 
-const biteTime = 12 * time.Second
+const faultEffectTimeout = 12 * time.Second
 
 // stop ends the strace, and returns how many syncs it has changed.
-func (t *tampering) stop() (int, error) {
-	_ = t.p.Signal(syscall.SIGINT)
-	if _, ended := t.p.Wait(5 * time.Second); !ended {
-		t.p.Kill()
+func (s *straceInjector) stop() (int, error) {
+	_ = s.process.Signal(syscall.SIGINT)
+	if _, ended := s.process.Wait(5 * time.Second); !ended {
+		s.process.Kill()
 	}
-	return t.times()
+	return s.injectedCount()
 }
 
-func (r *rig) syncFault(ctx context.Context, rng *rand.Rand, inject, what string) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
-	t, err := r.tamper(n, inject)
+func (env *faultEnv) syncFault(ctx context.Context, rng *rand.Rand, inject, what string) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
+	s, err := env.straceSyncs(n, inject)
 	if err != nil {
 		return nil, err
 	}
-	return &injured{
-		target: n.ID, leader: leads, hold: between(rng, 2*time.Second, 4*time.Second),
+	return &activeFault{
+		target: n.ID, hitLeader: leads, duration: randomDuration(rng, 2*time.Second, 4*time.Second),
 		heal: func(ctx context.Context) (string, error) {
-			t.bite(ctx)
-			times, err := t.stop()
+			s.awaitFirstInjection(ctx)
+			times, err := s.stop()
 			if err != nil {
 				return "", err
 			}
-			fate, err := r.revive(n)
+			fate, err := env.restartIfEnded(n)
 			if times == 0 {
 				return "", err
 			}
@@ -287,34 +287,34 @@ func (r *rig) syncFault(ctx context.Context, rng *rand.Rand, inject, what string
 	}, nil
 }
 
-func syncFails(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	return r.syncFault(ctx, rng, "error=EIO", "failed with EIO")
+func injectFailingSyncs(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	return env.syncFault(ctx, rng, "error=EIO", "failed with EIO")
 }
 
-func syncSlow(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	return r.syncFault(ctx, rng, "delay_enter=200000", "took 200 ms more")
+func injectSlowSyncs(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	return env.syncFault(ctx, rng, "delay_enter=200000", "took 200 ms more")
 }
 
-// syncLies simulates a disk that confirms syncs, but keeps the data in a cache that
+// injectSkippedSyncs simulates a disk that confirms syncs, but keeps the data in a cache that
 // is lost with the power. The other nodes have the lost data, and know that this
 // node had it, so it must be replaced.
-func syncLies(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
-	t, err := r.tamper(n, "retval=0")
+func injectSkippedSyncs(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
+	s, err := env.straceSyncs(n, "retval=0")
 	if err != nil {
 		return nil, err
 	}
-	return &injured{
-		target: n.ID, leader: leads, hold: between(rng, 2*time.Second, 4*time.Second),
+	return &activeFault{
+		target: n.ID, hitLeader: leads, duration: randomDuration(rng, 2*time.Second, 4*time.Second),
 		heal: func(ctx context.Context) (string, error) {
-			t.bite(ctx)
+			s.awaitFirstInjection(ctx)
 			// Cut the power first: strace lets the node sync again when it ends.
-			_, err := r.cutPower([]*Node{n})
-			times, stopped := t.stop()
+			_, err := env.cutPower([]*Node{n})
+			times, stopped := s.stop()
 			if err := errors.Join(err, stopped); err != nil {
 				return "", err
 			}
-			proof, err := r.afterDamage(ctx, n,
+			proof, err := env.startOrReplaceDamaged(ctx, n,
 				fmt.Sprintf("%d syncs did nothing, %d bytes of a canary lost", times, n.lostBytes))
 			if times == 0 {
 				proof = ""
@@ -328,35 +328,35 @@ func syncLies(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 // start and give the same answers as the others. A node that refuses is removed,
 // and added again with an empty disk.
 var damageFaults = []*Fault{
-	{Name: "bitflip", About: "bits of a stopped node's log, vote, snapshot or identity flipped", Inject: damageWith(flipBits)},
-	{Name: "truncate", About: "a stopped node's log, vote, snapshot or identity cut short", Inject: damageWith(truncateFile)},
-	{Name: "wipe", About: "a stopped node's data removed: it must not come back as if it were new, and is replaced", Inject: damageWith(nil)},
+	{Name: "bitflip", About: "bits of a stopped node's log, vote, snapshot or identity flipped", Inject: fileDamageFault(flipBits)},
+	{Name: "truncate", About: "a stopped node's log, vote, snapshot or identity cut short", Inject: fileDamageFault(truncateFile)},
+	{Name: "wipe", About: "a stopped node's data removed: it must not come back as if it were new, and is replaced", Inject: fileDamageFault(nil)},
 }
 
-// refuseTime is how long a damaged node may take until it refuses or serves.
-const refuseTime = 20 * time.Second
+// refusalTimeout is how long a damaged node may take until it refuses or serves.
+const refusalTimeout = 20 * time.Second
 
-func damageWith(
+func fileDamageFault(
 	damage func(path string, rng *rand.Rand) (string, error),
-) func(context.Context, *rig, *rand.Rand) (*injured, error) {
-	return func(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-		n, leads := r.victim(ctx, rng)
-		struck := r.history.now()
+) func(context.Context, *faultEnv, *rand.Rand) (*activeFault, error) {
+	return func(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+		n, leads := env.pickVictim(ctx, rng)
+		effectiveAt := env.history.now()
 		n.kill()
 		what := "all data removed"
 		var err error
 		if damage == nil {
-			err = os.RemoveAll(n.data())
+			err = os.RemoveAll(n.dataDir())
 		} else {
-			what, err = damageOne(n.data(), damage, rng)
+			what, err = damageRandomFile(n.dataDir(), damage, rng)
 		}
 		if err != nil {
 			return nil, err
 		}
-		return &injured{
-			struck: struck,
-			target: n.ID, leader: leads,
-			heal: func(ctx context.Context) (string, error) { return r.afterDamage(ctx, n, what) },
+		return &activeFault{
+			effectiveAt: effectiveAt,
+			target:      n.ID, hitLeader: leads,
+			heal: func(ctx context.Context) (string, error) { return env.startOrReplaceDamaged(ctx, n, what) },
 		}, nil
 	}
 }
@@ -368,8 +368,8 @@ func finishedSnapshots(dir string) []string {
 	return found
 }
 
-// damageOne damages a random file in dir.
-func damageOne(dir string, damage func(string, *rand.Rand) (string, error), rng *rand.Rand) (string, error) {
+// damageRandomFile damages a random file in dir.
+func damageRandomFile(dir string, damage func(string, *rand.Rand) (string, error), rng *rand.Rand) (string, error) {
 	snapshots := finishedSnapshots(dir)
 	files := []string{filepath.Join(dir, "identity.json"), filepath.Join(dir, "raft.db")}
 	log, _ := filepath.Glob(filepath.Join(dir, "log", "*"))
@@ -415,21 +415,21 @@ func truncateFile(path string, rng *rand.Rand) (string, error) {
 	return fmt.Sprintf("cut from %d to %d bytes", info.Size(), size), os.Truncate(path, size)
 }
 
-// afterDamage starts the damaged node and watches what it does. Unless it serves,
+// startOrReplaceDamaged starts the damaged node and watches what it does. Unless it serves,
 // it is replaced.
-func (r *rig) afterDamage(ctx context.Context, n *Node, what string) (string, error) {
-	if err := r.nodes.start(n); err != nil {
+func (env *faultEnv) startOrReplaceDamaged(ctx context.Context, n *Node, what string) (string, error) {
+	if err := env.nodes.start(n); err != nil {
 		return "", err
 	}
 
-	call, cancel := context.WithTimeout(ctx, refuseTime)
+	call, cancel := context.WithTimeout(ctx, refusalTimeout)
 	defer cancel()
 	ready := false
 	err := poll(call, func() (bool, error) {
 		if !n.running() {
 			return true, nil
 		}
-		_, err := r.nodes.get(call, n, "/readyz")
+		_, err := env.nodes.get(call, n, "/readyz")
 		ready = err == nil
 		return ready, nil
 	})
@@ -440,12 +440,12 @@ func (r *rig) afterDamage(ctx context.Context, n *Node, what string) (string, er
 	case err != nil:
 		// A wiped node only waits until another node refuses its new instance.
 		n.kill()
-		return what + "; it did not serve, and was replaced", r.anew(ctx, n)
+		return what + "; it did not serve, and was replaced", env.replaceNode(ctx, n)
 	}
 
 	code := n.process().Cmd.ProcessState.ExitCode()
 	if code != 70 && code != 71 && code != 78 {
-		return what, fmt.Errorf("the damaged node ended with %d: %s", code, n.lastWords())
+		return what, fmt.Errorf("the damaged node ended with %d: %s", code, n.lastLogMessage())
 	}
-	return fmt.Sprintf("%s; refused with %d, and replaced", what, code), r.anew(ctx, n)
+	return fmt.Sprintf("%s; refused with %d, and replaced", what, code), env.replaceNode(ctx, n)
 }

@@ -13,84 +13,84 @@ import (
 )
 
 var processFaults = []*Fault{
-	{Name: "kill", About: "kill -9 of one node, started again", Inject: kill},
-	{Name: "kill-all", About: "kill -9 of all nodes at once, started again", Fails: true, Inject: killAll},
+	{Name: "kill", About: "kill -9 of one node, started again", Inject: killRandomNode},
+	{Name: "kill-all", About: "kill -9 of all nodes at once, started again", StopsWrites: true, Inject: killAllNodes},
 	{Name: "pause", About: "one node stopped (SIGSTOP) and continued", Inject: pauseNode},
-	{Name: "oversleep", About: "all followers stopped for seconds, then the leader, so that one that stood still leads next", Fails: true, Inject: oversleep},
-	{Name: "restart", About: "one node ended in good order (SIGTERM), started again", Inject: restart},
-	{Name: "rolling", About: "all nodes restarted one after the other, in good order; each leads once it is back", Inject: rolling},
-	{Name: "stop-all", About: "all nodes stopped in good order, then started", Fails: true, Inject: stopAll},
-	{Name: "throttle", About: "one node gets 5 % of the time: stopped and continued in turn", Inject: throttle},
+	{Name: "oversleep", About: "all followers stopped for seconds, then the leader, so that one that stood still leads next", StopsWrites: true, Inject: pauseFollowersThenLeader},
+	{Name: "restart", About: "one node ended in good order (SIGTERM), started again", Inject: restartNode},
+	{Name: "rolling", About: "all nodes restarted one after the other, in good order; each leads once it is back", Inject: rollingRestart},
+	{Name: "stop-all", About: "all nodes stopped in good order, then started", StopsWrites: true, Inject: stopAllNodes},
+	{Name: "throttle", About: "one node gets 5 % of the time: stopped and continued in turn", Inject: throttleRandomNode},
 }
 
-func kill(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
-	return r.killNode(n, leads, rng), nil
+func killRandomNode(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
+	return env.killNode(n, leads, rng), nil
 }
 
-// killsOfBothRoles are the steps of Config.KillBothRoles.
-var killsOfBothRoles = []*Fault{{Name: "kill", Inject: killFollower}, {Name: "kill", Inject: killLeader}}
+// followerAndLeaderKills are the steps of Config.KillBothRoles.
+var followerAndLeaderKills = []*Fault{{Name: "kill", Inject: killFollower}, {Name: "kill", Inject: killLeader}}
 
-func killLeader(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	leader, err := r.nodes.awaitLeader(ctx)
+func killLeader(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	leader, err := env.nodes.awaitLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return r.killNode(leader, true, rng), nil
+	return env.killNode(leader, true, rng), nil
 }
 
-func killFollower(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	leader, err := r.nodes.awaitLeader(ctx)
+func killFollower(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	leader, err := env.nodes.awaitLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	follower := r.nodes.All[(r.place(leader)+1)%len(r.nodes.All)]
-	return r.killNode(follower, false, rng), nil
+	follower := env.nodes.All[(env.nodeIndex(leader)+1)%len(env.nodes.All)]
+	return env.killNode(follower, false, rng), nil
 }
 
-func (r *rig) killNode(n *Node, leads bool, rng *rand.Rand) *injured {
+func (env *faultEnv) killNode(n *Node, leads bool, rng *rand.Rand) *activeFault {
 	pid := n.process().Pid()
 	n.kill()
-	return &injured{
-		struck: r.history.now(),
-		target: n.ID, leader: leads, hold: between(rng, 200*time.Millisecond, 2*time.Second),
+	return &activeFault{
+		effectiveAt: env.history.now(),
+		target:      n.ID, hitLeader: leads, duration: randomDuration(rng, 200*time.Millisecond, 2*time.Second),
 		heal: func(context.Context) (string, error) {
-			return fmt.Sprintf("pid %d gone, exit %d", pid, n.process().Cmd.ProcessState.ExitCode()), r.nodes.start(n)
+			return fmt.Sprintf("pid %d gone, exit %d", pid, n.process().Cmd.ProcessState.ExitCode()), env.nodes.start(n)
 		},
 	}
 }
 
-func killAll(_ context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	struck := r.history.now()
-	for _, n := range r.nodes.All {
+func killAllNodes(_ context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	effectiveAt := env.history.now()
+	for _, n := range env.nodes.All {
 		if err := n.process().Signal(syscall.SIGKILL); err != nil {
 			return nil, fmt.Errorf("%s: %w", n.ID, err)
 		}
 	}
-	for _, n := range r.nodes.All {
+	for _, n := range env.nodes.All {
 		n.kill()
 	}
-	return &injured{
-		struck: struck,
-		target: "all", leader: true, hold: between(rng, 100*time.Millisecond, time.Second),
+	return &activeFault{
+		effectiveAt: effectiveAt,
+		target:      "all", hitLeader: true, duration: randomDuration(rng, 100*time.Millisecond, time.Second),
 		heal: func(context.Context) (string, error) {
-			for _, n := range r.nodes.All {
-				if err := r.nodes.start(n); err != nil {
+			for _, n := range env.nodes.All {
+				if err := env.nodes.start(n); err != nil {
 					return "", err
 				}
 			}
-			return fmt.Sprintf("%d processes gone", len(r.nodes.All)), nil
+			return fmt.Sprintf("%d processes gone", len(env.nodes.All)), nil
 		},
 	}, nil
 }
 
-func pauseNode(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
+func pauseNode(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
 	if err := n.process().Signal(syscall.SIGSTOP); err != nil {
 		return nil, err
 	}
-	return &injured{
-		target: n.ID, leader: leads, hold: between(rng, 500*time.Millisecond, 3*time.Second),
+	return &activeFault{
+		target: n.ID, hitLeader: leads, duration: randomDuration(rng, 500*time.Millisecond, 3*time.Second),
 		heal: func(context.Context) (string, error) {
 			state := procState(n.process().Pid())
 			proof := ""
@@ -102,15 +102,15 @@ func pauseNode(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 	}, nil
 }
 
-// oversleep pauses a node and then makes it lead. It applies the last entries late,
+// pauseFollowersThenLeader pauses a node and then makes it lead. It applies the last entries late,
 // and must not take their times for the present.
-func oversleep(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	leader, err := r.nodes.awaitLeader(ctx)
+func pauseFollowersThenLeader(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	leader, err := env.nodes.awaitLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	followers := slices.DeleteFunc(slices.Clone(r.nodes.All), func(n *Node) bool { return n == leader })
+	followers := slices.DeleteFunc(slices.Clone(env.nodes.All), func(n *Node) bool { return n == leader })
 	all := func(s syscall.Signal) (errs error) {
 		for _, n := range followers {
 			errs = errors.Join(errs, n.process().Signal(s))
@@ -118,23 +118,23 @@ func oversleep(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
 		return errs
 	}
 
-	struck := r.history.now()
+	effectiveAt := env.history.now()
 	err = all(syscall.SIGSTOP)
-	_ = pause(ctx, between(rng, time.Second, 5*time.Second))
+	_ = sleepCtx(ctx, randomDuration(rng, time.Second, 5*time.Second))
 	if err := errors.Join(err, leader.process().Signal(syscall.SIGSTOP), all(syscall.SIGCONT)); err != nil {
 		return nil, err
 	}
 
-	return &injured{
-		struck: struck, target: "all", leader: true, hold: between(rng, 2*time.Second, 3*time.Second),
+	return &activeFault{
+		effectiveAt: effectiveAt, target: "all", hitLeader: true, duration: randomDuration(rng, 2*time.Second, 3*time.Second),
 		heal: func(ctx context.Context) (string, error) {
 			proof := ""
 			// On a busy host an election can take longer than the fault should
 			// last.
-			wait, cancel := context.WithTimeout(ctx, recoverTime)
+			wait, cancel := context.WithTimeout(ctx, recoveryTimeout)
 			defer cancel()
 			_ = poll(wait, func() (bool, error) {
-				next := r.nodes.leader(wait)
+				next := env.nodes.leader(wait)
 				if next == nil || next == leader {
 					return false, nil
 				}
@@ -159,80 +159,80 @@ func procState(pid int) string {
 	return after[:1]
 }
 
-func restart(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	struck := r.history.now()
-	n, leads := r.victim(ctx, rng)
+func restartNode(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	effectiveAt := env.history.now()
+	n, leads := env.pickVictim(ctx, rng)
 	if err := n.stop(ctx); err != nil {
 		return nil, err
 	}
-	return &injured{
-		struck: struck,
-		target: n.ID, leader: leads, hold: between(rng, 100*time.Millisecond, time.Second),
-		heal: func(context.Context) (string, error) { return "exit 0", r.nodes.start(n) },
+	return &activeFault{
+		effectiveAt: effectiveAt,
+		target:      n.ID, hitLeader: leads, duration: randomDuration(rng, 100*time.Millisecond, time.Second),
+		heal: func(context.Context) (string, error) { return "exit 0", env.nodes.start(n) },
 	}, nil
 }
 
-// rolling restarts the nodes as an upgrade does, but with the same program. Each
+// rollingRestart restarts the nodes as an upgrade does, but with the same program. Each
 // node is stopped when the cluster can do without it, and leads once it is back.
-func rolling(ctx context.Context, r *rig, _ *rand.Rand) (*injured, error) {
-	struck := r.history.now()
-	for _, n := range r.nodes.All {
-		if err := r.nodes.awaitMaintenance(ctx, n); err != nil {
+func rollingRestart(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFault, error) {
+	effectiveAt := env.history.now()
+	for _, n := range env.nodes.All {
+		if err := env.nodes.awaitSafeToStop(ctx, n); err != nil {
 			return nil, err
 		}
 		if err := n.stop(ctx); err != nil {
 			return nil, err
 		}
-		if err := r.nodes.start(n); err != nil {
+		if err := env.nodes.start(n); err != nil {
 			return nil, err
 		}
-		if err := r.nodes.awaitReady(ctx, recoverTime, n); err != nil {
+		if err := env.nodes.awaitReady(ctx, recoveryTimeout, n); err != nil {
 			return nil, err
 		}
-		if err := r.nodes.moveLeader(ctx, n); err != nil {
+		if err := env.nodes.moveLeader(ctx, n); err != nil {
 			return nil, err
 		}
 	}
-	return &injured{
-		struck: struck, target: "all", leader: true,
-		heal: provedBy(fmt.Sprintf("%d nodes ended with exit 0, came back and led", len(r.nodes.All))),
+	return &activeFault{
+		effectiveAt: effectiveAt, target: "all", hitLeader: true,
+		heal: alreadyHealed(fmt.Sprintf("%d nodes ended with exit 0, came back and led", len(env.nodes.All))),
 	}, nil
 }
 
-func stopAll(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	struck := r.history.now()
-	errs := make(chan error, len(r.nodes.All))
-	for _, n := range r.nodes.All {
+func stopAllNodes(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	effectiveAt := env.history.now()
+	errs := make(chan error, len(env.nodes.All))
+	for _, n := range env.nodes.All {
 		go func() { errs <- n.stop(ctx) }()
 	}
-	for range r.nodes.All {
+	for range env.nodes.All {
 		if err := <-errs; err != nil {
 			return nil, err
 		}
 	}
-	return &injured{
-		struck: struck,
-		target: "all", leader: true, hold: between(rng, 100*time.Millisecond, time.Second),
+	return &activeFault{
+		effectiveAt: effectiveAt,
+		target:      "all", hitLeader: true, duration: randomDuration(rng, 100*time.Millisecond, time.Second),
 		heal: func(context.Context) (string, error) {
-			for _, n := range r.nodes.All {
-				if err := r.nodes.start(n); err != nil {
+			for _, n := range env.nodes.All {
+				if err := env.nodes.start(n); err != nil {
 					return "", err
 				}
 			}
-			return fmt.Sprintf("%d processes ended with exit 0", len(r.nodes.All)), nil
+			return fmt.Sprintf("%d processes ended with exit 0", len(env.nodes.All)), nil
 		},
 	}, nil
 }
 
-// throttle lets a node run only 5 ms of every 100 ms.
-func throttle(ctx context.Context, r *rig, rng *rand.Rand) (*injured, error) {
-	n, leads := r.victim(ctx, rng)
-	hurt := slowDown(ctx, n, rng)
-	hurt.leader = leads
-	return hurt, nil
+// throttleRandomNode lets a node run only 5 ms of every 100 ms.
+func throttleRandomNode(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+	n, leads := env.pickVictim(ctx, rng)
+	fault := throttleWithSignals(ctx, n, rng)
+	fault.hitLeader = leads
+	return fault, nil
 }
 
-func slowDown(ctx context.Context, n *Node, rng *rand.Rand) *injured {
+func throttleWithSignals(ctx context.Context, n *Node, rng *rand.Rand) *activeFault {
 	p := n.process()
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan int)
@@ -242,18 +242,18 @@ func slowDown(ctx context.Context, n *Node, rng *rand.Rand) *injured {
 			if p.Signal(syscall.SIGSTOP) != nil {
 				break
 			}
-			_ = pause(work, 95*time.Millisecond)
+			_ = sleepCtx(work, 95*time.Millisecond)
 			if p.Signal(syscall.SIGCONT) != nil {
 				break
 			}
 			stops++
-			_ = pause(work, 5*time.Millisecond)
+			_ = sleepCtx(work, 5*time.Millisecond)
 		}
 		done <- stops
 	}()
 
-	return &injured{
-		target: n.ID, hold: between(rng, time.Second, 4*time.Second),
+	return &activeFault{
+		target: n.ID, duration: randomDuration(rng, time.Second, 4*time.Second),
 		heal: func(context.Context) (string, error) {
 			cancel()
 			if stops := <-done; stops > 0 {

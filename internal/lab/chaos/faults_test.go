@@ -15,9 +15,9 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// bites names, for every fault, the test that shows its effect. TestRun and the
+// effectTestByFault names, for every fault, the test that shows its effect. TestRun and the
 // runs of scripts/chaos.sh show it on nodes.
-var bites = map[string]string{
+var effectTestByFault = map[string]string{
 	"kill":            "TestAKilledProcessIsGone",
 	"kill-all":        "TestAKilledProcessIsGone",
 	"restart":         "TestRun",
@@ -92,7 +92,7 @@ func TestEveryFaultIsDescribedAndBites(t *testing.T) {
 			t.Errorf("the fault %q lacks a unique name, a description or an Inject function", f.Name)
 		}
 		seen[f.Name] = true
-		test := bites[f.Name]
+		test := effectTestByFault[f.Name]
 		if test == "" || !bytes.Contains(source, []byte("func "+test+"(")) {
 			t.Errorf("%s: the test %q that shows its effect is missing", f.Name, test)
 		}
@@ -117,8 +117,8 @@ func TestParseFaults(t *testing.T) {
 	}
 }
 
-// start runs a program until the end of the test.
-func start(t *testing.T, args ...string) *localcluster.Process {
+// startTestProcess runs a program until the end of the test.
+func startTestProcess(t *testing.T, args ...string) *localcluster.Process {
 	t.Helper()
 	p, err := startProcess(filepath.Join(t.TempDir(), "log"), nil, args...)
 	if err != nil {
@@ -128,8 +128,8 @@ func start(t *testing.T, args ...string) *localcluster.Process {
 	return p
 }
 
-// soon polls until f returns true.
-func soon(t *testing.T, what string, f func() bool) {
+// waitUntil polls until f returns true.
+func waitUntil(t *testing.T, what string, f func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Limit)
 	defer cancel()
@@ -140,7 +140,7 @@ func soon(t *testing.T, what string, f func() bool) {
 
 func TestAKilledProcessIsGone(t *testing.T) {
 	t.Parallel()
-	p := start(t, "sleep", "60")
+	p := startTestProcess(t, "sleep", "60")
 	pid := p.Pid()
 	p.Kill()
 	if err := syscall.Kill(pid, 0); err != syscall.ESRCH {
@@ -153,15 +153,15 @@ func TestAKilledProcessIsGone(t *testing.T) {
 
 func TestAStoppedProcessDoesNothing(t *testing.T) {
 	t.Parallel()
-	p := start(t, "sh", "-c", "while :; do :; done")
+	p := startTestProcess(t, "sh", "-c", "while :; do :; done")
 	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "the process is stopped", func() bool { return procState(p.Pid()) == "T" })
+	waitUntil(t, "the process is stopped", func() bool { return procState(p.Pid()) == "T" })
 	if err := p.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "the process runs again", func() bool { return procState(p.Pid()) == "R" })
+	waitUntil(t, "the process runs again", func() bool { return procState(p.Pid()) == "R" })
 }
 
 func TestDamage(t *testing.T) {

@@ -12,24 +12,24 @@ import (
 // The namespace of trades. Reserves there have a fingerprint instead of a key, and
 // the answer says which key that was. For the search for orders, such a call is one
 // on that key. If its result is unknown, it may have been on any key of its
-// fingerprint. checkPrints checks that the keys were the right ones.
+// fingerprint. checkFingerprints checks that the keys were the right ones.
 const (
-	tradesNS    = "trades"
-	printWindow = 400 // milliseconds
-	printsAlive = 6   // fingerprints in use at the same time
+	tradesNS            = "trades"
+	fingerprintWindowMs = 400 // milliseconds
+	activeFingerprints  = 6   // fingerprints in use at the same time
 )
 
-// printOf returns the members of the fingerprint for a symbol.
-func printOf(symbol string) map[string]any {
+// tradeFingerprint returns the members of the fingerprint for a symbol.
+func tradeFingerprint(symbol string) map[string]any {
 	return map[string]any{
 		"kind": "trade", "exchange": "chaos", "symbol": symbol,
 		"action": "BUY", "quantity": "1", "mode": "live",
 	}
 }
 
-// minuteOf returns the minute at the end of a fingerprint's key, or -1 for other
+// minuteOfKey returns the minute at the end of a fingerprint's key, or -1 for other
 // keys.
-func minuteOf(key string) int64 {
+func minuteOfKey(key string) int64 {
 	n, err := strconv.ParseInt(key[strings.LastIndexByte(key, ':')+1:], 10, 64)
 	if err != nil {
 		return -1
@@ -37,22 +37,22 @@ func minuteOf(key string) int64 {
 	return n
 }
 
-// trade reserves by a fingerprint. It usually settles what it is granted, and it
+// tradeByFingerprint reserves by a fingerprint. It usually settles what it is granted, and it
 // resolves what others have left uncertain.
-func (w *load) trade(ctx context.Context, client int, rng *rand.Rand) {
-	symbol := "S" + strconv.FormatUint(w.seed, 10) + "x" + strconv.Itoa(rng.IntN(printsAlive))
-	o := &Op{Client: client, NS: tradesNS, Fingerprint: symbol, Kind: Reserve, Request: "t|", AttemptID: newAttempt(rng)}
+func (lg *loadGenerator) tradeByFingerprint(ctx context.Context, client int, rng *rand.Rand) {
+	symbol := "S" + strconv.FormatUint(lg.seed, 10) + "x" + strconv.Itoa(rng.IntN(activeFingerprints))
+	o := &Op{Client: client, NS: tradesNS, Fingerprint: symbol, Kind: Reserve, Request: "t|", AttemptID: newAttemptID(rng)}
 	for {
-		if w.call(ctx, rng, o) != nil {
+		if lg.call(ctx, rng, o) != nil {
 			return
 		}
-		if o.Fate == Known || rng.IntN(4) == 0 {
+		if o.Fate == FateKnown || rng.IntN(4) == 0 {
 			break
 		}
-		o = o.again()
+		o = o.cloneForRetry()
 		o.Key = ""
 	}
-	if o.Fate != Known || o.Key == "" {
+	if o.Fate != FateKnown || o.Key == "" {
 		return
 	}
 
@@ -62,7 +62,7 @@ func (w *load) trade(ctx context.Context, client int, rng *rand.Rand) {
 	}
 	switch o.Answer.Says {
 	case "reserved":
-		_ = pause(ctx, between(rng, 0, 60*time.Millisecond))
+		_ = sleepCtx(ctx, randomDuration(rng, 0, 60*time.Millisecond))
 		settle.Token = o.Answer.Token
 		switch rng.IntN(12) {
 		case 0:
@@ -71,72 +71,72 @@ func (w *load) trade(ctx context.Context, client int, rng *rand.Rand) {
 			settle.Kind, settle.Verdict, settle.Response = Release, "", ""
 		}
 	case "uncertain":
-		look := &Op{Client: client, NS: tradesNS, Key: o.Key, Kind: Get}
-		if w.call(ctx, rng, look) != nil || look.Fate != Known || look.Answer.Record == nil || look.Answer.Record.Token == "" {
+		get := &Op{Client: client, NS: tradesNS, Key: o.Key, Kind: Get}
+		if lg.call(ctx, rng, get) != nil || get.Fate != FateKnown || get.Answer.Record == nil || get.Answer.Record.Token == "" {
 			return
 		}
-		settle.Kind, settle.Token = Resolve, look.Answer.Record.Token
+		settle.Kind, settle.Token = Resolve, get.Answer.Record.Token
 	default:
-		_ = pause(ctx, between(rng, 0, 150*time.Millisecond))
+		_ = sleepCtx(ctx, randomDuration(rng, 0, 150*time.Millisecond))
 		return
 	}
-	_ = w.call(ctx, rng, settle)
+	_ = lg.call(ctx, rng, settle)
 }
 
-// checkPrints compares the keys of fingerprints with the contract. While the latest
+// checkFingerprints compares the keys of fingerprints with the contract. While the latest
 // claim is pending or uncertain, or was settled less than the window ago, a
 // fingerprint stands for the key of that claim. Otherwise it stands for the key
 // with the present minute.
-func (f *Findings) checkPrints(ops []*Op) {
+func (f *Findings) checkFingerprints(ops []*Op) {
 	claims := map[string][]*Op{}
 	byKey := map[string][]*Op{}
 	for _, o := range ops {
 		if o.NS == tradesNS && o.Key != "" {
 			byKey[o.Key] = append(byKey[o.Key], o)
 		}
-		if o.Fingerprint == "" || o.Fate != Known {
+		if o.Fingerprint == "" || o.Fate != FateKnown {
 			continue
 		}
 
 		switch {
 		case o.Key == "":
-			f.wrong(nil, "call %d by the fingerprint %s was not told which key it means: %s", o.ID, o.Fingerprint, o)
+			f.addViolation(nil, "call %d by the fingerprint %s was not told which key it means: %s", o.ID, o.Fingerprint, o)
 			continue
-		case o.grants() && !o.Answer.Resumed:
+		case o.wasGranted() && !o.Answer.Resumed:
 			claims[o.Fingerprint] = append(claims[o.Fingerprint], o)
 		}
 
 		now := o.Answer.Time / 60_000
-		switch m := minuteOf(o.Key); {
+		switch m := minuteOfKey(o.Key); {
 		case m > now || m < 0:
-			f.wrong(nil, "call %d by the fingerprint %s was decided in minute %d, and told the key %s",
+			f.addViolation(nil, "call %d by the fingerprint %s was decided in minute %d, and told the key %s",
 				o.ID, o.Fingerprint, now, o.Key)
-		case m < now && o.Answer.Record.Settled != 0 && o.Answer.Time > o.Answer.Record.Settled+printWindow+1:
-			f.wrong(nil, "call %d by the fingerprint %s was told %s, which was settled more than the window before",
+		case m < now && o.Answer.Record.Settled != 0 && o.Answer.Time > o.Answer.Record.Settled+fingerprintWindowMs+1:
+			f.addViolation(nil, "call %d by the fingerprint %s was told %s, which was settled more than the window before",
 				o.ID, o.Fingerprint, o.Key)
 		}
 	}
 
-	for print, list := range claims {
+	for fingerprint, list := range claims {
 		sort.SliceStable(list, func(i, j int) bool { return list[i].Answer.Index < list[j].Answer.Index })
 		for i, o := range list[min(1, len(list)):] {
-			if before := list[i]; before.Key != o.Key && !over(byKey[before.Key], o) {
-				f.wrong(&f.DoubleGrants, "the fingerprint %s was granted to call %d as %s, while %s of call %d was neither settled for the window nor given back",
-					print, o.ID, o.Key, before.Key, before.ID)
+			if before := list[i]; before.Key != o.Key && !claimMayHaveEnded(byKey[before.Key], o) {
+				f.addViolation(&f.DoubleGrants, "the fingerprint %s was granted to call %d as %s, while %s of call %d was neither settled for the window nor given back",
+					fingerprint, o.ID, o.Key, before.Key, before.ID)
 			}
 		}
 	}
 }
 
-// over reports whether one of the calls on a key may have ended its claim, early
+// claimMayHaveEnded reports whether one of the calls on a key may have ended its claim, early
 // enough for a claim of another key with this fingerprint.
-func over(calls []*Op, claim *Op) bool {
+func claimMayHaveEnded(calls []*Op, claim *Op) bool {
 	for _, o := range calls {
 		if o.Kind == Reserve || o.Kind == Get || o.Kind == Extend || o.Call > claim.Return {
 			continue
 		}
 		switch {
-		case o.Fate == Unknown:
+		case o.Fate == FateUnknown:
 			return true
 		case !o.acknowledged() || o.Answer.Index > claim.Answer.Index:
 		case o.Kind == Release || o.Verdict == "not_applied":
@@ -146,7 +146,7 @@ func over(calls []*Op, claim *Op) bool {
 			if r := o.Answer.Record; r != nil && r.Settled != 0 {
 				settled = r.Settled
 			}
-			if claim.Answer.Time >= settled+printWindow-1 {
+			if claim.Answer.Time >= settled+fingerprintWindowMs-1 {
 				return true
 			}
 		}
@@ -154,9 +154,9 @@ func over(calls []*Op, claim *Op) bool {
 	return false
 }
 
-// spread returns ops. It repeats every call with a fingerprint and an unknown
+// expandUnknownFingerprintCalls returns ops. It repeats every call with a fingerprint and an unknown
 // result, once for each key of that fingerprint.
-func spread(ops []*Op) []*Op {
+func expandUnknownFingerprintCalls(ops []*Op) []*Op {
 	keys := map[string]map[string]bool{}
 	for _, o := range ops {
 		if o.Fingerprint != "" && o.Key != "" {
@@ -173,9 +173,9 @@ func spread(ops []*Op) []*Op {
 	out := make([]*Op, 0, len(ops))
 	for _, o := range ops {
 		switch {
-		case o.Fingerprint == "" || o.Fate == Known && o.Key != "":
+		case o.Fingerprint == "" || o.Fate == FateKnown && o.Key != "":
 			out = append(out, o)
-		case o.Fate == Unknown:
+		case o.Fate == FateUnknown:
 			for key := range keys[o.Fingerprint] {
 				x := *o
 				x.Key = key

@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// printHistory returns a correct history of one fingerprint over several minutes.
+// validFingerprintHistory returns a correct history of one fingerprint over several minutes.
 // It is claimed, repeated, settled, repeated within the window, and claimed again
 // in a later minute.
-func printHistory(t *testing.T) (ops []*Op) {
+func validFingerprintHistory(t *testing.T) (ops []*Op) {
 	t.Helper()
-	o := newOracle(t)
+	d := newFSMDriver(t)
 	rng := rand.New(rand.NewPCG(6, 1))
 	clock := int64(0)
 	do := func(after time.Duration, op *Op) *Op {
 		clock += 1000
-		o.now = o.now.Add(after)
-		op.ID, op.Client, op.NS, op.Call, op.Return, op.Fate = len(ops)+1, len(ops), tradesNS, clock, clock+900, Known
-		op.Answer = o.decide(op)
+		d.now = d.now.Add(after)
+		op.ID, op.Client, op.NS, op.Call, op.Return, op.Fate = len(ops)+1, len(ops), tradesNS, clock, clock+900, FateKnown
+		op.Answer = d.applyOp(op)
 		ops = append(ops, op)
 		return op
 	}
 	reserve := func() *Op {
-		return &Op{Fingerprint: "BTC", Kind: Reserve, Request: "t|", AttemptID: newAttempt(rng)}
+		return &Op{Fingerprint: "BTC", Kind: Reserve, Request: "t|", AttemptID: newAttemptID(rng)}
 	}
 	for range 3 {
 		r := do(time.Minute, reserve())
@@ -47,26 +47,26 @@ func TestThePrintsBark(t *testing.T) {
 			return append(ops[:2:2], ops[4:]...) // without the commit
 		}, true},
 		"a commit whose response was lost": {func(ops []*Op) []*Op {
-			ops[2].Fate, ops[2].Answer = Unknown, nil
+			ops[2].Fate, ops[2].Answer = FateUnknown, nil
 			return append(ops[:3:3], ops[4:]...)
 		}, false},
 		"claimed within the window": {func(ops []*Op) []*Op {
-			ops[2].Answer.Record.Settled = ops[4].Answer.Time - printWindow/2
+			ops[2].Answer.Record.Settled = ops[4].Answer.Time - fingerprintWindowMs/2
 			return append(ops[:3:3], ops[4:]...)
 		}, true},
 		"an old key after the window": {func(ops []*Op) []*Op {
-			ops[3].Answer.Time += 2 * printWindow
+			ops[3].Answer.Time += 2 * fingerprintWindowMs
 			return ops[:4]
 		}, true},
 	} {
 		f := &Findings{Linearizable: true}
-		f.checkPrints(c.spoil(printHistory(t)))
+		f.checkFingerprints(c.spoil(validFingerprintHistory(t)))
 		if bad := len(f.Reasons) > 0; bad != c.bad {
 			t.Errorf("%s: the check of fingerprints reports %q, want a violation: %v", name, f.Reasons, c.bad)
 		}
 	}
 
-	f := Check(t.Context(), printHistory(t), nil, Limits{})
+	f := Check(t.Context(), validFingerprintHistory(t), nil, Limits{})
 	if len(f.Reasons) > 0 || f.Keys != 3 {
 		t.Errorf("Check of a correct history: %d keys, violations %q; want 3 keys and no violation", f.Keys, f.Reasons)
 	}

@@ -26,12 +26,12 @@ type History struct {
 	w     *bufio.Writer
 	err   error
 	batch int
-	acks  []ack
+	acks  []ackedWrite
 }
 
-// ack has the times of one acknowledged write: when it was sent, and when it was
+// ackedWrite has the times of one acknowledged write: when it was sent, and when it was
 // answered.
-type ack struct{ call, ret int64 }
+type ackedWrite struct{ call, ret int64 }
 
 // NewHistory starts a history in the file path. Its times count from now. If path
 // is empty, it is only in memory.
@@ -57,7 +57,7 @@ func (h *History) add(o *Op) {
 	o.ID = len(h.ops) + 1
 	h.ops = append(h.ops, o)
 	if o.acknowledged() {
-		h.acks = append(h.acks, ack{o.Call, o.Return})
+		h.acks = append(h.acks, ackedWrite{o.Call, o.Return})
 	}
 	b, err := json.Marshal(o)
 	if err == nil {
@@ -111,16 +111,16 @@ func (h *History) longestGap(from, to int64) time.Duration {
 	return time.Duration(max(longest, to-last))
 }
 
-// worstSkew returns the largest difference between log time and this host's clock.
+// maxLogTimeSkew returns the largest difference between log time and this host's clock.
 // For each call that the log decided, it takes the smallest difference during the
 // call. Faults may change the nodes' wall clocks, but log time must not follow a
 // single one.
-func (h *History) worstSkew() time.Duration {
+func (h *History) maxLogTimeSkew() time.Duration {
 	h.opsMu.Lock()
 	defer h.opsMu.Unlock()
 	began, worst := h.began.UnixMilli(), int64(0)
 	for _, o := range h.ops {
-		if o.Fate != Known || o.Answer.Time == 0 || o.Answer.Local {
+		if o.Fate != FateKnown || o.Answer.Time == 0 || o.Answer.Local {
 			continue
 		}
 		from, to := began+o.Call/1e6, began+o.Return/1e6
@@ -160,14 +160,14 @@ func ReadHistory(path string) ([]*Op, error) {
 	return ops, lines.Err()
 }
 
-// birthOf returns the creation time that a key carries, or 0.
-func birthOf(key string) int64 {
+// keyCreationTime returns the creation time that a key carries, or 0.
+func keyCreationTime(key string) int64 {
 	ms, _ := idem.BirthOfUUIDv7(key)
 	return ms
 }
 
-// millis formats milliseconds as a duration for the API.
-func millis(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
+// formatMillis formats milliseconds as a duration for the API.
+func formatMillis(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
 
 // The kinds of Op.
 const (
@@ -186,14 +186,14 @@ const (
 type Fate string
 
 const (
-	// Known: the answer says what was decided.
-	Known Fate = "known"
-	// Unknown: there was no answer, or one with applied "unknown". The call may
+	// FateKnown: the answer says what was decided.
+	FateKnown Fate = "known"
+	// FateUnknown: there was no answer, or one with applied "unknown". The call may
 	// have been applied at any time after it was sent.
-	Unknown Fate = "unknown"
-	// Nothing: the answer guarantees that the call was not applied and never will
+	FateUnknown Fate = "unknown"
+	// FateNotApplied: the answer guarantees that the call was not applied and never will
 	// be.
-	Nothing Fate = "nothing"
+	FateNotApplied Fate = "nothing"
 )
 
 // Op is one call on one key, as a client saw it, and one line of the history. Times
@@ -228,7 +228,7 @@ type Op struct {
 	AllAttempts bool   `json:"allAttempts,omitzero"`
 
 	Fate   Fate    `json:"fate"`
-	Answer *Answer `json:"answer,omitempty"` // if Fate is Known
+	Answer *Answer `json:"answer,omitempty"` // if Fate is FateKnown
 	Cause  string  `json:"cause,omitempty"`  // otherwise
 
 	Leader string `json:"leader,omitempty"` // the response's Onced-Leader, if it had one
@@ -278,14 +278,14 @@ type Seen struct {
 	Text string `json:"text,omitempty"`
 }
 
-// outcome returns a text that is equal for equal outcomes.
-func outcome(verdict, errorCode, response string) string {
+// encodeOutcome returns a text that is equal for equal outcomes.
+func encodeOutcome(verdict, errorCode, response string) string {
 	return verdict + "\x1f" + errorCode + "\x1f" + response
 }
 
-func (o *Op) outcome() string { return outcome(o.Verdict, o.ErrorCode, o.Response) }
+func (o *Op) outcome() string { return encodeOutcome(o.Verdict, o.ErrorCode, o.Response) }
 
-func (s *Seen) outcome() string { return outcome(s.Status, s.ErrorCode, s.Response) }
+func (s *Seen) outcome() string { return encodeOutcome(s.Status, s.ErrorCode, s.Response) }
 
 // settled reports whether the record shows an outcome.
 func (s *Seen) settled() bool { return s != nil && (s.Status == "committed" || s.Status == "failed") }
@@ -293,7 +293,7 @@ func (s *Seen) settled() bool { return s != nil && (s.Status == "committed" || s
 // acknowledged reports whether the answer to o confirms a write, a new or an
 // earlier one.
 func (o *Op) acknowledged() bool {
-	if o.Fate != Known || o.Kind == Get {
+	if o.Fate != FateKnown || o.Kind == Get {
 		return false
 	}
 	switch o.Answer.Says {
@@ -303,8 +303,10 @@ func (o *Op) acknowledged() bool {
 	return false
 }
 
-// grants reports whether o was granted a claim, a new or a resumed one.
-func (o *Op) grants() bool { return o.Fate == Known && o.Kind == Reserve && o.Answer.Status == 201 }
+// wasGranted reports whether o was granted a claim, a new or a resumed one.
+func (o *Op) wasGranted() bool {
+	return o.Fate == FateKnown && o.Kind == Reserve && o.Answer.Status == 201
+}
 
 // String returns o on one line, for the picture of a failed history.
 func (o *Op) String() string {
@@ -312,7 +314,7 @@ func (o *Op) String() string {
 	fmt.Fprintf(&b, "%s %s", o.Node, o.Kind)
 	for _, p := range []struct{ name, value string }{
 		{"req", o.Request},
-		{"attempt", tail(o.AttemptID)},
+		{"attempt", shortID(o.AttemptID)},
 		{"token", o.Token},
 		{"credential", o.Credential},
 		{"verdict", o.Verdict},
@@ -344,7 +346,7 @@ func (o *Op) String() string {
 	}
 
 	b.WriteString(" -> ")
-	if o.Fate != Known {
+	if o.Fate != FateKnown {
 		b.WriteString(string(o.Fate))
 		return b.String()
 	}
@@ -360,10 +362,10 @@ func (o *Op) String() string {
 	if r := a.Record; r != nil {
 		fmt.Fprintf(&b, " {%s a%d v%d lease=%d expires=%d %s}", r.Status, r.Attempt, r.Version, r.Lease, r.Expires, r.Response)
 		if r.Until != 0 {
-			fmt.Fprintf(&b, " effect=%s redrives=%d until=%d", tail(r.EffectID), r.Redrives, r.Until)
+			fmt.Fprintf(&b, " effect=%s redrives=%d until=%d", shortID(r.EffectID), r.Redrives, r.Until)
 		}
 	}
 	return b.String()
 }
 
-func tail(s string) string { return s[max(0, len(s)-6):] }
+func shortID(s string) string { return s[max(0, len(s)-6):] }

@@ -20,11 +20,11 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// interrupted starts a command of onced-chaos and sends it s when a line of its
+// runAndInterrupt starts a command of onced-chaos and sends it s when a line of its
 // stderr contains until. It returns the exit code and the output.
-func interrupted(t *testing.T, s syscall.Signal, until string, args ...string) (code, pid int, said string) {
+func runAndInterrupt(t *testing.T, s syscall.Signal, until string, args ...string) (code, pid int, said string) {
 	t.Helper()
-	binary := onced(t)
+	binary := buildOnced(t)
 	cmd := exec.Command(binary+"-chaos", args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	stderr, err := cmd.StderrPipe()
@@ -80,14 +80,14 @@ func TestAnInterruptedRunLeavesNothing(t *testing.T) {
 				length = "10m"
 			}
 
-			code, pid, said := interrupted(t, s, until, "run", "--for", length, "--faults", "isolate,linkdown,powercut",
+			code, pid, said := runAndInterrupt(t, s, until, "run", "--for", length, "--faults", "isolate,linkdown,powercut",
 				"--workload", Mixed, "--seed", "5", "--dir", dir)
 			if code != 130 {
 				t.Errorf("interrupted run: exit code = %d, want 130: %s", code, said)
 			}
 
 			for _, ns := range netnsNames() {
-				if strings.HasPrefix(ns, fmt.Sprintf("%s%d-", netnsMark, pid)) {
+				if strings.HasPrefix(ns, fmt.Sprintf("%s%d-", netnsPrefix, pid)) {
 					t.Errorf("the namespace %s is still there", ns)
 				}
 			}
@@ -119,7 +119,7 @@ func TestAnInterruptedCheckEnds(t *testing.T) {
 
 	w := bufio.NewWriter(f)
 	for seed := range uint64(3) {
-		for _, op := range newOracle(t).hardHistory(rand.New(rand.NewPCG(seed, 13)), "mixed", 150) {
+		for _, op := range newFSMDriver(t).contendedHistory(rand.New(rand.NewPCG(seed, 13)), "mixed", 150) {
 			for i := range 2000 { // the same history on many keys
 				op.Key = fmt.Sprintf("key:%d:%d", seed, i)
 				if err := json.MarshalWrite(w, op); err != nil {
@@ -138,7 +138,7 @@ func TestAnInterruptedCheckEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if code, _, said := interrupted(t, syscall.SIGINT, "checking: ", "check", dir); code != 130 {
+	if code, _, said := runAndInterrupt(t, syscall.SIGINT, "checking: ", "check", dir); code != 130 {
 		t.Errorf("interrupted check: exit code = %d, want 130: %s", code, said)
 	}
 }

@@ -113,20 +113,20 @@ func ReadLedger(path string) ([]Fill, error) {
 	return fills, lines.Err()
 }
 
-// exchange is the gateways' client for the ledger.
-type exchange struct {
+// exchangeClient is the gateways' client for the ledger.
+type exchangeClient struct {
 	url  string
 	http *http.Client
 }
 
-func newExchange(address string) *exchange {
-	return &exchange{"http://" + address, &http.Client{
+func newExchangeClient(address string) *exchangeClient {
+	return &exchangeClient{"http://" + address, &http.Client{
 		Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 64},
 	}}
 }
 
 // fill fills an order. It is called once for each granted attempt.
-func (e *exchange) fill(ctx context.Context, f Fill) (Fill, error) {
+func (e *exchangeClient) fill(ctx context.Context, f Fill) (Fill, error) {
 	b, err := json.Marshal(f)
 	if err != nil {
 		return f, err
@@ -146,8 +146,8 @@ func (e *exchange) fill(ctx context.Context, f Fill) (Fill, error) {
 	return f, json.UnmarshalRead(res.Body, &f)
 }
 
-// look returns the fills of a key.
-func (e *exchange) look(ctx context.Context, ns, key string) (fills []Fill, err error) {
+// fillsOf returns the fills of a key.
+func (e *exchangeClient) fillsOf(ctx context.Context, ns, key string) (fills []Fill, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, e.url+"/?ns="+ns+"&key="+key, nil)
 	if err != nil {
 		return nil, err

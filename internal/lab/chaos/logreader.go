@@ -21,8 +21,8 @@ type logReader struct {
 }
 
 // pipeLogs makes each node write its output into a pipe.
-func pipeLogs(t *trial, nodes []*Node) error {
-	t.logReaders = map[*Node]*logReader{}
+func pipeLogs(cr *cellRun, nodes []*Node) error {
+	cr.logReaders = map[*Node]*logReader{}
 	for _, n := range nodes {
 		n.output = n.Dir + ".pipe"
 		if err := syscall.Mkfifo(n.output, 0o600); err != nil {
@@ -33,8 +33,8 @@ func pipeLogs(t *trial, nodes []*Node) error {
 			return err
 		}
 		r := &logReader{path: n.output, log: log}
-		t.logReaders[n] = r
-		t.closers = append(t.closers, log.Close, r.close)
+		cr.logReaders[n] = r
+		cr.closers = append(cr.closers, log.Close, r.close)
 		if err := r.open(); err != nil {
 			return err
 		}
@@ -89,9 +89,9 @@ func (r *logReader) fill() (bytes int, err error) {
 	}
 }
 
-func sickLogReader(ctx context.Context, t *trial) (cure, error) {
-	r := t.logReaders[t.sick]
-	if t.result.column == failing {
+func injectLogReaderFault(ctx context.Context, cr *cellRun) (healFunc, error) {
+	r := cr.logReaders[cr.victim]
+	if cr.result.column == modeFailing {
 		return func() (string, error) { return "the pipe had no reader", r.open() }, r.close()
 	}
 	r.suspend()
@@ -100,9 +100,9 @@ func sickLogReader(ctx context.Context, t *trial) (cure, error) {
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(ctx)
-	if t.result.column == slow {
+	if cr.result.column == modeSlow {
 		r.copying.Go(func() {
-			for pause(ctx, time.Second) == nil {
+			for sleepCtx(ctx, time.Second) == nil {
 				_, _ = io.CopyN(r.log, struct{ io.Reader }{r.pipe}, 100)
 			}
 		})
@@ -111,6 +111,6 @@ func sickLogReader(ctx context.Context, t *trial) (cure, error) {
 		stop()
 		r.suspend()
 		r.resume()
-		return counted(bytes, "bytes filled the pipe"), nil
+		return proofIfNonzero(bytes, "bytes filled the pipe"), nil
 	}, nil
 }

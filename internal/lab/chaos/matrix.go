@@ -22,9 +22,9 @@ import (
 
 // The columns of the matrix.
 const (
-	slow    = "slow"
-	hanging = "hanging"
-	failing = "failing"
+	modeSlow    = "slow"
+	modeHanging = "hanging"
+	modeFailing = "failing"
 )
 
 // The nodes that a cell makes unhealthy.
@@ -36,32 +36,32 @@ const (
 
 // Cell is one run of the matrix.
 type Cell struct {
-	*sickness
-	on    string
-	nodes int
+	*matrixFault
+	target string
+	nodes  int
 }
 
 // Name returns the name of the cell, such as syncs/slow/leader.
 func (c Cell) Name() string {
-	name := c.row + "/" + c.column + "/" + c.on
+	name := c.row + "/" + c.column + "/" + c.target
 	if c.nodes != 3 {
 		name += fmt.Sprintf("-of-%d", c.nodes)
 	}
 	return name
 }
 
-// withFiveNodes are the sicknesses that also strike the leader of five nodes.
-var withFiveNodes = []string{"reads/hanging", "syncs/slow", "peer-port/hanging", "outwards/hanging"}
+// fiveNodeFaults are the faults that also hit the leader of five nodes.
+var fiveNodeFaults = []string{"reads/hanging", "syncs/slow", "peer-port/hanging", "outwards/hanging"}
 
 // Cells returns all cells of the matrix.
 func Cells() (cells []Cell) {
-	for _, s := range sicknesses {
+	for _, s := range matrixFaults {
 		cells = append(cells, Cell{s, onLeader, 3}, Cell{s, onFollower, 3})
-		if slices.Contains(withFiveNodes, s.row+"/"+s.column) {
+		if slices.Contains(fiveNodeFaults, s.row+"/"+s.column) {
 			cells = append(cells, Cell{s, onLeader, 5})
 		}
 	}
-	for _, s := range sharedSicknesses {
+	for _, s := range allNodeMatrixFaults {
 		cells = append(cells, Cell{s, onAll, 3})
 	}
 	return cells
@@ -109,17 +109,17 @@ type MatrixConfig struct {
 type CellResult struct {
 	Cell
 	LongestGap time.Duration // without a write, through any healthy node or the client
-	Notes      []string      // the proof that the sickness had an effect, and what else was seen
+	Notes      []string      // the proof that the fault had an effect, and what else was seen
 	Wrong      []string      // why the cell fails
 
-	slowest string // the writer that had LongestGap
+	slowestWriter string // the writer that had LongestGap
 }
 
-func (r *CellResult) note(format string, args ...any) {
+func (r *CellResult) addNote(format string, args ...any) {
 	r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
 }
 
-func (r *CellResult) wrong(format string, args ...any) {
+func (r *CellResult) addFailure(format string, args ...any) {
 	r.Wrong = append(r.Wrong, fmt.Sprintf(format, args...))
 }
 
@@ -130,7 +130,7 @@ func (r *CellResult) String() string {
 		word = "FAILS"
 	}
 	line := fmt.Sprintf("%-5s %-32s %4.1f s without a write (%s); %s",
-		word, r.Name(), r.LongestGap.Seconds(), r.slowest, strings.Join(r.Notes, "; "))
+		word, r.Name(), r.LongestGap.Seconds(), r.slowestWriter, strings.Join(r.Notes, "; "))
 	return strings.Join(append([]string{line}, r.Wrong...), "\n      wrong: ")
 }
 
@@ -161,161 +161,161 @@ func (c MatrixConfig) runCell(ctx context.Context, cell Cell) *CellResult {
 	dir := filepath.Join(c.Dir, strings.ReplaceAll(cell.Name(), "/", "_"))
 	config := Config{
 		Binary: c.Binary, Program: c.Program, Nodes: cell.nodes, Seed: c.Seed, Dir: dir,
-		Faults:   []*Fault{{Needs: namespaces}, {Needs: cell.needs}},
+		Faults:   []*Fault{{Needs: needsNetns}, {Needs: cell.needs}},
 		Workload: OrderOnce, Clients: 2, Rest: time.Second, CheckWithin: CheckTime, Surge: c.Surge,
 		Progress: func(string, ...any) {},
 	}
-	t := &trial{runner: &runner{Config: config, report: newReport(config), hashes: newHashes()}, result: &CellResult{Cell: cell}}
-	t.runner.adapt = t.equip
-	err := t.run(ctx)
-	t.close()
+	cr := &cellRun{runner: &runner{Config: config, report: newReport(config), hashes: newStateHashChecker()}, result: &CellResult{Cell: cell}}
+	cr.runner.beforeFirstStart = cr.configureNodes
+	err := cr.run(ctx)
+	cr.close()
 	if err != nil {
-		t.result.wrong("%v", err)
+		cr.result.addFailure("%v", err)
 	}
-	if len(t.result.Wrong) == 0 {
+	if len(cr.result.Wrong) == 0 {
 		_ = os.RemoveAll(dir)
 	}
 	if ctx.Err() == nil {
-		c.Progress("%s", t.result)
+		c.Progress("%s", cr.result)
 	}
-	return t.result
+	return cr.result
 }
 
-// trial is the run of one cell.
-type trial struct {
+// cellRun is the run of one cell.
+type cellRun struct {
 	*runner
 	result *CellResult
-	net    *netns
-	sick   *Node // nil: the cell treats all nodes alike
+	net    *netnsNetwork
+	victim *Node // nil: the cell treats all nodes alike
 
-	steady [2]time.Time // no call that begins in this span may fail
+	noFailureWindow [2]time.Time // no call that begins in this span may fail
 
 	nameServers map[*Node]*nameServer
 	logReaders  map[*Node]*logReader
-	shares      map[*Node]*share
+	shares      map[*Node]*fileShare
 }
 
-// equip prepares the nodes before their first start. They get the timeouts that users get.
-func (t *trial) equip(all []*Node, f Fabric) error {
-	t.net = f.(*netns)
+// configureNodes prepares the nodes before their first start. They get the timeouts that users get.
+func (cr *cellRun) configureNodes(all []*Node, network Network) error {
+	cr.net = network.(*netnsNetwork)
 	for _, n := range all {
-		n.usualTimeouts = true
+		n.defaultTimeouts = true
 	}
-	if t.result.equip == nil {
+	if cr.result.configure == nil {
 		return nil
 	}
-	return t.result.equip(t, all[:t.Nodes])
+	return cr.result.configure(cr, all[:cr.Nodes])
 }
 
-// run makes a node sick and judges the cluster. Then it cures the node, and makes the checks
+// run makes a node unhealthy and judges the cluster. Then it heals the node, and makes the checks
 // of every run.
-func (t *trial) run(ctx context.Context) error {
-	if err := os.MkdirAll(t.Dir, 0o700); err != nil {
+func (cr *cellRun) run(ctx context.Context) error {
+	if err := os.MkdirAll(cr.Dir, 0o700); err != nil {
 		return err
 	}
-	if err := t.open(ctx); err != nil {
+	if err := cr.setUp(ctx); err != nil {
 		return fmt.Errorf("the cluster did not start: %w", err)
 	}
-	if err := t.choose(ctx); err != nil {
+	if err := cr.chooseVictim(ctx); err != nil {
 		return fmt.Errorf("the cell could not be set up: %w", err)
 	}
-	if err := t.startSurge(ctx); err != nil {
+	if err := cr.startSurge(ctx); err != nil {
 		return fmt.Errorf("the surge did not start: %w", err)
 	}
 
-	if err := t.underLoad(ctx); err != nil {
+	if err := cr.injectUnderLoad(ctx); err != nil {
 		return err
 	}
 
-	t.stopSurge(ctx)
-	t.audit(ctx)
-	if len(t.surges) > 0 {
-		t.judgeSurge(t.steady[0], t.steady[1])
+	cr.stopSurge(ctx)
+	cr.restartAndAudit(ctx)
+	if len(cr.surges) > 0 {
+		cr.checkSurgeCalls(cr.noFailureWindow[0], cr.noFailureWindow[1])
 	}
 
-	t.end()
-	t.Faults = nil // underLoad has checked that the sickness had an effect
-	t.judge(ctx)
-	t.result.Wrong = append(t.result.Wrong, t.report.Reasons...)
-	if !t.report.Pass && len(t.report.Reasons) == 0 {
-		t.result.wrong("%s", t.report.Verdict())
+	cr.tearDown()
+	cr.Faults = nil // injectUnderLoad has checked that the fault had an effect
+	cr.checkResults(ctx)
+	cr.result.Wrong = append(cr.result.Wrong, cr.report.Reasons...)
+	if !cr.report.Pass && len(cr.report.Reasons) == 0 {
+		cr.result.addFailure("%s", cr.report.Verdict())
 	}
 	return nil
 }
 
-// choose picks the node that gets sick.
-func (t *trial) choose(ctx context.Context) error {
-	leader, err := t.rig.nodes.awaitLeader(ctx)
+// chooseVictim picks the node that gets unhealthy.
+func (cr *cellRun) chooseVictim(ctx context.Context) error {
+	leader, err := cr.rig.nodes.awaitLeader(ctx)
 	if err != nil {
 		return err
 	}
-	switch t.result.on {
+	switch cr.result.target {
 	case onLeader:
-		t.sick = leader
+		cr.victim = leader
 	case onFollower:
-		t.sick = t.healthyFollower(leader)
+		cr.victim = cr.healthyFollower(leader)
 	}
-	if t.result.prepare == nil {
+	if cr.result.prepare == nil {
 		return nil
 	}
-	return t.result.prepare(ctx, t)
+	return cr.result.prepare(ctx, cr)
 }
 
-// healthy returns the nodes that the fault does not hit.
-func (t *trial) healthy() []*Node {
-	return slices.DeleteFunc(slices.Clone(t.rig.nodes.All), func(n *Node) bool { return n == t.sick })
+// healthyNodes returns the nodes that the fault does not hit.
+func (cr *cellRun) healthyNodes() []*Node {
+	return slices.DeleteFunc(slices.Clone(cr.rig.nodes.All), func(n *Node) bool { return n == cr.victim })
 }
 
-func (t *trial) healthyFollower(leader *Node) *Node {
-	return slices.DeleteFunc(t.healthy(), func(n *Node) bool { return n == leader })[0]
+func (cr *cellRun) healthyFollower(leader *Node) *Node {
+	return slices.DeleteFunc(cr.healthyNodes(), func(n *Node) bool { return n == leader })[0]
 }
 
-// underLoad injects the sickness, judges the cluster and cures it, while orders are placed.
-func (t *trial) underLoad(ctx context.Context) error {
+// injectUnderLoad injects the fault, judges the cluster and heals it, while orders are placed.
+func (cr *cellRun) injectUnderLoad(ctx context.Context) error {
 	load, stop := context.WithCancel(ctx)
 	var callers sync.WaitGroup
 	defer callers.Wait()
 	defer stop()
-	callers.Go(func() { t.load.run(load, t.Workload, t.Clients) })
-	w, err := t.startWriters(load, &callers)
+	callers.Go(func() { cr.load.run(load, cr.Workload, cr.Clients) })
+	w, err := cr.startWriters(load, &callers)
 	if err != nil {
 		return err
 	}
 
-	t.from = t.history.now()
-	_ = pause(ctx, time.Second) // the sickness meets open connections
-	before, err := t.status(ctx)
+	cr.from = cr.history.now()
+	_ = sleepCtx(ctx, time.Second) // the fault meets open connections
+	before, err := cr.status(ctx)
 	if err != nil {
 		return err
 	}
 
-	cure, err := t.result.inject(load, t)
+	heal, err := cr.result.inject(load, cr)
 	if err != nil {
 		return fmt.Errorf("the sickness could not be injected: %w", err)
 	}
-	judged := t.judgeAvailability(ctx, w, before)
-	proof, err := cure()
+	checkErr := cr.checkAvailability(ctx, w, before)
+	proof, err := heal()
 	switch {
-	case judged != nil || err != nil:
-		return errors.Join(judged, err)
+	case checkErr != nil || err != nil:
+		return errors.Join(checkErr, err)
 	case proof == "":
-		t.result.wrong("the sickness had no effect")
+		cr.result.addFailure("the sickness had no effect")
 	}
 
-	t.result.Notes = slices.Insert(t.result.Notes, 0, proof)
-	t.to = t.history.now()
-	return t.recover(ctx)
+	cr.result.Notes = slices.Insert(cr.result.Notes, 0, proof)
+	cr.to = cr.history.now()
+	return cr.restartEndedNodes(ctx)
 }
 
-// recover starts the nodes that have ended, as a service manager would. One may still be
+// restartEndedNodes starts the nodes that have ended, as a service manager would. One may still be
 // shutting down.
-func (t *trial) recover(ctx context.Context) error {
-	if t.sick != nil {
-		t.sick.process().Wait(time.Second)
+func (cr *cellRun) restartEndedNodes(ctx context.Context) error {
+	if cr.victim != nil {
+		cr.victim.process().Wait(time.Second)
 	}
-	err := t.rig.nodes.startAll(ctx)
-	if err != nil && t.sick != nil && !t.sick.running() {
-		err = t.rig.nodes.startAll(ctx)
+	err := cr.rig.nodes.startAll(ctx)
+	if err != nil && cr.victim != nil && !cr.victim.running() {
+		err = cr.rig.nodes.startAll(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("after the cure: %w", err)

@@ -51,7 +51,7 @@ func TestTheTableHasEveryCell(t *testing.T) {
 			t.Errorf("the figure of %s is not exactly once in the table:\n%s", c.Name(), table)
 		}
 	}
-	r.Results[3].wrong("no write")
+	r.Results[3].addFailure("no write")
 	if !strings.HasPrefix(r.Verdict(), "FAIL") {
 		t.Errorf("verdict with a failed cell = %s, want FAIL", r.Verdict())
 	}

@@ -40,18 +40,18 @@ func (r *MatrixReport) Verdict() string {
 // Markdown returns the longest times without a write as tables, for cmd/onced-chaos/README.md.
 func (r *MatrixReport) Markdown() string {
 	gaps := map[string]string{}
-	var rows []*sickness
+	var rows []*matrixFault
 	var others strings.Builder
 	for _, c := range r.Results {
 		gaps[c.Name()] = fmt.Sprintf("%.1f", c.LongestGap.Seconds())
 		switch {
-		case c.on == onAll:
+		case c.target == onAll:
 			fmt.Fprintf(&others, "| %s | %s s |\n", c.about, gaps[c.Name()])
 		case c.nodes != 3:
 			fmt.Fprintf(&others, "| the leader of %d nodes: %s, %s | %s s |\n",
 				c.nodes, rowTitles[c.row], c.column, gaps[c.Name()])
-		case !slices.ContainsFunc(rows, func(s *sickness) bool { return s.row == c.row }):
-			rows = append(rows, c.sickness)
+		case !slices.ContainsFunc(rows, func(s *matrixFault) bool { return s.row == c.row }):
+			rows = append(rows, c.matrixFault)
 		}
 	}
 
@@ -59,11 +59,11 @@ func (r *MatrixReport) Markdown() string {
 	b.WriteString("| one node of three: leader / follower | slow | hanging | failing |\n|---|---|---|---|\n")
 	for _, first := range rows {
 		fmt.Fprintf(&b, "| %s |", rowTitles[first.row])
-		for _, column := range []string{slow, hanging, failing} {
-			i := slices.IndexFunc(sicknesses, func(s *sickness) bool { return s.row == first.row && s.column == column })
+		for _, column := range []string{modeSlow, modeHanging, modeFailing} {
+			i := slices.IndexFunc(matrixFaults, func(s *matrixFault) bool { return s.row == first.row && s.column == column })
 			if i >= 0 {
 				name := first.row + "/" + column + "/"
-				fmt.Fprintf(&b, " **%s / %s s** (%s)", gaps[name+onLeader], gaps[name+onFollower], sicknesses[i].about)
+				fmt.Fprintf(&b, " **%s / %s s** (%s)", gaps[name+onLeader], gaps[name+onFollower], matrixFaults[i].about)
 			}
 			b.WriteString(" |")
 		}

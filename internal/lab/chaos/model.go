@@ -7,12 +7,12 @@ import (
 
 // step returns the possible states after o was answered as it was. It returns none
 // if the contract does not allow the answer.
-func (s state) step(o *Op, p *Policy, birth int64) (out []state) {
+func (s keyState) step(o *Op, p *Policy, birth int64) (out []keyState) {
 	a := o.Answer
 	if a.Time < s.now {
 		return nil // log time went back
 	}
-	for _, d := range s.decide(o, at(a.Time), p, birth) {
+	for _, d := range s.decide(o, exactTime(a.Time), p, birth) {
 		if n, ok := d.matches(o); ok {
 			out = append(out, n)
 		}
@@ -20,13 +20,13 @@ func (s state) step(o *Op, p *Policy, birth int64) (out []state) {
 	return out
 }
 
-// remembered reports whether a node may have answered o from memory. That needs an
+// allowsLocalReplay reports whether a node may have answered o from memory. That needs an
 // outcome that can never change, at the time by the node's own estimate, which may
 // be behind (docs/reference/semantics.md, section 7).
-func (s state) remembered(o *Op, p *Policy, birth int64) bool {
-	for _, m := range s.memories() {
-		for _, d := range m.decide(o, at(o.Answer.Time), p, birth) {
-			if d.col != colS {
+func (s keyState) allowsLocalReplay(o *Op, p *Policy, birth int64) bool {
+	for _, m := range s.staleVersions() {
+		for _, d := range m.decide(o, exactTime(o.Answer.Time), p, birth) {
+			if d.col != colSettled {
 				continue
 			}
 			if _, ok := d.matches(o); ok {
@@ -39,7 +39,7 @@ func (s state) remembered(o *Op, p *Policy, birth int64) bool {
 
 // matches reports whether d is the answer to o, and returns the state with
 // everything that the answer shows.
-func (d decided) matches(o *Op) (state, bool) {
+func (d decision) matches(o *Op) (keyState, bool) {
 	a := o.Answer
 	n := d.s
 	if a.Says != d.says || a.Resumed != d.resumed {
@@ -53,40 +53,40 @@ func (d decided) matches(o *Op) (state, bool) {
 			return n, false
 		}
 	}
-	if !d.shows || a.Record == nil {
-		return n, d.shows == (a.Record != nil)
+	if !d.showsRecord || a.Record == nil {
+		return n, d.showsRecord == (a.Record != nil)
 	}
-	ok := n.learn(a.Record, d.status()) && (n.phase != pending || n.effect.learn(o))
+	ok := n.matchRecord(a.Record, d.status()) && (n.phase != phasePending || n.effect.matchRecord(o))
 	return n, ok
 }
 
-func (d decided) status() string {
+func (d decision) status() string {
 	switch d.s.phase {
-	case pending:
+	case phasePending:
 		if d.says == "doubted" {
 			return "uncertain"
 		}
-		if d.col == colU || d.col == colL || d.col == colD {
+		if d.col == colUncertain || d.col == colLapsed || d.col == colDoubted {
 			if d.grant || d.says == "extended" {
 				return "pending" // renewed or claimed
 			}
 			return "uncertain"
 		}
 		return "pending"
-	case settled:
-		if d.col == colE || d.col == colX {
+	case phaseSettled:
+		if d.col == colExpired || d.col == colExpiredRerun {
 			return "expired"
 		}
 		return d.s.verdict()
-	case released:
+	case phaseReleased:
 		return "released"
-	case cancelled:
+	case phaseCancelled:
 		return "cancelled"
 	}
 	return ""
 }
 
-func (s *state) verdict() string {
+func (s *keyState) verdict() string {
 	for i := range s.outcome {
 		if s.outcome[i] == '\x1f' {
 			return s.outcome[:i]
@@ -97,7 +97,7 @@ func (s *state) verdict() string {
 
 // learnToken sets the token of the latest claim. The token of a new claim must be
 // higher than all others seen on the key.
-func (s *state) learnToken(token string, fresh bool) bool {
+func (s *keyState) learnToken(token string, fresh bool) bool {
 	if token == "" {
 		return false
 	}
@@ -114,9 +114,9 @@ func (s *state) learnToken(token string, fresh bool) bool {
 	return s.token == token
 }
 
-// learn compares a record with s, and returns false if they contradict each other.
+// matchRecord compares a record with s, and returns false if they contradict each other.
 // Otherwise it makes s more exact.
-func (s *state) learn(r *Seen, status string) bool {
+func (s *keyState) matchRecord(r *Seen, status string) bool {
 	if r.Status != status || r.Attempt != s.attempt || r.Version != s.version {
 		return false
 	}
@@ -127,19 +127,19 @@ func (s *state) learn(r *Seen, status string) bool {
 		return false
 	}
 
-	pin := func(known *span, shown int64) bool {
+	pin := func(known *timeRange, shown int64) bool {
 		if shown == 0 {
 			return true
 		}
 		if !known.has(shown) {
 			return false
 		}
-		*known = at(shown)
+		*known = exactTime(shown)
 		return true
 	}
 
-	if s.phase == pending {
-		return pin(&s.shown, r.Lease)
+	if s.phase == phasePending {
+		return pin(&s.shownLease, r.Lease)
 	}
 	if !pin(&s.expires, r.Expires) || !pin(&s.retained, r.Retained) {
 		return false
@@ -152,26 +152,26 @@ func (s *state) learn(r *Seen, status string) bool {
 }
 
 // String describes s in the picture of a failed history.
-func (s state) String() string {
+func (s keyState) String() string {
 	switch s.phase {
-	case absent:
+	case phaseAbsent:
 		if s.gone {
 			return "gone"
 		}
 		return "absent"
-	case pending:
+	case phasePending:
 		return fmt.Sprintf("pending a%d v%d %s lease=%v doubted=%v token=%s",
-			s.attempt, s.version, tail(s.attemptID), s.shown, s.doubted, s.token)
-	case settled:
+			s.attempt, s.version, shortID(s.attemptID), s.shownLease, s.doubted, s.token)
+	case phaseSettled:
 		return fmt.Sprintf("%s a%d v%d expires=%v token=%s", s.outcome, s.attempt, s.version, s.expires, s.token)
-	case released:
-		return fmt.Sprintf("released a%d v%d %s until %v", s.attempt, s.version, tail(s.attemptID), s.expires)
+	case phaseReleased:
+		return fmt.Sprintf("released a%d v%d %s until %v", s.attempt, s.version, shortID(s.attemptID), s.expires)
 	}
 	return fmt.Sprintf("cancelled v%d claimed=%v", s.version, s.claimed)
 }
 
-// partition splits a history by namespace and key, in a fixed order.
-func partition(ops []*Op) [][]*Op {
+// groupOpsByKey splits a history by namespace and key, in a fixed order.
+func groupOpsByKey(ops []*Op) [][]*Op {
 	byKey := map[string][]*Op{}
 	var keys []string
 	for _, o := range ops {
@@ -189,15 +189,15 @@ func partition(ops []*Op) [][]*Op {
 	return out
 }
 
-// decided is one possible result of a call by the contract: the state after it, and
+// decision is one possible result of a call by the contract: the state after it, and
 // the answer.
-type decided struct {
-	s    state
-	t    span
+type decision struct {
+	s    keyState
+	t    timeRange
 	says string
-	col  column // the state that the call found
-	// shows means that the answer has the record.
-	shows bool
+	col  contractColumn // the state that the call found
+	// showsRecord means that the answer has the record.
+	showsRecord bool
 	// grant means that the answer grants a claim, a new one or a resumed one.
 	grant, resumed bool
 	// wrote means that the call itself changed the record.
@@ -206,7 +206,7 @@ type decided struct {
 
 // decide returns every possible result of o at a time within t. It is the matrix of
 // docs/reference/semantics.md, section 11.
-func (s state) decide(o *Op, t span, p *Policy, birth int64) (out []decided) {
+func (s keyState) decide(o *Op, t timeRange, p *Policy, birth int64) (out []decision) {
 	for _, v := range s.views(t, p, birth) {
 		v.s.now = max(v.s.now, v.t.earliest())
 		from := len(out)
@@ -218,7 +218,7 @@ func (s state) decide(o *Op, t span, p *Policy, birth int64) (out []decided) {
 		case Get:
 			out = append(out, v.get())
 		default:
-			out = append(out, v.withToken(o, p)...)
+			out = append(out, v.decideTokenCall(o, p)...)
 		}
 		for i := from; i < len(out); i++ { // every change raises the version
 			out[i].wrote = out[i].s.version != v.s.version
@@ -227,68 +227,68 @@ func (s state) decide(o *Op, t span, p *Policy, birth int64) (out []decided) {
 	return out
 }
 
-func (v view) says(says string) decided {
-	return decided{s: v.s, t: v.t, says: says, col: v.col, shows: v.s.phase != absent}
+func (v keyView) respond(says string) decision {
+	return decision{s: v.s, t: v.t, says: says, col: v.col, showsRecord: v.s.phase != phaseAbsent}
 }
 
-func (v view) reserve(o *Op, p *Policy) []decided {
+func (v keyView) reserve(o *Op, p *Policy) []decision {
 	same := v.s.claimed && v.s.attemptID == o.AttemptID
 	switch v.col {
-	case colA:
-		return []decided{v.claim(o, p, "")}
-	case colH, colE:
-		return []decided{v.says("expired")}
-	case colC, colK:
-		return []decided{v.says("cancelled")}
-	case colX:
-		return v.claims(o, p, "expired")
+	case colAbsent:
+		return []decision{v.claim(o, p, "")}
+	case colBeforeHorizon, colExpired:
+		return []decision{v.respond("expired")}
+	case colCancelled, colCancelledAfterRelease:
+		return []decision{v.respond("cancelled")}
+	case colExpiredRerun:
+		return v.claimOrSpent(o, p, "expired")
 	}
 
 	if v.s.request != o.Request && !v.s.unbound {
-		d := v.says("conflict")
-		d.shows = false
-		return []decided{d}
+		d := v.respond("conflict")
+		d.showsRecord = false
+		return []decision{d}
 	}
 
 	switch {
-	case v.col == colS && p.RejectRepeats:
-		return []decided{v.says("duplicate")}
-	case v.col == colS:
-		return []decided{v.says("replayed")}
-	case v.col == colR && same:
-		return []decided{v.says("attempt_spent")}
-	case v.col == colR && v.s.notApplied:
-		return v.claims(o, p, "not_applied")
-	case v.col == colR:
+	case v.col == colSettled && p.RejectRepeats:
+		return []decision{v.respond("duplicate")}
+	case v.col == colSettled:
+		return []decision{v.respond("replayed")}
+	case v.col == colReleased && same:
+		return []decision{v.respond("attempt_spent")}
+	case v.col == colReleased && v.s.notApplied:
+		return v.claimOrSpent(o, p, "not_applied")
+	case v.col == colReleased:
 		return v.claimsAfterRelease(o, p)
 	case same && v.s.doubted:
-		return []decided{v.says("uncertain")}
+		return []decision{v.respond("uncertain")}
 	case same:
-		return v.whileOpen(v.renewed(o, p, func(d *decided) { d.says, d.grant, d.resumed = "reserved", true, true })...)
-	case v.col != colP && (v.s.effect.declared() || o.RedriveFor != 0):
+		return v.withinRedriveWindow(v.renewLease(o, p, func(d *decision) { d.says, d.grant, d.resumed = "reserved", true, true })...)
+	case v.col != colPending && (v.s.effect.declared() || o.RedriveFor != 0):
 		return v.redrive(o, p)
-	case v.col == colP, v.col == colD && p.RerunLease:
-		return []decided{v.says("in_flight"), v.says("attempt_spent")}
-	case v.col == colL:
-		return v.claims(o, p, "lapsed")
+	case v.col == colPending, v.col == colDoubted && p.RerunLease:
+		return []decision{v.respond("in_flight"), v.respond("attempt_spent")}
+	case v.col == colLapsed:
+		return v.claimOrSpent(o, p, "lapsed")
 	}
-	return []decided{v.says("uncertain")}
+	return []decision{v.respond("uncertain")}
 }
 
-// claims returns a claim, and also the refusal for an attempt that held the key
-// before. checkSpent decides which of the two is right.
-func (v view) claims(o *Op, p *Policy, ended string) []decided {
-	return []decided{v.claim(o, p, ended), v.says("attempt_spent")}
+// claimOrSpent returns a claim, and also the refusal for an attempt that held the key
+// before. checkSpentAttempts decides which of the two is right.
+func (v keyView) claimOrSpent(o *Op, p *Policy, ended string) []decision {
+	return []decision{v.claim(o, p, ended), v.respond("attempt_spent")}
 }
 
-func (v view) claim(o *Op, p *Policy, ended string) decided {
+func (v keyView) claim(o *Op, p *Policy, ended string) decision {
 	if ended == "released" && v.s.ended == "lapsed" {
 		ended = "lapsed" // the release says nothing about the lapsed attempt before it
 	}
-	n := state{
-		phase: pending, claimed: true, request: o.Request, attemptID: o.AttemptID,
+	n := keyState{
+		phase: phasePending, claimed: true, request: o.Request, attemptID: o.AttemptID,
 		attempt: v.s.attempt + 1, version: v.s.version + 1, ended: ended,
-		ttl: p.TTL, retention: p.Retention, lease: leaseOver(v.t), shown: v.t.add(leaseOf(o, p)),
+		ttl: p.TTL, retention: p.Retention, lease: possibleLeaseEnd(v.t), shownLease: v.t.add(leaseOf(o, p)),
 		now: v.s.now, maxToken: v.s.maxToken, gone: v.s.gone, past: v.s.past,
 	}
 	if o.TTL != 0 {
@@ -297,7 +297,7 @@ func (v view) claim(o *Op, p *Policy, ended string) decided {
 	if n.effect = v.s.effect.ended(); o.RedriveFor != 0 {
 		n.effect.credential, n.effect.from, n.effect.window = o.Credential, v.t, o.RedriveFor
 	}
-	return decided{s: n, t: v.t, says: "reserved", col: v.col, shows: true, grant: true}
+	return decision{s: n, t: v.t, says: "reserved", col: v.col, showsRecord: true, grant: true}
 }
 
 func leaseOf(o *Op, p *Policy) int64 {
@@ -307,204 +307,206 @@ func leaseOf(o *Op, p *Policy) int64 {
 	return min(o.Lease, p.MaxLease)
 }
 
-// renewed restarts the lease now, and never shortens it. Only lease time can tell
+// renewLease restarts the lease now, and never shortens it. Only lease time can tell
 // which end is later, so it returns both.
-func (v view) renewed(o *Op, p *Policy, say func(*decided)) []decided {
-	end := v.s.effect.cut(v.t.add(leaseOf(o, p)))
-	later, kept := v.says(""), v.says("")
+func (v keyView) renewLease(o *Op, p *Policy, say func(*decision)) []decision {
+	end := v.s.effect.capLeaseEnd(v.t.add(leaseOf(o, p)))
+	later, kept := v.respond(""), v.respond("")
 	later.s.version++
-	later.s.lease = leaseOver(v.t)
-	later.s.shown = span{max(end.lo, v.s.shown.lo), max(end.hi, v.s.shown.hi)}
+	later.s.lease = possibleLeaseEnd(v.t)
+	later.s.shownLease = timeRange{max(end.lo, v.s.shownLease.lo), max(end.hi, v.s.shownLease.hi)}
 	say(&later)
-	if v.col == colU || v.col == colL { // the lease has ended, so every new end is later
-		return []decided{later}
+	if v.col == colUncertain || v.col == colLapsed { // the lease has ended, so every new end is later
+		return []decision{later}
 	}
 	say(&kept)
-	return []decided{later, kept}
+	return []decision{later, kept}
 }
 
-func (v view) withToken(o *Op, p *Policy) []decided {
-	if v.s.phase == absent {
-		return []decided{v.says("not_found")}
+func (v keyView) decideTokenCall(o *Op, p *Policy) []decision {
+	if v.s.phase == phaseAbsent {
+		return []decision{v.respond("not_found")}
 	}
 	if !v.s.claimed || v.s.token != o.Token {
-		return []decided{v.says("stale_token")}
+		return []decision{v.respond("stale_token")}
 	}
 	switch o.Kind {
 	case Commit, Fail:
-		return []decided{v.settle(o)}
+		return []decision{v.settle(o)}
 	case Release:
-		return []decided{v.release(o)}
+		return []decision{v.release(o)}
 	case Extend:
 		return v.extend(o, p)
 	case Doubt:
-		return []decided{v.doubt(o)}
+		return []decision{v.doubt(o)}
 	}
-	return []decided{v.resolve(o)}
+	return []decision{v.resolve(o)}
 }
 
-func (v view) stale(o *Op) bool { return o.ExpectedVersion != 0 && o.ExpectedVersion != v.s.version }
+func (v keyView) isStaleVersion(o *Op) bool {
+	return o.ExpectedVersion != 0 && o.ExpectedVersion != v.s.version
+}
 
-func (v view) settle(o *Op) decided {
+func (v keyView) settle(o *Op) decision {
 	done := map[string]string{Commit: "committed", Fail: "failed"}[o.Kind]
 	switch v.col {
-	case colS, colE, colX:
+	case colSettled, colExpired, colExpiredRerun:
 		if v.s.outcome == o.outcome() {
-			return v.says(done)
+			return v.respond(done)
 		}
-		return v.says("already_settled")
+		return v.respond("already_settled")
 	}
-	if v.stale(o) {
-		return v.says("stale_version")
+	if v.isStaleVersion(o) {
+		return v.respond("stale_version")
 	}
 	if v.s.effect.refuses(o) {
-		return v.says("uncertain")
+		return v.respond("uncertain")
 	}
-	return v.settled(o, done)
+	return v.markSettled(o, done)
 }
 
-func (v view) settled(o *Op, says string) decided {
-	d := v.says(says)
-	d.s.phase = settled
-	d.s.dropped, d.s.notApplied, d.s.unbound, d.s.doubted = false, false, false, false
+func (v keyView) markSettled(o *Op, says string) decision {
+	d := v.respond(says)
+	d.s.phase = phaseSettled
+	d.s.responseDropped, d.s.notApplied, d.s.unbound, d.s.doubted = false, false, false, false
 	d.s.version++
 	d.s.outcome = o.outcome()
 	d.s.expires = v.t.add(v.s.ttl)
 	d.s.retained = d.s.expires.add(v.s.retention)
-	d.s.lease, d.s.shown = span{}, span{}
+	d.s.lease, d.s.shownLease = timeRange{}, timeRange{}
 	return d
 }
 
-func (v view) release(o *Op) decided {
+func (v keyView) release(o *Op) decision {
 	switch v.col {
-	case colS, colE, colX:
-		return v.says("already_settled")
-	case colR:
-		return v.says("released")
-	case colC, colK:
-		return v.says("stale_token")
+	case colSettled, colExpired, colExpiredRerun:
+		return v.respond("already_settled")
+	case colReleased:
+		return v.respond("released")
+	case colCancelled, colCancelledAfterRelease:
+		return v.respond("stale_token")
 	}
-	if v.stale(o) {
-		return v.says("stale_version")
+	if v.isStaleVersion(o) {
+		return v.respond("stale_version")
 	}
 	if v.s.effect.refuses(o) {
-		return v.says("uncertain")
+		return v.respond("uncertain")
 	}
-	return v.free("released", o)
+	return v.markReleased("released", o)
 }
 
-func (v view) free(says string, o *Op) decided {
-	d := v.says(says)
-	d.s.phase = released
+func (v keyView) markReleased(says string, o *Op) decision {
+	d := v.respond(says)
+	d.s.phase = phaseReleased
 	d.s.notApplied, d.s.unbound, d.s.doubted = o.Kind == Resolve, o.Unbound, false
 	d.s.version++
 	d.s.expires = v.t.add(v.s.ttl)
 	d.s.retained = d.s.expires
 	if until := d.s.effect.until(); d.s.keepsEffect() {
-		d.s.retained = span{max(d.s.expires.lo, until.lo), max(d.s.expires.hi, until.hi)}
+		d.s.retained = timeRange{max(d.s.expires.lo, until.lo), max(d.s.expires.hi, until.hi)}
 	}
-	d.s.lease, d.s.shown = span{}, span{}
+	d.s.lease, d.s.shownLease = timeRange{}, timeRange{}
 	return d
 }
 
-func (v view) extend(o *Op, p *Policy) []decided {
+func (v keyView) extend(o *Op, p *Policy) []decision {
 	switch v.col {
-	case colS, colE, colX:
-		return []decided{v.says("already_settled")}
-	case colR, colC, colK:
-		return []decided{v.says("stale_token")}
+	case colSettled, colExpired, colExpiredRerun:
+		return []decision{v.respond("already_settled")}
+	case colReleased, colCancelled, colCancelledAfterRelease:
+		return []decision{v.respond("stale_token")}
 	}
 	if v.s.doubted {
-		return []decided{v.says("uncertain")}
+		return []decision{v.respond("uncertain")}
 	}
-	if v.stale(o) {
-		return v.whileOpen(v.says("stale_version"))
+	if v.isStaleVersion(o) {
+		return v.withinRedriveWindow(v.respond("stale_version"))
 	}
-	return v.whileOpen(v.renewed(o, p, func(d *decided) { d.says = "extended" })...)
+	return v.withinRedriveWindow(v.renewLease(o, p, func(d *decision) { d.says = "extended" })...)
 }
 
-func (v view) doubt(o *Op) decided {
+func (v keyView) doubt(o *Op) decision {
 	switch v.col {
-	case colS, colE, colX:
-		return v.says("already_settled")
-	case colR, colC, colK:
-		return v.says("stale_token")
+	case colSettled, colExpired, colExpiredRerun:
+		return v.respond("already_settled")
+	case colReleased, colCancelled, colCancelledAfterRelease:
+		return v.respond("stale_token")
 	}
 	if v.s.doubted {
-		return v.says("doubted")
+		return v.respond("doubted")
 	}
-	if v.stale(o) {
-		return v.says("stale_version")
+	if v.isStaleVersion(o) {
+		return v.respond("stale_version")
 	}
-	d := v.says("doubted")
+	d := v.respond("doubted")
 	d.s.doubted = true
 	d.s.version++
 	return d
 }
 
-func (v view) resolve(o *Op) decided {
+func (v keyView) resolve(o *Op) decision {
 	notApplied := o.Verdict == "not_applied"
 	switch v.col {
-	case colS, colE, colX:
+	case colSettled, colExpired, colExpiredRerun:
 		// A verdict alone agrees with any outcome of its kind.
 		alone := o.ErrorCode == "" && o.Response == "" && v.s.verdict() == o.Verdict
 		if !notApplied && (alone || v.s.outcome == o.outcome()) {
-			return v.says("resolved")
+			return v.respond("resolved")
 		}
-		return v.says("already_settled")
-	case colP:
-		return v.says("in_flight")
-	case colD:
+		return v.respond("already_settled")
+	case colPending:
+		return v.respond("in_flight")
+	case colDoubted:
 		if notApplied && !o.Sure {
-			return v.says("in_flight")
+			return v.respond("in_flight")
 		}
-	case colR:
+	case colReleased:
 		if notApplied && o.AllAttempts && v.s.keepsEffect() {
 			return v.dropEffect(o)
 		}
 		if notApplied {
-			return v.says("resolved")
+			return v.respond("resolved")
 		}
-	case colK:
+	case colCancelledAfterRelease:
 		if notApplied {
-			return v.says("stale_token")
+			return v.respond("stale_token")
 		}
 	}
 
-	if v.stale(o) {
-		return v.says("stale_version")
+	if v.isStaleVersion(o) {
+		return v.respond("stale_version")
 	}
 	if v.s.effect.refuses(o) {
-		return v.says("uncertain")
+		return v.respond("uncertain")
 	}
 	if notApplied {
-		return v.free("resolved", o)
+		return v.markReleased("resolved", o)
 	}
-	return v.settled(o, "resolved")
+	return v.markSettled(o, "resolved")
 }
 
-func (v view) cancel(p *Policy) decided {
+func (v keyView) cancel(p *Policy) decision {
 	switch v.col {
-	case colH, colE:
-		return v.says("expired")
-	case colP:
-		return v.says("in_flight")
-	case colU, colL, colD:
-		return v.says("uncertain")
-	case colS:
-		return v.says("already_settled")
-	case colC, colK:
-		return v.says("cancelled")
+	case colBeforeHorizon, colExpired:
+		return v.respond("expired")
+	case colPending:
+		return v.respond("in_flight")
+	case colUncertain, colLapsed, colDoubted:
+		return v.respond("uncertain")
+	case colSettled:
+		return v.respond("already_settled")
+	case colCancelled, colCancelledAfterRelease:
+		return v.respond("cancelled")
 	}
-	d := v.says("cancelled")
-	d.shows = true
-	if v.col != colR { // a new record
-		d.s = state{
+	d := v.respond("cancelled")
+	d.showsRecord = true
+	if v.col != colReleased { // a new record
+		d.s = keyState{
 			version: v.s.version, now: v.s.now, maxToken: v.s.maxToken, past: v.s.past,
 			retention: p.Retention, ttl: p.TTL,
 		}
 	}
-	d.s.phase = cancelled
+	d.s.phase = phaseCancelled
 	d.s.notApplied = false
 	d.s.version++
 	d.s.expires = v.t.add(p.TTL)
@@ -512,9 +514,9 @@ func (v view) cancel(p *Policy) decided {
 	return d
 }
 
-func (v view) get() decided {
-	if v.s.phase == absent {
-		return v.says("not_found")
+func (v keyView) get() decision {
+	if v.s.phase == phaseAbsent {
+		return v.respond("not_found")
 	}
-	return v.says("ok")
+	return v.respond("ok")
 }

@@ -15,18 +15,18 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// oracle is the product's state machine with the workload's own calls. The model
+// fsmDriver is the product's state machine with the workload's own calls. The model
 // must explain its answers.
-type oracle struct {
-	m     *fsm.Machine
-	index uint64
-	now   fsm.Time
+type fsmDriver struct {
+	machine *fsm.Machine
+	index   uint64
+	now     fsm.Time
 }
 
-func newOracle(t testing.TB) *oracle {
+func newFSMDriver(t testing.TB) *fsmDriver {
 	t.Helper()
-	o := &oracle{m: fsm.New(fsm.NewMemory()), now: fsm.TimeOf(time.Now())}
-	o.apply(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
+	d := &fsmDriver{machine: fsm.New(fsm.NewMemory()), now: fsm.TimeOf(time.Now())}
+	d.apply(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
 	for _, p := range policies {
 		window := int64(30_000_000)
 		if p.Window != 0 {
@@ -37,16 +37,16 @@ func newOracle(t testing.TB) *oracle {
 			TtlUs:               new(p.TTL * 1000), RetentionUs: new(p.Retention * 1000), LeaseUs: new(p.Lease * 1000), MaxLeaseUs: new(p.MaxLease * 1000),
 			RerunOnLeaseExpiry: &p.RerunLease, RerunOnExpired: &p.RerunExpired, RejectDuplicates: &p.RejectRepeats, Redact: new(false),
 		}
-		if res := o.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: p.Name, Policy: patch}); res.Code != "" {
+		if res := d.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: p.Name, Policy: patch}); res.Code != "" {
 			t.Fatalf("the state machine refuses the policy of %s: %s %s", p.Name, res.Code, res.Detail)
 		}
 	}
-	return o
+	return d
 }
 
-func (o *oracle) apply(c *fsm.Command) fsm.Result {
-	o.index++
-	return o.m.Apply(o.index, &fsm.Entry{TimeUs: int64(o.now), LeaseTimeUs: int64(o.now), Commands: []*fsm.Command{c}})[0]
+func (d *fsmDriver) apply(c *fsm.Command) fsm.Result {
+	d.index++
+	return d.machine.Apply(d.index, &fsm.Entry{TimeUs: int64(d.now), LeaseTimeUs: int64(d.now), Commands: []*fsm.Command{c}})[0]
 }
 
 var opCodes = map[string]fsmpb.Op{
@@ -54,14 +54,14 @@ var opCodes = map[string]fsmpb.Op{
 	Extend: fsmpb.Op_OP_EXTEND, Cancel: fsmpb.Op_OP_CANCEL, Resolve: fsmpb.Op_OP_RESOLVE, Doubt: fsmpb.Op_OP_DOUBT,
 }
 
-var verdicts = map[string]fsmpb.Verdict{
+var verdictCodes = map[string]fsmpb.Verdict{
 	"committed": fsmpb.Verdict_VERDICT_COMMITTED, "failed": fsmpb.Verdict_VERDICT_FAILED, "not_applied": fsmpb.Verdict_VERDICT_NOT_APPLIED,
 }
 
-func commandOf(o *Op) *fsm.Command {
+func toFSMCommand(o *Op) *fsm.Command {
 	c := &fsm.Command{
 		Op: opCodes[o.Kind], Namespace: o.NS, Key: o.Key, AttemptId: o.AttemptID, LeaseUs: o.Lease * 1000, TtlUs: o.TTL * 1000,
-		ErrorCode: o.ErrorCode, ExpectedVersion: o.ExpectedVersion, Verdict: verdicts[o.Verdict], Sure: o.Sure, Unbound: o.Unbound,
+		ErrorCode: o.ErrorCode, ExpectedVersion: o.ExpectedVersion, Verdict: verdictCodes[o.Verdict], Sure: o.Sure, Unbound: o.Unbound,
 		Response: []byte(o.Response), HasResponse: o.Response != "", OutcomeDigest: o.outcome(),
 		RedriveForUs: o.RedriveFor * 1000, CredentialDigest: o.Credential, AllAttempts: o.AllAttempts,
 	}
@@ -73,30 +73,30 @@ func commandOf(o *Op) *fsm.Command {
 	return c
 }
 
-// decide applies op, and returns what the API would answer.
-func (o *oracle) decide(op *Op) *Answer {
+// applyOp applies op, and returns what the API would answer.
+func (d *fsmDriver) applyOp(op *Op) *Answer {
 	if op.Kind == Get {
-		r, ok := o.m.Record(op.NS, op.Key)
-		a := &Answer{Says: "not_found", Status: 404, Index: o.index, Time: o.millis(o.m.Now())}
+		r, ok := d.machine.Record(op.NS, op.Key)
+		a := &Answer{Says: "not_found", Status: 404, Index: d.index, Time: d.millis(d.machine.Now())}
 		if ok {
-			a.Says, a.Status, a.Record = "ok", 200, o.seen(r, true)
+			a.Says, a.Status, a.Record = "ok", 200, d.summarizeRecord(r, true)
 		}
 		return a
 	}
-	res := o.apply(commandOf(op))
+	res := d.apply(toFSMCommand(op))
 	if op.Fingerprint != "" && res.Record != nil {
 		op.Key = res.Record.Key
 	}
-	return o.answer(res)
+	return d.toAnswer(res)
 }
 
-func (o *oracle) answer(res fsm.Result) *Answer {
-	a := &Answer{Index: o.index, Time: o.millis(o.m.Now()), Status: 200, Resumed: res.Resumed}
+func (d *fsmDriver) toAnswer(res fsm.Result) *Answer {
+	a := &Answer{Index: d.index, Time: d.millis(d.machine.Now()), Status: 200, Resumed: res.Resumed}
 	if res.Code != "" {
 		a.Status = 409
 		a.Says = strings.TrimPrefix(strings.TrimPrefix(string(res.Code), "idempotency_"), "key_")
 		if res.Record != nil && res.Code != idem.CodeKeyConflict {
-			a.Record = o.seen(res.Record, false)
+			a.Record = d.summarizeRecord(res.Record, false)
 			a.Record.Retained, a.Record.Text = 0, ""
 			if res.Code != idem.CodeAlreadySettled {
 				a.Record.Settled, a.Record.Response, a.Record.ErrorCode = 0, "", ""
@@ -105,7 +105,7 @@ func (o *oracle) answer(res fsm.Result) *Answer {
 		return a
 	}
 	a.Says = strings.ToLower(strings.TrimPrefix(res.Outcome.String(), "OUTCOME_"))
-	a.Record = o.seen(res.Record, a.Says == "reserved")
+	a.Record = d.summarizeRecord(res.Record, a.Says == "reserved")
 	if a.Says == "reserved" {
 		a.Status, a.Token, a.AttemptID = 201, idem.FormatToken(res.Record.Token), res.Record.AttemptID
 		if res.Record.Previous != nil {
@@ -116,20 +116,20 @@ func (o *oracle) answer(res fsm.Result) *Answer {
 	return a
 }
 
-func (o *oracle) clock() time.Time { return time.UnixMicro(int64(o.now)) }
+func (d *fsmDriver) clock() time.Time { return time.UnixMicro(int64(d.now)) }
 
-func (o *oracle) millis(t fsm.Time) int64 { return int64(t) / 1000 }
+func (d *fsmDriver) millis(t fsm.Time) int64 { return int64(t) / 1000 }
 
-func (o *oracle) seen(r *fsm.Record, secret bool) *Seen {
-	status, _, _ := o.m.ViewStatus(r, o.m.Moment())
+func (d *fsmDriver) summarizeRecord(r *fsm.Record, secret bool) *Seen {
+	status, _, _ := d.machine.ViewStatus(r, d.machine.Moment())
 	s := &Seen{
 		Status: status, Attempt: r.Attempt, Version: r.Version,
-		Created: o.millis(r.CreatedAt), Expires: o.millis(r.ExpiresAt), Retained: o.millis(r.RetainedUntil),
+		Created: d.millis(r.CreatedAt), Expires: d.millis(r.ExpiresAt), Retained: d.millis(r.RetainedUntil),
 	}
 	if r.Status == fsm.Pending {
-		s.Lease = o.millis(r.LeaseExpiresAt)
+		s.Lease = d.millis(r.LeaseExpiresAt)
 	} else {
-		s.Settled = o.millis(r.SettledAt)
+		s.Settled = d.millis(r.SettledAt)
 	}
 	if r.Settled() {
 		s.ErrorCode = r.ErrorCode
@@ -139,7 +139,7 @@ func (o *oracle) seen(r *fsm.Record, secret bool) *Seen {
 		s.Text = fmt.Sprintf("%s v%d %s %s at %d", r.Key, r.Version, r.ErrorCode, r.Response, r.SettledAt)
 	}
 	if e := r.Effect; e != nil {
-		s.Until, s.Redrives = o.millis(e.Until), e.Redrives
+		s.Until, s.Redrives = d.millis(e.Until), e.Redrives
 		if secret {
 			s.EffectID = e.ID
 		}
@@ -150,40 +150,40 @@ func (o *oracle) seen(r *fsm.Record, secret bool) *Seen {
 	return s
 }
 
-// history makes n random calls like the mixed workload, applies them one after the
+// randomHistory makes n random calls like the mixed workload, applies them one after the
 // other, and spreads their times so that they overlap. The answers to the share
 // lost are lost. Some of these calls were applied, some twice, some never.
-func (o *oracle) history(rng *rand.Rand, n int, lost float64) []*Op {
-	pool := newSlots(1)
-	pool.now = o.clock
+func (d *fsmDriver) randomHistory(rng *rand.Rand, n int, lost float64) []*Op {
+	pool := newKeyPool(1)
+	pool.now = d.clock
 	var ops []*Op
 	clock := int64(1)
 	for i := range n {
 		ns := mixedNamespaces[rng.IntN(len(mixedNamespaces))]
-		x := pool.pick(rng, ns)
-		op := x.op(i, rng)
+		k := pool.pick(rng, ns)
+		op := k.randomOp(i, rng)
 
 		// Steps from nothing to a whole lease, so that edges are hit.
-		o.now = o.now.Add(time.Duration(rng.Int64N(int64([]time.Duration{1, 2 * time.Millisecond, 40 * time.Millisecond}[rng.IntN(3)]))))
+		d.now = d.now.Add(time.Duration(rng.Int64N(int64([]time.Duration{1, 2 * time.Millisecond, 40 * time.Millisecond}[rng.IntN(3)]))))
 		if rng.IntN(30) == 0 {
-			o.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 50})
+			d.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 50})
 		}
 
 		clock += 1 + rng.Int64N(1000)
 		op.ID = i + 1
 		op.Call, op.Return = clock-rng.Int64N(3000), clock+rng.Int64N(3000)
-		op.Fate = Known
+		op.Fate = FateKnown
 		if rng.Float64() < lost && op.Kind != Get {
-			op.Fate = Unknown
+			op.Fate = FateUnknown
 			for range rng.IntN(3) {
-				o.decide(op)
-				o.now = o.now.Add(time.Duration(rng.IntN(3)) * time.Millisecond)
+				d.applyOp(op)
+				d.now = d.now.Add(time.Duration(rng.IntN(3)) * time.Millisecond)
 			}
 		} else {
-			op.Answer = o.decide(op)
+			op.Answer = d.applyOp(op)
 		}
 
-		x.learn(op)
+		k.rememberResult(op)
 		ops = append(ops, op)
 	}
 	return ops
@@ -196,10 +196,10 @@ func TestModelExplainsTheMachine(t *testing.T) {
 	n := nodetest.Length(4000, 8000)
 	says := map[string]int{}
 	for seed := range uint64(4) {
-		o := newOracle(t)
-		ops := o.history(rand.New(rand.NewPCG(seed, 7)), n, []float64{0, 0.05}[seed%2])
+		d := newFSMDriver(t)
+		ops := d.randomHistory(rand.New(rand.NewPCG(seed, 7)), n, []float64{0, 0.05}[seed%2])
 		for _, op := range ops {
-			if op.Fate == Known {
+			if op.Fate == FateKnown {
 				says[op.Kind+" "+op.Answer.Says]++
 			}
 		}
@@ -229,50 +229,50 @@ func TestModelExplainsTheMachine(t *testing.T) {
 	}
 }
 
-// hardHistory makes a history of one hot key, as a cluster with a bad network would
+// contendedHistory makes a history of one hot key, as a cluster with a bad network would
 // leave it. There are dozens of callers at once. Every third call is never
 // answered, and is applied not at all, or twice, or long after its caller has left.
 // Nodes have repeated calls, so the log has them more than once.
-func (o *oracle) hardHistory(rng *rand.Rand, ns string, n int) (ops []*Op) {
-	x := &slot{ns: ns, key: newKeyAt(o.clock(), rng, 1, rng.IntN(2) == 0)}
+func (d *fsmDriver) contendedHistory(rng *rand.Rand, ns string, n int) (ops []*Op) {
+	k := &pooledKey{ns: ns, key: newKeyAt(d.clock(), rng, 1, rng.IntN(2) == 0)}
 	var late []*Op // copies that are still under way
 	clock := int64(1_000_000)
 	for i := range n {
-		o.now = o.now.Add(time.Duration(rng.Int64N(int64([]time.Duration{1, 3 * time.Millisecond, 60 * time.Millisecond}[rng.IntN(3)]))))
+		d.now = d.now.Add(time.Duration(rng.Int64N(int64([]time.Duration{1, 3 * time.Millisecond, 60 * time.Millisecond}[rng.IntN(3)]))))
 		if rng.IntN(30) == 0 {
-			o.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 50})
+			d.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 50})
 		}
 		for len(late) > 0 && rng.IntN(12) == 0 {
 			j := rng.IntN(len(late))
-			o.decide(late[j])
+			d.applyOp(late[j])
 			late = slices.Delete(late, j, j+1)
 		}
 
 		clock += 1000
-		op := x.op(i, rng)
-		op.ID, op.Fate = i+1, Known
+		op := k.randomOp(i, rng)
+		op.ID, op.Fate = i+1, FateKnown
 		op.Call, op.Return = clock-rng.Int64N(30_000), clock+rng.Int64N(30_000)
 		switch {
 		case op.Kind == Get:
-			op.Answer = o.decide(op)
+			op.Answer = d.applyOp(op)
 		case rng.IntN(3) == 0:
-			op.Fate = Unknown
+			op.Fate = FateUnknown
 			for range rng.IntN(3) {
-				o.decide(op)
-				o.now = o.now.Add(time.Duration(rng.IntN(3)) * time.Millisecond)
+				d.applyOp(op)
+				d.now = d.now.Add(time.Duration(rng.IntN(3)) * time.Millisecond)
 			}
 			if rng.IntN(2) == 0 {
 				late = append(late, op)
 			}
 		case rng.IntN(6) == 0:
-			o.decide(op)
-			o.now = o.now.Add(time.Duration(rng.IntN(5)) * time.Millisecond)
+			d.applyOp(op)
+			d.now = d.now.Add(time.Duration(rng.IntN(5)) * time.Millisecond)
 			fallthrough
 		default:
-			op.Answer = o.decide(op)
+			op.Answer = d.applyOp(op)
 		}
 
-		x.learn(op)
+		k.rememberResult(op)
 		ops = append(ops, op)
 	}
 	return ops
@@ -288,7 +288,7 @@ func TestHardHistoriesAreDecided(t *testing.T) {
 	for _, ns := range mixedNamespaces {
 		for seed := range seeds {
 			rng := rand.New(rand.NewPCG(seed, 13))
-			ops := newOracle(t).hardHistory(rng, ns, 150)
+			ops := newFSMDriver(t).contendedHistory(rng, ns, 150)
 			began := time.Now()
 			f := Check(t.Context(), ops, nil, limit)
 			for _, r := range f.Reasons {
@@ -297,7 +297,7 @@ func TestHardHistoriesAreDecided(t *testing.T) {
 			good := time.Since(began)
 			// The same history with one impossible answer.
 			o := ops[len(ops)*3/4+rng.IntN(len(ops)/4)]
-			for o.Fate != Known || o.Answer.Record == nil || o.Answer.Local {
+			for o.Fate != FateKnown || o.Answer.Record == nil || o.Answer.Local {
 				o = ops[len(ops)/2+rng.IntN(len(ops)/2)]
 			}
 			o.Answer.Record.Attempt += 7
@@ -316,11 +316,11 @@ func TestHardHistoriesAreDecided(t *testing.T) {
 // whose context ends returns.
 func TestACheckEnds(t *testing.T) {
 	t.Parallel()
-	ops := newOracle(t).hardHistory(rand.New(rand.NewPCG(1, 13)), "rerun", 150)
+	ops := newFSMDriver(t).contendedHistory(rand.New(rand.NewPCG(1, 13)), "rerun", 150)
 	f := Check(t.Context(), ops, nil, Limits{Within: time.Nanosecond})
 	r := &Report{}
-	r.take(f)
-	r.conclude()
+	r.addFindings(f)
+	r.decidePass()
 	if f.Undecided != 1 || r.Pass || r.Linearizable != "undecided" || len(r.Reasons) != 1 {
 		t.Errorf("check without time: %d keys undecided, verdict %s, reasons %q; want 1, FAIL as undecided, one reason",
 			f.Undecided, r.Verdict(), r.Reasons)

@@ -16,15 +16,15 @@ import (
 // nameServer resolves the names of the nodes for one node, on loopback in that node's
 // network namespace.
 type nameServer struct {
-	conn      net.PacketConn
-	addresses map[string]netip.Addr // by node id, the first label of a name
-	sickness  atomic.Value          // string: a column of the matrix, or ""
-	spoiled   atomic.Int64          // queries that met the sickness
+	conn           net.PacketConn
+	addresses      map[string]netip.Addr // by node id, the first label of a name
+	faultMode      atomic.Value          // string: a column of the matrix, or ""
+	faultedQueries atomic.Int64          // queries that met the fault
 }
 
-// useNames makes the nodes reach each other by name, each through a name server of its own.
-func useNames(t *trial, nodes []*Node) error {
-	conf := filepath.Join(t.Dir, "resolv.conf")
+// useNameServers makes the nodes reach each other by name, each through a name server of its own.
+func useNameServers(cr *cellRun, nodes []*Node) error {
+	conf := filepath.Join(cr.Dir, "resolv.conf")
 	if err := os.WriteFile(conf, []byte("nameserver 127.0.0.1\n"), 0o600); err != nil {
 		return err
 	}
@@ -34,31 +34,31 @@ func useNames(t *trial, nodes []*Node) error {
 		addresses[n.ID] = netip.MustParseAddrPort(n.Peer).Addr()
 	}
 
-	t.nameServers = map[*Node]*nameServer{}
+	cr.nameServers = map[*Node]*nameServer{}
 	for i, n := range nodes {
 		s := &nameServer{addresses: addresses}
 		var listenErr error
-		enterErr := t.net.inside(i, func() { s.conn, listenErr = net.ListenPacket("udp", "127.0.0.1:53") })
+		enterErr := cr.net.runInNamespace(i, func() { s.conn, listenErr = net.ListenPacket("udp", "127.0.0.1:53") })
 		if err := errors.Join(enterErr, listenErr); err != nil {
 			return err
 		}
-		t.closers = append(t.closers, s.conn.Close)
-		t.nameServers[n] = s
+		cr.closers = append(cr.closers, s.conn.Close)
+		cr.nameServers[n] = s
 		go s.serve()
 
 		n.advertise = n.ID + ".cluster.test:4748"
 		// Only the node's own mount namespace sees the file.
-		n.enter = append(n.enter, "unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, conf)
+		n.commandPrefix = append(n.commandPrefix, "unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, conf)
 	}
 	return nil
 }
 
-func sickNameServer(_ context.Context, t *trial) (cure, error) {
-	s := t.nameServers[t.sick]
-	s.sickness.Store(t.result.column)
+func injectNameServerFault(_ context.Context, cr *cellRun) (healFunc, error) {
+	s := cr.nameServers[cr.victim]
+	s.faultMode.Store(cr.result.column)
 	return func() (string, error) {
-		s.sickness.Store("")
-		return counted(int(s.spoiled.Load()), "queries were spoiled"), nil
+		s.faultMode.Store("")
+		return proofIfNonzero(int(s.faultedQueries.Load()), "queries were spoiled"), nil
 	}, nil
 }
 
@@ -69,17 +69,17 @@ func (s *nameServer) serve() {
 		if err != nil {
 			return
 		}
-		sickness, _ := s.sickness.Load().(string)
+		mode, _ := s.faultMode.Load().(string)
 		addresses, delay := s.addresses, time.Duration(0)
-		if sickness != "" {
-			s.spoiled.Add(1)
+		if mode != "" {
+			s.faultedQueries.Add(1)
 		}
-		switch sickness {
-		case hanging:
+		switch mode {
+		case modeHanging:
 			continue
-		case slow:
+		case modeSlow:
 			delay = 3 * time.Second
-		case failing:
+		case modeFailing:
 			addresses = nil
 		}
 		if response := dnsResponse(query[:n], addresses); response != nil {

@@ -20,38 +20,38 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// netns is a fabric of network namespaces: one for a bridge, one for each node, and
+// netnsNetwork is a network of network namespaces: one for a bridge, one for each node, and
 // one for the clients. It creates nothing in the namespace of this process. The
 // bridge's firewall cuts links and drops packets between nodes, while clients still
 // reach all of them. It needs root, iproute2 and nftables.
-type netns struct {
+type netnsNetwork struct {
 	prefix string
 	nodes  int
 
 	rulesMu sync.Mutex // guards both
-	cuts    map[pair]bool
+	cuts    map[nodePair]bool
 	loss    int // dropped packets between nodes, in percent
 }
 
-const netnsMark = "onced-"
+const netnsPrefix = "onced-"
 
-// fabrics numbers the fabrics of this process, which may have several at once.
-var fabrics atomic.Int64
+// netnsNetworkCount numbers the networks of this process, which may have several at once.
+var netnsNetworkCount atomic.Int64
 
-// newNetns creates the namespaces for n nodes, at 10.99.0.1 and up.
-func newNetns(n int) (*netns, error) {
-	removeStale()
-	prefix := fmt.Sprintf("%s%d-%d-", netnsMark, os.Getpid(), fabrics.Add(1))
-	f := &netns{prefix: prefix, nodes: n, cuts: map[pair]bool{}}
-	if err := f.build(); err != nil {
-		return nil, errors.Join(err, f.Close())
+// newNetnsNetwork creates the namespaces for n nodes, at 10.99.0.1 and up.
+func newNetnsNetwork(n int) (*netnsNetwork, error) {
+	removeStaleNamespaces()
+	prefix := fmt.Sprintf("%s%d-%d-", netnsPrefix, os.Getpid(), netnsNetworkCount.Add(1))
+	nn := &netnsNetwork{prefix: prefix, nodes: n, cuts: map[nodePair]bool{}}
+	if err := nn.build(); err != nil {
+		return nil, errors.Join(err, nn.Close())
 	}
-	return f, nil
+	return nn, nil
 }
 
-func (f *netns) build() error {
-	sw := f.prefix + "sw"
-	run := func(args ...string) error { return command("ip", args...) }
+func (nn *netnsNetwork) build() error {
+	sw := nn.prefix + "sw"
+	run := func(args ...string) error { return runProgram("ip", args...) }
 	err := errors.Join(run("netns", "add", sw))
 	for _, args := range [][]string{
 		{"link", "set", "lo", "up"}, {"link", "add", "br0", "type", "bridge"}, {"link", "set", "br0", "up"},
@@ -61,14 +61,14 @@ func (f *netns) build() error {
 		}
 	}
 
-	for i := 0; err == nil && i <= f.nodes; i++ { // the last one is for the clients
-		ns, port := f.namespace(i), f.port(i)
+	for i := 0; err == nil && i <= nn.nodes; i++ { // the last one is for the clients
+		ns, port := nn.namespace(i), nn.bridgePort(i)
 		for _, args := range [][]string{
 			{"netns", "add", ns},
 			{"-n", ns, "link", "set", "lo", "up"},
 			{"link", "add", port, "netns", sw, "type", "veth", "peer", "name", "eth0", "netns", ns},
 			{"-n", sw, "link", "set", port, "master", "br0", "up"},
-			{"-n", ns, "addr", "add", f.address(i) + "/24", "dev", "eth0"},
+			{"-n", ns, "addr", "add", nn.address(i) + "/24", "dev", "eth0"},
 			{"-n", ns, "link", "set", "eth0", "up"},
 		} {
 			if err == nil {
@@ -80,33 +80,33 @@ func (f *netns) build() error {
 		return err
 	}
 
-	return f.nft("table bridge f {\n counter dropped { }\n chain fw { type filter hook forward priority 0; policy accept; }\n}\n")
+	return nn.runNft("table bridge f {\n counter dropped { }\n chain fw { type filter hook forward priority 0; policy accept; }\n}\n")
 }
 
-func (f *netns) namespace(i int) string {
-	if i == f.nodes {
-		return f.prefix + "clients"
+func (nn *netnsNetwork) namespace(i int) string {
+	if i == nn.nodes {
+		return nn.prefix + "clients"
 	}
-	return f.prefix + "n" + strconv.Itoa(i+1)
+	return nn.prefix + "n" + strconv.Itoa(i+1)
 }
-func (f *netns) port(i int) string    { return "v" + strconv.Itoa(i+1) }
-func (f *netns) address(i int) string { return "10.99.0." + strconv.Itoa(i+1) }
+func (nn *netnsNetwork) bridgePort(i int) string { return "v" + strconv.Itoa(i+1) }
+func (nn *netnsNetwork) address(i int) string    { return "10.99.0." + strconv.Itoa(i+1) }
 
-// members returns the nodes in the namespaces.
-func (f *netns) members(dir string) []*Node {
-	nodes := make([]*Node, f.nodes)
+// newNodes returns the nodes in the namespaces.
+func (nn *netnsNetwork) newNodes(dir string) []*Node {
+	nodes := make([]*Node, nn.nodes)
 	for i := range nodes {
 		id := "n" + strconv.Itoa(i+1)
 		nodes[i] = &Node{
-			ID: id, HTTP: f.address(i) + ":4747", Peer: f.address(i) + ":4748", advertise: f.address(i) + ":4748",
-			Dir: filepath.Join(dir, id), enter: []string{"nsenter", "--net=/var/run/netns/" + f.namespace(i), "--"},
+			ID: id, HTTP: nn.address(i) + ":4747", Peer: nn.address(i) + ":4748", advertise: nn.address(i) + ":4748",
+			Dir: filepath.Join(dir, id), commandPrefix: []string{"nsenter", "--net=/var/run/netns/" + nn.namespace(i), "--"},
 		}
 	}
 	return nodes
 }
 
-func (f *netns) nft(script string) error {
-	cmd := exec.Command("ip", "netns", "exec", f.prefix+"sw", "nft", "-f", "-")
+func (nn *netnsNetwork) runNft(script string) error {
+	cmd := exec.Command("ip", "netns", "exec", nn.prefix+"sw", "nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(script)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("nft: %w: %s", err, out)
@@ -114,64 +114,64 @@ func (f *netns) nft(script string) error {
 	return nil
 }
 
-// apply writes the firewall rules, and keeps the counter.
-func (f *netns) apply() error {
+// applyRules writes the firewall rules, and keeps the counter.
+func (nn *netnsNetwork) applyRules() error {
 	var b strings.Builder
 	b.WriteString("flush chain bridge f fw\n")
-	for p := range f.cuts {
-		fmt.Fprintf(&b, "add rule bridge f fw iifname %q oifname %q counter name dropped drop\n", f.port(p.from), f.port(p.to))
+	for p := range nn.cuts {
+		fmt.Fprintf(&b, "add rule bridge f fw iifname %q oifname %q counter name dropped drop\n", nn.bridgePort(p.from), nn.bridgePort(p.to))
 	}
-	if f.loss > 0 {
+	if nn.loss > 0 {
 		var ports []string
-		for i := range f.nodes {
-			ports = append(ports, strconv.Quote(f.port(i)))
+		for i := range nn.nodes {
+			ports = append(ports, strconv.Quote(nn.bridgePort(i)))
 		}
 		list := "{ " + strings.Join(ports, ", ") + " }"
 		fmt.Fprintf(&b, "add rule bridge f fw iifname %s oifname %s numgen random mod 100 < %d counter name dropped drop\n",
-			list, list, f.loss)
+			list, list, nn.loss)
 	}
-	return f.nft(b.String())
+	return nn.runNft(b.String())
 }
 
-// Cut implements Fabric.
-func (f *netns) Cut(from, to int) error {
-	f.rulesMu.Lock()
-	defer f.rulesMu.Unlock()
-	f.cuts[pair{from, to}] = true
-	return f.apply()
+// Cut implements Network.
+func (nn *netnsNetwork) Cut(from, to int) error {
+	nn.rulesMu.Lock()
+	defer nn.rulesMu.Unlock()
+	nn.cuts[nodePair{from, to}] = true
+	return nn.applyRules()
 }
 
-// Lose drops percent of the packets between nodes.
-func (f *netns) Lose(percent int) error {
-	f.rulesMu.Lock()
-	defer f.rulesMu.Unlock()
-	f.loss = percent
-	return f.apply()
+// SetPacketLoss drops percent of the packets between nodes.
+func (nn *netnsNetwork) SetPacketLoss(percent int) error {
+	nn.rulesMu.Lock()
+	defer nn.rulesMu.Unlock()
+	nn.loss = percent
+	return nn.applyRules()
 }
 
-// Link turns the whole network of a node, also for clients, down or up.
-func (f *netns) Link(node int, state string) error {
-	return command("ip", "-n", f.prefix+"sw", "link", "set", f.port(node), state)
+// SetLinkState turns the whole network of a node, also for clients, down or up.
+func (nn *netnsNetwork) SetLinkState(node int, state string) error {
+	return runProgram("ip", "-n", nn.prefix+"sw", "link", "set", nn.bridgePort(node), state)
 }
 
-// Heal implements Fabric.
-func (f *netns) Heal() error {
-	f.rulesMu.Lock()
-	defer f.rulesMu.Unlock()
-	clear(f.cuts)
-	f.loss = 0
-	return f.apply()
+// Heal implements Network.
+func (nn *netnsNetwork) Heal() error {
+	nn.rulesMu.Lock()
+	defer nn.rulesMu.Unlock()
+	clear(nn.cuts)
+	nn.loss = 0
+	return nn.applyRules()
 }
 
-var packets = regexp.MustCompile(`packets (\d+)`)
+var packetCountPattern = regexp.MustCompile(`packets (\d+)`)
 
-// Stopped implements Fabric.
-func (f *netns) Stopped() (int64, string, error) {
-	out, err := exec.Command("ip", "netns", "exec", f.prefix+"sw", "nft", "list", "counter", "bridge", "f", "dropped").Output()
+// BlockedCount implements Network.
+func (nn *netnsNetwork) BlockedCount() (int64, string, error) {
+	out, err := exec.Command("ip", "netns", "exec", nn.prefix+"sw", "nft", "list", "counter", "bridge", "f", "dropped").Output()
 	if err != nil {
 		return 0, "", err
 	}
-	m := packets.FindSubmatch(out)
+	m := packetCountPattern.FindSubmatch(out)
 	if m == nil {
 		return 0, "", fmt.Errorf("nft: %s", out)
 	}
@@ -179,13 +179,13 @@ func (f *netns) Stopped() (int64, string, error) {
 	return n, "packets dropped", err
 }
 
-// Close implements Fabric. It removes all namespaces, with their links, bridge and
+// Close implements Network. It removes all namespaces, with their links, bridge and
 // rules.
-func (f *netns) Close() error {
+func (nn *netnsNetwork) Close() error {
 	var errs error
 	for _, ns := range netnsNames() {
-		if strings.HasPrefix(ns, f.prefix) {
-			errs = errors.Join(errs, command("ip", "netns", "del", ns))
+		if strings.HasPrefix(ns, nn.prefix) {
+			errs = errors.Join(errs, runProgram("ip", "netns", "del", ns))
 		}
 	}
 	return errs
@@ -194,7 +194,7 @@ func (f *netns) Close() error {
 func netnsNames() (names []string) {
 	entries, _ := os.ReadDir("/var/run/netns")
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), netnsMark) {
+		if strings.HasPrefix(e.Name(), netnsPrefix) {
 			names = append(names, e.Name())
 		}
 	}
@@ -202,33 +202,33 @@ func netnsNames() (names []string) {
 	return names
 }
 
-// removeStale removes the namespaces of killed runs.
-func removeStale() {
+// removeStaleNamespaces removes the namespaces of killed runs.
+func removeStaleNamespaces() {
 	for _, ns := range netnsNames() {
-		pid, _, _ := strings.Cut(strings.TrimPrefix(ns, netnsMark), "-")
-		if isDead(pid) {
-			_ = command("ip", "netns", "del", ns)
+		pid, _, _ := strings.Cut(strings.TrimPrefix(ns, netnsPrefix), "-")
+		if isProcessDead(pid) {
+			_ = runProgram("ip", "netns", "del", ns)
 		}
 	}
 }
 
 // dial connects from the clients' namespace.
-func (f *netns) dial(ctx context.Context, network, address string) (c net.Conn, err error) {
-	inside := f.inside(f.nodes, func() { c, err = usualDialer.DialContext(ctx, network, address) })
+func (nn *netnsNetwork) dial(ctx context.Context, network, address string) (c net.Conn, err error) {
+	inside := nn.runInNamespace(nn.nodes, func() { c, err = defaultDialer.DialContext(ctx, network, address) })
 	return c, errors.Join(inside, err)
 }
 
-// inside calls do in the namespace of node i, or in that of the clients, which is
+// runInNamespace calls do in the namespace of node i, or in that of the clients, which is
 // the last one. A socket belongs to the namespace in which its thread was when it
 // was created.
-func (f *netns) inside(i int, do func()) error {
+func (nn *netnsNetwork) runInNamespace(i int, do func()) error {
 	runtime.LockOSThread()
 	own, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return err
 	}
 	defer own.Close()
-	theirs, err := os.Open("/var/run/netns/" + f.namespace(i))
+	theirs, err := os.Open("/var/run/netns/" + nn.namespace(i))
 	if err != nil {
 		return err
 	}
@@ -244,5 +244,7 @@ func (f *netns) inside(i int, do func()) error {
 	return nil
 }
 
-// enter makes an HTTP client dial from the clients' namespace.
-func (f *netns) enter(c *http.Client) { c.Transport.(*http.Transport).DialContext = f.dial }
+// routeClient makes an HTTP client dial from the clients' namespace.
+func (nn *netnsNetwork) routeClient(c *http.Client) {
+	c.Transport.(*http.Transport).DialContext = nn.dial
+}

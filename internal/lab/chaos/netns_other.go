@@ -4,13 +4,13 @@ package chaos
 
 import "net/http"
 
-// netns is a fabric of network namespaces, which only Linux has.
-type netns struct{ Fabric }
+// netnsNetwork is a network of network namespaces, which only Linux has.
+type netnsNetwork struct{ Network }
 
-func newNetns(int) (*netns, error)        { return nil, errNotHere }
-func (f *netns) members(string) []*Node   { return nil }
-func (f *netns) enter(*http.Client)       {}
-func (f *netns) namespace(int) string     { return "" }
-func (f *netns) inside(int, func()) error { return errNotHere }
-func (f *netns) Lose(int) error           { return errNotHere }
-func (f *netns) Link(int, string) error   { return errNotHere }
+func newNetnsNetwork(int) (*netnsNetwork, error)          { return nil, errUnsupported }
+func (nn *netnsNetwork) newNodes(string) []*Node          { return nil }
+func (nn *netnsNetwork) routeClient(*http.Client)         {}
+func (nn *netnsNetwork) namespace(int) string             { return "" }
+func (nn *netnsNetwork) runInNamespace(int, func()) error { return errUnsupported }
+func (nn *netnsNetwork) SetPacketLoss(int) error          { return errUnsupported }
+func (nn *netnsNetwork) SetLinkState(int, string) error   { return errUnsupported }

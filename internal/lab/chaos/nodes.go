@@ -37,75 +37,75 @@ type Node struct {
 	Log   string // its log file
 	Clock string // moves its wall clock, in builds with the tag chaos
 
-	advertise string      // host:port at which the others reach it
-	enter     []string    // command prefix that starts it in its network namespace; may be empty
-	tls       *pki.Source // see issueCertificates; nil: plaintext
-	tlsDir    string      // the folder of its certificates
-	args      []string
-	joined    string // the settings from its invitation; "": it is one of the first members
-	release   string // the program that it runs until its upgrade; "": the one under test
+	advertise     string      // host:port at which the others reach it
+	commandPrefix []string    // command prefix that starts it in its network namespace; may be empty
+	tls           *pki.Source // see issueCertificates; nil: plaintext
+	tlsDir        string      // the folder of its certificates
+	args          []string
+	joinConfig    string // the settings from its invitation; "": it is one of the first members
+	releaseBinary string // the program that it runs until its upgrade; "": the one under test
 
-	usualTimeouts bool     // it runs with raft's default timeouts, not the shortest
-	output        string   // where its output goes; "": to Log
-	flags         []string // further settings
+	defaultTimeouts bool     // it runs with raft's default timeouts, not the shortest
+	output          string   // where its output goes; "": to Log
+	flags           []string // further settings
 
-	limit *cgroup.Group // of its processor time; may be nil
+	cpuGroup *cgroup.Group // of its processor time; may be nil
 
-	disk      *disk // its own file system; nil: the host's
-	lostBytes int   // of the canary, in its last power cut
+	disk      *loopDisk // its own file system; nil: the host's
+	lostBytes int       // of the canary, in its last power cut
 
-	procMu sync.Mutex // guards all below
-	proc   *localcluster.Process
-	fault  func() bool // see setKilledByFaultCheck; nil: none
+	procMu        sync.Mutex // guards all below
+	proc          *localcluster.Process
+	killedByFault func() bool // see setKilledByFaultCheck; nil: none
 }
 
 // Nodes is a whole cluster of real processes on this host.
 type Nodes struct {
-	All     []*Node
-	Guest   *Node // a host that is no member and may join; may be nil
-	binary  string
-	folder  string // made by onced init, and extended by onced node add
-	members string // the first members, for --cluster
-	http    *http.Client
-	rest    time.Duration // after each poll of a node that is not ready
-	archive *archiving    // nil: the nodes have none
+	All               []*Node
+	Spare             *Node // a host that is no member and may join; may be nil
+	binary            string
+	clusterDir        string // made by onced init, and extended by onced node add
+	members           string // the first members, for --cluster
+	http              *http.Client
+	readyPollInterval time.Duration // after each poll of a node that is not ready
+	archive           *s3Archive    // nil: the nodes have none
 }
 
-// newNodes returns nodes that are not started. The fabric has set their addresses.
-func newNodes(binary, dir string, all []*Node, guest *Node) *Nodes {
+// newNodes returns nodes that are not started. The network has set their addresses.
+func newNodes(binary, dir string, all []*Node, spare *Node) *Nodes {
 	var members []string
 	for _, n := range all {
 		members = append(members, n.ID+"="+n.advertise)
 	}
 
 	c := &Nodes{
-		All: all, Guest: guest, binary: binary, folder: filepath.Join(dir, "cluster"),
-		members: strings.Join(members, ","), http: freshClient(),
+		All: all, Spare: spare, binary: binary, clusterDir: filepath.Join(dir, "cluster"),
+		members: strings.Join(members, ","), http: newNoKeepAliveClient(),
 	}
-	if all[0].usualTimeouts { // several such clusters share the processors
-		c.http.Timeout, c.rest = 10*time.Second, 200*time.Millisecond
+	if all[0].defaultTimeouts { // several such clusters share the processors
+		c.http.Timeout, c.readyPollInterval = 10*time.Second, 200*time.Millisecond
 	}
 
-	for _, n := range c.machines() {
+	for _, n := range c.allWithSpare() {
 		if n.Dir == "" {
 			n.Dir = filepath.Join(dir, n.ID)
 		}
 		n.Log = filepath.Join(dir, n.ID+".log")
 		n.Clock = filepath.Join(dir, n.ID+".clock")
 
-		n.args = localcluster.Node{ID: n.ID, HTTP: n.HTTP, Peer: n.Peer, Data: n.data()}.Args(
+		n.args = localcluster.Node{ID: n.ID, HTTP: n.HTTP, Peer: n.Peer, Data: n.dataDir()}.Args(
 			"--peer-advertise", n.advertise,
 			"--snapshot-threshold", "3000", "--drain-delay", "300ms",
 			"--bootstrap-token-hash", tokenHash(),
 		)
 		n.args = append(n.args, n.flags...)
-		if !n.usualTimeouts {
+		if !n.defaultTimeouts {
 			n.args = append(n.args, "--raft-multiplier", "1")
 		}
 		switch {
 		case n.tls != nil:
 			n.args = append(n.args, "--tls-dir", n.tlsDir)
-			n.trustedBy(c.http)
+			n.addRootCATo(c.http)
 		case !strings.HasPrefix(n.HTTP, "127."):
 			n.args = append(n.args, "--insecure") // safe, because it is in a network of its own
 		}
@@ -113,34 +113,34 @@ func newNodes(binary, dir string, all []*Node, guest *Node) *Nodes {
 	return c
 }
 
-// machines returns the members and the guest.
-func (c *Nodes) machines() []*Node {
-	if c.Guest == nil {
-		return c.All
+// allWithSpare returns the members and the spare node.
+func (ns *Nodes) allWithSpare() []*Node {
+	if ns.Spare == nil {
+		return ns.All
 	}
-	return append(slices.Clone(c.All), c.Guest)
+	return append(slices.Clone(ns.All), ns.Spare)
 }
 
-// any returns a random node for a call. That includes the guest while it is a
+// randomNode returns a random node for a call. That includes the spare node while it is a
 // member or joins.
-func (c *Nodes) any(rng *rand.Rand) *Node {
-	all := c.All
-	if c.Guest != nil && c.Guest.running() {
-		all = c.machines()
+func (ns *Nodes) randomNode(rng *rand.Rand) *Node {
+	all := ns.All
+	if ns.Spare != nil && ns.Spare.running() {
+		all = ns.allWithSpare()
 	}
 	return all[rng.IntN(len(all))]
 }
 
-// freshClient returns a client that opens a new connection for each call.
-func freshClient() *http.Client {
+// newNoKeepAliveClient returns a client that opens a new connection for each call.
+func newNoKeepAliveClient() *http.Client {
 	return &http.Client{
 		Timeout:   3 * time.Second,
-		Transport: &http.Transport{DisableKeepAlives: true, DialContext: usualDialer.DialContext},
+		Transport: &http.Transport{DisableKeepAlives: true, DialContext: defaultDialer.DialContext},
 	}
 }
 
-// data returns the node's data directory.
-func (n *Node) data() string { return filepath.Join(n.Dir, "data") }
+// dataDir returns the node's data directory.
+func (n *Node) dataDir() string { return filepath.Join(n.Dir, "data") }
 
 func (n *Node) process() *localcluster.Process {
 	n.procMu.Lock()
@@ -154,7 +154,7 @@ func (n *Node) running() bool {
 }
 
 // start starts a node on its present data.
-func (c *Nodes) start(n *Node) error {
+func (ns *Nodes) start(n *Node) error {
 	n.procMu.Lock()
 	defer n.procMu.Unlock()
 	if n.proc != nil && n.proc.Running() {
@@ -164,16 +164,16 @@ func (c *Nodes) start(n *Node) error {
 		return err
 	}
 
-	args := slices.Concat(n.enter, []string{cmp.Or(n.release, c.binary)}, n.args)
-	if n.joined == "" {
-		args = append(args, "--cluster", c.members)
+	args := slices.Concat(n.commandPrefix, []string{cmp.Or(n.releaseBinary, ns.binary)}, n.args)
+	if n.joinConfig == "" {
+		args = append(args, "--cluster", ns.members)
 	} else {
-		args = append(args, "--config", n.joined)
+		args = append(args, "--config", n.joinConfig)
 	}
 
 	env := []string{"CHAOS_CLOCK_FILE=" + n.Clock, "GOTRACEBACK=all"}
-	if c.archive != nil && n.release == "" {
-		flags, variables := c.archive.settings(n)
+	if ns.archive != nil && n.releaseBinary == "" {
+		flags, variables := ns.archive.nodeFlagsAndEnv(n)
 		args, env = append(args, flags...), append(env, variables...)
 	}
 
@@ -181,9 +181,9 @@ func (c *Nodes) start(n *Node) error {
 	if err != nil {
 		return err
 	}
-	n.proc, n.fault = p, nil
-	if n.limit != nil {
-		return n.limit.Add(p.Pid())
+	n.proc, n.killedByFault = p, nil
+	if n.cpuGroup != nil {
+		return n.cpuGroup.Add(p.Pid())
 	}
 	return nil
 }
@@ -195,18 +195,18 @@ func startProcess(log string, env []string, args ...string) (*localcluster.Proce
 	return localcluster.StartLogged(log, cmd)
 }
 
-// blame sets a function that says whether a fault, which is already over, has ended
+// setKilledByFaultCheck sets a function that says whether a fault, which is already over, has ended
 // the node's process. The process may not be gone yet.
-func (n *Node) blame(fault func() bool) {
+func (n *Node) setKilledByFaultCheck(fault func() bool) {
 	n.procMu.Lock()
 	defer n.procMu.Unlock()
-	n.fault = fault
+	n.killedByFault = fault
 }
 
 // endedByFault reports whether the node has ended because of a fault.
 func (n *Node) endedByFault() bool {
 	n.procMu.Lock()
-	fault := n.fault
+	fault := n.killedByFault
 	n.procMu.Unlock()
 	return fault != nil && !n.running() && fault()
 }
@@ -239,47 +239,47 @@ func (n *Node) stop(ctx context.Context) error {
 }
 
 // startAll starts all nodes and waits until they are ready.
-func (c *Nodes) startAll(ctx context.Context) error {
-	for _, n := range c.All {
+func (ns *Nodes) startAll(ctx context.Context) error {
+	for _, n := range ns.All {
 		if !n.running() {
-			if err := c.start(n); err != nil {
+			if err := ns.start(n); err != nil {
 				return err
 			}
 		}
 	}
-	return c.awaitReady(ctx, 30*time.Second, c.All...)
+	return ns.awaitReady(ctx, 30*time.Second, ns.All...)
 }
 
 // killAll kills all nodes at once.
-func (c *Nodes) killAll() {
-	for _, n := range c.machines() {
+func (ns *Nodes) killAll() {
+	for _, n := range ns.allWithSpare() {
 		n.kill()
 	}
-	c.http.CloseIdleConnections()
+	ns.http.CloseIdleConnections()
 }
 
 // awaitReady waits until nodes are ready. It returns an error if one ends instead.
-func (c *Nodes) awaitReady(ctx context.Context, within time.Duration, nodes ...*Node) error {
+func (ns *Nodes) awaitReady(ctx context.Context, within time.Duration, nodes ...*Node) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 
 	for _, n := range nodes {
 		err := poll(ctx, func() (bool, error) {
 			if n.endedByFault() {
-				return false, c.start(n)
+				return false, ns.start(n)
 			}
 			if !n.running() {
-				return false, fmt.Errorf("%s ended instead of getting ready: %s", n.ID, n.lastWords())
+				return false, fmt.Errorf("%s ended instead of getting ready: %s", n.ID, n.lastLogMessage())
 			}
-			_, err := c.get(ctx, n, "/readyz")
+			_, err := ns.get(ctx, n, "/readyz")
 			if err != nil {
-				return false, pause(ctx, c.rest)
+				return false, sleepCtx(ctx, ns.readyPollInterval)
 			}
 			return true, nil
 		})
 
 		if errors.Is(err, context.DeadlineExceeded) {
-			_, why := c.get(context.WithoutCancel(ctx), n, "/readyz")
+			_, why := ns.get(context.WithoutCancel(ctx), n, "/readyz")
 			err = fmt.Errorf("%s is not ready after %v: %v", n.ID, within, why)
 		}
 		if err != nil {
@@ -290,11 +290,11 @@ func (c *Nodes) awaitReady(ctx context.Context, within time.Duration, nodes ...*
 }
 
 // checkAllRunning returns an error that names each member whose process has ended.
-func (c *Nodes) checkAllRunning() error {
+func (ns *Nodes) checkAllRunning() error {
 	ended := ""
-	for _, n := range c.All {
+	for _, n := range ns.All {
 		if p := n.process(); !p.Running() {
-			ended = join(ended, fmt.Sprintf("%s has ended (%v)", n.ID, p.Cmd.ProcessState))
+			ended = joinMessages(ended, fmt.Sprintf("%s has ended (%v)", n.ID, p.Cmd.ProcessState))
 		}
 	}
 	if ended != "" {
@@ -303,8 +303,8 @@ func (c *Nodes) checkAllRunning() error {
 	return nil
 }
 
-// lastWords returns the end of a node's log on one line.
-func (n *Node) lastWords() string {
+// lastLogMessage returns the end of a node's log on one line.
+func (n *Node) lastLogMessage() string {
 	b, _ := os.ReadFile(n.Log)
 	lines := strings.Split(strings.TrimRight(string(b), "\n"), "\n")
 	for i := len(lines) - 1; i >= 0; i-- {
@@ -316,13 +316,13 @@ func (n *Node) lastWords() string {
 }
 
 // get reads a page of a node's API. Any status but 200 is an error.
-func (c *Nodes) get(ctx context.Context, n *Node, path string) ([]byte, error) {
+func (ns *Nodes) get(ctx context.Context, n *Node, path string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.url(path), nil)
 	if err != nil {
 		return nil, err
 	}
-	withToken(req)
-	res, err := c.http.Do(req)
+	setAPIToken(req)
+	res, err := ns.http.Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -335,18 +335,18 @@ func (c *Nodes) get(ctx context.Context, n *Node, path string) ([]byte, error) {
 }
 
 // put sends a PUT request to a node's API.
-func (c *Nodes) put(ctx context.Context, n *Node, path, text string) error {
-	return c.send(ctx, http.MethodPut, n, path, text)
+func (ns *Nodes) put(ctx context.Context, n *Node, path, text string) error {
+	return ns.send(ctx, http.MethodPut, n, path, text)
 }
 
-func (c *Nodes) send(ctx context.Context, method string, n *Node, path, text string) error {
+func (ns *Nodes) send(ctx context.Context, method string, n *Node, path, text string) error {
 	req, err := http.NewRequestWithContext(ctx, method, n.url(path), strings.NewReader(text))
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Content-Type", "application/json")
-	withToken(req)
-	res, err := c.http.Do(req)
+	setAPIToken(req)
+	res, err := ns.http.Do(req)
 	if err != nil {
 		return err
 	}
@@ -359,9 +359,9 @@ func (c *Nodes) send(ctx context.Context, method string, n *Node, path, text str
 }
 
 // status returns the cluster's status as a node sees it.
-func (c *Nodes) status(ctx context.Context, n *Node) (idem.ClusterStatus, error) {
+func (ns *Nodes) status(ctx context.Context, n *Node) (idem.ClusterStatus, error) {
 	var s idem.ClusterStatus
-	b, err := c.get(ctx, n, "/v1/cluster")
+	b, err := ns.get(ctx, n, "/v1/cluster")
 	if err == nil {
 		err = json.Unmarshal(b, &s)
 	}
@@ -370,12 +370,12 @@ func (c *Nodes) status(ctx context.Context, n *Node) (idem.ClusterStatus, error)
 
 // leader returns the leader, as named by a node that has a majority, if it serves.
 // Otherwise it returns nil.
-func (c *Nodes) leader(ctx context.Context) *Node {
-	for _, n := range c.All {
+func (ns *Nodes) leader(ctx context.Context) *Node {
+	for _, n := range ns.All {
 		if !n.running() {
 			continue
 		}
-		if c.leads(ctx, n) {
+		if ns.leads(ctx, n) {
 			return n
 		}
 	}
@@ -383,21 +383,21 @@ func (c *Nodes) leader(ctx context.Context) *Node {
 }
 
 // awaitLeader returns the leader, after an election if one is under way.
-func (c *Nodes) awaitLeader(ctx context.Context) (n *Node, err error) {
-	ctx, cancel := context.WithTimeout(ctx, recoverTime)
+func (ns *Nodes) awaitLeader(ctx context.Context) (n *Node, err error) {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
-	if err := poll(ctx, func() (bool, error) { n = c.leader(ctx); return n != nil, nil }); err != nil {
+	if err := poll(ctx, func() (bool, error) { n = ns.leader(ctx); return n != nil, nil }); err != nil {
 		return nil, fmt.Errorf("nobody leads: %w", err)
 	}
 	return n, nil
 }
 
 // leads reports whether a node says that it leads.
-func (c *Nodes) leads(ctx context.Context, n *Node) bool {
+func (ns *Nodes) leads(ctx context.Context, n *Node) bool {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
 	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, n.url("/healthz"), nil)
-	res, err := c.http.Do(req)
+	res, err := ns.http.Do(req)
 	if err != nil {
 		return false
 	}
@@ -422,8 +422,8 @@ func poll(ctx context.Context, f func() (bool, error)) error {
 	}
 }
 
-// pause waits for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
+// sleepCtx waits for d, or until ctx ends.
+func sleepCtx(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -434,9 +434,9 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// certify makes the nodes' certificates with `onced init`, as users do, and copies
+// issueCertificates makes the nodes' certificates with `onced init`, as users do, and copies
 // them to where the nodes read them.
-func certify(binary, folder string, all []*Node) error {
+func issueCertificates(binary, folder string, all []*Node) error {
 	plan := localcluster.NewPlan(folder, 0, 0)
 	for _, n := range all {
 		plan.Nodes = append(plan.Nodes, localcluster.Node{ID: n.ID, HTTP: n.HTTP})
@@ -478,8 +478,8 @@ func (n *Node) copyCertificates(folder string) error {
 	return nil
 }
 
-// trustedBy makes an HTTP client trust the certificates of the node's cluster.
-func (n *Node) trustedBy(c *http.Client) {
+// addRootCATo makes an HTTP client trust the certificates of the node's cluster.
+func (n *Node) addRootCATo(c *http.Client) {
 	if n.tls != nil {
 		c.Transport.(*http.Transport).TLSClientConfig = &tls.Config{RootCAs: n.tls.Get().Roots}
 	}
@@ -494,8 +494,8 @@ func (n *Node) url(path string) string {
 }
 
 // certificateAt returns the certificate that a port shows to its callers.
-func (c *Nodes) certificateAt(ctx context.Context, address string) (*x509.Certificate, error) {
-	raw, err := c.http.Transport.(*http.Transport).DialContext(ctx, "tcp", address)
+func (ns *Nodes) certificateAt(ctx context.Context, address string) (*x509.Certificate, error) {
+	raw, err := ns.http.Transport.(*http.Transport).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

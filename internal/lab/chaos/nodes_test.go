@@ -4,7 +4,7 @@ import "testing"
 
 func TestANodeThatHasEndedIsNamed(t *testing.T) {
 	t.Parallel()
-	nodes := &Nodes{All: []*Node{{ID: "n1", proc: start(t, "sleep", "600")}, {ID: "n2", proc: start(t, "sleep", "600")}}}
+	nodes := &Nodes{All: []*Node{{ID: "n1", proc: startTestProcess(t, "sleep", "600")}, {ID: "n2", proc: startTestProcess(t, "sleep", "600")}}}
 	nodes.All[1].kill()
 
 	const want = "n2 has ended (signal: killed)"

@@ -8,7 +8,7 @@ import (
 
 func TestClientsRestExceptAroundAFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, began := newPace(time.Second), time.Now()
+		p, began := newPacer(time.Second), time.Now()
 		steps := func(want time.Duration) {
 			t.Helper()
 			p.wait(t.Context())
@@ -18,10 +18,10 @@ func TestClientsRestExceptAroundAFault(t *testing.T) {
 		}
 		time.Sleep(300 * time.Millisecond)
 		steps(time.Second)
-		time.AfterFunc(100*time.Millisecond, func() { p.rush(t.Context()) })
+		time.AfterFunc(100*time.Millisecond, func() { p.startBurst(t.Context()) })
 		steps(1100 * time.Millisecond)
 		steps(1100 * time.Millisecond)
-		time.Sleep(rushTime)
+		time.Sleep(burstDuration)
 		steps(2 * time.Second)
 	})
 }

@@ -11,57 +11,59 @@ import (
 
 const redriveNS = "redrive"
 
-// effect is what the attempts of a claim with redriveFor share; zero for other claims.
-type effect struct {
+// redriveEffect is what the attempts of a claim with redriveFor share; zero for other claims.
+type redriveEffect struct {
 	id         string // "" until an answer shows it
-	before     string // the last id of the key's earlier effects that an answer has shown
+	previousID string // the last id of the key's earlier effects that an answer has shown
 	credential string
-	from       span  // the first attempt's claim
-	window     int64 // the shortest redriveFor so far
+	from       timeRange // the first attempt's claim
+	window     int64     // the shortest redriveFor so far
 	redrives   uint32
 }
 
-func (e effect) declared() bool { return e.window != 0 }
-func (e effect) redriven() bool { return e.redrives > 0 }
-func (e effect) until() span    { return e.from.add(e.window) }
+func (e redriveEffect) declared() bool   { return e.window != 0 }
+func (e redriveEffect) redriven() bool   { return e.redrives > 0 }
+func (e redriveEffect) until() timeRange { return e.from.add(e.window) }
 
 // redrive decides a reserve of an uncertain key, if either attempt has redriveFor.
-func (v view) redrive(o *Op, p *Policy) []decided {
-	out := []decided{v.says("attempt_spent")} // see claimOrSpent
+func (v keyView) redrive(o *Op, p *Policy) []decision {
+	out := []decision{v.respond("attempt_spent")} // see claimOrSpent
 	e := v.s.effect
 	if !e.declared() || o.RedriveFor == 0 || o.Credential != e.credential { // rules 1 and 2
-		return append(out, v.says("uncertain"))
+		return append(out, v.respond("uncertain"))
 	}
 
 	e.window = min(e.window, o.RedriveFor) // rule 3
 	e.redrives++
 	longest := leaseOf(o, p)
-	if v.col == colD { // log time cannot say how much is left of the earlier lease
+	if v.col == colDoubted { // log time cannot say how much is left of the earlier lease
 		longest = p.MaxLease + 1
 	}
 	if v.t.hi+longest >= e.until().lo { // rule 4
-		out = append(out, v.says("uncertain"))
+		out = append(out, v.respond("uncertain"))
 	}
 	if v.t.lo+leaseOf(o, p) > e.until().hi {
 		return out
 	}
 
 	if v.s.doubted { // the pause is in lease time
-		out = append(out, v.says("in_flight"))
+		out = append(out, v.respond("in_flight"))
 	}
 	d := v.claim(o, p, "lapsed")
 	d.s.effect = e // rule 5
-	d.s.shown = span{max(d.s.shown.lo, v.s.shown.lo), max(d.s.shown.hi, v.s.shown.hi)}
+	d.s.shownLease = timeRange{max(d.s.shownLease.lo, v.s.shownLease.lo), max(d.s.shownLease.hi, v.s.shownLease.hi)}
 	return append(out, d)
 }
 
 // keepsEffect reports whether the holder has released a claim with redriveFor (rule 5).
-func (s state) keepsEffect() bool { return s.phase == released && !s.notApplied && s.effect.declared() }
+func (s keyState) keepsEffect() bool {
+	return s.phase == phaseReleased && !s.notApplied && s.effect.declared()
+}
 
 // claimsAfterRelease is claimOrSpent for a key that its holder has released. The claim gets the
 // same effect if its lease ends inside the window (rule 5).
-func (v view) claimsAfterRelease(o *Op, p *Policy) []decided {
-	out := v.claims(o, p, "released")
+func (v keyView) claimsAfterRelease(o *Op, p *Policy) []decision {
+	out := v.claimOrSpent(o, p, "released")
 	if !v.s.keepsEffect() || o.RedriveFor == 0 || o.Request != v.s.request {
 		return out
 	}
@@ -79,41 +81,43 @@ func (v view) claimsAfterRelease(o *Op, p *Policy) []decided {
 }
 
 // dropEffect decides a not_applied of all attempts on a key that keeps its effect.
-func (v view) dropEffect(o *Op) decided {
-	if v.stale(o) {
-		return v.says("stale_version")
+func (v keyView) dropEffect(o *Op) decision {
+	if v.isStaleVersion(o) {
+		return v.respond("stale_version")
 	}
-	d := v.says("resolved")
+	d := v.respond("resolved")
 	d.s.notApplied, d.s.effect = true, v.s.effect.ended()
 	d.s.version++
 	return d
 }
 
 // ended returns what is left of e when the key has no effect any more.
-func (e effect) ended() effect { return effect{before: cmp.Or(e.id, e.before)} }
+func (e redriveEffect) ended() redriveEffect {
+	return redriveEffect{previousID: cmp.Or(e.id, e.previousID)}
+}
 
-// whileOpen returns the results of a renewal, which a redrive gets only within its
+// withinRedriveWindow returns the results of a renewal, which a redrive gets only within its
 // window (rule 4).
-func (v view) whileOpen(results ...decided) []decided {
+func (v keyView) withinRedriveWindow(results ...decision) []decision {
 	switch e := v.s.effect; {
 	case !e.redriven() || v.t.hi < e.until().lo:
 		return results
 	case v.t.lo > e.until().hi:
 		results = nil
 	}
-	return append(results, v.says("uncertain"))
+	return append(results, v.respond("uncertain"))
 }
 
-// cut limits the end of a renewed lease (rule 4).
-func (e effect) cut(end span) span {
+// capLeaseEnd limits the end of a renewed lease (rule 4).
+func (e redriveEffect) capLeaseEnd(end timeRange) timeRange {
 	if !e.redriven() {
 		return end
 	}
-	return span{min(end.lo, e.until().lo), min(end.hi, e.until().hi)}
+	return timeRange{min(end.lo, e.until().lo), min(end.hi, e.until().hi)}
 }
 
 // refuses reports whether o is a "no" that does not cover every attempt (rule 6).
-func (e effect) refuses(o *Op) bool {
+func (e redriveEffect) refuses(o *Op) bool {
 	switch {
 	case o.Kind == Release:
 		return e.redriven()
@@ -123,41 +127,41 @@ func (e effect) refuses(o *Op) bool {
 	return o.Verdict == "failed" && e.redriven() || o.Verdict == "not_applied" && e.declared()
 }
 
-// learn compares the pending record in the answer to o with e, like state.learn.
-func (e *effect) learn(o *Op) bool {
+// matchRecord compares the pending record in the answer to o with e, like keyState.matchRecord.
+func (e *redriveEffect) matchRecord(o *Op) bool {
 	a, r := o.Answer, o.Answer.Record
 	switch {
-	case o.grants() && (e.declared() != (r.EffectID != "") || e.declared() != (r.Until != 0)):
+	case o.wasGranted() && (e.declared() != (r.EffectID != "") || e.declared() != (r.Until != 0)):
 		return false
 	case r.Until == 0: // a refusal shows only a part of the record
 		return true
-	case !e.until().has(r.Until) || r.Redrives != e.redrives || r.EffectID != "" && r.EffectID == e.before:
+	case !e.until().has(r.Until) || r.Redrives != e.redrives || r.EffectID != "" && r.EffectID == e.previousID:
 		return false
 	case e.redriven() && a.Left > 0 && o.Wait == 0 && a.Time+a.Left > r.Until+1: // rule 4
 		return false
 	}
-	e.from = at(r.Until - e.window)
+	e.from = exactTime(r.Until - e.window)
 	if e.id == "" {
 		e.id = r.EffectID
 	}
 	return r.EffectID == "" || r.EffectID == e.id
 }
 
-// checkEffects finds ids that two records share (rule 5). The model compares those of one.
-func (f *Findings) checkEffects(ops []*Op) {
+// checkEffectIDsUnique finds ids that two records share (rule 5). The model compares those of one.
+func (f *Findings) checkEffectIDsUnique(ops []*Op) {
 	type origin struct {
 		ns, key string
 		created int64
 	}
 	origins := map[string]origin{}
 	for _, o := range ops {
-		if !o.grants() || o.Answer.Record == nil || o.Answer.Record.EffectID == "" {
+		if !o.wasGranted() || o.Answer.Record == nil || o.Answer.Record.EffectID == "" {
 			continue
 		}
 		r := o.Answer.Record
 		now := origin{o.NS, o.Key, r.Created}
 		if was, seen := origins[r.EffectID]; seen && was != now {
-			f.wrong(&f.DoubleGrants, "%s/%s: call %d got the effect id %s, which is that of %s/%s",
+			f.addViolation(&f.DoubleGrants, "%s/%s: call %d got the effect id %s, which is that of %s/%s",
 				o.NS, o.Key, o.ID, r.EffectID, was.ns, was.key)
 		}
 		origins[r.EffectID] = now

@@ -38,13 +38,13 @@ func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
 		"6, not applied":             func(c calls) { c.freed.AllAttempts = false },
 		"7":                          func(c calls) { c.fail.Token = c.first.Answer.Token },
 	} {
-		o, rng := newOracle(t), rand.New(rand.NewPCG(1, 2))
+		d, rng := newFSMDriver(t), rand.New(rand.NewPCG(1, 2))
 		var ops []*Op
 		do := func(key string, op Op) *Op {
-			o.now = o.now.Add(500 * time.Millisecond)
-			op.ID, op.NS, op.Key, op.Fate = len(ops)+1, redriveNS, key, Known
-			op.Call, op.Return = int64(o.now)*1000, int64(o.now)*1000+1
-			op.Answer = o.decide(&op)
+			d.now = d.now.Add(500 * time.Millisecond)
+			op.ID, op.NS, op.Key, op.Fate = len(ops)+1, redriveNS, key, FateKnown
+			op.Call, op.Return = int64(d.now)*1000, int64(d.now)*1000+1
+			op.Answer = d.applyOp(&op)
 			if op.Answer.Status >= 300 {
 				t.Fatalf("the state machine refuses a call that follows the rules of redrive: %s", &op)
 			}
@@ -52,7 +52,7 @@ func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
 			return &op
 		}
 		reserve := func(key string) *Op {
-			return do(key, Op{Kind: Reserve, Request: "a|", AttemptID: newAttempt(rng), RedriveFor: 2000})
+			return do(key, Op{Kind: Reserve, Request: "a|", AttemptID: newAttemptID(rng), RedriveFor: 2000})
 		}
 
 		c := calls{first: reserve("order-0001"), second: reserve("order-0001")}

@@ -44,8 +44,8 @@ type Report struct {
 	Plain   *SurgeReport   `json:"plain,omitempty"` // of the surge's plain HTTP callers
 	Archive *ArchiveReport `json:"archive,omitempty"`
 
-	Faults  []*Injected `json:"faults"`
-	Reasons []string    `json:"reasons,omitempty"` // why it failed
+	Faults  []*InjectedFault `json:"faults"`
+	Reasons []string         `json:"reasons,omitempty"` // why it failed
 
 	NotReached []string `json:"faultsNotReached"` // kinds that were asked for, and never injected
 
@@ -54,16 +54,16 @@ type Report struct {
 
 func newReport(c Config) *Report {
 	return &Report{
-		Seed: c.Seed, Commit: commitOf(c.Binary), Command: c.Command, Workload: c.Workload, Nodes: c.Nodes,
+		Seed: c.Seed, Commit: buildCommitOf(c.Binary), Command: c.Command, Workload: c.Workload, Nodes: c.Nodes,
 		Seconds: c.For.Seconds(), Linearizable: "no",
 	}
 }
 
-func (r *Report) wrong(format string, args ...any) {
+func (r *Report) addFailure(format string, args ...any) {
 	r.Reasons = append(r.Reasons, fmt.Sprintf(format, args...))
 }
 
-func (r *Report) take(f *Findings) {
+func (r *Report) addFindings(f *Findings) {
 	r.Operations, r.Keys = f.Operations, f.Keys
 	r.DoubleGrants, r.LostOutcomes, r.DifferingReplays = f.DoubleGrants, f.LostOutcomes, f.DifferingReplays
 	switch {
@@ -75,8 +75,8 @@ func (r *Report) take(f *Findings) {
 	r.Reasons = append(r.Reasons, f.Reasons...)
 }
 
-// conclude sets Pass if nothing is wrong.
-func (r *Report) conclude() {
+// decidePass sets Pass if nothing is wrong.
+func (r *Report) decidePass() {
 	r.Pass = len(r.Reasons) == 0 && r.DoubleGrants == 0 && r.LostOutcomes == 0 && r.DifferingReplays == 0 &&
 		r.Linearizable == "yes"
 }
@@ -106,12 +106,12 @@ func (r *Report) Verdict() string {
 	return line
 }
 
-// failOvers returns the sorted times from a fault on the leader, which leaves a
+// failoverTimes returns the sorted times from a fault on the leader, which leaves a
 // majority, to the next acknowledged write.
-func (r *Report) failOvers(kinds ...string) (ms []int64) {
+func (r *Report) failoverTimes(kinds ...string) (ms []int64) {
 	for _, i := range r.Faults {
 		for _, k := range kinds {
-			if i.Name == k && i.Leader && !i.lasts && i.WriteMs >= 0 {
+			if i.Name == k && i.Leader && !i.stopsWrites && i.WriteMs >= 0 {
 				ms = append(ms, i.WriteMs)
 			}
 		}
@@ -173,7 +173,7 @@ func (r *Report) Markdown() string {
 		line("| the same while a node came or went, %d times | %d ms |", r.Changes, r.ChangeGapMs)
 	}
 	line("| log time from this machine's clock, at most | %d ms |", r.WorstSkewMs)
-	if f := r.failOvers("kill", "restart", "pause", "isolate"); len(f) > 0 {
+	if f := r.failoverTimes("kill", "restart", "pause", "isolate"); len(f) > 0 {
 		line("| leader lost (kill, stop, pause, isolate) to the next acknowledged write | median %d ms, p99 %d ms, of %d |",
 			quantile(f, 0.5), quantile(f, 0.99), len(f))
 	}

@@ -82,9 +82,9 @@ func (r *Report) describePauses() []string {
 }
 
 // kindsNotReached returns the names of the wanted faults that were never injected.
-func kindsNotReached(wanted []*Fault, done []*Injected) (names []string) {
+func kindsNotReached(wanted []*Fault, done []*InjectedFault) (names []string) {
 	for _, kind := range wanted {
-		if !slices.ContainsFunc(done, func(i *Injected) bool { return i.Name == kind.Name && i.wasInjected() }) {
+		if !slices.ContainsFunc(done, func(i *InjectedFault) bool { return i.Name == kind.Name && i.wasInjected() }) {
 			names = append(names, kind.Name)
 		}
 	}

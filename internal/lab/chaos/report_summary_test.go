@@ -7,7 +7,7 @@ import (
 
 func TestSummaryClaimsOnlyWhatHappened(t *testing.T) {
 	t.Parallel()
-	done := []*Injected{{Name: "kill", Target: "n1", Leader: true}, {Name: "kill-all", Trouble: "could not be injected"}}
+	done := []*InjectedFault{{Name: "kill", Target: "n1", Leader: true}, {Name: "kill-all", Trouble: "could not be injected"}}
 	wanted := []*Fault{{Name: "kill"}, {Name: "kill-all"}, {Name: "pause"}}
 	report := &Report{Nodes: 3, Faults: done, NotReached: kindsNotReached(wanted, done), MajorityGapMs: 1200}
 

@@ -25,11 +25,11 @@ func needRoot(t *testing.T, programs ...string) {
 	nodetest.NeedPrograms(t, programs...)
 }
 
-func testDisk(t *testing.T) *disk {
+func newTestDisk(t *testing.T) *loopDisk {
 	t.Helper()
 	needRoot(t, "mkfs.ext4", "losetup", "xfs_io", "fsfreeze")
 	dir := t.TempDir()
-	d, err := newDisk(filepath.Join(dir, "image"), filepath.Join(dir, "mount"))
+	d, err := newLoopDisk(filepath.Join(dir, "image"), filepath.Join(dir, "mount"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,8 +46,8 @@ func testDisk(t *testing.T) *disk {
 
 func TestAPowerCutTakesWhatWasNotSynced(t *testing.T) {
 	t.Parallel()
-	d := testDisk(t)
-	if err := d.canary("bird"); err != nil {
+	d := newTestDisk(t)
+	if err := d.writeCanary("bird"); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.powerCut(); err != nil {
@@ -59,7 +59,7 @@ func TestAPowerCutTakesWhatWasNotSynced(t *testing.T) {
 	if err := d.powerOn(); err != nil {
 		t.Fatal(err)
 	}
-	if lost, err := d.lost("bird"); err != nil || lost != 400 {
+	if lost, err := d.lostCanaryBytes("bird"); err != nil || lost != 400 {
 		t.Errorf("the power cut lost %d bytes, error = %v; want the 400 that were not synced", lost, err)
 	}
 	if !d.writable() {
@@ -71,7 +71,7 @@ func TestAPowerCutTakesWhatWasNotSynced(t *testing.T) {
 // lost with the power. Otherwise the data is there.
 func TestALyingSyncLosesData(t *testing.T) {
 	t.Parallel()
-	d := testDisk(t)
+	d := newTestDisk(t)
 	needRoot(t, "strace", "dd")
 	for _, lies := range []bool{true, false} {
 		path := filepath.Join(d.mount, "file-"+strconv.FormatBool(lies))
@@ -86,7 +86,7 @@ func TestALyingSyncLosesData(t *testing.T) {
 		if lies {
 			args = append([]string{"strace", "-f", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e", "inject=fdatasync,fsync:retval=0"}, args...)
 		}
-		if err := command(args[0], args[1:]...); err != nil {
+		if err := runProgram(args[0], args[1:]...); err != nil {
 			t.Fatal(err)
 		}
 
@@ -106,11 +106,11 @@ func TestALyingSyncLosesData(t *testing.T) {
 
 func TestTamperedSyncs(t *testing.T) {
 	t.Parallel()
-	d := testDisk(t)
+	d := newTestDisk(t)
 	needRoot(t, "strace", "dd")
 	sync := func(inject string) (time.Duration, error) {
 		began := time.Now()
-		err := command("strace", "-f", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", "inject=fdatasync:"+inject,
+		err := runProgram("strace", "-f", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", "inject=fdatasync:"+inject,
 			"dd", "if=/dev/zero", "of="+filepath.Join(d.mount, "file"), "bs=4096", "count=1", "conv=fdatasync")
 		return time.Since(began), err
 	}
@@ -127,14 +127,14 @@ func TestAFullDiskTakesNothing(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	d := testDisk(t)
+	d := newTestDisk(t)
 	if n, err := d.fill(); err != nil || n < diskSize/2 {
 		t.Fatalf("filling the disk wrote %d bytes, error = %v; want at least %d", n, err, diskSize/2)
 	}
 	if d.writable() {
 		t.Error("a full disk takes writes")
 	}
-	if err := errors.Join(d.empty(), d.powerCut(), d.powerOn()); err != nil {
+	if err := errors.Join(d.removeFiller(), d.powerCut(), d.powerOn()); err != nil {
 		t.Fatal(err) // once a power cut brought the filler back: the run with seed 9505
 	}
 	// The space is free once the journal is written.
@@ -143,7 +143,7 @@ func TestAFullDiskTakesNothing(t *testing.T) {
 
 func TestAFrozenDiskWaits(t *testing.T) {
 	t.Parallel()
-	d := testDisk(t)
+	d := newTestDisk(t)
 	if err := d.freeze(); err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestAFrozenDiskWaits(t *testing.T) {
 	select {
 	case <-wrote:
 		t.Error("a write went through a frozen disk")
-	case <-time.After(short):
+	case <-time.After(quietPeriod):
 	}
 	if err := d.thaw(); err != nil {
 		t.Fatal(err)
@@ -164,11 +164,11 @@ func TestAFrozenDiskWaits(t *testing.T) {
 
 func TestAReadOnlyDiskTakesNothing(t *testing.T) {
 	t.Parallel()
-	d := testDisk(t)
-	if err := d.readOnly(); err != nil {
+	d := newTestDisk(t)
+	if err := d.makeReadOnly(); err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "writes fail", func() bool { return !d.writable() })
+	waitUntil(t, "writes fail", func() bool { return !d.writable() })
 	if err := d.repair(); err != nil {
 		t.Fatal(err)
 	}
@@ -182,16 +182,16 @@ func TestAReadOnlyDiskTakesNothing(t *testing.T) {
 // should.
 func TestNamespaces(t *testing.T) {
 	needRoot(t, "ip", "nft", "nsenter")
-	f, err := newNetns(2)
+	nn, err := newNetnsNetwork(2)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := f.Close(); err != nil {
+		if err := nn.Close(); err != nil {
 			t.Error(err)
 		}
 		for _, name := range netnsNames() {
-			if strings.HasPrefix(name, f.prefix) {
+			if strings.HasPrefix(name, nn.prefix) {
 				t.Errorf("the namespace %s is still there", name)
 			}
 		}
@@ -199,7 +199,7 @@ func TestNamespaces(t *testing.T) {
 
 	var conns [2]net.PacketConn
 	for i := range conns {
-		inside := f.inside(i, func() { conns[i], err = net.ListenPacket("udp4", f.address(i)+":700") })
+		inside := nn.runInNamespace(i, func() { conns[i], err = net.ListenPacket("udp4", nn.address(i)+":700") })
 		if inside != nil || err != nil {
 			t.Fatalf("cannot listen for UDP in namespace %d: entering: %v, listening: %v", i, inside, err)
 		}
@@ -224,46 +224,46 @@ func TestNamespaces(t *testing.T) {
 			}
 		}
 	}
-	soon(t, "datagrams pass both ways", func() bool { return passes(0, 1, 3) && passes(1, 0, 3) })
+	waitUntil(t, "datagrams pass both ways", func() bool { return passes(0, 1, 3) && passes(1, 0, 3) })
 
-	if err := f.Cut(0, 1); err != nil {
+	if err := nn.Cut(0, 1); err != nil {
 		t.Fatal(err)
 	}
 	if passes(0, 1, 3) {
 		t.Error("a datagram got through the cut")
 	}
-	soon(t, "datagrams pass the other way", func() bool { return passes(1, 0, 3) })
-	if n, _, err := f.Stopped(); err != nil || n < 3 {
+	waitUntil(t, "datagrams pass the other way", func() bool { return passes(1, 0, 3) })
+	if n, _, err := nn.BlockedCount(); err != nil || n < 3 {
 		t.Errorf("the cut counts %d dropped packets, error = %v; want at least 3", n, err)
 	}
-	if err := f.Heal(); err != nil {
+	if err := nn.Heal(); err != nil {
 		t.Fatal(err)
 	}
 
-	before, _, _ := f.Stopped()
-	if err := f.Lose(50); err != nil {
+	before, _, _ := nn.BlockedCount()
+	if err := nn.SetPacketLoss(50); err != nil {
 		t.Fatal(err)
 	}
 	passes(0, 1, 200)
-	if after, _, _ := f.Stopped(); after-before < 50 || after-before > 150 {
+	if after, _, _ := nn.BlockedCount(); after-before < 50 || after-before > 150 {
 		t.Errorf("of 200 packets %d were lost at 50 %%, want 50 to 150", after-before)
 	}
-	_ = f.Heal()
+	_ = nn.Heal()
 
-	if err := f.Link(0, "down"); err != nil {
+	if err := nn.SetLinkState(0, "down"); err != nil {
 		t.Fatal(err)
 	}
 	if passes(0, 1, 3) || passes(1, 0, 3) {
 		t.Error("a datagram got over a link that is down")
 	}
-	if err := f.Link(0, "up"); err != nil {
+	if err := nn.SetLinkState(0, "up"); err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "datagrams pass again", func() bool { return passes(0, 1, 3) && passes(1, 0, 3) })
+	waitUntil(t, "datagrams pass again", func() bool { return passes(0, 1, 3) && passes(1, 0, 3) })
 
 	// A client dials from the clients' namespace.
 	var l net.Listener
-	inside := f.inside(0, func() { l, err = net.Listen("tcp4", f.address(0)+":4747") })
+	inside := nn.runInNamespace(0, func() { l, err = net.Listen("tcp4", nn.address(0)+":4747") })
 	if inside != nil || err != nil {
 		t.Fatalf("cannot listen for TCP in the first node's namespace: entering: %v, listening: %v", inside, err)
 	}
@@ -271,7 +271,7 @@ func TestNamespaces(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Limit)
 	defer cancel()
-	c, err := f.dial(ctx, "tcp4", l.Addr().String())
+	c, err := nn.dial(ctx, "tcp4", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -282,8 +282,8 @@ func TestNamespaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer got.Close()
-	if from, _, _ := net.SplitHostPort(got.RemoteAddr().String()); from != f.address(2) {
-		t.Errorf("the client came from %s, want its namespace's address %s", from, f.address(2))
+	if from, _, _ := net.SplitHostPort(got.RemoteAddr().String()); from != nn.address(2) {
+		t.Errorf("the client came from %s, want its namespace's address %s", from, nn.address(2))
 	}
 }
 
@@ -292,12 +292,12 @@ func TestNoDescriptorsLeft(t *testing.T) {
 	needRoot(t, "prlimit")
 	// Only the redirection counts. If sleep cannot start because there are no
 	// descriptors, the loop continues.
-	p := start(t, "sh", "-c", "while true; do sleep 0.05; : <>/dev/null || exit 9; done")
-	limit, err := softLimit(strconv.Itoa(p.Pid()))
+	p := startTestProcess(t, "sh", "-c", "while true; do sleep 0.05; : <>/dev/null || exit 9; done")
+	limit, err := openFileLimit(strconv.Itoa(p.Pid()))
 	if err != nil || limit == "3" {
 		t.Fatalf("limit of open files before the fault = %q, error = %v; want another than 3", limit, err)
 	}
-	if err := command("prlimit", "--pid", strconv.Itoa(p.Pid()), "--nofile=3:"); err != nil {
+	if err := runProgram("prlimit", "--pid", strconv.Itoa(p.Pid()), "--nofile=3:"); err != nil {
 		t.Fatal(err)
 	}
 	if code, ended := p.Wait(20 * time.Second); !ended || code == 0 {
@@ -305,21 +305,21 @@ func TestNoDescriptorsLeft(t *testing.T) {
 	}
 }
 
-// groupHere creates a group, or skips the test if there are none of version 1.
-func groupHere(t *testing.T, controller string, p *localcluster.Process, settings map[string]string) (*group, *Node) {
+// newTestCgroup creates a group, or skips the test if there are none of version 1.
+func newTestCgroup(t *testing.T, controller string, p *localcluster.Process, settings map[string]string) (*processCgroup, *Node) {
 	t.Helper()
 	needRoot(t)
 	if _, err := os.Stat(filepath.Join("/sys/fs/cgroup", controller, "cgroup.procs")); err != nil {
 		t.Skip("needs control groups of version 1")
 	}
-	g, err := newGroup(controller, p.Pid(), settings)
+	g, err := moveToNewCgroup(controller, p.Pid(), settings)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n := &Node{proc: p}
 	t.Cleanup(func() {
 		p.Kill()
-		_ = g.leave(n)
+		_ = g.moveBackAndRemove(n)
 		if _, err := os.Stat(g.Dir); err == nil {
 			t.Errorf("the group %s is still there", g.Dir)
 		}
@@ -329,21 +329,21 @@ func groupHere(t *testing.T, controller string, p *localcluster.Process, setting
 
 func TestLittleCPU(t *testing.T) {
 	t.Parallel()
-	p := start(t, "sh", "-c", "while :; do :; done")
-	g, _ := groupHere(t, "cpu", p, map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
-	soon(t, "the process is throttled", func() bool { return g.read("cpu.stat", "nr_throttled") > 2 })
+	p := startTestProcess(t, "sh", "-c", "while :; do :; done")
+	g, _ := newTestCgroup(t, "cpu", p, map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
+	waitUntil(t, "the process is throttled", func() bool { return g.readCounter("cpu.stat", "nr_throttled") > 2 })
 }
 
 func TestLittleMemory(t *testing.T) {
 	t.Parallel()
 	// No children: they could outlive it, and keep the group from being removed.
 	begin := filepath.Join(t.TempDir(), "begin")
-	p := start(t, "sh", "-c", "while [ ! -e "+begin+" ]; do :; done; exec dd if=/dev/zero of=/dev/null bs=8M count=1")
-	g, _ := groupHere(t, "memory", p, map[string]string{"memory.limit_in_bytes": "524288"})
+	p := startTestProcess(t, "sh", "-c", "while [ ! -e "+begin+" ]; do :; done; exec dd if=/dev/zero of=/dev/null bs=8M count=1")
+	g, _ := newTestCgroup(t, "memory", p, map[string]string{"memory.limit_in_bytes": "524288"})
 	if err := os.WriteFile(begin, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	soon(t, "the memory limit is hit", func() bool { return g.read("memory.failcnt", "") > 0 })
+	waitUntil(t, "the memory limit is hit", func() bool { return g.readCounter("memory.failcnt", "") > 0 })
 }
 
 // The kernel may kill a node for its memory just when the limit is lifted. That is
@@ -352,9 +352,9 @@ func TestAKillByTheLimitIsNoEndOfItsOwn(t *testing.T) {
 	t.Parallel()
 	for _, starved := range []bool{true, false} {
 		begin := filepath.Join(t.TempDir(), "begin")
-		p := start(t, "sh", "-c", "while [ ! -e "+begin+" ]; do sleep 0.01; done; exec dd if=/dev/zero of=/dev/null bs=64M count=1")
-		g, n := groupHere(t, "memory", p, map[string]string{"memory.limit_in_bytes": "8388608"})
-		n.blame(func() bool { return g.killed(n) })
+		p := startTestProcess(t, "sh", "-c", "while [ ! -e "+begin+" ]; do sleep 0.01; done; exec dd if=/dev/zero of=/dev/null bs=64M count=1")
+		g, n := newTestCgroup(t, "memory", p, map[string]string{"memory.limit_in_bytes": "8388608"})
+		n.setKilledByFaultCheck(func() bool { return g.wasOOMKilled(n) })
 		if n.endedByFault() {
 			t.Error("a running process counts as ended by the fault")
 		}
@@ -373,7 +373,7 @@ func TestAKillByTheLimitIsNoEndOfItsOwn(t *testing.T) {
 			t.Errorf("the process counts as killed by the memory limit: %v, want %v", !starved, starved)
 		}
 
-		c := &Nodes{binary: "true", http: freshClient()}
+		c := &Nodes{binary: "true", http: newNoKeepAliveClient()}
 		n.ID, n.Dir, n.Log = "n1", t.TempDir(), filepath.Join(t.TempDir(), "n1.log")
 		err := c.awaitReady(t.Context(), 20*time.Second, n) // the second process ends at once
 		if started := n.process() != p; started != starved || err == nil || !strings.Contains(err.Error(), "ended instead of getting ready") {
@@ -385,7 +385,7 @@ func TestAKillByTheLimitIsNoEndOfItsOwn(t *testing.T) {
 
 // A mount namespace that is made during a run has copies of the mounts.
 func TestADiskIsNeverMountedTwice(t *testing.T) {
-	d := testDisk(t)
+	d := newTestDisk(t)
 	needRoot(t, "unshare")
 	other := exec.CommandContext(t.Context(), "unshare", "--mount", "sh", "-c", "echo made; exec sleep 600")
 	made, err := other.StdoutPipe()

@@ -61,20 +61,20 @@ type Config struct {
 	Progress func(format string, args ...any) // gets lines for people
 }
 
-// callTime is how long the cluster may take to decide a call of the workload.
-const callTime = 2 * time.Second
+// callTimeout is how long the cluster may take to decide a call of the workload.
+const callTimeout = 2 * time.Second
 
-// mostSkew is how far log time may be from the true time while one of three wall
+// allowedLogTimeSkew is how far log time may be from the true time while one of three wall
 // clocks is a day wrong.
-const mostSkew = 2 * time.Second
+const allowedLogTimeSkew = 2 * time.Second
 
 // Run starts a cluster, a workload and faults, and judges the results. If a run
 // fails, its Report has no Pass. The error means that the run itself was
 // impossible. When Run returns, everything that it has started has ended.
 func Run(ctx context.Context, c Config) (*Report, error) {
-	r := &runner{Config: c, report: newReport(c), hashes: newHashes()}
+	r := &runner{Config: c, report: newReport(c), hashes: newStateHashChecker()}
 	defer r.close()
-	if err := r.open(ctx); err != nil {
+	if err := r.setUp(ctx); err != nil {
 		return nil, err
 	}
 	if err := r.startSurge(ctx); err != nil {
@@ -82,7 +82,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	}
 
 	began := time.Now()
-	r.work(ctx)
+	r.runLoadAndFaults(ctx)
 	r.recordTimeline()
 	r.stopSurge(ctx)
 	r.report.LoadSeconds = time.Since(began).Seconds()
@@ -91,18 +91,18 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	}
 
 	if r.disaster == nil {
-		r.audit(ctx)
-	} else if err := r.disaster.recover(ctx); err != nil {
-		r.report.wrong("after the disaster: %v", err)
+		r.restartAndAudit(ctx)
+	} else if err := r.disaster.restoreAndVerify(ctx); err != nil {
+		r.report.addFailure("after the disaster: %v", err)
 	}
-	r.closeShop(ctx)
+	r.repeatOldestKeptOrders(ctx)
 	if ctx.Err() != nil {
 		return nil, ErrInterrupted
 	}
 
 	// The checks need no node, so end them all first, to have the processors free.
-	r.end()
-	r.judge(ctx)
+	r.tearDown()
+	r.checkResults(ctx)
 	if ctx.Err() != nil {
 		return nil, ErrInterrupted
 	}
@@ -112,44 +112,44 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 // runner is one run.
 type runner struct {
 	Config
-	report  *Report
-	history *History
-	caller  *Caller
-	rig     *rig
-	ledger  *localcluster.Process
-	fills   string // the ledger's file
-	load    *load
-	shop    *shop      // nil unless the workload is Mixed
-	surges  []*surging // none without a Surge
-	hashes  *hashes
-	closers []func() error
-	changes [][2]int64 // see rig
-	keyless [][2]int64
-	from    int64 // when the load began, on the history's clock
-	to      int64
+	report         *Report
+	history        *History
+	caller         *Caller
+	rig            *faultEnv
+	ledger         *localcluster.Process
+	ledgerPath     string // the ledger's file
+	load           *loadGenerator
+	keepForever    *keepForeverClient // nil unless the workload is Mixed
+	surges         []*surgeLoad       // none without a Surge
+	hashes         *stateHashChecker
+	closers        []func() error
+	memberChanges  [][2]int64 // see faultEnv
+	keylessPeriods [][2]int64
+	from           int64 // when the load began, on the history's clock
+	to             int64
 
-	disaster     *disaster // nil: the nodes still have their disks
-	afterRestore *Findings // nil: there was no restore
+	disaster     *disasterRecovery // nil: the nodes still have their disks
+	afterRestore *Findings         // nil: there was no restore
 
-	adapt func(all []*Node, f Fabric) error // changes the nodes before their first start; may be nil
+	beforeFirstStart func(all []*Node, f Network) error // changes the nodes before their first start; may be nil
 }
 
-// open starts everything. close ends it, also after an error.
-func (r *runner) open(ctx context.Context) (err error) {
+// setUp starts everything. close ends it, also after an error.
+func (r *runner) setUp(ctx context.Context) (err error) {
 	if r.history, err = NewHistory(filepath.Join(r.Dir, "history.jsonl")); err != nil {
 		return err
 	}
 	if err := writePID(r.Dir); err != nil {
 		return err
 	}
-	r.caller = NewCaller(r.history, callTime)
+	r.caller = NewCaller(r.history, callTimeout)
 
-	all, fabric, err := r.build()
+	all, network, err := r.buildNetworkAndDisks()
 	if err != nil {
 		return err
 	}
-	if r.adapt != nil {
-		if err := r.adapt(all, fabric); err != nil {
+	if r.beforeFirstStart != nil {
+		if err := r.beforeFirstStart(all, network); err != nil {
 			return err
 		}
 	}
@@ -159,25 +159,25 @@ func (r *runner) open(ctx context.Context) (err error) {
 		}
 	}
 
-	all[0].trustedBy(r.caller.http)
+	all[0].addRootCATo(r.caller.http)
 	nodes := newNodes(r.Binary, r.Dir, all[:r.Nodes], all[r.Nodes])
-	if f, ok := fabric.(*netns); ok {
-		f.enter(nodes.http)
+	if nn, ok := network.(*netnsNetwork); ok {
+		nn.routeClient(nodes.http)
 	}
-	r.rig = &rig{nodes: nodes, fabric: fabric, history: r.history, dir: r.Dir}
+	r.rig = &faultEnv{nodes: nodes, network: network, history: r.history, dir: r.Dir}
 
-	if has(r.Faults, keyFiles) {
-		if err := r.rig.giveKeyFiles(); err != nil {
+	if anyFaultNeeds(r.Faults, needsKeyFiles) {
+		if err := r.rig.createKeyFiles(); err != nil {
 			return err
 		}
 	}
-	if has(r.Faults, archive) {
+	if anyFaultNeeds(r.Faults, needsArchive) {
 		if err := r.startArchive(ctx); err != nil {
 			return err
 		}
 	}
 	for _, n := range nodes.All {
-		n.release = r.Release
+		n.releaseBinary = r.Release
 	}
 
 	exchange, err := r.startLedger(ctx)
@@ -193,36 +193,36 @@ func (r *runner) open(ctx context.Context) (err error) {
 		}
 	}
 
-	r.load = &load{
+	r.load = &loadGenerator{
 		caller: r.caller, nodes: nodes, exchange: exchange,
-		seed: r.Seed, slots: newSlots(r.Seed), pace: newPace(r.Rest),
+		seed: r.Seed, keys: newKeyPool(r.Seed), pacer: newPacer(r.Rest),
 	}
-	r.load.plainKeys = has(r.Faults, archive)
+	r.load.plainKeys = anyFaultNeeds(r.Faults, needsArchive)
 	if r.Workload == Mixed {
-		if r.shop, err = r.newShop(); err != nil {
+		if r.keepForever, err = r.newKeepForeverClient(); err != nil {
 			return err
 		}
 	}
-	if has(r.Faults, archive) && has(r.Faults, keyFiles) { // so that even a short run rotates the key
-		_, err = r.rig.rotate(ctx, rand.New(rand.NewPCG(r.Seed, 0)))
+	if anyFaultNeeds(r.Faults, needsArchive) && anyFaultNeeds(r.Faults, needsKeyFiles) { // so that even a short run rotates the key
+		_, err = r.rig.rotateEncryptionKey(ctx, rand.New(rand.NewPCG(r.Seed, 0)))
 	}
 	return err
 }
 
-// build creates the network and the disks that the faults need. The last node is
-// the guest.
-func (r *runner) build() ([]*Node, Fabric, error) {
-	for _, special := range []need{clocks, archive} {
-		if !has(r.Faults, special) {
+// buildNetworkAndDisks creates the network and the disks that the faults need. The last node is
+// the spare node.
+func (r *runner) buildNetworkAndDisks() ([]*Node, Network, error) {
+	for _, special := range []requirement{needsMovableClock, needsArchive} {
+		if !anyFaultNeeds(r.Faults, special) {
 			continue
 		}
 		if tagged, err := hasMovableClock(r.Binary); err != nil || !tagged {
 			return nil, nil, errors.Join(err, fmt.Errorf("faults %s need an onced that was built with -tags chaos",
-				namesWith(r.Faults, special)))
+				namesOfFaultsNeeding(r.Faults, special)))
 		}
 	}
-	if has(r.Faults, certificates) && r.Plaintext {
-		return nil, nil, fmt.Errorf("faults %s need TLS: leave out --plaintext", namesWith(r.Faults, certificates))
+	if anyFaultNeeds(r.Faults, needsTLS) && r.Plaintext {
+		return nil, nil, fmt.Errorf("faults %s need TLS: leave out --plaintext", namesOfFaultsNeeding(r.Faults, needsTLS))
 	}
 	for _, f := range r.Faults {
 		if f.Root && os.Geteuid() != 0 {
@@ -231,49 +231,49 @@ func (r *runner) build() ([]*Node, Fabric, error) {
 	}
 
 	var all []*Node
-	var fabric Fabric
+	var network Network
 	var err error
-	if has(r.Faults, namespaces) {
-		var f *netns
-		if f, err = newNetns(r.Nodes + 1); err != nil {
+	if anyFaultNeeds(r.Faults, needsNetns) {
+		var nn *netnsNetwork
+		if nn, err = newNetnsNetwork(r.Nodes + 1); err != nil {
 			return nil, nil, err
 		}
-		f.enter(r.caller.http)
-		all, fabric = f.members(r.Dir), f
-		r.closers = append(r.closers, f.Close)
-	} else if all, err = loopback(r.Nodes+1, r.Dir); err != nil {
+		nn.routeClient(r.caller.http)
+		all, network = nn.newNodes(r.Dir), nn
+		r.closers = append(r.closers, nn.Close)
+	} else if all, err = newLoopbackNodes(r.Nodes+1, r.Dir); err != nil {
 		return nil, nil, err
 	}
 
 	if !r.Plaintext {
-		if err := certify(r.Binary, filepath.Join(r.Dir, "cluster"), all); err != nil {
+		if err := issueCertificates(r.Binary, filepath.Join(r.Dir, "cluster"), all); err != nil {
 			return nil, nil, err
 		}
 	}
-	if fabric == nil {
-		if fabric, err = newProxies(all); err != nil {
+	if network == nil {
+		if network, err = newProxyNetwork(all); err != nil {
 			return nil, nil, err
 		}
-		r.closers = append(r.closers, fabric.Close)
+		r.closers = append(r.closers, network.Close)
 	}
 
-	if has(r.Faults, disks) {
+	if anyFaultNeeds(r.Faults, needsDisks) {
 		for _, n := range all[:r.Nodes] {
-			if n.disk, err = newDisk(filepath.Join(r.Dir, n.ID+".img"), n.Dir); err != nil {
+			if n.disk, err = newLoopDisk(filepath.Join(r.Dir, n.ID+".img"), n.Dir); err != nil {
 				return nil, nil, err
 			}
 			r.closers = append(r.closers, n.disk.remove)
 		}
 	}
-	return all, fabric, nil
+	return all, network, nil
 }
 
 // startLedger starts the exchange and waits until it has printed its address.
-func (r *runner) startLedger(ctx context.Context) (*exchange, error) {
-	r.fills = filepath.Join(r.Dir, "ledger.jsonl")
+func (r *runner) startLedger(ctx context.Context) (*exchangeClient, error) {
+	r.ledgerPath = filepath.Join(r.Dir, "ledger.jsonl")
 	log := filepath.Join(r.Dir, "ledger.log")
 	var err error
-	if r.ledger, err = startProcess(log, nil, r.Program, "ledger", "--file", r.fills); err != nil {
+	if r.ledger, err = startProcess(log, nil, r.Program, "ledger", "--file", r.ledgerPath); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -292,11 +292,11 @@ func (r *runner) startLedger(ctx context.Context) (*exchange, error) {
 		address = strings.TrimSpace(strings.TrimPrefix(line, "listening on "))
 		return err == nil, nil
 	})
-	return newExchange(address), err
+	return newExchangeClient(address), err
 }
 
-// work runs clients and faults for the time of the run.
-func (r *runner) work(ctx context.Context) {
+// runLoadAndFaults runs clients and faults for the time of the run.
+func (r *runner) runLoadAndFaults(ctx context.Context) {
 	load, stop := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	all.Add(2)
@@ -307,44 +307,44 @@ func (r *runner) work(ctx context.Context) {
 	}
 
 	admin := &administrator{
-		nodes: r.rig.nodes,
-		rng:   rand.New(rand.NewPCG(r.Seed, 1<<41)),
-		rest:  max(r.Rest/8, 20*time.Millisecond),
+		nodes:        r.rig.nodes,
+		rng:          rand.New(rand.NewPCG(r.Seed, 1<<41)),
+		callInterval: max(r.Rest/8, 20*time.Millisecond),
 	}
 	if r.Workload == Mixed {
 		all.Go(func() { admin.run(load) })
-		all.Go(func() { r.shop.run(load, max(r.Rest/8, 20*time.Millisecond)) })
+		all.Go(func() { r.keepForever.run(load, max(r.Rest/8, 20*time.Millisecond)) })
 	}
 
 	rng := rand.New(rand.NewPCG(r.Seed, 0))
-	m := &nemesis{
-		rig: r.rig, faults: r.Faults, rng: rng, progress: r.Progress, pace: r.load.pace,
-		after: func(ctx context.Context) error {
+	s := &faultScheduler{
+		faultEnv: r.rig, faults: r.Faults, rng: rng, progress: r.Progress, pacer: r.load.pacer,
+		afterFault: func(ctx context.Context) error {
 			slow := r.awaitSurgeRecovery(ctx)
-			_, err := audit(ctx, r.caller, r.rig.nodes.All, rng, 20)
-			return errors.Join(slow, err, r.drill(ctx))
+			_, err := auditOutcomes(ctx, r.caller, r.rig.nodes.All, rng, 20)
+			return errors.Join(slow, err, r.rehearseRestore(ctx))
 		},
 	}
 	if r.Release != "" {
-		m.steps = upgradeSteps(r.rig.nodes.All)
+		s.fixedSteps = upgradeSteps(r.rig.nodes.All)
 	}
 	if r.KillBothRoles {
-		m.steps = slices.Concat(killsOfBothRoles, m.steps)
+		s.fixedSteps = slices.Concat(followerAndLeaderKills, s.fixedSteps)
 	}
 
 	r.from = r.history.now()
-	r.report.Faults = m.run(ctx, r.For, r.AtLeast)
-	r.changes, r.keyless = r.rig.changes, r.rig.keyless
+	r.report.Faults = s.run(ctx, r.For, r.AtLeast)
+	r.memberChanges, r.keylessPeriods = r.rig.memberChanges, r.rig.keylessPeriods
 	// Calls that are under way after the last fault may still get an answer.
-	_ = pause(ctx, time.Second)
+	_ = sleepCtx(ctx, time.Second)
 	r.to = r.history.now()
 
 	// After a fault that has failed the run, the disks stay as evidence.
-	troubled := slices.ContainsFunc(r.report.Faults, func(i *Injected) bool { return i.Trouble != "" })
-	if has(r.Faults, archive) && !troubled {
+	troubled := slices.ContainsFunc(r.report.Faults, func(i *InjectedFault) bool { return i.Trouble != "" })
+	if anyFaultNeeds(r.Faults, needsArchive) && !troubled {
 		var err error
-		if r.disaster, err = r.loseEverything(ctx); err != nil {
-			r.report.wrong("the disaster: %v", err)
+		if r.disaster, err = r.destroyAllNodes(ctx); err != nil {
+			r.report.addFailure("the disaster: %v", err)
 		}
 	}
 
@@ -353,13 +353,13 @@ func (r *runner) work(ctx context.Context) {
 	if r.report.AdminRounds = admin.rounds; r.Workload == Mixed {
 		r.Progress("policies were changed, a response redacted, and a namespace held and opened in %d rounds", admin.rounds)
 	}
-	for _, why := range admin.wrong {
-		r.report.wrong("administration: %s", why)
+	for _, why := range admin.violations {
+		r.report.addFailure("administration: %s", why)
 	}
 
 	for _, i := range r.report.Faults {
-		if w := r.history.firstAckAfter(i.struck); w > 0 && i.struck > 0 {
-			i.WriteMs = (w - i.struck) / int64(time.Millisecond)
+		if w := r.history.firstAckAfter(i.effectiveAt); w > 0 && i.effectiveAt > 0 {
+			i.WriteMs = (w - i.effectiveAt) / int64(time.Millisecond)
 		}
 	}
 }
@@ -379,12 +379,12 @@ func (r *runner) recordTimeline() {
 	}
 }
 
-// audit asks every node for every outcome, before and after a restart of all nodes,
+// restartAndAudit asks every node for every outcome, before and after a restart of all nodes,
 // and compares their states.
-func (r *runner) audit(ctx context.Context) {
+func (r *runner) restartAndAudit(ctx context.Context) {
 	trouble := func(err error) bool {
 		if err != nil {
-			r.report.wrong("%v", err)
+			r.report.addFailure("%v", err)
 		}
 		return err != nil
 	}
@@ -395,7 +395,7 @@ func (r *runner) audit(ctx context.Context) {
 	rng := rand.New(rand.NewPCG(r.Seed, 1<<40))
 	r.Progress("load is over after %d calls: all nodes are stopped and started, and every acknowledged outcome asked of each",
 		len(r.history.Ops()))
-	if trouble(r.hashes.converge(ctx, r.rig.nodes)) {
+	if trouble(r.hashes.awaitSameIndex(ctx, r.rig.nodes)) {
 		return
 	}
 
@@ -409,78 +409,78 @@ func (r *runner) audit(ctx context.Context) {
 	}
 
 	began := time.Now()
-	n, err := audit(ctx, r.caller, r.rig.nodes.All, rng, 0)
+	n, err := auditOutcomes(ctx, r.caller, r.rig.nodes.All, rng, 0)
 	trouble(err)
 	r.report.Audited, r.report.AuditSeconds = n, time.Since(began).Seconds()
-	trouble(r.hashes.converge(ctx, r.rig.nodes))
+	trouble(r.hashes.awaitSameIndex(ctx, r.rig.nodes))
 	trouble(r.auditSurge(ctx))
 	if n == 0 && r.Workload != "" {
-		r.report.wrong("no outcome was acknowledged in the whole run")
+		r.report.addFailure("no outcome was acknowledged in the whole run")
 	}
 }
 
-// judge compares all results with the contract.
-func (r *runner) judge(ctx context.Context) {
+// checkResults compares all results with the contract.
+func (r *runner) checkResults(ctx context.Context) {
 	began := time.Now()
 	r.Progress("checking %d calls", len(r.history.Ops()))
-	fills, err := ReadLedger(r.fills)
+	fills, err := ReadLedger(r.ledgerPath)
 	if err != nil {
-		r.report.wrong("the exchange's book: %v", err)
+		r.report.addFailure("the exchange's book: %v", err)
 	}
 	f := Check(ctx, r.history.Ops(), fills, Limits{Within: r.CheckWithin, Progress: r.Progress})
-	r.report.take(f)
+	r.report.addFindings(f)
 
 	if after := r.afterRestore; after != nil {
 		r.report.LostOutcomes += after.LostOutcomes
 		r.report.DifferingReplays += after.DifferingReplays
 		r.report.Reasons = append(r.report.Reasons, after.Reasons...)
 	}
-	if err := checkUnreadable(r.history.Ops(), r.keyless); err != nil {
-		r.report.wrong("%v", err)
+	if err := checkUnreadable(r.history.Ops(), r.keylessPeriods); err != nil {
+		r.report.addFailure("%v", err)
 	}
 
 	r.report.Fills = len(fills)
 	r.report.CheckSeconds = time.Since(began).Seconds()
 	r.report.LongestGapMs = r.history.longestGap(r.from, r.to).Milliseconds()
-	for _, c := range r.changes {
+	for _, c := range r.memberChanges {
 		r.report.ChangeGapMs = max(r.report.ChangeGapMs, r.history.longestGap(c[0], c[1]).Milliseconds())
 	}
-	if r.report.Changes = len(r.changes); len(r.changes) > 0 {
+	if r.report.Changes = len(r.memberChanges); len(r.memberChanges) > 0 {
 		r.Progress("while members came and went, %d times, no more than %d ms passed without an acknowledged write",
 			r.report.Changes, r.report.ChangeGapMs)
 	}
 
-	r.report.WorstSkewMs = r.history.worstSkew().Milliseconds()
-	if r.report.WorstSkewMs > mostSkew.Milliseconds() {
-		r.report.wrong("log time was %d ms from the true time, more than %v", r.report.WorstSkewMs, mostSkew)
+	r.report.WorstSkewMs = r.history.maxLogTimeSkew().Milliseconds()
+	if r.report.WorstSkewMs > allowedLogTimeSkew.Milliseconds() {
+		r.report.addFailure("log time was %d ms from the true time, more than %v", r.report.WorstSkewMs, allowedLogTimeSkew)
 	}
 
-	compared, differ := r.hashes.compared()
+	compared, differ := r.hashes.results()
 	r.report.Hashes = compared
 	for _, d := range differ {
-		r.report.wrong("diverged: %s", d)
+		r.report.addFailure("diverged: %s", d)
 	}
 
 	for _, i := range r.report.Faults {
 		if i.Trouble != "" {
-			r.report.wrong("fault %s on %s at %.1f s: %s", i.Name, i.Target, i.At, i.Trouble)
+			r.report.addFailure("fault %s on %s at %.1f s: %s", i.Name, i.Target, i.At, i.Trouble)
 		}
 	}
 	if n := len(r.report.Faults); len(r.Faults) > 0 && n < max(1, r.AtLeast) {
-		r.report.wrong("%d faults were injected, and at least %d wanted", n, max(1, r.AtLeast))
+		r.report.addFailure("%d faults were injected, and at least %d wanted", n, max(1, r.AtLeast))
 	}
 
-	r.report.conclude()
+	r.report.decidePass()
 	if len(f.Unexplained) > 0 {
-		if err := draw(ctx, filepath.Join(r.Dir, "linearizability.html"), f.Unexplained[0]); err != nil {
+		if err := drawKeyHistory(ctx, filepath.Join(r.Dir, "linearizability.html"), f.Unexplained[0]); err != nil {
 			r.report.Reasons = append(r.report.Reasons, "no picture: "+err.Error())
 		}
 	}
 }
 
-// close ends everything that open has started.
+// close ends everything that setUp has started.
 func (r *runner) close() {
-	r.end()
+	r.tearDown()
 	if r.history != nil {
 		if err := r.history.Close(); err != nil {
 			r.Progress("%s", fmt.Sprintf("history: %v", err))
@@ -488,13 +488,13 @@ func (r *runner) close() {
 	}
 }
 
-// end ends all processes, and removes networks and disks.
-func (r *runner) end() {
+// tearDown ends all processes, and removes networks and disks.
+func (r *runner) tearDown() {
 	for _, s := range r.surges {
 		s.Close()
 	}
 	if r.rig != nil {
-		_ = r.rig.fabric.Heal()
+		_ = r.rig.network.Heal()
 		r.rig.nodes.killAll()
 		r.rig = nil
 	}
@@ -513,9 +513,9 @@ func (r *runner) end() {
 	r.closers = nil
 }
 
-// settingOf returns a build setting of a Go program, such as "vcs.revision" or
+// buildSettingOf returns a build setting of a Go program, such as "vcs.revision" or
 // "-tags", or "".
-func settingOf(program, name string) (string, error) {
+func buildSettingOf(program, name string) (string, error) {
 	info, err := buildinfo.ReadFile(program)
 	if err != nil {
 		return "", err
@@ -530,13 +530,13 @@ func settingOf(program, name string) (string, error) {
 // hasMovableClock reports whether a program was built with the tag chaos. Such
 // nodes read their wall clock from a file, and can trace their state hashes.
 func hasMovableClock(program string) (bool, error) {
-	tags, err := settingOf(program, "-tags")
+	tags, err := buildSettingOf(program, "-tags")
 	return slices.Contains(strings.Split(tags, ","), "chaos"), err
 }
 
-// commitOf returns the commit that a program was built from.
-func commitOf(program string) string {
-	commit, err := settingOf(program, "vcs.revision")
+// buildCommitOf returns the commit that a program was built from.
+func buildCommitOf(program string) string {
+	commit, err := buildSettingOf(program, "vcs.revision")
 	if err != nil || len(commit) < 12 {
 		return "unknown"
 	}

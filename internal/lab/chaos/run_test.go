@@ -17,9 +17,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// onced builds the product as the fault runs do, with a wall clock that can be
+// buildOnced builds the product as the fault runs do, with a wall clock that can be
 // moved, and onced-chaos beside it.
-func onced(t *testing.T) string {
+func buildOnced(t *testing.T) string {
 	t.Helper()
 	return filepath.Join(nodetest.Build(t, "chaos", "-tags=chaos", "./cmd/onced", "./cmd/onced-chaos"), "onced")
 }
@@ -27,7 +27,7 @@ func onced(t *testing.T) string {
 // TestRun makes a short run on real nodes and checks that its report is consistent.
 func TestRun(t *testing.T) {
 	dir := t.TempDir()
-	binary := onced(t)
+	binary := buildOnced(t)
 	faults, err := ParseFaults("kill,pause,isolate,reset,restart")
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func TestRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, o := range ops {
-		if o.Fate == Known && o.Answer.Says == "replayed" && o.NS == "orders" {
+		if o.Fate == FateKnown && o.Answer.Says == "replayed" && o.NS == "orders" {
 			o.Answer.Record.Response = `{"fill":0}`
 			break
 		}
@@ -83,7 +83,7 @@ func TestRun(t *testing.T) {
 	}
 
 	picture := filepath.Join(dir, "picture.html")
-	if err := draw(t.Context(), picture, f.Unexplained[0]); err != nil {
+	if err := drawKeyHistory(t.Context(), picture, f.Unexplained[0]); err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(picture); err != nil || info.Size() < 1000 {
@@ -93,7 +93,7 @@ func TestRun(t *testing.T) {
 
 // The time is over before the first fault, as on a very slow machine.
 func TestRunKillsBothRolesAfterItsTimeIsOver(t *testing.T) {
-	dir, binary := t.TempDir(), onced(t)
+	dir, binary := t.TempDir(), buildOnced(t)
 	faults, err := ParseFaults("pause,isolate,restart")
 	if err != nil {
 		t.Fatal(err)
@@ -128,7 +128,7 @@ func TestRunFindsAForgottenKey(t *testing.T) {
 	cmd.Dir, cmd.Env = "../../..", append(os.Environ(), "TMPDIR="+dir)
 	out, err := cmd.CombinedOutput()
 
-	want := regexp.MustCompile(`(?s)\nTimeline: +([^\n]+)\n.*\nwrong: ` + keptNS + `/\S+ was filled .*\nFAIL [^\n]* double_grants=[1-9]`)
+	want := regexp.MustCompile(`(?s)\nTimeline: +([^\n]+)\n.*\nwrong: ` + keepForeverNS + `/\S+ was filled .*\nFAIL [^\n]* double_grants=[1-9]`)
 	found := want.FindSubmatch(out)
 	if err == nil || found == nil {
 		t.Fatalf("the commands ended with error %v, and printed\n%s\nwant a failure that matches %s", err, out, want)

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// s3Proxy stands between the nodes and an S3 server, and spoils their requests.
+// s3Proxy stands between the nodes and an S3 server, and disrupts their requests.
 type s3Proxy struct {
 	endpoint  string // http://HOST:PORT
 	upstream  string // the same, of the S3 server
@@ -25,15 +25,15 @@ type s3Proxy struct {
 	// deleting is locked to make deletions wait.
 	deleting sync.RWMutex
 
-	spoilMu sync.Mutex // guards all below
-	spoiler spoiler    // nil: requests pass
-	rng     *rand.Rand
-	spoilt  int
-	deleted map[string]int // by the folder of the object
+	faultMu   sync.Mutex    // guards all below
+	pickFault s3FaultPicker // nil: requests pass
+	rng       *rand.Rand
+	faulted   int
+	deleted   map[string]int // by the folder of the object
 }
 
-// spoiler chooses what becomes of a request. With nil, it passes.
-type spoiler func(r *http.Request, rng *rand.Rand) s3Handler
+// s3FaultPicker chooses what becomes of a request. With nil, it passes.
+type s3FaultPicker func(r *http.Request, rng *rand.Rand) s3Handler
 
 type s3Handler func(p *s3Proxy, w http.ResponseWriter, r *http.Request, body []byte)
 
@@ -57,48 +57,48 @@ func (p *s3Proxy) Close() error {
 	return p.server.Close()
 }
 
-// spoil sets the spoiler, and returns how many requests the one before has spoilt.
-func (p *s3Proxy) spoil(s spoiler) (spoilt int) {
-	p.spoilMu.Lock()
-	defer p.spoilMu.Unlock()
-	spoilt = p.spoilt
-	p.spoiler, p.spoilt = s, 0
-	return spoilt
+// setFault sets the fault, and returns how many requests the one before has disrupted.
+func (p *s3Proxy) setFault(s s3FaultPicker) (faulted int) {
+	p.faultMu.Lock()
+	defer p.faultMu.Unlock()
+	faulted = p.faulted
+	p.pickFault, p.faulted = s, 0
+	return faulted
 }
 
-// hasSpoilt reports whether the present spoiler has had an effect.
-func (p *s3Proxy) hasSpoilt() bool {
-	p.spoilMu.Lock()
-	defer p.spoilMu.Unlock()
-	return p.spoilt > 0
+// hasFaultedRequest reports whether the present fault has had an effect.
+func (p *s3Proxy) hasFaultedRequest() bool {
+	p.faultMu.Lock()
+	defer p.faultMu.Unlock()
+	return p.faulted > 0
 }
 
 // deletions returns how many objects the server has deleted in each folder.
 func (p *s3Proxy) deletions() map[string]int {
-	p.spoilMu.Lock()
-	defer p.spoilMu.Unlock()
+	p.faultMu.Lock()
+	defer p.faultMu.Unlock()
 	return maps.Clone(p.deleted)
 }
 
 func (p *s3Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		cutOff(p, w, r, body) // the node was killed in the middle of an upload
+		cutTransferHalfway(p, w, r, body) // the node was killed in the middle of an upload
 	}
-	p.choose(r)(p, w, r, body)
+	p.chooseHandler(r)(p, w, r, body)
 }
 
-func (p *s3Proxy) choose(r *http.Request) s3Handler {
-	p.spoilMu.Lock()
-	defer p.spoilMu.Unlock()
-	if p.spoiler == nil {
-		return passOn
+func (p *s3Proxy) chooseHandler(r *http.Request) s3Handler {
+	p.faultMu.Lock()
+	defer p.faultMu.Unlock()
+	if p.pickFault == nil {
+		return passThrough
 	}
-	handler := p.spoiler(r, p.rng)
+	handler := p.pickFault(r, p.rng)
 	if handler == nil {
-		return passOn
+		return passThrough
 	}
-	p.spoilt++
+	p.faulted++
 	return handler
 }
 
@@ -125,9 +125,9 @@ func (p *s3Proxy) forward(r *http.Request, body io.Reader) (*http.Response, []by
 	defer res.Body.Close()
 
 	if r.Method == http.MethodDelete && res.StatusCode < 300 {
-		p.spoilMu.Lock()
+		p.faultMu.Lock()
 		p.deleted[path.Base(path.Dir(r.URL.Path))]++
-		p.spoilMu.Unlock()
+		p.faultMu.Unlock()
 	}
 	content, err := io.ReadAll(res.Body)
 	return res, content, err
@@ -144,15 +144,15 @@ func (p *s3Proxy) relay(w http.ResponseWriter, r *http.Request, body []byte) []b
 	return content
 }
 
-func passOn(p *s3Proxy, w http.ResponseWriter, r *http.Request, body []byte) {
+func passThrough(p *s3Proxy, w http.ResponseWriter, r *http.Request, body []byte) {
 	_, _ = w.Write(p.relay(w, r, body))
 }
 
-// swallow never responds, not even after the fault has ended: the node must give up.
-func swallow(_ *s3Proxy, _ http.ResponseWriter, r *http.Request, _ []byte) { <-r.Context().Done() }
+// neverRespond never responds, not even after the fault has ended: the node must give up.
+func neverRespond(_ *s3Proxy, _ http.ResponseWriter, r *http.Request, _ []byte) { <-r.Context().Done() }
 
-// refuse responds with an error of S3.
-func refuse(status int, code string) s3Handler {
+// respondS3Error responds with an error of S3.
+func respondS3Error(status int, code string) s3Handler {
 	return func(_ *s3Proxy, w http.ResponseWriter, _ *http.Request, _ []byte) {
 		w.Header().Set("Content-Type", "application/xml")
 		w.WriteHeader(status)
@@ -160,16 +160,16 @@ func refuse(status int, code string) s3Handler {
 	}
 }
 
-// doneBut lets the server carry out a request, and then replaces its response.
-func doneBut(then s3Handler) s3Handler {
+// forwardThen lets the server carry out a request, and then replaces its response.
+func forwardThen(then s3Handler) s3Handler {
 	return func(p *s3Proxy, w http.ResponseWriter, r *http.Request, body []byte) {
 		_, _, _ = p.forward(r, bytes.NewReader(body))
 		then(p, w, r, body)
 	}
 }
 
-// cutOff breaks both connections after half of an upload or a download.
-func cutOff(p *s3Proxy, w http.ResponseWriter, r *http.Request, body []byte) {
+// cutTransferHalfway breaks both connections after half of an upload or a download.
+func cutTransferHalfway(p *s3Proxy, w http.ResponseWriter, r *http.Request, body []byte) {
 	if r.Method == http.MethodGet {
 		content := p.relay(w, r, body)
 		_, _ = w.Write(content[:len(content)/2])

@@ -15,7 +15,7 @@ import (
 
 func TestSpoiltRequestsToS3(t *testing.T) {
 	t.Parallel()
-	failure := refuse(http.StatusInternalServerError, "InternalError")
+	failure := respondS3Error(http.StatusInternalServerError, "InternalError")
 	for name, c := range map[string]struct {
 		handler s3Handler
 		method  string
@@ -25,10 +25,10 @@ func TestSpoiltRequestsToS3(t *testing.T) {
 	}{
 		"passed on":            {method: http.MethodPut, arrives: "uploaded, <nil>", returns: "200 response"},
 		"refused":              {handler: failure, method: http.MethodPut, returns: "500 <Error><Code>InternalError"},
-		"stored, but refused":  {handler: doneBut(failure), method: http.MethodPut, arrives: "uploaded, <nil>", returns: "500 <Error>"},
-		"stored, and no reply": {handler: doneBut(swallow), method: http.MethodPut, arrives: "uploaded, <nil>", returns: "broken", hangs: true},
-		"an upload cut":        {handler: cutOff, method: http.MethodPut, arrives: "uplo, unexpected EOF", returns: "broken"},
-		"a download cut":       {handler: cutOff, method: http.MethodGet, arrives: "uploaded, <nil>", returns: "broken after resp"},
+		"stored, but refused":  {handler: forwardThen(failure), method: http.MethodPut, arrives: "uploaded, <nil>", returns: "500 <Error>"},
+		"stored, and no reply": {handler: forwardThen(neverRespond), method: http.MethodPut, arrives: "uploaded, <nil>", returns: "broken", hangs: true},
+		"an upload cut":        {handler: cutTransferHalfway, method: http.MethodPut, arrives: "uplo, unexpected EOF", returns: "broken"},
+		"a download cut":       {handler: cutTransferHalfway, method: http.MethodGet, arrives: "uploaded, <nil>", returns: "broken after resp"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -50,7 +50,7 @@ func TestSpoiltRequestsToS3(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer p.Close()
-			p.spoil(func(*http.Request, *rand.Rand) s3Handler { return c.handler })
+			p.setFault(func(*http.Request, *rand.Rand) s3Handler { return c.handler })
 
 			if got := callProxy(ctx, c.method, p.endpoint+"/bucket/object"); !strings.HasPrefix(got, c.returns) {
 				t.Errorf("the client got %q, want %q", got, c.returns)
@@ -63,8 +63,8 @@ func TestSpoiltRequestsToS3(t *testing.T) {
 					t.Errorf("the server got %q, want %q", got, c.arrives)
 				}
 			}
-			if p.hasSpoilt() != (c.handler != nil) {
-				t.Errorf("%d requests count as faulted, want some exactly if a fault is set", p.spoil(nil))
+			if p.hasFaultedRequest() != (c.handler != nil) {
+				t.Errorf("%d requests count as faulted, want some exactly if a fault is set", p.setFault(nil))
 			}
 		})
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// search looks for an order of one key's calls that the contract allows.
+// linearizer looks for an order of one key's calls that the contract allows.
 //
 // The log has decided the order of most calls: their answers have the log index.
 // These calls have a rank, and the search takes them by rank. The order must also
@@ -25,81 +25,81 @@ import (
 //   - Replays from a node's memory change nothing. Each possible state records
 //     which replays it, or a state before it, explains. A state is dropped if the
 //     time of a replay is over and the replay is not explained.
-type search struct {
-	ctx     context.Context
-	policy  *Policy
-	birth   int64
-	copies  copies
-	known   []*Op // decided by the log
-	rank    map[*Op]int
-	ranks   []rank
-	replays []replay // sorted by their end
-	unknown []*Op    // sorted by their start; includes copies of known calls
+type linearizer struct {
+	ctx          context.Context
+	policy       *Policy
+	keyCreatedAt int64
+	copies       copyMode
+	known        []*Op // decided by the log
+	rank         map[*Op]int
+	ranks        []logRank
+	replays      []localReplay // sorted by their end
+	unknown      []*Op         // sorted by their start; includes copies of known calls
 
 	// Hints for people.
-	crowded atomic.Bool            // there were too many states to keep all, so a missing order proves nothing
-	stuck   atomic.Pointer[replay] // the call that did not fit, of those the one furthest on in the log
+	tooManyStates atomic.Bool                 // there were too many states to keep all, so a missing order proves nothing
+	stuck         atomic.Pointer[localReplay] // the call that did not fit, of those the one furthest on in the log
 }
 
-// rank is a log index at which calls on the key were decided.
-type rank struct {
-	size   int
-	time   int64  // log time
-	ended  int64  // when the first of these calls ended
-	before int64  // a call that began later cannot be before them in the log
-	shows  uint64 // the next version that an answer shows from here on; 0: none
-	by     int64  // log time of that answer
+// logRank is a log index at which calls on the key were decided.
+type logRank struct {
+	size            int
+	time            int64  // log time
+	ended           int64  // when the first of these calls ended
+	before          int64  // a call that began later cannot be before them in the log
+	nextVersion     uint64 // the next version that an answer shows from here on; 0: none
+	nextVersionTime int64  // log time of that answer
 }
 
 // Limits for what calls with an unknown result may lead to between two known calls.
 const (
-	mostUnknown = 12    // such calls that were applied
-	mostStates  = 20000 // possible states of the key
+	maxAppliedUnknownCalls = 12    // such calls that were applied
+	maxCandidateStates     = 20000 // possible states of the key
 )
 
-// copies says where a call that a node has repeated may be in the log once more. Each value
+// copyMode says where a call that a node has repeated may be in the log once more. Each value
 // allows all orders of the one before it, and makes the search much longer.
-type copies int
+type copyMode int
 
 const (
-	noCopies    copies = iota
-	earlyCopies        // before the entry that answered it, as nearly all are
+	noCopies    copyMode = iota
+	earlyCopies          // before the entry that answered it, as nearly all are
 	anyCopies
 )
 
-func newSearch(ctx context.Context, part []*Op, copies copies) *search {
-	s := &search{ctx: ctx, copies: copies, policy: policyOf(part[0].NS), birth: birthOf(part[0].Key), rank: map[*Op]int{}}
+func newLinearizer(ctx context.Context, part []*Op, copies copyMode) *linearizer {
+	l := &linearizer{ctx: ctx, copies: copies, policy: policyOf(part[0].NS), keyCreatedAt: keyCreationTime(part[0].Key), rank: map[*Op]int{}}
 	for _, o := range part {
 		switch {
-		case o.Fate == Unknown:
-			s.unknown = append(s.unknown, o)
-		case o.Fate == Known:
-			if o.Answer.Local && !s.policy.RerunExpired {
-				s.replays = append(s.replays, replay{Op: o})
+		case o.Fate == FateUnknown:
+			l.unknown = append(l.unknown, o)
+		case o.Fate == FateKnown:
+			if o.Answer.Local && !l.policy.RerunExpired {
+				l.replays = append(l.replays, localReplay{Op: o})
 				continue
 			}
-			s.known = append(s.known, o)
+			l.known = append(l.known, o)
 			// A node repeats a call after a lost reply, so it can be in the log
 			// more than once.
 			if copies != noCopies && o.Kind != Get && o.Answer.Says != "replayed" {
-				s.unknown = append(s.unknown, o)
+				l.unknown = append(l.unknown, o)
 			}
 		}
 	}
-	sort.SliceStable(s.unknown, func(i, j int) bool { return s.unknown[i].Call < s.unknown[j].Call })
-	s.order()
-	return s
+	sort.SliceStable(l.unknown, func(i, j int) bool { return l.unknown[i].Call < l.unknown[j].Call })
+	l.assignRanks()
+	return l
 }
 
-// replay is a duplicate that a node may have answered from memory.
-type replay struct {
+// localReplay is a duplicate that a node may have answered from memory.
+type localReplay struct {
 	*Op
 	rank int // all calls of lower ranks come before it, and at least one of this rank
 }
 
-// order sets the rank of every call that the log decided. A read comes after the
+// assignRanks sets the rank of every call that the log decided. A read comes after the
 // entry with its index.
-func (s *search) order() {
+func (l *linearizer) assignRanks() {
 	place := func(o *Op) uint64 {
 		if o.Kind == Get {
 			return 2*o.Answer.Index + 1
@@ -107,7 +107,7 @@ func (s *search) order() {
 		return 2 * o.Answer.Index
 	}
 	var log []*Op
-	for _, o := range s.known {
+	for _, o := range l.known {
 		if o.Answer.Index != 0 {
 			log = append(log, o)
 		}
@@ -116,133 +116,133 @@ func (s *search) order() {
 
 	for i, o := range log {
 		if i == 0 || place(o) != place(log[i-1]) {
-			s.ranks = append(s.ranks, rank{ended: math.MaxInt64, before: math.MaxInt64})
+			l.ranks = append(l.ranks, logRank{ended: math.MaxInt64, before: math.MaxInt64})
 		}
-		r := len(s.ranks) - 1
-		s.rank[o] = r
-		s.ranks[r].size++
-		s.ranks[r].time = max(s.ranks[r].time, o.Answer.Time)
-		s.ranks[r].ended = min(s.ranks[r].ended, o.Return)
-		s.ranks[r].before = s.ranks[r].ended
+		r := len(l.ranks) - 1
+		l.rank[o] = r
+		l.ranks[r].size++
+		l.ranks[r].time = max(l.ranks[r].time, o.Answer.Time)
+		l.ranks[r].ended = min(l.ranks[r].ended, o.Return)
+		l.ranks[r].before = l.ranks[r].ended
 		if seen := o.Answer.Record; seen != nil {
-			s.ranks[r].shows, s.ranks[r].by = max(s.ranks[r].shows, seen.Version), o.Answer.Time
+			l.ranks[r].nextVersion, l.ranks[r].nextVersionTime = max(l.ranks[r].nextVersion, seen.Version), o.Answer.Time
 		}
 	}
 
-	for r := len(s.ranks) - 2; r >= 0; r-- {
-		here, next := &s.ranks[r], &s.ranks[r+1]
+	for r := len(l.ranks) - 2; r >= 0; r-- {
+		here, next := &l.ranks[r], &l.ranks[r+1]
 		here.before = min(here.before, next.before)
-		if here.shows == 0 {
-			here.shows, here.by = next.shows, next.by
+		if here.nextVersion == 0 {
+			here.nextVersion, here.nextVersionTime = next.nextVersion, next.nextVersionTime
 		}
 	}
 
-	sort.SliceStable(s.replays, func(i, j int) bool { return s.replays[i].Return < s.replays[j].Return })
-	for i := range s.replays {
-		s.replays[i].rank = -1
-		for r, x := range s.ranks {
-			if x.ended < s.replays[i].Call {
-				s.replays[i].rank = r
+	sort.SliceStable(l.replays, func(i, j int) bool { return l.replays[i].Return < l.replays[j].Return })
+	for i := range l.replays {
+		l.replays[i].rank = -1
+		for r, x := range l.ranks {
+			if x.ended < l.replays[i].Call {
+				l.replays[i].rank = r
 			}
 		}
 	}
-	if len(s.replays) > 0 { // at the end, all replays must be explained
-		s.known = append(s.known, &Op{Kind: theEnd, Call: math.MaxInt64 / 2, Return: math.MaxInt64 / 2, Answer: &Answer{}})
+	if len(l.replays) > 0 { // at the end, all replays must be explained
+		l.known = append(l.known, &Op{Kind: kindEndOfHistory, Call: math.MaxInt64 / 2, Return: math.MaxInt64 / 2, Answer: &Answer{}})
 	}
 }
 
-// theEnd is the kind of an operation that marks the end of the history.
-const theEnd = "end"
+// kindEndOfHistory is the kind of an operation that marks the end of the history.
+const kindEndOfHistory = "end"
 
-// ended returns how many replays had ended at t.
-func (s *search) ended(t int64) int {
-	return sort.Search(len(s.replays), func(i int) bool { return s.replays[i].Return >= t })
+// replaysEndedBefore returns how many replays had ended at t.
+func (l *linearizer) replaysEndedBefore(t int64) int {
+	return sort.Search(len(l.replays), func(i int) bool { return l.replays[i].Return >= t })
 }
 
-// place is one possible state of the key.
-type place struct {
-	state
+// candidateState is one possible state of the key.
+type candidateState struct {
+	keyState
 	// since is the latest start of the calls with an unknown result that led to
 	// this state. A replay that ended before it cannot come after them.
-	since int64
-	told  told // the explained replays whose time is not over yet
+	since     int64
+	explained replaySet // the explained replays whose time is not over yet
 }
 
-// told is a sorted set of replays, two bytes each.
-type told string
+// replaySet is a sorted set of replays, two bytes each.
+type replaySet string
 
-func (t told) has(i int) bool {
-	for j := 0; j < len(t); j += 2 {
-		if int(t[j])<<8|int(t[j+1]) == i {
+func (s replaySet) has(i int) bool {
+	for j := 0; j < len(s); j += 2 {
+		if int(s[j])<<8|int(s[j+1]) == i {
 			return true
 		}
 	}
 	return false
 }
 
-func (t told) with(i int) told {
+func (s replaySet) with(i int) replaySet {
 	j := 0
-	for j < len(t) && int(t[j])<<8|int(t[j+1]) < i {
+	for j < len(s) && int(s[j])<<8|int(s[j+1]) < i {
 		j += 2
 	}
-	return t[:j] + told([]byte{byte(i >> 8), byte(i)}) + t[j:]
+	return s[:j] + replaySet([]byte{byte(i >> 8), byte(i)}) + s[j:]
 }
 
 // contains reports whether s has all elements of u.
-func (t told) contains(u told) bool {
+func (s replaySet) contains(u replaySet) bool {
 	for j := 0; j < len(u); j += 2 {
-		if !t.has(int(u[j])<<8 | int(u[j+1])) {
+		if !s.has(int(u[j])<<8 | int(u[j+1])) {
 			return false
 		}
 	}
 	return true
 }
 
-// from returns s without the elements below i. missing is the first element from
+// dropBelow returns s without the elements below i. missing is the first element from
 // closed up to i that s lacks, or -1.
-func (t told) from(closed, i int) (left told, missing int) {
+func (s replaySet) dropBelow(closed, i int) (left replaySet, missing int) {
 	for j := closed; j < i; j++ {
-		if !t.has(j) {
-			return t, j
+		if !s.has(j) {
+			return s, j
 		}
 	}
 	n := 0
-	for n < len(t) && int(t[n])<<8|int(t[n+1]) < i {
+	for n < len(s) && int(s[n])<<8|int(s[n+1]) < i {
 		n += 2
 	}
-	return t[n:], -1
+	return s[n:], -1
 }
 
-// spot is the progress of an order: the possible states of the key, and how many
+// searchState is the progress of an order: the possible states of the key, and how many
 // calls of the present rank are in it.
-type spot struct {
-	places []place
-	rank   int // -1: none
-	done   int
-	closed int // replays whose time is over
-	hash   uint64
+type searchState struct {
+	candidates []candidateState
+	rank       int // -1: none
+	done       int
+	closed     int // replays whose time is over
+	hash       uint64
 }
 
-var seedOfPlaces = maphash.MakeSeed()
+var candidateHashSeed = maphash.MakeSeed()
 
-// seal sets the hash of s. Its candidates must be complete and all different.
-func (n spot) seal() *spot {
-	n.hash = uint64(n.rank)<<32 ^ uint64(n.done)<<16 ^ uint64(n.closed)
-	for _, p := range n.places {
-		n.hash ^= maphash.Comparable(seedOfPlaces, p) // independent of their order
+// withHash sets the hash of s. Its candidates must be complete and all different.
+func (s searchState) withHash() *searchState {
+	s.hash = uint64(s.rank)<<32 ^ uint64(s.done)<<16 ^ uint64(s.closed)
+	for _, p := range s.candidates {
+		s.hash ^= maphash.Comparable(candidateHashSeed, p) // independent of their order
 	}
-	return &n
+	return &s
 }
 
-func (n *spot) equal(m *spot) bool {
-	if n.hash != m.hash || len(n.places) != len(m.places) || n.rank != m.rank || n.done != m.done || n.closed != m.closed {
+func (s *searchState) equal(m *searchState) bool {
+	if s.hash != m.hash || len(s.candidates) != len(m.candidates) || s.rank != m.rank || s.done != m.done || s.closed != m.closed {
 		return false
 	}
-	in := make(map[place]bool, len(n.places))
-	for _, p := range n.places {
+	in := make(map[candidateState]bool, len(s.candidates))
+	for _, p := range s.candidates {
 		in[p] = true
 	}
-	for _, p := range m.places {
+	for _, p := range m.candidates {
 		if !in[p] {
 			return false
 		}
@@ -251,77 +251,77 @@ func (n *spot) equal(m *spot) bool {
 }
 
 // String describes the first states.
-func (n *spot) String() string {
+func (s *searchState) String() string {
 	var b strings.Builder
-	for i, p := range n.places {
+	for i, p := range s.candidates {
 		if i == 8 {
-			fmt.Fprintf(&b, ", or one of %d others", len(n.places)-i)
+			fmt.Fprintf(&b, ", or one of %d others", len(s.candidates)-i)
 			break
 		}
 		if i > 0 {
 			b.WriteString(", or ")
 		}
-		b.WriteString(p.state.String())
+		b.WriteString(p.keyState.String())
 	}
 	return b.String()
 }
 
-// model returns the porcupine model of s. Its inputs are *Op.
-func (s *search) model() porcupine.Model {
+// model returns the porcupine model of l. Its inputs are *Op.
+func (l *linearizer) model() porcupine.Model {
 	return porcupine.Model{
-		Init: func() any { return spot{places: []place{{}}, rank: -1}.seal() },
+		Init: func() any { return searchState{candidates: []candidateState{{}}, rank: -1}.withHash() },
 		StepContext: func(ctx context.Context, at, in, _ any) (bool, any) {
-			next := s.step(ctx, at.(*spot), in.(*Op))
+			next := l.step(ctx, at.(*searchState), in.(*Op))
 			return next != nil, next
 		},
-		Equal: func(a, b any) bool { return a.(*spot).equal(b.(*spot)) },
-		Hash:  func(at any) uint64 { return at.(*spot).hash },
+		Equal: func(a, b any) bool { return a.(*searchState).equal(b.(*searchState)) },
+		Hash:  func(at any) uint64 { return at.(*searchState).hash },
 		DescribeOperation: func(in, _ any) string {
-			if o := in.(*Op); o.Kind != theEnd {
+			if o := in.(*Op); o.Kind != kindEndOfHistory {
 				return o.String()
 			}
-			return fmt.Sprintf("the end: all of %d replays from memory are explained", len(s.replays))
+			return fmt.Sprintf("the end: all of %d replays from memory are explained", len(l.replays))
 		},
-		DescribeState: func(at any) string { return at.(*spot).String() },
+		DescribeState: func(at any) string { return at.(*searchState).String() },
 	}
 }
 
-// front is a set of candidates in which none covers another. A candidate covers another one
+// candidateSet is a set of candidates in which none covers another. A candidate covers another one
 // if they differ only in times, in since or in the explained replays, and every
 // continuation of the other is also possible from it.
-type front struct {
-	list []place
-	like map[place][]place
+type candidateSet struct {
+	list    []candidateState
+	similar map[candidateState][]candidateState
 }
 
-func newFront(room int) *front {
-	return &front{list: make([]place, 0, room), like: make(map[place][]place, room)}
+func newCandidateSet(capacity int) *candidateSet {
+	return &candidateSet{list: make([]candidateState, 0, capacity), similar: make(map[candidateState][]candidateState, capacity)}
 }
 
 // add adds p, and returns false if another candidate covers it.
-func (f *front) add(p place) bool {
+func (set *candidateSet) add(p candidateState) bool {
 	core := p
-	core.now, core.lease, core.shown, core.expires, core.retained = 0, span{}, span{}, span{}, span{}
-	core.since, core.told, core.effect.from = 0, "", span{}
-	for _, q := range f.like[core] {
-		if q.now <= p.now && q.lease.contains(p.lease) && q.shown.contains(p.shown) &&
+	core.now, core.lease, core.shownLease, core.expires, core.retained = 0, timeRange{}, timeRange{}, timeRange{}, timeRange{}
+	core.since, core.explained, core.effect.from = 0, "", timeRange{}
+	for _, q := range set.similar[core] {
+		if q.now <= p.now && q.lease.contains(p.lease) && q.shownLease.contains(p.shownLease) &&
 			q.expires.contains(p.expires) && q.retained.contains(p.retained) &&
-			q.effect.from.contains(p.effect.from) && q.since <= p.since && q.told.contains(p.told) {
+			q.effect.from.contains(p.effect.from) && q.since <= p.since && q.explained.contains(p.explained) {
 			return false
 		}
 	}
-	f.like[core] = append(f.like[core], p)
-	f.list = append(f.list, p)
+	set.similar[core] = append(set.similar[core], p)
+	set.list = append(set.list, p)
 	return true
 }
 
 // step returns n with o as its next call, or nil if that is not possible.
-func (s *search) step(ctx context.Context, n *spot, o *Op) *spot {
-	r, logged := s.rank[o]
+func (l *linearizer) step(ctx context.Context, n *searchState, o *Op) *searchState {
+	r, logged := l.rank[o]
 	next := *n
-	w := window{rank: n.rank, until: forever, before: o.Return}
+	w := unknownCallWindow{rank: n.rank, until: forever, before: o.Return}
 	upcoming := n.rank // the next rank in the log
-	if upcoming < 0 || n.done == s.ranks[upcoming].size {
+	if upcoming < 0 || n.done == l.ranks[upcoming].size {
 		upcoming++
 	}
 
@@ -335,163 +335,163 @@ func (s *search) step(ctx context.Context, n *spot, o *Op) *spot {
 		next.done++
 	}
 
-	if upcoming < len(s.ranks) {
-		if o.Kind == theEnd {
+	if upcoming < len(l.ranks) {
+		if o.Kind == kindEndOfHistory {
 			return nil
 		}
-		u := s.ranks[upcoming]
-		w.until, w.shows, w.by = u.time, u.shows, u.by
+		u := l.ranks[upcoming]
+		w.until, w.nextVersion, w.nextVersionTime = u.time, u.nextVersion, u.nextVersionTime
 		w.before = min(w.before, u.before)
 	}
 
-	next.closed = max(n.closed, s.ended(o.Call))
-	behind := newFront(len(n.places))
+	next.closed = max(n.closed, l.replaysEndedBefore(o.Call))
+	after := newCandidateSet(len(n.candidates))
 	stuck := o
-	for _, p := range s.reach(ctx, n, w) {
-		left, missing := p.told.from(n.closed, next.closed)
+	for _, p := range l.reachableStates(ctx, n, w) {
+		left, missing := p.explained.dropBelow(n.closed, next.closed)
 		if missing >= 0 {
-			stuck = s.replays[missing].Op
+			stuck = l.replays[missing].Op
 			continue
 		}
-		p.told = left
+		p.explained = left
 		if p.since <= o.Call {
 			p.since = 0 // all replays that ended before it have been placed
 		}
-		if o.Kind == theEnd {
-			behind.add(p)
+		if o.Kind == kindEndOfHistory {
+			after.add(p)
 			break
 		}
-		for _, to := range p.state.step(o, s.policy, s.birth) {
-			behind.add(place{to, p.since, p.told})
+		for _, to := range p.keyState.step(o, l.policy, l.keyCreatedAt) {
+			after.add(candidateState{to, p.since, p.explained})
 		}
 	}
 
-	next.places = behind.list
-	if len(next.places) == 0 || ctx.Err() != nil || s.ctx.Err() != nil {
-		if before := s.stuck.Load(); before == nil || before.rank < upcoming {
-			s.stuck.Store(&replay{stuck, upcoming})
+	next.candidates = after.list
+	if len(next.candidates) == 0 || ctx.Err() != nil || l.ctx.Err() != nil {
+		if before := l.stuck.Load(); before == nil || before.rank < upcoming {
+			l.stuck.Store(&localReplay{stuck, upcoming})
 		}
 		return nil
 	}
-	return next.seal()
+	return next.withHash()
 }
 
-// window is where calls with an unknown result may be in the log: after rank, not
+// unknownCallWindow is where calls with an unknown result may be in the log: after rank, not
 // later than the log time until, and only if they began by before. nextVersion is the
 // next version that an answer shows, or 0, and nextVersionTime is its log time.
-type window struct {
-	rank   int
-	until  int64
-	before int64
-	shows  uint64
-	by     int64
+type unknownCallWindow struct {
+	rank            int
+	until           int64
+	before          int64
+	nextVersion     uint64
+	nextVersionTime int64
 }
 
-// tell adds the replays that p explains to it.
-func (s *search) tell(p place, closed, rank int) place {
-	for i := closed; i < len(s.replays); i++ {
-		r := s.replays[i]
-		if r.rank <= rank && p.since <= r.Return && !p.told.has(i) && p.remembered(r.Op, s.policy, s.birth) {
-			p.told = p.told.with(i)
+// markExplainedReplays adds the replays that p explains to it.
+func (l *linearizer) markExplainedReplays(p candidateState, closed, rank int) candidateState {
+	for i := closed; i < len(l.replays); i++ {
+		r := l.replays[i]
+		if r.rank <= rank && p.since <= r.Return && !p.explained.has(i) && p.allowsLocalReplay(r.Op, l.policy, l.keyCreatedAt) {
+			p.explained = p.explained.with(i)
 		}
 	}
 	return p
 }
 
-// reach returns the candidates of n, and all those that calls with an unknown result
+// reachableStates returns the candidates of n, and all those that calls with an unknown result
 // can have led to.
-func (s *search) reach(ctx context.Context, n *spot, w window) []place {
-	f := newFront(len(n.places))
-	for _, p := range n.places {
-		f.add(s.tell(p, n.closed, w.rank))
+func (l *linearizer) reachableStates(ctx context.Context, n *searchState, w unknownCallWindow) []candidateState {
+	set := newCandidateSet(len(n.candidates))
+	for _, p := range n.candidates {
+		set.add(l.markExplainedReplays(p, n.closed, w.rank))
 	}
 
-	for from, applied := 0, 0; from < len(f.list); applied++ {
-		reached := f.list[from:]
-		from = len(f.list)
+	for from, applied := 0, 0; from < len(set.list); applied++ {
+		reached := set.list[from:]
+		from = len(set.list)
 		for _, p := range reached {
-			if ctx.Err() != nil || s.ctx.Err() != nil {
+			if ctx.Err() != nil || l.ctx.Err() != nil {
 				return nil
 			}
-			for _, u := range s.unknown {
+			for _, u := range l.unknown {
 				if u.Call > w.before {
 					break
 				}
-				if s.copies == earlyCopies && u.Fate == Known && s.rank[u] < w.rank {
+				if l.copies == earlyCopies && u.Fate == FateKnown && l.rank[u] < w.rank {
 					continue
 				}
 				if u.Token != "" && u.Token != p.token {
 					continue // not_found or stale_token: nothing changes
 				}
 
-				for _, d := range p.decide(u, span{p.now, w.until}, s.policy, s.birth) {
-					if !d.wrote || w.misses(d.s, s.policy) {
+				for _, d := range p.decide(u, timeRange{p.now, w.until}, l.policy, l.keyCreatedAt) {
+					if !d.wrote || w.overshootsVersion(d.s, l.policy) {
 						continue
 					}
-					to := place{w.blur(p.state, d.s, leaseOf(u, s.policy)), p.since, p.told}
-					if s.ended(u.Call) > n.closed {
+					to := candidateState{w.dropUnseenDetails(p.keyState, d.s, leaseOf(u, l.policy)), p.since, p.explained}
+					if l.replaysEndedBefore(u.Call) > n.closed {
 						to.since = max(to.since, u.Call)
 					}
-					if !f.add(s.tell(to, n.closed, w.rank)) {
+					if !set.add(l.markExplainedReplays(to, n.closed, w.rank)) {
 						continue
 					}
-					if applied == mostUnknown || len(f.list) >= mostStates {
-						s.crowded.Store(true)
-						return f.list
+					if applied == maxAppliedUnknownCalls || len(set.list) >= maxCandidateStates {
+						l.tooManyStates.Store(true)
+						return set.list
 					}
 				}
 			}
 		}
 	}
-	return f.list
+	return set.list
 }
 
-// misses reports whether a key in state x cannot reach the next version that was
+// overshootsVersion reports whether a key in state x cannot reach the next version that was
 // shown: versions only rise, until the record is removed.
-func (w window) misses(x state, p *Policy) bool {
-	if w.shows == 0 || x.version <= w.shows {
+func (w unknownCallWindow) overshootsVersion(x keyState, p *Policy) bool {
+	if w.nextVersion == 0 || x.version <= w.nextVersion {
 		return false
 	}
-	gone := x.mayGo(p)
-	return gone == forever || w.by < gone
+	gone := x.earliestRemoval(p)
+	return gone == forever || w.nextVersionTime < gone
 }
 
-// blur returns after, the state that a call with an unknown result made from
+// dropUnseenDetails returns after, the state that a call with an unknown result made from
 // before, without details that nobody will see. So many states become one. Such
 // details are which claim it is, and the number of changes, if the record must be
 // removed before an answer shows it again. If a lease may have been renewed any
 // number of times, the result has all possible ends.
-func (w window) blur(before, after state, lease int64) state {
-	if after.phase == pending && after.effect.redriven() {
-		after.shown = span{0, max(after.shown.hi, after.effect.until().hi)} // each chain of redrives would have its own
+func (w unknownCallWindow) dropUnseenDetails(before, after keyState, lease int64) keyState {
+	if after.phase == phasePending && after.effect.redriven() {
+		after.shownLease = timeRange{0, max(after.shownLease.hi, after.effect.until().hi)} // each chain of redrives would have its own
 	}
-	unseen := func(x state) bool { return w.shows == 0 || x.version > w.shows }
-	if after.phase != pending || !unseen(after) {
+	unseen := func(x keyState) bool { return w.nextVersion == 0 || x.version > w.nextVersion }
+	if after.phase != phasePending || !unseen(after) {
 		return after
 	}
 	if after.token == "" {
-		after.version, after.attempt, after.ended = w.shows+1, 0, ""
+		after.version, after.attempt, after.ended = w.nextVersion+1, 0, ""
 		after.effect.redrives = min(after.effect.redrives, 1)
 	}
 	x := after
-	x.version, x.now, x.lease, x.shown = before.version, before.now, before.lease, before.shown
+	x.version, x.now, x.lease, x.shownLease = before.version, before.now, before.lease, before.shownLease
 	if x == before && unseen(before) {
 		after.version = before.version
-		after.shown.hi = max(after.shown.hi, min(w.until+lease, forever))
+		after.shownLease.hi = max(after.shownLease.hi, min(w.until+lease, forever))
 	}
 	return after
 }
 
-// mayGo returns the first time at which a record may have been removed, or forever
+// earliestRemoval returns the first time at which a record may have been removed, or forever
 // if it cannot be.
-func (s state) mayGo(p *Policy) int64 {
+func (s keyState) earliestRemoval(p *Policy) int64 {
 	switch s.phase {
-	case pending:
+	case phasePending:
 		if !p.RerunLease || s.effect.declared() {
 			return forever
 		}
-		return s.lapse()
-	case absent:
+		return s.earliestClaimRemoval()
+	case phaseAbsent:
 		return 0
 	}
 	return s.retained.lo

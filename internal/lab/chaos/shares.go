@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// A sick backup directory or archive. Each node reaches its own through a link, which stands for
+// An unhealthy backup directory or archive. Each node reaches its own through a link, which stands for
 // the mount of a file server.
 
 const (
@@ -28,43 +28,43 @@ type deadMount struct {
 	release func() error
 }
 
-// share is where one node writes its backups or its archive.
-type share struct {
+// fileShare is where one node writes its backups or its archive.
+type fileShare struct {
 	link, dir string
-	disk      *disk // mounted at dir; only in the column slow
+	disk      *loopDisk // mounted at dir; only in the column slow
 }
 
-// leadTo makes the link lead to dir.
-func (s *share) leadTo(dir string) error {
+// pointLinkAt makes the link lead to dir.
+func (s *fileShare) pointLinkAt(dir string) error {
 	if err := os.Symlink(dir, s.link+".new"); err != nil {
 		return err
 	}
 	return os.Rename(s.link+".new", s.link)
 }
 
-// useShares gives each node a backup directory or an archive.
-func useShares(t *trial, nodes []*Node) error {
-	t.shares = map[*Node]*share{}
-	base, err := filepath.Abs(t.Dir)
+// useFileShares gives each node a backup directory or an archive.
+func useFileShares(cr *cellRun, nodes []*Node) error {
+	cr.shares = map[*Node]*fileShare{}
+	base, err := filepath.Abs(cr.Dir)
 	if err != nil {
 		return err
 	}
 
 	for _, n := range nodes {
-		s := &share{link: filepath.Join(base, n.ID+"-mount"), dir: filepath.Join(base, n.ID+"-share")}
-		t.shares[n] = s
-		if err := errors.Join(os.MkdirAll(s.dir, 0o700), s.leadTo(s.dir)); err != nil {
+		s := &fileShare{link: filepath.Join(base, n.ID+"-mount"), dir: filepath.Join(base, n.ID+"-share")}
+		cr.shares[n] = s
+		if err := errors.Join(os.MkdirAll(s.dir, 0o700), s.pointLinkAt(s.dir)); err != nil {
 			return err
 		}
 
-		if t.result.column == slow {
-			if s.disk, err = newDisk(s.dir+".img", s.dir); err != nil {
+		if cr.result.column == modeSlow {
+			if s.disk, err = newLoopDisk(s.dir+".img", s.dir); err != nil {
 				return err
 			}
-			t.closers = append(t.closers, s.disk.remove)
+			cr.closers = append(cr.closers, s.disk.remove)
 		}
 
-		if t.result.row == "archive" {
+		if cr.result.row == "archive" {
 			n.flags = append(n.flags, "--archive", filepath.Join(s.link, "archive"))
 		} else {
 			n.flags = append(n.flags, "--backup-dir", filepath.Join(s.link, "backups"), "--backup-every", "5s")
@@ -73,60 +73,60 @@ func useShares(t *trial, nodes []*Node) error {
 	return nil
 }
 
-// sickShares makes the share of the victim, or of every node, slow, hang or fail. Before the
+// injectShareFault makes the share of the victim, or of every node, slow, hang or fail. Before the
 // fault ends, the status must warn, and each such node must stop and start again.
-func sickShares(ctx context.Context, t *trial) (cure, error) {
-	victims := []*Node{t.sick}
-	if t.sick == nil {
-		victims = t.rig.nodes.All
+func injectShareFault(ctx context.Context, cr *cellRun) (healFunc, error) {
+	victims := []*Node{cr.victim}
+	if cr.victim == nil {
+		victims = cr.rig.nodes.All
 	}
-	start := t.killShares
-	if t.result.column == slow {
-		start = t.slowShare
+	start := cr.mountDeadShares
+	if cr.result.column == modeSlow {
+		start = cr.slowDownShare
 	}
 	heal, err := start(ctx, victims)
 	if err != nil {
 		return nil, err
 	}
 	return func() (string, error) {
-		judged := t.restartBesideShares(ctx, victims)
+		restartErr := cr.restartWithFaultyShares(ctx, victims)
 		proof, err := heal()
-		if err = errors.Join(judged, err); err != nil {
+		if err = errors.Join(restartErr, err); err != nil {
 			return "", err
 		}
-		return proof, t.awaitShareWarnings(ctx, victims, false)
+		return proof, cr.awaitShareWarnings(ctx, victims, false)
 	}, nil
 }
 
-// killShares gives each node a dead mount of its own, as on separate machines. In a shared one, the
+// mountDeadShares gives each node a dead mount of its own, as on separate machines. In a shared one, the
 // kernel lets a process wait for another's look-up of the same name, and no signal ends that wait.
-func (t *trial) killShares(_ context.Context, victims []*Node) (cure, error) {
-	mounts := map[*share]*deadMount{}
+func (cr *cellRun) mountDeadShares(_ context.Context, victims []*Node) (healFunc, error) {
+	mounts := map[*fileShare]*deadMount{}
 	for _, n := range victims {
-		m, err := newDeadMount(filepath.Join(t.Dir, "dead-mount"))
+		m, err := newDeadMount(filepath.Join(cr.Dir, "dead-mount"))
 		if err != nil {
 			return nil, err
 		}
-		t.closers = append(t.closers, m.release, m.fail)
-		mounts[t.shares[n]] = m
-		if t.result.column == failing {
+		cr.closers = append(cr.closers, m.release, m.fail)
+		mounts[cr.shares[n]] = m
+		if cr.result.column == modeFailing {
 			err = m.fail()
 		}
-		if err := errors.Join(err, t.shares[n].leadTo(m.path)); err != nil {
+		if err := errors.Join(err, cr.shares[n].pointLinkAt(m.path)); err != nil {
 			return nil, err
 		}
 	}
 	return func() (proof string, err error) {
 		for s, m := range mounts {
-			err = errors.Join(err, s.leadTo(s.dir), m.fail())
+			err = errors.Join(err, s.pointLinkAt(s.dir), m.fail())
 		}
-		return "the status warned", err // restartBesideShares has seen that
+		return "the status warned", err // restartWithFaultyShares has seen that
 	}, nil
 }
 
-// slowShare freezes the share of one node, and thaws it for a moment every few seconds.
-func (t *trial) slowShare(ctx context.Context, victims []*Node) (cure, error) {
-	s := t.shares[victims[0]]
+// slowDownShare freezes the share of one node, and thaws it for a moment every few seconds.
+func (cr *cellRun) slowDownShare(ctx context.Context, victims []*Node) (healFunc, error) {
+	s := cr.shares[victims[0]]
 	ctx, stop := context.WithCancel(ctx)
 	began := time.Now()
 	ended := make(chan error, 1)
@@ -134,21 +134,21 @@ func (t *trial) slowShare(ctx context.Context, victims []*Node) (cure, error) {
 		var err error
 		for err == nil && ctx.Err() == nil {
 			if err = s.disk.freeze(); err == nil {
-				_ = pause(ctx, slowShareStall)
+				_ = sleepCtx(ctx, slowShareStall)
 				err = s.disk.thaw()
-				_ = pause(ctx, 20*time.Millisecond)
+				_ = sleepCtx(ctx, 20*time.Millisecond)
 			}
 		}
 		ended <- err
 	}()
 	return func() (string, error) {
-		written := filesSince(s.dir, began.Add(slowShareStall))
+		written := countFilesChangedSince(s.dir, began.Add(slowShareStall))
 		stop()
-		return counted(written, "files were written between freezes"), <-ended
+		return proofIfNonzero(written, "files were written between freezes"), <-ended
 	}, nil
 }
 
-func filesSince(dir string, since time.Time) (files int) {
+func countFilesChangedSince(dir string, since time.Time) (files int) {
 	_ = filepath.Walk(dir, func(_ string, info os.FileInfo, err error) error {
 		if err == nil && info.Mode().IsRegular() && info.ModTime().After(since) {
 			files++
@@ -158,14 +158,14 @@ func filesSince(dir string, since time.Time) (files int) {
 	return files
 }
 
-// restartBesideShares restarts the nodes one by one while their shares are sick.
-func (t *trial) restartBesideShares(ctx context.Context, victims []*Node) error {
-	nodes := t.rig.nodes
-	if err := nodes.startAll(ctx); err != nil { // judgeReserve has killed one
+// restartWithFaultyShares restarts the nodes one by one while their shares are unhealthy.
+func (cr *cellRun) restartWithFaultyShares(ctx context.Context, victims []*Node) error {
+	nodes := cr.rig.nodes
+	if err := nodes.startAll(ctx); err != nil { // checkFaultTolerance has killed one
 		return err
 	}
-	if t.result.column != slow {
-		if err := t.awaitShareWarnings(ctx, victims, true); err != nil {
+	if cr.result.column != modeSlow {
+		if err := cr.awaitShareWarnings(ctx, victims, true); err != nil {
 			return err
 		}
 	}
@@ -177,26 +177,26 @@ func (t *trial) restartBesideShares(ctx context.Context, victims []*Node) error 
 		if err := nodes.startAll(ctx); err != nil {
 			return err
 		}
-		t.result.note("%s restarted in %.1f s", n.ID, time.Since(began).Seconds())
+		cr.result.addNote("%s restarted in %.1f s", n.ID, time.Since(began).Seconds())
 	}
 	return nil
 }
 
 // awaitShareWarnings waits until the status warns of the share of each node, or of none.
-func (t *trial) awaitShareWarnings(ctx context.Context, victims []*Node, want bool) error {
+func (cr *cellRun) awaitShareWarnings(ctx context.Context, victims []*Node, want bool) error {
 	ctx, cancel := context.WithTimeout(ctx, warnWithin)
 	defer cancel()
 	var warnings []idem.Warning
 	err := poll(ctx, func() (bool, error) {
-		status, err := t.status(ctx)
+		status, err := cr.status(ctx)
 		warnings = status.Warnings
 		wrong := func(n *Node) bool {
 			return want != slices.ContainsFunc(warnings, func(w idem.Warning) bool {
-				return w.Node == n.ID && strings.HasPrefix(w.Kind, t.result.row+"_")
+				return w.Node == n.ID && strings.HasPrefix(w.Kind, cr.result.row+"_")
 			})
 		}
 		if err != nil || slices.ContainsFunc(victims, wrong) {
-			return false, pause(ctx, time.Second)
+			return false, sleepCtx(ctx, time.Second)
 		}
 		return true, nil
 	})

@@ -15,26 +15,26 @@ import (
 	"time"
 )
 
-// sickness is one way in which something that a node needs does not work.
-type sickness struct {
+// matrixFault is one way in which something that a node needs does not work.
+type matrixFault struct {
 	row, column string
 	about       string // a few words, for the table
-	needs       need
+	needs       requirement
 
-	equip   func(t *trial, nodes []*Node) error       // before the nodes start; may be nil
-	prepare func(ctx context.Context, t *trial) error // before the load starts; may be nil
-	inject  injector
+	configure func(t *cellRun, nodes []*Node) error       // before the nodes start; may be nil
+	prepare   func(ctx context.Context, t *cellRun) error // before the load starts; may be nil
+	inject    matrixInjector
 
-	reconnects  bool          // it shows only when another node has restarted
-	killsLeader bool          // so writes may fail until the election
-	fastAgain   time.Duration // if set, writes must come to take less than this
+	needsPeerRestart bool          // it shows only when another node has restarted
+	killsLeader      bool          // so writes may fail until the election
+	fastWriteLimit   time.Duration // if set, writes must come to take less than this
 }
 
-// injector starts a sickness. What it runs in the background ends with ctx.
-type injector func(ctx context.Context, t *trial) (cure, error)
+// matrixInjector starts a fault. What it runs in the background ends with ctx.
+type matrixInjector func(ctx context.Context, t *cellRun) (healFunc, error)
 
-// cure ends a sickness, and returns the proof that it had an effect, or "".
-type cure func() (proof string, err error)
+// healFunc ends a fault, and returns the proof that it had an effect, or "".
+type healFunc func() (proof string, err error)
 
 var rowTitles = map[string]string{
 	"reads": "disk reads", "writes": "disk writes", "syncs": "syncs", "space": "free space",
@@ -45,98 +45,100 @@ var rowTitles = map[string]string{
 
 // System calls, and what strace does to them.
 const (
-	readCalls  = "pread64"
-	writeCalls = "pwrite64"
-	syncCalls  = "fdatasync,fsync"
-	hangs      = "delay_enter=600s"
-	fails      = "error=EIO"
+	readSyscalls  = "pread64"
+	writeSyscalls = "pwrite64"
+	syncSyscalls  = "fdatasync,fsync"
+	straceHang    = "delay_enter=600s"
+	straceEIO     = "error=EIO"
 )
 
 // What a firewall does to packets.
 const (
-	losesSome = "numgen random mod 100 < 10 counter drop"
-	dropsAll  = "counter drop"
-	refuses   = "counter reject with tcp reset"
+	nftDropSome = "numgen random mod 100 < 10 counter drop"
+	nftDropAll  = "counter drop"
+	nftReset    = "counter reject with tcp reset"
 )
 
-var sicknesses = []*sickness{
-	{row: "reads", column: slow, about: "300 ms each", prepare: coolCaches, inject: readingOldKeys("delay_enter=300ms")},
-	{row: "reads", column: hanging, about: "never return", prepare: coolCaches, inject: readingOldKeys(hangs)},
-	{row: "reads", column: failing, about: "EIO", prepare: coolCaches, inject: readingOldKeys(fails)},
-	{row: "writes", column: slow, about: "300 ms each", inject: traced(writeCalls, "delay_enter=300ms")},
-	{row: "writes", column: hanging, about: "frozen", needs: disks, inject: frozenDisk},
-	{row: "writes", column: failing, about: "EIO", inject: traced(writeCalls, fails)},
-	{row: "syncs", column: slow, about: "700 ms each", inject: traced(syncCalls, "delay_enter=700ms"), fastAgain: 350 * time.Millisecond},
-	{row: "syncs", column: hanging, about: "never return", inject: traced(syncCalls, hangs)},
-	{row: "syncs", column: failing, about: "EIO", inject: traced(syncCalls, fails)},
-	{row: "space", column: failing, about: "none left", needs: disks, inject: fullDisk},
-	{row: "peer-port", column: slow, about: "10 % lost", inject: firewall("input", 4748, losesSome)},
-	{row: "peer-port", column: hanging, about: "dropped", inject: firewall("input", 4748, dropsAll)},
-	{row: "peer-port", column: failing, about: "reset", inject: firewall("input", 4748, refuses)},
-	{row: "http-port", column: slow, about: "10 % lost", inject: firewall("input", 4747, losesSome)},
-	{row: "http-port", column: hanging, about: "dropped", inject: firewall("input", 4747, dropsAll)},
-	{row: "http-port", column: failing, about: "reset", inject: firewall("input", 4747, refuses)},
-	{row: "outwards", column: slow, about: "10 % lost", inject: firewall("output", 4748, losesSome)},
-	{row: "outwards", column: hanging, about: "dropped", inject: firewall("output", 4748, dropsAll)},
-	{row: "outwards", column: failing, about: "reset", inject: firewall("output", 4748, refuses)},
-	{row: "names", column: slow, about: "3 s each", equip: useNames, inject: sickNameServer, reconnects: true},
-	{row: "names", column: hanging, about: "silent", equip: useNames, inject: sickNameServer, reconnects: true},
-	{row: "names", column: failing, about: "no such name", equip: useNames, inject: sickNameServer, reconnects: true},
-	{row: "log", column: slow, about: "100 bytes a second", equip: pipeLogs, inject: sickLogReader, reconnects: true},
-	{row: "log", column: hanging, about: "stopped", equip: pipeLogs, inject: sickLogReader, reconnects: true},
-	{row: "log", column: failing, about: "gone", equip: pipeLogs, inject: sickLogReader, reconnects: true},
-	{row: "files", column: failing, about: "none left", inject: withoutDescriptors, reconnects: true},
-	{row: "processor", column: slow, about: "1 %", needs: cgroups, inject: throttled},
-	{row: "processor", column: hanging, about: "stopped", inject: signalled(syscall.SIGSTOP)},
-	{row: "processor", column: failing, about: "killed", inject: signalled(syscall.SIGKILL)},
-	{row: "backups", column: slow, about: "writes wait 3 s", equip: useShares, inject: sickShares},
-	{row: "backups", column: hanging, about: "no call returns", equip: useShares, inject: sickShares},
-	{row: "backups", column: failing, about: "ENOTCONN", equip: useShares, inject: sickShares},
-	{row: "archive", column: slow, about: "writes wait 3 s", equip: useShares, inject: sickShares},
-	{row: "archive", column: hanging, about: "no call returns", equip: useShares, inject: sickShares},
-	{row: "archive", column: failing, about: "ENOTCONN", equip: useShares, inject: sickShares},
+var matrixFaults = []*matrixFault{
+	{row: "reads", column: modeSlow, about: "300 ms each", prepare: storeUncachedKeys, inject: diskReadFault("delay_enter=300ms")},
+	{row: "reads", column: modeHanging, about: "never return", prepare: storeUncachedKeys, inject: diskReadFault(straceHang)},
+	{row: "reads", column: modeFailing, about: "EIO", prepare: storeUncachedKeys, inject: diskReadFault(straceEIO)},
+	{row: "writes", column: modeSlow, about: "300 ms each", inject: syscallFault(writeSyscalls, "delay_enter=300ms")},
+	{row: "writes", column: modeHanging, about: "frozen", needs: needsDisks, inject: freezeVictimDisk},
+	{row: "writes", column: modeFailing, about: "EIO", inject: syscallFault(writeSyscalls, straceEIO)},
+	{row: "syncs", column: modeSlow, about: "700 ms each", inject: syscallFault(syncSyscalls, "delay_enter=700ms"), fastWriteLimit: 350 * time.Millisecond},
+	{row: "syncs", column: modeHanging, about: "never return", inject: syscallFault(syncSyscalls, straceHang)},
+	{row: "syncs", column: modeFailing, about: "EIO", inject: syscallFault(syncSyscalls, straceEIO)},
+	{row: "space", column: modeFailing, about: "none left", needs: needsDisks, inject: fillVictimDisk},
+	{row: "peer-port", column: modeSlow, about: "10 % lost", inject: portFirewallFault("input", 4748, nftDropSome)},
+	{row: "peer-port", column: modeHanging, about: "dropped", inject: portFirewallFault("input", 4748, nftDropAll)},
+	{row: "peer-port", column: modeFailing, about: "reset", inject: portFirewallFault("input", 4748, nftReset)},
+	{row: "http-port", column: modeSlow, about: "10 % lost", inject: portFirewallFault("input", 4747, nftDropSome)},
+	{row: "http-port", column: modeHanging, about: "dropped", inject: portFirewallFault("input", 4747, nftDropAll)},
+	{row: "http-port", column: modeFailing, about: "reset", inject: portFirewallFault("input", 4747, nftReset)},
+	{row: "outwards", column: modeSlow, about: "10 % lost", inject: portFirewallFault("output", 4748, nftDropSome)},
+	{row: "outwards", column: modeHanging, about: "dropped", inject: portFirewallFault("output", 4748, nftDropAll)},
+	{row: "outwards", column: modeFailing, about: "reset", inject: portFirewallFault("output", 4748, nftReset)},
+	{row: "names", column: modeSlow, about: "3 s each", configure: useNameServers, inject: injectNameServerFault, needsPeerRestart: true},
+	{row: "names", column: modeHanging, about: "silent", configure: useNameServers, inject: injectNameServerFault, needsPeerRestart: true},
+	{row: "names", column: modeFailing, about: "no such name", configure: useNameServers, inject: injectNameServerFault, needsPeerRestart: true},
+	{row: "log", column: modeSlow, about: "100 bytes a second", configure: pipeLogs, inject: injectLogReaderFault, needsPeerRestart: true},
+	{row: "log", column: modeHanging, about: "stopped", configure: pipeLogs, inject: injectLogReaderFault, needsPeerRestart: true},
+	{row: "log", column: modeFailing, about: "gone", configure: pipeLogs, inject: injectLogReaderFault, needsPeerRestart: true},
+	{row: "files", column: modeFailing, about: "none left", inject: limitVictimDescriptors, needsPeerRestart: true},
+	{row: "processor", column: modeSlow, about: "1 %", needs: needsCgroups, inject: throttleVictimCPU},
+	{row: "processor", column: modeHanging, about: "stopped", inject: signalFault(syscall.SIGSTOP)},
+	{row: "processor", column: modeFailing, about: "killed", inject: signalFault(syscall.SIGKILL)},
+	{row: "backups", column: modeSlow, about: "writes wait 3 s", configure: useFileShares, inject: injectShareFault},
+	{row: "backups", column: modeHanging, about: "no call returns", configure: useFileShares, inject: injectShareFault},
+	{row: "backups", column: modeFailing, about: "ENOTCONN", configure: useFileShares, inject: injectShareFault},
+	{row: "archive", column: modeSlow, about: "writes wait 3 s", configure: useFileShares, inject: injectShareFault},
+	{row: "archive", column: modeHanging, about: "no call returns", configure: useFileShares, inject: injectShareFault},
+	{row: "archive", column: modeFailing, about: "ENOTCONN", configure: useFileShares, inject: injectShareFault},
 }
 
-// sharedSicknesses strike all nodes alike.
-var sharedSicknesses = []*sickness{
-	{row: "nothing", column: "wrong", about: "nothing is wrong; no election", inject: nothingWrong},
-	{row: "syncs", column: slow, about: "all syncs take 150 ms; no election", inject: slowDisks},
-	{row: "election", column: slow, about: "all syncs take 150 ms, and the leader is killed", inject: slowDisks, killsLeader: true},
-	{row: "backups", column: hanging, about: "all backup directories hang; no election", equip: useShares, inject: sickShares},
-	{row: "archive", column: hanging, about: "the archive hangs for all nodes; no election", equip: useShares, inject: sickShares},
+// allNodeMatrixFaults hit all nodes alike.
+var allNodeMatrixFaults = []*matrixFault{
+	{row: "nothing", column: "wrong", about: "nothing is wrong; no election", inject: injectNothing},
+	{row: "syncs", column: modeSlow, about: "all syncs take 150 ms; no election", inject: slowAllSyncs},
+	{row: "election", column: modeSlow, about: "all syncs take 150 ms, and the leader is killed", inject: slowAllSyncs, killsLeader: true},
+	{row: "backups", column: modeHanging, about: "all backup directories hang; no election", configure: useFileShares, inject: injectShareFault},
+	{row: "archive", column: modeHanging, about: "the archive hangs for all nodes; no election", configure: useFileShares, inject: injectShareFault},
 }
 
-// counted returns a proof with the number n, or "" if it is 0.
-func counted(n int, what string) string {
+// proofIfNonzero returns a proof with the number n, or "" if it is 0.
+func proofIfNonzero(n int, what string) string {
 	if n == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%d %s", n, what)
 }
 
-func nothingWrong(context.Context, *trial) (cure, error) {
+func injectNothing(context.Context, *cellRun) (healFunc, error) {
 	return func() (string, error) { return "nothing was done", nil }, nil
 }
 
-func traced(calls, inject string) injector {
-	return func(ctx context.Context, t *trial) (cure, error) { return t.trace(ctx, t.sick, calls, inject) }
+func syscallFault(calls, inject string) matrixInjector {
+	return func(ctx context.Context, cr *cellRun) (healFunc, error) {
+		return cr.straceNode(ctx, cr.victim, calls, inject)
+	}
 }
 
-// trace changes what system calls of n do. It returns once strace has attached.
-func (t *trial) trace(ctx context.Context, n *Node, calls, inject string) (cure, error) {
-	s, err := t.rig.tamperWith(n, calls, inject)
+// straceNode changes what system calls of n do. It returns once strace has attached.
+func (cr *cellRun) straceNode(ctx context.Context, n *Node, calls, inject string) (healFunc, error) {
+	s, err := cr.rig.straceSyscalls(n, calls, inject)
 	if err != nil {
 		return nil, err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, biteTime)
+	ctx, cancel := context.WithTimeout(ctx, faultEffectTimeout)
 	defer cancel()
 	err = poll(ctx, func() (bool, error) {
 		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.process().Pid()))
 		return !strings.Contains(string(status), "TracerPid:\t0\n"), nil
 	})
 	if err != nil {
-		s.p.Kill()
+		s.process.Kill()
 		return nil, fmt.Errorf("strace did not attach: %w", err)
 	}
 
@@ -149,47 +151,47 @@ func (t *trial) trace(ctx context.Context, n *Node, calls, inject string) (cure,
 		for call := range strings.SplitSeq(calls, ",") {
 			times += strings.Count(string(log), " "+call+"(")
 		}
-		return counted(times, "calls were changed"), err
+		return proofIfNonzero(times, "calls were changed"), err
 	}, nil
 }
 
-func slowDisks(ctx context.Context, t *trial) (cure, error) {
-	leader, err := t.rig.nodes.awaitLeader(ctx)
+func slowAllSyncs(ctx context.Context, cr *cellRun) (healFunc, error) {
+	leader, err := cr.rig.nodes.awaitLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	var cures []cure
-	cureAll := func() (proof string, errs error) {
-		for _, c := range cures {
+	var heals []healFunc
+	healAll := func() (proof string, errs error) {
+		for _, c := range heals {
 			p, err := c()
 			proof, errs = p, errors.Join(errs, err)
 		}
 		return proof, errs
 	}
 
-	for _, n := range append(slices.DeleteFunc(t.healthy(), func(n *Node) bool { return n == leader }), leader) {
-		if n == leader && t.result.killsLeader {
-			t.sick = leader
+	for _, n := range append(slices.DeleteFunc(cr.healthyNodes(), func(n *Node) bool { return n == leader }), leader) {
+		if n == leader && cr.result.killsLeader {
+			cr.victim = leader
 			leader.kill()
 			break
 		}
-		c, err := t.trace(ctx, n, syncCalls, "delay_enter=150ms")
+		c, err := cr.straceNode(ctx, n, syncSyscalls, "delay_enter=150ms")
 		if err != nil {
-			_, _ = cureAll()
+			_, _ = healAll()
 			return nil, err
 		}
-		cures = append(cures, c)
+		heals = append(heals, c)
 	}
-	return cureAll, nil
+	return healAll, nil
 }
 
-const oldKeys = 200
+const oldKeyCount = 200
 
-func oldKey(i int) string { return fmt.Sprintf("old-key-%04d", i%oldKeys) }
+func oldKey(i int) string { return fmt.Sprintf("old-key-%04d", i%oldKeyCount) }
 
-// oldResponse returns about a page of text that does not compress well.
-func oldResponse() string {
+// incompressibleResponse returns about a page of text that does not compress well.
+func incompressibleResponse() string {
 	var response strings.Builder
 	for response.Len() < 4000 {
 		response.WriteString(strings.ToLower(rand.Text()))
@@ -197,54 +199,54 @@ func oldResponse() string {
 	return response.String()
 }
 
-// coolCaches stores responses and restarts the sick node, which must then read them from
+// storeUncachedKeys stores responses and restarts the unhealthy node, which must then read them from
 // its disk, as a node with a large state does.
-func coolCaches(ctx context.Context, t *trial) error {
+func storeUncachedKeys(ctx context.Context, cr *cellRun) error {
 	var outcomes []map[string]string
-	for i := range oldKeys {
-		outcomes = append(outcomes, map[string]string{"key": oldKey(i), "verdict": "committed", "response": oldResponse()})
+	for i := range oldKeyCount {
+		outcomes = append(outcomes, map[string]string{"key": oldKey(i), "verdict": "committed", "response": incompressibleResponse()})
 	}
 
-	nodes := t.rig.nodes
+	nodes := cr.rig.nodes
 	for _, step := range []string{"hold", "settle", "open"} {
 		body := map[string]any{"actor": "matrix", "reason": "old keys"}
 		if step == "settle" {
 			body["outcomes"] = outcomes
 		}
-		if err := nodes.send(ctx, http.MethodPost, t.sick, "/v1/namespaces/default/"+step, toJSON(body)); err != nil {
+		if err := nodes.send(ctx, http.MethodPost, cr.victim, "/v1/namespaces/default/"+step, toJSON(body)); err != nil {
 			return err
 		}
 	}
-	if _, err := nodes.get(ctx, t.sick, "/v1/namespaces/default/records/"+oldKey(0)); err != nil { // it has applied them
+	if _, err := nodes.get(ctx, cr.victim, "/v1/namespaces/default/records/"+oldKey(0)); err != nil { // it has applied them
 		return err
 	}
 
-	if err := t.sick.stop(ctx); err != nil {
+	if err := cr.victim.stop(ctx); err != nil {
 		return err
 	}
-	if err := nodes.startAll(ctx); err != nil || t.result.on != onLeader {
+	if err := nodes.startAll(ctx); err != nil || cr.result.target != onLeader {
 		return err
 	}
-	return nodes.moveLeader(ctx, t.sick)
+	return nodes.moveLeader(ctx, cr.victim)
 }
 
-// readingOldKeys changes the node's reads, and sends it a duplicate of an old key each second.
-func readingOldKeys(inject string) injector {
-	return func(ctx context.Context, t *trial) (cure, error) {
-		nodes := t.rig.nodes
-		c, err := t.trace(ctx, t.sick, readCalls, inject)
+// diskReadFault changes the node's reads, and sends it a duplicate of an old key each second.
+func diskReadFault(inject string) matrixInjector {
+	return func(ctx context.Context, cr *cellRun) (healFunc, error) {
+		nodes := cr.rig.nodes
+		c, err := cr.straceNode(ctx, cr.victim, readSyscalls, inject)
 		go func() {
 			for i := 1; ctx.Err() == nil; i += 7 {
-				_ = nodes.send(ctx, http.MethodPost, t.sick, "/v1/namespaces/default/reserve", `{"key":"`+oldKey(i)+`"}`)
-				_ = pause(ctx, time.Second)
+				_ = nodes.send(ctx, http.MethodPost, cr.victim, "/v1/namespaces/default/reserve", `{"key":"`+oldKey(i)+`"}`)
+				_ = sleepCtx(ctx, time.Second)
 			}
 		}()
 		return c, err
 	}
 }
 
-func frozenDisk(_ context.Context, t *trial) (cure, error) {
-	d := t.sick.disk
+func freezeVictimDisk(_ context.Context, cr *cellRun) (healFunc, error) {
+	d := cr.victim.disk
 	if err := d.freeze(); err != nil {
 		return nil, err
 	}
@@ -263,21 +265,23 @@ func frozenDisk(_ context.Context, t *trial) (cure, error) {
 	}, nil
 }
 
-func fullDisk(_ context.Context, t *trial) (cure, error) {
-	bytes, err := t.sick.disk.fill()
-	return func() (string, error) { return counted(int(bytes>>20), "MiB were filled"), t.sick.disk.empty() }, err
+func fillVictimDisk(_ context.Context, cr *cellRun) (healFunc, error) {
+	bytes, err := cr.victim.disk.fill()
+	return func() (string, error) {
+		return proofIfNonzero(int(bytes>>20), "MiB were filled"), cr.victim.disk.removeFiller()
+	}, err
 }
 
-// firewall treats packets to a port, in the sick node's own network namespace. hook is
+// portFirewallFault treats packets to a port, in the unhealthy node's own network namespace. hook is
 // input for connections to the node, and output for those that it opens.
-func firewall(hook string, port int, action string) injector {
-	return firewallRule(hook, fmt.Sprintf("tcp dport %d %s", port, action))
+func portFirewallFault(hook string, port int, action string) matrixInjector {
+	return firewallRuleFault(hook, fmt.Sprintf("tcp dport %d %s", port, action))
 }
 
-func firewallRule(hook, rule string) injector {
-	return func(_ context.Context, t *trial) (cure, error) {
+func firewallRuleFault(hook, rule string) matrixInjector {
+	return func(_ context.Context, cr *cellRun) (healFunc, error) {
 		nft := func(script string) (string, error) {
-			out, err := exec.Command("ip", "netns", "exec", t.net.namespace(t.rig.place(t.sick)), "nft", script).CombinedOutput()
+			out, err := exec.Command("ip", "netns", "exec", cr.net.namespace(cr.rig.nodeIndex(cr.victim)), "nft", script).CombinedOutput()
 			if err != nil {
 				return "", fmt.Errorf("nft %s: %w: %s", script, err, out)
 			}
@@ -295,40 +299,40 @@ func firewallRule(hook, rule string) injector {
 			number, _, _ := strings.Cut(after, " ")
 			packets, _ := strconv.Atoi(number)
 			_, err = nft("delete table ip sick")
-			return counted(packets, "packets were stopped"), err
+			return proofIfNonzero(packets, "packets were stopped"), err
 		}, err
 	}
 }
 
-func withoutDescriptors(_ context.Context, t *trial) (cure, error) {
-	pid := strconv.Itoa(t.sick.process().Pid())
-	before, err := softLimit(pid)
+func limitVictimDescriptors(_ context.Context, cr *cellRun) (healFunc, error) {
+	pid := strconv.Itoa(cr.victim.process().Pid())
+	before, err := openFileLimit(pid)
 	if err != nil {
 		return nil, err
 	}
 	return func() (proof string, err error) {
-		if t.rig.unreachable(t.sick) {
+		if cr.rig.unreachable(cr.victim) {
 			proof = "a new connection was not answered"
 		}
-		if t.sick.running() {
-			err = command("prlimit", "--pid", pid, "--nofile="+before+":")
+		if cr.victim.running() {
+			err = runProgram("prlimit", "--pid", pid, "--nofile="+before+":")
 		}
 		return proof, err
-	}, command("prlimit", "--pid", pid, "--nofile=3:")
+	}, runProgram("prlimit", "--pid", pid, "--nofile=3:")
 }
 
-func throttled(_ context.Context, t *trial) (cure, error) {
-	g, err := newGroup("cpu", t.sick.process().Pid(),
+func throttleVictimCPU(_ context.Context, cr *cellRun) (healFunc, error) {
+	g, err := moveToNewCgroup("cpu", cr.victim.process().Pid(),
 		map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "1000"})
 	return func() (string, error) {
-		proof := counted(int(g.read("cpu.stat", "nr_throttled")), "times throttled")
-		return proof, g.leave(t.sick)
+		proof := proofIfNonzero(int(g.readCounter("cpu.stat", "nr_throttled")), "times throttled")
+		return proof, g.moveBackAndRemove(cr.victim)
 	}, err
 }
 
-func signalled(s syscall.Signal) injector {
-	return func(_ context.Context, t *trial) (cure, error) {
-		p := t.sick.process()
+func signalFault(s syscall.Signal) matrixInjector {
+	return func(_ context.Context, cr *cellRun) (healFunc, error) {
+		p := cr.victim.process()
 		return func() (string, error) {
 			switch {
 			case !p.Running():

@@ -46,15 +46,15 @@ func (s *SurgeReport) String() string {
 }
 
 const (
-	surgeNamespace = "surge"
-	plainNamespace = "surge-plain"
-	plainServices  = 20
-	surgeJobs      = 4
-	surgeRecovery  = 20 * time.Second // after the end of a fault
+	surgeNamespace       = "surge"
+	plainNamespace       = "surge-plain"
+	plainServices        = 20
+	surgeJobs            = 4
+	surgeRecoveryTimeout = 20 * time.Second // after the end of a fault
 )
 
-// surging is a load of a run with a Surge.
-type surging struct {
+// surgeLoad is a load of a run with a Surge.
+type surgeLoad struct {
 	*surge.Load
 	cluster  surge.Cluster
 	report   *SurgeReport
@@ -65,7 +65,7 @@ type surging struct {
 // prepareForSurge gives the nodes their default timeouts, and each a control group without a limit.
 func (r *runner) prepareForSurge(all []*Node) error {
 	for _, n := range all {
-		n.usualTimeouts = true
+		n.defaultTimeouts = true
 		if r.Surge.Cores == 0 {
 			continue
 		}
@@ -73,16 +73,16 @@ func (r *runner) prepareForSurge(all []*Node) error {
 		if err != nil {
 			return fmt.Errorf("--cores needs root and control groups: %w", err)
 		}
-		n.limit = g
+		n.cpuGroup = g
 		r.closers = append(r.closers, g.Remove)
 	}
 	return nil
 }
 
-func (r *runner) limitNodes(cores float64) (err error) {
-	for _, n := range r.rig.nodes.machines() {
-		if n.limit != nil {
-			err = errors.Join(err, n.limit.SetCores(cores))
+func (r *runner) limitNodeCores(cores float64) (err error) {
+	for _, n := range r.rig.nodes.allWithSpare() {
+		if n.cpuGroup != nil {
+			err = errors.Join(err, n.cpuGroup.SetCores(cores))
 		}
 	}
 	return err
@@ -122,7 +122,7 @@ func (r *runner) startSurge(ctx context.Context) error {
 
 	r.report.Surge = s.report
 	s.from = s.SetRate(float64(r.Surge.Rate))
-	return r.limitNodes(r.Surge.Cores)
+	return r.limitNodeCores(r.Surge.Cores)
 }
 
 // startPlainCallers starts a load in a namespace of its own, because plain callers give up, and
@@ -147,9 +147,9 @@ func (r *runner) startPlainCallers(ctx context.Context) error {
 }
 
 // addSurge creates a namespace, and a load for it that has no clients yet.
-func (r *runner) addSurge(ctx context.Context, namespace string) (*surging, error) {
+func (r *runner) addSurge(ctx context.Context, namespace string) (*surgeLoad, error) {
 	nodes := r.rig.nodes
-	s := &surging{Load: surge.New(r.Seed + uint64(len(r.surges))), cluster: r.surgeCluster(namespace), report: &SurgeReport{}}
+	s := &surgeLoad{Load: surge.New(r.Seed + uint64(len(r.surges))), cluster: r.surgeCluster(namespace), report: &SurgeReport{}}
 	r.surges = append(r.surges, s)
 	return s, nodes.put(ctx, nodes.All[0], "/v1/namespaces/"+namespace, "{}")
 }
@@ -163,8 +163,8 @@ func (r *runner) surgeCluster(namespace string) surge.Cluster {
 	for _, n := range nodes.All {
 		c.Endpoints = append(c.Endpoints, n.url(""))
 	}
-	if f, ok := r.rig.fabric.(*netns); ok {
-		c.Enter = []string{"nsenter", "--net=/var/run/netns/" + f.namespace(len(nodes.machines())), "--"}
+	if nn, ok := r.rig.network.(*netnsNetwork); ok {
+		c.Enter = []string{"nsenter", "--net=/var/run/netns/" + nn.namespace(len(nodes.allWithSpare())), "--"}
 	}
 	return c
 }
@@ -173,11 +173,11 @@ func (r *runner) surgeCluster(namespace string) surge.Cluster {
 func (r *runner) awaitSurgeRecovery(ctx context.Context) error {
 	from := time.Now()
 	for _, s := range r.surges {
-		took, recovered := s.AwaitRecovery(ctx, from, surgeRecovery)
+		took, recovered := s.AwaitRecovery(ctx, from, surgeRecoveryTimeout)
 		s.report.RecoveryMs = max(s.report.RecoveryMs, took.Milliseconds())
 		if !recovered {
 			return fmt.Errorf("orders in %s still failed or were slow %v later; the commonest error, %s",
-				s.cluster.Namespace, surgeRecovery, s.CommonestError())
+				s.cluster.Namespace, surgeRecoveryTimeout, s.CommonestError())
 		}
 	}
 	return nil
@@ -196,8 +196,8 @@ func (r *runner) stopSurge(ctx context.Context) {
 		}
 		s.Close()
 	}
-	if err := errors.Join(err, r.limitNodes(0)); err != nil {
-		r.report.wrong("the surge: %v", err)
+	if err := errors.Join(err, r.limitNodeCores(0)); err != nil {
+		r.report.addFailure("the surge: %v", err)
 	}
 }
 
@@ -216,14 +216,14 @@ func (r *runner) auditSurge(ctx context.Context) (errs error) {
 	return errs
 }
 
-// judgeSurge fails a cell if a call failed for an order that was due in the span.
-func (t *trial) judgeSurge(from, to time.Time) {
-	for _, s := range t.surges {
+// checkSurgeCalls fails a cell if a call failed for an order that was due in the span.
+func (cr *cellRun) checkSurgeCalls(from, to time.Time) {
+	for _, s := range cr.surges {
 		f := s.Between(from, to)
 		if f.Failed > 0 || f.Orders == 0 {
-			t.result.wrong("%d calls of %d orders of the surge failed when all must succeed; the commonest error, %s",
+			cr.result.addFailure("%d calls of %d orders of the surge failed when all must succeed; the commonest error, %s",
 				f.Failed, f.Orders, s.CommonestError())
 		}
-		t.result.note("%s", s.report)
+		cr.result.addNote("%s", s.report)
 	}
 }

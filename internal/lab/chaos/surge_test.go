@@ -9,7 +9,7 @@ import (
 
 // TestSurge kills a node under a small load from clients, a gateway and plain callers.
 func TestSurge(t *testing.T) {
-	binary := onced(t)
+	binary := buildOnced(t)
 	faults, err := ParseFaults("kill")
 	if err != nil {
 		t.Fatal(err)

@@ -16,11 +16,11 @@ func (p period) length() time.Duration { return time.Duration(p.to - p.from) }
 type timeline struct {
 	period
 	members []string
-	faults  []*Injected
+	faults  []*InjectedFault
 	writes  []*Op // those that were acknowledged, in the order of their responses
 }
 
-func newTimeline(load period, members []string, faults []*Injected, ops []*Op) *timeline {
+func newTimeline(load period, members []string, faults []*InjectedFault, ops []*Op) *timeline {
 	t := &timeline{period: load, members: members}
 	for _, fault := range faults {
 		if fault.wasInjected() {
@@ -38,7 +38,7 @@ func newTimeline(load period, members []string, faults []*Injected, ops []*Op) *
 }
 
 // targetsOf returns the nodes that a fault has hit, and "archive" if it has hit that.
-func (t *timeline) targetsOf(fault *Injected) []string {
+func (t *timeline) targetsOf(fault *InjectedFault) []string {
 	if fault.Target == "all" {
 		return t.members
 	}
@@ -51,8 +51,8 @@ type leadership struct {
 	node string
 }
 
-// leaderKnownFor is how far apart two responses may be that show one leadership.
-const leaderKnownFor = 500 * time.Millisecond
+// maxLeadershipGap is how far apart two responses may be that show one leadership.
+const maxLeadershipGap = 500 * time.Millisecond
 
 // leaderships returns who led when. Only acknowledged writes count: in other responses,
 // a node that is cut off still names the leader that it knew last.
@@ -66,7 +66,7 @@ func (t *timeline) leaderships() (all []leadership) {
 		newestIndex = o.Answer.Index
 
 		last := len(all) - 1
-		if last >= 0 && all[last].node == o.Leader && time.Duration(o.Return-all[last].to) <= leaderKnownFor {
+		if last >= 0 && all[last].node == o.Leader && time.Duration(o.Return-all[last].to) <= maxLeadershipGap {
 			all[last].to = o.Return
 		} else {
 			all = append(all, leadership{period{o.Return, o.Return}, o.Leader})
@@ -80,7 +80,7 @@ func (t *timeline) leaderships() (all []leadership) {
 func (t *timeline) outages() (all []period) {
 	pauses := t.pauses()
 	for _, fault := range t.faults {
-		if !fault.lasts {
+		if !fault.stopsWrites {
 			continue
 		}
 

@@ -11,25 +11,25 @@ import (
 
 func periodInMs(from, to int64) period { return period{from * 1e6, to * 1e6} }
 
-// writeAt is a commit that was acknowledged at a millisecond, which is also its index.
-func writeAt(ms int64, leader string) *Op {
-	return &Op{Kind: Commit, Fate: Known, Return: ms * 1e6, Leader: leader, Answer: &Answer{Says: "committed", Status: 200, Index: uint64(ms)}}
+// ackedWriteAt is a commit that was acknowledged at a millisecond, which is also its index.
+func ackedWriteAt(ms int64, leader string) *Op {
+	return &Op{Kind: Commit, Fate: FateKnown, Return: ms * 1e6, Leader: leader, Answer: &Answer{Says: "committed", Status: 200, Index: uint64(ms)}}
 }
 
-func tenSecondsOf(faults []*Injected, ops ...*Op) *timeline {
+func tenSecondTimeline(faults []*InjectedFault, ops ...*Op) *timeline {
 	return newTimeline(periodInMs(0, 10_000), []string{"n1", "n2", "n3"}, faults, ops)
 }
 
 func TestLeaderIsKnownOnlyFromTimelyWrites(t *testing.T) {
 	t.Parallel()
-	late, replay := writeAt(1250, "n1"), writeAt(1260, "n1")
+	late, replay := ackedWriteAt(1250, "n1"), ackedWriteAt(1260, "n1")
 	late.Answer.Index, replay.Answer.Says = 301, "replayed"
-	refused := &Op{Kind: Commit, Fate: Nothing, Return: 600e6, Leader: "n1"}
+	refused := &Op{Kind: Commit, Fate: FateNotApplied, Return: 600e6, Leader: "n1"}
 
-	got := tenSecondsOf(nil,
-		writeAt(300, "n1"), writeAt(100, "n1"), refused,
-		writeAt(1200, "n2"), late, replay, writeAt(1270, ""), writeAt(1300, "n2"),
-		writeAt(5000, "n2"), writeAt(5100, "n2"), writeAt(11_000, "n3"),
+	got := tenSecondTimeline(nil,
+		ackedWriteAt(300, "n1"), ackedWriteAt(100, "n1"), refused,
+		ackedWriteAt(1200, "n2"), late, replay, ackedWriteAt(1270, ""), ackedWriteAt(1300, "n2"),
+		ackedWriteAt(5000, "n2"), ackedWriteAt(5100, "n2"), ackedWriteAt(11_000, "n3"),
 	).leaderships()
 
 	want := []leadership{{periodInMs(100, 300), "n1"}, {periodInMs(1200, 1300), "n2"}, {periodInMs(5000, 5100), "n2"}}
@@ -53,11 +53,11 @@ func TestALostMajorityExcusesOnlyItsOwnPause(t *testing.T) {
 	} {
 		var ops []*Op
 		for _, second := range c.writes {
-			ops = append(ops, writeAt(second*1000, "n1"))
+			ops = append(ops, ackedWriteAt(second*1000, "n1"))
 		}
-		fault := &Injected{Target: "all", lasts: c.takesMajority, active: periodInMs(3000, 5000), ReadyMs: 1000}
+		fault := &InjectedFault{Target: "all", stopsWrites: c.takesMajority, active: periodInMs(3000, 5000), ReadyMs: 1000}
 
-		with, without := tenSecondsOf([]*Injected{fault}, ops...).longestPauses()
+		with, without := tenSecondTimeline([]*InjectedFault{fault}, ops...).longestPauses()
 		if with != c.with*time.Second || without != c.without*time.Second {
 			t.Errorf("%s: the pauses are %v with a majority and %v without, want %d s and %d s", name, with, without, c.with, c.without)
 		}
@@ -66,7 +66,7 @@ func TestALostMajorityExcusesOnlyItsOwnPause(t *testing.T) {
 
 func TestWriteRatesLeaveOutAnIncompleteInterval(t *testing.T) {
 	t.Parallel()
-	got := tenSecondsOf(nil, writeAt(1, ""), writeAt(3999, ""), writeAt(4000, ""), writeAt(9000, "")).writeRates(4 * time.Second)
+	got := tenSecondTimeline(nil, ackedWriteAt(1, ""), ackedWriteAt(3999, ""), ackedWriteAt(4000, ""), ackedWriteAt(9000, "")).writeRates(4 * time.Second)
 	if want := []float64{0.5, 0.25}; !slices.Equal(got, want) {
 		t.Errorf("the writes a second are %v, want %v", got, want)
 	}
@@ -74,13 +74,13 @@ func TestWriteRatesLeaveOutAnIncompleteInterval(t *testing.T) {
 
 func TestPicturePutsFaultsAndLeadersIntoTheirRows(t *testing.T) {
 	t.Parallel()
-	faults := []*Injected{
+	faults := []*InjectedFault{
 		{Name: "kill", Target: "n2", active: periodInMs(1000, 2000)},
 		{Name: "oneway", Target: "n3->n1", active: periodInMs(3000, 4000)},
 		{Name: "join", Target: "n4", active: periodInMs(5000, 6000)},
 		{Name: "pause", Trouble: "could not be injected"},
 	}
-	report := &Report{timeline: tenSecondsOf(faults, writeAt(7000, "n3"), writeAt(7400, "n3"))}
+	report := &Report{timeline: tenSecondTimeline(faults, ackedWriteAt(7000, "n3"), ackedWriteAt(7400, "n3"))}
 
 	var picture struct {
 		Boxes []struct {

@@ -10,54 +10,54 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// upgradeSteps returns the steps of a rolling upgrade from a release. The nemesis puts one of
+// upgradeSteps returns the steps of a rolling upgrade from a release. The faultScheduler puts one of
 // its faults between each two.
 func upgradeSteps(nodes []*Node) (steps []*Fault) {
 	for _, n := range nodes {
-		steps = append(steps, &Fault{Name: "upgrade", Inject: func(ctx context.Context, r *rig, _ *rand.Rand) (*injured, error) {
-			return r.upgrade(ctx, n)
+		steps = append(steps, &Fault{Name: "upgrade", Inject: func(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFault, error) {
+			return env.upgradeNode(ctx, n)
 		}})
 	}
 	return append(steps, &Fault{Name: "finish", Inject: finishUpgrade})
 }
 
-func (r *rig) upgrade(ctx context.Context, n *Node) (*injured, error) {
-	if err := r.nodes.awaitMaintenance(ctx, n); err != nil {
+func (env *faultEnv) upgradeNode(ctx context.Context, n *Node) (*activeFault, error) {
+	if err := env.nodes.awaitSafeToStop(ctx, n); err != nil {
 		return nil, err
 	}
-	hurt := &injured{target: n.ID, leader: r.nodes.leads(ctx, n), struck: r.history.now()}
-	hurt.heal = func(context.Context) (string, error) { return "it runs this version", r.nodes.start(n) }
-	n.release = ""
-	return hurt, n.stop(ctx)
+	fault := &activeFault{target: n.ID, hitLeader: env.nodes.leads(ctx, n), effectiveAt: env.history.now()}
+	fault.heal = func(context.Context) (string, error) { return "it runs this version", env.nodes.start(n) }
+	n.releaseBinary = ""
+	return fault, n.stop(ctx)
 }
 
-func finishUpgrade(ctx context.Context, r *rig, _ *rand.Rand) (*injured, error) {
-	ctx, cancel := context.WithTimeout(ctx, recoverTime)
+func finishUpgrade(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFault, error) {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	var before idem.Upgrade
-	if err := r.nodes.upgradeCommand(ctx, "status", &before); err != nil {
+	if err := env.nodes.upgradeCommand(ctx, "status", &before); err != nil {
 		return nil, err
 	}
 	var after idem.Upgrade
-	if err := r.nodes.upgradeCommand(ctx, "finish", &after); err != nil {
+	if err := env.nodes.upgradeCommand(ctx, "finish", &after); err != nil {
 		return nil, err
 	}
 	// A release that has the same feature level leaves nothing to finish.
-	return &injured{
+	return &activeFault{
 		target: "all",
-		heal:   provedBy(fmt.Sprintf("the feature level was %d, and is %d", before.Active, after.Active)),
+		heal:   alreadyHealed(fmt.Sprintf("the feature level was %d, and is %d", before.Active, after.Active)),
 	}, nil
 }
 
 // upgradeCommand repeats a command of onced upgrade until it succeeds: the leader may not know
 // the version of every node yet.
-func (c *Nodes) upgradeCommand(ctx context.Context, command string, result *idem.Upgrade) error {
+func (ns *Nodes) upgradeCommand(ctx context.Context, command string, result *idem.Upgrade) error {
 	for {
-		out, err := c.outputOf(ctx, "upgrade", command, "-o", "json")
+		out, err := ns.cliOutput(ctx, "upgrade", command, "-o", "json")
 		if err == nil {
 			return json.Unmarshal(out, result)
 		}
-		if pause(ctx, statusRest) != nil {
+		if sleepCtx(ctx, statusPollInterval) != nil {
 			return err
 		}
 	}

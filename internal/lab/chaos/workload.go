@@ -30,13 +30,13 @@ const (
 // Workloads lists the names of the workloads.
 var Workloads = []string{OrderOnce, Mixed}
 
-// load is a running workload.
-type load struct {
+// loadGenerator is a running workload.
+type loadGenerator struct {
 	caller   *Caller
 	nodes    *Nodes
-	exchange *exchange
+	exchange *exchangeClient
 	seed     uint64
-	pace     *pace
+	pacer    *pacer
 	onlyNode *Node // gets all calls; nil: each goes to a random node
 
 	// plainKeys gives half of the orders a key without a creation time. Only such a key can run
@@ -46,27 +46,27 @@ type load struct {
 	ordersMu sync.Mutex // guards recent
 	recent   []*order
 
-	slots *slots
+	keys *keyPool
 }
 
 // run runs clients until ctx ends, and returns when all their calls have ended.
-func (w *load) run(ctx context.Context, workload string, clients int) {
+func (lg *loadGenerator) run(ctx context.Context, workload string, clients int) {
 	var all sync.WaitGroup
 	for i := range clients {
-		rng := rand.New(rand.NewPCG(w.seed, uint64(i)+1))
+		rng := rand.New(rand.NewPCG(lg.seed, uint64(i)+1))
 		all.Add(1)
 		go func() {
 			defer all.Done()
 			for ctx.Err() == nil {
 				switch {
 				case workload == Mixed && i%8 == 4:
-					w.trade(ctx, i, rng)
+					lg.tradeByFingerprint(ctx, i, rng)
 				case workload == Mixed && i%4 != 0:
-					w.anything(ctx, i, rng)
+					lg.sendRandomCall(ctx, i, rng)
 				default:
-					w.orders(ctx, i, rng)
+					lg.placeOrder(ctx, i, rng)
 				}
-				w.pace.wait(ctx)
+				lg.pacer.wait(ctx)
 			}
 		}()
 	}
@@ -74,28 +74,28 @@ func (w *load) run(ctx context.Context, workload string, clients int) {
 }
 
 // call makes the call o at a node that listens. The error is ctx's.
-func (w *load) call(ctx context.Context, rng *rand.Rand, o *Op) error {
+func (lg *loadGenerator) call(ctx context.Context, rng *rand.Rand, o *Op) error {
 	for {
-		n := cmp.Or(w.onlyNode, w.nodes.any(rng))
+		n := cmp.Or(lg.onlyNode, lg.nodes.randomNode(rng))
 		// Do not cancel a call at the end of the run: the caller is still there.
-		err := w.caller.Do(context.WithoutCancel(ctx), n, o)
+		err := lg.caller.Do(context.WithoutCancel(ctx), n, o)
 		if !errors.Is(err, errNotSent) {
 			return ctx.Err()
 		}
-		if err := pause(ctx, 10*time.Millisecond); err != nil {
+		if err := sleepCtx(ctx, 10*time.Millisecond); err != nil {
 			return err
 		}
 	}
 }
 
-// newKey returns a key that carries its creation time (a UUIDv7) if born is true,
+// newKey returns a key that carries its creation time (a UUIDv7) if uuidV7 is true,
 // and another key otherwise.
-func newKey(rng *rand.Rand, seed uint64, born bool) string {
-	return newKeyAt(time.Now(), rng, seed, born)
+func newKey(rng *rand.Rand, seed uint64, uuidV7 bool) string {
+	return newKeyAt(time.Now(), rng, seed, uuidV7)
 }
 
-func newKeyAt(now time.Time, rng *rand.Rand, seed uint64, born bool) string {
-	if !born {
+func newKeyAt(now time.Time, rng *rand.Rand, seed uint64, uuidV7 bool) string {
+	if !uuidV7 {
 		return fmt.Sprintf("key:%d:%016x", seed, rng.Uint64())
 	}
 	var b [16]byte
@@ -107,27 +107,27 @@ func newKeyAt(now time.Time, rng *rand.Rand, seed uint64, born bool) string {
 	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
 }
 
-// newAttempt returns a new attemptId.
-func newAttempt(rng *rand.Rand) string {
+// newAttemptID returns a new attemptId.
+func newAttemptID(rng *rand.Rand) string {
 	return fmt.Sprintf("%016x%016x", rng.Uint64(), rng.Uint64())
 }
 
-// slots has the keys that the mixed workload uses at the moment.
-type slots struct {
+// keyPool has the keys that the mixed workload uses at the moment.
+type keyPool struct {
 	seed uint64
 	now  func() time.Time
 
-	slotsMu sync.Mutex // guards hot and cold
-	hot     map[string][]*slot
-	cold    map[string][]*slot
+	poolMu sync.Mutex // guards hot and cold
+	hot    map[string][]*pooledKey
+	cold   map[string][]*pooledKey
 }
 
-// slot is one key, and what its clients know about it: tokens and attempts,
+// pooledKey is one key, and what its clients know about it: tokens and attempts,
 // including old ones, so that they can also try wrong ones.
-type slot struct {
+type pooledKey struct {
 	ns, key string
 
-	slotMu   sync.Mutex // guards all below
+	keyMu    sync.Mutex // guards all below
 	used     int
 	tokens   []string
 	attempts []string
@@ -135,65 +135,65 @@ type slot struct {
 }
 
 const (
-	hotKeys   = 4   // of a namespace
-	coldKeys  = 300 // of a namespace; used again later
-	hotUses   = 80  // calls on a hot key before another one replaces it
-	coldUses  = 30
-	knowledge = 4 // how many tokens and attempts to remember
+	hotKeys             = 4   // of a namespace
+	coldKeys            = 300 // of a namespace; used again later
+	maxHotKeyUses       = 80  // calls on a hot key before another one replaces it
+	maxColdKeyUses      = 30
+	maxRememberedGrants = 4 // how many tokens and attempts to remember
 )
 
 var mixedNamespaces = []string{"short", "rerun", "mixed", redriveNS}
 
-func newSlots(seed uint64) *slots {
-	return &slots{seed: seed, now: time.Now, hot: map[string][]*slot{}, cold: map[string][]*slot{}}
+func newKeyPool(seed uint64) *keyPool {
+	return &keyPool{seed: seed, now: time.Now, hot: map[string][]*pooledKey{}, cold: map[string][]*pooledKey{}}
 }
 
 // pick returns a key of ns: hot or cold, new or known.
-func (s *slots) pick(rng *rand.Rand, ns string) *slot {
-	s.slotsMu.Lock()
-	defer s.slotsMu.Unlock()
-	pool, size, uses := s.hot, hotKeys, hotUses
+func (p *keyPool) pick(rng *rand.Rand, ns string) *pooledKey {
+	p.poolMu.Lock()
+	defer p.poolMu.Unlock()
+	pool, size, uses := p.hot, hotKeys, maxHotKeyUses
 	if rng.IntN(2) == 0 {
-		pool, size, uses = s.cold, coldKeys, coldUses
+		pool, size, uses = p.cold, coldKeys, maxColdKeyUses
 	}
-	fresh := func() *slot { return &slot{ns: ns, key: newKeyAt(s.now(), rng, s.seed, rng.IntN(2) == 0)} }
+	fresh := func() *pooledKey { return &pooledKey{ns: ns, key: newKeyAt(p.now(), rng, p.seed, rng.IntN(2) == 0)} }
 	if len(pool[ns]) < size {
-		x := fresh()
-		pool[ns] = append(pool[ns], x)
-		return x
+		k := fresh()
+		pool[ns] = append(pool[ns], k)
+		return k
 	}
 	i := rng.IntN(size)
-	x := pool[ns][i]
-	x.slotMu.Lock()
-	defer x.slotMu.Unlock()
-	if x.used++; x.used > uses {
-		x = fresh()
-		pool[ns][i] = x
+	k := pool[ns][i]
+	k.keyMu.Lock()
+	defer k.keyMu.Unlock()
+	if k.used++; k.used > uses {
+		k = fresh()
+		pool[ns][i] = k
 	}
-	return x
+	return k
 }
 
-// learn remembers what an answer says about the key.
-func (x *slot) learn(o *Op) {
-	if o.Fate != Known {
+// rememberResult remembers what an answer says about the key.
+func (k *pooledKey) rememberResult(o *Op) {
+	if o.Fate != FateKnown {
 		return
 	}
-	x.slotMu.Lock()
-	defer x.slotMu.Unlock()
+	k.keyMu.Lock()
+	defer k.keyMu.Unlock()
 	if r := o.Answer.Record; r != nil {
-		x.version = r.Version
+		k.version = r.Version
 	}
-	if o.grants() && !o.Answer.Resumed {
-		x.tokens = append(x.tokens, o.Answer.Token)
-		x.attempts = append(x.attempts, o.AttemptID)
-		if len(x.tokens) > knowledge {
-			x.tokens, x.attempts = x.tokens[1:], x.attempts[1:]
+	if o.wasGranted() && !o.Answer.Resumed {
+		k.tokens = append(k.tokens, o.Answer.Token)
+		k.attempts = append(k.attempts, o.AttemptID)
+		if len(k.tokens) > maxRememberedGrants {
+			k.tokens, k.attempts = k.tokens[1:], k.attempts[1:]
 		}
 	}
 }
 
-// latest usually returns the last element of list, and sometimes an older one.
-func latest(rng *rand.Rand, list []string) string {
+// pickMostlyLatest usually returns the last element of list, and sometimes an older one.
+func pickMostlyLatest(rng *rand.Rand, list []string) string {
 	if len(list) == 0 {
 		return ""
 	}
@@ -203,47 +203,47 @@ func latest(rng *rand.Rand, list []string) string {
 	return list[rng.IntN(len(list))]
 }
 
-// anything makes one random call, or a batch of them.
-func (w *load) anything(ctx context.Context, client int, rng *rand.Rand) {
+// sendRandomCall makes one random call, or a batch of them.
+func (lg *loadGenerator) sendRandomCall(ctx context.Context, client int, rng *rand.Rand) {
 	ns := mixedNamespaces[rng.IntN(len(mixedNamespaces))]
 	if rng.IntN(20) == 0 {
-		w.batch(ctx, client, rng, ns)
+		lg.sendRandomBatch(ctx, client, rng, ns)
 		return
 	}
-	x := w.slots.pick(rng, ns)
-	o := x.op(client, rng)
+	k := lg.keys.pick(rng, ns)
+	o := k.randomOp(client, rng)
 	if o.Kind == Reserve && rng.IntN(10) == 0 {
 		o.Wait = 50 + rng.Int64N(500)
 	}
-	if w.call(ctx, rng, o) == nil {
-		x.learn(o)
+	if lg.call(ctx, rng, o) == nil {
+		k.rememberResult(o)
 	}
 	// After an unknown result, the attempt asks again with the same attemptId.
-	for o.Fate == Unknown && rng.IntN(3) > 0 && ctx.Err() == nil {
-		again := o.again()
-		if w.call(ctx, rng, again) == nil {
-			x.learn(again)
+	for o.Fate == FateUnknown && rng.IntN(3) > 0 && ctx.Err() == nil {
+		again := o.cloneForRetry()
+		if lg.call(ctx, rng, again) == nil {
+			k.rememberResult(again)
 		}
 		o = again
 	}
 }
 
-func (o *Op) again() *Op {
+func (o *Op) cloneForRetry() *Op {
 	n := *o
 	n.Fate, n.Answer, n.Cause = "", nil, ""
 	return &n
 }
 
-func (w *load) batch(ctx context.Context, client int, rng *rand.Rand, ns string) {
+func (lg *loadGenerator) sendRandomBatch(ctx context.Context, client int, rng *rand.Rand, ns string) {
 	var ops []*Op
-	var on []*slot
+	var on []*pooledKey
 	for range 2 + rng.IntN(6) {
-		x := w.slots.pick(rng, ns)
-		o := x.op(client, rng)
+		k := lg.keys.pick(rng, ns)
+		o := k.randomOp(client, rng)
 		if o.Kind == Get {
 			continue
 		}
-		ops, on = append(ops, o), append(on, x)
+		ops, on = append(ops, o), append(on, k)
 	}
 	if len(ops) == 0 {
 		return
@@ -251,32 +251,32 @@ func (w *load) batch(ctx context.Context, client int, rng *rand.Rand, ns string)
 
 	query := []string{"", "?joined=replays-first", "?joined=all"}[rng.IntN(3)]
 	for {
-		err := w.caller.Batch(context.WithoutCancel(ctx), w.nodes.any(rng), query, ops)
+		err := lg.caller.Batch(context.WithoutCancel(ctx), lg.nodes.randomNode(rng), query, ops)
 		if !errors.Is(err, errNotSent) {
 			break
 		}
-		if pause(ctx, 10*time.Millisecond) != nil {
+		if sleepCtx(ctx, 10*time.Millisecond) != nil {
 			return
 		}
 	}
 
-	for i, x := range on {
-		x.learn(ops[i])
+	for i, k := range on {
+		k.rememberResult(ops[i])
 	}
 }
 
-// op returns a random call on k.
-func (x *slot) op(client int, rng *rand.Rand) *Op {
-	x.slotMu.Lock()
-	defer x.slotMu.Unlock()
+// randomOp returns a random call on k.
+func (k *pooledKey) randomOp(client int, rng *rand.Rand) *Op {
+	k.keyMu.Lock()
+	defer k.keyMu.Unlock()
 
-	o := &Op{Client: client, NS: x.ns, Key: x.key}
-	token := latest(rng, x.tokens)
+	o := &Op{Client: client, NS: k.ns, Key: k.key}
+	token := pickMostlyLatest(rng, k.tokens)
 	roll := rng.IntN(100)
 	if token == "" && roll >= 45 && roll < 90 {
 		roll = 0 // there is nothing to settle yet
 	}
-	if commit := roll >= 45 && roll < 58 || roll >= 83 && roll < 90; commit && x.ns == redriveNS && rng.IntN(8) > 0 {
+	if commit := roll >= 45 && roll < 58 || roll >= 83 && roll < 90; commit && k.ns == redriveNS && rng.IntN(8) > 0 {
 		roll = []int{0, 0, 0, 71, 74, 74}[rng.IntN(6)] // reserve, doubt or extend: only an open key is redriven
 	}
 
@@ -284,8 +284,8 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 	case roll < 45:
 		o.Kind = Reserve
 		o.Request = "r" + strconv.Itoa(rng.IntN(12)/11) + "|" + []string{"", "op"}[rng.IntN(25)/24]
-		if o.AttemptID = newAttempt(rng); len(x.attempts) > 0 && rng.IntN(4) == 0 {
-			o.AttemptID = latest(rng, x.attempts)
+		if o.AttemptID = newAttemptID(rng); len(k.attempts) > 0 && rng.IntN(4) == 0 {
+			o.AttemptID = pickMostlyLatest(rng, k.attempts)
 		}
 		if rng.IntN(2) == 0 {
 			o.Lease = 50 + rng.Int64N(700)
@@ -295,10 +295,10 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 		}
 	case roll < 58:
 		o.Kind, o.Token, o.Verdict = Commit, token, "committed"
-		o.Response = answers[rng.IntN(len(answers))]
+		o.Response = sampleResponses[rng.IntN(len(sampleResponses))]
 	case roll < 63:
 		o.Kind, o.Token, o.Verdict, o.ErrorCode = Fail, token, "failed", "refused"
-		o.Response = answers[rng.IntN(len(answers))]
+		o.Response = sampleResponses[rng.IntN(len(sampleResponses))]
 	case roll < 71:
 		o.Kind, o.Token, o.Unbound = Release, token, rng.IntN(4) == 0
 	case roll < 74:
@@ -308,7 +308,7 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 	case roll < 83:
 		o.Kind, o.Token = Resolve, token
 		if o.Verdict = []string{"committed", "failed", "not_applied"}[rng.IntN(3)]; o.Verdict != "not_applied" {
-			o.ErrorCode, o.Response = "judged", answers[rng.IntN(len(answers))]
+			o.ErrorCode, o.Response = "judged", sampleResponses[rng.IntN(len(sampleResponses))]
 			if o.Verdict == "committed" {
 				o.ErrorCode = ""
 			}
@@ -317,9 +317,9 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 		}
 	case roll < 90:
 		o.Kind, o.Token, o.Verdict = Commit, token, "committed"
-		o.Response = fmt.Sprintf(`{"n":%d%s}`, rng.IntN(1000), ballast(rng))
+		o.Response = fmt.Sprintf(`{"n":%d%s}`, rng.IntN(1000), randomPadding(rng))
 		if rng.IntN(2) == 0 {
-			o.ExpectedVersion = max(1, x.version-min(x.version, uint64(rng.IntN(3)/2)))
+			o.ExpectedVersion = max(1, k.version-min(k.version, uint64(rng.IntN(3)/2)))
 		}
 	case roll < 92:
 		o.Kind = Cancel
@@ -327,21 +327,21 @@ func (x *slot) op(client int, rng *rand.Rand) *Op {
 		o.Kind = Get
 	}
 
-	if x.ns == redriveNS {
+	if k.ns == redriveNS {
 		o.askForRedrives(rng)
 	}
 	return o
 }
 
-// ballast returns a member that makes one response in eight larger, up to nearly the
+// randomPadding returns a member that makes one response in eight larger, up to nearly the
 // default maxResponseBytes.
-func ballast(rng *rand.Rand) string {
+func randomPadding(rng *rand.Rand) string {
 	if rng.IntN(8) > 0 {
 		return ""
 	}
 	return `,"ballast":"` + strings.Repeat("x", 60<<rng.IntN(11)) + `"`
 }
 
-// answers are responses that must be returned byte for byte: digits, escapes and
+// sampleResponses are responses that must be returned byte for byte: digits, escapes and
 // the order of members.
-var answers = []string{``, `{"price":1.10,"qty":1e2}`, `{"b":1,"a":"\u00e9\/"}`, `null`, `[1,2,{"x":"é"}]`}
+var sampleResponses = []string{``, `{"price":1.10,"qty":1e2}`, `{"b":1,"a":"\u00e9\/"}`, `null`, `[1,2,{"x":"é"}]`}

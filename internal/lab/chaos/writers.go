@@ -16,54 +16,54 @@ import (
 )
 
 const (
-	writeEvery = 250 * time.Millisecond
-	writeTime  = 5 * time.Second // the default time for a node's decision
+	writeEvery   = 250 * time.Millisecond
+	writeTimeout = 5 * time.Second // the default time for a node's decision
 )
 
-// write is one claim of a new key. Times are on the history's clock.
-type write struct {
+// timedWrite is one claim of a new key. Times are on the history's clock.
+type timedWrite struct {
 	began, ended time.Duration
 	err          error
 }
 
-// writer claims one new key after the other, always through the same node or client.
-type writer struct {
+// availabilityWriter claims one new key after the other, always through the same node or client.
+type availabilityWriter struct {
 	name string
 	node *Node // nil: it uses a client that knows all nodes
 
 	mu     sync.Mutex // guards writes
-	writes []write
+	writes []timedWrite
 }
 
-func (w *writer) run(ctx context.Context, h *History, claim func() error) {
-	for pause(ctx, writeEvery) == nil {
+func (w *availabilityWriter) run(ctx context.Context, h *History, claim func() error) {
+	for sleepCtx(ctx, writeEvery) == nil {
 		w.record(h, claim)
 	}
 }
 
 // record makes one write. The writes are kept in the order of their ends.
-func (w *writer) record(h *History, claim func() error) {
+func (w *availabilityWriter) record(h *History, claim func() error) {
 	began := time.Duration(h.now())
 	err := claim()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.writes = append(w.writes, write{began, time.Duration(h.now()), err})
+	w.writes = append(w.writes, timedWrite{began, time.Duration(h.now()), err})
 }
 
 // since returns the finished writes that began at from or later.
-func (w *writer) since(from time.Duration) []write {
+func (w *availabilityWriter) since(from time.Duration) []timedWrite {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(w.writes), func(x write) bool { return x.began < from })
+	return slices.DeleteFunc(slices.Clone(w.writes), func(x timedWrite) bool { return x.began < from })
 }
 
 // succeededSince reports whether a write that began at from or later has succeeded.
-func (w *writer) succeededSince(from time.Duration) bool {
-	return slices.ContainsFunc(w.since(from), func(x write) bool { return x.err == nil })
+func (w *availabilityWriter) succeededSince(from time.Duration) bool {
+	return slices.ContainsFunc(w.since(from), func(x timedWrite) bool { return x.err == nil })
 }
 
 // longestGap returns the longest time between from and to in which no write succeeded.
-func (w *writer) longestGap(from, to time.Duration) (longest time.Duration) {
+func (w *availabilityWriter) longestGap(from, to time.Duration) (longest time.Duration) {
 	for _, x := range w.since(from) {
 		if x.err == nil && x.ended <= to {
 			longest, from = max(longest, x.ended-from), x.ended
@@ -73,44 +73,44 @@ func (w *writer) longestGap(from, to time.Duration) (longest time.Duration) {
 }
 
 // startWriters starts a writer for each node, and one with a client.
-func (t *trial) startWriters(ctx context.Context, running *sync.WaitGroup) (writers []*writer, err error) {
+func (cr *cellRun) startWriters(ctx context.Context, running *sync.WaitGroup) (writers []*availabilityWriter, err error) {
 	var urls []string
-	for _, n := range t.rig.nodes.All {
+	for _, n := range cr.rig.nodes.All {
 		urls = append(urls, n.url(""))
 	}
-	if t.sick != nil { // the client prefers its first endpoint
-		i := t.rig.place(t.sick)
+	if cr.victim != nil { // the client prefers its first endpoint
+		i := cr.rig.nodeIndex(cr.victim)
 		urls[0], urls[i] = urls[i], urls[0]
 	}
 
-	transport := t.caller.http.Transport.(*http.Transport).Clone()
+	transport := cr.caller.http.Transport.(*http.Transport).Clone()
 	all, err := client.New(client.WithEndpoints(urls...), client.WithToken(clusterToken),
 		client.WithTransport(transport), client.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return nil, err
 	}
 
-	caller := &Caller{history: t.history, http: t.caller.http, timeout: writeTime}
-	for i, n := range t.rig.nodes.All {
-		w, rng := &writer{name: n.ID, node: n}, rand.New(rand.NewPCG(t.Seed, 1<<42+uint64(i)))
+	caller := &Caller{history: cr.history, http: cr.caller.http, timeout: writeTimeout}
+	for i, n := range cr.rig.nodes.All {
+		w, rng := &availabilityWriter{name: n.ID, node: n}, rand.New(rand.NewPCG(cr.Seed, 1<<42+uint64(i)))
 		writers = append(writers, w)
 		running.Go(func() {
-			w.run(ctx, t.history, func() error {
+			w.run(ctx, cr.history, func() error {
 				o := &Op{
-					Client: t.Clients + i, NS: "orders", Kind: Reserve,
-					Key: newKey(rng, t.Seed, false), Request: "1|place", AttemptID: newAttempt(rng),
+					Client: cr.Clients + i, NS: "orders", Kind: Reserve,
+					Key: newKey(rng, cr.Seed, false), Request: "1|place", AttemptID: newAttemptID(rng),
 				}
 				return claimAt(ctx, caller, n, o)
 			})
 		})
 	}
 
-	w, rng := &writer{name: "the client"}, rand.New(rand.NewPCG(t.Seed, 1<<43))
+	w, rng := &availabilityWriter{name: "the client"}, rand.New(rand.NewPCG(cr.Seed, 1<<43))
 	running.Go(func() {
 		defer transport.CloseIdleConnections()
 		defer all.Close()
-		w.run(ctx, t.history, func() error {
-			_, err := all.Reserve(ctx, client.ReserveRequest{Key: newKey(rng, t.Seed, false)})
+		w.run(ctx, cr.history, func() error {
+			_, err := all.Reserve(ctx, client.ReserveRequest{Key: newKey(rng, cr.Seed, false)})
 			return err
 		})
 	})
@@ -120,7 +120,7 @@ func (t *trial) startWriters(ctx context.Context, running *sync.WaitGroup) (writ
 func claimAt(ctx context.Context, c *Caller, n *Node, o *Op) error {
 	err := c.Do(ctx, n, o)
 	switch {
-	case err != nil || o.grants():
+	case err != nil || o.wasGranted():
 		return err
 	case o.Answer != nil:
 		return fmt.Errorf("%d %s", o.Answer.Status, o.Answer.Says)
