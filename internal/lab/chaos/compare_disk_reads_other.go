@@ -4,5 +4,6 @@ package chaos
 
 import "context"
 
-func dropPageCache(*Node, string) error                          { return errUnsupported }
+func dropPageCache(*Node, string) error { return errUnsupported }
+
 func stallDiskReads(context.Context, *cellRun) (healFunc, error) { return nil, errUnsupported }

@@ -1,8 +1,6 @@
 package chaos
 
-import (
-	"math"
-)
+import "math"
 
 // keyPhase is the stored status of a key in the model.
 type keyPhase uint8
@@ -21,13 +19,20 @@ type timeRange struct{ lo, hi int64 }
 
 const forever = math.MaxInt64 / 4
 
-func exactTime(t int64) timeRange                   { return timeRange{t, t} }
-func (s timeRange) add(d int64) timeRange           { return timeRange{s.lo + d, min(s.hi+d, forever)} }
-func (s timeRange) empty() bool                     { return s.lo > s.hi }
-func (s timeRange) has(t int64) bool                { return s.lo <= t && t <= s.hi }
-func (s timeRange) contains(t timeRange) bool       { return s.lo <= t.lo && t.hi <= s.hi }
-func (s timeRange) earliest() int64                 { return s.lo }
-func (s timeRange) notAfter(t timeRange) timeRange  { return timeRange{s.lo, min(s.hi, t.hi)} } // s where s <= t
+func exactTime(t int64) timeRange { return timeRange{t, t} }
+
+func (s timeRange) add(d int64) timeRange { return timeRange{s.lo + d, min(s.hi+d, forever)} }
+
+func (s timeRange) empty() bool { return s.lo > s.hi }
+
+func (s timeRange) has(t int64) bool { return s.lo <= t && t <= s.hi }
+
+func (s timeRange) contains(t timeRange) bool { return s.lo <= t.lo && t.hi <= s.hi }
+
+func (s timeRange) earliest() int64 { return s.lo }
+
+func (s timeRange) notAfter(t timeRange) timeRange { return timeRange{s.lo, min(s.hi, t.hi)} } // s where s <= t
+
 func (s timeRange) notBefore(t timeRange) timeRange { return timeRange{max(s.lo, t.lo), s.hi} } // s where s >= t
 
 // keyState is one possible state of a key in the model. After calls with an unknown
