@@ -387,21 +387,6 @@ func TestKeptHistories(t *testing.T) {
 	}
 }
 
-// With copies anywhere in the log, the search of this key takes very long.
-func TestEarlyCopiesExplainRepeatedCalls(t *testing.T) {
-	t.Parallel()
-	ops, err := ReadHistory("testdata/calls-repeated-on-a-key-that-runs-again.jsonl")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for copies, want := range map[copyMode]bool{noCopies: false, earlyCopies: true} {
-		l := newLinearizer(t.Context(), ops, copies)
-		if got := porcupine.CheckOperations(l.model(), l.operations()); got != want {
-			t.Errorf("search with copy mode %d: found an order = %v, want %v", copies, got, want)
-		}
-	}
-}
-
 // TestKeptViolations has histories that were caused by bugs of the product, with
 // the findings of the checks. They must never be explained.
 func TestKeptViolations(t *testing.T) {

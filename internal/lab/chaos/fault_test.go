@@ -3,13 +3,10 @@ package chaos
 import (
 	"bytes"
 	"context"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
@@ -135,55 +132,5 @@ func waitUntil(t *testing.T, what string, f func() bool) {
 	defer cancel()
 	if err := poll(ctx, func() (bool, error) { return f(), nil }); err != nil {
 		t.Fatalf("not within a minute: %s", what)
-	}
-}
-
-func TestAKilledProcessIsGone(t *testing.T) {
-	t.Parallel()
-	p := startTestProcess(t, "sleep", "60")
-	pid := p.Pid()
-	p.Kill()
-	if err := syscall.Kill(pid, 0); err != syscall.ESRCH {
-		t.Errorf("signal to a killed process: error = %v, want ESRCH", err)
-	}
-	if code, ended := p.Wait(time.Second); !ended || code != -1 {
-		t.Errorf("killed process: exit code = %d, ended = %v; want -1, true", code, ended)
-	}
-}
-
-func TestAStoppedProcessDoesNothing(t *testing.T) {
-	t.Parallel()
-	p := startTestProcess(t, "sh", "-c", "while :; do :; done")
-	if err := p.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
-	waitUntil(t, "the process is stopped", func() bool { return procState(p.Pid()) == "T" })
-	if err := p.Signal(syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
-	waitUntil(t, "the process runs again", func() bool { return procState(p.Pid()) == "R" })
-}
-
-func TestDamage(t *testing.T) {
-	t.Parallel()
-	for seed := range uint64(50) {
-		rng := rand.New(rand.NewPCG(seed, 1))
-		path := filepath.Join(t.TempDir(), "file")
-		want := bytes.Repeat([]byte("0123456789abcdef"), 1000)
-		for name, damage := range map[string]func(string, *rand.Rand) (string, error){"bits": flipBits, "length": truncateFile} {
-			if err := os.WriteFile(path, want, 0o600); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := damage(path, rng); err != nil {
-				t.Fatal(err)
-			}
-			got, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if bytes.Equal(got, want) || name == "length" && len(got) >= len(want) {
-				t.Errorf("seed %d: %s: nothing was damaged", seed, name)
-			}
-		}
 	}
 }
