@@ -20,7 +20,8 @@ func prepareTimelineFile(file string) error {
 	return nil
 }
 
-// saveTimelineAndSummarize saves the timeline, and prints the summary. A timeline that cannot be saved does not change the verdict.
+// saveTimelineAndSummarize saves the timeline, and prints the summary. A timeline that cannot be
+// saved does not change the verdict.
 func (o *runOptions) saveTimelineAndSummarize(report *chaos.Report, dirIsTemporary bool) {
 	usualFile := filepath.Join(o.Dir, "timeline.svg")
 	if dirIsTemporary {

@@ -86,7 +86,8 @@ func (f *Findings) checkRealTimeOrder(ops []*Op) {
 		// A read may have the index of the last entry, but not a later one.
 		if last != nil && (o.Answer.Index < last.Answer.Index || o.Kind != Get && o.Answer.Index == last.Answer.Index) {
 			f.Linearizable = false
-			f.addViolation(nil, "call %d on %s/%s was decided at index %d, but call %d on %s/%s, which had ended before, at index %d",
+			f.addViolation(nil,
+				"call %d on %s/%s was decided at index %d, but call %d on %s/%s, which had ended before, at index %d",
 				o.ID, o.NS, o.Key, o.Answer.Index, last.ID, last.NS, last.Key, last.Answer.Index)
 		}
 	}
@@ -190,7 +191,8 @@ func (f *Findings) checkOutcomeNotLost(part []*Op, acked *Op) {
 			}
 			continue
 		}
-		f.addViolation(&f.LostOutcomes, "%s/%s: call %d was told an outcome, and call %d after it: %s", o.NS, o.Key, acked.ID, o.ID, o)
+		f.addViolation(&f.LostOutcomes, "%s/%s: call %d was told an outcome, and call %d after it: %s",
+			o.NS, o.Key, acked.ID, o.ID, o)
 	}
 }
 
@@ -227,7 +229,8 @@ func (f *Findings) checkFills(parts [][]*Op, fills []Fill) {
 
 	for key, list := range byKey {
 		if len(list) > 1 {
-			f.addViolation(&f.DoubleGrants, "%s was filled %d times: by %s and %s", key, len(list), list[0].Attempt, list[1].Attempt)
+			f.addViolation(&f.DoubleGrants, "%s was filled %d times: by %s and %s",
+				key, len(list), list[0].Attempt, list[1].Attempt)
 		}
 	}
 
@@ -325,7 +328,8 @@ func (f *Findings) checkLeases(parts [][]*Op) {
 				}
 				if o.wasGranted() && o.Answer.Record.Redrives == 0 ||
 					!before(doubted, o) && !(o.Kind == Resolve && before(settled, o)) {
-					f.addViolation(nil, "%s/%s: call %d was told a lease of %d ms, and %v before its end, by its own clock, call %d: %s",
+					f.addViolation(nil,
+						"%s/%s: call %d was told a lease of %d ms, and %v before its end, by its own clock, call %d: %s",
 						o.NS, o.Key, h.ID, h.Answer.Left, time.Duration(h.until-o.Return), o.ID, o)
 				}
 			}
@@ -380,13 +384,15 @@ func (f *Findings) checkSpentAttempts(parts [][]*Op) {
 			case o.Fate != FateKnown || o.Kind != Reserve || o.Fingerprint != "":
 			case o.Answer.Says == "attempt_spent" && len(asked[o.AttemptID]) == 1 && !o.outlastedLease():
 				f.Linearizable = false
-				f.addViolation(nil, "%s/%s: call %d was told that its attempt is spent, which had never asked before", o.NS, o.Key, o.ID)
+				f.addViolation(nil, "%s/%s: call %d was told that its attempt is spent, which had never asked before",
+					o.NS, o.Key, o.ID)
 			case o.wasGranted() && o.Answer.Record != nil:
 				for _, g := range asked[o.AttemptID] {
 					if g.wasGranted() && g.Answer.Record != nil && g.Answer.Record.Created == o.Answer.Record.Created &&
 						g.Answer.Record.Attempt < o.Answer.Record.Attempt &&
 						o.Answer.Record.Attempt-g.Answer.Record.Attempt <= maxSpentAttempts {
-						f.addViolation(&f.DoubleGrants, "%s/%s: attempt %s held the key in call %d, and was granted it again in call %d",
+						f.addViolation(&f.DoubleGrants,
+							"%s/%s: attempt %s held the key in call %d, and was granted it again in call %d",
 							o.NS, o.Key, shortID(o.AttemptID), g.ID, o.ID)
 					}
 				}

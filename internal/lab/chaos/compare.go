@@ -238,7 +238,8 @@ func (c *comparisonCell) measureUnderFault(ctx context.Context, cr *cellRun) err
 	}
 
 	_ = sleepCtx(ctx, comparisonDuration)
-	figure := c.worstMeasurement(ctx, cr, slices.DeleteFunc(writers, func(w *availabilityWriter) bool { return w.node == cr.victim }), from)
+	figure := c.worstMeasurement(ctx, cr,
+		slices.DeleteFunc(writers, func(w *availabilityWriter) bool { return w.node == cr.victim }), from)
 	replaced := slices.ContainsFunc(cr.healthyNodes(), func(n *Node) bool { return c.leads(ctx, nodes, n) })
 
 	proof, err := heal()
@@ -250,13 +251,16 @@ func (c *comparisonCell) measureUnderFault(ctx context.Context, cr *cellRun) err
 	}
 
 	c.rounds = append(c.rounds, figure)
-	cr.Progress("%-5s %-30s %s; %s; another node leads: %t", c.name, c.about, formatRoundTimes([]time.Duration{figure}), proof, replaced)
+	cr.Progress("%-5s %-30s %s; %s; another node leads: %t",
+		c.name, c.about, formatRoundTimes([]time.Duration{figure}), proof, replaced)
 	return nil
 }
 
 // worstMeasurement first waits for the end of an outage that is under way, so that a late one
 // does not look short.
-func (c *comparisonCell) worstMeasurement(ctx context.Context, cr *cellRun, writers []*availabilityWriter, from time.Duration) (worst time.Duration) {
+func (c *comparisonCell) worstMeasurement(
+	ctx context.Context, cr *cellRun, writers []*availabilityWriter, from time.Duration,
+) (worst time.Duration) {
 	end := cr.now()
 	for _, w := range writers {
 		_ = poll(ctx, func() (bool, error) {

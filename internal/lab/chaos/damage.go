@@ -213,7 +213,8 @@ func (d *damageWorker) createIntactData(ctx context.Context) error {
 				return err
 			}
 		}
-		d.duplicates = append(d.duplicates, &Op{NS: "orders", Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttemptID(d.rng)})
+		d.duplicates = append(d.duplicates,
+			&Op{NS: "orders", Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttemptID(d.rng)})
 	}
 
 	responses, err := d.sendDuplicates(ctx)
@@ -267,7 +268,8 @@ func (d *damageWorker) sendDuplicates(ctx context.Context) (map[string]string, e
 
 // startOnDamagedCopy damages a copy and starts the node on it.
 func (d *damageWorker) startOnDamagedCopy(ctx context.Context, rng *rand.Rand) (what string, refused bool, err error) {
-	if err := errors.Join(os.RemoveAll(d.node.dataDir()), os.RemoveAll(d.node.Log), copyDirOwnerOnly(d.node.dataDir(), d.intactDir)); err != nil {
+	if err := errors.Join(os.RemoveAll(d.node.dataDir()), os.RemoveAll(d.node.Log),
+		copyDirOwnerOnly(d.node.dataDir(), d.intactDir)); err != nil {
 		return "", false, err
 	}
 

@@ -250,7 +250,10 @@ func (d *disasterRecovery) retryAllOrders(ctx context.Context, orders map[string
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for _, o := range orders {
-		g := &simulatedGateway{loadGenerator: d.load, order: o, reliable: true, rng: rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))}
+		g := &simulatedGateway{
+			loadGenerator: d.load, order: o, reliable: true,
+			rng: rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())),
+		}
 		all.Go(func() error {
 			g.processOrder(ctx)
 			return ctx.Err()

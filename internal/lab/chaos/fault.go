@@ -106,7 +106,8 @@ func FaultNames() []string {
 // The names for sets of faults.
 var faultSets = map[string]func(*Fault) bool{
 	"basic": func(f *Fault) bool {
-		return !f.Root && f.Needs <= needsProxies && !slices.Contains(slices.Concat(damageFaults, operatorFaults, commandFaults), f)
+		return !f.Root && f.Needs <= needsProxies &&
+			!slices.Contains(slices.Concat(damageFaults, operatorFaults, commandFaults), f)
 	},
 	"links": func(f *Fault) bool { return f.Needs == needsProxies },
 	"net": func(f *Fault) bool {
@@ -120,7 +121,8 @@ var faultSets = map[string]func(*Fault) bool{
 	"clock":    func(f *Fault) bool { return f.Needs == needsMovableClock },
 	"archive":  func(f *Fault) bool { return f.Needs == needsArchive },
 	"operate": func(f *Fault) bool {
-		return slices.Contains(operatorFaults, f) || f.Needs == needsKeyFiles || slices.Contains([]string{"rolling", "wipe"}, f.Name)
+		return slices.Contains(operatorFaults, f) || f.Needs == needsKeyFiles ||
+			slices.Contains([]string{"rolling", "wipe"}, f.Name)
 	},
 }
 

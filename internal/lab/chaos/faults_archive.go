@@ -10,9 +10,18 @@ import (
 )
 
 var archiveFaults = []*Fault{
-	{Name: "archivehangs", About: "the archive's S3 server never responds, although it carries out some requests", Needs: needsArchive, Inject: archiveFault(hangRequests)},
-	{Name: "archivefails", About: "it responds with errors, also to requests that it has carried out", Needs: needsArchive, Inject: archiveFault(failRequests)},
-	{Name: "archivecuts", About: "most uploads to it and downloads from it break off in the middle", Needs: needsArchive, Inject: archiveFault(cutRequests)},
+	{
+		Name: "archivehangs", About: "the archive's S3 server never responds, although it carries out some requests",
+		Needs: needsArchive, Inject: archiveFault(hangRequests),
+	},
+	{
+		Name: "archivefails", About: "it responds with errors, also to requests that it has carried out",
+		Needs: needsArchive, Inject: archiveFault(failRequests),
+	},
+	{
+		Name: "archivecuts", About: "most uploads to it and downloads from it break off in the middle",
+		Needs: needsArchive, Inject: archiveFault(cutRequests),
+	},
 }
 
 func hangRequests(_ *http.Request, rng *rand.Rand) s3Handler {

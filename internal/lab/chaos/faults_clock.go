@@ -11,9 +11,18 @@ import (
 
 // Faults of wall clocks. Builds with the tag chaos read their clock from a file.
 var clockFaults = []*Fault{
-	{Name: "clockahead", About: "one node's wall clock a day ahead, and back", Needs: needsMovableClock, Inject: shiftClockBy(86400)},
-	{Name: "clockbehind", About: "one node's wall clock a day behind, and back", Needs: needsMovableClock, Inject: shiftClockBy(-86400)},
-	{Name: "clockrestart", About: "one node killed, started with its wall clock a day off, and put right", Needs: needsMovableClock, Inject: restartWithWrongClock},
+	{
+		Name: "clockahead", About: "one node's wall clock a day ahead, and back",
+		Needs: needsMovableClock, Inject: shiftClockBy(86400),
+	},
+	{
+		Name: "clockbehind", About: "one node's wall clock a day behind, and back",
+		Needs: needsMovableClock, Inject: shiftClockBy(-86400),
+	},
+	{
+		Name: "clockrestart", About: "one node killed, started with its wall clock a day off, and put right",
+		Needs: needsMovableClock, Inject: restartWithWrongClock,
+	},
 }
 
 func (n *Node) setClockOffset(seconds int64) error {

@@ -15,10 +15,22 @@ import (
 // An operator's commands, aimed at a node that is unhealthy. Each may fail, but none may stop the
 // writes of the other nodes.
 var commandFaults = []*Fault{
-	{Name: "commands-dead", About: commandFaultAbout + "was killed", Inject: withOperatorCommands(killRandomNode)},
-	{Name: "commands-paused", About: commandFaultAbout + "is stopped (SIGSTOP)", Inject: withOperatorCommands(pauseNode)},
-	{Name: "commands-behind", About: commandFaultAbout + "was away and now gets 5 % of the time", Inject: withOperatorCommands(makeNodeLag)},
-	{Name: "commands-full", About: commandFaultAbout + "has no space left", Root: true, Needs: needsDisks, Inject: withOperatorCommands(injectFullDisk)},
+	{
+		Name: "commands-dead", About: commandFaultAbout + "was killed",
+		Inject: withOperatorCommands(killRandomNode),
+	},
+	{
+		Name: "commands-paused", About: commandFaultAbout + "is stopped (SIGSTOP)",
+		Inject: withOperatorCommands(pauseNode),
+	},
+	{
+		Name: "commands-behind", About: commandFaultAbout + "was away and now gets 5 % of the time",
+		Inject: withOperatorCommands(makeNodeLag),
+	},
+	{
+		Name: "commands-full", About: commandFaultAbout + "has no space left",
+		Root: true, Needs: needsDisks, Inject: withOperatorCommands(injectFullDisk),
+	},
 }
 
 const commandFaultAbout = "leader move, node drain, backup save and node remove, aimed at a node that "
@@ -144,7 +156,8 @@ func (r *commandRound) awaitWrite(ctx context.Context, after string) error {
 	ctx, cancel := context.WithTimeout(ctx, writeAfterCommandTimeout)
 	defer cancel()
 	if poll(ctx, func() (bool, error) { return r.history.firstAckAfter(from) > 0, nil }) != nil {
-		return fmt.Errorf("no write was acknowledged for %v after %s (%s)", writeAfterCommandTimeout, after, strings.Join(r.results, ", "))
+		return fmt.Errorf("no write was acknowledged for %v after %s (%s)",
+			writeAfterCommandTimeout, after, strings.Join(r.results, ", "))
 	}
 	return nil
 }

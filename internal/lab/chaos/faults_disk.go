@@ -16,15 +16,42 @@ import (
 )
 
 var diskFaults = []*Fault{
-	{Name: "powercut", About: "power lost under one node: what it did not sync is gone", Root: true, Needs: needsDisks, Inject: injectPowerCut},
-	{Name: "powercut-two", About: "power lost under two nodes at once", Root: true, Needs: needsDisks, StopsWrites: true, Inject: injectPowerCutOnTwo},
-	{Name: "powercut-all", About: "power lost under all nodes at once", Root: true, Needs: needsDisks, StopsWrites: true, Inject: injectPowerCutOnAll},
-	{Name: "diskfull", About: "no space left for one node", Root: true, Needs: needsDisks, Inject: injectFullDisk},
-	{Name: "diskhang", About: "one node's disk does not answer (fsfreeze)", Root: true, Needs: needsDisks, Inject: injectHangingDisk},
-	{Name: "diskreadonly", About: "one node's disk turns read-only after an error", Root: true, Needs: needsDisks, Inject: injectReadOnlyDisk},
-	{Name: "syncfails", About: "fdatasync of one node fails with EIO (strace)", Root: true, Inject: injectFailingSyncs},
-	{Name: "syncslow", About: "fdatasync of one node takes 200 ms more (strace)", Root: true, Inject: injectSlowSyncs},
-	{Name: "synclies", About: "fdatasync of one node does nothing and says yes, then its power is lost", Root: true, Needs: needsDisks, Inject: injectSkippedSyncs},
+	{
+		Name: "powercut", About: "power lost under one node: what it did not sync is gone",
+		Root: true, Needs: needsDisks, Inject: injectPowerCut,
+	},
+	{
+		Name: "powercut-two", About: "power lost under two nodes at once",
+		Root: true, Needs: needsDisks, StopsWrites: true, Inject: injectPowerCutOnTwo,
+	},
+	{
+		Name: "powercut-all", About: "power lost under all nodes at once",
+		Root: true, Needs: needsDisks, StopsWrites: true, Inject: injectPowerCutOnAll,
+	},
+	{
+		Name: "diskfull", About: "no space left for one node",
+		Root: true, Needs: needsDisks, Inject: injectFullDisk,
+	},
+	{
+		Name: "diskhang", About: "one node's disk does not answer (fsfreeze)",
+		Root: true, Needs: needsDisks, Inject: injectHangingDisk,
+	},
+	{
+		Name: "diskreadonly", About: "one node's disk turns read-only after an error",
+		Root: true, Needs: needsDisks, Inject: injectReadOnlyDisk,
+	},
+	{
+		Name: "syncfails", About: "fdatasync of one node fails with EIO (strace)",
+		Root: true, Inject: injectFailingSyncs,
+	},
+	{
+		Name: "syncslow", About: "fdatasync of one node takes 200 ms more (strace)",
+		Root: true, Inject: injectSlowSyncs,
+	},
+	{
+		Name: "synclies", About: "fdatasync of one node does nothing and says yes, then its power is lost",
+		Root: true, Needs: needsDisks, Inject: injectSkippedSyncs,
+	},
 }
 
 // restartIfEnded starts n again if its fault has ended it, and returns the exit code as
@@ -328,9 +355,18 @@ func injectSkippedSyncs(ctx context.Context, env *faultEnv, rng *rand.Rand) (*ac
 // start and give the same answers as the others. A node that refuses is removed,
 // and added again with an empty disk.
 var damageFaults = []*Fault{
-	{Name: "bitflip", About: "bits of a stopped node's log, vote, snapshot or identity flipped", Inject: fileDamageFault(flipBits)},
-	{Name: "truncate", About: "a stopped node's log, vote, snapshot or identity cut short", Inject: fileDamageFault(truncateFile)},
-	{Name: "wipe", About: "a stopped node's data removed: it must not come back as if it were new, and is replaced", Inject: fileDamageFault(nil)},
+	{
+		Name: "bitflip", About: "bits of a stopped node's log, vote, snapshot or identity flipped",
+		Inject: fileDamageFault(flipBits),
+	},
+	{
+		Name: "truncate", About: "a stopped node's log, vote, snapshot or identity cut short",
+		Inject: fileDamageFault(truncateFile),
+	},
+	{
+		Name: "wipe", About: "a stopped node's data removed: it must not come back as if it were new, and is replaced",
+		Inject: fileDamageFault(nil),
+	},
 }
 
 // refusalTimeout is how long a damaged node may take until it refuses or serves.

@@ -19,8 +19,14 @@ import (
 )
 
 var encryptionFaults = []*Fault{
-	{Name: "encrypt", About: "a new encryption key made current: the first turns encryption on, and the others rotate", Needs: needsKeyFiles, Inject: injectKeyRotation},
-	{Name: "keyless", About: "one node restarted without its encryption keys, and sent duplicates by a caller that fails open", Needs: needsKeyFiles, Inject: restartWithoutKeys},
+	{
+		Name: "encrypt", About: "a new encryption key made current: the first turns encryption on, and the others rotate",
+		Needs: needsKeyFiles, Inject: injectKeyRotation,
+	},
+	{
+		Name: "keyless", About: "one node restarted without its encryption keys, and sent duplicates by a caller that fails open",
+		Needs: needsKeyFiles, Inject: restartWithoutKeys,
+	},
 }
 
 func (env *faultEnv) keyFile(n *Node) string { return filepath.Join(env.dir, n.ID+".keys") }
@@ -106,7 +112,10 @@ func restartWithoutKeys(ctx context.Context, env *faultEnv, rng *rand.Rand) (*ac
 		}
 		return "it was not ready, and a caller that fails open got idempotency_duplicate", err
 	}
-	return &activeFault{effectiveAt: effectiveAt, target: n.ID, hitLeader: leads, duration: randomDuration(rng, time.Second, 3*time.Second), heal: heal}, nil
+	return &activeFault{
+		effectiveAt: effectiveAt, target: n.ID, hitLeader: leads,
+		duration: randomDuration(rng, time.Second, 3*time.Second), heal: heal,
+	}, nil
 }
 
 // awaitKeyless waits until the missing key is all that keeps n from being ready.

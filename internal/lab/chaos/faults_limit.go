@@ -16,9 +16,18 @@ import (
 )
 
 var limitFaults = []*Fault{
-	{Name: "fds", About: "one node has no file descriptors left (prlimit)", Root: true, Inject: injectDescriptorLimit},
-	{Name: "cpu", About: "one node gets 5 % of a processor (control group)", Root: true, Needs: needsCgroups, Inject: injectCPULimit},
-	{Name: "memory", About: "one node may use 512 KiB more than it has (control group), and is killed if it needs them", Root: true, Needs: needsCgroups, Inject: injectMemoryLimit},
+	{
+		Name: "fds", About: "one node has no file descriptors left (prlimit)",
+		Root: true, Inject: injectDescriptorLimit,
+	},
+	{
+		Name: "cpu", About: "one node gets 5 % of a processor (control group)",
+		Root: true, Needs: needsCgroups, Inject: injectCPULimit,
+	},
+	{
+		Name: "memory", About: "one node may use 512 KiB more than it has (control group), and is killed if it needs them",
+		Root: true, Needs: needsCgroups, Inject: injectMemoryLimit,
+	},
 }
 
 // injectDescriptorLimit prevents a node from opening any further files.
@@ -159,7 +168,8 @@ func (g *processCgroup) wasOOMKilled(n *Node) bool {
 
 func injectCPULimit(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
 	n, leads := env.pickVictim(ctx, rng)
-	g, err := moveToNewCgroup("cpu", n.process().Pid(), map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
+	g, err := moveToNewCgroup("cpu", n.process().Pid(),
+		map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
 	if err != nil {
 		return nil, err
 	}

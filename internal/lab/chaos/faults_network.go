@@ -9,12 +9,24 @@ import (
 
 // Faults of the links between nodes. The first two work with both networks.
 var linkFaults = []*Fault{
-	{Name: "isolate", About: "one node cut from the others, both ways; clients still reach it", Inject: isolateNode},
-	{Name: "oneway", About: "nothing gets from one node to another; the other way works", Inject: cutLinkOneWay},
+	{
+		Name: "isolate", About: "one node cut from the others, both ways; clients still reach it",
+		Inject: isolateNode,
+	},
+	{
+		Name: "oneway", About: "nothing gets from one node to another; the other way works",
+		Inject: cutLinkOneWay,
+	},
 	{Name: "split", About: "every node cut from every other", StopsWrites: true, Inject: isolateAllNodes},
 	{Name: "flap", About: "one node cut and healed every few hundred milliseconds", Inject: flapIsolation},
-	{Name: "delay", About: "40 to 150 ms more on every link, each way", Needs: needsProxies, Inject: delayAllLinks},
-	{Name: "reset", About: "all connections of one node reset, ten times", Needs: needsProxies, Inject: resetNodeConnections},
+	{
+		Name: "delay", About: "40 to 150 ms more on every link, each way",
+		Needs: needsProxies, Inject: delayAllLinks,
+	},
+	{
+		Name: "reset", About: "all connections of one node reset, ten times",
+		Needs: needsProxies, Inject: resetNodeConnections,
+	},
 }
 
 // describeBlockedSince returns the proof of a link fault: how much the network has blocked
@@ -90,7 +102,8 @@ func flapIsolation(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeF
 		return nil, err
 	}
 
-	up, down := randomDuration(rng, 50*time.Millisecond, 300*time.Millisecond), randomDuration(rng, 100*time.Millisecond, 500*time.Millisecond)
+	up, down := randomDuration(rng, 50*time.Millisecond, 300*time.Millisecond),
+		randomDuration(rng, 100*time.Millisecond, 500*time.Millisecond)
 	go func() {
 		for work.Err() == nil {
 			if err := cutAllLinksOf(env.network, len(env.nodes.All), place); err != nil {
@@ -160,9 +173,18 @@ const recoveryTimeout = 30 * time.Second
 
 // The faults that need nodes in network namespaces.
 var networkFaults = []*Fault{
-	{Name: "loss", About: "20 to 50 % of all packets between nodes dropped", Root: true, Needs: needsNetns, Inject: injectPacketLoss},
-	{Name: "linkdown", About: "one node's network interface down, clients' way too", Root: true, Needs: needsNetns, Inject: takeInterfaceDown},
-	{Name: "linkflap", About: "one node's network interface down and up ten times", Root: true, Needs: needsNetns, Inject: flapInterface},
+	{
+		Name: "loss", About: "20 to 50 % of all packets between nodes dropped",
+		Root: true, Needs: needsNetns, Inject: injectPacketLoss,
+	},
+	{
+		Name: "linkdown", About: "one node's network interface down, clients' way too",
+		Root: true, Needs: needsNetns, Inject: takeInterfaceDown,
+	},
+	{
+		Name: "linkflap", About: "one node's network interface down and up ten times",
+		Root: true, Needs: needsNetns, Inject: flapInterface,
+	},
 }
 
 func injectPacketLoss(_ context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
@@ -171,7 +193,8 @@ func injectPacketLoss(_ context.Context, env *faultEnv, rng *rand.Rand) (*active
 		return nil, errUnsupported
 	}
 	percent := 20 + rng.IntN(31)
-	fault, err := env.linkFault("all", true, randomDuration(rng, 3*time.Second, 5*time.Second), func() error { return nn.SetPacketLoss(percent) })
+	fault, err := env.linkFault("all", true, randomDuration(rng, 3*time.Second, 5*time.Second),
+		func() error { return nn.SetPacketLoss(percent) })
 	if err != nil {
 		return nil, err
 	}

@@ -17,11 +17,26 @@ import (
 // What operators do with a cluster, and what they should not do. Each ends with the
 // same members as before.
 var operatorFaults = []*Fault{
-	{Name: "join", About: "a new node joins, gets its vote, may lead, and is removed again", Inject: joinAndLeave},
-	{Name: "joinkill", About: "a new node joins while one node, or itself, is killed and started again; then it is removed", Inject: joinUnderKills},
-	{Name: "removeleader", About: "the leader removed while it runs, and added again with an empty disk", Inject: removeLeader},
-	{Name: "olddata", About: "one node started on an old copy of its data: it must not take part", StopsWrites: true, Inject: restartOnOldData},
-	{Name: "renew", About: "the certificates of all nodes changed while they run", Needs: needsTLS, Inject: renewCertificates},
+	{
+		Name: "join", About: "a new node joins, gets its vote, may lead, and is removed again",
+		Inject: joinAndLeave,
+	},
+	{
+		Name: "joinkill", About: "a new node joins while one node, or itself, is killed and started again; then it is removed",
+		Inject: joinUnderKills,
+	},
+	{
+		Name: "removeleader", About: "the leader removed while it runs, and added again with an empty disk",
+		Inject: removeLeader,
+	},
+	{
+		Name: "olddata", About: "one node started on an old copy of its data: it must not take part",
+		StopsWrites: true, Inject: restartOnOldData,
+	},
+	{
+		Name: "renew", About: "the certificates of all nodes changed while they run",
+		Needs: needsTLS, Inject: renewCertificates,
+	},
 }
 
 // changeMembership changes the members, and records when.
@@ -158,7 +173,8 @@ func restartOnOldData(ctx context.Context, env *faultEnv, rng *rand.Rand) (*acti
 
 	effectiveAt := env.history.now()
 	n.kill()
-	if err := errors.Join(copyDirOwnerOnly(newest, n.dataDir()), os.RemoveAll(n.dataDir()), copyDirOwnerOnly(n.dataDir(), old)); err != nil {
+	if err := errors.Join(copyDirOwnerOnly(newest, n.dataDir()), os.RemoveAll(n.dataDir()),
+		copyDirOwnerOnly(n.dataDir(), old)); err != nil {
 		return nil, err
 	}
 
@@ -192,7 +208,10 @@ func restartOnOldData(ctx context.Context, env *faultEnv, rng *rand.Rand) (*acti
 	if err != nil {
 		return nil, err
 	}
-	return &activeFault{effectiveAt: effectiveAt, target: n.ID, hitLeader: leads, keepsMajority: othersKeptRunning, heal: alreadyHealed(proof)}, nil
+	return &activeFault{
+		effectiveAt: effectiveAt, target: n.ID, hitLeader: leads,
+		keepsMajority: othersKeptRunning, heal: alreadyHealed(proof),
+	}, nil
 }
 
 // awaitPeersSeeProgress waits until every other node knows that n has more entries.

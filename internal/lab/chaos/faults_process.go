@@ -14,13 +14,28 @@ import (
 
 var processFaults = []*Fault{
 	{Name: "kill", About: "kill -9 of one node, started again", Inject: killRandomNode},
-	{Name: "kill-all", About: "kill -9 of all nodes at once, started again", StopsWrites: true, Inject: killAllNodes},
+	{
+		Name: "kill-all", About: "kill -9 of all nodes at once, started again",
+		StopsWrites: true, Inject: killAllNodes,
+	},
 	{Name: "pause", About: "one node stopped (SIGSTOP) and continued", Inject: pauseNode},
-	{Name: "oversleep", About: "all followers stopped for seconds, then the leader, so that one that stood still leads next", StopsWrites: true, Inject: pauseFollowersThenLeader},
+	{
+		Name: "oversleep", About: "all followers stopped for seconds, then the leader, so that one that stood still leads next",
+		StopsWrites: true, Inject: pauseFollowersThenLeader,
+	},
 	{Name: "restart", About: "one node ended in good order (SIGTERM), started again", Inject: restartNode},
-	{Name: "rolling", About: "all nodes restarted one after the other, in good order; each leads once it is back", Inject: rollingRestart},
-	{Name: "stop-all", About: "all nodes stopped in good order, then started", StopsWrites: true, Inject: stopAllNodes},
-	{Name: "throttle", About: "one node gets 5 % of the time: stopped and continued in turn", Inject: throttleRandomNode},
+	{
+		Name: "rolling", About: "all nodes restarted one after the other, in good order; each leads once it is back",
+		Inject: rollingRestart,
+	},
+	{
+		Name: "stop-all", About: "all nodes stopped in good order, then started",
+		StopsWrites: true, Inject: stopAllNodes,
+	},
+	{
+		Name: "throttle", About: "one node gets 5 % of the time: stopped and continued in turn",
+		Inject: throttleRandomNode,
+	},
 }
 
 func killRandomNode(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {

@@ -68,7 +68,10 @@ const (
 )
 
 func newLinearizer(ctx context.Context, part []*Op, copies copyMode) *linearizer {
-	l := &linearizer{ctx: ctx, copies: copies, policy: policyOf(part[0].NS), keyCreatedAt: keyCreationTime(part[0].Key), rank: map[*Op]int{}}
+	l := &linearizer{
+		ctx: ctx, copies: copies,
+		policy: policyOf(part[0].NS), keyCreatedAt: keyCreationTime(part[0].Key), rank: map[*Op]int{},
+	}
 	for _, o := range part {
 		switch {
 		case o.Fate == FateUnknown:
@@ -147,7 +150,8 @@ func (l *linearizer) assignRanks() {
 		}
 	}
 	if len(l.replays) > 0 { // at the end, all replays must be explained
-		l.known = append(l.known, &Op{Kind: kindEndOfHistory, Call: math.MaxInt64 / 2, Return: math.MaxInt64 / 2, Answer: &Answer{}})
+		l.known = append(l.known,
+			&Op{Kind: kindEndOfHistory, Call: math.MaxInt64 / 2, Return: math.MaxInt64 / 2, Answer: &Answer{}})
 	}
 }
 
@@ -235,7 +239,8 @@ func (s searchState) withHash() *searchState {
 }
 
 func (s *searchState) equal(m *searchState) bool {
-	if s.hash != m.hash || len(s.candidates) != len(m.candidates) || s.rank != m.rank || s.done != m.done || s.closed != m.closed {
+	if s.hash != m.hash || len(s.candidates) != len(m.candidates) ||
+		s.rank != m.rank || s.done != m.done || s.closed != m.closed {
 		return false
 	}
 	in := make(map[candidateState]bool, len(s.candidates))
@@ -463,7 +468,8 @@ func (w unknownCallWindow) overshootsVersion(x keyState, p *Policy) bool {
 // number of times, the result has all possible ends.
 func (w unknownCallWindow) dropUnseenDetails(before, after keyState, lease int64) keyState {
 	if after.phase == phasePending && after.effect.redriven() {
-		after.shownLease = timeRange{0, max(after.shownLease.hi, after.effect.until().hi)} // each chain of redrives would have its own
+		// Otherwise each chain of redrives would have its own end of the lease.
+		after.shownLease = timeRange{0, max(after.shownLease.hi, after.effect.until().hi)}
 	}
 	unseen := func(x keyState) bool { return w.nextVersion == 0 || x.version > w.nextVersion }
 	if after.phase != phasePending || !unseen(after) {

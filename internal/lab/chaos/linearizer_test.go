@@ -42,6 +42,7 @@ func TestHardHistoriesAreDecided(t *testing.T) {
 				t.Errorf("%s, seed %d: the state machine's responses break the model of the contract: %s", ns, seed, r)
 			}
 			good := time.Since(began)
+
 			// The same history with one impossible answer.
 			o := ops[len(ops)*3/4+rng.IntN(len(ops)/4)]
 			for o.Fate != FateKnown || o.Answer.Record == nil || o.Answer.Local {

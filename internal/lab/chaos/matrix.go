@@ -165,7 +165,10 @@ func (c MatrixConfig) runCell(ctx context.Context, cell Cell) *CellResult {
 		Workload: OrderOnce, Clients: 2, Rest: time.Second, CheckWithin: CheckTime, Surge: c.Surge,
 		Progress: func(string, ...any) {},
 	}
-	cr := &cellRun{runner: &runner{Config: config, report: newReport(config), hashes: newStateHashChecker()}, result: &CellResult{Cell: cell}}
+	cr := &cellRun{
+		runner: &runner{Config: config, report: newReport(config), hashes: newStateHashChecker()},
+		result: &CellResult{Cell: cell},
+	}
 	cr.runner.beforeFirstStart = cr.configureNodes
 	err := cr.run(ctx)
 	cr.close()

@@ -40,12 +40,16 @@ func (cr *cellRun) checkAvailability(ctx context.Context, writers []*availabilit
 
 	from := cr.now()
 	// A later call may still be under way when checkFaultTolerance kills a node.
-	cr.noFailureWindow = [2]time.Time{time.Now().Add(grace), time.Now().Add(max(grace, writesResumeWithin) + steadyWritesFor - writeTimeout)}
+	cr.noFailureWindow = [2]time.Time{
+		time.Now().Add(grace),
+		time.Now().Add(max(grace, writesResumeWithin) + steadyWritesFor - writeTimeout),
+	}
 	if err := sleepCtx(ctx, max(grace, writesResumeWithin)+steadyWritesFor); err != nil {
 		return err
 	}
 
-	healthy := slices.DeleteFunc(slices.Clone(writers), func(w *availabilityWriter) bool { return w.node != nil && w.node == cr.victim })
+	healthy := slices.DeleteFunc(slices.Clone(writers),
+		func(w *availabilityWriter) bool { return w.node != nil && w.node == cr.victim })
 	for _, w := range healthy {
 		gap, wrong := checkWrites(w, from, cr.now(), grace)
 		if gap > cr.result.LongestGap {
@@ -67,7 +71,8 @@ func (cr *cellRun) checkAvailability(ctx context.Context, writers []*availabilit
 		return nil
 	}
 	if cr.victim == nil && status.Term != before.Term {
-		cr.result.addFailure("all nodes are alike, but there were elections: the term rose from %d to %d", before.Term, status.Term)
+		cr.result.addFailure("all nodes are alike, but there were elections: the term rose from %d to %d",
+			before.Term, status.Term)
 	}
 	if cr.victim != nil && len(cr.result.Wrong) == 0 {
 		cr.checkFaultTolerance(ctx, healthy, status)
@@ -126,7 +131,8 @@ func (cr *cellRun) checkWritesFastAgain(ctx context.Context, writers []*availabi
 			return fast, nil
 		})
 		if err != nil {
-			cr.result.addFailure("through %s, writes still take over %v after %v", w.name, cr.result.fastWriteLimit, fastWritesWithin)
+			cr.result.addFailure("through %s, writes still take over %v after %v",
+				w.name, cr.result.fastWriteLimit, fastWritesWithin)
 			return
 		}
 	}

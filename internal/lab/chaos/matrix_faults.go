@@ -204,7 +204,8 @@ func incompressibleResponse() string {
 func storeUncachedKeys(ctx context.Context, cr *cellRun) error {
 	var outcomes []map[string]string
 	for i := range oldKeyCount {
-		outcomes = append(outcomes, map[string]string{"key": oldKey(i), "verdict": "committed", "response": incompressibleResponse()})
+		outcomes = append(outcomes,
+			map[string]string{"key": oldKey(i), "verdict": "committed", "response": incompressibleResponse()})
 	}
 
 	nodes := cr.rig.nodes
@@ -281,7 +282,8 @@ func portFirewallFault(hook string, port int, action string) matrixInjector {
 func firewallRuleFault(hook, rule string) matrixInjector {
 	return func(_ context.Context, cr *cellRun) (healFunc, error) {
 		nft := func(script string) (string, error) {
-			out, err := exec.Command("ip", "netns", "exec", cr.net.namespace(cr.rig.nodeIndex(cr.victim)), "nft", script).CombinedOutput()
+			out, err := exec.Command("ip", "netns", "exec", cr.net.namespace(cr.rig.nodeIndex(cr.victim)),
+				"nft", script).CombinedOutput()
 			if err != nil {
 				return "", fmt.Errorf("nft %s: %w: %s", script, err, out)
 			}

@@ -48,7 +48,8 @@ func useNameServers(cr *cellRun, nodes []*Node) error {
 
 		n.advertise = n.ID + ".cluster.test:4748"
 		// Only the node's own mount namespace sees the file.
-		n.commandPrefix = append(n.commandPrefix, "unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, conf)
+		n.commandPrefix = append(n.commandPrefix,
+			"unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, conf)
 	}
 	return nil
 }

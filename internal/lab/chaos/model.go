@@ -264,7 +264,8 @@ func (v keyView) reserve(o *Op, p *Policy) []decision {
 	case same && v.s.doubted:
 		return []decision{v.respond("uncertain")}
 	case same:
-		return v.withinRedriveWindow(v.renewLease(o, p, func(d *decision) { d.says, d.grant, d.resumed = "reserved", true, true })...)
+		return v.withinRedriveWindow(v.renewLease(o, p,
+			func(d *decision) { d.says, d.grant, d.resumed = "reserved", true, true })...)
 	case v.col != colPending && (v.s.effect.declared() || o.RedriveFor != 0):
 		return v.redrive(o, p)
 	case v.col == colPending, v.col == colDoubted && p.RerunLease:

@@ -303,7 +303,8 @@ func (p *Policy) json() string {
 	if p.Window != 0 {
 		window = `,"fingerprintWindow":"` + formatMillis(p.Window) + `"`
 	}
-	return `{"ttl":"` + formatMillis(p.TTL) + `","retention":"` + formatMillis(p.Retention) + `","lease":"` + formatMillis(p.Lease) +
+	return `{"ttl":"` + formatMillis(p.TTL) + `","retention":"` + formatMillis(p.Retention) +
+		`","lease":"` + formatMillis(p.Lease) +
 		`","maxLease":"` + formatMillis(p.MaxLease) + `","onLeaseExpiry":"` + rule(p.RerunLease, "rerun", "uncertain") +
 		`","onExpired":"` + rule(p.RerunExpired, "rerun", "reject") +
 		`","onDuplicate":"` + rule(p.RejectRepeats, "reject", "replay") + `","redact":false` + window + `}`

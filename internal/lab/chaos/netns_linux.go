@@ -119,7 +119,8 @@ func (nn *netnsNetwork) applyRules() error {
 	var b strings.Builder
 	b.WriteString("flush chain bridge f fw\n")
 	for p := range nn.cuts {
-		fmt.Fprintf(&b, "add rule bridge f fw iifname %q oifname %q counter name dropped drop\n", nn.bridgePort(p.from), nn.bridgePort(p.to))
+		fmt.Fprintf(&b, "add rule bridge f fw iifname %q oifname %q counter name dropped drop\n",
+			nn.bridgePort(p.from), nn.bridgePort(p.to))
 	}
 	if nn.loss > 0 {
 		var ports []string

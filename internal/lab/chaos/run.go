@@ -203,7 +203,8 @@ func (r *runner) setUp(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if anyFaultNeeds(r.Faults, needsArchive) && anyFaultNeeds(r.Faults, needsKeyFiles) { // so that even a short run rotates the key
+	// Even a short run must rotate the key.
+	if anyFaultNeeds(r.Faults, needsArchive) && anyFaultNeeds(r.Faults, needsKeyFiles) {
 		_, err = r.rig.rotateEncryptionKey(ctx, rand.New(rand.NewPCG(r.Seed, 0)))
 	}
 	return err

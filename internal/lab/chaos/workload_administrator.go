@@ -83,8 +83,10 @@ func (a *administrator) redact(ctx context.Context, ns string) {
 	token, _ := a.reserve(ctx, ns, key, `,"ttl":"1h","lease":"5m"`, http.StatusCreated)
 	a.callUntilDecided(ctx, http.MethodPost, ns+"/commit",
 		fmt.Sprintf(`{"key":%q,"token":%q,"response":%q}`, key, token, response), http.StatusOK)
-	a.callUntilDecided(ctx, http.MethodPost, ns+"/redact", fmt.Sprintf(`{"key":%q,"reason":"asked","actor":"chaos"}`, key), http.StatusOK)
-	if record := a.callUntilDecided(ctx, http.MethodGet, ns+"/records/"+key, "", http.StatusOK); strings.Contains(record, response) {
+	a.callUntilDecided(ctx, http.MethodPost, ns+"/redact",
+		fmt.Sprintf(`{"key":%q,"reason":"asked","actor":"chaos"}`, key), http.StatusOK)
+	if record := a.callUntilDecided(ctx, http.MethodGet, ns+"/records/"+key, "",
+		http.StatusOK); strings.Contains(record, response) {
 		a.violations = append(a.violations, "a redacted response is still returned: "+record)
 	}
 	a.reserve(ctx, ns, key, "", http.StatusOK, http.StatusConflict)
@@ -98,7 +100,8 @@ func (a *administrator) holdAndOpen(ctx context.Context, ns string) {
 		!strings.Contains(body, "idempotency_held") {
 		a.violations = append(a.violations, "a new key in the held namespace "+ns+": "+body)
 	}
-	for token := ""; token == "" && ctx.Err() == nil && len(a.violations) == 0; { // a late copy of the hold may follow the first open
+	// A late copy of the hold may follow the first open.
+	for token := ""; token == "" && ctx.Err() == nil && len(a.violations) == 0; {
 		a.callUntilDecided(ctx, http.MethodPost, ns+"/open", why, http.StatusOK)
 		token, _ = a.reserve(ctx, ns, newKey(a.rng, 0, false), `,"lease":"5m"`, http.StatusCreated, http.StatusConflict)
 	}
@@ -124,7 +127,8 @@ func (a *administrator) callUntilDecided(ctx context.Context, method, path, body
 			continue
 		}
 		if len(want) > 0 && !slices.Contains(want, status) || status == http.StatusBadRequest || status >= 500 {
-			a.violations = append(a.violations, fmt.Sprintf("%s %s %s: %d %s", method, path, body, status, strings.TrimSpace(text)))
+			a.violations = append(a.violations,
+				fmt.Sprintf("%s %s %s: %d %s", method, path, body, status, strings.TrimSpace(text)))
 		}
 		return text
 	}

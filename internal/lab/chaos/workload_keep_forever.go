@@ -85,7 +85,8 @@ func (c *keepForeverClient) repeatOrder(ctx context.Context, o paidOrder) {
 
 // pay returns the response to its last call, or nil if it had none.
 func (c *keepForeverClient) pay(ctx context.Context, key string) *Answer {
-	grant := c.callUntilDecided(ctx, &Op{NS: keepForeverNS, Key: key, Kind: Reserve, Request: "pay|", AttemptID: newAttemptID(c.rng)})
+	grant := c.callUntilDecided(ctx,
+		&Op{NS: keepForeverNS, Key: key, Kind: Reserve, Request: "pay|", AttemptID: newAttemptID(c.rng)})
 	if grant == nil || grant.Says != "reserved" {
 		return grant
 	}
