@@ -70,7 +70,7 @@ func (r *runner) startArchive(ctx context.Context) error {
 		return err
 	}
 	r.closers = append(r.closers, proxy.Close)
-	r.rig.nodes.archive = &s3Archive{server: server, proxy: proxy}
+	r.env.nodes.archive = &s3Archive{server: server, proxy: proxy}
 	r.report.Archive = &ArchiveReport{}
 	return nil
 }
@@ -172,7 +172,7 @@ func (r *runner) restore(
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 
-	a := r.rig.nodes.archive
+	a := r.env.nodes.archive
 	cmd := exec.CommandContext(ctx, r.Binary, "backup", "restore", a.server.URL(archivePrefix), "-o", "json",
 		"--data-dir", dataDir, "--node-id", n.ID, "--peer-advertise", n.advertise)
 	cmd.Args = append(cmd.Args, flags...)
@@ -188,7 +188,7 @@ func (r *runner) restore(
 		return got, fmt.Errorf("%s: %w: %s", strings.Join(cmd.Args[1:], " "), err, strings.TrimSpace(stderr.String()))
 	}
 
-	if err := a.traces.read(r.rig.nodes.allWithSpare()); err != nil {
+	if err := a.traces.read(r.env.nodes.allWithSpare()); err != nil {
 		return got, err
 	}
 	if err := a.traces.checkRestore(got, promised); err != nil {
@@ -200,7 +200,7 @@ func (r *runner) restore(
 
 // rehearseRestore rehearses a restore up to where the nodes say that it would reach, while they run.
 func (r *runner) rehearseRestore(ctx context.Context) error {
-	nodes := r.rig.nodes
+	nodes := r.env.nodes
 	if nodes.archive == nil {
 		return nil
 	}

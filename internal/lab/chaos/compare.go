@@ -165,7 +165,7 @@ func (c *comparisonCell) startCluster(ctx context.Context, cr *cellRun) error {
 
 	nodes := newNodes(c.program, cr.Dir, all[:cr.Nodes], nil)
 	nodes.http.Transport = cr.caller.http.Transport // it keeps its connections, as clients do
-	cr.rig = &faultEnv{nodes: nodes, network: network, history: cr.history, dir: cr.Dir}
+	cr.env = &faultEnv{nodes: nodes, network: network, history: cr.history, dir: cr.Dir}
 	if err := c.start(ctx, nodes); err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func (c *comparisonCell) measureUnderFault(ctx context.Context, cr *cellRun) err
 	defer calls.Wait()
 	defer stop()
 
-	nodes := cr.rig.nodes
+	nodes := cr.env.nodes
 	writers := c.startWriters(load, cr, &calls)
 	err := awaitCondition(ctx, "writes are slow without any fault: the machine may be too busy", func() bool {
 		return !slices.ContainsFunc(writers, func(w *availabilityWriter) bool {
@@ -274,12 +274,12 @@ func (c *comparisonCell) worstMeasurement(
 // startWriters claims new keys through each node. Unlike in the matrix, no claim waits for
 // the one before it: otherwise a figure would show how long a system takes to give up a call.
 func (c *comparisonCell) startWriters(ctx context.Context, cr *cellRun, calls *sync.WaitGroup) (writers []*availabilityWriter) {
-	for _, n := range cr.rig.nodes.All {
+	for _, n := range cr.env.nodes.All {
 		w := &availabilityWriter{name: n.ID, node: n}
 		writers = append(writers, w)
 		calls.Go(func() {
 			for sleepCtx(ctx, writeEvery) == nil {
-				calls.Go(func() { w.record(cr.history, func() error { return c.claim(ctx, cr.rig.nodes, n, rand.Text()) }) })
+				calls.Go(func() { w.record(cr.history, func() error { return c.claim(ctx, cr.env.nodes, n, rand.Text()) }) })
 			}
 		})
 	}

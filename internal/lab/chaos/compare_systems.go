@@ -89,13 +89,13 @@ func (etcdSystem) storeOldKeys(ctx context.Context, cr *cellRun) error {
 		})
 	}
 	for some := range slices.Chunk(puts, 100) { // a transaction takes up to 128
-		if err := cr.rig.nodes.send(ctx, http.MethodPost, cr.victim, "/v3/kv/txn",
+		if err := cr.env.nodes.send(ctx, http.MethodPost, cr.victim, "/v3/kv/txn",
 			toJSON(map[string]any{"success": some})); err != nil {
 			return err
 		}
 	}
 	// Before it computes a hash, etcd moves them from its buffer to its file.
-	return cr.rig.nodes.send(ctx, http.MethodPost, cr.victim, "/v3/maintenance/hash", "{}")
+	return cr.env.nodes.send(ctx, http.MethodPost, cr.victim, "/v3/maintenance/hash", "{}")
 }
 
 func (etcdSystem) stateDir() string { return "member/snap" }

@@ -29,7 +29,7 @@ type disasterRecovery struct {
 
 // destroyAllNodes kills all nodes and deletes their disks. It must be called under load.
 func (r *runner) destroyAllNodes(ctx context.Context) (*disasterRecovery, error) {
-	nodes := r.rig.nodes
+	nodes := r.env.nodes
 	if err := r.awaitArchivePruning(ctx); err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (r *runner) destroyAllNodes(ctx context.Context) (*disasterRecovery, error)
 
 	r.load.pacer.startBurst(ctx)
 	r.to = r.history.now()
-	if _, err := killAllNodes(ctx, r.rig, rand.New(rand.NewPCG(r.Seed, 0))); err != nil {
+	if _, err := killAllNodes(ctx, r.env, rand.New(rand.NewPCG(r.Seed, 0))); err != nil {
 		return nil, err
 	}
 
@@ -64,7 +64,7 @@ func (r *runner) awaitArchivePruning(ctx context.Context) error {
 	defer cancel()
 	var deleted map[string]int
 	err := poll(ctx, func() (bool, error) {
-		deleted = r.rig.nodes.archive.proxy.deletions()
+		deleted = r.env.nodes.archive.proxy.deletions()
 		return min(deleted["bases"], deleted["files"], deleted["segments"]) > 0, nil
 	})
 	r.report.Archive.Removed = deleted["bases"] + deleted["files"] + deleted["segments"]
@@ -108,7 +108,7 @@ func (d *disasterRecovery) restoreAndVerify(ctx context.Context) error {
 	}
 	defer history.Close()
 	caller := &Caller{history: history, http: d.caller.http, timeout: callTimeout}
-	d.load = &loadGenerator{caller: caller, nodes: d.rig.nodes, exchange: d.runner.load.exchange}
+	d.load = &loadGenerator{caller: caller, nodes: d.env.nodes, exchange: d.runner.load.exchange}
 
 	if err := d.restoreCluster(ctx); err != nil {
 		return err
@@ -127,12 +127,12 @@ func (d *disasterRecovery) restoreAndVerify(ctx context.Context) error {
 	}
 	d.afterRestore = checkRestored(d.history.Ops(), history.Ops(), fills, d.restored.Index)
 	d.report.Archive.Retried = len(orders)
-	return newStateHashChecker().awaitSameIndex(ctx, d.rig.nodes)
+	return newStateHashChecker().awaitSameIndex(ctx, d.env.nodes)
 }
 
 // restoreCluster restores the first node, and lets the others join.
 func (d *disasterRecovery) restoreCluster(ctx context.Context) (err error) {
-	nodes := d.rig.nodes
+	nodes := d.env.nodes
 	first := nodes.All[0]
 	if d.restored, err = d.restore(ctx, first, first.dataDir(), d.promisedIndex); err != nil {
 		return err
@@ -163,7 +163,7 @@ func ordersOf(ops []*Op) map[string]*order {
 
 // openNamespace imports what the exchange has filled since the restored state, and ends the hold.
 func (d *disasterRecovery) openNamespace(ctx context.Context, orders map[string]*order) error {
-	nodes := d.rig.nodes
+	nodes := d.env.nodes
 	ran, err := d.recentFills()
 	if err != nil {
 		return err
@@ -233,7 +233,7 @@ func (d *disasterRecovery) importFills(ctx context.Context, ran []Fill) error {
 	}
 	deadline := time.Now().Add(recoveryTimeout)
 	for {
-		err := d.rig.nodes.runCLI(ctx, "import", "-n", "orders", "--stored", "--from", file)
+		err := d.env.nodes.runCLI(ctx, "import", "-n", "orders", "--stored", "--from", file)
 		if err == nil || time.Now().After(deadline) || sleepCtx(ctx, 500*time.Millisecond) != nil {
 			return err
 		}

@@ -248,7 +248,7 @@ func (cr *cellRun) run(ctx context.Context) error {
 
 // chooseVictim picks the node that gets unhealthy.
 func (cr *cellRun) chooseVictim(ctx context.Context) error {
-	leader, err := cr.rig.nodes.awaitLeader(ctx)
+	leader, err := cr.env.nodes.awaitLeader(ctx)
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (cr *cellRun) chooseVictim(ctx context.Context) error {
 
 // healthyNodes returns the nodes that the fault does not hit.
 func (cr *cellRun) healthyNodes() []*Node {
-	return slices.DeleteFunc(slices.Clone(cr.rig.nodes.All), func(n *Node) bool { return n == cr.victim })
+	return slices.DeleteFunc(slices.Clone(cr.env.nodes.All), func(n *Node) bool { return n == cr.victim })
 }
 
 func (cr *cellRun) healthyFollower(leader *Node) *Node {
@@ -316,9 +316,9 @@ func (cr *cellRun) restartEndedNodes(ctx context.Context) error {
 	if cr.victim != nil {
 		cr.victim.process().Wait(time.Second)
 	}
-	err := cr.rig.nodes.startAll(ctx)
+	err := cr.env.nodes.startAll(ctx)
 	if err != nil && cr.victim != nil && !cr.victim.running() {
-		err = cr.rig.nodes.startAll(ctx)
+		err = cr.env.nodes.startAll(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("after the cure: %w", err)

@@ -83,7 +83,7 @@ func (cr *cellRun) checkAvailability(ctx context.Context, writers []*availabilit
 // status returns the status as a healthy node sees it. One call may time out on a busy machine.
 func (cr *cellRun) status(ctx context.Context) (s idem.ClusterStatus, err error) {
 	for range 3 {
-		s, err = cr.rig.nodes.status(ctx, cr.healthyNodes()[0])
+		s, err = cr.env.nodes.status(ctx, cr.healthyNodes()[0])
 		if err == nil {
 			break
 		}
@@ -110,13 +110,13 @@ func checkWrites(w *availabilityWriter, from, to, grace time.Duration) (gap time
 
 // restartFollower makes the unhealthy node log warnings, look up a name and open connections.
 func (cr *cellRun) restartFollower(ctx context.Context) error {
-	n := cr.healthyFollower(cr.rig.nodes.leader(ctx))
+	n := cr.healthyFollower(cr.env.nodes.leader(ctx))
 	n.kill()
 	_ = sleepCtx(ctx, 3*time.Second) // until the others have missed it
-	if err := cr.rig.nodes.start(n); err != nil || cr.result.target == onLeader {
+	if err := cr.env.nodes.start(n); err != nil || cr.result.target == onLeader {
 		return err
 	}
-	return cr.rig.nodes.awaitReady(ctx, recoveryTimeout, cr.healthyNodes()...)
+	return cr.env.nodes.awaitReady(ctx, recoveryTimeout, cr.healthyNodes()...)
 }
 
 // checkWritesFastAgain waits until each writer has had several fast writes in a row.
@@ -153,7 +153,7 @@ func firstFastWrites(writes []timedWrite, limit time.Duration) (at time.Duration
 // checkReadiness checks that the healthy nodes are ready, and that a node through which
 // nothing can be written is not.
 func (cr *cellRun) checkReadiness(ctx context.Context, writers []*availabilityWriter) {
-	if err := cr.rig.nodes.awaitReady(ctx, recoveryTimeout, cr.healthyNodes()...); err != nil {
+	if err := cr.env.nodes.awaitReady(ctx, recoveryTimeout, cr.healthyNodes()...); err != nil {
 		cr.result.addFailure("%v", err)
 	}
 	if cr.victim == nil {
@@ -163,11 +163,11 @@ func (cr *cellRun) checkReadiness(ctx context.Context, writers []*availabilityWr
 		cr.result.addNote("%s ended with %d", cr.victim.ID, cr.victim.process().Cmd.ProcessState.ExitCode())
 		return
 	}
-	if writers[cr.rig.nodeIndex(cr.victim)].succeededSince(cr.now() - steadyWritesFor - writeTimeout) {
+	if writers[cr.env.nodeIndex(cr.victim)].succeededSince(cr.now() - steadyWritesFor - writeTimeout) {
 		cr.result.addNote("%s serves", cr.victim.ID)
 		return
 	}
-	if _, err := cr.rig.nodes.get(ctx, cr.victim, "/readyz"); err == nil {
+	if _, err := cr.env.nodes.get(ctx, cr.victim, "/readyz"); err == nil {
 		cr.result.addFailure("%s says that it is ready, but no write succeeds through it", cr.victim.ID)
 	}
 }

@@ -126,7 +126,7 @@ func syscallFault(calls, inject string) matrixInjector {
 
 // straceNode changes what system calls of n do. It returns once strace has attached.
 func (cr *cellRun) straceNode(ctx context.Context, n *Node, calls, inject string) (healFunc, error) {
-	s, err := cr.rig.straceSyscalls(n, calls, inject)
+	s, err := cr.env.straceSyscalls(n, calls, inject)
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func (cr *cellRun) straceNode(ctx context.Context, n *Node, calls, inject string
 }
 
 func slowAllSyncs(ctx context.Context, cr *cellRun) (healFunc, error) {
-	leader, err := cr.rig.nodes.awaitLeader(ctx)
+	leader, err := cr.env.nodes.awaitLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -208,7 +208,7 @@ func storeUncachedKeys(ctx context.Context, cr *cellRun) error {
 			map[string]string{"key": oldKey(i), "verdict": "committed", "response": incompressibleResponse()})
 	}
 
-	nodes := cr.rig.nodes
+	nodes := cr.env.nodes
 	for _, step := range []string{"hold", "settle", "open"} {
 		body := map[string]any{"actor": "matrix", "reason": "old keys"}
 		if step == "settle" {
@@ -234,7 +234,7 @@ func storeUncachedKeys(ctx context.Context, cr *cellRun) error {
 // diskReadFault changes the node's reads, and sends it a duplicate of an old key each second.
 func diskReadFault(inject string) matrixInjector {
 	return func(ctx context.Context, cr *cellRun) (healFunc, error) {
-		nodes := cr.rig.nodes
+		nodes := cr.env.nodes
 		c, err := cr.straceNode(ctx, cr.victim, readSyscalls, inject)
 		go func() {
 			for i := 1; ctx.Err() == nil; i += 7 {
@@ -282,7 +282,7 @@ func portFirewallFault(hook string, port int, action string) matrixInjector {
 func firewallRuleFault(hook, rule string) matrixInjector {
 	return func(_ context.Context, cr *cellRun) (healFunc, error) {
 		nft := func(script string) (string, error) {
-			out, err := exec.Command("ip", "netns", "exec", cr.net.namespace(cr.rig.nodeIndex(cr.victim)),
+			out, err := exec.Command("ip", "netns", "exec", cr.net.namespace(cr.env.nodeIndex(cr.victim)),
 				"nft", script).CombinedOutput()
 			if err != nil {
 				return "", fmt.Errorf("nft %s: %w: %s", script, err, out)
@@ -313,7 +313,7 @@ func limitVictimDescriptors(_ context.Context, cr *cellRun) (healFunc, error) {
 		return nil, err
 	}
 	return func() (proof string, err error) {
-		if cr.rig.unreachable(cr.victim) {
+		if cr.env.unreachable(cr.victim) {
 			proof = "a new connection was not answered"
 		}
 		if cr.victim.running() {

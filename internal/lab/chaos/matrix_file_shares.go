@@ -78,7 +78,7 @@ func useFileShares(cr *cellRun, nodes []*Node) error {
 func injectShareFault(ctx context.Context, cr *cellRun) (healFunc, error) {
 	victims := []*Node{cr.victim}
 	if cr.victim == nil {
-		victims = cr.rig.nodes.All
+		victims = cr.env.nodes.All
 	}
 	start := cr.mountDeadShares
 	if cr.result.column == modeSlow {
@@ -160,7 +160,7 @@ func countFilesChangedSince(dir string, since time.Time) (files int) {
 
 // restartWithFaultyShares restarts the nodes one by one while their shares are unhealthy.
 func (cr *cellRun) restartWithFaultyShares(ctx context.Context, victims []*Node) error {
-	nodes := cr.rig.nodes
+	nodes := cr.env.nodes
 	if err := nodes.startAll(ctx); err != nil { // checkFaultTolerance has killed one
 		return err
 	}

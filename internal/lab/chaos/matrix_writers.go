@@ -75,11 +75,11 @@ func (w *availabilityWriter) longestGap(from, to time.Duration) (longest time.Du
 // startWriters starts a writer for each node, and one with a client.
 func (cr *cellRun) startWriters(ctx context.Context, running *sync.WaitGroup) (writers []*availabilityWriter, err error) {
 	var urls []string
-	for _, n := range cr.rig.nodes.All {
+	for _, n := range cr.env.nodes.All {
 		urls = append(urls, n.url(""))
 	}
 	if cr.victim != nil { // the client prefers its first endpoint
-		i := cr.rig.nodeIndex(cr.victim)
+		i := cr.env.nodeIndex(cr.victim)
 		urls[0], urls[i] = urls[i], urls[0]
 	}
 
@@ -91,7 +91,7 @@ func (cr *cellRun) startWriters(ctx context.Context, running *sync.WaitGroup) (w
 	}
 
 	caller := &Caller{history: cr.history, http: cr.caller.http, timeout: writeTimeout}
-	for i, n := range cr.rig.nodes.All {
+	for i, n := range cr.env.nodes.All {
 		w, rng := &availabilityWriter{name: n.ID, node: n}, rand.New(rand.NewPCG(cr.Seed, 1<<42+uint64(i)))
 		writers = append(writers, w)
 		running.Go(func() {

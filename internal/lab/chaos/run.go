@@ -115,7 +115,7 @@ type runner struct {
 	report         *Report
 	history        *History
 	caller         *Caller
-	rig            *faultEnv
+	env            *faultEnv
 	ledger         *localcluster.Process
 	ledgerPath     string // the ledger's file
 	load           *loadGenerator
@@ -164,10 +164,10 @@ func (r *runner) setUp(ctx context.Context) (err error) {
 	if nn, ok := network.(*netnsNetwork); ok {
 		nn.routeClient(nodes.http)
 	}
-	r.rig = &faultEnv{nodes: nodes, network: network, history: r.history, dir: r.Dir}
+	r.env = &faultEnv{nodes: nodes, network: network, history: r.history, dir: r.Dir}
 
 	if anyFaultNeeds(r.Faults, needsKeyFiles) {
-		if err := r.rig.createKeyFiles(); err != nil {
+		if err := r.env.createKeyFiles(); err != nil {
 			return err
 		}
 	}
@@ -205,7 +205,7 @@ func (r *runner) setUp(ctx context.Context) (err error) {
 	}
 	// Even a short run must rotate the key.
 	if anyFaultNeeds(r.Faults, needsArchive) && anyFaultNeeds(r.Faults, needsKeyFiles) {
-		_, err = r.rig.rotateEncryptionKey(ctx, rand.New(rand.NewPCG(r.Seed, 0)))
+		_, err = r.env.rotateEncryptionKey(ctx, rand.New(rand.NewPCG(r.Seed, 0)))
 	}
 	return err
 }
@@ -302,13 +302,13 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 	var all sync.WaitGroup
 	all.Add(2)
 	go func() { defer all.Done(); r.load.run(load, r.Workload, r.Clients) }()
-	go func() { defer all.Done(); r.hashes.watch(load, r.rig.nodes, max(r.Rest, 100*time.Millisecond)) }()
-	for i, n := range r.rig.nodes.All {
+	go func() { defer all.Done(); r.hashes.watch(load, r.env.nodes, max(r.Rest, 100*time.Millisecond)) }()
+	for i, n := range r.env.nodes.All {
 		all.Go(func() { r.load.placeOrdersAt(load, n, r.Clients+i) })
 	}
 
 	admin := &administrator{
-		nodes:        r.rig.nodes,
+		nodes:        r.env.nodes,
 		rng:          rand.New(rand.NewPCG(r.Seed, 1<<41)),
 		callInterval: max(r.Rest/8, 20*time.Millisecond),
 	}
@@ -319,15 +319,15 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 
 	rng := rand.New(rand.NewPCG(r.Seed, 0))
 	s := &faultScheduler{
-		faultEnv: r.rig, faults: r.Faults, rng: rng, progress: r.Progress, pacer: r.load.pacer,
+		faultEnv: r.env, faults: r.Faults, rng: rng, progress: r.Progress, pacer: r.load.pacer,
 		afterFault: func(ctx context.Context) error {
 			slow := r.awaitSurgeRecovery(ctx)
-			_, err := auditOutcomes(ctx, r.caller, r.rig.nodes.All, rng, 20)
+			_, err := auditOutcomes(ctx, r.caller, r.env.nodes.All, rng, 20)
 			return errors.Join(slow, err, r.rehearseRestore(ctx))
 		},
 	}
 	if r.Release != "" {
-		s.fixedSteps = upgradeSteps(r.rig.nodes.All)
+		s.fixedSteps = upgradeSteps(r.env.nodes.All)
 	}
 	if r.KillBothRoles {
 		s.fixedSteps = slices.Concat(followerAndLeaderKills, s.fixedSteps)
@@ -335,7 +335,7 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 
 	r.from = r.history.now()
 	r.report.Faults = s.run(ctx, r.For, r.AtLeast)
-	r.memberChanges, r.keylessPeriods = r.rig.memberChanges, r.rig.keylessPeriods
+	r.memberChanges, r.keylessPeriods = r.env.memberChanges, r.env.keylessPeriods
 	// Calls that are under way after the last fault may still get an answer.
 	_ = sleepCtx(ctx, time.Second)
 	r.to = r.history.now()
@@ -368,7 +368,7 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 // recordTimeline adds to the report what happened when, and which faults did not happen.
 func (r *runner) recordTimeline() {
 	var members []string
-	for _, n := range r.rig.nodes.All {
+	for _, n := range r.env.nodes.All {
 		members = append(members, n.ID)
 	}
 	r.report.timeline = newTimeline(period{r.from, r.to}, members, r.report.Faults, r.history.Ops())
@@ -389,31 +389,31 @@ func (r *runner) restartAndAudit(ctx context.Context) {
 		}
 		return err != nil
 	}
-	if trouble(r.rig.nodes.checkAllRunning()) {
+	if trouble(r.env.nodes.checkAllRunning()) {
 		return
 	}
 
 	rng := rand.New(rand.NewPCG(r.Seed, 1<<40))
 	r.Progress("load is over after %d calls: all nodes are stopped and started, and every acknowledged outcome asked of each",
 		len(r.history.Ops()))
-	if trouble(r.hashes.awaitSameIndex(ctx, r.rig.nodes)) {
+	if trouble(r.hashes.awaitSameIndex(ctx, r.env.nodes)) {
 		return
 	}
 
-	for _, n := range r.rig.nodes.All {
+	for _, n := range r.env.nodes.All {
 		if trouble(n.stop(ctx)) {
 			return
 		}
 	}
-	if trouble(r.rig.nodes.startAll(ctx)) {
+	if trouble(r.env.nodes.startAll(ctx)) {
 		return
 	}
 
 	began := time.Now()
-	n, err := auditOutcomes(ctx, r.caller, r.rig.nodes.All, rng, 0)
+	n, err := auditOutcomes(ctx, r.caller, r.env.nodes.All, rng, 0)
 	trouble(err)
 	r.report.Audited, r.report.AuditSeconds = n, time.Since(began).Seconds()
-	trouble(r.hashes.awaitSameIndex(ctx, r.rig.nodes))
+	trouble(r.hashes.awaitSameIndex(ctx, r.env.nodes))
 	trouble(r.auditSurge(ctx))
 	if n == 0 && r.Workload != "" {
 		r.report.addFailure("no outcome was acknowledged in the whole run")
@@ -494,10 +494,10 @@ func (r *runner) tearDown() {
 	for _, s := range r.surges {
 		s.Close()
 	}
-	if r.rig != nil {
-		_ = r.rig.network.Heal()
-		r.rig.nodes.killAll()
-		r.rig = nil
+	if r.env != nil {
+		_ = r.env.network.Heal()
+		r.env.nodes.killAll()
+		r.env = nil
 	}
 	if r.ledger != nil {
 		r.ledger.Kill()

@@ -80,7 +80,7 @@ func (r *runner) prepareForSurge(all []*Node) error {
 }
 
 func (r *runner) limitNodeCores(cores float64) (err error) {
-	for _, n := range r.rig.nodes.allWithSpare() {
+	for _, n := range r.env.nodes.allWithSpare() {
 		if n.cpuGroup != nil {
 			err = errors.Join(err, n.cpuGroup.SetCores(cores))
 		}
@@ -148,14 +148,14 @@ func (r *runner) startPlainCallers(ctx context.Context) error {
 
 // addSurge creates a namespace, and a load for it that has no clients yet.
 func (r *runner) addSurge(ctx context.Context, namespace string) (*surgeLoad, error) {
-	nodes := r.rig.nodes
+	nodes := r.env.nodes
 	s := &surgeLoad{Load: surge.New(r.Seed + uint64(len(r.surges))), cluster: r.surgeCluster(namespace), report: &SurgeReport{}}
 	r.surges = append(r.surges, s)
 	return s, nodes.put(ctx, nodes.All[0], "/v1/namespaces/"+namespace, "{}")
 }
 
 func (r *runner) surgeCluster(namespace string) surge.Cluster {
-	nodes := r.rig.nodes
+	nodes := r.env.nodes
 	c := surge.Cluster{
 		CAFile: filepath.Join(nodes.All[0].tlsDir, "ca.crt"), Token: clusterToken, Namespace: namespace, Dir: r.Dir,
 		AdminToken: clusterToken, HTTP: &http.Client{Timeout: 10 * time.Second, Transport: nodes.http.Transport},
@@ -163,7 +163,7 @@ func (r *runner) surgeCluster(namespace string) surge.Cluster {
 	for _, n := range nodes.All {
 		c.Endpoints = append(c.Endpoints, n.url(""))
 	}
-	if nn, ok := r.rig.network.(*netnsNetwork); ok {
+	if nn, ok := r.env.network.(*netnsNetwork); ok {
 		c.Enter = []string{"nsenter", "--net=/var/run/netns/" + nn.namespace(len(nodes.allWithSpare())), "--"}
 	}
 	return c

@@ -47,7 +47,7 @@ func (r *runner) newKeepForeverClient() (*keepForeverClient, error) {
 	r.closers = append(r.closers, history.Close)
 	caller := &Caller{history: history, http: r.caller.http, timeout: callTimeout}
 	return &keepForeverClient{
-		loadGenerator: loadGenerator{caller: caller, nodes: r.rig.nodes, exchange: r.load.exchange, seed: r.Seed},
+		loadGenerator: loadGenerator{caller: caller, nodes: r.env.nodes, exchange: r.load.exchange, seed: r.Seed},
 		rng:           rand.New(rand.NewPCG(r.Seed, 1<<45)),
 	}, nil
 }
