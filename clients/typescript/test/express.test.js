@@ -19,14 +19,14 @@ const waitForClose = (stream) => new Promise((done) => stream.once("close", done
 
 for (const name of ["express", "express4"]) {
   const express = requireModule(name);
-  const check = (title, body) => test(`${name}: ${title}`, async (t) => {
+  const testWithApp = (title, body) => test(`${name}: ${title}`, async (t) => {
     const cluster = new Cluster(), client = cluster.client(), app = express().set("env", "test"), send = cluster.fetch.bind(cluster);
     cluster.fetch = (...args) => new Promise((done) => setTimeout(done, 2)).then(() => send(...args)); // as over a network, Express goes on meanwhile
-    await body({ app, cluster, client, key: newKey(), said: captureWarnings(t), post: await startServer(t, app), guard: (rules) => idempotent(client, { caller: "none", ...rules }) });
+    await body({ app, cluster, client, key: newKey(), logged: captureWarnings(t), post: await startServer(t, app), guard: (rules) => idempotent(client, { caller: "none", ...rules }) });
   });
 
   for (const [how, hangUp] of [["ends", (socket) => Promise.all([once(socket, "end"), socket.push(null)])], ["breaks", (socket) => socket.destroy()]]) {
-    check(`no handler runs without its body if the connection ${how} during the claim`, async ({ app, post, guard, key, cluster }) => {
+    testWithApp(`no handler runs without its body if the connection ${how} during the claim`, async ({ app, post, guard, key, cluster }) => {
       const bodies = [], settled = newGate(), send = cluster.fetch;
       let socket, claims = 0;
       app.use((req, _, next) => next(void (socket = req.socket)), guard(), express.json(), (req, res) => res.json(bodies.push(req.body)));
@@ -49,7 +49,7 @@ for (const name of ["express", "express4"]) {
     "has closed": (req, gone) => Promise.all([waitForClose(req.socket), gone.abort()]),
   };
   for (const [how, hangUp] of Object.entries(leavings)) {
-    check(`a parser behind asynchronous middleware gets the body if the connection ${how}`, async ({ app, post, guard, client }) => {
+    testWithApp(`a parser behind asynchronous middleware gets the body if the connection ${how}`, async ({ app, post, guard, client }) => {
       const text = '{"amount":1}';
       let gone, answered;
       const slow = async (req, res, next) => {
@@ -76,7 +76,7 @@ for (const name of ["express", "express4"]) {
     });
   }
 
-  check("pipelined requests keep their bodies, and close when they are read or answered", async ({ app, post, guard, client }) => {
+  testWithApp("pipelined requests keep their bodies, and close when they are read or answered", async ({ app, post, guard, client }) => {
     const arrived = newGate(), requests = [], closings = [], bodies = [], inner = new Cluster().client();
     app.post("/port", (req, res) => res.json(req.socket.localPort));
     app.use(guard(), async (req, res, next) => {
@@ -97,7 +97,7 @@ for (const name of ["express", "express4"]) {
     assert.deepEqual([bodies.sort(), requests[0].socket.readable], [[1, 1, undefined], false]);
   });
 
-  check("before the parsers, it reads the body and puts it back", async ({ app, post, guard, key }) => {
+  testWithApp("before the parsers, it reads the body and puts it back", async ({ app, post, guard, key }) => {
     app.use(guard({ maxBody: 400_000 }), express.json({ limit: "1mb" }), requireModule("multer")().single("f"), (req, res) => res.json(req.file?.size ?? req.body?.length ?? 0));
     for (const headers of [{}, { "Transfer-Encoding": "chunked" }]) {
       for (const n of [0, 1, 150_000]) assert.equal((await post(newKey(), jsonRequest(n ? `[${Array(n).fill(1)}]` : "", headers))).text, String(n));
@@ -108,7 +108,7 @@ for (const name of ["express", "express4"]) {
     assert.equal((await post(key, multipartUpload("a", "two"))).status, 422);
   });
 
-  check("after the parsers, other bodies are conflicts", async ({ app, post, guard }) => {
+  testWithApp("after the parsers, other bodies are conflicts", async ({ app, post, guard }) => {
     app.use(express.json(), express.text(), express.urlencoded({ extended: true }), guard(), (req, res) => res.send("paid"));
     for (const type of ["application/json", "text/plain", "application/x-www-form-urlencoded", "application/unparsed"]) {
       const key = newKey();
@@ -116,14 +116,14 @@ for (const name of ["express", "express4"]) {
     }
   });
 
-  check("a body that a parser kept in part claims nothing", async ({ app, post, guard, key, cluster }) => {
+  testWithApp("a body that a parser kept in part claims nothing", async ({ app, post, guard, key, cluster }) => {
     app.post("/pay", requireModule("multer")().single("f"), guard(), mustNotRun);
     app.post("/own", express.text(), (req, res, next) => req.resume().on("end", next), guard(), mustNotRun);
     for (const init of [multipartUpload("a", "one"), { ...jsonRequest('{"a":1}'), path: "/own" }]) assert.match((await post(key, init)).text, /put idempotent\(\) before/);
     assert.equal(cluster.status(key), undefined);
   });
 
-  check("the first caller gets what it gets without the guard", async ({ app, post, guard, cluster }) => {
+  testWithApp("the first caller gets what it gets without the guard", async ({ app, post, guard, cluster }) => {
     const handlers = {
       throwsAfter(req, res) { res.json("paid"); throw new NotStarted(); },
       changesAfter(req, res) { res.send("paid").status(500).end(); },
@@ -146,14 +146,14 @@ for (const name of ["express", "express4"]) {
     assert.equal((await post(newKey(), { path: "/last" })).text, '"paid"');
   });
 
-  check("an answer that breaks off is a doubt", async ({ app, post, guard, key, cluster }) => {
+  testWithApp("a response that breaks off is a doubt", async ({ app, post, guard, key, cluster }) => {
     app.post("/pay", guard(), (req, res) => { res.write("pa"); throw new Error("broke"); });
     app.use((error, req, res, next) => (error ? res.end("sorry") : next()));
     await assert.rejects(post(key));
     assert.equal(cluster.status(key), "uncertain");
   });
 
-  check("a verdict counts if it leaves the handler", async ({ app, post, guard, cluster, client }) => {
+  testWithApp("a verdict counts if it leaves the handler", async ({ app, post, guard, cluster, client }) => {
     let thrown, status;
     app.use(guard(), express.Router().post("/pay", (req, res, next) => setImmediate(next, thrown)));
     app.use((error, req, res, next) => (status ? res.status(status).send("handled") : next(error)));
@@ -168,7 +168,7 @@ for (const name of ["express", "express4"]) {
     assert.equal((await post(newKey(), { method: "OPTIONS" })).text, "POST");
   });
 
-  check("after a hang-up the lease ends, and a late answer is recorded", async ({ app, post, guard, key, client, cluster }) => {
+  testWithApp("after a hang-up the lease ends, and a late response is recorded", async ({ app, post, guard, key, client, cluster }) => {
     const gone = new AbortController(), answered = newGate();
     app.post("/pay", guard({ lease: "600ms" }), async (req, res) => {
       gone.abort();
@@ -183,15 +183,15 @@ for (const name of ["express", "express4"]) {
     assert.equal((await post(key)).text, "uncertain");
   });
 
-  check("two guards in a row leave no doubt", async ({ app, post, guard, key, cluster, said }) => {
+  testWithApp("two guards in a row leave no doubt", async ({ app, post, guard, key, cluster, logged }) => {
     const one = guard();
     app.use(one).post("/pay", guard({ wait: "1h" }), mustNotRun).post("/same", one, (req, res) => res.send("paid"));
     assert.deepEqual([(await post(key, jsonRequest("{}"))).status, cluster.status(key)], [409, "released"]);
-    assert.match(said.join(), /one guard, or two namespaces/);
+    assert.match(logged.join(), /one guard, or two namespaces/);
     assert.equal((await post(key, { path: "/same" })).text, "paid");
   });
 
-  check("a redrive has the same effect id, on named routes only", async ({ app, post, guard, key, cluster }) => {
+  testWithApp("a redrive has the same effect id, on named routes only", async ({ app, post, guard, key, cluster }) => {
     const ids = [];
     app.post("/pay", guard({ redriveFor: "1h" }), (req, res) => res.sendStatus(ids.push(req.get("Idempotency-Key"), attemptOf(req).effectId) > 2 ? 201 : 500));
     app.use(guard({ redriveFor: "1h" }), mustNotRun);

@@ -35,8 +35,8 @@ for (const [name, guard] of Object.entries(guards)) {
       status = given;
       await post(newKey(), path);
     }
-    const logged = logged.map((line) => /POST (\S+) responded with (\d+).*uncertainStatuses: \[\2\].*uncertainStatuses: \[\] to end/.exec(line).slice(1).join(" "));
-    assert.deepEqual(logged, [`/users/${name === "web" ? "*" : ":name"}/pay 429`, "/refund 429", "/refund 401"]);
+    const warnedRoutes = logged.map((line) => /POST (\S+) responded with (\d+).*uncertainStatuses: \[\2\].*uncertainStatuses: \[\] to end/.exec(line).slice(1).join(" "));
+    assert.deepEqual(warnedRoutes, [`/users/${name === "web" ? "*" : ":name"}/pay 429`, "/refund 429", "/refund 401"]);
   });
 
   test(`${name}: uncertainStatuses keeps the retry from running, and ends the warning`, async (t) => {
