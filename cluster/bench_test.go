@@ -71,6 +71,7 @@ func BenchmarkPropose(b *testing.B) {
 func BenchmarkLocalReplay(b *testing.B) {
 	c := newTrio(b, 1, "", nil)
 	n := c.nodes[0]
+
 	const keys = 100_000
 	var names []string
 	for len(names) < keys {
@@ -90,6 +91,7 @@ func BenchmarkLocalReplay(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+
 	for _, callers := range []int{1, 64} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
 			local := n.localResponses.Load()
@@ -99,11 +101,11 @@ func BenchmarkLocalReplay(b *testing.B) {
 			calls(b, callers, func(int) {
 				c := reserveCmd(names[next.Add(1)*7919%keys])
 				if d, err := n.Propose(ctx, []*fsm.Command{c}, 0); err != nil || d.Results[0].Outcome != fsm.OutcomeReplayed {
-					b.Error(d, err)
+					b.Errorf("duplicate of a settled key: %+v, %v, want replayed", d, err)
 				}
 			})
 			if n.localResponses.Load()-local < uint64(b.N) {
-				b.Error("some were not answered from memory")
+				b.Error("some duplicates were not replayed from memory")
 			}
 		})
 	}
@@ -124,6 +126,7 @@ func BenchmarkRelay(b *testing.B) {
 					Attempt: 1, Version: 1, Token: 1 << 50, CreatedAt: 1 << 50, ClaimedAt: 1 << 50, LeaseExpiresAt: 1 << 50,
 				}})
 			}
+
 			b.ReportAllocs()
 			for i := 0; i < b.N; i += size {
 				frame, err := transport.AppendFrame(nil, &peerpb.Request{Id: 1, Body: &peerpb.Request_Propose{Propose: req}}, transport.MaxFrame)
@@ -133,7 +136,10 @@ func BenchmarkRelay(b *testing.B) {
 				if err := transport.ReadFrame(bytes.NewReader(frame), &peerpb.Request{}, transport.MaxFrame); err != nil {
 					b.Fatal(err)
 				}
-				frame, err = transport.AppendFrame(nil, &peerpb.Response{Id: 1, Body: &peerpb.Response_Decision{Decision: decisionToProto(d)}}, transport.MaxFrame)
+
+				frame, err = transport.AppendFrame(nil, &peerpb.Response{
+					Id: 1, Body: &peerpb.Response_Decision{Decision: decisionToProto(d)},
+				}, transport.MaxFrame)
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -142,7 +148,7 @@ func BenchmarkRelay(b *testing.B) {
 					b.Fatal(err)
 				}
 				if o := outcomeFromLeaderResponse(&resp); len(o.decision.Results) != size {
-					b.Fatal(o)
+					b.Fatalf("decoded outcome = %+v, want %d results", o, size)
 				}
 			}
 		})

@@ -51,9 +51,10 @@ func TestAFollowerWhoseDiskWasFullGetsOnlyWhatItMissed(t *testing.T) {
 		s.claimFor(time.Minute)
 		others[0].setFree(500 << 20)
 		missed := leader.last()
-		s.until("it has caught up", func() bool { return others[0].last() >= missed })
+		s.until("the follower whose disk was full has caught up", func() bool { return others[0].last() >= missed })
 		if views.Load() > 0 || s.awaitLeader() != leader {
-			t.Errorf("it was sent the state %d times, and %s leads", views.Load(), s.awaitLeader().id)
+			t.Errorf("the follower whose disk was full got %d snapshots, and %s leads; want none, and %s",
+				views.Load(), s.awaitLeader().id, leader.id)
 		}
 	})
 }
@@ -64,8 +65,10 @@ func TestRefusedEntriesCountForNothing(t *testing.T) {
 	calmSim(t, func(t *testing.T, s *sim) {
 		leader, others := s.leader()
 		full, n := others[0], leader.node
-		full.log.disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: 10 << 20, TotalBytes: 1 << 30}) // its pings do not show it, so the leader proposes
+		// Its pings do not show the full disk, so the leader proposes.
+		full.log.disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: 10 << 20, TotalBytes: 1 << 30})
 		s.down(others[1], false)
+
 		had, committed := full.last(), n.raft.Load().CommitIndex()
 		for i := range 3 {
 			if d, err := n.Propose(t.Context(), []*fsm.Command{reserveCmd(fmt.Sprint("order-", i))}, 0); err == nil && d.Results[0].Code == "" {
@@ -73,16 +76,20 @@ func TestRefusedEntriesCountForNothing(t *testing.T) {
 			}
 		}
 		if leader.last() <= had || full.last() != had || !n.isLeader() {
-			t.Fatalf("the logs went from %d to %d and %d, and %q leads", had, leader.last(), full.last(), n.Leader())
+			t.Fatalf("the log went from %d to %d on the leader and to %d on the full disk, and %q leads; "+
+				"want the same leader, and only its log to grow", had, leader.last(), full.last(), n.Leader())
 		}
 		if now := n.raft.Load().CommitIndex(); now != committed {
-			t.Errorf("the commit index went from %d to %d", committed, now)
+			t.Errorf("the commit index went from %d to %d, although the only follower refused the entries",
+				committed, now)
 		}
+
 		s.up(others[1]) // now entries are committed without the full disk
 		s.claimFor(10 * time.Second)
 		witnessed := n.rollback.witness.highestIndexOfNode(full.id, n.id.get().Instances[full.id])
 		if confirmed := n.net.Commits().FollowerCommitIndexes()[full.id]; confirmed > had || witnessed > had {
-			t.Errorf("its log ends at %d, but the leader notes %d, and its witness %d", had, confirmed, witnessed)
+			t.Errorf("the log on the full disk ends at %d, but the leader counts %d as confirmed, and its witness %d",
+				had, confirmed, witnessed)
 		}
 	})
 }
@@ -106,12 +113,12 @@ func TestAFullNodeThatNeedsASnapshotDoesNotCountForADeletion(t *testing.T) {
 		deletion := &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "default", Force: true}
 		want := "the disk is full on " + full.id + ": free space there; bring back " + dead.id
 		if text := whyRefused(t, leader.node, deletion); !strings.HasSuffix(text, want) {
-			t.Errorf("a deletion: %s", text)
+			t.Errorf("deleting a namespace: refusal %q, want it to end with %q", text, want)
 		}
 		for _, x := range []*simNode{leader, full} {
 			warnings := x.node.Status(t.Context()).Warnings
 			if !slices.ContainsFunc(warnings, func(w idem.Warning) bool { return w.Node == full.id && w.Kind == snapshotSpaceWarningKind }) {
-				t.Errorf("the warnings at %s: %+v", x.id, warnings)
+				t.Errorf("warnings at %s = %+v, want one that a snapshot does not fit on %s", x.id, warnings, full.id)
 			}
 		}
 	})

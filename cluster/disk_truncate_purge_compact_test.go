@@ -48,8 +48,8 @@ func TestANodeCatchesUpOverASlowLink(t *testing.T) {
 		far := others[0]
 		s.net.slow.Store(far.id+":1", 200_000)
 		fillLarge(t, leader.node, 8, time.Hour)
-		s.until("it is no longer ready", func() bool { return !far.isReady() })
-		s.until("it is ready again", far.isReady)
+		s.until("the node that lags behind a slow link is not ready", func() bool { return !far.isReady() })
+		s.until("the node behind the slow link has caught up and is ready", far.isReady)
 	})
 }
 
@@ -64,6 +64,7 @@ func TestANodeCountsOnceItHasTheLog(t *testing.T) {
 		far := others[0]
 		var views atomic.Int32
 		leader.node.store.ServeSnapshots(func() *fsm.View { views.Add(1); return leader.node.View() })
+
 		s.down(far, false)
 		s.leaveBehind(leader.last() + 64)
 		if err := leader.node.raft.Load().Snapshot().Error(); err != nil {
@@ -75,16 +76,20 @@ func TestANodeCountsOnceItHasTheLog(t *testing.T) {
 		if n := views.Load(); n > 0 {
 			t.Errorf("the leader has read its state %d times for a dead node", n)
 		}
+
 		s.net.slow.Store(far.id+":1", 200_000)
 		s.up(far)
-		s.until("it has the state", func() bool { return far.node.fsm.lastAppliedIndex() >= end })
+		s.until("the returning node has the leader's state", func() bool { return far.node.fsm.lastAppliedIndex() >= end })
 		st := leader.node.Status(t.Context())
 		if x := st.Nodes[slices.Index(s.nodes, far)]; far.isReady() || !x.CatchingUp || x.Lag == 0 || st.Quorum.CanLose != 0 {
-			t.Errorf("without the log: ready %v, %+v, %+v", far.isReady(), x, st.Quorum)
+			t.Errorf("with the state but not the log: ready %v, %+v, %+v; want it catching up and not counted",
+				far.isReady(), x, st.Quorum)
 		}
-		s.until("it is ready", far.isReady)
+
+		s.until("the returning node is ready", far.isReady)
 		if q := leader.node.Status(t.Context()).Quorum; far.last() < end || q.CanLose != 1 {
-			t.Errorf("ready with %d of %d entries, %+v", far.last(), end, q)
+			t.Errorf("the node is ready with %d of %d entries, quorum %+v; want all entries, and one node to spare",
+				far.last(), end, q)
 		}
 	})
 }
@@ -98,8 +103,9 @@ func TestShortDisksRefuseOnlyNewClaims(t *testing.T) {
 		time.Sleep(2 * pingEvery)
 		leader, others := s.leader()
 		if leader == first {
-			t.Fatal("the one node without room still leads")
+			t.Fatal("the only node that is low on space still leads")
 		}
+
 		settled(t, first.node, "settled-1")
 		claim, _ := decide(t, first.node, reserveCmd("claimed-1"))
 		for _, full := range [][]*simNode{others, s.nodes} {
@@ -107,15 +113,19 @@ func TestShortDisksRefuseOnlyNewClaims(t *testing.T) {
 				x.space.Store(short)
 			}
 			time.Sleep(2 * pingEvery)
-			d, err := first.node.Propose(t.Context(), []*fsm.Command{reserveCmd("settled-1"), reserveCmd("new-key-1"), commitCmd("claimed-1", claim.Record.Token)}, 0)
+			d, err := first.node.Propose(t.Context(), []*fsm.Command{
+				reserveCmd("settled-1"), reserveCmd("new-key-1"), commitCmd("claimed-1", claim.Record.Token),
+			}, 0)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if r := d.Results; r[0].Outcome != fsm.OutcomeReplayed || r[2].Outcome != fsm.OutcomeCommitted ||
 				r[1].Code != idem.CodeUnavailable || r[1].Unknown || !strings.Contains(r[1].Detail, first.id) {
-				t.Errorf("with %d short disks: %+v", len(full), r)
+				t.Errorf("with %d disks low on space: %+v, want a replay, a refused new claim, and a commit",
+					len(full), r)
 			}
 		}
+
 		for _, x := range s.nodes {
 			x.space.Store(nil)
 		}
@@ -139,7 +149,8 @@ func TestAnIdleClusterFreesDiskSpace(t *testing.T) {
 		time.Sleep(45 * time.Second)
 		for _, x := range s.nodes {
 			if first, _ := x.log.FirstIndex(); first < end-4 {
-				t.Errorf("%s keeps the entries from %d to %d", x.id, first, end)
+				t.Errorf("idle %s keeps the log entries from %d to %d, want them deleted to free space",
+					x.id, first, end)
 			}
 			x.node.fsm.withReadLock(func(m *fsm.Machine) {
 				if m.ResponsesDue(m.Now().Add(time.Hour)) {
@@ -168,7 +179,8 @@ func TestALongListReadsFewResponses(t *testing.T) {
 			for _, cmds := range [][]*fsm.Command{duplicates, append(slices.Clip(duplicates), reserveCmd("new-key-1"))} {
 				few, all := size(n.ProposeSparingly(t.Context(), cmds)), size(n.Propose(t.Context(), cmds, 0))
 				if few > maxDecisionBytes || all != len(duplicates)*len(largeResponse) {
-					t.Errorf("%d commands: %d bytes sparingly, otherwise %d", len(cmds), few, all)
+					t.Errorf("%d commands: ProposeSparingly returns %d bytes, Propose %d; want at most %d, and %d",
+						len(cmds), few, all, maxDecisionBytes, len(duplicates)*len(largeResponse))
 				}
 			}
 		}
@@ -183,6 +195,6 @@ func TestTheQueueIsBoundedInBytes(t *testing.T) {
 		held += len(c.Response)
 	}
 	if held != 64<<20 {
-		t.Errorf("%d bytes wait", held)
+		t.Errorf("the queue accepted %d bytes before it refused, want 64 MiB", held)
 	}
 }

@@ -32,13 +32,14 @@ func TestSweepsKeepUp(t *testing.T) {
 			worst = max(worst, due)
 		}
 		if due > int(p.limit) || worst > 6_000_000 {
-			t.Errorf("%d due a second: %d left after %v, at most %d", perSecond, due, now.Sub(began), worst)
+			t.Errorf("%d records due a second: backlog %d after %v, peak %d; want it swept, and a peak of 6 million at most",
+				perSecond, due, now.Sub(began), worst)
 		}
 		if perSecond == 0 && p.time > 4*sweepTargetDuration {
-			t.Errorf("a million at once: sweeps of %v", p.time)
+			t.Errorf("a million records due at once: a sweep takes %v, want at most %v", p.time, 4*sweepTargetDuration)
 		}
 		if p.limit > fsm.MaxSweep {
-			t.Errorf("sweeps of %d", p.limit)
+			t.Errorf("a sweep has %d records, want at most %d", p.limit, fsm.MaxSweep)
 		}
 	}
 }
@@ -83,7 +84,7 @@ func TestSweepsGrowWithImports(t *testing.T) {
 		decide(t, leader.node, settle)
 		p := newSweepThrottle(time.Now())
 		if got := p.nextSweepSize(leader.node.writes.Load() - before); got < 900 {
-			t.Errorf("after an import of 900: a sweep of %d", got)
+			t.Errorf("after an import of 900 keys: a sweep of %d records, want at least 900", got)
 		}
 	})
 }
@@ -106,16 +107,18 @@ func TestSweepsYieldToCallsUnlessADiskIsLowOnSpace(t *testing.T) {
 			}
 			return nodetest.Receive(t, rested)
 		}
+
 		if got := rest(""); got != took {
-			t.Errorf("without calls: a pause of %v", got)
+			t.Errorf("pause after a sweep on an idle node = %v, want %v", got, took)
 		}
 		if got := rest("beside-1"); got != 9*took {
-			t.Errorf("beside a call: a pause of %v", got)
+			t.Errorf("pause after a sweep while a call arrives = %v, want %v", got, 9*took)
 		}
+
 		others[0].space.Store(&storage.Space{Free: 150 << 20, Total: 1 << 30})
-		s.until("the leader hears of the tight disk", leader.node.isAnyDiskLowOnSpace)
+		s.until("the leader knows that a follower is low on space", leader.node.isAnyDiskLowOnSpace)
 		if got := rest("beside-2"); got != took {
-			t.Errorf("with a follower's disk tight: a pause of %v", got)
+			t.Errorf("pause after a sweep while a follower is low on space = %v, want %v", got, took)
 		}
 	})
 }
@@ -131,7 +134,8 @@ func TestSweepsDoNotPauseWhileWritesOutrunThem(t *testing.T) {
 		time.AfterFunc(2*time.Second, func() { n.writes.Add(1) })
 		n.pauseAfterSweep(t.Context(), &p, time.Minute)
 		if got := time.Since(began); got < 2*time.Second || got > 2*time.Second+sweepPausePollEvery {
-			t.Errorf("a pause of %v, and a sweep was full after 2s", got)
+			t.Errorf("pause after a sweep = %v, want it to end at 2s, when there were enough writes for a full sweep",
+				got)
 		}
 	})
 }

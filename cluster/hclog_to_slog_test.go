@@ -19,11 +19,11 @@ func TestRaftLogsReachSlog(t *testing.T) {
 	l.Debug("not wanted at this level")
 	for _, want := range []string{"level=WARN", "msg=slow", "component=transport", "peer=n2", "error=late", `servers="2 of 3"`, "odd"} {
 		if !strings.Contains(buf.String(), want) {
-			t.Errorf("%q is not in %s", want, buf.String())
+			t.Errorf("raft's warning lacks %q in slog's output: %s", want, buf.String())
 		}
 	}
 	if strings.Contains(buf.String(), "not wanted") {
-		t.Errorf("debug was kept: %s", buf.String())
+		t.Errorf("raft's debug message was logged at level info: %s", buf.String())
 	}
 }
 
@@ -43,6 +43,6 @@ func TestRaftWarnReachesSlog(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := buf.String(); !strings.Contains(got, "level=WARN") || !strings.Contains(got, "pre-vote is disabled") {
-		t.Fatalf("no warning in %s", got)
+		t.Fatalf("slog's output is %q, want raft's warning that pre-vote is disabled", got)
 	}
 }

@@ -133,7 +133,7 @@ func TestANodeOfAnEarlierReleaseCountsAsNo(t *testing.T) {
 		w.keepsGranting(health.DropFor, w.lead)
 		w.leaderStayed()
 		if w.nodes[w.other(1)].facts.findings.get().Complaint == nil {
-			t.Error("the follower has no complaint, so it has not asked")
+			t.Error("the follower has no complaint about its unreachable leader, so it never asked to drop it")
 		}
 	})
 }
@@ -199,7 +199,7 @@ func TestALeaderThatAloneHasABacklogIsDropped(t *testing.T) {
 		}
 		time.Sleep(2 * health.BusyPatience)
 		if term, leads := w.nodes[w.lead].ownLeaderTerm(); leads && term == w.since {
-			t.Error("it still leads")
+			t.Error("the only node with a backlog of entries still leads")
 		}
 	})
 }
@@ -210,7 +210,7 @@ func (w *ward) awaitDrop(i int) *health.Complaint {
 	before := findings.get().LastDrop
 	for end := time.Now().Add(time.Minute); findings.get().LastDrop == before; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			w.t.Fatal("no leader is dropped")
+			w.t.Fatal("the follower has not dropped its faulty leader within a minute")
 		}
 	}
 	return findings.get().LastDrop
@@ -247,7 +247,8 @@ func TestDropsThatDoNotHelpBecomeRarer(t *testing.T) {
 				seen, since = now, time.Now()
 			}
 			if time.Since(began) > 5*time.Minute {
-				t.Fatalf("no leader has stayed for %v up to term %d", 2*health.DropFor, seen)
+				t.Fatalf("no leader has stayed for %v up to term %d, want useless drops to become rarer",
+					2*health.DropFor, seen)
 			}
 		}
 	})
@@ -260,7 +261,8 @@ func TestAReplayFromMemoryIsNoProof(t *testing.T) {
 		n := w.nodes[w.other(1)]
 		o := n.proposeOnce(t.Context(), []*fsm.Command{reserveCmd("old")})
 		if o.fate != committed || n.writeProgress.pendingDuration() == 0 {
-			t.Errorf("fate %v, %v; the follower has waited for %v", o.fate, o.err, n.writeProgress.pendingDuration())
+			t.Errorf("forwarded replay: status %v, %v, waiting for a write for %v; want committed, and still waiting",
+				o.fate, o.err, n.writeProgress.pendingDuration())
 		}
 	})
 }
@@ -276,12 +278,14 @@ func TestSimulationWithClosedPorts(t *testing.T) {
 		s.pace = time.Second
 		s.start()
 		defer s.end()
+
 		ctx, cancel := context.WithCancel(t.Context())
 		var clients sync.WaitGroup
 		for i := range int64(10) {
 			clients.Go(func() { s.client(ctx, i) })
 		}
 		clients.Go(func() { s.holder(ctx, 0) })
+
 		for range 3 {
 			time.Sleep(3 * time.Second)
 			sick := s.awaitLeader()
@@ -290,13 +294,14 @@ func TestSimulationWithClosedPorts(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 			if s.awaitLeader() == sick {
-				t.Errorf("%s still leads", sick.id)
+				t.Errorf("%s still leads 10 s after its port was closed", sick.id)
 			}
 			for _, x := range s.nodes {
 				s.net.setBlocked(x.id+":1", sick.id+":1", false)
 			}
 			s.checkLogs()
 		}
+
 		time.Sleep(5 * time.Second)
 		cancel()
 		clients.Wait()

@@ -20,13 +20,13 @@ import (
 	"github.com/onced/onced/internal/events"
 )
 
-// ward is a cluster in virtual time, with the default timeouts, whose nodes can fall sick.
+// ward is a cluster in virtual time, with the default timeouts, whose nodes can be given faults.
 type ward struct {
 	*trio
 	net   *simNet
 	beds  []bed
-	lead  int
-	since uint64 // the term of lead
+	lead  int    // the index of the first leader
+	since uint64 // its term
 }
 
 // bed has the faults of one node.
@@ -76,11 +76,16 @@ func (d slowDisk) SetUint64(k []byte, v uint64) error {
 func inWard(t *testing.T, size int, f func(t *testing.T, w *ward)) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		w := &ward{trio: &trio{t: t, nodes: make([]*Node, size), halts: make(chan *HaltError, 16)}, net: virtualNet(t), beds: make([]bed, size)}
+		w := &ward{
+			trio: &trio{t: t, nodes: make([]*Node, size), halts: make(chan *HaltError, 16)},
+			net:  virtualNet(t),
+			beds: make([]bed, size),
+		}
 		for i := range size {
 			id := fmt.Sprint("n", i+1)
 			w.members = append(w.members, Member{ID: id, Address: id + ":1"})
 		}
+
 		disks := map[string]*inMemoryStores{}
 		w.mod = func(cfg *Config) {
 			b := &w.beds[cfg.NodeID[1]-'1']
@@ -93,11 +98,12 @@ func inWard(t *testing.T, size int, f func(t *testing.T, w *ward)) {
 			cfg.diskHasSpace = func() bool { return !b.full.Load() }
 			cfg.space = func() storage.Space { return storage.Space{Free: cmp.Or(b.free.Load(), 1<<39), Total: 1 << 40} }
 			cfg.Logger = slog.New(slog.NewTextHandler(b, nil))
+
 			b.keyFile = filepath.Join(t.TempDir(), "keys")
 			written := os.WriteFile(b.keyFile, nil, 0o600)
 			ring, err := encryption.Open(b.keyFile)
 			if err != nil {
-				t.Fatal(written, err)
+				t.Fatalf("setting up the key file: write: %v, open: %v", written, err)
 			}
 			cfg.Keyring = ring
 			cfg.onApplied = func(uint64, uint64) {
@@ -105,6 +111,7 @@ func inWard(t *testing.T, size int, f func(t *testing.T, w *ward)) {
 				b.hang.pass()
 			}
 		}
+
 		defer func() {
 			for i := range w.beds {
 				w.beds[i].hang.open()
@@ -114,6 +121,7 @@ func inWard(t *testing.T, size int, f func(t *testing.T, w *ward)) {
 			time.Sleep(10 * time.Second) // raft never answers for an entry that still waits to be applied at its end
 			w.close()
 		}()
+
 		for i := range size {
 			w.open(i)
 		}
@@ -164,7 +172,8 @@ func (w *ward) grantsWithin(limit time.Duration, nodes ...int) {
 		for granted := false; !granted; {
 			_, granted = w.claim(i)
 			if time.Since(began) > limit {
-				w.t.Fatalf("%s has granted nothing in %v: %v", w.members[i].ID, limit, failedChecks(w.nodes[i]))
+				w.t.Fatalf("%s has granted no claim within %v of the fault; its failed checks: %v",
+					w.members[i].ID, limit, failedChecks(w.nodes[i]))
 			}
 		}
 	}
@@ -177,7 +186,8 @@ func (w *ward) keepsGranting(d time.Duration, nodes ...int) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(300 * time.Millisecond) {
 		for _, i := range nodes {
 			if _, granted := w.claim(i); !granted {
-				w.t.Fatalf("%s has refused a claim: %v", w.members[i].ID, failedChecks(w.nodes[i]))
+				w.t.Fatalf("%s has refused a claim, want writes to go on; its failed checks: %v",
+					w.members[i].ID, failedChecks(w.nodes[i]))
 			}
 		}
 	}
@@ -187,26 +197,29 @@ func (w *ward) keepsGranting(d time.Duration, nodes ...int) {
 func (w *ward) leaderStayed() {
 	w.t.Helper()
 	if term, leads := w.nodes[w.lead].ownLeaderTerm(); !leads || term != w.since {
-		w.t.Errorf("%s has not led all the time: the term went from %d to %d", w.members[w.lead].ID, w.since, term)
+		w.t.Errorf("%s should have stayed leader, but has not: the term went from %d to %d",
+			w.members[w.lead].ID, w.since, term)
 	}
 	for _, n := range w.up() {
 		if c := n.facts.findings.get().LastDrop; c != nil {
-			w.t.Errorf("%s has dropped %s: %s", n.ID(), c.Leader, c.Why)
+			w.t.Errorf("%s has dropped the leader %s (%s), want no drop", n.ID(), c.Leader, c.Why)
 		}
 	}
 }
 
-// statusNames fails unless the status at one node names the sickness of another, and does not count it.
+// statusNames fails unless the status at one node says why another is unhealthy, and does not count it.
 func (w *ward) statusNames(at, sick int, words string) {
 	w.t.Helper()
 	status := w.nodes[at].Status(w.t.Context())
 	for i, x := range status.Nodes {
 		if i == sick && !strings.Contains(x.Sickness, words) || i != sick && x.Sickness != "" {
-			w.t.Errorf("the sickness of %s is %q, and %s %q", x.ID, x.Sickness, w.members[sick].ID, words)
+			w.t.Errorf("the status gives %s the health problem %q; want one only for %s, with %q",
+				x.ID, x.Sickness, w.members[sick].ID, words)
 		}
 	}
 	if want := len(w.nodes)/2 - 1; status.Quorum.CanLose != want {
-		w.t.Errorf("%d may be lost, want %d", status.Quorum.CanLose, want)
+		w.t.Errorf("with one unhealthy node, the status says that %d more may be lost, want %d",
+			status.Quorum.CanLose, want)
 	}
 }
 
@@ -217,7 +230,7 @@ func (w *ward) notReady(i int, check string) {
 			return
 		}
 	}
-	w.t.Errorf("%s passes the check %q", w.members[i].ID, check)
+	w.t.Errorf("%s passes the readiness check %q, want it to fail", w.members[i].ID, check)
 }
 
 func (w *ward) sawDrop(i int, words string) {
@@ -228,5 +241,5 @@ func (w *ward) sawDrop(i int, words string) {
 			return
 		}
 	}
-	w.t.Errorf("%s has no event that says %q", w.members[i].ID, words)
+	w.t.Errorf("%s has no event of a dropped leader that says %q", w.members[i].ID, words)
 }

@@ -21,7 +21,7 @@ func TestAnIdleClusterIsHealthy(t *testing.T) {
 			time.Sleep(time.Second)
 			for _, n := range c.nodes {
 				if failed := failedChecks(n); len(failed) > 0 {
-					t.Fatalf("%s: %v", n.ID(), failed)
+					t.Fatalf("%s of an idle cluster fails the readiness checks %v, want none to fail", n.ID(), failed)
 				}
 			}
 		}
@@ -41,8 +41,10 @@ func TestAClusterThatDecidesNothingIsNotHealthy(t *testing.T) {
 		time.Sleep(health.QuietAtMost + 3*stalledAfter)
 		for _, n := range c.up() {
 			failed, status := failedChecks(n), n.Status(t.Context())
-			if len(failed) == 0 || failed[len(failed)-1].Name != "writes" || n.Leader() != leader.ID() || !strings.Contains(status.WritesStalled, "no write has been decided for") {
-				t.Errorf("%s: failed checks %v, leader %q, status %q", n.ID(), failed, n.Leader(), status.WritesStalled)
+			if len(failed) == 0 || failed[len(failed)-1].Name != "writes" || n.Leader() != leader.ID() ||
+				!strings.Contains(status.WritesStalled, "no write has been decided for") {
+				t.Errorf("%s: failed checks %v, leader %q, status %q; want stalled writes reported under the same leader",
+					n.ID(), failed, n.Leader(), status.WritesStalled)
 			}
 		}
 		c.gates[c.lead].open()

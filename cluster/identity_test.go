@@ -32,7 +32,8 @@ func wantHalt(t testing.TB, err error, code int, what string) {
 		t.Fatalf("got %v, want a HaltError that says %q", err, what)
 	}
 	if h.ExitCode != code || !strings.Contains(h.Error(), what) || strings.Contains(h.Error(), "\n") {
-		t.Fatalf("got exit code %d, %q; want %d and one line with %q", h.ExitCode, h.Error(), code, what)
+		t.Fatalf("the node halts with exit code %d, %q; want %d and one line with %q",
+			h.ExitCode, h.Error(), code, what)
 	}
 }
 
@@ -42,11 +43,13 @@ func TestIdentityIsKept(t *testing.T) {
 	s := mustIdentity(t, dir, "n1")
 	first := s.get()
 	if first.Initialised || len(first.Instance) != 32 || first.Instances["n1"] != first.Instance {
-		t.Fatalf("a new identity is %+v", first)
+		t.Fatalf("a new identity is %+v, want it uninitialised, and listing its own instance id of 32 characters",
+			first)
 	}
 	if got := mustIdentity(t, dir, "n1").get(); !cmp.Equal(got, first) {
-		t.Fatalf("reopened: %s", cmp.Diff(first, got))
+		t.Fatalf("the new identity differs after reopening (-want +got):\n%s", cmp.Diff(first, got))
 	}
+
 	err := s.update(func(id *nodeIdentity) {
 		id.Initialised, id.ClusterID = true, "c1"
 		id.Instances["n2"] = "other"
@@ -56,12 +59,13 @@ func TestIdentityIsKept(t *testing.T) {
 	}
 	want := s.get()
 	if got := mustIdentity(t, dir, "n1").get(); !cmp.Equal(got, want) || !got.Initialised || got.Instances["n2"] != "other" {
-		t.Fatalf("reopened: %s", cmp.Diff(want, got))
+		t.Fatalf("the identity lacks its update after reopening (-want +got):\n%s", cmp.Diff(want, got))
 	}
+
 	for path, mode := range map[string]os.FileMode{dir: 0o700, filepath.Join(dir, identityFile): 0o600, filepath.Join(dir, "LOCK"): 0o600} {
 		st, err := os.Stat(path)
 		if err != nil || st.Mode().Perm() != mode {
-			t.Errorf("%s: %v, %v; want %v", path, st.Mode().Perm(), err, mode)
+			t.Errorf("permissions of %s = %v, %v; want %v", path, st.Mode().Perm(), err, mode)
 		}
 	}
 }
@@ -70,7 +74,7 @@ func TestIdentityInMemory(t *testing.T) {
 	t.Parallel()
 	a, b := mustIdentity(t, "", "n1"), mustIdentity(t, "", "n1")
 	if a.get().Instance == b.get().Instance {
-		t.Fatal("two memories, one instance")
+		t.Fatal("two identities in memory have the same instance id")
 	}
 	got := a.get()
 	got.Instances["n2"] = "mine alone"
@@ -78,7 +82,7 @@ func TestIdentityInMemory(t *testing.T) {
 		t.Fatal("get does not give a copy")
 	}
 	if err := a.update(func(id *nodeIdentity) { id.Initialised = true }); err != nil || !a.get().Initialised {
-		t.Fatal(err)
+		t.Fatalf("update of an identity in memory: error %v, want success and the change kept", err)
 	}
 }
 
@@ -93,7 +97,7 @@ func TestIdentityUpdateWritesOnlyChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(s.path); err == nil {
-		t.Fatal("written although nothing changed")
+		t.Fatal("the identity file was written although nothing changed")
 	}
 }
 
@@ -106,7 +110,8 @@ func TestIdentityUpdateFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.update(func(id *nodeIdentity) { id.Initialised = true }); err == nil || s.get().Initialised {
-		t.Fatalf("error %v, initialised %v", err, s.get().Initialised)
+		t.Fatalf("update without a data directory: error %v, initialised %v; want an error and no change",
+			err, s.get().Initialised)
 	}
 }
 
@@ -116,11 +121,13 @@ func TestIdentityRefusals(t *testing.T) {
 		_, err := openIdentity(dir, id, threeMembers, rand.Reader)
 		return err
 	}
+
 	t.Run("another node's directory", func(t *testing.T) {
 		dir := t.TempDir()
 		mustIdentity(t, dir, "n1")
 		wantHalt(t, open(dir, "n2"), ExitRefused, "belongs to node n1, not to n2")
 	})
+
 	t.Run("data without an identity", func(t *testing.T) {
 		for _, name := range []string{storage.VoteFile, storage.LogDir, storage.StateDir, storage.SnapshotsDir} {
 			dir := t.TempDir()
@@ -129,35 +136,43 @@ func TestIdentityRefusals(t *testing.T) {
 			}
 			wantHalt(t, open(dir, "n1"), ExitRefused, "holds "+name+" but no identity.json")
 			if _, err := os.Stat(filepath.Join(dir, identityFile)); err == nil {
-				t.Fatal("an identity was made all the same")
+				t.Fatal("the refused start has created an identity file")
 			}
 		}
 	})
+
 	t.Run("list put right before the first start", func(t *testing.T) {
 		dir := t.TempDir()
 		instance := mustIdentity(t, dir, "n1").get().Instance
 		list := []Member{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:2"}}
 		s, err := openIdentity(dir, "n1", list, rand.Reader)
 		if err != nil || !cmp.Equal(s.get().Members, list) || s.get().Instance != instance {
-			t.Fatal(err, s.get())
+			t.Fatalf("opening with a corrected list: error %v, identity %+v; want the new members and the same instance",
+				err, s.get())
 		}
 		if err := s.update(func(id *nodeIdentity) { id.Initialised = true }); err != nil {
 			t.Fatal(err)
 		}
 		// After the first start the log has the members.
 		if s, err = openIdentity(dir, "n1", threeMembers, rand.Reader); err != nil || !cmp.Equal(s.get().Members, list) {
-			t.Fatal(err, s.get())
+			t.Fatalf("opening with another list after the first start: error %v, identity %+v; want the stored members",
+				err, s.get())
 		}
 		if _, err := openIdentity(dir, "n1", list, rand.Reader); err != nil {
 			t.Fatal(err)
 		}
 	})
+
 	t.Run("initialised, nothing stored", func(t *testing.T) {
 		id := nodeIdentity{NodeID: "n2", Initialised: true}
 		wantHalt(t, checkRaftStateNotLost(id, false), ExitRefused, "n2 has started before, but its log is empty")
-		for _, ok := range []error{checkRaftStateNotLost(id, true), checkRaftStateNotLost(nodeIdentity{}, false), checkRaftStateNotLost(nodeIdentity{}, true)} {
+		for _, ok := range []error{
+			checkRaftStateNotLost(id, true),
+			checkRaftStateNotLost(nodeIdentity{}, false),
+			checkRaftStateNotLost(nodeIdentity{}, true),
+		} {
 			if ok != nil {
-				t.Error(ok)
+				t.Errorf("a node that is new, or still has its log, is refused: %v", ok)
 			}
 		}
 	})
@@ -179,18 +194,21 @@ func TestIdentityDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	try := func(b []byte, what string, at int) {
 		if err := os.WriteFile(s.path, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		got, err := openIdentity(dir, "n1", threeMembers, rand.Reader)
 		if err == nil && !cmp.Equal(got.get(), want) {
-			t.Fatalf("%s %d: believed: %s", what, at, cmp.Diff(want, got.get()))
+			t.Fatalf("%s %d: the damaged identity file is accepted (-want +got):\n%s",
+				what, at, cmp.Diff(want, got.get()))
 		}
 		if err != nil {
 			wantHalt(t, err, ExitRefused, "is damaged")
 		}
 	}
+
 	for i := range good {
 		try(good[:i], "cut at", i)
 		for _, bit := range []int{i % 8, (i + 5) % 8} {

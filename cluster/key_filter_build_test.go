@@ -24,7 +24,7 @@ func TestAKeyFilterBuildPausesOnlyOnABusyNode(t *testing.T) {
 		now = now.Add(step.worked)
 		got := pace.nextPause(now, step.busy)
 		if got != step.want {
-			t.Errorf("step %d: a pause of %s, want %s", i, got, step.want)
+			t.Errorf("step %d: the key filter's build pauses for %s, want %s", i, got, step.want)
 		}
 		now = now.Add(got)
 	}
@@ -36,17 +36,17 @@ func TestAKeyFilterBuildDoesNotYieldOnANodeThatIsBehind(t *testing.T) {
 		leader, others := s.leader()
 		n := others[0].node
 		if n.shouldThrottleKeyFilterBuild(1) {
-			t.Error("it yields on a quiet node")
+			t.Error("building the key filter is throttled on a quiet node")
 		}
 		defer s.keepBusy(leader.node)()
 		s.until("the follower is busy", n.Busy)
 		if !n.shouldThrottleKeyFilterBuild(1) {
-			t.Error("it does not yield on a busy node")
+			t.Error("building the key filter is not throttled on a busy node")
 		}
 		synctest.Wait()
 		n.behind.Store(true)
 		if n.shouldThrottleKeyFilterBuild(1) {
-			t.Error("it yields on a node that is behind")
+			t.Error("building the key filter is throttled on a node that is behind")
 		}
 	})
 }

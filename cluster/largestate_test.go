@@ -34,7 +34,7 @@ func proposeWithin(t testing.TB, timeout time.Duration, n *Node, cmds ...*fsm.Co
 	}
 	for i, r := range d.Results {
 		if r.Code != "" {
-			t.Fatalf("%v: %s %s", cmds[i].Op, r.Code, r.Detail)
+			t.Fatalf("%v is refused with %s (%s), want it accepted", cmds[i].Op, r.Code, r.Detail)
 		}
 	}
 	return d.Results
@@ -79,6 +79,7 @@ func TestOldDuplicatesDoNotStopNewKeys(t *testing.T) {
 		const read = 20 * time.Millisecond
 		s.keepOldKeys(900, read)
 		leader, others := s.leader()
+
 		for name, duplicates := range map[string]func(){
 			"replayed by the leader": func() { leader.node.ReplayEach(oldKeys(0, 300)) },
 			"replayed by a follower": func() { proposeAll(t, others[0].node, oldKeys(300, 600)...) },
@@ -90,15 +91,17 @@ func TestOldDuplicatesDoNotStopNewKeys(t *testing.T) {
 				began := time.Now()
 				settled(t, leader.node, fmt.Sprintf("new-%x-%d", name, i))
 				if took := time.Since(began); took > 3*read {
-					t.Fatalf("beside duplicates that are %s, a new key took %v", name, took)
+					t.Fatalf("beside duplicates that are %s, a new key took %v, want at most %v", name, took, 3*read)
 				}
 				time.Sleep(50 * time.Millisecond)
 			}
 			storm.Wait()
 		}
+
 		for _, x := range s.nodes {
 			if n := x.state.locked.Load(); n > 0 {
-				t.Errorf("%s has waited for its disk %d times with the lock", x.id, n)
+				t.Errorf("%s has read from its disk %d times while it held the state machine's lock, want never",
+					x.id, n)
 			}
 		}
 	})
@@ -128,7 +131,7 @@ func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
 				x.state.bytes.Store(1 << 20)
 			}
 		}, true},
-		"a tight disk": {func(s *sim, _ *simNode) {
+		"a disk low on space": {func(s *sim, _ *simNode) {
 			for _, x := range s.nodes {
 				x.space.Store(&storage.Space{Free: 1500 << 20, Total: 1 << 40})
 			}
@@ -142,6 +145,7 @@ func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
 				away := others[0]
 				had := away.last()
 				s.down(away, false)
+
 				write := func() {
 					for range 100 {
 						s.awaitLeader().tick()
@@ -151,6 +155,7 @@ func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
 				write()
 				c.meanwhile(s, away)
 				write()
+
 				var views atomic.Int32
 				for _, x := range s.nodes {
 					if n := x.node; n != nil {
@@ -158,9 +163,9 @@ func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
 					}
 				}
 				s.up(away)
-				s.until("it has caught up", away.isReady)
+				s.until("the returning node has caught up", away.isReady)
 				if sent := views.Load() > 0; sent != c.snapshot {
-					t.Errorf("it was sent the state: %v", sent)
+					t.Errorf("the returning node was sent a snapshot: %v, want %v", sent, c.snapshot)
 				}
 				s.leaveBehind(had + 100)
 			})
@@ -216,12 +221,12 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 				time.Sleep(2 * pingEvery)
 				for _, x := range s.nodes {
 					if text := whyRefused(t, x.node, commit(1)); !strings.Contains(text, "the disk is full on") {
-						t.Errorf("a commit at %s: %s", x.id, text)
+						t.Errorf("commit at %s: refusal %q, want it to name the full disks", x.id, text)
 					}
 				}
 				proposeAll(t, others[0].node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "reports", Force: true})
 				if s.awaitLeader() != leader {
-					t.Error("the leader has changed")
+					t.Error("the leader has changed, although no other node has more free space")
 				}
 
 				for _, x := range s.nodes {
@@ -229,8 +234,10 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 				for _, x := range s.nodes {
-					if text := whyRefused(t, x.node, reserveCmd("new-key-1")); !strings.Contains(text, "the disk is full on") || strings.Contains(text, "leader") {
-						t.Errorf("a new key at %s: %s", x.id, text)
+					if text := whyRefused(t, x.node, reserveCmd("new-key-1")); !strings.Contains(text, "the disk is full on") ||
+						strings.Contains(text, "leader") {
+						t.Errorf("new key at %s: refusal %q, want it to blame the full disks, not a missing leader",
+							x.id, text)
 					}
 				}
 				for _, x := range s.nodes {
@@ -259,9 +266,10 @@ func TestANodeWithLittleMemoryWaitsForItsFilter(t *testing.T) {
 		fit            bool
 	}{{1000, 1 << 20, true}, {100e6, 800 << 20, true}, {1400e6, 4 << 30, false}, {1400e6, 8 << 30, true}, {1400e6, 0, true}} {
 		if got := tableFiltersFitInMemory(c.records, c.limit); got != c.fit {
-			t.Errorf("%d records in %d bytes: %v", c.records, c.limit, got)
+			t.Errorf("the filters of %d records fit into %d bytes: %v, want %v", c.records, c.limit, got, c.fit)
 		}
 	}
+
 	calmSim(t, func(t *testing.T, s *sim) {
 		proposeAll(t, s.awaitLeader().node, oldKeys(0, 10)...)
 		time.Sleep(time.Second)
@@ -273,17 +281,20 @@ func TestANodeWithLittleMemoryWaitsForItsFilter(t *testing.T) {
 			s.until(x.id+" has caught up", x.node.isOwnInfoInLog)
 			s.until(x.id+" has caught up", x.node.isCaughtUp)
 		}
+
 		time.Sleep(5 * time.Second)
 		leader, others := s.leader()
 		if !leader.isReady() {
-			t.Errorf("the leader waits: %v", leader.node.Ready())
+			t.Errorf("the leader is not ready while it builds its key filter: %v", leader.node.Ready())
 		}
 		for _, x := range others {
 			failed := slices.DeleteFunc(x.node.Ready(), func(c idem.Check) bool { return c.OK })
 			if len(failed) != 1 || !strings.Contains(failed[0].Detail, "0 of 10 records") {
-				t.Errorf("%s: %v", x.id, failed)
+				t.Errorf("follower %s fails the checks %v, want only that of the key filter, at 0 of 10 records",
+					x.id, failed)
 			}
 		}
+
 		settled(t, others[0].node, "new-key-1")
 		for _, x := range s.nodes {
 			close(x.state.views.Load().(chan struct{}))
@@ -311,7 +322,7 @@ func TestPurgesArePacedByWhatTheyWrite(t *testing.T) {
 			}
 		}
 		if gb := purged / 1e9; gb < c.least || gb > c.atMost {
-			t.Errorf("%s: %d GB a day", name, gb)
+			t.Errorf("%s: purges write %d GB a day, want %d to %d", name, gb, c.least, c.atMost)
 		}
 	}
 	var pace purgeThrottle

@@ -22,7 +22,8 @@ func slowDisksElect(t *testing.T, size int) {
 		w.keepsGranting(maxElectionDoublings*leaderStableAfter+2*time.Second, w.other(1))
 		for _, n := range w.up() {
 			if got := n.electionTimeout(); got != n.cfg.electionTimeout() {
-				t.Errorf("%s has an election timeout of %v under a stable leader", n.ID(), got)
+				t.Errorf("%s has an election timeout of %v under a stable leader, want it back at %v",
+					n.ID(), got, n.cfg.electionTimeout())
 			}
 		}
 	})
@@ -35,7 +36,8 @@ func TestANodeThatWasCutOffKeepsItsElectionTimeout(t *testing.T) {
 		w.crash(w.other(2))
 		time.Sleep(30 * time.Second)
 		if got := alone.electionTimeout(); got != alone.cfg.electionTimeout() {
-			t.Errorf("the election timeout is %v", got)
+			t.Errorf("election timeout of a node that reaches nobody = %v, want it unchanged at %v",
+				got, alone.cfg.electionTimeout())
 		}
 	})
 }
@@ -48,7 +50,7 @@ func TestTheElectionTimeoutRisesByStepsToALimit(t *testing.T) {
 		p.observeTerm(now, term, false, time.Second)
 		p.observeTerm(now, term, false, time.Second) // a term counts once
 		if want := min(int(term)-1, maxElectionDoublings); p.doublings != want {
-			t.Fatalf("%d steps in term %d, want %d", p.doublings, term, want)
+			t.Fatalf("the election timeout has doubled %d times in term %d, want %d", p.doublings, term, want)
 		}
 	}
 }

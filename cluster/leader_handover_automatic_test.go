@@ -12,7 +12,9 @@ import (
 	"github.com/onced/onced/internal/encryption"
 )
 
-// sicken turns encryption on, and gives the leader and the two others the condition of a word each.
+// sicken turns encryption on, and gives each node a condition: one word each, the leader's first.
+// A "keyless" node lacks the current encryption key, and a "rotated" one the older key. A "tight" disk
+// is just above its reserve, and a "short" one below it. "slow" and "crawls" delay each sync.
 func (w *ward) sicken(words string) {
 	w.t.Helper()
 	conditions := strings.Fields(words)
@@ -27,6 +29,7 @@ func (w *ward) sicken(words string) {
 		}
 		w.nodes[w.other(k)].cfg.Keyring.Reload()
 	}
+
 	for k := len(conditions) - 1; k >= 0; k-- {
 		if k == 0 { // the others have measured their syncs, and the leader knows how they are
 			w.keepsGranting(2*pingEvery, w.lead)
@@ -42,6 +45,7 @@ func (w *ward) sicken(words string) {
 			b.sync.Store(int64(700 * time.Millisecond))
 		}
 	}
+
 	leader := w.nodes[w.lead]
 	rotation := []*fsm.Command{{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: uint64(current.ID())}}
 	if slices.Contains(conditions, "rotated") {
@@ -81,21 +85,24 @@ func TestLeadershipGoesToTheHealthiestNode(t *testing.T) {
 					w.keepsGranting(20*time.Second, w.other(c.via))
 					w.leaderStayed()
 					if tries := w.beds[w.lead].failedTransfers.Load(); tries > 0 {
-						t.Errorf("it has tried to hand over %d times", tries)
+						t.Errorf("the leader has tried to hand over %d times, although no node is healthier", tries)
 					}
 					return
 				}
+
 				for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(300 * time.Millisecond) {
 					w.claim(w.other(c.via))
 				}
 				w.sawDrop(w.lead, "hands over leadership: "+c.reason)
 				heir := w.leader()
 				if !slices.Contains(c.heirs, (heir-w.lead+3)%3) {
-					t.Fatalf("%s leads after %s", w.members[heir].ID, w.members[w.lead].ID)
+					t.Fatalf("%s leads after %s, want the healthiest node (position %v, counted from 0)",
+						w.members[heir].ID, w.members[w.lead].ID, c.heirs)
 				}
 				if term := w.nodes[heir].raft.Load().CurrentTerm(); term != w.since+1 {
-					t.Errorf("the term went from %d to %d", w.since, term)
+					t.Errorf("the handover took the term from %d to %d, want one election", w.since, term)
 				}
+
 				w.lead, w.since = heir, w.since+1
 				w.keepsGranting(10*time.Second, heir)
 				w.leaderStayed()
@@ -121,13 +128,15 @@ func TestALeaderThatMustGoPrefersTheHealthierNode(t *testing.T) {
 					w.sicken(nodes)
 					w.beds[w.other(heir)].apply.Store(int64(100 * time.Millisecond)) // the worse one confirms first
 					leave(w, w.nodes[w.lead])
+
 					for end := time.Now().Add(5 * time.Second); !w.nodes[w.other(heir)].isLeader(); time.Sleep(10 * time.Millisecond) {
 						if time.Now().After(end) {
-							t.Fatalf("%s leads", w.nodes[w.lead].Leader())
+							t.Fatalf("%s leads after the handover, want the healthier %s",
+								w.nodes[w.lead].Leader(), w.members[w.other(heir)].ID)
 						}
 					}
 					if term := w.nodes[w.other(heir)].raft.Load().CurrentTerm(); term != w.since+1 {
-						t.Errorf("the term went from %d to %d", w.since, term)
+						t.Errorf("the handover took the term from %d to %d, want one election", w.since, term)
 					}
 				})
 			})
@@ -142,7 +151,8 @@ func TestTheNextRankTakesOverIfTheBestDoesNotConfirm(t *testing.T) {
 		w.beds[w.other(1)].hang.shut()
 		w.claim(w.lead)
 		if err := w.nodes[w.lead].MoveLeader(t.Context(), ""); err != nil || !w.nodes[w.other(2)].isLeader() {
-			t.Errorf("%v; %s leads", err, w.nodes[w.lead].Leader())
+			t.Errorf("moving the leader while the best follower hangs: %v, and %s leads; want the other follower",
+				err, w.nodes[w.lead].Leader())
 		}
 	})
 }

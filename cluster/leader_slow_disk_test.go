@@ -17,7 +17,8 @@ func TestASlowLeaderHandsOver(t *testing.T) {
 					took, granted := w.claim(w.other(1))
 					quick = granted && took < health.SlowSync
 					if time.Since(began) > 20*time.Second {
-						t.Fatalf("a claim still takes %v", took)
+						t.Fatalf("a claim still takes %v after 20 s, want the leader with the slow disk to hand over",
+							took)
 					}
 				}
 				t.Logf("quick again after %v", time.Since(began))

@@ -93,18 +93,22 @@ func TestAMoveToAnUnhealthyNodeStopsNoWrite(t *testing.T) {
 			withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
 				leader, sick, well := c.nodes[c.lead], (c.lead+1)%3, c.nodes[(c.lead+2)%3]
 				x.harm(c, sick)
+
 				slowest := longestWait(leader)
 				for _, via := range []*Node{leader, well, leader} {
 					err := via.MoveLeader(t.Context(), c.members[sick].ID)
 					if err == nil || !strings.Contains(err.Error(), c.members[sick].ID+" "+x.says) {
-						t.Errorf("through %s: %v", via.ID(), err)
+						t.Errorf("moving leadership to an unhealthy node through %s: %v, want a refusal with %q",
+							via.ID(), err, x.says)
 					}
 				}
 				if took := slowest(); took > 100*time.Millisecond {
-					t.Errorf("a write waited for %v", took)
+					t.Errorf("a write waited for %v during refused leader moves, want at most 100ms", took)
 				}
+
 				if err := leader.MoveLeader(t.Context(), ""); err != nil || leader.Leader() != well.ID() {
-					t.Errorf("a move to any node: %v; %q leads", err, leader.Leader())
+					t.Errorf("moving leadership to any node: %v, and %q leads; want the healthy %s",
+						err, leader.Leader(), well.ID())
 				}
 			})
 		})
@@ -120,7 +124,8 @@ func TestAStopHandsOverToTheNodeThatWorks(t *testing.T) {
 				slowest := longestWait(well)
 				leader.handOverBeforeShutdown(t.Context())
 				if took := slowest(); leader.isLeader() || took > 150*time.Millisecond {
-					t.Errorf("%q leads, and a write waited for %v", well.Leader(), took)
+					t.Errorf("after the handover of a stopping leader, %q leads, and a write waited for %v; want %s, 150ms",
+						well.Leader(), took, well.ID())
 				}
 			})
 		})
@@ -137,7 +142,7 @@ func TestATransferWithoutAResponseEndsSoon(t *testing.T) {
 		slowest := longestWait(leader)
 		time.Sleep(5 * time.Second)
 		if took := slowest(); took > 600*time.Millisecond {
-			t.Errorf("a write waited for %v", took)
+			t.Errorf("a write waited for %v during a transfer to a silent node, want at most 600ms", took)
 		}
 	})
 }
@@ -158,10 +163,11 @@ func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
 		select { // nobody calls: the node must notice by itself
 		case h := <-c.halts:
 			if h.ExitCode != ExitStalled || !strings.Contains(h.Error(), "leadership transfer is stuck") || !leader.isHalted() {
-				t.Errorf("exit code %d: %v", h.ExitCode, h)
+				t.Errorf("halt with exit code %d: %v; want the leader to halt with %d for its stuck transfer",
+					h.ExitCode, h, ExitStalled)
 			}
 		case <-time.After(time.Minute):
-			t.Error("the leader goes on")
+			t.Error("the leader that is stuck in a transfer has not halted within a minute")
 		}
 		c.cut((c.lead+1)%3, false)
 		time.Sleep(transport.RedialAtMost) // raft's transfer ends
@@ -179,7 +185,7 @@ func TestATransferOfAnEarlierTermEndsNoLeader(t *testing.T) {
 		leader.writeProgress.recordIfRejectedByTransfer(leader.raft.Load().CurrentTerm()-1, raft.ErrLeadershipTransferInProgress)
 		select {
 		case h := <-c.halts:
-			t.Errorf("exit code %d: %v", h.ExitCode, h)
+			t.Errorf("a transfer of an earlier term halted the leader with exit code %d: %v", h.ExitCode, h)
 		case <-time.After(health.QuietAtMost):
 		}
 	})

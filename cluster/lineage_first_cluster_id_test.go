@@ -13,16 +13,16 @@ func TestTheLineageIsTheIDOfTheFirstFounding(t *testing.T) {
 	started := func() *Node { return &Node{cfg: Config{DataDir: "data"}, fsm: &raftFSM{machine: m}} }
 	n := started()
 	if got := n.Lineage(); got != "" {
-		t.Errorf("without data: %q", got)
+		t.Errorf("lineage without data = %q, want none", got)
 	}
 	m.Apply(1, &fsm.Entry{TimeUs: 1, Commands: []*fsm.Command{{Op: fsmpb.Op_OP_INIT, ClusterId: "first"}}})
 	if got := n.Lineage(); got != "first" {
-		t.Errorf("after the founding: %q", got)
+		t.Errorf("lineage after the founding = %q, want first", got)
 	}
 	for _, id := range []string{"second", "third"} {
 		m.FenceRestore(m.Now(), id, true)
 		if got := started().Lineage(); got != "first" || m.ClusterID() != id {
-			t.Errorf("restored as %s: %q", m.ClusterID(), got)
+			t.Errorf("after a restore: cluster id %s, lineage %q; want %s and first", m.ClusterID(), got, id)
 		}
 	}
 }

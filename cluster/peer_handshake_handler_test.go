@@ -65,6 +65,7 @@ func newTestNodes(t *testing.T, count int, initialised bool) []*testNode {
 		nodes[i] = &testNode{cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), OnHalt: func(*HaltError) {}}}
 		nodes[i].cfg.dial = dialerOf(l)
 	}
+
 	for i, n := range nodes {
 		n.cfg.Members = members
 		var err error
@@ -144,9 +145,11 @@ func testRaftRefusesUnknownPeers(t *testing.T) {
 			return ctx.Err()
 		}
 	}
+
 	if err := vote(n3, n1); err != nil {
-		t.Fatalf("a member is refused: %v", err)
+		t.Fatalf("a member's vote request is refused: %v", err)
 	}
+
 	change := func(n *testNode, f func(*nodeIdentity)) {
 		t.Helper()
 		if err := n.id.update(f); err != nil {
@@ -165,16 +168,17 @@ func testRaftRefusesUnknownPeers(t *testing.T) {
 		}
 		change(n3, wrong)
 		if err := vote(n3, n1); err == nil || errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%s: got %v, want the connection closed", name, err)
+			t.Errorf("vote request of a wrong peer (%s): %v, want the connection closed", name, err)
 		}
 		change(n3, func(id *nodeIdentity) { *id = good })
 	}
 	if err := vote(n3, n1); err != nil {
-		t.Fatalf("a member is refused: %v", err)
+		t.Fatalf("a member's vote request is refused after its identity was put back: %v", err)
 	}
+
 	change(n3, func(id *nodeIdentity) { id.Initialised = false })
 	if err := vote(n1, n3); err == nil {
-		t.Error("a node that has not started hears raft")
+		t.Error("a node that is not initialised accepts a vote request")
 	}
 	change(n3, func(id *nodeIdentity) { *id = good })
 	// n2's address leads to n3: an answer would count as n2's.
@@ -182,7 +186,7 @@ func testRaftRefusesUnknownPeers(t *testing.T) {
 		id.Members = []Member{{ID: "n1", Address: n1.addr()}, {ID: "n2", Address: n3.addr()}, {ID: "n3", Address: nodes[1].addr()}}
 	})
 	if err := vote(n1, n3); err == nil {
-		t.Error("n3 has answered for n2")
+		t.Error("n3 has answered a vote request that was meant for n2")
 	}
 }
 
@@ -195,7 +199,8 @@ func testHello(t *testing.T) {
 	nodes := newTestNodes(t, 2, true)
 	r, err := nodes[0].net.Handshake(within(t), nodes[1].addr())
 	if err != nil || r.NodeId != "n2" || r.KnownInstance != "instance-n1" || r.WallUs == 0 || r.Refused != "" {
-		t.Fatal(r, err)
+		t.Fatalf("handshake of two members: %v, %v; want n2 to accept, with its wall clock and n1's instance id",
+			r, err)
 	}
 }
 
@@ -211,7 +216,7 @@ func testNothingIsSentToOrFromAWipedDisk(t *testing.T) {
 	}
 	for i, from := range nodes {
 		if _, err := from.net.Call(within(t), nodes[1-i].addr(), ping); !errors.Is(err, transport.ErrNotSent) {
-			t.Errorf("from %s: %v", from.cfg.NodeID, err)
+			t.Errorf("ping from %s while n2 has a wiped disk: %v, want ErrNotSent", from.cfg.NodeID, err)
 		}
 	}
 }
@@ -278,11 +283,13 @@ func FuzzPeerConn(f *testing.F) {
 	f.Add(helloBytes(f, transport.ConnRaft, nil))
 	f.Add([]byte("P\x00\x00\x00\x02\xff\xff"))
 	f.Add(append(bytes.Clone(good), 0xff, 0xff, 0xff, 0xff))
+
 	id := &identityStore{current: twoNodes()}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > 1<<16 {
 			return
 		}
+
 		l := &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
 		cfg, err := (Config{NodeID: "n2", Listener: l, OnHalt: func(*HaltError) {}}).validateWithDefaults()
 		if err != nil {
@@ -290,6 +297,7 @@ func FuzzPeerConn(f *testing.F) {
 		}
 		n := transport.Open(cfg.transportConfig(), follower{&handshakeHandler{cfg: cfg, id: id}}, cfg.Logger, newHclogToSlogAdapter(cfg.Logger))
 		n.Serve(func(context.Context, string, *peerpb.Request) *peerpb.Response { return nil })
+
 		near, far := net.Pipe()
 		ended := make(chan struct{})
 		l.conns <- closingConn{far, sync.OnceFunc(func() { close(ended) })}
@@ -298,12 +306,13 @@ func FuzzPeerConn(f *testing.F) {
 			defer close(read)
 			_, _ = io.Copy(io.Discard, near)
 		}()
+
 		_, _ = near.Write(b)
 		_ = near.Close()
 		select {
 		case <-ended:
 		case <-time.After(nodetest.Limit):
-			t.Errorf("%q keeps its connection", b)
+			t.Errorf("after the input %q, the node keeps a connection open that its peer has closed", b)
 		}
 		nodetest.Receive(t, read)
 		n.Close()

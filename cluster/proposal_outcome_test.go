@@ -30,7 +30,7 @@ func TestB07_FateOfEveryRaftError(t *testing.T) {
 		{context.Canceled, indeterminate},
 	} {
 		if got := commitStatusOfRaftError(c.err); got != c.want {
-			t.Errorf("%v: fate %d, want %d", c.err, got, c.want)
+			t.Errorf("raft's error %v: commit status %d, want %d", c.err, got, c.want)
 		}
 	}
 }
@@ -48,7 +48,7 @@ func TestAwaitFutureEndsWithoutAResult(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if err := awaitFuture(ctx, f); !errors.Is(err, context.DeadlineExceeded) || commitStatusOfRaftError(err) != indeterminate {
-			t.Fatalf("await: %v, want the context's end, fate unknown", err)
+			t.Fatalf("awaiting a future that hangs: %v, want the context's deadline, and an indeterminate status", err)
 		}
 		f.answered <- nil // lets the goroutine end
 	})

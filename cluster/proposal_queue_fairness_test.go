@@ -67,11 +67,12 @@ func TestOutcomesGoBeforeAllClaims(t *testing.T) {
 		}
 		for i := range 200 {
 			if !q.push(callOf("shop", "flood", outcomeOps[i%len(outcomeOps)], 1)) {
-				t.Fatalf("lists of %d: outcome %d is refused", list, i)
+				t.Fatalf("the queue is full of reserves in lists of %d: outcome %d is refused, want it admitted",
+					list, i)
 			}
 		}
 		if outcomes := countLeadingOutcomesAndRenewals(commandsOfBatch(nextBatch(q))); outcomes != 200 {
-			t.Errorf("lists of %d: the next batch begins with %d of 200 outcomes", list, outcomes)
+			t.Errorf("reserves in lists of %d: the next batch begins with %d outcomes, want all 200", list, outcomes)
 		}
 	}
 }
@@ -84,11 +85,12 @@ func TestAFloodOfOutcomesStarvesNobody(t *testing.T) {
 			pushUntilRefused(q, "calm", "settles", opCommit, 1)
 			pushUntilRefused(q, "flood", "claims", opReserve, lists[1])
 			if q.queuedCommands() > 3*maxQueuedCommands {
-				t.Fatalf("%d commands wait", q.queuedCommands())
+				t.Fatalf("%d commands are queued, want at most %d", q.queuedCommands(), 3*maxQueuedCommands)
 			}
 		})
 		if served["claims"] < 40*maxEntryCommands/4 || served["settles"] < served["false"]-lists[0] {
-			t.Errorf("lists of %v: %v", lists, served)
+			t.Errorf("flood of outcomes, lists of %v: served %v; want a quarter for claims, and equal shares of outcomes",
+				lists, served)
 		}
 	}
 }
@@ -101,7 +103,7 @@ func TestAListWithOneClaimIsNoOutcome(t *testing.T) {
 		p := callOf("shop", "flood", opCommit, 10)
 		p.cmds[at].Op = opReserve
 		if q.push(p) {
-			t.Errorf("a claim at place %d gets in among outcomes", at)
+			t.Errorf("a list of outcomes with a claim at position %d is admitted to a queue that is full of claims", at)
 		}
 	}
 }
@@ -118,7 +120,7 @@ func TestAnAbandonStaysBehindItsReserve(t *testing.T) {
 			sent = append(sent, p)
 		}
 		if !slices.Equal(nextBatch(q), sent) {
-			t.Errorf("from %q: the abandon has overtaken", forwarder)
+			t.Errorf("forwarder %q: the batch does not have the reserve first and its abandon second", forwarder)
 		}
 	}
 }
@@ -133,7 +135,7 @@ func TestAFloodDoesNotStarveOtherCredentials(t *testing.T) {
 		for range 50 {
 			calm = append(calm, callOf("shop", "calm", op, 1))
 			if !q.push(calm[len(calm)-1]) {
-				t.Fatalf("%v: the other credential is refused", op)
+				t.Fatalf("one credential floods the queue with %v, and another credential is refused", op)
 			}
 		}
 		if q.queuedCommands() > maxQueuedCommands+maxQueuedCommands/2 {
@@ -153,12 +155,13 @@ func TestManyCredentialsGetTheShareOfOneNamespace(t *testing.T) {
 		}
 		for i := range maxEntryCommands {
 			if !q.push(callOf("one", "only", opReserve, 1)) && i < maxEntryCommands/2 {
-				t.Fatalf("call %d of the other namespace is refused", i)
+				t.Fatalf("100 credentials of one namespace flood the queue, and call %d of another namespace is refused",
+					i)
 			}
 		}
 	})
 	if served["many"] != served["one"] || served["token-0"] > served["token-99"]+50 {
-		t.Errorf("%d commands of 100 credentials (%d of the first, %d of the last), and %d of one",
+		t.Errorf("served %d commands of 100 credentials (first %d, last %d) and %d of one; want equal shares",
 			served["many"], served["token-0"], served["token-99"], served["one"])
 	}
 }
@@ -176,7 +179,8 @@ func TestLongListsGetNoLargerShare(t *testing.T) {
 			pushUntilRefused(q, "shop", "singles", opReserve, 1)
 		})
 		if served["lists"] == 0 || served["lists"] > served["singles"]+500 || served["singles"] > 2*served["lists"] {
-			t.Errorf("lists in %s: %v", namespace, served)
+			t.Errorf("long lists in namespace %s beside single calls: served %v, want about equal shares",
+				namespace, served)
 		}
 	}
 }
@@ -188,12 +192,12 @@ func TestAbandonedMessagesKeepNoneOut(t *testing.T) {
 		p := callOf("shop", "", opReserve, idem.MaxListItems)
 		p.forwarder = "n2"
 		if !q.push(p) {
-			t.Fatalf("message %d is refused", i)
+			t.Fatalf("forwarded message %d is refused, although all earlier ones were abandoned", i)
 		}
 		p.state.Store(proposalAbandoned)
 	}
 	if q.queuedCommands() > maxQueuedCommands/2 {
-		t.Errorf("%d commands wait", q.queuedCommands())
+		t.Errorf("%d abandoned commands are queued, want at most %d", q.queuedCommands(), maxQueuedCommands/2)
 	}
 }
 
@@ -225,11 +229,12 @@ func TestTheQueueLosesNothing(t *testing.T) {
 		take := func() {
 			for _, p := range q.takeBatch(nil, 30, maxEntryBytes) {
 				if !waiting[p] || len(p.done) > 0 {
-					t.Fatalf("seed %d: taken twice, or after it was given up or refused", seed)
+					t.Fatalf("seed %d: a proposal was taken twice, or after it was abandoned or refused", seed)
 				}
 				delete(waiting, p)
 			}
 		}
+
 		for range 1500 {
 			op := []fsmpb.Op{opReserve, opCommit}[r.IntN(2)]
 			p := callOf(fmt.Sprint(r.IntN(1+int(seed))), fmt.Sprint(r.IntN(21-int(seed))), op, []int{0, 1, 1, 1, 7, 40}[r.IntN(6)])
@@ -244,12 +249,13 @@ func TestTheQueueLosesNothing(t *testing.T) {
 				waiting[p] = true
 			}
 			if q.queuedCommands() > 4*most+most/2 {
-				t.Fatalf("seed %d: %d commands wait", seed, q.queuedCommands())
+				t.Fatalf("seed %d: %d commands are queued, want at most %d", seed, q.queuedCommands(), 4*most+most/2)
 			}
 			if r.IntN(10) == 0 {
 				take()
 			}
 		}
+
 		for range 1000 {
 			take()
 		}
@@ -259,7 +265,8 @@ func TestTheQueueLosesNothing(t *testing.T) {
 			}
 		}
 		if len(waiting)+q.queuedCommands()+q.forwarded+len(q.urgent.children)+len(q.others.children) != 0 {
-			t.Errorf("seed %d: %d were never taken, and the queue has %d commands", seed, len(waiting), q.queuedCommands())
+			t.Errorf("seed %d: %d proposals were never taken, and %d commands are queued; want an empty queue",
+				seed, len(waiting), q.queuedCommands())
 		}
 	}
 }
@@ -273,7 +280,7 @@ func TestAFIFOThatIsNeverEmptyDoesNotGrow(t *testing.T) {
 		f.popFirst()
 	}
 	if cap(f.items) > 16 {
-		t.Errorf("a line of 2 has %d places", cap(f.items))
+		t.Errorf("a FIFO with at most 2 items has the capacity %d, want at most 16", cap(f.items))
 	}
 }
 
@@ -288,7 +295,7 @@ func TestTheQueueAllocatesNothing(t *testing.T) {
 		batch = q.takeBatch(batch[:0], maxEntryCommands, maxEntryBytes)
 	})
 	if allocations != 0 || len(batch) != 3 {
-		t.Errorf("%v allocations for %d calls", allocations, len(batch))
+		t.Errorf("the queue made %v allocations for a batch of %d calls, want 0 for 3", allocations, len(batch))
 	}
 }
 
@@ -309,6 +316,7 @@ func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
 			}
 		}
 		w.agree()
+
 		for i := range w.beds {
 			w.beds[i].hang.shut()
 		}
@@ -333,14 +341,18 @@ func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
 				synctest.Wait()
 			}
 		}
+
 		for _, n := range w.nodes {
 			of := func(kind string) *fsm.Command { return commitCmd(kind+"-at-"+n.ID(), tokens[kind+"-at-"+n.ID()]) }
-			extend := &fsm.Command{Op: fsmpb.Op_OP_EXTEND, Namespace: "default", Key: of("extend").Key, Token: of("extend").Token, LeaseUs: fsm.Micros(time.Minute)}
+			extend := &fsm.Command{
+				Op: fsmpb.Op_OP_EXTEND, Namespace: "default", Key: of("extend").Key, Token: of("extend").Token,
+				LeaseUs: fsm.Micros(time.Minute),
+			}
 			for _, cmds := range [][]*fsm.Command{{of("commit")}, {extend}, {of("list"), reserveCmd("late-at-" + n.ID())}} {
 				calls.Go(func() {
 					d, err := n.Propose(ctx, cmds, 0)
 					if err != nil || d.Results[0].Code != "" || len(d.Results) != len(cmds) {
-						t.Errorf("%s: %+v, %v", cmds[0].Key, d, err)
+						t.Errorf("%s during a flood of claims: %+v, %v, want it accepted", cmds[0].Key, d, err)
 						return
 					}
 					if len(cmds) == 1 {
@@ -351,15 +363,18 @@ func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
 				})
 			}
 		}
+
 		synctest.Wait()
 		for i := range w.beds {
 			w.beds[i].hang.open()
 		}
 		calls.Wait()
+
 		slices.Sort(floodAt)
 		for key, index := range outcomeAt {
 			if before, _ := slices.BinarySearch(floodAt, index); before > len(floodAt)/3 {
-				t.Errorf("%s was decided after %d of the flood's %d lists", key, before, len(floodAt))
+				t.Errorf("%s was decided after %d of the flood's %d lists, want it in the first third",
+					key, before, len(floodAt))
 			}
 		}
 	})

@@ -25,17 +25,19 @@ func TestAFloodDoesNotStarveTheOthers(t *testing.T) {
 	q := newFairProposalQueue(1000)
 	for i := range 1000 {
 		if !q.push(proposalOf("flood", 1)) {
-			t.Fatalf("refused at %d", i)
+			t.Fatalf("proposal %d is refused by a queue for 1000", i)
 		}
 	}
 	if q.push(proposalOf("flood", 1)) {
-		t.Error("the flood may go over the bound")
+		t.Error("one namespace may queue more than the queue's bound")
 	}
+
 	for range 10 {
 		if !q.push(proposalOf("calm", 1)) {
-			t.Fatal("the other namespace is kept out")
+			t.Fatal("one namespace fills the queue, and another is refused")
 		}
 	}
+
 	// Small batches check that a turn continues where the last batch ended.
 	var got []string
 	for range 3 {
@@ -49,7 +51,7 @@ func TestAFloodDoesNotStarveTheOthers(t *testing.T) {
 			want = "flood" // no other namespace is waiting
 		}
 		if name != want {
-			t.Fatalf("turn %d went to %s", i, name)
+			t.Fatalf("turn %d went to the namespace %s, want %s", i, name, want)
 		}
 	}
 	if w := q.queuedCommands(); len(got) != 21 || w != 989 {
@@ -64,7 +66,7 @@ func TestQueueNeverHoldsTwiceItsBound(t *testing.T) {
 	for i := range 1000 {
 		q.push(proposalOf(fmt.Sprint("ns", i%37), 1+i%50))
 		if w := q.queuedCommands(); w > 200 {
-			t.Fatalf("%d commands wait", w)
+			t.Fatalf("%d commands are in a queue for 100, want at most 200", w)
 		}
 	}
 	sum := 0
@@ -74,7 +76,8 @@ func TestQueueNeverHoldsTwiceItsBound(t *testing.T) {
 		}
 	}
 	if sum == 0 || q.queuedCommands() != 0 || len(q.others.children) != 0 {
-		t.Errorf("took %d, %d left in %d lanes", sum, q.queuedCommands(), len(q.others.children))
+		t.Errorf("draining took %d commands, and left %d in %d groups; want some taken and none left",
+			sum, q.queuedCommands(), len(q.others.children))
 	}
 }
 
@@ -104,6 +107,7 @@ func TestBatchesAreBounded(t *testing.T) {
 			}
 			q.push(p)
 		}
+
 		var got []int
 		for batch := q.takeBatch(nil, tt.most, tt.mostByte); len(batch) > 0; batch = q.takeBatch(nil, tt.most, tt.mostByte) {
 			got = append(got, len(batch))
@@ -135,6 +139,7 @@ func TestAStormOnOneKeyTakesLittleOfABatch(t *testing.T) {
 		q.push(reserveOf(ctx, fmt.Sprintf("calm-key-%d", i)))
 	}
 	q.push(newProposal(ctx, []*fsm.Command{commitCmd("storm-key", 1)}))
+
 	next := 0
 	for n := 0; q.queuedCommands() > 0; n++ {
 		batch := q.takeBatch(nil, maxEntryCommands, maxEntryBytes)
@@ -154,17 +159,20 @@ func TestAStormOnOneKeyTakesLittleOfABatch(t *testing.T) {
 			t.Errorf("batch %d has %d reserves of one key, want at most %d", n, storm, most)
 		}
 		if n == 0 && len(batch)-storm != 31 {
-			t.Errorf("only %d of 31 others are in the first batch", len(batch)-storm)
+			t.Errorf("only %d of 31 other commands are in the first batch, want none to wait behind the hot key",
+				len(batch)-storm)
 		}
 	}
+
 	if next != 200 || len(q.others.children) != 0 {
-		t.Errorf("%d of 200 were taken, %d lanes are left", next, len(q.others.children))
+		t.Errorf("%d reserves of the hot key were taken, and %d groups are left; want 200 and 0",
+			next, len(q.others.children))
 	}
 }
 
 // TestAStormOnOneKeyDoesNotFillTheQueue adds reserves of one key until they are
-// refused. Other keys of the namespace still have room. Callers that leave make
-// room.
+// refused. Other keys of the namespace are still admitted. Callers that leave free
+// their slots.
 func TestAStormOnOneKeyDoesNotFillTheQueue(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(1000)
@@ -177,20 +185,24 @@ func TestAStormOnOneKeyDoesNotFillTheQueue(t *testing.T) {
 		storm = append(storm, p)
 	}
 	if len(storm) > 1000/sameKeyQueueDivisor+maxSameKey {
-		t.Errorf("one key may fill %d of 1000 places", len(storm))
+		t.Errorf("reserves of one key fill %d of the queue's 1000 slots, want at most %d",
+			len(storm), 1000/sameKeyQueueDivisor+maxSameKey)
 	}
+
 	for i := range 500 {
 		if !q.push(reserveOf(context.Background(), fmt.Sprintf("calm-key-%d", i))) {
-			t.Fatalf("another key is refused, at %d", i)
+			t.Fatalf("other key %d is refused after a storm on one key", i)
 		}
 	}
+
 	for _, p := range storm {
 		p.state.Store(proposalAbandoned)
 	}
 	first := q.takeBatch(nil, maxEntryCommands, maxEntryBytes)
 	second := q.takeBatch(nil, maxEntryCommands, maxEntryBytes)
 	if len(first) != 500 || len(second) != 0 || q.queuedCommands() != 0 || len(q.others.children) != 0 {
-		t.Errorf("%d and %d taken, %d still wait in %d lanes; want 500, and those who left gone", len(first), len(second), q.queuedCommands(), len(q.others.children))
+		t.Errorf("batches of %d and %d taken, %d still wait in %d groups; want 500, and the abandoned ones gone",
+			len(first), len(second), q.queuedCommands(), len(q.others.children))
 	}
 }
 
@@ -205,12 +217,12 @@ func TestQueueWakesItsTakers(t *testing.T) {
 		q.push(proposalOf("a", 1))
 		q.push(proposalOf("b", 1))
 		if first, second := <-got, <-got; first != 1 || second != 1 {
-			t.Error("a taker got nothing")
+			t.Error("two proposals were pushed, but two waiting takers did not get one each")
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if len(q.waitForBatch(ctx, nil, 1, maxEntryBytes)) != 0 {
-			t.Error("something from an empty queue")
+			t.Error("a cancelled wait on an empty queue returned a batch")
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// haltingAdapter returns an adapter and the halts that it has reported.
+// haltingAdapter returns a raftFSM and the halts that it has reported.
 func haltingAdapter() (*raftFSM, *[]*HaltError) {
 	var halts []*HaltError
 	return newRaftFSM(func(e *HaltError) { halts = append(halts, e) }), &halts
@@ -29,7 +29,7 @@ func entryAt(t *testing.T, index uint64, cmds ...*fsm.Command) *raft.Log {
 }
 
 // An entry that cannot be read halts the node with exit code 70 and is never
-// skipped: nothing after it is applied, and no snapshot is taken (R15).
+// skipped: nothing after it is applied, and no snapshot is taken.
 func TestAnUnreadableEntryHalts(t *testing.T) {
 	t.Parallel()
 	good := entryAt(t, 1, reserveCmd("order-0001"))
@@ -45,22 +45,22 @@ func TestAnUnreadableEntryHalts(t *testing.T) {
 		a.Apply(&raft.Log{Index: 2, Term: 1, Type: raft.LogCommand, Data: data})
 		a.Apply(entryAt(t, 3, reserveCmd("order-0002")))
 		if got := a.lastAppliedIndex(); got != 1 {
-			t.Errorf("%s: applied up to %d", name, got)
+			t.Errorf("unreadable entry 2 (%s): applied up to %d, want 1", name, got)
 		}
 		if len(*halts) != 1 || (*halts)[0].ExitCode != ExitHalted || !strings.Contains((*halts)[0].Error(), "log entry 2 ") {
-			t.Errorf("%s: halts %v", name, *halts)
+			t.Errorf("unreadable entry 2 (%s): halts = %v, want one that names the entry", name, *halts)
 		}
 		if _, err := a.Snapshot(); !errors.Is(err, errHalted) {
-			t.Errorf("%s: snapshot after it: %v", name, err)
+			t.Errorf("snapshot after an unreadable entry (%s): %v, want errHalted", name, err)
 		}
 		if err := a.Restore(io.NopCloser(strings.NewReader(""))); !errors.Is(err, errHalted) {
-			t.Errorf("%s: restore after it: %v", name, err)
+			t.Errorf("restore after an unreadable entry (%s): %v, want errHalted", name, err)
 		}
 	}
 }
 
 // A replica whose state differs from the leader's at an index halts. One with the
-// same state goes on (R31).
+// same state goes on.
 func TestADivergedReplicaHalts(t *testing.T) {
 	t.Parallel()
 	for _, off := range []uint64{0, 1} {
@@ -72,14 +72,16 @@ func TestADivergedReplicaHalts(t *testing.T) {
 		a.Apply(entryAt(t, 3, reserveCmd("order-0001")))
 		switch {
 		case off == 0 && (len(*halts) != 0 || a.lastAppliedIndex() != 3):
-			t.Errorf("equal states: halts %v at index %d", *halts, a.lastAppliedIndex())
+			t.Errorf("the same state hash as the leader: halts %v at index %d, want no halt and index 3",
+				*halts, a.lastAppliedIndex())
 		case off == 1 && (len(*halts) != 1 || (*halts)[0].ExitCode != ExitHalted || a.lastAppliedIndex() != 2):
-			t.Errorf("other states: halts %v at index %d", *halts, a.lastAppliedIndex())
+			t.Errorf("another state hash than the leader: halts %v at index %d, want one halt at index 2",
+				*halts, a.lastAppliedIndex())
 		}
 	}
 }
 
-// sinkOf is a snapshot sink with room for a limited number of bytes.
+// sinkOf is a snapshot sink that takes a limited number of bytes.
 type sinkOf struct {
 	bytes.Buffer
 	room              int
@@ -99,9 +101,9 @@ func (s *sinkOf) ID() string    { return "test" }
 func (s *sinkOf) Close() error  { s.closed++; return nil }
 func (s *sinkOf) Cancel() error { s.cancelled++; return nil }
 
-// A snapshot that cannot be written is cancelled; one that can be is closed (R7).
+// A snapshot that cannot be written is cancelled; one that can be is closed.
 // It stands for the state in the engine, which other nodes get as a stream.
-// Restoring replaces the state machine completely or not at all (R8).
+// Restoring replaces the state machine completely or not at all.
 func TestSnapshotsWholeOrNotAtAll(t *testing.T) {
 	t.Parallel()
 	a, halts := haltingAdapter()
@@ -119,10 +121,12 @@ func TestSnapshotsWholeOrNotAtAll(t *testing.T) {
 	view.Release()
 	small, large := &sinkOf{room: 10}, &sinkOf{room: 1 << 20}
 	if err := frozen.Persist(small); !errors.Is(err, errNoRoom) || small.cancelled != 1 || small.closed != 0 {
-		t.Errorf("a full disk: %v, cancelled %d and closed %d times", err, small.cancelled, small.closed)
+		t.Errorf("snapshot to a full disk: %v, sink cancelled %d and closed %d times; want the disk's error, 1 and 0",
+			err, small.cancelled, small.closed)
 	}
 	if err := frozen.Persist(large); err != nil || large.cancelled != 0 || large.closed != 1 {
-		t.Errorf("%v, cancelled %d and closed %d times", err, large.cancelled, large.closed)
+		t.Errorf("snapshot that fits: %v, sink cancelled %d and closed %d times; want no error, 0 and 1",
+			err, large.cancelled, large.closed)
 	}
 	frozen.Release()
 
@@ -131,11 +135,11 @@ func TestSnapshotsWholeOrNotAtAll(t *testing.T) {
 	whole := stream.Bytes()
 	for _, cut := range []int{0, 1, len(whole) / 2, len(whole) - 1} {
 		if err := b.Restore(io.NopCloser(bytes.NewReader(whole[:cut]))); !errors.Is(err, fsm.ErrDamaged) {
-			t.Errorf("cut at %d: %v", cut, err)
+			t.Errorf("restoring a snapshot that is cut at byte %d: %v, want ErrDamaged", cut, err)
 		}
 		b.withReadLock(func(m *fsm.Machine) {
 			if _, ok := m.Record("default", "order-0009"); !ok || m.Index() != 1 {
-				t.Errorf("cut at %d: the old state is gone", cut)
+				t.Errorf("restoring a snapshot that is cut at byte %d has destroyed the old state", cut)
 			}
 		})
 	}
@@ -147,10 +151,11 @@ func TestSnapshotsWholeOrNotAtAll(t *testing.T) {
 		_, first := m.Record("default", "order-0001")
 		_, later := m.Record("default", "order-0003")
 		if old || !first || later || m.Index() != 1 {
-			t.Errorf("restored: old %v, first %v, later %v, index %d", old, first, later, m.Index())
+			t.Errorf("restored state has its old key: %v, the snapshot's: %v, a later one: %v, index %d; want false, true, false, 1",
+				old, first, later, m.Index())
 		}
 	})
 	if len(*halts) != 0 {
-		t.Errorf("halts %v", *halts)
+		t.Errorf("taking snapshots halted the node: %v", *halts)
 	}
 }

@@ -37,7 +37,7 @@ func TestAStoredPredecessorDoesNotShutOutItsSuccessor(t *testing.T) {
 	t.Parallel()
 	id := nodeIdentity{NodeID: "n1", Initialised: true, Instances: map[string]string{"n2": "first"}, Came: map[string]uint64{"n2": 100}}
 	if r := checkPeerDiskIdentity(id, "n2", "second", 100); r != nil {
-		t.Error(r)
+		t.Errorf("a disk that has joined is refused while its predecessor's id is still stored: %v", r)
 	}
 	if checkPeerDiskIdentity(id, "n2", "wiped", 0) == nil {
 		t.Error("a wiped disk is accepted")

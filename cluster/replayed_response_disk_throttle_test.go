@@ -33,8 +33,8 @@ func TestOldDuplicatesYieldToNewKeys(t *testing.T) {
 	t.Parallel()
 	const keys, list = 640, 160
 	for name, call := range map[string]func(*testing.T, *Node, []*fsm.Command){
-		"single calls": func(t *testing.T, n *Node, cmds []*fsm.Command) { proposeAll(t, n, cmds...) },
-		"joined calls": func(_ *testing.T, n *Node, cmds []*fsm.Command) { n.ReplayEach(cmds) },
+		"single calls":  func(t *testing.T, n *Node, cmds []*fsm.Command) { proposeAll(t, n, cmds...) },
+		"batched calls": func(_ *testing.T, n *Node, cmds []*fsm.Command) { n.ReplayEach(cmds) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -48,12 +48,14 @@ func TestOldDuplicatesYieldToNewKeys(t *testing.T) {
 					}
 					return time.Since(began)
 				}
+
 				alone := storm(0)
 				stop := s.keepBusy(n)
 				beside := storm(keys)
 				stop()
 				if beside < 2*alone || beside > (diskReplayTimeDivisor+1)*alone {
-					t.Errorf("the duplicates took %v alone, and %v beside new keys", alone, beside)
+					t.Errorf("duplicates on disk took %v alone and %v beside new keys, want 2 to %v times as long",
+						alone, beside, diskReplayTimeDivisor+1)
 				}
 				s.until("the node is quiet", func() bool { return !n.Busy() })
 			})
@@ -75,7 +77,7 @@ func TestOnlyListsOfOldDuplicatesWait(t *testing.T) {
 		"no commands":        {nil, 0, false},
 	} {
 		if got := areMostlyDuplicatesOnDisk(c.cmds, c.found); got != c.want {
-			t.Errorf("%s: %t", name, got)
+			t.Errorf("%s: areMostlyDuplicatesOnDisk = %t, want %t", name, got, c.want)
 		}
 	}
 }
@@ -101,7 +103,7 @@ func TestDiskReplayThrottle(t *testing.T) {
 			last = pace.nextPause(duplicateDiskReadStats{began, began.Add(c.read), c.records}, c.processors)
 		}
 		if last != c.want {
-			t.Errorf("%s: a pause of %v, want %v", name, last, c.want)
+			t.Errorf("%s: replays from disk pause for %v, want %v", name, last, c.want)
 		}
 	}
 }

@@ -14,7 +14,7 @@ func TestASentKeyIsDroppedBelowItsLevel(t *testing.T) {
 		c := reserveCmd("order-0001")
 		c.SentKey = "order 7"
 		if err := n.checkCommandsFeatureLevel([]*fsm.Command{c}); err != nil || c.SentKey != want {
-			t.Errorf("at level %d: %q, %v", level, c.SentKey, err)
+			t.Errorf("at feature level %d: sent key %q, error %v; want %q and no error", level, c.SentKey, err, want)
 		}
 	}
 }

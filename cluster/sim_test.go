@@ -84,7 +84,9 @@ func (s *crashStore) SetUint64(k []byte, v uint64) error {
 
 // Create implements raft.SnapshotStore. A crash may come at the start of a
 // snapshot, before it is closed, or after that.
-func (s *crashStore) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (sink raft.SnapshotSink, err error) {
+func (s *crashStore) Create(
+	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport,
+) (sink raft.SnapshotSink, err error) {
 	err = s.call(func() (err error) { sink, err = s.SnapshotStore.Create(v, index, term, c, ci, t); return err })
 	return crashSink{sink, s}, err
 }
@@ -181,7 +183,7 @@ func (s *sim) applied(id string, index, hash uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if have, ok := s.hashes[index]; ok && have != hash {
-		s.t.Errorf("%s diverged at index %d", id, index)
+		s.t.Errorf("%s diverged: its state hash at index %d differs from that of an earlier apply", id, index)
 	}
 	s.hashes[index] = hash
 }
@@ -201,9 +203,13 @@ func (s *sim) client(ctx context.Context, seed int64) {
 		if ok && r.Outcome == fsm.OutcomeReplayed && !bytes.Equal(r.Record.Response, simResponse(r.Record.Token)) {
 			s.t.Errorf("%s is replayed with another response, of %d bytes", key, len(r.Record.Response))
 		}
+
 		if ok && r.Outcome == fsm.OutcomeReserved {
 			s.note(key, r)
-			settle := &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: "default", Key: key, Token: r.Record.Token, OutcomeDigest: "by-" + strconv.FormatUint(r.Record.Token, 10)}
+			settle := &fsm.Command{
+				Op: fsmpb.Op_OP_COMMIT, Namespace: "default", Key: key, Token: r.Record.Token,
+				OutcomeDigest: "by-" + strconv.FormatUint(r.Record.Token, 10),
+			}
 			settle.Response, settle.HasResponse = simResponse(settle.Token), true
 			if rng.Intn(6) == 0 {
 				settle = &fsm.Command{Op: fsmpb.Op_OP_RELEASE, Namespace: "default", Key: key, Token: r.Record.Token}
@@ -215,6 +221,7 @@ func (s *sim) client(ctx context.Context, seed int64) {
 				s.settled(key, settle, r)
 			}
 		}
+
 		_ = sleep.For(ctx, time.Duration(rng.Int63n(int64(s.pace))))
 	}
 }
@@ -260,7 +267,8 @@ func (s *sim) note(key string, r fsm.Result) {
 	// Leases are long, and nothing runs again by itself: a second grant needs a
 	// release.
 	if grants := len(s.granted[key]); grants > 1+s.freed[key] {
-		s.t.Errorf("key %s was granted %d times with %d releases", key, grants, s.freed[key])
+		s.t.Errorf("key %s was granted %d times with %d releases, want a release before each further grant",
+			key, grants, s.freed[key])
 	}
 }
 
@@ -271,7 +279,7 @@ func (s *sim) settled(key string, c *fsm.Command, r fsm.Result) {
 		return
 	}
 	if r.Outcome != fsm.OutcomeCommitted {
-		s.t.Errorf("commit of %s by its holder: %v %s", key, r.Outcome, r.Code)
+		s.t.Errorf("commit of %s by its holder: %v %s, want committed", key, r.Outcome, r.Code)
 		return
 	}
 	s.acked[key] = c.OutcomeDigest
@@ -321,6 +329,7 @@ func (s *sim) fault() {
 	name := []string{"isolate", "one-way", "link", "reset", "crash", "crash-in-store", "stop", "delay", "clock"}[s.rng.Intn(9)]
 	s.faults[name]++
 	cut := func(a, b *simNode, on bool) { s.net.setCut(a.id+":1", b.id+":1", on) }
+
 	switch name {
 	case "isolate":
 		s.isolate(x, true)
@@ -406,6 +415,7 @@ func (s *sim) start() {
 // run simulates for d with a fault every few seconds, then checks everything.
 func (s *sim) run(d time.Duration) {
 	s.start()
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var clients sync.WaitGroup
 	for i := range 10 {
@@ -422,6 +432,7 @@ func (s *sim) run(d time.Duration) {
 	clients.Go(func() { roamer.work(ctx) })
 	expiries := s.newExpiryWatcher()
 	clients.Go(func() { expiries.work(ctx) })
+
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(time.Duration(s.rng.Int63n(int64(10 * s.pace))))
 		if s.faults["outage"] == 0 && time.Until(end) < d/2 || s.rng.Intn(30) == 0 {
@@ -434,6 +445,7 @@ func (s *sim) run(d time.Duration) {
 		}
 		s.checkLogs()
 	}
+
 	time.Sleep(10 * time.Second) // all faults are over: clients finish what hangs
 	cancel()
 	clients.Wait()
@@ -465,13 +477,14 @@ func (s *sim) check() {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		_, _, err := x.node.Read(ctx, fsm.ReadOptions{Strong: true}, func(m *fsm.Machine, _ fsm.Moment) {
 			if ahead := m.Now().Sub(fsm.TimeOf(time.Now())); ahead > simClockOff+time.Second {
-				s.t.Errorf("%s: log time is %v ahead", x.id, ahead)
+				s.t.Errorf("%s: log time is %v ahead, more than any wall clock", x.id, ahead)
 			}
 			for key, digest := range s.acked {
 				if r, ok := m.Record("default", key); !ok {
 					s.t.Errorf("%s lost the acknowledged outcome of %s", x.id, key)
 				} else if r.OutcomeDigest != digest {
-					s.t.Errorf("%s has outcome %q (%v, token %d, version %d) of %s, acknowledged was %q", x.id, r.OutcomeDigest, r.Status, r.Token, r.Version, key, digest)
+					s.t.Errorf("%s has outcome %q (%v, token %d, version %d) of %s, want the acknowledged %q",
+						x.id, r.OutcomeDigest, r.Status, r.Token, r.Version, key, digest)
 				} else if r.ExpiresAt > m.Now() && !bytes.Equal(r.Response, simResponse(r.Token)) {
 					s.t.Errorf("%s has another response of %s, of %d bytes", x.id, key, len(r.Response))
 				}
@@ -522,6 +535,7 @@ func TestSimulation(t *testing.T) {
 	first, seeds, length, pace := *simFirst, *simSeeds, *simFor, *simPace
 	began := time.Now()
 	var ops, faults atomic.Int64
+
 	one := func(t *testing.T, seed int) {
 		s := newSim(t, int64(seed))
 		s.pace, s.ttl = pace, *simTTL
@@ -531,12 +545,15 @@ func TestSimulation(t *testing.T) {
 			n += k
 		}
 		if len(s.acked) == 0 || n == 0 || s.lapsed == 0 {
-			t.Errorf("nothing was shown: %d acknowledged, %d faults, %d leases over", len(s.acked), n, s.lapsed)
+			t.Errorf("the simulation had %d acknowledged outcomes, %d faults and %d ended leases, want some of each",
+				len(s.acked), n, s.lapsed)
 		}
-		t.Logf("%d operations, %d of them undecided, %d acknowledged outcomes, %d entries, %d messages cut off, faults %v", s.ops, s.unknowns, len(s.acked), len(s.hashes), s.net.dropped, s.faults)
+		t.Logf("%d operations, %d of them undecided, %d acknowledged outcomes, %d entries, %d messages cut off, faults %v",
+			s.ops, s.unknowns, len(s.acked), len(s.hashes), s.net.dropped, s.faults)
 		ops.Add(int64(s.ops))
 		faults.Add(int64(n))
 	}
+
 	// A bubble keeps one core busy, so as many run at once as there are cores. The
 	// outer test ends when all have ended.
 	t.Run("seeds", func(t *testing.T) {
@@ -547,9 +564,12 @@ func TestSimulation(t *testing.T) {
 			})
 		}
 	})
+
 	took := time.Since(began)
 	simulated := time.Duration(seeds) * length
-	t.Logf("simulated %v in %v (x%.0f): %d operations, %d faults, peak memory %s", simulated, took.Round(time.Millisecond), simulated.Seconds()/took.Seconds(), ops.Load(), faults.Load(), peakMemory())
+	t.Logf("simulated %v in %v (x%.0f): %d operations, %d faults, peak memory %s",
+		simulated, took.Round(time.Millisecond), simulated.Seconds()/took.Seconds(),
+		ops.Load(), faults.Load(), peakMemory())
 }
 
 // peakMemory returns the most memory that this process has had resident. Only Linux tells it this way.

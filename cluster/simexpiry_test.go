@@ -60,6 +60,7 @@ func (w *expiryWatcher) followKey(ctx context.Context) {
 		_ = sleep.For(ctx, time.Second)
 		return
 	}
+
 	response := simResponse(res.Record.Token)
 	res, _ = w.decide(ctx, w.dice, &fsm.Command{
 		Op: fsmpb.Op_OP_COMMIT, Namespace: expiryNamespace, Key: key, Token: res.Record.Token,
@@ -68,6 +69,7 @@ func (w *expiryWatcher) followKey(ctx context.Context) {
 	if res.Outcome != fsm.OutcomeCommitted {
 		return // a fault has delayed the repeated commit beyond the key's life
 	}
+
 	outcome := res.Record
 	reserve.AttemptId = "second-attempt"
 	replayed, refused := false, false
@@ -86,7 +88,8 @@ func (w *expiryWatcher) followKey(ctx context.Context) {
 			}
 			return
 		default:
-			w.t.Errorf("%s has a ttl until %d and a retention until %d, but gets %v %s at %d", key, outcome.ExpiresAt, outcome.RetainedUntil, res.Outcome, res.Code, now)
+			w.t.Errorf("%s has a ttl until %d and a retention until %d, but gets %v %s at %d",
+				key, outcome.ExpiresAt, outcome.RetainedUntil, res.Outcome, res.Code, now)
 			return
 		}
 	}

@@ -36,13 +36,13 @@ func (l *simLog) open() {
 	var err error
 	l.Log, err = storage.OpenLog("log", storage.LogOptions{
 		FS: l.disk, Began: l.began, Logger: slog.New(slog.DiscardHandler),
-		Failed: func(err error) { l.t.Errorf("log: %v", err) },
+		Failed: func(err error) { l.t.Errorf("the simulated node's log has failed: %v", err) },
 	})
 	if err == nil {
 		_, err = storage.CheckLog(l.Log)
 	}
 	if err != nil {
-		l.t.Fatalf("log: %v", err)
+		l.t.Fatalf("opening and checking the simulated node's log: %v", err)
 	}
 	l.began = true
 }

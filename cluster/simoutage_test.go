@@ -17,7 +17,7 @@ func (s *sim) until(what string, ok func() bool) {
 	s.t.Helper()
 	for end := time.Now().Add(5 * time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
-			s.t.Fatalf("waited in vain until %s", what)
+			s.t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func (x *simNode) last() uint64 { return x.node.raft.Load().LastIndex() }
 
 // leaveBehind writes until the running nodes have deleted the entries after index.
 func (s *sim) leaveBehind(index uint64) {
-	s.until("the logs are cut", func() bool {
+	s.until("the running nodes have deleted their old log entries", func() bool {
 		s.awaitLeader().tick()
 		for _, x := range s.nodes {
 			if first, _ := x.log.FirstIndex(); x.node != nil && first <= index+1 {
@@ -114,6 +114,7 @@ func TestAnUncommittedEntryIsNeverSentOn(t *testing.T) {
 		s.learners = 1
 		s.start()
 		defer s.end()
+
 		x, far := s.awaitLeader(), s.nodes[3]
 		time.Sleep(3 * time.Second)
 		had := far.last()
@@ -121,6 +122,7 @@ func TestAnUncommittedEntryIsNeverSentOn(t *testing.T) {
 		for x.last() < had+uint64(raft.DefaultConfig().MaxAppendEntries)-1 {
 			x.tick()
 		}
+
 		uncommitted := x.last() + 1
 		x.threshold = 1 << 20 // a snapshot of its own would delete the old entries
 		s.outage(x)
@@ -128,6 +130,7 @@ func TestAnUncommittedEntryIsNeverSentOn(t *testing.T) {
 			return s.awaitLeader().node.MoveLeader(t.Context(), x.id) == nil && s.awaitLeader() == x
 		})
 		time.Sleep(time.Second) // the former leader gives up its calls
+
 		s.mu.Lock()
 		if _, command := s.hashes[uncommitted]; !command {
 			s.hashes[uncommitted] = 0 // the next leader's first entry, which no state machine sees

@@ -77,11 +77,13 @@ func (d *redriver) retry(key string) {
 		_ = sleep.For(d.ctx, time.Second)
 		return
 	}
+
 	held := res.Record
 	if e := held.Effect; e != nil {
 		d.rule(5, held, d.keyOf[e.ID] == "")
 		d.keyOf[e.ID] = key
 	}
+
 	from, window := held.ClaimedAt, first.RedriveForUs
 	var pauseEnd time.Time
 	for range 5 {
@@ -94,6 +96,7 @@ func (d *redriver) retry(key string) {
 		if res = d.ask(key, c); res.Outcome != fsm.OutcomeReserved {
 			continue
 		}
+
 		r := res.Record
 		if !d.rule(1, r, first.RedriveForUs > 0 && c.RedriveForUs > 0 && r.Effect != nil) {
 			return
@@ -107,10 +110,12 @@ func (d *redriver) retry(key string) {
 		if early := time.Until(pauseEnd); early > 0 {
 			d.t.Errorf("%s was redriven %v before the end of its pause", key, early)
 		}
+
 		d.overstep(r, held)
 		held, pauseEnd = r, time.Time{}
 		d.redriven++
 	}
+
 	commit := &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Token: held.Token, OutcomeDigest: "last", Response: simResponse(held.Token), HasResponse: true}
 	if res := d.ask(key, commit); res.Outcome == fsm.OutcomeCommitted {
 		d.settled(key, commit, res)
@@ -173,7 +178,8 @@ func (d *redriver) overstep(r, before *fsm.Record) {
 func (d *redriver) rule(n int, r *fsm.Record, holds bool) bool {
 	d.t.Helper()
 	if !holds {
-		d.t.Errorf("attempt %d of %s, claimed at %d, breaks rule %d of redrive: %+v", r.Attempt, r.Key, r.ClaimedAt, n, r.Effect)
+		d.t.Errorf("attempt %d of %s, claimed at %d, breaks rule %d of docs/keys/redrive.md: %+v",
+			r.Attempt, r.Key, r.ClaimedAt, n, r.Effect)
 	}
 	return holds
 }
@@ -188,6 +194,7 @@ func (d *redriver) finish() {
 	if d.releaseWrongly("released-last"); d.kept == 0 {
 		d.t.Error("no claim after a release has got its effect id")
 	}
+
 	d.ask(key, d.reserve(idem.MaxRedriveFor, time.Second))
 	again := d.reserve(idem.MaxRedriveFor, time.Second)
 	res := d.ask(key, again)
@@ -195,9 +202,10 @@ func (d *redriver) finish() {
 		_ = sleep.For(d.ctx, time.Second)
 	}
 	if res.Outcome != fsm.OutcomeReserved || res.Record.Effect.Redrives != 1 {
-		d.t.Errorf("no redrive after all is healed: %+v", res)
+		d.t.Errorf("retry of an uncertain key after all faults have ended: %+v, want its first redrive granted", res)
 		return
 	}
+
 	var backup bytes.Buffer
 	time.Sleep(time.Second) // whoever leads has applied it
 	view := d.awaitLeader().node.View()
@@ -208,9 +216,12 @@ func (d *redriver) finish() {
 		d.t.Error(err)
 		return
 	}
+
 	m.FenceRestore(m.Now(), "restored", false)
 	again.AttemptId = "after-the-restore"
-	late := m.Apply(m.Index()+1, &fsm.Entry{TimeUs: int64(m.Now()), LeaseTimeUs: int64(m.Moment().Lease.Add(time.Minute)), Commands: []*fsm.Command{again}})[0]
+	late := m.Apply(m.Index()+1, &fsm.Entry{
+		TimeUs: int64(m.Now()), LeaseTimeUs: int64(m.Moment().Lease.Add(time.Minute)), Commands: []*fsm.Command{again},
+	})[0]
 	d.rule(8, res.Record, late.Code == idem.CodeUncertain && strings.Contains(late.Detail, "restored"))
 	d.t.Logf("%d redrives of %d effects, %d effect ids kept after a release", d.redriven, len(d.keyOf), d.kept)
 }
