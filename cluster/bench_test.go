@@ -18,8 +18,8 @@ var benchKeys atomic.Uint64
 
 func benchKey() string { return fmt.Sprintf("bench-%034d", benchKeys.Add(1)) }
 
-// calls makes b.N calls from callers goroutines.
-func calls(b *testing.B, callers int, call func(caller int)) {
+// benchmarkParallelCalls makes b.N calls from callers goroutines.
+func benchmarkParallelCalls(b *testing.B, callers int, call func(caller int)) {
 	b.Helper()
 	b.ReportAllocs()
 	b.ResetTimer()
@@ -52,13 +52,13 @@ func BenchmarkPropose(b *testing.B) {
 						if store != "memory" {
 							dir = b.TempDir()
 						}
-						c := newTrio(b, size, dir, nil)
+						c := startTestCluster(b, size, dir, nil)
 						nodes := c.nodes
 						if at == "leader" {
-							nodes = nodes[c.leader() : c.leader()+1]
+							nodes = nodes[c.leaderIndex() : c.leaderIndex()+1]
 						}
 						before := c.totalEntries()
-						calls(b, callers, func(i int) { decide(b, nodes[i%len(nodes)], reserveCmd(benchKey())) })
+						benchmarkParallelCalls(b, callers, func(i int) { mustPropose(b, nodes[i%len(nodes)], reserveCmd(benchKey())) })
 						b.ReportMetric(float64(c.totalEntries()-before)/float64(b.N), "entries/op")
 					})
 				}
@@ -69,7 +69,7 @@ func BenchmarkPropose(b *testing.B) {
 
 // BenchmarkLocalReplay answers duplicates of settled keys from memory, among 100,000 records.
 func BenchmarkLocalReplay(b *testing.B) {
-	c := newTrio(b, 1, "", nil)
+	c := startTestCluster(b, 1, "", nil)
 	n := c.nodes[0]
 
 	const keys = 100_000
@@ -98,7 +98,7 @@ func BenchmarkLocalReplay(b *testing.B) {
 			var next atomic.Uint64
 			ctx, cancel := context.WithTimeout(b.Context(), time.Hour)
 			defer cancel()
-			calls(b, callers, func(int) {
+			benchmarkParallelCalls(b, callers, func(int) {
 				c := reserveCmd(names[next.Add(1)*7919%keys])
 				if d, err := n.Propose(ctx, []*fsm.Command{c}, 0); err != nil || d.Results[0].Outcome != fsm.OutcomeReplayed {
 					b.Errorf("duplicate of a settled key: %+v, %v, want replayed", d, err)
@@ -157,7 +157,7 @@ func BenchmarkRelay(b *testing.B) {
 
 // BenchmarkQueueOfFew pushes and takes a claim and an outcome, as a node with few callers does.
 func BenchmarkQueueOfFew(b *testing.B) {
-	proposals := []*proposal{reserveOf(b.Context(), "order-1"), newProposal(b.Context(), []*fsm.Command{commitCmd("order-2", 1)})}
+	proposals := []*proposal{reserveProposal(b.Context(), "order-1"), newProposal(b.Context(), []*fsm.Command{commitCmd("order-2", 1)})}
 	q := newFairProposalQueue(maxQueuedCommands)
 	var batch []*proposal
 	b.ReportAllocs()
@@ -180,7 +180,7 @@ func BenchmarkQueue(b *testing.B) {
 				if !storm {
 					key = fmt.Sprint("calm-key-", i)
 				}
-				proposals = append(proposals, reserveOf(context.Background(), key))
+				proposals = append(proposals, reserveProposal(context.Background(), key))
 			}
 			q := newFairProposalQueue(maxQueuedCommands)
 			var batch []*proposal

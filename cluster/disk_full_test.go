@@ -16,21 +16,21 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// claimFor makes five claims a second, which a full disk does not take.
-func (s *sim) claimFor(d time.Duration) {
+// reserveKeysFor makes five claims a second, which a full disk does not take.
+func (s *simCluster) reserveKeysFor(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
 		proposeAll(s.t, s.awaitLeader().node, reserveCmd(fmt.Sprint("order-", time.Now().UnixNano())))
 	}
 }
 
-// cutLogsSoon restarts the nodes with a short log, and a state of so many bytes.
-func (s *sim) cutLogsSoon(stateBytes uint64) {
+// restartWithShortLogs restarts the nodes with a short log, and a state of so many bytes.
+func (s *simCluster) restartWithShortLogs(stateBytes uint64) {
 	for _, x := range s.nodes {
-		s.down(x, true)
+		s.stopNode(x, true)
 		x.threshold, x.witnessFile = 20, filepath.Join(s.t.TempDir(), witnessFile)
 		x.state.bytes.Store(stateBytes)
-		s.up(x)
-		s.until(x.id+" is ready", x.isReady)
+		s.restartNode(x)
+		s.waitUntil(x.id+" is ready", x.isReady)
 	}
 	time.Sleep(2 * pingEvery)
 }
@@ -40,18 +40,18 @@ func TestAFollowerWhoseDiskWasFullGetsOnlyWhatItMissed(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
-		s.cutLogsSoon(1 << 30)
-		leader, others := s.leader()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		s.restartWithShortLogs(1 << 30)
+		leader, others := s.leaderAndFollowers()
 		var views atomic.Int32
 		n := leader.node
 		n.store.ServeSnapshots(func() *fsm.View { views.Add(1); return n.View() })
-		s.claimFor(15 * time.Second)
-		others[0].setFree(10 << 20)
-		s.claimFor(time.Minute)
-		others[0].setFree(500 << 20)
-		missed := leader.last()
-		s.until("the follower whose disk was full has caught up", func() bool { return others[0].last() >= missed })
+		s.reserveKeysFor(15 * time.Second)
+		others[0].setFreeSpace(10 << 20)
+		s.reserveKeysFor(time.Minute)
+		others[0].setFreeSpace(500 << 20)
+		missed := leader.lastLogIndex()
+		s.waitUntil("the follower whose disk was full has caught up", func() bool { return others[0].lastLogIndex() >= missed })
 		if views.Load() > 0 || s.awaitLeader() != leader {
 			t.Errorf("the follower whose disk was full got %d snapshots, and %s leads; want none, and %s",
 				views.Load(), s.awaitLeader().id, leader.id)
@@ -62,30 +62,30 @@ func TestAFollowerWhoseDiskWasFullGetsOnlyWhatItMissed(t *testing.T) {
 // raft is told of a success that did not happen, so it must find no entry to count.
 func TestRefusedEntriesCountForNothing(t *testing.T) {
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
-		leader, others := s.leader()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		leader, others := s.leaderAndFollowers()
 		full, n := others[0], leader.node
 		// Its pings do not show the full disk, so the leader proposes.
 		full.log.disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: 10 << 20, TotalBytes: 1 << 30})
-		s.down(others[1], false)
+		s.stopNode(others[1], false)
 
-		had, committed := full.last(), n.raft.Load().CommitIndex()
+		had, committed := full.lastLogIndex(), n.raft.Load().CommitIndex()
 		for i := range 3 {
 			if d, err := n.Propose(t.Context(), []*fsm.Command{reserveCmd(fmt.Sprint("order-", i))}, 0); err == nil && d.Results[0].Code == "" {
 				t.Fatalf("a claim that only one disk has is granted: %+v", d.Results[0])
 			}
 		}
-		if leader.last() <= had || full.last() != had || !n.isLeader() {
+		if leader.lastLogIndex() <= had || full.lastLogIndex() != had || !n.isLeader() {
 			t.Fatalf("the log went from %d to %d on the leader and to %d on the full disk, and %q leads; "+
-				"want the same leader, and only its log to grow", had, leader.last(), full.last(), n.Leader())
+				"want the same leader, and only its log to grow", had, leader.lastLogIndex(), full.lastLogIndex(), n.Leader())
 		}
 		if now := n.raft.Load().CommitIndex(); now != committed {
 			t.Errorf("the commit index went from %d to %d, although the only follower refused the entries",
 				committed, now)
 		}
 
-		s.up(others[1]) // now entries are committed without the full disk
-		s.claimFor(10 * time.Second)
+		s.restartNode(others[1]) // now entries are committed without the full disk
+		s.reserveKeysFor(10 * time.Second)
 		witnessed := n.rollback.witness.highestIndexOfNode(full.id, n.id.get().Instances[full.id])
 		if confirmed := n.net.Commits().FollowerCommitIndexes()[full.id]; confirmed > had || witnessed > had {
 			t.Errorf("the log on the full disk ends at %d, but the leader counts %d as confirmed, and its witness %d",
@@ -99,20 +99,20 @@ func TestAFullNodeThatNeedsASnapshotDoesNotCountForADeletion(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
-		s.cutLogsSoon(1 << 10)
-		leader, others := s.leader()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		s.restartWithShortLogs(1 << 10)
+		leader, others := s.leaderAndFollowers()
 		full, dead := others[0], others[1]
-		s.down(full, false)
-		s.claimFor(30 * time.Second)
-		full.setFree(30 << 20)
-		s.up(full)
-		full.setFree(30 << 20)
-		s.down(dead, false)
+		s.stopNode(full, false)
+		s.reserveKeysFor(30 * time.Second)
+		full.setFreeSpace(30 << 20)
+		s.restartNode(full)
+		full.setFreeSpace(30 << 20)
+		s.stopNode(dead, false)
 		time.Sleep(30 * time.Second)
 		deletion := &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "default", Force: true}
 		want := "the disk is full on " + full.id + ": free space there; bring back " + dead.id
-		if text := whyRefused(t, leader.node, deletion); !strings.HasSuffix(text, want) {
+		if text := refusalReason(t, leader.node, deletion); !strings.HasSuffix(text, want) {
 			t.Errorf("deleting a namespace: refusal %q, want it to end with %q", text, want)
 		}
 		for _, x := range []*simNode{leader, full} {

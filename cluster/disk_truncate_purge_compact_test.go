@@ -17,13 +17,13 @@ import (
 
 var largeResponse = bytes.Repeat([]byte{'7'}, 60_000)
 
-// fillLarge adds entries of eight large outcomes each, and returns a duplicate of each key.
-func fillLarge(t *testing.T, n *Node, entries int, ttl time.Duration) (duplicates []*fsm.Command) {
+// commitLargeResponses adds entries of eight large outcomes each, and returns a duplicate of each key.
+func commitLargeResponses(t *testing.T, n *Node, entries int, ttl time.Duration) (duplicates []*fsm.Command) {
 	t.Helper()
 	var cmds []*fsm.Command
 	for i := range 8 * entries {
 		key := fmt.Sprintf("large-%06d", i)
-		r, _ := decide(t, n, reserveCmd(key))
+		r, _ := mustPropose(t, n, reserveCmd(key))
 		c := commitCmd(key, r.Record.Token)
 		c.Response, c.TtlUs = largeResponse, fsm.Micros(ttl)
 		cmds, duplicates = append(cmds, c), append(duplicates, reserveCmd(key))
@@ -34,8 +34,8 @@ func fillLarge(t *testing.T, n *Node, entries int, ttl time.Duration) (duplicate
 	return duplicates
 }
 
-func (x *simNode) isReady() bool {
-	return !slices.ContainsFunc(x.node.Ready(), func(c idem.Check) bool { return !c.OK })
+func (n *simNode) isReady() bool {
+	return !slices.ContainsFunc(n.node.Ready(), func(c idem.Check) bool { return !c.OK })
 }
 
 func TestANodeCatchesUpOverASlowLink(t *testing.T) {
@@ -43,13 +43,13 @@ func TestANodeCatchesUpOverASlowLink(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
-		leader, others := s.leader()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		leader, others := s.leaderAndFollowers()
 		far := others[0]
 		s.net.slow.Store(far.id+":1", 200_000)
-		fillLarge(t, leader.node, 8, time.Hour)
-		s.until("the node that lags behind a slow link is not ready", func() bool { return !far.isReady() })
-		s.until("the node behind the slow link has caught up and is ready", far.isReady)
+		commitLargeResponses(t, leader.node, 8, time.Hour)
+		s.waitUntil("the node that lags behind a slow link is not ready", func() bool { return !far.isReady() })
+		s.waitUntil("the node behind the slow link has caught up and is ready", far.isReady)
 	})
 }
 
@@ -59,55 +59,55 @@ func TestANodeCountsOnceItHasTheLog(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
-		leader, others := s.leader()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		leader, others := s.leaderAndFollowers()
 		far := others[0]
 		var views atomic.Int32
 		leader.node.store.ServeSnapshots(func() *fsm.View { views.Add(1); return leader.node.View() })
 
-		s.down(far, false)
-		s.leaveBehind(leader.last() + 64)
+		s.stopNode(far, false)
+		s.writeUntilLogsTruncated(leader.lastLogIndex() + 64)
 		if err := leader.node.raft.Load().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
-		fillLarge(t, leader.node, 6, time.Second)
-		end := leader.last()
+		commitLargeResponses(t, leader.node, 6, time.Second)
+		end := leader.lastLogIndex()
 		time.Sleep(2 * transport.RedialAtMost)
 		if n := views.Load(); n > 0 {
 			t.Errorf("the leader has read its state %d times for a dead node", n)
 		}
 
 		s.net.slow.Store(far.id+":1", 200_000)
-		s.up(far)
-		s.until("the returning node has the leader's state", func() bool { return far.node.fsm.lastAppliedIndex() >= end })
+		s.restartNode(far)
+		s.waitUntil("the returning node has the leader's state", func() bool { return far.node.fsm.lastAppliedIndex() >= end })
 		st := leader.node.Status(t.Context())
 		if x := st.Nodes[slices.Index(s.nodes, far)]; far.isReady() || !x.CatchingUp || x.Lag == 0 || st.Quorum.CanLose != 0 {
 			t.Errorf("with the state but not the log: ready %v, %+v, %+v; want it catching up and not counted",
 				far.isReady(), x, st.Quorum)
 		}
 
-		s.until("the returning node is ready", far.isReady)
-		if q := leader.node.Status(t.Context()).Quorum; far.last() < end || q.CanLose != 1 {
+		s.waitUntil("the returning node is ready", far.isReady)
+		if q := leader.node.Status(t.Context()).Quorum; far.lastLogIndex() < end || q.CanLose != 1 {
 			t.Errorf("the node is ready with %d of %d entries, quorum %+v; want all entries, and one node to spare",
-				far.last(), end, q)
+				far.lastLogIndex(), end, q)
 		}
 	})
 }
 
 func TestShortDisksRefuseOnlyNewClaims(t *testing.T) {
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
 		short := &storage.Space{Free: 90 << 20, Total: 1 << 30}
-		first, _ := s.leader()
+		first, _ := s.leaderAndFollowers()
 		first.space.Store(short)
 		time.Sleep(2 * pingEvery)
-		leader, others := s.leader()
+		leader, others := s.leaderAndFollowers()
 		if leader == first {
 			t.Fatal("the only node that is low on space still leads")
 		}
 
-		settled(t, first.node, "settled-1")
-		claim, _ := decide(t, first.node, reserveCmd("claimed-1"))
+		reserveAndCommit(t, first.node, "settled-1")
+		claim, _ := mustPropose(t, first.node, reserveCmd("claimed-1"))
 		for _, full := range [][]*simNode{others, s.nodes} {
 			for _, x := range full {
 				x.space.Store(short)
@@ -130,7 +130,7 @@ func TestShortDisksRefuseOnlyNewClaims(t *testing.T) {
 			x.space.Store(nil)
 		}
 		time.Sleep(2 * pingEvery)
-		settled(t, first.node, "new-key-1")
+		reserveAndCommit(t, first.node, "new-key-1")
 	})
 }
 
@@ -139,13 +139,13 @@ func TestAnIdleClusterFreesDiskSpace(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
-		leader, _ := s.leader()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		leader, _ := s.leaderAndFollowers()
 		for _, x := range s.nodes {
 			x.space.Store(&storage.Space{Free: 1 << 40, Total: 8 << 20})
 		}
-		fillLarge(t, leader.node, 6, 30*time.Second)
-		end := leader.last()
+		commitLargeResponses(t, leader.node, 6, 30*time.Second)
+		end := leader.lastLogIndex()
 		time.Sleep(45 * time.Second)
 		for _, x := range s.nodes {
 			if first, _ := x.log.FirstIndex(); first < end-4 {
@@ -163,9 +163,9 @@ func TestAnIdleClusterFreesDiskSpace(t *testing.T) {
 
 func TestALongListReadsFewResponses(t *testing.T) {
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
-		leader, others := s.leader()
-		duplicates := fillLarge(t, leader.node, 10, time.Hour)
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		leader, others := s.leaderAndFollowers()
+		duplicates := commitLargeResponses(t, leader.node, 10, time.Hour)
 		size := func(d *fsm.Decision, err error) (bytes int) {
 			if err != nil {
 				t.Fatal(err)

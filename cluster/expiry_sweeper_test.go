@@ -74,14 +74,14 @@ func TestSweepsGrowWithTheWriteRate(t *testing.T) {
 
 func TestSweepsGrowWithImports(t *testing.T) {
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
-		leader, _ := s.leader()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		leader, _ := s.leaderAndFollowers()
 		settle := &fsm.Command{Op: fsmpb.Op_OP_SETTLE, Namespace: "default", Reason: "import", Actor: "test"}
 		for i := range 900 {
 			settle.Settlements = append(settle.Settlements, &fsmpb.Settlement{Key: fmt.Sprint("imported-", i), Verdict: fsmpb.Verdict_VERDICT_COMMITTED})
 		}
 		before := leader.node.writes.Load()
-		decide(t, leader.node, settle)
+		mustPropose(t, leader.node, settle)
 		p := newSweepThrottle(time.Now())
 		if got := p.nextSweepSize(leader.node.writes.Load() - before); got < 900 {
 			t.Errorf("after an import of 900 keys: a sweep of %d records, want at least 900", got)
@@ -91,8 +91,8 @@ func TestSweepsGrowWithImports(t *testing.T) {
 
 func TestSweepsYieldToCallsUnlessADiskIsLowOnSpace(t *testing.T) {
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
-		leader, others := s.leader()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		leader, others := s.leaderAndFollowers()
 		const took = 250 * time.Millisecond
 		rest := func(key string) time.Duration {
 			p := sweepThrottle{time: 4 * sweepTargetDuration, pauseFactor: 1} // after a long backlog
@@ -103,7 +103,7 @@ func TestSweepsYieldToCallsUnlessADiskIsLowOnSpace(t *testing.T) {
 			}()
 			synctest.Wait()
 			if key != "" {
-				decide(t, leader.node, reserveCmd(key))
+				mustPropose(t, leader.node, reserveCmd(key))
 			}
 			return nodetest.Receive(t, rested)
 		}
@@ -116,7 +116,7 @@ func TestSweepsYieldToCallsUnlessADiskIsLowOnSpace(t *testing.T) {
 		}
 
 		others[0].space.Store(&storage.Space{Free: 150 << 20, Total: 1 << 30})
-		s.until("the leader knows that a follower is low on space", leader.node.isAnyDiskLowOnSpace)
+		s.waitUntil("the leader knows that a follower is low on space", leader.node.isAnyDiskLowOnSpace)
 		if got := rest("beside-2"); got != took {
 			t.Errorf("pause after a sweep while a follower is low on space = %v, want %v", got, took)
 		}

@@ -35,7 +35,7 @@ func TestRaftWarnReachesSlog(t *testing.T) {
 	c.LocalID, c.Logger = "n1", newHclogToSlogAdapter(slog.New(slog.NewTextHandler(&buf, nil)))
 	_, inner := raft.NewInmemTransport("")
 	mem := raft.NewInmemStore()
-	r, err := raft.NewRaft(c, noMachine{}, mem, mem, raft.NewInmemSnapshotStore(), struct{ raft.Transport }{inner})
+	r, err := raft.NewRaft(c, noopFSM{}, mem, mem, raft.NewInmemSnapshotStore(), struct{ raft.Transport }{inner})
 	if err != nil {
 		t.Fatal(err)
 	}

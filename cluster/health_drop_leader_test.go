@@ -18,16 +18,16 @@ import (
 func TestALeaderThatNobodyReachesIsDropped(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			inWard(t, size, func(t *testing.T, w *ward) {
-				a, b := w.other(1), w.other(2)
-				w.closePort(w.lead)
-				w.grantsWithin(20*time.Second, a, b)
-				w.keepsGranting(2*health.DropFor, a, b)
-				w.statusNames(a, w.lead, "")
-				w.notReady(w.lead, "leader")
+			withFaultyCluster(t, size, func(t *testing.T, fc *faultyCluster) {
+				a, b := fc.nthFollower(1), fc.nthFollower(2)
+				fc.closePort(fc.leader)
+				fc.assertGrantsWithin(20*time.Second, a, b)
+				fc.assertKeepsGranting(2*health.DropFor, a, b)
+				fc.assertReportedUnhealthy(a, fc.leader, "")
+				fc.assertNotReady(fc.leader, "leader")
 				if size == 3 { // of five, some need not have had a part in it
-					w.statusNames(a, w.lead, "was dropped as leader: it accepts no connection")
-					w.sawDrop(a, w.members[w.lead].ID+" is dropped as leader")
+					fc.assertReportedUnhealthy(a, fc.leader, "was dropped as leader: it accepts no connection")
+					fc.assertLeaderDropEvent(a, fc.members[fc.leader].ID+" is dropped as leader")
 				}
 			})
 		})
@@ -36,28 +36,28 @@ func TestALeaderThatNobodyReachesIsDropped(t *testing.T) {
 
 // Nobody calls, and one follower has never been able to catch up.
 func TestAnIdleClusterDropsItsLeader(t *testing.T) {
-	inWard(t, 3, func(t *testing.T, w *ward) {
-		w.closePort(w.lead)
-		w.crash(w.other(1))
-		w.open(w.other(1))
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		fc.closePort(fc.leader)
+		fc.crash(fc.nthFollower(1))
+		fc.openNode(fc.nthFollower(1))
 		time.Sleep(17 * time.Second)
-		w.grantsWithin(time.Second, w.other(1), w.other(2))
+		fc.assertGrantsWithin(time.Second, fc.nthFollower(1), fc.nthFollower(2))
 	})
 }
 
 // The leader answers pings and replays, and only one follower has callers.
 func TestALeaderThatHangsIsDropped(t *testing.T) {
-	inWard(t, 3, func(t *testing.T, w *ward) {
-		w.beds[w.lead].hang.shut()
-		w.grantsWithin(20*time.Second, w.other(1))
-		w.keepsGranting(2*health.DropFor, w.other(1), w.other(2))
-		w.statusNames(w.other(1), w.lead, "has been applying one log entry")
-		w.notReady(w.lead, readyCheckResponsive)
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		fc.faults[fc.leader].applyGate.shut()
+		fc.assertGrantsWithin(20*time.Second, fc.nthFollower(1))
+		fc.assertKeepsGranting(2*health.DropFor, fc.nthFollower(1), fc.nthFollower(2))
+		fc.assertReportedUnhealthy(fc.nthFollower(1), fc.leader, "has been applying one log entry")
+		fc.assertNotReady(fc.leader, readyCheckResponsive)
 	})
 }
 
-// refuseCalls makes a node refuse all that is forwarded to it.
-func refuseCalls(n *Node) {
+// refuseForwardedCalls makes a node refuse all that is forwarded to it.
+func refuseForwardedCalls(n *Node) {
 	n.net.Serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
 		if req.GetPropose() != nil || req.GetFence() != nil {
 			return transport.NewRefusalResponse(peerpb.Refusal_OVERLOADED, errOverloaded.Error())
@@ -67,61 +67,61 @@ func refuseCalls(n *Node) {
 }
 
 func TestOverloadExcusesALeaderOnlyWhileItApplies(t *testing.T) {
-	inWard(t, 3, func(t *testing.T, w *ward) {
-		refuseCalls(w.nodes[w.lead])
-		w.claim(w.other(1))
-		w.claim(w.other(2))
-		w.keepsGranting(3*health.BusyPatience, w.lead)
-		w.leaderStayed()
-		w.notReady(w.other(1), readyCheckWrites) // although entries arrive
-		w.beds[w.lead].hang.shut()
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		refuseForwardedCalls(fc.nodes[fc.leader])
+		fc.reserveNewKey(fc.nthFollower(1))
+		fc.reserveNewKey(fc.nthFollower(2))
+		fc.assertKeepsGranting(3*health.BusyPatience, fc.leader)
+		fc.assertLeaderUnchanged()
+		fc.assertNotReady(fc.nthFollower(1), readyCheckWrites) // although entries arrive
+		fc.faults[fc.leader].applyGate.shut()
 		time.Sleep(15 * time.Second)
-		w.grantsWithin(time.Second, w.other(1), w.other(2))
+		fc.assertGrantsWithin(time.Second, fc.nthFollower(1), fc.nthFollower(2))
 	})
 }
 
 func TestOneBrokenLinkDropsNoLeader(t *testing.T) {
-	for name, third := range map[string]func(w *ward){
-		"the third node works":   func(*ward) {},
-		"the third node is down": func(w *ward) { w.crash(w.other(2)) },
-		"the third node has a broken link and a full disk": func(w *ward) {
-			w.beds[w.other(2)].full.Store(true)
-			w.block(w.other(2), w.lead)
+	for name, third := range map[string]func(fc *faultyCluster){
+		"the third node works":   func(*faultyCluster) {},
+		"the third node is down": func(fc *faultyCluster) { fc.crash(fc.nthFollower(2)) },
+		"the third node has a broken link and a full disk": func(fc *faultyCluster) {
+			fc.faults[fc.nthFollower(2)].diskFull.Store(true)
+			fc.blockLink(fc.nthFollower(2), fc.leader)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWard(t, 3, func(t *testing.T, w *ward) {
-				third(w)
-				w.block(w.other(1), w.lead)
-				w.keepsGranting(2*health.DropFor, w.lead)
-				w.leaderStayed()
-				w.notReady(w.other(1), readyCheckWrites)
+			withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+				third(fc)
+				fc.blockLink(fc.nthFollower(1), fc.leader)
+				fc.assertKeepsGranting(2*health.DropFor, fc.leader)
+				fc.assertLeaderUnchanged()
+				fc.assertNotReady(fc.nthFollower(1), readyCheckWrites)
 			})
 		})
 	}
 }
 
 func TestStatusNamesAFollowerThatCannotForward(t *testing.T) {
-	inWard(t, 3, func(t *testing.T, w *ward) {
-		w.block(w.other(1), w.lead)
-		w.keepsGranting(2*stalledAfter, w.lead, w.other(2))
-		w.statusNames(w.lead, w.other(1), "has had none of its calls decided")
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		fc.blockLink(fc.nthFollower(1), fc.leader)
+		fc.assertKeepsGranting(2*stalledAfter, fc.leader, fc.nthFollower(2))
+		fc.assertReportedUnhealthy(fc.leader, fc.nthFollower(1), "has had none of its calls decided")
 	})
 }
 
 func TestTwoOfFiveDropNoLeader(t *testing.T) {
-	inWard(t, 5, func(t *testing.T, w *ward) {
-		w.block(w.other(1), w.lead)
-		w.block(w.other(2), w.lead)
-		w.crash(w.other(3))
-		w.keepsGranting(health.DropFor, w.lead, w.other(4))
-		w.leaderStayed()
+	withFaultyCluster(t, 5, func(t *testing.T, fc *faultyCluster) {
+		fc.blockLink(fc.nthFollower(1), fc.leader)
+		fc.blockLink(fc.nthFollower(2), fc.leader)
+		fc.crash(fc.nthFollower(3))
+		fc.assertKeepsGranting(health.DropFor, fc.leader, fc.nthFollower(4))
+		fc.assertLeaderUnchanged()
 	})
 }
 
 func TestANodeOfAnEarlierReleaseCountsAsNo(t *testing.T) {
-	inWard(t, 3, func(t *testing.T, w *ward) {
-		for _, n := range w.nodes {
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		for _, n := range fc.nodes {
 			n.net.Serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
 				if req.GetAccuse() != nil {
 					return transport.NewRefusalResponse(peerpb.Refusal_REASON_UNSPECIFIED, "this version does not know the request")
@@ -129,35 +129,35 @@ func TestANodeOfAnEarlierReleaseCountsAsNo(t *testing.T) {
 				return n.servePeerRequest(ctx, from, req)
 			})
 		}
-		w.closePort(w.lead)
-		w.keepsGranting(health.DropFor, w.lead)
-		w.leaderStayed()
-		if w.nodes[w.other(1)].facts.findings.get().Complaint == nil {
+		fc.closePort(fc.leader)
+		fc.assertKeepsGranting(health.DropFor, fc.leader)
+		fc.assertLeaderUnchanged()
+		if fc.nodes[fc.nthFollower(1)].facts.findings.get().Complaint == nil {
 			t.Error("the follower has no complaint about its unreachable leader, so it never asked to drop it")
 		}
 	})
 }
 
 func TestEquallySlowNodesKeepTheirLeader(t *testing.T) {
-	for name, slow := range map[string]func(b *bed){
-		"syncs of 150 ms": func(b *bed) { b.sync.Store(int64(150 * time.Millisecond)) },
-		"entries of 2 s":  func(b *bed) { b.apply.Store(int64(2 * time.Second)) },
-		"entries of 7 s":  func(b *bed) { b.apply.Store(int64(7 * time.Second)) },
+	for name, slow := range map[string]func(nf *nodeFaults){
+		"syncs of 150 ms": func(nf *nodeFaults) { nf.syncDelay.Store(int64(150 * time.Millisecond)) },
+		"entries of 2 s":  func(nf *nodeFaults) { nf.applyDelay.Store(int64(2 * time.Second)) },
+		"entries of 7 s":  func(nf *nodeFaults) { nf.applyDelay.Store(int64(7 * time.Second)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWard(t, 3, func(t *testing.T, w *ward) {
+			withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 				var callers sync.WaitGroup
 				end := time.Now().Add(40 * time.Second)
-				for i := range w.nodes {
-					slow(&w.beds[i])
+				for i := range fc.nodes {
+					slow(&fc.faults[i])
 					callers.Go(func() {
 						for time.Now().Before(end) {
-							w.claim(i)
+							fc.reserveNewKey(i)
 						}
 					})
 				}
 				callers.Wait()
-				w.leaderStayed()
+				fc.assertLeaderUnchanged()
 			})
 		})
 	}
@@ -165,52 +165,52 @@ func TestEquallySlowNodesKeepTheirLeader(t *testing.T) {
 
 // electWithBacklog ends the leader while all others need a minute to apply their log, as they may
 // after a power failure. Each of them has a caller.
-func (w *ward) electWithBacklog() {
-	for k := 1; k < len(w.nodes); k++ {
-		w.beds[w.other(k)].apply.Store(int64(500 * time.Millisecond))
+func (fc *faultyCluster) electWithBacklog() {
+	for k := 1; k < len(fc.nodes); k++ {
+		fc.faults[fc.nthFollower(k)].applyDelay.Store(int64(500 * time.Millisecond))
 	}
 	for range 120 {
-		w.claim(w.lead)
+		fc.reserveNewKey(fc.leader)
 	}
-	w.crash(w.lead)
-	for w.lead = -1; w.lead < 0; time.Sleep(time.Second) {
-		w.lead = slices.IndexFunc(w.nodes, func(n *Node) bool { return n != nil && n.isLeader() })
+	fc.crash(fc.leader)
+	for fc.leader = -1; fc.leader < 0; time.Sleep(time.Second) {
+		fc.leader = slices.IndexFunc(fc.nodes, func(n *Node) bool { return n != nil && n.isLeader() })
 	}
-	w.since = w.nodes[w.lead].raft.Load().CurrentTerm()
-	for _, n := range w.up() {
-		n.proposeOnce(contextFor(time.Millisecond), nil)
+	fc.leaderTerm = fc.nodes[fc.leader].raft.Load().CurrentTerm()
+	for _, n := range fc.runningNodes() {
+		n.proposeOnce(contextCancelledAfter(time.Millisecond), nil)
 	}
 }
 
 func TestALeaderWithTheSameBacklogAsTheOthersStays(t *testing.T) {
-	inWard(t, 5, func(t *testing.T, w *ward) {
-		w.electWithBacklog()
+	withFaultyCluster(t, 5, func(t *testing.T, fc *faultyCluster) {
+		fc.electWithBacklog()
 		time.Sleep(2 * health.BusyPatience)
-		w.notReady(w.lead, "leader")
-		w.leaderStayed()
+		fc.assertNotReady(fc.leader, "leader")
+		fc.assertLeaderUnchanged()
 	})
 }
 
 func TestALeaderThatAloneHasABacklogIsDropped(t *testing.T) {
-	inWard(t, 5, func(t *testing.T, w *ward) {
-		w.electWithBacklog()
-		for k := 1; k < len(w.nodes); k++ {
-			w.beds[w.other(k)].apply.Store(0)
+	withFaultyCluster(t, 5, func(t *testing.T, fc *faultyCluster) {
+		fc.electWithBacklog()
+		for k := 1; k < len(fc.nodes); k++ {
+			fc.faults[fc.nthFollower(k)].applyDelay.Store(0)
 		}
 		time.Sleep(2 * health.BusyPatience)
-		if term, leads := w.nodes[w.lead].ownLeaderTerm(); leads && term == w.since {
+		if term, leads := fc.nodes[fc.leader].ownLeaderTerm(); leads && term == fc.leaderTerm {
 			t.Error("the only node with a backlog of entries still leads")
 		}
 	})
 }
 
-func (w *ward) awaitDrop(i int) *health.Complaint {
-	w.t.Helper()
-	findings := &w.nodes[i].facts.findings
+func (fc *faultyCluster) awaitLeaderDropped(i int) *health.Complaint {
+	fc.t.Helper()
+	findings := &fc.nodes[i].facts.findings
 	before := findings.get().LastDrop
 	for end := time.Now().Add(time.Minute); findings.get().LastDrop == before; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			w.t.Fatal("the follower has not dropped its faulty leader within a minute")
+			fc.t.Fatal("the follower has not dropped its faulty leader within a minute")
 		}
 	}
 	return findings.get().LastDrop
@@ -218,14 +218,14 @@ func (w *ward) awaitDrop(i int) *health.Complaint {
 
 // The leader's port opens just after the drop, and the other follower dies.
 func TestADroppedLeaderIsAcceptedAgainWhenItIsNeeded(t *testing.T) {
-	inWard(t, 3, func(t *testing.T, w *ward) {
-		a := w.other(1)
-		w.closePort(w.lead)
-		w.awaitDrop(a)
-		w.crash(w.other(2))
-		w.nodes[w.lead].proposeOnce(contextFor(time.Second), nil) // with the longer log, only it can be elected
-		w.net.setBlocked(w.members[a].Address, w.members[w.lead].Address, false)
-		w.grantsWithin(health.DropFor/2, a, w.lead)
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		a := fc.nthFollower(1)
+		fc.closePort(fc.leader)
+		fc.awaitLeaderDropped(a)
+		fc.crash(fc.nthFollower(2))
+		fc.nodes[fc.leader].proposeOnce(contextCancelledAfter(time.Second), nil) // with the longer log, only it can be elected
+		fc.net.setBlocked(fc.members[a].Address, fc.members[fc.leader].Address, false)
+		fc.assertGrantsWithin(health.DropFor/2, a, fc.leader)
 	})
 }
 
@@ -234,13 +234,13 @@ func TestDropsThatDoNotHelpBecomeRarer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	inWard(t, 3, func(t *testing.T, w *ward) {
-		for _, n := range w.nodes {
-			refuseCalls(n)
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		for _, n := range fc.nodes {
+			refuseForwardedCalls(n)
 		}
-		w.claim(w.other(1))
-		w.awaitDrop(w.other(1))
-		term := w.nodes[0].raft.Load().CurrentTerm
+		fc.reserveNewKey(fc.nthFollower(1))
+		fc.awaitLeaderDropped(fc.nthFollower(1))
+		term := fc.nodes[0].raft.Load().CurrentTerm
 		began := time.Now()
 		for seen, since := term(), began; time.Since(since) < 2*health.DropFor; time.Sleep(time.Second) {
 			if now := term(); now != seen {
@@ -255,10 +255,10 @@ func TestDropsThatDoNotHelpBecomeRarer(t *testing.T) {
 }
 
 func TestAReplayFromMemoryIsNoProof(t *testing.T) {
-	inWard(t, 3, func(t *testing.T, w *ward) {
-		settled(t, w.nodes[w.lead], "old")
-		w.agree()
-		n := w.nodes[w.other(1)]
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		reserveAndCommit(t, fc.nodes[fc.leader], "old")
+		fc.awaitSameState()
+		n := fc.nodes[fc.nthFollower(1)]
 		o := n.proposeOnce(t.Context(), []*fsm.Command{reserveCmd("old")})
 		if o.fate != committed || n.writeProgress.pendingDuration() == 0 {
 			t.Errorf("forwarded replay: status %v, %v, waiting for a write for %v; want committed, and still waiting",
@@ -274,37 +274,37 @@ func TestSimulationWithClosedPorts(t *testing.T) {
 	}
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSim(t, 1)
+		s := newSimCluster(t, 1)
 		s.pace = time.Second
 		s.start()
-		defer s.end()
+		defer s.stopAll()
 
 		ctx, cancel := context.WithCancel(t.Context())
 		var clients sync.WaitGroup
 		for i := range int64(10) {
-			clients.Go(func() { s.client(ctx, i) })
+			clients.Go(func() { s.runClient(ctx, i) })
 		}
-		clients.Go(func() { s.holder(ctx, 0) })
+		clients.Go(func() { s.runLeaseHolder(ctx, 0) })
 
 		for range 3 {
 			time.Sleep(3 * time.Second)
-			sick := s.awaitLeader()
+			unhealthy := s.awaitLeader()
 			for _, x := range s.nodes {
-				s.net.setBlocked(x.id+":1", sick.id+":1", true)
+				s.net.setBlocked(x.id+":1", unhealthy.id+":1", true)
 			}
 			time.Sleep(10 * time.Second)
-			if s.awaitLeader() == sick {
-				t.Errorf("%s still leads 10 s after its port was closed", sick.id)
+			if s.awaitLeader() == unhealthy {
+				t.Errorf("%s still leads 10 s after its port was closed", unhealthy.id)
 			}
 			for _, x := range s.nodes {
-				s.net.setBlocked(x.id+":1", sick.id+":1", false)
+				s.net.setBlocked(x.id+":1", unhealthy.id+":1", false)
 			}
-			s.checkLogs()
+			s.checkCommittedLogsMatch()
 		}
 
 		time.Sleep(5 * time.Second)
 		cancel()
 		clients.Wait()
-		s.check()
+		s.checkAcknowledgedOutcomes()
 	})
 }

@@ -10,22 +10,22 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func failedChecks(n *Node) []idem.Check {
+func failedReadinessChecks(n *Node) []idem.Check {
 	return slices.DeleteFunc(n.Ready(), func(k idem.Check) bool { return k.OK })
 }
 
 func TestAnIdleClusterIsHealthy(t *testing.T) {
-	withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
-		before := c.nodes[c.lead].fsm.lastAppliedIndex()
+	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+		before := c.nodes[c.leader].fsm.lastAppliedIndex()
 		for range 120 {
 			time.Sleep(time.Second)
 			for _, n := range c.nodes {
-				if failed := failedChecks(n); len(failed) > 0 {
+				if failed := failedReadinessChecks(n); len(failed) > 0 {
 					t.Fatalf("%s of an idle cluster fails the readiness checks %v, want none to fail", n.ID(), failed)
 				}
 			}
 		}
-		if entries := c.nodes[c.lead].fsm.lastAppliedIndex() - before; entries < 6 || entries > 10 {
+		if entries := c.nodes[c.leader].fsm.lastAppliedIndex() - before; entries < 6 || entries > 10 {
 			t.Errorf("%d entries in two idle minutes, want one in 15 s", entries)
 		}
 	})
@@ -34,20 +34,20 @@ func TestAnIdleClusterIsHealthy(t *testing.T) {
 // Both nodes respond and know the leader, and nobody calls, but the leader stores nothing.
 // It cannot be dropped, because the third node is down.
 func TestAClusterThatDecidesNothingIsNotHealthy(t *testing.T) {
-	withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
-		leader := c.nodes[c.lead]
-		c.crash((c.lead + 1) % 3)
-		c.gates[c.lead].shut()
+	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+		leader := c.nodes[c.leader]
+		c.crash((c.leader + 1) % 3)
+		c.gates[c.leader].shut()
 		time.Sleep(health.QuietAtMost + 3*stalledAfter)
-		for _, n := range c.up() {
-			failed, status := failedChecks(n), n.Status(t.Context())
+		for _, n := range c.runningNodes() {
+			failed, status := failedReadinessChecks(n), n.Status(t.Context())
 			if len(failed) == 0 || failed[len(failed)-1].Name != "writes" || n.Leader() != leader.ID() ||
 				!strings.Contains(status.WritesStalled, "no write has been decided for") {
 				t.Errorf("%s: failed checks %v, leader %q, status %q; want stalled writes reported under the same leader",
 					n.ID(), failed, n.Leader(), status.WritesStalled)
 			}
 		}
-		c.gates[c.lead].open()
+		c.gates[c.leader].open()
 		c.waitReady()
 	})
 }

@@ -15,7 +15,7 @@ import (
 
 var threeMembers = []Member{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:1"}, {ID: "n3", Address: "h3:1"}}
 
-func mustIdentity(t *testing.T, dir, nodeID string) *identityStore {
+func mustOpenIdentity(t *testing.T, dir, nodeID string) *identityStore {
 	t.Helper()
 	s, err := openIdentity(dir, nodeID, threeMembers, rand.Reader)
 	if err != nil {
@@ -24,8 +24,8 @@ func mustIdentity(t *testing.T, dir, nodeID string) *identityStore {
 	return s
 }
 
-// wantHalt checks for a *HaltError of one line with this code and text.
-func wantHalt(t testing.TB, err error, code int, what string) {
+// assertHaltError checks for a *HaltError of one line with this code and text.
+func assertHaltError(t testing.TB, err error, code int, what string) {
 	t.Helper()
 	var h *HaltError
 	if !errors.As(err, &h) {
@@ -40,13 +40,13 @@ func wantHalt(t testing.TB, err error, code int, what string) {
 func TestIdentityIsKept(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
-	s := mustIdentity(t, dir, "n1")
+	s := mustOpenIdentity(t, dir, "n1")
 	first := s.get()
 	if first.Initialised || len(first.Instance) != 32 || first.Instances["n1"] != first.Instance {
 		t.Fatalf("a new identity is %+v, want it uninitialised, and listing its own instance id of 32 characters",
 			first)
 	}
-	if got := mustIdentity(t, dir, "n1").get(); !cmp.Equal(got, first) {
+	if got := mustOpenIdentity(t, dir, "n1").get(); !cmp.Equal(got, first) {
 		t.Fatalf("the new identity differs after reopening (-want +got):\n%s", cmp.Diff(first, got))
 	}
 
@@ -58,7 +58,7 @@ func TestIdentityIsKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := s.get()
-	if got := mustIdentity(t, dir, "n1").get(); !cmp.Equal(got, want) || !got.Initialised || got.Instances["n2"] != "other" {
+	if got := mustOpenIdentity(t, dir, "n1").get(); !cmp.Equal(got, want) || !got.Initialised || got.Instances["n2"] != "other" {
 		t.Fatalf("the identity lacks its update after reopening (-want +got):\n%s", cmp.Diff(want, got))
 	}
 
@@ -72,7 +72,7 @@ func TestIdentityIsKept(t *testing.T) {
 
 func TestIdentityInMemory(t *testing.T) {
 	t.Parallel()
-	a, b := mustIdentity(t, "", "n1"), mustIdentity(t, "", "n1")
+	a, b := mustOpenIdentity(t, "", "n1"), mustOpenIdentity(t, "", "n1")
 	if a.get().Instance == b.get().Instance {
 		t.Fatal("two identities in memory have the same instance id")
 	}
@@ -89,7 +89,7 @@ func TestIdentityInMemory(t *testing.T) {
 func TestIdentityUpdateWritesOnlyChanges(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s := mustIdentity(t, dir, "n1")
+	s := mustOpenIdentity(t, dir, "n1")
 	if err := os.Remove(s.path); err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func TestIdentityUpdateWritesOnlyChanges(t *testing.T) {
 func TestIdentityUpdateFails(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
-	s := mustIdentity(t, dir, "n1")
+	s := mustOpenIdentity(t, dir, "n1")
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -124,8 +124,8 @@ func TestIdentityRefusals(t *testing.T) {
 
 	t.Run("another node's directory", func(t *testing.T) {
 		dir := t.TempDir()
-		mustIdentity(t, dir, "n1")
-		wantHalt(t, open(dir, "n2"), ExitRefused, "belongs to node n1, not to n2")
+		mustOpenIdentity(t, dir, "n1")
+		assertHaltError(t, open(dir, "n2"), ExitRefused, "belongs to node n1, not to n2")
 	})
 
 	t.Run("data without an identity", func(t *testing.T) {
@@ -134,7 +134,7 @@ func TestIdentityRefusals(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte("x"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			wantHalt(t, open(dir, "n1"), ExitRefused, "holds "+name+" but no identity.json")
+			assertHaltError(t, open(dir, "n1"), ExitRefused, "holds "+name+" but no identity.json")
 			if _, err := os.Stat(filepath.Join(dir, identityFile)); err == nil {
 				t.Fatal("the refused start has created an identity file")
 			}
@@ -143,7 +143,7 @@ func TestIdentityRefusals(t *testing.T) {
 
 	t.Run("list put right before the first start", func(t *testing.T) {
 		dir := t.TempDir()
-		instance := mustIdentity(t, dir, "n1").get().Instance
+		instance := mustOpenIdentity(t, dir, "n1").get().Instance
 		list := []Member{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:2"}}
 		s, err := openIdentity(dir, "n1", list, rand.Reader)
 		if err != nil || !cmp.Equal(s.get().Members, list) || s.get().Instance != instance {
@@ -165,7 +165,7 @@ func TestIdentityRefusals(t *testing.T) {
 
 	t.Run("initialised, nothing stored", func(t *testing.T) {
 		id := nodeIdentity{NodeID: "n2", Initialised: true}
-		wantHalt(t, checkRaftStateNotLost(id, false), ExitRefused, "n2 has started before, but its log is empty")
+		assertHaltError(t, checkRaftStateNotLost(id, false), ExitRefused, "n2 has started before, but its log is empty")
 		for _, ok := range []error{
 			checkRaftStateNotLost(id, true),
 			checkRaftStateNotLost(nodeIdentity{}, false),
@@ -185,7 +185,7 @@ func TestIdentityDamage(t *testing.T) {
 	}
 	t.Parallel()
 	dir := t.TempDir()
-	s := mustIdentity(t, dir, "n1")
+	s := mustOpenIdentity(t, dir, "n1")
 	if err := s.update(func(id *nodeIdentity) { id.Initialised, id.Instances["n2"] = true, "abc" }); err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func TestIdentityDamage(t *testing.T) {
 				what, at, cmp.Diff(want, got.get()))
 		}
 		if err != nil {
-			wantHalt(t, err, ExitRefused, "is damaged")
+			assertHaltError(t, err, ExitRefused, "is damaged")
 		}
 	}
 

@@ -32,14 +32,14 @@ func TestAKeyFilterBuildPausesOnlyOnABusyNode(t *testing.T) {
 
 func TestAKeyFilterBuildDoesNotYieldOnANodeThatIsBehind(t *testing.T) {
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
-		leader, others := s.leader()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		leader, others := s.leaderAndFollowers()
 		n := others[0].node
 		if n.shouldThrottleKeyFilterBuild(1) {
 			t.Error("building the key filter is throttled on a quiet node")
 		}
 		defer s.keepBusy(leader.node)()
-		s.until("the follower is busy", n.Busy)
+		s.waitUntil("the follower is busy", n.Busy)
 		if !n.shouldThrottleKeyFilterBuild(1) {
 			t.Error("building the key filter is not throttled on a busy node")
 		}

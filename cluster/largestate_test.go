@@ -40,25 +40,25 @@ func proposeWithin(t testing.TB, timeout time.Duration, n *Node, cmds ...*fsm.Co
 	return d.Results
 }
 
-func oldKeys(from, to int) (cmds []*fsm.Command) {
+func oldKeyReserveCmds(from, to int) (cmds []*fsm.Command) {
 	for i := from; i < to; i++ {
 		cmds = append(cmds, reserveCmd(fmt.Sprintf("old-key-%06d", i)))
 	}
 	return cmds
 }
 
-func (s *sim) restartAll() {
+func (s *simCluster) restartAll() {
 	for _, x := range s.nodes {
-		s.down(x, true)
-		s.up(x)
-		s.until(x.id+" is ready", x.isReady)
+		s.stopNode(x, true)
+		s.restartNode(x)
+		s.waitUntil(x.id+" is ready", x.isReady)
 	}
 }
 
-// keepOldKeys commits so many keys, and leaves them on disks that need some time for a read.
-func (s *sim) keepOldKeys(keys int, read time.Duration) {
+// commitKeysToSlowDisks commits so many keys, and leaves them on disks that need some time for a read.
+func (s *simCluster) commitKeysToSlowDisks(keys int, read time.Duration) {
 	var commits []*fsm.Command
-	for _, r := range proposeAll(s.t, s.awaitLeader().node, oldKeys(0, keys)...) {
+	for _, r := range proposeAll(s.t, s.awaitLeader().node, oldKeyReserveCmds(0, keys)...) {
 		c := commitCmd(r.Record.Key, r.Record.Token)
 		c.Response, c.HasResponse = []byte(`{"id":1}`), true
 		commits = append(commits, c)
@@ -69,27 +69,27 @@ func (s *sim) keepOldKeys(keys int, read time.Duration) {
 	s.awaitLeader()
 	for _, x := range s.nodes {
 		x.state.delay.Store(int64(read))
-		x.state.locked.Store(0)
+		x.state.readsUnderLock.Store(0)
 	}
 }
 
 func TestOldDuplicatesDoNotStopNewKeys(t *testing.T) {
 	t.Parallel()
-	calmSim(t, func(t *testing.T, s *sim) {
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
 		const read = 20 * time.Millisecond
-		s.keepOldKeys(900, read)
-		leader, others := s.leader()
+		s.commitKeysToSlowDisks(900, read)
+		leader, others := s.leaderAndFollowers()
 
 		for name, duplicates := range map[string]func(){
-			"replayed by the leader": func() { leader.node.ReplayEach(oldKeys(0, 300)) },
-			"replayed by a follower": func() { proposeAll(t, others[0].node, oldKeys(300, 600)...) },
-			"decided by the log":     func() { proposeAll(t, others[1].node, append(oldKeys(600, 900), reserveCmd("new-key-0"))...) },
+			"replayed by the leader": func() { leader.node.ReplayEach(oldKeyReserveCmds(0, 300)) },
+			"replayed by a follower": func() { proposeAll(t, others[0].node, oldKeyReserveCmds(300, 600)...) },
+			"decided by the log":     func() { proposeAll(t, others[1].node, append(oldKeyReserveCmds(600, 900), reserveCmd("new-key-0"))...) },
 		} {
 			var storm sync.WaitGroup
 			storm.Go(duplicates)
 			for i := range 60 { // also while every node counts the replays
 				began := time.Now()
-				settled(t, leader.node, fmt.Sprintf("new-%x-%d", name, i))
+				reserveAndCommit(t, leader.node, fmt.Sprintf("new-%x-%d", name, i))
 				if took := time.Since(began); took > 3*read {
 					t.Fatalf("beside duplicates that are %s, a new key took %v, want at most %v", name, took, 3*read)
 				}
@@ -99,7 +99,7 @@ func TestOldDuplicatesDoNotStopNewKeys(t *testing.T) {
 		}
 
 		for _, x := range s.nodes {
-			if n := x.state.locked.Load(); n > 0 {
+			if n := x.state.readsUnderLock.Load(); n > 0 {
 				t.Errorf("%s has read from its disk %d times while it held the state machine's lock, want never",
 					x.id, n)
 			}
@@ -113,25 +113,25 @@ func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
 	}
 	t.Parallel()
 	for name, c := range map[string]struct {
-		meanwhile func(s *sim, away *simNode)
+		meanwhile func(s *simCluster, away *simNode)
 		snapshot  bool
 	}{
-		"a short absence": {func(*sim, *simNode) {}, false},
-		"beyond a restart of the others": {func(s *sim, away *simNode) {
+		"a short absence": {func(*simCluster, *simNode) {}, false},
+		"beyond a restart of the others": {func(s *simCluster, away *simNode) {
 			for _, x := range s.nodes {
 				if x != away {
-					s.down(x, true)
-					s.up(x)
+					s.stopNode(x, true)
+					s.restartNode(x)
 					s.awaitLeader()
 				}
 			}
 		}, false},
-		"a small state": {func(s *sim, _ *simNode) {
+		"a small state": {func(s *simCluster, _ *simNode) {
 			for _, x := range s.nodes {
 				x.state.bytes.Store(1 << 20)
 			}
 		}, true},
-		"a disk low on space": {func(s *sim, _ *simNode) {
+		"a disk low on space": {func(s *simCluster, _ *simNode) {
 			for _, x := range s.nodes {
 				x.space.Store(&storage.Space{Free: 1500 << 20, Total: 1 << 40})
 			}
@@ -139,16 +139,16 @@ func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			calmSim(t, func(t *testing.T, s *sim) {
-				s.cutLogsSoon(1 << 30)
-				_, others := s.leader()
+			withSimCluster(t, func(t *testing.T, s *simCluster) {
+				s.restartWithShortLogs(1 << 30)
+				_, others := s.leaderAndFollowers()
 				away := others[0]
-				had := away.last()
-				s.down(away, false)
+				had := away.lastLogIndex()
+				s.stopNode(away, false)
 
 				write := func() {
 					for range 100 {
-						s.awaitLeader().tick()
+						s.awaitLeader().proposeTick()
 						time.Sleep(200 * time.Millisecond)
 					}
 				}
@@ -162,21 +162,21 @@ func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
 						n.store.ServeSnapshots(func() *fsm.View { views.Add(1); return n.View() })
 					}
 				}
-				s.up(away)
-				s.until("the returning node has caught up", away.isReady)
+				s.restartNode(away)
+				s.waitUntil("the returning node has caught up", away.isReady)
 				if sent := views.Load() > 0; sent != c.snapshot {
 					t.Errorf("the returning node was sent a snapshot: %v, want %v", sent, c.snapshot)
 				}
-				s.leaveBehind(had + 100)
+				s.writeUntilLogsTruncated(had + 100)
 			})
 		})
 	}
 }
 
-// setFree gives the disk of a node so many bytes.
-func (x *simNode) setFree(bytes uint64) {
-	x.space.Store(&storage.Space{Free: bytes, Total: 1 << 30})
-	x.log.disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: bytes, TotalBytes: 1 << 30})
+// setFreeSpace gives the disk of a node so many bytes.
+func (n *simNode) setFreeSpace(bytes uint64) {
+	n.space.Store(&storage.Space{Free: bytes, Total: 1 << 30})
+	n.log.disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: bytes, TotalBytes: 1 << 30})
 }
 
 func TestAFullLeaderHandsOverToNodesThatCanCommit(t *testing.T) {
@@ -184,12 +184,12 @@ func TestAFullLeaderHandsOverToNodesThatCanCommit(t *testing.T) {
 	for name, free := range map[string]uint64{"only their reserve": 70 << 20, "less than twice their reserve": 150 << 20} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			calmSim(t, func(t *testing.T, s *sim) {
-				leader, others := s.leader()
+			withSimCluster(t, func(t *testing.T, s *simCluster) {
+				leader, others := s.leaderAndFollowers()
 				claim := proposeAll(t, leader.node, reserveCmd("open-key-1"))[0].Record
-				leader.setFree(30 << 20)
+				leader.setFreeSpace(30 << 20)
 				for _, x := range others {
-					x.setFree(free)
+					x.setFreeSpace(free)
 				}
 				time.Sleep(10 * time.Second)
 				proposeAll(t, others[0].node, commitCmd(claim.Key, claim.Token))
@@ -206,21 +206,21 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 	for _, full := range []string{"all nodes", "the followers"} {
 		t.Run(full, func(t *testing.T) {
 			t.Parallel()
-			calmSim(t, func(t *testing.T, s *sim) {
-				leader, others := s.leader()
+			withSimCluster(t, func(t *testing.T, s *simCluster) {
+				leader, others := s.leaderAndFollowers()
 				proposeAll(t, leader.node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "reports"})
-				claims := proposeAll(t, leader.node, oldKeys(0, 2)...)
+				claims := proposeAll(t, leader.node, oldKeyReserveCmds(0, 2)...)
 				commit := func(i int) *fsm.Command { return commitCmd(claims[i].Record.Key, claims[i].Record.Token) }
 				time.Sleep(time.Second)
 				for _, x := range s.nodes {
 					if x != leader || full == "all nodes" {
-						x.setFree(30 << 20)
+						x.setFreeSpace(30 << 20)
 					}
 				}
 				_, _ = leader.node.Propose(t.Context(), []*fsm.Command{commit(0)}, 0) // before anybody knows
 				time.Sleep(2 * pingEvery)
 				for _, x := range s.nodes {
-					if text := whyRefused(t, x.node, commit(1)); !strings.Contains(text, "the disk is full on") {
+					if text := refusalReason(t, x.node, commit(1)); !strings.Contains(text, "the disk is full on") {
 						t.Errorf("commit at %s: refusal %q, want it to name the full disks", x.id, text)
 					}
 				}
@@ -230,18 +230,18 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 				}
 
 				for _, x := range s.nodes {
-					x.setFree(10 << 20) // too little even for an election
+					x.setFreeSpace(10 << 20) // too little even for an election
 				}
 				time.Sleep(time.Minute)
 				for _, x := range s.nodes {
-					if text := whyRefused(t, x.node, reserveCmd("new-key-1")); !strings.Contains(text, "the disk is full on") ||
+					if text := refusalReason(t, x.node, reserveCmd("new-key-1")); !strings.Contains(text, "the disk is full on") ||
 						strings.Contains(text, "leader") {
 						t.Errorf("new key at %s: refusal %q, want it to blame the full disks, not a missing leader",
 							x.id, text)
 					}
 				}
 				for _, x := range s.nodes {
-					x.setFree(500 << 20)
+					x.setFreeSpace(500 << 20)
 				}
 				time.Sleep(time.Minute)
 				proposeAll(t, s.awaitLeader().node, commit(1), reserveCmd("new-key-1"))
@@ -250,8 +250,8 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 	}
 }
 
-// whyRefused returns why a command is not decided.
-func whyRefused(t *testing.T, n *Node, c *fsm.Command) string {
+// refusalReason returns why a command is not decided.
+func refusalReason(t *testing.T, n *Node, c *fsm.Command) string {
 	d, err := n.Propose(t.Context(), []*fsm.Command{c}, 0)
 	if err != nil {
 		return err.Error()
@@ -270,20 +270,20 @@ func TestANodeWithLittleMemoryWaitsForItsFilter(t *testing.T) {
 		}
 	}
 
-	calmSim(t, func(t *testing.T, s *sim) {
-		proposeAll(t, s.awaitLeader().node, oldKeys(0, 10)...)
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		proposeAll(t, s.awaitLeader().node, oldKeyReserveCmds(0, 10)...)
 		time.Sleep(time.Second)
 		for _, x := range s.nodes {
-			s.down(x, true)
+			s.stopNode(x, true)
 			x.littleMemory = true
-			x.state.views.Store(make(chan struct{}))
-			s.up(x)
-			s.until(x.id+" has caught up", x.node.isOwnInfoInLog)
-			s.until(x.id+" has caught up", x.node.isCaughtUp)
+			x.state.scanGate.Store(make(chan struct{}))
+			s.restartNode(x)
+			s.waitUntil(x.id+" has caught up", x.node.isOwnInfoInLog)
+			s.waitUntil(x.id+" has caught up", x.node.isCaughtUp)
 		}
 
 		time.Sleep(5 * time.Second)
-		leader, others := s.leader()
+		leader, others := s.leaderAndFollowers()
 		if !leader.isReady() {
 			t.Errorf("the leader is not ready while it builds its key filter: %v", leader.node.Ready())
 		}
@@ -295,10 +295,10 @@ func TestANodeWithLittleMemoryWaitsForItsFilter(t *testing.T) {
 			}
 		}
 
-		settled(t, others[0].node, "new-key-1")
+		reserveAndCommit(t, others[0].node, "new-key-1")
 		for _, x := range s.nodes {
-			close(x.state.views.Load().(chan struct{}))
-			s.until(x.id+" is ready", x.isReady)
+			close(x.state.scanGate.Load().(chan struct{}))
+			s.waitUntil(x.id+" is ready", x.isReady)
 		}
 	})
 }

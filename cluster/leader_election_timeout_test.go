@@ -8,19 +8,19 @@ import (
 
 func TestSlowDisksElect(t *testing.T) {
 	for _, size := range []int{3, 5} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) { slowDisksElect(t, size) })
+		t.Run(fmt.Sprint(size), func(t *testing.T) { checkElectionOnSlowDisks(t, size) })
 	}
 }
 
-func slowDisksElect(t *testing.T, size int) {
-	inWard(t, size, func(t *testing.T, w *ward) {
-		for i := range w.beds {
-			w.beds[i].sync.Store(int64(150 * time.Millisecond))
+func checkElectionOnSlowDisks(t *testing.T, size int) {
+	withFaultyCluster(t, size, func(t *testing.T, fc *faultyCluster) {
+		for i := range fc.faults {
+			fc.faults[i].syncDelay.Store(int64(150 * time.Millisecond))
 		}
-		w.crash(w.lead)
-		w.grantsWithin(2*time.Minute, w.other(1), w.other(2)) // raft's timers are random
-		w.keepsGranting(maxElectionDoublings*leaderStableAfter+2*time.Second, w.other(1))
-		for _, n := range w.up() {
+		fc.crash(fc.leader)
+		fc.assertGrantsWithin(2*time.Minute, fc.nthFollower(1), fc.nthFollower(2)) // raft's timers are random
+		fc.assertKeepsGranting(maxElectionDoublings*leaderStableAfter+2*time.Second, fc.nthFollower(1))
+		for _, n := range fc.runningNodes() {
 			if got := n.electionTimeout(); got != n.cfg.electionTimeout() {
 				t.Errorf("%s has an election timeout of %v under a stable leader, want it back at %v",
 					n.ID(), got, n.cfg.electionTimeout())
@@ -30,10 +30,10 @@ func slowDisksElect(t *testing.T, size int) {
 }
 
 func TestANodeThatWasCutOffKeepsItsElectionTimeout(t *testing.T) {
-	inWard(t, 3, func(t *testing.T, w *ward) {
-		alone := w.nodes[w.lead]
-		w.crash(w.other(1))
-		w.crash(w.other(2))
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		alone := fc.nodes[fc.leader]
+		fc.crash(fc.nthFollower(1))
+		fc.crash(fc.nthFollower(2))
 		time.Sleep(30 * time.Second)
 		if got := alone.electionTimeout(); got != alone.cfg.electionTimeout() {
 			t.Errorf("election timeout of a node that reaches nobody = %v, want it unchanged at %v",

@@ -13,24 +13,24 @@ import (
 	"github.com/onced/onced/cluster/internal/transport"
 )
 
-// virtualTrio is three nodes in virtual time. Unlike those of the simulation, they may halt.
-type virtualTrio struct {
-	*trio
-	net   *simNet
-	gates [3]gate // in front of each log
-	lead  int
+// blockableCluster is three nodes in virtual time. Unlike those of the simulation, they may halt.
+type blockableCluster struct {
+	*testCluster
+	net    *simNet
+	gates  [3]blockingGate // in front of each log
+	leader int
 }
 
-func withVirtualTrio(t *testing.T, f func(t *testing.T, c *virtualTrio)) {
+func withBlockableCluster(t *testing.T, f func(t *testing.T, c *blockableCluster)) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		c := &virtualTrio{trio: &trio{t: t, nodes: make([]*Node, 3), halts: make(chan *HaltError, 16)}, net: virtualNet(t)}
+		c := &blockableCluster{testCluster: &testCluster{t: t, nodes: make([]*Node, 3), halts: make(chan *HaltError, 16)}, net: virtualNet(t)}
 		for _, id := range []string{"n1", "n2", "n3"} {
 			c.members = append(c.members, Member{ID: id, Address: id + ":1"})
 		}
-		c.mod = func(cfg *Config) {
+		c.configure = func(cfg *Config) {
 			quickElections(cfg)
-			cfg.wrapLogs = func(l raft.LogStore) raft.LogStore { return gatedLogs{l, &c.gates[cfg.NodeID[1]-'1']} }
+			cfg.wrapLogs = func(l raft.LogStore) raft.LogStore { return blockableLogStore{l, &c.gates[cfg.NodeID[1]-'1']} }
 		}
 		defer func() {
 			for i := range c.gates {
@@ -39,34 +39,34 @@ func withVirtualTrio(t *testing.T, f func(t *testing.T, c *virtualTrio)) {
 			c.close()
 		}()
 		for i, m := range c.members {
-			if err := c.openOn(i, c.net.listen(m.Address)); err != nil {
+			if err := c.openOnListener(i, c.net.listen(m.Address)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		c.waitReady()
-		c.lead = c.leader()
+		c.leader = c.leaderIndex()
 		f(t, c)
 	})
 }
 
-// cut stops all messages to and from a node, as a pause does.
-func (c *virtualTrio) cut(i int, on bool) {
+// isolateNode stops all messages to and from a node, as a pause does.
+func (c *blockableCluster) isolateNode(i int, on bool) {
 	for _, m := range c.members {
 		c.net.setCut(c.members[i].Address, m.Address, on)
 		c.net.setCut(m.Address, c.members[i].Address, on)
 	}
 }
 
-// longestWait writes through n until the returned function is called, which returns how
+// measureSlowestWrite writes through n until the returned function is called, which returns how
 // long the slowest write took, in virtual time.
-func longestWait(n *Node) func() time.Duration {
+func measureSlowestWrite(n *Node) func() time.Duration {
 	var stop atomic.Bool
 	longest := make(chan time.Duration)
 	go func() {
 		var most time.Duration
 		for ; !stop.Load(); time.Sleep(20 * time.Millisecond) {
 			began := time.Now()
-			_, _, _ = n.commitReadBarrier(contextFor(defaultCallTimeout))
+			_, _, _ = n.commitReadBarrier(contextCancelledAfter(defaultCallTimeout))
 			most = max(most, time.Since(began))
 		}
 		longest <- most
@@ -74,7 +74,7 @@ func longestWait(n *Node) func() time.Duration {
 	return func() time.Duration { stop.Store(true); return <-longest }
 }
 
-func contextFor(d time.Duration) context.Context {
+func contextCancelledAfter(d time.Duration) context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	time.AfterFunc(d, cancel)
 	return ctx
@@ -82,22 +82,22 @@ func contextFor(d time.Duration) context.Context {
 
 func TestAMoveToAnUnhealthyNodeStopsNoWrite(t *testing.T) {
 	for name, x := range map[string]struct {
-		harm func(c *virtualTrio, i int)
+		harm func(c *blockableCluster, i int)
 		says string
 	}{
-		"dead":   {func(c *virtualTrio, i int) { c.crash(i) }, "does not respond"},
-		"paused": {func(c *virtualTrio, i int) { c.cut(i, true) }, "does not respond"},
-		"behind": {func(c *virtualTrio, i int) { c.gates[i].shut() }, "is behind"},
+		"dead":   {func(c *blockableCluster, i int) { c.crash(i) }, "does not respond"},
+		"paused": {func(c *blockableCluster, i int) { c.isolateNode(i, true) }, "does not respond"},
+		"behind": {func(c *blockableCluster, i int) { c.gates[i].shut() }, "is behind"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
-				leader, sick, well := c.nodes[c.lead], (c.lead+1)%3, c.nodes[(c.lead+2)%3]
-				x.harm(c, sick)
+			withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+				leader, unhealthy, healthy := c.nodes[c.leader], (c.leader+1)%3, c.nodes[(c.leader+2)%3]
+				x.harm(c, unhealthy)
 
-				slowest := longestWait(leader)
-				for _, via := range []*Node{leader, well, leader} {
-					err := via.MoveLeader(t.Context(), c.members[sick].ID)
-					if err == nil || !strings.Contains(err.Error(), c.members[sick].ID+" "+x.says) {
+				slowest := measureSlowestWrite(leader)
+				for _, via := range []*Node{leader, healthy, leader} {
+					err := via.MoveLeader(t.Context(), c.members[unhealthy].ID)
+					if err == nil || !strings.Contains(err.Error(), c.members[unhealthy].ID+" "+x.says) {
 						t.Errorf("moving leadership to an unhealthy node through %s: %v, want a refusal with %q",
 							via.ID(), err, x.says)
 					}
@@ -106,9 +106,9 @@ func TestAMoveToAnUnhealthyNodeStopsNoWrite(t *testing.T) {
 					t.Errorf("a write waited for %v during refused leader moves, want at most 100ms", took)
 				}
 
-				if err := leader.MoveLeader(t.Context(), ""); err != nil || leader.Leader() != well.ID() {
+				if err := leader.MoveLeader(t.Context(), ""); err != nil || leader.Leader() != healthy.ID() {
 					t.Errorf("moving leadership to any node: %v, and %q leads; want the healthy %s",
-						err, leader.Leader(), well.ID())
+						err, leader.Leader(), healthy.ID())
 				}
 			})
 		})
@@ -118,14 +118,14 @@ func TestAMoveToAnUnhealthyNodeStopsNoWrite(t *testing.T) {
 func TestAStopHandsOverToTheNodeThatWorks(t *testing.T) {
 	for _, next := range []int{1, 2} {
 		t.Run("", func(t *testing.T) {
-			withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
-				leader, well := c.nodes[c.lead], c.nodes[(c.lead+3-next)%3]
-				c.cut((c.lead+next)%3, true) // no ping has noticed that yet
-				slowest := longestWait(well)
+			withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+				leader, healthy := c.nodes[c.leader], c.nodes[(c.leader+3-next)%3]
+				c.isolateNode((c.leader+next)%3, true) // no ping has noticed that yet
+				slowest := measureSlowestWrite(healthy)
 				leader.handOverBeforeShutdown(t.Context())
 				if took := slowest(); leader.isLeader() || took > 150*time.Millisecond {
 					t.Errorf("after the handover of a stopping leader, %q leads, and a write waited for %v; want %s, 150ms",
-						well.Leader(), took, well.ID())
+						healthy.Leader(), took, healthy.ID())
 				}
 			})
 		})
@@ -134,12 +134,12 @@ func TestAStopHandsOverToTheNodeThatWorks(t *testing.T) {
 
 // The target stops responding after it has confirmed the entry.
 func TestATransferWithoutAResponseEndsSoon(t *testing.T) {
-	withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
-		leader, to := c.nodes[c.lead], c.members[(c.lead+1)%3]
+	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+		leader, to := c.nodes[c.leader], c.members[(c.leader+1)%3]
 		time.Sleep(time.Second)
-		c.cut((c.lead+1)%3, true)
+		c.isolateNode((c.leader+1)%3, true)
 		leader.raft.Load().LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Address))
-		slowest := longestWait(leader)
+		slowest := measureSlowestWrite(leader)
 		time.Sleep(5 * time.Second)
 		if took := slowest(); took > 600*time.Millisecond {
 			t.Errorf("a write waited for %v during a transfer to a silent node, want at most 600ms", took)
@@ -149,13 +149,13 @@ func TestATransferWithoutAResponseEndsSoon(t *testing.T) {
 
 // Two transfers to a paused node, past all checks, leave raft rejecting every entry.
 func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
-	withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
-		leader, to := c.nodes[c.lead], c.members[(c.lead+1)%3]
+	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+		leader, to := c.nodes[c.leader], c.members[(c.leader+1)%3]
 		// Now the next entry is sent twice, early and by raft, and both calls time out. That
 		// keeps raft stuck until the idle leader tries a write.
-		c.waitAcknowledged(leader)
-		c.cut((c.lead+1)%3, true)
-		settled(t, leader, "before")
+		c.awaitLogReplicated(leader)
+		c.isolateNode((c.leader+1)%3, true)
+		reserveAndCommit(t, leader, "before")
 		for range 2 {
 			time.Sleep(time.Second)
 			_ = leader.raft.Load().LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Address)).Error()
@@ -169,15 +169,15 @@ func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Error("the leader that is stuck in a transfer has not halted within a minute")
 		}
-		c.cut((c.lead+1)%3, false)
+		c.isolateNode((c.leader+1)%3, false)
 		time.Sleep(transport.RedialAtMost) // raft's transfer ends
 	})
 }
 
 // A node has handed over, and leads again. None of its entries has had a result since.
 func TestATransferOfAnEarlierTermEndsNoLeader(t *testing.T) {
-	withVirtualTrio(t, func(t *testing.T, c *virtualTrio) {
-		leader := c.nodes[c.lead]
+	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+		leader := c.nodes[c.leader]
 		time.Sleep(time.Minute) // the entries of the start are over
 		if _, err := leader.commitEmptyEntry(t.Context()); err != nil {
 			t.Fatal(err)

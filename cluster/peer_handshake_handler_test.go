@@ -36,25 +36,25 @@ func (b *lockedBuffer) String() string {
 	return b.buf.String()
 }
 
-// noMachine is a state machine that stores nothing.
-type noMachine struct{}
+// noopFSM is a state machine that stores nothing.
+type noopFSM struct{}
 
-func (noMachine) Apply(*raft.Log) any                 { return nil }
-func (noMachine) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
-func (noMachine) Restore(io.ReadCloser) error         { return nil }
+func (noopFSM) Apply(*raft.Log) any                 { return nil }
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
+func (noopFSM) Restore(io.ReadCloser) error         { return nil }
 
-// testNode is a node without raft and state machine: identity and network only.
-type testNode struct {
-	id      *identityStore
-	greeter *handshakeHandler
-	net     *transport.Network
-	cfg     Config
+// handshakeOnlyNode is a node without raft and state machine: identity and network only.
+type handshakeOnlyNode struct {
+	id         *identityStore
+	handshakes *handshakeHandler
+	net        *transport.Network
+	cfg        Config
 }
 
-// newTestNodes returns nodes n1, n2 and so on, which know each other.
-func newTestNodes(t *testing.T, count int, initialised bool) []*testNode {
+// newHandshakeOnlyNodes returns nodes n1, n2 and so on, which know each other.
+func newHandshakeOnlyNodes(t *testing.T, count int, initialised bool) []*handshakeOnlyNode {
 	t.Helper()
-	nodes := make([]*testNode, count)
+	nodes := make([]*handshakeOnlyNode, count)
 	var members []Member
 	instances := map[string]string{}
 	for i := range nodes {
@@ -62,7 +62,7 @@ func newTestNodes(t *testing.T, count int, initialised bool) []*testNode {
 		id := fmt.Sprintf("n%d", i+1)
 		members = append(members, Member{ID: id, Address: l.Addr().String()})
 		instances[id] = "instance-" + id
-		nodes[i] = &testNode{cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), OnHalt: func(*HaltError) {}}}
+		nodes[i] = &handshakeOnlyNode{cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), OnHalt: func(*HaltError) {}}}
 		nodes[i].cfg.dial = dialerOf(l)
 	}
 
@@ -72,7 +72,7 @@ func newTestNodes(t *testing.T, count int, initialised bool) []*testNode {
 		if n.cfg, err = n.cfg.validateWithDefaults(); err != nil {
 			t.Fatal(err)
 		}
-		n.id = mustIdentity(t, "", n.cfg.NodeID)
+		n.id = mustOpenIdentity(t, "", n.cfg.NodeID)
 		err = n.id.update(func(id *nodeIdentity) {
 			id.Members, id.Instance, id.Initialised = members, instances[members[i].ID], initialised
 			if initialised {
@@ -90,21 +90,21 @@ func newTestNodes(t *testing.T, count int, initialised bool) []*testNode {
 	return nodes
 }
 
-func (n *testNode) open() {
-	n.greeter = &handshakeHandler{cfg: n.cfg, id: n.id}
-	n.net = transport.Open(n.cfg.transportConfig(), follower{n.greeter}, n.cfg.Logger, newHclogToSlogAdapter(n.cfg.Logger))
+func (n *handshakeOnlyNode) open() {
+	n.handshakes = &handshakeHandler{cfg: n.cfg, id: n.id}
+	n.net = transport.Open(n.cfg.transportConfig(), stubFollower{n.handshakes}, n.cfg.Logger, newHclogToSlogAdapter(n.cfg.Logger))
 }
 
-func (n *testNode) addr() string { return n.cfg.PeerAdvertise }
+func (n *handshakeOnlyNode) addr() string { return n.cfg.PeerAdvertise }
 
-// follower is a transport.Node that never leads, and drops nobody.
-type follower struct{ *handshakeHandler }
+// stubFollower is a transport.Node that never leads, and drops nobody.
+type stubFollower struct{ *handshakeHandler }
 
-func (follower) Refuses(string) string                                  { return "" }
-func (follower) LeadsAt(uint64, raft.ServerID, raft.ServerAddress) bool { return false }
-func (follower) DiskStalls() bool                                       { return false }
+func (stubFollower) Refuses(string) string                                  { return "" }
+func (stubFollower) LeadsAt(uint64, raft.ServerID, raft.ServerAddress) bool { return false }
+func (stubFollower) DiskStalls() bool                                       { return false }
 
-var ping = &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{}}}
+var pingRequest = &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{}}}
 
 // grantVotes plays a voter.
 func grantVotes(tr raft.Transport, stop <-chan struct{}) {
@@ -125,9 +125,9 @@ func TestRaftRefusesUnknownPeers(t *testing.T) {
 }
 
 func testRaftRefusesUnknownPeers(t *testing.T) {
-	nodes := newTestNodes(t, 3, true)
+	nodes := newHandshakeOnlyNodes(t, 3, true)
 	n1, n3 := nodes[0], nodes[2]
-	vote := func(from, to *testNode) error {
+	vote := func(from, to *handshakeOnlyNode) error {
 		ctx, cancel := nodetest.Patient(t.Context(), 5*time.Second)
 		defer cancel()
 		stop := make(chan struct{})
@@ -150,7 +150,7 @@ func testRaftRefusesUnknownPeers(t *testing.T) {
 		t.Fatalf("a member's vote request is refused: %v", err)
 	}
 
-	change := func(n *testNode, f func(*nodeIdentity)) {
+	change := func(n *handshakeOnlyNode, f func(*nodeIdentity)) {
 		t.Helper()
 		if err := n.id.update(f); err != nil {
 			t.Fatal(err)
@@ -196,8 +196,8 @@ func TestHello(t *testing.T) {
 }
 
 func testHello(t *testing.T) {
-	nodes := newTestNodes(t, 2, true)
-	r, err := nodes[0].net.Handshake(within(t), nodes[1].addr())
+	nodes := newHandshakeOnlyNodes(t, 2, true)
+	r, err := nodes[0].net.Handshake(timeoutContext(t), nodes[1].addr())
 	if err != nil || r.NodeId != "n2" || r.KnownInstance != "instance-n1" || r.WallUs == 0 || r.Refused != "" {
 		t.Fatalf("handshake of two members: %v, %v; want n2 to accept, with its wall clock and n1's instance id",
 			r, err)
@@ -210,24 +210,24 @@ func TestNothingIsSentToOrFromAWipedDisk(t *testing.T) {
 }
 
 func testNothingIsSentToOrFromAWipedDisk(t *testing.T) {
-	nodes := newTestNodes(t, 2, true)
+	nodes := newHandshakeOnlyNodes(t, 2, true)
 	if err := nodes[1].id.update(func(id *nodeIdentity) { id.Instance = "wiped" }); err != nil {
 		t.Fatal(err)
 	}
 	for i, from := range nodes {
-		if _, err := from.net.Call(within(t), nodes[1-i].addr(), ping); !errors.Is(err, transport.ErrNotSent) {
+		if _, err := from.net.Call(timeoutContext(t), nodes[1-i].addr(), pingRequest); !errors.Is(err, transport.ErrNotSent) {
 			t.Errorf("ping from %s while n2 has a wiped disk: %v, want ErrNotSent", from.cfg.NodeID, err)
 		}
 	}
 }
 
-// closingConn tells when it is closed.
-type closingConn struct {
+// closeNotifyingConn tells when it is closed.
+type closeNotifyingConn struct {
 	net.Conn
 	closed func()
 }
 
-func (c closingConn) Close() error {
+func (c closeNotifyingConn) Close() error {
 	c.closed()
 	return c.Conn.Close()
 }
@@ -251,8 +251,8 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 func (l *pipeListener) Close() error   { l.once.Do(func() { close(l.done) }); return nil }
 func (l *pipeListener) Addr() net.Addr { return simAddr("n2:1") }
 
-// twoNodes is n2 in a cluster of n1 and n2.
-func twoNodes() nodeIdentity {
+// twoNodeClusterIdentity is n2 in a cluster of n1 and n2.
+func twoNodeClusterIdentity() nodeIdentity {
 	return nodeIdentity{
 		NodeID: "n2", Instance: "instance-n2", Initialised: true,
 		Members:   []Member{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:1"}},
@@ -274,7 +274,7 @@ func helloBytes(t testing.TB, kind byte, change func(*peerpb.Hello)) []byte {
 
 func FuzzPeerConn(f *testing.F) {
 	good := helloBytes(f, transport.ConnPeer, nil)
-	request, err := transport.AppendFrame(good, proto.Message(&peerpb.Request{Id: 3, Body: ping.Body}), transport.MaxFrame)
+	request, err := transport.AppendFrame(good, proto.Message(&peerpb.Request{Id: 3, Body: pingRequest.Body}), transport.MaxFrame)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -284,7 +284,7 @@ func FuzzPeerConn(f *testing.F) {
 	f.Add([]byte("P\x00\x00\x00\x02\xff\xff"))
 	f.Add(append(bytes.Clone(good), 0xff, 0xff, 0xff, 0xff))
 
-	id := &identityStore{current: twoNodes()}
+	id := &identityStore{current: twoNodeClusterIdentity()}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > 1<<16 {
 			return
@@ -295,12 +295,12 @@ func FuzzPeerConn(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n := transport.Open(cfg.transportConfig(), follower{&handshakeHandler{cfg: cfg, id: id}}, cfg.Logger, newHclogToSlogAdapter(cfg.Logger))
+		n := transport.Open(cfg.transportConfig(), stubFollower{&handshakeHandler{cfg: cfg, id: id}}, cfg.Logger, newHclogToSlogAdapter(cfg.Logger))
 		n.Serve(func(context.Context, string, *peerpb.Request) *peerpb.Response { return nil })
 
 		near, far := net.Pipe()
 		ended := make(chan struct{})
-		l.conns <- closingConn{far, sync.OnceFunc(func() { close(ended) })}
+		l.conns <- closeNotifyingConn{far, sync.OnceFunc(func() { close(ended) })}
 		read := make(chan struct{})
 		go func() {
 			defer close(read)

@@ -24,9 +24,9 @@ const (
 
 var outcomeOps = []fsmpb.Op{opCommit, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_DOUBT, fsmpb.Op_OP_EXTEND}
 
-// callOf returns a call with a list of equal commands.
-func callOf(namespace, credential string, op fsmpb.Op, commands int) *proposal {
-	p := proposalOf(namespace, commands)
+// proposalWithOp returns a call with a list of equal commands.
+func proposalWithOp(namespace, credential string, op fsmpb.Op, commands int) *proposal {
+	p := proposalInNamespace(namespace, commands)
 	p.basis.Credential = credential
 	for _, c := range p.cmds {
 		c.Op = op
@@ -35,7 +35,7 @@ func callOf(namespace, credential string, op fsmpb.Op, commands int) *proposal {
 }
 
 func pushUntilRefused(q *fairProposalQueue, namespace, credential string, op fsmpb.Op, commands int) {
-	for q.push(callOf(namespace, credential, op, commands)) {
+	for q.push(proposalWithOp(namespace, credential, op, commands)) {
 	}
 }
 
@@ -43,9 +43,9 @@ func nextBatch(q *fairProposalQueue) []*proposal {
 	return q.takeBatch(nil, maxEntryCommands, maxEntryBytes)
 }
 
-// servedOf counts the commands of 40 batches, by namespace and by credential. Before each
+// countServedCommands counts the commands of 40 batches, by namespace and by credential. Before each
 // batch, refill adds calls.
-func servedOf(refill func(q *fairProposalQueue)) map[string]int {
+func countServedCommands(refill func(q *fairProposalQueue)) map[string]int {
 	q, served := newFairProposalQueue(maxQueuedCommands), map[string]int{}
 	for range 40 {
 		refill(q)
@@ -66,7 +66,7 @@ func TestOutcomesGoBeforeAllClaims(t *testing.T) {
 			pushUntilRefused(q, namespace, "flood", opReserve, list)
 		}
 		for i := range 200 {
-			if !q.push(callOf("shop", "flood", outcomeOps[i%len(outcomeOps)], 1)) {
+			if !q.push(proposalWithOp("shop", "flood", outcomeOps[i%len(outcomeOps)], 1)) {
 				t.Fatalf("the queue is full of reserves in lists of %d: outcome %d is refused, want it admitted",
 					list, i)
 			}
@@ -80,7 +80,7 @@ func TestOutcomesGoBeforeAllClaims(t *testing.T) {
 func TestAFloodOfOutcomesStarvesNobody(t *testing.T) {
 	t.Parallel()
 	for _, lists := range [][2]int{{1, 1}, {511, 1}, {1000, 64}, {1, 1000}} {
-		served := servedOf(func(q *fairProposalQueue) {
+		served := countServedCommands(func(q *fairProposalQueue) {
 			pushUntilRefused(q, "flood", "false", opCommit, lists[0])
 			pushUntilRefused(q, "calm", "settles", opCommit, 1)
 			pushUntilRefused(q, "flood", "claims", opReserve, lists[1])
@@ -100,7 +100,7 @@ func TestAListWithOneClaimIsNoOutcome(t *testing.T) {
 	q := newFairProposalQueue(maxQueuedCommands)
 	pushUntilRefused(q, "shop", "flood", opReserve, 1)
 	for _, at := range []int{0, 9} {
-		p := callOf("shop", "flood", opCommit, 10)
+		p := proposalWithOp("shop", "flood", opCommit, 10)
 		p.cmds[at].Op = opReserve
 		if q.push(p) {
 			t.Errorf("a list of outcomes with a claim at position %d is admitted to a queue that is full of claims", at)
@@ -114,7 +114,7 @@ func TestAnAbandonStaysBehindItsReserve(t *testing.T) {
 		q := newFairProposalQueue(maxQueuedCommands)
 		var sent []*proposal
 		for _, op := range []fsmpb.Op{opReserve, fsmpb.Op_OP_ABANDON} {
-			p := callOf("shop", "till", op, 1)
+			p := proposalWithOp("shop", "till", op, 1)
 			p.cmds[0].Key, p.forwarder = "order-1", forwarder
 			q.push(p)
 			sent = append(sent, p)
@@ -133,7 +133,7 @@ func TestAFloodDoesNotStarveOtherCredentials(t *testing.T) {
 		pushUntilRefused(q, "other", "flood", op, 1)
 		var calm []*proposal
 		for range 50 {
-			calm = append(calm, callOf("shop", "calm", op, 1))
+			calm = append(calm, proposalWithOp("shop", "calm", op, 1))
 			if !q.push(calm[len(calm)-1]) {
 				t.Fatalf("one credential floods the queue with %v, and another credential is refused", op)
 			}
@@ -149,12 +149,12 @@ func TestAFloodDoesNotStarveOtherCredentials(t *testing.T) {
 
 func TestManyCredentialsGetTheShareOfOneNamespace(t *testing.T) {
 	t.Parallel()
-	served := servedOf(func(q *fairProposalQueue) {
+	served := countServedCommands(func(q *fairProposalQueue) {
 		for i := range 100 {
 			pushUntilRefused(q, "many", fmt.Sprint("token-", i), opReserve, 1)
 		}
 		for i := range maxEntryCommands {
-			if !q.push(callOf("one", "only", opReserve, 1)) && i < maxEntryCommands/2 {
+			if !q.push(proposalWithOp("one", "only", opReserve, 1)) && i < maxEntryCommands/2 {
 				t.Fatalf("100 credentials of one namespace flood the queue, and call %d of another namespace is refused",
 					i)
 			}
@@ -169,11 +169,11 @@ func TestManyCredentialsGetTheShareOfOneNamespace(t *testing.T) {
 func TestLongListsGetNoLargerShare(t *testing.T) {
 	t.Parallel()
 	for _, namespace := range []string{"shop", "other"} {
-		list := callOf(namespace, "lists", opReserve, 0)
+		list := proposalWithOp(namespace, "lists", opReserve, 0)
 		list.state.Store(proposalTaken)
-		served := servedOf(func(q *fairProposalQueue) {
+		served := countServedCommands(func(q *fairProposalQueue) {
 			if list.state.Load() == proposalTaken { // it sends one at a time, so its share is often empty
-				list = callOf(namespace, "lists", opReserve, 500)
+				list = proposalWithOp(namespace, "lists", opReserve, 500)
 				q.push(list)
 			}
 			pushUntilRefused(q, "shop", "singles", opReserve, 1)
@@ -189,7 +189,7 @@ func TestAbandonedMessagesKeepNoneOut(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(maxQueuedCommands)
 	for i := range 20 {
-		p := callOf("shop", "", opReserve, idem.MaxListItems)
+		p := proposalWithOp("shop", "", opReserve, idem.MaxListItems)
 		p.forwarder = "n2"
 		if !q.push(p) {
 			t.Fatalf("forwarded message %d is refused, although all earlier ones were abandoned", i)
@@ -205,7 +205,7 @@ func TestEachFollowerHasItsOwnShare(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(maxQueuedCommands)
 	messageOf := func(follower string) *proposal {
-		p := callOf("shop", "", opReserve, idem.MaxListItems)
+		p := proposalWithOp("shop", "", opReserve, idem.MaxListItems)
 		p.forwarder = follower
 		return p
 	}
@@ -237,7 +237,7 @@ func TestTheQueueLosesNothing(t *testing.T) {
 
 		for range 1500 {
 			op := []fsmpb.Op{opReserve, opCommit}[r.IntN(2)]
-			p := callOf(fmt.Sprint(r.IntN(1+int(seed))), fmt.Sprint(r.IntN(21-int(seed))), op, []int{0, 1, 1, 1, 7, 40}[r.IntN(6)])
+			p := proposalWithOp(fmt.Sprint(r.IntN(1+int(seed))), fmt.Sprint(r.IntN(21-int(seed))), op, []int{0, 1, 1, 1, 7, 40}[r.IntN(6)])
 			p.forwarder = []string{"", "", "", "n2"}[r.IntN(4)]
 			for _, c := range p.cmds {
 				c.Key = fmt.Sprint("order-", r.IntN(2))
@@ -285,7 +285,7 @@ func TestAFIFOThatIsNeverEmptyDoesNotGrow(t *testing.T) {
 }
 
 func TestTheQueueAllocatesNothing(t *testing.T) {
-	proposals := []*proposal{reserveOf(t.Context(), "order-1"), callOf("a", "x", opCommit, 1), callOf("a", "y", opReserve, 3)}
+	proposals := []*proposal{reserveProposal(t.Context(), "order-1"), proposalWithOp("a", "x", opCommit, 1), proposalWithOp("a", "y", opReserve, 3)}
 	q, batch := newFairProposalQueue(maxQueuedCommands), []*proposal(nil)
 	allocations := testing.AllocsPerRun(1000, func() {
 		for _, p := range proposals {
@@ -302,27 +302,27 @@ func TestTheQueueAllocatesNothing(t *testing.T) {
 // All nodes hang in an entry while claims fill the queue of every node. Outcomes and renewals are
 // admitted at each, also at the beginning of a list with a claim, and are decided before the flood.
 func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
-	inWard(t, 3, func(t *testing.T, w *ward) {
-		leader := w.nodes[w.lead]
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		leader := fc.nodes[fc.leader]
 		var calls sync.WaitGroup
 		var mu sync.Mutex
 		var floodAt []uint64
 		outcomeAt := map[string]uint64{}
 		tokens := map[string]uint64{}
-		for _, n := range w.nodes {
+		for _, n := range fc.nodes {
 			for _, kind := range []string{"commit", "extend", "list"} {
-				r, _ := decide(t, leader, reserveCmd(kind+"-at-"+n.ID()))
+				r, _ := mustPropose(t, leader, reserveCmd(kind+"-at-"+n.ID()))
 				tokens[r.Record.Key] = r.Record.Token
 			}
 		}
-		w.agree()
+		fc.awaitSameState()
 
-		for i := range w.beds {
-			w.beds[i].hang.shut()
+		for i := range fc.faults {
+			fc.faults[i].applyGate.shut()
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		for _, n := range w.nodes {
+		for _, n := range fc.nodes {
 			for i, refused := 0, false; !refused; i++ {
 				var cmds []*fsm.Command
 				for k := range 128 {
@@ -342,7 +342,7 @@ func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
 			}
 		}
 
-		for _, n := range w.nodes {
+		for _, n := range fc.nodes {
 			of := func(kind string) *fsm.Command { return commitCmd(kind+"-at-"+n.ID(), tokens[kind+"-at-"+n.ID()]) }
 			extend := &fsm.Command{
 				Op: fsmpb.Op_OP_EXTEND, Namespace: "default", Key: of("extend").Key, Token: of("extend").Token,
@@ -365,8 +365,8 @@ func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
 		}
 
 		synctest.Wait()
-		for i := range w.beds {
-			w.beds[i].hang.open()
+		for i := range fc.faults {
+			fc.faults[i].applyGate.open()
 		}
 		calls.Wait()
 

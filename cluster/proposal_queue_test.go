@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-func proposalOf(namespace string, commands int) *proposal {
+func proposalInNamespace(namespace string, commands int) *proposal {
 	var cmds []*fsm.Command
 	for range commands {
 		cmds = append(cmds, &fsm.Command{Namespace: namespace})
@@ -24,16 +24,16 @@ func TestAFloodDoesNotStarveTheOthers(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(1000)
 	for i := range 1000 {
-		if !q.push(proposalOf("flood", 1)) {
+		if !q.push(proposalInNamespace("flood", 1)) {
 			t.Fatalf("proposal %d is refused by a queue for 1000", i)
 		}
 	}
-	if q.push(proposalOf("flood", 1)) {
+	if q.push(proposalInNamespace("flood", 1)) {
 		t.Error("one namespace may queue more than the queue's bound")
 	}
 
 	for range 10 {
-		if !q.push(proposalOf("calm", 1)) {
+		if !q.push(proposalInNamespace("calm", 1)) {
 			t.Fatal("one namespace fills the queue, and another is refused")
 		}
 	}
@@ -64,7 +64,7 @@ func TestQueueNeverHoldsTwiceItsBound(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(100)
 	for i := range 1000 {
-		q.push(proposalOf(fmt.Sprint("ns", i%37), 1+i%50))
+		q.push(proposalInNamespace(fmt.Sprint("ns", i%37), 1+i%50))
 		if w := q.queuedCommands(); w > 200 {
 			t.Fatalf("%d commands are in a queue for 100, want at most 200", w)
 		}
@@ -100,7 +100,7 @@ func TestBatchesAreBounded(t *testing.T) {
 	} {
 		q := newFairProposalQueue(1000)
 		for i, n := range tt.lists {
-			p := proposalOf("one", n)
+			p := proposalInNamespace("one", n)
 			p.bytes = tt.bytes
 			if n == 1 && i > 0 {
 				p.cmds[0].Namespace = "other"
@@ -118,7 +118,7 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 }
 
-func reserveOf(ctx context.Context, key string) *proposal {
+func reserveProposal(ctx context.Context, key string) *proposal {
 	return newProposal(ctx, []*fsm.Command{reserveCmd(key)})
 }
 
@@ -131,12 +131,12 @@ func TestAStormOnOneKeyTakesLittleOfABatch(t *testing.T) {
 	ctx := context.Background()
 	order := map[*proposal]int{}
 	for i := range 200 {
-		p := reserveOf(ctx, "storm-key")
+		p := reserveProposal(ctx, "storm-key")
 		order[p] = i
 		q.push(p)
 	}
 	for i := range 30 {
-		q.push(reserveOf(ctx, fmt.Sprintf("calm-key-%d", i)))
+		q.push(reserveProposal(ctx, fmt.Sprintf("calm-key-%d", i)))
 	}
 	q.push(newProposal(ctx, []*fsm.Command{commitCmd("storm-key", 1)}))
 
@@ -178,7 +178,7 @@ func TestAStormOnOneKeyDoesNotFillTheQueue(t *testing.T) {
 	q := newFairProposalQueue(1000)
 	var storm []*proposal
 	for {
-		p := reserveOf(context.Background(), "storm-key")
+		p := reserveProposal(context.Background(), "storm-key")
 		if !q.push(p) {
 			break
 		}
@@ -190,7 +190,7 @@ func TestAStormOnOneKeyDoesNotFillTheQueue(t *testing.T) {
 	}
 
 	for i := range 500 {
-		if !q.push(reserveOf(context.Background(), fmt.Sprintf("calm-key-%d", i))) {
+		if !q.push(reserveProposal(context.Background(), fmt.Sprintf("calm-key-%d", i))) {
 			t.Fatalf("other key %d is refused after a storm on one key", i)
 		}
 	}
@@ -214,8 +214,8 @@ func TestQueueWakesItsTakers(t *testing.T) {
 			go func() { got <- len(q.waitForBatch(t.Context(), nil, 1, maxEntryBytes)) }()
 		}
 		synctest.Wait()
-		q.push(proposalOf("a", 1))
-		q.push(proposalOf("b", 1))
+		q.push(proposalInNamespace("a", 1))
+		q.push(proposalInNamespace("b", 1))
 		if first, second := <-got, <-got; first != 1 || second != 1 {
 			t.Error("two proposals were pushed, but two waiting takers did not get one each")
 		}

@@ -13,13 +13,13 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// haltingAdapter returns a raftFSM and the halts that it has reported.
-func haltingAdapter() (*raftFSM, *[]*HaltError) {
+// newFSMRecordingHalts returns a raftFSM and the halts that it has reported.
+func newFSMRecordingHalts() (*raftFSM, *[]*HaltError) {
 	var halts []*HaltError
 	return newRaftFSM(func(e *HaltError) { halts = append(halts, e) }), &halts
 }
 
-func entryAt(t *testing.T, index uint64, cmds ...*fsm.Command) *raft.Log {
+func logEntryAt(t *testing.T, index uint64, cmds ...*fsm.Command) *raft.Log {
 	t.Helper()
 	b, err := fsm.EncodeEntry(&fsm.Entry{TimeUs: 1_800_000_000_000_000, Commands: cmds})
 	if err != nil {
@@ -32,18 +32,18 @@ func entryAt(t *testing.T, index uint64, cmds ...*fsm.Command) *raft.Log {
 // skipped: nothing after it is applied, and no snapshot is taken.
 func TestAnUnreadableEntryHalts(t *testing.T) {
 	t.Parallel()
-	good := entryAt(t, 1, reserveCmd("order-0001"))
+	good := logEntryAt(t, 1, reserveCmd("order-0001"))
 	later := bytes.Clone(good.Data)
 	later[0] = 200 // a version of the future
 	flipped := bytes.Clone(good.Data)
 	flipped[len(flipped)-1] ^= 1
 	for name, data := range map[string][]byte{"later version": later, "flipped bit": flipped, "empty": {}, "garbage": []byte("garbage")} {
-		a, halts := haltingAdapter()
+		a, halts := newFSMRecordingHalts()
 		if _, ok := a.Apply(good).(applyResult); !ok {
 			t.Fatal("a good entry is refused")
 		}
 		a.Apply(&raft.Log{Index: 2, Term: 1, Type: raft.LogCommand, Data: data})
-		a.Apply(entryAt(t, 3, reserveCmd("order-0002")))
+		a.Apply(logEntryAt(t, 3, reserveCmd("order-0002")))
 		if got := a.lastAppliedIndex(); got != 1 {
 			t.Errorf("unreadable entry 2 (%s): applied up to %d, want 1", name, got)
 		}
@@ -64,12 +64,12 @@ func TestAnUnreadableEntryHalts(t *testing.T) {
 func TestADivergedReplicaHalts(t *testing.T) {
 	t.Parallel()
 	for _, off := range []uint64{0, 1} {
-		a, halts := haltingAdapter()
-		a.Apply(entryAt(t, 1, &fsm.Command{Op: fsmpb.Op_OP_TICK}))
+		a, halts := newFSMRecordingHalts()
+		a.Apply(logEntryAt(t, 1, &fsm.Command{Op: fsmpb.Op_OP_TICK}))
 		var index, hash uint64
 		a.withReadLock(func(m *fsm.Machine) { index, hash = m.LastTick() })
-		a.Apply(entryAt(t, 2, &fsm.Command{Op: fsmpb.Op_OP_TICK, CheckIndex: index, CheckHash: hash + off}))
-		a.Apply(entryAt(t, 3, reserveCmd("order-0001")))
+		a.Apply(logEntryAt(t, 2, &fsm.Command{Op: fsmpb.Op_OP_TICK, CheckIndex: index, CheckHash: hash + off}))
+		a.Apply(logEntryAt(t, 3, reserveCmd("order-0001")))
 		switch {
 		case off == 0 && (len(*halts) != 0 || a.lastAppliedIndex() != 3):
 			t.Errorf("the same state hash as the leader: halts %v at index %d, want no halt and index 3",
@@ -81,46 +81,46 @@ func TestADivergedReplicaHalts(t *testing.T) {
 	}
 }
 
-// sinkOf is a snapshot sink that takes a limited number of bytes.
-type sinkOf struct {
+// limitedSnapshotSink is a snapshot sink that takes a limited number of bytes.
+type limitedSnapshotSink struct {
 	bytes.Buffer
-	room              int
+	capacity          int
 	closed, cancelled int
 }
 
-var errNoRoom = errors.New("no room")
+var errSinkFull = errors.New("no room")
 
-func (s *sinkOf) Write(b []byte) (int, error) {
-	if s.Len()+len(b) > s.room {
-		return 0, errNoRoom
+func (s *limitedSnapshotSink) Write(b []byte) (int, error) {
+	if s.Len()+len(b) > s.capacity {
+		return 0, errSinkFull
 	}
 	return s.Buffer.Write(b)
 }
 
-func (s *sinkOf) ID() string    { return "test" }
-func (s *sinkOf) Close() error  { s.closed++; return nil }
-func (s *sinkOf) Cancel() error { s.cancelled++; return nil }
+func (s *limitedSnapshotSink) ID() string    { return "test" }
+func (s *limitedSnapshotSink) Close() error  { s.closed++; return nil }
+func (s *limitedSnapshotSink) Cancel() error { s.cancelled++; return nil }
 
 // A snapshot that cannot be written is cancelled; one that can be is closed.
 // It stands for the state in the engine, which other nodes get as a stream.
 // Restoring replaces the state machine completely or not at all.
 func TestSnapshotsWholeOrNotAtAll(t *testing.T) {
 	t.Parallel()
-	a, halts := haltingAdapter()
-	a.Apply(entryAt(t, 1, reserveCmd("order-0001"), reserveCmd("order-0002")))
+	a, halts := newFSMRecordingHalts()
+	a.Apply(logEntryAt(t, 1, reserveCmd("order-0001"), reserveCmd("order-0002")))
 	frozen, err := a.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var stream bytes.Buffer
 	view := a.frozenView()
-	a.Apply(entryAt(t, 2, reserveCmd("order-0003"))) // later than the view
+	a.Apply(logEntryAt(t, 2, reserveCmd("order-0003"))) // later than the view
 	if _, err := view.WriteTo(&stream); err != nil {
 		t.Fatal(err)
 	}
 	view.Release()
-	small, large := &sinkOf{room: 10}, &sinkOf{room: 1 << 20}
-	if err := frozen.Persist(small); !errors.Is(err, errNoRoom) || small.cancelled != 1 || small.closed != 0 {
+	small, large := &limitedSnapshotSink{capacity: 10}, &limitedSnapshotSink{capacity: 1 << 20}
+	if err := frozen.Persist(small); !errors.Is(err, errSinkFull) || small.cancelled != 1 || small.closed != 0 {
 		t.Errorf("snapshot to a full disk: %v, sink cancelled %d and closed %d times; want the disk's error, 1 and 0",
 			err, small.cancelled, small.closed)
 	}
@@ -130,8 +130,8 @@ func TestSnapshotsWholeOrNotAtAll(t *testing.T) {
 	}
 	frozen.Release()
 
-	b, _ := haltingAdapter()
-	b.Apply(entryAt(t, 1, reserveCmd("order-0009")))
+	b, _ := newFSMRecordingHalts()
+	b.Apply(logEntryAt(t, 1, reserveCmd("order-0009")))
 	whole := stream.Bytes()
 	for _, cut := range []int{0, 1, len(whole) / 2, len(whole) - 1} {
 		if err := b.Restore(io.NopCloser(bytes.NewReader(whole[:cut]))); !errors.Is(err, fsm.ErrDamaged) {

@@ -11,18 +11,18 @@ import (
 )
 
 // keepBusy settles new keys until stop is called. It returns once the node has noticed.
-func (s *sim) keepBusy(n *Node) (stop func()) {
+func (s *simCluster) keepBusy(n *Node) (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var callers sync.WaitGroup
 	for caller := range 4 {
 		callers.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
-				settled(s.t, n, fmt.Sprintf("busy-key-%d-%d", caller, i))
+				reserveAndCommit(s.t, n, fmt.Sprintf("busy-key-%d-%d", caller, i))
 				time.Sleep(10 * time.Millisecond)
 			}
 		})
 	}
-	s.until("the node is busy", n.Busy)
+	s.waitUntil("the node is busy", n.Busy)
 	return func() {
 		cancel()
 		callers.Wait()
@@ -38,13 +38,13 @@ func TestOldDuplicatesYieldToNewKeys(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			calmSim(t, func(t *testing.T, s *sim) {
-				s.keepOldKeys(2*keys, 5*time.Millisecond)
+			withSimCluster(t, func(t *testing.T, s *simCluster) {
+				s.commitKeysToSlowDisks(2*keys, 5*time.Millisecond)
 				n := s.awaitLeader().node
 				storm := func(first int) time.Duration {
 					began := time.Now()
 					for from := first; from < first+keys; from += list {
-						call(t, n, oldKeys(from, from+list))
+						call(t, n, oldKeyReserveCmds(from, from+list))
 					}
 					return time.Since(began)
 				}
@@ -57,7 +57,7 @@ func TestOldDuplicatesYieldToNewKeys(t *testing.T) {
 					t.Errorf("duplicates on disk took %v alone and %v beside new keys, want 2 to %v times as long",
 						alone, beside, diskReplayTimeDivisor+1)
 				}
-				s.until("the node is quiet", func() bool { return !n.Busy() })
+				s.waitUntil("the node is quiet", func() bool { return !n.Busy() })
 			})
 		})
 	}
@@ -70,10 +70,10 @@ func TestOnlyListsOfOldDuplicatesWait(t *testing.T) {
 		found int
 		want  bool
 	}{
-		"an old key":         {oldKeys(0, 1), 1, true},
-		"a new key":          {oldKeys(0, 1), 0, false},
-		"half of them new":   {oldKeys(0, 100), 50, false},
-		"a commit with them": {append(oldKeys(0, 99), commitCmd("a-claim", 1)), 100, false},
+		"an old key":         {oldKeyReserveCmds(0, 1), 1, true},
+		"a new key":          {oldKeyReserveCmds(0, 1), 0, false},
+		"half of them new":   {oldKeyReserveCmds(0, 100), 50, false},
+		"a commit with them": {append(oldKeyReserveCmds(0, 99), commitCmd("a-claim", 1)), 100, false},
 		"no commands":        {nil, 0, false},
 	} {
 		if got := areMostlyDuplicatesOnDisk(c.cmds, c.found); got != c.want {

@@ -28,10 +28,10 @@ import (
 	"github.com/onced/onced/internal/sleep"
 )
 
-// crashStore ends the calling goroutine at a chosen call, before or after the call
+// crashingStore ends the calling goroutine at a chosen call, before or after the call
 // took effect, like a power cut. From then on nothing is written. raft's goroutines
 // end cleanly that way, and the node is opened again on what the disk has.
-type crashStore struct {
+type crashingStore struct {
 	raft.LogStore
 	raft.StableStore
 	raft.SnapshotStore
@@ -40,7 +40,7 @@ type crashStore struct {
 	dead  atomic.Bool
 }
 
-func (s *crashStore) call(f func() error) error {
+func (s *crashingStore) callOrCrash(f func() error) error {
 	if s.dead.Load() {
 		runtime.Goexit()
 	}
@@ -57,60 +57,60 @@ func (s *crashStore) call(f func() error) error {
 	return err
 }
 
-func (s *crashStore) plan(calls int64, after bool) {
+func (s *crashingStore) scheduleCrash(calls int64, after bool) {
 	s.after.Store(after)
 	s.left.Store(calls)
 }
 
-func (s *crashStore) StoreLog(l *raft.Log) error {
-	return s.call(func() error { return s.LogStore.StoreLog(l) })
+func (s *crashingStore) StoreLog(l *raft.Log) error {
+	return s.callOrCrash(func() error { return s.LogStore.StoreLog(l) })
 }
 
-func (s *crashStore) StoreLogs(l []*raft.Log) error {
-	return s.call(func() error { return s.LogStore.StoreLogs(l) })
+func (s *crashingStore) StoreLogs(l []*raft.Log) error {
+	return s.callOrCrash(func() error { return s.LogStore.StoreLogs(l) })
 }
 
-func (s *crashStore) DeleteRange(a, b uint64) error {
-	return s.call(func() error { return s.LogStore.DeleteRange(a, b) })
+func (s *crashingStore) DeleteRange(a, b uint64) error {
+	return s.callOrCrash(func() error { return s.LogStore.DeleteRange(a, b) })
 }
 
-func (s *crashStore) Set(k, v []byte) error {
-	return s.call(func() error { return s.StableStore.Set(k, v) })
+func (s *crashingStore) Set(k, v []byte) error {
+	return s.callOrCrash(func() error { return s.StableStore.Set(k, v) })
 }
 
-func (s *crashStore) SetUint64(k []byte, v uint64) error {
-	return s.call(func() error { return s.StableStore.SetUint64(k, v) })
+func (s *crashingStore) SetUint64(k []byte, v uint64) error {
+	return s.callOrCrash(func() error { return s.StableStore.SetUint64(k, v) })
 }
 
 // Create implements raft.SnapshotStore. A crash may come at the start of a
 // snapshot, before it is closed, or after that.
-func (s *crashStore) Create(
+func (s *crashingStore) Create(
 	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport,
 ) (sink raft.SnapshotSink, err error) {
-	err = s.call(func() (err error) { sink, err = s.SnapshotStore.Create(v, index, term, c, ci, t); return err })
-	return crashSink{sink, s}, err
+	err = s.callOrCrash(func() (err error) { sink, err = s.SnapshotStore.Create(v, index, term, c, ci, t); return err })
+	return crashingSnapshotSink{sink, s}, err
 }
 
-type crashSink struct {
+type crashingSnapshotSink struct {
 	raft.SnapshotSink
-	store *crashStore
+	store *crashingStore
 }
 
-func (k crashSink) Close() error { return k.store.call(k.SnapshotSink.Close) }
+func (s crashingSnapshotSink) Close() error { return s.store.callOrCrash(s.SnapshotSink.Close) }
 
-// simClockOff is the largest error of a wall clock, in either direction. Log time
+// simMaxClockOffset is the largest error of a wall clock, in either direction. Log time
 // cannot get further ahead: wall clocks steer it, and passing time carries it.
-const simClockOff = 24 * time.Hour
+const simMaxClockOffset = 24 * time.Hour
 
 // simNode is one node of the simulation, with the disk that outlives it.
 type simNode struct {
-	id    string
-	disk  *inMemoryStores
-	crash *crashStore
-	log   *simLog
-	state *simDisk
-	off   atomic.Int64 // the error of its wall clock, in nanoseconds
-	node  *Node        // nil while it is down
+	id          string
+	disk        *inMemoryStores
+	crash       *crashingStore
+	log         *simLog
+	state       *simDisk
+	clockOffset atomic.Int64 // the error of its wall clock, in nanoseconds
+	node        *Node        // nil while it is down
 
 	littleMemory bool   // Config.littleMemory
 	witnessFile  string // Config.WitnessFile
@@ -119,8 +119,8 @@ type simNode struct {
 	space     atomic.Pointer[storage.Space] // of its disk; nil: plenty
 }
 
-// sim is a cluster of the product's own nodes in a synctest bubble.
-type sim struct {
+// simCluster is a cluster of the product's own nodes in a synctest bubble.
+type simCluster struct {
 	t     *testing.T
 	rng   *rand.Rand
 	net   *simNet
@@ -144,15 +144,15 @@ type sim struct {
 	faults   map[string]int
 }
 
-func newSim(t *testing.T, seed int64) *sim {
-	return &sim{
+func newSimCluster(t *testing.T, seed int64) *simCluster {
+	return &simCluster{
 		t: t, rng: rand.New(rand.NewSource(seed)), net: newSimNet(seed), terms: map[uint64]uint64{},
 		hashes: map[uint64]uint64{}, acked: map[string]string{}, granted: map[string]map[uint64]bool{},
 		freed: map[string]int{}, faults: map[string]int{},
 	}
 }
 
-func (s *sim) open(x *simNode) {
+func (s *simCluster) openNode(x *simNode) {
 	var members []Member
 	for i, y := range s.nodes {
 		members = append(members, Member{ID: y.id, Address: y.id + ":1", Learner: i >= 3})
@@ -161,12 +161,12 @@ func (s *sim) open(x *simNode) {
 		NodeID: x.id, Members: members, Listener: s.net.listen(x.id + ":1"), PeerAdvertise: x.id + ":1",
 		HTTPAdvertise: "http://" + x.id, Multiplier: 1, SnapshotThreshold: cmp.Or(x.threshold, 200), snapshotEvery: 5 * time.Second,
 		OnHalt: func(e *HaltError) { s.t.Errorf("%s halted: %v", x.id, e) },
-		Wall:   func() time.Time { return time.Now().Add(time.Duration(x.off.Load())) },
+		Wall:   func() time.Time { return time.Now().Add(time.Duration(x.clockOffset.Load())) },
 		memory: x.disk, dial: s.net.dialFrom(x.id + ":1"), wrapLogs: s.wrapLogs, littleMemory: x.littleMemory, WitnessFile: x.witnessFile,
 		space: func() storage.Space { return *cmp.Or(x.space.Load(), &storage.Space{Free: 1 << 40, Total: 1 << 40}) },
 		onApplied: func(index, hash uint64) {
-			s.applied(x.id, index, hash)
-			_ = x.crash.call(func() error { return nil }) // a crash between two applies
+			s.checkStateHash(x.id, index, hash)
+			_ = x.crash.callOrCrash(func() error { return nil }) // a crash between two applies
 		},
 	})
 	if err != nil {
@@ -178,8 +178,8 @@ func (s *sim) open(x *simNode) {
 	x.node = n
 }
 
-// applied compares a node's state hash at an index with those of the others.
-func (s *sim) applied(id string, index, hash uint64) {
+// checkStateHash compares a node's state hash at an index with those of the others.
+func (s *simCluster) checkStateHash(id string, index, hash uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if have, ok := s.hashes[index]; ok && have != hash {
@@ -188,10 +188,10 @@ func (s *sim) applied(id string, index, hash uint64) {
 	s.hashes[index] = hash
 }
 
-// client works through keys: it reserves each, then commits, fails or releases it,
+// runClient works through keys: it reserves each, then commits, fails or releases it,
 // while other attempts interfere. It records all answers, which are checked at the
 // end.
-func (s *sim) client(ctx context.Context, seed int64) {
+func (s *simCluster) runClient(ctx context.Context, seed int64) {
 	rng := rand.New(rand.NewSource(seed))
 	for k := 0; ctx.Err() == nil; k++ {
 		key := fmt.Sprintf("sim-%d-%06d", seed%5, k*3+rng.Intn(3)) // clients of one residue share keys
@@ -199,13 +199,13 @@ func (s *sim) client(ctx context.Context, seed int64) {
 			Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: key, RequestDigest: "d", LeaseUs: fsm.Micros(time.Hour),
 			AttemptId: fmt.Sprintf("attempt-%d-%d", seed, k), TtlUs: fsm.Micros(s.ttl),
 		}
-		r, ok := s.decide(ctx, rng, cmd)
+		r, ok := s.proposeWithRetry(ctx, rng, cmd)
 		if ok && r.Outcome == fsm.OutcomeReplayed && !bytes.Equal(r.Record.Response, simResponse(r.Record.Token)) {
 			s.t.Errorf("%s is replayed with another response, of %d bytes", key, len(r.Record.Response))
 		}
 
 		if ok && r.Outcome == fsm.OutcomeReserved {
-			s.note(key, r)
+			s.recordGrant(key, r)
 			settle := &fsm.Command{
 				Op: fsmpb.Op_OP_COMMIT, Namespace: "default", Key: key, Token: r.Record.Token,
 				OutcomeDigest: "by-" + strconv.FormatUint(r.Record.Token, 10),
@@ -217,8 +217,8 @@ func (s *sim) client(ctx context.Context, seed int64) {
 				s.freed[key]++
 				s.mu.Unlock()
 			}
-			if r, ok := s.decide(ctx, rng, settle); ok {
-				s.settled(key, settle, r)
+			if r, ok := s.proposeWithRetry(ctx, rng, settle); ok {
+				s.recordCommit(key, settle, r)
 			}
 		}
 
@@ -226,9 +226,9 @@ func (s *sim) client(ctx context.Context, seed int64) {
 	}
 }
 
-// holder lets leases end, one after the other. Until its own clock says that a
+// runLeaseHolder lets leases end, one after the other. Until its own clock says that a
 // lease is over, counted from when the call was sent, nobody else may be told so.
-func (s *sim) holder(ctx context.Context, seed int64) {
+func (s *simCluster) runLeaseHolder(ctx context.Context, seed int64) {
 	rng := rand.New(rand.NewSource(seed))
 	for k := 0; ctx.Err() == nil; k++ {
 		ask := &fsm.Command{
@@ -236,7 +236,7 @@ func (s *sim) holder(ctx context.Context, seed int64) {
 			LeaseUs: fsm.Micros(time.Duration(1+rng.Intn(8_000)) * time.Millisecond), AttemptId: fmt.Sprintf("holder-%d-%d", seed, k),
 		}
 		sent := time.Now()
-		r, ok := s.decide(ctx, rng, ask)
+		r, ok := s.proposeWithRetry(ctx, rng, ask)
 		if !ok || r.Outcome != fsm.OutcomeReserved {
 			continue
 		}
@@ -244,7 +244,7 @@ func (s *sim) holder(ctx context.Context, seed int64) {
 			s.t.Errorf("%s was granted without a lease", ask.Key)
 		}
 		until := sent.Add(r.LeaseRemaining)
-		for ask.AttemptId = "another-attempt"; ok && r.Code != idem.CodeUncertain; r, ok = s.decide(ctx, rng, ask) {
+		for ask.AttemptId = "another-attempt"; ok && r.Code != idem.CodeUncertain; r, ok = s.proposeWithRetry(ctx, rng, ask) {
 			_ = sleep.For(ctx, time.Duration(rng.Intn(300))*time.Millisecond)
 		}
 		if early := time.Until(until); ok && early > 0 {
@@ -256,7 +256,7 @@ func (s *sim) holder(ctx context.Context, seed int64) {
 	}
 }
 
-func (s *sim) note(key string, r fsm.Result) {
+func (s *simCluster) recordGrant(key string, r fsm.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.granted[key] == nil {
@@ -272,7 +272,7 @@ func (s *sim) note(key string, r fsm.Result) {
 	}
 }
 
-func (s *sim) settled(key string, c *fsm.Command, r fsm.Result) {
+func (s *simCluster) recordCommit(key string, c *fsm.Command, r fsm.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c.Op != fsmpb.Op_OP_COMMIT {
@@ -285,15 +285,15 @@ func (s *sim) settled(key string, c *fsm.Command, r fsm.Result) {
 	s.acked[key] = c.OutcomeDigest
 }
 
-// decide asks a running node. Like a client, it repeats calls with an unknown
+// proposeWithRetry asks a running node. Like a client, it repeats calls with an unknown
 // result on other nodes, with the same attempt or token.
-func (s *sim) decide(ctx context.Context, rng *rand.Rand, c *fsm.Command) (fsm.Result, bool) {
-	res, _, ok := s.decideWithTime(ctx, rng, c)
+func (s *simCluster) proposeWithRetry(ctx context.Context, rng *rand.Rand, c *fsm.Command) (fsm.Result, bool) {
+	res, _, ok := s.proposeAndGetLogTime(ctx, rng, c)
 	return res, ok
 }
 
-// decideWithTime is decide, and also returns the log time of the decision.
-func (s *sim) decideWithTime(ctx context.Context, rng *rand.Rand, c *fsm.Command) (fsm.Result, fsm.Time, bool) {
+// proposeAndGetLogTime is proposeWithRetry, and also returns the log time of the decision.
+func (s *simCluster) proposeAndGetLogTime(ctx context.Context, rng *rand.Rand, c *fsm.Command) (fsm.Result, fsm.Time, bool) {
 	for ctx.Err() == nil {
 		s.mu.Lock()
 		n := s.nodes[rng.Intn(len(s.nodes))].node
@@ -318,8 +318,8 @@ func (s *sim) decideWithTime(ctx context.Context, rng *rand.Rand, c *fsm.Command
 	return fsm.Result{}, 0, false
 }
 
-// fault causes one fault and ends it after a while.
-func (s *sim) fault() {
+// injectRandomFault causes one fault and ends it after a while.
+func (s *simCluster) injectRandomFault() {
 	x := s.nodes[s.rng.Intn(len(s.nodes))]
 	y := s.nodes[s.rng.Intn(len(s.nodes))]
 	for y == x {
@@ -346,7 +346,7 @@ func (s *sim) fault() {
 		cut(x, y, false)
 		cut(y, x, false)
 	case "reset":
-		s.net.reset(x.id+":1", y.id+":1")
+		s.net.resetConnections(x.id+":1", y.id+":1")
 	case "delay":
 		s.net.mu.Lock()
 		s.net.delay = 150 * time.Millisecond
@@ -356,21 +356,21 @@ func (s *sim) fault() {
 		s.net.delay = 2 * time.Millisecond
 		s.net.mu.Unlock()
 	case "clock":
-		x.off.Store(s.rng.Int63n(int64(2*simClockOff)) - int64(simClockOff))
+		x.clockOffset.Store(s.rng.Int63n(int64(2*simMaxClockOffset)) - int64(simMaxClockOffset))
 	case "crash-in-store":
-		x.crash.plan(int64(1+s.rng.Intn(30)), s.rng.Intn(2) == 0)
+		x.crash.scheduleCrash(int64(1+s.rng.Intn(30)), s.rng.Intn(2) == 0)
 		time.Sleep(long)
-		x.crash.plan(-1, false)
+		x.crash.scheduleCrash(-1, false)
 		fallthrough
 	case "crash", "stop":
-		s.down(x, name == "stop")
+		s.stopNode(x, name == "stop")
 		time.Sleep(long)
-		s.up(x)
+		s.restartNode(x)
 	}
 }
 
-// down stops a node. After a crash the disk has only what was written.
-func (s *sim) down(x *simNode, graceful bool) {
+// stopNode stops a node. After a crash the disk has only what was written.
+func (s *simCluster) stopNode(x *simNode, graceful bool) {
 	s.mu.Lock()
 	n := x.node
 	s.mu.Unlock()
@@ -388,19 +388,19 @@ func (s *sim) down(x *simNode, graceful bool) {
 	s.mu.Unlock()
 }
 
-func (s *sim) up(x *simNode) {
+func (s *simCluster) restartNode(x *simNode) {
 	x.crash.dead.Store(false)
 	x.log.reopen()
 	x.state.cached.Clear()
-	s.open(x)
+	s.openNode(x)
 }
 
 // start opens three voters and the learners.
-func (s *sim) start() {
+func (s *simCluster) start() {
 	for i := range 3 + s.learners {
 		disk := newInMemoryStores()
 		log := newSimLog(s.t, s.rng.Uint64())
-		crash := &crashStore{LogStore: log, StableStore: disk.store.Stable, SnapshotStore: disk.store.Snapshots}
+		crash := &crashingStore{LogStore: log, StableStore: disk.store.Stable, SnapshotStore: disk.store.Snapshots}
 		crash.left.Store(-1)
 		x := &simNode{id: fmt.Sprintf("n%d", i+1), disk: disk, crash: crash, log: log, state: newSimDisk()}
 		disk.store.WrapState(x.state.wrap)
@@ -408,12 +408,12 @@ func (s *sim) start() {
 		s.nodes = append(s.nodes, x)
 	}
 	for _, x := range s.nodes {
-		s.open(x)
+		s.openNode(x)
 	}
 }
 
 // run simulates for d with a fault every few seconds, then checks everything.
-func (s *sim) run(d time.Duration) {
+func (s *simCluster) run(d time.Duration) {
 	s.start()
 
 	ctx, cancel := context.WithCancel(context.Background())
@@ -421,45 +421,45 @@ func (s *sim) run(d time.Duration) {
 	for i := range 10 {
 		clients.Add(1)
 		seed := int64(i) + 10*s.rng.Int63n(1<<20) // clients whose seeds have the same remainder by 5 share keys
-		go func() { defer clients.Done(); s.client(ctx, seed) }()
+		go func() { defer clients.Done(); s.runClient(ctx, seed) }()
 	}
 	for i := range int64(3) {
-		clients.Go(func() { s.holder(ctx, i) })
+		clients.Go(func() { s.runLeaseHolder(ctx, i) })
 	}
-	redriver := s.newRedriver(ctx)
-	clients.Go(redriver.work)
-	roamer := s.newRoamer()
-	clients.Go(func() { roamer.work(ctx) })
+	redriver := s.newRedriveChecker(ctx)
+	clients.Go(redriver.redriveKeys)
+	sender := s.newRandomCommandSender()
+	clients.Go(func() { sender.sendUntilDone(ctx) })
 	expiries := s.newExpiryWatcher()
-	clients.Go(func() { expiries.work(ctx) })
+	clients.Go(func() { expiries.followKeys(ctx) })
 
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(time.Duration(s.rng.Int63n(int64(10 * s.pace))))
 		if s.faults["outage"] == 0 && time.Until(end) < d/2 || s.rng.Intn(30) == 0 {
 			s.faults["outage"]++
 			began := time.Now()
-			s.outage(s.awaitLeader())
+			s.crashUntilSnapshotNeeded(s.awaitLeader())
 			end = end.Add(time.Since(began)) // it takes no time from the other faults
 		} else {
-			s.fault()
+			s.injectRandomFault()
 		}
-		s.checkLogs()
+		s.checkCommittedLogsMatch()
 	}
 
 	time.Sleep(10 * time.Second) // all faults are over: clients finish what hangs
 	cancel()
 	clients.Wait()
-	roamer.finish()
+	sender.finish()
 	expiries.finish()
-	s.check()
+	s.checkAcknowledgedOutcomes()
 	redriver.finish()
-	s.end()
+	s.stopAll()
 }
 
-// end stops all nodes, and the background work of their disks.
-func (s *sim) end() {
+// stopAll stops all nodes, and the background work of their disks.
+func (s *simCluster) stopAll() {
 	for _, x := range s.nodes {
-		s.down(x, false)
+		s.stopNode(x, false)
 	}
 	time.Sleep(10 * time.Second) // messages under way arrive
 	for _, x := range s.nodes {
@@ -467,8 +467,8 @@ func (s *sim) end() {
 	}
 }
 
-// check compares every node with what was acknowledged.
-func (s *sim) check() {
+// checkAcknowledgedOutcomes compares every node with what was acknowledged.
+func (s *simCluster) checkAcknowledgedOutcomes() {
 	for _, x := range s.nodes {
 		if x.node == nil {
 			s.t.Errorf("%s is not open after all is healed", x.id)
@@ -476,7 +476,7 @@ func (s *sim) check() {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		_, _, err := x.node.Read(ctx, fsm.ReadOptions{Strong: true}, func(m *fsm.Machine, _ fsm.Moment) {
-			if ahead := m.Now().Sub(fsm.TimeOf(time.Now())); ahead > simClockOff+time.Second {
+			if ahead := m.Now().Sub(fsm.TimeOf(time.Now())); ahead > simMaxClockOffset+time.Second {
 				s.t.Errorf("%s: log time is %v ahead, more than any wall clock", x.id, ahead)
 			}
 			for key, digest := range s.acked {
@@ -537,7 +537,7 @@ func TestSimulation(t *testing.T) {
 	var ops, faults atomic.Int64
 
 	one := func(t *testing.T, seed int) {
-		s := newSim(t, int64(seed))
+		s := newSimCluster(t, int64(seed))
 		s.pace, s.ttl = pace, *simTTL
 		s.run(length)
 		n := 0

@@ -16,20 +16,20 @@ import (
 // expiryWatcher follows one key after the other through its whole life: it is replayed during its ttl,
 // refused during its retention, and then forgotten. Its namespace makes that take seconds.
 type expiryWatcher struct {
-	*sim
-	dice *rand.Rand
-	keys int
+	*simCluster
+	random *rand.Rand
+	keys   int
 
 	wholeLives int // keys that it has seen in all three stages
 }
 
 const expiryNamespace = "short-lived"
 
-func (s *sim) newExpiryWatcher() *expiryWatcher {
-	return &expiryWatcher{sim: s, dice: rand.New(rand.NewSource(1))}
+func (s *simCluster) newExpiryWatcher() *expiryWatcher {
+	return &expiryWatcher{simCluster: s, random: rand.New(rand.NewSource(1))}
 }
 
-func (w *expiryWatcher) work(ctx context.Context) {
+func (w *expiryWatcher) followKeys(ctx context.Context) {
 	w.createNamespace(ctx)
 	for ctx.Err() == nil {
 		w.followKey(ctx)
@@ -38,7 +38,7 @@ func (w *expiryWatcher) work(ctx context.Context) {
 
 func (w *expiryWatcher) createNamespace(ctx context.Context) {
 	stage := fsm.Micros(5 * time.Second)
-	res, ok := w.decide(ctx, w.dice, &fsm.Command{
+	res, ok := w.proposeWithRetry(ctx, w.random, &fsm.Command{
 		Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: expiryNamespace, AttemptId: "create-short-lived",
 		Policy: &fsmpb.PolicyPatch{TtlUs: &stage, RetentionUs: &stage},
 	})
@@ -55,14 +55,14 @@ func (w *expiryWatcher) followKey(ctx context.Context) {
 		Op: fsmpb.Op_OP_RESERVE, Namespace: expiryNamespace, Key: key, RequestDigest: "d",
 		LeaseUs: fsm.Micros(time.Hour), AttemptId: "first-attempt",
 	}
-	res, _ := w.decide(ctx, w.dice, reserve)
+	res, _ := w.proposeWithRetry(ctx, w.random, reserve)
 	if res.Outcome != fsm.OutcomeReserved {
 		_ = sleep.For(ctx, time.Second)
 		return
 	}
 
 	response := simResponse(res.Record.Token)
-	res, _ = w.decide(ctx, w.dice, &fsm.Command{
+	res, _ = w.proposeWithRetry(ctx, w.random, &fsm.Command{
 		Op: fsmpb.Op_OP_COMMIT, Namespace: expiryNamespace, Key: key, Token: res.Record.Token,
 		OutcomeDigest: "done", Response: response, HasResponse: true,
 	})
@@ -73,8 +73,8 @@ func (w *expiryWatcher) followKey(ctx context.Context) {
 	outcome := res.Record
 	reserve.AttemptId = "second-attempt"
 	replayed, refused := false, false
-	for sleep.For(ctx, time.Duration(w.dice.Intn(3000))*time.Millisecond) == nil {
-		res, now, ok := w.decideWithTime(ctx, w.dice, reserve)
+	for sleep.For(ctx, time.Duration(w.random.Intn(3000))*time.Millisecond) == nil {
+		res, now, ok := w.proposeAndGetLogTime(ctx, w.random, reserve)
 		switch {
 		case !ok:
 			return

@@ -12,8 +12,8 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// until lets time pass until ok.
-func (s *sim) until(what string, ok func() bool) {
+// waitUntil lets time pass until ok.
+func (s *simCluster) waitUntil(what string, ok func() bool) {
 	s.t.Helper()
 	for end := time.Now().Add(5 * time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -22,8 +22,8 @@ func (s *sim) until(what string, ok func() bool) {
 	}
 }
 
-func (s *sim) awaitLeader() (leader *simNode) {
-	s.until("a node leads", func() bool {
+func (s *simCluster) awaitLeader() (leader *simNode) {
+	s.waitUntil("a node leads", func() bool {
 		for _, x := range s.nodes {
 			if x.node != nil && x.node.checkIsEstablishedLeader() == nil {
 				leader = x
@@ -34,7 +34,7 @@ func (s *sim) awaitLeader() (leader *simNode) {
 	return leader
 }
 
-func (s *sim) isolate(x *simNode, on bool) {
+func (s *simCluster) isolate(x *simNode, on bool) {
 	for _, o := range s.nodes {
 		if o != x {
 			s.net.setCut(x.id+":1", o.id+":1", on)
@@ -43,19 +43,19 @@ func (s *sim) isolate(x *simNode, on bool) {
 	}
 }
 
-// tick tries to add one entry to the log.
-func (x *simNode) tick() {
+// proposeTick tries to add one entry to the log.
+func (n *simNode) proposeTick() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	x.node.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_TICK}})
+	n.node.proposeOnce(ctx, []*fsm.Command{{Op: fsmpb.Op_OP_TICK}})
 }
 
-func (x *simNode) last() uint64 { return x.node.raft.Load().LastIndex() }
+func (n *simNode) lastLogIndex() uint64 { return n.node.raft.Load().LastIndex() }
 
-// leaveBehind writes until the running nodes have deleted the entries after index.
-func (s *sim) leaveBehind(index uint64) {
-	s.until("the running nodes have deleted their old log entries", func() bool {
-		s.awaitLeader().tick()
+// writeUntilLogsTruncated writes until the running nodes have deleted the entries after index.
+func (s *simCluster) writeUntilLogsTruncated(index uint64) {
+	s.waitUntil("the running nodes have deleted their old log entries", func() bool {
+		s.awaitLeader().proposeTick()
 		for _, x := range s.nodes {
 			if first, _ := x.log.FirstIndex(); x.node != nil && first <= index+1 {
 				return false
@@ -65,25 +65,25 @@ func (s *sim) leaveBehind(index uint64) {
 	})
 }
 
-// outage makes the leader x crash with an entry that nobody else has, and keeps it away
+// crashUntilSnapshotNeeded makes the leader x crash with an entry that nobody else has, and keeps it away
 // until it needs a snapshot. The other faults are too short for that.
-func (s *sim) outage(x *simNode) {
+func (s *simCluster) crashUntilSnapshotNeeded(x *simNode) {
 	s.isolate(x, true)
-	x.tick()
-	had := x.last()
-	s.down(x, false)
+	x.proposeTick()
+	had := x.lastLogIndex()
+	s.stopNode(x, false)
 	time.Sleep(time.Second) // what it has sent is lost
 	s.isolate(x, false)
-	s.awaitLeader().tick()
-	s.checkLogs()
-	s.leaveBehind(had)
-	s.up(x)
-	s.until(x.id+" has caught up", x.node.caughtUp.Load)
+	s.awaitLeader().proposeTick()
+	s.checkCommittedLogsMatch()
+	s.writeUntilLogsTruncated(had)
+	s.restartNode(x)
+	s.waitUntil(x.id+" has caught up", x.node.caughtUp.Load)
 }
 
-// checkLogs compares the entries that the nodes count as committed. A wrong one does
+// checkCommittedLogsMatch compares the entries that the nodes count as committed. A wrong one does
 // harm only when a third node asks for just that entry, which chance hardly brings about.
-func (s *sim) checkLogs() {
+func (s *simCluster) checkCommittedLogsMatch() {
 	for _, x := range s.nodes {
 		if x.node == nil || x.node.raft.Load() == nil {
 			continue
@@ -106,27 +106,27 @@ func (s *sim) checkLogs() {
 }
 
 // A deposed leader gets a snapshot and leads again. A learner lacks one call's worth of
-// entries, of which the last was never committed. sim.applied notices if it gets that.
+// entries, of which the last was never committed. checkStateHash notices if it gets that.
 func TestAnUncommittedEntryIsNeverSentOn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSim(t, 1)
+		s := newSimCluster(t, 1)
 		s.learners = 1
 		s.start()
-		defer s.end()
+		defer s.stopAll()
 
 		x, far := s.awaitLeader(), s.nodes[3]
 		time.Sleep(3 * time.Second)
-		had := far.last()
-		s.down(far, false)
-		for x.last() < had+uint64(raft.DefaultConfig().MaxAppendEntries)-1 {
-			x.tick()
+		had := far.lastLogIndex()
+		s.stopNode(far, false)
+		for x.lastLogIndex() < had+uint64(raft.DefaultConfig().MaxAppendEntries)-1 {
+			x.proposeTick()
 		}
 
-		uncommitted := x.last() + 1
+		uncommitted := x.lastLogIndex() + 1
 		x.threshold = 1 << 20 // a snapshot of its own would delete the old entries
-		s.outage(x)
-		s.until(x.id+" leads again", func() bool {
+		s.crashUntilSnapshotNeeded(x)
+		s.waitUntil(x.id+" leads again", func() bool {
 			return s.awaitLeader().node.MoveLeader(t.Context(), x.id) == nil && s.awaitLeader() == x
 		})
 		time.Sleep(time.Second) // the former leader gives up its calls
@@ -136,7 +136,7 @@ func TestAnUncommittedEntryIsNeverSentOn(t *testing.T) {
 			s.hashes[uncommitted] = 0 // the next leader's first entry, which no state machine sees
 		}
 		s.mu.Unlock()
-		s.up(far)
-		s.until("the learner has caught up", far.node.caughtUp.Load)
+		s.restartNode(far)
+		s.waitUntil("the learner has caught up", far.node.caughtUp.Load)
 	})
 }

@@ -10,34 +10,34 @@ import (
 	"github.com/onced/onced/internal/sleep"
 )
 
-// roamer sends every operation and field of fsm.proto, in namespaces of its own. It expects
+// randomCommandSender sends every operation and field of fsm.proto, in namespaces of its own. It expects
 // no results: the simulation compares the state hashes of all nodes after every entry.
-type roamer struct {
-	*sim
-	dice     *rand.Rand
+type randomCommandSender struct {
+	*simCluster
+	random   *rand.Rand
 	commands *randomlog.Generator
 	sent     randomlog.Coverage // by commands that the log has decided
 }
 
-func (s *sim) newRoamer() *roamer {
-	return &roamer{s, rand.New(rand.NewSource(s.rng.Int63())), randomlog.New(s.rng.Uint64()), randomlog.Coverage{}}
+func (s *simCluster) newRandomCommandSender() *randomCommandSender {
+	return &randomCommandSender{s, rand.New(rand.NewSource(s.rng.Int63())), randomlog.New(s.rng.Uint64()), randomlog.Coverage{}}
 }
 
-func (r *roamer) work(ctx context.Context) {
-	for sleep.For(ctx, time.Duration(r.dice.Int63n(int64(r.pace)))) == nil {
+func (r *randomCommandSender) sendUntilDone(ctx context.Context) {
+	for sleep.For(ctx, time.Duration(r.random.Int63n(int64(r.pace)))) == nil {
 		r.send(ctx)
 	}
 }
 
 // send proposes some commands at any node, once.
-func (r *roamer) send(ctx context.Context) {
+func (r *randomCommandSender) send(ctx context.Context) {
 	r.mu.Lock()
-	n := r.nodes[r.dice.Intn(len(r.nodes))].node
+	n := r.nodes[r.random.Intn(len(r.nodes))].node
 	r.mu.Unlock()
 	if n == nil {
 		return
 	}
-	cmds := make([]*fsm.Command, 1+r.dice.Intn(8))
+	cmds := make([]*fsm.Command, 1+r.random.Intn(8))
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		for i := range cmds {
 			cmds[i] = r.commands.Command(m)
@@ -54,7 +54,7 @@ func (r *roamer) send(ctx context.Context) {
 }
 
 // finish sends the healed cluster what the faults have left no time for.
-func (r *roamer) finish() {
+func (r *randomCommandSender) finish() {
 	for calls := 0; len(r.sent.Missing()) > 0; calls++ {
 		if calls == 3000 {
 			r.t.Errorf("the simulation never sends %v: teach them to internal/lab/randomlog", r.sent.Missing())

@@ -40,7 +40,7 @@ func (fs *lazySyncFS) afterPowerCut(t *testing.T, keep vfs.CrashCloneCfg) *lazyS
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	for file := range fs.open {
-		if err := file.catchUp(); err != nil {
+		if err := file.applyDeferredSync(); err != nil {
 			t.Errorf("power cut: %v", err)
 		}
 	}
@@ -73,11 +73,13 @@ func (f *lazySyncFile) Close() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	delete(f.fs.open, f)
-	return errors.Join(f.catchUp(), f.File.Close())
+	return errors.Join(f.applyDeferredSync(), f.File.Close())
 }
 
-// catchUp brings File into the state that it would have without this wrapper.
-func (f *lazySyncFile) catchUp() error { return errors.Join(f.File.Sync(), f.writeUnsynced()) }
+// applyDeferredSync brings File into the state that it would have without this wrapper.
+func (f *lazySyncFile) applyDeferredSync() error {
+	return errors.Join(f.File.Sync(), f.writeUnsynced())
+}
 
 func (f *lazySyncFile) writeUnsynced() error {
 	_, err := f.File.Write(f.unsynced)
