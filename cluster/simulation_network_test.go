@@ -309,7 +309,8 @@ func (c *simConn) Close() error {
 	return nil
 }
 
-func (c *simConn) LocalAddr() net.Addr  { return simAddr(c.from) }
+func (c *simConn) LocalAddr() net.Addr { return simAddr(c.from) }
+
 func (c *simConn) RemoteAddr() net.Addr { return simAddr(c.to) }
 
 func (c *simConn) SetDeadline(t time.Time) error {
@@ -317,7 +318,9 @@ func (c *simConn) SetDeadline(t time.Time) error {
 	c.writeBy.set(t)
 	return nil
 }
-func (c *simConn) SetReadDeadline(t time.Time) error  { c.deadline.set(t); return nil }
+
+func (c *simConn) SetReadDeadline(t time.Time) error { c.deadline.set(t); return nil }
+
 func (c *simConn) SetWriteDeadline(t time.Time) error { c.writeBy.set(t); return nil }
 
 // simDeadline is a channel that is closed when a deadline passes.
@@ -373,5 +376,6 @@ func (d *simDeadline) set(t time.Time) {
 // simAddr is host:port in the simulation.
 type simAddr string
 
-func (simAddr) Network() string  { return "tcp" }
+func (simAddr) Network() string { return "tcp" }
+
 func (a simAddr) String() string { return string(a) }
