@@ -34,9 +34,11 @@ func (n *Node) tryBootstrapOrJoin(ctx context.Context) (done bool, err error) {
 			n.reportWhyNotStarted("joining: waiting for a node to accept this one", waiting)
 			return false, nil
 		}
+
 		n.startupWait.Store("")
 		return true, n.startRaft()
 	}
+
 	reply := n.cfg.Manual.waitForBootstrapCall(ctx)
 	found, err := n.bootstrapIfMembersAgree(ctx, n.cfg.Manual == nil || reply != nil)
 	switch {
@@ -104,15 +106,17 @@ type bootstrapPollResult struct {
 	waiting []string // the members that are missing, and why
 }
 
-// pollMembersForBootstrap is one round of the first start (R34, R35): it asks every other member who it
-// is. All members must have the same list, and each must either not have started yet or know this node's
-// instance. The latter happens if the others have bootstrapped before this node. Without mayFound, at
-// least one must have. When ready, the identity durably holds the members' instances, and the highest
-// feature level that all know, at which the cluster begins. err is a *HaltError with exit code 78 if
-// waiting will not help.
+// pollMembersForBootstrap is one round of the first start: it asks every other member who it is, so that
+// a wiped disk neither founds a second cluster nor votes again. All members must have the same list, and
+// each must either not have started yet or know this node's instance. The latter happens if the others
+// have bootstrapped before this node. Without mayFound, at least one must have. When ready, the identity
+// durably holds the members' instances, and the highest feature level that all know, at which the cluster
+// begins. err is a *HaltError with exit code 78 if waiting will not help.
 //
 // After its first start a node asks nobody: a quorum is enough.
-func (h *handshakeHandler) pollMembersForBootstrap(ctx context.Context, port *transport.Network, members []Member, mayFound bool) (found bootstrapPollResult, err error) {
+func (h *handshakeHandler) pollMembersForBootstrap(
+	ctx context.Context, port *transport.Network, members []Member, mayFound bool,
+) (found bootstrapPollResult, err error) {
 	self := h.id.get()
 	type response struct {
 		instance string
@@ -121,6 +125,7 @@ func (h *handshakeHandler) pollMembersForBootstrap(ctx context.Context, port *tr
 		level    uint32
 		started  bool
 	}
+
 	responses := make([]response, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
@@ -138,8 +143,8 @@ func (h *handshakeHandler) pollMembersForBootstrap(ctx context.Context, port *tr
 			case r == nil:
 				responses[i].instance, responses[i].level = reply.Instance, max(1, reply.Level)
 				responses[i].started = reply.Initialised
-			// After a loss of all disks the settings are of different days. That must not
-			// hide the advice to restore.
+			// After a loss of all disks, the nodes' settings may date from different times. That
+			// difference must not hide the advice to restore.
 			case r.fatal && (reply.Initialised || h.cfg.Manual == nil):
 				responses[i].fatal = r.message
 			default:
@@ -148,6 +153,7 @@ func (h *handshakeHandler) pollMembersForBootstrap(ctx context.Context, port *tr
 		})
 	}
 	wg.Wait()
+
 	instances := map[string]string{}
 	level := self.Knows
 	for i, r := range responses {
@@ -161,6 +167,7 @@ func (h *handshakeHandler) pollMembersForBootstrap(ctx context.Context, port *tr
 		instances[members[i].ID] = r.instance
 		level = min(level, r.level)
 	}
+
 	if len(found.waiting) > 0 || !mayFound && !found.started {
 		return found, nil
 	}
@@ -181,24 +188,25 @@ func checkHelloReplyBeforeBootstrap(self nodeIdentity, m Member, r *peerpb.Hello
 	}
 	if r.Initialised {
 		if r.KnownInstance == "" {
-			return newFatalHandshakeRefusal("%s is in a cluster that does not know %s: run onced node add %[2]s=HOST, which creates its join token", m.ID, self.NodeID)
+			return newFatalHandshakeRefusal("%s is in a cluster that does not know %s: "+
+				"run onced node add %[2]s=HOST, which creates its join token", m.ID, self.NodeID)
 		}
 		if r.KnownInstance != self.Instance {
 			return newWrongDiskRefusal(self.NodeID)
 		}
 	}
 	if !slices.ContainsFunc(r.Members, func(p *peerpb.Member) bool { return p.GetId() == self.NodeID }) {
-		return newFatalHandshakeRefusal("the cluster list of %s does not name %s: make --cluster the same on all nodes", m.ID, self.NodeID)
+		return newFatalHandshakeRefusal("the cluster list of %s does not name %s: "+
+			"make --cluster the same on all nodes", m.ID, self.NodeID)
 	}
 	return checkMemberListsMatch(self, m.ID, r.Members)
 }
 
 // checkRaftStateNotLost returns an error if a node with this identity must not start on what
 // its storage holds. An emptied directory opens as a new one: on a node that has
-// started before, that is lost data, not a first start (cluster/DESIGN.md, trap
-// 0.9). The exception is a node that was admitted and then killed before the leader
-// had sent it anything. It has no data yet. It gets a vote only once it has, and is
-// no longer Joining then.
+// started before, that is lost data, not a first start. The exception is a node that
+// was admitted and then killed before the leader had sent it anything. It has no data
+// yet. It gets a vote only once it has, and is no longer Joining then.
 func checkRaftStateNotLost(id nodeIdentity, hasState bool) error {
 	if id.Initialised && !id.Joining && !hasState {
 		return newEmptiedLogError(id.NodeID)
@@ -207,7 +215,8 @@ func checkRaftStateNotLost(id nodeIdentity, hasState bool) error {
 }
 
 func newEmptiedLogError(nodeID string) error {
-	return storage.Refusef("%s has started before, but its %s is empty. Put the old disk back. If it is lost: %s", nodeID, storage.LogDir, storage.SeeDamaged)
+	return storage.Refusef("%s has started before, but its %s is empty. Put the old disk back. If it is lost: %s",
+		nodeID, storage.LogDir, storage.SeeDamaged)
 }
 
 // FirstCredential is the name of the credential for Config.FirstToken.
@@ -260,5 +269,6 @@ func (n *Node) checkLevelAllowsAdminToken(m *fsm.Machine) error {
 	if len(n.cfg.FirstToken) == 0 || !id.Initialised || n.cfg.levelOf(n.newFirstAdminCommand()) <= level {
 		return nil
 	}
-	return storage.Refusef("--bootstrap-token-hash: the data is at feature level %d, which has no credentials: start without it, upgrade all nodes, then: onced upgrade finish", level)
+	return storage.Refusef("--bootstrap-token-hash: the data is at feature level %d, which has no credentials: "+
+		"start without it, upgrade all nodes, then: onced upgrade finish", level)
 }

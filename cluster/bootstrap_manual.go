@@ -32,7 +32,9 @@ type bootstrapResult struct {
 // manualBootstrapPause is the time between rounds while nobody asks. The wait may last for days.
 const manualBootstrapPause = 500 * time.Millisecond
 
-const awaitingBootstrap = "this node has no data, and waits for an operator. If the cluster had data, restore it: onced backup restore. To start a new cluster that knows no key: onced bootstrap"
+const awaitingBootstrap = "this node has no data, and waits for an operator. " +
+	"If the cluster had data, restore it: onced backup restore. " +
+	"To start a new cluster that knows no key: onced bootstrap"
 
 // waitForBootstrapCall waits briefly for a call of Bootstrap. It returns where to send the result,
 // or nil. The first round does not wait, so that a start is refused at once.
@@ -61,7 +63,11 @@ func (m *ManualBootstrap) waitForBootstrapCall(ctx context.Context) chan<- boots
 func (n *Node) Bootstrap(ctx context.Context) (founded bool, err error) {
 	for !n.id.get().Initialised {
 		if n.cfg.JoinToken != "" {
-			return false, &idem.Error{Code: idem.CodeNodeConflict, Detail: n.cfg.NodeID + " has a join token, so it can only join a running cluster. A new cluster needs new settings from onced init"}
+			return false, &idem.Error{
+				Code: idem.CodeNodeConflict,
+				Detail: n.cfg.NodeID + " has a join token, so it can only join a running cluster. " +
+					"A new cluster needs new settings from onced init",
+			}
 		}
 		if n.cfg.Manual == nil {
 			return false, n.newNotBootstrappedError()

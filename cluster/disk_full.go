@@ -55,7 +55,8 @@ func (b *proposalBatcher) sendUnbatched(p *proposal) proposalOutcome {
 func (n *Node) BackupMustEnd() error {
 	space := n.diskSpace()
 	if space.Tight() && n.store.States.HeldByViews() >= space.Reserve()/8 {
-		return errors.New("the data disk is low on space, and the backup keeps deleted data on it: free space there, or enlarge it")
+		return errors.New("the data disk is low on space, and the backup keeps deleted data on it: " +
+			"free space there, or enlarge it")
 	}
 	return nil
 }

@@ -44,7 +44,8 @@ func (n *Node) watchDiskSpace(ctx context.Context) {
 	var stuck snapshotDoesNotFitTracker
 	for was := false; !sleepUntilIntervalBoundary(ctx, diskSpaceCheckEvery); {
 		refused := n.facts.snapshotRefused.Swap(false)
-		n.SetWarnings("snapshot", stuck.updateWarnings(n.store.States.SnapshotLackedRoom() || refused, n.fsm.appliedIndex.Load())...)
+		n.SetWarnings("snapshot",
+			stuck.updateWarnings(n.store.States.SnapshotLackedRoom() || refused, n.fsm.appliedIndex.Load())...)
 		space := n.diskSpace()
 		switch {
 		case space.Short() && !was:
@@ -103,14 +104,17 @@ func (n *Node) commitBatchRefusingNewClaims(ctx context.Context, term uint64, ba
 	d := &fsm.Decision{Results: make([]fsm.Result, len(cmds))}
 	e := &fsm.Entry{LeaseTerm: term}
 	var positions []int
+
 	refusal := fsm.Result{
 		Code: idem.CodeUnavailable, RetryAfter: retryAfter,
-		Detail: "the disk is nearly full on " + short + ": new keys are refused until records expire or space is freed; commits and replays go on",
+		Detail: "the disk is nearly full on " + short + ": " +
+			"new keys are refused until records expire or space is freed; commits and replays go on",
 	}
 	full := n.describeFullDisks()
 	if full != "" {
 		refusal.Detail = full
 	}
+
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		d.Index, d.Time, d.Lease = m.Index(), n.clock.estimateNow(m.Now()), m.Moment().Lease
 		for i, c := range cmds {
@@ -121,12 +125,14 @@ func (n *Node) commitBatchRefusingNewClaims(ctx context.Context, term uint64, ba
 			}
 		}
 	})
+
 	if len(positions) == 0 {
 		if !slices.ContainsFunc(batch, (*proposal).includesStrongRead) {
 			return proposalOutcome{fate: committed, decision: d}
 		}
 		e.Commands = []*fsm.Command{{Op: fsmpb.Op_OP_TICK}} // strong reads need an entry
 	}
+
 	o := n.stampAndCommitEntry(ctx, e)
 	if o.fate == committed {
 		for from, to := range positions {

@@ -59,6 +59,7 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 	var most int64 // records since the last compaction
 	// Nobody knows what was swept before the start.
 	compact := n.diskSpace().Short()
+
 	for !sleepUntilIntervalBoundary(ctx, purgeEvery) {
 		var records int64
 		var backlog bool // a compaction now would rewrite records that are about to go
@@ -67,6 +68,7 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 			records, backlog = m.RecordCount(), ok && due.Add(purgeEvery) < m.Now()
 		})
 		most = max(most, records)
+
 		began, lowOnSpace := time.Now(), n.diskSpace().Tight()
 		var err error
 		due := states.PurgeDue()
@@ -75,11 +77,14 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 			err = states.Purge(ctx)
 			throttle.recordPurge(began, time.Now(), states.Written(), states.FlushCost())
 		}
-		if compact = compact || hasShrunkEnoughToCompact(most, records, lowOnSpace); compact && err == nil && (lowOnSpace || !backlog) {
+
+		compact = compact || hasShrunkEnoughToCompact(most, records, lowOnSpace)
+		if compact && err == nil && (lowOnSpace || !backlog) {
 			if err = states.Compact(ctx); err == nil {
 				most, compact = records, false
 			}
 		}
+
 		if err != nil && ctx.Err() == nil {
 			n.log.Warn("deleted data cannot be removed from the disk yet", "error", err)
 		}

@@ -35,7 +35,11 @@ func (n *Node) encryptionReadinessChecks() []idem.Check {
 	case n.cfg.Keyring.Has(current):
 		return []idem.Check{{Name: readyCheckEncryptionKey, OK: true}}
 	}
-	return []idem.Check{{Name: readyCheckEncryptionKey, Detail: "this node lacks the current encryption key " + current.String() + ": " + n.missingEncryptionKeyAdvice()}}
+	return []idem.Check{{
+		Name: readyCheckEncryptionKey,
+		Detail: "this node lacks the current encryption key " + current.String() + ": " +
+			n.missingEncryptionKeyAdvice(),
+	}}
 }
 
 // flagReservesIfEncryptionKeyMissing keeps the log from granting keys through a node that could not record
@@ -59,7 +63,8 @@ func (n *Node) watchEncryptionKeys(ctx context.Context) {
 		lacks := n.lacksCurrentEncryptionKey()
 		switch {
 		case lacks && !lacked:
-			n.log.Error("this node lacks the current encryption key, so it grants no claim and records no response", "key_id", encryption.ID(n.fsm.encryptionKey.Load()).String())
+			n.log.Error("this node lacks the current encryption key, so it grants no claim and records no response",
+				"key_id", encryption.ID(n.fsm.encryptionKey.Load()).String())
 		case lacked && !lacks:
 			n.log.Info("this node has the current encryption key again")
 		}
@@ -100,6 +105,7 @@ func (n *Node) encryptionWarnings() (warnings []idem.Warning) {
 			Remedy: "do not restart the node; repair the file, or copy it from another node",
 		})
 	}
+
 	current := encryption.ID(n.fsm.encryptionKey.Load())
 	needed := n.facts.keysNeeded.get()
 	if current == 0 && n.caughtUp.Load() {
@@ -112,16 +118,23 @@ func (n *Node) encryptionWarnings() (warnings []idem.Warning) {
 	if last := encryptionKeyToActivate(ring.InFile(), current, needed); last != 0 && n.caughtUp.Load() {
 		warnings = append(warnings, newInactiveEncryptionKeyWarning(last, current, ring.Has(current)))
 	}
+
 	for _, k := range needed {
 		id := encryption.ID(k.ID)
-		missing := idem.Warning{Kind: "encryption_key_missing", Summary: "an encryption key is missing", Remedy: n.missingEncryptionKeyAdvice()}
+		missing := idem.Warning{
+			Kind:    "encryption_key_missing",
+			Summary: "an encryption key is missing",
+			Remedy:  n.missingEncryptionKeyAdvice(),
+		}
 		switch {
 		case !ring.Has(id) && id == current:
 			missing.Detail = "without the current key " + id.String() + " the node grants no claim, and records no response"
 		case !ring.Has(id):
-			missing.Detail = "without the key " + id.String() + " the node cannot replay responses that last until " + idem.Timestamp(k.NeededUntil.Std())
+			missing.Detail = "without the key " + id.String() + " the node cannot replay responses that last until " +
+				idem.Timestamp(k.NeededUntil.Std())
 		case fault == nil && !slices.Contains(ring.InFile(), id):
-			missing.Detail = "the key " + id.String() + " is still needed, but is no longer in the key file, so a restart would lose it"
+			missing.Detail = "the key " + id.String() +
+				" is still needed, but is no longer in the key file, so a restart would lose it"
 		default:
 			continue
 		}
@@ -155,11 +168,13 @@ func newInactiveEncryptionKeyWarning(last, current encryption.ID, hasCurrent boo
 	activate := "run onced encryption activate " + last.String()
 	if hasCurrent {
 		warning.Detail += ", as after a restore from before a rotation"
-		warning.Remedy = "if that is your newest key, " + activate + "; otherwise give the node a key file that ends with the current key"
+		warning.Remedy = "if that is your newest key, " + activate +
+			"; otherwise give the node a key file that ends with the current key"
 		return warning
 	}
 	warning.Detail += ", which the node lacks: it has missed a rotation, or the cluster was restored from before one"
-	warning.Remedy = "give the node a key file with the current key; only after a restore, and if the file ends with your newest key, " + activate
+	warning.Remedy = "give the node a key file with the current key; " +
+		"only after a restore, and if the file ends with your newest key, " + activate
 	return warning
 }
 
@@ -188,6 +203,7 @@ func (n *Node) addEncryptionToStatus(st *idem.ClusterStatus, pongs []*peerpb.Pon
 	if len(keys) == 0 {
 		return
 	}
+
 	st.Encryption = &idem.Encryption{}
 	if current != 0 {
 		st.Encryption.CurrentKey = current.String()

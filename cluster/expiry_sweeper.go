@@ -83,22 +83,26 @@ func (n *Node) runExpirySweeps(ctx context.Context) {
 		if n.checkIsEstablishedLeader() != nil {
 			continue
 		}
+
 		p := newSweepThrottle(time.Now())
 		for p.matched = n.writes.Load(); n.hasRecordsToSweep() && n.checkIsEstablishedLeader() == nil && ctx.Err() == nil; {
 			since := min(n.writes.Load()-p.matched, fsm.MaxSweep)
 			p.matched += since
 			sweep := []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: p.nextSweepSize(since)}}
 			n.prefetchRecordsForCommands(sweep, 0)
+
 			began := time.Now()
 			o := n.proposeOnce(ctx, sweep)
 			if o.fate != committed || !o.decision.Results[0].More {
 				break // the rest is tried again next time
 			}
+
 			took := time.Since(began)
 			p.adaptToBacklog(time.Now(), time.Duration(n.fsm.sweepTimePerRecord.Load()))
 			checked = n.checkStateHashIfDue(ctx, checked)
 			n.pauseAfterSweep(ctx, &p, took)
 		}
+
 		checked = n.checkStateHashIfDue(ctx, checked)
 		n.proposeTickAfterExpiry(ctx)
 	}

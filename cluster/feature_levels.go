@@ -55,7 +55,8 @@ func (c Config) checkDataFeatureLevel() error {
 // version works at every level from 1.
 func checkPeerFeatureLevel(self nodeIdentity, id string, theirs uint32) *handshakeRefusal {
 	if theirs = max(theirs, 1); theirs < self.Level {
-		return newFatalHandshakeRefusal("the cluster is at feature level %d, and %s knows only %d: start onced %s or later there", self.Level, id, theirs, self.LevelVersion)
+		return newFatalHandshakeRefusal("the cluster is at feature level %d, and %s knows only %d: "+
+			"start onced %s or later there", self.Level, id, theirs, self.LevelVersion)
 	}
 	return nil
 }
@@ -118,7 +119,8 @@ func (n *Node) requiredFeatureLevel(cmds []*fsm.Command) uint32 {
 // decided. It returns nil if the level has risen in the meantime.
 func (n *Node) upgradeNeededError(ctx context.Context, cmds []*fsm.Command) *idem.Error {
 	var active uint32
-	if _, _, err := n.Read(ctx, fsm.ReadOptions{Strong: true}, func(m *fsm.Machine, _ fsm.Moment) { active = m.Level() }); err != nil {
+	readLevel := func(m *fsm.Machine, _ fsm.Moment) { active = m.Level() }
+	if _, _, err := n.Read(ctx, fsm.ReadOptions{Strong: true}, readLevel); err != nil {
 		return newUnavailableError(rejected, err)
 	}
 	need := n.requiredFeatureLevel(cmds)
@@ -129,7 +131,11 @@ func (n *Node) upgradeNeededError(ctx context.Context, cmds []*fsm.Command) *ide
 	if what == "" {
 		what = "every node knows it: onced upgrade finish"
 	}
-	return &idem.Error{Code: idem.CodeUpgradeNeeded, Applied: idem.AppliedNo, Detail: fmt.Sprintf("this needs feature level %d, and the cluster is at %d: %s", need, active, what)}
+	return &idem.Error{
+		Code:    idem.CodeUpgradeNeeded,
+		Applied: idem.AppliedNo,
+		Detail:  fmt.Sprintf("this needs feature level %d, and the cluster is at %d: %s", need, active, what),
+	}
 }
 
 // describeNodesBelowFeatureLevel says what to do about the nodes that do not know level, or returns "" if
@@ -212,7 +218,8 @@ func (n *Node) autoRaiseFeatureLevel(ctx context.Context) {
 		}
 		call, cancel := context.WithTimeout(ctx, defaultCallTimeout)
 		_, err := n.proposeInChunks(call, []*fsm.Command{{
-			Op: fsmpb.Op_OP_LEVEL, Level: min(u.Possible, fsm.ClosedLevel), Actor: n.cfg.NodeID, Reason: "every node has known it for " + n.cfg.autoRaiseLevelAfter.String(),
+			Op: fsmpb.Op_OP_LEVEL, Level: min(u.Possible, fsm.ClosedLevel), Actor: n.cfg.NodeID,
+			Reason: "every node has known it for " + n.cfg.autoRaiseLevelAfter.String(),
 		}}, allResponses)
 		cancel()
 		if err != nil {

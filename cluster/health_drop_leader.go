@@ -82,9 +82,12 @@ func (n *Node) canElectNewLeader() bool { return !n.leaving.Load() && n.healthVi
 // pollVotersAboutLeader asks the other voters, except the accused leader, about that leader. It returns
 // those that agree, with this node, and whether they are a majority of all voters. A node of a release
 // that does not know the question refuses it, and so does not agree.
-func (n *Node) pollVotersAboutLeader(ctx context.Context, accused health.LeaderTerm, agrees func(*peerpb.Verdict) bool) (agreed []string, majority bool) {
+func (n *Node) pollVotersAboutLeader(
+	ctx context.Context, accused health.LeaderTerm, agrees func(*peerpb.Verdict) bool,
+) (agreed []string, majority bool) {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
+
 	servers := n.raftServers()
 	asked := slices.DeleteFunc(n.otherVoters(servers), func(s raft.Server) bool { return string(s.ID) == accused.Leader })
 	request := &peerpb.Request{Body: &peerpb.Request_Accuse{Accuse: &peerpb.Accuse{Leader: accused.Leader, Term: accused.Term}}}
@@ -99,6 +102,7 @@ func (n *Node) pollVotersAboutLeader(ctx context.Context, accused health.LeaderT
 			replies <- id
 		}()
 	}
+
 	agreed = []string{n.cfg.NodeID}
 	for range asked {
 		if id := <-replies; id != "" {
@@ -134,7 +138,9 @@ func (n *Node) dropLeader(j *health.LeaderJudge, agreed []string) {
 	c := j.Dropped
 	n.net.CloseConnsFrom(c.Leader)
 	by := strings.Join(agreed, ", ")
-	n.log.Warn("dropping the leader, so that another is elected", "leader", c.Leader, "term", c.Term, "reason", c.Why, "agreed", by, "error", cmp.Or(j.LastProbeError(), errNoResponse))
+	n.log.Warn("dropping the leader, so that another is elected",
+		"leader", c.Leader, "term", c.Term, "reason", c.Why, "agreed", by,
+		"error", cmp.Or(j.LastProbeError(), errNoResponse))
 	n.recordEvent(events.LeaderDropped, c.Leader+" is dropped as leader by "+by+": "+c.Why)
 }
 

@@ -47,7 +47,8 @@ type stateHashAtIndex struct{ index, hash uint64 }
 // addHashAndHealthToPong adds the state and the node's health to a reply. A node that is stuck may hold
 // the state's lock, so it repeats what it said last.
 func (n *Node) addHashAndHealthToPong(p *peerpb.Pong) {
-	p.Stuck, p.WaitedUs, p.SyncUs = n.describeOwnStall(), fsm.Micros(n.writeProgress.pendingDuration()), fsm.Micros(n.syncs.median())
+	p.Stuck = n.describeOwnStall()
+	p.WaitedUs, p.SyncUs = fsm.Micros(n.writeProgress.pendingDuration()), fsm.Micros(n.syncs.median())
 	if p.Stuck == "" {
 		n.fsm.withReadLock(func(m *fsm.Machine) {
 			n.lastStateHash.Store(&stateHashAtIndex{m.Index(), m.StateHash()})

@@ -88,8 +88,10 @@ func (n *Node) ownHealth() health.Member {
 	disk := n.facts.disk.get()
 	return health.Member{
 		Responds: true, Halted: n.isHalted(),
-		FreeSpace: disk.freeSpace, AlmostNearlyFull: disk.almostNearlyFull, Full: disk.full, LacksSnapshot: disk.lacksSnapshot, LogIndex: n.lastLogIndex(),
-		Sync: n.syncs.median(), Waited: n.writeProgress.pendingDuration(), Stuck: health.DescribeStall(n.syncs.elapsed(), n.applies.elapsed()),
+		FreeSpace: disk.freeSpace, AlmostNearlyFull: disk.almostNearlyFull, Full: disk.full,
+		LacksSnapshot: disk.lacksSnapshot, LogIndex: n.lastLogIndex(),
+		Sync: n.syncs.median(), Waited: n.writeProgress.pendingDuration(),
+		Stuck:            health.DescribeStall(n.syncs.elapsed(), n.applies.elapsed()),
 		OutOfDescriptors: n.facts.outOfDescriptors.Load(),
 		LacksCurrentKey:  n.lacksCurrentEncryptionKey(),
 		MissingKeys:      n.missingOlderEncryptionKeys(func(id uint64) bool { return n.cfg.Keyring.Has(encryption.ID(id)) }),
@@ -100,8 +102,10 @@ func (n *Node) ownHealth() health.Member {
 func (n *Node) peerHealthFromPong(p *peerpb.Pong) health.Member {
 	m := health.Member{
 		Halted: p.Role == "halted", FreeSpace: freeSpaceFromProto[p.Room], Full: p.Role == "diskFull", LogIndex: p.LogIndex,
-		LacksSnapshot: slices.ContainsFunc(p.Warnings, func(w *peerpb.Warning) bool { return w.Kind == snapshotSpaceWarningKind }),
-		Sync:          fsm.Duration(p.SyncUs), Waited: fsm.Duration(p.WaitedUs), Stuck: p.Stuck,
+		LacksSnapshot: slices.ContainsFunc(p.Warnings, func(w *peerpb.Warning) bool {
+			return w.Kind == snapshotSpaceWarningKind
+		}),
+		Sync: fsm.Duration(p.SyncUs), Waited: fsm.Duration(p.WaitedUs), Stuck: p.Stuck,
 		LacksCurrentKey: p.LacksEncryptionKey,
 		MissingKeys:     n.missingOlderEncryptionKeys(func(id uint64) bool { return slices.Contains(p.EncryptionKeys, id) }),
 	}
@@ -111,7 +115,10 @@ func (n *Node) peerHealthFromPong(p *peerpb.Pong) health.Member {
 	return m
 }
 
-var freeSpaceFromProto = map[peerpb.Room]health.FreeSpace{peerpb.Room_ROOM_TIGHT: health.LowOnSpace, peerpb.Room_ROOM_SHORT: health.NearlyFull}
+var freeSpaceFromProto = map[peerpb.Room]health.FreeSpace{
+	peerpb.Room_ROOM_TIGHT: health.LowOnSpace,
+	peerpb.Room_ROOM_SHORT: health.NearlyFull,
+}
 
 // missingOlderEncryptionKeys returns the older encryption keys that responses need, and that a node lacks.
 func (n *Node) missingOlderEncryptionKeys(has func(id uint64) bool) (missing []uint64) {

@@ -104,6 +104,7 @@ func (n *Node) watchWriteProgress(ctx context.Context) {
 	failures := make(chan failedLeaderProbe, 2*stalledAfter/progressEvery)
 	index, quietSince, checked := n.fsm.lastAppliedIndex(), time.Now(), time.Now()
 	rejections := 0 // counted, not timed: a process that was paused has not been stuck
+
 	for !sleepUntilIntervalBoundary(ctx, progressEvery) {
 		if now := n.fsm.lastAppliedIndex(); now != index {
 			index, quietSince, rejections = now, time.Now(), 0
@@ -112,19 +113,23 @@ func (n *Node) watchWriteProgress(ctx context.Context) {
 			f := <-failures
 			judge.RecordProbeFailure(f.to, classifyLeaderProbeFailure(f.cause), f.cause)
 		}
-		passed := min(time.Since(checked), 2*progressEvery) // nor is the leader to blame for a pause
+
+		passed := min(time.Since(checked), 2*progressEvery) // a pause of this process is not the leader's fault
 		checked = time.Now()
 		n.dropLeaderIfUnhealthy(ctx, &judge, passed)
-		if to := n.followedLeader(); judge.IsProbeDue(n.healthView(), n.isLeaderSilentOrAccused(to.Leader), time.Since(quietSince)) {
+		to := n.followedLeader()
+		if judge.IsProbeDue(n.healthView(), n.isLeaderSilentOrAccused(to.Leader), time.Since(quietSince)) {
 			judge.RecordProbeSent(to)
 			probes.Go(func() { n.probeLeaderWithEmptyEntry(ctx, to, failures) })
 		}
+
 		if rejections++; !n.isBlockedByLeaderTransfer() {
 			rejections = 0
 		}
 		if stuck := time.Duration(rejections) * progressEvery; stuck > 2*n.electionTimeout()+transferStuckAfter {
 			n.halt(&HaltError{ExitCode: ExitStalled, Err: fmt.Errorf(
-				"a leadership transfer is stuck and has blocked all writes for %v, so this node stops and another can lead; nothing is lost: start the node again", stuck)})
+				"a leadership transfer is stuck and has blocked all writes for %v, "+
+					"so this node stops and another can lead; nothing is lost: start the node again", stuck)})
 			return
 		}
 	}
@@ -144,14 +149,17 @@ func (n *Node) isLeaderSilentOrAccused(leader string) bool {
 func (n *Node) probeLeaderWithEmptyEntry(ctx context.Context, to health.LeaderTerm, failures chan<- failedLeaderProbe) {
 	ctx, cancel := context.WithTimeout(ctx, stalledAfter)
 	defer cancel()
+
 	if to.Leader == "" {
 		_, _, changed := n.leader.current()
 		// The next leader is tried at once, so that this node is ready with it.
-		if n.proposeOnce(ctx, nil).fate != committed && n.sleepOrUntilLeaderChange(ctx, progressEvery, changed) && isClosed(changed) {
+		if n.proposeOnce(ctx, nil).fate != committed &&
+			n.sleepOrUntilLeaderChange(ctx, progressEvery, changed) && isClosed(changed) {
 			n.proposeOnce(ctx, nil)
 		}
 		return
 	}
+
 	n.writeProgress.markWritePending()
 	var pinged sync.WaitGroup
 	defer pinged.Wait()
@@ -159,7 +167,10 @@ func (n *Node) probeLeaderWithEmptyEntry(ctx context.Context, to health.LeaderTe
 	if i := positionOfRaftServer(servers, to.Leader); i >= 0 {
 		pinged.Go(func() { n.peers.ping(ctx, servers[i]) }) // for its applied index
 	}
-	o := n.forwardToLeader(ctx, &peerpb.Request{Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: fsm.Micros(stalledAfter)}}})
+
+	o := n.forwardToLeader(ctx, &peerpb.Request{
+		Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: fsm.Micros(stalledAfter)}},
+	})
 	if o.fate != committed {
 		select {
 		case failures <- failedLeaderProbe{to, o.err}:

@@ -66,7 +66,8 @@ func (n *Node) shouldThrottleKeyFilterBuild(records int64) bool {
 // tableFiltersFitInMemory reports whether the memory allows the filters of the tables beside the
 // node's own, which is being built. Without them each new key costs a disk read.
 func tableFiltersFitInMemory(records, memoryLimit int64) bool {
-	return records <= maxRecordsForUsualCache || memoryLimit == 0 || memoryBesideFilters+2*storage.FilterBytes*records <= memoryLimit
+	return records <= maxRecordsForUsualCache || memoryLimit == 0 ||
+		memoryBesideFilters+2*storage.FilterBytes*records <= memoryLimit
 }
 
 func (n *Node) hasMemoryForTableFilters(records int64) bool {
@@ -107,6 +108,7 @@ func (n *Node) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
 	m := n.fsm.machine
 	f, records, first, began := m.Fill(), m.RecordCount(), !m.HasFilter(), time.Now()
 	n.fsm.mu.Unlock()
+
 	stop := func() bool { return ctx.Err() != nil }
 	if first {
 		defer n.store.States.CacheTableFilters(records, n.hasMemoryForTableFilters(records))()
@@ -125,10 +127,12 @@ func (n *Node) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
 			return ctx.Err() != nil
 		}
 	}
+
 	whole, err := f.ReadIndexes(stop)
 	if err != nil || !whole {
 		return nil, err
 	}
+
 	n.fsm.mu.Lock()
 	addLate := f.TakeLate()
 	n.fsm.mu.Unlock()
@@ -136,6 +140,7 @@ func (n *Node) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
 	n.fsm.mu.Lock()
 	m.Filled(f)
 	n.fsm.mu.Unlock()
+
 	if records >= minRecordsToLog {
 		n.log.Info("the filter for new keys is full", "records", records, "took", time.Since(began).Round(time.Millisecond))
 	}
@@ -177,7 +182,9 @@ func (n *Node) describeKeyFilterProgress(records int64) string {
 		read, records = f.Progress()
 	}
 	needed := memoryBesideFilters + 2*storage.FilterBytes*records
-	return fmt.Sprintf("the filter for new keys has %d of %d records; until it is full each new key costs a disk read, because the node may use %d MiB of memory and would need %d",
+	return fmt.Sprintf("the filter for new keys has %d of %d records; "+
+		"until it is full each new key costs a disk read, "+
+		"because the node may use %d MiB of memory and would need %d",
 		read, records, n.cfg.MemoryLimit>>20, needed>>20)
 }
 

@@ -16,7 +16,8 @@ const handoverCheckEvery = 500 * time.Millisecond
 func (n *Node) runHealthBasedHandover(ctx context.Context) {
 	var fitness health.HandoverTracker
 	for !sleepUntilIntervalBoundary(ctx, handoverCheckEvery) {
-		if fitness.Observe(n.healthView(), n.checkIsEstablishedLeader() == nil, handoverCheckEvery) && n.hasHandoverCandidate(ctx, fitness.BetterSuccessors) {
+		if fitness.Observe(n.healthView(), n.checkIsEstablishedLeader() == nil, handoverCheckEvery) &&
+			n.hasHandoverCandidate(ctx, fitness.BetterSuccessors) {
 			n.handOverToHealthierNode(ctx, fitness.BetterSuccessors)
 			fitness.RecordHandoverAttempt()
 		}

@@ -79,15 +79,19 @@ func (n *Node) transferLeadership(ctx context.Context, choose nextLeaderChooser)
 
 // pickTransferTarget commits an entry, and returns the best candidate that has applied it, with the
 // Why of that successor. It chooses again after each reply, since a reply brings new facts.
-func (n *Node) pickTransferTarget(ctx context.Context, candidates []raft.Server, choose nextLeaderChooser) (to raft.Server, why string, err error) {
+func (n *Node) pickTransferTarget(
+	ctx context.Context, candidates []raft.Server, choose nextLeaderChooser,
+) (to raft.Server, why string, err error) {
 	index, err := n.commitEmptyEntry(ctx)
 	if err != nil {
 		return to, "", fmt.Errorf("leadership was not transferred, because the leader cannot commit an entry: %w", err)
 	}
+
 	var asked sync.WaitGroup
 	defer asked.Wait()
 	ctx, cancel := context.WithTimeout(ctx, transferConfirmTimeout)
 	defer cancel()
+
 	type reply struct{ id, unfit string }
 	replies := make(chan reply, len(candidates))
 	awaited, confirmed := map[string]bool{}, map[string]bool{}
@@ -95,6 +99,7 @@ func (n *Node) pickTransferTarget(ctx context.Context, candidates []raft.Server,
 		awaited[string(s.ID)] = true
 		asked.Go(func() { replies <- reply{string(s.ID), n.whyPeerCannotLead(ctx, s, index)} })
 	}
+
 	var reasons []string
 	for range candidates {
 		r := <-replies
@@ -104,6 +109,7 @@ func (n *Node) pickTransferTarget(ctx context.Context, candidates []raft.Server,
 		}
 		reasons = append(reasons, r.id+" "+cmp.Or(r.unfit, n.whyTransferCandidateWasSkipped(r.id)))
 	}
+
 	slices.Sort(reasons)
 	return to, "", fmt.Errorf("leadership stays with %s: %s", n.cfg.NodeID, strings.Join(reasons, ", "))
 }
@@ -166,6 +172,7 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 	refused := func(why string) error {
 		return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}
 	}
+
 	if n.isLeader() {
 		if err := n.serveMoveLeader(ctx, to, credentialBasisFromContext(ctx)); err != nil {
 			return refused(err.Error())
@@ -173,6 +180,7 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 		n.awaitNewLeader(ctx, was, to)
 		return nil
 	}
+
 	_, addr, _ := n.leader.current()
 	if addr == "" || addr == n.cfg.PeerAdvertise {
 		return refused(n.whyUnavailable().Error())
@@ -185,6 +193,7 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 	case resp.GetPong() == nil:
 		return refused(resp.GetRefusal().GetDetail() + resp.GetUnknown().GetDetail())
 	}
+
 	n.awaitNewLeader(ctx, was, to)
 	return nil
 }

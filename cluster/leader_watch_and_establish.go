@@ -143,6 +143,7 @@ func (n *Node) runLeadershipLoop(ctx context.Context) {
 		n.readyTerm.Store(0)
 	}
 	defer depose()
+
 	for {
 		select {
 		case leads := <-n.raft.Load().LeaderCh():
@@ -175,6 +176,7 @@ func (n *Node) establishLeadership(ctx context.Context) (stop func()) {
 				return
 			}
 			n.leases.setOwnLeaderTerm(term)
+
 			e := &fsm.Entry{}
 			n.fsm.withReadLock(func(m *fsm.Machine) {
 				if m.ClusterID() == "" {
@@ -183,6 +185,7 @@ func (n *Node) establishLeadership(ctx context.Context) (stop func()) {
 				}
 			})
 			e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_TICK})
+
 			o := n.stampAndCommitEntry(ctx, e)
 			if o.fate == committed && n.createFirstAdmin(ctx) == committed {
 				n.caughtUp.Store(true)
@@ -191,6 +194,7 @@ func (n *Node) establishLeadership(ctx context.Context) (stop func()) {
 				n.leader.wakeWaiters()
 				return
 			}
+
 			if sleep.For(ctx, 10*time.Millisecond) != nil {
 				return
 			}

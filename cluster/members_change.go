@@ -57,6 +57,7 @@ func (n *Node) takeNextMembershipStep(ctx context.Context) (did bool, err error)
 	var nodes []*fsmpb.NodeState
 	n.fsm.withReadLock(func(m *fsm.Machine) { nodes = m.Nodes() })
 	servers := n.raftServers()
+
 	for _, x := range nodes {
 		if x.Wish < fsmpb.NodeWish_NODE_WISH_GONE {
 			continue
@@ -65,6 +66,7 @@ func (n *Node) takeNextMembershipStep(ctx context.Context) (did bool, err error)
 			return did, err
 		}
 	}
+
 	for _, x := range nodes {
 		if x.Draining && x.Node.Id == n.cfg.NodeID {
 			// A transfer that fails must not keep a new node from joining.
@@ -79,6 +81,7 @@ func (n *Node) takeNextMembershipStep(ctx context.Context) (did bool, err error)
 			}
 		}
 	}
+
 	for _, x := range nodes {
 		if x.Joined == 0 || x.Wish >= fsmpb.NodeWish_NODE_WISH_GONE {
 			continue
@@ -87,6 +90,7 @@ func (n *Node) takeNextMembershipStep(ctx context.Context) (did bool, err error)
 			return did, err
 		}
 	}
+
 	if did, err = n.commitReaddressedMembers(ctx, servers); did || err != nil {
 		return did, err
 	}
@@ -126,7 +130,8 @@ func (n *Node) removeMember(ctx context.Context, x *fsmpb.NodeState, servers []r
 func (n *Node) addOrPromoteMember(ctx context.Context, x *fsmpb.NodeState, servers []raft.Server) (did bool, err error) {
 	i := positionOfRaftServer(servers, x.Node.Id)
 	if i < 0 {
-		return true, awaitFuture(ctx, n.raft.Load().AddNonvoter(raft.ServerID(x.Node.Id), raft.ServerAddress(x.Node.PeerAddress), 0, memberStepTimeout))
+		return true, awaitFuture(ctx, n.raft.Load().AddNonvoter(
+			raft.ServerID(x.Node.Id), raft.ServerAddress(x.Node.PeerAddress), 0, memberStepTimeout))
 	}
 	s := servers[i]
 	if x.Wish != fsmpb.NodeWish_NODE_WISH_VOTER || s.Suffrage == raft.Voter {
@@ -151,7 +156,8 @@ func (n *Node) updateMovedMemberAddress(ctx context.Context, servers []raft.Serv
 		if string(s.ID) == n.cfg.NodeID {
 			at = n.cfg.PeerAdvertise
 		}
-		if at == "" || at == string(s.Address) || slices.ContainsFunc(servers, func(o raft.Server) bool { return string(o.Address) == at }) {
+		if at == "" || at == string(s.Address) ||
+			slices.ContainsFunc(servers, func(o raft.Server) bool { return string(o.Address) == at }) {
 			continue
 		}
 		if string(s.ID) != n.cfg.NodeID {
@@ -215,9 +221,11 @@ func (n *Node) askMembersToJoinCluster(ctx context.Context) (done bool, waiting 
 		case errors.As(err, &refused) && refused.fatal:
 			return false, nil, storage.Refusef("%s", refused.message)
 		case err != nil:
-			waiting = append(waiting, m.ID+" does not let it in: "+strings.TrimPrefix(err.Error(), "cluster: "+transport.ErrNotSent.Error()+": "))
+			waiting = append(waiting, m.ID+" does not let it in: "+
+				strings.TrimPrefix(err.Error(), "cluster: "+transport.ErrNotSent.Error()+": "))
 		case in == nil:
-			waiting = append(waiting, m.ID+" does not let it in yet: "+resp.GetRefusal().GetDetail()+resp.GetUnknown().GetDetail())
+			waiting = append(waiting, m.ID+" does not let it in yet: "+
+				resp.GetRefusal().GetDetail()+resp.GetUnknown().GetDetail())
 		case in.Refused != "":
 			return false, nil, storage.Refusef("%s", in.Refused)
 		default:

@@ -40,6 +40,7 @@ func Readdress(dataDir string, list []Member, approve func(own Standing, next []
 		if !own.Started {
 			return storage.Refusef("%s has never run in a cluster, so it uses its cluster list as it is: start it", own.NodeID)
 		}
+
 		next, err := withUpdatedAddresses(own.Members, list)
 		if err != nil {
 			return err
@@ -47,6 +48,7 @@ func Readdress(dataDir string, list []Member, approve func(own Standing, next []
 		if err := approve(own, next); err != nil {
 			return err
 		}
+
 		store, err := openIdentity(dataDir, own.NodeID, nil, nil)
 		if err != nil {
 			return err
@@ -74,7 +76,8 @@ func withUpdatedAddresses(members, list []Member) ([]Member, error) {
 	for i, m := range members {
 		next[i].Address = findMemberAddress(list, m.ID)
 		if next[i].Address == "" {
-			return nil, storage.Refusef("the cluster list lacks the member %s: list all of them with their new addresses. They were %s", m.ID, formatMembers(members))
+			return nil, storage.Refusef("the cluster list lacks the member %s: "+
+				"list all of them with their new addresses. They were %s", m.ID, formatMembers(members))
 		}
 	}
 	return next, nil
@@ -187,7 +190,8 @@ func describeAddressMismatches(self string, members, list []Member) string {
 	if len(found) == 0 {
 		return ""
 	}
-	return "this node looks for " + strings.Join(found, ", and for ") + " as in its cluster list, which counts only at the first start. " +
+	return "this node looks for " + strings.Join(found, ", and for ") +
+		" as in its cluster list, which counts only at the first start. " +
 		"If these nodes have new addresses, stop all nodes, and run onced node readdress: " + seeNewAddresses
 }
 
@@ -222,6 +226,7 @@ func (n *Node) advertisedAddressMismatchWarnings() []idem.Warning {
 	return []idem.Warning{{
 		Kind: "address_differs", Summary: "a node advertises another address",
 		Detail: fmt.Sprintf("its settings say %s, but the other nodes look for it at %s", n.cfg.PeerAdvertise, known),
-		Remedy: "if the settings are out of date, correct cluster and http-advertise, and restart the node; otherwise " + seeNewAddresses,
+		Remedy: "if the settings are out of date, correct cluster and http-advertise, and restart the node; " +
+			"otherwise " + seeNewAddresses,
 	}}
 }

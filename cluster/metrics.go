@@ -22,31 +22,40 @@ type metricsCollector struct {
 }
 
 func newMetricsCollector(n *Node) *metricsCollector {
-	c := &metricsCollector{node: n, descs: map[string]*prometheus.Desc{}, applies: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name:    "onced_apply_duration_seconds",
-		Help:    "Time to apply a log entry to the state machine, by whether it contains a sweep.",
-		Buckets: []float64{.0001, .00025, .0005, .001, .002, .003, .004, .005, .0075, .01, .02, .05, .1, .25, 1},
-	}, []string{"entry"}), writes: prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name:    "onced_log_sync_duration_seconds",
-		Help:    "Latency of the Raft log's fsync. Every write waits for it on a majority of nodes.",
-		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 8},
-	})}
+	c := &metricsCollector{
+		node:  n,
+		descs: map[string]*prometheus.Desc{},
+		applies: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name:    "onced_apply_duration_seconds",
+			Help:    "Time to apply a log entry to the state machine, by whether it contains a sweep.",
+			Buckets: []float64{.0001, .00025, .0005, .001, .002, .003, .004, .005, .0075, .01, .02, .05, .1, .25, 1},
+		}, []string{"entry"}),
+		writes: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name:    "onced_log_sync_duration_seconds",
+			Help:    "Latency of the Raft log's fsync. Every write waits for it on a majority of nodes.",
+			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 8},
+		}),
+	}
 	n.fsm.sweepDurations, n.fsm.otherDurations = c.applies.WithLabelValues("sweep"), c.applies.WithLabelValues("other")
+
 	add := func(name, help string, labels ...string) {
 		c.descs[name] = prometheus.NewDesc(name, help, labels, nil)
 	}
 	add("onced_node_info", "Always 1, labelled with this node's id, as in the peer label of other metrics.", "node")
 	add("onced_voters", "Number of voting nodes.")
 	add("onced_voters_reachable", "Voting nodes that have responded to this node recently, including itself.")
-	add("onced_voters_counted", "Voting nodes that the cluster can rely on, as in onced status: they respond, keep up, and have free space for new keys.")
+	add("onced_voters_counted", "Voting nodes that the cluster can rely on, as in onced status: "+
+		"they respond, keep up, and have free space for new keys.")
 	add("onced_warning", "1 for each warning that onced status lists for this node; absent without one.", "kind")
 	add("onced_leader_changes_total", "Leader changes seen by this node, including a leader after a time without one.")
 	add("onced_applied_index", "Last log index applied to this node's state machine.")
 	add("onced_leader", "1 if this node is the leader and can commit writes.")
 	add("onced_leader_known", "1 if this node knows a leader.")
 	add("onced_ready", "1 if every readiness check passes.")
-	add("onced_write_wait_seconds", "How long this node has waited for the cluster to decide any write; 0: it is not waiting. An idle cluster is probed every 15 s.")
+	add("onced_write_wait_seconds", "How long this node has waited for the cluster to decide any write; "+
+		"0: it is not waiting. An idle cluster is probed every 15 s.")
 	add("onced_term", "Current Raft term of this node.")
+
 	add("onced_log_entries_total", "Log entries that this node proposed.")
 	add("onced_log_commands_total", "Commands in the log entries that this node proposed.")
 	add("onced_abandoned_entries_total", "Proposed log entries whose result was still unknown when this node stopped.")
@@ -54,22 +63,34 @@ func newMetricsCollector(n *Node) *metricsCollector {
 	add("onced_forwarded_total", "Messages with commands that this node forwarded to the leader.")
 	add("onced_local_answers_total", "Commands that this node served from its local state.")
 	add("onced_parked_calls", "Requests waiting on this node for another attempt's outcome.")
+
 	add("onced_log_bytes", "Bytes of the log store on disk.")
 	add("onced_state_bytes", "Bytes of the state on disk.")
 	add("onced_disk_free_bytes", "Free space on the data directory's disk; +Inf for an in-memory node.")
 	add("onced_disk_reserve_bytes", "Space on the data directory's disk that is reserved, and not available to new keys.")
 	add("onced_claims_refused_for_room", "1 if this node is the leader and rejects new keys because disks are nearly full.")
 	add("onced_snapshot_timestamp_seconds", "Time of this node's newest snapshot, in Unix seconds; 0 if there is none.")
-	add("onced_sweep_lag_seconds", "How long the oldest record that is due for deletion has waited for a sweep; 0 if there is none.")
-	add("onced_erase_lag_seconds", "How long the oldest expired or redacted response has waited to be erased from the state's files, at most since the start; 0 if there is none.")
+	add("onced_sweep_lag_seconds",
+		"How long the oldest record that is due for deletion has waited for a sweep; 0 if there is none.")
+	add("onced_erase_lag_seconds",
+		"How long the oldest expired or redacted response has waited to be erased from the state's files, "+
+			"at most since the start; 0 if there is none.")
 	add("onced_peer_clock_offset_seconds", "How far a peer's wall clock is ahead of this node's.", "peer")
-	add("onced_records", "Records by namespace and status, excluding expired ones. lapsed: the lease has expired, and the next caller takes over. redrivable: a retry may still settle it. uncertain: it needs an operator. Beyond 1,000 namespaces, the smallest are grouped as _other.", "namespace", "status")
-	add("onced_namespaces_held", "Held namespaces: they reject new keys until an operator opens them, after a restore or an import.")
+
+	add("onced_records", "Records by namespace and status, excluding expired ones. "+
+		"lapsed: the lease has expired, and the next caller takes over. "+
+		"redrivable: a retry may still settle it. uncertain: it needs an operator. "+
+		"Beyond 1,000 namespaces, the smallest are grouped as _other.", "namespace", "status")
+	add("onced_namespaces_held",
+		"Held namespaces: they reject new keys until an operator opens them, after a restore or an import.")
 	add("onced_record_bytes", "Bytes that count against the quota of a namespace.", "namespace")
 	add("onced_namespace_max_records", "Limit on the records of a namespace; absent without one.", "namespace")
 	add("onced_namespace_max_bytes", "Limit on onced_record_bytes of a namespace; absent without one.", "namespace")
-	add("onced_oldest_uncertain_seconds", "How long the oldest key that needs an operator has been uncertain; 0 if there is none.", "namespace")
-	add("onced_raft_last_contact_seconds", "Time since this node's last contact with the leader; 0 on the leader, absent before the first contact.")
+	add("onced_oldest_uncertain_seconds",
+		"How long the oldest key that needs an operator has been uncertain; 0 if there is none.", "namespace")
+
+	add("onced_raft_last_contact_seconds",
+		"Time since this node's last contact with the leader; 0 on the leader, absent before the first contact.")
 	add("onced_raft", "Statistics of the Raft library.", "name")
 	return c
 }
@@ -88,6 +109,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	n := c.node
 	c.applies.Collect(ch)
 	c.writes.Collect(ch)
+
 	send := func(kind prometheus.ValueType, name string, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(c.descs[name], kind, v, labels...)
 	}
@@ -100,6 +122,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		gauge(name, v)
 	}
+
 	var now fsm.Time
 	var census *fsm.Census
 	n.fsm.withReadLock(func(m *fsm.Machine) {
@@ -117,6 +140,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 		n.ReadAhead(census.ColdReads)
 		n.fsm.withReadLock(func(m *fsm.Machine) { more = census.Step(m) })
 	}
+
 	for name, s := range census.Largest(fsm.NamespacesApart) {
 		var policy fsm.Policy
 		n.fsm.withReadLock(func(m *fsm.Machine) {
@@ -124,6 +148,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 				policy = ns.Policy
 			}
 		})
+
 		lapsed := int64(0)
 		s.Uncertain -= s.Redrivable
 		if policy.RerunOnLeaseExpiry { // the next caller takes them over: no alert is needed
@@ -135,6 +160,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 		} {
 			gauge("onced_records", float64(v), name, status)
 		}
+
 		gauge("onced_record_bytes", float64(s.Bytes), name)
 		age := 0.0
 		if s.OldestUncertain != 0 {
@@ -148,6 +174,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 			gauge("onced_namespace_max_bytes", float64(policy.MaxBytes), name)
 		}
 	}
+
 	gauge("onced_node_info", 1, n.cfg.NodeID)
 	status := n.Status(n.ctx)
 	gauge("onced_voters_counted", float64(status.Counted()))
@@ -158,6 +185,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 			gauge("onced_warning", 1, w.Kind)
 		}
 	}
+
 	voters, reachable := n.countReachableVoters()
 	gauge("onced_voters", float64(voters))
 	gauge("onced_voters_reachable", float64(reachable))
@@ -169,6 +197,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	flag("onced_ready", ready)
 	gauge("onced_write_wait_seconds", n.writeProgress.pendingDuration().Seconds())
+
 	counter("onced_leader_changes_total", n.leader.changes.Load())
 	counter("onced_log_entries_total", n.entries.Load())
 	counter("onced_log_commands_total", n.commands.Load())
@@ -177,6 +206,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	counter("onced_local_answers_total", n.localResponses.Load())
 	gauge("onced_waiting_commands", float64(n.entryBatcher.queue.queuedCommands()+n.forwardBatcher.queue.queuedCommands()))
 	gauge("onced_parked_calls", float64(n.fsm.waiters.parked.Load()))
+
 	logBytes, stateBytes := n.Sizes()
 	gauge("onced_log_bytes", float64(logBytes))
 	gauge("onced_state_bytes", float64(stateBytes))
@@ -190,6 +220,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	if at, err := n.lastSnapshotTime(); err == nil {
 		gauge("onced_snapshot_timestamp_seconds", at)
 	}
+
 	if r := n.raft.Load(); r != nil {
 		gauge("onced_term", float64(r.CurrentTerm()))
 		stats := r.Stats()

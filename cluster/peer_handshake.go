@@ -51,13 +51,15 @@ func newFatalHandshakeRefusal(format string, args ...any) *handshakeRefusal {
 }
 
 // newWrongDiskRefusal refuses a wiped or foreign disk under a known node id: it has forgotten
-// the votes and entries that this id acknowledged (R35).
+// the votes and entries that this id acknowledged, so it must not vote again.
 func newWrongDiskRefusal(id string) *handshakeRefusal {
-	return newFatalHandshakeRefusal("%s was a member of this cluster with other data. Put the old disk back. If it is lost: onced node remove %[1]s, empty its data directory, onced node add %[1]s=HOST", id)
+	return newFatalHandshakeRefusal("%s was a member of this cluster with other data. Put the old disk back. "+
+		"If it is lost: onced node remove %[1]s, empty its data directory, onced node add %[1]s=HOST", id)
 }
 
 func newWrongClusterRefusal(id, cluster, other, otherCluster string) *handshakeRefusal {
-	return newFatalHandshakeRefusal("%s belongs to cluster %s, %s to cluster %s: an address leads to the wrong node, or a disk is in the wrong machine", id, cluster, other, otherCluster)
+	return newFatalHandshakeRefusal("%s belongs to cluster %s, %s to cluster %s: "+
+		"an address leads to the wrong node, or a disk is in the wrong machine", id, cluster, other, otherCluster)
 }
 
 // checkPeerDiskIdentity compares the disk of another node with the one that is known for its
@@ -70,7 +72,8 @@ func checkPeerDiskIdentity(self nodeIdentity, id, instance string, joined uint64
 	case !self.Initialised || known == "" || known != instance && joined >= max(1, self.Came[id]):
 		return nil
 	case self.Removed[id]:
-		r := newFatalHandshakeRefusal("%s was removed from the cluster. To bring it back: empty its data directory, and onced node add %[1]s=HOST", id)
+		r := newFatalHandshakeRefusal("%s was removed from the cluster. "+
+			"To bring it back: empty its data directory, and onced node add %[1]s=HOST", id)
 		r.halt = known == instance
 		return r
 	case known != instance:
@@ -96,15 +99,17 @@ func checkHello(self nodeIdentity, h *peerpb.Hello) *handshakeRefusal {
 	if r := checkPeerFeatureLevel(self, h.NodeId, max(h.Level, h.HighestLevel)); r != nil {
 		return r
 	}
+
 	if self.Initialised && h.Joining {
 		return nil // the log checks its token
 	}
-	if h.Joining { // its list is from another day, so a difference means nothing
+	if h.Joining { // its list was written at another time, so a difference means nothing
 		return newHandshakeRefusal("%s has not started yet", self.NodeID)
 	}
 	if r := checkPeerDiskIdentity(self, h.NodeId, h.Instance, h.Joined); r != nil {
 		return r
 	}
+
 	// After its first start a node no longer uses the list. The log has the
 	// members, and either of the two nodes may have applied more of it.
 	if self.Initialised && h.Initialised {
@@ -113,9 +118,11 @@ func checkHello(self nodeIdentity, h *peerpb.Hello) *handshakeRefusal {
 	switch {
 	case self.isMember(h.NodeId):
 	case !self.Initialised:
-		return newFatalHandshakeRefusal("%s has not started yet, and its --cluster does not name %s: make --cluster the same on all nodes", self.NodeID, h.NodeId)
+		return newFatalHandshakeRefusal("%s has not started yet, and its --cluster does not name %s: "+
+			"make --cluster the same on all nodes", self.NodeID, h.NodeId)
 	default:
-		return newFatalHandshakeRefusal("%s is not a member of the cluster that %s is in: run onced node add %[1]s=HOST, which creates its join token", h.NodeId, self.NodeID)
+		return newFatalHandshakeRefusal("%s is not a member of the cluster that %s is in: "+
+			"run onced node add %[1]s=HOST, which creates its join token", h.NodeId, self.NodeID)
 	}
 	if !h.Initialised {
 		return checkMemberListsMatch(self, h.NodeId, h.Members)
@@ -230,6 +237,7 @@ func whySupersededByRestore(self nodeIdentity, hello helloOrHelloReply) (why str
 	if self.ClusterID == "" || !slices.Contains(strings.Fields(hello.GetRestoredFrom()), self.ClusterID) {
 		return ""
 	}
-	return fmt.Sprintf("%s is in cluster %s, which was restored or recovered from that of this node, %s: both would run the same keys. Do not start %s again. %s",
+	return fmt.Sprintf("%s is in cluster %s, which was restored or recovered from that of this node, %s: "+
+		"both would run the same keys. Do not start %s again. %s",
 		hello.GetNodeId(), hello.GetClusterId(), self.ClusterID, self.NodeID, history.HowToRejoin(self.NodeID))
 }

@@ -32,7 +32,14 @@ func StandingOf(dataDir string) (Standing, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return Standing{NodeID: id.NodeID, ClusterID: id.ClusterID, Started: id.Initialised, Members: id.Members, Ancestors: strings.Fields(id.RestoredFrom), Former: id.FormerMembers}, err
+	return Standing{
+		NodeID:    id.NodeID,
+		ClusterID: id.ClusterID,
+		Started:   id.Initialised,
+		Members:   id.Members,
+		Ancestors: strings.Fields(id.RestoredFrom),
+		Former:    id.FormerMembers,
+	}, err
 }
 
 // Survey returns the standing of the nodes that respond, sorted by id. asker is the node
@@ -52,7 +59,14 @@ func Survey(ctx context.Context, asker string, certificates *pki.Source, nodes [
 			case r.NodeId == "":
 				found[i] = Standing{NodeID: m.ID, Refused: r.Refused}
 			default:
-				found[i] = Standing{NodeID: r.NodeId, ClusterID: r.ClusterId, Started: r.Initialised, Members: membersFromProto(r.Members), Ancestors: strings.Fields(r.RestoredFrom), Progress: r.Progress}
+				found[i] = Standing{
+					NodeID:    r.NodeId,
+					ClusterID: r.ClusterId,
+					Started:   r.Initialised,
+					Members:   membersFromProto(r.Members),
+					Ancestors: strings.Fields(r.RestoredFrom),
+					Progress:  r.Progress,
+				}
 			}
 		})
 	}

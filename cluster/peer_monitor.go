@@ -221,7 +221,8 @@ func (n *Node) newPong() *peerpb.Pong {
 	p := &peerpb.Pong{
 		NodeId: n.cfg.NodeID, WallUs: int64(fsm.TimeOf(n.cfg.Wall())), Role: n.role(),
 		LeaderId: n.Leader(), Version: n.cfg.Version, Run: n.pauseDetector.runIDSinceLastPause(), Level: n.cfg.level,
-		Joining: n.id.get().Joining, Room: freeSpaceLevelToProto(n.diskSpace()), CheckpointFormat: n.store.States.CheckpointFormat(),
+		Joining: n.id.get().Joining, Room: freeSpaceLevelToProto(n.diskSpace()),
+		CheckpointFormat: n.store.States.CheckpointFormat(),
 	}
 	n.addEncryptionKeysToPong(p)
 	p.Warnings = n.warnings.toProto()

@@ -88,7 +88,9 @@ type proposalBatcher struct {
 	queue *fairProposalQueue
 }
 
-func newProposalBatcher(n *Node, most int, admit func() error, send func(context.Context, []*proposal) proposalOutcome) *proposalBatcher {
+func newProposalBatcher(
+	n *Node, most int, admit func() error, send func(context.Context, []*proposal) proposalOutcome,
+) *proposalBatcher {
 	return &proposalBatcher{node: n, maxCommands: most, admit: admit, send: send, queue: newFairProposalQueue(maxQueuedCommands)}
 }
 
@@ -104,18 +106,21 @@ func (b *proposalBatcher) submit(ctx context.Context, p *proposal) proposalOutco
 	if err := b.node.checkCommandsFeatureLevel(p.cmds); err != nil {
 		return proposalOutcome{fate: rejected, err: err}
 	}
+
 	if b.node.shouldBypassQueueOnFullDisk(p) {
 		return b.sendUnbatched(p)
 	}
 	if !b.queue.push(p) {
 		return proposalOutcome{fate: rejected, err: errOverloaded}
 	}
+
 	select {
 	case <-p.done:
 		return p.out
 	case <-ctx.Done():
 	case <-b.node.ctx.Done():
 	}
+
 	if p.state.CompareAndSwap(proposalWaiting, proposalAbandoned) {
 		return proposalOutcome{fate: rejected, err: hangUpOrDeadlineError(ctx, errLate)}
 	}
@@ -231,18 +236,25 @@ func (n *Node) forwardBatch(ctx context.Context, batch []*proposal) proposalOutc
 	}
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
+
 	cmds := commandsOfBatch(batch)
 	budget := fsm.Micros(time.Until(until))
 	readers := slices.ContainsFunc(batch, func(p *proposal) bool { return len(p.cmds) == 0 })
-	req := &peerpb.Request{Body: &peerpb.Request_Propose{Propose: &peerpb.Propose{Commands: cmds, Fence: readers, BudgetUs: budget}}}
+	req := &peerpb.Request{
+		Body: &peerpb.Request_Propose{Propose: &peerpb.Propose{Commands: cmds, Fence: readers, BudgetUs: budget}},
+	}
 	if len(cmds) == 0 {
 		req.Body = &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: budget}}
 	} else {
 		req.GetPropose().Bases = credentialBasesOfBatch(batch)
 	}
+
 	o := n.forwardToLeader(ctx, req)
 	if o.fate == committed && len(cmds) > 0 && len(o.decision.Results) != len(cmds) {
-		return proposalOutcome{fate: indeterminate, err: fmt.Errorf("the leader answered %d of %d commands", len(o.decision.Results), len(cmds))}
+		return proposalOutcome{
+			fate: indeterminate,
+			err:  fmt.Errorf("the leader answered %d of %d commands", len(o.decision.Results), len(cmds)),
+		}
 	}
 	return o
 }
@@ -254,6 +266,7 @@ func (n *Node) stampAndCommitEntry(ctx context.Context, e *fsm.Entry) proposalOu
 	if r == nil {
 		return proposalOutcome{fate: rejected, err: errStarting}
 	}
+
 	stamp, at, ok := n.clock.nextTimestamp(n.fsm.lastAppliedTime().Time)
 	if !ok {
 		return proposalOutcome{fate: rejected, err: errNoClock}
@@ -264,10 +277,12 @@ func (n *Node) stampAndCommitEntry(ctx context.Context, e *fsm.Entry) proposalOu
 	if err != nil {
 		return proposalOutcome{fate: rejected, err: err}
 	}
+
 	n.net.Commits().OnProposal()
 	n.entries.Add(1)
 	n.commands.Add(uint64(len(e.Commands)))
 	n.writes.Add(maxRecordsCreatedBy(e.Commands))
+
 	term := r.CurrentTerm()
 	f := r.Apply(data, enqueueTimeout)
 	err = awaitFuture(ctx, f)
@@ -282,6 +297,7 @@ func (n *Node) stampAndCommitEntry(ctx context.Context, e *fsm.Entry) proposalOu
 		}
 		return proposalOutcome{fate: commitStatusOfRaftError(err), err: err}
 	}
+
 	d, ok := f.Response().(applyResult)
 	if !ok {
 		return proposalOutcome{fate: indeterminate, err: errHalted}
@@ -295,5 +311,9 @@ func (n *Node) stampAndCommitEntry(ctx context.Context, e *fsm.Entry) proposalOu
 	if n.entryBatcher.queue.queuedCommands() == 0 {
 		n.net.Commits().OnCommit(len(e.Commands))
 	}
-	return proposalOutcome{fate: committed, decision: &fsm.Decision{Index: f.Index(), Time: d.at.Time, Lease: d.at.Lease, Results: d.results}}
+
+	return proposalOutcome{
+		fate:     committed,
+		decision: &fsm.Decision{Index: f.Index(), Time: d.at.Time, Lease: d.at.Lease, Results: d.results},
+	}
 }

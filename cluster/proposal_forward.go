@@ -37,6 +37,7 @@ func (n *Node) forwardToLeader(ctx context.Context, req *peerpb.Request) proposa
 	if addr == n.cfg.PeerAdvertise {
 		return proposalOutcome{fate: rejected, err: errNotReady} // raft is changing from follower to leader
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stop := make(chan struct{})
@@ -50,6 +51,7 @@ func (n *Node) forwardToLeader(ctx context.Context, req *peerpb.Request) proposa
 		case <-stop:
 		}
 	}()
+
 	n.forwarded.Add(1)
 	if p := req.GetPropose(); p != nil {
 		p.Run = n.net.PeerRunID(addr)
@@ -63,6 +65,7 @@ func (n *Node) forwardToLeader(ctx context.Context, req *peerpb.Request) proposa
 		}
 		return proposalOutcome{fate: f, err: fmt.Errorf("leader at %s: %w", addr, err)}
 	}
+
 	if run := resp.GetRefusal().GetRun(); run != 0 {
 		n.net.SetPeerRunID(addr, run)
 	}
@@ -74,13 +77,18 @@ func (n *Node) forwardToLeader(ctx context.Context, req *peerpb.Request) proposa
 func outcomeFromLeaderResponse(resp *peerpb.Response) proposalOutcome {
 	switch b := resp.Body.(type) {
 	case *peerpb.Response_Decision:
-		d := &fsm.Decision{Index: b.Decision.Index, Time: fsm.Time(b.Decision.TimeUs), Lease: fsm.LeaseTime(b.Decision.LeaseTimeUs)}
+		d := &fsm.Decision{
+			Index: b.Decision.Index,
+			Time:  fsm.Time(b.Decision.TimeUs),
+			Lease: fsm.LeaseTime(b.Decision.LeaseTimeUs),
+		}
 		d.Results = make([]fsm.Result, len(b.Decision.Results))
 		for i, r := range b.Decision.Results {
 			d.Results[i] = fsm.ResultFromProto(r)
 			d.Results[i].Outdated = slices.Contains(b.Decision.Outdated, uint32(i))
 		}
 		return proposalOutcome{fate: committed, decision: d}
+
 	case *peerpb.Response_Refusal:
 		err := error(errNotLeader)
 		switch b.Refusal.Reason {
@@ -92,6 +100,7 @@ func outcomeFromLeaderResponse(resp *peerpb.Response) proposalOutcome {
 			err = errLeaderWasPaused
 		}
 		return proposalOutcome{fate: rejected, err: err}
+
 	case *peerpb.Response_Unknown:
 		return proposalOutcome{fate: indeterminate, err: errors.New(b.Unknown.Detail)}
 	}
@@ -136,14 +145,18 @@ func (n *Node) serveForwardedProposal(ctx context.Context, from string, req *pee
 			return transport.NewRefusalResponse(peerpb.Refusal_REASON_UNSPECIFIED, fmt.Sprintf("unknown command %d", c.GetOp()))
 		}
 	}
-	if d := n.prefetchAndReplayResponses(cmds, maxDecisionBytes); d != nil && !req.Fence && !n.hasOutdatedCredentialBasis(&proposal{cmds: cmds, forwardedBases: req.Bases}) {
+
+	if d := n.prefetchAndReplayResponses(cmds, maxDecisionBytes); d != nil && !req.Fence &&
+		!n.hasOutdatedCredentialBasis(&proposal{cmds: cmds, forwardedBases: req.Bases}) {
 		n.localResponses.Add(uint64(len(cmds)))
 		return &peerpb.Response{Body: &peerpb.Response_Decision{Decision: decisionToProto(d)}}
 	}
+
 	budget := min(max(fsm.Duration(req.BudgetUs), time.Millisecond), 2*time.Minute)
 	ctx, cancel := context.WithTimeout(ctx, budget)
 	defer cancel()
 	n.waitUntilLeaderReady(ctx)
+
 	p := newProposal(ctx, cmds)
 	p.hasStrongReads = req.Fence
 	p.forwarder, p.forwardedBases = from, req.Bases
@@ -157,6 +170,7 @@ func (n *Node) serveForwardedProposal(ctx context.Context, from string, req *pee
 	case indeterminate:
 		return transport.NewUnknownResultResponse(o.err.Error())
 	}
+
 	reason := peerpb.Refusal_NOT_LEADER
 	switch {
 	case errors.Is(o.err, errOverloaded):
@@ -190,7 +204,8 @@ func decisionToProto(d *fsm.Decision) *peerpb.Decision {
 	for i := range d.Results {
 		r := d.Results[i].Proto()
 		if rec := r.GetRecord(); rec != nil {
-			if bytes += len(rec.Response); bytes > available && len(rec.Response) > 0 || d.Results[i].Record.LacksResponse(d.Time) {
+			bytes += len(rec.Response)
+			if bytes > available && len(rec.Response) > 0 || d.Results[i].Record.LacksResponse(d.Time) {
 				rec.Response = nil
 				p.Stripped = append(p.Stripped, uint32(i))
 			}

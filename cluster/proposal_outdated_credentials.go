@@ -42,11 +42,20 @@ func credentialBasisFromContext(ctx context.Context) fsm.Basis {
 }
 
 func credentialBasisToProto(b fsm.Basis, commands int) *peerpb.Basis {
-	return &peerpb.Basis{Commands: uint32(commands), Credential: b.Credential, CredentialVersion: b.CredentialVersion, Redaction: uint32(b.Redaction)}
+	return &peerpb.Basis{
+		Commands:          uint32(commands),
+		Credential:        b.Credential,
+		CredentialVersion: b.CredentialVersion,
+		Redaction:         uint32(b.Redaction),
+	}
 }
 
 func credentialBasisFromProto(p *peerpb.Basis) fsm.Basis {
-	return fsm.Basis{Credential: p.GetCredential(), CredentialVersion: p.GetCredentialVersion(), Redaction: fsm.Redaction(p.GetRedaction())}
+	return fsm.Basis{
+		Credential:        p.GetCredential(),
+		CredentialVersion: p.GetCredentialVersion(),
+		Redaction:         fsm.Redaction(p.GetRedaction()),
+	}
 }
 
 // credentialBasesOfBatch returns the bases of a follower's batch. Neighbours with the same basis share one.
@@ -95,6 +104,7 @@ func (n *Node) commitBatchCheckingCredentials(ctx context.Context, batch []*prop
 	if !n.hasOutdatedCredentialBasis(batch...) {
 		return n.commitBatch(ctx, batch)
 	}
+
 	d := &fsm.Decision{}
 	rest := &proposal{ctx: ctx, hasStrongReads: slices.ContainsFunc(batch, (*proposal).includesStrongRead)}
 	var positions []int // of the commands in rest, among the results
@@ -116,6 +126,7 @@ func (n *Node) commitBatchCheckingCredentials(ctx context.Context, batch []*prop
 	if len(rest.cmds) == 0 && !rest.hasStrongReads {
 		return proposalOutcome{fate: committed, decision: d}
 	}
+
 	o := n.commitBatch(ctx, []*proposal{rest})
 	if o.fate != committed {
 		return o

@@ -78,6 +78,7 @@ func (q *perCredentialProposalQueue) push(p *proposal, most int) (ready int, ok 
 		q.ready.push(p)
 		return 1, true
 	}
+
 	b := q.deferred[key]
 	if b == nil && q.readyByKey[key] < maxSameKey {
 		if q.readyByKey == nil {
@@ -87,6 +88,7 @@ func (q *perCredentialProposalQueue) push(p *proposal, most int) (ready int, ok 
 		q.ready.push(p)
 		return 1, true
 	}
+
 	if b == nil {
 		if q.deferred == nil {
 			q.deferred = map[string]*proposalFIFO{}
@@ -107,12 +109,14 @@ func (q *perCredentialProposalQueue) promoteDeferredReserves(mixed bool) (moved,
 	if len(q.deferred) == 0 {
 		return 0, 0
 	}
+
 	mixed = mixed || len(q.deferred) > 1
 	for key, b := range q.deferred {
 		most := maxSameKey
 		if !mixed && q.ready.len() == q.readyByKey[key] {
 			most = maxSameAlone
 		}
+
 		for b.len() > 0 && q.readyByKey[key] < most {
 			p := b.popFirst()
 			if p.state.Load() == proposalAbandoned {

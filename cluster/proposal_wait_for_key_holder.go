@@ -14,13 +14,16 @@ import (
 // node's memory shows a live claim of the same request by another attempt, the call
 // is parked here and costs nothing. After that it is decided like any other
 // reserve.
-func (n *Node) reserveAfterInFlightAttempt(ctx context.Context, c *fsm.Command, wait time.Duration) (d *fsm.Decision, err error) {
+func (n *Node) reserveAfterInFlightAttempt(
+	ctx context.Context, c *fsm.Command, wait time.Duration,
+) (d *fsm.Decision, err error) {
 	var parked time.Duration
 	defer func() {
 		if d != nil {
 			d.Parked = parked
 		}
 	}()
+
 	until := time.Now().Add(wait)
 	key := c.Key
 	var last *fsm.Decision // the last decision of the log, which said that the key is in flight
@@ -34,6 +37,7 @@ func (n *Node) reserveAfterInFlightAttempt(ctx context.Context, c *fsm.Command, 
 		if n.isDraining() {
 			until = time.Now()
 		}
+
 		if lease == 0 || !time.Now().Before(until) {
 			if p != nil {
 				n.fsm.waiters.unregister(p)
@@ -48,6 +52,7 @@ func (n *Node) reserveAfterInFlightAttempt(ctx context.Context, c *fsm.Command, 
 			}
 			continue
 		}
+
 		began := time.Now()
 		t := time.NewTimer(min(until.Sub(began), lease))
 		select {
@@ -76,7 +81,8 @@ func (n *Node) isDraining() bool { return isClosed(n.draining) }
 // been revoked while it waited.
 func (n *Node) replayResponseOrPropose(ctx context.Context, c *fsm.Command) (*fsm.Decision, error) {
 	cmds := []*fsm.Command{c}
-	if d := n.prefetchAndReplayResponses(cmds, allResponses); d != nil && !n.hasOutdatedCredentialBasis(&proposal{cmds: cmds, basis: credentialBasisFromContext(ctx)}) {
+	if d := n.prefetchAndReplayResponses(cmds, allResponses); d != nil &&
+		!n.hasOutdatedCredentialBasis(&proposal{cmds: cmds, basis: credentialBasisFromContext(ctx)}) {
 		n.localResponses.Add(1)
 		return d, nil
 	}

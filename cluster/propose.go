@@ -54,10 +54,12 @@ func (n *Node) propose(ctx context.Context, cmds []*fsm.Command, wait time.Durat
 		ctx, cancel = context.WithTimeout(ctx, defaultCallTimeout+wait)
 		defer cancel()
 	}
+
 	n.flagReservesIfEncryptionKeyMissing(cmds)
 	diskReads := n.prefetchRecordsForCommands(cmds, responses)
 	d := n.replayResponsesIfAllDuplicates(cmds, responses)
 	n.throttleDuplicatesReadFromDisk(ctx, diskReads)
+
 	var err error
 	switch {
 	case d != nil:
@@ -70,6 +72,7 @@ func (n *Node) propose(ctx context.Context, cmds []*fsm.Command, wait time.Durat
 	if err != nil {
 		return nil, err
 	}
+
 	n.replayCounter.countReplaysIn(d)
 	return d, nil
 }
@@ -128,6 +131,7 @@ func (n *Node) proposeInChunks(ctx context.Context, cmds []*fsm.Command, respons
 	if err := n.setCommandDeadlines(ctx, cmds); err != nil {
 		return nil, newUnavailableError(rejected, n.fullDiskErrorOr(err))
 	}
+
 	all := &fsm.Decision{}
 	for len(cmds) > 0 {
 		part, d, err := n.proposeChunkOutcomesFirst(ctx, cmds[:countCommandsFittingEntry(cmds)], responses)
@@ -145,6 +149,7 @@ func (n *Node) proposeInChunks(ctx context.Context, cmds []*fsm.Command, respons
 			}
 			return all, nil
 		}
+
 		all.Index, all.Time, all.Lease = d.Index, d.Time, d.Lease
 		all.Results = append(all.Results, d.Results...)
 		cmds = cmds[len(part):]
@@ -170,7 +175,9 @@ func countCommandsFittingEntry(cmds []*fsm.Command) int {
 // proposeChunkOutcomesFirst decides commands that fit into one entry, and returns those that it has tried. While
 // claims queue up, that is only the outcomes at the beginning of the list, so that they neither
 // wait with its claims nor are refused with them.
-func (n *Node) proposeChunkOutcomesFirst(ctx context.Context, cmds []*fsm.Command, responses int) ([]*fsm.Command, *fsm.Decision, *idem.Error) {
+func (n *Node) proposeChunkOutcomesFirst(
+	ctx context.Context, cmds []*fsm.Command, responses int,
+) ([]*fsm.Command, *fsm.Decision, *idem.Error) {
 	outcomes := countLeadingOutcomesAndRenewals(cmds)
 	mixed := outcomes > 0 && outcomes < len(cmds)
 	if batcher := n.leaderOrFollowerBatcher(); !mixed || !batcher.queue.hasMoreQueuedClaimsThan(batcher.maxCommands) {
@@ -232,7 +239,9 @@ func (n *Node) proposeWithRetry(ctx context.Context, cmds []*fsm.Command) (*fsm.
 	return n.retryProposalUntilDeadline(ctx, cmds, allResponses)
 }
 
-func (n *Node) retryProposalUntilDeadline(ctx context.Context, cmds []*fsm.Command, responses int) (*fsm.Decision, *idem.Error) {
+func (n *Node) retryProposalUntilDeadline(
+	ctx context.Context, cmds []*fsm.Command, responses int,
+) (*fsm.Decision, *idem.Error) {
 	lost := false // an earlier try may have been applied
 	var cause error
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
@@ -241,6 +250,7 @@ func (n *Node) retryProposalUntilDeadline(ctx context.Context, cmds []*fsm.Comma
 		if responses == allResponses {
 			o = n.fillOmittedResponsesLocally(ctx, o)
 		}
+
 		switch o.fate {
 		case committed:
 			if lost {
@@ -253,6 +263,7 @@ func (n *Node) retryProposalUntilDeadline(ctx context.Context, cmds []*fsm.Comma
 		case indeterminate:
 			lost = true
 		}
+
 		if ctx.Err() == nil || cause == nil {
 			cause = o.err
 		}
@@ -267,10 +278,12 @@ func (n *Node) retryProposalUntilDeadline(ctx context.Context, cmds []*fsm.Comma
 		if errors.Is(o.err, errOverloaded) && !lost {
 			return nil, newOverloadedError()
 		}
+
 		if !n.sleepOrUntilLeaderChange(ctx, pauseBeforeProposalRetry(o.err, pause), changed) {
 			break
 		}
 	}
+
 	f := rejected
 	if lost {
 		f = indeterminate

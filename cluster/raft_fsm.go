@@ -98,9 +98,11 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 		rf.haltOnce(unreadable)
 		return errHalted
 	}
+
 	began := time.Now()
 	e.LeaseTimeUs = leaseTimeOfEntry(e, l.Term)
 	rf.prefetchRecordsForEntry(l.Index, e)
+
 	rf.mu.Lock()
 	// The state may already include this entry: after a start raft replays its log,
 	// and a snapshot may be newer than its index.
@@ -109,6 +111,7 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 		rf.applied.advanceAndWakeWaiters(l.Index)
 		return applyResult{}
 	}
+
 	results := rf.machine.ApplyWithin(l.Index, e, maxDecisionBytes)
 	rf.appliedIndex.Store(l.Index)
 	now := rf.machine.Moment()
@@ -118,6 +121,7 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 	rf.credentials.Store(rf.machine.Credentials())
 	rf.encryptionKey.Store(rf.machine.CurrentEncryptionKey())
 	rf.mu.Unlock()
+
 	rf.withReadLock(func(m *fsm.Machine) { rf.events.Applied(m, l.Index, e, results) })
 	rf.recordApplyDuration(e, results, time.Since(began))
 	rf.setFeatureLevel(level)
@@ -125,9 +129,11 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 		rf.onApplied(l.Index, hash)
 	}
 	if diverged && !rf.recovering {
-		rf.haltOnce(storage.Haltf("the state of this node differs from the leader's at index %d (%016x, the leader has %016x): %s", at, ours, theirs, storage.SeeDamaged))
+		rf.haltOnce(storage.Haltf("the state of this node differs from the leader's at index %d "+
+			"(%016x, the leader has %016x): %s", at, ours, theirs, storage.SeeDamaged))
 		return errHalted
 	}
+
 	rf.leases.anchorAtAppliedEntry(l.Term, now.Lease)
 	rf.onLive(now.Time)
 	members := false
@@ -144,6 +150,7 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 	if members {
 		rf.onMember()
 	}
+
 	rf.applied.advanceAndWakeWaiters(l.Index)
 	return applyResult{now, results}
 }
@@ -155,11 +162,13 @@ func (rf *raftFSM) decodeEntry(l *raft.Log) (*fsm.Entry, *HaltError) {
 	case errors.Is(err, fsm.ErrUnknownFormat):
 		return nil, newUnsupportedEntryHalt(l.Index, err)
 	case err != nil:
-		return nil, storage.Haltf("log entry %d of %d bytes cannot be applied: %w. This node must not skip it: %s", l.Index, len(l.Data), err, storage.SeeDamaged)
+		return nil, storage.Haltf("log entry %d of %d bytes cannot be applied: %w. This node must not skip it: %s",
+			l.Index, len(l.Data), err, storage.SeeDamaged)
 	}
 	for _, c := range e.Commands {
 		if c.Level > rf.knownLevel {
-			return nil, newUnsupportedEntryHalt(l.Index, fmt.Errorf("it raises the feature level to %d, and this version knows %d", c.Level, rf.knownLevel))
+			return nil, newUnsupportedEntryHalt(l.Index,
+				fmt.Errorf("it raises the feature level to %d, and this version knows %d", c.Level, rf.knownLevel))
 		}
 	}
 	return e, nil
@@ -186,9 +195,9 @@ func (rf *raftFSM) recordApplyDuration(e *fsm.Entry, results []fsm.Result, took 
 }
 
 // StoreConfiguration implements raft.ConfigurationStore. Without it, a snapshot
-// right after a membership change fails (cluster/DESIGN.md, trap R9). The
-// machine takes the index of the change, because a start refuses a state that is
-// older than its snapshot.
+// right after a membership change fails, because the state machine never sees raft's own
+// entries. The machine takes the index of the change, because a start refuses a state
+// that is older than its snapshot.
 func (rf *raftFSM) StoreConfiguration(index uint64, c raft.Configuration) {
 	rf.mu.Lock()
 	if index > rf.machine.Index() && !rf.halted.Load() {

@@ -16,7 +16,9 @@ import (
 // A strong read is linearizable: it waits for an entry that entered the log after
 // the read began. raft's VerifyLeader is not used. It counts replies that were sent
 // before it was called, so a deposed leader could return stale data.
-func (n *Node) Read(ctx context.Context, o fsm.ReadOptions, f func(m *fsm.Machine, now fsm.Moment)) (index uint64, at fsm.Time, err error) {
+func (n *Node) Read(
+	ctx context.Context, o fsm.ReadOptions, f func(m *fsm.Machine, now fsm.Moment),
+) (index uint64, at fsm.Time, err error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, defaultCallTimeout)
@@ -25,6 +27,7 @@ func (n *Node) Read(ctx context.Context, o fsm.ReadOptions, f func(m *fsm.Machin
 	if n.isHalted() {
 		return 0, 0, newUnavailableError(rejected, errHalted)
 	}
+
 	want := o.MinIndex
 	if o.Strong {
 		i, t, err := n.commitReadBarrier(ctx)
@@ -36,6 +39,7 @@ func (n *Node) Read(ctx context.Context, o fsm.ReadOptions, f func(m *fsm.Machin
 	if !n.waitForApplied(ctx, want) {
 		return 0, 0, newUnavailableError(rejected, errors.New("this node has not applied the wanted index yet"))
 	}
+
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		index = m.Index()
 		if o.Strong {
@@ -80,5 +84,6 @@ func (n *Node) commitReadBarrier(ctx context.Context) (uint64, fsm.Time, error) 
 	if errors.Is(cause, errNoLeader) || errors.Is(cause, errStarting) {
 		cause = n.whyUnavailable()
 	}
-	return 0, 0, newUnavailableError(rejected, n.fullDiskErrorOr(cause)) // a read changes nothing, so it was certainly not applied
+	// A read changes nothing, so it was certainly not applied.
+	return 0, 0, newUnavailableError(rejected, n.fullDiskErrorOr(cause))
 }

@@ -117,6 +117,7 @@ func (n *Node) proposeReplayCounts(ctx context.Context, limit int) {
 	case <-ctx.Done():
 		return
 	}
+
 	for ctx.Err() == nil {
 		if c.batch == nil {
 			if !n.caughtUp.Load() {
@@ -130,6 +131,7 @@ func (n *Node) proposeReplayCounts(ctx context.Context, limit int) {
 			c.sequence = max(c.sequence, n.lastReplayCountBatchNumber()) + 1
 			c.batch = &fsmpb.ReplayBatch{NodeId: n.cfg.NodeID, Sequence: c.sequence, Counts: counts}
 		}
+
 		call, cancel := context.WithTimeout(ctx, defaultCallTimeout)
 		_, err := n.proposeWithRetry(call, []*fsm.Command{{Op: fsmpb.Op_OP_REPLAYS, Replays: c.batch}})
 		cancel()

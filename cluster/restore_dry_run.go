@@ -50,6 +50,7 @@ func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) error {
 	if err := r.checkStateCanSeedCluster(m); err != nil {
 		return err
 	}
+
 	o.ClusterID, o.Ancestors, o.Index = m.ClusterID(), strings.Fields(m.RestoredFrom()), m.Index()
 	o.Time, o.Continues = m.Now().Std(), max(m.Now(), fsm.TimeOf(r.Now)).Std()
 	o.APIs = map[string]string{}
@@ -59,6 +60,7 @@ func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) error {
 			o.Members = append(o.Members, Member{n.Node.Id, n.Node.PeerAddress, n.Wish == fsmpb.NodeWish_NODE_WISH_LEARNER})
 		}
 	}
+
 	for _, c := range m.Credentials().List() {
 		o.Credentials = append(o.Credentials, c.Name)
 	}
@@ -66,6 +68,7 @@ func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) error {
 	for _, k := range m.EncryptionKeys(fsm.TimeOf(o.Continues)) {
 		o.NeededKeys = append(o.NeededKeys, encryption.ID(k.ID))
 	}
+
 	if r.Approver != nil {
 		if err := r.Approver.Approve(*o); err != nil {
 			return err

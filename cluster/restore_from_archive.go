@@ -52,7 +52,9 @@ func (r Reseed) RehearseArchive(ctx context.Context, self Member, job *restore.J
 
 // TryArchive builds the state that job reads in the data directory, calls inspect with it, and
 // removes it again.
-func (r Reseed) TryArchive(ctx context.Context, job *restore.Job, inspect func(*fsm.Machine) error) (got restore.Result, err error) {
+func (r Reseed) TryArchive(
+	ctx context.Context, job *restore.Job, inspect func(*fsm.Machine) error,
+) (got restore.Result, err error) {
 	discard := errors.New("the state is not kept")
 	err = r.populateDataDir(func(draft string) error {
 		return r.withOfflineStore(draft, func(s *storage.Store) error {
@@ -89,9 +91,12 @@ type archiveRestoreTarget struct {
 	halt   *HaltError
 }
 
-func (r *archiveRestoreTarget) Install(b *archive.Base, write func(dir string) error, check func(*fsm.Machine) error) (*fsm.Machine, error) {
+func (r *archiveRestoreTarget) Install(
+	b *archive.Base, write func(dir string) error, check func(*fsm.Machine) error,
+) (*fsm.Machine, error) {
 	if b.Level > fsm.Level {
-		return nil, fmt.Errorf("%w: it is at feature level %d, and this version knows only %d", fsm.ErrUnknownFormat, b.Level, fsm.Level)
+		return nil, fmt.Errorf("%w: it is at feature level %d, and this version knows only %d",
+			fsm.ErrUnknownFormat, b.Level, fsm.Level)
 	}
 	m, err := r.states.InstallFiles(b.Format, b.Size(), write, check)
 	if err != nil {

@@ -146,7 +146,8 @@ func (r Reseed) FromSurvivor(gone []string) (made NewCluster, err error) {
 			if err := storage.ForgetLog(draft); err != nil {
 				return err
 			}
-			made, err = r.createClusterData(draft, Outline{Self: self, FromDisk: true, Members: left.Members}, (*storage.Store).OpenState)
+			made, err = r.createClusterData(draft,
+				Outline{Self: self, FromDisk: true, Members: left.Members}, (*storage.Store).OpenState)
 			made.DiffersAt = left.DiffersAt
 			return err
 		})
@@ -190,9 +191,12 @@ func (s Survivor) checkGoneListsAllOthers(gone []string) (self Member, err error
 	case len(others) == 0 && s.Successor != "": // it does not start as it is
 	case len(others) == 0 && slices.Equal(gone, []string{"none"}): // its data is an old copy
 	case len(others) == 0:
-		return self, storage.Refusef("%s is the only member of its cluster and needs no recovery: start it. If its data is an old copy, give --gone none", s.NodeID)
+		return self, storage.Refusef("%s is the only member of its cluster and needs no recovery: start it. "+
+			"If its data is an old copy, give --gone none", s.NodeID)
 	case !slices.Equal(others, gone):
-		return self, storage.Refusef("the other members are %s, and not %s: those that are named must never run again, so name exactly them", strings.Join(others, ","), strings.Join(gone, ","))
+		return self, storage.Refusef("the other members are %s, and not %s: "+
+			"those that are named must never run again, so name exactly them",
+			strings.Join(others, ","), strings.Join(gone, ","))
 	}
 	return self, nil
 }
@@ -211,6 +215,7 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 	if !id.Initialised {
 		return left, storage.Refusef("%s has never been in a cluster: there is nothing to recover", id.NodeID)
 	}
+
 	if err := storage.Copy(r.DataDir, draft); err != nil {
 		return left, err
 	}
@@ -224,12 +229,14 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 		machine := newRaftFSM(func(e *HaltError) { halt = e })
 		machine.states, machine.recovering = s.States, true
 		machine.replaceStateMachine(m)
+
 		var members raft.Configuration
 		if marks, err := s.Snapshots.List(); err != nil {
 			return err
 		} else if len(marks) > 0 {
 			left.Index, left.Term, members = marks[0].Index, marks[0].Term, marks[0].Configuration
 		}
+
 		last, err := s.Logs.LastIndex()
 		if err != nil {
 			return err
@@ -251,6 +258,7 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 			}
 			left.Index, left.Term = l.Index, l.Term
 		}
+
 		for _, s := range members.Servers {
 			left.Members = append(left.Members, Member{string(s.ID), string(s.Address), s.Suffrage != raft.Voter})
 		}
@@ -284,18 +292,23 @@ func hasDecision(l *raft.Log) bool {
 		return false
 	}
 	e, err := fsm.DecodeEntry(l.Data)
-	return err != nil || slices.ContainsFunc(e.Commands, func(c *fsm.Command) bool { return !slices.Contains(housekeepingOps, c.GetOp()) })
+	return err != nil || slices.ContainsFunc(e.Commands, func(c *fsm.Command) bool {
+		return !slices.Contains(housekeepingOps, c.GetOp())
+	})
 }
 
 // createClusterData creates the data of a new cluster of o.Self in draft, with the state that load
 // returns.
-func (r Reseed) createClusterData(draft string, o Outline, load func(*storage.Store) (*fsm.Machine, error)) (made NewCluster, err error) {
+func (r Reseed) createClusterData(
+	draft string, o Outline, load func(*storage.Store) (*fsm.Machine, error),
+) (made NewCluster, err error) {
 	self, began := o.Self, time.Now()
 	made = NewCluster{ID: randomHex(r.Rand, 16), NodeID: self.ID}
 	id := nodeIdentity{
 		ClusterID: made.ID, NodeID: self.ID, Instance: randomHex(r.Rand, 16), Initialised: true, Members: []Member{self},
 	}
 	id.Instances = map[string]string{id.NodeID: id.Instance}
+
 	err = r.withOfflineStore(draft, func(s *storage.Store) error {
 		m, err := load(s)
 		if err != nil {
@@ -305,6 +318,7 @@ func (r Reseed) createClusterData(draft string, o Outline, load func(*storage.St
 		if err := r.checkStateAndApproveRestore(m, &o); err != nil {
 			return err
 		}
+
 		made.Former, made.Index, made.Time = m.ClusterID(), m.Index(), m.Now().Std()
 		made.StateHash = m.StateHash()
 		id.Origin.Fork = history.Fork{Index: m.Index(), Time: m.Now(), Made: fsm.TimeOf(began)}
@@ -313,6 +327,7 @@ func (r Reseed) createClusterData(draft string, o Outline, load func(*storage.St
 		id.RestoredFrom, id.FormerMembers = m.RestoredFrom(), o.Members
 		id.raiseFeatureLevel(m.Level(), r.Version)
 		id.LogAhead = max(0, m.Now()-fsm.TimeOf(time.Now()))
+
 		made.UnknownAfter = made.Time
 		if !o.forked.IsZero() && o.forked.Before(made.Time) {
 			made.UnknownAfter = o.forked
@@ -326,8 +341,12 @@ func (r Reseed) createClusterData(draft string, o Outline, load func(*storage.St
 				}
 			}
 		}
-		return s.Seed(m.Index(), raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Address)}}})
+
+		return s.Seed(m.Index(), raft.Configuration{
+			Servers: []raft.Server{{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Address)}},
+		})
 	})
+
 	if err == nil {
 		err = writeIdentity(filepath.Join(draft, identityFile), id)
 	}
@@ -338,9 +357,11 @@ func (r Reseed) createClusterData(draft string, o Outline, load func(*storage.St
 func (r Reseed) checkStateCanSeedCluster(m *fsm.Machine) error {
 	switch {
 	case m.Level() > fsm.Level:
-		return storage.Refusef("the data is at feature level %d, and onced %s knows only %d: use a later version", m.Level(), r.Version, fsm.Level)
+		return storage.Refusef("the data is at feature level %d, and onced %s knows only %d: use a later version",
+			m.Level(), r.Version, fsm.Level)
 	case r.NoHold != "" && r.NoHold != m.ClusterID():
-		return storage.Refusef("--no-hold %s: the data is of another cluster. Keys of real payments would run twice, so name the right one", r.NoHold)
+		return storage.Refusef("--no-hold %s: the data is of another cluster. "+
+			"Keys of real payments would run twice, so name the right one", r.NoHold)
 	}
 	return r.checkClockNotBehindData(m.Now().Std())
 }
@@ -348,7 +369,9 @@ func (r Reseed) checkStateCanSeedCluster(m *fsm.Machine) error {
 // checkClockNotBehindData returns an error if the former cluster has passed r.Now: its log time has reached at.
 func (r Reseed) checkClockNotBehindData(at time.Time) error {
 	if r.Now.Add(ClockSlack).Before(at) {
-		return storage.Refusef("the clock of this machine says %s, and the data is of %s: set the clock first, or give a time with --not-before that is later than every decision of the former cluster",
+		return storage.Refusef("the clock of this machine says %s, and the data is of %s: "+
+			"set the clock first, "+
+			"or give a time with --not-before that is later than every decision of the former cluster",
 			r.Now.UTC().Format(time.RFC3339), at.Format(time.RFC3339))
 	}
 	return nil
@@ -361,7 +384,8 @@ func (r Reseed) withOfflineStore(dir string, f func(*storage.Store) error) error
 	done := make(chan error, 1)
 	go func() {
 		s, err := storage.Open(storage.Options{
-			Dir: dir, Logger: r.Logger, RaftLogger: newHclogToSlogAdapter(r.Logger), StallAfter: time.Hour, // nobody waits for this disk
+			Dir: dir, Logger: r.Logger, RaftLogger: newHclogToSlogAdapter(r.Logger),
+			StallAfter: time.Hour, // nobody waits for this disk
 			OnDamage: func(err error) {
 				select {
 				case damage <- err:
@@ -378,6 +402,7 @@ func (r Reseed) withOfflineStore(dir string, f func(*storage.Store) error) error
 		}
 		done <- err
 	}()
+
 	select {
 	case err := <-done:
 		return err

@@ -42,26 +42,32 @@ func (c *rollbackChecker) readArchiveEvidenceAtStart(ctx context.Context) {
 	}
 	self := c.id.get()
 	if !self.Initialised || self.ClusterID == "" {
-		c.updateIdentityOrWarn(func(id *nodeIdentity) { id.Unchecked = withMapEntry(id.Unchecked, sourceArchive, allStartsChecked) })
+		c.updateIdentityOrWarn(func(id *nodeIdentity) {
+			id.Unchecked = withMapEntry(id.Unchecked, sourceArchive, allStartsChecked)
+		})
 		return
 	}
+
 	bookmark := c.archiveWriter.Bookmark(self.archiveOwner())
 	c.archive.start, c.archive.usedBefore = history.Start{Has: self.indexAtFirstUncheckedStart(sourceArchive)}, bookmark > 0
 	if bookmark <= c.archive.start.Has {
 		c.archive.start.After = bookmark
 	}
 	c.archive.evidence.set(history.Archive{Unread: true})
+
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(startReadTimeout))
 	defer cancel()
 	err := c.refreshArchiveEvidence(ctx)
 	if err == nil {
 		return
 	}
+
 	c.log.Warn("the archive cannot be read: starting without comparing this node's data with it", "error", err)
 	// Soon the node has more entries than an old copy had lost, and then only this index shows the loss.
 	err = c.id.update(func(id *nodeIdentity) { id.Unchecked = withMapEntry(id.Unchecked, sourceArchive, c.archive.start.Has) })
 	if err != nil {
-		c.log.Warn("cannot note that the archive was not read: after another restart, it may not show that the data was old", "error", err)
+		c.log.Warn("cannot note that the archive was not read: after another restart, it may not show that the data was old",
+			"error", err)
 	}
 }
 
@@ -73,7 +79,9 @@ func (id nodeIdentity) archiveOwner() archive.Owner {
 func (c *rollbackChecker) startPollingArchive() {
 	urgent := func() bool { return c.archive.evidence.get().Unread || c.mayHaveMissedSuccessorCluster() }
 	c.startArchivePollerWithBackoff(archivePollMax, urgent, func(ctx context.Context) {
-		if c.haltIfArchiveShowsRollback(ctx) == nil && c.haltIfArchiveShowsSuccessor(ctx) == nil && c.host.raftStarted() { // archiveReadWarnings reports a failure
+		// archiveReadWarnings reports a failure.
+		if c.haltIfArchiveShowsRollback(ctx) == nil && c.haltIfArchiveShowsSuccessor(ctx) == nil &&
+			c.host.raftStarted() {
 			_ = c.writeClusterAncestryToArchive(ctx) // the next object tries again, and reports it
 		}
 	})
@@ -135,6 +143,7 @@ func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool)
 	if !unread {
 		return history.Loss{}, nil
 	}
+
 	start := c.archive.start
 	names, err := archive.ListAroundIndex(ctx, c.cfg.Archive.Target, self.archiveOwner(), start.After, start.Has)
 	if loss := largestLogLoss(start, names); loss != (history.Loss{}) {
@@ -143,6 +152,7 @@ func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool)
 	if err != nil {
 		return history.Loss{}, err
 	}
+
 	emptied := c.archive.usedBefore && len(names) == 0
 	err = c.id.update(func(id *nodeIdentity) {
 		id.Unchecked = withMapEntry(id.Unchecked, sourceArchive, allStartsChecked)
@@ -152,7 +162,8 @@ func (c *rollbackChecker) findLogLossInArchive(ctx context.Context, unread bool)
 	})
 	if emptied && err == nil {
 		c.archive.emptied.Store(true)
-		c.log.Warn("the archive has no base of this node, although the node has archived there: a new base follows. If it is a share that is not mounted, mount it", "archive", c.cfg.Archive.Target.String())
+		c.log.Warn("the archive has no base of this node, although the node has archived there: a new base follows. If it is a share that is not mounted, mount it",
+			"archive", c.cfg.Archive.Target.String())
 	}
 	return history.Loss{}, err
 }
@@ -200,15 +211,19 @@ func (c *rollbackChecker) archiveReadWarnings() []idem.Warning {
 	if err != nil && c.decideFromEvidence(false).Unverified {
 		return []idem.Warning{{
 			Kind: "archive_unread", Summary: "old data would go unnoticed",
-			Detail: "the node has started without reading the archive, so it does not know whether its data is current: " + err.Error(),
-			Remedy: fmt.Sprintf("make %s readable; the node asks each second. If its data was put back from a snapshot, or its cluster was restored elsewhere, stop it now", location),
+			Detail: "the node has started without reading the archive, " +
+				"so it does not know whether its data is current: " + err.Error(),
+			Remedy: fmt.Sprintf("make %s readable; the node asks each second. "+
+				"If its data was put back from a snapshot, or its cluster was restored elsewhere, stop it now",
+				location),
 		}}
 	}
 	if c.archive.emptied.Load() && c.archiveWriter.Status().Index == 0 {
 		return []idem.Warning{{
 			Kind: "archive_emptied", Summary: "the archive was empty",
 			Detail: "the node has archived there before, but found no base of its own at its start, and writes a new one",
-			Remedy: fmt.Sprintf("if %s is a share that is not mounted, mount it; otherwise find out who has deleted the objects", location),
+			Remedy: fmt.Sprintf("if %s is a share that is not mounted, mount it; "+
+				"otherwise find out who has deleted the objects", location),
 		}}
 	}
 	return nil

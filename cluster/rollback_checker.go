@@ -85,7 +85,9 @@ type rollbackChecker struct {
 
 // newRollbackChecker returns the checker of a node, and makes the archive's writer ask it before
 // each object. writer is nil if the node has no archive.
-func newRollbackChecker(cfg Config, host rollbackCheckerNode, id *identityStore, writer *archive.Writer, log *slog.Logger) *rollbackChecker {
+func newRollbackChecker(
+	cfg Config, host rollbackCheckerNode, id *identityStore, writer *archive.Writer, log *slog.Logger,
+) *rollbackChecker {
 	c := &rollbackChecker{cfg: cfg, host: host, id: id, log: log, archiveWriter: writer}
 	if c.hasArchive() {
 		writer.SetAdmitFunc(c.checkBeforeArchiveWrite)

@@ -21,8 +21,10 @@ type storedLogLoss struct {
 func (c *rollbackChecker) decideFromEvidence(vouched bool) history.Decision {
 	self := c.id.get()
 	e := history.Evidence{
-		NodeID: self.NodeID, Index: self.Progress, Running: c.host.raftStarted(), OthersAreMajority: self.otherVotersAreMajority(),
-		Remembered: history.Loss(self.OldCopy), Archive: c.archive.evidence.get(), Family: c.family.evidence.get(), Vouched: vouched,
+		NodeID: self.NodeID, Index: self.Progress, Running: c.host.raftStarted(),
+		OthersAreMajority: self.otherVotersAreMajority(),
+		Remembered:        history.Loss(self.OldCopy), Archive: c.archive.evidence.get(),
+		Family: c.family.evidence.get(), Vouched: vouched,
 		Disposable: c.cfg.WitnessDisposable, TrustedIndex: c.cfg.TrustedIndex,
 		// The file in the data directory goes back with the data, so it can object, but clears nothing.
 		Witnesses: []history.Witness{{State: history.New, Loss: c.localWitnessLoss}},
@@ -76,7 +78,8 @@ func (c *rollbackChecker) haltIfEvidenceShowsRollback(source string) error {
 	}
 	why := err
 	if _, old := errors.AsType[*OldCopyError](err); old {
-		why = fmt.Errorf("%s could be read only now, and shows that %w. Start the node again: it then says what to do", source, err)
+		why = fmt.Errorf("%s could be read only now, and shows that %w. "+
+			"Start the node again: it then says what to do", source, err)
 	}
 	c.host.haltWith(&HaltError{ExitCode: ExitRefused, Err: why})
 	return err

@@ -58,7 +58,9 @@ func checkClusterNotSuperseded(id nodeIdentity) error {
 	if id.Successor == "" {
 		return nil
 	}
-	return storage.Refusef("cluster %s was restored or recovered from that of this node, %s: both would run the same keys. %s. If the new cluster was a mistake, stop it permanently, and run onced recover on this data",
+	return storage.Refusef("cluster %s was restored or recovered from that of this node, %s: "+
+		"both would run the same keys. %s. "+
+		"If the new cluster was a mistake, stop it permanently, and run onced recover on this data",
 		id.Successor, id.ClusterID, history.HowToRejoin(id.NodeID))
 }
 
@@ -110,13 +112,18 @@ func (c *rollbackChecker) mayHaveMissedSuccessorCluster() bool {
 // the cluster went on.
 func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, listed history.Clusters, failure error) {
 	self := c.id.get()
-	f := history.Family{Unread: failure != nil && c.mayHaveMissedSuccessorCluster(), Own: c.uptime.get(), Ignored: c.cfg.IgnoredSuccessors}
+	f := history.Family{
+		Unread:  failure != nil && c.mayHaveMissedSuccessorCluster(),
+		Own:     c.uptime.get(),
+		Ignored: c.cfg.IgnoredSuccessors,
+	}
 	f.Births = listed.PossibleSuccessors(self.asArchiveCluster())
 	for _, b := range self.Successors {
 		if !slices.ContainsFunc(f.Births, func(other history.ClusterCreation) bool { return other.ID == b.ID }) {
 			f.Births = append(f.Births, b)
 		}
 	}
+
 	limited, cancel := context.WithTimeout(ctx, successorProofTimeout)
 	defer cancel()
 	if len(f.Successors()) > 0 {
@@ -129,6 +136,7 @@ func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, lis
 	if ctx.Err() != nil {
 		return // nobody could be asked
 	}
+
 	learned := f.UpdatedUptime()
 	// A power cut must not make a relative that the node has outlived look like a successor.
 	news := slices.ContainsFunc(f.Births, func(b history.ClusterCreation) bool { return b.Date > self.Uptime.Until })
@@ -139,6 +147,7 @@ func (c *rollbackChecker) updateRelatedClustersEvidence(ctx context.Context, lis
 	if len(f.Successors()) == 0 && len(self.Successors) > 0 {
 		c.updateIdentityOrWarn(func(id *nodeIdentity) { id.Successors = nil })
 	}
+
 	c.family.evidence.set(f)
 	c.family.failure.set(failure)
 	if failure == nil {
@@ -198,6 +207,7 @@ func (c *rollbackChecker) sharedArchiveWarnings() (warnings []idem.Warning) {
 	if uptime.IsPaused() || self.ID == "" {
 		return nil
 	}
+
 	began := self.Date
 	if began == 0 && len(uptime.Pauses) > 0 {
 		began = uptime.Pauses[0].To
@@ -211,20 +221,24 @@ func (c *rollbackChecker) sharedArchiveWarnings() (warnings []idem.Warning) {
 			unrelated = append(unrelated, rival.ID)
 		}
 	}
+
 	list := func(ids []string) string {
 		return strings.Join(slices.Compact(slices.Sorted(slices.Values(ids))), ", ")
 	}
 	if len(relatives) > 0 {
 		warnings = append(warnings, idem.Warning{
 			Kind: "second_history", Summary: "a copy of this cluster runs elsewhere, as noticed", // "on n1" follows
-			Detail: fmt.Sprintf("cluster %s comes from the same data as this one, and has written to the archive within two hours: both grant the same keys", list(relatives)),
-			Remedy: "if one of them is a drill or a test copy, start it with --archive ''. If both have callers, stop one, and import what it has run into the other",
+			Detail: fmt.Sprintf("cluster %s comes from the same data as this one, "+
+				"and has written to the archive within two hours: both grant the same keys", list(relatives)),
+			Remedy: "if one of them is a drill or a test copy, start it with --archive ''. " +
+				"If both have callers, stop one, and import what it has run into the other",
 		})
 	}
 	if len(unrelated) > 0 {
 		warnings = append(warnings, idem.Warning{
 			Kind: "archive_shared", Summary: "another cluster uses the archive",
-			Detail: fmt.Sprintf("cluster %s has written to %s within two hours, and a restore could take the wrong one", list(unrelated), c.cfg.Archive.Target),
+			Detail: fmt.Sprintf("cluster %s has written to %s within two hours, "+
+				"and a restore could take the wrong one", list(unrelated), c.cfg.Archive.Target),
 			Remedy: "give each cluster a prefix of its own in --archive",
 		})
 	}

@@ -180,6 +180,7 @@ func (c *rollbackChecker) askPeersForObjections(ctx context.Context) error {
 		})
 	}
 	asked.Wait()
+
 	select {
 	case why := <-proofs:
 		return storage.Refusef("%s", why)
@@ -196,7 +197,8 @@ func (c *rollbackChecker) runLocalWitnessWriter(ctx context.Context) {
 		c.recordIndexesInWitness()
 		err := c.witness.save()
 		if err != nil && !failed {
-			c.log.Warn("cannot write the witness file: if all nodes restart, an old copy of a node's data may go unnoticed", "error", err)
+			c.log.Warn("cannot write the witness file: if all nodes restart, an old copy of a node's data may go unnoticed",
+				"error", err)
 		}
 		failed = err != nil
 		c.host.SetWarnings("witness", witnessFileFailureWarnings(c.witness.path, err)...)
@@ -215,7 +217,9 @@ func (c *rollbackChecker) recordIndexesInWitness() {
 
 // newOldCopyRefusal refuses data that is older than what the node had confirmed.
 func newOldCopyRefusal(id string, had, has uint64) *handshakeRefusal {
-	r := newFatalHandshakeRefusal("%v. Put the newest data back, or let it join anew: onced node remove %s, empty its data directory, onced node add %[2]s=HOST. Without a majority of nodes with current data, run onced recover on one that has it",
+	r := newFatalHandshakeRefusal("%v. Put the newest data back, or let it join anew: "+
+		"onced node remove %s, empty its data directory, onced node add %[2]s=HOST. "+
+		"Without a majority of nodes with current data, run onced recover on one that has it",
 		&OldCopyError{id, had, has}, id)
 	r.halt = true
 	return r

@@ -105,7 +105,9 @@ func (c *rollbackChecker) openExternalWitnesses(ctx context.Context, self nodeId
 
 // checkExternalWitness reads a file, posts its evidence, and adds what it knows to the witness. It
 // returns the content and its state, or an *OldCopyError, or why the content is unknown.
-func (c *rollbackChecker) checkExternalWitness(ctx context.Context, ext *externalWitnessFile) (map[string]externalWitnessEntry, history.WitnessState, error) {
+func (c *rollbackChecker) checkExternalWitness(
+	ctx context.Context, ext *externalWitnessFile,
+) (map[string]externalWitnessEntry, history.WitnessState, error) {
 	found, w, err := c.readExternalWitness(ctx, ext)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%s: %w", ext.path, fsguard.ErrTimeout)
@@ -118,12 +120,15 @@ func (c *rollbackChecker) checkExternalWitness(ctx context.Context, ext *externa
 		ext.evidence.set(w)
 		return nil, w.State, &OldCopyError{c.cfg.NodeID, w.Loss.Had, w.Loss.Has}
 	}
+
 	c.witness.mergeExternalWitnessEntries(found)
 	c.uncheckedMu.Lock()
 	defer c.uncheckedMu.Unlock()
 	if w.State == history.Compared {
 		// That must be durable before the file is written, or the next start would take the node's own progress for a loss.
-		if err := c.id.update(func(id *nodeIdentity) { id.Unchecked = withMapEntry(id.Unchecked, ext.source, allStartsChecked) }); err != nil {
+		if err := c.id.update(func(id *nodeIdentity) {
+			id.Unchecked = withMapEntry(id.Unchecked, ext.source, allStartsChecked)
+		}); err != nil {
 			return nil, w.State, err
 		}
 	}
@@ -134,7 +139,9 @@ func (c *rollbackChecker) checkExternalWitness(ctx context.Context, ext *externa
 }
 
 // readExternalWitness returns the content of a file and what that shows, or why it is unknown.
-func (c *rollbackChecker) readExternalWitness(ctx context.Context, ext *externalWitnessFile) (found map[string]externalWitnessEntry, w history.Witness, err error) {
+func (c *rollbackChecker) readExternalWitness(
+	ctx context.Context, ext *externalWitnessFile,
+) (found map[string]externalWitnessEntry, w history.Witness, err error) {
 	text, err := fsguard.Get(ctx, &ext.guard, ext.path, os.ReadFile)
 	if fsguard.IsInconclusive(err) {
 		if ctx.Err() == nil {
@@ -144,26 +151,31 @@ func (c *rollbackChecker) readExternalWitness(ctx context.Context, ext *external
 	}
 	if err != nil && ext.readFailed.Load() && !ext.hasFinishedRollbackCheck() && c.isWaitingForWitness() {
 		// Whoever repairs a mount unmounts it first, and the empty mount point says nothing about the data.
-		return nil, w, fmt.Errorf("%w, after its file system has failed: mount that again, or restart the node if there is no such file", err)
+		return nil, w, fmt.Errorf("%w, after its file system has failed: "+
+			"mount that again, or restart the node if there is no such file", err)
 	}
+
 	problem := ext.path + " is not the file that this node has written last"
 	if err != nil {
 		problem = err.Error()
 	} else if err := json.Unmarshal(text, &found); err != nil {
 		found, problem = nil, ext.path+" is malformed: "+err.Error()
 	}
+
 	self := c.id.get()
 	own := found[self.NodeID]
 	if own.Instance != self.Instance {
 		own = externalWitnessEntry{}
 	}
-	fromPeer := ext.source == sourceWitnessFile && own.Process == "" // another node may share the file, and have recorded this one's progress since
+	// Another node may share the file, and have recorded this one's progress since.
+	fromPeer := ext.source == sourceWitnessFile && own.Process == ""
 	file := history.WitnessFile{ID: witnessFileID(found), Index: own.Index, Current: own.Process == ext.process || fromPeer}
 	w = self.Witnesses[ext.source].CompareFile(ext.path, file, ext.uncheckedSince.Load())
 	w.Problem = problem
 	if fromPeer {
 		w.Loss = history.DetectLoss(own.Index, self.Progress)
 	}
+
 	// Once the node runs, members that join may write backups there too.
 	early := !ext.hasFinishedRollbackCheck() && (!c.host.raftStarted() || ext.evidence.get().State == history.Failing)
 	if ext.source == sourceBackupDir && !file.Current && early && ext.wroteAllBackups && c.cfg.NewestBackup != nil {
@@ -183,6 +195,7 @@ func (c *rollbackChecker) readExternalWitness(ctx context.Context, ext *external
 func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *externalWitnessFile, write bool) error {
 	ext.mu.Lock()
 	defer ext.mu.Unlock()
+
 	found, state, err := c.checkExternalWitness(ctx, ext)
 	if _, old := errors.AsType[*OldCopyError](err); old {
 		c.haltIfEvidenceShowsRollback(ext.path)
@@ -190,6 +203,7 @@ func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *external
 	if err != nil || !write {
 		return err
 	}
+
 	if c.isWaitingForWitness() {
 		return errors.New("the node waits for its witness")
 	}
@@ -198,6 +212,7 @@ func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *external
 			return err
 		}
 	}
+
 	c.recordIndexesInWitness()
 	self := c.id.get()
 	entries := map[string]externalWitnessEntry{}
@@ -209,6 +224,7 @@ func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *external
 	if maps.Equal(entries, found) {
 		return nil
 	}
+
 	due := time.Since(ext.indexStoredAt) >= storeWitnessIndexEvery
 	if err := ext.write(ctx, entries, due); err != nil || !due {
 		return err
@@ -224,19 +240,24 @@ func (c *rollbackChecker) syncExternalWitness(ctx context.Context, ext *external
 
 // adoptExternalWitness makes the file that is there the node's witness, or creates one. The file comes
 // before its record in the identity, so that no crash leaves a record of a file that never was.
-func (c *rollbackChecker) adoptExternalWitness(ctx context.Context, ext *externalWitnessFile, found map[string]externalWitnessEntry, state history.WitnessState) error {
+func (c *rollbackChecker) adoptExternalWitness(
+	ctx context.Context, ext *externalWitnessFile, found map[string]externalWitnessEntry, state history.WitnessState,
+) error {
 	self := c.id.get()
 	file := witnessFileID(found)
 	if file == "" || file == self.Witnesses[ext.source].ID { // the latter is an earlier copy
 		file = rand.Text()
 		// Without an index: until the identity records the file, progress in an unknown file would look like a loss.
-		if err := ext.write(ctx, map[string]externalWitnessEntry{self.NodeID: {self.Instance, ext.process, file, 0}}, true); err != nil {
+		entries := map[string]externalWitnessEntry{self.NodeID: {self.Instance, ext.process, file, 0}}
+		if err := ext.write(ctx, entries, true); err != nil {
 			return err
 		}
 	}
 	if state == history.Missing {
-		c.log.Warn("the witness is not the one that this node has written last: going on with the one that is there now. If a share is not mounted, mount it", "file", ext.path)
+		c.log.Warn("the witness is not the one that this node has written last: going on with the one that is there now. If a share is not mounted, mount it",
+			"file", ext.path)
 	}
+
 	c.uncheckedMu.Lock()
 	defer c.uncheckedMu.Unlock()
 	left := ext.uncheckedSince.Load()
@@ -250,6 +271,7 @@ func (c *rollbackChecker) adoptExternalWitness(ctx context.Context, ext *externa
 	if err != nil {
 		return err
 	}
+
 	ext.uncheckedSince.Store(self.Progress)
 	ext.evidence.set(history.Witness{State: history.Compared, Regular: ext.regular})
 	ext.indexStoredAt = time.Time{}
@@ -262,6 +284,7 @@ func (ext *externalWitnessFile) write(ctx context.Context, entries map[string]ex
 	if err != nil {
 		return err
 	}
+
 	// A call that hangs on a former mount may go on much later. So it has a file of its own, and renames nothing.
 	dir, temporary := filepath.Dir(ext.path), ext.path+"."+rand.Text()+".new"
 	err = ext.guard.Do(ctx, ext.path, func() error {
@@ -284,6 +307,7 @@ func (ext *externalWitnessFile) write(ctx context.Context, entries map[string]ex
 	if err != nil {
 		return err
 	}
+
 	return ext.guard.Do(ctx, ext.path, func() error {
 		if err := os.Rename(temporary, ext.path); err != nil {
 			_ = os.Remove(temporary)
@@ -328,7 +352,8 @@ func (c *rollbackChecker) watchExternalWitnessFailures(ctx context.Context, ext 
 			err = ext.guard.Overdue(fsguard.DefaultLimit)
 		}
 		if err != nil && !failed {
-			c.log.Warn("cannot keep the witness file: if all nodes go back to old copies of their data, that may go unnoticed", "error", err)
+			c.log.Warn("cannot keep the witness file: if all nodes go back to old copies of their data, that may go unnoticed",
+				"error", err)
 		}
 		failed = err != nil
 		c.host.SetWarnings("witness in "+ext.source, witnessFileFailureWarnings(ext.path, err)...)
@@ -343,7 +368,8 @@ func witnessFileFailureWarnings(path string, err error) []idem.Warning {
 	return []idem.Warning{{
 		Kind: "witness_fails", Summary: "old data would go unnoticed",
 		Detail: "the node cannot note how far its log has got, so it might start on a snapshot of its data: " + err.Error(),
-		Remedy: "make sure that " + filepath.Dir(path) + " responds, is writable and has free space; until then, keep a majority of the nodes running",
+		Remedy: "make sure that " + filepath.Dir(path) + " responds, is writable and has free space; " +
+			"until then, keep a majority of the nodes running",
 	}}
 }
 
@@ -354,5 +380,7 @@ type OldCopyError struct {
 }
 
 func (e *OldCopyError) Error() string {
-	return fmt.Sprintf("the data of %s is an old copy: the node had confirmed log entry %d, and the data ends at %d. Keys could run twice with it", e.NodeID, e.Had, e.Has)
+	return fmt.Sprintf("the data of %s is an old copy: "+
+		"the node had confirmed log entry %d, and the data ends at %d. Keys could run twice with it",
+		e.NodeID, e.Had, e.Has)
 }

@@ -64,11 +64,13 @@ func (c *rollbackChecker) awaitWitnessOrLeaderApproval(ctx context.Context, show
 			c.log.Warn(d.Reason)
 			return true
 		}
+
 		why := d.Reason + ": " + d.Remedy
 		showWhy(why)
 		if !logged {
 			c.log.Warn(why)
 		}
+
 		leader, known = c.findLeaderToApproveData(ctx, known)
 		if leader == "" && sleep.For(ctx, askLeaderEvery) != nil {
 			break
@@ -110,7 +112,9 @@ func (c *rollbackChecker) findLeaderToApproveData(ctx context.Context, nodes []M
 // nothing: it may have been cut off. Then the handshake compares the data with what that leader knows.
 // The reply is nil unless that node accepts this one.
 func (c *rollbackChecker) askLeaderToApproveData(ctx context.Context, addr string) (reply *peerpb.HelloReply, vouches bool) {
-	response, _ := c.host.network().Call(ctx, addr, &peerpb.Request{Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: fsm.Micros(defaultCallTimeout)}}})
+	response, _ := c.host.network().Call(ctx, addr, &peerpb.Request{
+		Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: fsm.Micros(defaultCallTimeout)}},
+	})
 	committed := response.GetDecision() != nil
 	reply, err := c.host.network().Handshake(ctx, addr)
 	if err != nil {

@@ -35,11 +35,13 @@ func (n *Node) Ready() []idem.Check {
 		}
 		return idem.Check{Name: name, OK: ok, Detail: no}
 	}
+
 	joined := n.raft.Load() != nil
 	why, _ := n.startupWait.Load().(string)
 	if why == "" {
 		why = errStarting.Error()
 	}
+
 	noLeader := "no leader is known"
 	if joined {
 		if s := n.peers.describeUnreachablePeers(); s != "" {
@@ -50,6 +52,7 @@ func (n *Node) Ready() []idem.Check {
 		}
 		noLeader = n.fullDiskErrorOr(errors.New(noLeader)).Error()
 	}
+
 	live, _ := n.clock.isAnchored()
 	leads := !n.isLeader() || n.checkIsEstablishedLeader() == nil
 	stall := n.writeProgress.describeStall()
@@ -66,16 +69,19 @@ func (n *Node) Ready() []idem.Check {
 	if stuck != "" {
 		return slices.Insert(checks, 0, check(readyCheckResponsive, false, "this node "+stuck))
 	}
+
 	checks = append(checks, n.encryptionReadinessChecks()...)
 	filterWait := n.whyWaitingForKeyFilter()
 	checks = append(checks, check(readyCheckFilter, filterWait == "", filterWait))
+
 	drained := false
 	n.fsm.withReadLock(func(m *fsm.Machine) { drained = m.Node(n.cfg.NodeID).GetDraining() })
 	switch {
 	case n.isDraining():
 		checks = slices.Insert(checks, 0, check(readyCheckStaying, false, "the node is about to stop: ask another"))
 	case drained:
-		checks = slices.Insert(checks, 0, check(readyCheckStaying, false, "the node is drained: ask another, or: onced node drain "+n.cfg.NodeID+" --undo"))
+		checks = slices.Insert(checks, 0, check(readyCheckStaying, false,
+			"the node is drained: ask another, or: onced node drain "+n.cfg.NodeID+" --undo"))
 	}
 	return checks
 }
@@ -100,6 +106,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 	if id := n.Leader(); id != "" {
 		st.Leader = &id
 	}
+
 	pongs := make([]*peerpb.Pong, len(servers))
 	var asked sync.WaitGroup
 	for i, s := range servers {
@@ -114,6 +121,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		}()
 	}
 	asked.Wait()
+
 	var newest uint64
 	for i, p := range pongs {
 		voter := servers[i].Suffrage == raft.Voter
@@ -128,6 +136,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		}
 	}
 	st.Quorum.Needed = health.Majority(st.Quorum.Voters)
+
 	late := n.peers.findLaggingVoters(ctx, servers, pongs, newest)
 	view := n.healthViewFromPongs(servers, pongs)
 	for i, s := range servers {
@@ -140,6 +149,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		}
 		delete(known, string(s.ID))
 	}
+
 	st.WritesStalled, st.NewKeysRefused = n.writeProgress.describeStall(), view.WhyClaimsAreRefused()
 	st.Warnings = warningsFromPongs(pongs)
 	n.addEncryptionToStatus(&st, pongs)
@@ -148,6 +158,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 			st.Nodes = append(st.Nodes, s)
 		}
 	}
+
 	slices.SortFunc(st.Nodes, func(a, b idem.NodeStatus) int { return strings.Compare(a.ID, b.ID) })
 	st.CountVoters()
 	st.Upgrade, _ = n.featureLevelUpgradeStatus()
@@ -166,7 +177,8 @@ func joiningOrLeavingNodeStatus(x *fsmpb.NodeState) (s idem.NodeStatus, ok bool)
 		role = "invited"
 	}
 	return idem.NodeStatus{
-		ID: x.Node.Id, PeerAddress: x.Node.PeerAddress, Role: role, LastContactMs: -1, Lag: -1, Detail: describePendingMemberChange(x, false),
+		ID: x.Node.Id, PeerAddress: x.Node.PeerAddress, Role: role, LastContactMs: -1, Lag: -1,
+		Detail: describePendingMemberChange(x, false),
 	}, true
 }
 
@@ -177,7 +189,8 @@ func describePendingMemberChange(x *fsmpb.NodeState, votes bool) string {
 	case x.Wish == fsmpb.NodeWish_NODE_WISH_GONE:
 		return "is being removed"
 	case x.Join != nil && x.Joined == 0:
-		return "is awaited until " + idem.Timestamp(fsm.Time(x.Join.EndsAtUs).Std()) + "; to take that back: onced node remove " + x.Node.Id
+		return "is awaited until " + idem.Timestamp(fsm.Time(x.Join.EndsAtUs).Std()) +
+			"; to take that back: onced node remove " + x.Node.Id
 	case x.Draining:
 		return "drained: onced node drain " + x.Node.Id + " --undo"
 	case x.Wish == fsmpb.NodeWish_NODE_WISH_VOTER && !votes:
@@ -200,6 +213,7 @@ func (n *Node) memberStatus(s raft.Server, p *peerpb.Pong, known *fsmpb.NodeStat
 		}
 		return x
 	}
+
 	x.Role, x.AppliedIndex, x.Version, x.Level = p.Role, p.AppliedIndex, p.Version, max(1, p.Level)
 	if x.Role == "follower" && !x.Voter {
 		x.Role = "learner"
@@ -286,18 +300,23 @@ func (n *Node) syncIdentityFromState(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		var clusterID, former string
 		var nodes []*fsmpb.NodeState
 		n.fsm.withReadLock(func(m *fsm.Machine) { clusterID, former, nodes = m.ClusterID(), m.RestoredFrom(), m.Nodes() })
 		if clusterID == "" {
 			continue
 		}
+
 		n.membersTag.Store(hashMemberHTTPAddresses(nodes))
 		n.SetWarnings("address", n.advertisedAddressMismatchWarnings()...)
 		if have := n.id.get().ClusterID; have != "" && have != clusterID {
-			n.halt(&HaltError{ExitCode: ExitRefused, Err: fmt.Errorf("the data of %s belongs to cluster %s, its identity.json to %s: put the right disk back", n.cfg.NodeID, clusterID, have)})
+			n.halt(&HaltError{ExitCode: ExitRefused, Err: fmt.Errorf(
+				"the data of %s belongs to cluster %s, its identity.json to %s: put the right disk back",
+				n.cfg.NodeID, clusterID, have)})
 			return
 		}
+
 		was, members := n.id.get(), n.members()
 		next := was.clone()
 		next.ClusterID, next.RestoredFrom = clusterID, cmp.Or(former, was.RestoredFrom)
@@ -311,6 +330,7 @@ func (n *Node) syncIdentityFromState(ctx context.Context) {
 				n.net.Commits().ForgetFollower(id) // another disk had confirmed that
 			}
 		}
+
 		err := n.id.update(func(id *nodeIdentity) {
 			id.ClusterID, id.RestoredFrom = next.ClusterID, next.RestoredFrom
 			id.Members, id.Joining = next.Members, next.Joining

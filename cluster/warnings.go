@@ -36,7 +36,12 @@ func (r *warningRegistry) toProto() []*peerpb.Warning {
 	var all []*peerpb.Warning
 	for _, source := range slices.Sorted(maps.Keys(r.bySource)) {
 		for _, w := range r.bySource[source] {
-			all = append(all, &peerpb.Warning{Kind: w.Kind, Summary: toValidUTF8(w.Summary), Detail: toValidUTF8(w.Detail), Remedy: toValidUTF8(w.Remedy)})
+			all = append(all, &peerpb.Warning{
+				Kind:    w.Kind,
+				Summary: toValidUTF8(w.Summary),
+				Detail:  toValidUTF8(w.Detail),
+				Remedy:  toValidUTF8(w.Remedy),
+			})
 		}
 	}
 	return all

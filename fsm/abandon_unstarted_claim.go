@@ -12,17 +12,20 @@ func (m *Machine) abandonClaim(sp *namespaceWithCounts, c *Command) Result {
 	if c.AttemptId == "" {
 		return refuse(idem.CodeInvalidRequest, "attemptId: is empty")
 	}
+
 	r := m.recordOfAttempt(sp, c)
 	if r == nil && c.Generation < m.generation && m.Level() >= earlyAbandonLevel {
 		return Result{Outcome: OutcomeUnclaimed} // its reserve may still arrive, and claim in this generation
 	}
 	if c.Generation != m.generation && !m.isClaimedSinceRestore(r) {
 		// The key may have gone on to another attempt in the history that was lost.
-		return refuse(idem.CodeStaleToken, "the cluster was restored after this attempt began, so an operator must settle its key")
+		return refuse(idem.CodeStaleToken,
+			"the cluster was restored after this attempt began, so an operator must settle its key")
 	}
 	if r == nil || r.Status != Pending && r.Status != Released {
 		return Result{Outcome: OutcomeUnclaimed}
 	}
+
 	own := &Command{
 		Op: fsmpb.Op_OP_RELEASE, Namespace: c.Namespace, Key: r.Key, CorrelationId: c.CorrelationId, Credential: c.Credential,
 		Reason: "abandoned: the work did not start",

@@ -158,6 +158,7 @@ func (m *Machine) applyCredentialPut(c *Command) Result {
 	if err := CheckCredential(c.Grant); err != nil {
 		return refuseInvalidField(err)
 	}
+
 	old := m.credentials[c.Grant.Name]
 	switch {
 	case old != nil && isSameCredential(old.Credential, c.Grant): // a repeat of this call
@@ -165,9 +166,11 @@ func (m *Machine) applyCredentialPut(c *Command) Result {
 	case old == nil && c.ExpectedVersion != 0:
 		return refuse(idem.CodeCredentialNotFound, "")
 	case old == nil && len(m.credentials) >= MaxCredentials:
-		return refuse(idem.CodeCredentialConflict, fmt.Sprintf("there are %d credentials already, and no more are kept: remove some first", MaxCredentials))
+		return refuse(idem.CodeCredentialConflict,
+			fmt.Sprintf("there are %d credentials already, and no more are kept: remove some first", MaxCredentials))
 	case old != nil && c.ExpectedVersion == 0:
-		return refuse(idem.CodeCredentialConflict, "name: "+old.Name+" is taken; give it a new secret with rotate, or remove it first")
+		return refuse(idem.CodeCredentialConflict,
+			"name: "+old.Name+" is taken; give it a new secret with rotate, or remove it first")
 	case old != nil && c.ExpectedVersion != old.Version:
 		return refuse(idem.CodeStaleVersion, versionMismatchText(c.ExpectedVersion, old.Version))
 	case old != nil && !isAdminOfAllNamespaces(c.Grant) && m.isLastAdmin(old):
@@ -175,6 +178,7 @@ func (m *Machine) applyCredentialPut(c *Command) Result {
 	case m.isSecretUsedByOtherCredential(c.Grant):
 		return refuse(idem.CodeCredentialConflict, "secretHash: another credential has this secret")
 	}
+
 	p := proto.CloneOf(c.Grant)
 	p.Version, p.CreatedAtUs = m.index, int64(m.now)
 	action := "token.add"
@@ -203,7 +207,8 @@ func (m *Machine) applyCredentialDelete(c *Command) Result {
 }
 
 func refuseRemovingLastAdmin() Result {
-	return refuse(idem.CodeCredentialConflict, "nobody else is admin of all namespaces: add another first, or nobody could manage the cluster any more")
+	return refuse(idem.CodeCredentialConflict,
+		"nobody else is admin of all namespaces: add another first, or nobody could manage the cluster any more")
 }
 
 // isLastAdmin reports whether c is the only credential that may do everything.
@@ -222,7 +227,8 @@ func (m *Machine) isLastAdmin(c *Credential) bool {
 // isSecretUsedByOtherCredential reports whether a secret of p belongs to another credential.
 func (m *Machine) isSecretUsedByOtherCredential(p *fsmpb.Credential) bool {
 	for name, other := range m.credentials {
-		if name != p.Name && slices.ContainsFunc(other.Secrets, func(s *fsmpb.Secret) bool { return credentialHasSecretHash(p, s.Sha256) }) {
+		isShared := func(s *fsmpb.Secret) bool { return credentialHasSecretHash(p, s.Sha256) }
+		if name != p.Name && slices.ContainsFunc(other.Secrets, isShared) {
 			return true
 		}
 	}
@@ -258,6 +264,7 @@ func CheckCredential(p *fsmpb.Credential) error {
 	case len(p.Secrets) == 0 || len(p.Secrets) > maxSecrets || p.Secrets[len(p.Secrets)-1].GetEndsAtUs() != 0:
 		return wrong("secrets", "must be one or two, the newest last and without an end")
 	}
+
 	for i, ns := range p.Namespaces {
 		switch {
 		case ns == AllNamespaces && len(p.Namespaces) > 1:
@@ -268,6 +275,7 @@ func CheckCredential(p *fsmpb.Credential) error {
 			return wrong("namespaces", "must be sorted, each there once")
 		}
 	}
+
 	for i, s := range p.Secrets {
 		if len(s.GetSha256()) != sha256.Size || i > 0 && bytes.Equal(s.Sha256, p.Secrets[0].Sha256) {
 			return wrong("secrets", "must be SHA-256 sums of different tokens")
@@ -287,7 +295,11 @@ func (c *Credential) Rotated(sum []byte, now, ends Time) (*fsmpb.Credential, err
 		return p, nil
 	}
 	if older := c.Secrets[0]; len(c.Secrets) > 1 && Time(older.EndsAtUs) > now {
-		return nil, &FieldError{"overlap", "two secrets are in use until " + idem.Timestamp(Time(older.EndsAtUs).Std()) + ": rotate after that, or with overlap 0s to end both now"}
+		return nil, &FieldError{
+			"overlap",
+			"two secrets are in use until " + idem.Timestamp(Time(older.EndsAtUs).Std()) +
+				": rotate after that, or with overlap 0s to end both now",
+		}
 	}
 	p.Secrets[0].EndsAtUs = int64(ends)
 	p.Secrets = append(p.Secrets, &fsmpb.Secret{Sha256: sum})

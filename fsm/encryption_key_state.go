@@ -115,7 +115,9 @@ func (m *Machine) hasDigestWithoutHMAC(c *Command) bool {
 // commandUsesEncryption reports whether c has an operation or a field of encryption.
 func commandUsesEncryption(c *Command) bool {
 	return c.Op == fsmpb.Op_OP_ENCRYPTION_KEY || c.EncryptionKey != 0 || c.ClearSize != 0 || c.LacksEncryptionKey ||
-		slices.ContainsFunc(c.Settlements, func(s *fsmpb.Settlement) bool { return s.GetEncryptionKey() != 0 || s.GetClearSize() != 0 })
+		slices.ContainsFunc(c.Settlements, func(s *fsmpb.Settlement) bool {
+			return s.GetEncryptionKey() != 0 || s.GetClearSize() != 0
+		})
 }
 
 // refuseMissingEncryptionKey refuses a claim through a node that could not encrypt its response.

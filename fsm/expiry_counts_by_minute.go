@@ -94,7 +94,9 @@ func (c *outcomeCountsByExpiry) addToMinute(at int64, change outcomeCounts) outc
 		c.past = c.past.plus(change)
 		return change
 	}
-	i, found := slices.BinarySearchFunc(c.coming, at, func(e outcomeCountsOfMinute, at int64) int { return cmp.Compare(e.minute, at) })
+	i, found := slices.BinarySearchFunc(c.coming, at, func(e outcomeCountsOfMinute, at int64) int {
+		return cmp.Compare(e.minute, at)
+	})
 	if !found {
 		c.coming = slices.Insert(c.coming, i, outcomeCountsOfMinute{minute: at})
 	}

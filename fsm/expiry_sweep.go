@@ -86,6 +86,7 @@ func (m *Machine) sweepNamespace(sp *namespaceWithCounts, most int, res *Result)
 		prepared packedRecord
 		removalIndexEntry
 	}
+
 	var batch []due
 	anyDue, gapless := false, true
 	o := timeIndexID{kindRemoval, sp.ns.Name}
@@ -109,10 +110,12 @@ func (m *Machine) sweepNamespace(sp *namespaceWithCounts, most int, res *Result)
 	if !anyDue {
 		return 0
 	}
+
 	asSpan := gapless && len(batch) >= minSweptAsSpan
 	if asSpan {
 		m.store.cleared = append(m.store.cleared, Span{batch[0].indexKey, append(slices.Clip(batch[len(batch)-1].indexKey), 0)})
 	}
+
 	horizon := sp.ns.Horizon
 	for i := range batch {
 		x := &batch[i]
@@ -126,6 +129,7 @@ func (m *Machine) sweepNamespace(sp *namespaceWithCounts, most int, res *Result)
 			res.Kept++
 			continue
 		}
+
 		res.Removed++
 		horizon = max(horizon, m.expiryHorizonAfterRemoval(sp, string(key), &x.removalIndexEntry))
 		if x.fingerprint {
@@ -138,6 +142,7 @@ func (m *Machine) sweepNamespace(sp *namespaceWithCounts, most int, res *Result)
 			m.store.bufferEngineChange(x.indexKey, nil)
 		}
 	}
+
 	m.dropUnusedCallerRules(sp)
 	m.raiseExpiryHorizon(sp, horizon)
 	return len(batch)
@@ -151,6 +156,7 @@ func (m *Machine) sweepLapsedClaims(left int, res *Result) {
 		}
 		return true
 	})
+
 	for _, sp := range due {
 		var keys []string
 		span := m.store.spanFromFirstLiveClaim(timeIndexID{kindLapse, sp.ns.Name})
@@ -165,6 +171,7 @@ func (m *Machine) sweepLapsedClaims(left int, res *Result) {
 			keys = append(keys, string(key))
 			return true
 		})
+
 		for _, key := range keys {
 			m.removeRecord(sp, m.getRecordCopy(sp, key))
 		}

@@ -48,7 +48,8 @@ var features = []levelGatedFeature{
 		return c.Op >= fsmpb.Op_OP_NODE_WISH && c.Op <= fsmpb.Op_OP_NODE_DRAIN || c.Wish != 0 || c.Join != nil
 	}},
 	{2, func(c *Command) bool {
-		return c.Op >= fsmpb.Op_OP_NAMESPACE_HOLD && c.Op <= fsmpb.Op_OP_REDACT || len(c.Settlements) > 0 || c.Policy != nil && c.Policy.BirthLeadUs != nil
+		return c.Op >= fsmpb.Op_OP_NAMESPACE_HOLD && c.Op <= fsmpb.Op_OP_REDACT || len(c.Settlements) > 0 ||
+			c.Policy != nil && c.Policy.BirthLeadUs != nil
 	}},
 	{2, func(c *Command) bool { return c.Probe != "" || c.Traceparent != "" }},
 	{3, func(c *Command) bool { return c.RedriveForUs != 0 || c.AllAttempts }},

@@ -11,7 +11,9 @@ import "strconv"
 func (m *Machine) keyForFingerprint(sp *namespaceWithCounts, text string) string {
 	if key, ok := m.lookUpFingerprint(sp.ns.Name, text); ok {
 		if r := m.getRecordCopy(sp, key); r != nil {
-			if r.Status == Pending || (r.Settled() || m.keepsEffectIDAfterRelease(r)) && m.now < r.SettledAt.Add(sp.ns.Policy.FingerprintWindow) {
+			if r.Status == Pending ||
+				(r.Settled() || m.keepsEffectIDAfterRelease(r)) &&
+					m.now < r.SettledAt.Add(sp.ns.Policy.FingerprintWindow) {
 				return key
 			}
 		}

@@ -36,11 +36,14 @@ func (m *Machine) importOutcomes(c *Command) Result {
 
 // importOutcome records the outcome of one key, or returns why not. If the key
 // already has the same verdict, it does neither.
-func (m *Machine) importOutcome(sp *namespaceWithCounts, c *Command, s *fsmpb.Settlement) (recorded bool, code idem.Code, detail string) {
+func (m *Machine) importOutcome(
+	sp *namespaceWithCounts, c *Command, s *fsmpb.Settlement,
+) (recorded bool, code idem.Code, detail string) {
 	verdict := statusForVerdict(s.GetVerdict())
 	if s.GetKey() == "" || !isCommittedOrFailed(verdict) {
 		return false, idem.CodeInvalidRequest, "must have a key, and a verdict that is committed or failed"
 	}
+
 	r := m.getRecordCopy(sp, s.Key)
 	// An outcome whose key may run again says nothing about a later run.
 	over := r != nil && r.Settled() && (isTTLOver(r, m.now) && canRerunAfterTTL(r, sp.ns) || isPastRetention(sp.ns, r, m.now))
@@ -53,10 +56,13 @@ func (m *Machine) importOutcome(sp *namespaceWithCounts, c *Command, s *fsmpb.Se
 	case r.Status == verdict:
 		return false, "", ""
 	case r.Settled():
-		return false, idem.CodeAlreadySettled, "the key is " + statusText(r.Status) + ", and this says " + statusText(verdict) + "; nothing was overwritten"
+		return false, idem.CodeAlreadySettled, "the key is " + statusText(r.Status) +
+			", and this says " + statusText(verdict) + "; nothing was overwritten"
 	case verdict == Failed && r.isRedriven() && m.Level() >= strictImportLevel:
-		return false, idem.CodeUncertain, "the key was redriven, and an earlier attempt may have succeeded: look for its effectId at the receiver, then use resolve with allAttempts"
+		return false, idem.CodeUncertain, "the key was redriven, and an earlier attempt may have succeeded: " +
+			"look for its effectId at the receiver, then use resolve with allAttempts"
 	}
+
 	if r != nil {
 		m.subtractFromHashAndCounts(sp, r)
 	}
@@ -64,6 +70,7 @@ func (m *Machine) importOutcome(sp *namespaceWithCounts, c *Command, s *fsmpb.Se
 	if r == nil || over {
 		n = m.newUnclaimedRecord(sp, c, s.Key, r)
 	}
+
 	unbound := n.Unbound || n.Token == 0 // the request is unknown, so every request is a duplicate
 	m.setOutcome(sp, n, &Command{
 		Op: c.Op, Reason: c.Reason, Actor: c.Actor, Credential: c.Credential,
@@ -72,6 +79,7 @@ func (m *Machine) importOutcome(sp *namespaceWithCounts, c *Command, s *fsmpb.Se
 		EncryptionKey: s.EncryptionKey, ClearSize: s.ClearSize,
 	}, verdict)
 	n.Unbound = unbound && !n.Kept
+
 	if r == nil {
 		if res, full := checkQuota(sp, n); full {
 			return false, res.Code, res.Detail

@@ -151,10 +151,13 @@ func checkKnownCommandFields(c *Command) error {
 		return fmt.Errorf("%w: op %d", ErrUnknownFormat, c.GetOp())
 	case c.Verdict < 0 || c.Verdict > fsmpb.Verdict_VERDICT_NOT_APPLIED:
 		return fmt.Errorf("%w: verdict %d", ErrUnknownFormat, c.Verdict)
-	case c.Policy != nil && hasUnknownFields(c.Policy), c.Node != nil && hasUnknownFields(c.Node), c.Replays != nil && hasUnknownFields(c.Replays):
+	case c.Policy != nil && hasUnknownFields(c.Policy),
+		c.Node != nil && hasUnknownFields(c.Node),
+		c.Replays != nil && hasUnknownFields(c.Replays):
 		return fmt.Errorf("%w: unknown field in a part of a command", ErrUnknownFormat)
 	}
-	if c.Grant != nil && (hasUnknownFields(c.Grant) || slices.ContainsFunc(c.Grant.Secrets, func(s *fsmpb.Secret) bool { return hasUnknownFields(s) })) {
+	if c.Grant != nil && (hasUnknownFields(c.Grant) ||
+		slices.ContainsFunc(c.Grant.Secrets, func(s *fsmpb.Secret) bool { return hasUnknownFields(s) })) {
 		return fmt.Errorf("%w: unknown field in a credential", ErrUnknownFormat)
 	}
 	if slices.ContainsFunc(c.Settlements, func(s *fsmpb.Settlement) bool {
@@ -201,6 +204,7 @@ func appendCommandProtobuf(b []byte, c *Command) ([]byte, error) {
 	b = appendUintField(b, 9, uint64(c.NotAfterUs))
 	b = appendUintField(b, 10, uint64(c.TtlUs))
 	b = appendUintField(b, 11, uint64(c.LeaseUs))
+
 	if len(c.Response) > 0 {
 		b = appendBytesField(b, 12, c.Response)
 	}
@@ -211,11 +215,13 @@ func appendCommandProtobuf(b []byte, c *Command) ([]byte, error) {
 		b = protowire.AppendString(protowire.AppendTag(b, 16, protowire.BytesType), p)
 	}
 	b = appendTextField(b, 17, c.ErrorCode)
+
 	b = appendUintField(b, 18, c.ExpectedVersion)
 	b = appendTextField(b, 19, c.Reason)
 	b = appendTextField(b, 20, c.Actor)
 	b = appendUintField(b, 21, uint64(c.Verdict))
 	b = appendTextField(b, 22, c.CorrelationId)
+
 	var err error
 	if c.Policy != nil {
 		b, err = appendMessageField(b, 23, c.Policy, err)
@@ -231,6 +237,7 @@ func appendCommandProtobuf(b []byte, c *Command) ([]byte, error) {
 	b = appendUintField(b, 28, c.CheckIndex)
 	b = appendFixed64Field(b, 29, c.CheckHash)
 	b = appendTextField(b, 30, c.ClusterId)
+
 	b = appendTextField(b, 31, c.Holder)
 	b = appendTextField(b, 32, c.CredentialDigest)
 	b = appendUintField(b, 33, uint64(c.CallerEpoch))
@@ -240,6 +247,7 @@ func appendCommandProtobuf(b []byte, c *Command) ([]byte, error) {
 	b = appendUintField(b, 35, uint64(c.KeyBornUs))
 	b = appendBoolField(b, 36, c.Unbound)
 	b = appendBoolField(b, 37, c.Sure)
+
 	b = appendUintField(b, 38, uint64(c.Level))
 	b = appendBoolField(b, 39, c.Hold)
 	b = appendTextField(b, 40, c.Credential)
@@ -250,6 +258,7 @@ func appendCommandProtobuf(b []byte, c *Command) ([]byte, error) {
 	if c.Join != nil {
 		b, err = appendMessageField(b, 43, c.Join, err)
 	}
+
 	for _, s := range c.Settlements {
 		b, err = appendMessageField(b, 50, s, err)
 	}
@@ -262,6 +271,7 @@ func appendCommandProtobuf(b []byte, c *Command) ([]byte, error) {
 	b = appendBoolField(b, 102, c.LacksEncryptionKey)
 	b = appendTextField(b, 110, c.SentKey)
 	b = appendUintField(b, 111, c.Generation)
+
 	if err == nil && !isCommandValidUTF8(c) {
 		err = errNotUTF8
 	}
@@ -302,6 +312,7 @@ func (d *EntryDecoder) readEntry(b []byte) (*Entry, error) {
 	clear(d.commands)
 	d.commands = slices.Grow(d.commands[:0], n)[:n]
 	e := &Entry{Commands: make([]*Command, 0, n)}
+
 	f := protoFieldReader{b: b}
 	for f.next() {
 		switch f.n {

@@ -98,6 +98,7 @@ func Open(e Engine) (*Machine, bool, error) {
 	if err := m.loadMachineMetadata(b); err != nil {
 		return nil, true, err
 	}
+
 	for _, part := range []struct {
 		kind byte
 		load func(key, value []byte) error
@@ -121,6 +122,7 @@ func Open(e Engine) (*Machine, bool, error) {
 			return nil, true, err
 		}
 	}
+
 	for name := range m.namespaces {
 		m.store.reloadEarliestTimeInIndex(timeIndexID{kindRemoval, name}, 0)
 		m.store.reloadEarliestTimeInIndex(timeIndexID{kindResponse, name}, 0)
@@ -203,6 +205,7 @@ func (m *Machine) applyCommand(c *Command) Result {
 		fsmpb.Op_OP_REDACT, fsmpb.Op_OP_ABANDON:
 		return m.applyIdempotencyKeyCommand(c)
 	}
+
 	if isPastDeadline(c, m.now) {
 		return refusePastDeadline()
 	}
@@ -255,6 +258,7 @@ func (m *Machine) applyIdempotencyKeyCommand(c *Command) Result {
 	case isPastDeadline(c, m.now):
 		return refusePastDeadline()
 	}
+
 	switch c.Op {
 	case fsmpb.Op_OP_RESERVE:
 		return m.reserve(sp, c)
@@ -265,6 +269,7 @@ func (m *Machine) applyIdempotencyKeyCommand(c *Command) Result {
 	case fsmpb.Op_OP_ABANDON:
 		return m.abandonClaim(sp, c)
 	}
+
 	if c.Token == 0 {
 		return refuse(idem.CodeTokenMissing, "")
 	}
@@ -275,6 +280,7 @@ func (m *Machine) applyIdempotencyKeyCommand(c *Command) Result {
 	case r.Token != c.Token:
 		return refuseWithRecord(idem.CodeStaleToken, "another attempt holds the key, or it was never claimed", r)
 	}
+
 	switch c.Op {
 	case fsmpb.Op_OP_COMMIT:
 		return m.commitOrFailClaim(sp, r, c, Committed)
@@ -377,6 +383,7 @@ func (m *Machine) loadMachineMetadata(b []byte) error {
 	case len(b) < 1+8*numbers:
 		return fmt.Errorf("%w: state: %d bytes of meta data", ErrDamaged, len(b))
 	}
+
 	var v [numbers]uint64
 	for i := range v {
 		v[i] = binary.LittleEndian.Uint64(b[1+8*i:])
@@ -386,11 +393,13 @@ func (m *Machine) loadMachineMetadata(b []byte) error {
 		m.ticks = []stateHashAtTick{{v[6], v[7]}}
 	}
 	m.level, m.levelHeld = uint32(v[8]>>1), v[8]&1 == 1
+
 	id, restored, again := bytes.Cut(b[1+8*numbers:], []byte{0})
 	m.clusterID = string(id)
 	if !again {
 		return nil
 	}
+
 	if len(restored) < 2*8 {
 		return fmt.Errorf("%w: state: %d bytes about the restore", ErrDamaged, len(restored))
 	}

@@ -39,6 +39,7 @@ func (m *Machine) applyNamespacePut(c *Command) Result {
 	if !exists {
 		return m.createNamespace(c)
 	}
+
 	ns := sp.ns
 	switch {
 	case ns.Retired:
@@ -52,6 +53,7 @@ func (m *Machine) applyNamespacePut(c *Command) Result {
 	case c.ExpectedVersion != 0 && c.ExpectedVersion != ns.Version:
 		return refuseStaleNamespaceVersion(c, ns)
 	}
+
 	policy, err := ApplyPatch(ns.Policy, c.Policy)
 	switch {
 	case err != nil:
@@ -59,15 +61,21 @@ func (m *Machine) applyNamespacePut(c *Command) Result {
 	case policy == ns.Policy:
 		return Result{Outcome: OutcomeNamespaceChanged, Namespace: ns}
 	}
+
 	n := *ns
 	if policy.Caller != ns.Policy.Caller {
 		var ok bool
 		if n.FormerCallers, ok = formerCallerRulesAfterChange(sp); !ok {
-			return refuseInvalidField(&FieldError{"caller", "was changed too often: records of " + strconv.Itoa(MaxFormerKeys) + " former rules are still kept; change it when the oldest are gone"})
+			return refuseInvalidField(&FieldError{
+				"caller",
+				"was changed too often: records of " + strconv.Itoa(MaxFormerKeys) +
+					" former rules are still kept; change it when the oldest are gone",
+			})
 		}
 		n.CallerEpoch++
 		n.CallerInUse = false
 	}
+
 	n.Version++
 	n.Policy = policy
 	n.UpdatedAt = m.now
@@ -82,7 +90,8 @@ func (m *Machine) applyNamespacePut(c *Command) Result {
 func (m *Machine) createNamespace(c *Command) Result {
 	switch {
 	case !namespaceName.MatchString(c.Namespace):
-		return refuse(idem.CodeInvalidRequest, "namespace: must be 1 to 63 of a-z, 0-9, '.', '_', '-', and begin with a letter or digit")
+		return refuse(idem.CodeInvalidRequest,
+			"namespace: must be 1 to 63 of a-z, 0-9, '.', '_', '-', and begin with a letter or digit")
 	case c.ExpectedVersion != 0:
 		return refuse(idem.CodeStaleVersion, "the namespace does not exist")
 	}
@@ -119,14 +128,17 @@ func (m *Machine) applyNamespaceDelete(c *Command) Result {
 	case c.ExpectedVersion != 0 && c.ExpectedVersion != sp.ns.Version:
 		return refuseStaleNamespaceVersion(c, sp.ns)
 	case sp.records > 0 && !c.Force:
-		return refuse(idem.CodeNamespaceNotEmpty, "the namespace holds "+strconv.FormatInt(sp.records, 10)+" records; force drops them")
+		return refuse(idem.CodeNamespaceNotEmpty,
+			"the namespace holds "+strconv.FormatInt(sp.records, 10)+" records; force drops them")
 	}
+
 	n := *sp.ns
 	n.Version++
 	n.Retired = true
 	n.UpdatedAt = m.now
 	n.lastChangeID = c.AttemptId
 	m.putNamespace(&n)
+
 	detail := ""
 	if sp.records > 0 {
 		detail = "forced, with " + strconv.FormatInt(sp.records, 10) + " records"

@@ -115,7 +115,8 @@ func refuseHeldNamespace(ns *Namespace, r *Record) Result {
 		why = " (" + ns.HoldReason + ")"
 	}
 	return refuseWithRecord(idem.CodeHeld, "the namespace is held since "+idem.Timestamp(ns.HeldSince.Std())+why+
-		": this key may have run before, and this cluster cannot tell. Look at what the work did; an admin records it with onced import, or lets all keys in again with onced ns open", r)
+		": this key may have run before, and this cluster cannot tell. Look at what the work did; "+
+		"an admin records it with onced import, or lets all keys in again with onced ns open", r)
 }
 
 const (
@@ -142,6 +143,7 @@ func (m *Machine) FenceRestore(now Time, clusterID string, hold bool) {
 	known := idem.Timestamp(m.now.Std())
 	m.now = max(m.now, min(now, maxTime))
 	m.lastToken = max(m.lastToken, uint64(m.now.Add(restoreTokenLead)))
+
 	from := m.clusterID
 	m.restoredFrom, m.clusterID = strings.TrimSpace(from+" "+m.restoredFrom), clusterID
 	m.generation, m.restoredAt = m.generation+1, 0
@@ -150,6 +152,7 @@ func (m *Machine) FenceRestore(now Time, clusterID string, hold bool) {
 	}
 	m.level = max(m.level, restoreLevel)
 	m.forgetAllNodes()
+
 	m.sortedNamespaces.Copy().Scan(func(ns *Namespace) bool {
 		if ns.Retired {
 			return true
@@ -162,6 +165,7 @@ func (m *Machine) FenceRestore(now Time, clusterID string, hold bool) {
 		m.putNamespace(&n)
 		return true
 	})
+
 	m.addAuditEntry(&Command{}, "restore", fmt.Sprintf("generation %d, from cluster %s as of %s", m.generation, from, known))
 	m.commitChangesToEngine()
 }

@@ -69,6 +69,7 @@ func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
 	if patch == nil {
 		return p, nil
 	}
+
 	n := p
 	if patch.Preset != nil {
 		var ok bool
@@ -77,6 +78,7 @@ func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
 		}
 		n.KeepForever = p.KeepForever
 	}
+
 	for _, f := range []struct {
 		name     string
 		value    *int64
@@ -98,6 +100,7 @@ func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
 			*f.to = Duration(*f.value)
 		}
 	}
+
 	for _, f := range []struct {
 		name  string
 		value *int64
@@ -116,6 +119,7 @@ func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
 			*f.to = *f.value
 		}
 	}
+
 	for _, f := range []struct{ value, to *bool }{
 		{patch.RerunOnLeaseExpiry, &n.RerunOnLeaseExpiry},
 		{patch.RerunOnExpired, &n.RerunOnExpired},
@@ -127,12 +131,14 @@ func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
 			*f.to = *f.value
 		}
 	}
+
 	if patch.Caller != nil {
 		if len(*patch.Caller) > MaxCallerRule {
 			return p, &FieldError{"caller", fmt.Sprintf("must be at most %d characters", MaxCallerRule)}
 		}
 		n.Caller = *patch.Caller
 	}
+
 	if n.Lease > n.MaxLease {
 		field := "maxLease"
 		if patch.LeaseUs != nil {
@@ -160,9 +166,11 @@ func (p *Policy) checkKeepForeverConflict(before Policy) error {
 	case !p.KeepForever || len(reruns) == 0:
 		return nil
 	case before.KeepForever:
-		return &FieldError{reruns[0], "rerun lets a key run again, which contradicts keepForever: use another namespace for such keys, or turn keepForever off"}
+		return &FieldError{reruns[0], "rerun lets a key run again, which contradicts keepForever: " +
+			"use another namespace for such keys, or turn keepForever off"}
 	}
-	return &FieldError{"keepForever", "contradicts " + strings.Join(reruns, ": rerun and ") + ": rerun, under which a key can run again: also set " + strings.Join(instead, " and ")}
+	return &FieldError{"keepForever", "contradicts " + strings.Join(reruns, ": rerun and ") +
+		": rerun, under which a key can run again: also set " + strings.Join(instead, " and ")}
 }
 
 // FieldError names the refused member, as the API spells it.
@@ -190,6 +198,7 @@ func (p Policy) describeChanges(now Policy) string {
 		return usual
 	}
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
+
 	say("ttl", idem.FormatDuration(p.TTL), idem.FormatDuration(now.TTL))
 	say("retention", idem.FormatDuration(p.Retention), idem.FormatDuration(now.Retention))
 	say("lease", idem.FormatDuration(p.Lease), idem.FormatDuration(now.Lease))

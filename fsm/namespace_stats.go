@@ -136,7 +136,10 @@ func (m *Machine) countClaimsUnderLease(sp *namespaceWithCounts, now LeaseTime, 
 			st.Pending += n
 		}
 	}
-	m.store.engine.Scan(Span{o.keyAtTime(int64(now) + 1), o.keyAtTime((present + 1) * second)}, func(_, _ []byte) bool { st.Pending++; return true })
+	m.store.engine.Scan(Span{o.keyAtTime(int64(now) + 1), o.keyAtTime((present + 1) * second)}, func(_, _ []byte) bool {
+		st.Pending++
+		return true
+	})
 }
 
 // Lapsed reports the claims that became uncertain between two times, which must be
@@ -184,6 +187,7 @@ func (c *Census) Largest(n int) map[string]NamespaceStats {
 	if len(c.counted) <= n {
 		return c.counted
 	}
+
 	type one struct {
 		name string
 		NamespaceStats
@@ -195,6 +199,7 @@ func (c *Census) Largest(n int) map[string]NamespaceStats {
 	slices.SortFunc(order, func(a, b one) int {
 		return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(a.name, b.name))
 	})
+
 	out := make(map[string]NamespaceStats, n+1)
 	for _, o := range order[:n] {
 		out[o.name] = o.NamespaceStats

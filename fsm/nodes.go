@@ -100,12 +100,14 @@ func (m *Machine) inviteNode(c *Command, n *fsmpb.NodeState) Result {
 	if other := m.otherNodeIDAtAddress(address, n.Node.Id); other != "" {
 		return refuse(idem.CodeNodeConflict, address+" is the address of "+other+": remove that first, or take another")
 	}
+
 	// The old instance stays until the new one joins: a node with the removed disk must still
 	// get the response that it was removed.
 	was := n.Node
 	n.Node = &fsmpb.Node{Id: was.Id, Instance: was.Instance, PeerAddress: address}
 	n.Wish, n.Join, n.Joined, n.Draining = c.Wish, c.Join, 0, false
 	m.putNode(n)
+
 	detail := n.Node.Id + " at " + address
 	if c.Wish == fsmpb.NodeWish_NODE_WISH_LEARNER {
 		detail += ", without a vote"
@@ -143,7 +145,8 @@ func (m *Machine) applyNodeJoin(c *Command) Result {
 		return refuse(idem.CodeForbidden, "the join token ended at "+idem.Timestamp(Time(n.Join.EndsAtUs).Std())+": "+again)
 	}
 	if other := m.otherNodeIDAtAddress(c.Node.PeerAddress, c.Node.Id); other != "" {
-		return refuse(idem.CodeNodeConflict, c.Node.PeerAddress+" is the address of "+other+": start this node with its own --peer-advertise")
+		return refuse(idem.CodeNodeConflict,
+			c.Node.PeerAddress+" is the address of "+other+": start this node with its own --peer-advertise")
 	}
 	n.Node, n.Joined, n.ReplaySequence = c.Node, m.index, 0
 	m.putNode(n)

@@ -187,7 +187,8 @@ func (p *prefetchPlanner) planReadsForSweep(c *Command) {
 	for o, first := range p.m.store.firstTimes {
 		if o.kind == kindRemoval && first <= now {
 			policy := &p.m.namespaces[o.namespace].ns.Policy
-			p.reads = append(p.reads, p.newRecordPrefetcher(false).newRemovalIndexRead(Span{o.keyAtTime(int64(first)), o.span().To}, policy, left))
+			p.reads = append(p.reads, p.newRecordPrefetcher(false).newRemovalIndexRead(
+				Span{o.keyAtTime(int64(first)), o.span().To}, policy, left))
 		}
 	}
 	for o := range p.m.store.claims {

@@ -34,6 +34,7 @@ func (f *protoFieldReader) next() bool {
 	if f.err != nil || f.at == len(f.b) {
 		return false
 	}
+
 	var size int
 	f.n, f.kind, size = protowire.ConsumeTag(f.b[f.at:])
 	if size >= 0 {
@@ -53,6 +54,7 @@ func (f *protoFieldReader) next() bool {
 		f.err = protowire.ParseError(size)
 		return false
 	}
+
 	f.at += size
 	return true
 }

@@ -56,6 +56,7 @@ func packRecord(b []byte, r *Record) packedRecord {
 	claim := r.Holder != "" || r.CredentialDigest != "" || r.KeyBorn != 0 || r.CallerEpoch != 1 || len(r.Spent) > 0 ||
 		r.Resolution != nil || r.DoubtedAt != 0 || r.DoubtedLease != 0 || r.DoubtReason != "" || r.SentKey != ""
 	source := r.Probe != "" || r.Traceparent != ""
+
 	flags := uint16(r.Status)
 	for _, f := range [...]struct {
 		set bool
@@ -84,6 +85,7 @@ func packRecord(b []byte, r *Record) packedRecord {
 	} else {
 		b = binary.LittleEndian.AppendUint16(b, flags)
 	}
+
 	b = packDuration(b, r.TTL)
 	b = packDuration(b, r.Retention)
 	b = binary.AppendUvarint(b, r.Version)
@@ -96,10 +98,12 @@ func packRecord(b []byte, r *Record) packedRecord {
 	b = binary.AppendVarint(b, int64(r.ExpiresAt-r.SettledAt.Add(r.TTL)))
 	b = binary.AppendVarint(b, int64(r.RetainedUntil-retainedUntilDeltaBase(r)))
 	b = binary.AppendVarint(b, int64(r.Token-uint64(r.ClaimedAt)))
+
 	b = packText(b, r.Operation)
 	b = packText(b, r.RequestDigest)
 	b = packText(b, r.AttemptID)
 	b = packText(b, r.OutcomeDigest)
+
 	if flags&flagHasResponse != 0 {
 		b = binary.AppendUvarint(b, uint64(r.ResponseSize))
 		b = binary.LittleEndian.AppendUint64(b, r.ResponseHash)
@@ -108,6 +112,7 @@ func packRecord(b []byte, r *Record) packedRecord {
 		b = binary.AppendUvarint(b, r.Replays)
 		b = binary.AppendVarint(b, int64(r.LastReplayedAt))
 	}
+
 	if rare {
 		b = packText(b, r.ErrorCode)
 		b = packText(b, r.CorrelationID)
@@ -117,6 +122,7 @@ func packRecord(b []byte, r *Record) packedRecord {
 			b = packText(b, p)
 		}
 	}
+
 	if p := r.Previous; p != nil {
 		b = binary.AppendUvarint(b, uint64(p.Attempt))
 		b = packText(b, p.Ended)
@@ -124,6 +130,7 @@ func packRecord(b []byte, r *Record) packedRecord {
 		b = binary.AppendVarint(b, int64(p.LeaseExpiresAt-p.ClaimedAt))
 		b = packText(b, p.CorrelationID)
 	}
+
 	if claim {
 		b = packClaimFields(b, r)
 	}
@@ -153,6 +160,7 @@ func packClaimFields(b []byte, r *Record) []byte {
 	for _, d := range r.Spent {
 		b = binary.LittleEndian.AppendUint64(b, d)
 	}
+
 	var follows byte
 	if r.Resolution != nil {
 		follows |= followsResolution
@@ -164,6 +172,7 @@ func packClaimFields(b []byte, r *Record) []byte {
 	if r.SentKey != "" {
 		b = packText(b, r.SentKey)
 	}
+
 	if r.Resolution == nil {
 		return b
 	}
@@ -194,6 +203,7 @@ func unpackRecordInto(r *Record, b packedRecord, namespace, key string) {
 		Unbound:            flags&flagUnbound != 0,
 		CallerEpoch:        1,
 	}
+
 	d := recordUnpacker{b[2:]}
 	if b.isKeptForever() {
 		r.Kept, r.Status = true, Status(d.nextBytes(1)[0])
@@ -233,6 +243,7 @@ func unpackRecordInto(r *Record, b packedRecord, namespace, key string) {
 		r.Replays = d.uint()
 		r.LastReplayedAt = d.time()
 	}
+
 	if flags&flagRare != 0 {
 		r.ErrorCode = d.string()
 		r.CorrelationID = d.string()
@@ -244,6 +255,7 @@ func unpackRecordInto(r *Record, b packedRecord, namespace, key string) {
 			}
 		}
 	}
+
 	if flags&flagPrevious != 0 {
 		p := &PreviousAttempt{Attempt: uint32(d.uint()), Ended: d.string()}
 		p.ClaimedAt = r.CreatedAt + d.time()
@@ -251,6 +263,7 @@ func unpackRecordInto(r *Record, b packedRecord, namespace, key string) {
 		p.CorrelationID = d.string()
 		r.Previous = p
 	}
+
 	if flags&flagClaim != 0 {
 		d.readClaimFields(r)
 	}
@@ -258,7 +271,13 @@ func unpackRecordInto(r *Record, b packedRecord, namespace, key string) {
 		r.Probe, r.Traceparent = d.string(), d.string()
 	}
 	if flags&flagEffect != 0 {
-		r.Effect = &Effect{ID: d.string(), From: r.CreatedAt + d.time(), Until: r.CreatedAt + d.time(), Redrives: uint32(d.uint()), Generation: d.uint()}
+		r.Effect = &Effect{
+			ID:         d.string(),
+			From:       r.CreatedAt + d.time(),
+			Until:      r.CreatedAt + d.time(),
+			Redrives:   uint32(d.uint()),
+			Generation: d.uint(),
+		}
 	}
 	if flags&flagEncrypted != 0 {
 		r.EncryptionKey = binary.LittleEndian.Uint64(d.nextBytes(8))

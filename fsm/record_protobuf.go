@@ -23,6 +23,7 @@ func appendRecordProtobuf(b []byte, r *Record) []byte {
 	b = appendFixed64Field(b, 7, r.Token)
 	b = appendUintField(b, 8, uint64(r.Attempt))
 	b = appendUintField(b, 9, r.Version)
+
 	b = appendUintField(b, 10, uint64(r.CreatedAt))
 	b = appendUintField(b, 11, uint64(r.ClaimedAt))
 	b = appendUintField(b, 12, uint64(r.LeaseExpiresAt))
@@ -33,6 +34,7 @@ func appendRecordProtobuf(b []byte, r *Record) []byte {
 	b = appendUintField(b, 17, uint64(Micros(r.Retention)))
 	b = appendBoolField(b, 18, r.RerunOnLeaseExpiry)
 	b = appendBoolField(b, 19, r.RerunOnExpired)
+
 	b = appendBoolField(b, 21, r.HasResponse)
 	b = appendBoolField(b, 22, r.ResponseOmitted)
 	b = appendUintField(b, 23, uint64(r.ResponseSize))
@@ -45,6 +47,7 @@ func appendRecordProtobuf(b []byte, r *Record) []byte {
 	b = appendUintField(b, 27, r.Replays)
 	b = appendUintField(b, 28, uint64(r.LastReplayedAt))
 	b = appendTextField(b, 29, r.CorrelationID)
+
 	if p := r.Previous; p != nil {
 		var buf [128]byte
 		q := appendUintField(buf[:0], 1, uint64(p.Attempt))
@@ -54,6 +57,7 @@ func appendRecordProtobuf(b []byte, r *Record) []byte {
 		q = appendTextField(q, 5, p.CorrelationID)
 		b = appendBytesField(b, 30, q)
 	}
+
 	b = appendTextField(b, 31, r.Fingerprint)
 	b = appendBoolField(b, 32, r.NotApplied)
 	b = appendUintField(b, 33, uint64(r.LeaseEnd))
@@ -68,6 +72,7 @@ func appendRecordProtobuf(b []byte, r *Record) []byte {
 		}
 		b = appendBytesField(b, 37, spent)
 	}
+
 	b = appendTextField(b, 38, r.Holder)
 	b = appendTextField(b, 39, r.CredentialDigest)
 	b = appendUintField(b, 40, uint64(r.KeyBorn))
@@ -80,6 +85,7 @@ func appendRecordProtobuf(b []byte, r *Record) []byte {
 		b = appendBytesField(b, 43, appendUintField(part, 4, uint64(s.UncertainSince)))
 	}
 	b = appendFixed64Field(b, 44, r.ResponseHash)
+
 	b = appendTextField(b, 60, r.Probe)
 	b = appendTextField(b, 61, r.Traceparent)
 	if r.Effect != nil {
@@ -245,6 +251,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.Token = r.Token
 	p.Attempt = r.Attempt
 	p.Version = r.Version
+
 	p.CreatedAtUs = int64(r.CreatedAt)
 	p.ClaimedAtUs = int64(r.ClaimedAt)
 	p.LeaseExpiresAtUs = int64(r.LeaseExpiresAt)
@@ -255,6 +262,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.RetentionUs = Micros(r.Retention)
 	p.RerunOnLeaseExpiry = r.RerunOnLeaseExpiry
 	p.RerunOnExpired = r.RerunOnExpired
+
 	p.Response = r.Response
 	p.HasResponse = r.HasResponse
 	p.ResponseOmitted = r.ResponseOmitted
@@ -267,6 +275,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.Replays = r.Replays
 	p.LastReplayedAtUs = int64(r.LastReplayedAt)
 	p.CorrelationId = r.CorrelationID
+
 	p.Previous = nil
 	if q := r.Previous; q != nil {
 		p.Previous = &fsmpb.PreviousAttempt{
@@ -274,6 +283,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 			LeaseExpiresAtUs: int64(q.LeaseExpiresAt), CorrelationId: q.CorrelationID,
 		}
 	}
+
 	p.Fingerprint = r.Fingerprint
 	p.NotApplied = r.NotApplied
 	p.LeaseEndUs = int64(r.LeaseEnd)
@@ -290,10 +300,16 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.KeyBornUs = int64(r.KeyBorn)
 	p.Unbound = r.Unbound
 	p.CallerEpoch = r.CallerEpoch
+
 	p.Effect = effectToProto(r.Effect)
 	p.Resolution = nil
 	if s := r.Resolution; s != nil {
-		p.Resolution = &fsmpb.Resolution{Actor: s.Actor, Reason: s.Reason, AtUs: int64(s.At), UncertainSinceUs: int64(s.UncertainSince)}
+		p.Resolution = &fsmpb.Resolution{
+			Actor:            s.Actor,
+			Reason:           s.Reason,
+			AtUs:             int64(s.At),
+			UncertainSinceUs: int64(s.UncertainSince),
+		}
 	}
 }
 
@@ -348,6 +364,7 @@ func recordFromProto(p *fsmpb.Record) *Record {
 		CallerEpoch:        p.CallerEpoch,
 		Effect:             effectFromProto(p.Effect),
 	}
+
 	if p.Resolution != nil {
 		r.Resolution = resolutionFromProto(p.Resolution)
 	}

@@ -20,7 +20,10 @@ func (m *Machine) redactResponse(sp *namespaceWithCounts, c *Command) Result {
 	case r.HasResponse:
 	case len(r.Redacted) > 0 && m.Level() >= noPointersWithoutResponseLevel: // of a response that was omitted at a lower level
 	case Size(r) > frameMax:
-		return refuse(idem.CodeUpgradeNeeded, fmt.Sprintf("the record's list of redacted values can only be removed at feature level %d: upgrade all nodes, run onced upgrade finish, and redact the key again", noPointersWithoutResponseLevel))
+		return refuse(idem.CodeUpgradeNeeded, fmt.Sprintf(
+			"the record's list of redacted values can only be removed at feature level %d: "+
+				"upgrade all nodes, run onced upgrade finish, and redact the key again",
+			noPointersWithoutResponseLevel))
 	default:
 		return Result{Outcome: OutcomeRedacted, Record: r}
 	}

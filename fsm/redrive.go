@@ -45,7 +45,9 @@ func (m *Machine) redriveOrRefuseUncertainKey(sp *namespaceWithCounts, r *Record
 		return refuseSpentAttempt(r)
 	}
 	if why := m.whyNoRedrive(sp.ns, r, c, m.Moment()); why != "" {
-		return refuseWithRecord(idem.CodeUncertain, "nobody knows whether the work was done, and it is not redriven: "+why+"; the holder or an operator settles the key", r)
+		return refuseWithRecord(idem.CodeUncertain,
+			"nobody knows whether the work was done, and it is not redriven: "+why+
+				"; the holder or an operator settles the key", r)
 	}
 	if sp.ns.Held() {
 		return refuseHeldNamespace(sp.ns, r)
@@ -125,7 +127,12 @@ func (m *Machine) assignEffectID(ns *Namespace, r, old *Record, c *Command) {
 	redrive := old != nil && old.Status == Pending
 	if !redrive && !m.inheritsEffectID(ns, old, c) {
 		sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(m.clusterID), r.Token))
-		r.Effect = &Effect{ID: hex.EncodeToString(sum[:16]), From: m.now, Until: m.now.Add(redriveWindow(c)), Generation: m.generation}
+		r.Effect = &Effect{
+			ID:         hex.EncodeToString(sum[:16]),
+			From:       m.now,
+			Until:      m.now.Add(redriveWindow(c)),
+			Generation: m.generation,
+		}
 		return
 	}
 	e := *old.Effect
@@ -154,7 +161,8 @@ func (m *Machine) isRedriveWindowOver(r *Record) bool {
 }
 
 func refuseRenewalAfterRedriveWindow(r *Record) Result {
-	return refuseWithRecord(idem.CodeUncertain, "the window for redrives is over, so the lease is not renewed: send nothing more, and settle the key if you know the outcome", r)
+	return refuseWithRecord(idem.CodeUncertain, "the window for redrives is over, so the lease is not renewed: "+
+		"send nothing more, and settle the key if you know the outcome", r)
 }
 
 // checkVerdictCoversAllAttempts returns a refusal and true for a release, failure or not_applied
@@ -168,7 +176,8 @@ func checkVerdictCoversAllAttempts(r *Record, c *Command, verdict Status) (Resul
 	case verdict == Failed && r.isRedriven():
 		why = "an earlier attempt may have succeeded: add allAttempts if the failure holds for every attempt with this effectId"
 	case verdict == Released && c.Op == fsmpb.Op_OP_RESOLVE && r.Effect != nil:
-		why = "the receiver knows this work by its effectId, not by the key: add allAttempts if no attempt with that id has run or will"
+		why = "the receiver knows this work by its effectId, not by the key: " +
+			"add allAttempts if no attempt with that id has run or will"
 	}
 	return refuseWithRecord(idem.CodeUncertain, why, r), why != ""
 }
@@ -185,5 +194,6 @@ func (v *View) Redrivable(r *Record, now Moment) bool {
 
 func isUncertainInRedriveWindow(namespace func(string) (*Namespace, bool), generation uint64, r *Record, now Moment) bool {
 	ns, ok := namespace(r.Namespace)
-	return ok && !ns.Held() && r.UncertainAt(now.Lease) && r.Effect.Generation == generation && leaseEndInLogTime(r, now) < r.Effect.Until
+	return ok && !ns.Held() && r.UncertainAt(now.Lease) &&
+		r.Effect.Generation == generation && leaseEndInLogTime(r, now) < r.Effect.Until
 }

@@ -20,6 +20,7 @@ func (m *Machine) reserve(sp *namespaceWithCounts, c *Command) Result {
 	if c.CallerEpoch != 0 && c.CallerEpoch != sp.ns.CallerEpoch {
 		return refuse(idem.CodeCallerChanged, "")
 	}
+
 	key := c.Key
 	if key == "" {
 		key = m.keyForFingerprint(sp, c.Fingerprint)
@@ -31,6 +32,7 @@ func (m *Machine) reserve(sp *namespaceWithCounts, c *Command) Result {
 		}
 		return m.grantClaim(sp, r, c, key, "") // row 3
 	}
+
 	switch {
 	case r.Status == Cancelled: // row 4
 		return refuseWithRecord(idem.CodeCancelled, "", r)
@@ -45,6 +47,7 @@ func (m *Machine) reserve(sp *namespaceWithCounts, c *Command) Result {
 	if detail := describeRequestConflict(r, c); detail != "" { // row 7
 		return refuseWithRecord(idem.CodeKeyConflict, detail, r)
 	}
+
 	switch {
 	case r.Settled(): // row 8
 		return replayOutcome(r, sp.ns, c)
@@ -111,7 +114,8 @@ func replayOutcome(r *Record, ns *Namespace, c *Command) Result {
 	case ns.Policy.RejectDuplicates:
 		return refuseWithRecord(idem.CodeDuplicate, "the key has an outcome", r)
 	case r.CredentialDigest != c.CredentialDigest && r.Unbound:
-		return refuseWithRecord(idem.CodeDuplicate, "the key has an outcome, which was recorded without a claim: nobody knows whose credentials may see it", r)
+		return refuseWithRecord(idem.CodeDuplicate, "the key has an outcome, which was recorded without a claim: "+
+			"nobody knows whose credentials may see it", r)
 	case r.CredentialDigest != c.CredentialDigest:
 		return refuseWithRecord(idem.CodeOtherCredentials, "", r)
 	}
@@ -132,6 +136,7 @@ func (m *Machine) grantClaim(sp *namespaceWithCounts, old *Record, c *Command, k
 	if c.LacksEncryptionKey {
 		return refuseMissingEncryptionKey()
 	}
+
 	policy := &sp.ns.Policy
 	r := &Record{
 		Namespace: sp.ns.Name, Key: key,
@@ -148,6 +153,7 @@ func (m *Machine) grantClaim(sp *namespaceWithCounts, old *Record, c *Command, k
 		r.Probe = c.Probe
 	}
 	m.moveLeaseEndIfLater(r, leaseForCommand(c, policy))
+
 	if old == nil {
 		if res, full := checkQuota(sp, r); full {
 			return res
@@ -156,6 +162,7 @@ func (m *Machine) grantClaim(sp *namespaceWithCounts, old *Record, c *Command, k
 	if res, no := m.checkQuotaForRunningClaims(sp); no {
 		return res
 	}
+
 	if old != nil {
 		m.subtractFromHashAndCounts(sp, old)
 		r.Attempt, r.Version = old.Attempt+1, old.Version+1
@@ -166,6 +173,7 @@ func (m *Machine) grantClaim(sp *namespaceWithCounts, old *Record, c *Command, k
 		if p := old.Previous; ended == "released" && p != nil && p.Ended == "lapsed" {
 			r.Previous = p // that attempt may have run; the release since then says nothing about it
 		}
+
 		if ended != "expired" { // a new attempt at the same intent
 			r.CreatedAt = old.CreatedAt
 		}
@@ -183,6 +191,7 @@ func (m *Machine) grantClaim(sp *namespaceWithCounts, old *Record, c *Command, k
 			r.CallerEpoch, r.KeyBorn = old.CallerEpoch, old.KeyBorn
 		}
 	}
+
 	r.Token = m.nextFencingToken()
 	if c.RedriveForUs > 0 {
 		m.assignEffectID(sp.ns, r, old, c)
@@ -207,7 +216,13 @@ func (m *Machine) resumeClaim(sp *namespaceWithCounts, r *Record, c *Command) Re
 		return refuseHeldNamespace(sp.ns, r)
 	}
 	changed := m.renewLeaseAndPutRecord(sp, r, c)
-	return Result{Outcome: OutcomeReserved, Record: r, Resumed: true, Changed: changed, LeaseRemaining: m.capLeaseToRedriveWindow(r, m.leaseLeft(r))}
+	return Result{
+		Outcome:        OutcomeReserved,
+		Record:         r,
+		Resumed:        true,
+		Changed:        changed,
+		LeaseRemaining: m.capLeaseToRedriveWindow(r, m.leaseLeft(r)),
+	}
 }
 
 // renewLeaseAndPutRecord restarts the lease now. It never shortens it.
@@ -275,6 +290,7 @@ func (m *Machine) ReplayWithin(c *Command, now Time, budget *int) (Result, bool)
 	if c.CallerEpoch != 0 && c.CallerEpoch != sp.ns.CallerEpoch {
 		return Result{}, false
 	}
+
 	if m.store.isRecentlyMissedKey(c.Namespace, c.Key) {
 		return Result{}, false
 	}
@@ -282,6 +298,7 @@ func (m *Machine) ReplayWithin(c *Command, now Time, budget *int) (Result, bool)
 	if r == nil || !r.Settled() || r.RerunOnExpired || isTTLOver(r, now) || describeRequestConflict(r, c) != "" {
 		return Result{}, false
 	}
+
 	if !chargeRedactedPathsToBudget(r, budget) { // an entry reads the record only once for all its commands
 		return Result{}, false
 	}

@@ -25,7 +25,9 @@ func (m *Machine) checkQuotaForRunningClaims(sp *namespaceWithCounts) (Result, b
 	if fits(sp.count[Pending] - m.countEndedLeases(sp)) {
 		return Result{}, false
 	}
-	return refuse(idem.CodeOverloaded, "the responses of the claims that are running could exceed twice the namespace's maxBytes: settle some first, lower maxResponseBytes, or raise maxBytes"), true
+	return refuse(idem.CodeOverloaded,
+		"the responses of the claims that are running could exceed twice the namespace's maxBytes: "+
+			"settle some first, lower maxResponseBytes, or raise maxBytes"), true
 }
 
 // countEndedLeases returns how many claims of a namespace had become uncertain before the present

@@ -26,7 +26,8 @@ func (m *Machine) resolveUncertainKey(sp *namespaceWithCounts, r *Record, c *Com
 		return m.refuseInFlight(r)
 	case r.HeldAt(m.lease) && verdict == Released && !c.Sure:
 		res := m.refuseInFlight(r)
-		res.Detail = "the holder has stopped, but its request may still take effect: say not_applied after the lease has ended, or add sure if it certainly cannot"
+		res.Detail = "the holder has stopped, but its request may still take effect: " +
+			"say not_applied after the lease has ended, or add sure if it certainly cannot"
 		res.RetryAfter = m.leaseLeft(r)
 		return res
 	case verdict == Released && c.AllAttempts && m.keepsEffectIDAfterRelease(r):
@@ -38,12 +39,14 @@ func (m *Machine) resolveUncertainKey(sp *namespaceWithCounts, r *Record, c *Com
 	case r.Status == Cancelled && verdict == Released:
 		return refuseReleasedClaim(r)
 	}
+
 	if res, stale := checkExpectedVersion(c, r); stale {
 		return res
 	}
 	if res, no := checkVerdictCoversAllAttempts(r, c, verdict); no {
 		return res
 	}
+
 	if verdict == Released {
 		m.markReleased(sp, r, c)
 	} else {
@@ -154,6 +157,7 @@ func (m *Machine) cancelKey(sp *namespaceWithCounts, c *Command) Result {
 	if m.mayHaveRunBeforeHold(sp.ns, c.Key, r, c.KeyBornUs) {
 		return refuseHeldNamespace(sp.ns, r)
 	}
+
 	n := m.newCancelledRecord(sp, r, c)
 	if r == nil {
 		if res, full := checkQuota(sp, n); full {
@@ -162,6 +166,7 @@ func (m *Machine) cancelKey(sp *namespaceWithCounts, c *Command) Result {
 	} else {
 		m.subtractFromHashAndCounts(sp, r)
 	}
+
 	m.putRecord(sp, n)
 	m.addAuditEntry(c, "cancel", "")
 	return Result{Outcome: OutcomeCancelled, Record: n, Changed: true}

@@ -117,13 +117,18 @@ func (m *Machine) refuseInFlight(r *Record) Result {
 
 func refuseUncertain(r *Record) Result {
 	if r.Doubted() {
-		return refuseWithRecord(idem.CodeUncertain, "the holder of the key stopped and does not know whether its work was done; the holder or an operator settles the key", r)
+		return refuseWithRecord(idem.CodeUncertain,
+			"the holder of the key stopped and does not know whether its work was done; "+
+				"the holder or an operator settles the key", r)
 	}
-	return refuseWithRecord(idem.CodeUncertain, "the lease of the key is over and nobody has said whether the work was done; the holder or an operator settles the key", r)
+	return refuseWithRecord(idem.CodeUncertain,
+		"the lease of the key is over and nobody has said whether the work was done; "+
+			"the holder or an operator settles the key", r)
 }
 
 func refuseSpentAttempt(r *Record) Result {
-	return refuseWithRecord(idem.CodeAttemptSpent, "this attempt held the key before and no longer does; a new attempt takes a new attemptId", r)
+	return refuseWithRecord(idem.CodeAttemptSpent,
+		"this attempt held the key before and no longer does; a new attempt takes a new attemptId", r)
 }
 
 func refuseSettled(r *Record) Result {
@@ -131,7 +136,8 @@ func refuseSettled(r *Record) Result {
 }
 
 func refuseExpiredKey(r *Record) Result {
-	return refuseWithRecord(idem.CodeKeyExpired, "the key has expired and cannot be run again; look at what the work did before you take a new key", r)
+	return refuseWithRecord(idem.CodeKeyExpired,
+		"the key has expired and cannot be run again; look at what the work did before you take a new key", r)
 }
 
 // checkExpectedVersion returns a refusal and true if c expects another version of r. It comes
@@ -187,7 +193,8 @@ func ResultFromProto(p *fsmpb.Result) Result {
 		Outcome: p.GetOutcome(), Code: idem.Code(p.GetCode()), Detail: p.GetDetail(),
 		Resumed: p.GetResumed(), Changed: p.GetChanged(),
 		LeaseRemaining: Duration(p.GetLeaseRemainingUs()), RetryAfter: Duration(p.GetRetryAfterUs()),
-		Removed: int(p.GetRemoved()), Kept: int(p.GetKept()), More: p.GetMore(), Recorded: int(p.GetRecorded()), Unsettled: p.GetUnsettled(),
+		Removed: int(p.GetRemoved()), Kept: int(p.GetKept()), More: p.GetMore(),
+		Recorded: int(p.GetRecorded()), Unsettled: p.GetUnsettled(),
 	}
 	if p.GetRecord() != nil {
 		r.Record = recordFromProto(p.Record)

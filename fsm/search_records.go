@@ -35,10 +35,12 @@ func (s *Search) In(v *View, namespace, after string, now Moment) (next string, 
 	if ns, ok := v.Namespace(namespace); !ok || ns.Retired {
 		return "", false
 	}
+
 	span := prefixSpan(appendRecordID([]byte{kindRecord}, namespace, s.Prefix))
 	if after >= s.Prefix {
 		span.From = append(appendRecordID([]byte{kindRecord}, namespace, after), 0)
 	}
+
 	keyAt := len(appendRecordID([]byte{kindRecord}, namespace, ""))
 	text, last := lowerASCII([]byte(s.Text)), []byte(after)
 	goOn := true
@@ -55,6 +57,7 @@ func (s *Search) In(v *View, namespace, after string, now Moment) (next string, 
 		goOn = s.Pause == nil || s.Scanned%pauseAfter != 0 || s.Pause()
 		return true
 	})
+
 	if !more {
 		return "", false
 	}
@@ -88,6 +91,7 @@ func appendSearchableFields(out []byte, b packedRecord) []byte {
 	if flags&flagRare == 0 {
 		return out
 	}
+
 	d.skipText() // the request's digest
 	d.skipText() // the attempt id
 	d.skipText() // the outcome's digest

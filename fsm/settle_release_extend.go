@@ -48,10 +48,12 @@ func (m *Machine) setOutcome(sp *namespaceWithCounts, r *Record, c *Command, ver
 	r.Status = verdict
 	r.NotApplied, r.Unbound = false, false
 	r.clearPendingFields()
+
 	r.TTL = ttlForCommand(c, r.TTL)
 	r.SettledAt = m.now
 	r.ExpiresAt = m.now.Add(r.TTL)
 	r.RetainedUntil = r.ExpiresAt.Add(r.Retention)
+
 	r.OutcomeDigest = c.OutcomeDigest
 	r.ErrorCode = c.ErrorCode
 	r.Redacted = c.Redacted
@@ -66,6 +68,7 @@ func (m *Machine) setOutcome(sp *namespaceWithCounts, r *Record, c *Command, ver
 		r.ResponseSize, r.ResponseHash = int64(len(c.Response)), xxh64(c.Response)
 		r.EncryptionKey = c.EncryptionKey
 	}
+
 	if r.Kept { // a cancellation whose work did run; it no longer knows the request to replay for
 		r.ExpiresAt = m.now
 		*r = shrinkToKeepForever(r)
@@ -131,7 +134,12 @@ func (m *Machine) applyExtendLease(sp *namespaceWithCounts, r *Record, c *Comman
 		return res
 	}
 	changed := m.renewLeaseAndPutRecord(sp, r, c)
-	return Result{Outcome: OutcomeExtended, Record: r, Changed: changed, LeaseRemaining: m.capLeaseToRedriveWindow(r, m.leaseLeft(r))}
+	return Result{
+		Outcome:        OutcomeExtended,
+		Record:         r,
+		Changed:        changed,
+		LeaseRemaining: m.capLeaseToRedriveWindow(r, m.leaseLeft(r)),
+	}
 }
 
 // recordDoubt records that the holder has stopped and does not know what became of its

@@ -57,6 +57,7 @@ func (v *View) WriteTo(w io.Writer) (int64, error) {
 	f.writeFrame(frameHeader, v.header)
 	f.copyEngineValuesAsFrames(v, kindNamespace, frameNamespace)
 	f.copyEngineValuesAsFrames(v, kindNode, frameNode)
+
 	var r Record
 	v.state.Scan(prefixSpan([]byte{kindRecord}), func(id, value []byte) bool {
 		ns, key := splitRecordID(id[1:])
@@ -64,10 +65,12 @@ func (v *View) WriteTo(w io.Writer) (int64, error) {
 		unpackRecordInto(&r, value, ns, string(key))
 		f.buf = appendRecordProtobuf(f.buf, &r)
 		if size := len(f.buf) - frameHead; size > frameMax && f.err == nil { // only 0.1.0 and older wrote such records
-			f.err = fmt.Errorf("the record %s has %d bytes, and at most %d fit into a backup: shrink it with: onced key redact %s -n %s", r.Key, size, frameMax, r.Key, ns)
+			f.err = fmt.Errorf("the record %s has %d bytes, and at most %d fit into a backup: "+
+				"shrink it with: onced key redact %s -n %s", r.Key, size, frameMax, r.Key, ns)
 		}
 		return f.endFrame()
 	})
+
 	v.state.Scan(prefixSpan([]byte{kindResponse}), func(indexKey, value []byte) bool {
 		ns, at, key := splitTimeIndexKey(indexKey)
 		if at <= v.header.NowUs { // some nodes have already removed it
@@ -75,12 +78,18 @@ func (v *View) WriteTo(w io.Writer) (int64, error) {
 		}
 		return f.writeFrame(frameResponse, &fsmpb.Response{Namespace: ns, Key: string(key), ExpiresAtUs: at, Response: value})
 	})
+
 	v.state.Scan(prefixSpan([]byte{kindFingerprint}), func(id, value []byte) bool {
 		ns, text := splitRecordID(id[1:])
-		return f.writeFrame(frameFingerprint, &fsmpb.FingerprintPointer{Namespace: ns, Fingerprint: string(text), Key: string(value)})
+		return f.writeFrame(frameFingerprint, &fsmpb.FingerprintPointer{
+			Namespace:   ns,
+			Fingerprint: string(text),
+			Key:         string(value),
+		})
 	})
 	f.copyEngineValuesAsFrames(v, kindAudit, frameAudit)
 	f.copyEngineValuesAsFrames(v, kindCredential, frameCredential)
+
 	f.writeFrame(frameTrailer, &fsmpb.SnapshotTrailer{
 		Namespaces: f.counts[frameNamespace], Records: f.counts[frameRecord], Responses: f.counts[frameResponse],
 		Fingerprints: f.counts[frameFingerprint], Nodes: f.counts[frameNode],
@@ -366,9 +375,11 @@ func (sr *snapshotRestorer) restoreFrame(kind snapshotFrameKind, payload []byte)
 	case kind < sr.last || (sr.header == nil) != (kind == frameHeader):
 		return damagedSnapshotError("frame out of order")
 	}
+
 	sr.last = kind
 	sr.counts[kind]++
 	sr.bytes += len(payload)
+
 	switch kind {
 	case frameHeader:
 		return sr.restoreHeader(payload)
@@ -438,6 +449,7 @@ func (sr *snapshotRestorer) restoreRecord(payload []byte) error {
 	if err := parseRecordProtobuf(payload, r); err != nil {
 		return damagedSnapshotError("record: %v", err)
 	}
+
 	sp, ok := m.namespaces[r.Namespace]
 	switch {
 	case !ok, sp.ns.Retired: // a deleted namespace has no records
@@ -450,10 +462,16 @@ func (sr *snapshotRestorer) restoreRecord(payload []byte) error {
 	if !checkOrderAndAdvance(&sr.lastRecordID, appendRecordID(nil, r.Namespace, r.Key)) {
 		return damagedSnapshotError("records out of order")
 	}
+
 	if sr.latest != nil && sr.latest.Namespace != r.Namespace {
 		m.namespaces[sr.latest.Namespace].expiries.save(m.store, sr.latest.Namespace, m.now) // that frees most of their memory
 	}
-	it := &stagedRecord{id: string(sr.lastRecordID), now: r, removal: newRemovalEntry(r, m.hashRecord(r)), toKeep: sp.ns.Policy.keepsStatusForever(r.Status)}
+	it := &stagedRecord{
+		id:      string(sr.lastRecordID),
+		now:     r,
+		removal: newRemovalEntry(r, m.hashRecord(r)),
+		toKeep:  sp.ns.Policy.keepsStatusForever(r.Status),
+	}
 	m.adjustStateHashAndCounts(sp, &it.removal, 1)
 	m.store.bufferRecordAndIndexChanges(it, m.now)
 	sr.latest = r

@@ -100,6 +100,7 @@ func appendRecordHashInput(b []byte, r *Record) []byte {
 	b = appendUint(b, r.Token)
 	b = appendUint(b, uint64(r.Attempt))
 	b = appendUint(b, r.Version)
+
 	b = appendTime(b, r.CreatedAt)
 	b = appendTime(b, r.ClaimedAt)
 	b = appendTime(b, r.LeaseExpiresAt)
@@ -113,6 +114,7 @@ func appendRecordHashInput(b []byte, r *Record) []byte {
 	b = appendTime(b, Time(r.DoubtedLease))
 	b = appendTime(b, r.KeyBorn)
 	b = appendUint(b, uint64(r.CallerEpoch))
+
 	b = appendBoolsAsBitmask(b, r.RerunOnLeaseExpiry, r.RerunOnExpired, r.HasResponse, r.ResponseOmitted,
 		r.NotApplied, r.Unbound, r.Previous != nil, r.Resolution != nil, r.Kept)
 	b = appendUint(b, uint64(r.ResponseSize))
@@ -123,6 +125,7 @@ func appendRecordHashInput(b []byte, r *Record) []byte {
 	for _, p := range r.Redacted {
 		b = appendString(b, p)
 	}
+
 	b = appendString(b, r.ErrorCode)
 	b = appendString(b, r.OutcomeDigest)
 	b = appendString(b, r.CorrelationID)
@@ -134,6 +137,7 @@ func appendRecordHashInput(b []byte, r *Record) []byte {
 	for _, d := range r.Spent {
 		b = appendUint(b, d)
 	}
+
 	if s := r.Resolution; s != nil {
 		b = appendString(b, s.Actor)
 		b = appendString(b, s.Reason)
@@ -147,6 +151,7 @@ func appendRecordHashInput(b []byte, r *Record) []byte {
 		b = appendTime(b, p.LeaseExpiresAt)
 		b = appendString(b, p.CorrelationID)
 	}
+
 	if r.Probe != "" { // the hash without it is that of earlier versions
 		b = appendString(b, r.Probe)
 	}
@@ -175,6 +180,7 @@ func appendNamespaceHashInput(b []byte, ns *Namespace) []byte {
 	b = appendTime(b, ns.Horizon)
 	b = appendTime(b, ns.CreatedAt)
 	b = appendTime(b, ns.UpdatedAt)
+
 	b = appendDuration(b, p.TTL)
 	b = appendDuration(b, p.Retention)
 	b = appendDuration(b, p.Lease)
@@ -183,6 +189,7 @@ func appendNamespaceHashInput(b []byte, ns *Namespace) []byte {
 	b = appendUint(b, uint64(p.MaxResponseBytes))
 	b = appendUint(b, uint64(p.MaxRecords))
 	b = appendUint(b, uint64(p.MaxBytes))
+
 	b = appendString(b, p.Caller)
 	b = appendUint(b, uint64(ns.CallerEpoch))
 	b = binary.AppendUvarint(b, uint64(len(ns.FormerCallers)))
@@ -190,6 +197,7 @@ func appendNamespaceHashInput(b []byte, ns *Namespace) []byte {
 		b = appendUint(appendString(b, f.Caller), uint64(f.Epoch))
 	}
 	b = appendString(b, ns.lastChangeID)
+
 	if p.BirthLead != maxBirthLead { // level 1 lacks these fields; the hash without them is the same
 		b = appendDuration(append(b, 'L'), p.BirthLead)
 	}

@@ -66,7 +66,14 @@ const maxNewClaims = 4096
 const maxSpareStaged = 1024
 
 func newRecordStore(e Engine) *recordStore {
-	return &recordStore{engine: e, cache: newRecordCache(), newClaims: map[string]*Record{}, staged: map[string]*stagedRecord{}, claims: map[timeIndexID]claimCountsByLeaseSecond{}, firstTimes: map[timeIndexID]Time{}}
+	return &recordStore{
+		engine:     e,
+		cache:      newRecordCache(),
+		newClaims:  map[string]*Record{},
+		staged:     map[string]*stagedRecord{},
+		claims:     map[timeIndexID]claimCountsByLeaseSecond{},
+		firstTimes: map[timeIndexID]Time{},
+	}
 }
 
 // readWithResponse reads a record with its response.
@@ -233,8 +240,10 @@ func (s *recordStore) commitChangesOfLogEntry(now Time, meta []byte) {
 			s.cache.put(id, b, x.now.Response)
 		}
 	}
+
 	s.bufferEngineChange([]byte{kindMeta}, meta)
 	s.engine.Commit(s.changes, s.cleared...)
+
 	clear(s.changes)
 	clear(s.staged)
 	for _, x := range s.used[:min(len(s.used), maxSpareStaged-len(s.spare))] {
@@ -259,11 +268,13 @@ func (s *recordStore) bufferRecordAndIndexChanges(x *stagedRecord, now Time) (id
 			s.cleared = append(s.cleared, Span{to[:timed], to})
 		}
 	}
+
 	r := x.now
 	if r == nil {
 		s.bufferEngineChange(record, nil)
 		return record[1:], nil
 	}
+
 	s.buf = packRecord(s.buf[:0], r)
 	value = s.copyToArena(s.buf)
 	s.bufferEngineChange(record, value)
@@ -272,6 +283,7 @@ func (s *recordStore) bufferRecordAndIndexChanges(x *stagedRecord, now Time) (id
 		s.bufferEngineChange(responseEngineKey(s.allocInArena(timed), r), r.Response)
 		s.lowerEarliestTimeInIndex(timeIndexID{kindResponse, r.Namespace}, r.ExpiresAt)
 	}
+
 	if x.was == nil {
 		hash := xxh64(record[1:])
 		if s.filter != nil {

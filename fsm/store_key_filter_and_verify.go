@@ -170,6 +170,7 @@ func (f *Filling) ReadIndexes(stop func() bool) (whole bool, err error) {
 	f.view.state.Scan(prefixSpan([]byte{kindRemoval}), func(indexKey, removal []byte) bool {
 		return p.addRecord(p.recordIDFromIndexKey(indexKey), binary.LittleEndian.Uint64(removal))
 	})
+
 	f.view.state.Scan(prefixSpan([]byte{kindPending}), func(indexKey, _ []byte) bool {
 		id := p.recordIDFromIndexKey(indexKey)
 		claim, found := getPackedRecord(f.view.state, id, true)
@@ -178,6 +179,7 @@ func (f *Filling) ReadIndexes(stop func() bool) (whole bool, err error) {
 		}
 		return p.addRecord(id, p.hashRecord(id, claim))
 	})
+
 	for _, name := range f.withKept {
 		f.view.state.Scan(timeIndexID{kindRecord, name}.span(), func(key, value []byte) bool {
 			if !packedRecord(value).isKeptForever() {
@@ -186,6 +188,7 @@ func (f *Filling) ReadIndexes(stop func() bool) (whole bool, err error) {
 			return p.addRecord(key[1:], p.hashRecord(key[1:], value))
 		})
 	}
+
 	whole, err = f.verifyStateHash(p, "index entries")
 	f.indexedIDs = p.ids
 	if !whole || err != nil {
@@ -243,7 +246,8 @@ func (f *Filling) verifyStateHash(p *recordHashVerifier, what string) (whole boo
 		return true
 	})
 	if p.sum != f.view.records || p.records != f.size {
-		return true, fmt.Errorf("%w: state: %d %s do not add up to the hash at index %d", ErrDamaged, p.records, what, f.view.Index())
+		return true, fmt.Errorf("%w: state: %d %s do not add up to the hash at index %d",
+			ErrDamaged, p.records, what, f.view.Index())
 	}
 	return true, nil
 }

@@ -31,7 +31,8 @@ func (m *Machine) Uncertain(now LeaseTime, wanted func(namespace string) bool) (
 			}
 		}
 		if claims[present] > 0 {
-			m.store.engine.Scan(Span{o.keyAtTime(present * second), o.keyAtTime(int64(now) + 1)}, func(_, _ []byte) bool { u.Count++; return true })
+			ended := Span{o.keyAtTime(present * second), o.keyAtTime(int64(now) + 1)}
+			m.store.engine.Scan(ended, func(_, _ []byte) bool { u.Count++; return true })
 		}
 		in = append(in, u)
 	}
@@ -86,6 +87,7 @@ func (v *View) Uncertain(in []UncertainIn, after Place, now LeaseTime, visit fun
 			queues = append(queues, q)
 		}
 	}
+
 	heap.Init(&queues)
 	for len(queues) > 0 {
 		q := queues[0]

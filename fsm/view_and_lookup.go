@@ -47,7 +47,8 @@ func (v *View) Release() { v.state.Release() }
 // BackupName returns the usual file name of a backup. Sorted by name, the backups
 // of a cluster are in the order of their log times.
 func (v *View) BackupName() string {
-	return fmt.Sprintf("%s-%s-%d.onced", v.header.ClusterId, Time(v.header.NowUs).Std().Format("20060102T150405Z"), v.header.Index)
+	return fmt.Sprintf("%s-%s-%d.onced",
+		v.header.ClusterId, Time(v.header.NowUs).Std().Format("20060102T150405Z"), v.header.Index)
 }
 
 // ClusterID returns the machine's cluster id.
@@ -82,12 +83,14 @@ func (v *View) Records(ns string, o ListOptions, now Moment) (recs []*Record, ne
 	if !ok || of.Retired {
 		return nil, ""
 	}
+
 	limit := max(1, o.Limit)
 	visited, bytes, last := 0, 0, ""
 	span := prefixSpan(appendRecordID([]byte{kindRecord}, ns, o.Prefix))
 	if o.After >= o.Prefix {
 		span.From = append(appendRecordID([]byte{kindRecord}, ns, o.After), 0)
 	}
+
 	v.state.Scan(span, func(id, value []byte) bool {
 		if len(recs) == limit || visited == maxVisited || o.Bytes > 0 && bytes >= o.Bytes {
 			next = last
@@ -96,6 +99,7 @@ func (v *View) Records(ns string, o ListOptions, now Moment) (recs []*Record, ne
 		if visited++; o.Rest != nil && visited%restAfter == 0 {
 			o.Rest()
 		}
+
 		_, key := splitRecordID(id[1:])
 		last = string(key)
 		r := unpackRecord(value, ns, last)
@@ -104,6 +108,7 @@ func (v *View) Records(ns string, o ListOptions, now Moment) (recs []*Record, ne
 				return true
 			}
 		}
+
 		if r.HasResponse {
 			r.Response, _ = readStoredResponse(v.state, r)
 			bytes += len(r.Response)

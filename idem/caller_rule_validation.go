@@ -23,6 +23,7 @@ func CheckCallerRule(kind, name string) error {
 	if name != "" {
 		rule += ":" + name
 	}
+
 	switch kind {
 	case "", CallerNone, CallerFunction:
 		if name != "" {
@@ -35,7 +36,8 @@ func CheckCallerRule(kind, name string) error {
 		}
 		for _, other := range []string{"Cookie", "Host", "Idempotency-Key"} {
 			if strings.EqualFold(name, other) {
-				return fmt.Errorf("%q: %s does not identify the caller: a request that is repeated could run again. Use whoami:PATH#POINTER for users with cookies", rule, other)
+				return fmt.Errorf("%q: %s does not identify the caller: a request that is repeated could run again. "+
+					"Use whoami:PATH#POINTER for users with cookies", rule, other)
 			}
 		}
 		return nil
@@ -52,13 +54,16 @@ func WhoamiQuestion(name string) (*url.URL, jsontext.Pointer, error) {
 	const example = "as in whoami:/me#/id"
 	where, pointer, ok := strings.Cut(name, "#")
 	if !ok {
-		return nil, "", fmt.Errorf("%q: name the path to ask and the JSON pointer to the identity, %s", CallerWhoami+":"+name, example)
+		return nil, "", fmt.Errorf("%q: name the path to ask and the JSON pointer to the identity, %s",
+			CallerWhoami+":"+name, example)
 	}
 	if !strings.HasPrefix(pointer, "/") || !jsontext.Pointer(pointer).IsValid() {
 		return nil, "", fmt.Errorf("%q is not a JSON pointer, %s", pointer, example)
 	}
 	u, err := url.Parse(where)
-	if err != nil || u.User != nil || (u.Host == "" || u.Scheme != "http" && u.Scheme != "https") && (u.Host != "" || u.Scheme != "" || !strings.HasPrefix(u.Path, "/")) {
+	if err != nil || u.User != nil ||
+		(u.Host == "" || u.Scheme != "http" && u.Scheme != "https") &&
+			(u.Host != "" || u.Scheme != "" || !strings.HasPrefix(u.Path, "/")) {
 		return nil, "", fmt.Errorf("%q is neither a path nor a URL, %s", where, example)
 	}
 	return u, jsontext.Pointer(pointer), nil

@@ -22,11 +22,14 @@ func ReadDuration(field string, v jsontext.Value, min, max time.Duration) (d tim
 	case v.Kind() == '0':
 		ms, fault := strconv.ParseInt(string(v), 10, 64)
 		if fault != nil || ms < 0 || ms > max.Milliseconds() {
-			return 0, true, invalidRequestError(fmt.Sprintf("%s is %s: a number is a whole number of milliseconds, here at most %d", field, quoteForError(string(v)), max.Milliseconds()))
+			return 0, true, invalidRequestError(fmt.Sprintf(
+				"%s is %s: a number is a whole number of milliseconds, here at most %d",
+				field, quoteForError(string(v)), max.Milliseconds()))
 		}
 		d = time.Duration(ms) * time.Millisecond
 		if d < min {
-			return 0, true, invalidRequestError(fmt.Sprintf("%s is %s ms, less than the shortest allowed, %s", field, v, FormatDuration(min)))
+			return 0, true, invalidRequestError(fmt.Sprintf("%s is %s ms, less than the shortest allowed, %s",
+				field, v, FormatDuration(min)))
 		}
 		return d, true, nil
 	case v.Kind() != '"':
@@ -82,9 +85,11 @@ func ParseDuration(field, s string, min, max time.Duration) (time.Duration, *Err
 	case d < 0 || strings.HasPrefix(s, "-"):
 		return 0, invalidRequestError(field + " is " + quoteForError(s) + ": a duration cannot be negative")
 	case d < min:
-		return 0, invalidRequestError(fmt.Sprintf("%s is %s, less than the shortest allowed, %s", field, quoteForError(s), FormatDuration(min)))
+		return 0, invalidRequestError(fmt.Sprintf("%s is %s, less than the shortest allowed, %s",
+			field, quoteForError(s), FormatDuration(min)))
 	case d > max:
-		return 0, invalidRequestError(fmt.Sprintf("%s is %s, more than the longest allowed, %s", field, quoteForError(s), FormatDuration(max)))
+		return 0, invalidRequestError(fmt.Sprintf("%s is %s, more than the longest allowed, %s",
+			field, quoteForError(s), FormatDuration(max)))
 	}
 	return d, nil
 }

@@ -29,7 +29,8 @@ func ParseToken(s string) (uint64, *Error) {
 }
 
 func invalidFencingTokenError() *Error {
-	return invalidRequestError("token must be a decimal number as in the reserve response: digits only, no leading zero, at most 18446744073709551615")
+	return invalidRequestError("token must be a decimal number as in the reserve response: " +
+		"digits only, no leading zero, at most 18446744073709551615")
 }
 
 // FormatToken formats a token for ParseToken.

@@ -33,7 +33,8 @@ func invalidRequestError(detail string) *Error {
 // credential. The rules are those for namespaces.
 func CheckCredentialName(s string) *Error {
 	if CheckNamespace(s) != nil {
-		return invalidRequestError("name: a credential has 1 to 63 lower-case letters, digits and . _ -, and begins with a letter or digit")
+		return invalidRequestError(
+			"name: a credential has 1 to 63 lower-case letters, digits and . _ -, and begins with a letter or digit")
 	}
 	return nil
 }
@@ -60,7 +61,9 @@ func CheckNamespace(s string) *Error {
 		c := s[i]
 		alnum := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
 		if !alnum && (i == 0 || c != '.' && c != '_' && c != '-') {
-			return invalidRequestError(fmt.Sprintf("namespace has %s at offset %d; a name is made of lower-case letters, digits and . _ -, and begins with a letter or digit", describeByte(c), i))
+			return invalidRequestError(fmt.Sprintf("namespace has %s at offset %d; "+
+				"a name is made of lower-case letters, digits and . _ -, and begins with a letter or digit",
+				describeByte(c), i))
 		}
 	}
 	return nil

@@ -45,6 +45,7 @@ func (f *Fingerprint) Form() (string, *Error) {
 	if err != nil {
 		return "", err
 	}
+
 	names := []string{"exchange", "symbol", "action", "quantity"}
 	values := []string{f.Exchange, f.Symbol, upperASCII(f.Action), quantity}
 	plain, length := true, len("trade::::")+len(":live")
@@ -58,10 +59,12 @@ func (f *Fingerprint) Form() (string, *Error) {
 	if f.Mode != "live" && f.Mode != "test" {
 		return "", invalidRequestError("fingerprint.mode is " + quoteForError(f.Mode) + `; it must be "live" or "test"`)
 	}
+
 	form := "trade:" + strings.Join(values, ":") + ":" + f.Mode
 	if plain && len(form) <= MaxFormLength && f.Caller == "" {
 		return form, nil
 	}
+
 	if f.Caller != "" {
 		names, values = append(names, "caller"), append(values, f.Caller)
 	}

@@ -114,20 +114,41 @@ func (s *ClusterStatus) assessHealthFromVoters() Health {
 	if missing := q.Needed - q.Reachable; missing > 1 && len(u.silent) >= missing && len(u.full) == 0 {
 		remedy = fmt.Sprintf("bring back %d of %s", missing, strings.Join(u.silent, ", "))
 	}
+
 	starts := slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.Role == "starting" })
 	switch {
 	case s.Leader == nil && s.ClusterID == "" && starts:
-		return Health{HealthNotStarted, "Not started: this node has no data.", "Nothing is granted or replayed.", "see what it waits for with: onced check ready"}
+		return Health{
+			HealthNotStarted,
+			"Not started: this node has no data.",
+			"Nothing is granted or replayed.",
+			"see what it waits for with: onced check ready",
+		}
 	case s.Leader == nil && q.Reachable < q.Needed:
 		return noMajorityHealth(q, u, remedy)
 	case s.Leader == nil && s.WritesStalled != "":
-		return Health{HealthNoWrites, "No writes: no leader is elected, and " + s.WritesStalled + ".", replays, cmp.Or(remedy, "read the logs of the nodes") + "."}
+		return Health{
+			HealthNoWrites,
+			"No writes: no leader is elected, and " + s.WritesStalled + ".",
+			replays,
+			cmp.Or(remedy, "read the logs of the nodes") + ".",
+		}
 	case s.Leader == nil:
 		return Health{HealthElecting, "Electing a leader.", "Calls wait for it; this takes about a second.", ""}
 	case q.Reachable < q.Needed:
-		return Health{HealthNoWrites, fmt.Sprintf("No writes: %d of %d nodes can store a write, %d are needed.", q.Reachable, q.Voters, q.Needed), replays, remedy + "."}
+		return Health{
+			HealthNoWrites,
+			fmt.Sprintf("No writes: %d of %d nodes can store a write, %d are needed.", q.Reachable, q.Voters, q.Needed),
+			replays,
+			remedy + ".",
+		}
 	case s.WritesStalled != "":
-		return Health{HealthNoWrites, "No writes: " + *s.Leader + " leads, but " + s.WritesStalled + ".", replays, cmp.Or(remedy, "read the log of "+*s.Leader+", and restart it") + "."}
+		return Health{
+			HealthNoWrites,
+			"No writes: " + *s.Leader + " leads, but " + s.WritesStalled + ".",
+			replays,
+			cmp.Or(remedy, "read the log of "+*s.Leader+", and restart it") + ".",
+		}
 	case s.NewKeysRefused != "":
 		return s.healthWhileRefusingNewKeys(u)
 	}
@@ -146,7 +167,8 @@ func noMajorityHealth(q Quorum, u unreliableVoters, remedy string) Health {
 		Remedy:  remedy + ".",
 	}
 	if len(u.silent) > 0 {
-		h.Remedy += " If they run, ask one of them: this node may be cut off. If their data is lost for good, see: onced recover --help"
+		h.Remedy += " If they run, ask one of them: this node may be cut off. " +
+			"If their data is lost for good, see: onced recover --help"
 	}
 	return h
 }

@@ -57,6 +57,7 @@ func (s *ClusterStatus) WhyNeeded(lost *NodeStatus, removed bool) string {
 	if !lost.Voter {
 		return ""
 	}
+
 	whyNot := (*NodeStatus).WhyNotCounted
 	if lost.WhyNotCounted() != "" {
 		whyNot = (*NodeStatus).whyCannotConfirmWrites
@@ -65,6 +66,7 @@ func (s *ClusterStatus) WhyNeeded(lost *NodeStatus, removed bool) string {
 	if removed {
 		votes--
 	}
+
 	left, missing := 0, ""
 	for i := range s.Nodes {
 		switch n := &s.Nodes[i]; {
@@ -77,6 +79,7 @@ func (s *ClusterStatus) WhyNeeded(lost *NodeStatus, removed bool) string {
 			left++
 		}
 	}
+
 	needed := votes/2 + 1
 	if left >= needed {
 		return ""

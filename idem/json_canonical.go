@@ -124,7 +124,8 @@ func findJSONError(field string, v []byte, numbers bool) *Error {
 		}
 		if numbers && tok.Kind() == '0' {
 			if fault := whyNumberHasNoCanonicalForm([]byte(tok.String())); fault != "" {
-				return invalidRequestError(describeFieldLocation(field, dec.StackPointer()) + ": the number " + truncateForError(tok.String()) + " " + fault)
+				return invalidRequestError(describeFieldLocation(field, dec.StackPointer()) +
+					": the number " + truncateForError(tok.String()) + " " + fault)
 			}
 		}
 	}
@@ -159,7 +160,8 @@ func jsonSyntaxError(field string, err error) *Error {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
 		return invalidRequestError(field + " is empty or ends too early")
 	}
-	return invalidRequestError(describeFieldLocation(field, syntax.JSONPointer) + " is not well-formed JSON: " + strings.TrimPrefix(syntax.Err.Error(), "jsontext: "))
+	return invalidRequestError(describeFieldLocation(field, syntax.JSONPointer) + " is not well-formed JSON: " +
+		strings.TrimPrefix(syntax.Err.Error(), "jsontext: "))
 }
 
 // describeFieldLocation returns the name of field, and the JSON pointer of a location inside it,

@@ -40,6 +40,7 @@ func whyNumberHasNoCanonicalForm(tok []byte) string {
 	if !bytes.ContainsAny(tok, ".eE") {
 		return ""
 	}
+
 	digits, n := significantDigits(tok)
 	if n > maxDigits {
 		return "has a fraction or exponent and more than 17 significant digits: send it as a string"
@@ -47,6 +48,7 @@ func whyNumberHasNoCanonicalForm(tok []byte) string {
 	if n == 0 {
 		return "" // zero, in some spelling
 	}
+
 	size := math.Abs(f)
 	if n == maxDigits && size >= smallestNormal && size != math.Trunc(size) {
 		return ""

@@ -82,6 +82,7 @@ func (w *canonicalJSONWriter) writeObject(i, depth int) int {
 		w.out = append(w.out, '}')
 		return i + 1
 	}
+
 	var parts [plainMembers]memberOffsets
 	var last memberOffsets
 	sorted := true
@@ -96,6 +97,7 @@ func (w *canonicalJSONWriter) writeObject(i, depth int) int {
 		if !sorted && n >= len(parts) {
 			return -1
 		}
+
 		if i = w.skipSpace(colon); w.byteAt(i) != ':' {
 			return -1
 		}
@@ -107,6 +109,7 @@ func (w *canonicalJSONWriter) writeObject(i, depth int) int {
 		if last = p; n < len(parts) {
 			parts[n] = p
 		}
+
 		i = w.skipSpace(i)
 		c := w.byteAt(i)
 		if c != ',' && c != '}' {
@@ -167,6 +170,7 @@ func (w *canonicalJSONWriter) writeNumber(i int) int {
 	if end < 0 || end-i > 300 {
 		return -1
 	}
+
 	tok := w.v[i:end]
 	dot := -1
 	for k, c := range tok {
@@ -177,6 +181,7 @@ func (w *canonicalJSONWriter) writeNumber(i int) int {
 			return -1
 		}
 	}
+
 	if dot < 0 {
 		if string(tok) == "-0" {
 			return -1
@@ -184,6 +189,7 @@ func (w *canonicalJSONWriter) writeNumber(i int) int {
 		w.out = append(w.out, tok...)
 		return end
 	}
+
 	if len(tok)-1 > maxPlainDigits {
 		return -1
 	}

@@ -109,6 +109,7 @@ func (s *plainJSONScanner) skipString(i int) int {
 		if plainString[c] {
 			continue
 		}
+
 		switch {
 		case c == '"':
 			if wide && !utf8.Valid(v[i+1:j]) {
@@ -216,6 +217,7 @@ func (s *plainJSONScanner) skipObject(i, depth int) int {
 	if i = s.skipSpace(i + 1); s.byteAt(i) == '}' {
 		return i + 1
 	}
+
 	var names [plainMembers][]byte
 	var last []byte
 	sorted := true  // while the names are sorted, no two can be equal
@@ -228,13 +230,15 @@ func (s *plainJSONScanner) skipObject(i, depth int) int {
 		name := s.v[i:end]
 		bit := uint64(1) << ((uint(name[1]) + 5*uint(len(name))) % 64)
 		sorted = sorted && (n == 0 || string(last[:len(last)-1]) < string(name[:len(name)-1]))
-		if !sorted && (n >= len(names) || seen&bit != 0 && slices.ContainsFunc(names[:n], func(other []byte) bool { return string(other) == string(name) })) {
+		if !sorted && (n >= len(names) || seen&bit != 0 &&
+			slices.ContainsFunc(names[:n], func(other []byte) bool { return string(other) == string(name) })) {
 			return -1
 		}
 		seen |= bit
 		if last = name; n < len(names) {
 			names[n] = name
 		}
+
 		if i = s.skipColonAndValue(end, depth); i < 0 {
 			return -1
 		}

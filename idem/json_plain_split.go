@@ -29,6 +29,7 @@ func (s *plainJSONScanner) appendMembers(dst []Member, i, depth int) ([]Member, 
 	if i = s.skipSpace(i + 1); s.byteAt(i) == '}' {
 		return dst, i + 1
 	}
+
 	for {
 		colon := s.skipMemberName(i)
 		if colon < 0 || len(dst)-first == plainMembers {
@@ -40,6 +41,7 @@ func (s *plainJSONScanner) appendMembers(dst []Member, i, depth int) ([]Member, 
 				return dst, -1
 			}
 		}
+
 		if i = s.skipSpace(colon); s.byteAt(i) != ':' {
 			return dst, -1
 		}
@@ -48,6 +50,7 @@ func (s *plainJSONScanner) appendMembers(dst []Member, i, depth int) ([]Member, 
 			return dst, -1
 		}
 		dst = append(dst, Member{name, s.v[start:i:i]})
+
 		switch i = s.skipSpace(i); s.byteAt(i) {
 		case ',':
 			i = s.skipSpace(i + 1)
@@ -66,6 +69,7 @@ func (s *plainJSONScanner) appendMembers(dst []Member, i, depth int) ([]Member, 
 func PlainList(items []Item, slab []Member, data []byte, name string) (_ []Item, _ []Member, ok bool) {
 	s := plainJSONScanner{v: data}
 	fail := func() ([]Item, []Member, bool) { return items, slab, false }
+
 	i := s.skipSpace(0)
 	if s.byteAt(i) != '{' {
 		return fail()
@@ -81,6 +85,7 @@ func PlainList(items []Item, slab []Member, data []byte, name string) (_ []Item,
 	if i = s.skipSpace(i + 1); s.byteAt(i) != '[' {
 		return fail()
 	}
+
 	from := len(items)
 	for more := true; more; {
 		start := s.skipSpace(i + 1) // after the bracket or a comma
@@ -93,6 +98,7 @@ func PlainList(items []Item, slab []Member, data []byte, name string) (_ []Item,
 		}
 		// slab may still be reallocated, so only the number of members counts here.
 		items = append(items, Item{Data: data[start:i:i], Members: slab[first:len(slab):len(slab)]})
+
 		switch i = s.skipSpace(i); s.byteAt(i) {
 		case ',':
 		case ']':
@@ -104,6 +110,7 @@ func PlainList(items []Item, slab []Member, data []byte, name string) (_ []Item,
 	if i = s.skipSpace(i + 1); s.byteAt(i) != '}' || s.skipSpace(i+1) != len(data) {
 		return fail()
 	}
+
 	at := 0
 	for k := range items[from:] {
 		it := &items[from+k]

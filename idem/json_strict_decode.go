@@ -29,10 +29,12 @@ func Unmarshal(data []byte, dst any) *Error {
 			return err
 		}
 	}
+
 	err := json.Unmarshal(data, dst, json.RejectUnknownMembers(true))
 	if err == nil {
 		return nil
 	}
+
 	var semantic *json.SemanticError
 	if !errors.As(err, &semantic) {
 		return jsonSyntaxError("the body", err)
@@ -42,7 +44,8 @@ func Unmarshal(data []byte, dst any) *Error {
 		return invalidRequestError(name + " is not a member of this request")
 	}
 	if errors.Is(err, errLongList) {
-		return invalidRequestError(fmt.Sprintf("%s has %d items or more, and no list may have more than %d", name, MaxListItems+1, MaxListItems))
+		return invalidRequestError(fmt.Sprintf("%s has %d items or more, and no list may have more than %d",
+			name, MaxListItems+1, MaxListItems))
 	}
 	return invalidRequestError(name + " must be " + describeExpectedJSONType(semantic.GoType))
 }

@@ -50,6 +50,7 @@ func unquoteHeader(s string) (string, *Error) {
 	if end := len(s) - 1; end > 0 && s[end] == '"' && CheckKey(s[1:end]) == nil {
 		return s[1:end], nil // a valid key has nothing to unescape
 	}
+
 	var b strings.Builder
 	for i := 1; i < len(s); i++ {
 		switch c := s[i]; {

@@ -32,11 +32,18 @@ func checkKeyAsCallerSent(field, s string) *Error {
 		return &Error{Code: CodeKeyMissing, Detail: field + " is missing: send one that names this intent"}
 	}
 	if n := utf8.RuneCountInString(s); n > MaxSentKeyLength {
-		return &Error{Code: CodeKeyInvalid, Detail: fmt.Sprintf("%s has %d characters; a key has 1 to %d", field, n, MaxSentKeyLength)}
+		return &Error{
+			Code:   CodeKeyInvalid,
+			Detail: fmt.Sprintf("%s has %d characters; a key has 1 to %d", field, n, MaxSentKeyLength),
+		}
 	}
 	for i, c := range s {
 		if c == utf8.RuneError || !unicode.IsPrint(c) {
-			return &Error{Code: CodeKeyInvalid, Detail: fmt.Sprintf("%s has %s at offset %d; a key is made of printable characters", field, describeByte(s[i]), i)}
+			return &Error{
+				Code: CodeKeyInvalid,
+				Detail: fmt.Sprintf("%s has %s at offset %d; a key is made of printable characters",
+					field, describeByte(s[i]), i),
+			}
 		}
 	}
 	return nil

@@ -42,6 +42,7 @@ func redactWithLibrary(v jsontext.Value) (out jsontext.Value, pointers []string,
 	copied := int64(0) // bytes of v that have been copied or replaced
 	var scratch []byte
 	var list redactedPointerList
+
 	for first := true; first || dec.StackDepth() > 0; first = false {
 		raw, isName, fail := readTokenOrRawString(dec)
 		if fail != nil {
@@ -53,6 +54,7 @@ func redactWithLibrary(v jsontext.Value) (out jsontext.Value, pointers []string,
 		if raw == nil {
 			continue
 		}
+
 		text := raw[1 : len(raw)-1]
 		if bytes.IndexByte(text, '\\') >= 0 {
 			scratch, _ = jsontext.AppendUnquote(scratch[:0], raw) // cannot fail: the decoder has checked it
@@ -69,12 +71,14 @@ func redactWithLibrary(v jsontext.Value) (out jsontext.Value, pointers []string,
 		case isName || !containsSecretPattern(text):
 			continue
 		}
+
 		end := dec.InputOffset()
 		out = append(out, v[copied:end-int64(len(raw))]...)
 		out = append(out, Redacted...)
 		copied = end
 		list.add(dec)
 	}
+
 	if err := checkNoTrailingData("response", v[dec.InputOffset():]); err != nil {
 		return nil, nil, err
 	}

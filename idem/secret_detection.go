@@ -72,7 +72,8 @@ func containsSecretPattern(text []byte) bool {
 		case 'e':
 			found = isWordStart(text, i) && startsWithJWT(rest)
 		case 'A':
-			found = isWordStart(text, i) && bytes.HasPrefix(rest, []byte("AKIA")) && countLeadingBytesInSet(rest[4:], &awsBytes) == 16 && isWordEnd(rest, 20)
+			found = isWordStart(text, i) && bytes.HasPrefix(rest, []byte("AKIA")) &&
+				countLeadingBytesInSet(rest[4:], &awsBytes) == 16 && isWordEnd(rest, 20)
 		case 'g':
 			found = isWordStart(text, i) && startsWithGitHubToken(rest)
 		case 's':

@@ -116,6 +116,7 @@ func readCheckpointStream(from io.Reader, store func(name string, size uint64, r
 		}
 		return b
 	}
+
 	next(len(checkpointMagic))
 	for n := binary.BigEndian.Uint32(next(4)); n > 0 && err == nil; n-- {
 		name := string(next(int(next(1)[0])))
@@ -127,6 +128,7 @@ func readCheckpointStream(from io.Reader, store func(name string, size uint64, r
 			err = store(name, size, r)
 		}
 	}
+
 	want := sum.Sum32()
 	if got := binary.BigEndian.Uint32(next(crc32.Size)); err != nil {
 		return err

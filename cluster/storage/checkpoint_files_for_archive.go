@@ -44,7 +44,12 @@ func (s *States) Files() (*StateFiles, error) {
 // readArchiveBaseMetadata reads the index, time and hash of the state in dir. The node's own state has moved
 // on since the checkpoint.
 func (s *States) readArchiveBaseMetadata(dir string) (list archive.Base, err error) {
-	d, err := openDiskState(dir, stateOptions{ReadOnly: true, Cache: 4 << 20, Logger: s.options.Logger, Failed: func(err error) { panic(err) }})
+	d, err := openDiskState(dir, stateOptions{
+		ReadOnly: true,
+		Cache:    4 << 20,
+		Logger:   s.options.Logger,
+		Failed:   func(err error) { panic(err) },
+	})
 	if err != nil {
 		return list, err
 	}
@@ -79,7 +84,8 @@ func (f *StateFiles) Open(name string) (*os.File, error) {
 	path := filepath.Join(f.dir, name)
 	if isTableFile(name) {
 		if err := catchPanic(func() error { return verifyTableChecksums(path, tableReaderOptions()) }); err != nil {
-			return nil, fmt.Errorf("table %s of this node's state does not pass its check (%w): %s", name, trimErrorToFirstLine(err), SeeDamaged)
+			return nil, fmt.Errorf("table %s of this node's state does not pass its check (%w): %s",
+				name, trimErrorToFirstLine(err), SeeDamaged)
 		}
 	}
 	return os.Open(path)

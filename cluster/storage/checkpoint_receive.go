@@ -93,7 +93,8 @@ func (s *checkpointUnpackSink) Close() error {
 	if err != nil {
 		s.states.noteIfSnapshotLackedSpace(err)
 		s.states.refused.Store(true)
-		return errors.Join(fmt.Errorf("the files of the sender's state are refused: %w", trimErrorToFirstLine(err)), os.RemoveAll(s.dir), s.Cancel())
+		return errors.Join(fmt.Errorf("the files of the sender's state are refused: %w", trimErrorToFirstLine(err)),
+			os.RemoveAll(s.dir), s.Cancel())
 	}
 	if err := s.finishRaftSinkWith([]byte(markerContent)); err != nil {
 		s.states.removeStateDir(got.number)
@@ -168,7 +169,12 @@ type verifiedReceivedCheckpoint struct {
 // verifyStateHash compares the records in dir with their state hash. Damage there is the
 // sender's, and must not end this node.
 func (s *States) verifyStateHash(dir string, index uint64) (keyFilter *fsm.Filling, err error) {
-	d, err := openDiskState(dir, stateOptions{ReadOnly: true, Cache: 4 << 20, Logger: s.options.Logger, Failed: func(err error) { panic(err) }})
+	d, err := openDiskState(dir, stateOptions{
+		ReadOnly: true,
+		Cache:    4 << 20,
+		Logger:   s.options.Logger,
+		Failed:   func(err error) { panic(err) },
+	})
 	if err != nil {
 		return nil, err
 	}

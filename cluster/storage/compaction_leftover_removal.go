@@ -30,11 +30,17 @@ func removeCompactionLeftovers(dir string, log *slog.Logger) {
 // removeOrphanedTables leaves a state alone unless it opens: with a damaged list of files, no
 // table would be listed.
 func removeOrphanedTables(dir string, log *slog.Logger) (removed int) {
-	d, err := openDiskState(dir, stateOptions{ReadOnly: true, Cache: 4 << 20, Logger: log, Failed: func(err error) { panic(err) }})
+	d, err := openDiskState(dir, stateOptions{
+		ReadOnly: true,
+		Cache:    4 << 20,
+		Logger:   log,
+		Failed:   func(err error) { panic(err) },
+	})
 	if err != nil {
 		return 0
 	}
 	defer d.Close()
+
 	listed := map[uint64]bool{}
 	err = catchPanic(func() error {
 		if _, whole, err := fsm.Open(d); err != nil || !whole {
@@ -51,6 +57,7 @@ func removeOrphanedTables(dir string, log *slog.Logger) (removed int) {
 	if err != nil || len(listed) == 0 {
 		return 0
 	}
+
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
 		digits, isTable := strings.CutSuffix(e.Name(), ".sst")

@@ -97,7 +97,8 @@ func HoldsNothing(dir string) error {
 		switch e.Name() {
 		case lockFile, draftDir, "lost+found":
 		default:
-			return Refusef("data directory %s is not empty, it holds %s: move its content aside, or name an empty one", dir, e.Name())
+			return Refusef("data directory %s is not empty, it holds %s: move its content aside, or name an empty one",
+				dir, e.Name())
 		}
 	}
 	return nil
@@ -136,6 +137,7 @@ func moveReplacementIntoDataDir(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	if err := SyncDir(dir); err != nil { // from here on the old parts are removed
 		return err
 	}
@@ -151,6 +153,7 @@ func moveReplacementIntoDataDir(dir string) error {
 			return err
 		}
 	}
+
 	if err := SyncDir(dir); err != nil {
 		return err
 	}
@@ -179,6 +182,7 @@ func Copy(from, to string) error {
 			if err != nil {
 				return err
 			}
+
 			inside, err := filepath.Rel(from, path)
 			if err != nil {
 				return err
@@ -237,10 +241,13 @@ func (s *Store) Seed(index uint64, members raft.Configuration) error {
 // check gets it first, when damage does no harm yet: the error is then fsm.ErrDamaged. It is for a
 // directory that no node uses, so the present state is removed first, and flushes and compactions of
 // the new one are not paced.
-func (s *States) InstallFiles(format uint32, size int64, write func(dir string) error, check func(*fsm.Machine) error) (*fsm.Machine, error) {
+func (s *States) InstallFiles(
+	format uint32, size int64, write func(dir string) error, check func(*fsm.Machine) error,
+) (*fsm.Machine, error) {
 	if format != checkpointFormat {
 		return nil, fmt.Errorf("%w: the files of its state have format %d", fsm.ErrUnknownFormat, format)
 	}
+
 	if s.engine != nil {
 		s.closeAndRemoveEngine(s.engine, s.number)
 		s.engine = nil
@@ -250,8 +257,10 @@ func (s *States) InstallFiles(format uint32, size int64, write func(dir string) 
 		return nil, err
 	}
 	if space, err := SpaceOf(s.dir); err == nil && space.Free < uint64(size)+minFreeForWrite {
-		return nil, Refusef("the state needs %d MiB, and the disk has only %d MiB of free space", (size+minFreeForWrite)>>20, space.Free>>20)
+		return nil, Refusef("the state needs %d MiB, and the disk has only %d MiB of free space",
+			(size+minFreeForWrite)>>20, space.Free>>20)
 	}
+
 	dir := s.stateDirPath(number)
 	if err = fsowner.Mkdir(dir, 0o700); err == nil {
 		err = write(dir)
@@ -263,6 +272,7 @@ func (s *States) InstallFiles(format uint32, size int64, write func(dir string) 
 		_ = os.RemoveAll(dir) // otherwise a start removes it
 		return nil, err
 	}
+
 	d, err := openDiskState(dir, s.options)
 	if err != nil {
 		return nil, err
@@ -274,7 +284,12 @@ func (s *States) InstallFiles(format uint32, size int64, write func(dir string) 
 
 // verifyStateDir opens the state in dir without changing it, and calls check.
 func (s *States) verifyStateDir(dir string, check func(*fsm.Machine) error) error {
-	d, err := openDiskState(dir, stateOptions{ReadOnly: true, Cache: 4 << 20, Logger: s.options.Logger, Failed: func(err error) { panic(err) }})
+	d, err := openDiskState(dir, stateOptions{
+		ReadOnly: true,
+		Cache:    4 << 20,
+		Logger:   s.options.Logger,
+		Failed:   func(err error) { panic(err) },
+	})
 	if err == nil {
 		err = catchPanic(func() error {
 			m, whole, err := fsm.Open(d)
@@ -289,7 +304,8 @@ func (s *States) verifyStateDir(dir string, check func(*fsm.Machine) error) erro
 		err = errors.Join(err, d.Close())
 	}
 	_, ofTheDisk := errors.AsType[syscall.Errno](err)
-	if err == nil || errors.Is(err, fsm.ErrDamaged) || errors.Is(err, fsm.ErrUnknownFormat) || ofTheDisk && !errors.Is(err, fs.ErrNotExist) {
+	if err == nil || errors.Is(err, fsm.ErrDamaged) || errors.Is(err, fsm.ErrUnknownFormat) ||
+		ofTheDisk && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", fsm.ErrDamaged, trimErrorToFirstLine(err))

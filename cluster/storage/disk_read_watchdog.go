@@ -57,7 +57,10 @@ func (w *readWatchdog) checkForStall() {
 	case w.steps == 0 && was >= stallSteps/2:
 		w.watchdog.stalls.Add(-1)
 	case w.steps == stallSteps:
-		go w.watchdog.onDamage(&HaltError{ExitStalled, fmt.Errorf("the disk has not responded to any read for %v", w.watchdog.stallAfter)})
+		go w.watchdog.onDamage(&HaltError{
+			ExitStalled,
+			fmt.Errorf("the disk has not responded to any read for %v", w.watchdog.stallAfter),
+		})
 		return
 	}
 	if waiting {

@@ -68,6 +68,7 @@ func (w diskWatchdog) startStallTimer(what string) (done func()) {
 	if w.stallAfter <= 0 {
 		return func() {}
 	}
+
 	var mu sync.Mutex // guards n, finished and timer
 	n, finished := 0, false
 	var timer *time.Timer
@@ -79,6 +80,7 @@ func (w diskWatchdog) startStallTimer(what string) (done func()) {
 		if finished {
 			return
 		}
+
 		if n++; n == 1 && w.stalls != nil {
 			w.stalls.Add(1)
 		}
@@ -88,6 +90,7 @@ func (w diskWatchdog) startStallTimer(what string) (done func()) {
 		}
 		go w.onDamage(&HaltError{ExitStalled, fmt.Errorf("%s: the disk has not responded for %v", what, w.stallAfter)})
 	})
+
 	return func() {
 		mu.Lock()
 		defer mu.Unlock()

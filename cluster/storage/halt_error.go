@@ -42,7 +42,8 @@ func RefuseIfForbidden(err error) *HaltError {
 	if !errors.Is(err, fs.ErrPermission) {
 		return nil
 	}
-	return &HaltError{ExitRefused, fmt.Errorf("%w: run onced as the owner of the data, or give the data directory to the node's user with chown -R", err)}
+	return &HaltError{ExitRefused, fmt.Errorf("%w: run onced as the owner of the data, "+
+		"or give the data directory to the node's user with chown -R", err)}
 }
 
 // haltIfForbidden is RefuseIfForbidden for a node that runs. Its exit code lets a supervisor start the

@@ -64,6 +64,7 @@ func OpenLog(dir string, o LogOptions) (*Log, error) {
 	if o.FS == nil {
 		l.fs.FS = diskFS
 	}
+
 	err := l.fs.checkFreeSpace(minFreeForDelete)
 	if err != nil {
 		return nil, err
@@ -72,6 +73,7 @@ func OpenLog(dir string, o LogOptions) (*Log, error) {
 	if l.lastEntry, lastEntry, err = openLastEntryFile(l.fs, dir, o.Began, l.fs.failed); err != nil {
 		return nil, err
 	}
+
 	// Open it read-only first: a damaged log must stay as it is.
 	for _, readOnly := range []bool{true, false} {
 		if readOnly && len(lastEntry) == 0 {
@@ -133,6 +135,7 @@ func (l *Log) openDB(o LogOptions, readOnly bool) error {
 	}
 	options.Experimental.CompactionScheduler = &l.fs.compactions
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
+
 	err := catchPanic(func() (err error) {
 		l.db, err = pebble.Open(l.fs.dir, options)
 		return err
@@ -271,6 +274,7 @@ func (l *Log) append(entries []*raft.Log, minFree uint64) error {
 		for _, e := range entries {
 			size += 32 + len(e.Extensions) + len(e.Data)
 		}
+
 		b := l.db.NewBatchWithSize(size)
 		for _, e := range entries {
 			if len(e.Extensions) > 255 {
@@ -289,6 +293,7 @@ func (l *Log) append(entries []*raft.Log, minFree uint64) error {
 		if err := l.commitBatch(b, true); err != nil {
 			return err
 		}
+
 		last := entries[len(entries)-1]
 		if l.first.Load() == 0 {
 			l.first.Store(entries[0].Index)
@@ -306,6 +311,7 @@ func (l *Log) DeleteRange(first, last uint64) error {
 	if first > last {
 		return nil
 	}
+
 	return l.runWriteIfSpace(minFreeForDelete, func() error {
 		end := last >= l.last.Load()
 		if end {
@@ -329,6 +335,7 @@ func (l *Log) DeleteRange(first, last uint64) error {
 				return err
 			}
 		}
+
 		b := l.db.NewBatch()
 		if err := b.DeleteRange(encodeLogIndexKey(first), encodeLogIndexKey(last+1), nil); err != nil {
 			return err

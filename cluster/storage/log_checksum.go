@@ -94,7 +94,9 @@ func (s *checksumLogStore) StoreLogs(logs []*raft.Log) error {
 	}
 	err := s.storeWithChecksums(logs)
 	if s.tailDeleted.Swap(false) && err != nil && !isStoreClosedError(err) {
-		s.watchdog.onDamage(&HaltError{ExitStalled, fmt.Errorf("the end of this node's log could not be replaced by the leader's (%w); nothing is lost: remove the cause, and start the node again", err)})
+		s.watchdog.onDamage(&HaltError{ExitStalled, fmt.Errorf(
+			"the end of this node's log could not be replaced by the leader's (%w); "+
+				"nothing is lost: remove the cause, and start the node again", err)})
 	}
 	return err
 }
@@ -104,6 +106,7 @@ func (s *checksumLogStore) storeWithChecksums(logs []*raft.Log) error {
 	if err != nil {
 		return err
 	}
+
 	summed := make([]*raft.Log, len(logs))
 	for i, l := range logs {
 		if l.Type == raft.LogCommand {
@@ -119,6 +122,7 @@ func (s *checksumLogStore) storeWithChecksums(logs []*raft.Log) error {
 		before = checksumStoredInEntry(&c)
 		summed[i] = &c
 	}
+
 	err = s.watchdog.runWriteWithDeadline("store log entries", func() error { return s.inner.StoreLogs(summed) })
 	if err == nil {
 		s.tip = *summed[len(summed)-1]

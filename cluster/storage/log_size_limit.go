@@ -76,6 +76,7 @@ func (s *Store) BoundLog(space Space, takeSnapshot func()) error {
 	if sizes.bytesAfter(0) < bound/4 {
 		return nil
 	}
+
 	// With too long a log since the older marker, as after a burst, it takes a second marker.
 	newest, older := s.twoNewestMarkerSnapshotIndexes()
 	tooLong := sizes.bytesAfter(0) > bound+bound/8
@@ -86,6 +87,7 @@ func (s *Store) BoundLog(space Space, takeSnapshot func()) error {
 	if !tooLong {
 		return nil
 	}
+
 	last := min(newest, sizes.truncationIndexKeepingBytes(bound))
 	if !space.Short() {
 		limit, err := s.lastDeletableIndex()
@@ -94,6 +96,7 @@ func (s *Store) BoundLog(space Space, takeSnapshot func()) error {
 		}
 		last = min(last, limit)
 	}
+
 	first, err := s.entries.FirstIndex()
 	if err != nil || first == 0 || last < first {
 		return err

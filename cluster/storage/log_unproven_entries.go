@@ -27,6 +27,7 @@ func (s *Store) deleteUnprovenLogEntries() (contradicted bool, err error) {
 	if err := errors.Join(err1, err2); err != nil {
 		return false, err
 	}
+
 	var at raft.Log
 	err = s.entries.readAndVerify(snap.Index, &at)
 	missing := errors.Is(err, raft.ErrLogNotFound)
@@ -34,6 +35,7 @@ func (s *Store) deleteUnprovenLogEntries() (contradicted bool, err error) {
 		return false, err
 	}
 	contradicted = !missing && at.Term != snap.Term
+
 	// What follows the last gap holds the snapshot's entry, or begins right after it.
 	stale := s.beforeGap
 	if contradicted || last < snap.Index {
@@ -45,6 +47,7 @@ func (s *Store) deleteUnprovenLogEntries() (contradicted bool, err error) {
 		}
 	}
 	s.beforeGap = 0
+
 	if (missing || contradicted) && snap.Index > 1 {
 		s.entries.placeholder.Store(placeholderEntryForSnapshot(snap))
 	}
@@ -75,7 +78,10 @@ func (s *Store) Installed() *HaltError {
 	case err != nil:
 		return toHaltError(fmt.Errorf("delete the log below a snapshot: %w", err))
 	case contradicted: // raft remembers the deleted entry, and would refuse all that follow (hashicorp/raft#697)
-		return &HaltError{ExitStalled, errors.New("a snapshot has replaced the end of this node's log; nothing is lost: start the node again")}
+		return &HaltError{
+			ExitStalled,
+			errors.New("a snapshot has replaced the end of this node's log; nothing is lost: start the node again"),
+		}
 	}
 	s.replaceReceivedSnapshotsWithMarker()
 	return nil

@@ -85,6 +85,7 @@ func (s *diskState) purge(ctx context.Context) error {
 		s.backlog.endPurge()
 		return nil
 	}
+
 	if err := s.waitUntilViewsReleased(ctx); err != nil {
 		return err
 	}
@@ -97,6 +98,7 @@ func (s *diskState) purge(ctx context.Context) error {
 	if err := s.Flush(); err != nil {
 		return err
 	}
+
 	for _, span := range spans {
 		if err := s.compactSpan(ctx, span); err != nil {
 			return err

@@ -34,6 +34,7 @@ func openSectorFile(files vfs.FS, path string, make bool) (*singleSectorFile, []
 	if files == nil {
 		files = diskFS
 	}
+
 	name := files.PathBase(path)
 	_, err := files.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -45,10 +46,12 @@ func openSectorFile(files vfs.FS, path string, make bool) (*singleSectorFile, []
 	if err != nil {
 		return nil, nil, err
 	}
+
 	s := &singleSectorFile{}
 	if s.f, err = files.OpenReadWrite(path, vfs.WriteCategoryUnspecified); err != nil {
 		return nil, nil, err
 	}
+
 	b := [sectorLen]byte{}
 	n, _ := s.f.ReadAt(b[:], 0)
 	size := int(binary.BigEndian.Uint16(b[4:]))

@@ -69,7 +69,9 @@ func (s *currentStateSnapshotStore) Open(id string) (*raft.SnapshotMeta, io.Read
 
 // openStoredOrDetectMarker opens a stored snapshot. live means that it is only a marker for the state in the engine;
 // then there is nothing to read.
-func (s *currentStateSnapshotStore) openStoredOrDetectMarker(id string) (meta *raft.SnapshotMeta, r io.ReadCloser, live bool, err error) {
+func (s *currentStateSnapshotStore) openStoredOrDetectMarker(
+	id string,
+) (meta *raft.SnapshotMeta, r io.ReadCloser, live bool, err error) {
 	meta, r, err = s.SnapshotStore.Open(id)
 	if err != nil {
 		return nil, nil, false, err

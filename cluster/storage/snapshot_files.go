@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	snapshotsKept       = 3               // so that an older one can replace a damaged one (R8)
+	snapshotsKept       = 3               // so that an older one can replace a damaged one
 	unfinishedSuffix    = ".tmp"          // suffix of a snapshot that is still being written
 	snapshotMetaFile    = "meta.json"     // raft's description of a snapshot
 	snapshotMetaSumFile = "meta.json.sum" // our checksum over it
@@ -64,7 +64,7 @@ type damagedSnapshot struct {
 }
 
 // openFileSnapshotStore opens the snapshots in dir. It removes unfinished ones, which
-// raft's store would keep for ever (R24).
+// raft's store would keep for ever.
 func openFileSnapshotStore(dir string, logger hclog.Logger) (*fileSnapshotStore, error) {
 	path := filepath.Join(dir, SnapshotsDir)
 	if err := fsowner.MkdirAll(path, 0o700); err != nil {
@@ -173,6 +173,7 @@ func (s *fileSnapshotStore) Create(version raft.SnapshotVersion, index, term uin
 	if err != nil {
 		return nil, err
 	}
+
 	sink := &snapshotChecksumSink{SnapshotSink: inner, path: filepath.Join(s.path, inner.ID()), sum: crc64.New(crc64ECMA)}
 	part := sink.path + unfinishedSuffix
 	sink.state, err = os.OpenFile(filepath.Join(part, snapshotStateFile), os.O_RDWR, 0)
@@ -180,6 +181,7 @@ func (s *fileSnapshotStore) Create(version raft.SnapshotVersion, index, term uin
 		return nil, errors.Join(err, inner.Cancel())
 	}
 	sink.sync = sink.state.Sync
+
 	err = filepath.WalkDir(part, func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -191,6 +193,7 @@ func (s *fileSnapshotStore) Create(version raft.SnapshotVersion, index, term uin
 		}
 	})
 	fsowner.Inherit(part)
+
 	var b []byte
 	if err == nil {
 		b, err = os.ReadFile(filepath.Join(part, snapshotMetaFile))
@@ -270,17 +273,20 @@ func (s *snapshotChecksumSink) Close() error {
 	if err := s.state.Close(); err != nil {
 		return errors.Join(err, s.removeUnfinishedFiles())
 	}
+
 	s.doc.CRC = s.sum.Sum(nil)
 	var meta bytes.Buffer
 	if err := json.NewEncoder(&meta).Encode(&s.doc); err != nil { // the same encoding as raft's
 		return errors.Join(err, s.removeUnfinishedFiles())
 	}
 	if err := writeMetaChecksum(s.path+unfinishedSuffix, snapshotMetaChecksum(meta.Bytes())); err != nil {
-		return errors.Join(fmt.Errorf("storage: snapshot %s gets no checksum: %w", s.SnapshotSink.ID(), err), s.removeUnfinishedFiles())
+		return errors.Join(fmt.Errorf("storage: snapshot %s gets no checksum: %w", s.SnapshotSink.ID(), err),
+			s.removeUnfinishedFiles())
 	}
 	if err := s.SnapshotSink.Close(); err != nil {
 		return errors.Join(err, s.removeUnfinishedFiles())
 	}
+
 	// raft will compact its log up to this snapshot, so a start must be able to use
 	// it.
 	b, err := os.ReadFile(filepath.Join(s.path, snapshotMetaFile))

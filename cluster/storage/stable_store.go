@@ -30,7 +30,7 @@ const keyTerm = "CurrentTerm"
 // checksum, so they are stored together or not at all.
 var settingsKey = []byte("settings")
 
-// errNotFound has the text that raft compares with (R21).
+// errNotFound must have this text, because raft recognises a missing key by it.
 var errNotFound = errors.New("not found")
 
 // stableStore is a raft.StableStore in raft.db. A term or vote that is forgotten,
@@ -68,6 +68,7 @@ func (s *stableStore) open(path string) error {
 	}
 	s.file = file
 	fsowner.Inherit(path)
+
 	b, err := file.Get(settingsKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return nil
@@ -78,6 +79,7 @@ func (s *stableStore) open(path string) error {
 	if len(b) < 4 || binary.BigEndian.Uint32(b) != crc32.Checksum(b[4:], castagnoli) {
 		return errors.New("term and vote have a wrong checksum")
 	}
+
 	for _, key := range stableKeys {
 		b = b[4:]
 		n := int(binary.BigEndian.Uint32(b))
@@ -97,6 +99,7 @@ func verifyBoltMetaPages(path string) error {
 	if err != nil {
 		return err
 	}
+
 	const header, pageSizeAt, pagesAt, sumAt, size = 16, 8, 40, 56, 64
 	for page, at := 0, header; page < 2; page++ {
 		if len(b) < at+size {

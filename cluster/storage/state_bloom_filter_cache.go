@@ -17,7 +17,7 @@ const (
 	// FilterBytes is the memory for each record that the filters of the tables need, with
 	// their indexes. The machine's own filter takes as much.
 	FilterBytes = 2
-	// filterShare is how many times as large as its filters a table is, at least.
+	// filterShare is the smallest ratio of a table's size to the size of its filters.
 	filterShare = 40
 	// keptFilterShare is the part of that memory which stays in the cache afterwards, for the filters of
 	// the upper levels and the indexes. Each read of an old record needs them. Without that memory they
@@ -36,8 +36,8 @@ type resizableBlockCache struct {
 	release func()
 }
 
-// newBlockCache returns a cache of so many bytes for a state of so many. The caller must
-// Unref it.
+// newBlockCache returns a cache whose usual capacity is size bytes. It can grow to hold the filters
+// of the tables, whose size on disk is state bytes. The caller must Unref it.
 func newBlockCache(size, state int64) *resizableBlockCache {
 	most := size + state/filterShare
 	// pebble splits a large cache into four parts for each processor. Each needs some memory.
@@ -49,7 +49,7 @@ func newBlockCache(size, state int64) *resizableBlockCache {
 	return c
 }
 
-// setExtraCapacity makes the cache so many bytes larger than its usual size, as far as spare allows.
+// setExtraCapacity sets by how many bytes the cache exceeds its usual size, as far as spare allows.
 func (c *resizableBlockCache) setExtraCapacity(bytes int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,9 +57,9 @@ func (c *resizableBlockCache) setExtraCapacity(bytes int64) {
 	c.release = c.Reserve(int(c.spare - min(bytes, c.spare)))
 }
 
-// CacheTableFilters enlarges the cache for the filters of so many records, and keeps a part of it
-// after done is called. If the memory does not allow that, the filters of the largest tables are not
-// used.
+// CacheTableFilters enlarges the cache for the filters of the given number of records, and keeps a part
+// of it after done is called. If the memory does not allow that, the filters of the largest tables are
+// not used.
 func (s *States) CacheTableFilters(records int64, allowed bool) (done func()) {
 	e, release := s.acquireEngine()
 	d, ok := e.(*diskState)

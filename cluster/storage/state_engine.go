@@ -94,17 +94,24 @@ type diskState struct {
 // openDiskState opens the state in dir, or creates an empty one. Damage that shows
 // at once is an error.
 func openDiskState(dir string, o stateOptions) (*diskState, error) {
-	s := &diskState{fs: &diskFullAwareFS{FS: o.FS, dir: dir, log: o.Logger, failed: o.Failed}, failed: o.Failed, refs: 1, views: map[*frozenView]chan struct{}{}}
+	s := &diskState{
+		fs:     &diskFullAwareFS{FS: o.FS, dir: dir, log: o.Logger, failed: o.Failed},
+		failed: o.Failed,
+		refs:   1,
+		views:  map[*frozenView]chan struct{}{},
+	}
 	s.fs.pacer, s.fs.compactions.spaceUsage = &s.pacer, o.compactionSpace
 	if o.FS == nil {
 		s.fs.FS = diskFS
 	}
+
 	cache := o.Cache
 	if cache == 0 {
 		cache = 64 << 20
 	}
 	s.cache = newBlockCache(cache, diskUsageOf(dir))
 	defer s.cache.Unref() // pebble holds its own reference
+
 	options := &pebble.Options{
 		FS:                          s.fs,
 		ReadOnly:                    o.ReadOnly,
@@ -123,6 +130,7 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 	options.Experimental.TombstoneDenseCompactionThreshold = -1
 	options.Experimental.SpanPolicyFunc = s.nextTableBoundary
 	options.Experimental.CompactionScheduler = &s.fs.compactions
+
 	disk, _ := s.fs.GetDiskUsage(s.fs.PathDir(dir)) // dir may not exist yet
 	s.levels = levelSizesForDisk(disk.TotalBytes)
 	s.levels.applyTo(options)
@@ -136,6 +144,7 @@ func openDiskState(dir string, o stateOptions) (*diskState, error) {
 		options.Levels[i].FilterPolicy = tableBloomFilter
 		options.Levels[i].BlockSize = 16 << 10
 	}
+
 	err := catchPanic(func() (err error) {
 		s.db, err = pebble.Open(dir, options)
 		return err

@@ -94,11 +94,13 @@ func (s *States) Open(snapshot uint64) (*fsm.Machine, error) {
 		}
 		return openOrCreateStateMachine(s.engine)
 	}
+
 	s.removeScratchDirs()
 	numbers, err := s.listStateDirNumbers()
 	if err != nil {
 		return nil, Refusef("state directory %s cannot be read: %w", s.dir, err)
 	}
+
 	var found uint64
 	for _, n := range numbers {
 		e, err := openDiskState(s.stateDirPath(n), s.options)
@@ -113,6 +115,7 @@ func (s *States) Open(snapshot uint64) (*fsm.Machine, error) {
 			_ = e.Close()
 			return nil, newDamagedStateError(s.dir, err)
 		}
+
 		if whole && m.Index() >= snapshot {
 			s.number, s.engine = n, e
 			return m, s.removeOtherStateDirs(numbers)
@@ -125,8 +128,10 @@ func (s *States) Open(snapshot uint64) (*fsm.Machine, error) {
 		}
 	}
 	if snapshot > 0 {
-		return nil, newDamagedStateError(s.dir, fmt.Errorf("it ends at index %d, but the log continues after %d", found, snapshot))
+		return nil, newDamagedStateError(s.dir,
+			fmt.Errorf("it ends at index %d, but the log continues after %d", found, snapshot))
 	}
+
 	if s.number = 1; len(numbers) > 0 {
 		s.number = numbers[0] + 1
 	}
@@ -237,6 +242,7 @@ func (s *States) Install(r io.Reader, take func(*fsm.Machine)) error {
 			return s.installReceivedCheckpoint(take)
 		}
 	}
+
 	number := 0
 	next := s.newMemoryEngine()
 	if s.dir != "" {
@@ -251,6 +257,7 @@ func (s *States) Install(r io.Reader, take func(*fsm.Machine)) error {
 		defer e.pacer.suspendPacing()()
 		next = e
 	}
+
 	m, err := fsm.ReadSnapshot(bufio.NewReaderSize(r, 1<<20), next)
 	if err == nil {
 		err = next.Flush()

@@ -74,7 +74,10 @@ func (w *writeBuffer) put(c fsm.Change) {
 		w.changes[p.number-1].Value = w.copyToArena(c.Value)
 		return
 	}
-	w.changes = append(w.changes, bufferedChange{fsm.Change{Key: w.copyToArena(c.Key), Value: w.copyToArena(c.Value)}, c.Creates()})
+	w.changes = append(w.changes, bufferedChange{
+		fsm.Change{Key: w.copyToArena(c.Key), Value: w.copyToArena(c.Value)},
+		c.Creates(),
+	})
 	*p = writeBufferSlot{hash, uint32(len(w.changes))}
 }
 

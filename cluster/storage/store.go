@@ -98,6 +98,7 @@ func Open(o Options) (*Store, error) {
 	if o.WrapLog == nil {
 		o.WrapLog = func(l raft.LogStore) raft.LogStore { return l }
 	}
+
 	if o.Dir == "" {
 		m := o.Memory
 		if m == nil {
@@ -105,10 +106,15 @@ func Open(o Options) (*Store, error) {
 		}
 		s := &Store{Stable: m.Stable, snaps: &currentStateSnapshotStore{SnapshotStore: m.Snapshots}, States: m.states}
 		s.Snapshots = s.snaps
-		s.entries = &checksumLogStore{inner: o.WrapLog(m.Logs), watchdog: s.newDiskWatchdog(o), deletable: s.lastIndexNoMemberNeeds}
+		s.entries = &checksumLogStore{
+			inner:     o.WrapLog(m.Logs),
+			watchdog:  s.newDiskWatchdog(o),
+			deletable: s.lastIndexNoMemberNeeds,
+		}
 		s.Logs, s.snaps.sizes = s.entries, &s.entries.sizes
 		return s, nil
 	}
+
 	if err := fsowner.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, Refusef("data directory %s cannot be made: %w", o.Dir, err)
 	}
@@ -116,6 +122,7 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Store{dir: o.Dir, unlock: unlock}
 	if err := s.openOnDisk(o); err != nil {
 		_ = s.Close()
@@ -132,6 +139,7 @@ func (s *Store) openOnDisk(o Options) error {
 	}
 	s.snaps = &currentStateSnapshotStore{SnapshotStore: snaps}
 	s.Snapshots = s.snaps
+
 	path := filepath.Join(s.dir, LogDir)
 	guard := s.newDiskWatchdog(o)
 	failed := func(err error) { o.OnDamage(toHaltError(err)) }
@@ -141,24 +149,34 @@ func (s *Store) openOnDisk(o Options) error {
 		Stalled: func() func() { return guard.startStallTimer("write the state") },
 	}}
 	s.snaps.states = s.States
+
 	settings := filepath.Join(s.dir, VoteFile)
 	if s.stable, err = openStableStore(settings, guard); err != nil {
 		s.stable = nil
 		return logOrVoteOpenError(settings, err)
 	}
 	s.Stable = s.stable
+
 	_, err = s.stable.Get([]byte(keyTerm))
 	began := err == nil
-	s.log, err = OpenLog(path, LogOptions{FS: disk, Logger: o.Logger, Began: began, compactionSpace: &s.compactionSpace, Failed: failed})
+	s.log, err = OpenLog(path, LogOptions{
+		FS:              disk,
+		Logger:          o.Logger,
+		Began:           began,
+		compactionSpace: &s.compactionSpace,
+		Failed:          failed,
+	})
 	if err != nil {
 		return logOrVoteOpenError(path, err)
 	}
+
 	logs := &checksumLogStore{inner: o.WrapLog(s.log), watchdog: guard, deletable: s.lastDeletableIndex}
 	s.snaps.sizes = &logs.sizes
 	ranges, err := verifyLogEntries(s.log, &logs.sizes)
 	if err != nil {
 		return logOrVoteOpenError(path, err)
 	}
+
 	newest, bad, err := findUsableSnapshot(snaps, ranges, logs)
 	if err == nil {
 		err = s.checkLogMatchesTermAndSnapshot(began, newest, ranges)
@@ -170,6 +188,7 @@ func (s *Store) openOnDisk(o Options) error {
 	if err != nil {
 		return newDamagedStoreError(path, err)
 	}
+
 	for _, b := range bad {
 		if err := snaps.removeDamaged(b); err != nil {
 			return err
@@ -205,7 +224,8 @@ func newDamagedStoreError(path string, err error) error {
 	if refusal := RefuseIfForbidden(err); refusal != nil {
 		return refusal
 	}
-	return Haltf("%s is damaged (%w). Do not restore an older copy, which lacks votes and acknowledged entries: %s", path, err, SeeDamaged)
+	return Haltf("%s is damaged (%w). "+
+		"Do not restore an older copy, which lacks votes and acknowledged entries: %s", path, err, SeeDamaged)
 }
 
 func (s *Store) newDiskWatchdog(o Options) diskWatchdog {
@@ -217,7 +237,9 @@ func (s *Store) newDiskWatchdog(o Options) diskWatchdog {
 // index, and the last of them has its term: then the others are also those of the snapshot. Otherwise
 // it returns a *HaltError. Below an installed snapshot, a log may have entries of the same indexes
 // that were never committed.
-func findUsableSnapshot(snaps *fileSnapshotStore, ranges []IndexRange, logs *checksumLogStore) (newest uint64, bad []damagedSnapshot, err error) {
+func findUsableSnapshot(
+	snaps *fileSnapshotStore, ranges []IndexRange, logs *checksumLogStore,
+) (newest uint64, bad []damagedSnapshot, err error) {
 	good, bad, err := snaps.listGoodAndDamaged()
 	if err != nil {
 		return 0, nil, fmt.Errorf("snapshots cannot be listed: %w", err)
@@ -230,12 +252,14 @@ func findUsableSnapshot(snaps *fileSnapshotStore, ranges []IndexRange, logs *che
 		}
 		bad = append(bad, damagedSnapshot{good[0].ID, good[0].Term, good[0].Index, why})
 	}
+
 	reached := newest
 	for _, r := range ranges {
 		if r.First <= reached+1 {
 			reached = max(reached, r.Last)
 		}
 	}
+
 	for _, b := range bad {
 		path := filepath.Join(snaps.path, b.name)
 		if refusal := RefuseIfForbidden(b.why); refusal != nil {
@@ -244,6 +268,7 @@ func findUsableSnapshot(snaps *fileSnapshotStore, ranges []IndexRange, logs *che
 		if b.index <= newest {
 			continue
 		}
+
 		var l raft.Log
 		if b.index <= reached {
 			if err := logs.readAndVerify(b.index, &l); err != nil {
@@ -251,7 +276,8 @@ func findUsableSnapshot(snaps *fileSnapshotStore, ranges []IndexRange, logs *che
 			}
 		}
 		if l.Term != b.term {
-			return 0, nil, newDamagedStoreError(path, fmt.Errorf("%w; the log does not hold its entries %d to %d", b.why, newest+1, b.index))
+			return 0, nil, newDamagedStoreError(path,
+				fmt.Errorf("%w; the log does not hold its entries %d to %d", b.why, newest+1, b.index))
 		}
 	}
 	return newest, bad, nil
@@ -276,6 +302,7 @@ func verifyLogEntries(log *Log, sizes *logSizeTracker) (ranges []IndexRange, err
 			if err := verifyAndStripEntryChecksum(l.Index, l); err != nil {
 				return fmt.Errorf("log entry %d: %w: %w", l.Index, errDamaged, err)
 			}
+
 			if l.Term < term {
 				return fmt.Errorf("log entry %d: term %d after %d", l.Index, l.Term, term)
 			}
@@ -321,7 +348,7 @@ func (s *Store) ServeSnapshots(view func() *fsm.View) { s.snaps.view = view }
 // lastDeletableIndex returns the index of the older of the two newest snapshots. The log
 // after it must be kept, so that it can replace a damaged newest one. raft's
 // TrailingLogs is not enough: there may be any number of entries between two
-// snapshots (cluster/DESIGN.md, trap 0.10, hashicorp/raft#85).
+// snapshots (hashicorp/raft#85).
 func (s *Store) lastDeletableIndex() (uint64, error) {
 	snaps, err := s.snaps.List()
 	if err != nil {
@@ -366,7 +393,8 @@ func (s *Store) openStateFromNewestSnapshot() (*fsm.Machine, error) {
 	if err == nil && m.Index() < list[0].Index {
 		err = s.States.Install(r, func(sent *fsm.Machine) { m = sent })
 		if isDiskFullError(err) {
-			return nil, Refusef("the disk of %s has too little free space to install a snapshot of %d MB (%w). Nothing is damaged: free space on that disk, or enlarge it", s.dir, list[0].Size/1e6, err)
+			return nil, Refusef("the disk of %s has too little free space to install a snapshot of %d MB (%w). "+
+				"Nothing is damaged: free space on that disk, or enlarge it", s.dir, list[0].Size/1e6, err)
 		}
 		if err != nil {
 			return nil, newDamagedStateError(s.dir, err)
@@ -411,7 +439,8 @@ func (s *Store) Sizes() (logBytes, stateBytes int64) {
 	if s.dir == "" {
 		return 0, 0
 	}
-	return diskUsageOf(filepath.Join(s.dir, LogDir)), diskUsageOf(filepath.Join(s.dir, SnapshotsDir)) + diskUsageOf(filepath.Join(s.dir, StateDir))
+	return diskUsageOf(filepath.Join(s.dir, LogDir)),
+		diskUsageOf(filepath.Join(s.dir, SnapshotsDir)) + diskUsageOf(filepath.Join(s.dir, StateDir))
 }
 
 // diskUsageOf returns the bytes of a file, or of all files in a directory. A file that a checkpoint

@@ -113,17 +113,20 @@ func (j *LeaderJudge) NextStep(l Facts) (step JudgeStep, why string) {
 		j.doublings = 0
 	}
 	j.led = l.Leads
+
 	if served || l.Busy > slowLocalOperation || l.FollowedLeader != j.leaderTerm {
 		j.leaderProbeHistory = leaderProbeHistory{leaderTerm: l.FollowedLeader}
 	}
 	if l.LeaderIndex > j.index && l.SharesBacklog {
 		j.failing = 0
 	}
+
 	patience := (basePatience + 2*l.ElectionTimeout) << j.doublings
 	j.Complaint = nil
 	if charge := j.updateAndExplainLeaderDrop(l.Passed, l.LeaderIndex, patience); charge != "" {
 		j.Complaint = &Complaint{l.FollowedLeader, charge, l.Now}
 	}
+
 	switch {
 	case j.Dropped == nil && j.failing >= Overdue:
 		// Asking makes the others probe, so that their complaints are ready with this one.
@@ -146,6 +149,7 @@ func (h *leaderProbeHistory) updateAndExplainLeaderDrop(passed time.Duration, in
 	if !h.probed {
 		return ""
 	}
+
 	h.failing += passed
 	h.sinceProgress += passed
 	if rose {
@@ -157,6 +161,7 @@ func (h *leaderProbeHistory) updateAndExplainLeaderDrop(passed time.Duration, in
 	if h.sinceProgress < patience && h.failing < max(BusyPatience, patience) {
 		return ""
 	}
+
 	how := "does not respond"
 	switch h.failure {
 	case NoConnection:

@@ -181,6 +181,7 @@ func (n *Network) handleAcceptedConn(c *trackedConn) {
 			_ = c.Close()
 		}
 	}()
+
 	remote := c.RemoteAddr().String()
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	kind, who, err := n.acceptTLSAndReadConnKind(c)
@@ -190,6 +191,7 @@ func (n *Network) handleAcceptedConn(c *trackedConn) {
 		sendRefusalAndDrain(c, outsider.why)
 		return
 	}
+
 	var hello *peerpb.Hello
 	if err == nil {
 		hello, err = readHello(c, kind)
@@ -198,6 +200,7 @@ func (n *Network) handleAcceptedConn(c *trackedConn) {
 		n.log.Debug("inter-node connection dropped", "remote", remote, "error", err)
 		return
 	}
+
 	var reply *peerpb.HelloReply
 	if who != "" && who != hello.NodeId {
 		reply = &peerpb.HelloReply{Refused: "the certificate is that of " + who + ", the hello that of " + hello.NodeId}
@@ -214,6 +217,7 @@ func (n *Network) handleAcceptedConn(c *trackedConn) {
 			reply.Refused = n.node.Refuses(hello.NodeId)
 		}
 	}
+
 	b, err := AppendFrame(nil, reply, MaxFrame)
 	if err == nil {
 		_, err = c.Write(b)
@@ -226,6 +230,7 @@ func (n *Network) handleAcceptedConn(c *trackedConn) {
 		n.logRefusedConnThrottled("connection", remote, reply.Refused)
 		return
 	}
+
 	_ = c.SetDeadline(time.Time{})
 	if kind == ConnRaft {
 		handedOn = n.layer.passConnToRaft(c)
@@ -262,6 +267,7 @@ func (n *Network) dialAndExchangeHello(ctx context.Context, kind byte, addr stri
 	ctx, cancel := context.WithTimeout(ctx, n.dialAndHelloTimeout())
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
+
 	c, who, err := n.dialWithOptionalTLS(ctx, addr, n.cfg.TLS != nil)
 	if n.cfg.PlaintextToo && isPlaintextPeerError(err) {
 		c, who, err = n.dialWithOptionalTLS(ctx, addr, false)
@@ -270,6 +276,7 @@ func (n *Network) dialAndExchangeHello(ctx context.Context, kind byte, addr stri
 		return nil, nil, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
+
 	reply := &peerpb.HelloReply{}
 	b, err := AppendFrame([]byte{kind}, n.greeter.Hello(addr), MaxHello)
 	if err == nil {
@@ -285,6 +292,7 @@ func (n *Network) dialAndExchangeHello(ctx context.Context, kind byte, addr stri
 		_ = c.Close()
 		return nil, nil, fmt.Errorf("no reply to the hello: %w", err)
 	}
+
 	n.greeter.ObserveHelloReply(reply)
 	return c, reply, nil
 }

@@ -15,8 +15,8 @@ import (
 )
 
 // ErrNotSent is wrapped by the error of a call that certainly never reached the
-// other node's handler. After any other error it may have (cluster/DESIGN.md,
-// trap 0.4).
+// other node's handler. After any other error it may have, so a repeated call can
+// run twice.
 var ErrNotSent = errors.New("not sent")
 
 // quietAfter is how long a connection may be silent before it is suspected.
@@ -92,6 +92,7 @@ func (s *sharedPeerConnSlot) getOrDial(ctx context.Context) (*outboundPeerConn, 
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+
 	s.linkMu.Lock()
 	if c := s.conn; c != nil && !c.isClosed() {
 		s.linkMu.Unlock()
@@ -107,6 +108,7 @@ func (s *sharedPeerConnSlot) getOrDial(ctx context.Context) (*outboundPeerConn, 
 		s.dialing = a
 	}
 	s.linkMu.Unlock()
+
 	select {
 	case <-a.done:
 		return a.conn, a.err
@@ -182,11 +184,13 @@ func (p *outboundPeerConn) roundTrip(ctx context.Context, req *peerpb.Request) (
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
+
 	response := make(chan *peerpb.Response, 1)
 	p.pendingMu.Lock()
 	p.pending[id] = response
 	p.pendingMu.Unlock()
 	defer p.removePendingCall(id)
+
 	sent := time.Since(p.born)
 	select {
 	case p.out <- frame:
@@ -196,6 +200,7 @@ func (p *outboundPeerConn) roundTrip(ctx context.Context, req *peerpb.Request) (
 		p.retireIfSilent(sent)
 		return nil, fmt.Errorf("%w: %w", ErrNotSent, ctx.Err())
 	}
+
 	select {
 	case resp := <-response:
 		return resp, nil
@@ -320,6 +325,7 @@ func (c *inboundPeerConn) serveRequests(ctx context.Context) error {
 			return err
 		}
 		_ = c.conn.SetReadDeadline(time.Time{})
+
 		select {
 		case c.n.served <- struct{}{}:
 		default:
@@ -355,7 +361,10 @@ func (c *inboundPeerConn) handleRequest(ctx context.Context, req *peerpb.Request
 func (c *inboundPeerConn) writeResponse(id uint64, resp *peerpb.Response) {
 	b, err := AppendFrame(nil, &peerpb.Response{Id: id, Body: resp.GetBody()}, MaxFrame)
 	if err != nil {
-		b, err = AppendFrame(nil, &peerpb.Response{Id: id, Body: NewUnknownResultResponse("the response is too large").Body}, MaxFrame)
+		b, err = AppendFrame(nil, &peerpb.Response{
+			Id:   id,
+			Body: NewUnknownResultResponse("the response is too large").Body,
+		}, MaxFrame)
 	}
 	c.writeMu.Lock()
 	defer c.writeMu.Unlock()

@@ -52,17 +52,20 @@ func (n *Network) resolveHost(ctx context.Context, host string) ([]netip.Addr, e
 		impatient = time.After(lookupPatience)
 	}
 	names.mu.Unlock()
+
 	select {
 	case <-looking:
 	case <-impatient:
 	case <-ctx.Done():
 	}
+
 	names.mu.Lock()
 	defer names.mu.Unlock()
 	if len(name.addresses) > 0 {
 		return name.addresses, nil
 	}
-	return nil, cmp.Or[error](name.err, &net.DNSError{Name: host, Err: "the name server did not respond in time", IsTimeout: true})
+	return nil, cmp.Or[error](name.err,
+		&net.DNSError{Name: host, Err: "the name server did not respond in time", IsTimeout: true})
 }
 
 func (c *dnsCache) refresh(ctx context.Context, host string, name *dnsCacheEntry) {
@@ -105,6 +108,7 @@ func (n *Network) resolveAndDialTCP(ctx context.Context, addr string) (net.Conn,
 func dialFirstReachable(ctx context.Context, addresses []netip.Addr, port string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	conns, errs := make([]net.Conn, len(addresses)), make([]error, len(addresses))
 	var dials sync.WaitGroup
 	for i, ip := range addresses {
@@ -121,6 +125,7 @@ func dialFirstReachable(ctx context.Context, addresses []netip.Addr, port string
 		}
 	}
 	dials.Wait()
+
 	conns = slices.DeleteFunc(conns, func(c net.Conn) bool { return c == nil })
 	if len(conns) == 0 {
 		return nil, errs[0]

@@ -35,10 +35,14 @@ func (n *Network) acceptTLSAndReadConnKind(c *trackedConn) (kind byte, who strin
 	case first[0] != tlsFirstByte && (n.cfg.TLS == nil || n.cfg.PlaintextToo):
 		return first[0], "", nil
 	case first[0] != tlsFirstByte:
-		return 0, "", &unauthenticatedPeerError{"the caller uses plaintext, but " + n.cfg.NodeID + " accepts only TLS: start the caller with --tls-dir"}
+		return 0, "", &unauthenticatedPeerError{
+			"the caller uses plaintext, but " + n.cfg.NodeID + " accepts only TLS: " +
+				"start the caller with --tls-dir",
+		}
 	case n.cfg.TLS == nil:
 		return 0, "", &unauthenticatedPeerError{"the caller uses TLS, but " + n.cfg.NodeID + " has no --tls-dir"}
 	}
+
 	own := n.cfg.TLS.Get()
 	// The TLS handshake accepts any certificate, or none. It is checked afterwards,
 	// where the reply can say what is wrong with it.
@@ -51,12 +55,16 @@ func (n *Network) acceptTLSAndReadConnKind(c *trackedConn) (kind byte, who strin
 	if err != nil {
 		if op, ok := errors.AsType[*net.OpError](err); ok {
 			if op.Op == "remote error" {
-				return 0, "", &unauthenticatedPeerError{"the caller rejects the certificate of " + n.cfg.NodeID + " (" + op.Err.Error() + "): see the log of the caller"}
+				return 0, "", &unauthenticatedPeerError{
+					"the caller rejects the certificate of " + n.cfg.NodeID + " (" + op.Err.Error() + "): " +
+						"see the log of the caller",
+				}
 			}
 			err = op.Err // without addresses, so that many unauthenticated peers are one line in the log
 		}
 		return 0, "", &unauthenticatedPeerError{"TLS handshake failed: " + err.Error()}
 	}
+
 	c.Conn = secure
 	if who, err = n.nodeIDFromCertificate(secure.ConnectionState().PeerCertificates, x509.ExtKeyUsageClientAuth); err != nil {
 		return 0, "", &unauthenticatedPeerError{err.Error()}

@@ -37,12 +37,15 @@ const (
 // AppendEntries implements raft.Transport. raft passes 64 entries of any size; they are
 // sent in calls of limited bytes. Those that were not sent are cut from args, where raft
 // counts them.
-func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t raftTransport) AppendEntries(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	part, sent := *args, 0
 	for began := time.Now(); ; {
 		part.Entries = entriesFittingOneAppend(args.Entries[sent:])
 		// A follower commits up to the end of its own log, which may not be the leader's.
 		part.LeaderCommitIndex = min(args.LeaderCommitIndex, part.PrevLogEntry+uint64(len(part.Entries)))
+
 		var reply raft.AppendEntriesResponse
 		if err := t.appendEntriesWithRedial(id, target, &part, &reply); err != nil || !reply.Success {
 			if sent > 0 && reply.Term <= args.Term {
@@ -54,12 +57,14 @@ func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress
 			*resp = reply
 			return err
 		}
+
 		*resp = reply
 		if sent += len(part.Entries); sent == len(args.Entries) || time.Since(began) > appendsFor {
 			break
 		}
 		part.PrevLogEntry, part.PrevLogTerm = args.Entries[sent-1].Index, args.Entries[sent-1].Term
 	}
+
 	args.Entries = args.Entries[:sent]
 	return nil
 }
@@ -86,7 +91,9 @@ func entriesFittingOneAppend(entries []*raft.Log) []*raft.Log {
 // A leader whose disk does not respond sends nothing. Its heartbeats would keep the others from
 // electing a leader that works (hashicorp/raft#503). If the disk comes back in time, the node
 // goes on as a follower.
-func (t raftTransport) appendEntriesWithRedial(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t raftTransport) appendEntriesWithRedial(
+	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	if a := t.n.commits.findAlreadySentAppend(id, args); a != nil && a.awaitUsableResponse(t.n.ctx.Done()) {
 		*resp = a.resp
@@ -205,7 +212,9 @@ func (a *appendBeforeLocalWrite) isDone() bool { return isClosed(a.done) }
 
 // prepareAppendsBeforeLocalWrite returns the calls that send logs early. They go to followers that have
 // acknowledged all earlier entries in term and have no other early call under way.
-func (c *CommitNotifier) prepareAppendsBeforeLocalWrite(term, commit uint64, logs []*raft.Log) map[raft.ServerID]followerAckState {
+func (c *CommitNotifier) prepareAppendsBeforeLocalWrite(
+	term, commit uint64, logs []*raft.Log,
+) map[raft.ServerID]followerAckState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	calls := map[raft.ServerID]followerAckState{}
@@ -413,6 +422,7 @@ func (n *Network) NotifyCommitIndex(ctx context.Context, r *raft.Raft, entries f
 		case <-ctx.Done():
 			return
 		}
+
 		proposed := entries()
 		if sleep.For(ctx, commitQuiet) != nil {
 			return
@@ -420,6 +430,7 @@ func (n *Network) NotifyCommitIndex(ctx context.Context, r *raft.Raft, entries f
 		if entries() != proposed {
 			continue
 		}
+
 		// Read the index first. In the other order it could be one that a leader of
 		// a later term committed.
 		commit, term := r.CommitIndex(), r.CurrentTerm()

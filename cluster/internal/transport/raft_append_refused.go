@@ -19,7 +19,9 @@ var errEntriesRefused = errors.New("the follower cannot store the entries")
 // entry back each time, out of the log that is kept for the follower, and then send the whole state.
 // After an error it pauses for up to 10 s. So it gets an error and an empty success in turn: the
 // error makes it look for newer entries, and the success resets the pause.
-func (t raftTransport) handleFollowerStoreFailure(id raft.ServerID, args *raft.AppendEntriesRequest, reply *raft.AppendEntriesResponse) error {
+func (t raftTransport) handleFollowerStoreFailure(
+	id raft.ServerID, args *raft.AppendEntriesRequest, reply *raft.AppendEntriesResponse,
+) error {
 	if len(args.Entries) == 0 || reply.Term > args.Term || reply.NoRetryBackoff {
 		return nil // it has another log, or another leader
 	}

@@ -23,7 +23,10 @@ const receiverTimeout = 500 * time.Millisecond
 
 // InstallSnapshot implements raft.Transport. It reads the state only for a node that responds
 // and has enough free space, and sends it over a connection of its own.
-func (t raftTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t raftTransport) InstallSnapshot(
+	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
 	transfer, live := data.(*storage.Transfer)
 	if live {
 		format, err := t.negotiateSnapshotFormat(target)
@@ -52,7 +55,9 @@ func (t raftTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddre
 func (t raftTransport) negotiateSnapshotFormat(target raft.ServerAddress) (format uint32, err error) {
 	ctx, cancel := context.WithTimeout(t.n.ctx, t.n.dialAndHelloTimeout()+receiverTimeout)
 	defer cancel()
-	resp, err := t.n.Call(ctx, string(target), &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{OffersSnapshot: true}}})
+	resp, err := t.n.Call(ctx, string(target), &peerpb.Request{
+		Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{OffersSnapshot: true}},
+	})
 	switch pong := resp.GetPong(); {
 	case pong == nil:
 	case !pong.Votes():

@@ -36,12 +36,16 @@ var (
 func (t raftTransport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // RequestVote implements raft.Transport.
-func (t raftTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t raftTransport) RequestVote(
+	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	return retryOnBrokenConn(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t raftTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t raftTransport) RequestPreVote(
+	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	return retryOnBrokenConn(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
 }
 
@@ -148,7 +152,9 @@ func (a hostPortAddr) String() string { return string(a) }
 // TimeoutNow implements raft.Transport. It tells the target of a transfer to start an
 // election. raft rejects writes until the call returns, so it waits no longer than an
 // election would: a node that has just been paused accepts the request and never replies.
-func (t raftTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t raftTransport) TimeoutNow(
+	id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse,
+) error {
 	var reply raft.TimeoutNowResponse
 	done := make(chan error, 1)
 	if !t.n.startGoroutine(func() {
