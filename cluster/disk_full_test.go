@@ -6,10 +6,12 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -122,4 +124,127 @@ func TestAFullNodeThatNeedsASnapshotDoesNotCountForADeletion(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAFullLeaderHandsOverToNodesThatCanCommit(t *testing.T) {
+	t.Parallel()
+	for name, free := range map[string]uint64{"only their reserve": 70 << 20, "less than twice their reserve": 150 << 20} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			withSimCluster(t, func(t *testing.T, s *simCluster) {
+				leader, others := s.leaderAndFollowers()
+				claim := proposeAll(t, leader.node, reserveCmd("open-key-1"))[0].Record
+				leader.setFreeSpace(30 << 20)
+				for _, x := range others {
+					x.setFreeSpace(free)
+				}
+				time.Sleep(10 * time.Second)
+				proposeAll(t, others[0].node, commitCmd(claim.Key, claim.Token))
+			})
+		})
+	}
+}
+
+func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	for _, full := range []string{"all nodes", "the followers"} {
+		t.Run(full, func(t *testing.T) {
+			t.Parallel()
+			withSimCluster(t, func(t *testing.T, s *simCluster) {
+				leader, others := s.leaderAndFollowers()
+				proposeAll(t, leader.node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "reports"})
+				claims := proposeAll(t, leader.node, oldKeyReserveCmds(0, 2)...)
+				commit := func(i int) *fsm.Command { return commitCmd(claims[i].Record.Key, claims[i].Record.Token) }
+				time.Sleep(time.Second)
+				for _, x := range s.nodes {
+					if x != leader || full == "all nodes" {
+						x.setFreeSpace(30 << 20)
+					}
+				}
+				_, _ = leader.node.Propose(t.Context(), []*fsm.Command{commit(0)}, 0) // before anybody knows
+				time.Sleep(2 * pingEvery)
+				for _, x := range s.nodes {
+					if text := refusalReason(t, x.node, commit(1)); !strings.Contains(text, "the disk is full on") {
+						t.Errorf("commit at %s: refusal %q, want it to name the full disks", x.id, text)
+					}
+				}
+				proposeAll(t, others[0].node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "reports", Force: true})
+				if s.awaitLeader() != leader {
+					t.Error("the leader has changed, although no other node has more free space")
+				}
+
+				for _, x := range s.nodes {
+					x.setFreeSpace(10 << 20) // too little even for an election
+				}
+				time.Sleep(time.Minute)
+				for _, x := range s.nodes {
+					if text := refusalReason(t, x.node, reserveCmd("new-key-1")); !strings.Contains(text, "the disk is full on") ||
+						strings.Contains(text, "leader") {
+						t.Errorf("new key at %s: refusal %q, want it to blame the full disks, not a missing leader",
+							x.id, text)
+					}
+				}
+				for _, x := range s.nodes {
+					x.setFreeSpace(500 << 20)
+				}
+				time.Sleep(time.Minute)
+				proposeAll(t, s.awaitLeader().node, commit(1), reserveCmd("new-key-1"))
+			})
+		})
+	}
+}
+
+// fullDiskLogStore is a log without free space while full is set.
+type fullDiskLogStore struct {
+	raft.LogStore
+	full *atomic.Bool
+}
+
+func (d fullDiskLogStore) StoreLogs(logs []*raft.Log) error {
+	if d.full.Load() {
+		return fmt.Errorf("write the log: %w", syscall.ENOSPC)
+	}
+	return d.LogStore.StoreLogs(logs)
+}
+
+// B33: a leader with a full disk steps down, the others serve, and the node returns
+// once there is space (vault#3725, etcd#3068). What it failed to write is never
+// reported as done.
+func TestB33_FullDiskOfTheLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	inVirtualTime(t, testB33_FullDiskOfTheLeader)
+}
+
+func testB33_FullDiskOfTheLeader(t *testing.T) {
+	full := map[string]*atomic.Bool{"n1": {}, "n2": {}, "n3": {}}
+	c := startTestCluster(t, 3, "", func(cfg *Config) {
+		on := full[cfg.NodeID]
+		cfg.wrapLogs = func(s raft.LogStore) raft.LogStore { return fullDiskLogStore{s, on} }
+	})
+	was := c.leaderIndex()
+	reserveAndCommit(t, c.nodes[was], "room-0001")
+	// A follower without the next entry could elect the full node again, any number of times.
+	c.awaitLogReplicated(c.nodes[was])
+	full[c.nodes[was].ID()].Store(true)
+	began := time.Now()
+	reserveAndCommit(t, c.nodes[was], "full-0001") // through the next leader
+	reserveAndCommit(t, c.nodes[(was+1)%3], "full-0002")
+	t.Logf("acknowledged elsewhere %v after the disk was full", time.Since(began).Round(time.Millisecond))
+	if now := c.leaderIndex(); now == was {
+		t.Error("the node with the full disk leads")
+	}
+	full[c.nodes[was].ID()].Store(false)
+	c.waitReady()
+	c.awaitSameState()
+	select {
+	case h := <-c.halts:
+		t.Errorf("a node halted after the leader's disk was full: %v", h)
+	default:
+	}
 }

@@ -3,8 +3,10 @@ package cluster
 import (
 	"bytes"
 	"errors"
+	"io"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -46,3 +48,29 @@ func TestRaftWarnReachesSlog(t *testing.T) {
 		t.Fatalf("slog's output is %q, want raft's warning that pre-vote is disabled", got)
 	}
 }
+
+type lockedBuffer struct {
+	mu  sync.Mutex // guards buf
+	buf bytes.Buffer
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.Write(p)
+}
+
+func (b *lockedBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.String()
+}
+
+// noopFSM is a state machine that stores nothing.
+type noopFSM struct{}
+
+func (noopFSM) Apply(*raft.Log) any { return nil }
+
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
+
+func (noopFSM) Restore(io.ReadCloser) error { return nil }

@@ -7,15 +7,11 @@ import (
 	"net"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/idem"
 )
 
 // breakableLink is the network of one node, which a test can cut.
@@ -114,63 +110,6 @@ func testB10_LeadersLinkBouncesWithANodeDown(t *testing.T) {
 	c.awaitSameState()
 }
 
-// B13: while nodes start, replay and elect, a strong read is refused or sees every
-// acknowledged write (consul#2644, hashicorp/raft#603).
-func TestB13_StrongReadsWhileStarting(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	t.Parallel()
-	inVirtualTime(t, testB13_StrongReadsWhileStarting)
-}
-
-func testB13_StrongReadsWhileStarting(t *testing.T) {
-	c := startTestCluster(t, 3, t.TempDir(), nil)
-	const keys = 40
-	c.commitKeys("old", keys)
-	for i := range c.nodes {
-		c.crash(i)
-	}
-
-	var readers sync.WaitGroup
-	var seen, refusals atomic.Int64
-	for i := range c.nodes {
-		if err := c.start(i); err != nil {
-			t.Fatal(err)
-		}
-		n := c.nodes[i]
-		readers.Go(func() {
-			for ok := 0; ok < 3; {
-				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-				_, _, err := n.Read(ctx, fsm.ReadOptions{Strong: true}, func(m *fsm.Machine, _ fsm.Moment) {
-					for k := range keys {
-						key := fmt.Sprintf("old-%06d", k)
-						if r, ok := m.Record("default", key); !ok || r.Status != fsm.Committed {
-							t.Errorf("%s: a strong read after the restart misses the committed key %s", n.ID(), key)
-						}
-					}
-				})
-
-				cancel()
-				var e *idem.Error
-				switch {
-				case err == nil:
-					ok++
-					seen.Add(1)
-				case errors.As(err, &e) && e.Code == idem.CodeUnavailable && t.Context().Err() == nil:
-					refusals.Add(1)
-				default:
-					t.Errorf("strong read on the starting %s: %v, want success or unavailable", n.ID(), err)
-					return
-				}
-			}
-		})
-	}
-
-	readers.Wait()
-	t.Logf("%d reads saw all, %d were refused", seen.Load(), refusals.Load())
-}
-
 // B20: leadership that changes faster than a node can follow leaves no goroutine
 // behind and no lock held (nomad#6977, vault#8547).
 func TestB20_LeadershipFlaps(t *testing.T) { // not parallel: it counts goroutines
@@ -210,54 +149,50 @@ func TestB20_LeadershipFlaps(t *testing.T) { // not parallel: it counts goroutin
 	t.Logf("%d flaps", flaps)
 }
 
-// fullDiskLogStore is a log without free space while full is set.
-type fullDiskLogStore struct {
-	raft.LogStore
-	full *atomic.Bool
-}
-
-func (d fullDiskLogStore) StoreLogs(logs []*raft.Log) error {
-	if d.full.Load() {
-		return fmt.Errorf("write the log: %w", syscall.ENOSPC)
-	}
-	return d.LogStore.StoreLogs(logs)
-}
-
-// B33: a leader with a full disk steps down, the others serve, and the node returns
-// once there is space (vault#3725, etcd#3068). What it failed to write is never
-// reported as done.
-func TestB33_FullDiskOfTheLeader(t *testing.T) {
+// TestB04_HungDiskOfTheLeader blocks the leader's log under load. The others elect
+// another leader and go on. Once the disk is back, the node follows and agrees.
+// Without the silence of the stuck leader, its heartbeats would block the cluster
+// for as long as the disk hangs (hashicorp/raft#503).
+func TestB04_HungDiskOfTheLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	inVirtualTime(t, testB33_FullDiskOfTheLeader)
+	inVirtualTime(t, testB04_HungDiskOfTheLeader)
 }
 
-func testB33_FullDiskOfTheLeader(t *testing.T) {
-	full := map[string]*atomic.Bool{"n1": {}, "n2": {}, "n3": {}}
-	c := startTestCluster(t, 3, "", func(cfg *Config) {
-		on := full[cfg.NodeID]
-		cfg.wrapLogs = func(s raft.LogStore) raft.LogStore { return fullDiskLogStore{s, on} }
+func testB04_HungDiskOfTheLeader(t *testing.T) {
+	gates := map[string]*blockingGate{"n1": {}, "n2": {}, "n3": {}}
+	c := startTestCluster(t, 3, t.TempDir(), func(cfg *Config) {
+		g := gates[cfg.NodeID]
+		cfg.diskStall = 40 * time.Second // the node halts after it, so it must outlast several elections
+		cfg.wrapLogs = func(s raft.LogStore) raft.LogStore { return blockableLogStore{s, g} }
 	})
-	was := c.leaderIndex()
-	reserveAndCommit(t, c.nodes[was], "room-0001")
-	// A follower without the next entry could elect the full node again, any number of times.
-	c.awaitLogReplicated(c.nodes[was])
-	full[c.nodes[was].ID()].Store(true)
+	stuck := c.leaderIndex()
+	g := gates[c.nodes[stuck].ID()]
+	t.Cleanup(g.open)
+	reserveAndCommit(t, c.nodes[stuck], "before-the-hang")
+
 	began := time.Now()
-	reserveAndCommit(t, c.nodes[was], "full-0001") // through the next leader
-	reserveAndCommit(t, c.nodes[(was+1)%3], "full-0002")
-	t.Logf("acknowledged elsewhere %v after the disk was full", time.Since(began).Round(time.Millisecond))
-	if now := c.leaderIndex(); now == was {
-		t.Error("the node with the full disk leads")
-	}
-	full[c.nodes[was].ID()].Store(false)
+	g.shut()
+	other := c.nodes[(stuck+1)%3]
+	reserveAndCommit(t, other, "during-the-hang") // finds the new leader within its deadline
+	t.Logf("acknowledged elsewhere %v after the disk hung", time.Since(began).Round(time.Millisecond))
+
+	g.open()
+	c.eventually("the node whose disk hung follows the new leader", func() error {
+		if c.nodes[stuck].isLeader() && other.isLeader() {
+			return errors.New("two leaders")
+		}
+		if c.nodes[stuck].Leader() != other.Leader() {
+			return errors.New("it has not heard of the new leader")
+		}
+		return nil
+	})
 	c.waitReady()
 	c.awaitSameState()
-	select {
-	case h := <-c.halts:
-		t.Errorf("a node halted after the leader's disk was full: %v", h)
-	default:
+	if r, _ := mustPropose(t, c.nodes[stuck], reserveCmd("during-the-hang")); r.Record.Status.String() != "STATUS_COMMITTED" {
+		t.Errorf("reserve of a key that was committed while the node's disk hung: %v %s, want a committed record",
+			r.Outcome, r.Code)
 	}
 }

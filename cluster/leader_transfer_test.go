@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/internal/transport"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // blockableCluster is three nodes in virtual time. Unlike those of the simulation, they may halt.
@@ -187,6 +191,77 @@ func TestATransferOfAnEarlierTermEndsNoLeader(t *testing.T) {
 		case h := <-c.halts:
 			t.Errorf("a transfer of an earlier term halted the leader with exit code %d: %v", h.ExitCode, h)
 		case <-time.After(health.QuietAtMost):
+		}
+	})
+}
+
+// The node that was asked to move the leader knows who leads then. ("onced leader
+// move" ended with "no node leads now", every other time.)
+func TestMovedLeaderIsKnown(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, testMovedLeaderIsKnown)
+}
+
+func testMovedLeaderIsKnown(t *testing.T) {
+	c := startTestCluster(t, 3, "", nil)
+	for _, n := range c.nodes {
+		to := c.members[(c.leaderIndex()+1)%3].ID
+		if err := n.MoveLeader(t.Context(), to); err != nil {
+			t.Fatal(err)
+		}
+		if leads := n.Leader(); leads != to {
+			t.Errorf("after leadership was moved to %s, %s says that %q leads", to, n.ID(), leads)
+		}
+		c.waitReady()
+	}
+}
+
+// TestHandOverGap stops the leader gracefully, in virtual time, while calls arrive
+// through the other two nodes. No call fails, and none takes as long as an election
+// after a dead leader would.
+func TestHandOverGap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		var worst time.Duration
+		var mu sync.Mutex // guards worst
+		for round := range nodetest.Rounds(1, 2, 5) {
+			leader, others := s.leaderAndFollowers()
+			ctx, cancel := context.WithCancel(t.Context())
+			var clients sync.WaitGroup
+			for i := range 8 {
+				clients.Add(1)
+				go func() {
+					defer clients.Done()
+					for k := 0; ctx.Err() == nil; k++ {
+						began := time.Now()
+						call, done := context.WithTimeout(context.Background(), 5*time.Second)
+						d, err := others[i%2].node.Propose(call, []*fsm.Command{reserveCmd(fmt.Sprintf("gap-%d-%d-%06d", round, i, k))}, 0)
+						done()
+						if err != nil || d.Results[0].Outcome != fsm.OutcomeReserved {
+							t.Errorf("reserve during the handover: %+v, %v, want reserved", d, err)
+						}
+						mu.Lock()
+						worst = max(worst, time.Since(began))
+						mu.Unlock()
+					}
+				}()
+			}
+
+			time.Sleep(time.Second)
+			s.stopNode(leader, true)
+			time.Sleep(2 * time.Second)
+			cancel()
+			clients.Wait()
+			s.openNode(leader)
+			time.Sleep(5 * time.Second)
+		}
+
+		t.Logf("the slowest call over the hand-overs took %v", worst)
+		if notice := s.nodes[0].node.raftConfig().HeartbeatTimeout; worst >= notice {
+			t.Errorf("the slowest call took %v, as long as it takes to notice a lost leader (%v)", worst, notice)
 		}
 	})
 }

@@ -19,30 +19,6 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-type lockedBuffer struct {
-	mu  sync.Mutex // guards buf
-	buf bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
-
-// noopFSM is a state machine that stores nothing.
-type noopFSM struct{}
-
-func (noopFSM) Apply(*raft.Log) any                 { return nil }
-func (noopFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
-func (noopFSM) Restore(io.ReadCloser) error         { return nil }
-
 // handshakeOnlyNode is a node without raft and state machine: identity and network only.
 type handshakeOnlyNode struct {
 	id         *identityStore
@@ -100,9 +76,11 @@ func (n *handshakeOnlyNode) addr() string { return n.cfg.PeerAdvertise }
 // stubFollower is a transport.Node that never leads, and drops nobody.
 type stubFollower struct{ *handshakeHandler }
 
-func (stubFollower) Refuses(string) string                                  { return "" }
+func (stubFollower) Refuses(string) string { return "" }
+
 func (stubFollower) LeadsAt(uint64, raft.ServerID, raft.ServerAddress) bool { return false }
-func (stubFollower) DiskStalls() bool                                       { return false }
+
+func (stubFollower) DiskStalls() bool { return false }
 
 var pingRequest = &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{}}}
 
@@ -248,7 +226,9 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 		return nil, net.ErrClosed
 	}
 }
-func (l *pipeListener) Close() error   { l.once.Do(func() { close(l.done) }); return nil }
+
+func (l *pipeListener) Close() error { l.once.Do(func() { close(l.done) }); return nil }
+
 func (l *pipeListener) Addr() net.Addr { return simAddr("n2:1") }
 
 // twoNodeClusterIdentity is n2 in a cluster of n1 and n2.

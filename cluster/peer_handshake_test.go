@@ -1,8 +1,12 @@
 package cluster
 
 import (
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/onced/onced/cluster/internal/transport"
+	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
@@ -41,5 +45,71 @@ func TestAStoredPredecessorDoesNotShutOutItsSuccessor(t *testing.T) {
 	}
 	if checkPeerDiskIdentity(id, "n2", "wiped", 0) == nil {
 		t.Error("a wiped disk is accepted")
+	}
+}
+
+// After the first start, handshakes are still checked: who accepts whom.
+func TestHelloAfterTheStart(t *testing.T) {
+	t.Parallel()
+	self := nodeIdentity{
+		NodeID: "n1", Instance: "i1", ClusterID: "c1", Initialised: true, Members: threeMembers,
+		Instances: map[string]string{"n1": "i1", "n2": "i2", "n3": "i3", "n4": "i4"},
+		Removed:   map[string]bool{"n4": true},
+		Witness:   &logIndexWitness{nodes: map[string]witnessedDiskLogIndex{"n3": {"i3", 7}}},
+	}
+
+	for name, c := range map[string]struct {
+		change func(*peerpb.Hello)
+		want   string
+		fatal  bool
+	}{
+		"member":               {change: func(*peerpb.Hello) {}},
+		"cluster not known":    {change: func(h *peerpb.Hello) { h.ClusterId = "" }},
+		"list of a later time": {change: func(h *peerpb.Hello) { h.Members = h.Members[:2] }},
+		"to":                   {change: func(h *peerpb.Hello) { h.To = "n1" }},
+		"other cluster":        {func(h *peerpb.Hello) { h.ClusterId = "c2" }, "belongs to cluster c2", true},
+		"other instance":       {func(h *peerpb.Hello) { h.Instance = "new" }, "n2 was a member of this cluster with other data", true},
+		"no instance":          {func(h *peerpb.Hello) { h.Instance = "" }, "names no node", false},
+		"no node":              {func(h *peerpb.Hello) { h.NodeId = "\n" }, "names no node", false},
+		"stranger":             {func(h *peerpb.Hello) { h.NodeId, h.Instance, h.Initialised = "n9", "i9", false }, "n9 is not a member", true},
+		"not heard of yet":     {change: func(h *peerpb.Hello) { h.NodeId, h.Instance = "n9", "i9" }},
+		"new disk, later":      {change: func(h *peerpb.Hello) { h.Instance, h.Joined = "new", 9 }},
+		"removed":              {func(h *peerpb.Hello) { h.NodeId, h.Instance = "n4", "i4" }, "n4 was removed", true},
+		"removed, and wiped":   {func(h *peerpb.Hello) { h.NodeId, h.Instance = "n4", "new" }, "n4 was removed", true},
+		"itself":               {func(h *peerpb.Hello) { h.NodeId, h.Instance = "n1", "i1" }, "reached itself", false},
+		"our id":               {func(h *peerpb.Hello) { h.NodeId, h.Instance = "n1", "new" }, "another node has the id n1", true},
+		"for another":          {func(h *peerpb.Hello) { h.To = "n3" }, "this is n1, not n3", false},
+		"fresh, other list": {
+			func(h *peerpb.Hello) { h.Initialised, h.Members = false, h.Members[:2] }, "lists differ", true,
+		},
+	} {
+		h := &peerpb.Hello{NodeId: "n2", Instance: "i2", ClusterId: "c1", Initialised: true, Members: membersToProto(threeMembers)}
+		c.change(h)
+		got := checkHello(self, h)
+		if (got == nil) != (c.want == "") || (got != nil && (!strings.Contains(got.message, c.want) || got.fatal != c.fatal)) {
+			t.Errorf("hello %q: refusal = %+v, want %q (empty: none), fatal %t", name, got, c.want, c.fatal)
+		}
+		if r := newHelloReply(self, transport.ConnPeer, h, time.Now(), "v"); (r.Refused == "") != (got == nil) {
+			t.Errorf("hello %q: the reply's refusal is %q, want it to agree with the check's, %+v",
+				name, r.Refused, got)
+		}
+	}
+
+	// Only the node itself can judge how far its disk has got: it may have got
+	// further since the hello.
+	r := newHelloReply(self, transport.ConnPeer, &peerpb.Hello{NodeId: "n3", Instance: "i3", Initialised: true}, time.Now(), "v")
+	if r.KnownIndex != 7 || r.Refused != "" {
+		t.Errorf("reply to a member's hello: witnessed index %d, refusal %q; want 7 and no refusal",
+			r.KnownIndex, r.Refused)
+	}
+
+	// A removed disk that still runs must stop. A new one under its id only waits.
+	for instance, halt := range map[string]bool{"i4": true, "new": false} {
+		r := newHelloReply(self, transport.ConnPeer,
+			&peerpb.Hello{NodeId: "n4", Instance: instance, Initialised: true}, time.Now(), "v")
+		if r.Refused == "" || r.Halt != halt {
+			t.Errorf("hello of a removed node with disk %q: refusal %q, halt %v; want a refusal and halt %v",
+				instance, r.Refused, r.Halt, halt)
+		}
 	}
 }

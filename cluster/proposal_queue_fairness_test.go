@@ -379,3 +379,32 @@ func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
 		}
 	})
 }
+
+// A follower's message begins with a call of the flood, and has calls of others behind it.
+func TestAFloodDoesNotKeepAFollowersMessagesOut(t *testing.T) {
+	t.Parallel()
+	q := newFairProposalQueue(maxQueuedCommands)
+	for _, namespace := range []string{"flood", "b", "c", "d", "e", "f"} {
+		for q.push(proposalInNamespace(namespace, 1)) {
+		}
+	}
+	message := func(commands int) *proposal {
+		p := proposalInNamespace("flood", commands)
+		p.forwarder = "n2"
+		return p
+	}
+	for range forwardsInFlight {
+		if !q.push(message(idem.MaxListItems)) {
+			t.Fatal("a follower's message is refused because local calls flood the queue")
+		}
+	}
+	if q.push(message(idem.MaxListItems)) {
+		t.Error("a follower's share of the queue has no limit")
+	}
+	for range 2 {
+		if q.takeBatch(nil, maxEntryCommands, maxEntryBytes)[0].forwarder != "" {
+			return
+		}
+	}
+	t.Error("a follower's message waits behind the flood of local calls")
+}

@@ -226,3 +226,15 @@ func TestQueueWakesItsTakers(t *testing.T) {
 		}
 	})
 }
+
+func TestTheQueueIsBoundedInBytes(t *testing.T) {
+	t.Parallel()
+	q, c, held := newFairProposalQueue(maxQueuedCommands), commitCmd("large-1", 1), 0
+	c.Response = make([]byte, 256<<10)
+	for q.push(newProposal(t.Context(), []*fsm.Command{c})) {
+		held += len(c.Response)
+	}
+	if held != 64<<20 {
+		t.Errorf("the queue accepted %d bytes before it refused, want 64 MiB", held)
+	}
+}

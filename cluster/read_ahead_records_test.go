@@ -1,0 +1,42 @@
+package cluster
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestOldDuplicatesDoNotStopNewKeys(t *testing.T) {
+	t.Parallel()
+	withSimCluster(t, func(t *testing.T, s *simCluster) {
+		const read = 20 * time.Millisecond
+		s.commitKeysToSlowDisks(900, read)
+		leader, others := s.leaderAndFollowers()
+
+		for name, duplicates := range map[string]func(){
+			"replayed by the leader": func() { leader.node.ReplayEach(oldKeyReserveCmds(0, 300)) },
+			"replayed by a follower": func() { proposeAll(t, others[0].node, oldKeyReserveCmds(300, 600)...) },
+			"decided by the log":     func() { proposeAll(t, others[1].node, append(oldKeyReserveCmds(600, 900), reserveCmd("new-key-0"))...) },
+		} {
+			var storm sync.WaitGroup
+			storm.Go(duplicates)
+			for i := range 60 { // also while every node counts the replays
+				began := time.Now()
+				reserveAndCommit(t, leader.node, fmt.Sprintf("new-%x-%d", name, i))
+				if took := time.Since(began); took > 3*read {
+					t.Fatalf("beside duplicates that are %s, a new key took %v, want at most %v", name, took, 3*read)
+				}
+				time.Sleep(50 * time.Millisecond)
+			}
+			storm.Wait()
+		}
+
+		for _, x := range s.nodes {
+			if n := x.state.readsUnderLock.Load(); n > 0 {
+				t.Errorf("%s has read from its disk %d times while it held the state machine's lock, want never",
+					x.id, n)
+			}
+		}
+	})
+}
