@@ -115,7 +115,7 @@ type bootstrapPollResult struct {
 //
 // After its first start a node asks nobody: a quorum is enough.
 func (h *handshakeHandler) pollMembersForBootstrap(
-	ctx context.Context, port *transport.Network, members []Member, mayFound bool,
+	ctx context.Context, network *transport.Network, members []Member, mayFound bool,
 ) (found bootstrapPollResult, err error) {
 	self := h.id.get()
 	type response struct {
@@ -134,7 +134,7 @@ func (h *handshakeHandler) pollMembersForBootstrap(
 			continue
 		}
 		wg.Go(func() {
-			reply, err := port.Handshake(ctx, m.Address)
+			reply, err := network.Handshake(ctx, m.Address)
 			if err != nil {
 				responses[i].waiting = m.ID + " does not respond: " + err.Error()
 				return

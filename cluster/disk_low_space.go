@@ -110,15 +110,15 @@ func (n *Node) commitBatchRefusingNewClaims(ctx context.Context, term uint64, ba
 		Detail: "the disk is nearly full on " + short + ": " +
 			"new keys are refused until records expire or space is freed; commits and replays go on",
 	}
-	full := n.describeFullDisks()
-	if full != "" {
-		refusal.Detail = full
+	whyFull := n.describeFullDisks()
+	if whyFull != "" {
+		refusal.Detail = whyFull
 	}
 
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		d.Index, d.Time, d.Lease = m.Index(), n.clock.estimateNow(m.Now()), m.Moment().Lease
 		for i, c := range cmds {
-			if full != "" && !storage.PassesFullDisk(c) || m.NeedsRoom(c, d.Time) {
+			if whyFull != "" && !storage.PassesFullDisk(c) || m.NeedsRoom(c, d.Time) {
 				d.Results[i] = refusal
 			} else {
 				e.Commands, positions = append(e.Commands, c), append(positions, i)

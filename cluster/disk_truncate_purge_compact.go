@@ -56,7 +56,7 @@ func (n *Node) peerLogIndexes() (held []uint64) {
 func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 	var throttle purgeThrottle
 	states := n.store.States
-	var most int64 // records since the last compaction
+	var peakRecords int64 // records since the last compaction
 	// Nobody knows what was swept before the start.
 	compact := n.diskSpace().Short()
 
@@ -67,7 +67,7 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 			due, ok := m.NextDue()
 			records, backlog = m.RecordCount(), ok && due.Add(purgeEvery) < m.Now()
 		})
-		most = max(most, records)
+		peakRecords = max(peakRecords, records)
 
 		began, lowOnSpace := time.Now(), n.diskSpace().Tight()
 		var err error
@@ -78,10 +78,10 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 			throttle.recordPurge(began, time.Now(), states.Written(), states.FlushCost())
 		}
 
-		compact = compact || hasShrunkEnoughToCompact(most, records, lowOnSpace)
+		compact = compact || hasShrunkEnoughToCompact(peakRecords, records, lowOnSpace)
 		if compact && err == nil && (lowOnSpace || !backlog) {
 			if err = states.Compact(ctx); err == nil {
-				most, compact = records, false
+				peakRecords, compact = records, false
 			}
 		}
 

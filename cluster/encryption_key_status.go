@@ -188,11 +188,11 @@ func (n *Node) missingEncryptionKeyAdvice() string {
 // addEncryptionToStatus completes a status. pongs has the reply of each of its nodes, or nil.
 func (n *Node) addEncryptionToStatus(st *idem.ClusterStatus, pongs []*peerpb.Pong) {
 	current, keys := n.neededEncryptionKeys()
-	able := false // whether any node can encrypt
+	canEncrypt := false // whether any node can encrypt
 	for i, p := range pongs {
 		x := &st.Nodes[i]
 		x.LacksEncryptionKey = p.GetLacksEncryptionKey()
-		able = able || p != nil && !p.LacksEncryptionKey
+		canEncrypt = canEncrypt || p != nil && !p.LacksEncryptionKey
 		for _, id := range p.GetEncryptionKeys() {
 			x.EncryptionKeys = x.EncryptionKeys.With(encryption.ID(id).String())
 			if !slices.ContainsFunc(keys, func(k fsm.EncryptionKey) bool { return k.ID == id }) {
@@ -208,7 +208,7 @@ func (n *Node) addEncryptionToStatus(st *idem.ClusterStatus, pongs []*peerpb.Pon
 	if current != 0 {
 		st.Encryption.CurrentKey = current.String()
 	}
-	if current != 0 && !able {
+	if current != 0 && !canEncrypt {
 		st.NewKeysRefused = "no node has the current encryption key " + current.String()
 	}
 	for _, k := range keys {

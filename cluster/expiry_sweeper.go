@@ -84,11 +84,11 @@ func (n *Node) runExpirySweeps(ctx context.Context) {
 			continue
 		}
 
-		p := newSweepThrottle(time.Now())
-		for p.matched = n.writes.Load(); n.hasRecordsToSweep() && n.checkIsEstablishedLeader() == nil && ctx.Err() == nil; {
-			since := min(n.writes.Load()-p.matched, fsm.MaxSweep)
-			p.matched += since
-			sweep := []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: p.nextSweepSize(since)}}
+		throttle := newSweepThrottle(time.Now())
+		for throttle.matched = n.writes.Load(); n.hasRecordsToSweep() && n.checkIsEstablishedLeader() == nil && ctx.Err() == nil; {
+			newWrites := min(n.writes.Load()-throttle.matched, fsm.MaxSweep)
+			throttle.matched += newWrites
+			sweep := []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: throttle.nextSweepSize(newWrites)}}
 			n.prefetchRecordsForCommands(sweep, 0)
 
 			began := time.Now()
@@ -98,9 +98,9 @@ func (n *Node) runExpirySweeps(ctx context.Context) {
 			}
 
 			took := time.Since(began)
-			p.adaptToBacklog(time.Now(), time.Duration(n.fsm.sweepTimePerRecord.Load()))
+			throttle.adaptToBacklog(time.Now(), time.Duration(n.fsm.sweepTimePerRecord.Load()))
 			checked = n.checkStateHashIfDue(ctx, checked)
-			n.pauseAfterSweep(ctx, &p, took)
+			n.pauseAfterSweep(ctx, &throttle, took)
 		}
 
 		checked = n.checkStateHashIfDue(ctx, checked)

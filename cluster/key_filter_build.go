@@ -106,13 +106,13 @@ func (n *Node) isKeyFilterStale() (stale bool) {
 func (n *Node) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
 	n.fsm.mu.Lock()
 	m := n.fsm.machine
-	f, records, first, began := m.Fill(), m.RecordCount(), !m.HasFilter(), time.Now()
+	build, records, first, began := m.Fill(), m.RecordCount(), !m.HasFilter(), time.Now()
 	n.fsm.mu.Unlock()
 
 	stop := func() bool { return ctx.Err() != nil }
 	if first {
 		defer n.store.States.CacheTableFilters(records, n.hasMemoryForTableFilters(records))()
-		n.keyFilterBuild.Store(f)
+		n.keyFilterBuild.Store(build)
 		defer n.keyFilterBuild.Store(nil)
 		defer n.SetWarnings(readyCheckFilter)
 		reported, throttle := began, backgroundScanThrottle{began}
@@ -122,29 +122,29 @@ func (n *Node) buildKeyFilter(ctx context.Context) (*fsm.Filling, error) {
 			}
 			if time.Since(reported) >= filterProgressEvery {
 				reported = time.Now()
-				n.reportKeyFilterProgress(f)
+				n.reportKeyFilterProgress(build)
 			}
 			return ctx.Err() != nil
 		}
 	}
 
-	whole, err := f.ReadIndexes(stop)
+	whole, err := build.ReadIndexes(stop)
 	if err != nil || !whole {
 		return nil, err
 	}
 
 	n.fsm.mu.Lock()
-	addLate := f.TakeLate()
+	addLate := build.TakeLate()
 	n.fsm.mu.Unlock()
 	addLate()
 	n.fsm.mu.Lock()
-	m.Filled(f)
+	m.Filled(build)
 	n.fsm.mu.Unlock()
 
 	if records >= minRecordsToLog {
 		n.log.Info("the filter for new keys is full", "records", records, "took", time.Since(began).Round(time.Millisecond))
 	}
-	return f, nil
+	return build, nil
 }
 
 // verifyRecordsAgainstStateHash compares the records of a build with the state hash. Nobody waits for that,

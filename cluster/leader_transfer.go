@@ -168,7 +168,7 @@ func (n *Node) otherVoters(servers []raft.Server) []raft.Server {
 // MoveLeader makes the leader hand over to the node to, or to the best one if to is
 // empty. It returns once this node knows the new leader.
 func (n *Node) MoveLeader(ctx context.Context, to string) error {
-	was := n.Leader()
+	formerLeader := n.Leader()
 	refused := func(why string) error {
 		return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}
 	}
@@ -177,7 +177,7 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 		if err := n.serveMoveLeader(ctx, to, credentialBasisFromContext(ctx)); err != nil {
 			return refused(err.Error())
 		}
-		n.awaitNewLeader(ctx, was, to)
+		n.awaitNewLeader(ctx, formerLeader, to)
 		return nil
 	}
 
@@ -194,7 +194,7 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 		return refused(resp.GetRefusal().GetDetail() + resp.GetUnknown().GetDetail())
 	}
 
-	n.awaitNewLeader(ctx, was, to)
+	n.awaitNewLeader(ctx, formerLeader, to)
 	return nil
 }
 

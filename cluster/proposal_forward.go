@@ -59,11 +59,11 @@ func (n *Node) forwardToLeader(ctx context.Context, req *peerpb.Request) proposa
 	known := n.fsm.lastAppliedIndex()
 	resp, err := n.net.Call(ctx, addr, req)
 	if err != nil {
-		f := indeterminate
+		fate := indeterminate
 		if errors.Is(err, transport.ErrNotSent) {
-			f = rejected
+			fate = rejected
 		}
-		return proposalOutcome{fate: f, err: fmt.Errorf("leader at %s: %w", addr, err)}
+		return proposalOutcome{fate: fate, err: fmt.Errorf("leader at %s: %w", addr, err)}
 	}
 
 	if run := resp.GetRefusal().GetRun(); run != 0 {

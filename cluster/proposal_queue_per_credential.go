@@ -79,8 +79,8 @@ func (q *perCredentialProposalQueue) push(p *proposal, most int) (ready int, ok 
 		return 1, true
 	}
 
-	b := q.deferred[key]
-	if b == nil && q.readyByKey[key] < maxSameKey {
+	deferred := q.deferred[key]
+	if deferred == nil && q.readyByKey[key] < maxSameKey {
 		if q.readyByKey == nil {
 			q.readyByKey = map[string]int{}
 		}
@@ -89,49 +89,49 @@ func (q *perCredentialProposalQueue) push(p *proposal, most int) (ready int, ok 
 		return 1, true
 	}
 
-	if b == nil {
+	if deferred == nil {
 		if q.deferred == nil {
 			q.deferred = map[string]*proposalFIFO{}
 		}
-		b = &proposalFIFO{}
-		q.deferred[key] = b
+		deferred = &proposalFIFO{}
+		q.deferred[key] = deferred
 	}
-	if b.len() >= most {
+	if deferred.len() >= most {
 		return 0, false
 	}
-	b.push(p)
+	deferred.push(p)
 	return 0, true
 }
 
 // promoteDeferredReserves moves deferred reserves to the end of the ready ones, as many as one batch
 // takes, and returns their number. It drops those that were abandoned, and returns their weight.
-func (q *perCredentialProposalQueue) promoteDeferredReserves(mixed bool) (moved, gone int) {
+func (q *perCredentialProposalQueue) promoteDeferredReserves(mixed bool) (moved, droppedWeight int) {
 	if len(q.deferred) == 0 {
 		return 0, 0
 	}
 
 	mixed = mixed || len(q.deferred) > 1
-	for key, b := range q.deferred {
+	for key, deferred := range q.deferred {
 		most := maxSameKey
 		if !mixed && q.ready.len() == q.readyByKey[key] {
 			most = maxSameAlone
 		}
 
-		for b.len() > 0 && q.readyByKey[key] < most {
-			p := b.popFirst()
+		for deferred.len() > 0 && q.readyByKey[key] < most {
+			p := deferred.popFirst()
 			if p.state.Load() == proposalAbandoned {
-				gone += p.queueWeight()
+				droppedWeight += p.queueWeight()
 				continue
 			}
 			q.readyByKey[key]++
 			q.ready.push(p)
 			moved++
 		}
-		if b.len() == 0 {
+		if deferred.len() == 0 {
 			delete(q.deferred, key)
 		}
 	}
-	return moved, gone
+	return moved, droppedWeight
 }
 
 func (q *perCredentialProposalQueue) first() *proposal { return q.ready.first() }

@@ -29,9 +29,9 @@ func (n *Node) reserveAfterInFlightAttempt(
 	var last *fsm.Decision // the last decision of the log, which said that the key is in flight
 	for {
 		var lease time.Duration // time until the lease of the other claim ends; 0: do not park
-		var p *inFlightKeyWaiter
+		var waiter *inFlightKeyWaiter
 		if key != "" {
-			p = n.fsm.waiters.register(c.Namespace, key)
+			waiter = n.fsm.waiters.register(c.Namespace, key)
 			lease = n.remainingLeaseOfOtherHolder(c, key)
 		}
 		if n.isDraining() {
@@ -39,8 +39,8 @@ func (n *Node) reserveAfterInFlightAttempt(
 		}
 
 		if lease == 0 || !time.Now().Before(until) {
-			if p != nil {
-				n.fsm.waiters.unregister(p)
+			if waiter != nil {
+				n.fsm.waiters.unregister(waiter)
 			}
 			d, err := n.replayResponseOrPropose(ctx, c)
 			if err != nil || d.Results[0].Code != idem.CodeInFlight || !time.Now().Before(until) {
@@ -56,7 +56,7 @@ func (n *Node) reserveAfterInFlightAttempt(
 		began := time.Now()
 		t := time.NewTimer(min(until.Sub(began), lease))
 		select {
-		case <-p.C:
+		case <-waiter.C:
 		case <-t.C:
 		case <-n.draining:
 		case <-ctx.Done():
@@ -64,7 +64,7 @@ func (n *Node) reserveAfterInFlightAttempt(
 		}
 		t.Stop()
 		parked += time.Since(began)
-		n.fsm.waiters.unregister(p)
+		n.fsm.waiters.unregister(waiter)
 		if ctx.Err() != nil || n.ctx.Err() != nil {
 			return nil, newUnavailableError(rejected, errClosing)
 		}

@@ -242,7 +242,7 @@ func (n *Node) proposeWithRetry(ctx context.Context, cmds []*fsm.Command) (*fsm.
 func (n *Node) retryProposalUntilDeadline(
 	ctx context.Context, cmds []*fsm.Command, responses int,
 ) (*fsm.Decision, *idem.Error) {
-	lost := false // an earlier try may have been applied
+	maybeApplied := false // an earlier try may have been applied
 	var cause error
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
 		_, _, changed := n.leader.current()
@@ -253,7 +253,7 @@ func (n *Node) retryProposalUntilDeadline(
 
 		switch o.fate {
 		case committed:
-			if lost {
+			if maybeApplied {
 				for i := range o.decision.Results {
 					r := &o.decision.Results[i]
 					r.Unknown = r.Code == idem.CodeUnavailable
@@ -261,7 +261,7 @@ func (n *Node) retryProposalUntilDeadline(
 			}
 			return o.decision, nil
 		case indeterminate:
-			lost = true
+			maybeApplied = true
 		}
 
 		if ctx.Err() == nil || cause == nil {
@@ -275,7 +275,7 @@ func (n *Node) retryProposalUntilDeadline(
 		if errors.Is(o.err, errTooLarge) {
 			return nil, &idem.Error{Code: idem.CodeRequestTooLarge, Detail: o.err.Error()}
 		}
-		if errors.Is(o.err, errOverloaded) && !lost {
+		if errors.Is(o.err, errOverloaded) && !maybeApplied {
 			return nil, newOverloadedError()
 		}
 
@@ -284,14 +284,14 @@ func (n *Node) retryProposalUntilDeadline(
 		}
 	}
 
-	f := rejected
-	if lost {
-		f = indeterminate
+	fate := rejected
+	if maybeApplied {
+		fate = indeterminate
 	}
 	if errors.Is(cause, errNoLeader) || errors.Is(cause, errStarting) {
 		cause = n.whyUnavailable()
 	}
-	return nil, newUnavailableError(f, n.fullDiskErrorOr(cause))
+	return nil, newUnavailableError(fate, n.fullDiskErrorOr(cause))
 }
 
 // pauseBeforeProposalRetry returns the pause after a try that has failed with err. While no leader is known it is

@@ -136,18 +136,18 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 
 	rf.leases.anchorAtAppliedEntry(l.Term, now.Lease)
 	rf.onLive(now.Time)
-	members := false
+	membersChanged := false
 	for i, c := range e.Commands {
 		switch c.Op {
 		case fsmpb.Op_OP_NODE_INFO, fsmpb.Op_OP_INIT, fsmpb.Op_OP_NODE_WISH, fsmpb.Op_OP_NODE_JOIN, fsmpb.Op_OP_NODE_DRAIN:
-			members = true
+			membersChanged = true
 		}
 		if r := &results[i]; r.Changed && r.Record != nil {
 			rf.waiters.wake(r.Record.Namespace, r.Record.Key)
 			rf.load.changes.Add(1)
 		}
 	}
-	if members {
+	if membersChanged {
 		rf.onMember()
 	}
 

@@ -204,23 +204,23 @@ func (s Survivor) checkGoneListsAllOthers(gone []string) (self Member, err error
 // copyDataAndApplyLog copies the data and applies the rest of the log, committed or not: the nodes that
 // know which entries were committed are gone. Afterwards it calls the function then with the state
 // machine.
-func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error) (left Survivor, err error) {
+func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error) (survivor Survivor, err error) {
 	id, err := readIdentity(filepath.Join(r.DataDir, identityFile))
 	if refusal := storage.RefuseIfForbidden(err); refusal != nil {
-		return left, refusal
+		return survivor, refusal
 	}
 	if err != nil {
-		return left, storage.Refusef("%s is damaged (%w): recover another node", identityFile, err)
+		return survivor, storage.Refusef("%s is damaged (%w): recover another node", identityFile, err)
 	}
 	if !id.Initialised {
-		return left, storage.Refusef("%s has never been in a cluster: there is nothing to recover", id.NodeID)
+		return survivor, storage.Refusef("%s has never been in a cluster: there is nothing to recover", id.NodeID)
 	}
 
 	if err := storage.Copy(r.DataDir, draft); err != nil {
-		return left, err
+		return survivor, err
 	}
-	left.NodeID, left.Successor = id.NodeID, id.Successor
-	return left, r.withOfflineStore(draft, func(s *storage.Store) error {
+	survivor.NodeID, survivor.Successor = id.NodeID, id.Successor
+	return survivor, r.withOfflineStore(draft, func(s *storage.Store) error {
 		m, err := s.OpenState()
 		if err != nil {
 			return err
@@ -234,7 +234,7 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 		if marks, err := s.Snapshots.List(); err != nil {
 			return err
 		} else if len(marks) > 0 {
-			left.Index, left.Term, members = marks[0].Index, marks[0].Term, marks[0].Configuration
+			survivor.Index, survivor.Term, members = marks[0].Index, marks[0].Term, marks[0].Configuration
 		}
 
 		last, err := s.Logs.LastIndex()
@@ -242,7 +242,7 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 			return err
 		}
 		// From the mark on, not from the state's index: that may be past a change of members.
-		for i := left.Index + 1; i <= last; i++ {
+		for i := survivor.Index + 1; i <= last; i++ {
 			var l raft.Log
 			if err := s.Logs.GetLog(i, &l); err != nil {
 				return fmt.Errorf("log entry %d: %w", i, err)
@@ -256,16 +256,16 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 			if halt != nil {
 				return halt
 			}
-			left.Index, left.Term = l.Index, l.Term
+			survivor.Index, survivor.Term = l.Index, l.Term
 		}
 
 		for _, s := range members.Servers {
-			left.Members = append(left.Members, Member{string(s.ID), string(s.Address), s.Suffrage != raft.Voter})
+			survivor.Members = append(survivor.Members, Member{string(s.ID), string(s.Address), s.Suffrage != raft.Voter})
 		}
-		slices.SortFunc(left.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
-		left.ClusterID, left.Time = m.ClusterID(), m.Now().Std()
-		left.DiffersAt, _, _, _ = m.Diverged()
-		left.LastDecision = findLastDecision(s.Logs, left.Index)
+		slices.SortFunc(survivor.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
+		survivor.ClusterID, survivor.Time = m.ClusterID(), m.Now().Std()
+		survivor.DiffersAt, _, _, _ = m.Diverged()
+		survivor.LastDecision = findLastDecision(s.Logs, survivor.Index)
 		return then(m)
 	})
 }

@@ -29,11 +29,11 @@ const readyCheckWrites = "writes"
 // Ready returns every check that this node must pass to serve, in order. It is
 // ready if all are OK. The detail of a check says what is missing.
 func (n *Node) Ready() []idem.Check {
-	check := func(name string, ok bool, no string) idem.Check {
+	check := func(name string, ok bool, whyNot string) idem.Check {
 		if ok {
-			no = ""
+			whyNot = ""
 		}
-		return idem.Check{Name: name, OK: ok, Detail: no}
+		return idem.Check{Name: name, OK: ok, Detail: whyNot}
 	}
 
 	joined := n.raft.Load() != nil
@@ -53,7 +53,7 @@ func (n *Node) Ready() []idem.Check {
 		noLeader = n.fullDiskErrorOr(errors.New(noLeader)).Error()
 	}
 
-	live, _ := n.clock.isAnchored()
+	clockAnchored, _ := n.clock.isAnchored()
 	leads := !n.isLeader() || n.checkIsEstablishedLeader() == nil
 	stall := n.writeProgress.describeStall()
 	stuck := n.describeOwnStall() // then the state cannot be read
@@ -62,7 +62,7 @@ func (n *Node) Ready() []idem.Check {
 		check("joined", joined, why),
 		check("leader", n.Leader() != "" && leads, noLeader),
 		check("caughtUp", n.isCaughtUp(), "this node is behind the leader, and cannot confirm writes yet"),
-		check("clock", live, "the leader's time has not been heard since the start"),
+		check("clock", clockAnchored, "the leader's time has not been heard since the start"),
 		check("announced", stuck != "" || n.isOwnInfoInLog(), "this node's address is not in the log yet"),
 		check(readyCheckWrites, stall == "", stall),
 	}
@@ -207,9 +207,9 @@ func (n *Node) memberStatus(s raft.Server, p *peerpb.Pong, known *fsmpb.NodeStat
 		Drained: known.GetDraining(), Detail: describePendingMemberChange(known, s.Suffrage == raft.Voter),
 	}
 	if p == nil {
-		if h, ok := n.peers.lastPong(id); ok {
-			x.LastContactMs = time.Since(h.at).Milliseconds()
-			x.AppliedIndex = h.pong.AppliedIndex
+		if last, ok := n.peers.lastPong(id); ok {
+			x.LastContactMs = time.Since(last.at).Milliseconds()
+			x.AppliedIndex = last.pong.AppliedIndex
 		}
 		return x
 	}

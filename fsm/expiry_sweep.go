@@ -89,17 +89,17 @@ func (m *Machine) sweepNamespace(sp *namespaceWithCounts, most int, res *Result)
 
 	var batch []due
 	anyDue, gapless := false, true
-	o := timeIndexID{kindRemoval, sp.ns.Name}
-	span := Span{o.keyAtTime(int64(m.store.firstTimes[o])), o.span().To}
-	delete(m.store.firstTimes, o)
+	index := timeIndexID{kindRemoval, sp.ns.Name}
+	span := Span{index.keyAtTime(int64(m.store.firstTimes[index])), index.span().To}
+	delete(m.store.firstTimes, index)
 	m.store.engine.Scan(span, func(indexKey, value []byte) bool {
 		_, at, key := splitTimeIndexKey(indexKey)
-		over := Time(at) <= m.now
-		anyDue = anyDue || over
-		if !over || len(batch) == most || m.store.isStagedByCurrentEntry(sp.ns.Name, key) {
-			m.store.lowerEarliestTimeInIndex(o, Time(at))
-			res.More = res.More || over
-			skip := over && len(batch) < most
+		isDue := Time(at) <= m.now
+		anyDue = anyDue || isDue
+		if !isDue || len(batch) == most || m.store.isStagedByCurrentEntry(sp.ns.Name, key) {
+			m.store.lowerEarliestTimeInIndex(index, Time(at))
+			res.More = res.More || isDue
+			skip := isDue && len(batch) < most
 			gapless = gapless && !skip
 			return skip
 		}

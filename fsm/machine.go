@@ -394,9 +394,9 @@ func (m *Machine) loadMachineMetadata(b []byte) error {
 	}
 	m.level, m.levelHeld = uint32(v[8]>>1), v[8]&1 == 1
 
-	id, restored, again := bytes.Cut(b[1+8*numbers:], []byte{0})
+	id, restored, wasRestored := bytes.Cut(b[1+8*numbers:], []byte{0})
 	m.clusterID = string(id)
-	if !again {
+	if !wasRestored {
 		return nil
 	}
 

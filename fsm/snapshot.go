@@ -466,14 +466,14 @@ func (sr *snapshotRestorer) restoreRecord(payload []byte) error {
 	if sr.latest != nil && sr.latest.Namespace != r.Namespace {
 		m.namespaces[sr.latest.Namespace].expiries.save(m.store, sr.latest.Namespace, m.now) // that frees most of their memory
 	}
-	it := &stagedRecord{
+	staged := &stagedRecord{
 		id:      string(sr.lastRecordID),
 		now:     r,
 		removal: newRemovalEntry(r, m.hashRecord(r)),
 		toKeep:  sp.ns.Policy.keepsStatusForever(r.Status),
 	}
-	m.adjustStateHashAndCounts(sp, &it.removal, 1)
-	m.store.bufferRecordAndIndexChanges(it, m.now)
+	m.adjustStateHashAndCounts(sp, &staged.removal, 1)
+	m.store.bufferRecordAndIndexChanges(staged, m.now)
 	sr.latest = r
 	return sr.commitIfBatchFull()
 }

@@ -258,14 +258,14 @@ func (s *recordStore) commitChangesOfLogEntry(now Time, meta []byte) {
 // bufferRecordAndIndexChanges buffers all engine changes for a changed record. It returns its id, and the
 // packed record unless it was removed. Both are valid until the end of the entry.
 func (s *recordStore) bufferRecordAndIndexChanges(x *stagedRecord, now Time) (id []byte, value packedRecord) {
-	timed := 1 + 8 + len(x.id) // length of the record's keys in the time indexes
-	record := append(append(s.allocInArena(timed), kindRecord), x.id...)
+	indexKeyLen := 1 + 8 + len(x.id) // length of the record's keys in the time indexes
+	record := append(append(s.allocInArena(indexKeyLen), kindRecord), x.id...)
 	if was := x.was; was != nil {
-		s.updateTimeIndexes(was, nil, timed)
+		s.updateTimeIndexes(was, nil, indexKeyLen)
 		if was.HasResponse && was.ExpiresAt > now && (x.now == nil || !x.now.HasResponse || x.now.ExpiresAt != was.ExpiresAt) {
 			// As a span, because an engine removes those from its files.
-			to := append(responseEngineKey(s.allocInArena(timed+1), was), 0)
-			s.cleared = append(s.cleared, Span{to[:timed], to})
+			to := append(responseEngineKey(s.allocInArena(indexKeyLen+1), was), 0)
+			s.cleared = append(s.cleared, Span{to[:indexKeyLen], to})
 		}
 	}
 
@@ -278,9 +278,9 @@ func (s *recordStore) bufferRecordAndIndexChanges(x *stagedRecord, now Time) (id
 	s.buf = packRecord(s.buf[:0], r)
 	value = s.copyToArena(s.buf)
 	s.bufferEngineChange(record, value)
-	s.updateTimeIndexes(r, s.encodeRemovalEntry(x), timed)
+	s.updateTimeIndexes(r, s.encodeRemovalEntry(x), indexKeyLen)
 	if len(r.Response) > 0 && !isSameResponse(x.was, r) {
-		s.bufferEngineChange(responseEngineKey(s.allocInArena(timed), r), r.Response)
+		s.bufferEngineChange(responseEngineKey(s.allocInArena(indexKeyLen), r), r.Response)
 		s.lowerEarliestTimeInIndex(timeIndexID{kindResponse, r.Namespace}, r.ExpiresAt)
 	}
 

@@ -166,31 +166,31 @@ func (f *Filling) Run(stop func() bool) (whole bool, err error) {
 // If it returns true and no error, the caller must call CheckRecords, before or after Filled.
 func (f *Filling) ReadIndexes(stop func() bool) (whole bool, err error) {
 	f.filter = newKeyFilter(f.size)
-	p := &recordHashVerifier{stop: stop, onBatch: f.addKeyHashes}
+	verifier := &recordHashVerifier{stop: stop, onBatch: f.addKeyHashes}
 	f.view.state.Scan(prefixSpan([]byte{kindRemoval}), func(indexKey, removal []byte) bool {
-		return p.addRecord(p.recordIDFromIndexKey(indexKey), binary.LittleEndian.Uint64(removal))
+		return verifier.addRecord(verifier.recordIDFromIndexKey(indexKey), binary.LittleEndian.Uint64(removal))
 	})
 
 	f.view.state.Scan(prefixSpan([]byte{kindPending}), func(indexKey, _ []byte) bool {
-		id := p.recordIDFromIndexKey(indexKey)
+		id := verifier.recordIDFromIndexKey(indexKey)
 		claim, found := getPackedRecord(f.view.state, id, true)
 		if !found {
-			return p.addRecord(id, 0) // so the sum is wrong
+			return verifier.addRecord(id, 0) // so the sum is wrong
 		}
-		return p.addRecord(id, p.hashRecord(id, claim))
+		return verifier.addRecord(id, verifier.hashRecord(id, claim))
 	})
 
 	for _, name := range f.withKept {
 		f.view.state.Scan(timeIndexID{kindRecord, name}.span(), func(key, value []byte) bool {
 			if !packedRecord(value).isKeptForever() {
-				return p.skipRecord()
+				return verifier.skipRecord()
 			}
-			return p.addRecord(key[1:], p.hashRecord(key[1:], value))
+			return verifier.addRecord(key[1:], verifier.hashRecord(key[1:], value))
 		})
 	}
 
-	whole, err = f.verifyStateHash(p, "index entries")
-	f.indexedIDs = p.ids
+	whole, err = f.verifyStateHash(verifier, "index entries")
+	f.indexedIDs = verifier.ids
 	if !whole || err != nil {
 		f.view.Release()
 	}

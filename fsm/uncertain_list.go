@@ -76,30 +76,30 @@ func (p Place) compare(o Place) int {
 // Uncertain visits the uncertain records of the namespaces after a position, the oldest first,
 // until visit returns false. The records have no response.
 func (v *View) Uncertain(in []UncertainIn, after Place, now LeaseTime, visit func(at Place, r *Record) bool) {
-	var queues claimIteratorHeap
+	var iterators claimIteratorHeap
 	for _, u := range in {
-		q := &uncertainClaimIterator{state: v.state, index: timeIndexID{kindPending, u.Namespace}, until: int64(now) + 1}
-		q.from = q.index.keyAtTime(max(u.from, int64(after.Since)))
+		it := &uncertainClaimIterator{state: v.state, index: timeIndexID{kindPending, u.Namespace}, until: int64(now) + 1}
+		it.from = it.index.keyAtTime(max(u.from, int64(after.Since)))
 		if u.Namespace == after.Namespace && u.from <= int64(after.Since) {
-			q.from = append(q.from, after.Key...) // thousands of leases may have ended at the same instant
+			it.from = append(it.from, after.Key...) // thousands of leases may have ended at the same instant
 		}
-		if q.readNextBatch(after) {
-			queues = append(queues, q)
+		if it.readNextBatch(after) {
+			iterators = append(iterators, it)
 		}
 	}
 
-	heap.Init(&queues)
-	for len(queues) > 0 {
-		q := queues[0]
-		at := q.positions[0]
+	heap.Init(&iterators)
+	for len(iterators) > 0 {
+		it := iterators[0]
+		at := it.positions[0]
 		value, ok := v.state.Get(appendRecordID([]byte{kindRecord}, at.Namespace, at.Key), nil)
 		if ok && !visit(at, unpackRecord(value, at.Namespace, at.Key)) {
 			return
 		}
-		if q.positions = q.positions[1:]; len(q.positions) > 0 || q.readNextBatch(at) {
-			heap.Fix(&queues, 0)
+		if it.positions = it.positions[1:]; len(it.positions) > 0 || it.readNextBatch(at) {
+			heap.Fix(&iterators, 0)
 		} else {
-			heap.Pop(&queues)
+			heap.Pop(&iterators)
 		}
 	}
 }

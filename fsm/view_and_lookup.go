@@ -79,8 +79,8 @@ type ListOptions struct {
 // View, and not of Machine, because a page can take milliseconds, for which Apply
 // must not wait.
 func (v *View) Records(ns string, o ListOptions, now Moment) (recs []*Record, next string) {
-	of, ok := v.Namespace(ns)
-	if !ok || of.Retired {
+	namespace, ok := v.Namespace(ns)
+	if !ok || namespace.Retired {
 		return nil, ""
 	}
 

@@ -54,8 +54,8 @@ func whyNumberHasNoCanonicalForm(tok []byte) string {
 		return ""
 	}
 	var buf [32]byte
-	again := strconv.AppendFloat(buf[:0], size, 'e', n-1, 64)
-	if got, m := significantDigits(again); m != n || got != digits {
+	reprinted := strconv.AppendFloat(buf[:0], size, 'e', n-1, 64)
+	if got, m := significantDigits(reprinted); m != n || got != digits {
 		return "is no value that a 64-bit floating-point number can hold: send it as a string"
 	}
 	return ""

@@ -103,7 +103,7 @@ func quotedStringHasSecret(quoted []byte) bool {
 
 // skipString skips the string that starts at i.
 func (s *plainJSONScanner) skipString(i int) int {
-	v, wide := s.v, false
+	v, nonASCII := s.v, false
 	for j := i + 1; j < len(v); j++ {
 		c := v[j]
 		if plainString[c] {
@@ -112,7 +112,7 @@ func (s *plainJSONScanner) skipString(i int) int {
 
 		switch {
 		case c == '"':
-			if wide && !utf8.Valid(v[i+1:j]) {
+			if nonASCII && !utf8.Valid(v[i+1:j]) {
 				return -1
 			}
 			return j + 1
@@ -124,7 +124,7 @@ func (s *plainJSONScanner) skipString(i int) int {
 		case c < ' ':
 			return -1
 		default:
-			wide = true
+			nonASCII = true
 		}
 	}
 	return -1

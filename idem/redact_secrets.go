@@ -44,9 +44,9 @@ func redactWithLibrary(v jsontext.Value) (out jsontext.Value, pointers []string,
 	var list redactedPointerList
 
 	for first := true; first || dec.StackDepth() > 0; first = false {
-		raw, isName, fail := readTokenOrRawString(dec)
-		if fail != nil {
-			return nil, nil, jsonSyntaxError("response", fail)
+		raw, isName, readErr := readTokenOrRawString(dec)
+		if readErr != nil {
+			return nil, nil, jsonSyntaxError("response", readErr)
 		}
 		if dec.StackDepth() > MaxDepth {
 			return nil, nil, jsonTooDeepError("response", dec.StackPointer())
@@ -62,8 +62,8 @@ func redactWithLibrary(v jsontext.Value) (out jsontext.Value, pointers []string,
 		}
 		switch {
 		case isName && isSecretFieldName(text):
-			if raw, fail = dec.ReadValue(); fail != nil {
-				return nil, nil, jsonSyntaxError("response", fail)
+			if raw, readErr = dec.ReadValue(); readErr != nil {
+				return nil, nil, jsonSyntaxError("response", readErr)
 			}
 			if dec.StackDepth()+maxJSONDepth(raw) > MaxDepth {
 				return nil, nil, jsonTooDeepError("response", dec.StackPointer())

@@ -313,8 +313,8 @@ func (l *Log) DeleteRange(first, last uint64) error {
 	}
 
 	return l.runWriteIfSpace(minFreeForDelete, func() error {
-		end := last >= l.last.Load()
-		if end {
+		deletesTail := last >= l.last.Load()
+		if deletesTail {
 			var kept []byte
 			if err := l.withIterator(func(it *pebble.Iterator) error {
 				if !it.SeekLT(encodeLogIndexKey(first)) {
@@ -340,10 +340,10 @@ func (l *Log) DeleteRange(first, last uint64) error {
 		if err := b.DeleteRange(encodeLogIndexKey(first), encodeLogIndexKey(last+1), nil); err != nil {
 			return err
 		}
-		if err := l.commitBatch(b, end); err != nil {
+		if err := l.commitBatch(b, deletesTail); err != nil {
 			return err
 		}
-		if end {
+		if deletesTail {
 			l.tailDeleted.Store(true)
 		}
 		return l.loadFirstAndLastIndex()

@@ -141,19 +141,19 @@ func (s *Store) openOnDisk(o Options) error {
 	s.Snapshots = s.snaps
 
 	path := filepath.Join(s.dir, LogDir)
-	guard := s.newDiskWatchdog(o)
+	watchdog := s.newDiskWatchdog(o)
 	failed := func(err error) { o.OnDamage(toHaltError(err)) }
-	disk := guard.watchReads(diskFS)
+	disk := watchdog.watchReads(diskFS)
 	s.States = &States{dir: filepath.Join(s.dir, StateDir), options: stateOptions{
 		FS: disk, Cache: o.StateCache, Scale: o.StateScale, compactionSpace: &s.compactionSpace, Logger: o.Logger, Failed: failed,
-		Stalled: func() func() { return guard.startStallTimer("write the state") },
+		Stalled: func() func() { return watchdog.startStallTimer("write the state") },
 	}}
 	s.snaps.states = s.States
 
-	settings := filepath.Join(s.dir, VoteFile)
-	if s.stable, err = openStableStore(settings, guard); err != nil {
+	votePath := filepath.Join(s.dir, VoteFile)
+	if s.stable, err = openStableStore(votePath, watchdog); err != nil {
 		s.stable = nil
-		return logOrVoteOpenError(settings, err)
+		return logOrVoteOpenError(votePath, err)
 	}
 	s.Stable = s.stable
 
@@ -170,7 +170,7 @@ func (s *Store) openOnDisk(o Options) error {
 		return logOrVoteOpenError(path, err)
 	}
 
-	logs := &checksumLogStore{inner: o.WrapLog(s.log), watchdog: guard, deletable: s.lastDeletableIndex}
+	logs := &checksumLogStore{inner: o.WrapLog(s.log), watchdog: watchdog, deletable: s.lastDeletableIndex}
 	s.snaps.sizes = &logs.sizes
 	ranges, err := verifyLogEntries(s.log, &logs.sizes)
 	if err != nil {

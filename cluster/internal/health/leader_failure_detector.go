@@ -123,8 +123,8 @@ func (j *LeaderJudge) NextStep(l Facts) (step JudgeStep, why string) {
 
 	patience := (basePatience + 2*l.ElectionTimeout) << j.doublings
 	j.Complaint = nil
-	if charge := j.updateAndExplainLeaderDrop(l.Passed, l.LeaderIndex, patience); charge != "" {
-		j.Complaint = &Complaint{l.FollowedLeader, charge, l.Now}
+	if reason := j.updateAndExplainLeaderDrop(l.Passed, l.LeaderIndex, patience); reason != "" {
+		j.Complaint = &Complaint{l.FollowedLeader, reason, l.Now}
 	}
 
 	switch {

@@ -185,10 +185,10 @@ func (n *Network) handleAcceptedConn(c *trackedConn) {
 	remote := c.RemoteAddr().String()
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	kind, who, err := n.acceptTLSAndReadConnKind(c)
-	var outsider *unauthenticatedPeerError
-	if errors.As(err, &outsider) {
-		n.logRefusedConnThrottled("connection", remote, outsider.why)
-		sendRefusalAndDrain(c, outsider.why)
+	var unauthenticated *unauthenticatedPeerError
+	if errors.As(err, &unauthenticated) {
+		n.logRefusedConnThrottled("connection", remote, unauthenticated.why)
+		sendRefusalAndDrain(c, unauthenticated.why)
 		return
 	}
 

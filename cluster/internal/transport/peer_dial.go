@@ -36,35 +36,35 @@ type dnsCacheEntry struct {
 // resolveHost returns the addresses of host. A lookup outlives the dial that started it, so
 // that even a slow name server brings a changed address to the next dial.
 func (n *Network) resolveHost(ctx context.Context, host string) ([]netip.Addr, error) {
-	names := &n.dns
-	names.mu.Lock()
-	if names.hosts == nil {
-		names.hosts = map[string]*dnsCacheEntry{}
+	cache := &n.dns
+	cache.mu.Lock()
+	if cache.hosts == nil {
+		cache.hosts = map[string]*dnsCacheEntry{}
 	}
-	name := cmp.Or(names.hosts[host], &dnsCacheEntry{})
-	names.hosts[host] = name
-	if name.lookupDone == nil && n.startGoroutine(func() { names.refresh(n.ctx, host, name) }) {
-		name.lookupDone = make(chan struct{})
+	entry := cmp.Or(cache.hosts[host], &dnsCacheEntry{})
+	cache.hosts[host] = entry
+	if entry.lookupDone == nil && n.startGoroutine(func() { cache.refresh(n.ctx, host, entry) }) {
+		entry.lookupDone = make(chan struct{})
 	}
-	looking := name.lookupDone
-	var impatient <-chan time.Time
-	if len(name.addresses) > 0 {
-		impatient = time.After(lookupPatience)
+	lookupDone := entry.lookupDone
+	var useCached <-chan time.Time
+	if len(entry.addresses) > 0 {
+		useCached = time.After(lookupPatience)
 	}
-	names.mu.Unlock()
+	cache.mu.Unlock()
 
 	select {
-	case <-looking:
-	case <-impatient:
+	case <-lookupDone:
+	case <-useCached:
 	case <-ctx.Done():
 	}
 
-	names.mu.Lock()
-	defer names.mu.Unlock()
-	if len(name.addresses) > 0 {
-		return name.addresses, nil
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if len(entry.addresses) > 0 {
+		return entry.addresses, nil
 	}
-	return nil, cmp.Or[error](name.err,
+	return nil, cmp.Or[error](entry.err,
 		&net.DNSError{Name: host, Err: "the name server did not respond in time", IsTimeout: true})
 }
 

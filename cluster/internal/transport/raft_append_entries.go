@@ -437,8 +437,8 @@ func (n *Network) NotifyCommitIndex(ctx context.Context, r *raft.Raft, entries f
 		if r.State() != raft.Leader {
 			continue
 		}
-		for id, d := range n.commits.prepareDueNotifications(term, commit) {
-			if !n.startGoroutine(func() { n.trans.sendCommitIndex(id, d) }) {
+		for id, follower := range n.commits.prepareDueNotifications(term, commit) {
+			if !n.startGoroutine(func() { n.trans.sendCommitIndex(id, follower) }) {
 				return
 			}
 		}
