@@ -112,7 +112,9 @@ func TestAnEntryTakesOneWrite(t *testing.T) {
 	t.Parallel()
 	const write = 40 * time.Millisecond
 	takes := new(atomic.Int64)
-	withSimClusterWrappingLogs(t, func(logs raft.LogStore) raft.LogStore { return slowLogStore{logs, takes} }, func(t *testing.T, s *simCluster) {
+	withSimClusterWrappingLogs(t, func(logs raft.LogStore) raft.LogStore {
+		return slowLogStore{logs, takes}
+	}, func(t *testing.T, s *simCluster) {
 		leader, _ := s.leaderAndFollowers()
 		takes.Store(int64(write))
 		for i := range 20 {

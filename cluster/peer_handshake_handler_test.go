@@ -275,7 +275,8 @@ func FuzzPeerConn(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n := transport.Open(cfg.transportConfig(), stubFollower{&handshakeHandler{cfg: cfg, id: id}}, cfg.Logger, newHclogToSlogAdapter(cfg.Logger))
+		n := transport.Open(cfg.transportConfig(), stubFollower{&handshakeHandler{cfg: cfg, id: id}},
+			cfg.Logger, newHclogToSlogAdapter(cfg.Logger))
 		n.Serve(func(context.Context, string, *peerpb.Request) *peerpb.Response { return nil })
 
 		near, far := net.Pipe()

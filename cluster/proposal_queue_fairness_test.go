@@ -285,7 +285,11 @@ func TestAFIFOThatIsNeverEmptyDoesNotGrow(t *testing.T) {
 }
 
 func TestTheQueueAllocatesNothing(t *testing.T) {
-	proposals := []*proposal{reserveProposal(t.Context(), "order-1"), proposalWithOp("a", "x", opCommit, 1), proposalWithOp("a", "y", opReserve, 3)}
+	proposals := []*proposal{
+		reserveProposal(t.Context(), "order-1"),
+		proposalWithOp("a", "x", opCommit, 1),
+		proposalWithOp("a", "y", opReserve, 3),
+	}
 	q, batch := newFairProposalQueue(maxQueuedCommands), []*proposal(nil)
 	allocations := testing.AllocsPerRun(1000, func() {
 		for _, p := range proposals {

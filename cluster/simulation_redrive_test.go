@@ -146,7 +146,9 @@ func (rc *redriveChecker) checkEffectIDAfterRelease(key string) {
 		return
 	}
 	rc.kept++
-	rc.proposeForKey(key, &fsm.Command{Op: fsmpb.Op_OP_RESOLVE, Token: second.Token, Verdict: fsmpb.Verdict_VERDICT_NOT_APPLIED, AllAttempts: true})
+	rc.proposeForKey(key, &fsm.Command{
+		Op: fsmpb.Op_OP_RESOLVE, Token: second.Token, Verdict: fsmpb.Verdict_VERDICT_NOT_APPLIED, AllAttempts: true,
+	})
 	if third := attempt(); third != nil {
 		rc.assertRule(5, third, len(received) == 2)
 	}
@@ -160,7 +162,8 @@ func (rc *redriveChecker) tryForbiddenCall(r, before *fsm.Record) {
 	}
 	switch rc.random.Intn(5) {
 	case 0:
-		if res := rc.proposeForKey(r.Key, &fsm.Command{Op: fsmpb.Op_OP_EXTEND, Token: r.Token, LeaseUs: fsm.Micros(time.Minute)}); res.Outcome == fsm.OutcomeExtended {
+		res := rc.proposeForKey(r.Key, &fsm.Command{Op: fsmpb.Op_OP_EXTEND, Token: r.Token, LeaseUs: fsm.Micros(time.Minute)})
+		if res.Outcome == fsm.OutcomeExtended {
 			rc.assertRule(4, r, res.Record.LeaseExpiresAt <= max(r.Effect.Until, r.LeaseExpiresAt))
 		}
 	case 1:
