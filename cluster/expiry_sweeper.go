@@ -85,7 +85,8 @@ func (n *Node) runExpirySweeps(ctx context.Context) {
 		}
 
 		throttle := newSweepThrottle(time.Now())
-		for throttle.matched = n.writes.Load(); n.hasRecordsToSweep() && n.checkIsEstablishedLeader() == nil && ctx.Err() == nil; {
+		throttle.matched = n.writes.Load()
+		for n.hasRecordsToSweep() && n.checkIsEstablishedLeader() == nil && ctx.Err() == nil {
 			newWrites := min(n.writes.Load()-throttle.matched, fsm.MaxSweep)
 			throttle.matched += newWrites
 			sweep := []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: throttle.nextSweepSize(newWrites)}}

@@ -260,7 +260,8 @@ func (r Reseed) copyDataAndApplyLog(draft string, then func(*fsm.Machine) error)
 		}
 
 		for _, s := range members.Servers {
-			survivor.Members = append(survivor.Members, Member{string(s.ID), string(s.Address), s.Suffrage != raft.Voter})
+			survivor.Members = append(survivor.Members,
+				Member{string(s.ID), string(s.Address), s.Suffrage != raft.Voter})
 		}
 		slices.SortFunc(survivor.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 		survivor.ClusterID, survivor.Time = m.ClusterID(), m.Now().Std()

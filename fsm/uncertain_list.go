@@ -78,7 +78,9 @@ func (p Place) compare(o Place) int {
 func (v *View) Uncertain(in []UncertainIn, after Place, now LeaseTime, visit func(at Place, r *Record) bool) {
 	var iterators claimIteratorHeap
 	for _, u := range in {
-		it := &uncertainClaimIterator{state: v.state, index: timeIndexID{kindPending, u.Namespace}, until: int64(now) + 1}
+		it := &uncertainClaimIterator{
+			state: v.state, index: timeIndexID{kindPending, u.Namespace}, until: int64(now) + 1,
+		}
 		it.from = it.index.keyAtTime(max(u.from, int64(after.Since)))
 		if u.Namespace == after.Namespace && u.from <= int64(after.Since) {
 			it.from = append(it.from, after.Key...) // thousands of leases may have ended at the same instant
