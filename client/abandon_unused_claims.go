@@ -135,7 +135,8 @@ func (q *abandonQueue) tryAbandon(ctx context.Context, u *unusedClaim) (expected
 // that does not let the route pass.
 func isAbandonUnsupported(err error) bool {
 	if proxy, ok := errors.AsType[*apicall.NotFromNodeError](err); ok {
-		return slices.Contains([]int{http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed}, proxy.Response.Status)
+		refusals := []int{http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed}
+		return slices.Contains(refusals, proxy.Response.Status)
 	}
 	return errors.Is(err, errUpgradeNeeded) || errors.Is(err, newSentinelError(idem.CodeRouteNotFound)) ||
 		errors.Is(err, ErrInvalid) && strings.Contains(asIdemError(err).Detail, "op must be")
@@ -167,14 +168,17 @@ func (u *unusedClaim) sendAbandon(ctx context.Context) (expected time.Duration, 
 	if err != nil {
 		return 0, err
 	}
+
 	r.Op = "abandon"
 	err = u.c.api.Call(ctx, r, func(a *apicall.Response) error {
 		var body struct {
 			Outcome string `json:"outcome"`
 		}
-		if json.Unmarshal(a.Body, &body) != nil || a.Status != http.StatusOK || !slices.Contains([]string{"released", "doubted", "unclaimed"}, body.Outcome) {
+		if json.Unmarshal(a.Body, &body) != nil || a.Status != http.StatusOK ||
+			!slices.Contains([]string{"released", "doubted", "unclaimed"}, body.Outcome) {
 			return &unexpectedResponse{"the response is not that of an abandon"}
 		}
+
 		if body.Outcome != "unclaimed" {
 			return nil
 		}
@@ -190,7 +194,8 @@ func (u *unusedClaim) sendAbandon(ctx context.Context) (expected time.Duration, 
 
 var (
 	errTooLateToRepeat = errors.New("below feature level 6 an unused claim is given back only within the settle timeout")
-	errRefusedToRepeat = errors.New("below feature level 6 an unused claim is not given back after a try of its reserve was refused")
+	errRefusedToRepeat = errors.New(
+		"below feature level 6 an unused claim is not given back after a try of its reserve was refused")
 )
 
 // repeatReserveThenRelease abandons u below feature level 6: it repeats the reserve, and releases the
@@ -204,6 +209,7 @@ func (u *unusedClaim) repeatReserveThenRelease(ctx context.Context) error {
 	if time.Since(u.failedAt) >= c.settleTimeout {
 		return errTooLateToRepeat
 	}
+
 	ask, cancel := context.WithTimeout(ctx, c.settleTimeout)
 	defer cancel()
 	res, _, err := c.sendReserve(ask, u.reserve, time.Now(), reserveMode{mayBatch: true}, new(apicall.SentTries))

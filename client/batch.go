@@ -117,12 +117,14 @@ func (c *Client) Batch(ctx context.Context, ops ...BatchOperation) ([]BatchResul
 	if len(ops) < 1 || len(ops) > MaxBatch {
 		return nil, newInvalidRequestError(fmt.Sprintf("a batch of %d operations: 1 to %d are allowed", len(ops), MaxBatch))
 	}
+
 	items := make([]batchItem, len(ops))
 	for i, op := range ops {
 		if err := items[i].encode(c, op); err != nil {
 			return nil, fmt.Errorf("operation %d of the batch: %w", i, err)
 		}
 	}
+
 	ctx, cancel := c.api.WithBudget(ctx, 0)
 	defer cancel()
 	var last error
@@ -136,6 +138,7 @@ func (c *Client) Batch(ctx context.Context, ops ...BatchOperation) ([]BatchResul
 			break
 		}
 	}
+
 	results := make([]BatchResult, len(items))
 	undecided := 0
 	for i := range items {
@@ -186,15 +189,18 @@ func (c *Client) sendUndecidedItems(ctx context.Context, items []batchItem) (ret
 			send.Operations = append(send.Operations, items[i].body)
 		}
 	}
+
 	r, err := c.newPostRequest("batch", send)
 	if err != nil {
 		return 0, err
 	}
+
 	err = c.api.Call(ctx, r, func(a *apicall.Response) error {
 		var ans idem.BatchAnswer
 		if err := json.Unmarshal(a.Body, &ans); err != nil || len(ans.Results) != len(open) {
 			return &unexpectedResponse{fmt.Sprintf("%d results to %d operations (%v)", len(ans.Results), len(open), err)}
 		}
+
 		retry = 0
 		for i, it := range open {
 			wait, err := it.decodeIntoResult(&ans.Results[i], a)
@@ -255,5 +261,7 @@ func (it *batchItem) decodeSuccess(res *idem.BatchResult, a *apicall.Response) (
 		lease, err := leaseFromResponse(ans, a.Sent)
 		return BatchResult{Extension: &Extension{lease, new(ans.record), logIndexFromHeader(a.Header)}}, err
 	}
-	return BatchResult{Settlement: &Settlement{Outcome: ans.Outcome, Record: new(ans.record), Index: logIndexFromHeader(a.Header)}}, nil
+	return BatchResult{
+		Settlement: &Settlement{Outcome: ans.Outcome, Record: new(ans.record), Index: logIndexFromHeader(a.Header)},
+	}, nil
 }

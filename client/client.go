@@ -65,7 +65,9 @@ func New(opts ...Option) (*Client, error) {
 	}
 	s := &sharedClientState{
 		api: api, holder: cfg.holder, settleTimeout: cfg.settleTimeout, ownTransport: cfg.ownTransport, log: cfg.Log,
-		doubtAges: doubtAgeTracker{known: map[doubtedAttemptID]*doubtProbeTimes{}}, doubtBacklog: apicall.NewBacklog(maxConcurrentDoubts), unrecorded: newOutcomeRetryQueue(cfg.Log),
+		doubtAges:    doubtAgeTracker{known: map[doubtedAttemptID]*doubtProbeTimes{}},
+		doubtBacklog: apicall.NewBacklog(maxConcurrentDoubts),
+		unrecorded:   newOutcomeRetryQueue(cfg.Log),
 		unusedClaims: newAbandonQueue(),
 	}
 	return &Client{s, cfg.namespace}, nil
@@ -89,7 +91,11 @@ func (c *Client) Namespace() string { return c.namespace }
 // then continues.
 func (c *Client) Flush(ctx context.Context) error {
 	began := time.Now()
-	return errors.Join(c.doubtBacklog.Flush(ctx), c.unusedClaims.backlog.Flush(ctx), c.unrecorded.waitUntilEmptyOrStalled(ctx, began))
+	return errors.Join(
+		c.doubtBacklog.Flush(ctx),
+		c.unusedClaims.backlog.Flush(ctx),
+		c.unrecorded.waitUntilEmptyOrStalled(ctx, began),
+	)
 }
 
 // Close waits like Flush, at most for the settle timeout. Then it stops the work in the background,

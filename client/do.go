@@ -196,7 +196,9 @@ func FailOpen() DoOption { return func(o *doOptions) { o.failOpen = true } }
 //
 // If the program uses OpenTelemetry, each call is one span. The span of a replay links
 // to the span that did the work.
-func Do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.Context, a Attempt) (T, error), opts ...DoOption) (Outcome[T], error) {
+func Do[T any](
+	ctx context.Context, c *Client, call Call, run func(ctx context.Context, a Attempt) (T, error), opts ...DoOption,
+) (Outcome[T], error) {
 	c.warnIfDoInsideTx(ctx, call.Operation)
 	ctx, span := c.startSpan(ctx, &call)
 	defer endSpan(span)
@@ -205,15 +207,19 @@ func Do[T any](ctx context.Context, c *Client, call Call, run func(ctx context.C
 	return out, err
 }
 
-func claimAndRun[T any](ctx context.Context, c *Client, call Call, run func(ctx context.Context, a Attempt) (T, error), opts []DoOption) (Outcome[T], error) {
+func claimAndRun[T any](
+	ctx context.Context, c *Client, call Call, run func(ctx context.Context, a Attempt) (T, error), opts []DoOption,
+) (Outcome[T], error) {
 	var o doOptions
 	for _, opt := range opts {
 		opt(&o)
 	}
+
 	var out Outcome[T]
 	if o.failOpen && call.RedriveFor != 0 {
 		return out, newInvalidRequestError("FailOpen cannot be used with RedriveFor: a run without a claim has no effect id")
 	}
+
 	res, err := c.claimAcceptingPreDeployRecord(ctx, &call, &o)
 	if call.Probe != nil && errors.Is(err, ErrUncertain) {
 		if _, unknown := c.probeUntilSettled(ctx, cmp.Or(asIdemError(err).Key, call.Key), call.Probe, call.Wait); unknown == nil {
@@ -230,15 +236,18 @@ func claimAndRun[T any](ctx context.Context, c *Client, call Call, run func(ctx 
 		out.Value, err = run(ctx, a)
 		return out, runErrorToDoError(err, a, nil)
 	}
+
 	if res.Outcome == Replayed {
 		out.Replayed, out.Record = true, res.Record
 		return out, c.decodeReplayedOutcome(res.Record, &out.Value)
 	}
+
 	k := newLeaseKeeper(c, res.Claim, call.Lease)
 	k.outlastsLease = o.outlastLease && res.Claim.exclusive
 	if err := k.releaseUnlessRunMayStart(ctx); err != nil {
 		return out, err
 	}
+
 	if o.detached {
 		ctx = context.WithoutCancel(ctx)
 	}
@@ -250,6 +259,7 @@ func claimAndRun[T any](ctx context.Context, c *Client, call Call, run func(ctx 
 	if a.EffectID == "" && call.RedriveFor != 0 && !o.ownEffectID {
 		a.EffectID = c.newLoggedRandomEffectID(&a)
 	}
+
 	runCtx := k.startRenewing(ctx)
 	ended := false
 	defer func() {
@@ -258,11 +268,13 @@ func claimAndRun[T any](ctx context.Context, c *Client, call Call, run func(ctx 
 			k.reportDoubt("the run panicked", timeouts.Of(doubtReportWait))
 		}
 	}()
+
 	out.Value, err = run(runCtx, a)
 	k.stopRenewing()
 	out.LeaseLost = k.leaseLostCause()
 	out.Record, err = k.settleRun(ctx, a, &out.Value, runErrorToDoError(err, a, out.LeaseLost))
 	ended = true
+
 	if doubt, ok := err.(*UncertainError); ok && call.Probe != nil {
 		out.Record, err = c.probeOwnUncertainRun(ctx, &call, a.Number, doubt, &out.Value)
 	}
@@ -283,6 +295,7 @@ func (c *Client) claimKey(ctx context.Context, call *Call, failOpen bool) (*Rese
 		// already have been executed.
 		AttemptID: rand.Text(), sent: &apicall.SentTries{Generation: c.api.Generation()},
 	}
+
 	waitUntil := time.Now().Add(call.Wait)
 	res, err := c.reserveInTimeLimitedSteps(ctx, req, call.ClaimTimeout)
 	if errors.Is(err, ErrAttemptSpent) {
@@ -293,6 +306,7 @@ func (c *Client) claimKey(ctx context.Context, call *Call, failOpen bool) (*Rese
 		req.sent.Unsure = false
 		res, err = c.reserveInTimeLimitedSteps(ctx, req, call.ClaimTimeout)
 	}
+
 	// A call that fails open is about to run, so its claim must not be released.
 	if err != nil && (!failOpen || !canFailOpen(ctx, err)) {
 		c.abandonPossibleClaim(req, err)
@@ -342,7 +356,10 @@ func (k *leaseKeeper) releaseUnlessRunMayStart(ctx context.Context) error {
 		k.c.log.Warn("an unused claim could not be released", "cause", released)
 	}
 	if k.claim.Redrives > 0 || k.claim.isTakenOverByRedrive(released) {
-		return &UncertainError{Key: k.claim.Key, Token: k.claim.Token, AttemptID: k.claim.AttemptID, Err: err, RedriveUntil: k.claim.RedriveUntil}
+		return &UncertainError{
+			Key: k.claim.Key, Token: k.claim.Token, AttemptID: k.claim.AttemptID,
+			Err: err, RedriveUntil: k.claim.RedriveUntil,
+		}
 	}
 	return &NotStartedError{k.claim.Key, err}
 }
@@ -376,6 +393,7 @@ func runErrorToDoError(err error, a Attempt, lost error) error {
 func (k *leaseKeeper) settleRun(ctx context.Context, a Attempt, p any, outcome error) (*idem.Record, error) {
 	settle, cancel := k.newDetachedSettleContext(ctx)
 	defer cancel()
+
 	var s *Settlement
 	var err error
 	switch o := outcome.(type) {
@@ -405,6 +423,7 @@ func (k *leaseKeeper) settleRun(ctx context.Context, a Attempt, p any, outcome e
 	if s == nil {
 		return nil, outcome
 	}
+
 	k.c.warnIfResponseRedacted("replays of a result will lack the values that were redacted as secrets", s.Record)
 	if failed, ok := outcome.(*FailedError); ok {
 		failed.Response = s.Record.Response
@@ -419,7 +438,8 @@ func (k *leaseKeeper) commitResult(ctx context.Context, p any) (*Settlement, err
 	v := outcomeToRecord{response: b, omitted: b == nil}
 	s, err := k.sendOutcome(ctx, &v)
 	if b != nil && (v.refusal != nil || err == nil && s.Record.ResponseOmitted) {
-		k.c.warnOnce("the cluster does not keep a result, so retries get ErrReplay: it is larger than the namespace's maxResponseBytes, or refused", "type", fmt.Sprintf("%T", p)[1:], "bytes", len(b), "refusal", v.refusal)
+		k.c.warnOnce("the cluster does not keep a result, so retries get ErrReplay: it is larger than the namespace's maxResponseBytes, or refused",
+			"type", fmt.Sprintf("%T", p)[1:], "bytes", len(b), "refusal", v.refusal)
 	}
 	return s, err
 }
@@ -427,7 +447,12 @@ func (k *leaseKeeper) commitResult(ctx context.Context, p any) (*Settlement, err
 func (k *leaseKeeper) recordFailure(ctx context.Context, o *FailedError) (*Settlement, error) {
 	_, marked := findNotStartedOrFailedMark(o.Err)
 	b, err := encodeJSONValue("Response", encodableFailureResponse(marked.response))
-	return k.sendOutcome(ctx, &outcomeToRecord{response: b, omitted: err != nil, errorCode: o.Code, allAttempts: marked.allAttempts && k.claim.EffectID != ""})
+	return k.sendOutcome(ctx, &outcomeToRecord{
+		response:    b,
+		omitted:     err != nil,
+		errorCode:   o.Code,
+		allAttempts: marked.allAttempts && k.claim.EffectID != "",
+	})
 }
 
 // sendOutcome records v for the claim. If the cluster does not decide within ctx, v goes to the

@@ -108,7 +108,8 @@ func (k *leaseKeeper) ensureFreshLease(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%w: a lease of %s ends before the responses arrive: ask for a longer one", ErrLeaseLost, k.currentLease().Length())
+	return fmt.Errorf("%w: a lease of %s ends before the responses arrive: ask for a longer one",
+		ErrLeaseLost, k.currentLease().Length())
 }
 
 // startRenewing renews the lease in the background until stopRenewing is called. If the lease is
@@ -116,12 +117,14 @@ func (k *leaseKeeper) ensureFreshLease(ctx context.Context) error {
 func (k *leaseKeeper) startRenewing(ctx context.Context) context.Context {
 	var run context.Context
 	run, k.cancelRun = context.WithCancelCause(ctx)
+
 	l := k.currentLease()
 	k.renewing.Add(1)
 	k.firstRenewal = time.AfterFunc(time.Until(l.sent.Add(l.renewalInterval())), func() { // most runs end before this fires
 		defer k.renewing.Done()
 		renew, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		defer cancel()
+
 		k.mu.Lock()
 		stopped := k.stopped
 		k.cancelRenew = cancel
@@ -129,6 +132,7 @@ func (k *leaseKeeper) startRenewing(ctx context.Context) context.Context {
 		if stopped {
 			return
 		}
+
 		if lost := k.renewLoop(renew); lost != nil {
 			k.mu.Lock()
 			k.lost = fmt.Errorf("%w: %w", ErrLeaseLost, lost)
@@ -197,7 +201,8 @@ const expiredRenewalTimeout = 3 * time.Second
 // extendExpiredLease tries to extend a lease that has ended because of cause, until the cluster
 // decides or ctx ends.
 func (k *leaseKeeper) extendExpiredLease(ctx context.Context, cause error) error {
-	k.c.log.Warn("a lease has ended while the cluster is away: its run goes on, because no other attempt can get the key", "cause", cause)
+	k.c.log.Warn("a lease has ended while the cluster is away: its run goes on, because no other attempt can get the key",
+		"cause", cause)
 	for {
 		err := k.retryExtendUntil(ctx, time.Now().Add(expiredRenewalTimeout), time.Second)
 		if err == nil || isClaimLost(err) || ctx.Err() != nil {
@@ -255,6 +260,7 @@ func (k *leaseKeeper) reportDoubt(reason string, patience time.Duration) {
 		}
 		return !isUndecidedCallError(err)
 	}
+
 	sent := make(chan struct{})
 	if !k.c.doubtBacklog.Add(k.c.settleTimeout, func(ctx context.Context) bool {
 		defer close(sent)
@@ -265,6 +271,7 @@ func (k *leaseKeeper) reportDoubt(reason string, patience time.Duration) {
 		}
 		return
 	}
+
 	over := time.NewTimer(patience)
 	defer over.Stop()
 	select {

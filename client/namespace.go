@@ -26,7 +26,9 @@ func (c *Client) PutNamespace(ctx context.Context, policy idem.Policy, version u
 	if err != nil {
 		return nil, err
 	}
-	return c.sendNamespaceRequest(ctx, &apicall.Request{Method: http.MethodPut, Path: c.namespaceURLPath(), Body: b, Match: version})
+	return c.sendNamespaceRequest(ctx, &apicall.Request{
+		Method: http.MethodPut, Path: c.namespaceURLPath(), Body: b, Match: version,
+	})
 }
 
 func (c *Client) sendNamespaceRequest(ctx context.Context, r *apicall.Request) (*idem.Namespace, error) {

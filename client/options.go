@@ -130,7 +130,9 @@ func WithSettleTimeout(d time.Duration) Option {
 func WithBackOff(first, longest time.Duration) Option {
 	return func(c *config) error {
 		if first <= 0 || longest < first {
-			return newInvalidRequestError(fmt.Sprintf("WithBackOff: the pauses must be positive, and the longest not below the first: got %s and %s", first, longest))
+			return newInvalidRequestError(fmt.Sprintf(
+				"WithBackOff: the pauses must be positive, and the longest not below the first: got %s and %s",
+				first, longest))
 		}
 		c.FirstPause, c.LongestPause = first, longest
 		return nil
@@ -218,6 +220,7 @@ func newConfig(opts []Option) (*config, error) {
 			LongestPause: 2 * time.Second, Discover: true, Batch: true, Log: warn.Default(), ShowSpan: injectTraceHeaders,
 		},
 	}
+
 	for _, o := range opts {
 		if err := o(c); err != nil {
 			return nil, err
@@ -229,18 +232,23 @@ func newConfig(opts []Option) (*config, error) {
 		}
 	}
 	c.Token = cmp.Or(c.Token, &apicall.Token{})
+
 	if len(c.endpoints) == 0 {
 		if c.endpointsSet {
-			return nil, newInvalidRequestError("the list of endpoints is empty: name at least one node, such as " + DefaultEndpoint)
+			return nil, newInvalidRequestError(
+				"the list of endpoints is empty: name at least one node, such as " + DefaultEndpoint)
 		}
 		c.endpoints = []string{DefaultEndpoint}
 	}
+
 	if !c.ownTransport {
 		if c.certificates != (pki.Files{}) {
-			return nil, newInvalidRequestError("WithCAFile, WithClientCertificate: the transport of WithTransport has certificates of its own")
+			return nil, newInvalidRequestError(
+				"WithCAFile, WithClientCertificate: the transport of WithTransport has certificates of its own")
 		}
 		return c, nil
 	}
+
 	certificates, err := pki.Open(c.certificates, nil, c.Log)
 	if err != nil {
 		return nil, newInvalidRequestError("WithCAFile, WithClientCertificate: " + err.Error())

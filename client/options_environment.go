@@ -22,11 +22,13 @@ func (c *config) readEnvironment() error {
 	if list := strings.TrimSpace(os.Getenv("ONCED_ENDPOINTS")); len(c.endpoints) == 0 && list != "" {
 		c.endpoints, c.endpointsSet = strings.Fields(strings.ReplaceAll(list, ",", " ")), true
 	}
-	// To obey the variable would move the keys of programs that are in production.
+
+	// The variable is ignored, because using it would move the keys of programs that are in production.
 	if ignored := strings.TrimSpace(os.Getenv("ONCED_NAMESPACE")); !c.namespaceSet && ignored != "" && ignored != c.namespace {
 		c.Log.Warn("this client ignores ONCED_NAMESPACE: use WithNamespace to end this warning. Keys do not move: in another namespace, the retry of an earlier call runs again",
 			"ignored", ignored, "namespace", c.namespace)
 	}
+
 	for _, v := range []struct {
 		name   string
 		open   bool

@@ -69,7 +69,8 @@ func (q *outcomeRetryQueue) add(o outcomeToRecord, cause error) {
 		return
 	case o.response != nil && q.bytes+len(o.response) > maxUnrecordedBytes:
 		o.omitResponse()
-		o.c.warnOnce("so many outcomes wait for the cluster that further ones are kept without their responses", "limit", "64 MiB")
+		o.c.warnOnce("so many outcomes wait for the cluster that further ones are kept without their responses",
+			"limit", "64 MiB")
 	}
 	o.response = slices.Clone(o.response) // it may be the caller's own
 	q.queue, q.bytes, q.waiting = append(q.queue, &o), q.bytes+len(o.response), time.Time{}
@@ -90,15 +91,18 @@ func (q *outcomeRetryQueue) resendLoop(idle chan struct{}, undecided error) {
 			atOnce = 1
 			_ = apicall.Pause(q.ctx, max(resendPause, min(asIdemError(undecided).RetryAfter, time.Minute)))
 		}
+
 		q.mu.Lock()
 		batch := slices.Clone(q.queue[:min(atOnce, len(q.queue))])
 		q.mu.Unlock()
+
 		errs := make([]error, len(batch))
 		var sending sync.WaitGroup
 		for i, o := range batch {
 			sending.Go(func() { errs[i] = q.resend(*o) })
 		}
 		sending.Wait()
+
 		progress, left := q.removeOrRequeue(batch, errs)
 		if left == 0 {
 			return

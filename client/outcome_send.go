@@ -32,7 +32,9 @@ func (o *outcomeToRecord) send(ctx context.Context) (s *Settlement, err error) {
 		response = o.response
 	}
 	if o.errorCode == "" {
-		s, err = o.c.Commit(ctx, CommitRequest{Key: o.key, Token: o.token, TTL: o.ttl, Response: response, OmitResponse: o.omitted})
+		s, err = o.c.Commit(ctx, CommitRequest{
+			Key: o.key, Token: o.token, TTL: o.ttl, Response: response, OmitResponse: o.omitted,
+		})
 	} else {
 		s, err = o.c.Fail(ctx, FailRequest{
 			Key: o.key, Token: o.token, TTL: o.ttl, Response: response, OmitResponse: o.omitted,

@@ -52,10 +52,12 @@ func (q *Question) Ask(ctx context.Context, _ *idem.Record) (found Finding, err 
 		defer cancel()
 		ctx = limited
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, q.URL, nil)
 	if err != nil {
 		return found, err
 	}
+
 	if q.Header != nil {
 		shown, err := q.Header()
 		if err != nil {
@@ -69,6 +71,7 @@ func (q *Question) Ask(ctx context.Context, _ *idem.Record) (found Finding, err 
 	req.Host = req.Header.Get("Host")
 	req.Header.Set("Accept", "application/json")
 	req.Header.Set("Cache-Control", "no-cache") // an older response may be wrong by now
+
 	via := q.Transport
 	if via == nil {
 		via = http.DefaultTransport
@@ -78,6 +81,7 @@ func (q *Question) Ask(ctx context.Context, _ *idem.Record) (found Finding, err 
 		return found, err
 	}
 	defer res.Body.Close()
+
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxProbeResponseBytes+1))
 	switch {
 	case err != nil:
@@ -85,6 +89,7 @@ func (q *Question) Ask(ctx context.Context, _ *idem.Record) (found Finding, err 
 	case len(body) > maxProbeResponseBytes:
 		return found, errors.New("its response is larger than 1 MiB")
 	}
+
 	status := strconv.Itoa(res.StatusCode) + " " + http.StatusText(res.StatusCode)
 	if isFromProbedService(res.Header, body) {
 		found = q.parseFinding(res.StatusCode, body)
@@ -135,6 +140,7 @@ func (q *Question) parseFinding(status int, body []byte) (found Finding) {
 			return found
 		}
 	}
+
 	if i < 0 {
 		return found
 	}

@@ -137,6 +137,7 @@ func (c *Client) resolveWithFinding(ctx context.Context, rec *idem.Record, name 
 	if found.Response != nil && found.Verdict != "not_applied" {
 		req.Response = found.Response
 	}
+
 	s, err := c.Resolve(ctx, req)
 	if (errors.Is(err, ErrTooLarge) || errors.Is(err, ErrInvalid)) && req.Response != nil {
 		req.Response = nil // the effect has happened, so record it without the response
@@ -174,7 +175,9 @@ func (c *Client) probeUntilSettled(ctx context.Context, key string, p *Probe, pa
 
 // probeOwnUncertainRun finds out the result of a run that did not know it. It returns the record,
 // and the error for Do.
-func (c *Client) probeOwnUncertainRun(ctx context.Context, call *Call, attempt uint32, doubt *UncertainError, value any) (*idem.Record, error) {
+func (c *Client) probeOwnUncertainRun(
+	ctx context.Context, call *Call, attempt uint32, doubt *UncertainError, value any,
+) (*idem.Record, error) {
 	rec, err := c.probeUntilSettled(ctx, doubt.Key, call.Probe, call.Wait)
 	switch {
 	case err != nil:

@@ -37,5 +37,6 @@ func (c *Client) Uncertain(ctx context.Context, req UncertainRequest) (*idem.Unc
 	if req.Search != "" {
 		q.Set("search", req.Search)
 	}
-	return getList(ctx, c, "/v1/uncertain"+encodeQueryWithConsistency(q, req.Local, 0), func(list *idem.UncertainList) bool { return list.Records != nil })
+	return getList(ctx, c, "/v1/uncertain"+encodeQueryWithConsistency(q, req.Local, 0),
+		func(list *idem.UncertainList) bool { return list.Records != nil })
 }

@@ -37,7 +37,11 @@ func (c *Client) Get(ctx context.Context, req GetRequest) (*idem.Record, error) 
 	if err := idem.CheckKey(req.Key); err != nil {
 		return nil, err
 	}
-	r := &apicall.Request{Method: http.MethodGet, Path: c.namespaceURLPath("records", req.Key) + encodeQueryWithConsistency(url.Values{}, req.Local, req.MinIndex)}
+	r := &apicall.Request{
+		Method: http.MethodGet,
+		Path: c.namespaceURLPath("records", req.Key) +
+			encodeQueryWithConsistency(url.Values{}, req.Local, req.MinIndex),
+	}
 	rec := &idem.Record{}
 	err := c.api.Call(ctx, r, func(a *apicall.Response) error {
 		*rec = idem.Record{}
@@ -64,7 +68,8 @@ func (c *Client) List(ctx context.Context, req ListRequest) (*idem.RecordList, e
 	if req.Limit != 0 {
 		q.Set("limit", strconv.Itoa(req.Limit))
 	}
-	return getList(ctx, c, c.namespaceURLPath("records")+encodeQueryWithConsistency(q, req.Local, req.MinIndex), func(list *idem.RecordList) bool { return list.Records != nil })
+	return getList(ctx, c, c.namespaceURLPath("records")+encodeQueryWithConsistency(q, req.Local, req.MinIndex),
+		func(list *idem.RecordList) bool { return list.Records != nil })
 }
 
 // getList gets and decodes a list. whole reports whether the decoded response is really one.

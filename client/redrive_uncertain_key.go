@@ -54,7 +54,12 @@ func (c *Client) claimDroppingUnsupportedRedrive(ctx context.Context, call *Call
 			return nil, unknown
 		}
 		if p := ns.Policy.OnLeaseExpiry; p != nil && *p == "rerun" {
-			needed := &idem.Error{Code: idem.CodeUpgradeNeeded, Applied: idem.AppliedNo, Detail: "RedriveFor needs feature level 3 under onLeaseExpiry: rerun, where each rerun would get another effect id"}
+			needed := &idem.Error{
+				Code:    idem.CodeUpgradeNeeded,
+				Applied: idem.AppliedNo,
+				Detail: "RedriveFor needs feature level 3 under onLeaseExpiry: rerun, " +
+					"where each rerun would get another effect id",
+			}
 			return nil, fmt.Errorf("%w: %w", needed, err) // older nodes say invalid_request
 		}
 	}
@@ -88,7 +93,11 @@ func (claim *Claim) setEffectIDAndRedrives(ans *keyResponse) {
 // because an earlier attempt may have run.
 func (c *Client) releaseOrDoubtUnusedClaim(ctx context.Context, claim *Claim, reason string) (err error) {
 	if claim.Redrives > 0 {
-		_, err = c.Doubt(ctx, DoubtRequest{Key: claim.Key, Token: claim.Token, Reason: "a redrive did not start; an earlier attempt may have taken effect"})
+		_, err = c.Doubt(ctx, DoubtRequest{
+			Key:    claim.Key,
+			Token:  claim.Token,
+			Reason: "a redrive did not start; an earlier attempt may have taken effect",
+		})
 	} else {
 		_, err = c.releaseFailingOnStaleToken(ctx, claim, reason, false)
 	}
@@ -97,8 +106,12 @@ func (c *Client) releaseOrDoubtUnusedClaim(ctx context.Context, claim *Claim, re
 
 // releaseFailingOnStaleToken is Release for Do. A stale token stays an error even after a lost response:
 // the release may have been lost too, and a redrive may have taken over.
-func (c *Client) releaseFailingOnStaleToken(ctx context.Context, claim *Claim, reason string, unbound bool) (*Settlement, error) {
-	return c.sendSettle(ctx, "release", "released", &idem.SettleRequest{Key: &claim.Key, Token: &claim.Token, Reason: reason, Unbound: unbound})
+func (c *Client) releaseFailingOnStaleToken(
+	ctx context.Context, claim *Claim, reason string, unbound bool,
+) (*Settlement, error) {
+	return c.sendSettle(ctx, "release", "released", &idem.SettleRequest{
+		Key: &claim.Key, Token: &claim.Token, Reason: reason, Unbound: unbound,
+	})
 }
 
 // isTakenOverByRedrive reports whether err, the response to a release, means that a redrive may have run.

@@ -19,10 +19,12 @@ func (c *Client) claimAcceptingPreDeployRecord(ctx context.Context, call *Call, 
 	if !errors.Is(conflict, ErrConflict) {
 		return res, conflict
 	}
+
 	request := findZeroRequestFields(call.Request, call.AddedFields)
 	if len(request.fields) == 0 && len(call.FormerOperations) == 0 {
 		return nil, conflict
 	}
+
 	o.failOpen = false // the key has a record, so its work may have run
 	rec, err := c.getConflictingRecord(ctx, call, conflict)
 	switch {
@@ -33,6 +35,7 @@ func (c *Client) claimAcceptingPreDeployRecord(ctx context.Context, call *Call, 
 	case rec.Operation != call.Operation && !slices.Contains(call.FormerOperations, rec.Operation):
 		return nil, conflict
 	}
+
 	if missing := request.findOmissionsMatchingDigest(rec.RequestHash); missing != nil {
 		c.warnOfUnlistedAddedFields(call, missing)
 		call.Request, call.RequestHash = nil, rec.RequestHash

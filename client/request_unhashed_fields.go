@@ -102,10 +102,12 @@ func buildTypeJSONOmissions(t reflect.Type, open map[reflect.Type]bool) *typeJSO
 	if open[t] { // the type contains itself, so its values are searched
 		return &typeJSONOmissions{}
 	}
+
 	if open == nil {
 		open = map[reflect.Type]bool{}
 	}
 	open[t] = true
+
 	l := &typeJSONOmissions{hasMarshaler: hasCustomMarshaler(reflect.Zero(t))}
 	switch kind := t.Kind(); {
 	case l.hasMarshaler && kind == reflect.Struct:
@@ -120,6 +122,7 @@ func buildTypeJSONOmissions(t reflect.Type, open map[reflect.Type]bool) *typeJSO
 	default:
 		l.hidesNothing = kind != reflect.Interface
 	}
+
 	typeJSONInfos.Store(t, l)
 	return l
 }

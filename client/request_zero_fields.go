@@ -109,15 +109,18 @@ func (z *zeroRequestFields) collectInObject(v reflect.Value, encoded jsontext.Va
 	if json.Unmarshal(encoded, &members) != nil || len(members) == 0 {
 		return encoded
 	}
+
 	object := make(map[string]any, len(members))
 	for name, member := range members {
 		object[name] = member
 	}
+
 	sources := listFieldsOrMapEntries(v)
 	uses := map[string]int{}
 	for _, s := range sources {
 		uses[s.name]++
 	}
+
 	for _, s := range sources {
 		member, written := members[s.name]
 		if !written || uses[s.name] > 1 { // one embedded field hides another

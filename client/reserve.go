@@ -129,9 +129,11 @@ func (c *Client) reserveAndWait(ctx context.Context, req ReserveRequest, how res
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := c.api.WithBudget(ctx, req.Wait)
 	defer cancel()
 	waitUntil := time.Now().Add(req.Wait)
+
 	// Only a few calls may wait at a node. The others ask again when the node suggests it, or
 	// take the slot of one that has ended.
 	for pause := time.Duration(0); ; {
@@ -144,6 +146,7 @@ func (c *Client) reserveAndWait(ctx context.Context, req ReserveRequest, how res
 		if mayWait {
 			c.api.ReleaseWaitSlot()
 		}
+
 		if !errors.Is(err, ErrInFlight) || mayWait && waitAllowed == 0 {
 			return res, addAttemptIDToError(err, w.AttemptID)
 		}
@@ -152,6 +155,7 @@ func (c *Client) reserveAndWait(ctx context.Context, req ReserveRequest, how res
 		if time.Since(asked) < waitAllowed/2 && apicall.Pause(ctx, min(time.Second, time.Until(waitUntil))) != nil {
 			return nil, addAttemptIDToError(err, w.AttemptID)
 		}
+
 		left := c.allowedWaitAtNode(ctx, waitUntil)
 		if left == 0 {
 			return nil, addAttemptIDToError(err, w.AttemptID)
@@ -170,7 +174,9 @@ func (c *Client) allowedWaitAtNode(ctx context.Context, waitUntil time.Time) tim
 }
 
 // sendReserve makes one call. waitAllowed is how long its last try was allowed to wait at the node.
-func (c *Client) sendReserve(ctx context.Context, w *idem.ReserveRequest, waitUntil time.Time, how reserveMode, sent *apicall.SentTries) (_ *Reservation, waitAllowed time.Duration, err error) {
+func (c *Client) sendReserve(
+	ctx context.Context, w *idem.ReserveRequest, waitUntil time.Time, how reserveMode, sent *apicall.SentTries,
+) (_ *Reservation, waitAllowed time.Duration, err error) {
 	var res *Reservation
 	r := &apicall.Request{Method: http.MethodPost, Path: c.namespaceURLPath("reserve"), Claims: true, Sent: sent}
 	if how.mayBatch {
@@ -182,6 +188,7 @@ func (c *Client) sendReserve(ctx context.Context, w *idem.ReserveRequest, waitUn
 		r.Body, err = encodeRequestBody(w)
 		return err
 	}
+
 	accept := func(a *apicall.Response) error {
 		var err error
 		res, err = decodeReservation(w, a.Status, a.Body, a.Sent, how.claimOnly)
@@ -197,6 +204,7 @@ func (c *Client) sendReserve(ctx context.Context, w *idem.ReserveRequest, waitUn
 		}
 		return err
 	}
+
 	err = call()
 	if w.SentKey != "" && isUnknownFieldError(err, "sentKey") {
 		c.sentKeyField.markMissing()
@@ -218,8 +226,10 @@ func (req *ReserveRequest) toWire(c *Client) (*idem.ReserveRequest, error) {
 		Fingerprint: req.Fingerprint, Operation: req.Operation, RequestHash: req.RequestHash, AttemptID: req.AttemptID,
 		TTL: formatOptionalDuration(req.TTL), Lease: formatOptionalDuration(req.Lease), CorrelationID: req.CorrelationID,
 		Holder: cmp.Or(req.Holder, c.holder), CredentialHash: req.CredentialHash,
-		CallerEpoch: req.CallerEpoch, FormerKeys: req.FormerKeys, Probe: req.Probe, RedriveFor: formatOptionalDuration(req.RedriveFor),
+		CallerEpoch: req.CallerEpoch, FormerKeys: req.FormerKeys, Probe: req.Probe,
+		RedriveFor: formatOptionalDuration(req.RedriveFor),
 	}
+
 	if err := req.validateCallerIdentity(); err != nil {
 		return nil, err
 	}
@@ -229,6 +239,7 @@ func (req *ReserveRequest) toWire(c *Client) (*idem.ReserveRequest, error) {
 	if !req.KeyBorn.IsZero() {
 		w.KeyBornMs = req.KeyBorn.UnixMilli()
 	}
+
 	if req.Key != "" || req.Fingerprint == nil {
 		if err := idem.CheckKey(req.Key); err != nil {
 			if err.Code == idem.CodeKeyInvalid {
@@ -238,6 +249,7 @@ func (req *ReserveRequest) toWire(c *Client) (*idem.ReserveRequest, error) {
 		}
 		w.Key = new(req.Key) // a pointer into req would move all of req to the heap
 	}
+
 	if req.Request != nil && req.RequestHash != "" {
 		return nil, newInvalidRequestError("Request and RequestHash are both there: give one of them")
 	}
@@ -247,6 +259,7 @@ func (req *ReserveRequest) toWire(c *Client) (*idem.ReserveRequest, error) {
 	if req.RedriveFor != 0 && (req.RedriveFor < idem.MinRedriveFor || req.RedriveFor > idem.MaxRedriveFor) {
 		return nil, newInvalidRequestError("RedriveFor must be 1 s to 30 days")
 	}
+
 	if w.RequestHash == "" && req.Request == nil {
 		w.RequestHash = digestOfNoRequest
 	}
@@ -262,6 +275,7 @@ func (req *ReserveRequest) toWire(c *Client) (*idem.ReserveRequest, error) {
 		w.RequestHash = digest
 		c.warnOfUnhashedFields(req.Request)
 	}
+
 	if w.AttemptID == "" {
 		w.AttemptID = rand.Text()
 	}
@@ -285,6 +299,7 @@ func (req *ReserveRequest) validateCallerIdentity() error {
 			return err
 		}
 	}
+
 	for _, key := range req.FormerKeys {
 		if err := idem.CheckKey(key); err != nil {
 			return newInvalidRequestError("FormerKeys: " + err.Detail)
@@ -299,7 +314,9 @@ func (req *ReserveRequest) validateCallerIdentity() error {
 // decodeReservation reads the response to w. It accepts a claim only if it is for this key and
 // this attempt and has a token and a lease. No other response may start a run. With claimOnly, a
 // claim comes without its record.
-func decodeReservation(w *idem.ReserveRequest, status int, b jsontext.Value, sent time.Time, claimOnly bool) (*Reservation, error) {
+func decodeReservation(
+	w *idem.ReserveRequest, status int, b jsontext.Value, sent time.Time, claimOnly bool,
+) (*Reservation, error) {
 	ans := new(keyResponse)
 	if err := ans.decodeAndCheck(b, "", Reserved, Replayed); err != nil {
 		return nil, err
@@ -307,6 +324,7 @@ func decodeReservation(w *idem.ReserveRequest, status int, b jsontext.Value, sen
 	if w.Key != nil && ans.record.Key != *w.Key && !slices.Contains(w.FormerKeys, ans.record.Key) {
 		return nil, errOtherKey
 	}
+
 	res := &Reservation{Outcome: ans.Outcome}
 	if ans.Outcome == Replayed || !claimOnly {
 		res.Record = new(ans.record)
@@ -317,6 +335,7 @@ func decodeReservation(w *idem.ReserveRequest, status int, b jsontext.Value, sen
 		}
 		return res, nil
 	}
+
 	if _, err := idem.ParseToken(ans.Token); err != nil || status != http.StatusCreated || ans.AttemptID != w.AttemptID {
 		return nil, &unexpectedResponse{"the response grants nothing to this attempt"}
 	}
@@ -324,6 +343,7 @@ func decodeReservation(w *idem.ReserveRequest, status int, b jsontext.Value, sen
 	if err != nil {
 		return nil, err
 	}
+
 	res.Claim = &Claim{
 		Key: ans.record.Key, Token: ans.Token, AttemptID: ans.AttemptID, Attempt: ans.Attempt,
 		Resumed: ans.Resumed != nil && *ans.Resumed, Lease: lease, Previous: ans.PreviousAttempt, exclusive: ans.Exclusive,

@@ -50,6 +50,7 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 		}
 		return b
 	}
+
 	var best []byte
 	var least jsonRoundTripLosses
 	var refused error
@@ -62,6 +63,7 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 		if bytes.Equal(b, best) {
 			continue
 		}
+
 		lost := findJSONLosses(v, b)
 		if refused != nil && string(b) == "{}" && lost.first != "" {
 			continue // ErrReplay is better than a value of which nothing is left
@@ -73,11 +75,13 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 			break
 		}
 	}
+
 	switch name := v.Type().String(); {
 	case best == nil:
 		c.warnOnce("a result cannot be written as JSON, so retries get ErrReplay", "type", name, "cause", refused)
 	case least.first != "":
-		c.warnOnce("a replay will differ from the first result: return a type that JSON keeps, or give it MarshalJSON and UnmarshalJSON", "type", name, "difference", least.first)
+		c.warnOnce("a replay will differ from the first result: return a type that JSON keeps, or give it MarshalJSON and UnmarshalJSON",
+			"type", name, "difference", least.first)
 	}
 	return escapeTypeTagLookalikes(best)
 }
@@ -94,8 +98,11 @@ func encodableFailureResponse(v any) any {
 }
 
 var (
-	decoding = json.JoinOptions(jsonv1.FormatDurationAsNano(true), json.WithUnmarshalers(json.UnmarshalFromFunc(decodeNumberKeepingDigits)))
-	anyCase  = json.JoinOptions(decoding, json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true))
+	decoding = json.JoinOptions(
+		jsonv1.FormatDurationAsNano(true),
+		json.WithUnmarshalers(json.UnmarshalFromFunc(decodeNumberKeepingDigits)),
+	)
+	anyCase = json.JoinOptions(decoding, json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true))
 )
 
 // resultDecoders are the ways to decode a result, the most exact first. Members that the type
@@ -129,7 +136,8 @@ func decodeNumberKeepingDigits(dec *jsontext.Decoder, p *any) error {
 	}
 	text := string(raw)
 	f, err := strconv.ParseFloat(text, 64)
-	if err == nil && (strings.ContainsAny(text, ".eE") || text == strconv.FormatFloat(f, 'f', -1, 64) || text == strconv.FormatFloat(f, 'f', 0, 64)) {
+	if err == nil && (strings.ContainsAny(text, ".eE") ||
+		text == strconv.FormatFloat(f, 'f', -1, 64) || text == strconv.FormatFloat(f, 'f', 0, 64)) {
 		*p = f
 	} else if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		*p = n
@@ -164,7 +172,8 @@ func (c *Client) decodeReplayedOutcome(rec *idem.Record, p any) error {
 
 func (c *Client) warnIfResponseRedacted(message string, rec *idem.Record) {
 	if len(rec.Redacted) > 0 {
-		c.warnOnce(message, "operation", rec.Operation, "redacted", rec.Redacted, "setting", "onced ns set "+c.namespace+" --redact false")
+		c.warnOnce(message, "operation", rec.Operation, "redacted", rec.Redacted,
+			"setting", "onced ns set "+c.namespace+" --redact false")
 	}
 }
 

@@ -63,11 +63,13 @@ func (l *jsonRoundTripLosses) compareValues(at string, a, b reflect.Value) {
 	if l.checkAndMarkVisited(a) {
 		return
 	}
+
 	own := hasCustomMarshaler(a)
 	if own && !haveSameJSON(a, b) {
 		l.add(at, "changes")
 		return
 	}
+
 	switch kind := a.Kind(); kind {
 	case reflect.Pointer, reflect.Interface:
 		switch {

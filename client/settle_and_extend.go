@@ -147,7 +147,9 @@ func (c *Client) Fail(ctx context.Context, req FailRequest) (*Settlement, error)
 }
 
 // settleWithResponse records an outcome, without the response if that is too large.
-func (c *Client) settleWithResponse(ctx context.Context, op, outcome string, w *idem.SettleRequest, response any, omit bool) (*Settlement, error) {
+func (c *Client) settleWithResponse(
+	ctx context.Context, op, outcome string, w *idem.SettleRequest, response any, omit bool,
+) (*Settlement, error) {
 	if !omit {
 		v, err := encodeJSONValue("Response", response)
 		if err != nil {
@@ -207,12 +209,14 @@ func (c *Client) Extend(ctx context.Context, req ExtendRequest) (*Extension, err
 	if req.Lease < 0 {
 		return nil, newInvalidRequestError("Lease cannot be negative")
 	}
+
 	w.Lease = formatOptionalDuration(req.Lease)
 	r, err := c.newPostRequest("extend", w)
 	if err != nil {
 		return nil, err
 	}
 	r.Op = "extend"
+
 	var ext *Extension
 	err = c.api.Call(ctx, r, func(a *apicall.Response) error {
 		ans := new(keyResponse)
@@ -326,7 +330,12 @@ func (c *Client) newPostRequest(op string, w any) (*apicall.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &apicall.Request{Method: http.MethodPost, Path: c.namespaceURLPath(op), Body: b, Claims: op == "cancel" || op == "batch"}, nil
+	return &apicall.Request{
+		Method: http.MethodPost,
+		Path:   c.namespaceURLPath(op),
+		Body:   b,
+		Claims: op == "cancel" || op == "batch",
+	}, nil
 }
 
 // sendSettle sends a call that has only one possible outcome besides an error.
@@ -337,7 +346,9 @@ func (c *Client) sendSettle(ctx context.Context, op, outcome string, w *idem.Set
 
 // sendSettleAndReportLostResponse is sendSettle, and also reports whether a try without a response
 // may have been applied.
-func (c *Client) sendSettleAndReportLostResponse(ctx context.Context, op, outcome string, w *idem.SettleRequest) (s *Settlement, repeated bool, err error) {
+func (c *Client) sendSettleAndReportLostResponse(
+	ctx context.Context, op, outcome string, w *idem.SettleRequest,
+) (s *Settlement, repeated bool, err error) {
 	r, err := c.newPostRequest(op, w)
 	if err != nil {
 		return nil, false, err

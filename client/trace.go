@@ -34,7 +34,8 @@ func ignoreTracerPanic() { _ = recover() }
 // spanNameWithoutURLPath leaves out the path of an operation such as "POST /orders/7001/pay": a name stands
 // for a class of calls, and a path may have ids.
 func spanNameWithoutURLPath(operation string) string {
-	if method, _, _ := strings.Cut(operation, " "); method != "" && strings.TrimLeft(method, "ABCDEFGHIJKLMNOPQRSTUVWXYZ-") == "" {
+	method, _, _ := strings.Cut(operation, " ")
+	if method != "" && strings.TrimLeft(method, "ABCDEFGHIJKLMNOPQRSTUVWXYZ-") == "" {
 		operation = method
 	}
 	if operation == "" {
@@ -80,7 +81,8 @@ func setSpanOutcome(span trace.Span, rec *idem.Record, replayed bool, err error)
 	}
 	span.SetAttributes(attribute.String("onced.outcome", outcome), attribute.Bool("onced.replayed", replayed))
 	if replayed && rec != nil && rec.Traceparent != "" {
-		work := trace.SpanContextFromContext(traceContext.Extract(context.Background(), propagation.MapCarrier{"traceparent": rec.Traceparent}))
+		carrier := propagation.MapCarrier{"traceparent": rec.Traceparent}
+		work := trace.SpanContextFromContext(traceContext.Extract(context.Background(), carrier))
 		span.AddLink(trace.Link{SpanContext: work})
 	}
 	if err != nil {

@@ -24,7 +24,14 @@ import (
 // After any other, a retry runs again.
 //
 // For an isolation level, pgx or GORM, use TxIn.
-func Tx[T any](ctx context.Context, c *Client, db *sql.DB, call Call, run func(ctx context.Context, tx *sql.Tx) (T, error), opts ...DoOption) (Outcome[T], error) {
+func Tx[T any](
+	ctx context.Context,
+	c *Client,
+	db *sql.DB,
+	call Call,
+	run func(ctx context.Context, tx *sql.Tx) (T, error),
+	opts ...DoOption,
+) (Outcome[T], error) {
 	return TxIn(ctx, c, SQL(db, nil), call, run, opts...)
 }
 
@@ -32,11 +39,19 @@ func Tx[T any](ctx context.Context, c *Client, db *sql.DB, call Call, run func(c
 //
 //	client.TxIn(ctx, c, client.Pgx(pool, pgx.TxOptions{}), call,
 //		func(ctx context.Context, tx pgx.Tx) (string, error) { ... })
-func TxIn[T, H any](ctx context.Context, c *Client, db Database[H], call Call, run func(ctx context.Context, tx H) (T, error), opts ...DoOption) (Outcome[T], error) {
+func TxIn[T, H any](
+	ctx context.Context,
+	c *Client,
+	db Database[H],
+	call Call,
+	run func(ctx context.Context, tx H) (T, error),
+	opts ...DoOption,
+) (Outcome[T], error) {
 	if err := db.Check(); err != nil {
 		return Outcome[T]{}, newInvalidRequestError(err.Error())
 	}
 	call.RedriveFor = cmp.Or(call.RedriveFor, 24*time.Hour)
+
 	var first T
 	var done *txOutcomeMarker // committed, by this attempt or another
 	raw, err := Do(markContextOutsideTx(ctx), c, call, func(ctx context.Context, a Attempt) (_ any, err error) {
@@ -60,6 +75,7 @@ func TxIn[T, H any](ctx context.Context, c *Client, db Database[H], call Call, r
 	if doubt, ok := err.(*UncertainError); ok && errors.Is(doubt.Err, errTxEndedByFunction) {
 		doubt.RedriveUntil = time.Time{} // each retry would find the same marker
 	}
+
 	out := Outcome[T]{Record: raw.Record, LeaseLost: raw.LeaseLost}
 	switch {
 	case done != nil && done.own:

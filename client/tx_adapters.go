@@ -74,12 +74,15 @@ func SQL(db *sql.DB, opts *sql.TxOptions) Database[*sql.Tx] {
 	if db == nil {
 		return newUnusableDatabase[*sql.Tx]("database/sql", "it is nil")
 	}
-	return transactFuncDatabase[*sql.Tx]{check: func() error { return refuseNonPostgresDatabase(db) }, transact: func(ctx context.Context, run func(*sql.Tx, Query) error) error {
+
+	check := func() error { return refuseNonPostgresDatabase(db) }
+	transact := func(ctx context.Context, run func(*sql.Tx, Query) error) error {
 		watch, err := newSQLCommitWatcher(ctx, db)
 		if err != nil {
 			return err
 		}
 		defer watch.close()
+
 		begin := db.BeginTx
 		if watch.conn != nil {
 			begin = watch.conn.BeginTx
@@ -89,16 +92,19 @@ func SQL(db *sql.DB, opts *sql.TxOptions) Database[*sql.Tx] {
 			return err
 		}
 		defer tx.Rollback()
+
 		if err := run(tx, func(ctx context.Context, statement string, args ...any) (*string, error) {
 			return scanOptionalString(tx.QueryRowContext(ctx, statement, args...))
 		}); err != nil {
 			return err
 		}
+
 		if err := watch.start(); err != nil {
 			return err
 		}
 		return watch.commitErrorOrWarning(tx.Commit())
-	}}
+	}
+	return transactFuncDatabase[*sql.Tx]{check: check, transact: transact}
 }
 
 // pgxTx is a pgx.Tx.
@@ -190,6 +196,7 @@ func Gorm[H gormDB[H]](db H, opts *sql.TxOptions) Database[H] {
 	case isGormInTransaction(db):
 		return newUnusableDatabase[H]("GORM", reasonInTransaction)
 	}
+
 	return transactFuncDatabase[H]{transact: func(ctx context.Context, run func(H, Query) error) error {
 		session := db.WithContext(ctx)
 		watch, err := newGormCommitWatcher(ctx, session)
@@ -197,6 +204,7 @@ func Gorm[H gormDB[H]](db H, opts *sql.TxOptions) Database[H] {
 			return err
 		}
 		defer watch.close()
+
 		return watch.commitErrorOrWarning(session.Transaction(func(tx H) error {
 			own := tx.WithContext(ctx) // without the errors that the function adds to tx
 			err := run(tx, func(ctx context.Context, statement string, args ...any) (*string, error) {

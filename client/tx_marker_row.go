@@ -18,11 +18,13 @@ const (
 )
 
 var (
-	errTxEndedByFunction = errors.New("the function of Tx ended the transaction itself, so a part of its work may be committed: leave COMMIT and ROLLBACK to Tx")
-	errMarkerExists      = errors.New("another attempt has committed the marker")
-	errMarkerHidden      = errors.New("it is in another schema or hidden from this role")
-	errRollBack          = errors.New("nothing to commit")
-	errUnlogged          = errors.New("onced_effects is unlogged, so a crash of PostgreSQL would lose its markers: run ALTER TABLE onced_effects SET LOGGED")
+	errTxEndedByFunction = errors.New("the function of Tx ended the transaction itself, " +
+		"so a part of its work may be committed: leave COMMIT and ROLLBACK to Tx")
+	errMarkerExists = errors.New("another attempt has committed the marker")
+	errMarkerHidden = errors.New("it is in another schema or hidden from this role")
+	errRollBack     = errors.New("nothing to commit")
+	errUnlogged     = errors.New("onced_effects is unlogged, so a crash of PostgreSQL would lose its markers: " +
+		"run ALTER TABLE onced_effects SET LOGGED")
 )
 
 // txOutcomeMarker is the column outcome of onced_effects. All clients write the same form. The
@@ -87,6 +89,7 @@ func (t *txAttempt[H]) runOnceAndReturnMarker(ctx context.Context, run func(H) (
 		}
 		return err
 	})
+
 	switch {
 	case found != nil:
 		return t.parseMarker(*found)
@@ -98,7 +101,8 @@ func (t *txAttempt[H]) runOnceAndReturnMarker(ctx context.Context, run func(H) (
 		return nil, NotStarted(fmt.Errorf("create the table onced_effects, as in docs/code/postgres.md: %w", err))
 	case t.began == nil && sqlState(err) == "42P10":
 		return nil, NotStarted(fmt.Errorf("effect_id alone must be unique in onced_effects, or a retry runs the work again: run "+
-			"CREATE UNIQUE INDEX ON onced_effects (effect_id), or move the rows of a partitioned table into a plain one: %w", err))
+			"CREATE UNIQUE INDEX ON onced_effects (effect_id), "+
+			"or move the rows of a partitioned table into a plain one: %w", err))
 	case t.began == nil, t.undone && failed == nil:
 		return nil, NotStarted(err)
 	}
@@ -108,17 +112,24 @@ func (t *txAttempt[H]) runOnceAndReturnMarker(ctx context.Context, run func(H) (
 // findOutcomeAfterError reads the marker in a new transaction, to find out whether the work has
 // committed in spite of cause. If the function has failed for good, it first tries to commit a
 // marker that says so.
-func (t *txAttempt[H]) findOutcomeAfterError(ctx context.Context, cause error, failed *failedErrorMark) (*txOutcomeMarker, error) {
+func (t *txAttempt[H]) findOutcomeAfterError(
+	ctx context.Context, cause error, failed *failedErrorMark,
+) (*txOutcomeMarker, error) {
 	revisit := func(outcome string, end error) (*string, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 		return t.transactUnlessMarkerExists(ctx, outcome, func(H, Query) error { return end })
 	}
+
 	if t.ended { // its later writes may stand, so a marker without an outcome must stop redrives
 		_, err := revisit("", nil)
 		return nil, errors.Join(errTxEndedByFunction, cause, err)
 	}
-	if failed != nil && t.prepareOutcomeToWrite(&txOutcomeMarker{Verdict: "failed", ErrorCode: failed.code, cause: failed.err}, encodableFailureResponse(failed.response)) == nil {
+
+	if failed != nil && t.prepareOutcomeToWrite(
+		&txOutcomeMarker{Verdict: "failed", ErrorCode: failed.code, cause: failed.err},
+		encodableFailureResponse(failed.response),
+	) == nil {
 		found, err := revisit(t.written.text, nil)
 		if found == nil && err == nil {
 			return t.written, nil
@@ -127,6 +138,7 @@ func (t *txAttempt[H]) findOutcomeAfterError(ctx context.Context, cause error, f
 			cause = err
 		}
 	}
+
 	found, err := revisit("", errRollBack)
 	switch {
 	case found != nil:
@@ -139,7 +151,9 @@ func (t *txAttempt[H]) findOutcomeAfterError(ctx context.Context, cause error, f
 
 // transactUnlessMarkerExists begins a transaction and inserts the marker. If one is committed already, it
 // returns its outcome. Otherwise it calls then, and commits unless that fails.
-func (t *txAttempt[H]) transactUnlessMarkerExists(ctx context.Context, outcome string, then func(H, Query) error) (*string, error) {
+func (t *txAttempt[H]) transactUnlessMarkerExists(
+	ctx context.Context, outcome string, then func(H, Query) error,
+) (*string, error) {
 	for begins := 1; ; begins++ {
 		var inserted, marked bool
 		var found *string
@@ -151,6 +165,7 @@ func (t *txAttempt[H]) transactUnlessMarkerExists(ctx context.Context, outcome s
 			if inserted {
 				return then(tx, query)
 			}
+
 			marked = true
 			found, err = query(ctx, sqlRead, t.id)
 			switch {
@@ -166,6 +181,7 @@ func (t *txAttempt[H]) transactUnlessMarkerExists(ctx context.Context, outcome s
 		if err == nil && ctx.Err() != nil { // the driver may have cancelled the wait for a standby
 			err = fmt.Errorf("the context has ended during COMMIT: %w", context.Cause(ctx))
 		}
+
 		switch {
 		case err == nil, found != nil && *found == "":
 			return found, nil

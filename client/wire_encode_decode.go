@@ -32,7 +32,9 @@ func encodeJSONValue(field string, v any) (jsontext.Value, error) {
 	}
 	b, err := json.Marshal(v, encoding)
 	if err != nil {
-		return nil, apicall.WithCause(&idem.Error{Code: idem.CodeInvalidRequest, Detail: field + " cannot be written as JSON"}, err)
+		return nil, apicall.WithCause(&idem.Error{
+			Code: idem.CodeInvalidRequest, Detail: field + " cannot be written as JSON",
+		}, err)
 	}
 	return b, nil
 }
@@ -44,7 +46,9 @@ func encodeRequestBody(v any) ([]byte, error) {
 	}
 	b, err := json.Marshal(v, encoding)
 	if err != nil {
-		return nil, apicall.WithCause(&idem.Error{Code: idem.CodeInvalidRequest, Detail: "the call cannot be written as JSON"}, err)
+		return nil, apicall.WithCause(&idem.Error{
+			Code: idem.CodeInvalidRequest, Detail: "the call cannot be written as JSON",
+		}, err)
 	}
 	return b, nil
 }

@@ -51,14 +51,17 @@ func (jr *fastJSONReader) readRecord(r *idem.Record) {
 	r.Operation = jr.readStringField(`,"operation":`)
 	r.RequestHash = jr.readStringField(`,"requestHash":`)
 	r.Status = jr.readStringField(`,"status":`)
+
 	if jr.skipPrefix(`,"response":`) {
 		r.Response = bytes.Clone(jr.readRawValue())
 	}
 	r.ErrorCode = jr.readStringField(`,"errorCode":`)
+
 	r.AttemptID = jr.readStringField(`,"attemptId":`)
 	r.Token = jr.readStringField(`,"token":`)
 	r.Attempt = uint32(jr.readNumberField(`,"attempt":`, 32))
 	r.Version = jr.readNumberField(`,"version":`, 64)
+
 	r.CreatedAt = jr.readStringField(`,"createdAt":`)
 	r.LeaseExpiresAt = jr.readStringField(`,"leaseExpiresAt":`)
 	r.TTL = jr.readStringField(`,"ttl":`)
@@ -67,6 +70,7 @@ func (jr *fastJSONReader) readRecord(r *idem.Record) {
 	r.RetainedUntil = jr.readStringField(`,"retainedUntil":`)
 	r.Replays = jr.readNumberField(`,"replays":`, 64)
 	r.LastReplayedAt = jr.readStringField(`,"lastReplayedAt":`)
+
 	r.Holder = jr.readStringField(`,"holder":`)
 	r.Probe = jr.readStringField(`,"probe":`)
 	r.SentKey = jr.readStringField(`,"sentKey":`)
@@ -74,6 +78,7 @@ func (jr *fastJSONReader) readRecord(r *idem.Record) {
 	r.Traceparent = jr.readStringField(`,"traceparent":`)
 	r.EffectID = jr.readStringField(`,"effectId":`)
 	r.RedriveUntil = jr.readStringField(`,"redriveUntil":`)
+
 	jr.bad = jr.bad || !jr.skipPrefix("}")
 }
 

@@ -29,7 +29,8 @@ func fastEncodeBody(v any) []byte {
 }
 
 func (jw *fastJSONWriter) writeReserve(w *idem.ReserveRequest) {
-	if w.Key == nil || *w.Key == "" || w.IdempotencyKey != nil || w.Fingerprint != nil || w.Request != nil || len(w.FormerKeys) > 0 {
+	if w.Key == nil || *w.Key == "" ||
+		w.IdempotencyKey != nil || w.Fingerprint != nil || w.Request != nil || len(w.FormerKeys) > 0 {
 		return
 	}
 	jw.b = make([]byte, 0, 176+len(*w.Key)+len(w.Operation)+len(w.Holder)+len(w.CredentialHash)+len(w.CorrelationID))

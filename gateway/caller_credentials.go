@@ -77,7 +77,8 @@ func (r *Rule) extractCredentials(q *http.Request) (credentials []byte) {
 	add := func(name, value string) {
 		credentials = appendLengthPrefixed(appendLengthPrefixed(credentials, name), value)
 	}
-	for _, name := range matchingHeaderNames(q.Header, func(name string) bool { return r.isCredentialHeaderOrCookie("header", name) }) {
+	isCredential := func(name string) bool { return r.isCredentialHeaderOrCookie("header", name) }
+	for _, name := range matchingHeaderNames(q.Header, isCredential) {
 		for _, line := range q.Header[name] {
 			add(name, line)
 		}
@@ -158,7 +159,8 @@ func (c *claim) credentialHashesWithOtherSalts() (hashes []string) {
 	for _, key := range c.passwordKeys {
 		for _, salt := range salts {
 			if salt != c.ns.Namespace() && len(hashes) < maxOtherSalts {
-				hashes = append(hashes, c.g.credentialHash(c.in.r, c.rule.extractCredentials(c.in.r), c.ns.Namespace(), salt, key))
+				hashes = append(hashes,
+					c.g.credentialHash(c.in.r, c.rule.extractCredentials(c.in.r), c.ns.Namespace(), salt, key))
 			}
 		}
 	}

@@ -78,6 +78,7 @@ func (r *Rule) validateCallerSettings() error {
 			return fmt.Errorf("caller: %w", err)
 		}
 	}
+
 	if r.Credentials != nil && len(r.Credentials) == 0 {
 		return errors.New(`credentials: none is named; if there is one caller alone say caller = "none"`)
 	}
@@ -90,6 +91,7 @@ func (r *Rule) validateCallerSettings() error {
 			r.Credentials[i].Name = http.CanonicalHeaderKey(c.Name)
 		}
 	}
+
 	return r.validateAccountHeaders()
 }
 
@@ -110,7 +112,8 @@ func (r *Rule) checkCallerRuleUsable(c Caller) error {
 		}
 	case CallerFunction:
 		if r.Caller.Func == nil {
-			return errors.New(`"function" needs a middleware that has a caller function (in Go, Rule.Caller.Func); a gateway takes header:NAME, whoami:PATH#POINTER or none`)
+			return errors.New(`"function" needs a middleware that has a caller function (in Go, Rule.Caller.Func); ` +
+				`a gateway takes header:NAME, whoami:PATH#POINTER or none`)
 		}
 	}
 	return nil
@@ -127,6 +130,7 @@ func (g *Guard) identifyCaller(q *http.Request, rule *Rule, c Caller) (string, *
 	if err := rule.checkCallerRuleUsable(c); err != nil {
 		return "", &idem.Error{Code: idem.CodeUnavailable, Detail: "the gateway cannot identify the caller: " + err.Error()}
 	}
+
 	var id string
 	var refused *idem.Error
 	switch c.Kind {
@@ -140,13 +144,18 @@ func (g *Guard) identifyCaller(q *http.Request, rule *Rule, c Caller) (string, *
 			refused = newUnknownCallerError("it is not known who sent the request")
 		}
 	}
+
 	switch {
 	case refused != nil:
 		return "", refused
 	case q.Context().Err() != nil:
-		return "", &idem.Error{Code: idem.CodeUnavailable, Detail: "it took too long to find out who sent the request; nothing was run"}
+		return "", &idem.Error{
+			Code:   idem.CodeUnavailable,
+			Detail: "it took too long to find out who sent the request; nothing was run",
+		}
 	case isStringifiedUserObject(id), c.Kind == CallerFunction && stringifiedPointer.MatchString(id):
-		g.warnOnce(rule, "refused: the identity of a caller is the default text of an object, or an anonymous user. Use an id that names one caller and never changes", "caller", c.String())
+		g.warnOnce(rule, "refused: the identity of a caller is the default text of an object, or an anonymous user. Use an id that names one caller and never changes",
+			"caller", c.String())
 		return "", newUnknownCallerError("it is not known who sent the request")
 	case isAnonymousIdentity(id):
 		return "", newUnknownCallerError(fmt.Sprintf("the request does not say who sent it: the identity is %q", id))
@@ -180,7 +189,8 @@ func (r *Rule) readCallerFromHeader(q *http.Request, name string) (string, *idem
 	lines := q.Header[name]
 	switch {
 	case !r.isSelfAuthenticatingHeader(name) && !r.isTrustedProxy(q.RemoteAddr):
-		return "", newUnknownCallerError("the header " + name + " is accepted only from trusted proxies, and the request came from another address")
+		return "", newUnknownCallerError("the header " + name + " is accepted only from trusted proxies, " +
+			"and the request came from another address")
 	case len(lines) > 1:
 		return "", newUnknownCallerError("the header " + name + " is there more than once")
 	case len(lines) == 0:

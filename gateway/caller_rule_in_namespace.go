@@ -59,10 +59,15 @@ func (n *namespaceClient) reconcileCallerRule(ctx context.Context, p *namespaceP
 			return nil, err
 		}
 	}
+
 	now := r.effectiveCallerRule(p).String()
 	switch {
 	case p.callers.parseErr != nil:
-		return nil, &PolicyError{n.Namespace(), "identifies callers in a way that this version does not know: " + p.callers.parseErr.Error(), "onced ns set " + n.Namespace() + " --caller RULE"}
+		return nil, &PolicyError{
+			n.Namespace(),
+			"identifies callers in a way that this version does not know: " + p.callers.parseErr.Error(),
+			"onced ns set " + n.Namespace() + " --caller RULE",
+		}
 	case own != "" && own != now:
 		fix := "--caller " + now
 		if now == CallerFunction { // no flag can supply a function
@@ -70,17 +75,25 @@ func (n *namespaceClient) reconcileCallerRule(ctx context.Context, p *namespaceP
 		}
 		return nil, &PolicyError{n.Namespace(), "identifies callers by " + now + ", and this gateway by " + own, fix}
 	}
+
 	if err := r.checkCallerRuleUsable(p.callers.current); err != nil {
-		return nil, &PolicyError{n.Namespace(), "identifies callers by " + now + ", and this gateway cannot: " + err.Error(), adviceForUnusableCallerRule(p.callers.current)}
+		return nil, &PolicyError{
+			n.Namespace(),
+			"identifies callers by " + now + ", and this gateway cannot: " + err.Error(),
+			adviceForUnusableCallerRule(p.callers.current),
+		}
 	}
 	for _, former := range p.callers.former {
 		if err := r.checkCallerRuleUsable(former); err != nil {
 			return nil, &PolicyError{
-				n.Namespace(), "has records from when callers were identified by " + former.String() + ", and this gateway cannot: " + err.Error(),
+				n.Namespace(),
+				"has records from when callers were identified by " + former.String() +
+					", and this gateway cannot: " + err.Error(),
 				adviceForUnusableCallerRule(former),
 			}
 		}
 	}
+
 	if r.webhookVerifier == nil || now != "" && now != CallerNone { // a webhook compares no credentials
 		n.logCallerRuleOnce(&p.callers, own)
 	}
@@ -89,7 +102,8 @@ func (n *namespaceClient) reconcileCallerRule(ctx context.Context, p *namespaceP
 
 // adviceForUnusableCallerRule says what a guard needs that cannot identify callers by c.
 func adviceForUnusableCallerRule(c Caller) string {
-	const elsewhere = ". Another service needs a namespace of its own. Do not move the same service there: its retries would run again"
+	const elsewhere = ". Another service needs a namespace of its own. " +
+		"Do not move the same service there: its retries would run again"
 	switch c.Kind {
 	case CallerFunction:
 		return "a middleware that has the caller function, in place of this guard" + elsewhere
@@ -101,7 +115,12 @@ func adviceForUnusableCallerRule(c Caller) string {
 
 // storeCallerRuleSerially lets one request at a time ask the cluster to store a rule, and the others use its result.
 // Otherwise a slow cluster would get such a call from each of them.
-func (n *namespaceClient) storeCallerRuleSerially(ctx context.Context, p *namespacePolicy, own string, store func(context.Context, *namespacePolicy, string) (*namespacePolicy, error)) (*namespacePolicy, error) {
+func (n *namespaceClient) storeCallerRuleSerially(
+	ctx context.Context,
+	p *namespacePolicy,
+	own string,
+	store func(context.Context, *namespacePolicy, string) (*namespacePolicy, error),
+) (*namespacePolicy, error) {
 	select {
 	case n.storingRule <- struct{}{}:
 		defer func() { <-n.storingRule }()
@@ -140,10 +159,13 @@ func (r *Rule) effectiveCallerRule(p *namespacePolicy) Caller {
 // storeCallerRuleUnlessInUse stores a middleware's rule in a namespace that has none, unless another guard
 // may already serve the namespace without a rule. Such a gateway would stop serving under the rule
 // "function", and would show responses to all callers under "none".
-func (n *namespaceClient) storeCallerRuleUnlessInUse(ctx context.Context, p *namespacePolicy, own string) (*namespacePolicy, error) {
+func (n *namespaceClient) storeCallerRuleUnlessInUse(
+	ctx context.Context, p *namespacePolicy, own string,
+) (*namespacePolicy, error) {
 	if n.hasSkippedStoringCallerRule(p, own) {
 		return p, nil
 	}
+
 	ns, err := n.GetNamespace(ctx) // callerInUse changes without a new version
 	if err != nil {
 		return nil, fmt.Errorf("namespace %s: %w", n.Namespace(), err)
@@ -151,6 +173,7 @@ func (n *namespaceClient) storeCallerRuleUnlessInUse(ctx context.Context, p *nam
 	if p = n.cachePolicy(ns); p.callers.current.Kind != "" || p.callers.parseErr != nil {
 		return p, nil
 	}
+
 	free := ns.CallerInUse == nil || !*ns.CallerInUse
 	if free && own == CallerNone {
 		page, err := n.List(ctx, client.ListRequest{Limit: 1})
@@ -162,6 +185,7 @@ func (n *namespaceClient) storeCallerRuleUnlessInUse(ctx context.Context, p *nam
 	if free {
 		return n.storeCallerRule(ctx, p, own)
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.skippedRules[own] != p.callers.epoch {
@@ -180,7 +204,11 @@ func (n *namespaceClient) storeCallerRule(ctx context.Context, p *namespacePolic
 		ns, err = n.GetNamespace(ctx)
 	}
 	if errors.Is(err, client.ErrInvalid) || errors.Is(err, client.ErrForbidden) {
-		return nil, &PolicyError{n.Namespace(), fmt.Sprintf("does not take the caller rule %s: %v", own, err), "onced ns set " + n.Namespace() + " --caller " + own}
+		return nil, &PolicyError{
+			n.Namespace(),
+			fmt.Sprintf("does not take the caller rule %s: %v", own, err),
+			"onced ns set " + n.Namespace() + " --caller " + own,
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("namespace %s: %w", n.Namespace(), err)

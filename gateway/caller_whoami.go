@@ -36,24 +36,29 @@ func (g *Guard) identifyCallerByWhoami(q *http.Request, rule *Rule, c Caller) (s
 	if err != nil {
 		return "", &idem.Error{Code: idem.CodeUnavailable, Detail: err.Error()}
 	}
+
 	var via http.RoundTripper = g.fleet
 	if where.Host == "" {
 		via = g.upstreamTransport(rule, rule.ConnectWait)
 		where = rule.Upstream.JoinPath(where.Path).ResolveReference(&url.URL{RawQuery: where.RawQuery})
 	}
+
 	ctx, cancel := context.WithTimeout(q.Context(), g.timeouts.Load().whoami+rule.ConnectWait)
 	defer cancel()
 	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, where.String(), nil)
 	if err != nil {
 		return "", &idem.Error{Code: idem.CodeUnavailable, Detail: err.Error()}
 	}
+
 	credentials := rule.copyHeadersForWhoami(ask, q)
 	if credentials == nil {
 		if unsent := headersNotSentToWhoami(ask, q); unsent != "" {
-			g.warnOnce(rule, "a request is refused, because none of its headers counts as a credential", "headers", unsent, "next", listAllCredentials)
+			g.warnOnce(rule, "a request is refused, because none of its headers counts as a credential",
+				"headers", unsent, "next", listAllCredentials)
 		}
 		return "", newUnknownCallerError("the request has no credentials")
 	}
+
 	memo := sha256.Sum256(append([]byte(c.String()+"\n"+where.String()+"\n"+ask.Host+"\n"), credentials...))
 	if id, known := g.whoamiCache.get(memo); known {
 		return id, nil
@@ -62,6 +67,7 @@ func (g *Guard) identifyCallerByWhoami(q *http.Request, rule *Rule, c Caller) (s
 	if refused == nil && len(q.Header["Cookie"]) == 0 {
 		g.whoamiCache.put(memo, id)
 	}
+
 	switch {
 	case refused == nil, refused.Code != CodeCallerUnknown:
 	case strings.HasPrefix(refused.Detail, noIdentityInResponse):
@@ -82,7 +88,8 @@ func (r *Rule) copyHeadersForWhoami(ask, q *http.Request) (credentials []byte) {
 	some := false
 	for _, name := range slices.Sorted(maps.Keys(q.Header)) {
 		credential := name == "Cookie" || r.isCredentialHeaderOrCookie("header", name)
-		if !credential && !r.isAccountHeader(name) && !(slices.Contains(forwardedHeaders, name) && r.isTrustedProxy(q.RemoteAddr)) {
+		if !credential && !r.isAccountHeader(name) &&
+			!(slices.Contains(forwardedHeaders, name) && r.isTrustedProxy(q.RemoteAddr)) {
 			continue
 		}
 		some = some || credential
@@ -108,16 +115,25 @@ func (r *Rule) isAnotherService(u *url.URL) bool {
 }
 
 // sendWhoamiRequest sends the question and returns the value at pointer in the response.
-func (g *Guard) sendWhoamiRequest(via http.RoundTripper, question *http.Request, pointer jsontext.Pointer) (string, *idem.Error) {
+func (g *Guard) sendWhoamiRequest(
+	via http.RoundTripper, question *http.Request, pointer jsontext.Pointer,
+) (string, *idem.Error) {
 	unavailable := func(cause string) *idem.Error {
-		g.log.Warn("the service does not identify the caller: requests are rejected", "url", question.URL.Redacted(), "cause", cause)
-		return &idem.Error{Code: idem.CodeUnavailable, Detail: "the service did not say who sent the request; nothing was run", RetryAfter: time.Second}
+		g.log.Warn("the service does not identify the caller: requests are rejected",
+			"url", question.URL.Redacted(), "cause", cause)
+		return &idem.Error{
+			Code:       idem.CodeUnavailable,
+			Detail:     "the service did not say who sent the request; nothing was run",
+			RetryAfter: time.Second,
+		}
 	}
+
 	res, err := via.RoundTrip(question)
 	if err != nil {
 		return "", unavailable(err.Error())
 	}
 	defer res.Body.Close()
+
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxWhoamiBody+1))
 	switch {
 	case res.StatusCode == http.StatusUnauthorized, res.StatusCode == http.StatusForbidden, res.StatusCode/100 == 3:
@@ -132,6 +148,7 @@ func (g *Guard) sendWhoamiRequest(via http.RoundTripper, question *http.Request,
 	case len(body) > maxWhoamiBody || !jsontext.Value(body).IsValid():
 		return "", unavailable("its response is not JSON, or is too large")
 	}
+
 	v, there := lookupJSONPointer(body, pointer)
 	if !there {
 		return "", newUnknownCallerError(noIdentityInResponse)

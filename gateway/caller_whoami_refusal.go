@@ -56,7 +56,8 @@ func (r *whoamiRefusal) writeForbidden(w http.ResponseWriter) {
 	_, _ = w.Write(r.body) // a caller that has disconnected will repeat its request
 }
 
-const listAllCredentials = `if the service needs one of these headers to identify a caller, add it to credentials, which must then list all credentials, ` +
+const listAllCredentials = `if the service needs one of these headers to identify a caller, add it to credentials, ` +
+	`which must then list all credentials, ` +
 	`as in credentials = ["header:X-WP-Nonce", "header:Authorization"]. If the caller was not signed in, nothing needs to change`
 
 // headersNotSentToWhoami returns the names of the headers of q that the question lacks, except those that nearly

@@ -20,8 +20,10 @@ type claim struct {
 	requestKey extractedKey
 	call       client.Call
 
-	policy        *namespacePolicy // the namespace's policy when the key was formed
-	untriedHashes []string         // credential hashes that the record may have instead of the call's; claimAndRunWithRetries tries them in order
+	policy *namespacePolicy // the namespace's policy when the key was formed
+	// untriedHashes are credential hashes that the record may have instead of the call's.
+	// claimAndRunWithRetries tries them in order.
+	untriedHashes []string
 
 	passwordKeys        []string // the keys whose hashes cover a password
 	hashesWithoutSigner []string // the hashes without the request's signer, as 0.1.0 stored them
@@ -46,26 +48,36 @@ func (g *Guard) newClaim(in *bufferedRequest, rule *Rule, correlation string) (*
 			return nil, e
 		}
 	}
+
 	id, e := rule.extractKey(in)
 	switch {
 	case id.absent && rule.KeyOptional:
 		if id.unread {
-			g.warnOnce(rule, "unguarded request: keys are optional and in the body, and this body is neither JSON nor a form", "type", fmt.Sprintf("%.100s", in.r.Header.Get("Content-Type")))
+			g.warnOnce(rule, "unguarded request: keys are optional and in the body, and this body is neither JSON nor a form",
+				"type", fmt.Sprintf("%.100s", in.r.Header.Get("Content-Type")))
 		}
 		return nil, nil
 	case e != nil:
 		if rule.isUnverifiedWebhook() { // its sender reads no response
-			g.warnOnce(rule, "a webhook is refused, because its key is missing or malformed", "cause", e.Detail, "next", "check the route's key against a real delivery")
+			g.warnOnce(rule, "a webhook is refused, because its key is missing or malformed",
+				"cause", e.Detail, "next", "check the route's key against a real delivery")
 		}
 		return nil, e
 	}
+
 	ns, err := g.namespaceForRule(rule)
 	if err != nil {
 		return nil, &idem.Error{Code: idem.CodeUnavailable}
 	}
-	c := &claim{g: g, rule: rule, in: in, ns: ns, requestKey: id, comparesOnlyID: rule.webhookVerifier != nil && !rule.isUnverifiedWebhook(), call: client.Call{
-		TTL: rule.TTL, Lease: rule.Timeout + leaseMargin, ClaimTimeout: g.timeouts.Load().claim, CorrelationID: correlation,
-	}}
+	c := &claim{
+		g: g, rule: rule, in: in, ns: ns, requestKey: id,
+		comparesOnlyID: rule.webhookVerifier != nil && !rule.isUnverifiedWebhook(),
+		call: client.Call{
+			TTL: rule.TTL, Lease: rule.Timeout + leaseMargin,
+			ClaimTimeout: g.timeouts.Load().claim, CorrelationID: correlation,
+		},
+	}
+
 	c.queryDigest = rule.webhookQueryDigest(in.r.URL.RawQuery)
 	c.call.Operation, c.call.Request = operationWithQueryDigest(rule.operationName(in.r), c.queryDigest), c.requestDigestInput()
 	if rule.OnDuplicate == Wait {

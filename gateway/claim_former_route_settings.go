@@ -37,6 +37,7 @@ func (c *claim) adoptFormerSettings(ctx context.Context, on *client.Client, conf
 	if !c.mayMatchFormerSettings(conflict) {
 		return false, nil
 	}
+
 	short, cancel := context.WithTimeout(ctx, c.g.timeouts.Load().claim)
 	defer cancel()
 	rec, err := on.Get(short, client.GetRequest{Key: blockingKeyFromError(conflict, c.call.Key)})
@@ -46,6 +47,7 @@ func (c *claim) adoptFormerSettings(ctx context.Context, on *client.Client, conf
 	if err != nil {
 		return false, nil
 	}
+
 	if !isOperationOnlyConflict(conflict) && !c.comparesOnlyID {
 		request := c.findFormerSettingsDigestInput(rec.RequestHash)
 		if request == nil {
@@ -54,6 +56,7 @@ func (c *claim) adoptFormerSettings(ctx context.Context, on *client.Client, conf
 		}
 		c.call.Request, again = request, true
 	}
+
 	if rec.Operation != c.call.Operation && c.isFormerOperation(rec.Operation, c.queryDigest) {
 		c.call.Operation, again = rec.Operation, true
 	}
@@ -73,7 +76,8 @@ func (c *claim) mayMatchFormerSettings(conflict error) bool {
 // isFormerOperation reports whether the route has given this request that operation before. suffix is
 // the digest of a webhook's query. A route with an operation of its own once had the method and path.
 func (c *claim) isFormerOperation(operation, suffix string) bool {
-	if slices.ContainsFunc(c.rule.FormerOperations, func(former string) bool { return operation == operationWithQueryDigest(former, suffix) }) {
+	matches := func(former string) bool { return operation == operationWithQueryDigest(former, suffix) }
+	if slices.ContainsFunc(c.rule.FormerOperations, matches) {
 		return true
 	}
 	plain, suffixed := strings.CutSuffix(operation, suffix)

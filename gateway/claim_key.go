@@ -28,9 +28,11 @@ func (c *claim) setKeyAndCaller() *idem.Error {
 			return refused
 		}
 	}
+
 	p, err := c.ns.cachedPolicy(ctx, c.g.background.Go) // within claimTimeout
 	if err == nil {
-		if c.rule.Caller.Kind != "" || p.callers.current.Kind != "" || len(p.callers.former) > 0 { // otherwise no caller needs to be identified
+		identifiesCallers := c.rule.Caller.Kind != "" || p.callers.current.Kind != "" || len(p.callers.former) > 0
+		if identifiesCallers {
 			var cancel context.CancelFunc
 			limits := c.g.timeouts.Load()
 			ctx, cancel = context.WithDeadline(ctx, began.Add(limits.claim+limits.whoami+c.rule.ConnectWait))
@@ -47,6 +49,7 @@ func (c *claim) setKeyAndCaller() *idem.Error {
 		}
 		return errorForCaller(err)
 	}
+
 	c.passwordKeys, c.hashesWithoutSigner = nil, nil
 	callerRule := c.rule.effectiveCallerRule(p)
 	c.g.warnOfRedriveSettings(c.rule, callerRule)
@@ -54,18 +57,21 @@ func (c *claim) setKeyAndCaller() *idem.Error {
 	if refused != nil {
 		return refused
 	}
+
 	c.call.ProbeURL = ""
 	if c.rule.Probe != nil && !c.requestKey.recoded {
 		if problem, _ := c.rule.checkProbeFitsNamespacePolicy(p); problem == "" {
 			c.call.ProbeURL = c.rule.Probe.urlForKey(c.requestKey.sent, current.identity)
 		}
 	}
+
 	c.policy, c.untriedHashes = p, nil
 	c.call.Key, c.call.Fingerprint, c.call.CredentialHash = current.key, current.fingerprint, current.credentialHash
 	c.call.CallerEpoch, c.call.FormerKeys, c.call.KeyBorn = p.callers.epoch, nil, time.Time{}
 	if born, ok := idem.BirthOfUUIDv7(c.requestKey.sent); ok && current.key != c.requestKey.sent {
 		c.call.KeyBorn = time.UnixMilli(born)
 	}
+
 	keys := []callerScopedKey{current}
 	if callerRule.Kind != p.callers.current.Kind { // another guard may have recorded it, by the credentials
 		byCredentials, _ := c.storedKeyForCallerRule(ctx, Caller{}, true) // without an identity nothing is refused
@@ -73,6 +79,7 @@ func (c *claim) setKeyAndCaller() *idem.Error {
 			c.untriedHashes, keys = append(c.untriedHashes, byCredentials.credentialHash), append(keys, byCredentials)
 		}
 	}
+
 	for _, formerRule := range p.callers.former {
 		former, refused := c.storedKeyForCallerRule(ctx, formerRule, false)
 		if refused != nil {
@@ -86,17 +93,20 @@ func (c *claim) setKeyAndCaller() *idem.Error {
 		c.untriedHashes = append(c.untriedHashes, former.credentialHash)
 		keys = append(keys, former)
 	}
+
 	for _, k := range keys {
 		if c.requestKey.latin1Reading == "" {
 			break
 		}
-		if key := (sentkey.Key{Sent: c.requestKey.latin1Reading, Caller: k.keyOwner, Mode: c.requestKey.mode}).Stored(); len(c.call.FormerKeys) < maxFormerKeys &&
-			!slices.Contains(c.call.FormerKeys, key) {
+		key := sentkey.Key{Sent: c.requestKey.latin1Reading, Caller: k.keyOwner, Mode: c.requestKey.mode}.Stored()
+		if len(c.call.FormerKeys) < maxFormerKeys && !slices.Contains(c.call.FormerKeys, key) {
 			c.call.FormerKeys = append(c.call.FormerKeys, key)
 		}
-		c.untriedHashes = append(c.untriedHashes, c.credentialHashForCallerRule(k.callerRule, k.identity, c.requestKey.latin1Reading))
+		c.untriedHashes = append(c.untriedHashes,
+			c.credentialHashForCallerRule(k.callerRule, k.identity, c.requestKey.latin1Reading))
 	}
 	c.untriedHashes = append(c.untriedHashes, c.hashesWithoutSigner...)
+
 	c.keepCallerOutOfCorrelationID(keys)
 	c.call.SentKey = c.unhashedKeyToStore(keys)
 	if c.call.Wait > 0 && c.outerGuardHeaderValue(c.currentAndFormerKeys()...) != "" {
@@ -118,7 +128,9 @@ type callerScopedKey struct {
 
 // storedKeyForCallerRule forms the key under a caller rule. If keys are shared, the identity only decides
 // who may see the outcome.
-func (c *claim) storedKeyForCallerRule(ctx context.Context, callerRule Caller, keysAreShared bool) (k callerScopedKey, refused *idem.Error) {
+func (c *claim) storedKeyForCallerRule(
+	ctx context.Context, callerRule Caller, keysAreShared bool,
+) (k callerScopedKey, refused *idem.Error) {
 	sent := c.requestKey.key
 	if c.requestKey.fingerprint != nil {
 		sent, _ = c.requestKey.fingerprint.Form() // checked when it was made

@@ -114,7 +114,9 @@ type claimedRunFunc = func(context.Context, client.Attempt) (jsontext.Value, err
 
 // claimAndRunOnce makes the call once. run must call releaseWaitingSlot. A duplicate that may wait first asks
 // without waiting, so that it no longer counts while it waits for the other attempt.
-func (c *claim) claimAndRunOnce(ctx context.Context, on *client.Client, run claimedRunFunc, options []client.DoOption) (client.Outcome[jsontext.Value], error) {
+func (c *claim) claimAndRunOnce(
+	ctx context.Context, on *client.Client, run claimedRunFunc, options []client.DoOption,
+) (client.Outcome[jsontext.Value], error) {
 	if !c.countsAsWaiting || c.call.Wait == 0 {
 		return client.Do(ctx, on, c.call, run, options...)
 	}

@@ -53,7 +53,8 @@ func operationMatchesRequest(operation string, q *http.Request) bool {
 		sent := u.EscapedPath()
 		usual := (&url.URL{Path: u.Path}).EscapedPath()
 		// A long operation is a digest, which can only be compared with guesses.
-		return normalizePathEscapes(path) == normalizePathEscapes(sent) || operation == operationFromMethodAndPath(q.Method, sent) ||
+		return normalizePathEscapes(path) == normalizePathEscapes(sent) ||
+			operation == operationFromMethodAndPath(q.Method, sent) ||
 			normalizePathEscapes(usual) == normalizePathEscapes(sent) && operation == operationFromMethodAndPath(q.Method, usual)
 	})
 }
@@ -101,9 +102,9 @@ func isTrailingSlashRedirect(q *http.Request, status int, location string) bool 
 		return false
 	}
 	to, err := url.Parse(location)
-	if err != nil || to.Host != "" && !slices.ContainsFunc([]string{q.Host, q.Header.Get("X-Forwarded-Host")}, func(host string) bool {
-		return sameHostAndPort(to, &url.URL{Scheme: to.Scheme, Host: host})
-	}) {
+	isTargetHost := func(host string) bool { return sameHostAndPort(to, &url.URL{Scheme: to.Scheme, Host: host}) }
+	if err != nil ||
+		to.Host != "" && !slices.ContainsFunc([]string{q.Host, q.Header.Get("X-Forwarded-Host")}, isTargetHost) {
 		return false
 	}
 	sameQuery := to.RawQuery == q.URL.RawQuery
@@ -112,6 +113,7 @@ func isTrailingSlashRedirect(q *http.Request, status int, location string) bool 
 		sameQuery = err == nil && a == b
 	}
 	return sameQuery && slices.ContainsFunc([]*url.URL{q.URL, originalRequestURL(q)}, func(from *url.URL) bool {
-		return normalizePathEscapes(from.ResolveReference(to).EscapedPath()) == toggleTrailingSlash(normalizePathEscapes(from.EscapedPath()))
+		return normalizePathEscapes(from.ResolveReference(to).EscapedPath()) ==
+			toggleTrailingSlash(normalizePathEscapes(from.EscapedPath()))
 	})
 }

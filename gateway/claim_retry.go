@@ -28,7 +28,9 @@ type claimRetryState struct {
 // claimAndRunWithRetries makes the call with the client on. Until the request has been executed, it repeats a refused
 // call if the namespace's caller rule has changed, or if the record may be that of the same
 // request in another form. chooseClaimRetryStep lists the reasons.
-func (c *claim) claimAndRunWithRetries(ctx context.Context, on *client.Client, run claimedRunFunc) (out client.Outcome[jsontext.Value], err error) {
+func (c *claim) claimAndRunWithRetries(
+	ctx context.Context, on *client.Client, run claimedRunFunc,
+) (out client.Outcome[jsontext.Value], err error) {
 	if refused := c.acquireWaitingSlot(); refused != nil {
 		return out, refused
 	}
@@ -58,7 +60,9 @@ func (c *claim) claimAndRunWithRetries(ctx context.Context, on *client.Client, r
 //
 // Some steps only gather facts, or find that the record is not what they look for. The next step is
 // then chosen for the same tryErr. Each such step changes a fact, so that it is not chosen again.
-func (c *claim) prepareRetry(ctx context.Context, on *client.Client, state *claimRetryState, tryErr error) (again bool, err error) {
+func (c *claim) prepareRetry(
+	ctx context.Context, on *client.Client, state *claimRetryState, tryErr error,
+) (again bool, err error) {
 	state.triedRecordedQuery = false
 	for {
 		switch chooseClaimRetryStep(c.gatherRetryFacts(state, tryErr)) {
@@ -67,9 +71,11 @@ func (c *claim) prepareRetry(ctx context.Context, on *client.Client, state *clai
 		case restoreOwnHashAndReturn:
 			c.call.CredentialHash = state.ownHash
 			return false, tryErr
+
 		case addHashesWithOtherSalts:
 			c.untriedHashes, c.passwordKeys = c.credentialHashesWithOtherSalts(), nil
 			continue
+
 		case tryFormerSettings:
 			state.triedFormerSettings = true
 			adopted, undecided := c.adoptFormerSettings(ctx, on, tryErr)
@@ -79,31 +85,37 @@ func (c *claim) prepareRetry(ctx context.Context, on *client.Client, state *clai
 			if !adopted {
 				continue
 			}
+
 		case tryNewCallerRule:
 			c.ns.invalidatePolicy(c.policy)
 			if refused := c.setKeyAndCaller(); refused != nil {
 				return false, refused
 			}
 			state.ownHash = c.call.CredentialHash
+
 		case tryWithoutProbeURL:
 			c.call.ProbeURL = ""
 		case tryNextHash:
 			c.call.CredentialHash, c.untriedHashes = c.untriedHashes[0], c.untriedHashes[1:]
 		case tryHashWithoutSigner:
 			c.call.CredentialHash, c.hashesWithoutSigner = c.hashesWithoutSigner[0], nil
+
 		case tryRecordedQuery:
 			state.triedRecordedQuery = true
 			if !c.adoptRecordedQuery(ctx, on, tryErr) {
 				continue
 			}
+
 		case tryOtherSpelling:
 			err = c.adoptRecordedPathSpelling(ctx, on, tryErr)
 			return err == nil, err
+
 		case tryAsPlainRequest:
 			state.triedFormerSettings = false // now they apply to the digest too
 			if refused := c.switchToNonWebhookDigest(); refused != nil {
 				return false, refused
 			}
+
 		case tryWithoutBody:
 			state.triedWithoutBody = true
 			c.call.Request = (&bufferedRequest{r: c.in.r}).digestInput(c.rule.extractAccountHeaders(c.in.r), nil)

@@ -38,7 +38,8 @@ func (r *Rule) isKeyOrCallerHeader(header string) bool {
 	if r == nil {
 		return false
 	}
-	return r.readsKeyFromHeader(header) || r.Caller.usesHeader(header) || r.Credentials != nil && r.isSelfAuthenticatingHeader(header)
+	return r.readsKeyFromHeader(header) || r.Caller.usesHeader(header) ||
+		r.Credentials != nil && r.isSelfAuthenticatingHeader(header)
 }
 
 func (c Caller) usesHeader(header string) bool { return c.Kind == CallerHeader && c.Name == header }

@@ -134,6 +134,7 @@ func New(cfg Config) (*Guard, error) {
 	if cfg.Client == nil {
 		return nil, errors.New("gateway: Config.Client is nil")
 	}
+
 	g := &Guard{
 		client: cfg.Client, log: cfg.Logger, reportEvent: cfg.Observe, namespaces: map[string]*namespaceClient{},
 		observationSlots: make(chan struct{}, maxObserved),
@@ -143,17 +144,24 @@ func New(cfg Config) (*Guard, error) {
 	}
 	g.timeouts.Store(newGuardTimeouts())
 	g.prober = uncertainKeyProber{g: g, jobs: map[namespacedKey]*uncertainKeyProbeJob{}, jobCounts: map[string]int{}}
+
 	if g.resolver = cfg.Prober; g.resolver == nil {
 		g.resolver = g.client
 	}
 	if g.log == nil {
 		g.log = warn.Default()
 	}
-	g.waiting = waitingClaimLimiter{maxClaims: maxWaiting, maxBytes: maxWaitingBytes, log: g.log, byNamespace: map[string]waitingClaimTotals{}}
+	g.waiting = waitingClaimLimiter{
+		maxClaims:   maxWaiting,
+		maxBytes:    maxWaitingBytes,
+		log:         g.log,
+		byNamespace: map[string]waitingClaimTotals{},
+	}
 	g.fleet, g.shutdown = upstream.NewFleet(g.log), newProxyShutdownState()
 	if g.reportEvent == nil {
 		g.reportEvent = func(Event) {}
 	}
+
 	rules := cfg.Rules
 	if rules == nil {
 		rules = []Rule{{}}
@@ -168,6 +176,7 @@ func (g *Guard) SetRules(rules []Rule) error {
 	if err != nil {
 		return err
 	}
+
 	for i := range set.rules {
 		if _, err := g.namespaceForRule(&set.rules[i]); err != nil {
 			return err
@@ -176,16 +185,19 @@ func (g *Guard) SetRules(rules []Rule) error {
 	if err := g.checkWebhookRuleConflicts(set); err != nil {
 		return err
 	}
+
 	pools, err := g.makeUpstreamPools(set.rules)
 	if err != nil {
 		return err
 	}
+
 	set.warnOfShadowedRules(g.log)
 	g.warnOfSharedOperationNames(set)
 	for i := range set.rules {
 		g.warnOfMisspeltSettings(&set.rules[i])
 		g.warnOfRedriveSettings(&set.rules[i], set.rules[i].Caller)
 	}
+
 	g.mu.Lock() // the fleet must be that of the rules that are stored last
 	defer g.mu.Unlock()
 	g.fleet.SetPools(pools)
@@ -223,12 +235,14 @@ func buildRuleset(rules []Rule) (*ruleset, error) {
 		}
 		for _, before := range set.rules {
 			if c.Probe != nil && before.Probe != nil && !c.Probe.agreesOnSharedURLs(before.Probe) {
-				return nil, &RuleError{i, fmt.Errorf("probe: route %s can ask the same URL, but has other settings for it (probe-status, probe-final-after)", before.Name)}
+				return nil, &RuleError{i, fmt.Errorf("probe: route %s can ask the same URL, "+
+					"but has other settings for it (probe-status, probe-final-after)", before.Name)}
 			}
 		}
 		set.rules = append(set.rules, c)
 		set.onlyObserves = set.onlyObserves && (c.Mode == Observe || len(c.Methods) == 0)
-		set.needsExtendedSyntax, set.hasQueryRule = set.needsExtendedSyntax || c.needsExtendedPlaceholderSyntax(), set.hasQueryRule || c.Query != ""
+		set.needsExtendedSyntax = set.needsExtendedSyntax || c.needsExtendedPlaceholderSyntax()
+		set.hasQueryRule = set.hasQueryRule || c.Query != ""
 	}
 	set.dependsOnPath = len(set.rules) != 1 || !set.rules[0].matchesAllPaths()
 	return set, nil
@@ -257,7 +271,13 @@ func (g *Guard) namespaceForRule(r *Rule) (*namespaceClient, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &namespaceClient{Client: c, log: g.log, timeouts: &g.timeouts, skippedRules: map[string]uint32{}, storingRule: make(chan struct{}, 1)}
+	n := &namespaceClient{
+		Client:       c,
+		log:          g.log,
+		timeouts:     &g.timeouts,
+		skippedRules: map[string]uint32{},
+		storingRule:  make(chan struct{}, 1),
+	}
 	g.namespaces[name] = n
 	return n, nil
 }
@@ -294,6 +314,7 @@ func (g *Guard) checkNamespacePolicies(ctx context.Context, set *ruleset) error 
 		}
 		rules[n] = append(rules[n], &set.rules[i])
 	}
+
 	for _, n := range order {
 		if err := n.checkPolicyFitsRules(ctx, rules[n]); err != nil {
 			return err

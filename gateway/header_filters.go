@@ -78,26 +78,35 @@ func (r *Rule) rejectAmbiguousHeaders(q *http.Request) *idem.Error {
 	invalid := func(detail string) *idem.Error {
 		return &idem.Error{Code: idem.CodeInvalidRequest, Detail: detail}
 	}
+
 	var keys []string
 	for _, k := range r.sources {
 		if k.Kind == FromHeader {
 			keys = append(keys, k.Name)
 		}
 	}
+
 	for _, t := range parseConnectionHeader(q.Header) {
-		if protectedHeaders[t] || r.isCredentialHeaderOrCookie("header", t) || r.isAccountHeader(t) || slices.Contains(methodOverrideHeaders, t) ||
+		if protectedHeaders[t] || r.isCredentialHeaderOrCookie("header", t) || r.isAccountHeader(t) ||
+			slices.Contains(methodOverrideHeaders, t) ||
 			slices.Contains(keys, t) || t == "Idempotency-Key" || strings.HasPrefix(t, "Onced-") {
 			return invalid("the Connection header names " + t + ", which must reach the upstream")
 		}
 	}
+
 	for name := range q.Header {
 		if !strings.Contains(name, "_") {
 			continue
 		}
-		if folded := http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-")); slices.Contains(keys, folded) || folded == "Idempotency-Key" {
-			return &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the header " + name + " looks like " + folded + ": send exactly that"}
+		folded := http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
+		if slices.Contains(keys, folded) || folded == "Idempotency-Key" {
+			return &idem.Error{
+				Code:   idem.CodeKeyInvalid,
+				Detail: "the header " + name + " looks like " + folded + ": send exactly that",
+			}
 		}
 	}
+
 	if name := r.findMethodOverrideHeader(q); name != "" && !r.guardsMethod(q.Method) {
 		return invalid("the header " + name + " would make a guarded method of an unguarded one")
 	}
@@ -171,7 +180,8 @@ func stripDisallowedUpgrade(r *http.Request, rule *Rule, middleware bool) *http.
 func (g *Guard) warnOfRefusedProtocolUpgrade(r *http.Request, rule *Rule) {
 	asked := r.Header["Upgrade"]
 	if len(asked) > 0 && !isUpgradeToHTTP(asked) && rule != nil && !rule.Upgrade && rule.Mode == Enforce {
-		g.warnOnce(rule, "a WebSocket or another upgrade is refused: the service gets the request without its Upgrade header", "route", guessRoutePattern(r),
+		g.warnOnce(rule, "a WebSocket or another upgrade is refused: the service gets the request without its Upgrade header",
+			"route", guessRoutePattern(r),
 			"next", "to allow it, set upgrade = true for its route in the --config file; nothing on such a connection is guarded")
 	}
 }

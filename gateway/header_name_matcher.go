@@ -51,13 +51,16 @@ var (
 	}
 	// accountNames recognise headers that choose one of a caller's accounts.
 	accountNames = headerNameMatcher{
-		words:  newSubstringMatcher("account", "tenant", "org", "project", "workspace", "merchant", "company", "behalf", "impersonat", "stripecontext"),
+		words: newSubstringMatcher("account", "tenant", "org", "project", "workspace", "merchant", "company",
+			"behalf", "impersonat", "stripecontext"),
 		except: newSubstringMatcher(),
 	}
 )
 
 // commonHeaders are names that nearly every request has, and that need no search.
-var commonHeaders = []string{"Accept", "Accept-Encoding", "Content-Length", "Content-Type", "Idempotency-Key", "User-Agent", correlationHeader}
+var commonHeaders = []string{
+	"Accept", "Accept-Encoding", "Content-Length", "Content-Type", "Idempotency-Key", "User-Agent", correlationHeader,
+}
 
 // matches reports whether a name contains one of the words, however it is written.
 func (n headerNameMatcher) matches(name string) bool {

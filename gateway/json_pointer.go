@@ -89,6 +89,7 @@ func lookupJSONPointer(doc jsontext.Value, p jsontext.Pointer) (jsontext.Value, 
 			if !found {
 				return nil, false
 			}
+
 		case '[':
 			if _, err := dec.ReadToken(); err != nil {
 				return nil, false
@@ -104,10 +105,12 @@ func lookupJSONPointer(doc jsontext.Value, p jsontext.Pointer) (jsontext.Value, 
 					return nil, false
 				}
 			}
+
 		default:
 			return nil, false
 		}
 	}
+
 	v, err := dec.ReadValue()
 	if err != nil {
 		return nil, false
@@ -151,6 +154,7 @@ func copyJSONExceptPaths(enc *jsontext.Encoder, dec *jsontext.Decoder, paths [][
 		}
 		return enc.WriteValue(v)
 	}
+
 	if err := copyJSONToken(enc, dec); err != nil {
 		return err
 	}
@@ -163,6 +167,7 @@ func copyJSONExceptPaths(enc *jsontext.Encoder, dec *jsontext.Decoder, paths [][
 			}
 			name = token.String()
 		}
+
 		below, ignored := descendJSONPaths(paths, name)
 		if ignored {
 			if err := dec.SkipValue(); err != nil {
@@ -170,6 +175,7 @@ func copyJSONExceptPaths(enc *jsontext.Encoder, dec *jsontext.Decoder, paths [][
 			}
 			continue
 		}
+
 		if kind == '{' {
 			if err := enc.WriteToken(jsontext.String(name)); err != nil {
 				return err

@@ -42,7 +42,8 @@ func (k KeySource) validateComposite() error {
 	}
 	for _, part := range parts {
 		if part.Kind != FromHeader && part.Kind != FromBody && part.Kind != FromQuery && part.Kind != FromPath {
-			return fmt.Errorf("join: %q is not header:NAME, body:POINTER, query:NAME or path:NAME; a + separates the sources", strings.TrimSuffix(part.String(), ":"))
+			return fmt.Errorf("join: %q is not header:NAME, body:POINTER, query:NAME or path:NAME; "+
+				"a + separates the sources", strings.TrimSuffix(part.String(), ":"))
 		}
 		if err := part.validate(); err != nil {
 			return fmt.Errorf("join: %w", err)
@@ -70,12 +71,17 @@ func (k KeySource) readCompositeKey(r *Rule, in *bufferedRequest) (key string, p
 			missing = append(missing, part)
 		}
 	}
+
 	if len(values) == 0 {
 		return "", false, nil
 	}
 	if len(missing) > 0 {
-		return "", false, &idem.Error{Code: idem.CodeKeyMissing, Detail: "a part of the key is missing: send " + missing[0].String()}
+		return "", false, &idem.Error{
+			Code:   idem.CodeKeyMissing,
+			Detail: "a part of the key is missing: send " + missing[0].String(),
+		}
 	}
+
 	key = strings.Join(values, ":")
 	if utf8.RuneCountInString(key) > idem.MaxSentKeyLength {
 		key = fmt.Sprintf("sha256-%x", sha256.Sum256([]byte(key))) // without a colon, unlike every shorter one
@@ -90,7 +96,10 @@ func (k KeySource) readKeyFromQuery(query string) (key string, present bool, err
 			continue
 		}
 		if present { // services do not agree on which one counts
-			return "", true, &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the query has the parameter " + k.Name + " twice: send one"}
+			return "", true, &idem.Error{
+				Code:   idem.CodeKeyInvalid,
+				Detail: "the query has the parameter " + k.Name + " twice: send one",
+			}
 		}
 		key, present = p[1], true
 	}

@@ -38,7 +38,11 @@ func (r *Rule) extractKey(in *bufferedRequest) (extractedKey, *idem.Error) {
 		return id, e
 	}
 	if i := slices.IndexFunc(pointers, opened.hasPointerThroughArrays); i >= 0 {
-		return extractedKey{}, &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the key at " + pointers[i] + " is inside an array, where it cannot be guarded: send each call in a request of its own"}
+		return extractedKey{}, &idem.Error{
+			Code: idem.CodeKeyInvalid,
+			Detail: "the key at " + pointers[i] + " is inside an array, where it cannot be guarded: " +
+				"send each call in a request of its own",
+		}
 	}
 	id.unread = opened.doc == nil && opened.form == nil && len(opened.body) > 0
 	return id, e
@@ -68,12 +72,16 @@ func (req *bufferedRequest) decompressAndParseBody(limit int64) (*bufferedReques
 		if !req.parsed && !isJSONObjectOrArray(req.body) { // or an outer handler has decoded it, and left the header
 			var err error
 			if out.body, err = decompress(req.body, codings, limit); errors.Is(err, errTooLarge) {
-				return nil, &idem.Error{Code: idem.CodeRequestTooLarge, Detail: fmt.Sprintf("the decompressed body is larger than the %d bytes that are guarded", limit)}
+				return nil, &idem.Error{
+					Code:   idem.CodeRequestTooLarge,
+					Detail: fmt.Sprintf("the decompressed body is larger than the %d bytes that are guarded", limit),
+				}
 			} else if err != nil {
 				return nil, newUnreadableBodyError(err)
 			}
 		}
 	}
+
 	if doc, refused := out.parseJSONBody(); doc != nil || refused != nil {
 		return out, refused
 	}
@@ -81,6 +89,7 @@ func (req *bufferedRequest) decompressAndParseBody(limit int64) (*bufferedReques
 		out.doc = plain
 		return out, nil
 	}
+
 	var err error
 	media, params, _ := mime.ParseMediaType(req.r.Header.Get("Content-Type"))
 	switch media {
@@ -95,7 +104,10 @@ func (req *bufferedRequest) decompressAndParseBody(limit int64) (*bufferedReques
 }
 
 func newUnreadableBodyError(cause error) *idem.Error {
-	return &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body cannot be searched for its idempotency key: " + cause.Error()}
+	return &idem.Error{
+		Code:   idem.CodeInvalidRequest,
+		Detail: "the body cannot be searched for its idempotency key: " + cause.Error(),
+	}
 }
 
 // isJSONObjectOrArray reports whether b is a JSON object or array, however leniently it is parsed.
@@ -119,7 +131,9 @@ func splitJSONPointer(pointer string) []string {
 }
 
 func jsonDocumentHasPath(doc []byte, path []string) bool {
-	return nextJSONValueHasPath(jsontext.NewDecoder(bytes.NewBuffer(doc), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)), path)
+	dec := jsontext.NewDecoder(bytes.NewBuffer(doc),
+		jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	return nextJSONValueHasPath(dec, path)
 }
 
 // nextJSONValueHasPath reads one value of a well-formed document, and reports whether it has something
@@ -160,6 +174,7 @@ func decompress(body []byte, lines []string, limit int64) ([]byte, error) {
 	if len(codings) > maxContentEncodings {
 		return nil, fmt.Errorf("it has more than %d content encodings", maxContentEncodings)
 	}
+
 	for _, coding := range slices.Backward(codings) {
 		var plain io.Reader
 		var err error
@@ -175,6 +190,7 @@ func decompress(body []byte, lines []string, limit int64) ([]byte, error) {
 		default:
 			return nil, fmt.Errorf("the Content-Encoding %.40q is not supported: use gzip, deflate or none", coding)
 		}
+
 		if err == nil {
 			body, err = io.ReadAll(io.LimitReader(plain, max(limit, limit+1)))
 		}

@@ -25,7 +25,8 @@ func (r *Rule) locatePathKeys() error {
 		}
 		index, ok := findPlaceholderSegment(r.Path, k.Name)
 		if !ok {
-			return fmt.Errorf("%s needs exactly one placeholder {%s} in the path %s, which must fill a whole segment, as in /orders/{%[2]s}/pay", k, k.Name, r.Path)
+			return fmt.Errorf("%s needs exactly one placeholder {%s} in the path %s, "+
+				"which must fill a whole segment, as in /orders/{%[2]s}/pay", k, k.Name, r.Path)
 		}
 		r.keySegments[k.Name] = index
 	}
@@ -67,7 +68,10 @@ func (r *Rule) readKeyFromPath(q *http.Request, name string) (key string, presen
 	}
 
 	if !pathKeyText.MatchString(key) {
-		return "", true, &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the {" + name + "} in the path is the key, and may have only ASCII letters, digits, - and _"}
+		return "", true, &idem.Error{
+			Code:   idem.CodeKeyInvalid,
+			Detail: "the {" + name + "} in the path is the key, and may have only ASCII letters, digits, - and _",
+		}
 	}
 	return key, true, idem.CheckSentKey(key)
 }

@@ -74,7 +74,8 @@ func (k KeySource) validate() error {
 		}
 		return nil
 	}
-	return fmt.Errorf("%q is not a key source: use header:NAME, body:POINTER, query:NAME, path:NAME, join:SOURCE + SOURCE or fingerprint:trade", k.String())
+	return fmt.Errorf("%q is not a key source: "+
+		"use header:NAME, body:POINTER, query:NAME, path:NAME, join:SOURCE + SOURCE or fingerprint:trade", k.String())
 }
 
 // extractedKey is the key or the fingerprint of a request.
@@ -108,10 +109,14 @@ func (r *Rule) extractKeyFromSources(in *bufferedRequest) (extractedKey, *idem.E
 			return id, err
 		case !present:
 		case id.key != "" && id.key != key:
-			return id, &idem.Error{Code: idem.CodeKeyInvalid, Detail: from.String() + " and " + source.String() + " have different keys: send one of them"}
+			return id, &idem.Error{
+				Code:   idem.CodeKeyInvalid,
+				Detail: from.String() + " and " + source.String() + " have different keys: send one of them",
+			}
 		case id.key == "":
 			id.key, from = key, source
 		}
+
 		if present && source.Kind == FromHeader {
 			id.recoded = !utf8.ValidString(in.r.Header[source.Name][0])
 			if other := idem.OtherReading(key); other != key && !id.recoded {
@@ -119,6 +124,7 @@ func (r *Rule) extractKeyFromSources(in *bufferedRequest) (extractedKey, *idem.E
 			}
 		}
 	}
+
 	switch {
 	case id.key != "" && r.KeyMode != "":
 		mode, err := r.readLiveOrTestMode(in)
@@ -131,9 +137,13 @@ func (r *Rule) extractKeyFromSources(in *bufferedRequest) (extractedKey, *idem.E
 		id.sent = id.key
 		return id, nil
 	}
+
 	if !r.usesFingerprintKey() {
 		id.absent = true
-		return id, &idem.Error{Code: idem.CodeKeyMissing, Detail: "the request has no key: send one by " + formatKeySources(r.Keys)}
+		return id, &idem.Error{
+			Code:   idem.CodeKeyMissing,
+			Detail: "the request has no key: send one by " + formatKeySources(r.Keys),
+		}
 	}
 	var err *idem.Error
 	id.fingerprint, err = r.readTradeFingerprint(in)
@@ -174,10 +184,12 @@ func (k KeySource) readKey(r *Rule, in *bufferedRequest) (key string, present bo
 		}
 		return idem.SentHeaderKey(lines)
 	}
+
 	v, ok, err := in.valueAtPointer(k.Name)
 	if !ok {
 		return "", false, err
 	}
+
 	// null means that the key is missing. It must not count as an absent member, for
 	// which another source would be used (B55).
 	switch v.Kind() {
@@ -193,7 +205,10 @@ func (k KeySource) readKey(r *Rule, in *bufferedRequest) (key string, present bo
 			return string(text), true, idem.CheckSentKey(string(text))
 		}
 	}
-	return "", true, &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the key at " + k.Name + " is neither a string nor a whole number"}
+	return "", true, &idem.Error{
+		Code:   idem.CodeKeyInvalid,
+		Detail: "the key at " + k.Name + " is neither a string nor a whole number",
+	}
 }
 
 // readLiveOrTestMode returns live or test. A request that has neither is live.
@@ -234,13 +249,19 @@ func (r *Rule) readTradeFingerprint(in *bufferedRequest) (*idem.Fingerprint, *id
 		}
 		*dst = string(text)
 	}
+
 	quantity, ok, err := in.valueAtPointer("/quantity")
 	if err != nil {
 		return nil, err
 	}
 	if !found && !ok {
-		return nil, &idem.Error{Code: idem.CodeKeyMissing, Detail: "the request has no key, and no trade in its body to name it by: send one by " + formatKeySources(r.Keys)}
+		return nil, &idem.Error{
+			Code: idem.CodeKeyMissing,
+			Detail: "the request has no key, and no trade in its body to name it by: send one by " +
+				formatKeySources(r.Keys),
+		}
 	}
+
 	f.Quantity = quantity
 	if f.Mode, err = r.readLiveOrTestMode(in); err != nil {
 		return nil, err

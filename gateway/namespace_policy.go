@@ -73,6 +73,7 @@ func (n *namespaceClient) cachedPolicy(ctx context.Context, startGoroutine func(
 		n.mu.Unlock()
 		return cached, nil
 	}
+
 	fetch := n.fetching
 	if fetch == nil {
 		fetch = &inFlightPolicyFetch{done: make(chan struct{})}
@@ -80,6 +81,7 @@ func (n *namespaceClient) cachedPolicy(ctx context.Context, startGoroutine func(
 		startGoroutine(func() { n.fetchPolicy(fetch) })
 	}
 	n.mu.Unlock()
+
 	if cached != nil {
 		return cached, nil
 	}
@@ -91,6 +93,7 @@ func (n *namespaceClient) cachedPolicy(ctx context.Context, startGoroutine func(
 	if fetch.err != nil {
 		return nil, fetch.err
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.cached == nil {
@@ -135,7 +138,11 @@ func (n *namespaceClient) invalidatePolicy(p *namespacePolicy) {
 }
 
 func parseNamespacePolicy(ns *idem.Namespace) *namespacePolicy {
-	p := &namespacePolicy{version: ns.Version, maxResponseBytes: defaultMaxResponseBytes, replays: ns.Policy.OnDuplicate != nil && *ns.Policy.OnDuplicate == "replay"}
+	p := &namespacePolicy{
+		version:          ns.Version,
+		maxResponseBytes: defaultMaxResponseBytes,
+		replays:          ns.Policy.OnDuplicate != nil && *ns.Policy.OnDuplicate == "replay",
+	}
 	if ns.Policy.MaxResponseBytes != nil && *ns.Policy.MaxResponseBytes > 0 {
 		p.maxResponseBytes = *ns.Policy.MaxResponseBytes
 	}
@@ -168,6 +175,7 @@ func (n *namespaceClient) checkPolicyFitsRules(ctx context.Context, rules []*Rul
 	if err != nil {
 		return fmt.Errorf("namespace %s: %w", n.Namespace(), err)
 	}
+
 	p := n.cachePolicy(ns)
 	set, warned := "onced ns set "+n.Namespace(), false
 	for _, r := range rules {
@@ -177,19 +185,31 @@ func (n *namespaceClient) checkPolicyFitsRules(ctx context.Context, rules []*Rul
 			if again { // it was set up for trades
 				fix = " --preset strict"
 			}
-			return &PolicyError{n.Namespace(), "rejects duplicates, so that nothing can be replayed from it (on-duplicate)", set + fix}
+			return &PolicyError{
+				n.Namespace(),
+				"rejects duplicates, so that nothing can be replayed from it (on-duplicate)",
+				set + fix,
+			}
 		}
+
 		if expiry := ns.Policy.OnLeaseExpiry; len(r.Success) > 0 && len(r.Methods) > 0 && expiry != nil && *expiry == "rerun" {
-			return &PolicyError{n.Namespace(), "lets a retry run an uncertain key again (onLeaseExpiry: rerun), which a route with success rules out", commandToEndReruns(n.Namespace())}
+			return &PolicyError{
+				n.Namespace(),
+				"lets a retry run an uncertain key again (onLeaseExpiry: rerun), " +
+					"which a route with success rules out",
+				commandToEndReruns(n.Namespace()),
+			}
 		}
 		if err := r.checkWebhookRetention(n.Namespace(), p); err != nil {
 			return err
 		}
+
 		if again && ns.Policy.TTL != nil && !warned {
 			warned = true
 			n.log.Warn("a request that is repeated after the ttl runs again. If it must not, set on-expired to reject",
 				"namespace", n.Namespace(), "ttl", *ns.Policy.TTL, "command", set+" --on-expired reject")
 		}
+
 		if p, err = n.reconcileCallerRule(ctx, p, r); err != nil {
 			return err
 		}

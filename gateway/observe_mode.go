@@ -63,6 +63,7 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 	began := time.Now()
 	ctx := context.WithValue(r.Context(), ruleContextKey{}, rule)
 	o := &observedRequest{g: g, rule: rule, ended: make(chan struct{}), ev: Event{Rule: rule.Name, Outcome: "passed"}}
+
 	refused := rule.rejectAmbiguousHeaders(r)
 	if refused == nil && ambiguousPath {
 		refused = newAmbiguousPathError()
@@ -71,6 +72,7 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 		g.passUnguarded(w, r.WithContext(ctx), rule, next)
 		return
 	}
+
 	select {
 	case g.observationSlots <- struct{}{}:
 	default:
@@ -82,6 +84,7 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 		next.ServeHTTP(w, r.WithContext(ctx))
 		return
 	}
+
 	o.r = r.Clone(context.WithoutCancel(r.Context()))
 	o.correlation = w.Header().Get(correlationHeader)
 	o.r.Body = http.NoBody // the service reads the real body
@@ -90,11 +93,13 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 	if rule.outcomeDependsOnResponseBody(r) {
 		o.response.maxBody = maxInspectedBody
 	}
+
 	r = r.WithContext(context.WithValue(ctx, observedRequestContextKey{}, o))
 	if len(rule.Success) > 0 { // as when it is enforced; a browser's Brotli would count as uncertain
 		r.Header = r.Header.Clone()
 		r.Header.Set("Accept-Encoding", "identity")
 	}
+
 	claim := func() { o.begun.Do(func() { g.background.Go(func() { o.simulateGuardAndReport(refused) }) }) }
 	o.body = &requestBodyTap{ReadCloser: r.Body, length: r.ContentLength, limit: rule.MaxRequestBody, onComplete: claim}
 	if r.Body == nil || r.Body == http.NoBody {
@@ -103,6 +108,7 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 	} else {
 		r.Body = o.body
 	}
+
 	o.panicked = true
 	defer func() {
 		o.ev.Duration = time.Since(began)
@@ -137,7 +143,10 @@ func (o *observedRequest) simulateGuardAndReport(refused *idem.Error) {
 	}
 	o.g.reportEvent(o.ev)
 	if line, ok := observedLines[o.ev.Would]; ok {
-		facts := []any{"rule", o.rule.Name, "key", hashKeyForLog(key), "code", o.ev.Code, "answered", o.ev.Status, "correlation", o.correlation}
+		facts := []any{
+			"rule", o.rule.Name, "key", hashKeyForLog(key), "code", o.ev.Code,
+			"answered", o.ev.Status, "correlation", o.correlation,
+		}
 		if o.unrecognised != "" {
 			facts = append(facts, "cause", o.unrecognised)
 		}
@@ -158,11 +167,13 @@ func (o *observedRequest) simulateClaim() (key string, refused *idem.Error) {
 	if o.body.size > o.rule.MaxRequestBody {
 		return "", newBodyTooLargeError(o.rule.MaxRequestBody)
 	}
+
 	in := &bufferedRequest{r: o.r, body: o.body.seen.Bytes()}
 	if o.rule.isWebhookSSLCheck(in) {
 		o.ev.Would = "passed"
 		return "", nil
 	}
+
 	claim, refused := o.g.newClaim(in, o.rule, o.correlation)
 	switch {
 	case refused != nil:
@@ -174,6 +185,7 @@ func (o *observedRequest) simulateClaim() (key string, refused *idem.Error) {
 		}
 		return "", nil
 	}
+
 	c, err := claim.ns.observeModeClient(o.r.Context(), o.g)
 	if err != nil {
 		o.ev.Would = "unobserved"
@@ -182,6 +194,7 @@ func (o *observedRequest) simulateClaim() (key string, refused *idem.Error) {
 	if refused := claim.setKeyAndCaller(); refused != nil {
 		return claim.requestKey.key, refused
 	}
+
 	call := &claim.call
 	o.correlation = call.CorrelationID
 	call.CallerEpoch = 0 // it belongs to the original namespace, not to that of the observations
@@ -216,12 +229,14 @@ func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt
 		}
 		f = o.rule.gatherResponseFacts(o.r, &o.response.capturedResponse, o.trailers)
 	}
+
 	o.unrecognised = f.unrecognised
 	d := o.rule.decideSettlement(f)
 	o.ev.Would = eventOutcomeForAction(d.action)
 	if d.action == Commit || d.action == Fail {
 		o.g.warnOfSessionsInResponse(o.r, o.rule, o.head, o.trailers)
 	}
+
 	err := fmt.Errorf("the response was %d", o.response.status)
 	switch d.action {
 	case Commit:
@@ -254,7 +269,8 @@ func (n *namespaceClient) observeModeClient(ctx context.Context, g *Guard) (*cli
 	n.observedTried, n.observedErr = time.Now(), err
 	if err != nil {
 		g.log.Warn("observing is not possible: all requests pass unobserved", "cause", err,
-			"next", "check that the cluster responds and that the namespace "+n.Namespace()+" exists; if this gateway may not make namespaces: onced ns set "+name+" --on-lease-expiry rerun")
+			"next", "check that the cluster responds and that the namespace "+n.Namespace()+" exists; "+
+				"if this gateway may not make namespaces: onced ns set "+name+" --on-lease-expiry rerun")
 		return nil, err
 	}
 	n.observed = c

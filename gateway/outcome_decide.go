@@ -60,13 +60,18 @@ func (r *Rule) decideSettlement(f attemptFacts) settleDecision {
 	case own == Release && f.reported == Uncertain: // a redrive took over before the release
 		return settleDecision{action: Uncertain, otherAttempt: true}
 	case !f.redrive:
-		return settleDecision{action: own, unbound: own == Release && (f.end == blockedByInnerGuard || isAuthFailureStatus(f.status) || f.slashRedirect)}
+		return settleDecision{
+			action: own,
+			unbound: own == Release &&
+				(f.end == blockedByInnerGuard || isAuthFailureStatus(f.status) || f.slashRedirect),
+		}
 	case own == Commit && f.status/100 == 2 && !f.softFailed:
 		return settleDecision{action: Commit}
 	case own == Fail && f.status/100 == 4 && f.replayed:
 		return settleDecision{action: Fail, allAttempts: true}
 	}
-	return settleDecision{action: Uncertain, otherAttempt: true} // a redrive that did not succeed says nothing about earlier attempts
+	// A redrive that did not succeed says nothing about earlier attempts.
+	return settleDecision{action: Uncertain, otherAttempt: true}
 }
 
 // actionForAttempt returns the action for one attempt, as if there were no other.
@@ -96,7 +101,8 @@ func (r *Rule) actionWithoutStatusRule(f attemptFacts) Action {
 	switch {
 	case r.webhookVerifier != nil:
 		return defaultActionForWebhookStatus(f.status)
-	case f.slashRedirect && f.status != http.StatusMovedPermanently: // clients follow a 301 with GET, so a handler may send it after its effect
+	// Clients follow a 301 with GET, so a handler may send it after its effect.
+	case f.slashRedirect && f.status != http.StatusMovedPermanently:
 		return Release
 	case f.status/100 == 3 && len(r.Success) > 0:
 		return Uncertain

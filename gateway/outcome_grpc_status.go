@@ -84,7 +84,10 @@ func (p rpcProtocol) gatherResponseFacts(response *capturedResponse, trailers ht
 	}
 	code := rpcCodes[n]
 	// resource_exhausted may mean that the response was too large, after the effect.
-	return attemptFacts{status: code.status, inconclusive: code.name == "canceled" || code.name == "resource_exhausted" || messages && code.name != "ok"}
+	return attemptFacts{
+		status:       code.status,
+		inconclusive: code.name == "canceled" || code.name == "resource_exhausted" || messages && code.name != "ok",
+	}
 }
 
 // isConnectRPCInconclusive reports whether the response to a unary call of Connect, which has its code
@@ -114,6 +117,7 @@ func (p rpcProtocol) readStatusFromFrames(response *capturedResponse) (status st
 	if p == grpcWebText {
 		body = decodeChunkedBase64(body)
 	}
+
 	for len(body) >= 5 {
 		flags, size := body[0], int64(binary.BigEndian.Uint32(body[1:]))
 		if size > int64(len(body)-5) {
@@ -124,6 +128,7 @@ func (p rpcProtocol) readStatusFromFrames(response *capturedResponse) (status st
 			messages = true
 			continue
 		}
+
 		if flags&frameCompressed != 0 {
 			coding := cmp.Or(response.sent.Get("Grpc-Encoding"), response.sent.Get("Connect-Content-Encoding"))
 			if frame, err = decompress(frame, []string{coding}, maxInspectedBody); err != nil {
@@ -194,7 +199,8 @@ func extractTrailers(head, final http.Header) http.Header {
 // Trailer header names, because older guards cannot read a record with another field.
 func headersAndTrailersToRecord(head, trailers http.Header, names []string) [][2]string {
 	if names != nil && rpcProtocolOf(head) != noRPC {
-		names = append(slices.Clip(names), "Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin", "Connect-Content-Encoding")
+		names = append(slices.Clip(names), "Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message",
+			"Grpc-Status-Details-Bin", "Connect-Content-Encoding")
 	}
 	if len(trailers) == 0 {
 		return headersToRecord(head, names)

@@ -135,7 +135,8 @@ func (r *Rule) gatherResponseFacts(q *http.Request, response *capturedResponse, 
 
 	body, readable := response.decodedBody()
 	f.unreadable = !readable
-	f.softFailed = body.IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)) && matchesAny(r.SoftFail, body)
+	f.softFailed = body.IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)) &&
+		matchesAny(r.SoftFail, body)
 	if len(r.Success) > 0 {
 		f.unrecognised = r.whyBodyIsUnrecognised(body, f)
 	}

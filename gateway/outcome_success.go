@@ -25,7 +25,8 @@ func (r *Rule) validateSuccess() error {
 		}
 	}
 
-	const frees = "success: %s could free a key whose response is unknown, and only an operator may do that: remove one of the two settings"
+	const frees = "success: %s could free a key whose response is unknown, and only an operator may do that: " +
+		"remove one of the two settings"
 	releases2xx := func(s StatusRule) bool { return s.Action == Release && (s.Status == 2 || s.Status/100 == 2) }
 	switch {
 	case r.Probe != nil && r.Probe.URL != "":
@@ -56,7 +57,9 @@ func (r *Rule) whyBodyIsUnrecognised(body jsontext.Value, f attemptFacts) string
 	return ""
 }
 
-var errClaimNotExclusive = errors.New("a route with success runs nothing while a retry could take over an uncertain key, as under onLeaseExpiry: rerun")
+var errClaimNotExclusive = errors.New(
+	"a route with success runs nothing while a retry could take over an uncertain key, " +
+		"as under onLeaseExpiry: rerun")
 
 // commandToEndReruns returns the command after which the claims in a namespace are exclusive.
 func commandToEndReruns(namespace string) string {
@@ -68,7 +71,10 @@ func (run *guardedRequestRun) refuseClaimThatIsNotExclusive(d settleDecision) *i
 	run.g.warnOnce(run.rule, "refused: "+errClaimNotExclusive.Error(), "namespace", run.ns.Namespace(),
 		"next", commandToEndReruns(run.ns.Namespace())+"; the nodes must be 0.2.0 or later")
 	if d.otherAttempt {
-		return &idem.Error{Code: idem.CodeUncertain, Detail: "an earlier attempt may have had its effect, and " + errClaimNotExclusive.Error()}
+		return &idem.Error{
+			Code:   idem.CodeUncertain,
+			Detail: "an earlier attempt may have had its effect, and " + errClaimNotExclusive.Error(),
+		}
 	}
 	return &idem.Error{Code: idem.CodeUnavailable, Detail: errClaimNotExclusive.Error(), RetryAfter: time.Second}
 }

@@ -42,6 +42,7 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 	case f.end == truncated:
 		return fmt.Sprintf("the response with status %d ended before its Content-Length", run.recorder.status)
 	}
+
 	reason := fmt.Sprintf("the response had status %d", run.recorder.status)
 	switch {
 	case f.status != 0 && f.status != run.recorder.status:
@@ -57,6 +58,7 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 	case f.unreadable:
 		reason += ", and could not be searched for soft-fail"
 	}
+
 	if d.otherAttempt {
 		reason += "; a redrive says nothing about earlier attempts"
 	}
@@ -64,7 +66,8 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 }
 
 func isClosedByPeer(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // warnUncertainKey logs one line for each key that stays uncertain.
@@ -73,18 +76,25 @@ func (run *guardedRequestRun) warnUncertainKey(namespace string) {
 	if run.panicValue != nil {
 		cause = fmt.Errorf("the handler panicked: %v", run.panicValue)
 	}
-	facts := []any{"rule", run.rule.Name, "namespace", namespace, "key", hashKeyForLog(run.key), "correlation", run.call.CorrelationID, "cause", cause}
+	facts := []any{
+		"rule", run.rule.Name, "namespace", namespace, "key", hashKeyForLog(run.key),
+		"correlation", run.call.CorrelationID, "cause", cause,
+	}
 	if run.redrivable {
-		run.logger().Info("a key is uncertain, and its caller's retry can settle it", append(facts, "until", run.handlerCall.attempt.RedriveUntil)...)
+		run.logger().Info("a key is uncertain, and its caller's retry can settle it",
+			append(facts, "until", run.handlerCall.attempt.RedriveUntil)...)
 		return
 	}
 	facts = append(facts, "next", "onced uncertain -n "+namespace+" -o json shows the key with this correlationId; "+
 		"onced key get shows its details; check its outcome in the service, then record it with onced resolve")
 	if run.isUnconfiguredConflictStatus() {
-		facts = append(facts, "setting", "if the service responds with 409 only when it refuses a request for good and without effect, "+
-			"and never to a repeat of a request that has run or is running, set "+run.formatStatusRuleHint(http.StatusConflict, Fail))
+		facts = append(facts, "setting",
+			"if the service responds with 409 only when it refuses a request for good and without effect, "+
+				"and never to a repeat of a request that has run or is running, set "+
+				run.formatStatusRuleHint(http.StatusConflict, Fail))
 	}
-	run.logger().Warn("a key is uncertain: its request may have had its effect, and will not run again until the key is resolved", facts...)
+	run.logger().Warn("a key is uncertain: its request may have had its effect, and will not run again until the key is resolved",
+		facts...)
 }
 
 // isUnconfiguredConflictStatus reports whether a key is uncertain only because nothing says what the service's

@@ -84,6 +84,7 @@ func (g *Guard) Probe(ctx context.Context) {
 		p.mu.Unlock()
 		p.running.Wait()
 	}()
+
 	var warned time.Time
 	for {
 		began := time.Now()
@@ -91,6 +92,7 @@ func (g *Guard) Probe(ctx context.Context) {
 			warned = began
 			g.log.Warn("searching for uncertain keys failed: keys of killed gateways stay uncertain", "cause", err)
 		}
+
 		pause := max(uncertainScanEvery, uncertainScanShare*time.Since(began))
 		next := time.NewTimer(pause/2 + rand.N(pause))
 		select {
@@ -132,7 +134,8 @@ func (p *uncertainKeyProber) scanNamespaceForUncertainKeys(ctx context.Context, 
 		}
 		for _, rec := range page.Records {
 			for i := range rules {
-				if of, err := p.g.namespaceForRule(&rules[i]); err == nil && of == ns && rules[i].probesUncertainKeys() && rules[i].Probe.matchesURL(rec.Probe) {
+				of, err := p.g.namespaceForRule(&rules[i])
+				if err == nil && of == ns && rules[i].probesUncertainKeys() && rules[i].Probe.matchesURL(rec.Probe) {
 					p.startOrWakeJob(ns, &rules[i], rec.Key, false)
 					break
 				}
@@ -156,9 +159,12 @@ func (g *Guard) checkMayResolveUncertainKeys(ctx context.Context, n *namespaceCl
 	if err != nil {
 		return err
 	}
-	if who.Role != "operator" && who.Role != "admin" || !slices.Contains(who.Namespaces, "*") && !slices.Contains(who.Namespaces, n.Namespace()) {
+	if who.Role != "operator" && who.Role != "admin" ||
+		!slices.Contains(who.Namespaces, "*") && !slices.Contains(who.Namespaces, n.Namespace()) {
 		return &PolicyError{
-			n.Namespace(), fmt.Sprintf("cannot be settled by a probe with the credentials %s, of the role %s", who.Name, who.Role),
+			n.Namespace(),
+			fmt.Sprintf("cannot be settled by a probe with the credentials %s, of the role %s",
+				who.Name, who.Role),
 			"--probe-token-file with a token of the role operator: onced token add NAME --role operator -n " + n.Namespace(),
 		}
 	}
@@ -174,6 +180,7 @@ func (p *uncertainKeyProber) startOrWakeJob(ns *namespaceClient, rule *Rule, key
 	if !rule.probesUncertainKeys() || key == "" {
 		return nil
 	}
+
 	id := namespacedKey{ns.Namespace(), key}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -186,10 +193,12 @@ func (p *uncertainKeyProber) startOrWakeJob(ns *namespaceClient, rule *Rule, key
 		}
 		return job
 	}
+
 	rules := p.g.rules.Load()
 	if p.ctx == nil || p.ctx.Err() != nil || !p.canStartJob(id.namespace, awaited) || !rules.containsRule(rule) {
 		return nil
 	}
+
 	job := &uncertainKeyProbeJob{wake: make(chan struct{}, 1), ended: make(chan struct{}), awaited: awaited}
 	p.jobs[id] = job
 	p.jobCounts[id.namespace]++
@@ -216,7 +225,9 @@ func (p *uncertainKeyProber) canStartJob(namespace string, awaited bool) bool {
 
 // probeUntilSettled asks about a key until it is settled, and returns its record. It gives up when
 // the rules change; the next search uses the new rules.
-func (p *uncertainKeyProber) probeUntilSettled(ctx context.Context, job *uncertainKeyProbeJob, ns *namespaceClient, rules *ruleset, rule *Rule, key string) *idem.Record {
+func (p *uncertainKeyProber) probeUntilSettled(
+	ctx context.Context, job *uncertainKeyProbeJob, ns *namespaceClient, rules *ruleset, rule *Rule, key string,
+) *idem.Record {
 	probe := &client.Probe{
 		Name: probeActorPrefix + rule.Name, FinalAfter: rule.Probe.FinalAfter, Client: p.g.resolver,
 		Ask: func(ctx context.Context, rec *idem.Record) (client.Finding, error) {
@@ -231,27 +242,36 @@ func (p *uncertainKeyProber) probeUntilSettled(ctx context.Context, job *uncerta
 			return found, err
 		},
 	}
-	for pause, logged := firstProbePause, false; ctx.Err() == nil && p.g.rules.Load() == rules; pause = min(2*pause, maxProbePause) {
-		rec, err := job.acquireSlotAndProbe(ctx, rule.Probe.slots, func(ctx context.Context) (*idem.Record, error) { return ns.Client.Probe(ctx, key, probe) })
+
+	pause, logged := firstProbePause, false
+	for ; ctx.Err() == nil && p.g.rules.Load() == rules; pause = min(2*pause, maxProbePause) {
+		rec, err := job.acquireSlotAndProbe(ctx, rule.Probe.slots, func(ctx context.Context) (*idem.Record, error) {
+			return ns.Client.Probe(ctx, key, probe)
+		})
 		if err == nil {
 			if rec.Resolution != nil && rec.Resolution.Actor == probe.Name {
 				p.g.log.Info("an uncertain key was resolved by a probe",
-					"rule", rule.Name, "namespace", ns.Namespace(), "key", hashKeyForLog(key), "verdict", rec.Status, "correlation", rec.CorrelationID)
+					"rule", rule.Name, "namespace", ns.Namespace(), "key", hashKeyForLog(key),
+					"verdict", rec.Status, "correlation", rec.CorrelationID)
 			}
 			return rec
 		}
 		if errors.Is(err, client.ErrNotFound) {
 			return nil
 		}
+
 		if !logged && pause > time.Second && ctx.Err() == nil { // once for each key, and only if it does not settle soon
 			logged = true
 			correlation := ""
 			if rec != nil {
 				correlation = rec.CorrelationID
 			}
-			p.g.loggerForRecord(rec).Warn("a key stays uncertain for now: the probe keeps retrying, and an operator can resolve it sooner",
-				"rule", rule.Name, "namespace", ns.Namespace(), "key", hashKeyForLog(key), "correlation", correlation, "cause", err)
+			p.g.loggerForRecord(rec).Warn(
+				"a key stays uncertain for now: the probe keeps retrying, and an operator can resolve it sooner",
+				"rule", rule.Name, "namespace", ns.Namespace(), "key", hashKeyForLog(key),
+				"correlation", correlation, "cause", err)
 		}
+
 		job.awaited = job.awaited && pause < verdictWait
 		next := time.NewTimer(pause/2 + rand.N(pause))
 		select {
@@ -268,7 +288,9 @@ func (p *uncertainKeyProber) probeUntilSettled(ctx context.Context, job *uncerta
 }
 
 // acquireSlotAndProbe waits for a free slot in Probe.slots, and then calls probe.
-func (job *uncertainKeyProbeJob) acquireSlotAndProbe(ctx context.Context, turns map[bool]chan struct{}, probe func(context.Context) (*idem.Record, error)) (*idem.Record, error) {
+func (job *uncertainKeyProbeJob) acquireSlotAndProbe(
+	ctx context.Context, turns map[bool]chan struct{}, probe func(context.Context) (*idem.Record, error),
+) (*idem.Record, error) {
 	for {
 		turn := turns[job.awaited]
 		select {
@@ -318,7 +340,8 @@ func (run *guardedRequestRun) awaitUncertainKeyVerdict(key string, patience time
 // asked. Otherwise a person must resolve the key, which can take days.
 func (run *guardedRequestRun) addRetryHintIfProbing(e *idem.Error) {
 	if e.Code == idem.CodeUncertain && run.probeJob != nil {
-		e.Detail = "the request may have had its effect, and the service is being probed: send the same request again for its outcome"
+		e.Detail = "the request may have had its effect, and the service is being probed: " +
+			"send the same request again for its outcome"
 		e.RetryAfter = verdictRetryAfter
 	}
 }
@@ -326,8 +349,11 @@ func (run *guardedRequestRun) addRetryHintIfProbing(e *idem.Error) {
 // respondWithProbeVerdict sends the service's verdict to the caller whose own request was interrupted. It
 // returns false if that is not possible, for example because part of another response has
 // already been sent.
-func (run *guardedRequestRun) respondWithProbeVerdict(w http.ResponseWriter, ev *Event, rec *idem.Record, refuse func(int, *idem.Error)) bool {
-	if rec.Attempt != run.attempt || run.recorder.streaming || run.panicValue != nil && run.problem == nil || rec.Status != "committed" && rec.Status != "failed" {
+func (run *guardedRequestRun) respondWithProbeVerdict(
+	w http.ResponseWriter, ev *Event, rec *idem.Record, refuse func(int, *idem.Error),
+) bool {
+	if rec.Attempt != run.attempt || run.recorder.streaming || run.panicValue != nil && run.problem == nil ||
+		rec.Status != "committed" && rec.Status != "failed" {
 		return false
 	}
 	if run.rule.webhookVerifier != nil {

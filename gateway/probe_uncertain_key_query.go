@@ -57,10 +57,15 @@ func (r *Rule) validateUncertainKeyProbe() error {
 		r.Probe = nil
 		return nil
 	}
+
 	p := *r.Probe
 	p.executed = &knownExecutedRequests{byKind: map[string]*knownExecutedRequestPair{}}
-	p.slots = map[bool]chan struct{}{true: make(chan struct{}, maxConcurrentProbes), false: make(chan struct{}, maxConcurrentProbes)}
+	p.slots = map[bool]chan struct{}{
+		true:  make(chan struct{}, maxConcurrentProbes),
+		false: make(chan struct{}, maxConcurrentProbes),
+	}
 	r.Probe = &p
+
 	p.urlTemplate = p.URL
 	if r.Upstream != nil {
 		if !strings.HasPrefix(p.URL, "/") {
@@ -68,6 +73,7 @@ func (r *Rule) validateUncertainKeyProbe() error {
 		}
 		p.urlTemplate = strings.TrimSuffix(r.Upstream.String(), "/") + p.URL
 	}
+
 	plain := strings.NewReplacer(probeKey, "0", probeCaller, "0").Replace(p.urlTemplate)
 	u, err := url.Parse(plain)
 	switch {
@@ -76,24 +82,31 @@ func (r *Rule) validateUncertainKeyProbe() error {
 	case strings.ContainsAny(plain, "{}"):
 		return fmt.Errorf("probe %q: only {key} and {caller} can be put into it", p.URL)
 	case err != nil || idem.CheckProbe(plain) != nil || !isUnambiguousPath(u.EscapedPath()):
-		return fmt.Errorf("probe %q: use a path such as /orders/by-key/{key}?customer={caller}; a middleware, which has no upstream, names a whole URL", p.URL)
+		return fmt.Errorf("probe %q: use a path such as /orders/by-key/{key}?customer={caller}; "+
+			"a middleware, which has no upstream, names a whole URL", p.URL)
 	case strings.Contains(strings.SplitN(p.urlTemplate, "/", 4)[2], "{"):
 		return fmt.Errorf("probe %q: {key} and {caller} are not allowed in the host", p.URL)
 	case adjacentPlaceholders.MatchString(p.URL):
-		return fmt.Errorf("probe %q: put / or & between {key} and {caller}: else it finds what another caller has ordered under another key", p.URL)
+		return fmt.Errorf("probe %q: put / or & between {key} and {caller}: "+
+			"else it finds what another caller has ordered under another key", p.URL)
 	case r.KeyMode != "":
-		return errors.New("probe: with key-mode a live and a test request may have the same key, and the probe would find the other one")
+		return errors.New("probe: with key-mode a live and a test request may have the same key, " +
+			"and the probe would find the other one")
 	case p.FinalAfter < 0:
 		return fmt.Errorf("probe-final-after: %s is below zero", p.FinalAfter)
 	}
+
 	for _, s := range p.Statuses {
 		if err := s.Validate(); err != nil {
 			return fmt.Errorf("probe-status: %w", err)
 		}
 		if s.Verdict == "not_applied" && p.FinalAfter == 0 {
-			return errors.New("probe-status: not_applied by a status counts only when no request can be under way any more: say with probe-final-after how long that takes")
+			return errors.New("probe-status: not_applied by a status counts " +
+				"only when no request can be under way any more: " +
+				"say with probe-final-after how long that takes")
 		}
 	}
+
 	// QuoteMeta puts a backslash before each brace.
 	value := strings.NewReplacer(regexp.QuoteMeta(probeKey), escapedText, regexp.QuoteMeta(probeCaller), "("+escapedText+")")
 	var bases []string
@@ -152,13 +165,18 @@ func (r *Rule) checkProbeFitsNamespacePolicy(p *namespacePolicy) (problem, fix s
 	known := now.Kind != "" && now.Kind != CallerNone
 	switch named := strings.Contains(r.Probe.urlTemplate, probeCaller); {
 	case p.reruns:
-		return "lets expired keys run again, and a probe would then find the order before (on-expired)", "--on-expired reject, or a route without probe"
+		return "lets expired keys run again, and a probe would then find the order before (on-expired)",
+			"--on-expired reject, or a route without probe"
 	case now.Kind == CallerHeader && r.isSelfAuthenticatingHeader(now.Name):
-		return "identifies callers by the credentials in " + now.Name + ", which a probe would write into records and URLs", "--caller with an identity that is no secret, or a route without probe"
+		return "identifies callers by the credentials in " + now.Name + ", " +
+				"which a probe would write into records and URLs",
+			"--caller with an identity that is no secret, or a route without probe"
 	case known && !named:
-		return "identifies callers, but the probe " + r.Probe.URL + " does not: it could find another caller's order", "{caller} in the route's probe"
+		return "identifies callers, but the probe " + r.Probe.URL + " does not: it could find another caller's order",
+			"{caller} in the route's probe"
 	case named && !known:
-		return "does not identify callers, but the probe " + r.Probe.URL + " has {caller}", "--caller RULE, or a probe without {caller}"
+		return "does not identify callers, but the probe " + r.Probe.URL + " has {caller}",
+			"--caller RULE, or a probe without {caller}"
 	}
 	return "", ""
 }
@@ -181,11 +199,20 @@ func (p *Probe) verifyServiceDeniesRandomKey(ctx context.Context, question clien
 
 // askServiceAboutUncertainKey asks the service about a record. The response that the service returns for its
 // caller is encoded like one that the gateway has seen itself, in at most limit bytes.
-func (r *Rule) askServiceAboutUncertainKey(ctx context.Context, via http.RoundTripper, rec *idem.Record, limit int64) (client.Finding, error) {
+func (r *Rule) askServiceAboutUncertainKey(
+	ctx context.Context, via http.RoundTripper, rec *idem.Record, limit int64,
+) (client.Finding, error) {
 	if !r.Probe.matchesURL(rec.Probe) {
 		return client.Finding{}, errors.New("the probe URL in the record does not belong to this route")
 	}
-	question := &client.Question{URL: rec.Probe, Statuses: r.Probe.Statuses, Header: r.Probe.Header, Transport: via, Timeout: timeouts.Of(probeTimeout)}
+
+	question := &client.Question{
+		URL:       rec.Probe,
+		Statuses:  r.Probe.Statuses,
+		Header:    r.Probe.Header,
+		Transport: via,
+		Timeout:   timeouts.Of(probeTimeout),
+	}
 	found, err := question.Ask(ctx, rec)
 	if err == nil && found.Verdict == "not_applied" && !found.Final && r.Probe.FinalAfter > 0 {
 		if err = r.Probe.executed.verifyServiceKnowsSample(ctx, *question, rec.Operation, r.Probe.FinalAfter); err == nil {
@@ -201,6 +228,7 @@ func (r *Rule) askServiceAboutUncertainKey(ctx context.Context, via http.RoundTr
 	if err != nil {
 		return client.Finding{}, err
 	}
+
 	if found.Response == nil {
 		return found, nil
 	}
@@ -209,10 +237,12 @@ func (r *Rule) askServiceAboutUncertainKey(ctx context.Context, via http.RoundTr
 		found.Response = nil
 		return found, nil
 	}
+
 	if found.Verdict == "failed" {
 		found.ErrorCode = fmt.Sprintf("http_%d", resp.status)
 	}
-	found.Response, _ = encodeStoredResponse(resp.status, resp.headers, resp.body, int64(len(resp.body)) <= r.maxRecordedBody(limit), limit)
+	keepBody := int64(len(resp.body)) <= r.maxRecordedBody(limit)
+	found.Response, _ = encodeStoredResponse(resp.status, resp.headers, resp.body, keepBody, limit)
 	return found, nil
 }
 
@@ -286,13 +316,17 @@ func (samples *knownExecutedRequests) sampleURLForOperation(operation string, la
 }
 
 // verifyServiceKnowsSample returns an error unless the service knows a request that it has executed.
-func (samples *knownExecutedRequests) verifyServiceKnowsSample(ctx context.Context, question client.Question, operation string, lag time.Duration) error {
+func (samples *knownExecutedRequests) verifyServiceKnowsSample(
+	ctx context.Context, question client.Question, operation string, lag time.Duration,
+) error {
 	if question.URL = samples.sampleURLForOperation(operation, lag); question.URL == "" {
-		return errors.New("the service does not know this key, and this gateway has no executed request of the same kind yet to check that response with")
+		return errors.New("the service does not know this key, " +
+			"and this gateway has no executed request of the same kind yet to check that response with")
 	}
 	found, err := question.Ask(ctx, nil)
 	if err == nil && found.Verdict != "committed" && found.Verdict != "failed" {
-		err = errors.New("the service does not know this key, nor one that it certainly executed: it is down, or the probe's path does not find all keys of the route")
+		err = errors.New("the service does not know this key, nor one that it certainly executed: " +
+			"it is down, or the probe's path does not find all keys of the route")
 	}
 	return err
 }

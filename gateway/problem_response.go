@@ -72,7 +72,10 @@ type problemRecordSummary struct {
 }
 
 func newBodyTooLargeError(limit int64) *idem.Error {
-	return &idem.Error{Code: idem.CodeRequestTooLarge, Detail: "the body is larger than the " + strconv.FormatInt(limit, 10) + " bytes that are guarded"}
+	return &idem.Error{
+		Code:   idem.CodeRequestTooLarge,
+		Detail: "the body is larger than the " + strconv.FormatInt(limit, 10) + " bytes that are guarded",
+	}
 }
 
 // errorForCaller returns the error that the caller gets when a request was not executed. Problems
@@ -84,7 +87,11 @@ func errorForCaller(err error) *idem.Error {
 		return &idem.Error{Code: idem.CodeUnavailable}
 	}
 	if errcode.AtGuard(p.Code) == nil {
-		return &idem.Error{Code: idem.CodeUnavailable, Detail: "the cluster refuses the gateway, whose log says why; nothing was run", RetryAfter: p.RetryAfter}
+		return &idem.Error{
+			Code:       idem.CodeUnavailable,
+			Detail:     "the cluster refuses the gateway, whose log says why; nothing was run",
+			RetryAfter: p.RetryAfter,
+		}
 	}
 	return p
 }
@@ -119,6 +126,7 @@ func (rs *ruleset) writeProblem(w http.ResponseWriter, rule *Rule, status int, e
 	if r := e.Record; r != nil {
 		p.Record = &problemRecordSummary{r.Status, r.Attempt, r.Version, r.CreatedAt, r.LeaseExpiresAt, r.ExpiresAt}
 	}
+
 	retryAfter := e.RetryAfter
 	if retryAfter == 0 && (status == http.StatusServiceUnavailable || e.Code == idem.CodeInFlight) {
 		retryAfter = time.Second
@@ -129,6 +137,7 @@ func (rs *ruleset) writeProblem(w http.ResponseWriter, rule *Rule, status int, e
 		h.Set("Retry-After", strconv.FormatInt(int64((retryAfter+time.Second-1)/time.Second), 10))
 	}
 	p.addStripeRetryHints(h)
+
 	body, err := json.Marshal(&p)
 	if err != nil {
 		panic(err) // cannot happen: p has only valid strings and numbers

@@ -30,6 +30,7 @@ func validateProblemTypeURL(text string) error {
 	if len(text) > maxProblemType {
 		return fmt.Errorf("it has %d bytes, and may have %d", len(text), maxProblemType)
 	}
+
 	// An escape is not allowed in a scheme or a host, so the placeholder is refused there.
 	link := strings.ReplaceAll(text, codePlaceholder, "%41")
 	if strings.ContainsAny(link, "{}") {
@@ -41,6 +42,7 @@ func validateProblemTypeURL(text string) error {
 	if _, err := url.PathUnescape(link); err != nil {
 		return errors.New("a % must be followed by two hex digits")
 	}
+
 	u, err := url.Parse(link)
 	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" {
 		return errors.New("use the full URL of your documentation, such as https://shop.example/docs/errors#" + codePlaceholder)

@@ -47,7 +47,9 @@ func (g *Guard) Proxy() http.Handler {
 		ErrorHandler:   g.handleUpstreamError,
 	}
 	nowhere := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		g.rules.Load().writeProblem(w, nil, 0, &idem.Error{Code: idem.CodeRouteNotFound, Detail: "the gateway has no route for this path"}, r.Header.Get(correlationHeader))
+		g.rules.Load().writeProblem(w, nil, 0,
+			&idem.Error{Code: idem.CodeRouteNotFound, Detail: "the gateway has no route for this path"},
+			r.Header.Get(correlationHeader))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		g.serve(w, r, proxy, nowhere, false)
@@ -80,8 +82,10 @@ var proxyHeaders = []string{"X-Envoy-Upstream-Service-Time", "Via"}
 func (g *Guard) warnIfUpstreamIsProxied(res *http.Response) bool {
 	for _, name := range proxyHeaders {
 		if res.Header[name] != nil {
-			g.warnOnce(ruleFromRequestContext(res.Request), "a proxy is between the gateway and the service; if it retries, a request can run twice: "+
-				"make the gateway the last hop, or turn off retries for requests with the header Onced-Guard (docs/gateway/upstreams.md)", "header", name)
+			g.warnOnce(ruleFromRequestContext(res.Request),
+				"a proxy is between the gateway and the service; if it retries, a request can run twice: "+
+					"make the gateway the last hop, or turn off retries for requests with the header Onced-Guard (docs/gateway/upstreams.md)",
+				"header", name)
 			return true
 		}
 	}
@@ -93,7 +97,8 @@ func (g *Guard) warnIfUpstreamIsProxied(res *http.Response) bool {
 func (g *Guard) handleUpstreamError(w http.ResponseWriter, r *http.Request, err error) {
 	if call := upstream.GuardedCallFromContext(r.Context()); call != nil {
 		if call.Failed = err; upstream.IsUnsent(err) {
-			g.loggerForRequest(r).Warn("the upstream is unreachable; the request was not sent", "rule", ruleFromRequestContext(r).Name, "cause", err)
+			g.loggerForRequest(r).Warn("the upstream is unreachable; the request was not sent",
+				"rule", ruleFromRequestContext(r).Name, "cause", err)
 		}
 		return
 	}
@@ -166,7 +171,8 @@ func (g *Guard) rewriteUpstreamRequest(p *httputil.ProxyRequest) {
 		p.Out.Header.Set(guardHeader, h.mark)
 		delete(p.Out.Header, "X-Envoy-Retry-On") // with these a caller can turn on a sidecar's retries
 		delete(p.Out.Header, "X-Envoy-Retry-Grpc-On")
-		ruleFromRequestContext(p.In).setEffectIDHeaders(p.Out.Header, &h.attempt) // again: the caller's Connection header may have removed it
+		// Set the effect id again, because the caller's Connection header may have removed it.
+		ruleFromRequestContext(p.In).setEffectIDHeaders(p.Out.Header, &h.attempt)
 	}
 	*p.Out = *p.Out.WithContext(context.WithValue(p.Out.Context(), inboundRequestContextKey{}, p.In))
 }
@@ -200,6 +206,8 @@ func (g *Guard) warnOfUntrustedProxy(p *httputil.ProxyRequest) {
 		}
 		from, _, _ := net.SplitHostPort(p.In.RemoteAddr)
 		g.log.Warn("a forwarded header is not passed on, because its sender is not in trusted-proxies: the service sees another scheme or host than the caller used",
-			"header", name, "from", from, "next", "if that address is your proxy, add it to trusted-proxies; if it is a client, nothing needs to change")
+			"header", name, "from", from,
+			"next", "if that address is your proxy, add it to trusted-proxies; "+
+				"if it is a client, nothing needs to change")
 	}
 }

@@ -45,7 +45,8 @@ func (g *Guard) rewriteLocationHeader(res *http.Response) {
 	for i, location := range lines {
 		lines[i] = g.rules.Load().upstreamURLToGatewayPath(location, inboundRequestOf(res.Request), rule)
 		// A router's redirect has the base path in it, which the gateway would add again.
-		if path, ok := stripBasePath(location, rule.Upstream); ok && basePath(rule.Upstream) != "" && upstream.GuardedCallFromContext(res.Request.Context()) != nil &&
+		if path, ok := stripBasePath(location, rule.Upstream); ok && basePath(rule.Upstream) != "" &&
+			upstream.GuardedCallFromContext(res.Request.Context()) != nil &&
 			isTrailingSlashRedirect(inboundRequestOf(res.Request), res.StatusCode, path) {
 			lines[i] = path
 		}

@@ -25,7 +25,8 @@ func (r *Rule) validateUpstreams() error {
 	}
 	r.Upstreams = slices.Clone(r.Upstreams)
 	for _, u := range r.Upstreams {
-		if u == nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil {
+		if u == nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
+			u.RawQuery != "" || u.Fragment != "" || u.User != nil {
 			return fmt.Errorf("upstream %q: use a base URL such as http://127.0.0.1:8080", u.Redacted())
 		}
 		if r.Upstream = r.Upstreams[0]; basePath(u) != basePath(r.Upstream) {

@@ -29,11 +29,16 @@ func (r *Rule) validateRedriveSettings() error {
 	case !idem.IsHeaderName(h) || protectedHeaders[h] || neverRecorded[h] || h == recordHeader:
 		return fmt.Errorf("effect-header: %q cannot carry the effect id: use a header such as Idempotency-Key or X-Effect-Id", h)
 	case r.Upstream == nil && r.matchesAllPaths():
-		return errors.New("redrive-for: name the path whose handler passes the effect id to each of its effects; any other handler would run twice")
-	case slices.ContainsFunc(r.Statuses, func(s StatusRule) bool { return s.Action == Release && (s.Status == 5 || s.Status >= 500) }):
-		return errors.New("redrive-for: a status rule releases the key after a 5xx, so the next attempt would get a new effect id and could run twice: remove that rule")
+		return errors.New("redrive-for: name the path whose handler passes the effect id to each of its effects; " +
+			"any other handler would run twice")
+	case slices.ContainsFunc(r.Statuses, func(s StatusRule) bool {
+		return s.Action == Release && (s.Status == 5 || s.Status >= 500)
+	}):
+		return errors.New("redrive-for: a status rule releases the key after a 5xx, " +
+			"so the next attempt would get a new effect id and could run twice: remove that rule")
 	case r.Probe != nil && r.Probe.URL != "" && (h == "Idempotency-Key" || r.readsKeyFromHeader(h)):
-		return errors.New("effect-header: the probe asks by the caller's key, which the effect id would replace: name another header, such as X-Effect-Id")
+		return errors.New("effect-header: the probe asks by the caller's key, which the effect id would replace: " +
+			"name another header, such as X-Effect-Id")
 	}
 	return nil
 }
@@ -45,7 +50,8 @@ func (g *Guard) warnOfRedriveSettings(r *Rule, by Caller) {
 		return
 	}
 	if lease := r.Timeout + leaseMargin; r.RedriveFor <= lease {
-		g.warnOnce(r, "redrive-for is not longer than the lease, so nothing is redriven: raise it, or lower upstream-timeout", "redrive-for", r.RedriveFor, "lease", lease)
+		g.warnOnce(r, "redrive-for is not longer than the lease, so nothing is redriven: raise it, or lower upstream-timeout",
+			"redrive-for", r.RedriveFor, "lease", lease)
 	}
 	if by.Kind == CallerNone {
 		g.warnOnce(r, "with caller none, a retry with other credentials is redriven too: all callers must use one account at the receiver, or an effect can run twice")
@@ -93,7 +99,8 @@ func (run *guardedRequestRun) suggestRetryIfRedrivable(d settleDecision) {
 		return
 	}
 	// The cluster grants the next redrive after this pause, if its lease ends in the window.
-	if pause := min(time.Second<<min(a.Redrives, 6), time.Minute); d.action == Uncertain && time.Until(a.RedriveUntil) > pause+run.call.Lease {
+	pause := min(time.Second<<min(a.Redrives, 6), time.Minute)
+	if d.action == Uncertain && time.Until(a.RedriveUntil) > pause+run.call.Lease {
 		run.setRetryAfterForRedrive(pause)
 	}
 }
@@ -102,7 +109,11 @@ func (run *guardedRequestRun) suggestRetryIfRedrivable(d settleDecision) {
 // with its id may have had one: a redrive that was granted too late to start, or a first
 // attempt whose release came after a redrive.
 func newOtherAttemptUncertainError() *idem.Error {
-	return &idem.Error{Code: idem.CodeUncertain, Detail: "another attempt may have had its effect: send the same request again for its outcome", RetryAfter: time.Second}
+	return &idem.Error{
+		Code:       idem.CodeUncertain,
+		Detail:     "another attempt may have had its effect: send the same request again for its outcome",
+		RetryAfter: time.Second,
+	}
 }
 
 // markUncertainAfterLateRelease changes the caller's response if its release came after a redrive had
@@ -119,7 +130,8 @@ func (run *guardedRequestRun) markUncertainAfterLateRelease() {
 func (run *guardedRequestRun) setRetryAfterForRedrive(pause time.Duration) {
 	run.redrivable = true
 	if run.problem != nil {
-		run.problem.Detail, run.problem.RetryAfter = "the request may have had its effect: send the same request again for its outcome", pause
+		run.problem.Detail = "the request may have had its effect: send the same request again for its outcome"
+		run.problem.RetryAfter = pause
 	} else if run.recorder.head != nil && run.recorder.head.Get("Retry-After") == "" {
 		run.recorder.head.Set("Retry-After", strconv.Itoa(int(pause.Seconds())))
 	}

@@ -84,7 +84,10 @@ func (req *bufferedRequest) parseJSONBody() (jsontext.Value, *idem.Error) {
 	doc := jsontext.Value(req.body)
 	if !doc.IsValid() {
 		if says || trimmed[0] == '{' {
-			req.refused = &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body is not well-formed JSON (or has a duplicate field)"}
+			req.refused = &idem.Error{
+				Code:   idem.CodeInvalidRequest,
+				Detail: "the body is not well-formed JSON (or has a duplicate field)",
+			}
 		}
 		return nil, req.refused
 	}
@@ -124,8 +127,10 @@ func (req *bufferedRequest) digestInput(account []string, ignore []Pattern) json
 		return req.decoded.digestInput(account, ignore)
 	}
 	q := &requestDigestFields{
-		Account: account,
-		Query:   quoteIfInvalidUTF8(req.r.URL.RawQuery), Type: quoteEachIfInvalidUTF8(req.r.Header["Content-Type"]), Encoding: quoteEachIfInvalidUTF8(req.r.Header["Content-Encoding"]),
+		Account:  account,
+		Query:    quoteIfInvalidUTF8(req.r.URL.RawQuery),
+		Type:     quoteEachIfInvalidUTF8(req.r.Header["Content-Type"]),
+		Encoding: quoteEachIfInvalidUTF8(req.r.Header["Content-Encoding"]),
 	}
 	for _, name := range methodOverrideHeaders {
 		q.Method = append(q.Method, quoteEachIfInvalidUTF8(req.r.Header[name])...)

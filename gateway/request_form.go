@@ -74,7 +74,9 @@ func parseMultipartForm(body []byte, boundary string) (formFields, error) {
 
 // splitNameIntoJSONPath returns the steps in a field's name. The empty index in calls[][key] becomes 0.
 func (f formField) splitNameIntoJSONPath() []string {
-	return strings.FieldsFunc(strings.ReplaceAll(f.name, "[]", "[0]"), func(r rune) bool { return r == '[' || r == ']' || r == '.' })
+	return strings.FieldsFunc(strings.ReplaceAll(f.name, "[]", "[0]"), func(r rune) bool {
+		return r == '[' || r == ']' || r == '.'
+	})
 }
 
 // pathInEmbeddedJSON returns the rest of path if it leads into JSON that the field holds.
@@ -97,20 +99,28 @@ func (fields formFields) valueAtPointer(pointer string) (found jsontext.Value, o
 		if len(path) == 1 && f.name == path[0] || slices.Equal(f.splitNameIntoJSONPath(), path) {
 			var err error
 			if v, err = jsontext.AppendQuote(nil, f.value); err != nil {
-				return nil, false, &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the form's value for " + pointer + " is not UTF-8"}
+				return nil, false, &idem.Error{
+					Code:   idem.CodeKeyInvalid,
+					Detail: "the form's value for " + pointer + " is not UTF-8",
+				}
 			}
 		} else if rest, inside := f.pathInEmbeddedJSON(path); inside {
 			if doc := jsontext.Value(f.value); doc.IsValid() {
 				v, _ = lookupJSONPointer(doc, buildJSONPointer(rest))
 			} else {
-				return nil, false, newUnreadableBodyError(errors.New("the JSON in a form field has a name twice, or is not UTF-8"))
+				return nil, false, newUnreadableBodyError(
+					errors.New("the JSON in a form field has a name twice, or is not UTF-8"))
 			}
 		}
+
 		if v == nil {
 			continue
 		}
 		if found != nil && !bytes.Equal(found, v) {
-			return nil, false, &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the form has different values for " + pointer + ": send one"}
+			return nil, false, &idem.Error{
+				Code:   idem.CodeKeyInvalid,
+				Detail: "the form has different values for " + pointer + ": send one",
+			}
 		}
 		found = v
 	}

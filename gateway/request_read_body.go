@@ -27,7 +27,12 @@ func readRequestBody(w http.ResponseWriter, r *http.Request, limit int64) (*buff
 	if r.ContentLength > limit {
 		return nil, newBodyTooLargeError(limit)
 	}
-	body := &minRateBodyReader{body: http.MaxBytesReader(w, r.Body, limit), conn: http.NewResponseController(w), began: time.Now()}
+
+	body := &minRateBodyReader{
+		body:  http.MaxBytesReader(w, r.Body, limit),
+		conn:  http.NewResponseController(w),
+		began: time.Now(),
+	}
 	buf := bytes.Buffer{}
 	if r.ContentLength > 0 {
 		buf.Grow(int(min(r.ContentLength, DefaultMaxRequestBody)) + bytes.MinRead) // anybody can announce more
@@ -35,9 +40,12 @@ func readRequestBody(w http.ResponseWriter, r *http.Request, limit int64) (*buff
 	_, err := buf.ReadFrom(body)
 	if errors.Is(err, os.ErrDeadlineExceeded) { // the deadline stays, or net/http would wait for the rest before it responds
 		return nil, &idem.Error{Code: CodeRequestTimeout, Detail: fmt.Sprintf(
-			"the body paused for %s, or arrived at less than %d bytes a second; nothing was run: send the request again", maxUploadPause, minUploadRate)}
+			"the body paused for %s, or arrived at less than %d bytes a second; "+
+				"nothing was run: send the request again",
+			maxUploadPause, minUploadRate)}
 	}
 	_ = body.conn.SetReadDeadline(time.Time{})
+
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
@@ -47,6 +55,7 @@ func readRequestBody(w http.ResponseWriter, r *http.Request, limit int64) (*buff
 	case err != nil:
 		return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the body could not be read"}
 	}
+
 	in.body = buf.Bytes()
 	return in, nil
 }

@@ -34,7 +34,8 @@ func (o *Omitted) UnmarshalText(b []byte) error {
 // refuseReplayWithoutBody returns the error that a duplicate gets in place of a response without its
 // body, or nil. gRPC has no valid form for such a response.
 func (run *guardedRequestRun) refuseReplayWithoutBody(rec *idem.Record, resp *replayableResponse) *idem.Error {
-	if !resp.omitted || !statusAllowsBody(resp.status) || run.rule.OnOmitted != RefuseOmitted && rpcProtocolOf(run.in.r.Header) == noRPC {
+	if !resp.omitted || !statusAllowsBody(resp.status) ||
+		run.rule.OnOmitted != RefuseOmitted && rpcProtocolOf(run.in.r.Header) == noRPC {
 		return nil
 	}
 	why := "was too large to store"
@@ -43,7 +44,9 @@ func (run *guardedRequestRun) refuseReplayWithoutBody(rec *idem.Record, resp *re
 	}
 	return &idem.Error{
 		Code: idem.CodeDuplicate, Key: rec.Key, Record: rec, Verdict: rec.Status,
-		Detail: fmt.Sprintf("the request was already processed (%s, status %d), but its response %s; it was not run again", rec.Status, resp.status, why),
+		Detail: fmt.Sprintf(
+			"the request was already processed (%s, status %d), but its response %s; it was not run again",
+			rec.Status, resp.status, why),
 	}
 }
 
@@ -51,6 +54,8 @@ func (run *guardedRequestRun) refuseReplayWithoutBody(rec *idem.Record, resp *re
 func (run *guardedRequestRun) warnBodyNotRecorded() {
 	run.omitted = true
 	run.g.warnOnce(run.rule, "a response is too large to record, so duplicates do not get its body",
-		"bytes", run.recorder.size, "limit", run.rule.maxRecordedBody(run.policy.maxResponseBytes), "on-omitted", run.rule.OnOmitted.String(),
-		"next", `raise the namespace's maxResponseBytes or the route's max-body; with on-omitted = "refuse", duplicates get an error and not an empty body`)
+		"bytes", run.recorder.size, "limit", run.rule.maxRecordedBody(run.policy.maxResponseBytes),
+		"on-omitted", run.rule.OnOmitted.String(),
+		"next", `raise the namespace's maxResponseBytes or the route's max-body; `+
+			`with on-omitted = "refuse", duplicates get an error and not an empty body`)
 }

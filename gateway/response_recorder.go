@@ -61,8 +61,17 @@ type responseRecorder struct {
 	complete chan struct{} // closed when sealed is set
 }
 
-func newResponseRecorder(w http.ResponseWriter, capture, maxBuffered int64, writeTimeout time.Duration, middleware bool) *responseRecorder {
-	r := &responseRecorder{w: w, capturedResponse: capturedResponse{maxBody: max(capture, maxBuffered)}, maxBuffered: maxBuffered, writeTimeout: writeTimeout, middleware: middleware, header: http.Header{}}
+func newResponseRecorder(
+	w http.ResponseWriter, capture, maxBuffered int64, writeTimeout time.Duration, middleware bool,
+) *responseRecorder {
+	r := &responseRecorder{
+		w:                w,
+		capturedResponse: capturedResponse{maxBody: max(capture, maxBuffered)},
+		maxBuffered:      maxBuffered,
+		writeTimeout:     writeTimeout,
+		middleware:       middleware,
+		header:           http.Header{},
+	}
 	if middleware {
 		r.outer, r.header, r.complete = w.Header().Clone(), w.Header().Clone(), make(chan struct{})
 	}
@@ -89,6 +98,7 @@ func (r *responseRecorder) WriteHeader(status int) {
 	if r.status != 0 {
 		return
 	}
+
 	if status >= 100 && status < 200 {
 		if status != http.StatusSwitchingProtocols {
 			h := r.w.Header()
@@ -104,11 +114,13 @@ func (r *responseRecorder) WriteHeader(status int) {
 		}
 		return
 	}
+
 	r.status = status
 	r.ttl, r.echoedMark = r.header.Get(ttlHeader), r.header.Get(guardHeader)
 	for _, name := range []string{ttlHeader, guardHeader, "Onced-Outcome"} {
 		delete(r.header, name)
 	}
+
 	r.head = r.header.Clone()
 	r.sent = withoutOuterHandlerHeaders(r.head, r.outer)
 	if isStreamingContentType(r.sent) || r.contentLength() > r.maxBuffered {
@@ -123,7 +135,8 @@ func withoutOuterHandlerHeaders(head, outer http.Header) http.Header {
 	}
 	own := maps.Clone(head)
 	for name, lines := range outer {
-		if all := own[name]; name != "Content-Type" && len(all) > 0 && len(all) >= len(lines) && slices.Equal(all[:len(lines)], lines) {
+		all := own[name]
+		if name != "Content-Type" && len(all) > 0 && len(all) >= len(lines) && slices.Equal(all[:len(lines)], lines) {
 			own[name] = all[len(lines):]
 		}
 	}
@@ -132,7 +145,8 @@ func withoutOuterHandlerHeaders(head, outer http.Header) http.Header {
 
 // sniffContentType detects a missing Content-Type from the body so far, as net/http does.
 func (r *responseRecorder) sniffContentType() {
-	if _, typed := r.head["Content-Type"]; r.middleware && !r.streaming && !typed && r.sent.Get("Content-Encoding") == "" && r.body.Len() > 0 {
+	_, typed := r.head["Content-Type"]
+	if r.middleware && !r.streaming && !typed && r.sent.Get("Content-Encoding") == "" && r.body.Len() > 0 {
 		detected := []string{http.DetectContentType(r.body.Bytes())}
 		r.head["Content-Type"], r.sent["Content-Type"] = detected, detected
 	}
@@ -152,6 +166,7 @@ func isStreamingContentType(h http.Header) bool {
 func (r *responseRecorder) Write(b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.status == 0 {
 		r.WriteHeader(http.StatusOK)
 	}
@@ -164,6 +179,7 @@ func (r *responseRecorder) Write(b []byte) (int, error) {
 		}
 		return 0, http.ErrContentLength
 	}
+
 	r.appendBody(b)
 	switch {
 	case r.streaming:

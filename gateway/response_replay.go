@@ -56,6 +56,7 @@ func (resp *replayableResponse) writeReplay(w http.ResponseWriter, q *http.Reque
 	if decoded {
 		trailers = slices.DeleteFunc(trailers, func(name string) bool { return slices.Contains(encodingHeaders, name) })
 	}
+
 	// Which lines are sent depends on the headers of outer handlers, so h changes only afterwards.
 	lines := slices.DeleteFunc(slices.Clone(resp.headers), func(kept [2]string) bool {
 		name := http.CanonicalHeaderKey(kept[0])
@@ -63,6 +64,7 @@ func (resp *replayableResponse) writeReplay(w http.ResponseWriter, q *http.Reque
 			strings.HasPrefix(name, "Access-Control-") && h[name] != nil || // made for this caller's origin
 			slices.Contains(cumulativeHeaders, name) && slices.Contains(h[name], kept[1])
 	})
+
 	for i, line := range lines {
 		if name := http.CanonicalHeaderKey(line[0]); slices.Contains(cumulativeHeaders, name) {
 			lines[i][0] = name
@@ -73,6 +75,7 @@ func (resp *replayableResponse) writeReplay(w http.ResponseWriter, q *http.Reque
 	for _, line := range lines {
 		h[line[0]] = append(slices.Clip(h[line[0]]), line[1])
 	}
+
 	if _, typed := h["Content-Type"]; !typed {
 		h["Content-Type"] = nil // do not guess it: the original response had none
 	}
@@ -85,6 +88,7 @@ func (resp *replayableResponse) writeReplay(w http.ResponseWriter, q *http.Reque
 	} else if statusAllowsBody(resp.status) && !compressed {
 		h.Set("Content-Length", strconv.FormatInt(length, 10))
 	}
+
 	w.WriteHeader(resp.status)
 	_, _ = io.Copy(w, body) // a caller that has disconnected will repeat its request
 	for _, line := range resp.headers {

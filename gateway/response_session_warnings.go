@@ -72,13 +72,16 @@ func (g *Guard) warnOfUnrecordedSetCookie(q *http.Request, rule *Rule) {
 func (g *Guard) warnOfSessionResponseHeader(q *http.Request, rule *Rule, header string) {
 	header = header[:min(len(header), 100)]
 	message := "a response header looks like a session and is recorded, so whoever may read the key can use it"
-	next := `do not guard a route that opens a session, or set record = "status". If the header is no secret, list it in headers, with all others that a replay needs`
+	next := `do not guard a route that opens a session, or set record = "status". ` +
+		`If the header is no secret, list it in headers, with all others that a replay needs`
 	if rule.StatusOnly {
 		message = "a response header looks like a session and is not recorded, so a replay lacks it"
-		next = "do not guard a route that opens a session. If the header is no secret, list it in headers, with all others that a replay needs"
+		next = "do not guard a route that opens a session. " +
+			"If the header is no secret, list it in headers, with all others that a replay needs"
 	}
 	if isNew, isLast := g.sessionHeaders.add(rule.Name, header+message); isNew {
-		g.log.Warn(message+noMoreWarningsSuffix(isLast), "rule", rule.Name, "route", guessRoutePattern(q), "header", header, "next", next)
+		g.log.Warn(message+noMoreWarningsSuffix(isLast),
+			"rule", rule.Name, "route", guessRoutePattern(q), "header", header, "next", next)
 	}
 }
 

@@ -34,13 +34,16 @@ type storedResponseJSON struct {
 // Redaction must not change the result (docs/reference/semantics.md, section 8: a gateway's
 // recording is opaque and byte-exact). So text that looks like a secret is written in
 // base64, in groups that are too short to look like one.
-func encodeStoredResponse(status int, headers [][2]string, body []byte, kept bool, limit int64) (v jsontext.Value, hasBody bool) {
+func encodeStoredResponse(
+	status int, headers [][2]string, body []byte, kept bool, limit int64,
+) (v jsontext.Value, hasBody bool) {
 	if kept && areHeadersValidUTF8(headers) && utf8.Valid(body) { // the usual response is written only once
 		b := encodeStoredResponseFast(status, headers, body)
 		if int64(len(b)) <= limit && !hasSecrets(b) {
 			return b, true
 		}
 	}
+
 	rec := storedResponseJSON{Status: status, Headers: headers}
 	if !areHeadersValidUTF8(headers) || wouldBeRedacted(storedResponseJSON{Headers: headers}) {
 		rec.Headers = nil
@@ -49,6 +52,7 @@ func encodeStoredResponse(status int, headers [][2]string, body []byte, kept boo
 			rec.HeadersBase64 = append(rec.HeadersBase64, encodeSpacedBase64([]byte(h[0]+": "+h[1])))
 		}
 	}
+
 	if kept {
 		withBody := rec
 		if utf8.Valid(body) {
@@ -66,6 +70,7 @@ func encodeStoredResponse(status int, headers [][2]string, body []byte, kept boo
 			return b, true
 		}
 	}
+
 	if b := marshalStoredResponse(&rec); int64(len(b)) <= limit {
 		return b, false
 	}
@@ -131,10 +136,12 @@ func decodeStoredResponse(v jsontext.Value) (*replayableResponse, error) {
 	if resp := decodeStoredResponseFast(v); resp != nil {
 		return resp, nil
 	}
+
 	var rec storedResponseJSON
 	if err := json.Unmarshal(v, &rec, json.RejectUnknownMembers(true)); err != nil || rec.Status < 200 || rec.Status > 599 {
 		return nil, errNotRecorded
 	}
+
 	resp := &replayableResponse{status: rec.Status, headers: rec.Headers}
 	for _, line := range rec.HeadersBase64 {
 		b, err := decodeSpacedBase64(line)
@@ -144,6 +151,7 @@ func decodeStoredResponse(v jsontext.Value) (*replayableResponse, error) {
 		}
 		resp.headers = append(resp.headers, [2]string{name, value})
 	}
+
 	switch {
 	case rec.Body != nil:
 		resp.body = []byte(*rec.Body)
@@ -181,6 +189,7 @@ func parseHandwrittenResponse(rec *idem.Record) (*replayableResponse, error) {
 	if rec.Response == nil || rec.Response.Kind() == 'n' {
 		return nil, errNotRecorded
 	}
+
 	resp := &replayableResponse{status: defaultStatusForRecord(rec)}
 	body := rec.Response
 	var t handwrittenResponseJSON
@@ -193,6 +202,7 @@ func parseHandwrittenResponse(rec *idem.Record) (*replayableResponse, error) {
 			}
 		}
 	}
+
 	switch {
 	case len(body) == 0:
 		return resp, nil
@@ -204,6 +214,7 @@ func parseHandwrittenResponse(rec *idem.Record) (*replayableResponse, error) {
 		resp.body = text
 		return resp, nil
 	}
+
 	resp.body = body
 	if !slices.ContainsFunc(resp.headers, func(h [2]string) bool { return h[0] == "Content-Type" }) {
 		resp.headers = append(resp.headers, [2]string{"Content-Type", "application/json"})

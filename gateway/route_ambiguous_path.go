@@ -38,7 +38,8 @@ func (rs *ruleset) hasAmbiguousPath(q *http.Request, rule *Rule) bool {
 	if !rs.dependsOnPath {
 		return false
 	}
-	return rs.isGuardedWithoutFinalSpace(q, rule) || !isUnambiguousPath(q.URL.EscapedPath()) && !rs.isUnguardedInEveryReading(q, rule)
+	return rs.isGuardedWithoutFinalSpace(q, rule) ||
+		!isUnambiguousPath(q.URL.EscapedPath()) && !rs.isUnguardedInEveryReading(q, rule)
 }
 
 // isGuardedWithoutFinalSpace reports whether q escapes a guard only by white space at the end of its path. Routers
@@ -96,7 +97,9 @@ func (rs *ruleset) mayGuardAmbiguousPath(q *http.Request) bool {
 		return false
 	}
 	sent := originalRequestURL(q)
-	readings := addRouterReadings([]string{q.URL.Path, normalizePathEscapes(q.URL.EscapedPath()), sent.Path, normalizePathEscapes(sent.EscapedPath())})
+	readings := addRouterReadings([]string{
+		q.URL.Path, normalizePathEscapes(q.URL.EscapedPath()), sent.Path, normalizePathEscapes(sent.EscapedPath()),
+	})
 	return slices.ContainsFunc(readings, func(p string) bool { return rs.matchRule(q, p).guardsMethodOrOverride(q) })
 }
 
@@ -120,5 +123,9 @@ func addRouterReadings(readings []string) []string {
 }
 
 func newAmbiguousPathError() *idem.Error {
-	return &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the path has more than one spelling: send it without //, /./, /../, ;, \\ and encoded separators, and without white space at its end"}
+	return &idem.Error{
+		Code: idem.CodeInvalidRequest,
+		Detail: "the path has more than one spelling: " +
+			"send it without //, /./, /../, ;, \\ and encoded separators, and without white space at its end",
+	}
 }

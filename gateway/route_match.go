@@ -13,7 +13,9 @@ var mutatingMethods = []string{http.MethodPost, http.MethodPut, http.MethodPatch
 
 // matchRule returns the rule for a request with this path, or nil.
 func (rs *ruleset) matchRule(q *http.Request, path string) *Rule {
-	return rs.matchBasicPlaceholdersFirst(q, func(by placeholderSyntax) *Rule { return rs.matchWithPlaceholderSyntax(by, q, path) })
+	return rs.matchBasicPlaceholdersFirst(q, func(by placeholderSyntax) *Rule {
+		return rs.matchWithPlaceholderSyntax(by, q, path)
+	})
 }
 
 // matchBasicPlaceholdersFirst returns the rule that find chooses by the basic syntax if that guards q, and
@@ -59,7 +61,8 @@ func (rs *ruleset) matchPath(by placeholderSyntax, q *http.Request, path string)
 	}
 	segments := strings.Split(path, "/")
 	for i := range rs.rules {
-		if r := &rs.rules[i]; r.patterns[by].matches(segments) && r.matchesQuery(q) && (narrowest == nil || narrowest.patterns[by].isWiderThan(r.patterns[by])) {
+		if r := &rs.rules[i]; r.patterns[by].matches(segments) && r.matchesQuery(q) &&
+			(narrowest == nil || narrowest.patterns[by].isWiderThan(r.patterns[by])) {
 			narrowest = r
 		}
 	}
@@ -127,16 +130,22 @@ func (rs *ruleset) warnOfShadowedRules(log *slog.Logger) {
 		for j := range rs.rules {
 			narrow, wide := &rs.rules[i], &rs.rules[j]
 			n, w := narrow.patterns[extendedSyntax], wide.patterns[extendedSyntax]
-			if !w.isWiderThan(n) || w.matchesSubpaths && !n.matchesSubpaths && len(w.segments) == len(n.segments) && !wide.matchesAllPaths() {
+			if !w.isWiderThan(n) ||
+				w.matchesSubpaths && !n.matchesSubpaths &&
+					len(w.segments) == len(n.segments) && !wide.matchesAllPaths() {
 				continue
 			}
-			keeps := wide.Mode == Enforce && !w.containsAnyChar(wildcard) && slices.ContainsFunc(mutatingMethods, wide.listsMethod)
+			keeps := wide.Mode == Enforce && !w.containsAnyChar(wildcard) &&
+				slices.ContainsFunc(mutatingMethods, wide.listsMethod)
 			switch {
 			case keeps && (j < i || n.containsAnyChar(wildcard)):
-				log.Warn("a route is hidden by a wider one, which keeps the methods that it guards", "route", narrow.Path, "wider", wide.Path,
-					"next", `give the wider route methods = ["*"]; if the two differ in namespace or key, retries of earlier requests then run again`)
+				log.Warn("a route is hidden by a wider one, which keeps the methods that it guards",
+					"route", narrow.Path, "wider", wide.Path,
+					"next", `give the wider route methods = ["*"]; `+
+						`if the two differ in namespace or key, retries of earlier requests then run again`)
 			case j < i:
-				log.Warn("a route is listed after a wider one, and takes effect all the same: list it first", "route", narrow.Path, "wider", wide.Path)
+				log.Warn("a route is listed after a wider one, and takes effect all the same: list it first",
+					"route", narrow.Path, "wider", wide.Path)
 			}
 		}
 	}
@@ -152,9 +161,13 @@ func (rs *ruleset) warnOfBadPlaceholders(r *Rule, log *slog.Logger) bool {
 	}
 	for _, method := range mutatingMethods {
 		q, path := r.exampleRequest(method)
-		if other := rs.matchRule(q, path); r.needsExtendedPlaceholderSyntax() && r.guardsMethod(method) && other != r && other.guardsMethodOrOverride(q) {
-			log.Warn("a route is hidden by a wider one, which keeps the requests that it guards", "route", r.Path, "wider", other.Path,
-				"next", "narrow the wider route's path or methods; if the two differ in namespace or key, retries of earlier requests then run again")
+		other := rs.matchRule(q, path)
+		if r.needsExtendedPlaceholderSyntax() && r.guardsMethod(method) &&
+			other != r && other.guardsMethodOrOverride(q) {
+			log.Warn("a route is hidden by a wider one, which keeps the requests that it guards",
+				"route", r.Path, "wider", other.Path,
+				"next", "narrow the wider route's path or methods; "+
+					"if the two differ in namespace or key, retries of earlier requests then run again")
 			return true
 		}
 	}

@@ -87,7 +87,9 @@ type Rule struct {
 	// callers, and are sent with whoami requests. nil: all headers and cookies that
 	// look like credentials (docs/reference/gateway.md). They are never part of a key.
 	Credentials []Credential
-	Accounts    []string // headers that choose an account, so that the request is a different one for each; nil: those that look like it
+	// Accounts are the headers that choose an account, so that the request is a different one for
+	// each. If it is nil, they are the headers that look like it.
+	Accounts []string
 
 	// KeepSentKey says whether an unsettled record shows operators the key as it was sent, where
 	// its stored key is a digest. nil: yes, unless the caller's header looks like a credential.
@@ -220,6 +222,7 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 	if err := r.validatePathAndQuery(); err != nil {
 		return r, err
 	}
+
 	if r.Methods == nil {
 		r.Methods = mutatingMethods
 	}
@@ -228,9 +231,11 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 			return r, fmt.Errorf("methods: %q cannot be guarded: use methods such as POST, PUT, PATCH, DELETE", m)
 		}
 	}
+
 	if err := r.validateAndInitWebhook(); err != nil {
 		return r, err
 	}
+
 	if r.Keys == nil {
 		r.Keys = []KeySource{{FromHeader, "Idempotency-Key"}}
 	}
@@ -242,6 +247,7 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 			return r, fmt.Errorf("keys: %w", err)
 		}
 	}
+
 	// Only a lone header's name is made canonical. Beside other sources, a header that did not match
 	// before could give a request another key.
 	if k := r.Keys[0]; len(r.Keys) == 1 && k.Kind == FromHeader {
@@ -251,6 +257,7 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 	if err := r.locatePathKeys(); err != nil {
 		return r, fmt.Errorf("keys: %w", err)
 	}
+
 	if r.KeyMode != "" {
 		if err := validateJSONPointer(r.KeyMode); err != nil {
 			return r, fmt.Errorf("key-mode: %w", err)
@@ -261,6 +268,7 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 			return r, fmt.Errorf("ignore: %w", err)
 		}
 	}
+
 	if err := idem.CheckOperation(r.Operation); err != nil {
 		return r, err
 	}
@@ -275,11 +283,15 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 	if err := validateProblemTypeURL(r.ProblemType); err != nil {
 		return r, fmt.Errorf("problem-type: %w", err)
 	}
+
 	r.latency = &latencyAverage{}
 	if r.SoftFailAction == 0 {
 		r.SoftFailAction = Release
 	}
-	for name, d := range map[string]time.Duration{"ttl": r.TTL, "wait": r.Wait, "upstream-timeout": r.Timeout, "connect-wait": r.ConnectWait} {
+
+	for name, d := range map[string]time.Duration{
+		"ttl": r.TTL, "wait": r.Wait, "upstream-timeout": r.Timeout, "connect-wait": r.ConnectWait,
+	} {
 		if d < 0 {
 			return r, fmt.Errorf("%s: %s is below zero", name, d)
 		}
@@ -287,6 +299,7 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 	if r.TTL > maxTTL {
 		return r, fmt.Errorf("ttl: %s is more than the longest, %s", r.TTL, maxTTL)
 	}
+
 	if r.Timeout == 0 {
 		r.Timeout = DefaultTimeout
 	}
@@ -299,12 +312,14 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 	if r.MaxBody < 0 || r.MaxRequestBody < 0 {
 		return r, fmt.Errorf("max-body and max-request-body cannot be below zero")
 	}
+
 	if err := r.validateUpstreams(); err != nil {
 		return r, err
 	}
 	if err := r.validateCallerSettings(); err != nil {
 		return r, err
 	}
+
 	r.Headers = slices.Clone(r.Headers)
 	for i, h := range r.Headers {
 		if !idem.IsHeaderName(h) {
@@ -314,6 +329,7 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 			return r, fmt.Errorf("headers: %s is never kept: it belongs to one caller or one connection", r.Headers[i])
 		}
 	}
+
 	if err := r.validateSuccess(); err != nil {
 		return r, err
 	}
@@ -326,10 +342,14 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 // validatePathAndQuery checks the path and query of a rule, and names it after them.
 func (r *Rule) validatePathAndQuery() error {
 	r.Path = cmp.Or(r.Path, "/*")
-	if !strings.HasPrefix(r.Path, "/") || strings.ContainsAny(strings.TrimSuffix(r.Path, "/*"), "*%?#\\") || !isUnambiguousPath(strings.TrimSuffix(r.Path, "*")) {
+	if !strings.HasPrefix(r.Path, "/") || strings.ContainsAny(strings.TrimSuffix(r.Path, "/*"), "*%?#\\") ||
+		!isUnambiguousPath(strings.TrimSuffix(r.Path, "*")) {
 		return fmt.Errorf("path %q: use a path such as /orders, or /orders/* for what is below it", r.Path)
 	}
-	r.patterns = [...]pathPattern{basicSyntax: parsePathPattern(r.Path, basicSyntax), extendedSyntax: parsePathPattern(r.Path, extendedSyntax)}
+	r.patterns = [...]pathPattern{
+		basicSyntax:    parsePathPattern(r.Path, basicSyntax),
+		extendedSyntax: parsePathPattern(r.Path, extendedSyntax),
+	}
 	if r.Query == "" {
 		r.Name = cmp.Or(r.Name, r.Path)
 		return nil
@@ -344,7 +364,8 @@ func (r *Rule) validatePathAndQuery() error {
 // guardsMethod reports whether requests with this method are guarded. Some upstreams treat
 // "post" as POST, so case does not matter.
 func (r *Rule) guardsMethod(method string) bool {
-	return r.listsMethod(method) || (r.listsMethod("*") || r.listsMethod("ALL")) && slices.Contains(mutatingMethods, strings.ToUpper(method))
+	return r.listsMethod(method) ||
+		(r.listsMethod("*") || r.listsMethod("ALL")) && slices.Contains(mutatingMethods, strings.ToUpper(method))
 }
 
 // guardsRequest reports whether a request is guarded. A webhook's handler may not look at the

@@ -19,14 +19,16 @@ import (
 func (g *Guard) warnOfMisspeltSettings(r *Rule) {
 	warn := func(setting, text, remedy string) {
 		if remedy != "" {
-			g.log.Warn("a setting can never match as it is written", "rule", r.Name, "setting", setting, "value", text, "next", remedy)
+			g.log.Warn("a setting can never match as it is written",
+				"rule", r.Name, "setting", setting, "value", text, "next", remedy)
 		}
 	}
 	checkPath := func(setting, text string) { warn(setting, text, remedyIfPathIsMisspelt(text)) }
 
 	checkPath("path", r.Path)
 	if slices.ContainsFunc(r.patterns[extendedSyntax].segments, routerSyntax.MatchString) {
-		warn("path", r.Path, "a path has no $, | or optional part: give each form a route of its own, as in /pay and /pay.{format}")
+		warn("path", r.Path,
+			"a path has no $, | or optional part: give each form a route of its own, as in /pay and /pay.{format}")
 	}
 	for _, method := range r.Methods {
 		if strings.Contains(method, "|") {
@@ -53,7 +55,8 @@ func (g *Guard) warnOfMisspeltSettings(r *Rule) {
 	for setting, matches := range map[string][]Match{"soft-fail": r.SoftFail, "success": r.Success} {
 		for _, m := range matches {
 			if text := m.stringValue(); trimBlanks(text) != text && m.remedyIfMisspelt() == "" {
-				g.log.Warn("a setting matches only a value that ends in a space", "rule", r.Name, "setting", setting, "value", m.text(),
+				g.log.Warn("a setting matches only a value that ends in a space",
+					"rule", r.Name, "setting", setting, "value", m.text(),
 					"next", fmt.Sprintf("unless the service sends that space, write %s=%q", m.Pointer, trimBlanks(text)))
 			}
 		}

@@ -15,13 +15,16 @@ func (g *Guard) warnOfSharedOperationNames(set *ruleset) {
 		if r.Operation == "" || len(r.Methods) == 0 {
 			continue
 		}
-		if len(r.keySegments) > 0 && !r.patterns[extendedSyntax].matchesSubpaths { // the id is the key, and the paths of one action must share their operation
+		// If the id in the path is the key, the paths of one action must share their operation.
+		if len(r.keySegments) > 0 && !r.patterns[extendedSyntax].matchesSubpaths {
 			continue
 		}
 		if covered := g.describeRoutesCoveredByOperation(r, set); covered != "" {
 			g.warnOnce(r, "an operation covers "+covered+", and the path and method are then not compared: "+
 				"a request that reuses a key for another of them gets the first one's response, and does not run",
-				"operation", r.Operation, "next", "give each operation one path and one method, or remove operation and list its name in former-operations")
+				"operation", r.Operation,
+				"next", "give each operation one path and one method, "+
+					"or remove operation and list its name in former-operations")
 		}
 	}
 }
@@ -30,14 +33,16 @@ func (g *Guard) warnOfSharedOperationNames(set *ruleset) {
 func (g *Guard) describeRoutesCoveredByOperation(r *Rule, set *ruleset) string {
 	namespace := func(r *Rule) string { return cmp.Or(r.Namespace, g.client.Namespace()) }
 	shares := func(other Rule) bool {
-		return other.Operation == r.Operation && len(other.Methods) > 0 && !other.hasSamePathAs(r) && namespace(&other) == namespace(r)
+		return other.Operation == r.Operation && len(other.Methods) > 0 &&
+			!other.hasSamePathAs(r) && namespace(&other) == namespace(r)
 	}
 	switch path := r.patterns[extendedSyntax]; {
 	case path.matchesSubpaths, path.containsAnyChar(wildcard):
 		return "several paths"
 	case slices.ContainsFunc(set.rules, shares):
 		return "the paths of several routes"
-	case r.webhookVerifier == nil && (len(r.Methods) > 1 || r.listsMethod("*") || r.listsMethod("ALL")): // a sender uses one method
+	// Webhooks are left out, because a sender uses one method.
+	case r.webhookVerifier == nil && (len(r.Methods) > 1 || r.listsMethod("*") || r.listsMethod("ALL")):
 		return "several methods"
 	}
 	return ""

@@ -75,7 +75,8 @@ func (run *guardedRequestRun) executeAttempt(ctx context.Context, a client.Attem
 	d := run.rule.decideSettlement(run.facts)
 	run.status, run.problem = run.errorForMissingResponse(d)
 	if run.facts.end == blockedByInnerGuard {
-		run.g.warnOnce(run.rule, "two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces", "namespace", run.ns.Namespace())
+		run.g.warnOnce(run.rule, "two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces",
+			"namespace", run.ns.Namespace())
 	}
 	run.warnOfKeyReleasedByStatus(d)
 	if run.rule.RedriveFor > 0 {
@@ -138,7 +139,11 @@ func (run *guardedRequestRun) errorForMissingResponse(d settleDecision) (int, *i
 	case end == notSent && d.otherAttempt:
 		return http.StatusBadGateway, uncertain("the upstream cannot be reached, and an earlier attempt may have had its effect")
 	case end == notSent:
-		return 0, &idem.Error{Code: CodeUpstreamUnreachable, Detail: "nothing was sent: the upstream cannot be reached; the key was released", RetryAfter: time.Second}
+		return 0, &idem.Error{
+			Code:       CodeUpstreamUnreachable,
+			Detail:     "nothing was sent: the upstream cannot be reached; the key was released",
+			RetryAfter: time.Second,
+		}
 	case end == notExclusive:
 		return 0, run.refuseClaimThatIsNotExclusive(d)
 	case end == truncated:
@@ -148,7 +153,8 @@ func (run *guardedRequestRun) errorForMissingResponse(d settleDecision) (int, *i
 		if errors.Is(run.upstreamCall.Failed, upstream.ErrTimeout) {
 			status = http.StatusGatewayTimeout
 		}
-		return status, uncertain("the request was sent, but no complete response came back: it may have had its effect; it will not be sent again")
+		return status, uncertain("the request was sent, but no complete response came back: " +
+			"it may have had its effect; it will not be sent again")
 	}
 	return 0, nil
 }
@@ -161,7 +167,8 @@ func (run *guardedRequestRun) settlementAsDoResult(d settleDecision) (jsontext.V
 	case Release:
 		return nil, d.wrapAsReleaseError(run.describeFailureCause(d))
 	case Fail:
-		err := client.FailedWith(fmt.Sprintf("http_%d", run.facts.status), run.describeFailureCause(d), run.encodeResponseForRecord())
+		err := client.FailedWith(fmt.Sprintf("http_%d", run.facts.status),
+			run.describeFailureCause(d), run.encodeResponseForRecord())
 		if d.allAttempts {
 			err = client.AllAttempts(err)
 		}
@@ -232,7 +239,8 @@ func (run *guardedRequestRun) encodeResponseForRecord() jsontext.Value {
 	run.g.warnOfSessionsInResponse(run.in.r, run.rule, run.recorder.sent, trailers)
 	headers := run.rule.selectHeadersToRecord(run.recorder.sent, trailers)
 	whole := run.recorder.hasWholeBody() && run.recorder.size <= run.rule.maxRecordedBody(run.policy.maxResponseBytes)
-	v, hasBody := encodeStoredResponse(run.recorder.status, headers, run.recorder.body.Bytes(), whole, run.policy.maxResponseBytes)
+	v, hasBody := encodeStoredResponse(
+		run.recorder.status, headers, run.recorder.body.Bytes(), whole, run.policy.maxResponseBytes)
 	if !hasBody && !run.rule.StatusOnly && run.rule.webhookVerifier == nil { // the sender of a webhook reads only the status
 		run.warnBodyNotRecorded()
 	}
@@ -240,7 +248,9 @@ func (run *guardedRequestRun) encodeResponseForRecord() jsontext.Value {
 }
 
 // sendResultToCaller sends the result of the run to the caller.
-func (run *guardedRequestRun) sendResultToCaller(w http.ResponseWriter, ev *Event, outcome string, refuse func(int, *idem.Error)) {
+func (run *guardedRequestRun) sendResultToCaller(
+	w http.ResponseWriter, ev *Event, outcome string, refuse func(int, *idem.Error),
+) {
 	ev.Outcome, ev.Omitted = outcome, run.omitted
 	if run.panicValue != nil && run.problem == nil {
 		panic(run.panicValue)
@@ -277,7 +287,8 @@ func (run *guardedRequestRun) applyTTLHeader(a client.Attempt) {
 	}
 	ttl, err := idem.ParseDuration("Onced-TTL", run.recorder.ttl, time.Millisecond, maxTTL)
 	if err != nil {
-		run.logger().Warn("the Onced-TTL header of a response is malformed: the default ttl applies", "rule", run.rule.Name, "cause", err)
+		run.logger().Warn("the Onced-TTL header of a response is malformed: the default ttl applies",
+			"rule", run.rule.Name, "cause", err)
 		return
 	}
 	a.SetTTL(ttl)

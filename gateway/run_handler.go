@@ -111,12 +111,14 @@ func (run *guardedRequestRun) buildHandlerRequest(ctx context.Context) *http.Req
 	if !run.recorder.middleware {
 		ctx = upstream.WithGuardedCall(ctx, run.upstreamCall)
 	}
+
 	r := run.requestWithRecordedPathSpelling().WithContext(ctx)
 	if run.recorder.middleware {
 		r.Header = run.in.r.Header.Clone()
 	} else {
 		r.Header = maps.Clone(run.in.r.Header) // the proxy copies the values itself
 	}
+
 	// The body has been read completely, so these headers no longer apply.
 	for _, name := range []string{"Expect", "Upgrade", "Http2-Settings", "Trailer"} {
 		delete(r.Header, name)
@@ -127,12 +129,14 @@ func (run *guardedRequestRun) buildHandlerRequest(ctx context.Context) *http.Req
 	}
 	run.rule.setEffectIDHeaders(r.Header, &run.handlerCall.attempt)
 	injectTraceHeaders(ctx, r.Header)
+
 	r.Trailer, r.TransferEncoding = nil, nil
 	r.Body = io.NopCloser(bytes.NewReader(run.in.body))
 	r.ContentLength = int64(len(run.in.body))
 	if len(run.in.body) == 0 {
 		r.Body = http.NoBody
 	}
+
 	// A later caller that gets the replay may not support the encodings that this one
 	// accepts, and neither may a soft-fail rule.
 	r.Header.Set("Accept-Encoding", "identity")

@@ -34,7 +34,8 @@ func (c *claim) outerGuardHeaderValue(keys ...string) string {
 	if outer := handlerCallFromContext(c.in.r.Context()); outer != nil {
 		mark = outer.mark
 	}
-	if len(mark) > 32 && slices.ContainsFunc(keys, func(key string) bool { return mark[32:] == guardHeaderKeyDigest(c.ns.Namespace(), key) }) {
+	isKeyOfMark := func(key string) bool { return mark[32:] == guardHeaderKeyDigest(c.ns.Namespace(), key) }
+	if len(mark) > 32 && slices.ContainsFunc(keys, isKeyOfMark) {
 		return mark
 	}
 	return ""

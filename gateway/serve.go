@@ -29,11 +29,13 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		rule = set.matchRule(r, r.URL.Path)
 		r = set.keepEscapesIfUnguarded(r, rule)
 	}
+
 	ambiguous := set.hasAmbiguousPath(r, rule)
 	if middleware && r.Method != "PRI" && !rule.guardsMethodOrOverride(r) && (!ambiguous || !set.mayGuardAmbiguousPath(r)) {
 		g.passUnguarded(w, stripDisallowedUpgrade(r, rule, true), rule, next)
 		return
 	}
+
 	if !middleware {
 		g.warnOfRefusedProtocolUpgrade(r, rule)
 	}
@@ -43,11 +45,13 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		g.serveInObserveMode(w, withCorrelationHeader(r, rule, correlation), rule, next, ambiguous)
 		return
 	}
+
 	ev := Event{Outcome: "refused"}
 	defer func() {
 		ev.Duration = time.Since(began)
 		g.reportEvent(ev)
 	}()
+
 	var refusal whoamiRefusal
 	refuse := func(status int, e *idem.Error) {
 		if status == 0 {
@@ -55,6 +59,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		}
 		status = rule.statusToTriggerWebhookRedelivery(status, e)
 		ev.Code, ev.Status = string(e.Code), status
+
 		if !middleware {
 			g.addCORSHeaders(w.Header(), r, rule)
 		}
@@ -68,23 +73,29 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		}
 		set.writeProblem(w, rule, status, e, w.Header().Get(correlationHeader))
 	}
+
 	if r.Method == "PRI" { // an HTTP/2 preface on an HTTP/1.1 connection
 		refuse(0, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "HTTP/2 without TLS is not supported"})
 		return
 	}
 	if !middleware && r.ProtoMajor == 2 && rpcProtocolOf(r.Header) == nativeGRPC {
-		refuse(0, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the gateway does not proxy gRPC: use gRPC-Web or Connect, or the Go middleware"})
+		refuse(0, &idem.Error{
+			Code:   idem.CodeInvalidRequest,
+			Detail: "the gateway does not proxy gRPC: use gRPC-Web or Connect, or the Go middleware",
+		})
 		return
 	}
 	if ambiguous {
 		refuse(0, newAmbiguousPathError())
 		return
 	}
+
 	if rule == nil {
 		ev.Outcome, ev.Unguarded = "passed", g.warnIfUnguardedHasKey(r, rule)
 		unmatched.ServeHTTP(w, withCorrelationHeader(r, rule, correlation))
 		return
 	}
+
 	ev.Rule = rule.Name
 	if e := rule.rejectAmbiguousHeaders(r); e != nil {
 		refuse(0, e)
@@ -96,15 +107,26 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), ruleContextKey{}, rule)))
 		return
 	}
+
 	g.serveGuarded(w, r, rule, next, middleware, &ev, &refusal, refuse)
 }
 
 // serveGuarded handles a request whose method and path a rule guards.
-func (g *Guard) serveGuarded(w http.ResponseWriter, r *http.Request, rule *Rule, next http.Handler, middleware bool, ev *Event, refusal *whoamiRefusal, refuse func(int, *idem.Error)) {
+func (g *Guard) serveGuarded(
+	w http.ResponseWriter,
+	r *http.Request,
+	rule *Rule,
+	next http.Handler,
+	middleware bool,
+	ev *Event,
+	refusal *whoamiRefusal,
+	refuse func(int, *idem.Error),
+) {
 	if rule.canPassWithoutKey(r) {
 		g.passWithoutKey(w, r, rule, next, nil, ev)
 		return
 	}
+
 	in, e := readRequestBody(w, r, rule.MaxRequestBody)
 	if e == nil && middleware && !in.restoreBodyFromParsedForm() {
 		g.warnOnce(rule, bodyConsumedMessage)
@@ -114,11 +136,13 @@ func (g *Guard) serveGuarded(w http.ResponseWriter, r *http.Request, rule *Rule,
 		refuse(0, e)
 		return
 	}
+
 	if rule.isWebhookSSLCheck(in) {
 		ev.Outcome, ev.Status = "passed", http.StatusOK
 		w.WriteHeader(http.StatusOK)
 		return
 	}
+
 	in.r = refusal.attachToRequest(in.r)
 	claim, e := g.newClaim(in, rule, w.Header().Get(correlationHeader))
 	if claim == nil && e == nil {
@@ -135,6 +159,7 @@ func (g *Guard) serveGuarded(w http.ResponseWriter, r *http.Request, rule *Rule,
 		return
 	}
 	w.Header()[correlationHeader][0] = claim.call.CorrelationID // setKeyAndCaller may have replaced it
+
 	run := &guardedRequestRun{claim: claim, next: next, settled: make(chan bool, 2)}
 	kept := rule.maxRecordedBody(run.policy.maxResponseBytes)
 	capture := kept
@@ -143,6 +168,7 @@ func (g *Guard) serveGuarded(w http.ResponseWriter, r *http.Request, rule *Rule,
 	}
 	run.recorder = newResponseRecorder(w, capture, max(kept, defaultMaxResponseBytes), rule.Timeout, middleware)
 	run.recorder.withheld = rule.webhookVerifier != nil
+
 	run.claimRunAndRespond(w, ev, refuse)
 	run.waitForHandlerToReturn(w)
 }
@@ -183,15 +209,19 @@ func (run *guardedRequestRun) claimRunAndRespond(w http.ResponseWriter, ev *Even
 		defer func() { run.settled <- true }()
 		ctx := contextWithTraceSpan(run.in.r)
 		out, err = run.claimAndRunWithRetries(ctx, run.ns.Client, run.executeAttempt)
-		if !run.ran && errors.Is(err, client.ErrUncertain) && run.awaitUncertainKeyVerdict(blockingKeyFromError(err, run.call.Key), max(run.g.timeouts.Load().verdict, run.call.Wait)) != nil {
+		if !run.ran && errors.Is(err, client.ErrUncertain) &&
+			run.awaitUncertainKeyVerdict(blockingKeyFromError(err, run.call.Key),
+				max(run.g.timeouts.Load().verdict, run.call.Wait)) != nil {
 			out, err = run.claimAndRunWithRetries(ctx, run.ns.Client, run.executeAttempt)
 		}
 	})
+
 	settled := <-run.settled
 	if settled && run.settleTimer != nil {
 		run.settleTimer.Stop()
 	}
 	ev.Upstream, ev.Proxied = run.took, run.ran && run.upstreamCall.Proxied
+
 	if !settled { // err is still being written
 		run.respondAfterExecution(w, ev, false, nil, refuse)
 		return
@@ -200,6 +230,7 @@ func (run *guardedRequestRun) claimRunAndRespond(w http.ResponseWriter, ev *Even
 		run.respondAfterExecution(w, ev, true, err, refuse)
 		return
 	}
+
 	if _, failed := errors.AsType[*client.FailedError](err); failed || out.Replayed {
 		run.replayRecordedResponse(w, ev, out.Record, refuse)
 		return
@@ -212,17 +243,21 @@ func (run *guardedRequestRun) claimRunAndRespond(w http.ResponseWriter, ev *Even
 
 // respondAfterExecution responds to the caller of a request that was executed. settled says whether
 // client.Do has returned, and err is then its error.
-func (run *guardedRequestRun) respondAfterExecution(w http.ResponseWriter, ev *Event, settled bool, err error, refuse func(int, *idem.Error)) {
+func (run *guardedRequestRun) respondAfterExecution(
+	w http.ResponseWriter, ev *Event, settled bool, err error, refuse func(int, *idem.Error),
+) {
 	asked := run.rule.decideSettlement(run.facts).action
 	run.facts.reported = actionFromDoError(err)
 	action := run.rule.decideSettlement(run.facts).action
 	if asked == Release && action == Uncertain {
 		run.markUncertainAfterLateRelease()
 	}
+
 	outcome := eventOutcomeForAction(action)
 	switch {
 	case action == Uncertain:
-		if rec := run.awaitUncertainKeyVerdict(run.key, run.g.timeouts.Load().verdict); rec != nil && run.respondWithProbeVerdict(w, ev, rec, refuse) {
+		rec := run.awaitUncertainKeyVerdict(run.key, run.g.timeouts.Load().verdict)
+		if rec != nil && run.respondWithProbeVerdict(w, ev, rec, refuse) {
 			return
 		}
 		if run.probeJob == nil {
@@ -230,11 +265,13 @@ func (run *guardedRequestRun) respondAfterExecution(w http.ResponseWriter, ev *E
 		}
 	case !settled:
 		outcome = "unrecorded"
-		run.logger().Error("an outcome is known and not recorded yet: the cluster does not respond", "rule", run.rule.Name, "key", hashKeyForLog(run.key),
+		run.logger().Error("an outcome is known and not recorded yet: the cluster does not respond",
+			"rule", run.rule.Name, "key", hashKeyForLog(run.key),
 			"namespace", run.ns.Namespace(), "correlation", run.call.CorrelationID, "outcome", eventOutcomeForAction(action))
 	case errors.Is(err, client.ErrUnrecorded):
 		outcome = "unrecorded"
-		run.logger().Error("an outcome is known and was not recorded", "rule", run.rule.Name, "key", hashKeyForLog(run.key), "cause", err)
+		run.logger().Error("an outcome is known and was not recorded",
+			"rule", run.rule.Name, "key", hashKeyForLog(run.key), "cause", err)
 	}
 	run.sendResultToCaller(w, ev, outcome, refuse)
 }
@@ -246,12 +283,14 @@ func (run *guardedRequestRun) respondWithRefusal(w http.ResponseWriter, ev *Even
 		refuse(0, e)
 		return
 	}
+
 	if e.Code == idem.CodeKeyConflict && !isOperationOnlyConflict(err) {
 		run.warnIgnoreNeedsJSON()
 		if run.rule.comparesHost(run.in.r) {
 			e.Detail += hostIsCompared
 		}
 	}
+
 	if run.rule.webhookVerifier != nil {
 		var rec *idem.Record
 		if rec, e = run.findRecordOfRefusedWebhook(e); rec != nil {
@@ -259,6 +298,7 @@ func (run *guardedRequestRun) respondWithRefusal(w http.ResponseWriter, ev *Even
 			return
 		}
 	}
+
 	if e.Code == idem.CodeInFlight {
 		e.RetryAfter = run.rule.latency.retryAfterForInFlightKey(e.RetryAfter)
 		if mark := run.outerGuardHeaderValue(append(run.currentAndFormerKeys(), e.Key)...); mark != "" {
@@ -266,18 +306,23 @@ func (run *guardedRequestRun) respondWithRefusal(w http.ResponseWriter, ev *Even
 		}
 	}
 	run.addRetryHintIfProbing(e)
-	if run.in.r.Context().Err() == nil && (e.Code == idem.CodeUnavailable || e.Code == idem.CodeOverloaded || e.Code == idem.CodeUpgradeNeeded) {
+
+	if run.in.r.Context().Err() == nil &&
+		(e.Code == idem.CodeUnavailable || e.Code == idem.CodeOverloaded || e.Code == idem.CodeUpgradeNeeded) {
 		run.logClusterFailure("the cluster is unavailable", err)
 	}
 	refuse(0, e)
 }
 
 // replayRecordedResponse sends a recorded outcome again, or says that there is one.
-func (run *guardedRequestRun) replayRecordedResponse(w http.ResponseWriter, ev *Event, rec *idem.Record, refuse func(int, *idem.Error)) {
+func (run *guardedRequestRun) replayRecordedResponse(
+	w http.ResponseWriter, ev *Event, rec *idem.Record, refuse func(int, *idem.Error),
+) {
 	if run.rule.webhookVerifier != nil {
 		run.acknowledgeWebhook(w, ev, rec, refuse)
 		return
 	}
+
 	duplicate := func(detail string) {
 		refuse(0, &idem.Error{Code: idem.CodeDuplicate, Detail: detail, Key: rec.Key, Record: rec})
 	}
@@ -285,6 +330,7 @@ func (run *guardedRequestRun) replayRecordedResponse(w http.ResponseWriter, ev *
 		duplicate("the key has an outcome: " + rec.Status)
 		return
 	}
+
 	resp, err := run.responseForReplay(rec)
 	if err != nil {
 		duplicate("the key has an outcome (" + rec.Status + "), but no response was stored to replay")
@@ -292,7 +338,11 @@ func (run *guardedRequestRun) replayRecordedResponse(w http.ResponseWriter, ev *
 	}
 	if run.respelledRequest != nil && isTrailingSlashRedirect(run.respelledRequest, resp.status, resp.header("Location")) {
 		// It would lead back here, and the request may have run by following it.
-		refuse(0, &idem.Error{Code: idem.CodeKeyConflict, Detail: "the key was used with another spelling of the path, and its response was a redirect", Key: rec.Key})
+		refuse(0, &idem.Error{
+			Code:   idem.CodeKeyConflict,
+			Detail: "the key was used with another spelling of the path, and its response was a redirect",
+			Key:    rec.Key,
+		})
 		return
 	}
 	if e := run.refuseReplayWithoutBody(rec, resp); e != nil {
@@ -300,6 +350,7 @@ func (run *guardedRequestRun) replayRecordedResponse(w http.ResponseWriter, ev *
 		refuse(0, e)
 		return
 	}
+
 	ev.Outcome, ev.Status = "replayed", resp.status
 	resp.writeReplay(w, run.in.r)
 }

@@ -73,11 +73,13 @@ func (g *Guard) warnIfKeyInUnreadField(q *http.Request, rule *Rule, body []byte)
 	}
 	why := "but its route reads keys only from " + formatKeySources(rule.Keys)
 	if name := rule.findIdempotencyKeyLikeField([]byte(q.URL.RawQuery)); name != "" {
-		g.warnOfIgnoredIdempotencyKey(q, "query parameter "+name, why, "next", "if it is the key, add query:NAME to the route's key")
+		g.warnOfIgnoredIdempotencyKey(q, "query parameter "+name, why,
+			"next", "if it is the key, add query:NAME to the route's key")
 		return true
 	}
 	if name := rule.findIdempotencyKeyLikeField(body[:min(len(body), maxSearchedBody)]); name != "" {
-		g.warnOfIgnoredIdempotencyKey(q, "field "+name, why, "next", "if it is the key, add body:POINTER to the route's key, as in body:/variables/input/"+name)
+		g.warnOfIgnoredIdempotencyKey(q, "field "+name, why,
+			"next", "if it is the key, add body:POINTER to the route's key, as in body:/variables/input/"+name)
 		return true
 	}
 	return false

@@ -27,7 +27,9 @@ func findIdempotencyKeyLikeHeader(q *http.Request, rule *Rule) (found string) {
 	}
 	var buf [64]byte
 	for name := range q.Header {
-		if (found == "" || name < found) && (keyLikeNames.occursIn(appendLowerWithoutSeparators(buf[:0], name)) || rule != nil && rule.readsKeyFromHeader(name)) {
+		if (found == "" || name < found) &&
+			(keyLikeNames.occursIn(appendLowerWithoutSeparators(buf[:0], name)) ||
+				rule != nil && rule.readsKeyFromHeader(name)) {
 			found = name
 		}
 	}
@@ -53,7 +55,9 @@ func (g *Guard) warnIfUnguardedHasKey(q *http.Request, rule *Rule) bool {
 func (g *Guard) warnIfKeyInUnreadHeader(q *http.Request, rule *Rule) bool {
 	header := findIdempotencyKeyLikeHeader(q, rule)
 	if header != "" {
-		g.warnOfIgnoredIdempotencyKey(q, "header "+header, "but its route reads keys only from "+formatKeySources(rule.Keys), "next", "add header:"+header+" to the route's key")
+		g.warnOfIgnoredIdempotencyKey(q, "header "+header,
+			"but its route reads keys only from "+formatKeySources(rule.Keys),
+			"next", "add header:"+header+" to the route's key")
 	}
 	return header != ""
 }
@@ -64,7 +68,8 @@ var apiVersion = regexp.MustCompile(`^/v[0-9]{1,2}$`)
 func (g *Guard) warnOfIgnoredIdempotencyKey(q *http.Request, location, why string, args ...any) {
 	method := strings.ToUpper(q.Method)
 	if g.unguardedWarnings.First(method, guessRoutePattern(q), location) {
-		g.loggerForRequest(q).Warn("unguarded request: it has the "+location+", "+why, append([]any{"method", method, "path", pathForLog(q)}, args...)...)
+		g.loggerForRequest(q).Warn("unguarded request: it has the "+location+", "+why,
+			append([]any{"method", method, "path", pathForLog(q)}, args...)...)
 	}
 }
 
@@ -78,7 +83,9 @@ func guessRoutePattern(q *http.Request) string {
 	if pattern := matchedMuxPatternUnlessSubtree(q); pattern != "" {
 		return pattern
 	}
-	return idSegment.ReplaceAllStringFunc(pathForLog(q), func(segment string) string { return cmp.Or(apiVersion.FindString(segment), "/*") })
+	return idSegment.ReplaceAllStringFunc(pathForLog(q), func(segment string) string {
+		return cmp.Or(apiVersion.FindString(segment), "/*")
+	})
 }
 
 // matchedMuxPatternUnlessSubtree returns the pattern of http.ServeMux that has led to the guard, unless it
@@ -109,7 +116,9 @@ func (r *Rule) canPassWithoutKey(q *http.Request) bool {
 
 // passWithoutKey passes a request without a key to next, unguarded. in is nil if the body
 // has not been read.
-func (g *Guard) passWithoutKey(w http.ResponseWriter, q *http.Request, r *Rule, next http.Handler, in *bufferedRequest, ev *Event) {
+func (g *Guard) passWithoutKey(
+	w http.ResponseWriter, q *http.Request, r *Rule, next http.Handler, in *bufferedRequest, ev *Event,
+) {
 	ev.Outcome, ev.Code, ev.Unguarded = "passed", string(idem.CodeKeyMissing), g.warnIfKeyInUnreadHeader(q, r)
 	q = withCorrelationHeader(q, r, w.Header().Get(correlationHeader))
 	q = q.WithContext(context.WithValue(q.Context(), ruleContextKey{}, r))

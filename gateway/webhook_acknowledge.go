@@ -43,7 +43,8 @@ func (run *guardedRequestRun) replaceMisleadingWebhookResponse(outcome string) {
 
 func (run *guardedRequestRun) logUnacknowledgedWebhook(why string, args ...any) *idem.Error {
 	run.logger().Warn("a webhook is not acknowledged", append([]any{
-		"rule", run.rule.Name, "namespace", run.ns.Namespace(), "key", hashKeyForLog(run.call.Key), "correlation", run.call.CorrelationID, "cause", why,
+		"rule", run.rule.Name, "namespace", run.ns.Namespace(), "key", hashKeyForLog(run.call.Key),
+		"correlation", run.call.CorrelationID, "cause", why,
 	}, args...)...)
 	return &idem.Error{Code: CodeNotAcknowledged, Detail: why, Key: run.call.Key}
 }
@@ -60,6 +61,7 @@ func (run *guardedRequestRun) findRecordOfRefusedWebhook(refusal *idem.Error) (*
 	default:
 		return nil, refusal
 	}
+
 	ctx, cancel := context.WithTimeout(run.in.r.Context(), run.g.timeouts.Load().claim)
 	defer cancel()
 	for _, key := range run.currentAndFormerKeys() {
@@ -67,10 +69,12 @@ func (run *guardedRequestRun) findRecordOfRefusedWebhook(refusal *idem.Error) (*
 		switch {
 		case errors.Is(err, client.ErrNotFound):
 		case err != nil:
-			return nil, run.logUnacknowledgedWebhook("the event's record cannot be read: "+string(errorForCaller(err).Code), "error", err)
+			return nil, run.logUnacknowledgedWebhook(
+				"the event's record cannot be read: "+string(errorForCaller(err).Code), "error", err)
 		case rec.Status == "released":
 		case rec.Operation == "" && refusal.Code != idem.CodeKeyConflict: // imported
 			return rec, nil
+
 		default:
 			samePath, sameQuery := run.comparePathAndQueryWithRecord(rec.Operation)
 			if !samePath {
@@ -80,7 +84,8 @@ func (run *guardedRequestRun) findRecordOfRefusedWebhook(refusal *idem.Error) (*
 				return nil, run.newWebhookQueryMismatchError(rec)
 			}
 			if run.rule.isUnverifiedWebhook() && run.findFormerSettingsDigestInput(rec.RequestHash) == nil {
-				return nil, run.logUnacknowledgedWebhook("the event's id was used with another body", "status", cmp.Or(rec.Verdict, rec.Status), "recordCorrelation", rec.CorrelationID,
+				return nil, run.logUnacknowledgedWebhook("the event's id was used with another body",
+					"status", cmp.Or(rec.Verdict, rec.Status), "recordCorrelation", rec.CorrelationID,
 					"next", run.adviceForWebhookBodyMismatch())
 			}
 			return rec, nil
@@ -90,7 +95,9 @@ func (run *guardedRequestRun) findRecordOfRefusedWebhook(refusal *idem.Error) (*
 }
 
 // acknowledgeWebhook responds to a delivery according to the record of its event.
-func (run *guardedRequestRun) acknowledgeWebhook(w http.ResponseWriter, ev *Event, rec *idem.Record, refuse func(int, *idem.Error)) {
+func (run *guardedRequestRun) acknowledgeWebhook(
+	w http.ResponseWriter, ev *Event, rec *idem.Record, refuse func(int, *idem.Error),
+) {
 	resp, refusal := run.webhookAckResponse(rec)
 	if refusal != nil {
 		refuse(0, refusal)
@@ -113,7 +120,8 @@ func (run *guardedRequestRun) webhookAckResponse(rec *idem.Record) (*replayableR
 		case resp.status/100 == 2:
 			return resp, nil
 		case resp.status/100 == 3:
-			return nil, run.logUnacknowledgedWebhook("the recorded response is a redirect, so the event may not have been handled")
+			return nil, run.logUnacknowledgedWebhook(
+				"the recorded response is a redirect, so the event may not have been handled")
 		}
 	case status == "cancelled", status == "failed" && wasKeyResolvedByPerson(rec.Resolution):
 	default:

@@ -84,8 +84,10 @@ func operationWithQueryDigest(operation, suffix string) string {
 func (c *claim) comparePathAndQueryWithRecord(operation string) (samePath, sameQuery bool) {
 	suffix := queryDigestPattern.FindString(operation)
 	plain := strings.TrimSuffix(operation, suffix)
-	samePath = operation == operationWithQueryDigest(c.rule.operationName(c.in.r), suffix) || c.isFormerOperation(operation, suffix) ||
-		c.rule.Operation == "" && (operationMatchesRequest(plain, c.in.r) || operationMatchesRequest(plain, withToggledTrailingSlash(c.in.r)))
+	samePath = operation == operationWithQueryDigest(c.rule.operationName(c.in.r), suffix) ||
+		c.isFormerOperation(operation, suffix) ||
+		c.rule.Operation == "" &&
+			(operationMatchesRequest(plain, c.in.r) || operationMatchesRequest(plain, withToggledTrailingSlash(c.in.r)))
 	return samePath, c.rule.matchesQueryDigest(c.in.r.URL.RawQuery, suffix)
 }
 
@@ -132,11 +134,15 @@ func (run *guardedRequestRun) newWebhookQueryMismatchError(rec *idem.Record) *id
 	if !queryDigestPattern.MatchString(rec.Operation) {
 		why = "the event is recorded without a query, or by a guard of 0.1.0, so this endpoint may not have handled it"
 	}
-	next := "if one endpoint has this path, list its parameters in ignore-query; if two share it, import the ids that one has handled " +
-		`into a new namespace, then give it a route with that namespace and query = "NAME=VALUE" (docs/gateway/webhooks.md#two-endpoints-at-one-path)`
+	next := "if one endpoint has this path, list its parameters in ignore-query; " +
+		"if two share it, import the ids that one has handled " +
+		`into a new namespace, then give it a route with that namespace and query = "NAME=VALUE" ` +
+		`(docs/gateway/webhooks.md#two-endpoints-at-one-path)`
 	if rec.Status == "uncertain" {
 		next = "onced uncertain -n " + run.ns.Namespace() + " -o json shows the key whose correlationId is recordCorrelation; " +
-			"check its outcome in the service, then record it with onced resolve: after not_applied, the next delivery runs. Also, " + next
+			"check its outcome in the service, then record it with onced resolve: " +
+			"after not_applied, the next delivery runs. Also, " + next
 	}
-	return run.logUnacknowledgedWebhook(why, "status", cmp.Or(rec.Verdict, rec.Status), "recordCorrelation", rec.CorrelationID, "next", next)
+	return run.logUnacknowledgedWebhook(why,
+		"status", cmp.Or(rec.Verdict, rec.Status), "recordCorrelation", rec.CorrelationID, "next", next)
 }

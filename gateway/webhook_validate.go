@@ -39,7 +39,9 @@ func (r *Rule) validateAndInitWebhook() (err error) {
 	if r.Webhook == nil {
 		return nil
 	}
-	if i := slices.IndexFunc(r.IgnoreQuery, func(name string) bool { return name == "" || strings.ContainsAny(name, "?&=") }); i >= 0 {
+
+	isMalformed := func(name string) bool { return name == "" || strings.ContainsAny(name, "?&=") }
+	if i := slices.IndexFunc(r.IgnoreQuery, isMalformed); i >= 0 {
 		return fmt.Errorf("ignore-query: %q is not the name of a parameter, such as token", r.IgnoreQuery[i])
 	}
 	if r.webhookVerifier, err = webhook.NewVerifier(r.Webhook.Preset, r.Webhook.Secrets); err != nil {
@@ -48,6 +50,7 @@ func (r *Rule) validateAndInitWebhook() (err error) {
 	if !r.guardsMethod(http.MethodPost) && (!r.isUnverifiedWebhook() || len(r.Methods) == 0) {
 		return errors.New("methods: webhooks arrive by POST, which this route does not guard")
 	}
+
 	if r.Keys == nil {
 		for _, id := range r.webhookVerifier.IDs {
 			kind, name, _ := strings.Cut(id, ":")
@@ -57,6 +60,7 @@ func (r *Rule) validateAndInitWebhook() (err error) {
 	if r.usesFingerprintKey() {
 		return errors.New("keys: a webhook is named by the id of its event, not by a fingerprint")
 	}
+
 	if r.OnDuplicate == Reject { // the sender would repeat a handled event for days
 		r.OnDuplicate = Replay
 	}
@@ -73,6 +77,7 @@ func (g *Guard) checkWebhookRuleConflicts(set *ruleset) error {
 		if r.webhookVerifier == nil || r.Mode == Observe {
 			continue
 		}
+
 		method := http.MethodPost
 		if !r.guardsMethod(method) {
 			method = r.Methods[0]
@@ -82,16 +87,22 @@ func (g *Guard) checkWebhookRuleConflicts(set *ruleset) error {
 			if r.needsExtendedPlaceholderSyntax() {
 				remedy = "narrow its path or methods"
 			}
-			return &RuleError{i, fmt.Errorf("route %s would take the deliveries for %s, and not check their signatures: %s", other.Path, r.Path, remedy)}
+			return &RuleError{i, fmt.Errorf(
+				"route %s would take the deliveries for %s, and not check their signatures: %s",
+				other.Path, r.Path, remedy)}
 		}
+
 		name := cmp.Or(r.Namespace, g.client.Namespace())
 		for j := range set.rules {
 			switch other := &set.rules[j]; {
 			case i == j, other.Mode == Observe, len(other.Methods) == 0, cmp.Or(other.Namespace, g.client.Namespace()) != name:
-			case other.webhookVerifier != nil && other.webhookVerifier.Sender == r.webhookVerifier.Sender && !r.isUnverifiedWebhook():
-				return &RuleError{j, fmt.Errorf("namespace: route %s has %s too, so only one of them would handle an event that both get: give each its own", r.Name, name)}
+			case other.webhookVerifier != nil && other.webhookVerifier.Sender == r.webhookVerifier.Sender &&
+				!r.isUnverifiedWebhook():
+				return &RuleError{j, fmt.Errorf("namespace: route %s has %s too, "+
+					"so only one of them would handle an event that both get: give each its own", r.Name, name)}
 			default: // a route that has moved to a preset must be able to keep its records
-				g.warnOnce(r, "a webhook shares its namespace, so the keys of another route can block its events: give a new endpoint its own", "namespace", name, "other", other.Name)
+				g.warnOnce(r, "a webhook shares its namespace, so the keys of another route can block its events: give a new endpoint its own",
+					"namespace", name, "other", other.Name)
 			}
 		}
 	}
@@ -110,12 +121,17 @@ func (r *Rule) checkWebhookRetention(namespace string, p *namespacePolicy) error
 		problems, fix = append(problems, "lets expired keys run again"), fix+" --on-expired reject"
 	}
 	if kept := cmp.Or(r.TTL, p.ttl) + p.retention; kept < r.webhookVerifier.Memory {
-		problems, fix = append(problems, "forgets a key after "+idem.FormatDuration(kept)+" (ttl + retention)"), fix+r.webhookRetentionFlagHint()
+		problems = append(problems, "forgets a key after "+idem.FormatDuration(kept)+" (ttl + retention)")
+		fix += r.webhookRetentionFlagHint()
 	}
 	if problems == nil {
 		return nil
 	}
-	return &PolicyError{namespace, strings.Join(problems, " and ") + ", so a late copy of a " + r.webhookVerifier.Preset + " would run twice", fix}
+	return &PolicyError{
+		namespace,
+		strings.Join(problems, " and ") + ", so a late copy of a " + r.webhookVerifier.Preset + " would run twice",
+		fix,
+	}
 }
 
 func (r *Rule) webhookRetentionFlagHint() string {

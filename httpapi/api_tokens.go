@@ -62,6 +62,7 @@ func (c *call) addAPIToken() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	grant := &fsmpb.Credential{Namespaces: slices.Compact(slices.Sorted(slices.Values(body.Namespaces)))}
 	if body.Name != nil {
 		grant.Name = *body.Name
@@ -74,6 +75,7 @@ func (c *call) addAPIToken() *reply {
 		return c.errorReply(err)
 	}
 	grant.Secrets = []*fsmpb.Secret{{Sha256: sum}}
+
 	if err := fsm.CheckCredential(grant); err != nil {
 		return c.errorReply(invalidRequestError(err.Error()))
 	}
@@ -83,6 +85,7 @@ func (c *call) addAPIToken() *reply {
 	if err := c.checkAllNamespacesExist(grant.Namespaces); err != nil {
 		return c.errorReply(err)
 	}
+
 	rep := c.putAPIToken(grant, 0, secret)
 	if !rep.isProblem {
 		rep.status = http.StatusCreated
@@ -105,6 +108,7 @@ func (c *call) rotateAPIToken() *reply {
 	if !given {
 		overlap = defaultRotationOverlap
 	}
+
 	old, now, err := c.lookUpCredentialToManage()
 	if err != nil {
 		return c.errorReply(err)
@@ -113,10 +117,12 @@ func (c *call) rotateAPIToken() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	if newest := old.Secrets[len(old.Secrets)-1]; slices.Equal(newest.Sha256, sum) { // this call has been repeated
 		view := toAPICredential(old.Credential, now)
 		return &reply{status: http.StatusOK, outcome: "done", body: &view}
 	}
+
 	grant, fault := old.Rotated(sum, now, now.Add(overlap))
 	if fault != nil {
 		return c.errorReply(&idem.Error{Code: idem.CodeCredentialConflict, Detail: fault.Error()})
@@ -189,7 +195,10 @@ func (c *call) checkAllNamespacesExist(namespaces []string) (missing *idem.Error
 				continue
 			}
 			if _, missing = lookUpNamespace(m, name); missing != nil {
-				missing = &idem.Error{Code: missing.Code, Detail: "namespaces: there is no " + name + "; make it first with PUT /v1/namespaces/" + name}
+				missing = &idem.Error{
+					Code:   missing.Code,
+					Detail: "namespaces: there is no " + name + "; make it first with PUT /v1/namespaces/" + name,
+				}
 			}
 		}
 	})
@@ -224,7 +233,12 @@ func ParseSecretHash(s string) ([]byte, error) {
 
 // toAPICredential returns a credential without its secrets. At most one secret has no end.
 func toAPICredential(p *fsmpb.Credential, now fsm.Time) idem.Credential {
-	v := idem.Credential{Name: p.Name, Role: fsm.RoleName(p.Role), Namespaces: p.Namespaces, CreatedAt: formatTimestamp(fsm.Time(p.CreatedAtUs))}
+	v := idem.Credential{
+		Name:       p.Name,
+		Role:       fsm.RoleName(p.Role),
+		Namespaces: p.Namespaces,
+		CreatedAt:  formatTimestamp(fsm.Time(p.CreatedAtUs)),
+	}
 	for _, s := range p.Secrets {
 		ends := fsm.Time(s.EndsAtUs)
 		if ends != 0 && ends <= now {

@@ -41,6 +41,7 @@ func (c *call) serveAudit() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	var from uint64
 	if s, ok := c.query["cursor"]; ok {
 		n, fault := strconv.ParseUint(s, 10, 64)
@@ -49,6 +50,7 @@ func (c *call) serveAudit() *reply {
 		}
 		from = n
 	}
+
 	read := (*fsm.Machine).Audit
 	switch order, given := c.query["order"]; {
 	case order == "newest":
@@ -56,19 +58,23 @@ func (c *call) serveAudit() *reply {
 	case given && order != "oldest":
 		return c.errorReply(invalidRequestError("order must be oldest or newest"))
 	}
+
 	page := &auditPage{}
-	entries, more, index, at, err := c.readAuditEntries(o, from, limit, c.auditFilter(), func(m *fsm.Machine, from uint64, limit int) []*fsmpb.AuditEntry {
+	readPage := func(m *fsm.Machine, from uint64, limit int) []*fsmpb.AuditEntry {
 		page.ClusterID = m.ClusterID()
 		return read(m, from, limit)
-	})
+	}
+	entries, more, index, at, err := c.readAuditEntries(o, from, limit, c.auditFilter(), readPage)
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	page.Entries = make([]auditEntry, len(entries))
 	for i, e := range entries {
 		page.Entries[i] = auditEntry{
 			Sequence: e.GetSequence(), Time: formatTimestamp(fsm.Time(e.GetTimeUs())), Index: e.GetIndex(),
-			Action: e.GetAction(), Namespace: e.GetNamespace(), Key: e.GetKey(), Actor: e.GetActor(), Credential: e.GetCredential(),
+			Action: e.GetAction(), Namespace: e.GetNamespace(), Key: e.GetKey(),
+			Actor: e.GetActor(), Credential: e.GetCredential(),
 			Reason: e.GetReason(), Detail: e.GetDetail(), CorrelationID: e.GetCorrelationId(),
 		}
 	}
@@ -91,7 +97,9 @@ func (c *call) auditFilter() func(*fsmpb.AuditEntry) bool {
 
 // readAuditBefore returns at most limit entries that the caller wants and may see, newest
 // first, and whether there are more.
-func (c *call) readAuditBefore(o fsm.ReadOptions, before uint64, limit int, want func(*fsmpb.AuditEntry) bool) ([]*fsmpb.AuditEntry, bool, uint64, fsm.Time, *idem.Error) {
+func (c *call) readAuditBefore(
+	o fsm.ReadOptions, before uint64, limit int, want func(*fsmpb.AuditEntry) bool,
+) ([]*fsmpb.AuditEntry, bool, uint64, fsm.Time, *idem.Error) {
 	return c.readAuditEntries(o, before, limit, want, (*fsm.Machine).AuditBefore)
 }
 

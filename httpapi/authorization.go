@@ -28,7 +28,9 @@ type accessControl struct {
 var anonymousAdmin = newClusterAdminCredential("")
 
 func newClusterAdminCredential(name string) *fsm.Credential {
-	return &fsm.Credential{Credential: &fsmpb.Credential{Name: name, Role: fsm.RoleAdmin, Namespaces: []string{fsm.AllNamespaces}}}
+	return &fsm.Credential{
+		Credential: &fsmpb.Credential{Name: name, Role: fsm.RoleAdmin, Namespaces: []string{fsm.AllNamespaces}},
+	}
 }
 
 // The reasons for refusing a call, as labels of the metric.
@@ -91,6 +93,7 @@ func (c *call) authenticate() *idem.Error {
 		c.credential = anonymousAdmin
 		return nil
 	}
+
 	lines := c.r.Header["Authorization"]
 	if len(lines) == 0 {
 		if a.peer != nil {
@@ -101,6 +104,7 @@ func (c *call) authenticate() *idem.Error {
 		}
 		return nil
 	}
+
 	scheme, token, _ := strings.Cut(lines[0], " ")
 	if len(lines) > 1 || !strings.EqualFold(scheme, "Bearer") {
 		return c.denyAccess(refusedUnknown, idem.CodeUnauthorized)
@@ -109,6 +113,7 @@ func (c *call) authenticate() *idem.Error {
 	if credential == nil {
 		return c.denyAccess(refusedUnknown, idem.CodeUnauthorized)
 	}
+
 	if ends != 0 {
 		var now fsm.Time
 		if _, _, err := c.readStateMachine(fsm.ReadOptions{}, func(_ *fsm.Machine, at fsm.Moment) { now = at.Time }); err != nil {
@@ -118,6 +123,7 @@ func (c *call) authenticate() *idem.Error {
 			return c.denyAccess(refusedEnded, idem.CodeUnauthorized)
 		}
 	}
+
 	c.credential = credential
 	return nil
 }
@@ -148,7 +154,12 @@ func credentialOfCertificateName(all *fsm.Credentials, peer string) *fsm.Credent
 func (c *call) denyAccess(reason string, code idem.Code) *idem.Error {
 	a := c.srv.access
 	if !c.srv.hasCaughtUpOnCredentials() {
-		return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, RetryAfter: time.Second, Detail: c.srv.whyNotJoinedYet()}
+		return &idem.Error{
+			Code:       idem.CodeUnavailable,
+			Applied:    idem.AppliedNo,
+			RetryAfter: time.Second,
+			Detail:     c.srv.whyNotJoinedYet(),
+		}
 	}
 	a.refusals.WithLabelValues(reason).Inc()
 	now, last := c.srv.now().UnixNano(), a.refusalLoggedAt.Load()
@@ -157,8 +168,10 @@ func (c *call) denyAccess(reason string, code idem.Code) *idem.Error {
 		if c.credential != nil {
 			name = c.credential.Name
 		}
-		c.srv.log.Warn("requests failed authentication or authorization (logged at most every 10 s); see onced_access_refused_total",
-			"reason", reason, "credential", name, "operation", c.operation, "remote", c.r.RemoteAddr, "correlation_id", c.correlationID)
+		c.srv.log.Warn(
+			"requests failed authentication or authorization (logged at most every 10 s); see onced_access_refused_total",
+			"reason", reason, "credential", name, "operation", c.operation,
+			"remote", c.r.RemoteAddr, "correlation_id", c.correlationID)
 	}
 	if code == idem.CodeUnauthorized {
 		c.w.Header()["Www-Authenticate"] = bearerChallenge

@@ -31,13 +31,18 @@ func (c *call) serveBackup() *reply {
 	case c.srv.backupSlot <- struct{}{}:
 		defer func() { <-c.srv.backupSlot }()
 	default:
-		return c.errorReply(&idem.Error{Code: idem.CodeTooManyRequests, Detail: "this node sends one backup at a time: use another node, or retry when the running backup is done"})
+		return c.errorReply(&idem.Error{
+			Code:   idem.CodeTooManyRequests,
+			Detail: "this node sends one backup at a time: use another node, or retry when the running backup is done",
+		})
 	}
+
 	if _, _, err := c.readStateMachine(fsm.ReadOptions{Strong: true}, func(*fsm.Machine, fsm.Moment) {}); err != nil {
 		return c.errorReply(err)
 	}
 	view := c.srv.node.View()
 	defer view.Release()
+
 	h := c.w.Header()
 	c.setCommonHeaders(h)
 	h["Content-Type"] = []string{"application/octet-stream"}
@@ -48,10 +53,13 @@ func (c *call) serveBackup() *reply {
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
+
 	conn := http.NewResponseController(c.w)
 	_ = conn.Flush() // without headers, an early failure would look like a dead node
 	ctx, stop := c.abortBackupIfNodeAsks(conn)
-	size, err := view.WriteTo(&throttledBackupWriter{ctx, c.srv.node, perWriteTimeoutWriter{c.w, conn, c.srv.backupStallTimeout}, pace.Begin(pace.Quarter)})
+	size, err := view.WriteTo(&throttledBackupWriter{
+		ctx, c.srv.node, perWriteTimeoutWriter{c.w, conn, c.srv.backupStallTimeout}, pace.Begin(pace.Quarter),
+	})
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -61,6 +69,7 @@ func (c *call) serveBackup() *reply {
 			"credential", c.callerCredentialName(), "remote", c.r.RemoteAddr, "correlation_id", c.correlationID)
 		panic(http.ErrAbortHandler)
 	}
+
 	c.srv.log.Info("a backup was sent", "index", view.Index(), "bytes", size,
 		"credential", c.callerCredentialName(), "remote", c.r.RemoteAddr, "correlation_id", c.correlationID)
 	return nil
@@ -97,6 +106,7 @@ func (c *call) abortBackupIfNodeAsks(conn *http.ResponseController) (_ context.C
 			}
 		})
 	}
+
 	return ctx, func() {
 		close(done)
 		watching.Wait()

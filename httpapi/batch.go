@@ -88,6 +88,7 @@ func (c *call) serveBatch() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	for _, name := range []string{"Idempotency-Key", "If-Match"} {
 		if len(c.r.Header[name]) > 0 {
 			return c.errorReply(invalidRequestError(name + " header is not allowed with a batch: each item names its own"))
@@ -96,6 +97,7 @@ func (c *call) serveBatch() *reply {
 	if err := c.parseIndependentBatchMode(); err != nil {
 		return c.errorReply(err)
 	}
+
 	if err := b.parseBatchItems(); err != nil {
 		return c.errorReply(err)
 	}
@@ -105,11 +107,13 @@ func (c *call) serveBatch() *reply {
 	if !c.hasMemoryForBatchResponse(b.items) {
 		return c.errorReply(errTooManySlowReaders)
 	}
+
 	c.spareCommands = make([]fsm.Command, len(b.items))
 	items := make([]keyOperation, len(b.items))
 	results := make([]batchResult, len(b.items))
 	cmds := make([]*fsm.Command, 0, len(b.items))
 	decided := make([]int, 0, len(b.items))
+
 	for i := range b.items {
 		items[i].correlationID = c.correlationID
 		if c.batchingMode != "" {
@@ -130,10 +134,12 @@ func (c *call) serveBatch() *reply {
 		cmds = append(cmds, items[i].cmd)
 		decided = append(decided, i)
 	}
+
 	rep := &reply{status: http.StatusOK, outcome: "batch", body: &batchResponse{results}}
 	if len(cmds) == 0 {
 		return rep
 	}
+
 	if d, replays := c.findLocalReplaysInBatch(cmds); len(replays) > 0 {
 		for _, i := range decided {
 			results[i] = resendBatched
@@ -145,6 +151,7 @@ func (c *call) serveBatch() *reply {
 		rep.index, rep.at = d.Index, d.Time
 		return rep
 	}
+
 	if callerConnFrom(c.r.Context()).hasDisconnected() {
 		for _, cmd := range cmds {
 			if fsm.Tokenless(cmd) {
@@ -152,6 +159,7 @@ func (c *call) serveBatch() *reply {
 			}
 		}
 	}
+
 	d, fault := c.proposeBatch(cmds)
 	var refused *idem.Error
 	if fault != nil {
@@ -162,6 +170,7 @@ func (c *call) serveBatch() *reply {
 	if refused != nil && refused.Code == idem.CodeUnauthorized { // the token was revoked meanwhile
 		return c.errorReply(refused)
 	}
+
 	for n, i := range decided {
 		switch {
 		case refused != nil && refused.Code == idem.CodeUpgradeNeeded && c.batchingMode != "", // one of the calls needs it
@@ -174,6 +183,7 @@ func (c *call) serveBatch() *reply {
 			results[i] = c.countAndConvertBatchReply(&items[i], c.replyForResult(&items[i], d, &d.Results[n]))
 		}
 	}
+
 	if refused == nil {
 		rep.index, rep.at = d.Index, d.Time
 	}
@@ -239,6 +249,7 @@ func scanOpName(data jsontext.Value) (string, *idem.Error) {
 	if data.Kind() != '{' {
 		return "", invalidRequestError("an item must be an object")
 	}
+
 	dec := jsontext.NewDecoder(bytes.NewReader(data))
 	_, _ = dec.ReadToken()
 	for dec.PeekKind() == '"' {
@@ -252,6 +263,7 @@ func scanOpName(data jsontext.Value) (string, *idem.Error) {
 			}
 			continue
 		}
+
 		v, err := dec.ReadValue()
 		if err != nil {
 			break

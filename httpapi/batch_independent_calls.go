@@ -68,7 +68,9 @@ func (c *call) proposeBatch(cmds []*fsm.Command) (*fsm.Decision, error) {
 	keep := c.batchingMode == "" || !slices.ContainsFunc(cmds, fsm.Tokenless)
 	ctx := c.newDeadlineContext(0, keep)
 	defer ctx.cancel()
-	d, fault := c.proposeAndRetryOutdated(ctx, cmds, func(cmds []*fsm.Command) (*fsm.Decision, error) { return c.proposeOmittingLargeResponses(ctx, cmds) })
+	d, fault := c.proposeAndRetryOutdated(ctx, cmds, func(cmds []*fsm.Command) (*fsm.Decision, error) {
+		return c.proposeOmittingLargeResponses(ctx, cmds)
+	})
 	if fault == nil || keep || !errors.Is(ctx.Err(), context.Canceled) {
 		return d, fault
 	}

@@ -68,5 +68,8 @@ func (c *call) authorizeBootstrap(node Bootstrapper) *idem.Error {
 	}
 	a.refusals.WithLabelValues(refusedUnknown).Inc()
 	c.w.Header()["Www-Authenticate"] = bearerChallenge
-	return &idem.Error{Code: idem.CodeUnauthorized, Detail: "this node has no data: send the first admin's token from admin/env.sh, or show a node's certificate"}
+	return &idem.Error{
+		Code:   idem.CodeUnauthorized,
+		Detail: "this node has no data: send the first admin's token from admin/env.sh, or show a node's certificate",
+	}
 }

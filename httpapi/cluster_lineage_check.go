@@ -11,12 +11,14 @@ func (c *call) checkClusterLineageHeader() *idem.Error {
 		case own == "":
 			return &idem.Error{
 				Code: idem.CodeUnavailable, Applied: idem.AppliedNo,
-				Detail: "this node has no data yet, so it cannot tell whether it belongs to the cluster of lineage " + quoteAndTruncate(want),
+				Detail: "this node has no data yet, so it cannot tell whether it belongs to the cluster of lineage " +
+					quoteAndTruncate(want),
 			}
 		default:
 			return &idem.Error{
 				Code: idem.CodeWrongCluster, Applied: idem.AppliedNo,
-				Detail: "this cluster has the lineage " + own + ", but the request is for " + quoteAndTruncate(want) + ": check the endpoints",
+				Detail: "this cluster has the lineage " + own + ", but the request is for " + quoteAndTruncate(want) +
+					": check the endpoints",
 			}
 		}
 	}

@@ -54,6 +54,7 @@ func (c *call) addNode() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	if body.ID == nil || body.PeerAddress == nil {
 		return c.errorReply(invalidRequestError("id and peerAddress are needed, as in n4 and 10.0.0.4:4748"))
 	}
@@ -63,6 +64,7 @@ func (c *call) addNode() *reply {
 	if !isValidPeerAddress(*body.PeerAddress) {
 		return c.errorReply(invalidRequestError("peerAddress must be host:port, where the other nodes reach it"))
 	}
+
 	token, sum := "", []byte(nil)
 	if body.TokenHash == nil {
 		token = NewJoinToken()
@@ -72,6 +74,7 @@ func (c *call) addNode() *reply {
 	} else {
 		sum = hash
 	}
+
 	_, now, err := c.readStateMachine(fsm.ReadOptions{Strong: true}, func(*fsm.Machine, fsm.Moment) {})
 	if err != nil {
 		return c.errorReply(err)
@@ -79,9 +82,13 @@ func (c *call) addNode() *reply {
 	status := c.clusterStatus()
 	for _, n := range status.Nodes {
 		if n.ID == *body.ID && n.Role != "invited" {
-			return c.errorReply(&idem.Error{Code: idem.CodeNodeConflict, Detail: "id: " + n.ID + " is a node of the cluster: remove it first, or take another id"})
+			return c.errorReply(&idem.Error{
+				Code:   idem.CodeNodeConflict,
+				Detail: "id: " + n.ID + " is a node of the cluster: remove it first, or take another id",
+			})
 		}
 	}
+
 	ends := now.Add(joinTokenLifetime)
 	cmd := c.newMembershipCommand(fsmpb.Op_OP_NODE_WISH, *body.ID)
 	cmd.Node.PeerAddress, cmd.Wish = *body.PeerAddress, fsmpb.NodeWish_NODE_WISH_VOTER
@@ -93,9 +100,16 @@ func (c *call) addNode() *reply {
 	if rep != nil {
 		return rep
 	}
+
 	rep = res.toReply()
 	rep.status = http.StatusCreated
-	rep.body = &idem.Invitation{ID: *body.ID, PeerAddress: *body.PeerAddress, Learner: body.Learner, JoinToken: token, EndsAt: formatTimestamp(ends)}
+	rep.body = &idem.Invitation{
+		ID:          *body.ID,
+		PeerAddress: *body.PeerAddress,
+		Learner:     body.Learner,
+		JoinToken:   token,
+		EndsAt:      formatTimestamp(ends),
+	}
 	return rep
 }
 
@@ -104,7 +118,8 @@ func isValidPeerAddress(address string) bool {
 	host, text, err := net.SplitHostPort(address)
 	port, fault := strconv.ParseUint(text, 10, 16)
 	ip := net.ParseIP(host)
-	return err == nil && fault == nil && port > 0 && host != "" && !strings.ContainsAny(host, " /") && (ip == nil || !ip.IsUnspecified())
+	return err == nil && fault == nil && port > 0 && host != "" && !strings.ContainsAny(host, " /") &&
+		(ip == nil || !ip.IsUnspecified())
 }
 
 // removeNode asks the leader to remove a node. The response does not wait for that: once the node
@@ -156,6 +171,7 @@ func (c *call) moveLeader() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	status := c.clusterStatus()
 	if body.To != "" {
 		n, err := findNode(&status, body.To)
@@ -164,12 +180,17 @@ func (c *call) moveLeader() *reply {
 		case !n.Voter:
 			err = &idem.Error{Code: idem.CodeNodeConflict, Detail: "to: " + body.To + " has no vote, so it cannot lead"}
 		case n.Drained:
-			err = &idem.Error{Code: idem.CodeNodeConflict, Detail: "to: " + body.To + " is drained, so it cannot lead: undo that first, with onced node drain " + body.To + " --undo"}
+			err = &idem.Error{
+				Code: idem.CodeNodeConflict,
+				Detail: "to: " + body.To + " is drained, so it cannot lead: " +
+					"undo that first, with onced node drain " + body.To + " --undo",
+			}
 		}
 		if err != nil {
 			return c.errorReply(err)
 		}
 	}
+
 	ctx := c.newDeadlineContext(0, false)
 	defer ctx.cancel()
 	if fault := c.srv.node.MoveLeader(ctx, body.To); fault != nil {
@@ -203,7 +224,10 @@ func findNode(status *idem.ClusterStatus, id string) (*idem.NodeStatus, *idem.Er
 		}
 		ids[i] = status.Nodes[i].ID
 	}
-	return nil, &idem.Error{Code: idem.CodeNodeNotFound, Detail: "node: there is no " + quoteAndTruncate(id) + "; there are " + strings.Join(ids, ", ")}
+	return nil, &idem.Error{
+		Code:   idem.CodeNodeNotFound,
+		Detail: "node: there is no " + quoteAndTruncate(id) + "; there are " + strings.Join(ids, ", "),
+	}
 }
 
 // checkQuorumWithoutNode returns an error if the cluster needs the node id, which is to be stopped or

@@ -20,6 +20,7 @@ func (c *call) finishOrHoldUpgrade() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	cmd := &fsm.Command{Op: fsmpb.Op_OP_LEVEL, CorrelationId: c.correlationID, Credential: c.callerCredentialName()}
 	if body.Reason != nil {
 		if cmd.Reason, err = requireAuditText("reason", body.Reason, idem.CheckReason); err != nil {
@@ -31,6 +32,7 @@ func (c *call) finishOrHoldUpgrade() *reply {
 			return c.errorReply(err)
 		}
 	}
+
 	switch body.Action {
 	case "hold":
 		cmd.Hold = true
@@ -43,6 +45,7 @@ func (c *call) finishOrHoldUpgrade() *reply {
 	default:
 		return c.errorReply(invalidRequestError("action must be finish or hold"))
 	}
+
 	res, rep := c.proposeAdminCommand(cmd)
 	if rep != nil {
 		return rep
@@ -50,6 +53,7 @@ func (c *call) finishOrHoldUpgrade() *reply {
 	if _, _, err := c.readStateMachine(fsm.ReadOptions{MinIndex: res.index}, func(*fsm.Machine, fsm.Moment) {}); err != nil {
 		return c.errorReply(err)
 	}
+
 	u := c.clusterStatus().Upgrade
 	rep = res.toReply()
 	rep.body = &u

@@ -40,25 +40,34 @@ func (c *call) activateEncryptionKey() *reply {
 	if err := c.decodeBody(&body, false); err != nil {
 		return c.errorReply(err)
 	}
+
 	cmd := &fsm.Command{Op: fsmpb.Op_OP_ENCRYPTION_KEY, CorrelationId: c.correlationID, Credential: c.callerCredentialName()}
 	if err := body.fillCommand(cmd); err != nil {
 		return c.errorReply(err)
 	}
+
 	var current uint64
-	if _, _, err := c.readStateMachine(fsm.ReadOptions{Strong: true}, func(m *fsm.Machine, _ fsm.Moment) { current = m.CurrentEncryptionKey() }); err != nil {
+	if _, _, err := c.readStateMachine(fsm.ReadOptions{Strong: true}, func(m *fsm.Machine, _ fsm.Moment) {
+		current = m.CurrentEncryptionKey()
+	}); err != nil {
 		return c.errorReply(err)
 	}
 	status := c.clusterStatus()
 	if err := checkNodesHaveEncryptionKey(&status, cmd); err != nil && cmd.EncryptionKey != current { // a repeat is never refused
 		return c.errorReply(err)
 	}
+
 	res, rep := c.proposeAdminCommand(cmd)
 	if rep != nil {
 		return rep
 	}
 	if _, _, err := c.readStateMachine(fsm.ReadOptions{MinIndex: res.index}, func(*fsm.Machine, fsm.Moment) {}); err != nil {
-		return c.errorReply(&idem.Error{Code: idem.CodeUnavailable, Detail: "the key is current, but this node has not applied that yet: send the call again"})
+		return c.errorReply(&idem.Error{
+			Code:   idem.CodeUnavailable,
+			Detail: "the key is current, but this node has not applied that yet: send the call again",
+		})
 	}
+
 	rep = res.toReply()
 	rep.body = c.clusterStatus().Encryption
 	return rep
@@ -70,9 +79,11 @@ func checkNodesHaveEncryptionKey(status *idem.ClusterStatus, cmd *fsm.Command) *
 	if u := status.Upgrade; u.Active < fsm.EncryptionLevel {
 		return &idem.Error{
 			Code: idem.CodeUpgradeNeeded, Applied: idem.AppliedNo,
-			Detail: fmt.Sprintf("encryption needs feature level %d, and the cluster is at %d: %s", fsm.EncryptionLevel, u.Active, cmp.Or(u.Detail, "see onced upgrade status")),
+			Detail: fmt.Sprintf("encryption needs feature level %d, and the cluster is at %d: %s",
+				fsm.EncryptionLevel, u.Active, cmp.Or(u.Detail, "see onced upgrade status")),
 		}
 	}
+
 	id := encryption.ID(cmd.EncryptionKey).String()
 	var without []string
 	voters := 0 // that have it
@@ -88,10 +99,12 @@ func checkNodesHaveEncryptionKey(status *idem.ClusterStatus, cmd *fsm.Command) *
 			without = append(without, "it is not in the key file of "+n.ID)
 		}
 	}
+
 	majority := voters >= status.Quorum.Needed
 	if majority && (cmd.Force || len(without) == 0) {
 		return nil
 	}
+
 	detail := "not every node has shown that it has the key " + id + ": " + strings.Join(without, ", ")
 	switch {
 	case majority:

@@ -24,19 +24,23 @@ func (c *call) encryptOutcome(cmd *fsm.Command, kind string) *idem.Error {
 	if c.encryptionKey == 0 || cmd.ResponseOmitted && !c.keyedDigests {
 		return nil
 	}
+
 	key, ok := c.srv.decrypter.keys.Key(c.encryptionKey)
 	if !ok {
 		return &idem.Error{
 			Code: idem.CodeUnavailable, Applied: idem.AppliedNo,
-			Detail: "node " + c.srv.node.ID() + " lacks the current encryption key " + c.encryptionKey.String() + ", so it records no response: send the call to another node",
+			Detail: "node " + c.srv.node.ID() + " lacks the current encryption key " + c.encryptionKey.String() +
+				", so it records no response: send the call to another node",
 		}
 	}
+
 	if c.keyedDigests {
 		cmd.OutcomeDigest = key.Digest(c.namespace, cmd.Key, cmd.OutcomeDigest)
 	}
 	if cmd.ResponseOmitted {
 		return nil
 	}
+
 	binding := encryption.Binding{
 		Namespace: c.namespace, Key: cmd.Key, Failed: kind == kindFailed,
 		Token: cmd.Token, Imported: cmd.Op == fsmpb.Op_OP_SETTLE, OutcomeDigest: cmd.OutcomeDigest,
@@ -58,7 +62,8 @@ func (c *call) acceptRepeatedOutcomeAfterRotation(it *keyOperation, res *fsm.Res
 	}
 	if id, lacking := c.srv.decrypter.keys.LacksKeyOf(r.OutcomeDigest); lacking {
 		refusal := *res
-		refusal.Detail = "an outcome is recorded, and this node cannot tell whether it is the same: it lacks the encryption key " + id.String()
+		refusal.Detail = "an outcome is recorded, and this node cannot tell whether it is the same: " +
+			"it lacks the encryption key " + id.String()
 		return &refusal
 	}
 	if !c.srv.decrypter.keys.SameDigest(r.OutcomeDigest, c.namespace, it.cmd.Key, it.plainDigest) {
@@ -96,7 +101,13 @@ func (d *responseDecrypter) decrypt(r *fsm.Record) (*fsm.Record, error) {
 	if !ok {
 		return nil, errors.New("this node lacks the encryption key " + id.String())
 	}
-	binding := encryption.Binding{Namespace: r.Namespace, Key: r.Key, Failed: r.Status == fsm.Failed, Token: r.Token, OutcomeDigest: r.OutcomeDigest}
+	binding := encryption.Binding{
+		Namespace:     r.Namespace,
+		Key:           r.Key,
+		Failed:        r.Status == fsm.Failed,
+		Token:         r.Token,
+		OutcomeDigest: r.OutcomeDigest,
+	}
 	content, err := key.Decrypt(binding, r.Response)
 	if err != nil && r.Resolution != nil { // a record does not say whether it was resolved or imported
 		binding.Token, binding.Imported = 0, true

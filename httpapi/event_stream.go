@@ -23,14 +23,20 @@ const (
 	maxEventStreams              = 64 // event streams on a node
 	maxEventStreamsPerCredential = 8  // event streams with one credential
 	maxEventsPerWrite            = 2048
-	maxEventBytesPerWrite        = 256 << 10              // of the texts in one write
-	eventsPerScan                = 64                     // events scanned in one step, because Apply waits for it
-	eventSendBufferBytes         = 64 << 10               // bytes that the kernel buffers for a reader
-	eventWriteInterval           = 100 * time.Millisecond // between two writes, so that many readers of a busy cluster cost little
-	eventKeepAliveInterval       = 15 * time.Second       // after this time without events, a comment line shows that the stream is alive
-	eventWriteTimeout            = 20 * time.Second       // then the connection is closed
-	eventPauseFactor             = 9                      // pause after work for readers, as a multiple of its duration: other calls need the processor
-	minEventWorkForPause         = 100 * time.Microsecond // work shorter than this needs no pause
+	maxEventBytesPerWrite        = 256 << 10 // of the texts in one write
+	eventsPerScan                = 64        // events scanned in one step, because Apply waits for it
+	eventSendBufferBytes         = 64 << 10  // bytes that the kernel buffers for a reader
+
+	// eventWriteInterval is the time between two writes, so that many readers of a busy cluster cost little.
+	eventWriteInterval = 100 * time.Millisecond
+	// After eventKeepAliveInterval without events, a comment line shows that the stream is alive.
+	eventKeepAliveInterval = 15 * time.Second
+	eventWriteTimeout      = 20 * time.Second // then the connection is closed
+
+	// eventPauseFactor is the pause after work for readers, as a multiple of its duration: other calls
+	// need the processor.
+	eventPauseFactor     = 9
+	minEventWorkForPause = 100 * time.Microsecond // work shorter than this needs no pause
 )
 
 // eventStreamLimiter limits the event streams of a node and the work for them.
@@ -115,7 +121,8 @@ func (c *call) serveRecentActivity() *reply {
 	}
 	for name, n := range counts {
 		body.Namespaces[name] = idem.NamespaceActivity{
-			Granted: n.Granted[:], Duplicates: n.Duplicates[:], Conflicts: n.Conflicts[:], Settled: n.Settled[:], Uncertain: n.Uncertain[:],
+			Granted: n.Granted[:], Duplicates: n.Duplicates[:], Conflicts: n.Conflicts[:],
+			Settled: n.Settled[:], Uncertain: n.Uncertain[:],
 		}
 	}
 	for i := range notable {
@@ -143,6 +150,7 @@ func (c *call) eventFilter() (func(*events.Event) bool, *idem.Error) {
 	if ofKind && !slices.Contains(events.Kinds, events.Kind(kind)) {
 		return nil, invalidRequestError("kind is not one of those in docs/reference/api.md")
 	}
+
 	return func(e *events.Event) bool {
 		if e.Kind == events.Leader || e.Kind == events.NoLeader {
 			return true // without a leader there are no events, so every reader must know
@@ -156,7 +164,9 @@ func (c *call) eventFilter() (func(*events.Event) bool, *idem.Error) {
 // does not know it, it may be new, so the leader is asked.
 func (c *call) checkNamespaceExists(namespace string) (missing *idem.Error) {
 	for _, strong := range []bool{false, true} {
-		_, _, err := c.readStateMachine(fsm.ReadOptions{Strong: strong}, func(m *fsm.Machine, _ fsm.Moment) { _, missing = lookUpNamespace(m, namespace) })
+		_, _, err := c.readStateMachine(fsm.ReadOptions{Strong: strong}, func(m *fsm.Machine, _ fsm.Moment) {
+			_, missing = lookUpNamespace(m, namespace)
+		})
 		if err != nil || missing == nil {
 			return nil
 		}
@@ -170,6 +180,7 @@ func (c *call) serveEvents() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	var last *events.ID
 	if lines := c.r.Header["Last-Event-Id"]; len(lines) > 0 && lines[0] != "" {
 		id, err := events.ParseID(lines[0])
@@ -179,12 +190,17 @@ func (c *call) serveEvents() *reply {
 		last = &id
 	}
 	foreign := last != nil && c.isEventIDPastLogEnd(*last)
+
 	leave := c.srv.eventStreams.tryAddStream(c.credential.Name)
 	if leave == nil {
-		return c.errorReply(&idem.Error{Code: idem.CodeTooManyRequests, Detail: "too many event streams on this node: ask another node, or close a stream that is no longer read"})
+		return c.errorReply(&idem.Error{
+			Code:   idem.CodeTooManyRequests,
+			Detail: "too many event streams on this node: ask another node, or close a stream that is no longer read",
+		})
 	}
 	defer leave()
 	callerConnFrom(c.r.Context()).limitSendBuffer(eventSendBufferBytes)
+
 	h := c.w.Header()
 	c.setCommonHeaders(h)
 	h["Content-Type"] = []string{"text/event-stream"}
@@ -194,6 +210,7 @@ func (c *call) serveEvents() *reply {
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
+
 	if foreign {
 		last = nil
 	}
@@ -204,8 +221,14 @@ func (c *call) serveEvents() *reply {
 		s.writeMissedEventsNotice(0)
 	}
 	if c.srv.node.Leader() == "" {
-		s.writeCustomEvent(string(events.NoLeader), "", idem.Event{Time: formatTimestamp(fsm.TimeOf(time.Now())), Kind: string(events.NoLeader), Count: 1, Detail: "no leader is known"})
+		s.writeCustomEvent(string(events.NoLeader), "", idem.Event{
+			Time:   formatTimestamp(fsm.TimeOf(time.Now())),
+			Kind:   string(events.NoLeader),
+			Count:  1,
+			Detail: "no leader is known",
+		})
 	}
+
 	s.run()
 	return nil
 }
@@ -237,6 +260,7 @@ type eventStream struct {
 func (s *eventStream) run() {
 	keepAlive := time.NewTimer(eventKeepAliveInterval)
 	defer keepAlive.Stop()
+
 	var more <-chan struct{}
 	poll := func() {
 		var found []events.Event
@@ -249,6 +273,7 @@ func (s *eventStream) run() {
 			s.writeLogEvent(&found[i])
 		}
 	}
+
 	for s.isStillAuthorized() && s.call.srv.eventStreams.runThrottled(s.call.r.Context().Done(), poll) {
 		if len(s.e.b) > 0 {
 			if !s.flush() {

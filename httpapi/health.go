@@ -40,6 +40,7 @@ func (c *call) serveReady() *reply {
 		status = http.StatusServiceUnavailable
 		body.Status, body.Reason = "not ready", strings.Join(reasons, "; ")
 	}
+
 	switch s, asked := c.query["verbose"]; {
 	case asked && (s == "" || s == "true"):
 		if err := c.authorizeMonitoring(); err != nil {
@@ -49,6 +50,7 @@ func (c *call) serveReady() *reply {
 	case asked && s != "false":
 		return c.errorReply(invalidRequestError("verbose must be true or false"))
 	}
+
 	rep := &reply{status: status, outcome: strings.ReplaceAll(body.Status, " ", "_"), body: body}
 	if status == http.StatusServiceUnavailable {
 		rep.retryAfter = time.Second

@@ -36,10 +36,17 @@ func (c *call) serveImport() *reply {
 	if len(body.Outcomes) == 0 {
 		return c.errorReply(invalidRequestError(fmt.Sprintf("outcomes has 0 items, 1 to %d are allowed", MaxBatchOperations)))
 	}
-	cmd := &fsm.Command{Op: fsmpb.Op_OP_SETTLE, Namespace: c.namespace, Credential: c.callerCredentialName(), CorrelationId: c.correlationID}
+
+	cmd := &fsm.Command{
+		Op:            fsmpb.Op_OP_SETTLE,
+		Namespace:     c.namespace,
+		Credential:    c.callerCredentialName(),
+		CorrelationId: c.correlationID,
+	}
 	if err := body.copyToCommand(cmd); err != nil {
 		return c.errorReply(err)
 	}
+
 	report := idem.ToldAnswer{Refused: []idem.ToldError{}}
 	for i := range body.Outcomes {
 		s, err := c.prepareImportedOutcome(&body.Outcomes[i])
@@ -51,7 +58,8 @@ func (c *call) serveImport() *reply {
 		case idem.CodeInvalidRequest, idem.CodeKeyInvalid, idem.CodeKeyMissing:
 			_, st := problemTypeOfCode(err.Code)
 			report.Refused = append(report.Refused, idem.ToldError{
-				Key: body.Outcomes[i].Key, Code: err.Code, Detail: "outcomes[" + strconv.Itoa(i) + "]: " + cmp.Or(err.Detail, st.Detail),
+				Key: body.Outcomes[i].Key, Code: err.Code,
+				Detail: "outcomes[" + strconv.Itoa(i) + "]: " + cmp.Or(err.Detail, st.Detail),
 			})
 		default: // an error of the namespace or of this node
 			return c.errorReply(err)
@@ -60,10 +68,12 @@ func (c *call) serveImport() *reply {
 	if len(cmd.Settlements) == 0 {
 		return &reply{status: http.StatusOK, outcome: "settled", body: &report}
 	}
+
 	res, rep := c.proposeAdminCommand(cmd)
 	if rep != nil {
 		return rep
 	}
+
 	report.Recorded = res.result.Recorded
 	report.Unchanged = len(cmd.Settlements) - report.Recorded - len(res.result.Unsettled)
 	for _, u := range res.result.Unsettled {
@@ -79,6 +89,7 @@ func (c *call) prepareImportedOutcome(o *importedOutcome) (*fsmpb.Settlement, *i
 	if err := idem.CheckKey(o.Key); err != nil {
 		return nil, err
 	}
+
 	it := keyOperation{cmd: &fsm.Command{Op: fsmpb.Op_OP_SETTLE, Key: o.Key}}
 	kind, verdict := kindCommitted, fsmpb.Verdict_VERDICT_COMMITTED
 	switch {
@@ -95,6 +106,7 @@ func (c *call) prepareImportedOutcome(o *importedOutcome) (*fsmpb.Settlement, *i
 	case o.ErrorCode != nil:
 		return nil, invalidRequestError("errorCode is not allowed with verdict committed")
 	}
+
 	if err := it.redactEncryptAndSetResponse(c, kind, o.Response); err != nil {
 		return nil, err
 	}

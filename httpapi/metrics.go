@@ -31,11 +31,14 @@ func newMetrics(reg *prometheus.Registry, version string) *metrics {
 	m := &metrics{
 		requests: registerCollector(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_requests_total",
-			Help: "Responses by operation, outcome or error code, and namespace. Each item of a batch counts as its own operation. Beyond 1,000 namespaces, the least used are grouped as _other.",
+			Help: "Responses by operation, outcome or error code, and namespace. " +
+				"Each item of a batch counts as its own operation. " +
+				"Beyond 1,000 namespaces, the least used are grouped as _other.",
 		}, []string{"operation", "outcome", "namespace"})),
 		durations: registerCollector(reg, prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name:    "onced_request_duration_seconds",
-			Help:    "Request latency by operation, from the headers to the response, excluding time spent waiting for another attempt.",
+			Name: "onced_request_duration_seconds",
+			Help: "Request latency by operation, from the headers to the response, " +
+				"excluding time spent waiting for another attempt.",
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 60},
 		}, []string{"operation"})),
 		blockingKeys: newBlockingUncertainKeyTracker(reg),
@@ -190,6 +193,7 @@ func (n *namespaceLabelSet) reassignSeriesByUsage() (lost []string) {
 	if len(order) <= fsm.NamespacesApart {
 		return nil
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	idle := len(order) // one past the least used namespace that may still lose its series

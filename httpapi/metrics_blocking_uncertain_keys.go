@@ -34,10 +34,12 @@ type blockingUncertainKey struct {
 const maxBlockingKeysPerLabel = 16
 
 func newBlockingUncertainKeyTracker(reg *prometheus.Registry) *blockingUncertainKeyTracker {
-	return &blockingUncertainKeyTracker{keys: map[string][]blockingUncertainKey{}, gauge: registerCollector(reg, prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	gauge := registerCollector(reg, prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "onced_blocking_uncertain_seconds",
-		Help: "How long a key had needed an operator when this node refused a reserve for it, also as a conflict. The highest value among the keys that still need one; absent if there is none.",
-	}, []string{"namespace"}))}
+		Help: "How long a key had needed an operator when this node refused a reserve for it, also as a conflict. " +
+			"The highest value among the keys that still need one; absent if there is none.",
+	}, []string{"namespace"}))
+	return &blockingUncertainKeyTracker{keys: map[string][]blockingUncertainKey{}, gauge: gauge}
 }
 
 // trackBlockingUncertainKey remembers r, for which a reserve was refused, if it is uncertain.
@@ -49,13 +51,16 @@ func (m *metrics) trackBlockingUncertainKey(r *fsm.Record, now fsm.Moment) {
 	if r.Effect != nil && r.Effect.Until <= now.Time { // until then a retry could settle it
 		since = max(since, r.Effect.Until)
 	}
-	m.blockingKeys.add(m.namespaces.countCallAndGetLabel(r.Namespace), blockingUncertainKey{r.Namespace, r.Key, r.Token, max(0, now.Time.Sub(since))})
+	m.blockingKeys.add(m.namespaces.countCallAndGetLabel(r.Namespace),
+		blockingUncertainKey{r.Namespace, r.Key, r.Token, max(0, now.Time.Sub(since))})
 }
 
 func (b *blockingUncertainKeyTracker) add(label string, key blockingUncertainKey) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	keys := slices.DeleteFunc(b.keys[label], func(k blockingUncertainKey) bool { return k.namespace == key.namespace && k.key == key.key })
+	keys := slices.DeleteFunc(b.keys[label], func(k blockingUncertainKey) bool {
+		return k.namespace == key.namespace && k.key == key.key
+	})
 	keys = append(keys, key)
 	slices.SortFunc(keys, func(k, l blockingUncertainKey) int { return cmp.Compare(l.age, k.age) })
 	b.keys[label] = keys[:min(len(keys), maxBlockingKeysPerLabel)]

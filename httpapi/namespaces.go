@@ -30,6 +30,7 @@ func (c *call) serveNamespaceList() *reply {
 	if given && (cursor == "" || !isValidKeyPrefix(cursor)) {
 		return c.errorReply(invalidRequestError("cursor must be the nextCursor of an earlier page"))
 	}
+
 	list := &namespaceList{Namespaces: []idem.Namespace{}}
 	index, at, err := c.runListingOnStateView(o, func(v *fsm.View, _ fsm.Moment) {
 		var page []*fsm.Namespace
@@ -92,26 +93,32 @@ func (c *call) putNamespace() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	cmd := &fsm.Command{
 		Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: c.namespace, Credential: c.callerCredentialName(),
 		AttemptId: c.srv.newID(), CorrelationId: c.correlationID,
 	}
 	if len(c.r.Header["If-None-Match"]) > 0 {
-		return c.errorReply(invalidRequestError("If-None-Match header is not allowed: read the namespace first, and send If-Match if it exists"))
+		return c.errorReply(invalidRequestError(
+			"If-None-Match header is not allowed: read the namespace first, and send If-Match if it exists"))
 	}
 	if cmd.ExpectedVersion, err = parseIfMatchVersion(c.r.Header); err != nil {
 		return c.errorReply(err)
 	}
+
 	if cmd.Policy, err = parsePolicyPatch(&p); err != nil {
 		return c.errorReply(err)
 	}
 	if p.Preset != nil {
 		var level uint32
-		if _, _, err := c.readStateMachine(fsm.ReadOptions{}, func(m *fsm.Machine, _ fsm.Moment) { level = m.Level() }); err != nil {
+		if _, _, err := c.readStateMachine(fsm.ReadOptions{}, func(m *fsm.Machine, _ fsm.Moment) {
+			level = m.Level()
+		}); err != nil {
 			return c.errorReply(err)
 		}
 		expandPolicyPreset(cmd.Policy, level)
 	}
+
 	return c.proposeNamespaceChange(cmd)
 }
 
@@ -205,7 +212,15 @@ func (c *call) proposeNamespaceChange(cmd *fsm.Command) *reply {
 // parsePolicyPatch checks each part of a policy on its own. The state machine checks whether the
 // parts fit together, because it knows the policy that they change.
 func parsePolicyPatch(p *idem.Policy) (*fsmpb.PolicyPatch, *idem.Error) {
-	patch := &fsmpb.PolicyPatch{Preset: p.Preset, Redact: p.Redact, MaxResponseBytes: p.MaxResponseBytes, MaxRecords: p.MaxRecords, MaxBytes: p.MaxBytes, Caller: p.Caller, KeepForever: p.KeepForever}
+	patch := &fsmpb.PolicyPatch{
+		Preset:           p.Preset,
+		Redact:           p.Redact,
+		MaxResponseBytes: p.MaxResponseBytes,
+		MaxRecords:       p.MaxRecords,
+		MaxBytes:         p.MaxBytes,
+		Caller:           p.Caller,
+		KeepForever:      p.KeepForever,
+	}
 	if p.Preset != nil {
 		if _, ok := fsm.Preset(*p.Preset); !ok {
 			return nil, invalidRequestError("preset must be strict or gateway")
@@ -217,6 +232,7 @@ func parsePolicyPatch(p *idem.Policy) (*fsmpb.PolicyPatch, *idem.Error) {
 			return nil, invalidRequestError("caller: " + err.Error())
 		}
 	}
+
 	for _, d := range []struct {
 		name     string
 		value    *string
@@ -243,6 +259,7 @@ func parsePolicyPatch(p *idem.Policy) (*fsmpb.PolicyPatch, *idem.Error) {
 		us := fsm.Micros(v)
 		*d.into = &us
 	}
+
 	for _, r := range []struct {
 		name    string
 		value   *string
@@ -262,6 +279,7 @@ func parsePolicyPatch(p *idem.Policy) (*fsmpb.PolicyPatch, *idem.Error) {
 		on := *r.value == r.on
 		*r.into = &on
 	}
+
 	for _, n := range []struct {
 		name  string
 		value *int64
@@ -288,6 +306,7 @@ func toAPINamespace(ns *fsm.Namespace, level uint32) *idem.Namespace {
 		}
 		return &no
 	}
+
 	var formers []string
 	for _, f := range ns.FormerCallers {
 		formers = append(formers, f.Caller)
@@ -300,6 +319,7 @@ func toAPINamespace(ns *fsm.Namespace, level uint32) *idem.Namespace {
 	if p.KeepForever {
 		keepForever = &p.KeepForever
 	}
+
 	return &idem.Namespace{
 		Name: ns.Name, Version: ns.Version, CreatedAt: formatTimestamp(ns.CreatedAt), UpdatedAt: formatTimestamp(ns.UpdatedAt),
 		CallerEpoch: ns.CallerEpoch, FormerCallers: formers, HeldSince: formatTimestamp(ns.HeldSince), HoldReason: ns.HoldReason,

@@ -71,7 +71,9 @@ type commonOperationFields struct {
 
 // initCommand starts the command and reads what all operations share. needsKey means that the
 // operation needs a key: a fingerprint cannot replace it.
-func (o *keyOperation) initCommand(c *call, in *undecodedOperation, op fsmpb.Op, m *commonOperationFields, needsKey bool) *idem.Error {
+func (o *keyOperation) initCommand(
+	c *call, in *undecodedOperation, op fsmpb.Op, m *commonOperationFields, needsKey bool,
+) *idem.Error {
 	o.cmd = c.newCommand()
 	o.cmd.Op, o.cmd.Namespace = op, c.namespace
 	o.correlationID = cmp.Or(o.correlationID, c.correlationID)
@@ -82,16 +84,22 @@ func (o *keyOperation) initCommand(c *call, in *undecodedOperation, op fsmpb.Op,
 		o.correlationID = *m.CorrelationID
 	}
 	o.cmd.CorrelationId = o.correlationID
+
 	switch op {
-	case fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_DOUBT, fsmpb.Op_OP_ABANDON, fsmpb.Op_OP_CANCEL, fsmpb.Op_OP_RESOLVE, fsmpb.Op_OP_REDACT: // audited
+	case fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_DOUBT, fsmpb.Op_OP_ABANDON,
+		fsmpb.Op_OP_CANCEL, fsmpb.Op_OP_RESOLVE, fsmpb.Op_OP_REDACT: // audited
 		o.cmd.Credential = c.callerCredentialName()
 	}
+
 	key, err := m.keyFromBodyOrHeader(in.keyHeader)
 	if err != nil {
 		return err
 	}
 	if key == "" && needsKey {
-		return &idem.Error{Code: idem.CodeKeyMissing, Detail: "key is missing: name it in the body or in the Idempotency-Key header"}
+		return &idem.Error{
+			Code:   idem.CodeKeyMissing,
+			Detail: "key is missing: name it in the body or in the Idempotency-Key header",
+		}
 	}
 	o.key, o.cmd.Key = key, key
 	return nil
@@ -157,6 +165,7 @@ func (o *keyOperation) redactEncryptAndSetResponse(c *call, kind string, respons
 			}
 		}
 	}
+
 	var err *idem.Error
 	if o.cmd.OutcomeDigest, err = idem.OutcomeDigest(kind, o.cmd.ErrorCode, response, present); err != nil {
 		return err
@@ -164,12 +173,14 @@ func (o *keyOperation) redactEncryptAndSetResponse(c *call, kind string, respons
 	if !present {
 		return nil
 	}
+
 	response = response.Clone() // the command must not refer to the pooled body
 	if !idem.PlainCompact(response) {
 		if err := response.Compact(); err != nil {
 			return invalidRequestError("response is not well-formed JSON")
 		}
 	}
+
 	o.cmd.HasResponse, o.plainDigest = true, o.cmd.OutcomeDigest
 	if len(response) > fsm.MaxResponseBytes {
 		o.cmd.ResponseOmitted, o.cmd.Redacted = true, nil
@@ -215,6 +226,7 @@ func (c *call) serveSingleOperation(op string, decode operationDecoder) *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	in := undecodedOperation{data: b.data, keyHeader: c.r.Header["Idempotency-Key"]}
 	b.members, in.plain = idem.PlainMembers(b.members, b.data)
 	in.members = b.members
@@ -225,6 +237,7 @@ func (c *call) serveSingleOperation(op string, decode operationDecoder) *reply {
 	if in.hasIfMatch && (op == "reserve" || op == "abandon" || op == "cancel" || op == "redact") {
 		return c.errorReply(invalidRequestError("If-Match header is not allowed with " + op))
 	}
+
 	it := keyOperation{op: op}
 	if err := decode(c, &in, &it); err != nil {
 		if it.correlationID != "" {
@@ -234,10 +247,12 @@ func (c *call) serveSingleOperation(op string, decode operationDecoder) *reply {
 		return c.operationErrorReply(&it, err)
 	}
 	c.correlationID, c.key = it.correlationID, it.key
+
 	if it.wait > 0 && b.reservedBytes > 0 { // a call that waits for another attempt must not keep others out
 		b.releaseMemoryBudget()
 		*b, in = requestBody{}, undecodedOperation{}
 	}
+
 	ctx := c.newDeadlineContext(it.wait, !isReserveOrCancel(op))
 	defer ctx.cancel()
 	d, fault := c.proposeOne(ctx, it.cmd, it.wait)
@@ -247,6 +262,7 @@ func (c *call) serveSingleOperation(op string, decode operationDecoder) *reply {
 		}
 		return c.operationErrorReply(&it, c.toAPIError(fault))
 	}
+
 	c.waitedForHolder = d.Parked
 	if len(d.Results) != 1 {
 		return c.operationErrorReply(&it, c.logInternalError("node gave %d results to 1 command", len(d.Results)))

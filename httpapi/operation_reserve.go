@@ -49,6 +49,7 @@ func decodeReserve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 	if err := it.initCommand(c, in, fsmpb.Op_OP_RESERVE, &b.commonOperationFields, false); err != nil {
 		return err
 	}
+
 	cmd := it.cmd
 	err := it.setFingerprintIfNoKey(b.Fingerprint)
 	if err != nil {
@@ -60,6 +61,7 @@ func decodeReserve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 		}
 		cmd.Operation = *b.Operation
 	}
+
 	switch {
 	case b.Request != nil && b.RequestHash != nil:
 		return invalidRequestError("request and requestHash are both there: send one of them")
@@ -75,6 +77,7 @@ func decodeReserve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 			return err
 		}
 	}
+
 	if cmd.TtlUs, err = parseTTLOrLeaseMicros("ttl", b.TTL); err != nil {
 		return err
 	}
@@ -86,6 +89,7 @@ func decodeReserve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 		return err
 	}
 	cmd.RedriveForUs = fsm.Micros(window)
+
 	wait, waits, err := idem.ReadDuration("wait", b.Wait, 0, MaxWait)
 	switch {
 	case err != nil:
@@ -94,6 +98,7 @@ func decodeReserve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 		return invalidRequestError("wait is not allowed inside a batch")
 	}
 	it.wait = wait
+
 	if err := b.copyCallerIdentityToCommand(cmd); err != nil {
 		return err
 	}
@@ -104,6 +109,7 @@ func decodeReserve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 	if err := s.reserve.applyDeadlineAndTraceparent(c, cmd); err != nil {
 		return err
 	}
+
 	if b.AttemptID == nil {
 		it.generatedAttemptID = c.srv.newID()
 		cmd.AttemptId = it.generatedAttemptID
@@ -130,6 +136,7 @@ func (b *reserveBody) copyCallerIdentityToCommand(cmd *fsm.Command) *idem.Error 
 		}
 		cmd.CredentialDigest = *b.CredentialHash
 	}
+
 	if b.CallerEpoch != nil {
 		if *b.CallerEpoch < 1 || *b.CallerEpoch > math.MaxUint32 {
 			return invalidRequestError("callerEpoch must be the callerEpoch in GET /v1/namespaces/{ns}")
@@ -145,6 +152,7 @@ func (b *reserveBody) copyCallerIdentityToCommand(cmd *fsm.Command) *idem.Error 
 		}
 		cmd.KeyBornUs = int64(*b.KeyBornMs) * 1000
 	}
+
 	if b.Probe != nil {
 		if err := idem.CheckProbe(*b.Probe); err != nil {
 			return err

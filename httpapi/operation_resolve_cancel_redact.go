@@ -61,6 +61,7 @@ func decodeResolve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 	if err := it.initHolderCommand(c, in, fsmpb.Op_OP_RESOLVE, &b.holderOperationFields); err != nil {
 		return err
 	}
+
 	var err *idem.Error
 	if it.cmd.Reason, err = requireAuditText("reason", b.Reason, idem.CheckReason); err != nil {
 		return err
@@ -68,6 +69,7 @@ func decodeResolve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 	if it.cmd.Actor, err = requireAuditText("actor", b.Actor, idem.CheckActor); err != nil {
 		return err
 	}
+
 	if it.cmd.Sure = b.Sure; b.Sure && (b.Verdict == nil || *b.Verdict != "not_applied") {
 		return invalidRequestError("sure is allowed only with verdict not_applied")
 	}
@@ -75,6 +77,7 @@ func decodeResolve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 		return invalidRequestError("unbound is allowed only with verdict not_applied")
 	}
 	it.cmd.AllAttempts = b.AllAttempts
+
 	verdict := ""
 	if b.Verdict != nil {
 		verdict = *b.Verdict
@@ -86,6 +89,7 @@ func decodeResolve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 			return invalidRequestError("errorCode is not allowed with verdict committed")
 		}
 		return it.redactEncryptAndSetResponse(c, kindCommitted, b.Response)
+
 	case "failed":
 		it.cmd.Verdict = fsmpb.Verdict_VERDICT_FAILED
 		if b.ErrorCode != nil {
@@ -95,6 +99,7 @@ func decodeResolve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 			it.cmd.ErrorCode = *b.ErrorCode
 		}
 		return it.redactEncryptAndSetResponse(c, kindFailed, b.Response)
+
 	case "not_applied":
 		it.cmd.Verdict = fsmpb.Verdict_VERDICT_NOT_APPLIED
 		if b.Response != nil || b.ErrorCode != nil {

@@ -55,11 +55,14 @@ func (c *call) assumptionsForLeaderToCheck() (b fsm.Basis) {
 //
 // A batch that was applied in part is not sent again. Its response has one index and one time,
 // which would be wrong for one of the parts. An import reports neither for its outcomes.
-func (c *call) proposeAndRetryOutdated(ctx *lazyDeadlineContext, cmds []*fsm.Command, send func([]*fsm.Command) (*fsm.Decision, error)) (*fsm.Decision, error) {
+func (c *call) proposeAndRetryOutdated(
+	ctx *lazyDeadlineContext, cmds []*fsm.Command, send func([]*fsm.Command) (*fsm.Decision, error),
+) (*fsm.Decision, error) {
 	d, fault := send(cmds)
 	if fault != nil {
 		return nil, fault
 	}
+
 	indexes := positionsOfOutdatedCommands(d)
 	if len(indexes) == 0 || len(d.Results) != len(cmds) {
 		return d, nil
@@ -68,6 +71,7 @@ func (c *call) proposeAndRetryOutdated(ctx *lazyDeadlineContext, cmds []*fsm.Com
 	if !whole && cmds[0].Op != fsmpb.Op_OP_SETTLE {
 		return d, nil
 	}
+
 	if !c.waitForAppliedIndex(ctx, d.Index) {
 		return d, nil
 	}
@@ -78,6 +82,7 @@ func (c *call) proposeAndRetryOutdated(ctx *lazyDeadlineContext, cmds []*fsm.Com
 	case refusal != nil || c.redactAndEncryptResponsesAgain() != nil:
 		return d, nil // the caller sends the call again
 	}
+
 	ctx.basis = c.assumptionsForLeaderToCheck()
 	if whole {
 		return send(cmds)
@@ -87,7 +92,9 @@ func (c *call) proposeAndRetryOutdated(ctx *lazyDeadlineContext, cmds []*fsm.Com
 
 // resendOutdatedCommands sends the commands at these indexes again, and returns d with their new
 // results.
-func resendOutdatedCommands(d *fsm.Decision, cmds []*fsm.Command, indexes []int, send func([]*fsm.Command) (*fsm.Decision, error)) *fsm.Decision {
+func resendOutdatedCommands(
+	d *fsm.Decision, cmds []*fsm.Command, indexes []int, send func([]*fsm.Command) (*fsm.Decision, error),
+) *fsm.Decision {
 	var renewed []*fsm.Command
 	for _, i := range indexes {
 		renewed = append(renewed, cmds[i])

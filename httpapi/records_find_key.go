@@ -30,9 +30,10 @@ func (c *call) storedKeysFromQuery() (keys, shared []string, err *idem.Error) {
 // isKeySharedByCallers reports whether r was made under a rule by which callers share their keys.
 func isKeySharedByCallers(m *fsm.Machine, r *fsm.Record) bool {
 	ns, ok := m.Namespace(r.Namespace)
-	return ok && (!sentkey.SeparatesCallers(ns.Policy.Caller) || slices.ContainsFunc(ns.FormerCallers, func(f fsm.FormerCaller) bool {
-		return f.Epoch == r.CallerEpoch && !sentkey.SeparatesCallers(f.Caller)
-	}))
+	return ok && (!sentkey.SeparatesCallers(ns.Policy.Caller) ||
+		slices.ContainsFunc(ns.FormerCallers, func(f fsm.FormerCaller) bool {
+			return f.Epoch == r.CallerEpoch && !sentkey.SeparatesCallers(f.Caller)
+		}))
 }
 
 // serveFindKeyAcrossNamespaces looks for one key in all namespaces that the caller may see.
@@ -45,6 +46,7 @@ func (c *call) serveFindKeyAcrossNamespaces() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	page := &findKeyResponse{}
 	index, at, err := c.readStateMachine(o, func(*fsm.Machine, fsm.Moment) {})
 	for i, key := range slices.Concat(keys, shared) {
@@ -55,7 +57,8 @@ func (c *call) serveFindKeyAcrossNamespaces() *reply {
 					if !c.credential.Covers(r.Namespace) || i >= len(keys) && !isKeySharedByCallers(m, r) {
 						return
 					}
-					if len(r.Response) > 2*smallOutcomeBytes { // it is not shown, even if it is encrypted, and there may be one in each namespace
+					// A large response is not shown, even if it is encrypted, and there may be one in each namespace.
+					if len(r.Response) > 2*smallOutcomeBytes {
 						bare := *r
 						bare.Response, r = nil, &bare
 					}
@@ -69,7 +72,10 @@ func (c *call) serveFindKeyAcrossNamespaces() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
-	slices.SortStableFunc(page.records, func(a, b callerRecordView) int { return strings.Compare(a.rec.Namespace, b.rec.Namespace) })
+
+	slices.SortStableFunc(page.records, func(a, b callerRecordView) int {
+		return strings.Compare(a.rec.Namespace, b.rec.Namespace)
+	})
 	return &reply{status: http.StatusOK, outcome: "ok", body: page, index: index, at: at}
 }
 

@@ -31,6 +31,7 @@ func (c *call) serveRecord() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	var rec *fsm.Record
 	var view callerRecordView
 	var missing *idem.Error
@@ -53,6 +54,7 @@ func (c *call) serveRecord() *reply {
 	if missing != nil {
 		return c.errorReplyWithLogIndex(missing, index, at)
 	}
+
 	rep := &reply{
 		status: http.StatusOK, outcome: "ok", body: &view, key: c.key,
 		etag: rec.Version, index: index, at: at,
@@ -81,6 +83,7 @@ func (c *call) serveRecordList() *reply {
 	if _, given := c.query["cursor"]; given && (list.After == "" || !isValidKeyPrefix(list.After)) {
 		return c.errorReply(invalidRequestError("cursor must be the nextCursor of an earlier page"))
 	}
+
 	page := &recordPage{}
 	reserved := 0
 	var missing *idem.Error
@@ -88,9 +91,11 @@ func (c *call) serveRecordList() *reply {
 		if _, missing = lookUpNamespace(v, c.namespace); missing != nil {
 			return
 		}
+
 		list.Rest, list.Bytes = newScanCPUThrottle(), maxPageBytes
 		records, next := v.Records(c.namespace, list, now)
 		page.next = next
+
 		// The bytes are counted before the page is encoded. Otherwise many concurrent callers that
 		// read slowly could fill the memory first. If the budget is used up, a page has one record.
 		bytesLeft := c.srv.responseBudget.acquireUpTo(c.namespace, maxPageBytes)
@@ -252,17 +257,20 @@ func (v *callerRecordView) writeJSON(e *jsonEncoder) {
 	e.stringField(`"status":`, v.status)
 	e.stringFieldIfSet(`"verdict":`, v.verdict)
 	e.boolFieldIfTrue(`"takeover":`, v.takeover)
+
 	// The ttl decides how long a response is shown, not when a sweep runs.
 	if r.Settled() && !v.ttlEnded {
 		writeStoredResponseFields(e, r)
 	}
 	e.stringFieldIfSet(`"errorCode":`, r.ErrorCode)
+
 	if v.showSecrets && r.Token != 0 {
 		e.stringFieldIfSet(`"attemptId":`, r.AttemptID)
 		e.fencingTokenField(`"token":`, r.Token)
 	}
 	e.uintField(`"attempt":`, uint64(r.Attempt))
 	e.uintField(`"version":`, r.Version)
+
 	e.timeField(`"createdAt":`, r.CreatedAt)
 	e.timeFieldIfSet(`"leaseExpiresAt":`, pendingLeaseEnd(r))
 	e.boolFieldIfTrue(`"leaseRuns":`, v.leaseRuns)
@@ -271,6 +279,7 @@ func (v *callerRecordView) writeJSON(e *jsonEncoder) {
 	}
 	e.timeFieldIfSet(`"doubtedAt":`, r.DoubtedAt)
 	e.stringFieldIfSet(`"doubtReason":`, r.DoubtReason)
+
 	if r.Status == fsm.Pending {
 		e.stringField(`"ttl":`, idem.FormatDuration(r.TTL))
 	} else {
@@ -280,6 +289,7 @@ func (v *callerRecordView) writeJSON(e *jsonEncoder) {
 	e.timeFieldIfSet(`"retainedUntil":`, r.RetainedUntil)
 	e.boolFieldIfTrue(`"keptForever":`, v.keptForever)
 	e.boolFieldIfTrue(`"unbound":`, v.unbound)
+
 	e.uintField(`"replays":`, r.Replays)
 	e.timeFieldIfSet(`"lastReplayedAt":`, r.LastReplayedAt)
 	if v.showSecrets {
@@ -287,6 +297,7 @@ func (v *callerRecordView) writeJSON(e *jsonEncoder) {
 		e.stringFieldIfSet(`"probe":`, r.Probe)
 		e.stringFieldIfSet(`"sentKey":`, r.SentKey)
 	}
+
 	if s := r.Resolution; s != nil {
 		e.beginField(`"resolution":{`)
 		e.stringField(`"actor":`, s.Actor)
@@ -295,6 +306,7 @@ func (v *callerRecordView) writeJSON(e *jsonEncoder) {
 		e.timeFieldIfSet(`"uncertainSince":`, s.UncertainSince)
 		e.writeRaw("}")
 	}
+
 	e.stringFieldIfSet(`"correlationId":`, r.CorrelationID)
 	e.stringFieldIfSet(`"traceparent":`, r.Traceparent)
 	writeRedriveFields(e, r.Effect, v.showSecrets)
@@ -331,6 +343,7 @@ func writeStoredResponseFields(e *jsonEncoder, r *fsm.Record) {
 		}
 		r = plain
 	}
+
 	bytesLeft := max(e.outcomeBytesLeft, smallOutcomeBytes)
 	if read := len(r.Response) > 0 || r.ResponseSize == 0; !e.bounded || read && len(r.Response) <= bytesLeft {
 		from := len(e.b)
@@ -346,6 +359,7 @@ func writeStoredResponseFields(e *jsonEncoder, r *fsm.Record) {
 		}
 		e.b = e.b[:from]
 	}
+
 	e.boolFieldIfTrue(`"responseOmitted":`, r.ResponseOmitted)
 	e.boolField(`"responseLeftOut":`, true)
 }

@@ -18,6 +18,7 @@ func (c *call) serveKeyHistory() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	var rec *fsm.Record
 	var moment fsm.Moment
 	var missing *idem.Error
@@ -35,6 +36,7 @@ func (c *call) serveKeyHistory() *reply {
 	if err == nil && missing != nil {
 		return c.errorReplyWithLogIndex(missing, index, at)
 	}
+
 	var auditEntries []*fsmpb.AuditEntry
 	if err == nil {
 		about := func(e *fsmpb.AuditEntry) bool { return e.Key == c.key && e.Namespace == c.namespace }
@@ -43,8 +45,15 @@ func (c *call) serveKeyHistory() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	slices.Reverse(auditEntries)
-	return &reply{status: http.StatusOK, outcome: "ok", body: buildKeyHistory(rec, moment, auditEntries, c.maySeeSecretsForStatus(statusUncertain)), index: index, at: at}
+	return &reply{
+		status:  http.StatusOK,
+		outcome: "ok",
+		body:    buildKeyHistory(rec, moment, auditEntries, c.maySeeSecretsForStatus(statusUncertain)),
+		index:   index,
+		at:      at,
+	}
 }
 
 // keyHistory collects the events of a key.
@@ -84,7 +93,8 @@ func buildKeyHistory(r *fsm.Record, now fsm.Moment, auditEntries []*fsmpb.AuditE
 	}
 	if p := r.Previous; p != nil {
 		s.addEvent(p.ClaimedAt, idem.StoryEvent{Kind: "claimed", Attempt: p.Attempt})
-		if p.Ended == "lapsed" && (r.Effect == nil || p.LeaseExpiresAt <= r.ClaimedAt) { // after a doubt a redrive does not wait for the lease
+		// After a doubt a redrive does not wait for the lease.
+		if p.Ended == "lapsed" && (r.Effect == nil || p.LeaseExpiresAt <= r.ClaimedAt) {
 			s.addEvent(p.LeaseExpiresAt, idem.StoryEvent{Kind: "lapsed", Attempt: p.Attempt})
 		}
 	}
@@ -104,12 +114,14 @@ func (h *keyHistory) addLatestAttempt(r *fsm.Record, now fsm.Moment) {
 		claimed.Actor = r.Holder
 	}
 	h.addEvent(r.ClaimedAt, claimed)
+
 	if r.Doubted() && !h.hasEventAt(r.DoubtedAt, "doubted") {
 		h.addEvent(r.DoubtedAt, idem.StoryEvent{Kind: "doubted", Attempt: r.Attempt, Detail: r.DoubtReason})
 	}
 	if r.Status == fsm.Pending && !r.HeldAt(now.Lease) {
 		h.addEvent(r.LeaseExpiresAt, idem.StoryEvent{Kind: "lapsed", Attempt: r.Attempt})
 	}
+
 	if v := r.Resolution; v != nil {
 		if !h.hasEventAt(v.UncertainSince, "doubted") {
 			h.addEvent(v.UncertainSince, idem.StoryEvent{Kind: "lapsed", Attempt: r.Attempt})
@@ -120,6 +132,7 @@ func (h *keyHistory) addLatestAttempt(r *fsm.Record, now fsm.Moment) {
 	} else if r.Status != fsm.Pending && !h.hasEventAt(r.SettledAt, "released", "cancelled") {
 		h.addEvent(r.SettledAt, idem.StoryEvent{Kind: statusNames[r.Status], Attempt: r.Attempt, Detail: r.ErrorCode})
 	}
+
 	if r.Replays > 0 {
 		h.addEvent(r.LastReplayedAt, idem.StoryEvent{Kind: "replayed", Count: r.Replays})
 	}

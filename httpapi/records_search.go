@@ -41,6 +41,7 @@ func (c *call) parseSearchQuery() (*searchQuery, *idem.Error) {
 	if err := c.checkStatusAndPrefixParams(); err != nil {
 		return nil, err
 	}
+
 	if _, given := c.query["namespace"]; given {
 		if err := idem.CheckNamespace(q.onlyNamespace); err != nil {
 			return nil, err
@@ -49,6 +50,7 @@ func (c *call) parseSearchQuery() (*searchQuery, *idem.Error) {
 			return nil, err
 		}
 	}
+
 	cursor, given := c.query["cursor"]
 	if !given {
 		q.first, q.cursorNamespace = true, q.onlyNamespace
@@ -56,7 +58,8 @@ func (c *call) parseSearchQuery() (*searchQuery, *idem.Error) {
 	}
 	var whole bool
 	q.cursorNamespace, q.after, whole = strings.Cut(cursor, "~")
-	if !whole || idem.CheckNamespace(q.cursorNamespace) != nil || !isValidKeyPrefix(q.after) || q.onlyNamespace != "" && q.onlyNamespace != q.cursorNamespace {
+	if !whole || idem.CheckNamespace(q.cursorNamespace) != nil || !isValidKeyPrefix(q.after) ||
+		q.onlyNamespace != "" && q.onlyNamespace != q.cursorNamespace {
 		return nil, invalidRequestError("cursor must be the nextCursor of an earlier page")
 	}
 	return q, nil
@@ -91,6 +94,7 @@ func (c *call) serveRecordSearch() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	page := &searchPage{first: q.first}
 	var missing *idem.Error
 	index, at, err := c.readStateMachine(o, func(m *fsm.Machine, _ fsm.Moment) {
@@ -109,6 +113,7 @@ func (c *call) serveRecordSearch() *reply {
 	if missing != nil {
 		return c.errorReplyWithLogIndex(missing, index, at)
 	}
+
 	index, at, err = c.runListingOnStateView(fsm.ReadOptions{MinIndex: index}, func(v *fsm.View, now fsm.Moment) {
 		page.next = c.scanSearchPage(v, q, now)
 		page.scanned = q.Scanned

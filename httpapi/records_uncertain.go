@@ -31,6 +31,7 @@ func (c *call) parseUncertainQuery() (q uncertainQuery, err *idem.Error) {
 	if q.limit, err = c.parseLimitParam(defaultPageLimit, maxPageLimit); err != nil {
 		return q, err
 	}
+
 	q.namespace, q.operation, q.holder = c.query["namespace"], c.query["operation"], c.query["holder"]
 	q.filter = triage.Filter{Pattern: c.query["pattern"], Search: c.query["search"]}
 	if _, given := c.query["namespace"]; given {
@@ -46,11 +47,13 @@ func (c *call) parseUncertainQuery() (q uncertainQuery, err *idem.Error) {
 			return q, err
 		}
 	}
+
 	if s, given := c.query["olderThan"]; given {
 		if q.olderThan, err = idem.ParseDuration("olderThan", s, 0, fsm.MaxTTL); err != nil {
 			return q, err
 		}
 	}
+
 	if s, given := c.query["cursor"]; given {
 		parts := strings.Split(s, "~")
 		since, fault := strconv.ParseInt(parts[0], 10, 64)
@@ -105,13 +108,16 @@ func (c *call) serveUncertainList() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	var in []fsm.UncertainIn
 	var missing *idem.Error
 	index, at, err := c.readStateMachine(o, func(m *fsm.Machine, now fsm.Moment) {
 		if q.namespace != "" {
 			_, missing = lookUpNamespace(m, q.namespace)
 		}
-		in = m.Uncertain(now.Lease, func(ns string) bool { return c.credential.Covers(ns) && (q.namespace == "" || q.namespace == ns) })
+		in = m.Uncertain(now.Lease, func(ns string) bool {
+			return c.credential.Covers(ns) && (q.namespace == "" || q.namespace == ns)
+		})
 	})
 	if err != nil {
 		return c.errorReply(err)
@@ -119,6 +125,7 @@ func (c *call) serveUncertainList() *reply {
 	if missing != nil {
 		return c.errorReplyWithLogIndex(missing, index, at)
 	}
+
 	page := &uncertainPage{}
 	index, at, err = c.runListingOnStateView(fsm.ReadOptions{MinIndex: index}, func(v *fsm.View, now fsm.Moment) {
 		page.countByNamespace(v, in, now)
@@ -148,7 +155,9 @@ func (p *uncertainPage) countByNamespace(v *fsm.View, in []fsm.UncertainIn, now 
 		if oldest == 0 || since < oldest {
 			oldest = since
 		}
-		p.Namespaces = append(p.Namespaces, idem.UncertainNamespace{Name: u.Namespace, Count: u.Count, Oldest: formatTimestamp(since)})
+		p.Namespaces = append(p.Namespaces, idem.UncertainNamespace{
+			Name: u.Namespace, Count: u.Count, Oldest: formatTimestamp(since),
+		})
 	}
 	p.Oldest = formatTimestamp(oldest)
 	slices.SortStableFunc(p.Namespaces, func(a, b idem.UncertainNamespace) int { return cmp.Compare(b.Count, a.Count) })
@@ -161,11 +170,13 @@ func (c *call) fillUncertainPage(p *uncertainPage, v *fsm.View, in []fsm.Uncerta
 	var patterns triage.Groups
 	first, visited, throttle := q.after == fsm.Place{}, 0, newScanCPUThrottle()
 	until := now.Time.Add(-q.olderThan)
+
 	var last fsm.Place
 	v.Uncertain(in, q.after, now.Lease, func(at fsm.Place, r *fsm.Record) bool {
 		if visited++; visited%500 == 0 {
 			throttle()
 		}
+
 		full := len(p.records) == q.limit
 		if full && p.NextCursor == "" || visited > maxGroupedRecords {
 			p.NextCursor = formatUncertainCursor(last)
@@ -176,6 +187,7 @@ func (c *call) fillUncertainPage(p *uncertainPage, v *fsm.View, in []fsm.Uncerta
 		if !full {
 			last = at
 		}
+
 		if r.UncertainSince() > until || !q.matches(r) {
 			return true
 		}
@@ -189,6 +201,7 @@ func (c *call) fillUncertainPage(p *uncertainPage, v *fsm.View, in []fsm.Uncerta
 		if !full {
 			p.records = append(p.records, view)
 		}
+
 		if !first {
 			return true
 		}
@@ -196,7 +209,12 @@ func (c *call) fillUncertainPage(p *uncertainPage, v *fsm.View, in []fsm.Uncerta
 		of := cause{summary.Namespace, summary.Operation, summary.Holder}
 		g, ok := groups[of]
 		if !ok {
-			g = &idem.UncertainGroup{Namespace: of.namespace, Operation: of.operation, Holder: of.holder, Oldest: summary.UncertainSince}
+			g = &idem.UncertainGroup{
+				Namespace: of.namespace,
+				Operation: of.operation,
+				Holder:    of.holder,
+				Oldest:    summary.UncertainSince,
+			}
 			groups[of] = g
 		}
 		g.Count++
@@ -207,12 +225,18 @@ func (c *call) fillUncertainPage(p *uncertainPage, v *fsm.View, in []fsm.Uncerta
 		}
 		return true
 	})
+
 	p.Patterns = patterns.Largest()
 	for _, g := range groups {
 		p.Groups = append(p.Groups, *g)
 	}
 	slices.SortFunc(p.Groups, func(a, b idem.UncertainGroup) int {
-		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Holder, b.Holder))
+		return cmp.Or(
+			cmp.Compare(b.Count, a.Count),
+			cmp.Compare(a.Namespace, b.Namespace),
+			cmp.Compare(a.Operation, b.Operation),
+			cmp.Compare(a.Holder, b.Holder),
+		)
 	})
 	p.Groups = p.Groups[:min(len(p.Groups), maxGroups)]
 }

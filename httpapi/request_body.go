@@ -71,6 +71,7 @@ func (c *call) readBody(optional bool) (*requestBody, *idem.Error) {
 	if c.r.ContentLength > MaxBodyBytes {
 		return nil, &idem.Error{Code: idem.CodeRequestTooLarge}
 	}
+
 	b := requestBodyPool.Get().(*requestBody)
 	fault := b.readFrom(c)
 	switch {
@@ -88,6 +89,7 @@ func (c *call) readBody(optional bool) (*requestBody, *idem.Error) {
 		b.returnToPool()
 		return nil, invalidRequestError("the body could not be read within 10 s")
 	}
+
 	if optional && len(b.data) == 0 {
 		b.returnToPool()
 		return nil, nil
@@ -115,6 +117,7 @@ func (b *requestBody) readFrom(c *call) error {
 	} else if n := min(int(c.r.ContentLength), largeBodyThreshold) + 1; n > cap(b.data) {
 		b.data = make([]byte, 0, n)
 	}
+
 	for {
 		if len(b.data) == cap(b.data) {
 			b.data = append(b.data, 0)[:len(b.data)]
@@ -124,12 +127,14 @@ func (b *requestBody) readFrom(c *call) error {
 		if len(b.data) > MaxBodyBytes {
 			return &http.MaxBytesError{Limit: MaxBodyBytes}
 		}
+
 		if len(b.data) > largeBodyThreshold && b.reservedBytes == 0 {
 			if err := b.acquireMemoryBudget(c); err != nil {
 				return err
 			}
 			b.data = slices.Grow(b.data, max(0, int(c.r.ContentLength)+1-len(b.data)))
 		}
+
 		if err == io.EOF {
 			return nil
 		}

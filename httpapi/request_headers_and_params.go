@@ -155,6 +155,7 @@ func (k *keyFieldAliases) keyFromBodyOrHeader(header []string) (string, *idem.Er
 	if err != nil {
 		return "", err
 	}
+
 	key := first
 	if !has {
 		key = second
@@ -167,12 +168,16 @@ func (k *keyFieldAliases) keyFromBodyOrHeader(header []string) (string, *idem.Er
 			return "", &idem.Error{Code: idem.CodeKeyInvalid, Detail: "key and idempotencyKey differ: send one of them"}
 		}
 	}
+
 	fromHeader, present, err := idem.HeaderKey(header)
 	switch {
 	case err != nil:
 		return "", err
 	case present && (has || hasSecond) && fromHeader != key:
-		return "", &idem.Error{Code: idem.CodeKeyInvalid, Detail: "the body's key and the Idempotency-Key header differ: send one of them"}
+		return "", &idem.Error{
+			Code:   idem.CodeKeyInvalid,
+			Detail: "the body's key and the Idempotency-Key header differ: send one of them",
+		}
 	case present:
 		key = fromHeader
 	}

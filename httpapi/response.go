@@ -44,14 +44,19 @@ func (c *call) replyForResult(it *keyOperation, d *fsm.Decision, res *fsm.Result
 		}
 		return c.stateMachineRefusalReply(it, d, res)
 	}
+
 	c.srv.metrics.namespaces.add(c.namespace)
 	ok, known := statusByOutcome[res.Outcome]
 	if res.Outcome == fsm.OutcomeUnclaimed {
-		return &reply{status: ok.status, outcome: ok.name, body: abandonNoClaimResponse{}, key: it.key, index: d.Index, at: d.Time}
+		return &reply{
+			status: ok.status, outcome: ok.name, body: abandonNoClaimResponse{},
+			key: it.key, index: d.Index, at: d.Time,
+		}
 	}
 	if !known || res.Record == nil {
 		return c.operationErrorReply(it, c.logInternalError("outcome %v without a table row or a record", res.Outcome))
 	}
+
 	r := res.Record
 	if hasEncryptedResponse(r) {
 		plain, err := c.srv.decrypter.decrypt(r)
@@ -62,12 +67,14 @@ func (c *call) replyForResult(it *keyOperation, d *fsm.Decision, res *fsm.Result
 			return c.refuseUndecryptableReplay(it, d, r, err)
 		}
 	}
+
 	body := &keyOperationResponse{outcome: ok.name, res: res, view: newRecordView(r, d.Moment(), it.isClaimHolderOp())}
 	if res.Outcome == fsm.OutcomeReplayed {
 		// A caller that gets a replay is not the holder, so it sees no attemptId, not
 		// even the one that was generated for it.
 		body.view.showSecrets = false
 	}
+
 	rep := &reply{
 		status: ok.status, outcome: ok.name, body: body, key: r.Key,
 		replayed: replayedHeaderValue(res), index: d.Index, at: d.Time,
@@ -123,6 +130,7 @@ func (resp *keyOperationResponse) writeJSON(e *jsonEncoder) {
 	r := resp.res.Record
 	e.writeRaw("{")
 	e.stringField(`"outcome":`, resp.outcome)
+
 	switch resp.res.Outcome {
 	case fsm.OutcomeReserved:
 		e.fencingTokenField(`"token":`, r.Token)
@@ -139,6 +147,7 @@ func (resp *keyOperationResponse) writeJSON(e *jsonEncoder) {
 	case fsm.OutcomeExtended:
 		resp.writeLease(e)
 	}
+
 	e.beginField(`"record":`)
 	resp.view.writeJSON(e)
 	if resp.res.Outcome == fsm.OutcomeReserved {
@@ -174,12 +183,14 @@ func (c *call) sendReply(rep *reply) {
 			encoderPool.Put(e)
 		}
 	}()
+
 	if b, ok := rep.body.(*batchResponse); ok {
 		e.batchedCalls = c.batchingMode != ""
 		reserved = b.reserveResponseMemory(e, c.memoryBudgetForResponse(), c.namespace)
 		c.loadOmittedResponses(rep, b, reserved)
 	}
 	rep, contentType := c.encodeReplyBody(e, rep)
+
 	if more := len(e.b) - reserved; len(e.b) >= largeResponseThreshold {
 		reserved += more
 		withinShare := c.memoryBudgetForResponse().forceAcquire(c.namespace, more)
@@ -189,6 +200,7 @@ func (c *call) sendReply(rep *reply) {
 		}
 		rep.body, c.spareCommands = nil, nil // free their memory while the response is sent
 	}
+
 	h := c.w.Header()
 	c.setCommonHeaders(h)
 	length := -1
@@ -197,6 +209,7 @@ func (c *call) sendReply(rep *reply) {
 		length = len(e.b)
 	}
 	c.headerValues.setReplyHeaders(h, rep, length)
+
 	c.status, c.outcome, c.sent = rep.status, rep.outcome, true
 	c.w.WriteHeader(rep.status)
 	switch {
@@ -233,6 +246,7 @@ func (c *call) encodeReplyBody(e *jsonEncoder, rep *reply) (as *reply, contentTy
 			e.writeBody(rep.body)
 		}
 	}
+
 	if n := len(e.b); n > 0 && e.b[n-1] != '\n' {
 		e.b = append(e.b, '\n') // so that a shell prompt starts on a new line
 	}

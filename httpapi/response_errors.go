@@ -52,6 +52,7 @@ func (p *problemResponse) writeJSON(e *jsonEncoder) {
 	e.stringField(`"title":`, p.problemType.Title)
 	e.uintField(`"status":`, uint64(p.problemType.Status))
 	e.stringFieldIfSet(`"detail":`, p.detail)
+
 	e.stringField(`"code":`, string(p.code))
 	e.boolField(`"retryable":`, p.code.Retryable())
 	e.boolField(`"safeNewKey":`, p.safeNewKey)
@@ -60,6 +61,7 @@ func (p *problemResponse) writeJSON(e *jsonEncoder) {
 	e.stringFieldIfSet(`"operation":`, p.operation)
 	e.stringFieldIfSet(`"attemptId":`, p.attemptID)
 	e.stringFieldIfSet(`"verdict":`, p.verdict)
+
 	if p.record.rec != nil {
 		e.beginField(`"record":`)
 		p.record.writeJSON(e)
@@ -142,12 +144,14 @@ func newProblemReply(p *problemResponse, code idem.Code, retryAfter time.Duratio
 	if code == idem.CodeInternal {
 		p.detail = st.Detail // never reveal internals
 	}
+
 	if code == idem.CodeUnavailable && p.applied == "" {
 		p.applied = idem.AppliedUnknown // it may have been applied unless we know otherwise
 	}
 	if code == idem.CodeOverloaded {
 		p.applied = idem.AppliedNo
 	}
+
 	if st.RetryAfter > 0 {
 		if retryAfter <= 0 {
 			retryAfter = st.RetryAfter
@@ -156,6 +160,7 @@ func newProblemReply(p *problemResponse, code idem.Code, retryAfter time.Duratio
 	} else {
 		retryAfter = 0
 	}
+
 	return &reply{
 		status: st.Status, outcome: string(code), body: p, isProblem: true,
 		key: p.key, retryAfter: retryAfter,
@@ -164,13 +169,20 @@ func newProblemReply(p *problemResponse, code idem.Code, retryAfter time.Duratio
 
 // stateMachineRefusalReply returns the reply for an operation that the state machine refused.
 func (c *call) stateMachineRefusalReply(it *keyOperation, d *fsm.Decision, res *fsm.Result) *reply {
-	p := &problemResponse{detail: refusalDetail(res, it.cmd.GetNamespace()), key: it.key, operation: it.cmd.GetOperation(), attemptID: it.generatedAttemptID, correlationID: it.correlationID}
+	p := &problemResponse{
+		detail:        refusalDetail(res, it.cmd.GetNamespace()),
+		key:           it.key,
+		operation:     it.cmd.GetOperation(),
+		attemptID:     it.generatedAttemptID,
+		correlationID: it.correlationID,
+	}
 	if res.Code == idem.CodeUnavailable {
 		p.applied = idem.AppliedNo
 		if res.Unknown {
 			p.applied = idem.AppliedUnknown
 		}
 	}
+
 	if r := res.Record; r != nil {
 		p.key = r.Key
 		status, verdict := recordStatusAt(r, d.Moment())
@@ -179,9 +191,15 @@ func (c *call) stateMachineRefusalReply(it *keyOperation, d *fsm.Decision, res *
 		}
 		// A conflict reveals nothing of the other request (B53).
 		if res.Code != idem.CodeKeyConflict && res.Code != idem.CodeOtherCredentials {
-			p.record = recordInProblemResponse{rec: r, status: status, outcome: res.Code == idem.CodeAlreadySettled, holder: c.credential.Role >= fsm.RoleOperator}
+			p.record = recordInProblemResponse{
+				rec:     r,
+				status:  status,
+				outcome: res.Code == idem.CodeAlreadySettled,
+				holder:  c.credential.Role >= fsm.RoleOperator,
+			}
 		}
 	}
+
 	rep := newProblemReply(p, res.Code, min(res.RetryAfter, maxRetryAfter))
 	p.safeNewKey = p.safeNewKey && provesKeyNeverRan(res)
 	rep.index, rep.at = d.Index, d.Time

@@ -70,6 +70,7 @@ func (a *headerValueArena) setReplyHeaders(h http.Header, rep *reply, length int
 	if rep.allow != "" {
 		a.setHeader(h, "Allow", rep.allow)
 	}
+
 	var m headerValueFormatBuffer
 	if length >= 0 {
 		m.addUintHeader("Content-Length", uint64(length))
@@ -88,6 +89,7 @@ func (a *headerValueArena) setReplyHeaders(h http.Header, rep *reply, length int
 		seconds := (rep.retryAfter + time.Second - 1) / time.Second
 		m.addUintHeader("Retry-After", uint64(max(1, seconds)))
 	}
+
 	text, from := string(m.bytes()), 0
 	for _, p := range m.parts[:m.n] {
 		a.setHeader(h, p.name, text[from:p.end])

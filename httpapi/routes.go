@@ -54,6 +54,7 @@ func (s *Server) buildRoutes() []*route {
 		decode := operationDecoders[op]
 		return post(op, roleRequiredFor(op), func(c *call) *reply { return c.serveSingleOperation(op, decode) })
 	}
+
 	return []*route{
 		{ns + "/reserve", single("reserve")},
 		{ns + "/commit", single("commit")},
@@ -71,21 +72,29 @@ func (s *Server) buildRoutes() []*route {
 		{ns + "/open", post("namespace_open", fsm.RoleAdmin, func(c *call) *reply { return c.holdOrOpenNamespace(fsmpb.Op_OP_NAMESPACE_OPEN) })},
 		{ns + "/settle", post("settle", fsm.RoleAdmin, (*call).serveImport)},
 		{ns + "/records/{key}/events", []routeMethod{get("story", (*call).serveKeyHistory, "consistency", "minIndex")}},
-		{ns + "/records", []routeMethod{get("record_list", (*call).serveRecordList, "status", "prefix", "limit", "cursor", "consistency", "minIndex")}},
+		{ns + "/records", []routeMethod{get("record_list", (*call).serveRecordList,
+			"status", "prefix", "limit", "cursor", "consistency", "minIndex")}},
 		{"/v1/namespaces", []routeMethod{get("namespace_list", (*call).serveNamespaceList, "limit", "cursor", "consistency", "minIndex")}},
 		{ns, []routeMethod{
 			get("namespace_get", (*call).serveNamespace, "consistency", "minIndex"),
 			{verb: http.MethodPut, name: "namespace_put", role: fsm.RoleAdmin, serve: (*call).putNamespace},
-			{verb: http.MethodDelete, name: "namespace_delete", role: fsm.RoleAdmin, needsAllNamespaces: true, query: []string{"force"}, serve: (*call).deleteNamespace},
+			{
+				verb: http.MethodDelete, name: "namespace_delete", role: fsm.RoleAdmin, needsAllNamespaces: true,
+				query: []string{"force"}, serve: (*call).deleteNamespace,
+			},
 		}},
 		{"/v1/sweep", []routeMethod{{verb: http.MethodPost, name: "sweep", role: fsm.RoleAdmin, needsAllNamespaces: true, serve: (*call).serveSweep}}},
 		{"/v1/audit", []routeMethod{{
 			verb: http.MethodGet, name: "audit", role: fsm.RoleAdmin,
-			query: []string{"order", "namespace", "key", "action", "cursor", "limit", "consistency", "minIndex"}, serve: (*call).serveAudit,
+			query: []string{"order", "namespace", "key", "action", "cursor", "limit", "consistency", "minIndex"},
+			serve: (*call).serveAudit,
 		}}},
-		{"/v1/uncertain", []routeMethod{get("uncertain", (*call).serveUncertainList, "namespace", "operation", "pattern", "holder", "search", "olderThan", "limit", "cursor", "consistency", "minIndex")}},
+		{"/v1/uncertain", []routeMethod{get("uncertain", (*call).serveUncertainList,
+			"namespace", "operation", "pattern", "holder", "search", "olderThan",
+			"limit", "cursor", "consistency", "minIndex")}},
 		{"/v1/find", []routeMethod{get("find", (*call).serveFindKeyAcrossNamespaces, "key", "sent", "caller", "consistency", "minIndex")}},
-		{"/v1/search", []routeMethod{get("search", (*call).serveRecordSearch, "text", "namespace", "status", "prefix", "limit", "cursor", "consistency", "minIndex")}},
+		{"/v1/search", []routeMethod{get("search", (*call).serveRecordSearch,
+			"text", "namespace", "status", "prefix", "limit", "cursor", "consistency", "minIndex")}},
 		{"/v1/activity", []routeMethod{get("activity", (*call).serveRecentActivity)}},
 		{EventsPath, []routeMethod{get("events", (*call).serveEvents, "namespace", "kind", "key")}},
 		{"/v1/whoami", []routeMethod{get("whoami", (*call).serveWhoami)}},
@@ -132,6 +141,7 @@ func (s *Server) dispatch(c *call) *reply {
 		c.operation = "options"
 		return &reply{status: http.StatusNoContent, outcome: "options", allow: "GET, HEAD, POST, PUT, DELETE, OPTIONS"}
 	}
+
 	known, vars := s.routeCache.find(c.r.URL), map[string]string(nil)
 	rt := known.route
 	if rt == nil {
@@ -141,6 +151,7 @@ func (s *Server) dispatch(c *call) *reply {
 		}
 		rt, vars = m.Handler.(*route), m.Vars
 	}
+
 	verb := c.r.Method
 	if verb == http.MethodHead {
 		verb = http.MethodGet
@@ -155,6 +166,7 @@ func (s *Server) dispatch(c *call) *reply {
 		rep.allow = rt.allowHeaderValue()
 		return rep
 	}
+
 	c.operation = rt.methods[i].name
 	if err := c.checkClusterLineageHeader(); err != nil {
 		return c.errorReply(err)
@@ -163,13 +175,16 @@ func (s *Server) dispatch(c *call) *reply {
 		c.namespace = known.namespace
 	} else if err := c.parsePathVariables(vars); err != nil {
 		return c.errorReply(err)
-	} else if c.key == "" && c.credentialName == "" && c.nodeID == "" && (c.namespace == "" || s.metrics.namespaces.contains(c.namespace)) {
+	} else if c.key == "" && c.credentialName == "" && c.nodeID == "" &&
+		(c.namespace == "" || s.metrics.namespaces.contains(c.namespace)) {
 		s.routeCache.add(c.r.URL, matchedRoute{rt, c.namespace})
 	}
+
 	if err := c.authorizeEndpoint(&rt.methods[i]); err != nil {
 		c.namespace, c.key = "", ""
 		return c.errorReply(err)
 	}
+
 	if err := c.parseQueryParams(&rt.methods[i]); err != nil {
 		return c.errorReply(err)
 	}
@@ -179,6 +194,7 @@ func (s *Server) dispatch(c *call) *reply {
 	if err := c.parseDeadlineHeader(); err != nil {
 		return c.errorReply(err)
 	}
+
 	return rt.methods[i].serve(c)
 }
 

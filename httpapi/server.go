@@ -166,8 +166,11 @@ func New(o Options) *Server {
 		bodyBudget: newMemoryBudget(maxLargeBodyBytes), responseBudget: newMemoryBudget(maxUnsentResponseBytes),
 		outcomeBodyBudget: newMemoryBudget(maxOutcomeBodyBytes), outcomeResponseBudget: newMemoryBudget(maxOutcomeResponseBytes),
 		backupSlot: make(chan struct{}, 1), backupStallTimeout: backupStallTimeout,
-		eventStreams: eventStreamLimiter{byCredential: map[string]int{}, shutdown: make(chan struct{}), workSlot: make(chan struct{}, 1)},
+		eventStreams: eventStreamLimiter{
+			byCredential: map[string]int{}, shutdown: make(chan struct{}), workSlot: make(chan struct{}, 1),
+		},
 	}
+
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -187,6 +190,7 @@ func New(o Options) *Server {
 	if s.events = o.Events; s.events == nil {
 		s.events = events.New()
 	}
+
 	reg := o.Registry
 	if reg == nil {
 		reg = prometheus.NewRegistry()
@@ -194,6 +198,7 @@ func New(o Options) *Server {
 	s.metrics = newMetrics(reg, s.version)
 	s.access = newAccessControl(o, reg)
 	s.metrics.namespaces.add(fsm.DefaultNamespace)
+
 	s.emptyRequestDigest = emptyRequestDigest()
 	s.routes = s.buildRoutes()
 	s.router = newRouter(s.routes)

@@ -61,6 +61,7 @@ func (c *call) serveRecordStats() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+
 	if !c.credential.Covers(fsm.AllNamespaces) {
 		census.Keep(c.credential.Covers)
 	}
@@ -71,11 +72,13 @@ func (c *call) serveRecordStats() *reply {
 			ExpiredFailed: s.ExpiredFailed, Kept: s.Kept,
 		}
 	}
+
 	for _, ns := range held {
 		if c.credential.Covers(ns.Name) {
 			body.Held = append(body.Held, Hold{ns.Name, idem.Timestamp(ns.HeldSince.Std()), ns.HoldReason})
 		}
 	}
+
 	body.LogBytes, body.StateBytes = c.srv.node.Sizes()
 	return &reply{status: http.StatusOK, outcome: "ok", body: body, index: index, at: at}
 }

@@ -37,6 +37,9 @@ func (c *call) serveSweep() *reply {
 		return rep
 	}
 	rep = res.toReply()
-	rep.body = &sweepResponse{res.result.Removed, res.result.Kept, res.result.More, c.legacySweepFieldsAt(rep.index, res.result.Removed, res.result.More)}
+	rep.body = &sweepResponse{
+		res.result.Removed, res.result.Kept, res.result.More,
+		c.legacySweepFieldsAt(rep.index, res.result.Removed, res.result.More),
+	}
 	return rep
 }

@@ -15,7 +15,9 @@ func (c *call) legacySweepFieldsAt(index uint64, removed int, more bool) legacyS
 	f := legacySweepFields{Dropped: removed}
 	if more {
 		f.Remaining = 1
-		_, _, _ = c.readStateMachine(fsm.ReadOptions{MinIndex: index}, func(m *fsm.Machine, _ fsm.Moment) { f.Remaining = max(1, m.Due()) })
+		_, _, _ = c.readStateMachine(fsm.ReadOptions{MinIndex: index}, func(m *fsm.Machine, _ fsm.Moment) {
+			f.Remaining = max(1, m.Due())
+		})
 	}
 	return f
 }

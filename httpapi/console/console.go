@@ -21,7 +21,8 @@ var static embed.FS
 // contentSecurityPolicy allows the page to load its own files and to call its own node, and nothing
 // else. So text in a key or a reason can neither run as a script nor contact other
 // servers.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; " +
+	"connect-src 'self'; img-src 'self' data:; " +
 	"base-uri 'none'; frame-ancestors 'none'; form-action 'none'"
 
 // contentTypes are listed here because the system's tables differ between hosts.
@@ -56,6 +57,7 @@ func Handler() http.Handler {
 	}
 	files["/"] = files["/console/index.html"]
 	delete(files, "/console/index.html") // its links are relative to /
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f, ok := files[r.URL.Path]
 		if !ok {

@@ -74,6 +74,7 @@ func (c *conn) serve() {
 			c.slot.release()
 		}
 	}()
+
 	if !c.handshakeTLS() {
 		return
 	}
@@ -82,6 +83,7 @@ func (c *conn) serve() {
 		if !c.slot.tryMarkBusy() {
 			return
 		}
+
 		if result == parsePlain && slices.Contains(c.server.Streams, c.req.url.Path) {
 			result = parseNotPlain
 		}
@@ -89,17 +91,21 @@ func (c *conn) serve() {
 		case result == parseNotPlain:
 			_ = c.net.SetReadDeadline(time.Time{})
 			handed = true
-			c.server.handover.passToNetHTTP(&connWithBufferedData{Conn: c.net, buffered: bytes.Clone(c.in), tls: c.req.TLS, slot: c.slot})
+			c.server.handover.passToNetHTTP(&connWithBufferedData{
+				Conn: c.net, buffered: bytes.Clone(c.in), tls: c.req.TLS, slot: c.slot,
+			})
 			return
 		case result == parseIncomplete || !c.markCallStarted():
 			return
 		}
+
 		if !c.hasServedRequest {
 			c.hasServedRequest = true
 			c.slot.markFirstRequestReceived()
 		}
 		c.slot.visit.RecordRequest(&c.req.Request)
 		ok := c.handleAndRespond()
+
 		more := c.markCallEnded()
 		c.in = append(c.in[:copy(c.in, c.in[n:])], more...)
 		c.lastWasPost = c.req.Method == http.MethodPost
@@ -120,11 +126,13 @@ func (c *conn) readRequest() (requestParseStatus, int) {
 		c.in = make([]byte, 0, initialBufferSize)
 		c.trackLargeBufferSize(0)
 	}
+
 	if len(c.in) > 0 {
 		if result, n := c.req.parse(c.in); result != parseIncomplete {
 			return result, n
 		}
 	}
+
 	if len(c.in) == 0 {
 		wait := c.server.http.IdleTimeout
 		if !c.hasServedRequest {
@@ -132,6 +140,7 @@ func (c *conn) readRequest() (requestParseStatus, int) {
 		}
 		c.readDeadline.setApproximately(wait)
 	}
+
 	for begun := false; ; {
 		if len(c.in) > 0 && !begun { // one deadline, however many reads the request takes
 			begun = true
@@ -143,6 +152,7 @@ func (c *conn) readRequest() (requestParseStatus, int) {
 			}
 			c.in = append(make([]byte, 0, 2*cap(c.in)), c.in...)
 		}
+
 		n, err := c.net.Read(c.in[len(c.in):cap(c.in)])
 		c.in = c.in[:len(c.in)+n]
 		if n > 0 && !c.skipCRLFAfterPost() {
@@ -150,6 +160,7 @@ func (c *conn) readRequest() (requestParseStatus, int) {
 				return result, n
 			}
 		}
+
 		switch {
 		case err == nil:
 		case len(c.in) > 0 && errors.Is(err, os.ErrDeadlineExceeded):
@@ -247,6 +258,7 @@ func (c *conn) handleAndRespond() (ok bool) {
 	if !c.runHandler() {
 		return false
 	}
+
 	if before := c.server.BeforeResponse; before != nil {
 		before(c.req.url.Path)
 	}
@@ -254,11 +266,13 @@ func (c *conn) handleAndRespond() (ok bool) {
 	if c.resp.streaming { // the header may have promised another request
 		return c.resp.left == 0 && !c.resp.failed && !last && c.req.Context().Err() == nil
 	}
+
 	out := c.resp.assembleResponse(last)
 	if t := c.server.http.WriteTimeout; t > 0 {
 		c.writeDeadline.setApproximately(t)
 	}
 	_, err := c.net.Write(out)
+
 	if cap(c.resp.out) > maxIdleBufferSize {
 		c.resp.out = nil
 	}

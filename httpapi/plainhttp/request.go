@@ -53,6 +53,7 @@ func (r *plainRequest) parse(b []byte) (requestParseStatus, int) {
 	case end > maxHeaderBytes:
 		return parseNotPlain, 0
 	}
+
 	head := string(b[:end+2]) // one allocation for all strings of the request
 	line, rest, _ := strings.Cut(head, "\r\n")
 	method, line, _ := strings.Cut(line, " ")
@@ -64,6 +65,7 @@ func (r *plainRequest) parse(b []byte) (requestParseStatus, int) {
 	if method != http.MethodPost && method != http.MethodGet || proto != "HTTP/1.1" || !isPathWithoutEscapes(path) {
 		return parseNotPlain, 0
 	}
+
 	clear(r.Header)
 	r.used = 0
 	host, length := "", -1
@@ -75,6 +77,7 @@ func (r *plainRequest) parse(b []byte) (requestParseStatus, int) {
 		if !ok || !hasOnlyHeaderNameChars(name) || !isValidHeaderValue(value) || r.used == maxHeaders {
 			return parseNotPlain, 0
 		}
+
 		name = textproto.CanonicalMIMEHeaderKey(name)
 		switch name {
 		case "Host":
@@ -96,6 +99,7 @@ func (r *plainRequest) parse(b []byte) (requestParseStatus, int) {
 		}
 		r.addHeader(name, value)
 	}
+
 	if host == "" || length > 0 && method == http.MethodGet {
 		return parseNotPlain, 0
 	}
@@ -103,10 +107,12 @@ func (r *plainRequest) parse(b []byte) (requestParseStatus, int) {
 	if length > 0 && len(b)-n < length {
 		return parseIncomplete, 0
 	}
+
 	r.Method, r.Host, r.RequestURI = method, host, target
 	r.url = url.URL{Path: path, RawQuery: query}
 	r.URL, r.ContentLength, r.Body = &r.url, 0, http.NoBody
-	r.Form, r.PostForm, r.MultipartForm, r.Trailer, r.Pattern = nil, nil, nil, nil, "" // a handler may have set them for the previous request
+	// A handler may have set them for the previous request.
+	r.Form, r.PostForm, r.MultipartForm, r.Trailer, r.Pattern = nil, nil, nil, nil, ""
 	if length > 0 {
 		r.body.Reset(b[n : n+length])
 		r.ContentLength, r.Body = int64(length), &r.body

@@ -75,7 +75,14 @@ type Server struct {
 // more, and only the Server may start and stop it. If s has a TLSConfig, which must not
 // offer HTTP/2, callers use TLS.
 func New(s *http.Server) *Server {
-	x := &Server{http: s, handler: s.Handler, tls: s.TLSConfig, conns: map[*conn]bool{}, drained: make(chan struct{}), callStarted: make(chan struct{}, 1)}
+	x := &Server{
+		http:        s,
+		handler:     s.Handler,
+		tls:         s.TLSConfig,
+		conns:       map[*conn]bool{},
+		drained:     make(chan struct{}),
+		callStarted: make(chan struct{}, 1),
+	}
 	x.gate.Pause, x.gate.AwaitHandshakes, x.gate.Patience = x.pauseBetweenNewConns, x.handshakes.AwaitIdle, s.ReadHeaderTimeout
 	configureNetHTTPForHandover(s)
 	return x
@@ -92,6 +99,7 @@ func (s *Server) Serve(l net.Listener) error {
 	}
 	s.listener, s.handover = l, newNetHTTPHandoverListener(l.Addr())
 	s.mu.Unlock()
+
 	base := context.Background()
 	if s.http.BaseContext != nil {
 		base = s.http.BaseContext(l)
@@ -99,6 +107,7 @@ func (s *Server) Serve(l net.Listener) error {
 	base = context.WithValue(base, http.ServerContextKey, s.http)
 	go func() { _ = s.http.Serve(s.handover) }()
 	go s.runDisconnectWatchLoop()
+
 	pause := time.Duration(0)
 	for {
 		c, err := l.Accept()
@@ -114,6 +123,7 @@ func (s *Server) Serve(l net.Listener) error {
 			time.Sleep(pause)
 			continue
 		}
+
 		pause = 0
 		s.admitNewConn(base, c)
 	}

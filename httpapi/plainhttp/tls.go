@@ -19,6 +19,7 @@ func (c *conn) handshakeTLS() bool {
 	if c.server.tls == nil {
 		return true
 	}
+
 	ctx := context.Background()
 	if t := c.server.http.ReadHeaderTimeout; t > 0 {
 		var cancel context.CancelFunc
@@ -26,6 +27,7 @@ func (c *conn) handshakeTLS() bool {
 		defer cancel()
 		_ = c.raw.SetDeadline(time.Now().Add(t))
 	}
+
 	n, _ := c.raw.Read(c.in[:cap(c.in)])
 	c.in = c.in[:n]
 	switch {
@@ -38,12 +40,14 @@ func (c *conn) handshakeTLS() bool {
 			"This port speaks HTTPS: write https:// for http://\n")
 		return false
 	}
+
 	t, err := c.server.handshakes.Server(ctx, &connWithBufferedData{Conn: c.raw, buffered: bytes.Clone(c.in)}, c.server.tls)
 	c.in = c.in[:0]
 	if err != nil {
 		c.server.logTLSHandshakeFailure(c.raw.RemoteAddr(), err)
 		return false
 	}
+
 	state := t.ConnectionState()
 	c.req.TLS = &state
 	c.mu.Lock()
@@ -69,6 +73,7 @@ func configureNetHTTPForHandover(s *http.Server) {
 		}
 		return ctx
 	}
+
 	innerConnState := s.ConnState
 	s.ConnState = func(c net.Conn, state http.ConnState) {
 		if b, ok := c.(*connWithBufferedData); ok && state == http.StateIdle {
@@ -78,6 +83,7 @@ func configureNetHTTPForHandover(s *http.Server) {
 			innerConnState(c, state)
 		}
 	}
+
 	h := s.Handler
 	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if b, ok := r.Context().Value(handedOverConnContextKey{}).(*connWithBufferedData); ok {

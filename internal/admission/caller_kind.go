@@ -79,6 +79,7 @@ func classifyClientHello(hello []byte) callerKind {
 	if len(suites) == 0 {
 		return kindUnspecified
 	}
+
 	var groups, protocols []byte
 	for len(extensions) > 0 {
 		var name, value []byte
@@ -94,6 +95,7 @@ func classifyClientHello(hello []byte) callerKind {
 	if bytes.Contains(protocols, []byte(pki.OperatorProtocol)) {
 		return kindOperator
 	}
+
 	hash := fnv.New64a()
 	_, _ = hash.Write(withoutTLSGrease(suites)) // a hash never fails
 	_, _ = hash.Write(withoutTLSGrease(groups))

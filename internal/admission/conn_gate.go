@@ -143,11 +143,13 @@ func (g *Gate) classifyAndEnqueue(a *waitingConn, wait bool) bool {
 	if wait {
 		_ = a.Conn().SetReadDeadline(time.Time{})
 	}
+
 	a.tls, a.kind = isTLS(first[:n]), classifyCallerByFirstBytes(first[:n])
 	k := a.kind
 	if g.healthCheckers.contains(clientAddressAndKind{a.address, k}) {
 		k = kindMonitor
 	}
+
 	g.mu.Lock()
 	ended := a.inAll != nil && n == 0
 	if ended {
@@ -245,7 +247,11 @@ func (g *Gate) runAdmitLoop(arrived <-chan struct{}) {
 // served, because it may have sent an outcome.
 func (g *Gate) startServingConn(a *waitingConn) bool {
 	if !a.tls || !hangup.IsClosed(a.raw) {
-		a.Begin(&AdmittedConn{healthCheckers: &g.healthCheckers, source: clientAddressAndKind{a.address, a.kind}, jumpedQueue: a.jumpedQueue})
+		a.Begin(&AdmittedConn{
+			healthCheckers: &g.healthCheckers,
+			source:         clientAddressAndKind{a.address, a.kind},
+			jumpedQueue:    a.jumpedQueue,
+		})
 		return true
 	}
 	g.mu.Lock()

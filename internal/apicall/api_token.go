@@ -149,7 +149,8 @@ func readTokenFile(path string) (string, error) {
 		return "", newInvalidRequestError("WithTokenFile: " + path + " is empty")
 	}
 	if checkAPITokenCharacters(text) != nil {
-		return "", newInvalidRequestError("WithTokenFile: " + path + " must contain only the token, which is printable ASCII without spaces")
+		return "", newInvalidRequestError("WithTokenFile: " + path + " must contain only the token, " +
+			"which is printable ASCII without spaces")
 	}
 	return text, nil
 }

@@ -65,12 +65,14 @@ func (c SinglePassCaller) Do(ctx context.Context, r *Request) (*Response, error)
 			silence.Sent = silence.Sent || !wasNeverSent(err)
 			continue
 		}
+
 		if a.Status/100 == 2 && a.isFromNode(r) {
 			return a, nil
 		}
 		if a.Stream != nil {
 			a.Stream.Close()
 		}
+
 		if refused = parseRefusal(base, a); refused == nil {
 			return nil, &NotFromNodeError{base, a, silence.Sent || a.Status >= 500}
 		}
@@ -79,6 +81,7 @@ func (c SinglePassCaller) Do(ctx context.Context, r *Request) (*Response, error)
 		}
 		silence.Sent = silence.Sent || refused.Problem.Applied != idem.AppliedNo
 	}
+
 	if refused == nil {
 		return nil, silence
 	}

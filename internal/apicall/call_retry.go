@@ -80,7 +80,9 @@ func (c *Caller) Jitter() *backoff.ExponentialBackOff {
 
 // tryEndpoint calls the endpoint whose turn it is. done means that the call is decided: the
 // response was accepted, or the call was refused.
-func (c *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Request, tries *failedTriesSummary, accept func(*Response) error) (done bool, err error) {
+func (c *Caller) tryEndpoint(
+	ctx context.Context, schedule *retrySchedule, r *Request, tries *failedTriesSummary, accept func(*Response) error,
+) (done bool, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return false, err
 	}
@@ -89,6 +91,7 @@ func (c *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Re
 			return true, err
 		}
 	}
+
 	e := schedule.list[schedule.pos]
 	limit := c.timeoutForTry(time.Until(schedule.deadline), r.Wait, len(schedule.list) > 1 && !e.liveness.isCrowded())
 	a, err := c.sendOrEnqueue(ctx, e, r, schedule.deadline, limit)
@@ -104,6 +107,7 @@ func (c *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Re
 		if tries.cause == nil || time.Now().Before(schedule.deadline) && (!wasNeverSent(err) || wasNeverSent(tries.cause)) {
 			tries.cause = err
 		}
+
 		// If the caller cancelled ctx, the endpoint is not to blame. If the budget has
 		// ended it may be: otherwise calls with a short budget would always end at the
 		// same silent node. But a call with a very short timeout must not make the other
@@ -118,15 +122,18 @@ func (c *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Re
 		}
 		return false, err
 	}
+
 	if a.Status/100 == 2 {
 		if err := accept(a); err != nil {
 			tries.maybeApplied, tries.cause = true, err
 			return c.failOverFromNonNode(e, tries, schedule, err)
 		}
+
 		c.preferCurrentEndpoint(schedule)
 		if !tries.reads && (!r.Claims || a.Status == http.StatusCreated) { // a replay needs no quorum
 			e.recordLastDecisionTime()
 		}
+
 		if a.headersHandled {
 			return true, nil
 		}
@@ -138,6 +145,7 @@ func (c *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Re
 		}
 		return true, nil
 	}
+
 	problem, final, cause := classifyErrorResponse(e, a)
 	if final {
 		c.preferCurrentEndpoint(schedule)
@@ -150,11 +158,13 @@ func (c *Caller) tryEndpoint(ctx context.Context, schedule *retrySchedule, r *Re
 		}
 		return true, problem
 	}
+
 	tries.last, tries.cause = problem, cause
 	tries.maybeApplied = tries.maybeApplied || problem.Applied != idem.AppliedNo
 	if a.late {
 		return false, problem
 	}
+
 	schedule.delayCurrentEndpoint(problem.RetryAfter)
 	if cause != nil && a.Status/100 != 5 && a.Status != http.StatusTooManyRequests {
 		return c.failOverFromNonNode(e, tries, schedule, cause)
@@ -196,7 +206,9 @@ func (c *Caller) failOverToNextEndpoint(e *endpoint, why error) {
 
 // failOverFromNonNode leaves an endpoint that does not respond like a node. If that is true
 // of all endpoints, the configuration is wrong, and retries cannot help.
-func (c *Caller) failOverFromNonNode(e *endpoint, tries *failedTriesSummary, schedule *retrySchedule, why error) (done bool, err error) {
+func (c *Caller) failOverFromNonNode(
+	e *endpoint, tries *failedTriesSummary, schedule *retrySchedule, why error,
+) (done bool, err error) {
 	c.endpoints.suspendLeaderPreference(e)
 	c.failOverToNextEndpoint(e, why)
 	if tries.nonNodeResponses++; tries.nonNodeResponses >= schedule.countUsableEndpoints() {

@@ -73,7 +73,10 @@ func (d *dialLimiter) joinQueue(address string) (*dialQueue, *sharedDialFailure)
 	defer d.mu.Unlock()
 	q := d.byAddress[address]
 	if q == nil {
-		q = &dialQueue{slots: make(chan struct{}, maxConcurrentDials), nextFailure: &sharedDialFailure{happened: make(chan struct{})}}
+		q = &dialQueue{
+			slots:       make(chan struct{}, maxConcurrentDials),
+			nextFailure: &sharedDialFailure{happened: make(chan struct{})},
+		}
 		for ; q.withheld < maxConcurrentDials-1; q.withheld++ {
 			q.slots <- struct{}{}
 		}

@@ -56,8 +56,10 @@ func (d *racingDialer) DialContext(ctx context.Context, network, address string)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	type attempt struct {
 		conn net.Conn
 		err  error
@@ -76,6 +78,7 @@ func (d *racingDialer) DialContext(ctx context.Context, network, address string)
 			}
 		}
 	}
+
 	for running := 0; running > 0 || len(addresses) > 0; {
 		var next <-chan time.Time
 		if len(addresses) > 0 {

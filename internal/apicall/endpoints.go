@@ -114,12 +114,14 @@ func (s *endpointSet) setPreferred(e *endpoint) {
 func (s *endpointSet) replaceDiscovered(listed []*endpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, e := range slices.Concat(s.configured, s.discovered) {
 		e.member = ""
 		if i := slices.IndexFunc(listed, e.hasSameURL); i >= 0 {
 			e.member = listed[i].member
 		}
 	}
+
 	var discovered []*endpoint
 	for _, e := range listed {
 		if slices.ContainsFunc(s.configured, e.hasSameURL) || slices.ContainsFunc(discovered, e.hasSameURL) {
@@ -134,6 +136,7 @@ func (s *endpointSet) replaceDiscovered(listed []*endpoint) {
 		discovered = append(discovered, e)
 	}
 	s.discovered = discovered
+
 	if !s.contains(s.leader) {
 		s.leader = nil
 	}
@@ -172,7 +175,8 @@ func (e *endpoint) isUnencryptedRemote() bool { return e.scheme != "https" && !i
 func (s *endpointSet) refuseTokenWithoutTLS(t *Token) error {
 	for _, e := range s.configured {
 		if t.isSet() && e.isUnencryptedRemote() {
-			return newInvalidRequestError("refusing to send the API token to " + e.base + " without encryption: use https, or no token")
+			return newInvalidRequestError("refusing to send the API token to " + e.base + " without encryption: " +
+				"use https, or no token")
 		}
 	}
 	return nil

@@ -83,6 +83,7 @@ func (c *Caller) isEndpointNearby(ctx context.Context, e, from *endpoint) bool {
 func (s *endpointSet) pickSpreadTargetIfDue(e *endpoint, a *Response, members *memberDiscoverySchedule) *endpoint {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if a.batched >= largeBatch {
 		s.lastLargeBatch = a.Sent
 	}
@@ -90,6 +91,7 @@ func (s *endpointSet) pickSpreadTargetIfDue(e *endpoint, a *Response, members *m
 		s.spread.crowded = 0
 		return nil
 	}
+
 	now := time.Now()
 	if s.spread.to != nil && now.Before(s.spread.until) {
 		if !isLeaderResponse(a.Header) { // the leader has more to do than this follower
@@ -97,10 +99,13 @@ func (s *endpointSet) pickSpreadTargetIfDue(e *endpoint, a *Response, members *m
 		}
 		return nil
 	}
+
 	s.spread.crowded++
-	if s.spread.crowded < crowdedResponses || e.isLoadBalancer() || s.search.running || now.Before(s.search.next) || members.isRunning() {
+	if s.spread.crowded < crowdedResponses || e.isLoadBalancer() ||
+		s.search.running || now.Before(s.search.next) || members.isRunning() {
 		return nil
 	}
+
 	choices := slices.DeleteFunc(slices.Concat(s.configured, s.discovered), func(o *endpoint) bool {
 		return o != e && (o.isLoadBalancer() || (o.member == "") != (e.member == "") || now.Before(o.avoidedUntil))
 	})

@@ -50,6 +50,7 @@ func (tries *failedTriesSummary) finalError(ctx context.Context) error {
 		copied := *tries.last
 		p = &copied
 	}
+
 	switch {
 	case tries.reads:
 		p.Applied = ""
@@ -58,6 +59,7 @@ func (tries *failedTriesSummary) finalError(ctx context.Context) error {
 	default:
 		p.Applied = idem.AppliedNo
 	}
+
 	cause := tries.cause
 	if tries.crowded && cause == nil {
 		cause = errCrowded

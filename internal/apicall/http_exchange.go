@@ -30,10 +30,12 @@ type Request struct {
 	Match  uint64                          // version that the resource must have; 0: any
 	Wait   time.Duration                   // how long the node may let the call wait, in addition to deciding it
 	Renew  func(ctx context.Context) error // if not nil, updates body and wait before each try
-	Claims bool                            // the call has no token, so it must do nothing if it is applied after its caller has gone
-	Stream bool                            // only for a SinglePassCaller: leave the body of a 200 open, for Wait or, if that is 0, without end
-	Unsure bool                            // set by Call: a try without a response may have been applied
-	Sent   *SentTries                      // if not nil, the call adds its tries
+	// Claims means that the call has no token, so it must do nothing if it is applied after its caller has gone.
+	Claims bool
+	// Stream is only for a SinglePassCaller: leave the body of a 200 open, for Wait or, if that is 0, without end.
+	Stream bool
+	Unsure bool       // set by Call: a try without a response may have been applied
+	Sent   *SentTries // if not nil, the call adds its tries
 
 	batch      bool          // it is a batch of queued requests
 	onlyClaims bool          // a batch without a settlement
@@ -98,7 +100,10 @@ func (resp *Response) Time() time.Time {
 // newNoRedirectClient follows no redirect. A node never redirects. Anything that does is not a
 // node, and must not decide where the call is sent.
 func newNoRedirectClient(t http.RoundTripper) *http.Client {
-	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return &http.Client{
+		Transport:     t,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 }
 
 // ObservedCluster is what the responses of a cluster have reported so far. Its zero value is ready for use.
@@ -115,11 +120,14 @@ type ObservedCluster struct {
 // breaks. That would do no harm, because the attemptId or token is the same, but it
 // would not count against the budget. net/http still repeats a GET, and a call of which
 // nothing was written.
-func (c *ObservedCluster) exchangeHTTP(ctx context.Context, client *http.Client, base, token string, header http.Header, r *Request) (*Response, error) {
+func (c *ObservedCluster) exchangeHTTP(
+	ctx context.Context, client *http.Client, base, token string, header http.Header, r *Request,
+) (*Response, error) {
 	req, err := http.NewRequestWithContext(ctx, r.Method, base+r.Path, nil)
 	if err != nil {
 		return nil, err
 	}
+
 	req.Header = header
 	c.lineage.setRequestHeader(header)
 	if r.Body != nil {
@@ -134,6 +142,7 @@ func (c *ObservedCluster) exchangeHTTP(ctx context.Context, client *http.Client,
 	if a.token != "" {
 		req.Header.Set("Authorization", "Bearer "+a.token)
 	}
+
 	a.Sent = time.Now()
 	res, err := client.Do(req)
 	if err != nil {
@@ -146,6 +155,7 @@ func (c *ObservedCluster) exchangeHTTP(ctx context.Context, client *http.Client,
 		res.Body.Close()
 		return nil, err
 	}
+
 	a.Status, a.Header = res.StatusCode, res.Header
 	a.Replayed = a.Header.Get("Idempotent-Replayed") == "true"
 	c.logTime.observeResponse(a.Header, a.Sent, r.Wait > 0)
@@ -155,6 +165,7 @@ func (c *ObservedCluster) exchangeHTTP(ctx context.Context, client *http.Client,
 		a.Stream = res.Body
 		return a, nil
 	}
+
 	defer res.Body.Close()
 	body := new(bytes.Buffer)
 	if r.batch {
@@ -203,6 +214,7 @@ func classifyErrorResponse(e *endpoint, a *Response) (problem *idem.Error, final
 		}
 		return problem, true, nil
 	}
+
 	// The response is not from a node, but from a proxy or something else.
 	cause = &NotFromNodeError{Endpoint: e.base, Response: a}
 	switch a.Status {

@@ -98,10 +98,13 @@ func (e *endpoint) isLoadBalancer() bool { return e.hasPath || e.varies && e.mem
 // due. The caller must then call finishLeaderSearch. If e is a member's own address, only the
 // addresses of members are candidates. Any other e may be a load balancer, so the candidates are
 // only other such addresses that the user gave.
-func (s *endpointSet) leaderCandidatesIfDue(e *endpoint, node, leader string, members *memberDiscoverySchedule) (list []*endpoint) {
+func (s *endpointSet) leaderCandidatesIfDue(
+	e *endpoint, node, leader string, members *memberDiscoverySchedule,
+) (list []*endpoint) {
 	if node == "" {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e.recordNodeID(node)
@@ -114,10 +117,14 @@ func (s *endpointSet) leaderCandidatesIfDue(e *endpoint, node, leader string, me
 	if leader == "" || e != s.preferred || s.leader != nil || e.isLoadBalancer() || s.isSpreadingWrites() {
 		return nil
 	}
+
 	now := time.Now()
-	if s.search.forwarded++; s.search.forwarded < forwardedWritesBeforeSearch || s.search.running || now.Before(s.search.next) || members.isRunning() {
+	s.search.forwarded++
+	if s.search.forwarded < forwardedWritesBeforeSearch ||
+		s.search.running || now.Before(s.search.next) || members.isRunning() {
 		return nil
 	}
+
 	for _, o := range slices.Concat(s.configured, s.discovered) {
 		fits := o.member == leader
 		if e.member == "" {

@@ -65,6 +65,7 @@ func (w *congestionWindow) remainingClaims(underWay int) int {
 func (w *congestionWindow) adjustAfterResponse(f *inFlightRequest, underWay int, now time.Time, a *Response, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	undecided := a == nil || a.isUndecided()
 	took, patience := now.Sub(f.began), w.congestedLatencyThreshold(f, !undecided, now)
 	if !undecided && w.claims > 0 && !f.began.Before(w.shrunk) && (w.fastest == 0 || took < w.fastest) {
@@ -73,6 +74,7 @@ func (w *congestionWindow) adjustAfterResponse(f *inFlightRequest, underWay int,
 	if a != nil {
 		w.outage = a.Header.Get("Onced-Leader") == ""
 	}
+
 	switch {
 	case w.outage: // timeouts at the other nodes are no congestion, and claims that hang must not keep replays out
 		w.claims = 0

@@ -80,19 +80,23 @@ func (p *queuedRequestPool) recycle(qr *queuedRequest) {
 }
 
 // sendOrEnqueue makes one try at e: at once with sendOnce, or in a batch with other tries.
-func (c *Caller) sendOrEnqueue(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (*Response, error) {
+func (c *Caller) sendOrEnqueue(
+	ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration,
+) (*Response, error) {
 	if r.firstLimit == 0 {
 		r.firstLimit = limit - r.Wait
 	}
 	if !c.Batch || r.Op == "" || len(r.Body) > maxItemBytes || r.firstLimit < minBatchedTimeout {
 		return c.sendOnce(ctx, e, r, deadline, limit)
 	}
+
 	now, patience := time.Now(), r.firstLimit/4
 	e.queues.mu.Lock()
 	if now.Before(e.queues.unbatchedUntil) {
 		e.queues.mu.Unlock()
 		return c.sendOnce(ctx, e, r, deadline, limit)
 	}
+
 	q := c.batchQueueFor(e, batchQueueKey{strings.TrimSuffix(r.Path, r.Op), r.Op == "extend"})
 	switch open := q.canSendImmediately(r.Claims, now); {
 	case open && r.Wait == 0:
@@ -111,6 +115,7 @@ func (c *Caller) sendOrEnqueue(ctx context.Context, e *endpoint, r *Request, dea
 		defer q.endLongPoll()
 		return c.sendOnce(ctx, e, r, deadline, limit)
 	}
+
 	qr := c.queuedRequests.take()
 	*qr = queuedRequest{
 		ctx: ctx, op: r.Op, body: r.Body, claims: r.Claims, trace: r.Trace,
@@ -130,6 +135,7 @@ func (c *Caller) sendOrEnqueue(ctx context.Context, e *endpoint, r *Request, dea
 	if !qr.sendAlone {
 		return qr.response, qr.err
 	}
+
 	r.Unsure = r.Unsure || qr.sent
 	if err := context.Cause(ctx); err != nil {
 		return nil, wrapAsNotSentError(err)
@@ -139,6 +145,7 @@ func (c *Caller) sendOrEnqueue(ctx context.Context, e *endpoint, r *Request, dea
 			return nil, err
 		}
 	}
+
 	a, err := c.sendOnce(ctx, e, r, deadline, time.Until(qr.ends)+r.Wait)
 	if err == nil && qr.response != nil && !r.Claims {
 		a.Replayed = qr.response.Replayed // repeating its own try does not make it a replay
@@ -161,18 +168,21 @@ func (q *batchQueue) awaitResponse(qr *queuedRequest, r *Request) error {
 			return qr.timeoutAt(q.e)
 		})
 	}
+
 	q.e.queues.mu.Lock()
 	defer q.e.queues.mu.Unlock()
 	qr.callerLeft = true
 	if qr.sent && qr.claims {
 		r.recordSentDeadline(qr.until)
 	}
+
 	f := qr.batch
 	if f == nil {
 		q.unsentClaimsOrOutcomes(qr.claims).remove(qr)
 		r.markCrowdedIfQueuedLong(q.e, qr.queued, time.Now())
 		return wrapNotSentFromQueue(err)
 	}
+
 	r.markCrowdedIfQueuedLong(q.e, qr.queued, f.began)
 	f.timedOut = f.timedOut || errors.Is(err, context.DeadlineExceeded)
 	if f.waitingCallers--; f.waitingCallers == 0 && f.timedOut {

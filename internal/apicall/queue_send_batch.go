@@ -32,11 +32,14 @@ const (
 // sendBatch sends the requests whose callers still wait as one batch, and wakes those callers. It
 // returns the requests that the node has deferred in order to return the replays at once, and the
 // response or error of the batch.
-func (q *batchQueue) sendBatch(ctx context.Context, requests []*queuedRequest, path string) (again []*queuedRequest, a *Response, err error) {
+func (q *batchQueue) sendBatch(
+	ctx context.Context, requests []*queuedRequest, path string,
+) (again []*queuedRequest, a *Response, err error) {
 	now := time.Now()
 	if requests = q.dropAbandonedAndMarkSent(requests, now); len(requests) == 0 {
 		return nil, nil, nil
 	}
+
 	r := &Request{Method: http.MethodPost, Path: q.path + path, Body: encodeBatchBody(requests), batch: true}
 	if q.renewals {
 		r.Op = "extend"
@@ -51,6 +54,7 @@ func (q *batchQueue) sendBatch(ctx context.Context, requests []*queuedRequest, p
 		q.handleFailedBatch(requests, a, err)
 		return nil, a, err
 	}
+
 	recycleBatchBuffer(&r.Body) // a node that has a result for each item has read them all
 	defer recycleBatchBuffer(&a.Body)
 	a.noResult = !slices.ContainsFunc(results, func(r batchItemResult) bool { return r.Status < http.StatusInternalServerError })
@@ -58,8 +62,12 @@ func (q *batchQueue) sendBatch(ctx context.Context, requests []*queuedRequest, p
 	for i, res := range results {
 		body := make([]byte, len(res.Body))
 		copy(body, res.Body)
-		responses[i] = Response{Status: res.Status, Header: a.Header, Body: body, Replayed: res.Replayed, Sent: a.Sent, token: a.token, batched: len(requests)}
+		responses[i] = Response{
+			Status: res.Status, Header: a.Header, Body: body, Replayed: res.Replayed,
+			Sent: a.Sent, token: a.token, batched: len(requests),
+		}
 	}
+
 	finished, again := q.assignResponses(requests, responses, a, path)
 	for _, qr := range finished { // not under the lock, which each caller takes next
 		qr.wakeCaller()
@@ -68,10 +76,13 @@ func (q *batchQueue) sendBatch(ctx context.Context, requests []*queuedRequest, p
 }
 
 // assignResponses gives each request its part of the batch's response a, or tells it to be sent again.
-func (q *batchQueue) assignResponses(requests []*queuedRequest, responses []Response, a *Response, path string) (finished, again []*queuedRequest) {
+func (q *batchQueue) assignResponses(
+	requests []*queuedRequest, responses []Response, a *Response, path string,
+) (finished, again []*queuedRequest) {
 	leftOut := bytes.Contains(a.Body, leftOutMark)
 	fromLeader, headersHandled := isLeaderResponse(a.Header), false
 	finished = make([]*queuedRequest, 0, len(requests))
+
 	q.e.queues.mu.Lock()
 	defer q.e.queues.mu.Unlock()
 	for i, qr := range requests {
@@ -209,6 +220,7 @@ func fastParseBatchResults(body []byte) []batchItemResult {
 	if !ok {
 		return nil
 	}
+
 	results := make([]batchItemResult, len(items))
 	for i := range items {
 		for _, m := range items[i].Members {

@@ -22,7 +22,9 @@ func (g *clusterGenerationTracker) rejectOlderGeneration(base string, h http.Hea
 	for {
 		highest := g.highest.Load()
 		if reported < highest {
-			return fmt.Errorf("%s was left behind when the cluster was restored (generation %d, the cluster is at %d): its responses are discarded; stop it, and remove it from the endpoints",
+			return fmt.Errorf(
+				"%s was left behind when the cluster was restored (generation %d, the cluster is at %d): "+
+					"its responses are discarded; stop it, and remove it from the endpoints",
 				base, reported, highest)
 		}
 		if reported == highest || g.highest.CompareAndSwap(highest, reported) {

@@ -21,7 +21,8 @@ type WrongCluster struct {
 }
 
 func (e *WrongCluster) Error() string {
-	return fmt.Sprintf("%s belongs to another cluster (%s): its lineage is %s, not %s; check the endpoints, or see: onced explain %[2]s",
+	return fmt.Sprintf("%s belongs to another cluster (%s): its lineage is %s, not %s; "+
+		"check the endpoints, or see: onced explain %[2]s",
 		e.Endpoint, idem.CodeWrongCluster, e.Got, e.Want)
 }
 
@@ -38,7 +39,8 @@ func asWrongCluster(err error) *WrongCluster {
 // warnOfWrongCluster tells the operator, even if another endpoint decides the call.
 func (c *Caller) warnOfWrongCluster(e *WrongCluster) {
 	if c.warned.First(e.Endpoint, e.Got) {
-		c.Log.Warn("an endpoint belongs to another cluster, and its responses are discarded", "endpoint", e.Endpoint, "lineage", e.Got, "want", e.Want)
+		c.Log.Warn("an endpoint belongs to another cluster, and its responses are discarded",
+			"endpoint", e.Endpoint, "lineage", e.Got, "want", e.Want)
 	}
 }
 

@@ -21,7 +21,9 @@ const timeoutRemembered = time.Minute
 
 // sendOnce makes one try at e with the timeout limit. deadline is how long the caller waits
 // for the whole call.
-func (c *Caller) sendOnce(ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration) (a *Response, err error) {
+func (c *Caller) sendOnce(
+	ctx context.Context, e *endpoint, r *Request, deadline time.Time, limit time.Duration,
+) (a *Response, err error) {
 	if r.Method != http.MethodGet && e.liveness.isReplacedAsLeader() {
 		return nil, wrapAsNotSentError(errDeposed)
 	}
@@ -30,11 +32,17 @@ func (c *Caller) sendOnce(ctx context.Context, e *endpoint, r *Request, deadline
 			return nil, err
 		}
 	}
-	header := http.Header{"Accept": {"application/json"}, "User-Agent": {"onced-go"}, "Onced-Timeout": {serverSideDecisionTimeout(limit - r.Wait).String()}}
+
+	header := http.Header{
+		"Accept":        {"application/json"},
+		"User-Agent":    {"onced-go"},
+		"Onced-Timeout": {serverSideDecisionTimeout(limit - r.Wait).String()},
+	}
 	if r.Claims {
 		c.ShowSpan(ctx, header)
 		r.recordSentDeadline(c.logTime.setDeadlineHeader(header, deadline))
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if r.Wait == 0 && limit > suspectAfter {
@@ -42,6 +50,7 @@ func (c *Caller) sendOnce(ctx context.Context, e *endpoint, r *Request, deadline
 		ctx, stop = c.contextUntilLeaderReplaced(ctx, e)
 		defer stop()
 	}
+
 	switch last := e.timedOut.Load(); {
 	case c.Connections == 0: // the connections are those of the program's own transport
 		a, err = c.exchangeHTTP(ctx, c.http, e.base, c.Token.get(c.Log), header, r)
@@ -50,6 +59,7 @@ func (c *Caller) sendOnce(ctx context.Context, e *endpoint, r *Request, deadline
 	default:
 		a, err = c.exchangeUntilContextEnds(ctx, e, header, r)
 	}
+
 	if err == nil {
 		e.liveness.observeResponse(a)
 	}
@@ -82,7 +92,9 @@ func (c *Caller) exchangeUntilContextEnds(ctx context.Context, e *endpoint, head
 
 // exchangeKeepingConnOnTimeout is exchangeHTTP for a request that keeps its connection if ctx times
 // out. If ctx is cancelled, the connection is closed: so the node sees that the caller has left.
-func (c *Caller) exchangeKeepingConnOnTimeout(ctx context.Context, e *endpoint, header http.Header, r Request) (*Response, error) {
+func (c *Caller) exchangeKeepingConnOnTimeout(
+	ctx context.Context, e *endpoint, header http.Header, r Request,
+) (*Response, error) {
 	var (
 		a   *Response
 		err error
@@ -96,11 +108,13 @@ func (c *Caller) exchangeKeepingConnOnTimeout(ctx context.Context, e *endpoint, 
 		e.slots[r.connectionSlotKind()].release()
 		close(done)
 	}()
+
 	select {
 	case <-done:
 		return a, err
 	case <-ctx.Done():
 	}
+
 	cause := context.Cause(ctx)
 	if connected.Load() && errors.Is(cause, context.DeadlineExceeded) {
 		late, stop := context.WithTimeout(c.goroutineGroup.ctx, lateResponseGrace)

@@ -61,6 +61,7 @@ func (w *baseWriter) findNewestCompleteBase(ctx context.Context, owner Owner) (l
 	if err != nil || len(names) == 0 {
 		return logPosition{}, err
 	}
+
 	list, err := GetBase(ctx, w.Target, names[len(names)-1])
 	if errors.Is(err, fsm.ErrDamaged) || errors.Is(err, fsm.ErrUnknownFormat) || errors.Is(err, fs.ErrNotExist) {
 		w.log.Warn("the newest base cannot be read: a new base follows", "error", err)
@@ -69,11 +70,13 @@ func (w *baseWriter) findNewestCompleteBase(ctx context.Context, owner Owner) (l
 	if err != nil {
 		return logPosition{}, err
 	}
+
 	for _, f := range list.Files {
 		if f.Stamp != "" {
 			w.hashes[f.Stamp] = f.SHA256
 		}
 	}
+
 	stored, err := w.listArchivedFiles(ctx, owner)
 	if err != nil {
 		return logPosition{}, err

@@ -37,6 +37,7 @@ func (w *baseWriter) writeBase(ctx context.Context, owner Owner) error {
 	if w.source.IsDiskLowOnSpace() {
 		return errLowSpaceForBase
 	}
+
 	began := time.Now()
 	checkpoint, err := w.source.Checkpoint()
 	if err != nil {
@@ -48,6 +49,7 @@ func (w *baseWriter) writeBase(ctx context.Context, owner Owner) error {
 	if err := errors.Join(err, checkpoint.Close()); err != nil {
 		return err
 	}
+
 	object := list.Encode()
 	if len(object) > maxObjectSize {
 		return fmt.Errorf("the list of the state's %d files has more than %d MiB", len(list.Files), maxObjectSize>>20)
@@ -55,6 +57,7 @@ func (w *baseWriter) writeBase(ctx context.Context, owner Owner) error {
 	if err := w.putObject(ctx, list.Name(), bytes.NewReader(object), int64(len(object))); err != nil {
 		return err
 	}
+
 	w.newest = logPosition{list.Index, list.Time}
 	w.progress.recordBaseWritten(w.newest, began)
 	w.log.Info("archived a base", "index", list.Index, "files", len(list.Files), "bytes", list.Size(),
@@ -64,7 +67,9 @@ func (w *baseWriter) writeBase(ctx context.Context, owner Owner) error {
 
 // uploadFiles makes sure that the target has each file, and fills in its hash. It returns the
 // bytes that it has uploaded.
-func (w *baseWriter) uploadFiles(ctx context.Context, checkpoint Checkpoint, list *Base, stored archivedFilesByHash) (uploaded int64, err error) {
+func (w *baseWriter) uploadFiles(
+	ctx context.Context, checkpoint Checkpoint, list *Base, stored archivedFilesByHash,
+) (uploaded int64, err error) {
 	missing, err := w.skipUploadedFiles(checkpoint, list, stored)
 	if err != nil {
 		return 0, err
@@ -86,7 +91,9 @@ func (w *baseWriter) uploadFiles(ctx context.Context, checkpoint Checkpoint, lis
 
 // skipUploadedFiles unlinks the files that the target is known to have, and returns the others. It
 // forgets the hashes of files that the state no longer has.
-func (w *baseWriter) skipUploadedFiles(checkpoint Checkpoint, list *Base, stored archivedFilesByHash) (missing []*File, err error) {
+func (w *baseWriter) skipUploadedFiles(
+	checkpoint Checkpoint, list *Base, stored archivedFilesByHash,
+) (missing []*File, err error) {
 	known := map[string]string{}
 	for i := range list.Files {
 		f := &list.Files[i]
@@ -131,7 +138,9 @@ func (w *baseWriter) contextUntilCheckpointMustDrop(ctx context.Context) (limite
 }
 
 // uploadFile checks and hashes a file, and uploads it unless the target has it.
-func (w *baseWriter) uploadFile(ctx context.Context, checkpoint Checkpoint, owner Owner, f *File, stored archivedFilesByHash) (sent int64, err error) {
+func (w *baseWriter) uploadFile(
+	ctx context.Context, checkpoint Checkpoint, owner Owner, f *File, stored archivedFilesByHash,
+) (sent int64, err error) {
 	began := time.Now()
 	file, err := checkpoint.Open(f.Name)
 	if err != nil {

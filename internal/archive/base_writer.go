@@ -66,12 +66,14 @@ func (w *baseWriter) run(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
+
 	w.checkedAt = time.Now()
 	for {
 		p, ok := w.source.Position()
 		if !ok {
 			return // the node has halted
 		}
+
 		if w.newest.index > 0 && w.timeUntilBasePresenceCheck() <= 0 {
 			w.checkNewestBaseExists(ctx, p)
 		}
@@ -81,6 +83,7 @@ func (w *baseWriter) run(ctx context.Context) {
 		if w.removal.isDue() || w.sharesDataDiskLowOnSpace(ctx) {
 			w.runRetentionJob(ctx, p)
 		}
+
 		pause := min(time.Until(w.base.next), time.Until(w.removal.next))
 		if w.newest.index > 0 {
 			pause = min(pause, w.timeUntilBasePresenceCheck())

@@ -39,7 +39,8 @@ func (l clusterAncestorLink) undatedObjectName() string {
 
 func (l clusterAncestorLink) String() string {
 	text := func(t fsm.Time) string { return time.UnixMicro(int64(t)).UTC().Format(nameTimeFormat) }
-	return fmt.Sprintf("%s.%d-%d-%s-%s-%s", l.undatedObjectName(), l.depth, l.fork.Index, text(l.fork.Time), text(l.fork.Made), text(l.date))
+	return fmt.Sprintf("%s.%d-%d-%s-%s-%s",
+		l.undatedObjectName(), l.depth, l.fork.Index, text(l.fork.Time), text(l.fork.Made), text(l.date))
 }
 
 // parseAncestorLink is the reverse of String.
@@ -53,7 +54,8 @@ func parseAncestorLink(name string) (l clusterAncestorLink, ok bool) {
 	// A field that does not parse stays 0, and the comparison at the end refuses it.
 	l.depth, _ = strconv.Atoi(fields[0])
 	l.fork.Index, _ = strconv.ParseUint(fields[1], 10, 64)
-	l.fork.Time, l.fork.Made, l.date = parseObjectNameTime(fields[2]), parseObjectNameTime(fields[3]), parseObjectNameTime(fields[4])
+	l.fork.Time, l.fork.Made = parseObjectNameTime(fields[2]), parseObjectNameTime(fields[3])
+	l.date = parseObjectNameTime(fields[4])
 	return l, l.depth < maxDepth && l.String() == name
 }
 
@@ -63,6 +65,7 @@ func ReadFamily(ctx context.Context, from target.Target) (history.Clusters, erro
 	if err != nil {
 		return nil, err
 	}
+
 	var links []clusterAncestorLink
 	dated := map[string]bool{}
 	for name := range objects {
@@ -71,6 +74,7 @@ func ReadFamily(ctx context.Context, from target.Target) (history.Clusters, erro
 			dated[l.undatedObjectName()] = dated[l.undatedObjectName()] || l.date != 0
 		}
 	}
+
 	for name, o := range objects {
 		if dated[name] || strings.Contains(name, ".") {
 			continue
@@ -96,7 +100,9 @@ func listAncestorLinks(ctx context.Context, from target.Target) (map[string]targ
 }
 
 // readUndatedAncestorLink reads the first object of a child that has not written the second yet.
-func readUndatedAncestorLink(ctx context.Context, from target.Target, o target.Object) (l clusterAncestorLink, ok bool, err error) {
+func readUndatedAncestorLink(
+	ctx context.Context, from target.Target, o target.Object,
+) (l clusterAncestorLink, ok bool, err error) {
 	r, err := from.Get(ctx, o.Name)
 	if err != nil {
 		return l, false, err
@@ -147,12 +153,14 @@ func AnnounceToAncestors(ctx context.Context, to target.Target, c history.Cluste
 	if err != nil {
 		return date, err
 	}
+
 	put := func(name string, l clusterAncestorLink) error {
 		if _, found := objects[name]; found {
 			return nil
 		}
 		return to.Put(ctx, name, strings.NewReader(l.String()), int64(len(l.String())))
 	}
+
 	if date == 0 && c.Fork != (history.Fork{}) {
 		for depth, ancestor := range c.Ancestors {
 			l := clusterAncestorLink{ancestor, c.ID, depth, c.Fork, 0}
@@ -165,9 +173,11 @@ func AnnounceToAncestors(ctx context.Context, to target.Target, c history.Cluste
 			return 0, err
 		}
 		if date = family.Get(c.ID).Date; date == 0 {
-			return 0, fmt.Errorf("%s%s/%s was written, but is not in the listing or is damaged", familyFolder, c.Ancestors[0], c.ID)
+			return 0, fmt.Errorf("%s%s/%s was written, but is not in the listing or is damaged",
+				familyFolder, c.Ancestors[0], c.ID)
 		}
 	}
+
 	for depth, ancestor := range c.Ancestors {
 		l := clusterAncestorLink{ancestor, c.ID, depth, c.Fork, date}
 		if err := put(l.String(), l); err != nil {

@@ -49,7 +49,8 @@ func readVerifiedPayload(r io.Reader, magic string) ([]byte, error) {
 	case crc32.Checksum(object[:end], castagnoli) != binary.BigEndian.Uint32(object[end:]):
 		return nil, newDamagedError("its checksum is wrong")
 	case object[len(magic)] != formatVersion:
-		return nil, fmt.Errorf("%w: it has version %d, and this onced reads version %d", fsm.ErrUnknownFormat, object[len(magic)], formatVersion)
+		return nil, fmt.Errorf("%w: it has version %d, and this onced reads version %d",
+			fsm.ErrUnknownFormat, object[len(magic)], formatVersion)
 	}
 	return object[len(magic)+1 : end], nil
 }

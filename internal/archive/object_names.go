@@ -69,6 +69,7 @@ func ParseName(name string) (Name, bool) {
 	if len(parts) != 4 || !isValidClusterOrInstanceID(parts[0]) || !isValidClusterOrInstanceID(parts[1]) {
 		return Name{}, false
 	}
+
 	n := Name{Owner: Owner{ClusterID: parts[0], Instance: parts[1]}, Kind: Kind(parts[2])}
 	// A field that does not parse stays 0, and the comparison at the end refuses it.
 	switch fields := strings.Split(parts[3], "-"); {
@@ -87,6 +88,7 @@ func ParseName(name string) (Name, bool) {
 	default:
 		return Name{}, false
 	}
+
 	if n.String() != name {
 		return Name{}, false
 	}

@@ -46,12 +46,14 @@ func (w *baseWriter) removeExpiredObjects(ctx context.Context, owner Owner, befo
 	if err != nil || expired == len(names) {
 		return err // without a whole base, anything may still be of use
 	}
+
 	remove := w.newTimeLimitedDeleter(ctx)
 	for _, name := range names[:expired] {
 		if err := remove(name.String()); err != nil {
 			return err
 		}
 	}
+
 	for _, sum := range w.hashes { // the next base will reuse these
 		needed[sum] = true
 	}
@@ -63,6 +65,7 @@ func (w *baseWriter) removeExpiredObjects(ctx context.Context, owner Owner, befo
 			return err
 		}
 	}
+
 	oldest := names[expired]
 	return w.listObjects(ctx, owner, KindSegment, func(n Name, o target.Object) error {
 		if n.Last > oldest.Last || n.Time >= before {
@@ -75,7 +78,9 @@ func (w *baseWriter) removeExpiredObjects(ctx context.Context, owner Owner, befo
 // chooseBasesToKeep keeps the bases from before on, and back to the newest that is whole. It returns how
 // many older ones there are, and the files that the kept ones name. If none is whole, it returns
 // len(names).
-func (w *baseWriter) chooseBasesToKeep(ctx context.Context, names []Name, stored archivedFilesByHash, before fsm.Time) (expired int, needed map[string]bool, err error) {
+func (w *baseWriter) chooseBasesToKeep(
+	ctx context.Context, names []Name, stored archivedFilesByHash, before fsm.Time,
+) (expired int, needed map[string]bool, err error) {
 	needed = map[string]bool{}
 	whole := false
 	for expired = len(names); expired > 0; expired-- {

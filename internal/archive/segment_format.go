@@ -99,12 +99,14 @@ func DecodeSegment(r io.Reader) (*Segment, error) {
 	if err != nil {
 		return nil, newDamagedError("it cannot be decompressed")
 	}
+
 	f := segmentFieldReader{rest: plain}
 	s := &Segment{}
 	s.ClusterID = string(f.readBytes())
 	s.Instance = string(f.readBytes())
 	s.Time = fsm.Time(f.readUvarint(math.MaxInt64))
 	s.StateHash = f.readUvarint(math.MaxUint64)
+
 	first := f.readUvarint(math.MaxInt64)
 	count := f.readUvarint(maxEntries)
 	for i := uint64(0); i < count && !f.bad; i++ {
@@ -114,6 +116,7 @@ func DecodeSegment(r io.Reader) (*Segment, error) {
 		l.Data = f.readBytes()
 		s.Entries = append(s.Entries, l)
 	}
+
 	if f.bad || len(f.rest) > 0 || first == 0 || count == 0 {
 		return nil, newDamagedError("its entries are malformed")
 	}
@@ -157,7 +160,9 @@ func GetSegment(ctx context.Context, from Getter, name Name) (*Segment, error) {
 	return getAndDecodeObject(ctx, from, name, DecodeSegment)
 }
 
-func getAndDecodeObject[T interface{ Name() Name }](ctx context.Context, from Getter, name Name, decode func(io.Reader) (T, error)) (T, error) {
+func getAndDecodeObject[T interface{ Name() Name }](
+	ctx context.Context, from Getter, name Name, decode func(io.Reader) (T, error),
+) (T, error) {
 	var none T
 	r, err := from.Get(ctx, name.String())
 	if err != nil {

@@ -52,7 +52,9 @@ func SegmentsAfter(ctx context.Context, in target.Target, owner Owner, index uin
 
 // listSegmentsFrom lists the segments that begin at first or later. It counts those that end by index,
 // and gives up at more than most of them.
-func listSegmentsFrom(ctx context.Context, in target.Target, owner Owner, first, index uint64, most int) (found []ListedObject, older int, err error) {
+func listSegmentsFrom(
+	ctx context.Context, in target.Target, owner Owner, first, index uint64, most int,
+) (found []ListedObject, older int, err error) {
 	prefix := owner.Prefix(KindSegment)
 	err = target.ListAfter(ctx, in, prefix, fmt.Sprintf("%s%020d", prefix, first), func(o target.Object) error {
 		name, ok := ParseName(o.Name)

@@ -70,15 +70,18 @@ func (w *segmentWriter) archiveNewEntries(ctx context.Context, maxIdleWait time.
 	if !ok {
 		return nil
 	}
+
 	w.owner, w.phase = p.Owner, p.Phase
 	if w.end.index == 0 {
 		w.resumeFromBookmark(p)
 	}
+
 	mayWait := time.Since(w.wroteAt) < maxIdleWait || w.end.index >= p.Index
 	if w.pending == nil && mayWait && w.hasOnlyTicksToArchive(p) {
 		w.progress.recordIdleUpTo(w.idleUpTo, seen)
 		return nil
 	}
+
 	for w.pending != nil || w.end.index < min(p.Index, p.Committed) {
 		if err := w.writeNextSegment(ctx, p, seen); err != nil {
 			return err
@@ -140,19 +143,22 @@ func (w *segmentWriter) writeNextSegment(ctx context.Context, p Position, seen t
 	if w.pending == nil {
 		s, err := w.buildNextSegment(p)
 		if errors.Is(err, raft.ErrLogNotFound) {
-			w.log.Warn("the log no longer has the entries that the archive lacks: a new base follows", "from", w.end.index+1, "to", p.Index)
+			w.log.Warn("the log no longer has the entries that the archive lacks: a new base follows",
+				"from", w.end.index+1, "to", p.Index)
 			w.startSegmentsAfter(logPosition{p.Index, p.Time})
 			return nil
 		}
 		if err != nil {
 			return err
 		}
+
 		w.pending = &segmentAwaitingUpload{s.Name(), w.encoder.encode(s), seen.Add(-p.Time.Sub(s.Time))}
 		w.progress.recordSegmentUploadStart()
 		if slices.ContainsFunc(s.Entries, func(l raft.Log) bool { return isNonTickCommand(&l) }) {
 			w.progress.recordSegmentWithDecisions(w.pending.name.Last)
 		}
 	}
+
 	if w.sharesDataDiskLowOnSpace(ctx) {
 		return errDataDiskLow
 	}
@@ -161,6 +167,7 @@ func (w *segmentWriter) writeNextSegment(ctx context.Context, p Position, seen t
 		w.encoder.object = nil // a call that was given up may still read it
 		return err
 	}
+
 	w.end, w.pending, w.wroteAt = logPosition{s.name.Last, s.name.Time}, nil, time.Now()
 	w.progress.recordSegmentWritten(w.end, s.seen)
 	return nil
@@ -181,10 +188,12 @@ func (w *segmentWriter) buildNextSegment(p Position) (*Segment, error) {
 		}
 		s.Entries = append(s.Entries, l)
 	}
+
 	if s.Name().Last == p.Index {
 		s.Time, s.StateHash = p.Time, p.StateHash
 		return s, nil
 	}
+
 	for _, l := range slices.Backward(s.Entries) {
 		if at, ok := EntryTime(&l); ok {
 			s.Time = max(s.Time, at)

@@ -33,6 +33,7 @@ func ParseSettings(url, keep, baseEvery, dataDir string) (s *Settings, err error
 	if s.BaseEvery, err = idem.DurationOf(cmp.Or(baseEvery, defaultBaseEvery.String())); err != nil || s.BaseEvery <= 0 {
 		return nil, fmt.Errorf("ONCED_ARCHIVE_BASE_EVERY %q: use a duration above zero", baseEvery)
 	}
+
 	least := time.Hour
 	if baseEvery != "" {
 		least = time.Millisecond
@@ -40,6 +41,7 @@ func ParseSettings(url, keep, baseEvery, dataDir string) (s *Settings, err error
 	if s.Keep, err = idem.DurationOf(cmp.Or(keep, DefaultKeep)); err != nil || s.Keep < least {
 		return nil, fmt.Errorf("--archive-keep %q: use a duration of 1h or more, as in 48h", keep)
 	}
+
 	if url == "" {
 		return nil, nil
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/onced/onced/internal/fsguard"
 )
 
-var errDataDiskLow = errors.New("the archive is on the data disk, which has less than twice its reserve left: move the archive to another disk, or enlarge this one")
+var errDataDiskLow = errors.New("the archive is on the data disk, which has less than twice its reserve left: " +
+	"move the archive to another disk, or enlarge this one")
 
 // sharesDataDiskLowOnSpace reports whether the archive takes space that the node's data needs. It then stops
 // growing, and deletes all but its newest base and the segments after it.

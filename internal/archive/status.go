@@ -68,10 +68,12 @@ func (w *Writer) Warnings() []idem.Warning {
 	p := w.progress
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	reach := "no base is whole yet"
 	if p.restorable.index > 0 {
 		reach = "a restore would end at " + idem.Timestamp(p.restorable.time.Std())
 	}
+
 	for j, f := range p.currentFailures() {
 		if f.err == nil || time.Since(f.since) < warnAfterFailure {
 			continue
@@ -82,13 +84,16 @@ func (w *Writer) Warnings() []idem.Warning {
 		}
 		return []idem.Warning{{
 			Kind: "archive_fails", Summary: "archiving fails", Detail: detail,
-			Remedy: fmt.Sprintf("remove that cause; the node must be able to write, list, read and delete in %s, and tries again by itself", w.bases.Target),
+			Remedy: fmt.Sprintf("remove that cause; the node must be able to write, list, read and delete in %s, "+
+				"and tries again by itself", w.bases.Target),
 		}}
 	}
+
 	if p.runEnd.index > 0 && w.lagBehindNode() >= warnAfterLag {
 		return []idem.Warning{{
 			Kind: "archive_lags", Summary: "the archive is behind", Detail: reach,
-			Remedy: fmt.Sprintf("wait while onced_archive_written_bytes_total rises, as during the first base; otherwise check that %s responds", w.bases.Target),
+			Remedy: fmt.Sprintf("wait while onced_archive_written_bytes_total rises, as during the first base; "+
+				"otherwise check that %s responds", w.bases.Target),
 		}}
 	}
 	return nil

@@ -70,18 +70,28 @@ func NewWriter(s Settings, nodeID, dataDir string, source Source, log *slog.Logg
 	w := &Writer{progress: newRestorablePointTracker(log)}
 	written := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "onced_archive_written_bytes_total",
-		Help: "Bytes that this node has written to the archive: segments, files or bases (their lists). Absent without --archive.",
+		Help: "Bytes that this node has written to the archive: segments, files or bases (their lists). " +
+			"Absent without --archive.",
 	}, []string{"kind"})
 	for _, kind := range []Kind{KindSegment, KindBase, KindFile} {
 		written.WithLabelValues(string(kind))
 	}
 	lag := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "onced_archive_lag_seconds",
-		Help: "How many seconds of decisions a restore from this node's part of the archive would lose now. It is 0 if it has them all, and counts from the start while no base is whole. Absent without --archive.",
+		Help: "How many seconds of decisions a restore from this node's part of the archive would lose now. " +
+			"It is 0 if it has them all, and counts from the start while no base is whole. Absent without --archive.",
 	}, func() float64 { return w.Status().Lag.Seconds() })
 	w.metrics = []prometheus.Collector{written, lag}
 
-	common := sharedWriterDeps{Settings: s, source: source, dataDir: dataDir, guard: &fsguard.Guard{}, progress: w.progress, log: log, written: written}
+	common := sharedWriterDeps{
+		Settings: s,
+		source:   source,
+		dataDir:  dataDir,
+		guard:    &fsguard.Guard{},
+		progress: w.progress,
+		log:      log,
+		written:  written,
+	}
 	common.admit = func(context.Context, Name) error { return nil }
 	w.segments.sharedWriterDeps = common
 	w.segments.bookmark.load(dataDir, s.Target.String(), log)

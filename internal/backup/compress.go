@@ -92,6 +92,7 @@ func Unpack(r io.Reader) (io.Reader, error) {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return nil, err
 		}
+
 		has := func(offset int, magic string) bool {
 			return strings.HasPrefix(string(begin[min(offset, len(begin)):]), magic)
 		}

@@ -99,7 +99,10 @@ func (b *Baseline) HasNamespace(name string) bool {
 }
 
 func clusterAncestryOf(m *fsm.Machine) history.Cluster {
-	return history.Cluster{ClusterCreation: history.ClusterCreation{ID: m.ClusterID()}, Ancestors: strings.Fields(m.RestoredFrom())}
+	return history.Cluster{
+		ClusterCreation: history.ClusterCreation{ID: m.ClusterID()},
+		Ancestors:       strings.Fields(m.RestoredFrom()),
+	}
 }
 
 // Diff calls each for every record that is new or changed in the newer backup. It reads
@@ -125,7 +128,9 @@ func (b *Baseline) DiffMachine(name string, m *fsm.Machine, removed *Removals, e
 	return err
 }
 
-func (b *Baseline) diffIncludingDeletedNamespaces(newName string, newer io.Reader, removed *Removals, each func(Change) error) error {
+func (b *Baseline) diffIncludingDeletedNamespaces(
+	newName string, newer io.Reader, removed *Removals, each func(Change) error,
+) error {
 	oldName, before := b.name, b.reader
 	after, err := fsm.NewSnapshotReader(newer)
 	if err != nil {
@@ -133,7 +138,9 @@ func (b *Baseline) diffIncludingDeletedNamespaces(newName string, newer io.Reade
 	}
 	switch old, next := before.Machine(), after.Machine(); {
 	case !clusterAncestryOf(old).IsRelatedTo(clusterAncestryOf(next)):
-		return fmt.Errorf("%s is of cluster %s, %s of cluster %s: compare two of the same, or two that were restored from one another or from the same", oldName, old.ClusterID(), newName, next.ClusterID())
+		return fmt.Errorf("%s is of cluster %s, %s of cluster %s: "+
+			"compare two of the same, or two that were restored from one another or from the same",
+			oldName, old.ClusterID(), newName, next.ClusterID())
 	case old.ClusterID() != next.ClusterID(): // their indexes cannot be compared
 	case old.Index() > next.Index():
 		return fmt.Errorf("%s is older than %s: name the older one first", newName, oldName)
@@ -147,6 +154,7 @@ func (b *Baseline) diffIncludingDeletedNamespaces(newName string, newer io.Reade
 		}
 		return each(c)
 	}
+
 	old, err := b.first, b.err
 	nextOld := func() {
 		if b.lifetimes.watchesNamespace(old.Namespace) {
@@ -154,6 +162,7 @@ func (b *Baseline) diffIncludingDeletedNamespaces(newName string, newer io.Reade
 		}
 		old, err = before.Next()
 	}
+
 	for {
 		r, err2 := after.Next()
 		if errors.Is(err2, io.EOF) {
@@ -162,12 +171,14 @@ func (b *Baseline) diffIncludingDeletedNamespaces(newName string, newer io.Reade
 		if err2 != nil {
 			return &DamagedError{newName, err2}
 		}
+
 		for err == nil && strings.Compare(old.Namespace+"\x00"+old.Key, r.Namespace+"\x00"+r.Key) < 0 {
 			nextOld()
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
 			return &DamagedError{oldName, err}
 		}
+
 		was := old
 		if err != nil || old.Namespace != r.Namespace || old.Key != r.Key {
 			was = nil
@@ -177,10 +188,13 @@ func (b *Baseline) diffIncludingDeletedNamespaces(newName string, newer io.Reade
 			}
 			continue
 		}
-		if err := report(removed.mergeWithRemovedChange(newChangeFromRecords(before.Machine(), after.Machine(), was, r))); err != nil {
+
+		change := newChangeFromRecords(before.Machine(), after.Machine(), was, r)
+		if err := report(removed.mergeWithRemovedChange(change)); err != nil {
 			return err
 		}
 	}
+
 	for err == nil && len(removed.policies) > 0 {
 		nextOld()
 	}

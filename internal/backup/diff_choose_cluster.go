@@ -36,6 +36,7 @@ func (b *Baseline) PlanComparison(family history.Clusters, clusterID, namespace 
 			plan.Relatives = append(plan.Relatives, lack.ID)
 		}
 	}
+
 	depth := slices.IndexFunc(line, func(c history.Cluster) bool { return c.ID == plan.ClusterID })
 	switch depth {
 	case -1:
@@ -47,6 +48,7 @@ func (b *Baseline) PlanComparison(family history.Clusters, clusterID, namespace 
 	default:
 		plan.Since = line[depth-1].Fork.Time
 	}
+
 	if clusterID == own.ID && !b.isNamespaceHeldByRestore(namespace) {
 		return plan // the operator asks what has changed in this cluster
 	}

@@ -55,7 +55,14 @@ func (r *Removals) recordNamespaceDeletion(m *fsm.Machine, namespace string, ear
 	})
 	for _, c := range earlier {
 		if c.Op == fsmpb.Op_OP_RESERVE && c.Namespace == namespace && c.Key != "" {
-			r.recordChange(Change{Namespace: namespace, Key: c.Key, Status: "pending", At: idem.Timestamp(m.Now().Std()), Operation: c.Operation, stored: fsm.Pending})
+			r.recordChange(Change{
+				Namespace: namespace,
+				Key:       c.Key,
+				Status:    "pending",
+				At:        idem.Timestamp(m.Now().Std()),
+				Operation: c.Operation,
+				stored:    fsm.Pending,
+			})
 		}
 	}
 }

@@ -98,7 +98,12 @@ func (s *ShortLifetimes) countIfTooShort(key string, before, newer keyLifetime, 
 		return
 	case !imported, hasOutcome && before.until > now:
 	case before.status == 0, hasOutcome: // the import makes a new record
-		after = keyLifetime{ttl: s.Policy.TTL, retention: s.Policy.Retention, reruns: s.Policy.RerunOnExpired, kept: s.Policy.KeepForever}
+		after = keyLifetime{
+			ttl:       s.Policy.TTL,
+			retention: s.Policy.Retention,
+			reruns:    s.Policy.RerunOnExpired,
+			kept:      s.Policy.KeepForever,
+		}
 		after.until = after.expiryIfSettledAt(now)
 		hasOwnTTL = false
 	default: // the import settles the record that is there

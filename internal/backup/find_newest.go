@@ -29,6 +29,7 @@ func Newest(dir string, skip func(path string, why error)) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var lineages, choices []string
 	for _, c := range found {
 		if !slices.Contains(lineages, c.lineage) {
@@ -37,8 +38,10 @@ func Newest(dir string, skip func(path string, why error)) (string, error) {
 		}
 	}
 	if len(lineages) > 1 {
-		return "", fmt.Errorf("%s has backups of unrelated clusters, so name a file. The newest of each are: %s", dir, strings.Join(choices, ", "))
+		return "", fmt.Errorf("%s has backups of unrelated clusters, so name a file. The newest of each are: %s",
+			dir, strings.Join(choices, ", "))
 	}
+
 	for _, c := range found {
 		_, err := ReadFile(c.path)
 		if err == nil {
@@ -65,6 +68,7 @@ func listBackupsNewestFirst(dir string, skip func(path string, why error)) ([]ba
 	if err != nil {
 		return nil, err
 	}
+
 	var found []backupHeader
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
@@ -74,6 +78,7 @@ func listBackupsNewestFirst(dir string, skip func(path string, why error)) ([]ba
 		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 			continue
 		}
+
 		c, err := readHeader(path)
 		switch {
 		case err == nil:
@@ -84,7 +89,10 @@ func listBackupsNewestFirst(dir string, skip func(path string, why error)) ([]ba
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 	}
-	slices.SortStableFunc(found, func(a, b backupHeader) int { return cmp.Or(cmp.Compare(b.at, a.at), cmp.Compare(b.index, a.index)) })
+
+	slices.SortStableFunc(found, func(a, b backupHeader) int {
+		return cmp.Or(cmp.Compare(b.at, a.at), cmp.Compare(b.index, a.index))
+	})
 	return found, nil
 }
 

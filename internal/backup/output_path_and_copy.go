@@ -19,12 +19,14 @@ func ResolveOutputPath(path string) (target string, stream bool, err error) {
 	if err := fsowner.RefuseOtherUsersLinks(path); err != nil {
 		return "", false, err
 	}
+
 	for range 40 {
 		dir, name := filepath.Split(path)
 		if dir, err = filepath.EvalSymlinks(dir + "."); err != nil {
 			return "", false, err
 		}
 		path = filepath.Join(dir, name)
+
 		info, err := os.Lstat(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
@@ -38,6 +40,7 @@ func ResolveOutputPath(path string) (target string, stream bool, err error) {
 		case info.Mode()&fs.ModeSymlink == 0:
 			return path, !info.Mode().IsRegular(), nil
 		}
+
 		if path, err = os.Readlink(path); err != nil {
 			return "", false, err
 		}

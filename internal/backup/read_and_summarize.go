@@ -66,11 +66,13 @@ func Read(r io.Reader) (*Info, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := s.Machine()
 	info := &Info{ClusterID: m.ClusterID(), Index: m.Index(), Time: idem.Timestamp(m.Now().Std()), Level: m.Level()}
 	for _, k := range m.EncryptionKeys(m.Now()) {
 		info.EncryptionKeys = append(info.EncryptionKeys, fmt.Sprintf("%016x", k.ID))
 	}
+
 	for {
 		r, err := s.Next()
 		if errors.Is(err, io.EOF) {

@@ -74,10 +74,12 @@ func NewSchedule(p Plan, node Node, metrics prometheus.Registerer, log *slog.Log
 	s := &Schedule{
 		Plan: p, node: node, log: log, space: storage.SpaceOf, checked: map[string]bool{},
 		removedEarly: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "onced_backups_removed_early_total", Help: "Backups that this node deleted early because their disk was low on space.",
+			Name: "onced_backups_removed_early_total",
+			Help: "Backups that this node deleted early because their disk was low on space.",
 		}),
 		last: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "onced_backup_last_success_seconds", Help: "Log time of this node's newest verified backup, in Unix seconds; 0 if there is none.",
+			Name: "onced_backup_last_success_seconds",
+			Help: "Log time of this node's newest verified backup, in Unix seconds; 0 if there is none.",
 		}),
 		size: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "onced_backup_bytes", Help: "Size of this node's newest verified backup, in bytes.",
@@ -85,7 +87,9 @@ func NewSchedule(p Plan, node Node, metrics prometheus.Registerer, log *slog.Log
 	}
 	s.guard.Limit = stallLimit
 	progress := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "onced_backup_progress_seconds", Help: "When this node's running backup last wrote or verified data, in Unix seconds; 0 if none runs, or if the previous attempt failed.",
+		Name: "onced_backup_progress_seconds",
+		Help: "When this node's running backup last wrote or verified data, in Unix seconds; " +
+			"0 if none runs, or if the previous attempt failed.",
 	}, s.health.lastProgressUnixSeconds)
 	metrics.MustRegister(s.last, s.size, s.removedEarly, progress)
 	return s
@@ -134,7 +138,9 @@ func (s *Schedule) listClusterBackups(ctx context.Context, clusterID string) ([]
 // listRemovableBackups is listClusterBackups for all clusters.
 func (s *Schedule) listRemovableBackups(ctx context.Context) ([]ScheduledBackup, error) {
 	found, err := fsguard.Get(ctx, &s.guard, s.Dir, List)
-	return slices.DeleteFunc(found, func(b ScheduledBackup) bool { return b.suffix != "" && b.suffix != s.Compression.Suffix() }), err
+	return slices.DeleteFunc(found, func(b ScheduledBackup) bool {
+		return b.suffix != "" && b.suffix != s.Compression.Suffix()
+	}), err
 }
 
 func (s *Schedule) clusterID() string {
@@ -161,6 +167,7 @@ func (s *Schedule) Run(ctx context.Context) {
 			t.Stop()
 			return
 		}
+
 		began := time.Now()
 		file, err := s.saveBackup(ctx)
 		took := time.Since(began)
@@ -209,13 +216,16 @@ func (s *Schedule) saveBackup(ctx context.Context) (file string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("%w: make it writable for this user, or name another with --backup-dir", err)
 	}
+
 	if _, _, err := s.node.Read(ctx, fsm.ReadOptions{Strong: true}, func(*fsm.Machine, fsm.Moment) {}); err != nil {
 		return "", fmt.Errorf("%w: %w", errNoQuorum, err)
 	}
 	s.removeStaleTempFiles(ctx, s.clusterID())
+
 	view := s.node.View()
 	release := sync.OnceFunc(view.Release)
 	defer release()
+
 	file = filepath.Join(s.Dir, view.BackupName()+s.Compression.Suffix())
 	to := atomicBackupWriter{guard: &s.guard, tempPrefix: s.tempFilePrefix(view.ClusterID()), throttle: s.newThrottle(ctx)}
 	info, err := to.writeAndVerify(ctx, file, s.Compression, func(w io.Writer) error {
@@ -232,6 +242,7 @@ func (s *Schedule) saveBackup(ctx context.Context) (file string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	s.last.Set(float64(view.Moment().Time.Std().Unix()))
 	s.size.Set(float64(info.Bytes))
 	return file, s.removeOldBackups(ctx, view.ClusterID(), file)

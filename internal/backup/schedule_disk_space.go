@@ -38,7 +38,8 @@ func (s *Schedule) ensureSpaceForBackup(ctx context.Context) error {
 		return err
 	}
 	if err == nil && (space.Free < minFreeBytes || space.Tight() && s.sharesDiskWithData(ctx)) {
-		return fmt.Errorf("the disk of %s has only %d MB left, and no old backup that may be deleted: enlarge it, or set --backup-compression zstd", s.Dir, space.Free>>20)
+		return fmt.Errorf("the disk of %s has only %d MB left, and no old backup that may be deleted: "+
+			"enlarge it, or set --backup-compression zstd", s.Dir, space.Free>>20)
 	}
 	return nil
 }
@@ -84,11 +85,14 @@ func (s *Schedule) removeOldestWhile(ctx context.Context, needed func() bool) {
 		if !needed() {
 			return
 		}
-		replaced := slices.ContainsFunc(found[:i], func(b ScheduledBackup) bool { return b.ClusterID == old.ClusterID && s.isBackupIntact(ctx, b) })
+		replaced := slices.ContainsFunc(found[:i], func(b ScheduledBackup) bool {
+			return b.ClusterID == old.ClusterID && s.isBackupIntact(ctx, b)
+		})
 		if replaced && s.removeFile(ctx, old.Path) == nil {
 			s.removedEarly.Inc()
 			s.health.recordLowSpaceRemoval()
-			s.log.Warn("deleted a backup early, because its disk is low on space: enlarge the disk, or lower --backup-keep", "file", old.Path)
+			s.log.Warn("deleted a backup early, because its disk is low on space: enlarge the disk, or lower --backup-keep",
+				"file", old.Path)
 		}
 	}
 }

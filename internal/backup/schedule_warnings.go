@@ -58,7 +58,8 @@ func (s *Schedule) recordDurationAndWarn(took, pause time.Duration) {
 	s.health.took = took
 	s.health.mu.Unlock()
 	if took > s.Every {
-		s.log.Warn("a backup takes longer than --backup-every: the next begins after a pause", "took", took.Round(time.Second), "pause", pause.Round(time.Second))
+		s.log.Warn("a backup takes longer than --backup-every: the next begins after a pause",
+			"took", took.Round(time.Second), "pause", pause.Round(time.Second))
 	}
 }
 
@@ -67,9 +68,14 @@ func (s *Schedule) Warnings() []idem.Warning {
 	h := &s.health
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	recently := 3*s.Every + max(15*time.Minute, 2*h.took) // a large backup takes hours
 	var warnings []idem.Warning
-	fail := idem.Warning{Kind: "backups_fail", Summary: "backups fail", Remedy: "make sure that " + s.Dir + " is writable, responds, and has free space for two backups and 256 MiB"}
+	fail := idem.Warning{
+		Kind:    "backups_fail",
+		Summary: "backups fail",
+		Remedy:  "make sure that " + s.Dir + " is writable, responds, and has free space for two backups and 256 MiB",
+	}
 	switch hangs := s.guard.Overdue(fsguard.DefaultLimit); {
 	case hangs != nil:
 		fail.Detail = hangs.Error()
@@ -81,6 +87,7 @@ func (s *Schedule) Warnings() []idem.Warning {
 		fail.Detail = fmt.Sprintf("none has been finished since %s", h.lastSuccess.UTC().Format(time.RFC3339))
 		warnings = append(warnings, fail)
 	}
+
 	if !h.lastEarlyRemoval.IsZero() && time.Since(h.lastEarlyRemoval) < recently {
 		warnings = append(warnings, idem.Warning{
 			Kind: "backups_give_way", Summary: "old backups are deleted early",

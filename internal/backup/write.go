@@ -31,7 +31,9 @@ type atomicBackupWriter struct {
 // cleanUpTimeout is how long a failed backup waits for the removal of its temporary file.
 const cleanUpTimeout = 5 * time.Second
 
-func (w atomicBackupWriter) writeAndVerify(ctx context.Context, path string, c Compression, fill func(io.Writer) error) (*Info, error) {
+func (w atomicBackupWriter) writeAndVerify(
+	ctx context.Context, path string, c Compression, fill func(io.Writer) error,
+) (*Info, error) {
 	dir := filepath.Dir(path)
 	part, err := w.guard.Open(ctx, dir, func(string) (*os.File, error) { return fsowner.CreateTemp(dir, w.tempPrefix+"*") })
 	if err != nil {
@@ -43,6 +45,7 @@ func (w atomicBackupWriter) writeAndVerify(ctx context.Context, path string, c C
 		defer cancel()
 		_ = w.guard.Do(cleanUp, dir, func() error { return os.Remove(part.Name()) })
 	}()
+
 	slow := &throttledFile{file: part, throttle: w.throttle}
 	if err := c.writeCompressed(slow, fill); err != nil {
 		return nil, err
@@ -50,6 +53,7 @@ func (w atomicBackupWriter) writeAndVerify(ctx context.Context, path string, c C
 	if err := part.Sync(); err != nil {
 		return nil, err
 	}
+
 	if _, err := part.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
@@ -57,6 +61,7 @@ func (w atomicBackupWriter) writeAndVerify(ctx context.Context, path string, c C
 	if err != nil {
 		return nil, fmt.Errorf("backup verification failed for %s; check the disk: %w", dir, err)
 	}
+
 	if err := part.Close(); err != nil {
 		return nil, err
 	}

@@ -71,6 +71,7 @@ func (c *httpConn) roundTrip(ctx context.Context, request []byte) (status int, b
 		}
 		now = time.Now()
 	}
+
 	c.used = now
 	if c.deadline.Sub(now) < callTimeout { // once a second, not for each call
 		c.deadline = now.Add(callTimeout + time.Second)
@@ -79,6 +80,7 @@ func (c *httpConn) roundTrip(ctx context.Context, request []byte) (status int, b
 			_ = c.c.SetDeadline(now)
 		}
 	}
+
 	if _, err = c.c.Write(request); err == nil {
 		var last bool
 		if status, body, last, err = c.readResponse(); err == nil {
@@ -89,6 +91,7 @@ func (c *httpConn) roundTrip(ctx context.Context, request []byte) (status int, b
 			return status, body, nil
 		}
 	}
+
 	c.close()
 	c.at = (c.at + 1) % len(c.addresses)
 	if c.lost++; c.lost > 1 {
@@ -155,6 +158,7 @@ func (c *httpConn) readResponse() (status int, body []byte, last bool, err error
 	if status, err = strconv.Atoi(string(line[9:12])); err != nil || status < 200 {
 		return 0, nil, false, errNotHTTP
 	}
+
 	length := -1
 	for {
 		if line, err = c.r.ReadSlice('\n'); err != nil {
@@ -164,13 +168,15 @@ func (c *httpConn) readResponse() (status int, body []byte, last bool, err error
 		if len(line) == 0 {
 			break
 		}
+
 		// Only the two headers that say where the response ends matter.
 		switch line[0] | 0x20 {
 		case 'c':
 			name, value, _ := bytes.Cut(line, []byte(":"))
 			switch {
 			case bytes.EqualFold(name, []byte("Content-Length")):
-				if length, err = strconv.Atoi(string(bytes.TrimSpace(value))); err != nil || length < 0 || length > maxResponseBytes {
+				length, err = strconv.Atoi(string(bytes.TrimSpace(value)))
+				if err != nil || length < 0 || length > maxResponseBytes {
 					return 0, nil, false, errNotHTTP
 				}
 			case bytes.EqualFold(name, []byte("Connection")):
@@ -182,6 +188,7 @@ func (c *httpConn) readResponse() (status int, body []byte, last bool, err error
 			}
 		}
 	}
+
 	switch {
 	case length < 0:
 		return 0, nil, false, errNotHTTP

@@ -82,10 +82,12 @@ func newLoadClient(o *Onced, client int) (*loadClient, error) {
 			addresses[i] += map[bool]string{false: ":80", true: ":443"}[secure]
 		}
 	}
+
 	token := ""
 	if o.Token != "" {
 		token = "\r\nAuthorization: Bearer " + o.Token
 	}
+
 	c := &loadClient{workload: o, client: client}
 	lines, first := 1, client
 	switch o.Spread {
@@ -94,19 +96,22 @@ func newLoadClient(o *Onced, client int) (*loadClient, error) {
 	case SpreadAll:
 		lines = len(addresses)
 	}
+
 	for i := range lines {
 		at := (first + i) % len(addresses)
 		l := &connWithTemplates{httpConn: newHTTPConn(addresses, at)}
 		if secure {
 			l.httpConn.tls = o.clientTLS
 		}
+
 		base := paths[at] + "/v1/namespaces/" + url.PathEscape(o.Namespace)
 		l.head = func(path string, length int) []byte {
 			return []byte("POST " + base + path + " HTTP/1.1\r\nHost: " + addresses[at] + token +
 				"\r\nContent-Type: application/json\r\nContent-Length: " + strconv.Itoa(length) + "\r\n\r\n")
 		}
 		l.reserve = newRequestTemplate(l.head, "/reserve", `{"key":"`+keyMark+`"}`)
-		l.commit = newRequestTemplate(l.head, "/commit", `{"key":"`+keyMark+`","token":"`+tokenMark+`,"response":`+string(o.commitPayload())+`}`)
+		l.commit = newRequestTemplate(l.head, "/commit",
+			`{"key":"`+keyMark+`","token":"`+tokenMark+`,"response":`+string(o.commitPayload())+`}`)
 		c.conns = append(c.conns, l)
 	}
 	return c, nil

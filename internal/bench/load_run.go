@@ -61,7 +61,8 @@ const notSentCode = "not_sent"
 // A call counts if it began in the measured time (or, with a rate, should have),
 // even if it ended later. Failed calls have no latency.
 func (l Load) Run(ctx context.Context, progress func(Progress)) (*Result, error) {
-	if l.Clients < 1 || l.For <= 0 || l.Warmup < 0 || l.Rate < 0 || math.IsNaN(l.Rate) || math.IsInf(l.Rate, 0) || l.Start == nil {
+	if l.Clients < 1 || l.For <= 0 || l.Warmup < 0 ||
+		l.Rate < 0 || math.IsNaN(l.Rate) || math.IsInf(l.Rate, 0) || l.Start == nil {
 		return nil, errors.New("bench: a load needs clients, a time above zero, a rate of zero or more, and Start")
 	}
 	workers := make([]*workerStats, l.Clients)
@@ -125,7 +126,9 @@ type loadRun struct {
 
 // reportProgressUntilEnd waits until the measured time is over or ctx ends. It reads the processor
 // time at the start of the measured time, and reports progress.
-func (r *loadRun) reportProgressUntilEnd(ctx context.Context, l Load, workers []*workerStats, m *cpuMeter, progress func(Progress)) {
+func (r *loadRun) reportProgressUntilEnd(
+	ctx context.Context, l Load, workers []*workerStats, m *cpuMeter, progress func(Progress),
+) {
 	total := l.Warmup + l.For
 	warm := time.NewTimer(time.Until(r.from))
 	defer warm.Stop()
@@ -133,6 +136,7 @@ func (r *loadRun) reportProgressUntilEnd(ctx context.Context, l Load, workers []
 	defer end.Stop()
 	tick := time.NewTicker(progressEvery)
 	defer tick.Stop()
+
 	warming := true
 	for {
 		select {
@@ -147,6 +151,7 @@ func (r *loadRun) reportProgressUntilEnd(ctx context.Context, l Load, workers []
 			r.until.Store(int64(time.Since(r.begin)))
 			return
 		}
+
 		if progress == nil {
 			continue
 		}
@@ -182,6 +187,7 @@ func (r *loadRun) runWorker(w *workerStats) {
 			}
 			began = due
 		}
+
 		if int64(time.Since(r.begin)) >= r.until.Load() {
 			return
 		}

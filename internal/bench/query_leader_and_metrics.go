@@ -31,6 +31,7 @@ const queryTimeout = 3 * time.Second
 func getWithAPIToken(ctx context.Context, certificates *pki.Source, token, url string) (http.Header, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(queryTimeout))
 	defer cancel()
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, nil, err
@@ -39,12 +40,14 @@ func getWithAPIToken(ctx context.Context, certificates *pki.Source, token, url s
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
+
 	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if certificates != nil {
 		t := http.DefaultTransport.(*http.Transport).Clone()
 		certificates.Use(t, &net.Dialer{})
 		client.Transport = t
 	}
+
 	res, err := client.Do(req)
 	if err != nil {
 		return nil, nil, err
@@ -76,6 +79,7 @@ func Leader(ctx context.Context, certificates *pki.Source, token string, endpoin
 			cause = err
 			continue
 		}
+
 		responded = true
 		if id := header.Get("Onced-Node"); id != "" {
 			nodes[id] = e
@@ -90,9 +94,11 @@ func Leader(ctx context.Context, certificates *pki.Source, token string, endpoin
 			}
 		}
 	}
+
 	if !responded {
 		return nil, fmt.Errorf("%w: %w", ErrNoResponse, cause)
 	}
+
 	if e, ok := nodes[leader]; ok {
 		address = e
 	}
@@ -178,6 +184,7 @@ func scrapeProcessMetrics(certificates *pki.Source, token, endpoint string) (f p
 	if err != nil {
 		return f, err
 	}
+
 	cpu := math.NaN()
 	lines := bufio.NewScanner(strings.NewReader(string(body)))
 	lines.Buffer(nil, len(body)+1)
@@ -198,6 +205,7 @@ func scrapeProcessMetrics(certificates *pki.Source, token, endpoint string) (f p
 			return f, err
 		}
 	}
+
 	if math.IsNaN(cpu) {
 		return f, fmt.Errorf("%s/metrics does not tell the processor time", endpoint)
 	}

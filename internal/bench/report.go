@@ -26,6 +26,7 @@ func formatThreeSignificantDigits(f float64) string {
 func (r *Result) Text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %d clients, %s s\n\n", r.Workload, r.Clients, formatThreeSignificantDigits(r.Seconds))
+
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "operations\t%d\t%s a second\n", r.Operations, formatThreeSignificantDigits(r.OpsPerSecond))
 	r.LatencyMs.writeTableRow(w, "latency ms")
@@ -36,6 +37,7 @@ func (r *Result) Text() string {
 	if s := r.Storm; s != nil {
 		fmt.Fprintf(w, "storm\t%d keys\t%d grants\t%d of them double\n", s.Keys, s.Grants, s.DoubleGrants)
 	}
+
 	if r.ClientCpuUs > 0 {
 		fmt.Fprintf(w, "CPU us for each\tclient %s\t", formatThreeSignificantDigits(r.ClientCpuUs))
 		if r.ServerCpuUs > 0 {
@@ -43,19 +45,22 @@ func (r *Result) Text() string {
 		}
 		fmt.Fprintln(w)
 	}
+
 	for _, code := range slices.Sorted(maps.Keys(r.Errors)) {
 		fmt.Fprintf(w, "error\t%s\t%d\n", code, r.Errors[code])
 	}
 	if len(r.Errors) == 0 {
 		fmt.Fprintln(w, "errors\tnone")
 	}
+
 	w.Flush()
 	return b.String()
 }
 
 func (l *Latency) writeTableRow(w *tabwriter.Writer, name string) {
 	fmt.Fprintf(w, "%s\tp50 %s\tp90 %s\tp99 %s\tp99.9 %s\tmax %s\n", name,
-		formatThreeSignificantDigits(l.P50), formatThreeSignificantDigits(l.P90), formatThreeSignificantDigits(l.P99), formatThreeSignificantDigits(l.P999), formatThreeSignificantDigits(l.Max))
+		formatThreeSignificantDigits(l.P50), formatThreeSignificantDigits(l.P90), formatThreeSignificantDigits(l.P99),
+		formatThreeSignificantDigits(l.P999), formatThreeSignificantDigits(l.Max))
 }
 
 func formatRatio(now, before float64) string {
@@ -86,11 +91,14 @@ func (r *Result) Compared(before *Result) string {
 		if f.before == 0 && f.now == 0 {
 			continue
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t\n", f.name, formatThreeSignificantDigits(f.before), formatThreeSignificantDigits(f.now), formatRatio(f.now, f.before))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t\n", f.name,
+			formatThreeSignificantDigits(f.before), formatThreeSignificantDigits(f.now), formatRatio(f.now, f.before))
 	}
 	w.Flush()
+
 	if before.Workload != r.Workload || before.Clients != r.Clients {
-		fmt.Fprintf(&b, "\nnot the same load: %s with %d clients before, %s with %d now\n", before.Workload, before.Clients, r.Workload, r.Clients)
+		fmt.Fprintf(&b, "\nnot the same load: %s with %d clients before, %s with %d now\n",
+			before.Workload, before.Clients, r.Workload, r.Clients)
 	}
 	return b.String()
 }

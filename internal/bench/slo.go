@@ -47,6 +47,7 @@ func ParseSLO(s string) ([]Objective, error) {
 		if at < 0 {
 			return nil, fmt.Errorf("%q is no objective: write p99<8ms or opsPerSecond>5000", text)
 		}
+
 		o := Objective{text: text, what: text[:at], above: text[at] == '>'}
 		bound := text[at+1:]
 		_, latency := new(Latency).percentileByName(o.what)
@@ -64,7 +65,8 @@ func ParseSLO(s string) ([]Objective, error) {
 			}
 			o.bound = n
 		default:
-			return nil, fmt.Errorf("%q: use p50, p90, p99, p99.9 or max with < and a duration, opsPerSecond with > and a number", text)
+			return nil, fmt.Errorf("%q: use p50, p90, p99, p99.9 or max with < and a duration, "+
+				"opsPerSecond with > and a number", text)
 		}
 		all = append(all, o)
 	}

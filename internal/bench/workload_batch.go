@@ -21,15 +21,19 @@ const lengthDigits = 9
 
 // sendBatch sends n operations, which add appends one by one, and calls got with the
 // response to each, in order. It does not send an empty batch.
-func (c *loadClient) sendBatch(ctx context.Context, n int, add func(to []byte, i int) []byte, got func(i, status int, body []byte)) error {
+func (c *loadClient) sendBatch(
+	ctx context.Context, n int, add func(to []byte, i int) []byte, got func(i, status int, body []byte),
+) error {
 	if n == 0 {
 		return nil
 	}
+
 	l := c.nextConn()
 	b := append(c.batch.request[:0], l.head("/batch", 0)...)
 	// The head ends with the length 0 and two line ends.
 	b = append(b[:len(b)-5], "000000000\r\n\r\n"...)
 	body := len(b)
+
 	b = append(b, `{"operations":[`...)
 	for i := range n {
 		if i > 0 {
@@ -40,6 +44,7 @@ func (c *loadClient) sendBatch(ctx context.Context, n int, add func(to []byte, i
 	b = append(b, `]}`...)
 	copy(b[body-4-lengthDigits:], fmt.Sprintf("%0*d", lengthDigits, len(b)-body))
 	c.batch.request = b
+
 	status, response, err := l.roundTrip(ctx, b)
 	if err != nil {
 		return err
@@ -67,6 +72,7 @@ func forEachBatchResult(response []byte, n int, got func(i, status int, body []b
 			}
 		}
 	}
+
 	at := begin(response)
 	for i := range n {
 		if at < 0 || len(response) < at+3 {
@@ -76,6 +82,7 @@ func forEachBatchResult(response []byte, n int, got func(i, status int, body []b
 		if err != nil {
 			return &transportError{codeBadResponse, err}
 		}
+
 		response = response[at+3:]
 		next := begin(response)
 		if next < 0 {
@@ -118,8 +125,10 @@ func (c *loadClient) reserveAndCommitBatch(ctx context.Context, keys []benchKey)
 			failed = err
 		}
 	}
+
 	kept := 0
-	err := c.sendBatch(ctx, len(keys), func(to []byte, i int) []byte { return appendReserveJSON(to, &keys[i]) }, func(i, status int, body []byte) {
+	appendReserve := func(to []byte, i int) []byte { return appendReserveJSON(to, &keys[i]) }
+	err := c.sendBatch(ctx, len(keys), appendReserve, func(i, status int, body []byte) {
 		token := jsonStringField(body, `"token":"`)
 		switch {
 		case status == 200:
@@ -137,6 +146,7 @@ func (c *loadClient) reserveAndCommitBatch(ctx context.Context, keys []benchKey)
 	if err != nil {
 		return 0, err
 	}
+
 	err = c.sendBatch(ctx, kept, func(to []byte, i int) []byte {
 		to = append(to, `{"op":"commit","key":"`...)
 		to = append(to, keys[i][:]...)
@@ -168,6 +178,7 @@ func appendReserveJSON(to []byte, key *benchKey) []byte {
 func (c *loadClient) newDuplicateReserveBatchOp(n int) Op {
 	prepared := c.workload.prepared
 	at := c.client * n
+
 	return func(ctx context.Context) (done int, failed error) {
 		at = (at + n) % len(prepared)
 		err := c.sendBatch(ctx, n, func(to []byte, i int) []byte {
@@ -212,6 +223,7 @@ func (o *Onced) Prepare(ctx context.Context, keys int) error {
 	if keys <= 0 {
 		keys = PreparedKeys
 	}
+
 	c, err := newLoadClient(o, 0)
 	if err != nil {
 		return err
@@ -221,6 +233,7 @@ func (o *Onced) Prepare(ctx context.Context, keys int) error {
 			l.close()
 		}
 	}()
+
 	c.client = int(o.clients.Add(1))
 	made := make([]benchKey, 0, keys)
 	c.batch.allocate(o.prefillBatchSize())
@@ -234,6 +247,7 @@ func (o *Onced) Prepare(ctx context.Context, keys int) error {
 		}
 		made = append(made, some...)
 	}
+
 	o.prepared = made
 	return nil
 }

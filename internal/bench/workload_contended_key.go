@@ -70,11 +70,13 @@ func (c *loadClient) reserveContendedKey(ctx context.Context) (int, error) {
 		s.advanceToNextKey(r)
 		return 1, nil
 	}
+
 	s.grants.Add(1)
 	again := r.grants.Add(1) > 1
 	if again {
 		c.workload.doubleGrants.Add(1)
 	}
+
 	err = c.commit(ctx, &r.key, token)
 	s.advanceToNextKey(r)
 	switch {

@@ -99,6 +99,7 @@ func (o *Onced) applyDefaultsAndValidate() error {
 	if o.keys != nil {
 		return nil
 	}
+
 	if o.Namespace == "" {
 		o.Namespace = "default"
 	}
@@ -114,6 +115,7 @@ func (o *Onced) applyDefaultsAndValidate() error {
 	if o.Mix == (Mix{}) {
 		o.Mix = DefaultMix
 	}
+
 	switch {
 	case len(o.Endpoints) == 0:
 		return errors.New("bench: no endpoint")
@@ -126,6 +128,7 @@ func (o *Onced) applyDefaultsAndValidate() error {
 	case o.Mix.Fresh < 0 || o.Mix.Duplicates < 0 || o.Mix.Storm < 0:
 		return errors.New("bench: a weight of the mix is below zero")
 	}
+
 	o.value = []byte(`"` + strings.Repeat("x", o.ValueSize-2) + `"`)
 	o.wantValue = slices.Concat([]byte(`"response":`), o.value)
 	o.keys = newKeyGenerator()
@@ -145,7 +148,9 @@ func (o *Onced) replayHasCommittedPayload(body []byte) bool {
 
 // NeedsPrepared reports whether the workload uses the keys that Prepare commits.
 func (o *Onced) NeedsPrepared(workload string) bool {
-	return workload == "replay" || workload == "mixed" && (o.Mix == (Mix{}) || o.Mix.Duplicates > 0) || workload == "batch" && o.Replay
+	return workload == "replay" ||
+		workload == "mixed" && (o.Mix == (Mix{}) || o.Mix.Duplicates > 0) ||
+		workload == "batch" && o.Replay
 }
 
 // Start returns the Start of a Load for a workload:
@@ -164,6 +169,7 @@ func (o *Onced) Start(workload string) (func(client int) (Op, error), error) {
 	if err := o.applyDefaultsAndValidate(); err != nil {
 		return nil, err
 	}
+
 	var op func(c *loadClient) Op
 	switch workload {
 	case "lifecycle":
@@ -184,6 +190,7 @@ func (o *Onced) Start(workload string) (func(client int) (Op, error), error) {
 	if o.NeedsPrepared(workload) && len(o.prepared) == 0 {
 		return nil, errors.New("bench: " + workload + " needs keys: call Prepare first")
 	}
+
 	return func(client int) (Op, error) {
 		// The keys use the client's number over all loads of this Onced. The
 		// endpoint depends on client, its number in this load.

@@ -64,7 +64,8 @@ func (k Key) Decrypt(b Binding, ciphertext []byte) (Content, error) {
 	if len(ciphertext) < headerSize || ciphertext[0] != formatVersion {
 		return Content{}, ErrDamaged
 	}
-	plain, err := k.newGCMForSalt(ciphertext[1:headerSize]).Open(nil, nonce[:], ciphertext[headerSize:], b.additionalAuthenticatedData())
+	gcm := k.newGCMForSalt(ciphertext[1:headerSize])
+	plain, err := gcm.Open(nil, nonce[:], ciphertext[headerSize:], b.additionalAuthenticatedData())
 	if err != nil {
 		return Content{}, ErrDamaged
 	}

@@ -67,7 +67,8 @@ func (k Key) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, k.id.String(
 
 // Line returns the line of a key file that has k. It is secret.
 func (k Key) Line(made time.Time) string {
-	return fmt.Sprintf("%s  # id %s, made %s\n", base64.StdEncoding.EncodeToString(k.secret[:]), k.id, made.UTC().Format(time.DateOnly))
+	return fmt.Sprintf("%s  # id %s, made %s\n",
+		base64.StdEncoding.EncodeToString(k.secret[:]), k.id, made.UTC().Format(time.DateOnly))
 }
 
 // deriveSubkey returns 256 bits for one purpose. A key is uniformly random, so HKDF needs no

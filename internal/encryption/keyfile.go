@@ -62,10 +62,12 @@ func Parse(text []byte) ([]Key, error) {
 		key, ok := parseBase64OrHexKey(line)
 		switch {
 		case !ok:
-			return nil, fmt.Errorf("line %d is not a key: it has %d characters, and a key has 44 of base64 or 64 hexadecimal digits, alone on its line", i+1, len([]rune(line)))
+			return nil, fmt.Errorf("line %d is not a key: it has %d characters, "+
+				"and a key has 44 of base64 or 64 hexadecimal digits, alone on its line", i+1, len([]rune(line)))
 		case slices.ContainsFunc(keys, func(k Key) bool { return k.id == key.id }):
 		case len(keys) == maxKeys:
-			return nil, fmt.Errorf("line %d: the file has more than %d keys: remove those that are no longer needed", i+1, maxKeys)
+			return nil, fmt.Errorf("line %d: the file has more than %d keys: remove those that are no longer needed",
+				i+1, maxKeys)
 		default:
 			keys = append(keys, key)
 		}

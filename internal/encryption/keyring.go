@@ -30,7 +30,8 @@ type loadedKeys struct {
 
 // ErrFIPSOnly means that this process may not encrypt: strict FIPS mode allows AES-GCM only
 // with nonces that the module draws itself.
-var ErrFIPSOnly = errors.New("responses cannot be encrypted with GODEBUG=fips140=only, which forbids the way that onced uses AES-GCM")
+var ErrFIPSOnly = errors.New("responses cannot be encrypted with GODEBUG=fips140=only, " +
+	"which forbids the way that onced uses AES-GCM")
 
 // Open reads a key file.
 func Open(file string) (*Keyring, error) {

@@ -85,6 +85,7 @@ func (l *Log) addOrMergeNotableEvent(e *Event) {
 			return
 		}
 	}
+
 	if len(l.notable) == maxNotableEvents {
 		l.notable = append(l.notable[:0], l.notable[1:]...)
 	}
@@ -116,7 +117,8 @@ func (l *Log) counterForNamespace(namespace string, now fsm.Time) *activityCount
 	if !ok {
 		c = &activityCounter{last: timeBucketOf(now)}
 		l.counters[name] = c
-		addToNamespaceMetric(l.totals.uncertain, counterLabels{namespace: name}, 0) // starts at 0, so that an alert on its rise sees the first key
+		// The metric starts at 0, so that an alert on its rise sees the first key.
+		addToNamespaceMetric(l.totals.uncertain, counterLabels{namespace: name}, 0)
 	}
 	return c
 }
@@ -144,7 +146,9 @@ const firstLocalEventNumber = 1 << 24
 
 // Activity returns the counts of the ten minutes before now, by namespace, and the
 // notable events, newest first. since is when this node began to count.
-func (l *Log) Activity(now fsm.Time, covers func(namespace string) bool) (counts map[string]Counts, notable []Event, since fsm.Time) {
+func (l *Log) Activity(
+	now fsm.Time, covers func(namespace string) bool,
+) (counts map[string]Counts, notable []Event, since fsm.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	counts = map[string]Counts{}

@@ -60,10 +60,12 @@ func (er *raftEntryEventRecorder) addCommandEvents(c *fsm.Command, res *fsm.Resu
 		}
 		return
 	}
+
 	kind, detail := eventKindOfCommand(c, res)
 	if kind == "" {
 		return
 	}
+
 	event := Event{Kind: kind, Namespace: c.Namespace, Key: c.Key, Operation: c.Operation, Holder: c.Holder, Detail: detail}
 	if r := res.Record; r != nil {
 		event.Key = r.Key // for a fingerprint, the machine has formed the key
@@ -132,7 +134,8 @@ func eventKindOfReserve(res *fsm.Result) (kind Kind, detail string) {
 	switch res.Code {
 	case idem.CodeKeyConflict:
 		return Conflict, ""
-	case idem.CodeDuplicate, idem.CodeInFlight, idem.CodeUncertain, idem.CodeAttemptSpent, idem.CodeCancelled, idem.CodeKeyExpired, idem.CodeOtherCredentials:
+	case idem.CodeDuplicate, idem.CodeInFlight, idem.CodeUncertain, idem.CodeAttemptSpent,
+		idem.CodeCancelled, idem.CodeKeyExpired, idem.CodeOtherCredentials:
 		return Duplicate, string(res.Code)
 	}
 	return "", ""

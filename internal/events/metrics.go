@@ -46,9 +46,12 @@ func addToNamespaceMetric(in map[counterLabels]int64, of counterLabels, n int64)
 
 var (
 	uncertainDesc = prometheus.NewDesc("onced_uncertain_total",
-		"Keys that became uncertain since this node started. Every node counts all keys: aggregate with max.", []string{"namespace"}, nil)
+		"Keys that became uncertain since this node started. Every node counts all keys: aggregate with max.",
+		[]string{"namespace"}, nil)
 	resolvedDesc = prometheus.NewDesc("onced_resolved_total",
-		"Uncertain keys resolved by an operator or a probe since this node started, by verdict. Every node counts all keys: aggregate with max.", []string{"namespace", "verdict"}, nil)
+		"Uncertain keys resolved by an operator or a probe since this node started, by verdict. "+
+			"Every node counts all keys: aggregate with max.",
+		[]string{"namespace", "verdict"}, nil)
 )
 
 // Describe implements prometheus.Collector.

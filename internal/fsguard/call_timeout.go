@@ -71,6 +71,7 @@ func runWithTimeout[T any](ctx context.Context, g *Guard, path string, f func(st
 	if err != nil {
 		return none, err
 	}
+
 	var result T
 	var failure error
 	go func() {
@@ -86,6 +87,7 @@ func runWithTimeout[T any](ctx context.Context, g *Guard, path string, f func(st
 		close(c.done)
 		g.mu.Unlock()
 	}()
+
 	err = g.waitForCall(ctx, c)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -171,7 +173,8 @@ func (g *Guard) Overdue(after time.Duration) error {
 // system failed. A path that is missing, of the wrong kind or forbidden is known to offer nothing.
 func IsInconclusive(err error) bool {
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
-		return !slices.Contains([]syscall.Errno{syscall.ENOENT, syscall.ENOTDIR, syscall.EISDIR, syscall.EACCES, syscall.EPERM}, errno)
+		conclusive := []syscall.Errno{syscall.ENOENT, syscall.ENOTDIR, syscall.EISDIR, syscall.EACCES, syscall.EPERM}
+		return !slices.Contains(conclusive, errno)
 	}
 	return errors.Is(err, ErrTimeout) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
@@ -186,11 +189,13 @@ func Await[T any](ctx context.Context, path string, waiting func(error), f func(
 		defer close(c.done)
 		result, err = f()
 	}()
+
 	select {
 	case <-c.done: // a prompt result counts even if ctx has ended
 		return result, err
 	case <-time.After(time.Second):
 	}
+
 	tick := time.NewTicker(2 * time.Second)
 	defer tick.Stop()
 	for {

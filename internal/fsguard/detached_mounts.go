@@ -93,7 +93,8 @@ func (c *runningFileSystemCall) markAbandoned() {
 func (g *Guard) forgetCallsOnDetachedMounts(now *mountTable) {
 	for c := range g.calls {
 		path := c.realPath.Load()
-		if path != nil && now.at.After(c.mounts.at) && now.table != c.mounts.table && now.mountIDsOnPath(*path) != c.mounts.mountIDsOnPath(*path) {
+		if path != nil && now.at.After(c.mounts.at) && now.table != c.mounts.table &&
+			now.mountIDsOnPath(*path) != c.mounts.mountIDsOnPath(*path) {
 			delete(g.calls, c)
 		}
 	}

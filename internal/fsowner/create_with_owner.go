@@ -85,7 +85,8 @@ func WriteFile(path string, content []byte) error {
 // It keeps the permissions of the replaced file, and does not sync the directory. Root also keeps the
 // file's owner, unless Inherit gives it another.
 func ReplaceFile(path string, content []byte) error {
-	f, err := renameio.NewPendingFile(path, renameio.WithTempDir(filepath.Dir(path)), renameio.WithPermissions(0o600), renameio.WithExistingPermissions())
+	f, err := renameio.NewPendingFile(path,
+		renameio.WithTempDir(filepath.Dir(path)), renameio.WithPermissions(0o600), renameio.WithExistingPermissions())
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,7 @@ func chownToDirOwner(dir *os.File, name string) error {
 	}
 	file := os.NewFile(uintptr(fd), name)
 	defer file.Close()
+
 	// The links are counted by name, because a hard link can be removed once it is open.
 	var owner, opened, named unix.Stat_t
 	if err := errors.Join(unix.Fstat(dirFD, &owner), unix.Fstat(fd, &opened)); err != nil {
@@ -77,6 +78,7 @@ func chownToDirOwner(dir *os.File, name string) error {
 	if unix.Fstatat(dirFD, name, &named, unix.AT_SYMLINK_NOFOLLOW) != nil || named.Ino != opened.Ino {
 		return nil
 	}
+
 	isDir := opened.Mode&unix.S_IFMT == unix.S_IFDIR
 	switch {
 	case opened.Uid == owner.Uid:
@@ -86,6 +88,7 @@ func chownToDirOwner(dir *os.File, name string) error {
 	case opened.Uid != 0: // as on NFS with root_squash
 		return fmt.Errorf("%q belongs to user %d", name, opened.Uid)
 	}
+
 	if err := unix.Fchown(fd, int(owner.Uid), int(owner.Gid)); err != nil {
 		return err
 	}
@@ -93,6 +96,7 @@ func chownToDirOwner(dir *os.File, name string) error {
 	if errors.Is(unix.Faccessat(dirFD, name, unix.R_OK|unix.W_OK, 0), unix.EACCES) {
 		return errors.Join(fs.ErrPermission, unix.Fchown(fd, 0, int(opened.Gid)))
 	}
+
 	if !isDir {
 		return nil
 	}
@@ -138,6 +142,7 @@ func warnChownFailedOnce(dir string, cause error) {
 		return
 	}
 	warned[dir] = true
-	warnFunc(fmt.Sprintf("what root creates in %s cannot be given to the user of that directory (%v), who may be unable to read it: "+
+	warnFunc(fmt.Sprintf("what root creates in %s cannot be given to the user of that directory (%v), "+
+		"who may be unable to read it: "+
 		"run onced as that user, or correct the owner with chown afterwards", dir, cause))
 }

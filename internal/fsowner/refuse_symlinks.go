@@ -29,7 +29,8 @@ func RefuseOtherUsersLinks(path string) error {
 			return err
 		}
 		if owner != 0 {
-			return fmt.Errorf("root does not follow the symbolic link %s to %q, because it belongs to user %d: run onced as that user, or name the real path", link, target, owner)
+			return fmt.Errorf("root does not follow the symbolic link %s to %q, because it belongs to user %d: "+
+				"run onced as that user, or name the real path", link, target, owner)
 		}
 		if !filepath.IsAbs(target) {
 			target = filepath.Dir(link) + "/" + target // Join would resolve .. without following links

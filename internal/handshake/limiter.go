@@ -30,15 +30,18 @@ func (l *Limiter) acquireSlot(ctx context.Context) error {
 		l.mu.Unlock()
 		return nil
 	}
+
 	granted := make(chan struct{})
 	element := l.waiting.PushFront(granted)
 	l.mu.Unlock()
+
 	select {
 	case <-granted:
 		runtime.Gosched() // all other work goes between two handshakes
 		return nil
 	case <-ctx.Done():
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	select {

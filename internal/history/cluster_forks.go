@@ -33,7 +33,9 @@ func (c Cluster) selfAndAncestorIDs() []string { return append([]string{c.ID}, c
 
 // IsRelatedTo reports whether two clusters come from the same one.
 func (c Cluster) IsRelatedTo(other Cluster) bool {
-	return slices.ContainsFunc(c.selfAndAncestorIDs(), func(id string) bool { return slices.Contains(other.selfAndAncestorIDs(), id) })
+	return slices.ContainsFunc(c.selfAndAncestorIDs(), func(id string) bool {
+		return slices.Contains(other.selfAndAncestorIDs(), id)
+	})
 }
 
 // Clusters are those of an archive.

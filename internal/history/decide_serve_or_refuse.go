@@ -89,7 +89,12 @@ type Decision struct {
 func Decide(e Evidence) Decision {
 	if loss := e.firstLogLoss(); loss != (Loss{}) {
 		plain := slices.ContainsFunc(e.Witnesses, func(w Witness) bool { return w.State != Missing && w.Loss.Had > e.Index })
-		return Decision{Action: Refuse, Loss: loss, Remember: e.Running || loss.Has < e.Index || !plain, Ways: []RemedyKind{ReplaceData}}
+		return Decision{
+			Action:   Refuse,
+			Loss:     loss,
+			Remember: e.Running || loss.Has < e.Index || !plain,
+			Ways:     []RemedyKind{ReplaceData},
+		}
 	}
 	if successors := e.Family.Successors(); len(successors) > 0 {
 		return e.newClusterReplacedRefusal(successors)
@@ -152,12 +157,14 @@ func (e Evidence) newClusterReplacedRefusal(successors []ClusterCreation) Decisi
 	if len(names) > 1 {
 		verb = " were"
 	}
-	d.Reason = "the archive has a successor of this cluster: " + strings.Join(names, " and ") + verb + " restored or recovered while this node was down, and both would run the same keys"
+	d.Reason = "the archive has a successor of this cluster: " + strings.Join(names, " and ") + verb +
+		" restored or recovered while this node was down, and both would run the same keys"
 	d.Remedy = HowToRejoin(e.NodeID) + ". "
 	if e.OthersAreMajority {
 		d.Remedy += "If the other nodes were running at that time, start them, and then this one again. "
 	}
-	d.Remedy += "If you are sure that the new cluster has never had real callers, as in a drill, start this node with --ignore-successor " + strings.Join(ids, ",")
+	d.Remedy += "If you are sure that the new cluster has never had real callers, as in a drill, " +
+		"start this node with --ignore-successor " + strings.Join(ids, ",")
 	return d
 }
 
@@ -175,6 +182,7 @@ func (e Evidence) newWaitForWitnessDecision(lacking []Witness) Decision {
 		d.Remedy += "If that is emptied at every start, set --witness-disposable. "
 	}
 	d.Ways = append(d.Ways, TrustData)
-	d.Remedy += fmt.Sprintf("If you are sure that the data was not put back from a snapshot, start the node with --trust-data %s:%d", e.NodeID, e.Index)
+	d.Remedy += fmt.Sprintf("If you are sure that the data was not put back from a snapshot, "+
+		"start the node with --trust-data %s:%d", e.NodeID, e.Index)
 	return d
 }

@@ -34,7 +34,8 @@ func (f Family) Successors() (successors []ClusterCreation) {
 }
 
 func (f Family) isRuledOutAsSuccessor(b ClusterCreation) bool {
-	return slices.Contains(f.Ignored, b.ID) || slices.ContainsFunc(f.Peers, func(r Uptime) bool { return r.ranAfterClusterCreation(b) })
+	return slices.Contains(f.Ignored, b.ID) ||
+		slices.ContainsFunc(f.Peers, func(r Uptime) bool { return r.ranAfterClusterCreation(b) })
 }
 
 // UpdatedUptime returns the node's own uptime, with what the peers and the operator have said.

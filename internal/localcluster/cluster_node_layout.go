@@ -28,7 +28,9 @@ type Node struct {
 
 // Args returns the arguments of onced that run the node, followed by more.
 func (n Node) Args(more ...string) []string {
-	return append([]string{"server", "--node-id", n.ID, "--data-dir", n.Data, "--http-addr", n.HTTP, "--peer-addr", n.Peer}, more...)
+	return append([]string{
+		"server", "--node-id", n.ID, "--data-dir", n.Data, "--http-addr", n.HTTP, "--peer-addr", n.Peer,
+	}, more...)
 }
 
 // Plan is a cluster on this machine. Its nodes are numbered from 0.
@@ -44,7 +46,11 @@ type Plan struct {
 // NewPlan lays out the nodes n1, n2, ... on the loopback interface, from port on. Their
 // data is in dir, or in memory if that is "".
 func NewPlan(dir string, port, nodes int) *Plan {
-	p := &Plan{Dir: dir, Port: port, Client: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}}
+	p := &Plan{
+		Dir:    dir,
+		Port:   port,
+		Client: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}},
+	}
 	for i := range nodes {
 		at := HTTPPort(port, i+1)
 		n := Node{ID: "n" + strconv.Itoa(i+1), HTTP: Address(at), Peer: Address(at + 1)}

@@ -21,7 +21,9 @@ func Check(dir string) error {
 	case Migrating(dir):
 		return fmt.Errorf("the migration of %s is not finished: run scripts/migrate.sh again, with the same directories", dir)
 	case HasOldData(dir):
-		return fmt.Errorf("%s has data of release e7d9c7e, which must be converted first; nothing was changed. Stop all nodes, and run in a clone of onced, with the directories of all: scripts/migrate.sh DIR... (docs/run/upgrade.md)", dir)
+		return fmt.Errorf("%s has data of release e7d9c7e, which must be converted first; nothing was changed. "+
+			"Stop all nodes, and run in a clone of onced, with the directories of all: "+
+			"scripts/migrate.sh DIR... (docs/run/upgrade.md)", dir)
 	}
 	return nil
 }

@@ -79,6 +79,7 @@ func (a *Authority) Issue(kind Kind, id string, hosts []string, now time.Time) (
 	if kind == Node {
 		t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
+
 	for _, h := range slices.Compact(slices.Sorted(slices.Values(hosts))) {
 		if ip := net.ParseIP(h); ip != nil {
 			t.IPAddresses = append(t.IPAddresses, ip)
@@ -86,6 +87,7 @@ func (a *Authority) Issue(kind Kind, id string, hosts []string, now time.Time) (
 			t.DNSNames = append(t.DNSNames, h)
 		}
 	}
+
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return Pair{}, err

@@ -17,7 +17,11 @@ func OpenNode(dir string, check func(*Loaded) error, log *slog.Logger) (*Source,
 // cluster: then it belongs to a gateway that shares the directory.
 func NodeFiles(dir string) Files {
 	named := func(base string) Files {
-		return Files{Cert: filepath.Join(dir, base+".crt"), Key: filepath.Join(dir, base+".key"), CA: filepath.Join(dir, "ca.crt")}
+		return Files{
+			Cert: filepath.Join(dir, base+".crt"),
+			Key:  filepath.Join(dir, base+".key"),
+			CA:   filepath.Join(dir, "ca.crt"),
+		}
 	}
 	issued, own := named("tls"), named("node")
 	if _, err := os.Stat(own.Cert); err != nil {

@@ -193,6 +193,7 @@ func (s *Source) parseAndValidateCertificates(found [3][]byte) (*Loaded, error) 
 			return nil, fmt.Errorf("%s: there is no certificate in it", s.files.CA)
 		}
 	}
+
 	if s.files.Cert != "" {
 		c, err := parseKeyPair(found[0], found[1])
 		if err != nil {
@@ -205,6 +206,7 @@ func (s *Source) parseAndValidateCertificates(found [3][]byte) (*Loaded, error) 
 		l.Name, _ = NameIn(c.Leaf)
 		l.expiry = l.expiryOfLongestLivedChain()
 	}
+
 	if s.check != nil {
 		if err := s.check(l); err != nil {
 			return nil, err
@@ -220,7 +222,8 @@ func parseKeyPair(cert, key []byte) (*tls.Certificate, error) {
 	case err == nil:
 		return &c, nil
 	case strings.Contains(err.Error(), "does not match"):
-		return nil, errors.New("the private key belongs to another certificate: copy all files of this certificate again; in a chain it must come first")
+		return nil, errors.New("the private key belongs to another certificate: " +
+			"copy all files of this certificate again; in a chain it must come first")
 	}
 	return nil, errors.New(strings.TrimPrefix(err.Error(), "tls: "))
 }

@@ -17,12 +17,14 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now t
 	if len(chain) == 0 {
 		return Name{}, errors.New("no certificate was presented")
 	}
+
 	leaf := chain[0]
 	name, named := NameIn(leaf)
 	holder := "an unauthenticated peer"
 	if named {
 		holder = string(name.Kind) + " " + name.ID
 	}
+
 	_, err := l.verifyChain(chain, usage, now)
 	invalid := x509.CertificateInvalidError{}
 	switch {
@@ -30,15 +32,19 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now t
 		return Name{}, fmt.Errorf("this machine's clock says %s, and the certificate of %s is valid only from %s: set the clock",
 			now.Format(dateLayout), holder, leaf.NotBefore.Format(dateLayout))
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.After(leaf.NotAfter):
-		return Name{}, fmt.Errorf("the certificate of %s expired on %s: %s", holder, leaf.NotAfter.Format(dateLayout), HowToRenew(leaf))
+		return Name{}, fmt.Errorf("the certificate of %s expired on %s: %s",
+			holder, leaf.NotAfter.Format(dateLayout), HowToRenew(leaf))
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
-		return Name{}, fmt.Errorf("the certificate of %s has the wrong extended key usage: a node needs both serverAuth and clientAuth", holder)
+		return Name{}, fmt.Errorf("the certificate of %s has the wrong extended key usage: "+
+			"a node needs both serverAuth and clientAuth", holder)
 	case errors.As(err, &x509.UnknownAuthorityError{}):
-		return Name{}, fmt.Errorf("the certificate of %s is not signed by a trusted authority: its root must be in ca.crt, and its intermediates must follow it in its own file", holder)
+		return Name{}, fmt.Errorf("the certificate of %s is not signed by a trusted authority: "+
+			"its root must be in ca.crt, and its intermediates must follow it in its own file", holder)
 	case err != nil:
 		return Name{}, fmt.Errorf("the certificate of %s: %w", holder, err)
 	case !named:
-		return Name{}, errors.New("the certificate does not name a node or a client of a cluster: it needs one URI onced://CLUSTER/node/ID or onced://CLUSTER/client/NAME")
+		return Name{}, errors.New("the certificate does not name a node or a client of a cluster: " +
+			"it needs one URI onced://CLUSTER/node/ID or onced://CLUSTER/client/NAME")
 	}
 	return name, nil
 }

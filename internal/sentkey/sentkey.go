@@ -94,7 +94,10 @@ func (k Key) tradeFingerprintKey() string {
 	if len(p) != 7 || p[0] != "trade" {
 		return ""
 	}
-	f := idem.Fingerprint{Kind: p[0], Exchange: p[1], Symbol: p[2], Action: p[3], Quantity: []byte(strconv.Quote(p[4])), Mode: p[5], Caller: k.Caller}
+	f := idem.Fingerprint{
+		Kind: p[0], Exchange: p[1], Symbol: p[2], Action: p[3],
+		Quantity: []byte(strconv.Quote(p[4])), Mode: p[5], Caller: k.Caller,
+	}
 	form, err := f.Form()
 	if err != nil || idem.CheckKey(form+":"+p[6]) != nil {
 		return ""

@@ -72,7 +72,8 @@ func csvRow(r *idem.Record, leased bool) []string {
 	}
 }
 
-const months = `jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?|aug(ust)?|sep(t|tember)?|oct(ober)?|nov(ember)?|dec(ember)?`
+const months = `jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|` +
+	`july?|aug(ust)?|sep(t|tember)?|oct(ober)?|nov(ember)?|dec(ember)?`
 
 var (
 	// notText matches what a spreadsheet may take for a formula, a number, a date, a time

@@ -10,7 +10,9 @@ import (
 var (
 	// fixedSegment matches what has a digit and still names a route: a version, a gRPC
 	// service with a version in its package, and a few well-known words.
-	fixedSegment = regexp.MustCompile(`^(?i:v\d\d?(\.\d\d?|(alpha|beta)\d*)?|([a-z_]+\.)+v\d\d?((alpha|beta)\d*)?(\.[a-z_]+)+|oauth2|2fa|3ds2?|s3)$`)
+	fixedSegment = regexp.MustCompile(`^(?i:v\d\d?(\.\d\d?|(alpha|beta)\d*)?|` +
+		`([a-z_]+\.)+v\d\d?((alpha|beta)\d*)?(\.[a-z_]+)+|` +
+		`oauth2|2fa|3ds2?|s3)$`)
 
 	// prefixedID matches ids such as cus_NffrFeUfNVzHib, which have no digit by chance.
 	prefixedID = regexp.MustCompile(`^[a-z]+_[a-z]*[A-Z][A-Za-z]*[A-Z][A-Za-z]*$`)

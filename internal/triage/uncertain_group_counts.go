@@ -42,7 +42,12 @@ func (g *Groups) Largest() []idem.UncertainPattern {
 		all = append(all, *group)
 	}
 	slices.SortFunc(all, func(a, b idem.UncertainPattern) int {
-		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Pattern, b.Pattern), cmp.Compare(a.Holder, b.Holder))
+		return cmp.Or(
+			cmp.Compare(b.Count, a.Count),
+			cmp.Compare(a.Namespace, b.Namespace),
+			cmp.Compare(a.Pattern, b.Pattern),
+			cmp.Compare(a.Holder, b.Holder),
+		)
 	})
 	return all[:min(len(all), maxGroups)]
 }

@@ -59,7 +59,9 @@ var senders = []*Sender{
 		Preset: "shopify-webhook", IDs: []string{"header:X-Shopify-Webhook-Id", "header:Shopify-Webhook-Id"}, Memory: 8 * day,
 		header: "X-Shopify-Hmac-Sha256", decode: base64.StdEncoding.DecodeString,
 		readHeaders: func(h http.Header) parsedSignatureHeaders {
-			return parsedSignatureHeaders{signatures: strings.Fields(cmp.Or(h.Get("Shopify-Hmac-Sha256"), h.Get("X-Shopify-Hmac-Sha256")))}
+			return parsedSignatureHeaders{
+				signatures: strings.Fields(cmp.Or(h.Get("Shopify-Hmac-Sha256"), h.Get("X-Shopify-Hmac-Sha256"))),
+			}
 		},
 	},
 	{
@@ -76,7 +78,9 @@ var senders = []*Sender{
 		readHeaders: func(h http.Header) parsedSignatureHeaders {
 			get := func(name string) string { return cmp.Or(h.Get("Webhook-"+name), h.Get("Svix-"+name)) }
 			at := get("Timestamp")
-			return parsedSignatureHeaders{valuesWithPrefix("v1,", strings.Fields(get("Signature"))), at, get("Id") + "." + at + "."}
+			return parsedSignatureHeaders{
+				valuesWithPrefix("v1,", strings.Fields(get("Signature"))), at, get("Id") + "." + at + ".",
+			}
 		},
 	},
 }

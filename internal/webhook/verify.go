@@ -34,11 +34,13 @@ func NewVerifier(preset string, secrets []string) (*Verifier, error) {
 	if len(secrets) == 0 && !v.Unverified {
 		return nil, fmt.Errorf("%s needs the endpoint's signing secret", preset)
 	}
+
 	for i, secret := range secrets {
 		key := []byte(secret)
 		if v.encodedSecret {
 			var err error
-			if key, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimPrefix(secret, "whsec_"), "=")); err != nil {
+			encoded := strings.TrimRight(strings.TrimPrefix(secret, "whsec_"), "=")
+			if key, err = base64.RawStdEncoding.DecodeString(encoded); err != nil {
 				return nil, fmt.Errorf("%s: secret %d is not base64, with or without whsec_ before it", preset, i+1)
 			}
 		}
@@ -62,7 +64,8 @@ func (v *Verifier) Verify(h http.Header, body []byte, now time.Time) error {
 	if !v.hasValidSignature(p, body) {
 		return errors.New("the signature matches no secret of this endpoint, or the body was changed on its way")
 	}
-	if at, err := strconv.ParseInt(p.sentAt, 10, 64); v.timed && (err != nil || at < now.Unix()-toleranceSeconds || at > now.Unix()+toleranceSeconds) {
+	at, err := strconv.ParseInt(p.sentAt, 10, 64)
+	if v.timed && (err != nil || at < now.Unix()-toleranceSeconds || at > now.Unix()+toleranceSeconds) {
 		return errors.New("the signed time is not within 5 minutes of the receiver's clock")
 	}
 	return nil

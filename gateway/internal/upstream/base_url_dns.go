@@ -100,6 +100,7 @@ func (u *upstreamBaseURL) pollDNS(ctx context.Context) {
 			u.fleet.log.Warn("cannot look up the name of an upstream", "upstream", u.id.url, "cause", err)
 		}
 		failing = err != nil
+
 		// A resolver that is down says nothing about the addresses. A name that is gone does:
 		// its addresses may be given to another service.
 		dns, _ := errors.AsType[*net.DNSError](err)
@@ -107,6 +108,7 @@ func (u *upstreamBaseURL) pollDNS(ctx context.Context) {
 			watched = u.replaceInstancesByAddress(ctx, watched, addresses)
 		}
 		close(*ended)
+
 		if sleep.For(ctx, lookupPause) == nil {
 			select {
 			case <-time.After(lookupEvery):
@@ -131,7 +133,9 @@ func (u *upstreamBaseURL) resolveHost(ctx context.Context) ([]netip.Addr, error)
 
 // replaceInstancesByAddress replaces the instances, and returns them by address. Requests in progress
 // at a former instance run to their end.
-func (u *upstreamBaseURL) replaceInstancesByAddress(ctx context.Context, former map[netip.Addr]*upstreamInstance, addresses []netip.Addr) map[netip.Addr]*upstreamInstance {
+func (u *upstreamBaseURL) replaceInstancesByAddress(
+	ctx context.Context, former map[netip.Addr]*upstreamInstance, addresses []netip.Addr,
+) map[netip.Addr]*upstreamInstance {
 	if len(addresses) == 0 {
 		addresses = []netip.Addr{{}}
 	}

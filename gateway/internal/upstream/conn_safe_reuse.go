@@ -253,15 +253,18 @@ func roundTripDetectingUnsent(over *http.Transport, req *http.Request) (*http.Re
 			}
 		},
 	})
+
 	res, err := over.RoundTrip(req.WithContext(ctx))
 	if err != nil && own != nil && !earlier {
 		if alert := conn.certificateRejectionError(); alert != nil {
-			return nil, &unsentError{fmt.Errorf("the upstream rejected the gateway's client certificate, or needs one: %w", alert)}
+			return nil, &unsentError{fmt.Errorf(
+				"the upstream rejected the gateway's client certificate, or needs one: %w", alert)}
 		}
 	}
 	if own != nil && conn.wasSentElseCancel(own) {
 		return res, err
 	}
+
 	if err == nil { // the response belongs to another request
 		conn.Close()
 		res.Body.Close()

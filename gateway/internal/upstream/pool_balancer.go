@@ -96,6 +96,7 @@ func (t *failoverTransport) RoundTrip(req *http.Request) (*http.Response, error)
 	if t.chosen != nil {
 		return t.sendToInstance(t.chosen, req)
 	}
+
 	ctx, failure := req.Context(), errNoneReady
 	var tried []*upstreamInstance
 	for end, lookedUp := time.Now().Add(t.wait), false; ; {
@@ -111,12 +112,14 @@ func (t *failoverTransport) RoundTrip(req *http.Request) (*http.Response, error)
 				in.failed.Store(nil)
 				return res, err
 			}
+
 			if failure = err; ctx.Err() != nil {
 				return nil, failure
 			}
 			in.markUnreachable(err)
 			tried = append(tried, in)
 		}
+
 		switch {
 		case !unasked && !lookedUp: // a name may have moved since its last lookup
 			t.pool.refreshDNS(ctx)

@@ -103,6 +103,7 @@ func (c *Cluster) addObject(name archive.Name, o target.Object) {
 		c.instances[name.Instance] = in
 	}
 	in.bytes += o.Size
+
 	name.Owner = in.owner // with the constants below, a name keeps no text of its own
 	switch name.Kind {
 	case archive.KindFile:
@@ -118,6 +119,7 @@ func (c *Cluster) addObject(name archive.Name, o target.Object) {
 		name.Kind = archive.KindSegment
 		c.segments = append(c.segments, name)
 	}
+
 	if name.Last >= in.end.Index {
 		in.end = logPointAtObjectEnd(name)
 	}

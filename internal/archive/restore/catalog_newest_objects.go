@@ -44,6 +44,7 @@ func scanClusterNewestObjects(ctx context.Context, from target.Target, id string
 	if err != nil {
 		return nil, wrapArchiveUnreadableError(err)
 	}
+
 	c := &Cluster{ID: id, from: from, instances: map[string]*nodeInstanceObjects{}}
 	c.partial = &partialListing{listed: map[archive.Name]bool{}}
 	var prefixes []string
@@ -52,19 +53,22 @@ func scanClusterNewestObjects(ctx context.Context, from target.Target, id string
 		c.partial.owners = append(c.partial.owners, owner)
 		prefixes = append(prefixes, owner.Prefix(archive.KindBase), owner.Prefix(archive.KindFile))
 	}
+
 	listOne := func(ctx context.Context, prefix string) (found []archive.ListedObject, err error) {
 		err = listObjects(ctx, from, prefix, func(name archive.Name, o target.Object) {
 			found = append(found, archive.ListedObject{Name: name, Object: o})
 		})
 		return found, err
 	}
-	err = fetchConcurrentlyInOrder(ctx, prefixes, instancesAtOnce, listOne, func(_ string, found []archive.ListedObject, err error) error {
-		c.addObjectsIfNew(found)
-		return err
-	})
+	err = fetchConcurrentlyInOrder(ctx, prefixes, instancesAtOnce, listOne,
+		func(_ string, found []archive.ListedObject, err error) error {
+			c.addObjectsIfNew(found)
+			return err
+		})
 	if err != nil {
 		return nil, err
 	}
+
 	newest := c.End.Index // only bases have counted so far
 	if err := c.listSegmentsAfter(ctx, newest); err != nil || len(c.Gaps()) == 0 {
 		return c, err
@@ -105,13 +109,14 @@ func (c *Cluster) listSegmentsAfter(ctx context.Context, after uint64) error {
 		return l, err
 	}
 	listedAfter := uint64(0)
-	err := fetchConcurrentlyInOrder(ctx, c.partial.owners, instancesAtOnce, listOne, func(_ archive.Owner, l listing, err error) error {
-		c.addObjectsIfNew(l.found)
-		if !l.all {
-			listedAfter = after
-		}
-		return err
-	})
+	err := fetchConcurrentlyInOrder(ctx, c.partial.owners, instancesAtOnce, listOne,
+		func(_ archive.Owner, l listing, err error) error {
+			c.addObjectsIfNew(l.found)
+			if !l.all {
+				listedAfter = after
+			}
+			return err
+		})
 	c.sortBasesAndSegments()
 	if err != nil {
 		return wrapArchiveUnreadableError(err)

@@ -50,7 +50,8 @@ func DescribeOrigin(c kin.Cluster) string {
 	case c.Fork == kin.Fork{}:
 		return "made from " + c.Ancestors[0] + " at an unknown point"
 	}
-	return fmt.Sprintf("made from %s at %v, and started at %s", c.Ancestors[0], Point{c.Fork.Index, c.Fork.Time}, idem.Timestamp(c.Date.Std()))
+	return fmt.Sprintf("made from %s at %v, and started at %s",
+		c.Ancestors[0], Point{c.Fork.Index, c.Fork.Time}, idem.Timestamp(c.Date.Std()))
 }
 
 // ChooseCluster returns the cluster with that id. Without an id there must be only one,
@@ -65,10 +66,17 @@ func ChooseCluster(clusters []*Cluster, id string, family ...kin.Cluster) (*Clus
 		if len(c.bases) == 0 {
 			base = "it has no base, and cannot be restored"
 		}
-		lines = append(lines, fmt.Sprintf("\n  %s, up to %v; %s\n    %s", c.ID, c.End, base, DescribeOrigin(kin.Clusters(family).Get(c.ID))))
+		lines = append(lines, fmt.Sprintf("\n  %s, up to %v; %s\n    %s",
+			c.ID, c.End, base, DescribeOrigin(kin.Clusters(family).Get(c.ID))))
 	}
 	if id != "" {
-		return nil, &Refusal{Why: fmt.Sprintf("the archive has no cluster %q, only:%s", id, strings.Join(lines, "")), Hint: "give one of these to --cluster-id"}
+		return nil, &Refusal{
+			Why:  fmt.Sprintf("the archive has no cluster %q, only:%s", id, strings.Join(lines, "")),
+			Hint: "give one of these to --cluster-id",
+		}
 	}
-	return nil, &Refusal{Why: "the archive has several clusters, and the newest may be that of a drill:" + strings.Join(lines, ""), Hint: "choose the one that served your callers last with --cluster-id ID"}
+	return nil, &Refusal{
+		Why:  "the archive has several clusters, and the newest may be that of a drill:" + strings.Join(lines, ""),
+		Hint: "choose the one that served your callers last with --cluster-id ID",
+	}
 }

@@ -65,11 +65,13 @@ func (r *objectReader) buildOverview(ctx context.Context) (o Overview, err error
 		return o, err
 	}
 	o.Gaps, o.ListedAfter = r.Gaps(), r.ListedAfter()
+
 	oldest, err := r.firstCompleteBase(ctx, slices.Backward(r.bases), "")
 	if err != nil {
 		return o, err
 	}
 	o.Earliest = logPointAtObjectEnd(oldest)
+
 	for _, in := range r.instances {
 		described, err := r.summarizeNodeInstance(ctx, in)
 		if err != nil {
@@ -81,6 +83,7 @@ func (r *objectReader) buildOverview(ctx context.Context) (o Overview, err error
 	slices.SortFunc(o.Instances, func(a, b Instance) int {
 		return cmp.Or(cmp.Compare(a.NodeID, b.NodeID), cmp.Compare(a.End.Index, b.End.Index), cmp.Compare(a.ID, b.ID))
 	})
+
 	for i := range o.Instances {
 		in := &o.Instances[i]
 		in.Inactive = slices.ContainsFunc(o.Instances, func(other Instance) bool {
@@ -96,6 +99,7 @@ func (r *objectReader) buildOverview(ctx context.Context) (o Overview, err error
 		}
 		in.Needed = reach.Index < o.Reach.Index
 	}
+
 	o.Faults = r.allFaults()
 	return o, nil
 }
@@ -114,7 +118,9 @@ func (r *objectReader) restorablePointWithoutInstance(ctx context.Context, insta
 }
 
 // firstCompleteBase returns the first whole base that is not of that instance, or the zero name.
-func (r *objectReader) firstCompleteBase(ctx context.Context, bases iter.Seq2[int, archive.Name], except string) (archive.Name, error) {
+func (r *objectReader) firstCompleteBase(
+	ctx context.Context, bases iter.Seq2[int, archive.Name], except string,
+) (archive.Name, error) {
 	for _, name := range bases {
 		if name.Instance == except {
 			continue

@@ -135,7 +135,9 @@ func (r *objectReader) hasNoKnownFault(name archive.Name) bool { return r.faultO
 func (r *objectReader) allFaults() []*Fault {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.SortedFunc(maps.Values(r.faults), func(a, b *Fault) int { return strings.Compare(a.Object.String(), b.Object.String()) })
+	return slices.SortedFunc(maps.Values(r.faults), func(a, b *Fault) int {
+		return strings.Compare(a.Object.String(), b.Object.String())
+	})
 }
 
 func (r *objectReader) readSegment(ctx context.Context, name archive.Name) (s *archive.Segment, err error) {
@@ -254,15 +256,19 @@ func (w localDiskErrorWriter) Write(b []byte) (int, error) {
 
 // fetchConcurrentlyInOrder fetches up to atOnce items concurrently, and passes the results to use in the order
 // of the items. It stops at the first error of use, and returns when no fetch runs any more.
-func fetchConcurrentlyInOrder[I, R any](ctx context.Context, items []I, atOnce int, fetch func(context.Context, I) (R, error), use func(I, R, error) error) error {
+func fetchConcurrentlyInOrder[I, R any](
+	ctx context.Context, items []I, atOnce int, fetch func(context.Context, I) (R, error), use func(I, R, error) error,
+) error {
 	type fetched struct {
 		result R
 		err    error
 	}
+
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var queue []chan fetched
 	for i, item := range items {
 		for len(queue) < min(atOnce, len(items)-i) {
@@ -273,6 +279,7 @@ func fetchConcurrentlyInOrder[I, R any](ctx context.Context, items []I, atOnce i
 				done <- fetched{result, err}
 			})
 		}
+
 		got := <-queue[0]
 		queue = queue[1:]
 		if err := use(item, got.result, got.err); err != nil {

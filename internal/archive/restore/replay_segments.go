@@ -34,15 +34,16 @@ func (r *logReplayer) run(ctx context.Context) error {
 			return err
 		}
 		total := int64(min(route.reach.Index, r.Until.lastIndex()) - r.base.Last)
-		err = fetchConcurrentlyInOrder(ctx, route.segments, segmentsAtOnce, r.readSegment, func(name archive.Name, s *archive.Segment, err error) error {
-			if err != nil {
+		err = fetchConcurrentlyInOrder(ctx, route.segments, segmentsAtOnce, r.readSegment,
+			func(name archive.Name, s *archive.Segment, err error) error {
+				if err != nil {
+					return err
+				}
+				owner = name.Owner
+				err = r.applySegment(ctx, s)
+				r.reportProgress(Replaying, int64(r.at.Index-r.base.Last), total)
 				return err
-			}
-			owner = name.Owner
-			err = r.applySegment(ctx, s)
-			r.reportProgress(Replaying, int64(r.at.Index-r.base.Last), total)
-			return err
-		})
+			})
 		if errors.Is(err, errTargetReached) {
 			return nil
 		}
@@ -65,6 +66,7 @@ func (r *logReplayer) applySegment(ctx context.Context, s *archive.Segment) erro
 		case !whole && r.isPastUntilPoint(l):
 			return errTargetReached
 		}
+
 		if r.BeforeEntry != nil {
 			r.BeforeEntry(l, r.machine)
 		}
@@ -76,6 +78,7 @@ func (r *logReplayer) applySegment(ctx context.Context, s *archive.Segment) erro
 			return r.newHashMismatchError(s, fmt.Sprintf("at index %d is %016x, and the leader had %016x", index, ours, theirs))
 		}
 	}
+
 	switch hash := r.machine.StateHash(); s.StateHash {
 	case 0:
 	case hash:
@@ -92,5 +95,6 @@ func (r *logReplayer) isPastUntilPoint(l *raft.Log) bool {
 }
 
 func (r *logReplayer) newHashMismatchError(s *archive.Segment, how string) error {
-	return hashMismatchError{newRestoreLimitRefusal(r.checked, fmt.Sprintf("from %s on, with %s, the state hash %s", r.base, s.Name(), how))}
+	return hashMismatchError{newRestoreLimitRefusal(r.checked,
+		fmt.Sprintf("from %s on, with %s, the state hash %s", r.base, s.Name(), how))}
 }

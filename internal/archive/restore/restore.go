@@ -101,7 +101,10 @@ type hashMismatchError struct{ *Refusal }
 // The error is a *Refusal if the archive cannot give that state.
 func (j *Job) Run(ctx context.Context, to Replica) (Result, error) {
 	if j.Until.Index > j.End.Index {
-		return Result{}, &Refusal{Why: fmt.Sprintf("the archive ends at %v, before %v", j.End, j.Until), Hint: "to restore all of it, leave out --until"}
+		return Result{}, &Refusal{
+			Why:  fmt.Sprintf("the archive ends at %v, before %v", j.End, j.Until),
+			Hint: "to restore all of it, leave out --until",
+		}
 	}
 	for {
 		var passedOver error
@@ -122,9 +125,11 @@ func (j *Job) tryRestoreFromEachBase(ctx context.Context, to Replica, passOver f
 	var differences []string
 	var best *Refusal
 	for _, name := range j.bases {
-		if !j.Until.includes(logPointAtObjectEnd(name)) || j.Since != 0 && name.Time > j.Since || slices.Contains(differing, name.Owner) {
+		if !j.Until.includes(logPointAtObjectEnd(name)) || j.Since != 0 && name.Time > j.Since ||
+			slices.Contains(differing, name.Owner) {
 			continue
 		}
+
 		result, err := j.restoreFromBase(ctx, name, to)
 		differs, isDifference := errors.AsType[hashMismatchError](err)
 		refusal, isRefusal := errors.AsType[*Refusal](err)
@@ -145,6 +150,7 @@ func (j *Job) tryRestoreFromEachBase(ctx context.Context, to Replica, passOver f
 			return Result{}, err
 		}
 	}
+
 	if best != nil {
 		return Result{}, best
 	}
@@ -163,10 +169,16 @@ func (j *Job) newNoBaseRefusal() *Refusal {
 		return &Refusal{Why: "the archive of cluster " + j.ID + " has no base yet", Hint: "restore a backup instead"}
 	}
 	if oldest := logPointAtObjectEnd(j.bases[len(j.bases)-1]); !j.Until.includes(oldest) {
-		return &Refusal{Why: fmt.Sprintf("the archive begins at %v, after %v", oldest, j.Until), Hint: fmt.Sprintf("the earliest is --until %d; for an earlier state, restore a backup", oldest.Index)}
+		return &Refusal{
+			Why:  fmt.Sprintf("the archive begins at %v, after %v", oldest, j.Until),
+			Hint: fmt.Sprintf("the earliest is --until %d; for an earlier state, restore a backup", oldest.Index),
+		}
 	}
 	faults := j.allFaults()
-	return &Refusal{Why: "no base can be used:" + formatFaults(faults), Hint: retryAdviceForFaults(faults) + "put these objects back, or restore a backup instead"}
+	return &Refusal{
+		Why:  "no base can be used:" + formatFaults(faults),
+		Hint: retryAdviceForFaults(faults) + "put these objects back, or restore a backup instead",
+	}
 }
 
 // restoreFromBase is Run for one base. A *Fault means that the base cannot be used.
@@ -190,7 +202,13 @@ func (j *Job) restoreFromBase(ctx context.Context, name archive.Name, to Replica
 	if err := r.run(ctx); err != nil {
 		return Result{}, err
 	}
-	return Result{Point: Point{m.Index(), m.Now()}, StateHash: m.StateHash(), Records: m.RecordCount(), Base: logPointAtObjectEnd(name), Segments: r.used}, nil
+	return Result{
+		Point:     Point{m.Index(), m.Now()},
+		StateHash: m.StateHash(),
+		Records:   m.RecordCount(),
+		Base:      logPointAtObjectEnd(name),
+		Segments:  r.used,
+	}, nil
 }
 
 // segmentChainOrRefusal returns the segments from p to the target, or refuses the gap on the way.
@@ -248,7 +266,9 @@ func (j *Job) downloadBaseFiles(ctx context.Context, b *archive.Base, dir string
 	total := b.Size()
 	fetch := func(ctx context.Context, f archive.File) (struct{}, error) {
 		fetchCopy := func(name archive.Name) error {
-			return j.readWithRetries(ctx, name, func() error { return j.downloadFile(ctx, name, f.Size, filepath.Join(dir, f.Name)) })
+			return j.readWithRetries(ctx, name, func() error {
+				return j.downloadFile(ctx, name, f.Size, filepath.Join(dir, f.Name))
+			})
 		}
 		return struct{}{}, j.retryBaseRead(ctx, b.Name(), b, func() error { return j.tryEachCopyOfFile(b, f, fetchCopy) })
 	}
@@ -274,7 +294,8 @@ func (j *Job) downloadFile(ctx context.Context, name archive.Name, size int64, p
 // verifyBaseState compares a state with its list, and its records with its hash.
 func (j *Job) verifyBaseState(ctx context.Context, b *archive.Base, m *fsm.Machine) error {
 	if m.StateHash() != b.StateHash || m.ClusterID() != b.ClusterID || m.Index() != b.Index {
-		return fmt.Errorf("%w: its files have the state %016x at index %d, and it names %016x", fsm.ErrDamaged, m.StateHash(), m.Index(), b.StateHash)
+		return fmt.Errorf("%w: its files have the state %016x at index %d, and it names %016x",
+			fsm.ErrDamaged, m.StateHash(), m.Index(), b.StateHash)
 	}
 	total := m.RecordCount()
 	_, err := m.CheckRecords(func(read int64) bool {

@@ -68,6 +68,7 @@ func (c *Cluster) findSegmentChain(from Point, owner archive.Owner, until Until,
 			r.complete = true
 			return r
 		}
+
 		open = slices.DeleteFunc(open, func(s archive.Name) bool { return s.Last <= r.reach.Index })
 		for ; len(rest) > 0 && rest[0].First <= r.reach.Index+1; rest = rest[1:] {
 			if rest[0].Last > r.reach.Index && usable(rest[0]) {
@@ -77,6 +78,7 @@ func (c *Cluster) findSegmentChain(from Point, owner archive.Owner, until Until,
 		if len(open) == 0 {
 			return r
 		}
+
 		best := open[0]
 		for _, s := range open[1:] {
 			same, bestSame := s.Owner == owner, best.Owner == owner

@@ -19,11 +19,12 @@ func (j *Job) Verify(ctx context.Context) ([]*Fault, error) {
 		return nil, err
 	}
 	var done int64
-	err := fetchConcurrentlyInOrder(ctx, j.segments, segmentsAtOnce, j.readSegment, func(_ archive.Name, _ *archive.Segment, err error) error {
-		done++
-		j.reportProgress(ReadingSegments, done, int64(len(j.segments)))
-		return ignoreObjectFault(err)
-	})
+	err := fetchConcurrentlyInOrder(ctx, j.segments, segmentsAtOnce, j.readSegment,
+		func(_ archive.Name, _ *archive.Segment, err error) error {
+			done++
+			j.reportProgress(ReadingSegments, done, int64(len(j.segments)))
+			return ignoreObjectFault(err)
+		})
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +49,9 @@ func (j *Job) verifyBases(ctx context.Context) error {
 	}
 	files := slices.SortedFunc(maps.Keys(sizes), func(a, b archive.Name) int { return strings.Compare(a.SHA256, b.SHA256) })
 	read := func(ctx context.Context, name archive.Name) (struct{}, error) {
-		return struct{}{}, j.readWithRetries(ctx, name, func() error { return j.copyAndVerifyFile(ctx, io.Discard, name, sizes[name]) })
+		return struct{}{}, j.readWithRetries(ctx, name, func() error {
+			return j.copyAndVerifyFile(ctx, io.Discard, name, sizes[name])
+		})
 	}
 	return fetchConcurrentlyInOrder(ctx, files, filesAtOnce, read, func(name archive.Name, _ struct{}, err error) error {
 		done += sizes[name]
@@ -60,15 +63,16 @@ func (j *Job) verifyBases(ctx context.Context) error {
 // baseFileSizes returns the files that the readable lists name, with their sizes.
 func (j *Job) baseFileSizes(ctx context.Context) (map[archive.Name]int64, error) {
 	sizes := map[archive.Name]int64{}
-	err := fetchConcurrentlyInOrder(ctx, j.bases, filesAtOnce, j.readBaseFileList, func(name archive.Name, b *archive.Base, err error) error {
-		if err != nil {
-			return ignoreObjectFault(err)
-		}
-		for _, f := range b.Files {
-			sizes[name.File(f.SHA256)] = f.Size
-		}
-		return nil
-	})
+	err := fetchConcurrentlyInOrder(ctx, j.bases, filesAtOnce, j.readBaseFileList,
+		func(name archive.Name, b *archive.Base, err error) error {
+			if err != nil {
+				return ignoreObjectFault(err)
+			}
+			for _, f := range b.Files {
+				sizes[name.File(f.SHA256)] = f.Size
+			}
+			return nil
+		})
 	return sizes, err
 }
 

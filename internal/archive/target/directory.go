@@ -202,7 +202,9 @@ func (d *directoryTarget) ListAfter(ctx context.Context, prefix, after string, e
 }
 
 // forEachFolderEntry calls each for the wanted entries of a folder, and follows links. A missing folder is empty.
-func (d *directoryTarget) forEachFolderEntry(ctx context.Context, folder string, wanted func(name string) bool, each func(fs.FileInfo) error) error {
+func (d *directoryTarget) forEachFolderEntry(
+	ctx context.Context, folder string, wanted func(name string) bool, each func(fs.FileInfo) error,
+) error {
 	guarded, err := d.guard.OpenFile(ctx, folder, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -62,6 +62,7 @@ func ListResuming(ctx context.Context, in Target, prefix string, each func(Objec
 		stopped = each(o)
 		return stopped
 	}
+
 	for {
 		var err error
 		if resumes {

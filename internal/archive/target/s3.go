@@ -72,6 +72,7 @@ func (b *bucketTarget) Put(ctx context.Context, name string, content io.ReaderAt
 	if size > maxObjectSize {
 		return fmt.Errorf("%s has %d bytes, and an object in S3 may have 5 GiB", name, size)
 	}
+
 	// With the digest, the server refuses an upload that was cut or changed. Buckets with Object Lock demand it.
 	digest := md5.New()
 	buffer := make([]byte, max(1, min(size, 256<<10)))
@@ -81,15 +82,19 @@ func (b *bucketTarget) Put(ctx context.Context, name string, content io.ReaderAt
 		}
 	}
 	sum := base64.StdEncoding.EncodeToString(digest.Sum(nil))
+
 	return b.callWithCredentials(ctx, "write", name, func() error {
 		// The alternative, a body in signed chunks, is one that not every server reads.
 		options := minio.PutObjectOptions{DisableContentSha256: true}
-		stored, err := b.client.PutObject(ctx, b.bucket, b.prefix+name, io.NewSectionReader(content, 0, size), size, sum, "", options)
+		stored, err := b.client.PutObject(ctx, b.bucket, b.prefix+name,
+			io.NewSectionReader(content, 0, size), size, sum, "", options)
 		if err == nil && stored.ETag == "" {
 			return errNotS3
 		}
+
 		// A locked bucket refuses a second write, also if the response to the first was lost.
-		if status := minio.ToErrorResponse(err).StatusCode; status/100 == 4 && b.hasIdenticalObject(ctx, name, size, digest.Sum(nil)) {
+		status := minio.ToErrorResponse(err).StatusCode
+		if status/100 == 4 && b.hasIdenticalObject(ctx, name, size, digest.Sum(nil)) {
 			return nil
 		}
 		return err
@@ -210,6 +215,7 @@ func (b *bucketTarget) ListAfter(ctx context.Context, prefix, after string, each
 			if found.Err != nil {
 				return found.Err
 			}
+
 			name := strings.TrimPrefix(found.Key, b.prefix)
 			if CheckName(name) != nil {
 				continue // such as the marker that a console makes for a folder
@@ -221,6 +227,7 @@ func (b *bucketTarget) ListAfter(ctx context.Context, prefix, after string, each
 		}
 		return ctx.Err() // the library ends a canceled listing as if it were complete
 	})
+
 	if stopped != nil {
 		return stopped
 	}

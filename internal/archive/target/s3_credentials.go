@@ -46,7 +46,10 @@ const (
 func newCredentialsProvider(t *stallTimeoutTransport, region string) *credentialsProvider {
 	k := &credentialsProvider{file: credentials.NewFileAWSCredentials(sharedCredentialsPath(), "")}
 	// These services are local, and must not be asked through a proxy.
-	role := &credentials.IAM{Region: region, Client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 2 * time.Second}}
+	role := &credentials.IAM{
+		Region: region,
+		Client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 2 * time.Second},
+	}
 	switch {
 	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
 		k.roleVia = fromWebIdentity
@@ -70,7 +73,9 @@ func sharedCredentialsPath() string {
 
 // refresh makes the credentials current. A file is read each time, and those of a role are kept until they near their end.
 func (p *credentialsProvider) refresh(ctx context.Context) error {
-	found, err := fsguard.Get(ctx, &p.guard, "credentials", func(string) (foundCredentials, error) { return p.lookUpCredentials() })
+	found, err := fsguard.Get(ctx, &p.guard, "credentials", func(string) (foundCredentials, error) {
+		return p.lookUpCredentials()
+	})
 	if errors.Is(err, fsguard.ErrTimeout) {
 		err = errors.New("the file or service that has the credentials does not respond")
 	}
@@ -82,7 +87,8 @@ func (p *credentialsProvider) refresh(ctx context.Context) error {
 	found.SecretAccessKey = strings.TrimSpace(found.SecretAccessKey)
 	found.SessionToken = strings.TrimSpace(found.SessionToken)
 	if found.AccessKeyID == "" || found.SecretAccessKey == "" {
-		return credentialsError{fmt.Errorf("the credentials from %s lack the access key ID or the secret access key", found.source)}
+		return credentialsError{fmt.Errorf(
+			"the credentials from %s lack the access key ID or the secret access key", found.source)}
 	}
 	p.current.Store(&found)
 	return nil
@@ -122,7 +128,8 @@ func (p *credentialsProvider) readAWSCredentialsFile() (found foundCredentials, 
 	}
 	if err != nil {
 		// The parser's error quotes a line, which may be the secret.
-		return foundCredentials{}, asked, fmt.Errorf("cannot read %s: the profile is missing, the file is malformed, or its credential_process failed", source)
+		return foundCredentials{}, asked, fmt.Errorf("cannot read %s: "+
+			"the profile is missing, the file is malformed, or its credential_process failed", source)
 	}
 	return foundCredentials{value, source}, asked || value.AccessKeyID != "", nil
 }

@@ -66,7 +66,12 @@ func isPermanentS3Error(err error) bool {
 }
 
 // permissions names what a policy must allow for each operation.
-var permissions = map[string]string{"write": "s3:PutObject", "read": "s3:GetObject", "list": "s3:ListBucket", "delete": "s3:DeleteObject"}
+var permissions = map[string]string{
+	"write":  "s3:PutObject",
+	"read":   "s3:GetObject",
+	"list":   "s3:ListBucket",
+	"delete": "s3:DeleteObject",
+}
 
 func (b *bucketTarget) describeS3ErrorCause(verb string, err error) string {
 	if _, ok := errors.AsType[credentialsError](err); ok {
@@ -79,6 +84,7 @@ func (b *bucketTarget) describeS3ErrorCause(verb string, err error) string {
 	if b.unknownRegion && strings.Contains(b.bucket, ".") {
 		return "in a region that is newer than this version of onced, the name of the bucket must have no dot"
 	}
+
 	source := b.credentials.sourceName()
 	switch response.Code {
 	case minio.NoSuchBucket:
@@ -86,19 +92,23 @@ func (b *bucketTarget) describeS3ErrorCause(verb string, err error) string {
 	case minio.InvalidAccessKeyID:
 		return fmt.Sprintf("%s does not know the access key ID from %s (%s)", b.endpoint, source, response.Code)
 	case minio.SignatureDoesNotMatch:
-		return fmt.Sprintf("the secret access key from %s is wrong, or a proxy has changed the request (%s)", source, response.Code)
+		return fmt.Sprintf("the secret access key from %s is wrong, or a proxy has changed the request (%s)",
+			source, response.Code)
 	case "ExpiredToken", "InvalidToken":
 		return fmt.Sprintf("the session token from %s has expired or is wrong (%s)", source, response.Code)
 	case minio.AccessDenied:
-		return fmt.Sprintf("access is denied to the credentials from %s, which need %s (%s)", source, permissions[verb], response.Error())
+		return fmt.Sprintf("access is denied to the credentials from %s, which need %s (%s)",
+			source, permissions[verb], response.Error())
 	case minio.RequestTimeTooSkewed:
 		return fmt.Sprintf("the clock of this machine differs too much from that of %s (%s)", b.endpoint, response.Code)
 	}
+
 	if response.Region != "" && b.region != "" && response.Region != b.region {
 		return fmt.Sprintf("the bucket is in the region %s, not in %s", response.Region, b.region)
 	}
 	if response.StatusCode == http.StatusMovedPermanently && b.region == "" {
-		return fmt.Sprintf("the bucket is in another region: add region=%s to the URL, or allow s3:GetBucketLocation", cmp.Or(response.Region, "NAME"))
+		return fmt.Sprintf("the bucket is in another region: add region=%s to the URL, or allow s3:GetBucketLocation",
+			cmp.Or(response.Region, "NAME"))
 	}
 	return fmt.Sprintf("%s responded with %d %s: %s", b.endpoint, response.StatusCode, response.Code, response.Error())
 }
@@ -108,7 +118,8 @@ func describeConnectionError(err error) string {
 		err = failed.Err // without the request's long URL
 	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return "its certificate is signed by an unknown authority; put that authority's certificate into a file, and name it in AWS_CA_BUNDLE"
+		return "its certificate is signed by an unknown authority; " +
+			"put that authority's certificate into a file, and name it in AWS_CA_BUNDLE"
 	}
 	if failed, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return "its certificate is not valid: " + failed.Err.Error()

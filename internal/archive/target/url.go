@@ -46,7 +46,8 @@ func Open(rawURL string) (Target, error) {
 		}
 		return openDirectory(path)
 	case !IsPath(rawURL):
-		return nil, errors.New("the archive's URL is not valid: write a path, file:///path, or s3://bucket/prefix?endpoint=https://host")
+		return nil, errors.New("the archive's URL is not valid: " +
+			"write a path, file:///path, or s3://bucket/prefix?endpoint=https://host")
 	}
 	return openDirectory(rawURL)
 }
@@ -92,15 +93,19 @@ func parseS3URL(rest string) (s3Location, error) {
 	if strings.Contains(rest, "\r") {
 		return s3Location{}, errors.New("it " + CarriageReturnHint)
 	}
+
 	path, query, _ := strings.Cut(rest, "?")
 	bucket, prefix, _ := strings.Cut(path, "/")
 	if s3utils.CheckValidBucketNameStrict(bucket) != nil {
-		return s3Location{}, errors.New("s3:// must be followed by a bucket's name of 3 to 63 lowercase letters, digits, dots and hyphens; give a server as ?endpoint=https://host")
+		return s3Location{}, errors.New("s3:// must be followed by a bucket's name " +
+			"of 3 to 63 lowercase letters, digits, dots and hyphens; give a server as ?endpoint=https://host")
 	}
 	prefix = strings.Trim(prefix, "/")
 	if !validPrefix.MatchString(prefix) || prefix != "" && CheckName(prefix) != nil {
-		return s3Location{}, errors.New("its prefix may contain only letters, digits and / _ . = + -, and no part of it may be empty or begin with a dot")
+		return s3Location{}, errors.New("its prefix may contain only letters, digits and / _ . = + -, " +
+			"and no part of it may be empty or begin with a dot")
 	}
+
 	parameters, err := url.ParseQuery(query)
 	if err != nil {
 		return s3Location{}, errors.New("its parameters must have the form ?endpoint=https://host&region=name")
@@ -119,7 +124,8 @@ func parseS3URL(rest string) (s3Location, error) {
 		at.prefix = prefix + "/"
 	}
 	at.region = cmp.Or(parameters.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
-	endpoint := cmp.Or(parameters.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), amazonEndpoint(at.region))
+	endpoint := cmp.Or(parameters.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"),
+		amazonEndpoint(at.region))
 	if strings.Contains(at.region+endpoint, "\r") {
 		return s3Location{}, errors.New("AWS_REGION or AWS_ENDPOINT_URL " + CarriageReturnHint)
 	}
@@ -144,7 +150,8 @@ func parseEndpoint(endpoint string) (*url.URL, error) {
 		(s3utils.IsValidDomain(u.Hostname()) || s3utils.IsValidIP(u.Hostname())) &&
 		*u == url.URL{Scheme: u.Scheme, Host: u.Host}
 	if !valid {
-		return nil, errors.New("the endpoint (the parameter, or AWS_ENDPOINT_URL) must be https://host[:port] or http://host[:port], without a path or credentials")
+		return nil, errors.New("the endpoint (the parameter, or AWS_ENDPOINT_URL) " +
+			"must be https://host[:port] or http://host[:port], without a path or credentials")
 	}
 	return u, nil
 }
