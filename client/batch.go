@@ -246,6 +246,7 @@ func (it *batchItem) decodeSuccess(res *idem.BatchResult, a *apicall.Response) (
 		}
 		return BatchResult{Reservation: r}, err
 	}
+
 	outcome := map[string]string{
 		"commit": "committed", "fail": "failed", "release": "released",
 		"extend": "extended", "doubt": "doubted", "cancel": "cancelled", "resolve": "resolved",
@@ -257,6 +258,7 @@ func (it *batchItem) decodeSuccess(res *idem.BatchResult, a *apicall.Response) (
 	if err := ans.decodeAndCheck(res.Body, *it.sent.(*idem.SettleRequest).Key, outcome); err != nil {
 		return BatchResult{}, err
 	}
+
 	if it.op == "extend" {
 		lease, err := leaseFromResponse(ans, a.Sent)
 		return BatchResult{Extension: &Extension{lease, new(ans.record), logIndexFromHeader(a.Header)}}, err

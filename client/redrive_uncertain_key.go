@@ -48,6 +48,7 @@ func (c *Client) claimDroppingUnsupportedRedrive(ctx context.Context, call *Call
 	if call.RedriveFor == 0 || !isRedriveUnsupported(err) {
 		return res, err
 	}
+
 	if !o.ownEffectID {
 		ns, unknown := c.GetNamespace(ctx)
 		if unknown != nil {
@@ -63,6 +64,7 @@ func (c *Client) claimDroppingUnsupportedRedrive(ctx context.Context, call *Call
 			return nil, fmt.Errorf("%w: %w", needed, err) // older nodes say invalid_request
 		}
 	}
+
 	warnOfNoRedrive.Do(func() {
 		c.log.Warn("uncertain keys are not redriven until the cluster is at feature level 3: upgrade all nodes, then run onced upgrade finish")
 	})

@@ -135,12 +135,14 @@ func (c *claim) storedKeyForCallerRule(
 	if c.requestKey.fingerprint != nil {
 		sent, _ = c.requestKey.fingerprint.Form() // checked when it was made
 	}
+
 	callerID := ""
 	if callerRule.Kind != "" && callerRule.Kind != CallerNone {
 		if callerID, refused = c.g.identifyCaller(c.in.r.WithContext(ctx), c.rule, callerRule); refused != nil {
 			return k, refused
 		}
 	}
+
 	k.callerRule, k.identity, k.credentialHash = callerRule, callerID, c.credentialHashForCallerRule(callerRule, callerID, sent)
 	if !keysAreShared {
 		k.keyOwner = callerID

@@ -35,6 +35,7 @@ func (c *claim) claimAndRunWithRetries(
 		return out, refused
 	}
 	defer c.releaseWaitingSlot()
+
 	state := claimRetryState{ownHash: c.call.CredentialHash}
 	markAndRun := func(ctx context.Context, a client.Attempt) (jsontext.Value, error) {
 		state.ran = true
@@ -45,6 +46,7 @@ func (c *claim) claimAndRunWithRetries(
 	if c.isKeySentAsEffectID() {
 		options = append(options, client.OwnEffectID())
 	}
+
 	for range maxTries {
 		out, err = c.claimAndRunOnce(ctx, on, markAndRun, options)
 		var again bool

@@ -228,6 +228,7 @@ func buildRuleset(rules []Rule) (*ruleset, error) {
 		if err != nil {
 			return nil, &RuleError{i, err}
 		}
+
 		for _, before := range set.rules {
 			if before.hasSamePathAs(&c) && slices.Equal(parseQueryParams(before.Query), parseQueryParams(c.Query)) {
 				return nil, &RuleError{i, fmt.Errorf("path %s: another rule has it already", c.Path)}
@@ -239,11 +240,13 @@ func buildRuleset(rules []Rule) (*ruleset, error) {
 					"but has other settings for it (probe-status, probe-final-after)", before.Name)}
 			}
 		}
+
 		set.rules = append(set.rules, c)
 		set.onlyObserves = set.onlyObserves && (c.Mode == Observe || len(c.Methods) == 0)
 		set.needsExtendedSyntax = set.needsExtendedSyntax || c.needsExtendedPlaceholderSyntax()
 		set.hasQueryRule = set.hasQueryRule || c.Query != ""
 	}
+
 	set.dependsOnPath = len(set.rules) != 1 || !set.rules[0].matchesAllPaths()
 	return set, nil
 }

@@ -29,6 +29,7 @@ func (r *Rule) extractKey(in *bufferedRequest) (extractedKey, *idem.Error) {
 	if len(pointers) == 0 {
 		return id, e
 	}
+
 	opened, refused := in.decompressAndParseBody(r.MaxRequestBody)
 	if refused != nil {
 		return extractedKey{}, refused
@@ -37,6 +38,7 @@ func (r *Rule) extractKey(in *bufferedRequest) (extractedKey, *idem.Error) {
 		in.decoded = opened
 		return id, e
 	}
+
 	if i := slices.IndexFunc(pointers, opened.hasPointerThroughArrays); i >= 0 {
 		return extractedKey{}, &idem.Error{
 			Code: idem.CodeKeyInvalid,

@@ -129,6 +129,7 @@ func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule 
 // simulateGuardAndReport finds out what guarding would have done, and reports it.
 func (o *observedRequest) simulateGuardAndReport(refused *idem.Error) {
 	defer func() { <-o.g.observationSlots }()
+
 	key := ""
 	switch {
 	case refused != nil:
@@ -137,11 +138,13 @@ func (o *observedRequest) simulateGuardAndReport(refused *idem.Error) {
 	default:
 		key, refused = o.simulateClaim()
 	}
+
 	<-o.ended
 	if refused != nil {
 		o.ev.Would, o.ev.Code = "refused", string(refused.Code)
 	}
 	o.g.reportEvent(o.ev)
+
 	if line, ok := observedLines[o.ev.Would]; ok {
 		facts := []any{
 			"rule", o.rule.Name, "key", hashKeyForLog(key), "code", o.ev.Code,

@@ -105,6 +105,7 @@ func (g *Guard) handleUpstreamError(w http.ResponseWriter, r *http.Request, err 
 	if o := observedRequestFromContext(r.Context()); o != nil {
 		o.failed = err
 	}
+
 	status := http.StatusBadGateway
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
@@ -113,6 +114,7 @@ func (g *Guard) handleUpstreamError(w http.ResponseWriter, r *http.Request, err 
 	if r.Context().Err() == nil {
 		g.loggerForRequest(r).Warn("the upstream did not respond", "rule", ruleFromRequestContext(r).Name, "cause", err)
 	}
+
 	e := &idem.Error{Code: CodeUpstreamFailed, Detail: "the upstream did not respond"}
 	if upstream.IsSafeMethod(r.Method) {
 		e.Applied = idem.AppliedNo

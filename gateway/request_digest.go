@@ -126,6 +126,7 @@ func (req *bufferedRequest) digestInput(account []string, ignore []Pattern) json
 	if req.decoded != nil { // a retry may compress the same body to other bytes
 		return req.decoded.digestInput(account, ignore)
 	}
+
 	q := &requestDigestFields{
 		Account:  account,
 		Query:    quoteIfInvalidUTF8(req.r.URL.RawQuery),
@@ -135,6 +136,7 @@ func (req *bufferedRequest) digestInput(account []string, ignore []Pattern) json
 	for _, name := range methodOverrideHeaders {
 		q.Method = append(q.Method, quoteEachIfInvalidUTF8(req.r.Header[name])...)
 	}
+
 	if req.hasJSONContentType() && len(req.body) > 0 {
 		if sum, ok := digestJSON(req.body, ignore); ok {
 			q.JSON = sum

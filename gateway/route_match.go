@@ -127,6 +127,7 @@ func (rs *ruleset) warnOfShadowedRules(log *slog.Logger) {
 		if rs.warnOfBadPlaceholders(&rs.rules[i], log) {
 			continue
 		}
+
 		for j := range rs.rules {
 			narrow, wide := &rs.rules[i], &rs.rules[j]
 			n, w := narrow.patterns[extendedSyntax], wide.patterns[extendedSyntax]

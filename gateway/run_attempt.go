@@ -258,6 +258,7 @@ func (run *guardedRequestRun) sendResultToCaller(
 	if run.rule.webhookVerifier != nil {
 		run.replaceMisleadingWebhookResponse(outcome)
 	}
+
 	if run.problem != nil {
 		if run.recorder.streaming {
 			panic(http.ErrAbortHandler) // the caller must notice that the response is incomplete
@@ -268,6 +269,7 @@ func (run *guardedRequestRun) sendResultToCaller(
 		refuse(run.status, run.problem)
 		return
 	}
+
 	if !run.recorder.streaming {
 		w.Header().Set("Onced-Outcome", outcome)
 	}

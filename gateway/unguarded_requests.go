@@ -126,6 +126,7 @@ func (g *Guard) passWithoutKey(
 		q.Header = q.Header.Clone()
 		dropHeaderAndLookalikes(q.Header, recordHeader)
 	}
+
 	if in != nil {
 		q.Body, q.ContentLength = http.NoBody, int64(len(in.body))
 		if len(in.body) > 0 {
@@ -136,6 +137,7 @@ func (g *Guard) passWithoutKey(
 		next.ServeHTTP(w, q)
 		return
 	}
+
 	start := &bodyPrefixCapture{ReadCloser: q.Body}
 	if q.Body != nil && q.Body != http.NoBody {
 		q.Body = start

@@ -161,6 +161,7 @@ func (c *call) denyAccess(reason string, code idem.Code) *idem.Error {
 			Detail:     c.srv.whyNotJoinedYet(),
 		}
 	}
+
 	a.refusals.WithLabelValues(reason).Inc()
 	now, last := c.srv.now().UnixNano(), a.refusalLoggedAt.Load()
 	if now-last >= int64(refusalLogInterval) && a.refusalLoggedAt.CompareAndSwap(last, now) {
@@ -173,6 +174,7 @@ func (c *call) denyAccess(reason string, code idem.Code) *idem.Error {
 			"reason", reason, "credential", name, "operation", c.operation,
 			"remote", c.r.RemoteAddr, "correlation_id", c.correlationID)
 	}
+
 	if code == idem.CodeUnauthorized {
 		c.w.Header()["Www-Authenticate"] = bearerChallenge
 	}

@@ -74,6 +74,7 @@ func (c *call) proposeBatch(cmds []*fsm.Command) (*fsm.Decision, error) {
 	if fault == nil || keep || !errors.Is(ctx.Err(), context.Canceled) {
 		return d, fault
 	}
+
 	settling := slices.DeleteFunc(slices.Clone(cmds), fsm.Tokenless)
 	if len(settling) == 0 {
 		return nil, fault
@@ -82,6 +83,7 @@ func (c *call) proposeBatch(cmds []*fsm.Command) (*fsm.Decision, error) {
 	if err != nil {
 		return nil, &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown}
 	}
+
 	all := *d
 	all.Results = slices.Clone(d.Results)
 	for i, cmd := range cmds {

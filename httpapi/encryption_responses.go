@@ -101,6 +101,7 @@ func (d *responseDecrypter) decrypt(r *fsm.Record) (*fsm.Record, error) {
 	if !ok {
 		return nil, errors.New("this node lacks the encryption key " + id.String())
 	}
+
 	binding := encryption.Binding{
 		Namespace:     r.Namespace,
 		Key:           r.Key,
@@ -117,6 +118,7 @@ func (d *responseDecrypter) decrypt(r *fsm.Record) (*fsm.Record, error) {
 		d.logDamagedResponse(r)
 		return nil, fmt.Errorf("the response does not open with its encryption key %s: %w", id, err)
 	}
+
 	plain := *r
 	plain.Response, plain.Redacted = content.Response, content.Redacted
 	plain.EncryptionKey, plain.ResponseSize = 0, int64(len(content.Response))

@@ -91,6 +91,7 @@ func buildKeyHistory(r *fsm.Record, now fsm.Moment, auditEntries []*fsmpb.AuditE
 			s.addEvent(fsm.Time(d.TimeUs), idem.StoryEvent{Kind: kind, Actor: d.Actor, Detail: detail})
 		}
 	}
+
 	if p := r.Previous; p != nil {
 		s.addEvent(p.ClaimedAt, idem.StoryEvent{Kind: "claimed", Attempt: p.Attempt})
 		// After a doubt a redrive does not wait for the lease.
@@ -99,6 +100,7 @@ func buildKeyHistory(r *fsm.Record, now fsm.Moment, auditEntries []*fsmpb.AuditE
 		}
 	}
 	s.addLatestAttempt(r, now)
+
 	slices.SortStableFunc(s.events, func(a, b keyHistoryEvent) int { return cmp.Compare(a.at, b.at) })
 	out := &idem.Story{Events: make([]idem.StoryEvent, len(s.events))}
 	for i, l := range s.events {

@@ -88,6 +88,7 @@ func (w *baseWriter) chooseBasesToKeep(
 		if whole && name.Time < before {
 			break
 		}
+
 		list, err := GetBase(ctx, w.Target, name)
 		if errors.Is(err, target.ErrCold) {
 			continue // it is as good as missing
@@ -100,6 +101,7 @@ func (w *baseWriter) chooseBasesToKeep(
 		}
 		whole = whole || stored.hasAll(list)
 	}
+
 	if !whole {
 		return len(names), nil, nil
 	}

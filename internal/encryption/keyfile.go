@@ -52,6 +52,7 @@ func Parse(text []byte) ([]Key, error) {
 	if len(text) > maxFileBytes {
 		return nil, fmt.Errorf("the file has more than %d KiB, so it is no key file", maxFileBytes>>10)
 	}
+
 	var keys []Key
 	for i, line := range strings.Split(lineEnds.Replace(string(textfile.Decode(text))), "\n") {
 		line, _, _ = strings.Cut(line, "#")
@@ -59,6 +60,7 @@ func Parse(text []byte) ([]Key, error) {
 		if line == "" {
 			continue
 		}
+
 		key, ok := parseBase64OrHexKey(line)
 		switch {
 		case !ok:

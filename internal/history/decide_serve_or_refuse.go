@@ -99,6 +99,7 @@ func Decide(e Evidence) Decision {
 	if successors := e.Family.Successors(); len(successors) > 0 {
 		return e.newClusterReplacedRefusal(successors)
 	}
+
 	d := Decision{Action: Serve, Unverified: e.Archive.Unread || e.Family.Unread}
 	lacking := e.unavailableRequiredWitnesses()
 	switch {

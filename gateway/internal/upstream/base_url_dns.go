@@ -139,6 +139,7 @@ func (u *upstreamBaseURL) replaceInstancesByAddress(
 	if len(addresses) == 0 {
 		addresses = []netip.Addr{{}}
 	}
+
 	now := map[netip.Addr]*upstreamInstance{}
 	var list []*upstreamInstance
 	for _, a := range addresses {
@@ -148,6 +149,7 @@ func (u *upstreamBaseURL) replaceInstancesByAddress(
 		}
 		list = append(list, now[a])
 	}
+
 	if before := u.instances.Swap(&list); !slices.Equal(*before, list) && addresses[0].IsValid() {
 		u.fleet.log.Info("the addresses of an upstream have changed", "upstream", u.id.url, "addresses", addresses)
 	}

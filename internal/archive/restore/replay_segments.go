@@ -33,6 +33,7 @@ func (r *logReplayer) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		total := int64(min(route.reach.Index, r.Until.lastIndex()) - r.base.Last)
 		err = fetchConcurrentlyInOrder(ctx, route.segments, segmentsAtOnce, r.readSegment,
 			func(name archive.Name, s *archive.Segment, err error) error {

@@ -194,6 +194,7 @@ func (j *Job) restoreFromBase(ctx context.Context, name archive.Name, to Replica
 	if _, err := j.segmentChainOrRefusal(ctx, logPointAtObjectEnd(name), name.Owner); err != nil { // before the long part
 		return Result{}, err
 	}
+
 	m, err := j.installBase(ctx, b, to)
 	if err != nil {
 		return Result{}, err
@@ -202,6 +203,7 @@ func (j *Job) restoreFromBase(ctx context.Context, name archive.Name, to Replica
 	if err := r.run(ctx); err != nil {
 		return Result{}, err
 	}
+
 	return Result{
 		Point:     Point{m.Index(), m.Now()},
 		StateHash: m.StateHash(),
