@@ -161,20 +161,20 @@ func (u *unusedClaim) abandonVerifyingProxyRefusal(ctx context.Context) (expecte
 }
 
 func (u *unusedClaim) sendAbandon(ctx context.Context) (expected time.Duration, err error) {
-	w := u.reserve
+	reserve := u.reserve
 	r, err := u.c.newPostRequest("abandon", &idem.AbandonRequest{
-		Key: w.Key, Fingerprint: w.Fingerprint, FormerKeys: w.FormerKeys, AttemptID: w.AttemptID, Generation: u.sent.Generation,
+		Key: reserve.Key, Fingerprint: reserve.Fingerprint, FormerKeys: reserve.FormerKeys, AttemptID: reserve.AttemptID, Generation: u.sent.Generation,
 	})
 	if err != nil {
 		return 0, err
 	}
 
 	r.Op = "abandon"
-	err = u.c.api.Call(ctx, r, func(a *apicall.Response) error {
+	err = u.c.api.Call(ctx, r, func(resp *apicall.Response) error {
 		var body struct {
 			Outcome string `json:"outcome"`
 		}
-		if json.Unmarshal(a.Body, &body) != nil || a.Status != http.StatusOK ||
+		if json.Unmarshal(resp.Body, &body) != nil || resp.Status != http.StatusOK ||
 			!slices.Contains([]string{"released", "doubted", "unclaimed"}, body.Outcome) {
 			return &unexpectedResponse{"the response is not that of an abandon"}
 		}
@@ -184,9 +184,9 @@ func (u *unusedClaim) sendAbandon(ctx context.Context) (expected time.Duration, 
 		}
 		if u.sent.Undated {
 			u.sent.Undated = false
-			u.sent.Extend(a.Time().Add(undatedReserveLifetime))
+			u.sent.Extend(resp.Time().Add(undatedReserveLifetime))
 		}
-		expected = u.sent.Until.Sub(a.Time()) + time.Millisecond // the API's times are truncated
+		expected = u.sent.Until.Sub(resp.Time()) + time.Millisecond // the API's times are truncated
 		return nil
 	})
 	return expected, err
@@ -210,9 +210,9 @@ func (u *unusedClaim) repeatReserveThenRelease(ctx context.Context) error {
 		return errTooLateToRepeat
 	}
 
-	ask, cancel := context.WithTimeout(ctx, c.settleTimeout)
+	reserveCtx, cancel := context.WithTimeout(ctx, c.settleTimeout)
 	defer cancel()
-	res, _, err := c.sendReserve(ask, u.reserve, time.Now(), reserveMode{mayBatch: true}, new(apicall.SentTries))
+	res, _, err := c.sendReserve(reserveCtx, u.reserve, time.Now(), reserveMode{mayBatch: true}, new(apicall.SentTries))
 	switch {
 	case err == nil && res.Claim != nil:
 		// The release gets a timeout of its own, because this reserve may have made the claim.

@@ -181,29 +181,29 @@ func countUndecided(items []batchItem) (n int) {
 // sendUndecidedItems sends the undecided operations, and returns the longest Retry-After that one of
 // them got.
 func (c *Client) sendUndecidedItems(ctx context.Context, items []batchItem) (retry time.Duration, err error) {
-	var send idem.BatchRequest
-	var open []*batchItem
+	var batch idem.BatchRequest
+	var undecided []*batchItem
 	for i := range items {
 		if items[i].undecided {
-			open = append(open, &items[i])
-			send.Operations = append(send.Operations, items[i].body)
+			undecided = append(undecided, &items[i])
+			batch.Operations = append(batch.Operations, items[i].body)
 		}
 	}
 
-	r, err := c.newPostRequest("batch", send)
+	r, err := c.newPostRequest("batch", batch)
 	if err != nil {
 		return 0, err
 	}
 
-	err = c.api.Call(ctx, r, func(a *apicall.Response) error {
-		var ans idem.BatchAnswer
-		if err := json.Unmarshal(a.Body, &ans); err != nil || len(ans.Results) != len(open) {
-			return &unexpectedResponse{fmt.Sprintf("%d results to %d operations (%v)", len(ans.Results), len(open), err)}
+	err = c.api.Call(ctx, r, func(resp *apicall.Response) error {
+		var decoded idem.BatchAnswer
+		if err := json.Unmarshal(resp.Body, &decoded); err != nil || len(decoded.Results) != len(undecided) {
+			return &unexpectedResponse{fmt.Sprintf("%d results to %d operations (%v)", len(decoded.Results), len(undecided), err)}
 		}
 
 		retry = 0
-		for i, it := range open {
-			wait, err := it.decodeIntoResult(&ans.Results[i], a)
+		for i, it := range undecided {
+			wait, err := it.decodeIntoResult(&decoded.Results[i], resp)
 			if err != nil {
 				return err
 			}
@@ -238,11 +238,11 @@ func (it *batchItem) decodeIntoResult(res *idem.BatchResult, a *apicall.Response
 	return 0, err
 }
 
-func (it *batchItem) decodeSuccess(res *idem.BatchResult, a *apicall.Response) (BatchResult, error) {
+func (it *batchItem) decodeSuccess(res *idem.BatchResult, resp *apicall.Response) (BatchResult, error) {
 	if w, ok := it.sent.(*idem.ReserveRequest); ok {
-		r, err := decodeReservation(w, res.Status, res.Body, a.Sent, false)
+		r, err := decodeReservation(w, res.Status, res.Body, resp.Sent, false)
 		if err == nil {
-			r.Index = logIndexFromHeader(a.Header)
+			r.Index = logIndexFromHeader(resp.Header)
 		}
 		return BatchResult{Reservation: r}, err
 	}
@@ -254,16 +254,16 @@ func (it *batchItem) decodeSuccess(res *idem.BatchResult, a *apicall.Response) (
 	if res.Status != http.StatusOK {
 		return BatchResult{}, &unexpectedResponse{fmt.Sprintf("a %s answered %d", it.op, res.Status)}
 	}
-	ans := new(keyResponse)
-	if err := ans.decodeAndCheck(res.Body, *it.sent.(*idem.SettleRequest).Key, outcome); err != nil {
+	decoded := new(keyResponse)
+	if err := decoded.decodeAndCheck(res.Body, *it.sent.(*idem.SettleRequest).Key, outcome); err != nil {
 		return BatchResult{}, err
 	}
 
 	if it.op == "extend" {
-		lease, err := leaseFromResponse(ans, a.Sent)
-		return BatchResult{Extension: &Extension{lease, new(ans.record), logIndexFromHeader(a.Header)}}, err
+		lease, err := leaseFromResponse(decoded, resp.Sent)
+		return BatchResult{Extension: &Extension{lease, new(decoded.record), logIndexFromHeader(resp.Header)}}, err
 	}
 	return BatchResult{
-		Settlement: &Settlement{Outcome: ans.Outcome, Record: new(ans.record), Index: logIndexFromHeader(a.Header)},
+		Settlement: &Settlement{Outcome: decoded.Outcome, Record: new(decoded.record), Index: logIndexFromHeader(resp.Header)},
 	}, nil
 }

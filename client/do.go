@@ -222,7 +222,7 @@ func claimAndRun[T any](
 
 	res, err := c.claimAcceptingPreDeployRecord(ctx, &call, &o)
 	if call.Probe != nil && errors.Is(err, ErrUncertain) {
-		if _, unknown := c.probeUntilSettled(ctx, cmp.Or(asIdemError(err).Key, call.Key), call.Probe, call.Wait); unknown == nil {
+		if _, probeErr := c.probeUntilSettled(ctx, cmp.Or(asIdemError(err).Key, call.Key), call.Probe, call.Wait); probeErr == nil {
 			res, err = c.claimAcceptingPreDeployRecord(ctx, &call, &o)
 		}
 	}
@@ -390,18 +390,18 @@ func runErrorToDoError(err error, a Attempt, lost error) error {
 // settleRun records the result of the run with the token of its claim, even after the
 // lease has ended: the effect has happened (docs/reference/semantics.md, section 4). Without a
 // value, NotStarted or Failed, the result is uncertain.
-func (k *leaseKeeper) settleRun(ctx context.Context, a Attempt, p any, outcome error) (*idem.Record, error) {
-	settle, cancel := k.newDetachedSettleContext(ctx)
+func (k *leaseKeeper) settleRun(ctx context.Context, a Attempt, result any, outcome error) (*idem.Record, error) {
+	settleCtx, cancel := k.newDetachedSettleContext(ctx)
 	defer cancel()
 
 	var s *Settlement
 	var err error
 	switch o := outcome.(type) {
 	case nil:
-		s, err = k.commitResult(settle, p)
+		s, err = k.commitResult(settleCtx, result)
 	case *NotStartedError:
 		mark, _ := findNotStartedOrFailedMark(o.Err)
-		s, err = k.c.releaseFailingOnStaleToken(settle, k.claim, "not started", mark.unbound)
+		s, err = k.c.releaseFailingOnStaleToken(settleCtx, k.claim, "not started", mark.unbound)
 		if k.claim.isTakenOverByRedrive(err) {
 			return nil, &UncertainError{a.Key, a.Token, a.AttemptID, o.Err, k.leaseLostCause(), a.RedriveUntil}
 		}
@@ -409,7 +409,7 @@ func (k *leaseKeeper) settleRun(ctx context.Context, a Attempt, p any, outcome e
 			err = nil // the caller no longer holds the key, which is what a release is for
 		}
 	case *FailedError:
-		s, err = k.recordFailure(settle, o)
+		s, err = k.recordFailure(settleCtx, o)
 	case *UncertainError:
 		k.reportDoubt(doubtReasonFor(o.Err), timeouts.Of(doubtReportWait))
 		return nil, outcome

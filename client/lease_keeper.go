@@ -115,14 +115,14 @@ func (k *leaseKeeper) ensureFreshLease(ctx context.Context) error {
 // startRenewing renews the lease in the background until stopRenewing is called. If the lease is
 // lost, the returned context ends with the cause ErrLeaseLost.
 func (k *leaseKeeper) startRenewing(ctx context.Context) context.Context {
-	var run context.Context
-	run, k.cancelRun = context.WithCancelCause(ctx)
+	var runCtx context.Context
+	runCtx, k.cancelRun = context.WithCancelCause(ctx)
 
 	l := k.currentLease()
 	k.renewing.Add(1)
 	k.firstRenewal = time.AfterFunc(time.Until(l.sent.Add(l.renewalInterval())), func() { // most runs end before this fires
 		defer k.renewing.Done()
-		renew, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		renewCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		defer cancel()
 
 		k.mu.Lock()
@@ -133,7 +133,7 @@ func (k *leaseKeeper) startRenewing(ctx context.Context) context.Context {
 			return
 		}
 
-		if lost := k.renewLoop(renew); lost != nil {
+		if lost := k.renewLoop(renewCtx); lost != nil {
 			k.mu.Lock()
 			k.lost = fmt.Errorf("%w: %w", ErrLeaseLost, lost)
 			k.mu.Unlock()
@@ -141,7 +141,7 @@ func (k *leaseKeeper) startRenewing(ctx context.Context) context.Context {
 			k.cancelRun(k.leaseLostCause())
 		}
 	})
-	return run
+	return runCtx
 }
 
 // stopRenewing ends the renewals, waits for them, and ends the context of the run. It may be called
@@ -272,10 +272,10 @@ func (k *leaseKeeper) reportDoubt(reason string, patience time.Duration) {
 		return
 	}
 
-	over := time.NewTimer(patience)
-	defer over.Stop()
+	timeout := time.NewTimer(patience)
+	defer timeout.Stop()
 	select {
 	case <-sent:
-	case <-over.C:
+	case <-timeout.C:
 	}
 }

@@ -59,11 +59,11 @@ func (q *Question) Ask(ctx context.Context, _ *idem.Record) (found Finding, err 
 	}
 
 	if q.Header != nil {
-		shown, err := q.Header()
+		header, err := q.Header()
 		if err != nil {
 			return found, err
 		}
-		req.Header = shown.Clone()
+		req.Header = header.Clone()
 	}
 	if req.Header == nil {
 		req.Header = http.Header{}
@@ -72,11 +72,11 @@ func (q *Question) Ask(ctx context.Context, _ *idem.Record) (found Finding, err 
 	req.Header.Set("Accept", "application/json")
 	req.Header.Set("Cache-Control", "no-cache") // an older response may be wrong by now
 
-	via := q.Transport
-	if via == nil {
-		via = http.DefaultTransport
+	transport := q.Transport
+	if transport == nil {
+		transport = http.DefaultTransport
 	}
-	res, err := via.RoundTrip(req)
+	res, err := transport.RoundTrip(req)
 	if err != nil {
 		return found, err
 	}

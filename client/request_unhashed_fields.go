@@ -108,23 +108,23 @@ func buildTypeJSONOmissions(t reflect.Type, open map[reflect.Type]bool) *typeJSO
 	}
 	open[t] = true
 
-	l := &typeJSONOmissions{hasMarshaler: hasCustomMarshaler(reflect.Zero(t))}
+	omissions := &typeJSONOmissions{hasMarshaler: hasCustomMarshaler(reflect.Zero(t))}
 	switch kind := t.Kind(); {
-	case l.hasMarshaler && kind == reflect.Struct:
-		l.fields = fieldsMarshalerMayOmit(t)
-		l.hidesNothing = len(l.fields) == 0 && !hasEmbeddedField(t)
-	case l.hasMarshaler:
-		l.hidesNothing = kind != reflect.String
+	case omissions.hasMarshaler && kind == reflect.Struct:
+		omissions.fields = fieldsMarshalerMayOmit(t)
+		omissions.hidesNothing = len(omissions.fields) == 0 && !hasEmbeddedField(t)
+	case omissions.hasMarshaler:
+		omissions.hidesNothing = kind != reflect.String
 	case kind == reflect.Struct:
-		l.inspectStructFields(t, open)
+		omissions.inspectStructFields(t, open)
 	case kind == reflect.Pointer, kind == reflect.Slice, kind == reflect.Array, kind == reflect.Map:
-		l.hidesNothing = buildTypeJSONOmissions(t.Elem(), open).hidesNothing
+		omissions.hidesNothing = buildTypeJSONOmissions(t.Elem(), open).hidesNothing
 	default:
-		l.hidesNothing = kind != reflect.Interface
+		omissions.hidesNothing = kind != reflect.Interface
 	}
 
-	typeJSONInfos.Store(t, l)
-	return l
+	typeJSONInfos.Store(t, omissions)
+	return omissions
 }
 
 // inspectStructFields fills in o for a struct that has no method for its JSON.

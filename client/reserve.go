@@ -124,7 +124,7 @@ func (c *Client) Reserve(ctx context.Context, req ReserveRequest) (*Reservation,
 }
 
 // reserveAndWait reserves, in as many calls as req.Wait takes.
-func (c *Client) reserveAndWait(ctx context.Context, req ReserveRequest, how reserveMode) (*Reservation, error) {
+func (c *Client) reserveAndWait(ctx context.Context, req ReserveRequest, mode reserveMode) (*Reservation, error) {
 	w, err := req.toWire(c)
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func (c *Client) reserveAndWait(ctx context.Context, req ReserveRequest, how res
 		if !mayWait {
 			waitAtNodeUntil = asked
 		}
-		res, waitAllowed, err := c.sendReserve(ctx, w, waitAtNodeUntil, how, req.sent)
+		res, waitAllowed, err := c.sendReserve(ctx, w, waitAtNodeUntil, mode, req.sent)
 		if mayWait {
 			c.api.ReleaseWaitSlot()
 		}
@@ -175,11 +175,11 @@ func (c *Client) allowedWaitAtNode(ctx context.Context, waitUntil time.Time) tim
 
 // sendReserve makes one call. waitAllowed is how long its last try was allowed to wait at the node.
 func (c *Client) sendReserve(
-	ctx context.Context, w *idem.ReserveRequest, waitUntil time.Time, how reserveMode, sent *apicall.SentTries,
+	ctx context.Context, w *idem.ReserveRequest, waitUntil time.Time, mode reserveMode, sent *apicall.SentTries,
 ) (_ *Reservation, waitAllowed time.Duration, err error) {
 	var res *Reservation
 	r := &apicall.Request{Method: http.MethodPost, Path: c.namespaceURLPath("reserve"), Claims: true, Sent: sent}
-	if how.mayBatch {
+	if mode.mayBatch {
 		r.Op, r.Trace = "reserve", traceparent(ctx)
 	}
 	r.Renew = func(ctx context.Context) (err error) {
@@ -189,11 +189,11 @@ func (c *Client) sendReserve(
 		return err
 	}
 
-	accept := func(a *apicall.Response) error {
+	accept := func(resp *apicall.Response) error {
 		var err error
-		res, err = decodeReservation(w, a.Status, a.Body, a.Sent, how.claimOnly)
+		res, err = decodeReservation(w, resp.Status, resp.Body, resp.Sent, mode.claimOnly)
 		if err == nil {
-			res.Index = logIndexFromHeader(a.Header)
+			res.Index = logIndexFromHeader(resp.Header)
 		}
 		return err
 	}
@@ -317,38 +317,38 @@ func (req *ReserveRequest) validateCallerIdentity() error {
 func decodeReservation(
 	w *idem.ReserveRequest, status int, b jsontext.Value, sent time.Time, claimOnly bool,
 ) (*Reservation, error) {
-	ans := new(keyResponse)
-	if err := ans.decodeAndCheck(b, "", Reserved, Replayed); err != nil {
+	decoded := new(keyResponse)
+	if err := decoded.decodeAndCheck(b, "", Reserved, Replayed); err != nil {
 		return nil, err
 	}
-	if w.Key != nil && ans.record.Key != *w.Key && !slices.Contains(w.FormerKeys, ans.record.Key) {
+	if w.Key != nil && decoded.record.Key != *w.Key && !slices.Contains(w.FormerKeys, decoded.record.Key) {
 		return nil, errOtherKey
 	}
 
-	res := &Reservation{Outcome: ans.Outcome}
-	if ans.Outcome == Replayed || !claimOnly {
-		res.Record = new(ans.record)
+	res := &Reservation{Outcome: decoded.Outcome}
+	if decoded.Outcome == Replayed || !claimOnly {
+		res.Record = new(decoded.record)
 	}
-	if ans.Outcome == Replayed {
-		if status != http.StatusOK || ans.record.Status != "committed" && ans.record.Status != "failed" {
+	if decoded.Outcome == Replayed {
+		if status != http.StatusOK || decoded.record.Status != "committed" && decoded.record.Status != "failed" {
 			return nil, &unexpectedResponse{"the response is a replay without an outcome"}
 		}
 		return res, nil
 	}
 
-	if _, err := idem.ParseToken(ans.Token); err != nil || status != http.StatusCreated || ans.AttemptID != w.AttemptID {
+	if _, err := idem.ParseToken(decoded.Token); err != nil || status != http.StatusCreated || decoded.AttemptID != w.AttemptID {
 		return nil, &unexpectedResponse{"the response grants nothing to this attempt"}
 	}
-	lease, err := leaseFromResponse(ans, sent)
+	lease, err := leaseFromResponse(decoded, sent)
 	if err != nil {
 		return nil, err
 	}
 
 	res.Claim = &Claim{
-		Key: ans.record.Key, Token: ans.Token, AttemptID: ans.AttemptID, Attempt: ans.Attempt,
-		Resumed: ans.Resumed != nil && *ans.Resumed, Lease: lease, Previous: ans.PreviousAttempt, exclusive: ans.Exclusive,
+		Key: decoded.record.Key, Token: decoded.Token, AttemptID: decoded.AttemptID, Attempt: decoded.Attempt,
+		Resumed: decoded.Resumed != nil && *decoded.Resumed, Lease: lease, Previous: decoded.PreviousAttempt, exclusive: decoded.Exclusive,
 	}
-	res.Claim.setEffectIDAndRedrives(ans)
+	res.Claim.setEffectIDAndRedrives(decoded)
 	return res, nil
 }
 

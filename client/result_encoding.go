@@ -53,11 +53,11 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 
 	var best []byte
 	var least jsonRoundTripLosses
-	var refused error
-	for _, write := range resultEncoders {
-		b, err := write(p)
+	var encodeErr error
+	for _, encode := range resultEncoders {
+		b, err := encode(p)
 		if err != nil {
-			refused = cmp.Or(refused, err)
+			encodeErr = cmp.Or(encodeErr, err)
 			continue
 		}
 		if bytes.Equal(b, best) {
@@ -65,7 +65,7 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 		}
 
 		lost := findJSONLosses(v, b)
-		if refused != nil && string(b) == "{}" && lost.first != "" {
+		if encodeErr != nil && string(b) == "{}" && lost.first != "" {
 			continue // ErrReplay is better than a value of which nothing is left
 		}
 		if best == nil || lost.count < least.count {
@@ -78,7 +78,7 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 
 	switch name := v.Type().String(); {
 	case best == nil:
-		c.warnOnce("a result cannot be written as JSON, so retries get ErrReplay", "type", name, "cause", refused)
+		c.warnOnce("a result cannot be written as JSON, so retries get ErrReplay", "type", name, "cause", encodeErr)
 	case least.first != "":
 		c.warnOnce("a replay will differ from the first result: return a type that JSON keeps, or give it MarshalJSON and UnmarshalJSON",
 			"type", name, "difference", least.first)

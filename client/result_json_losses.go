@@ -64,8 +64,8 @@ func (l *jsonRoundTripLosses) compareValues(at string, a, b reflect.Value) {
 		return
 	}
 
-	own := hasCustomMarshaler(a)
-	if own && !haveSameJSON(a, b) {
+	hasMarshaler := hasCustomMarshaler(a)
+	if hasMarshaler && !haveSameJSON(a, b) {
 		l.add(at, "changes")
 		return
 	}
@@ -82,9 +82,9 @@ func (l *jsonRoundTripLosses) compareValues(at string, a, b reflect.Value) {
 			l.compareValues(at, a.Elem(), b.Elem())
 		}
 	case reflect.Struct:
-		l.walkStructFields(at, a.Type(), own, func(at string, i int) { l.compareValues(at, a.Field(i), b.Field(i)) })
+		l.walkStructFields(at, a.Type(), hasMarshaler, func(at string, i int) { l.compareValues(at, a.Field(i), b.Field(i)) })
 	case reflect.Slice, reflect.Array, reflect.Map:
-		if !own {
+		if !hasMarshaler {
 			l.compareSliceOrMapItems(at, a, b)
 		}
 	default:

@@ -218,13 +218,13 @@ func (c *Client) Extend(ctx context.Context, req ExtendRequest) (*Extension, err
 	r.Op = "extend"
 
 	var ext *Extension
-	err = c.api.Call(ctx, r, func(a *apicall.Response) error {
-		ans := new(keyResponse)
-		if err := ans.decodeAndCheck(a.Body, req.Key, "extended"); err != nil {
+	err = c.api.Call(ctx, r, func(resp *apicall.Response) error {
+		decoded := new(keyResponse)
+		if err := decoded.decodeAndCheck(resp.Body, req.Key, "extended"); err != nil {
 			return err
 		}
-		lease, err := leaseFromResponse(ans, a.Sent)
-		ext = &Extension{lease, new(ans.record), logIndexFromHeader(a.Header)}
+		lease, err := leaseFromResponse(decoded, resp.Sent)
+		ext = &Extension{lease, new(decoded.record), logIndexFromHeader(resp.Header)}
 		return err
 	})
 	if err != nil {

@@ -42,9 +42,9 @@ func (n *namespaceClient) reconcileCallerRule(ctx context.Context, p *namespaceP
 	switch {
 	case own == "" || p.callers.current.Kind != "" || p.callers.parseErr != nil:
 	case r.Mode == Observe: // use the rule without storing it in the namespace
-		would := *p
-		would.callers.current = r.Caller
-		p = &would
+		simulated := *p
+		simulated.callers.current = r.Caller
+		p = &simulated
 	case r.Upstream == nil:
 		if n.hasSkippedStoringCallerRule(p, own) {
 			break

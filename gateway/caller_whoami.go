@@ -32,52 +32,52 @@ const noIdentityInResponse = "the service has no identity for these credentials"
 // for exactly the headers that were sent. It is not cached if there is a cookie among
 // them: the same cookie may belong to another user after the next sign-in.
 func (g *Guard) identifyCallerByWhoami(q *http.Request, rule *Rule, c Caller) (string, *idem.Error) {
-	where, pointer, err := idem.WhoamiQuestion(c.Name)
+	whoamiURL, pointer, err := idem.WhoamiQuestion(c.Name)
 	if err != nil {
 		return "", &idem.Error{Code: idem.CodeUnavailable, Detail: err.Error()}
 	}
 
 	var via http.RoundTripper = g.fleet
-	if where.Host == "" {
+	if whoamiURL.Host == "" {
 		via = g.upstreamTransport(rule, rule.ConnectWait)
-		where = rule.Upstream.JoinPath(where.Path).ResolveReference(&url.URL{RawQuery: where.RawQuery})
+		whoamiURL = rule.Upstream.JoinPath(whoamiURL.Path).ResolveReference(&url.URL{RawQuery: whoamiURL.RawQuery})
 	}
 
 	ctx, cancel := context.WithTimeout(q.Context(), g.timeouts.Load().whoami+rule.ConnectWait)
 	defer cancel()
-	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, where.String(), nil)
+	whoamiReq, err := http.NewRequestWithContext(ctx, http.MethodGet, whoamiURL.String(), nil)
 	if err != nil {
 		return "", &idem.Error{Code: idem.CodeUnavailable, Detail: err.Error()}
 	}
 
-	credentials := rule.copyHeadersForWhoami(ask, q)
+	credentials := rule.copyHeadersForWhoami(whoamiReq, q)
 	if credentials == nil {
-		if unsent := headersNotSentToWhoami(ask, q); unsent != "" {
+		if unsent := headersNotSentToWhoami(whoamiReq, q); unsent != "" {
 			g.warnOnce(rule, "a request is refused, because none of its headers counts as a credential",
 				"headers", unsent, "next", listAllCredentials)
 		}
 		return "", newUnknownCallerError("the request has no credentials")
 	}
 
-	memo := sha256.Sum256(append([]byte(c.String()+"\n"+where.String()+"\n"+ask.Host+"\n"), credentials...))
-	if id, known := g.whoamiCache.get(memo); known {
+	cacheKey := sha256.Sum256(append([]byte(c.String()+"\n"+whoamiURL.String()+"\n"+whoamiReq.Host+"\n"), credentials...))
+	if id, known := g.whoamiCache.get(cacheKey); known {
 		return id, nil
 	}
-	id, refused := g.sendWhoamiRequest(via, ask, pointer)
+	id, refused := g.sendWhoamiRequest(via, whoamiReq, pointer)
 	if refused == nil && len(q.Header["Cookie"]) == 0 {
-		g.whoamiCache.put(memo, id)
+		g.whoamiCache.put(cacheKey, id)
 	}
 
 	switch {
 	case refused == nil, refused.Code != CodeCallerUnknown:
 	case strings.HasPrefix(refused.Detail, noIdentityInResponse):
 		g.warnOnce(rule, "the service's response to whoami has no identity at the JSON pointer, so the request is refused",
-			"url", ask.URL.Redacted(), "pointer", string(pointer), "notSent", headersNotSentToWhoami(ask, q),
+			"url", whoamiReq.URL.Redacted(), "pointer", string(pointer), "notSent", headersNotSentToWhoami(whoamiReq, q),
 			"next", "check the pointer after # in the caller rule: it must lead to a string or a number. "+
 				"If it is right, the caller was not signed in, or credentials lacks a header that the service needs")
 	default:
 		g.warnOnce(rule, "the service has refused to identify a caller for whoami, so the request is refused",
-			"url", ask.URL.Redacted(), "notSent", headersNotSentToWhoami(ask, q), "next", listAllCredentials)
+			"url", whoamiReq.URL.Redacted(), "notSent", headersNotSentToWhoami(whoamiReq, q), "next", listAllCredentials)
 	}
 	return id, refused
 }
@@ -149,8 +149,8 @@ func (g *Guard) sendWhoamiRequest(
 		return "", unavailable("its response is not JSON, or is too large")
 	}
 
-	v, there := lookupJSONPointer(body, pointer)
-	if !there {
+	v, found := lookupJSONPointer(body, pointer)
+	if !found {
 		return "", newUnknownCallerError(noIdentityInResponse)
 	}
 	switch v.Kind() {

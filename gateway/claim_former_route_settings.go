@@ -38,9 +38,9 @@ func (c *claim) adoptFormerSettings(ctx context.Context, on *client.Client, conf
 		return false, nil
 	}
 
-	short, cancel := context.WithTimeout(ctx, c.g.timeouts.Load().claim)
+	getCtx, cancel := context.WithTimeout(ctx, c.g.timeouts.Load().claim)
 	defer cancel()
-	rec, err := on.Get(short, client.GetRequest{Key: blockingKeyFromError(conflict, c.call.Key)})
+	rec, err := on.Get(getCtx, client.GetRequest{Key: blockingKeyFromError(conflict, c.call.Key)})
 	if errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOverloaded) {
 		return false, err // a conflict would tell the caller not to retry
 	}

@@ -179,10 +179,10 @@ func (n *namespaceClient) checkPolicyFitsRules(ctx context.Context, rules []*Rul
 	p := n.cachePolicy(ns)
 	set, warned := "onced ns set "+n.Namespace(), false
 	for _, r := range rules {
-		again := p.reruns && !r.usesFingerprintKey()
+		rerunsExpired := p.reruns && !r.usesFingerprintKey()
 		if r.OnDuplicate != Reject && !p.replays {
 			fix := " --on-duplicate replay"
-			if again { // it was set up for trades
+			if rerunsExpired { // it was set up for trades
 				fix = " --preset strict"
 			}
 			return &PolicyError{
@@ -204,7 +204,7 @@ func (n *namespaceClient) checkPolicyFitsRules(ctx context.Context, rules []*Rul
 			return err
 		}
 
-		if again && ns.Policy.TTL != nil && !warned {
+		if rerunsExpired && ns.Policy.TTL != nil && !warned {
 			warned = true
 			n.log.Warn("a request that is repeated after the ttl runs again. If it must not, set on-expired to reject",
 				"namespace", n.Namespace(), "ttl", *ns.Policy.TTL, "command", set+" --on-expired reject")

@@ -134,8 +134,8 @@ func (p *uncertainKeyProber) scanNamespaceForUncertainKeys(ctx context.Context, 
 		}
 		for _, rec := range page.Records {
 			for i := range rules {
-				of, err := p.g.namespaceForRule(&rules[i])
-				if err == nil && of == ns && rules[i].probesUncertainKeys() && rules[i].Probe.matchesURL(rec.Probe) {
+				ruleNS, err := p.g.namespaceForRule(&rules[i])
+				if err == nil && ruleNS == ns && rules[i].probesUncertainKeys() && rules[i].Probe.matchesURL(rec.Probe) {
 					p.startOrWakeJob(ns, &rules[i], rec.Key, false)
 					break
 				}
@@ -289,13 +289,13 @@ func (p *uncertainKeyProber) probeUntilSettled(
 
 // acquireSlotAndProbe waits for a free slot in Probe.slots, and then calls probe.
 func (job *uncertainKeyProbeJob) acquireSlotAndProbe(
-	ctx context.Context, turns map[bool]chan struct{}, probe func(context.Context) (*idem.Record, error),
+	ctx context.Context, slotsByAwaited map[bool]chan struct{}, probe func(context.Context) (*idem.Record, error),
 ) (*idem.Record, error) {
 	for {
-		turn := turns[job.awaited]
+		slots := slotsByAwaited[job.awaited]
 		select {
-		case turn <- struct{}{}:
-			defer func() { <-turn }()
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
 			ctx, cancel := context.WithTimeout(ctx, timeouts.Of(4*probeTimeout+2*claimTimeout)) // four questions at most
 			defer cancel()
 			return probe(ctx)

@@ -127,29 +127,29 @@ func (req *bufferedRequest) digestInput(account []string, ignore []Pattern) json
 		return req.decoded.digestInput(account, ignore)
 	}
 
-	q := &requestDigestFields{
+	fields := &requestDigestFields{
 		Account:  account,
 		Query:    quoteIfInvalidUTF8(req.r.URL.RawQuery),
 		Type:     quoteEachIfInvalidUTF8(req.r.Header["Content-Type"]),
 		Encoding: quoteEachIfInvalidUTF8(req.r.Header["Content-Encoding"]),
 	}
 	for _, name := range methodOverrideHeaders {
-		q.Method = append(q.Method, quoteEachIfInvalidUTF8(req.r.Header[name])...)
+		fields.Method = append(fields.Method, quoteEachIfInvalidUTF8(req.r.Header[name])...)
 	}
 
 	if req.hasJSONContentType() && len(req.body) > 0 {
 		if sum, ok := digestJSON(req.body, ignore); ok {
-			q.JSON = sum
-			return q.marshalCanonical()
+			fields.JSON = sum
+			return fields.marshalCanonical()
 		}
 	}
 	if media, sum, ok := req.digestMultipartBody(); ok {
-		q.Type, q.Parts = []string{quoteIfInvalidUTF8(media)}, sum
-		return q.marshalCanonical()
+		fields.Type, fields.Parts = []string{quoteIfInvalidUTF8(media)}, sum
+		return fields.marshalCanonical()
 	}
 	sum := sha256.Sum256(req.body)
-	q.Raw = hex.EncodeToString(sum[:])
-	return q.marshalCanonical()
+	fields.Raw = hex.EncodeToString(sum[:])
+	return fields.marshalCanonical()
 }
 
 // digestMultipartBody returns the type and the digest of a multipart body without its boundary, which

@@ -192,11 +192,11 @@ func parseHandwrittenResponse(rec *idem.Record) (*replayableResponse, error) {
 
 	resp := &replayableResponse{status: defaultStatusForRecord(rec)}
 	body := rec.Response
-	var t handwrittenResponseJSON
-	err := json.Unmarshal(rec.Response, &t, json.RejectUnknownMembers(true))
-	if err == nil && t.Status >= 200 && t.Status <= 599 {
-		resp.status, body = t.Status, t.Body
-		for name, v := range t.Headers {
+	var written handwrittenResponseJSON
+	err := json.Unmarshal(rec.Response, &written, json.RejectUnknownMembers(true))
+	if err == nil && written.Status >= 200 && written.Status <= 599 {
+		resp.status, body = written.Status, written.Body
+		for name, v := range written.Headers {
 			if idem.IsHeaderName(name) && !strings.ContainsAny(v, "\r\n\x00") {
 				resp.headers = append(resp.headers, [2]string{http.CanonicalHeaderKey(name), v})
 			}

@@ -63,30 +63,30 @@ func (c *call) addAPIToken() *reply {
 		return c.errorReply(err)
 	}
 
-	grant := &fsmpb.Credential{Namespaces: slices.Compact(slices.Sorted(slices.Values(body.Namespaces)))}
+	credential := &fsmpb.Credential{Namespaces: slices.Compact(slices.Sorted(slices.Values(body.Namespaces)))}
 	if body.Name != nil {
-		grant.Name = *body.Name
+		credential.Name = *body.Name
 	}
 	if body.Role != nil {
-		grant.Role, _ = fsm.RoleOf(*body.Role)
+		credential.Role, _ = fsm.RoleOf(*body.Role)
 	}
-	secret, sum, err := generateTokenOrParseHash(grant.Role, body.SecretHash)
+	secret, sum, err := generateTokenOrParseHash(credential.Role, body.SecretHash)
 	if err != nil {
 		return c.errorReply(err)
 	}
-	grant.Secrets = []*fsmpb.Secret{{Sha256: sum}}
+	credential.Secrets = []*fsmpb.Secret{{Sha256: sum}}
 
-	if err := fsm.CheckCredential(grant); err != nil {
+	if err := fsm.CheckCredential(credential); err != nil {
 		return c.errorReply(invalidRequestError(err.Error()))
 	}
-	if !c.isAdminOfNamespaces(grant.Namespaces) { // before anything is looked up
+	if !c.isAdminOfNamespaces(credential.Namespaces) { // before anything is looked up
 		return c.errorReply(c.denyAccess(refusedForbidden, idem.CodeForbidden))
 	}
-	if err := c.checkAllNamespacesExist(grant.Namespaces); err != nil {
+	if err := c.checkAllNamespacesExist(credential.Namespaces); err != nil {
 		return c.errorReply(err)
 	}
 
-	rep := c.putAPIToken(grant, 0, secret)
+	rep := c.putAPIToken(credential, 0, secret)
 	if !rep.isProblem {
 		rep.status = http.StatusCreated
 	}
@@ -123,11 +123,11 @@ func (c *call) rotateAPIToken() *reply {
 		return &reply{status: http.StatusOK, outcome: "done", body: &view}
 	}
 
-	grant, fault := old.Rotated(sum, now, now.Add(overlap))
+	rotated, fault := old.Rotated(sum, now, now.Add(overlap))
 	if fault != nil {
 		return c.errorReply(&idem.Error{Code: idem.CodeCredentialConflict, Detail: fault.Error()})
 	}
-	return c.putAPIToken(grant, old.Version, secret)
+	return c.putAPIToken(rotated, old.Version, secret)
 }
 
 // deleteAPIToken deletes a credential. Each node refuses it as soon as it has applied the

@@ -112,7 +112,7 @@ func (c *call) serveBatch() *reply {
 	items := make([]keyOperation, len(b.items))
 	results := make([]batchResult, len(b.items))
 	cmds := make([]*fsm.Command, 0, len(b.items))
-	decided := make([]int, 0, len(b.items))
+	proposed := make([]int, 0, len(b.items))
 
 	for i := range b.items {
 		items[i].correlationID = c.correlationID
@@ -122,8 +122,8 @@ func (c *call) serveBatch() *reply {
 		if err := items[i].decodeBatchItem(c, &b.items[i]); err != nil {
 			itemErr := *err
 			if itemErr.Detail == "" {
-				_, st := problemTypeOfCode(err.Code)
-				itemErr.Detail = st.Detail
+				_, problemType := problemTypeOfCode(err.Code)
+				itemErr.Detail = problemType.Detail
 			}
 			if c.batchingMode == "" {
 				itemErr.Detail = "operations[" + strconv.Itoa(i) + "]: " + itemErr.Detail
@@ -132,7 +132,7 @@ func (c *call) serveBatch() *reply {
 			continue
 		}
 		cmds = append(cmds, items[i].cmd)
-		decided = append(decided, i)
+		proposed = append(proposed, i)
 	}
 
 	rep := &reply{status: http.StatusOK, outcome: "batch", body: &batchResponse{results}}
@@ -141,11 +141,11 @@ func (c *call) serveBatch() *reply {
 	}
 
 	if d, replays := c.findLocalReplaysInBatch(cmds); len(replays) > 0 {
-		for _, i := range decided {
+		for _, i := range proposed {
 			results[i] = resendBatched
 		}
 		for n, at := range replays {
-			i := decided[at]
+			i := proposed[at]
 			results[i] = c.countAndConvertBatchReply(&items[i], c.replyForResult(&items[i], d, &d.Results[n]))
 		}
 		rep.index, rep.at = d.Index, d.Time
@@ -171,7 +171,7 @@ func (c *call) serveBatch() *reply {
 		return c.errorReply(refused)
 	}
 
-	for n, i := range decided {
+	for n, i := range proposed {
 		switch {
 		case refused != nil && refused.Code == idem.CodeUpgradeNeeded && c.batchingMode != "", // one of the calls needs it
 			refused == nil && d.Results[n].Outdated && !d.Results[n].Unknown && c.batchingMode != "",

@@ -191,14 +191,14 @@ func (c *call) serveEvents() *reply {
 	}
 	foreign := last != nil && c.isEventIDPastLogEnd(*last)
 
-	leave := c.srv.eventStreams.tryAddStream(c.credential.Name)
-	if leave == nil {
+	removeStream := c.srv.eventStreams.tryAddStream(c.credential.Name)
+	if removeStream == nil {
 		return c.errorReply(&idem.Error{
 			Code:   idem.CodeTooManyRequests,
 			Detail: "too many event streams on this node: ask another node, or close a stream that is no longer read",
 		})
 	}
-	defer leave()
+	defer removeStream()
 	callerConnFrom(c.r.Context()).limitSendBuffer(eventSendBufferBytes)
 
 	h := c.w.Header()

@@ -56,10 +56,10 @@ func (c *call) serveImport() *reply {
 		}
 		switch err.Code {
 		case idem.CodeInvalidRequest, idem.CodeKeyInvalid, idem.CodeKeyMissing:
-			_, st := problemTypeOfCode(err.Code)
+			_, problemType := problemTypeOfCode(err.Code)
 			report.Refused = append(report.Refused, idem.ToldError{
 				Key: body.Outcomes[i].Key, Code: err.Code,
-				Detail: "outcomes[" + strconv.Itoa(i) + "]: " + cmp.Or(err.Detail, st.Detail),
+				Detail: "outcomes[" + strconv.Itoa(i) + "]: " + cmp.Or(err.Detail, problemType.Detail),
 			})
 		default: // an error of the namespace or of this node
 			return c.errorReply(err)

@@ -81,30 +81,30 @@ func (h *keyHistory) hasEventAt(at fsm.Time, kinds ...string) bool {
 }
 
 func buildKeyHistory(r *fsm.Record, now fsm.Moment, auditEntries []*fsmpb.AuditEntry, showHolder bool) *idem.Story {
-	s := &keyHistory{showHolder: showHolder}
-	for _, d := range auditEntries {
-		if kind, ok := historyKindByAuditAction[d.Action]; ok {
-			detail := d.Detail
-			if d.Reason != "" {
-				detail = strings.TrimPrefix(detail+": "+d.Reason, ": ")
+	h := &keyHistory{showHolder: showHolder}
+	for _, entry := range auditEntries {
+		if kind, ok := historyKindByAuditAction[entry.Action]; ok {
+			detail := entry.Detail
+			if entry.Reason != "" {
+				detail = strings.TrimPrefix(detail+": "+entry.Reason, ": ")
 			}
-			s.addEvent(fsm.Time(d.TimeUs), idem.StoryEvent{Kind: kind, Actor: d.Actor, Detail: detail})
+			h.addEvent(fsm.Time(entry.TimeUs), idem.StoryEvent{Kind: kind, Actor: entry.Actor, Detail: detail})
 		}
 	}
 
 	if p := r.Previous; p != nil {
-		s.addEvent(p.ClaimedAt, idem.StoryEvent{Kind: "claimed", Attempt: p.Attempt})
+		h.addEvent(p.ClaimedAt, idem.StoryEvent{Kind: "claimed", Attempt: p.Attempt})
 		// After a doubt a redrive does not wait for the lease.
 		if p.Ended == "lapsed" && (r.Effect == nil || p.LeaseExpiresAt <= r.ClaimedAt) {
-			s.addEvent(p.LeaseExpiresAt, idem.StoryEvent{Kind: "lapsed", Attempt: p.Attempt})
+			h.addEvent(p.LeaseExpiresAt, idem.StoryEvent{Kind: "lapsed", Attempt: p.Attempt})
 		}
 	}
-	s.addLatestAttempt(r, now)
+	h.addLatestAttempt(r, now)
 
-	slices.SortStableFunc(s.events, func(a, b keyHistoryEvent) int { return cmp.Compare(a.at, b.at) })
-	out := &idem.Story{Events: make([]idem.StoryEvent, len(s.events))}
-	for i, l := range s.events {
-		out.Events[i] = l.StoryEvent
+	slices.SortStableFunc(h.events, func(a, b keyHistoryEvent) int { return cmp.Compare(a.at, b.at) })
+	out := &idem.Story{Events: make([]idem.StoryEvent, len(h.events))}
+	for i, event := range h.events {
+		out.Events[i] = event.StoryEvent
 	}
 	return out
 }

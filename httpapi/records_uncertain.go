@@ -206,16 +206,16 @@ func (c *call) fillUncertainPage(p *uncertainPage, v *fsm.View, in []fsm.Uncerta
 			return true
 		}
 		patterns.Add(summary)
-		of := cause{summary.Namespace, summary.Operation, summary.Holder}
-		g, ok := groups[of]
+		groupKey := cause{summary.Namespace, summary.Operation, summary.Holder}
+		g, ok := groups[groupKey]
 		if !ok {
 			g = &idem.UncertainGroup{
-				Namespace: of.namespace,
-				Operation: of.operation,
-				Holder:    of.holder,
+				Namespace: groupKey.namespace,
+				Operation: groupKey.operation,
+				Holder:    groupKey.holder,
 				Oldest:    summary.UncertainSince,
 			}
-			groups[of] = g
+			groups[groupKey] = g
 		}
 		g.Count++
 		p.Grouped++

@@ -46,10 +46,10 @@ func (c *call) replyForResult(it *keyOperation, d *fsm.Decision, res *fsm.Result
 	}
 
 	c.srv.metrics.namespaces.add(c.namespace)
-	ok, known := statusByOutcome[res.Outcome]
+	success, known := statusByOutcome[res.Outcome]
 	if res.Outcome == fsm.OutcomeUnclaimed {
 		return &reply{
-			status: ok.status, outcome: ok.name, body: abandonNoClaimResponse{},
+			status: success.status, outcome: success.name, body: abandonNoClaimResponse{},
 			key: it.key, index: d.Index, at: d.Time,
 		}
 	}
@@ -68,7 +68,7 @@ func (c *call) replyForResult(it *keyOperation, d *fsm.Decision, res *fsm.Result
 		}
 	}
 
-	body := &keyOperationResponse{outcome: ok.name, res: res, view: newRecordView(r, d.Moment(), it.isClaimHolderOp())}
+	body := &keyOperationResponse{outcome: success.name, res: res, view: newRecordView(r, d.Moment(), it.isClaimHolderOp())}
 	if res.Outcome == fsm.OutcomeReplayed {
 		// A caller that gets a replay is not the holder, so it sees no attemptId, not
 		// even the one that was generated for it.
@@ -76,7 +76,7 @@ func (c *call) replyForResult(it *keyOperation, d *fsm.Decision, res *fsm.Result
 	}
 
 	rep := &reply{
-		status: ok.status, outcome: ok.name, body: body, key: r.Key,
+		status: success.status, outcome: success.name, body: body, key: r.Key,
 		replayed: replayedHeaderValue(res), index: d.Index, at: d.Time,
 	}
 	if r.Settled() {

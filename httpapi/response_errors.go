@@ -136,13 +136,13 @@ func (c *call) operationErrorReply(it *keyOperation, err *idem.Error) *reply {
 
 // newProblemReply completes p from the table of codes.
 func newProblemReply(p *problemResponse, code idem.Code, retryAfter time.Duration) *reply {
-	code, st := problemTypeOfCode(code)
-	p.problemType, p.code, p.safeNewKey = st, code, code.SafeNewKey()
+	code, problemType := problemTypeOfCode(code)
+	p.problemType, p.code, p.safeNewKey = problemType, code, code.SafeNewKey()
 	if p.detail == "" {
-		p.detail = st.Detail
+		p.detail = problemType.Detail
 	}
 	if code == idem.CodeInternal {
-		p.detail = st.Detail // never reveal internals
+		p.detail = problemType.Detail // never reveal internals
 	}
 
 	if code == idem.CodeUnavailable && p.applied == "" {
@@ -152,9 +152,9 @@ func newProblemReply(p *problemResponse, code idem.Code, retryAfter time.Duratio
 		p.applied = idem.AppliedNo
 	}
 
-	if st.RetryAfter > 0 {
+	if problemType.RetryAfter > 0 {
 		if retryAfter <= 0 {
-			retryAfter = st.RetryAfter
+			retryAfter = problemType.RetryAfter
 		}
 		p.retryAfterMs = max(1, (retryAfter + time.Millisecond - 1).Milliseconds())
 	} else {
@@ -162,7 +162,7 @@ func newProblemReply(p *problemResponse, code idem.Code, retryAfter time.Duratio
 	}
 
 	return &reply{
-		status: st.Status, outcome: string(code), body: p, isProblem: true,
+		status: problemType.Status, outcome: string(code), body: p, isProblem: true,
 		key: p.key, retryAfter: retryAfter,
 	}
 }

@@ -71,27 +71,27 @@ func (a *headerValueArena) setReplyHeaders(h http.Header, rep *reply, length int
 		a.setHeader(h, "Allow", rep.allow)
 	}
 
-	var m headerValueFormatBuffer
+	var buf headerValueFormatBuffer
 	if length >= 0 {
-		m.addUintHeader("Content-Length", uint64(length))
+		buf.addUintHeader("Content-Length", uint64(length))
 	}
 	if rep.expires != 0 {
-		m.addTimeHeader("Idempotency-Expires", rep.expires)
+		buf.addTimeHeader("Idempotency-Expires", rep.expires)
 	}
 	if rep.etag != 0 {
-		m.addHeader(append(strconv.AppendUint(append(m.bytes(), '"'), rep.etag, 10), '"'), "Etag")
+		buf.addHeader(append(strconv.AppendUint(append(buf.bytes(), '"'), rep.etag, 10), '"'), "Etag")
 	}
 	if rep.at != 0 {
-		m.addTimeHeader("Onced-Time", rep.at)
-		m.addUintHeader("Onced-Index", rep.index)
+		buf.addTimeHeader("Onced-Time", rep.at)
+		buf.addUintHeader("Onced-Index", rep.index)
 	}
 	if rep.retryAfter > 0 {
 		seconds := (rep.retryAfter + time.Second - 1) / time.Second
-		m.addUintHeader("Retry-After", uint64(max(1, seconds)))
+		buf.addUintHeader("Retry-After", uint64(max(1, seconds)))
 	}
 
-	text, from := string(m.bytes()), 0
-	for _, p := range m.parts[:m.n] {
+	text, from := string(buf.bytes()), 0
+	for _, p := range buf.parts[:buf.n] {
 		a.setHeader(h, p.name, text[from:p.end])
 		from = p.end
 	}

@@ -58,8 +58,8 @@ func (r *plainRequest) parse(b []byte) (requestParseStatus, int) {
 	line, rest, _ := strings.Cut(head, "\r\n")
 	method, line, _ := strings.Cut(line, " ")
 	target, proto, _ := strings.Cut(line, " ")
-	path, query, asks := strings.Cut(target, "?")
-	if asks && (method != http.MethodPost || !isSingleUnescapedParam(query)) {
+	path, query, hasQuery := strings.Cut(target, "?")
+	if hasQuery && (method != http.MethodPost || !isSingleUnescapedParam(query)) {
 		return parseNotPlain, 0
 	}
 	if method != http.MethodPost && method != http.MethodGet || proto != "HTTP/1.1" || !isPathWithoutEscapes(path) {

@@ -48,44 +48,44 @@ func (e *Refusal) Error() string { return e.Problem.Detail }
 // *NoResponseError, a *NotFromNodeError or the error of ctx.
 func (c SinglePassCaller) Do(ctx context.Context, r *Request) (*Response, error) {
 	var refused *Refusal
-	silence := &NoResponseError{}
+	noResponse := &NoResponseError{}
 	for _, base := range c.Endpoints {
-		a, err := c.SendTo(ctx, base, r)
-		if err == nil && a.late && a.Status == http.StatusServiceUnavailable {
-			silence.Sent = silence.Sent || parseRefusal(base, a).Problem.Applied != idem.AppliedNo
-			a, err = c.SendTo(ctx, base, r) // with a deadline from the corrected log time
+		resp, err := c.SendTo(ctx, base, r)
+		if err == nil && resp.late && resp.Status == http.StatusServiceUnavailable {
+			noResponse.Sent = noResponse.Sent || parseRefusal(base, resp).Problem.Applied != idem.AppliedNo
+			resp, err = c.SendTo(ctx, base, r) // with a deadline from the corrected log time
 		}
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil, ctx.Err()
 			}
-			if asWrongCluster(silence.Err) == nil {
-				silence.Err = err
+			if asWrongCluster(noResponse.Err) == nil {
+				noResponse.Err = err
 			}
-			silence.Sent = silence.Sent || !wasNeverSent(err)
+			noResponse.Sent = noResponse.Sent || !wasNeverSent(err)
 			continue
 		}
 
-		if a.Status/100 == 2 && a.isFromNode(r) {
-			return a, nil
+		if resp.Status/100 == 2 && resp.isFromNode(r) {
+			return resp, nil
 		}
-		if a.Stream != nil {
-			a.Stream.Close()
+		if resp.Stream != nil {
+			resp.Stream.Close()
 		}
 
-		if refused = parseRefusal(base, a); refused == nil {
-			return nil, &NotFromNodeError{base, a, silence.Sent || a.Status >= 500}
+		if refused = parseRefusal(base, resp); refused == nil {
+			return nil, &NotFromNodeError{base, resp, noResponse.Sent || resp.Status >= 500}
 		}
-		if a.Status != http.StatusServiceUnavailable && (a.Status != http.StatusTooManyRequests || !r.Stream) {
+		if resp.Status != http.StatusServiceUnavailable && (resp.Status != http.StatusTooManyRequests || !r.Stream) {
 			return nil, refused
 		}
-		silence.Sent = silence.Sent || refused.Problem.Applied != idem.AppliedNo
+		noResponse.Sent = noResponse.Sent || refused.Problem.Applied != idem.AppliedNo
 	}
 
 	if refused == nil {
-		return nil, silence
+		return nil, noResponse
 	}
-	if silence.Sent {
+	if noResponse.Sent {
 		refused.Problem.Applied = idem.AppliedUnknown // one of the nodes may have applied it
 	}
 	return nil, refused

@@ -80,21 +80,21 @@ func (c *Caller) isEndpointNearby(ctx context.Context, e, from *endpoint) bool {
 
 // pickSpreadTargetIfDue returns a random endpoint for writes if a new choice is due, or nil. With
 // an endpoint, the caller must then call setSpreadTarget.
-func (s *endpointSet) pickSpreadTargetIfDue(e *endpoint, a *Response, members *memberDiscoverySchedule) *endpoint {
+func (s *endpointSet) pickSpreadTargetIfDue(e *endpoint, resp *Response, members *memberDiscoverySchedule) *endpoint {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if a.batched >= largeBatch {
-		s.lastLargeBatch = a.Sent
+	if resp.batched >= largeBatch {
+		s.lastLargeBatch = resp.Sent
 	}
-	if !a.saysCrowded() || a.Sent.Sub(s.lastLargeBatch) < batchRemembered {
+	if !resp.saysCrowded() || resp.Sent.Sub(s.lastLargeBatch) < batchRemembered {
 		s.spread.crowded = 0
 		return nil
 	}
 
 	now := time.Now()
 	if s.spread.to != nil && now.Before(s.spread.until) {
-		if !isLeaderResponse(a.Header) { // the leader has more to do than this follower
+		if !isLeaderResponse(resp.Header) { // the leader has more to do than this follower
 			s.spread.until = laterTime(s.spread.until, now.Add(spreadFor))
 		}
 		return nil

@@ -138,49 +138,49 @@ func (c *ObservedCluster) exchangeHTTP(
 	if r.Match != 0 {
 		req.Header.Set("If-Match", `"`+strconv.FormatUint(r.Match, 10)+`"`)
 	}
-	a := &Response{token: token}
-	if a.token != "" {
-		req.Header.Set("Authorization", "Bearer "+a.token)
+	resp := &Response{token: token}
+	if resp.token != "" {
+		req.Header.Set("Authorization", "Bearer "+resp.token)
 	}
 
-	a.Sent = time.Now()
-	res, err := client.Do(req)
+	resp.Sent = time.Now()
+	httpResp, err := client.Do(req)
 	if err != nil {
 		return nil, err
 	}
-	if err = c.lineage.checkResponse(base, res); err == nil {
-		err = c.generation.rejectOlderGeneration(base, res.Header)
+	if err = c.lineage.checkResponse(base, httpResp); err == nil {
+		err = c.generation.rejectOlderGeneration(base, httpResp.Header)
 	}
 	if err != nil {
-		res.Body.Close()
+		httpResp.Body.Close()
 		return nil, err
 	}
 
-	a.Status, a.Header = res.StatusCode, res.Header
-	a.Replayed = a.Header.Get("Idempotent-Replayed") == "true"
-	c.logTime.observeResponse(a.Header, a.Sent, r.Wait > 0)
+	resp.Status, resp.Header = httpResp.StatusCode, httpResp.Header
+	resp.Replayed = resp.Header.Get("Idempotent-Replayed") == "true"
+	c.logTime.observeResponse(resp.Header, resp.Sent, r.Wait > 0)
 	until := header.Get("Onced-Deadline")
-	a.late = until != "" && a.Header.Get("Onced-Time") > until
-	if r.Stream && a.Status == http.StatusOK {
-		a.Stream = res.Body
-		return a, nil
+	resp.late = until != "" && resp.Header.Get("Onced-Time") > until
+	if r.Stream && resp.Status == http.StatusOK {
+		resp.Stream = httpResp.Body
+		return resp, nil
 	}
 
-	defer res.Body.Close()
+	defer httpResp.Body.Close()
 	body := new(bytes.Buffer)
 	if r.batch {
 		body = bytes.NewBuffer(takeBatchBuffer())
 	}
-	body.Grow(int(min(max(res.ContentLength, 0), 1<<20)) + bytes.MinRead)
-	_, err = body.ReadFrom(io.LimitReader(res.Body, maxResponseBytes+1))
-	a.Body = body.Bytes()
+	body.Grow(int(min(max(httpResp.ContentLength, 0), 1<<20)) + bytes.MinRead)
+	_, err = body.ReadFrom(io.LimitReader(httpResp.Body, maxResponseBytes+1))
+	resp.Body = body.Bytes()
 	if err != nil {
 		return nil, err
 	}
-	if len(a.Body) > maxResponseBytes {
+	if len(resp.Body) > maxResponseBytes {
 		return nil, fmt.Errorf("%s: the response is larger than %d bytes", base, maxResponseBytes)
 	}
-	return a, nil
+	return resp, nil
 }
 
 // serverSideDecisionTimeout returns how long a node may take to decide, when the try has the timeout
@@ -201,12 +201,12 @@ func wasNeverSent(err error) bool {
 
 // classifyErrorResponse reads a response that is not a 2xx. final means that a retry would get the
 // same response.
-func classifyErrorResponse(e *endpoint, a *Response) (problem *idem.Error, final bool, cause error) {
+func classifyErrorResponse(e *endpoint, resp *Response) (problem *idem.Error, final bool, cause error) {
 	var p idem.Problem
-	if err := json.Unmarshal(a.Body, &p); err == nil && p.Code != "" && p.Status == a.Status {
+	if err := json.Unmarshal(resp.Body, &p); err == nil && p.Code != "" && p.Status == resp.Status {
 		problem = ProblemError(&p)
 		if problem.RetryAfter == 0 {
-			problem.RetryAfter = parseRetryAfter(a.Header)
+			problem.RetryAfter = parseRetryAfter(resp.Header)
 		}
 		switch p.Code {
 		case idem.CodeUnavailable, idem.CodeOverloaded, idem.CodeInternal:
@@ -216,8 +216,8 @@ func classifyErrorResponse(e *endpoint, a *Response) (problem *idem.Error, final
 	}
 
 	// The response is not from a node, but from a proxy or something else.
-	cause = &NotFromNodeError{Endpoint: e.base, Response: a}
-	switch a.Status {
+	cause = &NotFromNodeError{Endpoint: e.base, Response: resp}
+	switch resp.Status {
 	case http.StatusRequestEntityTooLarge:
 		return &idem.Error{Code: idem.CodeRequestTooLarge}, true, cause
 	case http.StatusUnauthorized:
@@ -226,7 +226,7 @@ func classifyErrorResponse(e *endpoint, a *Response) (problem *idem.Error, final
 		return &idem.Error{Code: idem.CodeForbidden}, true, cause
 	}
 	return &idem.Error{
-		Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown, RetryAfter: parseRetryAfter(a.Header),
+		Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown, RetryAfter: parseRetryAfter(resp.Header),
 	}, false, cause
 }
 

@@ -106,9 +106,9 @@ func (c *Caller) sendOrEnqueue(
 		}
 		q.addInFlight(f)
 		e.queues.mu.Unlock()
-		a, err := c.sendOnce(ctx, e, r, deadline, limit)
-		q.finishInFlight(f, a, err)
-		return a, err
+		resp, err := c.sendOnce(ctx, e, r, deadline, limit)
+		q.finishInFlight(f, resp, err)
+		return resp, err
 	case open && !q.longPolling: // a long poll holds no try back: its age says nothing about the cluster
 		q.longPolling = true
 		e.queues.mu.Unlock()
@@ -146,11 +146,11 @@ func (c *Caller) sendOrEnqueue(
 		}
 	}
 
-	a, err := c.sendOnce(ctx, e, r, deadline, time.Until(qr.ends)+r.Wait)
+	resp, err := c.sendOnce(ctx, e, r, deadline, time.Until(qr.ends)+r.Wait)
 	if err == nil && qr.response != nil && !r.Claims {
-		a.Replayed = qr.response.Replayed // repeating its own try does not make it a replay
+		resp.Replayed = qr.response.Replayed // repeating its own try does not make it a replay
 	}
-	return a, err
+	return resp, err
 }
 
 // awaitResponse waits until qr is done or its try ends, and removes it from the queue. A batch ends

@@ -96,32 +96,32 @@ func (c *Caller) exchangeKeepingConnOnTimeout(
 	ctx context.Context, e *endpoint, header http.Header, r Request,
 ) (*Response, error) {
 	var (
-		a   *Response
-		err error
+		resp *Response
+		err  error
 	)
-	own, end := context.WithCancel(context.WithoutCancel(ctx))
-	traced, connected := withConnectedFlag(own)
+	exchangeCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	traced, connected := withConnectedFlag(exchangeCtx)
 	done := make(chan struct{})
 	go func() {
-		a, err = c.exchangeHTTP(traced, c.http, e.base, c.Token.get(c.Log), header, &r)
-		end()
+		resp, err = c.exchangeHTTP(traced, c.http, e.base, c.Token.get(c.Log), header, &r)
+		cancel()
 		e.slots[r.connectionSlotKind()].release()
 		close(done)
 	}()
 
 	select {
 	case <-done:
-		return a, err
+		return resp, err
 	case <-ctx.Done():
 	}
 
 	cause := context.Cause(ctx)
 	if connected.Load() && errors.Is(cause, context.DeadlineExceeded) {
 		late, stop := context.WithTimeout(c.goroutineGroup.ctx, lateResponseGrace)
-		context.AfterFunc(late, end)
-		context.AfterFunc(own, stop)
+		context.AfterFunc(late, cancel)
+		context.AfterFunc(exchangeCtx, stop)
 	} else {
-		end()
+		cancel()
 		<-done
 		if !connected.Load() {
 			cause = wrapAsNotSentError(cause)

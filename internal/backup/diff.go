@@ -164,12 +164,12 @@ func (b *Baseline) diffIncludingDeletedNamespaces(
 	}
 
 	for {
-		r, err2 := after.Next()
-		if errors.Is(err2, io.EOF) {
+		r, newErr := after.Next()
+		if errors.Is(newErr, io.EOF) {
 			break
 		}
-		if err2 != nil {
-			return &DamagedError{newName, err2}
+		if newErr != nil {
+			return &DamagedError{newName, newErr}
 		}
 
 		for err == nil && strings.Compare(old.Namespace+"\x00"+old.Key, r.Namespace+"\x00"+r.Key) < 0 {

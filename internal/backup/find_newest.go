@@ -31,10 +31,10 @@ func Newest(dir string, skip func(path string, why error)) (string, error) {
 	}
 
 	var lineages, choices []string
-	for _, c := range found {
-		if !slices.Contains(lineages, c.lineage) {
-			lineages = append(lineages, c.lineage)
-			choices = append(choices, fmt.Sprintf("%s (lineage %s, %s)", c.path, c.lineage, idem.Timestamp(c.at.Std())))
+	for _, header := range found {
+		if !slices.Contains(lineages, header.lineage) {
+			lineages = append(lineages, header.lineage)
+			choices = append(choices, fmt.Sprintf("%s (lineage %s, %s)", header.path, header.lineage, idem.Timestamp(header.at.Std())))
 		}
 	}
 	if len(lineages) > 1 {
@@ -42,15 +42,15 @@ func Newest(dir string, skip func(path string, why error)) (string, error) {
 			dir, strings.Join(choices, ", "))
 	}
 
-	for _, c := range found {
-		_, err := ReadFile(c.path)
+	for _, header := range found {
+		_, err := ReadFile(header.path)
 		if err == nil {
-			return c.path, nil
+			return header.path, nil
 		}
 		if !isDamageError(err) {
-			return "", fmt.Errorf("%s: %w", c.path, err)
+			return "", fmt.Errorf("%s: %w", header.path, err)
 		}
-		skip(c.path, err)
+		skip(header.path, err)
 	}
 	return "", fmt.Errorf("there is no intact backup in %s", dir)
 }
@@ -79,10 +79,10 @@ func listBackupsNewestFirst(dir string, skip func(path string, why error)) ([]ba
 			continue
 		}
 
-		c, err := readHeader(path)
+		header, err := readHeader(path)
 		switch {
 		case err == nil:
-			found = append(found, c)
+			found = append(found, header)
 		case isDamageError(err):
 			skip(path, err)
 		default:

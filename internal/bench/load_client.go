@@ -89,30 +89,30 @@ func newLoadClient(o *Onced, client int) (*loadClient, error) {
 	}
 
 	c := &loadClient{workload: o, client: client}
-	lines, first := 1, client
+	connCount, first := 1, client
 	switch o.Spread {
 	case SpreadLeader:
 		first = 0
 	case SpreadAll:
-		lines = len(addresses)
+		connCount = len(addresses)
 	}
 
-	for i := range lines {
+	for i := range connCount {
 		at := (first + i) % len(addresses)
-		l := &connWithTemplates{httpConn: newHTTPConn(addresses, at)}
+		conn := &connWithTemplates{httpConn: newHTTPConn(addresses, at)}
 		if secure {
-			l.httpConn.tls = o.clientTLS
+			conn.httpConn.tls = o.clientTLS
 		}
 
 		base := paths[at] + "/v1/namespaces/" + url.PathEscape(o.Namespace)
-		l.head = func(path string, length int) []byte {
+		conn.head = func(path string, length int) []byte {
 			return []byte("POST " + base + path + " HTTP/1.1\r\nHost: " + addresses[at] + token +
 				"\r\nContent-Type: application/json\r\nContent-Length: " + strconv.Itoa(length) + "\r\n\r\n")
 		}
-		l.reserve = newRequestTemplate(l.head, "/reserve", `{"key":"`+keyMark+`"}`)
-		l.commit = newRequestTemplate(l.head, "/commit",
+		conn.reserve = newRequestTemplate(conn.head, "/reserve", `{"key":"`+keyMark+`"}`)
+		conn.commit = newRequestTemplate(conn.head, "/commit",
 			`{"key":"`+keyMark+`","token":"`+tokenMark+`,"response":`+string(o.commitPayload())+`}`)
-		c.conns = append(c.conns, l)
+		c.conns = append(c.conns, conn)
 	}
 	return c, nil
 }

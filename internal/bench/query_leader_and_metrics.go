@@ -179,10 +179,10 @@ func oneEndpointPerProcess(certificates *pki.Source, token string, endpoints []s
 	return processes, nil
 }
 
-func scrapeProcessMetrics(certificates *pki.Source, token, endpoint string) (f processMetrics, err error) {
+func scrapeProcessMetrics(certificates *pki.Source, token, endpoint string) (metrics processMetrics, err error) {
 	_, body, err := getWithAPIToken(context.Background(), certificates, token, endpoint+"/metrics")
 	if err != nil {
-		return f, err
+		return metrics, err
 	}
 
 	cpu := math.NaN()
@@ -195,20 +195,20 @@ func scrapeProcessMetrics(certificates *pki.Source, token, endpoint string) (f p
 		case "process_cpu_seconds_total":
 			to = &cpu
 		case "process_start_time_seconds":
-			to = &f.started
+			to = &metrics.started
 		case "go_memstats_mallocs_total":
-			to = &f.mallocs
+			to = &metrics.mallocs
 		default:
 			continue
 		}
 		if *to, err = strconv.ParseFloat(strings.TrimSpace(value), 64); err != nil {
-			return f, err
+			return metrics, err
 		}
 	}
 
 	if math.IsNaN(cpu) {
-		return f, fmt.Errorf("%s/metrics does not tell the processor time", endpoint)
+		return metrics, fmt.Errorf("%s/metrics does not tell the processor time", endpoint)
 	}
-	f.cpu = time.Duration(cpu * float64(time.Second))
-	return f, nil
+	metrics.cpu = time.Duration(cpu * float64(time.Second))
+	return metrics, nil
 }

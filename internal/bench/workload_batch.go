@@ -28,8 +28,8 @@ func (c *loadClient) sendBatch(
 		return nil
 	}
 
-	l := c.nextConn()
-	b := append(c.batch.request[:0], l.head("/batch", 0)...)
+	conn := c.nextConn()
+	b := append(c.batch.request[:0], conn.head("/batch", 0)...)
 	// The head ends with the length 0 and two line ends.
 	b = append(b[:len(b)-5], "000000000\r\n\r\n"...)
 	body := len(b)
@@ -45,7 +45,7 @@ func (c *loadClient) sendBatch(
 	copy(b[body-4-lengthDigits:], fmt.Sprintf("%0*d", lengthDigits, len(b)-body))
 	c.batch.request = b
 
-	status, response, err := l.roundTrip(ctx, b)
+	status, response, err := conn.roundTrip(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -229,8 +229,8 @@ func (o *Onced) Prepare(ctx context.Context, keys int) error {
 		return err
 	}
 	defer func() {
-		for _, l := range c.conns {
-			l.close()
+		for _, conn := range c.conns {
+			conn.close()
 		}
 	}()
 

@@ -58,7 +58,7 @@ func (s *contendedKeyState) advanceToNextKey(from *contendedKeyRound) {
 func (c *loadClient) reserveContendedKey(ctx context.Context) (int, error) {
 	s := &c.workload.storm
 	r := s.current.Load()
-	what, token, err := c.reserve(ctx, &r.key)
+	outcome, token, err := c.reserve(ctx, &r.key)
 	switch {
 	case err == errInFlight:
 		return 1, nil
@@ -66,7 +66,7 @@ func (c *loadClient) reserveContendedKey(ctx context.Context) (int, error) {
 		// The response with the grant may be lost, and then nobody would commit.
 		s.advanceToNextKey(r)
 		return 0, err
-	case what == replayed:
+	case outcome == replayed:
 		s.advanceToNextKey(r)
 		return 1, nil
 	}

@@ -69,18 +69,18 @@ func (l *Log) add(e *Event) {
 // burst of thousands is one line.
 func (l *Log) addOrMergeNotableEvent(e *Event) {
 	for i := len(l.notable) - 1; i >= 0; i-- {
-		like := &l.notable[i]
-		if e.Time.Sub(like.Time) > notableMergeWindow {
+		earlier := &l.notable[i]
+		if e.Time.Sub(earlier.Time) > notableMergeWindow {
 			break
 		}
-		if e.Namespace != "" && like.Kind == e.Kind && like.Namespace == e.Namespace && like.Detail == e.Detail {
-			like.Count += e.Count
-			like.Key = ""
-			if like.Operation != e.Operation {
-				like.Operation = ""
+		if e.Namespace != "" && earlier.Kind == e.Kind && earlier.Namespace == e.Namespace && earlier.Detail == e.Detail {
+			earlier.Count += e.Count
+			earlier.Key = ""
+			if earlier.Operation != e.Operation {
+				earlier.Operation = ""
 			}
-			if like.Holder != e.Holder {
-				like.Holder = ""
+			if earlier.Holder != e.Holder {
+				earlier.Holder = ""
 			}
 			return
 		}

@@ -237,13 +237,13 @@ func (c *safeReuseConn) wasSentElseCancel(t *requestWriteState) bool {
 
 // roundTripDetectingUnsent sends a request and returns the response to it. The error is an *unsentError if
 // no byte of the request has reached a connection.
-func roundTripDetectingUnsent(over *http.Transport, req *http.Request) (*http.Response, error) {
+func roundTripDetectingUnsent(transport *http.Transport, req *http.Request) (*http.Response, error) {
 	var conn *safeReuseConn
 	var own *requestWriteState
-	earlier := false // net/http repeats a safe request if a reused connection breaks
+	sentEarlier := false // net/http repeats a safe request if a reused connection breaks
 	ctx := httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
 		GotConn: func(info httptrace.GotConnInfo) {
-			earlier = earlier || own != nil && conn.wasSentElseCancel(own)
+			sentEarlier = sentEarlier || own != nil && conn.wasSentElseCancel(own)
 			conn = info.Conn.(*safeReuseConn)
 			own = conn.assignToRequest(!info.Reused)
 		},
@@ -254,8 +254,8 @@ func roundTripDetectingUnsent(over *http.Transport, req *http.Request) (*http.Re
 		},
 	})
 
-	res, err := over.RoundTrip(req.WithContext(ctx))
-	if err != nil && own != nil && !earlier {
+	res, err := transport.RoundTrip(req.WithContext(ctx))
+	if err != nil && own != nil && !sentEarlier {
 		if alert := conn.certificateRejectionError(); alert != nil {
 			return nil, &unsentError{fmt.Errorf(
 				"the upstream rejected the gateway's client certificate, or needs one: %w", alert)}
@@ -272,7 +272,7 @@ func roundTripDetectingUnsent(over *http.Transport, req *http.Request) (*http.Re
 	if err == nil || own != nil && !own.fresh {
 		err = errStale
 	}
-	if earlier {
+	if sentEarlier {
 		return nil, err
 	}
 	return nil, &unsentError{err}
