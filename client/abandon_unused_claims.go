@@ -163,7 +163,8 @@ func (u *unusedClaim) abandonVerifyingProxyRefusal(ctx context.Context) (expecte
 func (u *unusedClaim) sendAbandon(ctx context.Context) (expected time.Duration, err error) {
 	reserve := u.reserve
 	r, err := u.c.newPostRequest("abandon", &idem.AbandonRequest{
-		Key: reserve.Key, Fingerprint: reserve.Fingerprint, FormerKeys: reserve.FormerKeys, AttemptID: reserve.AttemptID, Generation: u.sent.Generation,
+		Key: reserve.Key, Fingerprint: reserve.Fingerprint, FormerKeys: reserve.FormerKeys,
+		AttemptID: reserve.AttemptID, Generation: u.sent.Generation,
 	})
 	if err != nil {
 		return 0, err

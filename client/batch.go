@@ -198,7 +198,8 @@ func (c *Client) sendUndecidedItems(ctx context.Context, items []batchItem) (ret
 	err = c.api.Call(ctx, r, func(resp *apicall.Response) error {
 		var decoded idem.BatchAnswer
 		if err := json.Unmarshal(resp.Body, &decoded); err != nil || len(decoded.Results) != len(undecided) {
-			return &unexpectedResponse{fmt.Sprintf("%d results to %d operations (%v)", len(decoded.Results), len(undecided), err)}
+			return &unexpectedResponse{fmt.Sprintf("%d results to %d operations (%v)",
+				len(decoded.Results), len(undecided), err)}
 		}
 
 		retry = 0
@@ -264,6 +265,8 @@ func (it *batchItem) decodeSuccess(res *idem.BatchResult, resp *apicall.Response
 		return BatchResult{Extension: &Extension{lease, new(decoded.record), logIndexFromHeader(resp.Header)}}, err
 	}
 	return BatchResult{
-		Settlement: &Settlement{Outcome: decoded.Outcome, Record: new(decoded.record), Index: logIndexFromHeader(resp.Header)},
+		Settlement: &Settlement{
+			Outcome: decoded.Outcome, Record: new(decoded.record), Index: logIndexFromHeader(resp.Header),
+		},
 	}, nil
 }

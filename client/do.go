@@ -222,7 +222,8 @@ func claimAndRun[T any](
 
 	res, err := c.claimAcceptingPreDeployRecord(ctx, &call, &o)
 	if call.Probe != nil && errors.Is(err, ErrUncertain) {
-		if _, probeErr := c.probeUntilSettled(ctx, cmp.Or(asIdemError(err).Key, call.Key), call.Probe, call.Wait); probeErr == nil {
+		if _, probeErr := c.probeUntilSettled(ctx,
+			cmp.Or(asIdemError(err).Key, call.Key), call.Probe, call.Wait); probeErr == nil {
 			res, err = c.claimAcceptingPreDeployRecord(ctx, &call, &o)
 		}
 	}

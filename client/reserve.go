@@ -336,7 +336,8 @@ func decodeReservation(
 		return res, nil
 	}
 
-	if _, err := idem.ParseToken(decoded.Token); err != nil || status != http.StatusCreated || decoded.AttemptID != w.AttemptID {
+	if _, err := idem.ParseToken(decoded.Token); err != nil ||
+		status != http.StatusCreated || decoded.AttemptID != w.AttemptID {
 		return nil, &unexpectedResponse{"the response grants nothing to this attempt"}
 	}
 	lease, err := leaseFromResponse(decoded, sent)
@@ -346,7 +347,8 @@ func decodeReservation(
 
 	res.Claim = &Claim{
 		Key: decoded.record.Key, Token: decoded.Token, AttemptID: decoded.AttemptID, Attempt: decoded.Attempt,
-		Resumed: decoded.Resumed != nil && *decoded.Resumed, Lease: lease, Previous: decoded.PreviousAttempt, exclusive: decoded.Exclusive,
+		Resumed: decoded.Resumed != nil && *decoded.Resumed, Lease: lease,
+		Previous: decoded.PreviousAttempt, exclusive: decoded.Exclusive,
 	}
 	res.Claim.setEffectIDAndRedrives(decoded)
 	return res, nil

@@ -82,7 +82,9 @@ func (l *jsonRoundTripLosses) compareValues(at string, a, b reflect.Value) {
 			l.compareValues(at, a.Elem(), b.Elem())
 		}
 	case reflect.Struct:
-		l.walkStructFields(at, a.Type(), hasMarshaler, func(at string, i int) { l.compareValues(at, a.Field(i), b.Field(i)) })
+		l.walkStructFields(at, a.Type(), hasMarshaler, func(at string, i int) {
+			l.compareValues(at, a.Field(i), b.Field(i))
+		})
 	case reflect.Slice, reflect.Array, reflect.Map:
 		if !hasMarshaler {
 			l.compareSliceOrMapItems(at, a, b)

@@ -68,7 +68,9 @@ func (c *call) replyForResult(it *keyOperation, d *fsm.Decision, res *fsm.Result
 		}
 	}
 
-	body := &keyOperationResponse{outcome: success.name, res: res, view: newRecordView(r, d.Moment(), it.isClaimHolderOp())}
+	body := &keyOperationResponse{
+		outcome: success.name, res: res, view: newRecordView(r, d.Moment(), it.isClaimHolderOp()),
+	}
 	if res.Outcome == fsm.OutcomeReplayed {
 		// A caller that gets a replay is not the holder, so it sees no attemptId, not
 		// even the one that was generated for it.

@@ -34,7 +34,8 @@ func Newest(dir string, skip func(path string, why error)) (string, error) {
 	for _, header := range found {
 		if !slices.Contains(lineages, header.lineage) {
 			lineages = append(lineages, header.lineage)
-			choices = append(choices, fmt.Sprintf("%s (lineage %s, %s)", header.path, header.lineage, idem.Timestamp(header.at.Std())))
+			choices = append(choices,
+				fmt.Sprintf("%s (lineage %s, %s)", header.path, header.lineage, idem.Timestamp(header.at.Std())))
 		}
 	}
 	if len(lineages) > 1 {

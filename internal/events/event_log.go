@@ -73,7 +73,8 @@ func (l *Log) addOrMergeNotableEvent(e *Event) {
 		if e.Time.Sub(earlier.Time) > notableMergeWindow {
 			break
 		}
-		if e.Namespace != "" && earlier.Kind == e.Kind && earlier.Namespace == e.Namespace && earlier.Detail == e.Detail {
+		if e.Namespace != "" && earlier.Kind == e.Kind &&
+			earlier.Namespace == e.Namespace && earlier.Detail == e.Detail {
 			earlier.Count += e.Count
 			earlier.Key = ""
 			if earlier.Operation != e.Operation {
