@@ -24,6 +24,6 @@ func TestExecNamesATokenFileThatGoesBad(t *testing.T) {
 	defer node.Close()
 	got := runCommand(t, []string{"ONCED_ENDPOINTS=" + node.URL}, "", "exec", "--token-file", file, "--key", "order-0001", "--", "true")
 	if strings.Count(got.stderr, "previous API token stays in use: "+file) != 1 || got.code == exitOK {
-		t.Errorf("%+v", got)
+		t.Errorf("exec whose API token file is removed: %+v, want a failure and one warning that names the file", got)
 	}
 }

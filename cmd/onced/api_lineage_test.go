@@ -16,6 +16,7 @@ func TestCommandsKeepToTheirCluster(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+
 	kept, _ := startDev(t, "--nodes", "1", "--port", strconv.Itoa(freeBlock(t, 1)), "--data-dir", filepath.Join(t.TempDir(), "data"))
 	other, _ := startDev(t, "--nodes", "1", "--port", strconv.Itoa(freeBlock(t, 1)))
 	runCommand(t, nil, "", "status", "--endpoints", other[0]).endsWith(t, exitOK, "Lineage: dev\nCluster id: ")
@@ -23,6 +24,7 @@ func TestCommandsKeepToTheirCluster(t *testing.T) {
 	if found == nil {
 		t.Fatal("the status of a cluster on disk has no lineage")
 	}
+
 	env := []string{"ONCED_LINEAGE=" + found[1], "ONCED_ENDPOINTS=" + other[0]}
 	for line, code := range map[string]int{
 		"reserve order-0001": exitUnavailable, "ns set pay": exitUnavailable, "status": exitUnavailable,
@@ -30,9 +32,10 @@ func TestCommandsKeepToTheirCluster(t *testing.T) {
 	} {
 		got := runCommand(t, env, "", strings.Fields(line)...)
 		if got.endsWith(t, code, "another cluster", found[1]); got.stdout != "" {
-			t.Errorf("%s: %+v", line, got)
+			t.Errorf("%s in a cluster of another lineage: %+v, want nothing on stdout", line, got)
 		}
 	}
+
 	var refused ran
 	for timeout := range nodetest.GrowingTimeouts(500 * time.Millisecond) { // exec looks for its cluster until then
 		refused = runCommand(t, env, "", "exec", "--key", "order-0001", "--timeout", timeout.String(), "--", "echo", "ran")
@@ -44,6 +47,7 @@ func TestCommandsKeepToTheirCluster(t *testing.T) {
 		}
 	}
 	refused.endsWith(t, exitExecFailed, "another cluster", found[1])
+
 	runCommand(t, env, "", "key", "get", "order-0001", "--lineage", "any").endsWith(t, exitNotFound, "idempotency_not_found")
 	runCommand(t, env, "", "exec", "--key", "order-0001", "--endpoints", other[0]+","+kept[0], "--", "echo", "ran").endsWith(t, exitOK, "ran")
 	runCommand(t, env, "", "key", "get", "order-0001", "--endpoints", other[0]+","+kept[0]).endsWith(t, exitOK, "committed")
@@ -60,7 +64,7 @@ func TestAnEmptyEndpointsFlagIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := root.PersistentPreRunE(cmd, nil); exitCodeForError(err) != exitUsage {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s with an empty --endpoints: error = %v, want a usage error", name, err)
 		}
 	}
 }

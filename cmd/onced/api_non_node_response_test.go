@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// What is not a node makes no command succeed, and does not decide where a call goes.
+// A response from something other than a node makes no command succeed, and its redirect is not followed.
 func TestNoSuccessWithoutANode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -89,15 +89,18 @@ events`) {
 			args[i] = filepath.Join(dir, "made")
 		}
 		got := runCommand(t, []string{"ONCED_ENDPOINTS=" + endpoint}, "key,verdict\norder-0001,committed\n", args...)
-		if got.code == exitOK || got.stdout != "" && !strings.HasPrefix(got.stdout, "recorded      0\n") || !strings.Contains(got.stderr, "no node of onced answered") {
-			t.Errorf("%v, answered %v: %+v", args, mock, got)
+		if got.code == exitOK || got.stdout != "" && !strings.HasPrefix(got.stdout, "recorded      0\n") ||
+			!strings.Contains(got.stderr, "no node of onced answered") {
+			t.Errorf("%v after a proxy's response %v: %+v, want a failure which says that no node answered",
+				args, mock, got)
 		}
 	}
+
 	if got := runCommand(t, nil, "", "check", "ready", "--endpoints", endpoint); got.code != exitUnavailable {
-		t.Errorf("check, answered %v: %+v", mock, got)
+		t.Errorf("check ready after a proxy's response %v: %+v, want exit code 3", mock, got)
 	}
 	if left, _ := os.ReadDir(dir); len(left) > 0 {
-		t.Errorf("files were made: %v", left)
+		t.Errorf("the failed commands left the files %v, want none", left)
 	}
 }
 
@@ -114,16 +117,18 @@ func TestResponsesWithoutHeaders(t *testing.T) {
 	proxy := httptest.NewServer(pass)
 	defer proxy.Close()
 	for _, line := range []string{
-		"reserve order-0001", "cancel order-0002 --reason r", "key get order-0001", "key get order-0001 -n default", "key ls", "ns set pay", "ns get pay", "ns ls",
-		"ns hold pay --reason r", "settle -n pay --from - --reason r --actor a", "ns open pay --reason r", "sweep", "status", "audit", "upgrade hold", "backup save -",
+		"reserve order-0001", "cancel order-0002 --reason r", "key get order-0001", "key get order-0001 -n default",
+		"key ls", "ns set pay", "ns get pay", "ns ls",
+		"ns hold pay --reason r", "settle -n pay --from - --reason r --actor a", "ns open pay --reason r",
+		"sweep", "status", "audit", "upgrade hold", "backup save -",
 	} {
 		if got := runCommand(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "key,verdict\norder-0001,committed\n", strings.Fields(line)...); got.code != exitOK {
-			t.Errorf("%s: %+v", line, got)
+			t.Errorf("%s behind a proxy that removes Onced-Node: %+v, want exit code 0", line, got)
 		}
 	}
 }
 
-// A command goes by the log time and the generation that one node has told it.
+// A command keeps the log time and the generation that one node has reported when it calls the next.
 func TestGrantOfANodeLeftBehind(t *testing.T) {
 	t.Parallel()
 	restored := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -141,10 +146,10 @@ func TestGrantOfANodeLeftBehind(t *testing.T) {
 	}))
 	defer behind.Close()
 	if got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", restored.URL+","+behind.URL); got.code != exitUnavailable {
-		t.Fatalf("%+v", got)
+		t.Fatalf("reserve granted by a node of an older generation: %+v, want exit code 3", got)
 	}
 	if got := nodetest.Receive(t, deadline); !strings.HasPrefix(got, "2020-01-01T00:") {
-		t.Errorf("Onced-Deadline: %q", got)
+		t.Errorf("the second node got Onced-Deadline %q, want one from the first node's log time, 2020-01-01", got)
 	}
 }
 
@@ -154,6 +159,6 @@ func TestProxyTimeoutReportsTheAttemptID(t *testing.T) {
 	proxy := newFakeNode(t, 504, "timeout")
 	got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", proxy.URL)
 	if got.code != exitUnavailable || !strings.Contains(got.stderr, "--attempt-id "+proxy.attemptIDs(t)[0]) {
-		t.Errorf("%+v", got)
+		t.Errorf("reserve after a proxy's 504: %+v, want exit code 3 and the attempt id", got)
 	}
 }

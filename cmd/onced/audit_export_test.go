@@ -80,15 +80,16 @@ func (n *auditedNode) exportArgs(more ...string) []string {
 	return append([]string{"audit", "--cursor-file", n.cursorFile, "-o", "json", "--endpoints", n.url}, more...)
 }
 
-// exports wants one run to print exactly these entries, and this warning or none.
+// exports checks that one run prints exactly these entries, and this warning or none.
 func (n *auditedNode) exports(want []string, warning string, flags ...string) {
 	n.t.Helper()
 	got := runCommand(n.t, nil, "", n.exportArgs(flags...)...)
 	if entries := exportedEntries(n.t, got.stdout); got.code != exitOK || !slices.Equal(entries, want) {
-		n.t.Fatalf("exit code %d with %d entries, want %d: %s\n%.300q\n%.300q", got.code, len(entries), len(want), got.stderr, fmt.Sprint(entries), fmt.Sprint(want))
+		n.t.Fatalf("audit export: exit code %d with %d entries, want 0 with %d: %s\ngot  %.300q\nwant %.300q",
+			got.code, len(entries), len(want), got.stderr, fmt.Sprint(entries), fmt.Sprint(want))
 	}
 	if !strings.Contains(got.stderr, warning) || (got.stderr == "") != (warning == "") {
-		n.t.Fatalf("it says %q, want %q", got.stderr, warning)
+		n.t.Fatalf("audit export: stderr = %q, want %q", got.stderr, warning)
 	}
 }
 
@@ -102,7 +103,7 @@ func exportedEntries(t *testing.T, lines string) (entries []string) {
 			Key       string `json:"key"`
 		}
 		if err := json.Unmarshal([]byte(line), &e); err != nil {
-			t.Fatalf("%q: %v", line, err)
+			t.Fatalf("audit export printed the line %q, want JSON: %v", line, err)
 		}
 		if e.Action == "cancel" {
 			entries = append(entries, e.ClusterID+" "+e.Key)
@@ -176,6 +177,7 @@ func TestAuditFollowsIntoAnotherCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	withBothNodeVersions(t, func(t *testing.T, n *auditedNode) {
 		want := n.cancel("before", 5)[3:]
 		ctx, interrupt := context.WithCancel(t.Context())
@@ -184,21 +186,24 @@ func TestAuditFollowsIntoAnotherCluster(t *testing.T) {
 		go func() {
 			code <- (&app{stdout: &stdout, stderr: &stderr}).run(ctx, "audit", "--follow", "--limit", "2", "-o", "json", "--endpoints", n.url)
 		}()
+
 		isShown := func() error {
 			if got := exportedEntries(t, stdout.String()); !slices.Equal(got, want) {
 				return fmt.Errorf("shown are %v, want %v; %s", got, want, stderr.String())
 			}
 			return nil
 		}
-		eventually(t, "the last two", isShown)
+		eventually(t, "audit --follow prints the last two entries", isShown)
+
 		for _, next := range []struct{ id, lineage string }{{"restored", "first"}, {"new", "new"}} {
 			n.replaceCluster(next.id, next.lineage)
 			want = append(want, n.cancel(next.id, 2)...)
-			eventually(t, "the entries of "+next.id, isShown)
+			eventually(t, "audit --follow prints the entries of cluster "+next.id, isShown)
 		}
+
 		interrupt()
 		if got := nodetest.Receive(t, code); got != exitOK {
-			t.Errorf("exit code %d after Ctrl-C: %s", got, stderr.String())
+			t.Errorf("audit --follow after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 		}
 	})
 }
@@ -223,7 +228,8 @@ func TestAuditExportMovesItsCursorOnlyAfterTheOutput(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EPIPE} {
 		var stderr syncBuffer
 		if code := (&app{stdout: &failingOutput{3, cause}, stderr: &stderr}).run(t.Context(), n.exportArgs()...); code != exitOutput {
-			t.Errorf("%v: exit code %d: %s", cause, code, stderr.String())
+			t.Errorf("audit export to an output that fails with %q: exit code %d, want %d: %s",
+				cause, code, exitOutput, stderr.String())
 		}
 	}
 	n.exports(want, "")
@@ -258,7 +264,8 @@ func TestAuditExportEndsATornLine(t *testing.T) {
 		want = append(want, n.cancel(prefix, 2)...)
 		code, content := n.exportToFile(path)
 		if rest, found := strings.CutPrefix(content, torn+"\n"); code != exitOK || !found || !slices.Equal(exportedEntries(t, rest), want) {
-			t.Fatalf("exit code %d, and the file has\n%s", code, content)
+			t.Fatalf("audit export after a torn line: exit code %d, want 0 and each entry on a new line:\n%s",
+				code, content)
 		}
 	}
 }
@@ -330,8 +337,10 @@ func TestAuditCursorFile(t *testing.T) {
 	n := newAuditedNode(t, false)
 	all := n.cancel("order", 2)
 	if code, content := n.exportToFile(n.cursorFile); code != exitUsage || content != "" {
-		t.Errorf("with the output as the cursor file: exit code %d, %q", code, content)
+		t.Errorf("audit export into its own cursor file: exit code %d, wrote %q; want 2 and nothing written",
+			code, content)
 	}
+
 	n.exports(all, "") // the file is empty
 	saved, _ := os.ReadFile(n.cursorFile)
 	write := func(text string) {
@@ -341,17 +350,25 @@ func TestAuditCursorFile(t *testing.T) {
 	}
 	write("\ufeff" + strings.ReplaceAll(string(saved), "\n", "\r\n\r\n"))
 	n.exports(nil, "")
+
 	for _, other := range []string{"17", "{}", string(saved[:20]), `{"sequence":2,"time":"t","action":"cancel","clusterId":"first"}`} {
 		write(other)
 		got := runCommand(t, nil, "", n.exportArgs()...)
 		if kept, _ := os.ReadFile(n.cursorFile); got.code != exitUsage || !strings.Contains(got.stderr, "not a cursor") || string(kept) != other {
-			t.Errorf("%s: %+v, and the file has %s", other, got, kept)
+			t.Errorf("audit export with the cursor %s: %+v, and the file has %s; want it refused and unchanged",
+				other, got, kept)
 		}
 	}
-	for path, want := range map[string]string{t.TempDir(): "not a regular file", filepath.Join(t.TempDir(), "missing", "cursor"): "cannot be written", "": "is empty"} {
+
+	for path, want := range map[string]string{
+		t.TempDir(): "not a regular file",
+		filepath.Join(t.TempDir(), "missing", "cursor"): "cannot be written",
+		"": "is empty",
+	} {
 		n.cursorFile = path
 		if got := runCommand(t, nil, "", n.exportArgs()...); got.code == exitOK || got.stdout != "" || !strings.Contains(got.stderr, want) {
-			t.Errorf("%q: %+v", path, got)
+			t.Errorf("audit export with the cursor file %q: %+v, want no entries and a failure with %q",
+				path, got, want)
 		}
 	}
 }

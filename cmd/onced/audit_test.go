@@ -23,6 +23,7 @@ func TestAuditFollows(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
@@ -32,6 +33,7 @@ func TestAuditFollows(t *testing.T) {
 		}
 	}
 	cancel("order-0001", "order-0002", "order-0003")
+
 	ctx, interrupt := context.WithCancel(t.Context())
 	var stdout, stderr syncBuffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
@@ -51,14 +53,17 @@ func TestAuditFollows(t *testing.T) {
 			return nil
 		}
 	}
-	eventually(t, "the last two", shown("order-0002", "order-0003"))
+
+	eventually(t, "audit --follow prints the last two entries", shown("order-0002", "order-0003"))
 	cancel("order-0004")
-	eventually(t, "a new one", shown("order-0002", "order-0003", "order-0004"))
+	eventually(t, "audit --follow prints a new entry", shown("order-0002", "order-0003", "order-0004"))
 	cancel("order-0005", "order-0006")
-	eventually(t, "two more", shown("order-0002", "order-0003", "order-0004", "order-0005", "order-0006"))
+	eventually(t, "audit --follow prints two more entries",
+		shown("order-0002", "order-0003", "order-0004", "order-0005", "order-0006"))
+
 	interrupt()
 	if got := nodetest.Receive(t, code); got != exitOK {
-		t.Errorf("exit code %d after Ctrl-C: %s", got, stderr.String())
+		t.Errorf("audit --follow after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 	}
 }
 
@@ -70,8 +75,10 @@ func TestAuditSaysWhenThereAreMore(t *testing.T) {
 		for _, format := range []string{"text", "json"} {
 			got := runCommand(t, nil, "", strings.Fields("audit --action cancel --endpoints "+n.url+" -o "+format+" "+flags)...)
 			more := want < 1001
-			if shown := strings.Count(got.stdout, "order-"); shown != want || !strings.Contains(got.stdout, "order-001000") || strings.Contains(got.stderr, "there are more") != more {
-				t.Errorf("%q as %s: %d entries, and %q", flags, format, shown, got.stderr)
+			if shown := strings.Count(got.stdout, "order-"); shown != want ||
+				!strings.Contains(got.stdout, "order-001000") || strings.Contains(got.stderr, "there are more") != more {
+				t.Errorf("audit %q as %s: %d entries and %q; want the newest %d, and a notice of more: %t",
+					flags, format, shown, got.stderr, want, more)
 			}
 			if format == "json" && strings.Contains(got.stdout, `"more":true`) != more {
 				t.Errorf("%q: the JSON does not say that more is %t", flags, more)
@@ -93,10 +100,11 @@ func TestAuditFiltersInTheCommand(t *testing.T) {
 		case "cursor=3&limit=1000&order=newest":
 			fmt.Fprint(w, `{"entries":[{"sequence":2,"time":"2026-11-29T23:59:59.999Z","action":"cancel","key":"order-2","credential":"shop"}]}`)
 		default:
-			t.Errorf("it asks for %s", r.URL)
+			t.Errorf("audit requested %s, want only the parameters limit, order and cursor", r.URL)
 		}
 	}))
 	defer node.Close()
+
 	for flags, want := range map[string]string{
 		"--credential shop":                    "[order-2 order-4]",
 		"--since 2026-11-30":                   "[order-3 order-4]",
@@ -109,22 +117,26 @@ func TestAuditFiltersInTheCommand(t *testing.T) {
 			t.Errorf("%s shows %s, want %s: %s", flags, shown, want, got.stderr)
 		}
 	}
+
 	if got := runCommand(t, nil, "", "audit", "--since", "2020-01-01", "--endpoints", node.URL); !strings.Contains(got.stderr, "keeps entries for 90 days") {
-		t.Errorf("a time before the trail: %+v", got)
+		t.Errorf("audit --since a time before the trail: %+v, want a notice that entries are kept for 90 days", got)
 	}
 }
 
 func TestParseSince(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
-	for text, age := range map[string]time.Duration{"7d": 168 * time.Hour, "90m": 90 * time.Minute, "2026-11-30": 12 * time.Hour, "2026-11-30 12:00:00+01:00": time.Hour} {
+	for text, age := range map[string]time.Duration{
+		"7d": 168 * time.Hour, "90m": 90 * time.Minute,
+		"2026-11-30": 12 * time.Hour, "2026-11-30 12:00:00+01:00": time.Hour,
+	} {
 		if at, err := parseSince(text, now); err != nil || now.Sub(at) != age {
-			t.Errorf("%s is %v (%v)", text, at, err)
+			t.Errorf("parseSince(%q) = %v, %v; want %v", text, at, err, now.Add(-age))
 		}
 	}
 	for _, text := range []string{"", "7", "0", "-1h", "yesterday", "01/02/2026", "2026-11-30T10:00:00"} {
 		if at, err := parseSince(text, now); err == nil {
-			t.Errorf("%q is taken as %v", text, at)
+			t.Errorf("parseSince(%q) = %v, want an error", text, at)
 		}
 	}
 }
@@ -140,7 +152,8 @@ func TestAuditRefusesAnUnknownAction(t *testing.T) {
 		got := runCommand(t, nil, "", "audit", "--action", action, "--endpoints", n.url)
 		_, suggested, _ := strings.Cut(got.stderr, "did you mean: --action ")
 		if got.code != exitUsage || !strings.Contains(got.stderr, "token.rotate, token.rm") || strings.TrimSpace(suggested) != meant {
-			t.Errorf("%s: %+v", action, got)
+			t.Errorf("audit --action %s: %+v, want exit code 2, the list of actions and the suggestion %q",
+				action, got, meant)
 		}
 	}
 }
@@ -152,7 +165,7 @@ func TestAuditSaysThatANamespaceDoesNotExist(t *testing.T) {
 		t.Helper()
 		got := runCommand(t, nil, "", strings.Fields(command+" --endpoints "+n.url)...)
 		if got.code != exitOK {
-			t.Fatalf("%s: %+v", command, got)
+			t.Fatalf("onced %s: %+v, want exit code 0", command, got)
 		}
 		return got.stdout, got.stderr
 	}
@@ -164,11 +177,11 @@ func TestAuditSaysThatANamespaceDoesNotExist(t *testing.T) {
 		"-n refunds": false, "": false,
 	} {
 		if _, said := run("audit --action resolve " + flags); strings.Contains(said, "exists now") != missing {
-			t.Errorf("%s: %q", flags, said)
+			t.Errorf("audit %s: stderr = %q, want a notice that the namespace does not exist: %t", flags, said, missing)
 		}
 	}
 	if listed, _ := run("audit -n payments"); !strings.Contains(listed, "namespace.delete") {
-		t.Errorf("the entries of a deleted namespace are %q", listed)
+		t.Errorf("audit of a deleted namespace printed %q, want its namespace.delete entry", listed)
 	}
 }
 
@@ -189,6 +202,6 @@ func TestAuditActionsAreThoseOfTheStateMachine(t *testing.T) {
 	}
 	slices.Sort(written)
 	if written, known := slices.Compact(written), slices.Sorted(slices.Values(auditActions)); !slices.Equal(written, known) {
-		t.Errorf("package fsm writes\n%v\nand the command knows\n%v", written, known)
+		t.Errorf("package fsm writes the audit actions\n%v\nand the command knows\n%v\nwant the same", written, known)
 	}
 }

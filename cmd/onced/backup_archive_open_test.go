@@ -26,7 +26,7 @@ func TestAnEmptyArgumentOrACarriageReturnIsNamed(t *testing.T) {
 			restore, slices.Concat(restore, []string{"--until", "7"}), {"backup", "inspect"}, {"backup", "verify"}, {"backup", "diff", saved},
 		} {
 			if got := runCommand(t, nil, "", append(slices.Clone(command), arg)...); got.code == exitOK || !strings.Contains(got.stderr, want) {
-				t.Errorf("%v %q: %+v", command, arg, got)
+				t.Errorf("%v %q: %+v, want a failure with %q", command, arg, got, want)
 			}
 		}
 	}

@@ -50,7 +50,7 @@ func startArchiving(t *testing.T, dataDir, url string) *archivingNode {
 	}
 	node, err := cluster.Open(t.Context(), cluster.Config{
 		NodeID: "n1", DataDir: dataDir, Listener: l, Multiplier: 2, Archive: &archive.Settings{Target: to},
-		OnHalt: func(e *cluster.HaltError) { t.Error(e) },
+		OnHalt: func(e *cluster.HaltError) { t.Errorf("the node halted: %v", e) },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func (n *archivingNode) run(namespace, key string) *fsm.Decision {
 	n.t.Helper()
 	granted := n.reserve(namespace, key)
 	if granted.Outcome != fsm.OutcomeReserved {
-		n.t.Fatalf("%s: %+v", key, granted)
+		n.t.Fatalf("reserve of %s: %+v, want a grant", key, granted)
 	}
 	_, d := n.propose(&fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: namespace, Key: key, Token: granted.Record.Token, OutcomeDigest: "o"})
 	n.archived(d.Index)
@@ -109,7 +109,7 @@ func restored(t *testing.T, args ...string) (dataDir string, report restoreRepor
 	dataDir = filepath.Join(t.TempDir(), "data")
 	got := runCommand(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir, "-o", "json"}, args...)...)
 	if err := json.Unmarshal([]byte(got.stdout), &report); err != nil || got.code != exitOK {
-		t.Fatalf("%v: %+v", err, got)
+		t.Fatalf("backup restore %v: %+v (%v), want exit code 0 and a JSON report", args, got, err)
 	}
 	return dataDir, report
 }
@@ -120,7 +120,7 @@ func notRestored(t *testing.T, args ...string) ran {
 	dataDir := filepath.Join(t.TempDir(), "data")
 	got := runCommand(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir}, args...)...)
 	if _, err := os.Stat(dataDir); err == nil || got.code == exitOK {
-		t.Errorf("the data directory was made: %+v", got)
+		t.Errorf("backup restore %v: %+v, want a failure that leaves no data directory", args, got)
 	}
 	return got
 }
@@ -144,11 +144,11 @@ func TestARestoreWarnsOfAnArchiveThatGrows(t *testing.T) {
 		return stderr.String()
 	}
 	if got := warnings(func() { former.run("default", "during-0001") }); !strings.Contains(got, former.id+" still runs") {
-		t.Errorf("a running cluster: %q", got)
+		t.Errorf("restore while the archive grows: stderr = %q, want a warning that its cluster still runs", got)
 	}
 	former.stop()
 	if got := warnings(func() {}); strings.Contains(got, "still runs") {
-		t.Errorf("a stopped cluster: %q", got)
+		t.Errorf("restore of a stopped cluster: stderr = %q, want no warning that it still runs", got)
 	}
 }
 
@@ -173,18 +173,19 @@ func TestRestoreFromAnArchive(t *testing.T) {
 	}
 	dataDir, report := restored(t, url)
 	if report.Index < last.Index || report.FormerClusterID != former.id || report.Segments < 2 || report.UnknownAfter != report.Time {
-		t.Fatalf("after index %d: %+v", last.Index, report)
+		t.Fatalf("restore: %+v, want cluster %s up to index %d, from 2 or more segments, unknown after its time",
+			report, former.id, last.Index)
 	}
 	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dataDir).endsWith(t, exitRefused, "is not empty")
 
 	successor := startArchiving(t, dataDir, url)
 	if successor.id != report.ClusterID || successor.id == former.id {
-		t.Errorf("the new cluster is %s: %+v", successor.id, report)
+		t.Errorf("the restored cluster has the id %s, want the new one of the report %+v", successor.id, report)
 	}
 	nodetest.Eventually(t, "the lease ends", func() bool { return successor.reserve("default", "order-running").Code != idem.CodeInFlight })
 	for key, want := range map[string]idem.Code{"order-0002": "", "order-running": idem.CodeUncertain, "order-new": idem.CodeHeld} {
 		if r := successor.reserve("default", key); r.Code != want || r.Outcome == fsm.OutcomeReserved {
-			t.Errorf("%s: %+v", key, r)
+			t.Errorf("reserve of %s after the restore: %+v, want no grant and the code %q", key, r, want)
 		}
 	}
 	if r := successor.reserve("default", "order-new"); !strings.Contains(r.Detail, report.Time) {
@@ -196,16 +197,18 @@ func TestRestoreFromAnArchive(t *testing.T) {
 	notRestored(t, url, "--cluster-id", "c0ffee").endsWith(t, exitRefused, `no cluster "c0ffee"`, former.id)
 	_, again := restored(t, url, "--cluster-id", successor.id)
 	if again.UnknownAfter != report.Time || again.Time <= report.Time {
-		t.Errorf("the namespace was still held from %s: %+v", report.Time, again)
+		t.Errorf("restore of a cluster that was still held: %+v, want a later time, and unknown after %s as before",
+			again, report.Time)
 	}
-	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.id).endsWith(t, exitOK, "warning: cluster "+successor.id+" in this archive is newer")
+	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.id).
+		endsWith(t, exitOK, "warning: cluster "+successor.id+" in this archive is newer")
 	notRestored(t, url).endsWith(t, exitRefused, "made from "+former.id+" at index", "it has a base")
 
 	wantInspect := func(words string, want bool) {
 		t.Helper()
 		r := runCommand(t, nil, "", "backup", "inspect", url)
 		if strings.Contains(r.stdout, words) != want {
-			t.Errorf("want %q: %t, in\n%s", words, want, r.stdout)
+			t.Errorf("backup inspect: want %q in the output: %t; got\n%s", words, want, r.stdout)
 		}
 	}
 	wantInspect("rm -r", false)
@@ -221,7 +224,7 @@ func objectsOf(t *testing.T, dir string, kind archive.Kind) []string {
 	t.Helper()
 	paths, _ := filepath.Glob(filepath.Join(dir, "*", "*", string(kind), "[^.]*"))
 	if len(paths) == 0 {
-		t.Fatalf("%s has no %s", dir, kind)
+		t.Fatalf("the archive %s has no objects of the kind %s", dir, kind)
 	}
 	return paths
 }
@@ -266,12 +269,13 @@ func TestAnArchiveAfterAMistake(t *testing.T) {
 
 	t.Run("until", func(t *testing.T) {
 		if _, report := restored(t, whole); slices.Contains(report.Held, "payments") {
-			t.Errorf("the namespace was not removed: %+v", report)
+			t.Errorf("restore to the end: %+v, want it without the deleted namespace payments", report)
 		}
 		for _, until := range []string{fmt.Sprint(mistake.Index - 1), (mistake.Time - 1).Std().Format(time.RFC3339Nano)} {
 			_, report := restored(t, whole, "--until", until)
 			if report.Index < second.Index || report.Index >= mistake.Index || !slices.Contains(report.Held, "payments") || report.UnknownAfter != report.Time {
-				t.Errorf("--until %s: %+v", until, report)
+				t.Errorf("restore --until %s: %+v, want an index from %d to %d, and payments held from that time",
+					until, report, second.Index, mistake.Index-1)
 			}
 		}
 		for _, until := range []string{"", "0", "yesterday", "2026-12-17T13:00:00"} {
@@ -285,7 +289,8 @@ func TestAnArchiveAfterAMistake(t *testing.T) {
 		runCommand(t, nil, "", "backup", "verify", inside).endsWith(t, exitInternal, "that the nodes have in --archive")
 	})
 	t.Run("the checks of a backup", func(t *testing.T) {
-		runCommand(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).endsWith(t, exitOK, "LACK the keys 0000000000c0ffee", "onced ns open default ")
+		runCommand(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).
+			endsWith(t, exitOK, "LACK the keys 0000000000c0ffee", "onced ns open default ")
 		for _, dryRun := range []string{"--dry-run=false", "--dry-run"} {
 			notRestored(t, whole, dryRun, "--no-hold", "beef").endsWith(t, exitRefused, "of another cluster")
 			notRestored(t, whole, dryRun, "--not-before", time.Now().AddDate(1, 0, 0).Format(time.RFC3339)).endsWith(t, exitRefused, "--far-ahead")
@@ -316,7 +321,7 @@ func TestAnArchiveAfterAMistake(t *testing.T) {
 			}
 		}
 		if _, report := restored(t, dir); report.UnknownAfter != idem.Timestamp(s.Time.Std()) || len(report.Held) != 2 {
-			t.Errorf("%+v", report)
+			t.Errorf("restore without the last segments: %+v, want 2 namespaces held from %v", report, s.Time.Std())
 		}
 	})
 	t.Run("a damaged file", func(t *testing.T) {
@@ -357,7 +362,8 @@ func TestAnArchiveAfterAMistake(t *testing.T) {
 			_, _, err := newRestoreOrRecoverConfig(dataDir).FromArchive(ctx, cluster.Member{ID: "n1", Address: "n1:4748"}, job)
 			cancel()
 			if left, _ := os.ReadDir(dataDir); !errors.Is(err, context.Canceled) || len(left) > 0 {
-				t.Errorf("%s: %v; left: %v", at.Doing, err, left)
+				t.Errorf("restore interrupted while %s: error = %v, files = %v; want context.Canceled and no files",
+					at.Doing, err, left)
 			}
 		}
 	})
@@ -368,6 +374,7 @@ func TestAWrongArchiveIsNamedWithoutItsSecret(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "operator")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", secret)
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		status, code := http.StatusForbidden, "SignatureDoesNotMatch"
 		if strings.HasPrefix(r.URL.Path, "/missing") {
@@ -379,6 +386,7 @@ func TestAWrongArchiveIsNamedWithoutItsSecret(t *testing.T) {
 		fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", code, secret)
 	}))
 	defer server.Close()
+
 	at := "?region=us-east-1&endpoint=" + server.URL
 	for url, says := range map[string]string{
 		"s3://backups/onced" + at:                      "secret access key",
@@ -390,7 +398,8 @@ func TestAWrongArchiveIsNamedWithoutItsSecret(t *testing.T) {
 	} {
 		for _, got := range []ran{notRestored(t, url), runCommand(t, nil, "", "backup", "verify", url), runCommand(t, nil, "", "backup", "inspect", url)} {
 			if got.code == exitOK || !strings.Contains(got.stderr, says) || strings.Contains(got.stdout+got.stderr, secret) {
-				t.Errorf("want %q: %+v", says, got)
+				t.Errorf("a backup command with a bad archive URL: %+v, want a failure with %q and without the secret",
+					got, says)
 			}
 		}
 	}
@@ -404,7 +413,7 @@ func TestFormatRestoreProgress(t *testing.T) {
 		"checking its records: 0 of 0 records (0%)":       formatRestoreProgress(restore.Checking, 0, 0),
 	} {
 		if got != want {
-			t.Error(got)
+			t.Errorf("formatRestoreProgress = %q, want %q", got, want)
 		}
 	}
 }
@@ -417,7 +426,7 @@ func TestArchiveRemovalCommandLine(t *testing.T) {
 		"s3://backups/onced/?endpoint=https://s3.example&region=r": "aws s3 rm --recursive 's3://backups/onced/c0ffee/' --endpoint-url 'https://s3.example' --region r",
 	} {
 		if got := archiveRemovalCommandLine(url, "c0ffee"); got != want {
-			t.Errorf("%s: %s", url, got)
+			t.Errorf("archiveRemovalCommandLine(%q) = %q, want %q", url, got, want)
 		}
 	}
 }
@@ -431,21 +440,27 @@ func TestCommandsSayThatTheyDoNotSeeTheArchiveOfTheService(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	warns := func(want bool, environ []string, flags ...string) {
 		t.Helper()
 		for _, command := range [][]string{{"recover"}, {"backup", "restore", "-", "--dry-run"}} {
 			got := runCommand(t, environ, "", slices.Concat(command, []string{"--config", config}, flags)...)
 			if strings.Contains(got.stderr, "only the service reads "+folder+"/archive.env") != want {
-				t.Errorf("%s: want a warning: %t; %+v", command, want, got)
+				t.Errorf("%s: %+v, want a warning about archive.env: %t", command, got, want)
 			}
 		}
+
 		// A file is no data directory, so the node ends after its warnings.
-		server := []string{"server", "--config", config, "--data-dir", config, "--http-addr", fmt.Sprint("127.0.0.1:", port), "--peer-addr", fmt.Sprint("127.0.0.1:", port+1)}
+		server := []string{
+			"server", "--config", config, "--data-dir", config,
+			"--http-addr", fmt.Sprint("127.0.0.1:", port), "--peer-addr", fmt.Sprint("127.0.0.1:", port+1),
+		}
 		got := runCommand(t, environ, "", slices.Concat(server, flags)...)
 		if strings.Contains(got.stderr, "does not archive, although "+folder+"/archive.env") != want {
-			t.Errorf("server: want a warning: %t; %+v", want, got)
+			t.Errorf("server: %+v, want a warning about archive.env: %t", got, want)
 		}
 	}
+
 	write(config, "data-dir = 'data'\n")
 	warns(false, nil)
 	write(folder+"/archive.env", "ONCED_ARCHIVE="+url+"\n")
@@ -470,7 +485,7 @@ func TestRecoverWarnsOfANewerArchiveBeforeItChangesAnything(t *testing.T) {
 	for dir, want := range map[string]bool{stale: true, dataDir: false} {
 		got := runCommand(t, nil, "", "recover", "--data-dir", dir, "--archive", url)
 		if got.endsWith(t, exitOK); strings.Contains(got.stderr, "the archive is newer") != want {
-			t.Errorf("want a warning: %t; %+v", want, got)
+			t.Errorf("recover: %+v, want a warning that the archive is newer: %t", got, want)
 		}
 	}
 }

@@ -50,12 +50,12 @@ func TestDiffListsWhatAnUndoneMistakeForgets(t *testing.T) {
 	for _, newer := range []string{url, formerDir} {
 		got := diff(newer, "--for-import", "default")
 		if got.endsWith(t, exitOK, "to import: 4", `verdict "unknown", which the import refuses: 1`); got.stdout != mails {
-			t.Errorf("with %s: %s", newer, got.stdout)
+			t.Errorf("backup diff --for-import with %s printed\n%swant\n%s", newer, got.stdout, mails)
 		}
 	}
 	got := diff(url, "--for-import", "payments")
 	if got.stdout != `{"namespace":"payments","key":"order-just-before","verdict":"committed"}`+"\n" || strings.Contains(got.stderr, "warning") {
-		t.Errorf("the key that went with its namespace: %+v", got)
+		t.Errorf("backup diff of a deleted namespace: %+v, want only order-just-before, and no warning", got)
 	}
 	diff(url).endsWith(t, exitOK, "mail-released", "compared with cluster "+n.id)
 	diff(url, "--for-import", "paymnets").endsWith(t, exitNotFound, `no namespace "paymnets"`)
@@ -82,10 +82,12 @@ func TestDiffWarnsOfAnArchiveThatEndsBeforeTheLastDecision(t *testing.T) {
 
 	preview := runCommand(t, nil, "", "recover", "--data-dir", formerDir)
 	if got := regexp.MustCompile(`last decision has index (\d+)`).FindStringSubmatch(preview.stdout); got == nil || got[1] != fmt.Sprint(sent.Index) {
-		t.Errorf("want index %d: %+v", sent.Index, preview)
+		t.Errorf("preview of recover: %+v, want the last decision at index %d", preview, sent.Index)
 	}
 	diff := func(newer string, last uint64, args ...string) ran {
-		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, newer, "--for-import", "default", "--last-decision", fmt.Sprint(last)}, args...)...)
+		return runCommand(t, nil, "", append([]string{
+			"backup", "diff", dataDir, newer, "--for-import", "default", "--last-decision", fmt.Sprint(last),
+		}, args...)...)
 	}
 	diff(url, sent.Index, "--strict", "--until", fmt.Sprint(sent.Index)).endsWith(t, exitOK, "to import: 1")
 	diff(url, sent.Index+1, "--strict", "--until", fmt.Sprint(sent.Index)).endsWith(t, exitInternal, "to import: 1", "may lack keys that have run")
@@ -116,8 +118,11 @@ func TestDiffNamesAndListsASiblingThatHasRunKeys(t *testing.T) {
 	diff(url, "--strict").endsWith(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.id, "may lack keys that have run")
 	for _, args := range [][]string{{url, "--cluster-id", sibling.id}, {siblingDir}} {
 		got := diff(args...)
-		if got.code != exitOK || got.stdout != `{"namespace":"default","key":"mail-of-sibling","verdict":"committed"}`+"\n" || strings.Contains(got.stderr, "--cluster-id") {
-			t.Errorf("with %v: %+v", args, got)
+		if got.code != exitOK ||
+			got.stdout != `{"namespace":"default","key":"mail-of-sibling","verdict":"committed"}`+"\n" ||
+			strings.Contains(got.stderr, "--cluster-id") {
+			t.Errorf("backup diff %v: %+v, want exit code 0, only the sibling's key, and no hint at --cluster-id",
+				args, got)
 		}
 	}
 }
@@ -150,7 +155,7 @@ func TestDiffWithoutAHoldNamesTheFormerCluster(t *testing.T) {
 	diff("--strict").endsWith(t, exitInternal, "to import: 0", "may lack keys that have run")
 	for id, want := range map[string]string{former.id: `{"namespace":"refunds","key":"refund-0001","verdict":"committed"}` + "\n", n.id: ""} {
 		if got := diff("--strict", "--cluster-id", id); got.code != exitOK || got.stdout != want || strings.Contains(got.stderr, "warning") {
-			t.Errorf("with --cluster-id %s: %+v", id, got)
+			t.Errorf("backup diff --cluster-id %s: %+v, want exit code 0, the output %q and no warning", id, got, want)
 		}
 	}
 }
@@ -176,7 +181,8 @@ func TestDiffWarnsOfKeysThatAnImportShortens(t *testing.T) {
 	}
 	diff(formerDir, "--for-import", "default").endsWith(t, exitOK, "warning: keys that could run again")
 	for _, newer := range []string{url, formerDir} {
-		diff(newer, "--for-import", "default", "--strict").endsWith(t, exitInternal, `: 1, such as "invoices-12"`, "onced ns set default --ttl 960h\n", "forgotten too early")
+		diff(newer, "--for-import", "default", "--strict").endsWith(t, exitInternal,
+			`: 1, such as "invoices-12"`, "onced ns set default --ttl 960h\n", "forgotten too early")
 	}
 	n := startArchiving(t, dataDir, url)
 	raise(n)
@@ -188,10 +194,11 @@ func TestFlagsToRaisePolicy(t *testing.T) {
 	policy, _ := fsm.Preset("gateway")
 	needed := fsm.Policy{TTL: time.Hour, Retention: 90 * time.Minute, KeepForever: true}
 	if got := flagsToRaisePolicy(policy, needed); got != " --ttl 1h --retention 1h30m --on-expired reject --keep-forever" {
-		t.Error(got)
+		t.Errorf("flags to raise the gateway preset = %q, want the needed ttl, retention, on-expired and keep-forever",
+			got)
 	}
 	if got := flagsToRaisePolicy(needed, needed); got != "" {
-		t.Error(got)
+		t.Errorf("flags to raise a sufficient policy = %q, want none", got)
 	}
 }
 

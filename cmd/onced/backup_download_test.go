@@ -20,7 +20,8 @@ func TestADownloadEndsOnlyWithoutProgress(t *testing.T) {
 		}()
 		got, err := io.ReadAll(&stallTimeoutReader{from: body, timeout: 30 * time.Minute})
 		if len(got) != 10 || !errors.Is(err, errDownloadStalled) {
-			t.Errorf("%d of 10 bytes, and then: %v", len(got), err)
+			t.Errorf("a slow download that then stalls: read %d bytes, %v; want 10 and errDownloadStalled",
+				len(got), err)
 		}
 	})
 }

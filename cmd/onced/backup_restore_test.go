@@ -44,11 +44,11 @@ func settledBackup(t *testing.T, at time.Time) string {
 func (r ran) endsWith(t *testing.T, code int, says ...string) {
 	t.Helper()
 	if r.code != code {
-		t.Errorf("want exit %d: %+v", code, r)
+		t.Errorf("the command ended with %+v, want exit code %d", r, code)
 	}
 	for _, s := range says {
 		if !strings.Contains(r.stdout+r.stderr, s) {
-			t.Errorf("want %q: %+v", s, r)
+			t.Errorf("the command ended with %+v, want %q in its output", r, s)
 		}
 	}
 }
@@ -74,18 +74,22 @@ func TestRestoreChecksTheClock(t *testing.T) {
 		dry := runCommand(t, nil, backup, append(args, "--dry-run")...)
 		dry.endsWith(t, c.code, c.says)
 		if _, err := os.Stat(dir); err == nil {
-			t.Fatal("a dry run has written")
+			t.Fatal("backup restore --dry-run has made the data directory")
 		}
+
 		began := time.Now().Unix()
 		runCommand(t, nil, backup, args...).endsWith(t, c.code, c.says)
 		if _, err := os.Stat(dir); (err == nil) != (c.code == exitOK) {
-			t.Errorf("%v: %v", c.flags, err)
+			t.Errorf("backup restore %v: stat of the data directory = %v, want it to exist only after a success",
+				c.flags, err)
 		}
 		if c.code != exitOK {
 			continue
 		}
+
 		dry.endsWith(t, exitOK, "records: 1", `default "order-0001"`)
 		runCommand(t, nil, backup, append(args, "--dry-run")...).endsWith(t, exitRefused, "is not empty")
+
 		var restored bytes.Buffer
 		if err := newRestoreOrRecoverConfig(dir).Backup(&restored); err != nil {
 			t.Fatal(err)
@@ -115,8 +119,12 @@ func TestTheStepsAfterARestoreFitTheData(t *testing.T) {
 	if err := os.WriteFile(file, []byte(before), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	after := saved(&fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "payments", Key: "order-0001", RequestDigest: "sha256-0", AttemptId: "attempt-000000000001"})
-	runCommand(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").endsWith(t, exitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
+	after := saved(&fsm.Command{
+		Op: fsmpb.Op_OP_RESERVE, Namespace: "payments", Key: "order-0001",
+		RequestDigest: "sha256-0", AttemptId: "attempt-000000000001",
+	})
+	runCommand(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").
+		endsWith(t, exitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
 	runCommand(t, nil, "", "backup", "diff", file, dir).endsWith(t, exitOK, "order-0001")
 }
 
@@ -130,7 +138,7 @@ func TestTheStepsAfterARestoreSayThatTheAddressesAreOld(t *testing.T) {
 	alone := restore()
 	alone.endsWith(t, exitOK, "onced node add NAME=HOST")
 	if strings.Contains(alone.stdout, "moved") {
-		t.Errorf("a node without others: %+v", alone)
+		t.Errorf("restore of a single node: %+v, want no advice about nodes that have moved", alone)
 	}
 }
 
@@ -146,7 +154,7 @@ func TestNodeAddCommandLines(t *testing.T) {
 	} {
 		o.Self = cluster.Member{ID: "n1", Address: address}
 		if got := commandsToAddFormerMembers(o, []cluster.Member{o.Self, {ID: "n9", Address: "c:5001"}}); got != want {
-			t.Errorf("at %s: %s", address, got)
+			t.Errorf("commands to add the former members to a node at %s = %q, want %q", address, got, want)
 		}
 	}
 }
@@ -175,7 +183,7 @@ func TestCompressedBackupsAreRead(t *testing.T) {
 	got := runCommand(t, nil, "age-encryption.org/v1\n", "backup", "verify", "-")
 	got.endsWith(t, exitInternal, "age --decrypt")
 	if strings.Contains(got.stderr, "older") {
-		t.Errorf("an older backup is advised: %s", got.stderr)
+		t.Errorf("backup verify of an encrypted file: %q, want no advice to use an older backup", got.stderr)
 	}
 }
 
@@ -187,6 +195,7 @@ func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
 		_, _ = io.WriteString(w, whole)
 	}))
 	defer node.Close()
+
 	dir := t.TempDir() + "/"
 	save := func(name string) ran {
 		return runCommand(t, nil, "", "backup", "save", dir+name, "--endpoints", node.URL)
@@ -200,6 +209,7 @@ func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, name := range []string{"pipe", "to-pipe"} {
 		got := make(chan string, 1)
 		go func() { got <- read("pipe") }()
@@ -208,12 +218,14 @@ func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
 			t.Fatalf("%s was replaced, or its reader got no backup", name)
 		}
 	}
+
 	for range 2 { // the link's target is missing, and then there
 		save("latest").endsWith(t, exitOK, "saved")
 		if to, _ := os.Readlink(dir + "latest"); to != "monday" || read("monday") != whole {
-			t.Error("the link was not followed")
+			t.Error("backup save did not write through the symbolic link")
 		}
 	}
+
 	save("").endsWith(t, exitInternal, "is a directory")
 	save("loop").endsWith(t, exitInternal, "symbolic links")
 	save("small.zst").endsWith(t, exitOK, "1 record")

@@ -22,7 +22,10 @@ func backupOf(t *testing.T, days int) []byte {
 	for day := range days + 1 {
 		n.Apply(n.Index()+1, &fsm.Entry{TimeUs: time.Date(2026, 12, 1+day, 0, 0, 0, 0, time.UTC).UnixMicro(), Commands: []*fsm.Command{
 			{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"},
-			{Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: fmt.Sprintf("order-%04d", day), RequestDigest: "sha256-0", AttemptId: fmt.Sprintf("attempt-%012d", day)},
+			{
+				Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: fmt.Sprintf("order-%04d", day),
+				RequestDigest: "sha256-0", AttemptId: fmt.Sprintf("attempt-%012d", day),
+			},
 		}})
 	}
 	var b bytes.Buffer
@@ -34,8 +37,8 @@ func backupOf(t *testing.T, days int) []byte {
 	return b.Bytes()
 }
 
-// B19: whatever a node sends in place of a backup, or half of one, gets no name, and
-// leaves an older file of that name alone.
+// B19: a partial backup, or anything else that a node sends in place of one, is not saved,
+// and leaves an older file of that name alone.
 func TestB19_HalfABackupIsNone(t *testing.T) {
 	t.Parallel()
 	whole := backupOf(t, 3)
@@ -50,20 +53,23 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 		}
 	}))
 	t.Cleanup(node.Close)
+
 	dir := t.TempDir()
 	file := filepath.Join(dir, "payments.onced")
 	save := func(to string) ran { return runCommand(t, nil, "", "backup", "save", to, "--endpoints", node.URL) }
 	if got := save(file); got.code != exitOK || !strings.Contains(got.stdout, "saved: index 4, log time 2026-12-04T00:00:00.000Z, 4 records") {
-		t.Fatalf("%+v", got)
+		t.Fatalf("backup save: %+v, want exit code 0, and index 4 with 4 records", got)
 	}
 	if got := save("-"); got.code != exitOK || got.stdout != string(whole) || !strings.Contains(got.stderr, "saved: index 4") {
-		t.Errorf("to standard output: exit %d, %d of %d bytes, %s", got.code, len(got.stdout), len(whole), got.stderr)
+		t.Errorf("backup save to stdout: exit code %d, %d of %d bytes, %q; want 0, the whole backup and its summary",
+			got.code, len(got.stdout), len(whole), got.stderr)
 	}
 	if _, err := os.Stat("/dev/full"); err == nil {
 		if got := save("/dev/full"); got.code != exitInternal || !strings.Contains(got.stderr, "no space for the backup") {
-			t.Errorf("to a full disk: %+v", got)
+			t.Errorf("backup save to a full disk: %+v, want exit code 1 and \"no space for the backup\"", got)
 		}
 	}
+
 	changed := bytes.Clone(whole)
 	changed[len(changed)/2] ^= 1
 	for what, half := range map[string][]byte{
@@ -73,30 +79,34 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 		for _, breaks = range []bool{false, true} {
 			sends = half
 			if got := save(file); got.code != exitInternal || !strings.Contains(got.stderr, "no file was written") {
-				t.Errorf("%s: %+v", what, got)
+				t.Errorf("save of a damaged backup (%s): %+v, want exit code 1 and no file", what, got)
 			}
 			if got := save("-"); got.code != exitInternal || !strings.Contains(got.stderr, "discard it") {
-				t.Errorf("%s, to standard output: exit %d, %s", what, got.code, got.stderr)
+				t.Errorf("save of a damaged backup (%s) to stdout: exit code %d, %q; want 1 and \"discard it\"",
+					what, got.code, got.stderr)
 			}
 		}
+
 		bad := filepath.Join(dir, "bad")
 		if err := os.WriteFile(bad, half, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if got := runCommand(t, nil, "", "backup", "verify", bad, file); got.code != exitInternal || !strings.Contains(got.stdout, file+": whole: index 4") ||
 			!strings.Contains(got.stderr, bad+" is not a backup, or it is damaged") {
-			t.Errorf("verify %s: %+v", what, got)
+			t.Errorf("verify of a damaged backup (%s) and a whole one: %+v, want exit code 1 and a result for each",
+				what, got)
 		}
 		if err := os.Remove(bad); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	left, _ := os.ReadDir(dir)
 	if b, err := os.ReadFile(file); err != nil || !bytes.Equal(b, whole) || len(left) != 1 {
-		t.Errorf("there are %v, %v", left, err)
+		t.Errorf("after the failed saves the directory has %v (%v), want only the first backup, unchanged", left, err)
 	}
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("its mode is %v", info.Mode())
+		t.Errorf("the backup's mode = %v, want 0600", info.Mode())
 	}
 }
 
@@ -115,7 +125,8 @@ func TestBackupThatIsCutOffPointsToTheLog(t *testing.T) {
 		for _, to := range []string{"-", filepath.Join(t.TempDir(), "cut.onced")} {
 			got := runCommand(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
 			if got.code != exitInternal || !strings.Contains(got.stderr, "search the nodes' logs") {
-				t.Errorf("%d bytes to %s: exit code %d, %s", sent, to, got.code, got.stderr)
+				t.Errorf("backup save cut after %d bytes to %s: exit code %d, %q; want 1 and a hint at the nodes' logs",
+					sent, to, got.code, got.stderr)
 			}
 		}
 	}
@@ -134,15 +145,21 @@ func TestBackupsAreInspected(t *testing.T) {
 		return file
 	}
 	old, next := write("old", backupOf(t, 1)), write("new", backupOf(t, 3))
+
 	for _, c := range []struct {
 		args []string
 		code int
 		says []string
 	}{
-		{[]string{"inspect", old}, exitOK, []string{"cluster c0ffee, feature level 1\n", "index 2, log time 2026-12-02T00:00:00.000Z, 2 records", "OLDEST UNCERTAIN", "default"}},
+		{[]string{"inspect", old}, exitOK, []string{
+			"cluster c0ffee, feature level 1\n", "index 2, log time 2026-12-02T00:00:00.000Z, 2 records",
+			"OLDEST UNCERTAIN", "default",
+		}},
 		{[]string{"inspect", old, "-o", "json"}, exitOK, []string{`"clusterId":"c0ffee","index":2,`, `"records":{"pending":2}`}},
 		{[]string{"diff", old, next}, exitOK, []string{"order-0003", "order-0002"}},
-		{[]string{"diff", old, next, "-o", "json"}, exitOK, []string{`{"namespace":"default","key":"order-0002","status":"pending","at":"2026-12-03T00:00:00.000Z"}` + "\n"}},
+		{[]string{"diff", old, next, "-o", "json"}, exitOK, []string{
+			`{"namespace":"default","key":"order-0002","status":"pending","at":"2026-12-03T00:00:00.000Z"}` + "\n",
+		}},
 		{[]string{"diff", next, old}, exitUsage, []string{"is older than"}},
 		{[]string{"diff", old, filepath.Join(dir, "none")}, exitNotFound, []string{"no such file"}},
 		{[]string{"inspect", filepath.Join(dir, "none")}, exitNotFound, []string{"no such file"}},
@@ -150,14 +167,15 @@ func TestBackupsAreInspected(t *testing.T) {
 		got := runCommand(t, nil, "", append([]string{"backup"}, c.args...)...)
 		for _, s := range c.says {
 			if got.code != c.code || !strings.Contains(got.stdout+got.stderr, s) {
-				t.Errorf("%v: no %q in %+v", c.args, s, got)
+				t.Errorf("backup %v: %+v, want exit code %d and %q", c.args, got, c.code, s)
 			}
 		}
 		if strings.Contains(got.stdout, "order-0001") {
-			t.Errorf("%v: a key that has not changed: %s", c.args, got.stdout)
+			t.Errorf("backup %v lists order-0001, which has not changed: %s", c.args, got.stdout)
 		}
 	}
+
 	if got := runCommand(t, nil, string(backupOf(t, 1)), "backup", "verify", "-"); got.code != exitOK {
-		t.Errorf("%+v", got)
+		t.Errorf("backup verify from stdin: %+v, want exit code 0", got)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// benchMock responds to every call of the API with one status and body, and is well.
+// benchMock responds to every POST with one status and body, and to health checks with 200.
 type benchMock struct {
 	url        string
 	calls      atomic.Int64
@@ -62,7 +62,9 @@ func (m *benchMock) wasCalled() bool { return m.calls.Load() > 0 }
 func (m *benchMock) benchUntil(t *testing.T, enough func() bool, args ...string) (got ran) {
 	t.Helper()
 	for length := range nodetest.GrowingTimeouts(100 * time.Millisecond) {
-		got = runCommand(t, nil, "", slices.Concat([]string{"bench"}, args, []string{"--endpoints", m.url, "--clients", "4", "--for", length.String(), "--warmup", "0s"})...)
+		got = runCommand(t, nil, "", slices.Concat([]string{"bench"}, args, []string{
+			"--endpoints", m.url, "--clients", "4", "--for", length.String(), "--warmup", "0s",
+		})...)
 		if enough() {
 			break
 		}
@@ -77,11 +79,11 @@ func TestBenchFailsOnADoubleGrant(t *testing.T) {
 	liar := newBenchMock(t, http.StatusCreated, grant)
 	got := liar.benchUntil(t, liar.askedTwice.Load, "storm", "--slo", "p50<10s")
 	if got.code != exitInternal || !strings.Contains(got.stderr, "safety violation") || !strings.Contains(got.stdout, "granted_again") {
-		t.Errorf("%+v", got)
+		t.Errorf("bench storm with a key granted twice: %+v, want exit code 1 and a safety violation", got)
 	}
 	liar = newBenchMock(t, http.StatusCreated, grant)
 	if got := liar.benchUntil(t, liar.askedTwice.Load, "storm", "-o", "json"); got.code != exitInternal || strings.Contains(got.stdout, `"doubleGrants":0`) {
-		t.Errorf("%+v", got)
+		t.Errorf("bench storm as JSON with a key granted twice: %+v, want exit code 1 and doubleGrants above 0", got)
 	}
 }
 
@@ -120,7 +122,7 @@ func TestBenchInterrupted(t *testing.T) {
 	go func() {
 		done <- a.run(ctx, "bench", "reserve", "--endpoints", node.url, "--for", "1h", "--warmup", "0s", "-o", "json", "--clients", "2")
 	}()
-	eventually(t, "calls", func() error {
+	eventually(t, "bench has made 10 calls", func() error {
 		if n := node.calls.Load(); n < 10 {
 			return fmt.Errorf("%d calls", n)
 		}
@@ -129,11 +131,13 @@ func TestBenchInterrupted(t *testing.T) {
 	cancel()
 	select {
 	case code := <-done:
-		if code != exitInterrupted || !strings.Contains(stderr.String(), "the results are partial") || !strings.HasPrefix(stdout.String(), `{"workload":"reserve"`) {
-			t.Errorf("exit %d\n%s%s", code, stdout.String(), stderr.String())
+		if code != exitInterrupted || !strings.Contains(stderr.String(), "the results are partial") ||
+			!strings.HasPrefix(stdout.String(), `{"workload":"reserve"`) {
+			t.Errorf("interrupted bench: exit code %d, want %d and partial results:\n%s%s",
+				code, exitInterrupted, stdout.String(), stderr.String())
 		}
 	case <-time.After(nodetest.Limit):
-		t.Fatal("it does not end")
+		t.Fatal("bench does not end after Ctrl-C")
 	}
 }
 
@@ -160,10 +164,10 @@ func TestBenchProgressLines(t *testing.T) {
 		t.Errorf("got\n%swant\n%s", w.String(), want)
 	}
 	if f, err := os.CreateTemp(t.TempDir(), ""); err != nil || isTerminal(f) || isTerminal(&w) {
-		t.Errorf("a file is a terminal (%v)", err)
+		t.Errorf("isTerminal is true for a file or a buffer, want false (error: %v)", err)
 	}
 	if null, err := os.Open(os.DevNull); err != nil || isTerminal(null) {
-		t.Errorf("%s is a terminal (%v)", os.DevNull, err)
+		t.Errorf("isTerminal is true for %s, want false (error: %v)", os.DevNull, err)
 	} else {
 		null.Close()
 	}

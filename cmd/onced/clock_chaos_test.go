@@ -26,7 +26,7 @@ func TestTheClockFileMovesTheWall(t *testing.T) {
 				break
 			}
 			if time.Now().After(until) {
-				t.Fatalf("the wall is %v off, want %v", off, want)
+				t.Fatalf("the wall clock's offset = %v, want %v", off, want)
 			}
 		}
 	}

@@ -46,7 +46,7 @@ func TestOnlyAPathOfAnArchiveIsRelativeToTheFile(t *testing.T) {
 		"archive":            filepath.Join(dir, "archive"),
 		"s3://bucket/prefix": "s3://bucket/prefix",
 		"file:///mnt/a":      "file:///mnt/a",
-		"s3:/bucket":         "s3:/bucket", // a slip must not become a directory
+		"s3:/bucket":         "s3:/bucket", // a mistyped URL must not become a directory
 	} {
 		file := filepath.Join(dir, "onced.toml")
 		if err := os.WriteFile(file, []byte(`archive = "`+value+`"`), 0o600); err != nil {
@@ -54,7 +54,7 @@ func TestOnlyAPathOfAnArchiveIsRelativeToTheFile(t *testing.T) {
 		}
 		values, _, err := loadSettings(&cobra.Command{}, serverSettings, file, nil)
 		if err != nil || values["archive"] != want {
-			t.Errorf("%s became %q, %v", value, values["archive"], err)
+			t.Errorf("the setting archive = %q is loaded as %q, %v; want %q", value, values["archive"], err, want)
 		}
 	}
 }
@@ -66,7 +66,8 @@ func TestNoCommandPrintsASecretInTheURLOfAnArchive(t *testing.T) {
 	for _, command := range []string{"server", "dev", "config show", "config validate"} {
 		got := runCommand(t, nil, "", append(strings.Fields(command), "--data-dir", dir, "--archive", url)...)
 		if got.code != exitRefused || !strings.Contains(got.stderr, "it contains credentials") || strings.Contains(got.stdout+got.stderr, "hunter2") {
-			t.Errorf("%s: %+v", command, got)
+			t.Errorf("%s with a secret in the archive's URL: %+v, want exit code 78, the cause, and not the secret",
+				command, got)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A shell has the directories of the service, and installations without the unit keep theirs.
+// Commands in a shell use the directories of the service, and installations without the unit keep theirs.
 func TestCommandsUseTheDirectoriesOfTheUnit(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
@@ -17,14 +17,14 @@ func TestCommandsUseTheDirectoriesOfTheUnit(t *testing.T) {
 		}
 	}
 	if got := runCommand(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1"); got.code != exitOK {
-		t.Fatalf("%+v", got)
+		t.Fatalf("init: %+v, want exit code 0", got)
 	}
 	uses := func(environ []string, data, backups string, flags ...string) {
 		t.Helper()
 		got := runCommand(t, environ, "", append([]string{"config", "show", "--config", root + "/etc/onced/onced.toml"}, flags...)...)
 		for _, want := range []string{"\ndata-dir = " + quote(root+data), "\nbackup-dir = " + quote(root+backups)} {
 			if !strings.Contains(got.stdout, want) {
-				t.Errorf("no %q in %+v", want, got)
+				t.Errorf("config show: %+v, want %q in it", got, want)
 			}
 		}
 	}

@@ -52,7 +52,7 @@ func TestSettingsPrecedence(t *testing.T) {
 			t.Parallel()
 			values, warnings, err := load(t, tc.file, tc.environ, tc.args)
 			if err != nil || len(warnings) != 0 {
-				t.Fatal(err, warnings)
+				t.Fatalf("loadSettings: error %v, warnings %q; want neither", err, warnings)
 			}
 			if got := values["request-timeout"]; got != tc.want {
 				t.Errorf("request-timeout = %s, want %s", got, tc.want)
@@ -85,7 +85,8 @@ func TestSettingsEverySource(t *testing.T) {
 		} {
 			values, warnings, err := load(t, source.file, source.environ, source.args)
 			if err != nil || len(warnings) != 0 || values[s.name] != value {
-				t.Errorf("%s by %s: got %q, warnings %q, error %v", s.name, source.name, values[s.name], warnings, err)
+				t.Errorf("%s by %s: got %q, warnings %q, error %v; want only the value %q",
+					s.name, source.name, values[s.name], warnings, err, value)
 			}
 		}
 	}
@@ -99,7 +100,7 @@ func TestSettingsTypesOfTheFile(t *testing.T) {
 	}
 	got := []string{values["raft-multiplier"], values["insecure"], values["cluster"]}
 	if diff := cmp.Diff([]string{"3", "true", "n1=a:1,n2=b:2"}, got); diff != "" {
-		t.Error(diff)
+		t.Errorf("settings from a TOML number, boolean and list (-want +got):\n%s", diff)
 	}
 }
 
@@ -115,7 +116,7 @@ func TestSettingsUnknown(t *testing.T) {
 		_, _, err := load(t, tc.file, nil, nil)
 		e, ok := err.(*exitError)
 		if !ok || e.code != exitRefused || !strings.Contains(e.msg, tc.message) || !strings.Contains(e.hint, tc.hint) {
-			t.Errorf("%s: got %+v", tc.file, err)
+			t.Errorf("loading %q: %+v, want exit code 78 with %q and the hint %q", tc.file, err, tc.message, tc.hint)
 		}
 	}
 	if _, _, err := loadSettings(&cobra.Command{}, nil, filepath.Join(t.TempDir(), "absent.toml"), nil); err == nil {
@@ -130,19 +131,19 @@ func TestSettingsUnknown(t *testing.T) {
 		"unknown environment variable ONCED_node_id is ignored; did you mean ONCED_NODE_ID?",
 	}
 	if diff := cmp.Diff(want, warnings); diff != "" || err != nil {
-		t.Error(diff, err)
+		t.Errorf("unknown environment variables: error = %v, want nil; warnings (-want +got):\n%s", err, diff)
 	}
 }
 
-// Whatever stands in the file, the environment and a flag: a configuration, or
-// one sentence and exit code 78; and a configuration that is taken is taken
-// again when it is written down.
+// Any file, environment and flag give either a configuration, or a message and exit code 78.
+// An accepted configuration is accepted again when its values are given as flags.
 func FuzzSettings(f *testing.F) {
 	f.Add("node-id = \"n1\"\ndata-dir = \"d\"\n", "ONCED_LOG_LEVEL", "debug", "127.0.0.1:4747")
 	f.Add("cluster = [\"n1=127.0.0.1:4748\", \"n2=127.0.0.1:4758\"]\ndata-dir = \"d\"", "ONCED_DRAIN_DELAY", "5s", "[::1]:1")
 	f.Add("data-dir = 7\ninsecure = true\n[node-id]\na = 1", "ONCED_INSECURE", "yes", "0.0.0.0:4747")
 	f.Add("raft-multiplier = 1e3\nnode_id = \"x\"", "ONCED_CLUSTER", "n1=,=,n2", ":")
 	f.Add("data-dir = \"\\u0000\"\nhttp-advertise = \"https://[::1%25a]:1/\"", "ONCED_", "=", "localhost:http")
+
 	dir := f.TempDir()
 	f.Fuzz(func(t *testing.T, toml, name, value, address string) {
 		file := filepath.Join(dir, "onced.toml")
@@ -159,14 +160,16 @@ func FuzzSettings(f *testing.F) {
 				_, err = server.ParseConfig(values)
 			}
 			if e := asExitError(err); err != nil && (e == nil || e.code != exitRefused || e.msg == "") {
-				t.Fatalf("refused with %#v", err)
+				t.Fatalf("the settings were refused with %#v, want exit code 78 and a message", err)
 			}
 			return values, err
 		}
+
 		values, err := load([]string{name + "=" + value}, "--http-addr="+address)
 		if err != nil {
 			return
 		}
+
 		var args []string
 		for name, value := range values {
 			args = append(args, "--"+name+"="+value)
@@ -177,7 +180,7 @@ func FuzzSettings(f *testing.F) {
 		}
 		for name, value := range values {
 			if again[name] != value && strings.TrimSpace(again[name]) != strings.TrimSpace(value) {
-				t.Errorf("%s was %q, is %q", name, value, again[name])
+				t.Errorf("%s given again as a flag = %q, want %q", name, again[name], value)
 			}
 		}
 	})
@@ -193,6 +196,6 @@ func TestPrintedServerCommand(t *testing.T) {
 	}
 	line := serverCommandLine(cmd, "")
 	if line != "onced server --data-dir 'a b' --raft-multiplier 3 --insecure=true" {
-		t.Error(line)
+		t.Errorf("serverCommandLine = %q, want onced server with the flags %q, quoted for a shell", line, args)
 	}
 }

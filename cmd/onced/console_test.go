@@ -17,7 +17,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// consoleNode responds to whoami, and says with which headers it was asked for the rest.
+// consoleNode responds to whoami, and records every other request with its credentials.
 type consoleNode struct {
 	*httptest.Server
 	mu    sync.Mutex
@@ -57,17 +57,19 @@ func startConsole(t *testing.T, endpoints string) string {
 	t.Cleanup(func() {
 		interrupt()
 		if got := nodetest.Receive(t, code); got != exitOK {
-			t.Errorf("exit code %d after Ctrl-C: %s", got, stderr.String())
+			t.Errorf("console after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 		}
 	})
 	var made struct {
 		Address string `json:"address"`
 	}
-	eventually(t, "the address", func() error { return json.Unmarshal([]byte(stdout.String()), &made) })
+	eventually(t, "the console prints its address", func() error {
+		return json.Unmarshal([]byte(stdout.String()), &made)
+	})
 	return made.Address
 }
 
-// The console's own pages reach the API with the token of who has started it. Nobody
+// The console's own pages reach the API with the API token of the user who started it. Nobody
 // else who can send requests to this machine does.
 func TestConsoleIsForOneBrowser(t *testing.T) {
 	t.Parallel()
@@ -97,11 +99,12 @@ func TestConsoleIsForOneBrowser(t *testing.T) {
 
 	entered := ask("GET", address, "Sec-Fetch-Site", "cross-site") // a link in a mail
 	if entered.StatusCode != 200 || len(entered.Cookies()) != 1 {
-		t.Fatalf("the address answers %d with %d cookies", entered.StatusCode, len(entered.Cookies()))
+		t.Fatalf("opening the console's address: status %d with %d cookies, want 200 with 1",
+			entered.StatusCode, len(entered.Cookies()))
 	}
 	given := entered.Cookies()[0]
 	if !given.HttpOnly || given.SameSite != http.SameSiteStrictMode || given.Path != "/" {
-		t.Errorf("the cookie is %v", given)
+		t.Errorf("the console's cookie = %v, want HttpOnly, SameSite=Strict and Path=/", given)
 	}
 	cookie := given.Name + "=" + given.Value
 
@@ -129,22 +132,23 @@ func TestConsoleIsForOneBrowser(t *testing.T) {
 	} {
 		for _, method := range []string{"GET", "POST"} {
 			if res := ask(method, origin+"/v1/uncertain", headers...); res.StatusCode != http.StatusForbidden {
-				t.Errorf("%s, %s: %s", why, method, res.Status)
+				t.Errorf("console request with %s, %s: status = %s, want 403", why, method, res.Status)
 			}
 		}
 	}
 	if res := ask("GET", address, "Host", "evil.example"); res.StatusCode != http.StatusForbidden {
-		t.Errorf("the address under another name: %s", res.Status)
+		t.Errorf("the console's address under another host name: status = %s, want 403", res.Status)
 	}
 	if res := ask("GET", origin+"/open/guess"); res.StatusCode != http.StatusForbidden || len(res.Cookies()) != 0 {
-		t.Errorf("a wrong secret: %s, cookies %v", res.Status, res.Cookies())
+		t.Errorf("opening the console with a wrong secret: %s, cookies %v; want 403 and none",
+			res.Status, res.Cookies())
 	}
 	if got := node.take(); len(got) != 0 {
-		t.Errorf("the node was asked %q", got)
+		t.Errorf("the console passed on the forbidden requests %q, want none", got)
 	}
 }
 
-// What a browser is started with is good for one visit: it stays in the history.
+// The address with which a browser is started works only once, because it stays in the history.
 func TestConsoleTicketIsGoodOnce(t *testing.T) {
 	t.Parallel()
 	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: "http://127.0.0.1:1", timeout: 1})
@@ -158,7 +162,7 @@ func TestConsoleTicketIsGoodOnce(t *testing.T) {
 		w := httptest.NewRecorder()
 		proxy.ServeHTTP(w, r)
 		if w.Code != want {
-			t.Errorf("answered %d, want %d", w.Code, want)
+			t.Errorf("visit of the one-time path: status = %d, want %d", w.Code, want)
 		}
 	}
 }
@@ -172,6 +176,7 @@ func TestConsoleTakesAnotherNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	login := httptest.NewRecorder()
 	proxy.ServeHTTP(login, httptest.NewRequest("GET", "http://localhost:4800"+proxy.SecretPath(), nil))
 	ask := func(method string) int {
@@ -182,16 +187,18 @@ func TestConsoleTakesAnotherNode(t *testing.T) {
 		proxy.ServeHTTP(w, r)
 		return w.Code
 	}
+
 	if got := ask("POST"); got != http.StatusServiceUnavailable || len(good.take()) != 0 {
-		t.Errorf("a POST that broke off: %d", got)
+		t.Errorf("a POST whose connection was cut: status = %d, want 503 and no retry at the next node", got)
 	}
 	if got := ask("POST"); got != http.StatusOK || len(good.take()) != 1 {
-		t.Errorf("the next POST: %d", got)
+		t.Errorf("the POST after a cut connection: status = %d, want 200 from one call to the next node", got)
 	}
+
 	good.Close()
 	for range 2 {
 		if got := ask("GET"); got != http.StatusServiceUnavailable {
-			t.Errorf("nobody answers: %d", got)
+			t.Errorf("a GET while no node responds: status = %d, want 503", got)
 		}
 	}
 	breaks.mu.Lock()
@@ -201,39 +208,44 @@ func TestConsoleTakesAnotherNode(t *testing.T) {
 	}
 }
 
-// Everybody on a machine sees how programs are called. Another user took the ticket from
-// there before the browser had started, and was in with the role of the first.
+// Every user of a machine can see a program's arguments. With the ticket among them, another
+// user could use it before the browser starts, and would get the first user's role.
 func TestTheBrowserIsCalledWithoutASecret(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("other systems call their browser by another name")
 	}
+
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("PATH", home+":"+os.Getenv("PATH"))
 	called := filepath.Join(home, "called")
-	if err := os.WriteFile(filepath.Join(home, "xdg-open"), []byte("#!/bin/sh\necho \"$@\" >"+called+".new; mv "+called+".new "+called+"\n"), 0o700); err != nil {
+	if err := os.WriteFile(filepath.Join(home, "xdg-open"),
+		[]byte("#!/bin/sh\necho \"$@\" >"+called+".new; mv "+called+".new "+called+"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	a := &app{environ: []string{"DISPLAY=:0"}}
 	const address = "http://127.0.0.1:4800/open/SECRET"
 	end := a.openBrowser(address)
 	var page string
-	eventually(t, "a browser", func() error {
+	eventually(t, "the browser is started", func() error {
 		b, err := os.ReadFile(called)
 		page = strings.TrimSpace(string(b))
 		return err
 	})
+
 	if strings.Contains(page, "SECRET") {
-		t.Fatalf("it is called with %s", page)
+		t.Fatalf("the browser's argument = %s, want no secret in it", page)
 	}
 	if b, err := os.ReadFile(page); err != nil || !strings.Contains(string(b), "url="+address) {
-		t.Errorf("%s has %q, %v", page, b, err)
+		t.Errorf("the page %s has %q, %v; want a redirect to the console", page, b, err)
 	}
 	if info, err := os.Stat(page); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v: others may read it", info, err)
+		t.Errorf("stat of the page with the secret = %v, %v; want mode 0600", info, err)
 	}
+
 	end()
 	if _, err := os.Stat(page); !os.IsNotExist(err) {
-		t.Errorf("the page is still there: %v", err)
+		t.Errorf("stat of the page with the secret after the end = %v, want the page removed", err)
 	}
 }

@@ -17,7 +17,7 @@ func TestDevCreatesNamespaces(t *testing.T) {
 		t.Helper()
 		got := runCommand(t, []string{"ONCED_ENDPOINTS=" + endpoints[0]}, "", args...)
 		if got.code != exitOK {
-			t.Fatalf("%v: %+v", args, got)
+			t.Fatalf("onced %v: %+v, want exit code 0", args, got)
 		}
 		return got.stdout
 	}
@@ -36,12 +36,12 @@ func TestDevCreatesNamespaces(t *testing.T) {
 
 	got := runCommand(t, nil, "", append([]string{"dev", "-n", "gone"}, flags...)...)
 	if got.code != exitRefused || !strings.Contains(got.stderr, "gone was deleted") {
-		t.Errorf("a deleted namespace: %+v", got)
+		t.Errorf("dev -n with a deleted namespace: %+v, want exit code 78 and the cause", got)
 	}
 	for _, name := range []string{"", "a b", "shop,", "../x"} {
 		got := runCommand(t, nil, "", append([]string{"dev", "-n", name}, flags...)...)
 		if got.code != exitUsage || !strings.Contains(got.stderr, "--namespace") || got.stdout != "" {
-			t.Errorf("the name %q: %+v", name, got)
+			t.Errorf("dev -n %q: %+v, want only a usage error about --namespace", name, got)
 		}
 	}
 }

@@ -31,10 +31,12 @@ func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int
 			t.Logf("dev wrote:\n%s", stderr.String())
 		}
 	})
+
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: []string{nodetest.PatientRaft}}
 	done := make(chan int, 1)
 	go func() { done <- a.run(ctx, append([]string{"dev", "-o", "json"}, args...)...) }()
+
 	ended := false
 	stop = func() int {
 		if ended {
@@ -52,6 +54,7 @@ func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int
 		}
 	}
 	t.Cleanup(func() { stop() })
+
 	var ready struct {
 		Endpoints []string `json:"endpoints"`
 	}
@@ -59,7 +62,7 @@ func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int
 		select {
 		case code := <-done:
 			ended = true
-			t.Fatalf("dev ended with %d: %s", code, stderr.String())
+			t.Fatalf("dev ended with exit code %d before it was ready: %s", code, stderr.String())
 		default:
 		}
 		line, _, complete := strings.Cut(stdout.String(), "\n")
@@ -69,7 +72,7 @@ func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int
 		return json.Unmarshal([]byte(line), &ready)
 	})
 	if strings.Count(stdout.String(), "\n") != 1 {
-		t.Errorf("more than one line:\n%s", stdout.String())
+		t.Errorf("dev -o json printed\n%s\nwant one line", stdout.String())
 	}
 	return ready.Endpoints, stop
 }
@@ -91,7 +94,7 @@ func eventually(t testing.TB, what string, f func() error) {
 	}
 }
 
-// The whole story through the command line, each step on another node.
+// A key's whole life through the command line, with each step on another node.
 func TestDevAndClientCommands(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -109,7 +112,7 @@ func TestDevAndClientCommands(t *testing.T) {
 		}
 		res.Body.Close()
 		if res.StatusCode != http.StatusOK {
-			t.Errorf("%s/readyz: %s", e, res.Status)
+			t.Errorf("%s/readyz: status = %s, want 200", e, res.Status)
 		}
 	}
 	on := func(n int, args ...string) ran {
@@ -153,15 +156,15 @@ func TestDevAndClientCommands(t *testing.T) {
 		return nil
 	})
 
-	// What must be refused is refused, and named.
+	// A second cluster on the same ports is refused, and the port is named.
 	busy := runCommand(t, nil, "", "dev", "--port", strconv.Itoa(base))
 	expect(busy, exitRefused, fmt.Sprintf("port %d ", base))
 
 	if code := stop(); code != exitOK {
-		t.Errorf("stopped with %d", code)
+		t.Errorf("dev after Ctrl-C: exit code %d, want 0", code)
 	}
 	if got := on(1, "node", "ls"); got.code != exitUnavailable || !strings.Contains(got.stderr, "onced dev") {
-		t.Errorf("after the end: %+v", got)
+		t.Errorf("node ls after dev has stopped: %+v, want exit code 3 and a hint at onced dev", got)
 	}
 }
 
@@ -198,15 +201,17 @@ func TestDevLinesEndInAReplay(t *testing.T) {
 			t.Errorf("dev ended with %v: %s", err, &stderr)
 		}
 	})
+
 	eventually(t, "dev is ready", func() error {
 		if !strings.Contains(stdout.String(), "Ctrl-C stops") {
 			return fmt.Errorf("printed %q, %q", stdout.String(), stderr.String())
 		}
 		return nil
 	})
+
 	_, text, found := strings.Cut(stdout.String(), "Paste these lines")
 	if !found {
-		t.Fatalf("nothing to paste:\n%s", stdout.String())
+		t.Fatalf("dev printed\n%s\nwant lines to paste", stdout.String())
 	}
 	var lines []string
 	for _, line := range strings.Split(text, "\n") {
@@ -214,6 +219,7 @@ func TestDevLinesEndInAReplay(t *testing.T) {
 			lines = append(lines, command)
 		}
 	}
+
 	first := ""
 	for paste := 1; paste <= 3; paste++ {
 		out, err := exec.Command("sh", "-c", strings.Join(lines, "\n")).CombinedOutput()
@@ -225,7 +231,8 @@ func TestDevLinesEndInAReplay(t *testing.T) {
 		}
 		ran := strings.SplitAfter(string(out), "\n")
 		if len(ran) != 3 || ran[0] != ran[1] || !strings.HasPrefix(ran[0], "card charged by process ") || string(out) != first {
-			t.Errorf("paste %d printed:\n%safter:\n%s", paste, out, first)
+			t.Errorf("paste %d printed\n%swant one charge and its replay, the same as at the first paste:\n%s",
+				paste, out, first)
 		}
 	}
 }
@@ -237,6 +244,7 @@ func TestDevKeepsItsData(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+
 	dir := t.TempDir()
 	base := strconv.Itoa(freeBlock(t, 3))
 	endpoints, stop := startDev(t, "--port", base, "--data-dir", dir)
@@ -244,26 +252,29 @@ func TestDevKeepsItsData(t *testing.T) {
 	got := runCommand(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list)
 	var answer idem.Answer
 	if err := unmarshalResponse(&apicall.Response{Body: []byte(got.stdout)}, &answer); err != nil {
-		t.Fatal(err, got)
+		t.Fatalf("reserve: %+v (%v), want a JSON response", got, err)
 	}
 	if got := runCommand(t, nil, "", "commit", "order-0001", "--token", answer.Token, "--response", "7", "--endpoints", list); got.code != exitOK {
-		t.Fatalf("%+v", got)
+		t.Fatalf("commit: %+v, want exit code 0", got)
 	}
 	if code := stop(); code != exitOK {
-		t.Fatalf("stopped with %d", code)
+		t.Fatalf("dev after Ctrl-C: exit code %d, want 0", code)
 	}
+
 	again, stop := startDev(t, "--data-dir", dir)
 	if strings.Join(again, ",") != list {
-		t.Errorf("started again on %s, not %s", again, list)
+		t.Errorf("endpoints after a restart = %s, want %s", again, list)
 	}
-	if got := runCommand(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list); got.code != exitOK || !strings.Contains(got.stdout, `"response":7`) {
-		t.Errorf("%+v", got)
+	if got := runCommand(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list); got.code != exitOK ||
+		!strings.Contains(got.stdout, `"response":7`) {
+		t.Errorf("reserve after a restart: %+v, want a replay of the response 7", got)
 	}
+
 	if code := stop(); code != exitOK {
-		t.Errorf("stopped with %d", code)
+		t.Errorf("restarted dev after Ctrl-C: exit code %d, want 0", code)
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 4 {
-		t.Errorf("in the data directory: %v, %v", entries, err)
+		t.Errorf("the data directory has %v, %v; want 4 entries", entries, err)
 	}
 }
 
@@ -278,13 +289,13 @@ func TestDevNodes(t *testing.T) {
 			t.Parallel()
 			endpoints, stop := startDev(t, "--nodes", strconv.Itoa(n), "--port", strconv.Itoa(freeBlock(t, n)))
 			if len(endpoints) != n {
-				t.Errorf("endpoints: %s", endpoints)
+				t.Errorf("dev printed the endpoints %s, want %d", endpoints, n)
 			}
 			if got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[n-1]); got.code != exitOK {
-				t.Errorf("%+v", got)
+				t.Errorf("reserve on the last node: %+v, want exit code 0", got)
 			}
 			if code := stop(); code != exitOK {
-				t.Errorf("stopped with %d", code)
+				t.Errorf("dev after Ctrl-C: exit code %d, want 0", code)
 			}
 		})
 	}
@@ -301,19 +312,19 @@ func TestLoadDevPort(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if port, err := loadDevPort(dir, 3); port != 0 || err != nil {
-		t.Fatal(port, err)
+		t.Fatalf("loadDevPort of an empty directory = %d, %v; want 0", port, err)
 	}
 	if err := saveDevPort(dir, 3, 5000); err != nil {
 		t.Fatal(err)
 	}
 	if port, err := loadDevPort(dir, 3); port != 5000 || err != nil {
-		t.Errorf("kept %d, %v", port, err)
+		t.Errorf("loadDevPort = %d, %v; want the saved port 5000", port, err)
 	}
 	if _, err := loadDevPort(dir, 5); err == nil || !strings.Contains(err.Error(), "--nodes 3") {
-		t.Errorf("other number of nodes: %v", err)
+		t.Errorf("loadDevPort for 5 nodes: error = %v, want one that names --nodes 3", err)
 	}
 	o := devOptions{nodes: 3, port: 6000, dataDir: dir}
 	if _, _, err := o.bindPorts(); err == nil || !strings.Contains(err.Error(), "--port 5000") {
-		t.Errorf("other port: %v", err)
+		t.Errorf("bindPorts with another port than the saved one: error = %v, want one that names --port 5000", err)
 	}
 }

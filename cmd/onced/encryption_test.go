@@ -16,11 +16,11 @@ func TestOnlyAKeyBeforeTheCurrentOneIsNotNeeded(t *testing.T) {
 	}
 	for id, want := range map[string]string{"old": "not needed", "current": "current", "newer": "not activated", "newest": "not activated"} {
 		if got := describeEncryptionKeyState(idem.EncryptionKey{ID: id}, "current", nodes); got != want {
-			t.Errorf("%s is %s", id, got)
+			t.Errorf("state of the encryption key %q = %q, want %q", id, got, want)
 		}
 	}
 	if got := describeEncryptionKeyState(idem.EncryptionKey{ID: "old"}, "", nodes); got != "not activated" {
-		t.Errorf("while encryption is off, a key is %s", got)
+		t.Errorf("state of an encryption key while encryption is off = %q, want \"not activated\"", got)
 	}
 }
 
@@ -32,6 +32,6 @@ func TestANodeThatLacksTwoKeysIsNamedOnce(t *testing.T) {
 	}
 	groups := idem.GroupWarnings(warnings, func(w idem.Warning) string { return w.Kind })
 	if len(groups) != 1 || groups[0].Node != "n10, n1" {
-		t.Errorf("%v", groups)
+		t.Errorf("GroupWarnings = %v, want one group for \"n10, n1\"", groups)
 	}
 }

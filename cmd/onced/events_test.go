@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// newEventNode sends lines to who comes, and then nothing more, or the end.
+// newEventNode sends the lines to each caller, and then ends the stream or keeps it open.
 func newEventNode(t *testing.T, ends bool, lines string) (url string, after chan string) {
 	after = make(chan string, 10)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -28,19 +28,23 @@ func newEventNode(t *testing.T, ends bool, lines string) (url string, after chan
 }
 
 // When a node goes away the next one is asked for what came after the last event, and
-// what was missed all the same is said.
+// events that were missed all the same are reported.
 func TestEventsGoOnAtAnotherNode(t *testing.T) {
 	t.Parallel()
 	first, asked := newEventNode(t, true, ": hello\n\n"+
-		"id: 7-0\nevent: uncertain\ndata: {\"id\":\"7-0\",\"time\":\"2026-03-03T03:12:04Z\",\"kind\":\"uncertain\",\"namespace\":\"payments\",\"key\":\"order-7\",\"operation\":\"charges.create\",\"count\":1}\n\n"+
+		"id: 7-0\nevent: uncertain\ndata: {\"id\":\"7-0\",\"time\":\"2026-03-03T03:12:04Z\","+
+		"\"kind\":\"uncertain\",\"namespace\":\"payments\",\"key\":\"order-7\","+
+		"\"operation\":\"charges.create\",\"count\":1}\n\n"+
 		"id: 8-0\nevent: leader\ndata: {\"id\":\"8-0\",\"kind\":") // cut off
 	second, askedNext := newEventNode(t, false, "event: gap\ndata: {\"missed\":1200}\n\n"+
 		"id: 9-0\nevent: leader\ndata: {\"id\":\"9-0\",\"time\":\"2026-03-03T03:12:05Z\",\"kind\":\"leader\",\"detail\":\"n2 leads\"}\n\n")
+
 	for _, format := range []struct{ name, want string }{
 		{"text", "2026-03-03T03:12:04Z  uncertain  payments order-7, charges.create\n" +
 			"MISSED: 1,200 events. See onced uncertain for keys that need an operator, and onced audit for operators' actions\n" +
 			"2026-03-03T03:12:05Z  leader     n2 leads\n"},
-		{"json", `{"id":"7-0","time":"2026-03-03T03:12:04Z","kind":"uncertain","namespace":"payments","key":"order-7","operation":"charges.create","count":1}` + "\n" +
+		{"json", `{"id":"7-0","time":"2026-03-03T03:12:04Z","kind":"uncertain","namespace":"payments",` +
+			`"key":"order-7","operation":"charges.create","count":1}` + "\n" +
 			`{"kind":"gap","missed":1200}` + "\n" +
 			`{"id":"9-0","time":"2026-03-03T03:12:05Z","kind":"leader","detail":"n2 leads"}` + "\n"},
 	} {
@@ -51,15 +55,17 @@ func TestEventsGoOnAtAnotherNode(t *testing.T) {
 		go func() {
 			code <- a.run(ctx, "events", "-n", "payments", "--kind", "uncertain", "-o", format.name, "--endpoints", first+","+second)
 		}()
-		eventually(t, "all events", func() error {
+
+		eventually(t, "events prints the events of both nodes", func() error {
 			if got := stdout.String(); got != format.want {
 				return fmt.Errorf("printed %q, want %q; %s", got, format.want, stderr.String())
 			}
 			return nil
 		})
+
 		interrupt()
 		if got := nodetest.Receive(t, code); got != exitOK {
-			t.Errorf("exit code %d after Ctrl-C: %s", got, stderr.String())
+			t.Errorf("events after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 		}
 		if got, want := nodetest.Receive(t, asked), "kind=uncertain&namespace=payments after "; got != want {
 			t.Errorf("the first node was asked for %q, want %q", got, want)
@@ -70,7 +76,7 @@ func TestEventsGoOnAtAnotherNode(t *testing.T) {
 	}
 }
 
-// A node that is cut off lives on and says nothing. Its silence was taken for peace.
+// A node that is cut off keeps its stream open and sends nothing, which would look like an idle cluster.
 func TestEventsLeaveANodeThatIsCutOff(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -79,14 +85,15 @@ func TestEventsLeaveANodeThatIsCutOff(t *testing.T) {
 	const noLeader = "event: no_leader\ndata: {\"time\":\"2026-03-03T03:12:04Z\",\"kind\":\"no_leader\",\"detail\":\"no leader is known\"}\n\n"
 	cutOff, _ := newEventNode(t, false, noLeader)
 	another, _ := newEventNode(t, false, noLeader)
-	whole, _ := newEventNode(t, false, "id: 9-0\nevent: granted\ndata: {\"id\":\"9-0\",\"time\":\"2026-03-03T03:12:05Z\",\"kind\":\"granted\",\"namespace\":\"payments\",\"key\":\"order-0001\"}\n\n")
+	whole, _ := newEventNode(t, false, "id: 9-0\nevent: granted\ndata: {\"id\":\"9-0\",\"time\":\"2026-03-03T03:12:05Z\","+
+		"\"kind\":\"granted\",\"namespace\":\"payments\",\"key\":\"order-0001\"}\n\n")
 	ctx, interrupt := context.WithCancel(t.Context())
 	var stdout, stderr syncBuffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	code := make(chan int, 1)
 	go func() { code <- a.run(ctx, "events", "--endpoints", cutOff+","+another+","+whole) }()
 	const want = "2026-03-03T03:12:04Z  no_leader  no leader is known\n2026-03-03T03:12:05Z  granted    payments order-0001\n"
-	eventually(t, "what the others see", func() error {
+	eventually(t, "events prints the event of the node that has a leader", func() error {
 		if got := stdout.String(); got != want {
 			return fmt.Errorf("printed %q, want %q", got, want)
 		}
@@ -99,12 +106,12 @@ func TestEventsLeaveANodeThatIsCutOff(t *testing.T) {
 	}
 }
 
-// A refusal is no silence: nobody else is asked.
+// A refusal ends the command, which does not connect again.
 func TestEventsAreRefused(t *testing.T) {
 	t.Parallel()
 	body := strings.NewReplacer("503", "403", "idempotency_unavailable", "idempotency_forbidden").Replace(unavailableBody)
 	node := newFakeNode(t, 403, body)
 	if got := runCommand(t, nil, "", "events", "--endpoints", node.URL); got.code != exitDenied || len(node.paths) != 1 {
-		t.Errorf("%+v after %v", got, node.paths)
+		t.Errorf("events after a 403: %+v with the calls %v, want exit code 8 after one call", got, node.paths)
 	}
 }

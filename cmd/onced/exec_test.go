@@ -19,8 +19,8 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// What exec says when it does not know how a command ended leads to who can say
-// it, with the token of this run; an earlier run's is looked up first.
+// When exec does not know how a command ended, its hint is a resolve with the fencing token
+// of this run. The token of an earlier run has to be looked up first.
 func TestExecInDoubt(t *testing.T) {
 	t.Parallel()
 	o := execOptions{key: "job-0001", namespace: "batch"}
@@ -31,12 +31,12 @@ func TestExecInDoubt(t *testing.T) {
 	} {
 		e, ok := errors.AsType[*exitError](new(app).explainExecFailure(err, o, child))
 		if !ok || e.code != exitExecFailed || !strings.Contains(e.hint, "onced resolve job-0001 -n batch") || !strings.Contains(e.hint, want) {
-			t.Errorf("%v: %+v", err, e)
+			t.Errorf("exec explains %q as %+v, want exit code 125 and a hint with onced resolve and %q", err, e, want)
 		}
 	}
 	got := execUnrecordedOutcomeMessage(&client.UnrecordedError{Key: o.key, Token: "17", Err: client.ErrUnavailable}, o, 3)
 	if !strings.Contains(got, `onced commit job-0001 -n batch --token 17 --response '{"exitCode":3}'`) {
-		t.Error(got)
+		t.Errorf("message for an unrecorded outcome = %q, want the commit command with token 17 and exit code 3", got)
 	}
 }
 
@@ -70,6 +70,7 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+
 	cluster, dir := oncedtest.New(t), t.TempDir()
 	var renewals, commits atomic.Int32
 	url := revokingNode(t, cluster, map[string]*atomic.Int32{"extend": &renewals, "commit": &commits}, func() bool {
@@ -81,31 +82,36 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	write("token", "old")
 	args := []string{
 		"exec", "--endpoints", url, "--no-discovery", "--token-file", filepath.Join(dir, "token"), "--key", "payout-0001", "--lease", "1s",
 		"--", "sh", "-c", `echo paid >>"$0/effects"; until [ -e "$0/go" ]; do sleep 0.05; done; echo receipt`, dir,
 	}
 	first := nodetest.StartProgram(t, "onced", args...) // TestMain has put it on the PATH
+
 	// A lease has time for 7 renewals, and Close for 11 commits.
 	nodetest.Eventually(t, "the lease is over", func() bool { return renewals.Load() > 9 || !first.Running() || commits.Load() > 0 })
 	write("go", "")
 	nodetest.Eventually(t, "Close would have given up", func() bool { return commits.Load() > 13 || !first.Running() })
 	write("token", "new")
 	if got := awaitCommand(first); got.code != 0 || !strings.Contains(got.stderr, "the key is committed") || strings.Contains(got.stderr, "was not recorded") {
-		t.Fatalf("%+v", got)
+		t.Fatalf("exec after its API token was replaced: %+v, want exit code 0 and the key committed", got)
 	}
+
 	replay := awaitCommand(nodetest.StartProgram(t, "onced", args...))
 	if effects, _ := os.ReadFile(filepath.Join(dir, "effects")); replay.stdout != "receipt\n" || string(effects) != "paid\n" {
-		t.Errorf("the next run: %+v, with the effects %q", replay, effects)
+		t.Errorf("the next exec: %+v with the effects %q, want the receipt replayed and one payment", replay, effects)
 	}
 }
 
 func TestExecDoesNotClaimAReleaseThatWasRefused(t *testing.T) { // not parallel: exec takes over the signals of the process
 	url := revokingNode(t, oncedtest.New(t), nil, func() bool { return true })
-	got := runCommand(t, []string{"ONCED_TOKEN=old"}, "", "exec", "--endpoints", url, "--no-discovery", "--key", "payout-0001", "--", "no-such-command-anywhere")
+	got := runCommand(t, []string{"ONCED_TOKEN=old"}, "",
+		"exec", "--endpoints", url, "--no-discovery", "--key", "payout-0001", "--", "no-such-command-anywhere")
 	if got.code != exitExecNotFound || !strings.Contains(got.stderr, "could not be released") {
-		t.Errorf("%+v", got)
+		t.Errorf("exec of a missing command, with its release refused: %+v, want exit code %d and a warning",
+			got, exitExecNotFound)
 	}
 }
 
@@ -122,7 +128,8 @@ func TestExecDoesNotRecordACommandThatItHasStopped(t *testing.T) {
 		t.Fatal("the token cannot be written:", err)
 	}
 	args := []string{
-		"exec", "--endpoints", url, "--no-discovery", "--token-file", filepath.Join(dir, "token"), "--key", "payout-0001", "--lease", "1s", "--redrive-for", "1h",
+		"exec", "--endpoints", url, "--no-discovery", "--token-file", filepath.Join(dir, "token"),
+		"--key", "payout-0001", "--lease", "1s", "--redrive-for", "1h",
 		"--", "sh", "-c", `cd "$0"; trap 'touch stopped; exit 0' TERM; touch transfer-1; until [ -e stopped ]; do sleep 0.05; done; touch transfer-2`, dir,
 	}
 
@@ -156,7 +163,8 @@ func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
 	shell := func(script string) ran {
 		return awaitCommand(nodetest.StartProgram(t, "sh", "-ec", `cd "$0"; export ONCED_ENDPOINTS="$1"; `+script, dir, node.URL))
 	}
-	const job = `exec onced exec --no-discovery --key migrate-0042 --ttl 30d --lease 1s -- sh -c 'echo 1 >>steps; until [ -e go ]; do sleep 0.05; done; echo 2 >>steps; exit 3'`
+	const job = `exec onced exec --no-discovery --key migrate-0042 --ttl 30d --lease 1s -- ` +
+		`sh -c 'echo 1 >>steps; until [ -e go ]; do sleep 0.05; done; echo 2 >>steps; exit 3'`
 
 	first := shell(job)
 	_, remedy, _ := strings.Cut(first.stderr, "record it with: ")

@@ -36,6 +36,6 @@ func TestExecNamesAClaimThatItCouldNotAbandon(t *testing.T) {
 		}
 	}
 	if !strings.Contains(got.stderr, "an unused claim was not given back") || !strings.Contains(got.stderr, "lost-0001") {
-		t.Errorf("%+v", got)
+		t.Errorf("exec whose grant a proxy lost: %+v, want a warning about the unused claim of lost-0001", got)
 	}
 }

@@ -52,17 +52,20 @@ func TestExitCodesOverHTTP(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%s %d", tc.code, tc.status), func(t *testing.T) {
 			t.Parallel()
-			body := fmt.Sprintf(`{"type":"about:blank","title":"T","status":%d,"detail":"what happened","code":%q,"retryable":false,"safeNewKey":false,"correlationId":"c"}`, tc.status, tc.code)
+			body := fmt.Sprintf(`{"type":"about:blank","title":"T","status":%d,"detail":"what happened","code":%q,`+
+				`"retryable":false,"safeNewKey":false,"correlationId":"c"}`, tc.status, tc.code)
 			node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Type", "application/problem+json")
 				w.WriteHeader(tc.status)
 				_, _ = fmt.Fprintln(w, body)
 			}))
 			defer node.Close()
+
 			got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", node.URL)
 			if got.code != tc.want || got.stdout != "" || !strings.Contains(got.stderr, "what happened ("+string(tc.code)+")") {
 				t.Errorf("text: %+v, want exit %d", got, tc.want)
 			}
+
 			got = runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", node.URL, "-o", "json")
 			if got.code != tc.want || got.stdout != body+"\n" {
 				t.Errorf("json: %+v, want exit %d and the body as sent", got, tc.want)

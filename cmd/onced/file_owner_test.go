@@ -38,7 +38,8 @@ func wantNodeUser(t *testing.T, after, dir string) {
 			err = syscall.Lstat(path, &info)
 		}
 		if err == nil && (info.Uid != nodeUser || info.Gid != nodeUser) {
-			t.Errorf("after %s, %s belongs to %d:%d", after, path, info.Uid, info.Gid)
+			t.Errorf("after %s, %s belongs to %d:%d, want the node's user and group %d",
+				after, path, info.Uid, info.Gid, nodeUser)
 		}
 		return err
 	}))
@@ -53,7 +54,7 @@ func TestRootKeepsTheOwnerInEveryCommand(t *testing.T) {
 	run := func(code int, args ...string) {
 		t.Helper()
 		if got := runCommand(t, nil, "", args...); got.code != code {
-			t.Fatalf("%v: %+v", args, got)
+			t.Fatalf("onced %v: %+v, want exit code %d", args, got, code)
 		}
 		wantNodeUser(t, strings.Join(args, " "), dir)
 	}
@@ -73,7 +74,7 @@ func TestRootKeepsTheOwnerInEveryCommand(t *testing.T) {
 	exists(archive + "/*/*/bases/[^.]*")
 	exists(data + "-backups/[^.]*.onced")
 	if got := runCommand(t, nil, "", "backup", "save", saved, "--endpoints", "http://"+api); got.code != exitOK {
-		t.Fatal(got)
+		t.Fatalf("backup save: %+v, want exit code 0", got)
 	}
 	stop()
 	wantNodeUser(t, "server and backup save", dir)
@@ -97,7 +98,7 @@ func TestRootKeepsTheOwnerOfAClustersFolder(t *testing.T) {
 	runCommand(t, nil, "", "init", "n1=127.0.0.1", "--dir", folder).endsWith(t, exitOK, "n1")
 	var key syscall.Stat_t
 	if err := syscall.Lstat(folder+"/ca/ca.key", &key); err != nil || key.Uid != 0 {
-		t.Errorf("the key of a new authority belongs to %d: %v", key.Uid, err)
+		t.Errorf("the key of a new CA belongs to user %d (%v), want root", key.Uid, err)
 	}
 	noError(t, filepath.WalkDir(folder, func(path string, _ fs.DirEntry, _ error) error { return os.Lchown(path, nodeUser, nodeUser) }))
 	for _, flag := range []string{"--renew", "--client=shop"} {
@@ -127,12 +128,14 @@ func TestRootFollowsOnlyItsOwnLinks(t *testing.T) {
 		_, _ = io.WriteString(w, whole)
 	}))
 	defer node.Close()
+
 	file := rootsDir + "/file"
 	noError(t, errors.Join(
 		os.Symlink(file, dir+"/users"), os.Lchown(dir+"/users", nodeUser, nodeUser),
 		os.Symlink(rootsDir, dir+"/users-dir"), os.Lchown(dir+"/users-dir", nodeUser, nodeUser),
 		os.Symlink("users", dir+"/roots-to-users"), os.Symlink(file, dir+"/roots"), os.Symlink(rootsDir, dir+"/roots-dir"),
 	))
+
 	for name, followed := range map[string]bool{"users": false, "users-dir/file": false, "roots-to-users": false, "roots": true, "roots-dir/file": true} {
 		n.cursorFile = dir + "/" + name
 		for _, args := range [][]string{{"backup", "save", dir + "/" + name, "--endpoints", node.URL}, n.exportArgs()} {
@@ -141,7 +144,8 @@ func TestRootFollowsOnlyItsOwnLinks(t *testing.T) {
 			written, err := os.ReadFile(file)
 			noError(t, err)
 			if (len(written) > 0) != followed || (got.code == exitOK) != followed || strings.Contains(got.stderr, "belongs to user 4001") == followed {
-				t.Errorf("%s through %s writes %d bytes: %+v", args[0], name, len(written), got)
+				t.Errorf("%s as root through the link %s wrote %d bytes: %+v; want the link followed: %t",
+					args[0], name, len(written), got, followed)
 			}
 		}
 	}
@@ -156,9 +160,11 @@ func TestAForbiddenFileIsNotCalledDamaged(t *testing.T) {
 	if os.Geteuid() != 0 {
 		nodetest.Missing(t, "root")
 	}
+
 	saved, port := t.TempDir()+"/saved.onced", nodetest.FreePorts(t, 2)
 	noError(t, os.WriteFile(saved, []byte(settledBackup(t, time.Now())), 0o644))
 	data, _ := restored(t, saved)
+
 	// Without these capabilities, the permissions of a file count for root too.
 	asPlainUser := []string{"--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all", "onced"}
 	server := []string{"server", "--data-dir", data, "--http-addr", nodetest.Address(port), "--peer-addr", nodetest.Address(port + 1)}
@@ -174,19 +180,21 @@ func TestAForbiddenFileIsNotCalledDamaged(t *testing.T) {
 	} {
 		files, _ := filepath.Glob(filepath.Join(data, pattern))
 		if len(files) == 0 {
-			t.Fatalf("there is no %s", pattern)
+			t.Fatalf("the restored data directory has no %s", pattern)
 		}
 		chmod := func(mode os.FileMode) {
 			for _, file := range files {
 				noError(t, os.Chmod(file, mode))
 			}
 		}
+
 		chmod(0)
 		for _, command := range commands {
 			p := nodetest.StartProgram(t, "setpriv", slices.Concat(asPlainUser, command)...)
 			code, said := p.Exit(), p.Stderr.String()
 			if code == exitOK || !strings.Contains(said, "permission denied") || strings.Contains(said, "damaged") || strings.Contains(said, "disk failed") {
-				t.Errorf("%s without %s ends with %d: %s", command[0], pattern, code, said)
+				t.Errorf("%s with %s unreadable: exit code %d, %q; want a failure that blames only the permissions",
+					command[0], pattern, code, said)
 			}
 		}
 		chmod(0o700)

@@ -22,13 +22,13 @@ func TestGatewayHelpListsEachFlagInOneGroup(t *testing.T) {
 	help := runCommand(t, nil, "", "gateway", "--help").stdout
 	for _, s := range append(gatewaySettings(), serverSetting{name: "config"}, serverSetting{name: "help"}) {
 		if n := len(regexp.MustCompile(`(?m)^ +(-h, )?--`+s.name+` `).FindAllString(help, -1)); n != 1 {
-			t.Errorf("--%s is listed %d times", s.name, n)
+			t.Errorf("gateway --help lists --%s %d times, want once", s.name, n)
 		}
 	}
 	_, flags, _ := strings.Cut(help, "\nFlags:\n")
 	for group := range strings.SplitSeq(flags, "\n\n") {
 		if lines := strings.Count(group, "\n"); lines == 0 || lines > 10 {
-			t.Errorf("a group has %d flags:\n%s", lines, group)
+			t.Errorf("a group of gateway --help has %d flags, want 1 to 10:\n%s", lines, group)
 		}
 	}
 }
@@ -43,7 +43,11 @@ func TestGatewayPreserveHost(t *testing.T) {
 	if err := os.WriteFile(file, []byte("preserve-host = true\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	common := []string{"--namespace", "default", "--upstream", service.URL, "--endpoints", node.URL, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--drain-delay", "0s"}
+
+	common := []string{
+		"--namespace", "default", "--upstream", service.URL, "--endpoints", node.URL,
+		"--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--drain-delay", "0s",
+	}
 	for _, c := range []struct {
 		args, environ    []string
 		preserves, warns bool
@@ -64,6 +68,7 @@ func TestGatewayPreserveHost(t *testing.T) {
 		go func() { exited <- a.run(ctx, slices.Concat([]string{"gateway"}, c.args, common)...) }()
 		started := regexp.MustCompile(`gateway on (\S+),`)
 		nodetest.Eventually(t, "the gateway serves", func() bool { return started.MatchString(stdout.String()) })
+
 		address := started.FindStringSubmatch(stdout.String())[1]
 		res, err := http.Get("http://" + address)
 		if err != nil {
@@ -72,11 +77,14 @@ func TestGatewayPreserveHost(t *testing.T) {
 		host, _ := io.ReadAll(res.Body)
 		res.Body.Close()
 		stop()
-		if code := nodetest.Receive(t, exited); code != 0 || (string(host) == address) != c.preserves || strings.Contains(stderr.String(), "preserve-host is not set") != c.warns {
-			t.Errorf("%+v: exit code %d, the service saw %s:\n%s", c, code, host, stderr.String())
+		if code := nodetest.Receive(t, exited); code != 0 || (string(host) == address) != c.preserves ||
+			strings.Contains(stderr.String(), "preserve-host is not set") != c.warns {
+			t.Errorf("gateway: exit code %d, and the service saw the host %s; want 0 and %+v:\n%s",
+				code, host, c, stderr.String())
 		}
 	}
+
 	if got := runCommand(t, nil, "", slices.Concat([]string{"gateway", "false"}, common)...); got.code != exitUsage {
-		t.Errorf("a value without its flag: %+v", got)
+		t.Errorf("gateway with a value that has no flag: %+v, want exit code 2", got)
 	}
 }

@@ -26,7 +26,7 @@ func TestAliases(t *testing.T) {
 		}
 	}
 	if got := runCommand(t, nil, "", "token", "revok"); !strings.Contains(got.stderr, "did you mean: onced token revoke") {
-		t.Errorf("a misspelt alias: %s", got.stderr)
+		t.Errorf("token revok: stderr = %q, want the suggestion onced token revoke", got.stderr)
 	}
 }
 

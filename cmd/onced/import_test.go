@@ -23,7 +23,7 @@ func TestALongImportShowsProgress(t *testing.T) {
 		telling.addToTotals(idem.ToldAnswer{Recorded: 200, Unchanged: 50})
 	}
 	if got := stderr.String(); got != "10,000 rows so far\n20,000 rows so far\n" {
-		t.Error(got)
+		t.Errorf("an import of 25,000 rows printed %q, want a line at 10,000 and at 20,000", got)
 	}
 }
 
@@ -42,14 +42,14 @@ func TestAnImportFailsNoRedrivenKey(t *testing.T) {
 	for _, dry := range []bool{true, false} {
 		r := runCommand(t, nil, file, "settle", "--from", "-", "--endpoints", api.URL, fmt.Sprint("--dry-run=", dry))
 		if r.code != exitConflict || !strings.Contains(r.stderr, "order-0001: line 1: the key was redriven") {
-			t.Errorf("dry run %v: %+v", dry, r)
+			t.Errorf("import of a redriven key as failed, --dry-run=%v: %+v, want exit code 5 and the cause", dry, r)
 		}
 	}
 	w := httptest.NewRecorder()
 	cluster.ServeHTTP(w, httptest.NewRequest("GET", api.URL+"/v1/namespaces/default/records?status=failed", nil))
 	var page struct{ Records []struct{ Key string } }
 	if err := json.Unmarshal(w.Body.Bytes(), &page); err != nil || fmt.Sprint(page.Records) != "[{order-0002} {order-0002:live}]" {
-		t.Errorf("%v: %s", err, w.Body)
+		t.Errorf("failed records after the import: %s (%v), want only order-0002 and order-0002:live", w.Body, err)
 	}
 }
 

@@ -43,7 +43,7 @@ const emptyFirstPage = `{"records":[],"scanned":4000,"total":9000,"nextCursor":"
 func listIn(t *testing.T, got ran) (list idem.RecordList) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(got.stdout), &list); err != nil {
-		t.Fatalf("%v: %+v", err, got)
+		t.Fatalf("key ls: %+v (%v), want a JSON list of records", got, err)
 	}
 	return list
 }
@@ -58,12 +58,12 @@ func TestSearchGoesOnAfterEmptyPages(t *testing.T) {
 	for _, text := range []string{"0001", "order-0001"} {
 		got := runCommand(t, nil, "", "key", "ls", "--search", text, node)
 		if got.code != exitOK || strings.Count(got.stdout, "order-0001") != 1 || !strings.Contains(got.stderr, "searched 4,000 of 9,000 records so far") {
-			t.Errorf("%s: %+v", text, got)
+			t.Errorf("key ls --search %s: %+v, want exit code 0, order-0001 once, and the progress", text, got)
 		}
 	}
 	for _, more := range []string{"--search=0001", "--status=uncertain"} {
 		if list := listIn(t, runCommand(t, nil, "", "key", "ls", more, "-o=json", node)); len(list.Records) != 1 || list.NextCursor != "" {
-			t.Errorf("%s: %+v", more, list)
+			t.Errorf("key ls %s as JSON: %+v, want one record and no cursor", more, list)
 		}
 	}
 }
@@ -78,6 +78,7 @@ func TestUnfinishedSearchNeverSaysNoMatch(t *testing.T) {
 		}
 		io.WriteString(w, `{"records":[],"scanned":1}`)
 	}
+
 	first := map[string]string{"": emptyFirstPage}
 	for _, c := range []struct {
 		node string
@@ -91,8 +92,10 @@ func TestUnfinishedSearchNeverSaysNoMatch(t *testing.T) {
 	} {
 		for _, format := range []string{"-o=text", "-o=json"} {
 			got := runCommand(t, nil, "", "key", "ls", "--search=7001", format, c.node)
-			if got.code != c.code || !strings.Contains(got.stderr, c.says) || strings.Contains(got.stderr, "no match") || strings.Contains(got.stdout, `"records":[]}`) {
-				t.Errorf("want %q: %+v", c.says, got)
+			if got.code != c.code || !strings.Contains(got.stderr, c.says) ||
+				strings.Contains(got.stderr, "no match") || strings.Contains(got.stdout, `"records":[]}`) {
+				t.Errorf("unfinished search with %s: %+v, want exit code %d with %q, and no claim that nothing matches",
+					format, got, c.code, c.says)
 			}
 		}
 	}
@@ -110,13 +113,13 @@ func TestInterruptedSearchSaysWhereToGoOn(t *testing.T) {
 		a := &app{stdout: &stdout, stderr: &stderr}
 		got := ran{a.run(ctx, "key", "ls", "--search=order-0001", format, node), stdout.String(), stderr.String()}
 		if got.code != exitInterrupted || !strings.Contains(got.stderr, "a~k1") {
-			t.Errorf("%+v", got)
+			t.Errorf("interrupted search: %+v, want exit code %d and the cursor a~k1", got, exitInterrupted)
 		}
 		if format == "-o=json" && listIn(t, got).NextCursor != "a~k1" {
-			t.Errorf("the JSON has no cursor: %+v", got)
+			t.Errorf("interrupted search as JSON: %+v, want nextCursor a~k1", got)
 		}
 		if format == "-o=text" && !strings.Contains(got.stdout, "order-0001") {
-			t.Errorf("an exact key waits for the scan: %+v", got)
+			t.Errorf("interrupted search: %+v, want the exact match printed before the scan", got)
 		}
 	}
 }

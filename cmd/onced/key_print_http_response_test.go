@@ -45,15 +45,18 @@ func TestRecordedResponsesAreShownAsText(t *testing.T) {
 			t.Errorf("%s is shown as\n%q, want\n%q", response, got, want)
 		}
 	}
+
 	for _, body := range []string{"\x89PNG", "a\x00b", huge, zipped("receipt")[:12]} {
 		got := recordedHTTPResponseLines([]byte(middlewareResponse(200, "Content-Encoding: gzip", body)))
 		if want := fmt.Sprintf("(%d bytes that are not text", len(body)); len(got) != 3 || !strings.Contains(got[2], want) {
-			t.Errorf("%.200q, want %s", got, want)
+			t.Errorf("a binary body is shown as %.200q, want %s", got, want)
 		}
 	}
+
 	for _, own := range []string{
 		``, `null`, `"text"`, `{"status":200}`, `{"status":200,"body":"a program's result"}`, `{"status":7,"headers":[]}`,
-		`{"status":200,"headers":[],"order":7}`, `{"status":200,"headers":{"A":"b"}}`, `{"status":200,"bodyBase64":"?"}`, `{"status":200,"headersBase64":["?"]}`,
+		`{"status":200,"headers":[],"order":7}`, `{"status":200,"headers":{"A":"b"}}`,
+		`{"status":200,"bodyBase64":"?"}`, `{"status":200,"headersBase64":["?"]}`,
 	} {
 		if got := recordedHTTPResponseLines([]byte(own)); got != nil {
 			t.Errorf("%s is taken for a guard's response: %q", own, got)
@@ -68,7 +71,8 @@ func FuzzRecordedResponse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, response string) {
 		for i, line := range recordedHTTPResponseLines([]byte(response)) {
 			if strings.Count(line, "\t") != 1 || strings.Contains(line, "\n") || i > 0 && line[0] != ' ' && line[0] != '\t' {
-				t.Errorf("%q", line)
+				t.Errorf("line of a recorded response = %q, want one tab, no line break, and later lines indented",
+					line)
 			}
 		}
 	})
@@ -78,6 +82,6 @@ func TestKeyGetShowsTheTraceID(t *testing.T) {
 	t.Parallel()
 	record := &idem.Record{Traceparent: "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"}
 	if lines := recordDetailLines(record, time.Time{}); !slices.Contains(lines, "trace\t4bf92f3577b34da6a3ce929d0e0e4736") {
-		t.Errorf("%q", lines)
+		t.Errorf("details of a record with a traceparent = %q, want a line with the trace id", lines)
 	}
 }

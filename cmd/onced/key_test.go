@@ -10,8 +10,8 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// Who claims a key says where to ask about it. Whatever that is, the command that asks
-// there runs nothing else when it is pasted.
+// The holder of a key chooses its probe URL. Whatever that is, the printed command
+// runs nothing else when it is pasted.
 func TestPrintedProbeIsQuoted(t *testing.T) {
 	t.Parallel()
 	shell, err := exec.LookPath("sh")
@@ -27,12 +27,12 @@ func TestPrintedProbeIsQuoted(t *testing.T) {
 	got := runCommand(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
 	_, after, found := strings.Cut(got.stdout, "\nonced resolve order-0001 --probe ")
 	if !found {
-		t.Fatalf("nobody is told to ask the service: %+v", got)
+		t.Fatalf("key get of an uncertain key with a probe: %+v, want a resolve --probe command", got)
 	}
 	line, _, _ := strings.Cut(after, "\n")
 	said, err := exec.Command(shell, "-c", "printf %s "+strings.TrimSuffix(line, ` --actor "$USER"`)).CombinedOutput()
 	if err != nil || string(said) != probe {
-		t.Errorf("the shell takes it for %q, %v", said, err)
+		t.Errorf("the shell reads the printed probe as %q, %v; want %q", said, err, probe)
 	}
 }
 
@@ -49,36 +49,36 @@ func TestKeysLikeFlagsCanBePasted(t *testing.T) {
 	pasted := func(text, before string) ran {
 		_, line, found := strings.Cut(text, before+"onced ")
 		if !found {
-			t.Fatalf("no command in %q", text)
+			t.Fatalf("the output is %q, want a command to paste", text)
 		}
 		line, _, _ = strings.Cut(line, "\n")
 		return runCommand(t, environ, "", strings.Fields(fill.Replace(line))...)
 	}
 	look := pasted(runCommand(t, environ, "", "uncertain").stderr, "inspect the oldest: ")
 	if got := pasted(look.stdout, "\n"); got.code != exitOK || !strings.Contains(got.stdout, "committed") {
-		t.Errorf("%+v after %+v", got, look)
+		t.Errorf("the pasted resolve of the key --dry-run: %+v, want it committed; key get gave %+v", got, look)
 	}
 }
 
-// A key that the next caller takes over waits for no person: nobody is to be told that
-// nothing runs until they decide.
+// A key that the next caller takes over needs no operator, so the output must not say
+// that nothing runs until one decides.
 func TestTakeoversWaitForNobody(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
 	if got := runCommand(t, nil, "", "ns", "set", "cron", "--on-lease-expiry", "rerun", "--endpoints", node.URL); got.code != exitOK {
-		t.Fatalf("%+v", got)
+		t.Fatalf("ns set: %+v, want exit code 0", got)
 	}
 	if got := runCommand(t, nil, "", "reserve", "job-0001", "-n", "cron", "--endpoints", node.URL); got.code != exitOK {
-		t.Fatalf("%+v", got)
+		t.Fatalf("reserve: %+v, want exit code 0", got)
 	}
 	cluster.Advance(time.Hour)
 	if got := runCommand(t, nil, "", "uncertain", "--endpoints", node.URL); !strings.Contains(got.stdout, "1 of these need no operator") {
-		t.Errorf("%+v", got)
+		t.Errorf("uncertain with a key that reruns: %+v, want \"1 of these need no operator\"", got)
 	}
 	if got := runCommand(t, nil, "", "key", "get", "job-0001", "-n", "cron", "--endpoints", node.URL); !strings.Contains(got.stdout, "THE NEXT CALLER RUNS") {
-		t.Errorf("%+v", got)
+		t.Errorf("key get of a key that reruns: %+v, want \"THE NEXT CALLER RUNS\"", got)
 	}
 }
 
@@ -94,13 +94,13 @@ func TestNamesDoNotTurnTheLine(t *testing.T) {
 	for _, args := range [][]string{{"uncertain"}, {"key", "get", "order-0001"}} {
 		got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...)
 		if !strings.Contains(got.stdout, "web\ufffdgpj\ufffd") || strings.ContainsAny(got.stdout, "\u200f\u061c") {
-			t.Errorf("%s: %q", args, got.stdout)
+			t.Errorf("%s printed %q, want the direction marks in the holder replaced", args, got.stdout)
 		}
 	}
 }
 
-// Its holder comes back while a person looks at the bank's statement, works on, and dies
-// again. What the person saw is old, and a printed not_applied ran the work twice.
+// While an operator reads the bank's statement, the key's holder comes back, works on, and dies
+// again. What the operator saw is stale, so the printed not_applied would run the work twice.
 func TestPrintedVerdictsAreOfWhatWasSeen(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
@@ -117,9 +117,9 @@ func TestPrintedVerdictsAreOfWhatWasSeen(t *testing.T) {
 	callCluster(t, cluster, "extend", `{"key":"order-0001","token":"`+recordToken(t, cluster, "order-0001")+`"}`)
 	cluster.Advance(time.Hour)
 	if got := runCommand(t, nil, "", seen...); got.code != exitConflict || !strings.Contains(got.stderr, "idempotency_stale_version") {
-		t.Errorf("%s: %+v", seen, got)
+		t.Errorf("%s after the record has changed: %+v, want exit code 5 and idempotency_stale_version", seen, got)
 	}
 	if got := runCommand(t, nil, "", look()...); got.code != exitOK {
-		t.Errorf("after another look: %+v", got)
+		t.Errorf("the resolve that a new key get prints: %+v, want exit code 0", got)
 	}
 }

@@ -25,6 +25,7 @@ func TestAFailedMoveIsNotRepeatedAtTheNextNode(t *testing.T) {
 	dead := deadEndpoint(t)
 	got := runCommand(t, nil, "", "leader", "move", "n3", "--endpoints", dead+","+node.URL+","+node.URL)
 	if got.code != exitUnavailable || moves.Load() != 1 || !strings.Contains(got.stderr, "n3 does not respond") {
-		t.Errorf("%d moves: %+v", moves.Load(), got)
+		t.Errorf("a failing leader move was sent %d times: %+v, want once, with exit code 3 and the node's reason",
+			moves.Load(), got)
 	}
 }

@@ -41,7 +41,7 @@ func (s *syncBuffer) String() string {
 	return s.b.String()
 }
 
-// ran is one command line and what it did.
+// ran is the exit code and the output of one command line.
 type ran struct {
 	code           int
 	stdout, stderr string

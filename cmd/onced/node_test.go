@@ -19,6 +19,6 @@ func TestNodeListSaysWhyARespondingNodeDoesNotCount(t *testing.T) {
 		{ID: "n4", Role: "unreachable", Voter: true},
 	}})
 	if want := " more\nn2 lacks the current encryption key\nthe disk of n3 is nearly full\n"; !strings.HasSuffix(out.String(), want) {
-		t.Errorf("it prints\n%s", &out)
+		t.Errorf("node ls printed\n%s\nwant it to end with %q", &out, want)
 	}
 }

@@ -20,12 +20,13 @@ import (
 
 const operations = "../../docs/repair/alerts.md"
 
-// What messages tell people to type exists, too.
+// Every command that a message tells people to type exists.
 func TestMessagesNameRealCommands(t *testing.T) {
 	t.Parallel()
 	root := (&app{}).rootCommand()
 	named := regexp.MustCompile(`(?:: |"|, |and )onced ((?:[a-z]+ ?)+)`)
 	seen := 0
+
 	for _, dir := range []string{"../../cluster", "../../cluster/storage", "../../fsm", "../../httpapi", "."} {
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil {
@@ -51,8 +52,9 @@ func TestMessagesNameRealCommands(t *testing.T) {
 			}
 		}
 	}
+
 	if seen < 50 {
-		t.Errorf("only %d commands found", seen)
+		t.Errorf("found %d commands in messages, want at least 50", seen)
 	}
 }
 
@@ -69,10 +71,11 @@ func TestOperationsNamesRealMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := string(b) + string(checksPage)
+
 	// Two nodes, for the figures about peers.
 	endpoints, _ := startDev(t, "--nodes", "2", "--port", strconv.Itoa(freeBlock(t, 2)), "--data-dir", t.TempDir(), "--archive", t.TempDir())
 	if got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[0]); got.code != exitOK {
-		t.Fatalf("%+v", got)
+		t.Fatalf("reserve: %+v, want exit code 0", got)
 	}
 	get := func(path string) string {
 		res, err := http.Get(endpoints[0] + path)
@@ -86,6 +89,7 @@ func TestOperationsNamesRealMetrics(t *testing.T) {
 		}
 		return string(body)
 	}
+
 	metrics := get("/metrics")
 	withTLS := make(chan *prometheus.Desc, 1)
 	server.NewCertificateExpiryGauge(nil).Describe(withTLS)
@@ -101,18 +105,20 @@ func TestOperationsNamesRealMetrics(t *testing.T) {
 	for _, f := range families {
 		metrics += "\n" + f.GetName() + " 0\n"
 	}
+
 	for _, name := range regexp.MustCompile(`onced_[a-z_]+`).FindAllString(text, -1) {
 		if !strings.Contains(metrics, "\n"+name+" ") && !strings.Contains(metrics, "\n"+name+"{") {
-			t.Errorf("no metric %s", name)
+			t.Errorf("the repair pages name the metric %s, which no node exports", name)
 		}
 	}
+
 	checks := regexp.MustCompile(`"name":"([A-Za-z]+)"`).FindAllStringSubmatch(get("/readyz?verbose"), -1)
 	if len(checks) < 5 {
-		t.Errorf("checks: %v", checks)
+		t.Errorf("/readyz?verbose has the checks %v, want at least 5", checks)
 	}
 	for _, c := range checks {
 		if !strings.Contains(text, "| `"+c[1]+"` |") {
-			t.Errorf("the check %s is not explained", c[1])
+			t.Errorf("the repair pages do not explain the readiness check %s", c[1])
 		}
 	}
 	if !strings.Contains(text, "| `staying` |") {
@@ -125,21 +131,26 @@ func TestSystemdUnit(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir() + "/made"
 	if got := runCommand(t, nil, "", "init", "--dir", dir, "n1=10.0.0.1"); got.code != exitOK {
-		t.Fatalf("%+v", got)
+		t.Fatalf("init: %+v, want exit code 0", got)
 	}
 	got := runCommand(t, []string{"ONCED_DATA_DIR=/var/lib/onced"}, "", "config", "validate", "--config", dir+"/n1/onced.toml")
 	if got.code != exitOK || !strings.Contains(got.stdout, "API https://10.0.0.1:4747") || !strings.Contains(got.stdout, "data in /var/lib/onced\n") {
-		t.Errorf("%+v", got)
+		t.Errorf("config validate: %+v, want exit code 0, the node's API address and data in /var/lib/onced", got)
 	}
+
 	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, line := range []string{"ExecStart=/usr/local/bin/onced server --config ", "RestartPreventExitStatus=70 78\n", "Environment=ONCED_DATA_DIR=%S/onced\n", "TimeoutStopSec="} {
+	for _, line := range []string{
+		"ExecStart=/usr/local/bin/onced server --config ", "RestartPreventExitStatus=70 78\n",
+		"Environment=ONCED_DATA_DIR=%S/onced\n", "TimeoutStopSec=",
+	} {
 		if !strings.Contains(string(unit), line) {
-			t.Errorf("no %q in the unit", line)
+			t.Errorf("the systemd unit lacks %q", line)
 		}
 	}
+
 	// systemd looks into each directory that these name, and waits if that hangs.
 	for line := range strings.Lines(string(unit)) {
 		name, _, _ := strings.Cut(line, "=")

@@ -34,7 +34,7 @@ func fullPipe(t *testing.T) *os.File {
 		}
 	})
 	if err != nil || !errors.Is(refused, syscall.EAGAIN) {
-		t.Fatal(err, refused)
+		t.Fatalf("filling the pipe: Control returned %v, and the last write %v; want nil and EAGAIN", err, refused)
 	}
 	return w
 }
@@ -44,6 +44,7 @@ func TestNodeAndGatewayDoNotWaitForTheirLog(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+
 	port := nodetest.FreePorts(t, 4)
 	api, admin := nodetest.Address(port), nodetest.Address(port+3)
 	serve := func(address, metric string, args ...string) *localcluster.Process {
@@ -59,16 +60,19 @@ func TestNodeAndGatewayDoNotWaitForTheirLog(t *testing.T) {
 		}
 		return p
 	}
+
 	node := serve(api, "onced_dropped_log_lines_total",
 		"server", "--data-dir", t.TempDir(), "--http-addr", api, "--peer-addr", nodetest.Address(port+1))
 	gateway := serve(admin, "onced_gateway_dropped_log_lines_total",
 		"gateway", "--endpoints", "http://"+api, "--upstream", "http://"+api, "--listen", nodetest.Address(port+2), "--admin-listen", admin)
+
 	for _, p := range []*localcluster.Process{gateway, node} {
 		if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
 		if code, ended := p.Wait(time.Minute); !ended || code != exitOK {
-			t.Errorf("%s: ended: %v, exit code %d", p.Cmd.Args[1], ended, code)
+			t.Errorf("%s with a blocked log after SIGTERM: ended = %v, exit code %d; want it to end with 0",
+				p.Cmd.Args[1], ended, code)
 		}
 	}
 }

@@ -55,10 +55,10 @@ func TestTextOfCallersDoesNotCommandTheTerminal(t *testing.T) {
 	for _, args := range [][]string{{"order-0001"}, {"order-0001", "-o", "json"}, {"order-0002"}} {
 		shown := onTerminal(t, append([]string{"key", "get", "-n", "default", "--endpoints", node.URL}, args...)...)
 		if strings.ContainsAny(shown, "\x1b\u009b\u202e") || !strings.Contains(shown, `a\u009b2J`) {
-			t.Errorf("%v: %q", args, shown)
+			t.Errorf("key get %v on a terminal printed %q, want control characters escaped", args, shown)
 		}
 	}
 	if got := runCommand(t, nil, "", "key", "get", "order-0001", "-n", "default", "-o", "json", "--endpoints", node.URL); got.stdout != record+"\n" {
-		t.Errorf("a script gets %q", got.stdout)
+		t.Errorf("key get as JSON without a terminal printed %q, want the record unchanged", got.stdout)
 	}
 }

@@ -31,15 +31,15 @@ func TestListingsFitTheScreen(t *testing.T) {
 	}
 	for line := range strings.Lines(b.String()) {
 		if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > 100 {
-			t.Errorf("%d columns: %s", n, line)
+			t.Errorf("a line of the table has %d columns, want at most 100: %s", n, line)
 		}
 	}
 	if got := b.String(); !strings.Contains(got, key) || !strings.Contains(got, "the bank says that i…") {
-		t.Errorf("not the prose was cut:\n%s", got)
+		t.Errorf("the table in 100 columns is\n%s\nwant the key whole and the reason cut", got)
 	}
 	narrow := strings.Join(truncateCellsToWidth(lines, 20), "\n")
 	if !strings.Contains(narrow, key) || !strings.Contains(narrow, "payments") {
-		t.Errorf("a name was cut:\n%s", narrow)
+		t.Errorf("the table in 20 columns is\n%s\nwant the key and the namespace whole", narrow)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestTimesAsPeopleSayThem(t *testing.T) {
 	}
 }
 
-// With thousands of namespaces the first line filled the screen.
+// With thousands of namespaces, a summary of them all would fill the screen.
 func TestTheFirstLineStaysALine(t *testing.T) {
 	t.Parallel()
 	page := &uncertainPage{UncertainList: idem.UncertainList{Total: 2500}}
@@ -69,11 +69,12 @@ func TestTheFirstLineStaysALine(t *testing.T) {
 	}
 	want := "2,500 uncertain: team-0000 1, team-0001 1, team-0002 1, team-0003 1, team-0004 1, and 2,495 more namespaces; oldest "
 	if got := uncertainSummaryLine(page, time.Now()); !strings.HasPrefix(got, want) {
-		t.Errorf("%.200q, want %q", got, want)
+		t.Errorf("summary of 2,500 namespaces = %.200q, want it to begin with %q", got, want)
 	}
 }
 
-const uncertainBody = `{"namespace":"payments","key":"order-0001","operation":"","status":"uncertain","attempt":1,"version":1,"createdAt":"2026-01-01T00:00:00.000Z","uncertainSince":"2026-01-01T00:00:30.000Z","replays":0}`
+const uncertainBody = `{"namespace":"payments","key":"order-0001","operation":"","status":"uncertain","attempt":1,` +
+	`"version":1,"createdAt":"2026-01-01T00:00:00.000Z","uncertainSince":"2026-01-01T00:00:30.000Z","replays":0}`
 
 // While no node responds, --watch shows the last frame and says how old it is.
 func TestWatchKeepsTheLastFrame(t *testing.T) {
@@ -81,6 +82,7 @@ func TestWatchKeepsTheLastFrame(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+
 	var gone atomic.Bool
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if gone.Load() {
@@ -89,6 +91,7 @@ func TestWatchKeepsTheLastFrame(t *testing.T) {
 		_, _ = io.WriteString(w, uncertainBody)
 	}))
 	defer node.Close()
+
 	ctx, interrupt := context.WithCancel(t.Context())
 	var stdout, stderr syncBuffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
@@ -104,16 +107,18 @@ func TestWatchKeepsTheLastFrame(t *testing.T) {
 			return nil
 		}
 	}
-	eventually(t, "the first picture", shown("order-0001"))
+
+	eventually(t, "--watch prints the first frame", shown("order-0001"))
 	gone.Store(true)
-	eventually(t, "its age", shown(" OLD: no node responded"))
+	eventually(t, "--watch marks the frame as old", shown(" OLD: no node responded"))
 	last := stdout.String()
 	if !strings.Contains(last[strings.LastIndex(last, " OLD: "):], "order-0001") {
-		t.Errorf("the last picture is gone: %q", last)
+		t.Errorf("--watch without a node printed %q, want the last frame below the warning", last)
 	}
+
 	interrupt()
 	if got := nodetest.Receive(t, code); got != exitOK {
-		t.Errorf("exit code %d after Ctrl-C: %s", got, stderr.String())
+		t.Errorf("--watch after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
 	}
 }
 

@@ -43,7 +43,7 @@ after,alice,order-0101,POST /orders/101/pay,201
 	d.ends(reconcile(begins, 0, word), exitOK, `the ledger lacks: 1\n.*\n5 +POST /orders/\*/pay +alice +order-0101\n$`)
 	bad := reconcile(begins+"alice\n"+ends, 0, word)
 	if d.ends(bad, exitUsage, "no verdicts were written: .*ledger.csv: line 4: "); bad.stdout != "" {
-		t.Errorf("it wrote %s", bad.stdout)
+		t.Errorf("reconcile with a malformed ledger printed %q, want no verdicts", bad.stdout)
 	}
 	d.ends(runCommand(t, nil, "", "reconcile", export, "--log", log), exitUsage, "--ledger are required")
 
@@ -51,7 +51,8 @@ after,alice,order-0101,POST /orders/101/pay,201
 	d.ends(reconcile(mixed, 0, word), exitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`, `column state:\n.*\n1 +no +\(empty\)\n1 +no +Gebucht\n\n.*--done.*\nDo not remove`)
 	d.ends(reconcile(mixed, 0, "--done", "paid, gebucht"), exitOK, `\n1 +committed `, `\n1 +yes +Gebucht\n`)
 	d.ends(reconcile(begins, 0), exitOK, "warning: every row counts as done, because the ledger has no state column")
-	d.ends(reconcile("customer,key,state\nalice,order-0100,OK\nalice,order-0001,OK\n", 0), exitOK, `warning: every row counts as done.* "OK"`, `\n1 +committed `)
+	d.ends(reconcile("customer,key,state\nalice,order-0100,OK\nalice,order-0001,OK\n", 0), exitOK,
+		`warning: every row counts as done.* "OK"`, `\n1 +committed `)
 	const two = "customer,key,status,billing_state\nalice,order-0001,paid,CA\n"
 	d.ends(reconcile(two, 0), exitOK, "warning: nothing is committed.*: status, billing_state")
 	d.ends(reconcile(two, 0, "--state-column", "status"), exitOK, `\n1 +committed `)
@@ -76,7 +77,7 @@ after,alice,order-0101,POST /orders/101/pay,201
 	d.ends(d.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"), exitOK)
 	d.wants("committed", "released", "uncertain")
 	if got := string(d.record("order-0001").Response); got != `{"id":"p2"}` {
-		t.Errorf("the response is %s", got)
+		t.Errorf("response of the resolved key = %s, want the id p2 from the ledger", got)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// desk is an operator with a cluster.
+// desk runs an operator's commands against a cluster in memory.
 type desk struct {
 	t *testing.T
 	*oncedtest.Cluster
@@ -40,7 +40,7 @@ func (d *desk) refs(args ...string) (refs []string) {
 	got := d.run("", append([]string{"uncertain", "-o", "csv"}, args...)...)
 	rows, err := csv.NewReader(strings.NewReader(got.stdout)).ReadAll()
 	if got.code != exitOK || err != nil {
-		d.t.Fatalf("%v: %+v", err, got)
+		d.t.Fatalf("uncertain -o csv: %+v (%v), want exit code 0 and valid CSV", got, err)
 	}
 	for _, row := range rows[1:] {
 		refs = append(refs, row[0])
@@ -79,11 +79,11 @@ func (d *desk) wants(statuses ...string) {
 func (d *desk) ends(got ran, code int, expressions ...string) {
 	d.t.Helper()
 	if got.code != code {
-		d.t.Errorf("want exit code %d: %+v", code, got)
+		d.t.Errorf("the command ended with %+v, want exit code %d", got, code)
 	}
 	for _, e := range expressions {
 		if !regexp.MustCompile(e).MatchString(got.stdout + got.stderr) {
-			d.t.Errorf("no %s in %+v", e, got)
+			d.t.Errorf("the command ended with %+v, want its output to match %#q", got, e)
 		}
 	}
 }
@@ -92,7 +92,10 @@ func TestResolveFromAnExport(t *testing.T) {
 	t.Parallel()
 	d := newDesk(t, uncertainKeys(t, 5))
 	ref := d.refs()
-	rows := []string{ref[0] + `,committed,"{""id"":10.10}"`, ref[1] + ",failed,", ref[2] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",,", "checked by alice,,"}
+	rows := []string{
+		ref[0] + `,committed,"{""id"":10.10}"`, ref[1] + ",failed,",
+		ref[2] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",,", "checked by alice,,",
+	}
 	d.ends(d.resolve(rows, "", "--dry-run"), exitOK, `committed +1 +1 +0`, `no verdict, so they stay as they are: 1\n`, `without --dry-run 3 keys`)
 	d.ends(d.resolve(rows, "3\n"), exitUsage, "would free 1 keys")
 	d.wants("uncertain", "uncertain", "uncertain", "uncertain", "uncertain")
@@ -101,13 +104,13 @@ func TestResolveFromAnExport(t *testing.T) {
 	d.wants("committed", "failed", "released", "uncertain", "uncertain")
 	first := d.record("order-0001")
 	if string(first.Response) != `{"id":10.10}` || first.Resolution.Actor != "alice" {
-		t.Errorf("%+v", first)
+		t.Errorf("the resolved record = %+v, want the response as in the file, and the actor alice", first)
 	}
 
 	d.ends(d.resolve(rows, ""), exitOK, `resolved +0\n`, `had this verdict already +3\n`)
 	d.ends(d.resolve([]string{ref[0] + ",committed,7"}, ""), exitConflict, "line 2: order-0001: skipped: .*already_settled")
 	if again := d.record("order-0001"); again.Version != first.Version {
-		t.Errorf("a second run has changed %+v", again)
+		t.Errorf("the record after repeated resolves = %+v, want still version %d", again, first.Version)
 	}
 }
 
@@ -176,6 +179,7 @@ func TestOneBadRowChangesNothing(t *testing.T) {
 	d.ends(d.run("", "uncertain", "-o", "csv"), exitOK, "1 with a lease that still runs", "1 with an effect id")
 	ref := d.refs()
 	d.Advance(time.Minute) // the end of the lease does not make the old export good
+
 	good := ref[0] + ",committed,"
 	for row, why := range map[string]string{
 		strings.Replace(ref[1], "order-0002", "order-0001", 1) + ",failed,": "changed or cut short",
@@ -189,10 +193,20 @@ func TestOneBadRowChangesNothing(t *testing.T) {
 	} {
 		d.ends(d.resolve([]string{good, row}, "1\n"), exitUsage, "line 3: .*"+why, "nothing has changed")
 	}
-	for _, flags := range [][]string{{"--sure"}, {"--verdict", "failed"}, {"--all-of", "default"}, {"--pattern", "x"}, {"order-0001"}, {"--reason", reasonPlaceholder}, {"--actor", "a\nb"}, {"-n", "other"}} {
+	for _, flags := range [][]string{
+		{"--sure"},
+		{"--verdict", "failed"},
+		{"--all-of", "default"},
+		{"--pattern", "x"},
+		{"order-0001"},
+		{"--reason", reasonPlaceholder},
+		{"--actor", "a\nb"},
+		{"-n", "other"},
+	} {
 		d.ends(d.resolve([]string{good}, "", flags...), exitUsage)
 	}
 	d.wants("uncertain", "uncertain", "uncertain", "uncertain")
+
 	rows := []string{ref[1] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",committed,"}
 	d.ends(d.resolve(rows, "2\n", "--all-attempts"), exitOK, "1 of the 2 keys to free have an effect id")
 	d.wants("uncertain", "released", "released", "committed")
@@ -218,7 +232,9 @@ func routeKeys(t *testing.T) *oncedtest.Cluster {
 	cluster := oncedtest.New(t)
 	for i := 1; i <= 31; i++ {
 		order := strings.Replace(fmt.Sprint(i), "31", "bulk", 1)
-		callCluster(t, cluster, "reserve", fmt.Sprintf(`{"key":"order-%04d","sentKey":"sent %d","operation":"POST /orders/%s/pay","correlationId":"request-%d","lease":"1s"}`, i, i/2, order, i))
+		callCluster(t, cluster, "reserve", fmt.Sprintf(
+			`{"key":"order-%04d","sentKey":"sent %d","operation":"POST /orders/%s/pay",`+
+				`"correlationId":"request-%d","lease":"1s"}`, i, i/2, order, i))
 	}
 	cluster.Advance(time.Minute)
 	return cluster
@@ -233,14 +249,19 @@ func TestGroupsSelectTheirKeys(t *testing.T) {
 		}
 		d.ends(d.run("", "uncertain"), exitOK, `\n30 .* POST /orders/\*/pay .*\n1 .* POST /orders/bulk/pay`)
 		all := []string{"resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice"}
-		for _, filter := range [][]string{{"--operation", "POST /orders/*/pay"}, {"--pattern", "POST /orders/{id}/pay"}, {"--holder", "nobody"}, {"--older-than", "1h"}} {
+		for _, filter := range [][]string{
+			{"--operation", "POST /orders/*/pay"},
+			{"--pattern", "POST /orders/{id}/pay"},
+			{"--holder", "nobody"},
+			{"--older-than", "1h"},
+		} {
 			d.ends(d.run("", append(all, filter...)...), exitOK, "^31 uncertain: .*\n0 of them match\n")
 			d.ends(d.run("", append(append(all, "-o", "json"), filter...)...), exitOK, `"unmatched":31`)
 		}
 		d.ends(d.run("", append(all, "--pattern", "")...), exitUsage)
 		d.ends(d.run("", append(all, "--pattern", "POST /orders/*/pay")...), exitOK, `failed +30\n`)
 		if left := d.refs(); len(left) != 1 || !strings.Contains(left[0], "order-0031") {
-			t.Errorf("left are %q", left)
+			t.Errorf("uncertain keys after resolve --pattern = %q, want only order-0031", left)
 		}
 	}
 }
@@ -249,7 +270,7 @@ func TestGroupsSelectTheirKeys(t *testing.T) {
 func withoutPatterns(t *testing.T, cluster http.Handler) string {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("pattern") || r.URL.Query().Has("search") {
-			t.Errorf("an old node refuses %s", r.URL)
+			t.Errorf("the command requested %s, want no pattern or search, which an old node refuses", r.URL)
 		}
 		answer := httptest.NewRecorder()
 		cluster.ServeHTTP(answer, r)
@@ -294,6 +315,7 @@ func TestResponsesThatAreNotReplayedAsWrittenAreNamed(t *testing.T) {
 	for i, ref := range d.refs() {
 		rows = append(rows, ref+`,committed,"`+strings.ReplaceAll(responses[i], `"`, `""`)+`"`)
 	}
+
 	const warnings = `^warning: line 2: order-0001: .*larger than the 40 bytes.*\n` +
 		`warning: line 4: order-0003: .*string with JSON in it.*\n` +
 		`warning: line 5: order-0004: .*REDACTED.*/password.*\n` +
@@ -304,10 +326,12 @@ func TestResponsesThatAreNotReplayedAsWrittenAreNamed(t *testing.T) {
 		d.ends(got, exitOK, "cannot be replaced later: 4\n")
 		d.ends(ran{stderr: got.stderr}, exitOK, warnings)
 	}
+
 	for i, want := range []string{"", compactJSON([]byte(responses[1])), responses[2], `{"password":"[REDACTED]"}`, responses[4], ""} {
 		if r := d.record(fmt.Sprintf("order-%04d", i+1)); string(r.Response) != want {
 			t.Errorf("%s replays %s, want %s", r.Key, r.Response, want)
 		}
 	}
-	d.ends(d.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n", "import", "--from", "-", "--dry-run", "--reason", "r"), exitOK, "line 2: the response is larger")
+	d.ends(d.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n",
+		"import", "--from", "-", "--dry-run", "--reason", "r"), exitOK, "line 2: the response is larger")
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// uncertainKeys makes a cluster with so many of them, order-0001 and on.
+// uncertainKeys makes a cluster with n uncertain keys, order-0001 and on.
 func uncertainKeys(t *testing.T, n int) *oncedtest.Cluster {
 	t.Helper()
 	cluster := oncedtest.New(t)
@@ -34,13 +34,13 @@ func callCluster(t *testing.T, cluster *oncedtest.Cluster, verb, body string) st
 	w := httptest.NewRecorder()
 	cluster.ServeHTTP(w, r)
 	if w.Code/100 != 2 {
-		t.Fatalf("%s %s: %d %s", verb, body, w.Code, w.Body)
+		t.Fatalf("%s %s: got %d %s, want a 2xx status", verb, body, w.Code, w.Body)
 	}
 	return w.Body.String()
 }
 
-// What changes between the read and the verdict stays as it is: a holder that came back
-// with the outcome, and one that has said more about it.
+// A key that changes between the read and the verdict is left alone. Here one holder commits,
+// and another reports a doubt.
 func TestResolveAllLeavesWhatHasChanged(t *testing.T) {
 	t.Parallel()
 	cluster := uncertainKeys(t, 5)
@@ -59,16 +59,16 @@ func TestResolveAllLeavesWhatHasChanged(t *testing.T) {
 		"unchanged, idempotency_already_settled  1\n" +
 		"unchanged, idempotency_stale_version    1\n"
 	if got.code != exitConflict || got.stdout != want {
-		t.Errorf("%+v, want\n%s", got, want)
+		t.Errorf("resolve --all-of while two keys change: %+v, want exit code 5 and\n%s", got, want)
 	}
 	left := runCommand(t, nil, "", "uncertain", "--endpoints", node.URL)
 	if !strings.Contains(left.stdout, "1 uncertain: default 1") || !strings.Contains(left.stdout, "order-0004") {
-		t.Errorf("left are\n%s", left.stdout)
+		t.Errorf("uncertain after the resolve printed\n%s\nwant only order-0004", left.stdout)
 	}
 }
 
-// Two people settle the same keys. Each is told of what is settled by their own word: the
-// trail has one verdict for a key, and both had been told that it was theirs.
+// Two operators resolve the same keys. The audit trail has one verdict for a key, so each
+// operator's report counts only the keys that their own verdict resolved.
 func TestResolveAllReportsWhoWasFirst(t *testing.T) {
 	t.Parallel()
 	cluster := uncertainKeys(t, 5)
@@ -86,7 +86,7 @@ func TestResolveAllReportsWhoWasFirst(t *testing.T) {
 		"failed                     3\n" +
 		"failed before you said so  2\n"
 	if got.code != exitOK || got.stdout != want {
-		t.Errorf("%+v, want\n%s", got, want)
+		t.Errorf("resolve --all-of after another operator resolved two keys: %+v, want exit code 0 and\n%s", got, want)
 	}
 }
 
@@ -96,13 +96,13 @@ func recordToken(t *testing.T, cluster http.Handler, key string) string {
 	cluster.ServeHTTP(w, httptest.NewRequest("GET", "/v1/namespaces/default/records/"+key, nil))
 	_, after, found := strings.Cut(w.Body.String(), `"token":"`)
 	if !found {
-		t.Fatalf("no token in %s", w.Body)
+		t.Fatalf("the record is %s, want a fencing token in it", w.Body)
 	}
 	token, _, _ := strings.Cut(after, `"`)
 	return token
 }
 
-// A node that has lost its leader meanwhile is followed by the next, for the same keys.
+// If a node loses its leader meanwhile, the same keys are sent to the next node.
 func TestResolveAllAsksTheNextNode(t *testing.T) {
 	t.Parallel()
 	cluster := uncertainKeys(t, 300)
@@ -124,19 +124,20 @@ func TestResolveAllAsksTheNextNode(t *testing.T) {
 	defer leaderless.Close()
 	node := httptest.NewServer(cluster)
 	defer node.Close()
+
 	args := []string{"resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice", "-o", "json", "--endpoints"}
 	if got := runCommand(t, nil, "", append(args, leaderless.URL)...); got.code != exitUnavailable || !strings.Contains(got.stdout, `"resolved":0`) {
-		t.Errorf("without another node: %+v", got)
+		t.Errorf("resolve --all-of at a node without a leader: %+v, want exit code 3 and none resolved", got)
 	}
 	if got := runCommand(t, nil, "", append(args, leaderless.URL+","+node.URL)...); got.code != exitOK || !strings.Contains(got.stdout, `"resolved":300`) {
-		t.Errorf("%+v", got)
+		t.Errorf("resolve --all-of with a second, working node: %+v, want exit code 0 and 300 resolved", got)
 	}
 	if len(sent) != 3 || strings.Count(sent[0], `"op"`) != 250 {
-		t.Errorf("%d batches were sent to the first node", len(sent))
+		t.Errorf("the node without a leader got %d batches, want 3, the first with 250 keys", len(sent))
 	}
 }
 
-// The number that is typed frees the keys, and no other.
+// The keys are freed only if the operator types their exact number.
 func TestNotAppliedWantsTheNumberTyped(t *testing.T) {
 	t.Parallel()
 	node := httptest.NewServer(uncertainKeys(t, 3))
@@ -144,16 +145,16 @@ func TestNotAppliedWantsTheNumberTyped(t *testing.T) {
 	args := []string{"resolve", "--all-of", "default", "--verdict", "not_applied", "--reason", "r", "--actor", "alice", "--endpoints", node.URL}
 	for _, typed := range []string{"", "y\n", "2\n", "-3\n"} {
 		if got := runCommand(t, nil, typed, args...); got.code != exitUsage || !strings.Contains(got.stderr, "nothing has changed") {
-			t.Errorf("typed %q: %+v", typed, got)
+			t.Errorf("not_applied for 3 keys, confirmed with %q: %+v, want exit code 2 and no change", typed, got)
 		}
 	}
 	if got := runCommand(t, nil, "3\n", args...); got.code != exitOK || !strings.Contains(got.stdout, "not_applied  3\n") {
-		t.Errorf("%+v", got)
+		t.Errorf("not_applied for 3 keys, confirmed with 3: %+v, want exit code 0 and 3 keys freed", got)
 	}
 }
 
-// A person has the service say what became of a key, and sees what it says. That it has
-// no trace of the key frees it only when it says that it refuses the key from now on.
+// resolve --probe asks the service what became of a key, and prints the response. not_applied
+// frees the key only if it is final, which means that the service refuses the key from now on.
 func TestResolveByProbe(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
@@ -162,6 +163,7 @@ func TestResolveByProbe(t *testing.T) {
 	says := ""
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, says) }))
 	defer service.Close()
+
 	for i, c := range []struct {
 		says   string
 		code   int
@@ -178,14 +180,18 @@ func TestResolveByProbe(t *testing.T) {
 			t.Fatal(err)
 		}
 		cluster.Advance(time.Hour)
+
 		says = c.says
 		got := runCommand(t, []string{"ONCED_ENDPOINTS=" + api.URL}, "", "resolve", key, "--probe", service.URL, "--actor", "alice")
 		if got.code != c.code || !strings.Contains(got.stderr, "200 OK\n"+c.says) || !strings.Contains(got.stdout+got.stderr, c.told) {
-			t.Errorf("%s: %+v", c.says, got)
+			t.Errorf("resolve --probe with the response %s: %+v, want exit code %d, that response and %q",
+				c.says, got, c.code, c.told)
 		}
+
 		rec, err := cluster.Client().Get(t.Context(), client.GetRequest{Key: key})
 		if err != nil || rec.Status != c.status || c.code == exitOK && rec.Resolution.Actor != "alice" {
-			t.Errorf("%s: %+v, %v", c.says, rec, err)
+			t.Errorf("record after the probe's response %s: %+v, %v; want %s, and alice as the actor of a resolve",
+				c.says, rec, err, c.status)
 		}
 	}
 }
@@ -197,7 +203,8 @@ func TestPartOfABatchIsCounted(t *testing.T) {
 	r := &apicall.Response{Body: []byte(`{"results":[{"status":200,"body":{}},{"status":503,"body":{"code":"idempotency_unavailable","status":503}}]}`)}
 	err := done.addBatchResponse(r, []keyWithVerdict{{verdict: &idem.SettleRequest{}}, {verdict: &idem.SettleRequest{}}})
 	if exitCodeForError(err) != exitUnavailable || done.Resolved != 1 || done.decidedCount() != 1 {
-		t.Errorf("%v, %+v", err, done)
+		t.Errorf("a batch with one success and one 503: error %v, result %+v; want unavailable, and one key resolved",
+			err, done)
 	}
 }
 
@@ -211,17 +218,18 @@ func TestResolveSaysWhatToDoAboutAHolderThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	advisesToStop := func() bool {
-		got := runCommand(t, nil, "", "resolve", "order-0001", "--token", claim.Claim.Token, "--verdict", "not_applied", "--reason", "r", "--actor", "a", "--endpoints", node.URL)
+		got := runCommand(t, nil, "", "resolve", "order-0001", "--token", claim.Claim.Token, "--verdict", "not_applied",
+			"--reason", "r", "--actor", "a", "--endpoints", node.URL)
 		if !strings.Contains(got.stderr, "see when its lease expires") {
-			t.Fatalf("%+v", got)
+			t.Fatalf("resolve during a lease: %+v, want the hint to see when the lease expires", got)
 		}
 		return strings.Contains(got.stderr, "stop the holder, and then look for the effect")
 	}
 	if !advisesToStop() {
-		t.Error("it says only to wait for a lease that may never end")
+		t.Error("resolve advises only to wait for a lease that may never end, want the advice to stop the holder")
 	}
 	callCluster(t, cluster, "doubt", `{"key":"order-0001","token":"`+claim.Claim.Token+`","reason":"timeout"}`)
 	if advisesToStop() {
-		t.Error("it says to stop a holder that has stopped")
+		t.Error("resolve advises to stop a holder that has already reported a doubt")
 	}
 }

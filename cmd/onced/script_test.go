@@ -111,7 +111,7 @@ func scriptBench(ts *testscript.TestScript, neg bool, args []string) {
 		}
 	}
 	if (err != nil) != neg {
-		ts.Fatalf("onced bench ended with %v", err)
+		ts.Fatalf("onced bench: error = %v, want a failure: %t", err, neg)
 	}
 }
 
@@ -129,7 +129,7 @@ func scriptRetry(ts *testscript.TestScript, neg bool, args []string) {
 			continue
 		}
 		if (err != nil) != neg {
-			ts.Fatalf("%s ended with %v", args[0], err)
+			ts.Fatalf("%s: error = %v, want a failure: %t", args[0], err, neg)
 		}
 		return
 	}
@@ -176,23 +176,26 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 		if len(path) > 0 && !cmd.Hidden {
 			seen++
 			if !strings.Contains(cmd.Example, "onced "+path[0]) && !strings.Contains(cmd.Example, `"onced", "`+path[0]) {
-				t.Errorf("%s: example: %q", strings.Join(path, " "), cmd.Example)
+				t.Errorf("example of %s = %q, want one that uses the command", strings.Join(path, " "), cmd.Example)
 			}
 			if cmd.Short == "" || strings.HasSuffix(cmd.Short, ".") {
-				t.Errorf("%s: short: %q", strings.Join(path, " "), cmd.Short)
+				t.Errorf("short help of %s = %q, want a text without a final full stop",
+					strings.Join(path, " "), cmd.Short)
 			}
 			got := runCommand(t, nil, "", append(path, "--no-such-flag")...)
 			if got.code != exitUsage || !strings.Contains(got.stderr, "--help") {
-				t.Errorf("%s --no-such-flag: %+v", strings.Join(path, " "), got)
+				t.Errorf("%s --no-such-flag: %+v, want exit code 2 and a hint at --help", strings.Join(path, " "), got)
 			}
 		}
+
 		for _, c := range cmd.Commands() {
 			walk(append(append([]string(nil), path...), c.Name()))
 		}
 	}
+
 	walk(nil)
 	if want := 25; seen < want {
-		t.Errorf("%d commands, at least %d were there once", seen, want)
+		t.Errorf("found %d commands, want at least %d", seen, want)
 	}
 }
 
@@ -202,6 +205,7 @@ func TestProblemsAreJSON(t *testing.T) {
 	t.Parallel()
 	body := strings.NewReplacer("503", "409", "idempotency_unavailable", "idempotency_stale_token").Replace(unavailableBody)
 	node := newFakeNode(t, 409, body)
+
 	for _, args := range [][]string{
 		{"reserve", "order-0001"},
 		{"commit", "order-0001", "--token", "1"},
@@ -232,7 +236,8 @@ func TestProblemsAreJSON(t *testing.T) {
 	} {
 		got := runCommand(t, nil, "", append(args, "-o", "json", "--endpoints", node.URL)...)
 		if got.code != exitConflict || got.stdout != body+"\n" || !strings.Contains(got.stderr, "idempotency_stale_token") {
-			t.Errorf("%v: %+v", args, got)
+			t.Errorf("%v as JSON after a 409: %+v, want exit code 5, the problem on stdout and its code on stderr",
+				args, got)
 		}
 	}
 }
@@ -252,12 +257,12 @@ func TestNoClusterIsExit3(t *testing.T) {
 	} {
 		got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...)
 		if got.code != exitUnavailable || !strings.Contains(got.stderr, "retry the same command") {
-			t.Errorf("%v: %+v", args, got)
+			t.Errorf("%v without a leader: %+v, want exit code 3 and the advice to retry", args, got)
 		}
 	}
 	for _, args := range [][]string{{"key", "ls"}, {"ns", "ls"}, {"audit"}, {"check", "ready"}, {"check", "live"}} {
 		if got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...); got.code != exitUnavailable {
-			t.Errorf("%v: %+v", args, got)
+			t.Errorf("%v without a leader: %+v, want exit code 3", args, got)
 		}
 	}
 }
@@ -270,7 +275,7 @@ func TestNsSetSendsWhatItRead(t *testing.T) {
 	inner := node.Config.Handler
 	node.Config.Handler = recordIfMatch(inner, &matches)
 	if got := runCommand(t, nil, "", "ns", "set", "x", "--ttl", "1h", "--redact", "false", "--max-records", "0", "--endpoints", node.URL); got.code != exitOK {
-		t.Fatalf("%+v", got)
+		t.Fatalf("ns set: %+v, want exit code 0", got)
 	}
 	if want := []string{"GET ", `PUT "7"`}; fmt.Sprint(matches) != fmt.Sprint(want) {
 		t.Errorf("sent %q, want %q", matches, want)

@@ -70,7 +70,12 @@ func TestServerConfigAddresses(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ name, changes, http, peer string }{
 		{"alone", "", "http://127.0.0.1:4747", "127.0.0.1:4748"},
-		{"from the cluster list", "node-id=n2 insecure=true http-addr=0.0.0.0:4747 http-advertise=b.example:80 peer-addr=0.0.0.0:4748 cluster=n1=a.example:4748,n2=b.example:4748", "http://b.example:80", "b.example:4748"},
+		{
+			"from the cluster list",
+			"node-id=n2 insecure=true http-addr=0.0.0.0:4747 http-advertise=b.example:80 " +
+				"peer-addr=0.0.0.0:4748 cluster=n1=a.example:4748,n2=b.example:4748",
+			"http://b.example:80", "b.example:4748",
+		},
 		{"by flag", "peer-advertise=n1.example:1 http-advertise=https://n1.example/", "https://n1.example", "n1.example:1"},
 		{"loopback by name", "peer-addr=localhost:4748 cluster=n1=localhost:4748,n2=localhost:4758", "http://127.0.0.1:4747", "localhost:4748"},
 	} {
@@ -99,7 +104,7 @@ func TestWhoIsAsked(t *testing.T) {
 	} {
 		c, err := server.ParseConfig(serverValues(tc.changes...))
 		if err != nil || c.RequiresCredentials() != tc.want {
-			t.Errorf("%v: %t, %v", tc.changes, c.RequiresCredentials(), err)
+			t.Errorf("RequiresCredentials with %v = %t, %v; want %t", tc.changes, c.RequiresCredentials(), err, tc.want)
 		}
 	}
 }

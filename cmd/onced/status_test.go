@@ -25,8 +25,8 @@ func newStatusNode(t *testing.T, cluster string) string {
 	return s.URL
 }
 
-// A node that is cut off takes all others for lost. Whoever is woken must not hear that
-// of a cluster that works.
+// A node that is cut off reports all others as lost. An operator must not get that report
+// about a cluster that works.
 func TestStatusBelievesWhoKnowsALeader(t *testing.T) {
 	t.Parallel()
 	const nodes = `"nodes":[{"id":"n1","role":"ROLE1","voter":true},{"id":"n2","role":"ROLE2","voter":true},{"id":"n3","role":"ROLE2","voter":true}]}`
@@ -44,11 +44,11 @@ func TestStatusBelievesWhoKnowsALeader(t *testing.T) {
 		cutOff + "," + dead:              "NO MAJORITY: 1 of 3 nodes answer, 2 are needed.",
 	} {
 		if got := runCommand(t, nil, "", "status", "--endpoints", endpoints); got.code != exitOK || !strings.HasPrefix(got.stdout, want) {
-			t.Errorf("%+v, want %s", got, want)
+			t.Errorf("status from nodes that disagree: %+v, want exit code 0 and %q first", got, want)
 		}
 	}
 	if got := runCommand(t, nil, "", "status", "--endpoints", dead); got.code != exitUnavailable {
-		t.Errorf("nobody answers: %+v", got)
+		t.Errorf("status while no node responds: %+v, want exit code 3", got)
 	}
 }
 
@@ -71,11 +71,11 @@ func TestStatusShowsTheNodesWhenNoKeysCanBeListed(t *testing.T) {
 	got := runCommand(t, nil, "", "status", "--endpoints", node.URL)
 	for _, want := range []string{"NO WRITES: 1 of 3", "bring back n3", "cannot be listed, and the counts below may be old: the disk is full on n1"} {
 		if got.code != exitOK || !strings.Contains(got.stdout, want) {
-			t.Errorf("%+v, want %s", got, want)
+			t.Errorf("status while keys cannot be listed: %+v, want exit code 0 and %q", got, want)
 		}
 	}
 	if got := runCommand(t, nil, "", "status", "-o", "json", "--endpoints", node.URL); got.code != exitUnavailable {
-		t.Errorf("a program could take that for no uncertain keys: %+v", got)
+		t.Errorf("status as JSON while keys cannot be listed: %+v, want exit code 3, not an empty list", got)
 	}
 }
 
@@ -89,7 +89,7 @@ func TestStatusSaysOnceThatANodeIsDrained(t *testing.T) {
 		node := newStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":3,"needed":2},"nodes":[`+
 			`{"id":"n1","role":"follower","voter":true,"drained":true,"detail":"`+detail+`"}]}`)
 		if got := runCommand(t, nil, "", "status", "--endpoints", node); !strings.Contains(got.stdout, want) {
-			t.Errorf("%+v, want %s", got, want)
+			t.Errorf("status of a drained node: %+v, want %q", got, want)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func TestStatusCountsAFullNodeBesideTwoDeadOnes(t *testing.T) {
 	}})
 	for _, want := range []string{"0 of 3 nodes can store a write", "bring back n2 or n3, and free space on the full disk of n1."} {
 		if !strings.Contains(got, want) {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("health line = %q, want %q in it", got, want)
 		}
 	}
 }
@@ -122,15 +122,18 @@ func TestHealthInOneSentence(t *testing.T) {
 			Leader: &leader, Quorum: idem.Quorum{Voters: 3, Reachable: 2, Needed: 2}, NewKeysRefused: "the disk is nearly full on n1, n2",
 			Nodes: []idem.NodeStatus{{ID: "n3", Voter: true, Role: "unreachable"}},
 		},
-		"Electing a leader.":                  {Quorum: idem.Quorum{Voters: 3, Reachable: 2, Needed: 2}},
-		"NOT STARTED: this node has no data.": {Quorum: idem.Quorum{Voters: 1, Reachable: 1, Needed: 1}, Nodes: []idem.NodeStatus{{ID: "n1", Role: "starting", Voter: true}}},
+		"Electing a leader.": {Quorum: idem.Quorum{Voters: 3, Reachable: 2, Needed: 2}},
+		"NOT STARTED: this node has no data.": {
+			Quorum: idem.Quorum{Voters: 1, Reachable: 1, Needed: 1},
+			Nodes:  []idem.NodeStatus{{ID: "n1", Role: "starting", Voter: true}},
+		},
 		"Working. n2 leads, 4 of 5 nodes answer, 1 more may be lost: bring back n5.": {
 			Leader: &leader, Quorum: idem.Quorum{Voters: 5, Reachable: 4, Needed: 3, CanLose: 1},
 			Nodes: []idem.NodeStatus{{ID: "n5", Voter: true, Role: "unreachable"}, {ID: "paris", Role: "unreachable"}},
 		},
 	} {
 		if got := clusterHealthLine(&s); !strings.HasPrefix(got, want) {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("health line = %q, want it to begin with %q", got, want)
 		}
 	}
 }
@@ -148,6 +151,6 @@ func TestStatusIntoHeadIsSilent(t *testing.T) {
 	a := &app{stdout: readerGone{}, stderr: &stderr}
 	node := newStatusNode(t, `{"leader":"n1","quorum":{"voters":1,"reachable":1,"needed":1},"nodes":[]}`)
 	if code := a.run(t.Context(), "status", "--endpoints", node); code != exitOutput || stderr.Len() > 0 {
-		t.Errorf("exit %d, %s", code, &stderr)
+		t.Errorf("status into a closed pipe: exit code %d with %q, want %d and no message", code, &stderr, exitOutput)
 	}
 }

@@ -22,6 +22,7 @@ func TestDaysAndByteOrderMarks(t *testing.T) {
 		}
 		return name
 	}
+
 	config := save("backup-every = '7d'\r\nnode-id = '1d'\r\ndata-dir = 'data'\r\nbackup-dir = 'backups'")
 	for want, args := range map[string][]string{
 		`backup-every = "168h"`: {"config", "show", "--config", config},
@@ -41,11 +42,12 @@ func TestDaysAndByteOrderMarks(t *testing.T) {
 			w.WriteHeader(http.StatusForbidden)
 			_, _ = io.WriteString(w, `{"status":403,"code":"forbidden"}`)
 		}))
+
 		a := &app{stdout: &seen, stderr: &seen, environ: []string{"ONCED_ENDPOINTS=" + node.URL, "ONCED_TOKEN_FILE=" + save("secret")}}
 		a.run(t.Context(), args...)
 		node.Close()
 		if !strings.Contains(seen.String(), want) {
-			t.Errorf("%v: no %s in %s", args, want, &seen)
+			t.Errorf("onced %v sent and printed %s, want %s in it", args, &seen, want)
 		}
 	}
 }
@@ -55,7 +57,7 @@ func TestWhiteSpaceAroundATokenInTheEnvironment(t *testing.T) {
 	for text, want := range map[string][2]string{"secret\r\n": {"secret", ""}, " \n": {"", "file"}} {
 		a := &app{environ: []string{"ONCED_TOKEN=" + text, "ONCED_TOKEN_FILE=file"}}
 		if token, file := a.apiTokenSource(""); [2]string{token, file} != want {
-			t.Errorf("%q: the token is %q, and the file %q", text, token, file)
+			t.Errorf("with ONCED_TOKEN=%q: API token %q and file %q, want %q", text, token, file, want)
 		}
 	}
 }

@@ -19,7 +19,8 @@ func TestFoldersOfOneSecond(t *testing.T) {
 		}
 		former, err := f.replaceNodeFolderKeepingOld("n4", fresh)
 		if err != nil || kept[former] {
-			t.Fatal(former, err)
+			t.Fatalf("replacing a node's folder kept the old one as %q, %v; want a name that was not used before",
+				former, err)
 		}
 		kept[former] = true
 	}

@@ -37,7 +37,8 @@ func TestSecretsHoldTheNodesOfARelease(t *testing.T) {
 			Data     map[string]string
 		}
 		if err := documents.Decode(&secret); err != nil || secret.Metadata["name"] != pod || secret.Metadata["namespace"] != "123" || len(secret.Data) != 4 {
-			t.Fatalf("%s: %v, %d files, %v", pod, secret.Metadata, len(secret.Data), err)
+			t.Fatalf("Secret of %s: metadata %v, %d files, %v; want the pod's name, the namespace \"123\" and 4 files",
+				pod, secret.Metadata, len(secret.Data), err)
 		}
 		cert, _ := base64.StdEncoding.DecodeString(secret.Data["node.crt"])
 		key, _ := base64.StdEncoding.DecodeString(secret.Data["node.key"])
@@ -59,7 +60,7 @@ func TestSecretsHoldTheNodesOfARelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := f.Secrets(); text != "" || err == nil || !strings.Contains(err.Error(), "node.key") {
-		t.Errorf("without a key: %d bytes, %v", len(text), err)
+		t.Errorf("Secrets with a missing key: %d bytes, %v; want only an error that names node.key", len(text), err)
 	}
 }
 
@@ -67,7 +68,7 @@ func TestBadReleasesAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, arg := range []string{"", "Shop", "a.b", "shop/", "shop/1st", "shop/a/b", "/onced", "shop/" + strings.Repeat("a", 46)} {
 		if r, err := ParseRelease(arg); err == nil {
-			t.Errorf("%q gives %v", arg, r)
+			t.Errorf("ParseRelease(%q) = %v, want an error", arg, r)
 		}
 	}
 	for _, replicas := range []int{-1, 0, 2, 9} {
@@ -88,6 +89,6 @@ func TestTheSecretOfAPodWithAnIssuedCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := f.Secrets(); err != nil || !strings.Contains(text, "onced.toml: ") || strings.Contains(text, ".crt") {
-		t.Errorf("%v: %s", err, text)
+		t.Errorf("Secrets = %q, %v; want onced.toml and no certificate", text, err)
 	}
 }

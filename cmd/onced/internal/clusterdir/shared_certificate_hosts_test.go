@@ -16,7 +16,7 @@ func TestSharedHosts(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := f.SharedHosts(nil); !slices.Equal(got, want) {
-			t.Errorf("%v: %v", nodes, got)
+			t.Errorf("SharedHosts of the nodes %v = %v, want %v", nodes, got, want)
 		}
 	}
 }

@@ -23,9 +23,11 @@ func TestADrainCostsFewConnections(t *testing.T) {
 				s.Handler.ServeHTTP(w, httptest.NewRequestWithContext(connection, "GET", "/", nil))
 				return w.Header().Get("Connection") == "close"
 			}
+
 			if closes() {
 				t.Fatal("a connection was closed before the drain")
 			}
+
 			c.Begin(delay)
 			closed := 0
 			for i := range 400 {

@@ -24,7 +24,8 @@ func TestExecOutputWaitsForItsReader(t *testing.T) {
 	p.closeWriterAndSetDeadline(0)
 	go func() { nodetest.Receive(t, p.done); w.Close() }()
 	if rest, _ := io.ReadAll(r); string(rest) != "irst last" || string(p.recorded) != "first last" {
-		t.Errorf("read %q, kept %q", rest, p.recorded)
+		t.Errorf("a slow reader got the rest %q, and %q was recorded; want \"irst last\" and \"first last\"",
+			rest, p.recorded)
 	}
 }
 
@@ -40,6 +41,7 @@ func TestExecOutputOfABackgroundStep(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
+
 	for to, warns := range map[io.Writer]bool{wrappedFile{log}: false, io.Discard: true} {
 		p, err := newRecordingOutputPipe("output", to, 100)
 		if err != nil {
@@ -51,13 +53,16 @@ func TestExecOutputOfABackgroundStep(t *testing.T) {
 		if err := step.Start(); err != nil {
 			t.Fatal(err)
 		}
+
 		p.closeWriterAndSetDeadline(0)
 		nodetest.Receive(t, p.done)
 		gate.Close()
 		if err := step.Wait(); err != nil || strings.Contains(p.warning, "dropped") != warns {
-			t.Errorf("%T: %v, %q", to, err, p.warning)
+			t.Errorf("a background step that writes to %T: error %v, warning %q; want no error, and a warning: %t",
+				to, err, p.warning, warns)
 		}
 	}
+
 	nodetest.Eventually(t, "the line is in the log", func() bool {
 		b, _ := os.ReadFile(log.Name())
 		return string(b) == "late\n"

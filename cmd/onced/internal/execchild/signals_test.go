@@ -22,7 +22,7 @@ func TestExecSignalWhileTheCommandStarts(t *testing.T) { // not parallel: it tak
 	arrives(syscall.SIGUSR1)
 	signals.running <- nil // received only once that signal has been handled
 
-	// The test stands between the two, and so holds back the news of the process.
+	// The test relays between the child and the signal handler, so it can delay the report of the process.
 	held := &Signals{running: make(chan *os.Process), waiting: ctx}
 	child := &Child{Args: []string{"sleep", "20"}, Stdout: io.Discard, Stderr: io.Discard, Warnings: io.Discard, Signals: held, RecordLimit: 1000}
 	ended := make(chan Result, 1)

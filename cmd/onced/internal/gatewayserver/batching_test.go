@@ -22,10 +22,10 @@ import (
 func TestLoad_Batching(t *testing.T) {
 	const top = "upstream = 'http://a.example'\n"
 	if c, err := loadText(t, top+"batching = false", "batching", "true"); err != nil || !c.batching {
-		t.Errorf("the flag does not win: %v", err)
+		t.Errorf("--batching true over false in the file: error = %v, want none and batching on", err)
 	}
 	if _, err := loadText(t, top, "batching", "off"); err == nil || !strings.Contains(err.Error(), "true or false") {
-		t.Errorf("off: %v", err)
+		t.Errorf("--batching off: error = %v, want one that asks for true or false", err)
 	}
 }
 
@@ -46,11 +46,13 @@ func TestBatching(t *testing.T) {
 				cluster.ServeHTTP(w, r)
 			}))
 			defer node.Close()
+
 			service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				effects.Add(1)
 				fmt.Fprint(w, r.Header.Get("Idempotency-Key"))
 			}))
 			defer service.Close()
+
 			ca := filepath.Join(t.TempDir(), "ca.pem")
 			if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: node.Certificate().Raw}), 0o600); err != nil {
 				t.Fatal(err)
@@ -59,6 +61,7 @@ func TestBatching(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			cl, err := c.newClusterClient(slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
@@ -69,6 +72,7 @@ func TestBatching(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer guard.Wait(t.Context())
+
 			proxy, keys := guard.Proxy(), int64(0)
 			batched := func() bool { return claims.Load() > 0 && commits.Load() > 0 }
 			for keys < 64 || want && !batched() && keys < 2000 {
@@ -83,15 +87,18 @@ func TestBatching(t *testing.T) {
 							r.Header.Set("Authorization", "Bearer "+key)
 							r.Header.Set("Traceparent", "00-"+key+"-00f067aa0ba902b7-01")
 							if proxy.ServeHTTP(w, r); w.Body.String() != key {
-								t.Errorf("%s got %d %s", key, w.Code, w.Body)
+								t.Errorf("request with the key %s: got %d %s, want its own key as the body",
+									key, w.Code, w.Body)
 							}
 						}
 					})
 				}
 				callers.Wait()
 			}
+
 			if batched() != want || effects.Load() != keys {
-				t.Errorf("%d keys: %d effects, and %d claims and %d commits in batches", keys, effects.Load(), claims.Load(), commits.Load())
+				t.Errorf("%d keys had %d effects, with %d claims and %d commits batched; want one each, batching: %t",
+					keys, effects.Load(), claims.Load(), commits.Load(), want)
 			}
 		})
 	}

@@ -24,12 +24,12 @@ func TestStop_ReportsUnrecordedOutcomes(t *testing.T) {
 		cluster.ServeHTTP(w, r)
 	}), func(http.ResponseWriter, *http.Request) { down.Store(true) }, ""))
 	if status := g.post("/pay"); status != 200 {
-		t.Fatal(status)
+		t.Fatalf("POST while the cluster goes down: status = %d, want 200", status)
 	}
 	nodetest.Eventually(t, "the gauge shows the outcome", func() bool { return strings.Contains(g.metrics(), "\nonced_gateway_unrecorded_outcomes 1\n") })
 	g.stop()
 	if err := g.ended(); err == nil || !strings.Contains(err.Error(), "not accepted 1 ") {
-		t.Errorf("the stop has returned %v", err)
+		t.Errorf("Serve returned %v, want an error about 1 outcome that the cluster has not accepted", err)
 	}
 	if !g.logged("key=key-of-pay verdict=committed") {
 		t.Errorf("the outcome is not logged:\n%s", &g.log)

@@ -32,7 +32,7 @@ func TestLineage(t *testing.T) {
 			var runs atomic.Int64
 			g := start(t, configure(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) { runs.Add(1) }, fmt.Sprintf("lineage = %q", lineage)))
 			if status := g.post("/pay"); status != 200 || runs.Load() != 1 {
-				t.Errorf("%d after %d runs", status, runs.Load())
+				t.Errorf("POST: status %d after %d runs, want 200 after 1", status, runs.Load())
 			}
 			if g.logged("another cluster") {
 				t.Error("the log speaks of another cluster")
@@ -40,7 +40,7 @@ func TestLineage(t *testing.T) {
 		})
 	}
 	if _, err := loadText(t, "upstream = 'http://a.example'", "lineage", "two words"); err == nil || !strings.Contains(err.Error(), "--lineage") {
-		t.Errorf("a malformed lineage: %v", err)
+		t.Errorf("a malformed lineage: error = %v, want one that names --lineage", err)
 	}
 }
 
@@ -73,7 +73,8 @@ func TestDiscovery(t *testing.T) {
 		g.post("/pay")
 		nodetest.Eventually(t, "the members are asked for", func() bool { return asked.Load() || !want })
 		if g.stop(); g.ended() != nil || asked.Load() != want {
-			t.Errorf("%q: asked %t, %v", setting, asked.Load(), g.ended())
+			t.Errorf("with %q: discovered the members = %t, Serve returned %v; want %t and nil",
+				setting, asked.Load(), g.ended(), want)
 		}
 	}
 }

@@ -44,12 +44,13 @@ func TestLoad_DeprecatedMode(t *testing.T) {
 	}
 	for i, want := range []string{"/env", "/mode", ""} {
 		if r := c.rules[i]; r.KeyMode != want || r.Mode != gateway.Observe || !strings.Contains(c.deprecationWarnings[i], fmt.Sprintf("key-mode = %q", want)) {
-			t.Errorf("route %d: %q, %s, %q", i, r.KeyMode, r.Mode, c.deprecationWarnings)
+			t.Errorf("route %d: key mode %q, mode %s, warnings %q; want %q, observe and a warning about key-mode",
+				i, r.KeyMode, r.Mode, c.deprecationWarnings, want)
 		}
 	}
 	for _, bad := range []string{"key-mode = '/other'", "[[routes]]\nmode = 'watch'"} {
 		if _, err := loadText(t, top+bad); err == nil {
-			t.Errorf("%q is taken", bad)
+			t.Errorf("the settings %q were accepted, want an error", bad)
 		}
 	}
 }
@@ -75,7 +76,7 @@ redrive-for = "0s"
 		for i, want := range []string{first + " 5s 0s /ready 18h0m0s X-Id\n", "[http://c.example] 5s -1ns  0s \n"} {
 			r := c.rules[i]
 			if got := fmt.Sprintln(r.Upstreams, r.ConnectWait, r.UpstreamIdle, r.UpstreamReady, r.RedriveFor, r.EffectHeader); got != want {
-				t.Errorf("%q, want %q", got, want)
+				t.Errorf("upstream settings of route %d = %q, want %q", i, got, want)
 			}
 		}
 	}
@@ -84,7 +85,10 @@ redrive-for = "0s"
 func TestAdmin_Metrics(t *testing.T) {
 	a := newAdminServer()
 	var err error
-	a.guard, err = gateway.New(gateway.Config{Client: oncedtest.New(t).Client(), Rules: []gateway.Rule{{Upstream: &url.URL{Scheme: "http", Host: "a.example"}}}})
+	a.guard, err = gateway.New(gateway.Config{
+		Client: oncedtest.New(t).Client(),
+		Rules:  []gateway.Rule{{Upstream: &url.URL{Scheme: "http", Host: "a.example"}}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,9 +98,14 @@ func TestAdmin_Metrics(t *testing.T) {
 	a.recordRequestMetrics(gateway.Event{Rule: "/*", Outcome: "refused", Shed: true})
 	w := httptest.NewRecorder()
 	a.handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
-	for _, line := range []string{`onced_gateway_shed_total{route="/*"} 1`, `onced_gateway_unguarded_total{route="/*"} 1`, `onced_gateway_omitted_total{route="/*"} 1`, `onced_gateway_upstream_up{upstream="http://a.example"} 1`} {
+	for _, line := range []string{
+		`onced_gateway_shed_total{route="/*"} 1`,
+		`onced_gateway_unguarded_total{route="/*"} 1`,
+		`onced_gateway_omitted_total{route="/*"} 1`,
+		`onced_gateway_upstream_up{upstream="http://a.example"} 1`,
+	} {
 		if !strings.Contains(w.Body.String(), line) {
-			t.Errorf("%s is missing", line)
+			t.Errorf("/metrics lacks the line %s", line)
 		}
 	}
 }
@@ -104,19 +113,21 @@ func TestAdmin_Metrics(t *testing.T) {
 func TestLoad_NamesInvisibleCharacters(t *testing.T) {
 	for text, want := range map[string]string{"# a\rttl = '1s'\r": "CR alone", "\r\nttl =\u00a0'1s'\r\n": "no-break space"} {
 		if _, err := loadText(t, text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("loading %q: error = %v, want %q in it", text, err, want)
 		}
 	}
 }
 
 func TestLoad_QueryAndOmitted(t *testing.T) {
-	c, err := loadText(t, "upstream = 'http://a.example'\n[[routes]]\nquery = 'v=2'\n[[routes]]\non-omitted = 'replay'\nignore-query = []", "on-omitted", "refuse", "ignore-query", "a,b")
+	c, err := loadText(t,
+		"upstream = 'http://a.example'\n[[routes]]\nquery = 'v=2'\n[[routes]]\non-omitted = 'replay'\nignore-query = []",
+		"on-omitted", "refuse", "ignore-query", "a,b")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []string{"v=2 [a b] refuse\n", " [] replay\n"} {
 		if got := fmt.Sprintln(c.rules[i].Query, c.rules[i].IgnoreQuery, c.rules[i].OnOmitted); got != want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("query, ignore-query and on-omitted of route %d = %q, want %q", i, got, want)
 		}
 	}
 }
@@ -124,7 +135,7 @@ func TestLoad_QueryAndOmitted(t *testing.T) {
 func TestLoad_RefusesEmptyEndpoints(t *testing.T) {
 	for text, flags := range map[string][]string{"endpoints = []": nil, "endpoints = [' ']": nil, "": {"endpoints", ","}} {
 		if _, err := loadText(t, "upstream = 'http://a.example'\n"+text, flags...); err == nil || !strings.Contains(err.Error(), "empty") {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("loading %q with the flags %q: error = %v, want the empty endpoints refused", text, flags, err)
 		}
 	}
 }
@@ -138,7 +149,7 @@ func TestAdmin_UnrecordedOutcomes(t *testing.T) {
 		return 1, nil
 	})
 	if got, err := registry.Gather(); err != nil || got[0].Metric[0].Gauge.GetValue() != 1 {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("gauge of unrecorded outcomes while the cluster is down = %v, %v; want 1", got, err)
 	}
 	cluster.SetDown(false)
 }
@@ -148,11 +159,11 @@ func TestLoad_ProblemType(t *testing.T) {
 		"[[routes]]\npath = '/a'\nproblem-type = 'https://a.example/'\n[[routes]]\npath = '/b'\n"
 	c, err := loadText(t, file)
 	if err != nil || c.rules[0].ProblemType != "https://a.example/" || c.rules[1].ProblemType != "https://top.example/#{code}" {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Load = %+v, %v; want the route's own problem-type for /a, and the file's for /b", c, err)
 	}
 	c, err = loadText(t, file, "problem-type", "https://flag.example/a,b")
 	if err != nil || c.rules[0].ProblemType != "https://a.example/" || c.rules[1].ProblemType != "https://flag.example/a,b" {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Load with --problem-type = %+v, %v; want the route's own for /a, and the flag's for /b", c, err)
 	}
 }
 
@@ -160,14 +171,14 @@ func TestLoad_KeepSentKey(t *testing.T) {
 	const file = "upstream = 'http://127.0.0.1:1'\n[[routes]]\npath = '/a'\nkeep-sent-key = true\n[[routes]]\npath = '/b'\n"
 	c, err := loadText(t, file)
 	if err != nil || !*c.rules[0].KeepSentKey || c.rules[1].KeepSentKey != nil {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Load = %+v, %v; want keep-sent-key true for /a, and unset for /b", c, err)
 	}
 	c, err = loadText(t, file, "keep-sent-key", "false")
 	if err != nil || !*c.rules[0].KeepSentKey || *c.rules[1].KeepSentKey {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Load with --keep-sent-key false = %+v, %v; want true for /a, and false for /b", c, err)
 	}
 	if _, err = loadText(t, file, "keep-sent-key", "no"); err == nil || !strings.Contains(err.Error(), "--keep-sent-key") {
-		t.Error(err)
+		t.Errorf("--keep-sent-key no: error = %v, want one that names the flag", err)
 	}
 }
 
@@ -188,7 +199,7 @@ func TestLoad_WrongTypeListsNoOtherKey(t *testing.T) {
 	for _, text := range []string{"\naccounts = [[]]", "\nlisten = {}", "[[routes]]\nmax-body = []", "\nroutes = 1"} {
 		_, err := loadText(t, text)
 		if err == nil || !strings.Contains(err.Error(), "line 2: ") || strings.Contains(err.Error(), "keep-sent-key") {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("loading %q: error = %v, want one that names line 2 and no other key", text, err)
 		}
 	}
 }
@@ -198,13 +209,13 @@ func TestLoad_NamesTheLineOfAnUnquotedDate(t *testing.T) {
 		for _, o := range options {
 			_, err := loadText(t, "# a gateway\n"+o.key+" = "+value+"\n")
 			if err == nil || !strings.Contains(err.Error(), "line ") {
-				t.Errorf("%s = %s: %v", o.key, value, err)
+				t.Errorf("loading %s = %s: error = %v, want one that names the line", o.key, value, err)
 			}
 		}
 	}
 	_, err := loadText(t, "upstream = 'http://a.example'\n[[routes]]\naccounts = 1979-05-27\n")
 	if err == nil || !strings.Contains(err.Error(), "line 3: a TOML date") {
-		t.Error(err)
+		t.Errorf("loading an unquoted date in a route: error = %v, want \"line 3: a TOML date\" in it", err)
 	}
 }
 
@@ -215,7 +226,7 @@ func TestARouteWithoutMethodsIsDescribedAsNotGuarded(t *testing.T) {
 	}
 	const want = "/pay -> http://a.example (replay), /* -> http://a.example (not guarded)"
 	if got := describeRules(c.rules); got != want {
-		t.Errorf("got %q", got)
+		t.Errorf("describeRules = %q, want %q", got, want)
 	}
 }
 
@@ -223,11 +234,13 @@ func TestLoad_MaxRequestBodyFlag(t *testing.T) {
 	const file = "upstream = 'http://a.example'\nmax-request-body = 5\n[[routes]]\n[[routes]]\nmax-request-body = 7\n"
 	c, err := loadText(t, file, "max-request-body", "10485760")
 	if err != nil || c.rules[0].MaxRequestBody != 10<<20 || c.rules[1].MaxRequestBody != 7 {
-		t.Fatalf("%+v, %v", c, err)
+		t.Fatalf("Load with --max-request-body = %+v, %v; want 10 MiB for the first route, and its own 7 for the second",
+			c, err)
 	}
 	for _, bad := range []string{"10MB", "-1", "1.5", "99999999999999999999"} {
-		if _, err := loadText(t, file, "max-request-body", bad); err == nil || !strings.Contains(err.Error(), "--max-request-body: \""+bad+"\": use a number of bytes") {
-			t.Errorf("%s: %v", bad, err)
+		if _, err := loadText(t, file, "max-request-body", bad); err == nil ||
+			!strings.Contains(err.Error(), "--max-request-body: \""+bad+"\": use a number of bytes") {
+			t.Errorf("--max-request-body %s: error = %v, want one that asks for a number of bytes", bad, err)
 		}
 	}
 }

@@ -29,13 +29,14 @@ func TestLoad_Webhooks(t *testing.T) {
 		if err := os.WriteFile("s", []byte(c[1]), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		config, err := loadText(t, "upstream = 'http://a.example'\n"+c[0])
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprintf("%v %q", config.rules[0].Keys, config.rules[0].Webhook.Secrets)
 		}
 		if !strings.Contains(got, c[2]) {
-			t.Errorf("%q: %s", c, got)
+			t.Errorf("loading %q with the secret file %q: got %s, want %q in it", c[0], c[1], got, c[2])
 		}
 	}
 }

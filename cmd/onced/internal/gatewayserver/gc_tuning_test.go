@@ -22,7 +22,7 @@ func TestTuneGCPercent(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if tuneGCPercent(ctx); percent() != 77 {
-		t.Fatalf("GOGC=77 became %d", percent())
+		t.Fatalf("GC percent with GOGC=77 set = %d, want 77", percent())
 	}
 
 	t.Setenv("GOGC", "")
@@ -31,7 +31,7 @@ func TestTuneGCPercent(t *testing.T) {
 	collectUntil := func(what string, reached func() bool) {
 		for ; !reached(); runtime.GC() {
 			if ctx.Err() != nil {
-				t.Fatalf("%s has GOGC=%d", what, percent())
+				t.Fatalf("the GC percent stays at %d, want it tuned for %s", percent(), what)
 			}
 		}
 	}

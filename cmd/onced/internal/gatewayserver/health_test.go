@@ -41,7 +41,8 @@ func TestHealthWithTheUpstream(t *testing.T) {
 	nodetest.ShortenTimeouts(time.Millisecond, func() { g = start(t, c) }) // it waits for the cluster
 	t.Parallel()
 	if with, without := status(g, "/healthz?upstream"), status(g, "/healthz"); with != 503 || without != 200 {
-		t.Errorf("while the service is not ready: %d with it, %d without", with, without)
+		t.Errorf("while the service is not ready: /healthz?upstream = %d, /healthz = %d; want 503 and 200",
+			with, without)
 	}
 	serves.Store(true)
 	nodetest.Eventually(t, "the gateway is ready with its service", func() bool { return status(g, "/healthz?upstream") == 200 })
@@ -53,7 +54,7 @@ func TestHealthWithTheUpstream(t *testing.T) {
 	}
 	g = start(t, c)
 	if got := status(g, "/healthz?upstream"); got != 503 {
-		t.Errorf("while the service does not listen: %d", got)
+		t.Errorf("while the service does not listen: /healthz?upstream = %d, want 503", got)
 	}
 	service, err := net.Listen("tcp", address)
 	if err != nil {
@@ -89,13 +90,13 @@ func TestReadiness_SharesOneCallToASlowCluster(t *testing.T) {
 		for range 20 {
 			balancers.Go(func() {
 				if why := a.whyNotReady(t.Context()); why != "" {
-					t.Error(why)
+					t.Errorf("readiness with a slow cluster: %q, want ready", why)
 				}
 			})
 		}
 		synctest.Wait()
 		if calls := cluster.calls.Load(); calls != 1 {
-			t.Errorf("%d calls wait for the cluster", calls)
+			t.Errorf("20 concurrent readiness checks made %d calls to the cluster, want 1", calls)
 		}
 		close(cluster.resume)
 		balancers.Wait()

@@ -70,7 +70,7 @@ func start(t *testing.T, c *Config) *running {
 	t.Cleanup(func() { _ = r.ended() })
 	m := regexp.MustCompile(`gateway on (\S+), admin on (\S+): `).FindStringSubmatch(nodetest.Receive(t, summary))
 	if m == nil {
-		t.Fatal(r.ended())
+		t.Fatalf("the gateway did not report its addresses, and Serve returned %v", r.ended())
 	}
 	r.address, r.admin = m[1], m[2]
 	return r
@@ -116,7 +116,7 @@ func (r *running) listen(method, path string) io.Reader {
 	r.t.Cleanup(func() { res.Body.Close() })
 	stream := bufio.NewReader(res.Body)
 	if line, err := stream.ReadString('\n'); line != "first\n" {
-		r.t.Fatalf("%q %v", line, err)
+		r.t.Fatalf("first line of the stream = %q, %v; want \"first\"", line, err)
 	}
 	return stream
 }
@@ -132,10 +132,10 @@ func TestStop_EndsOnlyUnguardedStreams(t *testing.T) {
 	}
 	close(end)
 	if rest, err := io.ReadAll(guarded); string(rest) != "last\n" || err != nil {
-		t.Errorf("the guarded stream: %q %v", rest, err)
+		t.Errorf("rest of the guarded stream after the stop = %q, %v; want its last event", rest, err)
 	}
 	if err := g.ended(); err != nil || g.logged("closing the connections") {
-		t.Errorf("%v\n%s", err, &g.log)
+		t.Errorf("Serve returned %v, want a clean stop that closes no connection by force:\n%s", err, &g.log)
 	}
 }
 
@@ -161,7 +161,8 @@ func TestStop_WaitsAsLongAsTheRouteAllows(t *testing.T) {
 	}
 	res.Body.Close()
 	if err := g.ended(); err != nil || res.StatusCode != 201 || res.Header.Get("Onced-Outcome") != "committed" {
-		t.Errorf("%v, %d %v", err, res.StatusCode, res.Header)
+		t.Errorf("stop during a slow request: Serve returned %v, response %d %v; want nil, and 201 committed",
+			err, res.StatusCode, res.Header)
 	}
 }
 
@@ -170,6 +171,7 @@ func TestTLS_ListenerFollowsItsFiles(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+
 	authority, own, err := pki.NewAuthority("shop", time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -189,12 +191,14 @@ func TestTLS_ListenerFollowsItsFiles(t *testing.T) {
 		write("tls.crt", p.Cert)
 		write("tls.key", p.Key)
 	}
+
 	c := configure(t, oncedtest.New(t), func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.Header.Get("X-Forwarded-Proto"))
 	}, fmt.Sprintf("tls-dir = %q", dir))
 	if _, err := c.openListenerCertificate(nil); err == nil || !strings.Contains(err.Error(), "there is no tls.crt") {
-		t.Errorf("an empty directory: %v", err)
+		t.Errorf("an empty tls-dir: error = %v, want one that names tls.crt", err)
 	}
+
 	issue("old")
 	g := start(t, c)
 	caller := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true, DisableKeepAlives: true}}
@@ -205,30 +209,33 @@ func TestTLS_ListenerFollowsItsFiles(t *testing.T) {
 		}
 		defer res.Body.Close()
 		if scheme, _ := io.ReadAll(res.Body); string(scheme) != "https" || res.ProtoMajor != 1 {
-			t.Fatalf("the service was told %q; %s", scheme, res.Proto)
+			t.Fatalf("the service got X-Forwarded-Proto %q, and the caller %s; want https and HTTP/1",
+				scheme, res.Proto)
 		}
 		name, _ := pki.NameIn(res.TLS.PeerCertificates[0])
 		return name.ID
 	}
+
 	if res, err := g.begin("POST", "/plain"); err == nil && res.StatusCode != 400 {
-		t.Errorf("plain text is served: %d", res.StatusCode)
+		t.Errorf("plain HTTP to the TLS listener: status = %d, want 400", res.StatusCode)
 	}
+
 	write("tls.key", []byte("half a file"))
 	nodetest.Eventually(t, "the broken key is noticed", func() bool { return shown() == "old" && g.logged("cannot load the new certificates") })
 	issue("new")
 	nodetest.Eventually(t, "the new certificate is shown", func() bool { return shown() == "new" })
 	if !strings.Contains(g.metrics(), "\nonced_gateway_certificate_expires_seconds ") {
-		t.Error("the certificate's end is no metric")
+		t.Error("/metrics lacks onced_gateway_certificate_expires_seconds")
 	}
 }
 
 func TestLoad_UpstreamTLS(t *testing.T) {
 	const routes = "upstream = 'http://a.example'\nupstream-ca-file = 'ca.crt'\n[[routes]]\n"
 	if _, err := loadText(t, routes); err == nil || !strings.Contains(err.Error(), "need an https:// upstream") {
-		t.Errorf("certificates for plain text: %v", err)
+		t.Errorf("upstream-ca-file with an http:// upstream: error = %v, want one that asks for https://", err)
 	}
 	c, err := loadText(t, routes+"[[routes]]\nupstream = 'https://b.example'\n", "upstream-client-cert", "own.crt")
 	if err != nil || c.rules[1].UpstreamCAFile != "ca.crt" || c.rules[1].UpstreamClientCert != "own.crt" {
-		t.Errorf("%+v, %v", c, err)
+		t.Errorf("Load = %+v, %v; want ca.crt and own.crt on the https:// route", c, err)
 	}
 }

@@ -20,7 +20,8 @@ func TestWarnsWithoutANamespace(t *testing.T) {
 	} {
 		g := start(t, configure(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) {}, "preserve-host = true\n"+settings))
 		if g.logged("level=WARN") != warns || g.logged("runs its retries again: there, --namespace default") != warns {
-			t.Errorf("%q: warned is not %t", settings, warns)
+			t.Errorf("start with %q: the log has the wrong warnings; want one about the unset namespace: %t",
+				settings, warns)
 		}
 		g.stop()
 	}

@@ -35,6 +35,7 @@ func TestHost_ReloadWarnsOnlyOfOtherRoutes(t *testing.T) {
 		g.warnIfPreserveHostUnset(paths)
 	}
 	if n := strings.Count(log.String(), "level=WARN"); n != 2 {
-		t.Errorf("%d warnings:\n%s", n, &log)
+		t.Errorf("the reloads logged %d warnings about preserve-host, want 2, one for each new set of routes:\n%s",
+			n, &log)
 	}
 }

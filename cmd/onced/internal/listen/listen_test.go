@@ -27,11 +27,11 @@ func TestListenWaitsForThePort(t *testing.T) {
 	}
 	defer l.Close()
 	if len(said) != 1 || !strings.Contains(said[0], "--peer-addr "+address+" is in use") {
-		t.Errorf("said %q", said)
+		t.Errorf("Open of a busy port reported %q, want one report that it is in use", said)
 	}
 	_, err = Port{Flag: "--peer-addr", Address: address, Patience: time.Millisecond, Report: func(string) {}}.Open(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "cannot be listened on") {
-		t.Errorf("in use for good: %v", err)
+		t.Errorf("Open of a port that stays busy: error = %v, want \"cannot be listened on\"", err)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestOnlyABusyPortIsBlamedOnAnotherProcess(t *testing.T) {
 	} {
 		e := &Error{"--listen", ":80", &net.OpError{Op: "listen", Err: cause}}
 		if !strings.Contains(e.Hint(), want) {
-			t.Errorf("%v: %s", cause, e.Hint())
+			t.Errorf("hint for %q = %q, want %q in it", cause, e.Hint(), want)
 		}
 	}
 }
@@ -53,9 +53,11 @@ func TestOnlyABusyPortIsBlamedOnAnotherProcess(t *testing.T) {
 func TestAMalformedAddressIsRefusedAtOnce(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"127.0.0.1:nonsense", "127.0.0.1", "127.0.0.1:70000"} {
-		_, err := Port{Flag: "--listen", Address: address, Patience: time.Minute, Report: func(s string) { t.Fatal(s) }}.Open(t.Context())
+		_, err := Port{Flag: "--listen", Address: address, Patience: time.Minute, Report: func(s string) {
+			t.Fatalf("Open of %s waits with the report %q, want an error at once", address, s)
+		}}.Open(t.Context())
 		if err == nil || !strings.Contains(err.Error(), "cannot be listened on") {
-			t.Errorf("%s: %v", address, err)
+			t.Errorf("Open of %s: error = %v, want \"cannot be listened on\"", address, err)
 		}
 	}
 }

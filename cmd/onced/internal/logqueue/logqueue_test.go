@@ -21,7 +21,7 @@ func TestAReaderThatKeepsUpHasEachLineAtOnce(t *testing.T) {
 		for i := range 100 {
 			fmt.Fprintln(io.MultiWriter(q, &want), "line", i)
 			if got.String() != want.String() {
-				t.Fatalf("after line %d the reader has %q", i, got.String())
+				t.Fatalf("after line %d the reader has %q, want every line so far", i, got.String())
 			}
 		}
 	})
@@ -43,11 +43,12 @@ func TestNobodyWaitsForAReaderThatHangs(t *testing.T) {
 		}
 		q.Flush(time.Second)
 		if waited := time.Since(began); waited > time.Second+maxWait || q.Dropped() != 7 {
-			t.Errorf("waited for %v, and dropped %d lines", waited, q.Dropped())
+			t.Errorf("with a hanging reader the writer waited %v and dropped %d lines, want at most %v and 7",
+				waited, q.Dropped(), time.Second+maxWait)
 		}
 		q.Flush(2 * time.Hour)
 		if got.String() != strings.Repeat(line, maxBytes/len(line))+"dropped 7\n" {
-			t.Errorf("the reader got %d bytes", got.Len())
+			t.Errorf("the reader got %d bytes, want the %d queued bytes and then \"dropped 7\"", got.Len(), maxBytes)
 		}
 	})
 }
@@ -63,7 +64,7 @@ func TestASlowReaderCostsLittleTime(t *testing.T) {
 			fmt.Fprintln(q, "line")
 		}
 		if waited := time.Since(began); waited > maxWait {
-			t.Errorf("waited for %v", waited)
+			t.Errorf("with a slow reader the writer waited %v, want at most %v", waited, maxWait)
 		}
 		q.Flush(time.Hour)
 	})
@@ -72,12 +73,12 @@ func TestASlowReaderCostsLittleTime(t *testing.T) {
 func TestLinesForAReaderThatIsGoneAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New(writerFunc(func([]byte) (int, error) { return 0, io.ErrClosedPipe }))
-		q.OnDrop(func(uint64) { t.Error("a report would be lost, too") })
+		q.OnDrop(func(uint64) { t.Error("OnDrop was called although the reader is gone, so its report is lost too") })
 		for range 3 {
 			fmt.Fprintln(q, "line")
 		}
 		if q.Dropped() != 3 {
-			t.Errorf("%d lines were dropped", q.Dropped())
+			t.Errorf("dropped lines with a closed reader = %d, want 3", q.Dropped())
 		}
 	})
 }

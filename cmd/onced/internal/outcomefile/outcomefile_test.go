@@ -56,7 +56,7 @@ func TestExportsReadAlike(t *testing.T) {
 			"title": "Payments of May,,\n\n" + text, "count": text + "\n(3 rows)\n", "no last line end": strings.TrimRight(text, "\n"),
 		} {
 			if got := read(iotest.HalfReader(strings.NewReader(saved))); got != want {
-				t.Errorf("%s, %s:\n%s", file, form, got)
+				t.Errorf("%s, %s, is read as\n%swant\n%s", file, form, got, want)
 			}
 		}
 	}
@@ -106,7 +106,8 @@ func TestALongRowEndsTheFileAtOnce(t *testing.T) {
 	for begin, filler := range map[string]string{header + `a,failed,"`: "b,failed,\n", header: "x", "\n{\"key\":\"": "x", "[\n{\"response\":[": numbers} {
 		r := strings.NewReader(begin + strings.Repeat(filler, 3*maxRowBytes/len(filler)))
 		if got := read(r); !strings.HasPrefix(got, "END line 2: ") || !strings.Contains(got, "2 MiB") || r.Len() < maxRowBytes {
-			t.Errorf("%q: %.200q, with %d bytes left", begin, got, r.Len())
+			t.Errorf("a long row after %q: got %.200q with %d bytes unread, want an early end at line 2 that names 2 MiB",
+				begin, got, r.Len())
 		}
 	}
 }
@@ -114,7 +115,7 @@ func TestALongRowEndsTheFileAtOnce(t *testing.T) {
 func TestTheLimitIsNotOneOfAnArraysLine(t *testing.T) {
 	row := `{"key":"a","verdict":"failed"` + strings.Repeat(" ", maxRowBytes/4) + "}"
 	if got := read(strings.NewReader("[" + strings.Repeat(row+",", 5) + row + "]")); got != strings.Repeat("a//failed//\n", 6) {
-		t.Errorf("%.300s", got)
+		t.Errorf("an array on one line longer than the row limit is read as %.300q, want its 6 rows", got)
 	}
 }
 
@@ -129,7 +130,7 @@ func FuzzOpen(f *testing.F) {
 		for n := 0; err == nil; n++ {
 			var row Row
 			if row, err = next(); n > len(text) || err == nil && literal && !strings.Contains(text, row.Key) {
-				t.Fatalf("row %d has the key %q", n, row.Key)
+				t.Fatalf("row %d has the key %q, want a key from the file, and no more rows than bytes", n, row.Key)
 			}
 			if _, ok := errors.AsType[*LineError](err); ok {
 				err = nil

@@ -37,7 +37,7 @@ func TestVerdictsAsPeopleSaveThem(t *testing.T) {
 		"JSON":                `[{"ref":"r1","verdict":"committed","response":{"a":1,"b":2},"amount":1.5},{"ref":"r2","verdict":"not_applied","response":null},{"ref":"r3","verdict":null}]`,
 	} {
 		if got := readVerdicts(file); got != want {
-			t.Errorf("%s: %s", name, got)
+			t.Errorf("the verdict file %q is read as %s, want %s", name, got, want)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestBadVerdictsAreNamed(t *testing.T) {
 		"r1,not_applied,\n":                 "line 1 is an outcome, and no line above it names the columns, as in ref,verdict,response",
 	} {
 		if got := readVerdicts(file); !strings.Contains(got, want) {
-			t.Errorf("%q: %s", file, got)
+			t.Errorf("the verdict file %q is read as %s, want the error %q", file, got, want)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func FuzzVerdicts(f *testing.F) {
 			var row Row
 			row, err = next()
 			if rows > len(file) || err == nil && row.Verdict == "not_applied" && row.Response != nil {
-				t.Fatalf("row %d is %+v", rows, row)
+				t.Fatalf("row %d is %+v, want no response with not_applied, and no more rows than bytes", rows, row)
 			}
 			if _, ok := errors.AsType[*LineError](err); ok {
 				err = nil

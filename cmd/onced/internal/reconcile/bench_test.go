@@ -32,7 +32,7 @@ func BenchmarkRun(b *testing.B) {
 					verdicts[row.Verdict]++
 				}
 				if verdicts["committed"] != keys/2 || verdicts["not_applied"] != keys/2 {
-					b.Fatal(verdicts)
+					b.Fatalf("verdicts = %v, want %d each of committed and not_applied", verdicts, keys/2)
 				}
 			}
 			var usage syscall.Rusage
@@ -62,12 +62,14 @@ func writeOutage(b *testing.B, dir string, keys int) {
 		out := bufio.NewWriter(file)
 		return out, func() { out.Flush(); file.Close() }
 	}
+
 	log, closeLog := create("log")
 	defer closeLog()
 	ledger, closeLedger := create("ledger")
 	defer closeLedger()
 	export, closeExport := create("open")
 	defer closeExport()
+
 	fmt.Fprintln(log, "request_id,customer,key,route,status")
 	fmt.Fprintln(ledger, "customer,key,payment_id")
 	var records []idem.Record
@@ -77,7 +79,10 @@ func writeOutage(b *testing.B, dir string, keys int) {
 		key, status := fmt.Sprintf("%08x-%04x-4000-8000-%012x", mixed>>32, i&0xffff, mixed>>16), 201
 		if i%20 == 10 {
 			status = 500
-			records = append(records, idem.Record{Namespace: "shop", Key: idem.StoredKey(key, customer), SentKey: key, Token: "1", Version: 2, Operation: route, CorrelationID: id})
+			records = append(records, idem.Record{
+				Namespace: "shop", Key: idem.StoredKey(key, customer), SentKey: key, Token: "1", Version: 2,
+				Operation: route, CorrelationID: id,
+			})
 		}
 		fmt.Fprintf(log, "%s,%s,%s,%s,%d\n", id, customer, key, route, status)
 		if i%40 == 10 { // it did not run, and the ledger has an effect from before the log
@@ -85,6 +90,7 @@ func writeOutage(b *testing.B, dir string, keys int) {
 		}
 		fmt.Fprintf(ledger, "%s,%s,pay_%d\n", customer, key, i)
 	}
+
 	if _, err := triage.Export(export, records, exported); err != nil {
 		b.Fatal(err)
 	}

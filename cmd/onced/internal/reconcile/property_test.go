@@ -22,6 +22,7 @@ func randomOutage(rng *rand.Rand) (o *outage, paid []bool, routeOfRow []string) 
 			fmt.Sprint("1", n), fmt.Sprint("Straße ", n>>30),
 		}[rng.IntN(5)]
 	}
+
 	send := func(customer, key, route string, fails bool) {
 		path := strings.Replace(route, "%d", strconv.Itoa(rng.IntN(1000)), 1)
 		books := !fails || rng.IntN(2) == 0
@@ -36,6 +37,7 @@ func randomOutage(rng *rand.Rand) (o *outage, paid []bool, routeOfRow []string) 
 			routeOfRow = append(routeOfRow, route)
 		}
 	}
+
 	for phase, requests := range []int{3 + rng.IntN(6), 20, 3 + rng.IntN(6)} {
 		for i := range requests {
 			key, first := newKey(), rng.IntN(len(customers))
@@ -109,9 +111,11 @@ func TestNoPaidKeyIsFreed(t *testing.T) {
 		o, paid, routes := randomOutage(rng)
 		for i, row := range mustRun(t, inputOf(o.files())).Rows {
 			if row.Verdict != map[bool]string{true: "committed", false: "not_applied"}[paid[i]] {
-				t.Fatalf("seed %d, untouched files: paid is %v: %+v", seed, paid[i], row)
+				t.Fatalf("seed %d, undamaged files: a key with paid = %v got %+v, want the true verdict",
+					seed, paid[i], row)
 			}
 		}
+
 		routeOfRow := map[string]string{}
 		for i, row := range o.ledger {
 			routeOfRow[row[2]] = routes[i]
@@ -119,15 +123,18 @@ func TestNoPaidKeyIsFreed(t *testing.T) {
 		for range 1 + rng.IntN(2) {
 			damage(rng, o, routeOfRow)
 		}
+
 		for i, row := range mustRun(t, inputOf(o.files())).Rows {
 			if row.Verdict == "not_applied" {
 				freed++
 			}
 			if row.Verdict == "not_applied" && paid[i] || row.Verdict == "committed" && !paid[i] {
-				t.Fatalf("seed %d: paid is %v: %+v", seed, paid[i], row)
+				t.Fatalf("seed %d, damaged files: a key with paid = %v got %+v, want the true verdict or none",
+					seed, paid[i], row)
 			}
 		}
 	}
+
 	if freed < 500 {
 		t.Errorf("only %d keys were freed from damaged files, so the test proves little", freed)
 	}

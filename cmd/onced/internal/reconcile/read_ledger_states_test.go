@@ -74,13 +74,16 @@ func TestAllRowsOfAKeyMustBeDone(t *testing.T) {
 	wants(t, withStates("state", "paid", "paid", "refunded"), inLedger)
 	for line, states := range map[int][]string{4: {"pending", "paid"}, 5: {"paid", "pending"}} {
 		if row := wants(t, withStates("state", "paid", states...), notDone).Rows[0]; row.LedgerLine != line {
-			t.Errorf("%q: %+v", states, row)
+			t.Errorf("a key with the states %q: %+v, want ledger line %d, the pending row", states, row, line)
 		}
 	}
 }
 
 func TestDoneReplacesTheDefault(t *testing.T) {
-	for state, want := range map[string]Reason{"AUSGEFU\u0308HRT": inLedger, "1": inLedger, "-1": notDone, "completed": notDone, "200": notDone, "Gebucht": notDone} {
+	for state, want := range map[string]Reason{
+		"AUSGEFU\u0308HRT": inLedger, "1": inLedger,
+		"-1": notDone, "completed": notDone, "200": notDone, "Gebucht": notDone,
+	} {
 		in := withStates("state", "Gebucht", state)
 		in.Done = []string{"Ausgeführt", " 1"}
 		t.Run(state, func(t *testing.T) { wants(t, in, want) })
@@ -90,14 +93,14 @@ func TestDoneReplacesTheDefault(t *testing.T) {
 func TestALedgerWithOneStateCountsAsDone(t *testing.T) {
 	for _, state := range []string{"Abgeschlossen", "1", "OK", "renewed"} {
 		if got := wants(t, withStates("state", state, state), inLedger).States; !got.AllDone || got.Only != state {
-			t.Errorf("%+v", got)
+			t.Errorf("a ledger whose only state is %q: %+v, want AllDone, and that state as Only", state, got)
 		}
 	}
 	for _, state := range []string{"", "NULL", "(null)", "-", "Pending", "created", "authorized", "NEW", "on_hold", "card_declined", "500"} {
 		t.Run(state, func(t *testing.T) { wants(t, withStates("state", state, state), notDone) })
 	}
 	if got := wants(t, withStates("state", "paid", "paid"), inLedger).States; got.AllDone {
-		t.Errorf("a state that is done needs no warning: %+v", got)
+		t.Errorf("a ledger whose only state is paid: %+v, want AllDone false, since that state needs no warning", got)
 	}
 	const failedOnly = "customer,key,state\nalice,order-0001,Abgelehnt\n"
 	wants(t, withLedger(failedOnly), notDone)
@@ -106,19 +109,25 @@ func TestALedgerWithOneStateCountsAsDone(t *testing.T) {
 }
 
 func TestTheStateColumnIsFoundByItsName(t *testing.T) {
-	for _, column := range []string{"state", "STATUS", "payment_status", "Payment Status", "paymentStatus", "statusCode", "HTTPStatus", "order.state", "Status (neu)"} {
+	for _, column := range []string{
+		"state", "STATUS", "payment_status", "Payment Status", "paymentStatus",
+		"statusCode", "HTTPStatus", "order.state", "Status (neu)",
+	} {
 		t.Run(column, func(t *testing.T) { wants(t, withStates(column, "paid", "created"), notDone) })
 	}
 	for _, column := range []string{"statement", "real_estate", "BankStatement", "STATEMENT_ID", "note"} {
 		if got := wants(t, withStates(column, "paid", "failed"), inLedger).States; !got.AllDone || got.Only != "" {
-			t.Errorf("%s: %+v", column, got)
+			t.Errorf("a ledger with the column %s: %+v, want AllDone, as without a state column", column, got)
 		}
 	}
 }
 
 func TestSeveralStateColumnsCommitNothing(t *testing.T) {
 	const ledger = "customer,key,status,Billing State,Ergebnis\ncarol,b,paid,NY,1\ncarol,c,paid,NY,1\n"
-	for column, want := range map[string]Reason{"": severalStateColumns, "Status": inLedger, "billing_state": notDone, "ergebnis": notDone, NoStateColumn: inLedger} {
+	for column, want := range map[string]Reason{
+		"": severalStateColumns, "Status": inLedger, "billing_state": notDone,
+		"ergebnis": notDone, NoStateColumn: inLedger,
+	} {
 		in := withLedger(ledger + "alice,order-0001,paid,CA,0\n")
 		in.StateColumn = column
 		t.Run(column, func(t *testing.T) { wants(t, in, want) })
@@ -149,7 +158,7 @@ func TestAStateColumnThatIsMissingIsRefused(t *testing.T) {
 		in := withStates("result", "paid", "pending")
 		change(&in)
 		if result, err := Run(in); result != nil || err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("want %q: %v", want, err)
+			t.Errorf("Run without the state column: error = %v, want %q and no result", err, want)
 		}
 	}
 }
@@ -174,6 +183,7 @@ func TestNoRowThatIsNotDoneIsCommitted(t *testing.T) {
 		o, _, _ := randomOutage(rng)
 		done, others := randomVocabulary(rng)
 		all := slices.Concat(done, others)
+
 		rows := [][]string{{"dave", "earlier-1", done[0], "1"}, {"dave", "earlier-2", others[0], "1"}} // so the states are mixed
 		statesOf := map[customerAndKey][]string{}
 		for _, row := range o.ledger {
@@ -184,6 +194,7 @@ func TestNoRowThatIsNotDoneIsCommitted(t *testing.T) {
 			}
 		}
 		rng.Shuffle(len(rows), func(i, j int) { rows[i], rows[j] = rows[j], rows[i] })
+
 		export, log, _ := o.files()
 		column := []string{"state", "Status", "payment_status", "orderState"}[rng.IntN(4)]
 		in := inputOf(export, log, tableOf("customer,key,"+column+",response", rows))
@@ -192,6 +203,7 @@ func TestNoRowThatIsNotDoneIsCommitted(t *testing.T) {
 		} else {
 			done = done[2:] // the default lacks the shop's own words
 		}
+
 		for _, row := range mustRun(t, in).Rows {
 			states, want := statesOf[newCustomerAndKey(row.Customer, row.Key)], ""
 			switch {
@@ -204,10 +216,12 @@ func TestNoRowThatIsNotDoneIsCommitted(t *testing.T) {
 				committed++
 			}
 			if row.Verdict != want {
-				t.Fatalf("seed %d: the states are %q, and done are %q: %+v", seed, states, done, row)
+				t.Fatalf("seed %d: a key with the states %q, where %q are done: %+v, want the verdict %q",
+					seed, states, done, row, want)
 			}
 		}
 	}
+
 	if committed < 500 || undecided < 500 {
 		t.Errorf("%d keys were committed, and %d got no verdict, so the test proves little", committed, undecided)
 	}

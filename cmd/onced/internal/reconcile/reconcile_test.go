@@ -92,11 +92,11 @@ func wants(t *testing.T, in Input, reasons ...Reason) *Result {
 	for _, row := range result.Rows {
 		got = append(got, row.Reason)
 		if row.Verdict != map[Reason]string{inLedger: "committed", notInLedger: "not_applied"}[row.Reason] {
-			t.Errorf("%+v", row)
+			t.Errorf("reconciled row %+v: its verdict does not fit its reason", row)
 		}
 	}
 	if !slices.Equal(got, reasons) {
-		t.Errorf("got %q, want %q", got, reasons)
+		t.Errorf("reasons of the reconciled keys = %q, want %q", got, reasons)
 	}
 	return result
 }
@@ -128,6 +128,7 @@ func TestOnlyTheRequestsOwnRecordGetsAVerdict(t *testing.T) {
 			o.records = append(o.records, r)
 		}
 	}
+
 	tryChanges(t, []change{
 		{"nothing", func(*outage) {}, is(notInLedger)},
 		{"no sent key", func(o *outage) { o.records[0].SentKey = "" }, is(notInLedger)},
@@ -238,6 +239,7 @@ func TestTheLedgerMustProveItselfForTheRoute(t *testing.T) {
 			o.records[0].Operation = open
 		}
 	}
+
 	tryChanges(t, []change{
 		{"it begins late", func(o *outage) { o.ledger = o.ledger[1:] }, is(missesSuccesses)},
 		{"it ends early", func(o *outage) { o.ledger = o.ledger[:1] }, is(missesSuccesses)},
@@ -261,11 +263,12 @@ func TestTheLedgerMustProveItselfForTheRoute(t *testing.T) {
 		{"another route", routes("POST /refunds", payments), is(noSuccessBefore)},
 		{"a digit in a route's name", routes("POST /pay/b2b", "POST /pay/p2p"), is(noSuccessBefore)},
 	})
+
 	o := oneKey("order-0001")
 	o.request("bob", "order-0002", payments, "201")
 	o.request("bob", "order-0003", "POST /refunds", "201")
 	if got := mustRun(t, inputOf(o.files())).Misses; !slices.Equal(got, []Miss{{5, "bob", "order-0002", payments}}) {
-		t.Errorf("the misses are %v", got)
+		t.Errorf("successes that the ledger lacks = %v, want only bob's order-0002 in line 5", got)
 	}
 }
 
@@ -296,33 +299,41 @@ func TestNotAppliedNeedsTheOperatorsWordAndFreshFiles(t *testing.T) {
 func TestANearMatchGivesNoVerdict(t *testing.T) {
 	const uuid = "0A1B2C3D-04E5-4F60-8172-93A4B5C6D7E8"
 	for key, booked := range map[string][]string{
-		uuid:                   {strings.ToLower(uuid), strings.ReplaceAll(uuid, "-", ""), "{" + uuid + "}", uuid[:32], "urn:uuid:" + uuid},
-		"order-0001":           {`"order-0001"`, `order-0001"`, `\x22order-0001\x22`, " order-0001\u00a0", "order–0001", "'order-0001", "order_1", "00order-0001", "<b>order-0001</b>", "\x1b[1morder-0001\x1b[0m", "order-0001:live", "pay_order-0001", "order-0001-charge"},
-		"order-0001:test":      {"order-0001"},
-		"2026-007":             {"2026-7"},
-		"00123":                {"123", "123.0", "123,00", `="00123"`, "1.23E+02"},
-		"1234567":              {"1,234,567", "1 234 567,00"},
-		"12.50":                {"12.5"},
-		"12345678901234567890": {"1.23457E+19", "1,23E+19", "'1.2E+19", "12345700000000000000", "12345678901234500000", "12345678901234600000", "12345678901234567168", "1.2345678901234567e+19"},
-		"9999999999999999":     {"1E+16", "10000000000000000"},
-		"9007199254740993":     {"9007199254740992"},
-		"1e5":                  {"100000", "1.00E+05"},
-		"=1+1":                 {"2"},
-		"Dec-25":               {"25-Dec", "12/25/2026", "46381"},
-		"2026-05-03":           {"03.05.2026"},
-		"Müller-1":             {"MÃ¼ller-1", "M?ller-1", "Mu\u0308ller-1", "Muller-1", "M%C3%BCller-1", `M\u00fcller-1`},
-		"YWJj+/==":             {"YWJj%2B%2F%3D%3D", "YWJj /"},
+		uuid: {strings.ToLower(uuid), strings.ReplaceAll(uuid, "-", ""), "{" + uuid + "}", uuid[:32], "urn:uuid:" + uuid},
+		"order-0001": {
+			`"order-0001"`, `order-0001"`, `\x22order-0001\x22`, " order-0001\u00a0", "order–0001", "'order-0001",
+			"order_1", "00order-0001", "<b>order-0001</b>", "\x1b[1morder-0001\x1b[0m", "order-0001:live",
+			"pay_order-0001", "order-0001-charge",
+		},
+		"order-0001:test": {"order-0001"},
+		"2026-007":        {"2026-7"},
+		"00123":           {"123", "123.0", "123,00", `="00123"`, "1.23E+02"},
+		"1234567":         {"1,234,567", "1 234 567,00"},
+		"12.50":           {"12.5"},
+		"12345678901234567890": {
+			"1.23457E+19", "1,23E+19", "'1.2E+19", "12345700000000000000", "12345678901234500000",
+			"12345678901234600000", "12345678901234567168", "1.2345678901234567e+19",
+		},
+		"9999999999999999": {"1E+16", "10000000000000000"},
+		"9007199254740993": {"9007199254740992"},
+		"1e5":              {"100000", "1.00E+05"},
+		"=1+1":             {"2"},
+		"Dec-25":           {"25-Dec", "12/25/2026", "46381"},
+		"2026-05-03":       {"03.05.2026"},
+		"Müller-1":         {"MÃ¼ller-1", "M?ller-1", "Mu\u0308ller-1", "Muller-1", "M%C3%BCller-1", `M\u00fcller-1`},
+		"YWJj+/==":         {"YWJj%2B%2F%3D%3D", "YWJj /"},
 	} {
 		for _, spelling := range booked {
 			t.Run(spelling, func(t *testing.T) {
 				o := oneKey(key)
 				o.book("alice", spelling)
 				if row := wants(t, inputOf(o.files()), nearMatch).Rows[0]; row.LedgerLine != 4 {
-					t.Errorf("%+v", row)
+					t.Errorf("near match of %q: %+v, want ledger line 4", key, row)
 				}
 			})
 		}
 	}
+
 	tryChanges(t, []change{
 		{"the customer", func(o *outage) { o.book("Alice ", "order-0001") }, is(nearMatch)},
 		{"as a retry spelled it", func(o *outage) { o.request("alice", "ORDER-1", payments, "500"); o.book("alice", "ORDER-1") }, is(nearMatch)},
@@ -344,6 +355,7 @@ func TestANearMatchGivesNoVerdict(t *testing.T) {
 			o.book("bob", "")
 		}, is(notInLedger)},
 	})
+
 	o := oneKey("12345678901234567890")
 	o.book("alice", "12345678901234567891")
 	wants(t, inputOf(o.files()), notInLedger)
@@ -363,7 +375,7 @@ func TestTablesAsPeopleSaveThem(t *testing.T) {
 		"```csv\ncustomer,key\nalice,order-0001\n```\n":                                                                        "",
 	} {
 		if row := wants(t, inputOf(export, log, ledger), inLedger).Rows[0]; string(row.Response) != response {
-			t.Errorf("%q has the response %s", ledger, row.Response)
+			t.Errorf("response from the ledger %q = %s, want %s", ledger, row.Response, response)
 		}
 	}
 	o := &outage{}
@@ -399,7 +411,7 @@ func TestARowThatCannotBeReadStopsEverything(t *testing.T) {
 	} {
 		result, err := Run(inputOf(cmp.Or(c.export, export), cmp.Or(c.log, log), cmp.Or(c.ledger, ledger)))
 		if result != nil || err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("want %q: %v", c.want, err)
+			t.Errorf("Run with an unreadable row: error = %v, want %q and no result", err, c.want)
 		}
 	}
 }
@@ -417,12 +429,14 @@ func readBack(t *testing.T, result *Result) string {
 	}
 	for _, want := range result.Rows {
 		got, err := next()
-		if err != nil || got.Ref != want.Ref || got.Verdict != want.Verdict || strings.ReplaceAll(string(got.Response), `\u003b`, ";") != strings.ReplaceAll(string(want.Response), `\u003b`, ";") {
-			t.Fatalf("%+v is read as %+v: %v", want, got, err)
+		if err != nil || got.Ref != want.Ref || got.Verdict != want.Verdict ||
+			strings.ReplaceAll(string(got.Response), `\u003b`, ";") !=
+				strings.ReplaceAll(string(want.Response), `\u003b`, ";") {
+			t.Fatalf("a written row is read back as %+v, %v; want %+v", got, err, want)
 		}
 	}
 	if _, err := next(); err != io.EOF {
-		t.Fatalf("after the last row: %v", err)
+		t.Fatalf("reading after the last row: error = %v, want io.EOF", err)
 	}
 	return text.String()
 }
@@ -433,7 +447,7 @@ func TestCellsStayTextInASpreadsheet(t *testing.T) {
 	o.ledger = [][]string{{"007", "=1+1", "x;=cmd"}}
 	const want = `,committed,"{""payment_id"":""x\u003b=cmd""}",the ledger has it,request-0,'007,'=1+1,"POST /a;'=b",2,2` + "\n"
 	if got := readBack(t, mustRun(t, inputOf(o.files()))); !strings.HasSuffix(got, want) {
-		t.Error(got)
+		t.Errorf("CSV with cells that look like formulas = %q, want it to end with %q", got, want)
 	}
 }
 

@@ -28,7 +28,10 @@ func TestACrowdedNodeSaysSoAndPacesNewClaims(t *testing.T) {
 		t.Fatal(err)
 	}
 	i, err := Open(t.Context(), Options{
-		Cluster:        cluster.Config{NodeID: "n1", Listener: &idleListener{closed: make(chan struct{})}, OnHalt: func(e *cluster.HaltError) { t.Error(e) }},
+		Cluster: cluster.Config{
+			NodeID: "n1", Listener: &idleListener{closed: make(chan struct{})},
+			OnHalt: func(e *cluster.HaltError) { t.Errorf("the node halted: %v", e) },
+		},
 		RequestTimeout: time.Second, Logger: slog.New(slog.DiscardHandler),
 		ListenHTTP: func() (net.Listener, error) { return api, nil },
 	})
@@ -70,7 +73,7 @@ func TestACrowdedNodeSaysSoAndPacesNewClaims(t *testing.T) {
 			}
 		})
 	}
-	nodetest.Eventually(t, "a response that says so", probe)
+	nodetest.Eventually(t, "a response has the header Onced-Crowded", probe)
 	open := send("GET /healthz")
 	go func() { _, _ = io.Copy(io.Discard, open) }()
 	stacks := make([]byte, 4<<20)

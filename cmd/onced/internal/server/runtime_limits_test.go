@@ -11,19 +11,20 @@ func TestMemoryLimitYieldsToTheEnvironment(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(given)) // as the runtime would have it from GOMEMLIMIT
 	t.Setenv("GOMEMLIMIT", "3GiB")
 	if setGoMemoryLimit(t.Context()); debug.SetMemoryLimit(-1) != given {
-		t.Errorf("GOMEMLIMIT=3GiB became %d", debug.SetMemoryLimit(-1))
+		t.Errorf("memory limit with GOMEMLIMIT=3GiB = %d, want it unchanged", debug.SetMemoryLimit(-1))
 	}
 	t.Setenv("GOMEMLIMIT", "")
 	if setGoMemoryLimit(t.Context()); debug.SetMemoryLimit(-1) > memoryLimit {
-		t.Errorf("the limit is %d", debug.SetMemoryLimit(-1))
+		t.Errorf("memory limit without GOMEMLIMIT = %d, want at most %d", debug.SetMemoryLimit(-1), memoryLimit)
 	}
 }
 
-// What lives never comes near the limit, however much it is.
+// The limit stays well above the live heap, however large that is.
 func TestMemoryLimitAllowsForGarbage(t *testing.T) {
 	for _, live := range []int64{0, 100 << 20, 400 << 20, 4 << 30} {
 		if got := computeMemoryLimit(live, 0); got < memoryLimit || got < live+live/2 {
-			t.Errorf("%d bytes live: a limit of %d", live, got)
+			t.Errorf("memory limit for %d live bytes = %d, want at least 1.5 times as much, and at least %d",
+				live, got, memoryLimit)
 		}
 	}
 }

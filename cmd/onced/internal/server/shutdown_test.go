@@ -38,7 +38,7 @@ func TestAStopThatHangsEnds(t *testing.T) {
 		i, err := Open(t.Context(), Options{
 			Cluster: cluster.Config{
 				NodeID: "n1", Listener: &idleListener{closing: 2 * stopTimeout, closed: make(chan struct{})},
-				OnHalt: func(e *cluster.HaltError) { t.Error(e) },
+				OnHalt: func(e *cluster.HaltError) { t.Errorf("the node halted: %v", e) },
 			},
 			RequestTimeout: time.Second, Logger: logger,
 			ListenHTTP: func() (net.Listener, error) { return &idleListener{closed: make(chan struct{})}, nil },
@@ -49,7 +49,7 @@ func TestAStopThatHangsEnds(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		err = i.stop(0, nil, logger)
 		if halt, ok := errors.AsType[*cluster.HaltError](err); !ok || halt.ExitCode != cluster.ExitStalled {
-			t.Errorf("the stop ended with %v", err)
+			t.Errorf("stop with a listener that hangs: error = %v, want a HaltError with ExitStalled", err)
 		}
 		time.Sleep(2 * stopTimeout) // the node closes
 	})

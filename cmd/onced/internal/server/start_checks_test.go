@@ -39,7 +39,10 @@ func loopback(t *testing.T) net.Listener {
 
 func runningAt(t *testing.T, dir string, l net.Listener) (s cluster.Standing) {
 	t.Helper()
-	n, err := cluster.Open(t.Context(), cluster.Config{NodeID: "n2", DataDir: dir, Listener: l, Multiplier: 1, OnHalt: func(e *cluster.HaltError) { t.Error(e) }})
+	n, err := cluster.Open(t.Context(), cluster.Config{
+		NodeID: "n2", DataDir: dir, Listener: l, Multiplier: 1,
+		OnHalt: func(e *cluster.HaltError) { t.Errorf("the node halted: %v", e) },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,10 +107,10 @@ func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 	} {
 		c.DataDir = t.TempDir()
 		if err := c.refuseUnsafeStart(t.Context(), nil, slog.New(slog.DiscardHandler)); !strings.Contains(fmt.Sprint(err), c.says) {
-			t.Errorf("%s: %v, want %s", what, err, c.says)
+			t.Errorf("first start with %s: error = %v, want %s", what, err, c.says)
 		}
 		if left, _ := os.ReadDir(c.DataDir); len(left) > 0 {
-			t.Errorf("%s: %v is in the way of a restore", what, left)
+			t.Errorf("%s: the check left %v in the data directory, want it empty for a restore", what, left)
 		}
 	}
 }
@@ -146,7 +149,8 @@ func TestARestoreWarnsOfANewerArchive(t *testing.T) {
 		c.look.Context, c.look.Clock, c.look.Warn = t.Context(), now, func(s string) { warned += s }
 		err := c.look.Approve(cluster.Outline{ClusterID: c.cluster, Index: 7, Time: now})
 		if err != nil || !strings.Contains(warned, c.says) || c.says == "" && warned != "" {
-			t.Errorf("%s: %q, %v", what, warned, err)
+			t.Errorf("restore beside an archive (%s): warning %q, error %v; want the warning %q and no error",
+				what, warned, err, c.says)
 		}
 	}
 }
@@ -197,7 +201,7 @@ func TestRunningNodesAreAsked(t *testing.T) {
 		l := RestoreChecker{Context: t.Context(), Clock: time.Now(), IgnoreRunning: c.ignore, Warn: func(s string) { warned += s }}
 		err := l.Approve(cluster.Outline{Self: self, ClusterID: c.cluster, Members: []cluster.Member{self, n2.Members[0]}})
 		if got := fmt.Sprint(warned, "; refused: ", err); !strings.Contains(got, c.says) {
-			t.Errorf("%s: %s", what, got)
+			t.Errorf("restore while a node runs (%s): got %q, want %q in it", what, got, c.says)
 		}
 	}
 }
@@ -208,7 +212,7 @@ func TestADrillOnAnotherPortReceivesNoMembersTraffic(t *testing.T) {
 	for listen, want := range map[string]bool{":8111": true, "127.0.0.1:4748": true, "127.0.0.1:8222": false} {
 		c := Config{PeerAdvertise: m.Address, peerAddr: listen}
 		if got := c.occupiesPeerAddressOf(t.Context(), m); got != want {
-			t.Errorf("listening on %s: %v", listen, got)
+			t.Errorf("listening on %s: occupies the member's peer address = %v, want %v", listen, got, want)
 		}
 	}
 }

@@ -19,6 +19,7 @@ func TestRecoveryAdviceForOldData(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	three := []cluster.Member{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
 	running := func(id, clusterID string) cluster.Standing {
 		return cluster.Standing{NodeID: id, ClusterID: clusterID, Started: true, Members: three}
@@ -28,6 +29,7 @@ func TestRecoveryAdviceForOldData(t *testing.T) {
 		s.Progress = progress
 		return s
 	}
+
 	for _, x := range []struct {
 		members []cluster.Member
 		index   uint64
@@ -51,7 +53,7 @@ func TestRecoveryAdviceForOldData(t *testing.T) {
 	} {
 		own := cluster.Standing{NodeID: "n1", ClusterID: "c0ffee", Members: x.members}
 		if got := c.recoveryAdviceForOldData(own, &cluster.OldCopyError{Had: 100, Has: x.index}, x.others); !strings.Contains(got, x.want) {
-			t.Errorf("%q, want %q", got, x.want)
+			t.Errorf("advice for old data at index %d = %q, want %q in it", x.index, got, x.want)
 		}
 	}
 }
@@ -61,7 +63,7 @@ func TestAnOldCopyIsSentToANewerArchive(t *testing.T) {
 	own := cluster.Standing{NodeID: "n1", ClusterID: "c0ffee", Members: []cluster.Member{{ID: "n1"}}}
 	for has, want := range map[uint64]string{79: "onced backup restore memory --cluster-id c0ffee", 80: "onced recover --gone none"} {
 		if got := c.recoveryAdviceForOldData(own, &cluster.OldCopyError{Had: 100, Has: has}, nil); !strings.Contains(got, want) {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("advice for old data at index %d, with an archive up to 80 = %q, want %q in it", has, got, want)
 		}
 	}
 }
@@ -74,7 +76,8 @@ func TestAnUnreadArchiveRecommendsNothingThatForgets(t *testing.T) {
 	for _, others := range [][]cluster.Standing{nil, {behind}} {
 		got := c.recoveryAdviceForOldData(own, &cluster.OldCopyError{Had: 100, Has: 80}, others)
 		if !strings.Contains(got, "onced backup inspect") || strings.Contains(got, "onced recover") || strings.Contains(got, "backup restore") {
-			t.Error(got)
+			t.Errorf("advice with an unreadable archive = %q, want backup inspect, and no recover or restore",
+				got)
 		}
 	}
 }

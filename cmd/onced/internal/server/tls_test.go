@@ -35,6 +35,7 @@ func TestACertificateComesWithItsChain(t *testing.T) {
 		parent, signer = c, key
 		return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 	}
+
 	root, issuing, leaf := next("root", 900), next("issuing", 10), next("n1", 90, &url.URL{Scheme: "onced", Host: "c-1", Path: "/node/n1"})
 	key, _ := x509.MarshalPKCS8PrivateKey(signer)
 	for what, chain := range map[string]string{
@@ -42,24 +43,31 @@ func TestACertificateComesWithItsChain(t *testing.T) {
 		"joined": strings.TrimSpace(leaf) + issuing, "from Windows": strings.ReplaceAll("\ufeff"+leaf+"\ufeff"+issuing, "\n", "\r\n"),
 	} {
 		c := Config{NodeID: "n1", tlsDir: t.TempDir()}
-		for name, text := range map[string]string{"ca.crt": root, "node.crt": chain, "node.key": string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))} {
+		for name, text := range map[string]string{
+			"ca.crt":   root,
+			"node.crt": chain,
+			"node.key": string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})),
+		} {
 			if err := os.WriteFile(filepath.Join(c.tlsDir, name), []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		s, err := c.Certificates(nil)
 		if (err != nil) != (what == "alone") {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("loading the certificate %s: error = %v, want one only if its issuer is missing", what, err)
 		}
 		if err == nil && !s.Get().NotAfter().Equal(now.AddDate(0, 0, 10)) {
-			t.Errorf("%s: it ends %s, and not with its issuer", what, s.Get().NotAfter())
+			t.Errorf("the certificate %s expires at %s, want its issuer's expiry in 10 days", what, s.Get().NotAfter())
 		}
 		if err != nil {
 			continue
 		}
+
 		soon, earlier := certificateWarnings(s, now.AddDate(0, 0, 9)), certificateWarnings(s, now)
 		if len(soon) != 1 || soon[0].Kind != "certificate_expires" || strings.Contains(soon[0].Remedy, "onced init") || len(earlier) != 0 {
-			t.Errorf("%s: warnings a day before its end: %v; when it is new: %v", what, soon, earlier)
+			t.Errorf("%s: warnings a day before expiry %v, when new %v; want one that omits onced init, and none",
+				what, soon, earlier)
 		}
 	}
 }

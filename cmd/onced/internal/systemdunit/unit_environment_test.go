@@ -39,13 +39,13 @@ func TestEnvironment(t *testing.T) {
 	} {
 		got := Environment(install(t, dropIn))
 		if dirs := got["ONCED_DATA_DIR"] + "|" + got["ONCED_BACKUP_DIR"]; dirs != want {
-			t.Errorf("with %q: %s, and not %s", dropIn, dirs, want)
+			t.Errorf("directories with the drop-in %q = %s, want %s", dropIn, dirs, want)
 		}
 	}
 	other := filepath.Join(filepath.Dir(install(t, "")), "drill.toml")
 	for _, config := range []string{other, "", filepath.Join(t.TempDir(), "onced.toml")} {
 		if got := Environment(config); got != nil {
-			t.Errorf("no unit runs %q, but it gets %v", config, got)
+			t.Errorf("Environment(%q) = %v, want nil, since no unit uses that file", config, got)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func FuzzWords(f *testing.F) {
 	f.Add("Environment=A=\"b c\" \\\n 'd\nEnvironment=\n")
 	f.Fuzz(func(t *testing.T, unit string) {
 		if got := wordsOfUnitDirective(unit+"\n\nEnvironment=\nEnvironment=A=b\n", "Environment"); len(got) != 1 || got[0] != "A=b" {
-			t.Errorf("%q", got)
+			t.Errorf("words of Environment after a reset = %q, want only A=b", got)
 		}
 	})
 }
