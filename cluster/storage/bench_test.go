@@ -124,7 +124,7 @@ func BenchmarkSize(b *testing.B) {
 	s = openedForBench(b, dir)
 	m, whole, err := fsm.Open(s)
 	if !whole || err != nil {
-		b.Fatal(whole, err)
+		b.Fatalf("reopening the state: found = %t, err = %v; want it found", whole, err)
 	}
 	b.ReportMetric(float64(time.Since(began).Microseconds())/1000, "open-ms")
 	began = time.Now()
@@ -139,7 +139,7 @@ func BenchmarkSize(b *testing.B) {
 	for i := range asked {
 		key := f.key(1 + int(uint32(i)*2654435761%uint32(f.n)))
 		if _, ok := m.Record("default", key); !ok {
-			b.Fatal("not found")
+			b.Fatalf("the record %s is missing after the state was reopened", key)
 		}
 	}
 	b.ReportMetric(float64(time.Since(began).Microseconds())/asked, "us/old-record")

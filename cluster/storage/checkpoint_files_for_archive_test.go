@@ -45,7 +45,7 @@ func TestTheFilesOfABaseAreTheStateThatItsListDescribes(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(copies, f.Name), content, 0o600))
 		must(t, files.Unlink(f.Name))
 		if _, err := files.Open(f.Name); err == nil {
-			t.Errorf("%s is still linked", f.Name)
+			t.Errorf("%s can still be opened after Unlink", f.Name)
 		}
 	}
 	must(t, files.Close())
@@ -57,7 +57,7 @@ func TestTheFilesOfABaseAreTheStateThatItsListDescribes(t *testing.T) {
 	must(t, err)
 	for _, got := range []*archive.Base{list, &copied} {
 		if got.Index != index || got.StateHash != hash || got.Records != 60 {
-			t.Errorf("want index %d and hash %d: %+v", index, hash, got)
+			t.Errorf("base = %+v, want the state at the checkpoint: index %d, hash %d and 60 records", got, index, hash)
 		}
 	}
 }
@@ -73,7 +73,8 @@ func TestADamagedTableIsNotOpenedForABase(t *testing.T) {
 	must(t, files.Unlink(table.Name)) // the state keeps its own
 	must(t, os.WriteFile(path, content, 0o600))
 	if _, err := files.Open(table.Name); err == nil || !strings.Contains(err.Error(), table.Name) {
-		t.Error(err)
+		t.Errorf("opening a table with a flipped bit for a base: err = %v, want an error that names %s",
+			err, table.Name)
 	}
 }
 
@@ -87,13 +88,13 @@ func TestATableKeepsItsStampUntilASnapshotReplacesTheState(t *testing.T) {
 	}
 	first := stamp()
 	if again := stamp(); first == "" || again != first {
-		t.Errorf("the stamp %q became %q", first, again)
+		t.Errorf("an unchanged table has the stamp %q and then %q, want the same one, not empty", first, again)
 	}
 	id, err := deliver(t, s, m.Index(), sent(t, s, checkpointFormat))
 	must(t, err)
 	install(t, s, id)
 	if stamp() == first {
-		t.Errorf("a table of the next state has the stamp %q too", first)
+		t.Errorf("a table still has the stamp %q after a snapshot replaced the state, want a new one", first)
 	}
 }
 
@@ -104,6 +105,6 @@ func TestTheLinksOfABaseDoNotCountAsSizeOfTheState(t *testing.T) {
 	linked := diskUsageOf(s.States.dir)
 	must(t, files.Unlink(table.Name))
 	if unlinked := diskUsageOf(s.States.dir); unlinked != linked {
-		t.Errorf("%d bytes with a link, and %d without", linked, unlinked)
+		t.Errorf("the state's size is %d bytes with a base's hard link and %d without, want the same", linked, unlinked)
 	}
 }

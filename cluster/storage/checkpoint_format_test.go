@@ -39,15 +39,18 @@ func stateDigest(t *testing.T, level uint32) string {
 		t.Helper()
 		r := applyAt(m, time.Second, c)
 		if r.Code != "" {
-			t.Fatalf("%v: %s %s", c.Op, r.Code, r.Detail)
+			t.Fatalf("%v was rejected with %s (%s), want it applied", c.Op, r.Code, r.Detail)
 		}
 		return r
 	}
+
 	apply(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
 	apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "orders"})
 	for i, op := range []fsmpb.Op{fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_EXTEND} {
 		key := fmt.Sprint("order-000", i)
-		claim := apply(&fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "orders", Key: key, AttemptId: "attempt", RequestDigest: "digest", CorrelationId: "trace"})
+		claim := apply(&fsm.Command{
+			Op: fsmpb.Op_OP_RESERVE, Namespace: "orders", Key: key, AttemptId: "attempt", RequestDigest: "digest", CorrelationId: "trace",
+		})
 		c := &fsm.Command{Op: op, Namespace: "orders", Key: key, Token: claim.Record.Token}
 		if op == fsmpb.Op_OP_COMMIT || op == fsmpb.Op_OP_FAIL {
 			c.OutcomeDigest, c.Response, c.HasResponse = "digest", []byte(`{"id":1}`), true
@@ -57,6 +60,7 @@ func stateDigest(t *testing.T, level uint32) string {
 		}
 		apply(c)
 	}
+
 	sum := sha256.New()
 	_, _ = fmt.Fprintln(sum, checkpointMagic, uint64(pebbleFormat))
 	engine.Scan(fsm.Span{From: []byte{0}, To: []byte{0xff}}, func(key, value []byte) bool {

@@ -28,7 +28,7 @@ func sender(t *testing.T) (*Store, *fsm.Machine) {
 	return s, m
 }
 
-// sent returns what a node with that format gets.
+// sent returns the snapshot that s sends to a node with that checkpoint format.
 func sent(t *testing.T, s *Store, format uint32) []byte {
 	t.Helper()
 	if !s.States.hasSpaceForCheckpoint() {
@@ -40,7 +40,7 @@ func sent(t *testing.T, s *Store, format uint32) []byte {
 	b, err := io.ReadAll(transfer)
 	must(t, errors.Join(err, transfer.Close()))
 	if int64(len(b)) != size {
-		t.Fatalf("%d bytes were announced, and %d sent", size, len(b))
+		t.Fatalf("the snapshot transfer announced %d bytes, but sent %d", size, len(b))
 	}
 	oneState(t, s)
 	return b
@@ -49,7 +49,7 @@ func sent(t *testing.T, s *Store, format uint32) []byte {
 func oneState(t *testing.T, s *Store) {
 	t.Helper()
 	if entries, err := os.ReadDir(s.States.dir); len(entries) != 1 {
-		t.Errorf("want one directory of state: %v, %v", entries, err)
+		t.Errorf("state directories = %v, %v; want exactly one, and no leftover of a checkpoint", entries, err)
 	}
 }
 
@@ -82,14 +82,16 @@ func TestACheckpointBecomesTheState(t *testing.T) {
 	must(t, from.States.Compact(t.Context()))
 	applyAt(want, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
 	record(want, "default", "buffered", 10)
+
 	for _, ending := range []string{"installed", "crash after the mark", "crash before the mark"} {
 		dir := t.TempDir()
 		s, _ := begun(t, dir)
 		id, err := deliver(t, s, want.Index(), sent(t, from, s.States.CheckpointFormat()))
 		must(t, err)
 		if list, _ := s.Snapshots.List(); len(list) != 1 || !isMarkerSnapshot(list[0]) {
-			t.Fatalf("want only a mark, got %v", list)
+			t.Fatalf("snapshots after a checkpoint was received = %v, want only a marker", list)
 		}
+
 		var m *fsm.Machine
 		switch ending {
 		case "installed":
@@ -101,10 +103,13 @@ func TestACheckpointBecomesTheState(t *testing.T) {
 			closed(t, s)
 			s, m = begun(t, dir)
 		}
-		if _, ok := m.Record("default", "order-7"); !ok || m.StateHash() != want.StateHash() || !maps.Equal(stateOf(s.States.engine), stateOf(from.States.engine)) {
-			t.Errorf("%s: another state than the sender's", ending)
+
+		if _, ok := m.Record("default", "order-7"); !ok || m.StateHash() != want.StateHash() ||
+			!maps.Equal(stateOf(s.States.engine), stateOf(from.States.engine)) {
+			t.Errorf("%s: the state from the received checkpoint differs from the sender's", ending)
 		}
 		oneState(t, s)
+
 		must(t, s.States.Purge(t.Context()))
 		closed(t, s)
 		if inFiles(t, dir, secret) {
@@ -122,11 +127,12 @@ func TestACrashWhileFilesArriveKeepsTheOldState(t *testing.T) {
 	closed(t, s)
 	for _, arrived := range []int{20, len(b) / 2, len(b)} {
 		if err := unpackCheckpoint(bytes.NewReader(b[:arrived]), s.States.newScratchPath()); (err == nil) != (arrived == len(b)) {
-			t.Fatal(arrived, err)
+			t.Fatalf("unpacking %d of the %d bytes of a checkpoint: err = %v, want success only with all",
+				arrived, len(b), err)
 		}
 		again, m := begun(t, dir)
 		if m.StateHash() != old.StateHash() {
-			t.Errorf("another state after %d bytes", arrived)
+			t.Errorf("a crash after %d bytes of a checkpoint had arrived has changed the node's state", arrived)
 		}
 		oneState(t, again)
 		closed(t, again)
@@ -144,7 +150,7 @@ func TestACheckpointWithoutItsMarkerIsRemoved(t *testing.T) {
 	sink := &checkpointUnpackSink{SnapshotSink: new(fullSink), states: s.States}
 	_, err := sink.Write(sent(t, from, checkpointFormat))
 	if must(t, err); !errors.Is(sink.Close(), io.ErrShortWrite) {
-		t.Error("the failure is not reported")
+		t.Error("Close of a received checkpoint does not return the error from writing its marker")
 	}
 	oneState(t, s)
 }
@@ -154,7 +160,7 @@ func TestOtherVersionsGetRecords(t *testing.T) {
 	s, m := sender(t)
 	for _, format := range []uint32{0, checkpointFormat + 1} {
 		if !bytes.Equal(sent(t, s, format), stream(t, m)) {
-			t.Errorf("format %d does not get the stream", format)
+			t.Errorf("a node with checkpoint format %d does not get the snapshot as a stream of records", format)
 		}
 	}
 }
@@ -167,10 +173,10 @@ func TestADamagedCheckpointIsRefused(t *testing.T) {
 	refused := func(why string, index uint64, b []byte) {
 		t.Helper()
 		if _, err := deliver(t, s, index, b); err == nil || !strings.Contains(err.Error(), why) {
-			t.Fatalf("want %q, got %v", why, err)
+			t.Fatalf("receiving a damaged checkpoint: err = %v, want %q", err, why)
 		}
 		if list, _ := s.Snapshots.List(); len(list) > 0 {
-			t.Errorf("%s: there is a snapshot", why)
+			t.Errorf("a checkpoint that was refused with %q has left a snapshot", why)
 		}
 		oneState(t, s)
 	}
@@ -195,12 +201,12 @@ func TestADamagedCheckpointIsRefused(t *testing.T) {
 	refused("checksum mismatch", 1, rotten.Bytes())
 
 	if s.States.CheckpointFormat() != 0 {
-		t.Error("it asks for the same files again")
+		t.Error("after a damaged checkpoint the node asks for files again, want it to ask for a stream of records")
 	}
 	id, err := deliver(t, s, m.Index(), records)
 	must(t, err)
 	if install(t, s, id).StateHash() != m.StateHash() || s.States.CheckpointFormat() == 0 {
-		t.Error("the stream does not mend it")
+		t.Error("after a stream of records the node must have the sender's state hash, and accept checkpoints again")
 	}
 }
 
@@ -214,13 +220,13 @@ func FuzzReadCheckpoint(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		err := readCheckpointStream(bytes.NewReader(b), func(name string, size uint64, r io.Reader) error {
 			if name == ".." || strings.Contains(name, "/") {
-				t.Errorf("a file named %q", name)
+				t.Errorf("the file name %q was accepted, although it can lead out of the directory", name)
 			}
 			_, err := io.CopyN(io.Discard, r, int64(min(size, 1<<40)))
 			return err
 		})
 		if (err == nil) != bytes.Equal(b, seed.Bytes()) {
-			t.Errorf("%q: %v", b, err)
+			t.Errorf("reading the checkpoint %q: err = %v, want success only for the unchanged seed", b, err)
 		}
 	})
 }

@@ -13,15 +13,15 @@ func TestTablesArePacedOnlyWhileNothingWaits(t *testing.T) {
 	defer s.Close()
 	done := s.pacer.suspendPacing()
 	if rest := s.pacer.pauseDurationAfterWork(paceStep); rest != 0 {
-		t.Errorf("a rest of %v in a hurry", rest)
+		t.Errorf("compaction pause while pacing is suspended = %v, want 0", rest)
 	}
 	done()
 	if rest := s.pacer.pauseDurationAfterWork(paceStep); rest <= paceStep {
-		t.Errorf("an idle state rests for %v", rest)
+		t.Errorf("compaction pause without a backlog = %v, want more than %v", rest, paceStep)
 	}
 	var flushes, compactions pebble.Metrics
 	flushes.MemTable.Count, compactions.Levels[0].FillFactor = 3, 2
 	if !hasCompactionBacklog(&flushes) || !hasCompactionBacklog(&compactions) {
-		t.Error("a backlog does not end the rests")
+		t.Error("waiting memtables or an overfull level do not count as a compaction backlog")
 	}
 }

@@ -21,11 +21,11 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// sizedDisk is a disk in memory that tells how much of its size the folder "state" leaves.
+// sizedDisk is a disk in memory. Its free space is its size less the files in the folder "state".
 type sizedDisk struct {
 	vfs.FS
 	total atomic.Int64
-	least atomic.Int64 // the least that was free at a look
+	least atomic.Int64 // the least free space that it has reported
 }
 
 func newSizedDisk(total int64) *sizedDisk {
@@ -55,7 +55,10 @@ func (d *sizedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 func openOn(t *testing.T, disk vfs.FS, borrowed *compactionSpaceUsage) *diskState {
 	t.Helper()
-	s, err := openDiskState("state", stateOptions{FS: disk, compactionSpace: borrowed, Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { panic(err) }})
+	s, err := openDiskState("state", stateOptions{
+		FS: disk, compactionSpace: borrowed, Logger: slog.New(slog.DiscardHandler),
+		Failed: func(err error) { panic(err) },
+	})
 	must(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	s.pacer.suspendPacing()
@@ -85,15 +88,16 @@ func TestAnAbortedCompactionFreesItsSpace(t *testing.T) {
 	}
 	before := disk.used()
 	if need := s.largestCompactionBytes(); need < 16<<20 || need > uint64(before) {
-		t.Errorf("the compaction of %d bytes is thought to need %d", before, need)
+		t.Errorf("space needed to compact a state of %d bytes = %d, want between 16 MiB and that size", before, need)
 	}
 	disk.total.Store(before + compactionMinFree + 8<<20)
 	if err := s.compactSpan(t.Context(), allRecords); !errors.Is(err, errCompactionAborted) {
-		t.Fatalf("16 MB were compacted within 8 MB: %v", err)
+		t.Fatalf("compacting 16 MB with 8 MB to spare: err = %v, want errCompactionAborted", err)
 	}
-	nodetest.Eventually(t, "its output is deleted", func() bool { return disk.used() < before+1<<20 })
+	nodetest.Eventually(t, "the aborted compaction's output is deleted", func() bool { return disk.used() < before+1<<20 })
 	if least := disk.least.Load(); least < compactionMinFree-1<<20 {
-		t.Errorf("it has left %d bytes", least)
+		t.Errorf("the compaction took the free space down to %d bytes, want it aborted near %d",
+			least, compactionMinFree)
 	}
 
 	// pebble returns the error before it calls Done, which ends every compactSpan that waits by then.
@@ -101,7 +105,7 @@ func TestAnAbortedCompactionFreesItsSpace(t *testing.T) {
 	disk.total.Store(before + compactionMinFree + 20<<20)
 	must(t, s.compactSpan(t.Context(), allRecords))
 	if n := s.db.Metrics().Levels[0].TablesCount; n > 0 {
-		t.Errorf("with room, %d flushed tables are left", n)
+		t.Errorf("%d tables are left in level 0 after a compaction with enough free space, want 0", n)
 	}
 }
 
@@ -120,7 +124,7 @@ func TestTheLogCountsCompactionOutputAsFree(t *testing.T) {
 	disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForWrite - 1<<20, TotalBytes: 1 << 30})
 	commit := commandEntry(t, 1, &fsm.Command{Op: fsmpb.Op_OP_COMMIT})
 	if err := l.StoreLog(commit); !isDiskFullError(err) {
-		t.Errorf("on a full disk: %v", err)
+		t.Errorf("appending a commit on a full disk: err = %v, want a disk-full error", err)
 	}
 	_, err = output.Write(make([]byte, 2<<20))
 	must(t, err)
@@ -149,7 +153,8 @@ func TestCompactionsFitIntoTheReserve(t *testing.T) {
 		nodetest.Eventually(t, "the compactions are done", func() bool { return isCompacted(s.db.Metrics()) })
 	}
 	if peak := total - disk.least.Load(); peak > disk.used()+int64(room) {
-		t.Errorf("%d bytes were in use for a state of %d", peak, disk.used())
+		t.Errorf("compactions took the disk usage to %d bytes for a state of %d, want at most %d more",
+			peak, disk.used(), room)
 	}
 }
 
@@ -161,10 +166,11 @@ func TestABacklogOfCompactionsRaisesTheReserve(t *testing.T) {
 	t.Parallel()
 	space := Space{Free: 150 << 20, Total: 1 << 30, Compaction: 60 << 20}
 	if space.Short() || space.Reserve() != 96<<20 {
-		t.Errorf("with the usual compaction the reserve is %d", space.Reserve())
+		t.Errorf("disk reserve with a compaction of 60 MiB = %d, want 96 MiB, and 150 MiB of free space to be enough",
+			space.Reserve())
 	}
 	if space.Compaction = 140 << 20; !space.Short() {
-		t.Error("new keys may take the room that the next compaction needs")
+		t.Error("150 MiB of free space count as enough for new keys, although the next compaction needs 140 MiB")
 	}
 }
 
@@ -177,11 +183,11 @@ func TestOnlyUnlistedTablesAreRemoved(t *testing.T) {
 	state := filepath.Join(dir, StateDir, "1")
 	must(t, os.WriteFile(filepath.Join(state, "000777.sst"), []byte("half a table"), 0o600))
 	if removed := removeOrphanedTables(state, log); removed != 1 {
-		t.Errorf("%d tables were removed", removed)
+		t.Errorf("%d orphaned tables were removed, want 1", removed)
 	}
 	s, m = begun(t, dir)
 	if _, ok := m.Record("default", "order-1"); !ok {
-		t.Error("the record is lost")
+		t.Error("a record is lost after orphaned tables were removed")
 	}
 	closed(t, s)
 
@@ -190,7 +196,7 @@ func TestOnlyUnlistedTablesAreRemoved(t *testing.T) {
 		must(t, os.Truncate(list, 0))
 	}
 	if removed := removeOrphanedTables(state, log); removed != 0 {
-		t.Errorf("%d tables of a damaged state were removed", removed)
+		t.Errorf("%d tables were removed as orphans although the manifest is damaged, want 0", removed)
 	}
 }
 
@@ -216,7 +222,7 @@ func TestADeletionBringsAlongTheEntriesBeforeIt(t *testing.T) {
 		l := openLog(t, disk, false)
 		disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForMaintenance, TotalBytes: 1 << 30})
 		if err := l.StoreLogs(entries); (err == nil) != c.pass {
-			t.Errorf("%v: %v", c.ops, err)
+			t.Errorf("appending %v on a full disk: err = %v, want success = %t", c.ops, err, c.pass)
 		}
 		must(t, l.Close())
 	}

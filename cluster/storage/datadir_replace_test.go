@@ -27,14 +27,15 @@ func TestReplaceIsAllOrNothing(t *testing.T) {
 			}
 		}
 	}
+
 	holds := func(when, dir, text string) {
 		t.Helper()
 		if err := FinishReplace(dir); err != nil {
-			t.Errorf("%s: %v", when, err)
+			t.Errorf("%s: finishing the replacement of the data directory: %v", when, err)
 		}
 		entries, err := os.ReadDir(dir)
 		if err != nil || len(entries) != len(parts)+1 { // and the lock
-			t.Errorf("%s: %v, %v", when, entries, err)
+			t.Errorf("%s: the data directory has %v, %v; want only %v and the lock", when, entries, err, parts)
 		}
 		for _, name := range parts {
 			b, err := os.ReadFile(filepath.Join(dir, name))
@@ -46,6 +47,7 @@ func TestReplaceIsAllOrNothing(t *testing.T) {
 			}
 		}
 	}
+
 	for moved := -1; moved <= len(parts); moved++ {
 		dir := t.TempDir()
 		fill(dir, "old")
@@ -54,6 +56,7 @@ func TestReplaceIsAllOrNothing(t *testing.T) {
 			holds("killed before it was whole", dir, "old")
 			continue
 		}
+
 		from := filepath.Join(dir, replacementDir)
 		fill(from, "new")
 		for _, name := range parts[:moved] {

@@ -34,7 +34,8 @@ func TestReadsHangOnlyWhenNoneFinishes(t *testing.T) {
 		want := func(when string, wantStalls, wantExit int32) {
 			t.Helper()
 			if stalls.Load() != wantStalls || exit.Load() != wantExit {
-				t.Errorf("%s: %d stalls and exit code %d", when, stalls.Load(), exit.Load())
+				t.Errorf("%s: the read watchdog reports %d stalls and exit code %d, want %d and %d",
+					when, stalls.Load(), exit.Load(), wantStalls, wantExit)
 			}
 		}
 
@@ -50,7 +51,7 @@ func TestReadsHangOnlyWhenNoneFinishes(t *testing.T) {
 		time.Sleep(5 * time.Second) // a check at the very end of the read may see it either way
 		want("in a long read", 1, 0)
 		time.Sleep(2 * time.Second)
-		want("after it", 0, 0)
+		want("after a long read", 0, 0)
 
 		read(10 * time.Second)
 		want("in a read that hangs", 1, ExitStalled)
@@ -61,7 +62,7 @@ func TestTheReadsOfLogAndStateAreWatched(t *testing.T) {
 	t.Parallel()
 	s, err := Open(Options{
 		Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(),
-		OnDamage: func(err error) { t.Error(err) }, StallAfter: time.Hour,
+		OnDamage: func(err error) { t.Errorf("a new store reports damage: %v", err) }, StallAfter: time.Hour,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +70,7 @@ func TestTheReadsOfLogAndStateAreWatched(t *testing.T) {
 	defer s.Close()
 	for what, fs := range map[string]vfs.FS{"log": s.log.fs.FS, "state": s.States.options.FS} {
 		if _, watched := fs.(readWatchdogFS); !watched {
-			t.Errorf("the %s is read from %T", what, fs)
+			t.Errorf("the %s is read through %T, want readWatchdogFS, which notices hung reads", what, fs)
 		}
 	}
 }

@@ -15,7 +15,8 @@ func TestB04_AStoreOnADiskReportsStalls(t *testing.T) {
 			guard = s.Stable.(*stableStore).watchdog
 		}
 		if guard.stalls != &s.Stalls || guard.stallAfter <= 0 {
-			t.Errorf("%s: stalls are counted at %p, looked for at %p, after %v", name, guard.stalls, &s.Stalls, guard.stallAfter)
+			t.Errorf("%s: the watchdog counts stalls at %p, Store.Stalls is at %p, and the timeout is %v; "+
+				"want one counter and a positive timeout", name, guard.stalls, &s.Stalls, guard.stallAfter)
 		}
 	}
 }

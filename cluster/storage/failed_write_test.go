@@ -32,13 +32,15 @@ func TestTheEndOfTheLogIsReplacedOrTheNodeHalts(t *testing.T) {
 	must(t, s.DeleteRange(4, 5))
 	must(t, claim(4))
 	if err := claim(5); !isDiskFullError(err) || len(halts.all()) > 0 {
-		t.Fatalf("the next append on the full disk: %v; halts: %v", err, halts.all())
+		t.Fatalf("ordinary append on a full disk: err = %v, halts = %v; want a disk-full error and no halt",
+			err, halts.all())
 	}
 
 	must(t, s.DeleteRange(4, 4))
 	free(minFreeForDelete - 1)
 	if err := claim(4); !isDiskFullError(err) || len(halts.all()) != 1 {
-		t.Fatalf("the disk filled up after the deletion: %v; halts: %v", err, halts.all())
+		t.Fatalf("append on a disk that filled up after the log's end was deleted: err = %v, halts = %v; "+
+			"want a disk-full error and one halt", err, halts.all())
 	}
 	wantHalt(t, halts.all()[0], ExitStalled, "start the node again")
 }
@@ -60,7 +62,7 @@ func TestAFailedFlushEndsTheNodeUnlessItMayPass(t *testing.T) {
 		must(t, s.Flush())
 		must(t, s.Close())
 		if got := halts.all(); (len(got) > 0) != ends {
-			t.Errorf("%v: halts %v", cause, got)
+			t.Errorf("flush that fails with %q: halts = %v, want a halt = %t", cause, got, ends)
 		} else if ends {
 			wantHalt(t, got[0], ExitStalled, cause.Error())
 		}

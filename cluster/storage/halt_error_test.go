@@ -13,11 +13,13 @@ func TestAForbiddenFileIsNotBlamedOnTheDisk(t *testing.T) {
 		halts := []*HaltError{toHaltError(cause)}
 		watchdog := diskWatchdog{onDamage: func(halt error) { halts = append(halts, halt.(*HaltError)) }}
 		if err := watchdog.runWriteWithDeadline("append", func() error { return cause }); err == nil || len(halts) != 2 {
-			t.Fatalf("a write that fails with %v returns %v, and the halts are %v", errno, err, halts)
+			t.Fatalf("write that fails with %q: err = %v, halts = %v; want an error and a second halt",
+				errno, err, halts)
 		}
 		for _, halt := range halts {
 			if halt.ExitCode != ExitStalled || strings.Contains(halt.Error(), "the disk failed") != blamed {
-				t.Errorf("%v ends with %d: %v", errno, halt.ExitCode, halt)
+				t.Errorf("halt for %q: exit code %d, message %q; want ExitStalled, and the disk blamed = %t",
+					errno, halt.ExitCode, halt, blamed)
 			}
 		}
 	}

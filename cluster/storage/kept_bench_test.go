@@ -46,7 +46,8 @@ func measureKeptKey(b *testing.B, named bool) {
 		kept, more = kept+r.Kept, r.More
 	}
 	if int64(kept) != t.m.RecordCount() || kept < *records {
-		b.Fatalf("%d of %d records are kept", kept, t.m.RecordCount())
+		b.Fatalf("sweeps have kept %d of %d records for ever, want all, and at least %d",
+			kept, t.m.RecordCount(), *records)
 	}
 	b.ReportMetric(compacted(), "kept-B/key")
 }

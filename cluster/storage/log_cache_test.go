@@ -26,11 +26,11 @@ func TestLogCacheKeepsNoFuture(t *testing.T) {
 	}()
 	runtime.GC()
 	if gone.Value() != nil {
-		t.Error("the cache keeps the future of an entry")
+		t.Error("the log cache keeps raft's future of an entry from being garbage collected")
 	}
 	var l raft.Log
 	if err := c.GetLog(1, &l); err != nil || string(l.Data) != "entry" {
-		t.Errorf("the cached entry: %q, %v", l.Data, err)
+		t.Errorf("cached entry 1 = %q, %v; want the data that was stored", l.Data, err)
 	}
 }
 
@@ -48,24 +48,29 @@ func TestLogCacheIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for i := range uint64(last) {
 		store(i+1, 1)
 	}
 	if n := len(c.logs); n != logCacheBytes/(size+entryOverhead) || c.bytes != n*(size+entryOverhead) {
-		t.Errorf("it keeps %d entries, and counts %d bytes", n, c.bytes)
+		t.Errorf("the log cache keeps %d entries and counts %d bytes, "+
+			"want as many as fit into %d bytes, counted exactly", n, c.bytes, logCacheBytes)
 	}
+
 	if err := c.DeleteRange(last-1, last); err != nil { // a conflicting suffix
 		t.Fatal(err)
 	}
 	var l raft.Log
 	if err := c.GetLog(last, &l); err == nil {
-		t.Error("it gives an entry that was taken out")
+		t.Error("the log cache returns an entry that was deleted")
 	}
+
 	store(last-1, 2)
 	store(last+9, 2) // after a gap, as a snapshot leaves it
 	for _, want := range []struct{ index, term uint64 }{{1, 1}, {last - 2, 1}, {last - 1, 2}, {last + 9, 2}} {
 		if err := c.GetLog(want.index, &l); err != nil || l.Index != want.index || l.Data[0] != byte(want.term) {
-			t.Errorf("entry %d: %d of term %d, %v", want.index, l.Index, l.Term, err)
+			t.Errorf("GetLog(%d) = entry %d of term %d, %v; want the entry of term %d",
+				want.index, l.Index, l.Term, err, want.term)
 		}
 	}
 }

@@ -81,12 +81,12 @@ func contents(t *testing.T, l *Log) (all []*raft.Log) {
 	first, _ := l.FirstIndex()
 	last, _ := l.LastIndex()
 	if n := len(all); n == 0 && first+last > 0 || n > 0 && (all[0].Index != first || all[n-1].Index != last) {
-		t.Fatalf("it says %d to %d, and holds %s", first, last, span(all))
+		t.Fatalf("the log reports the indexes %d to %d, but a walk finds %s", first, last, span(all))
 	}
 	for _, e := range all {
 		var got raft.Log
 		if err := l.GetLog(e.Index, &got); err != nil || !same([]*raft.Log{e}, []*raft.Log{&got}) {
-			t.Fatalf("entry %d alone: %v", e.Index, err)
+			t.Fatalf("GetLog(%d) does not return the entry that a walk of the log finds: err = %v", e.Index, err)
 		}
 	}
 	return all
@@ -106,7 +106,7 @@ func span(l []*raft.Log) string {
 }
 
 // cutter is a disk that loses power before one of its operations, in the middle of
-// whatever the log does. copy is what the disk has then.
+// whatever the log does. afterCut is what the disk has then.
 type cutter struct {
 	disk *vfs.MemFS
 	rnd  *rand.Rand
@@ -144,6 +144,7 @@ func TestLogPowerCuts(t *testing.T) {
 	if nodetest.RaceDetector {
 		rounds = nodetest.Length(4, 30)
 	}
+
 	t.Run("seeds", func(t *testing.T) {
 		for seed := range nodetest.Length[uint64](2, 6) {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -163,10 +164,12 @@ func TestLogPowerCuts(t *testing.T) {
 							m.maybe = nil
 						}
 					}
+
 					c.cut()
 					_ = l.Close()
 					disk = c.copy
 					cuts.Add(1)
+
 					l = openLog(t, disk, false)
 					m.check(t, l, fmt.Sprintf("round %d", round))
 					if err := l.Close(); err != nil {
@@ -194,6 +197,7 @@ func (m *logModel) step(t *testing.T, l *Log, rnd *rand.Rand) {
 	if m.next == 0 {
 		m.next, m.term = 1, 1
 	}
+
 	n := len(m.want)
 	var err error
 	switch k := rnd.IntN(20); {
@@ -242,7 +246,7 @@ func (m *logModel) check(t *testing.T, l *Log, when string) {
 			return
 		}
 	}
-	t.Fatalf("%s: the log holds %s, want %s", when, span(got), span(m.want))
+	t.Fatalf("%s: after a power cut the log holds %s, want %s", when, span(got), span(m.want))
 }
 
 // B21: the log occupies space for what is live, not for everything that was written
@@ -272,7 +276,8 @@ func TestB21_TheLogFreesSpace(t *testing.T) {
 		}
 	}
 	size := func() uint64 { return l.db.Metrics().DiskSpaceUsage() >> 20 }
-	nodetest.Eventually(t, fmt.Sprintf("of %d MiB that were written at most 100 are on the disk", all*uint64(len(data))>>20), func() bool { return size() <= 100 })
+	nodetest.Eventually(t, fmt.Sprintf("the log shrinks to 100 MiB after %d MiB were written", all*uint64(len(data))>>20),
+		func() bool { return size() <= 100 })
 }
 
 // TestLogOnAFullDisk fills the disk. Appends are refused, nothing is lost, the log
@@ -289,20 +294,20 @@ func TestLogOnAFullDisk(t *testing.T) {
 	want := contents(t, l)
 	disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForWrite - 1, TotalBytes: 1 << 30})
 	if err := l.StoreLogs(entries(rnd, 11, 1, 1)); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("stored on a full disk: %v", err)
+		t.Fatalf("append on a full disk: err = %v, want ENOSPC", err)
 	}
 	if l.hasFreeSpace() {
-		t.Error("the full disk has room")
+		t.Error("the log reports free space on a full disk")
 	}
 	if got := contents(t, l); !same(got, want) {
-		t.Errorf("%s, want %s", span(got), span(want))
+		t.Errorf("after a refused append the log holds %s, want %s", span(got), span(want))
 	}
 	if err := l.DeleteRange(1, 5); err != nil {
-		t.Errorf("no room to make some: %v", err)
+		t.Errorf("deleting old entries on a full disk: %v, want success", err)
 	}
 	disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForWrite, TotalBytes: 1 << 30})
 	if err := l.StoreLogs(entries(rnd, 11, 1, 1)); err != nil {
-		t.Errorf("there is room again: %v", err)
+		t.Errorf("append after space was freed: %v, want success", err)
 	}
 }
 
@@ -328,19 +333,23 @@ func TestLogOnAFailingDisk(t *testing.T) {
 			if err := l.StoreLogs(entries(rnd, 1, 1, 10)); err != nil {
 				t.Fatal(err)
 			}
+
 			left.Store(2)
 			err = l.StoreLogs(entries(rnd, 11, 1, 1))
 			if kind == errorfs.OpFileWriteAt && errno == syscall.ENOSPC {
 				if err != nil || told.Load() != nil {
-					t.Errorf("it did not wait for room: %v, told %v", err, told.Load())
+					t.Errorf("append whose write meets ENOSPC twice: err = %v, reported = %v; "+
+						"want it to wait for free space and succeed", err, told.Load())
 				}
 				continue
 			}
+
 			if err == nil || told.Load() == nil || !errors.Is(*told.Load(), errno) {
-				t.Errorf("%v of operation %d: stored with %v, told %v", errno, kind, err, told.Load())
+				t.Errorf("append with %q in disk operation %d: err = %v, reported = %v; "+
+					"want the failure returned and reported", errno, kind, err, told.Load())
 			}
 			if err := l.StoreLogs(entries(rnd, 12, 1, 1)); err == nil {
-				t.Errorf("%v of operation %d: it went on", errno, kind)
+				t.Errorf("the log accepts another append after %q in disk operation %d", errno, kind)
 			}
 		}
 	}
@@ -356,7 +365,7 @@ func TestLogIsSynced(t *testing.T) {
 	}
 	after := openLog(t, disk.CrashClone(vfs.CrashCloneCfg{}), true)
 	if got := contents(t, after); len(got) != 3 {
-		t.Errorf("after a loss of power: %s", span(got))
+		t.Errorf("after a power cut the log holds %s, want the 3 acknowledged entries", span(got))
 	}
 	if err := errors.Join(l.Close(), after.Close()); err != nil {
 		t.Error(err)

@@ -73,25 +73,31 @@ func TestOnlyEntriesThatASnapshotVouchesForStay(t *testing.T) {
 					fill(t, s.Logs, r.First, r.Last)
 				}
 				state := receive(t, s, 20, c.term)
+
 				check := func() {
 					t.Helper()
 					if got, err := CheckLog(s.log); err != nil || !slices.Equal(got, c.want) {
-						t.Errorf("the log has %v (%v), want %v", got, err, c.want)
+						t.Errorf("after a snapshot at index 20 was received, the log has %v (err = %v), want %v",
+							got, err, c.want)
 					}
 					if err := s.Logs.GetLog(8, new(raft.Log)); (err == nil) != (name == "the same term") {
-						t.Errorf("entry 8: %v", err)
+						t.Errorf("GetLog(8) below the received snapshot: err = %v, "+
+							"want the entry only if the log matches the snapshot's term", err)
 					}
 					if list, _ := s.Snapshots.List(); !c.restart && (len(list) != 1 || !isMarkerSnapshot(list[0]) || list[0].Index != 20) {
-						t.Errorf("want one mark in the place of the received snapshot, got %v", list)
+						t.Errorf("snapshots = %v, want one marker at index 20 instead of the received snapshot", list)
 					}
 				}
+
 				if when == "while running" {
 					must(t, s.States.Install(bytes.NewReader(state), func(*fsm.Machine) {}))
 					if halt := s.Installed(); (halt != nil) != c.restart || c.restart && halt.ExitCode != ExitStalled {
-						t.Errorf("halt: %v", halt)
+						t.Errorf("halt after installing the snapshot = %v, want one with ExitStalled = %t",
+							halt, c.restart)
 					}
 					check()
 				}
+
 				closed(t, s)
 				s, _ = begun(t, dir)
 				check()
@@ -110,10 +116,11 @@ func TestTheFirstAppendAfterASnapshotCanBeRepeated(t *testing.T) {
 	fill(t, s.Logs, 21, 22)
 	var previous raft.Log
 	if err := s.Logs.GetLog(20, &previous); err != nil || previous.Term != 2 {
-		t.Fatalf("the entry before has term %d: %v", previous.Term, err)
+		t.Fatalf("GetLog at the snapshot's index: term = %d, err = %v; want a placeholder of term 2",
+			previous.Term, err)
 	}
 	if other, _ := begun(t, ""); other.Logs.StoreLog(&previous) == nil {
-		t.Error("another node has stored the stand-in")
+		t.Error("another node has stored the placeholder for a snapshot's last entry, want it refused")
 	}
 }
 

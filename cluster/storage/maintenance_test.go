@@ -27,7 +27,10 @@ func record(m *fsm.Machine, ns, key string, size int) []byte {
 	response := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{byte(m.Index()), byte(m.Index() >> 8)}).Read(response)
 	r := applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
-	applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Record.Token, OutcomeDigest: "d", Response: response, HasResponse: true})
+	applyAt(m, 0, &fsm.Command{
+		Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Record.Token,
+		OutcomeDigest: "d", Response: response, HasResponse: true,
+	})
 	return response
 }
 
@@ -60,23 +63,27 @@ func TestDeletedResponsesLeaveTheFiles(t *testing.T) {
 				record(m, "default", fmt.Sprint("other-", i), 1000)
 			}
 			must(t, s.States.Compact(t.Context()))
+
 			secret := record(m, "default", "secret", 1000)
 			view := m.View()
 			applyAt(m, after, c)
 			kept := record(m, "default", "secret-2", 1000)
 			must(t, s.States.engine.(*diskState).compactSpan(t.Context(), fsm.Span{From: []byte{0}, To: []byte{0xff}}))
+
 			impatient, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
 			if err := s.States.Purge(impatient); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("a purge did not wait for the view: %v", err)
+				t.Errorf("purge while a view is open: err = %v, want it to wait until its deadline", err)
 			}
+
 			view.Release()
 			closed(t, s)
 			s, _ = begun(t, dir)
 			must(t, s.States.Purge(t.Context()))
 			closed(t, s)
 			if inFiles(t, dir, secret) || !inFiles(t, dir, kept) {
-				t.Errorf("in the files: the deleted response %v, the other %v", inFiles(t, dir, secret), inFiles(t, dir, kept))
+				t.Errorf("after a purge the files have the deleted response = %v and the live one = %v, "+
+					"want false and true", inFiles(t, dir, secret), inFiles(t, dir, kept))
 			}
 		})
 	}
@@ -95,7 +102,8 @@ func TestSweptRecordsLeaveTheFiles(t *testing.T) {
 	before := size()
 	applyAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 1000})
 	if after := size(); m.RecordCount() != 0 || after >= before/4 {
-		t.Errorf("%d records take %d bytes, 1000 took %d", m.RecordCount(), after, before)
+		t.Errorf("after a sweep and a compaction %d records take %d bytes, "+
+			"want 0 records in under a quarter of %d bytes", m.RecordCount(), after, before)
 	}
 }
 
@@ -112,12 +120,12 @@ func TestSweepsNeedNoPurge(t *testing.T) {
 		return applyAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: limit}).Removed
 	}
 	if removed := sweep(600); removed != 600 || s.States.PurgeDue() {
-		t.Errorf("%d of 600 removed; a purge is due: %v", removed, s.States.PurgeDue())
+		t.Errorf("the sweep removed %d records, purge due = %v; want 600 and no purge", removed, s.States.PurgeDue())
 	}
 	closed(t, s)
 	s, m = begun(t, dir)
 	if removed := sweep(399); removed != 399 || m.RecordCount() != 1 {
-		t.Errorf("after a restart: %d of 399 removed, %d left", removed, m.RecordCount())
+		t.Errorf("the sweep after a restart removed %d records and left %d, want 399 and 1", removed, m.RecordCount())
 	}
 	applyAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "team", Force: true})
 	if _, noted := s.States.engine.Get(pendingPurgeKey(fsm.Span{From: []byte("tteam\x00")}), nil); !noted {
@@ -144,7 +152,7 @@ func TestTheLogIsBoundedInBytes(t *testing.T) {
 		}
 		for range 2 {
 			must(t, s.BoundLog(space, func() {
-				last++ // marks are named by index and millisecond
+				last++ // markers are named by index and millisecond
 				fill(t, s.Logs, last, last)
 				must(t, s.writeMarkerSnapshot(&raft.SnapshotMeta{Index: last, Term: 2}))
 			}))
@@ -152,11 +160,13 @@ func TestTheLogIsBoundedInBytes(t *testing.T) {
 		var large uint64
 		must(t, s.log.Walk(func(l *raft.Log) error { large += uint64(len(l.Data) / (100 << 10)); return nil }))
 		if large < least || large > most {
-			t.Fatalf("%s: %d large entries, want %d to %d", when, large, least, most)
+			t.Fatalf("%s: the size limit leaves %d large entries in the log, want %d to %d", when, large, least, most)
 		}
 	}
+
 	grow(5, 5, 5, "below the bound")
 	grow(20, 10, 12, "after a burst")
+
 	has := last
 	canContinue := func(when string) { // raft names the receiver's last entry in the call that sends the next
 		t.Helper()
@@ -167,13 +177,16 @@ func TestTheLogIsBoundedInBytes(t *testing.T) {
 	transfer := s.snaps.newTransfer(has)
 	grow(20, 20, 21, "during a transfer")
 	canContinue("after a transfer")
+
 	has = last - 16
 	transfer.Installed(func() uint64 { return has })
 	must(t, transfer.Close())
 	grow(0, 14, 17, "while the receiver catches up")
 	canContinue("while it catches up")
+
 	space.Free = 1
-	grow(0, 10, 12, "when room is short")
+	grow(0, 10, 12, "when the disk is low on space")
+
 	closed(t, s)
 	s, _ = mustStorage(t, dir)
 	s.States.engine = memoryState{}
@@ -189,6 +202,6 @@ func TestAFullDiskTakesWhatFreesSpace(t *testing.T) {
 	must(t, l.StoreLog(&raft.Log{Index: 1, Term: 2, Type: raft.LogNoop}))
 	must(t, l.StoreLog(commandEntry(t, 2, &fsm.Command{Op: fsmpb.Op_OP_SWEEP})))
 	if err := l.StoreLog(commandEntry(t, 3, &fsm.Command{Op: fsmpb.Op_OP_RESERVE})); !isDiskFullError(err) {
-		t.Errorf("a claim: %v", err)
+		t.Errorf("appending a reserve on a full disk: err = %v, want a disk-full error", err)
 	}
 }

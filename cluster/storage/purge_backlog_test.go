@@ -20,25 +20,30 @@ func TestTheBacklogOfPurgesIsKnown(t *testing.T) {
 		t.Helper()
 		s.States.PurgeDue()
 		if waited, asked := s.States.PurgeBacklog(); waited > 0 != waits || asked != requested {
-			t.Errorf("%s: waited %v, requested %v", when, waited, asked)
+			t.Errorf("%s: the purge backlog has waited %v, requested = %v; want a backlog = %v, requested = %v",
+				when, waited, asked, waits, requested)
 		}
 	}
+
 	record(m, "default", "secret", 200_000/4)
 	record(m, "default", "other", 1000)
 	want("at first", false, false)
 	must(t, s.States.Compact(t.Context()))
 	if held := s.States.HeldByViews(); held > 10_000 {
-		t.Errorf("nothing is deleted, and views hold %d bytes", held)
+		t.Errorf("HeldByViews before any deletion = %d bytes, want at most 10,000", held)
 	}
+
 	applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
 	want("after a redaction", true, true)
 	if held := s.States.HeldByViews(); held < 50_000 {
-		t.Errorf("50,000 bytes wait for a purge, and views hold %d", held)
+		t.Errorf("HeldByViews = %d bytes, want at least the 50,000 that wait for a purge", held)
 	}
+
 	must(t, s.States.Purge(t.Context()))
 	want("after its purge", false, false)
 	applyAt(m, 25*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_TICK})
 	want("after an expiry", true, false)
+
 	closed(t, s)
 	s, _ = begun(t, dir)
 	want("after a restart", true, false)
@@ -58,11 +63,16 @@ func TestAPurgeLeavesTheRecordsAlone(t *testing.T) {
 			run := func(i int, now, ttl time.Duration) *fsm.Record {
 				ns, noise := fmt.Sprintf("ns-%03d", i%c.namespaces), make([]byte, 1000)
 				_, _ = random.Read(noise)
-				claim := applyAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: fmt.Sprint(random.Uint64()), AttemptId: "a", Holder: fmt.Sprintf("%x", noise)}).Record
+				claim := applyAt(m, now, &fsm.Command{
+					Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: fmt.Sprint(random.Uint64()), AttemptId: "a",
+					Holder: fmt.Sprintf("%x", noise),
+				}).Record
 				return applyAt(m, now, &fsm.Command{
-					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: claim.Key, Token: claim.Token, OutcomeDigest: "d", Response: noise[:20], HasResponse: true, TtlUs: fsm.Micros(ttl),
+					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: claim.Key, Token: claim.Token, OutcomeDigest: "d",
+					Response: noise[:20], HasResponse: true, TtlUs: fsm.Micros(ttl),
 				}).Record
 			}
+
 			for i := range c.namespaces {
 				applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprintf("ns-%03d", i)})
 			}
@@ -75,6 +85,7 @@ func TestAPurgeLeavesTheRecordsAlone(t *testing.T) {
 				last = run(i, 0, ttl)
 			}
 			must(t, s.compactAll(t.Context()))
+
 			states := &States{engine: s}
 			size, before := states.totalSSTableBytes(), states.Written()
 			const now = 90 * time.Second
@@ -84,9 +95,11 @@ func TestAPurgeLeavesTheRecordsAlone(t *testing.T) {
 			if c.redact {
 				applyAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: last.Namespace, Key: last.Key, Actor: "ops", Reason: "asked"})
 			}
+
 			must(t, states.Purge(t.Context()))
 			if wrote := states.Written() - before; wrote == 0 || wrote > size*2/3 {
-				t.Errorf("a purge wrote %d bytes of a state of %d", wrote, size)
+				t.Errorf("a purge wrote %d bytes for a state of %d, want more than 0 and at most two thirds",
+					wrote, size)
 			}
 		})
 	}

@@ -34,6 +34,7 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 			must(t, err)
 			defer s.Close()
 			defer s.pacer.suspendPacing()()
+
 			m, random := fsm.New(s), rand.NewChaCha8([32]byte{})
 			const records, day, step = 14_400, 24 * time.Hour, 6 * time.Second
 			run := func(now, ttl time.Duration) []byte {
@@ -41,13 +42,15 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 				_, _ = random.Read(response)
 				r := applyAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
 				r = applyAt(m, now, &fsm.Command{
-					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Record.Token, OutcomeDigest: "d", Response: response, HasResponse: true, TtlUs: fsm.Micros(ttl),
+					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Record.Token, OutcomeDigest: "d",
+					Response: response, HasResponse: true, TtlUs: fsm.Micros(ttl),
 				})
 				if r.Outcome != fsm.OutcomeCommitted {
-					t.Fatal(r.Code, r.Detail)
+					t.Fatalf("the commit was rejected with %s (%s), want it committed", r.Code, r.Detail)
 				}
 				return response
 			}
+
 			for i := range c.namespaces {
 				applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprint("ns-", i)})
 			}
@@ -57,6 +60,7 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 				run(0, (i+1)*step)
 			}
 			must(t, s.compactAll(t.Context()))
+
 			written := func() uint64 { all := s.db.Metrics().Total(); return all.TableBytesCompacted + all.TableBytesFlushed }
 			size, before := uint64(s.db.Metrics().Total().TablesSize), written()
 			for now := step; now <= time.Duration(minutes)*time.Minute; now += step {
@@ -68,10 +72,12 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 					must(t, s.purge(t.Context()))
 				}
 			}
+
 			each, tables := (written()-before)/uint64(minutes), s.db.Metrics().Total().TablesCount
 			t.Logf("%d bytes written a minute for a state of %d, in %d tables", each, size, tables)
 			if each > size*2/3 || tables > 120 {
-				t.Error("want less than two thirds of the state, and at most 120 tables")
+				t.Errorf("purges write %d bytes a minute for a state of %d, and leave %d tables; "+
+					"want at most two thirds of the state, and 120 tables", each, size, tables)
 			}
 			nodetest.Eventually(t, "the response that expired last has left the files", func() bool { return !onDisk(disk, expired) })
 			if !onDisk(disk, kept) {

@@ -118,6 +118,7 @@ func (s *replicaSet) run(entries int) randomlog.Coverage {
 		data, err := fsm.EncodeEntry(e)
 		s.must(err)
 		s.log = append(s.log, data)
+
 		want := s.applyNext(s.first)
 		for i, res := range want {
 			s.kept += res.Kept
@@ -125,6 +126,7 @@ func (s *replicaSet) run(entries int) randomlog.Coverage {
 				accepted.Add(e.Commands[i])
 			}
 		}
+
 		for _, r := range s.others {
 			s.compareResults(r, e, s.applyTo(r, e), want)
 			r.disturb(r)
@@ -134,10 +136,11 @@ func (s *replicaSet) run(entries int) randomlog.Coverage {
 			s.restoreCluster()
 		}
 	}
+
 	want := s.snapshot(s.first)
 	for _, r := range s.others {
 		if !bytes.Equal(s.snapshot(r.m), want) {
-			s.t.Errorf("the replica %s writes another snapshot", r.name)
+			s.t.Errorf("the snapshot of the replica %q differs from that of the undisturbed one in memory", r.name)
 		}
 	}
 	return accepted
@@ -178,11 +181,13 @@ func (s *replicaSet) applyNext(m *fsm.Machine) []fsm.Result {
 func (s *replicaSet) compareResults(r *replica, e *fsm.Entry, got, want []fsm.Result) {
 	for i := range got {
 		if !proto.Equal(got[i].Proto(), want[i].Proto()) || got[i].Record.LacksResponse(r.m.Now()) {
-			s.t.Fatalf("entry %d, command %d: the replica %s has the result\n%.900v\nand not\n%.900v\nof\n%.3000v", len(s.log), i, r.name, got[i].Proto(), want[i].Proto(), e)
+			s.t.Fatalf("entry %d, command %d: the replica %q has the result\n%.900v\nwant, as in "+
+				"memory,\n%.900v\nentry:\n%.3000v", len(s.log), i, r.name, got[i].Proto(), want[i].Proto(), e)
 		}
 	}
 	if _, _, _, diverged := r.m.Diverged(); diverged || r.m.StateHash() != s.first.StateHash() {
-		s.t.Fatalf("entry %d: the replica %s has another state hash after\n%.3000v", len(s.log), r.name, e)
+		s.t.Fatalf("entry %d: the state hash of the replica %q differs from that in memory after\n%.3000v",
+			len(s.log), r.name, e)
 	}
 }
 
@@ -203,7 +208,8 @@ func (s *replicaSet) compareReads(r *replica) {
 	gotReplay, got := read(r.m)
 	wantReplay, want := read(s.first)
 	if got != want || !proto.Equal(gotReplay, wantReplay) {
-		s.t.Fatalf("after entry %d the replica %s reads\n%s %.900v\nand not\n%s %.900v", len(s.log), r.name, got, gotReplay, want, wantReplay)
+		s.t.Fatalf("after entry %d the replica %q reads\n%s %.900v\nwant, as in memory,\n%s %.900v",
+			len(s.log), r.name, got, gotReplay, want, wantReplay)
 	}
 }
 

@@ -20,7 +20,7 @@ func (oneSnapshot) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return &raft.SnapshotMeta{ID: id, Index: 7}, io.NopCloser(strings.NewReader(markerContent)), nil
 }
 
-// A node that takes in 20 million records needs minutes after the last byte. Were the
+// A node that installs 20 million records needs minutes after the last byte. Were the
 // log behind the snapshot deleted meanwhile, it would need another snapshot, for ever.
 func TestLogStaysUntilSnapshotIsTakenIn(t *testing.T) {
 	t.Parallel()
@@ -34,21 +34,25 @@ func TestLogStaysUntilSnapshotIsTakenIn(t *testing.T) {
 		if _, err := io.Copy(io.Discard, r); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(time.Hour) // the other node works on it
 		if got := s.firstIndexTransfersNeed(); got != 7 {
-			t.Errorf("while it is taken in, the log is needed behind index %d, want 7", got)
+			t.Errorf("while the receiver installs the snapshot, the log is kept from index %d, want 7", got)
 		}
+
 		r.(*Transfer).Installed(func() uint64 { return 0 })
 		if err := r.Close(); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(transferLogTimeout / 2)
 		if got := s.firstIndexTransfersNeed(); got != 7 {
-			t.Errorf("right after it was taken in, the log is needed behind index %d, want 7", got)
+			t.Errorf("right after the receiver installed the snapshot, the log is kept from index %d, want 7", got)
 		}
+
 		time.Sleep(transferLogTimeout)
 		if got := s.firstIndexTransfersNeed(); got != math.MaxUint64 {
-			t.Errorf("long after it, the log is still needed behind index %d", got)
+			t.Errorf("long after the snapshot was installed, the log is still kept from index %d, want it released",
+				got)
 		}
 	})
 }

@@ -45,14 +45,14 @@ func TestASnapshotThatDoesNotFitIsRemoved(t *testing.T) {
 	must(t, err)
 	defer r.Close()
 	if err := s.States.Install(wrapped{r}, nil); !isDiskFullError(err) {
-		t.Fatalf("want a lack of room, got %v", err)
+		t.Fatalf("installing a snapshot on a full disk: err = %v, want a disk-full error", err)
 	}
 	if !s.States.SnapshotLackedRoom() || s.States.SnapshotLackedRoom() {
-		t.Error("the lack of room is not reported once")
+		t.Error("SnapshotLackedRoom does not report the failed installation exactly once")
 	}
 	closed(t, s)
 	if _, m := begun(t, dir); m.StateHash() != own.StateHash() {
-		t.Error("the node does not start with its own state")
+		t.Error("after a snapshot did not fit on its disk, the node does not restart with its former state")
 	}
 }
 
@@ -67,13 +67,13 @@ func TestAStartWithoutSpaceForItsSnapshotIsNoDamage(t *testing.T) {
 	_, err := s.OpenState()
 	var halt *HaltError
 	if !errors.As(err, &halt) || halt.ExitCode != ExitRefused {
-		t.Fatalf("want a refusal, got %v", err)
+		t.Fatalf("start without free space to install the snapshot: err = %v, want a halt with ExitRefused", err)
 	}
 	closed(t, s)
 
 	_, m := begun(t, dir)
 	if _, ok := m.Record("default", "order-7"); !ok {
-		t.Error("with room the snapshot is not installed")
+		t.Error("the received snapshot is not installed at a start with enough free space")
 	}
 }
 
@@ -93,9 +93,9 @@ func TestACancelledSnapshotLeavesNothing(t *testing.T) {
 	defer ours.SnapshotSink.Cancel()
 	ours.SnapshotSink = keepsItsFile{ours.SnapshotSink}
 	if sink.Cancel() == nil {
-		t.Error("the error is lost")
+		t.Error("Cancel of a snapshot does not return the error of raft's sink")
 	}
 	if left, err := os.ReadDir(filepath.Join(dir, SnapshotsDir)); err != nil || len(left) > 0 {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("snapshot directory after a cancelled snapshot = %v, %v; want it empty", left, err)
 	}
 }

@@ -36,7 +36,7 @@ func snapshotSample(t *testing.T, first, last uint64, at ...uint64) (dir, newest
 	}
 	names, err := filepath.Glob(filepath.Join(dir, SnapshotsDir, fmt.Sprintf("2-%d-*", at[len(at)-1])))
 	if err != nil || len(names) != 1 {
-		t.Fatal(names, err)
+		t.Fatalf("directories of the newest snapshot = %v, %v; want one", names, err)
 	}
 	return dir, names[0]
 }
@@ -72,9 +72,11 @@ func TestB29_FlippedSnapshotMeta(t *testing.T) {
 		}
 		return got
 	}
+
 	if got := fmt.Sprint(indexes()); got != "[30 10]" {
-		t.Fatalf("whole: %s", got)
+		t.Fatalf("indexes of the undamaged snapshots = %s, want [30 10]", got)
 	}
+
 	for _, name := range []string{snapshotMetaFile, snapshotMetaSumFile} {
 		path := filepath.Join(newest, name)
 		size, err := os.Stat(path)
@@ -85,18 +87,21 @@ func TestB29_FlippedSnapshotMeta(t *testing.T) {
 			for _, mask := range nodetest.Length([]byte{0x20}, []byte{1, 0x20, 0x80}) { // 0x20 changes the case of a letter
 				flipByte(t, path, at, mask)
 				if got := fmt.Sprint(indexes()); got != "[10]" {
-					t.Errorf("byte %d of %s flipped by %#x: raft sees %s", at, name, mask, got)
+					t.Errorf("byte %d of %s flipped by %#x: raft sees the snapshots %s, want only the undamaged [10]",
+						at, name, mask, got)
 				}
 				if _, r, err := snaps.Open(filepath.Base(newest)); err == nil {
-					t.Errorf("byte %d of %s flipped by %#x: opened", at, name, mask)
+					t.Errorf("byte %d of %s flipped by %#x: the damaged snapshot was opened, want an error",
+						at, name, mask)
 					_ = r.Close()
 				}
 				flipByte(t, path, at, mask)
 			}
 		}
 	}
+
 	if got := fmt.Sprint(indexes()); got != "[30 10]" {
-		t.Fatalf("whole again: %s", got)
+		t.Fatalf("indexes of the snapshots after the damage was undone = %s, want [30 10]", got)
 	}
 }
 
@@ -138,23 +143,25 @@ func TestDamagedSnapshotNeedsTheLog(t *testing.T) {
 				}
 				path := filepath.Join(dir, SnapshotsDir, filepath.Base(newest))
 				damage(path)
+
 				s, err := tryStorage(dir, &told{})
 				if c.refused {
 					wantHalt(t, err, ExitHalted, path+" is damaged (")
 					if _, err := os.Stat(path); err != nil {
-						t.Errorf("%s: refused, and what is left is gone: %v", what, err)
+						t.Errorf("%s: the refused start has removed the damaged snapshot, want it kept: %v", what, err)
 					}
 					continue
 				}
 				if err != nil {
-					t.Fatalf("%s: %v", what, err)
+					t.Fatalf("%s: opening the store: %v, want the log to stand in for the damaged snapshot", what, err)
 				}
+
 				list, err := s.snaps.List()
 				if err != nil || len(list) != len(c.at)-1 || len(list) > 0 && list[0].Index != c.at[0] {
-					t.Errorf("%s: raft sees %v, %v", what, list, err)
+					t.Errorf("%s: raft sees the snapshots %v, %v; want all but the damaged one", what, list, err)
 				}
 				if _, err := os.Stat(path); err == nil {
-					t.Errorf("%s: it is still there, and counts when raft removes old ones", what)
+					t.Errorf("%s: the damaged snapshot is still on disk, and counts when raft removes old ones", what)
 				}
 				closed(t, s)
 			}
@@ -231,7 +238,7 @@ func TestSnapshotIsSealedBeforeItIsNamed(t *testing.T) {
 			got = append(got, m.Index)
 		}
 		if fmt.Sprint(got) != want || len(bad) != 0 || err != nil {
-			t.Errorf("%v and damaged %v, %v; want %s", got, bad, err, want)
+			t.Errorf("intact snapshots = %v, damaged = %v, err = %v; want %s and none damaged", got, bad, err, want)
 		}
 	}
 	crashed := func() string {
@@ -248,7 +255,7 @@ func TestSnapshotIsSealedBeforeItIsNamed(t *testing.T) {
 	sink.SnapshotSink = closingSink{sink.SnapshotSink, func() {
 		listed(crashed(), "[30 20 10]")
 		if _, err := os.Stat(filepath.Join(sink.path+unfinishedSuffix, snapshotMetaSumFile)); err != nil {
-			t.Errorf("no checksum before raft names it: %v", err)
+			t.Errorf("the snapshot has no checksum file yet when raft gives it its final name: %v", err)
 		}
 	}}
 	if err := sink.Close(); err != nil {
@@ -259,7 +266,7 @@ func TestSnapshotIsSealedBeforeItIsNamed(t *testing.T) {
 		t.Error(err)
 	}
 	if err := errors.Join(sink.Close(), sink.Cancel()); err != nil {
-		t.Error("closed twice:", err)
+		t.Errorf("Close and Cancel of a closed snapshot: %v, want no error", err)
 	}
 	listed(dir, "[40 30 20]")
 
@@ -271,10 +278,10 @@ func TestSnapshotIsSealedBeforeItIsNamed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := full.Close(); !errors.Is(err, os.ErrExist) {
-			t.Fatalf("closed without a checksum: %v", err)
+			t.Fatalf("Close of a snapshot whose checksum cannot be written: err = %v, want ErrExist", err)
 		}
 		if _, err := os.Stat(full.path + unfinishedSuffix); err == nil {
-			t.Error("a part is left")
+			t.Error("the unfinished snapshot stays on disk after its checksum could not be written")
 		}
 		listed(dir, "[40 30 20]")
 	}
@@ -305,7 +312,8 @@ func TestSnapshotIsSyncedInPieces(t *testing.T) {
 	sink.sync = func() error {
 		info, err := os.Stat(filepath.Join(sink.path+unfinishedSuffix, snapshotStateFile))
 		if err != nil || info.Size() < int64(synced)+snapshotSyncEach/2 {
-			t.Errorf("at a sync the file has %v, %v", info, err)
+			t.Errorf("snapshot file at a sync = %v, %v; want it to have grown by half of snapshotSyncEach or more",
+				info, err)
 		}
 		synced = written
 		return sync()
@@ -316,7 +324,8 @@ func TestSnapshotIsSyncedInPieces(t *testing.T) {
 			t.Fatal(err)
 		}
 		if written-synced >= snapshotSyncEach {
-			t.Fatalf("%d of %d bytes are not synced", written-synced, written)
+			t.Fatalf("%d of the snapshot's %d bytes are not synced, want fewer than %d",
+				written-synced, written, snapshotSyncEach)
 		}
 	}
 	if err := errors.Join(sink.Close(), snaps.verifyChecksum(sink.ID())); err != nil {
@@ -328,15 +337,15 @@ func TestSnapshotIsSyncedInPieces(t *testing.T) {
 	for err = nil; err == nil; _, err = sink.Write(piece) {
 	}
 	if !errors.Is(err, bad) {
-		t.Fatal(err)
+		t.Fatalf("writing a snapshot whose sync fails: err = %v, want %v", err, bad)
 	}
 	if err := errors.Join(sink.Cancel(), sink.Cancel(), sink.Close()); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(sink.path + unfinishedSuffix); err == nil {
-		t.Error("a part is left")
+		t.Error("the unfinished snapshot stays on disk after a failed sync and Cancel")
 	}
 	if list, err := snaps.List(); len(list) != 1 || err != nil {
-		t.Errorf("%d snapshots, %v", len(list), err)
+		t.Errorf("after a failed snapshot %d are listed (err = %v), want only the earlier one", len(list), err)
 	}
 }

@@ -25,6 +25,7 @@ func TestMemorySnapshotsAreWhole(t *testing.T) {
 		}
 		return sink
 	}
+
 	holds := func(want string) {
 		t.Helper()
 		list, err := s.List()
@@ -41,20 +42,23 @@ func TestMemorySnapshotsAreWhole(t *testing.T) {
 			got = string(b)
 		}
 		if got != want {
-			t.Errorf("it holds %q, want %q", got, want)
+			t.Errorf("the snapshot in memory holds %q, want %q, that of the last one completed", got, want)
 		}
 	}
+
 	half := create(5, "ha")
 	holds("")
 	if err := half.Cancel(); err != nil {
 		t.Fatal(err)
 	}
 	holds("")
+
 	whole := create(6, "whole")
 	if err := whole.Close(); err != nil {
 		t.Fatal(err)
 	}
 	holds("whole")
+
 	half = create(7, "ha")
 	holds("whole")
 	if err := half.Cancel(); err != nil {

@@ -34,6 +34,7 @@ func TestB29_DamagedVotes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for term := range uint64(9) {
 		if err := s.SetUint64([]byte(keyTerm), term); err != nil {
 			t.Fatal(err)
@@ -49,6 +50,7 @@ func TestB29_DamagedVotes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rnd := rand.New(rand.NewPCG(29, 2))
 	refused := 0
 	const times = 300 // raise it by hand for a thorough run
@@ -61,6 +63,7 @@ func TestB29_DamagedVotes(t *testing.T) {
 		if err := os.WriteFile(path, bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		s, err := open()
 		if err != nil || len(s.values) == 0 { // beside a log, a missing term is damage, too
 			refused++
@@ -69,14 +72,15 @@ func TestB29_DamagedVotes(t *testing.T) {
 		term, _ := s.GetUint64([]byte(keyTerm))
 		vote, _ := s.Get([]byte("LastVoteCand"))
 		if term != 8 || string(vote) != "n2" {
-			t.Fatalf("term %d, vote %q", term, vote)
+			t.Fatalf("a damaged raft.db was opened with term %d and vote %q, want a refusal, or 8 and n2", term, vote)
 		}
 		_ = s.SetUint64([]byte(keyTerm), 9) // may be refused, but must return
 		_ = Recovered(s.file.Close)
 		_ = os.Remove(path)
 	}
+
 	if refused == 0 || refused > times/2 { // most flips hit free pages
-		t.Errorf("%d of %d refused", refused, times)
+		t.Errorf("%d of %d damaged copies of raft.db were refused, want at least one and at most half", refused, times)
 	}
 }
 
@@ -94,11 +98,11 @@ func TestATermThatIsNotStoredEndsTheNode(t *testing.T) {
 	}
 	s.stable.file = failingSettings{s.stable.file.(*raftboltdb.BoltStore)}
 	if err := s.Stable.Set([]byte("LastVoteCand"), []byte("n2")); err == nil || len(d.all()) != 1 {
-		t.Fatalf("%v, told %v", err, d.all())
+		t.Fatalf("storing a vote on a full disk: err = %v, halts = %v; want an error and one halt", err, d.all())
 	}
 	wantHalt(t, d.all()[0], ExitStalled, "LastVoteCand")
 	if v, err := s.Stable.GetUint64([]byte("CurrentTerm")); v != 7 || err != nil {
-		t.Error(v, err)
+		t.Errorf("term after the failed write = %d, %v; want 7", v, err)
 	}
 }
 
@@ -108,6 +112,6 @@ func TestVotesAreSynced(t *testing.T) {
 	s, _ := mustStorage(t, t.TempDir())
 	db := reflect.ValueOf(s.stable.file).Elem().FieldByName("conn").Elem()
 	if db.FieldByName("NoSync").Bool() {
-		t.Error("raft.db is not synced")
+		t.Error("raft.db is opened with NoSync, so a power cut can lose a vote")
 	}
 }

@@ -33,7 +33,7 @@ func opened(t *testing.T, files vfs.FS) *diskState {
 	return s
 }
 
-// machine opens the state machine in s. If fill is true, it also fills the filter,
+// machine opens the state machine in s. If fill is true, it also builds the key filter,
 // as a node does.
 func machine(t *testing.T, s fsm.Engine, fill bool) *fsm.Machine {
 	t.Helper()
@@ -47,7 +47,7 @@ func machine(t *testing.T, s fsm.Engine, fill bool) *fsm.Machine {
 	if fill {
 		f := m.Fill()
 		if whole, err := f.Run(func() bool { return false }); !whole || err != nil {
-			t.Fatal(whole, err)
+			t.Fatalf("building the key filter: complete = %t, err = %v; want it complete", whole, err)
 		}
 		m.Filled(f)
 	}
@@ -83,6 +83,7 @@ func TestPowerCuts(t *testing.T) {
 	if nodetest.RaceDetector {
 		seeds, length = 1, nodetest.Length(200, 600)
 	}
+
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -94,6 +95,7 @@ func TestPowerCuts(t *testing.T) {
 			var entries []*fsm.Entry
 			var hashes []uint64
 			cuts := 0
+
 			for i := range length {
 				e := l.entry()
 				entries = append(entries, e)
@@ -102,30 +104,35 @@ func TestPowerCuts(t *testing.T) {
 				got := m.Apply(uint64(i+1), proto.CloneOf(e))
 				for j := range want {
 					if a, b := want[j].Proto(), got[j].Proto(); !proto.Equal(a, b) {
-						t.Fatalf("entry %d, command %d: %v\n%v, in memory\n%v", i+1, j, e.Commands[j], b, a)
+						t.Fatalf("entry %d, command %d: %v\nresult on disk: %v\nwant, as in memory: %v",
+							i+1, j, e.Commands[j], b, a)
 					}
 				}
 				if hashes = append(hashes, twin.StateHash()); m.StateHash() != hashes[i] {
-					t.Fatalf("entry %d: another state than in memory", i+1)
+					t.Fatalf("entry %d: the state hash on disk differs from that in memory", i+1)
 				}
+
 				if rnd.IntN(30) == 0 {
 					cuts++
 					disk = disk.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rnd.IntN(101), RNG: rnd})
 					m = machine(t, open(), rnd.IntN(3) > 0)
 					at := int(m.Index())
 					if at > 0 && m.StateHash() != hashes[at-1] {
-						t.Fatalf("after a power cut behind entry %d: not the state behind %d", i+1, at)
+						t.Fatalf("after a power cut at entry %d the state on disk claims index %d, "+
+							"but has another hash than it had there", i+1, at)
 					}
 					for ; at <= i; at++ {
 						m.Apply(uint64(at+1), proto.CloneOf(entries[at]))
 					}
 					if m.StateHash() != hashes[i] {
-						t.Fatalf("entries applied again behind a power cut give another state at %d", i+1)
+						t.Fatalf("applying the log again after a power cut gives a different state hash at entry %d",
+							i+1)
 					}
 				}
 			}
+
 			if !bytes.Equal(stream(t, m), stream(t, twin)) {
-				t.Error("another stream than from memory")
+				t.Error("after the power cuts the snapshot of the state on disk differs from that in memory")
 			}
 			t.Logf("%d power cuts", cuts)
 		})
@@ -213,16 +220,17 @@ func TestFrozenContentsOutliveTheState(t *testing.T) {
 	f := s.Freeze()
 	s.Commit([]fsm.Change{{Key: []byte("a"), Value: []byte("3")}}, fsm.Span{From: []byte("b"), To: []byte("c")})
 	if _, ok := s.Get([]byte("b"), nil); ok {
-		t.Error("a cleared key is there")
+		t.Error("a key can still be read after its span was cleared")
 	}
 	gone := false
 	s.Remove(func() { gone = true })
 	if v, ok := f.Get([]byte("a"), nil); !ok || string(v) != "1" || gone {
-		t.Errorf("%q, %v, removed %v", v, ok, gone)
+		t.Errorf("read from a view of a replaced state = %q, %v, state removed = %v; want 1, true and false",
+			v, ok, gone)
 	}
 	f.Release()
 	if !gone {
-		t.Error("the state was not removed")
+		t.Error("the replaced state was not removed when its last view was released")
 	}
 }
 
@@ -248,7 +256,7 @@ func TestAStopDoesNotWaitForFreeSpace(t *testing.T) {
 	nodetest.Receive(t, tried)
 	disk.TestingSetDiskUsage(vfs.DiskUsage{TotalBytes: 1 << 30})
 	if err := s.Flush(); !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("flushed without room: %v", err)
+		t.Errorf("flush on a full disk: err = %v, want ENOSPC", err)
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)
@@ -263,7 +271,7 @@ func TestAFailingDiskEndsTheNode(t *testing.T) {
 	s := &diskState{failed: func(error) { panic(ended) }}
 	defer func() {
 		if recover() != ended {
-			t.Error("an error was passed over")
+			t.Error("an I/O error of the state was ignored, want the node to halt")
 		}
 	}()
 	s.haltOnError(errors.New("input/output error"))

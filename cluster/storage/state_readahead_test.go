@@ -35,22 +35,28 @@ func TestSlowReadsAreDoneManyAtATime(t *testing.T) {
 			}
 			return reads
 		}
+
 		var callers sync.WaitGroup
 		for range 10 {
 			callers.Go(func() { s.ReadAhead(list()) })
 		}
 		time.Sleep(5*each + each/2)
 		if n := done.Load(); n > 5*(10+maxWorkersTotal) {
-			t.Errorf("10 callers have done %d reads in the time of 5", n)
+			t.Errorf("10 callers have read ahead %d times in the time of 5 reads, want at most %d",
+				n, 5*(10+maxWorkersTotal))
 		}
+
 		began := time.Now()
 		s.ReadAheadOfEntry(list())
 		if took := time.Since(began); took > 25*each {
-			t.Errorf("beside them, the 640 reads of an entry took the time of %d", took/each)
+			t.Errorf("beside 10 other callers, the 640 reads of an entry took the time of %d, want at most 25",
+				took/each)
 		}
+
 		callers.Wait()
 		if done.Load() != 11*640 || s.readWorkers.Load() != 0 {
-			t.Errorf("%d reads were done, and %d helpers are left", done.Load(), s.readWorkers.Load())
+			t.Errorf("%d reads were done and %d workers are left, want %d and 0",
+				done.Load(), s.readWorkers.Load(), 11*640)
 		}
 	})
 }
@@ -70,7 +76,10 @@ func TestNewKeysNeedNoReadAfterAStart(t *testing.T) {
 	d.pacer.suspendPacing()
 	const records, newKeys = 6000, 500
 	reserve := func(m *fsm.Machine, key string) fsm.Result {
-		return applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: key, AttemptId: fmt.Sprint(m.Index()), Holder: strings.Repeat("h", 1000)})
+		return applyAt(m, 0, &fsm.Command{
+			Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: key, AttemptId: fmt.Sprint(m.Index()),
+			Holder: strings.Repeat("h", 1000),
+		})
 	}
 	m := fsm.New(d)
 	for i := range records {
@@ -94,13 +103,14 @@ func TestNewKeysNeedNoReadAfterAStart(t *testing.T) {
 		n := reads.Load() - before
 		for i := 0; i < records; i += 97 {
 			if r := reserve(m, fmt.Sprint("order-", i)); r.Outcome == fsm.OutcomeReserved {
-				t.Fatalf("%s was granted again", r.Record.Key)
+				t.Fatalf("the existing key %s was granted again after a restart", r.Record.Key)
 			}
 		}
 		return n
 	}
 	if with, without := readsFor(true), readsFor(false); with > newKeys/5 || without < newKeys/2 {
-		t.Errorf("%d new keys took %d reads with the filters of the tables, and %d without", newKeys, with, without)
+		t.Errorf("%d new keys took %d disk reads with cached table filters and %d without, "+
+			"want at most %d and at least %d", newKeys, with, without, newKeys/5, newKeys/2)
 	}
 }
 
@@ -129,6 +139,7 @@ func TestTheCacheGrowsForAWhile(t *testing.T) {
 	during := cached()
 	done()
 	if after := cached(); before > 2<<20 || during < 4<<20 || during > 6<<20 || after <= 2<<20 || after > 3<<20 {
-		t.Errorf("the cache has %d bytes, then %d, and then %d", before, during, after)
+		t.Errorf("the cache has %d bytes before, %d during and %d after CacheTableFilters, "+
+			"want at most 2 MiB, 4 to 6 MiB, and 2 to 3 MiB", before, during, after)
 	}
 }

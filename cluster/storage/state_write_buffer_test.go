@@ -66,8 +66,9 @@ func TestBufferedChangesAreSeen(t *testing.T) {
 		s.commitWriteBuffer()
 		s.Commit([]fsm.Change{set("changed", "2"), set("deleted", "2"), set("empty", "")})
 		s.Commit([]fsm.Change{{Key: []byte("deleted")}})
+
 		if got := read(s, disk); !maps.Equal(got, map[string]string{"changed": "2", "empty": ""}) {
-			t.Errorf("%s: %q", name, got)
+			t.Errorf("%s after buffered writes: state = %q, want only changed=2, and empty without a value", name, got)
 		}
 		must(t, s.Close())
 	}
@@ -89,7 +90,7 @@ func TestBufferedIndexesAreThoseInMemory(t *testing.T) {
 		l.learn(twin.Apply(i+1, proto.CloneOf(e)))
 		m.Apply(i+1, e)
 		if i%10 == 9 && !maps.Equal(stateOf(s), stateOf(memory)) {
-			t.Fatalf("other keys or values after entry %d", i+1)
+			t.Fatalf("after entry %d the keys or values on disk differ from those in memory", i+1)
 		}
 	}
 }
@@ -101,7 +102,7 @@ func TestTheBufferIsBounded(t *testing.T) {
 	for range 30 {
 		s.Commit([]fsm.Change{{Key: []byte("a"), Value: make([]byte, bufferBytes/10)}})
 		if n := len(s.buffer.arena); n >= bufferBytes {
-			t.Fatalf("it holds %d bytes", n)
+			t.Fatalf("the write buffer holds %d bytes, want fewer than %d", n, bufferBytes)
 		}
 	}
 }
@@ -115,12 +116,12 @@ func TestTheBufferFindsEveryKeyWhileItGrows(t *testing.T) {
 		key := fmt.Sprint(rnd.IntN(400_000))
 		earlier, known := want[key]
 		if c := w.find([]byte(key)); (c != nil) != known || known && string(c.Value) != earlier {
-			t.Fatalf("key %s: %+v, want %q", key, c, earlier)
+			t.Fatalf("key %s in the write buffer = %+v, want the value %q", key, c, earlier)
 		}
 		want[key] = fmt.Sprint(i)
 		w.put(fsm.Change{Key: []byte(key), Value: []byte(want[key])})
 	}
 	if len(w.changes) != len(want) {
-		t.Errorf("%d changes of %d keys", len(w.changes), len(want))
+		t.Errorf("the write buffer has %d changes for %d keys, want one for each", len(w.changes), len(want))
 	}
 }

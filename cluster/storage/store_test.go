@@ -49,10 +49,11 @@ func wantHalt(t *testing.T, err error, code int, what string) {
 	t.Helper()
 	var h *HaltError
 	if !errors.As(err, &h) {
-		t.Fatalf("got %v, want a HaltError that says %q", err, what)
+		t.Fatalf("err = %v, want the store to halt the node with %q", err, what)
 	}
 	if h.ExitCode != code || !strings.Contains(h.Error(), what) || strings.Contains(h.Error(), "\n") {
-		t.Fatalf("got exit code %d, %q; want %d and one line with %q", h.ExitCode, h.Error(), code, what)
+		t.Fatalf("the halt has exit code %d and message %q, want %d and one line with %q",
+			h.ExitCode, h.Error(), code, what)
 	}
 }
 
@@ -120,10 +121,10 @@ func TestStorageKeeps(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	s, _ := mustStorage(t, dir)
 	if has, err := s.HasState(); has || err != nil {
-		t.Fatal(has, err)
+		t.Fatalf("HasState of a new store = %t, %v; want false", has, err)
 	}
 	if _, err := s.Stable.GetUint64([]byte("CurrentTerm")); err == nil || err.Error() != "not found" {
-		t.Fatalf("raft compares with the text \"not found\", got %v", err)
+		t.Fatalf("reading a missing term: err = %v, want exactly \"not found\", with which raft compares", err)
 	}
 	if err := s.Stable.SetUint64([]byte("CurrentTerm"), 7); err != nil {
 		t.Fatal(err)
@@ -136,27 +137,28 @@ func TestStorageKeeps(t *testing.T) {
 
 	s, d := mustStorage(t, dir)
 	if has, err := s.HasState(); !has || err != nil {
-		t.Fatal(has, err)
+		t.Fatalf("HasState after a restart = %t, %v; want true", has, err)
 	}
 	term, err := s.Stable.GetUint64([]byte("CurrentTerm"))
 	if term != 7 || err != nil {
-		t.Fatal(term, err)
+		t.Fatalf("term after a restart = %d, %v; want 7", term, err)
 	}
 	if v, err := s.Stable.Get([]byte("LastVoteCand")); string(v) != "n2" || err != nil {
-		t.Fatal(v, err)
+		t.Fatalf("vote after a restart = %q, %v; want n2", v, err)
 	}
 	var l raft.Log
-	if err := s.Logs.GetLog(2000, &l); err != nil || l.Index != 2000 || l.Term != 2 || l.Extensions != nil || !bytes.Equal(l.Data, testEntry(t, "key-00002000")) {
-		t.Fatal(err, l)
+	if err := s.Logs.GetLog(2000, &l); err != nil || l.Index != 2000 || l.Term != 2 || l.Extensions != nil ||
+		!bytes.Equal(l.Data, testEntry(t, "key-00002000")) {
+		t.Fatalf("GetLog(2000) after a restart: err = %v, entry = %+v; want it as it was stored", err, l)
 	}
 	if err := s.Logs.GetLog(3001, &l); err != raft.ErrLogNotFound { //nolint:errorlint // raft compares in this way
-		t.Fatalf("got %v", err)
+		t.Fatalf("GetLog beyond the last entry: err = %v, want raft.ErrLogNotFound, not wrapped", err)
 	}
 	if logs, _ := s.Sizes(); logs < 3000*20 {
-		t.Fatalf("%d bytes of log", logs)
+		t.Fatalf("size of a log of 3000 entries = %d bytes, want at least 60000", logs)
 	}
 	if len(d.all()) != 0 {
-		t.Fatal(d.all())
+		t.Fatalf("an intact store has reported damage: %v", d.all())
 	}
 }
 
@@ -166,13 +168,13 @@ func TestStorageInMemory(t *testing.T) {
 	fill(t, s.Logs, 1, 10)
 	var l raft.Log
 	if err := s.Logs.GetLog(10, &l); err != nil || l.Extensions != nil {
-		t.Fatal(err, l)
+		t.Fatalf("GetLog(10) in memory: err = %v, entry = %+v; want the entry without extensions", err, l)
 	}
 	if has, err := s.HasState(); !has || err != nil {
-		t.Fatal(has, err)
+		t.Fatalf("HasState of a store in memory with entries = %t, %v; want true", has, err)
 	}
 	if a, b := s.Sizes(); a != 0 || b != 0 {
-		t.Fatal(a, b)
+		t.Fatalf("a store in memory reports %d bytes of log and %d of state on disk, want 0", a, b)
 	}
 }
 
@@ -187,7 +189,7 @@ func TestStorageIsLocked(t *testing.T) {
 	_, err := tryStorage(dir, &told{})
 	wantHalt(t, err, ExitRefused, "is in use by another process")
 	if _, err := os.Stat(part); err != nil {
-		t.Errorf("the second process was at the first one's data: %v", err)
+		t.Errorf("a second Open of a locked directory has removed the first one's unfinished snapshot: %v", err)
 	}
 	closed(t, s)
 	mustStorage(t, dir)
@@ -202,8 +204,9 @@ func TestStorageSnapshotsArePrivateAndPartsGo(t *testing.T) {
 	}
 	s, _ := mustStorage(t, dir)
 	if _, err := os.Stat(part); err == nil {
-		t.Fatal("the unfinished snapshot is still there")
+		t.Fatal("an unfinished snapshot is still on disk after a start")
 	}
+
 	_, trans := raft.NewInmemTransport("n1")
 	sink, err := s.snaps.Create(1, 5, 2, raft.Configuration{}, 1, trans)
 	if err != nil {
@@ -215,21 +218,23 @@ func TestStorageSnapshotsArePrivateAndPartsGo(t *testing.T) {
 	if err := sink.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	_ = filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
 		st, serr := os.Stat(path)
 		if err != nil || serr != nil || (path != dir && st.Mode().Perm()&0o077 != 0) {
-			t.Errorf("%s: %v %v %v", path, st.Mode(), err, serr)
+			t.Errorf("%s has the mode %v (errors: %v, %v), want access only for its owner", path, st.Mode(), err, serr)
 		}
 		if e.Name() == LogDir {
 			return filepath.SkipDir // other users have no access
 		}
 		return nil
 	})
+
 	if list, err := s.snaps.List(); err != nil || len(list) != 1 || list[0].Index != 5 {
-		t.Fatal(list, err)
+		t.Fatalf("snapshots = %v, %v; want one at index 5", list, err)
 	}
 	if _, n := s.Sizes(); n < 1000 {
-		t.Fatalf("%d bytes of snapshots", n)
+		t.Fatalf("size of the state with a snapshot of 1000 bytes = %d, want at least that", n)
 	}
 }
 
@@ -244,6 +249,7 @@ func TestB12_HalfBootstrap(t *testing.T) {
 		return raft.BootstrapCluster(conf, s.Logs, s.Stable, s.snaps, trans,
 			raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "n1"}}})
 	}
+
 	if err := s.ForgetHalfBootstrap(); err != nil {
 		t.Fatal(err)
 	}
@@ -251,19 +257,21 @@ func TestB12_HalfBootstrap(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := bootstrap(); !errors.Is(err, raft.ErrCantBootstrap) {
-		t.Fatalf("the crash is not played: %v", err)
+		t.Fatalf("bootstrap with a term but no entry, as after a crash: err = %v, want ErrCantBootstrap", err)
 	}
+
 	if err := s.ForgetHalfBootstrap(); err != nil {
 		t.Fatal(err)
 	}
 	if err := bootstrap(); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := s.ForgetHalfBootstrap(); err != nil {
 		t.Fatal(err)
 	}
 	if last, _ := s.Logs.LastIndex(); last != 1 {
-		t.Fatalf("last index %d", last)
+		t.Fatalf("last index after a complete bootstrap and ForgetHalfBootstrap = %d, want 1", last)
 	}
 }
 
@@ -317,6 +325,7 @@ func sample(t *testing.T, killed bool) (dir string, want stored) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, err := range []error{
 		s.Stable.SetUint64([]byte("CurrentTerm"), 7),
 		s.Stable.SetUint64([]byte("LastVoteTerm"), 7),
@@ -328,12 +337,14 @@ func sample(t *testing.T, killed bool) (dir string, want stored) {
 	}
 	fill(t, s.Logs, 1, 300)
 	closed(t, s)
+
 	s, _ = mustStorage(t, live)
 	if err := s.Logs.DeleteRange(250, 300); err != nil {
 		t.Fatal(err)
 	}
 	store(250, 3, strings.Repeat("x", 10_000))
 	closed(t, s)
+
 	s, _ = mustStorage(t, live)
 	if err := s.Logs.StoreLog(&raft.Log{Index: 251, Term: 3, Type: raft.LogConfiguration, Data: []byte("whatever")}); err != nil {
 		t.Fatal(err)
@@ -345,17 +356,18 @@ func sample(t *testing.T, killed bool) (dir string, want stored) {
 	for i := uint64(252); i < 260; i++ {
 		store(i, 3, fmt.Sprint("single-", i))
 	}
+
 	want, err := readStored(t, s)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if killed {
 		// The store still deletes old files in the background.
-		nodetest.Eventually(t, "a copy of all files", func() bool {
+		nodetest.Eventually(t, "all files of the open store are copied", func() bool {
 			dir = t.TempDir()
 			err := os.CopyFS(dir, os.DirFS(live))
 			if err != nil && !errors.Is(err, fs.ErrNotExist) {
-				t.Fatal(err)
+				t.Fatalf("copying the open store: %v", err)
 			}
 			return err == nil
 		})
@@ -374,6 +386,7 @@ func openDamaged(t *testing.T, good string, want stored, what string, damage fun
 	if err := errors.Join(os.CopyFS(dir, os.DirFS(good)), damage(dir)); err != nil {
 		t.Fatal(err)
 	}
+
 	d := &told{}
 	s, err := tryStorage(dir, d)
 	if err != nil {
@@ -381,22 +394,25 @@ func openDamaged(t *testing.T, good string, want stored, what string, damage fun
 		return true
 	}
 	defer s.Close()
+
 	got, err := readStored(t, s)
 	if err != nil {
-		t.Fatalf("%s: not seen at the start: %v", what, err)
+		t.Fatalf("%s: the store opened without noticing the damage, and a later read fails: %v", what, err)
 	}
 	if !gocmp.Equal(got, want) {
-		t.Fatalf("%s: changed unnoticed: %s", what, gocmp.Diff(want, got))
+		t.Fatalf("%s: the store opened without noticing that log, term or vote have changed (-want +got):\n%s",
+			what, gocmp.Diff(want, got))
 	}
+
 	// It must also be possible to continue: writes use what the flip may have hit.
 	if err := s.Logs.StoreLog(&raft.Log{Index: got.Last + 1, Term: 9, Data: testEntry(t, "one-more")}); err != nil {
-		t.Fatalf("%s: %v", what, err)
+		t.Fatalf("%s: the store opened, but an append fails: %v", what, err)
 	}
 	if err := s.Logs.DeleteRange(got.First, got.First+50); err != nil {
-		t.Fatalf("%s: %v", what, err)
+		t.Fatalf("%s: the store opened, but deleting old entries fails: %v", what, err)
 	}
 	if len(d.all()) != 0 {
-		t.Fatalf("%s: %v", what, d.all())
+		t.Fatalf("%s: the store opened, but reports damage later: %v", what, d.all())
 	}
 	return false
 }
@@ -413,13 +429,15 @@ func TestB29_DamagedLog(t *testing.T) {
 			t.Parallel()
 			good, want := sample(t, killed)
 			if openDamaged(t, good, want, "nothing", func(string) error { return nil }) {
-				t.Fatal("the whole log is refused")
+				t.Fatal("an undamaged log is refused as damaged")
 			}
+
 			files, err := filepath.Glob(filepath.Join(good, LogDir, "*"))
 			if err != nil {
 				t.Fatal(err)
 			}
 			files = append(files, filepath.Join(good, VoteFile))
+
 			rnd := rand.New(rand.NewPCG(29, 1))
 			refused := map[string]int{}
 			for _, f := range files {
@@ -444,6 +462,7 @@ func TestB29_DamagedLog(t *testing.T) {
 						return os.WriteFile(path, c, 0o600)
 					})
 				}
+
 				for range flipRounds {
 					flip(rnd.IntN(used), rnd.IntN(8))
 				}
@@ -453,11 +472,13 @@ func TestB29_DamagedLog(t *testing.T) {
 				}
 				change("the removal", os.Remove)
 			}
+
 			t.Logf("refused: %v", refused)
 			// Not every byte of raft.db counts: bolt leaves old pages in it.
 			for name, least := range map[string]int{"reach": flipRounds + 4, VoteFile: 3} {
 				if refused[name] < least {
-					t.Errorf("%s was damaged %d times and refused %d times", name, flipRounds+4, refused[name])
+					t.Errorf("%s was damaged %d times and refused %d times, want at least %d refusals",
+						name, flipRounds+4, refused[name], least)
 				}
 			}
 		})
@@ -473,7 +494,7 @@ func TestB29_EmptiedLog(t *testing.T) {
 	if !openDamaged(t, good, want, "all removed", func(dir string) error {
 		return errors.Join(os.RemoveAll(filepath.Join(dir, LogDir)), os.Remove(filepath.Join(dir, VoteFile)))
 	}) {
-		t.Error("an emptied log was opened")
+		t.Error("a store with a snapshot opened although its log and votes were removed, want it refused as damaged")
 	}
 }
 
@@ -496,6 +517,7 @@ func TestB29_FlippedCommand(t *testing.T) {
 			l.Extensions = encodeEntryChecksum(l, previousChecksumStoredInEntry(l))
 		},
 	}
+
 	for name, change := range wrong {
 		good := raft.Log{}
 		if err := mem.GetLog(2, &good); err != nil {
@@ -508,16 +530,19 @@ func TestB29_FlippedCommand(t *testing.T) {
 		} else {
 			continue
 		}
+
 		before := len(d.all())
 		out := raft.Log{Index: 77}
 		if err := s.GetLog(2, &out); !errors.Is(err, errDamaged) || out.Index != 77 {
-			t.Errorf("%s: got %v and %v", name, err, out)
+			t.Errorf("GetLog of a damaged entry (%s): err = %v, entry = %v; want errDamaged and no entry",
+				name, err, out)
 		}
 		if got := d.all(); len(got) != before+1 {
-			t.Errorf("%s: nobody was told", name)
+			t.Errorf("GetLog of a damaged entry (%s) has not reported the damage exactly once", name)
 		} else {
 			wantHalt(t, got[before], ExitHalted, "log entry 2")
 		}
+
 		_ = mem.StoreLog(&good)
 		if err := s.GetLog(2, &out); err != nil {
 			t.Fatal(err)
@@ -533,16 +558,16 @@ func TestLogStoreRefusesWrongEntries(t *testing.T) {
 	bad[len(bad)-1] ^= 1
 	for _, l := range []*raft.Log{{Index: 2, Data: bad}, {Index: 2, Data: good, Extensions: []byte("x")}} {
 		if err := s.Logs.StoreLogs([]*raft.Log{{Index: 1, Data: good}, l}); err == nil {
-			t.Error("stored")
+			t.Error("an entry with a damaged command or with extensions was stored, want it refused")
 		}
 	}
 	if last, _ := s.Logs.LastIndex(); last != 0 || len(d.all()) != 0 {
-		t.Errorf("last index %d, told %v: one entry refused is none stored, and no damage here", last, d.all())
+		t.Errorf("after refused batches: last index = %d, halts = %v; want nothing stored and no halt", last, d.all())
 	}
 }
 
 // Whatever raft wants to delete, the older of the two newest snapshots can still
-// replace the newest (cluster/DESIGN.md, trap 0.10).
+// replace the newest, should that one be damaged.
 func TestLogStaysBehindTheOlderSnapshot(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -568,7 +593,7 @@ func TestLogStaysBehindTheOlderSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	if last, _ := s.Logs.LastIndex(); last != 41 {
-		t.Fatalf("last index %d", last)
+		t.Fatalf("last index after deleting the entries 42 to 50 = %d, want 41", last)
 	}
 }
 
@@ -623,11 +648,13 @@ func TestStorageHoles(t *testing.T) {
 		}
 		return err
 	}
+
 	wantHalt(t, build(t, 0), ExitHalted, "log entries 21 to 30 are missing")
 	wantHalt(t, build(t, 25), ExitHalted, "log entries 26 to 30 are missing")
 	if err := build(t, 30); err != nil {
 		t.Error(err)
 	}
+
 	t.Run("entries without a term", func(t *testing.T) {
 		dir := t.TempDir()
 		s, _ := mustStorage(t, dir)
@@ -643,14 +670,14 @@ func TestStoreGuard(t *testing.T) {
 	d := &told{}
 	g := diskWatchdog{onDamage: d.add}
 	if err := g.runReportingDamage("read", func() error { panic("page 7: invalid") }); !errors.Is(err, errDamaged) {
-		t.Fatal(err)
+		t.Fatalf("read that panics: err = %v, want errDamaged", err)
 	}
 	wantHalt(t, d.all()[0], ExitHalted, "read: damaged: page 7: invalid")
 	if err := g.runWriteWithDeadline("write", func() error { return &os.PathError{Op: "write", Err: syscall.ENOSPC} }); err == nil || len(d.all()) != 1 {
-		t.Fatalf("a full disk only refuses: %v, %v", err, d.all())
+		t.Fatalf("write on a full disk: err = %v, halts = %v; want an error and no second halt", err, d.all())
 	}
 	if err := g.runWriteWithDeadline("write", func() error { return syscall.EIO }); err == nil || len(d.all()) != 2 {
-		t.Fatal(err, d.all())
+		t.Fatalf("write that fails with EIO: err = %v, halts = %v; want an error and a second halt", err, d.all())
 	}
 	wantHalt(t, d.all()[1], ExitStalled, "the disk failed")
 }
@@ -666,11 +693,11 @@ func TestB04_DiskThatDoesNotRespond(t *testing.T) {
 			if err := g.runWriteWithDeadline("store log entries", func() error {
 				time.Sleep(defaultStallTimeout/stallSteps - time.Millisecond)
 				if synctest.Wait(); stalls.Load() != 0 {
-					t.Error("stalled before the first step is over")
+					t.Error("a write counts as stalled before the watchdog's first interval is over")
 				}
 				time.Sleep(2 * time.Millisecond)
 				if synctest.Wait(); stalls.Load() != 1 {
-					t.Error("not stalled after the first step")
+					t.Error("a write does not count as stalled after the watchdog's first interval")
 				}
 				time.Sleep(much)
 				return nil
@@ -678,18 +705,20 @@ func TestB04_DiskThatDoesNotRespond(t *testing.T) {
 				t.Error(err)
 			}
 			if stalls.Load() != 0 {
-				t.Error("still stalled after the answer")
+				t.Error("a write still counts as stalled after it has returned")
 			}
 			synctest.Wait()
 		}
+
 		takes(defaultStallTimeout - time.Second)
 		takes(defaultStallTimeout - time.Second)
 		if got := d.all(); len(got) != 0 {
-			t.Fatalf("a slow disk: %v", got)
+			t.Fatalf("halts after slow writes within the stall timeout = %v, want none", got)
 		}
+
 		takes(2 * defaultStallTimeout)
 		if got := d.all(); len(got) != 1 {
-			t.Fatalf("a hung disk: %v", got)
+			t.Fatalf("halts after a write that hung for twice the stall timeout = %v, want one", got)
 		} else {
 			wantHalt(t, got[0], ExitStalled, "store log entries: the disk has not responded for 8s")
 		}

@@ -21,7 +21,7 @@ func TestAnHourlyBaseReadsOnlyNewFilesAlsoAfterARestart(t *testing.T) {
 		r.start()
 		r.wantAll()
 		if got := r.node.takeOpened(); got != "a b manifest" {
-			r.Errorf("the first base read %s", got)
+			r.Errorf("the first base read the files %q, want a, b and manifest", got)
 		}
 		for i, table := range []string{"c", "d"} {
 			r.node.setTables("a", table)
@@ -32,7 +32,7 @@ func TestAnHourlyBaseReadsOnlyNewFilesAlsoAfterARestart(t *testing.T) {
 			r.want(i+2, KindBase)
 			r.wantAll()
 			if got := r.node.takeOpened(); got != table+" manifest" {
-				r.Errorf("base %d read %s", i+2, got)
+				r.Errorf("base %d read the files %q, want only the new table %s and manifest", i+2, got, table)
 			}
 			r.stop()
 			r.start()
@@ -53,13 +53,15 @@ func TestABaseFollowsAGapAtOnce(t *testing.T) {
 		r.pass(2 * time.Minute)
 		r.want(1, KindSegment) // segments go on beside a base
 		if s := r.Status(); s.Index != 1 || s.Lag < 2*time.Minute {
-			r.Errorf("segments after a gap count without their base: %+v", s)
+			r.Errorf("status while the base after a gap in the log is uploading = %+v, "+
+				"want index 1 and a lag of at least 2m", s)
 		}
 		r.wantWarning("archive_lags", "a restore would end at")
 		r.pass(time.Minute)
 		r.wantAll()
 		if r.memory.Bytes(fileOf("table a of state 1")) == nil {
-			r.Error("the table of the former state is taken for the new one")
+			r.Error("a table was not uploaded after a snapshot replaced the state: the old one of " +
+				"that name is taken for it")
 		}
 	})
 }
@@ -111,13 +113,15 @@ func TestALostBaseIsNoticedAndReplaced(t *testing.T) {
 						}
 						return nil
 					})
+
 					if within == checkEvery {
 						r.node.decide()
 					}
 					r.pass(within)
 					if s := r.Status(); s.Index != 0 || s.Lag == 0 {
-						r.Errorf("the status vouches for what is gone: %+v", s)
+						r.Errorf("status after the only base was lost = %+v, want index 0 and a lag", s)
 					}
+
 					r.memory.SetHook(nil)
 					r.pass(maxRetryDelay)
 					r.wantAll()
@@ -147,7 +151,8 @@ func TestTheCheckOfAWholeBaseCostsLittle(t *testing.T) {
 		}
 		idle, busy, failing := checksIn(30, r.node.tick, nil), checksIn(10, r.node.decide, nil), checksIn(10, r.node.decide, errAway)
 		if idle != 3 || busy != 10 || failing != 10 || r.node.checkpoints != 1 {
-			r.Errorf("checks: %d idle, %d busy, %d failing; %d bases", idle, busy, failing, r.node.checkpoints)
+			r.Errorf("the base was checked %d times while idle, %d while busy and %d while failing, "+
+				"with %d checkpoints; want 3, 10, 10 and 1", idle, busy, failing, r.node.checkpoints)
 		}
 		r.wantAll()
 	})
@@ -161,7 +166,8 @@ func TestADamagedTableIsInNoBase(t *testing.T) {
 		r.want(0, KindBase)
 		r.wantWarning("archive_fails", "base: b is damaged; no base is whole yet")
 		if s := r.Status(); s.Index != 0 || s.Lag != 11*time.Second || len(r.node.links()) > 0 {
-			r.Errorf("%+v, links %v", s, r.node.links())
+			r.Errorf("with a damaged table: status = %+v, linked files = %v; want index 0, a lag of 11s and no files",
+				s, r.node.links())
 		}
 	})
 }
@@ -171,7 +177,7 @@ func TestACheckpointFreesItsSpace(t *testing.T) {
 		fault func(*rig)
 		err   string
 	}{
-		"the disk is tight": {func(r *rig) {
+		"the disk is low on space": {func(r *rig) {
 			r.node.with(func() { r.node.tight = true })
 			r.pass(time.Second)
 		}, "less than twice its reserve"},
@@ -186,11 +192,11 @@ func TestACheckpointFreesItsSpace(t *testing.T) {
 				r.start()
 				r.pass(21 * time.Second)
 				if got := r.node.links(); !slices.Equal(got, []string{"b", "manifest"}) {
-					r.Errorf("after the first upload the checkpoint has %v", got)
+					r.Errorf("after the first upload the checkpoint links %v, want only b and manifest", got)
 				}
 				c.fault(r)
 				if got := r.node.links(); len(got) > 0 {
-					r.Errorf("the checkpoint still has %v", got)
+					r.Errorf("after the base failed, its checkpoint still links %v, want none", got)
 				}
 				r.pass(time.Minute)
 				r.want(0, KindBase)
@@ -202,7 +208,7 @@ func TestACheckpointFreesItsSpace(t *testing.T) {
 				r.pass(maxRetryDelay)
 				r.wantAll()
 				if got := r.node.takeOpened(); strings.HasPrefix(got, "a") {
-					r.Errorf("the next try read %s", got)
+					r.Errorf("the retry of the base read %q, want it to skip the table a, which is uploaded", got)
 				}
 			})
 		})
@@ -220,7 +226,8 @@ func TestAFirstBaseOfSeveralHoursRenewsItsCheckpointAndShowsNoFailure(t *testing
 		r.pass(time.Hour)
 		r.wantWarning("archive_lags", "no base is whole yet")
 		if got := r.node.links(); r.node.checkpoints != 2 || !slices.Equal(got, []string{"c", "d", "manifest"}) {
-			r.Errorf("checkpoint %d has %v", r.node.checkpoints, got)
+			r.Errorf("after an hour of uploads, checkpoint %d links %v; want checkpoint 2 with c, d and manifest",
+				r.node.checkpoints, got)
 		}
 		r.pass(90 * time.Minute)
 		r.wantAll()
@@ -233,7 +240,7 @@ func TestATargetThatIsAwayCausesNoCheckpoint(t *testing.T) {
 		r.start()
 		r.busyHours(2)
 		if r.node.checkpoints > 0 {
-			r.Errorf("%d checkpoints", r.node.checkpoints)
+			r.Errorf("%d checkpoints were made while the target was down, want 0", r.node.checkpoints)
 		}
 	})
 }
@@ -255,12 +262,14 @@ func TestTheStatusNeverPromisesMoreThanTheTargetHas(t *testing.T) {
 					r.pass(time.Duration(random.IntN(4000)) * time.Millisecond)
 					s, reach := r.Status(), r.reach()
 					if s.Index > reach {
-						r.Fatalf("step %d: the objects reach %d, and the status is %+v", step, reach, s)
+						r.Fatalf("step %d: a restore would reach only index %d, but the status promises more: %+v",
+							step, reach, s)
 					}
 					if bases := r.names(KindBase); slices.ContainsFunc(bases, func(n Name) bool { return !r.isWhole(n) }) {
-						r.Fatalf("step %d: not all of %v are whole", step, bases)
+						r.Fatalf("step %d: one of the archived bases %v is unreadable or lacks a file", step, bases)
 					}
 				}
+
 				r.memory.SetHook(nil)
 				r.node.with(func() { r.node.tight = false })
 				r.node.decide()
@@ -273,6 +282,7 @@ func TestTheStatusNeverPromisesMoreThanTheTargetHas(t *testing.T) {
 
 func (r *rig) takeRandomStep(random *rand.Rand, step int) {
 	ops := []targettest.Op{targettest.Put, targettest.Stored, targettest.Get, targettest.List, targettest.Delete}
+
 	switch random.IntN(16) {
 	case 0:
 		r.memory.SetHook(targettest.Fail(errAway, ops[random.IntN(len(ops))]))

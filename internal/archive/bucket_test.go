@@ -51,15 +51,15 @@ func archivesOrNamesTheCause(t *testing.T, server *targettest.S3, readerIsTold s
 					return strings.Contains(logged.String(), c.cause) && strings.Contains(fmt.Sprint(r.Status().Err), c.cause)
 				})
 				if said := fmt.Sprint(logged.String(), r.Status()); strings.Contains(said, c.secret) {
-					t.Errorf("the secret is in: %s", said)
+					t.Errorf("the log or the status reveals the secret access key: %s", said)
 				}
 				return
 			}
-			nodetest.Eventually(t, "a base is whole", func() bool { return r.Status().Index == 1 })
+			nodetest.Eventually(t, "the first base is archived", func() bool { return r.Status().Index == 1 })
 			last := r.node.decide()
-			nodetest.Eventually(t, "a segment follows", func() bool { return r.Status().Index == last })
+			nodetest.Eventually(t, "the next entry is archived", func() bool { return r.Status().Index == last })
 			if r.reach() != last || len(r.segments()) != 1 {
-				t.Errorf("the objects reach %d of %d", r.reach(), last)
+				t.Errorf("a restore from the bucket would reach index %d, want %d with one segment", r.reach(), last)
 			}
 		})
 	}

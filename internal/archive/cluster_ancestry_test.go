@@ -12,13 +12,17 @@ import (
 )
 
 func grandchild() history.Cluster {
-	return history.Cluster{ClusterCreation: history.ClusterCreation{ID: "c"}, Ancestors: []string{"b", "a"}, Fork: history.Fork{Index: 7, Time: 1e15, Made: 2e15}}
+	return history.Cluster{
+		ClusterCreation: history.ClusterCreation{ID: "c"},
+		Ancestors:       []string{"b", "a"},
+		Fork:            history.Fork{Index: 7, Time: 1e15, Made: 2e15},
+	}
 }
 
 func wantFamily(t *testing.T, in *targettest.Memory, want history.Cluster) {
 	t.Helper()
 	if got, err := ReadFamily(t.Context(), in); err != nil || !reflect.DeepEqual(got, history.Clusters{want}) {
-		t.Fatalf("%+v, %v; want %+v", got, err, want)
+		t.Fatalf("the cluster's ancestry in the archive = %+v, %v; want %+v", got, err, want)
 	}
 }
 
@@ -34,7 +38,7 @@ func TestNothingMovesTheDateOfAChild(t *testing.T) {
 	})
 	c.Date, _ = AnnounceToAncestors(t.Context(), &to, c)
 	if c.Date == 0 {
-		t.Fatal("the first object has set no date")
+		t.Fatal("AnnounceToAncestors returned no date, although it has written its first object")
 	}
 	wantFamily(t, &to, c)
 
@@ -52,7 +56,7 @@ func TestNothingMovesTheDateOfAChild(t *testing.T) {
 	for _, name := range to.Names("") {
 		copied.Set(name, to.Bytes(name))
 		if _, ok := ParseName(name); ok {
-			t.Errorf("%s passes for an object of a cluster", name)
+			t.Errorf("the ancestry link %s is parsed as the name of a base, segment or file", name)
 		}
 	}
 	wantFamily(t, &copied, c)
@@ -80,7 +84,8 @@ func FuzzParseLink(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name string) {
 		if l, ok := parseAncestorLink(name); ok {
 			if all := clustersFromAncestorLinks([]clusterAncestorLink{l}); l.String() != name || len(all[0].Ancestors) != 1 {
-				t.Errorf("%q is read as %+v", name, all)
+				t.Errorf("the link %q is parsed as %+v, want one ancestor, and the same name when it is formatted",
+					name, all)
 			}
 		}
 	})

@@ -45,7 +45,8 @@ func TestNames(t *testing.T) {
 	t.Parallel()
 	for text, name := range someNames {
 		if got, ok := ParseName(text); !ok || got != name || name.String() != text {
-			t.Errorf("%s is read as %+v, and %+v written as %s", text, got, name, name.String())
+			t.Errorf("%s is parsed as %+v, and %+v is formatted as %s; want each to give the other",
+				text, got, name, name.String())
 		}
 	}
 	for _, text := range []string{
@@ -53,7 +54,7 @@ func TestNames(t *testing.T) {
 		"c0ffee/a1/segments/00000000000000000009-00000000000000000008-20261228T232538.679105Z",
 	} {
 		if name, ok := ParseName(text); ok {
-			t.Errorf("%s is read as %+v", text, name)
+			t.Errorf("the invalid name %q is parsed as %+v, want it rejected", text, name)
 		}
 	}
 }
@@ -69,21 +70,22 @@ func TestEveryChangeOfAnObjectIsDamageButANewVersion(t *testing.T) {
 		{someBase, someBase.Encode(), func(b []byte) (any, error) { return DecodeBase(bytes.NewReader(b)) }},
 	} {
 		if got, err := c.decode(c.object); err != nil || !reflect.DeepEqual(got, c.want) {
-			t.Fatalf("got %+v, %v; want %+v", got, err, c.want)
+			t.Fatalf("decoding an intact object = %+v, %v; want %+v", got, err, c.want)
 		}
 		for i := range c.object {
 			changed := slices.Clone(c.object)
 			changed[i] ^= 1 << (i % 8)
 			for _, b := range [][]byte{changed, c.object[:i]} {
 				if _, err := c.decode(b); !errors.Is(err, fsm.ErrDamaged) {
-					t.Errorf("%T, changed or cut at %d: %v", c.want, i, err)
+					t.Errorf("decoding a %T that is changed or cut at byte %d: err = %v, want ErrDamaged",
+						c.want, i, err)
 				}
 			}
 		}
 		later := slices.Clone(c.object[:len(c.object)-crc32.Size])
 		later[len(baseMagic)]++
 		if _, err := c.decode(appendChecksum(later)); !errors.Is(err, fsm.ErrUnknownFormat) {
-			t.Errorf("%T of a later version: %v", c.want, err)
+			t.Errorf("decoding a %T of a later version: err = %v, want ErrUnknownFormat", c.want, err)
 		}
 	}
 }
@@ -95,7 +97,7 @@ func TestAnObjectUnderAnotherNameIsDamage(t *testing.T) {
 	name.ClusterID = "01d"
 	memory.Set(name.String(), someSegment.Encode())
 	if _, err := GetSegment(t.Context(), &memory, name); !errors.Is(err, fsm.ErrDamaged) || !strings.Contains(err.Error(), name.String()) {
-		t.Error(err)
+		t.Errorf("reading a segment stored under another cluster's name: err = %v, want ErrDamaged with that name", err)
 	}
 }
 
@@ -115,15 +117,15 @@ func TestSettings(t *testing.T) {
 	} {
 		_, err := ParseSettings(c.url, c.keep, c.baseEvery, c.dataDir)
 		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("ParseSettings(%+v): err = %v, want the refusal %q (empty means none)", c, err, c.refusal)
 		}
 	}
 	s, err := ParseSettings("data-archive", DefaultKeep, "", "data")
 	if err != nil || s.Keep != defaultKeep || s.BaseEvery != time.Hour || s.Target.String() != data+"-archive" {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("settings for a directory beside the data = %+v, %v; want its absolute path and the defaults", s, err)
 	}
 	if s, err := ParseSettings("", DefaultKeep, "", ""); s != nil || err != nil {
-		t.Errorf("without a URL: %+v, %v", s, err)
+		t.Errorf("settings without a URL = %+v, %v; want nil and no error", s, err)
 	}
 }
 
@@ -134,7 +136,7 @@ func FuzzParseName(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		name, ok := ParseName(text)
 		if ok && (name.String() != text || !filepath.IsLocal(text) || name.First > name.Last) {
-			t.Errorf("%q is read as %+v", text, name)
+			t.Errorf("%q is accepted as %+v, want only canonical local names with their indexes in order", text, name)
 		}
 	})
 }
@@ -152,13 +154,14 @@ func FuzzDecodeSegment(f *testing.F) {
 		s, err := DecodeSegment(envelope(segmentMagic, payload))
 		if err != nil {
 			if !errors.Is(err, fsm.ErrDamaged) {
-				t.Error(err)
+				t.Errorf("decoding an invalid segment: err = %v, want ErrDamaged", err)
 			}
 			return
 		}
 		again, err := DecodeSegment(bytes.NewReader(s.Encode()))
 		if name := s.Name(); err != nil || !reflect.DeepEqual(again, s) || name.First == 0 || name.Last-name.First != uint64(len(s.Entries)-1) {
-			t.Errorf("%+v becomes %+v, %v", s, again, err)
+			t.Errorf("the segment %+v, encoded and decoded, is %+v, %v; "+
+				"want it unchanged, with consecutive indexes above 0", s, again, err)
 		}
 	})
 }
@@ -175,19 +178,21 @@ func FuzzDecodeBase(f *testing.F) {
 		b, err := DecodeBase(envelope(baseMagic, payload))
 		if err != nil {
 			if !errors.Is(err, fsm.ErrDamaged) {
-				t.Error(err)
+				t.Errorf("decoding an invalid base: err = %v, want ErrDamaged", err)
 			}
 			return
 		}
 		again, err := DecodeBase(bytes.NewReader(b.Encode()))
 		if err != nil || !reflect.DeepEqual(again, b) || b.Size() < 0 {
-			t.Errorf("%+v becomes %+v, %v", b, again, err)
+			t.Errorf("the base %+v, encoded and decoded, is %+v, %v; want it unchanged, and no negative size",
+				b, again, err)
 		}
 		seen := map[string]bool{}
 		for _, file := range b.Files {
 			_, named := ParseName(b.Owner().File(file.SHA256).String())
 			if !named || seen[file.Name] || !filepath.IsLocal(file.Name) || filepath.Base(file.Name) != file.Name {
-				t.Errorf("the file %+v is accepted", file)
+				t.Errorf("a base is accepted with the file %+v, which has a bad digest, or a repeated or unsafe name",
+					file)
 			}
 			seen[file.Name] = true
 		}

@@ -16,11 +16,13 @@ func TestIndexPrefixesCoverTheirRangeAndLittleMore(t *testing.T) {
 			}
 			for index := first; index < first+count; index++ {
 				if !covers(index) {
-					t.Fatalf("%d entries from %d: %v lacks %d", count, first, prefixes, index)
+					t.Fatalf("%d entries from %d: the name prefixes %v do not cover index %d",
+						count, first, prefixes, index)
 				}
 			}
 			if covers(first + 20*count) {
-				t.Errorf("%d entries from %d: %v is too wide", count, first, prefixes)
+				t.Errorf("%d entries from %d: the name prefixes %v also cover index %d, far beyond the range",
+					count, first, prefixes, first+20*count)
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/internal/sleep"
 )
 
-// noteDeletions adds to the target's faults a note of each object that is deleted.
+// noteDeletions makes fault the target's hook, and records each object that is deleted.
 func (r *rig) noteDeletions(fault targettest.Hook) *[]Name {
 	deleted := new([]Name)
 	r.memory.SetHook(func(ctx context.Context, op targettest.Op, object string) error {
@@ -40,21 +40,25 @@ func TestRemovalLeavesWhatTheKeptBasesNeedAndWhatIsNotItsOwn(t *testing.T) {
 		for _, name := range foreign {
 			r.memory.Set(name, []byte("x"))
 		}
+
 		r.settings.Keep = 3 * time.Hour
 		r.start()
 		r.busyHours(8)
 		r.wantAll()
+
 		r.want(3, KindBase)
 		for _, base := range r.names(KindBase) {
 			if !r.isWhole(base) || r.reachFrom(base.Last) != r.node.Index() {
-				r.Errorf("a restore from %s does not reach the end", base)
+				r.Errorf("after old objects were removed, a restore from the kept base %s does not "+
+					"reach the last entry", base)
 			}
 		}
 		r.want(3, KindSegment)
 		r.want(1+2*4, KindFile) // the table a, and two files for each hour in which they are kept
+
 		for _, name := range foreign {
 			if r.memory.Bytes(name) == nil {
-				r.Errorf("%s is removed", name)
+				r.Errorf("retention has removed %s, which is not an object of this node", name)
 			}
 		}
 	})
@@ -74,7 +78,7 @@ func TestRemovalTakesListsBeforeTheirFilesAndSegments(t *testing.T) {
 			kinds = append(kinds, name.Kind)
 		}
 		if !slices.Equal(slices.Compact(kinds), []Kind{KindBase, KindFile, KindSegment}) {
-			r.Errorf("deleted %v", *deleted)
+			r.Errorf("retention deleted %v, want bases first, then files, then segments", *deleted)
 		}
 	})
 }
@@ -88,7 +92,8 @@ func TestRemovalKeepsTheNewestWholeBaseAndItsSegmentsAtAnyAge(t *testing.T) {
 		r.memory.Remove(fileOf("manifest at 3")) // the newest list lacks a file now
 		r.busyHours(6)
 		if bases := r.names(KindBase); len(bases) != 2 || bases[0].Last != 2 || r.reach() != r.node.Index() {
-			r.Errorf("a restore from %v reaches %d of %d", bases, r.reach(), r.node.Index())
+			r.Errorf("after retention a restore from the bases %v reaches index %d, "+
+				"want %d, and two bases from index 2 on", bases, r.reach(), r.node.Index())
 		}
 	})
 }
@@ -104,6 +109,7 @@ func TestNothingIsRemovedInDoubt(t *testing.T) {
 			}
 		}
 	}
+
 	for name, c := range map[string]struct {
 		fault   func(*rig) targettest.Hook
 		warning string
@@ -132,14 +138,15 @@ func TestNothingIsRemovedInDoubt(t *testing.T) {
 				r.busyHours(5)
 				r.stop()
 				r.settings.Keep = 3 * time.Hour
+
 				deleted := r.noteDeletions(c.fault(r))
 				r.start()
 				r.pass(30 * time.Minute)
 				if len(*deleted) > 0 {
-					r.Errorf("deleted %v", *deleted)
+					r.Errorf("retention deleted %v, want nothing while it cannot tell what is needed", *deleted)
 				}
 				if got := r.Warnings(); len(got) != 1 {
-					r.Fatalf("got %v", got)
+					r.Fatalf("archive warnings = %v, want exactly one", got)
 				}
 				r.wantWarning(r.Warnings()[0].Kind, c.warning)
 			})
@@ -192,7 +199,8 @@ func TestAnArchiveOnTheDataDiskGivesWayToTheData(t *testing.T) {
 		r.want(1, KindBase)
 		r.want(1, KindSegment)
 		if r.reach() != r.node.Index()-1 {
-			r.Errorf("a restore reaches %d of %d", r.reach(), r.node.Index())
+			r.Errorf("while the data disk is low on space a restore reaches index %d, want the one before %d",
+				r.reach(), r.node.Index())
 		}
 
 		r.node.with(func() { r.node.tight = false })

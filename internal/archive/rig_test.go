@@ -146,7 +146,7 @@ func (n *fakeNode) Checkpoint() (Checkpoint, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.linked != nil {
-		n.t.Error("a second checkpoint, before the first is closed")
+		n.t.Error("the writer asked for a second checkpoint before it closed the first")
 	}
 	n.checkpoints++
 	n.linked = maps.Clone(n.tables)
@@ -315,7 +315,7 @@ func (r *rig) segments() (all []*Segment) {
 		for _, got := range s.Entries {
 			want := r.node.log[got.Index-1]
 			if got.Term != want.Term || got.Type != want.Type || !bytes.Equal(got.Data, want.Data) {
-				r.Fatalf("%s has another entry %d than the log", name, got.Index)
+				r.Fatalf("in the segment %s, entry %d differs from that in the node's log", name, got.Index)
 			}
 		}
 		if s.Time != r.node.times[name.Last-1] || s.StateHash != 0 && s.StateHash != hashAt(name.Last) {
@@ -372,20 +372,21 @@ func (r *rig) wantAll() {
 	index := r.node.Index()
 	want := Status{Index: index, Time: r.node.times[index-1]}
 	if got := r.Status(); got != want || r.reach() != index || len(r.Warnings()) > 0 {
-		r.Fatalf("the node is at %d, the objects reach %d, and the writer says %+v, %v", index, r.reach(), got, r.Warnings())
+		r.Fatalf("the node is at index %d, a restore would reach %d, status = %+v, warnings = %v; "+
+			"want all entries archived, without lag or warning", index, r.reach(), got, r.Warnings())
 	}
 }
 
 func (r *rig) want(count int, kind Kind) {
 	r.Helper()
 	if got := r.names(kind); len(got) != count {
-		r.Fatalf("want %d %s, got %v", count, kind, got)
+		r.Fatalf("the archive has the %s %v, want %d of them", kind, got, count)
 	}
 }
 
 func (r *rig) wantWarning(kind, detail string) {
 	r.Helper()
 	if got := r.Warnings(); len(got) != 1 || got[0].Kind != kind || !strings.Contains(got[0].Detail, detail) {
-		r.Fatalf("want the warning %s with %q, got %+v", kind, detail, got)
+		r.Fatalf("archive warnings = %+v, want only %s with %q", got, kind, detail)
 	}
 }

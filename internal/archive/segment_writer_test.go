@@ -26,7 +26,7 @@ func TestASegmentHasEntriesOfEveryTypeAndTheStateHash(t *testing.T) {
 		r.pass(time.Second)
 		r.wantAll()
 		if all := r.segments(); len(all) != 1 || len(all[0].Entries) != 5 || all[0].StateHash != hashAt(last) {
-			r.Errorf("got %+v", all)
+			r.Errorf("segments = %+v, want one with 5 entries and the state hash after the last command", all)
 		}
 	})
 }
@@ -40,12 +40,13 @@ func TestNoDecisionWaitsLongerThanASecond(t *testing.T) {
 			last := r.node.decide()
 			r.pass(time.Second / perSecond)
 			if lost := last - r.reach(); lost >= perSecond {
-				r.Fatalf("%d decisions of %d a second are not archived", lost, perSecond)
+				r.Fatalf("%d entries are not archived at a rate of %d a second, want less than a second's worth",
+					lost, perSecond)
 			}
 		}
 		all := r.names(KindSegment)
 		if len(all) != 10 || all[0].Time.Std().Nanosecond() != 300e6 {
-			r.Errorf("want a segment after a third of each second, got %v", all)
+			r.Errorf("segments = %v, want 10, each written a third into its second", all)
 		}
 	})
 }
@@ -57,7 +58,7 @@ func TestAnIdleClusterWritesFewSegmentsAndHasNoLag(t *testing.T) {
 			r.node.tick()
 			r.pass(15 * time.Second)
 			if s := r.Status(); s.Lag != 0 {
-				r.Fatalf("%+v", s)
+				r.Fatalf("archive status of an idle cluster = %+v, want no lag", s)
 			}
 		}
 		r.want(2, KindSegment)
@@ -75,7 +76,8 @@ func TestEntriesThatRaftHasNotCommittedAreNotArchived(t *testing.T) {
 		r.node.decide()
 		r.pass(5 * time.Second)
 		if all := r.segments(); len(all) != 1 || all[0].Name().Last != committed || all[0].StateHash != 0 {
-			r.Fatalf("got %+v", all)
+			r.Fatalf("segments = %+v, want one without a state hash that ends at raft's commit index %d",
+				all, committed)
 		}
 		r.node.with(func() { r.node.uncommitted = 0 })
 		r.pass(time.Second)
@@ -95,7 +97,8 @@ func TestABacklogStaysInTheLogAndIsCutIntoSegments(t *testing.T) {
 			r.pass(time.Minute)
 		}
 		if kept, _ := r.ResumeIndexes(); r.node.read != read || kept != 1 {
-			r.Errorf("while the target is away, %d more entries were read, and the log is kept after %d", r.node.read-read, kept)
+			r.Errorf("while the target was down, %d more entries were read and the log is kept after index %d; "+
+				"want 0 and 1", r.node.read-read, kept)
 		}
 		r.memory.SetHook(nil)
 		r.pass(time.Second)
@@ -104,7 +107,7 @@ func TestABacklogStaysInTheLogAndIsCutIntoSegments(t *testing.T) {
 		all := r.segments()
 		for i, entries := range []int{1, 2, 1, 1, 1} { // the large entry has a segment of its own
 			if len(all) != 5 || len(all[i].Entries) != entries {
-				r.Fatalf("got %v", r.names(KindSegment))
+				r.Fatalf("segments of the backlog = %v, want five, with 1, 2, 1, 1 and 1 entries", r.names(KindSegment))
 			}
 		}
 		if all[4].StateHash == 0 {
@@ -123,7 +126,7 @@ func TestASegmentWhoseResponseIsLostIsWrittenOnce(t *testing.T) {
 		}
 		r.want(1, KindSegment)
 		if s := r.Status(); s.Index != 1 {
-			r.Errorf("an unconfirmed segment counts: %+v", s)
+			r.Errorf("status while the upload of a segment is unconfirmed = %+v, want index 1", s)
 		}
 		r.memory.SetHook(nil)
 		r.pass(time.Second)
@@ -146,7 +149,8 @@ func TestARestartContinuesWithoutABase(t *testing.T) {
 				r.memory.SetHook(targettest.Fail(errAway))
 				r.start()
 				if _, got := r.ResumeIndexes(); got < 10 || got > r.reach() {
-					r.Errorf("without the target, the log is kept after %d; the objects reach %d", got, r.reach())
+					r.Errorf("restart while the target is down: the log is kept after index %d, "+
+						"want from 10 to the archived index %d", got, r.reach())
 				}
 				r.memory.SetHook(nil)
 				r.pass(2 * time.Second)
@@ -167,6 +171,7 @@ func TestAStartTrustsTheBookmarkOnlyAsFarAsTheTargetAgrees(t *testing.T) {
 			}
 		}
 	}
+
 	for name, meanwhile := range map[string]func(*rig){
 		"the target is emptied":   func(r *rig) { r.memory = new(targettest.Memory); r.settings.Target = r.memory },
 		"a segment is deleted":    func(r *rig) { r.memory.Remove(r.names(KindSegment)[1].String()) },
@@ -185,14 +190,17 @@ func TestAStartTrustsTheBookmarkOnlyAsFarAsTheTargetAgrees(t *testing.T) {
 					r.pass(time.Second)
 				}
 				r.stop()
+
 				r.node.decide()
 				meanwhile(r)
 				r.start()
 				r.node.decide()
 				r.pass(time.Second)
+
 				bases := r.names(KindBase)
 				if s := r.Status(); s.Index != 6 || r.reach() != 6 || bases[len(bases)-1].Last < 5 {
-					r.Errorf("a restore from %v reaches %d, and the status is %+v", bases, r.reach(), s)
+					r.Errorf("after the restart a restore from %v reaches index %d, status = %+v; "+
+						"want a new base, and index 6 in both", bases, r.reach(), s)
 				}
 			})
 		})
@@ -213,7 +221,7 @@ func TestAStopArchivesTheLastEntriesButDoesNotWaitForAHangingTarget(t *testing.T
 		began := time.Now()
 		r.stop()
 		if took := time.Since(began); took > time.Second {
-			r.Errorf("the stop took %v", took)
+			r.Errorf("stopping the writer while the target hangs took %v, want at most 1s", took)
 		}
 	})
 }
@@ -235,13 +243,16 @@ func TestAFailingTargetShowsInTheStatusAndWarnsAfterTenSeconds(t *testing.T) {
 				r.node.decide()
 				r.pass(9 * time.Second)
 				if s := r.Status(); s.Index != 1 || s.Lag != 9*time.Second || len(r.Warnings()) > 0 {
-					r.Errorf("%+v, %v", s, r.Warnings())
+					r.Errorf("after 9s of failed uploads: status = %+v, warnings = %v; "+
+						"want index 1, a lag of 9s and no warning yet", s, r.Warnings())
 				}
+
 				r.pass(2 * time.Second)
 				r.wantWarning("archive_fails", detail)
 				if r.Status().Err == nil {
-					r.Error("the status has no error")
+					r.Error("the archive's status has no error after 11s of failed uploads")
 				}
+
 				r.memory.SetHook(nil)
 				if r.Status().Err == errNoResponse {
 					resumed.Store(true)
@@ -259,13 +270,15 @@ func TestTheLagCountsWhileTheNodeIsBehindAndNotAfterwards(t *testing.T) {
 		r.node.with(func() { r.node.behind = true })
 		r.pass(30 * time.Minute)
 		if s := r.Status(); s.Lag < 29*time.Minute || len(r.Warnings()) > 0 {
-			r.Errorf("%+v, %v", s, r.Warnings())
+			r.Errorf("node behind its cluster for 30m: status = %+v, warnings = %v; want that lag and no warning",
+				s, r.Warnings())
 		}
 		r.node.with(func() { r.node.behind = false })
 		r.pass(time.Second)
 		r.node.decide()
 		if s := r.Status(); s.Lag > time.Second || len(r.Warnings()) > 0 {
-			r.Errorf("after the first decision in a long time: %+v, %v", s, r.Warnings())
+			r.Errorf("after the node caught up: status = %+v, warnings = %v; want a lag of at most 1s and no warning",
+				s, r.Warnings())
 		}
 	})
 }

@@ -91,7 +91,7 @@ func (c *testCluster) sweep() { c.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP}) }
 func (c *testCluster) setPolicy(namespace string, patch *fsmpb.PolicyPatch) {
 	c.archive.t.Helper()
 	if res := c.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: namespace, Policy: patch}); res.Code != "" {
-		c.archive.t.Fatalf("the policy of %s: %+v", namespace, res)
+		c.archive.t.Fatalf("setting the policy of %s = %+v, want it accepted", namespace, res)
 	}
 }
 
@@ -190,7 +190,7 @@ func (c *testCluster) importRows(namespace string, rows []ImportRow) {
 		command.Settlements = append(command.Settlements, &fsmpb.Settlement{Key: row.Key, Verdict: verdict})
 	}
 	if res := c.apply(command); res.Code != "" || len(res.Unsettled) > 0 {
-		c.archive.t.Fatalf("the import into %s: %+v", namespace, res)
+		c.archive.t.Fatalf("import into %s = %+v, want all keys settled", namespace, res)
 	}
 }
 

@@ -31,7 +31,7 @@ type order struct {
 
 func (h *undoHistory) fail(format string, args ...any) {
 	h.t.Helper()
-	h.t.Fatalf("%s\n%s", fmt.Sprintf(format, args...), strings.Join(h.story, "\n"))
+	h.t.Fatalf("%s\nafter these events:\n%s", fmt.Sprintf(format, args...), strings.Join(h.story, "\n"))
 }
 
 func (h *undoHistory) tell(event string) {
@@ -150,7 +150,8 @@ func (h *undoHistory) importFrom(clusterID, namespace string) comparison {
 		got = h.production.compare(clusterID, namespace)
 	}
 	if got.short.Keys > 0 || got.Since == 0 {
-		h.fail("a warning about %s has no way out: %+v, %+v", namespace, got, got.short)
+		h.fail("the diff of %s still warns after its advice was followed: %+v, short lifetimes = %+v",
+			namespace, got, got.short)
 	}
 	h.production.importRows(namespace, got.rows)
 	return got
@@ -195,9 +196,15 @@ func TestRandomUndoHistoriesChargeNothingTwice(t *testing.T) {
 	for i, e := range undoEvents {
 		choices = append(choices, slices.Repeat([]int{i}, e.weight)...)
 	}
+
 	seen := map[string]int{}
 	for seed := range uint64(100) {
-		h := &undoHistory{rand: rand.New(rand.NewPCG(seed, 0)), namespaces: []string{fsm.DefaultNamespace}, story: []string{fmt.Sprint("seed ", seed)}, seen: seen}
+		h := &undoHistory{
+			rand:       rand.New(rand.NewPCG(seed, 0)),
+			namespaces: []string{fsm.DefaultNamespace},
+			story:      []string{fmt.Sprint("seed ", seed)},
+			seen:       seen,
+		}
 		h.testArchive, h.production = newTestArchive(t)
 		for range 16 {
 			e := undoEvents[choices[h.rand.IntN(len(choices))]]
@@ -206,13 +213,14 @@ func TestRandomUndoHistoriesChargeNothingTwice(t *testing.T) {
 		}
 		h.passNineDays()
 	}
+
 	t.Log(seen)
 	for _, event := range []string{
 		"a second restore before the imports", "all namespaces are opened early, and held again", "that cluster is lost", "a namespace is created again",
 		"the choice falls on the restored cluster", "a warning names a drill", "a warning names an ancestor", "the policy is raised",
 	} {
 		if seen[event] < 5 {
-			t.Errorf("too few histories have %q: %v", event, seen)
+			t.Errorf("the event %q occurred fewer than 5 times in the random histories: %v", event, seen)
 		}
 	}
 }

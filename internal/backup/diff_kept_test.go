@@ -10,10 +10,10 @@ func TestKeepingAKeyIsNoChange(t *testing.T) {
 	old := &fsm.Record{Token: 7, Version: 2, Status: fsm.Committed}
 	kept := &fsm.Record{Token: 7, Version: 3, Status: fsm.Committed, Kept: true}
 	if !isRecordUnchanged(old, kept) || !isRecordUnchanged(kept, kept) {
-		t.Error("a key that was only kept is listed")
+		t.Error("the diff lists a record whose only change is that it is kept for ever")
 	}
 	kept.Version++
 	if isRecordUnchanged(old, kept) {
-		t.Error("a key that was changed and then kept is not listed")
+		t.Error("the diff omits a record that was changed and then kept for ever")
 	}
 }

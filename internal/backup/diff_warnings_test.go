@@ -25,7 +25,8 @@ func TestOrdinaryUndosGiveNoWarning(t *testing.T) {
 		}
 		got := c.compare(former.ID, "payments")
 		if len(got.rows) != 1 || got.rows[0].Key != key || got.Since == 0 || len(got.Ancestors)+len(got.Relatives) > 0 || got.short.Keys > 0 {
-			t.Fatalf("%s: %+v, %+v", key, got, got.short)
+			t.Fatalf("diff after a restore that lost %s = %+v, short lifetimes = %+v; "+
+				"want only that key, a start time and no warning", key, got, got.short)
 		}
 		c.Fork = fork
 		c.importRows("payments", got.rows)
@@ -41,7 +42,7 @@ func TestComparingAClusterWithItself(t *testing.T) {
 	names := func(what string, got comparison, want ...string) {
 		t.Helper()
 		if !slices.Equal(got.Ancestors, want) {
-			t.Errorf("%s: the warnings name %v, and not %v", what, got.Ancestors, want)
+			t.Errorf("%s: the diff warns of the ancestors %v, want %v", what, got.Ancestors, want)
 		}
 	}
 	names("its own id, while it is held", undone.compare(undone.ID, "default"), former.ID)
@@ -53,7 +54,7 @@ func TestComparingAClusterWithItself(t *testing.T) {
 	names("the parent ends at the fork", whole.compare("", "default"))
 }
 
-// In each row the former cluster runs before, then the restored time comes, and then it runs after.
+// In each row the former cluster takes the steps of before and then of after. It is restored to the point between.
 func TestShortLifetimes(t *testing.T) {
 	t.Parallel()
 	type step func(*testCluster)
@@ -76,6 +77,7 @@ func TestShortLifetimes(t *testing.T) {
 		rerun              = set(&fsmpb.PolicyPatch{RerunOnExpired: new(true)})
 		reject             = set(&fsmpb.PolicyPatch{RerunOnExpired: new(false)})
 	)
+
 	for name, row := range map[string]struct {
 		before, after []step
 		keys, ownTTL  int64
@@ -112,14 +114,17 @@ func TestShortLifetimes(t *testing.T) {
 		for _, do := range row.after {
 			do(former)
 		}
+
 		c := former.restore(known)
 		short := c.compare(former.ID, ns).short
 		if short.Keys != row.keys || short.WithOwnTTL != row.ownTTL {
-			t.Errorf("%s: %+v", name, short)
+			t.Errorf("%s: keys whose lifetime an import would shorten = %+v, want Keys = %d and WithOwnTTL = %d",
+				name, short, row.keys, row.ownTTL)
 		}
+
 		c.raisePolicy(ns, short)
 		if short = c.compare(former.ID, ns).short; short.Keys != 0 {
-			t.Errorf("%s, with the raised policy: %+v", name, short)
+			t.Errorf("%s: short lifetimes after the policy was raised as advised = %+v, want none", name, short)
 		}
 	}
 }
@@ -131,6 +136,7 @@ func TestAnOlderBackupShortensNoLifetime(t *testing.T) {
 	c := former.restore(1)
 	former.run(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)
 	if got := c.compare(former.ID, "default"); len(got.rows) != 1 || got.short.Keys != 0 {
-		t.Errorf("%+v, %+v", got, got.short)
+		t.Errorf("diff of a backup older than the key = %+v, short lifetimes = %+v; want one row and none",
+			got, got.short)
 	}
 }

@@ -40,7 +40,7 @@ func TestTheNewestBackupOfAFolder(t *testing.T) {
 			path = err.Error()
 		}
 		if !strings.Contains(path, says) || !slices.Equal(skipped, skips) {
-			t.Errorf("%s, skipped %v; want %s and %v", path, skipped, says, skips)
+			t.Errorf("newest backup or error = %q, skipped %v; want %q and %v", path, skipped, says, skips)
 		}
 	}
 	want("there is no intact backup in " + dir)

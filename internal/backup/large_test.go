@@ -54,7 +54,7 @@ func largeSchedule(t *testing.T) (*Schedule, *largeNode) {
 func TestABackupIsVerifiedWithoutItsView(t *testing.T) {
 	t.Parallel()
 	s, n := largeSchedule(t)
-	var views []int32 // at each look at the disk: before writes, and before the reads that verify
+	var views []int32 // at each check of the disk: before writes, and before the reads that verify
 	space := s.space
 	s.space = func(dir string) (storage.Space, error) {
 		views = append(views, n.views.Load())
@@ -64,7 +64,8 @@ func TestABackupIsVerifiedWithoutItsView(t *testing.T) {
 		t.Fatal(err)
 	}
 	if views[0] != 1 || views[len(views)-1] != 0 || n.views.Load() != 0 {
-		t.Errorf("open views: %v, and %d afterwards", views, n.views.Load())
+		t.Errorf("open views during a backup = %v, and %d afterwards; "+
+			"want 1 while it is written, and 0 from its verification on", views, n.views.Load())
 	}
 }
 
@@ -73,7 +74,8 @@ func TestABackupEndsWhenTheDataNeedsItsSpace(t *testing.T) {
 	s, n := largeSchedule(t)
 	n.mustEnd = errors.New("the disk is tight")
 	if _, err := s.saveBackup(t.Context()); !errors.Is(err, n.mustEnd) || len(names(t, s.Dir)) > 0 || n.views.Load() != 0 {
-		t.Errorf("%v; it has left %v and %d views", err, names(t, s.Dir), n.views.Load())
+		t.Errorf("backup that the node tells to end: err = %v, files = %v, open views = %d; "+
+			"want the node's error, and nothing left", err, names(t, s.Dir), n.views.Load())
 	}
 }
 
@@ -90,12 +92,13 @@ func TestLongBackupsLeavePauses(t *testing.T) {
 			if begun = append(begun, time.Now()); len(begun) == 2 {
 				stop()
 			}
-			time.Sleep(time.Hour) // and three more of rest
+			time.Sleep(time.Hour) // and three more of pause
 			return w
 		}
 		s.Run(ctx)
 		if apart := begun[1].Sub(begun[0]); apart != 5*time.Hour || !strings.Contains(said.String(), "longer than --backup-every") {
-			t.Errorf("backups of four hours began %v apart:\n%s", apart, &said)
+			t.Errorf("backups of four hours began %v apart, want 5h and a warning about --backup-every in the log:\n%s",
+				apart, &said)
 		}
 	})
 }
@@ -110,7 +113,8 @@ func TestABackupOfAQuietNodeDoesNotRest(t *testing.T) {
 		}
 		began := time.Now()
 		if _, err := s.saveBackup(t.Context()); err != nil || time.Since(began) != time.Hour {
-			t.Errorf("an hour's work took %v: %v", time.Since(began), err)
+			t.Errorf("a backup with an hour's work on an idle node took %v (err = %v), want 1h without pauses",
+				time.Since(began), err)
 		}
 	})
 }

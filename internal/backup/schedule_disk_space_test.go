@@ -42,7 +42,7 @@ func TestBackupsGiveWayToTheData(t *testing.T) {
 		want := func(when string, files ...string) {
 			t.Helper()
 			if got := names(t, s.Dir); !slices.Equal(got, files) {
-				t.Fatalf("%s, %s: %v, want %v", c, when, got, files)
+				t.Fatalf("compression %s, %s: backups on the data disk = %v, want %v", c, when, got, files)
 			}
 		}
 		want("new ones push out the oldest", made[2:]...)
@@ -75,7 +75,7 @@ func TestBackupsOnAnotherDiskStay(t *testing.T) {
 	data, s.DataDir = 1000, "/dev"
 	s.removeBackupsCrowdingDataDir(t.Context())
 	if got := names(t, s.Dir); !slices.Equal(got, made) {
-		t.Errorf("%v are left of %v", got, made)
+		t.Errorf("backups on a full disk other than the data's = %v, want all of %v", got, made)
 	}
 }
 
@@ -88,6 +88,7 @@ func TestBackupsGiveWayToANewOne(t *testing.T) {
 	other := 0
 	smallDisk(t, s, &other)
 	s.DataDir = "/dev"
+
 	var former []string
 	for _, name := range saveSome(t, s, n, 3) {
 		former = append(former, strings.Replace(name, "c0ffee", "bad0", 1))
@@ -96,21 +97,23 @@ func TestBackupsGiveWayToANewOne(t *testing.T) {
 		}
 	}
 	if warnings := s.Warnings(); len(warnings) > 0 {
-		t.Errorf("with room: %v", warnings)
+		t.Errorf("backup warnings with enough free space = %v, want none", warnings)
 	}
+
 	made := saveSome(t, s, n, 10)
 	if got, want := names(t, s.Dir), slices.Concat(former[2:], made[4:]); !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("backups after the oldest were removed for space = %v, want %v", got, want)
 	}
 	if warnings := s.Warnings(); len(warnings) != 1 || warnings[0].Kind != "backups_give_way" {
-		t.Errorf("without room: %v", warnings)
+		t.Errorf("warnings after backups were removed for space = %v, want only backups_give_way", warnings)
 	}
+
 	other = 1000
 	n.pass()
 	if _, err := s.saveBackup(t.Context()); err == nil || !strings.Contains(err.Error(), "enlarge it") {
-		t.Errorf("on a full disk: %v", err)
+		t.Errorf("backup to a full disk: err = %v, want the advice to enlarge it", err)
 	}
 	if got, want := names(t, s.Dir), []string{former[2], made[9]}; !slices.Equal(got, want) {
-		t.Errorf("%v, want the newest of each cluster, %v", got, want)
+		t.Errorf("backups left on a full disk = %v, want the newest of each cluster, %v", got, want)
 	}
 }

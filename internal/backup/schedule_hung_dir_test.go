@@ -34,22 +34,27 @@ func TestABackupWithoutProgressGivesUpItsView(t *testing.T) {
 			synctest.Wait()
 			w := s.Warnings()
 			if n.views.Load() != views || warns != (len(w) == 1 && strings.Contains(w[0].Detail, "does not respond")) {
-				t.Errorf("after %s more: %d views, and the warnings %v", d, n.views.Load(), w)
+				t.Errorf("after %s more: open views = %d, warnings = %v; "+
+					"want %d, and a warning that the directory does not respond = %t",
+					d, n.views.Load(), w, views, warns)
 			}
 		}
+
 		go s.Run(t.Context())
 		after(9*time.Second, 1, false)
 		after(2*time.Second, 1, true)
 		after(20*time.Second, 0, true)
+
 		go s.RunLowSpaceCleanup(t.Context())
 		after(10*time.Minute, 0, true)
 		if hung.Load() != 1 {
-			t.Errorf("%d calls hang", hung.Load())
+			t.Errorf("%d calls are blocked in the hung backup directory, want 1", hung.Load())
 		}
+
 		close(mount)
 		after(10*time.Second, 0, false)
 		if got := names(t, s.Dir); len(got) != 1 || !backupName.MatchString(got[0]) {
-			t.Errorf("after the mount came back, there are %v", got)
+			t.Errorf("files after the mount came back = %v, want one finished backup", got)
 		}
 	})
 }
@@ -66,7 +71,8 @@ func TestAScheduleStopsWhileItsDirectoryHangs(t *testing.T) {
 		began := time.Now()
 		s.Run(ctx)
 		if took := time.Since(began); took > time.Second+cleanUpTimeout || n.views.Load() != 0 {
-			t.Errorf("it took %s, and left %d views", took, n.views.Load())
+			t.Errorf("with a hung directory the schedule stopped after %s with %d open views, want at most %s and 0",
+				took, n.views.Load(), time.Second+cleanUpTimeout)
 		}
 	})
 }
@@ -88,7 +94,7 @@ func TestNodesMayShareABackupDirectory(t *testing.T) {
 	}
 	want := names(t, s.Dir)
 	if len(want) != 2 {
-		t.Fatalf("there are %v", want)
+		t.Fatalf("files after two nodes saved into one directory at once = %v, want 2 backups", want)
 	}
 
 	for _, f := range []struct {
@@ -115,7 +121,7 @@ func TestNodesMayShareABackupDirectory(t *testing.T) {
 	other.removeStaleTempFiles(t.Context(), "c0ffee")
 	slices.Sort(want)
 	if got := names(t, s.Dir); !slices.Equal(got, want) {
-		t.Errorf("there are %v, want %v", got, want)
+		t.Errorf("files after stale temporary ones were removed = %v, want %v", got, want)
 	}
 }
 
@@ -135,14 +141,16 @@ func TestProgressExcusesALongBackupUnlessTheLastFailed(t *testing.T) {
 			}}
 		}
 		if _, err := s.saveBackup(t.Context()); err != nil || progress != float64(time.Now().Unix()) || warnings != 0 {
-			t.Errorf("while it runs: progress %v, %d warnings, %v", progress, warnings, err)
+			t.Errorf("during an overdue backup: last progress = %v, %d warnings, err = %v; "+
+				"want the present time and no warning", progress, warnings, err)
 		}
 		if after := s.health.lastProgressUnixSeconds(); after != 0 {
-			t.Errorf("after its end: progress %v", after)
+			t.Errorf("last progress after the backup has ended = %v, want 0", after)
 		}
 		s.health.recordResult(errors.New("no room"))
 		if _, err := s.saveBackup(t.Context()); err != nil || progress != 0 || warnings != 1 {
-			t.Errorf("after a failure: progress %v, %d warnings, %v", progress, warnings, err)
+			t.Errorf("during a backup after a failed one: last progress = %v, %d warnings, err = %v; "+
+				"want 0 and one warning", progress, warnings, err)
 		}
 	})
 }

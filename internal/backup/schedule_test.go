@@ -44,16 +44,23 @@ const oneDay = 24 * time.Hour
 
 // pass applies one more entry, a day after the one before.
 func (n *machineNode) pass() {
-	n.Apply(n.Index()+1, &fsm.Entry{TimeUs: int64(fsm.TimeOf(time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)).Add(time.Duration(n.Index()) * oneDay)), Commands: []*fsm.Command{
-		{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"},
-		{Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: fmt.Sprintf("order-%04d", n.Index()), RequestDigest: "sha256-0", AttemptId: fmt.Sprintf("attempt-%012d", n.Index())},
-	}})
+	n.Apply(n.Index()+1, &fsm.Entry{
+		TimeUs: int64(fsm.TimeOf(time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)).Add(time.Duration(n.Index()) * oneDay)),
+		Commands: []*fsm.Command{
+			{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"},
+			{
+				Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: fmt.Sprintf("order-%04d", n.Index()),
+				RequestDigest: "sha256-0", AttemptId: fmt.Sprintf("attempt-%012d", n.Index()),
+			},
+		},
+	})
 }
 
 func testSchedule(t *testing.T) (*Schedule, *machineNode) {
 	n := &machineNode{Machine: fsm.New(fsm.NewMemory()), id: "n1"}
 	n.pass()
-	return NewSchedule(Plan{Dir: filepath.Join(t.TempDir(), "backups"), Every: time.Hour, Keep: 3}, n, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)), n
+	return NewSchedule(Plan{Dir: filepath.Join(t.TempDir(), "backups"), Every: time.Hour, Keep: 3},
+		n, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)), n
 }
 
 func names(t *testing.T, dir string) (names []string) {
@@ -83,6 +90,7 @@ func TestBackupsAreKept(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	var made []string
 	for range 12 {
 		n.pass()
@@ -94,17 +102,19 @@ func TestBackupsAreKept(t *testing.T) {
 		want := slices.Concat(others, made[max(0, len(made)-s.Keep):])
 		slices.Sort(want)
 		if got := names(t, s.Dir); !slices.Equal(got, want) {
-			t.Fatalf("there are\n%s\nand not\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+			t.Fatalf("the backup directory has\n%s\nwant the newest 3 backups and all foreign files:\n%s",
+				strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 	}
+
 	if want := "c0ffee-20261213T000000Z-13.onced"; made[11] != want {
-		t.Errorf("the last is %s, want %s", made[11], want)
+		t.Errorf("the last backup is named %s, want %s", made[11], want)
 	}
 	if info, err := os.Stat(filepath.Join(s.Dir, made[11])); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v %v", info.Mode(), err)
+		t.Errorf("mode of the backup file = %v, %v; want 0600", info.Mode(), err)
 	}
 	if at := s.loadNewestBackupTime(t.Context()); !at.Equal(time.Date(2026, 12, 13, 0, 0, 0, 0, time.UTC)) {
-		t.Errorf("the newest is of %s", at)
+		t.Errorf("time of the newest backup = %s, want 2026-12-13", at)
 	}
 }
 
@@ -137,15 +147,16 @@ func TestSpoiledBackupsAreNoticed(t *testing.T) {
 		n.pass()
 		s.wrapWriter = func(w io.Writer) io.Writer { return spoiled{w, spoil} }
 		if file, err := s.saveBackup(t.Context()); err == nil || !strings.Contains(err.Error(), "verification failed") {
-			t.Errorf("%s: %s, %v", what, file, err)
+			t.Errorf("backup that was %s on its way to the disk = %q, %v; want its verification to fail",
+				what, file, err)
 		}
 		if after := names(t, s.Dir); !slices.Equal(after, before) {
-			t.Errorf("%s: %v, before %v", what, after, before)
+			t.Errorf("files after a backup was %s = %v, want them as before, %v", what, after, before)
 		}
 	}
 	s.wrapWriter = nil
 	n.err.Store(context.DeadlineExceeded)
 	if _, err := s.saveBackup(t.Context()); err == nil || !strings.Contains(err.Error(), "no quorum") {
-		t.Errorf("without a majority: %v", err)
+		t.Errorf("backup without a quorum: err = %v, want it to say \"no quorum\"", err)
 	}
 }

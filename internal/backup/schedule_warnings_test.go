@@ -22,18 +22,21 @@ func TestFailingBackupsAreAWarning(t *testing.T) {
 				got += w.Kind + ": " + w.Detail
 			}
 			if !strings.HasPrefix(got, want) || want == "" && got != "" {
-				t.Fatalf("%q, want %q", got, want)
+				t.Fatalf("backup warnings = %q, want %q", got, want)
 			}
 		}
+
 		if err := os.WriteFile(s.Dir, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		go s.Run(t.Context())
 		after(time.Minute, "backups_fail: mkdir "+s.Dir)
+
 		if err := os.Remove(s.Dir); err != nil {
 			t.Fatal(err)
 		}
 		after(time.Hour, "")
+
 		n.err.Store(context.DeadlineExceeded)
 		after(time.Hour, "") // a lost majority is not a fault of the backups
 		after(2*time.Hour, "backups_fail: none has been finished since")

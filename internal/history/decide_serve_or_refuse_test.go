@@ -56,15 +56,16 @@ func allEvidence(nodes int) []Evidence {
 	return vary(all, nodes, func(e *Evidence, othersRunning int) { e.Vouched = othersRunning > nodes/2 })
 }
 
-// follow returns the evidence after an operator has taken a way out, by the words of the decision.
+// follow returns the evidence after an operator has applied a remedy, as the decision's text describes it.
 func follow(t *testing.T, e Evidence, d Decision, way RemedyKind, nodes int) Evidence {
 	says := func(words string) string {
 		_, rest, found := strings.Cut(d.Remedy, words)
 		if !found {
-			t.Fatalf("way %d is not in %q", way, d.Remedy)
+			t.Fatalf("remedy %d is offered, but the text %q does not say %q", way, d.Remedy, words)
 		}
 		return rest
 	}
+
 	switch way {
 	case RepairWitness:
 		says("Mount or repair")
@@ -106,10 +107,14 @@ func TestEveryCombinationOfEvidence(t *testing.T) {
 			case has(Missing) && !e.Disposable && e.Witnesses[0].State != Compared:
 				want = Wait
 			}
+
 			d := Decide(e)
 			if d.Action != want || (len(d.Ways) == 0) != (want == Serve) || want == Serve && d.Unverified != (e.Archive.Unread || e.Family.Unread) {
-				t.Fatalf("%d nodes, %+v: %+v, want action %d", nodes, e, d, want)
+				t.Fatalf("%d nodes, evidence %+v: decision = %+v; "+
+					"want action %d (0 serve, 1 wait, 2 refuse), remedies unless it serves, and Unverified if a source is unread",
+					nodes, e, d, want)
 			}
+
 			for _, way := range d.Ways {
 				next := follow(t, e, d, way, nodes)
 				after := Decide(next)
@@ -117,7 +122,8 @@ func TestEveryCombinationOfEvidence(t *testing.T) {
 					after = Decide(follow(t, next, after, TrustData, nodes))
 				}
 				if after.Action != Serve {
-					t.Fatalf("%d nodes, %+v: way %d leads to %+v", nodes, e, way, after)
+					t.Fatalf("%d nodes, evidence %+v: decision after the offered remedy %d = %+v, "+
+						"want the node to serve", nodes, e, way, after)
 				}
 			}
 		}
@@ -134,7 +140,7 @@ func TestALossIsRememberedUnlessTheNextStartMustFindIt(t *testing.T) {
 		"the node has gone on": {Index: 8, Witnesses: []Witness{{State: Compared, Loss: lost}}},
 	} {
 		if d := Decide(e); d.Remember != (name != "") {
-			t.Errorf("%q: %+v", name, d)
+			t.Errorf("case %q: decision on lost entries = %+v, want Remember = %t", name, d, name != "")
 		}
 	}
 }
@@ -144,11 +150,12 @@ func TestAnEarlierCopyOfTheWitnessClearsNothing(t *testing.T) {
 	note := WitnessRecord{Path: "p", ID: "a", Index: 50}
 	for index, want := range map[uint64]WitnessState{49: Missing, 50: Compared} {
 		if got := note.CompareFile("p", WitnessFile{ID: "a", Index: index}, 60); got != (Witness{State: want}) {
-			t.Errorf("index %d: %+v", index, got)
+			t.Errorf("witness file at index %d, after the node wrote 50: comparison = %+v, want state %v and no loss",
+				index, got, want)
 		}
 	}
 	if got := note.CompareFile("another", WitnessFile{}, 60); got.State != New {
-		t.Errorf("a changed path: %+v", got)
+		t.Errorf("witness file at a changed path: comparison = %+v, want the state New", got)
 	}
 }
 
@@ -157,6 +164,7 @@ func TestAReplacedNodeIsToldToImportBeforeItsDataIsEmptied(t *testing.T) {
 	remedy := Evidence{NodeID: "n1"}.newClusterReplacedRefusal([]ClusterCreation{{ID: "new", Date: 1}}).Remedy
 	before, _, empties := strings.Cut(remedy, "empty its data directory")
 	if !empties || !strings.Contains(before, "--for-import") {
-		t.Error(remedy)
+		t.Errorf("remedy for a replaced cluster = %q, want --for-import before the advice to empty the data directory",
+			remedy)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// judge holds a decision against what has really happened. Each way in which an old copy may serve
+// judge checks a decision against what has really happened. Each way in which an old copy may serve
 // is a limit that guarantee 7 names.
 func (w *world) judge(s *site, n *node, e Evidence, d Decision) {
 	f := n.visible()
@@ -20,17 +20,18 @@ func (w *world) judge(s *site, n *node, e Evidence, d Decision) {
 	switch {
 	case len(d.Successors) > 0:
 	case d.Action == Refuse && !n.old:
-		w.fail("%s refuses current data: %+v", n.id, e)
+		w.fail("%s refuses to serve, although its data is current: evidence %+v", n.id, e)
 	case d.Action == Refuse:
 		w.seen[fmt.Sprint("refused; running: ", e.Running)]++
 	case witnessKnows || archiveKnows:
-		w.fail("%s does not refuse an old copy: %+v, %+v", n.id, e, n.data)
+		w.fail("%s does not refuse an old copy of its data that the witness or archive reveals: evidence %+v, data %+v",
+			n.id, e, n.data)
 	case d.Action == Wait && (ownWitness || s.decides()):
-		w.fail("%s waits without need: %+v", n.id, e)
+		w.fail("%s waits, although it has its witness file or a quorum runs: evidence %+v", n.id, e)
 	case d.Action == Wait:
 		w.seen["waited"]++
 	case !e.Running && !ownWitness && !s.decides() && n.trusted == 0:
-		w.fail("%s serves without its witness: %+v", n.id, e)
+		w.fail("%s starts to serve without its witness file, a quorum or --trust-data: evidence %+v", n.id, e)
 	}
 }
 
@@ -46,7 +47,7 @@ func (w *world) operate() {
 	}
 	w.settle(s)
 	for _, n := range s.nodes {
-		if n.up && n.action == Wait && !s.decides() { // even a wrong word must be found out later
+		if n.up && n.action == Wait && !s.decides() { // even a wrong --trust-data must be found out later
 			n.up, n.trusted = false, n.log.index()
 			w.start(s, n)
 		}
@@ -57,7 +58,7 @@ func (w *world) operate() {
 		w.overrule(w.production)
 	}
 	if !w.production.decides() {
-		w.fail("no way out")
+		w.fail("production has no quorum after the operator followed every remedy")
 	}
 }
 
@@ -151,6 +152,7 @@ func TestRandomHistories(t *testing.T) {
 		if seed%2 == 0 {
 			w.takeSnapshots()
 		}
+
 		choices := w.someEvents()
 		for range 30 {
 			e := events[choices[w.rand.IntN(len(choices))]]
@@ -163,10 +165,14 @@ func TestRandomHistories(t *testing.T) {
 		}
 		w.operate()
 	}
+
 	t.Log(seen)
-	for _, outcome := range []string{"waited", "refused; running: false", "refused; running: true", "replaced; running: false", "replaced; running: true", "overruled", "outlived", "imported from a fork"} {
+	for _, outcome := range []string{
+		"waited", "refused; running: false", "refused; running: true",
+		"replaced; running: false", "replaced; running: true", "overruled", "outlived", "imported from a fork",
+	} {
 		if seen[outcome] < 5 {
-			t.Errorf("too few histories have %q: %v", outcome, seen)
+			t.Errorf("the outcome %q occurred fewer than 5 times in the random histories: %v", outcome, seen)
 		}
 	}
 }

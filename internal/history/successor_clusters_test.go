@@ -70,12 +70,13 @@ func (w *world) announce(child *site) {
 	}
 }
 
-// judgeFamily holds a decision against what has really happened to the clusters.
+// judgeFamily checks a decision against what has really happened to the clusters.
 func (w *world) judgeFamily(s *site, n *node, e Evidence, d Decision) {
 	for _, b := range d.Successors {
 		knows := func(other *node) bool { return (other.up || other == n) && !other.old }
 		if b.Date < s.born || slices.ContainsFunc(s.present[b.ID], knows) {
-			w.fail("%s of %s is stopped by the copy %s: %+v", n.id, s.ID, b.ID, e.Family)
+			w.fail("%s of cluster %s refuses to serve because of %s, which is only a copy and no successor: %+v",
+				n.id, s.ID, b.ID, e.Family)
 		}
 		w.seen[fmt.Sprint("replaced; running: ", e.Running)]++
 	}
@@ -93,7 +94,8 @@ func (w *world) judgeFamily(s *site, n *node, e Evidence, d Decision) {
 			})
 		})
 		if s.down[child.ID] && !unaware {
-			w.fail("%s of %s runs beside its successor %s: %+v", n.id, s.ID, child.ID, e.Family)
+			w.fail("%s of cluster %s does not refuse to serve, although cluster %s has replaced it: %+v",
+				n.id, s.ID, child.ID, e.Family)
 		}
 		if len(s.present[child.ID]) > 0 && !e.Running {
 			w.seen["outlived"]++
@@ -165,6 +167,7 @@ func (w *world) replace(parent *site, from log) {
 	for _, lack := range all.MissingHistories(parent.Cluster, copies) {
 		since = min(since, lack.Since)
 	}
+
 	var imported log
 	for _, at := range slices.Sorted(maps.Keys(w.ran)) {
 		order, by := entry{at, true}, w.ran[at]
@@ -181,6 +184,7 @@ func (w *world) replace(parent *site, from log) {
 			w.fail("the order of %s at %d runs again after a restore of %s: %+v", by.ID, at, parent.ID, all)
 		}
 	}
+
 	w.production = w.fork(parent, len(w.sites[0].nodes), from, imported...)
 	w.startAll(w.production)
 }
@@ -216,30 +220,37 @@ func TestLacks(t *testing.T) {
 		copies []string
 		want   []MissingHistory
 	}{
-		"the parent has ended":            {all: Clusters{child("c", 50, Fork{30, 300, 400}, "p"), parent}},
-		"after --until":                   {all: Clusters{child("c", 50, Fork{10, 100, 400}, "p"), parent}},
-		"the parent went on":              {all: Clusters{child("c", 50, Fork{10, 100, 200}, "p"), parent}, want: []MissingHistory{{"p", 100}}},
-		"a descendant":                    {all: Clusters{parent, child("c", 50, Fork{10, 100, 200}, "p")}, want: []MissingHistory{{"c", 100}}},
-		"a copy":                          {all: Clusters{parent, child("c", 50, Fork{10, 100, 200}, "p")}, copies: []string{"c"}},
-		"a copy that was deleted":         {all: Clusters{parent, child("c", 0, Fork{10, 100, 200}, "p")}},
-		"a sibling":                       {all: Clusters{child("c", 50, Fork{10, 100, 400}, "p"), child("s", 50, Fork{30, 300, 400}, "p")}, want: []MissingHistory{{"s", 100}}},
+		"the parent has ended":    {all: Clusters{child("c", 50, Fork{30, 300, 400}, "p"), parent}},
+		"after --until":           {all: Clusters{child("c", 50, Fork{10, 100, 400}, "p"), parent}},
+		"the parent went on":      {all: Clusters{child("c", 50, Fork{10, 100, 200}, "p"), parent}, want: []MissingHistory{{"p", 100}}},
+		"a descendant":            {all: Clusters{parent, child("c", 50, Fork{10, 100, 200}, "p")}, want: []MissingHistory{{"c", 100}}},
+		"a copy":                  {all: Clusters{parent, child("c", 50, Fork{10, 100, 200}, "p")}, copies: []string{"c"}},
+		"a copy that was deleted": {all: Clusters{parent, child("c", 0, Fork{10, 100, 200}, "p")}},
+		"a sibling": {
+			all:  Clusters{child("c", 50, Fork{10, 100, 400}, "p"), child("s", 50, Fork{30, 300, 400}, "p")},
+			want: []MissingHistory{{"s", 100}},
+		},
 		"an unrelated cluster":            {all: Clusters{parent, child("c", 50, Fork{10, 100, 200}, "q")}},
 		"an unknown fork after the end":   {all: Clusters{child("c", 50, Fork{}, "p"), parent}},
 		"an unknown fork of a descendant": {all: Clusters{parent, child("c", 50, Fork{}, "p")}, want: []MissingHistory{{"c", 0}}},
 	} {
 		if got := c.all.MissingHistories(c.all[0], c.copies); !slices.Equal(got, c.want) {
-			t.Errorf("%s: %v, want %v", name, got, c.want)
+			t.Errorf("%s: histories that a restore would miss = %v, want %v", name, got, c.want)
 		}
 	}
 }
 
 func TestRivalsHaveWrittenLatelyAndAfterThisClusterBegan(t *testing.T) {
 	t.Parallel()
-	all := Clusters{{ClusterCreation: ClusterCreation{ID: "own"}, Wrote: 900}, {ClusterCreation: ClusterCreation{ID: "parent"}, Wrote: 100}, {ClusterCreation: ClusterCreation{ID: "half"}, Wrote: 300}}
+	all := Clusters{
+		{ClusterCreation: ClusterCreation{ID: "own"}, Wrote: 900},
+		{ClusterCreation: ClusterCreation{ID: "parent"}, Wrote: 100},
+		{ClusterCreation: ClusterCreation{ID: "half"}, Wrote: 300},
+	}
 	if got := all.OtherActiveClusters("own", 200, 1000); len(got) != 1 || got[0].ID != "half" {
-		t.Errorf("%+v", got)
+		t.Errorf("other active clusters = %+v, want only \"half\", which wrote after this one began", got)
 	}
 	if got := all.OtherActiveClusters("own", 200, all[2].Wrote.Add(InactiveAfter)); len(got) != 0 {
-		t.Errorf("after two hours: %+v", got)
+		t.Errorf("other active clusters two hours after their last write = %+v, want none", got)
 	}
 }

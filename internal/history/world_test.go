@@ -28,7 +28,7 @@ func (l log) end() fsm.Time { return l[len(l)-1].at }
 
 func (l log) begins(whole log) bool { return len(l) <= len(whole) && slices.Equal(l, whole[:len(l)]) }
 
-// file is a place for a witness: a share, or the mount point below it.
+// file is a location of a witness file: a share, or the mount point below it.
 type file struct {
 	id  string
 	log log // that the node had when it wrote the file
@@ -130,7 +130,7 @@ type world struct {
 
 func (w *world) fail(format string, args ...any) {
 	w.t.Helper()
-	w.t.Fatalf("%s\nafter:\n%s", fmt.Sprintf(format, args...), strings.Join(w.story, "\n"))
+	w.t.Fatalf("%s\nafter these events:\n%s", fmt.Sprintf(format, args...), strings.Join(w.story, "\n"))
 }
 
 func (w *world) store() *store {
@@ -180,6 +180,7 @@ func (w *world) beat(s *site, n *node) {
 	if !n.up {
 		return
 	}
+
 	witness := Witness{State: Failing}
 	f := n.visible()
 	if !n.hanging {
@@ -187,6 +188,7 @@ func (w *world) beat(s *site, n *node) {
 	}
 	witness.Regular = true
 	w.look(n)
+
 	e := Evidence{
 		NodeID: n.id, Index: n.log.index(), Running: n.serves(), OthersAreMajority: len(s.nodes) > 1,
 		Remembered: n.remembered, Witnesses: []Witness{witness}, Archive: n.archive, Vouched: s.decides(), TrustedIndex: n.trusted,
@@ -195,6 +197,7 @@ func (w *world) beat(s *site, n *node) {
 	d := Decide(e)
 	w.judge(s, n, e, d)
 	w.judgeFamily(s, n, e, d)
+
 	n.action, n.refusal, n.runs = d.Action, d.Loss, e.Family.UpdatedUptime()
 	if d.Remember || d.Action != Refuse {
 		n.remembered, n.successors = d.Loss, d.Successors
@@ -206,6 +209,7 @@ func (w *world) beat(s *site, n *node) {
 	if !n.serves() {
 		return
 	}
+
 	if s.decides() {
 		n.runs = n.runs.RecordRunning(w.now)
 	} else {

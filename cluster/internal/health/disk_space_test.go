@@ -16,7 +16,8 @@ func TestWhoseDiskRefusesClaims(t *testing.T) {
 		"well well+learner full": "n3",
 	} {
 		if got := seenBy("n1", members(nodes)).WhyClaimsAreRefused(); strings.TrimPrefix(got, "the disk is nearly full on ") != want {
-			t.Errorf("%s: %q, want %q", nodes, got, want)
+			t.Errorf("nodes %q: reason to refuse claims = %q, want it to name the nearly full disks of %q",
+				nodes, got, want)
 		}
 	}
 }
@@ -39,7 +40,8 @@ func TestADeletionIsAdvisedOnlyIfItCanBeDecided(t *testing.T) {
 		v := seenBy("n1", members(c.nodes))
 		v.Members[0].LogIndex, v.Members[2].LogIndex, v.Members[2].LacksSnapshot = 1000, 1000-c.behind, c.snapshot
 		if got := v.BlockingDisks().Full; got != c.want {
-			t.Errorf("%+v: %q", c, got)
+			t.Errorf("nodes %q, n3 is %d entries behind, lacks a snapshot = %t: advice on the full disk = %q, want %q",
+				c.nodes, c.behind, c.snapshot, got, c.want)
 		}
 	}
 }

@@ -42,7 +42,8 @@ func TestWhenAFollowerComplains(t *testing.T) {
 		"calls are decided":      {NoResponse, func(l *Facts) { l.LastDecidedIndex++ }, never},
 	} {
 		if got := complainsAfter(new(LeaderJudge), firstLook(), c.how, c.each); got != c.want {
-			t.Errorf("%s: after %v, want %v", name, got, c.want)
+			t.Errorf("%s: the follower complains about its leader after %v, want %v (-1ns means never)",
+				name, got, c.want)
 		}
 	}
 }
@@ -53,14 +54,16 @@ func TestADropEndsAndTheNextComesLater(t *testing.T) {
 	first := complainsAfter(&j, l, NoConnection, func(*Facts) {})
 	j.DropLeader()
 	if step, _ := j.NextStep(*l); step != ReviewDrop || !j.HasComplaintAgainst(l.FollowedLeader) || j.HasComplaintAgainst(LeaderTerm{"n2", 8}) {
-		t.Errorf("step %d with the findings %+v", step, j.Findings)
+		t.Errorf("after dropping the leader: step = %d, findings = %+v; "+
+			"want ReviewDrop, and a complaint against that term alone", step, j.Findings)
 	}
 	l.Now, l.FollowedLeader = l.Now.Add(DropFor+time.Second), LeaderTerm{"n3", 8}
 	if step, why := j.NextStep(*l); step != DropEnded || why == "" {
-		t.Errorf("step %d, %q", step, why)
+		t.Errorf("after DropFor has passed: step = %d, reason = %q; want DropEnded with a reason", step, why)
 	}
 	j.EndDrop()
 	if second := complainsAfter(&j, l, NoConnection, func(*Facts) {}); second != 2*first {
-		t.Errorf("complaints after %v and %v", first, second)
+		t.Errorf("the first complaint came after %v and the one after a drop after %v, want twice the delay",
+			first, second)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 const olderKey, lostKey = 1, 2
 
-// conditions gives each word of a test its facts.
+// conditions maps each word that describes a node in a test to the facts that it sets.
 var conditions = map[string]func(m *Member){
 	"well":    func(*Member) {},
 	"tight":   func(m *Member) { m.FreeSpace = LowOnSpace },
@@ -108,7 +108,8 @@ func TestWhoIsBetterThanTheLeader(t *testing.T) {
 	} {
 		got := better(seenBy("n1", members(c.nodes)))
 		if got.String() != c.want || len(got) > 0 && !strings.Contains(got[0][0].Why, c.why) {
-			t.Errorf("%s: %v, want %q because of %q", c.nodes, [][]Successor(got), c.want, c.why)
+			t.Errorf("nodes %q: successors that are better than the leader n1 = %v, want %q because of %q",
+				c.nodes, [][]Successor(got), c.want, c.why)
 		}
 	}
 }
@@ -117,7 +118,7 @@ func TestALeaderThatMustGoMayTakeAWorseNode(t *testing.T) {
 	v := seenBy("n1", members("well dead drained short keyless 700ms tight well learner"))
 	const want = "n8, n7, n6, n5, n4, n3, n2"
 	if got := v.Successors(func(Member) bool { return true }).String(); got != want {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("successors of a leader that must step down = %s, want %s", got, want)
 	}
 }
 
@@ -130,7 +131,8 @@ func TestAWorseSuccessorWaitsForTheBetterOnes(t *testing.T) {
 			return map[string]bool{"n2": strings.Contains(ids, "n2"), "n3": strings.Contains(ids, "n3"), "n4": strings.Contains(ids, "n4")}
 		}
 		if got, ok := s.Best(set(c.confirmed), set(c.awaited)); got.ID != c.want || ok != (c.want != "") {
-			t.Errorf("%+v: %q, %t", c, got.ID, ok)
+			t.Errorf("with %q confirmed and %q awaited: best successor = %q, %t; want %q",
+				c.confirmed, c.awaited, got.ID, ok, c.want)
 		}
 	}
 }
@@ -140,7 +142,8 @@ func TestASlowLeaderWaitsBeforeItHandsOver(t *testing.T) {
 	slow, well := seenBy("n1", members("700ms well well")), seenBy("n1", members("well well well"))
 	for i, v := range slices.Concat(slices.Repeat([]View{slow}, 4), []View{well}, slices.Repeat([]View{slow}, 5)) {
 		if goes := f.Observe(v, true, time.Second) && len(f.BetterSuccessors(v)) > 0; goes != (i == 9) {
-			t.Errorf("second %d: it hands over: %t", i+1, goes)
+			t.Errorf("second %d: the leader hands over = %t, want a handover only after five slow seconds in a row",
+				i+1, goes)
 		}
 	}
 }
@@ -155,10 +158,10 @@ func TestTriesBecomeRarerUntilTheFactsChange(t *testing.T) {
 		}
 	}
 	if want := []int{0, 1, 3, 7, 15, 31, 63, 95}; !slices.Equal(tries, want) {
-		t.Errorf("tries after %v s, want %v", tries, want)
+		t.Errorf("handovers were tried after %v s, want %v", tries, want)
 	}
 	if !f.Observe(seenBy("n1", members("keyless+full well well")), true, time.Second) {
-		t.Error("a leader whose disk has just become full waits")
+		t.Error("a leader whose disk has just become full still backs off, want a handover at once")
 	}
 }
 
@@ -182,7 +185,7 @@ func returns(next map[string][]Successor, path ...string) bool {
 	})
 }
 
-// checkNoReturn returns how many of the nodes would hand over. blind may change what each sees.
+// checkNoReturn returns how many of the nodes would hand over. limitView may change what each sees.
 func checkNoReturn(t *testing.T, nodes []Member, blind func(View)) int {
 	next := map[string][]Successor{}
 	for i := range nodes {
@@ -197,7 +200,8 @@ func checkNoReturn(t *testing.T, nodes []Member, blind func(View)) int {
 	}
 	for id := range next {
 		if returns(next, id) {
-			t.Fatalf("leadership goes round: %v\n%+v", next, nodes)
+			t.Fatalf("handovers form a cycle, so leadership returns to a node that gave it up: %v\nnodes: %+v",
+				next, nodes)
 		}
 	}
 	return len(next)
@@ -218,11 +222,11 @@ func TestLeadershipNeverReturns(t *testing.T) {
 		moves += checkNoReturn(t, []Member{pick(), pick(), pick(), pick(), pick()}, func(View) {})
 	}
 	if moves < 10000 {
-		t.Errorf("only %d leaders would hand over", moves)
+		t.Errorf("only %d leaders would hand over, want at least 10000 for the test to mean something", moves)
 	}
 }
 
-// The slow node hears a fast majority, and the tight one does not.
+// The slow node hears a fast majority, and the one that is low on space does not.
 func TestLeadershipDoesNotReturnOverABrokenLink(t *testing.T) {
 	moves := checkNoReturn(t, members("tighter 700ms drained"), func(v View) { v.Members[2].Responds = v.Self != "a" })
 	if moves != 1 {

@@ -17,6 +17,6 @@ func TestAPortThatItsOwnerClosedIsNoError(t *testing.T) {
 	n := &Network{cfg: Config{Listener: l}, ctx: t.Context(), log: slog.New(slog.NewTextHandler(&log, nil))}
 	n.acceptLoop()
 	if log.String() != "" {
-		t.Error(log.String())
+		t.Errorf("the accept loop logged this after its listener was closed, want nothing:\n%s", log.String())
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// When all places are taken, the oldest connection without a hello is closed. Those
+// At the limit of connections, the oldest connection without a hello is closed. Those
 // that have said hello stay.
 func TestUnauthenticatedPeersKeepNoMemberOut(t *testing.T) {
 	t.Parallel()
@@ -32,6 +32,7 @@ func TestUnauthenticatedPeersKeepNoMemberOut(t *testing.T) {
 		defer n2.connsMu.Unlock()
 		return n2.accepted
 	}
+
 	var strangers [2]net.Conn
 	for i := range strangers {
 		c, err := net.Dial("tcp", nodes[1].addr())
@@ -40,8 +41,9 @@ func TestUnauthenticatedPeersKeepNoMemberOut(t *testing.T) {
 		}
 		defer c.Close()
 		strangers[i] = c
-		nodetest.Eventually(t, "it is accepted", func() bool { return open() == i+1 })
+		nodetest.Eventually(t, "the unauthenticated connection is accepted", func() bool { return open() == i+1 })
 	}
+
 	member := func() (net.Conn, error) {
 		c, _, err := nodes[0].net.dialAndExchangeHello(within(t), ConnPeer, nodes[1].addr())
 		if err != nil {
@@ -52,15 +54,17 @@ func TestUnauthenticatedPeersKeepNoMemberOut(t *testing.T) {
 	}
 	for i, c := range strangers {
 		if _, err := member(); err != nil {
-			t.Errorf("member %d is kept out: %v", i+1, err)
+			t.Errorf("member %d cannot connect while unauthenticated peers fill the connection limit: %v", i+1, err)
 		}
 		_ = c.SetReadDeadline(time.Now().Add(nodetest.Limit))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("stranger %d is kept: %v", i+1, err)
+			t.Errorf("read by unauthenticated peer %d: err = %v, want its connection closed in favour of a member",
+				i+1, err)
 		}
 	}
+
 	if _, err := member(); err == nil || open() != 2 {
-		t.Errorf("a third has come in, and %d are there: %v", open(), err)
+		t.Errorf("third member at a limit of 2: %d connections are open, err = %v; want 2 and a refusal", open(), err)
 	}
 }
 
@@ -69,7 +73,7 @@ func TestFrameLimit(t *testing.T) {
 	t.Parallel()
 	for limit, b := range map[int][]byte{MaxHello: {0, 1, 0, 1}, MaxFrame: {0, 0x80, 0, 1}} {
 		if err := ReadFrame(bytes.NewReader(b), &peerpb.Hello{}, limit); !errors.Is(err, errFrameTooLarge) {
-			t.Errorf("limit %d: %v", limit, err)
+			t.Errorf("reading a frame above the limit of %d bytes: err = %v, want errFrameTooLarge", limit, err)
 		}
 	}
 }
@@ -120,6 +124,7 @@ func TestHandshakeDeadline(t *testing.T) {
 				n := node.net
 				defer n.Close()
 				n.Serve(echo)
+
 				near, far := net.Pipe()
 				l.conns <- far
 				ended := make(chan struct{})
@@ -130,16 +135,18 @@ func TestHandshakeDeadline(t *testing.T) {
 				if _, err := near.Write(c.say); err != nil {
 					t.Error(err)
 				}
+
 				time.Sleep(max(handshakeTimeout, bodyTimeout) + time.Minute)
 				synctest.Wait()
 				select {
 				case <-ended:
 					if c.kept {
-						t.Error("it was put out")
+						t.Error("the idle connection was closed, want it kept after a complete hello")
 					}
 				default:
 					if !c.kept {
-						t.Error("it is still there")
+						t.Error("the connection is still open after the deadline for its hello or request, " +
+							"want it closed")
 					}
 				}
 				_ = near.Close()
@@ -165,6 +172,7 @@ func TestGarbageOnThePort(t *testing.T) { // not parallel: it counts goroutines
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	nodes := newTestNodes(t, 2)
 	nodes[1].net.Serve(echo)
+
 	good := helloBytes(t, ConnPeer, nil)
 	for i, b := range [][]byte{
 		{},
@@ -188,11 +196,12 @@ func TestGarbageOnThePort(t *testing.T) { // not parallel: it counts goroutines
 		_ = c.(*net.TCPConn).CloseWrite()
 		_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("case %d: the connection is kept", i)
+			t.Errorf("input %d: the connection is still open after garbage, want it closed", i)
 		}
 		_ = c.Close()
 	}
-	nodetest.Eventually(t, "no connection left", func() bool {
+
+	nodetest.Eventually(t, "all connections that sent garbage are closed", func() bool {
 		nodes[1].net.connsMu.Lock()
 		defer nodes[1].net.connsMu.Unlock()
 		return len(nodes[1].net.conns) == 0
@@ -200,6 +209,7 @@ func TestGarbageOnThePort(t *testing.T) { // not parallel: it counts goroutines
 	if _, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); err != nil {
 		t.Error(err)
 	}
+
 	for _, n := range nodes {
 		n.net.Close()
 		n.net.Close() // closing twice is harmless
@@ -229,7 +239,7 @@ func TestNetworkClose(t *testing.T) { // not parallel: it counts goroutines
 	nodetest.Receive(t, inside)
 	nodes[0].net.Close()
 	if err := nodetest.Receive(t, done); err == nil || errors.Is(err, ErrNotSent) {
-		t.Errorf("got %v", err)
+		t.Errorf("call in flight when the network closes: err = %v, want an error other than ErrNotSent", err)
 	}
 	nodes[1].net.Close()
 }

@@ -46,23 +46,25 @@ func TestPeerCallsShareAConnection(t *testing.T) {
 		}
 		return echo(ctx, who, req)
 	})
+
 	var wg sync.WaitGroup
 	for i := range int64(50) {
 		wg.Go(func() {
 			resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(i))
 			if err != nil || resp.GetDecision().GetTimeUs() != i {
-				t.Errorf("call %d: %v %v", i, resp, err)
+				t.Errorf("concurrent call %d = %v, %v; want the response with its own number", i, resp, err)
 			}
 		})
 	}
 	wg.Wait()
+
 	if _, ok := from.Load("n1"); !ok {
-		t.Error("the handler is not told who asks")
+		t.Error("the handler did not get the caller's node id n1")
 	}
 	nodes[1].net.connsMu.Lock()
 	defer nodes[1].net.connsMu.Unlock()
 	if nodes[1].net.accepted != 1 {
-		t.Errorf("%d connections", nodes[1].net.accepted)
+		t.Errorf("50 concurrent calls used %d connections, want 1", nodes[1].net.accepted)
 	}
 }
 
@@ -71,14 +73,14 @@ func TestPeerBeforeServe(t *testing.T) {
 	nodes := newTestNodes(t, 2)
 	resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1))
 	if err != nil || resp.GetRefusal().GetReason() != peerpb.Refusal_NOT_READY {
-		t.Fatal(resp, err)
+		t.Fatalf("call before Serve = %v, %v; want the refusal NOT_READY", resp, err)
 	}
 	nodes[1].net.Serve(func(context.Context, string, *peerpb.Request) *peerpb.Response { return nil })
 	if resp, err = nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); err != nil || resp.GetUnknown() == nil {
-		t.Fatal(resp, err)
+		t.Fatalf("call for which the handler returns nil = %v, %v; want the response Unknown", resp, err)
 	}
 	if resp, err = nodes[0].net.Call(within(t), nodes[1].addr(), &peerpb.Request{}); err != nil || resp.GetRefusal() == nil {
-		t.Fatal(resp, err)
+		t.Fatalf("call without a body = %v, %v; want a refusal", resp, err)
 	}
 }
 
@@ -88,31 +90,36 @@ func TestPeerNotSent(t *testing.T) {
 	nodes := newTestNodes(t, 3)
 	n1 := nodes[0].net
 	nodes[1].net.Serve(echo)
+
 	_, err := n1.Call(within(t), nodetest.Address(nodetest.FreePorts(t, 1)), ask(1))
 	if !errors.Is(err, ErrNotSent) {
-		t.Errorf("nobody listens: %v", err)
+		t.Errorf("call to a closed port: err = %v, want ErrNotSent", err)
 	}
+
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err = n1.Call(over, nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) || !errors.Is(err, context.Canceled) {
-		t.Errorf("ctx is over: %v", err)
+		t.Errorf("call with a cancelled context: err = %v, want ErrNotSent and context.Canceled", err)
 	}
+
 	nodes[2].cfg.NodeID = ""
 	if _, err = nodes[2].net.Call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) {
-		t.Errorf("refused: %v", err)
+		t.Errorf("call whose hello is refused: err = %v, want ErrNotSent", err)
 	}
+
 	large := &peerpb.Request{Body: &peerpb.Request_Propose{Propose: &peerpb.Propose{
 		Commands: []*fsm.Command{{Response: make([]byte, MaxFrame)}},
 	}}}
 	if _, err = n1.Call(within(t), nodes[1].addr(), large); !errors.Is(err, ErrNotSent) || !errors.Is(err, errFrameTooLarge) {
-		t.Errorf("too large: %v", err)
+		t.Errorf("call above the frame limit: err = %v, want ErrNotSent and errFrameTooLarge", err)
 	}
 	if resp, err := n1.Call(within(t), nodes[1].addr(), ask(1)); err != nil {
-		t.Errorf("after all that: %v %v", resp, err)
+		t.Errorf("valid call after the failed ones = %v, %v; want a response", resp, err)
 	}
+
 	n1.Close()
 	if _, err = n1.Call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) {
-		t.Errorf("closed: %v", err)
+		t.Errorf("call on a closed network: err = %v, want ErrNotSent", err)
 	}
 }
 
@@ -131,6 +138,7 @@ func TestB35_CutAfterTheRequest(t *testing.T) {
 		}
 		return echo(ctx, "", req)
 	})
+
 	errs := make(chan error, 2)
 	for i := range int64(2) {
 		go func() {
@@ -140,6 +148,7 @@ func TestB35_CutAfterTheRequest(t *testing.T) {
 	}
 	nodetest.Receive(t, inside)
 	nodetest.Receive(t, inside)
+
 	nodes[1].net.connsMu.Lock()
 	for c := range nodes[1].net.conns {
 		_ = c.Conn.Close()
@@ -147,14 +156,16 @@ func TestB35_CutAfterTheRequest(t *testing.T) {
 	nodes[1].net.connsMu.Unlock()
 	for range 2 {
 		if err := nodetest.Receive(t, errs); err == nil || errors.Is(err, ErrNotSent) {
-			t.Errorf("got %v, want an error that leaves it open", err)
+			t.Errorf("call whose connection was cut after the request arrived: err = %v, "+
+				"want an error other than ErrNotSent", err)
 		}
 	}
+
 	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(10)); err != nil || resp.GetDecision().GetTimeUs() != 10 {
-		t.Error(resp, err)
+		t.Errorf("call after the connection was cut = %v, %v; want response 10 over a new connection", resp, err)
 	}
 	if n := asked.Load(); n != 2 {
-		t.Errorf("two calls became %d", n)
+		t.Errorf("the handler ran %d times for two calls whose connection was cut, want 2: none may be sent again", n)
 	}
 }
 
@@ -176,12 +187,12 @@ func TestPeerCallEndsWithItsContext(t *testing.T) {
 	}()
 	_, err := nodes[0].net.Call(ctx, nodes[1].addr(), ask(1))
 	if !errors.Is(err, context.Canceled) || errors.Is(err, ErrNotSent) {
-		t.Errorf("got %v", err)
+		t.Errorf("call cancelled while its handler runs: err = %v, want context.Canceled without ErrNotSent", err)
 	}
 	close(release) // the late reply is dropped
 	for i := int64(2); i < 5; i++ {
 		if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(i)); err != nil || resp.GetDecision().GetTimeUs() != i {
-			t.Error(resp, err)
+			t.Errorf("call after a cancelled one = %v, %v; want response %d", resp, err, i)
 		}
 	}
 }
@@ -198,10 +209,12 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 		}
 		return echo(ctx, "", req)
 	})
+
 	// The silence counts from the request, so a dial must not take from the time below.
 	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(0)); err != nil {
-		t.Fatal(resp, err)
+		t.Fatalf("first call = %v, %v; want a response", resp, err)
 	}
+
 	var kept bool
 	for timeToSend := range nodetest.GrowingTimeouts(100 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(t.Context(), timeToSend+quietAfter)
@@ -213,22 +226,23 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 		kept = link.conn != nil
 		link.linkMu.Unlock()
 		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatal(err)
+			t.Fatalf("call that gets no response: err = %v, want context.DeadlineExceeded", err)
 		}
 		if at := arrived.Swap(nil); !kept || at != nil && deadline.Sub(*at) > quietAfter {
 			break
 		}
 	}
 	if kept {
-		t.Error("it is still used")
+		t.Error("a connection that has gone silent is still used for calls, want it retired")
 	}
+
 	nodetest.Eventually(t, "the connection, which nobody uses, is closed", func() bool {
 		nodes[0].net.connsMu.Lock()
 		defer nodes[0].net.connsMu.Unlock()
 		return len(nodes[0].net.conns) == 0
 	})
 	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(2)); err != nil {
-		t.Error(resp, err)
+		t.Errorf("call after the silent connection was retired = %v, %v; want a response", resp, err)
 	}
 }
 
@@ -238,6 +252,7 @@ func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
 	nodes[1].net.Serve(echo)
+
 	near, far := net.Pipe()
 	defer far.Close()
 	tracked, err := nodes[0].net.trackConn(near, false)
@@ -250,19 +265,21 @@ func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
 		gone: make(chan struct{}), pending: map[uint64]chan *peerpb.Response{},
 	}
 	link.conn = stuck
+
 	done := make(chan error, 1)
 	go func() {
 		resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(5))
 		if err == nil && resp.GetDecision().GetTimeUs() != 5 {
-			err = fmt.Errorf("answer %v", resp)
+			err = fmt.Errorf("response = %v, want number 5", resp)
 		}
 		done <- err
 	}()
-	nodetest.Eventually(t, "a call on it", func() bool {
+	nodetest.Eventually(t, "the call is pending on the stuck connection", func() bool {
 		stuck.pendingMu.Lock()
 		defer stuck.pendingMu.Unlock()
 		return len(stuck.pending) == 1
 	})
+
 	stuck.closeWithError(io.EOF)
 	if err := nodetest.Receive(t, done); err != nil {
 		t.Error(err)
@@ -274,12 +291,12 @@ func TestPeerRestart(t *testing.T) {
 	nodes := newTestNodes(t, 2)
 	nodes[1].net.Serve(echo)
 	for round := range int64(5) {
-		nodetest.Eventually(t, "an answer after a restart", func() bool {
+		nodetest.Eventually(t, "a call reaches the restarted node", func() bool {
 			resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(round))
 			return err == nil && resp.GetDecision().GetTimeUs() == round
 		})
 		nodes[1].net.Close()
-		nodetest.Eventually(t, "a bound port", func() bool {
+		nodetest.Eventually(t, "the port of the closed node can be bound again", func() bool {
 			l, err := net.Listen("tcp", nodes[1].addr())
 			nodes[1].cfg.Listener = l
 			return err == nil
@@ -312,7 +329,7 @@ func TestPeerOverload(t *testing.T) {
 	}
 	resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1))
 	if err != nil || resp.GetRefusal().GetReason() != peerpb.Refusal_OVERLOADED {
-		t.Error(resp, err)
+		t.Errorf("third call while both handler slots are busy = %v, %v; want the refusal OVERLOADED", resp, err)
 	}
 	close(release)
 	wg.Wait()

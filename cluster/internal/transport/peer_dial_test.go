@@ -42,15 +42,15 @@ func TestANodeIsDialledWhileTheNameServerFails(t *testing.T) {
 
 	server.Store(fails)
 	if err := dial(); !errors.Is(err, failure) {
-		t.Fatalf("a name that was never resolved: %v", err)
+		t.Fatalf("dialling a name that was never resolved: err = %v, want the name server's error", err)
 	}
 	server.Store(nameServer(func(context.Context) ([]netip.Addr, error) { return []netip.Addr{elsewhere, here}, nil }))
 	if err := dial(); err != nil {
-		t.Fatalf("the second address of a name: %v", err)
+		t.Fatalf("dialling a name whose first address is dead: %v, want the second address to be used", err)
 	}
 	server.Store(fails)
 	if err := dial(); err != nil {
-		t.Fatalf("while the name server fails: %v", err)
+		t.Fatalf("dialling while the name server fails: %v, want the last known address to be used", err)
 	}
 	respond := make(chan struct{})
 	server.Store(nameServer(func(ctx context.Context) ([]netip.Addr, error) {
@@ -62,7 +62,7 @@ func TestANodeIsDialledWhileTheNameServerFails(t *testing.T) {
 		}
 	}))
 	if err := dial(); err != nil {
-		t.Fatalf("while the name server is silent: %v", err)
+		t.Fatalf("dialling while the name server is silent: %v, want the last known address to be used", err)
 	}
 	close(respond)
 	nodetest.Eventually(t, "the new address replaces the old one", func() bool { return dial() != nil })

@@ -84,7 +84,7 @@ func TestPeerTLS(t *testing.T) {
 	nodes := newNodesWith(t, 2, func(n *testNode) { n.cfg.TLS = a.node(n.cfg.NodeID) })
 	nodes[1].net.Serve(echo)
 	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(7)); err != nil || resp.GetDecision().GetTimeUs() != 7 {
-		t.Error(resp, err)
+		t.Errorf("call over TLS = %v, %v; want response 7", resp, err)
 	}
 	if err := vote(t, nodes[0], nodes[1]); err != nil {
 		t.Error(err)
@@ -93,7 +93,7 @@ func TestPeerTLS(t *testing.T) {
 	defer nodes[0].net.connsMu.Unlock()
 	for c := range nodes[0].net.conns {
 		if _, ok := c.Conn.(*tls.Conn); !ok {
-			t.Errorf("a connection is a %T", c.Conn)
+			t.Errorf("a connection between nodes with certificates is a %T, want *tls.Conn", c.Conn)
 		}
 	}
 }
@@ -124,17 +124,20 @@ func TestPeerTLSRefuses(t *testing.T) {
 			nodes := newNodesWith(t, 2, func(n *testNode) {
 				n.cfg.TLS, n.log = a.node(n.cfg.NodeID), slog.New(slog.NewTextHandler(log, nil))
 			})
+
 			for _, kind := range []byte{ConnPeer, ConnRaft} {
 				reply := sayHello(t, nodes[1].addr(), kind, c.shows, c.bare)
 				if c.want == "" && reply.Refused != "" || !strings.Contains(reply.Refused, c.want) {
-					t.Errorf("%c is answered %q, want %q", kind, reply.Refused, c.want)
+					t.Errorf("hello on a connection of kind %c: refusal = %q, want %q", kind, reply.Refused, c.want)
 				}
 				if name != "another node's" && c.want != "" && reply.NodeId != "" {
-					t.Errorf("%c: it is told who is there", kind)
+					t.Errorf("hello on a connection of kind %c: the refusal reveals the node's id to "+
+						"an unauthenticated peer", kind)
 				}
 			}
+
 			if n := strings.Count(log.String(), "\n"); c.want == "" && n != 0 || c.want != "" && (n != 1 || !strings.Contains(log.String(), c.want)) {
-				t.Errorf("%d lines in the log:\n%s", n, log)
+				t.Errorf("the log has %d lines, want one for a refusal (%q) and none otherwise:\n%s", n, c.want, log)
 			}
 		})
 	}
@@ -155,6 +158,7 @@ func sayHello(t *testing.T, addr string, kind byte, shows *pki.Source, bare bool
 		}
 		c = tls.Client(c, config)
 	}
+
 	_ = c.SetDeadline(time.Now().Add(nodetest.Limit))
 	hello := helloBytes(t, kind, nil)
 	if _, err := c.Write(hello); err != nil {
@@ -162,11 +166,12 @@ func sayHello(t *testing.T, addr string, kind byte, shows *pki.Source, bare bool
 	}
 	reply := &peerpb.HelloReply{}
 	if err := ReadFrame(c, reply, MaxFrame); err != nil {
-		t.Fatalf("no answer: %v", err)
+		t.Fatalf("reading the response to the hello: %v", err)
 	}
+
 	if reply.Refused != "" {
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-			t.Errorf("after its answer the connection ends with %v", err)
+			t.Errorf("read after a refused hello: err = %v, want EOF", err)
 		}
 	}
 	return reply
@@ -188,11 +193,12 @@ func TestPeerTLSJudgesWhoResponds(t *testing.T) {
 			}
 		})
 		if _, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
+			t.Errorf("call to a node without the right certificate: err = %v, want ErrNotSent with %q", err, want)
 		}
 		var gone *UnreachableError
 		if err := vote(t, nodes[0], nodes[1]); !errors.As(err, &gone) || !strings.Contains(err.Error(), want) {
-			t.Errorf("raft got %v, want %q", err, want)
+			t.Errorf("vote request to a node without the right certificate: err = %v, want an UnreachableError with %q",
+				err, want)
 		}
 	}
 }
@@ -210,15 +216,18 @@ func TestPeerTLSOptional(t *testing.T) {
 	for _, n := range nodes {
 		n.net.Serve(echo)
 	}
+
 	for _, way := range []struct {
 		from, to int
 		ok       bool
 	}{{0, 1, true}, {1, 0, true}, {1, 2, true}, {2, 1, true}, {0, 2, false}, {2, 0, false}} {
 		_, err := nodes[way.from].net.Call(within(t), nodes[way.to].addr(), ask(1))
 		if (err == nil) != way.ok {
-			t.Errorf("n%d to n%d: %v", way.from+1, way.to+1, err)
+			t.Errorf("call from n%d to n%d (n1 has no TLS, n2 allows both, n3 requires it): err = %v, "+
+				"want success = %t", way.from+1, way.to+1, err, way.ok)
 		}
 	}
+
 	// The connection that n1 was refused may still be closing.
 	nodetest.Eventually(t, "n2 and n3 speak TLS alone", func() bool {
 		nodes[2].net.connsMu.Lock()
@@ -232,7 +241,7 @@ func TestPeerTLSOptional(t *testing.T) {
 	})
 }
 
-// n1 checks certificates inside its turns, and stops there until the test lets it go on.
+// n1 checks a certificate while it holds a handshake slot, and blocks there until the test lets it go on.
 func TestHandshakesAreQueued(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -251,6 +260,7 @@ func TestHandshakesAreQueued(t *testing.T) {
 			t.Cleanup(n.net.Close)
 			return n.net
 		}
+
 		var checks atomic.Int32
 		n1 := open("n1", func() time.Time { checks.Add(1); <-goOn; return time.Now() })
 		n2 := open("n2", time.Now)
@@ -260,19 +270,23 @@ func TestHandshakesAreQueued(t *testing.T) {
 			_, err := from.Handshake(t.Context(), to)
 			results <- err
 		}
+
 		for range dials {
 			go greet(n1, "n2")
 		}
 		synctest.Wait()
 		outgoing := int(checks.Load())
 		if outgoing == 0 || outgoing == dials {
-			t.Errorf("%d of %d handshakes compute at once", outgoing, dials)
+			t.Errorf("%d of %d TLS handshakes compute at once, want some to run and the others to queue",
+				outgoing, dials)
 		}
+
 		go greet(n2, "n1")
 		synctest.Wait()
 		if int(checks.Load()) != outgoing {
-			t.Error("an incoming handshake has not waited for a turn")
+			t.Error("an incoming TLS handshake ran while all slots were taken, want it to queue")
 		}
+
 		close(goOn)
 		for range dials + 1 {
 			if err := <-results; err != nil {

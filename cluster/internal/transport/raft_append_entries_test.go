@@ -23,6 +23,7 @@ func TestWhatGoesAhead(t *testing.T) {
 		c.recordFollowerAck("n2", "n2:1", &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 6, PrevLogTerm: 2, LeaderCommitIndex: 5, Entries: entries(3, 7)})
 		return c
 	}
+
 	for _, tt := range []struct {
 		name   string
 		term   uint64
@@ -39,22 +40,26 @@ func TestWhatGoesAhead(t *testing.T) {
 		calls := c.prepareAppendsBeforeLocalWrite(tt.term, 99, tt.logs)
 		f, ok := calls["n2"]
 		if ok != (tt.commit != 0) {
-			t.Errorf("%s: %d messages", tt.name, len(calls))
+			t.Errorf("%s: %d appends are sent before the leader's own write, want one = %t",
+				tt.name, len(calls), tt.commit != 0)
 			continue
 		}
 		if !ok {
 			continue
 		}
+
 		a := f.early.args
 		if a.PrevLogEntry != 7 || a.PrevLogTerm != 3 || a.LeaderCommitIndex != tt.commit || len(a.Entries) != len(tt.logs) {
-			t.Errorf("%s: %+v", tt.name, a)
+			t.Errorf("%s: early append = %+v, want it to follow entry 7 of term 3, with commit index %d and %d entries",
+				tt.name, a, tt.commit, len(tt.logs))
 		}
 		if len(c.prepareAppendsBeforeLocalWrite(tt.term, 99, tt.logs)) != 0 {
-			t.Errorf("%s: a second message while the first is under way", tt.name)
+			t.Errorf("%s: a second early append is prepared while the first is in flight", tt.name)
 		}
+
 		same := a
 		if c.findAlreadySentAppend("n2", &same) != f.early || c.findAlreadySentAppend("n3", &same) != nil {
-			t.Errorf("%s: raft's own call does not find it", tt.name)
+			t.Errorf("%s: raft's identical append must match the early one for n2, and for no other follower", tt.name)
 		}
 		for what, change := range map[string]func(*raft.AppendEntriesRequest){
 			"another term":               func(r *raft.AppendEntriesRequest) { r.Term++ },
@@ -68,7 +73,7 @@ func TestWhatGoesAhead(t *testing.T) {
 			other := a
 			change(&other)
 			if c.findAlreadySentAppend("n2", &other) != nil {
-				t.Errorf("%s: taken for the answer to %s", tt.name, what)
+				t.Errorf("%s: the response to the early append is reused for a different append (%s)", tt.name, what)
 			}
 		}
 	}
@@ -86,7 +91,8 @@ func TestAnOldResponseIsNoSignOfLife(t *testing.T) {
 		a := &appendBeforeLocalWrite{done: make(chan struct{}), ok: tt.ok, at: time.Now().Add(-tt.age)}
 		close(a.done)
 		if a.awaitUsableResponse(nil) != tt.want {
-			t.Errorf("%+v: %v", tt, !tt.want)
+			t.Errorf("response to an early append (success = %t, age %v): usable = %t, want %t",
+				tt.ok, tt.age, !tt.want, tt.want)
 		}
 	}
 }
@@ -100,6 +106,7 @@ func TestCommitNewsSaysNoMoreThanIsKnown(t *testing.T) {
 		}
 		c.recordFollowerAck("n2", "n2:1", args)
 	}
+
 	for _, tt := range []struct {
 		name         string
 		term, commit uint64 // of the leader, now
@@ -120,20 +127,23 @@ func TestCommitNewsSaysNoMoreThanIsKnown(t *testing.T) {
 		d, ok := due["n2"]
 		switch {
 		case !ok && tt.want != 0, ok && d.args.LeaderCommitIndex != tt.want:
-			t.Errorf("%s: %+v, want commit %d", tt.name, due, tt.want)
+			t.Errorf("%s: due commit notifications = %+v, want commit index %d (0 means none)", tt.name, due, tt.want)
 			continue
 		case !ok:
 			continue
 		}
+
 		if last := tt.prev + uint64(len(tt.entries)); d.args.PrevLogEntry != last || len(d.args.Entries) != 0 || d.args.Term != tt.term {
-			t.Errorf("%s: follows %d in term %d with %d entries, want %d, %d, none", tt.name, d.args.PrevLogEntry, d.args.Term, len(d.args.Entries), last, tt.term)
+			t.Errorf("%s: the commit notification follows entry %d in term %d with %d entries, want %d, %d and none",
+				tt.name, d.args.PrevLogEntry, d.args.Term, len(d.args.Entries), last, tt.term)
 		}
+
 		if len(c.prepareDueNotifications(tt.term, tt.commit)) != 0 {
-			t.Errorf("%s: a second message while the first is under way", tt.name)
+			t.Errorf("%s: a second commit notification is prepared while the first is in flight", tt.name)
 		}
 		c.finishNotification("n2", d, true)
 		if len(c.prepareDueNotifications(tt.term, tt.commit)) != 0 {
-			t.Errorf("%s: told again", tt.name)
+			t.Errorf("%s: the commit index is sent again after the follower has acknowledged it", tt.name)
 		}
 	}
 }

@@ -34,6 +34,7 @@ func TestASnapshotOutlastsAPauseOfTheReceiver(t *testing.T) {
 	call.Respond(&raft.InstallSnapshotResponse{Success: received == args.Size}, err)
 
 	if err := nodetest.Receive(t, sent); err != nil || !response.Success {
-		t.Errorf("%d of %d bytes arrived, and the sender got: %v", received, args.Size, err)
+		t.Errorf("snapshot to a receiver that pauses: %d of %d bytes arrived, sender's err = %v; want all and no error",
+			received, args.Size, err)
 	}
 }

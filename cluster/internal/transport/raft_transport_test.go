@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// steadyRaft has timeouts that outlast the pauses of a busy machine. campaign spares the first.
+// steadyRaft has timeouts that outlast the pauses of a busy machine. Use startElection to skip the first.
 func steadyRaft(id string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(id)
@@ -57,6 +57,7 @@ func TestRaftOverThePort(t *testing.T) {
 		}
 		rafts = append(rafts, r)
 	}
+
 	campaign(t, rafts[0])
 	leader := func() *raft.Raft {
 		for _, r := range rafts {
@@ -66,8 +67,8 @@ func TestRaftOverThePort(t *testing.T) {
 		}
 		return nil
 	}
-	nodetest.Eventually(t, "a leader", func() bool { return leader() != nil })
-	nodetest.Eventually(t, "an entry on all three", func() bool {
+	nodetest.Eventually(t, "a leader is elected", func() bool { return leader() != nil })
+	nodetest.Eventually(t, "the leader commits an entry", func() bool {
 		l := leader()
 		if l == nil {
 			return false
@@ -75,6 +76,7 @@ func TestRaftOverThePort(t *testing.T) {
 		f := l.Apply([]byte("an entry"), time.Second)
 		return f.Error() == nil
 	})
+
 	for i, r := range rafts {
 		nodetest.Eventually(t, "followers hear of the leader", func() bool {
 			addr, id := r.LeaderWithID()
@@ -86,9 +88,10 @@ func TestRaftOverThePort(t *testing.T) {
 			return false
 		})
 		if got := logs[i].String(); bytes.Contains([]byte(got), []byte("pre-vote is disabled")) {
-			t.Error("the transport hides pre-vote")
+			t.Error("raft has disabled pre-vote, because the transport does not offer it")
 		}
 	}
+
 	for i, r := range rafts {
 		f := r.Shutdown()
 		nodes[i].net.Close()
@@ -102,7 +105,7 @@ func TestRaftOverThePort(t *testing.T) {
 				t.Error(err)
 			}
 		case <-patience.Done():
-			t.Fatal("raft does not shut down")
+			t.Fatal("raft has not shut down 8 s after its network was closed")
 		}
 	}
 }
@@ -113,7 +116,7 @@ func TestNoPipeline(t *testing.T) {
 	nodes := newTestNodes(t, 2)
 	_, err := nodes[0].net.RaftTransport().AppendEntriesPipeline("n2", raft.ServerAddress(nodes[1].addr()))
 	if !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
-		t.Fatal(err)
+		t.Fatalf("AppendEntriesPipeline: err = %v, want ErrPipelineReplicationNotSupported", err)
 	}
 }
 
@@ -129,7 +132,9 @@ func answerAll(tr raft.Transport, stop <-chan struct{}) {
 			case *raft.RequestPreVoteRequest:
 				rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: c.RPCHeader, Term: c.Term, Granted: true}, nil)
 			case *raft.AppendEntriesRequest:
-				rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: c.RPCHeader, Term: c.Term, Success: true, LastLog: c.PrevLogEntry + uint64(len(c.Entries))}, nil)
+				rpc.Respond(&raft.AppendEntriesResponse{
+					RPCHeader: c.RPCHeader, Term: c.Term, Success: true, LastLog: c.PrevLogEntry + uint64(len(c.Entries)),
+				}, nil)
 			default:
 				rpc.Respond(nil, errors.New("not played"))
 			}
@@ -146,7 +151,7 @@ func TestB01_NoEntryUnderAForeignTerm(t *testing.T) {
 	t.Parallel()
 	for round := range 10 {
 		if term := foreignTerm(t); term != 0 {
-			t.Fatalf("round %d: an entry was stored under term %d", round, term)
+			t.Fatalf("round %d: a deposed leader stored an entry under term %d, which it never led", round, term)
 		}
 	}
 }
@@ -160,6 +165,7 @@ func foreignTerm(t *testing.T) uint64 {
 	}
 	defer players.Wait()
 	defer close(stop)
+
 	conf, mem := steadyRaft("n1"), raft.NewInmemStore()
 	if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.RaftTransport(), servers(nodes)); err != nil {
 		t.Fatal(err)
@@ -173,10 +179,12 @@ func foreignTerm(t *testing.T) uint64 {
 		nodes[0].net.Close()
 		_ = f.Error()
 	}()
+
 	campaign(t, r)
 	nodetest.Eventually(t, "n1 leads", func() bool {
 		return r.State() == raft.Leader && r.Apply([]byte("first"), time.Second).Error() == nil
 	})
+
 	term := r.CurrentTerm()
 	heartbeat := &raft.AppendEntriesRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte("n2"), Addr: []byte(nodes[1].addr())},
@@ -186,6 +194,7 @@ func foreignTerm(t *testing.T) uint64 {
 	if err := nodes[1].net.RaftTransport().AppendEntries("n1", raft.ServerAddress(nodes[0].addr()), heartbeat, &resp); err != nil {
 		t.Fatal(err)
 	}
+
 	_ = r.Apply([]byte("from the deposed leader"), time.Second).Error()
 	last, _ := mem.LastIndex()
 	for i := uint64(1); i <= last; i++ {
@@ -225,6 +234,7 @@ func TestACallPastStaleConnections(t *testing.T) {
 			stop := make(chan struct{})
 			defer close(stop)
 			go answerAll(to.net.RaftTransport(), stop)
+
 			tr, target := from.net.RaftTransport(), raft.ServerAddress(to.addr())
 			header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 			calls := map[string]func() error{
@@ -232,18 +242,21 @@ func TestACallPastStaleConnections(t *testing.T) {
 					return tr.RequestVote("n2", target, &raft.RequestVoteRequest{RPCHeader: header, Term: 3}, &raft.RequestVoteResponse{})
 				},
 				"pre-vote": func() error {
-					return tr.(raft.WithPreVote).RequestPreVote("n2", target, &raft.RequestPreVoteRequest{RPCHeader: header, Term: 3}, &raft.RequestPreVoteResponse{})
+					return tr.(raft.WithPreVote).RequestPreVote("n2", target,
+						&raft.RequestPreVoteRequest{RPCHeader: header, Term: 3}, &raft.RequestPreVoteResponse{})
 				},
 				"entries": func() error {
-					return tr.AppendEntries("n2", target, &raft.AppendEntriesRequest{RPCHeader: header, Term: 3, PrevLogEntry: 1}, &raft.AppendEntriesResponse{})
+					return tr.AppendEntries("n2", target,
+						&raft.AppendEntriesRequest{RPCHeader: header, Term: 3, PrevLogEntry: 1}, &raft.AppendEntriesResponse{})
 				},
 			}
+
 			for what, call := range calls {
 				keepConnections(t, from, to, call)
 				to.restart(t)
 				go answerAll(to.net.RaftTransport(), stop)
 				if err := call(); err != nil {
-					t.Errorf("%s: no answer from a node that is up: %v", what, err)
+					t.Errorf("%s request to a restarted node: %v, want a retry on a new connection", what, err)
 				}
 			}
 		})

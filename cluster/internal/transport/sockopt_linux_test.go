@@ -32,7 +32,7 @@ func TestSegmentsBetweenNodesAreSmall(t *testing.T) {
 		size := 0
 		_ = raw.Control(func(fd uintptr) { size, err = syscall.GetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG) })
 		if size == 0 || size > maxSegment {
-			t.Errorf("the %s end sends segments of %d bytes: %v", end, size, err)
+			t.Errorf("the %s end sends TCP segments of %d bytes (err = %v), want 1 to %d", end, size, err, maxSegment)
 		}
 	}
 }

@@ -100,7 +100,8 @@ func TestTheNewestPartTellsHowFarAnArchiveReaches(t *testing.T) {
 		}
 		got, want := inspected(t, ScanNewest, from), inspected(t, Scan, from)
 		if got.Reach != want.Reach || got.End != want.End || got.Earliest != want.Earliest {
-			t.Errorf("seed %d: the newest part gives %+v, and all of it %+v", seed, got, want)
+			t.Errorf("seed %d: overview from ScanNewest = %+v, want the same range as from a full scan, %+v",
+				seed, got, want)
 		}
 	}
 }
@@ -112,7 +113,8 @@ func TestASmallArchiveIsListedWhole(t *testing.T) {
 	h.base("n1", 30)
 	h.Set("another/program/file", nil)
 	if got, want := inspected(t, ScanNewest, h), inspected(t, Scan, h); fmt.Sprint(got) != fmt.Sprint(want) || len(got.Gaps) != 1 {
-		t.Errorf("%+v, want %+v", got, want)
+		t.Errorf("overview of a small archive from ScanNewest = %+v, want that of a full scan with its one gap, %+v",
+			got, want)
 	}
 }
 
@@ -121,7 +123,8 @@ func TestTheListingDoesNotGrowWithTheArchive(t *testing.T) {
 	from := archiveOf(1, 48*3600, func() uint64 { return 20 })
 	o := inspected(t, ScanNewest, from)
 	if o.Reach.Index != 5+48*3600*20 || o.ListedAfter == 0 || len(o.Gaps) > 0 || from.pages.Load() > 20 {
-		t.Errorf("after %d of 173 pages: %+v", from.pages.Load(), o)
+		t.Errorf("ScanNewest listed %d of 173 pages and found %+v, want at most 20 pages, the last index and no gap",
+			from.pages.Load(), o)
 	}
 }
 

@@ -80,6 +80,7 @@ func TestAnyOneObjectMayBeLost(t *testing.T) {
 	h := newHistory(t, end)
 	empty := h.Clone()
 	outcomes := map[string]int{}
+
 	for seed := range nodetest.Length[uint64](6, 200) {
 		rnd := rand.New(rand.NewPCG(seed, 66))
 		nodes := []int{1, 1, 2, 1, 3, 1}[seed%6]
@@ -93,23 +94,27 @@ func TestAnyOneObjectMayBeLost(t *testing.T) {
 				until := h.randomUntil(rnd)
 				outcome, err := h.judge(name, removed, until)
 				if err != nil || nodes > 1 && outcome != "right" {
-					t.Fatalf("seed %d, harm %d to %s, until %+v: %s: %v", seed, how, name, until, outcome, err)
+					t.Fatalf("seed %d, damage %d to %s, until %+v: the restore's outcome is %q (%v); "+
+						"want the right state or, without a second copy, an earlier end or a refusal that names the loss",
+						seed, how, name, until, outcome, err)
 				}
 				outcomes[outcome]++
 				faults := must(h.job(h, Until{}).Verify(t.Context()))
 				changed := string(h.Bytes(name)) != string(whole.Bytes(name))
 				if found := len(faults) == 1 && faults[0].Object.String() == name; !removed && changed && !found {
-					t.Fatalf("seed %d, harm %d to %s: verify finds %v", seed, how, name, faults)
+					t.Fatalf("seed %d, damage %d to %s: Verify finds %v, want exactly that object",
+						seed, how, name, faults)
 				}
 			}
 		}
 	}
+
 	if len(outcomes) != 3 {
-		t.Errorf("not every outcome was seen: %v", outcomes)
+		t.Errorf("outcomes of the restores = %v, want each of right, earlier and refused", outcomes)
 	}
 }
 
-// judge restores after one object was harmed. The error says why the outcome is not allowed.
+// judge restores after one object was damaged or removed. The error says why the outcome is not allowed.
 func (h *history) judge(name string, removed bool, until Until) (outcome string, _ error) {
 	object, _ := archive.ParseName(name)
 	end := uint64(len(h.steps) - 1)
@@ -122,8 +127,9 @@ func (h *history) judge(name string, removed bool, until Until) (outcome string,
 	case err == nil && job.End.Index < end && got.Index == h.lastIncluded(until, job.End.Index):
 		return "earlier", nil
 	case !refused:
-		return "wrong", fmt.Errorf("%+v, %v", got, err)
+		return "wrong", fmt.Errorf("result = %+v, err = %v", got, err)
 	}
+
 	named := strings.Contains(refusal.Why, name)
 	if removed && object.Kind == archive.KindSegment { // nothing knows its name any more
 		named = refusal.Reach+1 >= object.First && refusal.Reach < object.Last && strings.Contains(refusal.Why, fmt.Sprint("entries ", refusal.Reach+1))
@@ -135,6 +141,7 @@ func (h *history) judge(name string, removed bool, until Until) (outcome string,
 	if !named {
 		return "refused", refusal
 	}
+
 	if refusal.Reach > 0 {
 		h.reaches(Until{Index: refusal.Reach}, h.steps[refusal.Reach].Index)
 	}
@@ -157,18 +164,20 @@ func FuzzRestore(f *testing.F) {
 			names := h.Names("")
 			h.harm(rnd, names[int(pair[0])%len(names)], int(pair[1])%len(harms))
 		}
+
 		_, err := h.restore(h.randomUntil(rnd))
 		for err != nil {
 			refusal, refused := errors.AsType[*Refusal](err)
 			if !refused {
-				t.Fatal(err)
+				t.Fatalf("restore from a damaged archive: err = %v, want success or a Refusal", err)
 			}
 			if refusal.Reach == 0 {
 				break
 			}
 			_, err = h.restore(Until{Index: refusal.Reach})
 			if next, again := errors.AsType[*Refusal](err); again && (next.Reach >= refusal.Reach || !strings.Contains(next.Why, clusterID+"/")) {
-				t.Fatalf("%v\nand with --until %d: %v", refusal, refusal.Reach, next)
+				t.Fatalf("refusal: %v\nwith the suggested --until %d: %v\nwant success, or a damaged "+
+					"object and an earlier --until", refusal, refusal.Reach, next)
 			}
 		}
 		must(Inspect(t.Context(), must(Scan(t.Context(), h))))

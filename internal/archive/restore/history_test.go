@@ -56,7 +56,7 @@ func newHistory(t testing.TB, entries uint64) *history {
 			e := &fsm.Entry{TimeUs: now.UnixMicro(), Commands: []*fsm.Command{nextCommand(m, index)}}
 			s.entry.Type, s.entry.Data = raft.LogCommand, must(fsm.EncodeEntry(e))
 			if r := m.Apply(index, e)[0]; r.Code != "" {
-				t.Fatalf("entry %d: %+v", index, r)
+				t.Fatalf("entry %d of the test's log was rejected: %+v", index, r)
 			}
 		}
 		s.Point, s.hash = Point{m.Index(), m.Now()}, m.StateHash()
@@ -159,7 +159,8 @@ func (h *history) run(ctx context.Context, job *Job) (Result, error) {
 	}
 	want := h.steps[to.machine.Index()]
 	if to.machine.StateHash() != want.hash || got.StateHash != want.hash || got.Point != want.Point || !job.Until.includes(got.Point) {
-		h.t.Fatalf("until %+v the restore gives %+v, and the cluster had %016x at %v", job.Until, got, want.hash, want.Point)
+		h.t.Fatalf("restore until %+v = %+v, want a state within that limit, with the hash %016x that "+
+			"the cluster had at %v", job.Until, got, want.hash, want.Point)
 	}
 	return got, nil
 }

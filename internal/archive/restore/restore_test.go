@@ -24,7 +24,7 @@ func (h *history) reaches(until Until, index uint64) Result {
 	h.t.Helper()
 	got, err := h.restore(until)
 	if err != nil || got.Index != index {
-		h.t.Fatalf("until %+v: want index %d: %+v, %v", until, index, got, err)
+		h.t.Fatalf("restore until %+v = %+v, %v; want it to end at index %d", until, got, err, index)
 	}
 	return got
 }
@@ -36,7 +36,8 @@ func (h *history) refuses(until Until, reach uint64, says ...string) {
 	got, err := h.restore(until)
 	refusal, ok := errors.AsType[*Refusal](err)
 	if !ok || refusal.Reach != reach {
-		h.t.Fatalf("until %+v: want a refusal at %d: %+v, %#v", until, reach, got, err)
+		h.t.Fatalf("restore until %+v = %+v, %#v; want a refusal whose last restorable index is %d",
+			until, got, err, reach)
 	}
 	if reach > 0 {
 		says = append(says, fmt.Sprint("--until ", reach))
@@ -44,7 +45,7 @@ func (h *history) refuses(until Until, reach uint64, says ...string) {
 	}
 	for _, s := range says {
 		if !strings.Contains(refusal.Why+"\n"+refusal.Hint, s) {
-			h.t.Errorf("the refusal lacks %q: %+v", s, *refusal)
+			h.t.Errorf("the restore's refusal does not say %q: %+v", s, *refusal)
 		}
 	}
 }
@@ -60,7 +61,7 @@ func TestUntil(t *testing.T) {
 			base = 20
 		}
 		if got := h.reaches(Until{Index: index}, s.Index); got.Base.Index != base {
-			t.Errorf("until %d it begins at %d", index, got.Base.Index)
+			t.Errorf("restore until index %d starts from the base at %d, want that at %d", index, got.Base.Index, base)
 		}
 		for _, at := range []fsm.Time{s.Time, s.Time + 1} {
 			h.reaches(Until{Time: at}, h.lastIncluded(Until{Time: at}, 40))
@@ -113,7 +114,7 @@ func TestOtherCopiesStandInForDamage(t *testing.T) {
 	h.damage(second[3].Name())
 	h.Remove(h.base("n2", 5).Name().String())
 	if got := h.reaches(Until{}, 40); len(got.Faults) != 3 {
-		t.Errorf("faults: %v", got.Faults)
+		t.Errorf("faults reported by the restore = %v, want the 3 damaged objects", got.Faults)
 	}
 	h.damage(second[1].Name())
 	h.refuses(Until{}, 12, first[1].Name().String()+" is damaged", second[1].Name().String()+" is damaged")
@@ -135,7 +136,7 @@ func TestTheRecordsOfABaseAreChecked(t *testing.T) {
 
 	h.base("n1", 5)
 	if got := h.reaches(Until{}, 40); got.Base.Index != 5 || len(got.Faults) != 2 {
-		t.Errorf("%+v", got)
+		t.Errorf("restore with two bases whose records are wrong = %+v, want the older base at 5 and 2 faults", got)
 	}
 }
 
@@ -149,7 +150,7 @@ func TestTheHashAfterEachSegmentIsChecked(t *testing.T) {
 
 	h.node("n2", 4, 40)
 	if got := h.reaches(Until{}, 40); len(got.Differences) != 1 {
-		t.Errorf("%+v", got)
+		t.Errorf("restore where one node's segment has a wrong state hash = %+v, want 1 difference reported", got)
 	}
 }
 
@@ -185,7 +186,8 @@ func TestAnObjectThatCannotBeRead(t *testing.T) {
 	}
 	h.SetHook(targettest.Fail(errors.New("access is denied"), targettest.Get))
 	if _, err := h.restore(Until{}); !strings.Contains(fmt.Sprint(err), "the archive cannot be read: access is denied") {
-		t.Error(err)
+		t.Errorf("restore while all reads are denied: err = %v, "+
+			"want it to say that the archive cannot be read, and why", err)
 	}
 }
 
@@ -196,11 +198,12 @@ func TestColdStorageIsNamed(t *testing.T) {
 	h.Freeze(segment)
 	h.refuses(Until{}, 10, segment+" is in cold storage")
 	if faults := must(h.job(h, Until{}).Verify(t.Context())); len(faults) != 1 {
-		t.Error(faults)
+		t.Errorf("Verify with a segment in cold storage: faults = %v, want 1", faults)
 	}
 	h.Freeze(ownerOf("n1").File(h.base("n1", 5).Files[1].SHA256).String())
 	if o := inspected(t, ScanNewest, h); o.Reach.Index != 0 || !strings.Contains(fmt.Sprint(o.Faults), "is in cold storage") {
-		t.Errorf("%+v", o)
+		t.Errorf("overview with a file of the only base in cold storage = %+v, want nothing restorable, and that cause",
+			o)
 	}
 }
 
@@ -218,7 +221,7 @@ func TestAnInterruptionIsNoDamage(t *testing.T) {
 			return targettest.Hang(ctx, op, name)
 		})
 		if _, err := h.run(ctx, h.job(h, Until{})); !errors.Is(err, context.Canceled) {
-			t.Errorf("at %s: %v", at, err)
+			t.Errorf("restore cancelled while it reads %s: err = %v, want context.Canceled", at, err)
 		}
 		cancel()
 	}
@@ -231,7 +234,8 @@ func TestProgress(t *testing.T) {
 	job, last := h.job(h, Until{}), map[Step][2]int64{}
 	job.Progress = func(step Step, done, total int64) {
 		if done < last[step][0] || done > total {
-			t.Errorf("%v: %d of %d after %d", step, done, total, last[step][0])
+			t.Errorf("progress of step %v: %d of %d after %d, want it neither to fall nor to pass the total",
+				step, done, total, last[step][0])
 		}
 		last[step] = [2]int64{done, total}
 	}
@@ -239,7 +243,7 @@ func TestProgress(t *testing.T) {
 	must(job.Verify(t.Context()))
 	for _, step := range []Step{Fetching, Replaying, ReadingFiles, ReadingSegments} {
 		if got := last[step]; got[0] == 0 || got[0] != got[1] {
-			t.Errorf("%v ends at %d", step, got)
+			t.Errorf("progress of step %v ends at [done total] = %d, want both equal and above 0", step, got)
 		}
 	}
 }
@@ -255,7 +259,7 @@ func TestMemoryDoesNotGrowWithABase(t *testing.T) {
 	must(h.job(h, Until{}).Verify(t.Context()))
 	runtime.ReadMemStats(&after)
 	if used := after.TotalAlloc - before.TotalAlloc; used > size/4 {
-		t.Errorf("a file of %d bytes took %d bytes of memory", size, used)
+		t.Errorf("restoring and verifying a file of %d bytes allocated %d bytes, want at most a quarter", size, used)
 	}
 }
 
@@ -273,6 +277,7 @@ func restoresSeveralPages(t *testing.T, server *targettest.S3, readerKeyID strin
 	for index := uint64(2); index <= entries; index++ {
 		h.segment("n1", index, index)
 	}
+
 	server.Setenv(t)
 	writer := must(target.Open(server.URL("paged")))
 	put := func(ctx context.Context, name string) (_ any, err error) {
@@ -287,16 +292,19 @@ func restoresSeveralPages(t *testing.T, server *targettest.S3, readerKeyID strin
 	if err := fetchConcurrentlyInOrder(t.Context(), h.Names(""), 8, put, func(_ string, _ any, err error) error { return err }); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("AWS_ACCESS_KEY_ID", readerKeyID)
 	got, err := h.run(t.Context(), h.job(must(target.Open(server.URL("paged"))), Until{}))
 	if err != nil || got.Index != entries || got.Segments != entries-1 {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("restore from S3 = %+v, %v; want index %d from %d segments", got, err, entries, entries-1)
 	}
+
 	newest, all, err := archive.SegmentsAfter(t.Context(), must(target.Open(server.URL("paged"))), ownerOf("n1"), entries-5)
 	listed := len(newest)
 	later := slices.DeleteFunc(newest, func(l archive.ListedObject) bool { return l.Name.Last <= entries-5 })
 	if err != nil || all || listed > 1000 || len(later) != 5 {
-		t.Errorf("%d of %d segments are after a late index: %v", len(later), listed, err)
+		t.Errorf("SegmentsAfter found %d later segments among %d listed, err = %v; want 5, from at most one page",
+			len(later), listed, err)
 	}
 }
 
@@ -314,12 +322,12 @@ func TestVerifyWhileANodeRemoves(t *testing.T) {
 		return nil
 	})
 	if faults := must(h.job(h, Until{}).Verify(t.Context())); len(faults) > 0 {
-		t.Error(faults)
+		t.Errorf("Verify while retention removes old objects: faults = %v, want none", faults)
 	}
 	needed := kept.Owner().File(kept.Files[2].SHA256)
 	h.Remove(needed.String())
 	if faults := must(h.job(h, Until{}).Verify(t.Context())); len(faults) != 1 || faults[0].Object != needed {
-		t.Error(faults)
+		t.Errorf("Verify after a file of a kept base was removed: faults = %v, want only %s", faults, needed)
 	}
 }
 
@@ -334,12 +342,14 @@ func TestInspect(t *testing.T) {
 	check := func(reach uint64, faults int, needed bool) {
 		t.Helper()
 		o := must(Inspect(t.Context(), must(Scan(t.Context(), h))))[0]
-		if o.Earliest.Index != 5 || o.Reach.Index != reach || o.End.Index != 40 || !slices.Equal(o.Gaps, []Gap{{31, 34}}) || len(o.Faults) != faults || o.Inactive {
-			t.Errorf("%+v", o)
+		if o.Earliest.Index != 5 || o.Reach.Index != reach || o.End.Index != 40 ||
+			!slices.Equal(o.Gaps, []Gap{{31, 34}}) || len(o.Faults) != faults || o.Inactive {
+			t.Errorf("overview = %+v, want an active cluster from index 5 to 40, restorable to %d, "+
+				"with the gap 31 to 34 and %d faults", o, reach, faults)
 		}
 		for _, in := range o.Instances {
 			if old := in.ID == "n1-old"; in.Inactive != old || in.Needed != (old && needed) {
-				t.Errorf("%+v", in)
+				t.Errorf("instance = %+v, want Inactive = %t and Needed = %t", in, old, old && needed)
 			}
 		}
 	}
@@ -355,7 +365,7 @@ func FuzzParseUntil(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		// The zero value would restore all of the archive.
 		if until, err := ParseUntil(text); err == nil && (until.Index > 0) == (until.Time > 0) {
-			t.Errorf("%q gives %+v", text, until)
+			t.Errorf("ParseUntil(%q) = %+v, want either an index or a time", text, until)
 		}
 	})
 }

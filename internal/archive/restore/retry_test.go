@@ -27,7 +27,7 @@ func threeNodes(t *testing.T) *history {
 	return h
 }
 
-// patiently scans and restores, and returns how often it has said what fails.
+// patiently scans and restores, and returns how many retries were reported.
 func (h *history) patiently(ctx context.Context) (got Result, told int64, err error) {
 	var causes atomic.Int64
 	patience := RetryNotifier(func(error) { causes.Add(1) })
@@ -66,13 +66,17 @@ func TestARestoreOutlastsTenMinutesWithoutItsBucket(t *testing.T) {
 					}
 					return nil
 				})
+
 				got, told, err := h.patiently(t.Context())
 				if err != nil || got.Index != 40 || got.Base.Index != 19 || !ends.IsZero() && (told == 0 || time.Since(ends) > time.Minute) {
-					t.Fatalf("%q from call %d: %+v, %v; it told of %d faults", failing, from, got, err, told)
+					t.Fatalf("outage of %q from call %d: restore = %+v, %v, with %d retries reported; "+
+						"want index 40 from the base at 19, within a minute of the outage's end, and a report",
+						failing, from, got, err, told)
 				}
 				for _, f := range h.base("n1", 19).Files {
 					if fetched[f.SHA256] != 1 {
-						t.Errorf("%q from call %d: %s was fetched %d times", failing, from, f.Name, fetched[f.SHA256])
+						t.Errorf("outage of %q from call %d: %s was fetched %d times, want once",
+							failing, from, f.Name, fetched[f.SHA256])
 					}
 				}
 			})
@@ -97,7 +101,8 @@ func TestAPatientRestoreDoesNotWaitForWhatOtherNodesHave(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
 			if got, _, err := h.patiently(ctx); err != nil || got.Index != 40 || len(got.Faults) == 0 {
-				t.Errorf("%s: %+v, %v", failing, got, err)
+				t.Errorf("restore while %s fails = %+v, %v; "+
+					"want index 40 from the other nodes' copies, and the faults listed", failing, got, err)
 			}
 		})
 	}
@@ -119,7 +124,7 @@ func TestPatienceEnds(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
 			if _, _, err := h.patiently(ctx); !strings.Contains(fmt.Sprint(err), want) {
-				t.Errorf("%v, want %q", err, want)
+				t.Errorf("restore with retries and a lasting fault: err = %v, want %q", err, want)
 			}
 		})
 	}

@@ -30,7 +30,7 @@ func TestMemory(t *testing.T) {
 	contract(t, func(*testing.T) target.Target { return new(targettest.Memory) })
 }
 
-// contract is what every target promises. fresh returns an empty one.
+// contract checks what every target promises. fresh returns an empty one.
 func contract(t *testing.T, fresh func(*testing.T) target.Target) {
 	for name, check := range map[string]func(*testing.T, target.Target){
 		"stores, replaces and deletes": storesReplacesAndDeletes,
@@ -48,7 +48,7 @@ func contract(t *testing.T, fresh func(*testing.T) target.Target) {
 
 func storesReplacesAndDeletes(t *testing.T, to target.Target) {
 	if _, err := to.Get(t.Context(), "a/b"); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("a missing object: %v", err)
+		t.Fatalf("Get of a missing object: err = %v, want fs.ErrNotExist", err)
 	}
 	for _, size := range []int{1, 0, 4 << 20, 4<<20 + 1, 300} {
 		content := random(size)
@@ -59,7 +59,8 @@ func storesReplacesAndDeletes(t *testing.T, to target.Target) {
 		var listed []target.Object
 		must(t, to.List(t.Context(), "", func(o target.Object) error { listed = append(listed, o); return nil }))
 		if len(listed) != 1 || listed[0].Size != int64(size) || time.Since(listed[0].Modified).Abs() > time.Hour {
-			t.Fatalf("an object of %d bytes is listed as %v", size, listed)
+			t.Fatalf("an object of %d bytes is listed as %v, want it once, with that size and a recent time",
+				size, listed)
 		}
 	}
 	for range 2 {
@@ -79,7 +80,7 @@ func listsByPrefix(t *testing.T, to target.Target) {
 	}
 	calls := 0
 	if err := to.List(t.Context(), "", func(target.Object) error { calls++; return io.EOF }); err != io.EOF || calls != 1 {
-		t.Fatalf("a listing that is stopped returned %v after %d calls", err, calls)
+		t.Fatalf("a listing whose callback returns EOF returned %v after %d calls, want EOF after 1", err, calls)
 	}
 }
 
@@ -90,14 +91,14 @@ func listsAPart(t *testing.T, to target.Target) {
 	}
 	for prefix, want := range map[string][]string{"": {"a", "b"}, "a/": {"b", "c"}, "a/b/": nil, "none/": nil} {
 		if got, err := target.Folders(t.Context(), to, prefix); err != nil || !slices.Equal(got, want) {
-			t.Errorf("the folders of %q: %q, %v", prefix, got, err)
+			t.Errorf("folders of %q = %q, %v; want %q", prefix, got, err, want)
 		}
 	}
 	for after, want := range map[string][]string{"a/b/00": all[:3], "a/b/02": all[1:3], "a/b/02-x": all[2:3], "a/b/11": nil} {
 		var got []string
 		must(t, target.ListAfter(t.Context(), to, "a/b/", after, func(o target.Object) error { got = append(got, o.Name); return nil }))
 		if slices.Sort(got); !slices.Equal(got, want) {
-			t.Errorf("after %q: %q", after, got)
+			t.Errorf("listing after %q = %q, want %q", after, got, want)
 		}
 	}
 }
@@ -118,7 +119,7 @@ func listsInPages(t *testing.T, to target.Target) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		if err := to.List(ctx, "", func(target.Object) error { cancel(); return nil }); !errors.Is(err, context.Canceled) {
-			t.Fatalf("a canceled listing looks complete: %v", err)
+			t.Fatalf("listing cancelled midway: err = %v, want context.Canceled", err)
 		}
 	}
 	// As removal does.
@@ -140,7 +141,7 @@ func failedPutLeavesNothing(t *testing.T, to target.Target) {
 	}
 	wantNames(t, to, "", "old")
 	if got := get(t, to, "old"); string(got) != "before" {
-		t.Fatalf("the earlier object now has %d bytes", len(got))
+		t.Fatalf("a failed Put has changed the earlier object: it has %d bytes, want its 6", len(got))
 	}
 }
 
@@ -173,7 +174,7 @@ func memoryDoesNotGrow(t *testing.T, to target.Target) {
 		t.Error("the object came back changed")
 	}
 	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > size/8 {
-		t.Errorf("an object of %d bytes allocated %d", size, allocated)
+		t.Errorf("Put and Get of %d bytes allocated %d, want at most an eighth", size, allocated)
 	}
 }
 
@@ -182,7 +183,7 @@ func refusesBadNames(t *testing.T, to target.Target) {
 		_, getErr := to.Get(t.Context(), name)
 		for _, err := range []error{getErr, to.Put(t.Context(), name, pattern{}, 1), to.Delete(t.Context(), name)} {
 			if err == nil || !strings.Contains(err.Error(), "not a valid name") {
-				t.Errorf("%q: %v", name, err)
+				t.Errorf("call with the object name %q: err = %v, want the name refused as not valid", name, err)
 			}
 		}
 	}
@@ -194,7 +195,7 @@ func endsWithItsContext(t *testing.T, to target.Target) {
 	cancel()
 	for call, err := range everyCall(ctx, to) {
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("%s: %v", call, err)
+			t.Errorf("%s with a cancelled context: err = %v, want context.Canceled", call, err)
 		}
 	}
 	wantNames(t, to, "", "a")

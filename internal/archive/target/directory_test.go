@@ -24,7 +24,10 @@ func TestDirectorySweepsOnlyAbandonedFilesOfItsOwnFolders(t *testing.T) {
 		must(t, os.Chtimes(file, time.Time{}, time.Now().Add(-age)))
 		return file
 	}
-	kept := []string{leave("own/.unfinished-A", time.Minute), leave("other/.unfinished-B", 2*time.Hour), leave("own/object", 2*time.Hour), leave("lost+found/1", 0)}
+	kept := []string{
+		leave("own/.unfinished-A", time.Minute), leave("other/.unfinished-B", 2*time.Hour),
+		leave("own/object", 2*time.Hour), leave("lost+found/1", 0),
+	}
 	abandoned := leave("own/.unfinished-C", 2*time.Hour)
 	to := open(t, root)
 	wantNames(t, to, "", "own/object")
@@ -45,7 +48,7 @@ func TestDirectoryRemovesTheFileOfAFailedPut(t *testing.T) {
 		t.Fatal("content that ends early was stored")
 	}
 	if left, _ := os.ReadDir(root); len(left) > 0 {
-		t.Fatalf("left behind: %v", left)
+		t.Fatalf("a failed Put has left %v in the directory, want nothing", left)
 	}
 }
 
@@ -63,7 +66,7 @@ func TestDirectoryThatIsAFile(t *testing.T) {
 	must(t, os.WriteFile(file, nil, 0o600))
 	for call, err := range everyCall(t.Context(), open(t, file)) {
 		if !errors.Is(err, syscall.ENOTDIR) || !strings.Contains(err.Error(), file) {
-			t.Errorf("%s: %v", call, err)
+			t.Errorf("%s in a directory that is a file: err = %v, want ENOTDIR with the path", call, err)
 		}
 	}
 }
@@ -76,7 +79,7 @@ func TestDirectoryThatHangs(t *testing.T) {
 	from := open(t, root)
 	target.SetLimit(from, 50*time.Millisecond)
 	if _, err := from.Get(t.Context(), "a"); !errors.Is(err, fsguard.ErrTimeout) {
-		t.Fatal(err)
+		t.Fatalf("Get from a directory that hangs: err = %v, want fsguard.ErrTimeout", err)
 	}
 	release, err := os.OpenFile(pipe, os.O_RDWR, 0)
 	must(t, err)

@@ -32,6 +32,7 @@ func TestAListingThatIsNotSortedBeginsAgain(t *testing.T) {
 	each := func(o target.Object) error { got += o.Name; return nil }
 	again := func(error) error { got += "!"; return nil }
 	if err := target.ListResuming(t.Context(), open(t, server.URL("a")+"&region=us-east-1"), "", each, again); err != nil || got != "32!1" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("unsorted listing with a failed page = %q, %v; want 32!1: each object once, with ! for the retry",
+			got, err)
 	}
 }

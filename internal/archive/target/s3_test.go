@@ -99,7 +99,7 @@ func cutUploadIsNeverVisible(t *testing.T, server *targettest.S3) {
 	direct := cutUploads(t, server)
 	wantNames(t, direct, "", "old")
 	if got := get(t, direct, "old"); string(got) != "before" {
-		t.Fatalf("the earlier object now has %d bytes", len(got))
+		t.Fatalf("a cut upload has changed the earlier object: it has %d bytes, want its 6", len(got))
 	}
 }
 
@@ -107,7 +107,7 @@ func cutUploadIsNeverVisible(t *testing.T, server *targettest.S3) {
 func cutUploadLeavesNoPart(t *testing.T, server *targettest.S3) {
 	must(t, cutUploads(t, server).List(t.Context(), "", func(o target.Object) error {
 		if o.Name != "old" || o.Size != int64(len("before")) {
-			t.Errorf("a part is visible: %+v", o)
+			t.Errorf("a cut upload has left a partial object: %+v", o)
 		}
 		return nil
 	}))
@@ -227,7 +227,10 @@ func findsCredentials(t *testing.T, server *targettest.S3) {
 		"variables with newlines": {"AWS_ACCESS_KEY_ID=" + id + "\n", "AWS_SECRET_ACCESS_KEY=" + secret + "\n"},
 		"shared file":             {"AWS_SHARED_CREDENTIALS_FILE=" + writeFile(t, profile), "AWS_PROFILE=onced"},
 		"web identity":            {"AWS_WEB_IDENTITY_TOKEN_FILE=" + writeFile(t, "token"), "AWS_ENDPOINT_URL_STS=" + service.Endpoint},
-		"container":               {"AWS_CONTAINER_CREDENTIALS_FULL_URI=" + service.Endpoint, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=" + writeFile(t, "token")},
+		"container": {
+			"AWS_CONTAINER_CREDENTIALS_FULL_URI=" + service.Endpoint,
+			"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=" + writeFile(t, "token"),
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			setenv(t, append(noKeys, variables...))
@@ -285,7 +288,10 @@ func wrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
 		variables []string
 		want      string
 	}{
-		"secret":         {variables: []string{"AWS_SECRET_ACCESS_KEY=HUSH-HUSH"}, want: "the secret access key from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is wrong"},
+		"secret": {
+			variables: []string{"AWS_SECRET_ACCESS_KEY=HUSH-HUSH"},
+			want:      "the secret access key from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is wrong",
+		},
 		"swapped":        {variables: []string{"AWS_ACCESS_KEY_ID=HUSH-HUSH"}, want: "does not know the access key ID"},
 		"half":           {variables: []string{"AWS_SECRET_ACCESS_KEY="}, want: "lack the access key ID or the secret"},
 		"none":           {variables: append(noKeys, "AWS_EC2_METADATA_SERVICE_ENDPOINT="+forbidden.Endpoint), want: "there are no credentials"},
@@ -321,7 +327,7 @@ func wantCause(t *testing.T, call string, err error, want string) {
 	message := fmt.Sprint(err)
 	switch {
 	case !strings.Contains(message, want):
-		t.Errorf("%s: %v, want %q", call, err, want)
+		t.Errorf("%s: err = %v, want it to name the cause %q", call, err, want)
 	case strings.Contains(message, "HUSH") || strings.Contains(message, targettest.SecretKey):
 		t.Errorf("%s shows a secret: %v", call, err)
 	case errors.Is(err, fs.ErrNotExist):
@@ -347,10 +353,10 @@ func TestAnObjectInColdStorageIsMissing(t *testing.T) {
 	cold := map[string]bool{}
 	must(t, from.List(t.Context(), "", func(o target.Object) error { cold[o.Name] = o.Cold; return nil }))
 	if got := fmt.Sprint(cold); got != "map[DEEP_ARCHIVE:true GLACIER:true GLACIER_IR:false STANDARD:false]" {
-		t.Error(got)
+		t.Errorf("objects listed as cold, by storage class = %s, want only DEEP_ARCHIVE and GLACIER", got)
 	}
 	if _, err := from.Get(t.Context(), "GLACIER"); !errors.Is(err, fs.ErrNotExist) || !errors.Is(err, target.ErrCold) {
-		t.Error(err)
+		t.Errorf("Get of an object in cold storage: err = %v, want fs.ErrNotExist and ErrCold", err)
 	}
 }
 
@@ -363,7 +369,7 @@ func TestThrottlingIsNoRefusal(t *testing.T) {
 		server.Setenv(t)
 		_, err := open(t, server.URL("a")+"&region=us-east-1").Get(t.Context(), "a")
 		if wantCause(t, "get", err, code); target.IsRefusal(err) {
-			t.Errorf("a restore would not wait for: %v", err)
+			t.Errorf("a temporary error counts as a refusal, so a restore would not retry it: %v", err)
 		}
 	}
 }
@@ -389,7 +395,8 @@ func TestAListingResumesAtThePageThatFailed(t *testing.T) {
 		return nil
 	}
 	if err := target.ListResuming(t.Context(), open(t, server.URL("a")+"&region=us-east-1"), "", each, again); err != nil || got != "1!2!3" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("listing whose later pages fail = %q, %v; want 1!2!3: each object once, with ! for each retry",
+			got, err)
 	}
 }
 
@@ -405,7 +412,7 @@ func TestEachRegionHasItsOwnHost(t *testing.T) {
 		"s3://acme?region=xx-north-9&endpoint=https://s3.example": "s3.example",
 	} {
 		if got, err := target.HostOf(t.Context(), open(t, url)); got != want || err != nil {
-			t.Errorf("%s goes to %s: %v", url, got, err)
+			t.Errorf("host for %s = %q, %v; want %q", url, got, err, want)
 		}
 	}
 	_, err := target.HostOf(t.Context(), open(t, "s3://ac.me?region=xx-north-9"))

@@ -29,7 +29,7 @@ func TestValidURLs(t *testing.T) {
 		"s3://bucket/a?endpoint=http://[::1]:9000/&region=auto": "s3://bucket/a?endpoint=http://[::1]:9000/&region=auto",
 	} {
 		if got := open(t, url).String(); got != want {
-			t.Errorf("%s is %s, want %s", url, got, want)
+			t.Errorf("the target opened from %s is named %s, want %s", url, got, want)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func TestWrongURLsNameTheCauseAndNoSecret(t *testing.T) {
 	for url, want := range wrongURLs {
 		_, err := target.Open(url)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "HUSH") {
-			t.Errorf("%s: %v, want %q", url, err, want)
+			t.Errorf("Open(%q): err = %v, want %q and no secret", url, err, want)
 		}
 	}
 }
@@ -83,7 +83,8 @@ func TestACarriageReturnInAVariableIsNamed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, value+"\r")
 			if _, err := target.Open("s3://bucket"); err == nil || !strings.Contains(err.Error(), "carriage return") {
-				t.Error(err)
+				t.Errorf("Open with a carriage return in the variable: err = %v, want it to name the carriage return",
+					err)
 			}
 		})
 	}
@@ -103,7 +104,7 @@ func FuzzOpen(f *testing.F) {
 			return
 		}
 		if strings.HasPrefix(to.String(), "s3:") && open(t, to.String()).String() != to.String() {
-			t.Fatalf("%q does not name itself", to)
+			t.Fatalf("opening the target's own name %q gives a target with another name", to)
 		}
 	})
 }
