@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// lostClaim is a client whose claim of key got no decision, and a cluster that is still away.
+// lostClaim is a client whose claim of key got no decision, and a cluster that is still unreachable.
 type lostClaim struct {
 	*cluster
 	w    *wire
@@ -23,7 +23,8 @@ type lostClaim struct {
 	log  bytes.Buffer // read it only after synctest.Wait
 }
 
-// afterALostClaim runs test after a call of Do whose reserves met the fate first.
+// afterALostClaim runs test after a call of Do whose first try had the fault first. Connections are then refused
+// until the outage is over, and after that each abandon has the fault abandon.
 func afterALostClaim(t *testing.T, first fate, abandon fate, test func(*testing.T, *lostClaim)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -59,7 +60,7 @@ func (o *lostClaim) wantLogged(t *testing.T, want bool) {
 	t.Helper()
 	synctest.Wait()
 	if got := strings.Contains(o.log.String(), "key="+key); got != want {
-		t.Errorf("the key is logged: %t, want %t: %s", got, want, &o.log)
+		t.Errorf("the client has logged the key of its unused claim: %t, want %t; log: %s", got, want, &o.log)
 	}
 }
 
@@ -143,7 +144,7 @@ func TestALostClaimIsAbandonedAlthoughItsNextTryIsRefused(t *testing.T) {
 			before := len(o.w.calls("reserve"))
 			o.endsAfter(time.Second)
 			if after := len(o.w.calls("reserve")); after != before {
-				t.Errorf("%d reserves were sent after the refusal", after-before)
+				t.Errorf("%d reserves were sent after the refusal, want none", after-before)
 			}
 			o.wantLogged(t, true)
 		})
@@ -154,7 +155,7 @@ func TestAbandoningNeverMakesAClaim(t *testing.T) {
 	afterALostClaim(t, fate{silent: true}, fate{}, func(t *testing.T, o *lostClaim) {
 		o.endsAfter(time.Second)
 		if r, made := o.machine.Record("default", key); made {
-			t.Errorf("the key is %s", r.Status)
+			t.Errorf("abandoning a claim that never arrived made a record with the status %s, want none", r.Status)
 		}
 		o.c.Close()
 		o.wantLogged(t, false)
@@ -167,7 +168,7 @@ func TestAReserveThatArrivesAfterItsAbandonIsAbandonedToo(t *testing.T) {
 		o.ahead = -time.Minute // as if the caller had left long before its deadline
 		o.endsAfter(0)
 		if status := late.deliver(t, o.w); status != 201 {
-			t.Fatalf("the late reserve got %d", status)
+			t.Fatalf("a reserve that arrives after its abandon: status = %d, want 201", status)
 		}
 		time.Sleep(time.Minute)
 		o.want(t, key, "released")

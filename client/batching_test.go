@@ -25,7 +25,7 @@ import (
 
 const ms = time.Millisecond
 
-// busy is a client that joins calls, and a node that takes time to decide.
+// busy is a client that batches calls, and a node that takes time to decide.
 type busy struct {
 	*cluster
 	t     *testing.T
@@ -96,7 +96,7 @@ func nth(i int) string { return fmt.Sprint(key, "-", i) }
 func (b *busy) do(i int, value string) (replayed bool) {
 	out, err := client.Do(b.t.Context(), b.c, client.Call{Key: nth(i)}, func(context.Context, client.Attempt) (string, error) { return value, nil })
 	if err != nil || out.Value != value {
-		b.t.Errorf("call %d: %.20q, %v", i, out.Value, err)
+		b.t.Errorf("Do number %d = %.20q, %v; want the value of its run, %.20q", i, out.Value, err, value)
 	}
 	return out.Replayed
 }
@@ -111,7 +111,7 @@ func (b *busy) reserveWithin(i int, d time.Duration) error {
 func (b *busy) wantSent(op string, n int) {
 	b.t.Helper()
 	if got := len(b.w.calls(op)); got != n {
-		b.t.Errorf("%d requests to %s, want %d", got, op, n)
+		b.t.Errorf("the client sent %d %s requests, want %d", got, op, n)
 	}
 }
 
@@ -120,7 +120,7 @@ func (b *busy) wantNoRecord(i int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if r, ok := b.machine.Record("default", nth(i)); ok {
-		b.t.Errorf("%s is %s", r.Key, r.Status)
+		b.t.Errorf("key %s is %s, want no record because its caller left before the decision", r.Key, r.Status)
 	}
 }
 
@@ -137,12 +137,13 @@ func TestBatchedOnlyWhenBusy(t *testing.T) {
 	joinTest(t, func(t *testing.T, b *busy) {
 		began := time.Now()
 		if b.do(100, "alone"); time.Since(began) != 2*ms {
-			t.Errorf("an idle client took %s", time.Since(began))
+			t.Errorf("Do of an idle client took %s, want 2ms: two decisions and no wait for a batch",
+				time.Since(began))
 		}
 		b.wantSent("batch", 0)
 		b.together(100, func(i int) { b.do(i, nth(i)) })
 		if n := len(b.w.calls("")); n > 10 {
-			t.Errorf("%d requests", n)
+			t.Errorf("the client sent %d requests for 100 concurrent calls of Do, want at most 10", n)
 		}
 	})
 }
@@ -154,6 +155,7 @@ func TestBatchedNever(t *testing.T) {
 			b.wantSent("batch", 0)
 		}, client.WithoutBatching())
 	})
+
 	t.Run("WithTransport", func(t *testing.T) {
 		joinTest(t, func(t *testing.T, b *busy) {
 			b.c = dial(t, b.w)
@@ -161,7 +163,8 @@ func TestBatchedNever(t *testing.T) {
 			b.wantSent("batch", 0)
 		})
 	})
-	t.Run("renewals, large and hurried calls", func(t *testing.T) {
+
+	t.Run("renewals, large calls and short deadlines", func(t *testing.T) {
 		joinTest(t, func(t *testing.T, b *busy) {
 			one, two := mustReserve(t, b.c, nth(0)), mustReserve(t, b.c, nth(1))
 			b.together(3, func(i int) {
@@ -224,13 +227,13 @@ func TestBatchedCallerLeaves(t *testing.T) {
 					if i == 0 {
 						_, err = b.c.Reserve(ctx, client.ReserveRequest{Key: nth(0)})
 					} else if mustReserve(t, b.c, nth(1)).Resumed {
-						t.Error("the neighbour was sent twice")
+						t.Error("the reserve of the caller who stayed was sent twice")
 					}
 				})
 				is(t, b.c.Flush(t.Context()), nil)
 				if p := problem(t, err); after == 5*ms {
 					if b.wantNoRecord(0); p.Applied != idem.AppliedNo {
-						t.Errorf("applied: %s", p.Applied)
+						t.Errorf("a reserve that was cancelled in the batch queue: applied = %s, want no", p.Applied)
 					}
 				} else if b.want(t, nth(0), "released"); p.AttemptID != "" {
 					t.Error("the caller could resume a claim that is being released")
@@ -256,7 +259,8 @@ func TestBatchedNextCallGetsNoResponseOfACallThatHasLeft(t *testing.T) {
 		})
 		for _, s := range b.w.calls("") {
 			if s.host != "n1" {
-				t.Fatalf("a %s went on to %s, as after a response about another key", s.op, s.host)
+				t.Fatalf("a %s was retried at %s, as after a response about another key; want all calls at n1",
+					s.op, s.host)
 			}
 		}
 	})
@@ -301,10 +305,10 @@ func TestBatchedWithoutQuorum(t *testing.T) {
 			time.Sleep(200*ms + time.Duration(i)*ms)
 			if began := time.Now(); i%3 == 0 {
 				if !b.do(0, "paid") || time.Since(began) > 250*ms {
-					t.Errorf("a replay took %s", time.Since(began))
+					t.Errorf("a duplicate without a quorum took %s, want a replay within 250ms", time.Since(began))
 				}
 			} else if err := b.reserveWithin(i, time.Duration(i%3)*time.Second); !strings.Contains(err.Error(), memnode.Unavailable().Error()) {
-				t.Errorf("the node's answer did not arrive: %v", err)
+				t.Errorf("reserve without a quorum: error = %v, want the node's own refusal", err)
 			}
 		})
 	})
@@ -316,7 +320,8 @@ func TestBatchedWaitHoldsUpNobody(t *testing.T) {
 		b.together(2, func(i int) {
 			res, err := b.c.Reserve(t.Context(), client.ReserveRequest{Key: nth(i), Wait: 15 * time.Second})
 			if err != nil || res.Outcome != []string{client.Replayed, client.Reserved}[i] || time.Since(began) != []time.Duration{103 * ms, 2 * ms}[i] {
-				t.Errorf("call %d after %s: %+v, %v", i, time.Since(began), res, err)
+				t.Errorf("reserve %d after %s = %+v, %v; want a replay after 103ms for 0, a grant after 2ms for 1",
+					i, time.Since(began), res, err)
 			}
 			if i == 1 {
 				time.Sleep(100 * ms)
@@ -332,7 +337,8 @@ func TestBatchedLeaseCountsFromSending(t *testing.T) {
 		b.batchesMeet(fate{after: time.Second})
 		b.together(1, func(int) {
 			if l := mustReserve(t, b.c, key).Lease; l.Length()-l.Remaining() != time.Second+ms {
-				t.Errorf("%s of %s remain", l.Remaining(), l.Length())
+				t.Errorf("%s of a lease of %s remain, want 1.001s less: it counts from when the batch was sent",
+					l.Remaining(), l.Length())
 			}
 		})
 	})
@@ -349,7 +355,7 @@ func TestBatchedRequestFails(t *testing.T) {
 				b.batchesMeet(f)
 				b.together(9, func(i int) {
 					if b.do(i, nth(i)) || b.record(t, nth(i)).Attempt != 1 {
-						t.Errorf("call %d was not the first attempt", i)
+						t.Errorf("after its batch failed, call %d did not run as the first attempt", i)
 					}
 				})
 			})
@@ -379,7 +385,7 @@ func TestBatchedBadCallFailsAlone(t *testing.T) {
 					if i != 1 {
 						b.do(i, "")
 					} else if _, err := b.c.Reserve(t.Context(), bad); err == nil || err.Error() != alone.Error() {
-						t.Errorf("%v, and alone %v", err, alone)
+						t.Errorf("a bad reserve in a batch: error = %v, want the same as alone: %v", err, alone)
 					}
 				})
 			})
@@ -392,9 +398,11 @@ func TestBatchedRepeated(t *testing.T) {
 		claims := []*client.Claim{mustReserve(t, b.c, nth(0)), mustReserve(t, b.c, nth(1))}
 		for _, want := range []bool{false, true} {
 			b.together(2, func(i int) { // the second is asked for again
-				s, err := b.c.Commit(t.Context(), client.CommitRequest{Key: nth(i), Token: claims[i].Token, Response: map[string]bool{"responseLeftOut": i == 1}})
+				s, err := b.c.Commit(t.Context(), client.CommitRequest{
+					Key: nth(i), Token: claims[i].Token, Response: map[string]bool{"responseLeftOut": i == 1},
+				})
 				if err != nil || s.Repeated != want || s.Index == 0 {
-					t.Errorf("%+v, %v", s, err)
+					t.Errorf("batched commit = %+v, %v; want an index, and Repeated = %t", s, err, want)
 				}
 			})
 		}
@@ -413,7 +421,7 @@ func TestBatchedResultsAreNotOverwrittenByLaterBatches(t *testing.T) {
 		}
 		for i, r := range got {
 			if r == nil || r.Claim.Key != nth(i) || r.Record.Key != nth(i) {
-				t.Fatalf("call %d has %+v", i, r)
+				t.Fatalf("after later batches, reserve %d has the result %+v, want the claim of its own key", i, r)
 			}
 		}
 	})
@@ -428,7 +436,8 @@ func TestBatchedCallsWithoutADeadlineEndWithTheBudget(t *testing.T) {
 					began := time.Now()
 					_, err := b.c.Reserve(t.Context(), client.ReserveRequest{Key: nth(i)})
 					if is(t, err, client.ErrUnavailable); time.Since(began) > budget {
-						t.Errorf("call %d took %v", i, time.Since(began))
+						t.Errorf("reserve %d at silent nodes took %v, want at most the budget of %v",
+							i, time.Since(began), budget)
 					}
 				})
 			}, client.WithBudget(budget))
@@ -446,7 +455,7 @@ func TestBatchedSizes(t *testing.T) {
 		b.wantSent("reserve", before+1+10) // 20 fit into the response
 		for _, s := range b.w.calls("batch") {
 			if len(s.body) > 128<<10 {
-				t.Errorf("a batch of %d bytes", len(s.body))
+				t.Errorf("the client sent a batch of %d bytes, want at most 128 KiB", len(s.body))
 			}
 		}
 	})
@@ -457,7 +466,8 @@ func TestBatchedNamespacesAndTokens(t *testing.T) {
 	is(t, os.WriteFile(file, []byte("old"), 0o600), nil)
 	joinTest(t, func(t *testing.T, b *busy) {
 		b.w.nodes["localhost"] = b.w.nodes["n1"]
-		c, err := client.New(client.WithTransport(b.w), client.WithBatching(), client.WithoutDiscovery(), client.WithEndpoints("localhost"), client.WithTokenFile(file))
+		c, err := client.New(client.WithTransport(b.w), client.WithBatching(), client.WithoutDiscovery(),
+			client.WithEndpoints("localhost"), client.WithTokenFile(file))
 		is(t, err, nil)
 		defer c.Close()
 		is(t, os.WriteFile(file, []byte("rotated"), 0o600), nil)
@@ -472,7 +482,8 @@ func TestBatchedNamespacesAndTokens(t *testing.T) {
 		b.together(6, func(i int) {
 			in, _ := c.In([]string{"default", "other"}[i%2])
 			if res, err := in.Reserve(t.Context(), client.ReserveRequest{Key: nth(i)}); err != nil || res.Record.Namespace != in.Namespace() {
-				t.Errorf("%+v, %v", res, err)
+				t.Errorf("batched reserve after the API token was rotated = %+v, %v; want a record in %s",
+					res, err, in.Namespace())
 			}
 		})
 	})
@@ -482,21 +493,26 @@ func TestBatchedCallsStayApartForObservers(t *testing.T) {
 	joinTest(t, func(t *testing.T, b *busy) {
 		var claims [3]*client.Claim
 		b.together(3, func(i int) {
-			ctx := trace.ContextWithSpanContext(t.Context(), trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{byte(i)}, SpanID: trace.SpanID{1}}))
+			ctx := trace.ContextWithSpanContext(t.Context(),
+				trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{byte(i)}, SpanID: trace.SpanID{1}}))
 			res, err := b.c.Reserve(ctx, client.ReserveRequest{Key: nth(i), CorrelationID: []string{"mine", "", ""}[i]})
 			is(t, err, nil)
 			claims[i] = res.Claim
 		})
+
 		r0, r1, r2 := b.record(t, nth(0)), b.record(t, nth(1)), b.record(t, nth(2))
 		if r0.Traceparent != "" || !strings.HasPrefix(r1.Traceparent, "00-01") || !strings.HasPrefix(r2.Traceparent, "00-02") ||
 			r0.CorrelationID != "mine" || r1.CorrelationID == r2.CorrelationID {
-			t.Errorf("%+v\n%+v\n%+v", r0, r1, r2)
+			t.Errorf("batched reserves made the records\n%+v\n%+v\n%+v\nwant each with its own trace and request id",
+				r0, r1, r2)
 		}
+
 		b.together(3, func(i int) {
 			_, err := b.c.Release(t.Context(), client.ReleaseRequest{Key: nth(i), Token: claims[i].Token, CorrelationID: fmt.Sprint("release-", i)})
 			is(t, err, nil)
 		})
 		b.wantSent("batch", 2)
+
 		for want, path := range map[string]string{
 			`onced_requests_total{namespace="default",operation="release",outcome="released"} 3`: "/metrics",
 			`onced_request_duration_seconds_count{operation="release"} 3`:                        "/metrics",
@@ -504,7 +520,7 @@ func TestBatchedCallsStayApartForObservers(t *testing.T) {
 		} {
 			rec := httptest.NewRecorder()
 			if b.w.nodes["n1"].ServeHTTP(rec, httptest.NewRequest("GET", path, nil)); !strings.Contains(rec.Body.String(), want) {
-				t.Errorf("%s lacks %s", path, want)
+				t.Errorf("after three batched releases, GET %s lacks %s", path, want)
 			}
 		}
 	})

@@ -33,7 +33,7 @@ func TestABurstFitsIntoFewOpenFiles(t *testing.T) {
 	callers := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	callers.Env = append(os.Environ(), "BURST_AT="+node.URL)
 	if out, err := callers.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %.2000s", err, out)
+		t.Fatalf("the process that makes a burst of calls with 256 open files failed: %v: %.2000s", err, out)
 	}
 	for i := range 2 * burstCalls {
 		n.want(t, fmt.Sprintf("order-%05d", i), "committed")
@@ -49,7 +49,8 @@ func burst(t *testing.T, url string) {
 		var runs atomic.Int64
 		for i := range burstCalls {
 			calls.Go(func() {
-				_, err := client.Do(t.Context(), c, client.Call{Key: fmt.Sprintf("order-%05d", round*burstCalls+i)}, func(context.Context, client.Attempt) (int, error) {
+				call := client.Call{Key: fmt.Sprintf("order-%05d", round*burstCalls+i)}
+				_, err := client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (int, error) {
 					runs.Add(1)
 					own, err := os.Open(os.DevNull) // files must be left for the work
 					if err == nil {
@@ -63,7 +64,7 @@ func burst(t *testing.T, url string) {
 		calls.Wait()
 		c.Close()
 		if runs.Load() != int64(burstCalls) {
-			t.Errorf("%d runs", runs.Load())
+			t.Errorf("the work of the burst ran %d times, want %d", runs.Load(), burstCalls)
 		}
 	}
 }

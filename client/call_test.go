@@ -42,17 +42,19 @@ func TestFailOverIsStickyAndImmediate(t *testing.T) {
 					return fate{}
 				}
 				c := dial(t, w)
+
 				start := time.Now()
 				claim := mustReserve(t, c, key)
 				if _, err := c.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token}); err != nil {
 					t.Fatal(err)
 				}
 				if took := time.Since(start); took != 0 {
-					t.Errorf("the fail-over took %s", took)
+					t.Errorf("the fail-over took %s, want no pause", took)
 				}
+
 				calls := w.calls("")
 				if len(calls) != 3 || calls[0].host != "n1" || calls[1].host != "n2" || calls[2].host != "n2" {
-					t.Errorf("asked %v", hosts(calls))
+					t.Errorf("a reserve and a commit went to %v, want [n1 n2 n2]", hosts(calls))
 				}
 				if calls[0].member(t, "attemptId") != calls[1].member(t, "attemptId") {
 					t.Error("the second try has another attemptId")
@@ -79,15 +81,16 @@ func TestB37_LostReplyOfReserve(t *testing.T) {
 		w.fate = func(_ sent, nth int) fate { return fate{lost: nth < 3} }
 		claim := mustReserve(t, dial(t, w), key)
 		if !claim.Resumed || claim.Attempt != 1 {
-			t.Errorf("resumed %v, attempt %d", claim.Resumed, claim.Attempt)
+			t.Errorf("reserve after two lost responses: resumed = %v, attempt = %d; want attempt 1 resumed",
+				claim.Resumed, claim.Attempt)
 		}
 		for _, s := range w.calls("reserve") {
 			if s.member(t, "attemptId") != claim.AttemptID {
-				t.Error("a try has an attemptId of its own")
+				t.Error("a retry of the reserve has another attemptId than the claim")
 			}
 		}
 		if got := idem.FormatToken(n.record(t, key).Token); got != claim.Token {
-			t.Errorf("token %s, the record has %s", claim.Token, got)
+			t.Errorf("the resumed claim has the fencing token %s, want the record's %s", claim.Token, got)
 		}
 	})
 }
@@ -106,10 +109,10 @@ func TestB37_LostReplyOfCommit(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s.Outcome != "committed" || !s.Repeated || string(s.Record.Response) != `{"paid":10}` {
-			t.Errorf("%+v", s)
+			t.Errorf("commit after a lost response = %+v, want committed and repeated, with the response", s)
 		}
 		if v := n.record(t, key).Version; v != 2 {
-			t.Errorf("version %d: settled more than once", v)
+			t.Errorf("the repeated commit settled the key again: version = %d, want 2", v)
 		}
 	})
 }
@@ -131,12 +134,12 @@ func TestB46_ReleaseRepeatedAfterAnotherClaim(t *testing.T) {
 			return fate{lost: nth == 2}
 		}
 		if _, err := c.Release(t.Context(), client.ReleaseRequest{Key: key, Token: claim.Token}); err != nil {
-			t.Errorf("the repeated release: %v", err)
+			t.Errorf("a release that was repeated after another attempt's claim failed: %v", err)
 		}
 		_, err := c.Release(t.Context(), client.ReleaseRequest{Key: key, Token: claim.Token})
 		is(t, err, client.ErrStaleToken)
 		if r := n.record(t, key); r.Attempt != 2 || r.Status != fsm.Pending {
-			t.Errorf("attempt %d is %s", r.Attempt, r.Status)
+			t.Errorf("after a stale release, attempt %d is %s; want attempt 2 pending", r.Attempt, r.Status)
 		}
 	})
 }
@@ -165,7 +168,7 @@ func TestRetryAfterIsObeyed(t *testing.T) {
 					least = 3500 * time.Millisecond
 				}
 				if took := time.Since(start); took < least || took > least+20*time.Millisecond {
-					t.Errorf("asked again after %s, want %s", took, least)
+					t.Errorf("the reserve was retried after %s, want the Retry-After of %s", took, least)
 				}
 			})
 		})
@@ -189,7 +192,7 @@ func TestTheNodeThatRespondedIsKept(t *testing.T) {
 		mustReserve(t, c, "order-0001")
 		mustReserve(t, c, "order-0002")
 		if got := hosts(w.calls(""))[3:]; got[0] != "n2" || got[1] != "n2" {
-			t.Errorf("asked %v", got)
+			t.Errorf("the successful try and the next call went to %v, want [n2 n2]", got)
 		}
 	})
 }
@@ -204,10 +207,10 @@ func TestRetryAfterBeyondTheBudget(t *testing.T) {
 		_, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key})
 		is(t, err, client.ErrUnavailable)
 		if took := time.Since(start); took != 0 {
-			t.Errorf("told after %s", took)
+			t.Errorf("reserve with a Retry-After beyond its budget returned after %s, want at once", took)
 		}
 		if p := problem(t, err); p.Applied != idem.AppliedNo || p.RetryAfter != 20*time.Second || p.AttemptID == "" {
-			t.Errorf("%+v", p)
+			t.Errorf("the refusal is %+v, want applied no, a RetryAfter of 20s and an attempt id", p)
 		}
 	})
 }
@@ -222,14 +225,14 @@ func TestFullJitter(t *testing.T) {
 		_, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key})
 		is(t, err, client.ErrUnavailable)
 		if p := problem(t, err); p.Applied != idem.AppliedNo {
-			t.Errorf("nothing was ever sent, and applied is %q", p.Applied)
+			t.Errorf("all connections were refused: applied = %q, want no", p.Applied)
 		}
 		calls := w.calls("")
 		var low, high int
 		for i := 3; i < len(calls); i += 3 {
 			switch gap := calls[i].at.Sub(calls[i-1].at); {
 			case gap > time.Second+time.Millisecond:
-				t.Fatalf("a pause of %s", gap)
+				t.Fatalf("the client paused for %s between rounds, want at most the back-off of 1s", gap)
 			case gap < 250*time.Millisecond:
 				low++
 			case gap > 750*time.Millisecond:
@@ -237,7 +240,8 @@ func TestFullJitter(t *testing.T) {
 			}
 		}
 		if low < 10 || high < 10 {
-			t.Errorf("of %d pauses %d are in the lowest quarter and %d in the highest", len(calls)/3, low, high)
+			t.Errorf("of %d pauses %d are in the lowest quarter and %d in the highest, want at least 10 in each",
+				len(calls)/3, low, high)
 		}
 	})
 }
@@ -246,7 +250,7 @@ func TestFullJitter(t *testing.T) {
 // node does not use it up.
 func TestBudget(t *testing.T) {
 	t.Parallel()
-	t.Run("own", func(t *testing.T) {
+	t.Run("of the client", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			_, w := newWire()
 			w.fate = func(sent, int) fate { return fate{silent: true} }
@@ -254,13 +258,15 @@ func TestBudget(t *testing.T) {
 			_, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key})
 			is(t, err, client.ErrUnavailable)
 			if p := problem(t, err); p.Applied != idem.AppliedUnknown {
-				t.Errorf("applied is %q", p.Applied)
+				t.Errorf("reserve at silent nodes: applied = %q, want unknown", p.Applied)
 			}
 			if took := time.Since(start); took > client.DefaultBudget || took < client.DefaultBudget-time.Second {
-				t.Errorf("took %s", took)
+				t.Errorf("reserve at silent nodes took %s, want the budget of %s or up to 1s less",
+					took, client.DefaultBudget)
 			}
 		})
 	})
+
 	t.Run("of the context", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			_, w := newWire()
@@ -272,14 +278,15 @@ func TestBudget(t *testing.T) {
 				t.Fatal(err)
 			}
 			if took := time.Since(start); took != 1500*time.Millisecond {
-				t.Errorf("the silent node took %s of 3s", took)
+				t.Errorf("the try at the silent node took %s of a budget of 3s, want 1.5s", took)
 			}
 			// The node responds "no decision" before the client gives up on it.
 			if got := w.calls("")[0].header.Get("Onced-Timeout"); got != "1.35s" {
-				t.Errorf("Onced-Timeout is %q", got)
+				t.Errorf("a try of 1.5s has the Onced-Timeout %q, want 1.35s", got)
 			}
 		})
 	})
+
 	t.Run("too short for a second node", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			_, w := newWire()
@@ -288,10 +295,11 @@ func TestBudget(t *testing.T) {
 			for i, want := range []error{client.ErrUnavailable, nil} {
 				ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 				if _, err := c.Reserve(ctx, client.ReserveRequest{Key: key}); !errors.Is(err, want) {
-					t.Errorf("call %d: %v", i, err)
+					t.Errorf("reserve %d within 200ms while n1 is silent: error = %v, want %v", i, err, want)
 				}
 				cancel()
 			}
+
 			// A cancelled context says nothing about the node.
 			c = dial(t, w)
 			ctx, cancel := context.WithCancel(t.Context())
@@ -302,11 +310,12 @@ func TestBudget(t *testing.T) {
 			w.fate = nil
 			mustReserve(t, c, "order-0002")
 			if got := hosts(w.calls("")); got[len(got)-1] != "n1" {
-				t.Errorf("asked %v", got)
+				t.Errorf("the calls went to %v, want the one after the cancellation still at n1", got)
 			}
 		})
 	})
-	t.Run("over before", func(t *testing.T) {
+
+	t.Run("ended before the call", func(t *testing.T) {
 		t.Parallel()
 		_, w := newWire()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -314,13 +323,13 @@ func TestBudget(t *testing.T) {
 		_, err := dial(t, w).Reserve(ctx, client.ReserveRequest{Key: key})
 		is(t, err, client.ErrUnavailable, context.Canceled)
 		if p := problem(t, err); p.Applied != idem.AppliedNo || len(w.calls("")) != 0 {
-			t.Errorf("%+v after %d calls", p, len(w.calls("")))
+			t.Errorf("reserve with a cancelled context: %+v after %d requests, want applied no and no request",
+				p, len(w.calls("")))
 		}
 	})
 }
 
-// If the result of one try is unknown, it stays unknown, whatever the other tries
-// response.
+// If the result of one try is unknown, it stays unknown, whatever the other tries get.
 func TestUnknownStaysUnknown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -336,14 +345,14 @@ func TestUnknownStaysUnknown(t *testing.T) {
 		is(t, err, client.ErrUnavailable)
 		p := problem(t, err)
 		if p.Applied != idem.AppliedUnknown {
-			t.Errorf("applied is %q", p.Applied)
+			t.Errorf("reserve with a lost response and then refusals: applied = %q, want unknown", p.Applied)
 		}
 		// Repeating the call with its attemptId returns the claim that it may have got.
 		n.setFault(nil)
 		w.fate = nil
 		res, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key, AttemptID: p.AttemptID})
 		if err != nil || !res.Claim.Resumed {
-			t.Errorf("asked again: %+v, %v", res, err)
+			t.Errorf("reserve with the error's attempt id = %+v, %v; want the claim resumed", res, err)
 		}
 	})
 }
@@ -356,10 +365,11 @@ func TestBodiesAreSentByOurLoopAlone(t *testing.T) {
 	h := n.handler("n1")
 	rt := roundTripper(func(req *http.Request) (*http.Response, error) {
 		if req.GetBody != nil || req.Body == nil || req.Body == http.NoBody || len(req.Header["Idempotency-Key"]) > 0 {
-			t.Errorf("GetBody %v, headers %v", req.GetBody != nil, req.Header)
+			t.Errorf("net/http could repeat the request: GetBody is set: %v, headers: %v",
+				req.GetBody != nil, req.Header)
 		}
 		if req.ContentLength <= 0 {
-			t.Errorf("Content-Length %d", req.ContentLength)
+			t.Errorf("the request has the Content-Length %d, want a positive one", req.ContentLength)
 		}
 		return (&wire{nodes: map[string]http.Handler{"n1": h}}).RoundTrip(req)
 	})
@@ -393,7 +403,8 @@ func TestGrantForAnotherIsNone(t *testing.T) {
 			res, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key, AttemptID: "this-attempt-000001"})
 			is(t, err, client.ErrUnavailable)
 			if res != nil || len(w.calls("")) != 3 {
-				t.Errorf("%+v after %d calls", res, len(w.calls("")))
+				t.Errorf("reserve with an invalid grant = %+v after %d requests, want nil after 3",
+					res, len(w.calls("")))
 			}
 		})
 	}
@@ -420,18 +431,20 @@ func TestRefusals(t *testing.T) {
 			return fate{status: 409, body: `{"code":"` + string(code) + `","status":409,"detail":"why","verdict":"failed",
 				"retryAfterMs":1500,"record":{"status":"failed","version":3}}`}
 		}
+
 		_, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key})
 		is(t, err, want)
 		p := problem(t, err)
 		if p.Code != code || p.Detail != "why" || p.Verdict != "failed" || p.RetryAfter != 1500*time.Millisecond || p.Record.Version != 3 {
-			t.Errorf("%s: %+v", code, p)
+			t.Errorf("the refusal %s arrives as %+v, want its code, detail, verdict, RetryAfter and record", code, p)
 		}
+
 		if n := len(w.calls("")); n != 1 {
-			t.Errorf("%s was asked %d times", code, n)
+			t.Errorf("a reserve that is refused with %s was sent %d times, want once", code, n)
 		}
 		for _, other := range []error{client.ErrUnavailable, client.ErrOverloaded, client.ErrInternal} {
 			if errors.Is(err, other) {
-				t.Errorf("%s is %v too", code, other)
+				t.Errorf("the refusal %s also matches the unrelated error %v", code, other)
 			}
 		}
 	}
@@ -443,6 +456,7 @@ func TestBadInputIsNotSent(t *testing.T) {
 	_, w := newWire()
 	c := dial(t, w)
 	ctx := t.Context()
+
 	reserve := func(r client.ReserveRequest) error { _, err := c.Reserve(ctx, r); return err }
 	for what, err := range map[string]error{
 		"no key":     reserve(client.ReserveRequest{}),
@@ -453,11 +467,12 @@ func TestBadInputIsNotSent(t *testing.T) {
 		"attempt id": reserve(client.ReserveRequest{Key: key, AttemptID: "short"}),
 	} {
 		if err == nil {
-			t.Errorf("%s: taken", what)
+			t.Errorf("an invalid reserve (%s) was accepted", what)
 			continue
 		}
 		problem(t, err)
 	}
+
 	_, err := c.Commit(ctx, client.CommitRequest{Key: key})
 	is(t, err, client.ErrTokenMissing)
 	_, err = c.Fail(ctx, client.FailRequest{Key: key, Token: "7"})
@@ -465,14 +480,15 @@ func TestBadInputIsNotSent(t *testing.T) {
 	_, err = c.Batch(ctx)
 	is(t, err, client.ErrInvalid)
 	if n := len(w.calls("")); n != 0 {
-		t.Errorf("%d calls were sent", n)
+		t.Errorf("%d invalid calls were sent, want none", n)
 	}
+
 	for _, opt := range []client.Option{
 		client.WithEndpoints("ftp://n1"), client.WithEndpoints("http://user:pw@n1"), client.WithEndpoints(""),
 		client.WithNamespace("No"), client.WithBudget(0), client.WithToken("two words"), client.WithBackOff(2, 1), client.WithTransport(nil),
 	} {
 		if _, err := client.New(opt); !errors.Is(err, client.ErrInvalid) {
-			t.Errorf("an option was taken: %v", err)
+			t.Errorf("New with an invalid option: error = %v, want ErrInvalid", err)
 		}
 	}
 }

@@ -27,11 +27,11 @@ func TestHolder(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := n.record(t, mine.Key).Holder; !strings.Contains(got, test.want) {
-			t.Errorf("%s: the holder is %q", name, got)
+			t.Errorf("%s: the record's holder is %q, want it to contain %q", name, got, test.want)
 		}
 	}
 	if _, err := client.New(client.WithHolder("two\nlines")); err == nil {
-		t.Error("a holder of two lines was taken")
+		t.Error("New accepted a holder of two lines")
 	}
 }
 
@@ -49,7 +49,7 @@ func TestOtherCredentials(t *testing.T) {
 	_, err := client.Do(t.Context(), c, bob, mustNotRun(t))
 	is(t, err, client.ErrOtherCredentials)
 	if p := problem(t, err); p.Record != nil {
-		t.Errorf("bob is shown %+v", p.Record)
+		t.Errorf("a caller with other credentials got the record %+v, want none", p.Record)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestCallerRuleChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	if born := n.record(t, old.Key).KeyBorn.Std(); !born.Equal(old.KeyBorn.Truncate(time.Millisecond)) {
-		t.Errorf("born %s, want %s", born, old.KeyBorn)
+		t.Errorf("the record's KeyBorn is %s, want %s", born, old.KeyBorn)
 	}
 	w.policy(t, "default", `{"caller":"header:X-New"}`)
 	_, err := client.Do(t.Context(), c, old, mustNotRun(t))
@@ -80,6 +80,6 @@ func TestCallerRuleChanges(t *testing.T) {
 	today := client.Call{Key: "formed-by-the-new-rule", CallerEpoch: epoch(), FormerKeys: []string{old.Key}}
 	out, err := client.Do(t.Context(), c, today, func(context.Context, client.Attempt) (int, error) { return 0, errBroke })
 	if err != nil || out.Value != 7 || !out.Replayed || out.Record.Key != old.Key {
-		t.Errorf("%+v, %v", out, err)
+		t.Errorf("Do with a former key = %+v, %v; want 7, replayed from the former key's record", out, err)
 	}
 }

@@ -99,7 +99,7 @@ func (n *cluster) record(t testing.TB, key string) *fsm.Record {
 	defer n.mu.Unlock()
 	r, ok := n.machine.Record("default", key)
 	if !ok {
-		t.Fatalf("%s has no record", key)
+		t.Fatalf("the cluster has no record of key %s", key)
 	}
 	return r
 }
@@ -117,11 +117,11 @@ func (n *cluster) status(t testing.TB, key string) string {
 func (n *cluster) want(t testing.TB, key, status string) {
 	t.Helper()
 	if got := n.status(t, key); got != status {
-		t.Errorf("%s is %s, want %s", key, got, status)
+		t.Errorf("in the cluster, key %s has the status %s, want %s", key, got, status)
 	}
 }
 
-// sent is a call as it was sent.
+// sent is a request as the client sent it.
 type sent struct {
 	host, op string
 	body     string
@@ -149,7 +149,7 @@ func (s sent) member(t testing.TB, name string) string {
 	return fmt.Sprint(m[name])
 }
 
-// fate is what happens to a call on the network.
+// fate is what goes wrong with a call on the network. With the zero value, nothing does.
 type fate struct {
 	refused bool          // the connection is refused, and nothing is sent
 	before  time.Duration // delay before the node gets the call
@@ -183,6 +183,7 @@ func (w *wire) RoundTrip(req *http.Request) (*http.Response, error) {
 	w.log = append(w.log, s)
 	nth := len(w.log)
 	w.mu.Unlock()
+
 	var f fate
 	if w.fate != nil {
 		f = w.fate(s, nth)
@@ -197,6 +198,7 @@ func (w *wire) RoundTrip(req *http.Request) (*http.Response, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
+
 	rec := httptest.NewRecorder()
 	if f.status != 0 {
 		for name, v := range f.header {
@@ -209,6 +211,7 @@ func (w *wire) RoundTrip(req *http.Request) (*http.Response, error) {
 		in.RequestURI, in.Body = req.URL.RequestURI(), io.NopCloser(bytes.NewReader(b))
 		w.nodes[req.URL.Host].ServeHTTP(rec, in)
 	}
+
 	if err := sleep(ctx, f.after); err != nil {
 		return nil, err
 	}
@@ -274,7 +277,7 @@ func (w *wire) policy(t testing.TB, namespace, body string) {
 	rec := httptest.NewRecorder()
 	w.nodes["n1"].ServeHTTP(rec, req)
 	if rec.Code/100 != 2 {
-		t.Fatalf("PUT %s: %d %s", namespace, rec.Code, rec.Body)
+		t.Fatalf("PUT of namespace %s: status %d, want 2xx: %s", namespace, rec.Code, rec.Body)
 	}
 }
 
@@ -290,7 +293,7 @@ func is(t testing.TB, err error, targets ...error) {
 	t.Helper()
 	for _, target := range targets {
 		if !errors.Is(err, target) {
-			t.Errorf("the error is %v, want %v", err, target)
+			t.Errorf("the call returned the error %v, want %v", err, target)
 		}
 	}
 }
@@ -299,7 +302,7 @@ func problem(t testing.TB, err error) *idem.Error {
 	t.Helper()
 	p, ok := errors.AsType[*idem.Error](err)
 	if !ok {
-		t.Fatalf("%v is no *idem.Error", err)
+		t.Fatalf("the call returned the error %v, want an *idem.Error", err)
 	}
 	return p
 }
@@ -309,7 +312,7 @@ func mustReserve(t testing.TB, c *client.Client, key string) *client.Claim {
 	t.Helper()
 	res, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key})
 	if err != nil || res.Claim == nil {
-		t.Fatalf("reserve %s: %v", key, err)
+		t.Fatalf("reserve of %s got no claim: error = %v", key, err)
 	}
 	return res.Claim
 }

@@ -42,7 +42,7 @@ func pay(runs *atomic.Int32) func(context.Context, client.Attempt) (receipt, err
 
 func mustNotRun(t testing.TB) func(context.Context, client.Attempt) (receipt, error) {
 	return func(context.Context, client.Attempt) (receipt, error) {
-		t.Error("it ran")
+		t.Error("Do ran the work, which it must not run in this call")
 		return receipt{}, nil
 	}
 }
@@ -56,12 +56,13 @@ func TestDoValue(t *testing.T) {
 	for i := range 3 {
 		out, err := client.Do(t.Context(), c, call, pay(&runs))
 		if err != nil || out.Value != (receipt{"r1", 10, time.Second}) || out.Replayed != (i > 0) || out.Record.Status != "committed" {
-			t.Errorf("%d: %+v, %v", i, out, err)
+			t.Errorf("Do number %d = %+v, %v; want the committed receipt r1, replayed in all calls but number 0",
+				i, out, err)
 		}
 	}
 	n.want(t, key, "committed")
 	if runs.Load() != 1 {
-		t.Errorf("%d runs", runs.Load())
+		t.Errorf("three calls with one key ran the work %d times, want once", runs.Load())
 	}
 	other := call
 	other.Request = map[string]int{"amount": 11}
@@ -80,17 +81,18 @@ func TestDoNotStarted(t *testing.T) {
 	})
 	is(t, err, client.ErrNotStarted, cause)
 	if !strings.Contains(err.Error(), "dialling the bank") {
-		t.Errorf("%v", err)
+		t.Errorf("Do returned the error %v, want it to keep the text of the run's error", err)
 	}
 	n.want(t, key, "released")
 	out, err := client.Do(t.Context(), c, call, func(_ context.Context, a client.Attempt) (receipt, error) {
 		if a.Number != 2 || a.Previous == nil || a.Previous.Ended != "released" || a.Token == "" || a.Lease().Length() != 30*time.Second {
-			t.Errorf("%+v", a)
+			t.Errorf("after a release the attempt is %+v, want number 2 after a released one, with a token and 30s",
+				a)
 		}
 		return receipt{ID: "r"}, nil
 	})
 	if err != nil || out.Value.ID != "r" {
-		t.Errorf("%+v, %v", out, err)
+		t.Errorf("Do after a release = %+v, %v; want the receipt of the new run", out, err)
 	}
 }
 
@@ -109,7 +111,7 @@ func TestDoFailed(t *testing.T) {
 	is(t, err, client.ErrFailed)
 	f, ok := errors.AsType[*client.FailedError](err)
 	if !ok || f.Code != "declined" || !f.Replayed || string(f.Response) != `{"reason":"limit"}` || !out.Replayed {
-		t.Errorf("%+v, %+v", f, out)
+		t.Errorf("Do of a failed key = %+v, %+v; want the failure declined replayed with its response", f, out)
 	}
 	t.Run("malformed code", func(t *testing.T) {
 		other := client.Call{Key: "order-0002"}
@@ -118,7 +120,7 @@ func TestDoFailed(t *testing.T) {
 				return 0, client.Failed("näh", cause)
 			})
 			if f, ok := errors.AsType[*client.FailedError](err); !ok || f.Code != "failed" {
-				t.Errorf("%v", err)
+				t.Errorf("Do with a malformed error code returned %v, want a FailedError with the code failed", err)
 			}
 		}
 	})
@@ -132,6 +134,7 @@ func TestB57_DoAnyOtherErrorIsUncertain(t *testing.T) {
 		_, err := client.Do(t.Context(), c, client.Call{Key: "inner-0001"}, func(context.Context, client.Attempt) (int, error) { return 0, with })
 		return err
 	}
+
 	for name, give := range map[string]func(*testing.T, *client.Client) error{
 		"plain":    func(*testing.T, *client.Client) error { return errBroke },
 		"deadline": func(*testing.T, *client.Client) error { return context.DeadlineExceeded },
@@ -152,6 +155,7 @@ func TestB57_DoAnyOtherErrorIsUncertain(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n, w := newWire()
 				c := dial(t, w)
+
 				var given error
 				_, err := client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (receipt, error) {
 					given = give(t, c)
@@ -160,18 +164,20 @@ func TestB57_DoAnyOtherErrorIsUncertain(t *testing.T) {
 				is(t, err, client.ErrUncertain, given)
 				u, ok := errors.AsType[*client.UncertainError](err)
 				if !ok || u.Key != key || u.Token == "" {
-					t.Errorf("%v", err)
+					t.Errorf("Do returned %v, want an UncertainError with the key and a fencing token", err)
 				}
 				n.want(t, key, "uncertain") // at once, although 30 s of the lease are left
+
 				_, err = client.Do(t.Context(), c, call, mustNotRun(t))
 				is(t, err, client.ErrUncertain)
+
 				// The outcome can be recorded later.
 				if _, err := c.Commit(t.Context(), client.CommitRequest{Key: u.Key, Token: u.Token, Response: receipt{ID: "found"}}); err != nil {
 					t.Error(err)
 				}
 				out, err := client.Do(t.Context(), c, call, mustNotRun(t))
 				if err != nil || out.Value.ID != "found" {
-					t.Errorf("%+v, %v", out, err)
+					t.Errorf("Do after a late commit = %+v, %v; want the committed receipt", out, err)
 				}
 			})
 		})
@@ -189,6 +195,7 @@ func TestDoPanic(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n, w := newWire()
 				c := dial(t, w)
+
 				var got any
 				var wg sync.WaitGroup
 				wg.Go(func() {
@@ -197,15 +204,16 @@ func TestDoPanic(t *testing.T) {
 						end()
 						return 0, nil
 					})
-					t.Error("Do came back")
+					t.Error("Do returned although its run panicked or called Goexit")
 				})
 				wg.Wait()
+
 				if name == "panic" && got != "out of range" {
-					t.Errorf("the panic became %v", got)
+					t.Errorf("recovered %v from Do, want the run's own panic", got)
 				}
 				n.want(t, key, "uncertain")
 				if why := n.record(t, key).DoubtReason; why != "the run panicked" {
-					t.Errorf("the reason is %q", why)
+					t.Errorf("after a panic the doubt's reason is %q, want \"the run panicked\"", why)
 				}
 			})
 		})
@@ -235,7 +243,7 @@ func TestB48_DoContextEnds(t *testing.T) {
 					return 1, test.give
 				})
 				if test.target == nil && err != nil {
-					t.Error(err)
+					t.Errorf("Do failed although the run returned a value after its caller left: %v", err)
 				} else if test.target != nil {
 					is(t, err, test.target)
 				}
@@ -243,6 +251,7 @@ func TestB48_DoContextEnds(t *testing.T) {
 			})
 		})
 	}
+
 	t.Run("before the start", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n, w := newWire()
@@ -272,21 +281,24 @@ func TestDoRenewsTheLease(t *testing.T) {
 				time.Sleep(30 * time.Second)
 				n.want(t, key, "pending")
 				if a.Lease().Remaining() < 15*time.Second {
-					t.Errorf("%s of the lease are left", a.Lease().Remaining())
+					t.Errorf("%s of the lease are left during the run, want renewals to keep at least 15s",
+						a.Lease().Remaining())
 				}
 				cancel()
 			}
 			if context.Cause(run) != context.Canceled {
-				t.Errorf("the run's context ended with %v", context.Cause(run))
+				t.Errorf("the run's context has the cause %v, want context.Canceled", context.Cause(run))
 			}
 			return 7, nil
 		})
 		if err != nil || out.LeaseLost != nil || time.Since(start) != 300*time.Second {
-			t.Errorf("%+v, %v after %s", out, err, time.Since(start))
+			t.Errorf("a long Do = %+v, %v after %s; want success after 5m without losing the lease",
+				out, err, time.Since(start))
 		}
 		n.want(t, key, "committed")
 		if ext := w.calls("extend"); len(ext) < 29 || len(ext) > 31 || ext[0].at.Sub(start) != 10*time.Second {
-			t.Errorf("%d renewals, the first after %s", len(ext), ext[0].at.Sub(start))
+			t.Errorf("%d renewals, the first after %s; want 29 to 31, the first after 10s",
+				len(ext), ext[0].at.Sub(start))
 		}
 	})
 }
@@ -309,6 +321,7 @@ func TestDoExtendsBeforeALateStart(t *testing.T) {
 					return fate{}
 				}
 				c := dial(t, w, client.WithTryTimeout(time.Minute), client.WithBudget(10*time.Minute))
+
 				_, err := client.Do(t.Context(), c, call, func(_ context.Context, a client.Attempt) (int, error) {
 					// A third of the lease has passed, so the renewal in the background
 					// may have started.
@@ -316,7 +329,7 @@ func TestDoExtendsBeforeALateStart(t *testing.T) {
 						t.Errorf("extended %d times before the start, want %d", got, test.extends)
 					}
 					if !a.Lease().MayStart() {
-						t.Error("started late in the lease")
+						t.Error("the run started after 80 percent of its lease had passed")
 					}
 					return 1, nil
 				})
@@ -327,7 +340,8 @@ func TestDoExtendsBeforeALateStart(t *testing.T) {
 			})
 		})
 	}
-	t.Run("answers always too late", func(t *testing.T) {
+
+	t.Run("responses always too late", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n, w := newWire()
 			w.fate = func(sent, int) fate { return fate{after: 2 * time.Second} }
@@ -338,6 +352,7 @@ func TestDoExtendsBeforeALateStart(t *testing.T) {
 			n.want(t, key, "released")
 		})
 	})
+
 	t.Run("taken over meanwhile", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n, w := newWire()
@@ -353,10 +368,11 @@ func TestDoExtendsBeforeALateStart(t *testing.T) {
 				return fate{}
 			}
 			c := dial(t, w, client.WithTryTimeout(time.Minute), client.WithBudget(10*time.Minute))
+
 			_, err := client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t))
 			is(t, err, client.ErrNotStarted, client.ErrStaleToken)
 			if r := n.record(t, key); r.Attempt != 2 || r.Status != fsm.Pending {
-				t.Errorf("the other attempt: %+v", r)
+				t.Errorf("the record of the attempt that took over is %+v, want attempt 2 pending", r)
 			}
 		})
 	})
@@ -367,7 +383,7 @@ func TestDoExtendsBeforeALateStart(t *testing.T) {
 // recorded all the same if nobody else has claimed the key.
 func TestDoLosesTheLease(t *testing.T) {
 	t.Parallel()
-	t.Run("the cluster is away", func(t *testing.T) {
+	t.Run("the cluster is unavailable", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n, w := newWire()
 			start := time.Now()
@@ -376,7 +392,7 @@ func TestDoLosesTheLease(t *testing.T) {
 				<-run.Done()
 				is(t, context.Cause(run), client.ErrLeaseLost)
 				if took := time.Since(start); took < 29*time.Second || took > 30*time.Second {
-					t.Errorf("lost after %s", took)
+					t.Errorf("a lease that could not be renewed was lost after %s, want 29s to 30s", took)
 				}
 				n.setFault(nil)
 				return 1, nil
@@ -388,6 +404,7 @@ func TestDoLosesTheLease(t *testing.T) {
 			n.want(t, key, "committed")
 		})
 	})
+
 	t.Run("another took over", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n, w := newWire()
@@ -400,19 +417,21 @@ func TestDoLosesTheLease(t *testing.T) {
 				claim := mustReserve(t, dial(t, &wire{nodes: w.nodes}), key)
 				token = claim.Token
 				if claim.Previous == nil || claim.Previous.Ended != "lapsed" {
-					t.Errorf("%+v", claim.Previous)
+					t.Errorf("the claim that took over has the previous attempt %+v, want a lapsed one",
+						claim.Previous)
 				}
 				return 1, nil
 			})
 			is(t, err, client.ErrUnrecorded, client.ErrStaleToken, client.ErrLeaseLost)
 			if out.Value != 1 {
-				t.Errorf("%+v", out)
+				t.Errorf("Do after a takeover = %+v, want the run's value 1", out)
 			}
 			if r := n.record(t, key); idem.FormatToken(r.Token) != token || r.Status != fsm.Pending {
-				t.Errorf("the other's claim: %+v", r)
+				t.Errorf("after the stale commit the record is %+v, want it pending with the new holder's token", r)
 			}
 		})
 	})
+
 	t.Run("settled by a person", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			_, w := newWire()
@@ -429,13 +448,14 @@ func TestDoLosesTheLease(t *testing.T) {
 			})
 			is(t, err, client.ErrUnrecorded, client.ErrAlreadySettled, client.ErrLeaseLost)
 			if p := problem(t, err); p.Record == nil || p.Record.ErrorCode != "stopped" {
-				t.Errorf("%+v", p.Record)
+				t.Errorf("the error has the record %+v, want the one that was failed with the code stopped", p.Record)
 			}
 			if lost != 10*time.Second {
-				t.Errorf("told after %s, the first renewal is after 10s", lost)
+				t.Errorf("the run of a settled key was cancelled after %s, want 10s, at the first renewal", lost)
 			}
 		})
 	})
+
 	t.Run("given up as in doubt", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			_, w := newWire()
@@ -447,14 +467,15 @@ func TestDoLosesTheLease(t *testing.T) {
 				}
 				<-run.Done()
 				if took := time.Since(start); took != 10*time.Second {
-					t.Errorf("told after %s, the first renewal is after 10s", took)
+					t.Errorf("the run of a doubted key was cancelled after %s, want 10s, at the first renewal", took)
 				}
 				return 0, errBroke
 			})
 			is(t, err, client.ErrUncertain, client.ErrLeaseLost)
 		})
 	})
-	t.Run("and does not know", func(t *testing.T) {
+
+	t.Run("and the outcome is unknown", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n, w := newWire()
 			w.fate = func(s sent, _ int) fate { return fate{refused: s.op == "extend"} }
@@ -488,11 +509,13 @@ func TestDoSettlesThroughTrouble(t *testing.T) {
 			var runs atomic.Int32
 			out, err := client.Do(ctx, dial(t, w), call, pay(&runs))
 			if err != nil || out.Value.ID != "r1" || n.record(t, key).Version != 2 {
-				t.Errorf("%+v, %v", out, err)
+				t.Errorf("Do with five lost responses to its commit = %+v, %v; want receipt r1, committed once",
+					out, err)
 			}
 		})
 	})
-	t.Run("the cluster stays away", func(t *testing.T) {
+
+	t.Run("the cluster stays unavailable", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n, w := newWire()
 			start := time.Now()
@@ -502,15 +525,17 @@ func TestDoSettlesThroughTrouble(t *testing.T) {
 			})
 			is(t, err, client.ErrUnrecorded, client.ErrUnavailable)
 			if out.Value != 7 {
-				t.Errorf("%+v", out)
+				t.Errorf("Do that could not commit = %+v, want the run's value 7", out)
 			}
 			if took := time.Since(start); took > client.DefaultSettleTimeout || took < client.DefaultSettleTimeout-5*time.Second {
-				t.Errorf("gave up after %s", took)
+				t.Errorf("Do gave up its commit after %s, want %s or up to 5s less",
+					took, client.DefaultSettleTimeout)
 			}
+
 			u, _ := errors.AsType[*client.UnrecordedError](err)
 			n.setFault(nil)
 			if _, err := dial(t, w).Commit(t.Context(), client.CommitRequest{Key: u.Key, Token: u.Token, Response: 7}); err != nil {
-				t.Errorf("settled later: %v", err)
+				t.Errorf("a commit with the key and token of the UnrecordedError failed: %v", err)
 			}
 		})
 	})
@@ -535,7 +560,7 @@ func TestDoReleasesWhatItTookOver(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		n.want(t, key, "released")
 		if p := mustReserve(t, other, key).Previous; p == nil || p.Ended != "lapsed" || p.Attempt != 1 {
-			t.Errorf("the next attempt is told of %+v", p)
+			t.Errorf("the next claim has the previous attempt %+v, want the lapsed attempt 1", p)
 		}
 	})
 }
@@ -563,11 +588,11 @@ func TestDoAfterASpentAttempt(t *testing.T) {
 		ctx, cancel := contextFor(t, time.Minute)
 		defer cancel()
 		out, err := client.Do(ctx, dial(t, w), client.Call{Key: key, Wait: 50 * time.Second}, func(context.Context, client.Attempt) (int, error) {
-			t.Error("it ran")
+			t.Error("Do ran the work although another attempt had taken over")
 			return 0, nil
 		})
 		if err != nil || out.Value != 7 || !out.Replayed {
-			t.Errorf("%+v, %v", out, err)
+			t.Errorf("Do after its attempt was taken over = %+v, %v; want a replay of 7", out, err)
 		}
 	})
 }
@@ -588,14 +613,15 @@ func TestDoFailsClosed(t *testing.T) {
 		_, err := client.Do(t.Context(), c, call, mustNotRun(t))
 		is(t, err, client.ErrUnavailable)
 		if p := problem(t, err); p.Applied != idem.AppliedUnknown || p.AttemptID != "" {
-			t.Errorf("%+v", p)
+			t.Errorf("Do without a decision returned %+v, want applied unknown and no attempt id", p)
 		}
 		n.want(t, key, "pending")
 		time.Sleep(29 * time.Second)
 		n.want(t, key, "released")
 		var runs atomic.Int32
 		if _, err := client.Do(t.Context(), c, call, pay(&runs)); err != nil || runs.Load() != 1 {
-			t.Errorf("%v, %d runs", err, runs.Load())
+			t.Errorf("Do after the unused claim was released: error = %v after %d runs, want one successful run",
+				err, runs.Load())
 		}
 	})
 }
@@ -607,27 +633,31 @@ func TestDoFailOpen(t *testing.T) {
 		n, w := newWire()
 		c := dial(t, w, client.WithBudget(time.Second))
 		n.setFault(unavailable(idem.AppliedUnknown, 0))
+
 		var runs atomic.Int32
 		out, err := client.Do(t.Context(), c, call, pay(&runs), client.FailOpen())
 		if err != nil || !out.Unguarded || runs.Load() != 1 {
-			t.Errorf("%+v, %v", out, err)
+			t.Errorf("Do with FailOpen and no decision = %+v, %v; want one unguarded run", out, err)
 		}
 		_, err = client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (int, error) { return 0, errBroke }, client.FailOpen())
 		is(t, err, client.ErrUncertain, errBroke)
+
 		n.setFault(nil)
 		mustReserve(t, c, key)
 		if _, err = client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t), client.FailOpen()); !errors.Is(err, client.ErrInFlight) {
-			t.Errorf("a decision was overridden: %v", err)
+			t.Errorf("Do with FailOpen of a key that is held: error = %v, want ErrInFlight", err)
 		}
+
 		// A claim that may have been granted is not released, because the run was
 		// executed.
 		w.fate = func(s sent, _ int) fate { return fate{lost: s.op == "reserve"} }
 		if out, err := client.Do(t.Context(), c, client.Call{Key: "order-0002"}, pay(&runs), client.FailOpen()); err != nil || !out.Unguarded {
-			t.Errorf("%+v, %v", out, err)
+			t.Errorf("Do with FailOpen and lost responses = %+v, %v; want an unguarded run", out, err)
 		}
 		w.fate = nil
 		time.Sleep(time.Minute)
 		n.want(t, "order-0002", "uncertain")
+
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		_, err = client.Do(ctx, c, call, mustNotRun(t), client.FailOpen())
@@ -661,13 +691,15 @@ func TestDoRace(t *testing.T) {
 				case errors.Is(err, client.ErrInFlight) && mine.Wait == 0:
 					inFlight.Add(1)
 				default:
-					t.Errorf("%+v, %v", out, err)
+					t.Errorf("concurrent Do = %+v, %v; want the value, or ErrInFlight if it does not wait", out, err)
 				}
 			})
 		}
 		wg.Wait()
+
 		if runs.Load() != 1 || values.Load()+inFlight.Load() != 20 || values.Load() < 10 {
-			t.Errorf("%d runs, %d values, %d in flight", runs.Load(), values.Load(), inFlight.Load())
+			t.Errorf("20 concurrent calls: %d runs, %d values, %d in flight; want 1 run, at least 10 values, 20 results",
+				runs.Load(), values.Load(), inFlight.Load())
 		}
 	})
 }
@@ -690,7 +722,8 @@ func TestDoOmitsWhatCannotBeRecorded(t *testing.T) {
 		}
 		out, err := client.Do(t.Context(), dial(t, w), call, func(context.Context, client.Attempt) (any, error) { return v, nil })
 		if err != nil || out.Record == nil || !out.Record.ResponseOmitted {
-			t.Errorf("%s: %+v, %v", name, out.Record, err)
+			t.Errorf("Do with a value that cannot be stored (%s): record %+v, %v; want the response omitted",
+				name, out.Record, err)
 		}
 	}
 }
@@ -709,7 +742,8 @@ func TestDoReplayThatIsNoValue(t *testing.T) {
 		out, err := client.Do(t.Context(), c, client.Call{Key: k}, mustNotRun(t))
 		is(t, err, client.ErrReplay)
 		if !out.Replayed || out.Record == nil {
-			t.Errorf("%s: %+v", k, out)
+			t.Errorf("Do of %s, whose response is unusable = %+v, want it marked as replayed, with its record",
+				k, out)
 		}
 	}
 }

@@ -36,7 +36,8 @@ func TestDoubtIsReportedAtOnce(t *testing.T) {
 					t.Fatal(err)
 				}
 				if s := n.record(t, key).Resolution; s == nil || s.Actor != "alice" || s.UncertainSince == 0 {
-					t.Errorf("%+v", s)
+					t.Errorf("the resolution is %+v, want the actor alice and the time since when the key was uncertain",
+						s)
 				}
 			})
 		})
@@ -56,7 +57,7 @@ func TestDoubtKeepsNobodyWaiting(t *testing.T) {
 		})
 		is(t, err, client.ErrUncertain)
 		if took := time.Since(start); took > time.Second {
-			t.Errorf("Do took %s", took)
+			t.Errorf("Do took %s to report a doubt to an unavailable cluster, want at most 1s", took)
 		}
 		n.setFault(nil)
 		n.want(t, key, "pending")
@@ -103,7 +104,7 @@ func TestDoUnbound(t *testing.T) {
 			other := call
 			other.Request = "another one"
 			if _, err = client.Do(t.Context(), c, other, func(context.Context, client.Attempt) (int, error) { return 1, nil }); !errors.Is(err, test.next) {
-				t.Errorf("the next request: %v", err)
+				t.Errorf("Do with another request after the release: error = %v, want %v", err, test.next)
 			}
 		})
 	}
@@ -152,10 +153,10 @@ func TestDoubtWhenTheValueCannotBeWritten(t *testing.T) {
 	c := dial(t, w)
 	defer func() {
 		if got := recover(); got != "no JSON" {
-			t.Errorf("the panic became %v", got)
+			t.Errorf("recovered %v from Do, want the panic of MarshalJSON", got)
 		}
 		n.want(t, key, "uncertain")
 	}()
 	_, _ = client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (unwritable, error) { return unwritable{}, nil })
-	t.Error("Do came back")
+	t.Error("Do returned although MarshalJSON panicked")
 }

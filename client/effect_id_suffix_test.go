@@ -21,11 +21,12 @@ func TestEffectIDWith(t *testing.T) {
 		}
 		out, err := client.Do(t.Context(), c, client.Call{Key: "redriven" + suffix, RedriveFor: time.Hour}, send)
 		if err != nil || len(id) != 32 || out.Value != id+suffix {
-			t.Errorf("with the id %q: %q, %v", id, out.Value, err)
+			t.Errorf("EffectIDWith of the id %q = %q, %v; want an id of 32 characters and the suffix %q",
+				id, out.Value, err, suffix)
 		}
 		_, err = client.Do(t.Context(), c, client.Call{Key: "ordinary" + suffix}, send)
 		if _, uncertain := errors.AsType[*client.UncertainError](err); !uncertain || !errors.Is(err, client.ErrNoEffectID) {
-			t.Errorf("without an id: %v", err)
+			t.Errorf("EffectIDWith without RedriveFor: error = %v, want an UncertainError with ErrNoEffectID", err)
 		}
 	}
 }

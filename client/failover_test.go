@@ -51,12 +51,14 @@ func TestFailOverOverRealConnections(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
+
 			mustReserve(t, c, "order-0001")
 			if learned {
 				// The first response starts discovery. Wait until the members are known.
 				nodetest.Eventually(t, "the members were asked for", func() bool { return asked[0].Load() >= 2 })
 				nodetest.Eventually(t, "the members are known", func() bool { return len(c.Endpoints()) == 3 })
 			}
+
 			for i, key := range []string{"order-0002", "order-0003"} {
 				nodes[i].CloseClientConnections()
 				nodes[i].Close()
@@ -64,7 +66,7 @@ func TestFailOverOverRealConnections(t *testing.T) {
 				n.want(t, key, "pending")
 			}
 			if asked[2].Load() == 0 {
-				t.Error("the last node was not asked")
+				t.Error("the client did not fail over to the last node")
 			}
 		})
 	}
@@ -87,7 +89,7 @@ func TestNewMachinesAreDiscovered(t *testing.T) {
 		n.mu.Lock()
 		n.members = all[i-1 : i+1]
 		n.mu.Unlock()
-		nodetest.Eventually(t, "the next machine is known", func() bool {
+		nodetest.Eventually(t, "the client has discovered the new node", func() bool {
 			mustReserve(t, c, rand.Text())
 			return slices.Contains(c.Endpoints(), nodes[i].URL)
 		})
@@ -121,7 +123,7 @@ func TestDiscoveryIsRare(t *testing.T) {
 		}
 		c.Close()
 		if n := len(w.calls("cluster")); n != 1 {
-			t.Errorf("asked for the members %d times", n)
+			t.Errorf("the client asked for the members %d times in 20 calls, want once", n)
 		}
 	})
 }
@@ -130,16 +132,17 @@ func TestDiscoveryIsRare(t *testing.T) {
 func TestTokenIsSent(t *testing.T) {
 	t.Parallel()
 	_, w := newWire()
-	c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithEndpoints("https://n1"), client.WithToken("secret"), client.WithNamespace("default"))
+	c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithEndpoints("https://n1"),
+		client.WithToken("secret"), client.WithNamespace("default"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
 	mustReserve(t, c, key)
 	if got := w.calls("")[0].header.Get("Authorization"); got != "Bearer secret" {
-		t.Errorf("Authorization is %q", got)
+		t.Errorf("the request has the Authorization %q, want \"Bearer secret\"", got)
 	}
 	if c.Namespace() != "default" {
-		t.Errorf("namespace %q", c.Namespace())
+		t.Errorf("Namespace() = %q, want default", c.Namespace())
 	}
 }

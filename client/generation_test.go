@@ -20,7 +20,8 @@ func TestLeftBehindNodesDoNotCount(t *testing.T) {
 		now, before := newCluster(), newCluster()
 		now.machine.FenceRestore(now.now().Time, "c2", false)
 		w := &wire{nodes: map[string]http.Handler{"restored": now.handler("n1"), "left": before.handler("n2")}}
-		c, err := client.New(client.WithTransport(w), client.WithEndpoints("http://left", "http://restored"), client.WithoutDiscovery(), client.WithBudget(300*time.Millisecond))
+		c, err := client.New(client.WithTransport(w), client.WithEndpoints("http://left", "http://restored"),
+			client.WithoutDiscovery(), client.WithBudget(300*time.Millisecond))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,8 +36,10 @@ func TestLeftBehindNodesDoNotCount(t *testing.T) {
 		mustReserve(t, c, "order-0002")
 		w.fate = func(s sent, _ int) fate { return fate{refused: s.host == "restored"} }
 		_, err = c.Reserve(t.Context(), client.ReserveRequest{Key: "order-0003"})
-		if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "http://left was left behind when the cluster was restored (generation 0, the cluster is at 1)") {
-			t.Errorf("%v", err)
+		if !errors.Is(err, client.ErrUnavailable) ||
+			!strings.Contains(err.Error(), "http://left was left behind when the cluster was restored (generation 0, the cluster is at 1)") {
+			t.Errorf("reserve at a node from before the restore: error = %v, want ErrUnavailable naming both generations",
+				err)
 		}
 	})
 }

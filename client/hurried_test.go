@@ -23,6 +23,7 @@ func TestHurriedCallsLeaveTheOthersAlone(t *testing.T) {
 			surgeTest(t, func(t *testing.T, l *limited) {
 				l.w.policy(t, "quotes", `{}`)
 				l.w.fate = func(sent, int) fate { return fate{after: c.distance} }
+
 				steady := func(first int) (sum time.Duration) {
 					var mu sync.Mutex
 					offer(600, 10*ms, func(i int) error {
@@ -36,6 +37,7 @@ func TestHurriedCallsLeaveTheOthersAlone(t *testing.T) {
 					return sum / 600
 				}
 				alone := steady(0)
+
 				other, _ := l.c.In(c.namespace)
 				var hurried sync.WaitGroup
 				hurried.Go(func() {
@@ -46,12 +48,15 @@ func TestHurriedCallsLeaveTheOthersAlone(t *testing.T) {
 						return err
 					})
 				})
+
 				if beside := steady(1000); beside > alone+alone/5 {
-					t.Errorf("a call takes %s alone, and %s beside hurried ones", alone, beside)
+					t.Errorf("a call takes %s alone, and %s beside calls with short deadlines; want at most a fifth more",
+						alone, beside)
 				}
 				hurried.Wait()
 				if _, err := l.c.GetNamespace(t.Context()); err != nil || l.w.calls("default")[0].host != "n1" {
-					t.Errorf("the client has moved to %v: %v", hosts(l.w.calls("default")), err)
+					t.Errorf("after calls with short deadlines a read went to %v, error %v; want it still at n1",
+						hosts(l.w.calls("default")), err)
 				}
 			})
 		})

@@ -30,7 +30,8 @@ func TestAHangingLeaderIsLeftOnceItIsReplaced(t *testing.T) {
 					began := time.Now()
 					mustReserve(t, c, nth(i))
 					if took := time.Since(began); took > 1600*ms {
-						t.Errorf("call %d took %s", i, took)
+						t.Errorf("reserve %d took %s, want at most 1.6s: the hanging leader was replaced after 1.2s",
+							i, took)
 					}
 					return nil
 				})
@@ -53,11 +54,13 @@ func TestACrowdedLeaderThatHangsIsLeftOnceItIsReplaced(t *testing.T) {
 		})
 		w.fate = func(s sent, _ int) fate { return fate{silent: hangs.Load() && s.host == "n1"} }
 		c := dial(t, w, client.WithConnections(8), client.WithBatching())
+
 		crowded.Store(true)
 		mustReserve(t, c, "order-in-the-peak")
 		crowded.Store(false)
 		time.Sleep(3 * time.Second)
 		mustReserve(t, c, "order-after-the-peak")
+
 		hangs.Store(true)
 		time.AfterFunc(1200*ms, func() { leader.Store("n3") })
 		done := offer(100, 20*ms, func(i int) error {
@@ -67,7 +70,7 @@ func TestACrowdedLeaderThatHangsIsLeftOnceItIsReplaced(t *testing.T) {
 			return err
 		})
 		if done != 100 {
-			t.Errorf("%d of 100 calls succeeded", done)
+			t.Errorf("%d of 100 calls succeeded while a hanging leader was replaced, want all", done)
 		}
 	})
 }
@@ -83,7 +86,8 @@ func TestASlowLeaderGetsEachCallOnce(t *testing.T) {
 				mustReserve(t, c, nth(i))
 			}
 			if got, probes := hosts(w.calls("reserve")), len(w.calls("healthz")); len(w.calls("reserve")) != 5 || (probes > 0) != asks {
-				t.Errorf("calls that take %s went to %v, with %d probes", takes, got, probes)
+				t.Errorf("5 calls that take %s went to %v, with %d health checks; want one try each, and checks: %t",
+					takes, got, probes, asks)
 			}
 		})
 	}

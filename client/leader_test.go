@@ -20,7 +20,7 @@ type ledNode struct {
 func (n ledNode) Leader() string { return n.leader.Load().(string) }
 
 // ledWire has three nodes that n1 leads. The balancer "sticky" always takes n2, and
-// "rotating" takes the followers in turn.
+// "rotating" alternates between the followers.
 func ledWire(t *testing.T, opts ...client.Option) (*wire, *client.Client, *atomic.Value) {
 	n, w := newWire()
 	leader := new(atomic.Value)
@@ -82,12 +82,15 @@ func TestWhereWritesGo(t *testing.T) {
 				}
 				w, c, _ := ledWire(t, opts...)
 				w.fate = func(s sent, _ int) fate { return map[string]fate{"n1": test.leader}[s.host] }
+
 				writes(t, w, c)
 				if got := writes(t, w, c); len(got) != 1 || got[test.want] != 20 {
-					t.Errorf("writes went to %v", got)
+					t.Errorf("writes went to %v, want all 20 at %s", got, test.want)
 				}
+
 				if _, err := c.GetNamespace(t.Context()); err != nil || w.calls("default")[0].host != test.given[0] {
-					t.Errorf("a read went to %v: %v", hosts(w.calls("default")), err)
+					t.Errorf("a read went to %v, error %v; want the first endpoint, %s",
+						hosts(w.calls("default")), err, test.given[0])
 				}
 			})
 		})
@@ -103,16 +106,16 @@ func TestLeaderMovesAndFails(t *testing.T) {
 		writes(t, w, c)
 		leader.Store("n3")
 		if got := writes(t, w, c); got["n1"] != 1 || got["n3"] < 10 {
-			t.Errorf("after the move: %v", got)
+			t.Errorf("after n3 became the leader, writes went to %v, want 1 at n1 and at least 10 at n3", got)
 		}
 		broken.Store(true)
 		if got := writes(t, w, c); got["n3"] != 1 || got["n2"] != 20 {
-			t.Errorf("while the leader is silent: %v", got)
+			t.Errorf("while the leader n3 is silent, writes went to %v, want 1 at n3 and 20 at n2", got)
 		}
 		broken.Store(false)
 		writes(t, w, c)
 		if got := writes(t, w, c); got["n3"] != 20 {
-			t.Errorf("after it is back: %v", got)
+			t.Errorf("after the leader n3 came back, writes went to %v, want all 20 at n3", got)
 		}
 	})
 }

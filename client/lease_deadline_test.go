@@ -17,32 +17,35 @@ func TestLeaseCountsFromSending(t *testing.T) {
 		_, w := newWire()
 		w.fate = func(sent, int) fate { return fate{after: 4 * time.Second} }
 		c := dial(t, w)
+
 		start := time.Now()
 		claim := mustReserve(t, c, key)
 		if got := claim.Lease.Deadline().Sub(start); got != 30*time.Second {
 			t.Errorf("the lease ends %s after the call was sent, want 30s", got)
 		}
 		if got := claim.Lease.Remaining(); got != 26*time.Second {
-			t.Errorf("%s are left, want 26s", got)
+			t.Errorf("%s of the lease are left after a response that took 4s, want 26s", got)
 		}
 		if claim.Lease.Length() != 30*time.Second {
-			t.Errorf("length %s", claim.Lease.Length())
+			t.Errorf("the lease's length is %s, want 30s", claim.Lease.Length())
 		}
+
 		time.Sleep(20*time.Second - time.Millisecond)
 		if !claim.Lease.MayStart() {
-			t.Error("before 80 % of the lease an effect may start")
+			t.Error("MayStart is false just before 80 percent of the lease, want true")
 		}
 		time.Sleep(time.Millisecond)
 		if claim.Lease.MayStart() {
-			t.Error("from 80 % of the lease on no effect may start")
+			t.Error("MayStart is true at 80 percent of the lease, want false")
 		}
+
 		sent := time.Now()
 		ext, err := c.Extend(t.Context(), client.ExtendRequest{Key: key, Token: claim.Token, Lease: time.Minute})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := ext.Lease.Deadline().Sub(sent); got != time.Minute {
-			t.Errorf("the renewed lease ends %s after the call was sent", got)
+			t.Errorf("the renewed lease ends %s after the call was sent, want 1m", got)
 		}
 	})
 }
@@ -57,7 +60,7 @@ func TestLeaseAfterALostReply(t *testing.T) {
 		start := time.Now()
 		claim := mustReserve(t, dial(t, w), key)
 		if got := claim.Lease.Deadline().Sub(start); got != 32*time.Second {
-			t.Errorf("the lease ends %s after the first try", got)
+			t.Errorf("the lease ends %s after the first try, want 32s, counted from the second try", got)
 		}
 		if end := n.record(t, key).LeaseExpiresAt; n.now().Time.Std().Add(claim.Lease.Remaining()).After(end.Std()) {
 			t.Error("the client holds the lease for longer than the cluster")
@@ -82,22 +85,24 @@ func TestWaitInParts(t *testing.T) {
 				t.Error(err)
 			}
 		}()
+
 		start := time.Now()
 		got, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key, Wait: 3 * time.Minute})
 		synctest.Wait() // until the commit has its response, too
 		if err != nil || got.Outcome != client.Replayed || string(got.Record.Response) != `"done"` {
-			t.Fatalf("%+v, %v", got, err)
+			t.Fatalf("reserve with a long wait = %+v, %v; want a replay of \"done\"", got, err)
 		}
 		if took := time.Since(start); took != 90*time.Second {
-			t.Errorf("told after %s", took)
+			t.Errorf("the waiting reserve returned after %s, want 90s, at the commit", took)
 		}
+
 		calls := w.calls("reserve")
 		if len(calls) != 6 { // the claim, four waits of 20 s, and the one that got the outcome
-			t.Errorf("%d calls", len(calls))
+			t.Errorf("the client sent %d reserves, want 6: the claim and five parts of the wait", len(calls))
 		}
 		for _, s := range calls[2:] {
 			if s.member(t, "attemptId") != calls[1].member(t, "attemptId") {
-				t.Error("a part has an attemptId of its own")
+				t.Error("a later part of the wait has another attemptId than the first")
 			}
 		}
 	})
@@ -115,10 +120,10 @@ func TestWaitIsOver(t *testing.T) {
 		_, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key, Wait: 7 * time.Second})
 		is(t, err, client.ErrInFlight)
 		if took := time.Since(start); took != 7*time.Second {
-			t.Errorf("waited %s", took)
+			t.Errorf("reserve of a held key waited %s, want 7s", took)
 		}
 		if p := problem(t, err); p.RetryAfter == 0 || p.Record == nil || p.AttemptID == "" {
-			t.Errorf("%+v", p)
+			t.Errorf("the refusal after the wait is %+v, want a RetryAfter, a record and an attempt id", p)
 		}
 		ctx, cancel := contextFor(t, 4*time.Second)
 		defer cancel()
@@ -144,7 +149,7 @@ func TestWaitAtANodeThatVanishes(t *testing.T) {
 		got, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key, Wait: 40 * time.Second})
 		synctest.Wait() // until the commit has its response, too
 		if err != nil || got.Outcome != client.Replayed {
-			t.Errorf("%+v, %v", got, err)
+			t.Errorf("reserve that waits at a silent node = %+v, %v; want a replay from another node", got, err)
 		}
 	})
 }

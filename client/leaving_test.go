@@ -24,6 +24,7 @@ func TestCallersWhoLeaveClaimNothing(t *testing.T) {
 				if how == "fail open" {
 					opts = append(opts, client.FailOpen())
 				}
+
 				ctx, leave := context.WithCancel(t.Context())
 				var callers sync.WaitGroup
 				const count = 600 // their release takes longer than Close waits for a silent cluster
@@ -36,6 +37,7 @@ func TestCallersWhoLeaveClaimNothing(t *testing.T) {
 					synctest.Wait()
 				}
 				n.want(t, fmt.Sprint(key, 0), "pending")
+
 				if how == "closed first" {
 					c.Close()
 				}
@@ -61,7 +63,7 @@ func TestAbandoningIsPacedInAnOutageAndDoesNotHoldUpClose(t *testing.T) {
 			is(t, err, client.ErrUnavailable)
 		}
 		if err := c.Flush(t.Context()); err == nil || time.Since(began) > 6*time.Second {
-			t.Errorf("after %v: %v", time.Since(began), err)
+			t.Errorf("Flush in an outage returned after %v with %v, want an error within 6s", time.Since(began), err)
 		}
 		time.Sleep(10 * time.Second)
 		attempts := map[string]bool{}
@@ -69,11 +71,11 @@ func TestAbandoningIsPacedInAnOutageAndDoesNotHoldUpClose(t *testing.T) {
 			attempts[s.member(t, "attemptId")] = true
 		}
 		if len(attempts) != 16 {
-			t.Errorf("%d claims are being given back at once", len(attempts))
+			t.Errorf("%d claims are being abandoned at once, want 16", len(attempts))
 		}
 		began = time.Now()
 		if c.Close(); time.Since(began) > 0 {
-			t.Errorf("Close took %s", time.Since(began))
+			t.Errorf("Close in an outage took %s, want no wait", time.Since(began))
 		}
 	})
 }

@@ -37,6 +37,7 @@ func TestAnotherClusterAtAnOldAddressRunsNothing(t *testing.T) {
 				found(w, "first", "n1", "n2", "n3")
 				var logged strings.Builder
 				c, runs := dial(t, w, client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil)))), 0
+
 				replace := func(hosts ...string) *cluster {
 					other := found(w, "second", hosts...)
 					for _, id := range hosts {
@@ -49,18 +50,21 @@ func TestAnotherClusterAtAnOldAddressRunsNothing(t *testing.T) {
 					}
 					return other
 				}
+
 				succeeds(t, countedCharge(c, &runs))
 				replace("n1")
 				succeeds(t, countedCharge(c, &runs)) // n2 replays
 				if !strings.Contains(logged.String(), "another cluster") {
-					t.Errorf("no warning: %s", &logged)
+					t.Errorf("no warning about another cluster at n1's address; log: %s", &logged)
 				}
+
 				other := replace("n1", "n2")
 				w.fate = func(s sent, _ int) fate { return fate{refused: s.host == "n3"} }
 				err := countedCharge(c, &runs)
 				is(t, err, client.ErrUnavailable, client.ErrWrongCluster)
 				if runs != 1 || !strings.Contains(err.Error(), "second, not first") {
-					t.Errorf("%d runs: %v", runs, err)
+					t.Errorf("Do at another cluster: %d runs in all, error %v; want 1 run, and both lineages named",
+						runs, err)
 				}
 				if !stripped && other.machine.Index() != 0 {
 					t.Error("the other cluster has decided something")

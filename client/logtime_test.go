@@ -20,11 +20,13 @@ func TestDeadline(t *testing.T) {
 				n, w := newWire()
 				w.fate = func(sent, int) fate { return fate{after: trip} }
 				c := dial(t, w)
+
 				time.Sleep(900 * time.Microsecond) // truncated in Onced-Time
 				claim := mustReserve(t, c, key)
 				if at := w.calls("")[0].header["Onced-Deadline"]; at != nil {
-					t.Errorf("%s before the first answer", at)
+					t.Errorf("the first call has the Onced-Deadline %s, want none before log time is known", at)
 				}
+
 				// The log time in a response that waited is from long after the call was
 				// sent.
 				other := dial(t, &wire{nodes: w.nodes})
@@ -37,6 +39,7 @@ func TestDeadline(t *testing.T) {
 				if _, err := c.Reserve(t.Context(), client.ReserveRequest{Key: first.Key, Wait: 5 * time.Second}); err != nil {
 					t.Error(err)
 				}
+
 				time.Sleep(1234567 * time.Microsecond)
 				ctx, cancel := contextFor(t, 7*time.Second)
 				defer cancel()
@@ -53,20 +56,22 @@ func TestDeadline(t *testing.T) {
 				if _, err := c.Commit(ctx, client.CommitRequest{Key: key, Token: claim.Token}); err != nil {
 					t.Error(err)
 				}
+
 				for _, s := range w.calls("")[2:] {
 					lines := s.header["Onced-Deadline"]
 					if s.op == "commit" {
 						if lines != nil {
-							t.Errorf("commit ends at %s", lines)
+							t.Errorf("the commit has the Onced-Deadline %s, want none", lines)
 						}
 						continue
 					}
 					if len(lines) != 1 {
-						t.Fatalf("%s has the deadlines %q", s.op, lines)
+						t.Fatalf("%s has the Onced-Deadline headers %q, want one", s.op, lines)
 					}
 					at, err := time.Parse(time.RFC3339, lines[0])
 					if late := at.Sub(over); err != nil || late <= -time.Millisecond || late > trip+time.Millisecond {
-						t.Errorf("%s ends %s after its caller, %v", s.op, late, err)
+						t.Errorf("the Onced-Deadline of %s is %s after its caller's (error %v), want 0 to %s",
+							s.op, late, err, trip)
 					}
 				}
 			})
@@ -87,12 +92,12 @@ func TestDeadlineIsOver(t *testing.T) {
 		time.Sleep(time.Second)
 		late := w.calls("reserve")[1]
 		if got := late.deliver(t, w); got != 503 {
-			t.Errorf("the late copy was answered %d", got)
+			t.Errorf("a reserve that arrives after its deadline: status = %d, want 503", got)
 		}
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if r, ok := n.machine.Record("default", "order-0002"); ok {
-			t.Errorf("it claimed: %+v", r)
+			t.Errorf("a reserve that arrived after its deadline made the record %+v, want none", r)
 		}
 	})
 }
@@ -115,7 +120,8 @@ func TestLogTimeJumps(t *testing.T) {
 		start := time.Now()
 		mustReserve(t, c, "order-0002")
 		if took := time.Since(start); took > 50*time.Millisecond || len(w.calls("reserve")) != 3 {
-			t.Errorf("%d calls in %s", len(w.calls("reserve")), took)
+			t.Errorf("%d reserves were sent, and the call after the jump took %s; want 3, and at most 50ms",
+				len(w.calls("reserve")), took)
 		}
 	})
 }

@@ -24,7 +24,8 @@ func TestIgnoredNamespaceVariable(t *testing.T) {
 		var log strings.Builder
 		made := oncedtest.New(t).Client(append(c.options, client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))...)
 		if made.Namespace() != "default" || strings.Contains(log.String(), "ONCED_NAMESPACE") != c.warns {
-			t.Errorf("%s with %d options: namespace %s, log %q", c.variable, len(c.options), made.Namespace(), log.String())
+			t.Errorf("ONCED_NAMESPACE=%s with %d options: namespace %s, log %q; want default, and a warning: %t",
+				c.variable, len(c.options), made.Namespace(), log.String(), c.warns)
 		}
 	}
 }

@@ -22,13 +22,18 @@ func TestWithEnvironment(t *testing.T) {
 		cluster.ServeHTTP(w, r)
 	}))
 	defer node.Close()
+
 	ca := filepath.Join(t.TempDir(), "ca.crt")
 	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: node.Certificate().Raw}), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for name, v := range map[string]string{"ENDPOINTS": " " + node.URL + ", ", "TOKEN": "of-the-variable\r\n", "CA_FILE": ca, "TOKEN_FILE": "", "CLIENT_CERT": ""} {
+	for name, v := range map[string]string{
+		"ENDPOINTS": " " + node.URL + ", ", "TOKEN": "of-the-variable\r\n",
+		"CA_FILE": ca, "TOKEN_FILE": "", "CLIENT_CERT": "",
+	} {
 		t.Setenv("ONCED_"+name, v)
 	}
+
 	for want, opts := range map[string][]client.Option{"of-the-variable": nil, "own": {client.WithToken("own")}} {
 		c, err := client.New(append(opts, client.WithEnvironment(), client.WithoutDiscovery())...)
 		if err != nil {
@@ -39,16 +44,18 @@ func TestWithEnvironment(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := nodetest.Receive(t, shown); got != "Bearer "+want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("the node got the Authorization %q, want the API token %q", got, want)
 		}
 	}
+
 	t.Setenv("ONCED_TOKEN", " \n")
 	t.Setenv("ONCED_TOKEN_FILE", ca+".missing")
 	if _, err := client.New(client.WithEnvironment()); err == nil || !strings.Contains(err.Error(), "ONCED_TOKEN_FILE") {
-		t.Errorf("a blank token hides the file: %v", err)
+		t.Errorf("New with a blank ONCED_TOKEN and a missing file: error = %v, want it to name ONCED_TOKEN_FILE", err)
 	}
+
 	t.Setenv("ONCED_TOKEN", "two\nlines")
 	if _, err := client.New(client.WithEnvironment()); err == nil || !strings.Contains(err.Error(), "ONCED_TOKEN") {
-		t.Errorf("%v", err)
+		t.Errorf("New with an API token of two lines: error = %v, want it to name ONCED_TOKEN", err)
 	}
 }

@@ -55,12 +55,13 @@ func TestDo_AddedFields(t *testing.T) {
 			client.Do(t.Context(), by, client.Call{Key: key, Operation: "apply", Request: capture{key, 10}}, run)
 			call := client.Call{Key: key, Operation: "apply", Request: refund{key, 10, ""}, AddedFields: c.added}
 			if _, err := client.Do(t.Context(), by, call, run); !errors.Is(err, c.want) {
-				t.Errorf("%#v: %v, want %v", c.added, err, c.want)
+				t.Errorf("retry with a new field and AddedFields %#v: error = %v, want %v", c.added, err, c.want)
 			}
 		}
 		text := log.String()
 		if runs != 2 || strings.Count(text, "\n") != c.warnings || strings.Count(text, "operation=apply type=client_test.refund fields=why") != c.warnings {
-			t.Errorf("%#v: %d runs, logged %q", c.added, runs, text)
+			t.Errorf("AddedFields %#v: %d runs, logged %q; want 2 runs and %d warnings about the field why",
+				c.added, runs, text, c.warnings)
 		}
 	}
 }
@@ -110,17 +111,20 @@ func checkRandomPairsOfRequests(t *testing.T) {
 			_, err := client.Do(t.Context(), by, call, func(context.Context, client.Attempt) (int, error) { runs++; return 1, outcome })
 			return err
 		}
+
 		do(first, outcomes[i%3])
 		if err := by.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		cluster.Advance(time.Minute)
+
 		err := do(second, nil)
 		switch same := reflect.DeepEqual(first, second); {
 		case !same && errors.Is(err, client.ErrConflict) && runs == 1:
 			seen["conflict"]++
 		case err != nil:
-			t.Fatalf("%#v, then %#v: %v after %d runs", first, second, err, runs)
+			t.Fatalf("Do of %#v, then of %#v: error %v after %d runs; want success, or a conflict after one run",
+				first, second, err, runs)
 		case same:
 			seen["retry"]++
 		case strings.Contains(log.String(), "is not compared"):
@@ -130,12 +134,15 @@ func checkRandomPairsOfRequests(t *testing.T) {
 		case reflect.TypeOf(first) != reflect.TypeOf(second) && reflect.DeepEqual(asJSON(first), asJSON(second)):
 			seen["only the type"]++
 		default:
-			t.Fatalf("%#v passes for %#v in silence", second, first)
+			t.Fatalf("%#v was accepted as a retry of %#v without a conflict or a warning", second, first)
 		}
+
 		if err := do(first, nil); err != nil || runs != min(2, 1+i%3) {
-			t.Fatalf("the retry of %#v: %v after %d runs", first, err, runs)
+			t.Fatalf("the retry of %#v: error %v after %d runs, want success after %d",
+				first, err, runs, min(2, 1+i%3))
 		}
 	}
+
 	if len(seen) != 5 {
 		t.Errorf("not every kind of pair was drawn: %v", seen)
 	}

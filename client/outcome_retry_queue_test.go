@@ -15,7 +15,7 @@ import (
 	"github.com/onced/onced/client"
 )
 
-// outage is a cluster that goes away while runs work.
+// outage is a cluster that becomes unreachable while runs work.
 type outage struct {
 	*cluster
 	c      *client.Client
@@ -32,7 +32,7 @@ func newOutage(t *testing.T) *outage {
 	return o
 }
 
-// begin makes the calls order-0000 and so on, which end as results say once the cluster is away.
+// begin makes the calls order-0000 and so on, which end with results once the cluster is unreachable.
 func (o *outage) begin(t *testing.T, response string, results ...error) {
 	var claimed, calls sync.WaitGroup
 	claimed.Add(len(results))
@@ -71,7 +71,8 @@ func TestOutcomesOutlastAnOutage(t *testing.T) {
 		o.want(t, "order-0002", "uncertain")
 		out, err := client.Do(t.Context(), o.c, client.Call{Key: "order-0000"}, func(context.Context, client.Attempt) (string, error) { return "again", nil })
 		if out.Value != "paid" || err != nil || o.c.Unrecorded() != 0 || o.logged.Len() > 0 {
-			t.Errorf("%+v, %v, %s", out, err, &o.logged)
+			t.Errorf("Do after the outage = %+v, %v, log %q; want a replay of paid, and nothing unrecorded or logged",
+				out, err, &o.logged)
 		}
 	})
 }
@@ -86,7 +87,8 @@ func TestAfterARestoreOnlyCommitsAreSent(t *testing.T) {
 		o.end(t)
 		o.want(t, "order-0001", "committed")
 		if got := o.status(t, "order-0000"); got == "failed" || !strings.Contains(o.logged.String(), "key=order-0000 verdict=failed") {
-			t.Errorf("the failure is %s; %s", got, &o.logged)
+			t.Errorf("a key whose failure was queued before a restore is %s, want the failure only logged; log: %s",
+				got, &o.logged)
 		}
 	})
 }
@@ -98,7 +100,7 @@ func TestAKeptOutcomeThatIsRefusedIsLogged(t *testing.T) {
 		o.setFault(client.ErrStaleToken)
 		o.end(t)
 		if text := o.logged.String(); !strings.Contains(text, "key=order-0000 verdict=committed") || !strings.Contains(text, "stale_token") {
-			t.Error(text)
+			t.Errorf("the log is %q, want the key and verdict of the refused outcome, and stale_token", text)
 		}
 	})
 }
@@ -128,11 +130,12 @@ func TestClosingLogsWhatIsNotRecorded(t *testing.T) {
 		o.begin(t, "paid", nil, declined)
 		began := time.Now()
 		if o.c.Flush(t.Context()) == nil {
-			t.Error("Flush says that nothing is left")
+			t.Error("Flush succeeded although two outcomes are not recorded")
 		}
 		o.c.Close()
 		if took := time.Since(began); took > 5*time.Second || strings.Count(o.logged.String(), "is not recorded") != 2 {
-			t.Errorf("after %s: %s", took, &o.logged)
+			t.Errorf("Flush and Close took %s, want at most 5s and two unrecorded outcomes logged; log: %s",
+				took, &o.logged)
 		}
 	})
 }

@@ -32,7 +32,8 @@ func TestDo_OutlastLease(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				renewed := a.Lease().Remaining() > 0
 				if cause := context.Cause(ctx); !errors.Is(cause, c.want) || renewed != (c.want == nil) {
-					t.Errorf("%s: the run's context has the cause %v; renewed: %v", name, cause, renewed)
+					t.Errorf("%s: after an outage the run's context has the cause %v, lease renewed: %v; want %v, %v",
+						name, cause, renewed, c.want, c.want == nil)
 				}
 				return 1, nil
 			}, c.opts...)

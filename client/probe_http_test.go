@@ -34,22 +34,27 @@ func TestQuestion(t *testing.T) {
 	} {
 		q := client.Question{URL: "http://shop/orders/7", Statuses: statuses, Transport: roundTripper(func(req *http.Request) (*http.Response, error) {
 			if req.Method != http.MethodGet || req.URL.String() != "http://shop/orders/7" || req.Header.Get("Authorization") != "Bearer x" {
-				t.Errorf("%s %s %v", req.Method, req.URL, req.Header)
+				t.Errorf("the probe sent %s %s %v, want a GET of its URL with its Authorization",
+					req.Method, req.URL, req.Header)
 			}
 			return &http.Response{StatusCode: c.status, Header: http.Header{"Location": {"/elsewhere"}}, Body: io.NopCloser(strings.NewReader(c.body))}, nil
 		}), Header: func() (http.Header, error) { return http.Header{"Authorization": {"Bearer x"}}, nil }}
+
 		found, err := q.Ask(t.Context(), nil)
 		if err != nil || found.Verdict != c.verdict || string(found.Response) != c.response || found.Final != c.final {
-			t.Errorf("%d %s: %+v, %v", c.status, c.body, found, err)
+			t.Errorf("Ask with the response %d %s = %+v, %v; want verdict %q, response %q, final %t",
+				c.status, c.body, found, err, c.verdict, c.response, c.final)
 		}
 	}
+
 	for text, ok := range map[string]bool{
 		"200=committed": true, "404=not_applied": true, "410 = failed": true,
-		"404=committed": false, "500=not_applied": false, "302=committed": false, "401=not_applied": false, "429=failed": false, "2xx=committed": false, "404=gone": false, "404": false,
+		"404=committed": false, "500=not_applied": false, "302=committed": false, "401=not_applied": false,
+		"429=failed": false, "2xx=committed": false, "404=gone": false, "404": false,
 		"404=failed": false, "202=committed": false,
 	} {
 		if err := new(client.StatusVerdict).UnmarshalText([]byte(text)); (err == nil) != ok {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("StatusVerdict.UnmarshalText(%q) = %v, want it accepted: %t", text, err, ok)
 		}
 	}
 }
@@ -80,7 +85,8 @@ func TestQuestion_OthersRespond(t *testing.T) {
 			}),
 		}
 		if found, err := q.Ask(t.Context(), nil); found.Verdict != c.verdict {
-			t.Errorf("%d with %s: %s is %+v, %v", c.status, c.name, c.value, found, err)
+			t.Errorf("Ask with the response %d and %s: %s = %+v, %v; want the verdict %q",
+				c.status, c.name, c.value, found, err, c.verdict)
 		}
 	}
 }
@@ -95,11 +101,15 @@ func TestQuestion_VerdictBeforeStatus(t *testing.T) {
 		`{"verdict":"failed","id":7}`:            "committed",
 		`{"id":7}`:                               "committed",
 	} {
-		q := client.Question{URL: "http://shop/orders/7", Statuses: []client.StatusVerdict{{Status: 200, Verdict: "committed"}}, Transport: roundTripper(func(*http.Request) (*http.Response, error) {
-			return &http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader(body))}, nil
-		})}
+		q := client.Question{
+			URL:      "http://shop/orders/7",
+			Statuses: []client.StatusVerdict{{Status: 200, Verdict: "committed"}},
+			Transport: roundTripper(func(*http.Request) (*http.Response, error) {
+				return &http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader(body))}, nil
+			}),
+		}
 		if found, err := q.Ask(t.Context(), nil); err != nil || found.Verdict != verdict {
-			t.Errorf("%s: %+v, %v", body, found, err)
+			t.Errorf("Ask with the body %s = %+v, %v; want the verdict %s", body, found, err, verdict)
 		}
 	}
 }
@@ -113,6 +123,7 @@ func TestQuestion_SaidIsText(t *testing.T) {
 	})}
 	found, err := q.Ask(t.Context(), nil)
 	if err != nil || !strings.HasPrefix(found.Said, "200 OK\nnot paid?[2K\n\tpäid?x") || len(found.Said) > 10_000 {
-		t.Errorf("%.100q (%d bytes), %v", found.Said, len(found.Said), err)
+		t.Errorf("Said = %.100q (%d bytes), %v; want control characters replaced, and at most 10,000 bytes",
+			found.Said, len(found.Said), err)
 	}
 }

@@ -54,13 +54,14 @@ func TestProbe_Rules(t *testing.T) {
 						_, err := cl.Probe(t.Context(), key, finds(client.Finding{}, nil))
 						is(t, err, client.ErrUncertain)
 					}
+
 					time.Sleep(g.after)
 					rec, err := cl.Probe(t.Context(), key, finds(c.found, c.err))
 					n.want(t, key, g.want)
 					if g.want == unknown {
 						is(t, err, client.ErrUncertain)
 					} else if err != nil || rec.Status != g.want || rec.Resolution.Actor != "shop" {
-						t.Errorf("%+v, %v", rec, err)
+						t.Errorf("Probe = %+v, %v; want the key %s by the actor shop", rec, err, g.want)
 					}
 				})
 			})
@@ -77,7 +78,7 @@ func TestProbe_DoubtIsAgedByOwnClock(t *testing.T) {
 		after   time.Duration
 		happens func(*cluster)
 	}{
-		"log time leaps":  {time.Minute, func(n *cluster) { n.ahead = time.Hour }},
+		"log time jumps":  {time.Minute, func(n *cluster) { n.ahead = time.Hour }},
 		"it was restored": {time.Hour, func(n *cluster) { n.machine.FenceRestore(n.now().Time, "c2", false) }},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -88,9 +89,11 @@ func TestProbe_DoubtIsAgedByOwnClock(t *testing.T) {
 				if _, err := cl.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: mustReserve(t, cl, key).Token}); err != nil {
 					t.Fatal(err)
 				}
+
 				noTrace := finds(client.Finding{Verdict: "not_applied"}, nil)
 				_, err := cl.Probe(t.Context(), key, noTrace)
 				is(t, err, client.ErrUncertain)
+
 				time.Sleep(c.after)
 				n.mu.Lock()
 				c.happens(n)
@@ -98,9 +101,10 @@ func TestProbe_DoubtIsAgedByOwnClock(t *testing.T) {
 				_, err = cl.Probe(t.Context(), key, noTrace)
 				is(t, err, client.ErrUncertain)
 				n.want(t, key, "uncertain")
+
 				time.Sleep(11 * time.Minute)
 				if rec, err := cl.Probe(t.Context(), key, noTrace); err != nil || rec.Status != "released" {
-					t.Errorf("%+v, %v", rec, err)
+					t.Errorf("Probe after FinalAfter by the client's own clock = %+v, %v; want released", rec, err)
 				}
 			})
 		})
@@ -120,7 +124,7 @@ func TestProbe_NeverWhileHeld(t *testing.T) {
 			return client.Finding{}, nil
 		}}
 		if rec, err := c.Probe(t.Context(), key, p); err != nil || rec.Status != "pending" {
-			t.Errorf("%+v, %v", rec, err)
+			t.Errorf("Probe of a held key = %+v, %v; want it still pending", rec, err)
 		}
 		if _, err := c.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: claim.Token}); err != nil {
 			t.Fatal(err)
@@ -150,7 +154,7 @@ func TestProbe_FailedBefore(t *testing.T) {
 		n.want(t, key, "uncertain")
 		time.Sleep(11 * time.Minute)
 		if rec, err := c.Probe(t.Context(), key, failed); err != nil || rec.Status != "failed" {
-			t.Errorf("%+v, %v", rec, err)
+			t.Errorf("Probe that finds a failure after FinalAfter = %+v, %v; want failed", rec, err)
 		}
 	})
 }
@@ -201,7 +205,7 @@ func TestDoProbe(t *testing.T) {
 		}}
 		out, err := client.Do(t.Context(), c, asks, broke)
 		if err != nil || out.Value != 7 || out.Record.Status != "committed" || times != 4 {
-			t.Errorf("%+v, %v after %d questions", out, err, times)
+			t.Errorf("Do with a probe = %+v, %v after %d questions; want 7 committed after 4", out, err, times)
 		}
 
 		asks.Key = "order-0002"
@@ -211,7 +215,7 @@ func TestDoProbe(t *testing.T) {
 		time.Sleep(time.Minute)
 		out, err = client.Do(t.Context(), c, asks, broke)
 		if err != nil || out.Value != 7 || !out.Replayed {
-			t.Errorf("the key of one that has died: %+v, %v", out, err)
+			t.Errorf("Do with a probe, of a key whose holder died = %+v, %v; want a replay of 7", out, err)
 		}
 
 		asks.Key, asks.Wait, asks.Probe = "order-0003", 0, finds(client.Finding{}, nil)
@@ -235,14 +239,14 @@ func TestDoProbe_AnotherAttemptsOutcome(t *testing.T) {
 			}
 			out, err := client.Do(ctx, c, client.Call{Key: key, CredentialHash: "bob"}, func(context.Context, client.Attempt) (int, error) { return 8, nil })
 			if err != nil || out.Replayed {
-				t.Errorf("%+v, %v", out, err)
+				t.Errorf("Do of the second customer after the release = %+v, %v; want a new run", out, err)
 			}
 			return client.Finding{}, nil
 		}}
 		out, err := client.Do(t.Context(), c, asks, broke)
 		is(t, err, client.ErrUncertain, errBroke)
 		if out.Value != 0 || out.Record != nil {
-			t.Errorf("alice is given %+v", out)
+			t.Errorf("the first customer got %+v, want nothing of the second customer's outcome", out)
 		}
 	})
 }
@@ -273,11 +277,12 @@ func TestDoProbe_Patience(t *testing.T) {
 					<-ctx.Done()
 					return client.Finding{}, ctx.Err()
 				}}
+
 				began := time.Now()
 				_, err := client.Do(t.Context(), dial(t, w), asks, broke)
 				is(t, err, client.ErrUncertain, errBroke)
 				if took := time.Since(began); took > time.Minute {
-					t.Errorf("it took %s", took)
+					t.Errorf("Do with a probe that cannot settle the key took %s, want at most 1m", took)
 				}
 			})
 		})

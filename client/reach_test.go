@@ -31,7 +31,8 @@ func TestNoCallWaitsForAnAddressThatWasNeverReached(t *testing.T) {
 		mustReserve(t, c, "order-0002")
 		// The outage, and at most one pause after it.
 		if took := time.Since(start) - time.Minute; took > 400*time.Millisecond || len(c.Endpoints()) != 4 {
-			t.Errorf("the call took %s with %v", took, c.Endpoints())
+			t.Errorf("reserve in a short outage took %s with the endpoints %v, want at most 400ms with 4 endpoints",
+				took, c.Endpoints())
 		}
 		time.Sleep(time.Hour) // the firewall is gone, and so is the balancer
 		mustReserve(t, c, "order-0003")

@@ -61,8 +61,10 @@ func TestDo_AfterADeploy(t *testing.T) {
 				})
 				return err
 			}
+
 			do(client.Call{Operation: "charge", Request: before}, first)
 			cluster.Advance(time.Minute)
+
 			now := &basket{Amount: 10, Lines: []basketLine{{SKU: "a"}, {SKU: "b"}}, Stores: map[string]*basketLine{"x": {SKU: "c"}}}
 			call := client.Call{Operation: "charge", Request: now}
 			c.change(now, &call)
@@ -72,7 +74,8 @@ func TestDo_AfterADeploy(t *testing.T) {
 			}
 			for range 2 {
 				if err := do(call, nil); !errors.Is(err, c.want) || len(effects) != runs || effects[0] != effects[runs-1] {
-					t.Errorf("%s, after %v: %v, effects %v", name, first, err, effects)
+					t.Errorf("%s, after a run that returned %v: error %v, effect ids %v; want %v, and %d runs with one id",
+						name, first, err, effects, c.want, runs)
 				}
 			}
 		}
@@ -98,7 +101,8 @@ func TestDo_ConflictThatCannotBeChecked(t *testing.T) {
 		client.Do(t.Context(), on, client.Call{Key: "order-7001", Request: map[string]string{"sku": "a"}}, run)
 		_, err := client.Do(t.Context(), on, client.Call{Key: "order-7001", Request: basketLine{SKU: "a"}}, run, client.FailOpen())
 		if !errors.Is(err, client.ErrUnavailable) || runs != 1 {
-			t.Errorf("%v after %d runs", err, runs)
+			t.Errorf("Do that cannot read the conflicting record: error %v after %d runs, want ErrUnavailable after 1",
+				err, runs)
 		}
 	})
 }

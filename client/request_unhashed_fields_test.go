@@ -88,12 +88,14 @@ func TestRequest_WarningNamesTheHiddenField(t *testing.T) {
 		by, log := loggingClient(t)
 		for range 2 {
 			if _, err := returning(t, by, c.request, 1); err != nil {
-				t.Fatalf("%T: %v", c.request, err)
+				t.Fatalf("Do with a request of type %T failed: %v", c.request, err)
 			}
 		}
+
 		text := log.String()
 		if strings.Count(text, "\n") != min(1, len(c.part)) || !strings.Contains(text, c.part) || strings.Contains(text, "de01") {
-			t.Errorf("%T: logged %q, want %q", c.request, text, c.part)
+			t.Errorf("a request of type %T logged %q, want the warning %q once and without the field's value",
+				c.request, text, c.part)
 		}
 	}
 }
@@ -114,7 +116,7 @@ func TestDo_ReasonOfADoubt(t *testing.T) {
 		}
 		rec, err := c.Get(t.Context(), client.GetRequest{Key: "order-0001"})
 		if err != nil || !strings.Contains(rec.DoubtReason, want) || strings.Contains(rec.DoubtReason, "4242") {
-			t.Errorf("want %s: %+v, %v", want, rec, err)
+			t.Errorf("want a doubt's reason with %s and without the error's text, got %+v, %v", want, rec, err)
 		}
 	}
 }

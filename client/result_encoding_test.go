@@ -36,10 +36,10 @@ func replaysAs[T, U any](t *testing.T, v T, want U, stored, warning string) {
 	c, log := loggingClient(t)
 	first, err := returning(t, c, nil, v)
 	if err != nil || stored != "" && string(first.Record.Response) != stored {
-		t.Fatalf("stored %+v, %v", first.Record, err)
+		t.Fatalf("the first Do stored %+v, %v; want the response %q", first.Record, err, stored)
 	}
 	if (log.Len() == 0) != (warning == "") || !strings.Contains(log.String(), warning) {
-		t.Errorf("logged %q, want %q", log, warning)
+		t.Errorf("storing the result logged %q, want the warning %q", log, warning)
 	}
 	if again, err := returning(t, c, nil, *new(U)); err != nil || !reflect.DeepEqual(again.Value, want) {
 		t.Errorf("replayed %#v, %v; want %#v", again.Value, err, want)
@@ -70,6 +70,7 @@ func TestResult_Equal(t *testing.T) {
 	t.Parallel()
 	type octet byte
 	type inner struct{ N int }
+
 	replaysEqual(t, struct {
 		inner
 		A [2]byte
@@ -85,6 +86,7 @@ func TestResult_Equal(t *testing.T) {
 	replaysEqual(t, struct {
 		P *string `json:",omitempty"`
 	}{new("")}, `{"P":""}`)
+
 	replaysEqual(t, struct {
 		B bool   `json:",string"`
 		S string `json:",string"`
@@ -99,11 +101,16 @@ func TestResult_Equal(t *testing.T) {
 		R json.RawMessage
 		A netip.Addr
 	}{big.NewInt(7), "1.50", []byte(`{"a":1.0}`), netip.IPv6Loopback()}, "")
-	replaysEqual(t, []any{int64(1<<60 + 1), uint64(1<<63 + 1), json.Number("123456789012345678901234"), float64(1 << 60), 2.0, nil, map[string]any{"a": int64(-1<<60 - 1)}}, "")
+
+	replaysEqual(t, []any{
+		int64(1<<60 + 1), uint64(1<<63 + 1), json.Number("123456789012345678901234"), float64(1 << 60), 2.0, nil,
+		map[string]any{"a": int64(-1<<60 - 1)},
+	}, "")
 	replaysEqual(t, map[string]any{"$onced": "set", "value": []any{1.0}}, `{"$onced":"object","value":{"$onced":"set","value":[1]}}`)
 	replaysEqual[any](t, nil, "null")
 	now := time.Now().In(time.UTC)
 	replaysEqual(t, now, "")
+
 	replaysAs(t, json.RawMessage(`{"id":"a","amount":1.50,"more":1}`), struct {
 		ID     string
 		Amount json.Number
@@ -124,7 +131,8 @@ func TestResult_Warnings(t *testing.T) {
 		c, log := loggingClient(t)
 		_, first := returning(t, c, nil, v)
 		if _, again := returning(t, c, nil, v); first != nil || !errors.Is(again, client.ErrReplay) || strings.Count(log.String(), "ErrReplay") != 1 {
-			t.Errorf("%T: %v, then %v; %s", v, first, again, log)
+			t.Errorf("a %T that cannot be stored: Do returned %v, then %v; want nil, then ErrReplay, and one warning: %s",
+				v, first, again, log)
 		}
 	}
 }
@@ -148,7 +156,8 @@ func TestRequest_HiddenParts(t *testing.T) {
 		by, log := loggingClient(t)
 		for range 2 {
 			if _, err := returning(t, by, c.request, 1); err != nil || strings.Count(log.String(), "not compared") != c.warnings {
-				t.Errorf("%T: %v; %s", c.request, err, log)
+				t.Errorf("Do with a request of type %T: error %v, log %q; want %d warnings about parts not compared",
+					c.request, err, log, c.warnings)
 			}
 		}
 	}
@@ -157,11 +166,14 @@ func TestRequest_HiddenParts(t *testing.T) {
 func TestKeyOf(t *testing.T) {
 	t.Parallel()
 	for parts, want := range map[[2]string]string{
-		{"order", "0001"}: "order:0001", {"trade", "0001"}: "trade:0001", {"a", "7"}: idem.StoredKey("a:7", ""), {"to", "é@shop.example"}: idem.StoredKey("to:é@shop.example", ""),
-		{"message", ""}: "", {"message", "a\n"}: "", {"message", "\xff"}: "",
+		{"order", "0001"}:        "order:0001",
+		{"trade", "0001"}:        "trade:0001",
+		{"a", "7"}:               idem.StoredKey("a:7", ""),
+		{"to", "é@shop.example"}: idem.StoredKey("to:é@shop.example", ""),
+		{"message", ""}:          "", {"message", "a\n"}: "", {"message", "\xff"}: "",
 	} {
 		if got, err := client.KeyOf(parts[:]...); got != want || (err != nil) != (want == "") {
-			t.Errorf("%q: %q, %v", parts, got, err)
+			t.Errorf("KeyOf(%q) = %q, %v; want %q, with an error only if that is empty", parts, got, err, want)
 		}
 	}
 }

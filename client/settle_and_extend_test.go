@@ -21,14 +21,16 @@ func TestCalls(t *testing.T) {
 		ctx := t.Context()
 
 		claim := mustReserve(t, c, "settled-1")
-		s, err := c.Commit(ctx, client.CommitRequest{Key: "settled-1", Token: claim.Token, Response: jsontext.Value(`{"b":1.50,"a":"\u0041"}`), ExpectedVersion: 1})
+		s, err := c.Commit(ctx, client.CommitRequest{
+			Key: "settled-1", Token: claim.Token, Response: jsontext.Value(`{"b":1.50,"a":"\u0041"}`), ExpectedVersion: 1,
+		})
 		if err != nil || s.Outcome != "committed" || s.Repeated || s.Index == 0 || string(s.Record.Response) != `{"b":1.50,"a":"\u0041"}` {
-			t.Errorf("commit: %+v, %v", s, err)
+			t.Errorf("Commit = %+v, %v; want a first commit with an index, and the response byte for byte", s, err)
 		}
 		_, err = c.Fail(ctx, client.FailRequest{Key: "settled-1", Token: claim.Token, ErrorCode: "late"})
 		is(t, err, client.ErrAlreadySettled)
 		if p := problem(t, err); p.Record == nil || string(p.Record.Response) != `{"b":1.50,"a":"\u0041"}` {
-			t.Errorf("the recorded outcome is not told: %+v", p)
+			t.Errorf("Fail of a committed key returned %+v, want the recorded response in it", p)
 		}
 
 		claim = mustReserve(t, c, "failed-01")
@@ -36,24 +38,24 @@ func TestCalls(t *testing.T) {
 		is(t, err, client.ErrStaleVersion)
 		s, err = c.Fail(ctx, client.FailRequest{Key: "failed-01", Token: claim.Token, ErrorCode: "declined"})
 		if err != nil || s.Outcome != "failed" || s.Record.ErrorCode != "declined" {
-			t.Errorf("fail: %+v, %v", s, err)
+			t.Errorf("Fail = %+v, %v; want failed with the code declined", s, err)
 		}
 		res, err := c.Reserve(ctx, client.ReserveRequest{Key: "failed-01"})
 		if err != nil || res.Outcome != client.Replayed || res.Claim != nil || res.Record.ErrorCode != "declined" {
-			t.Errorf("replay: %+v, %v", res, err)
+			t.Errorf("Reserve of a failed key = %+v, %v; want a replay of declined, and no claim", res, err)
 		}
 
 		claim = mustReserve(t, c, "released-1")
 		s, err = c.Release(ctx, client.ReleaseRequest{Key: "released-1", Token: claim.Token, Reason: "nothing ran"})
 		if err != nil || s.Outcome != "released" {
-			t.Errorf("release: %+v, %v", s, err)
+			t.Errorf("Release = %+v, %v; want released", s, err)
 		}
 		_, err = c.Reserve(ctx, client.ReserveRequest{Key: "released-1", AttemptID: claim.AttemptID})
 		is(t, err, client.ErrAttemptSpent)
 
 		s, err = c.Cancel(ctx, client.CancelRequest{Key: "cancelled-1", Reason: "too late"})
 		if err != nil || s.Outcome != "cancelled" {
-			t.Errorf("cancel: %+v, %v", s, err)
+			t.Errorf("Cancel = %+v, %v; want cancelled", s, err)
 		}
 		_, err = c.Reserve(ctx, client.ReserveRequest{Key: "cancelled-1"})
 		is(t, err, client.ErrCancelled)
@@ -64,11 +66,14 @@ func TestCalls(t *testing.T) {
 		time.Sleep(31 * time.Second)
 		rec, err := c.Get(ctx, client.GetRequest{Key: "uncertain-1"})
 		if err != nil || rec.Status != "uncertain" {
-			t.Errorf("get: %+v, %v", rec, err)
+			t.Errorf("Get after the lease ended = %+v, %v; want uncertain", rec, err)
 		}
-		s, err = c.Resolve(ctx, client.ResolveRequest{Key: "uncertain-1", Token: rec.Token, Verdict: "committed", Response: 1, Reason: "seen at the bank", Actor: "ops"})
+		s, err = c.Resolve(ctx, client.ResolveRequest{
+			Key: "uncertain-1", Token: rec.Token, Verdict: "committed", Response: 1,
+			Reason: "seen at the bank", Actor: "ops",
+		})
 		if err != nil || s.Outcome != "resolved" || s.Record.Status != "committed" {
-			t.Errorf("resolve: %+v, %v", s, err)
+			t.Errorf("Resolve = %+v, %v; want resolved as committed", s, err)
 		}
 		_, err = c.Get(ctx, client.GetRequest{Key: "never-seen-1"})
 		is(t, err, client.ErrNotFound)
@@ -94,11 +99,11 @@ func TestCalls(t *testing.T) {
 			}
 		}
 		if got := strings.Join(keys, " "); got != "cancelled-1 failed-01 released-1 settled-1 uncertain-1" {
-			t.Errorf("list: %s", got)
+			t.Errorf("List in pages of 2 returned %s, want all five keys in order", got)
 		}
 		page, err := c.List(ctx, client.ListRequest{Status: "failed", Prefix: "fail"})
 		if err != nil || len(page.Records) != 1 {
-			t.Errorf("list: %+v, %v", page, err)
+			t.Errorf("List by status and prefix = %+v, %v; want one record", page, err)
 		}
 	})
 }
@@ -131,6 +136,7 @@ func TestTooLargeIsSettledWithoutItsResponse(t *testing.T) {
 					}
 					return fate{}
 				}
+
 				response := strings.Repeat("x", test.size)
 				var s *client.Settlement
 				var err error
@@ -140,27 +146,29 @@ func TestTooLargeIsSettledWithoutItsResponse(t *testing.T) {
 					s, err = c.Fail(t.Context(), client.FailRequest{Key: key, Token: claim.Token, ErrorCode: "x", Response: response})
 				}
 				if err != nil || !s.Record.ResponseOmitted {
-					t.Fatalf("%+v, %v", s, err)
+					t.Fatalf("settling with too large a response = %+v, %v; want the response omitted", s, err)
 				}
+
 				calls := w.calls(op)
 				if len(calls) != test.first+1 {
-					t.Errorf("%d calls", len(calls))
+					t.Errorf("the settlement was sent %d times, want %d", len(calls), test.first+1)
 				}
 				for _, s := range calls {
 					if s.member(t, "token") != claim.Token {
-						t.Error("another token")
+						t.Error("a try of the settlement has another fencing token than the claim")
 					}
 				}
 			})
 		}
 	}
+
 	// Without a response to omit, the error remains.
 	_, w := newWire()
 	w.fate = func(sent, int) fate { return fate{status: 413, body: "too large"} }
 	_, err := dial(t, w).Commit(t.Context(), client.CommitRequest{Key: key, Token: "7"})
 	is(t, err, client.ErrTooLarge)
 	if n := len(w.calls("")); n != 1 {
-		t.Errorf("%d calls", n)
+		t.Errorf("a commit without a response was sent %d times after a 413, want once", n)
 	}
 }
 
@@ -172,6 +180,7 @@ func TestBatch(t *testing.T) {
 		c := dial(t, w)
 		held := mustReserve(t, c, "held-0001")
 		w.fate = func(_ sent, nth int) fate { return fate{lost: nth == 2} }
+
 		start := time.Now()
 		res, err := c.Batch(t.Context(),
 			client.ReserveRequest{Key: "batch-001", Request: 1},
@@ -185,20 +194,22 @@ func TestBatch(t *testing.T) {
 			client.ResolveRequest{Key: "batch-003", Token: "7", Verdict: "committed", Reason: "r", Actor: "a"},
 		)
 		if err != nil || len(res) != 9 {
-			t.Fatal(err)
+			t.Fatalf("Batch returned %d results, %v; want 9", len(res), err)
 		}
+
 		r := res[0].Reservation
 		if r == nil || r.Claim == nil || !r.Claim.Resumed || r.Claim.Lease.Deadline().Sub(start) != 30*time.Second {
-			t.Errorf("0: %+v", res[0])
+			t.Errorf("result 0 of the repeated batch = %+v, want a resumed claim with a lease of 30s", res[0])
 		}
 		// When the batch was repeated, these were already settled: replayed, and
 		// already settled.
 		if res[1].Reservation == nil || res[1].Reservation.Outcome != client.Replayed {
-			t.Errorf("1: %+v", res[1])
+			t.Errorf("result 1 of the repeated batch = %+v, want a replay", res[1])
 		}
 		is(t, res[2].Err, client.ErrAlreadySettled)
 		if res[3].Settlement == nil || res[4].Reservation == nil || res[5].Settlement == nil {
-			t.Errorf("3 to 5: %+v", res[3:6])
+			t.Errorf("results 3 to 5 of the repeated batch = %+v, want a settlement, a reservation and a settlement",
+				res[3:6])
 		}
 		is(t, res[6].Err, client.ErrStaleToken)
 		is(t, res[7].Err, client.ErrNotFound)
@@ -224,18 +235,21 @@ func TestBatchAsksAgainForWhatIsOpen(t *testing.T) {
 			}
 			return fate{}
 		}
+
 		start := time.Now()
 		res, err := c.Batch(t.Context(), client.CancelRequest{Key: "batch-001"}, client.ReserveRequest{Key: "batch-002"})
 		if err != nil || res[0].Settlement == nil || res[1].Reservation == nil {
-			t.Fatalf("%+v, %v", res, err)
+			t.Fatalf("Batch with an operation that is undecided at first = %+v, %v; want both decided", res, err)
 		}
+
 		calls := w.calls("batch")
 		if len(calls) != 3 || strings.Contains(calls[1].body, "batch-001") || calls[1].body != calls[2].body {
-			t.Errorf("%+v", calls)
+			t.Errorf("the client sent the batches %+v, want 3, the last two with only the undecided operation", calls)
 		}
 		if took := time.Since(start); took < 2*time.Second {
-			t.Errorf("asked again within %s", took)
+			t.Errorf("two retries took %s, want at least their Retry-After of 1s each", took)
 		}
+
 		w.fate = func(sent, int) fate { return fate{status: 200, body: `{"results":[` + open + "]}"} }
 		res, err = c.Batch(t.Context(), client.ReserveRequest{Key: "batch-003"})
 		if err != nil {
@@ -243,7 +257,7 @@ func TestBatchAsksAgainForWhatIsOpen(t *testing.T) {
 		}
 		is(t, res[0].Err, client.ErrUnavailable)
 		if p := problem(t, res[0].Err); p.Applied != idem.AppliedUnknown || p.AttemptID == "" {
-			t.Errorf("%+v", p)
+			t.Errorf("an operation that is never decided returned %+v, want applied unknown and an attempt id", p)
 		}
 	})
 }

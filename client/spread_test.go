@@ -69,30 +69,34 @@ func TestClientsSpreadFromACrowdedLeaderAndStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 90, client.WithEndpoints("n1"))
 		if _, counts := f.write(3); counts["n1"] != 90 {
-			t.Fatalf("while the leader has time, writes go to %v", counts)
+			t.Fatalf("while the leader is not crowded, writes go to %v, want all 90 at n1", counts)
 		}
+
 		f.crowded.Store(true)
 		first, counts := f.write(3)
 		if min(counts["n1"], counts["n2"], counts["n3"]) < 5 { // by chance less than once in a billion runs
-			t.Errorf("at first writes go to %v", counts)
+			t.Errorf("once the leader is crowded, writes go to %v, want at least 5 at each node", counts)
 		}
+
 		chosen, counts := f.write(20)
 		for i := range first {
 			if first[i] != "n1" && chosen[i] != first[i] {
-				t.Errorf("client %d has moved from %s to %s", i, first[i], chosen[i])
+				t.Errorf("client %d has moved from %s to %s, want it to stay at its follower", i, first[i], chosen[i])
 			}
 		}
 		if counts["n1"] > 10 {
-			t.Errorf("writes go to %v", counts)
+			t.Errorf("after 20s more of a crowded leader, writes go to %v, want at most 10 at n1", counts)
 		}
+
 		f.crowded.Store(false)
 		chosen, _ = f.write(1)
 		if now, _ := f.write(12); fmt.Sprint(now) != fmt.Sprint(chosen) {
-			t.Errorf("the clients have moved from %v to %v", chosen, now)
+			t.Errorf("soon after the crowding the clients have moved from %v to %v, want them to stay", chosen, now)
 		}
+
 		time.Sleep(10 * time.Minute)
 		if _, counts := f.write(1); counts["n1"] != 90 {
-			t.Errorf("ten minutes later writes go to %v", counts)
+			t.Errorf("ten minutes after the crowding, writes go to %v, want all 90 back at n1", counts)
 		}
 	})
 }
@@ -115,7 +119,7 @@ func TestWhoDoesNotSpread(t *testing.T) {
 				f.write(10)
 				for _, s := range f.w.calls("reserve") {
 					if s.host != c.given {
-						t.Fatalf("a write went to %s", s.host)
+						t.Fatalf("a write went to %s, want all at %s although the leader is crowded", s.host, c.given)
 					}
 				}
 			})
@@ -142,7 +146,8 @@ func TestAClientThatBatchesStaysAtTheLeader(t *testing.T) {
 		}
 		callers.Wait()
 		if probes := f.w.calls("healthz"); len(probes) > 0 {
-			t.Errorf("the clients have looked at %v", hosts(probes))
+			t.Errorf("clients that batch sent health checks to %v, want them to stay at the crowded leader",
+				hosts(probes))
 		}
 	})
 }
@@ -159,7 +164,7 @@ func TestACrowdedNodeGetsNoRetriesAndNoSecondRequest(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
 			if _, err := l.c.Reserve(ctx, client.ReserveRequest{Key: nth(i)}); err != nil && i == 0 {
-				t.Error(err)
+				t.Errorf("the first reserve at a crowded node failed although it had enough time: %v", err)
 			}
 			return nil
 		})
@@ -168,7 +173,8 @@ func TestACrowdedNodeGetsNoRetriesAndNoSecondRequest(t *testing.T) {
 			return asksWhoLeads || s.at.Sub(l.w.calls("")[0].at) > 1900*ms
 		})
 		if len(early) != 3 {
-			t.Errorf("before the first response, requests went to %v", hosts(early))
+			t.Errorf("before the crowded node's first response, requests went to %v, want one after the two of the set-up",
+				hosts(early))
 		}
 	})
 }
@@ -181,7 +187,7 @@ func TestACrowdedLeaderIsNotFollowed(t *testing.T) {
 		f.write(20)
 		for _, s := range f.w.calls("reserve") {
 			if s.host != "n2" {
-				t.Fatalf("a write went to %s", s.host)
+				t.Fatalf("a write went to %s, want all at n2 while the leader is crowded", s.host)
 			}
 		}
 	})

@@ -97,12 +97,13 @@ func TestAStallMakesLargerRequestsAndNotMore(t *testing.T) {
 		time.AfterFunc(1500*ms, func() { nodetest.Receive(t, l.log) })
 		done := offer(300, 5*ms, func(i int) error { return l.work(client.Call{Key: nth(i)}, 0) })
 		if done != 300 || l.most > 4 {
-			t.Errorf("%d calls succeeded, with %d requests at once", done, l.most)
+			t.Errorf("in a stall %d calls succeeded, with %d requests at once; want 300, with at most 4",
+				done, l.most)
 		}
 	})
 }
 
-// Many clients are late at the same moment. If each opened connections, the cluster would get later.
+// Many clients get late responses at the same moment. If each opened connections, the cluster would get slower still.
 func TestOnlyAClusterThatStaysSlowGetsMoreConnections(t *testing.T) {
 	surgeTest(t, func(t *testing.T, l *limited) {
 		l.takes.Store(int64(200 * ms))
@@ -117,11 +118,12 @@ func TestOnlyAClusterThatStaysSlowGetsMoreConnections(t *testing.T) {
 			})
 		}
 		if calls(0, 70); l.most != 1 {
-			t.Errorf("%d requests at once in the first 5 s", l.most)
+			t.Errorf("%d requests at once in the first 5 s of a slow cluster, want 1", l.most)
 		}
 		calls(100, 500)
 		if calls(1000, 70); time.Duration(slowest.Load()) > 210*ms {
-			t.Errorf("after 40 s a call still takes %s", time.Duration(slowest.Load()))
+			t.Errorf("after 40 s of a slow cluster a call still takes %s, want at most 210ms",
+				time.Duration(slowest.Load()))
 		}
 	})
 }
@@ -138,10 +140,10 @@ func TestASurgeCostsOnlyItsExcess(t *testing.T) {
 				l.cost.Store(int64(5 * ms)) // 100 operations a second
 				call := func(i int) client.Call { return client.Call{Key: nth(i), ClaimTimeout: timeout} }
 				if done := offer(3000, 2*ms, func(i int) error { return l.work(call(i), 0) }); done < least {
-					t.Errorf("%d operations in 6 s", done)
+					t.Errorf("%d operations succeeded in a surge of 6 s, want at least %d", done, least)
 				}
 				if done := offer(50, 20*ms, func(i int) error { return l.work(call(5000+i), 0) }); done < 50 {
-					t.Errorf("after the surge %d of 50 calls succeeded", done)
+					t.Errorf("after the surge %d of 50 calls succeeded, want all", done)
 				}
 			})
 		})
@@ -153,7 +155,7 @@ func TestAClusterThatIsOnlySlowIsNotThrottled(t *testing.T) {
 		l.takes.Store(int64(800 * ms))
 		done := offer(1000, 20*ms, func(i int) error { return l.work(client.Call{Key: nth(i), ClaimTimeout: 3 * time.Second}, 0) })
 		if done < 990 {
-			t.Errorf("%d of 1,000 calls succeeded", done)
+			t.Errorf("%d of 1,000 calls succeeded at a slow cluster, want at least 990", done)
 		}
 	})
 }
@@ -164,12 +166,12 @@ func TestACallThatIsCrowdedOutDoesNotFailOpen(t *testing.T) {
 		done := offer(400, 0, func(i int) error {
 			err := l.work(client.Call{Key: nth(i), ClaimTimeout: 2050 * ms}, 0, client.FailOpen())
 			if err != nil && !errors.Is(err, client.ErrUnavailable) {
-				t.Error(err)
+				t.Errorf("Do in an overloaded client: error = %v, want nil or ErrUnavailable", err)
 			}
 			return err
 		})
 		if done == 0 || done == 400 {
-			t.Errorf("%d of 400 calls succeeded", done)
+			t.Errorf("%d of 400 calls succeeded in an overloaded client, want some but not all", done)
 		}
 	}, client.WithoutBatching())
 }
@@ -183,7 +185,7 @@ func TestABurstQueuesUntilItsDeadline(t *testing.T) {
 		work time.Duration
 		opts []client.Option
 	}{
-		"joined":    {},
+		"batched":   {},
 		"unbatched": {opts: []client.Option{client.WithoutBatching()}},
 		"waiting":   {call: client.Call{Wait: time.Second}},
 		"long jobs": {call: client.Call{Lease: 15 * time.Second}, work: 20 * time.Second},
@@ -197,7 +199,8 @@ func TestABurstQueuesUntilItsDeadline(t *testing.T) {
 					return l.work(call, c.work)
 				})
 				if done != 1000 || l.most > 3*8 {
-					t.Errorf("%d calls succeeded, with %d requests at once", done, l.most)
+					t.Errorf("%d calls of a burst succeeded, with %d requests at once; want 1,000, with at most 24",
+						done, l.most)
 				}
 			}, append(c.opts, client.WithTryTimeout(3*time.Second), client.WithBudget(time.Minute))...)
 		})
@@ -206,7 +209,7 @@ func TestABurstQueuesUntilItsDeadline(t *testing.T) {
 
 func TestManyDuplicatesWaitOverFewConnections(t *testing.T) {
 	surgeTest(t, func(t *testing.T, l *limited) {
-		// The first keys are held for longer than their duplicates wait, and those keep every place.
+		// The first keys are held for longer than their duplicates wait, and those occupy every connection slot.
 		for i := range 50 {
 			claim := mustReserve(t, l.c, nth(i))
 			if i >= 10 {
@@ -221,7 +224,7 @@ func TestManyDuplicatesWaitOverFewConnections(t *testing.T) {
 			return err
 		})
 		if done != 40 || l.most > 2*8 {
-			t.Errorf("%d duplicates got a replay, with %d requests at once", done, l.most)
+			t.Errorf("%d duplicates got a replay, with %d requests at once; want 40, with at most 16", done, l.most)
 		}
 	})
 }
@@ -239,7 +242,8 @@ func TestOutcomesAndRenewalsPassClaimsThatHang(t *testing.T) {
 		is(t, err, nil)
 		_, err = l.c.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token})
 		if err != nil || time.Since(began) > 15*ms {
-			t.Errorf("after %s: %v", time.Since(began), err)
+			t.Errorf("an extend and a commit beside hanging claims took %s, error %v; want success within 15ms",
+				time.Since(began), err)
 		}
 	})
 }

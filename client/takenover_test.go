@@ -28,6 +28,7 @@ func TestNotStartedIsUncertainOnceARedriveHasRun(t *testing.T) {
 				w.fate = func(_ sent, nth int) fate { return fates[nth] }
 				call := client.Call{Key: key, Lease: lease, RedriveFor: time.Hour}
 				slow, other := dial(t, w, client.WithTryTimeout(3*lease), client.WithBudget(time.Minute)), dial(t, &wire{nodes: w.nodes})
+
 				redriven := make(chan error, 1)
 				time.AfterFunc(lease+time.Second, func() {
 					_, err := client.Do(t.Context(), other, call, func(context.Context, client.Attempt) (string, error) { return "charged", nil })
@@ -39,8 +40,10 @@ func TestNotStartedIsUncertainOnceARedriveHasRun(t *testing.T) {
 				if err := <-redriven; err != nil {
 					t.Fatal(err)
 				}
+
 				if _, ok := errors.AsType[*client.UncertainError](err); !ok {
-					t.Errorf("the error is %T: %v", err, err)
+					t.Errorf("Do that did not start, after a redrive has run: error %T: %v, want an UncertainError",
+						err, err)
 				}
 				n.want(t, key, "committed")
 			})

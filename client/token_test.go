@@ -21,35 +21,40 @@ func TestTokenIsNotSentInTheClear(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, w := newWire()
 		for endpoint, taken := range map[string]bool{
-			"http://10.0.0.1:4747": false, "http://n1": false, "n1:4747": false, "https://n1": true, "http://127.0.0.1:4747": true, "http://localhost:4747": true, "http://[::1]:4747": true,
+			"http://10.0.0.1:4747": false, "http://n1": false, "n1:4747": false,
+			"https://n1": true, "http://127.0.0.1:4747": true, "http://localhost:4747": true, "http://[::1]:4747": true,
 		} {
 			c, err := client.New(client.WithTransport(w), client.WithToken("secret"), client.WithEndpoints("http://localhost", endpoint))
 			if (err == nil) != taken {
-				t.Errorf("%s: %v", endpoint, err)
+				t.Errorf("New with an API token and the endpoint %s: error = %v, want it accepted: %t",
+					endpoint, err, taken)
 			}
 			if err == nil {
 				c.Close()
 			}
 		}
+
 		// Nor is it sent to a discovered node without encryption.
 		w.nodes["localhost"] = w.nodes["n1"]
 		n.members = []idem.NodeStatus{{ID: "n2", HTTPAddress: "http://n2"}}
-		c, err := client.New(client.WithTransport(w), client.WithToken("secret"), client.WithEndpoints("http://localhost"), client.WithBudget(100*time.Millisecond))
+		c, err := client.New(client.WithTransport(w), client.WithToken("secret"), client.WithEndpoints("http://localhost"),
+			client.WithBudget(100*time.Millisecond))
 		if err != nil {
 			t.Fatal(err)
 		}
 		mustReserve(t, c, key)
 		c.Close() // waits until the members are known
 		if len(w.calls("cluster")) != 1 {
-			t.Fatal("nothing was learned")
+			t.Fatal("the client did not ask for the members exactly once")
 		}
+
 		w.fate = func(s sent, _ int) fate { return fate{refused: s.host == "localhost"} }
 		if _, err := c.Cancel(t.Context(), client.CancelRequest{Key: key, Reason: "late"}); err == nil {
-			t.Error("a call was decided by nobody")
+			t.Error("Cancel succeeded although the only endpoint that may get the API token is down")
 		}
 		for _, s := range w.calls("") {
 			if s.host != "localhost" {
-				t.Errorf("sent to %s", s.host)
+				t.Errorf("the API token was sent unencrypted to the discovered node %s", s.host)
 			}
 		}
 	})
@@ -72,13 +77,15 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 		}
 		return fate{status: 401, body: `{"type":"x","title":"Unauthorized","status":401,"code":"unauthorized"}`}
 	}
+
 	if _, err := client.New(client.WithTokenFile(file)); err == nil {
-		t.Error("a file that is not there is taken")
+		t.Error("New accepted a missing API token file")
 	}
 	write("Created the token:\n\nsecret-4242\n")
 	if _, err := client.New(client.WithTokenFile(file)); err == nil || !strings.Contains(err.Error(), file+" must contain only the token") {
-		t.Errorf("a file with more than the token: %v", err)
+		t.Errorf("New with more than the API token in its file: error = %v, want it to say so and name the file", err)
 	}
+
 	write("one\n")
 	c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"))
 	if err != nil {
@@ -86,9 +93,10 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 	}
 	defer c.Close()
 	mustReserve(t, c, "order-0001")
+
 	good = "two"
 	if _, err := c.Reserve(t.Context(), client.ReserveRequest{Key: "order-0002"}); err == nil || !strings.Contains(err.Error(), "unauthorized") {
-		t.Errorf("with the old token: %v", err)
+		t.Errorf("Reserve with the old API token: error = %v, want unauthorized", err)
 	}
 	write("two\n")
 	mustReserve(t, c, "order-0002")
@@ -115,8 +123,9 @@ func TestATokenFileThatGoesBadIsLogged(t *testing.T) {
 			time.Sleep(time.Minute)
 			mustReserve(t, c, fmt.Sprint("order-000", i))
 			sent := w.calls("reserve")[i].header.Get("Authorization")
-			if sent != "Bearer "+step.sent || strings.Count(logged.String(), "previous API token") != step.warnings || strings.Contains(logged.String(), "s3cret") {
-				t.Errorf("%+v: sent %q, and logged %s", step, sent, &logged)
+			if sent != "Bearer "+step.sent || strings.Count(logged.String(), "previous API token") != step.warnings ||
+				strings.Contains(logged.String(), "s3cret") {
+				t.Errorf("the client sent %q and logged %q, want %+v and no secret in the log", sent, &logged, step)
 			}
 		}
 	})
@@ -132,6 +141,7 @@ func TestATokenStaysUntilItsSuccessorIsAccepted(t *testing.T) {
 		c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"))
 		succeeds(t, err)
 		defer c.Close()
+
 		for _, step := range []struct{ saved, valid, want string }{
 			{"n", "old new", "n old old"},
 			{"ne", "old new", "ne old old"},
@@ -149,13 +159,15 @@ func TestATokenStaysUntilItsSuccessorIsAccepted(t *testing.T) {
 				}
 				return fate{status: 401, body: `{"type":"x","title":"Unauthorized","status":401,"code":"unauthorized"}`}
 			}
+
 			succeeds(t, os.WriteFile(file, []byte(step.saved), 0o600))
 			time.Sleep(time.Minute)
 			for range 2 {
 				_, _ = c.Cancel(t.Context(), client.CancelRequest{Key: key, Reason: "a test"})
 			}
 			if got := strings.Join(tried, " "); got != step.want {
-				t.Errorf("%+v: sent %s", step, got)
+				t.Errorf("with %q in the file and %q valid, the client tried the API tokens %q, want %q",
+					step.saved, step.valid, got, step.want)
 			}
 		}
 	})

@@ -74,7 +74,7 @@ func TestATracerChangesNoResult(t *testing.T) {
 					return charges, nil
 				})
 				if out.Value != 1 || err != nil {
-					t.Errorf("got receipt %d, %v", out.Value, err)
+					t.Errorf("Do with a tracer that panics = %d, %v; want the first run's value 1", out.Value, err)
 				}
 			}
 
@@ -84,7 +84,7 @@ func TestATracerChangesNoResult(t *testing.T) {
 
 			defer func() {
 				if got := recover(); got != broke {
-					t.Errorf("the work's panic arrived as %v", got)
+					t.Errorf("recovered %v from Do, want the work's own panic", got)
 				}
 			}()
 			_, _ = client.Do(ctx, c, client.Call{Key: "order-7003"}, func(context.Context, client.Attempt) (int, error) { panic(broke) })

@@ -21,7 +21,7 @@ func FuzzFastDecodeResponse(f *testing.F) {
 		node.ServeHTTP(rec, req)
 		a := client.PlainAnswer(rec.Body.Bytes())
 		if a == nil {
-			f.Fatalf("a usual answer is not plain: %s", rec.Body)
+			f.Fatalf("the fast decoder rejects a usual response: %s", rec.Body)
 		}
 		f.Add(rec.Body.Bytes())
 		return a
@@ -32,7 +32,7 @@ func FuzzFastDecodeResponse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if got, want := client.PlainAnswer(b), new(idem.Answer); got != nil {
 			if err := json.Unmarshal(b, want); err != nil || !reflect.DeepEqual(got, want) {
-				t.Errorf("%s: %+v, the library has %+v, %v", b, got, want, err)
+				t.Errorf("the fast decoder reads %s as %+v, want the JSON library's %+v, %v", b, got, want, err)
 			}
 		}
 	})
@@ -46,10 +46,12 @@ func TestFastEncodeBody(t *testing.T) {
 		[]string{"x"},
 		jsontext.Value(`["\n"]`), jsontext.Value(`[ 1 ]`), jsontext.Value(`{`), jsontext.Value(nil), &idem.Fingerprint{},
 	}
+
 	for _, body := range []any{&idem.ReserveRequest{Key: new(key)}, &idem.SettleRequest{Key: new(key), Token: new("1"), Response: []byte("1")}} {
 		if client.PlainBody(body) == nil {
-			t.Fatalf("%T is not plain", body)
+			t.Fatalf("the fast encoder rejects a usual %T", body)
 		}
+
 		for about, field := range reflect.ValueOf(body).Elem().Fields() {
 			before, tried := reflect.ValueOf(field.Interface()), false
 			for _, sample := range samples {
@@ -60,11 +62,11 @@ func TestFastEncodeBody(t *testing.T) {
 				field.Set(reflect.ValueOf(sample))
 				want, _ := json.Marshal(body, client.Encoding)
 				if got := client.PlainBody(body); got != nil && string(got) != string(want) {
-					t.Errorf("%s, want %s", got, want)
+					t.Errorf("the fast encoder wrote %s, want the JSON library's %s", got, want)
 				}
 			}
 			if field.Set(before); !tried {
-				t.Errorf("no sample for %s", about.Name)
+				t.Errorf("the test has no sample value for the field %s", about.Name)
 			}
 		}
 	}

@@ -21,31 +21,37 @@ func TestCluster(t *testing.T) {
 		out, err := client.Do(t.Context(), c, client.Call{Key: key, Request: 10}, func(context.Context, client.Attempt) (int, error) { return 7, result })
 		return out.Value, out.Replayed, err
 	}
+
 	for _, replayed := range []bool{false, true} {
 		if v, again, err := pay("order-0001", nil); v != 7 || again != replayed || err != nil {
-			t.Errorf("%d, %t, %v", v, again, err)
+			t.Errorf("Do = %d, replayed %t, %v; want 7, replayed %t", v, again, err, replayed)
 		}
 	}
+
 	cluster.Advance(25 * time.Hour)
 	if _, _, err := pay("order-0001", nil); !errors.Is(err, client.ErrExpired) {
-		t.Errorf("a day later: %v", err)
+		t.Errorf("Do a day later: error = %v, want ErrExpired", err)
 	}
+
 	if _, err := c.Reserve(t.Context(), client.ReserveRequest{Key: "order-0002", Request: 10}); err != nil {
 		t.Fatal(err)
 	}
 	waits := make(chan error)
 	go func() {
-		_, err := client.Do(t.Context(), c, client.Call{Key: "order-0002", Request: 10, Wait: time.Minute}, func(context.Context, client.Attempt) (int, error) { return 0, nil })
+		_, err := client.Do(t.Context(), c, client.Call{Key: "order-0002", Request: 10, Wait: time.Minute},
+			func(context.Context, client.Attempt) (int, error) { return 0, nil })
 		waits <- err
 	}()
 	cluster.Advance(time.Minute)
 	if err := nodetest.Receive(t, waits); !errors.Is(err, client.ErrUncertain) {
-		t.Errorf("its caller died: %v", err)
+		t.Errorf("Do of a key whose holder died: error = %v, want ErrUncertain", err)
 	}
+
 	cluster.SetDown(true)
 	short, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if _, err := client.Do(short, c, client.Call{Key: "order-0003"}, func(context.Context, client.Attempt) (int, error) { return 0, nil }); !errors.Is(err, client.ErrUnavailable) {
-		t.Errorf("without a quorum: %v", err)
+	if _, err := client.Do(short, c, client.Call{Key: "order-0003"},
+		func(context.Context, client.Attempt) (int, error) { return 0, nil }); !errors.Is(err, client.ErrUnavailable) {
+		t.Errorf("Do without a quorum: error = %v, want ErrUnavailable", err)
 	}
 }

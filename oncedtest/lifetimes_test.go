@@ -67,16 +67,27 @@ func stories() []story {
 	all := []story{
 		{"a key is forgotten after ttl and retention", none, []step{shop, later(day - ms), shop, later(ms), shop, later(7*day - ms), shop, later(ms), shop}},
 		{"a failure is forgotten too", none, []step{pay("shop", "fails"), shop, later(day), shop, later(7 * day), shop}},
-		{"the retention begins when the call's own ttl ends", none, []step{shop.ttl(14 * day), later(9 * day), shop, later(12*day - ms), shop, later(ms), shop}},
+		{"the retention begins when the call's own ttl ends", none, []step{
+			shop.ttl(14 * day), later(9 * day), shop, later(12*day - ms), shop, later(ms), shop,
+		}},
 		{"namespaces are apart", none, []step{shop, mail.otherCard(), pay("default", "fails"), shop, mail, pay("default", "returns")}},
 		{"only its own namespace keeps a key", keeps, []step{shop, mail, later(9 * day), shop, mail, later(3650 * day), shop, shop.otherCard(), mail}},
 		{"a kept failure stays failed", keeps, []step{pay("shop", "fails"), later(400 * day), shop}},
 		{"a released key is not kept", keeps, []step{pay("shop", "not_started"), later(day - ms), shop.otherCard(), later(ms), shop.otherCard()}},
 		{"an uncertain key is never forgotten", none, []step{pay("shop", "unknown"), later(400 * day), shop}},
 		{"a UUIDv7 is refused for ever", none, []step{shop.key(uuid7), later(day), shop.key(uuid7), later(7 * day), shop.key(uuid7), mail.key(uuid7)}},
-		{"a redrive ends with its window", none, []step{pay("shop", "unknown").window(day), later(23 * time.Hour), pay("shop", "unknown").window(day), later(time.Hour), shop.window(day)}},
-		{"another card has another effect id", none, []step{pay("shop", "unbound").window(day), pay("shop", "unbound").window(day), shop.otherCard().window(day)}},
-		{"a released key stays for its window", none, []step{pay("shop", "not_started").window(3 * day), later(2 * day), shop.otherCard(), later(day), shop.otherCard()}},
+		{"a redrive ends with its window", none, []step{
+			pay("shop", "unknown").window(day), later(23 * time.Hour), pay("shop", "unknown").window(day),
+			later(time.Hour), shop.window(day),
+		}},
+		{"another card has another effect id", none, []step{
+			pay("shop", "unbound").window(day), pay("shop", "unbound").window(day),
+			shop.otherCard().window(day),
+		}},
+		{"a released key stays for its window", none, []step{
+			pay("shop", "not_started").window(3 * day), later(2 * day), shop.otherCard(),
+			later(day), shop.otherCard(),
+		}},
 	}
 	for seed := range uint64(4) {
 		all = append(all, story{fmt.Sprint("random calls ", seed+1), keeps, randomSteps(seed)})
@@ -119,7 +130,12 @@ func (st *story) play(t *testing.T) {
 			continue
 		}
 		c := cluster.Client(client.WithNamespace(s.Namespace), client.WithLogger(slog.New(slog.DiscardHandler)))
-		call := client.Call{Key: s.Key, Request: s.Request, TTL: time.Duration(s.TTLMs) * time.Millisecond, RedriveFor: time.Duration(s.RedriveForMs) * time.Millisecond}
+		call := client.Call{
+			Key:        s.Key,
+			Request:    s.Request,
+			TTL:        time.Duration(s.TTLMs) * time.Millisecond,
+			RedriveFor: time.Duration(s.RedriveForMs) * time.Millisecond,
+		}
 		out, err := client.Do(t.Context(), c, call, func(_ context.Context, a client.Attempt) (int, error) {
 			s.Ran = fmt.Sprint("attempt ", a.Number)
 			if a.EffectID != "" {
@@ -129,7 +145,12 @@ func (st *story) play(t *testing.T) {
 				s.Ran += fmt.Sprint(", effect ", slices.Index(effects, a.EffectID)+1)
 			}
 			cause := errors.New(s.Ends)
-			return i, map[string]error{"fails": client.Failed("prohibited", cause), "not_started": client.NotStarted(cause), "unbound": client.Unbound(cause), "unknown": cause}[s.Ends]
+			return i, map[string]error{
+				"fails":       client.Failed("prohibited", cause),
+				"not_started": client.NotStarted(cause),
+				"unbound":     client.Unbound(cause),
+				"unknown":     cause,
+			}[s.Ends]
 		})
 		s.Gets = describe(out.Value, err)
 		_ = c.Close() // it waits until a doubt is recorded
@@ -165,12 +186,14 @@ func results(t *testing.T) (lines []any) {
 		[]any{"a ghp_" + strings.Repeat("a", 16)},
 		"eyJa.b.c", "AKIA" + strings.Repeat("A", 16), "S" + strings.Repeat("A", 55), "-----BEGIN RSA PRIVATE KEY-----",
 	}
-	for name := range strings.FieldsSeq("password passwd secret client_secret apiKey access-token refresh_token private_key Authorization cookie mnemonic seed") {
+	for name := range strings.FieldsSeq("password passwd secret client_secret apiKey access-token refresh_token " +
+		"private_key Authorization cookie mnemonic seed") {
 		values = append(values, []any{map[string]any{name: 1}})
 	}
 	c := oncedtest.New(t).Client(client.WithLogger(slog.New(slog.DiscardHandler)))
 	for i, value := range values {
-		out, err := client.Do(t.Context(), c, client.Call{Key: fmt.Sprint("result-", 100+i)}, func(context.Context, client.Attempt) (any, error) { return value, nil })
+		out, err := client.Do(t.Context(), c, client.Call{Key: fmt.Sprint("result-", 100+i)},
+			func(context.Context, client.Attempt) (any, error) { return value, nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -185,9 +208,11 @@ func TestLifetimes(t *testing.T) {
 	var cases []string
 	for _, st := range stories() {
 		st.play(t)
-		cases = append(cases, fmt.Sprintf("    {\"name\": %s, \"keepForever\": %s, \"steps\": [\n%s\n    ]}", line(st.name), line(st.keepForever), lines("      ", st.steps)))
+		cases = append(cases, fmt.Sprintf("    {\"name\": %s, \"keepForever\": %s, \"steps\": [\n%s\n    ]}",
+			line(st.name), line(st.keepForever), lines("      ", st.steps)))
 	}
-	got := fmt.Appendf(nil, "{\n  \"format\": 1,\n  \"cases\": [\n%s\n  ],\n  \"results\": [\n%s\n  ]\n}\n", strings.Join(cases, ",\n"), lines("    ", results(t)))
+	got := fmt.Appendf(nil, "{\n  \"format\": 1,\n  \"cases\": [\n%s\n  ],\n  \"results\": [\n%s\n  ]\n}\n",
+		strings.Join(cases, ",\n"), lines("    ", results(t)))
 	if *update {
 		if err := os.WriteFile(lifetimesFile, got, 0o644); err != nil {
 			t.Fatal(err)
@@ -198,7 +223,8 @@ func TestLifetimes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("the state machine does not answer as %s says. To see how, run go test ./oncedtest -run TestLifetimes -update, and git diff", lifetimesFile)
+		t.Errorf("the state machine does not respond as %s says. "+
+			"To see how, run go test ./oncedtest -run TestLifetimes -update, and git diff", lifetimesFile)
 	}
 }
 

@@ -16,7 +16,7 @@ func TestNamespaceIsCreatedByItsFirstRead(t *testing.T) {
 	t.Parallel()
 	ns, err := oncedtest.New(t).Client(client.WithNamespace("shop")).GetNamespace(t.Context())
 	if err != nil || ns.Name != "shop" {
-		t.Errorf("%+v, %v", ns, err)
+		t.Errorf("GetNamespace of a new namespace = %+v, %v; want shop to be created", ns, err)
 	}
 }
 
@@ -24,7 +24,7 @@ func TestKeepForeverNamesWhatIsWrong(t *testing.T) {
 	t.Parallel()
 	defer func() {
 		if said := fmt.Sprint(recover()); !strings.Contains(said, `KeepForever("My Shop")`) {
-			t.Error(said)
+			t.Errorf("KeepForever with an invalid name panicked with %q, want the call and the name in it", said)
 		}
 	}()
 	oncedtest.New(t).KeepForever("My Shop")
@@ -44,6 +44,6 @@ func TestAdvanceForgetsMoreKeysThanOneSweepDoes(t *testing.T) {
 	cluster.Advance(8 * day)
 	cluster.SetDown(false)
 	if _, err := c.Get(t.Context(), client.GetRequest{Key: key(249)}); !errors.Is(err, client.ErrNotFound) {
-		t.Error(err)
+		t.Errorf("Get of the last of 250 keys after their retention: error = %v, want ErrNotFound", err)
 	}
 }

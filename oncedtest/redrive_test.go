@@ -37,16 +37,18 @@ func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
 		for i, result := range []error{errLost, client.NotStarted(nil), client.Failed("busy", nil)} {
 			a, err := try(t, c, charge, result)
 			if ids[a.EffectID] = true; !errors.Is(err, client.ErrUncertain) || errors.Is(err, client.ErrUnrecorded) || a.Redrives != uint32(i) {
-				t.Fatalf("%v: %+v, %v", result, a, err)
+				t.Fatalf("a run that returns %v: attempt %+v, error %v; want ErrUncertain, recorded, after %d redrives",
+					result, a, err, i)
 			}
 			cluster.Advance(time.Minute)
 		}
 		if rec, err := c.Get(t.Context(), client.GetRequest{Key: charge.Key}); err != nil || !rec.Redrivable || !ids[rec.EffectID] || len(ids) != 1 {
-			t.Fatalf("%+v, %v; the ids were %v", rec, err, ids)
+			t.Fatalf("after three attempts the record is %+v, %v, and the effect ids were %v; want redrivable, one id",
+				rec, err, ids)
 		}
 		_, _ = try(t, c, charge, last)
 		if rec, err := c.Get(t.Context(), client.GetRequest{Key: charge.Key}); err != nil || rec.Status != status || rec.Redrives != 3 {
-			t.Errorf("%+v, %v; want %s", rec, err, status)
+			t.Errorf("after the last redrive the record is %+v, %v; want %s after 3 redrives", rec, err, status)
 		}
 	}
 }
@@ -54,7 +56,7 @@ func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
 func TestRedriveIsNeverUnguarded(t *testing.T) {
 	t.Parallel()
 	if a, err := try(t, oncedtest.New(t).Client(), charge, nil, client.FailOpen()); a.Key != "" || !errors.Is(err, client.ErrInvalid) {
-		t.Errorf("%+v, %v", a, err)
+		t.Errorf("Do with RedriveFor and FailOpen: attempt %+v, error %v; want no run and ErrInvalid", a, err)
 	}
 }
 
@@ -69,7 +71,8 @@ func TestProbeFreesAnEffectOnlyWithAFinalResponse(t *testing.T) {
 			return client.Finding{Verdict: "not_applied", Final: final}, nil
 		}})
 		if (err == nil) != final || (rec.Status == "released") != final {
-			t.Errorf("final %v: %s, %v", final, rec.Status, err)
+			t.Errorf("Probe finds not_applied, final %v: status %s, error %v; want released only if it is final",
+				final, rec.Status, err)
 		}
 	}
 }
@@ -91,18 +94,20 @@ func TestRedriveForBeforeTheUpgrade(t *testing.T) {
 	cluster := oncedtest.New(t)
 	c := cluster.Client(client.WithTransport(levelTwo{cluster}))
 	if a, err := try(t, c, charge, errLost); len(a.EffectID) != 32 || !a.RedriveUntil.IsZero() {
-		t.Fatalf("%+v, %v", a, err)
+		t.Fatalf("Do with RedriveFor at feature level 2: attempt %+v, error %v; want an effect id and no redrive window",
+			a, err)
 	}
 	cluster.Advance(time.Minute)
 	for _, by := range []*client.Client{c, cluster.Client()} { // before the upgrade, and after it
 		if a, err := try(t, by, charge, nil); a.Key != "" || !errors.Is(err, client.ErrUncertain) {
-			t.Errorf("ran again with another id: %+v, %v", a, err)
+			t.Errorf("retry of a key that was claimed at feature level 2: attempt %+v, %v; want no run and ErrUncertain",
+				a, err)
 		}
 	}
 	if _, err := c.PutNamespace(t.Context(), idem.Policy{OnLeaseExpiry: new("rerun")}, 0); err != nil {
 		t.Fatal(err)
 	}
 	if a, err := try(t, c, client.Call{Key: "charge-0002", RedriveFor: time.Hour}, nil); a.Key != "" || err == nil {
-		t.Errorf("ran under onLeaseExpiry rerun: %+v", a)
+		t.Errorf("Do with RedriveFor at feature level 2 under onLeaseExpiry rerun: attempt %+v, want a refusal", a)
 	}
 }

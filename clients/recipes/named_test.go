@@ -26,7 +26,7 @@ func TestNamed(t *testing.T) {
 		name.Webhook(c, func([]byte) error { return run() }).ServeHTTP(httptest.NewRecorder(), event)
 	}
 	if want := []recipes.Named{"", "", "", "", "a", "a", "a", "a", "b", "b", "b", "b"}; !slices.Equal(ran, want) {
-		t.Errorf("ran %q", ran)
+		t.Errorf("the recipes ran under the names %q, want %q", ran, want)
 	}
 	// The recipes in the other languages have the same keys.
 	for _, key := range []string{
@@ -34,7 +34,7 @@ func TestNamed(t *testing.T) {
 		"fulfil:7001", "step:pay:7001", "workflow:a:7001", "workflow-step:a:pay:7001",
 	} {
 		if _, err := c.Get(ctx, client.GetRequest{Key: key}); err != nil {
-			t.Errorf("%s: %v", key, err)
+			t.Errorf("no recipe has used the key %s: %v", key, err)
 		}
 	}
 	if err := recipes.Named("a:b").Fulfil(ctx, c, "7002", nil); err == nil {

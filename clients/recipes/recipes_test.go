@@ -32,7 +32,8 @@ func TestConsume(t *testing.T) {
 	cluster.SetDown(true)
 	c = cluster.Client(client.WithBudget(10 * time.Millisecond))
 	if got = append(got, consume("0003")); !slices.Equal(got, []bool{false, true, true, true, true, false}) || runs != 3 || people != 2 {
-		t.Errorf("acknowledged %t in %d runs, %d for people", got, runs, people)
+		t.Errorf("Consume acknowledged %t, with %d runs and %d for people; want all but the first and last, 3 and 2",
+			got, runs, people)
 	}
 }
 
@@ -53,13 +54,16 @@ func TestEachConsumerHandlesAMessageOnce(t *testing.T) {
 				},
 			}.Consume(t.Context(), recipes.Message{ID: id, Body: "pay"})
 			if ack != (name != "a:b") {
-				t.Errorf("%q acknowledges %q: %t", name, id, ack)
+				t.Errorf("consumer %q acknowledges message %q: %t, want %t", name, id, ack, !ack)
 			}
 		}
 	}
+
 	if !slices.Equal(handled, []string{"billing", "mail", ""}) || refused != 3 {
-		t.Errorf("handled by %q, %d refused", handled, refused)
+		t.Errorf("handled by %q, %d refused; want each valid consumer once, and the blank id refused 3 times",
+			handled, refused)
 	}
+
 	for _, key := range []string{"consumer:billing:7", "message:7"} {
 		if _, err := c.Get(t.Context(), client.GetRequest{Key: key}); err != nil {
 			t.Error(err)
@@ -84,7 +88,8 @@ func TestAMessageIsDeliveredAgainWhileItCanBeRedriven(t *testing.T) {
 		cluster.Advance(pause)
 	}
 	if !slices.Equal(got, []bool{false, false, true}) || len(ids) != 2 || ids[0] != ids[1] || people != 1 {
-		t.Errorf("acknowledged %t with the ids %q, %d for people", got, ids, people)
+		t.Errorf("acknowledged %t with the effect ids %q, %d for people; want only the last, one id twice, and 1",
+			got, ids, people)
 	}
 }
 
@@ -104,21 +109,23 @@ func TestFulfil(t *testing.T) {
 			return nil
 		}},
 	}
+
 	if err := recipes.Fulfil(ctx, c, "7", steps); !errors.Is(err, client.ErrUncertain) {
-		t.Fatal(err)
+		t.Fatalf("Fulfil that is cancelled between steps: error = %v, want ErrUncertain", err)
 	}
 	if err := c.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	cluster.Advance(23 * time.Hour)
 	for range 2 {
 		done, failed := recipes.Fulfil(t.Context(), c, "7", steps), recipes.Fulfil(t.Context(), c, "8", steps)
 		if failure, ok := failed.(*client.FailedError); done != nil || !ok || failure.Code != "no_stock" {
-			t.Errorf("%v, %v", done, failed)
+			t.Errorf("Fulfil of the orders 7 and 8 = %v, %v; want nil and the failure no_stock", done, failed)
 		}
 	}
 	if !slices.Equal(runs, []string{"charge 7", "ship 7", "charge 8"}) {
-		t.Error(runs)
+		t.Errorf("the steps that ran are %q, want charge 7, ship 7 and charge 8", runs)
 	}
 }
 
@@ -138,11 +145,11 @@ func TestWebhook(t *testing.T) {
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", strings.NewReader(event.body))
 		r.Header.Set("Webhook-Id", event.id)
 		if h.ServeHTTP(w, r); w.Code != event.want {
-			t.Errorf("%+v: %d", event, w.Code)
+			t.Errorf("delivery of event %s: status = %d, want %d", event.id, w.Code, event.want)
 		}
 	}
 	if runs != 2 {
-		t.Errorf("%d runs", runs)
+		t.Errorf("the handler ran %d times for two events that came twice, want 2", runs)
 	}
 }
 
@@ -157,13 +164,13 @@ func TestNightly(t *testing.T) {
 				return "all well", nil
 			})
 			if report != "all well" || err != nil {
-				t.Errorf("%q, %v", report, err)
+				t.Errorf("Nightly = %q, %v; want the job's report on each machine", report, err)
 			}
 		})
 	}
 	machines.Wait()
 	if len(runs) != 1 {
-		t.Errorf("%d runs", len(runs))
+		t.Errorf("the nightly job ran %d times on three machines, want once", len(runs))
 	}
 }
 
@@ -183,11 +190,12 @@ func TestImport(t *testing.T) {
 		return nil
 	}
 	if _, err := recipes.Import(t.Context(), c, "june.csv", rows, book); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Error(err)
+		t.Errorf("Import with a row that did not start: error = %v, want the row's io.ErrUnexpectedEOF", err)
 	}
 	crash = nil
 	doubtful, err := recipes.Import(t.Context(), c, "june.csv", rows, book)
 	if err != nil || len(doubtful) != 1 || booked["0001"] != 1 || booked["0003"] != 1 {
-		t.Errorf("%v, %v, %v", booked, doubtful, err)
+		t.Errorf("second Import: booked %v, doubtful %v, error %v; want 0001 and 0003 booked once, and one doubtful row",
+			booked, doubtful, err)
 	}
 }

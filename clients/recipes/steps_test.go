@@ -37,7 +37,7 @@ func settle(t *testing.T, cluster *oncedtest.Cluster, call, key, members string)
 	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "http://127.0.0.1/v1/namespaces/default/"+call, strings.NewReader(body))
 	r.Header.Set("Content-Type", "application/json")
 	if cluster.ServeHTTP(w, r); w.Code != http.StatusOK {
-		t.Fatal(w.Body)
+		t.Fatalf("%s of %s: status = %d, want 200: %s", call, key, w.Code, w.Body)
 	}
 }
 
@@ -64,7 +64,7 @@ func newStuckOrder(t *testing.T) *stuckOrder {
 		return errors.Join(recipes.Named("orders").Fulfil(t.Context(), c, "7", steps), c.Flush(t.Context()))
 	}
 	if err := o.retry(); !errors.Is(err, client.ErrUncertain) {
-		t.Fatal(err)
+		t.Fatalf("Fulfil with a step whose outcome is unknown: error = %v, want ErrUncertain", err)
 	}
 	return o
 }
@@ -83,11 +83,12 @@ func TestAnOrderGoesOnAfterAVerdictOnItsStep(t *testing.T) {
 		for _, pause := range []time.Duration{3 * day, time.Hour, 14 * day} {
 			o.Advance(pause)
 			if err := o.retry(); err != nil {
-				t.Errorf("%s, after %v: %v", members, pause, err)
+				t.Errorf("the step was settled with %s, and the retry after %v failed: %v", members, pause, err)
 			}
 		}
 		if !slices.Equal(o.runs, []string{"charge", "mail", "ship"}) {
-			t.Errorf("%s: %v", members, o.runs)
+			t.Errorf("the step was settled with %s, and the order ran %v; want charge, mail and ship once each",
+				members, o.runs)
 		}
 	}
 }
@@ -98,7 +99,8 @@ func TestAFailedStepFailsTheOrderAlsoAfterItsTTL(t *testing.T) {
 	settle(t, o.Cluster, "fail", mailKey, `"errorCode":"bounced","ttl":"1s"`)
 	o.Advance(time.Hour)
 	if err := o.retry(); !errors.Is(err, client.ErrFailed) || errors.Is(err, client.ErrUncertain) || len(o.runs) != 2 {
-		t.Errorf("%v after %v", err, o.runs)
+		t.Errorf("retry of an order with a failed step: error %v after the steps %v, want ErrFailed after two",
+			err, o.runs)
 	}
 }
 
@@ -114,12 +116,14 @@ func TestTheWindowEndsBeforeTheRecordOfAStep(t *testing.T) {
 		redriven = append(redriven, days)
 		charge, err := o.Client().Get(t.Context(), client.GetRequest{Key: "workflow-step:orders:charge:7"})
 		if err != nil || charge.Status != "committed" {
-			t.Fatalf("the order runs on day %d, when its charge is %+v, %v", days, charge, err)
+			t.Fatalf("the order is redriven on day %d, when its charge is %+v, %v; want the charge still committed",
+				days, charge, err)
 		}
 	}
 	resolve(t, o.Cluster, orderKey, `"verdict":"committed"`)
 	if err := o.retry(); err != nil || !slices.Equal(redriven, []int{1, 2, 3, 4, 5, 6}) || !slices.Equal(o.runs, []string{"charge", "mail"}) {
-		t.Errorf("%v, redriven on the days %v, ran %v", err, redriven, o.runs)
+		t.Errorf("resolved order: error %v, redriven on the days %v, ran %v; want nil, days 1 to 6, charge and mail",
+			err, redriven, o.runs)
 	}
 }
 
@@ -130,7 +134,8 @@ func TestNotAppliedOpensANewWindow(t *testing.T) {
 	resolve(t, o.Cluster, mailKey, `"verdict":"committed"`)
 	resolve(t, o.Cluster, orderKey, `"verdict":"not_applied","allAttempts":true`)
 	if err := o.retry(); err != nil || !slices.Equal(o.runs, []string{"charge", "mail", "ship"}) {
-		t.Errorf("%v after %v", err, o.runs)
+		t.Errorf("retry after not_applied: error %v after the steps %v, want success after charge, mail and ship",
+			err, o.runs)
 	}
 }
 
@@ -151,16 +156,19 @@ func TestResolvedWorkIsDone(t *testing.T) {
 		recipes.Named("a").Webhook(c, func([]byte) error { return work() }).ServeHTTP(w, r)
 		return c.Flush(t.Context()) == nil && err == nil && ack && w.Code == http.StatusNoContent
 	}
+
 	if allDone() {
 		t.Fatal("uncertain work counts as done")
 	}
+
 	for _, key := range []string{"job:a:2026-12-18", "consumer:a:7", "webhook:a:7"} {
 		resolve(t, cluster, key, `"verdict":"committed"`)
 	}
 	for _, pause := range []time.Duration{time.Hour, 25 * time.Hour} {
 		cluster.Advance(pause)
 		if !allDone() || runs != 3 || people != 1 {
-			t.Errorf("after %v: %d runs, %d for people", pause, runs, people)
+			t.Errorf("resolved work after %v: %d runs, %d for people; want it done, with still 3 runs and 1 for people",
+				pause, runs, people)
 		}
 	}
 }

@@ -33,13 +33,13 @@ func TestVectors(t *testing.T) {
 		for _, v := range cases {
 			var wrong []string
 			if network.ask(t, "POST", v.Result, v.play(t, network), &wrong); len(wrong) > 0 {
-				t.Errorf("%s: %q", v.Name, wrong)
+				t.Errorf("the Go client fails the case %s: %q", v.Name, wrong)
 			}
 		}
 
 		var wrong []string
 		if network.ask(t, "GET", p.url+"/verdict", nil, &wrong); len(wrong) > 0 {
-			t.Errorf("at the end: %q", wrong)
+			t.Errorf("the final report on all cases has the errors %q, want none", wrong)
 		}
 	})
 }
@@ -63,17 +63,19 @@ func (n *pipeNetwork) ask(t *testing.T, method, url string, body, answer any) {
 		err = json.Unmarshal(b, answer)
 	}
 	if err != nil {
-		t.Fatalf("%s: %v in %s", url, err, b)
+		t.Fatalf("reading the response of %s: %v in %s", url, err, b)
 	}
 }
 
 // play makes the guarded call of a case, and returns how it ended.
 func (v *assignment) play(t *testing.T, network *pipeNetwork) map[string]any {
-	c, err := client.New(client.WithEndpoints(v.Endpoints...), client.WithToken(v.Token), client.WithoutDiscovery(), client.WithTransport(network.newTransport()))
+	c, err := client.New(client.WithEndpoints(v.Endpoints...), client.WithToken(v.Token), client.WithoutDiscovery(),
+		client.WithTransport(network.newTransport()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
+
 	wait, _ := time.ParseDuration(v.Wait)
 	call := client.Call{Key: v.Key, Operation: v.Operation, Request: jsontext.Value(v.Request), Wait: wait}
 	out, err := client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (jsontext.Value, error) {
@@ -92,6 +94,7 @@ func (v *assignment) play(t *testing.T, network *pipeNetwork) map[string]any {
 		}
 		return nil, errBroke
 	})
+
 	var failed *client.FailedError
 	switch {
 	case err == nil:
@@ -107,9 +110,10 @@ func (v *assignment) play(t *testing.T, network *pipeNetwork) map[string]any {
 	case errors.Is(err, client.ErrUncertain):
 		return map[string]any{"error": "idempotency_uncertain"}
 	}
+
 	problem, ok := errors.AsType[*idem.Error](err)
 	if !ok {
-		t.Fatalf("%s: an error without a code: %v", v.Name, err)
+		t.Fatalf("%s: Do returned %v, want an error with a code", v.Name, err)
 	}
 	return map[string]any{"error": problem.Code}
 }

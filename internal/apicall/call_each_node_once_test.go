@@ -34,7 +34,8 @@ func TestOperatorsAreKnownBeforeTheHandshake(t *testing.T) {
 	for path, want := range map[string]bool{"/v1/cluster": true, "/v1/namespaces/default/reserve": false} {
 		_, _ = round.SendTo(t.Context(), node.URL, &Request{Method: http.MethodPost, Path: path})
 		if got := nodetest.Receive(t, offered); got[0] != "http/1.1" || slices.Contains(got, pki.OperatorProtocol) != want {
-			t.Errorf("%s offers %v", path, got)
+			t.Errorf("the handshake for %s offers %v, want http/1.1 first, and the operator protocol: %t",
+				path, got, want)
 		}
 	}
 }

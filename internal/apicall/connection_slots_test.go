@@ -12,10 +12,11 @@ func TestSettlementsNeverWaitBehindClaims(t *testing.T) {
 		e := &endpoint{}
 		for _, r := range []*Request{{Claims: true, Wait: time.Second}, {Claims: true}, {Op: "extend"}, {}} {
 			if _, err := e.acquireConnectionSlot(t.Context(), r, 1, time.Second); err != nil {
-				t.Errorf("%+v: %v", r, err)
+				t.Errorf("the first request of its kind, %+v, got no connection slot: %v", r, err)
 			}
 			if _, err := e.acquireConnectionSlot(t.Context(), r, 1, time.Second); !errors.Is(err, errQueued) || !wasNeverSent(err) || r.crowded {
-				t.Errorf("beyond the limit, %+v: %v", r, err)
+				t.Errorf("the request %+v beyond the limit: error = %v, want errQueued, never sent and not crowded",
+					r, err)
 			}
 		}
 	})
@@ -26,7 +27,7 @@ func TestATryThatWasNotSentSaysSoOnOneLine(t *testing.T) {
 		_, err := (&endpoint{}).acquireConnectionSlot(t.Context(), &Request{}, 0, time.Second)
 		const want = "context deadline exceeded; the call waited behind others; this try was not sent"
 		if err == nil || err.Error() != want {
-			t.Errorf("got %q, want %q", err, want)
+			t.Errorf("a try without a connection slot: error = %q, want %q", err, want)
 		}
 	})
 }
@@ -40,7 +41,8 @@ func TestATryQueuesForAsLongAsItsNodeDecides(t *testing.T) {
 		}
 		_, err := e.acquireConnectionSlot(t.Context(), r, 1, time.Second)
 		if took := time.Since(began); took != 5500*time.Millisecond || !r.crowded {
-			t.Errorf("after %s: %v", took, err)
+			t.Errorf("the try left the queue after %s with %v, want 5.5s (1s after the last decision) and marked crowded",
+				took, err)
 		}
 	})
 }

@@ -51,17 +51,17 @@ func TestATimeoutKeepsItsConnectionAndACancellationClosesIt(t *testing.T) {
 		}
 		for range 5 {
 			if err := ask(t.Context()); !errors.Is(err, context.DeadlineExceeded) || wasNeverSent(err) {
-				t.Fatal(err)
+				t.Fatalf("a try with a late response: error = %v, want a timeout of a request that was sent", err)
 			}
 		}
 		if n := network.opened.Load(); n != 2 { // the first timeout shows that the node is late
-			t.Errorf("five late responses took %d connections", n)
+			t.Errorf("five late responses took %d connections, want 2", n)
 		}
 		ctx, leave := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, leave)
 		_, _ = ask(ctx), ask(t.Context())
 		if n := network.opened.Load(); n != 3 {
-			t.Errorf("%d connections after a caller has left", n)
+			t.Errorf("%d connections were opened after a cancelled try and one more, want 3", n)
 		}
 	})
 }
@@ -77,7 +77,8 @@ func TestATryThatEndsInItsHandshakeWasNotSent(t *testing.T) {
 		for _, try := range []string{"the first", "one at a node that is known to be late"} {
 			_, err := s.sendOnce(t.Context(), s.endpoints.preferred, &Request{Method: http.MethodPost, Path: "/"}, time.Time{}, time.Second)
 			if !errors.Is(err, context.DeadlineExceeded) || !wasNeverSent(err) {
-				t.Errorf("%s: %v", try, err)
+				t.Errorf("a try that ends while it dials (%s): error = %v, want a timeout that says never sent",
+					try, err)
 			}
 		}
 	})
@@ -88,8 +89,8 @@ func TestDialsQueueAndFailTogether(t *testing.T) {
 		err   error
 		takes time.Duration
 	}{
-		"a node that is slow":       {nil, 7 * time.Second}, // 1, 2, 3, and then 4 at a time
-		"a host that never answers": {errors.New("timeout"), time.Second},
+		"a node that is slow":        {nil, 7 * time.Second}, // 1, 2, 3, and then 4 at a time
+		"a host that never responds": {errors.New("timeout"), time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -98,17 +99,18 @@ func TestDialsQueueAndFailTogether(t *testing.T) {
 					return nil, c.err
 				}}
 				LimitDials(transport)
+
 				var dials sync.WaitGroup
 				began := time.Now()
 				for range 5 * maxConcurrentDials {
 					dials.Go(func() {
 						if _, err := transport.DialContext(t.Context(), "tcp", "n1:1"); !errors.Is(err, c.err) {
-							t.Error(err)
+							t.Errorf("a queued dial: error = %v, want %v", err, c.err)
 						}
 					})
 				}
 				if dials.Wait(); time.Since(began) != c.takes {
-					t.Errorf("the dials took %s", time.Since(began))
+					t.Errorf("the queued dials took %s, want %s", time.Since(began), c.takes)
 				}
 			})
 		})

@@ -12,16 +12,16 @@ import (
 
 func TestADarkAddressDelaysAConnectionByAQuarterSecond(t *testing.T) {
 	for name, c := range map[string]struct {
-		fates string // for each address: dark, refusing, slow or live
+		fates string // a letter for each address: drops packets, refuses, slow or live
 		took  time.Duration
 		ok    bool
 	}{
-		"first is live":    {"lll", 0, true},
-		"first is dark":    {"dl", nextAddressDelay, true},
-		"two are dark":     {"ddl", 2 * nextAddressDelay, true},
-		"first refuses":    {"rl", 0, true},
-		"the slow one too": {"sd", time.Second, true},
-		"all are dark":     {"dd", 2*time.Second + nextAddressDelay, false},
+		"first is live":     {"lll", 0, true},
+		"first is silent":   {"dl", nextAddressDelay, true},
+		"two are silent":    {"ddl", 2 * nextAddressDelay, true},
+		"first refuses":     {"rl", 0, true},
+		"slow, then silent": {"sd", time.Second, true},
+		"all are silent":    {"dd", 2*time.Second + nextAddressDelay, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -45,10 +45,11 @@ func TestADarkAddressDelaysAConnectionByAQuarterSecond(t *testing.T) {
 					conn, _ := net.Pipe()
 					return conn, nil
 				}
+
 				began := time.Now()
 				_, err := d.DialContext(t.Context(), "tcp", "onced.test:4747")
 				if took := time.Since(began); took != c.took || (err == nil) != c.ok {
-					t.Errorf("after %s: %v", took, err)
+					t.Errorf("the dial ended after %s with %v, want %s and connected: %t", took, err, c.took, c.ok)
 				}
 			})
 		})

@@ -6,7 +6,7 @@ func TestANodeThatExpectsTLSIsNamed(t *testing.T) {
 	t.Parallel()
 	answer := &Response{Status: 400, Body: []byte("This port speaks HTTPS: write https:// for http://\n")}
 	if got := (&NotFromNodeError{Endpoint: "http://n1:4747", Response: answer}).Error(); got != "http://n1:4747 expects TLS: use https://" {
-		t.Errorf("got %q", got)
+		t.Errorf("the error for plain HTTP at a TLS port is %q, want the advice to use https://", got)
 	}
 }
 
@@ -34,12 +34,14 @@ func TestDiscoveredEndpoints(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got := ""
 		if n := e.trustedEndpointForMember(test.address); n != nil {
 			got = n.base
 		}
 		if got != test.want {
-			t.Errorf("%s told by %s is %q, want %q", test.address, test.from, got, test.want)
+			t.Errorf("the address %s, discovered at %s, becomes the endpoint %q, want %q",
+				test.address, test.from, got, test.want)
 		}
 	}
 }

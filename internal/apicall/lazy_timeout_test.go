@@ -29,6 +29,7 @@ func TestALazyTimeoutEndsLikeThatOfTheStandardLibrary(t *testing.T) {
 		func(ctx context.Context) string { return fmt.Sprint(ctx.Value(lazyTestKey{})) },
 		func(ctx context.Context) string { return fmt.Sprint(isClosed(ctx.Done())) },
 	}
+
 	for seed := range uint64(1000) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
@@ -38,6 +39,7 @@ func TestALazyTimeoutEndsLikeThatOfTheStandardLibrary(t *testing.T) {
 			defer cancelLazy()
 			plain, cancelPlain := context.WithTimeout(parent, 2*time.Second)
 			defer cancelPlain()
+
 			pairs := [][2]context.Context{{lazy, plain}}
 			for step := range 12 {
 				switch action := random.IntN(10); {
@@ -56,9 +58,11 @@ func TestALazyTimeoutEndsLikeThatOfTheStandardLibrary(t *testing.T) {
 					pairs = append(pairs, [2]context.Context{lazyChild, plainChild})
 				}
 				synctest.Wait()
+
 				look, pair := looks[random.IntN(len(looks))], pairs[random.IntN(len(pairs))]
 				if got, want := look(pair[0]), look(pair[1]); got != want {
-					t.Fatalf("seed %d, step %d: %s, want %s", seed, step, got, want)
+					t.Fatalf("seed %d, step %d: the lazy timeout reports %s, want %s as context.WithTimeout does",
+						seed, step, got, want)
 				}
 			}
 		})
@@ -79,7 +83,7 @@ func TestAWaitWithoutATimerEndsOnTime(t *testing.T) {
 			began := time.Now()
 			<-doneUntil(ctx, began.Add(time.Minute))
 			if took := time.Since(began); took != c.want || ctx.Err() == nil {
-				t.Errorf("%s: after %v, with %v", name, took, ctx.Err())
+				t.Errorf("%s: the wait ended after %v with %v, want an error after %v", name, took, ctx.Err(), c.want)
 			}
 		})
 	}
@@ -106,7 +110,8 @@ func TestAWaitThatTheParentHasEndedHasACause(t *testing.T) {
 		cancelParent()
 		<-doneUntil(ctx, time.Now())
 		if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
-			t.Errorf("the cause is %v", cause)
+			t.Errorf("after its parent was cancelled, the lazy timeout has the cause %v, want context.Canceled",
+				cause)
 		}
 		time.Sleep(time.Second)
 	})
@@ -125,7 +130,8 @@ func TestAParentEndsALazyTimeoutOnlyByDone(t *testing.T) {
 		defer cancel()
 		began := time.Now()
 		if err := ctx.Err(); err != nil {
-			t.Errorf("after %v: %v", time.Since(began), err)
+			t.Errorf("the lazy timeout ended after %v with %v, although its parent's Done is not closed",
+				time.Since(began), err)
 		}
 	})
 }

@@ -29,7 +29,7 @@ func claimOverOneConnection(e *endpoint) bool {
 	return ctx.Err() == nil
 }
 
-// Workers call again when they have their result. In turns, each waits for a third of its time.
+// Workers call again when they have their result. Served in order, each waits for a third of its timeout.
 func TestClaimOrder_NoWorkerStarves(t *testing.T) {
 	const workers = 100
 	for _, stall := range []time.Duration{0, 2 * claimTimeout} {
@@ -95,7 +95,7 @@ func TestClaimOrder_InABatch(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s, err := New([]string{"http://127.0.0.1:1"}, Config{Transport: refusingTransport{}, Token: &Token{}})
 			if err != nil {
-				t.Fatal("the caller is refused:", err)
+				t.Fatalf("New failed: %v", err)
 			}
 			defer s.Close()
 			e, now := &endpoint{base: "http://127.0.0.1:1"}, time.Now()
@@ -108,7 +108,10 @@ func TestClaimOrder_InABatch(t *testing.T) {
 				ctx, cancel := context.WithDeadline(t.Context(), queued.Add(10*time.Second))
 				defer cancel()
 				halfABatch := []byte(`{"key":"` + strings.Repeat("k", maxBatchBytes/2) + `"}`)
-				try := &queuedRequest{ctx: ctx, op: "reserve", body: halfABatch, claims: c.claims, queued: queued, limit: time.Minute, done: make(chan struct{}, 1)}
+				try := &queuedRequest{
+					ctx: ctx, op: "reserve", body: halfABatch, claims: c.claims,
+					queued: queued, limit: time.Minute, done: make(chan struct{}, 1),
+				}
 				q.unsentClaimsOrOutcomes(c.claims).add(try)
 				tries = append(tries, try)
 			}

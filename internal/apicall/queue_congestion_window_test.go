@@ -22,6 +22,7 @@ func TestTimeoutsInAnOutageSetNoWindow(t *testing.T) {
 	}
 	hear(&Response{Status: http.StatusCreated, Header: http.Header{"Onced-Leader": {"n1"}}}, nil)
 	if hear(nil, context.DeadlineExceeded); w.remainingClaims(0) != smallestWindow {
-		t.Errorf("after the outage a timeout leaves room for %d claims", w.remainingClaims(0))
+		t.Errorf("after the outage a timeout sets a window of %d claims, want %d",
+			w.remainingClaims(0), smallestWindow)
 	}
 }

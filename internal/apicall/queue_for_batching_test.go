@@ -26,7 +26,10 @@ func TestAShortTryLeavesBeforeItEnds(t *testing.T) {
 		for limit, want := range map[time.Duration]time.Duration{first: first / 4, first / 2: first / 4, first / 4: first / 8, first / 8: first / 16} {
 			e, began := &endpoint{base: "http://127.0.0.1:1"}, time.Now()
 			s.batchQueueFor(e, batchQueueKey{path: "/v1/namespaces/default/"}).addInFlight(&inFlightRequest{began: began, claims: 1})
-			r := &Request{Method: http.MethodPost, Path: "/v1/namespaces/default/reserve", Op: "reserve", Body: []byte(`{"key":"order-0001"}`), Claims: true, firstLimit: first}
+			r := &Request{
+				Method: http.MethodPost, Path: "/v1/namespaces/default/reserve", Op: "reserve",
+				Body: []byte(`{"key":"order-0001"}`), Claims: true, firstLimit: first,
+			}
 			_, err := s.sendOrEnqueue(t.Context(), e, r, began.Add(2*limit), limit)
 			if waited := time.Since(began); !errors.Is(err, errors.ErrUnsupported) || waited != want {
 				t.Errorf("a try of %v ended after %v with %v, want it sent after %v", limit, waited, err, want)
@@ -44,7 +47,10 @@ func TestABatchEndsIfTheWindowShrinksAsItLeaves(t *testing.T) {
 		}
 		defer s.Close()
 		e, now := &endpoint{base: "http://127.0.0.1:1"}, time.Now()
-		qr := &queuedRequest{ctx: t.Context(), op: "reserve", body: []byte(`{"key":"order-0001"}`), claims: true, queued: now, limit: time.Second, done: make(chan struct{}, 1)}
+		qr := &queuedRequest{
+			ctx: t.Context(), op: "reserve", body: []byte(`{"key":"order-0001"}`), claims: true,
+			queued: now, limit: time.Second, done: make(chan struct{}, 1),
+		}
 
 		e.queues.mu.Lock()
 		q := s.batchQueueFor(e, batchQueueKey{path: "/v1/namespaces/default/"})

@@ -13,7 +13,7 @@ func FuzzFastParseBatchResults(f *testing.F) {
 		if got := fastParseBatchResults(b); got != nil {
 			var want map[string][]batchItemResult
 			if err := json.Unmarshal(b, &want); err != nil || !reflect.DeepEqual(got, want["results"]) {
-				t.Errorf("%s: %v, the library has %v, %v", b, got, want, err)
+				t.Errorf("the fast parser reads %s as %v, want the JSON library's %v, %v", b, got, want, err)
 			}
 		}
 	})

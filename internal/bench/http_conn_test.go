@@ -17,7 +17,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// rawServer serves each connection with the answers that script returns for it, one
+// rawServer serves each connection with the responses that script returns for it, one
 // for each request, and then closes it.
 func rawServer(t *testing.T, script func(connection int) []string) (address string) {
 	t.Helper()
@@ -77,15 +77,18 @@ func TestConnReads(t *testing.T) {
 			t.Parallel()
 			conn := newHTTPConn([]string{rawServer(t, func(int) []string { return []string{c.answer} })}, 0)
 			defer conn.close()
+
 			status, body, err := conn.roundTrip(t.Context(), []byte(request))
 			if c.code != "" {
 				if err == nil || errorCode(err) != c.code || conn.c != nil {
-					t.Errorf("%d %q %v", status, body, err)
+					t.Errorf("roundTrip = %d, %q, %v; want the error code %s and the connection closed",
+						status, body, err, c.code)
 				}
 				return
 			}
 			if err != nil || status != c.status || string(body) != c.body {
-				t.Errorf("%d %d bytes %v", status, len(body), err)
+				t.Errorf("roundTrip = status %d, %d bytes, %v; want status %d and the %d bytes sent",
+					status, len(body), err, c.status, len(c.body))
 			}
 		})
 	}
@@ -110,7 +113,8 @@ func TestConnGoesOn(t *testing.T) {
 		_, body, err := conn.roundTrip(t.Context(), []byte(request))
 		if want == "" {
 			if errorCode(err) != codeLost {
-				t.Errorf("call %d: %q, %v", i, body, err)
+				t.Errorf("call %d, on a connection that the server closed = %q, %v; want the error code %s",
+					i, body, err, codeLost)
 			}
 			continue
 		}
@@ -119,7 +123,7 @@ func TestConnGoesOn(t *testing.T) {
 		}
 	}
 	if a.Load() != 2 || b.Load() != 1 {
-		t.Errorf("%d and %d connections", a.Load(), b.Load())
+		t.Errorf("the two servers got %d and %d connections, want 2 and 1", a.Load(), b.Load())
 	}
 }
 
@@ -128,13 +132,13 @@ func TestConnWithoutAServer(t *testing.T) {
 	gone := nodetest.Address(nodetest.FreePorts(t, 1))
 	conn := newHTTPConn([]string{gone, gone}, 1)
 	if _, _, err := conn.roundTrip(t.Context(), []byte(request)); err == nil || errorCode(err) != codeNoConnection {
-		t.Error(err)
+		t.Errorf("roundTrip without a server: error = %v, want the code %s", err, codeNoConnection)
 	}
 	there := rawServer(t, func(int) []string { return []string{"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"} })
 	conn = newHTTPConn([]string{gone, there}, 0)
 	defer conn.close()
 	if status, _, err := conn.roundTrip(t.Context(), []byte(request)); err != nil || status != 200 {
-		t.Error(status, err)
+		t.Errorf("roundTrip with a server at the second address = %d, %v; want 200", status, err)
 	}
 }
 
@@ -152,7 +156,7 @@ func TestConnEndsWithItsContext(t *testing.T) {
 	go func() { nodetest.Receive(t, asked); cancel() }()
 	conn := newHTTPConn([]string{strings.TrimPrefix(s.URL, "http://")}, 0)
 	if _, _, err := conn.roundTrip(ctx, []byte(request)); err == nil || errorCode(err) != codeTimeout {
-		t.Error(err)
+		t.Errorf("cancelled roundTrip: error = %v, want the code %s", err, codeTimeout)
 	}
 }
 
@@ -166,6 +170,7 @@ func TestCallsAllocateNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	go func() {
 		c, err := l.Accept()
 		if err != nil {
@@ -181,12 +186,14 @@ func TestCallsAllocateNothing(t *testing.T) {
 			_, _ = c.Write(answers[i%2])
 		}
 	}()
+
 	op, err := Lifecycle([]string{"http://" + l.Addr().String()}, "default", 64)(0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	var failed error
 	allocations := testing.AllocsPerRun(200, func() {
 		if n, err := op(ctx); n != 1 || err != nil {
@@ -194,7 +201,7 @@ func TestCallsAllocateNothing(t *testing.T) {
 		}
 	})
 	if failed != nil || allocations >= 1 {
-		t.Errorf("%v allocations, %v", allocations, failed)
+		t.Errorf("an operation makes %v allocations, error %v; want neither", allocations, failed)
 	}
 }
 
@@ -223,12 +230,14 @@ func TestServers(t *testing.T) {
 		t.Cleanup(s.Close)
 		return s.URL
 	}
+
 	var start, cpu, mallocs, otherStart, otherCPU, otherMallocs atomic.Int64
 	start.Store(1000)
 	otherStart.Store(1000) // in the same tick
 	otherCPU.Store(500)
 	a, b := node("n1", "n2", &start, &cpu, &mallocs), node("n2", "n2", &start, &cpu, &mallocs)
 	c, d, e := node("n3", "n9", &otherStart, &otherCPU, &otherMallocs), node("n4", "", nil, nil, nil), node("n5", "n2", nil, nil, nil)
+
 	for _, want := range []struct {
 		from   []string
 		leader string
@@ -242,33 +251,36 @@ func TestServers(t *testing.T) {
 		got, err := Leader(t.Context(), nil, "", want.from)
 		if want.leader == "" {
 			if err == nil || errors.Is(err, ErrNoResponse) {
-				t.Error(got, err)
+				t.Errorf("Leader of a cluster without one = %v, %v; want an error other than ErrNoResponse", got, err)
 			}
 			continue
 		}
 		if err != nil || got[0] != want.leader {
-			t.Errorf("%v: %v, %v", want, got, err)
+			t.Errorf("Leader(%v) = %v, %v; want %s first", want.from, got, err, want.leader)
 		}
 	}
+
 	if _, err := Leader(t.Context(), nil, "", []string{"http://127.0.0.1:1"}); !errors.Is(err, ErrNoResponse) {
-		t.Error(err)
+		t.Errorf("Leader without a server: error = %v, want ErrNoResponse", err)
 	}
 	if err := CheckAnyResponds(t.Context(), nil, []string{"http://127.0.0.1:1"}); !errors.Is(err, ErrNoResponse) {
-		t.Error(err)
+		t.Errorf("CheckAnyResponds without a server: error = %v, want ErrNoResponse", err)
 	}
 	if err := CheckAnyResponds(t.Context(), nil, []string{"http://127.0.0.1:1", a}); err != nil {
 		t.Error(err)
 	}
+
 	of := CPUOfServers(nil, "", []string{a, b, c})
 	first, err := of()
 	if err != nil {
 		t.Fatal(err)
 	}
-	near(t, "first", first.Seconds(), 504, 520) // a and b are the same process
+	// a and b are the same process.
+	near(t, "the servers' CPU time in seconds", first.Seconds(), 504, 520)
 	if second, err := of(); err != nil || second-first != 2*time.Second {
-		t.Errorf("%v, then %v, %v", first, second, err)
+		t.Errorf("the servers' CPU time is %v, then %v, %v; want 2s more, one for each process", first, second, err)
 	}
 	if _, err := CPUOfServers(nil, "", []string{a, d})(); err == nil {
-		t.Error("a node that does not tell is left out")
+		t.Error("CPUOfServers succeeded although a node reports no CPU time")
 	}
 }

@@ -44,6 +44,7 @@ func TestOpenLoopCountsFromWhenACallWasDue(t *testing.T) {
 		}
 		return time.Millisecond
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		l := Load{Clients: 1, Rate: 100, For: 10 * time.Second, Start: sleeps(hangs)}
 		r, err := l.Run(t.Context(), nil)
@@ -51,13 +52,14 @@ func TestOpenLoopCountsFromWhenACallWasDue(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.Operations != 1000 || len(r.Errors) != 0 {
-			t.Errorf("%+v", r)
+			t.Errorf("open loop with a call that hangs: result %+v, want 1000 operations and no errors", r)
 		}
 		near(t, "p50", r.LatencyMs.P50, 0.9, 1.1)
 		near(t, "p99", r.LatencyMs.P99, 850, 1000) // 111 calls waited
 		near(t, "max", r.LatencyMs.Max, 995, 1005)
 		near(t, "ops/s", r.OpsPerSecond, 99, 101)
 	})
+
 	synctest.Test(t, func(t *testing.T) {
 		l := Load{Clients: 1, For: 10 * time.Second, Start: sleeps(hangs)}
 		r, err := l.Run(t.Context(), nil)
@@ -87,7 +89,7 @@ func TestOpenLoopUsesFreeClients(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.Operations != 1000 {
-			t.Errorf("%+v", r)
+			t.Errorf("open loop with a free second client: result %+v, want 1000 operations", r)
 		}
 		near(t, "p99", r.LatencyMs.P99, 0.9, 1.1)
 	})
@@ -102,7 +104,8 @@ func TestOpenLoopReportsWhatItCouldNotSend(t *testing.T) {
 			t.Fatal(err)
 		}
 		if sent := r.Operations; sent > 11 || r.Errors[notSentCode] != 1000-sent {
-			t.Errorf("%+v", r)
+			t.Errorf("overloaded open loop: result %+v, want at most 11 operations, and the rest of 1000 as not sent",
+				r)
 		}
 	})
 }
@@ -128,11 +131,12 @@ func TestWarmupAndEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.Operations != 7 || len(r.Errors) != 0 || r.Seconds != 3 || r.LatencyMs.Max < 2990 {
-			t.Errorf("%+v", r)
+			t.Errorf("result %+v, want only the call after the warm-up: 7 operations in 3 s, and no errors", r)
 		}
 		near(t, "ops/s", r.OpsPerSecond, 2.3, 2.4)
 		if len(seen) < 30 || !seen[0].Warmup || seen[len(seen)-1].Warmup || seen[0].Total != 7*time.Second {
-			t.Errorf("progress: %+v", seen)
+			t.Errorf("the progress reports are %+v, want at least 30 that begin in the warm-up, with a total of 7s",
+				seen)
 		}
 	})
 }
@@ -150,7 +154,8 @@ func TestACallThatHangs(t *testing.T) {
 		begin := time.Now()
 		r, err := l.Run(t.Context(), nil)
 		if err != nil || r.Errors[codeTimeout] != 3 || time.Since(begin) != time.Second+Grace {
-			t.Errorf("%+v, %v, after %v", r, err, time.Since(begin))
+			t.Errorf("Run with calls that hang = %+v, %v after %v; want 3 timeouts after %v",
+				r, err, time.Since(begin), time.Second+Grace)
 		}
 	})
 }
@@ -163,7 +168,7 @@ func TestRunEndsEarly(t *testing.T) {
 		l := Load{Clients: 4, Rate: 100, Warmup: time.Second, For: time.Hour, Start: sleeps(func(int) time.Duration { return time.Millisecond })}
 		r, err := l.Run(ctx, nil)
 		if !errors.Is(err, context.DeadlineExceeded) || r == nil {
-			t.Fatal(r, err)
+			t.Fatalf("Run whose context ends = %v, %v; want a result and context.DeadlineExceeded", r, err)
 		}
 		near(t, "operations", float64(r.Operations), 195, 201)
 		near(t, "seconds", r.Seconds, 1.9, 2.1)
@@ -181,7 +186,7 @@ func TestStartMayFail(t *testing.T) {
 		return func(context.Context) (int, error) { return 1, nil }, nil
 	}
 	if r, err := (Load{Clients: 3, For: time.Second, Start: start}).Run(t.Context(), nil); !errors.Is(err, cause) || r != nil {
-		t.Error(r, err)
+		t.Errorf("Run with a client that cannot start = %v, %v; want no result and the client's error", r, err)
 	}
 	for _, l := range []Load{
 		{For: time.Second, Start: start},
@@ -190,7 +195,7 @@ func TestStartMayFail(t *testing.T) {
 		{Clients: 1, For: time.Second, Rate: -1, Start: start},
 	} {
 		if _, err := l.Run(t.Context(), nil); err == nil {
-			t.Errorf("%+v ran", l)
+			t.Errorf("Run accepted the invalid load %+v", l)
 		}
 	}
 }
@@ -212,7 +217,7 @@ func TestProcessorTime(t *testing.T) {
 		near(t, "server CPU", r.ServerCpuUs, 4990, 5010)
 		l.CPU = func() (time.Duration, error) { return 0, errors.New("gone") }
 		if r, err = l.Run(t.Context(), nil); err != nil || r.ServerCpuUs != 0 {
-			t.Error(r, err)
+			t.Errorf("Run that cannot read the servers' CPU time = %v, %v; want a result without it", r, err)
 		}
 	})
 }
@@ -232,10 +237,10 @@ func TestCPUOf(t *testing.T) {
 	}
 	after, err := CPUOf(os.Getpid())
 	if err != nil || after-before < 30*time.Millisecond {
-		t.Errorf("%v, then %v, %v", before, after, err)
+		t.Errorf("CPUOf = %v, and after 50ms of work %v, %v; want at least 30ms more", before, after, err)
 	}
 	if twice, err := CPUOf(os.Getpid(), os.Getpid()); err != nil || twice < 2*after {
-		t.Errorf("twice is %v, %v", twice, err)
+		t.Errorf("CPUOf with the same process twice = %v, %v; want at least %v", twice, err, 2*after)
 	}
 	if _, err := CPUOf(1 << 30); err == nil {
 		t.Error("no error for a process that is not there")
@@ -256,7 +261,7 @@ func TestErrorsAreCountedByCode(t *testing.T) {
 		{&fs.PathError{Op: "open", Path: "a", Err: errors.New("broken")}, "broken"},
 	} {
 		if got := errorCode(c.err); got != c.want {
-			t.Errorf("%v: %s, want %s", c.err, got, c.want)
+			t.Errorf("errorCode(%v) = %s, want %s", c.err, got, c.want)
 		}
 	}
 	w := newWorkerStats(nil)
@@ -264,7 +269,8 @@ func TestErrorsAreCountedByCode(t *testing.T) {
 		w.recordCall(0, errors.New("kind "+strconv.Itoa(i)), 0, time.Now())
 	}
 	if len(w.errors) != maxErrorKinds+1 || w.errors["other"] != 100-maxErrorKinds {
-		t.Errorf("%v", w.errors)
+		t.Errorf("100 kinds of errors are counted as %v, want %d kinds and the rest as other",
+			w.errors, maxErrorKinds)
 	}
 }
 
@@ -287,6 +293,7 @@ func TestWorkersAreMerged(t *testing.T) {
 	near(t, "p99.9", r.LatencyMs.P999, 998, 1001)
 	near(t, "max", r.LatencyMs.Max, 999, 1001)
 	if r.Operations != 1003 || r.OpsPerSecond != 100.3 || r.Errors["a"] != 2 || r.Errors["b"] != 1 || r.Failed() != 3 || !c.last.Equal(at.Add(2000)) {
-		t.Errorf("%+v, last %v", r, c.last)
+		t.Errorf("merged result %+v, last call at %v; want 1003 operations in 10 s, errors a: 2 and b: 1, last at %v",
+			r, c.last, at.Add(2000))
 	}
 }

@@ -28,10 +28,11 @@ func (n *machineNode) Status(context.Context) idem.ClusterStatus {
 	return idem.ClusterStatus{Leader: &leader, Nodes: []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://127.0.0.1:1"}}}
 }
 
-// startNode serves the product's API on a machine of its own. wrap may be nil.
+// startNode serves the product's API on a state machine of its own. wrap may be nil.
 func startNode(t *testing.T, wrap func(http.Handler) http.Handler) (endpoint string) {
 	t.Helper()
-	node := memnode.New(new(sync.Mutex), fsm.New(fsm.NewMemory()), func() fsm.Moment { return memnode.At(time.Now()) }, func([]*fsm.Command) error { return nil })
+	node := memnode.New(new(sync.Mutex), fsm.New(fsm.NewMemory()), func() fsm.Moment { return memnode.At(time.Now()) },
+		func([]*fsm.Command) error { return nil })
 	ids := 0
 	var mu sync.Mutex // guards ids
 	var h http.Handler = httpapi.NewHTTPServer(httpapi.New(httpapi.Options{
@@ -52,7 +53,7 @@ func startNode(t *testing.T, wrap func(http.Handler) http.Handler) (endpoint str
 	return s.URL
 }
 
-// canned serves the same answer to every call.
+// canned serves the same response to every call.
 func canned(t *testing.T, status int, body string) (endpoint string) {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

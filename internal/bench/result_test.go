@@ -27,18 +27,19 @@ func TestResultJSON(t *testing.T) {
 			`"errors":{"idempotency_unavailable":1,"not_sent":3},"latencyMs":{"p50":11.9,"p90":18.2,"p99":25.1,"p99.9":40.9,"max":61.3},` +
 			`"clientCpuUs":41.5,"serverCpuUs":190.25}`},
 		{&Result{Workload: "storm", Errors: map[string]int64{}, Storm: &StormCount{Keys: 2, Grants: 1}}, `{"workload":"storm","clients":0,"seconds":0,` +
-			`"operations":0,"opsPerSecond":0,"errors":{},"latencyMs":{"p50":0,"p90":0,"p99":0,"p99.9":0,"max":0},"storm":{"keys":2,"grants":1,"doubleGrants":0}}`},
+			`"operations":0,"opsPerSecond":0,"errors":{},"latencyMs":{"p50":0,"p90":0,"p99":0,"p99.9":0,"max":0},` +
+			`"storm":{"keys":2,"grants":1,"doubleGrants":0}}`},
 	} {
 		got, err := json.Marshal(c.r, json.Deterministic(true))
 		if err != nil || string(got) != c.want {
-			t.Errorf("%v\n got %s\nwant %s", err, got, c.want)
+			t.Errorf("the result as JSON: error %v\n got %s\nwant %s", err, got, c.want)
 		}
 		var back Result
 		if err := json.Unmarshal(got, &back); err != nil {
 			t.Error(err)
 		}
 		if d := cmp.Diff(c.r, &back); d != "" {
-			t.Error(d)
+			t.Errorf("the result changes when it is read back from JSON (-want +got):\n%s", d)
 		}
 	}
 }
@@ -60,10 +61,10 @@ CPU us for each  client 41.5  servers 190
 errors           none
 `
 	if d := cmp.Diff(want, r.Text()); d != "" {
-		t.Error(d)
+		t.Errorf("the result's text differs (-want +got):\n%s", d)
 	}
 	if text := someResult().Text(); !strings.Contains(text, "error            not_sent") {
-		t.Error(text)
+		t.Errorf("the result's text has no line for the error not_sent:\n%s", text)
 	}
 }
 
@@ -80,11 +81,11 @@ func TestCompared(t *testing.T) {
 		"servers CPU us for each     190  0.000   0.00", "not the same load: lifecycle with 64 clients before, lifecycle with 32 now",
 	} {
 		if !strings.Contains(got, want) {
-			t.Errorf("no %q in\n%s", want, got)
+			t.Errorf("the comparison lacks %q:\n%s", want, got)
 		}
 	}
 	if same := before.Compared(before); strings.Contains(same, "not the same load") {
-		t.Error(same)
+		t.Errorf("a result that is compared with itself is called another load:\n%s", same)
 	}
 }
 
@@ -104,20 +105,25 @@ func TestSLO(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
+
 		missed := ""
 		for _, o := range all {
 			missed += o.Missed(r)
 			if o.Missed(&Result{}) == "" {
-				t.Errorf("%s is met by nothing", c.slo)
+				t.Errorf("the SLO %s is met by a result without operations", c.slo)
 			}
 		}
 		if missed != c.missed {
-			t.Errorf("%s: %q, want %q", c.slo, missed, c.missed)
+			t.Errorf("the SLO %s reports the miss %q, want %q", c.slo, missed, c.missed)
 		}
 	}
-	for _, bad := range []string{"", "p99", "p99>8ms", "p98<8ms", "p99<8", "p99<0s", "p99<-1ms", "opsPerSecond<5", "opsPerSecond>x", "opsPerSecond>NaN", "p99<8ms,", "p99<=8ms"} {
+
+	for _, bad := range []string{
+		"", "p99", "p99>8ms", "p98<8ms", "p99<8", "p99<0s", "p99<-1ms",
+		"opsPerSecond<5", "opsPerSecond>x", "opsPerSecond>NaN", "p99<8ms,", "p99<=8ms",
+	} {
 		if all, err := ParseSLO(bad); err == nil {
-			t.Errorf("%q is %+v", bad, all)
+			t.Errorf("ParseSLO(%q) = %+v, want an error", bad, all)
 		}
 	}
 }

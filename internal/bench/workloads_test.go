@@ -75,34 +75,40 @@ func TestWorkloads(t *testing.T) {
 			e := startNode(t, counted(&grants, &commits, &replays))
 			c.o.Endpoints = []string{e, e + "/"}
 			c.o.Namespace = "default"
+
 			r := runShort(t, c.o, c.workload, 4)
 			if r.Operations == 0 || len(r.Errors) != 0 || c.o.DoubleGrants() != 0 {
-				t.Fatalf("%+v", r)
+				t.Fatalf("the workload's result is %+v, want operations, and no errors or double grants", r)
 			}
+
 			switch {
 			case c.workload == "reserve":
 				if grants.Load() != r.Operations || commits.Load() != 0 {
-					t.Errorf("%d operations, %d grants", r.Operations, grants.Load())
+					t.Errorf("counted %d operations, and the node made %d grants; want as many, and no commits",
+						r.Operations, grants.Load())
 				}
 			case c.granted:
 				if grants.Load() != r.Operations || commits.Load() != r.Operations {
-					t.Errorf("%d operations, %d grants, %d commits", r.Operations, grants.Load(), commits.Load())
+					t.Errorf("counted %d operations, and the node made %d grants and %d commits; want all equal",
+						r.Operations, grants.Load(), commits.Load())
 				}
 			case c.workload == "replay" || c.o.Replay:
 				if replays.Load() != r.Operations || grants.Load() != 120 || commits.Load() != 120 {
-					t.Errorf("%d operations, %d replays, %d grants, %d commits", r.Operations, replays.Load(), grants.Load(), commits.Load())
+					t.Errorf("%d operations, %d replays, %d grants, %d commits; want a replay each, of 120 prepared keys",
+						r.Operations, replays.Load(), grants.Load(), commits.Load())
 				}
 			case c.workload == "storm":
 				s := c.o.Storm()
 				if s.Grants != grants.Load() || s.Grants < s.Keys-1 || s.Grants == 0 {
-					t.Errorf("%+v, %d grants", s, grants.Load())
+					t.Errorf("the storm counted %+v, and the node made %d grants; want as many, one for each key",
+						s, grants.Load())
 				}
 			}
 		})
 	}
 }
 
-// counted counts what a node answers, before it sends the answer.
+// counted counts the outcomes in a node's response, before the response is sent.
 func counted(grants, commits, replays *atomic.Int64) func(http.Handler) http.Handler {
 	return func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -193,10 +199,12 @@ func TestReplaysAreHeldAgainstWhatWasCommitted(t *testing.T) {
 				fmt.Fprint(w, c.body)
 			})
 		})
+
 		o := &Onced{Endpoints: []string{e}, Replay: c.replay, BatchSize: 1}
 		if err := o.Prepare(t.Context(), 10); err != nil {
 			t.Fatal(err)
 		}
+
 		lying.Store(true)
 		workload := "replay"
 		if c.replay {
@@ -206,9 +214,11 @@ func TestReplaysAreHeldAgainstWhatWasCommitted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		r := runUntilCalled(t, Load{Clients: 1, For: 20 * time.Millisecond, Start: start})
 		if r.Operations != 0 || r.Errors[c.code] == 0 || len(r.Errors) != 1 || (o.DoubleGrants() > 0) != c.doubles {
-			t.Errorf("%s %s: %+v, %d double grants", c.path, c.body, r, o.DoubleGrants())
+			t.Errorf("%s responds %s: result %+v, %d double grants; want only the error %s, and double grants: %t",
+				c.path, c.body, r, o.DoubleGrants(), c.code, c.doubles)
 		}
 	}
 }
@@ -229,7 +239,7 @@ func TestPartOfABatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := op(t.Context()); n != 1 || err != errInFlight {
-		t.Error(n, err)
+		t.Errorf("a batch with one replay and one refusal = %d, %v; want 1 operation and errInFlight", n, err)
 	}
 }
 
@@ -243,7 +253,7 @@ func TestKeysAreNeverTheSame(t *testing.T) {
 				var k benchKey
 				s.writeKey(&k, client, n)
 				if seen[k] {
-					t.Fatalf("%s twice", k)
+					t.Fatalf("the key %s was generated twice", k)
 				}
 				seen[k] = true
 			}
@@ -267,16 +277,17 @@ func TestOncedRefuses(t *testing.T) {
 		{&Onced{Endpoints: e, Mix: Mix{Fresh: -1}}, "mixed"},
 	} {
 		if _, err := c.o.Start(c.workload); err == nil {
-			t.Errorf("%v: %s started", c.o.Endpoints, c.workload)
+			t.Errorf("Start accepted invalid settings with the endpoints %v and the workload %s",
+				c.o.Endpoints, c.workload)
 		}
 	}
 	if _, err := Lifecycle([]string{"ftp://a"}, "", 0)(0); err == nil {
-		t.Error("ftp was taken")
+		t.Error("Lifecycle accepted an ftp endpoint")
 	}
 	if _, err := Lifecycle([]string{"https://a", "http://b"}, "", 0)(0); err == nil {
-		t.Error("https and http were taken at once")
+		t.Error("Lifecycle accepted a mix of https and http endpoints")
 	}
 	if _, err := Lifecycle(nil, "", 0)(0); err == nil {
-		t.Error("no endpoint was taken")
+		t.Error("Lifecycle accepted an empty list of endpoints")
 	}
 }

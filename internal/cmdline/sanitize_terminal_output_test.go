@@ -16,14 +16,14 @@ func TestATerminalGetsNoControlCharacters(t *testing.T) {
 		"\x9b2J\xe2\x82.":            `\x9b2J\xe2\x82.`,
 	} {
 		if got := Printable(text); got != want {
-			t.Errorf("%q: %q, want %q", text, got, want)
+			t.Errorf("Printable(%q) = %q, want %q", text, got, want)
 		}
 		text, want = strings.ReplaceAll(text, "\r\n", "\n"), strings.ReplaceAll(want, "\r\n", "\n")
 		var screen strings.Builder
 		terminal := &Terminal{Raw: &screen}
 		for i := range len(text) {
 			if n, err := terminal.Write([]byte{text[i]}); n != 1 || err != nil {
-				t.Fatal(n, err)
+				t.Fatalf("Write of one byte = %d, %v; want 1, nil", n, err)
 			}
 		}
 		if screen.String() != want {

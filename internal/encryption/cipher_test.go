@@ -29,7 +29,8 @@ func TestKnownCiphertext(t *testing.T) {
 		"f5f8d04344bdc9ff2e9b48697dae56ec3f59fe8e1bb3878c3f9fd0c5cdf6082d1501ff0ba33d5aadca56")
 	got, err := key.Decrypt(outcome, stored)
 	if key.ID().String() != knownID || err != nil || !reflect.DeepEqual(got, card) {
-		t.Errorf("key %s gives %q, %v", key.ID(), got, err)
+		t.Errorf("key %s decrypts the known ciphertext to %q, %v; want key %s and %q",
+			key.ID(), got, err, knownID, card)
 	}
 }
 
@@ -47,9 +48,10 @@ func TestAChangedOrMovedCiphertextDoesNotOpen(t *testing.T) {
 	refused := func(what string, k Key, b Binding, ciphertext []byte) {
 		t.Helper()
 		if got, err := k.Decrypt(b, ciphertext); !errors.Is(err, ErrDamaged) || got.Response != nil {
-			t.Errorf("%s: %q, %v", what, got, err)
+			t.Errorf("Decrypt after a change (%s) = %q, %v; want ErrDamaged and no response", what, got, err)
 		}
 	}
+
 	for i := range stored {
 		for bit := range 8 {
 			changed := bytes.Clone(stored)
@@ -60,6 +62,7 @@ func TestAChangedOrMovedCiphertextDoesNotOpen(t *testing.T) {
 	}
 	refused("longer", key, outcome, append(bytes.Clone(stored), 0))
 	refused("another key", NewKey(), outcome, stored)
+
 	for what, move := range map[string]func(*Binding){
 		"namespace": func(b *Binding) { b.Namespace = "shoq" },
 		"key":       func(b *Binding) { b.Key = "order-0002" },
@@ -73,8 +76,9 @@ func TestAChangedOrMovedCiphertextDoesNotOpen(t *testing.T) {
 		move(&moved)
 		refused(what, key, moved, stored)
 	}
+
 	if got, err := key.Decrypt(outcome, stored); err != nil || !reflect.DeepEqual(got, card) {
-		t.Errorf("unchanged: %q, %v", got, err)
+		t.Errorf("Decrypt of the unchanged ciphertext = %q, %v; want %q", got, err, card)
 	}
 }
 
@@ -85,12 +89,12 @@ func FuzzCiphertext(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte, pointer string) {
 		_, _ = parseDecryptedContent(data)
 		if _, err := key.Decrypt(outcome, data); err == nil {
-			t.Errorf("%x opens", data)
+			t.Errorf("Decrypt accepted the arbitrary bytes %x", data)
 		}
 		want := Content{Response: data, Redacted: []string{pointer, ""}}
 		got, err := key.Decrypt(outcome, key.Encrypt(outcome, want))
 		if err != nil || !bytes.Equal(got.Response, data) || !reflect.DeepEqual(got.Redacted, want.Redacted) {
-			t.Errorf("%q, %v", got, err)
+			t.Errorf("Decrypt after Encrypt = %q, %v; want %q", got, err, want)
 		}
 	})
 }

@@ -15,15 +15,20 @@ func ringOfKnownKey() (Key, *Keyring) {
 func TestKnownDigest(t *testing.T) {
 	key, ring := ringOfKnownKey()
 	if got := key.Digest("shop", "order-0001", "digest"); got != knownDigest || !ring.SameDigest(got, "shop", "order-0001", "digest") {
-		t.Errorf("the digest is %s", got)
+		t.Errorf("Digest = %s, want %s, and that SameDigest accepts it", got, knownDigest)
 	}
-	for _, other := range [][3]string{{"mail", "order-0001", "digest"}, {"shop", "order-0002", "digest"}, {"shop", "order-0001", "other"}, {"shopo", "rder-0001", "digest"}} {
+	for _, other := range [][3]string{
+		{"mail", "order-0001", "digest"},
+		{"shop", "order-0002", "digest"},
+		{"shop", "order-0001", "other"},
+		{"shopo", "rder-0001", "digest"},
+	} {
 		if ring.SameDigest(knownDigest, other[0], other[1], other[2]) {
-			t.Errorf("%q has the same digest", other)
+			t.Errorf("SameDigest accepts the known digest for the other input %q", other)
 		}
 	}
 	if (*Keyring)(nil).SameDigest(knownDigest, "shop", "order-0001", "digest") {
-		t.Error("it was checked without the key")
+		t.Error("SameDigest accepts a keyed digest without having the key")
 	}
 }
 
@@ -34,7 +39,7 @@ func FuzzSameDigest(f *testing.F) {
 	_, ring := ringOfKnownKey()
 	f.Fuzz(func(t *testing.T, stored string) {
 		if same := ring.SameDigest(stored, "shop", "order-0001", "digest"); same != (stored == knownDigest || stored == "digest") {
-			t.Errorf("%q: %t", stored, same)
+			t.Errorf("SameDigest of the stored text %q = %t, want %t", stored, same, !same)
 		}
 	})
 }

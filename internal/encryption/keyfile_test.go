@@ -29,13 +29,16 @@ func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
 	} {
 		keys, err := Parse([]byte(text))
 		if got, want := fmt.Sprint(keys), fmt.Sprintf("[%s %s]", knownID, second.ID()); got != want || err != nil {
-			t.Errorf("%s: %s, %v", name, got, err)
+			t.Errorf("Parse of a key file (%s) = %s, %v; want %s", name, got, err, want)
 		}
 	}
 }
 
 func TestABadKeyIsNamedByItsLineAlone(t *testing.T) {
-	bad := []string{knownKey + knownKey, knownKey + " " + knownKey, `"` + knownKey + `"`, "key=" + knownKey, knownHex + "00", knownKey[:9] + "!" + knownKey[10:]}
+	bad := []string{
+		knownKey + knownKey, knownKey + " " + knownKey, `"` + knownKey + `"`, "key=" + knownKey,
+		knownHex + "00", knownKey[:9] + "!" + knownKey[10:],
+	}
 	for _, key := range []string{knownKey, knownHex} {
 		for cut := 8; cut < len(key); cut++ {
 			bad = append(bad, key[:cut])
@@ -44,7 +47,8 @@ func TestABadKeyIsNamedByItsLineAlone(t *testing.T) {
 	for _, line := range bad {
 		keys, err := Parse([]byte("# keys\r\n" + knownKey + "\r\n" + line + "\r\n"))
 		if keys != nil || err == nil || !strings.HasPrefix(err.Error(), "line 3 ") || strings.Contains(err.Error(), line[:8]) {
-			t.Errorf("%s: %v, %v", line, keys, err)
+			t.Errorf("Parse with the bad line %s = %v, %v; want only an error that names line 3 and does not quote it",
+				line, keys, err)
 		}
 	}
 }
@@ -55,25 +59,25 @@ func TestLimitsOfAKeyFile(t *testing.T) {
 		text = append(text, NewKey().Line(time.Time{})...)
 	}
 	if keys, err := Parse(text); len(keys) != maxKeys {
-		t.Errorf("%d keys, %v", len(keys), err)
+		t.Errorf("Parse of a full key file returned %d keys, %v; want %d", len(keys), err, maxKeys)
 	}
 	for want, text := range map[string]string{"more than 256 keys": string(text) + knownKey, "more than 256 KiB": strings.Repeat("\n", maxFileBytes+1)} {
 		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %s", err, want)
+			t.Errorf("Parse of a key file beyond a limit: error = %v, want %s", err, want)
 		}
 	}
 	if _, err := Open(t.TempDir()); err == nil || !strings.Contains(err.Error(), "not a regular file") {
-		t.Errorf("a folder: %v", err)
+		t.Errorf("Open of a folder: error = %v, want \"not a regular file\"", err)
 	}
 }
 
 func TestAKeyIsNeverPrinted(t *testing.T) {
 	key, _ := parseBase64OrHexKey(knownKey)
 	if got := fmt.Sprintf("%v %+v %#v %x %s", key, key, key, key, key); got != strings.TrimSpace(strings.Repeat(knownID+" ", 5)) {
-		t.Error(got)
+		t.Errorf("a key is formatted as %q, want only its id with every verb", got)
 	}
 	if _, err := ParseID(knownHex); err == nil || strings.Contains(err.Error(), knownHex[:8]) {
-		t.Errorf("a key in place of its id: %v", err)
+		t.Errorf("ParseID of a key in place of its id: error = %v, want one that does not quote the key", err)
 	}
 }
 
@@ -88,7 +92,7 @@ func TestARunningNodeForgetsNoKey(t *testing.T) {
 	write(a.Line(time.Time{}))
 	ring, err := Open(file)
 	if err != nil || ring.Has(b.ID()) {
-		t.Fatal(err)
+		t.Fatalf("Open: error = %v, want a keyring with only the file's key", err)
 	}
 	for _, step := range []struct {
 		text   string
@@ -98,7 +102,8 @@ func TestARunningNodeForgetsNoKey(t *testing.T) {
 		write(step.text)
 		ring.Reload()
 		if !ring.Has(a.ID()) || !ring.Has(b.ID()) || !slices.Equal(ring.InFile(), step.inFile) || (ring.Fault() != nil) != step.broken {
-			t.Errorf("the file has %v, and the fault is %v; want %+v", ring.InFile(), ring.Fault(), step)
+			t.Errorf("after a reload the file has %v, and the fault is %v; want %+v, and both keys still usable",
+				ring.InFile(), ring.Fault(), step)
 		}
 	}
 }
@@ -110,7 +115,8 @@ func FuzzKeyFile(f *testing.F) {
 		keys, err := Parse(text)
 		if err != nil {
 			if keys != nil || len(err.Error()) > 140 {
-				t.Errorf("%v, %v", keys, err)
+				t.Errorf("Parse of a bad key file = %v, %v; want no keys and an error of at most 140 bytes",
+					keys, err)
 			}
 			return
 		}
@@ -119,7 +125,7 @@ func FuzzKeyFile(f *testing.F) {
 			written = append(written, k.Line(time.Time{})...)
 		}
 		if again, err := Parse(written); err != nil || fmt.Sprint(again) != fmt.Sprint(keys) {
-			t.Errorf("%v is read again as %v, %v", keys, again, err)
+			t.Errorf("the keys %v are written and parsed again as %v, %v; want the same", keys, again, err)
 		}
 	})
 }

@@ -52,7 +52,7 @@ func TestEveryCodeThatTheProductSendsIsInTheTable(t *testing.T) {
 	}
 	for _, e := range All {
 		if !found[e.Code] {
-			t.Errorf("nothing sends %s", e.Code)
+			t.Errorf("the table has the code %s, which no part of the product sends", e.Code)
 		}
 	}
 }
@@ -63,7 +63,7 @@ func TestEntriesAreComplete(t *testing.T) {
 	}
 	for _, e := range All {
 		if e.Exit == 0 || e.Status() < 400 || !strings.HasSuffix(e.Causes, ".") || !strings.HasSuffix(e.Remedy, ".") {
-			t.Errorf("incomplete: %+v", e)
+			t.Errorf("the entry %+v lacks an exit code, an error status, or a sentence for its causes or remedy", e)
 		}
 		if n := e.Node; n != nil && (n.Title == "" || n.Detail == "" && e.Code != idem.CodeInvalidRequest || e.Code.Retryable() != (n.RetryAfter > 0)) {
 			t.Errorf("%s: incomplete, or retryable and Retry-After disagree: %+v", e.Code, n)

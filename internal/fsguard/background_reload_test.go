@@ -27,7 +27,8 @@ func TestCallersWaitOnlyForQuickReloads(t *testing.T) {
 			}
 			time.Sleep(DefaultLimit + time.Second)
 			if err := r.Overdue(); errors.Is(err, ErrTimeout) != (step.takes == time.Minute) {
-				t.Errorf("step %d: overdue: %v", i, err)
+				t.Errorf("step %d: Overdue = %v with a reload that takes %s, want ErrTimeout only beyond the limit",
+					i, err, step.takes)
 			}
 			time.Sleep(time.Minute)
 		}

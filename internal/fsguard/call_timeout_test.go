@@ -24,27 +24,32 @@ func TestHungCallsDoNotPileUp(t *testing.T) {
 			<-mount
 			return nil
 		}
+
 		start := time.Now()
 		for range 100 {
 			if err := g.Do(t.Context(), "witness", hang); !errors.Is(err, ErrTimeout) {
-				t.Fatal(err)
+				t.Fatalf("Do on a path that hangs: error = %v, want ErrTimeout", err)
 			}
 		}
 		if begun.Load() != 1 || time.Since(start) != DefaultLimit {
-			t.Errorf("%d calls on one path began in %s", begun.Load(), time.Since(start))
+			t.Errorf("%d calls on one hung path began in %s, want 1 in %s",
+				begun.Load(), time.Since(start), DefaultLimit)
 		}
+
 		for i := range 100 {
 			if err := g.Do(t.Context(), fmt.Sprint(i), hang); !errors.Is(err, ErrTimeout) {
-				t.Fatal(err)
+				t.Fatalf("Do on a further path that hangs: error = %v, want ErrTimeout", err)
 			}
 		}
 		if begun.Load() != maxHungCalls || g.Overdue(DefaultLimit) == nil {
-			t.Errorf("%d calls began, overdue: %v", begun.Load(), g.Overdue(DefaultLimit))
+			t.Errorf("%d calls on hung paths began, and Overdue = %v; want %d and an error",
+				begun.Load(), g.Overdue(DefaultLimit), maxHungCalls)
 		}
+
 		close(mount)
 		synctest.Wait()
 		if err := errors.Join(g.Do(t.Context(), "witness", hang), g.Overdue(0)); err != nil {
-			t.Errorf("after the mount came back: %v", err)
+			t.Errorf("the guard still fails after the mount came back: %v", err)
 		}
 	})
 }
@@ -61,7 +66,7 @@ func TestACallWaitsForOneThatWasCancelled(t *testing.T) {
 			return nil
 		})
 		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatal(err)
+			t.Fatalf("Do that outlasts its context: error = %v, want context.DeadlineExceeded", err)
 		}
 		err = g.Do(t.Context(), "file", func() error {
 			last.Store("second")
@@ -69,7 +74,8 @@ func TestACallWaitsForOneThatWasCancelled(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		if err != nil || last.Load() != "second" {
-			t.Errorf("the %s call wrote last: %v", last.Load(), err)
+			t.Errorf("the %s call wrote last, error %v; want the second to wait for the cancelled first",
+				last.Load(), err)
 		}
 	})
 }
@@ -85,7 +91,8 @@ func TestAFileKeepsWhatIsWritten(t *testing.T) {
 	_, sought := f.Seek(0, io.SeekStart)
 	got, read := io.ReadAll(f)
 	if err := errors.Join(written, sought, read, f.Sync(), f.Close(), f.Close()); err != nil || n != len(want) || !bytes.Equal(got, want) {
-		t.Errorf("wrote %d and read %d of %d bytes: %v", n, len(got), len(want), err)
+		t.Errorf("wrote %d and read %d of %d bytes, error %v; want all read back unchanged",
+			n, len(got), len(want), err)
 	}
 }
 
@@ -102,11 +109,11 @@ func TestAFileThatHangsIsGivenUp(t *testing.T) {
 	}
 	for range 2 {
 		if _, err := f.Write(make([]byte, 4*maxChunkSize)); !errors.Is(err, ErrTimeout) {
-			t.Fatal(err)
+			t.Fatalf("Write that hangs: error = %v, want ErrTimeout", err)
 		}
 	}
 	if err := f.Close(); !errors.Is(err, ErrTimeout) {
-		t.Error(err)
+		t.Errorf("Close while a write hangs: error = %v, want ErrTimeout", err)
 	}
 	if _, err := io.ReadAll(r); err != nil { // ends only if the file was closed
 		t.Error(err)

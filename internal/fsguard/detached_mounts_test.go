@@ -20,6 +20,7 @@ func TestAHungPathIsTriedAgainOnlyWhenItsMountHasChanged(t *testing.T) {
 	if err := errors.Join(os.Mkdir(share, 0o700), os.Symlink("the share", filepath.Join(dir, "link"))); err != nil {
 		t.Fatal(err)
 	}
+
 	mount := func(id, point string) string {
 		return id + " 1 0:50 / " + strings.ReplaceAll(point, " ", `\040`) + " rw - nfs4 files:/export rw\n"
 	}
@@ -41,14 +42,15 @@ func TestAHungPathIsTriedAgainOnlyWhenItsMountHasChanged(t *testing.T) {
 				server := make(chan struct{})
 				defer close(server)
 				if err := g.Do(t.Context(), path, func() error { <-server; return nil }); !errors.Is(err, ErrTimeout) {
-					t.Fatal(err)
+					t.Fatalf("Do on a mount that hangs: error = %v, want ErrTimeout", err)
 				}
-				table = c.table // before the guard has looked again
+				table = c.table // before the guard has read the mounts again
 				time.Sleep(24 * time.Hour)
 				overdue := g.Overdue(DefaultLimit)
 				err := g.Do(t.Context(), path, func() error { return nil })
 				if (err == nil) != c.triesAgain || (overdue == nil) != c.triesAgain {
-					t.Errorf("%s, through %q: %v; overdue: %v", name, folder, err, overdue)
+					t.Errorf("%s, through %q: Do = %v, Overdue = %v; want the hung path tried again: %t",
+						name, folder, err, overdue, c.triesAgain)
 				}
 			})
 		}
@@ -58,6 +60,6 @@ func TestAHungPathIsTriedAgainOnlyWhenItsMountHasChanged(t *testing.T) {
 func TestTheMountsOfThisMachineAreRead(t *testing.T) {
 	now := new(Guard).currentMountTable()
 	if runtime.GOOS == "linux" && now.mountIDsOnPath("/proc/self") == now.mountIDsOnPath("/") {
-		t.Errorf("/proc is no mount of its own in:\n%s", now.table)
+		t.Errorf("/proc is not recognised as a mount of its own in:\n%s", now.table)
 	}
 }

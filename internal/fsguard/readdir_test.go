@@ -33,11 +33,12 @@ func testADirectoryStaysOpenWhileAnAbandonedListingRuns(t *testing.T) {
 		return names, err
 	})
 	if !errors.Is(err, context.Canceled) {
-		t.Fatalf("the listing ends with %v", err)
+		t.Fatalf("cancelled ReadDir: error = %v, want context.Canceled", err)
 	}
 	_ = dir.Close()
 	close(resume)
 	if err := <-listed; err != io.EOF {
-		t.Errorf("the abandoned listing of an empty directory got %v", err)
+		t.Errorf("the abandoned listing of an empty directory got %v, want io.EOF from a directory that is still open",
+			err)
 	}
 }

@@ -65,7 +65,7 @@ func TestWhatRootCreatesGetsTheOwnerOfItsDirectory(t *testing.T) {
 	must(t, WriteFile("relative", nil))
 	wantOwner(t, ofUser, "relative")
 	if len(*warnings) > 0 {
-		t.Error(*warnings)
+		t.Errorf("creating files as root warned %q, want no warnings", *warnings)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestSetgidIsKept(t *testing.T) {
 	must(t, os.Chmod(dir, 0o770|os.ModeSetgid), MkdirAll(dir+"/a", 0o700))
 	wantOwner(t, ofUser, dir+"/a")
 	if info, err := os.Stat(dir + "/a"); err != nil || info.Mode()&os.ModeSetgid == 0 {
-		t.Error(info.Mode(), err)
+		t.Errorf("a directory made below a setgid one has the mode %v, error %v; want setgid", info.Mode(), err)
 	}
 }
 
@@ -112,7 +112,7 @@ func TestLinksGiveNothingAway(t *testing.T) {
 	wantOwner(t, ofRoot, elsewhere, secret, linked, elsewhere+"/below")
 	wantOwner(t, ofUser, dir+"/new", dir+"/file")
 	if got, _ := os.ReadFile(secret); string(got) != "kept" || len(*warnings) > 0 {
-		t.Errorf("the target of a link has %q; warnings: %v", got, *warnings)
+		t.Errorf("the target of a link has %q, warnings: %v; want it unchanged, and no warnings", got, *warnings)
 	}
 }
 
@@ -130,6 +130,6 @@ func TestAFileOfAThirdUserCausesAWarning(t *testing.T) {
 	Inherit(dir + "/file")
 	wantOwner(t, "4003:4003", dir+"/file")
 	if len(*warnings) != 1 {
-		t.Error(*warnings)
+		t.Errorf("Inherit of a third user's file warned %q, want one warning", *warnings)
 	}
 }

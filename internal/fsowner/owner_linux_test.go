@@ -34,7 +34,7 @@ func TestRootWithFewerRightsWarnsOnceAndGoesOn(t *testing.T) {
 			}))
 			wantOwner(t, ofRoot, dir+"/a", dir+"/a/file", dir+"/file")
 			if len(*warnings) != 1 || !strings.Contains((*warnings)[0], dir) {
-				t.Error(*warnings)
+				t.Errorf("root without the capability warned %q, want one warning that names %s", *warnings, dir)
 			}
 		})
 	}

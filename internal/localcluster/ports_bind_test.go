@@ -13,6 +13,7 @@ func TestBindBlockNamesTheBusyPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, taken := range []int{base, base + 1, base + 10, base + 21} {
 		l, err := net.Listen("tcp", Address(taken))
 		if err != nil {
@@ -22,12 +23,13 @@ func TestBindBlockNamesTheBusyPort(t *testing.T) {
 		l.Close()
 		busy, ok := errors.AsType[*busyPortError](err)
 		if !ok || busy.port != taken {
-			t.Errorf("port %d taken: got %v", taken, err)
+			t.Errorf("BindBlock while port %d is taken: error = %v, want a busyPortError for that port", taken, err)
 		}
 		if !strings.Contains(err.Error(), "address already in use") {
-			t.Errorf("no cause in: %v", err)
+			t.Errorf("the error of BindBlock is %v, want the cause \"address already in use\" in it", err)
 		}
 	}
+
 	// Nothing is left bound by the tries.
 	b, err := BindBlock(base, 3)
 	if err != nil {
@@ -59,6 +61,7 @@ func TestBindFreeBlockMovesOn(t *testing.T) {
 	}
 	defer second.Close()
 	if why == nil || second.Base <= first.Base {
-		t.Errorf("first from %d, second from %d because of %v", first.Base, second.Base, why)
+		t.Errorf("the first block begins at %d, the second at %d because of %v; want a higher one, with a reason",
+			first.Base, second.Base, why)
 	}
 }

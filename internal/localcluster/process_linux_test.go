@@ -26,7 +26,8 @@ func TestEndsWithItsParent(t *testing.T) {
 	parent.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	out, err := parent.Output() // returns when the child's output ends too
 	if parent.ProcessState.ExitCode() != 7 || len(out) > 0 {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("the parent ended with %v and the output %q, want exit status 7 and no child that outlives it",
+			err, out)
 	}
 	_ = syscall.Kill(-parent.Process.Pid, syscall.SIGKILL) // the sleep
 }
@@ -38,6 +39,6 @@ func TestAwaitReportsWhyAProcessEnded(t *testing.T) {
 	}
 	err = Await(t.Context(), time.Minute, func() error { return errors.New("not ready") }, p)
 	if err == nil || !strings.Contains(err.Error(), "(exit status 78):\n42 files") {
-		t.Error(err)
+		t.Errorf("Await of a process that has ended: error = %v, want its exit status and its log", err)
 	}
 }

@@ -29,7 +29,8 @@ func TestOverdueGoesByTheLifetime(t *testing.T) {
 	} {
 		l := Loaded{expiry: expiryOfChain([]*x509.Certificate{x.leaf, x.issuer})}
 		if l.Overdue(now) != x.overdue || !l.NotAfter().Equal(x.leaf.NotAfter) {
-			t.Errorf("%s: overdue %t, ends %s", what, l.Overdue(now), l.NotAfter())
+			t.Errorf("%s: Overdue = %t, NotAfter = %s; want %t, %s",
+				what, l.Overdue(now), l.NotAfter(), x.overdue, x.leaf.NotAfter)
 		}
 	}
 }

@@ -29,6 +29,7 @@ func testANodeChoosesItsFiles(t *testing.T) {
 	}
 	put("ca", root)
 	put("node", issue(t, ca, Node, "n1", time.Now()))
+
 	s, err := OpenNode(dir, func(l *Loaded) error {
 		_, err := l.Verify(l.Chain, x509.ExtKeyUsageServerAuth, time.Now())
 		return err
@@ -36,13 +37,15 @@ func testANodeChoosesItsFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	uses := func(when, want string, faulty bool) {
 		t.Helper()
 		s.lastPoll = time.Time{}
 		if got := filepath.Base(s.Get().CertFile); got != want || (s.Fault() != "") != faulty {
-			t.Errorf("%s: %s is in use, fault %q", when, got, s.Fault())
+			t.Errorf("%s: %s is in use, fault %q; want %s, and a fault: %t", when, got, s.Fault(), want, faulty)
 		}
 	}
+
 	put("tls", root) // it names no node
 	uses("beside a gateway's certificate", "node.crt", false)
 	issued := issue(t, ca, Node, "n1", time.Now())
@@ -50,6 +53,7 @@ func testANodeChoosesItsFiles(t *testing.T) {
 	uses("once an issuer has delivered", "tls.crt", false)
 	put("tls", Pair{})
 	uses("while the issuer writes", "tls.crt", true)
+
 	put("tls", issued)
 	if err := os.Remove(filepath.Join(dir, "node.crt")); err != nil {
 		t.Fatal(err)

@@ -70,9 +70,10 @@ func TestNameIn(t *testing.T) {
 			}
 			c.URIs = append(c.URIs, u)
 		}
+
 		n, ok := NameIn(c)
 		if ok != (want != "") || ok && n.String() != want {
-			t.Errorf("%q: %v, %v", uris, n, ok)
+			t.Errorf("NameIn with the URIs %q = %v, %v; want %q", uris, n, ok, want)
 		}
 	}
 }
@@ -85,26 +86,32 @@ func TestVerify(t *testing.T) {
 	l := &Loaded{Roots: x509.NewCertPool()}
 	l.Roots.AppendCertsFromPEM(ca.Cert)
 	n1 := leaf(t, issue(t, ours, Node, "n1", now))
+
 	for name, c := range map[string]struct {
 		chain []*x509.Certificate
 		usage x509.ExtKeyUsage
 		at    time.Time
 		want  string // in the error; "": none
 	}{
-		"a node calls":     {[]*x509.Certificate{n1}, x509.ExtKeyUsageClientAuth, now, ""},
-		"a node answers":   {[]*x509.Certificate{n1}, x509.ExtKeyUsageServerAuth, now, ""},
-		"a slow clock":     {[]*x509.Certificate{n1}, x509.ExtKeyUsageServerAuth, now.Add(-23 * time.Hour), ""},
-		"nothing":          {nil, x509.ExtKeyUsageClientAuth, now, "no certificate"},
-		"another one's":    {[]*x509.Certificate{leaf(t, issue(t, theirs, Node, "n1", now))}, x509.ExtKeyUsageClientAuth, now, "not signed by a trusted authority: its root must be in ca.crt, and its intermediates"},
-		"ended":            {[]*x509.Certificate{n1}, x509.ExtKeyUsageClientAuth, now.Add(LeafLife + time.Minute), `expired on`},
-		"clock years back": {[]*x509.Certificate{n1}, x509.ExtKeyUsageClientAuth, now.AddDate(-3, 0, 0), "set the clock"},
-		"a client answers": {[]*x509.Certificate{leaf(t, issue(t, ours, Client, "gw", now))}, x509.ExtKeyUsageServerAuth, now, "client gw"},
-		"the authority":    {[]*x509.Certificate{leaf(t, ca)}, x509.ExtKeyUsageClientAuth, now, "does not name"},
+		"a node calls":    {[]*x509.Certificate{n1}, x509.ExtKeyUsageClientAuth, now, ""},
+		"a node responds": {[]*x509.Certificate{n1}, x509.ExtKeyUsageServerAuth, now, ""},
+		"a slow clock":    {[]*x509.Certificate{n1}, x509.ExtKeyUsageServerAuth, now.Add(-23 * time.Hour), ""},
+		"nothing":         {nil, x509.ExtKeyUsageClientAuth, now, "no certificate"},
+		"another authority's": {
+			[]*x509.Certificate{leaf(t, issue(t, theirs, Node, "n1", now))},
+			x509.ExtKeyUsageClientAuth, now,
+			"not signed by a trusted authority: its root must be in ca.crt, and its intermediates",
+		},
+		"expired":           {[]*x509.Certificate{n1}, x509.ExtKeyUsageClientAuth, now.Add(LeafLife + time.Minute), `expired on`},
+		"clock years back":  {[]*x509.Certificate{n1}, x509.ExtKeyUsageClientAuth, now.AddDate(-3, 0, 0), "set the clock"},
+		"a client responds": {[]*x509.Certificate{leaf(t, issue(t, ours, Client, "gw", now))}, x509.ExtKeyUsageServerAuth, now, "client gw"},
+		"the authority":     {[]*x509.Certificate{leaf(t, ca)}, x509.ExtKeyUsageClientAuth, now, "does not name"},
 	} {
 		got, err := l.Verify(c.chain, c.usage, c.at)
 		if c.want == "" && (err != nil || got.ID != "n1" || got.Cluster != "c-1" || got.Kind != Node) ||
 			c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
-			t.Errorf("%s: %v, %v", name, got, err)
+			t.Errorf("%s: Verify = %v, %v; want the error %q, or node n1 of c-1 if that is empty",
+				name, got, err, c.want)
 		}
 	}
 }
@@ -118,26 +125,30 @@ func TestRenew(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p, err := read.Renew(old, []string{"onced.example.com"}, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
 	was, is := leaf(t, old), leaf(t, p)
-	if is.URIs[0].String() != was.URIs[0].String() || is.VerifyHostname("10.0.0.1") != nil || is.VerifyHostname("node.example") != nil || is.VerifyHostname("onced.example.com") != nil {
-		t.Errorf("it is of another: %v %v %v", is.URIs, is.IPAddresses, is.DNSNames)
+	if is.URIs[0].String() != was.URIs[0].String() || is.VerifyHostname("10.0.0.1") != nil ||
+		is.VerifyHostname("node.example") != nil || is.VerifyHostname("onced.example.com") != nil {
+		t.Errorf("the renewed certificate names %v %v %v, want the old names and onced.example.com",
+			is.URIs, is.IPAddresses, is.DNSNames)
 	}
 	if !is.NotAfter.After(was.NotAfter) || bytes.Equal(p.Key, old.Key) {
-		t.Error("it is not new")
+		t.Error("the renewed certificate has the old key, or expires no later than the old one")
 	}
 	if err := is.CheckSignatureFrom(leaf(t, ca)); err != nil {
 		t.Error(err)
 	}
+
 	other, _ := newCluster(t, "c-2")
 	if _, err := other.Renew(old, nil, time.Now()); err == nil {
-		t.Error("another cluster's was renewed")
+		t.Error("Renew accepted a certificate of another cluster")
 	}
 	if _, err := ReadAuthority(old); err == nil {
-		t.Error("a node's certificate signs others")
+		t.Error("ReadAuthority accepted a node's certificate")
 	}
 }
 
@@ -160,6 +171,7 @@ func testSourceFollowsItsFiles(t *testing.T) {
 	put("ca.crt", ca.Cert)
 	put("node.crt", first.Cert)
 	put("node.key", first.Key)
+
 	var log bytes.Buffer
 	s, err := Open(Files{Cert: filepath.Join(dir, "node.crt"), CA: filepath.Join(dir, "ca.crt")}, func(l *Loaded) error {
 		if l.Name.ID != "n1" {
@@ -170,6 +182,7 @@ func testSourceFollowsItsFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	expect := func(what string, want Pair, said string) {
 		t.Helper()
 		for range 2 { // a fault is logged once
@@ -177,7 +190,7 @@ func testSourceFollowsItsFiles(t *testing.T) {
 			s.lastPoll = time.Time{}
 			s.mu.Unlock()
 			if got := s.Get().Cert.Leaf; !got.Equal(leaf(t, want)) {
-				t.Errorf("%s: another certificate is in use", what)
+				t.Errorf("%s: the wrong certificate is in use after the files were polled", what)
 			}
 		}
 		if n := strings.Count(log.String(), "\n"); said == "" && n != 0 || said != "" && (n != 1 || !strings.Contains(log.String(), said)) {
@@ -185,6 +198,7 @@ func testSourceFollowsItsFiles(t *testing.T) {
 		}
 		log.Reset()
 	}
+
 	expect("nothing has changed", first, "")
 	put("node.crt", second.Cert)
 	expect("the new key is not there yet", first, "key belongs to another certificate")
@@ -193,6 +207,7 @@ func testSourceFollowsItsFiles(t *testing.T) {
 	put("node.crt", third.Cert)
 	put("node.key", third.Key)
 	expect("that of another node", second, "invalid argument")
+
 	if err := os.Remove(filepath.Join(dir, "ca.crt")); err != nil {
 		t.Fatal(err)
 	}
@@ -212,6 +227,7 @@ func TestCaller(t *testing.T) {
 	own, ownPair := newCluster(t, "c-1")
 	other, otherPair := newCluster(t, "c-2")
 	stranger, _ := newCluster(t, "c-1")
+
 	dir := t.TempDir()
 	write := func(name string, b []byte) string {
 		t.Helper()
@@ -228,16 +244,17 @@ func TestCaller(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, x := range map[string]struct {
 		shown *Pair
 		want  string // "": none; "refused": no connection
 	}{
-		"none":               {nil, ""},
-		"a node's":           {new(issue(t, own, Node, "n2", time.Now())), "onced://c-1/node/n2"},
-		"a client's":         {new(issue(t, own, Client, "gateway-eu", time.Now())), "onced://c-1/client/gateway-eu"},
-		"another cluster's":  {new(issue(t, other, Node, "n1", time.Now())), ""},
-		"of the same name":   {new(issue(t, stranger, Node, "n1", time.Now())), "refused"},
-		"one that has ended": {new(issue(t, own, Node, "n1", time.Now().Add(-LeafLife-time.Hour))), "refused"},
+		"none":              {nil, ""},
+		"a node's":          {new(issue(t, own, Node, "n2", time.Now())), "onced://c-1/node/n2"},
+		"a client's":        {new(issue(t, own, Client, "gateway-eu", time.Now())), "onced://c-1/client/gateway-eu"},
+		"another cluster's": {new(issue(t, other, Node, "n1", time.Now())), ""},
+		"of the same name":  {new(issue(t, stranger, Node, "n1", time.Now())), "refused"},
+		"an expired one":    {new(issue(t, own, Node, "n1", time.Now().Add(-LeafLife-time.Hour))), "refused"},
 	} {
 		near, far := net.Pipe()
 		config := &tls.Config{InsecureSkipVerify: true}
@@ -248,6 +265,7 @@ func TestCaller(t *testing.T) {
 			}
 			config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 		}
+
 		caller, server := tls.Client(near, config), tls.Server(far, s.ServerConfig())
 		go func() { _, _ = io.Copy(io.Discard, caller) }() // completes the handshake, and reads a refusal
 		got := "refused"
@@ -260,10 +278,11 @@ func TestCaller(t *testing.T) {
 		}
 		_, _ = near.Close(), far.Close()
 		if got != x.want {
-			t.Errorf("%s: %q, want %q", name, got, x.want)
+			t.Errorf("with the client certificate %q the caller is %q, want %q", name, got, x.want)
 		}
 	}
+
 	if _, ok := s.Caller(nil); ok {
-		t.Error("plaintext has a caller")
+		t.Error("Caller returns a name for a connection without TLS")
 	}
 }

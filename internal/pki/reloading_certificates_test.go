@@ -22,6 +22,7 @@ func TestCertificatesStayInUseWhileTheirFilesHang(t *testing.T) {
 		if err := os.WriteFile(file, root.Cert, 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		var looks atomic.Int32
 		var logged strings.Builder
 		mount := make(chan struct{})
@@ -34,23 +35,27 @@ func TestCertificatesStayInUseWhileTheirFilesHang(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		first, began := s.Get(), time.Now()
 		for range 60 {
 			time.Sleep(time.Second)
 			if s.Get() != first {
-				t.Fatal("the certificates have changed")
+				t.Fatal("the certificates in use have changed while their files hang")
 			}
 		}
 		if waited := time.Since(began) - time.Minute; waited >= time.Second || looks.Load() != 2 {
-			t.Errorf("handshakes waited %s in all, and %d calls hang", waited, looks.Load()-1)
+			t.Errorf("handshakes waited %s in all, and %d polls hang; want less than 1s, and 1",
+				waited, looks.Load()-1)
 		}
 		if !strings.Contains(s.Fault(), file+": the file system does not respond") || strings.Count(logged.String(), BadFiles) != 1 {
-			t.Errorf("the fault is %q, and the log has %s", s.Fault(), &logged)
+			t.Errorf("the fault is %q, and the log has %q; want the hung file named, and logged once",
+				s.Fault(), &logged)
 		}
+
 		close(mount)
 		synctest.Wait()
 		if s.Fault() != "" {
-			t.Errorf("after the mount came back: %s", s.Fault())
+			t.Errorf("after the mount came back the fault is %q, want none", s.Fault())
 		}
 	})
 }

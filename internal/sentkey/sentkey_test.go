@@ -22,10 +22,10 @@ func TestAnImportHasTheNamesThatAreAskedFor(t *testing.T) {
 		{Sent: trade, Caller: "7"}:        {own + ":29000000", idem.StoredKey(trade, "7")},
 	} {
 		if got := k.NamesToImport(); !slices.Equal(got, want) {
-			t.Errorf("%v: %v, want %v", k, got, want)
+			t.Errorf("NamesToImport of %v = %v, want %v", k, got, want)
 		}
 		if k.Mode = ""; !slices.Contains(k.NamesToSearch(), want[0]) {
-			t.Errorf("%v is not sought as %s", k, want[0])
+			t.Errorf("NamesToSearch of %v lacks the imported name %s", k, want[0])
 		}
 	}
 }

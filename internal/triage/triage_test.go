@@ -44,23 +44,24 @@ func TestAGroupSelectsWhatItHasCounted(t *testing.T) {
 	}
 	largest := groups.Largest()
 	if len(largest) != 3 || largest[0].Count != 3 {
-		t.Fatalf("%+v", largest)
+		t.Fatalf("the groups are %+v, want 3, the largest with 3 records", largest)
 	}
 	for _, group := range largest {
 		selected := slices.DeleteFunc(slices.Clone(records), func(r idem.Record) bool { return !Filter{Pattern: group.Pattern}.Matches(&r) })
 		if int64(len(selected)) != group.Count {
-			t.Errorf("%+v selects %d", group, len(selected))
+			t.Errorf("the pattern of the group %+v selects %d records, want as many as the group counts",
+				group, len(selected))
 		}
 	}
 }
 
-// Operators keep exports, so this text must open in every later version.
+// Operators keep exports, so this text must be readable in every later version.
 const storedRef = "ref/payments/order-0001/1700000000000001/2/de6dae0e"
 
 func TestNoChangeOfARefGoesUnnoticed(t *testing.T) {
 	want := Ref{Namespace: "payments", Key: "order-0001", Token: "1700000000000001", Version: 2}
 	if got, err := ParseRef(storedRef); err != nil || got != want {
-		t.Fatalf("%+v, %v", got, err)
+		t.Fatalf("ParseRef of the stored ref = %+v, %v; want %+v", got, err, want)
 	}
 	want.Leased = true
 	changed := []string{strings.Replace(want.String(), "leased/", "ref/", 1), Ref{Namespace: "a", Key: "order-0001", Token: "1"}.String()}
@@ -69,11 +70,11 @@ func TestNoChangeOfARefGoesUnnoticed(t *testing.T) {
 	}
 	for _, text := range changed {
 		if got, err := ParseRef(text); err == nil {
-			t.Errorf("%q is read as %+v", text, got)
+			t.Errorf("ParseRef of the damaged ref %q = %+v, want an error", text, got)
 		}
 	}
 	if _, err := ParseRef("order-0001"); !errors.Is(err, ErrNoRef) {
-		t.Errorf("a key: %v", err)
+		t.Errorf("ParseRef of a plain key: error = %v, want ErrNoRef", err)
 	}
 }
 
@@ -81,24 +82,27 @@ func FuzzParseRef(f *testing.F) {
 	f.Add(storedRef)
 	f.Fuzz(func(t *testing.T, text string) {
 		if ref, err := ParseRef(text); err == nil && (ref.String() != text || ref.Version == 0) {
-			t.Errorf("%q is read as %+v", text, ref)
+			t.Errorf("ParseRef(%q) = %+v, want a ref with a version that prints as the same text", text, ref)
 		}
 	})
 }
 
 func TestCallersTextStaysText(t *testing.T) {
-	for _, text := range []string{"=1+1", "+1", "-1", "@SUM(A1)", " =1", "＝1", "00123", "12345678901234567890", "1e5", "1.5E-3", "1/2", "Dec-25", "3 May 2026", "10:30 pm", "2026-05-03T10:00Z", "TRUE", "'a"} {
+	for _, text := range []string{
+		"=1+1", "+1", "-1", "@SUM(A1)", " =1", "＝1", "00123", "12345678901234567890", "1e5", "1.5E-3",
+		"1/2", "Dec-25", "3 May 2026", "10:30 pm", "2026-05-03T10:00Z", "TRUE", "'a",
+	} {
 		if got := escapeForSpreadsheet(text); got != "'"+text {
-			t.Errorf("%q becomes %q", text, got)
+			t.Errorf("escapeForSpreadsheet(%q) = %q, want an apostrophe before it", text, got)
 		}
 	}
 	for _, text := range []string{"order-0001", "550e8400-e29b-41d4-a716-446655440000", "7f3c9a1be2d04c55", "POST /orders/7/pay", "market-1", "a;b"} {
 		if got := escapeForSpreadsheet(text); got != text {
-			t.Errorf("%q becomes %q", text, got)
+			t.Errorf("escapeForSpreadsheet(%q) = %q, want it unchanged", text, got)
 		}
 	}
 	if got := Cell(`a;=b,"c"`); got != `"a;'=b,""c"""` {
-		t.Errorf("a formula after a semicolon becomes %s", got)
+		t.Errorf("a formula after a semicolon becomes %s, want an apostrophe before it", got)
 	}
 }
 
@@ -114,16 +118,16 @@ func FuzzExport(f *testing.F) {
 		}
 		rows, err := csv.NewReader(strings.NewReader(out.String())).ReadAll()
 		if err != nil || strings.Count(out.String(), "\n") != 2 {
-			t.Fatalf("%v:\n%s", err, &out)
+			t.Fatalf("reading the export of one record: error %v, want valid CSV of two lines:\n%s", err, &out)
 		}
 		got := rows[1][slices.Index(rows[0], "sentKey")]
 		for part := range strings.SplitSeq(got, ";") {
 			if strings.IndexAny(strings.TrimLeft(part, ` "`), "=+-@") == 0 {
-				t.Errorf("%q has a formula", got)
+				t.Errorf("the exported cell %q has an unescaped formula", got)
 			}
 		}
 		if back := strings.ReplaceAll(";"+got, ";'", ";")[1:]; back != strings.Map(replaceControlCharacter, sent) {
-			t.Errorf("%q comes back as %q", sent, back)
+			t.Errorf("the exported key %q is unescaped to %q, want only its control characters replaced", sent, back)
 		}
 	})
 }
@@ -143,7 +147,8 @@ func TestExportMarksRunningLeases(t *testing.T) {
 		var out strings.Builder
 		counts, err := Export(&out, []idem.Record{c.record}, now)
 		if err != nil || strings.Contains(out.String(), "\nleased/") != c.leased || (counts.Leased == 1) != c.leased {
-			t.Errorf("%s: %+v, %v\n%s", name, counts, err, &out)
+			t.Errorf("%s: Export = %+v, %v\n%swant the record marked and counted as leased: %t",
+				name, counts, err, &out, c.leased)
 		}
 	}
 }

@@ -49,35 +49,44 @@ func TestVerify_SendersLibraries(t *testing.T) {
 		for late, want := range map[int64]bool{0: true, 300: true, -300: true, 301: timeless, -301: timeless} {
 			moved := d
 			if moved.At += late; moved.accepted(t, "", "") != want {
-				t.Errorf("%s, after %d s: want %v", d.By, late, want)
+				t.Errorf("a delivery signed by %s, after %d s: accepted = %v, want %v", d.By, late, !want, want)
 			}
 		}
+
 		body, secret := d, d
 		body.Body, secret.Secret = d.Body+" ", "b3RoZXI="
 		if body.accepted(t, "", "") || secret.accepted(t, "", "") {
 			t.Errorf("%s: another body or secret is accepted", d.By)
 		}
+
 		for name, v := range d.Headers {
 			for _, bad := range []string{"", v[:len(v)-4], v + "x", strings.Replace(v, "1790000000", "1790000001", 1), strings.Replace(v, "v1=", "v0=", 1)} {
 				if bad != v && d.accepted(t, name, bad) {
-					t.Errorf("%s: %s: %q is accepted", d.By, name, bad)
+					t.Errorf("a delivery signed by %s is accepted with the damaged header %s: %q", d.By, name, bad)
 				}
 			}
 			list := map[string]string{"Stripe-Signature": "v1=00,v1=?, " + v + ",v0=11", "webhook-signature": "v1a,AAAA v1,AAAA " + v + " v1,?"}[name]
 			if list != "" && !d.accepted(t, name, list) {
-				t.Errorf("%q is refused", list)
+				t.Errorf("the list of signatures %q is refused although one of them is valid", list)
 			}
 		}
 	}
+
 	if len(seen) != len(senders) {
-		t.Errorf("only %v have vectors", seen)
+		t.Errorf("only the route presets %v have signed deliveries, want all %d", seen, len(senders))
 	}
 }
 
 func TestNewVerifier_Refuses(t *testing.T) {
-	for _, c := range [][]string{{"paypal", "hush"}, {"stripe-webhook"}, {"github-webhook", "hush", ""}, {"standard-webhook", "whsec_"}, {"standard-webhook", "hush!"}} {
+	for _, c := range [][]string{
+		{"paypal", "hush"},
+		{"stripe-webhook"},
+		{"github-webhook", "hush", ""},
+		{"standard-webhook", "whsec_"},
+		{"standard-webhook", "hush!"},
+	} {
 		if _, err := NewVerifier(c[0], c[1:]); err == nil || strings.Contains(err.Error(), "hush") {
-			t.Errorf("%q: %v", c, err)
+			t.Errorf("NewVerifier(%q): error = %v, want one that does not quote the secret", c, err)
 		}
 	}
 }
@@ -93,7 +102,7 @@ func FuzzVerify(f *testing.F) {
 	f.Fuzz(func(t *testing.T, i uint8, name, value string) {
 		d := all[int(i)%len(all)]
 		if d.Body += "x"; d.accepted(t, name, value) {
-			t.Errorf("%s: accepted", d.By)
+			t.Errorf("a delivery signed by %s is accepted with a changed body", d.By)
 		}
 	})
 }
