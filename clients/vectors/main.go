@@ -54,12 +54,14 @@ func newPlayer(b []byte, listen func(http.Handler) (url string, err error), gone
 	if err != nil {
 		return nil, err
 	}
+
 	p := &player{gone: gone, cases: map[string]*played{}}
 	for i := range cases {
 		c := &played{vector: &cases[i], Key: fmt.Sprintf("vector-%04d", i+1), changed: make(chan struct{})}
 		p.cases[c.Key] = c
 		p.order = append(p.order, c)
 	}
+
 	for n := 1; n <= 3; n++ {
 		url, err := listen(&node{p, fmt.Sprintf("n%d", n)})
 		if err != nil {
@@ -67,6 +69,7 @@ func newPlayer(b []byte, listen func(http.Handler) (url string, err error), gone
 		}
 		p.nodes = append(p.nodes, url)
 	}
+
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /cases", p.list)
 	mux.HandleFunc("GET /run/{key}", p.run)
@@ -152,7 +155,7 @@ func (p *player) run(w http.ResponseWriter, r *http.Request) {
 	answer(w, http.StatusOK, c.Run)
 }
 
-// result receives the result of a call, and answers with the errors in the case.
+// result receives the result of a call, and responds with the errors in the case.
 func (p *player) result(w http.ResponseWriter, r *http.Request) {
 	c := p.cases[r.PathValue("key")]
 	if c == nil {

@@ -32,7 +32,7 @@ type played struct {
 	attempts []string  // attemptIds, the latest last
 	token    string    // the latest token
 	time     bool      // the client knows log time
-	lineage  string    // the first that the client was told
+	lineage  string    // the first that the client has received
 	later    time.Time // the latest Retry-After
 }
 
@@ -87,6 +87,7 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
+
 	var of struct {
 		Key string `json:"key"`
 	}
@@ -96,6 +97,7 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r) // for clients that call other paths
 		return
 	}
+
 	if op == "abandon" { // the cases are those of a cluster below feature level 6
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.Header().Set("Onced-Node", n.name)
@@ -103,6 +105,7 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = json.MarshalWrite(w, &idem.Problem{Code: idem.CodeRouteNotFound, Status: http.StatusNotFound, Title: "No such route"})
 		return
 	}
+
 	does, attempt := c.take(n.name, op, b, r, began)
 	if does == nil {
 		http.Error(w, "this call is not in the case", http.StatusServiceUnavailable)
@@ -113,7 +116,7 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.answer(w, does, op, attempt)
 }
 
-// count wakes those who wait for an answer.
+// count counts a response, and wakes those who wait for one.
 func (c *played) count() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,6 +133,7 @@ func (c *played) take(node, op string, body []byte, r *http.Request, now time.Ti
 	if c.refused() && op == "reserve" {
 		return &reply{Refuse: idem.CodeInvalidRequest, Status: http.StatusBadRequest}, ""
 	}
+
 	nth := c.came
 	c.came++
 	if nth >= len(c.Calls) {
@@ -140,6 +144,7 @@ func (c *played) take(node, op string, body []byte, r *http.Request, now time.Ti
 	if want[0] != node || want[1] != op {
 		c.fault("call %d is %s %s, want %s", nth+1, node, op, c.Calls[nth])
 	}
+
 	special := ""
 	if len(want) > 2 {
 		special = want[2]
@@ -147,6 +152,7 @@ func (c *played) take(node, op string, body []byte, r *http.Request, now time.Ti
 	if special == "later" && now.Before(c.later) {
 		c.fault("call %d comes %s before its node wanted to be asked again", nth+1, c.later.Sub(now))
 	}
+
 	if media := r.Header.Get("Content-Type"); media != "application/json" {
 		c.fault("call %d has the Content-Type %q", nth+1, media)
 	}
@@ -163,11 +169,13 @@ func (c *played) take(node, op string, body []byte, r *http.Request, now time.Ti
 	if got := r.Header.Get(idem.LineageHeader); got != c.lineage {
 		c.fault("call %d has the Onced-Lineage %q, want %q", nth+1, got, c.lineage)
 	}
+
 	if op == "reserve" {
 		c.checkReserve(nth, body, r.Header, special == "anew")
 	} else {
 		c.checkSettle(nth, op, body, special == "without response")
 	}
+
 	does = &c.Server[nth]
 	if does.Grant != "" && does.AttemptID == "" && does.Key == "" && !does.Cut {
 		c.token = does.Grant
@@ -189,6 +197,7 @@ func (c *played) checkReserve(nth int, body []byte, h http.Header, anew bool) {
 		c.fault("call %d: %s", nth+1, err.Detail)
 		return
 	}
+
 	if err := idem.CheckAttemptID(w.AttemptID); err != nil || w.AttemptID == "" {
 		c.fault("call %d has the attemptId %q", nth+1, w.AttemptID)
 	}
@@ -197,6 +206,7 @@ func (c *played) checkReserve(nth int, body []byte, h http.Header, anew bool) {
 		c.fault("call %d has the attemptId %q, after %q", nth+1, w.AttemptID, c.attempts)
 	}
 	c.attempts = append(c.attempts, w.AttemptID)
+
 	digest := w.RequestHash
 	if len(w.Request) > 0 || digest == "" {
 		digest, _ = idem.Digest(w.Request)
@@ -207,6 +217,7 @@ func (c *played) checkReserve(nth int, body []byte, h http.Header, anew bool) {
 	if w.Operation != "vector" {
 		c.fault("call %d is for the operation %q", nth+1, w.Operation)
 	}
+
 	if (w.Wait != "") != (c.Wait != "") {
 		c.fault("call %d waits %q, want %q", nth+1, w.Wait, c.Wait)
 	}

@@ -35,20 +35,20 @@ type run struct {
 	Response jsontext.Value `json:"response,omitzero"`
 }
 
-// reply is the answer to one call. Exactly one of Grant, Replay, OK, Refuse, Drop and
+// reply is the response to one call. Exactly one of Grant, Replay, OK, Refuse, Drop and
 // Text is set.
 type reply struct {
 	Grant  string         `json:"grant"`  // 201, with this token
 	Replay jsontext.Value `json:"replay"` // 200, with these members in the record
 	OK     bool           `json:"ok"`     // 200, the call was successful
 	Refuse idem.Code      `json:"refuse"` // a problem, with the members below
-	Drop   bool           `json:"drop"`   // the connection is closed without an answer
-	Text   *string        `json:"text"`   // an answer that does not come from a node
+	Drop   bool           `json:"drop"`   // the connection is closed without a response
+	Text   *string        `json:"text"`   // a response that does not come from a node
 
 	Status       int               `json:"status"`
 	Headers      map[string]string `json:"headers"`
 	DelayMs      int               `json:"delayMs"`
-	Cut          bool              `json:"cut"` // the connection is closed in the middle of the answer
+	Cut          bool              `json:"cut"` // the connection is closed in the middle of the response
 	Lease        string            `json:"lease"`
 	AttemptID    string            `json:"attemptId"` // not the requested one
 	Key          string            `json:"key"`       // not the requested one
@@ -71,6 +71,7 @@ func read(b []byte) ([]vector, error) {
 	if err := json.Unmarshal(b, &f, json.RejectUnknownMembers(true)); err != nil {
 		return nil, err
 	}
+
 	replayed := func(c vector) vector {
 		c.Run = run{Returns: jsontext.Value("0")}
 		return c
@@ -79,13 +80,17 @@ func read(b []byte) ([]vector, error) {
 		for _, text := range r.Same {
 			f.Cases = append(f.Cases, replayed(vector{
 				Name: "request " + text, Request: text, digest: r.Digest, Calls: []string{"n1 reserve"},
-				Server: []reply{{Replay: jsontext.Value(`{"status":"committed","response":1}`)}}, Result: jsontext.Value(`{"value":1}`),
+				Server: []reply{{Replay: jsontext.Value(`{"status":"committed","response":1}`)}},
+				Result: jsontext.Value(`{"value":1}`),
 			}))
 		}
 	}
 	for _, text := range f.Refused {
-		f.Cases = append(f.Cases, replayed(vector{Name: "refused request " + text, Request: text, Result: jsontext.Value(`{"error":"invalid_request"}`)}))
+		f.Cases = append(f.Cases, replayed(vector{
+			Name: "refused request " + text, Request: text, Result: jsontext.Value(`{"error":"invalid_request"}`),
+		}))
 	}
+
 	for i := range f.Cases {
 		if err := f.Cases[i].complete(); err != nil {
 			return nil, fmt.Errorf("vectors.json: %s: %w", f.Cases[i].Name, err)
