@@ -50,7 +50,7 @@ func (e *edge) token(root, name, role, namespaces string) string {
 	if secret := g.str("secret"); len(secret) == secretLength {
 		return secret
 	}
-	e.t.Fatalf("no secret of %d characters: %s", secretLength, g.raw)
+	e.t.Fatalf("the new credential has no secret of %d characters: %s", secretLength, g.raw)
 	return ""
 }
 
@@ -58,13 +58,16 @@ func (e *edge) token(root, name, role, namespaces string) string {
 // in any namespace, or in all ("*"). It is the table of docs/security/access.md.
 var weakest = map[string]string{
 	"record_get": "read", "record_list": "read", "namespace_get": "read",
-	"reserve": "write", "commit": "write", "fail": "write", "release": "write", "extend": "write", "doubt": "write", "abandon": "write", "cancel": "write", "batch": "write",
+	"reserve": "write", "commit": "write", "fail": "write", "release": "write", "extend": "write",
+	"doubt": "write", "abandon": "write", "cancel": "write", "batch": "write",
 	"resolve": "operator", "namespace_put": "admin", "namespace_hold": "admin", "namespace_open": "admin", "settle": "admin", "redact": "admin",
 	"namespace_list": "read somewhere", "stats": "read somewhere", "cluster": "read somewhere", "root": "read somewhere",
-	"audit": "admin somewhere", "token_list": "admin somewhere", "token_add": "admin somewhere", "token_rotate": "admin somewhere", "token_delete": "admin somewhere",
+	"audit": "admin somewhere", "token_list": "admin somewhere", "token_add": "admin somewhere",
+	"token_rotate": "admin somewhere", "token_delete": "admin somewhere",
 	"node_add": "admin *", "node_remove": "admin *", "node_drain": "admin *", "leader_move": "admin *", "maintenance": "read somewhere",
 	"namespace_delete": "admin *", "sweep": "admin *", "backup": "admin *", "upgrade": "admin *", "encryption": "admin *", "bootstrap": "admin *",
-	"uncertain": "read somewhere", "find": "read somewhere", "search": "read somewhere", "activity": "read somewhere", "events": "read somewhere", "whoami": "read somewhere", "story": "read",
+	"uncertain": "read somewhere", "find": "read somewhere", "search": "read somewhere", "activity": "read somewhere",
+	"events": "read somewhere", "whoami": "read somewhere", "story": "read",
 	"healthz": "", "openapi": "", "console": "", "readyz": "", "metrics": "",
 }
 
@@ -74,6 +77,7 @@ func TestEveryRouteAsksForItsRole(t *testing.T) {
 	t.Parallel()
 	e, root := guardedEdge(t)
 	e.srv.EndStreams() // otherwise the event stream never ends
+
 	roles := []string{"read", "write", "operator", "admin"}
 	tokens := map[string]string{}
 	for _, role := range roles {
@@ -81,6 +85,7 @@ func TestEveryRouteAsksForItsRole(t *testing.T) {
 		tokens[role+" b"] = e.token(root, role+"-b", role, "b")
 		tokens[role+" *"] = e.token(root, role+"-all", role, "*")
 	}
+
 	for _, rt := range e.srv.routes {
 		for _, m := range rt.methods {
 			path := strings.NewReplacer("{ns}", "a", "{key}", "order-0001", "{name}", "nobody", "{node}", "n9", "{file}", "main.js").Replace(rt.path)
@@ -94,22 +99,25 @@ func TestEveryRouteAsksForItsRole(t *testing.T) {
 				}
 				return e.do(m.verb, path, body, headers...).status
 			}
+
 			least, known := weakest[m.name]
 			if !known {
-				t.Errorf("%s: nobody has said who may", m.name)
+				t.Errorf("the route %s is missing from minRoleByRoute", m.name)
 				continue
 			}
 			if least == "" {
 				if got := call(""); got >= 400 {
-					t.Errorf("%s without a token: %d", m.name, got)
+					t.Errorf("%s without an API token: status = %d, want success", m.name, got)
 				}
 				continue
 			}
+
 			for _, token := range []string{"", "onced_a_unknown", root + "x", root[:len(root)-1]} {
 				if got := call(token); got != 401 {
-					t.Errorf("%s with token %q: %d", m.name, token, got)
+					t.Errorf("%s with the invalid API token %q: status = %d, want 401", m.name, token, got)
 				}
 			}
+
 			role, where, _ := strings.Cut(least, " ")
 			enough := false
 			for _, has := range roles {
@@ -120,7 +128,7 @@ func TestEveryRouteAsksForItsRole(t *testing.T) {
 						continue // it would be deleted
 					}
 					if got := call(tokens[has+" "+in]); (got != 401 && got != 403) != may {
-						t.Errorf("%s as %s of %s: %d", m.name, has, in, got)
+						t.Errorf("%s with the role %s in namespace %s: status = %d, want access allowed = %t", m.name, has, in, got, may)
 					}
 				}
 			}
@@ -148,7 +156,7 @@ func TestForbiddenIsTheSameForWhatIsThereAndWhatIsNot(t *testing.T) {
 				first = g
 			}
 			if g.raw != first.raw || len(g.header) != len(first.header) {
-				t.Errorf("%s %s is told apart:\n%s%v\n%s%v", verb, path, g.raw, g.header, first.raw, first.header)
+				t.Errorf("%s %s: the refusal reveals whether the record exists: got\n%s%v\nwant\n%s%v", verb, path, g.raw, g.header, first.raw, first.header)
 			}
 		}
 	}
@@ -165,13 +173,13 @@ func TestBatchChecksTheRoleOfEachOperation(t *testing.T) {
 	g := e.do("POST", "/v1/namespaces/a/batch", `{"operations":[`+resolve+`,{"op":"reserve","key":"order-0002"}]}`, bearing(token)...).ok(200)
 	results := g.at("results").([]any)
 	if first := results[0].(map[string]any); first["status"] != 403.0 || !strings.Contains(first["body"].(map[string]any)["detail"].(string), "operations[0]: the API token") {
-		t.Errorf("resolve in a batch: %v", first)
+		t.Errorf("resolve in a batch with the role write = %v, want 403 that names the item", first)
 	}
 	if second := results[1].(map[string]any); second["status"] != 201.0 {
-		t.Errorf("reserve beside it: %v", second)
+		t.Errorf("reserve after a forbidden item of its batch = %v, want 201", second)
 	}
 	if g := e.do("GET", "/v1/namespaces/a/records/order-0001", "", bearing(root)...); g.str("status") != "uncertain" {
-		t.Errorf("the key is %s", g.raw)
+		t.Errorf("record after a forbidden resolve = %s, want it still uncertain", g.raw)
 	}
 }
 
@@ -189,12 +197,12 @@ func TestWhoSeesTheSecretsOfARecord(t *testing.T) {
 			token := e.token(root, role+"-"+state, role, "a")
 			g := e.do("GET", "/v1/namespaces/a/records/order-0001", "", bearing(token)...).ok(200)
 			if (g.str("token") == holder) != sees || (g.str("attemptId") != "") != sees {
-				t.Errorf("%s, %s: %s", state, role, g.raw)
+				t.Errorf("%s record read with the role %s = %s, want token and attemptId shown = %t", state, role, g.raw, sees)
 			}
 			if role != "read" && state == "pending" {
 				busy := e.do("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearing(token)...).problem(409, idem.CodeInFlight)
 				if (busy.at("record", "holder") != nil) != (role != "write") {
-					t.Errorf("the holder, as %s sees it: %s", role, busy.raw)
+					t.Errorf("in-flight problem for the role %s = %s, want the holder shown only to operators and admins", role, busy.raw)
 				}
 			}
 		}
@@ -209,6 +217,7 @@ func TestListsKeepToTheCallersNamespaces(t *testing.T) {
 	admin := e.token(root, "of-a-and-c", "admin", "a,c")
 	e.token(root, "of-b", "read", "b")
 	e.token(root, "of-c", "read", "c")
+
 	names := func(g *got, list string) (names string) {
 		for _, x := range g.ok(200).at(list).([]any) {
 			m := x.(map[string]any)
@@ -220,29 +229,33 @@ func TestListsKeepToTheCallersNamespaces(t *testing.T) {
 		}
 		return names
 	}
+
 	if got := names(e.do("GET", "/v1/namespaces", "", bearing(admin)...), "namespaces"); got != "a c " {
-		t.Errorf("namespaces %q", got)
+		t.Errorf("namespaces listed for an admin of a and c = %q, want a and c", got)
 	}
 	page := e.do("GET", "/v1/namespaces?limit=1", "", bearing(admin)...)
 	if got := names(page, "namespaces"); got != "a " || page.str("nextCursor") != "a" {
-		t.Errorf("a page: %s", page.raw)
+		t.Errorf("first page of namespaces = %s, want only a, with the cursor a", page.raw)
 	}
 	if got := names(e.do("GET", "/v1/namespaces?cursor=a", "", bearing(admin)...), "namespaces"); got != "c " {
-		t.Errorf("the next: %q", got)
+		t.Errorf("second page of namespaces = %q, want only c", got)
 	}
+
 	if got := names(e.do("GET", "/v1/tokens", "", bearing(admin)...), "tokens"); got != "of-a-and-c of-c " {
-		t.Errorf("tokens %q", got)
+		t.Errorf("credentials listed for an admin of a and c = %q, want of-a-and-c and of-c", got)
 	}
 	if got := names(e.do("GET", "/v1/audit?limit=1", "", bearing(admin)...), "entries"); got != "a " {
-		t.Errorf("audit %q", got)
+		t.Errorf("namespaces on the first audit page = %q, want only a", got)
 	}
 	if got := names(e.do("GET", "/v1/audit", "", bearing(admin)...), "entries"); got != "a c " {
-		t.Errorf("audit %q", got)
+		t.Errorf("namespaces in the audit trail for an admin of a and c = %q, want a and c", got)
 	}
+
 	stats := e.do("GET", "/v1/stats", "", bearing(admin)...).ok(200).at("namespaces").(map[string]any)
 	if len(stats) != 2 || stats["a"] == nil || stats["c"] == nil {
-		t.Errorf("stats %v", stats)
+		t.Errorf("stats for an admin of a and c = %v, want only a and c", stats)
 	}
+
 	// Credentials that it may not manage are reported as not found, and it cannot
 	// create namespaces.
 	e.do("DELETE", "/v1/tokens/of-b", "", bearing(admin)...).problem(404, idem.CodeCredentialNotFound)
@@ -260,29 +273,34 @@ func TestTokenRotation(t *testing.T) {
 	e, root := guardedEdge(t)
 	one := e.token(root, "gateway", "read", "a")
 	status := func(token string) int { return e.do("GET", "/v1/namespaces/a", "", bearing(token)...).status }
+
 	g := e.do("POST", "/v1/tokens/gateway/rotate", `{"overlap":"1h"}`, bearing(root)...).ok(200)
 	two := g.str("secret")
 	if status(one) != 200 || status(two) != 200 || g.at("secrets") != 2.0 || g.str("olderEndsAt") == "" {
-		t.Errorf("within the overlap %d and %d: %s", status(one), status(two), g.raw)
+		t.Errorf("in the overlap, the old token gets %d and the new %d, want 200, 2 secrets and olderEndsAt: %s", status(one), status(two), g.raw)
 	}
 	e.do("POST", "/v1/tokens/gateway/rotate", "", bearing(root)...).problem(409, idem.CodeCredentialConflict).says("overlap")
+
 	e.node.advance(time.Hour)
 	if status(one) != 401 || status(two) != 200 {
-		t.Errorf("after it %d and %d", status(one), status(two))
+		t.Errorf("after the overlap, the old token gets %d and the new %d, want 401 and 200", status(one), status(two))
 	}
+
 	three := NewSecret(fsm.RoleRead) // generated by the caller, who can therefore repeat the call
 	for range 2 {
 		g := e.do("POST", "/v1/tokens/gateway/rotate", `{"overlap":"0s","secretHash":"`+hexOf(three)+`"}`, bearing(root)...).ok(200)
 		if g.str("secret") != "" || status(two) != 401 || status(three) != 200 {
-			t.Errorf("at once: %d and %d, %s", status(two), status(three), g.raw)
+			t.Errorf("without overlap, the old token gets %d and the new %d, want 401, 200 and no secret in %s", status(two), status(three), g.raw)
 		}
 	}
+
 	e.do("DELETE", "/v1/tokens/gateway", "", bearing(root)...).ok(204)
 	if status(three) != 401 {
-		t.Error("let in after it was removed")
+		t.Error("the API token of a deleted credential does not get 401")
 	}
 	e.do("DELETE", "/v1/tokens/gateway", "", bearing(root)...).problem(404, idem.CodeCredentialNotFound)
 	e.do("DELETE", "/v1/tokens/admin", "", bearing(root)...).problem(409, idem.CodeCredentialConflict)
+
 	if logs := e.logs.String(); strings.Contains(logs, one) || strings.Contains(logs, two) || strings.Contains(logs, root) {
 		t.Error("a token is in the log")
 	}
@@ -309,7 +327,7 @@ func TestTokenBadInput(t *testing.T) {
 	}
 	g := e.do("GET", "/v1/stats", "", "Authorization", "Bearer "+root, "Authorization", "Bearer "+root).problem(401, idem.CodeUnauthorized)
 	if g.header.Get("WWW-Authenticate") != "Bearer" {
-		t.Errorf("no WWW-Authenticate: %v", g.header)
+		t.Errorf("headers of a 401 = %v, want WWW-Authenticate: Bearer", g.header)
 	}
 }
 
@@ -320,18 +338,19 @@ func TestCertificatesCount(t *testing.T) {
 	e, root := guardedEdge(t, func(o *Options) { o.Peer = func(r *http.Request) string { return r.Header.Get("Test-Peer") } })
 	e.token(root, "gateway", "read", "a")
 	for peer, want := range map[string][2]int{
-		"node/n1": {200, 200}, "client/gateway": {200, 403}, "client/nobody": {401, 401}, "client/": {401, 401}, "node/": {401, 401}, "other/gateway": {401, 401}, "": {401, 401},
+		"node/n1": {200, 200}, "client/gateway": {200, 403}, "client/nobody": {401, 401}, "client/": {401, 401},
+		"node/": {401, 401}, "other/gateway": {401, 401}, "": {401, 401},
 	} {
 		for i, ns := range []string{"a", "b"} {
 			if got := e.do("GET", "/v1/namespaces/"+ns, "", "Test-Peer", peer).status; got != want[i] {
-				t.Errorf("%q in %s: %d", peer, ns, got)
+				t.Errorf("the certificate %q reads namespace %s: status = %d, want %d", peer, ns, got, want[i])
 			}
 		}
 	}
 	e.do("GET", "/v1/namespaces/a", "", "Test-Peer", "node/n1", "Authorization", "Bearer wrong").problem(401, idem.CodeUnauthorized)
 	e.do("PUT", "/v1/namespaces/c", "{}", "Test-Peer", "node/n1").ok(201)
 	if audit := e.do("GET", "/v1/audit", "", bearing(root)...).ok(200); !strings.Contains(audit.raw, `"credential":"node/n1"`) {
-		t.Errorf("%s", audit.raw)
+		t.Errorf("audit trail = %s, want an entry with the credential node/n1", audit.raw)
 	}
 }
 
@@ -353,13 +372,13 @@ func TestWhoMayMonitorTheNode(t *testing.T) {
 	e.do("GET", "/readyz", "", "X-Forwarded-For", "203.0.113.7").ok(200)
 	metrics := e.do("GET", "/metrics", "").raw
 	if !strings.Contains(metrics, `onced_access_refused_total{reason="missing"} 2`) || !strings.Contains(metrics, `onced_access_refused_total{reason="forbidden"} 2`) {
-		t.Errorf("refusals are not counted: %s", metrics)
+		t.Errorf("the metrics do not count 2 refusals as missing and 2 as forbidden: %s", metrics)
 	}
 	if strings.Contains(metrics, some) || strings.Contains(metrics, all) || strings.Contains(metrics, root) {
 		t.Error("a token is in the metrics")
 	}
 	if n := strings.Count(e.logs.String(), "requests failed authentication"); n != 1 {
-		t.Errorf("%d lines on refused calls", n)
+		t.Errorf("the log has %d lines about failed authentication, want 1", n)
 	}
 }
 
@@ -396,7 +415,8 @@ func BenchmarkIdentify(b *testing.B) {
 		for n := range 1000 {
 			token = NewSecret(fsm.RoleWrite)
 			cmds = append(cmds, &fsm.Command{Op: fsmpb.Op_OP_TOKEN_PUT, Grant: &fsmpb.Credential{
-				Name: "c" + itoa(i*1000+uint64(n)), Role: fsm.RoleWrite, Namespaces: []string{"default"}, Secrets: []*fsmpb.Secret{{Sha256: fsm.HashSecret(token)}},
+				Name: "c" + itoa(i*1000+uint64(n)), Role: fsm.RoleWrite, Namespaces: []string{"default"},
+				Secrets: []*fsmpb.Secret{{Sha256: fsm.HashSecret(token)}},
 			}})
 		}
 		m.Apply(i+1, &fsm.Entry{Commands: cmds})

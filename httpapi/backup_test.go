@@ -21,20 +21,20 @@ func TestBackup(t *testing.T) {
 	e.node.set(func() { e.node.reads = nil })
 	g := e.do("GET", BackupPath, "").ok(200)
 	if reads := e.node.reads; len(reads) != 1 || !reads[0].Strong {
-		t.Errorf("read as %+v, want a strong read", reads)
+		t.Errorf("the backup read the state with %+v, want one strong read", reads)
 	}
 	m, err := fsm.ReadSnapshot(strings.NewReader(g.raw), fsm.NewMemory())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if r, ok := m.Record("default", "order-0001"); !ok || string(r.Response) != `{"chargeId":"ch_1"}` {
-		t.Errorf("%+v", r)
+		t.Errorf("record in the backup = %+v, want it with the committed response", r)
 	}
 	if got, want := g.header.Get("Onced-Index"), itoa(m.Index()); got != want {
 		t.Errorf("Onced-Index %s, want %s", got, want)
 	}
 	if got := g.header.Get("Content-Disposition"); got != `attachment; filename="-20261130T100000Z-2.onced"` {
-		t.Errorf("Content-Disposition %s", got)
+		t.Errorf("Content-Disposition = %s, want an attachment named -20261130T100000Z-2.onced", got)
 	}
 
 	e.srv.backupSlot <- struct{}{}
@@ -51,10 +51,10 @@ func TestBackupThatBreaksOff(t *testing.T) {
 	e.srv.backupStallTimeout = 0
 	res, err := e.http.Get(e.url + BackupPath)
 	if err != nil {
-		t.Fatalf("the node looks dead: %v", err)
+		t.Fatalf("a backup that stalls got no response headers: %v", err)
 	}
 	defer res.Body.Close()
 	if _, err = io.ReadAll(res.Body); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("reading an aborted backup: error = %v, want io.ErrUnexpectedEOF", err)
 	}
 }

@@ -61,7 +61,7 @@ func TestKeyGrammar(t *testing.T) {
 			// The same byte in a path is refused too, escaped or not.
 			path := "/v1/namespaces/default/records/" + fmt.Sprintf("forbid-%%%02X-0001", c)
 			if g := e.do("GET", path, ""); g.status != 400 {
-				t.Errorf("byte %#02x in a path: %d %s", c, g.status, g.raw)
+				t.Errorf("key with the byte %#02x in a path: got %d %s, want 400", c, g.status, g.raw)
 			}
 		}
 		// The fingerprint is never used silently instead.
@@ -76,10 +76,11 @@ func TestKeyHeader(t *testing.T) {
 	for _, h := range []string{`"header-key-0001"`, "header-key-0001"} {
 		g := e.post("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", h).ok(201)
 		if g.str("token") != token || g.header.Get("Idempotency-Key") != "header-key-0001" {
-			t.Errorf("%s is another key: %s", h, g.raw)
+			t.Errorf("reserve with Idempotency-Key %s = %s, want the claim of header-key-0001 resumed", h, g.raw)
 		}
 	}
 	e.post("reserve", `{"key":"header-key-0001","attemptId":"`+attemptA+`"}`, "Idempotency-Key", `"header-key-0001"`).ok(201)
+
 	e.unchanged(func() {
 		for _, lines := range [][]string{
 			{"Idempotency-Key", "first-key-0001", "Idempotency-Key", "second-key-0001"},
@@ -97,13 +98,16 @@ func TestKeyHeader(t *testing.T) {
 		e.post("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`).problem(400, idem.CodeKeyInvalid).says("differ")
 		e.post("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "").problem(400, idem.CodeKeyMissing)
 	})
+
 	// Settling calls accept the header as well.
 	e.post("commit", `{"token":"`+token+`"}`, "Idempotency-Key", "header-key-0001").ok(200)
+
 	// net/http accepts a raw 0xFF, but this API does not.
 	e.unchanged(func() {
-		res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nIdempotency-Key: raw-key-\xff0001\r\nContent-Length: 2\r\n\r\n{}")
+		res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n" +
+			"Idempotency-Key: raw-key-\xff0001\r\nContent-Length: 2\r\n\r\n{}")
 		if res.StatusCode != 400 {
-			t.Errorf("a raw 0xFF in the key: %d", res.StatusCode)
+			t.Errorf("reserve with a raw 0xFF in the key: status = %d, want 400", res.StatusCode)
 		}
 	})
 }
@@ -114,19 +118,22 @@ func TestFingerprint(t *testing.T) {
 	g := e.post("reserve", `{"fingerprint":`+trade+`,"attemptId":"`+attemptA+`"}`).ok(201)
 	key := g.str("record", "key")
 	if !strings.HasPrefix(key, "trade:kraken:BTC-EUR:BUY:1.5:live:") || g.header.Get("Idempotency-Key") != key {
-		t.Errorf("key %q, header %q", key, g.header.Get("Idempotency-Key"))
+		t.Errorf("reserve by fingerprint: key = %q, header = %q, want the key of the normalised trade in both", key, g.header.Get("Idempotency-Key"))
 	}
+
 	// A minute later it is still the same record, and the response names it.
 	e.node.advance(61 * time.Second)
 	g = e.post("reserve", `{"fingerprint":`+trade+`}`).problem(409, idem.CodeUncertain)
 	if g.str("key") != key {
 		t.Errorf("the refusal names key %q, want %q", g.str("key"), key)
 	}
+
 	// A key takes precedence over a fingerprint.
 	g = e.post("reserve", `{"key":"own-key-0001","fingerprint":`+trade+`}`).ok(201)
 	if g.str("record", "key") != "own-key-0001" {
-		t.Errorf("the fingerprint won: %s", g.raw)
+		t.Errorf("reserve with a key and a fingerprint = %s, want the key own-key-0001", g.raw)
 	}
+
 	e.unchanged(func() {
 		for member, bad := range map[string]string{
 			"kind":     strings.Replace(trade, "trade", "transfer", 1),
@@ -147,6 +154,7 @@ func TestStrictBodies(t *testing.T) {
 	e := newEdge(t)
 	token := e.reserve("held-key-0001", attemptA)
 	held := `"key":"held-key-0001","token":"` + token + `"`
+
 	e.unchanged(func() {
 		for _, c := range []struct{ op, body, says string }{
 			{"reserve", `{"key":"good-key-0001","key":"good-key-0001"}`, "key"},
@@ -226,6 +234,7 @@ func TestStrictBodies(t *testing.T) {
 		e.post("commit", `{"key":"held-key-0001","token":""}`).problem(400, idem.CodeTokenMissing)
 		e.post("commit", `{"key":"held-key-0001","token":null}`).problem(400, idem.CodeTokenMissing)
 	})
+
 	// The longest and shortest values that are accepted.
 	e.post("reserve", `{"key":"good-key-0001","ttl":"1ms","lease":"1ms","wait":"0s","operation":""}`).ok(201)
 	e.post("reserve", `{"key":"good-key-0002","ttl":"8760h","lease":"8760h","wait":"60s"}`).ok(201)
@@ -258,11 +267,13 @@ func TestB54_RequestDigests(t *testing.T) {
 		}
 		return e.post("reserve", `{"key":"`+key+`","attemptId":"`+attemptA+`"`+member+`}`)
 	}
+
 	for i, group := range same {
 		for _, r := range group {
 			ask(fmt.Sprintf("same-key-%04d", i), r).ok(201)
 		}
 	}
+
 	for i, pair := range different {
 		key := fmt.Sprintf("diff-key-%04d", i)
 		ask(key, pair[0]).ok(201)
@@ -279,6 +290,7 @@ func TestB62_B63_Paths(t *testing.T) {
 	e.namespace("b", `{}`)
 	e.reserve("dotted.key-0001", attemptA)
 	e.do("POST", "/v1/namespaces/b/reserve", `{"key":"secret-key-0001"}`).ok(201)
+
 	ask := func(method, path string) (int, string) {
 		body := ""
 		if method == "POST" {
@@ -288,21 +300,23 @@ func TestB62_B63_Paths(t *testing.T) {
 			method, path, len(body), body))
 		raw, _ := io.ReadAll(res.Body)
 		if res.Header.Get("Location") != "" {
-			t.Errorf("%s %s: Location %q", method, path, res.Header.Get("Location"))
+			t.Errorf("%s %s: Location = %q, want no redirect", method, path, res.Header.Get("Location"))
 		}
 		if ct := res.Header.Get("Content-Type"); res.StatusCode >= 400 && ct != "application/problem+json" {
-			t.Errorf("%s %s: %d as %q", method, path, res.StatusCode, ct)
+			t.Errorf("%s %s: status %d has Content-Type %q, want application/problem+json", method, path, res.StatusCode, ct)
 		}
 		return res.StatusCode, string(raw)
 	}
+
 	for _, path := range []string{
 		"/v1/namespaces/default/records/dotted.key-0001", "/v1/namespaces/default/records/dotted%2ekey-0001",
 		"/v1/namespaces/default/records/dotted%2Ekey%2D0001", "/v1/namespaces/%64efault/records/dotted.key-0001",
 	} {
 		if status, raw := ask("GET", path); status != 200 || !strings.Contains(raw, `"dotted.key-0001"`) {
-			t.Errorf("%s: %d %s", path, status, raw)
+			t.Errorf("GET %s: got %d %s, want 200 with the record dotted.key-0001", path, status, raw)
 		}
 	}
+
 	e.unchanged(func() {
 		for path, want := range map[string]int{
 			"/v1/namespaces/default/records/..%2f..%2fb%2frecords%2fsecret-key-0001": 400,
@@ -333,21 +347,23 @@ func TestB62_B63_Paths(t *testing.T) {
 				t.Errorf("GET %s: %d, want %d: %s", path, status, want, raw)
 			}
 		}
+
 		for _, path := range []string{
 			"/v1/namespaces/default/reserve/", "/v1/namespaces/default/./reserve", "/v1/namespaces/default//reserve",
 			"/v1/namespaces/default/reserve/.", "/v1/namespaces/default/x/../reserve", "//v1/namespaces/default/reserve",
 		} {
 			if status, raw := ask("POST", path); status != 404 {
-				t.Errorf("POST %s: %d %s", path, status, raw)
+				t.Errorf("POST %s: got %d %s, want 404", path, status, raw)
 			}
 		}
 		if status, _ := ask("CONNECT", "example.org:443"); status != 404 && status != 405 && status != 400 {
-			t.Errorf("CONNECT: %d", status)
+			t.Errorf("CONNECT: status = %d, want 400, 404 or 405", status)
 		}
 	})
+
 	// An absolute URL is the same path.
 	if status, raw := ask("GET", "http://elsewhere/v1/namespaces/default/records/dotted.key-0001"); status != 200 {
-		t.Errorf("absolute form: %d %s", status, raw)
+		t.Errorf("GET with an absolute URL: got %d %s, want 200", status, raw)
 	}
 }
 
@@ -356,6 +372,7 @@ func TestQueries(t *testing.T) {
 	e := newEdge(t)
 	const records = "/v1/namespaces/default/records"
 	e.reserve("query-key-0001", attemptA)
+
 	for _, c := range []struct{ method, path, says string }{
 		{"GET", records + "?surprise=1", "surprise"},
 		{"GET", records + "?Limit=1", "Limit"},
@@ -389,8 +406,10 @@ func TestQueries(t *testing.T) {
 		}
 		e.unchanged(func() { e.do(c.method, c.path, body).problem(400, idem.CodeInvalidRequest).says(c.says) })
 	}
+
 	e.do("GET", records+"?"+url.Values{"prefix": {"query-"}, "limit": {"1000"}, "status": {"pending"}}.Encode(), "").ok(200)
 	e.do("GET", "/healthz?probe=kubelet", "").ok(200)
+
 	for _, h := range [][]string{
 		{"Onced-Timeout", "soon"}, {"Onced-Timeout", "0s"}, {"Onced-Timeout", ""}, {"Onced-Timeout", "1s", "Onced-Timeout", "1s"},
 	} {
@@ -398,6 +417,7 @@ func TestQueries(t *testing.T) {
 			e.post("reserve", `{"key":"query-key-0009"}`, h...).problem(400, idem.CodeInvalidRequest).says("Onced-Timeout")
 		})
 	}
+
 	for _, tag := range []string{`1`, `W/"1"`, `*`, `"1", "2"`, `"x"`, `"0"`, `"01"`, `""`, `"+1"`} {
 		e.post("commit", `{"key":"query-key-0001","token":"1"}`, "If-Match", tag).problem(400, idem.CodeInvalidRequest).says("If-Match")
 	}
@@ -412,6 +432,7 @@ func TestMediaTypesAndSizes(t *testing.T) {
 		e.post("reserve", body, "Content-Type", "-", "Content-Type", ct).ok(201)
 	}
 	e.post("reserve", body, "Accept", "text/html").ok(201)
+
 	e.unchanged(func() {
 		for _, headers := range [][]string{
 			{"Content-Type", "-"},
@@ -427,30 +448,36 @@ func TestMediaTypesAndSizes(t *testing.T) {
 		} {
 			e.post("reserve", body, headers...).problem(415, idem.CodeUnsupportedMediaType).says("Content-Type")
 		}
+
 		fits := func(n int) string { return `{"key":"media-key-0002"` + strings.Repeat(" ", n-24) + `}` }
 		e.post("reserve", fits(MaxBodyBytes+1)).problem(413, idem.CodeRequestTooLarge).says("1 MiB")
 		// Refused because of its Content-Length, before it is read.
-		if res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 1048577\r\n\r\n"); res.StatusCode != 413 {
-			t.Errorf("a promise over the limit: %d", res.StatusCode)
+		if res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\n" +
+			"Content-Type: application/json\r\nContent-Length: 1048577\r\n\r\n"); res.StatusCode != 413 {
+			t.Errorf("Content-Length over the limit: status = %d, want 413", res.StatusCode)
 		}
+
 		// The same without a Content-Length.
 		res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n" +
 			fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", MaxBodyBytes+1, fits(MaxBodyBytes+1)))
 		if res.StatusCode != 413 {
-			t.Errorf("a chunked body over the limit: %d", res.StatusCode)
+			t.Errorf("chunked body over the limit: status = %d, want 413", res.StatusCode)
 		}
+
 		// The body can be shorter than its Content-Length.
 		conn, err := net.Dial("tcp", e.addr)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		_, _ = io.WriteString(conn, "POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n"+body)
+		_, _ = io.WriteString(conn, "POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\n"+
+			"Content-Type: application/json\r\nContent-Length: 99\r\n\r\n"+body)
 		_ = conn.(*net.TCPConn).CloseWrite()
 		if res := readResponse(t, conn); res.StatusCode != 400 {
-			t.Errorf("a body cut short: %d", res.StatusCode)
+			t.Errorf("body shorter than its Content-Length: status = %d, want 400", res.StatusCode)
 		}
 	})
+
 	g := e.post("reserve", `{"key":"media-key-0003"`+strings.Repeat(" ", MaxBodyBytes-24)+`}`)
 	g.ok(201)
 }
@@ -465,10 +492,10 @@ func TestHeaderLimit(t *testing.T) {
 		return res.StatusCode
 	}
 	if got := ask(16<<10 - 512); got != 200 {
-		t.Errorf("15.5 KiB of headers: %d", got)
+		t.Errorf("15.5 KiB of headers: status = %d, want 200", got)
 	}
 	if got := ask(16<<10 + 1); got != 431 {
-		t.Errorf("over 16 KiB of headers: %d", got)
+		t.Errorf("over 16 KiB of headers: status = %d, want 431", got)
 	}
 }
 
@@ -484,25 +511,28 @@ func testSlowBody(t *testing.T) {
 	e.srv.bodyTimeout = 50 * time.Millisecond
 	res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{")
 	if res.StatusCode != 400 {
-		t.Errorf("a slow body: %d", res.StatusCode)
+		t.Errorf("body that arrives too slowly: status = %d, want 400", res.StatusCode)
 	}
+
 	token := e.reserve("parked-key-0001", attemptA)
 	answered := make(chan *got, 1)
 	go func() {
 		answered <- e.post("reserve", `{"key":"parked-key-0001","attemptId":"`+attemptB+`","wait":"20s"}`)
 	}()
-	waitFor(t, func() bool {
+	waitFor(t, "the duplicate to reach the node", func() bool {
 		e.node.mu.Lock()
 		defer e.node.mu.Unlock()
 		return len(e.node.decided) >= 2
 	})
+
 	// Longer than the limit for bodies, to show that it no longer applies.
 	timer := time.NewTimer(4 * e.srv.bodyTimeout)
 	<-timer.C
 	e.post("commit", `{"key":"parked-key-0001","token":"`+token+`"}`).ok(200)
 	if g := nodetest.Receive(t, answered); g.status != 200 || g.str("outcome") != "replayed" {
-		t.Errorf("a parked duplicate: %d %s", g.status, g.raw)
+		t.Errorf("duplicate that waited beyond the body timeout: got %d %s, want a replay", g.status, g.raw)
 	}
+
 	e.node.mu.Lock()
 	defer e.node.mu.Unlock()
 	for i, err := range e.node.ctxErrs {
@@ -512,13 +542,13 @@ func testSlowBody(t *testing.T) {
 	}
 }
 
-func waitFor(t testing.TB, cond func() bool) {
+func waitFor(t testing.TB, what string, cond func() bool) {
 	t.Helper()
 	patience, cancel := nodetest.Patient(context.Background(), 10*time.Second)
 	defer cancel()
 	for !cond() {
 		if patience.Err() != nil {
-			t.Fatal("the condition did not come true within 10 s")
+			t.Fatalf("timed out after 10 s waiting for %s", what)
 		}
 		timer := time.NewTimer(time.Millisecond)
 		<-timer.C

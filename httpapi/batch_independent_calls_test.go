@@ -21,7 +21,7 @@ func TestMembersOfABatchOfIndependentCalls(t *testing.T) {
 	g := e.post("batch?joined=all", list).ok(200)
 	for i, want := range []int{307, 400, 503, 201, 200, 200} {
 		if got := g.item(i); got.status != want {
-			t.Errorf("item %d: %d %s", i, got.status, got.raw)
+			t.Errorf("item %d of a batch of independent calls: got %d %s, want %d", i, got.status, got.raw, want)
 		}
 	}
 	e.post("batch", list).item(2).says("only in a joined batch")

@@ -44,7 +44,8 @@ func benchRequest(path string, body []byte) (*http.Request, *bytes.Reader) {
 	}, rd
 }
 
-const benchReserve = `{"key":"bench-key-0123456789012345678901234567","operation":"payments.charge","request":{"amount":1250,"currency":"EUR"},"attemptId":"5f0c1d9e7a3b48c2a1d4"}`
+const benchReserve = `{"key":"bench-key-0123456789012345678901234567","operation":"payments.charge",` +
+	`"request":{"amount":1250,"currency":"EUR"},"attemptId":"5f0c1d9e7a3b48c2a1d4"}`
 
 func BenchmarkDecodeReserve(b *testing.B) {
 	s := New(Options{Node: newFakeNode()})
@@ -101,7 +102,7 @@ func BenchmarkRespond(b *testing.B) {
 }
 
 // BenchmarkReplayedReserve measures a duplicate in ServeHTTP, including the state
-// machine's decision (W2 of the targets, without net/http).
+// machine's decision, but without net/http.
 func BenchmarkReplayedReserve(b *testing.B) {
 	node := newFakeNode()
 	s := New(Options{Node: &replayNode{node}})
@@ -114,7 +115,8 @@ func BenchmarkReplayedReserve(b *testing.B) {
 	node.mu.Lock()
 	rec, _ := node.machine.Record("default", "bench-key-0123456789012345678901234567")
 	node.mu.Unlock()
-	ask("commit", []byte(`{"key":"bench-key-0123456789012345678901234567","token":"`+itoa(rec.Token)+`","response":{"chargeId":"ch_1","amount":12.50,"currency":"EUR","status":"ok"}}`))
+	ask("commit", []byte(`{"key":"bench-key-0123456789012345678901234567","token":"`+itoa(rec.Token)+
+		`","response":{"chargeId":"ch_1","amount":12.50,"currency":"EUR","status":"ok"}}`))
 	r, rd := benchRequest("/v1/namespaces/default/reserve", []byte(benchReserve))
 	b.ReportAllocs()
 	for b.Loop() {
@@ -122,7 +124,7 @@ func BenchmarkReplayedReserve(b *testing.B) {
 		_, _ = rd.Seek(0, io.SeekStart)
 		s.ServeHTTP(w, r)
 		if w.status != 200 {
-			b.Fatal(w.status)
+			b.Fatalf("replayed reserve: status = %d, want 200", w.status)
 		}
 	}
 }

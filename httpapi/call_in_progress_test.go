@@ -24,50 +24,51 @@ func TestDeadline_IsAContext(t *testing.T) {
 			return false
 		}
 	}
+
 	for _, c := range []struct {
 		name string
 		run  func(t *testing.T, parent context.Context, cancel func())
 	}{
-		{"its time comes", func(t *testing.T, parent context.Context, _ func()) {
+		{"the deadline passes", func(t *testing.T, parent context.Context, _ func()) {
 			d := newLazyDeadlineContext(parent, time.Now().Add(time.Second))
 			defer d.cancel()
 			if over(d) || d.Err() != nil {
-				t.Error("over at once")
+				t.Error("the context ended before its deadline")
 			}
 			time.Sleep(time.Second)
 			synctest.Wait()
 			if !over(d) || !errors.Is(d.Err(), context.DeadlineExceeded) {
-				t.Errorf("not over: %v", d.Err())
+				t.Errorf("at the deadline: Err = %v, want DeadlineExceeded and Done closed", d.Err())
 			}
 		}},
-		{"asked for the first time when it is over", func(t *testing.T, parent context.Context, _ func()) {
+		{"first checked after the deadline", func(t *testing.T, parent context.Context, _ func()) {
 			d := newLazyDeadlineContext(parent, time.Now().Add(time.Second))
 			defer d.cancel()
 			time.Sleep(2 * time.Second)
 			if !errors.Is(d.Err(), context.DeadlineExceeded) || !over(d) {
-				t.Errorf("not over: %v", d.Err())
+				t.Errorf("after the deadline: Err = %v, want DeadlineExceeded and Done closed", d.Err())
 			}
 		}},
-		{"the caller hangs up, before and after it is asked for", func(t *testing.T, parent context.Context, cancel func()) {
+		{"parent cancelled before or after the first check", func(t *testing.T, parent context.Context, cancel func()) {
 			early, late := newLazyDeadlineContext(parent, time.Now().Add(time.Second)), newLazyDeadlineContext(parent, time.Now().Add(time.Second))
 			defer early.cancel()
 			defer late.cancel()
 			if early.Err() != nil {
-				t.Error(early.Err())
+				t.Errorf("before the parent is cancelled: Err = %v, want nil", early.Err())
 			}
 			cancel()
 			if !errors.Is(early.Err(), context.Canceled) || !errors.Is(late.Err(), context.Canceled) {
-				t.Errorf("not cancelled: %v, %v", early.Err(), late.Err())
+				t.Errorf("after the parent is cancelled: Err = %v if checked before, else %v, want Canceled", early.Err(), late.Err())
 			}
 		}},
-		{"ended, before and after it is asked for", func(t *testing.T, parent context.Context, _ func()) {
+		{"cancelled before or after the first check", func(t *testing.T, parent context.Context, _ func()) {
 			early, late := newLazyDeadlineContext(parent, time.Now().Add(time.Second)), newLazyDeadlineContext(parent, time.Now().Add(time.Second))
 			done := early.Done()
 			early.cancel()
 			late.cancel()
 			nodetest.Receive(t, done)
 			if !errors.Is(early.Err(), context.Canceled) || !errors.Is(late.Err(), context.Canceled) || !over(late) {
-				t.Errorf("not cancelled: %v, %v", early.Err(), late.Err())
+				t.Errorf("after cancel: Err = %v if checked before, else %v, want Canceled and Done closed", early.Err(), late.Err())
 			}
 		}},
 		{"the parent's deadline is earlier", func(t *testing.T, parent context.Context, _ func()) {
@@ -77,7 +78,7 @@ func TestDeadline_IsAContext(t *testing.T) {
 			defer d.cancel()
 			want, _ := sooner.Deadline()
 			if at, ok := d.Deadline(); !ok || !at.Equal(want) {
-				t.Errorf("%v, want %v", at, want)
+				t.Errorf("Deadline = %v, want the parent's %v", at, want)
 			}
 		}},
 		{"children end with it", func(t *testing.T, parent context.Context, _ func()) {
@@ -89,7 +90,7 @@ func TestDeadline_IsAContext(t *testing.T) {
 			}
 			d.cancel()
 			if !over(child) { // ends at once: no goroutine has to pass the cancellation on
-				t.Error("the child goes on")
+				t.Error("the child context is not done after cancel")
 			}
 		}},
 	} {

@@ -41,13 +41,13 @@ func TestACallEndsWhenItsCallerLeaves(t *testing.T) {
 	d.caller = callerConnFrom(ctx)
 	defer d.cancel()
 	if err := d.Err(); err != nil {
-		t.Fatalf("the caller is there: %v", err)
+		t.Fatalf("while the caller is connected: Err = %v, want nil", err)
 	}
 	client.Close()
 	for d.Err() == nil { // the kernel knows within microseconds
 	}
 	if !errors.Is(d.Err(), context.Canceled) {
-		t.Fatal(d.Err())
+		t.Fatalf("after the caller disconnected: Err = %v, want Canceled", d.Err())
 	}
 	<-d.Done()
 }
@@ -57,7 +57,7 @@ func BenchmarkCallerLeft(b *testing.B) {
 	c := callerConnFrom(ctx)
 	for b.Loop() {
 		if c.hasDisconnected() {
-			b.Fatal("the caller is there")
+			b.Fatal("hasDisconnected = true for an open connection")
 		}
 	}
 }

@@ -25,7 +25,7 @@ func TestTheFirstTokenCountsOnlyOnAnEmptyNode(t *testing.T) {
 	founded, _ := guardedEdge(t)
 	for e, token := range map[*edge]string{empty: "another", founded: firstToken} {
 		if got := e.do("POST", BootstrapPath, "", bearing(token)...).status; got != 401 {
-			t.Errorf("with the token %s: %d", token, got)
+			t.Errorf("bootstrap with the API token %s, which is not valid on this node: status = %d, want 401", token, got)
 		}
 	}
 }

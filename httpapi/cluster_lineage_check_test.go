@@ -13,7 +13,7 @@ func TestOnlyCallsForThisLineageAreServed(t *testing.T) {
 	e.unchanged(func() {
 		g := e.post("reserve", reserve, "Onced-Lineage", "0ther").problem(421, idem.CodeWrongCluster).says(own).says("0ther")
 		if g.header.Get("Onced-Lineage") != own {
-			t.Errorf("%v", g.header)
+			t.Errorf("headers of a call refused for its lineage = %v, want Onced-Lineage %s", g.header, own)
 		}
 		e.post("batch", `{"operations":[{"op":"reserve","key":"order-0001"}]}`, "Onced-Lineage", "0ther").problem(421, idem.CodeWrongCluster)
 	})
@@ -22,7 +22,7 @@ func TestOnlyCallsForThisLineageAreServed(t *testing.T) {
 	e.post("reserve", reserve).ok(200)
 	e.post("reserve", reserve, "Onced-Lineage", "0ther").problem(421, idem.CodeWrongCluster) // no replay either
 	if got := e.do("GET", "/v1/cluster", "").ok(200).str("lineage"); got != own {
-		t.Errorf("the status has the lineage %q", got)
+		t.Errorf("lineage in the cluster's status = %q, want %q", got, own)
 	}
 }
 
@@ -32,7 +32,7 @@ func TestANodeWithoutDataServesNoCallerThatKnowsItsCluster(t *testing.T) {
 	e.unchanged(func() {
 		g := e.post("reserve", `{"key":"order-0001"}`, "Onced-Lineage", "3f5a01bc").problem(503, idem.CodeUnavailable).says("no data")
 		if _, has := g.header["Onced-Lineage"]; has || g.str("applied") != "no" {
-			t.Errorf("%v %s", g.header, g.raw)
+			t.Errorf("refusal by a node without data = %v %s, want no Onced-Lineage, and applied \"no\"", g.header, g.raw)
 		}
 	})
 }

@@ -33,18 +33,18 @@ func TestAddNode(t *testing.T) {
 
 	g := e.do("POST", "/v1/cluster/nodes", `{"id":"n4","peerAddress":"h:1","learner":true}`).ok(201)
 	if n := e.node.machine.Node("n4"); string(n.Join.Sha256) != string(fsm.HashSecret(g.str("joinToken"))) || n.Node.PeerAddress != "h:1" {
-		t.Errorf("%s gave %v", g.raw, n)
+		t.Errorf("adding a node returned %s and stored %v, want the join token's hash and the address h:1", g.raw, n)
 	}
 	e.do("POST", "/v1/cluster/nodes/n1/drain", "").problem(412, "quorum_at_risk").says("without n1, 0 of 1 votes would be left")
 	e.node.others = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true, Drained: true}}
 	e.do("POST", "/v1/cluster/leader", `{"to":"n3"}`).problem(409, "node_conflict").says("n3 is drained")
 	e.do("POST", "/v1/cluster/nodes/n1/drain", "").ok(200)
 	if !e.node.machine.Node("n1").Draining {
-		t.Error("not drained")
+		t.Error("n1 is not draining after a drain")
 	}
 	e.do("POST", "/v1/cluster/nodes/n1/drain", `{"undo":true}`).ok(200)
 	if e.node.machine.Node("n1").Draining {
-		t.Error("still drained")
+		t.Error("n1 is still draining after the drain was undone")
 	}
 }
 
@@ -61,7 +61,7 @@ func TestRemoveNode(t *testing.T) {
 	e.node.set(func() { e.node.err = nil })
 	e.do("DELETE", "/v1/cluster/nodes/n2", "").ok(202)
 	if n := e.node.machine.Node("n2"); n.GetWish() != fsmpb.NodeWish_NODE_WISH_GONE {
-		t.Errorf("%v", n)
+		t.Errorf("removed node = %v, want NODE_WISH_GONE", n)
 	}
 }
 
@@ -75,6 +75,7 @@ func TestMaintenance(t *testing.T) {
 		Quorum: idem.Quorum{Voters: 3, Reachable: 2, Needed: 2},
 		Nodes:  []idem.NodeStatus{node("n1", "leader", true), node("n2", "follower", true), node("n3", "unreachable", true), node("n4", "learner", false)},
 	}
+
 	for id, want := range map[string]struct{ stopped, removed idem.Code }{
 		"n1": {idem.CodeQuorumAtRisk, idem.CodeQuorumAtRisk},
 		"n2": {idem.CodeQuorumAtRisk, idem.CodeQuorumAtRisk},
@@ -88,26 +89,31 @@ func TestMaintenance(t *testing.T) {
 			t.Errorf("%s removed: %q, want %q", id, got, want.removed)
 		}
 	}
+
 	status.Nodes[2].Role, status.Quorum.Reachable = "follower", 3
 	if err := checkQuorumWithoutNode(&status, "n1", false); err != nil {
-		t.Error(err)
+		t.Errorf("stopping one of three healthy voters is refused: %v", err)
 	}
+
 	// A drained node may be stopped at any time, so nobody else may.
 	status.Nodes[1].Drained = true
 	if err := checkQuorumWithoutNode(&status, "n1", false); codeOf(err) != idem.CodeQuorumAtRisk || !strings.HasSuffix(err.Detail, "; n2 is drained") {
-		t.Errorf("n1 beside a drained one: %v", err)
+		t.Errorf("stopping n1 while n2 is drained: error = %v, want quorum_at_risk that names n2", err)
 	}
 	if drained, removed := checkQuorumWithoutNode(&status, "n2", false), checkQuorumWithoutNode(&status, "n1", true); drained != nil || removed != nil {
-		t.Errorf("the drained one: %v; n1 removed: %v", drained, removed)
+		t.Errorf("stopping the drained n2: %v; removing n1: %v; want both allowed", drained, removed)
 	}
+
 	status.Nodes[1].Drained, status.Nodes[2].Role = false, "diskFull"
 	if err := checkQuorumWithoutNode(&status, "n1", false); codeOf(err) != idem.CodeQuorumAtRisk || !strings.HasSuffix(err.Detail, "; the disk of n3 is full") {
-		t.Errorf("n1 beside a full disk: %v", err)
+		t.Errorf("stopping n1 while the disk of n3 is full: error = %v, want quorum_at_risk that names n3", err)
 	}
+
 	// Of two nodes, one can be removed, but none can be stopped.
 	status.Nodes, status.Quorum.Voters = status.Nodes[:2], 2
-	if stopped, removed := codeOf(checkQuorumWithoutNode(&status, "n2", false)), codeOf(checkQuorumWithoutNode(&status, "n2", true)); stopped != idem.CodeQuorumAtRisk || removed != "" {
-		t.Errorf("of two: stopped %q, removed %q", stopped, removed)
+	if stopped, removed := codeOf(checkQuorumWithoutNode(&status, "n2", false)),
+		codeOf(checkQuorumWithoutNode(&status, "n2", true)); stopped != idem.CodeQuorumAtRisk || removed != "" {
+		t.Errorf("one of two nodes: stopping gives %q and removing %q, want quorum_at_risk only for stopping", stopped, removed)
 	}
 }
 

@@ -22,6 +22,7 @@ func TestRecordList(t *testing.T) {
 			e.post("commit", `{"key":"`+key+`","token":"`+token+`"}`).ok(200)
 		}
 	}
+
 	keys := func(query string) (string, string) {
 		g := e.do("GET", "/v1/namespaces/default/records"+query, "").ok(200)
 		var names []string
@@ -30,6 +31,7 @@ func TestRecordList(t *testing.T) {
 		}
 		return strings.Join(names, " "), g.str("nextCursor")
 	}
+
 	for query, want := range map[string]string{
 		"":                          "list-a-0001 list-a-0002 list-b-0001 list-b-0002 other-0001",
 		"?prefix=list-":             "list-a-0001 list-a-0002 list-b-0001 list-b-0002",
@@ -40,9 +42,10 @@ func TestRecordList(t *testing.T) {
 		"?prefix=list-b&minIndex=1": "list-b-0001 list-b-0002",
 	} {
 		if got, next := keys(query); got != want || next != "" {
-			t.Errorf("%s: %q, next %q", query, got, next)
+			t.Errorf("GET records%s = %q with the cursor %q, want %q and no cursor", query, got, next, want)
 		}
 	}
+
 	var all []string
 	for cursor, pages := "", 0; pages < 9; pages++ {
 		query := "?limit=2"
@@ -56,8 +59,9 @@ func TestRecordList(t *testing.T) {
 		}
 	}
 	if got := strings.Join(all, " "); got != "list-a-0001 list-a-0002 list-b-0001 list-b-0002 other-0001" {
-		t.Errorf("pages: %q", got)
+		t.Errorf("keys listed in pages of 2 = %q, want all five in order", got)
 	}
+
 	// A page ends early before it gets too large, and the next one continues there.
 	e.namespace("wide", `{"maxResponseBytes":262144,"redact":false}`)
 	for i := range 20 {
@@ -65,14 +69,15 @@ func TestRecordList(t *testing.T) {
 		token := e.do("POST", "/v1/namespaces/wide/reserve", `{"key":"`+key+`"}`).ok(201).str("token")
 		e.do("POST", "/v1/namespaces/wide/commit", `{"key":"`+key+`","token":"`+token+`","response":"`+strings.Repeat("w", 262142)+`"}`).ok(200)
 	}
+
 	g := e.do("GET", "/v1/namespaces/wide/records", "").ok(200)
 	first := len(g.at("records").([]any))
 	if first >= 20 || g.str("nextCursor") == "" {
-		t.Fatalf("a page of %d records and %d bytes", first, len(g.raw))
+		t.Fatalf("the first page of large records has %d records and %d bytes, want fewer than 20 and a cursor", first, len(g.raw))
 	}
 	g = e.do("GET", "/v1/namespaces/wide/records?cursor="+g.str("nextCursor"), "").ok(200)
 	if n := len(g.at("records").([]any)); first+n != 20 {
-		t.Errorf("%d and %d of 20 records", first, n)
+		t.Errorf("the two pages have %d and %d records, want 20 in all", first, n)
 	}
 }
 
@@ -84,19 +89,25 @@ func TestSweepAndAudit(t *testing.T) {
 		e.post("commit", `{"key":"`+key+`","token":"`+token+`","response":1}`).ok(200)
 	}
 	e.node.advance(9 * 24 * time.Hour)
+
 	e.unchanged(func() {
-		for body, says := range map[string]string{`{"limit":0}`: "limit", `{"limit":10001}`: "limit", `{"limit":"1"}`: "limit", `{"all":true}`: "all", `[]`: "body"} {
+		for body, says := range map[string]string{
+			`{"limit":0}`: "limit", `{"limit":10001}`: "limit", `{"limit":"1"}`: "limit",
+			`{"all":true}`: "all", `[]`: "body",
+		} {
 			e.do("POST", "/v1/sweep", body).problem(400, idem.CodeInvalidRequest).says(says)
 		}
 	})
+
 	g := e.do("POST", "/v1/sweep", `{"limit":1}`).ok(200)
 	if g.at("removed") != 1.0 || g.at("more") != true {
-		t.Errorf("one of two: %s", g.raw)
+		t.Errorf("sweep of two records with limit 1 = %s, want 1 removed and more to come", g.raw)
 	}
 	g = e.do("POST", "/v1/sweep", "").ok(200)
 	if g.at("removed") != 1.0 || g.at("more") != false {
-		t.Errorf("the rest: %s", g.raw)
+		t.Errorf("second sweep = %s, want 1 removed and no more", g.raw)
 	}
+
 	for _, key := range []string{"audit-key-0001", "audit-key-0002", "audit-key-0003"} {
 		e.post("cancel", `{"key":"`+key+`","reason":"because \"so\""}`, "X-Correlation-ID", "corr-"+key).ok(200)
 	}
@@ -104,11 +115,12 @@ func TestSweepAndAudit(t *testing.T) {
 	entries := g.at("entries").([]any)
 	first := entries[0].(map[string]any)
 	if len(entries) != 2 || first["action"] != "cancel" || first["key"] != "audit-key-0001" || first["reason"] != `because "so"` || first["correlationId"] != "corr-audit-key-0001" {
-		t.Errorf("audit: %s", g.raw)
+		t.Errorf("first audit page = %s, want 2 entries, the first cancel with its reason and request id first", g.raw)
 	}
+
 	g = e.do("GET", "/v1/audit?limit=2&cursor="+g.str("nextCursor"), "").ok(200)
 	if n := len(g.at("entries").([]any)); n != 1 || g.at("nextCursor") != nil {
-		t.Errorf("the last page: %s", g.raw)
+		t.Errorf("last audit page = %s, want 1 entry and no cursor", g.raw)
 	}
 }
 
@@ -129,14 +141,14 @@ func TestUpgrade(t *testing.T) {
 	e.node.set(func() { e.node.upgrade.Possible = 2 })
 	e.do("POST", path, `{"action":"hold"}`).ok(200)
 	if g := e.do("POST", path, `{"action":"finish","actor":"ada","reason":"all are new"}`).ok(200); g.at("active") != 1.0 || g.at("held") != false {
-		t.Errorf("the answer is not where the node stands: %s", g.raw)
+		t.Errorf("finishing the upgrade = %s, want the status that the node reports: active 1, not held", g.raw)
 	}
 	if m := e.node.machine; m.Level() != 2 || m.LevelHeld() {
-		t.Errorf("level %d, held %v", m.Level(), m.LevelHeld())
+		t.Errorf("after finishing the upgrade: level = %d, held = %v, want 2 and false", m.Level(), m.LevelHeld())
 	}
 	g := e.do("GET", "/v1/audit", "").ok(200)
 	if last := g.at("entries").([]any)[1].(map[string]any); last["action"] != "level" || last["actor"] != "ada" || last["reason"] != "all are new" {
-		t.Errorf("audit: %s", g.raw)
+		t.Errorf("audit trail = %s, want a second entry \"level\" with ada and her reason", g.raw)
 	}
 }
 
@@ -144,39 +156,42 @@ func TestHealthStatsCluster(t *testing.T) {
 	t.Parallel()
 	e := newEdge(t)
 	if g := e.do("GET", "/healthz", "").ok(200); g.raw != `{"status":"ok"}`+"\n" {
-		t.Errorf("healthz: %s", g.raw)
+		t.Errorf("GET /healthz = %s, want only the status ok", g.raw)
 	}
 	if g := e.do("GET", "/readyz", "").ok(200); g.str("status") != "ready" || g.at("checks") != nil {
-		t.Errorf("readyz: %s", g.raw)
+		t.Errorf("GET /readyz = %s, want ready, without checks", g.raw)
 	}
+
 	e.node.set(func() {
 		e.node.leader = ""
 		e.node.checks[0] = idem.Check{Name: "leader", Detail: "none is known: 1 of 3 nodes reachable"}
 	})
 	g := e.do("GET", "/readyz", "").ok(503)
 	if g.str("reason") != "leader: none is known: 1 of 3 nodes reachable" || g.header.Get("Retry-After") != "1" {
-		t.Errorf("readyz: %s", g.raw)
+		t.Errorf("GET /readyz without a leader = %s, want the failed check as reason, and Retry-After 1", g.raw)
 	}
 	for _, q := range []string{"?verbose", "?verbose=true"} {
 		g = e.do("GET", "/readyz"+q, "").ok(503)
 		if checks, _ := g.at("checks").([]any); len(checks) != 2 {
-			t.Errorf("readyz%s: %s", q, g.raw)
+			t.Errorf("GET /readyz%s = %s, want 2 checks", q, g.raw)
 		}
 	}
 	e.do("GET", "/healthz", "").ok(200)
 	if g = e.do("GET", "/v1/cluster", "").ok(200); !strings.Contains(g.raw, `"leader":null`) || !strings.Contains(g.raw, `"nodes":[]`) {
-		t.Errorf("cluster: %s", g.raw)
+		t.Errorf("cluster status without a leader = %s, want a null leader and an empty list of nodes", g.raw)
 	}
+
 	e.node.set(func() { e.node.leader = "n1" })
 	e.reserve("stats-key-0001", attemptA)
 	g = e.do("GET", "/v1/stats", "").ok(200)
 	if g.at("namespaces", "default", "pending") != 1.0 || g.at("appliedIndex") != 1.0 || len(g.str("stateHash")) != 16 || g.at("logBytes") != 4096.0 {
-		t.Errorf("stats: %s", g.raw)
+		t.Errorf("stats after one reserve = %s, want 1 pending, appliedIndex 1, a stateHash and logBytes 4096", g.raw)
 	}
+
 	g = e.do("GET", "/", "").ok(200)
 	for _, part := range []string{"onced v0.0.0-test", "n1", "http://127.0.0.1:4747", "/openapi.json"} {
 		if !strings.Contains(g.raw, part) {
-			t.Errorf("the root lacks %q: %s", part, g.raw)
+			t.Errorf("the root page lacks %q: %s", part, g.raw)
 		}
 	}
 }
@@ -190,6 +205,7 @@ func TestMetrics(t *testing.T) {
 	e.do("POST", "/v1/namespaces/known/reserve", `{"key":"metric-key-0001"}`).ok(409)
 	e.do("POST", "/v1/namespaces/known/reserve", `{"key":"x"}`).ok(400)
 	e.do("POST", "/v1/namespaces/known/batch", `{"operations":[{"op":"reserve","key":"metric-key-0002"},{"op":"x"}]}`).ok(200)
+
 	for _, ns := range []string{"made-up-1", "made-up-2"} {
 		e.do("POST", "/v1/namespaces/"+ns+"/reserve", `{"key":"metric-key-0001"}`).ok(404)
 		e.do("POST", "/v1/namespaces/"+ns+"/reserve", `{"key":"x"}`).ok(400)
@@ -200,9 +216,11 @@ func TestMetrics(t *testing.T) {
 	e.do("PUT", "/v1/namespaces/made-up-4", `{"surprise":1}`).ok(400)
 	e.do("DELETE", "/v1/namespaces/made-up-4", "").ok(404)
 	e.do("BREW", "/made/up", "").ok(404)
+
 	e.namespace("brief", `{}`)
 	e.do("DELETE", "/v1/namespaces/brief", "").ok(204)
 	e.do("POST", "/v1/namespaces/brief/reserve", `{"key":"x"}`).ok(400) // no longer a label
+
 	text := e.do("GET", "/metrics", "").ok(200).raw
 	for _, line := range []string{
 		`onced_requests_total{namespace="known",operation="reserve",outcome="reserved"} 2`,
@@ -215,9 +233,10 @@ func TestMetrics(t *testing.T) {
 		`onced_build_info{version="v0.0.0-test"} 1`,
 	} {
 		if !strings.Contains(text, line+"\n") {
-			t.Errorf("no line %s", line)
+			t.Errorf("the metrics lack the line %s", line)
 		}
 	}
+
 	if strings.Contains(text, `{namespace="brief",operation="reserve"`) {
 		t.Error("a deleted namespace is still a label")
 	}
@@ -235,7 +254,7 @@ func TestParkedTimeIsNotMeasured(t *testing.T) {
 	text := e.do("GET", "/metrics", "").ok(200).raw
 	for _, line := range []string{`_sum{operation="reserve"} 0`, `_count{operation="reserve"} 1`} {
 		if !strings.Contains(text, "onced_request_duration_seconds"+line+"\n") {
-			t.Errorf("no line %s", line)
+			t.Errorf("after a reserve that only waited, the metrics lack onced_request_duration_seconds%s", line)
 		}
 	}
 }
@@ -260,6 +279,7 @@ func TestB48_HangUp(t *testing.T) {
 			e := newEdge(t)
 			hold := make(chan struct{})
 			e.node.set(func() { e.node.hold = hold })
+
 			ctx, hangUp := context.WithCancel(context.Background())
 			req, err := http.NewRequestWithContext(ctx, "POST", e.url+"/v1/namespaces/default/"+c.op, strings.NewReader(c.body))
 			if err != nil {
@@ -273,30 +293,33 @@ func TestB48_HangUp(t *testing.T) {
 					res.Body.Close()
 				}
 			}()
-			waitFor(t, func() bool {
+
+			waitFor(t, "the call to reach the node", func() bool {
 				e.node.mu.Lock()
 				defer e.node.mu.Unlock()
 				return len(e.node.waits) == 1
 			})
 			hangUp()
 			nodetest.Receive(t, gone)
-			waitFor(t, func() bool { // the server has noticed the disconnect
+			waitFor(t, "the server to notice the disconnect", func() bool {
 				e.mu.Lock()
 				defer e.mu.Unlock()
 				return e.contexts[0].Err() != nil
 			})
+
 			decided := func() bool {
 				e.node.mu.Lock()
 				defer e.node.mu.Unlock()
 				return len(e.node.ctxErrs) == 1
 			}
 			if c.ended {
-				waitFor(t, decided) // only because its context ended
+				waitFor(t, "the disconnect to end the proposal", decided)
 			} else if decided() {
-				t.Error("the hang-up ended the decision")
+				t.Error("the caller's disconnect ended the proposal of its commit")
 			}
+
 			close(hold)
-			waitFor(t, decided)
+			waitFor(t, "the node to decide the call", decided)
 			e.node.mu.Lock()
 			defer e.node.mu.Unlock()
 			if ended := e.node.ctxErrs[0] == context.Canceled; ended != c.ended {
@@ -330,7 +353,7 @@ func testDeadlines(t *testing.T) {
 	}
 	for _, err := range e.node.ctxErrs[1:] {
 		if err != context.DeadlineExceeded {
-			t.Errorf("the context ended by %v", err)
+			t.Errorf("the context of an undecided call ended with %v, want DeadlineExceeded", err)
 		}
 	}
 }
@@ -344,7 +367,7 @@ func TestWaitIsPassedOn(t *testing.T) {
 	e.node.mu.Lock()
 	defer e.node.mu.Unlock()
 	if e.node.waits[0] != time.Minute || e.node.waits[1] != 0 {
-		t.Errorf("waits %v", e.node.waits)
+		t.Errorf("waits passed to the node = %v, want 1m and 0", e.node.waits)
 	}
 }
 
@@ -353,10 +376,10 @@ func TestHTTPServerLimits(t *testing.T) {
 	t.Parallel()
 	s := NewHTTPServer(New(Options{Node: newFakeNode(), RequestTimeout: time.Minute}))
 	if s.ReadHeaderTimeout != 5*time.Second || s.IdleTimeout != time.Minute || s.WriteTimeout <= 2*time.Minute || s.ReadTimeout != 0 {
-		t.Errorf("limits %+v", s)
+		t.Errorf("server = %+v, want timeouts of 5s for headers, 1m when idle, over 2m to write, and none to read", s)
 	}
 	if s = NewHTTPServer(http.NotFoundHandler()); s.WriteTimeout <= MaxWait+DefaultRequestTimeout {
-		t.Errorf("WriteTimeout %v cuts a parked wait", s.WriteTimeout)
+		t.Errorf("WriteTimeout = %v, want more than the longest wait plus the request timeout", s.WriteTimeout)
 	}
 }
 
@@ -373,6 +396,7 @@ func TestFreshness(t *testing.T) {
 		e.node.reads = nil
 		return o
 	}
+
 	for _, path := range []string{
 		"/v1/namespaces/default/records/fresh-key-0001", "/v1/namespaces/default/records",
 		"/v1/namespaces", "/v1/namespaces/default", "/v1/audit",
@@ -386,21 +410,23 @@ func TestFreshness(t *testing.T) {
 		} {
 			e.do("GET", path+query, "").ok(200)
 			if o := last(); o != want {
-				t.Errorf("%s%s read as %+v", path, query, o)
+				t.Errorf("GET %s%s read the state with %+v, want %+v", path, query, o, want)
 			}
 		}
 	}
+
 	e.do("GET", "/v1/stats", "").ok(200)
 	if o := last(); o.Strong {
-		t.Error("stats are not this node's own")
+		t.Error("stats used a strong read, want a local one")
 	}
+
 	e.post("commit", `{"key":"fresh-key-0001","token":"5","response":1}`).ok(409)
 	if o := last(); o.Strong {
-		t.Error("the namespace of every commit is read through the log")
+		t.Error("a commit looked up a known namespace with a strong read, want a local one")
 	}
 	e.do("POST", "/v1/namespaces/nobody/commit", `{"key":"fresh-key-0001","token":"5","response":1}`).ok(404)
 	if o := last(); !o.Strong {
-		t.Error("a namespace that is not known here is not looked for")
+		t.Error("a commit looked up an unknown namespace only locally, want a strong read")
 	}
 }
 
@@ -417,10 +443,10 @@ func TestRedactRoute(t *testing.T) {
 	})
 	g := e.post("redact", `{"key":"order-0001","reason":"the customer asked for it"}`).ok(200)
 	if g.str("outcome") != "redacted" || g.at("record", "response") != nil || g.at("record", "responseOmitted") != true || g.header.Get("Idempotent-Replayed") != "false" {
-		t.Errorf("%s", g.raw)
+		t.Errorf("redact = %s, want the outcome redacted, the response omitted, and Idempotent-Replayed false", g.raw)
 	}
 	if g := e.post("reserve", `{"key":"order-0001"}`).ok(200); strings.Contains(g.raw, "Ada") || g.at("record", "responseOmitted") != true || g.str("record", "status") != "committed" {
-		t.Errorf("%s", g.raw)
+		t.Errorf("replay after redact = %s, want committed with the response omitted", g.raw)
 	}
 }
 
@@ -440,9 +466,9 @@ func TestGenerationHeader(t *testing.T) {
 	e.node.set(func() { e.node.machine.FenceRestore(e.node.machine.Now().Add(time.Second), "cluster-2", true) })
 	all("1")
 	if g := e.do("GET", "/v1/stats", "").ok(200); !strings.Contains(g.raw, `"held":[{"namespace":"default","since":`) {
-		t.Errorf("stats: %s", g.raw)
+		t.Errorf("stats after a restore = %s, want the default namespace listed as held", g.raw)
 	}
 	if g := e.post("reserve", `{"key":"order-0001"}`).problem(409, idem.CodeHeld); g.header.Get("Onced-Generation") != "1" {
-		t.Errorf("%v", g.header)
+		t.Errorf("headers of a refusal after a restore = %v, want Onced-Generation 1", g.header)
 	}
 }

@@ -14,21 +14,24 @@ func TestDoubt(t *testing.T) {
 	e := newEdge(t)
 	g := e.post("reserve", `{"key":"doubt-key-0001","attemptId":"`+attemptA+`","lease":90000,"holder":"host-1, 42, v1"}`).ok(201)
 	if g.str("leaseRemaining") != "1m30s" || g.at("leaseRemainingMs") != 90000.0 || g.str("record", "ttl") != "24h" {
-		t.Errorf("%s", g.raw)
+		t.Errorf("reserve with a lease of 90000 ms = %s, want 1m30s remaining and the ttl 24h", g.raw)
 	}
+
 	held := `"key":"doubt-key-0001","token":"` + g.str("token") + `"`
 	g = e.post("reserve", `{"key":"doubt-key-0001"}`).problem(409, idem.CodeInFlight)
 	if g.str("record", "holder") != "host-1, 42, v1" {
-		t.Errorf("%s", g.raw)
+		t.Errorf("in-flight problem = %s, want it to name the holder", g.raw)
 	}
 	e.post("resolve", `{`+held+`,"verdict":"committed","reason":"r","actor":"ann"}`).problem(409, idem.CodeInFlight)
+
 	e.node.advance(time.Second)
 	e.post("doubt", `{"key":"doubt-key-0001","token":"1","reason":"r"}`).problem(409, idem.CodeStaleToken)
 	e.post("doubt", `{`+held+`,"reason":"r","expectedVersion":9}`).problem(412, idem.CodeStaleVersion)
 	g = e.post("doubt", `{`+held+`,"reason":"the answer was cut"}`).ok(200)
 	if g.str("outcome") != "doubted" || g.str("record", "status") != "uncertain" || g.str("record", "doubtReason") != "the answer was cut" {
-		t.Errorf("%s", g.raw)
+		t.Errorf("doubt = %s, want the outcome doubted and an uncertain record with the reason", g.raw)
 	}
+
 	e.post("reserve", `{"key":"doubt-key-0001"}`).problem(409, idem.CodeUncertain)
 	e.post("resolve", `{`+held+`,"verdict":"not_applied","reason":"r","actor":"ann"}`).problem(409, idem.CodeInFlight)
 	g = e.post("resolve", `{`+held+`,"verdict":"committed","response":{"id":1},"reason":"in the books","actor":"ann"}`).ok(200)
@@ -36,7 +39,7 @@ func TestDoubt(t *testing.T) {
 		"actor": "ann", "reason": "in the books", "at": "2026-11-30T10:00:01.000Z", "uncertainSince": "2026-11-30T10:00:01.000Z",
 	} {
 		if got := g.str("record", "resolution", name); got != want {
-			t.Errorf("%s is %q, want %q", name, got, want)
+			t.Errorf("resolution.%s = %q, want %q", name, got, want)
 		}
 	}
 }
@@ -53,7 +56,7 @@ func TestDeadlineHeader(t *testing.T) {
 		}
 		g := e.post(op, body, "Onced-Deadline", "2026-11-30T09:59:59.999Z").problem(503, idem.CodeUnavailable)
 		if g.str("applied") != "no" {
-			t.Errorf("%s: %s", op, g.raw)
+			t.Errorf("%s after its Onced-Deadline = %s, want applied \"no\"", op, g.raw)
 		}
 	}
 	e.do("GET", "/v1/namespaces/default/records/late-key-0001", "").problem(404, idem.CodeNotFound)
@@ -69,6 +72,6 @@ func TestOtherCredentials(t *testing.T) {
 	e.post("reserve", `{"key":"cred-key-0001","credentialHash":"alice"}`).ok(200)
 	g = e.post("reserve", `{"key":"cred-key-0001"}`).problem(422, idem.CodeOtherCredentials)
 	if _, shown := g.json["record"]; shown {
-		t.Errorf("%s", g.raw)
+		t.Errorf("reserve with other credentials = %s, want no record in it", g.raw)
 	}
 }

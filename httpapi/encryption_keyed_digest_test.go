@@ -35,7 +35,7 @@ func TestNoGuessAtAnEncryptedResponseCanBeChecked(t *testing.T) {
 		t.Helper()
 		digest := e.stored(name).OutcomeDigest
 		if !strings.HasPrefix(digest, "hmac-"+key.ID().String()+"-") || seen[digest] {
-			t.Errorf("%s has the digest %s", name, digest)
+			t.Errorf("outcome digest of %s = %s, want a unique HMAC under the current encryption key", name, digest)
 		}
 		seen[digest] = true
 	}
@@ -71,7 +71,7 @@ func TestARepeatSucceedsWhateverFormTheDigestHas(t *testing.T) {
 			before := send().ok(200)
 			e.useKey(second)
 			if after := send().ok(200); after.raw != before.raw {
-				t.Errorf("%s, encrypted %t: the repeat gets\n%s\nand after a new key\n%s", name, wasEncrypted, before.raw, after.raw)
+				t.Errorf("%s, encrypted %t: a repeat gets\n%s\nwant the same after a key rotation, got\n%s", name, wasEncrypted, before.raw, after.raw)
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func TestAnotherOutcomeIsStillRefusedAfterARotation(t *testing.T) {
 		"without the key":  edgeBeside(t, e, second).post("commit", "{"+same+"}"),
 	} {
 		if !strings.Contains(g.ok(409).raw, string(idem.CodeAlreadySettled)) {
-			t.Errorf("%s: %s", what, g.raw)
+			t.Errorf("settling again after a key rotation (%s) = %s, want idempotency_already_settled", what, g.raw)
 		}
 		if strings.Contains(g.raw, "lacks the encryption key "+first.ID().String()) != (what == "without the key") {
 			t.Errorf("%s: the refusal names the wrong cause: %s", what, g.raw)
@@ -110,7 +110,7 @@ func TestDigestsAreKeyedFromTheirLevelOn(t *testing.T) {
 	e.post("commit", body).ok(200)
 	plain, _ := idem.OutcomeDigest(kindCommitted, "", jsontext.Value("7"), true)
 	if got := e.stored("order-0001").OutcomeDigest; got != plain {
-		t.Errorf("a node of the level before cannot compare %s", got)
+		t.Errorf("outcome digest below KeyedDigestLevel = %s, want the plain %s, which old nodes can compare", got, plain)
 	}
 	e.raiseLevel(fsm.KeyedDigestLevel)
 	e.post("commit", body).ok(200)
@@ -119,7 +119,7 @@ func TestDigestsAreKeyedFromTheirLevelOn(t *testing.T) {
 	behind := &fsm.Command{HasResponse: true, Response: []byte{1}, EncryptionKey: uint64(key.ID()), OutcomeDigest: plain}
 	e.node.set(func() {
 		if e.node.machine.Outdated(fsm.Basis{}, behind) == "" {
-			t.Error("a plain digest may enter the log")
+			t.Error("a plain digest of an encrypted response is not refused as outdated at KeyedDigestLevel")
 		}
 	})
 }

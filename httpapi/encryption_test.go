@@ -104,6 +104,7 @@ func TestCallersCannotTellThatResponsesAreEncrypted(t *testing.T) {
 			if on {
 				e.useKey(key)
 			}
+
 			last := store(e, "order-0001")
 			for _, g := range []*got{
 				last().ok(200),
@@ -116,13 +117,15 @@ func TestCallersCannotTellThatResponsesAreEncrypted(t *testing.T) {
 			} {
 				answers[i] = append(answers[i], g.raw)
 			}
+
 			r := e.stored("order-0001")
 			if bytes.Contains(r.Response, []byte("4242-4242")) == on || (r.Redacted == nil) != on {
-				t.Errorf("%s with encryption %t stores %q, %q", name, on, r.Response, r.Redacted)
+				t.Errorf("%s with encryption %t stores %q and the pointers %q, want them readable only if it is off", name, on, r.Response, r.Redacted)
 			}
 		}
+
 		if !slices.Equal(answers[0], answers[1]) || !strings.Contains(answers[1][1], `"redacted":["/password"]`) {
-			t.Errorf("%s in clear:\n%s\nencrypted:\n%s", name, answers[0], answers[1])
+			t.Errorf("%s: want equal responses with /password redacted; without encryption:\n%s\nwith it:\n%s", name, answers[0], answers[1])
 		}
 	}
 }
@@ -157,10 +160,10 @@ func TestAResponseIsEncryptedAgainWhenTheKeyHasChanged(t *testing.T) {
 			n.before(func() { e.useKey(next) })
 			g := last().ok(200)
 			if r := e.stored(key); r == nil || r.EncryptionKey != uint64(next.ID()) || strings.Contains(g.raw, "unavailable") {
-				t.Fatalf("%s stores %+v, and answers %s", name, r, g.raw)
+				t.Fatalf("%s during a key change stores %+v and returns %s, want success under the new key", name, r, g.raw)
 			}
 			if replay := e.post("reserve", `{"key":"`+key+`"}`).ok(200); replay.str("record", "response", "card") != "4242-4242" {
-				t.Errorf("%s replays %s", name, replay.raw)
+				t.Errorf("replay after %s during a key change = %s, want the decrypted response", name, replay.raw)
 			}
 		}
 	}
@@ -178,7 +181,7 @@ func TestABatchUnderAnOldKeyStaysOneEntry(t *testing.T) {
 		n.before(func() { e.useKey(key) })
 		g := e.post("batch"+query, `{"operations":[{"op":"reserve","key":"order-0002"},{"op":"commit",`+commit+"}]}").ok(200)
 		if !strings.Contains(g.raw, `[{"status":201,`) || !strings.Contains(g.raw, second) || e.stored("order-0001").Settled() {
-			t.Errorf("batch%s: %s", query, g.raw)
+			t.Errorf("batch%s during a key change = %s, want a grant, and the commit not applied, with %s", query, g.raw, second)
 		}
 		e.post("commit", "{"+commit+"}").ok(200)
 	}
@@ -191,7 +194,7 @@ func TestANodeWithoutTheCurrentKeyRecordsNoResponse(t *testing.T) {
 		e.useKey(encryption.NewKey())
 		g := store(e, "order-0001")()
 		if r := e.stored("order-0001"); r != nil && r.Settled() || !strings.Contains(g.raw, `"code":"idempotency_unavailable"`) || !strings.Contains(g.raw, `"applied":"no"`) {
-			t.Errorf("%s stores %+v, and answers %s", name, r, g.raw)
+			t.Errorf("%s without the current key stores %+v and returns %s, want unavailable and nothing applied", name, r, g.raw)
 		}
 	}
 	e := newEdge(t)
@@ -210,11 +213,11 @@ func (e *edge) withholds(key, verdict string, id encryption.ID) {
 	list := e.do("GET", "/v1/namespaces/default/records?prefix="+key, "").ok(200)
 	if duplicate.str("verdict") != verdict || !strings.Contains(batch.raw, `"status":409`) || record.str("status") != verdict ||
 		record.at("responseOmitted") != true || !strings.Contains(record.str("responseUnreadable"), id.String()) {
-		e.t.Errorf("%s\n%s\n%s", duplicate.raw, batch.raw, record.raw)
+		e.t.Errorf("unreadable response: reserve, batch and GET give\n%s\n%s\n%s\nwant only the verdict %s and key id %s", duplicate.raw, batch.raw, record.raw, verdict, id)
 	}
 	for _, g := range []*got{duplicate, batch, record, list, e.do("GET", "/v1/find?key="+key, "").ok(200)} {
 		if strings.Contains(g.raw, `"response":`) || !strings.Contains(g.raw, verdict) {
-			e.t.Errorf("it shows %s", g.raw)
+			e.t.Errorf("%s = %s, want the verdict %s without the unreadable response", g.request, g.raw, verdict)
 		}
 	}
 }
@@ -240,7 +243,7 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 	key := encryption.NewKey()
 	for name, damage := range map[string]func(e *edge, c *fsm.Command){
 		"a changed bit":     func(_ *edge, c *fsm.Command) { c.Response[len(c.Response)-20] ^= 1 },
-		"cut":               func(_ *edge, c *fsm.Command) { c.Response = c.Response[:10] },
+		"truncated":         func(_ *edge, c *fsm.Command) { c.Response = c.Response[:10] },
 		"of another key":    func(e *edge, c *fsm.Command) { c.Response = e.stored("order-0002").Response },
 		"of another import": func(e *edge, c *fsm.Command) { c.Response = e.stored("order-0003").Response },
 		"another verdict":   func(_ *edge, c *fsm.Command) { c.Op = fsmpb.Op_OP_FAIL },
@@ -255,6 +258,7 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 			e.useKey(key)
 			storers["commit"](e, "order-0002")().ok(200)
 			importing(e, "order-0003")().ok(200)
+
 			// A refused commit has encrypted its response like any other.
 			e.post("commit", `{"expectedVersion":9,`+settling("order-0001", e.reserve("order-0001", "attempt-0000000001"))+"}").problem(412, idem.CodeStaleVersion)
 			var c *fsm.Command
@@ -263,11 +267,12 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 			damage(e, c)
 			d, err := e.node.Propose(t.Context(), []*fsm.Command{c}, 0)
 			if err != nil || !d.Results[0].Changed {
-				t.Fatal(d, err)
+				t.Fatalf("proposing the damaged ciphertext = %+v, %v, want it stored", d, err)
 			}
+
 			e.withholds("order-0001", statusNames[d.Results[0].Record.Status], key.ID())
 			if logs := e.logs.String(); !strings.Contains(logs, "a stored response is damaged") || strings.Contains(logs, "4242-4242") {
-				t.Errorf("the log has %s", logs)
+				t.Errorf("log = %s, want a report of the damaged response without its content", logs)
 			}
 		})
 	}
@@ -280,11 +285,15 @@ func TestAnImportedCiphertextBelongsToItsNamespaceAndKey(t *testing.T) {
 	e := newEdge(t, func(o *Options) { o.Keyring = keyringOf(t, key) })
 	e.useKey(key)
 	importing(e, "order-0001")().ok(200)
-	for want, r := range map[string]fsm.Record{"": {Namespace: "default", Key: "order-0001"}, "key": {Namespace: "default", Key: "order-0002"}, "namespace": {Namespace: "other", Key: "order-0001"}} {
+	for want, r := range map[string]fsm.Record{
+		"":          {Namespace: "default", Key: "order-0001"},
+		"key":       {Namespace: "default", Key: "order-0002"},
+		"namespace": {Namespace: "other", Key: "order-0001"},
+	} {
 		moved := *e.stored("order-0001")
 		moved.Namespace, moved.Key = r.Namespace, r.Key
 		if _, err := e.srv.decrypter.decrypt(&moved); (err == nil) != (want == "") {
-			t.Errorf("with another %q: %v", want, err)
+			t.Errorf("decrypting an import with a changed %q: error = %v, want failure = %t", want, err, want != "")
 		}
 	}
 }
@@ -295,6 +304,7 @@ func TestAKeyBecomesCurrentOnlyIfTheNodesHaveIt(t *testing.T) {
 	has, lacks := idem.NodeStatus{ID: "has", Voter: true, EncryptionKeys: id}, idem.NodeStatus{ID: "lacks", Voter: true}
 	down, invited := idem.NodeStatus{ID: "down", Voter: true, Role: "unreachable"}, idem.NodeStatus{ID: "new", Role: "invited"}
 	learner := func(n idem.NodeStatus) idem.NodeStatus { n.Voter = false; return n }
+
 	for _, c := range []struct {
 		nodes   []idem.NodeStatus
 		force   bool
@@ -310,9 +320,10 @@ func TestAKeyBecomesCurrentOnlyIfTheNodesHaveIt(t *testing.T) {
 		status := &idem.ClusterStatus{Nodes: c.nodes, Quorum: idem.Quorum{Voters: 3, Needed: 2}, Upgrade: idem.Upgrade{Active: 5}}
 		err := checkNodesHaveEncryptionKey(status, &fsm.Command{EncryptionKey: 0x96a3e8e28f7fdc6b, Force: c.force})
 		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Detail, c.refusal) {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("activating an encryption key with %+v: error = %v, want the refusal %q", c, err, c.refusal)
 		}
 	}
+
 	e := newEdge(t)
 	const path = "/v1/cluster/encryption"
 	e.unchanged(func() {
@@ -325,6 +336,7 @@ func TestAKeyBecomesCurrentOnlyIfTheNodesHaveIt(t *testing.T) {
 			}
 		}
 	})
+
 	has.HTTPAddress, has.PeerAddress, has.Role = "http://127.0.0.1:4757", "127.0.0.1:4758", "follower"
 	e.node.set(func() { e.node.others = []idem.NodeStatus{has} })
 	if g := e.do("POST", path, `{"key":"`+id+`","force":true}`).ok(200); !strings.Contains(g.raw, `"currentKey":"`+id+`"`) {

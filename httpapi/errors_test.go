@@ -54,7 +54,10 @@ func TestErrorTable(t *testing.T) {
 		{"malformed", "POST", ns + "reserve", `{"key":`, 400, idem.CodeInvalidRequest, "body"},
 		{"unknown member", "POST", ns + "reserve", `{"kee":1}`, 400, idem.CodeInvalidRequest, "kee"},
 		{"namespace", "POST", "/v1/namespaces/nobody/reserve", `{"key":"some-key-0001"}`, 404, idem.CodeNamespaceNotFound, "namespace"},
-		{"namespace of a commit", "POST", "/v1/namespaces/nobody/commit", `{"key":"some-key-0001","token":"1","response":1}`, 404, idem.CodeNamespaceNotFound, "namespace"},
+		{
+			"namespace of a commit", "POST", "/v1/namespaces/nobody/commit", `{"key":"some-key-0001","token":"1","response":1}`,
+			404, idem.CodeNamespaceNotFound, "namespace",
+		},
 		{"namespace of a record", "GET", "/v1/namespaces/nobody/records/some-key-0001", "", 404, idem.CodeNamespaceNotFound, ""},
 		{"namespace of a list", "GET", "/v1/namespaces/nobody/records", "", 404, idem.CodeNamespaceNotFound, ""},
 		{"namespace itself", "GET", "/v1/namespaces/nobody", "", 404, idem.CodeNamespaceNotFound, ""},
@@ -72,7 +75,7 @@ func TestErrorTable(t *testing.T) {
 			g := e.do(c.method, c.path, c.body)
 			g.problem(c.status, c.code).says(c.says)
 			if c.code == idem.CodeMethodNotAllowed && !strings.Contains(g.header.Get("Allow"), "OPTIONS") {
-				t.Errorf("%s: Allow is %q", c.name, g.header.Get("Allow"))
+				t.Errorf("%s: Allow = %q, want it to include OPTIONS", c.name, g.header.Get("Allow"))
 			}
 		})
 	}
@@ -81,7 +84,7 @@ func TestErrorTable(t *testing.T) {
 	e.node.advance(25 * time.Hour)
 	g := e.post("reserve", `{"key":"settled-key-0001"}`).problem(410, idem.CodeKeyExpired)
 	if g.str("verdict") != "committed" || g.str("record", "status") != "expired" {
-		t.Errorf("an expired key without its verdict: %s", g.raw)
+		t.Errorf("reserve of an expired key = %s, want the verdict committed and the status expired", g.raw)
 	}
 }
 
@@ -95,20 +98,22 @@ func TestUnavailable(t *testing.T) {
 		})
 		g := e.post("reserve", `{"key":"some-key-0001","operation":"op"}`).problem(503, idem.CodeUnavailable)
 		if g.str("applied") != string(applied) || g.header.Get("Retry-After") != "2" || g.at("retryAfterMs") != 1200.0 {
-			t.Errorf("%s; Retry-After %s", g.raw, g.header.Get("Retry-After"))
+			t.Errorf("503 = %s with Retry-After %s, want applied %q, retryAfterMs 1200 and Retry-After 2", g.raw, g.header.Get("Retry-After"), applied)
 		}
 		// The generated attemptId is in the response even now.
 		if made := g.str("attemptId"); !strings.HasPrefix(made, "made-here-") {
-			t.Errorf("503 without the attemptId that was made: %s", g.raw)
+			t.Errorf("the 503 lacks the generated attemptId: %s", g.raw)
 		}
+
 		g = e.post("reserve", `{"key":"some-key-0001","attemptId":"`+attemptB+`"}`).problem(503, idem.CodeUnavailable)
 		if g.at("attemptId") != nil {
-			t.Errorf("the caller's own attemptId in a problem: %s", g.raw)
+			t.Errorf("the 503 repeats the caller's own attemptId: %s", g.raw)
 		}
 		g = e.post("commit", `{"key":"held-key-0001","token":"`+token+`"}`).problem(503, idem.CodeUnavailable)
 		if strings.Contains(g.raw, token) {
-			t.Errorf("a token in a problem: %s", g.raw)
+			t.Errorf("the 503 reveals the fencing token: %s", g.raw)
 		}
+
 		for _, path := range []string{"records/held-key-0001", "records"} {
 			e.do("GET", "/v1/namespaces/default/"+path, "").problem(503, idem.CodeUnavailable)
 		}
@@ -119,11 +124,13 @@ func TestUnavailable(t *testing.T) {
 		e.do("DELETE", "/v1/namespaces/other", "").problem(503, idem.CodeUnavailable)
 		e.do("POST", "/v1/sweep", "").problem(503, idem.CodeUnavailable)
 	}
+
 	e.node.set(func() { e.node.err = &idem.Error{Code: idem.CodeOverloaded} })
 	g := e.post("reserve", `{"key":"some-key-0001"}`).problem(503, idem.CodeOverloaded)
 	if g.str("applied") != "no" {
-		t.Errorf("overloaded says applied %q", g.str("applied"))
+		t.Errorf("reserve on an overloaded node: applied = %q, want \"no\"", g.str("applied"))
 	}
+
 	// These endpoints need no quorum.
 	for _, path := range []string{"/healthz", "/readyz", "/metrics", "/openapi.json", "/", "/v1/cluster"} {
 		e.do("GET", path, "").ok(200)
@@ -143,7 +150,7 @@ func TestLateAtApply(t *testing.T) {
 		})
 		g := e.post("reserve", `{"key":"some-key-0001"}`).problem(503, idem.CodeUnavailable)
 		if g.str("applied") != applied || g.str("attemptId") == "" {
-			t.Errorf("late at apply: %s", g.raw)
+			t.Errorf("reserve that was too late when applied = %s, want applied %q and an attemptId", g.raw, applied)
 		}
 	}
 }
@@ -164,9 +171,10 @@ func TestInternal(t *testing.T) {
 			t.Parallel()
 			e := newEdge(t)
 			e.node.set(func() { setUp(e.node) })
+
 			g := e.post("reserve", `{"key":"some-key-0001"}`, "X-Correlation-ID", "corr-77").problem(500, idem.CodeInternal)
 			if strings.Contains(g.raw, "secret") || strings.Contains(g.raw, ".go") {
-				t.Errorf("the inside shows: %s", g.raw)
+				t.Errorf("the 500 reveals internals: %s", g.raw)
 			}
 			if name == "panic" && !strings.Contains(e.logs.String(), "a secret of the inside") {
 				t.Error("the log lacks the panic")
@@ -174,6 +182,7 @@ func TestInternal(t *testing.T) {
 			if name != "odd code" && !strings.Contains(e.logs.String(), "corr-77") {
 				t.Error("the log lacks the correlation id")
 			}
+
 			e.node.set(func() { e.node.panics, e.node.err, e.node.mutate = false, nil, nil })
 			e.post("reserve", `{"key":"some-key-0002"}`).ok(201)
 		})

@@ -27,19 +27,19 @@ func sane(t *testing.T, r *http.Request) {
 	w := httptest.NewRecorder()
 	fuzzServer().ServeHTTP(w, r)
 	if w.Code >= 500 && w.Code != 503 || w.Code >= 300 && w.Code < 400 || w.Header().Get("Location") != "" {
-		t.Fatalf("%s %q: status %d: %s", r.Method, r.URL, w.Code, w.Body)
+		t.Fatalf("%s %q: status = %d, want no redirect and no 5xx but 503: %s", r.Method, r.URL, w.Code, w.Body)
 	}
 	ct := w.Header().Get("Content-Type")
 	if w.Code >= 400 && r.Method != http.MethodHead && ct != "application/problem+json" {
-		t.Fatalf("%s %q: %d as %q", r.Method, r.URL, w.Code, ct)
+		t.Fatalf("%s %q: status %d has Content-Type %q, want application/problem+json", r.Method, r.URL, w.Code, ct)
 	}
 	if strings.Contains(ct, "json") && r.Method != http.MethodHead && !jsontext.Value(w.Body.Bytes()).IsValid() {
-		t.Fatalf("%s %q: not JSON: %s", r.Method, r.URL, w.Body)
+		t.Fatalf("%s %q: the body is not valid JSON: %s", r.Method, r.URL, w.Body)
 	}
 	for name, lines := range w.Header() {
 		for _, v := range lines {
 			if strings.ContainsAny(v, "\r\n\x00") {
-				t.Fatalf("header %s: %q", name, v)
+				t.Fatalf("header %s = %q, want no line break or NUL", name, v)
 			}
 		}
 	}
@@ -51,9 +51,12 @@ func FuzzHTTP(f *testing.F) {
 	for _, s := range []string{
 		"GET / HTTP/1.1\r\nHost: x\r\n\r\n",
 		"POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 62\r\n\r\n" + body,
-		"POST /v1/namespaces/default/batch HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n2d\r\n" + `{"operations":[{"op":"reserve","key":"short"}]}` + "\r\n0\r\n\r\n",
+		"POST /v1/namespaces/default/batch HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n" +
+			"Transfer-Encoding: chunked\r\n\r\n2d\r\n" +
+			`{"operations":[{"op":"reserve","key":"short"}]}` + "\r\n0\r\n\r\n",
 		"PUT /v1/namespaces/fuzz HTTP/1.1\r\nHost: x\r\nIf-Match: \"1\"\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}",
-		"GET /v1/namespaces/default/records/..%2f..%2fx?consistency=local&minIndex=1 HTTP/1.1\r\nHost: x\r\nIdempotency-Key: \"a\", b\r\nOnced-Timeout: 1h\r\n\r\n",
+		"GET /v1/namespaces/default/records/..%2f..%2fx?consistency=local&minIndex=1 HTTP/1.1\r\nHost: x\r\n" +
+			"Idempotency-Key: \"a\", b\r\nOnced-Timeout: 1h\r\n\r\n",
 		"DELETE /v1/namespaces/fuzz?force=true HTTP/1.1\r\nHost: x\r\nX-Correlation-ID: \xff\r\n\r\n",
 		"OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n",
 	} {

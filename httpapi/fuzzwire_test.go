@@ -75,7 +75,7 @@ func startWire(tb testing.TB) *wireListener {
 	tb.Cleanup(func() {
 		srv.Close()
 		if err := nodetest.Receive(tb, done); !errors.Is(err, http.ErrServerClosed) {
-			tb.Errorf("Serve: %v", err)
+			tb.Errorf("Serve after Close = %v, want http.ErrServerClosed", err)
 		}
 	})
 	return l
@@ -104,11 +104,13 @@ func FuzzWire(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
+
 	l := startWire(f)
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if len(raw) > 8<<10 {
 			t.Skip("headers beyond the limit") // headers beyond the limit take net/http half a second each
 		}
+
 		said, in := net.Pipe()
 		out, heard := net.Pipe()
 		defer heard.Close()
@@ -121,8 +123,9 @@ func FuzzWire(f *testing.F) {
 		}()
 		answers, err := io.ReadAll(heard)
 		if err != nil {
-			t.Fatalf("%v after %q", err, answers)
+			t.Fatalf("reading until the server closes: %v, after %q", err, answers)
 		}
+
 		// The pipe is closed, so nothing uses conn.methods any more.
 		methods := conn.methods
 		r := bufio.NewReader(strings.NewReader(string(answers)))
@@ -130,18 +133,20 @@ func FuzzWire(f *testing.F) {
 			if _, err := r.Peek(1); err == io.EOF {
 				break
 			}
+
 			asked := &http.Request{Method: http.MethodGet}
 			if len(methods) > 0 {
 				asked.Method = methods[0]
 			}
 			res, err := http.ReadResponse(r, asked)
 			if err != nil {
-				t.Fatalf("%v in %q", err, answers)
+				t.Fatalf("malformed response: %v in %q", err, answers)
 			}
 			b, err := io.ReadAll(res.Body)
 			if err != nil {
-				t.Fatalf("%v in %q", err, answers)
+				t.Fatalf("incomplete response body: %v in %q", err, answers)
 			}
+
 			ours := res.Header.Get("X-Correlation-ID") != ""
 			ct := res.Header.Get("Content-Type")
 			switch {
@@ -154,18 +159,18 @@ func FuzzWire(f *testing.F) {
 				switch res.StatusCode {
 				case 400, 417, 431, 501, 505:
 				default:
-					t.Fatalf("net/http answers %d: %q", res.StatusCode, answers)
+					t.Fatalf("net/http itself responds with %d, want 400, 417, 431, 501 or 505: %q", res.StatusCode, answers)
 				}
 				continue
 			case len(methods) == 0:
-				t.Fatalf("an answer of ours to nothing: %q", answers)
+				t.Fatalf("the API sent more responses than it got requests: %q", answers)
 			case res.StatusCode >= 500 && res.StatusCode != 503, res.StatusCode >= 300 && res.StatusCode < 400:
-				t.Fatalf("%s: status %d: %q", asked.Method, res.StatusCode, answers)
+				t.Fatalf("%s: status = %d, want no redirect and no 5xx but 503: %q", asked.Method, res.StatusCode, answers)
 			case asked.Method == http.MethodHead:
 			case res.StatusCode >= 400 && ct != "application/problem+json":
-				t.Fatalf("%d as %q: %q", res.StatusCode, ct, answers)
+				t.Fatalf("status %d has Content-Type %q, want application/problem+json: %q", res.StatusCode, ct, answers)
 			case strings.Contains(ct, "json") && !jsontext.Value(b).IsValid():
-				t.Fatalf("not JSON: %q", b)
+				t.Fatalf("the body is not valid JSON: %q", b)
 			}
 			methods = methods[1:]
 		}

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"maps"
@@ -53,8 +54,8 @@ type fakeNode struct {
 
 var epoch = fsm.TimeOf(time.Date(2026, 11, 30, 10, 0, 0, 0, time.UTC))
 
-// viewed counts the views that have not been released. On a disk they keep everything
-// that was there.
+// viewed counts the views that have not been released. On a disk, such a view keeps all of its
+// data from being deleted.
 type viewed struct {
 	fsm.Engine
 	held  atomic.Int64
@@ -109,6 +110,7 @@ func (n *fakeNode) MembersTag() string { return "3f5a01bc" }
 func (n *fakeNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
 	over := time.NewTimer(wait)
 	defer over.Stop()
+
 	n.mu.Lock()
 	n.waits = append(n.waits, wait)
 	deadline, _ := ctx.Deadline()
@@ -118,12 +120,14 @@ func (n *fakeNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.D
 		wait = 0
 	}
 	n.mu.Unlock()
+
 	if hold != nil {
 		select {
 		case <-hold:
 		case <-ctx.Done():
 		}
 	}
+
 	for {
 		d, changed, err := n.decide(ctx, cmds)
 		if err != nil || wait == 0 || d.Results[0].Code != idem.CodeInFlight {
@@ -331,6 +335,7 @@ func newEdgeOn(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Opt
 		f(&o)
 	}
 	e.srv = New(o)
+
 	config := NewHTTPServer(e.srv)
 	config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		e.mu.Lock()
@@ -343,6 +348,7 @@ func newEdgeOn(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Opt
 	server.Streams = Streams
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
+
 	transport := &http.Transport{DialContext: dial, ResponseHeaderTimeout: 2 * nodetest.Limit}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
@@ -355,6 +361,7 @@ func newEdgeOn(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Opt
 			}
 		}
 	})
+
 	e.addr = l.Addr().String()
 	e.url = "http://" + e.addr
 	e.http = &http.Client{Transport: contract(t).Transport(transport, t.Errorf)}
@@ -367,11 +374,12 @@ func newEdgeOn(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Opt
 
 // got is a response, with its body both as sent and decoded.
 type got struct {
-	t      testing.TB
-	status int
-	header http.Header
-	raw    string
-	json   map[string]any
+	t       testing.TB
+	request string // method, path and the start of the body, for failure messages
+	status  int
+	header  http.Header
+	raw     string
+	json    map[string]any
 }
 
 // do sends a call. The client's transport checks the call and its response against openapi.yaml.
@@ -385,6 +393,7 @@ func (e *edge) do(method, path, body string, headers ...string) *got {
 	if err != nil {
 		e.t.Fatal(err)
 	}
+
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
@@ -395,6 +404,7 @@ func (e *edge) do(method, path, body string, headers ...string) *got {
 			req.Header.Add(headers[i], headers[i+1])
 		}
 	}
+
 	res, err := e.http.Do(req)
 	if err != nil {
 		e.t.Fatal(err)
@@ -404,7 +414,9 @@ func (e *edge) do(method, path, body string, headers ...string) *got {
 	if err != nil {
 		e.t.Fatal(err)
 	}
+
 	g := &got{t: e.t, status: res.StatusCode, header: res.Header, raw: string(raw)}
+	g.request = strings.TrimSpace(fmt.Sprintf("%s %s %.200s", method, path, body))
 	if strings.Contains(g.raw, `"response":1e400`) {
 		return g // valid JSON, but a number is too large for a float64
 	}
@@ -436,7 +448,7 @@ func (e *edge) holds(req *http.Request, g *got) {
 		}
 	}
 	if g.header.Get("X-Correlation-ID") == "" {
-		e.t.Errorf("%s %s: no X-Correlation-ID", req.Method, req.URL.Path)
+		e.t.Errorf("%s %s: the response lacks X-Correlation-ID", req.Method, req.URL.Path)
 	}
 	if g.status >= 300 && g.status < 400 {
 		e.t.Errorf("%s %s: status %d is a redirect", req.Method, req.URL.Path, g.status)
@@ -483,7 +495,7 @@ func (g *got) str(path ...string) string {
 func (g *got) ok(status int) *got {
 	g.t.Helper()
 	if g.status != status {
-		g.t.Fatalf("status %d, want %d: %s", g.status, status, g.raw)
+		g.t.Fatalf("%s: status = %d, want %d: %s", g.request, g.status, status, g.raw)
 	}
 	return g
 }
@@ -492,28 +504,28 @@ func (g *got) ok(status int) *got {
 func (g *got) problem(status int, code idem.Code) *got {
 	g.t.Helper()
 	if g.status != status || g.str("code") != string(code) {
-		g.t.Fatalf("got %d %s, want %d %s: %s", g.status, g.str("code"), status, code, g.raw)
+		g.t.Fatalf("%s: got %d %s, want %d %s: %s", g.request, g.status, g.str("code"), status, code, g.raw)
 	}
 	if ct := g.header.Get("Content-Type"); ct != "application/problem+json" {
-		g.t.Errorf("Content-Type %q", ct)
+		g.t.Errorf("%s: Content-Type = %q, want application/problem+json", g.request, ct)
 	}
 	if g.str("type") != ProblemTypeBase+string(code) || g.str("title") == "" || g.str("detail") == "" || g.at("status") != float64(status) {
-		g.t.Errorf("incomplete problem: %s", g.raw)
+		g.t.Errorf("%s: problem = %s, want its code's type, a title, a detail and status %d", g.request, g.raw, status)
 	}
 	// It is safe to take a new key only if this one never had a claim and can never get
 	// one.
 	safe := code.SafeNewKey() && (g.at("record") == nil || g.at("record", "attempt") == 0.0) && !strings.Contains(g.str("detail"), "creation time is ahead")
 	if g.at("retryable") != code.Retryable() || g.at("safeNewKey") != safe {
-		g.t.Errorf("retryable or safeNewKey wrong: %s", g.raw)
+		g.t.Errorf("%s: problem = %s, want retryable %t and safeNewKey %t", g.request, g.raw, code.Retryable(), safe)
 	}
 	if g.str("correlationId") != g.header.Get("X-Correlation-ID") {
-		g.t.Errorf("correlationId %q, header %q", g.str("correlationId"), g.header.Get("X-Correlation-ID"))
+		g.t.Errorf("%s: correlationId = %q, want %q as in the header", g.request, g.str("correlationId"), g.header.Get("X-Correlation-ID"))
 	}
 	if g.status == 503 || g.status == 429 || code == idem.CodeInFlight {
 		seconds, err := strconv.ParseInt(g.header.Get("Retry-After"), 10, 64)
 		ms, _ := g.at("retryAfterMs").(float64)
 		if err != nil || seconds < 1 || ms < 1 || float64(seconds)*1000 < ms {
-			g.t.Errorf("Retry-After %q, retryAfterMs %v", g.header.Get("Retry-After"), g.at("retryAfterMs"))
+			g.t.Errorf("%s: Retry-After = %q, retryAfterMs = %v, want both positive and the header no shorter", g.request, g.header.Get("Retry-After"), g.at("retryAfterMs"))
 		}
 	}
 	return g
@@ -523,7 +535,7 @@ func (g *got) problem(status int, code idem.Code) *got {
 func (g *got) says(part string) *got {
 	g.t.Helper()
 	if !strings.Contains(g.str("detail"), part) {
-		g.t.Errorf("detail %q does not name %q", g.str("detail"), part)
+		g.t.Errorf("%s: detail = %q, want it to contain %q", g.request, g.str("detail"), part)
 	}
 	return g
 }
@@ -540,7 +552,7 @@ func (e *edge) namespace(name, policy string) {
 	e.t.Helper()
 	g := e.do("PUT", "/v1/namespaces/"+name, policy)
 	if g.status != 201 && g.status != 200 {
-		e.t.Fatalf("PUT namespace: %d %s", g.status, g.raw)
+		e.t.Fatalf("%s: status = %d, want 200 or 201: %s", g.request, g.status, g.raw)
 	}
 }
 
@@ -550,7 +562,7 @@ func (e *edge) unchanged(f func()) {
 	before := e.node.hash()
 	f()
 	if after := e.node.hash(); after != before {
-		e.t.Errorf("a refused call changed the state:\n%s\n%s", before, after)
+		e.t.Errorf("a refused call changed the state from\n%s\nto\n%s", before, after)
 	}
 }
 

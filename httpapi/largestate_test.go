@@ -44,7 +44,7 @@ func TestQueriesOfRecordsReadAhead(t *testing.T) {
 	} {
 		e.do("GET", path, "").ok(200)
 		if node.readsAhead.Swap(0) == 0 {
-			t.Errorf("%s waits for the disk with the lock", path)
+			t.Errorf("GET %s did not read ahead, so it would wait for the disk while it holds the lock", path)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestABackupEndsOnlyWithoutProgressOrFreeSpace(t *testing.T) {
 		node.crowded.Store(true)
 		began := time.Now()
 		if _, err := w.Write([]byte("records")); err == nil || ctx.Err() == nil || time.Since(began) > backupStallTimeout/10 {
-			t.Errorf("on a tight disk the backup went on for %v", time.Since(began))
+			t.Errorf("the backup went on for %v on a disk that is low on space, want it aborted promptly", time.Since(began))
 		}
 	})
 }

@@ -37,6 +37,7 @@ func TestCallsWaitForABudgetBehindTheirOwnNamespace(t *testing.T) {
 		b.acquireUpTo("flood", 90)
 		leaves, leave := context.WithCancel(t.Context())
 		got := make(chan string, 3)
+
 		ask := func(ctx context.Context, name, namespace string, bytes int) {
 			go func() { got <- fmt.Sprint(name, " ", b.acquire(ctx, namespace, "", bytes)) }()
 			synctest.Wait()
@@ -50,23 +51,26 @@ func TestCallsWaitForABudgetBehindTheirOwnNamespace(t *testing.T) {
 			}
 			slices.Sort(have)
 			if !slices.Equal(have, want) {
-				t.Fatalf("got %q, want %q", have, want)
+				t.Fatalf("calls that finished waiting, and whether they got memory = %q, want %q", have, want)
 			}
 		}
+
 		ask(leaves, "large", "flood", 50)
 		ask(t.Context(), "small", "flood", 5)
 		expect()
 		ask(t.Context(), "calm", "calm", 10)
 		expect("calm true")
+
 		leave()
 		expect("large false", "small true")
 		ask(t.Context(), "next", "flood", 5)
 		expect()
 		b.release("calm", 10)
 		expect("next true")
+
 		b.release("flood", 100)
 		if b.total != 0 || len(b.held)+len(b.waiting) != 0 {
-			t.Errorf("something is left: %d, %v, %v", b.total, b.held, b.waiting)
+			t.Errorf("after everything was released: total = %d, held = %v, waiting = %v, want nothing", b.total, b.held, b.waiting)
 		}
 	})
 }
@@ -88,7 +92,7 @@ func TestNamespacesAlternateAtListing(t *testing.T) {
 		release()
 		synctest.Wait()
 		if first, second := <-served, <-served; first != "flood" || second != "calm" || len(turns.queues) != 0 {
-			t.Errorf("served %s, then %s; %d lines are left", first, second, len(turns.queues))
+			t.Errorf("served %s, then %s, with %d queues left, want flood, then calm, and none left", first, second, len(turns.queues))
 		}
 	})
 }

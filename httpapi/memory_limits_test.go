@@ -41,7 +41,7 @@ func TestABatchReadsTheResponsesThatItHasMemoryFor(t *testing.T) {
 	for i, result := range e.post("batch", `{"operations":[`+strings.Join(ops, ",")+`]}`).ok(200).at("results").([]any) {
 		r := result.(map[string]any)["body"].(map[string]any)["record"].(map[string]any)
 		if (r["response"] == response) != (i == 0) || (r["responseLeftOut"] == true) != (i > 0) || r["responseOmitted"] != nil {
-			t.Errorf("result %d: %v", i, r)
+			t.Errorf("record %d of the batch = %v, want the response in record 0 and responseLeftOut in the others", i, r)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func testLargeBodiesShareOneLimit(t *testing.T) {
 	e.post("reserve", large("large-0001")).ok(201)
 	e.post("reserve", large("large-0001")+"]").problem(400, idem.CodeInvalidRequest)
 	if e.srv.bodyBudget.acquireUpTo("default", maxLargeBodyBytes) != maxLargeBodyBytes {
-		t.Fatal("a body that was answered still counts")
+		t.Fatal("the body of a finished call still counts against the budget")
 	}
 	e.unchanged(func() {
 		e.post("reserve", large("large-0002")).problem(503, idem.CodeOverloaded)
@@ -78,10 +78,10 @@ func TestANodeThatCatchesUpDoesNotCount(t *testing.T) {
 	}}
 	status.Quorum.Voters = 3
 	if err := checkQuorumWithoutNode(status, "n2", false); err == nil || !strings.Contains(err.Detail, "n3 is still catching up") {
-		t.Errorf("without n2: %v", err)
+		t.Errorf("stopping n2: error = %v, want a refusal because n3 is still catching up", err)
 	}
 	if err := checkQuorumWithoutNode(status, "n3", false); err != nil {
-		t.Errorf("without n3: %v", err)
+		t.Errorf("stopping n3, which is catching up, is refused: %v", err)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestManySecretsMakeASmallRecord(t *testing.T) {
 		response := `{"` + strings.Repeat("x", 2000) + `":[` + strings.Repeat(`{"seed":1},`, c.secrets) + `0]}`
 		g := e.post("commit", fmt.Sprintf(`{"key":%q,"token":%q,"response":%s}`, key, e.reserve(key, attemptA), response)).ok(200)
 		if pointers, _ := g.at("record", "redacted").([]any); len(pointers) != c.pointers || strings.Contains(g.raw, `"seed":1`) {
-			t.Errorf("%s: %d pointers in a response of %d bytes", key, len(pointers), len(g.raw))
+			t.Errorf("%s: %d redaction pointers in a response of %d bytes, want %d and no secret", key, len(pointers), len(g.raw), c.pointers)
 		}
 	}
 }

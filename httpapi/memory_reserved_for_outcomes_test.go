@@ -21,7 +21,7 @@ func TestLargeClaimsKeepNoOutcomeOut(t *testing.T) {
 	e.post("fail", `{"errorCode":"declined",`+members("order-0002")+`}`).ok(200)
 	batch := e.post("batch", ` { "operations": [ {"op":"commit",`+members("order-0003")+`}]}`).ok(200)
 	if !strings.Contains(batch.raw, `"outcome":"committed"`) {
-		t.Errorf("the commit in a batch: %.200s", batch.raw)
+		t.Errorf("large commit in a batch while the body budget is used up = %.200s, want committed", batch.raw)
 	}
 	e.srv.bodyBudget.release("default", maxLargeBodyBytes)
 	e.srv.outcomeBodyBudget.acquireUpTo("default", maxOutcomeBodyBytes)
@@ -37,9 +37,9 @@ func TestSlowReadersKeepNoOutcomeOut(t *testing.T) {
 		e.post("batch", `{"operations":[`+commit+`,{"op":"reserve","key":"order-0002"}]}`).problem(503, idem.CodeOverloaded)
 	})
 	if batch := e.post("batch", `{"operations":[`+commit+`]}`).ok(200); !strings.Contains(batch.raw, `"outcome":"committed"`) {
-		t.Errorf("the commit: %s", batch.raw)
+		t.Errorf("commit in a batch while the response budget is used up = %s, want committed", batch.raw)
 	}
-	waitFor(t, func() bool { return e.srv.outcomeResponseBudget.used() == 0 })
+	waitFor(t, "the commit's response to release its memory", func() bool { return e.srv.outcomeResponseBudget.used() == 0 })
 	e.srv.outcomeResponseBudget.acquireUpTo("default", maxOutcomeResponseBytes)
 	e.post("batch", `{"operations":[`+commit+`]}`).problem(503, idem.CodeOverloaded)
 }
@@ -63,7 +63,7 @@ func TestCredentialsAlternateAtABudget(t *testing.T) {
 			order = append(order, <-served)
 		}
 		if !slices.Equal(order, []string{"flood", "calm", "flood", "calm", "flood", "flood"}) {
-			t.Errorf("served in the order %v", order)
+			t.Errorf("credentials were served in the order %v, want flood and calm to alternate", order)
 		}
 	})
 }
@@ -77,13 +77,13 @@ func FuzzFirstOp(f *testing.F) {
 		b := &requestBody{data: []byte(text)}
 		got := firstOpInBatch(b.data[:min(cut, uint(len(text)))])
 		if string(b.data) != text {
-			t.Fatal("the body has changed")
+			t.Fatal("firstOpInBatch changed the body")
 		}
 		if got == "" || b.parseBatchItems() != nil || len(b.items) == 0 {
 			return
 		}
 		if want, _ := scanOpName(b.items[0].Data); got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("firstOpInBatch = %q, want %q", got, want)
 		}
 	})
 }

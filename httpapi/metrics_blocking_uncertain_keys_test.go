@@ -18,7 +18,7 @@ func (e *edge) blocksFor(t *testing.T, minutes float64) {
 		got = math.Round(seconds / 60)
 	}
 	if got != minutes {
-		t.Errorf("the gauge says %v minutes, want %v", got, minutes)
+		t.Errorf("onced_blocking_uncertain_seconds = %v minutes, want %v (-1 means absent)", got, minutes)
 	}
 }
 

@@ -24,6 +24,7 @@ func TestMetricsOfManyNamespaces(t *testing.T) {
 		m.namespaces.add(name)
 		count(name, 2)
 	}
+
 	series := func(namespace string) string {
 		for line := range strings.Lines(e.do("GET", "/metrics", "").ok(200).raw) {
 			if strings.HasPrefix(line, `onced_requests_total{namespace="`+namespace+`",operation="reserve"`) {
@@ -33,21 +34,25 @@ func TestMetricsOfManyNamespaces(t *testing.T) {
 		return ""
 	}
 	if own, last, others := series("team-0000"), series("team-1499"), series("_other"); own != "2" || last != "" || others != "1002" {
-		t.Errorf("own %q, last %q, others %q", own, last, others)
+		t.Errorf("requests of the first namespace = %q, of the last = %q, of _other = %q, want 2, none and 1002", own, last, others)
 	}
+
 	count("team-1499", 50)
 	if others := series("_other"); others != "1052" { // scraping /metrics also runs rank
-		t.Errorf("others %q", others)
+		t.Errorf("requests of _other after 50 more = %q, want 1052", others)
 	}
 	count("team-1499", 3)
 	if last, others := series("team-1499"), series("_other"); last != "3" || others != "1052" {
-		t.Errorf("the busiest %q, others %q", last, others)
+		t.Errorf("requests of the busiest namespace = %q, of _other = %q, want 3 and 1052", last, others)
 	}
-	if n := strings.Count(e.do("GET", "/metrics", "").ok(200).raw, `operation="reserve",outcome="reserved"}`); n != fsm.NamespacesApart && n != fsm.NamespacesApart+1 {
-		t.Errorf("%d series", n)
+
+	if n := strings.Count(e.do("GET", "/metrics", "").ok(200).raw,
+		`operation="reserve",outcome="reserved"}`); n != fsm.NamespacesApart && n != fsm.NamespacesApart+1 {
+		t.Errorf("the metrics have %d series of reserves, want %d or one more", n, fsm.NamespacesApart)
 	}
+
 	m.forgetNamespace("team-1499")
 	if last := series("team-1499"); last != "" {
-		t.Errorf("deleted, and still there: %q", last)
+		t.Errorf("a deleted namespace still has a series, with the value %q", last)
 	}
 }

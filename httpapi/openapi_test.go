@@ -34,11 +34,12 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if version := g.str("openapi"); version != "3.1.0" {
-		t.Errorf("openapi is %q", version)
+		t.Errorf("OpenAPI version = %q, want 3.1.0", version)
 	}
 	if err := doc.CheckExamples(); err != nil {
 		t.Fatal(err)
 	}
+
 	var described, routed []string
 	for route, op := range doc.Operations {
 		described = append(described, route.Method+" "+route.Path+" "+op.ID)
@@ -56,11 +57,13 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	slices.Sort(described)
 	slices.Sort(routed)
 	if !slices.Equal(described, routed) {
-		t.Errorf("described:\n%s\nrouted:\n%s", strings.Join(described, "\n"), strings.Join(routed, "\n"))
+		t.Errorf("openapi.yaml and the router differ; described:\n%s\nrouted:\n%s", strings.Join(described, "\n"), strings.Join(routed, "\n"))
 	}
+
 	// The same for query parameters.
 	for _, rt := range e.srv.routes {
 		for _, m := range rt.methods {
@@ -74,7 +77,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 			slices.Sort(names)
 			slices.Sort(want)
 			if !slices.Equal(names, want) {
-				t.Errorf("%s: described parameters %v, taken %v", m.name, names, want)
+				t.Errorf("%s: openapi.yaml describes the query parameters %v, want those of the route: %v", m.name, names, want)
 			}
 		}
 	}
@@ -88,6 +91,7 @@ func TestOpenAPICodesAndMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var described, known []string
 	for _, v := range doc.Schemas["Problem"].Properties["code"].Enum.Values {
 		described = append(described, v.(string))
@@ -98,8 +102,9 @@ func TestOpenAPICodesAndMembers(t *testing.T) {
 	slices.Sort(described)
 	slices.Sort(known)
 	if !slices.Equal(described, known) {
-		t.Errorf("described %v\nknown %v", described, known)
+		t.Errorf("error codes in openapi.yaml = %v\nwant those that a node sends: %v", described, known)
 	}
+
 	e := newEdge(t)
 	for _, op := range sortedKeys(operationDecoders) {
 		schema := doc.Schemas[strings.ToUpper(op[:1])+op[1:]]
@@ -146,6 +151,7 @@ func TestOpenAPIResponsesInTrouble(t *testing.T) {
 	e.node.others = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}}
 	e.do("DELETE", "/v1/namespaces/gone", "").ok(204)
 	e.srv.EndStreams() // otherwise the event stream never ends
+
 	doc, err := openapitest.Read(openAPISource)
 	if err != nil {
 		t.Fatal(err)
@@ -158,11 +164,13 @@ func TestOpenAPIResponsesInTrouble(t *testing.T) {
 			if described.Body != nil {
 				body = string(described.Body.Content["application/json"].Example)
 			}
+
 			call := func(want int, namespace, body string, headers ...string) {
 				t.Helper()
 				if described.Responses[strconv.Itoa(want)] == nil {
 					return
 				}
+
 				node := strings.Replace(namespace, "default", "n1", 1)
 				path := strings.NewReplacer("{ns}", namespace, "{key}", "order-20261130-0001", "{name}", namespace, "{node}", node).Replace(rt.path)
 				body = strings.ReplaceAll(body, `"n1"`, `"`+node+`"`)
@@ -179,16 +187,19 @@ func TestOpenAPIResponsesInTrouble(t *testing.T) {
 					path += "?namespace=" + namespace
 				}
 				body = strings.ReplaceAll(body, "payments", namespace) // the namespaces that a credential applies to
+
 				if g := e.do(m.verb, path, body, headers...); g.status != want {
 					t.Errorf("%s of %s: status %d, want %d: %s", m.name, namespace, g.status, want, g.raw)
 				}
 			}
+
 			call(400, "default", body, "Onced-Timeout", "soon")
 			call(421, "default", body, "Onced-Lineage", "0ther")
 			call(404, "nowhere", body)
 			call(410, "gone", body)
 			call(413, "default", tooLarge)
 			call(415, "default", body, "Content-Type", "-", "Content-Type", "text/plain")
+
 			for _, trouble := range []struct {
 				status int
 				set    func(on bool)
@@ -199,7 +210,9 @@ func TestOpenAPIResponsesInTrouble(t *testing.T) {
 					if on {
 						e.node.err = &idem.Error{Code: idem.CodeUnavailable}
 					}
-					e.srv.responseBudget.forceAcquire("default", map[bool]int{true: maxUnsentResponseBytes, false: -maxUnsentResponseBytes}[on]) // otherwise a batch gets 200, with a status for each item
+					// Otherwise a batch gets 200, with a status for each item.
+					e.srv.responseBudget.forceAcquire("default",
+						map[bool]int{true: maxUnsentResponseBytes, false: -maxUnsentResponseBytes}[on])
 				}},
 			} {
 				e.node.set(func() { trouble.set(true) })

@@ -21,7 +21,7 @@ func TestAbandon(t *testing.T) {
 	e := edgeAtTopLevel(t)
 	const body = `"key":"abandon-0001","attemptId":"` + attemptA + `"`
 	if g := e.post("abandon", "{"+body+"}").ok(200); g.at("outcome") != "unclaimed" || g.header.Get("Onced-Time") == "" {
-		t.Errorf("before the reserve: %s, %v", g.raw, g.header)
+		t.Errorf("abandon before the reserve = %s, %v, want the outcome unclaimed and an Onced-Time", g.raw, g.header)
 	}
 	e.reserve("abandon-0001", attemptA)
 	e.unchanged(func() {
@@ -32,7 +32,7 @@ func TestAbandon(t *testing.T) {
 	e.post("abandon", "{"+body+`,"generation":1}`).ok(409)
 	g := e.post("batch", `{"operations":[{"op":"abandon",`+body+`},{"op":"abandon","key":"abandon-0002","attemptId":"`+attemptA+`"}]}`).ok(200)
 	if text := string(g.raw); !strings.Contains(text, `"outcome":"released"`) || !strings.Contains(text, `"outcome":"unclaimed"`) {
-		t.Errorf("in a batch: %s", g.raw)
+		t.Errorf("batch that abandons a claimed and an unknown key = %s, want released and unclaimed", g.raw)
 	}
 	e.post("reserve", `{"key":"abandon-0001"}`).ok(201)
 }
@@ -51,7 +51,7 @@ func TestSentKeyNeverFailsAReserve(t *testing.T) {
 		"sent-null":    {`null`, nil},
 	} {
 		if g := e.post("reserve", `{"key":"`+key+`","sentKey":`+c.sent+`}`).ok(201); g.at("record", "sentKey") != c.want {
-			t.Errorf("%s: %s", key, g.raw)
+			t.Errorf("reserve of %s = %s, want the sentKey %#v", key, g.raw, c.want)
 		}
 	}
 }

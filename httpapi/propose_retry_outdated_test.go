@@ -112,7 +112,7 @@ func TestACallIsDecidedAgainAfterItsCredentialChanged(t *testing.T) {
 	alice, n.stuck = e.token(root, "bob", "write", "a"), true
 	n.before(func() { e.do("DELETE", "/v1/tokens/bob", "", bearing(root)...).ok(204) })
 	if applied := reserve("order-0002").problem(503, idem.CodeUnavailable).str("applied"); applied != "no" {
-		t.Errorf("applied: %q", applied)
+		t.Errorf("reserve with a revoked token on a node that cannot catch up: applied = %q, want \"no\"", applied)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestACallThatIsDecidedAgainWaitsNoLongerInAll(t *testing.T) {
 	var wait time.Duration
 	n.set(func() { wait = n.waits[len(n.waits)-1] })
 	if wait <= 0 || wait >= MaxWait {
-		t.Errorf("the second try may wait for %v", wait)
+		t.Errorf("the second try may wait for %v, want the rest of the original %v", wait, MaxWait)
 	}
 }
 
@@ -140,6 +140,7 @@ func TestAResponseIsRedactedByTheLeadersPolicy(t *testing.T) {
 		do("PUT", "", fmt.Sprintf(`{"redact":%t}`, !redact)).ok(200)
 		n.before(func() { do("PUT", "", fmt.Sprintf(`{"redact":%t}`, redact)).ok(200) })
 	}
+
 	for i, redact := range []bool{true, false, true, false} {
 		key := fmt.Sprint("order-000", i)
 		token := do("POST", "/reserve", `{"key":"`+key+`"}`).ok(201).str("token")
@@ -152,14 +153,16 @@ func TestAResponseIsRedactedByTheLeadersPolicy(t *testing.T) {
 		}
 		record := do("GET", "/records/"+key, "").ok(200)
 		if record.str("status") != "committed" || strings.Contains(record.raw, "hunter2") == redact {
-			t.Errorf("redact %t: %s", redact, record.raw)
+			t.Errorf("record after the leader changed redact to %t = %s, want it committed under that policy", redact, record.raw)
 		}
 	}
+
 	do("POST", "/hold", `{"reason":"migration"}`).ok(200)
 	switchTo(true)
-	do("POST", "/settle", `{"reason":"migration","actor":"alice","outcomes":[{"key":"order-0009","verdict":"committed","response":{"password":"hunter2"}}]}`).ok(200)
+	do("POST", "/settle", `{"reason":"migration","actor":"alice",`+
+		`"outcomes":[{"key":"order-0009","verdict":"committed","response":{"password":"hunter2"}}]}`).ok(200)
 	if record := do("GET", "/records/order-0009", "").ok(200); strings.Contains(record.raw, "hunter2") {
-		t.Errorf("imported: %s", record.raw)
+		t.Errorf("record imported after the leader turned redact on = %s, want the password redacted", record.raw)
 	}
 }
 

@@ -14,7 +14,7 @@ func TestFindByWhatWasSent(t *testing.T) {
 	e.post("reserve", `{"key":"shared-0001"}`).ok(201)
 	e.do("PUT", "/v1/namespaces/default", `{"caller":"header:X-User"}`).ok(200)
 	if g := e.do("GET", "/v1/find?sent=shared-0001&caller=alice", "").ok(200); !strings.Contains(g.raw, "shared-0001") {
-		t.Errorf("a key from before the caller rule: %s", g.raw)
+		t.Errorf("find of a key from before the caller rule = %s, want shared-0001", g.raw)
 	}
 	for _, c := range []struct{ sent, caller, guarded string }{
 		{"order-0001", "", "order-0001"},
@@ -30,7 +30,7 @@ func TestFindByWhatWasSent(t *testing.T) {
 			query.Set("caller", c.caller)
 		}
 		if g := e.do("GET", "/v1/find?"+query.Encode(), "").ok(200); strings.Count(g.raw, `"key":`) != 1 || !strings.Contains(g.raw, key) {
-			t.Errorf("%v: %s", c, g.raw)
+			t.Errorf("find of %+v = %s, want only the key %s", c, g.raw, key)
 		}
 	}
 	for _, query := range []string{"caller=alice", "key=order-0001&caller=alice", "key=order-0001&sent=1"} {

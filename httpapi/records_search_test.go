@@ -49,6 +49,7 @@ func TestSearchFindsAnyPartOfThreeTexts(t *testing.T) {
 		e.do("POST", "/v1/namespaces/"+r.namespace+"/reserve", r.body, "X-Correlation-ID", r.id).ok(201)
 	}
 	e.post("cancel", `{"key":"order-7001:ship","reason":"r"}`, "X-Correlation-ID", "request-c").ok(200)
+
 	for query, want := range map[string]string{
 		"text=7001":                  "default/order-7001 default/order-7001:ship shop/caller:aa shop/caller:bb",
 		"text=7001&limit=1":          "default/order-7001 default/order-7001:ship shop/caller:aa shop/caller:bb",
@@ -71,6 +72,7 @@ func TestSearchFindsAnyPartOfThreeTexts(t *testing.T) {
 			t.Errorf("%s finds %q, want %q", query, found, want)
 		}
 	}
+
 	for _, query := range []string{
 		"", "text=", "text=+", "text=" + strings.Repeat("a", 257), "text=a&status=done", "text=a&prefix=/", "text=a&limit=0",
 		"text=a&cursor=", "text=a&cursor=shop", "text=a&cursor=shop~/", "text=a&cursor=~a", "text=a&namespace=shop&cursor=default~a",
@@ -78,9 +80,10 @@ func TestSearchFindsAnyPartOfThreeTexts(t *testing.T) {
 		e.do("GET", "/v1/search?"+query, "").problem(400, idem.CodeInvalidRequest)
 	}
 	e.do("GET", "/v1/search?text=a&namespace=shpo", "").problem(404, idem.CodeNamespaceNotFound).says("shpo")
+
 	e.do("DELETE", "/v1/namespaces/shop?force=true", "")
 	if found, scanned, total, _ := e.search("text=caller"); found != "" || scanned != 3 || total != 3 {
-		t.Errorf("a deleted namespace: %q in %d of %d", found, scanned, total)
+		t.Errorf("search after a namespace was deleted finds %q in %d of %d records, want nothing in 3 of 3", found, scanned, total)
 	}
 }
 
@@ -97,7 +100,7 @@ func TestSearchReachesTheLastOfManyNamespaces(t *testing.T) {
 		}
 	}
 	if found, _, _, pages := e.search("text=7001"); found != strings.Join(want, " ") || pages != 2 {
-		t.Errorf("%d pages have %s", pages, found)
+		t.Errorf("the search took %d pages and found %s, want 2 pages with %v", pages, found, want)
 	}
 }
 
@@ -109,7 +112,7 @@ func TestSearchStaysWithinTheToken(t *testing.T) {
 	}
 	support := bearing(e.token(root, "support", "read", "b"))
 	if found, scanned, total, _ := e.search("text=order&limit=1", support...); found != "b/order-7001" || scanned != 1 || total != 1 {
-		t.Errorf("%q in %d of %d", found, scanned, total)
+		t.Errorf("a reader of b finds %q in %d of %d records, want b/order-7001 in 1 of 1", found, scanned, total)
 	}
 	for _, cursor := range []string{"a~", "default~"} {
 		if g := e.do("GET", "/v1/search?text=order&cursor="+cursor, "", support...).ok(200); strings.Contains(g.raw, `"a"`) || strings.Contains(g.raw, "default") {
@@ -131,6 +134,6 @@ func TestSearchLeavesOutLargeResponses(t *testing.T) {
 		e.post("commit", `{"key":"`+key+`","token":"`+e.reserve(key, attemptA)+`","response":"`+response+`"}`).ok(200)
 	}
 	if g := e.do("GET", "/v1/search?text=order", ""); !strings.Contains(g.raw, "ch_81") || strings.Count(g.raw, `"responseLeftOut":true`) != 1 {
-		t.Error(g.raw)
+		t.Errorf("search = %s, want the small response shown and the large one left out", g.raw)
 	}
 }

@@ -13,7 +13,8 @@ func TestUncertainKeysAreGroupedByPatternAndSearched(t *testing.T) {
 	t.Parallel()
 	e, _ := watching(t)
 	for i, order := range []string{"7", "8", "bulk"} {
-		e.post("reserve", fmt.Sprintf(`{"key":"digest-000%d","sentKey":"sent %s","operation":"POST /orders/%s/pay","correlationId":"request-%d","lease":"1s"}`, i, order, order, i)).ok(201)
+		e.post("reserve", fmt.Sprintf(`{"key":"digest-000%d","sentKey":"sent %s","operation":"POST /orders/%s/pay",`+
+			`"correlationId":"request-%d","lease":"1s"}`, i, order, order, i)).ok(201)
 	}
 	e.node.advance(time.Minute)
 	list := func(query string, headers ...string) idem.UncertainList {
@@ -21,7 +22,7 @@ func TestUncertainKeysAreGroupedByPatternAndSearched(t *testing.T) {
 	}
 	all := list("")
 	if len(all.Groups) != 3 || len(all.Patterns) != 2 || all.Patterns[0].Pattern != "POST /orders/*/pay" || all.Patterns[0].Count != 2 {
-		t.Errorf("groups %+v, patterns %+v", all.Groups, all.Patterns)
+		t.Errorf("groups = %+v, patterns = %+v, want 3 and 2, the first POST /orders/*/pay with 2 keys", all.Groups, all.Patterns)
 	}
 	for query, want := range map[string]int{
 		"pattern=" + url.QueryEscape("POST /orders/*/pay"):   2,
@@ -30,7 +31,7 @@ func TestUncertainKeysAreGroupedByPatternAndSearched(t *testing.T) {
 		"search=sent+8": 1, "search=request-2": 1, "search=digest-0000": 1, "search=sent": 0,
 	} {
 		if got := list(query); len(got.Records) != want || got.Grouped != int64(want) || got.Total != 3 {
-			t.Errorf("%s: %+v", query, got)
+			t.Errorf("uncertain keys with %s = %+v, want %d of 3", query, got, want)
 		}
 	}
 }
@@ -43,7 +44,7 @@ func TestAReaderCannotGuessASentKey(t *testing.T) {
 	for role, want := range map[string]int{"read": 0, "write": 0, "operator": 1} {
 		got := into[idem.UncertainList](t, e.do("GET", "/v1/uncertain?search=ann%40example.com", "", bearing(e.token(root, role, role, "a"))...).ok(200))
 		if len(got.Records) != want || got.Grouped != int64(want) {
-			t.Errorf("the role %s finds %+v", role, got)
+			t.Errorf("search for a sent key with the role %s = %+v, want %d records", role, got, want)
 		}
 	}
 }
@@ -55,7 +56,7 @@ func TestUncertainSaysWhetherTheLeaseRuns(t *testing.T) {
 	e.post("doubt", `{"key":"order-0001","token":"`+claim.Token+`","reason":"502"}`).ok(200)
 	for _, want := range []bool{true, false} {
 		if got := into[idem.UncertainList](t, e.do("GET", "/v1/uncertain", "").ok(200)); got.Records[0].LeaseRuns != want {
-			t.Errorf("leaseRuns is not %t: %+v", want, got.Records[0])
+			t.Errorf("doubted record = %+v, want leaseRuns %t", got.Records[0], want)
 		}
 		e.node.advance(11 * time.Second)
 	}

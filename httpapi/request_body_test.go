@@ -17,20 +17,65 @@ import (
 
 // plainBodies are edge cases of what is read without the strict decoder.
 var plainBodies = []string{
-	`{"key":"plain-key-0001"}`, `{"key":null,"idempotencyKey":"plain-key-0001"}`, `{"key":"plain-key-0001","idempotencyKey":"plain-key-0002"}`, `{"key":7}`, `{"Key":"plain-key-0001"}`,
-	`{"key":"plain-key-0001","key":"plain-key-0001"}`, `{"key":"plain\u002dkey-0001"}`, `{"key":"plain-key-0001","unknown":1}`, `{"key":"plain-key-0001"} x`, `[]`, `{}`, ``, ` `, `{"key":""}`,
-	`{"key":"plain-key-0001","operation":"pay","request":{"b":[1.50],"a":"é\n"},"attemptId":"aaaaaaaaaaaaaaaa","ttl":"1h","lease":"30s","wait":"1s","correlationId":"c-1"}`,
+	`{"key":"plain-key-0001"}`,
+	`{"key":null,"idempotencyKey":"plain-key-0001"}`,
+	`{"key":"plain-key-0001","idempotencyKey":"plain-key-0002"}`,
+	`{"key":7}`,
+	`{"Key":"plain-key-0001"}`,
+	`{"key":"plain-key-0001","key":"plain-key-0001"}`,
+	`{"key":"plain\u002dkey-0001"}`,
+	`{"key":"plain-key-0001","unknown":1}`,
+	`{"key":"plain-key-0001"} x`,
+	`[]`,
+	`{}`,
+	``,
+	` `,
+	`{"key":""}`,
+	`{"key":"plain-key-0001","operation":"pay","request":{"b":[1.50],"a":"é\n"},` +
+		`"attemptId":"aaaaaaaaaaaaaaaa","ttl":"1h","lease":"30s","wait":"1s","correlationId":"c-1"}`,
 	`{"key":"plain-key-0001","operation":null,"request":null,"attemptId":null,"ttl":null,"lease":null,"wait":null,"correlationId":null}`,
-	`{"key":"plain-key-0001","operation":7}`, `{"key":"plain-key-0001","operation":"a\\b"}`, `{"key":"plain-key-0001","operation":"é"}`, `{"key":"plain-key-0001","request":{"a":1,"a":1}}`, `{"key":"plain-key-0001","request":1,"requestHash":"req-1"}`,
-	`{"key":"plain-key-0001","requestHash":"req-1","ttl":"soon"}`, `{"key":"plain-key-0001","request":"\ud800"}`, `{"key":"plain-key-0001","request":1e999}`, `{"fingerprint":` + trade + `}`, `{"fingerprint":null,"key":"plain-key-0001"}`,
-	`{"key":"plain-key-0001","token":"5","response":{"id":"ch_1","n":12.50},"expectedVersion":2,"correlationId":"c-1"}`, `{"key":"plain-key-0001","token":"5","response": [ 1 , 2 ]}`,
-	`{"key":"plain-key-0001","token":"5","response":{"password":"x"}}`, `{"key":"plain-key-0001","token":"5","response":null}`, `{"key":"plain-key-0001","token":null}`, `{"key":"plain-key-0001","token":5}`, `{"key":"plain-key-0001","token":""}`,
-	`{"key":"plain-key-0001","token":"5","responseOmitted":true}`, `{"key":"plain-key-0001","token":"5","responseOmitted":null}`, `{"key":"plain-key-0001","token":"5","responseOmitted":"true"}`, `{"key":"plain-key-0001","token":"5","responseOmitted":true,"response":1}`,
-	`{"key":"plain-key-0001","token":"5","expectedVersion":0}`, `{"key":"plain-key-0001","token":"5","expectedVersion":null}`, `{"key":"plain-key-0001","token":"5","expectedVersion":1.0}`, `{"key":"plain-key-0001","token":"5","expectedVersion":-1}`, `{"key":"plain-key-0001","token":"5","expectedVersion":1e3}`,
-	`{"key":"plain-key-0001","token":"5","expectedVersion":18446744073709551615}`, `{"key":"plain-key-0001","token":"5","expectedVersion":18446744073709551616}`,
-	`{"key":"plain-key-0001","token":"5","errorCode":"declined","response":1}`, `{"key":"plain-key-0001","token":"5","errorCode":null}`, `{"key":"plain-key-0001","token":"5","reason":"r"}`, `{"key":"plain-key-0001","token":"5","lease":"30s"}`,
-	`{"op":"reserve","key":"plain-key-0001"}`, `{"op":"commit","key":"plain-key-0001","token":"5"}`, `{"op":null}`, `{"op":7}`, `{"op":"x"}`, `{"op":"reserve","op":"commit"}`, `{"key":"plain-key-0001","op":"cancel","reason":"r"}`, `{"op":"fail","wait":"1s"}`,
-	`{"op":"re\u0073erve","key":"plain-key-0001"}`, `{"key":"plain-key-0001","op":"reserve","request":{"op":"commit"}}`,
+	`{"key":"plain-key-0001","operation":7}`,
+	`{"key":"plain-key-0001","operation":"a\\b"}`,
+	`{"key":"plain-key-0001","operation":"é"}`,
+	`{"key":"plain-key-0001","request":{"a":1,"a":1}}`,
+	`{"key":"plain-key-0001","request":1,"requestHash":"req-1"}`,
+	`{"key":"plain-key-0001","requestHash":"req-1","ttl":"soon"}`,
+	`{"key":"plain-key-0001","request":"\ud800"}`,
+	`{"key":"plain-key-0001","request":1e999}`,
+	`{"fingerprint":` + trade + `}`,
+	`{"fingerprint":null,"key":"plain-key-0001"}`,
+	`{"key":"plain-key-0001","token":"5","response":{"id":"ch_1","n":12.50},"expectedVersion":2,"correlationId":"c-1"}`,
+	`{"key":"plain-key-0001","token":"5","response": [ 1 , 2 ]}`,
+	`{"key":"plain-key-0001","token":"5","response":{"password":"x"}}`,
+	`{"key":"plain-key-0001","token":"5","response":null}`,
+	`{"key":"plain-key-0001","token":null}`,
+	`{"key":"plain-key-0001","token":5}`,
+	`{"key":"plain-key-0001","token":""}`,
+	`{"key":"plain-key-0001","token":"5","responseOmitted":true}`,
+	`{"key":"plain-key-0001","token":"5","responseOmitted":null}`,
+	`{"key":"plain-key-0001","token":"5","responseOmitted":"true"}`,
+	`{"key":"plain-key-0001","token":"5","responseOmitted":true,"response":1}`,
+	`{"key":"plain-key-0001","token":"5","expectedVersion":0}`,
+	`{"key":"plain-key-0001","token":"5","expectedVersion":null}`,
+	`{"key":"plain-key-0001","token":"5","expectedVersion":1.0}`,
+	`{"key":"plain-key-0001","token":"5","expectedVersion":-1}`,
+	`{"key":"plain-key-0001","token":"5","expectedVersion":1e3}`,
+	`{"key":"plain-key-0001","token":"5","expectedVersion":18446744073709551615}`,
+	`{"key":"plain-key-0001","token":"5","expectedVersion":18446744073709551616}`,
+	`{"key":"plain-key-0001","token":"5","errorCode":"declined","response":1}`,
+	`{"key":"plain-key-0001","token":"5","errorCode":null}`,
+	`{"key":"plain-key-0001","token":"5","reason":"r"}`,
+	`{"key":"plain-key-0001","token":"5","lease":"30s"}`,
+	`{"op":"reserve","key":"plain-key-0001"}`,
+	`{"op":"commit","key":"plain-key-0001","token":"5"}`,
+	`{"op":null}`,
+	`{"op":7}`,
+	`{"op":"x"}`,
+	`{"op":"reserve","op":"commit"}`,
+	`{"key":"plain-key-0001","op":"cancel","reason":"r"}`,
+	`{"op":"fail","wait":"1s"}`,
+	`{"op":"re\u0073erve","key":"plain-key-0001"}`,
+	`{"key":"plain-key-0001","op":"reserve","request":{"op":"commit"}}`,
 }
 
 // plainServer generates no random ids, so that decoding the same body twice gives the
@@ -60,12 +105,14 @@ func FuzzPlainBody(f *testing.F) {
 		f.Add([]byte(s), "")
 		f.Add([]byte(s), "plain-key-0001")
 	}
+
 	s := plainServer()
 	f.Fuzz(func(t *testing.T, data []byte, key string) {
 		members, plain := idem.PlainMembers(nil, data)
 		if !plain {
 			return
 		}
+
 		before := bytes.Clone(data)
 		named, _ := (&undecodedOperation{data: data, members: members, plain: true}).opName()
 		for op := range operationDecoders {
@@ -81,10 +128,11 @@ func FuzzPlainBody(f *testing.F) {
 				fast.members, fast.plain = members, true
 				got, want := decoded(s, op, &fast), decoded(s, op, &slow)
 				if got != want {
-					t.Fatalf("%s of %q, in a batch: %v\nread member by member\n%s\nby the strict decoder\n%s", op, data, batch, got, want)
+					t.Fatalf("%s of %q (in a batch: %v), read member by member =\n%s\nwant as by the strict decoder\n%s", op, data, batch, got, want)
 				}
 			}
 		}
+
 		fast := undecodedOperation{data: data, members: members, plain: true}
 		slow := undecodedOperation{data: data}
 		op, err := fast.opName()
@@ -92,8 +140,9 @@ func FuzzPlainBody(f *testing.F) {
 		if op != want || fmt.Sprint(err) != fmt.Sprint(wantErr) {
 			t.Fatalf("op of %q: %q, %v; want %q, %v", data, op, err, want, wantErr)
 		}
+
 		if !bytes.Equal(data, before) {
-			t.Fatalf("%q was changed to %q", before, data)
+			t.Fatalf("decoding changed the body %q to %q", before, data)
 		}
 	})
 }
@@ -133,14 +182,17 @@ func TestPlainBody_IsTheHotPath(t *testing.T) {
 	}{
 		{benchReserve, func(s *pooledBodyStructs) fieldDecoder { return &s.reserve.reserveBody }},
 		{benchCommit, func(s *pooledBodyStructs) fieldDecoder { return &s.commit.commitBody }},
-		{`{"key":"plain-key-0001","token":"5","errorCode":"declined","expectedVersion":2}`, func(s *pooledBodyStructs) fieldDecoder { return &s.fail.failBody }},
+		{
+			`{"key":"plain-key-0001","token":"5","errorCode":"declined","expectedVersion":2}`,
+			func(s *pooledBodyStructs) fieldDecoder { return &s.fail.failBody },
+		},
 		{`{"key":"plain-key-0001","token":"5","reason":"é"}`, func(s *pooledBodyStructs) fieldDecoder { return &s.release.releaseBody }},
 		{`{"key":"plain-key-0001","token":"5","lease":"30s"}`, func(s *pooledBodyStructs) fieldDecoder { return &s.extend.extendBody }},
 	} {
 		members, plain := idem.PlainMembers(nil, []byte(c.body))
 		s := getPooledBodyStructs()
 		if !plain || !s.decodePlainFields(&undecodedOperation{members: members, plain: true}, c.into(s)) {
-			t.Errorf("%s is left to the strict decoder", c.body)
+			t.Errorf("%s is left to the strict decoder, want it read member by member", c.body)
 		}
 		s.returnToPool()
 	}

@@ -27,6 +27,7 @@ func oracleRecord(r *fsm.Record, now fsm.Moment, secret bool) *idem.Record {
 		RetainedUntil: formatTimestamp(r.RetainedUntil), Replays: r.Replays, LastReplayedAt: formatTimestamp(r.LastReplayedAt),
 		CorrelationID: r.CorrelationID, Traceparent: r.Traceparent, DoubtedAt: formatTimestamp(r.DoubtedAt), DoubtReason: r.DoubtReason,
 	}
+
 	if r.Status == fsm.Pending {
 		v.TTL = idem.FormatDuration(r.TTL)
 	} else {
@@ -35,12 +36,14 @@ func oracleRecord(r *fsm.Record, now fsm.Moment, secret bool) *idem.Record {
 	if secret {
 		v.Holder, v.Probe, v.SentKey = r.Holder, r.Probe, r.SentKey
 	}
+
 	if status == statusUncertain {
 		v.UncertainSince = formatTimestamp(r.UncertainSince())
 	}
 	if s := r.Resolution; s != nil {
 		v.Resolution = &idem.Resolution{Actor: s.Actor, Reason: s.Reason, At: formatTimestamp(s.At), UncertainSince: formatTimestamp(s.UncertainSince)}
 	}
+
 	if r.Settled() && status != statusExpired {
 		v.ResponseOmitted, v.Redacted = r.ResponseOmitted, r.Redacted
 		if r.HasResponse {
@@ -147,7 +150,8 @@ var someTime = rapid.Custom(func(t *rapid.T) fsm.Time {
 var epochMicros = int64(epoch)
 
 var someJSON = rapid.SampledFrom([]string{
-	`{"chargeId":"ch_1","amount":12.50}`, `{"b":1,"a":[true,null,1e400,-0]}`, "null", `"\u0041\/é"`, `{"é":1}`, ` { "a" : 1 } `, // stored in compact form all the same
+	`{"chargeId":"ch_1","amount":12.50}`, `{"b":1,"a":[true,null,1e400,-0]}`, "null", `"\u0041\/é"`, `{"é":1}`,
+	` { "a" : 1 } `, // stored in compact form all the same
 	`{"a":1,"a":2}`, `{`, "", "\"\xff\"", "1 2",
 })
 
@@ -157,11 +161,14 @@ var someRecord = rapid.Custom(func(t *rapid.T) *fsm.Record {
 	r := &fsm.Record{
 		Namespace: text("namespace"), Key: text("key"), Operation: text("operation"), RequestDigest: text("digest"),
 		Status:    fsm.Status(rapid.Int32Range(-1, 7).Draw(t, "status")),
-		AttemptID: text("attemptId"), Token: rapid.Uint64().Draw(t, "token"), Attempt: rapid.Uint32().Draw(t, "attempt"), Version: rapid.Uint64().Draw(t, "version"),
+		AttemptID: text("attemptId"), Token: rapid.Uint64().Draw(t, "token"),
+		Attempt: rapid.Uint32().Draw(t, "attempt"), Version: rapid.Uint64().Draw(t, "version"),
 		CreatedAt: at("created"), LeaseExpiresAt: at("lease"), SettledAt: at("settled"), ExpiresAt: at("expires"), RetainedUntil: at("retained"),
-		HasResponse: rapid.Bool().Draw(t, "has"), ResponseOmitted: rapid.Bool().Draw(t, "omitted"), Redacted: rapid.SliceOfN(someText, 0, 3).Draw(t, "redacted"),
+		HasResponse: rapid.Bool().Draw(t, "has"), ResponseOmitted: rapid.Bool().Draw(t, "omitted"),
+		Redacted:  rapid.SliceOfN(someText, 0, 3).Draw(t, "redacted"),
 		ErrorCode: text("errorCode"), Replays: rapid.Uint64().Draw(t, "replays"), LastReplayedAt: at("replayed"), CorrelationID: text("correlation"),
-		LeaseEnd: fsm.LeaseTime(at("lease end")), Holder: text("holder"), Probe: text("probe"), SentKey: text("sent key"), Traceparent: text("span"), TTL: time.Duration(rapid.Int64().Draw(t, "ttl")),
+		LeaseEnd: fsm.LeaseTime(at("lease end")), Holder: text("holder"), Probe: text("probe"),
+		SentKey: text("sent key"), Traceparent: text("span"), TTL: time.Duration(rapid.Int64().Draw(t, "ttl")),
 	}
 	if rapid.Bool().Draw(t, "doubted") {
 		r.DoubtedAt, r.DoubtReason = at("doubted"), text("doubt")
@@ -173,7 +180,13 @@ var someRecord = rapid.Custom(func(t *rapid.T) *fsm.Record {
 		r.Response = []byte(someJSON.Draw(t, "response"))
 	}
 	if rapid.Bool().Draw(t, "previous") {
-		r.Previous = &fsm.PreviousAttempt{Attempt: rapid.Uint32().Draw(t, "n"), Ended: text("ended"), ClaimedAt: at("claimed"), LeaseExpiresAt: at("lease"), CorrelationID: text("c")}
+		r.Previous = &fsm.PreviousAttempt{
+			Attempt:        rapid.Uint32().Draw(t, "n"),
+			Ended:          text("ended"),
+			ClaimedAt:      at("claimed"),
+			LeaseExpiresAt: at("lease"),
+			CorrelationID:  text("c"),
+		}
 	}
 	return r
 })
@@ -202,12 +215,18 @@ func TestJSONWritableMatchesTheLibrary(t *testing.T) {
 
 		code := rapid.SampledFrom(slices.Sorted(maps.Keys(codes))).Draw(t, "code")
 		p := &problemResponse{
-			detail: someText.Draw(t, "detail"), applied: idem.Applied(someText.Draw(t, "applied")), key: someText.Draw(t, "key"), operation: someText.Draw(t, "operation"),
+			detail: someText.Draw(t, "detail"), applied: idem.Applied(someText.Draw(t, "applied")),
+			key: someText.Draw(t, "key"), operation: someText.Draw(t, "operation"),
 			attemptID: someText.Draw(t, "attemptId"), verdict: someText.Draw(t, "verdict"), correlationID: someText.Draw(t, "correlation"),
 		}
 		if rapid.Bool().Draw(t, "with a record") {
 			status, _ := recordStatusAt(r, now)
-			p.record = recordInProblemResponse{rec: r, status: status, outcome: rapid.Bool().Draw(t, "with the outcome"), holder: rapid.Bool().Draw(t, "with the holder")}
+			p.record = recordInProblemResponse{
+				rec:     r,
+				status:  status,
+				outcome: rapid.Bool().Draw(t, "with the outcome"),
+				holder:  rapid.Bool().Draw(t, "with the holder"),
+			}
 		}
 		newProblemReply(p, code, time.Duration(rapid.Int64Range(0, 1e12).Draw(t, "retry after")))
 		agree(t, p, oracleOfProblem(p))
@@ -231,9 +250,9 @@ func agree(t *rapid.T, w jsonWritable, oracle any) {
 	w.writeJSON(&e)
 	want, err := json.Marshal(oracle, responseJSONOptions)
 	if (err == nil) != (e.err == nil) {
-		t.Fatalf("%v by hand, %v by the library\n%s\n%s", e.err, err, e.b, want)
+		t.Fatalf("error of writeJSON = %v, of the JSON library = %v, want both or neither to fail\n%s\n%s", e.err, err, e.b, want)
 	}
 	if err == nil && string(e.b) != string(want) {
-		t.Fatalf("by hand\n%s\nby the library\n%s", e.b, want)
+		t.Fatalf("writeJSON =\n%s\nwant what the JSON library writes:\n%s", e.b, want)
 	}
 }

@@ -42,7 +42,7 @@ func TestStatusTableIsWhole(t *testing.T) {
 	}
 	for code, status := range want {
 		if codes[code].Status != status {
-			t.Errorf("%s: %d, want %d", code, codes[code].Status, status)
+			t.Errorf("status of %s = %d, want %d", code, codes[code].Status, status)
 		}
 	}
 }
@@ -56,10 +56,10 @@ func TestOutcomeTableIsWhole(t *testing.T) {
 		}
 		row, ok := statusByOutcome[fsmpb.Outcome(n)]
 		if !ok || row.status < 200 || row.status > 299 {
-			t.Errorf("%s has no row", name)
+			t.Errorf("%s has no 2xx status in statusByOutcome", name)
 		}
 		if want := strings.ToLower(strings.TrimPrefix(name, "OUTCOME_")); row.name != want {
-			t.Errorf("%s is called %q", name, row.name)
+			t.Errorf("name of %s = %q, want %q", name, row.name, want)
 		}
 	}
 }

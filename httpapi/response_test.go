@@ -29,7 +29,8 @@ func (e *edge) ask(header, body string) net.Conn {
 		e.t.Fatal(err)
 	}
 	e.t.Cleanup(func() { _ = c.Close() })
-	_, err = fmt.Fprintf(c, "POST /v1/namespaces/large/batch HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s", len(body), header, body)
+	_, err = fmt.Fprintf(c, "POST /v1/namespaces/large/batch HTTP/1.1\r\nHost: x\r\n"+
+		"Content-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s", len(body), header, body)
 	if err != nil {
 		e.t.Fatal(err)
 	}
@@ -60,8 +61,9 @@ func TestBatchResponseIsBounded(t *testing.T) {
 		}
 		raw, err := io.ReadAll(res.Body)
 		if err != nil || len(raw) > 16<<20 || len(raw) < 11<<20 {
-			t.Fatalf("%s: %d bytes, %v", name, len(raw), err)
+			t.Fatalf("%s: reading the batch's response = %d bytes, %v, want 11 to 16 MiB", name, len(raw), err)
 		}
+
 		var a struct {
 			Results []struct {
 				Status int
@@ -69,27 +71,29 @@ func TestBatchResponseIsBounded(t *testing.T) {
 			}
 		}
 		if err := json.Unmarshal(raw, &a); err != nil || len(a.Results) != 901 {
-			t.Fatalf("%s: %d results, %v", name, len(a.Results), err)
+			t.Fatalf("%s: decoding the batch's response = %d results, %v, want 901", name, len(a.Results), err)
 		}
+
 		whole := 0
 		for i, r := range a.Results[:900] {
 			if r.Status != 200 || r.Body.Outcome != "replayed" || (len(r.Body.Record.Response) == 200_002) == r.Body.Record.ResponseLeftOut {
-				t.Fatalf("%s: result %d: %d %s, a response of %d bytes", name, i, r.Status, r.Body.Outcome, len(r.Body.Record.Response))
+				t.Fatalf("%s: result %d = %d %s with %d bytes, want a replay that is whole or marked as left out", name, i, r.Status, r.Body.Outcome, len(r.Body.Record.Response))
 			}
 			if !r.Body.Record.ResponseLeftOut {
 				whole++
 			}
 		}
 		if whole != maxBatchResponseBytes/200_002 {
-			t.Errorf("%s: %d whole responses", name, whole)
+			t.Errorf("%s: the batch has %d whole responses, want %d", name, whole, maxBatchResponseBytes/200_002)
 		}
 		if last := a.Results[900]; last.Status != 201 || last.Body.Token == "" {
-			t.Errorf("%s: the grant behind them: %+v", name, last)
+			t.Errorf("%s: reserve after 900 large replays = %+v, want 201 with a token", name, last)
 		}
 	}
+
 	g := e.do("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).ok(200)
 	if !strings.Contains(g.raw, "xxxx") {
-		t.Error("alone, too, it is left out")
+		t.Error("the large response is left out of a single replay too")
 	}
 }
 
@@ -101,14 +105,14 @@ func TestCallersThatDoNotRead(t *testing.T) {
 	body := e.duplicates()
 	for i := 0; e.srv.responseBudget.availableBytes("large") > 0; i++ {
 		if i == 40 {
-			t.Fatal("40 callers that do not read, and nobody counts")
+			t.Fatal("40 callers that do not read have not used up the response budget")
 		}
 		before := e.srv.responseBudget.used()
 		e.ask("", fmt.Sprintf(body, 100+i))
-		waitFor(t, func() bool { return e.srv.responseBudget.used() != before })
+		waitFor(t, "the unread response to count against the budget", func() bool { return e.srv.responseBudget.used() != before })
 	}
 	if n := e.srv.responseBudget.used(); n > maxUnsentResponseBytes+4<<20 {
-		t.Errorf("%d bytes wait", n)
+		t.Errorf("unsent responses hold %d bytes, want at most %d", n, maxUnsentResponseBytes+4<<20)
 	}
 	e.do("POST", "/v1/namespaces/large/batch", `{"operations":[{"op":"reserve","key":"large-key-0900"}]}`).problem(503, idem.CodeOverloaded).says("slow clients")
 	e.do("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).problem(503, idem.CodeOverloaded).says("slow clients")
@@ -128,11 +132,11 @@ func TestCallersThatDoNotReadAreCutOff(t *testing.T) {
 		c := e.ask(header, fmt.Sprintf(body, 2))
 		// On a busy machine the time can be over before the first byte is written.
 		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {
-			t.Fatal(err)
+			t.Fatalf("%s: reading the first byte: error = %v, want nil or EOF", name, err)
 		}
-		waitFor(t, func() bool { return e.srv.responseBudget.used() == 0 })
+		waitFor(t, "the unread response to release its memory", func() bool { return e.srv.responseBudget.used() == 0 })
 		if n, err := io.Copy(io.Discard, c); err == nil && n > 12<<20 {
-			t.Errorf("%s: %d bytes came all the same", name, n)
+			t.Errorf("%s: a caller that stopped reading still got %d bytes, want it disconnected", name, n)
 		}
 	}
 }
@@ -150,10 +154,10 @@ func TestPagesReserveTheirMemoryFirst(t *testing.T) {
 		got := e.srv.responseBudget.acquireUpTo("default", taken)
 		page := e.do("GET", "/v1/namespaces/default/records", "").ok(200)
 		if n := strings.Count(page.raw, `"key":`); n != want || strings.Contains(page.raw, "nextCursor") != (want < 3) {
-			t.Errorf("%d bytes wait: %d records, not %d: %s", taken, n, want, page.raw)
+			t.Errorf("with %d bytes of the budget taken, the page has %d records, want %d, and a cursor if under 3: %s", taken, n, want, page.raw)
 		}
 		e.srv.responseBudget.release("default", got)
-		waitFor(t, func() bool { return e.srv.responseBudget.used() == 0 })
+		waitFor(t, "the page to release its memory", func() bool { return e.srv.responseBudget.used() == 0 })
 	}
 }
 
@@ -162,7 +166,7 @@ func rawResponse(t *testing.T, g *got) string {
 	t.Helper()
 	_, rest, ok := strings.Cut(g.raw, `"response":`)
 	if !ok {
-		t.Fatalf("no response in %s", g.raw)
+		t.Fatalf("%s = %s, want a stored response in it", g.request, g.raw)
 	}
 	end := strings.LastIndex(rest, `,"attempt"`)
 	if i := strings.LastIndex(rest[:end], `,"attemptId"`); i >= 0 {
@@ -193,26 +197,28 @@ func TestB49_ResponseIsKeptAsSent(t *testing.T) {
 		if c.kept == "" {
 			c.kept = c.sent
 		}
+
 		key := "kept-key-000" + string(rune('a'+i))
 		token := e.reserve(key, attemptA)
 		commit := `{"key":"` + key + `","token":"` + token + `","response":` + c.sent + `}`
 		if got := rawResponse(t, e.post("commit", commit).ok(200)); got != c.kept {
-			t.Errorf("commit of %s answers %s", c.sent, got)
+			t.Errorf("commit of the response %s returns %s, want %s", c.sent, got, c.kept)
 		}
 		e.post("commit", commit).ok(200)
 		if got := rawResponse(t, e.post("reserve", `{"key":"`+key+`"}`).ok(200)); got != c.kept {
-			t.Errorf("%s is replayed as %s", c.sent, got)
+			t.Errorf("the response %s is replayed as %s, want %s", c.sent, got, c.kept)
 		}
 		if got := rawResponse(t, e.do("GET", "/v1/namespaces/default/records/"+key, "").ok(200)); got != c.kept {
-			t.Errorf("%s is read as %s", c.sent, got)
+			t.Errorf("the response %s is read as %s, want %s", c.sent, got, c.kept)
 		}
 	}
+
 	// No response, null and {} are three different outcomes.
 	token := e.reserve("kept-key-0100", attemptA)
 	head := `{"key":"kept-key-0100","token":"` + token + `"`
 	g := e.post("commit", head+`}`).ok(200)
 	if strings.Contains(g.raw, `"response"`) {
-		t.Errorf("a response out of nothing: %s", g.raw)
+		t.Errorf("commit without a response = %s, want no member \"response\"", g.raw)
 	}
 	e.post("commit", head+`}`).ok(200)
 	e.post("commit", head+`,"response":null}`).problem(409, idem.CodeAlreadySettled)
@@ -236,7 +242,7 @@ func TestSameOutcome(t *testing.T) {
 	e.node.mu.Lock()
 	defer e.node.mu.Unlock()
 	if d := e.node.decided; d[1].OutcomeDigest != want || d[len(d)-1].OutcomeDigest != wantCommitted {
-		t.Error("an outcome digest of another kind")
+		t.Error("the outcome digests of fail and commit do not use the kinds \"failed\" and \"committed\"")
 	}
 }
 
@@ -255,24 +261,27 @@ func TestRedaction(t *testing.T) {
 			more := map[string]string{"commit": "", "fail": `,"errorCode":"x"`, "resolve": `,"verdict":"failed","errorCode":"x","reason":"r","actor":"a"`}[op]
 			e.node.advance(2e6)
 			body := `{"key":"` + key + `","token":"` + token + `","response":` + response + more + `}`
+
 			first := e.do("POST", path+op, body).ok(200)
 			again := e.do("POST", path+op, body).ok(200)
 			replay := e.do("POST", path+"reserve", `{"key":"`+key+`"}`).ok(200)
 			for _, g := range []*got{first, again, replay} {
 				secret := strings.Contains(g.raw, "s3cr3t") || strings.Contains(g.raw, "AKIA")
 				if secret != (ns == "open") {
-					t.Errorf("%s %s: shows the secret: %v: %s", ns, op, secret, g.raw)
+					t.Errorf("namespace %s, %s: secret shown = %v, want it shown only where redact is off: %s", ns, op, secret, g.raw)
 				}
 				pointers, _ := g.at("record", "redacted").([]any)
 				if ns == "default" && (len(pointers) != 2 || pointers[0] != "/Api-Key" || pointers[1] != "/note" || !strings.Contains(g.raw, `"n":1.50`)) {
-					t.Errorf("%s: redacted %v in %s", op, pointers, g.raw)
+					t.Errorf("%s: redacted = %v in %s, want /Api-Key and /note, and the rest as sent", op, pointers, g.raw)
 				}
 			}
+
 			if g := e.do("POST", path+"batch", `{"operations":[{"op":"`+op+`",`+body[1:]+`]}`).ok(200); ns == "default" && strings.Contains(g.raw, "s3cr3t") {
 				t.Errorf("a batch shows the secret: %s", g.raw)
 			}
 		}
 	}
+
 	e.node.mu.Lock()
 	defer e.node.mu.Unlock()
 	for _, c := range e.node.decided {
@@ -295,22 +304,24 @@ func TestLargeResponses(t *testing.T) {
 		for range 2 {
 			g := e.post("commit", body("x")).ok(200)
 			if g.at("record", "responseOmitted") != true || g.at("record", "response") != nil {
-				t.Errorf("%s: %.300s", name, g.raw)
+				t.Errorf("commit of %s with too large a response = %.300s, want responseOmitted and no response", name, g.raw)
 			}
 		}
 		e.post("commit", body("y")).problem(409, idem.CodeAlreadySettled)
 		g := e.post("reserve", `{"key":"`+name+`"}`).ok(200)
 		if g.at("record", "responseOmitted") != true {
-			t.Errorf("the replay does not say so: %s", g.raw)
+			t.Errorf("replay of too large a response = %s, want responseOmitted", g.raw)
 		}
 	}
+
 	e.node.mu.Lock()
 	for _, c := range e.node.decided {
 		if len(c.Response) > 256<<10 {
-			t.Errorf("a command carries %d bytes of response", len(c.Response))
+			t.Errorf("a command carries %d bytes of response, want at most 256 KiB", len(c.Response))
 		}
 	}
 	e.node.mu.Unlock()
+
 	// A holder whose response is too large to send says so. That is not the same as
 	// having no response.
 	token := e.reserve("not-sent-0001", attemptA)
@@ -318,15 +329,16 @@ func TestLargeResponses(t *testing.T) {
 	e.post("commit", omitted+`,"response":1}`).problem(400, idem.CodeInvalidRequest)
 	for range 2 {
 		if g := e.post("commit", omitted+`}`).ok(200); g.at("record", "responseOmitted") != true {
-			t.Errorf("%s", g.raw)
+			t.Errorf("commit with responseOmitted = %s, want responseOmitted in the record", g.raw)
 		}
 	}
 	e.post("commit", `{"key":"not-sent-0001","token":"`+token+`"}`).problem(409, idem.CodeAlreadySettled)
+
 	// Exactly the limit fits, counted without white space between tokens.
 	token = e.reserve("just-fits-0001", attemptA)
 	g := e.post("commit", `{"key":"just-fits-0001","token":"`+token+`","response": [  "`+strings.Repeat("x", 64<<10-4)+`"  ] }`).ok(200)
 	if g.at("record", "responseOmitted") != nil {
-		t.Error("a response of just maxResponseBytes was left out")
+		t.Error("a response of exactly maxResponseBytes was left out")
 	}
 }
 
@@ -344,6 +356,7 @@ func TestB51_AnyBytesComeBack(t *testing.T) {
 			plain.WriteRune(rune(i))
 		}
 	}
+
 	for i, response := range []string{
 		`{"body":"` + base64.StdEncoding.EncodeToString(all) + `"}`, `"` + escaped.String() + `"`, `"` + plain.String() + `"`,
 		`""`, `"\u0000"`,
@@ -357,7 +370,7 @@ func TestB51_AnyBytesComeBack(t *testing.T) {
 			e.do("GET", "/v1/namespaces/default/records/"+key, "").ok(200),
 		} {
 			if !strings.Contains(g.raw, want) {
-				t.Errorf("%s is not in %s", want, g.raw)
+				t.Errorf("%s = %s, want it to contain %s", g.request, g.raw, want)
 			}
 		}
 	}

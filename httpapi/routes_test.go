@@ -24,18 +24,21 @@ func TestRouteCache_AgreesWithTheRouter(t *testing.T) {
 			e.srv.ServeHTTP(httptest.NewRecorder(), r)
 		}
 	}
+
 	ask("POST", "/v1/namespaces/other/reserve")
 	for _, path := range []string{"/", "/healthz", "/v1/namespaces", "/v1/namespaces/other", "/v1/namespaces/default/records", "/v1/stats"} {
 		ask("GET", path)
 	}
 	for _, path := range []string{
-		"/v1/namespaces/default/records/memo-key-0001", "/v1/namespaces/unknown", "/v1/namespaces/BAD", "/v1/namespaces/%64efault", "/v1/namespaces/default%2frecords",
+		"/v1/namespaces/default/records/memo-key-0001", "/v1/namespaces/unknown", "/v1/namespaces/BAD",
+		"/v1/namespaces/%64efault", "/v1/namespaces/default%2frecords",
 		"/nowhere", "/v1/namespaces/default/", "//healthz", "/v1/stats?x=1", "/v1/../healthz",
 	} {
 		ask("GET", path)
 		ask("POST", path)
 	}
 	ask("POST", "/v1/namespaces/unknown/reserve")
+
 	known := *e.srv.routeCache.known.current.Load()
 	want := map[string]string{
 		"/": "", "/healthz": "", "/v1/namespaces": "", "/v1/namespaces/other": "other", "/v1/stats": "",
@@ -43,16 +46,16 @@ func TestRouteCache_AgreesWithTheRouter(t *testing.T) {
 	}
 	for path, to := range known {
 		if ns, ok := want[path]; !ok || ns != to.namespace {
-			t.Errorf("%s is remembered, in namespace %q", path, to.namespace)
+			t.Errorf("%s is cached with the namespace %q, want only %v", path, to.namespace, want)
 		}
 		var m mux.RouteMatch
 		r := &http.Request{Method: "GET", URL: &url.URL{Path: path}}
 		if !e.srv.router.Match(r, &m) || m.Handler != http.Handler(to.route) || m.Vars["ns"] != to.namespace {
-			t.Errorf("%s leads to %v, %q; the router says %v, %q", path, to.route.path, to.namespace, m.Handler, m.Vars)
+			t.Errorf("cached route of %s = %v, %q, want the router's %v, %q", path, to.route.path, to.namespace, m.Handler, m.Vars)
 		}
 	}
 	if len(known) != len(want) {
-		t.Errorf("%d paths are remembered, want %d: %v", len(known), len(want), sortedKeys(known))
+		t.Errorf("%d paths are cached, want %d: %v", len(known), len(want), sortedKeys(known))
 	}
 }
 
@@ -65,7 +68,7 @@ func TestCopyOnWriteMap_IsBounded(t *testing.T) {
 	}
 	for i := range 2 * maxCopyOnWriteEntries {
 		if v, ok := s.get(i); ok != (i < maxCopyOnWriteEntries) || ok && v != -i {
-			t.Fatalf("%d: %d, %v", i, v, ok)
+			t.Fatalf("get(%d) = %d, %v, want the negated key for the first %d keys and no others", i, v, ok, maxCopyOnWriteEntries)
 		}
 	}
 }

@@ -14,7 +14,7 @@ func TestDetailsThatAreProtocol(t *testing.T) {
 	e := newEdge(t)
 	e.post("reserve", `{"key":"order-0001","operation":"a","request":1}`).ok(201)
 	if d := e.post("reserve", `{"key":"order-0001","operation":"b","request":1}`).problem(422, idem.CodeKeyConflict).str("detail"); !strings.HasSuffix(d, "used with another operation") {
-		t.Errorf("another operation: %q", d)
+		t.Errorf("detail of a conflict by operation = %q, want it to end in \"used with another operation\"", d)
 	}
 	if d := e.post("reserve", `{"key":"order-0001","operation":"a","request":2}`).problem(422, idem.CodeKeyConflict).str("detail"); strings.Contains(d, "operation") {
 		t.Errorf("another request must not read as another operation: %q", d)
@@ -22,7 +22,7 @@ func TestDetailsThatAreProtocol(t *testing.T) {
 	// Clients learn from these two that a node is older than they are.
 	e.post("reserve", `{"key":"order-0002","later":1}`).problem(400, idem.CodeInvalidRequest).says("later is not a member")
 	if d := e.post("batch?later=1", `{}`).problem(400, idem.CodeInvalidRequest).str("detail"); d != `query: unknown parameter "later"` {
-		t.Errorf("an unknown parameter: %q", d)
+		t.Errorf("detail for an unknown parameter = %q, want exactly: query: unknown parameter \"later\"", d)
 	}
 
 	claim := func(who string) *got {

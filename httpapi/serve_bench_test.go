@@ -38,7 +38,8 @@ func (n *benchNode) View() *fsm.View {
 	return n.machine.View()
 }
 
-const benchCommit = `{"key":"bench-key-0123456789012345678901234567","token":"1796052345678901","response":{"chargeId":"ch_1","amount":12.50,"currency":"EUR","status":"ok"}}`
+const benchCommit = `{"key":"bench-key-0123456789012345678901234567","token":"1796052345678901",` +
+	`"response":{"chargeId":"ch_1","amount":12.50,"currency":"EUR","status":"ok"}}`
 
 // BenchmarkServe measures what this package adds to a call: all of ServeHTTP, without
 // net/http and with a node that does nothing.
@@ -53,6 +54,7 @@ func BenchmarkServe(b *testing.B) {
 	done.Status, done.Version, done.SettledAt, done.LeaseExpiresAt = fsm.Committed, 2, epoch, epoch
 	done.ExpiresAt, done.RetainedUntil = epoch.Add(time.Hour), epoch.Add(2*time.Hour)
 	done.HasResponse, done.Response = true, []byte(`{"chargeId":"ch_1","amount":12.50,"currency":"EUR","status":"ok"}`)
+
 	of := func(item string) string {
 		item = strings.Replace(item, "{", `{"op":"reserve",`, 1)
 		if strings.Contains(item, "token") {
@@ -60,6 +62,7 @@ func BenchmarkServe(b *testing.B) {
 		}
 		return `{"operations":[` + strings.Repeat(item+",", 49) + item + `]}`
 	}
+
 	for _, c := range []struct {
 		name, op, body string
 		status         int
@@ -69,7 +72,10 @@ func BenchmarkServe(b *testing.B) {
 		{"replay", "reserve", benchReserve, 200, fsm.Result{Outcome: fsm.OutcomeReplayed, Record: &done}},
 		{"inflight", "reserve", benchReserve, 409, fsm.Result{Code: idem.CodeInFlight, Record: pending, RetryAfter: 30 * time.Second}},
 		{"commit", "commit", benchCommit, 200, fsm.Result{Outcome: fsm.OutcomeCommitted, Record: &done, Changed: true}},
-		{"batch50reserve", "batch", of(benchReserve), 200, fsm.Result{Outcome: fsm.OutcomeReserved, Record: pending, Changed: true, LeaseRemaining: 30 * time.Second}},
+		{
+			"batch50reserve", "batch", of(benchReserve), 200,
+			fsm.Result{Outcome: fsm.OutcomeReserved, Record: pending, Changed: true, LeaseRemaining: 30 * time.Second},
+		},
 		{"batch50replay", "batch", of(benchReserve), 200, fsm.Result{Outcome: fsm.OutcomeReplayed, Record: &done}},
 		{"batch50commit", "batch", of(benchCommit), 200, fsm.Result{Outcome: fsm.OutcomeCommitted, Record: &done, Changed: true}},
 	} {
@@ -83,7 +89,7 @@ func BenchmarkServe(b *testing.B) {
 				_, _ = rd.Seek(0, io.SeekStart)
 				s.ServeHTTP(w, r)
 				if w.status != c.status {
-					b.Fatal(w.status)
+					b.Fatalf("%s: status = %d, want %d", c.op, w.status, c.status)
 				}
 			}
 		})

@@ -20,7 +20,7 @@ func TestLegacyFieldsOfASweep(t *testing.T) {
 	}
 	for _, remaining := range []float64{4, 2, 0} {
 		if g := e.do("POST", "/v1/sweep", `{"limit":2}`).ok(200); g.at("dropped") != 2.0 || g.at("tombstoned") != 0.0 || g.at("remaining") != remaining {
-			t.Errorf("%s, want %v remaining", g.raw, remaining)
+			t.Errorf("sweep = %s, want 2 dropped, 0 tombstoned and %v remaining", g.raw, remaining)
 		}
 	}
 }

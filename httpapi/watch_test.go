@@ -30,7 +30,7 @@ func watching(t *testing.T) (*edge, *events.Log) {
 func into[T any](t *testing.T, g *got) (v T) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(g.raw), &v); err != nil {
-		t.Fatalf("%v: %s", err, g.raw)
+		t.Fatalf("%s: decoding the response as %T: %v: %s", g.request, v, err, g.raw)
 	}
 	return v
 }
@@ -45,12 +45,14 @@ func TestUncertainIsOfAllNamespacesOldestFirst(t *testing.T) {
 		for range i {
 			e.node.advance(time.Second)
 		}
-		e.do("POST", "/v1/namespaces/"+ns+"/reserve", fmt.Sprintf(`{"key":"order-000%d","operation":"op-%s","holder":"gw-%d","lease":"%ds"}`, i, ns, i, 10+i)).ok(201)
+		e.do("POST", "/v1/namespaces/"+ns+"/reserve",
+			fmt.Sprintf(`{"key":"order-000%d","operation":"op-%s","holder":"gw-%d","lease":"%ds"}`, i, ns, i, 10+i)).ok(201)
 	}
 	e.post("reserve", `{"key":"held-long","lease":"1m"}`).ok(201)
 	if got := into[idem.UncertainList](t, e.do("GET", "/v1/uncertain", "").ok(200)); got.Total != 0 || len(got.Records) != 0 || got.Oldest != "" {
-		t.Fatalf("before any lease was over: %+v", got)
+		t.Fatalf("uncertain keys before any lease ended = %+v, want none", got)
 	}
+
 	e.node.advance(30 * time.Second)
 	got := into[idem.UncertainList](t, e.do("GET", "/v1/uncertain", "").ok(200))
 	var keys []string
@@ -58,14 +60,15 @@ func TestUncertainIsOfAllNamespacesOldestFirst(t *testing.T) {
 		keys = append(keys, r.Namespace+"/"+r.Key)
 	}
 	if want := "payments/order-0000 mail/order-0001 mail/order-0002"; strings.Join(keys, " ") != want {
-		t.Errorf("records %v, want %s", keys, want)
+		t.Errorf("uncertain keys = %v, want the oldest first: %s", keys, want)
 	}
 	if got.Total != 3 || got.Grouped != 3 || len(got.Groups) != 3 || got.Oldest != got.Records[0].UncertainSince {
-		t.Errorf("%+v", got)
+		t.Errorf("uncertain list = %+v, want 3 keys in 3 groups, and the first record's time as the oldest", got)
 	}
 	if n := got.Namespaces; len(n) != 2 || n[0].Name != "mail" || n[0].Count != 2 || n[1].Count != 1 {
-		t.Errorf("namespaces %+v", n)
+		t.Errorf("uncertain keys by namespace = %+v, want mail with 2, then another with 1", n)
 	}
+
 	// The same in pages.
 	var paged []string
 	for cursor, query := "-", ""; cursor != ""; {
@@ -77,8 +80,9 @@ func TestUncertainIsOfAllNamespacesOldestFirst(t *testing.T) {
 		query = "&cursor=" + cursor
 	}
 	if strings.Join(paged, " ") != strings.Join(keys, " ") {
-		t.Errorf("by pages %v", paged)
+		t.Errorf("uncertain keys in pages of 1 = %v, want %v", paged, keys)
 	}
+
 	for query, want := range map[string]int{
 		"namespace=mail": 2, "operation=op-mail": 2, "holder=gw-0": 1, "olderThan=1h": 0, "olderThan=1s": 3, "operation=op-mail&holder=gw-0": 0,
 	} {
@@ -86,7 +90,9 @@ func TestUncertainIsOfAllNamespacesOldestFirst(t *testing.T) {
 			t.Errorf("%s: %d records, want %d", query, len(got.Records), want)
 		}
 	}
-	e.do("GET", "/v1/uncertain?namespace=nowhere", "").problem(404, idem.CodeNamespaceNotFound) // a typo must not look like a namespace without uncertain keys
+
+	// A typo must not look like a namespace without uncertain keys.
+	e.do("GET", "/v1/uncertain?namespace=nowhere", "").problem(404, idem.CodeNamespaceNotFound)
 	e.do("GET", "/v1/uncertain?cursor=x", "").problem(400, idem.CodeInvalidRequest).says("cursor")
 	e.do("GET", "/v1/uncertain?olderThan=x", "").problem(400, idem.CodeInvalidRequest).says("olderThan")
 }
@@ -106,12 +112,13 @@ func TestUncertainMergesManyNamespaces(t *testing.T) {
 		}
 	}
 	e.node.advance(2 * time.Minute)
+
 	seen, last := map[string]bool{}, ""
 	for query := ""; ; {
 		page := into[idem.UncertainList](t, e.do("GET", "/v1/uncertain?limit=100"+query, "").ok(200))
 		for _, r := range page.Records {
 			if seen[r.Namespace+r.Key] || r.UncertainSince < last {
-				t.Fatalf("%s/%s came twice, or too late", r.Namespace, r.Key)
+				t.Fatalf("the uncertain key %s/%s is listed twice, or after a newer one", r.Namespace, r.Key)
 			}
 			seen[r.Namespace+r.Key], last = true, r.UncertainSince
 		}
@@ -134,31 +141,35 @@ func TestWatchersSeeTheirNamespacesAlone(t *testing.T) {
 	e.node.applied = log.Applied
 	mine := bearing(e.token(root, "support", "read", "a"))
 	for _, ns := range []string{"a", "b"} {
-		e.do("POST", "/v1/namespaces/"+ns+"/reserve", `{"key":"order-0001","operation":"of-`+ns+`","holder":"gw-`+ns+`","lease":"1s"}`, bearing(root)...).ok(201)
+		e.do("POST", "/v1/namespaces/"+ns+"/reserve",
+			`{"key":"order-0001","operation":"of-`+ns+`","holder":"gw-`+ns+`","lease":"1s"}`, bearing(root)...).ok(201)
 	}
 	e.node.advance(time.Minute)
 	e.do("POST", "/v1/namespaces/b/reserve", `{"key":"order-0002"}`, bearing(root)...).ok(201)
+
 	for _, path := range []string{"/v1/uncertain", "/v1/find?key=order-0001", "/v1/search?text=order", "/v1/activity"} {
 		g := e.do("GET", path, "", mine...).ok(200)
 		if strings.Contains(g.raw, `"b"`) || strings.Contains(g.raw, "of-b") || !strings.Contains(g.raw, `"a"`) {
-			t.Errorf("%s: %s", path, g.raw)
+			t.Errorf("GET %s by a reader of a = %s, want namespace a and nothing of b", path, g.raw)
 		}
 		if strings.Contains(g.raw, "gw-a") || strings.Contains(g.raw, `"token"`) {
-			t.Errorf("%s shows a reader who holds the key: %s", path, g.raw)
+			t.Errorf("GET %s reveals the holder or the fencing token to the role read: %s", path, g.raw)
 		}
 	}
+
 	for _, path := range []string{"/v1/uncertain?namespace=b", "/v1/events?namespace=b"} {
 		e.do("GET", path, "", mine...).problem(403, idem.CodeForbidden)
 	}
 	who := into[idem.Identity](t, e.do("GET", "/v1/whoami", "", mine...).ok(200))
 	if who.Name != "support" || who.Role != "read" || !who.Credentials || len(who.Namespaces) != 1 {
-		t.Errorf("%+v", who)
+		t.Errorf("whoami = %+v, want the credential support with the role read in one namespace", who)
 	}
 	e.do("GET", "/v1/uncertain?holder=gw-a", "", mine...).problem(403, idem.CodeForbidden) // otherwise holders could be guessed
+
 	next := e.follow("/v1/events", append(mine, "Last-Event-ID", "0-0")...)
 	for range 2 { // one event for the claim and one for the uncertain key
 		if ev := next(); ev.Namespace != "a" {
-			t.Errorf("an event of another namespace: %+v", ev)
+			t.Errorf("a reader of namespace a got an event of another namespace: %+v", ev)
 		}
 	}
 }
@@ -175,11 +186,13 @@ func (e *edge) follow(path string, headers ...string) (next func() idem.Event) {
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
+
 	res, err := e.http.Do(r)
 	if err != nil || res.StatusCode != http.StatusOK || res.Header.Get("Content-Type") != "text/event-stream" {
-		e.t.Fatalf("%v: %+v", err, res)
+		e.t.Fatalf("GET %s = %+v, %v, want 200 with text/event-stream", path, res, err)
 	}
 	e.t.Cleanup(func() { res.Body.Close() })
+
 	lines := bufio.NewScanner(res.Body)
 	return func() (ev idem.Event) {
 		e.t.Helper()
@@ -193,7 +206,7 @@ func (e *edge) follow(path string, headers ...string) (next func() idem.Event) {
 			}
 			return ev
 		}
-		e.t.Fatalf("the stream ended: %v", lines.Err())
+		e.t.Fatalf("the event stream ended before the next event: %v", lines.Err())
 		return ev
 	}
 }
@@ -205,18 +218,18 @@ func TestEventsAreFollowedAndTakenUpAgain(t *testing.T) {
 	token := e.post("reserve", `{"key":"order-0001","operation":"charge"}`).ok(201).str("token")
 	first := next()
 	if first.Kind != "granted" || first.Key != "order-0001" || first.Operation != "charge" || first.Count != 1 {
-		t.Errorf("%+v", first)
+		t.Errorf("event after a reserve = %+v, want one grant of order-0001 for charge", first)
 	}
 	e.post("commit", `{"key":"order-0001","token":"`+token+`"}`).ok(200)
 	e.post("reserve", `{"key":"order-0001","operation":"other"}`).problem(422, idem.CodeKeyConflict)
 	for _, want := range []string{"committed", "conflict"} {
 		if ev := next(); ev.Kind != want {
-			t.Errorf("%+v, want %s", ev, want)
+			t.Errorf("next event = %+v, want the kind %s", ev, want)
 		}
 	}
 	again := e.follow("/v1/events?kind=conflict", "Last-Event-ID", first.ID)
 	if ev := again(); ev.Kind != "conflict" {
-		t.Errorf("taken up again: %+v", ev)
+		t.Errorf("first event of a stream resumed with kind=conflict = %+v, want the conflict", ev)
 	}
 	e.do("GET", "/v1/events?kind=surprise", "").problem(400, idem.CodeInvalidRequest).says("kind")
 	e.do("GET", "/v1/events?namespace=nowhere", "").problem(404, idem.CodeNamespaceNotFound) // a typo must not look like a namespace without events
@@ -231,11 +244,11 @@ func TestReadersGetAnEventWhenNobodyLeads(t *testing.T) {
 	next := e.follow("/v1/events?kind=uncertain")
 	log.See(e.node.clock, events.NoLeader, "no leader is known")
 	if ev := next(); ev.Kind != "no_leader" {
-		t.Errorf("%+v", ev)
+		t.Errorf("event on a filtered stream after the leader was lost = %+v, want no_leader", ev)
 	}
 	e.node.set(func() { e.node.leader = "" })
 	if ev := e.follow("/v1/events?namespace=default")(); ev.Kind != "no_leader" || ev.ID != "" {
-		t.Errorf("who comes then is told %+v", ev)
+		t.Errorf("first event of a stream opened without a leader = %+v, want no_leader without an id", ev)
 	}
 }
 
@@ -247,10 +260,10 @@ func TestReadersOfAnotherLogBeginAnew(t *testing.T) {
 	next := e.follow("/v1/events", "Last-Event-ID", "5000000-0")
 	e.post("reserve", `{"key":"order-0001"}`).ok(201)
 	if ev := next(); ev.Kind != "" {
-		t.Errorf("%+v, want a gap", ev)
+		t.Errorf("first event for a Last-Event-ID beyond the log = %+v, want a gap", ev)
 	}
 	if ev := next(); ev.Kind != "granted" {
-		t.Errorf("%+v", ev)
+		t.Errorf("event after the gap = %+v, want granted", ev)
 	}
 }
 
@@ -266,7 +279,7 @@ func TestFewEventsAreFoundAmongMany(t *testing.T) {
 	log.See(1, events.NodeBack, "n2 answers")
 	s := &eventStream{reader: reader, want: func(e *events.Event) bool { return e.Kind == events.NodeBack }}
 	if found, missed, more := s.collectEvents(); len(found) != 1 || missed != 0 || more == nil {
-		t.Errorf("%d found, %d missed", len(found), missed)
+		t.Errorf("collectEvents with a filter found %d and missed %d, want 1 and 0 and the end of the log reached", len(found), missed)
 	}
 }
 
@@ -285,10 +298,10 @@ func TestMissedEventsOfOthersAreNotCounted(t *testing.T) {
 	} {
 		s := &eventStream{call: &call{credential: &fsm.Credential{Credential: &fsmpb.Credential{Namespaces: c.namespaces}}, query: c.query}}
 		if got := s.missedCountToReport(7); got != c.want {
-			t.Errorf("%v %v: %d, want %d", c.namespaces, c.query, got, c.want)
+			t.Errorf("missed events reported for the namespaces %v and the query %v = %d, want %d", c.namespaces, c.query, got, c.want)
 		}
 		if got := s.missedCountToReport(events.UnknownMissedCount); got != 0 {
-			t.Errorf("a snapshot is said to have skipped %d events", got)
+			t.Errorf("an unknown number of missed events is reported as %d, want 0", got)
 		}
 	}
 }
@@ -308,7 +321,7 @@ func TestUncertainCountsWithoutReading(t *testing.T) {
 	before := e.node.state.scans.Load()
 	got := into[idem.UncertainList](t, e.do("GET", "/v1/uncertain?limit=1", "").ok(200))
 	if n := e.node.state.scans.Load() - before; got.Total != many || got.Oldest == "" || n != 0 {
-		t.Errorf("%d uncertain, the oldest since %q; Apply waited for %d searches", got.Total, got.Oldest, n)
+		t.Errorf("%d uncertain keys, the oldest since %q, with %d scans that block Apply, want %d, a time and 0", got.Total, got.Oldest, n, many)
 	}
 }
 
@@ -322,7 +335,7 @@ func TestEventReadersAreCounted(t *testing.T) {
 	e.do("GET", "/v1/events", "").problem(429, idem.CodeTooManyRequests).says("another node")
 	leave[0]()
 	if e.srv.eventStreams.tryAddStream("of 1") != nil {
-		t.Error("a credential has more readers than it may")
+		t.Error("a credential got more than maxEventStreamsPerCredential streams")
 	}
 	e.follow("/v1/events")
 }
@@ -340,12 +353,12 @@ func TestHistoryOfAKeyThatAPersonSettled(t *testing.T) {
 		return strings.Join(kinds, " ")
 	}
 	if got, want := story(), "claimed lapsed"; got != want {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("history of a key after its lease = %s, want %s", got, want)
 	}
 	e.post("doubt", `{"key":"order-0001","token":"`+token+`","reason":"no answer"}`).ok(200)
 	e.post("resolve", `{"key":"order-0001","token":"`+token+`","verdict":"committed","actor":"ada","reason":"in the ledger"}`).ok(200)
 	if got, want := story(), "claimed lapsed doubted resolved"; got != want && got != "claimed doubted resolved" {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("history of a resolved key = %s, want %s", got, want)
 	}
 	e.do("GET", "/v1/namespaces/default/records/order-0002/events", "").problem(404, idem.CodeNotFound)
 }
@@ -356,6 +369,7 @@ func TestAuditNewestFirstAndByKey(t *testing.T) {
 	for i := range 5 {
 		e.post("cancel", fmt.Sprintf(`{"key":"order-000%d","reason":"sold out"}`, i%3)).ok(200)
 	}
+
 	all := into[auditPage](t, e.do("GET", "/v1/audit", "").ok(200)).Entries
 	var back []uint64
 	for query := "?order=newest&limit=2"; ; {
@@ -368,14 +382,16 @@ func TestAuditNewestFirstAndByKey(t *testing.T) {
 		}
 		query = "?order=newest&limit=2&cursor=" + page.NextCursor
 	}
+
 	if len(back) != len(all) {
-		t.Fatalf("%v backwards, %d forwards", back, len(all))
+		t.Fatalf("audit entries, newest first = %v, want %d as with the oldest first", back, len(all))
 	}
 	for i, a := range all {
 		if back[len(back)-1-i] != a.Sequence {
-			t.Errorf("%v backwards", back)
+			t.Errorf("audit entries, newest first = %v, want the reverse of the default order", back)
 		}
 	}
+
 	for query, want := range map[string]int{"key=order-0001": 1, "action=cancel": 3, "namespace=nowhere": 0} {
 		if got := into[auditPage](t, e.do("GET", "/v1/audit?"+query, "").ok(200)); len(got.Entries) != want {
 			t.Errorf("%s: %d entries, want %d", query, len(got.Entries), want)
@@ -390,18 +406,18 @@ func TestBrowsersGetTheConsole(t *testing.T) {
 	e, root := guardedEdge(t)
 	page := e.do("GET", "/", "", "Accept", "text/html,application/xhtml+xml").ok(200)
 	if !strings.Contains(page.raw, "console/main.js") || !strings.Contains(page.header.Get("Content-Security-Policy"), "default-src 'none'") {
-		t.Errorf("%v\n%s", page.header, page.raw)
+		t.Errorf("GET / by a browser = %v\n%s\nwant the console with its content security policy", page.header, page.raw)
 	}
 	script := e.do("GET", "/console/main.js", "").ok(200)
 	if len(script.raw) < 1000 || script.header.Get("Content-Type") != "text/javascript; charset=utf-8" {
-		t.Errorf("%v: %d bytes", script.header, len(script.raw))
+		t.Errorf("GET /console/main.js = %v with %d bytes, want text/javascript of at least 1000", script.header, len(script.raw))
 	}
 	e.do("GET", "/", "").problem(401, idem.CodeUnauthorized)
 	if text := e.do("GET", "/", "", bearing(root)...).ok(200); !strings.HasPrefix(text.raw, "onced ") {
-		t.Errorf("a terminal is shown %s", text.raw)
+		t.Errorf("GET / without Accept: text/html = %s, want the text page", text.raw)
 	}
 	if g := e.do("GET", "/console/nothing.js", ""); g.status != 404 {
-		t.Errorf("a file that is not there: %d", g.status)
+		t.Errorf("GET of an unknown console file: status = %d, want 404", g.status)
 	}
 }
 
@@ -414,10 +430,10 @@ func TestReplayNamesTheSpanOfTheWork(t *testing.T) {
 	g := e.post("reserve", `{"key":"order-0001"}`, "Traceparent", first).ok(201)
 	e.post("commit", `{"key":"order-0001","token":"`+g.str("token")+`"}`).ok(200)
 	if g = e.post("reserve", `{"key":"order-0001"}`, "Traceparent", second).ok(200); g.at("record", "traceparent") != first {
-		t.Errorf("replayed: %s", g.raw)
+		t.Errorf("replay = %s, want the first call's traceparent %s", g.raw, first)
 	}
 	if g = e.post("reserve", `{"key":"order-0002"}`, "Traceparent", "00-nonsense").ok(201); g.at("record", "traceparent") != nil {
-		t.Errorf("kept: %s", g.raw)
+		t.Errorf("reserve with an invalid Traceparent = %s, want none in the record", g.raw)
 	}
 }
 
@@ -425,7 +441,10 @@ func TestReplayNamesTheSpanOfTheWork(t *testing.T) {
 func TestAnEventIsWrittenAsTheLibraryWouldWriteIt(t *testing.T) {
 	t.Parallel()
 	for _, e := range []events.Event{
-		{ID: events.ID{Index: 7, Number: 1}, Time: epoch, Kind: events.Granted, Namespace: "a", Key: "order-0001", Operation: "\"x\"\n", Holder: "gw\u2028", Count: 3, Detail: "d"},
+		{
+			ID: events.ID{Index: 7, Number: 1}, Time: epoch, Kind: events.Granted, Namespace: "a", Key: "order-0001",
+			Operation: "\"x\"\n", Holder: "gw\u2028", Count: 3, Detail: "d",
+		},
 		{ID: events.ID{Index: 8}, Time: epoch, Kind: events.Leader, Count: 1},
 	} {
 		for _, role := range []fsm.Role{fsm.RoleRead, fsm.RoleOperator} {
@@ -434,7 +453,7 @@ func TestAnEventIsWrittenAsTheLibraryWouldWriteIt(t *testing.T) {
 			hand.writeLogEvent(&e)
 			library.writeCustomEvent(string(e.Kind), e.ID.String(), c.toAPIEvent(&e))
 			if string(hand.e.b) != string(library.e.b) || hand.e.err != nil {
-				t.Errorf("by hand\n%s\nby the library\n%s", hand.e.b, library.e.b)
+				t.Errorf("writeLogEvent =\n%s\nwant what the JSON library writes:\n%s", hand.e.b, library.e.b)
 			}
 		}
 	}
@@ -447,7 +466,7 @@ func TestEachAuditPageNamesItsCluster(t *testing.T) {
 	e.node.machine.FenceRestore(epoch, "c2", false)
 	for _, query := range []string{"", "?order=newest", "?cursor=99", "?action=unknown"} {
 		if page := into[auditPage](t, e.do("GET", "/v1/audit"+query, "").ok(200)); page.ClusterID != "c2" {
-			t.Errorf("%q: %+v", query, page)
+			t.Errorf("audit page for the query %q = %+v, want the cluster id c2", query, page)
 		}
 	}
 }

@@ -28,17 +28,19 @@ func TestThePageIsWhole(t *testing.T) {
 	for todo := []string{"/"}; len(todo) > 0; todo = todo[1:] {
 		got := get(todo[0], "")
 		if got.Code != http.StatusOK {
-			t.Errorf("%s: %d", todo[0], got.Code)
+			t.Errorf("GET %s: status = %d, want 200", todo[0], got.Code)
 			continue
 		}
 		size += got.Body.Len()
+
 		h := got.Header()
 		if h.Get("Content-Security-Policy") != contentSecurityPolicy || h.Get("X-Content-Type-Options") != "nosniff" || h.Get("Referrer-Policy") != "no-referrer" {
-			t.Errorf("%s: %v", todo[0], h)
+			t.Errorf("GET %s: headers = %v, want the content security policy, nosniff and no-referrer", todo[0], h)
 		}
 		if again := get(todo[0], h.Get("ETag")); again.Code != http.StatusNotModified || again.Body.Len() > 0 {
-			t.Errorf("%s is sent again: %d", todo[0], again.Code)
+			t.Errorf("GET %s with its ETag: status = %d, want 304 without a body", todo[0], again.Code)
 		}
+
 		for _, m := range names.FindAllStringSubmatch(got.Body.String(), -1) {
 			name := "/" + m[1]
 			if m[2] != "" {
@@ -50,15 +52,16 @@ func TestThePageIsWhole(t *testing.T) {
 			}
 		}
 	}
+
 	files, _ := static.ReadDir("static")
 	if len(files) != len(seen) {
-		t.Errorf("there are %d files, and %d are used: %v", len(files), len(seen), seen)
+		t.Errorf("the console has %d files and refers to %d, want all of them used: %v", len(files), len(seen), seen)
 	}
 	if size > 130_000 {
 		t.Errorf("the console has %d bytes: keep it under 130 kB", size)
 	}
 	if got := get("/console/index.html", ""); got.Code != http.StatusNotFound {
-		t.Errorf("the page is there twice: %d", got.Code)
+		t.Errorf("GET /console/index.html: status = %d, want 404, since the page is only at /", got.Code)
 	}
 }
 
@@ -75,7 +78,7 @@ func TestTextIsNeverHTML(t *testing.T) {
 		}
 		for line := range strings.Lines(strings.ReplaceAll(string(text), "http://www.w3.org/2000/svg", "")) {
 			if m := never.FindString(line); m != "" {
-				t.Errorf("%s has %s: %s", f.Name(), m, line)
+				t.Errorf("%s contains the forbidden %s: %s", f.Name(), m, line)
 			}
 		}
 	}

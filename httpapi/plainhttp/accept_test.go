@@ -30,6 +30,7 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 			}
 			go func() { _ = s.Serve(l) }()
 			defer s.Close()
+
 			connect := func() net.Conn {
 				c := dial(t, l.Addr().String())
 				_ = c.SetDeadline(time.Now().Add(time.Minute))
@@ -43,6 +44,7 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 				_, err := http.ReadResponse(bufio.NewReader(c), nil)
 				return err
 			}
+
 			var open net.Conn
 			for range maxUnpacedConns + 1 { // so few are never paced
 				open = connect()
@@ -50,6 +52,7 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			const newcomers, burst = 10, 4
 			results := make(chan error, newcomers)
 			for range newcomers {
@@ -61,12 +64,13 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			eventually(t, func() bool {
+			eventually(t, "the connections beyond the burst to be queued", func() bool {
 				waiting, _ := s.Admission()
 				return waiting == newcomers-burst
 			})
+
 			if err := reserve(open); err != nil {
-				t.Error("on an open connection:", err)
+				t.Error("a request on an open connection failed while new ones are paced:", err)
 			}
 			if !secure {
 				for _, header := range []string{"", "Te: x\r\n"} { // the second is served by net/http
@@ -77,12 +81,13 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 					}
 				}
 			}
+
 			if err := s.Shutdown(t.Context()); err != nil {
 				t.Error(err)
 			}
 			for range newcomers - burst {
 				if nodetest.Receive(t, results) == nil {
-					t.Error("a connection did not wait")
+					t.Error("a connection beyond the burst was served, want it queued until the shutdown")
 				}
 			}
 		})
@@ -101,6 +106,7 @@ func TestACallCanBeDelayed(t *testing.T) {
 	}
 	go func() { _ = s.Serve(l) }()
 	defer s.Close()
+
 	for header, want := range map[string][]string{
 		"":          {"request /a", "handler", "response /a"},
 		"Te: x\r\n": {"request /a", "handler"}, // net/http serves this one
@@ -110,12 +116,13 @@ func TestACallCanBeDelayed(t *testing.T) {
 		if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {
 			t.Fatal(err)
 		}
+
 		var got []string
 		for len(steps) > 0 {
 			got = append(got, nodetest.Receive(t, steps))
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("with the header %q: %v, want %v", header, got, want)
+			t.Errorf("steps of a request with the header %q = %v, want %v", header, got, want)
 		}
 	}
 }

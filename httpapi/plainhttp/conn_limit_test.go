@@ -3,6 +3,7 @@ package plainhttp
 import (
 	"bufio"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -13,7 +14,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// When all places are taken, the oldest connection without a request is closed, before
+// At the connection limit, the oldest connection without a request is closed, before
 // any that has sent one.
 func TestSilentCallersKeepNobodyOut(t *testing.T) {
 	t.Parallel()
@@ -21,6 +22,7 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 	s.mu.Lock()
 	s.MaxConns = 2
 	s.mu.Unlock()
+
 	open := func() int {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -28,18 +30,20 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 	}
 	await := func(n int) {
 		t.Helper()
-		eventually(t, func() bool { return open() == n })
+		eventually(t, fmt.Sprintf("the server to count %d open connections", n), func() bool { return open() == n })
 	}
 	isClosed := func(c net.Conn) bool {
 		_ = c.SetReadDeadline(time.Now().Add(nodetest.Limit))
 		_, err := c.Read(make([]byte, 1))
 		return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 	}
+
 	var silent [2]net.Conn
 	for i := range silent {
 		silent[i] = dial(t, addr)
 		await(i + 1)
 	}
+
 	var callers [2]net.Conn
 	for i, header := range []string{"", "Te: x\r\n"} { // the second is served by net/http
 		callers[i] = dial(t, addr)
@@ -48,13 +52,14 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 				t.Fatal(err)
 			}
 			if res, err := http.ReadResponse(bufio.NewReader(callers[i]), nil); err != nil || res.StatusCode != http.StatusOK {
-				t.Fatalf("caller %d is kept out: %v", i+1, err)
+				t.Fatalf("caller %d got no 200 while silent connections fill the limit: %v", i+1, err)
 			}
 		}
 		if !isClosed(silent[i]) {
-			t.Errorf("silent caller %d is kept", i+1)
+			t.Errorf("silent connection %d is still open, want it closed for the new caller", i+1)
 		}
 	}
+
 	for i, c := range callers {
 		_ = c.Close()
 		await(1 - i)
@@ -76,6 +81,7 @@ func TestIdleCallersKeepNobodyOut(t *testing.T) {
 			s.mu.Lock()
 			s.MaxConns = 2
 			s.mu.Unlock()
+
 			send := func(c net.Conn, path string) net.Conn {
 				_, _ = io.WriteString(c, "GET "+path+" HTTP/1.1\r\nHost: x\r\n"+header+"\r\n")
 				return c
@@ -84,22 +90,29 @@ func TestIdleCallersKeepNobodyOut(t *testing.T) {
 				_, err := http.ReadResponse(bufio.NewReader(c), nil)
 				return err == nil
 			}
+
 			busy := send(dial(t, addr), "/slow")
 			nodetest.Receive(t, called)
 			idle := send(dial(t, addr), "/")
 			if !responds(idle) {
-				t.Fatal("the second caller is kept out")
+				t.Fatal("the second caller got no response, though the limit is 2 connections")
 			}
+
 			var probe net.Conn
-			eventually(t, func() bool { probe = send(dial(t, addr), "/readyz"); return responds(probe) })
+			eventually(t, "a new connection to replace the idle one", func() bool {
+				probe = send(dial(t, addr), "/readyz")
+				return responds(probe)
+			})
 			if responds(send(idle, "/")) {
 				t.Error("the idle connection is still open")
 			}
+
 			send(probe, "/slow")
 			nodetest.Receive(t, called)
 			if responds(send(dial(t, addr), "/")) {
 				t.Error("a connection was replaced during its call")
 			}
+
 			close(finish)
 			if !responds(busy) || !responds(probe) {
 				t.Error("a call in progress got no response")

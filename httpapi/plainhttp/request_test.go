@@ -72,19 +72,19 @@ func TestWhatIsPlain(t *testing.T) {
 	t.Parallel()
 	for name, b := range foreignRequests {
 		if what, _ := newRequest().parse([]byte(b)); what != parseNotPlain {
-			t.Errorf("%s: %v", name, what)
+			t.Errorf("%s: parse = %v, want parseNotPlain, which leaves the request to net/http", name, what)
 		}
 	}
 	for _, b := range plainRequests {
 		r := newRequest()
 		what, n := r.parse([]byte(b))
 		if what != parsePlain {
-			t.Errorf("%q: %v", b, what)
+			t.Errorf("parse(%q) = %v, want parsePlain", b, what)
 		}
 		sameAsNetHTTP(t, r, n, []byte(b))
 		for i := range n { // every prefix of the request needs more data
 			if what, _ := newRequest().parse([]byte(b[:i])); what != parseIncomplete {
-				t.Errorf("%q, cut off at %d: %v", b, i, what)
+				t.Errorf("parse(%q cut off at %d) = %v, want parseIncomplete", b, i, what)
 			}
 		}
 	}
@@ -104,13 +104,13 @@ func sameAsNetHTTP(t *testing.T, r *plainRequest, n int, b []byte) {
 		t.Fatalf("%q is plain, and net/http says: %v", b, err)
 	}
 	if rest, _ := io.ReadAll(in); len(b)-len(rest) != n {
-		t.Fatalf("%q: %d bytes, net/http takes %d", b, n, len(b)-len(rest))
+		t.Fatalf("parse(%q) consumed %d bytes, want %d as net/http does", b, n, len(b)-len(rest))
 	}
 	mine, _ := io.ReadAll(r.Body)
 	if r.Method != want.Method || r.RequestURI != want.RequestURI || r.Host != want.Host || r.ContentLength != want.ContentLength ||
 		!reflect.DeepEqual(r.URL, want.URL) || !reflect.DeepEqual(r.Header, want.Header) || !bytes.Equal(mine, body) ||
 		want.Close || want.TransferEncoding != nil || want.Trailer != nil || want.Proto != "HTTP/1.1" {
-		t.Fatalf("%q:\n%+v %q\nnet/http:\n%+v %q", b, r.Request, mine, want, body)
+		t.Fatalf("parse(%q) =\n%+v %q\nwant what net/http reads:\n%+v %q", b, r.Request, mine, want, body)
 	}
 }
 
@@ -126,7 +126,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := newRequest()
 		if _, n := r.parse([]byte(plainRequests[3])); n == 0 { // an earlier request leaves nothing behind
-			t.Fatal("not plain")
+			t.Fatal("parse did not accept a plain request")
 		}
 		if what, n := r.parse(b); what == parsePlain {
 			sameAsNetHTTP(t, r, n, b)

@@ -96,13 +96,13 @@ func dial(t *testing.T, addr string) net.Conn {
 	return c
 }
 
-func eventually(t *testing.T, ok func() bool) {
+func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
 	defer cancel()
 	for ; !ok(); time.Sleep(time.Millisecond) { // pause between two checks
 		if patience.Err() != nil {
-			t.Fatal("it does not come to that")
+			t.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }
@@ -134,7 +134,7 @@ func told(t *testing.T, in *bufio.Reader, method string) string {
 		t.Error(err)
 	}
 	if _, err := http.ParseTime(r.Header.Get("Date")); err != nil && r.StatusCode < 400 {
-		t.Error(err)
+		t.Errorf("the response has no valid Date header: %v", err)
 	}
 	r.Header.Del("Date")
 	r.Header.Del("Content-Length")
@@ -147,6 +147,7 @@ func TestResponsesAreThoseOfNetHTTP(t *testing.T) {
 	t.Parallel()
 	mine, _ := start(t, answers, false)
 	theirs, _ := start(t, answers, true)
+
 	calls := []struct{ method, request string }{}
 	for _, path := range []string{"nothing", "created", "none", "problem", "odd", "sniffed", "large", "missing", "last", "panic"} {
 		calls = append(calls,
@@ -154,6 +155,7 @@ func TestResponsesAreThoseOfNetHTTP(t *testing.T) {
 			struct{ method, request string }{"GET", "GET /" + path + " HTTP/1.1\r\nhost: a\r\n\r\n"},
 			struct{ method, request string }{"HEAD", "HEAD /" + path + " HTTP/1.1\r\nHost: a\r\n\r\n"})
 	}
+
 	for _, c := range calls {
 		// Twice on one connection, and the second time byte by byte.
 		answersOf := func(addr string) (all []string) {
@@ -169,10 +171,11 @@ func TestResponsesAreThoseOfNetHTTP(t *testing.T) {
 		got, want := answersOf(mine), answersOf(theirs)
 		for i := range got {
 			if got[i] != want[i] {
-				t.Errorf("%.80q, answer %d:\n%.300s\nnet/http:\n%.300s", c.request, i, got[i], want[i])
+				t.Errorf("%.80q, response %d =\n%.300s\nwant that of net/http:\n%.300s", c.request, i, got[i], want[i])
 			}
 		}
 	}
+
 	for name, b := range foreignRequests {
 		answerOf := func(addr string) string {
 			conn := dial(t, addr)
@@ -182,7 +185,7 @@ func TestResponsesAreThoseOfNetHTTP(t *testing.T) {
 			return told(t, bufio.NewReader(conn), method)
 		}
 		if got, want := answerOf(mine), answerOf(theirs); got != want {
-			t.Errorf("%s:\n%.300s\nnet/http:\n%.300s", name, got, want)
+			t.Errorf("%s: response =\n%.300s\nwant that of net/http:\n%.300s", name, got, want)
 		}
 	}
 }
@@ -204,12 +207,12 @@ func TestPipelined(t *testing.T) {
 	in := bufio.NewReader(conn)
 	for i := range 20 {
 		if got, want := told(t, in, "POST"), fmt.Sprintf("%q", fmt.Sprintf("/%d %02d", i, i)); !strings.Contains(got, want) {
-			t.Fatalf("%s, want %s", got, want)
+			t.Fatalf("response to a pipelined POST = %s, want the body %s", got, want)
 		}
 	}
 	for _, want := range []string{`"/last?x=1 "`, `"/after "`} {
 		if got := told(t, in, "GET"); !strings.Contains(got, want) {
-			t.Fatalf("%s, want %s", got, want)
+			t.Fatalf("pipelined response after the handover to net/http = %s, want the body %s", got, want)
 		}
 	}
 }
@@ -228,14 +231,14 @@ func TestEmptyLineAndForms(t *testing.T) {
 	for i := range 3 {
 		fmt.Fprintf(conn, post, i)
 		if got := told(t, in, "POST"); !strings.Contains(got, fmt.Sprintf(`"%d"`, i)) {
-			t.Fatalf("%d: %s", i, got)
+			t.Fatalf("response to the form a=%d is %s, want that value as its body", i, got)
 		}
 	}
 	fmt.Fprintf(conn, post, 3)
 	_, _ = io.WriteString(conn, "GET /?a=4 HTTP/1.1\r\nHost: a\r\n\r\n")
 	for _, want := range []string{`"3"`, `"4"`} {
 		if got := told(t, in, "GET"); !strings.Contains(got, want) {
-			t.Fatalf("%s, want %s", got, want)
+			t.Fatalf("pipelined response around an empty line = %s, want the body %s", got, want)
 		}
 	}
 }
@@ -254,12 +257,12 @@ func TestHangUpDuringShutdown(t *testing.T) {
 	nodetest.Receive(t, began)
 	done := make(chan error, 1)
 	go func() { done <- s.Shutdown(t.Context()) }()
-	eventually(t, s.closing.Load)
+	eventually(t, "the shutdown to begin", s.closing.Load)
 	_ = conn.Close()
 	select {
 	case <-over:
 	case <-time.After(nodetest.Limit):
-		t.Fatal("the caller has gone, and its call goes on")
+		t.Fatal("the call's context did not end when its caller disconnected during the shutdown")
 	}
 	if err := nodetest.Receive(t, done); err != nil {
 		t.Fatal(err)
@@ -288,12 +291,13 @@ func TestHangUp(t *testing.T) {
 	}), false)
 	const long = "GET /long HTTP/1.1\r\nHost: a\r\n\r\n"
 	conn := dial(t, addr)
-	eventually(t, s.watchPaused.Load) // without calls the watch pauses, so this call has to wake it
+	// Without calls the watch pauses, so this call has to wake it.
+	eventually(t, "the watch for disconnects to pause", s.watchPaused.Load)
 	_, _ = io.WriteString(conn, long)
 	nodetest.Receive(t, began)
 	_ = conn.Close()
 	if err := nodetest.Receive(t, over); err != context.Canceled {
-		t.Fatalf("the caller has gone, and the context says %v", err)
+		t.Fatalf("context after the caller disconnected: Err = %v, want Canceled", err)
 	}
 
 	conn = dial(t, addr)
@@ -301,28 +305,28 @@ func TestHangUp(t *testing.T) {
 	_, _ = io.WriteString(conn, long)
 	nodetest.Receive(t, began)
 	var w *disconnectWatcher
-	eventually(t, func() bool { w = s.watcher(); return w != nil })
+	eventually(t, "a disconnect watcher for the long call", func() bool { w = s.watcher(); return w != nil })
 	_, _ = io.WriteString(conn, "GET /next HTTP/1.1\r\nHost: a\r\n\r\n")
 	nodetest.Receive(t, w.done) // it has read the beginning of the next request
 	release <- struct{}{}
 	if err := nodetest.Receive(t, over); err != nil {
-		t.Fatalf("the caller is there, and the context says %v", err)
+		t.Fatalf("context after the caller sent its next request: Err = %v, want nil", err)
 	}
 	for range 2 {
 		if got := told(t, in, "GET"); !strings.HasPrefix(got, "HTTP/1.1 200") {
-			t.Fatal(got)
+			t.Fatalf("response to a watched call or the one pipelined behind it = %s, want 200", got)
 		}
 	}
 
 	_, _ = io.WriteString(conn, long)
 	nodetest.Receive(t, began)
-	eventually(t, func() bool { return s.watcher() != nil })
+	eventually(t, "a disconnect watcher for the next long call", func() bool { return s.watcher() != nil })
 	release <- struct{}{}
 	nodetest.Receive(t, over)
 	told(t, in, "GET")
 	_, _ = io.WriteString(conn, "GET /next HTTP/1.1\r\nHost: a\r\n\r\n")
 	if got := told(t, in, "GET"); !strings.HasPrefix(got, "HTTP/1.1 200") {
-		t.Fatalf("after a watched call: %s", got)
+		t.Fatalf("response after a watched call = %s, want 200", got)
 	}
 }
 
@@ -337,36 +341,40 @@ func TestShutdown(t *testing.T) {
 			nodetest.Receive(t, release)
 		}
 	}), false)
+
 	idle, busy := dial(t, addr), dial(t, addr)
 	_, _ = io.WriteString(idle, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
 	idleIn := bufio.NewReader(idle)
 	told(t, idleIn, "GET")
 	_, _ = io.WriteString(busy, "GET /long HTTP/1.1\r\nHost: a\r\n\r\n")
 	nodetest.Receive(t, began)
+
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := s.Shutdown(short); err != context.DeadlineExceeded {
-		t.Fatalf("shut down with a call under way: %v", err)
+		t.Fatalf("Shutdown with a call in progress = %v, want DeadlineExceeded", err)
 	}
 	if _, err := idleIn.ReadByte(); err != io.EOF {
-		t.Errorf("the idle connection: %v", err)
+		t.Errorf("reading the idle connection after Shutdown: error = %v, want EOF", err)
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- s.Shutdown(t.Context()) }()
 	close(release)
 	if got := told(t, bufio.NewReader(busy), "GET"); !strings.HasSuffix(got, "close=true") {
-		t.Error(got)
+		t.Errorf("response during the shutdown = %s, want Connection: close", got)
 	}
 	if err := nodetest.Receive(t, done); err != nil {
 		t.Error(err)
 	}
+
 	if c, err := net.Dial("tcp", addr); err == nil {
 		_ = c.Close()
-		t.Error("it still accepts")
+		t.Error("the server still accepts connections after Shutdown")
 	}
 }
 
-// The response does not announce the end, and its connection was not idle at the shutdown.
+// The response has no Connection: close, and its connection was not idle at the shutdown.
 func TestShutdownWhileAResponseIsSent(t *testing.T) {
 	t.Parallel()
 	s := New(&http.Server{Handler: answers})
@@ -385,10 +393,10 @@ func TestShutdownWhileAResponseIsSent(t *testing.T) {
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := s.Shutdown(over); err != context.Canceled {
-		t.Fatalf("shut down with a response under way: %v", err)
+		t.Fatalf("Shutdown while a response is being sent = %v, want Canceled", err)
 	}
 	if rest, err := io.ReadAll(caller); err != nil || !strings.Contains(string(rest), "\r\n\r\n") {
-		t.Fatalf("the rest of the response is %q, and then: %v", rest, err)
+		t.Fatalf("rest of the response after Shutdown = %q, %v, want all of it and a closed connection", rest, err)
 	}
 	if err := s.Shutdown(t.Context()); err != nil {
 		t.Error(err)
@@ -414,7 +422,7 @@ func TestTimeouts(t *testing.T) {
 				_ = conn.(*net.TCPConn).CloseWrite() // the handler limits how long it waits
 			}
 			if _, err := io.ReadAll(conn); err != nil && !errors.Is(err, syscall.ECONNRESET) { // closed with bytes that came late
-				t.Errorf("not closed: %v", err)
+				t.Errorf("the server did not close the connection after its timeout: %v", err)
 			}
 		})
 	}
@@ -429,6 +437,7 @@ func TestManyCallers(t *testing.T) {
 	}), false)
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 4}}
 	t.Cleanup(client.CloseIdleConnections)
+
 	var callers sync.WaitGroup
 	for i := range 16 {
 		callers.Go(func() {
@@ -444,7 +453,7 @@ func TestManyCallers(t *testing.T) {
 				b, _ := io.ReadAll(resp.Body)
 				_ = resp.Body.Close()
 				if string(b) != want {
-					t.Errorf("got %.40q, want %.40q", b, want)
+					t.Errorf("echoed header and body = %.40q, want %.40q", b, want)
 				}
 			}
 		})

@@ -52,6 +52,7 @@ func TestTLS(t *testing.T) {
 			fmt.Fprintf(w, "%t %d %s", readHere, len(r.TLS.PeerCertificates), r.TLS.NegotiatedProtocol)
 		}
 	}))
+
 	c := tls.Client(dial(t, addr), config)
 	in := bufio.NewReader(c)
 	ask := func(target string) string {
@@ -67,13 +68,15 @@ func TestTLS(t *testing.T) {
 		}
 		return string(b)
 	}
+
 	for _, x := range []struct{ target, want string }{
 		{"/", "true 1 http/1.1"}, {"/", "true 1 http/1.1"}, {"/?q=1", "false 1 http/1.1"}, {"/", "false 1 http/1.1"},
 	} {
 		if got := ask(x.target); got != x.want {
-			t.Errorf("%s: %s, want %s", x.target, got, x.want)
+			t.Errorf("GET %s: served by plainhttp, client certificates and protocol = %s, want %s", x.target, got, x.want)
 		}
 	}
+
 	_ = c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Limit)
 	defer cancel()
@@ -98,7 +101,7 @@ func TestTLSHangUp(t *testing.T) {
 	select {
 	case <-ended:
 	case <-time.After(nodetest.Limit):
-		t.Error("the call goes on")
+		t.Error("the call's context did not end when its TLS caller disconnected")
 	}
 }
 
@@ -121,7 +124,7 @@ func TestPlaintextBesideTLS(t *testing.T) {
 			fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", target)
 			b, _ := io.ReadAll(c)
 			if got := string(b); too && !strings.HasSuffix(got, "true") || !too && !strings.Contains(got, "https://") {
-				t.Errorf("plaintext too: %t, %s: %s", too, target, got)
+				t.Errorf("PlaintextToo %t: GET %s without TLS = %s, want it served if allowed, else a hint to use https", too, target, got)
 			}
 		}
 		_ = s.Close()
@@ -137,7 +140,7 @@ func TestTLSHandshakeTimeout(t *testing.T) {
 		c := dial(t, addr)
 		_, _ = io.WriteString(c, say)
 		if _, err := io.Copy(io.Discard, c); err != nil && strings.Contains(err.Error(), "timeout") {
-			t.Errorf("after %q it is still there", say)
+			t.Errorf("a connection that sent only %q is still open after the handshake timeout", say)
 		}
 	}
 }

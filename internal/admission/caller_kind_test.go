@@ -44,18 +44,18 @@ func TestALibraryHasOneKind(t *testing.T) {
 		first := classifyCallerByFirstBytes(hello(t, config))
 		config.ServerName = "n1.onced.payments.svc.cluster.local"
 		if again := classifyCallerByFirstBytes(hello(t, config)); again != first || first <= kindUnspecified {
-			t.Errorf("%s has the kinds %d and %d", name, first, again)
+			t.Errorf("%s: caller kind = %d, and %d with a server name, want one kind above kindUnspecified", name, first, again)
 		}
 		if other, ok := seen[first]; ok {
-			t.Errorf("%s and %s are of one kind", name, other)
+			t.Errorf("%s and %s have the same caller kind, want different ones", name, other)
 		}
 		seen[first] = name
 	}
 	if got := classifyCallerByFirstBytes(hello(t, &tls.Config{NextProtos: []string{"http/1.1", pki.OperatorProtocol}})); got != kindOperator {
-		t.Errorf("an operator's command is of kind %d", got)
+		t.Errorf("caller kind of an operator's command = %d, want kindOperator", got)
 	}
 	if got := string(withoutTLSGrease([]byte("\x3a\x3a\x13\x01\xfa\xfa\x0a\x1a"))); got != "\x13\x01\x0a\x1a" {
-		t.Errorf("without GREASE: %q", got)
+		t.Errorf("withoutTLSGrease = %q, want %q", got, "\x13\x01\x0a\x1a")
 	}
 }
 
@@ -80,7 +80,7 @@ func FuzzKind(f *testing.F) {
 	f.Add([]byte("POST /v1/namespaces/a/reserve?x HTTP/1.1\r\n"))
 	f.Fuzz(func(t *testing.T, first []byte) {
 		if k := classifyCallerByFirstBytes(first); isTLS(first) && k < kindUnspecified && k != kindOperator {
-			t.Errorf("a TLS connection is of kind %d", k)
+			t.Errorf("caller kind of a TLS connection = %d, which is only for plaintext requests", k)
 		}
 	})
 }

@@ -22,7 +22,7 @@ type bench struct {
 	t        *testing.T
 	listener net.Listener
 	pause    atomic.Int64
-	library  []byte // the hello of the flood
+	library  []byte // the TLS ClientHello of the flooding connections
 
 	log    sync.Mutex
 	begun  []string
@@ -100,7 +100,11 @@ func (b *bench) connect(name string, host byte, first []byte) *caller {
 
 func (b *bench) await(list *[]string, name string) {
 	b.t.Helper()
-	eventually(b.t, name, func() bool { return slices.Contains(b.copyOf(list), name) })
+	what := fmt.Sprintf("the gate to admit the connection %q", name)
+	if list == &b.ended {
+		what = fmt.Sprintf("the gate to close the connection %q", name)
+	}
+	eventually(b.t, what, func() bool { return slices.Contains(b.copyOf(list), name) })
 }
 
 func (b *bench) copyOf(list *[]string) []string {
@@ -109,7 +113,7 @@ func (b *bench) copyOf(list *[]string) []string {
 	return slices.Clone(*list)
 }
 
-// flood uses up the burst of the library, and leaves n of its connections waiting.
+// flood uses up the burst of floodHello's caller kind, and leaves n such connections waiting.
 func (b *bench) flood(n int) (waiting []*caller) {
 	for i := range maxBurstConns + n {
 		c := b.connect(fmt.Sprint("flood", i-maxBurstConns), 1, b.library)
@@ -156,7 +160,7 @@ func TestHostsAlternateAndTheNewestGoesFirst(t *testing.T) {
 	b.await(&b.begun, "flood0")
 	want := []string{"quiet1", "flood2", "quiet0", "flood1", "flood0"}
 	if got := b.copyOf(&b.begun)[maxBurstConns:]; !slices.Equal(got, want) {
-		t.Errorf("the order is %v, want %v", got, want)
+		t.Errorf("connections were admitted in the order %v, want %v", got, want)
 	}
 }
 
@@ -196,11 +200,11 @@ func TestACallerThatHasLeftGetsNoHandshake(t *testing.T) {
 	gone := b.flood(2)[1]
 	gone.client.Close()
 	raw, _ := gone.SyscallConn()
-	eventually(t, "the hang-up", func() bool { return hangup.IsClosed(raw) })
+	eventually(t, "the socket to show the disconnect", func() bool { return hangup.IsClosed(raw) })
 	b.pause.Store(0)
 	b.await(&b.begun, "flood0")
 	if _, dropped := b.Counts(); dropped != 1 || !slices.Equal(b.copyOf(&b.ended), []string{gone.name}) {
-		t.Errorf("%d were dropped: %v", dropped, b.copyOf(&b.ended))
+		t.Errorf("the gate dropped %d connections and closed %v, want only the disconnected %s", dropped, b.copyOf(&b.ended), gone.name)
 	}
 }
 
@@ -221,7 +225,7 @@ func TestAConnectionWaitsOnlySoLong(t *testing.T) {
 		b.connect(fmt.Sprint(i), 1, b.library)
 	}
 	b.connect("silent", 1, nil)
-	eventually(t, "the end of all waits", func() bool { return len(b.copyOf(&b.begun))+len(b.copyOf(&b.ended)) == maxBurstConns+2 })
+	eventually(t, "every connection to be admitted or closed", func() bool { return len(b.copyOf(&b.begun))+len(b.copyOf(&b.ended)) == maxBurstConns+2 })
 }
 
 func TestWaitingIsBounded(t *testing.T) {
@@ -250,10 +254,10 @@ func TestKindsAreBounded(t *testing.T) {
 		b.library[firstSuite] = byte(i)
 		b.connect(fmt.Sprint(i), 1, b.library)
 	}
-	eventually(t, "the first kinds", func() bool { return len(b.copyOf(&b.begun)) >= maxBurstConns })
+	eventually(t, "the first connections to be admitted", func() bool { return len(b.copyOf(&b.begun)) >= maxBurstConns })
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.queues) > maxCallerKinds+1 {
-		t.Errorf("there are %d queues", len(b.queues))
+		t.Errorf("the gate has %d queues, want at most %d", len(b.queues), maxCallerKinds+1)
 	}
 }

@@ -39,7 +39,7 @@ func TestWhoLeavesTheBacklogFirst(t *testing.T) {
 	} {
 		want := append([]string{"grant1", "ready", "grant2"}, requests...)
 		if got := order(after, flood); !slices.Equal(got, want) {
-			t.Errorf("after %s the order is %v, want %v", after, got, want)
+			t.Errorf("after %s, waiters leave the backlog in the order %v, want %v", after, got, want)
 		}
 	}
 }
@@ -57,7 +57,7 @@ func TestOnlyACrowdedNodeHasABacklog(t *testing.T) {
 		}
 		calls.Wait()
 		if counted := b.Meter.queued.Load() > 0; counted != queues {
-			t.Errorf("at a wait of %s, the time in the backlog counts: %t", wait, counted)
+			t.Errorf("at a scheduler wait of %s: calls spent time in the backlog = %t, want %t", wait, counted, queues)
 		}
 	}
 }

@@ -36,15 +36,15 @@ func TestWhatIsCrowded(t *testing.T) {
 		start := time.Now()
 		l := loadAfter(&m, start, c.perSecond)
 		if l.Crowded() != c.crowded || l.pause < c.least || l.pause > c.most {
-			t.Errorf("%s: %+v, crowded %t, pause %s", name, l, l.Crowded(), l.pause)
+			t.Errorf("%s: load = %+v, crowded %t, pause %s, want crowded %t and a pause of %s to %s", name, l, l.Crowded(), l.pause, c.crowded, c.least, c.most)
 		}
 		m.updateLoadReading(schedulerWaitTotals{m.total.seconds, m.total.responses + 1e6}, start.Add(5*time.Second))
 		if next := m.last.Load(); next.pause < l.pause/2 {
-			t.Errorf("%s: the pause falls from %s to %s at once", name, l.pause, next.pause)
+			t.Errorf("%s: the pause falls from %s to %s in one reading, want at least half of it left", name, l.pause, next.pause)
 		}
 		m.updateLoadReading(m.total, start.Add(8*time.Second))
 		if l = m.last.Load(); l.Crowded() || l.pause > 0 {
-			t.Errorf("%s: three idle seconds later the load is %+v", name, l)
+			t.Errorf("%s: load after three idle seconds = %+v, want it not crowded and no pause", name, l)
 		}
 	}
 }
@@ -64,17 +64,17 @@ func TestTheMeterSeesTheScheduler(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "a crowded process", func() bool { return m.Read().Crowded() })
+	eventually(t, "the meter to report a busy process as crowded", func() bool { return m.Read().Crowded() })
 	stop.Store(true)
 	workers.Wait()
-	eventually(t, "a calm process", func() bool { return !m.Read().Crowded() })
+	eventually(t, "the meter to report an idle process as not crowded", func() bool { return !m.Read().Crowded() })
 }
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(nodetest.Limit); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("waited in vain for", what)
+			t.Fatal("timed out waiting for", what)
 		}
 	}
 }

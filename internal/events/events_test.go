@@ -36,7 +36,14 @@ func (m *machine) apply(to *Log, c ...*fsm.Command) []fsm.Result {
 }
 
 func reserve(key string, lease time.Duration) *fsm.Command {
-	return &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: fsm.DefaultNamespace, Key: key, AttemptId: "attempt-of-" + key, Holder: "gw", LeaseUs: fsm.Micros(lease)}
+	return &fsm.Command{
+		Op:        fsmpb.Op_OP_RESERVE,
+		Namespace: fsm.DefaultNamespace,
+		Key:       key,
+		AttemptId: "attempt-of-" + key,
+		Holder:    "gw",
+		LeaseUs:   fsm.Micros(lease),
+	}
 }
 
 func TestOverwrittenEventsAreCountedAsMissed(t *testing.T) {
@@ -45,7 +52,7 @@ func TestOverwrittenEventsAreCountedAsMissed(t *testing.T) {
 	l.Begin(1)
 	reader, whole := l.Read(nil)
 	if !whole {
-		t.Error("a reader that begins now misses something")
+		t.Error("Read(nil) reports a gap, want none for a reader of new events only")
 	}
 	for i := range ringSize + 10 {
 		l.mu.Lock()
@@ -54,16 +61,16 @@ func TestOverwrittenEventsAreCountedAsMissed(t *testing.T) {
 	}
 	found, missed, _ := reader.Next(ringSize, everything)
 	if missed != 10 || len(found) != ringSize || found[0].Key != "10" || found[len(found)-1].Key != fmt.Sprint(ringSize+9) {
-		t.Errorf("%d missed, %d found, from %s", missed, len(found), found[0].Key)
+		t.Errorf("after the ring overflowed: %d events missed and %d found from key %s, want 10, and %d from key 10", missed, len(found), found[0].Key, ringSize)
 	}
 	for from, want := range map[uint64]bool{3: false, 12: true, ringSize: true, ringSize + 11: true, ringSize + 50: true} {
 		r, whole := l.Read(&ID{Index: from})
 		found, _, _ := r.Next(ringSize, everything)
 		if whole != want {
-			t.Errorf("from %d: whole is %v", from, whole)
+			t.Errorf("Read after index %d: whole = %v, want %v", from, whole, want)
 		}
 		if whole && len(found) > 0 && found[0].ID.Index != from+1 {
-			t.Errorf("from %d: the first is %v", from, found[0].ID)
+			t.Errorf("Read after index %d: first event = %v, want the next index", from, found[0].ID)
 		}
 	}
 }
@@ -75,15 +82,15 @@ func TestNodeThatBeganLaterHasAGap(t *testing.T) {
 	l := New()
 	l.Begin(100)
 	if _, whole := l.Read(&ID{Index: 50}); whole {
-		t.Error("events 51 to 100 are said to be known")
+		t.Error("Read after index 50 reports no gap, though the log begins at 100")
 	}
 	if _, whole := l.Read(&ID{Index: 100}); !whole {
-		t.Error("nothing is missing behind 100")
+		t.Error("Read after index 100 reports a gap, though the log begins there")
 	}
 	reader, _ := l.Read(nil)
 	l.Begin(200)
 	if _, missed, _ := reader.Next(1, everything); missed != UnknownMissedCount {
-		t.Errorf("a reader is told that a snapshot skipped %d events: nobody knows", missed)
+		t.Errorf("missed events after a snapshot = %d, want UnknownMissedCount", missed)
 	}
 }
 
@@ -97,21 +104,24 @@ func TestLapsedClaimsAreReportedOnce(t *testing.T) {
 	}
 	settled := m.apply(l, reserve("order-settled", 10*time.Second))[0].Record
 	m.apply(l, &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: settled.Key, Token: settled.Token})
+
 	reader, _ := l.Read(nil)
 	for range 60 {
 		m.at = m.at.Add(500 * time.Millisecond)
 		m.apply(l, &fsm.Command{Op: fsmpb.Op_OP_TICK})
 	}
+
 	found, _, _ := reader.Next(ringSize, everything)
 	var told int64
 	for _, e := range found {
 		if told += e.Count; e.Kind != Uncertain || e.Key == settled.Key {
-			t.Errorf("%+v", e)
+			t.Errorf("event after the leases ended = %+v, want uncertain, and none for the settled key", e)
 		}
 	}
 	if told != maxLeaseExpiryEvents+20 || len(found) != maxLeaseExpiryEvents+1 {
-		t.Errorf("%d claims in %d events", told, len(found))
+		t.Errorf("%d lapsed claims were reported in %d events, want %d in %d", told, len(found), maxLeaseExpiryEvents+20, maxLeaseExpiryEvents+1)
 	}
+
 	counts, notable, _ := l.Activity(m.at, allowAll)
 	sum := func(n [Steps]int64) (s int64) {
 		for _, x := range n {
@@ -121,13 +131,14 @@ func TestLapsedClaimsAreReportedOnce(t *testing.T) {
 	}
 	c := counts[fsm.DefaultNamespace]
 	if sum(c.Granted) != maxLeaseExpiryEvents+21 || sum(c.Settled) != 1 || sum(c.Uncertain) != maxLeaseExpiryEvents+20 {
-		t.Errorf("%+v", c)
+		t.Errorf("activity = %+v, want %d granted, 1 settled and the others uncertain", c, maxLeaseExpiryEvents+21)
 	}
 	if len(notable) != 2 && len(notable) != 1 {
-		t.Errorf("%d lines for one burst: %+v", len(notable), notable)
+		t.Errorf("one burst of lapsed claims gave %d notable events, want 1 or 2: %+v", len(notable), notable)
 	}
+
 	if counts, _, _ := l.Activity(m.at.Add(time.Hour), allowAll); len(counts) != 0 {
-		t.Errorf("an hour later: %+v", counts)
+		t.Errorf("activity an hour later = %+v, want none", counts)
 	}
 }
 
@@ -155,7 +166,7 @@ func TestNodesNumberEventsAlike(t *testing.T) {
 		return ids
 	}
 	if x, y := all(a), all(b); len(x) < 300 || fmt.Sprint(x) != fmt.Sprint(y) {
-		t.Errorf("%d and %d events differ", len(x), len(y))
+		t.Errorf("two nodes with the same log have %d and %d events, want at least 300, all identical", len(x), len(y))
 	}
 }
 
@@ -187,7 +198,7 @@ func TestABurstNamesNoSingleHolder(t *testing.T) {
 	m.apply(l, reserve("order-0003", time.Hour))
 	_, notable, _ := l.Activity(m.at, allowAll)
 	if len(notable) != 1 || notable[0].Count != 2 || notable[0].Holder != "" || notable[0].Operation != "charge" {
-		t.Errorf("%+v", notable)
+		t.Errorf("notable events = %+v, want one for 2 keys of charge, without a holder", notable)
 	}
 }
 
@@ -206,13 +217,13 @@ func TestTakeoversWaitForNobody(t *testing.T) {
 	m.at = m.at.Add(time.Minute)
 	m.apply(l, &fsm.Command{Op: fsmpb.Op_OP_TICK})
 	if found, _, _ := reader.Next(10, everything); len(found) != 1 || found[0].Namespace != fsm.DefaultNamespace {
-		t.Errorf("%+v", found)
+		t.Errorf("events after the leases ended = %+v, want one for default and none for jobs, which reruns", found)
 	}
 	moment := m.Moment()
 	census := fsm.NewCensus(moment)
 	for census.Step(m.Machine) {
 	}
 	if all := census.Largest(10); all["jobs"].OldestUncertain != 0 || all[fsm.DefaultNamespace].OldestUncertain == 0 {
-		t.Errorf("%+v", all)
+		t.Errorf("census = %+v, want an oldest uncertain key in default and none in jobs, which reruns", all)
 	}
 }

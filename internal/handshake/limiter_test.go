@@ -79,6 +79,7 @@ func TestOnlyAShareOfHandshakesComputes(t *testing.T) {
 			computing += n
 			most = max(most, computing)
 		}
+
 		for range 3*maxConcurrentHandshakes() + 5 {
 			all.Go(func() {
 				err := connect(t.Context(), &turns, cert, func() {
@@ -91,9 +92,10 @@ func TestOnlyAShareOfHandshakesComputes(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 		if most != maxConcurrentHandshakes() || turns.taken != 0 {
-			t.Errorf("%d computed at once, want %d; %d turns are still taken", most, maxConcurrentHandshakes(), turns.taken)
+			t.Errorf("%d handshakes computed at once, want %d; %d slots are still taken, want 0", most, maxConcurrentHandshakes(), turns.taken)
 		}
 	})
 }
@@ -110,7 +112,7 @@ func TestAPeerThatStallsHoldsNoSlot(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := connect(ctx, &turns, certificate(t), func() {}); err != nil {
-			t.Error(err)
+			t.Errorf("a handshake failed while other peers stall in theirs: %v", err)
 		}
 	})
 }
@@ -136,7 +138,7 @@ func TestTheNewestGoesFirstAndThoseWhoLeftNever(t *testing.T) {
 		for _, want := range []int{1, 0} {
 			turns.releaseSlot()
 			if i := <-got; i != want {
-				t.Errorf("number %d got the turn, want %d", i, want)
+				t.Errorf("waiter %d got the slot, want %d, the newest that still waits", i, want)
 			}
 		}
 	})
