@@ -32,7 +32,8 @@ type apiClient struct {
 }
 
 func (c *apiClient) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&c.endpointList, "endpoints", "", "base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
+	cmd.Flags().StringVar(&c.endpointList, "endpoints", "",
+		"base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
 	c.trustFlags.addFlags(cmd)
 	cmd.Flags().DurationVar(&c.timeout, "timeout", timeouts.Of(5*time.Second), "timeout of the request to each node")
 	addAPITokenFileFlag(cmd, &c.tokenFile)
@@ -49,9 +50,11 @@ func (c *apiClient) loadEndpointsAndToken(a *app) ([]string, error) {
 	if list == "" {
 		list = defaultEndpoint
 	}
+
 	if c.timeout <= 0 {
 		return nil, usageErrorf("--timeout %s: use a duration above zero", c.timeout)
 	}
+
 	var endpoints []string
 	for _, e := range strings.Split(list, ",") {
 		e = strings.TrimRight(strings.TrimSpace(e), "/")
@@ -70,6 +73,7 @@ func (c *apiClient) loadEndpointsAndToken(a *app) ([]string, error) {
 	if len(endpoints) == 0 {
 		return nil, usageErrorf("%s names no endpoint", from)
 	}
+
 	var err error
 	c.token, err = a.loadAPIToken(c.tokenFile, endpoints)
 	return endpoints, err
@@ -99,7 +103,9 @@ func (c *apiClient) newCaller(a *app) (r apicall.SinglePassCaller, err error) {
 
 // do sends a call. body is its JSON, or nil if it has none. wait is how long the call
 // may wait in addition to the time for a decision. Pass its errors to explainCallError.
-func (c *apiClient) do(ctx context.Context, a *app, method, path string, body []byte, wait time.Duration) (*apicall.Response, error) {
+func (c *apiClient) do(
+	ctx context.Context, a *app, method, path string, body []byte, wait time.Duration,
+) (*apicall.Response, error) {
 	caller, err := c.newCaller(a)
 	if err != nil {
 		return nil, err

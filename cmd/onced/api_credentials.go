@@ -15,7 +15,8 @@ import (
 )
 
 func addAPITokenFileFlag(cmd *cobra.Command, file *string) {
-	cmd.Flags().StringVar(file, "token-file", "", "file with the API token (default $ONCED_TOKEN, or the file in $ONCED_TOKEN_FILE)")
+	cmd.Flags().StringVar(file, "token-file", "",
+		"file with the API token (default $ONCED_TOKEN, or the file in $ONCED_TOKEN_FILE)")
 }
 
 // apiTokenSource returns the token from the environment, or the name of the file that has
@@ -45,12 +46,15 @@ func (a *app) loadAPIToken(flag string, endpoints []string) (string, error) {
 	if token == "" {
 		return "", nil
 	}
+
 	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		if file != "" {
-			return "", usageErrorf("--token-file %s: the file must contain only the token, which is printable ASCII without spaces", file)
+			return "", usageErrorf(
+				"--token-file %s: the file must contain only the token, which is printable ASCII without spaces", file)
 		}
 		return "", usageErrorf("the API token contains a space, a line break or another invalid character: copy it again")
 	}
+
 	for _, e := range endpoints {
 		if u, err := url.Parse(e); err == nil && u.Scheme != "https" && !netaddr.IsLoopback(u.Hostname()) {
 			return "", &exitError{
@@ -76,9 +80,14 @@ func (a *app) apiTokenClientOption(flag string) client.Option {
 type tlsAndLineageFlags struct{ caFile, clientCert, lineage string }
 
 func (t *tlsAndLineageFlags) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&t.caFile, "ca-file", "", "CA certificates for https:// endpoints (default $ONCED_CA_FILE, or the system's)")
-	cmd.Flags().StringVar(&t.clientCert, "client-cert", "", "client certificate; its private key is in the same file, or beside it in FILE.key (default $ONCED_CLIENT_CERT, or none)")
-	cmd.Flags().StringVar(&t.lineage, "lineage", "", "refuse any cluster but the one with this lineage, as onced status shows it (default $ONCED_LINEAGE, or the first that responds)")
+	cmd.Flags().StringVar(&t.caFile, "ca-file", "",
+		"CA certificates for https:// endpoints (default $ONCED_CA_FILE, or the system's)")
+	cmd.Flags().StringVar(&t.clientCert, "client-cert", "",
+		"client certificate; its private key is in the same file, or beside it in FILE.key "+
+			"(default $ONCED_CLIENT_CERT, or none)")
+	cmd.Flags().StringVar(&t.lineage, "lineage", "",
+		"refuse any cluster but the one with this lineage, as onced status shows it "+
+			"(default $ONCED_LINEAGE, or the first that responds)")
 }
 
 // wantedLineage returns the lineage that the flag or the environment names, or "".
@@ -106,7 +115,11 @@ func (t *tlsAndLineageFlags) loadCertificates(a *app) (*pki.Source, error) {
 	}
 	s, err := pki.Open(t.tlsFiles(a), nil, nil)
 	if err != nil {
-		return nil, &exitError{exitUsage, err.Error(), "set other files with --ca-file and --client-cert, or ONCED_CA_FILE and ONCED_CLIENT_CERT"}
+		return nil, &exitError{
+			exitUsage,
+			err.Error(),
+			"set other files with --ca-file and --client-cert, or ONCED_CA_FILE and ONCED_CLIENT_CERT",
+		}
 	}
 	return s, nil
 }

@@ -58,6 +58,7 @@ func (a *app) explainCallError(err error, c errorHintSubject, out outputFormat) 
 	if errors.Is(err, context.Canceled) {
 		return &exitError{exitInterrupted, "interrupted", a.retryHint(c, true)}
 	}
+
 	if u, ok := errors.AsType[*apicall.NoResponseError](err); ok {
 		hint := cmp.Or(connectionErrorHint(u.Err), noClusterHint)
 		if u.Sent {
@@ -68,6 +69,7 @@ func (a *app) explainCallError(err error, c errorHintSubject, out outputFormat) 
 		}
 		return &exitError{exitUnavailable, fmt.Sprintf("no node responded: %v", u.Err), hint}
 	}
+
 	p, ok := errors.AsType[*apicall.Refusal](err)
 	if !ok {
 		return &exitError{exitInternal, err.Error(), ""}
@@ -124,13 +126,15 @@ func (a *app) retryHint(c errorHintSubject, unknown bool) string {
 		return "members change only with a majority: see onced status; if a majority is lost for good, see: onced recover --help"
 	case c.verb == "ns set":
 		return "check the current policy, and set it again if needed: onced ns get " + c.namespace
-	case c.verb == "commit" || c.verb == "fail" || c.verb == "release" || c.verb == "doubt" || c.verb == "extend" || c.verb == "resolve":
+	case c.verb == "commit" || c.verb == "fail" || c.verb == "release" ||
+		c.verb == "doubt" || c.verb == "extend" || c.verb == "resolve":
 		return "retry the same command: it is idempotent with the same --token"
 	}
 	if strings.HasPrefix(c.verb, "token ") {
 		return "check the current API tokens: onced token ls"
 	}
-	if c.verb == "cancel" || c.verb == "sweep" || c.verb == "settle" || c.verb == "redact" || c.verb == "ns hold" || c.verb == "ns open" {
+	if c.verb == "cancel" || c.verb == "sweep" || c.verb == "settle" ||
+		c.verb == "redact" || c.verb == "ns hold" || c.verb == "ns open" {
 		return "retry the same command: it is idempotent"
 	}
 	return ""
@@ -138,25 +142,31 @@ func (a *app) retryHint(c errorHintSubject, unknown bool) string {
 
 func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 	inspectHint := "inspect the key: " + c.commandLineForKey("key get", c.key)
-	if p.Problem.Code == idem.CodeUncertain && strings.Contains(p.Problem.Detail, "allAttempts") && (c.verb == "fail" || c.verb == "resolve") {
+	if p.Problem.Code == idem.CodeUncertain && strings.Contains(p.Problem.Detail, "allAttempts") &&
+		(c.verb == "fail" || c.verb == "resolve") {
 		hint := "if the receiver confirms this for the effect id, add --all-attempts; " + inspectHint
 		if c.verb == "fail" {
-			hint += "\n  not for a declined card, because no other card could follow: use onced doubt, and then onced resolve --verdict not_applied --unbound"
+			hint += "\n  not for a declined card, because no other card could follow: " +
+				"use onced doubt, and then onced resolve --verdict not_applied --unbound"
 		}
 		return hint
 	}
+
 	switch p.Problem.Code {
 	case idem.CodeUnavailable, idem.CodeOverloaded:
 		return a.retryHint(c, p.Problem.Applied != idem.AppliedNo)
 	case idem.CodeKeyMissing, idem.CodeKeyInvalid:
 		if c.verb == "get" {
-			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; for a key that a client sent to a gateway: onced key get --sent KEY; for an order number: onced key ls --search TEXT"
+			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; " +
+				"for a key that a client sent to a gateway: onced key get --sent KEY; " +
+				"for an order number: onced key ls --search TEXT"
 		}
 		return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -"
 	case idem.CodeKeyConflict:
 		return "use another key only for other work, not to pay the same order with another card; " + inspectHint +
 			"\n  if it is released, and the receiver confirms that nothing ran, an operator can allow another request: " +
-			c.commandLineForKey("resolve", c.key, "--token TOKEN --verdict not_applied --all-attempts --unbound --reason WHY --actor YOU")
+			c.commandLineForKey("resolve", c.key,
+				"--token TOKEN --verdict not_applied --all-attempts --unbound --reason WHY --actor YOU")
 	case idem.CodeKeyExpired:
 		if p.Problem.Verdict != "" {
 			return "its verdict is " + p.Problem.Verdict + "; " + inspectHint
@@ -169,14 +179,19 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 		case "resolve":
 			hint := "see when its lease expires: " + c.commandLineForKey("key get", c.key)
 			if !strings.Contains(p.Problem.Detail, "the holder has stopped") {
-				hint += "\n  a holder that hangs renews its lease for ever: if the key has been held far longer than the work takes, stop the holder, and then look for the effect"
+				hint += "\n  a holder that hangs renews its lease for ever: " +
+					"if the key has been held far longer than the work takes, " +
+					"stop the holder, and then look for the effect"
 			}
 			return hint
 		}
 		return inspectHint
 	case idem.CodeUncertain:
 		if c.verb == "cancel" || c.verb == "reserve" {
-			return "the work may have run: check, then resolve the key: " + c.commandLineForKey("resolve", c.key, "--token TOKEN --verdict committed|failed|not_applied --reason WHY --actor YOU") + "\n  " + inspectHint
+			return "the work may have run: check, then resolve the key: " +
+				c.commandLineForKey("resolve", c.key,
+					"--token TOKEN --verdict committed|failed|not_applied --reason WHY --actor YOU") +
+				"\n  " + inspectHint
 		}
 		return inspectHint
 	case idem.CodeHeld:
@@ -186,7 +201,8 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 	case idem.CodeNamespaceRetired:
 		return "a deleted namespace's name cannot be reused: choose another; list namespaces with: onced ns ls"
 	case idem.CodeNamespaceNotEmpty:
-		return "let its records expire (kept keys never do), or delete them and their outcomes with it: onced ns rm " + c.namespace + " --force"
+		return "let its records expire (kept keys never do), or delete them and their outcomes with it: " +
+			"onced ns rm " + c.namespace + " --force"
 	case idem.CodeAttemptSpent:
 		return "this attempt held the key before and lost it: omit --attempt-id to start a new attempt"
 	case idem.CodeOtherCredentials:
@@ -202,21 +218,27 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 		return inspectHint
 	case idem.CodeNotFound:
 		if c.verb == "get --sent" {
-			return "does the namespace have a caller rule (onced ns get " + cmp.Or(c.namespace, "NAME") + ")? Then name the caller: --caller-id ID; an uncertain key needs none: onced key get --search KEY"
+			return "does the namespace have a caller rule (onced ns get " + cmp.Or(c.namespace, "NAME") + ")? " +
+				"Then name the caller: --caller-id ID; an uncertain key needs none: onced key get --search KEY"
 		}
 		if c.verb == "resolve" || c.verb == "get" || c.verb == "redact" {
-			return "list the keys: " + c.commandLineWithNamespace("key ls") + "; for a key that a client sent to a gateway: onced key get --sent KEY; for a part of a key, a path or a request id: onced key ls --search TEXT"
+			return "list the keys: " + c.commandLineWithNamespace("key ls") +
+				"; for a key that a client sent to a gateway: onced key get --sent KEY; " +
+				"for a part of a key, a path or a request id: onced key ls --search TEXT"
 		}
 		return "reserve it first: " + c.commandLineForKey("reserve", c.key)
 	case idem.CodeUnauthorized:
-		return "set ONCED_TOKEN or --token-file to an API token of this cluster; an admin creates one with: onced token add NAME --role ROLE -n NAMESPACES"
+		return "set ONCED_TOKEN or --token-file to an API token of this cluster; " +
+			"an admin creates one with: onced token add NAME --role ROLE -n NAMESPACES"
 	case idem.CodeForbidden:
 		return "use an API token with the required role and namespace; an admin can list them: onced token ls"
 	case idem.CodeQuorumAtRisk:
 		if strings.HasSuffix(p.Problem.Detail, httpapi.NoMajority) {
-			return "bring back the nodes that are unreachable (onced node ls); if their data is lost for good, see: onced recover --help"
+			return "bring back the nodes that are unreachable (onced node ls); " +
+				"if their data is lost for good, see: onced recover --help"
 		}
-		return "bring back the nodes that are unreachable or drained (onced node ls), or remove one that is permanently lost: onced node remove NODE"
+		return "bring back the nodes that are unreachable or drained (onced node ls), " +
+			"or remove one that is permanently lost: onced node remove NODE"
 	case idem.CodeNodeNotFound, idem.CodeNodeConflict:
 		if c.verb == "encryption" {
 			return "see which keys the nodes have: onced encryption status"
@@ -232,8 +254,10 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 		}
 		return "check the name: onced ns ls; create the namespace with: onced ns set " + c.namespace
 	}
+
 	if p.Problem.Code == idem.CodeQuotaExceeded {
-		return "the namespace is full: onced sweep (which frees no kept key), or raise its quota: onced ns set " + c.namespace + " --max-records N"
+		return "the namespace is full: onced sweep (which frees no kept key), or raise its quota: " +
+			"onced ns set " + c.namespace + " --max-records N"
 	}
 	if p.Problem.Code == idem.CodeInvalidRequest || p.Status == http.StatusInternalServerError {
 		return ""

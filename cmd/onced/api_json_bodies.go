@@ -36,6 +36,7 @@ func (a *app) readJSONArgument(flag, value string) (jsontext.Value, error) {
 	if err != nil {
 		return nil, usageErrorf("%s: %v", flag, err)
 	}
+
 	text = textfile.Decode(text)
 	v := jsontext.Value(text)
 	if !v.IsValid() {
@@ -62,7 +63,11 @@ func marshalBody(body any) ([]byte, error) {
 // know, because the node may be newer.
 func unmarshalResponse(r *apicall.Response, to any) error {
 	if err := json.Unmarshal(r.Body, to, jsontext.AllowDuplicateNames(false)); err != nil {
-		return &exitError{exitInternal, fmt.Sprintf("cannot parse the node's response: %v", err), "check --endpoints and ONCED_ENDPOINTS"}
+		return &exitError{
+			exitInternal,
+			fmt.Sprintf("cannot parse the node's response: %v", err),
+			"check --endpoints and ONCED_ENDPOINTS",
+		}
 	}
 	return nil
 }

@@ -27,14 +27,19 @@ type readerWithConsistencyFlag struct {
 }
 
 func (r *readerWithConsistencyFlag) addFlag(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&r.consistency, "consistency", "", "strong, or local for one node's possibly stale view (default strong; text output falls back to local if there is no leader)")
-	_ = cmd.RegisterFlagCompletionFunc("consistency", cobra.FixedCompletions([]string{"strong", "local"}, cobra.ShellCompDirectiveNoFileComp))
+	cmd.Flags().StringVar(&r.consistency, "consistency", "",
+		"strong, or local for one node's possibly stale view "+
+			"(default strong; text output falls back to local if there is no leader)")
+	_ = cmd.RegisterFlagCompletionFunc("consistency",
+		cobra.FixedCompletions([]string{"strong", "local"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
 // get returns the response to a GET request. If there is no leader, a user gets what one
 // node knows, with a note that it may be old. A program (-o json) gets an error,
 // because it might take an old response for a current one.
-func (r *readerWithConsistencyFlag) get(ctx context.Context, a *app, client *apiClient, path string, query url.Values) (*apicall.Response, error) {
+func (r *readerWithConsistencyFlag) get(
+	ctx context.Context, a *app, client *apiClient, path string, query url.Values,
+) (*apicall.Response, error) {
 	switch r.consistency {
 	case "strong":
 		return client.do(ctx, a, "GET", withQuery(path, query), nil, 0)
@@ -44,9 +49,11 @@ func (r *readerWithConsistencyFlag) get(ctx context.Context, a *app, client *api
 	default:
 		return nil, usageErrorf("--consistency %s: use strong or local", quote(r.consistency))
 	}
+
 	if client.out.json {
 		return client.do(ctx, a, "GET", withQuery(path, query), nil, 0)
 	}
+
 	if r.noLeaderErr == nil {
 		quick := *client
 		quick.timeout = min(client.timeout, timeouts.Of(strongReadTimeout))
@@ -57,6 +64,7 @@ func (r *readerWithConsistencyFlag) get(ctx context.Context, a *app, client *api
 		}
 		r.noLeaderErr = problem
 	}
+
 	response, err := r.getLocal(ctx, a, client, path, query)
 	if err != nil {
 		return nil, r.noLeaderErr // one node's "not found" proves nothing
@@ -66,7 +74,9 @@ func (r *readerWithConsistencyFlag) get(ctx context.Context, a *app, client *api
 
 // getLocal returns what one node knows. For users it also prints, once, that this may be
 // old.
-func (r *readerWithConsistencyFlag) getLocal(ctx context.Context, a *app, client *apiClient, path string, query url.Values) (*apicall.Response, error) {
+func (r *readerWithConsistencyFlag) getLocal(
+	ctx context.Context, a *app, client *apiClient, path string, query url.Values,
+) (*apicall.Response, error) {
 	query = maps.Clone(query)
 	if query == nil {
 		query = url.Values{}

@@ -61,6 +61,7 @@ settle is what onced import does. See docs/security/audit.md.`,
 			if err := f.validate(cmd); err != nil {
 				return err
 			}
+
 			trail := &auditReader{app: a, client: &f.client, filter: f.filter}
 			switch {
 			case f.cursorFile != "":
@@ -71,6 +72,7 @@ settle is what onced import does. See docs/security/audit.md.`,
 			return trail.printLatest(cmd.Context(), f.limit, f.newest)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.IntVar(&f.limit, "limit", 50, "number of entries to show")
@@ -79,11 +81,16 @@ settle is what onced import does. See docs/security/audit.md.`,
 	flags.StringVarP(&f.filter.namespace, "namespace", "n", "", "filter by namespace (default: all)")
 	flags.StringVar(&f.filter.key, "key", "", "filter by key")
 	flags.StringVar(&f.filter.action, "action", "", "filter by action, such as resolve")
-	flags.StringVar(&f.filter.credential, "credential", "", "filter by the name of the API token, or node/ID for a node's certificate")
-	flags.StringVar(&f.since, "since", "", "omit older entries: an age such as 7d, a day in UTC such as 2026-11-30, or a time such as 2026-11-30T10:00:00Z")
+	flags.StringVar(&f.filter.credential, "credential", "",
+		"filter by the name of the API token, or node/ID for a node's certificate")
+	flags.StringVar(&f.since, "since", "",
+		"omit older entries: an age such as 7d, a day in UTC such as 2026-11-30, "+
+			"or a time such as 2026-11-30T10:00:00Z")
 	flags.BoolVar(&f.filter.people, "people", false, "show operators' actions only: omit release, doubt, cancel and redrive")
 	flags.BoolVarP(&f.follow, "follow", "f", false, "stream new entries until interrupted")
-	flags.StringVar(&f.cursorFile, "cursor-file", "", "export all entries after the position in this file, and keep the position there; it is created if it is missing")
+	flags.StringVar(&f.cursorFile, "cursor-file", "",
+		"export all entries after the position in this file, and keep the position there; "+
+			"it is created if it is missing")
 	f.client.addFlags(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("action", cobra.FixedCompletions(auditActions, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
@@ -169,7 +176,8 @@ func (a *auditReader) readPage(ctx context.Context, query url.Values, limit int)
 // whether there are more. It reads backwards from cursor, or from the end if that is "".
 func (a *auditReader) readLatest(ctx context.Context, cursor string, limit int) (entries []auditEntry, more bool, err error) {
 	for len(entries) <= limit {
-		query := newQuery("order", "newest", "cursor", cursor, "namespace", a.filter.namespace, "key", a.filter.key, "action", a.filter.action)
+		query := newQuery("order", "newest", "cursor", cursor,
+			"namespace", a.filter.namespace, "key", a.filter.key, "action", a.filter.action)
 		page, err := a.readPage(ctx, query, maxPageSize)
 		if err != nil {
 			return nil, false, a.app.explainCallError(err, errorHintSubject{verb: "audit"}, a.client.out)
@@ -194,10 +202,12 @@ func (a *auditReader) printLatest(ctx context.Context, limit int, newestFirst bo
 	if newestFirst {
 		slices.Reverse(entries)
 	}
+
 	defer a.warnOfOmittedEntries(more)
 	if len(entries) == 0 {
 		defer a.warnOfMissingNamespace(ctx)
 	}
+
 	switch {
 	case a.client.out.json:
 		raw := make([]jsontext.Value, len(entries))
@@ -212,6 +222,7 @@ func (a *auditReader) printLatest(ctx context.Context, limit int, newestFirst bo
 		fmt.Fprintln(a.app.stderr, "no such entries")
 		return nil
 	}
+
 	lines := []string{auditHeading}
 	for _, e := range entries {
 		lines = append(lines, e.tableRow())
@@ -226,7 +237,8 @@ func (a *auditReader) warnOfOmittedEntries(more bool) {
 	case more:
 		fmt.Fprintln(a.app.stderr, "there are more, older entries: --limit N, or --all")
 	case !since.IsZero() && time.Since(since) > fsm.AuditKeptFor+time.Minute:
-		fmt.Fprintf(a.app.stderr, "the cluster keeps entries for %s: older ones are only in an export\n", humanDuration(fsm.AuditKeptFor))
+		fmt.Fprintf(a.app.stderr, "the cluster keeps entries for %s: older ones are only in an export\n",
+			humanDuration(fsm.AuditKeptFor))
 	}
 }
 
@@ -251,5 +263,7 @@ func (e *auditEntry) tableRow() string {
 		who += " (" + e.Credential + ")" // because the caller can name any actor
 	}
 	why := strings.Join(slices.DeleteFunc([]string{e.Detail, e.Reason}, func(s string) bool { return s == "" }), ": ")
-	return strings.Join([]string{trimFractionalSeconds(e.Time), e.Action, orDash(e.Namespace), orDash(e.Key), orDash(who), orDash(why)}, "\t")
+	return strings.Join([]string{
+		trimFractionalSeconds(e.Time), e.Action, orDash(e.Namespace), orDash(e.Key), orDash(who), orDash(why),
+	}, "\t")
 }

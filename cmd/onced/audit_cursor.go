@@ -28,6 +28,7 @@ func readAuditCursor(path string) (cursor auditCursor, err error) {
 	if err := refuseOtherUsersCursorLink(path); err != nil {
 		return cursor, err
 	}
+
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -35,6 +36,7 @@ func readAuditCursor(path string) (cursor auditCursor, err error) {
 	case err == nil && !info.Mode().IsRegular():
 		return cursor, usageErrorf("--cursor-file %s: it is not a regular file", path)
 	}
+
 	text, err := textfile.Read(path)
 	if err != nil {
 		return cursor, usageErrorf("--cursor-file %s: %v", path, rootCause(err))
@@ -42,6 +44,7 @@ func readAuditCursor(path string) (cursor auditCursor, err error) {
 	if len(bytes.TrimSpace(text)) == 0 {
 		return cursor, nil
 	}
+
 	if json.Unmarshal(text, &cursor, json.RejectUnknownMembers(true)) != nil || cursor.ClusterID == "" {
 		return cursor, &exitError{
 			exitUsage, "--cursor-file " + path + ": it is not a cursor of onced audit, and was not changed",

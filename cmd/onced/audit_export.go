@@ -172,7 +172,8 @@ func (c auditCursor) whyInvalidForPage(page auditPage) string {
 	case c.Sequence == 0:
 		return ""
 	case len(page.Entries) == 0, page.Entries[0].Sequence == c.Sequence && page.Entries[0].Time != c.Time:
-		return fmt.Sprintf("cluster %s no longer has entry %d as it was, as after a start from an old copy of its data", c.ClusterID, c.Sequence)
+		return fmt.Sprintf("cluster %s no longer has entry %d as it was, as after a start from an old copy of its data",
+			c.ClusterID, c.Sequence)
 	}
 	return ""
 }
@@ -180,7 +181,8 @@ func (c auditCursor) whyInvalidForPage(page auditPage) string {
 // restartAtOldestEntry moves the cursor before the oldest entry of a cluster.
 func (a *auditExport) restartAtOldestEntry(clusterID, why string) error {
 	if a.cursor.ClusterID != "" {
-		fmt.Fprintf(a.app.stderr, "warning: %s: beginning again at the oldest entry; may have missed entries that were lost with the former data\n", why)
+		fmt.Fprintf(a.app.stderr, "warning: %s: beginning again at the oldest entry; "+
+			"may have missed entries that were lost with the former data\n", why)
 	}
 	return a.moveCursor(auditCursor{ClusterID: clusterID})
 }
@@ -223,7 +225,8 @@ func (a *auditExport) warnOfDroppedEntries(ctx context.Context, missing uint64, 
 	}
 	if !slices.Contains(caller.Namespaces, fsm.AllNamespaces) {
 		a.warnedOfScope = true
-		fmt.Fprintln(a.app.stderr, "warning: this API token sees only the entries of its namespaces, so entries that the cluster has dropped may be missed without a further warning")
+		fmt.Fprintln(a.app.stderr, "warning: this API token sees only the entries of its namespaces, "+
+			"so entries that the cluster has dropped may be missed without a further warning")
 		return nil
 	}
 	fmt.Fprintf(a.app.stderr, "warning: may have missed %s: cluster %s has dropped that many of the sequence numbers %d to %d\n",

@@ -76,7 +76,8 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 			return at, nil
 		}
 	}
-	return time.Time{}, usageErrorf("--since %s: use an age such as 7d, a day in UTC such as 2026-11-30, or a time with its zone such as 2026-11-30T10:00:00Z", quote(text))
+	return time.Time{}, usageErrorf("--since %s: use an age such as 7d, a day in UTC such as 2026-11-30, "+
+		"or a time with its zone such as 2026-11-30T10:00:00Z", quote(text))
 }
 
 // auditFilter says which entries the user wants. Its zero value wants all.
@@ -97,7 +98,8 @@ func (f auditFilter) matches(e auditEntry) bool {
 	if f.isBeforeSinceFlag(e) || f.people && slices.Contains(actionsOfPrograms, e.Action) {
 		return false
 	}
-	return matches(f.namespace, e.Namespace) && matches(f.key, e.Key) && matches(f.action, e.Action) && matches(f.credential, e.Credential)
+	return matches(f.namespace, e.Namespace) && matches(f.key, e.Key) &&
+		matches(f.action, e.Action) && matches(f.credential, e.Credential)
 }
 
 // isBeforeSinceFlag reports whether e is from before --since. Log time never goes back, so all

@@ -28,7 +28,8 @@ A backup contains every recorded response: protect it as you protect the data di
 		Args:    cobra.ArbitraryArgs,
 		RunE:    showHelpOrRejectSubcommand,
 	}
-	cmd.AddCommand(a.backupSaveCommand(), a.backupInspectCommand(), a.backupVerifyCommand(), a.backupDiffCommand(), a.backupRestoreCommand())
+	cmd.AddCommand(a.backupSaveCommand(), a.backupInspectCommand(),
+		a.backupVerifyCommand(), a.backupDiffCommand(), a.backupRestoreCommand())
 	return cmd
 }
 
@@ -61,7 +62,8 @@ There, and for a pipe or a device, only exit code 0 means that it is complete.`,
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&compression, "compression", string(backup.None), "compression: none or zstd (zstd if FILE ends in .zst)")
+	cmd.Flags().StringVar(&compression, "compression", string(backup.None),
+		"compression: none or zstd (zstd if FILE ends in .zst)")
 	client.addFlags(cmd)
 	return cmd
 }
@@ -74,6 +76,7 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 		}
 		return &exitError{exitInternal, what + ": " + err.Error(), left}
 	}
+
 	var stream io.Writer
 	messages := a.stdout
 	path, isStream, err := backup.ResolveOutputPath(name)
@@ -90,11 +93,13 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 		defer f.Close()
 		stream = f
 	}
+
 	body, err := client.openStream(ctx, a, httpapi.BackupPath, 0)
 	if err != nil {
 		return a.explainCallError(err, errorHintSubject{verb: "backup"}, client.out)
 	}
 	defer body.Close()
+
 	from := &stallTimeoutReader{from: body, timeout: httpapi.BackupTime}
 	var info *backup.Info
 	if stream != nil {
@@ -113,6 +118,7 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 	case err != nil:
 		return failed("backup verification failed", err)
 	}
+
 	if client.out.json && stream != a.stdout {
 		return a.printJSON(info)
 	}
@@ -165,10 +171,12 @@ It goes by the listing, so only onced backup verify finds damage inside an objec
 			if isArchive(args[0]) {
 				return a.inspectArchive(cmd.Context(), args[0], out)
 			}
+
 			info, err := a.readBackupInfo(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
+
 			if out.json {
 				return a.printJSON(info)
 			}
@@ -179,6 +187,7 @@ It goes by the listing, so only onced backup verify finds damage inside an objec
 			return a.printBackupRecordCounts(info)
 		},
 	}
+
 	out.addFlag(cmd)
 	return cmd
 }
@@ -215,6 +224,7 @@ damage that a restore can avoid. The nodes may go on archiving meanwhile.`,
 					return err
 				}
 			}
+
 			for _, arg := range args {
 				bad := a.verifyBackupOrArchive(cmd.Context(), arg, &flags)
 				if bad == nil {
@@ -230,8 +240,10 @@ damage that a restore can avoid. The nodes may go on archiving meanwhile.`,
 			return err
 		},
 	}
+
 	cmd.Flags().StringVar(&flags.clusterID, "cluster-id", "", "of an archive: verify only this cluster")
-	cmd.Flags().StringVar(&flags.workDir, "work-dir", "", "directory for the trial restore of an archive (default: $TMPDIR or /tmp)")
+	cmd.Flags().StringVar(&flags.workDir, "work-dir", "",
+		"directory for the trial restore of an archive (default: $TMPDIR or /tmp)")
 	flags.out.addFlag(cmd)
 	return cmd
 }
@@ -290,7 +302,11 @@ func (a *app) readBackupInfo(ctx context.Context, name string) (*backup.Info, er
 // one may be damaged.
 func backupReadError(name string, err error) error {
 	if errors.Is(err, syscall.EISDIR) {
-		return &exitError{exitInternal, name + ": " + err.Error(), "it holds no archive: name a backup file, or the directory that the nodes have in --archive"}
+		return &exitError{
+			exitInternal,
+			name + ": " + err.Error(),
+			"it holds no archive: name a backup file, or the directory that the nodes have in --archive",
+		}
 	}
 	if _, wrapped := errors.AsType[*backup.WrappedError](err); wrapped {
 		return &exitError{exitInternal, name + ": " + err.Error(), ""}

@@ -77,7 +77,9 @@ func (a *app) scanArchive(ctx context.Context, arg string) (target.Target, []*re
 func (a *app) scanArchiveWithRetries(ctx context.Context, arg string) (target.Target, []*restore.Cluster, error) {
 	return openAndScanArchive(ctx, arg, func(ctx context.Context, from target.Target) ([]*restore.Cluster, error) {
 		show := a.newThrottledProgressPrinter()
-		return a.newThrottledArchiveRetryWarner().Scan(ctx, from, func(objects int64) { show(func() string { return formatArchiveListingProgress(objects) }) })
+		return a.newThrottledArchiveRetryWarner().Scan(ctx, from, func(objects int64) {
+			show(func() string { return formatArchiveListingProgress(objects) })
+		})
 	})
 }
 
@@ -97,7 +99,9 @@ func (a *app) newThrottledArchiveRetryWarner() restore.RetryNotifier {
 }
 
 // openAndScanArchive opens the archive that an argument names, and lists it with scan.
-func openAndScanArchive(ctx context.Context, arg string, scan func(context.Context, target.Target) ([]*restore.Cluster, error)) (target.Target, []*restore.Cluster, error) {
+func openAndScanArchive(
+	ctx context.Context, arg string, scan func(context.Context, target.Target) ([]*restore.Cluster, error),
+) (target.Target, []*restore.Cluster, error) {
 	from, err := target.Open(arg)
 	if err != nil {
 		return nil, nil, usageErrorf("%v", err)
@@ -107,9 +111,17 @@ func openAndScanArchive(ctx context.Context, arg string, scan func(context.Conte
 	case err != nil:
 		return nil, nil, archiveReadError(err)
 	case len(clusters) == 0 && strings.Contains(arg, "\r"):
-		return nil, nil, &exitError{exitNotFound, "there is no archive at " + quote(from.String()) + ", which " + target.CarriageReturnHint, ""}
+		return nil, nil, &exitError{
+			exitNotFound,
+			"there is no archive at " + quote(from.String()) + ", which " + target.CarriageReturnHint,
+			"",
+		}
 	case len(clusters) == 0:
-		return nil, nil, &exitError{exitNotFound, "there is no archive at " + from.String(), "give the URL that the nodes have in --archive"}
+		return nil, nil, &exitError{
+			exitNotFound,
+			"there is no archive at " + from.String(),
+			"give the URL that the nodes have in --archive",
+		}
 	}
 	return from, clusters, nil
 }

@@ -53,12 +53,19 @@ cluster of OLD, which raises its horizon. To move a namespace, see docs/run/move
 		RunE: func(cmd *cobra.Command, args []string) error { return a.runBackupDiff(cmd, args[0], args[1], &flags) },
 	}
 	flags.sent.addFlags(cmd, "filter by key, as a client sent it to a gateway")
-	cmd.Flags().StringVar(&flags.forImport, "for-import", "", "write the keys of this namespace as a file for onced import --stored")
-	cmd.Flags().StringVar(&flags.clusterID, "cluster-id", "", "of an archive: the cluster to compare with (default: that of OLD, or the one that it was just restored from)")
-	cmd.Flags().Uint64Var(&flags.lastDecision, "last-decision", 0, "of an archive: warn if it ends before this `INDEX`, which onced recover prints for a stopped node")
-	cmd.Flags().StringVar(&flags.until, "until", "", "of an archive: the index or the log time of the last decision to compare with")
-	cmd.Flags().StringVar(&flags.workDir, "work-dir", "", "directory for the trial restore of an archive (default: $TMPDIR or /tmp)")
-	cmd.Flags().BoolVar(&flags.strict, "strict", false, "write the list, but exit with status 1 if a warning says that it may lack keys, or that keys would be forgotten too early")
+	cmd.Flags().StringVar(&flags.forImport, "for-import", "",
+		"write the keys of this namespace as a file for onced import --stored")
+	cmd.Flags().StringVar(&flags.clusterID, "cluster-id", "",
+		"of an archive: the cluster to compare with (default: that of OLD, or the one that it was just restored from)")
+	cmd.Flags().Uint64Var(&flags.lastDecision, "last-decision", 0,
+		"of an archive: warn if it ends before this `INDEX`, which onced recover prints for a stopped node")
+	cmd.Flags().StringVar(&flags.until, "until", "",
+		"of an archive: the index or the log time of the last decision to compare with")
+	cmd.Flags().StringVar(&flags.workDir, "work-dir", "",
+		"directory for the trial restore of an archive (default: $TMPDIR or /tmp)")
+	cmd.Flags().BoolVar(&flags.strict, "strict", false,
+		"write the list, but exit with status 1 if a warning says that it may lack keys, "+
+			"or that keys would be forgotten too early")
 	flags.out.addFlag(cmd)
 	return cmd
 }
@@ -73,6 +80,7 @@ func (a *app) runBackupDiff(cmd *cobra.Command, oldName, newName string, flags *
 	if isArchive(oldName) {
 		return usageErrorf("only NEW can be an archive: name a backup or a data directory first")
 	}
+
 	before, err := a.openBackupOrDataDir(cmd.Context(), oldName)
 	if err != nil {
 		return err
@@ -82,6 +90,7 @@ func (a *app) runBackupDiff(cmd *cobra.Command, oldName, newName string, flags *
 	if err != nil {
 		return err
 	}
+
 	list := a.newBackupDiffPrinter(flags)
 	short := old.WatchLifetimes(flags.forImport)
 	incomplete := false
@@ -117,9 +126,12 @@ func (a *app) warnImportLacksHorizon(horizon fsm.Time) {
 	if horizon == 0 {
 		return
 	}
-	fmt.Fprintf(a.stderr, "warning: no import carries the horizon. The other cluster has removed keys from up to %s, so the list lacks them. "+
+	fmt.Fprintf(a.stderr, "warning: no import carries the horizon. "+
+		"The other cluster has removed keys from up to %s, so the list lacks them. "+
 		"It still refuses those that are UUIDv7, but they could run again after the import\n", idem.Timestamp(horizon.Std()))
-	fmt.Fprintln(a.stderr, "  Import the list. Before you open the namespace, back up and restore the cluster that has imported it, which raises its horizon: see docs/repair/restore.md#raise-the-horizon")
+	fmt.Fprintln(a.stderr, "  Import the list. "+
+		"Before you open the namespace, back up and restore the cluster that has imported it, "+
+		"which raises its horizon: see docs/repair/restore.md#raise-the-horizon")
 }
 
 // warnImportShortensKeyLifetimes prints the command that raises the policy far enough.
@@ -127,13 +139,17 @@ func (a *app) warnImportShortensKeyLifetimes(namespace string, short *backup.Sho
 	if short.Keys == 0 {
 		return
 	}
-	fmt.Fprintf(a.stderr, "warning: keys that could run again after the import while the other cluster would still refuse them, by their ttl, retention or keeping: %s, such as %s\n",
+	fmt.Fprintf(a.stderr, "warning: keys that could run again after the import "+
+		"while the other cluster would still refuse them, by their ttl, retention or keeping: %s, such as %s\n",
 		formatThousands(short.Keys), quote(short.Example))
 	if flags := flagsToRaisePolicy(short.Policy, short.Needed); flags != "" {
-		fmt.Fprintf(a.stderr, "  Before you import, raise the policy, save a new backup, and run this again: onced ns set %s%s\n", namespace, flags)
+		fmt.Fprintf(a.stderr,
+			"  Before you import, raise the policy, save a new backup, and run this again: onced ns set %s%s\n",
+			namespace, flags)
 	}
 	if short.WithOwnTTL > 0 {
-		fmt.Fprintf(a.stderr, "  Those that already have a record keep its ttl and retention: %s. Only this protects them for longer: onced ns set %s --keep-forever\n",
+		fmt.Fprintf(a.stderr, "  Those that already have a record keep its ttl and retention: %s. "+
+			"Only this protects them for longer: onced ns set %s --keep-forever\n",
 			formatThousands(short.WithOwnTTL), namespace)
 	}
 }
@@ -197,7 +213,9 @@ func (p *backupDiffPrinter) printOrBufferChange(c backup.Change) (err error) {
 	if c.Verdict != "" {
 		c.Status += ", was " + c.Verdict
 	}
-	p.lines = append(p.lines, strings.Join([]string{c.Namespace, c.Key, orDash(c.Before), c.Status, c.At, orDash(c.Operation), orDash(c.CorrelationID)}, "\t"))
+	p.lines = append(p.lines, strings.Join([]string{
+		c.Namespace, c.Key, orDash(c.Before), c.Status, c.At, orDash(c.Operation), orDash(c.CorrelationID),
+	}, "\t"))
 	if len(p.lines) == maxPageSize {
 		err, p.lines = printTable(p.stdout, p.lines...), nil
 	}
@@ -232,7 +250,8 @@ func (p *backupDiffPrinter) finish(old *backup.Baseline) error {
 	}
 	fmt.Fprintf(p.stderr, "keys of %s to import: %s\n", namespace, formatThousands(p.rows))
 	if p.unknown > 0 {
-		fmt.Fprintf(p.stderr, "warning: keys with the verdict %q, which the import refuses: %s. Find out whether each has run. Then write committed or failed, or remove its line\n",
+		fmt.Fprintf(p.stderr, "warning: keys with the verdict %q, which the import refuses: %s. "+
+			"Find out whether each has run. Then write committed or failed, or remove its line\n",
 			backup.UnknownVerdict, formatThousands(p.unknown))
 	}
 	return nil

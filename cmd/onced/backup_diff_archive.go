@@ -14,13 +14,16 @@ import (
 
 // diffAgainstArchive compares old with the state at the end of an archive. It reports whether it has warned
 // that the list may lack keys.
-func (a *app) diffAgainstArchive(ctx context.Context, old *backup.Baseline, arg string, flags *backupDiffFlags, each func(backup.Change) error) (incomplete bool, err error) {
+func (a *app) diffAgainstArchive(
+	ctx context.Context, old *backup.Baseline, arg string, flags *backupDiffFlags, each func(backup.Change) error,
+) (incomplete bool, err error) {
 	var until restore.Until
 	if flags.until != "" {
 		if until, err = restore.ParseUntil(flags.until); err != nil {
 			return false, usageErrorf("--until %s: %v", quote(flags.until), err)
 		}
 	}
+
 	from, clusters, err := a.scanArchiveWithRetries(ctx, arg)
 	if err != nil {
 		return false, err
@@ -34,15 +37,20 @@ func (a *app) diffAgainstArchive(ctx context.Context, old *backup.Baseline, arg 
 	if err != nil {
 		return false, archiveReadError(err)
 	}
+
 	for _, id := range plan.Relatives {
 		incomplete = true
-		fmt.Fprintf(a.stderr, "warning: this list may lack what cluster %s has decided. Unless that is a drill or a test copy, run this again with --cluster-id %[1]s, and import those keys too\n", id)
+		fmt.Fprintf(a.stderr, "warning: this list may lack what cluster %s has decided. "+
+			"Unless that is a drill or a test copy, run this again with --cluster-id %[1]s, "+
+			"and import those keys too\n", id)
 	}
 	for _, id := range plan.Ancestors {
 		incomplete = true
-		fmt.Fprintf(a.stderr, "warning: this compares with cluster %s, so the list lacks what its ancestor %s has decided after the restored time. "+
+		fmt.Fprintf(a.stderr, "warning: this compares with cluster %s, "+
+			"so the list lacks what its ancestor %s has decided after the restored time. "+
 			"Unless you have imported that, run this again with --cluster-id %[2]s, and import those keys too\n", c.ID, id)
 	}
+
 	work, err := os.MkdirTemp(flags.workDir, "onced-diff-")
 	if err != nil {
 		return false, &exitError{exitInternal, "no directory for the trial restore: " + err.Error(), "name one with --work-dir"}
@@ -60,7 +68,8 @@ func (a *app) diffAgainstArchive(ctx context.Context, old *backup.Baseline, arg 
 	got, err := compare(plan.Since)
 	if _, refused := errors.AsType[*restore.Refusal](err); refused || plan.Since == 0 {
 		incomplete = true
-		fmt.Fprintln(a.stderr, "warning: not all entries since the first state can be replayed, so the list may lack the keys of a namespace that was removed")
+		fmt.Fprintln(a.stderr, "warning: not all entries since the first state can be replayed, "+
+			"so the list may lack the keys of a namespace that was removed")
 		if refused {
 			got, err = compare(0)
 		}
@@ -68,11 +77,14 @@ func (a *app) diffAgainstArchive(ctx context.Context, old *backup.Baseline, arg 
 	if err != nil {
 		return false, archiveReadError(err)
 	}
+
 	fmt.Fprintf(a.stderr, "compared with cluster %s up to %v; the archive does not know what ran later\n", c.ID, got.Point)
 	if got.Point.Index < flags.lastDecision {
 		incomplete = true
-		fmt.Fprintf(a.stderr, "warning: the archive ends before the last decision, at index %d, so the list lacks what ran in between. "+
-			"Run this again with the newest data directory of that cluster in place of the archive, and import those keys too\n", flags.lastDecision)
+		fmt.Fprintf(a.stderr,
+			"warning: the archive ends before the last decision, at index %d, so the list lacks what ran in between. "+
+				"Run this again with the newest data directory of that cluster in place of the archive, "+
+				"and import those keys too\n", flags.lastDecision)
 	}
 	return incomplete, nil
 }

@@ -64,6 +64,7 @@ func (a *app) inspectArchive(ctx context.Context, arg string, out outputFormat) 
 	if err != nil {
 		return archiveReadError(err)
 	}
+
 	var all []archivedClusterSummary
 	for i, o := range overviews {
 		o.Inactive = o.Inactive && time.Since(clusters[i].Written) >= history.InactiveAfter
@@ -71,6 +72,7 @@ func (a *app) inspectArchive(ctx context.Context, arg string, out outputFormat) 
 		c.addAncestry(family)
 		all = append(all, c)
 	}
+
 	if out.json {
 		return a.printJSON(map[string]any{"clusters": all})
 	}
@@ -115,7 +117,8 @@ func (c *archivedClusterSummary) addAncestry(family history.Clusters) {
 	c.ImportFirst = c.Remove != "" && !family.IsContainedInChild(self)
 	if len(self.Ancestors) > 0 {
 		c.Parent, c.origin = self.Ancestors[0], restore.DescribeOrigin(self)
-		c.ForkIndex, c.ForkTime = self.Fork.Index, formatRestorePointTime(restore.Point{Index: self.Fork.Index, Time: self.Fork.Time})
+		c.ForkIndex = self.Fork.Index
+		c.ForkTime = formatRestorePointTime(restore.Point{Index: self.Fork.Index, Time: self.Fork.Time})
 	}
 }
 
@@ -128,7 +131,9 @@ func gapsAsIndexPairs(gaps []restore.Gap) (pairs [][2]uint64) {
 
 func (a *app) printArchiveGaps(gaps [][2]uint64) {
 	for _, gap := range gaps {
-		fmt.Fprintf(a.stdout, "No segment has the entries %d to %d. A restore can end before them, or begin at a later base.\n", gap[0], gap[1])
+		fmt.Fprintf(a.stdout,
+			"No segment has the entries %d to %d. A restore can end before them, or begin at a later base.\n",
+			gap[0], gap[1])
 	}
 }
 
@@ -141,24 +146,31 @@ func formatRestorePointTime(p restore.Point) string {
 
 func (a *app) printArchivedCluster(c archivedClusterSummary) error {
 	if c.Index == 0 {
-		fmt.Fprintf(a.stdout, "cluster %s: it has no whole base, and cannot be restored; %s\n", c.ClusterID, backup.SizeText(c.Bytes))
+		fmt.Fprintf(a.stdout, "cluster %s: it has no whole base, and cannot be restored; %s\n",
+			c.ClusterID, backup.SizeText(c.Bytes))
 	} else {
-		fmt.Fprintf(a.stdout, "cluster %s: a restore reaches index %d, log time %s; %s\n", c.ClusterID, c.Index, c.Time, backup.SizeText(c.Bytes))
+		fmt.Fprintf(a.stdout, "cluster %s: a restore reaches index %d, log time %s; %s\n",
+			c.ClusterID, c.Index, c.Time, backup.SizeText(c.Bytes))
 		fmt.Fprintf(a.stdout, "The earliest --until is index %d, log time %s.\n", c.EarliestIndex, c.EarliestTime)
 	}
 	if c.origin != "" {
 		fmt.Fprintf(a.stdout, "It was %s.\n", c.origin)
 	}
+
 	a.printArchiveGaps(c.Gaps)
 	if c.ListedAfter > 0 {
-		fmt.Fprintf(a.stdout, "Gaps, counts and sizes leave out the many segments before index %d. onced backup verify checks those too.\n", c.ListedAfter)
+		fmt.Fprintf(a.stdout, "Gaps, counts and sizes leave out the many segments before index %d. "+
+			"onced backup verify checks those too.\n", c.ListedAfter)
 	}
 	if c.Index > 0 && c.Index < c.LastIndex {
-		fmt.Fprintf(a.stdout, "The archive goes on to index %d, but a restore never passes a gap: it needs --until %d.\n", c.LastIndex, c.Index)
+		fmt.Fprintf(a.stdout,
+			"The archive goes on to index %d, but a restore never passes a gap: it needs --until %d.\n",
+			c.LastIndex, c.Index)
 	}
 	for _, fault := range c.Faults {
 		fmt.Fprintln(a.stdout, fault)
 	}
+
 	lines := []string{"\nNODE\tINSTANCE\tBASES\tSEGMENTS\tSIZE\tLAST INDEX\tLAST LOG TIME"}
 	for _, in := range c.Instances {
 		lines = append(lines, fmt.Sprintf("%s\t%s\t%d\t%d\t%s\t%d\t%s",
@@ -167,18 +179,23 @@ func (a *app) printArchivedCluster(c archivedClusterSummary) error {
 	if err := printTable(a.stdout, lines...); err != nil {
 		return err
 	}
+
 	for _, in := range c.Instances {
 		switch {
 		case in.Remove != "":
-			fmt.Fprintf(a.stdout, "\nInstance %s is no longer written. If its node was replaced or removed, nothing removes it. To do that:\n  %s\n", in.Instance, in.Remove)
+			fmt.Fprintf(a.stdout, "\nInstance %s is no longer written. "+
+				"If its node was replaced or removed, nothing removes it. To do that:\n  %s\n",
+				in.Instance, in.Remove)
 		case in.Needed:
 			fmt.Fprintf(a.stdout, "\nInstance %s is no longer written, but keep it: a restore needs it.\n", in.Instance)
 		}
 	}
+
 	if c.Remove == "" {
 		return nil
 	}
-	fmt.Fprintln(a.stdout, "\nThis cluster has written nothing for two hours, and the archive has a newer one, which may be a drill's. An idle cluster writes nothing either.")
+	fmt.Fprintln(a.stdout, "\nThis cluster has written nothing for two hours, "+
+		"and the archive has a newer one, which may be a drill's. An idle cluster writes nothing either.")
 	if c.ImportFirst {
 		fmt.Fprintln(a.stdout, "It may have decisions that the others lack. Unless it was a drill, import first what ran there.")
 	}

@@ -81,9 +81,11 @@ command prints these steps.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return a.runRestore(cmd, args[0], &flags) },
 	}
 	flags.addFlags(cmd, "data-dir", "node-id", "peer-advertise")
-	cmd.Flags().StringVar(&flags.until, "until", "", "of an archive: the index or the log time of the last decision to restore, such as 2026-12-17T13:00:00Z")
+	cmd.Flags().StringVar(&flags.until, "until", "",
+		"of an archive: the index or the log time of the last decision to restore, such as 2026-12-17T13:00:00Z")
 	cmd.Flags().StringVar(&flags.clusterID, "cluster-id", "", "of an archive with several clusters: the one to restore")
-	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "run all checks and show counts and samples, but change nothing; an archive needs the free space of a restore")
+	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false,
+		"run all checks and show counts and samples, but change nothing; an archive needs the free space of a restore")
 	flags.out.addFlag(cmd)
 	return cmd
 }
@@ -94,6 +96,7 @@ func (a *app) runRestore(cmd *cobra.Command, arg string, flags *restoreFlags) er
 		return err
 	}
 	flags.untilGiven = cmd.Flag("until").Changed
+
 	text := a
 	if flags.out.json { // the notes on tokens and keys still matter
 		text = &app{stdin: a.stdin, stdout: a.stderr, stderr: a.stderr}
@@ -103,6 +106,7 @@ func (a *app) runRestore(cmd *cobra.Command, arg string, flags *restoreFlags) er
 		return err
 	}
 	defer done()
+
 	self := cluster.Member{ID: c.NodeID, Address: c.PeerAdvertise}
 	var report restoreReport
 	if flags.dryRun {
@@ -117,7 +121,9 @@ func (a *app) runRestore(cmd *cobra.Command, arg string, flags *restoreFlags) er
 }
 
 // openRestoreSource opens what an argument names. The caller must call done.
-func (a *app) openRestoreSource(cmd *cobra.Command, arg string, flags *restoreFlags) (from restoreSource, done func(), err error) {
+func (a *app) openRestoreSource(
+	cmd *cobra.Command, arg string, flags *restoreFlags,
+) (from restoreSource, done func(), err error) {
 	if isArchive(arg) {
 		from, err = a.openArchiveSource(cmd.Context(), arg, flags)
 		return from, func() {}, err
@@ -159,7 +165,9 @@ func newRestoreReport(o cluster.Outline) restoreReport {
 }
 
 // restoreAsNewCluster restores into the data directory, and prints the next steps.
-func (a *app) restoreAsNewCluster(cmd *cobra.Command, r cluster.Reseed, flags *restoreFlags, self cluster.Member, from restoreSource) (restoreReport, error) {
+func (a *app) restoreAsNewCluster(
+	cmd *cobra.Command, r cluster.Reseed, flags *restoreFlags, self cluster.Member, from restoreSource,
+) (restoreReport, error) {
 	made, err := from.restore(r, self)
 	if err != nil {
 		return restoreReport{}, restoreOrRecoverRefusedError(err)
@@ -167,7 +175,8 @@ func (a *app) restoreAsNewCluster(cmd *cobra.Command, r cluster.Reseed, flags *r
 	report := newRestoreReport(flags.checker.Outline)
 	report.ClusterID, report.StateHash = made.ID, formatStateHash(made.StateHash)
 	report.Held, report.UnknownAfter = made.Held, idem.Timestamp(made.UnknownAfter)
-	fmt.Fprintf(a.stdout, "restored as a new cluster of one (%s): index %d, log time %s. Everything decided since is forgotten.\n%s",
+	fmt.Fprintf(a.stdout,
+		"restored as a new cluster of one (%s): index %d, log time %s. Everything decided since is forgotten.\n%s",
 		made.NodeID, made.Index, idem.Timestamp(made.Time), from.addToReport(a, &report))
 	a.printRestoreSideEffects(&flags.checker)
 	return report, a.printStepsAfterRestore(cmd, &flags.restoreOrRecoverFlags, made)
@@ -183,14 +192,20 @@ func (a *app) chooseNewestBackup(arg string) (string, error) {
 		fmt.Fprintf(a.stderr, "warning: skipping %s: %v\n", path, why)
 	})
 	if err != nil {
-		return "", &exitError{exitRefused, err.Error(), "nothing was changed; for an archive, name the directory that the nodes have in --archive"}
+		return "", &exitError{
+			exitRefused,
+			err.Error(),
+			"nothing was changed; for an archive, name the directory that the nodes have in --archive",
+		}
 	}
 	fmt.Fprintf(a.stdout, "the newest intact backup is %s\n", file)
 	return file, nil
 }
 
 // dryRunRestore prints what a restore would do.
-func (a *app) dryRunRestore(r cluster.Reseed, checker *server.RestoreChecker, self cluster.Member, from restoreSource) (restoreReport, error) {
+func (a *app) dryRunRestore(
+	r cluster.Reseed, checker *server.RestoreChecker, self cluster.Member, from restoreSource,
+) (restoreReport, error) {
 	const samples = 3
 	var info backup.Info
 	var kept, ended []string
@@ -207,6 +222,7 @@ func (a *app) dryRunRestore(r cluster.Reseed, checker *server.RestoreChecker, se
 	if err != nil {
 		return restoreReport{}, restoreOrRecoverRefusedError(err)
 	}
+
 	o := checker.Outline
 	report := newRestoreReport(o)
 	report.DryRun, report.Namespaces = true, info.Namespaces
@@ -216,6 +232,7 @@ func (a *app) dryRunRestore(r cluster.Reseed, checker *server.RestoreChecker, se
 	if err := a.printBackupRecordCounts(&info); err != nil {
 		return report, err
 	}
+
 	fmt.Fprintln(a.stdout)
 	if len(kept) > 0 {
 		fmt.Fprintln(a.stdout, "Kept, for example:", strings.Join(kept, ", "))
@@ -223,6 +240,7 @@ func (a *app) dryRunRestore(r cluster.Reseed, checker *server.RestoreChecker, se
 	if len(ended) > 0 {
 		fmt.Fprintln(a.stdout, "Past their retention, for example:", strings.Join(ended, ", "))
 	}
+
 	hold := "Every namespace would be held."
 	if r.NoHold != "" {
 		hold = "No namespace would be held: keys that ran since would run again."
@@ -237,8 +255,12 @@ func (a *app) printRestoreSideEffects(checker *server.RestoreChecker) {
 	fmt.Fprintf(a.stdout, "Data directory: %s. Log time goes on at %s; records whose retention ends by then: %s.\n",
 		checker.Config.DataDir, idem.Timestamp(o.Continues), formatThousands(o.Ended))
 	if len(o.Credentials) > 0 {
-		fmt.Fprintf(a.stdout, "Tokens are as they were then: %s. One that was removed or rotated since WORKS AGAIN; check with: onced token ls\n", joinUpToTenNames(o.Credentials))
+		fmt.Fprintf(a.stdout, "Tokens are as they were then: %s. "+
+			"One that was removed or rotated since WORKS AGAIN; check with: onced token ls\n",
+			joinUpToTenNames(o.Credentials))
 	}
-	fmt.Fprintln(a.stdout, "Redactions made after the restored point are undone, so those responses are back. To repeat them, see docs/security/erase.md")
+	fmt.Fprintln(a.stdout,
+		"Redactions made after the restored point are undone, so those responses are back. "+
+			"To repeat them, see docs/security/erase.md")
 	a.printEncryptionAfterRestore(checker)
 }

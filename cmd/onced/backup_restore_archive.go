@@ -25,6 +25,7 @@ func (a *app) openArchiveSource(ctx context.Context, arg string, flags *restoreF
 			return nil, usageErrorf("--until %s: %v", quote(flags.until), err)
 		}
 	}
+
 	from, clusters, err := a.scanArchiveWithRetries(ctx, arg)
 	if err != nil {
 		return nil, err
@@ -37,12 +38,15 @@ func (a *app) openArchiveSource(ctx context.Context, arg string, flags *restoreF
 	if err != nil {
 		return nil, restoreOrRecoverRefusedError(err)
 	}
+
 	if newest := clusters[0]; newest != c && !slices.Contains(flags.checker.Copies, newest.ID) {
-		fmt.Fprintf(a.stderr, "warning: cluster %s in this archive is newer, up to %v. If it has granted real keys, they are forgotten too\n", newest.ID, newest.End)
+		fmt.Fprintf(a.stderr, "warning: cluster %s in this archive is newer, up to %v. "+
+			"If it has granted real keys, they are forgotten too\n", newest.ID, newest.End)
 	}
 	if until.Time > c.End.Time {
 		fmt.Fprintf(a.stderr, "warning: the archive ends at %v, before %v\n", c.End, until)
 	}
+
 	job := a.newRestoreJob(c)
 	job.Until, job.OnRetry = until, a.newThrottledArchiveRetryWarner()
 	return &archiveRestoreSource{ctx: ctx, job: job}, nil
@@ -69,7 +73,8 @@ func (s *archiveRestoreSource) addToReport(a *app, report *restoreReport) string
 		fmt.Fprintf(a.stderr, "warning: cluster %s still runs: its archive has grown during this restore. "+
 			"Unless this is a drill, stop all its nodes and restore again, or both clusters grant the same keys\n", s.job.ID)
 	}
-	report.StateHash, report.BaseIndex, report.Segments = formatStateHash(s.result.StateHash), s.result.Base.Index, s.result.Segments
+	report.StateHash = formatStateHash(s.result.StateHash)
+	report.BaseIndex, report.Segments = s.result.Base.Index, s.result.Segments
 	return fmt.Sprintf("From the archive of cluster %s: base of index %d, then %d segments; state hash %s.\n",
 		s.job.ID, s.result.Base.Index, s.result.Segments, report.StateHash)
 }

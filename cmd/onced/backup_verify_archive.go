@@ -47,11 +47,13 @@ func (a *app) verifyArchive(ctx context.Context, arg string, flags *backupVerify
 		}
 		clusters = []*restore.Cluster{c}
 	}
+
 	work, err := os.MkdirTemp(flags.workDir, "onced-verify-")
 	if err != nil {
 		return &exitError{exitInternal, "no directory for the trial restore: " + err.Error(), "name one with --work-dir"}
 	}
 	defer os.RemoveAll(work)
+
 	var bad []string
 	for _, c := range clusters {
 		v, err := a.verifyArchivedCluster(ctx, c, work)
@@ -65,8 +67,13 @@ func (a *app) verifyArchive(ctx context.Context, arg string, flags *backupVerify
 			return err
 		}
 	}
+
 	if len(bad) > 0 {
-		return &exitError{exitInternal, fmt.Sprintf("%s: the archive of cluster %s is not whole", from, strings.Join(bad, ", ")), ""}
+		return &exitError{
+			exitInternal,
+			fmt.Sprintf("%s: the archive of cluster %s is not whole", from, strings.Join(bad, ", ")),
+			"",
+		}
 	}
 	return nil
 }
@@ -84,7 +91,8 @@ func (a *app) verifyArchivedCluster(ctx context.Context, c *restore.Cluster, wor
 	case err != nil:
 		return v, fmt.Errorf("the trial restore in %s (see --work-dir) failed: %w", work, err)
 	default:
-		v.Index, v.Time, v.StateHash, v.Records = got.Index, idem.Timestamp(got.Time.Std()), formatStateHash(got.StateHash), got.Records
+		v.Index, v.Time = got.Index, idem.Timestamp(got.Time.Std())
+		v.StateHash, v.Records = formatStateHash(got.StateHash), got.Records
 	}
 	faults, err := job.Verify(ctx)
 	for _, fault := range faults {
@@ -103,7 +111,8 @@ func (a *app) printArchiveVerifyResult(name string, v archiveVerifyResult, out o
 		fmt.Fprintln(a.stdout, fault)
 	}
 	a.printArchiveGaps(v.Gaps)
-	state := fmt.Sprintf("cluster %s, index %d, log time %s, state hash %s, records: %s", v.ClusterID, v.Index, v.Time, v.StateHash, formatThousands(v.Records))
+	state := fmt.Sprintf("cluster %s, index %d, log time %s, state hash %s, records: %s",
+		v.ClusterID, v.Index, v.Time, v.StateHash, formatThousands(v.Records))
 	switch {
 	case v.Whole:
 		_, err = fmt.Fprintf(a.stdout, "%s: whole: %s\n", name, state)

@@ -93,6 +93,7 @@ Ctrl-C ends the run early and prints the results so far.`,
 			return a.runBench(cmd.Context(), &o)
 		},
 	}
+
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.IntVarP(&o.clients, "clients", "c", 64, "number of clients, each with one connection and one call at a time")
@@ -100,22 +101,30 @@ Ctrl-C ends the run early and prints the results so far.`,
 	f.DurationVar(&o.length, "for", 10*time.Second, "duration of the measurement")
 	f.DurationVar(&o.warmup, "warmup", 2*time.Second, "duration of the warm-up before the measurement")
 	addNamespaceFlag(cmd, &o.namespace)
-	f.IntVar(&o.valueSize, "value-size", 64, fmt.Sprintf("size of a committed response in bytes, %d to %d", bench.MinValueSize, bench.MaxValueSize))
+	f.IntVar(&o.valueSize, "value-size", 64,
+		fmt.Sprintf("size of a committed response in bytes, %d to %d", bench.MinValueSize, bench.MaxValueSize))
 	f.IntVar(&o.batchSize, "batch-size", 50, fmt.Sprintf("batch: operations per call, 1 to %d", bench.MaxBatchSize))
 	f.BoolVar(&o.replay, "replay", false, "batch: reserve committed keys instead of new ones")
 	f.StringVar(&o.mixText, "mix", formatWorkloadMix(bench.DefaultMix), "mixed: weight of each kind of call")
 	f.IntVar(&o.keys, "keys", bench.PreparedKeys, "replay: number of keys to commit first")
-	f.StringVar(&o.spread, "target", string(bench.SpreadAny), "where clients send calls: leader, any (each client keeps one endpoint) or all (round robin)")
-	f.IntVar(&o.hotKeyClients, "hot-key-clients", 0, "measure again while this many extra clients contend for hot keys, and report both runs")
+	f.StringVar(&o.spread, "target", string(bench.SpreadAny),
+		"where clients send calls: leader, any (each client keeps one endpoint) or all (round robin)")
+	f.IntVar(&o.hotKeyClients, "hot-key-clients", 0,
+		"measure again while this many extra clients contend for hot keys, and report both runs")
 	f.StringVar(&o.compare, "compare", "", "compare with FILE, the -o json output of an earlier run")
-	f.StringVar(&o.sloText, "slo", "", "objectives, comma-separated: p50, p90, p99, p99.9, max < a duration, opsPerSecond > a number; exit code 1 when one is missed")
-	f.StringVar(&o.client.endpointList, "endpoints", "", "base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
+	f.StringVar(&o.sloText, "slo", "",
+		"objectives, comma-separated: p50, p90, p99, p99.9, max < a duration, opsPerSecond > a number; "+
+			"exit code 1 when one is missed")
+
+	f.StringVar(&o.client.endpointList, "endpoints", "",
+		"base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
 	o.client.trustFlags.addFlags(cmd)
 	addAPITokenFileFlag(cmd, &o.client.tokenFile)
 	o.client.out.addFlag(cmd)
 	addDeprecatedBenchFlags(cmd)
-	o.client.timeout = 1 // not used here, but endpoints requires a timeout above zero
-	_ = cmd.RegisterFlagCompletionFunc("target", cobra.FixedCompletions([]string{"leader", "any", "all"}, cobra.ShellCompDirectiveNoFileComp))
+	o.client.timeout = 1 // not used here, but loadEndpointsAndToken requires a timeout above zero
+	_ = cmd.RegisterFlagCompletionFunc("target",
+		cobra.FixedCompletions([]string{"leader", "any", "all"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
@@ -179,6 +188,7 @@ func (o *benchOptions) validate(a *app, cmd *cobra.Command) (err error) {
 	case !slices.Contains(bench.Spreads, bench.Spread(o.spread)):
 		return usageErrorf("--target %s: use leader, any or all", quote(o.spread))
 	}
+
 	for flag, workload := range map[string]string{"batch-size": "batch", "replay": "batch", "mix": "mixed"} {
 		if cmd.Flags().Changed(flag) && o.workload != workload {
 			return usageErrorf("--%s is for the workload %s", flag, workload)
@@ -187,6 +197,7 @@ func (o *benchOptions) validate(a *app, cmd *cobra.Command) (err error) {
 	if err := idem.CheckNamespace(o.namespace); err != nil {
 		return usageErrorf("--namespace: %s", err.Detail)
 	}
+
 	if o.rateText != "max" {
 		if o.rate, err = strconv.ParseFloat(o.rateText, 64); err != nil || !(o.rate > 0 && o.rate <= 1e9) {
 			return usageErrorf("--rate %s: use calls per second, above zero, or max", quote(o.rateText))
@@ -197,6 +208,7 @@ func (o *benchOptions) validate(a *app, cmd *cobra.Command) (err error) {
 			return usageErrorf("--slo: %v", err)
 		}
 	}
+
 	if o.compare != "" {
 		b, err := os.ReadFile(o.compare)
 		if err == nil {
@@ -207,6 +219,7 @@ func (o *benchOptions) validate(a *app, cmd *cobra.Command) (err error) {
 			return &exitError{exitUsage, fmt.Sprintf("--compare: %v", err), "use the output of onced bench -o json"}
 		}
 	}
+
 	endpoints, err := o.client.loadEndpointsAndToken(a)
 	if err != nil {
 		return err
@@ -215,6 +228,7 @@ func (o *benchOptions) validate(a *app, cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
+
 	mix, err := parseWorkloadMix(o.mixText)
 	o.load = &bench.Onced{
 		Endpoints: endpoints, Namespace: o.namespace, Token: o.client.token, Certificates: certificates, ValueSize: o.valueSize,
@@ -230,6 +244,7 @@ func (a *app) runBench(ctx context.Context, o *benchOptions) error {
 			return a.explainCallError(err, errorHintSubject{}, outputFormat{})
 		}
 	}
+
 	err := bench.CheckAnyResponds(ctx, o.load.Certificates, o.load.Endpoints)
 	if err == nil && o.load.Spread == bench.SpreadLeader {
 		o.load.Endpoints, err = bench.Leader(ctx, o.load.Certificates, o.load.Token, o.load.Endpoints)
@@ -240,6 +255,7 @@ func (a *app) runBench(ctx context.Context, o *benchOptions) error {
 	if err != nil {
 		return benchNoResultsError(ctx, err)
 	}
+
 	start, err := o.load.Start(o.workload)
 	if err != nil {
 		return &exitError{exitInternal, err.Error(), ""}
@@ -248,6 +264,7 @@ func (a *app) runBench(ctx context.Context, o *benchOptions) error {
 	if _, err := cpu(); err != nil { // before the load: the first call finds out which endpoints share a process
 		cpu = nil
 	}
+
 	load := bench.Load{Clients: o.clients, Rate: o.rate, For: o.length, Warmup: o.warmup, Start: start, CPU: cpu}
 	shown := newBenchProgress(unwrapEscapingWriter(a.stderr), a.getenv("TERM"))
 	var r *bench.Result
@@ -260,6 +277,7 @@ func (a *app) runBench(ctx context.Context, o *benchOptions) error {
 	if r == nil {
 		return benchNoResultsError(ctx, err)
 	}
+
 	r.Workload = o.workload
 	if r.WithoutStorm != nil {
 		r.WithoutStorm.Workload = o.workload
@@ -267,6 +285,7 @@ func (a *app) runBench(ctx context.Context, o *benchOptions) error {
 	if storm := o.load.Storm(); storm.Grants > 0 {
 		r.Storm = &storm
 	}
+
 	if err := a.printBenchResult(o, r); err != nil {
 		return err
 	}
@@ -299,16 +318,20 @@ func (a *app) printBenchResult(o *benchOptions, r *bench.Result) error {
 func (o *benchOptions) exitErrorForResult(ctx context.Context, r *bench.Result) error {
 	if n := o.load.DoubleGrants(); n > 0 {
 		return &exitError{
-			exitInternal, fmt.Sprintf("safety violation: %d grants were given for keys that were already granted or committed", n),
-			"unless the namespace lets keys run again (onced ns get " + o.namespace + "), keep the data and the logs of all nodes",
+			exitInternal,
+			fmt.Sprintf("safety violation: %d grants were given for keys that were already granted or committed", n),
+			"unless the namespace lets keys run again (onced ns get " + o.namespace + "), " +
+				"keep the data and the logs of all nodes",
 		}
 	}
+
 	if ctx.Err() != nil {
 		return &exitError{exitInterrupted, "interrupted: the results are partial", ""}
 	}
 	if r.GotNoResponse() {
 		return &exitError{exitUnavailable, "no call got a response", "check that the nodes are ready: onced check ready"}
 	}
+
 	if r.Operations == 0 && r.Failed() > 0 {
 		most := ""
 		for code, n := range r.Errors {
@@ -316,8 +339,13 @@ func (o *benchOptions) exitErrorForResult(ctx context.Context, r *bench.Result) 
 				most = code
 			}
 		}
-		return &exitError{exitCodeForProblem(idem.Code(most), 0), "no operation was done: every call failed, most with " + most, ""}
+		return &exitError{
+			exitCodeForProblem(idem.Code(most), 0),
+			"no operation was done: every call failed, most with " + most,
+			"",
+		}
 	}
+
 	var missed []string
 	for _, objective := range o.slo {
 		if text := objective.Missed(r); text != "" {
@@ -378,6 +406,7 @@ func (p *benchProgress) show(now bench.Progress) {
 		p.removeBar()
 		p.last, p.speed = bench.Progress{}, 0
 	}
+
 	begun := p.now.Warmup && !now.Warmup
 	p.now = now
 	switch since := now.Elapsed - p.last.Elapsed; {
@@ -393,6 +422,7 @@ func (p *benchProgress) show(now bench.Progress) {
 	if p.bars == nil {
 		return
 	}
+
 	if since := now.Elapsed - p.last.Elapsed; p.speed == 0 && since > 0 {
 		p.speed = float64(now.Operations-p.last.Operations) / since.Seconds() // over less than a second
 	}

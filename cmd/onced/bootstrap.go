@@ -35,6 +35,7 @@ run it from a hook or a job that can run again.`,
 			if wait <= 0 {
 				return usageErrorf("--wait %s: use a duration above zero", wait)
 			}
+
 			r, err := a.callRetryingWhileUnavailable(cmd.Context(), &client, wait, http.MethodPost, httpapi.BootstrapPath)
 			if err != nil {
 				return err
@@ -43,9 +44,16 @@ run it from a hook or a job that can run again.`,
 			if err := unmarshalResponse(r, &result); err != nil {
 				return err
 			}
-			if _, err := a.callRetryingWhileUnavailable(cmd.Context(), &client, wait, http.MethodGet, "/v1/namespaces?consistency=strong&limit=1"); err != nil {
-				return &exitError{exitUnavailable, fmt.Sprintf("the cluster exists, but is not ready: %v", err), "see why with: onced check ready"}
+
+			if _, err := a.callRetryingWhileUnavailable(cmd.Context(), &client, wait,
+				http.MethodGet, "/v1/namespaces?consistency=strong&limit=1"); err != nil {
+				return &exitError{
+					exitUnavailable,
+					fmt.Sprintf("the cluster exists, but is not ready: %v", err),
+					"see why with: onced check ready",
+				}
 			}
+
 			switch {
 			case client.out.json:
 				return a.printRawResponse(r)
@@ -57,18 +65,23 @@ run it from a hook or a job that can run again.`,
 			return err
 		},
 	}
+
 	cmd.Flags().SortFlags = false
-	cmd.Flags().DurationVar(&wait, "wait", time.Minute, "how long to wait for all members to run, and then for the cluster to be ready")
+	cmd.Flags().DurationVar(&wait, "wait", time.Minute,
+		"how long to wait for all members to run, and then for the cluster to be ready")
 	client.addFlags(cmd)
 	return cmd
 }
 
 // callRetryingWhileUnavailable repeats a call for up to wait, while no node responds or all respond 503.
-func (a *app) callRetryingWhileUnavailable(ctx context.Context, client *apiClient, wait time.Duration, method, path string) (*apicall.Response, error) {
+func (a *app) callRetryingWhileUnavailable(
+	ctx context.Context, client *apiClient, wait time.Duration, method, path string,
+) (*apicall.Response, error) {
 	r, err := backoff.Retry(ctx, func() (*apicall.Response, error) {
 		r, err := client.do(ctx, a, method, path, nil, 0)
 		_, silent := errors.AsType[*apicall.NoResponseError](err)
-		if p, refused := errors.AsType[*apicall.Refusal](err); err == nil || silent || refused && p.Status == http.StatusServiceUnavailable {
+		p, refused := errors.AsType[*apicall.Refusal](err)
+		if err == nil || silent || refused && p.Status == http.StatusServiceUnavailable {
 			return r, err
 		}
 		return nil, backoff.Permanent(err)

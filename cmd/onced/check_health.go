@@ -42,13 +42,15 @@ func (a *app) healthCheckCommand(name, path, short string) *cobra.Command {
 		Short: short + " Exit code 0 or 3",
 		Long: short + ` Exit code 0 or 3. With several endpoints, all of them must
 pass: to check one node, give only its endpoint.`,
-		Example: "  onced check " + name + " --endpoints http://127.0.0.1:4747\n  HEALTHCHECK CMD [\"onced\", \"check\", \"" + name + "\"]",
-		Args:    cobra.NoArgs,
+		Example: "  onced check " + name + " --endpoints http://127.0.0.1:4747\n" +
+			"  HEALTHCHECK CMD [\"onced\", \"check\", \"" + name + "\"]",
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			caller, err := client.newCaller(a)
 			if err != nil {
 				return err
 			}
+
 			results := make([]healthCheckResult, len(caller.Endpoints))
 			bad := ""
 			for i, e := range caller.Endpoints {
@@ -57,6 +59,7 @@ pass: to check one node, give only its endpoint.`,
 					bad = e + ": " + results[i].Detail
 				}
 			}
+
 			if client.out.json {
 				if err := a.printJSON(struct {
 					Nodes []healthCheckResult `json:"nodes"`
@@ -72,6 +75,7 @@ pass: to check one node, give only its endpoint.`,
 			return nil
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	client.addFlags(cmd)
 	return cmd
@@ -89,7 +93,8 @@ type healthCheckResult struct {
 func checkNodeHealth(ctx context.Context, caller apicall.SinglePassCaller, endpoint, path string) healthCheckResult {
 	result := healthCheckResult{Endpoint: endpoint}
 	r, err := caller.SendTo(ctx, endpoint, &apicall.Request{Method: "GET", Path: path})
-	if brief, _, verbose := strings.Cut(path, "?"); err == nil && verbose && (r.Status == http.StatusUnauthorized || r.Status == http.StatusForbidden) {
+	brief, _, verbose := strings.Cut(path, "?")
+	if err == nil && verbose && (r.Status == http.StatusUnauthorized || r.Status == http.StatusForbidden) {
 		r, err = caller.SendTo(ctx, endpoint, &apicall.Request{Method: "GET", Path: brief}) // the short form needs no credentials
 	}
 	if err != nil {

@@ -57,6 +57,7 @@ and file. The output is a valid file for --config.`,
 					return startRefusedErrorf("--archive: %v", err)
 				}
 			}
+
 			var b []byte
 			if out.json {
 				b = append(b, '{')
@@ -65,6 +66,7 @@ and file. The output is a valid file for --config.`,
 				if s.isHidden() {
 					continue
 				}
+
 				text := values[s.name]
 				if full, err := filepath.Abs(text); s.isPathValue(text) && err == nil {
 					text = full // the output may be saved in another folder
@@ -76,6 +78,7 @@ and file. The output is a valid file for --config.`,
 				if s.isBool {
 					value = []byte(values[s.name])
 				}
+
 				switch {
 				case !out.json:
 					b = fmt.Appendf(b, "%s = %s\n", s.name, value)
@@ -88,10 +91,12 @@ and file. The output is a valid file for --config.`,
 			if out.json {
 				b = append(b, "}\n"...)
 			}
+
 			_, err = a.stdout.Write(b)
 			return err
 		},
 	}
+
 	addSettingFlags(cmd, serverSettings)
 	addConfigFlag(cmd, &configFile)
 	out.addFlag(cmd)
@@ -117,6 +122,7 @@ directory are not checked.`,
 			if err != nil {
 				return err
 			}
+
 			if _, err := c.Certificates(nil); err != nil {
 				return err
 			}
@@ -124,13 +130,16 @@ directory are not checked.`,
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(a.stdout, "ok: node %s, API %s, other nodes at %s, data in %s\n", c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
+
+			_, err = fmt.Fprintf(a.stdout, "ok: node %s, API %s, other nodes at %s, data in %s\n",
+				c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
 			if keyring != nil && err == nil {
 				_, err = fmt.Fprintln(a.stdout, "encryption keys:", keyring.InFile())
 			}
 			return err
 		},
 	}
+
 	addSettingFlags(cmd, serverSettings)
 	addConfigFlag(cmd, &configFile)
 	return cmd
@@ -176,8 +185,10 @@ func (s serverSetting) isPathValue(value string) bool {
 }
 
 const (
-	archiveUsage     = "directory or s3://bucket/prefix?endpoint=URL&region=NAME for a continuous archive, from which a restore loses about a second (default: no archive)"
-	archiveKeepUsage = "age at which bases and segments are removed from the archive, 1h or more; until then it also has responses that were redacted or have expired"
+	archiveUsage = "directory or s3://bucket/prefix?endpoint=URL&region=NAME for a continuous archive, " +
+		"from which a restore loses about a second (default: no archive)"
+	archiveKeepUsage = "age at which bases and segments are removed from the archive, 1h or more; " +
+		"until then it also has responses that were redacted or have expired"
 )
 
 var serverSettings = []serverSetting{
@@ -186,43 +197,118 @@ var serverSettings = []serverSetting{
 	{name: "http-addr", defaultValue: "127.0.0.1:4747", usage: "host:port to serve the HTTP API on"},
 	{name: "peer-addr", defaultValue: "127.0.0.1:4748", usage: "host:port to listen on for other nodes"},
 	{name: "http-advertise", usage: "host:port or URL of the HTTP API to advertise to clients (default: --http-addr)"},
-	{name: "peer-advertise", usage: "host:port to advertise to other nodes (default: this node's entry in --cluster, or --peer-addr)"},
-	{name: "cluster", usage: "all nodes at the first start, the same on each: n1=host:peerport,n2=host:peerport,...; for later changes see onced node (default: this node alone)"},
+	{
+		name:  "peer-advertise",
+		usage: "host:port to advertise to other nodes (default: this node's entry in --cluster, or --peer-addr)",
+	},
+	{
+		name: "cluster",
+		usage: "all nodes at the first start, the same on each: n1=host:peerport,n2=host:peerport,...; " +
+			"for later changes see onced node (default: this node alone)",
+	},
 	{name: "learners", usage: "ids in --cluster of non-voting replicas, which serve duplicates"},
 	{name: "join", usage: "join token from onced node add, to join the nodes in --cluster; ignored once this node has joined"},
-	{name: "witness-file", isPath: true, usage: "where this node records each node's progress; on a separate disk, it also detects a rollback of its own data (default: in --data-dir, with a copy in --backup-dir)"},
-	{name: "witness-disposable", defaultValue: "false", isBool: true, usage: "do not wait for a missing witness, because --backup-dir or --witness-file is emptied at each start, as on emptyDir; an old copy of the data may then go unnoticed"},
-	{name: "encryption-key-file", isPath: true, usage: "file with the keys that encrypt stored responses, the same on all nodes; read again when it changes (see onced encryption)"},
-	{name: "tls-dir", isPath: true, usage: "directory with ca.crt, and tls.crt and tls.key (or node.crt and node.key from onced init); enables TLS on both ports"},
-	{name: "http-tls", defaultValue: server.TLSRequired, usage: "TLS for clients: required, or optional to also serve plain HTTP while they migrate"},
-	{name: "peer-tls", defaultValue: server.TLSRequired, usage: "TLS between nodes: required, or optional until every node has its --tls-dir"},
-	{name: "raft-multiplier", defaultValue: "2", usage: "multiplier of the 200 ms Raft timeouts, 1 to 10; raise it for slow networks"},
+	{
+		name: "witness-file", isPath: true,
+		usage: "where this node records each node's progress; on a separate disk, " +
+			"it also detects a rollback of its own data (default: in --data-dir, with a copy in --backup-dir)",
+	},
+	{
+		name: "witness-disposable", defaultValue: "false", isBool: true,
+		usage: "do not wait for a missing witness, because --backup-dir or --witness-file is emptied at each start, " +
+			"as on emptyDir; an old copy of the data may then go unnoticed",
+	},
+	{
+		name: "encryption-key-file", isPath: true,
+		usage: "file with the keys that encrypt stored responses, the same on all nodes; " +
+			"read again when it changes (see onced encryption)",
+	},
+	{
+		name: "tls-dir", isPath: true,
+		usage: "directory with ca.crt, and tls.crt and tls.key " +
+			"(or node.crt and node.key from onced init); enables TLS on both ports",
+	},
+	{
+		name: "http-tls", defaultValue: server.TLSRequired,
+		usage: "TLS for clients: required, or optional to also serve plain HTTP while they migrate",
+	},
+	{
+		name: "peer-tls", defaultValue: server.TLSRequired,
+		usage: "TLS between nodes: required, or optional until every node has its --tls-dir",
+	},
+	{
+		name: "raft-multiplier", defaultValue: "2",
+		usage: "multiplier of the 200 ms Raft timeouts, 1 to 10; raise it for slow networks",
+	},
 	{name: "snapshot-threshold", defaultValue: "32768", usage: "log entries between snapshots"},
 	{name: "request-timeout", defaultValue: "5s", isDuration: true, usage: "timeout of a request, after which it returns 503"},
-	{name: "drain-delay", defaultValue: "1s", isDuration: true, usage: "on shutdown, keep serving for this long while /readyz returns 503; set it above your load balancer's detection time"},
-	{name: "backup-dir", isPath: true, usage: "directory for scheduled backups, preferably on another disk (default: no backups)"},
-	{name: "backup-every", defaultValue: "1h", isDuration: true, usage: "time between scheduled backups; 0 turns them off, and --backup-dir still keeps the witness"},
-	{name: "backup-keep", defaultValue: "48", usage: "number of backups to keep; the oldest is deleted once a new one is verified, or sooner if the data needs the space"},
+	{
+		name: "drain-delay", defaultValue: "1s", isDuration: true,
+		usage: "on shutdown, keep serving for this long while /readyz returns 503; " +
+			"set it above your load balancer's detection time",
+	},
+	{
+		name: "backup-dir", isPath: true,
+		usage: "directory for scheduled backups, preferably on another disk (default: no backups)",
+	},
+	{
+		name: "backup-every", defaultValue: "1h", isDuration: true,
+		usage: "time between scheduled backups; 0 turns them off, and --backup-dir still keeps the witness",
+	},
+	{
+		name: "backup-keep", defaultValue: "48",
+		usage: "number of backups to keep; " +
+			"the oldest is deleted once a new one is verified, or sooner if the data needs the space",
+	},
 	{name: "backup-compression", defaultValue: "none", usage: "compression of backups: none, or zstd (files end in .onced.zst)"},
 	{name: "archive", isPath: true, orURL: true, usage: archiveUsage},
 	{name: "archive-keep", defaultValue: archive.DefaultKeep, isDuration: true, usage: archiveKeepUsage},
 	{name: "archive-base-every", forTests: true, usage: "time between the bases of the archive"},
-	{name: "bootstrap", defaultValue: "auto", usage: "auto: empty nodes start a new cluster as soon as all are there; manual: they wait for onced bootstrap or a restore"},
-	{name: "offline", defaultValue: "false", isBool: true, usage: "open neither data nor ports, and wait: keeps a container running for onced backup restore or onced recover"},
-	{name: "new-cluster", defaultValue: "false", isBool: true, usage: "start empty even if backups or another data directory exist; every key may run again"},
-	{name: "trust-data", usage: "NODE:INDEX,... as printed by nodes that wait for a missing or unreadable witness: they start without it, if their data ends at that index; keys run twice if it is an old copy"},
-	{name: "ignore-successor", usage: "ID,... of restored clusters in the archive, as printed by a node that refuses to start beside them: it starts, and remembers that; keys run twice if they had real callers"},
+	{
+		name: "bootstrap", defaultValue: "auto",
+		usage: "auto: empty nodes start a new cluster as soon as all are there; " +
+			"manual: they wait for onced bootstrap or a restore",
+	},
+	{
+		name: "offline", defaultValue: "false", isBool: true,
+		usage: "open neither data nor ports, and wait: " +
+			"keeps a container running for onced backup restore or onced recover",
+	},
+	{
+		name: "new-cluster", defaultValue: "false", isBool: true,
+		usage: "start empty even if backups or another data directory exist; every key may run again",
+	},
+	{
+		name: "trust-data",
+		usage: "NODE:INDEX,... as printed by nodes that wait for a missing or unreadable witness: " +
+			"they start without it, if their data ends at that index; keys run twice if it is an old copy",
+	},
+	{
+		name: "ignore-successor",
+		usage: "ID,... of restored clusters in the archive, as printed by a node that refuses to start beside them: " +
+			"it starts, and remembers that; keys run twice if they had real callers",
+	},
 	{name: "log-level", defaultValue: "info", usage: "log level: debug, info, warn or error"},
 	{name: "log-format", defaultValue: "text", usage: "log format: text or json"},
-	{name: "bootstrap-token-hash", usage: "SHA-256 of the first admin's API token, in hexadecimal; ignored once there is an admin. Like TLS, it turns on authentication (onced token)"},
-	{name: "insecure", defaultValue: "false", isBool: true, usage: "allow non-loopback addresses without TLS; use only on a network where every host is trusted"},
+	{
+		name: "bootstrap-token-hash",
+		usage: "SHA-256 of the first admin's API token, in hexadecimal; ignored once there is an admin. " +
+			"Like TLS, it turns on authentication (onced token)",
+	},
+	{
+		name: "insecure", defaultValue: "false", isBool: true,
+		usage: "allow non-loopback addresses without TLS; use only on a network where every host is trusted",
+	},
 	logStoreSetting,
 }
 
 const envPrefix = "ONCED_"
 
 // clientEnvVariables are the ONCED_ variables that are not settings of server.
-var clientEnvVariables = []string{"ONCED_ENDPOINTS", "ONCED_CONFIG", "ONCED_TOKEN", "ONCED_TOKEN_FILE", "ONCED_CA_FILE", "ONCED_CLIENT_CERT", "ONCED_EFFECT_ID"}
+var clientEnvVariables = []string{
+	"ONCED_ENDPOINTS", "ONCED_CONFIG", "ONCED_TOKEN", "ONCED_TOKEN_FILE", "ONCED_CA_FILE", "ONCED_CLIENT_CERT",
+	"ONCED_EFFECT_ID",
+}
 
 // envVariableName returns the environment variable of a setting.
 func envVariableName(name string) string {
@@ -252,7 +338,9 @@ func (f bomAwareConfigFile) ReadBytes() ([]byte, error) {
 // loadSettings combines flags, environment and file. It returns a warning for each
 // ONCED_ variable that is unknown. These are not errors, because orchestrators set such
 // variables.
-func loadSettings(cmd *cobra.Command, settings []serverSetting, configFile string, environ []string) (values map[string]string, warnings []string, err error) {
+func loadSettings(
+	cmd *cobra.Command, settings []serverSetting, configFile string, environ []string,
+) (values map[string]string, warnings []string, err error) {
 	known := map[string]bool{}
 	names := make([]string, 0, len(settings))
 	for _, s := range settings {
@@ -261,6 +349,7 @@ func loadSettings(cmd *cobra.Command, settings []serverSetting, configFile strin
 			names = append(names, s.name)
 		}
 	}
+
 	k := koanf.New(".")
 	if configFile != "" {
 		if err := k.Load(bomAwareConfigFile{file.Provider(configFile)}, toml.Parser()); err != nil {
@@ -271,6 +360,7 @@ func loadSettings(cmd *cobra.Command, settings []serverSetting, configFile strin
 			}
 			return nil, nil, startRefusedErrorf("--config %s: %v", configFile, err)
 		}
+
 		for _, key := range k.Keys() {
 			if known[key] {
 				continue
@@ -281,6 +371,7 @@ func loadSettings(cmd *cobra.Command, settings []serverSetting, configFile strin
 			}
 			return nil, nil, &exitError{exitRefused, msg, "the keys are the flags of: onced server --help"}
 		}
+
 		for _, s := range settings {
 			if path := k.String(s.name); s.isPathValue(path) && !filepath.IsAbs(path) {
 				if err := k.Set(s.name, filepath.Join(filepath.Dir(configFile), path)); err != nil {
@@ -288,6 +379,7 @@ func loadSettings(cmd *cobra.Command, settings []serverSetting, configFile strin
 				}
 			}
 		}
+
 		for _, name := range []string{"cluster", "learners"} {
 			list, ok := k.Get(name).([]any)
 			if !ok {
@@ -302,6 +394,7 @@ func loadSettings(cmd *cobra.Command, settings []serverSetting, configFile strin
 			}
 		}
 	}
+
 	if err := k.Load(env.Provider(".", env.Opt{
 		Prefix:      envPrefix,
 		EnvironFunc: func() []string { return environ },
@@ -327,9 +420,11 @@ func loadSettings(cmd *cobra.Command, settings []serverSetting, configFile strin
 		return nil, nil, startRefusedErrorf("environment: %v", err)
 	}
 	sort.Strings(warnings)
+
 	if err := k.Load(posflag.Provider(cmd.Flags(), ".", k), nil); err != nil {
 		return nil, nil, startRefusedErrorf("flags: %v", err)
 	}
+
 	values = map[string]string{}
 	for name := range known {
 		values[name] = strings.TrimSpace(k.String(name))

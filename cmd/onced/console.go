@@ -65,7 +65,11 @@ func (a *app) serveConsole(ctx context.Context, client *apiClient, port int, ope
 	}
 	listener, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	if err != nil {
-		return &exitError{exitUnavailable, fmt.Sprintf("port %d: %v", port, rootCause(err)), "choose another --port, or leave it out"}
+		return &exitError{
+			exitUnavailable,
+			fmt.Sprintf("port %d: %v", port, rootCause(err)),
+			"choose another --port, or leave it out",
+		}
 	}
 	server := &http.Server{Handler: proxy, ReadHeaderTimeout: 10 * time.Second}
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
@@ -76,7 +80,8 @@ func (a *app) serveConsole(ctx context.Context, client *apiClient, port int, ope
 	if client.out.json {
 		err = a.printJSON(map[string]string{"address": address})
 	} else {
-		_, err = fmt.Fprintf(a.stdout, "The console, %s:\n\n  %s\n\nAnyone with this address has the same permissions. Ctrl-C stops the console.\n", who, address)
+		_, err = fmt.Fprintf(a.stdout, "The console, %s:\n\n  %s\n\n"+
+			"Anyone with this address has the same permissions. Ctrl-C stops the console.\n", who, address)
 	}
 	if err != nil {
 		return errors.Join(err, listener.Close())
@@ -102,7 +107,12 @@ func (a *app) newConsoleProxy(client *apiClient) (*consoleproxy.Proxy, error) {
 	}
 	transport := apicall.NewTransport(certificates, client.timeout, pki.OperatorProtocol)
 	transport.ResponseHeaderTimeout = client.timeout + time.Second
-	cfg := consoleproxy.Config{Transport: transport, Lineage: client.trustFlags.wantedLineage(a), Token: client.token, RootCause: rootCause}
+	cfg := consoleproxy.Config{
+		Transport: transport,
+		Lineage:   client.trustFlags.wantedLineage(a),
+		Token:     client.token,
+		RootCause: rootCause,
+	}
 	for _, e := range endpoints {
 		u, err := url.Parse(e)
 		if err != nil {
@@ -168,7 +178,8 @@ func writeTempRedirectHTMLFile(address string) (name string, err error) {
 	if err != nil {
 		return "", err
 	}
-	_, err = fmt.Fprintf(f, `<!doctype html><meta name="referrer" content="no-referrer"><meta http-equiv="refresh" content="0; url=%s"><title>onced</title>`, address)
+	_, err = fmt.Fprintf(f, `<!doctype html><meta name="referrer" content="no-referrer">`+
+		`<meta http-equiv="refresh" content="0; url=%s"><title>onced</title>`, address)
 	if err = errors.Join(err, f.Close()); err != nil {
 		_ = os.Remove(f.Name())
 	}

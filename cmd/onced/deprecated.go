@@ -61,6 +61,7 @@ func (a *app) deprecatedChaosCommand() *cobra.Command {
 			if err != nil {
 				return &exitError{exitInternal, err.Error(), note}
 			}
+
 			program, err := exec.LookPath(filepath.Join(filepath.Dir(self), "onced-chaos"))
 			if err != nil {
 				program, err = exec.LookPath("onced-chaos")
@@ -71,6 +72,7 @@ func (a *app) deprecatedChaosCommand() *cobra.Command {
 					"the release archive has it; or, in a checkout: go install ./cmd/onced-chaos",
 				}
 			}
+
 			fmt.Fprintln(a.stderr, "note:", note)
 			err = syscall.Exec(program, append([]string{program, "--onced=" + self}, args...), a.environ)
 			return &exitError{exitInternal, fmt.Sprintf("%s did not start: %v", program, err), ""}

@@ -81,9 +81,11 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 				return err
 			}
 			var err error
-			if o.archive, err = archive.ParseSettings(archiveURL, archiveKeep, a.getenv(envVariableName("archive-base-every")), o.dataDir); err != nil {
+			baseEvery := a.getenv(envVariableName("archive-base-every"))
+			if o.archive, err = archive.ParseSettings(archiveURL, archiveKeep, baseEvery, o.dataDir); err != nil {
 				return startRefusedErrorf("%v", err)
 			}
+
 			var level slog.Level
 			if err := level.UnmarshalText([]byte(o.logLevel)); err != nil {
 				return usageErrorf("--log-level %s: use debug, info, warn or error", quote(o.logLevel))
@@ -95,10 +97,12 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 				// mean nothing to the user who pressed Ctrl-C.
 				context.AfterFunc(cmd.Context(), func() { logged.Set(slog.LevelError + 1) })
 			}
+
 			server.TuneProcess(cmd.Context())
 			return a.runDevCluster(cmd.Context(), o, newLogger(a.stderr, &logged, false))
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes, 1 to 5")
 	cmd.Flags().IntVar(&o.port, "port", 0, "HTTP port of the first node (default 4747, or the next free block)")
@@ -107,7 +111,8 @@ Ctrl-C stops all nodes gracefully. A second Ctrl-C exits at once.`,
 	cmd.Flags().StringVar(&archiveURL, "archive", "", archiveUsage)
 	cmd.Flags().StringVar(&archiveKeep, "archive-keep", archive.DefaultKeep, archiveKeepUsage)
 	cmd.Flags().StringVar(&o.logLevel, "log-level", "error", "log level: debug, info, warn or error")
-	cmd.Flags().IntVar(&o.multiplier, "raft-multiplier", 1, "multiplier of the 200 ms Raft timeouts, 1 to 10; raise it on a busy machine (env ONCED_RAFT_MULTIPLIER)")
+	cmd.Flags().IntVar(&o.multiplier, "raft-multiplier", 1,
+		"multiplier of the 200 ms Raft timeouts, 1 to 10; raise it on a busy machine (env ONCED_RAFT_MULTIPLIER)")
 	o.out.addFlag(cmd)
 	return cmd
 }
@@ -132,17 +137,20 @@ func (a *app) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logg
 		return err
 	}
 	defer block.Close()
+
 	if notice != "" {
 		fmt.Fprintln(a.stderr, notice)
 	}
 	if err := a.printDevStarting(block.Base, o); err != nil {
 		return err
 	}
+
 	halted := make(chan *cluster.HaltError, o.nodes)
 	instances, err := startDevNodes(ctx, block, o, logger, func(e *cluster.HaltError) { halted <- e })
 	if err != nil {
 		return nodeHaltExitError("dev", err)
 	}
+
 	ready := make(chan error, 1)
 	var status idem.ClusterStatus
 	go func() {
@@ -157,6 +165,7 @@ func (a *app) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logg
 		}
 		ready <- o.createNamespaces(limit, o.clusterLayout(block.Base).URLs())
 	}()
+
 	select {
 	case err = <-ready:
 		if ctx.Err() != nil {
@@ -169,11 +178,13 @@ func (a *app) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logg
 			err = a.printDevReady(block.Base, o, status)
 		}
 		if err != nil {
-			return errors.Join(&exitError{exitInternal, fmt.Sprintf("the nodes are not ready: %v", err), ""}, stopDevNodes(instances))
+			return errors.Join(&exitError{exitInternal, fmt.Sprintf("the nodes are not ready: %v", err), ""},
+				stopDevNodes(instances))
 		}
 	case e := <-halted:
 		return nodeHaltExitError("dev", e)
 	}
+
 	select {
 	case <-ctx.Done():
 		return stopDevNodes(instances)
@@ -200,6 +211,7 @@ func (o *devOptions) bindPorts() (b *localcluster.Block, notice string, err erro
 		}
 		port = kept
 	}
+
 	if port != 0 {
 		b, err = localcluster.BindBlock(port, o.nodes)
 		if err != nil {
@@ -219,6 +231,7 @@ func (o *devOptions) bindPorts() (b *localcluster.Block, notice string, err erro
 			notice = fmt.Sprintf("%v: taking the next free ports, from %d on", busy, b.Base)
 		}
 	}
+
 	if o.dataDir != "" && kept == 0 {
 		if err := saveDevPort(o.dataDir, o.nodes, b.Base); err != nil {
 			b.Close()
@@ -272,12 +285,16 @@ func saveDevPort(dir string, nodes, port int) error {
 
 // startDevNodes opens all nodes at the same time, because on the first start each waits for
 // the others.
-func startDevNodes(ctx context.Context, block *localcluster.Block, o devOptions, logger *slog.Logger, onHalt func(*cluster.HaltError)) ([]*server.Instance, error) {
+func startDevNodes(
+	ctx context.Context, block *localcluster.Block, o devOptions, logger *slog.Logger,
+	onHalt func(*cluster.HaltError),
+) ([]*server.Instance, error) {
 	plan := o.clusterLayout(block.Base)
 	members := make([]cluster.Member, o.nodes)
 	for n, node := range plan.Nodes {
 		members[n] = cluster.Member{ID: node.ID, Address: node.Peer}
 	}
+
 	instances := make([]*server.Instance, o.nodes)
 	var group errgroup.Group
 	for n := range instances {
@@ -360,7 +377,8 @@ func (a *app) printDevReady(base int, o devOptions, status idem.ClusterStatus) e
 			Endpoints []string `json:"endpoints"`
 		}{endpoints})
 	}
-	try := fmt.Sprintf("%s exec --key charge-%s -- sh -c 'echo card charged by process $$'", executableNameForShell(), strings.ToLower(rand.Text()[:6]))
+	try := fmt.Sprintf("%s exec --key charge-%s -- sh -c 'echo card charged by process $$'",
+		executableNameForShell(), strings.ToLower(rand.Text()[:6]))
 	_, err := fmt.Fprintf(a.stdout, `%s
 
 Paste these lines into another terminal. The command runs once. The second time

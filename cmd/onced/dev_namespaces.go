@@ -38,7 +38,11 @@ func (o *devOptions) createNamespaces(ctx context.Context, endpoints []string) e
 			_, err = client.do(ctx, withoutEnvironment, http.MethodPut, namespaceAPIPath(name), []byte("{}"), 0)
 		}
 		if hasErrorCode(err, idem.CodeNamespaceRetired) {
-			return &exitError{exitRefused, "the namespace " + name + " was deleted, and its name cannot be used again", "use another name, or another --data-dir"}
+			return &exitError{
+				exitRefused,
+				"the namespace " + name + " was deleted, and its name cannot be used again",
+				"use another name, or another --data-dir",
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("creating the namespace %s: %w", name, err)

@@ -22,9 +22,11 @@ func (a *app) encryptionCommand() *cobra.Command {
 		Long: `Nodes encrypt responses with a key from the file in their setting encryption-key-file.
 Add a key to that file on every node, and activate it. That turns encryption on, or
 rotates. Keep an old key in the file for as long as the status says that it is needed.`,
-		Example: "  (umask 077; onced encryption keygen >> encryption.keys)\n  onced encryption activate\n  onced encryption status",
-		Args:    cobra.ArbitraryArgs,
-		RunE:    showHelpOrRejectSubcommand,
+		Example: "  (umask 077; onced encryption keygen >> encryption.keys)\n" +
+			"  onced encryption activate\n" +
+			"  onced encryption status",
+		Args: cobra.ArbitraryArgs,
+		RunE: showHelpOrRejectSubcommand,
 	}
 	cmd.AddCommand(a.encryptionKeygenCommand(), a.encryptionActivateCommand(), a.encryptionStatusCommand())
 	return cmd
@@ -59,6 +61,7 @@ func (a *app) encryptionStatusCommand() *cobra.Command {
 			if err := a.printEncryptionStatus(status.Encryption, status.Nodes, client.out.json); err != nil || client.out.json {
 				return err
 			}
+
 			if !canCommitWrites(status) {
 				fmt.Fprintln(a.stdout, "\nThe cluster decides no writes, so this may be outdated: remove no key now.")
 			}
@@ -70,6 +73,7 @@ func (a *app) encryptionStatusCommand() *cobra.Command {
 			return nil
 		},
 	}
+
 	client.addFlags(cmd)
 	return cmd
 }
@@ -128,10 +132,12 @@ their keys, and encryption cannot be turned off again.`,
 				}
 				body.Key = id.String()
 			}
+
 			state, err := a.activateEncryptionKeyWithRetries(cmd.Context(), &client, body, wait)
 			if err != nil {
 				return a.explainCallError(err, errorHintSubject{verb: "encryption"}, client.out)
 			}
+
 			var status idem.ClusterStatus
 			if r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0); err == nil {
 				_ = unmarshalResponse(r, &status) // the key is current in any case
@@ -139,6 +145,7 @@ their keys, and encryption cannot be turned off again.`,
 			return a.printEncryptionStatus(state, status.Nodes, client.out.json)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().BoolVar(&body.Force, "force", false, "a majority of the voters is enough; nodes without the key grant no claims")
 	cmd.Flags().DurationVar(&wait, "wait", 3*time.Second, "how long to wait until the nodes have read the key")
@@ -149,7 +156,9 @@ their keys, and encryption cannot be turned off again.`,
 }
 
 // activateEncryptionKeyWithRetries tries again while a node may still have to read its key file.
-func (a *app) activateEncryptionKeyWithRetries(ctx context.Context, client *apiClient, body activateEncryptionKeyRequest, wait time.Duration) (*idem.Encryption, error) {
+func (a *app) activateEncryptionKeyWithRetries(
+	ctx context.Context, client *apiClient, body activateEncryptionKeyRequest, wait time.Duration,
+) (*idem.Encryption, error) {
 	for until := time.Now().Add(wait); ; {
 		state, err := a.activateEncryptionKey(ctx, client, body)
 		if !isActivationBlockedByKeyFiles(err) || time.Now().After(until) {
@@ -163,7 +172,9 @@ func (a *app) activateEncryptionKeyWithRetries(ctx context.Context, client *apiC
 	}
 }
 
-func (a *app) activateEncryptionKey(ctx context.Context, client *apiClient, body activateEncryptionKeyRequest) (*idem.Encryption, error) {
+func (a *app) activateEncryptionKey(
+	ctx context.Context, client *apiClient, body activateEncryptionKeyRequest,
+) (*idem.Encryption, error) {
 	if body.Key == "" {
 		status, err := a.fetchFreshClusterStatus(ctx, client)
 		if err != nil {
@@ -218,7 +229,11 @@ func findEncryptionKeyToActivate(s *idem.ClusterStatus) (string, error) {
 	case 1:
 		return last[0], nil
 	}
-	return "", &exitError{exitConflict, "the key files end with different keys: " + strings.Join(last, ", "), "give every node the same file"}
+	return "", &exitError{
+		exitConflict,
+		"the key files end with different keys: " + strings.Join(last, ", "),
+		"give every node the same file",
+	}
 }
 
 // isLastInEncryptionKeyFiles reports whether a key is the last one in each key file that has it.
@@ -269,7 +284,8 @@ func (a *app) printEncryptionStatus(e *idem.Encryption, nodes []idem.NodeStatus,
 	}
 	lines := []string{"KEY\tSTATE\tMISSING ON"}
 	for _, k := range e.Keys {
-		lines = append(lines, k.ID+"\t"+describeEncryptionKeyState(k, e.CurrentKey, nodes)+"\t"+orDash(strings.Join(k.MissingOn, ", ")))
+		lines = append(lines,
+			k.ID+"\t"+describeEncryptionKeyState(k, e.CurrentKey, nodes)+"\t"+orDash(strings.Join(k.MissingOn, ", ")))
 	}
 	fmt.Fprintln(a.stdout)
 	return printTableFittedToTerminal(a.stdout, lines...)

@@ -23,19 +23,23 @@ const keepKeyFileAdvice = "keep a copy of %s: without it, no stored response can
 
 // printInitEncryptionNextSteps ends the output of init --encrypt for machines.
 func (a *app) printInitEncryptionNextSteps(f clusterdir.Folder) {
-	fmt.Fprintf(a.stdout, keepKeyFileAdvice+"once the nodes run, turn encryption on: onced encryption activate\n", encryptionKeyFilePath(f))
+	fmt.Fprintf(a.stdout, keepKeyFileAdvice+"once the nodes run, turn encryption on: onced encryption activate\n",
+		encryptionKeyFilePath(f))
 }
 
 // printKubernetesEncryptionNextSteps ends the output of init --encrypt --kubernetes.
 func (a *app) printKubernetesEncryptionNextSteps(f clusterdir.Folder, r clusterdir.Release, pod string) {
-	fmt.Fprintf(a.stdout, "  kubectl -n %s exec %s -- onced encryption activate\n"+keepKeyFileAdvice, r.Namespace, pod, encryptionKeyFilePath(f))
+	fmt.Fprintf(a.stdout, "  kubectl -n %s exec %s -- onced encryption activate\n"+keepKeyFileAdvice,
+		r.Namespace, pod, encryptionKeyFilePath(f))
 }
 
 // encryptionSecretHelmAndKubectl returns what init --encrypt --kubernetes adds to the flags of helm, and the
 // command that makes the Secret.
 func encryptionSecretHelmAndKubectl(f clusterdir.Folder, r clusterdir.Release) (flag, command string) {
 	name := r.Name + "-encryption"
-	return " --set encryptionSecret=" + name, fmt.Sprintf("  kubectl -n %s create secret generic %s --from-file %s\n", r.Namespace, name, encryptionKeyFilePath(f))
+	return " --set encryptionSecret=" + name,
+		fmt.Sprintf("  kubectl -n %s create secret generic %s --from-file %s\n",
+			r.Namespace, name, encryptionKeyFilePath(f))
 }
 
 // warnOfMissingEncryptionKeys warns if the folder of a new node lacks a key that the cluster needs.
@@ -54,7 +58,8 @@ func (a *app) warnOfMissingEncryptionKeys(f clusterdir.Folder, p clusterdir.Node
 		return slices.ContainsFunc(keys, func(k encryption.Key) bool { return k.ID().String() == id })
 	})
 	if len(missing) > 0 {
-		fmt.Fprintf(a.stderr, "warning: the folder of %s lacks encryption keys that the cluster needs (%s): give it the key file of another node, and the setting encryption-key-file\n",
+		fmt.Fprintf(a.stderr, "warning: the folder of %s lacks encryption keys that the cluster needs (%s): "+
+			"give it the key file of another node, and the setting encryption-key-file\n",
 			p.ID, strings.Join(missing, ", "))
 	}
 }
@@ -65,7 +70,8 @@ func (a *app) printEncryptionAfterRestore(checker *server.RestoreChecker) {
 	ring, fault := checker.Config.Keyring()
 	if o.EncryptionKey == 0 {
 		if ring != nil || fault != nil {
-			fmt.Fprintln(a.stdout, "Encryption is OFF in this data. Turn it on before you open a namespace: onced encryption activate")
+			fmt.Fprintln(a.stdout,
+				"Encryption is OFF in this data. Turn it on before you open a namespace: onced encryption activate")
 		}
 		return
 	}
@@ -77,10 +83,13 @@ func (a *app) printEncryptionAfterRestore(checker *server.RestoreChecker) {
 	}
 	fmt.Fprintf(a.stdout, "Encryption is on, with key %s.", o.EncryptionKey)
 	if len(missing) > 0 {
-		fmt.Fprintf(a.stdout, " These settings LACK the keys %s: add them to the key file. Without them no key runs again, but their responses are not replayed.", strings.Join(missing, ", "))
+		fmt.Fprintf(a.stdout, " These settings LACK the keys %s: add them to the key file. "+
+			"Without them no key runs again, but their responses are not replayed.", strings.Join(missing, ", "))
 	}
 	fmt.Fprintln(a.stdout)
 	if keys := ring.InFile(); len(keys) > 0 && keys[len(keys)-1] != o.EncryptionKey {
-		fmt.Fprintf(a.stdout, "The key file ends with another key. If it is your newest, make it current before you open a namespace: onced encryption activate %s\n", keys[len(keys)-1])
+		fmt.Fprintf(a.stdout, "The key file ends with another key. "+
+			"If it is your newest, make it current before you open a namespace: onced encryption activate %s\n",
+			keys[len(keys)-1])
 	}
 }

@@ -73,6 +73,7 @@ func (a *app) followEvents(ctx context.Context, client *apiClient, path, after s
 	if after != "" {
 		caller.Header.Set("Last-Event-ID", after)
 	}
+
 	endpoints := caller.Endpoints
 	leaderless := false
 	for silent := false; ; {
@@ -88,6 +89,7 @@ func (a *app) followEvents(ctx context.Context, client *apiClient, path, after s
 			}
 			return err
 		}
+
 		if responded && !known || !silent {
 			fmt.Fprintf(a.stderr, "lost the stream from %s, reconnecting: %v\n", endpoints[0], err)
 		}
@@ -104,7 +106,9 @@ func (a *app) followEvents(ctx context.Context, client *apiClient, path, after s
 // printEventsFromOneNode prints the events of one node until the stream breaks. *leaderless says whether
 // the last node that responded knew no leader. It is kept between calls, so that a missing
 // leader is printed once, and not for each node.
-func (a *app) printEventsFromOneNode(ctx context.Context, caller apicall.SinglePassCaller, client *apiClient, path string, leaderless *bool) (responded bool, err error) {
+func (a *app) printEventsFromOneNode(
+	ctx context.Context, caller apicall.SinglePassCaller, client *apiClient, path string, leaderless *bool,
+) (responded bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	res, err := caller.Do(ctx, &apicall.Request{Method: http.MethodGet, Path: path, Stream: true})
@@ -115,11 +119,13 @@ func (a *app) printEventsFromOneNode(ctx context.Context, caller apicall.SingleP
 		return false, err
 	}
 	defer res.Stream.Close()
+
 	silence := time.AfterFunc(eventStreamIdleTimeout, func() { cancel(fmt.Errorf("no data for %s", eventStreamIdleTimeout)) })
 	defer silence.Stop()
 	election := time.AfterFunc(leaderlessTimeout, func() { cancel(errors.New("the node has no leader")) })
 	election.Stop()
 	defer election.Stop()
+
 	lines := bufio.NewReader(res.Stream)
 	var event serverSentEvent
 	for {
@@ -137,10 +143,13 @@ func (a *app) printEventsFromOneNode(ctx context.Context, caller apicall.SingleP
 		if !event.parseLine(strings.TrimRight(line, "\r\n")) {
 			continue
 		}
+
 		if event.id != "" {
 			caller.Header.Set("Last-Event-ID", event.id)
 		}
-		known := event.kind == "no_leader" && event.id == "" && *leaderless // the state of this node, not an event, and printed before
+
+		// Without an id, no_leader is this node's state and not an event, so it is printed only once.
+		known := event.kind == "no_leader" && event.id == "" && *leaderless
 		switch {
 		case event.kind == "no_leader":
 			*leaderless = true
@@ -186,6 +195,7 @@ func (a *app) printEvent(from *serverSentEvent, out outputFormat) error {
 	if err := unmarshalResponse(&apicall.Response{Body: []byte(from.data)}, &e); err != nil {
 		return err
 	}
+
 	gap := from.kind == "gap"
 	if out.json {
 		if gap {
@@ -194,14 +204,17 @@ func (a *app) printEvent(from *serverSentEvent, out outputFormat) error {
 		}
 		return a.printJSON(jsontext.Value(from.data))
 	}
+
 	if gap {
 		missed := "some"
 		if e.Missed > 0 {
 			missed = formatThousands(e.Missed)
 		}
-		_, err := fmt.Fprintf(a.stdout, "MISSED: %s events. See onced uncertain for keys that need an operator, and onced audit for operators' actions\n", missed)
+		_, err := fmt.Fprintf(a.stdout, "MISSED: %s events. "+
+			"See onced uncertain for keys that need an operator, and onced audit for operators' actions\n", missed)
 		return err
 	}
+
 	var what []string
 	if e.Count > 1 {
 		what = append(what, formatThousands(e.Count)+" times")
@@ -211,6 +224,7 @@ func (a *app) printEvent(from *serverSentEvent, out outputFormat) error {
 			what = append(what, more)
 		}
 	}
-	_, err := fmt.Fprintf(a.stdout, "%-20s  %-9s  %s\n", trimFractionalSeconds(e.Time), e.Kind, replaceBidiControls(strings.Join(what, ", ")))
+	_, err := fmt.Fprintf(a.stdout, "%-20s  %-9s  %s\n",
+		trimFractionalSeconds(e.Time), e.Kind, replaceBidiControls(strings.Join(what, ", ")))
 	return err
 }

@@ -88,17 +88,22 @@ limited by the namespace's maxResponseBytes, and redacted if it has redact set.`
 			return a.runExec(cmd.Context(), o, args)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVar(&o.key, "key", "", "idempotency key of this run, the same on all machines (required)")
 	addNamespaceFlag(cmd, &o.namespace)
-	flags.StringVar(&o.operation, "operation", "exec", "stable name of the operation; reusing the key for another operation is a conflict")
+	flags.StringVar(&o.operation, "operation", "exec",
+		"stable name of the operation; reusing the key for another operation is a conflict")
 	flags.DurationVar(&o.lease, "lease", 0, "lease, renewed while the command runs (default: the namespace's)")
 	flags.DurationVar(&o.ttl, "ttl", 0, "how long the outcome is replayed (default: the namespace's)")
 	flags.DurationVar(&o.wait, "wait", 24*time.Hour, "how long to wait for a run on another machine; 0s does not wait")
-	flags.DurationVar(&o.redriveFor, "redrive-for", 0, "how long after its first run an uncertain key may run again with the same $ONCED_EFFECT_ID: 1s to 30d")
-	flags.StringVar(&o.endpoints, "endpoints", "", "base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
-	flags.BoolVar(&o.noDiscovery, "no-discovery", false, "use only these endpoints, and not the addresses that the nodes advertise")
+	flags.DurationVar(&o.redriveFor, "redrive-for", 0,
+		"how long after its first run an uncertain key may run again with the same $ONCED_EFFECT_ID: 1s to 30d")
+	flags.StringVar(&o.endpoints, "endpoints", "",
+		"base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
+	flags.BoolVar(&o.noDiscovery, "no-discovery", false,
+		"use only these endpoints, and not the addresses that the nodes advertise")
 	o.trustFlags.addFlags(cmd)
 	addAPITokenFileFlag(cmd, &o.tokenFile)
 	flags.DurationVar(&o.timeout, "timeout", timeouts.Of(10*time.Second), "how long to keep trying to reach the cluster")
@@ -113,6 +118,7 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	if o.redriveFor != 0 && (o.redriveFor < idem.MinRedriveFor || o.redriveFor > idem.MaxRedriveFor) {
 		return usageErrorf("--redrive-for %s: use 1s to 30d", idem.FormatDuration(o.redriveFor))
 	}
+
 	list := o.endpoints
 	if list == "" {
 		list = a.getenv("ONCED_ENDPOINTS")
@@ -120,6 +126,7 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	if list == "" {
 		list = defaultEndpoint
 	}
+
 	options := o.trustFlags.clientOptions(a)
 	if o.noDiscovery {
 		options = append(options, client.WithoutDiscovery())
@@ -133,23 +140,34 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 		return usageErrorf("%v", err)
 	}
 	defer c.Close()
+
 	ctx, signals := execchild.HandleSignals(ctx, func() bool { return isTerminal(os.Stdin) })
 	defer signals.Stop()
 	child := &execchild.Child{
-		Args: args, Stdin: a.stdin, Stdout: unwrapEscapingWriter(a.stdout), Stderr: unwrapEscapingWriter(a.stderr), Warnings: a.stderr,
-		Signals: signals, RecordLimit: fetchExecOutputLimit(ctx, c), Client: c, Lease: o.lease,
+		Args:        args,
+		Stdin:       a.stdin,
+		Stdout:      unwrapEscapingWriter(a.stdout),
+		Stderr:      unwrapEscapingWriter(a.stderr),
+		Warnings:    a.stderr,
+		Signals:     signals,
+		RecordLimit: fetchExecOutputLimit(ctx, c),
+		Client:      c,
+		Lease:       o.lease,
 	}
 	out, err := client.Do(ctx, c, client.Call{
 		Key: o.key, Operation: o.operation, Request: execRequestForFingerprint(args),
 		TTL: o.ttl, Lease: o.lease, Wait: o.wait, ClaimTimeout: o.timeout, RedriveFor: o.redriveFor,
 	}, child.Run, client.Detached())
-	signals.RestoreDefaults() // a reader who takes nothing must not make exec deaf to signals
+	signals.RestoreDefaults() // a signal must still end exec while it blocks on output that nobody reads
+
 	for _, note := range child.Notes {
 		fmt.Fprintln(a.stderr, "onced:", note)
 	}
-	if u, ok := errors.AsType[*client.UnrecordedError](err); ok && child.Result != nil && errors.Is(u.Err, client.ErrUnauthorized) {
+	if u, ok := errors.AsType[*client.UnrecordedError](err); ok && child.Result != nil &&
+		errors.Is(u.Err, client.ErrUnauthorized) {
 		err = a.awaitExecCommitAfterUnauthorized(c, o, child.Result.ExitCode, err)
 	}
+
 	switch {
 	case err == nil && out.Replayed:
 		return a.replayRecordedExecOutput(&out.Value, out.Record)
@@ -173,7 +191,8 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 // Close would wait only a few seconds for that. It returns refused if the outcome is still
 // not recorded after execSettleTimeout.
 func (a *app) awaitExecCommitAfterUnauthorized(c *client.Client, o execOptions, exitCode int, refused error) error {
-	fmt.Fprintf(a.stderr, "onced: the command ended, and the cluster refuses the API token: trying for %s to record the outcome; if you stop that, record it with: %s\n",
+	fmt.Fprintf(a.stderr, "onced: the command ended, and the cluster refuses the API token: "+
+		"trying for %s to record the outcome; if you stop that, record it with: %s\n",
 		humanDuration(execSettleTimeout), manualExecCommitCommandLine(refused, o, exitCode))
 	ctx, cancel := context.WithTimeout(context.Background(), execSettleTimeout)
 	defer cancel()
@@ -222,6 +241,7 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 	if o.namespace != defaultNamespace {
 		on = " -n " + o.namespace
 	}
+
 	if errors.Is(err, client.ErrNotStarted) {
 		code := exitExecFailed
 		switch {
@@ -232,43 +252,65 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 		}
 		if u, ok := errors.AsType[*client.UnrecordedError](err); ok {
 			return &exitError{
-				code, fmt.Sprintf("%s did not start (%v), and its key could not be released: %v", quote(child.Args[0]), unwrapProcessStartError(u.Run), u.Err),
-				"once the key is uncertain, free it: onced resolve " + o.key + on + " --token " + u.Token + " --verdict not_applied --unbound --reason WHY --actor YOU",
+				code,
+				fmt.Sprintf("%s did not start (%v), and its key could not be released: %v",
+					quote(child.Args[0]), unwrapProcessStartError(u.Run), u.Err),
+				"once the key is uncertain, free it: onced resolve " + o.key + on + " --token " + u.Token +
+					" --verdict not_applied --unbound --reason WHY --actor YOU",
 			}
 		}
-		return &exitError{code, fmt.Sprintf("%s did not start, and its key was released: %v", quote(child.Args[0]), unwrapProcessStartError(err)), ""}
+		return &exitError{
+			code,
+			fmt.Sprintf("%s did not start, and its key was released: %v",
+				quote(child.Args[0]), unwrapProcessStartError(err)),
+			"",
+		}
 	}
 	if !child.Started && child.Signals.Interrupted() && !errors.Is(err, client.ErrUncertain) {
 		return &exitError{exitExecFailed, "interrupted before it began: nothing ran", ""}
 	}
+
 	resolve := func(token string) string {
-		hint := "check what happened, then resolve the key: onced resolve " + o.key + on + " --token " + token + " --verdict committed|failed|not_applied --reason WHY --actor YOU"
+		hint := "check what happened, then resolve the key: onced resolve " + o.key + on +
+			" --token " + token + " --verdict committed|failed|not_applied --reason WHY --actor YOU"
 		if o.redriveFor != 0 {
-			hint += "\n  if onced key get shows an effect id, look for that at the receiver; failed and not_applied then need --all-attempts"
+			hint += "\n  if onced key get shows an effect id, look for that at the receiver; " +
+				"failed and not_applied then need --all-attempts"
 		}
 		return hint
 	}
 	if u, ok := errors.AsType[*client.UncertainError](err); ok {
 		if child.StoppedFor != nil {
 			return &exitError{
-				exitExecFailed, fmt.Sprintf("exec sent SIGTERM to the command, which may have done some or all of its work, and did not record its %v: %v", u.Err, child.StoppedFor),
-				"check that none of its processes is left; then see whether another attempt has the key, or it needs a verdict: onced key get " + o.key + on,
+				exitExecFailed,
+				fmt.Sprintf("exec sent SIGTERM to the command, which may have done some or all of its work, "+
+					"and did not record its %v: %v", u.Err, child.StoppedFor),
+				"check that none of its processes is left; " +
+					"then see whether another attempt has the key, or it needs a verdict: onced key get " + o.key + on,
 			}
 		}
 		if child.Redriven || !child.Started {
 			return &exitError{
-				exitExecFailed, fmt.Sprintf("the redrive failed (%v), and an earlier run may have taken effect", unwrapProcessStartError(u.Err)),
+				exitExecFailed,
+				fmt.Sprintf("the redrive failed (%v), and an earlier run may have taken effect",
+					unwrapProcessStartError(u.Err)),
 				"run the same command again; or " + resolve(u.Token),
 			}
 		}
-		return &exitError{exitExecFailed, fmt.Sprintf("the command started, and its outcome is unknown: %v", u.Err), resolve(u.Token)}
+		return &exitError{
+			exitExecFailed,
+			fmt.Sprintf("the command started, and its outcome is unknown: %v", u.Err),
+			resolve(u.Token),
+		}
 	}
+
 	p, ok := errors.AsType[*idem.Error](err)
 	if !ok {
 		return &exitError{exitExecFailed, fmt.Sprintf("nothing ran: %v", err), ""}
 	}
 	sentence := fmt.Sprintf("nothing ran: %s (%s)", cmp.Or(p.Detail, "it was refused"), p.Code)
-	hint := a.hintForErrorCode(&apicall.Refusal{Problem: idem.Problem{Code: p.Code, Verdict: p.Verdict}}, errorHintSubject{verb: "exec", namespace: o.namespace, key: o.key})
+	hint := a.hintForErrorCode(&apicall.Refusal{Problem: idem.Problem{Code: p.Code, Verdict: p.Verdict}},
+		errorHintSubject{verb: "exec", namespace: o.namespace, key: o.key})
 	switch p.Code {
 	case idem.CodeUncertain:
 		sentence = "an earlier run started, and its outcome is unknown (" + string(p.Code) + ")"
@@ -322,9 +364,11 @@ func execUnrecordedOutcomeMessage(err error, o execOptions, exitCode int) string
 	}
 	if errors.Is(cause, client.ErrNamespaceRetired) {
 		return "the command ended and its outcome was not recorded, because its namespace was deleted (namespace_retired): " +
-			"in the cluster that has the namespace after a move or a restore, record it with: " + manualExecCommitCommandLine(err, o, exitCode)
+			"in the cluster that has the namespace after a move or a restore, record it with: " +
+			manualExecCommitCommandLine(err, o, exitCode)
 	}
-	return fmt.Sprintf("the command ended and its outcome was not recorded (%v): record it with: %s", cause, manualExecCommitCommandLine(err, o, exitCode))
+	return fmt.Sprintf("the command ended and its outcome was not recorded (%v): record it with: %s",
+		cause, manualExecCommitCommandLine(err, o, exitCode))
 }
 
 // manualExecCommitCommandLine returns the command line that records an exit code which err has left

@@ -12,7 +12,8 @@ import (
 
 // isAttemptUnknown reports whether the cluster has refused an outcome because it has no record of the attempt.
 func isAttemptUnknown(err error) bool {
-	return errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrNamespaceNotFound) || errors.Is(err, client.ErrStaleToken)
+	return errors.Is(err, client.ErrNotFound) ||
+		errors.Is(err, client.ErrNamespaceNotFound) || errors.Is(err, client.ErrStaleToken)
 }
 
 // execImportHint says how to record an exit code if a restore has lost the attempt. An import gives the key
@@ -22,13 +23,15 @@ func execImportHint(o execOptions, exitCode int, namespaceTTL time.Duration) str
 	switch {
 	case o.ttl <= namespaceTTL:
 	case namespaceTTL == 0: // a printed ns set could lower the ttl
-		steps = fmt.Sprintf("first raise its ttl to at least %s with onced ns set, and then %s", idem.FormatDuration(o.ttl), steps)
+		steps = fmt.Sprintf("first raise its ttl to at least %s with onced ns set, and then %s",
+			idem.FormatDuration(o.ttl), steps)
 	default:
 		steps += fmt.Sprintf("onced ns set %s --ttl %s && ", o.namespace, idem.FormatDuration(o.ttl))
 	}
 
 	row := fmt.Sprintf(`{"key":"%s","verdict":"committed","response":{"exitCode":%d}}`, o.key, exitCode)
-	return fmt.Sprintf("if a restore has lost this attempt, it could run again; while the namespace is held, %secho '%s' | onced import -n %s --stored --from -",
+	return fmt.Sprintf("if a restore has lost this attempt, it could run again; "+
+		"while the namespace is held, %secho '%s' | onced import -n %s --stored --from -",
 		steps, row, o.namespace)
 }
 

@@ -15,8 +15,13 @@ import (
 func (a *app) replayRecordedExecOutput(r *execchild.Result, rec *idem.Record) error {
 	stdout, stderr, err := r.Output()
 	if err != nil {
-		return &exitError{exitExecFailed, fmt.Sprintf("it ran, but its record was not written by onced exec: %v", err), inspectKeyHint(rec)}
+		return &exitError{
+			exitExecFailed,
+			fmt.Sprintf("it ran, but its record was not written by onced exec: %v", err),
+			inspectKeyHint(rec),
+		}
 	}
+
 	_, err = a.stdout.Write(stripColoursOnTerminal(a.stdout, stdout))
 	if _, failed := a.stderr.Write(stripColoursOnTerminal(a.stderr, stderr)); err == nil {
 		err = failed
@@ -24,14 +29,18 @@ func (a *app) replayRecordedExecOutput(r *execchild.Result, rec *idem.Record) er
 	if err != nil {
 		return &exitError{exitExecFailed, fmt.Sprintf("it ran before, and its output cannot be written: %v", err), ""}
 	}
+
 	if r.OutputOmitted {
 		fmt.Fprintln(a.stderr, "onced: it ran before; its output was too large to keep, or was interrupted")
 	}
 	if len(rec.Redacted) > 0 {
-		fmt.Fprintf(a.stderr, "onced: it ran before; secrets in its output were not kept (%s)\n", strings.Join(rec.Redacted, ", "))
+		fmt.Fprintf(a.stderr, "onced: it ran before; secrets in its output were not kept (%s)\n",
+			strings.Join(rec.Redacted, ", "))
 	}
 	if r.ExitCode != 0 { // a success adds nothing, because cron mails all output
-		fmt.Fprintf(a.stderr, "onced: it ran before and ended with exit code %d at %s; to run it again, use another --key\n", r.ExitCode, rec.SettledAt)
+		fmt.Fprintf(a.stderr,
+			"onced: it ran before and ended with exit code %d at %s; to run it again, use another --key\n",
+			r.ExitCode, rec.SettledAt)
 	}
 	return silentExitError(r.ExitCode)
 }
@@ -52,11 +61,19 @@ func stripColoursOnTerminal(w io.Writer, output []byte) []byte {
 func execErrorForSettledKey(rec *idem.Record, err error) error {
 	switch {
 	case rec.Status == "failed":
-		return &exitError{exitExecFailed, "it ran before, and was recorded as failed (" + rec.ErrorCode + ")", inspectKeyHint(rec)}
+		return &exitError{
+			exitExecFailed,
+			"it ran before, and was recorded as failed (" + rec.ErrorCode + ")",
+			inspectKeyHint(rec),
+		}
 	case rec.ResponseOmitted: // exec commits failures too
 		return &exitError{exitExecFailed, "it ran before, and its exit code is not kept", inspectKeyHint(rec)}
 	case rec.Response != nil:
-		return &exitError{exitExecFailed, fmt.Sprintf("it ran before, but its record was not written by onced exec: %v", err), inspectKeyHint(rec)}
+		return &exitError{
+			exitExecFailed,
+			fmt.Sprintf("it ran before, but its record was not written by onced exec: %v", err),
+			inspectKeyHint(rec),
+		}
 	}
 	return nil
 }

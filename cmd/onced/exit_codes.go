@@ -82,13 +82,25 @@ func asExitError(err error) *exitError {
 	if e, ok := errors.AsType[*listen.Error](err); ok {
 		return listenExitError(e)
 	}
+
 	if e, ok := errors.AsType[*clusterdir.Error](err); ok {
-		codes := [...]int{clusterdir.Failed: exitInternal, clusterdir.Invalid: exitUsage, clusterdir.Exists: exitConflict, clusterdir.Missing: exitNotFound}
+		codes := [...]int{
+			clusterdir.Failed:  exitInternal,
+			clusterdir.Invalid: exitUsage,
+			clusterdir.Exists:  exitConflict,
+			clusterdir.Missing: exitNotFound,
+		}
 		return &exitError{codes[e.Kind], e.Message, e.Hint}
 	}
+
 	if e, ok := errors.AsType[*apicall.NotFromNodeError](err); ok {
-		return &exitError{exitCodeForProblem("", e.Response.Status), "no node of onced answered: " + e.Error(), nonNodeResponseHint(e)}
+		return &exitError{
+			exitCodeForProblem("", e.Response.Status),
+			"no node of onced answered: " + e.Error(),
+			nonNodeResponseHint(e),
+		}
 	}
+
 	if e, ok := errors.AsType[*backup.DamagedError](err); ok {
 		if errors.Is(e.Err, fs.ErrPermission) {
 			return &exitError{exitInternal, e.Name + " cannot be read: " + e.Err.Error(), ""}

@@ -36,6 +36,7 @@ func (a *app) explainCommand() *cobra.Command {
 	for i, e := range errcode.All {
 		codes[i] = string(e.Code)
 	}
+
 	cmd := &cobra.Command{
 		Use:   "explain [CODE]",
 		Short: "Explain an error code of a node or a gateway",
@@ -50,6 +51,7 @@ a retry or a new key is safe. Without CODE, list all codes. This works offline.`
 			if len(args) == 0 {
 				return a.printAllErrorCodes(out)
 			}
+
 			e, ok := findErrorCode(args[0])
 			if !ok {
 				hint := "list them with: onced explain"
@@ -61,12 +63,14 @@ a retry or a new key is safe. Without CODE, list all codes. This works offline.`
 				}
 				return &exitError{exitNotFound, "there is no code " + quote(args[0]), hint}
 			}
+
 			if out.json {
 				return a.printJSON(newErrorCodeExplanation(e))
 			}
 			return a.printErrorCodeExplanation(newErrorCodeExplanation(e))
 		},
 	}
+
 	out.addFlag(cmd)
 	return cmd
 }
@@ -106,7 +110,8 @@ func (a *app) printAllErrorCodes(out outputFormat) error {
 	for _, e := range errcode.All {
 		x := newErrorCodeExplanation(e)
 		first, _, _ := strings.Cut(x.Meaning, ". ")
-		lines = append(lines, fmt.Sprintf("%s\t%d\t%d\t%s\t%s", x.Code, x.Status, x.ExitCode, yesNo(x.Retryable), strings.TrimSuffix(first, ".")))
+		lines = append(lines, fmt.Sprintf("%s\t%d\t%d\t%s\t%s",
+			x.Code, x.Status, x.ExitCode, yesNo(x.Retryable), strings.TrimSuffix(first, ".")))
 	}
 	printTable(a.stdout, lines...)
 	_, err := fmt.Fprintln(a.stdout, "\nFor causes and remedies: onced explain CODE")

@@ -99,7 +99,9 @@ func (a *app) runGateway(cmd *cobra.Command, configFile string) error {
 		Nearest: suggestSpelling,
 	}
 	names := strings.TrimPrefix(configFile+" or a secret-file", " or ")
-	c, err := fsguard.Await(cmd.Context(), names, a.reportSlowFileAtStart, func() (*gatewayserver.Config, error) { return gatewayserver.Load(source) })
+	c, err := fsguard.Await(cmd.Context(), names, a.reportSlowFileAtStart, func() (*gatewayserver.Config, error) {
+		return gatewayserver.Load(source)
+	})
 	if err != nil {
 		return err
 	}

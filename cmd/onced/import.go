@@ -83,32 +83,48 @@ To settle an uncertain key, use onced resolve instead.`,
 			if err != nil {
 				return usageErrorf("--from: %v", err)
 			}
+
 			if reason == "" {
 				reason = "onced import --from " + from
 			}
-			im := &importer{app: a, client: &client, namespace: namespace, reason: reason, actor: actor, total: idem.ToldAnswer{Refused: []idem.ToldError{}}}
+			im := &importer{
+				app:       a,
+				client:    &client,
+				namespace: namespace,
+				reason:    reason,
+				actor:     actor,
+				total:     idem.ToldAnswer{Refused: []idem.ToldError{}},
+			}
 			im.stored, im.DryRun, im.verdicts, im.warned = stored, dryRun, map[string]string{}, map[string]bool{}
 			err = im.importAll(cmd.Context(), next)
 			if printErr := im.printTotals(); printErr != nil {
 				return printErr
 			}
+
 			if err == nil && im.refused > 0 && dryRun {
 				return &exitError{exitConflict, pluralize(im.refused, "outcome", "outcomes") + " would not be recorded", ""}
 			}
 			if err == nil && im.refused > 0 {
-				left := pluralize(im.refused, "outcome was not recorded, and its key is unchanged", "outcomes were not recorded, and their keys are unchanged")
+				left := pluralize(im.refused, "outcome was not recorded, and its key is unchanged",
+					"outcomes were not recorded, and their keys are unchanged")
 				inspect := errorHintSubject{namespace: namespace}.commandLineWithNamespace("key get --sent KEY")
-				return &exitError{exitConflict, left, "correct each row that is malformed, and inspect the other keys: " + inspect}
+				return &exitError{
+					exitConflict,
+					left,
+					"correct each row that is malformed, and inspect the other keys: " + inspect,
+				}
 			}
 			return err
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&from, "from", "", "file to import, or - for standard input (required)")
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&reason, "reason", "", "source of the outcomes, for the audit trail (default: the file name)")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the file, show counts and the first keys, and change nothing")
-	cmd.Flags().BoolVar(&stored, "stored", false, "import keys verbatim: they are in stored form, or pass through no gateway or middleware")
+	cmd.Flags().BoolVar(&stored, "stored", false,
+		"import keys verbatim: they are in stored form, or pass through no gateway or middleware")
 	addActorFlag(cmd, &actor)
 	client.addFlags(cmd)
 	return cmd
@@ -154,11 +170,13 @@ func (im *importer) importAll(ctx context.Context, next outcomefile.Next) (err e
 	if im.ns, err = lookup.fetchNamespace(ctx, im.namespace); err != nil {
 		return im.explainCallError(err, errorHintSubject{verb: "settle", namespace: im.namespace}, outputFormat{})
 	}
+
 	group, calls := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentImportCalls)
 	if im.DryRun {
 		group.SetLimit(1)
 	}
+
 	var batch, aliases []importRow // rows under their first stored key, and under further ones
 	bytes := 0
 	send := func() {
@@ -166,6 +184,7 @@ func (im *importer) importAll(ctx context.Context, next outcomefile.Next) (err e
 		group.Go(func() error { return im.sendBatch(calls, first, further) })
 		batch, aliases, bytes = nil, nil, 0
 	}
+
 	for calls.Err() == nil {
 		row, names, err := im.readRow(next)
 		if errors.Is(err, io.EOF) {
@@ -175,6 +194,7 @@ func (im *importer) importAll(ctx context.Context, next outcomefile.Next) (err e
 			send()
 			return errors.Join(group.Wait(), err)
 		}
+
 		if len(batch)+len(aliases)+len(names) > maxOutcomesPerCall || bytes+len(names)*len(row.Response) >= maxBytesPerCall {
 			send() // a row's aliases depend on the result for its first key
 		}
@@ -190,6 +210,7 @@ func (im *importer) importAll(ctx context.Context, next outcomefile.Next) (err e
 			}
 		}
 	}
+
 	send()
 	if err := group.Wait(); err != nil || ctx.Err() == nil {
 		return err
@@ -210,8 +231,11 @@ func (im *importer) readRow(next outcomefile.Next) (outcomefile.Row, []string, e
 	if err != nil {
 		return row, nil, usageErrorf("--from: %v", err)
 	}
+
 	if row.Namespace != "" && row.Namespace != im.namespace {
-		im.reportRefusedRow(row.Key, idem.CodeInvalidRequest, fmt.Sprintf("line %d: it belongs to the namespace %.64q, and this is %s", row.Line, row.Namespace, im.namespace))
+		im.reportRefusedRow(row.Key, idem.CodeInvalidRequest,
+			fmt.Sprintf("line %d: it belongs to the namespace %.64q, and this is %s",
+				row.Line, row.Namespace, im.namespace))
 		return row, nil, nil
 	}
 	names, err := im.storedKeysOfRow(row)
@@ -219,6 +243,7 @@ func (im *importer) readRow(next outcomefile.Next) (outcomefile.Row, []string, e
 		im.reportRefusedRow(row.Key, wrong.Code, fmt.Sprintf("line %d: %s", row.Line, wrong.Detail))
 		return row, nil, nil
 	}
+
 	for _, why := range alteredOnReplayWarnings(row.Response, im.ns) {
 		im.warnOnce(row, why)
 	}
@@ -232,6 +257,7 @@ func (im *importer) sendBatch(ctx context.Context, rows, aliases []importRow) er
 	if im.DryRun {
 		call = im.predictDryRunResponse
 	}
+
 	reported := map[int]bool{}
 	for i, list := range []*[]importRow{&rows, &aliases} {
 		part := *list
@@ -242,6 +268,7 @@ func (im *importer) sendBatch(ctx context.Context, rows, aliases []importRow) er
 		if err != nil {
 			return im.explainCallError(err, errorHintSubject{verb: "settle", namespace: im.namespace}, outputFormat{})
 		}
+
 		if i == 0 {
 			im.addToTotals(result)
 			aliases = dropAliasesOfRedrivenKeys(aliases, rows, result.Refused)
@@ -262,7 +289,8 @@ func dropAliasesOfRedrivenKeys(aliases, rows []importRow, refused []idem.ToldErr
 		i := slices.IndexFunc(rows, func(row importRow) bool { return row.stored == r.Key })
 		if r.Code == idem.CodeUncertain && i >= 0 {
 			aliases = slices.DeleteFunc(aliases, func(alias importRow) bool {
-				return alias.Key == rows[i].Key && alias.Caller == rows[i].Caller && alias.Mode == rows[i].Mode && alias.Verdict == "failed"
+				return alias.Key == rows[i].Key && alias.Caller == rows[i].Caller &&
+					alias.Mode == rows[i].Mode && alias.Verdict == "failed"
 			})
 		}
 	}
@@ -304,7 +332,8 @@ func (im *importer) addToTotals(part idem.ToldAnswer) {
 	before := im.total.Recorded + im.total.Unchanged
 	im.total.Recorded += part.Recorded
 	im.total.Unchanged += part.Unchanged
-	if done := im.total.Recorded + im.total.Unchanged; done/importProgressRows > before/importProgressRows && !im.client.out.json {
+	done := im.total.Recorded + im.total.Unchanged
+	if done/importProgressRows > before/importProgressRows && !im.client.out.json {
 		fmt.Fprintf(im.stderr, "%s rows so far\n", formatThousands(int64(done)))
 	}
 }
@@ -315,7 +344,11 @@ func (im *importer) reportRefusedRow(key string, code idem.Code, detail string) 
 	defer im.mu.Unlock()
 	im.refused++
 	if im.client.out.json {
-		im.total.Refused = append(im.total.Refused, idem.ToldError{Key: strings.ToValidUTF8(key, "\ufffd"), Code: code, Detail: strings.ToValidUTF8(detail, "\ufffd")})
+		im.total.Refused = append(im.total.Refused, idem.ToldError{
+			Key:    strings.ToValidUTF8(key, "\ufffd"),
+			Code:   code,
+			Detail: strings.ToValidUTF8(detail, "\ufffd"),
+		})
 		return
 	}
 	if key != "" && idem.CheckKey(key) != nil {

@@ -37,6 +37,7 @@ func (im *importer) predictDryRunResponse(ctx context.Context, rows []importRow)
 		if len(im.Samples) < maxSampleKeys {
 			im.Samples = append(im.Samples, importDryRunSample{row.Line, row.Key, row.Caller, row.Verdict, row.stored})
 		}
+
 		status, known := im.verdicts[row.stored]
 		switch {
 		case known:
@@ -51,17 +52,31 @@ func (im *importer) predictDryRunResponse(ctx context.Context, rows []importRow)
 		if status == statusRedriven && row.Verdict == "committed" {
 			status, im.verdicts[row.stored] = "", row.Verdict
 		}
+
 		switch status {
 		case statusRedriven:
-			result.Refused = append(result.Refused, idem.ToldError{Key: row.stored, Code: idem.CodeUncertain, Detail: "the key was redriven, and an earlier attempt may have succeeded; below feature level 4 it would be recorded regardless"})
+			result.Refused = append(result.Refused, idem.ToldError{
+				Key:  row.stored,
+				Code: idem.CodeUncertain,
+				Detail: "the key was redriven, and an earlier attempt may have succeeded; " +
+					"below feature level 4 it would be recorded regardless",
+			})
 		case "":
 			result.Recorded++
 		case row.Verdict:
 			result.Unchanged++
 		case "pending":
-			result.Refused = append(result.Refused, idem.ToldError{Key: row.stored, Code: idem.CodeInFlight, Detail: "an attempt holds the key"})
+			result.Refused = append(result.Refused, idem.ToldError{
+				Key:    row.stored,
+				Code:   idem.CodeInFlight,
+				Detail: "an attempt holds the key",
+			})
 		default:
-			result.Refused = append(result.Refused, idem.ToldError{Key: row.stored, Code: idem.CodeAlreadySettled, Detail: "the key is " + status + ", and this says " + row.Verdict})
+			result.Refused = append(result.Refused, idem.ToldError{
+				Key:    row.stored,
+				Code:   idem.CodeAlreadySettled,
+				Detail: "the key is " + status + ", and this says " + row.Verdict,
+			})
 		}
 	}
 	return result, nil
@@ -99,7 +114,8 @@ func (im *importer) printDryRunSamples() error {
 	}
 	lines = append(lines, "")
 	if im.NotCompared > 0 {
-		lines = append(lines, "only the first "+formatThousands(maxDryRunLookups)+" keys were looked up in the cluster; the others count as new")
+		lines = append(lines, "only the first "+formatThousands(maxDryRunLookups)+
+			" keys were looked up in the cluster; the others count as new")
 	}
 	if im.ns.HeldSince == "" {
 		lines = append(lines, "the namespace must be held first: onced ns hold "+im.namespace+" --reason WHY")

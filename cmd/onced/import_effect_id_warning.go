@@ -22,7 +22,8 @@ func (im *importer) warnIfKeyIsEffectID(ctx context.Context, row outcomefile.Row
 	im.effectIDLookups++
 	if _, err := im.client.do(ctx, im.app, "GET", namespaceAPIPath(im.namespace, "records", stored), nil, 0); err != nil {
 		im.effectIDLookups = maxEffectIDLookups
-		im.warnOnce(row, "the cluster does not know this key, and it looks like an effect id. With redrive, receivers get that id in place of the key. "+
+		im.warnOnce(row, "the cluster does not know this key, and it looks like an effect id. "+
+			"With redrive, receivers get that id in place of the key. "+
 			`Importing it protects nothing: the retry would run again. See docs/keys/import.md, "Keys with redrive"`)
 	}
 }

@@ -15,7 +15,8 @@ func (im *importer) storedKeysOfRow(row outcomefile.Row) ([]string, error) {
 	k, rule := sentkey.Key{Sent: row.Key, Caller: row.Caller, Mode: row.Mode}, callerRuleOf(im.ns)
 	bare := k.Caller == "" && k.Mode == ""
 	if im.stored && !bare {
-		return nil, usageErrorf("line %d has a caller or a mode, which --stored would ignore: leave out one or the other", row.Line)
+		return nil, usageErrorf(
+			"line %d has a caller or a mode, which --stored would ignore: leave out one or the other", row.Line)
 	}
 	if im.stored || k.Caller == "" && sentkey.IsDigest(k.Sent) {
 		if err := idem.CheckKey(k.Sent); err != nil {
@@ -26,25 +27,36 @@ func (im *importer) storedKeysOfRow(row outcomefile.Row) ([]string, error) {
 	if err := k.Check(); err != nil && (!bare || idem.CheckKey(k.Sent) != nil) { // the API's keys may be longer
 		return nil, err
 	}
+
 	keys := []sentkey.Key{k}
 	switch separate := sentkey.SeparatesCallers(rule); {
 	case separate && !row.HasCaller:
 		return nil, &exitError{
-			exitUsage, fmt.Sprintf("line %d has no caller, and %s identifies callers by %s: a retry would not find the key, and run again; nothing from there on was read", row.Line, im.namespace, rule),
+			exitUsage,
+			fmt.Sprintf("line %d has no caller, and %s identifies callers by %s: "+
+				"a retry would not find the key, and run again; nothing from there on was read",
+				row.Line, im.namespace, rule),
 			"add a column caller with the id of each key's caller; for keys that pass no gateway or middleware: --stored",
 		}
 	case separate && k.Caller == "":
-		return nil, &idem.Error{Code: idem.CodeInvalidRequest, Detail: "caller is empty: give the id of the caller that sent the key"}
+		return nil, &idem.Error{
+			Code:   idem.CodeInvalidRequest,
+			Detail: "caller is empty: give the id of the caller that sent the key",
+		}
 	case rule == "none":
 		keys[0] = k.WithoutCaller()
 	case !separate && k.Caller != "":
-		im.warnOnce(row, "the namespace has no caller rule, so these keys count for all callers. To keep them apart, first: onced ns set "+im.namespace+" --caller RULE")
+		im.warnOnce(row, "the namespace has no caller rule, so these keys count for all callers. "+
+			"To keep them apart, first: onced ns set "+im.namespace+" --caller RULE")
 		keys = append(keys, k.WithoutCaller())
 	}
-	// The cluster knows no routes. This setting is that of the preset gateway, which is for trades.
+
+	// The cluster knows no routes. But the policy preset gateway, which is for trades, rejects duplicates.
 	if on := im.ns.Policy.OnDuplicate; !row.HasMode && on != nil && *on != "replay" {
-		im.warnOnce(row, "there is no column mode. A route with key-mode, such as trading-webhook, takes these keys for live ones, and would run test requests with them again")
+		im.warnOnce(row, "there is no column mode. A route with key-mode, such as trading-webhook, "+
+			"takes these keys for live ones, and would run test requests with them again")
 	}
+
 	var names []string
 	for _, k := range keys {
 		names = append(names, k.NamesToImport()...)

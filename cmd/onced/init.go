@@ -54,10 +54,13 @@ nodes' directories as Secrets; apply them again after --renew or onced node add.
 	cmd.Flags().StringVar(&flags.dir, "dir", "onced-cluster", "output directory; created if it is missing")
 	cmd.Flags().BoolVar(&flags.encrypt, "encrypt", false, "also make a key that encrypts stored responses (see onced encryption)")
 	cmd.Flags().BoolVar(&flags.renew, "renew", false, "renew the certificates of all nodes and clients in --dir")
-	cmd.Flags().BoolVar(&flags.newCA, "new-ca", false, "replace the certificate authority in --dir by a new one for the same cluster")
+	cmd.Flags().BoolVar(&flags.newCA, "new-ca", false,
+		"replace the certificate authority in --dir by a new one for the same cluster")
 	cmd.Flags().StringVar(&flags.client, "client", "", "issue a client certificate for this NAME")
 	cmd.Flags().StringSliceVar(&flags.hosts, "host", nil, hostUsage)
-	cmd.Flags().StringVar(&flags.kubernetes, "kubernetes", "", "NAMESPACE[/RELEASE] of the Helm chart: the nodes are its pods; with --renew, add their names to the certificates")
+	cmd.Flags().StringVar(&flags.kubernetes, "kubernetes", "",
+		"NAMESPACE[/RELEASE] of the Helm chart: the nodes are its pods; "+
+			"with --renew, add their names to the certificates")
 	cmd.Flags().IntVar(&flags.replicas, "replicas", 3, "number of pods, with --kubernetes")
 	cmd.Flags().BoolVar(&flags.secrets, "secrets", false, "print a Kubernetes Secret for each node in --dir")
 	return cmd
@@ -68,6 +71,7 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 	if err := clusterdir.CheckHosts(hosts); err != nil {
 		return err
 	}
+
 	var release clusterdir.Release
 	pods := cmd.Flag("kubernetes").Changed
 	if pods {
@@ -76,6 +80,7 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 		}
 		hosts = append(hosts, release.Hosts()...)
 	}
+
 	switch {
 	case flags.newCA && (len(args) > 0 || len(hosts) > 0 || flags.renew || flags.client != "" || flags.secrets || flags.encrypt):
 		return usageErrorf("--new-ca goes with no other flag than --dir: all must trust the new authority before it signs")
@@ -91,6 +96,7 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 		return usageErrorf("--host applies to nodes, and cannot be used with --client")
 	case (flags.renew || flags.client != "") && len(args) > 0 || flags.renew && flags.client != "":
 		return usageErrorf("give only one of: nodes for a new cluster, --renew, or --client")
+
 	case flags.secrets:
 		secrets, err := f.Secrets()
 		if err == nil {
@@ -106,6 +112,7 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 	case pods:
 		return a.initKubernetesCluster(f, release, flags.replicas, hosts, flags.encrypt)
 	}
+
 	nodes, err := clusterdir.ParseNodeAddresses(args)
 	if err != nil {
 		return err
@@ -123,6 +130,7 @@ func (a *app) initKubernetesCluster(f clusterdir.Folder, r clusterdir.Release, r
 	if err != nil {
 		return err
 	}
+
 	var helmFlag, makeSecret string
 	if encrypt {
 		helmFlag, makeSecret = encryptionSecretHelmAndKubectl(f, r)

@@ -73,6 +73,7 @@ own status. -o json has it as it is stored.`,
 			if len(args) > 0 {
 				c.key = args[0]
 			}
+
 			show := func(a *app) error {
 				lookup := keyLookup{app: a, client: &client, reader: reader}
 				if search != "" {
@@ -81,7 +82,8 @@ own status. -o json has it as it is stored.`,
 				if sent.Sent == "" {
 					return lookup.showKey(cmd.Context(), c)
 				}
-				found, err := lookup.findStoredKeyOfSent(cmd.Context(), errorHintSubject{verb: "get --sent", namespace: namespace}, sent.Key)
+				found, err := lookup.findStoredKeyOfSent(cmd.Context(),
+					errorHintSubject{verb: "get --sent", namespace: namespace}, sent.Key)
 				if err != nil {
 					return a.explainCallError(err, found, client.out)
 				}
@@ -93,6 +95,7 @@ own status. -o json has it as it is stored.`,
 			return show(a)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVarP(&namespace, "namespace", "n", "", "namespace of the key (default: search all)")
@@ -113,6 +116,7 @@ func recordDetailLines(r *idem.Record, now time.Time) []string {
 			lines = append(lines, name+"\t"+value)
 		}
 	}
+
 	status := r.Status
 	switch {
 	case r.Status == "uncertain":
@@ -130,6 +134,7 @@ func recordDetailLines(r *idem.Record, now time.Time) []string {
 	add("sent as", escapeTabsAndNewlines(r.SentKey))
 	add("operation", r.Operation)
 	add("error", r.ErrorCode)
+
 	response := string(r.Response)
 	if r.ResponseOmitted {
 		response = "(not kept: too large, or dropped)"
@@ -142,6 +147,7 @@ func recordDetailLines(r *idem.Record, now time.Time) []string {
 	} else {
 		add("response", response)
 	}
+
 	add("token", r.Token)
 	lines = append(lines, effectIDAndRedriveLines(r.EffectID, r.RedriveUntil, r.Redrives)...)
 	add("attempt", fmt.Sprint(r.Attempt))
@@ -149,6 +155,7 @@ func recordDetailLines(r *idem.Record, now time.Time) []string {
 	add("created", r.CreatedAt)
 	add("holder", r.Holder)
 	add("lease until", r.LeaseExpiresAt)
+
 	doubt := r.DoubtedAt
 	if doubt != "" && r.DoubtReason != "" {
 		doubt += ": " + r.DoubtReason
@@ -159,6 +166,7 @@ func recordDetailLines(r *idem.Record, now time.Time) []string {
 		add("decided by", fmt.Sprintf("%s, %s: %s", s.Actor, s.At, s.Reason))
 		add("uncertain since", s.UncertainSince)
 	}
+
 	add("replayed until", r.ExpiresAt)
 	add("kept until", formatKeptUntil(r))
 	if r.Unbound {
@@ -256,7 +264,8 @@ func (l *keyLookup) printNamespacesWithKey(found []idem.Record, at time.Time) er
 	if err := printTableFittedToTerminal(l.stdout, lines...); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(l.stderr, "\ninspect one of them: "+errorHintSubject{}.commandLineForKey("key get", found[0].Key, "-n", found[0].Namespace))
+	_, err := fmt.Fprintln(l.stderr, "\ninspect one of them: "+
+		errorHintSubject{}.commandLineForKey("key get", found[0].Key, "-n", found[0].Namespace))
 	return err
 }
 
@@ -265,7 +274,9 @@ func (l *keyLookup) printRecordDetails(ctx context.Context, r *apicall.Response)
 	if err := unmarshalResponse(r, &record); err != nil {
 		return err
 	}
-	if err := printTable(l.stdout, append([]string{"key\t" + record.Key, "namespace\t" + record.Namespace}, recordDetailLines(&record, r.Time())...)...); err != nil {
+	lines := append([]string{"key\t" + record.Key, "namespace\t" + record.Namespace},
+		recordDetailLines(&record, r.Time())...)
+	if err := printTable(l.stdout, lines...); err != nil {
 		return err
 	}
 	if err := l.printKeyHistory(ctx, &record); err != nil || record.Status != "uncertain" || record.Token == "" {
@@ -284,6 +295,7 @@ func (l *keyLookup) printKeyHistory(ctx context.Context, record *idem.Record) er
 	if err := unmarshalResponse(r, &story); err != nil || len(story.Events) == 0 {
 		return err
 	}
+
 	fmt.Fprintln(l.stdout)
 	for _, e := range story.Events {
 		what := e.Kind
@@ -312,9 +324,11 @@ func (l *keyLookup) printResolveCommands(record *idem.Record) error {
 	resolve := func(flags string) string {
 		return errorHintSubject{namespace: record.Namespace}.commandLineForKey("resolve", record.Key, flags)
 	}
+
 	text := "\nCheck in the affected system whether the work was done. Then resolve the key with one of these:\n"
 	if record.Takeover {
-		text = "\nIt needs no operator: the namespace has onLeaseExpiry rerun, so THE NEXT CALLER RUNS. To prevent that,\nresolve the key with one of these:\n"
+		text = "\nIt needs no operator: the namespace has onLeaseExpiry rerun, so THE NEXT CALLER RUNS. " +
+			"To prevent that,\nresolve the key with one of these:\n"
 	}
 	if record.EffectID != "" {
 		text = "\nLook for the effect id at the receiver: every attempt has sent it. Then resolve the key with one of these:\n"
@@ -322,19 +336,29 @@ func (l *keyLookup) printResolveCommands(record *idem.Record) error {
 	if record.Redrivable {
 		text = "\nIt needs no operator yet: its caller's retry will settle it. If no retry will come:" + text
 	}
+
 	if record.Probe != "" {
-		text += "\n# ask the service, which usually knows\n" + resolve("--probe "+cmdline.Quote(record.Probe)+" --actor \"$USER\"")
+		text += "\n# ask the service, which usually knows\n" +
+			resolve("--probe "+cmdline.Quote(record.Probe)+" --actor \"$USER\"")
 	}
 	for _, choice := range []struct{ verdict, meaning string }{
-		{"committed", "it ran; add the response to replay: --response '{...}'\n# it cannot be added later: without one, a retry gets 409 idempotency_duplicate or NotReplayable"},
+		{
+			"committed",
+			"it ran; add the response to replay: --response '{...}'\n" +
+				"# it cannot be added later: without one, a retry gets 409 idempotency_duplicate or NotReplayable",
+		},
 		{"failed", "it did not run, and must never run, not even with another request. Not for a declined card"},
-		{"not_applied", "it did not run AND WILL NOT (to allow another card after a decline, add --unbound): the next caller runs"},
+		{
+			"not_applied",
+			"it did not run AND WILL NOT (to allow another card after a decline, add --unbound): the next caller runs",
+		},
 	} {
 		if record.EffectID != "" && choice.verdict != "committed" {
 			choice.verdict += " --all-attempts"
 		}
 		text += "\n# " + choice.meaning + "\n" +
-			resolve(fmt.Sprintf("--token %s --verdict %s --expected-version %d --actor \"$USER\" --reason '%s'", record.Token, choice.verdict, record.Version, reasonPlaceholder))
+			resolve(fmt.Sprintf("--token %s --verdict %s --expected-version %d --actor \"$USER\" --reason '%s'",
+				record.Token, choice.verdict, record.Version, reasonPlaceholder))
 	}
 	_, err := fmt.Fprintln(l.stdout, text)
 	return err
@@ -381,6 +405,7 @@ from where it stopped. With -o json, the search is complete if there is no nextC
 				}
 				limit = 1<<63 - 1
 			}
+
 			if cmd.Flags().Changed("search") {
 				if strings.TrimSpace(search) == "" {
 					return usageErrorf("--search is empty: give the text to look for")
@@ -388,18 +413,29 @@ from where it stopped. With -o json, the search is complete if there is no nextC
 				if err := refuseEmptyFlags(cmd, "namespace", "cursor"); err != nil {
 					return err
 				}
-				scan := &keySearch{app: a, client: &client, reader: &reader, text: search, status: status, prefix: prefix, cursor: cursor, limit: limit}
+				scan := &keySearch{
+					app:    a,
+					client: &client,
+					reader: &reader,
+					text:   search,
+					status: status,
+					prefix: prefix,
+					cursor: cursor,
+					limit:  limit,
+				}
 				if cmd.Flags().Changed("namespace") {
 					scan.namespace = namespace
 				}
 				return scan.run(cmd.Context())
 			}
+
 			if err := refuseFlagsIfSet(cmd, "requires --search", "cursor"); err != nil {
 				return err
 			}
 			return a.listKeys(cmd.Context(), &client, &reader, namespace, newQuery("status", status, "prefix", prefix), limit)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
@@ -423,7 +459,10 @@ type recordPage struct {
 
 // listKeys prints up to limit records. It prints each page as soon as it arrives,
 // because a namespace may have millions of records.
-func (a *app) listKeys(ctx context.Context, client *apiClient, reader *readerWithConsistencyFlag, namespace string, query url.Values, limit int) error {
+func (a *app) listKeys(
+	ctx context.Context, client *apiClient, reader *readerWithConsistencyFlag, namespace string, query url.Values,
+	limit int,
+) error {
 	var list recordListJSONWriter
 	for printed := 0; ; {
 		query.Set("limit", strconv.Itoa(min(limit-printed, maxPageSize)))
@@ -435,6 +474,7 @@ func (a *app) listKeys(ctx context.Context, client *apiClient, reader *readerWit
 		if err := unmarshalResponse(r, &page); err != nil {
 			return err
 		}
+
 		first := printed == 0
 		printed += len(page.Records)
 		last := page.NextCursor == "" || printed >= limit
@@ -446,6 +486,7 @@ func (a *app) listKeys(ctx context.Context, client *apiClient, reader *readerWit
 		if err != nil {
 			return err
 		}
+
 		if last {
 			switch {
 			case client.out.json:
@@ -479,7 +520,9 @@ func (a *app) printRecordTablePage(page recordPage, now time.Time, first bool) e
 
 // recordTableRow returns a record's line in a list.
 func recordTableRow(r *idem.Record, now time.Time) string {
-	return strings.Join([]string{r.Key, describeRecordStatus(r, now), fmt.Sprint(r.Attempt), fmt.Sprint(r.Replays), orDash(r.Operation)}, "\t")
+	return strings.Join([]string{
+		r.Key, describeRecordStatus(r, now), fmt.Sprint(r.Attempt), fmt.Sprint(r.Replays), orDash(r.Operation),
+	}, "\t")
 }
 
 // describeRecordStatus returns the status of a key, and since when or until when it has it.
@@ -526,7 +569,8 @@ log's files until newer entries replace it.`,
 				Key string `json:"key"`
 				reasonAndActor
 			}{args[0], why}
-			return a.sendDataPlaneCallAndPrint(cmd, &client, errorHintSubject{verb: "redact", namespace: namespace, key: args[0]}, body, 0)
+			return a.sendDataPlaneCallAndPrint(cmd, &client,
+				errorHintSubject{verb: "redact", namespace: namespace, key: args[0]}, body, 0)
 		},
 	}
 	cmd.Flags().SortFlags = false

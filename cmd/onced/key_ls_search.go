@@ -66,7 +66,8 @@ func (s *keySearch) run(ctx context.Context) error {
 
 func (s *keySearch) nextPageQuery() url.Values {
 	limit := strconv.Itoa(min(s.limit-s.found, maxPageSize))
-	return newQuery("text", s.text, "namespace", s.namespace, "status", s.status, "prefix", s.prefix, "cursor", s.cursor, "limit", limit)
+	return newQuery("text", s.text, "namespace", s.namespace, "status", s.status, "prefix", s.prefix,
+		"cursor", s.cursor, "limit", limit)
 }
 
 func (s *keySearch) fetchNextPage(ctx context.Context) (*searchPage, time.Time, error) {
@@ -121,7 +122,9 @@ func (s *keySearch) printRows(records []idem.Record, at time.Time) error {
 		rows = append(rows, []string{"NAMESPACE", "KEY", "STATUS", "REQUEST ID", "OPERATION"})
 	}
 	for _, r := range records {
-		rows = append(rows, []string{r.Namespace, r.Key, describeRecordStatus(&r, at), orDash(r.CorrelationID), orDash(r.Operation)})
+		rows = append(rows, []string{
+			r.Namespace, r.Key, describeRecordStatus(&r, at), orDash(r.CorrelationID), orDash(r.Operation),
+		})
 	}
 	return printTable(s.stdout, s.rows.formatRows(rows)...)
 }
@@ -145,7 +148,9 @@ func (s *keySearch) printSummary(resumed bool) error {
 	case s.client.out.json:
 		return s.list.finish(s.stdout, s.cursor)
 	case s.cursor != "":
-		fmt.Fprintf(s.stderr, "\nstopped at the limit, after %s; there may be more: use a longer text, --limit N or --all\n  %s\n", s.describeScannedCount(), s.resumeHint())
+		fmt.Fprintf(s.stderr,
+			"\nstopped at the limit, after %s; there may be more: use a longer text, --limit N or --all\n  %s\n",
+			s.describeScannedCount(), s.resumeHint())
 	case s.found+len(s.exact) > 0:
 		fmt.Fprintln(s.stderr, "\nthe search is complete; inspect a record with: onced key get KEY -n NAMESPACE")
 	case s.reader.noLeaderErr != nil:
@@ -156,8 +161,10 @@ func (s *keySearch) printSummary(resumed bool) error {
 		fmt.Fprintf(s.stderr, "no match for %s with the status %s\n", quote(s.text), s.status)
 		fmt.Fprintln(s.stderr, "  search again without --status: after its ttl, a committed or failed key has the status expired")
 	default:
-		fmt.Fprintf(s.stderr, "no match for %s in the key, operation or request id of %s records\n", quote(s.text), formatThousands(s.scanned))
-		fmt.Fprintln(s.stderr, "  a guard may have stored the key as a digest; look it up with: onced key get --sent KEY --caller-id ID")
+		fmt.Fprintf(s.stderr, "no match for %s in the key, operation or request id of %s records\n",
+			quote(s.text), formatThousands(s.scanned))
+		fmt.Fprintln(s.stderr,
+			"  a guard may have stored the key as a digest; look it up with: onced key get --sent KEY --caller-id ID")
 		fmt.Fprintln(s.stderr, "  an operator sees the uncertain keys as they were sent with: onced uncertain")
 	}
 	return nil

@@ -92,7 +92,9 @@ func (l *keyLookup) storedKeyForWrite(ctx context.Context, namespace string, k s
 		return "", usageErrorf("--caller-id is required: %s identifies callers by %s", namespace, rule)
 	}
 	c, err := l.findStoredKeyOfSent(ctx, errorHintSubject{namespace: namespace}, k)
-	if err == nil && !hasToken && !slices.Contains(slices.Concat(k.StoredVariants(), k.NamesToImport(), k.WithoutCaller().StoredVariants()), c.key) {
+	if err == nil && !hasToken && !slices.Contains(
+		slices.Concat(k.StoredVariants(), k.NamesToImport(), k.WithoutCaller().StoredVariants()), c.key,
+	) {
 		err = usageErrorf("--mode is required: the key was sent to a route with key-mode; use live or test")
 	}
 	return c.key, err
@@ -106,6 +108,7 @@ func (l *keyLookup) findStoredKeyOfSent(ctx context.Context, c errorHintSubject,
 	if k.Caller != "" {
 		names = slices.Concat(own, k.WithoutCaller().NamesToSearch())
 	}
+
 	var standing, released []errorHintSubject
 	for _, name := range names {
 		r, err := l.reader.get(ctx, l.app, l.client, "/v1/find", newQuery("key", name))
@@ -116,6 +119,7 @@ func (l *keyLookup) findStoredKeyOfSent(ctx context.Context, c errorHintSubject,
 		if err := unmarshalResponse(r, &list); err != nil {
 			return c, err
 		}
+
 		for _, record := range list.Records {
 			if c.namespace != "" && record.Namespace != c.namespace {
 				continue
@@ -130,6 +134,7 @@ func (l *keyLookup) findStoredKeyOfSent(ctx context.Context, c errorHintSubject,
 					continue
 				}
 			}
+
 			switch {
 			case record.Status == "released":
 				released = append(released, found)
@@ -140,6 +145,7 @@ func (l *keyLookup) findStoredKeyOfSent(ctx context.Context, c errorHintSubject,
 			}
 		}
 	}
+
 	has := func(mode string) bool {
 		k := sentkey.Key{Sent: k.Sent, Caller: k.Caller, Mode: mode}
 		return slices.ContainsFunc(standing, func(c errorHintSubject) bool {
@@ -149,6 +155,7 @@ func (l *keyLookup) findStoredKeyOfSent(ctx context.Context, c errorHintSubject,
 	if has("live") && has("test") {
 		return c, usageErrorf("--mode is required: the key was sent in both live and test mode")
 	}
+
 	c.key = k.Unquoted().Stored()
 	return slices.Concat(standing, released, []errorHintSubject{c})[0], nil
 }
@@ -171,5 +178,7 @@ func callerRuleOf(ns *idem.Namespace) string {
 
 // sharesKeysAcrossCallers reports whether guards look for a key without its caller, too.
 func sharesKeysAcrossCallers(ns *idem.Namespace) bool {
-	return slices.ContainsFunc(append([]string{callerRuleOf(ns)}, ns.FormerCallers...), func(rule string) bool { return !sentkey.SeparatesCallers(rule) })
+	return slices.ContainsFunc(append([]string{callerRuleOf(ns)}, ns.FormerCallers...), func(rule string) bool {
+		return !sentkey.SeparatesCallers(rule)
+	})
 }

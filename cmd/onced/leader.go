@@ -70,6 +70,7 @@ func (a *app) leaderMoveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			// One node only: a move that has failed would fail again, and writes wait during each.
 			one, _, err := a.findNodeThatKnowsLeader(cmd.Context(), &client)
 			if err != nil {
@@ -83,6 +84,7 @@ func (a *app) leaderMoveCommand() *cobra.Command {
 			return a.showLeader(cmd, one)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	client.addFlags(cmd)
 	return cmd

@@ -85,7 +85,8 @@ func (a *app) run(ctx context.Context, args ...string) int {
 	cmd, err := root.ExecuteContextC(ctx)
 	// Commands that run until they are stopped print only progress, and no result that
 	// could be lost.
-	if lost := out.firstWriteError(); lost != nil && (err == nil || errors.Is(err, lost)) && (cmd.GroupID != "run" || cmd.Name() == "init") {
+	if lost := out.firstWriteError(); lost != nil && (err == nil || errors.Is(err, lost)) &&
+		(cmd.GroupID != "run" || cmd.Name() == "init") {
 		err = outputWriteError(lost, mine.lostOutputHint)
 	}
 	if err == nil {
@@ -119,11 +120,13 @@ clone. docs/chaos.md explains that test, and docs/README.md lists the manual.`,
 			return a.refuseEmptyEndpoints(cmd, args)
 		},
 	}
+
 	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")
 	root.SetIn(a.stdin)
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
 	root.SuggestionsMinimumDistance = 2
+
 	root.AddGroup(
 		&cobra.Group{ID: "run", Title: "Run a cluster:"},
 		&cobra.Group{ID: "use", Title: "Work with keys:"},
@@ -135,21 +138,28 @@ clone. docs/chaos.md explains that test, and docs/README.md lists the manual.`,
 		root.AddCommand(cmd)
 	}
 	for _, cmd := range []*cobra.Command{
-		a.reserveCommand(), a.commitCommand(), a.failCommand(), a.releaseCommand(), a.doubtCommand(), a.extendCommand(), a.execCommand(), a.keyCommand(),
+		a.reserveCommand(), a.commitCommand(), a.failCommand(), a.releaseCommand(), a.doubtCommand(),
+		a.extendCommand(), a.execCommand(), a.keyCommand(),
 	} {
 		cmd.GroupID = "use"
 		root.AddCommand(cmd)
 	}
-	for _, cmd := range []*cobra.Command{a.statusCommand(), a.uncertainCommand(), a.reconcileCommand(), a.resolveCommand(), a.consoleCommand(), a.eventsCommand(), a.auditCommand()} {
+	for _, cmd := range []*cobra.Command{
+		a.statusCommand(), a.uncertainCommand(), a.reconcileCommand(), a.resolveCommand(), a.consoleCommand(),
+		a.eventsCommand(), a.auditCommand(),
+	} {
 		cmd.GroupID = "call"
 		root.AddCommand(cmd)
 	}
 	for _, cmd := range []*cobra.Command{
-		a.cancelCommand(), a.importCommand(), a.nsCommand(), a.tokenCommand(), a.sweepCommand(), a.nodeCommand(), a.leaderCommand(), a.upgradeCommand(), a.encryptionCommand(), a.checkCommand(), a.bootstrapCommand(), a.backupCommand(), a.recoverCommand(),
+		a.cancelCommand(), a.importCommand(), a.nsCommand(), a.tokenCommand(), a.sweepCommand(), a.nodeCommand(),
+		a.leaderCommand(), a.upgradeCommand(), a.encryptionCommand(), a.checkCommand(), a.bootstrapCommand(),
+		a.backupCommand(), a.recoverCommand(),
 	} {
 		cmd.GroupID = "tend"
 		root.AddCommand(cmd)
 	}
+
 	root.AddCommand(a.explainCommand(), a.configCommand(), a.versionCommand(), a.benchCommand(), a.deprecatedChaosCommand())
 	cmdline.AcceptDays(root)
 	return root

@@ -18,7 +18,8 @@ func (a *app) warnOfIgnoredNamespaceEnv(cmd *cobra.Command) {
 	if cmd.Flags().Changed("all-of") || cmd.Flags().Changed("from") {
 		return // these name their namespaces
 	}
-	uses := "its keys are in the namespace " + flag.DefValue + ". Name the namespace with -n; in another one, the same keys run again"
+	uses := "its keys are in the namespace " + flag.DefValue +
+		". Name the namespace with -n; in another one, the same keys run again"
 	if flag.DefValue == "" || cmd.Flags().Changed("search") {
 		uses = "it looks in all namespaces. Name one with -n"
 	}

@@ -49,6 +49,7 @@ func (a *app) nodeLsCommand() *cobra.Command {
 			if client.out.json {
 				return a.printRawResponse(r)
 			}
+
 			var status idem.ClusterStatus
 			if err := unmarshalResponse(r, &status); err != nil {
 				return err
@@ -57,6 +58,7 @@ func (a *app) nodeLsCommand() *cobra.Command {
 			return nil
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	client.addFlags(cmd)
 	return cmd
@@ -82,14 +84,19 @@ func (a *app) printNodes(s idem.ClusterStatus) {
 		}, "\t"))
 	}
 	printTable(a.stdout, lines...)
+
 	switch q := s.Quorum; {
 	case s.Leader == nil:
-		fmt.Fprintf(a.stdout, "\nno leader: %d of %d votes reachable, %d needed; writes get 503\n", q.Reachable, q.Voters, q.Needed)
+		fmt.Fprintf(a.stdout, "\nno leader: %d of %d votes reachable, %d needed; writes get 503\n",
+			q.Reachable, q.Voters, q.Needed)
 	case s.WritesStalled != "":
-		fmt.Fprintf(a.stdout, "\nleader %s, term %d; %d of %d votes reachable, but %s\n", *s.Leader, s.Term, q.Reachable, q.Voters, s.WritesStalled)
+		fmt.Fprintf(a.stdout, "\nleader %s, term %d; %d of %d votes reachable, but %s\n",
+			*s.Leader, s.Term, q.Reachable, q.Voters, s.WritesStalled)
 	default:
-		fmt.Fprintf(a.stdout, "\nleader %s, term %d; %d of %d votes reachable, can lose %d more\n", *s.Leader, s.Term, q.Reachable, q.Voters, q.CanLose)
+		fmt.Fprintf(a.stdout, "\nleader %s, term %d; %d of %d votes reachable, can lose %d more\n",
+			*s.Leader, s.Term, q.Reachable, q.Voters, q.CanLose)
 	}
+
 	for _, note := range notes {
 		fmt.Fprintln(a.stdout, note)
 	}
@@ -138,9 +145,11 @@ can be reused once its node is removed.`,
 			return a.addNode(cmd, &client, clusterdir.Folder(dir), ca, p, learner, hosts)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&dir, "dir", "onced-cluster", "output directory of onced init; the node's directory is created in it")
-	cmd.Flags().StringVar(&ca, "ca", "", "directory with ca.crt and ca.key, if onced signs the certificates (default: ca in --dir)")
+	cmd.Flags().StringVar(&ca, "ca", "",
+		"directory with ca.crt and ca.key, if onced signs the certificates (default: ca in --dir)")
 	cmd.Flags().BoolVar(&learner, "learner", false, "add a non-voting replica")
 	cmd.Flags().StringSliceVar(&hosts, "host", nil, hostUsage)
 	client.addFlags(cmd)
@@ -148,7 +157,10 @@ can be reused once its node is removed.`,
 }
 
 // addNode tells the cluster to expect a new node, and makes the node's folder.
-func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder, ca string, p clusterdir.NodeAddress, learner bool, hosts []string) error {
+func (a *app) addNode(
+	cmd *cobra.Command, client *apiClient, f clusterdir.Folder, ca string, p clusterdir.NodeAddress, learner bool,
+	hosts []string,
+) error {
 	r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0)
 	if err != nil {
 		return a.explainCallError(err, errorHintSubject{verb: "node add"}, client.out)
@@ -157,12 +169,14 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 	if err := unmarshalResponse(r, &status); err != nil {
 		return err
 	}
+
 	var members []string
 	for _, n := range status.Nodes {
 		if n.Role != "invited" && n.ID != p.ID {
 			members = append(members, n.ID+"="+n.PeerAddress)
 		}
 	}
+
 	token := httpapi.NewJoinToken()
 	caller, err := client.newCaller(a)
 	if err != nil {
@@ -171,13 +185,20 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 	join := clusterdir.Join{Members: members, Token: token, Hosts: hosts}
 	var certificate string
 	if strings.HasPrefix(caller.Endpoints[0], "https://") {
-		if certificate, err = a.chooseCertificateIssuer(&join, fetchNodeCertificates(cmd.Context(), caller, status.Nodes), f, ca, p); err != nil {
+		presented := fetchNodeCertificates(cmd.Context(), caller, status.Nodes)
+		if certificate, err = a.chooseCertificateIssuer(&join, presented, f, ca, p); err != nil {
 			return err
 		}
 	} else if client.token != "" { // callers need credentials, as at the other nodes
 		join.AdminHash = hashSecretHex(client.token)
 	}
-	body, err := marshalBody(map[string]any{"id": p.ID, "peerAddress": p.At(p.Peer), "learner": learner, "tokenHash": hashSecretHex(token)})
+
+	body, err := marshalBody(map[string]any{
+		"id":          p.ID,
+		"peerAddress": p.At(p.Peer),
+		"learner":     learner,
+		"tokenHash":   hashSecretHex(token),
+	})
 	if err != nil {
 		return err
 	}
@@ -191,20 +212,25 @@ func (a *app) addNode(cmd *cobra.Command, client *apiClient, f clusterdir.Folder
 		return err
 	}
 	a.warnOfMissingEncryptionKeys(f, p, status.Encryption)
+
 	if client.out.json {
 		if join.Roots != nil {
 			fmt.Fprintf(a.stderr, "made %s\n%s", filepath.Join(string(f), p.ID), certificate)
 		}
 		return a.printRawResponse(r)
 	}
+
 	if former != "" {
 		former = "; the former one is in " + former
 	}
-	next := fmt.Sprintf("copy it to %s within an hour, and start the node there as in docs/run/nodes.md, or with: onced server --config %s/onced.toml", p.Host, p.ID)
+	next := fmt.Sprintf("copy it to %s within an hour, and start the node there as in docs/run/nodes.md, or with: "+
+		"onced server --config %s/onced.toml", p.Host, p.ID)
 	if p.IsPod() {
-		next = fmt.Sprintf("apply its Secret: onced init --secrets --dir %s | kubectl apply -f -\n  within an hour, start the pod %s, or delete it if it exists", f.ShellPath(), p.ID)
+		next = fmt.Sprintf("apply its Secret: onced init --secrets --dir %s | kubectl apply -f -"+
+			"\n  within an hour, start the pod %s, or delete it if it exists", f.ShellPath(), p.ID)
 	}
-	_, err = fmt.Fprintf(a.stdout, "made %s%s\n%s  %s\n  then watch it join: onced node ls\n", filepath.Join(string(f), p.ID), former, certificate, next)
+	_, err = fmt.Fprintf(a.stdout, "made %s%s\n%s  %s\n  then watch it join: onced node ls\n",
+		filepath.Join(string(f), p.ID), former, certificate, next)
 	return err
 }
 
@@ -250,6 +276,7 @@ To replace the node, also run onced node add. It may reuse the id.`,
 				return err
 			}
 			defer a.warnOfRemovedNodeCertificate(status, args[0])
+
 			if client.out.json {
 				return a.printJSON(status)
 			}
@@ -257,10 +284,12 @@ To replace the node, also run onced node add. It may reuse the id.`,
 			if status.Quorum.Voters == 1 {
 				votes = " vote"
 			}
-			_, err = fmt.Fprintf(a.stdout, "%s is out; %d%s, can lose %d\n", args[0], status.Quorum.Voters, votes, status.Quorum.CanLose)
+			_, err = fmt.Fprintf(a.stdout, "%s is out; %d%s, can lose %d\n",
+				args[0], status.Quorum.Voters, votes, status.Quorum.CanLose)
 			return err
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	client.addFlags(cmd)
 	return cmd
@@ -324,6 +353,7 @@ the node.`,
 			if _, err := client.do(cmd.Context(), a, "POST", nodeAPIPath(args[0])+"/drain", body, 0); err != nil {
 				return a.explainCallError(err, errorHintSubject{verb: "node drain"}, client.out)
 			}
+
 			if client.out.json {
 				return nil
 			}
@@ -335,6 +365,7 @@ the node.`,
 			return err
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().BoolVar(&undo, "undo", false, "return the node to service")
 	client.addFlags(cmd)

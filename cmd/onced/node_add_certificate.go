@@ -21,7 +21,9 @@ import (
 
 // fetchNodeCertificates returns the certificates of the nodes at the endpoints. If a proxy ends TLS
 // there, it asks at the nodes' own addresses.
-func fetchNodeCertificates(ctx context.Context, caller apicall.SinglePassCaller, nodes []idem.NodeStatus) clusterdir.PresentedChains {
+func fetchNodeCertificates(
+	ctx context.Context, caller apicall.SinglePassCaller, nodes []idem.NodeStatus,
+) clusterdir.PresentedChains {
 	endpoints := slices.Clone(caller.Endpoints)
 	var direct []string
 	for _, n := range nodes {
@@ -75,7 +77,9 @@ func fetchNodeCertificateChain(ctx context.Context, transport http.RoundTripper,
 // chooseCertificateIssuer completes join for a cluster with TLS, and returns what to tell the operator
 // about the certificate. onced signs only with the authority that has signed the running
 // nodes. ca is the value of --ca.
-func (a *app) chooseCertificateIssuer(join *clusterdir.Join, shown clusterdir.PresentedChains, f clusterdir.Folder, ca string, p clusterdir.NodeAddress) (note string, err error) {
+func (a *app) chooseCertificateIssuer(
+	join *clusterdir.Join, shown clusterdir.PresentedChains, f clusterdir.Folder, ca string, p clusterdir.NodeAddress,
+) (note string, err error) {
 	dir := cmp.Or(ca, filepath.Join(string(f), "ca"))
 	unfit := shown.CheckAuthority(dir)
 	switch {
@@ -91,8 +95,10 @@ func (a *app) chooseCertificateIssuer(join *clusterdir.Join, shown clusterdir.Pr
 		hosts := slices.Concat([]string{p.Host}, join.Hosts, shown.SharedHosts(join.Members))
 		return describeCertificateToIssue(shown, f, p, hosts, unfit), nil
 	case len(shown) == 0:
-		fmt.Fprintf(a.stderr, "warning: no node has shown its certificate, as behind a proxy that ends TLS: %s joins only if the cluster still trusts %s\n", p.ID, dir)
+		fmt.Fprintf(a.stderr, "warning: no node has shown its certificate, as behind a proxy that ends TLS: "+
+			"%s joins only if the cluster still trusts %s\n", p.ID, dir)
 	}
+
 	join.CA = dir
 	shared := f.SharedHosts(join.Members)
 	if len(shared) == 0 {
@@ -103,7 +109,9 @@ func (a *app) chooseCertificateIssuer(join *clusterdir.Join, shown clusterdir.Pr
 }
 
 // describeCertificateToIssue describes the certificate that onced could not sign, because of unfit.
-func describeCertificateToIssue(shown clusterdir.PresentedChains, f clusterdir.Folder, p clusterdir.NodeAddress, hosts []string, unfit error) string {
+func describeCertificateToIssue(
+	shown clusterdir.PresentedChains, f clusterdir.Folder, p clusterdir.NodeAddress, hosts []string, unfit error,
+) string {
 	location := "tls.crt (with its intermediates) and tls.key in " + filepath.Join(string(f), p.ID, "tls")
 	if p.IsPod() {
 		location = "the pod's TLS Secret"

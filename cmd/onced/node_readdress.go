@@ -30,8 +30,9 @@ A node reads its cluster list only at its first start, so that a copy of the mac
 cannot become a second cluster, which would run the same keys. Without --not-a-copy,
 this only shows the change. It refuses while a node still runs at its former address.
 See docs/run/nodes.md#nodes-have-new-addresses.`,
-		Example: "  onced node readdress --config /etc/onced/onced.toml\n  onced node readdress --config /etc/onced/onced.toml --not-a-copy",
-		Args:    cobra.NoArgs,
+		Example: "  onced node readdress --config /etc/onced/onced.toml\n" +
+			"  onced node readdress --config /etc/onced/onced.toml --not-a-copy",
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			values, err := a.loadServerSettings(cmd, configFile)
 			if err != nil {
@@ -44,12 +45,14 @@ See docs/run/nodes.md#nodes-have-new-addresses.`,
 			return a.readdressNode(cmd, c, configFile, notACopy)
 		},
 	}
+
 	addSettingFlags(cmd, serverSettings)
 	for _, s := range serverSettings {
 		cmd.Flags().Lookup(s.name).Hidden = s.name != "data-dir" && s.name != "cluster"
 	}
 	addConfigFlag(cmd, &configFile)
-	cmd.Flags().BoolVar(&notACopy, "not-a-copy", false, "confirm that these are the cluster's only disks in use: no node ever runs again at a former address")
+	cmd.Flags().BoolVar(&notACopy, "not-a-copy", false,
+		"confirm that these are the cluster's only disks in use: no node ever runs again at a former address")
 	return cmd
 }
 
@@ -63,6 +66,7 @@ func (a *app) readdressNode(cmd *cobra.Command, c server.Config, configFile stri
 		if err := cmd.Context().Err(); err != nil { // the former addresses were not asked
 			return err
 		}
+
 		lines := []string{"NODE\tSTORED\tIN THE CLUSTER LIST"}
 		for i, m := range own.Members {
 			lines = append(lines, m.ID+"\t"+m.Address+"\t"+next[i].Address)
@@ -70,19 +74,23 @@ func (a *app) readdressNode(cmd *cobra.Command, c server.Config, configFile stri
 		if err := printTable(a.stdout, lines...); err != nil {
 			return err
 		}
+
 		same = slices.Equal(own.Members, next)
 		if same || !confirmed {
 			return errReaddressNotApplied
 		}
 		return nil
 	})
+
 	switch {
 	case err == nil:
-		_, err = fmt.Fprintf(a.stdout, "\n%s has the new addresses. Start it: %s\n", c.NodeID, a.nodeStartCommandLine(cmd, configFile))
+		_, err = fmt.Fprintf(a.stdout, "\n%s has the new addresses. Start it: %s\n",
+			c.NodeID, a.nodeStartCommandLine(cmd, configFile))
 	case !errors.Is(err, errReaddressNotApplied):
 		err = restoreOrRecoverRefusedError(err)
 	case same:
-		_, err = fmt.Fprintf(a.stdout, "\nNothing was changed: %s has the addresses of its cluster list already. If they are the former ones, edit the list first.\n", c.NodeID)
+		_, err = fmt.Fprintf(a.stdout, "\nNothing was changed: %s has the addresses of its cluster list already. "+
+			"If they are the former ones, edit the list first.\n", c.NodeID)
 	default:
 		_, err = fmt.Fprint(a.stdout, `
 Nothing was changed.

@@ -47,7 +47,9 @@ func (a *app) nsLsCommand() *cobra.Command {
 			if client.out.json {
 				return a.printJSON(map[string]any{"namespaces": all})
 			}
-			lines := []string{"NAME\tTTL\tRETENTION\tLEASE\tON LEASE EXPIRY\tON EXPIRED\tON DUPLICATE\tMAX RECORDS\tVERSION\tHELD SINCE"}
+
+			lines := []string{"NAME\tTTL\tRETENTION\tLEASE\tON LEASE EXPIRY\tON EXPIRED\tON DUPLICATE\t" +
+				"MAX RECORDS\tVERSION\tHELD SINCE"}
 			for _, raw := range all {
 				var ns idem.Namespace
 				if err := unmarshalResponse(&apicall.Response{Body: raw}, &ns); err != nil {
@@ -56,12 +58,14 @@ func (a *app) nsLsCommand() *cobra.Command {
 				p := ns.Policy
 				lines = append(lines, strings.Join([]string{
 					ns.Name, stringOrDash(p.TTL), formatRetention(&p), stringOrDash(p.Lease), stringOrDash(p.OnLeaseExpiry),
-					stringOrDash(p.OnExpired), stringOrDash(p.OnDuplicate), formatQuota(p.MaxRecords), fmt.Sprint(ns.Version), orDash(ns.HeldSince),
+					stringOrDash(p.OnExpired), stringOrDash(p.OnDuplicate), formatQuota(p.MaxRecords),
+					fmt.Sprint(ns.Version), orDash(ns.HeldSince),
 				}, "\t"))
 			}
 			return printTable(a.stdout, lines...)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	client.addFlags(cmd)
 	return cmd
@@ -133,6 +137,7 @@ an old key cannot run again under it. The namespace default cannot be deleted.`,
 			if _, err := client.do(cmd.Context(), a, "DELETE", path, nil, 0); err != nil {
 				return a.explainCallError(err, errorHintSubject{verb: "ns rm", namespace: args[0]}, client.out)
 			}
+
 			if client.out.json {
 				return nil // the API responds with 204
 			}
@@ -140,6 +145,7 @@ an old key cannot run again under it. The namespace default cannot be deleted.`,
 			return err
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().BoolVar(&force, "force", false, "also delete its records and their outcomes")
 	client.addFlags(cmd)
@@ -167,6 +173,7 @@ func (a *app) printNamespace(r *apicall.Response, did string, out outputFormat) 
 	if err := unmarshalResponse(r, &ns); err != nil {
 		return err
 	}
+
 	if did == "" {
 		did = "namespace"
 	}
@@ -175,7 +182,11 @@ func (a *app) printNamespace(r *apicall.Response, did string, out outputFormat) 
 	if p.Redact != nil {
 		redact = map[bool]string{true: "on", false: "off"}[*p.Redact]
 	}
-	lines := []string{did + "\t" + ns.Name, "version\t" + fmt.Sprint(ns.Version), "created\t" + ns.CreatedAt, "changed\t" + ns.UpdatedAt}
+
+	lines := []string{
+		did + "\t" + ns.Name, "version\t" + fmt.Sprint(ns.Version), "created\t" + ns.CreatedAt,
+		"changed\t" + ns.UpdatedAt,
+	}
 	if ns.HeldSince != "" {
 		lines = append(lines, "held since\t"+ns.HeldSince+": "+ns.HoldReason)
 	}
@@ -183,6 +194,7 @@ func (a *app) printNamespace(r *apicall.Response, did string, out outputFormat) 
 	if after, restored := (&fsm.Namespace{HoldReason: ns.HoldReason}).UnknownAfter(); restored {
 		lines = append(lines, "unknown after\t"+idem.Timestamp(after)+": import what ran since, beginning some minutes earlier")
 	}
+
 	for _, l := range [][2]string{
 		{"ttl", stringOrDash(p.TTL)},
 		{"retention", stringOrDash(p.Retention)},
@@ -202,6 +214,7 @@ func (a *app) printNamespace(r *apicall.Response, did string, out outputFormat) 
 	} {
 		lines = append(lines, l[0]+"\t"+l[1])
 	}
+
 	if len(ns.FormerCallers) > 0 {
 		formers := make([]string, len(ns.FormerCallers))
 		for i := range formers {
@@ -282,14 +295,23 @@ func newPolicyNumberFlag(name, usage string, member func(*idem.Policy) **int64) 
 }
 
 var policyFlags = []policyFlag{
-	newPolicyStringFlag("preset", "reset the policy, except for the caller rule and --keep-forever, to strict or gateway; then apply the other flags", func(p *idem.Policy) **string { return &p.Preset }, "strict", "gateway"),
-	newPolicyStringFlag("ttl", "how long an outcome is replayed after it is settled, such as 24h", func(p *idem.Policy) **string { return &p.TTL }),
-	newPolicyStringFlag("retention", "how long the verdict is kept after the ttl", func(p *idem.Policy) **string { return &p.Retention }),
+	newPolicyStringFlag("preset",
+		"reset the policy, except for the caller rule and --keep-forever, to strict or gateway; "+
+			"then apply the other flags",
+		func(p *idem.Policy) **string { return &p.Preset }, "strict", "gateway"),
+	newPolicyStringFlag("ttl", "how long an outcome is replayed after it is settled, such as 24h",
+		func(p *idem.Policy) **string { return &p.TTL }),
+	newPolicyStringFlag("retention", "how long the verdict is kept after the ttl",
+		func(p *idem.Policy) **string { return &p.Retention }),
 	newPolicyStringFlag("lease", "default lease of a reserve", func(p *idem.Policy) **string { return &p.Lease }),
-	newPolicyStringFlag("max-lease", "maximum lease; longer ones are capped", func(p *idem.Policy) **string { return &p.MaxLease }),
-	newPolicyStringFlag("on-lease-expiry", "when a lease expires: uncertain, or rerun (MAY RUN A KEY TWICE)", func(p *idem.Policy) **string { return &p.OnLeaseExpiry }, "uncertain", "rerun"),
-	newPolicyStringFlag("on-expired", "for an expired key: reject, or rerun it as a new key", func(p *idem.Policy) **string { return &p.OnExpired }, "reject", "rerun"),
-	newPolicyStringFlag("on-duplicate", "for a duplicate: replay the outcome, or reject", func(p *idem.Policy) **string { return &p.OnDuplicate }, "replay", "reject"),
+	newPolicyStringFlag("max-lease", "maximum lease; longer ones are capped",
+		func(p *idem.Policy) **string { return &p.MaxLease }),
+	newPolicyStringFlag("on-lease-expiry", "when a lease expires: uncertain, or rerun (MAY RUN A KEY TWICE)",
+		func(p *idem.Policy) **string { return &p.OnLeaseExpiry }, "uncertain", "rerun"),
+	newPolicyStringFlag("on-expired", "for an expired key: reject, or rerun it as a new key",
+		func(p *idem.Policy) **string { return &p.OnExpired }, "reject", "rerun"),
+	newPolicyStringFlag("on-duplicate", "for a duplicate: replay the outcome, or reject",
+		func(p *idem.Policy) **string { return &p.OnDuplicate }, "replay", "reject"),
 	{"redact", "true or false: remove secrets from responses before they are stored", nil, func(p *idem.Policy, value string) error {
 		on, err := strconv.ParseBool(value)
 		if err != nil {
@@ -298,12 +320,22 @@ var policyFlags = []policyFlag{
 		p.Redact = &on
 		return nil
 	}},
-	newPolicyNumberFlag("max-response-bytes", "maximum size of a stored response; for a larger one only the verdict is stored", func(p *idem.Policy) **int64 { return &p.MaxResponseBytes }),
-	newPolicyNumberFlag("max-records", "quota: reject new keys above this many records; 0 is no limit", func(p *idem.Policy) **int64 { return &p.MaxRecords }),
-	newPolicyNumberFlag("max-bytes", "quota: reject new keys above this many bytes; 0 is no limit", func(p *idem.Policy) **int64 { return &p.MaxBytes }),
-	newPolicyStringFlag("fingerprint-window", "how long after it is settled a trade with the same fingerprint is a duplicate", func(p *idem.Policy) **string { return &p.FingerprintWindow }),
-	newPolicyStringFlag("birth-lead", "how far a UUIDv7 key's timestamp may be ahead of the cluster's clock: 24h, or 1m if clients have accurate clocks", func(p *idem.Policy) **string { return &p.BirthLead }),
-	newPolicyStringFlag("caller", "how gateways identify callers, such as header:X-User-Id; none for a single tenant", func(p *idem.Policy) **string { return &p.Caller }),
+	newPolicyNumberFlag("max-response-bytes",
+		"maximum size of a stored response; for a larger one only the verdict is stored",
+		func(p *idem.Policy) **int64 { return &p.MaxResponseBytes }),
+	newPolicyNumberFlag("max-records", "quota: reject new keys above this many records; 0 is no limit",
+		func(p *idem.Policy) **int64 { return &p.MaxRecords }),
+	newPolicyNumberFlag("max-bytes", "quota: reject new keys above this many bytes; 0 is no limit",
+		func(p *idem.Policy) **int64 { return &p.MaxBytes }),
+	newPolicyStringFlag("fingerprint-window",
+		"how long after it is settled a trade with the same fingerprint is a duplicate",
+		func(p *idem.Policy) **string { return &p.FingerprintWindow }),
+	newPolicyStringFlag("birth-lead",
+		"how far a UUIDv7 key's timestamp may be ahead of the cluster's clock: "+
+			"24h, or 1m if clients have accurate clocks",
+		func(p *idem.Policy) **string { return &p.BirthLead }),
+	newPolicyStringFlag("caller", "how gateways identify callers, such as header:X-User-Id; none for a single tenant",
+		func(p *idem.Policy) **string { return &p.Caller }),
 }
 
 func (a *app) nsSetCommand() *cobra.Command {
@@ -349,6 +381,7 @@ unless a double run is harmless.`,
 			if err != nil {
 				return err
 			}
+
 			c := errorHintSubject{verb: "ns set", namespace: name}
 			did := "changed"
 			pinned := cmd.Flags().Changed("expected-version")
@@ -371,12 +404,14 @@ unless a double run is harmless.`,
 					return a.explainCallError(err, c, client.out)
 				}
 			}
+
 			if policyKeepsKeysForever(p) && !policyKeepsKeysForever(&ns.Policy) {
 				question := keepForeverPrompt{a, &client, &ns, p}
 				if err := question.confirm(cmd.Context(), yes); err != nil {
 					return err
 				}
 			}
+
 			body, err := marshalBody(p)
 			if err != nil {
 				return err
@@ -392,6 +427,7 @@ unless a double run is harmless.`,
 			return a.printNamespace(r, did, client.out)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	for _, f := range policyFlags {
@@ -402,8 +438,10 @@ unless a double run is harmless.`,
 	}
 	flags.Bool("keep-forever", false, "never forget a committed, failed or cancelled key; --keep-forever=false turns it off")
 	flags.BoolVar(&yes, "yes", false, "confirm --keep-forever without a question")
-	flags.StringVar(&policy, "policy", "", "policy with the API's field names, or the output of ns get -o json: JSON, @FILE, or - for standard input")
-	flags.Uint64Var(&expected, "expected-version", 0, "update only if the policy has this version (default: the version just read)")
+	flags.StringVar(&policy, "policy", "",
+		"policy with the API's field names, or the output of ns get -o json: JSON, @FILE, or - for standard input")
+	flags.Uint64Var(&expected, "expected-version", 0,
+		"update only if the policy has this version (default: the version just read)")
 	client.addFlags(cmd)
 	return cmd
 }
@@ -417,9 +455,14 @@ func (a *app) policyFromFlags(cmd *cobra.Command, text string) (*idem.Policy, er
 			return nil, err
 		}
 		if p, err = parsePolicy(v); err != nil {
-			return nil, &exitError{exitUsage, fmt.Sprintf("--policy: %v", err), "see the fields with: onced ns get default -o json"}
+			return nil, &exitError{
+				exitUsage,
+				fmt.Sprintf("--policy: %v", err),
+				"see the fields with: onced ns get default -o json",
+			}
 		}
 	}
+
 	for _, f := range policyFlags {
 		if !cmd.Flags().Changed(f.name) {
 			continue
@@ -433,8 +476,13 @@ func (a *app) policyFromFlags(cmd *cobra.Command, text string) (*idem.Policy, er
 		keep, _ := cmd.Flags().GetBool("keep-forever")
 		p.KeepForever = &keep
 	}
+
 	if p.Retention != nil && idem.MeansForever(*p.Retention) {
-		return nil, &exitError{exitUsage, "retention " + quote(*p.Retention) + ": use a duration, of at most 365d", "to keep keys for ever, use: --keep-forever"}
+		return nil, &exitError{
+			exitUsage,
+			"retention " + quote(*p.Retention) + ": use a duration, of at most 365d",
+			"to keep keys for ever, use: --keep-forever",
+		}
 	}
 	return apicall.PolicyInHours(*p), nil
 }
@@ -514,6 +562,7 @@ func (a *app) nsHoldOrOpenCommand(verb, short, long, reason string) *cobra.Comma
 			if err != nil {
 				return err
 			}
+
 			r, err := client.do(cmd.Context(), a, "POST", namespaceAPIPath(args[0], verb), body, 0)
 			if err != nil {
 				return a.explainCallError(err, errorHintSubject{verb: "ns " + verb, namespace: args[0]}, client.out)
@@ -521,6 +570,7 @@ func (a *app) nsHoldOrOpenCommand(verb, short, long, reason string) *cobra.Comma
 			return a.printNamespace(r, map[string]string{"hold": "held", "open": "opened"}[verb], client.out)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	why.addFlags(cmd)
 	client.addFlags(cmd)

@@ -38,7 +38,8 @@ func describeWhenKeysAreForgotten(ns *idem.Namespace) string {
 	if stringOrDash(p.OnLeaseExpiry) == "rerun" {
 		keep += " --on-lease-expiry uncertain"
 	}
-	return "A key is forgotten " + idem.FormatDuration(after) + " after it is settled, and can then run again. To keep keys for ever: " + keep
+	return "A key is forgotten " + idem.FormatDuration(after) +
+		" after it is settled, and can then run again. To keep keys for ever: " + keep
 }
 
 // keepForeverPrompt asks before keepForever makes something permanent that would otherwise end.
@@ -72,7 +73,11 @@ func (p *keepForeverPrompt) confirm(ctx context.Context, yes bool) error {
 	if typed := strings.ToLower(strings.TrimSpace(line)); typed == "yes" || typed == "y" {
 		return nil
 	}
-	return &exitError{exitUsage, "nothing has changed: --keep-forever was not confirmed", "to confirm it without a question, add --yes"}
+	return &exitError{
+		exitUsage,
+		"nothing has changed: --keep-forever was not confirmed",
+		"to confirm it without a question, add --yes",
+	}
 }
 
 // quotaWarnings names the quotas that the namespace has after the change.
@@ -89,7 +94,9 @@ func (p *keepForeverPrompt) quotaWarnings() (lines []string) {
 		{"maxBytes", "--max-bytes", cmp.Or(p.patch.MaxBytes, before.MaxBytes)},
 	} {
 		if quota.limit != nil && *quota.limit > 0 {
-			lines = append(lines, fmt.Sprintf("The quota %s %d never drains. Once it is reached, every new key is rejected until you raise %s.", quota.name, *quota.limit, quota.flag))
+			lines = append(lines, fmt.Sprintf("The quota %s %d never drains. "+
+				"Once it is reached, every new key is rejected until you raise %s.",
+				quota.name, *quota.limit, quota.flag))
 		}
 	}
 	return lines
@@ -106,6 +113,7 @@ func (p *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) 
 	if err := p.getJSON(ctx, "/v1/stats", &stats); err != nil {
 		return nil, err
 	}
+
 	counts, counted := stats.Namespaces[p.ns.Name]
 	_, cut := stats.Namespaces[fsm.OtherNamespaces]
 	if failed := counts.Failed + counts.ExpiredFailed; failed > 0 {
@@ -113,10 +121,13 @@ func (p *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) 
 		if err != nil {
 			return nil, err
 		}
-		lines = append(lines, "Failed keys stay failed, and can never be used again. There are now "+formatThousands(failed)+examples)
+		lines = append(lines,
+			"Failed keys stay failed, and can never be used again. There are now "+formatThousands(failed)+examples)
 	} else if !counted && cut {
-		lines = append(lines, "Failed keys stay failed, and can never be used again. The cluster has too many namespaces to count them.")
+		lines = append(lines,
+			"Failed keys stay failed, and can never be used again. The cluster has too many namespaces to count them.")
 	}
+
 	var formers []string
 	if counts.Bytes > 0 && p.patch.Caller != nil && formatCallerRule(p.patch.Caller) != formatCallerRule(p.ns.Policy.Caller) {
 		formers = append(formers, formatCallerRule(p.ns.Policy.Caller))
@@ -125,7 +136,8 @@ func (p *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) 
 		formers = append(formers, formatCallerRule(&p.ns.FormerCallers[i]))
 	}
 	if len(formers) > 0 {
-		lines = append(lines, "These former caller rules never end, so gateways must go on applying them: "+strings.Join(formers, ", ")+".")
+		lines = append(lines, "These former caller rules never end, so gateways must go on applying them: "+
+			strings.Join(formers, ", ")+".")
 	}
 	return lines, nil
 }

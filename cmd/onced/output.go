@@ -23,7 +23,8 @@ type outputFormat struct{ json bool }
 
 func (o *outputFormat) addFlag(cmd *cobra.Command) {
 	cmd.Flags().VarP(o, "output", "o", "output format: text or json")
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("output",
+		cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
 // String returns the format. With Set and Type it makes output a flag value.
@@ -118,6 +119,7 @@ func truncateCellsToWidth(lines []string, columns int) []string {
 			}
 		}
 	}
+
 	over := 2*(len(widths)-1) - columns
 	for _, width := range widths {
 		over += width
@@ -134,6 +136,7 @@ func truncateCellsToWidth(lines []string, columns int) []string {
 		}
 		widths[widest]--
 	}
+
 	out := make([]string, len(rows))
 	for i, row := range rows {
 		for j, cell := range row {

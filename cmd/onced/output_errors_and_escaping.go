@@ -79,5 +79,9 @@ func outputWriteError(err error, hint string) error {
 	case errors.Is(err, syscall.EPIPE):
 		return &silentExit{exitOutput} // for example "onced key ls | head": the reader needs no more
 	}
-	return &exitError{exitOutput, fmt.Sprintf("the output could not be written: %v", rootCause(err)), "free disk space, then run the command again"}
+	return &exitError{
+		exitOutput,
+		fmt.Sprintf("the output could not be written: %v", rootCause(err)),
+		"free disk space, then run the command again",
+	}
 }

@@ -10,7 +10,8 @@ import (
 )
 
 func addAllAttemptsFlag(cmd *cobra.Command, all *bool) {
-	cmd.Flags().BoolVar(all, "all-attempts", false, "the verdict covers every attempt with the key's effect id; check that id at the receiver first")
+	cmd.Flags().BoolVar(all, "all-attempts", false,
+		"the verdict covers every attempt with the key's effect id; check that id at the receiver first")
 }
 
 // effectIDAndRedriveLines describes the effect of a claim with redriveFor.

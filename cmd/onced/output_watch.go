@@ -36,6 +36,7 @@ func (a *app) runWatchLoop(ctx context.Context, print func(*app) error) error {
 	columns, rows := terminalSizeOfWriter(a.stdout)
 	ticker := time.NewTicker(watchInterval)
 	defer ticker.Stop()
+
 	var last string
 	var seen time.Time
 	for {
@@ -51,6 +52,7 @@ func (a *app) runWatchLoop(ctx context.Context, print func(*app) error) error {
 		case last == "" || exitCodeForError(err) != exitUnavailable:
 			return err
 		}
+
 		shown := last
 		if err != nil {
 			shown = fmt.Sprintf("%s OLD: %v\n\n%s", humanDuration(time.Since(seen)), err, last)
@@ -58,6 +60,7 @@ func (a *app) runWatchLoop(ctx context.Context, print func(*app) error) error {
 		if err := a.drawWatchFrame(shown, columns, rows); err != nil {
 			return err
 		}
+
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():

@@ -67,7 +67,8 @@ See docs/keys/outage.md.`,
   onced resolve --from verdicts.csv --reason 'ledger of 3 May' --actor alice --dry-run`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usageErrorf("expected one EXPORT, got %d arguments: it is the file that onced uncertain -o csv writes", len(args))
+				return usageErrorf("expected one EXPORT, got %d arguments: "+
+					"it is the file that onced uncertain -o csv writes", len(args))
 			}
 			return nil
 		},
@@ -79,12 +80,17 @@ See docs/keys/outage.md.`,
 			return a.runReconcile(in)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&in.Log.Name, "log", "", "the `FILE` with the guarded requests (required)")
 	flags.StringVar(&in.Ledger.Name, "ledger", "", "the `FILE` with the effects and their states (required)")
-	flags.BoolVar(&in.Authoritative, "ledger-is-authoritative", false, "no effect can exist without its row in the ledger; without this, no key gets not_applied")
-	flags.StringSliceVar(&in.Done, "done", nil, "the `STATES` of work that took effect, with commas between them (default "+strings.Join(reconcile.DefaultDone, ", ")+")")
-	flags.StringVar(&in.StateColumn, "state-column", "", "the ledger's `COLUMN` with the state, or none (default: the one with the word state or status in its name)")
+	flags.BoolVar(&in.Authoritative, "ledger-is-authoritative", false,
+		"no effect can exist without its row in the ledger; without this, no key gets not_applied")
+	flags.StringSliceVar(&in.Done, "done", nil,
+		"the `STATES` of work that took effect, with commas between them (default "+
+			strings.Join(reconcile.DefaultDone, ", ")+")")
+	flags.StringVar(&in.StateColumn, "state-column", "",
+		"the ledger's `COLUMN` with the state, or none (default: the one with the word state or status in its name)")
 	return cmd
 }
 
@@ -106,10 +112,15 @@ func (a *app) runReconcile(in reconcile.Input) error {
 	if in.Log.Name == "" || in.Ledger.Name == "" {
 		return usageErrorf("--log and --ledger are required")
 	}
+
 	for _, table := range []*reconcile.File{&in.Export, &in.Log, &in.Ledger} {
 		file, err := os.Open(table.Name)
 		if err != nil {
-			return &exitError{exitUsage, "no verdicts were written: " + err.Error(), "export first, then save the log, and then the ledger"}
+			return &exitError{
+				exitUsage,
+				"no verdicts were written: " + err.Error(),
+				"export first, then save the log, and then the ledger",
+			}
 		}
 		defer file.Close()
 		info, err := file.Stat()
@@ -121,6 +132,7 @@ func (a *app) runReconcile(in reconcile.Input) error {
 			table.Saved = info.ModTime()
 		}
 	}
+
 	result, err := reconcile.Run(in)
 	if err != nil {
 		return usageErrorf("no verdicts were written: %s", cmdline.Printable(escapeTabsAndNewlines(err.Error())))
@@ -128,6 +140,7 @@ func (a *app) runReconcile(in reconcile.Input) error {
 	if err := result.WriteCSV(a.stdout); err != nil {
 		return err
 	}
+
 	a.warnOfIgnoredLedgerStates(result.States)
 	if err := a.printReconcileReasons(result.Rows); err != nil {
 		return err
@@ -169,7 +182,8 @@ func (a *app) warnOfIgnoredLedgerStates(states reconcile.States) {
 	switch {
 	case len(states.Columns) > 1:
 		fmt.Fprintf(a.stderr, "warning: nothing is committed, because the ledger has several state columns: %s.\n"+
-			"Name one with --state-column, or give --state-column none if every row is done.\n\n", printableCell(strings.Join(states.Columns, ", ")))
+			"Name one with --state-column, or give --state-column none if every row is done.\n\n",
+			printableCell(strings.Join(states.Columns, ", ")))
 	case states.Only != "":
 		fmt.Fprintf(a.stderr, "warning: every row counts as done, because all rows of the ledger have the state %.60q.\n"+
 			"Name the finished states with --done.\n%s\n\n", states.Only, keepRows)
@@ -199,7 +213,8 @@ func (a *app) printLedgerStateCounts(states reconcile.States) error {
 		if count.Done {
 			done = "yes"
 		}
-		lines = append(lines, fmt.Sprintf("%s\t%s\t%.60s", formatThousands(int64(count.Rows)), done, printableCell(cmp.Or(count.State, "(empty)"))))
+		lines = append(lines, fmt.Sprintf("%s\t%s\t%.60s",
+			formatThousands(int64(count.Rows)), done, printableCell(cmp.Or(count.State, "(empty)"))))
 	}
 	if more := len(states.Counts) - maxLedgerStatesShown; more > 0 {
 		lines = append(lines, "and "+formatThousands(int64(more))+" more states")
@@ -219,12 +234,14 @@ func (a *app) printRequestsMissingFromLedger(log string, misses []reconcile.Miss
 	if len(misses) == 0 {
 		return nil
 	}
-	fmt.Fprintf(a.stderr, "\nrequests in %s that succeeded, and that the ledger lacks: %s\n", log, formatThousands(int64(len(misses))))
+	fmt.Fprintf(a.stderr, "\nrequests in %s that succeeded, and that the ledger lacks: %s\n",
+		log, formatThousands(int64(len(misses))))
 	lines := []string{"LINE\tROUTE\tCUSTOMER\tKEY"}
 	shown := map[string]int{}
 	for _, m := range misses {
 		if shown[m.Route]++; shown[m.Route] <= maxMissesShownPerRoute {
-			lines = append(lines, fmt.Sprintf("%d\t%s\t%s\t%s", m.Line, printableCell(m.Route), printableCell(m.Customer), printableCell(m.Key)))
+			lines = append(lines, fmt.Sprintf("%d\t%s\t%s\t%s",
+				m.Line, printableCell(m.Route), printableCell(m.Customer), printableCell(m.Key)))
 		}
 	}
 	if more := len(misses) - (len(lines) - 1); more > 0 {

@@ -51,6 +51,7 @@ See docs/repair/restore.md#two-disks-are-gone.`,
 			if err != nil {
 				return err
 			}
+
 			if gone == "" {
 				survivor, err := r.Survivor()
 				if err != nil {
@@ -58,13 +59,19 @@ See docs/repair/restore.md#two-disks-are-gone.`,
 				}
 				a.warnOfDivergedSurvivor(survivor.DiffersAt)
 				flags.checker.WarnOfNewerBackup(survivor.ClusterID, survivor.Index, survivor.Time)
-				flags.checker.WarnOfNewerArchive(cluster.Outline{ClusterID: survivor.ClusterID, Index: survivor.Index, Time: survivor.Time})
+				flags.checker.WarnOfNewerArchive(cluster.Outline{
+					ClusterID: survivor.ClusterID,
+					Index:     survivor.Index,
+					Time:      survivor.Time,
+				})
 				return a.printRecoverPreview(cmd, survivor)
 			}
+
 			made, err := r.FromSurvivor(cmdline.List(gone))
 			if err != nil {
 				return restoreOrRecoverRefusedError(err)
 			}
+
 			lost := "What only " + strings.Join(cmdline.List(gone), " and ") + " had"
 			if len(flags.checker.Outline.Members) == 1 {
 				lost = "Everything decided since"
@@ -76,15 +83,19 @@ See docs/repair/restore.md#two-disks-are-gone.`,
 			return a.printStepsAfterRestore(cmd, &flags, made)
 		},
 	}
+
 	flags.addFlags(cmd, "data-dir")
-	cmd.Flags().StringVar(&gone, "gone", "", "ids of all other members, comma-separated; confirms that their data is destroyed and they never run again; none if the node is alone")
+	cmd.Flags().StringVar(&gone, "gone", "",
+		"ids of all other members, comma-separated; confirms that their data is destroyed and they never run again; "+
+			"none if the node is alone")
 	return cmd
 }
 
 func (a *app) warnOfDivergedSurvivor(index uint64) {
 	if index > 0 {
 		fmt.Fprintf(a.stderr, "warning: this disk's state differs from the leader's at index %d, so it may lack older keys too. "+
-			"Import everything that ran within the retention before you open a namespace: see \"A majority has halted\" in docs/repair/restore.md\n", index)
+			"Import everything that ran within the retention before you open a namespace: "+
+			"see \"A majority has halted\" in docs/repair/restore.md\n", index)
 	}
 }
 
@@ -97,21 +108,27 @@ func (a *app) printRecoverPreview(cmd *cobra.Command, survivor cluster.Survivor)
 		}
 	}
 	slices.Sort(others)
+
 	again := strings.Replace(serverCommandLine(cmd, cmd.Flag("config").Value.String()), "onced server", "onced recover", 1)
 	if survivor.Successor != "" {
-		fmt.Fprintf(a.stdout, "Cluster %s has replaced this one. Recover only if that was a mistake, and stop it permanently first.\n", survivor.Successor)
+		fmt.Fprintf(a.stdout,
+			"Cluster %s has replaced this one. Recover only if that was a mistake, and stop it permanently first.\n",
+			survivor.Successor)
 		if len(others) == 0 {
 			_, err := fmt.Fprintf(a.stdout, "Then: %s --gone none\n", again)
 			return err
 		}
 	}
+
 	if len(others) == 0 {
 		_, err := fmt.Fprintf(a.stdout, "%s is the only member of cluster %s and needs no recovery: start it\n"+
 			"Its last decision has index %d.\n"+
-			"But if this data, of log time %s, is an old copy such as a snapshot, later keys would run again. Then: %s --gone none\n",
+			"But if this data, of log time %s, is an old copy such as a snapshot, later keys would run again. "+
+			"Then: %s --gone none\n",
 			survivor.NodeID, survivor.ClusterID, survivor.LastDecision, idem.Timestamp(survivor.Time), again)
 		return err
 	}
+
 	_, err := fmt.Fprintf(a.stdout, `%s of cluster %s: term %d, last entry %d, log time %s; members %s
 Its last decision has index %d.
 Nothing was changed. Do the same with every other disk that is left, and recover the one with the highest term, then the
@@ -124,7 +141,13 @@ When their disks are gone or wiped: %s --gone %s
 }
 
 func newRestoreOrRecoverConfig(dataDir string) cluster.Reseed {
-	return cluster.Reseed{DataDir: dataDir, Now: wallClock()(), Version: buildVersion(), Logger: slog.New(slog.DiscardHandler), Rand: rand.Reader}
+	return cluster.Reseed{
+		DataDir: dataDir,
+		Now:     wallClock()(),
+		Version: buildVersion(),
+		Logger:  slog.New(slog.DiscardHandler),
+		Rand:    rand.Reader,
+	}
 }
 
 // restoreOrRecoverFlags are the flags of restore and recover that are not settings of the node.
@@ -141,11 +164,17 @@ func (f *restoreOrRecoverFlags) addFlags(cmd *cobra.Command, shown ...string) {
 		cmd.Flags().Lookup(s.name).Hidden = !slices.Contains(shown, s.name)
 	}
 	addConfigFlag(cmd, &f.config)
-	cmd.Flags().StringVar(&f.notBefore, "not-before", "", "a TIME later than anything that the former cluster did, such as 2026-12-17T13:00:00Z (default: now)")
-	cmd.Flags().BoolVar(&f.checker.FarAhead, "far-ahead", false, "accept a --not-before that is more than a day ahead of the clock")
-	cmd.Flags().BoolVar(&f.checker.IgnoreRunning, "ignore-running", false, "continue even if the former cluster, or one restored from it, is still running")
-	cmd.Flags().StringSliceVar(&f.checker.Copies, "copy", nil, "`ID` of a cluster in the archive that is a drill or a test copy, so that nothing that it decided must be imported")
-	cmd.Flags().StringVar(&f.noHold, "no-hold", "", "test data only: do not hold namespaces, so keys can run again; give the id of the former cluster")
+	cmd.Flags().StringVar(&f.notBefore, "not-before", "",
+		"a TIME later than anything that the former cluster did, such as 2026-12-17T13:00:00Z (default: now)")
+	cmd.Flags().BoolVar(&f.checker.FarAhead, "far-ahead", false,
+		"accept a --not-before that is more than a day ahead of the clock")
+	cmd.Flags().BoolVar(&f.checker.IgnoreRunning, "ignore-running", false,
+		"continue even if the former cluster, or one restored from it, is still running")
+	cmd.Flags().StringSliceVar(&f.checker.Copies, "copy", nil,
+		"`ID` of a cluster in the archive that is a drill or a test copy, "+
+			"so that nothing that it decided must be imported")
+	cmd.Flags().StringVar(&f.noHold, "no-hold", "",
+		"test data only: do not hold namespaces, so keys can run again; give the id of the former cluster")
 }
 
 // loadNodeConfig returns the settings of the node, and the cluster.Reseed that creates it.
@@ -157,6 +186,7 @@ func (f *restoreOrRecoverFlags) loadNodeConfig(a *app, cmd *cobra.Command) (c se
 	if c, err = server.ParseConfig(values); err != nil {
 		return c, r, err
 	}
+
 	r = newRestoreOrRecoverConfig(c.DataDir)
 	a.saveOverriddenSettingsAndFlags(&c, cmd, f.config)
 	f.checker.Context, f.checker.Config, f.checker.Clock = cmd.Context(), c, r.Now
@@ -165,6 +195,7 @@ func (f *restoreOrRecoverFlags) loadNodeConfig(a *app, cmd *cobra.Command) (c se
 		f.checker.Warn(archiveMayBeNewerWarning(file))
 	}
 	r.NoHold, r.Approver, r.Forks = f.noHold, &f.checker, &f.checker
+
 	if f.notBefore != "" {
 		at, err := time.Parse(time.RFC3339, f.notBefore)
 		if err != nil {
@@ -209,9 +240,12 @@ func (a *app) printStepsAfterRestore(cmd *cobra.Command, flags *restoreOrRecover
 		"start it:\t" + start,
 		"add the others, with empty data:\t" + cmp.Or(others, "onced node add NAME=HOST"),
 	}
-	fmt.Fprintln(a.stdout, "UUIDv7 keys from before now get idempotency_key_expired if they have no record, whether they ran or not. Use a new key only if you know that the work was not done.")
+
+	fmt.Fprintln(a.stdout, "UUIDv7 keys from before now get idempotency_key_expired if they have no record, "+
+		"whether they ran or not. Use a new key only if you know that the work was not done.")
 	if len(made.Held) > 0 {
-		fmt.Fprintf(a.stdout, "Held: %s. Unknown and released keys get idempotency_held, and do not run.\n", joinUpToTenNames(made.Held))
+		fmt.Fprintf(a.stdout, "Held: %s. Unknown and released keys get idempotency_held, and do not run.\n",
+			joinUpToTenNames(made.Held))
 		steps = append(steps,
 			"find what ran since:\tthe charges and orders from some minutes before "+since+" on, by their key or correlation id",
 			// -n is there even for the default namespace. Users with several namespaces
@@ -220,14 +254,17 @@ func (a *app) printStepsAfterRestore(cmd *cobra.Command, flags *restoreOrRecover
 			"open each namespace:\tonced ns open "+made.Held[0]+" --reason 'all that ran is settled'",
 		)
 	}
+
 	for i, step := range steps {
 		steps[i] = fmt.Sprintf("  %d  %s", i+1, step)
 	}
 	if others != "" {
-		steps = slices.Insert(steps, 2, "     if they have moved:\tgive their new addresses, because these are the ones that they had")
+		steps = slices.Insert(steps, 2,
+			"     if they have moved:\tgive their new addresses, because these are the ones that they had")
 	}
 	if cmd.Name() == "restore" {
-		steps = slices.Insert(steps, 1, "     if this is a drill:\tgive the node --archive '', or it counts as the successor of a cluster that is down")
+		steps = slices.Insert(steps, 1, "     if this is a drill:\tgive the node --archive '', "+
+			"or it counts as the successor of a cluster that is down")
 	}
 	return printTable(a.stdout, steps...)
 }
@@ -235,19 +272,27 @@ func (a *app) printStepsAfterRestore(cmd *cobra.Command, flags *restoreOrRecover
 // commandsToAddFormerMembers returns the commands that add the former members again, as they were. If this
 // node has a new address, or was the only member, it takes the members from the settings instead.
 func commandsToAddFormerMembers(o cluster.Outline, configured []cluster.Member) string {
-	if !slices.ContainsFunc(o.Members, func(m cluster.Member) bool { return m.Address == o.Self.Address }) || len(o.Members) == 1 {
+	if !slices.ContainsFunc(o.Members, func(m cluster.Member) bool { return m.Address == o.Self.Address }) ||
+		len(o.Members) == 1 {
 		o.Members, o.APIs = configured, nil
 	}
+
 	port := func(address string) int {
 		n, _ := strconv.Atoi(address[strings.LastIndex(address, ":")+1:])
 		return n
 	}
+
 	var lines []string
 	for _, m := range o.Members {
 		if m.ID == o.Self.ID {
 			continue
 		}
-		p := clusterdir.NodeAddress{ID: m.ID, Host: netaddr.Host(m.Address), HTTP: cmp.Or(port(o.APIs[m.ID]), port(m.Address)-1), Peer: port(m.Address)}
+		p := clusterdir.NodeAddress{
+			ID:   m.ID,
+			Host: netaddr.Host(m.Address),
+			HTTP: cmp.Or(port(o.APIs[m.ID]), port(m.Address)-1),
+			Peer: port(m.Address),
+		}
 		argument := p.Argument()
 		if strings.Contains(argument, "[") {
 			argument = cmdline.Quote(argument)

@@ -44,13 +44,19 @@ harmless. If you give none, one is generated and printed.`,
 			if attemptID == "" {
 				attemptID = rand.Text()
 			}
-			body := idem.ReserveRequest{Key: &key, Operation: operation, AttemptID: attemptID, Holder: cmp.Or(holder, a.defaultHolderName())}
+			body := idem.ReserveRequest{
+				Key:       &key,
+				Operation: operation,
+				AttemptID: attemptID,
+				Holder:    cmp.Or(holder, a.defaultHolderName()),
+			}
 			var err error
 			if cmd.Flags().Changed(requestFlag) {
 				if body.Request, err = a.readJSONArgument("--request", request); err != nil {
 					return err
 				}
 			}
+
 			if cmd.Flags().Changed(leaseFlag) {
 				body.Lease = lease.String()
 			}
@@ -63,19 +69,25 @@ harmless. If you give none, one is generated and printed.`,
 			if wait > 0 {
 				body.Wait = wait.String()
 			}
-			return a.sendDataPlaneCallAndPrint(cmd, &client, errorHintSubject{verb: "reserve", namespace: namespace, key: key, attemptID: attemptID}, body, wait)
+
+			return a.sendDataPlaneCallAndPrint(cmd, &client,
+				errorHintSubject{verb: "reserve", namespace: namespace, key: key, attemptID: attemptID}, body, wait)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
-	flags.StringVar(&operation, "operation", "", "stable name of the operation; reusing the key for another operation is a conflict")
+	flags.StringVar(&operation, "operation", "",
+		"stable name of the operation; reusing the key for another operation is a conflict")
 	flags.StringVar(&request, requestFlag, "", "the request: JSON, @FILE, or - for standard input; only its digest is stored")
 	flags.StringVar(&attemptID, "attempt-id", "", "id of this attempt: 16 to 128 random characters (default: generated)")
 	flags.DurationVar(&lease, leaseFlag, 0, "how long the holder may work before it must extend (default: the namespace's)")
 	flags.DurationVar(&ttl, ttlFlag, 0, "how long the outcome is replayed after it is settled (default: the namespace's)")
 	flags.DurationVar(&wait, "wait", 0, "if the key is in flight, wait this long for its outcome, at most 60s")
-	flags.DurationVar(&redriveFor, "redrive-for", 0, "how long a retry may take over the key if it becomes uncertain; use only if the receiver deduplicates by effect id")
+	flags.DurationVar(&redriveFor, "redrive-for", 0,
+		"how long a retry may take over the key if it becomes uncertain; "+
+			"use only if the receiver deduplicates by effect id")
 	flags.StringVar(&holder, "holder", "", "name of the holder, shown to operators (default: user and host)")
 	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
 	client.addFlags(cmd)
@@ -112,6 +124,7 @@ Repeating the same commit changes nothing.`,
 			if err := requireFencingToken(token, args[0]); err != nil {
 				return err
 			}
+
 			body := idem.SettleRequest{Key: &args[0], Token: &token}
 			if cmd.Flags().Changed("response") {
 				var err error
@@ -122,9 +135,11 @@ Repeating the same commit changes nothing.`,
 			if cmd.Flags().Changed("ttl") {
 				body.TTL = ttl.String()
 			}
-			return a.sendDataPlaneCallAndPrint(cmd, &client, errorHintSubject{verb: "commit", namespace: namespace, key: args[0]}, body, 0)
+			return a.sendDataPlaneCallAndPrint(cmd, &client,
+				errorHintSubject{verb: "commit", namespace: namespace, key: args[0]}, body, 0)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
@@ -164,6 +179,7 @@ Use onced release --unbound.`,
 			if errorCode == "" {
 				return usageErrorf("--error-code is required, for example: --error-code out_of_stock")
 			}
+
 			body := idem.SettleRequest{Key: &args[0], Token: &token, ErrorCode: errorCode, AllAttempts: allAttempts}
 			if cmd.Flags().Changed("response") {
 				var err error
@@ -174,9 +190,11 @@ Use onced release --unbound.`,
 			if cmd.Flags().Changed("ttl") {
 				body.TTL = ttl.String()
 			}
-			return a.sendDataPlaneCallAndPrint(cmd, &client, errorHintSubject{verb: "fail", namespace: namespace, key: args[0]}, body, 0)
+			return a.sendDataPlaneCallAndPrint(cmd, &client,
+				errorHintSubject{verb: "fail", namespace: namespace, key: args[0]}, body, 0)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
@@ -213,7 +231,8 @@ missing login.`,
 				return err
 			}
 			body := idem.SettleRequest{Key: &args[0], Token: &token, Reason: reason, Unbound: unbound}
-			return a.sendDataPlaneCallAndPrint(cmd, &client, errorHintSubject{verb: "release", namespace: namespace, key: args[0]}, body, 0)
+			return a.sendDataPlaneCallAndPrint(cmd, &client,
+				errorHintSubject{verb: "release", namespace: namespace, key: args[0]}, body, 0)
 		},
 	}
 	cmd.Flags().SortFlags = false
@@ -250,7 +269,8 @@ same fencing token, or an operator runs onced resolve.`,
 				return usageErrorf("--reason is required: tell the operator what happened")
 			}
 			body := idem.SettleRequest{Key: &args[0], Token: &token, Reason: reason}
-			return a.sendDataPlaneCallAndPrint(cmd, &client, errorHintSubject{verb: "doubt", namespace: namespace, key: args[0]}, body, 0)
+			return a.sendDataPlaneCallAndPrint(cmd, &client,
+				errorHintSubject{verb: "doubt", namespace: namespace, key: args[0]}, body, 0)
 		},
 	}
 	cmd.Flags().SortFlags = false
@@ -281,13 +301,16 @@ is capped at the namespace's maxLease.`,
 			if err := requireFencingToken(token, args[0]); err != nil {
 				return err
 			}
+
 			body := idem.SettleRequest{Key: &args[0], Token: &token}
 			if cmd.Flags().Changed("lease") {
 				body.Lease = lease.String()
 			}
-			return a.sendDataPlaneCallAndPrint(cmd, &client, errorHintSubject{verb: "extend", namespace: namespace, key: args[0]}, body, 0)
+			return a.sendDataPlaneCallAndPrint(cmd, &client,
+				errorHintSubject{verb: "extend", namespace: namespace, key: args[0]}, body, 0)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&token, "token", "", "fencing token from reserve (required)")
@@ -315,9 +338,11 @@ settled is reported and left unchanged. The cancel is written to the audit trail
 				return usageErrorf("--reason is required for the audit trail")
 			}
 			body := idem.SettleRequest{Key: &args[0], Reason: reason}
-			return a.sendDataPlaneCallAndPrint(cmd, &client, errorHintSubject{verb: "cancel", namespace: namespace, key: args[0]}, body, 0)
+			return a.sendDataPlaneCallAndPrint(cmd, &client,
+				errorHintSubject{verb: "cancel", namespace: namespace, key: args[0]}, body, 0)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&reason, "reason", "", "reason, for the audit trail (required)")
@@ -342,7 +367,9 @@ func requireOneKeyArg(_ *cobra.Command, args []string) error {
 }
 
 // sendDataPlaneCallAndPrint sends a call of the data plane and prints the response.
-func (a *app) sendDataPlaneCallAndPrint(cmd *cobra.Command, client *apiClient, c errorHintSubject, body any, wait time.Duration) error {
+func (a *app) sendDataPlaneCallAndPrint(
+	cmd *cobra.Command, client *apiClient, c errorHintSubject, body any, wait time.Duration,
+) error {
 	b, err := marshalBody(body)
 	if err != nil {
 		return err
@@ -357,11 +384,14 @@ func (a *app) sendDataPlaneCallAndPrint(cmd *cobra.Command, client *apiClient, c
 }
 
 // printDataPlaneResponse prints the response to a call of the data plane.
-func (a *app) printDataPlaneResponse(r *apicall.Response, c errorHintSubject, out outputFormat, keptForever func(*idem.Record) bool) error {
+func (a *app) printDataPlaneResponse(
+	r *apicall.Response, c errorHintSubject, out outputFormat, keptForever func(*idem.Record) bool,
+) error {
 	var response idem.Answer
 	if err := unmarshalResponse(r, &response); err != nil {
 		return err
 	}
+
 	key := c.key
 	if response.Record != nil {
 		key = response.Record.Key
@@ -372,11 +402,13 @@ func (a *app) printDataPlaneResponse(r *apicall.Response, c errorHintSubject, ou
 	}
 	if response.Token != "" && response.Redrives > 0 {
 		a.lostOutputHint = fmt.Sprintf("claimed again: key %s, token %s\n  run it with the effect id %s and commit, or: %s",
-			key, response.Token, response.EffectID, c.commandLineForKey("doubt", key, "--token", response.Token, "--reason 'not sent again'"))
+			key, response.Token, response.EffectID,
+			c.commandLineForKey("doubt", key, "--token", response.Token, "--reason 'not sent again'"))
 	}
 	if out.json {
 		return a.printRawResponse(r)
 	}
+
 	lines := []string{response.Outcome + "\t" + key}
 	if response.Outcome == "reserved" {
 		lines = append(lines, "token\t"+response.Token)
@@ -387,12 +419,14 @@ func (a *app) printDataPlaneResponse(r *apicall.Response, c errorHintSubject, ou
 		lines = append(lines, attempt, "lease\t"+response.LeaseRemaining)
 		lines = append(lines, effectIDAndRedriveLines(response.EffectID, response.RedriveUntil, response.Redrives)...)
 		if p := response.PreviousAttempt; p != nil && response.Redrives == 0 {
-			lines = append(lines, fmt.Sprintf("before\tattempt %d %s, claimed %s: check whether it ran", p.Attempt, p.Ended, p.ClaimedAt))
+			lines = append(lines,
+				fmt.Sprintf("before\tattempt %d %s, claimed %s: check whether it ran", p.Attempt, p.Ended, p.ClaimedAt))
 		}
 		printTable(a.stdout, lines...)
 		a.printStepsAfterGrant(&response, c, key)
 		return nil
 	}
+
 	if response.LeaseRemaining != "" {
 		lines = append(lines, "lease\t"+response.LeaseRemaining)
 	}
@@ -414,6 +448,7 @@ func (a *app) printStepsAfterGrant(response *idem.Answer, c errorHintSubject, ke
 		}
 		fmt.Fprintf(a.stdout, "  %s   # %s\n", line, comment)
 	}
+
 	run := "run it"
 	if response.EffectID != "" {
 		run = "run it with the effect id"
@@ -422,13 +457,16 @@ func (a *app) printStepsAfterGrant(response *idem.Answer, c errorHintSubject, ke
 		run = "an earlier attempt may have run, so the key must not be released; " + run
 	}
 	fmt.Fprintf(a.stdout, "\n%s, then:\n", run)
+
 	step("commit", "it ran", `--response '{"ok":true}'`)
 	if response.Redrives == 0 {
 		step("release", "it certainly did not run")
 		step("release", "it was declined, and another request may follow, such as another card", "--unbound")
 	} else {
-		step("doubt", "it was declined; an operator can then allow another card: "+c.commandLineForKey("key get", key), "--reason declined")
-		step("fail", "the receiver has stored a failure for the id, and no request may ever use this key again", "--error-code prohibited --all-attempts")
+		step("doubt", "it was declined; an operator can then allow another card: "+
+			c.commandLineForKey("key get", key), "--reason declined")
+		step("fail", "the receiver has stored a failure for the id, and no request may ever use this key again",
+			"--error-code prohibited --all-attempts")
 	}
 	step("doubt", "the outcome is unknown", "--reason 'timed out'")
 }

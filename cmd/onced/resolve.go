@@ -107,6 +107,7 @@ onced reconcile writes such a file from a ledger.`,
 			if unbound && (len(args) == 0 || verdict != "not_applied") {
 				return usageErrorf("--unbound requires one KEY and --verdict not_applied")
 			}
+
 			if changed("from") {
 				file := &verdictFileResolver{app: a, client: &client, bulkResolveFlags: all.bulkResolveFlags, path: from}
 				file.common = idem.SettleRequest{Reason: reason, Actor: actor, AllAttempts: allAttempts}
@@ -115,6 +116,7 @@ onced reconcile writes such a file from a ledger.`,
 				}
 				return file.run(cmd)
 			}
+
 			if err := all.checkFlags(cmd); err != nil {
 				return err
 			}
@@ -123,11 +125,17 @@ onced reconcile writes such a file from a ledger.`,
 					return usageErrorf("--probe can only be combined with --actor: the service gives the verdict")
 				}
 				ask.actor = actor
-				return a.resolveByProbe(cmd.Context(), &client, errorHintSubject{verb: "resolve", namespace: namespace, key: args[0]}, ask)
+				return a.resolveByProbe(cmd.Context(), &client,
+					errorHintSubject{verb: "resolve", namespace: namespace, key: args[0]}, ask)
 			}
+
 			switch {
 			case token == "" && all.namespace == "":
-				return &exitError{exitUsage, "--token is required: the fencing token of the attempt that you checked", "see it with: " + errorHintSubject{namespace: namespace}.commandLineForKey("key get", args[0])}
+				return &exitError{
+					exitUsage,
+					"--token is required: the fencing token of the attempt that you checked",
+					"see it with: " + errorHintSubject{namespace: namespace}.commandLineForKey("key get", args[0]),
+				}
 			case verdict == "":
 				return usageErrorf("--verdict is required: committed, failed or not_applied")
 			}
@@ -137,6 +145,7 @@ onced reconcile writes such a file from a ledger.`,
 			if sure && verdict != "not_applied" {
 				return usageErrorf("--sure requires --verdict not_applied")
 			}
+
 			switch verdict {
 			case "committed":
 				if changed(codeFlag) {
@@ -148,13 +157,25 @@ onced reconcile writes such a file from a ledger.`,
 					return usageErrorf("--verdict not_applied takes no --response and no --error-code: there was no outcome")
 				}
 			default:
-				e := &exitError{code: exitUsage, msg: "--" + verdictFlag + " " + quote(verdict) + ": use committed, failed or not_applied"}
+				e := &exitError{
+					code: exitUsage,
+					msg:  "--" + verdictFlag + " " + quote(verdict) + ": use committed, failed or not_applied",
+				}
 				if near := suggestSpelling(verdict, verdicts); near != "" {
 					e.hint = "did you mean: --" + verdictFlag + " " + near
 				}
 				return e
 			}
-			body := idem.SettleRequest{Verdict: verdict, Reason: reason, Actor: actor, ErrorCode: errorCode, Sure: sure, AllAttempts: allAttempts, Unbound: unbound}
+
+			body := idem.SettleRequest{
+				Verdict:     verdict,
+				Reason:      reason,
+				Actor:       actor,
+				ErrorCode:   errorCode,
+				Sure:        sure,
+				AllAttempts: allAttempts,
+				Unbound:     unbound,
+			}
 			if changed(responseFlag) {
 				var err error
 				if body.Response, err = a.readJSONArgument("--response", response); err != nil {
@@ -164,31 +185,41 @@ onced reconcile writes such a file from a ledger.`,
 			if all.namespace != "" {
 				return all.run(cmd.Context(), a, &client, body)
 			}
+
 			a.warnOfCommitWithoutResponse(&body)
 			body.Key, body.Token = &args[0], &token
 			if version != 0 {
 				body.ExpectedVersion = &version
 			}
-			return a.sendDataPlaneCallAndPrint(cmd, &client, errorHintSubject{verb: "resolve", namespace: namespace, key: args[0]}, body, 0)
+			return a.sendDataPlaneCallAndPrint(cmd, &client,
+				errorHintSubject{verb: "resolve", namespace: namespace, key: args[0]}, body, 0)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	addNamespaceFlag(cmd, &namespace)
 	flags.StringVar(&token, "token", "", "fencing token of the attempt that you checked (required with KEY)")
-	flags.Uint64Var(&version, "expected-version", 0, "version of the record that you checked; if the record has changed since, nothing is resolved")
+	flags.Uint64Var(&version, "expected-version", 0,
+		"version of the record that you checked; if the record has changed since, nothing is resolved")
 	flags.StringVar(&verdict, verdictFlag, "", "committed, failed or not_applied (required)")
 	flags.StringVar(&reason, "reason", "", "evidence for the verdict, for the audit trail (required)")
 	flags.StringVar(&actor, "actor", "", "your name, for the audit trail (required)")
-	flags.StringVar(&response, responseFlag, "", "response to record with committed or failed: JSON, @FILE, or - for standard input")
+	flags.StringVar(&response, responseFlag, "",
+		"response to record with committed or failed: JSON, @FILE, or - for standard input")
 	flags.StringVar(&errorCode, codeFlag, "", "machine-readable code of the failure, with failed")
-	flags.BoolVar(&sure, "sure", false, "allow not_applied before the lease expires; confirms that no sent request can still take effect")
+	flags.BoolVar(&sure, "sure", false,
+		"allow not_applied before the lease expires; confirms that no sent request can still take effect")
 	flags.BoolVar(&unbound, "unbound", false, "with not_applied: the next claim of the key may have another request")
 	addAllAttemptsFlag(cmd, &allAttempts)
+
 	flags.StringVar(&ask.url, "probe", "", "URL at which the service reports the key's outcome, instead of --verdict")
-	flags.StringVar(&ask.headerFile, "probe-header-file", "", "file with headers for the probe request, such as Authorization: Bearer TOKEN")
+	flags.StringVar(&ask.headerFile, "probe-header-file", "",
+		"file with headers for the probe request, such as Authorization: Bearer TOKEN")
 	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
-	flags.StringVar(&from, "from", "", "resolve the keys in this file, instead of KEY: an export of onced uncertain -o csv with verdicts, or - for standard input")
+	flags.StringVar(&from, "from", "",
+		"resolve the keys in this file, instead of KEY: an export of onced uncertain -o csv with verdicts, "+
+			"or - for standard input")
 	all.addFlags(cmd)
 	client.addFlags(cmd)
 	_ = cmd.RegisterFlagCompletionFunc(verdictFlag, cobra.FixedCompletions(verdicts, cobra.ShellCompDirectiveNoFileComp))
@@ -201,7 +232,11 @@ func requireReasonAndActor(reason, actor string) error {
 	case reason == "":
 		return usageErrorf("--reason is required for the audit trail")
 	case reason == reasonPlaceholder:
-		return &exitError{exitUsage, "nothing has changed: --reason is still the placeholder", "write what you checked, and where, instead of " + reasonPlaceholder}
+		return &exitError{
+			exitUsage,
+			"nothing has changed: --reason is still the placeholder",
+			"write what you checked, and where, instead of " + reasonPlaceholder,
+		}
 	case actor == "":
 		return &exitError{exitUsage, "--actor is required for the audit trail", "give your name, for example: --actor alice"}
 	}
@@ -229,17 +264,20 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, c errorHintSub
 	if p.headerFile != "" {
 		question.Header = gatewayserver.HeaderFile(p.headerFile).Header
 	}
+
 	log, report := a.newDeferredClientWarningLogger()
 	defer report()
-	cl, err := client.New(append(api.trustFlags.clientOptions(a), client.WithEndpoints(endpoints...), client.WithNamespace(c.namespace), client.WithoutDiscovery(),
+	cl, err := client.New(append(api.trustFlags.clientOptions(a), client.WithEndpoints(endpoints...),
+		client.WithNamespace(c.namespace), client.WithoutDiscovery(),
 		client.WithLogger(log),
 		a.apiTokenClientOption(api.tokenFile), client.WithBudget(api.timeout))...)
 	if err != nil {
 		return usageErrorf("%v", err)
 	}
 	defer cl.Close()
+
 	var finding *client.Finding
-	rec, err := cl.Probe(ctx, c.key, &client.Probe{Name: p.actor, Ask: func(ctx context.Context, rec *idem.Record) (client.Finding, error) {
+	ask := func(ctx context.Context, rec *idem.Record) (client.Finding, error) {
 		ctx, cancel := context.WithTimeout(ctx, api.timeout)
 		defer cancel()
 		found, err := question.Ask(ctx, rec)
@@ -247,13 +285,16 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, c errorHintSub
 			finding = &found
 		}
 		return found, err
-	}})
+	}
+	rec, err := cl.Probe(ctx, c.key, &client.Probe{Name: p.actor, Ask: ask})
+
 	if finding != nil {
 		fmt.Fprintf(a.stderr, "the service says:\n%s\n\n", finding.Said)
 	}
 	if err != nil {
 		return a.probeDidNotSettleError(err, rec, c)
 	}
+
 	if api.out.json {
 		return a.printJSON(rec)
 	}
@@ -272,7 +313,9 @@ func (a *app) probeDidNotSettleError(err error, rec *idem.Record, c errorHintSub
 	}
 	hint := a.hintForErrorCode(&apicall.Refusal{Problem: idem.Problem{Code: problem.Code}}, c)
 	if problem.Code == idem.CodeUncertain && rec != nil {
-		hint = "check in another way, then resolve the key: " + c.commandLineForKey("resolve", c.key, "--token "+rec.Token+" --verdict committed|failed|not_applied --reason WHY --actor YOU")
+		hint = "check in another way, then resolve the key: " +
+			c.commandLineForKey("resolve", c.key,
+				"--token "+rec.Token+" --verdict committed|failed|not_applied --reason WHY --actor YOU")
 	}
 	return &exitError{exitCodeForProblem(problem.Code, 0), "not settled: " + err.Error(), hint}
 }

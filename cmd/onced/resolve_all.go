@@ -29,7 +29,8 @@ func (all *resolveAllRunner) checkFlags(cmd *cobra.Command) error {
 	var err error
 	if all.namespace != "" {
 		err = refuseFlagsIfSet(cmd, "is for one KEY, not for --all-of", "token", "expected-version", "namespace", "sure", "probe")
-	} else if err = refuseFlagsIfSet(cmd, "requires --all-of NAMESPACE", "operation", "pattern", "holder", "older-than"); err == nil {
+	} else if err = refuseFlagsIfSet(cmd, "requires --all-of NAMESPACE",
+		"operation", "pattern", "holder", "older-than"); err == nil {
 		err = refuseFlagsIfSet(cmd, "requires --all-of NAMESPACE or --from FILE", "dry-run", "yes-all")
 	}
 	if err != nil {
@@ -54,11 +55,13 @@ func (all *resolveAllRunner) run(ctx context.Context, a *app, client *apiClient,
 	if err != nil {
 		return err
 	}
+
 	keys := make([]keyWithVerdict, len(records))
 	for i, r := range records {
 		ref := triage.Ref{Namespace: r.Namespace, Key: r.Key, Token: r.Token, Version: r.Version}
 		keys[i] = keyWithVerdict{Ref: ref, verdict: &verdict, hasEffectID: r.EffectID != ""}
 	}
+
 	done := &bulkResolveResult{Uncertain: len(keys), Refused: []keyWithResolveRefusal{}, DryRun: all.dryRun}
 	switch {
 	case len(keys) == 0 && client.out.json:
@@ -72,6 +75,7 @@ func (all *resolveAllRunner) run(ctx context.Context, a *app, client *apiClient,
 			return err
 		}
 	}
+
 	a.warnOfCommitWithoutResponse(&verdict)
 	if !all.dryRun {
 		if err := all.confirmFreeingKeys(a, keys); err != nil {
@@ -79,6 +83,7 @@ func (all *resolveAllRunner) run(ctx context.Context, a *app, client *apiClient,
 		}
 		err = a.resolveInBatches(ctx, client, keys, done)
 	}
+
 	if printErr := all.printResult(a, client.out, done, verdict.Verdict); printErr != nil {
 		return printErr
 	}
@@ -111,7 +116,8 @@ func (all *resolveAllRunner) printResult(a *app, out outputFormat, done *bulkRes
 	case out.json:
 		return a.printJSON(done)
 	case all.dryRun:
-		_, err := fmt.Fprintf(a.stdout, "\nnothing has changed; without --dry-run %s keys are resolved as %s\n", formatThousands(int64(done.Uncertain)), verdict)
+		_, err := fmt.Fprintf(a.stdout, "\nnothing has changed; without --dry-run %s keys are resolved as %s\n",
+			formatThousands(int64(done.Uncertain)), verdict)
 		return err
 	}
 	lines := []string{fmt.Sprintf("%s\t%s", verdict, formatThousands(int64(done.Resolved)))}

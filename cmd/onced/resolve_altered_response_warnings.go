@@ -18,17 +18,24 @@ func alteredOnReplayWarnings(response jsontext.Value, ns *idem.Namespace) (chang
 		return nil
 	}
 	var text string
-	if response.Kind() == '"' && json.Unmarshal(response, &text) == nil && strings.IndexAny(strings.TrimSpace(text), "{[") == 0 && jsontext.Value(text).IsValid() {
-		changes = append(changes, "the response is a string with JSON in it, and is replayed as a string. If that is not meant, export CSV")
+	if response.Kind() == '"' && json.Unmarshal(response, &text) == nil &&
+		strings.IndexAny(strings.TrimSpace(text), "{[") == 0 && jsontext.Value(text).IsValid() {
+		changes = append(changes,
+			"the response is a string with JSON in it, and is replayed as a string. If that is not meant, export CSV")
 	}
 	if redacts := ns.Policy.Redact; redacts != nil && *redacts {
 		if redacted, pointers, err := idem.Redact(response); err == nil && len(pointers) > 0 {
 			response = redacted
-			changes = append(changes, fmt.Sprintf("the namespace %s redacts what looks like a secret, so callers get %s at %.200q", ns.Name, idem.Redacted, pointers))
+			changes = append(changes,
+				fmt.Sprintf("the namespace %s redacts what looks like a secret, so callers get %s at %.200q",
+					ns.Name, idem.Redacted, pointers))
 		}
 	}
-	if limit := ns.Policy.MaxResponseBytes; limit != nil && int64(len(response)) > *limit && int64(len(compactJSON(response))) > *limit {
-		return []string{fmt.Sprintf("the response is larger than the %s bytes that the namespace %s keeps (maxResponseBytes), so callers get the verdict without it", formatThousands(*limit), ns.Name)}
+	if limit := ns.Policy.MaxResponseBytes; limit != nil &&
+		int64(len(response)) > *limit && int64(len(compactJSON(response))) > *limit {
+		return []string{fmt.Sprintf(
+			"the response is larger than the %s bytes that the namespace %s keeps (maxResponseBytes), "+
+				"so callers get the verdict without it", formatThousands(*limit), ns.Name)}
 	}
 	return changes
 }

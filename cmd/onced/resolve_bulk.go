@@ -25,7 +25,8 @@ type bulkResolveFlags struct {
 
 func (b *bulkResolveFlags) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&b.dryRun, "dry-run", false, "with --all-of or --from: show what would be resolved, and change nothing")
-	cmd.Flags().IntVar(&b.yesAll, "yes-all", 0, "with --all-of or --from: confirm the number of keys that not_applied frees, without a prompt")
+	cmd.Flags().IntVar(&b.yesAll, "yes-all", 0,
+		"with --all-of or --from: confirm the number of keys that not_applied frees, without a prompt")
 }
 
 // refuseFlagsIfSet returns an error if one of the flags was given.
@@ -79,16 +80,22 @@ func (b *bulkResolveFlags) confirmFreeingKeys(a *app, keys []keyWithVerdict) err
 			}
 		}
 	}
+
 	// The number of an interrupted run still holds, although that run has freed some of the keys.
 	if n == 0 || n <= b.yesAll && b.yesAll <= n+outdated {
 		return nil
 	}
+
 	typed := b.yesAll
 	if typed == 0 {
 		if effects > 0 {
-			fmt.Fprintf(a.stderr, "\n%s of the %s keys to free have an effect id. No attempt with that id may have run, not only the last.", formatThousands(int64(effects)), formatThousands(int64(n)))
+			fmt.Fprintf(a.stderr, "\n%s of the %s keys to free have an effect id. "+
+				"No attempt with that id may have run, not only the last.",
+				formatThousands(int64(effects)), formatThousands(int64(n)))
 		}
-		fmt.Fprintf(a.stderr, "\nnot_applied frees these keys: the next caller of each RUNS. If one of them ran, or its request\nis still in flight, that is a double run. Type the number of keys to confirm: ")
+		fmt.Fprintf(a.stderr, "\nnot_applied frees these keys: the next caller of each RUNS. "+
+			"If one of them ran, or its request\nis still in flight, that is a double run. "+
+			"Type the number of keys to confirm: ")
 		line, _ := bufio.NewReader(a.stdin).ReadString('\n')
 		if !strings.HasSuffix(line, "\n") { // the input has ended, so the prompt's line is still open
 			fmt.Fprintln(a.stderr)
@@ -98,6 +105,7 @@ func (b *bulkResolveFlags) confirmFreeingKeys(a *app, keys []keyWithVerdict) err
 	if typed == n {
 		return nil
 	}
+
 	given := fmt.Sprint("the number given is ", typed)
 	if typed == 0 {
 		given = "that number was not confirmed"
@@ -156,6 +164,7 @@ func (a *app) resolveBatch(ctx context.Context, client *apiClient, keys []keyWit
 	if err != nil {
 		return err
 	}
+
 	endpoints, err := client.loadEndpointsAndToken(a)
 	if err != nil {
 		return err
@@ -200,11 +209,17 @@ func (done *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyW
 		return err
 	}
 	if len(response.Results) != len(keys) {
-		return &exitError{exitInternal, fmt.Sprintf("the node returned %d results for %d keys", len(response.Results), len(keys)), "see what is left with: onced uncertain"}
+		return &exitError{
+			exitInternal,
+			fmt.Sprintf("the node returned %d results for %d keys", len(response.Results), len(keys)),
+			"see what is left with: onced uncertain",
+		}
 	}
+
 	counts := map[string]int{} // a new map, so that a copy of done keeps its counts
 	maps.Copy(counts, done.byVerdict)
 	done.byVerdict = counts
+
 	var undecided error
 	for i, result := range response.Results {
 		key := &keys[i]
@@ -217,6 +232,7 @@ func (done *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyW
 			}
 			continue
 		}
+
 		problem := &apicall.Refusal{Status: result.Status}
 		if err := unmarshalResponse(&apicall.Response{Body: result.Body}, &problem.Problem); err != nil {
 			return err
@@ -225,7 +241,9 @@ func (done *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyW
 			undecided = problem
 			continue
 		}
-		done.Refused = append(done.Refused, keyWithResolveRefusal{idem.ToldError{Key: key.Key, Code: problem.Problem.Code, Detail: problem.Problem.Detail}, key.line})
+		done.Refused = append(done.Refused, keyWithResolveRefusal{
+			idem.ToldError{Key: key.Key, Code: problem.Problem.Code, Detail: problem.Problem.Detail}, key.line,
+		})
 	}
 	return undecided
 }
@@ -251,7 +269,8 @@ func (a *app) bulkResolveExitError(err error, done *bulkResolveResult, c errorHi
 		return a.explainCallError(err, c, outputFormat{})
 	}
 	if len(done.Refused) > 0 {
-		left := pluralize(len(done.Refused), "key was not resolved, and is unchanged", "keys were not resolved, and are unchanged")
+		left := pluralize(len(done.Refused), "key was not resolved, and is unchanged",
+			"keys were not resolved, and are unchanged")
 		return &exitError{exitConflict, left, "list the remaining keys: " + c.commandLineWithNamespace("uncertain")}
 	}
 	return nil

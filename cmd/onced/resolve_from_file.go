@@ -49,8 +49,13 @@ func (f *verdictFileResolver) run(cmd *cobra.Command) error {
 		return err
 	}
 	if f.badRows > 0 {
-		return &exitError{exitUsage, fmt.Sprintf("nothing has changed: %s rows of the file are wrong", formatThousands(int64(f.badRows))), "correct them, or leave their verdict empty"}
+		return &exitError{
+			exitUsage,
+			fmt.Sprintf("nothing has changed: %s rows of the file are wrong", formatThousands(int64(f.badRows))),
+			"correct them, or leave their verdict empty",
+		}
 	}
+
 	report := f.countVerdicts()
 	f.warnOfMissingOrChangedResponses(report)
 	if !f.client.out.json {
@@ -58,6 +63,7 @@ func (f *verdictFileResolver) run(cmd *cobra.Command) error {
 			return err
 		}
 	}
+
 	var err error
 	if !f.dryRun {
 		if err := f.confirmFreeingKeys(f.app, f.keys); err != nil {
@@ -65,6 +71,7 @@ func (f *verdictFileResolver) run(cmd *cobra.Command) error {
 		}
 		err = f.resolveInBatches(ctx, f.client, f.keys, &report.bulkResolveResult)
 	}
+
 	if printErr := f.printResult(report); printErr != nil {
 		return printErr
 	}
@@ -76,9 +83,11 @@ func (f *verdictFileResolver) checkFlags(cmd *cobra.Command) error {
 		return usageErrorf("--from is empty: give a FILE, or - for standard input")
 	}
 	for _, err := range []error{
-		refuseFlagsIfSet(cmd, "is for one KEY, not for --from", "token", "expected-version", "sure", "probe", "probe-header-file"),
+		refuseFlagsIfSet(cmd, "is for one KEY, not for --from",
+			"token", "expected-version", "sure", "probe", "probe-header-file"),
 		refuseFlagsIfSet(cmd, "cannot be used with --from: each row has its own", "verdict", "response", "error-code"),
-		refuseFlagsIfSet(cmd, "cannot be used with --from: the rows select the keys", "all-of", "operation", "pattern", "holder", "older-than"),
+		refuseFlagsIfSet(cmd, "cannot be used with --from: the rows select the keys",
+			"all-of", "operation", "pattern", "holder", "older-than"),
 		requireReasonAndActor(strings.TrimSpace(f.common.Reason), strings.TrimSpace(f.common.Actor)),
 	} {
 		if err != nil {
@@ -102,6 +111,7 @@ func (f *verdictFileResolver) readVerdicts() error {
 		defer file.Close()
 		in = file
 	}
+
 	next, err := outcomefile.OpenVerdicts(in)
 	f.firstVerdicts, f.refs = map[namespacedKey]keyWithVerdict{}, map[triage.Ref]bool{}
 	for err == nil {
@@ -115,7 +125,11 @@ func (f *verdictFileResolver) readVerdicts() error {
 		}
 	}
 	if !errors.Is(err, io.EOF) {
-		return &exitError{exitUsage, "nothing has changed: --from: " + err.Error(), "the file is an export of onced uncertain -o csv, with its columns verdict and response filled in"}
+		return &exitError{
+			exitUsage,
+			"nothing has changed: --from: " + err.Error(),
+			"the file is an export of onced uncertain -o csv, with its columns verdict and response filled in",
+		}
 	}
 	return nil
 }
@@ -134,8 +148,10 @@ func (f *verdictFileResolver) addRow(row outcomefile.Row) error {
 	case f.namespace != "" && ref.Namespace != f.namespace:
 		return fmt.Errorf("the key is in the namespace %s, and -n says %s", ref.Namespace, f.namespace)
 	case ref.Leased && row.Verdict == "not_applied":
-		return errors.New("the lease still ran at the export, so the work could take effect later: for not_applied, wait for the lease, export again, and then read the ledger again")
+		return errors.New("the lease still ran at the export, so the work could take effect later: " +
+			"for not_applied, wait for the lease, export again, and then read the ledger again")
 	}
+
 	verdict := f.common
 	verdict.Verdict, verdict.Response, verdict.ErrorCode = row.Verdict, row.Response, row.ErrorCode
 	key := keyWithVerdict{Ref: ref, verdict: &verdict, line: row.Line}
@@ -148,6 +164,7 @@ func (f *verdictFileResolver) addRow(row outcomefile.Row) error {
 	case first.verdict.ErrorCode != verdict.ErrorCode || compactJSON(first.verdict.Response) != compactJSON(verdict.Response):
 		return fmt.Errorf("line %d has another response or errorCode for the same key", first.line)
 	}
+
 	ref.Leased = false // two exports may have the same attempt
 	if !f.refs[ref] {
 		f.refs[ref] = true
@@ -167,6 +184,7 @@ func compactJSON(value jsontext.Value) string {
 // callers would not get as it is written.
 func (f *verdictFileResolver) checkVerdictsAgainstCluster(ctx context.Context) error {
 	slices.SortStableFunc(f.keys, func(a, b keyWithVerdict) int { return cmp.Compare(a.Namespace, b.Namespace) })
+
 	var current map[string]*idem.Record
 	var ns *idem.Namespace
 	for i := range f.keys {
@@ -180,6 +198,7 @@ func (f *verdictFileResolver) checkVerdictsAgainstCluster(ctx context.Context) e
 				return f.explainCallError(err, errorHintSubject{verb: "uncertain", namespace: key.Namespace}, f.client.out)
 			}
 		}
+
 		r := current[key.Key]
 		if key.outdated = r == nil || r.Token != key.Token || r.Version != key.Version; !key.outdated {
 			key.hasEffectID = r.EffectID != ""
@@ -197,8 +216,9 @@ func (f *verdictFileResolver) checkVerdictsAgainstCluster(ctx context.Context) e
 
 // errHeldVerdict guards against a file from before a restore. Its refs fit the keys of the backup,
 // although those may have been freed and run since.
-var errHeldVerdict = errors.New("the namespace is held, as after a restore, so the key may have run after this file was filled in: " +
-	"import the ledger and open the namespace first, then export again")
+var errHeldVerdict = errors.New(
+	"the namespace is held, as after a restore, so the key may have run after this file was filled in: " +
+		"import the ledger and open the namespace first, then export again")
 
 func (f *verdictFileResolver) fetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {
 	lookup := keyLookup{app: f.app, client: f.client, reader: readerWithConsistencyFlag{consistency: "strong"}}
@@ -206,7 +226,12 @@ func (f *verdictFileResolver) fetchNamespace(ctx context.Context, name string) (
 }
 
 func (f *verdictFileResolver) fetchUncertainRecords(ctx context.Context, namespace string) (map[string]*idem.Record, error) {
-	list := uncertainKeyLister{app: f.app, client: f.client, reader: &readerWithConsistencyFlag{consistency: "strong"}, namespace: namespace}
+	list := uncertainKeyLister{
+		app:       f.app,
+		client:    f.client,
+		reader:    &readerWithConsistencyFlag{consistency: "strong"},
+		namespace: namespace,
+	}
 	page, err := list.fetchRecords(ctx, noLimit)
 	if err != nil {
 		return nil, err
@@ -224,7 +249,8 @@ func requireAllAttemptsForEffectID(r *idem.Record, verdict *idem.SettleRequest) 
 	if !denies || r.EffectID == "" || verdict.AllAttempts {
 		return nil
 	}
-	return fmt.Errorf("%s must hold for every attempt with the effect id %s: look that id up at the receiver, then add --all-attempts", verdict.Verdict, r.EffectID)
+	return fmt.Errorf("%s must hold for every attempt with the effect id %s: "+
+		"look that id up at the receiver, then add --all-attempts", verdict.Verdict, r.EffectID)
 }
 
 func (f *verdictFileResolver) rejectRowOnError(line int, fault error) {

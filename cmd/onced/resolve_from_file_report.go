@@ -45,16 +45,22 @@ type verdictCount struct {
 
 // countVerdicts counts the verdicts before any is sent.
 func (f *verdictFileResolver) countVerdicts() *verdictFileReport {
-	report := &verdictFileReport{Verdicts: map[string]*verdictCount{}, WithoutVerdict: f.rowsWithoutVerdict, ChangedResponses: f.changedResponses}
+	report := &verdictFileReport{
+		Verdicts:         map[string]*verdictCount{},
+		WithoutVerdict:   f.rowsWithoutVerdict,
+		ChangedResponses: f.changedResponses,
+	}
 	report.Refused, report.DryRun = []keyWithResolveRefusal{}, f.dryRun
 	for _, verdict := range verdicts {
 		report.Verdicts[verdict] = &verdictCount{}
 	}
+
 	for _, key := range f.keys {
 		if key.outdated {
 			report.Outdated++
 			continue
 		}
+
 		report.Uncertain++
 		count := report.Verdicts[key.verdict.Verdict]
 		count.Keys++
@@ -73,7 +79,8 @@ func (f *verdictFileResolver) countVerdicts() *verdictFileReport {
 
 func (f *verdictFileResolver) warnOfMissingOrChangedResponses(report *verdictFileReport) {
 	if count := report.Verdicts["committed"]; count.WithResponse < count.Keys {
-		fmt.Fprintln(f.stderr, strings.Replace(noResponseWarning, "A commit without --response records none", "For a committed row without a response none is recorded", 1))
+		fmt.Fprintln(f.stderr, strings.Replace(noResponseWarning, "A commit without --response records none",
+			"For a committed row without a response none is recorded", 1))
 	}
 	for _, c := range f.changedResponses {
 		fmt.Fprintf(f.stderr, "warning: line %d: %s: %s\n", c.Line, c.Key, cmdline.Printable(c.Why))
@@ -84,20 +91,24 @@ func (f *verdictFileResolver) printVerdictCounts(report *verdictFileReport) erro
 	lines := []string{"VERDICT\tKEYS\tWITH A RESPONSE\tWITH AN EFFECT ID"}
 	for _, verdict := range verdicts {
 		count := report.Verdicts[verdict]
-		lines = append(lines, verdict+"\t"+formatThousands(int64(count.Keys))+"\t"+formatThousands(int64(count.WithResponse))+"\t"+formatThousands(int64(count.WithEffectID)))
+		lines = append(lines, verdict+"\t"+formatThousands(int64(count.Keys))+"\t"+
+			formatThousands(int64(count.WithResponse))+"\t"+formatThousands(int64(count.WithEffectID)))
 	}
 	lines = append(lines, "")
 	if sample := report.SampleResponse; sample != nil {
-		lines = append(lines, fmt.Sprintf("a retry gets its row's response, such as that of line %d:", sample.Line), "  "+sample.printable(), "")
+		lines = append(lines, fmt.Sprintf("a retry gets its row's response, such as that of line %d:", sample.Line),
+			"  "+sample.printable(), "")
 	}
 	if report.WithoutVerdict > 0 {
 		lines = append(lines, "no verdict, so they stay as they are: "+formatThousands(int64(report.WithoutVerdict)))
 	}
 	if len(f.changedResponses) > 0 {
-		lines = append(lines, "warnings about responses, which cannot be replaced later: "+formatThousands(int64(len(f.changedResponses))))
+		lines = append(lines, "warnings about responses, which cannot be replaced later: "+
+			formatThousands(int64(len(f.changedResponses))))
 	}
 	if report.Outdated > 0 {
-		lines = append(lines, "resolved or changed since the export, so they stay as they are: "+formatThousands(int64(report.Outdated)))
+		lines = append(lines,
+			"resolved or changed since the export, so they stay as they are: "+formatThousands(int64(report.Outdated)))
 	}
 	return printTable(f.stdout, lines...)
 }
@@ -115,18 +126,22 @@ func (f *verdictFileResolver) printResult(report *verdictFileReport) error {
 	if f.client.out.json {
 		return f.printJSON(report)
 	}
+
 	if f.dryRun {
 		for _, key := range f.keys {
 			if key.outdated {
 				fmt.Fprintf(f.stderr, "line %d: %s: resolved or changed since the export\n", key.line, key.Key)
 			}
 		}
-		_, err := fmt.Fprintf(f.stdout, "nothing has changed; without --dry-run %s keys are resolved\n", formatThousands(int64(report.Uncertain)))
+		_, err := fmt.Fprintf(f.stdout, "nothing has changed; without --dry-run %s keys are resolved\n",
+			formatThousands(int64(report.Uncertain)))
 		return err
 	}
+
 	for _, r := range report.Refused {
 		fmt.Fprintf(f.stderr, "line %d: %s: skipped: %s (%s)\n", r.Line, r.Key, r.Detail, r.Code)
 	}
+
 	lines := []string{"resolved\t" + formatThousands(int64(report.Resolved))}
 	for _, verdict := range verdicts {
 		if n := report.byVerdict[verdict]; n > 0 {

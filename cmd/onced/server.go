@@ -50,19 +50,22 @@ disk is unresponsive, 78 refused to start.`,
 				configFile = a.getenv("ONCED_CONFIG")
 			}
 			var warnings []string
-			c, err := fsguard.Await(cmd.Context(), cmp.Or(configFile, "a path in the settings"), a.reportSlowFileAtStart, func() (c server.Config, err error) {
-				c, warnings, err = a.loadServerConfig(cmd, configFile)
-				return c, err
-			})
+			c, err := fsguard.Await(cmd.Context(), cmp.Or(configFile, "a path in the settings"),
+				a.reportSlowFileAtStart, func() (c server.Config, err error) {
+					c, warnings, err = a.loadServerConfig(cmd, configFile)
+					return c, err
+				})
 			if err != nil {
 				return ignoreCanceled(err)
 			}
+
 			logger := newLogger(a.stderr, c.LogLevel, c.LogJSON)
 			fsowner.SetWarnFunc(func(text string) { logger.Warn(text) })
 			c.DroppedLines = a.reportDroppedLogLines(logger)
 			for _, w := range warnings {
 				logger.Warn(w)
 			}
+
 			c.Wall, c.PortPatience = wallClock(), a.portWaitTimeout
 			server.TuneProcess(cmd.Context())
 			if err = server.Run(cmd.Context(), c, a.stdout, logger); err != nil && asExitError(err) == nil {
@@ -71,6 +74,7 @@ disk is unresponsive, 78 refused to start.`,
 			return err
 		},
 	}
+
 	addSettingFlags(cmd, serverSettings)
 	addConfigFlag(cmd, &configFile)
 	return cmd

@@ -68,6 +68,7 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 	if err := unmarshalResponse(nodes, &cluster); err != nil {
 		return err
 	}
+
 	if !canCommitWrites(&cluster) && reader.consistency == "" {
 		reader.consistency = "local" // a strong read needs a write
 	}
@@ -82,10 +83,12 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 	if err != nil && !withoutKeys {
 		return a.explainCallError(err, c, client.out)
 	}
+
 	records, err := client.do(ctx, a, "GET", "/v1/stats", nil, 0)
 	if err != nil {
 		return a.explainCallError(err, c, client.out)
 	}
+
 	if client.out.json {
 		return a.printJSON(struct {
 			Cluster   jsontext.Value `json:"cluster"`
@@ -93,6 +96,7 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 			Stats     jsontext.Value `json:"stats"`
 		}{nodes.Body, uncertain.Body, records.Body})
 	}
+
 	var stats statsResponse
 	if err := unmarshalResponse(records, &stats); err != nil {
 		return err
@@ -100,6 +104,7 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 	fmt.Fprintf(a.stdout, "%s\n\n", healthLineWithHeldNamespaces(&cluster, stats.Held, records.Time()))
 	a.printNodeHealthTable(&cluster)
 	a.printClusterWarnings(cluster.Warnings)
+
 	if cluster.Lineage != "" {
 		fmt.Fprintf(a.stdout, "\nLineage: %s\n", cluster.Lineage)
 		if cluster.ClusterID != cluster.Lineage && cluster.ClusterID != "" { // as after a restore
@@ -112,8 +117,10 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 	if line := archiveStatusLine(cluster.Nodes); line != "" {
 		fmt.Fprintf(a.stdout, "\n%s\n", line)
 	}
+
 	if withoutKeys {
-		fmt.Fprintf(a.stdout, "\nThe uncertain keys cannot be listed, and the counts below may be old: %s\n", unlisted.Problem.Detail)
+		fmt.Fprintf(a.stdout, "\nThe uncertain keys cannot be listed, and the counts below may be old: %s\n",
+			unlisted.Problem.Detail)
 	} else if err := a.printUncertainSummary(uncertain); err != nil {
 		return err
 	}
@@ -143,6 +150,7 @@ func (a *app) findNodeThatKnowsLeader(ctx context.Context, client *apiClient) (*
 	if err != nil {
 		return client, nil, err
 	}
+
 	var cutOff, stalled *apicall.Response
 	var stalledAt *apiClient
 	for range endpoints {
@@ -153,6 +161,7 @@ func (a *app) findNodeThatKnowsLeader(ctx context.Context, client *apiClient) (*
 		if fault == nil {
 			fault = unmarshalResponse(r, &status)
 		}
+
 		ask.endpointList = strings.Join(endpoints, ",")
 		switch {
 		case fault != nil:
@@ -166,6 +175,7 @@ func (a *app) findNodeThatKnowsLeader(ctx context.Context, client *apiClient) (*
 		}
 		endpoints = append(endpoints[1:], endpoints[0])
 	}
+
 	if stalled != nil {
 		return stalledAt, stalled, nil
 	}
@@ -186,11 +196,13 @@ func healthLineWithHeldNamespaces(s *idem.ClusterStatus, held []httpapi.Hold, no
 		names[i] = h.Namespace
 	}
 	first := held[0]
-	text := fmt.Sprintf("HELD: %s. New keys are refused there.\n  %s is held for %s", joinUpToTenNames(names), first.Namespace, humanDurationSince(first.Since, now))
+	text := fmt.Sprintf("HELD: %s. New keys are refused there.\n  %s is held for %s",
+		joinUpToTenNames(names), first.Namespace, humanDurationSince(first.Since, now))
 	if first.Reason != "" {
 		text += ": " + quote(first.Reason)
 	}
-	text += fmt.Sprintf("\n  import the keys that ran: onced import -n %s --from FILE; then: onced ns open %[1]s --reason WHY", first.Namespace)
+	text += fmt.Sprintf("\n  import the keys that ran: onced import -n %s --from FILE; "+
+		"then: onced ns open %[1]s --reason WHY", first.Namespace)
 	if !canCommitWrites(s) {
 		return health + "\n" + text
 	}
@@ -226,7 +238,9 @@ func (a *app) printNodeHealthTable(s *idem.ClusterStatus) {
 		if detail != "" {
 			role += ", " + detail
 		}
-		lines = append(lines, strings.Join([]string{n.ID, role, formatNumberIfKnown(n.Lag, ""), lastContact, orDash(n.Version)}, "\t"))
+		lines = append(lines, strings.Join([]string{
+			n.ID, role, formatNumberIfKnown(n.Lag, ""), lastContact, orDash(n.Version),
+		}, "\t"))
 	}
 	_ = printTableFittedToTerminal(a.stdout, lines...)
 }
@@ -239,6 +253,7 @@ func (a *app) printNamespaceStats(stats *statsResponse) error {
 	if len(stats.Namespaces) == 0 {
 		return nil
 	}
+
 	all := func(name string) int64 {
 		n := stats.Namespaces[name]
 		return n.Pending + n.Uncertain + n.Committed + n.Failed + n.Released + n.Cancelled + n.Expired
@@ -246,12 +261,15 @@ func (a *app) printNamespaceStats(stats *statsResponse) error {
 	names := slices.SortedFunc(maps.Keys(stats.Namespaces), func(x, y string) int {
 		return cmp.Or(cmp.Compare(all(y), all(x)), cmp.Compare(x, y))
 	})
+
 	fmt.Fprintln(a.stdout)
 	lines := []string{"NAMESPACE\tRECORDS\tRUNNING\tUNCERTAIN\tCOMMITTED\tFAILED\tOTHERS\tSIZE"}
 	for _, name := range names[:min(len(names), maxNamespacesInStatus)] {
 		n := stats.Namespaces[name]
 		cells := []string{name}
-		for _, count := range []int64{all(name), n.Pending, n.Uncertain, n.Committed, n.Failed, n.Released + n.Cancelled + n.Expired} {
+		for _, count := range []int64{
+			all(name), n.Pending, n.Uncertain, n.Committed, n.Failed, n.Released + n.Cancelled + n.Expired,
+		} {
 			cells = append(cells, formatThousands(count))
 		}
 		lines = append(lines, strings.Join(append(cells, fmt.Sprintf("%.1f MB", float64(n.Bytes)/1e6)), "\t"))

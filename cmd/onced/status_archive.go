@@ -30,6 +30,7 @@ func archiveStatusLine(nodes []idem.NodeStatus) string {
 	if len(writers) == 0 {
 		return ""
 	}
+
 	line := "Archive (written by " + strings.Join(writers, ", ") + "): "
 	if best.Index == 0 {
 		return line + "no base is known to be whole yet."
@@ -38,5 +39,6 @@ func archiveStatusLine(nodes []idem.NodeStatus) string {
 	if lag := slices.Min(lags); lag > 0 {
 		lost = humanDuration(time.Duration(lag)*time.Millisecond) + " of decisions"
 	}
-	return line + fmt.Sprintf("a restore would reach %s (index %d), and lose %s.", trimFractionalSeconds(best.Time), best.Index, lost)
+	return line + fmt.Sprintf("a restore would reach %s (index %d), and lose %s.",
+		trimFractionalSeconds(best.Time), best.Index, lost)
 }

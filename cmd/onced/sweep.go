@@ -33,6 +33,7 @@ and neither are the keys of a namespace that keeps them for ever.`,
 			if err != nil {
 				return err
 			}
+
 			r, err := client.do(cmd.Context(), a, "POST", "/v1/sweep", b, 0)
 			if err != nil {
 				return a.explainCallError(err, errorHintSubject{verb: "sweep"}, client.out)
@@ -40,6 +41,7 @@ and neither are the keys of a namespace that keeps them for ever.`,
 			if client.out.json {
 				return a.printRawResponse(r)
 			}
+
 			var swept struct {
 				Removed int  `json:"removed"`
 				Kept    int  `json:"kept"`
@@ -48,6 +50,7 @@ and neither are the keys of a namespace that keeps them for ever.`,
 			if err := unmarshalResponse(r, &swept); err != nil {
 				return err
 			}
+
 			lines := []string{"removed\t" + fmt.Sprint(swept.Removed)}
 			if swept.Kept > 0 {
 				lines = append(lines, "kept for ever\t"+fmt.Sprint(swept.Kept))
@@ -59,6 +62,7 @@ and neither are the keys of a namespace that keeps them for ever.`,
 			return err
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().Uint32Var(&limit, "limit", 0, "maximum number of records to delete (default 1000)")
 	client.addFlags(cmd)

@@ -27,7 +27,8 @@ func reexecWithTimerSlack() {
 	runtime.LockOSThread() // the slack belongs to the thread
 	defer runtime.UnlockOSThread()
 	slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
-	if err != nil || time.Duration(slack) >= timerSlack || unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0, 0, 0) != nil {
+	if err != nil || time.Duration(slack) >= timerSlack ||
+		unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0, 0, 0) != nil {
 		return
 	}
 	if self, err := os.Executable(); err == nil {

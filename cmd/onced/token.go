@@ -27,9 +27,12 @@ from ONCED_TOKEN or --token-file. The cluster stores only its digest.
   operator  also resolve, and read the fencing tokens of uncertain keys
   admin     also manage policies, the audit trail and API tokens of its namespaces;
             with -n '*', everything`,
-		Example: "  onced token add gateway-eu --role write -n payments,refunds\n  onced token ls\n  onced token rotate gateway-eu --overlap 24h\n  onced token rm gateway-eu",
-		Args:    cobra.ArbitraryArgs,
-		RunE:    showHelpOrRejectSubcommand,
+		Example: "  onced token add gateway-eu --role write -n payments,refunds\n" +
+			"  onced token ls\n" +
+			"  onced token rotate gateway-eu --overlap 24h\n" +
+			"  onced token rm gateway-eu",
+		Args: cobra.ArbitraryArgs,
+		RunE: showHelpOrRejectSubcommand,
 	}
 	cmd.AddCommand(a.tokenAddCommand(), a.tokenLsCommand(), a.tokenRotateCommand(), a.tokenRmCommand())
 	return cmd
@@ -57,17 +60,24 @@ func (a *app) tokenAddCommand() *cobra.Command {
 			case !ok:
 				return usageErrorf("--role %s: use read, write, operator or admin", quote(role))
 			case len(cmdline.List(namespaces)) == 0:
-				return &exitError{exitUsage, "-n is required for " + args[0], "name the namespaces, as in -n payments,refunds, or all: -n '*'"}
+				return &exitError{
+					exitUsage,
+					"-n is required for " + args[0],
+					"name the namespaces, as in -n payments,refunds, or all: -n '*'",
+				}
 			}
+
 			secret := httpapi.NewSecret(r)
 			return a.registerAndPrintTokenSecret(cmd, &client, "add", args[0], "/v1/tokens", secret, map[string]any{
 				"name": args[0], "role": role, "namespaces": cmdline.List(namespaces), "secretHash": hashSecretHex(secret),
 			})
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&role, "role", "", "read, write, operator or admin")
-	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"read", "write", "operator", "admin"}, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("role",
+		cobra.FixedCompletions([]string{"read", "write", "operator", "admin"}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.Flags().StringVarP(&namespaces, "namespaces", "n", "", "namespaces, comma-separated, or '*' for all")
 	client.addFlags(cmd)
 	return cmd
@@ -99,12 +109,13 @@ one. To replace a leaked token without a failed call, see docs/security/access.m
 					role, _ = fsm.RoleOf(t.Role)
 				}
 			}
+
 			secret := httpapi.NewSecret(role)
-			return a.registerAndPrintTokenSecret(cmd, &client, "rotate", args[0], tokenAPIPath(args[0])+"/rotate", secret, map[string]any{
-				"overlap": overlap, "secretHash": hashSecretHex(secret),
-			})
+			return a.registerAndPrintTokenSecret(cmd, &client, "rotate", args[0], tokenAPIPath(args[0])+"/rotate",
+				secret, map[string]any{"overlap": overlap, "secretHash": hashSecretHex(secret)})
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&overlap, "overlap", "24h", "how long the old secret stays valid")
 	client.addFlags(cmd)
@@ -114,7 +125,9 @@ one. To replace a leaked token without a failed call, see docs/security/access.m
 // registerAndPrintTokenSecret sends the digest of secret to the cluster, and prints the secret. Because
 // the secret is created here, the call can be repeated at another node, and nobody on
 // the way sees the secret.
-func (a *app) registerAndPrintTokenSecret(cmd *cobra.Command, client *apiClient, verb, name, path, secret string, body any) error {
+func (a *app) registerAndPrintTokenSecret(
+	cmd *cobra.Command, client *apiClient, verb, name, path, secret string, body any,
+) error {
 	b, err := marshalBody(body)
 	if err != nil {
 		return err
@@ -127,11 +140,13 @@ func (a *app) registerAndPrintTokenSecret(cmd *cobra.Command, client *apiClient,
 	if err := unmarshalResponse(r, &t); err != nil {
 		return err
 	}
+
 	a.lostOutputHint = "the new secret is lost; generate another: onced token rotate " + name + " --overlap 0s"
 	if client.out.json {
 		t.Secret = secret
 		return a.printJSON(&t)
 	}
+
 	if err := printTable(a.stdout, strings.Join([]string{t.Name, t.Role, strings.Join(t.Namespaces, ",")}, "\t")); err != nil {
 		return err
 	}
@@ -158,15 +173,18 @@ func (a *app) tokenLsCommand() *cobra.Command {
 			if client.out.json {
 				return a.printRawResponse(r)
 			}
+
 			lines := []string{"NAME\tROLE\tNAMESPACES\tSECRETS\tMADE\tOLDER ENDS"}
 			for _, t := range all {
 				lines = append(lines, strings.Join([]string{
-					t.Name, t.Role, strings.Join(t.Namespaces, ","), fmt.Sprint(t.Secrets), dateOfTimestamp(t.CreatedAt), orDash(t.OlderEndsAt),
+					t.Name, t.Role, strings.Join(t.Namespaces, ","), fmt.Sprint(t.Secrets),
+					dateOfTimestamp(t.CreatedAt), orDash(t.OlderEndsAt),
 				}, "\t"))
 			}
 			return printTable(a.stdout, lines...)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	client.addFlags(cmd)
 	return cmd

@@ -53,6 +53,7 @@ them in, and give the file to onced resolve --from. It needs the role operator.`
 			if err := refuseEmptyFlags(cmd, "pattern", "search"); err != nil {
 				return err
 			}
+
 			if format.csv {
 				if watch || reader.consistency != "" && reader.consistency != "strong" {
 					return usageErrorf("-o csv exports the current keys once: leave out --watch and --consistency")
@@ -64,6 +65,7 @@ them in, and give the file to onced resolve --from. It needs the role operator.`
 				list := uncertainKeyLister{a, &client, &reader, namespace, filter}
 				return list.exportCSV(cmd.Context(), limit)
 			}
+
 			show := func(a *app) error {
 				freshReader := reader
 				list := uncertainKeyLister{a, &client, &freshReader, namespace, filter}
@@ -75,12 +77,14 @@ them in, and give the file to onced resolve --from. It needs the role operator.`
 			return show(a)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVarP(&namespace, "namespace", "n", "", "filter by namespace (default: all)")
 	filter.addFlags(cmd)
 	addUncertainSearchFlag(cmd, &filter.Search)
-	flags.IntVar(&limit, "limit", 20, "maximum number of keys to list; all are counted, and -o csv exports all unless this is given")
+	flags.IntVar(&limit, "limit", 20,
+		"maximum number of keys to list; all are counted, and -o csv exports all unless this is given")
 	addWatchFlag(cmd, &watch)
 	reader.addFlag(cmd)
 	client.addFlags(cmd)
@@ -101,6 +105,7 @@ func (l *uncertainKeyLister) printList(ctx context.Context, limit int) error {
 		l.printNoMatchingKeys(ctx, l.stdout, page)
 		return nil
 	}
+
 	fmt.Fprintln(l.stdout, uncertainSummaryLine(page, page.at))
 	counted := page.Total
 	if l.filter.isSet() {
@@ -108,6 +113,7 @@ func (l *uncertainKeyLister) printList(ctx context.Context, limit int) error {
 		counted = page.Grouped
 	}
 	l.printRedrivableCount(page, counted, page.at)
+
 	if err := l.printUncertainKeys(page); err != nil {
 		return err
 	}
@@ -115,7 +121,8 @@ func (l *uncertainKeyLister) printList(ctx context.Context, limit int) error {
 		fmt.Fprintln(l.stderr, "there are more: --limit N lists them, and -o csv exports all")
 	}
 	oldest, err := unmarshalRecord(page.Records[0])
-	fmt.Fprintln(l.stderr, "\ninspect the oldest: "+errorHintSubject{namespace: oldest.Namespace}.commandLineForKey("key get", oldest.Key))
+	fmt.Fprintln(l.stderr,
+		"\ninspect the oldest: "+errorHintSubject{namespace: oldest.Namespace}.commandLineForKey("key get", oldest.Key))
 	return err
 }
 
@@ -132,7 +139,8 @@ func (l *uncertainKeyLister) printNoMatchingKeys(ctx context.Context, w io.Write
 		r, err := l.reader.get(ctx, l.app, l.client, "/v1/uncertain", newQuery("limit", "1"))
 		var all uncertainPage
 		if err == nil && unmarshalResponse(r, &all) == nil && all.Total > 0 {
-			fmt.Fprintf(w, "nothing is uncertain in %s\nin all namespaces, %s\n", l.namespace, uncertainSummaryLine(&all, r.Time()))
+			fmt.Fprintf(w, "nothing is uncertain in %s\nin all namespaces, %s\n",
+				l.namespace, uncertainSummaryLine(&all, r.Time()))
 			return
 		}
 	}
@@ -149,11 +157,13 @@ func (l *uncertainKeyLister) noMatchHint(page *uncertainPage) string {
 	case f.Search != "" && page.concealed:
 		return "keys as sent and effect ids were not searched: that needs the role operator"
 	case f.Search != "" && !page.sentKeys:
-		return "no record has a key as sent: guards keep it with keep-sent-key, from feature level 6 on. Try the request id, or: onced key get --sent KEY --caller-id ID"
+		return "no record has a key as sent: guards keep it with keep-sent-key, from feature level 6 on. " +
+			"Try the request id, or: onced key get --sent KEY --caller-id ID"
 	case f.Search != "":
 		return "--search needs the whole text, in the same case"
 	case f.operation != "":
-		return "--operation is exact; for a route with ids in its path, use --pattern as in 'POST /orders/*/pay'. See the groups: " + list + " --limit 1"
+		return "--operation is exact; for a route with ids in its path, use --pattern as in 'POST /orders/*/pay'. " +
+			"See the groups: " + list + " --limit 1"
 	case f.Pattern != "":
 		return "write --pattern as its group shows it, as in 'POST /orders/*/pay'. See the groups: " + list + " --limit 1"
 	}
@@ -183,7 +193,8 @@ func (a *app) printUncertainKeys(page *uncertainPage) error {
 	if err := printTableFittedToTerminal(a.stdout, a.uncertainTableRows(records, page)...); err != nil || free == 0 {
 		return err
 	}
-	_, err := fmt.Fprintf(a.stdout, "\n%d of these need no operator: their namespace has onLeaseExpiry rerun, and the next caller runs\n", free)
+	_, err := fmt.Fprintf(a.stdout,
+		"\n%d of these need no operator: their namespace has onLeaseExpiry rerun, and the next caller runs\n", free)
 	return err
 }
 
@@ -199,8 +210,11 @@ func (a *app) uncertainTableRows(records []idem.Record, page *uncertainPage) []s
 		if width > 0 && r.SentKey != "" && len(r.Key) > shownDigestLength {
 			r.Key = r.Key[:shownDigestLength] + "…"
 		}
-		lines = append(lines, strings.Join([]string{humanDurationSince(r.UncertainSince, page.at), r.Namespace, r.Key, orDash(r.Operation), orDash(r.Holder)}, "\t"))
+		lines = append(lines, strings.Join([]string{
+			humanDurationSince(r.UncertainSince, page.at), r.Namespace, r.Key, orDash(r.Operation), orDash(r.Holder),
+		}, "\t"))
 	}
+
 	add := func(heading string, cell func(idem.Record) string) {
 		if !slices.ContainsFunc(records, func(r idem.Record) bool { return cell(r) != "" }) {
 			return
@@ -237,7 +251,8 @@ func uncertainSummaryLine(page *uncertainPage, now time.Time) string {
 	if more := len(page.Namespaces) - maxNamespacesInSummary; more > 0 {
 		parts = append(parts, "and "+formatThousands(int64(more))+" more namespaces")
 	}
-	return fmt.Sprintf("%s uncertain: %s; oldest %s", formatThousands(page.Total), strings.Join(parts, ", "), humanDurationSince(page.Oldest, now))
+	return fmt.Sprintf("%s uncertain: %s; oldest %s",
+		formatThousands(page.Total), strings.Join(parts, ", "), humanDurationSince(page.Oldest, now))
 }
 
 // maxGroupsShown is how many groups are printed, the largest first.
@@ -247,7 +262,10 @@ func (a *app) printUncertainGroups(page *uncertainPage) error {
 	fmt.Fprintln(a.stdout)
 	lines := []string{"COUNT\tOLDEST\tNAMESPACE\tPATTERN\tHOLDER"}
 	for _, g := range page.Patterns[:min(len(page.Patterns), maxGroupsShown)] {
-		lines = append(lines, strings.Join([]string{formatThousands(g.Count), humanDurationSince(g.Oldest, page.at), g.Namespace, orDash(g.Pattern), orDash(g.Holder)}, "\t"))
+		lines = append(lines, strings.Join([]string{
+			formatThousands(g.Count), humanDurationSince(g.Oldest, page.at), g.Namespace, orDash(g.Pattern),
+			orDash(g.Holder),
+		}, "\t"))
 	}
 	if err := printTable(a.stdout, lines...); err != nil { // uncut: patterns and holders are copied into filters
 		return err

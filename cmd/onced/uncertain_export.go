@@ -56,6 +56,7 @@ func (l *uncertainKeyLister) exportCSV(ctx context.Context, limit int) error {
 	if err != nil {
 		return err
 	}
+
 	rows, err := triage.Export(l.stdout, records, page.at)
 	if err != nil {
 		return err
@@ -64,14 +65,18 @@ func (l *uncertainKeyLister) exportCSV(ctx context.Context, limit int) error {
 		l.printNoMatchingKeys(ctx, l.stderr, page)
 		return nil
 	}
-	fmt.Fprintf(l.stderr, "exported %s of %s uncertain keys\n", formatThousands(int64(rows.Rows)), formatThousands(max(page.Total, int64(rows.Rows))))
+
+	fmt.Fprintf(l.stderr, "exported %s of %s uncertain keys\n",
+		formatThousands(int64(rows.Rows)), formatThousands(max(page.Total, int64(rows.Rows))))
 	note := func(n int, text string) {
 		if n > 0 {
 			fmt.Fprintf(l.stderr, "  %s %s\n", formatThousands(int64(n)), text)
 		}
 	}
-	note(rows.Leased, "with a lease that still runs: these rows cannot say not_applied. Wait until leaseRunsUntil, export again, and only then read the ledger")
+	note(rows.Leased, "with a lease that still runs: these rows cannot say not_applied. "+
+		"Wait until leaseRunsUntil, export again, and only then read the ledger")
 	note(rows.Effects, "with an effect id: look them up by effectId, because the request id names only the last attempt")
-	note(rows.Marked, "with an apostrophe that keeps a key or an id text in a spreadsheet: remove it before you compare them with a ledger")
+	note(rows.Marked, "with an apostrophe that keeps a key or an id text in a spreadsheet: "+
+		"remove it before you compare them with a ledger")
 	return nil
 }

@@ -25,13 +25,16 @@ type uncertainFilter struct {
 
 func (f *uncertainFilter) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.operation, "operation", "", "filter by the exact operation")
-	cmd.Flags().StringVar(&f.Pattern, "pattern", "", "filter by the pattern of a group, such as 'POST /orders/*/pay'; * stands for a path segment that looks like an id")
+	cmd.Flags().StringVar(&f.Pattern, "pattern", "",
+		"filter by the pattern of a group, such as 'POST /orders/*/pay'; "+
+			"* stands for a path segment that looks like an id")
 	cmd.Flags().StringVar(&f.holder, "holder", "", "filter by holder")
 	cmd.Flags().DurationVar(&f.olderThan, "older-than", 0, "only keys that have been uncertain for longer than this, such as 10m")
 }
 
 func addUncertainSearchFlag(cmd *cobra.Command, search *string) {
-	cmd.Flags().StringVar(search, "search", "", "find the uncertain keys that have exactly this key as sent, request id, effect id or stored key")
+	cmd.Flags().StringVar(search, "search", "",
+		"find the uncertain keys that have exactly this key as sent, request id, effect id or stored key")
 }
 
 // refuseEmptyFlags refuses filters such as --pattern "$UNSET", which would select every key.
@@ -122,6 +125,7 @@ func (l *uncertainKeyLister) fetchAndFilterLocally(ctx context.Context, limit in
 			if !l.filter.Matches(&r) {
 				continue
 			}
+
 			groups.Add(&r)
 			all.Grouped++
 			if r.Redrivable {
@@ -133,6 +137,7 @@ func (l *uncertainKeyLister) fetchAndFilterLocally(ctx context.Context, limit in
 		}
 		return nil
 	})
+
 	all.Patterns = groups.Largest()
 	return all, err
 }
@@ -173,7 +178,11 @@ func (p *uncertainPage) uniqueRecordsWithFencingTokens() ([]idem.Record, error) 
 			return nil, err
 		}
 		if r.Token == "" {
-			return nil, &exitError{exitDenied, "your API token can read the keys, but not resolve them", "exporting and resolving need the role operator; an admin can list the roles: onced token ls"}
+			return nil, &exitError{
+				exitDenied,
+				"your API token can read the keys, but not resolve them",
+				"exporting and resolving need the role operator; an admin can list the roles: onced token ls",
+			}
 		}
 		name := namespacedKey{r.Namespace, r.Key}
 		if i, seen := indexes[name]; seen { // it has changed between two pages

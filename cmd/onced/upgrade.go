@@ -54,6 +54,7 @@ func (a *app) upgradeSubcommand(verb, short string) *cobra.Command {
 			if err != nil {
 				return a.explainCallError(err, errorHintSubject{verb: "upgrade"}, client.out)
 			}
+
 			var status idem.ClusterStatus
 			into := any(&status.Upgrade)
 			if verb == "status" {
@@ -62,6 +63,7 @@ func (a *app) upgradeSubcommand(verb, short string) *cobra.Command {
 			if err := unmarshalResponse(r, into); err != nil {
 				return err
 			}
+
 			if client.out.json {
 				return a.printJSON(status.Upgrade)
 			}
@@ -69,6 +71,7 @@ func (a *app) upgradeSubcommand(verb, short string) *cobra.Command {
 			return err
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	if verb != "status" {
 		cmd.Flags().StringVar(&reason, "reason", "", "reason, for the audit trail")

@@ -26,7 +26,9 @@ func (c PresentedChains) CheckAuthority(dir string) error {
 		if !authority.HasSigned(chain[0]) {
 			name, _ := pki.NameIn(chain[0])
 			return &Error{
-				Invalid, fmt.Sprintf("the authority in %s has not signed the certificate of %s, so the cluster may not trust it", dir, name.ID),
+				Invalid,
+				fmt.Sprintf("the authority in %s has not signed the certificate of %s, so the cluster may not trust it",
+					dir, name.ID),
 				"name another with --ca, or leave --ca out to learn which certificate to issue",
 			}
 		}

@@ -52,20 +52,27 @@ type CreatedCluster struct {
 // nodes, for their certificates. token is the first admin's. encrypt adds a key file.
 func (f Folder) Create(nodes []NodeAddress, hosts []string, token, tokenHash string, encrypt bool) (m CreatedCluster, err error) {
 	if _, err := os.Lstat(string(f)); err == nil {
-		return m, &Error{Exists, fmt.Sprintf("%s already exists, and was not changed", f), "use another --dir, or renew its certificates with: onced init --renew"}
+		return m, &Error{
+			Exists,
+			fmt.Sprintf("%s already exists, and was not changed", f),
+			"use another --dir, or renew its certificates with: onced init --renew",
+		}
 	}
+
 	// It has the authority's key, so it stays with its creator, also in another user's directory.
 	fresh, err := os.MkdirTemp(filepath.Dir(filepath.Clean(string(f))), ".onced-init-")
 	if err != nil {
 		return m, newFailedError(err)
 	}
 	defer os.RemoveAll(fresh)
+
 	now := time.Now()
 	m.Cluster = "c-" + strings.ToLower(rand.Text()[:8])
 	ca, caPair, err := pki.NewAuthority(m.Cluster, now)
 	if err != nil {
 		return m, newFailedError(err)
 	}
+
 	files := map[string][]byte{
 		"ca/ca.crt": caPair.Cert, "ca/ca.key": caPair.Key,
 		"admin/ca.crt": caPair.Cert, "admin/env.sh": []byte(f.renderAdminEnvScript(nodes, token)),
@@ -73,6 +80,7 @@ func (f Folder) Create(nodes []NodeAddress, hosts []string, token, tokenHash str
 	if encrypt {
 		files[KeyFile] = newEncryptionKeyFile(now)
 	}
+
 	for _, n := range nodes {
 		pair, err := ca.Issue(pki.Node, n.ID, n.certificateHosts(hosts), now)
 		if err != nil {
@@ -90,6 +98,7 @@ bootstrap-token-hash = %q
 		files[n.ID+"/tls/node.crt"], files[n.ID+"/tls/node.key"], files[n.ID+"/tls/ca.crt"] = pair.Cert, pair.Key, caPair.Cert
 		n.addEncryptionKeyFile(files, n.ID+"/", files[KeyFile])
 	}
+
 	if err := writeFilesAtomically(fresh, files); err != nil {
 		return m, err
 	}
@@ -161,7 +170,11 @@ func (f Folder) readClusterCA() (*pki.Authority, []byte, error) {
 func readCAFromDir(dir string) (*pki.Authority, []byte, error) {
 	pair, err := readCertAndKey(filepath.Join(dir, "ca"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, &Error{Missing, dir + " has no ca.crt and ca.key, which sign certificates", "name the folder that onced init made with --dir; if your own CA signs, have it issue the certificates"}
+		return nil, nil, &Error{
+			Missing,
+			dir + " has no ca.crt and ca.key, which sign certificates",
+			"name the folder that onced init made with --dir; if your own CA signs, have it issue the certificates",
+		}
 	}
 	if err != nil {
 		return nil, nil, newFailedError(err)
@@ -200,6 +213,7 @@ func (f Folder) Renew(hosts []string) (renewed []string, end time.Time, err erro
 	if err != nil {
 		return nil, end, err
 	}
+
 	var found []string
 	for _, pattern := range []string{"*/tls/node.crt", clientsFolder + "/*/client.crt"} {
 		some, err := filepath.Glob(filepath.Join(string(f), pattern))
@@ -208,6 +222,7 @@ func (f Folder) Renew(hosts []string) (renewed []string, end time.Time, err erro
 		}
 		found = append(found, some...)
 	}
+
 	for _, file := range found {
 		base := strings.TrimSuffix(file, ".crt")
 		old, err := readCertAndKey(base)
@@ -218,6 +233,7 @@ func (f Folder) Renew(hosts []string) (renewed []string, end time.Time, err erro
 		if err != nil {
 			return renewed, end, newFailedError(fmt.Errorf("%s: %w", file, err))
 		}
+
 		dir, name := filepath.Split(base)
 		if err := writeFilesAtomically(dir, map[string][]byte{name + ".crt": pair.Cert, name + ".key": pair.Key}); err != nil {
 			return renewed, end, err
@@ -225,8 +241,13 @@ func (f Folder) Renew(hosts []string) (renewed []string, end time.Time, err erro
 		shown, _ := filepath.Rel(string(f), filepath.Clean(dir))
 		renewed, end = append(renewed, shown), pair.NotAfter()
 	}
+
 	if len(renewed) == 0 {
-		return nil, end, &Error{Missing, fmt.Sprintf("there is no certificate of a node or a client in %s", f), "name the folder that onced init made with --dir"}
+		return nil, end, &Error{
+			Missing,
+			fmt.Sprintf("there is no certificate of a node or a client in %s", f),
+			"name the folder that onced init made with --dir",
+		}
 	}
 	return renewed, end, nil
 }

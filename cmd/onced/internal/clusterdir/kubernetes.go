@@ -38,7 +38,8 @@ func ParseRelease(arg string) (Release, error) {
 	case !namespacePattern.MatchString(namespace):
 		return Release{}, invalidArgumentf("--kubernetes: %q is not a namespace: use up to 63 of a-z 0-9 -", namespace)
 	case !releasePattern.MatchString(name):
-		return Release{}, invalidArgumentf("--kubernetes: %q is not a release name: use up to 45 of a-z 0-9 -, beginning with a letter", name)
+		return Release{}, invalidArgumentf(
+			"--kubernetes: %q is not a release name: use up to 45 of a-z 0-9 -, beginning with a letter", name)
 	}
 	return Release{name, namespace}, nil
 }
@@ -86,7 +87,11 @@ func (f Folder) Secrets() (string, error) {
 		all.WriteString(secret)
 	}
 	if all.Len() == 0 {
-		return "", &Error{Missing, fmt.Sprintf("there is no node in %s", f), "make the nodes with onced init --kubernetes NAMESPACE, or name their folder with --dir"}
+		return "", &Error{
+			Missing,
+			fmt.Sprintf("there is no node in %s", f),
+			"make the nodes with onced init --kubernetes NAMESPACE, or name their folder with --dir",
+		}
 	}
 	return all.String(), nil
 }

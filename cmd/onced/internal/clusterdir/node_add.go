@@ -52,11 +52,13 @@ func (f Folder) AddNode(p NodeAddress, j Join, invite func() error) (former stri
 		more += fmt.Sprintf("bootstrap-token-hash = %q\n", j.AdminHash)
 	}
 	files["onced.toml"] = []byte(p.renderNodeConfig(append(j.Members, p.ID+"="+p.At(p.Peer)), more))
+
 	keys, err := f.readEncryptionKeyFile()
 	if err != nil {
 		return "", err
 	}
 	p.addEncryptionKeyFile(files, "", keys)
+
 	archive, err := os.ReadFile(filepath.Join(string(f), ArchiveFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", newFailedError(err)
@@ -64,6 +66,7 @@ func (f Folder) AddNode(p NodeAddress, j Join, invite func() error) (former stri
 	if err == nil && !p.IsPod() {
 		files[ArchiveFile] = archive
 	}
+
 	fresh := filepath.Join(string(f), p.ID) + ".new"
 	defer func() {
 		_ = os.RemoveAll(fresh)

@@ -51,7 +51,8 @@ const nodeSyntaxHint = "use NODE=HOST[:HTTPPORT[:PEERPORT]], as in n1=10.0.0.1 o
 // address.
 func ParseNodeAddresses(args []string) (nodes []NodeAddress, err error) {
 	if len(args) == 0 {
-		return nil, invalidArgumentf("nodes are required: give the name and host of each, such as: onced init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+		return nil, invalidArgumentf("nodes are required: " +
+			"give the name and host of each, such as: onced init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
 	}
 	taken := map[string]string{}
 	for _, arg := range args {
@@ -61,7 +62,9 @@ func ParseNodeAddresses(args []string) (nodes []NodeAddress, err error) {
 		}
 		for _, what := range []string{"the name " + p.ID, p.At(p.HTTP), p.At(p.Peer)} {
 			if other := taken[what]; other != "" {
-				return nil, invalidArgumentf("%s and %s both have %s: give each node a name and ports of its own, as in n2=%s", other, strconv.Quote(arg), what, NodeAddress{Host: p.Host}.At(p.HTTP+netaddr.PortStep))
+				return nil, invalidArgumentf(
+					"%s and %s both have %s: give each node a name and ports of its own, as in n2=%s",
+					other, strconv.Quote(arg), what, NodeAddress{Host: p.Host}.At(p.HTTP+netaddr.PortStep))
 			}
 			taken[what] = strconv.Quote(arg)
 		}
@@ -84,13 +87,16 @@ func ParseNodeAddress(arg string) (p NodeAddress, err error) {
 	if isReservedFolderName(id) {
 		return p, invalidArgumentf("%s: %s is a reserved directory name: use another name", strconv.Quote(arg), id)
 	}
+
 	host, ports, _ := strings.Cut(rest, ":")
 	if inner, after, ok := strings.Cut(strings.TrimPrefix(rest, "["), "]"); ok && strings.HasPrefix(rest, "[") {
 		host, ports = inner, strings.TrimPrefix(after, ":")
 	}
 	if !isValidHost(host) {
-		return p, invalidArgumentf("%s: %s is not a host that others can reach: %s", strconv.Quote(arg), strconv.Quote(host), nodeSyntaxHint)
+		return p, invalidArgumentf("%s: %s is not a host that others can reach: %s",
+			strconv.Quote(arg), strconv.Quote(host), nodeSyntaxHint)
 	}
+
 	p = NodeAddress{ID: id, Host: host, HTTP: netaddr.DefaultPort}
 	httpText, peerText, two := strings.Cut(ports, ":")
 	if ports != "" {
@@ -98,6 +104,7 @@ func ParseNodeAddress(arg string) (p NodeAddress, err error) {
 			return p, invalidArgumentf("%s: port %s: use 1 to 65535", strconv.Quote(arg), strconv.Quote(httpText))
 		}
 	}
+
 	p.Peer = p.HTTP + 1
 	if two {
 		if p.Peer, err = parsePort(peerText); err != nil {
@@ -105,7 +112,9 @@ func ParseNodeAddress(arg string) (p NodeAddress, err error) {
 		}
 	}
 	if p.Peer > math.MaxUint16 {
-		return p, invalidArgumentf("%s: the peer port would be %d: use a lower HTTP port, or name a peer port, as in %s=%s:%d", strconv.Quote(arg), p.Peer, id, p.At(p.HTTP), p.HTTP-1)
+		return p, invalidArgumentf("%s: the peer port would be %d: "+
+			"use a lower HTTP port, or name a peer port, as in %s=%s:%d",
+			strconv.Quote(arg), p.Peer, id, p.At(p.HTTP), p.HTTP-1)
 	}
 	return p, nil
 }

@@ -134,13 +134,20 @@ func equalSecrets(x, y string) bool { return subtle.ConstantTimeCompare([]byte(x
 // page, not with an HTTP redirect: a browser that comes from another site would not
 // send the cookie after a redirect.
 func (p *Proxy) setLoginCookieAndRedirect(w http.ResponseWriter, r *http.Request) {
-	http.SetCookie(w, &http.Cookie{Name: cookieName(r), Value: p.secret, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
+	http.SetCookie(w, &http.Cookie{
+		Name:     cookieName(r),
+		Value:    p.secret,
+		Path:     "/",
+		HttpOnly: true,
+		SameSite: http.SameSiteStrictMode,
+	})
 	h := w.Header()
 	h.Set("Content-Type", "text/html; charset=utf-8")
 	h.Set("Cache-Control", "no-store")
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Content-Security-Policy", "default-src 'none'")
-	_, _ = io.WriteString(w, `<!doctype html><meta http-equiv="refresh" content="0; url=/"><title>onced</title><a href="/">To the console</a>`)
+	_, _ = io.WriteString(w, `<!doctype html><meta http-equiv="refresh" content="0; url=/"><title>onced</title>`+
+		`<a href="/">To the console</a>`)
 }
 
 func writeForbidden(w http.ResponseWriter, why string) {

@@ -46,9 +46,11 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	if a.EffectID != "" {
 		cmd.Env = append(cmd.Environ(), "ONCED_EFFECT_ID="+a.EffectID)
 		if a.RedriveUntil.IsZero() {
-			fmt.Fprintf(c.Warnings, "onced: --redrive-for has no effect below feature level 3 (onced upgrade finish); this run has the random effect id %s\n", a.EffectID)
+			fmt.Fprintf(c.Warnings, "onced: --redrive-for has no effect below feature level 3 (onced upgrade finish); "+
+				"this run has the random effect id %s\n", a.EffectID)
 		}
 	}
+
 	stdout, err := newRecordingOutputPipe("standard output", c.Stdout, c.RecordLimit)
 	if err != nil {
 		return none, client.Unbound(err)
@@ -61,6 +63,7 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	defer stderr.in.Close()
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, stdout.in, stderr.in
 	cmd.SysProcAttr = killOnParentDeathAttr()
+
 	// The kernel kills the command when this thread ends (killOnParentDeathAttr), so the thread
 	// must live as long as the command.
 	runtime.LockOSThread()
@@ -72,11 +75,13 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 		return none, client.Unbound(err)
 	}
 	c.Signals.running <- cmd.Process
+
 	finishWatch := c.stopIfClaimIsLost(ctx, a, cmd.Process)
 	err = cmd.Wait()
 	c.StoppedFor = finishWatch()
 	c.Signals.running <- nil
 	drained := c.waitForOutput(stdout, stderr)
+
 	state := cmd.ProcessState
 	if state == nil {
 		return none, fmt.Errorf("waiting for the command: %w", err)
@@ -85,12 +90,14 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		result.ExitCode = 128 + int(status.Signal())
 	}
+
 	if c.StoppedFor != nil { // even 0 may only mean that it has stopped in good order
 		return none, unrecordedExitError{result.ExitCode, "exec sent SIGTERM to the command for a lost lease"}
 	}
 	if c.Redriven && result.ExitCode != 0 {
 		return none, unrecordedExitError{result.ExitCode, "exec ran the command again"}
 	}
+
 	if drained {
 		result.addOutputIfWithinLimit(stdout, stderr, c.RecordLimit)
 	}
@@ -122,7 +129,8 @@ func (c *Child) waitForOutput(pipes ...*recordingOutputPipe) bool {
 			select {
 			case <-p.done:
 			case <-time.After(outputLinger + time.Second):
-				c.OutputLost, c.Notes = true, append(c.Notes, "interrupted: the command has ended, but the rest of its output is lost")
+				c.OutputLost = true
+				c.Notes = append(c.Notes, "interrupted: the command has ended, but the rest of its output is lost")
 				return false
 			}
 		}
@@ -130,7 +138,9 @@ func (c *Child) waitForOutput(pipes ...*recordingOutputPipe) bool {
 			c.Notes = append(c.Notes, p.warning)
 		}
 		if p.writeErr != nil && !errors.Is(p.writeErr, syscall.EPIPE) {
-			c.OutputLost, c.Notes = true, append(c.Notes, fmt.Sprintf("the command ran, but its %s could not be written: %v", p.name, unwrapPathError(p.writeErr)))
+			c.OutputLost = true
+			c.Notes = append(c.Notes, fmt.Sprintf("the command ran, but its %s could not be written: %v",
+				p.name, unwrapPathError(p.writeErr)))
 		}
 	}
 	return true

@@ -118,11 +118,13 @@ func (p *recordingOutputPipe) handOverToCatProcess() {
 		}
 	}
 	if err := cat.Start(); err != nil {
-		p.warning = fmt.Sprintf("the command has left a process running, which may die when it writes to its %s (%v): redirect that to a file", p.name, err)
+		p.warning = fmt.Sprintf("the command has left a process running, "+
+			"which may die when it writes to its %s (%v): redirect that to a file", p.name, err)
 		return
 	}
 	_ = cat.Process.Release()
 	if cat.Stdout == nil {
-		p.warning = "the command has left a process running, whose further " + p.name + " is dropped: redirect it to a file, or wait for the process"
+		p.warning = "the command has left a process running, whose further " + p.name + " is dropped: " +
+			"redirect it to a file, or wait for the process"
 	}
 }

@@ -38,7 +38,14 @@ func (s *Signals) Interrupted() bool { return s.waiting.Err() != nil }
 // except those that a terminal has sent to it too.
 func HandleSignals(ctx context.Context, stdinIsTerminal func() bool) (context.Context, *Signals) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	s := &Signals{incoming: make(chan os.Signal, 8), running: make(chan *os.Process), done: make(chan struct{}), ended: make(chan struct{}), waiting: ctx}
+	s := &Signals{
+		incoming: make(chan os.Signal, 8),
+		running:  make(chan *os.Process),
+		done:     make(chan struct{}),
+		ended:    make(chan struct{}),
+		waiting:  ctx,
+	}
+
 	// main's own handler would end the process at the second signal.
 	signal.Reset(os.Interrupt, syscall.SIGTERM)
 	for sig, ignored := range forwardedSignals {
@@ -48,9 +55,11 @@ func HandleSignals(ctx context.Context, stdinIsTerminal func() bool) (context.Co
 			signal.Notify(s.incoming, sig)
 		}
 	}
+
 	go func() {
 		defer close(s.ended)
 		defer cancel()
+
 		var child *os.Process
 		var early []os.Signal // arrived before the command had started
 		for {
@@ -64,7 +73,7 @@ func HandleSignals(ctx context.Context, stdinIsTerminal func() bool) (context.Co
 			case sig := <-s.incoming:
 				switch {
 				case child == nil && (sig == syscall.SIGUSR1 || sig == syscall.SIGUSR2):
-					if s.starting.Load() { // these do not ask for an end
+					if s.starting.Load() { // these signals do not ask exec to stop
 						early = append(early, sig)
 					}
 				case child == nil:

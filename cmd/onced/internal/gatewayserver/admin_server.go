@@ -46,31 +46,42 @@ func newAdminServer() *adminServer {
 			Name: "onced_gateway_requests_total", Help: "Requests by route, outcome and error code.",
 		}, []string{"route", "outcome", "code"}),
 		observed: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "onced_gateway_observed_total", Help: "Requests on routes with mode = observe, by the outcome and error code that enforcing would have given.",
+			Name: "onced_gateway_observed_total",
+			Help: "Requests on routes with mode = observe, " +
+				"by the outcome and error code that enforcing would have given.",
 		}, []string{"route", "would", "code"}),
 		overhead: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "onced_gateway_overhead_seconds", Help: "Latency that the gateway adds to guarded requests, excluding the upstream.", Buckets: buckets,
+			Name:    "onced_gateway_overhead_seconds",
+			Help:    "Latency that the gateway adds to guarded requests, excluding the upstream.",
+			Buckets: buckets,
 		}, []string{"route", "outcome"}),
 		upstream: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "onced_gateway_upstream_seconds", Help: "Upstream latency of guarded requests.", Buckets: buckets,
 		}, []string{"route"}),
 		unguarded: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "onced_gateway_unguarded_total", Help: "Mutating requests that passed unguarded although they have Idempotency-Key, or a similar header or field.",
+			Name: "onced_gateway_unguarded_total",
+			Help: "Mutating requests that passed unguarded although they have Idempotency-Key, " +
+				"or a similar header or field.",
 		}, []string{"route"}),
 		proxied: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "onced_gateway_proxied_total", Help: "Guarded requests whose response came through a proxy behind the gateway. If that proxy retries, a request can run twice.",
+			Name: "onced_gateway_proxied_total",
+			Help: "Guarded requests whose response came through a proxy behind the gateway. " +
+				"If that proxy retries, a request can run twice.",
 		}, []string{"route"}),
 		omitted: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_omitted_total", Help: "Responses that were too large, and are recorded without their body.",
 		}, []string{"route"}),
 		shed: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "onced_gateway_shed_total", Help: "Requests that got 503 at once, because too many others were waiting for the cluster.",
+			Name: "onced_gateway_shed_total",
+			Help: "Requests that got 503 at once, because too many others were waiting for the cluster.",
 		}, []string{"route"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_reloads_total", Help: "Configuration reloads by result: ok or refused.",
 		}, []string{"result"}),
 	}
-	a.registry.MustRegister(a.requests, a.observed, a.overhead, a.upstream, a.reloads, a.unguarded, a.omitted, a.proxied, a.shed, upstreamHealthCollector{a},
+
+	a.registry.MustRegister(a.requests, a.observed, a.overhead, a.upstream, a.reloads,
+		a.unguarded, a.omitted, a.proxied, a.shed, upstreamHealthCollector{a},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return a
 }
@@ -78,14 +89,17 @@ func newAdminServer() *adminServer {
 // newUnrecordedOutcomesGauge reports the outcomes that c keeps until the cluster accepts them.
 func newUnrecordedOutcomesGauge(c *client.Client) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "onced_gateway_unrecorded_outcomes", Help: "Outcomes that the cluster has not accepted yet. They are lost if the gateway stops.",
+		Name: "onced_gateway_unrecorded_outcomes",
+		Help: "Outcomes that the cluster has not accepted yet. They are lost if the gateway stops.",
 	}, func() float64 { return float64(c.Unrecorded()) })
 }
 
 // upstreamHealthCollector reports whether each upstream instance of the current rules is up.
 type upstreamHealthCollector struct{ admin *adminServer }
 
-var upstreamUpDesc = prometheus.NewDesc("onced_gateway_upstream_up", "1 if an instance passes upstream-ready and the last connect to it has not failed, else 0. For a name: if one of its addresses does.", []string{"upstream"}, nil)
+var upstreamUpDesc = prometheus.NewDesc("onced_gateway_upstream_up",
+	"1 if an instance passes upstream-ready and the last connect to it has not failed, else 0. "+
+		"For a name: if one of its addresses does.", []string{"upstream"}, nil)
 
 // Describe implements prometheus.Collector.
 func (upstreamHealthCollector) Describe(to chan<- *prometheus.Desc) { to <- upstreamUpDesc }
@@ -114,6 +128,7 @@ func (a *adminServer) recordRequestMetrics(e gateway.Event) {
 	if e.Omitted {
 		a.omitted.WithLabelValues(e.Rule).Inc()
 	}
+
 	if e.Would != "" {
 		a.observed.WithLabelValues(e.Rule, e.Would, e.Code).Inc()
 		e.Code = "" // it belongs to Would, not to what the caller got
@@ -122,6 +137,7 @@ func (a *adminServer) recordRequestMetrics(e gateway.Event) {
 	if e.Outcome == "passed" {
 		return
 	}
+
 	a.overhead.WithLabelValues(e.Rule, e.Outcome).Observe((e.Duration - e.Upstream).Seconds())
 	if e.Upstream > 0 {
 		a.upstream.WithLabelValues(e.Rule).Observe(e.Upstream.Seconds())

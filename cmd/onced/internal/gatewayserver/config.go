@@ -66,6 +66,7 @@ func Load(from Source) (*Config, error) {
 	if err != nil {
 		return nil, configErrorf("--config %s: %v", configFile, err)
 	}
+
 	for _, o := range options {
 		if inFile := f.top[o.key]; o.process != nil && inFile != nil && !from.IsSet(o.key) {
 			values[o.key] = formatAsFlagValue(inFile)
@@ -75,11 +76,13 @@ func Load(from Source) (*Config, error) {
 		}
 	}
 	if (f.top["endpoints"] != nil || from.IsSet("endpoints")) && len(cmdline.List(values["endpoints"])) == 0 {
-		return nil, configErrorf("endpoints: the list is empty: name the nodes, or leave the setting out to use %s", client.DefaultEndpoint)
+		return nil, configErrorf("endpoints: the list is empty: name the nodes, or leave the setting out to use %s",
+			client.DefaultEndpoint)
 	}
 	if err := f.top.overrideWithFlags(values); err != nil {
 		return nil, err
 	}
+
 	c := &Config{source: from, deprecationWarnings: notes, minDrainTime: defaultMinDrainTime}
 	for _, o := range options {
 		if o.process == nil {
@@ -90,6 +93,7 @@ func Load(from Source) (*Config, error) {
 		}
 	}
 	c.token = from.Token(c.tokenFile)
+
 	var lines []int
 	c.rules, lines = f.buildRules(text)
 	c.ruleError = func(err error) error {
@@ -103,12 +107,17 @@ func Load(from Source) (*Config, error) {
 		return nil, c.ruleError(err)
 	}
 	c.hostUnset = f.routesWithoutPreserveHost(c.rules)
+
 	for i := range c.rules {
 		if len(c.rules[i].Upstreams) == 0 {
 			if configFile == "" {
-				return nil, configErrorf("--upstream is required: name the guarded service, such as --upstream http://127.0.0.1:8080")
+				return nil, configErrorf(
+					"--upstream is required: name the guarded service, such as --upstream http://127.0.0.1:8080")
 			}
-			return nil, c.ruleError(&gateway.RuleError{Index: i, Err: errors.New("upstream is missing: name the service that is guarded")})
+			return nil, c.ruleError(&gateway.RuleError{
+				Index: i,
+				Err:   errors.New("upstream is missing: name the service that is guarded"),
+			})
 		}
 	}
 	if err := rejectUnusedUpstreamCertificates(c.rules); err != nil {

@@ -33,10 +33,12 @@ func (f *gatewayFile) migrateDeprecatedSettings() (notes []string, err error) {
 		}
 		pointer := *mode.keyMode
 		if keyMode != nil && *keyMode != pointer {
-			return nil, fmt.Errorf("mode = %q and key-mode = %q are the same setting: keep the one that the keys were made with, as key-mode", pointer, *keyMode)
+			return nil, fmt.Errorf("mode = %q and key-mode = %q are the same setting: "+
+				"keep the one that the keys were made with, as key-mode", pointer, *keyMode)
 		}
 		s["mode"], s["key-mode"] = nil, &pointer
-		notes = append(notes, fmt.Sprintf("mode = %[1]q is now written key-mode = %[1]q; rename it, and do not delete it: it is part of each key", pointer))
+		notes = append(notes, fmt.Sprintf("mode = %[1]q is now written key-mode = %[1]q; "+
+			"rename it, and do not delete it: it is part of each key", pointer))
 	}
 	return notes, nil
 }

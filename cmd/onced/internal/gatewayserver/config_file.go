@@ -95,6 +95,7 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 	if err != nil {
 		return nil, nil, configErrorf("--config %s: %v", name, cmp.Or(errors.Unwrap(err), err))
 	}
+
 	d := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields()
 	document := newTOMLTargetStruct()
 	err = decodeTOMLWithoutPanic(d, document)

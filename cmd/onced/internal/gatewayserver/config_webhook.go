@@ -32,7 +32,8 @@ func (f *gatewayFile) applyWebhookPresets(rules []gateway.Rule) error {
 	return nil
 }
 
-var errNoSender = errors.New("secret-file: no signature is checked without a preset that knows the sender: use one of " + webhook.Presets())
+var errNoSender = errors.New(
+	"secret-file: no signature is checked without a preset that knows the sender: use one of " + webhook.Presets())
 
 func (f *gatewayFile) applyWebhookPreset(route configSection, rule *gateway.Rule) error {
 	sender := webhook.Find(f.presetForRoute(route))
@@ -48,16 +49,19 @@ func (f *gatewayFile) applyWebhookPreset(route configSection, rule *gateway.Rule
 	case file == nil:
 		return fmt.Errorf("secret-file is missing: %s needs a file with the endpoint's signing secret", sender.Preset)
 	}
+
 	// A key above the routes may be meant for other routes, or be what this one has used so
 	// far. A wrong guess would lose events, or run them twice.
 	if route["preset"] != nil && route["key"] == nil {
 		for _, k := range rule.Keys {
 			if !slices.Contains(sender.IDs, k.String()) && !strings.Contains(strings.ToLower(k.Name), "idempotency") {
-				return fmt.Errorf("key: %s is set for all routes, and %s has its own: give this route key = [%q], or the key that it has used so far", k, sender.Preset, sender.IDs[0])
+				return fmt.Errorf("key: %s is set for all routes, and %s has its own: "+
+					"give this route key = [%q], or the key that it has used so far", k, sender.Preset, sender.IDs[0])
 			}
 		}
 		rule.Keys = nil
 	}
+
 	secrets, err := readWebhookSecrets(*file)
 	if err != nil {
 		return fmt.Errorf("secret-file %s: %w", *file, err)
@@ -76,7 +80,8 @@ func readWebhookSecrets(name string) (secrets []string, err error) {
 	if !utf8.Valid(text) || slices.Contains(text, 0) {
 		return nil, errors.New("save it as UTF-8 text")
 	}
-	for line := range strings.FieldsFuncSeq(string(text), func(r rune) bool { return strings.ContainsRune("\r\n\ufeff\x1a", r) }) {
+	isSeparator := func(r rune) bool { return strings.ContainsRune("\r\n\ufeff\x1a", r) }
+	for line := range strings.FieldsFuncSeq(string(text), isSeparator) {
 		if words := strings.Fields(line); len(words) > 0 && strings.Trim(words[0], "#") != "" {
 			secrets = append(secrets, strings.TrimSpace(line))
 		}

@@ -42,7 +42,8 @@ var options = []option{
 	},
 	{
 		key: "tls-dir", group: callerFlags, hint: 6,
-		usage:   "directory with tls.crt and tls.key (or node.crt and node.key): callers are served with TLS only; changed files are used without a restart (default: plain text)",
+		usage: "directory with tls.crt and tls.key (or node.crt and node.key): callers are served with TLS only; " +
+			"changed files are used without a restart (default: plain text)",
 		process: newStringOption(func(c *Config) *string { return &c.tlsDir }),
 	},
 	{
@@ -52,12 +53,14 @@ var options = []option{
 	},
 	{
 		key: "lineage", group: clusterFlags, hint: 5,
-		usage:   "refuse any cluster but the one with this lineage, as onced status shows it; any turns the check off (default: the first that responds)",
+		usage: "refuse any cluster but the one with this lineage, as onced status shows it; " +
+			"any turns the check off (default: the first that responds)",
 		process: newProcessWideOptionParser[string]((*Config).setLineage),
 	},
 	{
 		key: "discovery", group: clusterFlags, hint: 5,
-		usage:   "true (default: also use the addresses that the nodes advertise), or false: use only --endpoints, as behind a load balancer",
+		usage: "true (default: also use the addresses that the nodes advertise), " +
+			"or false: use only --endpoints, as behind a load balancer",
 		process: newDefaultTrueOption(func(c *Config) *bool { return &c.discovery }),
 	},
 	{
@@ -107,17 +110,20 @@ var options = []option{
 	},
 	{
 		key: "mode", group: keyFlags,
-		usage: "enforce (default), or observe: every request passes, and the gateway counts and logs what it would have replayed or rejected",
+		usage: "enforce (default), or observe: " +
+			"every request passes, and the gateway counts and logs what it would have replayed or rejected",
 		route: newScalarRouteOption(func(r *gateway.Rule, v modeText) { r.Mode = v.mode }),
 	},
 	{
-		key:   "path",
-		usage: "/orders, or /orders/* for all below it; the first match keeps the methods that it names, and the narrowest gets the rest (default /*)",
+		key: "path",
+		usage: "/orders, or /orders/* for all below it; " +
+			"the first match keeps the methods that it names, and the narrowest gets the rest (default /*)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v string) { r.Path = v }),
 	},
 	{
 		key: "query", hint: 2,
-		usage: "a parameter that requests must have, as in version=new; the route comes before one with the same path and no query",
+		usage: "a parameter that requests must have, as in version=new; " +
+			"the route comes before one with the same path and no query",
 		route: newScalarRouteOption(func(r *gateway.Rule, v string) { r.Query = v }),
 	},
 	{
@@ -127,7 +133,8 @@ var options = []option{
 	},
 	{
 		key: "preserve-host", group: basicFlags, isSwitch: true,
-		usage: "send the caller's Host to the service, which needs it for its links and forms; false: send the upstream's (default: false, with a warning)",
+		usage: "send the caller's Host to the service, which needs it for its links and forms; " +
+			"false: send the upstream's (default: false, with a warning)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v bool) { r.PreserveHost = v }),
 	},
 	{
@@ -137,7 +144,10 @@ var options = []option{
 	},
 	{
 		key: "preset", group: webhookFlags,
-		usage: "stripe-webhook, github-webhook, shopify-webhook, slack-webhook or standard-webhook: the signatures and event ids of that sender; webhook: another sender with one event in each delivery, whose signature the service checks; trading-webhook: the keys, soft failures and duplicates of a trading gateway",
+		usage: "stripe-webhook, github-webhook, shopify-webhook, slack-webhook or standard-webhook: " +
+			"the signatures and event ids of that sender; " +
+			"webhook: another sender with one event in each delivery, whose signature the service checks; " +
+			"trading-webhook: the keys, soft failures and duplicates of a trading gateway",
 		route: newScalarRouteOption(func(*gateway.Rule, presetText) {}), // applyWebhookPreset reads it, and so does buildRules
 	},
 	{
@@ -147,7 +157,8 @@ var options = []option{
 	},
 	{
 		key: "ignore-query", group: webhookFlags, hint: 2,
-		usage: "query parameters that may differ between the deliveries of a webhook, comma-separated; any other difference means another endpoint",
+		usage: "query parameters that may differ between the deliveries of a webhook, comma-separated; " +
+			"any other difference means another endpoint",
 		route: newListRouteOption(func(r *gateway.Rule, v []string) { r.IgnoreQuery = v }),
 	},
 	{
@@ -157,7 +168,9 @@ var options = []option{
 	},
 	{
 		key: "key", group: keyFlags,
-		usage: "where to read the idempotency key, in order: header:NAME, body:POINTER, query:NAME, path:NAME for the {NAME} of a route's path in --config, join:SOURCE+SOURCE for a key of several fields, fingerprint:trade (default header:Idempotency-Key)",
+		usage: "where to read the idempotency key, in order: " +
+			"header:NAME, body:POINTER, query:NAME, path:NAME for the {NAME} of a route's path in --config, " +
+			"join:SOURCE+SOURCE for a key of several fields, fingerprint:trade (default header:Idempotency-Key)",
 		route: newListRouteOption(func(r *gateway.Rule, v []gateway.KeySource) { r.Keys = v }),
 	},
 	{
@@ -187,7 +200,8 @@ var options = []option{
 	},
 	{
 		key: "success", group: responseFlags, hint: 8,
-		usage: "fields and values in a 2xx body that each mean success, comma-separated, such as /state=paid; a redirect, and any other 2xx but a soft failure, then leave the key uncertain",
+		usage: "fields and values in a 2xx body that each mean success, comma-separated, such as /state=paid; " +
+			"a redirect, and any other 2xx but a soft failure, then leave the key uncertain",
 		route: newListRouteOption(func(r *gateway.Rule, v []gateway.Match) { r.Success = v }),
 	},
 	{
@@ -212,12 +226,15 @@ var options = []option{
 	},
 	{
 		key: "on-omitted", group: responseFlags, hint: 2,
-		usage: "what a duplicate gets if the response was too large to record: replay (default: its status and an empty body), or refuse with 409 and the verdict",
+		usage: "what a duplicate gets if the response was too large to record: " +
+			"replay (default: its status and an empty body), or refuse with 409 and the verdict",
 		route: newScalarRouteOption(func(r *gateway.Rule, v gateway.Omitted) { r.OnOmitted = v }),
 	},
 	{
 		key: "problem-type", group: responseFlags, hint: 7,
-		usage: "URL of your documentation, which the gateway's own errors give as their type; {code} stands for the error's code, as in https://shop.example/errors#{code} (default: https://onced.dev/problems/{code}, which is no page)",
+		usage: "URL of your documentation, which the gateway's own errors give as their type; " +
+			"{code} stands for the error's code, as in https://shop.example/errors#{code} " +
+			"(default: https://onced.dev/problems/{code}, which is no page)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v string) { r.ProblemType = v }),
 	},
 	{
@@ -267,7 +284,8 @@ var options = []option{
 	},
 	{
 		key: "connect-wait", group: upstreamFlags, hint: 1,
-		usage: "how long a request that was not sent keeps trying to reach an instance; 5s suits deploys (default 0s: each instance once)",
+		usage: "how long a request that was not sent keeps trying to reach an instance; " +
+			"5s suits deploys (default 0s: each instance once)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v pauseText) { r.ConnectWait = time.Duration(v) }),
 	},
 	{
@@ -277,7 +295,8 @@ var options = []option{
 	},
 	{
 		key: "upstream-ready", group: upstreamFlags, hint: 1,
-		usage: "health check path, requested from each instance every second; without a 2xx the instance gets no new requests (default: none)",
+		usage: "health check path, requested from each instance every second; " +
+			"without a 2xx the instance gets no new requests (default: none)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v string) { r.UpstreamReady = v }),
 	},
 	{
@@ -292,7 +311,8 @@ var options = []option{
 	},
 	{
 		key: "redrive-for", group: uncertainFlags, hint: 1,
-		usage: "how long a caller's retry may resend an uncertain request; only for a service that deduplicates by effect id, and for longer than this (default 0s: never)",
+		usage: "how long a caller's retry may resend an uncertain request; " +
+			"only for a service that deduplicates by effect id, and for longer than this (default 0s: never)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v pauseText) { r.RedriveFor = time.Duration(v) }),
 	},
 	{
@@ -302,7 +322,9 @@ var options = []option{
 	},
 	{
 		key: "caller", group: callerFlags,
-		usage: "how to identify the caller: header:NAME (set by a trusted proxy), whoami:PATH#POINTER (asks the service), or none for a single tenant (default: the namespace's rule, or else credentials are compared)",
+		usage: "how to identify the caller: header:NAME (set by a trusted proxy), " +
+			"whoami:PATH#POINTER (asks the service), or none for a single tenant " +
+			"(default: the namespace's rule, or else credentials are compared)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v gateway.Caller) { r.Caller = v }),
 	},
 	{
@@ -312,7 +334,8 @@ var options = []option{
 	},
 	{
 		key: "keep-sent-key", group: keyFlags, hint: 2,
-		usage: "true or false: whether an unsettled record shows operators the key as it was sent, where the stored key is a digest (default: true, unless the --caller header looks like a credential)",
+		usage: "true or false: whether an unsettled record shows operators the key as it was sent, " +
+			"where the stored key is a digest (default: true, unless the --caller header looks like a credential)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v bool) { r.KeepSentKey = &v }),
 	},
 	{
@@ -332,17 +355,20 @@ var options = []option{
 	},
 	{
 		key: "probe", group: uncertainFlags, hint: 2,
-		usage: "path at which the service reports the outcome of an uncertain key, such as /orders/by-key/{key}?customer={caller} (default: none; an operator resolves the key)",
+		usage: "path at which the service reports the outcome of an uncertain key, " +
+			"such as /orders/by-key/{key}?customer={caller} (default: none; an operator resolves the key)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v string) { r.Probe.URL = v }),
 	},
 	{
 		key: "probe-status", group: uncertainFlags, hint: 2,
-		usage: "verdict for each status of a probe response, in addition to a verdict in its body, such as 200=committed,404=not_applied",
+		usage: "verdict for each status of a probe response, " +
+			"in addition to a verdict in its body, such as 200=committed,404=not_applied",
 		route: newListRouteOption(func(r *gateway.Rule, v []client.StatusVerdict) { r.Probe.Statuses = v }),
 	},
 	{
 		key: "probe-final-after", group: uncertainFlags, hint: 2,
-		usage: "how long after an interrupted request the service must still not know its key before the key is released (default: never)",
+		usage: "how long after an interrupted request the service must still not know its key " +
+			"before the key is released (default: never)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v durationText) { r.Probe.FinalAfter = time.Duration(v) }),
 	},
 	{

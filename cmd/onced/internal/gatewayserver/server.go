@@ -54,36 +54,51 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	for _, note := range c.deprecationWarnings {
 		logger.Warn(note)
 	}
-	cl, err := fsguard.Await(ctx, c.listTokenAndTLSFiles(c.tokenFile), g.warnStartupBlockedOnFile, func() (*client.Client, error) { return c.newClusterClient(g.logger) })
+
+	cl, err := fsguard.Await(ctx, c.listTokenAndTLSFiles(c.tokenFile), g.warnStartupBlockedOnFile,
+		func() (*client.Client, error) { return c.newClusterClient(g.logger) })
 	if err != nil {
 		return err
 	}
 	defer cl.Close() // it logs each outcome that is not recorded
 	g.client = cl
-	prober, err := fsguard.Await(ctx, c.listTokenAndTLSFiles(c.probeTokenFile), g.warnStartupBlockedOnFile, func() (*client.Client, error) { return c.newUncertainKeyProbeClient(g.logger) })
+
+	prober, err := fsguard.Await(ctx, c.listTokenAndTLSFiles(c.probeTokenFile), g.warnStartupBlockedOnFile,
+		func() (*client.Client, error) { return c.newUncertainKeyProbeClient(g.logger) })
 	if err != nil {
 		return err
 	}
 	if prober != nil {
 		defer prober.Close()
 	}
-	g.guard, err = fsguard.Await(ctx, "upstream-ca-file or upstream-client-cert", g.warnStartupBlockedOnFile, func() (*gateway.Guard, error) {
-		guard, err := gateway.New(gateway.Config{Client: cl, Prober: prober, Rules: c.rules, Logger: g.logger, Observe: g.admin.recordRequestMetrics})
-		if err != nil {
-			return nil, c.ruleError(err)
-		}
-		return guard, nil
-	})
+
+	g.guard, err = fsguard.Await(ctx, "upstream-ca-file or upstream-client-cert", g.warnStartupBlockedOnFile,
+		func() (*gateway.Guard, error) {
+			guard, err := gateway.New(gateway.Config{
+				Client:  cl,
+				Prober:  prober,
+				Rules:   c.rules,
+				Logger:  g.logger,
+				Observe: g.admin.recordRequestMetrics,
+			})
+			if err != nil {
+				return nil, c.ruleError(err)
+			}
+			return guard, nil
+		})
 	if err != nil {
 		return err
 	}
+
 	g.admin.guard = g.guard
 	g.admin.registry.MustRegister(newUnrecordedOutcomesGauge(cl))
 	if c.DroppedLines != nil {
 		g.admin.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "onced_gateway_dropped_log_lines_total", Help: "Lines of the gateway's log that were dropped, because their reader did not keep up.",
+			Name: "onced_gateway_dropped_log_lines_total",
+			Help: "Lines of the gateway's log that were dropped, because their reader did not keep up.",
 		}, func() float64 { return float64(c.DroppedLines()) }))
 	}
+
 	if err := g.checkRulesWithCluster(ctx, c.rules); err != nil {
 		return err
 	}
@@ -97,6 +112,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	if err != nil {
 		return err
 	}
+
 	// Probing continues while requests in progress end, because some wait for its
 	// result.
 	var probing sync.WaitGroup
@@ -104,6 +120,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	probing.Go(func() { g.guard.Probe(probes) })
 	defer probing.Wait()
 	defer endProbes()
+
 	errorLog := slog.NewLogLogger(g.logger.Handler(), slog.LevelDebug)
 	server := &http.Server{
 		Handler: g.guard.Proxy(), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 60 * time.Second,
@@ -111,6 +128,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	}
 	g.connections.AttachTo(server)
 	admin := &http.Server{Handler: g.admin.handler(), ReadHeaderTimeout: 5 * time.Second, ErrorLog: errorLog}
+
 	failed := make(chan error, 2)
 	for s, l := range map[*http.Server]net.Listener{server: public, admin: private} {
 		go func() {
@@ -120,6 +138,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 		}()
 	}
 	started(fmt.Sprintf("gateway on %s, admin on %s: %s", public.Addr(), private.Addr(), describeRules(c.rules)))
+
 	for {
 		select {
 		case <-hangups:
@@ -146,7 +165,9 @@ func (c *Config) listTokenAndTLSFiles(token string) string {
 
 // listen opens the ports for callers and for operators.
 func (g *gatewayProcess) listen(ctx context.Context, c *Config) (public, private net.Listener, err error) {
-	certificate, err := fsguard.Await(ctx, c.tlsDir, g.warnStartupBlockedOnFile, func() (*pki.Source, error) { return c.openListenerCertificate(g.logger) })
+	certificate, err := fsguard.Await(ctx, c.tlsDir, g.warnStartupBlockedOnFile, func() (*pki.Source, error) {
+		return c.openListenerCertificate(g.logger)
+	})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -221,11 +242,17 @@ func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) {
 		g.logger.Error("reload refused, the old rules stay", "reason", err, "hint", hint)
 		return
 	}
+
 	g.admin.reloads.WithLabelValues("ok").Inc()
 	g.warnIfNamespaceUnset(c.rules)
 	g.warnIfPreserveHostUnset(c.hostUnset)
-	if c.listen != old.listen || c.admin != old.admin || c.tlsDir != old.tlsDir || c.tokenFile != old.tokenFile || c.probeTokenFile != old.probeTokenFile || c.clusterTLS != old.clusterTLS || c.batching != old.batching ||
-		c.lineage != old.lineage || c.discovery != old.discovery || c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON || fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints) {
+
+	needsRestart := c.listen != old.listen || c.admin != old.admin || c.tlsDir != old.tlsDir ||
+		c.tokenFile != old.tokenFile || c.probeTokenFile != old.probeTokenFile || c.clusterTLS != old.clusterTLS ||
+		c.batching != old.batching || c.lineage != old.lineage || c.discovery != old.discovery ||
+		c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON ||
+		fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints)
+	if needsRestart {
 		g.logger.Warn("listen, admin-listen, tls-dir, endpoints, lineage, discovery, batching, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format change only at a restart")
 	}
 	g.logger.Info("reloaded", "rules", describeRules(c.rules))

@@ -27,10 +27,12 @@ func (g *gatewayProcess) stop(server, admin *http.Server, c *Config) error {
 	ctx, cancel := context.WithDeadline(context.Background(), end)
 	defer cancel()
 	if err := g.guard.Wait(ctx); err != nil {
-		return fmt.Errorf("stopped, but not cleanly: guarded requests were running or not recorded after %s; their keys become uncertain", time.Since(began).Round(time.Second))
+		return fmt.Errorf("stopped, but not cleanly: guarded requests were running or not recorded after %s; "+
+			"their keys become uncertain", time.Since(began).Round(time.Second))
 	}
 	if left := g.client.Unrecorded(); left > 0 {
-		return fmt.Errorf("stopped, but not cleanly: the cluster has not accepted %d outcomes; their keys become uncertain, and the log names them", left)
+		return fmt.Errorf("stopped, but not cleanly: the cluster has not accepted %d outcomes; "+
+			"their keys become uncertain, and the log names them", left)
 	}
 	g.logger.Info("stopped")
 	return nil

@@ -34,7 +34,8 @@ func (c *Config) openListenerCertificate(logger *slog.Logger) (*pki.Source, erro
 		}
 		return s, nil
 	}
-	return nil, configErrorf("--tls-dir %s: there is no tls.crt; put the certificate chain into tls.crt, and its key into tls.key", c.tlsDir)
+	return nil, configErrorf(
+		"--tls-dir %s: there is no tls.crt; put the certificate chain into tls.crt, and its key into tls.key", c.tlsDir)
 }
 
 // newListenerTLSConfig returns the configuration of a listener that always shows the present
@@ -62,7 +63,8 @@ func rejectUnusedUpstreamCertificates(rules []gateway.Rule) error {
 		case slices.ContainsFunc(r.Upstreams, func(u *url.URL) bool { return u.Scheme == "https" }):
 			return nil
 		default:
-			err = configErrorf("upstream-ca-file and upstream-client-cert need an https:// upstream, but it is %s", r.Upstreams[0].Redacted())
+			err = configErrorf("upstream-ca-file and upstream-client-cert need an https:// upstream, but it is %s",
+				r.Upstreams[0].Redacted())
 		}
 	}
 	return err

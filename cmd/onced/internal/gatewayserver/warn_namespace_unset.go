@@ -24,7 +24,8 @@ func (g *gatewayProcess) warnIfNamespaceUnset(rules []gateway.Rule) {
 	if routes != "" && routes != g.warnedNamespaceRoutes {
 		g.logger.Warn("no namespace is set, so the keys are in default: if another service uses it too, "+
 			"a request with the same key can get that service's response and never reach this one", "routes", routes,
-			"next", "for a new gateway, run onced ns set NAME and add --namespace NAME. Moving a gateway that has served runs its retries again: "+
+			"next", "for a new gateway, run onced ns set NAME and add --namespace NAME. "+
+				"Moving a gateway that has served runs its retries again: "+
 				"there, --namespace default keeps its keys and ends this warning")
 	}
 	g.warnedNamespaceRoutes = routes

@@ -27,7 +27,8 @@ func (g *gatewayProcess) warnIfPreserveHostUnset(paths []string) {
 	if routes != "" && routes != g.warnedHostRoutes {
 		g.logger.Warn("preserve-host is not set, so the service gets its own address as Host: it may refuse forms, "+
 			"and its links may lead past the gateway, where a retry runs again", "routes", routes,
-			"next", "add --preserve-host. On a gateway that has served, a retry of an earlier request then gets 422 and does not run. "+
+			"next", "add --preserve-host. "+
+				"On a gateway that has served, a retry of an earlier request then gets 422 and does not run. "+
 				"If the service needs its own name, --preserve-host=false ends this warning")
 	}
 	g.warnedHostRoutes = routes

@@ -66,7 +66,8 @@ func (p Port) Open(ctx context.Context) (net.Listener, error) {
 			return nil, &Error{p.Flag, p.Address, err}
 		}
 		if !said {
-			p.Report(fmt.Sprintf("%s %s is in use, perhaps by this node's previous process: waiting for it, up to %v", p.Flag, p.Address, p.Patience))
+			p.Report(fmt.Sprintf("%s %s is in use, perhaps by this node's previous process: waiting for it, up to %v",
+				p.Flag, p.Address, p.Patience))
 		}
 		_ = sleep.For(ctx, retryInterval)
 	}

@@ -64,7 +64,9 @@ const maxLinesAboveHeader = 20
 var (
 	jsonStreamPattern = regexp.MustCompile(`^\s*(\[\s*([{\]]|$)|\{\s*$)`)
 	// What tools print around rows: nothing, a rule, a code fence, or a count.
-	decorationPattern  = regexp.MustCompile(`(?i)^([-+|,;"\s]*|\x60{3}\w*\s*|[\s"(]*(\d[\d,.]* (rows?|records?)( in set| affected| selected)?( \([\d.]+ sec\))?|(copy|total|total rows|rows|row count|count)[:,;"\s]+\d+( rows?)?)[).,;"\s]*)$`)
+	decorationPattern = regexp.MustCompile(`(?i)^([-+|,;"\s]*|\x60{3}\w*\s*|[\s"(]*` +
+		`(\d[\d,.]* (rows?|records?)( in set| affected| selected)?( \([\d.]+ sec\))?|` +
+		`(copy|total|total rows|rows|row count|count)[:,;"\s]+\d+( rows?)?)[).,;"\s]*)$`)
 	outcomeLinePattern = regexp.MustCompile(`(?i)(^|[,;|\t:])[ "]*(committed|failed|not_applied)[ "]*([,;|\t}\r\n]|$)`)
 )
 
@@ -76,12 +78,14 @@ func (f *fileSchema) openRowReader(r io.Reader) (Next, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var titles []lineAboveHeader
 	for ; len(titles) <= maxLinesAboveHeader; s.skipLine() {
 		line, err := s.peekLine()
 		if errors.Is(err, io.EOF) {
 			break
 		}
+
 		switch {
 		case jsonStreamPattern.Match(line):
 			return f.newJSONStreamReader(s), nil
@@ -92,8 +96,10 @@ func (f *fileSchema) openRowReader(r io.Reader) (Next, error) {
 		case decorationPattern.Match(line):
 			continue
 		case f.hasVerdictColumn() && outcomeLinePattern.Match(line):
-			return nil, fmt.Errorf("line %d is an outcome, and no line above it names the columns, as in %s,verdict,response", s.lines+1, f.requiredColumns[0])
+			return nil, fmt.Errorf("line %d is an outcome, and no line above it names the columns, "+
+				"as in %s,verdict,response", s.lines+1, f.requiredColumns[0])
 		}
+
 		t, err := f.newTableReader(s, string(line))
 		if err != nil {
 			return nil, fmt.Errorf("line %d %w", s.lines+1, err)
@@ -104,6 +110,7 @@ func (f *fileSchema) openRowReader(r io.Reader) (Next, error) {
 		}
 		titles = append(titles, lineAboveHeader{s.lines + 1, string(line)})
 	}
+
 	if len(titles) == 0 {
 		return nil, errors.New("the file is empty")
 	}

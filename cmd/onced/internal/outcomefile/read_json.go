@@ -32,6 +32,7 @@ func (f *fileSchema) newJSONStreamReader(s *lineReader) Next {
 	lenient := []jsontext.Options{jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true)}
 	in := jsontext.NewDecoder(s, lenient...)
 	ends := func(text []byte) int { return bytes.Count(text, []byte("\n")) }
+
 	return func() (Row, error) {
 		for {
 			s.rowBytesLeft = maxRowBytes
@@ -43,6 +44,7 @@ func (f *fileSchema) newJSONStreamReader(s *lineReader) Next {
 				}
 				continue
 			}
+
 			value, err := in.ReadValue()
 			if err != nil && in.StackDepth() == 0 && decorationPattern.Match(in.UnreadBuffer()) {
 				if s.rowBytesLeft > 0 && len(bytes.TrimSpace(in.UnreadBuffer())) > 0 { // a row count
@@ -63,6 +65,7 @@ func (f *fileSchema) fillRowFromJSON(r *Row, object []byte) error {
 	if err := json.Unmarshal(object, &members); err != nil {
 		return fmt.Errorf("is not such an object: %w", err)
 	}
+
 	var seen []string
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		col, value := normalizeColumnName(name), members[name]
@@ -72,10 +75,12 @@ func (f *fileSchema) fillRowFromJSON(r *Row, object []byte) error {
 		if f.ignoresColumn(col) {
 			continue
 		}
+
 		if slices.Contains(seen, col) {
 			return fmt.Errorf("has the member %q twice", col)
 		}
 		seen = append(seen, col)
+
 		text := string(value)
 		whole := len(bytes.TrimLeft(value, "-0123456789")) == 0
 		if col != "response" && col != "responseomitted" && !whole && json.Unmarshal(value, &text) != nil {
@@ -85,6 +90,7 @@ func (f *fileSchema) fillRowFromJSON(r *Row, object []byte) error {
 			return fmt.Errorf("has a member %.40q; %w", name, err)
 		}
 	}
+
 	if missing := f.missingColumns(seen); !f.hasVerdictColumn() && len(missing) > 0 {
 		return fmt.Errorf("has no member %q", missing[0])
 	}

@@ -46,8 +46,10 @@ func newLineReader(r io.Reader) (*lineReader, error) {
 	if head, err = in.Peek(in.Size()); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	if i := bytes.IndexAny(head, "\r\n"); i >= 0 && i+1 < len(head) && !bytes.HasPrefix(bytes.TrimLeft(head[i:], "\r"), []byte("\n")) {
-		through(runes.If(runes.Predicate(func(r rune) bool { return r == '\r' }), runes.Map(func(rune) rune { return '\n' }), nil))
+	if i := bytes.IndexAny(head, "\r\n"); i >= 0 && i+1 < len(head) &&
+		!bytes.HasPrefix(bytes.TrimLeft(head[i:], "\r"), []byte("\n")) {
+		isCR := runes.Predicate(func(r rune) bool { return r == '\r' })
+		through(runes.If(isCR, runes.Map(func(rune) rune { return '\n' }), nil))
 	}
 	return &lineReader{in: in}, nil
 }

@@ -37,6 +37,7 @@ func (f *fileSchema) newTableReader(s *lineReader, header string) (*tableReader,
 		if len(names) < 2 || len(missing) == len(f.requiredColumns) {
 			continue
 		}
+
 		t.headerNames = names
 		for i, col := range t.columns {
 			if col == "" || f.ignoresColumn(col) && !f.keepsExtraColumns {
@@ -52,6 +53,7 @@ func (f *fileSchema) newTableReader(s *lineReader, header string) (*tableReader,
 		if len(missing) > 0 {
 			return nil, f.missingColumnsError()
 		}
+
 		t.aligned = strings.Contains(header, " | ")
 		t.csvReader = csv.NewReader(s)
 		t.csvReader.Comma, t.csvReader.FieldsPerRecord = rune(separator[0]), -1
@@ -94,10 +96,12 @@ func (t *tableReader) nextRow() (Row, error) {
 		if t.isRepeatedHeader(line) || decorationPattern.MatchString(line) && !t.couldBeLogOrLedgerRow(line) {
 			continue
 		}
+
 		if cells, ok := t.splitUnquotedLine(line); ok {
 			t.skipLine()
 			return t.validateRow(&r, 0, t.fillRow(&r, t.padMissingCells(cells, lineEnds), t.separator == "\t"))
 		}
+
 		cells, err := t.csvReader.Read()
 		if t.rowBytesLeft <= 0 {
 			return r, fatalReadError(r.Line, errLongRow)
@@ -108,7 +112,8 @@ func (t *tableReader) nextRow() (Row, error) {
 		if err != nil {
 			return r, fatalReadError(r.Line, err)
 		}
-		return t.validateRow(&r, strings.Count(strings.Join(cells, ""), "\n"), t.fillRow(&r, t.padMissingCells(cells, lineEnds), false))
+		return t.validateRow(&r, strings.Count(strings.Join(cells, ""), "\n"),
+			t.fillRow(&r, t.padMissingCells(cells, lineEnds), false))
 	}
 }
 
@@ -160,6 +165,7 @@ func (t *tableReader) fillRow(r *Row, cells []string, escapes bool) (fault error
 	if t.isLogOrLedger {
 		return t.fillLogOrLedgerRow(r, cells, escapes)
 	}
+
 	for i, col := range t.columns {
 		var err error
 		cell, name := cells[i], col == "key" || col == "caller"
@@ -171,9 +177,11 @@ func (t *tableReader) fillRow(r *Row, cells []string, escapes bool) (fault error
 		case cell == "NULL" || cell == `\N`:
 			cell = ""
 		case name && spreadsheetDamagePattern.MatchString(cell):
-			err = fmt.Errorf("the %s %.40s looks like a spreadsheet's rounded number, formula or error: export the column as text, or use JSON if it was sent so", col, cell)
+			err = fmt.Errorf("the %s %.40s looks like a spreadsheet's rounded number, formula or error: "+
+				"export the column as text, or use JSON if it was sent so", col, cell)
 		case t.readColumns != nil && col == "response" && spreadsheetDamagePattern.MatchString(cell):
-			err = fmt.Errorf("the response %.40s looks like a spreadsheet's rounded number, formula or error: format the column as text", cell)
+			err = fmt.Errorf("the response %.40s looks like a spreadsheet's rounded number, formula or error: "+
+				"format the column as text", cell)
 		case escapes && col == "response" && !isValidJSON(cell):
 			cell = unescape.Replace(cell)
 		case escapes && strings.Contains(cell, `\\`) && (name || isValidJSON(unescape.Replace(cell))):

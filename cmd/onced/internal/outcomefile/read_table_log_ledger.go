@@ -24,7 +24,8 @@ type lineAboveHeader struct {
 func (t *tableReader) refuseRowsAboveHeader(titles []lineAboveHeader) error {
 	for _, above := range titles {
 		if t.couldBeLogOrLedgerRow(above.text) {
-			return fmt.Errorf("line %d looks like a row, and stands above the header: move the header to the top, or remove that line", above.line)
+			return fmt.Errorf("line %d looks like a row, and stands above the header: "+
+				"move the header to the top, or remove that line", above.line)
 		}
 	}
 	return nil
@@ -45,25 +46,34 @@ func (t *tableReader) fillLogOrLedgerRow(r *Row, cells []string, escapes bool) (
 	if t.cellsAreHeader(cells) {
 		return errors.New("a second header, which differs from the first: give all rows the same columns, and remove it")
 	}
+
 	for i, col := range t.columns {
 		cell := cells[i]
 		null := cell == "NULL" || cell == `\N`
 		if null {
 			cell = ""
 		}
+
 		switch {
 		case !t.ignoresColumn(col):
 			fault = cmp.Or(fault, t.set(r, col, cell))
 		case t.strayQuoteMayHideRows(cell):
-			fault = cmp.Or(fault, fmt.Errorf("column %d has a line break, and seems to hold other rows: close its quote, or leave out that column", i+1))
+			fault = cmp.Or(fault, fmt.Errorf("column %d has a line break, and seems to hold other rows: "+
+				"close its quote, or leave out that column", i+1))
 		case !t.keepsExtraColumns || col == "":
 		case spreadsheetDamagePattern.MatchString(cell):
-			fault = cmp.Or(fault, fmt.Errorf("the %s %.40s looks like a spreadsheet's rounded number, formula or error: export the column as text", t.headerNames[i], cell))
+			fault = cmp.Or(fault,
+				fmt.Errorf("the %s %.40s looks like a spreadsheet's rounded number, formula or error: "+
+					"export the column as text", t.headerNames[i], cell))
 		default:
 			if escapes && col == "response" && !isValidJSON(cell) {
 				cell = unescape.Replace(cell)
 			}
-			r.extraColumns = append(r.extraColumns, extraColumn{name: strings.TrimSpace(t.headerNames[i]), text: cell, null: null})
+			r.extraColumns = append(r.extraColumns, extraColumn{
+				name: strings.TrimSpace(t.headerNames[i]),
+				text: cell,
+				null: null,
+			})
 		}
 	}
 	return fault

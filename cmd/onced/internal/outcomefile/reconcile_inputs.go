@@ -29,7 +29,10 @@ func ReadExport(r io.Reader, visit func(Uncertain) error) error {
 	export := newSchemaWithColumns("ref", "sentKey", "correlationId", "operation", "effectId")
 	return export.forEachRow(r, func(row *Row) error {
 		c := &row.cells
-		return visit(Uncertain{strings.TrimSpace(c[0]), c[1], strings.TrimSpace(c[2]), strings.TrimSpace(c[3]), strings.TrimSpace(c[4]), row.Line})
+		return visit(Uncertain{
+			strings.TrimSpace(c[0]), c[1], strings.TrimSpace(c[2]), strings.TrimSpace(c[3]), strings.TrimSpace(c[4]),
+			row.Line,
+		})
 	})
 }
 
@@ -95,7 +98,8 @@ func ReadLedger(r io.Reader, visit func(Effect) error) error {
 	first := true
 	return ledger.forEachRow(r, func(row *Row) error {
 		if first && (row.hasExtraColumns("requestid", "route", "status") || row.hasExtraColumns("ref", "verdict")) {
-			return errors.New("this is a log or a file of verdicts, which would commit every key: a ledger has the effects, each with its state")
+			return errors.New("this is a log or a file of verdicts, which would commit every key: " +
+				"a ledger has the effects, each with its state")
 		}
 		first = false
 		if err := checkCustomerAndKey(row.cells[0], row.cells[1]); err != nil {

@@ -17,7 +17,11 @@ type fileSchema struct {
 	keepsExtraColumns bool // columns that are not required are kept in Row.extraColumns
 }
 
-var importSchema = &fileSchema{requiredColumns: []string{"key", "verdict"}, set: (*Row).setColumnOfImportFile, check: (*Row).checkImportRow}
+var importSchema = &fileSchema{
+	requiredColumns: []string{"key", "verdict"},
+	set:             (*Row).setColumnOfImportFile,
+	check:           (*Row).checkImportRow,
+}
 
 func (f *fileSchema) ignoresColumn(column string) bool {
 	return f.readColumns != nil && !slices.Contains(f.readColumns, column)
@@ -38,5 +42,6 @@ func (f *fileSchema) hasVerdictColumn() bool { return slices.Contains(f.required
 
 func (f *fileSchema) missingColumnsError() error {
 	last := len(f.requiredColumns) - 1
-	return fmt.Errorf("must name the columns, %s and %s among them", strings.Join(f.requiredColumns[:last], ", "), f.requiredColumns[last])
+	return fmt.Errorf("must name the columns, %s and %s among them",
+		strings.Join(f.requiredColumns[:last], ", "), f.requiredColumns[last])
 }

@@ -65,8 +65,8 @@ func keepLowestLineIfSought[K comparable](sought map[K]int, what K, line int) {
 	}
 }
 
-// addLedgerRow compares a row of the ledger with the uncertain keys. logged says that it is no
-// stray.
+// addLedgerRow compares a row of the ledger with the uncertain keys. logged says that the row is not a
+// stray: the log has an accepted or uncertain request with its customer and key.
 func (s *nearMatchSearch) addLedgerRow(effect outcomefile.Effect, logged bool) {
 	customer, key := normalizeForMatching(effect.Customer), normalizeForMatching(effect.Key)
 	keepLowestLineIfSought(s.names, newCustomerAndKey(customer, key), effect.Line)
@@ -75,6 +75,7 @@ func (s *nearMatchSearch) addLedgerRow(effect outcomefile.Effect, logged bool) {
 	if logged {
 		return
 	}
+
 	if strings.Trim(effect.Key, `-" `) == "" || isErrorOrNullCell(effect.Key) {
 		if isErrorOrNullCell(effect.Customer) {
 			effect.Customer = ""
@@ -84,6 +85,7 @@ func (s *nearMatchSearch) addLedgerRow(effect outcomefile.Effect, logged bool) {
 		}
 		return
 	}
+
 	for _, spelling := range spellingsOfLedgerKey(effect.Key) {
 		keepLowestLineIfSought(s.strays, spelling, effect.Line)
 	}
@@ -118,6 +120,7 @@ func (s *nearMatchSearch) findSimilarLedgerRow(n customerAndKey, ownCustomer boo
 	if line := s.keys[like.key()]; line > 0 && !ownCustomer {
 		return otherCustomer, line
 	}
+
 	if line := lineOfAnySpelling(s.strays, spellingsOfUncertainKey(key)); line > 0 {
 		return nearMatch, line
 	}
@@ -126,6 +129,7 @@ func (s *nearMatchSearch) findSimilarLedgerRow(n customerAndKey, ownCustomer boo
 			return nearMatch, line
 		}
 	}
+
 	if line := s.values[like.customer()]; line > 0 && evaluated.MatchString(key) {
 		return nearMatch, line
 	}

@@ -56,10 +56,12 @@ var (
 
 	// evaluated matches a key that a spreadsheet may replace with quite another text: a
 	// formula, a date, a time, a fraction or a truth value.
-	evaluated = regexp.MustCompile(`(?i)^([-=+@].*|true|false|\d{1,4}([-/.:]\d{1,2}){1,2}(\d\d)?([ T][\d:.]+Z?)?|[-\d /.]*` + months + `[-\d /.,]+|[-\d /.]+` + months + `|[\d.]+%|\d+(\.\d+)?e-?\d+)$`)
+	evaluated = regexp.MustCompile(`(?i)^([-=+@].*|true|false|\d{1,4}([-/.:]\d{1,2}){1,2}(\d\d)?([ T][\d:.]+Z?)?|` +
+		`[-\d /.]*` + months + `[-\d /.,]+|[-\d /.]+` + months + `|[\d.]+%|\d+(\.\d+)?e-?\d+)$`)
 
 	// cellValue matches what a spreadsheet makes of such a key.
-	cellValue = regexp.MustCompile(`(?i)^([-+\d /.,:%e]+|[-\d /.,]*\pL{3,9}\.?[-\d /.,]+|[-\d /.]+\pL{3,9}|[-\d /.:]+[ap]m|true|false|wahr|falsch)$`)
+	cellValue = regexp.MustCompile(`(?i)^([-+\d /.,:%e]+|[-\d /.,]*\pL{3,9}\.?[-\d /.,]+|[-\d /.]+\pL{3,9}|` +
+		`[-\d /.:]+[ap]m|true|false|wahr|falsch)$`)
 )
 
 // isErrorOrNullCell reports whether a cell has an error or a placeholder in place of its text.
@@ -73,6 +75,7 @@ func alternativeSpellings(key string) []string {
 			all = append(all, normalizeForMatching(other))
 		}
 	}
+
 	plain := key
 	if strings.Contains(plain, "%") {
 		if unescaped, err := url.PathUnescape(plain); err == nil {
@@ -83,6 +86,7 @@ func alternativeSpellings(key string) []string {
 		plain = byteEscape.ReplaceAllString(plain, "")
 	}
 	add(plain)
+
 	if !isASCII(plain) { // what a wrong encoding leaves intact
 		all = append(all, normalizeForMatching(strings.Map(func(r rune) rune {
 			if r >= utf8.RuneSelf {
@@ -91,6 +95,7 @@ func alternativeSpellings(key string) []string {
 			return r
 		}, plain)))
 	}
+
 	if strings.Contains(key, "-0") || strings.Contains(key, "/0") || strings.Contains(key, ".0") {
 		add(padding.ReplaceAllString(key, "$1"))
 	}
@@ -105,7 +110,10 @@ func roundedNumberSpellings(cell string) []string {
 	if m := scientific.FindStringSubmatch(cell); m != nil {
 		power, _ := strconv.Atoi(m[3])
 		number, _ := strconv.ParseFloat(m[1]+"."+m[2]+"e"+m[3], 64)
-		return []string{scientificNotationSpelling(m[1]+m[2], power+1), scientificNotationSpelling(strconv.FormatFloat(number, 'f', -1, 64), power+1)}
+		return []string{
+			scientificNotationSpelling(m[1]+m[2], power+1),
+			scientificNotationSpelling(strconv.FormatFloat(number, 'f', -1, 64), power+1),
+		}
 	}
 	if m := longNumber.FindStringSubmatch(cell); m != nil { // rounded, and then written out
 		number, _ := strconv.ParseFloat(m[1], 64)
@@ -147,6 +155,7 @@ func spellingsOfUncertainKey(key string) []string {
 		key = strconv.FormatFloat(number, 'f', -1, 64)
 		all = append(all, normalizeForMatching(key))
 	}
+
 	digits := strings.TrimLeft(key, "-+0")
 	if digits == "" || strings.Trim(digits, "0123456789") != "" {
 		return all
@@ -161,6 +170,7 @@ func spellingsOfUncertainKey(key string) []string {
 			all = append(all, down, up)
 		}
 	}
+
 	if number, err := strconv.ParseFloat(digits, 64); err == nil && len(digits) > exactDigits { // as a program's float
 		exact, shortest := strconv.FormatFloat(number, 'f', 0, 64), strconv.FormatFloat(number, 'f', -1, 64)
 		all = append(all, exact, shortest, scientificNotationSpelling(shortest, len(shortest)))

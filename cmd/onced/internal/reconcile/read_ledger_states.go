@@ -88,7 +88,8 @@ var (
 	acceptedStatus = regexp.MustCompile(`(^|\D)202($|\D)`)
 
 	// knownUnfinished matches the states that are not done even if all rows have them.
-	knownUnfinished = regexp.MustCompile(`fail|declin|den(y|ied)|reject|refused|error|cancel|void|abort|abandon|expired|time.?out|` +
+	knownUnfinished = regexp.MustCompile(`fail|declin|den(y|ied)|reject|refused|error|` +
+		`cancel|void|abort|abandon|expired|time.?out|` +
 		`pending|processing|progress|requires|initiated|incomplete|unpaid|unknown|^[45]\d\d$|` +
 		`created|authori[sz]|queued|wait|started|submitted|scheduled|running|retry|review|draft|uncaptured|unsettled|` +
 		`(^|\PL)(new|open|init|hold|held|reserved|not|false)($|\PL)`)

@@ -39,7 +39,9 @@ func (rc *reconciler) readUncertainExport() error {
 		seen[ref] = true
 		r := &uncertainRecord{
 			Ref: ref, hasEffectID: row.EffectID != "",
-			sentKey: triage.UnescapeCell(row.SentKey), requestID: triage.UnescapeCell(row.CorrelationID), operation: triage.UnescapeCell(row.Operation),
+			sentKey:   triage.UnescapeCell(row.SentKey),
+			requestID: triage.UnescapeCell(row.CorrelationID),
+			operation: triage.UnescapeCell(row.Operation),
 		}
 		rc.records = append(rc.records, r)
 		if r.requestID != "" {
@@ -86,7 +88,8 @@ func (r *uncertainRecord) requestMismatchReason(logged *loggedRequest) Reason {
 	case r.matchesSentKey(sent.WithoutCaller()):
 	case !strings.HasPrefix(r.Key, "caller:") || r.sentKey != sent.Sent && r.sentKey != sent.Unquoted().Sent:
 		return otherKey
-	case normalizeForMatching(sent.Caller) == "" || isErrorOrNullCell(sent.Caller) || scientific.MatchString(sent.Caller): // it would stand for several
+	case normalizeForMatching(sent.Caller) == "" || isErrorOrNullCell(sent.Caller) ||
+		scientific.MatchString(sent.Caller): // such a cell could stand for several customers
 		return lostCustomer
 	}
 	return ""

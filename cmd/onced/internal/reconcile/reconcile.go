@@ -94,7 +94,12 @@ type reconciler struct {
 
 // Run reads the three files. An error names the file and the line, and there is then no result.
 func Run(in Input) (*Result, error) {
-	rc := &reconciler{Input: in, byID: map[string]*loggedRequest{}, requestsByKey: map[customerAndKey]*loggedRequestsOfKey{}, routes: map[string]*routeLedgerCoverage{}}
+	rc := &reconciler{
+		Input:         in,
+		byID:          map[string]*loggedRequest{},
+		requestsByKey: map[customerAndKey]*loggedRequestsOfKey{},
+		routes:        map[string]*routeLedgerCoverage{},
+	}
 	if err := rc.readUncertainExport(); err != nil {
 		return nil, fmt.Errorf("%s: %w", in.Export.Name, err)
 	}

@@ -66,6 +66,7 @@ func (rc *reconciler) checkLedgerCoverage() (misses []Miss) {
 		if open := s.ofKey.uncertain; open != nil && !s.isUncertain {
 			open.otherSuccess = s.line
 		}
+
 		r := s.route
 		if s.ofKey.succeededOn == nil {
 			s.ofKey.succeededOn = r
@@ -73,6 +74,7 @@ func (rc *reconciler) checkLedgerCoverage() (misses []Miss) {
 		if s.ofKey.succeededOn != r && r.borrowedKeyLine == 0 {
 			r.borrowedKeyLine = s.line
 		}
+
 		switch {
 		case r.firstUncertainLine == 0:
 		case !s.ofKey.inLedger:

@@ -40,11 +40,13 @@ const (
 
 // The ledger lacks the key, and that proves nothing.
 const (
-	leaseRuns        Reason = "its lease still ran at the export: export again"
-	staleLog         Reason = "the log is older than the export, or is a pipe: save it again"
-	staleLedger      Reason = "the ledger is older than the export, or is a pipe: save it again"
-	missesSuccesses  Reason = "the ledger lacks requests of this route that succeeded"
-	noSuccessBefore  Reason = "no new request of this route succeeded before the first uncertain one: begin both tables earlier, or write * for the ids in its path"
-	noSuccessAfter   Reason = "no new request of this route succeeded after the last uncertain one: wait for one, and save both tables again"
+	leaseRuns       Reason = "its lease still ran at the export: export again"
+	staleLog        Reason = "the log is older than the export, or is a pipe: save it again"
+	staleLedger     Reason = "the ledger is older than the export, or is a pipe: save it again"
+	missesSuccesses Reason = "the ledger lacks requests of this route that succeeded"
+	noSuccessBefore Reason = "no new request of this route succeeded before the first uncertain one: " +
+		"begin both tables earlier, or write * for the ids in its path"
+	noSuccessAfter Reason = "no new request of this route succeeded after the last uncertain one: " +
+		"wait for one, and save both tables again"
 	notAuthoritative Reason = "the ledger lacks it, and --ledger-is-authoritative was not given"
 )

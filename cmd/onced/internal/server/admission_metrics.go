@@ -22,13 +22,15 @@ func registerAdmissionMetrics(registry *prometheus.Registry, meter *admission.Me
 	registry.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "onced_processor_wait_seconds",
-			Help: "Time that work has waited for a processor, for each response of about the last half second. It is 0 unless the node is crowded.",
+			Help: "Time that work has waited for a processor, for each response of about the last half second. " +
+				"It is 0 unless the node is crowded.",
 		}, func() float64 {
 			if load := meter.Read(); load.Crowded() {
 				return load.Wait.Seconds()
 			}
 			return 0
 		}),
+
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "onced_connections_waiting",
 			Help: "New connections to the API that the node has not admitted yet.",
@@ -36,6 +38,7 @@ func registerAdmissionMetrics(registry *prometheus.Registry, meter *admission.Me
 			waiting, _ := server.Admission()
 			return float64(waiting)
 		}),
+
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "onced_connections_dropped_total",
 			Help: "New connections to the API that ended before the node admitted them.",

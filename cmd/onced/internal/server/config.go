@@ -83,6 +83,7 @@ func ParseConfig(values map[string]string) (Config, error) {
 	if c.DataDir == "" {
 		return c, configErrorf("--data-dir is required, for example: --data-dir ./%s-data", c.NodeID)
 	}
+
 	var err error
 	if c.Members, err = parseMembers(values["cluster"], cmdline.List(values["learners"])); err != nil {
 		return c, err
@@ -90,24 +91,32 @@ func ParseConfig(values map[string]string) (Config, error) {
 	if c.multiplier, err = strconv.Atoi(values["raft-multiplier"]); err != nil || c.multiplier < 1 || c.multiplier > 10 {
 		return c, configErrorf("--raft-multiplier %s: use 1 to 10", strconv.Quote(values["raft-multiplier"]))
 	}
-	if c.snapshotThreshold, err = strconv.ParseUint(values["snapshot-threshold"], 10, 64); err != nil || c.snapshotThreshold == 0 {
-		return c, configErrorf("--snapshot-threshold %s: use a number of log entries, 1 or more", strconv.Quote(values["snapshot-threshold"]))
+	c.snapshotThreshold, err = strconv.ParseUint(values["snapshot-threshold"], 10, 64)
+	if err != nil || c.snapshotThreshold == 0 {
+		return c, configErrorf("--snapshot-threshold %s: use a number of log entries, 1 or more",
+			strconv.Quote(values["snapshot-threshold"]))
 	}
+
 	if c.RequestTimeout, err = idem.DurationOf(values["request-timeout"]); err != nil || c.RequestTimeout <= 0 {
-		return c, configErrorf("--request-timeout %s: use a duration above zero, as in 5s or 500ms", strconv.Quote(values["request-timeout"]))
+		return c, configErrorf("--request-timeout %s: use a duration above zero, as in 5s or 500ms",
+			strconv.Quote(values["request-timeout"]))
 	}
 	if c.drainDelay, err = idem.DurationOf(values["drain-delay"]); err != nil || c.drainDelay < 0 || c.drainDelay > time.Minute {
 		return c, configErrorf("--drain-delay %s: use a duration from 0s to 1m", strconv.Quote(values["drain-delay"]))
 	}
+
 	if err := c.parseBackupSettings(values); err != nil {
 		return c, err
 	}
-	if c.archive, err = archive.ParseSettings(values["archive"], values["archive-keep"], values["archive-base-every"], c.DataDir); err != nil {
+	c.archive, err = archive.ParseSettings(
+		values["archive"], values["archive-keep"], values["archive-base-every"], c.DataDir)
+	if err != nil {
 		return c, configErrorf("%v", err)
 	}
 	if err := c.parseEncryptionKeyFileSetting(values["encryption-key-file"]); err != nil {
 		return c, err
 	}
+
 	switch level := values["log-level"]; level {
 	case "debug", "info", "warn", "error":
 		_ = c.LogLevel.UnmarshalText([]byte(level))
@@ -121,6 +130,7 @@ func ParseConfig(values map[string]string) (Config, error) {
 	default:
 		return c, configErrorf("--log-format %s: use text or json", strconv.Quote(format))
 	}
+
 	if hash := values["bootstrap-token-hash"]; hash != "" {
 		if c.firstTokenHash, err = httpapi.ParseSecretHash(hash); err != nil {
 			return c, configErrorf("--bootstrap-token-hash %v, as of: printf %%s \"$ONCED_TOKEN\" | sha256sum", err)
@@ -129,6 +139,7 @@ func ParseConfig(values map[string]string) (Config, error) {
 	if err := c.parseStartupSettings(values); err != nil {
 		return c, err
 	}
+
 	insecure, err := strconv.ParseBool(values["insecure"])
 	if err != nil {
 		return c, configErrorf("--insecure %s: use true or false", strconv.Quote(values["insecure"]))
@@ -141,27 +152,35 @@ func ParseConfig(values map[string]string) (Config, error) {
 
 // parseStartupSettings parses the settings that say whether and how the node starts.
 func (c *Config) parseStartupSettings(values map[string]string) (err error) {
-	for name, to := range map[string]*bool{"new-cluster": &c.newCluster, "offline": &c.offline, "witness-disposable": &c.witnessDisposable} {
+	for name, to := range map[string]*bool{
+		"new-cluster":        &c.newCluster,
+		"offline":            &c.offline,
+		"witness-disposable": &c.witnessDisposable,
+	} {
 		if *to, err = strconv.ParseBool(cmp.Or(values[name], "false")); err != nil {
 			return configErrorf("--%s %s: use true or false", name, strconv.Quote(values[name]))
 		}
 	}
+
 	c.ignoredSuccessors = cmdline.List(values["ignore-successor"])
 	for _, id := range c.ignoredSuccessors {
 		if len(id) != 32 || strings.Trim(id, "0123456789abcdef") != "" {
 			return configErrorf("--ignore-successor %s: use the id of a cluster, as the refusal prints it", strconv.Quote(id))
 		}
 	}
+
 	for _, item := range cmdline.List(values["trust-data"]) {
 		id, number, _ := strings.Cut(item, ":")
 		index, err := strconv.ParseUint(number, 10, 64)
 		if err != nil {
-			return configErrorf("--trust-data %s: use NODE:INDEX, as the waiting node prints it in its log and at /readyz", strconv.Quote(item))
+			return configErrorf("--trust-data %s: use NODE:INDEX, "+
+				"as the waiting node prints it in its log and at /readyz", strconv.Quote(item))
 		}
 		if id == c.NodeID {
 			c.trustedIndex = index
 		}
 	}
+
 	switch mode, set := values["bootstrap"]; {
 	case mode == "manual":
 		c.manualBootstrap = true
@@ -212,11 +231,14 @@ func (c Config) withAdvertisedAddresses(httpAdvertise, peerAdvertise string, ins
 		}
 		if host, port, _ := net.SplitHostPort(l.address); !netaddr.IsLoopback(host) && !insecure && c.tlsDir == "" {
 			return c, &ConfigError{
-				fmt.Sprintf("%s %s would serve other hosts without TLS: anyone on the network could read and change the traffic", l.flag, l.address),
-				fmt.Sprintf("make certificates with onced init, serve loopback only with %s 127.0.0.1:%s, or give --insecure if every host of that network is trusted", l.flag, port),
+				fmt.Sprintf("%s %s would serve other hosts without TLS: "+
+					"anyone on the network could read and change the traffic", l.flag, l.address),
+				fmt.Sprintf("make certificates with onced init, serve loopback only with %s 127.0.0.1:%s, "+
+					"or give --insecure if every host of that network is trusted", l.flag, port),
 			}
 		}
 	}
+
 	if peerAdvertise == "" {
 		peerAdvertise = c.peerAddr
 		for _, m := range c.Members {
@@ -225,7 +247,8 @@ func (c Config) withAdvertisedAddresses(httpAdvertise, peerAdvertise string, ins
 			}
 			peerAdvertise = m.Address
 			if netaddr.IsLoopback(netaddr.Host(c.peerAddr)) && !netaddr.IsLoopback(netaddr.Host(m.Address)) {
-				return c, configErrorf("--cluster has %s at %s, but it listens on %s only: set --peer-addr %s", m.ID, m.Address, c.peerAddr, m.Address)
+				return c, configErrorf("--cluster has %s at %s, but it listens on %s only: set --peer-addr %s",
+					m.ID, m.Address, c.peerAddr, m.Address)
 			}
 		}
 	} else if err := checkHostPort(peerAdvertise); err != nil {
@@ -245,15 +268,18 @@ func (c Config) withAdvertisedAddresses(httpAdvertise, peerAdvertise string, ins
 		return c, err
 	}
 	c.HTTPAdvertise = base.String()
+
 	for _, m := range c.Members {
 		if m.ID == c.NodeID || netaddr.IsLoopback(netaddr.Host(m.Address)) {
 			continue
 		}
 		if netaddr.IsLoopback(netaddr.Host(c.PeerAdvertise)) {
-			return c, configErrorf("%s at %s cannot reach this node at %s: set --peer-advertise HOST:PORT", m.ID, m.Address, c.PeerAdvertise)
+			return c, configErrorf("%s at %s cannot reach this node at %s: set --peer-advertise HOST:PORT",
+				m.ID, m.Address, c.PeerAdvertise)
 		}
 		if netaddr.IsLoopback(base.Hostname()) {
-			return c, configErrorf("clients on other hosts, such as that of %s (%s), cannot reach this node at %s: set --http-advertise HOST:PORT", m.ID, m.Address, c.HTTPAdvertise)
+			return c, configErrorf("clients on other hosts, such as that of %s (%s), "+
+				"cannot reach this node at %s: set --http-advertise HOST:PORT", m.ID, m.Address, c.HTTPAdvertise)
 		}
 	}
 	return c, nil
@@ -270,8 +296,10 @@ func advertisedBaseURL(scheme, advertise, listen string) (*url.URL, error) {
 		given = scheme + given
 	}
 	u, err := url.Parse(given)
-	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
-		return nil, configErrorf("--http-advertise %s: use host:port, or a base URL such as https://onced.example.com", strconv.Quote(advertise))
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") ||
+		u.Host == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
+		return nil, configErrorf("--http-advertise %s: use host:port, or a base URL such as https://onced.example.com",
+			strconv.Quote(advertise))
 	}
 	u.Path = ""
 	if netaddr.IsUnspecified(u.Hostname()) {
@@ -295,11 +323,14 @@ func checkHostPort(address string) error {
 // parseBackupSettings parses and checks the settings of scheduled backups.
 func (c *Config) parseBackupSettings(values map[string]string) (err error) {
 	c.backups.Dir, c.backups.DataDir = values["backup-dir"], c.DataDir
-	if c.backups.Compression, err = backup.ParseCompression(cmp.Or(values["backup-compression"], string(backup.None))); err != nil {
+	c.backups.Compression, err = backup.ParseCompression(cmp.Or(values["backup-compression"], string(backup.None)))
+	if err != nil {
 		return configErrorf("--backup-compression %v", err)
 	}
-	if c.backups.Every, err = idem.DurationOf(values["backup-every"]); err != nil || c.backups.Every < time.Second && c.backups.Every != 0 {
-		return configErrorf("--backup-every %s: use a duration of 1s or more, as in 1h, or 0 for no scheduled backups", strconv.Quote(values["backup-every"]))
+	c.backups.Every, err = idem.DurationOf(values["backup-every"])
+	if err != nil || c.backups.Every < time.Second && c.backups.Every != 0 {
+		return configErrorf("--backup-every %s: use a duration of 1s or more, as in 1h, or 0 for no scheduled backups",
+			strconv.Quote(values["backup-every"]))
 	}
 	if c.backups.Keep, err = strconv.Atoi(values["backup-keep"]); err != nil || c.backups.Keep < 1 {
 		return configErrorf("--backup-keep %s: use a number, 1 or more", strconv.Quote(values["backup-keep"]))
@@ -308,7 +339,8 @@ func (c *Config) parseBackupSettings(values map[string]string) (err error) {
 		return nil
 	}
 	if inside, err := filepath.Rel(c.DataDir, c.backups.Dir); err == nil && inside != ".." && !strings.HasPrefix(inside, "../") {
-		return configErrorf("--backup-dir %s is in --data-dir %s, and would be lost with it: name another", c.backups.Dir, c.DataDir)
+		return configErrorf("--backup-dir %s is in --data-dir %s, and would be lost with it: name another",
+			c.backups.Dir, c.DataDir)
 	}
 	return nil
 }

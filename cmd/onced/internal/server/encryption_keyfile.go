@@ -19,7 +19,8 @@ func (c *Config) parseEncryptionKeyFileSetting(file string) error {
 	c.keyFile = file
 	for _, d := range []struct{ flag, dir string }{{"--data-dir", c.DataDir}, {"--backup-dir", c.backups.Dir}} {
 		if file != "" && d.dir != "" && isInsideDir(file, d.dir) {
-			return configErrorf("--encryption-key-file %s is in %s %s, so whoever gets the data would get its keys: move the file to another disk", file, d.flag, d.dir)
+			return configErrorf("--encryption-key-file %s is in %s %s, so whoever gets the data would get its keys: "+
+				"move the file to another disk", file, d.flag, d.dir)
 		}
 	}
 	return nil

@@ -74,6 +74,7 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 	c.Cluster.Version = build.Read().Version
 	c.Cluster.Logger = c.Logger
 	c.Cluster.MemoryLimit = processMemoryLimit()
+
 	node, err := cluster.Open(ctx, c.Cluster)
 	if err != nil {
 		return nil, err
@@ -82,6 +83,7 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 	if err != nil {
 		return nil, errors.Join(err, closeNode(node, 0))
 	}
+
 	drainable := &drainableNode{Node: node}
 	var credentials func() *fsm.Credentials
 	if c.requireCredentials {
@@ -104,6 +106,7 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 		Version:        build.Read().Version,
 		Now:            time.Now,
 	})
+
 	i := &Instance{node: node, drainable: drainable, serveErr: make(chan error, 1), metrics: registry}
 	server := httpapi.NewHTTPServer(api)
 	drainable.connections.AttachTo(server)
@@ -116,6 +119,7 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 		server.TLSConfig = certificates.ServerConfig()
 		registry.MustRegister(NewCertificateExpiryGauge(certificates))
 	}
+
 	i.server = plainhttp.New(server)
 	i.server.PlaintextToo = c.httpPlaintext
 	i.server.MaxConns = maxCallerConnections()
@@ -124,6 +128,7 @@ func Open(ctx context.Context, c Options) (*Instance, error) {
 	i.server.BeforeRequest, i.server.BeforeResponse = backlog.WaitBeforeRequest, backlog.WaitBeforeResponse
 	registerAdmissionMetrics(registry, meter, i.server)
 	i.server.Streams = httpapi.Streams
+
 	go func() {
 		if err := i.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			i.serveErr <- err

@@ -44,7 +44,8 @@ func (r *RestoreChecker) Approve(o cluster.Outline) error {
 	clockIsBehind := r.Clock.Add(cluster.ClockSlack).Before(o.Time)
 	if ahead := o.Continues.Sub(r.Clock); ahead > 24*time.Hour && !clockIsBehind && !r.FarAhead {
 		return &ConfigError{
-			fmt.Sprintf("--not-before %s is %.1f days ahead of this machine's clock, and log time never goes back. Records whose retention ends by then, and whose keys could run again: %d",
+			fmt.Sprintf("--not-before %s is %.1f days ahead of this machine's clock, and log time never goes back. "+
+				"Records whose retention ends by then, and whose keys could run again: %d",
 				o.Continues.Format(time.RFC3339), ahead.Hours()/24, o.Ended),
 			"correct the time; if the former cluster really got that far, add --far-ahead",
 		}
@@ -100,7 +101,8 @@ func (r *RestoreChecker) warnOfNewerData(o cluster.Outline) {
 	r.WarnOfNewerBackup(o.ClusterID, o.Index, o.Time)
 	r.WarnOfNewerArchive(o)
 	if dir, _ := c.findDataInOverriddenDirs(r.Context); dir != "" {
-		r.Warn(fmt.Sprintf("%s has data of %s, which may be newer; see: onced recover --data-dir %s", dir, c.NodeID, cmdline.Quote(dir)))
+		r.Warn(fmt.Sprintf("%s has data of %s, which may be newer; see: onced recover --data-dir %s",
+			dir, c.NodeID, cmdline.Quote(dir)))
 	}
 }
 
@@ -112,6 +114,7 @@ func (r *RestoreChecker) refuseIfClusterStillRuns(o cluster.Outline) error {
 	if len(c.Members) == 0 && !slices.ContainsFunc(o.Members, c.isOwnPeerAddress) {
 		return nil // nothing ties this node to the addresses in the backup
 	}
+
 	certificates, err := c.Certificates(nil)
 	if err != nil {
 		r.Warn(err.Error())
@@ -127,10 +130,12 @@ func (r *RestoreChecker) refuseIfClusterStillRuns(o cluster.Outline) error {
 		}
 	}
 	running = append(running, c.surveyOtherNodesClusterState(r.Context, certificates, later)...)
+
 	why := r.refusalForRunningNodes(o, running)
 	switch {
 	case why == nil:
-	case r.IgnoreRunning || !slices.ContainsFunc(nodes, func(m cluster.Member) bool { return c.occupiesPeerAddressOf(r.Context, m) }):
+	case r.IgnoreRunning ||
+		!slices.ContainsFunc(nodes, func(m cluster.Member) bool { return c.occupiesPeerAddressOf(r.Context, m) }):
 		r.Warn(why.Message + ". Keep callers and those nodes away from this one")
 	default:
 		why.Hint += "\n  to replace that cluster, stop all its nodes first; to go on although they run, add --ignore-running"
@@ -154,7 +159,8 @@ func (r *RestoreChecker) refusalForRunningNodes(o cluster.Outline, running []clu
 			former, members = append(former, s.NodeID), s.Members
 		case !slices.Contains(lineage, s.ClusterID) && haveCommonID(s.Ancestors, lineage):
 			return &ConfigError{
-				fmt.Sprintf("%s runs in cluster %s, which has already replaced %s: a second one would run the same keys", s.NodeID, s.ClusterID, o.ClusterID),
+				fmt.Sprintf("%s runs in cluster %s, which has already replaced %s: "+
+					"a second one would run the same keys", s.NodeID, s.ClusterID, o.ClusterID),
 				fmt.Sprintf("let this node join it, with empty data: onced node add %s=HOST", o.Self.ID),
 			}
 		case s.Started:
@@ -164,6 +170,7 @@ func (r *RestoreChecker) refusalForRunningNodes(o cluster.Outline, running []clu
 	if len(former) == 0 {
 		return nil
 	}
+
 	voters, left := 0, 0
 	for _, m := range members {
 		if !m.Learner {
@@ -173,13 +180,18 @@ func (r *RestoreChecker) refusalForRunningNodes(o cluster.Outline, running []clu
 			}
 		}
 	}
-	found := fmt.Sprintf("cluster %s still runs on %s", o.ClusterID, strings.Join(slices.Compact(slices.Sorted(slices.Values(former))), ", "))
+
+	found := fmt.Sprintf("cluster %s still runs on %s",
+		o.ClusterID, strings.Join(slices.Compact(slices.Sorted(slices.Values(former))), ", "))
 	switch {
 	case left <= voters/2:
 		r.Warn(found + ", without a majority. That data may be newer: stop the node, and inspect it with onced recover")
 		return nil
 	case o.FromDisk:
-		return &ConfigError{found + ": with this node that is a majority, and nothing is lost", "start this node: onced server" + r.Config.Flags}
+		return &ConfigError{
+			found + ": with this node that is a majority, and nothing is lost",
+			"start this node: onced server" + r.Config.Flags,
+		}
 	}
 	return &ConfigError{
 		found + ": that is a majority, with all data. A restored node in a member's place stops them permanently",

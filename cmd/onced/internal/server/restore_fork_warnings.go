@@ -32,9 +32,11 @@ func (r *RestoreChecker) Forked(o cluster.Outline) (earliest time.Time) {
 		}
 	}
 	for _, lack := range family.MissingHistories(self, r.Copies) {
-		found := fmt.Sprintf("cluster %s has decided what this data lacks. Unless it is a drill or a test copy (then give --copy %[1]s), ", lack.ID)
+		found := fmt.Sprintf("cluster %s has decided what this data lacks. "+
+			"Unless it is a drill or a test copy (then give --copy %[1]s), ", lack.ID)
 		if lack.Since == 0 {
-			r.Warn(found + "import all that ran since one of the two was restored. The archive does not say when that was; see: onced audit --action restore")
+			r.Warn(found + "import all that ran since one of the two was restored. " +
+				"The archive does not say when that was; see: onced audit --action restore")
 			continue
 		}
 		r.Warn(found + "import all that ran since the two have parted, at " + idem.Timestamp(lack.Since.Std()))

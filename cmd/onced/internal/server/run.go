@@ -36,6 +36,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 		<-ctx.Done()
 		return nil
 	}
+
 	waiting := func(err error) { logger.Warn("the start waits for a file", "error", err) }
 	certificates, err := fsguard.Await(ctx, c.tlsDir, waiting, func() (*pki.Source, error) { return c.Certificates(logger) })
 	if err != nil {
@@ -45,8 +46,15 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	if err != nil {
 		return ignoreCanceled(err)
 	}
+
 	say := func(s string) { fmt.Fprintln(out, s) }
-	apiPort := listen.Port{Flag: "--http-addr", Address: c.httpAddr, Patience: c.PortPatience, Report: say, Config: listenConfigWithoutKeepAlive()}
+	apiPort := listen.Port{
+		Flag:     "--http-addr",
+		Address:  c.httpAddr,
+		Patience: c.PortPatience,
+		Report:   say,
+		Config:   listenConfigWithoutKeepAlive(),
+	}
 	peerPort := listen.Port{Flag: "--peer-addr", Address: c.peerAddr, Patience: c.PortPatience, Report: say}
 	// The checks before the start ask other nodes, so they need the network.
 	for _, port := range []listen.Port{apiPort, peerPort} {
@@ -57,6 +65,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	if err := c.refuseUnsafeStart(ctx, certificates, logger); err != nil {
 		return err
 	}
+
 	// If the HTTP port is busy, the command fails here, before anything is opened. The
 	// port is bound for good once the node is open.
 	api, err := apiPort.Open(ctx)
@@ -69,6 +78,7 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 		return ignoreCanceled(err)
 	}
 	defer peers.Close()
+
 	own, _ := cluster.StandingOf(c.DataDir) // cluster.Open says what is wrong with it
 	halted := make(chan *cluster.HaltError, 1)
 	var manual *cluster.ManualBootstrap
@@ -119,13 +129,16 @@ func Run(ctx context.Context, c Config, out io.Writer, logger *slog.Logger) erro
 	if err != nil {
 		return err
 	}
+
 	if c.DroppedLines != nil {
 		i.metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "onced_dropped_log_lines_total", Help: "Lines of this node's log output that were dropped, because their reader did not keep up.",
+			Name: "onced_dropped_log_lines_total",
+			Help: "Lines of this node's log output that were dropped, because their reader did not keep up.",
 		}, func() float64 { return float64(c.DroppedLines()) }))
 	}
 	fmt.Fprintf(out, "onced %s: node %s, API %s, other nodes at %s, data in %s\n",
 		build.Read().Version, c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
+
 	if keyring != nil {
 		reloading, stop := context.WithCancel(ctx)
 		defer stop()
@@ -143,12 +156,17 @@ func ignoreCanceled(err error) error {
 }
 
 // runUntilStopped runs the background jobs of an open node, until the node halts or ctx ends.
-func (i *Instance) runUntilStopped(ctx context.Context, c *Config, certificates *pki.Source, halted <-chan *cluster.HaltError, out io.Writer, logger *slog.Logger) error {
+func (i *Instance) runUntilStopped(
+	ctx context.Context, c *Config, certificates *pki.Source, halted <-chan *cluster.HaltError, out io.Writer,
+	logger *slog.Logger,
+) error {
 	watch, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	if certificates != nil {
 		go warnOfCertificateExpiryLoop(watch, certificates, logger)
-		go i.publishWarningsLoop(watch, "certificates", func() []idem.Warning { return certificateWarnings(certificates, time.Now()) })
+		go i.publishWarningsLoop(watch, "certificates", func() []idem.Warning {
+			return certificateWarnings(certificates, time.Now())
+		})
 	}
 	if c.backups.Dir != "" && c.backups.Every > 0 {
 		backups := backup.NewSchedule(c.backups, i.node, i.metrics, logger)
@@ -200,5 +218,6 @@ func ReadyLine(s idem.ClusterStatus) string {
 	if s.Quorum.CanLose == 1 {
 		plural = ""
 	}
-	return fmt.Sprintf("cluster %s ready, leader %s, can lose %d node%s", strings.Join(ids, ","), *s.Leader, s.Quorum.CanLose, plural)
+	return fmt.Sprintf("cluster %s ready, leader %s, can lose %d node%s",
+		strings.Join(ids, ","), *s.Leader, s.Quorum.CanLose, plural)
 }

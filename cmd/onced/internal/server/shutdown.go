@@ -40,6 +40,7 @@ func (i *Instance) stop(delay time.Duration, halted <-chan *cluster.HaltError, l
 	case e := <-halted:
 		return e
 	}
+
 	logger.Info("stopping: no new calls, handing over")
 	closed := make(chan error, 1)
 	go func() { closed <- i.Close(handOverTimeout) }()
@@ -53,6 +54,7 @@ func (i *Instance) stop(delay time.Duration, halted <-chan *cluster.HaltError, l
 	case e := <-halted: // for example, the state cannot be written: then Close never returns
 		return e
 	}
+
 	logger.Info("stopped")
 	return nil
 }

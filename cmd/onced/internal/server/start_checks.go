@@ -25,6 +25,7 @@ func (c *Config) refuseUnsafeStart(ctx context.Context, certificates *pki.Source
 	if err := storage.FinishReplace(c.DataDir); err != nil {
 		return err
 	}
+
 	own, err := cluster.StandingOf(c.DataDir)
 	switch {
 	case err != nil:
@@ -36,8 +37,10 @@ func (c *Config) refuseUnsafeStart(ctx context.Context, certificates *pki.Source
 		brief, cancel := context.WithTimeout(ctx, time.Second) // it is only for a warning
 		defer cancel()
 		if dir, _ := c.findDataInOverriddenDirs(brief); dir != "" {
-			log.Warn("the settings name a second directory with data of this node, which is not used", "used", c.DataDir, "unused", dir)
+			log.Warn("the settings name a second directory with data of this node, which is not used",
+				"used", c.DataDir, "unused", dir)
 		}
+
 		if err := c.refuseSelfAtOldAddress(ctx, certificates, own); err != nil {
 			return err
 		}
@@ -45,15 +48,21 @@ func (c *Config) refuseUnsafeStart(ctx context.Context, certificates *pki.Source
 	case c.newCluster || c.joinToken != "":
 		return nil
 	}
+
 	dir, unknown := c.findDataInOverriddenDirs(ctx)
 	if dir != "" {
 		return &ConfigError{
-			fmt.Sprintf("%s has no data in %s, but in %s, which its settings name too (a flag or ONCED_DATA_DIR overrides that): an empty start would run every key again", c.NodeID, c.DataDir, dir),
-			fmt.Sprintf("move what is in %s to %s, or start with --data-dir %s\n  %s", dir, c.DataDir, cmdline.Quote(dir), startAnywayHint),
+			fmt.Sprintf("%s has no data in %s, but in %s, which its settings name too "+
+				"(a flag or ONCED_DATA_DIR overrides that): an empty start would run every key again",
+				c.NodeID, c.DataDir, dir),
+			fmt.Sprintf("move what is in %s to %s, or start with --data-dir %s\n  %s",
+				dir, c.DataDir, cmdline.Quote(dir), startAnywayHint),
 		}
 	}
+
 	refusal := c.refuseBootstrapIfClusterExisted(ctx, unknown)
-	if refusal == nil || slices.ContainsFunc(c.surveyOtherNodesClusterState(ctx, certificates, c.Members), func(s cluster.Standing) bool { return s.Started }) {
+	hasStarted := func(s cluster.Standing) bool { return s.Started }
+	if refusal == nil || slices.ContainsFunc(c.surveyOtherNodesClusterState(ctx, certificates, c.Members), hasStarted) {
 		return nil // if a member has started, this node will not bootstrap a cluster
 	}
 	return refusal
@@ -76,8 +85,12 @@ func (c *Config) refuseBootstrapIfClusterExisted(ctx context.Context, unknown er
 		evidence, err := find(ctx)
 		if evidence.found != "" {
 			return &ConfigError{
-				fmt.Sprintf("%s has no data in %s, but %s: an empty start would run every key again", c.NodeID, c.DataDir, evidence.found),
-				fmt.Sprintf("if other nodes have their data, start them, then: onced node remove %s, and add it again; without a majority: onced recover\n  if all data is lost, on ONE node: onced backup restore %s%s\n  %s", c.NodeID, cmdline.Quote(evidence.restore), c.Flags, startAnywayHint),
+				fmt.Sprintf("%s has no data in %s, but %s: an empty start would run every key again",
+					c.NodeID, c.DataDir, evidence.found),
+				fmt.Sprintf("if other nodes have their data, start them, then: "+
+					"onced node remove %s, and add it again; without a majority: onced recover"+
+					"\n  if all data is lost, on ONE node: onced backup restore %s%s\n  %s",
+					c.NodeID, cmdline.Quote(evidence.restore), c.Flags, startAnywayHint),
 			}
 		}
 		if unknown == nil {
@@ -89,7 +102,8 @@ func (c *Config) refuseBootstrapIfClusterExisted(ctx context.Context, unknown er
 	}
 	return &ConfigError{
 		fmt.Sprintf("%s has no data in %s, and cannot tell whether a cluster has run before: %v", c.NodeID, c.DataDir, unknown),
-		"repair that, and start the node again: after a loss of its data, an empty start would run every key again\n  " + startAnywayHint,
+		"repair that, and start the node again: " +
+			"after a loss of its data, an empty start would run every key again\n  " + startAnywayHint,
 	}
 }
 
@@ -142,14 +156,19 @@ func (c *Config) refuseIfPeerWasRestoredToo(ctx context.Context, certificates *p
 	if len(nodes) > 1 || slices.ContainsFunc(own.Former, c.isOwnPeerAddress) {
 		nodes = slices.Concat(nodes, own.Former)
 	}
-	if len(own.Ancestors) == 0 || len(own.Members) > 1 || !slices.ContainsFunc(nodes, c.isOwnPeerAddress) || !netaddr.IsLocal(ctx, netaddr.Host(c.PeerAdvertise)) {
+	if len(own.Ancestors) == 0 || len(own.Members) > 1 || !slices.ContainsFunc(nodes, c.isOwnPeerAddress) ||
+		!netaddr.IsLocal(ctx, netaddr.Host(c.PeerAdvertise)) {
 		return nil
 	}
 	for _, s := range c.surveyOtherNodesClusterState(ctx, certificates, nodes) {
-		if s.ClusterID != own.ClusterID && !slices.Contains(own.Ancestors, s.ClusterID) && haveCommonID(s.Ancestors, own.Ancestors) {
+		if s.ClusterID != own.ClusterID && !slices.Contains(own.Ancestors, s.ClusterID) &&
+			haveCommonID(s.Ancestors, own.Ancestors) {
 			return &ConfigError{
-				fmt.Sprintf("%s runs as cluster %s, which was restored or recovered from the same cluster as this node: both would run the same keys", s.NodeID, s.ClusterID),
-				fmt.Sprintf("keep one of them: stop %s permanently, or empty %s and let this node join with: onced node add %s=HOST", s.NodeID, c.DataDir, c.NodeID),
+				fmt.Sprintf("%s runs as cluster %s, "+
+					"which was restored or recovered from the same cluster as this node: both would run the same keys",
+					s.NodeID, s.ClusterID),
+				fmt.Sprintf("keep one of them: stop %s permanently, or empty %s and let this node join with: "+
+					"onced node add %s=HOST", s.NodeID, c.DataDir, c.NodeID),
 			}
 		}
 	}
@@ -163,7 +182,9 @@ func haveCommonID(a, b []string) bool {
 func (c *Config) isOwnPeerAddress(m cluster.Member) bool { return m.Address == c.PeerAdvertise }
 
 // surveyOtherNodesClusterState returns what the nodes at other addresses report about their cluster and data.
-func (c *Config) surveyOtherNodesClusterState(ctx context.Context, certificates *pki.Source, nodes []cluster.Member) []cluster.Standing {
+func (c *Config) surveyOtherNodesClusterState(
+	ctx context.Context, certificates *pki.Source, nodes []cluster.Member,
+) []cluster.Standing {
 	return cluster.Survey(ctx, c.NodeID, certificates, slices.DeleteFunc(slices.Clone(nodes), c.isOwnPeerAddress))
 }
 

@@ -30,9 +30,10 @@ func newestBackup(dir, clusterID string) (backup.ScheduledBackup, error) {
 // newestBackupIgnoringErrors is newestBackup for advice to the operator. It returns zero if the
 // directory fails or hangs.
 func (c *Config) newestBackupIgnoringErrors(clusterID string) backup.ScheduledBackup {
-	b, _ := fsguard.Get(context.Background(), new(fsguard.Guard), c.backups.Dir, func(dir string) (backup.ScheduledBackup, error) {
-		return newestBackup(dir, clusterID)
-	})
+	b, _ := fsguard.Get(context.Background(), new(fsguard.Guard), c.backups.Dir,
+		func(dir string) (backup.ScheduledBackup, error) {
+			return newestBackup(dir, clusterID)
+		})
 	return b
 }
 
@@ -80,6 +81,7 @@ func (c *Config) recoveryAdviceForOldData(own cluster.Standing, old *cluster.Old
 			best, members = s, s.Members
 		}
 	}
+
 	voters, left := 0, 0
 	for _, m := range members {
 		if !m.Learner {
@@ -89,15 +91,20 @@ func (c *Config) recoveryAdviceForOldData(own cluster.Standing, old *cluster.Old
 			left++
 		}
 	}
+
 	names := strings.Join(running, ", ")
 	majority, current := left > voters/2, best.Progress >= old.Had
 	switch {
 	case majority && current:
 		// A majority of old copies writes new entries, so its index proves nothing.
-		return fmt.Sprintf("a majority runs (%s). If its data was not put back too, nothing is lost. Let this node join again: onced node remove %s, empty its data directory, onced node add %[2]s=HOST"+
-			"\n  if it was, keys can run twice now: stop all nodes, and start only this one: it then says what to do", names, own.NodeID)
+		return fmt.Sprintf("a majority runs (%s). If its data was not put back too, nothing is lost. "+
+			"Let this node join again: onced node remove %s, empty its data directory, onced node add %[2]s=HOST"+
+			"\n  if it was, keys can run twice now: stop all nodes, and start only this one: "+
+			"it then says what to do", names, own.NodeID)
 	case current:
-		return fmt.Sprintf("current data is on %s, which is no majority. Start the other nodes that have current data. If that makes no majority, stop all nodes, and on %[1]s: onced recover", best.NodeID)
+		return fmt.Sprintf("current data is on %s, which is no majority. "+
+			"Start the other nodes that have current data. "+
+			"If that makes no majority, stop all nodes, and on %[1]s: onced recover", best.NodeID)
 	}
 
 	gone := cmp.Or(strings.Join(otherMemberIDs(own), ","), "none")
@@ -105,10 +112,13 @@ func (c *Config) recoveryAdviceForOldData(own cluster.Standing, old *cluster.Old
 	archived, unread := c.lastArchivedIndex(own.ClusterID)
 	switch b := c.newestBackupIgnoringErrors(own.ClusterID); {
 	case unread != nil: // any other way might forget outcomes that the archive has
-		where, last = "", fmt.Sprintf("find out whether the archive is newer (%v): onced backup inspect %s", unread, cmdline.Quote(c.archive.Target.String()))+
-			"\n  once it can be read, start this node again: it then says what to do. If the archive is lost for good, see docs/repair/old-data.md"
+		where, last = "", fmt.Sprintf("find out whether the archive is newer (%v): onced backup inspect %s",
+			unread, cmdline.Quote(c.archive.Target.String()))+
+			"\n  once it can be read, start this node again: it then says what to do. "+
+			"If the archive is lost for good, see docs/repair/old-data.md"
 	case archived > max(old.Has, best.Progress, b.Index):
-		last = "empty the data directory, and restore the archive, which is newer: onced backup restore " + cmdline.Quote(c.archive.Target.String()) + " --cluster-id " + own.ClusterID + c.Flags
+		last = "empty the data directory, and restore the archive, which is newer: onced backup restore " +
+			cmdline.Quote(c.archive.Target.String()) + " --cluster-id " + own.ClusterID + c.Flags
 	case best.Progress > old.Has && best.Progress >= b.Index:
 		where, last = "on "+best.NodeID+": ", "onced recover"
 	case b.Index > old.Has:
@@ -117,16 +127,20 @@ func (c *Config) recoveryAdviceForOldData(own cluster.Standing, old *cluster.Old
 	if unread == nil {
 		last += "\n  the namespaces are then held, until you have imported what ran since"
 	}
+
 	behind := fmt.Sprintf("the nodes that respond (%s) lack entries too: the newest ends at %d", names, best.Progress)
 	switch {
 	case majority:
 		return behind + ". They are a majority, so keys can run twice now\n  stop all nodes at once, and " + where + last
 	case len(running) > 0:
-		return behind + ". If others have current data, start them, and this node again\n  if none has, stop all nodes, and " + where + last
+		return behind + ". If others have current data, start them, and this node again" +
+			"\n  if none has, stop all nodes, and " + where + last
 	case gone == "none":
 		return "if the newest data is lost, " + last
 	}
-	return "no other node responds. If some have current data, start them, and this node again: it then says what to do\n  if none has, stop all nodes, and " + where + last
+	return "no other node responds. " +
+		"If some have current data, start them, and this node again: it then says what to do" +
+		"\n  if none has, stop all nodes, and " + where + last
 }
 
 func otherMemberIDs(own cluster.Standing) []string {

@@ -37,7 +37,8 @@ func (c *Config) parseTLSSettings(values map[string]string, insecure bool) error
 		}
 	}
 	if insecure && c.tlsDir != "" {
-		return configErrorf("--insecure and --tls-dir cannot be used together. To migrate a cluster to TLS, use: --http-tls %s --peer-tls %[1]s", TLSOptional)
+		return configErrorf("--insecure and --tls-dir cannot be used together. "+
+			"To migrate a cluster to TLS, use: --http-tls %s --peer-tls %[1]s", TLSOptional)
 	}
 	return nil
 }
@@ -47,6 +48,7 @@ func (c *Config) Certificates(logger *slog.Logger) (*pki.Source, error) {
 	if c.tlsDir == "" {
 		return nil, nil
 	}
+
 	cluster := ""
 	s, err := pki.OpenNode(c.tlsDir, func(l *pki.Loaded) error {
 		// The other nodes will check the same.
@@ -54,12 +56,14 @@ func (c *Config) Certificates(logger *slog.Logger) (*pki.Source, error) {
 		if err == nil {
 			_, err = l.Verify(l.Chain, x509.ExtKeyUsageServerAuth, time.Now())
 		}
+
 		file := filepath.Base(l.CertFile)
 		switch {
 		case err != nil:
 			return err
 		case name.Kind != pki.Node || name.ID != c.NodeID:
-			return fmt.Errorf("%s belongs to %s %s, but this node is %s: copy this node's own directory", file, name.Kind, name.ID, c.NodeID)
+			return fmt.Errorf("%s belongs to %s %s, but this node is %s: copy this node's own directory",
+				file, name.Kind, name.ID, c.NodeID)
 		case cluster != "" && name.Cluster != cluster:
 			return fmt.Errorf("%s belongs to cluster %s, but this node is in %s", file, name.Cluster, cluster)
 		}
@@ -69,7 +73,8 @@ func (c *Config) Certificates(logger *slog.Logger) (*pki.Source, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &ConfigError{
 			fmt.Sprintf("--tls-dir %s: %v", c.tlsDir, err),
-			fmt.Sprintf("the directory needs ca.crt, and either tls.crt and tls.key or node.crt and node.key, with the URI onced://CLUSTER/node/%s", c.NodeID),
+			fmt.Sprintf("the directory needs ca.crt, and either tls.crt and tls.key or node.crt and node.key, "+
+				"with the URI onced://CLUSTER/node/%s", c.NodeID),
 		}
 	}
 	if err != nil {
