@@ -48,39 +48,39 @@ func (s errorHintSubject) commandLineForKey(verb, key string, flags ...string) s
 // explainCallError converts an error of apiClient.do into the error that ends the command: the
 // problem in words, its exit code, and what to type next. With -o json it also prints
 // the problem's body on stdout, for programs.
-func (a *app) explainCallError(err error, c errorHintSubject, out outputFormat) error {
-	if own := asExitError(err); own != nil {
-		if s, ok := errors.AsType[*apicall.NotFromNodeError](err); ok && s.Sent {
-			own.hint = cmp.Or(a.retryHint(c, true), own.hint)
+func (a *app) explainCallError(err error, subject errorHintSubject, out outputFormat) error {
+	if exitErr := asExitError(err); exitErr != nil {
+		if notFromNode, ok := errors.AsType[*apicall.NotFromNodeError](err); ok && notFromNode.Sent {
+			exitErr.hint = cmp.Or(a.retryHint(subject, true), exitErr.hint)
 		}
-		return own
+		return exitErr
 	}
 	if errors.Is(err, context.Canceled) {
-		return &exitError{exitInterrupted, "interrupted", a.retryHint(c, true)}
+		return &exitError{exitInterrupted, "interrupted", a.retryHint(subject, true)}
 	}
 
-	if u, ok := errors.AsType[*apicall.NoResponseError](err); ok {
-		hint := cmp.Or(connectionErrorHint(u.Err), noClusterHint)
-		if u.Sent {
-			hint = a.retryHint(c, true)
+	if noResponse, ok := errors.AsType[*apicall.NoResponseError](err); ok {
+		hint := cmp.Or(connectionErrorHint(noResponse.Err), noClusterHint)
+		if noResponse.Sent {
+			hint = a.retryHint(subject, true)
 		}
-		if errors.Is(u.Err, client.ErrWrongCluster) {
-			return &exitError{exitUnavailable, u.Err.Error(), hint}
+		if errors.Is(noResponse.Err, client.ErrWrongCluster) {
+			return &exitError{exitUnavailable, noResponse.Err.Error(), hint}
 		}
-		return &exitError{exitUnavailable, fmt.Sprintf("no node responded: %v", u.Err), hint}
+		return &exitError{exitUnavailable, fmt.Sprintf("no node responded: %v", noResponse.Err), hint}
 	}
 
-	p, ok := errors.AsType[*apicall.Refusal](err)
+	refusal, ok := errors.AsType[*apicall.Refusal](err)
 	if !ok {
 		return &exitError{exitInternal, err.Error(), ""}
 	}
-	if out.json && len(p.Body) > 0 {
-		fmt.Fprintf(a.stdout, "%s\n", bytes.TrimRight(p.Body, "\r\n"))
+	if out.json && len(refusal.Body) > 0 {
+		fmt.Fprintf(a.stdout, "%s\n", bytes.TrimRight(refusal.Body, "\r\n"))
 	}
 	return &exitError{
-		exitCodeForProblem(p.Problem.Code, p.Status),
-		fmt.Sprintf("%s (%s)", p.Problem.Detail, p.Problem.Code),
-		a.hintForErrorCode(p, c),
+		exitCodeForProblem(refusal.Problem.Code, refusal.Status),
+		fmt.Sprintf("%s (%s)", refusal.Problem.Detail, refusal.Problem.Code),
+		a.hintForErrorCode(refusal, subject),
 	}
 }
 
@@ -116,36 +116,36 @@ func nonNodeResponseHint(e *apicall.NotFromNodeError) string {
 
 // retryHint says how to repeat a call without running anything twice. unknown means that the
 // call may have been applied.
-func (a *app) retryHint(c errorHintSubject, unknown bool) string {
+func (a *app) retryHint(subject errorHintSubject, unknown bool) string {
 	switch {
-	case c.verb == "reserve" && unknown:
-		return "the call may have been applied: retry with the same --attempt-id " + c.attemptID
-	case c.verb == "reserve":
-		return "retry, preferably with the same --attempt-id " + c.attemptID
-	case c.verb == "node remove" || c.verb == "node add":
+	case subject.verb == "reserve" && unknown:
+		return "the call may have been applied: retry with the same --attempt-id " + subject.attemptID
+	case subject.verb == "reserve":
+		return "retry, preferably with the same --attempt-id " + subject.attemptID
+	case subject.verb == "node remove" || subject.verb == "node add":
 		return "members change only with a majority: see onced status; if a majority is lost for good, see: onced recover --help"
-	case c.verb == "ns set":
-		return "check the current policy, and set it again if needed: onced ns get " + c.namespace
-	case c.verb == "commit" || c.verb == "fail" || c.verb == "release" ||
-		c.verb == "doubt" || c.verb == "extend" || c.verb == "resolve":
+	case subject.verb == "ns set":
+		return "check the current policy, and set it again if needed: onced ns get " + subject.namespace
+	case subject.verb == "commit" || subject.verb == "fail" || subject.verb == "release" ||
+		subject.verb == "doubt" || subject.verb == "extend" || subject.verb == "resolve":
 		return "retry the same command: it is idempotent with the same --token"
 	}
-	if strings.HasPrefix(c.verb, "token ") {
+	if strings.HasPrefix(subject.verb, "token ") {
 		return "check the current API tokens: onced token ls"
 	}
-	if c.verb == "cancel" || c.verb == "sweep" || c.verb == "settle" ||
-		c.verb == "redact" || c.verb == "ns hold" || c.verb == "ns open" {
+	if subject.verb == "cancel" || subject.verb == "sweep" || subject.verb == "settle" ||
+		subject.verb == "redact" || subject.verb == "ns hold" || subject.verb == "ns open" {
 		return "retry the same command: it is idempotent"
 	}
 	return ""
 }
 
-func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
-	inspectHint := "inspect the key: " + c.commandLineForKey("key get", c.key)
+func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) string {
+	inspectHint := "inspect the key: " + subject.commandLineForKey("key get", subject.key)
 	if p.Problem.Code == idem.CodeUncertain && strings.Contains(p.Problem.Detail, "allAttempts") &&
-		(c.verb == "fail" || c.verb == "resolve") {
+		(subject.verb == "fail" || subject.verb == "resolve") {
 		hint := "if the receiver confirms this for the effect id, add --all-attempts; " + inspectHint
-		if c.verb == "fail" {
+		if subject.verb == "fail" {
 			hint += "\n  not for a declined card, because no other card could follow: " +
 				"use onced doubt, and then onced resolve --verdict not_applied --unbound"
 		}
@@ -154,9 +154,9 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 
 	switch p.Problem.Code {
 	case idem.CodeUnavailable, idem.CodeOverloaded:
-		return a.retryHint(c, p.Problem.Applied != idem.AppliedNo)
+		return a.retryHint(subject, p.Problem.Applied != idem.AppliedNo)
 	case idem.CodeKeyMissing, idem.CodeKeyInvalid:
-		if c.verb == "get" {
+		if subject.verb == "get" {
 			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; " +
 				"for a key that a client sent to a gateway: onced key get --sent KEY; " +
 				"for an order number: onced key ls --search TEXT"
@@ -165,7 +165,7 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 	case idem.CodeKeyConflict:
 		return "use another key only for other work, not to pay the same order with another card; " + inspectHint +
 			"\n  if it is released, and the receiver confirms that nothing ran, an operator can allow another request: " +
-			c.commandLineForKey("resolve", c.key,
+			subject.commandLineForKey("resolve", subject.key,
 				"--token TOKEN --verdict not_applied --all-attempts --unbound --reason WHY --actor YOU")
 	case idem.CodeKeyExpired:
 		if p.Problem.Verdict != "" {
@@ -173,11 +173,11 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 		}
 		return inspectHint
 	case idem.CodeInFlight:
-		switch c.verb {
+		switch subject.verb {
 		case "reserve":
-			return fmt.Sprintf("to wait for its outcome, retry with --wait 30s --attempt-id %s", c.attemptID)
+			return fmt.Sprintf("to wait for its outcome, retry with --wait 30s --attempt-id %s", subject.attemptID)
 		case "resolve":
-			hint := "see when its lease expires: " + c.commandLineForKey("key get", c.key)
+			hint := "see when its lease expires: " + subject.commandLineForKey("key get", subject.key)
 			if !strings.Contains(p.Problem.Detail, "the holder has stopped") {
 				hint += "\n  a holder that hangs renews its lease for ever: " +
 					"if the key has been held far longer than the work takes, " +
@@ -187,46 +187,46 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 		}
 		return inspectHint
 	case idem.CodeUncertain:
-		if c.verb == "cancel" || c.verb == "reserve" {
+		if subject.verb == "cancel" || subject.verb == "reserve" {
 			return "the work may have run: check, then resolve the key: " +
-				c.commandLineForKey("resolve", c.key,
+				subject.commandLineForKey("resolve", subject.key,
 					"--token TOKEN --verdict committed|failed|not_applied --reason WHY --actor YOU") +
 				"\n  " + inspectHint
 		}
 		return inspectHint
 	case idem.CodeHeld:
-		return "see since when and why: onced ns get " + c.namespace + "; what to do: onced explain held"
+		return "see since when and why: onced ns get " + subject.namespace + "; what to do: onced explain held"
 	case idem.CodeNamespaceNotHeld:
-		return "hold it first: onced ns hold " + c.namespace + " --reason WHY"
+		return "hold it first: onced ns hold " + subject.namespace + " --reason WHY"
 	case idem.CodeNamespaceRetired:
 		return "a deleted namespace's name cannot be reused: choose another; list namespaces with: onced ns ls"
 	case idem.CodeNamespaceNotEmpty:
 		return "let its records expire (kept keys never do), or delete them and their outcomes with it: " +
-			"onced ns rm " + c.namespace + " --force"
+			"onced ns rm " + subject.namespace + " --force"
 	case idem.CodeAttemptSpent:
 		return "this attempt held the key before and lost it: omit --attempt-id to start a new attempt"
 	case idem.CodeOtherCredentials:
 		return "send the credentials that the key was first used with, or use another key for another request"
 	case idem.CodeCallerChanged:
-		return "see the namespace's current caller rule: onced ns get " + c.namespace
+		return "see the namespace's current caller rule: onced ns get " + subject.namespace
 	case idem.CodeStaleVersion:
-		if c.verb == "ns set" {
-			return "the policy was changed concurrently: review it, then set it again: onced ns get " + c.namespace
+		if subject.verb == "ns set" {
+			return "the policy was changed concurrently: review it, then set it again: onced ns get " + subject.namespace
 		}
 		return inspectHint
 	case idem.CodeStaleToken, idem.CodeAlreadySettled, idem.CodeDuplicate, idem.CodeCancelled:
 		return inspectHint
 	case idem.CodeNotFound:
-		if c.verb == "get --sent" {
-			return "does the namespace have a caller rule (onced ns get " + cmp.Or(c.namespace, "NAME") + ")? " +
+		if subject.verb == "get --sent" {
+			return "does the namespace have a caller rule (onced ns get " + cmp.Or(subject.namespace, "NAME") + ")? " +
 				"Then name the caller: --caller-id ID; an uncertain key needs none: onced key get --search KEY"
 		}
-		if c.verb == "resolve" || c.verb == "get" || c.verb == "redact" {
-			return "list the keys: " + c.commandLineWithNamespace("key ls") +
+		if subject.verb == "resolve" || subject.verb == "get" || subject.verb == "redact" {
+			return "list the keys: " + subject.commandLineWithNamespace("key ls") +
 				"; for a key that a client sent to a gateway: onced key get --sent KEY; " +
 				"for a part of a key, a path or a request id: onced key ls --search TEXT"
 		}
-		return "reserve it first: " + c.commandLineForKey("reserve", c.key)
+		return "reserve it first: " + subject.commandLineForKey("reserve", subject.key)
 	case idem.CodeUnauthorized:
 		return "set ONCED_TOKEN or --token-file to an API token of this cluster; " +
 			"an admin creates one with: onced token add NAME --role ROLE -n NAMESPACES"
@@ -240,7 +240,7 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 		return "bring back the nodes that are unreachable or drained (onced node ls), " +
 			"or remove one that is permanently lost: onced node remove NODE"
 	case idem.CodeNodeNotFound, idem.CodeNodeConflict:
-		if c.verb == "encryption" {
+		if subject.verb == "encryption" {
 			return "see which keys the nodes have: onced encryption status"
 		}
 		return "see: onced node ls"
@@ -249,15 +249,15 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, c errorHintSubject) string {
 	case idem.CodeCredentialConflict:
 		return "see: onced token ls"
 	case idem.CodeNamespaceNotFound:
-		if c.namespace == "" {
+		if subject.namespace == "" {
 			return "check the names: onced ns ls; create a namespace with: onced ns set NAME"
 		}
-		return "check the name: onced ns ls; create the namespace with: onced ns set " + c.namespace
+		return "check the name: onced ns ls; create the namespace with: onced ns set " + subject.namespace
 	}
 
 	if p.Problem.Code == idem.CodeQuotaExceeded {
 		return "the namespace is full: onced sweep (which frees no kept key), or raise its quota: " +
-			"onced ns set " + c.namespace + " --max-records N"
+			"onced ns set " + subject.namespace + " --max-records N"
 	}
 	if p.Problem.Code == idem.CodeInvalidRequest || p.Status == http.StatusInternalServerError {
 		return ""

@@ -69,12 +69,12 @@ There, and for a pipe or a device, only exit code 0 means that it is complete.`,
 }
 
 func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c backup.Compression) error {
-	left := "no file was written"
+	outputHint := "no file was written"
 	failed := func(what string, err error) error {
 		if errors.Is(err, context.Canceled) {
-			return &exitError{exitInterrupted, "interrupted", left}
+			return &exitError{exitInterrupted, "interrupted", outputHint}
 		}
-		return &exitError{exitInternal, what + ": " + err.Error(), left}
+		return &exitError{exitInternal, what + ": " + err.Error(), outputHint}
 	}
 
 	var stream io.Writer
@@ -103,7 +103,7 @@ func (a *app) saveBackup(ctx context.Context, client *apiClient, name string, c 
 	from := &stallTimeoutReader{from: body, timeout: httpapi.BackupTime}
 	var info *backup.Info
 	if stream != nil {
-		left = "the output is not a valid backup: discard it"
+		outputHint = "the output is not a valid backup: discard it"
 		info, err = backup.Copy(stream, c, from)
 	} else {
 		info, err = backup.Write(ctx, path, c, func(w io.Writer) error { _, err := io.Copy(w, from); return err })
@@ -226,15 +226,15 @@ damage that a restore can avoid. The nodes may go on archiving meanwhile.`,
 			}
 
 			for _, arg := range args {
-				bad := a.verifyBackupOrArchive(cmd.Context(), arg, &flags)
-				if bad == nil {
+				verifyErr := a.verifyBackupOrArchive(cmd.Context(), arg, &flags)
+				if verifyErr == nil {
 					continue
 				}
-				err = bad
+				err = verifyErr
 				if len(args) > 1 && flags.out.json {
-					fmt.Fprintln(a.stderr, bad)
+					fmt.Fprintln(a.stderr, verifyErr)
 				} else if len(args) > 1 {
-					fmt.Fprintln(a.stdout, bad)
+					fmt.Fprintln(a.stdout, verifyErr)
 				}
 			}
 			return err

@@ -97,11 +97,11 @@ func (a *app) runRestore(cmd *cobra.Command, arg string, flags *restoreFlags) er
 	}
 	flags.untilGiven = cmd.Flag("until").Changed
 
-	text := a
+	textApp := a
 	if flags.out.json { // the notes on tokens and keys still matter
-		text = &app{stdin: a.stdin, stdout: a.stderr, stderr: a.stderr}
+		textApp = &app{stdin: a.stdin, stdout: a.stderr, stderr: a.stderr}
 	}
-	from, done, err := text.openRestoreSource(cmd, arg, flags)
+	from, done, err := textApp.openRestoreSource(cmd, arg, flags)
 	if err != nil {
 		return err
 	}
@@ -110,9 +110,9 @@ func (a *app) runRestore(cmd *cobra.Command, arg string, flags *restoreFlags) er
 	self := cluster.Member{ID: c.NodeID, Address: c.PeerAdvertise}
 	var report restoreReport
 	if flags.dryRun {
-		report, err = text.dryRunRestore(r, &flags.checker, self, from)
+		report, err = textApp.dryRunRestore(r, &flags.checker, self, from)
 	} else {
-		report, err = text.restoreAsNewCluster(cmd, r, flags, self, from)
+		report, err = textApp.restoreAsNewCluster(cmd, r, flags, self, from)
 	}
 	if err != nil || !flags.out.json {
 		return err

@@ -266,14 +266,14 @@ func (a *app) runBench(ctx context.Context, o *benchOptions) error {
 	}
 
 	load := bench.Load{Clients: o.clients, Rate: o.rate, For: o.length, Warmup: o.warmup, Start: start, CPU: cpu}
-	shown := newBenchProgress(unwrapEscapingWriter(a.stderr), a.getenv("TERM"))
+	progress := newBenchProgress(unwrapEscapingWriter(a.stderr), a.getenv("TERM"))
 	var r *bench.Result
 	if o.hotKeyClients > 0 {
-		r, err = load.RunWithStorm(ctx, o.load, o.hotKeyClients, shown.show)
+		r, err = load.RunWithStorm(ctx, o.load, o.hotKeyClients, progress.show)
 	} else {
-		r, err = load.Run(ctx, shown.show)
+		r, err = load.Run(ctx, progress.show)
 	}
-	shown.finish()
+	progress.finish()
 	if r == nil {
 		return benchNoResultsError(ctx, err)
 	}
@@ -407,10 +407,10 @@ func (p *benchProgress) show(now bench.Progress) {
 		p.last, p.speed = bench.Progress{}, 0
 	}
 
-	begun := p.now.Warmup && !now.Warmup
+	warmupEnded := p.now.Warmup && !now.Warmup
 	p.now = now
 	switch since := now.Elapsed - p.last.Elapsed; {
-	case begun:
+	case warmupEnded:
 		p.last = now // the speed does not include the warm-up
 	case since >= time.Second:
 		p.speed = float64(now.Operations-p.last.Operations) / since.Seconds()

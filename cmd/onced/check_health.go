@@ -52,11 +52,11 @@ pass: to check one node, give only its endpoint.`,
 			}
 
 			results := make([]healthCheckResult, len(caller.Endpoints))
-			bad := ""
+			firstFailure := ""
 			for i, e := range caller.Endpoints {
 				results[i] = checkNodeHealth(cmd.Context(), caller, e, path)
-				if !results[i].OK && bad == "" {
-					bad = e + ": " + results[i].Detail
+				if !results[i].OK && firstFailure == "" {
+					firstFailure = e + ": " + results[i].Detail
 				}
 			}
 
@@ -69,8 +69,8 @@ pass: to check one node, give only its endpoint.`,
 			} else {
 				a.printHealthChecks(name, results)
 			}
-			if bad != "" {
-				return &exitError{exitUnavailable, bad, ""}
+			if firstFailure != "" {
+				return &exitError{exitUnavailable, firstFailure, ""}
 			}
 			return nil
 		},

@@ -154,16 +154,16 @@ func (a *app) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logg
 	ready := make(chan error, 1)
 	var status idem.ClusterStatus
 	go func() {
-		limit, cancel := context.WithTimeout(ctx, devReadyTimeout)
+		readyCtx, cancel := context.WithTimeout(ctx, devReadyTimeout)
 		defer cancel()
 		for _, i := range instances {
 			var err error
-			if status, err = i.WaitUntilReady(limit, nil); err != nil {
+			if status, err = i.WaitUntilReady(readyCtx, nil); err != nil {
 				ready <- err
 				return
 			}
 		}
-		ready <- o.createNamespaces(limit, o.clusterLayout(block.Base).URLs())
+		ready <- o.createNamespaces(readyCtx, o.clusterLayout(block.Base).URLs())
 	}()
 
 	select {
@@ -197,26 +197,26 @@ func (a *app) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logg
 // not the default ports.
 func (o *devOptions) bindPorts() (b *localcluster.Block, notice string, err error) {
 	port := o.port
-	kept, err := loadDevPort(o.dataDir, o.nodes)
+	savedPort, err := loadDevPort(o.dataDir, o.nodes)
 	if err != nil {
 		return nil, "", err
 	}
-	if kept != 0 {
-		if port != 0 && port != kept {
+	if savedPort != 0 {
+		if port != 0 && port != savedPort {
 			return nil, "", &exitError{
 				exitRefused,
-				fmt.Sprintf("the data in %s was created with --port %d, which is part of the nodes' addresses", o.dataDir, kept),
+				fmt.Sprintf("the data in %s was created with --port %d, which is part of the nodes' addresses", o.dataDir, savedPort),
 				"omit --port, or use another --data-dir",
 			}
 		}
-		port = kept
+		port = savedPort
 	}
 
 	if port != 0 {
 		b, err = localcluster.BindBlock(port, o.nodes)
 		if err != nil {
 			hint := "stop what uses it, choose another --port, or leave --port out to take the next free ports"
-			if kept != 0 {
+			if savedPort != 0 {
 				hint = fmt.Sprintf("stop what uses it: the data in %s was created with these ports", o.dataDir)
 			}
 			return nil, "", &exitError{exitRefused, err.Error(), hint}
@@ -232,7 +232,7 @@ func (o *devOptions) bindPorts() (b *localcluster.Block, notice string, err erro
 		}
 	}
 
-	if o.dataDir != "" && kept == 0 {
+	if o.dataDir != "" && savedPort == 0 {
 		if err := saveDevPort(o.dataDir, o.nodes, b.Base); err != nil {
 			b.Close()
 			return nil, "", err

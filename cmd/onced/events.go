@@ -76,8 +76,8 @@ func (a *app) followEvents(ctx context.Context, client *apiClient, path, after s
 
 	endpoints := caller.Endpoints
 	leaderless := false
-	for silent := false; ; {
-		known := leaderless
+	for lossReported := false; ; {
+		wasLeaderless := leaderless
 		caller.Endpoints = endpoints[:1]
 		responded, err := a.printEventsFromOneNode(ctx, caller, client, path, &leaderless)
 		if ctx.Err() != nil {
@@ -90,10 +90,10 @@ func (a *app) followEvents(ctx context.Context, client *apiClient, path, after s
 			return err
 		}
 
-		if responded && !known || !silent {
+		if responded && !wasLeaderless || !lossReported {
 			fmt.Fprintf(a.stderr, "lost the stream from %s, reconnecting: %v\n", endpoints[0], err)
 		}
-		silent = true
+		lossReported = true
 		endpoints = append(endpoints[1:], endpoints[0])
 		select {
 		case <-time.After(eventReconnectDelay):
@@ -112,19 +112,19 @@ func (a *app) printEventsFromOneNode(
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	res, err := caller.Do(ctx, &apicall.Request{Method: http.MethodGet, Path: path, Stream: true})
-	if silent, ok := errors.AsType[*apicall.NoResponseError](err); ok {
-		silent.Err = rootCause(silent.Err)
+	if noResponse, ok := errors.AsType[*apicall.NoResponseError](err); ok {
+		noResponse.Err = rootCause(noResponse.Err)
 	}
 	if err != nil {
 		return false, err
 	}
 	defer res.Stream.Close()
 
-	silence := time.AfterFunc(eventStreamIdleTimeout, func() { cancel(fmt.Errorf("no data for %s", eventStreamIdleTimeout)) })
-	defer silence.Stop()
-	election := time.AfterFunc(leaderlessTimeout, func() { cancel(errors.New("the node has no leader")) })
-	election.Stop()
-	defer election.Stop()
+	idleTimer := time.AfterFunc(eventStreamIdleTimeout, func() { cancel(fmt.Errorf("no data for %s", eventStreamIdleTimeout)) })
+	defer idleTimer.Stop()
+	leaderlessTimer := time.AfterFunc(leaderlessTimeout, func() { cancel(errors.New("the node has no leader")) })
+	leaderlessTimer.Stop()
+	defer leaderlessTimer.Stop()
 
 	lines := bufio.NewReader(res.Stream)
 	var event serverSentEvent
@@ -139,7 +139,7 @@ func (a *app) printEventsFromOneNode(
 		if err != nil {
 			return true, &apicall.NoResponseError{Err: rootCause(err)}
 		}
-		silence.Reset(eventStreamIdleTimeout)
+		idleTimer.Reset(eventStreamIdleTimeout)
 		if !event.parseLine(strings.TrimRight(line, "\r\n")) {
 			continue
 		}
@@ -149,18 +149,18 @@ func (a *app) printEventsFromOneNode(
 		}
 
 		// Without an id, no_leader is this node's state and not an event, so it is printed only once.
-		known := event.kind == "no_leader" && event.id == "" && *leaderless
+		alreadyPrinted := event.kind == "no_leader" && event.id == "" && *leaderless
 		switch {
 		case event.kind == "no_leader":
 			*leaderless = true
-			election.Reset(leaderlessTimeout)
+			leaderlessTimer.Reset(leaderlessTimeout)
 		case event.kind == "leader":
 			*leaderless = false
-			election.Stop()
+			leaderlessTimer.Stop()
 		case event.id != "":
 			*leaderless = false
 		}
-		if !known {
+		if !alreadyPrinted {
 			if err := a.printEvent(&event, client.out); err != nil {
 				return true, err
 			}

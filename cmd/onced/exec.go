@@ -237,9 +237,9 @@ func silentExitError(code int) error {
 // explainExecFailure returns an error that says in one sentence why nothing ran, or that
 // nobody knows how the run ended.
 func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Child) error {
-	on := ""
+	nsFlag := ""
 	if o.namespace != defaultNamespace {
-		on = " -n " + o.namespace
+		nsFlag = " -n " + o.namespace
 	}
 
 	if errors.Is(err, client.ErrNotStarted) {
@@ -255,7 +255,7 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 				code,
 				fmt.Sprintf("%s did not start (%v), and its key could not be released: %v",
 					quote(child.Args[0]), unwrapProcessStartError(u.Run), u.Err),
-				"once the key is uncertain, free it: onced resolve " + o.key + on + " --token " + u.Token +
+				"once the key is uncertain, free it: onced resolve " + o.key + nsFlag + " --token " + u.Token +
 					" --verdict not_applied --unbound --reason WHY --actor YOU",
 			}
 		}
@@ -271,7 +271,7 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 	}
 
 	resolve := func(token string) string {
-		hint := "check what happened, then resolve the key: onced resolve " + o.key + on +
+		hint := "check what happened, then resolve the key: onced resolve " + o.key + nsFlag +
 			" --token " + token + " --verdict committed|failed|not_applied --reason WHY --actor YOU"
 		if o.redriveFor != 0 {
 			hint += "\n  if onced key get shows an effect id, look for that at the receiver; " +
@@ -286,7 +286,7 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 				fmt.Sprintf("exec sent SIGTERM to the command, which may have done some or all of its work, "+
 					"and did not record its %v: %v", u.Err, child.StoppedFor),
 				"check that none of its processes is left; " +
-					"then see whether another attempt has the key, or it needs a verdict: onced key get " + o.key + on,
+					"then see whether another attempt has the key, or it needs a verdict: onced key get " + o.key + nsFlag,
 			}
 		}
 		if child.Redriven || !child.Started {
@@ -317,10 +317,10 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 		if o.redriveFor != 0 {
 			sentence += ": " + p.Detail
 		}
-		hint = resolve("TOKEN") + "\n  for its fencing token: onced key get " + o.key + on
+		hint = resolve("TOKEN") + "\n  for its fencing token: onced key get " + o.key + nsFlag
 	case idem.CodeKeyConflict:
 		sentence = "the key was used for another command or other arguments (" + string(p.Code) + ")"
-		hint = "use another key for another run; inspect this one: onced key get " + o.key + on
+		hint = "use another key for another run; inspect this one: onced key get " + o.key + nsFlag
 	case idem.CodeUnavailable, idem.CodeOverloaded:
 		sentence = "the cluster is unavailable, so nothing ran (" + string(p.Code) + ")"
 		hint = "see why: onced node ls; then run the same command again"

@@ -69,9 +69,9 @@ own status. -o json has it as it is stored.`,
 			return refuseEmptyFlags(cmd, "search")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c := errorHintSubject{verb: "get", namespace: namespace}
+			subject := errorHintSubject{verb: "get", namespace: namespace}
 			if len(args) > 0 {
-				c.key = args[0]
+				subject.key = args[0]
 			}
 
 			show := func(a *app) error {
@@ -80,7 +80,7 @@ own status. -o json has it as it is stored.`,
 					return lookup.searchUncertainKeys(cmd.Context(), namespace, search)
 				}
 				if sent.Sent == "" {
-					return lookup.showKey(cmd.Context(), c)
+					return lookup.showKey(cmd.Context(), subject)
 				}
 				found, err := lookup.findStoredKeyOfSent(cmd.Context(),
 					errorHintSubject{verb: "get --sent", namespace: namespace}, sent.Key)
@@ -187,21 +187,21 @@ type keyLookup struct {
 	reader readerWithConsistencyFlag
 }
 
-// showKey prints the record of c.key. If c has no namespace, it looks in all of them.
-func (l *keyLookup) showKey(ctx context.Context, c errorHintSubject) error {
-	if c.namespace == "" {
-		found, at, err := l.findInAllNamespaces(ctx, c.key)
+// showKey prints the record of subject.key. If subject has no namespace, it looks in all of them.
+func (l *keyLookup) showKey(ctx context.Context, subject errorHintSubject) error {
+	if subject.namespace == "" {
+		found, at, err := l.findInAllNamespaces(ctx, subject.key)
 		if err != nil {
-			return l.explainCallError(err, c, l.client.out)
+			return l.explainCallError(err, subject, l.client.out)
 		}
 		if len(found) > 1 {
 			return l.printNamespacesWithKey(found, at)
 		}
-		c.namespace = found[0].Namespace
+		subject.namespace = found[0].Namespace
 	}
-	r, err := l.reader.get(ctx, l.app, l.client, namespaceAPIPath(c.namespace, "records", c.key), nil)
+	r, err := l.reader.get(ctx, l.app, l.client, namespaceAPIPath(subject.namespace, "records", subject.key), nil)
 	if err != nil {
-		return l.explainCallError(err, c, l.client.out)
+		return l.explainCallError(err, subject, l.client.out)
 	}
 	if l.client.out.json {
 		return l.printRawResponse(r)
@@ -291,13 +291,13 @@ func (l *keyLookup) printKeyHistory(ctx context.Context, record *idem.Record) er
 	if err != nil {
 		return nil // the record has been shown, and says the same in fewer words
 	}
-	var story idem.Story
-	if err := unmarshalResponse(r, &story); err != nil || len(story.Events) == 0 {
+	var history idem.Story
+	if err := unmarshalResponse(r, &history); err != nil || len(history.Events) == 0 {
 		return err
 	}
 
 	fmt.Fprintln(l.stdout)
-	for _, e := range story.Events {
+	for _, e := range history.Events {
 		what := e.Kind
 		if e.Count > 1 {
 			what += " " + formatThousands(int64(e.Count)) + " times"

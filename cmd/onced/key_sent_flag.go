@@ -91,44 +91,44 @@ func (l *keyLookup) storedKeyForWrite(ctx context.Context, namespace string, k s
 	} else if k.Caller == "" {
 		return "", usageErrorf("--caller-id is required: %s identifies callers by %s", namespace, rule)
 	}
-	c, err := l.findStoredKeyOfSent(ctx, errorHintSubject{namespace: namespace}, k)
+	subject, err := l.findStoredKeyOfSent(ctx, errorHintSubject{namespace: namespace}, k)
 	if err == nil && !hasToken && !slices.Contains(
-		slices.Concat(k.StoredVariants(), k.NamesToImport(), k.WithoutCaller().StoredVariants()), c.key,
+		slices.Concat(k.StoredVariants(), k.NamesToImport(), k.WithoutCaller().StoredVariants()), subject.key,
 	) {
 		err = usageErrorf("--mode is required: the key was sent to a route with key-mode; use live or test")
 	}
-	return c.key, err
+	return subject.key, err
 }
 
-// findStoredKeyOfSent returns c with the stored key that the record of k has, or would get. As in a
+// findStoredKeyOfSent returns subject with the stored key that the record of k has, or would get. As in a
 // reserve, a released record counts only if there is no other.
-func (l *keyLookup) findStoredKeyOfSent(ctx context.Context, c errorHintSubject, k sentkey.Key) (errorHintSubject, error) {
+func (l *keyLookup) findStoredKeyOfSent(ctx context.Context, subject errorHintSubject, k sentkey.Key) (errorHintSubject, error) {
 	own := k.NamesToSearch()
 	names := own
 	if k.Caller != "" {
 		names = slices.Concat(own, k.WithoutCaller().NamesToSearch())
 	}
 
-	var standing, released []errorHintSubject
+	var unreleased, released []errorHintSubject
 	for _, name := range names {
 		r, err := l.reader.get(ctx, l.app, l.client, "/v1/find", newQuery("key", name))
 		if err != nil {
-			return c, err
+			return subject, err
 		}
 		var list idem.RecordList
 		if err := unmarshalResponse(r, &list); err != nil {
-			return c, err
+			return subject, err
 		}
 
 		for _, record := range list.Records {
-			if c.namespace != "" && record.Namespace != c.namespace {
+			if subject.namespace != "" && record.Namespace != subject.namespace {
 				continue
 			}
-			found := c
+			found := subject
 			if found.key = name; !slices.Contains(own, name) {
 				ns, err := l.fetchNamespace(ctx, record.Namespace)
 				if err != nil {
-					return c, err
+					return subject, err
 				}
 				if found.namespace = ns.Name; !sharesKeysAcrossCallers(ns) {
 					continue
@@ -141,23 +141,23 @@ func (l *keyLookup) findStoredKeyOfSent(ctx context.Context, c errorHintSubject,
 			case slices.Contains(k.StoredVariants(), name):
 				return found, nil
 			default:
-				standing = append(standing, found)
+				unreleased = append(unreleased, found)
 			}
 		}
 	}
 
 	has := func(mode string) bool {
 		k := sentkey.Key{Sent: k.Sent, Caller: k.Caller, Mode: mode}
-		return slices.ContainsFunc(standing, func(c errorHintSubject) bool {
-			return slices.Contains(append(k.StoredVariants(), k.WithoutCaller().StoredVariants()...), c.key)
+		return slices.ContainsFunc(unreleased, func(subject errorHintSubject) bool {
+			return slices.Contains(append(k.StoredVariants(), k.WithoutCaller().StoredVariants()...), subject.key)
 		})
 	}
 	if has("live") && has("test") {
-		return c, usageErrorf("--mode is required: the key was sent in both live and test mode")
+		return subject, usageErrorf("--mode is required: the key was sent in both live and test mode")
 	}
 
-	c.key = k.Unquoted().Stored()
-	return slices.Concat(standing, released, []errorHintSubject{c})[0], nil
+	subject.key = k.Unquoted().Stored()
+	return slices.Concat(unreleased, released, []errorHintSubject{subject})[0], nil
 }
 
 func (l *keyLookup) fetchNamespace(ctx context.Context, name string) (*idem.Namespace, error) {

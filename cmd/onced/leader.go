@@ -72,16 +72,16 @@ func (a *app) leaderMoveCommand() *cobra.Command {
 			}
 
 			// One node only: a move that has failed would fail again, and writes wait during each.
-			one, _, err := a.findNodeThatKnowsLeader(cmd.Context(), &client)
+			knowsLeader, _, err := a.findNodeThatKnowsLeader(cmd.Context(), &client)
 			if err != nil {
 				return a.explainCallError(err, errorHintSubject{verb: "leader"}, client.out)
 			}
-			only := *one
-			only.endpointList, _, _ = strings.Cut(one.endpointList, ",")
-			if _, err := only.do(cmd.Context(), a, "POST", "/v1/cluster/leader", body, 0); err != nil {
+			singleNode := *knowsLeader
+			singleNode.endpointList, _, _ = strings.Cut(knowsLeader.endpointList, ",")
+			if _, err := singleNode.do(cmd.Context(), a, "POST", "/v1/cluster/leader", body, 0); err != nil {
 				return a.explainCallError(err, errorHintSubject{verb: "leader move"}, client.out)
 			}
-			return a.showLeader(cmd, one)
+			return a.showLeader(cmd, knowsLeader)
 		},
 	}
 

@@ -135,14 +135,14 @@ can be reused once its node is removed.`,
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			p, err := clusterdir.ParseNodeAddress(args[0])
+			addr, err := clusterdir.ParseNodeAddress(args[0])
 			if err != nil {
 				return err
 			}
 			if err := clusterdir.CheckHosts(hosts); err != nil {
 				return err
 			}
-			return a.addNode(cmd, &client, clusterdir.Folder(dir), ca, p, learner, hosts)
+			return a.addNode(cmd, &client, clusterdir.Folder(dir), ca, addr, learner, hosts)
 		},
 	}
 
@@ -158,7 +158,7 @@ can be reused once its node is removed.`,
 
 // addNode tells the cluster to expect a new node, and makes the node's folder.
 func (a *app) addNode(
-	cmd *cobra.Command, client *apiClient, f clusterdir.Folder, ca string, p clusterdir.NodeAddress, learner bool,
+	cmd *cobra.Command, client *apiClient, f clusterdir.Folder, ca string, addr clusterdir.NodeAddress, learner bool,
 	hosts []string,
 ) error {
 	r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0)
@@ -172,7 +172,7 @@ func (a *app) addNode(
 
 	var members []string
 	for _, n := range status.Nodes {
-		if n.Role != "invited" && n.ID != p.ID {
+		if n.Role != "invited" && n.ID != addr.ID {
 			members = append(members, n.ID+"="+n.PeerAddress)
 		}
 	}
@@ -186,7 +186,7 @@ func (a *app) addNode(
 	var certificate string
 	if strings.HasPrefix(caller.Endpoints[0], "https://") {
 		presented := fetchNodeCertificates(cmd.Context(), caller, status.Nodes)
-		if certificate, err = a.chooseCertificateIssuer(&join, presented, f, ca, p); err != nil {
+		if certificate, err = a.chooseCertificateIssuer(&join, presented, f, ca, addr); err != nil {
 			return err
 		}
 	} else if client.token != "" { // callers need credentials, as at the other nodes
@@ -194,15 +194,15 @@ func (a *app) addNode(
 	}
 
 	body, err := marshalBody(map[string]any{
-		"id":          p.ID,
-		"peerAddress": p.At(p.Peer),
+		"id":          addr.ID,
+		"peerAddress": addr.At(addr.Peer),
 		"learner":     learner,
 		"tokenHash":   hashSecretHex(token),
 	})
 	if err != nil {
 		return err
 	}
-	former, err := f.AddNode(p, join, func() (err error) {
+	former, err := f.AddNode(addr, join, func() (err error) {
 		if r, err = client.do(cmd.Context(), a, "POST", "/v1/cluster/nodes", body, 0); err != nil {
 			return a.explainCallError(err, errorHintSubject{verb: "node add"}, client.out)
 		}
@@ -211,11 +211,11 @@ func (a *app) addNode(
 	if err != nil {
 		return err
 	}
-	a.warnOfMissingEncryptionKeys(f, p, status.Encryption)
+	a.warnOfMissingEncryptionKeys(f, addr, status.Encryption)
 
 	if client.out.json {
 		if join.Roots != nil {
-			fmt.Fprintf(a.stderr, "made %s\n%s", filepath.Join(string(f), p.ID), certificate)
+			fmt.Fprintf(a.stderr, "made %s\n%s", filepath.Join(string(f), addr.ID), certificate)
 		}
 		return a.printRawResponse(r)
 	}
@@ -224,13 +224,13 @@ func (a *app) addNode(
 		former = "; the former one is in " + former
 	}
 	next := fmt.Sprintf("copy it to %s within an hour, and start the node there as in docs/run/nodes.md, or with: "+
-		"onced server --config %s/onced.toml", p.Host, p.ID)
-	if p.IsPod() {
+		"onced server --config %s/onced.toml", addr.Host, addr.ID)
+	if addr.IsPod() {
 		next = fmt.Sprintf("apply its Secret: onced init --secrets --dir %s | kubectl apply -f -"+
-			"\n  within an hour, start the pod %s, or delete it if it exists", f.ShellPath(), p.ID)
+			"\n  within an hour, start the pod %s, or delete it if it exists", f.ShellPath(), addr.ID)
 	}
 	_, err = fmt.Fprintf(a.stdout, "made %s%s\n%s  %s\n  then watch it join: onced node ls\n",
-		filepath.Join(string(f), p.ID), former, certificate, next)
+		filepath.Join(string(f), addr.ID), former, certificate, next)
 	return err
 }
 

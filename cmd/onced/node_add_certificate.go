@@ -78,7 +78,7 @@ func fetchNodeCertificateChain(ctx context.Context, transport http.RoundTripper,
 // about the certificate. onced signs only with the authority that has signed the running
 // nodes. ca is the value of --ca.
 func (a *app) chooseCertificateIssuer(
-	join *clusterdir.Join, shown clusterdir.PresentedChains, f clusterdir.Folder, ca string, p clusterdir.NodeAddress,
+	join *clusterdir.Join, shown clusterdir.PresentedChains, f clusterdir.Folder, ca string, addr clusterdir.NodeAddress,
 ) (note string, err error) {
 	dir := cmp.Or(ca, filepath.Join(string(f), "ca"))
 	unfit := shown.CheckAuthority(dir)
@@ -87,16 +87,16 @@ func (a *app) chooseCertificateIssuer(
 		return "", unfit
 	case unfit != nil && len(shown) == 0:
 		return "", &exitError{
-			exitUnavailable, "no node has shown its certificate, so it is not known which one " + p.ID + " needs",
+			exitUnavailable, "no node has shown its certificate, so it is not known which one " + addr.ID + " needs",
 			"name a node in --endpoints, and not a proxy that ends TLS",
 		}
 	case unfit != nil:
 		join.Roots = shown.Roots()
-		hosts := slices.Concat([]string{p.Host}, join.Hosts, shown.SharedHosts(join.Members))
-		return describeCertificateToIssue(shown, f, p, hosts, unfit), nil
+		hosts := slices.Concat([]string{addr.Host}, join.Hosts, shown.SharedHosts(join.Members))
+		return describeCertificateToIssue(shown, f, addr, hosts, unfit), nil
 	case len(shown) == 0:
 		fmt.Fprintf(a.stderr, "warning: no node has shown its certificate, as behind a proxy that ends TLS: "+
-			"%s joins only if the cluster still trusts %s\n", p.ID, dir)
+			"%s joins only if the cluster still trusts %s\n", addr.ID, dir)
 	}
 
 	join.CA = dir

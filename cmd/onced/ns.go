@@ -382,7 +382,7 @@ unless a double run is harmless.`,
 				return err
 			}
 
-			c := errorHintSubject{verb: "ns set", namespace: name}
+			subject := errorHintSubject{verb: "ns set", namespace: name}
 			did := "changed"
 			pinned := cmd.Flags().Changed("expected-version")
 			ns := idem.Namespace{Name: name}
@@ -401,7 +401,7 @@ unless a double run is harmless.`,
 					}
 				case problem != nil && problem.Problem.Code == idem.CodeNamespaceNotFound:
 				default:
-					return a.explainCallError(err, c, client.out)
+					return a.explainCallError(err, subject, client.out)
 				}
 			}
 
@@ -419,7 +419,7 @@ unless a double run is harmless.`,
 			client.ifMatch = expected
 			r, err := client.do(cmd.Context(), a, "PUT", namespaceAPIPath(name), body, 0)
 			if err != nil {
-				return a.explainCallError(err, c, client.out)
+				return a.explainCallError(err, subject, client.out)
 			}
 			if r.Status == http.StatusCreated {
 				did = "made"

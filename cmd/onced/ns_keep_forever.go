@@ -115,7 +115,7 @@ func (p *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) 
 	}
 
 	counts, counted := stats.Namespaces[p.ns.Name]
-	_, cut := stats.Namespaces[fsm.OtherNamespaces]
+	_, truncated := stats.Namespaces[fsm.OtherNamespaces]
 	if failed := counts.Failed + counts.ExpiredFailed; failed > 0 {
 		examples, err := p.failedKeyExamples(ctx)
 		if err != nil {
@@ -123,7 +123,7 @@ func (p *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) 
 		}
 		lines = append(lines,
 			"Failed keys stay failed, and can never be used again. There are now "+formatThousands(failed)+examples)
-	} else if !counted && cut {
+	} else if !counted && truncated {
 		lines = append(lines,
 			"Failed keys stay failed, and can never be used again. The cluster has too many namespaces to count them.")
 	}

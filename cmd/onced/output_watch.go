@@ -41,9 +41,9 @@ func (a *app) runWatchLoop(ctx context.Context, print func(*app) error) error {
 	var seen time.Time
 	for {
 		frame := &watchFrame{columns: columns, rows: rows}
-		mine := *a
-		mine.stdout, mine.stderr = frame, frame
-		err := print(&mine)
+		frameApp := *a
+		frameApp.stdout, frameApp.stderr = frame, frame
+		err := print(&frameApp)
 		switch {
 		case ctx.Err() != nil:
 			return nil

@@ -287,13 +287,13 @@ func commandsToAddFormerMembers(o cluster.Outline, configured []cluster.Member) 
 		if m.ID == o.Self.ID {
 			continue
 		}
-		p := clusterdir.NodeAddress{
+		addr := clusterdir.NodeAddress{
 			ID:   m.ID,
 			Host: netaddr.Host(m.Address),
 			HTTP: cmp.Or(port(o.APIs[m.ID]), port(m.Address)-1),
 			Peer: port(m.Address),
 		}
-		argument := p.Argument()
+		argument := addr.Argument()
 		if strings.Contains(argument, "[") {
 			argument = cmdline.Quote(argument)
 		}

@@ -368,42 +368,42 @@ func requireOneKeyArg(_ *cobra.Command, args []string) error {
 
 // sendDataPlaneCallAndPrint sends a call of the data plane and prints the response.
 func (a *app) sendDataPlaneCallAndPrint(
-	cmd *cobra.Command, client *apiClient, c errorHintSubject, body any, wait time.Duration,
+	cmd *cobra.Command, client *apiClient, subject errorHintSubject, body any, wait time.Duration,
 ) error {
 	b, err := marshalBody(body)
 	if err != nil {
 		return err
 	}
-	r, err := client.do(cmd.Context(), a, "POST", namespaceAPIPath(c.namespace, c.verb), b, wait)
+	r, err := client.do(cmd.Context(), a, "POST", namespaceAPIPath(subject.namespace, subject.verb), b, wait)
 	if err != nil {
-		return a.explainCallError(err, c, client.out)
+		return a.explainCallError(err, subject, client.out)
 	}
-	return a.printDataPlaneResponse(r, c, client.out, func(record *idem.Record) bool {
+	return a.printDataPlaneResponse(r, subject, client.out, func(record *idem.Record) bool {
 		return a.isRecordKeptForever(cmd.Context(), client, record)
 	})
 }
 
 // printDataPlaneResponse prints the response to a call of the data plane.
 func (a *app) printDataPlaneResponse(
-	r *apicall.Response, c errorHintSubject, out outputFormat, keptForever func(*idem.Record) bool,
+	r *apicall.Response, subject errorHintSubject, out outputFormat, keptForever func(*idem.Record) bool,
 ) error {
 	var response idem.Answer
 	if err := unmarshalResponse(r, &response); err != nil {
 		return err
 	}
 
-	key := c.key
+	key := subject.key
 	if response.Record != nil {
 		key = response.Record.Key
 	}
 	if response.Token != "" {
 		a.lostOutputHint = fmt.Sprintf("claimed: key %s, token %s\n  run it and commit, or release it: %s",
-			key, response.Token, c.commandLineWithNamespace(fmt.Sprintf("release %s --token %s", key, response.Token)))
+			key, response.Token, subject.commandLineWithNamespace(fmt.Sprintf("release %s --token %s", key, response.Token)))
 	}
 	if response.Token != "" && response.Redrives > 0 {
 		a.lostOutputHint = fmt.Sprintf("claimed again: key %s, token %s\n  run it with the effect id %s and commit, or: %s",
 			key, response.Token, response.EffectID,
-			c.commandLineForKey("doubt", key, "--token", response.Token, "--reason 'not sent again'"))
+			subject.commandLineForKey("doubt", key, "--token", response.Token, "--reason 'not sent again'"))
 	}
 	if out.json {
 		return a.printRawResponse(r)
@@ -423,7 +423,7 @@ func (a *app) printDataPlaneResponse(
 				fmt.Sprintf("before\tattempt %d %s, claimed %s: check whether it ran", p.Attempt, p.Ended, p.ClaimedAt))
 		}
 		printTable(a.stdout, lines...)
-		a.printStepsAfterGrant(&response, c, key)
+		a.printStepsAfterGrant(&response, subject, key)
 		return nil
 	}
 
@@ -439,12 +439,12 @@ func (a *app) printDataPlaneResponse(
 
 // printStepsAfterGrant prints the commands that can end a granted attempt. None of them bars a key
 // for good unless its comment says so: a declined card must leave its order payable.
-func (a *app) printStepsAfterGrant(response *idem.Answer, c errorHintSubject, key string) {
+func (a *app) printStepsAfterGrant(response *idem.Answer, subject errorHintSubject, key string) {
 	step := func(verb, comment string, flags ...string) {
 		flags = append([]string{"--token", response.Token}, flags...)
-		line := c.commandLineWithNamespace(verb + " " + key + " " + strings.Join(flags, " "))
+		line := subject.commandLineWithNamespace(verb + " " + key + " " + strings.Join(flags, " "))
 		if strings.HasPrefix(key, "-") {
-			line = c.commandLineForKey(verb, key, flags...)
+			line = subject.commandLineForKey(verb, key, flags...)
 		}
 		fmt.Fprintf(a.stdout, "  %s   # %s\n", line, comment)
 	}
@@ -464,7 +464,7 @@ func (a *app) printStepsAfterGrant(response *idem.Answer, c errorHintSubject, ke
 		step("release", "it was declined, and another request may follow, such as another card", "--unbound")
 	} else {
 		step("doubt", "it was declined; an operator can then allow another card: "+
-			c.commandLineForKey("key get", key), "--reason declined")
+			subject.commandLineForKey("key get", key), "--reason declined")
 		step("fail", "the receiver has stored a failure for the id, and no request may ever use this key again",
 			"--error-code prohibited --all-attempts")
 	}

@@ -27,7 +27,7 @@ func (a *app) resolveCommand() *cobra.Command {
 		responseFlag, codeFlag, verdictFlag = "response", "error-code", "verdict"
 		sure, allAttempts, unbound          bool
 		version                             uint64
-		ask                                 resolveProbeFlags
+		probe                               resolveProbeFlags
 		all                                 resolveAllRunner
 		from                                string
 	)
@@ -120,13 +120,13 @@ onced reconcile writes such a file from a ledger.`,
 			if err := all.checkFlags(cmd); err != nil {
 				return err
 			}
-			if ask.url != "" {
+			if probe.url != "" {
 				if token+verdict+reason+response+errorCode != "" || sure || allAttempts || version != 0 || actor == "" {
 					return usageErrorf("--probe can only be combined with --actor: the service gives the verdict")
 				}
-				ask.actor = actor
+				probe.actor = actor
 				return a.resolveByProbe(cmd.Context(), &client,
-					errorHintSubject{verb: "resolve", namespace: namespace, key: args[0]}, ask)
+					errorHintSubject{verb: "resolve", namespace: namespace, key: args[0]}, probe)
 			}
 
 			switch {
@@ -213,8 +213,8 @@ onced reconcile writes such a file from a ledger.`,
 	flags.BoolVar(&unbound, "unbound", false, "with not_applied: the next claim of the key may have another request")
 	addAllAttemptsFlag(cmd, &allAttempts)
 
-	flags.StringVar(&ask.url, "probe", "", "URL at which the service reports the key's outcome, instead of --verdict")
-	flags.StringVar(&ask.headerFile, "probe-header-file", "",
+	flags.StringVar(&probe.url, "probe", "", "URL at which the service reports the key's outcome, instead of --verdict")
+	flags.StringVar(&probe.headerFile, "probe-header-file", "",
 		"file with headers for the probe request, such as Authorization: Bearer TOKEN")
 	a.wrapCommandWithSentFlag(cmd, &client, &namespace)
 	flags.StringVar(&from, "from", "",
@@ -252,13 +252,13 @@ type resolveProbeFlags struct {
 // is certain. The rules are those of a gateway's probe, with one difference: if the
 // service does not know the key, no waiting time makes the key free. Only a person can
 // decide that.
-func (a *app) resolveByProbe(ctx context.Context, api *apiClient, c errorHintSubject, p resolveProbeFlags) error {
+func (a *app) resolveByProbe(ctx context.Context, api *apiClient, subject errorHintSubject, p resolveProbeFlags) error {
 	endpoints, err := api.loadEndpointsAndToken(a)
 	if err != nil {
 		return err
 	}
 	if err := idem.CheckProbe(p.url); err != nil {
-		return usageErrorf("--probe %s: use a URL such as http://127.0.0.1:8080/orders/by-key/%s", quote(p.url), c.key)
+		return usageErrorf("--probe %s: use a URL such as http://127.0.0.1:8080/orders/by-key/%s", quote(p.url), subject.key)
 	}
 	question := &client.Question{URL: p.url}
 	if p.headerFile != "" {
@@ -268,7 +268,7 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, c errorHintSub
 	log, report := a.newDeferredClientWarningLogger()
 	defer report()
 	cl, err := client.New(append(api.trustFlags.clientOptions(a), client.WithEndpoints(endpoints...),
-		client.WithNamespace(c.namespace), client.WithoutDiscovery(),
+		client.WithNamespace(subject.namespace), client.WithoutDiscovery(),
 		client.WithLogger(log),
 		a.apiTokenClientOption(api.tokenFile), client.WithBudget(api.timeout))...)
 	if err != nil {
@@ -286,13 +286,13 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, c errorHintSub
 		}
 		return found, err
 	}
-	rec, err := cl.Probe(ctx, c.key, &client.Probe{Name: p.actor, Ask: ask})
+	rec, err := cl.Probe(ctx, subject.key, &client.Probe{Name: p.actor, Ask: ask})
 
 	if finding != nil {
 		fmt.Fprintf(a.stderr, "the service says:\n%s\n\n", finding.Said)
 	}
 	if err != nil {
-		return a.probeDidNotSettleError(err, rec, c)
+		return a.probeDidNotSettleError(err, rec, subject)
 	}
 
 	if api.out.json {
@@ -306,15 +306,15 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, c errorHintSub
 
 // probeDidNotSettleError returns the error that says why the service's response did not settle the
 // key.
-func (a *app) probeDidNotSettleError(err error, rec *idem.Record, c errorHintSubject) error {
+func (a *app) probeDidNotSettleError(err error, rec *idem.Record, subject errorHintSubject) error {
 	problem, ok := errors.AsType[*idem.Error](err)
 	if !ok {
 		return &exitError{exitInternal, err.Error(), ""}
 	}
-	hint := a.hintForErrorCode(&apicall.Refusal{Problem: idem.Problem{Code: problem.Code}}, c)
+	hint := a.hintForErrorCode(&apicall.Refusal{Problem: idem.Problem{Code: problem.Code}}, subject)
 	if problem.Code == idem.CodeUncertain && rec != nil {
 		hint = "check in another way, then resolve the key: " +
-			c.commandLineForKey("resolve", c.key,
+			subject.commandLineForKey("resolve", subject.key,
 				"--token "+rec.Token+" --verdict committed|failed|not_applied --reason WHY --actor YOU")
 	}
 	return &exitError{exitCodeForProblem(problem.Code, 0), "not settled: " + err.Error(), hint}

@@ -45,11 +45,11 @@ func (all *resolveAllRunner) checkFlags(cmd *cobra.Command) error {
 // run settles the keys that are uncertain now. It names each with the attempt and the
 // version that it has read. So if a key changes after that, it is not settled.
 func (all *resolveAllRunner) run(ctx context.Context, a *app, client *apiClient, verdict idem.SettleRequest) error {
-	c := errorHintSubject{verb: "settle", namespace: all.namespace}
+	subject := errorHintSubject{verb: "settle", namespace: all.namespace}
 	list := uncertainKeyLister{a, client, &readerWithConsistencyFlag{consistency: "strong"}, all.namespace, all.filter}
 	page, err := list.fetchRecords(ctx, noLimit)
 	if err != nil {
-		return a.explainCallError(err, c, client.out)
+		return a.explainCallError(err, subject, client.out)
 	}
 	records, err := page.uniqueRecordsWithFencingTokens()
 	if err != nil {
@@ -87,7 +87,7 @@ func (all *resolveAllRunner) run(ctx context.Context, a *app, client *apiClient,
 	if printErr := all.printResult(a, client.out, done, verdict.Verdict); printErr != nil {
 		return printErr
 	}
-	return a.bulkResolveExitError(err, done, c)
+	return a.bulkResolveExitError(err, done, subject)
 }
 
 // maxSampleKeys is the largest number of keys that a dry run or a prompt lists.

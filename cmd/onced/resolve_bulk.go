@@ -171,10 +171,10 @@ func (a *app) resolveBatch(ctx context.Context, client *apiClient, keys []keyWit
 	}
 	earlier := *done
 	for i := range endpoints {
-		ask := *client
-		ask.endpointList = strings.Join(endpoints[i:], ",")
+		nodeClient := *client
+		nodeClient.endpointList = strings.Join(endpoints[i:], ",")
 		var r *apicall.Response
-		if r, err = ask.do(ctx, a, "POST", namespaceAPIPath(keys[0].Namespace, "batch"), body, 0); err != nil {
+		if r, err = nodeClient.do(ctx, a, "POST", namespaceAPIPath(keys[0].Namespace, "batch"), body, 0); err != nil {
 			return err
 		}
 		*done = earlier // what the node before this one has settled is reported again
@@ -186,8 +186,8 @@ func (a *app) resolveBatch(ctx context.Context, client *apiClient, keys []keyWit
 }
 
 // decidedCount returns the number of keys that got a response.
-func (done *bulkResolveResult) decidedCount() int {
-	return done.Resolved + done.Before + len(done.Refused)
+func (b *bulkResolveResult) decidedCount() int {
+	return b.Resolved + b.Before + len(b.Refused)
 }
 
 // wasResolvedByThisRequest reports whether this verdict settled the record in body, and not an equal
@@ -203,7 +203,7 @@ func wasResolvedByThisRequest(body jsontext.Value, verdict *idem.SettleRequest) 
 
 // addBatchResponse counts the responses to a batch. If the node could not decide about some of the
 // keys, it returns that problem.
-func (done *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyWithVerdict) error {
+func (b *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyWithVerdict) error {
 	var response idem.BatchAnswer
 	if err := unmarshalResponse(r, &response); err != nil {
 		return err
@@ -216,19 +216,19 @@ func (done *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyW
 		}
 	}
 
-	counts := map[string]int{} // a new map, so that a copy of done keeps its counts
-	maps.Copy(counts, done.byVerdict)
-	done.byVerdict = counts
+	counts := map[string]int{} // a new map, so that a copy of b keeps its counts
+	maps.Copy(counts, b.byVerdict)
+	b.byVerdict = counts
 
 	var undecided error
 	for i, result := range response.Results {
 		key := &keys[i]
 		if result.Status/100 == 2 {
 			if !key.outdated && wasResolvedByThisRequest(result.Body, key.verdict) {
-				done.Resolved++
+				b.Resolved++
 				counts[key.verdict.Verdict]++
 			} else {
-				done.Before++
+				b.Before++
 			}
 			continue
 		}
@@ -241,7 +241,7 @@ func (done *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyW
 			undecided = problem
 			continue
 		}
-		done.Refused = append(done.Refused, keyWithResolveRefusal{
+		b.Refused = append(b.Refused, keyWithResolveRefusal{
 			idem.ToldError{Key: key.Key, Code: problem.Problem.Code, Detail: problem.Problem.Detail}, key.line,
 		})
 	}
@@ -249,29 +249,29 @@ func (done *bulkResolveResult) addBatchResponse(r *apicall.Response, keys []keyW
 }
 
 // unresolvedCountLines counts those of the keys that were refused, or got no response.
-func (done *bulkResolveResult) unresolvedCountLines(keys int) (lines []string) {
+func (b *bulkResolveResult) unresolvedCountLines(keys int) (lines []string) {
 	reasons := map[idem.Code]int{}
-	for _, r := range done.Refused {
+	for _, r := range b.Refused {
 		reasons[r.Code]++
 	}
 	for _, code := range slices.Sorted(maps.Keys(reasons)) {
 		lines = append(lines, fmt.Sprintf("unchanged, %s\t%s", code, formatThousands(int64(reasons[code]))))
 	}
-	if left := keys - done.decidedCount(); left > 0 {
+	if left := keys - b.decidedCount(); left > 0 {
 		lines = append(lines, "not decided\t"+formatThousands(int64(left)))
 	}
 	return lines
 }
 
 // bulkResolveExitError returns the error with which the command ends. err is that of resolveInBatches.
-func (a *app) bulkResolveExitError(err error, done *bulkResolveResult, c errorHintSubject) error {
+func (a *app) bulkResolveExitError(err error, done *bulkResolveResult, subject errorHintSubject) error {
 	if err != nil {
-		return a.explainCallError(err, c, outputFormat{})
+		return a.explainCallError(err, subject, outputFormat{})
 	}
 	if len(done.Refused) > 0 {
 		left := pluralize(len(done.Refused), "key was not resolved, and is unchanged",
 			"keys were not resolved, and are unchanged")
-		return &exitError{exitConflict, left, "list the remaining keys: " + c.commandLineWithNamespace("uncertain")}
+		return &exitError{exitConflict, left, "list the remaining keys: " + subject.commandLineWithNamespace("uncertain")}
 	}
 	return nil
 }

@@ -59,10 +59,10 @@ type statsResponse struct {
 }
 
 func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerWithConsistencyFlag) error {
-	c := errorHintSubject{verb: "status"}
+	subject := errorHintSubject{verb: "status"}
 	client, nodes, err := a.findNodeThatKnowsLeader(ctx, client)
 	if err != nil {
-		return a.explainCallError(err, c, client.out)
+		return a.explainCallError(err, subject, client.out)
 	}
 	var cluster idem.ClusterStatus
 	if err := unmarshalResponse(nodes, &cluster); err != nil {
@@ -81,12 +81,12 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 	unlisted, refused := errors.AsType[*apicall.Refusal](err)
 	withoutKeys := refused && unlisted.Problem.Code == idem.CodeUnavailable && !client.out.json
 	if err != nil && !withoutKeys {
-		return a.explainCallError(err, c, client.out)
+		return a.explainCallError(err, subject, client.out)
 	}
 
 	records, err := client.do(ctx, a, "GET", "/v1/stats", nil, 0)
 	if err != nil {
-		return a.explainCallError(err, c, client.out)
+		return a.explainCallError(err, subject, client.out)
 	}
 
 	if client.out.json {
@@ -154,22 +154,22 @@ func (a *app) findNodeThatKnowsLeader(ctx context.Context, client *apiClient) (*
 	var cutOff, stalled *apicall.Response
 	var stalledAt *apiClient
 	for range endpoints {
-		ask := *client
-		ask.endpointList = endpoints[0]
-		r, fault := ask.do(ctx, a, "GET", "/v1/cluster", nil, 0)
+		nodeClient := *client
+		nodeClient.endpointList = endpoints[0]
+		r, fault := nodeClient.do(ctx, a, "GET", "/v1/cluster", nil, 0)
 		var status idem.ClusterStatus
 		if fault == nil {
 			fault = unmarshalResponse(r, &status)
 		}
 
-		ask.endpointList = strings.Join(endpoints, ",")
+		nodeClient.endpointList = strings.Join(endpoints, ",")
 		switch {
 		case fault != nil:
 			err = fault
 		case canCommitWrites(&status):
-			return &ask, r, nil
+			return &nodeClient, r, nil
 		case status.Leader != nil && stalled == nil:
-			stalled, stalledAt = r, &ask
+			stalled, stalledAt = r, &nodeClient
 		case cutOff == nil:
 			cutOff = r
 		}
@@ -254,12 +254,12 @@ func (a *app) printNamespaceStats(stats *statsResponse) error {
 		return nil
 	}
 
-	all := func(name string) int64 {
+	recordCount := func(name string) int64 {
 		n := stats.Namespaces[name]
 		return n.Pending + n.Uncertain + n.Committed + n.Failed + n.Released + n.Cancelled + n.Expired
 	}
 	names := slices.SortedFunc(maps.Keys(stats.Namespaces), func(x, y string) int {
-		return cmp.Or(cmp.Compare(all(y), all(x)), cmp.Compare(x, y))
+		return cmp.Or(cmp.Compare(recordCount(y), recordCount(x)), cmp.Compare(x, y))
 	})
 
 	fmt.Fprintln(a.stdout)
@@ -268,7 +268,7 @@ func (a *app) printNamespaceStats(stats *statsResponse) error {
 		n := stats.Namespaces[name]
 		cells := []string{name}
 		for _, count := range []int64{
-			all(name), n.Pending, n.Uncertain, n.Committed, n.Failed, n.Released + n.Cancelled + n.Expired,
+			recordCount(name), n.Pending, n.Uncertain, n.Committed, n.Failed, n.Released + n.Cancelled + n.Expired,
 		} {
 			cells = append(cells, formatThousands(count))
 		}

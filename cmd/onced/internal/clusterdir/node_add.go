@@ -28,46 +28,46 @@ type Join struct {
 
 // AddNode makes the folder of a new node. It first does everything that can fail here,
 // and only then calls invite, which changes the cluster. former is as for replaceNodeFolderKeepingOld.
-func (f Folder) AddNode(p NodeAddress, j Join, invite func() error) (former string, err error) {
-	more := fmt.Sprintf("# Good for this disk and one hour. Once the node has joined it is not looked at.\njoin = %q\n", j.Token)
+func (f Folder) AddNode(addr NodeAddress, j Join, invite func() error) (former string, err error) {
+	settings := fmt.Sprintf("# Good for this disk and one hour. Once the node has joined it is not looked at.\njoin = %q\n", j.Token)
 	files := map[string][]byte{}
 	if j.CA != "" {
 		authority, caCert, err := readCAFromDir(j.CA)
 		if err != nil {
 			return "", err
 		}
-		pair, err := authority.Issue(pki.Node, p.ID, p.certificateHosts(j.Hosts), time.Now())
+		pair, err := authority.Issue(pki.Node, addr.ID, addr.certificateHosts(j.Hosts), time.Now())
 		if err != nil {
 			return "", newFailedError(err)
 		}
 		files["tls/node.crt"], files["tls/node.key"], files["tls/ca.crt"] = pair.Cert, pair.Key, caCert
-		more = "tls-dir = \"tls\"\n" + more
+		settings = "tls-dir = \"tls\"\n" + settings
 	} else if j.Roots != nil {
 		files["tls/ca.crt"] = j.Roots
-		more = "tls-dir = \"tls\"\n" + more
-	} else if !netaddr.IsLoopback(p.Host) {
-		more = "insecure = true\n" + more
+		settings = "tls-dir = \"tls\"\n" + settings
+	} else if !netaddr.IsLoopback(addr.Host) {
+		settings = "insecure = true\n" + settings
 	}
 	if j.AdminHash != "" {
-		more += fmt.Sprintf("bootstrap-token-hash = %q\n", j.AdminHash)
+		settings += fmt.Sprintf("bootstrap-token-hash = %q\n", j.AdminHash)
 	}
-	files["onced.toml"] = []byte(p.renderNodeConfig(append(j.Members, p.ID+"="+p.At(p.Peer)), more))
+	files["onced.toml"] = []byte(addr.renderNodeConfig(append(j.Members, addr.ID+"="+addr.At(addr.Peer)), settings))
 
 	keys, err := f.readEncryptionKeyFile()
 	if err != nil {
 		return "", err
 	}
-	p.addEncryptionKeyFile(files, "", keys)
+	addr.addEncryptionKeyFile(files, "", keys)
 
 	archive, err := os.ReadFile(filepath.Join(string(f), ArchiveFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", newFailedError(err)
 	}
-	if err == nil && !p.IsPod() {
+	if err == nil && !addr.IsPod() {
 		files[ArchiveFile] = archive
 	}
 
-	fresh := filepath.Join(string(f), p.ID) + ".new"
+	fresh := filepath.Join(string(f), addr.ID) + ".new"
 	defer func() {
 		_ = os.RemoveAll(fresh)
 		_ = os.Remove(string(f)) // only if it is empty
@@ -78,7 +78,7 @@ func (f Folder) AddNode(p NodeAddress, j Join, invite func() error) (former stri
 	if err := invite(); err != nil {
 		return "", err
 	}
-	return f.replaceNodeFolderKeepingOld(p.ID, fresh)
+	return f.replaceNodeFolderKeepingOld(addr.ID, fresh)
 }
 
 // replaceNodeFolderKeepingOld moves the folder fresh to the subfolder id. An existing subfolder is moved to

@@ -76,16 +76,16 @@ func ParseNodeAddresses(args []string) (nodes []NodeAddress, err error) {
 var hostPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?$`)
 
 // ParseNodeAddress parses NODE=HOST[:HTTPPORT[:PEERPORT]].
-func ParseNodeAddress(arg string) (p NodeAddress, err error) {
+func ParseNodeAddress(arg string) (addr NodeAddress, err error) {
 	id, rest, ok := strings.Cut(arg, "=")
 	if !ok {
-		return p, invalidArgumentf("%s: %s", strconv.Quote(arg), nodeSyntaxHint)
+		return addr, invalidArgumentf("%s: %s", strconv.Quote(arg), nodeSyntaxHint)
 	}
 	if err := pki.CheckID(id); err != nil {
-		return p, invalidArgumentf("%s: %v", strconv.Quote(arg), err)
+		return addr, invalidArgumentf("%s: %v", strconv.Quote(arg), err)
 	}
 	if isReservedFolderName(id) {
-		return p, invalidArgumentf("%s: %s is a reserved directory name: use another name", strconv.Quote(arg), id)
+		return addr, invalidArgumentf("%s: %s is a reserved directory name: use another name", strconv.Quote(arg), id)
 	}
 
 	host, ports, _ := strings.Cut(rest, ":")
@@ -93,30 +93,30 @@ func ParseNodeAddress(arg string) (p NodeAddress, err error) {
 		host, ports = inner, strings.TrimPrefix(after, ":")
 	}
 	if !isValidHost(host) {
-		return p, invalidArgumentf("%s: %s is not a host that others can reach: %s",
+		return addr, invalidArgumentf("%s: %s is not a host that others can reach: %s",
 			strconv.Quote(arg), strconv.Quote(host), nodeSyntaxHint)
 	}
 
-	p = NodeAddress{ID: id, Host: host, HTTP: netaddr.DefaultPort}
-	httpText, peerText, two := strings.Cut(ports, ":")
+	addr = NodeAddress{ID: id, Host: host, HTTP: netaddr.DefaultPort}
+	httpText, peerText, hasPeerPort := strings.Cut(ports, ":")
 	if ports != "" {
-		if p.HTTP, err = parsePort(httpText); err != nil {
-			return p, invalidArgumentf("%s: port %s: use 1 to 65535", strconv.Quote(arg), strconv.Quote(httpText))
+		if addr.HTTP, err = parsePort(httpText); err != nil {
+			return addr, invalidArgumentf("%s: port %s: use 1 to 65535", strconv.Quote(arg), strconv.Quote(httpText))
 		}
 	}
 
-	p.Peer = p.HTTP + 1
-	if two {
-		if p.Peer, err = parsePort(peerText); err != nil {
-			return p, invalidArgumentf("%s: port %s: use 1 to 65535", strconv.Quote(arg), strconv.Quote(peerText))
+	addr.Peer = addr.HTTP + 1
+	if hasPeerPort {
+		if addr.Peer, err = parsePort(peerText); err != nil {
+			return addr, invalidArgumentf("%s: port %s: use 1 to 65535", strconv.Quote(arg), strconv.Quote(peerText))
 		}
 	}
-	if p.Peer > math.MaxUint16 {
-		return p, invalidArgumentf("%s: the peer port would be %d: "+
+	if addr.Peer > math.MaxUint16 {
+		return addr, invalidArgumentf("%s: the peer port would be %d: "+
 			"use a lower HTTP port, or name a peer port, as in %s=%s:%d",
-			strconv.Quote(arg), p.Peer, id, p.At(p.HTTP), p.HTTP-1)
+			strconv.Quote(arg), addr.Peer, id, addr.At(addr.HTTP), addr.HTTP-1)
 	}
-	return p, nil
+	return addr, nil
 }
 
 // isValidHost reports whether host is a name or an address by which others could reach a

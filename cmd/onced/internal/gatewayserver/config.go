@@ -97,11 +97,11 @@ func Load(from Source) (*Config, error) {
 	var lines []int
 	c.rules, lines = f.buildRules(text)
 	c.ruleError = func(err error) error {
-		of, ok := errors.AsType[*gateway.RuleError](err)
+		ruleErr, ok := errors.AsType[*gateway.RuleError](err)
 		if !ok || configFile == "" {
 			return configErrorf("%v", err)
 		}
-		return configErrorf("--config %s, line %d: %v", configFile, lines[of.Index], of.Err)
+		return configErrorf("--config %s, line %d: %v", configFile, lines[ruleErr.Index], ruleErr.Err)
 	}
 	if err := f.applyWebhookPresets(c.rules); err != nil {
 		return nil, c.ruleError(err)

@@ -74,41 +74,41 @@ var (
 func Open(r io.Reader) (Next, error) { return importSchema.openRowReader(r) }
 
 func (f *fileSchema) openRowReader(r io.Reader) (Next, error) {
-	s, err := newLineReader(r)
+	lr, err := newLineReader(r)
 	if err != nil {
 		return nil, err
 	}
 
 	var titles []lineAboveHeader
-	for ; len(titles) <= maxLinesAboveHeader; s.skipLine() {
-		line, err := s.peekLine()
+	for ; len(titles) <= maxLinesAboveHeader; lr.skipLine() {
+		line, err := lr.peekLine()
 		if errors.Is(err, io.EOF) {
 			break
 		}
 
 		switch {
 		case jsonStreamPattern.Match(line):
-			return f.newJSONStreamReader(s), nil
+			return f.newJSONStreamReader(lr), nil
 		case err != nil:
-			return nil, fatalReadError(s.lines+1, err)
+			return nil, fatalReadError(lr.lines+1, err)
 		case bytes.HasPrefix(bytes.TrimSpace(line), []byte("{")):
-			return f.newJSONLinesReader(s), nil
+			return f.newJSONLinesReader(lr), nil
 		case decorationPattern.Match(line):
 			continue
 		case f.hasVerdictColumn() && outcomeLinePattern.Match(line):
 			return nil, fmt.Errorf("line %d is an outcome, and no line above it names the columns, "+
-				"as in %s,verdict,response", s.lines+1, f.requiredColumns[0])
+				"as in %s,verdict,response", lr.lines+1, f.requiredColumns[0])
 		}
 
-		t, err := f.newTableReader(s, string(line))
+		t, err := f.newTableReader(lr, string(line))
 		if err != nil {
-			return nil, fmt.Errorf("line %d %w", s.lines+1, err)
+			return nil, fmt.Errorf("line %d %w", lr.lines+1, err)
 		}
 		if t != nil {
-			s.skipLine()
+			lr.skipLine()
 			return t.nextRow, t.refuseRowsAboveHeader(titles)
 		}
-		titles = append(titles, lineAboveHeader{s.lines + 1, string(line)})
+		titles = append(titles, lineAboveHeader{lr.lines + 1, string(line)})
 	}
 
 	if len(titles) == 0 {

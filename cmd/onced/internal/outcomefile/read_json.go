@@ -27,17 +27,17 @@ func (f *fileSchema) newJSONLinesReader(s *lineReader) Next {
 }
 
 // newJSONStreamReader reads objects, and arrays of them, wherever their lines end.
-func (f *fileSchema) newJSONStreamReader(s *lineReader) Next {
+func (f *fileSchema) newJSONStreamReader(lr *lineReader) Next {
 	// fillRowFromJSON refuses these two, for one row only.
 	lenient := []jsontext.Options{jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true)}
-	in := jsontext.NewDecoder(s, lenient...)
-	ends := func(text []byte) int { return bytes.Count(text, []byte("\n")) }
+	in := jsontext.NewDecoder(lr, lenient...)
+	countNewlines := func(text []byte) int { return bytes.Count(text, []byte("\n")) }
 
 	return func() (Row, error) {
 		for {
-			s.rowBytesLeft = maxRowBytes
+			lr.rowBytesLeft = maxRowBytes
 			kind := in.PeekKind()
-			r := Row{Line: s.lines + 1 - ends(bytes.TrimLeft(in.UnreadBuffer(), ", \t\r\n"))}
+			r := Row{Line: lr.lines + 1 - countNewlines(bytes.TrimLeft(in.UnreadBuffer(), ", \t\r\n"))}
 			if kind == ']' || kind == '[' && in.StackDepth() == 0 {
 				if _, err := in.ReadToken(); err != nil {
 					return r, fatalReadError(r.Line, err)
@@ -47,15 +47,15 @@ func (f *fileSchema) newJSONStreamReader(s *lineReader) Next {
 
 			value, err := in.ReadValue()
 			if err != nil && in.StackDepth() == 0 && decorationPattern.Match(in.UnreadBuffer()) {
-				if s.rowBytesLeft > 0 && len(bytes.TrimSpace(in.UnreadBuffer())) > 0 { // a row count
-					in.Reset(s, lenient...)
+				if lr.rowBytesLeft > 0 && len(bytes.TrimSpace(in.UnreadBuffer())) > 0 { // a row count
+					in.Reset(lr, lenient...)
 					continue
 				}
 			}
 			if err != nil {
 				return r, fatalReadError(r.Line, err)
 			}
-			return f.validateRow(&r, ends(value), f.fillRowFromJSON(&r, value))
+			return f.validateRow(&r, countNewlines(value), f.fillRowFromJSON(&r, value))
 		}
 	}
 }

@@ -26,9 +26,9 @@ type tableReader struct {
 }
 
 // newTableReader returns nil if header is some other line.
-func (f *fileSchema) newTableReader(s *lineReader, header string) (*tableReader, error) {
+func (f *fileSchema) newTableReader(lr *lineReader, header string) (*tableReader, error) {
 	for _, separator := range []string{",", ";", "\t", "|"} {
-		t := &tableReader{lineReader: s, fileSchema: f, header: strings.TrimRight(header, "\r\n"), separator: separator}
+		t := &tableReader{lineReader: lr, fileSchema: f, header: strings.TrimRight(header, "\r\n"), separator: separator}
 		names := t.splitHeader()
 		for _, name := range names {
 			t.columns = append(t.columns, normalizeColumnName(name))
@@ -55,7 +55,7 @@ func (f *fileSchema) newTableReader(s *lineReader, header string) (*tableReader,
 		}
 
 		t.aligned = strings.Contains(header, " | ")
-		t.csvReader = csv.NewReader(s)
+		t.csvReader = csv.NewReader(lr)
 		t.csvReader.Comma, t.csvReader.FieldsPerRecord = rune(separator[0]), -1
 		t.csvReader.TrimLeadingSpace = strings.Contains(header, ", ") || strings.Contains(header, "; ")
 		return t, nil
@@ -168,7 +168,7 @@ func (t *tableReader) fillRow(r *Row, cells []string, escapes bool) (fault error
 
 	for i, col := range t.columns {
 		var err error
-		cell, name := cells[i], col == "key" || col == "caller"
+		cell, isName := cells[i], col == "key" || col == "caller"
 		switch {
 		case t.ignoresColumn(col) || col == "" && cell == "":
 			continue
@@ -176,7 +176,7 @@ func (t *tableReader) fillRow(r *Row, cells []string, escapes bool) (fault error
 			err = fmt.Errorf("column %d has a value and no name", i+1)
 		case cell == "NULL" || cell == `\N`:
 			cell = ""
-		case name && spreadsheetDamagePattern.MatchString(cell):
+		case isName && spreadsheetDamagePattern.MatchString(cell):
 			err = fmt.Errorf("the %s %.40s looks like a spreadsheet's rounded number, formula or error: "+
 				"export the column as text, or use JSON if it was sent so", col, cell)
 		case t.readColumns != nil && col == "response" && spreadsheetDamagePattern.MatchString(cell):
@@ -184,7 +184,7 @@ func (t *tableReader) fillRow(r *Row, cells []string, escapes bool) (fault error
 				"format the column as text", cell)
 		case escapes && col == "response" && !isValidJSON(cell):
 			cell = unescape.Replace(cell)
-		case escapes && strings.Contains(cell, `\\`) && (name || isValidJSON(unescape.Replace(cell))):
+		case escapes && strings.Contains(cell, `\\`) && (isName || isValidJSON(unescape.Replace(cell))):
 			err = fmt.Errorf(`the %s has \\, which between tabs may be one backslash or two: export CSV or JSON`, col)
 		}
 		fault = cmp.Or(fault, err, t.set(r, col, cell))

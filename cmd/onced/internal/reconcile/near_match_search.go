@@ -110,14 +110,14 @@ func (s *nearMatchSearch) addKeysNotInLedger(requestsByKey map[customerAndKey]*l
 // findSimilarLedgerRow returns a reason and the line of a row that could be the effect of n, which
 // the ledger lacks. The reason is empty if there is no such row.
 func (s *nearMatchSearch) findSimilarLedgerRow(n customerAndKey, ownCustomer bool) (Reason, int) {
-	like, key := n.normalized(), n.key()
-	if line := s.names[like]; line > 0 {
+	normalized, key := n.normalized(), n.key()
+	if line := s.names[normalized]; line > 0 {
 		return nearMatch, line
 	}
-	if line := s.strays[like.key()]; line > 0 && line == s.keys[like.key()] {
+	if line := s.strays[normalized.key()]; line > 0 && line == s.keys[normalized.key()] {
 		return otherCustomer, line
 	}
-	if line := s.keys[like.key()]; line > 0 && !ownCustomer {
+	if line := s.keys[normalized.key()]; line > 0 && !ownCustomer {
 		return otherCustomer, line
 	}
 
@@ -130,7 +130,7 @@ func (s *nearMatchSearch) findSimilarLedgerRow(n customerAndKey, ownCustomer boo
 		}
 	}
 
-	if line := s.values[like.customer()]; line > 0 && evaluated.MatchString(key) {
+	if line := s.values[normalized.customer()]; line > 0 && evaluated.MatchString(key) {
 		return nearMatch, line
 	}
 	if line := lineOfAnySpelling(s.keyless, append(spellingsOfUncertainKey(n.customer()), "")); line > 0 {

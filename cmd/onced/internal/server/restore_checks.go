@@ -171,12 +171,12 @@ func (r *RestoreChecker) refusalForRunningNodes(o cluster.Outline, running []clu
 		return nil
 	}
 
-	voters, left := 0, 0
+	voters, runningVoters := 0, 0
 	for _, m := range members {
 		if !m.Learner {
 			voters++
 			if slices.Contains(former, m.ID) || o.FromDisk && m.ID == o.Self.ID {
-				left++
+				runningVoters++
 			}
 		}
 	}
@@ -184,7 +184,7 @@ func (r *RestoreChecker) refusalForRunningNodes(o cluster.Outline, running []clu
 	found := fmt.Sprintf("cluster %s still runs on %s",
 		o.ClusterID, strings.Join(slices.Compact(slices.Sorted(slices.Values(former))), ", "))
 	switch {
-	case left <= voters/2:
+	case runningVoters <= voters/2:
 		r.Warn(found + ", without a majority. That data may be newer: stop the node, and inspect it with onced recover")
 		return nil
 	case o.FromDisk:

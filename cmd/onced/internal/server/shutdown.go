@@ -31,10 +31,10 @@ var errStopHangs = &cluster.HaltError{ExitCode: cluster.ExitStalled, Err: fmt.Er
 func (i *Instance) stop(delay time.Duration, halted <-chan *cluster.HaltError, logger *slog.Logger) error {
 	logger.Info("stopping: not ready from now on, serving for the drain delay", "delay", delay)
 	hangs := time.After(delay + stopTimeout)
-	left := make(chan struct{})
-	go func() { defer close(left); i.announceShutdownAndWait(delay) }()
+	drained := make(chan struct{})
+	go func() { defer close(drained); i.announceShutdownAndWait(delay) }()
 	select {
-	case <-left:
+	case <-drained:
 	case <-hangs:
 		return errStopHangs
 	case e := <-halted:

@@ -82,18 +82,18 @@ func (c *Config) recoveryAdviceForOldData(own cluster.Standing, old *cluster.Old
 		}
 	}
 
-	voters, left := 0, 0
+	voters, runningVoters := 0, 0
 	for _, m := range members {
 		if !m.Learner {
 			voters++
 		}
 		if !m.Learner && slices.Contains(running, m.ID) {
-			left++
+			runningVoters++
 		}
 	}
 
 	names := strings.Join(running, ", ")
-	majority, current := left > voters/2, best.Progress >= old.Had
+	majority, current := runningVoters > voters/2, best.Progress >= old.Had
 	switch {
 	case majority && current:
 		// A majority of old copies writes new entries, so its index proves nothing.
@@ -109,11 +109,11 @@ func (c *Config) recoveryAdviceForOldData(own cluster.Standing, old *cluster.Old
 
 	gone := cmp.Or(strings.Join(otherMemberIDs(own), ","), "none")
 	where, last := "on ONE of them ", "recover from this data: onced recover"+c.Flags+" --gone "+gone
-	archived, unread := c.lastArchivedIndex(own.ClusterID)
+	archived, archiveErr := c.lastArchivedIndex(own.ClusterID)
 	switch b := c.newestBackupIgnoringErrors(own.ClusterID); {
-	case unread != nil: // any other way might forget outcomes that the archive has
+	case archiveErr != nil: // any other way might forget outcomes that the archive has
 		where, last = "", fmt.Sprintf("find out whether the archive is newer (%v): onced backup inspect %s",
-			unread, cmdline.Quote(c.archive.Target.String()))+
+			archiveErr, cmdline.Quote(c.archive.Target.String()))+
 			"\n  once it can be read, start this node again: it then says what to do. "+
 			"If the archive is lost for good, see docs/repair/old-data.md"
 	case archived > max(old.Has, best.Progress, b.Index):
@@ -124,7 +124,7 @@ func (c *Config) recoveryAdviceForOldData(own cluster.Standing, old *cluster.Old
 	case b.Index > old.Has:
 		last = "empty the data directory, and restore the newer backup: onced backup restore " + cmdline.Quote(b.Path) + c.Flags
 	}
-	if unread == nil {
+	if archiveErr == nil {
 		last += "\n  the namespaces are then held, until you have imported what ran since"
 	}
 
