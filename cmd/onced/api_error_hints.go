@@ -211,7 +211,8 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 		return "see the namespace's current caller rule: onced ns get " + subject.namespace
 	case idem.CodeStaleVersion:
 		if subject.verb == "ns set" {
-			return "the policy was changed concurrently: review it, then set it again: onced ns get " + subject.namespace
+			return "the policy was changed concurrently: review it, then set it again: " +
+				"onced ns get " + subject.namespace
 		}
 		return inspectHint
 	case idem.CodeStaleToken, idem.CodeAlreadySettled, idem.CodeDuplicate, idem.CodeCancelled:

@@ -205,7 +205,8 @@ func (o *devOptions) bindPorts() (b *localcluster.Block, notice string, err erro
 		if port != 0 && port != savedPort {
 			return nil, "", &exitError{
 				exitRefused,
-				fmt.Sprintf("the data in %s was created with --port %d, which is part of the nodes' addresses", o.dataDir, savedPort),
+				fmt.Sprintf("the data in %s was created with --port %d, which is part of the nodes' addresses",
+					o.dataDir, savedPort),
 				"omit --port, or use another --data-dir",
 			}
 		}

@@ -120,7 +120,9 @@ func (a *app) printEventsFromOneNode(
 	}
 	defer res.Stream.Close()
 
-	idleTimer := time.AfterFunc(eventStreamIdleTimeout, func() { cancel(fmt.Errorf("no data for %s", eventStreamIdleTimeout)) })
+	idleTimer := time.AfterFunc(eventStreamIdleTimeout, func() {
+		cancel(fmt.Errorf("no data for %s", eventStreamIdleTimeout))
+	})
 	defer idleTimer.Stop()
 	leaderlessTimer := time.AfterFunc(leaderlessTimeout, func() { cancel(errors.New("the node has no leader")) })
 	leaderlessTimer.Stop()

@@ -286,7 +286,8 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 				fmt.Sprintf("exec sent SIGTERM to the command, which may have done some or all of its work, "+
 					"and did not record its %v: %v", u.Err, child.StoppedFor),
 				"check that none of its processes is left; " +
-					"then see whether another attempt has the key, or it needs a verdict: onced key get " + o.key + nsFlag,
+					"then see whether another attempt has the key, or it needs a verdict: " +
+					"onced key get " + o.key + nsFlag,
 			}
 		}
 		if child.Redriven || !child.Started {

@@ -102,7 +102,9 @@ func (l *keyLookup) storedKeyForWrite(ctx context.Context, namespace string, k s
 
 // findStoredKeyOfSent returns subject with the stored key that the record of k has, or would get. As in a
 // reserve, a released record counts only if there is no other.
-func (l *keyLookup) findStoredKeyOfSent(ctx context.Context, subject errorHintSubject, k sentkey.Key) (errorHintSubject, error) {
+func (l *keyLookup) findStoredKeyOfSent(
+	ctx context.Context, subject errorHintSubject, k sentkey.Key,
+) (errorHintSubject, error) {
 	own := k.NamesToSearch()
 	names := own
 	if k.Caller != "" {

@@ -78,7 +78,8 @@ func fetchNodeCertificateChain(ctx context.Context, transport http.RoundTripper,
 // about the certificate. onced signs only with the authority that has signed the running
 // nodes. ca is the value of --ca.
 func (a *app) chooseCertificateIssuer(
-	join *clusterdir.Join, shown clusterdir.PresentedChains, f clusterdir.Folder, ca string, addr clusterdir.NodeAddress,
+	join *clusterdir.Join, shown clusterdir.PresentedChains, f clusterdir.Folder, ca string,
+	addr clusterdir.NodeAddress,
 ) (note string, err error) {
 	dir := cmp.Or(ca, filepath.Join(string(f), "ca"))
 	unfit := shown.CheckAuthority(dir)

@@ -398,7 +398,8 @@ func (a *app) printDataPlaneResponse(
 	}
 	if response.Token != "" {
 		a.lostOutputHint = fmt.Sprintf("claimed: key %s, token %s\n  run it and commit, or release it: %s",
-			key, response.Token, subject.commandLineWithNamespace(fmt.Sprintf("release %s --token %s", key, response.Token)))
+			key, response.Token,
+			subject.commandLineWithNamespace(fmt.Sprintf("release %s --token %s", key, response.Token)))
 	}
 	if response.Token != "" && response.Redrives > 0 {
 		a.lostOutputHint = fmt.Sprintf("claimed again: key %s, token %s\n  run it with the effect id %s and commit, or: %s",

@@ -258,7 +258,8 @@ func (a *app) resolveByProbe(ctx context.Context, api *apiClient, subject errorH
 		return err
 	}
 	if err := idem.CheckProbe(p.url); err != nil {
-		return usageErrorf("--probe %s: use a URL such as http://127.0.0.1:8080/orders/by-key/%s", quote(p.url), subject.key)
+		return usageErrorf("--probe %s: use a URL such as http://127.0.0.1:8080/orders/by-key/%s",
+			quote(p.url), subject.key)
 	}
 	question := &client.Question{URL: p.url}
 	if p.headerFile != "" {

@@ -271,7 +271,9 @@ func (a *app) bulkResolveExitError(err error, done *bulkResolveResult, subject e
 	if len(done.Refused) > 0 {
 		left := pluralize(len(done.Refused), "key was not resolved, and is unchanged",
 			"keys were not resolved, and are unchanged")
-		return &exitError{exitConflict, left, "list the remaining keys: " + subject.commandLineWithNamespace("uncertain")}
+		return &exitError{
+			exitConflict, left, "list the remaining keys: " + subject.commandLineWithNamespace("uncertain"),
+		}
 	}
 	return nil
 }

@@ -29,7 +29,8 @@ type Join struct {
 // AddNode makes the folder of a new node. It first does everything that can fail here,
 // and only then calls invite, which changes the cluster. former is as for replaceNodeFolderKeepingOld.
 func (f Folder) AddNode(addr NodeAddress, j Join, invite func() error) (former string, err error) {
-	settings := fmt.Sprintf("# Good for this disk and one hour. Once the node has joined it is not looked at.\njoin = %q\n", j.Token)
+	settings := fmt.Sprintf("# Good for this disk and one hour. Once the node has joined it is not looked at.\n"+
+		"join = %q\n", j.Token)
 	files := map[string][]byte{}
 	if j.CA != "" {
 		authority, caCert, err := readCAFromDir(j.CA)

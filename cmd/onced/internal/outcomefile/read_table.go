@@ -28,7 +28,9 @@ type tableReader struct {
 // newTableReader returns nil if header is some other line.
 func (f *fileSchema) newTableReader(lr *lineReader, header string) (*tableReader, error) {
 	for _, separator := range []string{",", ";", "\t", "|"} {
-		t := &tableReader{lineReader: lr, fileSchema: f, header: strings.TrimRight(header, "\r\n"), separator: separator}
+		t := &tableReader{
+			lineReader: lr, fileSchema: f, header: strings.TrimRight(header, "\r\n"), separator: separator,
+		}
 		names := t.splitHeader()
 		for _, name := range names {
 			t.columns = append(t.columns, normalizeColumnName(name))
