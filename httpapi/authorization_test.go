@@ -15,11 +15,11 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// guardedEdge returns an edge with credentials and the namespaces a and b. root is the
+// startServerWithAuth returns a server with credentials and the namespaces a and b. root is the
 // token of an admin of all namespaces.
-func guardedEdge(t testing.TB, options ...func(*Options)) (e *edge, root string) {
+func startServerWithAuth(t testing.TB, options ...func(*Options)) (ts *testServer, root string) {
 	t.Helper()
-	e = newEdge(t, append(options, func(o *Options) {
+	ts = startTestServer(t, append(options, func(o *Options) {
 		node := o.Node.(*fakeNode)
 		o.Credentials = func() *fsm.Credentials {
 			node.mu.Lock()
@@ -28,35 +28,35 @@ func guardedEdge(t testing.TB, options ...func(*Options)) (e *edge, root string)
 		}
 	})...)
 	root = NewSecret(fsm.RoleAdmin)
-	source := e.srv.access.credentials
-	e.srv.access.credentials = nil
-	e.do("POST", "/v1/tokens", `{"name":"admin","role":"admin","namespaces":["*"],"secretHash":"`+hexOf(root)+`"}`).ok(201)
-	e.srv.access.credentials = source
+	source := ts.srv.access.credentials
+	ts.srv.access.credentials = nil
+	ts.request("POST", "/v1/tokens", `{"name":"admin","role":"admin","namespaces":["*"],"secretHash":"`+secretHashHex(root)+`"}`).wantStatus(201)
+	ts.srv.access.credentials = source
 	for _, ns := range []string{"a", "b"} {
-		e.do("PUT", "/v1/namespaces/"+ns, `{}`, bearing(root)...).ok(201)
+		ts.request("PUT", "/v1/namespaces/"+ns, `{}`, bearerHeader(root)...).wantStatus(201)
 	}
-	return e, root
+	return ts, root
 }
 
-func bearing(token string) []string { return []string{"Authorization", "Bearer " + token} }
+func bearerHeader(token string) []string { return []string{"Authorization", "Bearer " + token} }
 
 // secretLength is the length of every token: 32 bytes are 43 characters.
 const secretLength = len("onced_a_") + 43
 
-// token creates a credential and returns its secret.
-func (e *edge) token(root, name, role, namespaces string) string {
-	e.t.Helper()
-	g := e.do("POST", "/v1/tokens", `{"name":"`+name+`","role":"`+role+`","namespaces":["`+strings.ReplaceAll(namespaces, ",", `","`)+`"]}`, bearing(root)...).ok(201)
-	if secret := g.str("secret"); len(secret) == secretLength {
+// createAPIToken creates a credential and returns its secret.
+func (ts *testServer) createAPIToken(root, name, role, namespaces string) string {
+	ts.t.Helper()
+	resp := ts.request("POST", "/v1/tokens", `{"name":"`+name+`","role":"`+role+`","namespaces":["`+strings.ReplaceAll(namespaces, ",", `","`)+`"]}`, bearerHeader(root)...).wantStatus(201)
+	if secret := resp.stringAt("secret"); len(secret) == secretLength {
 		return secret
 	}
-	e.t.Fatalf("the new credential has no secret of %d characters: %s", secretLength, g.raw)
+	ts.t.Fatalf("the new credential has no secret of %d characters: %s", secretLength, resp.raw)
 	return ""
 }
 
-// weakest is the least access that each route accepts: a role in the path's namespace,
+// minRoleByRoute is the least access that each route accepts: a role in the path's namespace,
 // in any namespace, or in all ("*"). It is the table of docs/security/access.md.
-var weakest = map[string]string{
+var minRoleByRoute = map[string]string{
 	"record_get": "read", "record_list": "read", "namespace_get": "read",
 	"reserve": "write", "commit": "write", "fail": "write", "release": "write", "extend": "write",
 	"doubt": "write", "abandon": "write", "cancel": "write", "batch": "write",
@@ -75,18 +75,18 @@ var weakest = map[string]string{
 // exactly that.
 func TestEveryRouteAsksForItsRole(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
-	e.srv.EndStreams() // otherwise the event stream never ends
+	ts, root := startServerWithAuth(t)
+	ts.srv.EndStreams() // otherwise the event stream never ends
 
 	roles := []string{"read", "write", "operator", "admin"}
 	tokens := map[string]string{}
 	for _, role := range roles {
-		tokens[role+" a"] = e.token(root, role+"-a", role, "a")
-		tokens[role+" b"] = e.token(root, role+"-b", role, "b")
-		tokens[role+" *"] = e.token(root, role+"-all", role, "*")
+		tokens[role+" a"] = ts.createAPIToken(root, role+"-a", role, "a")
+		tokens[role+" b"] = ts.createAPIToken(root, role+"-b", role, "b")
+		tokens[role+" *"] = ts.createAPIToken(root, role+"-all", role, "*")
 	}
 
-	for _, rt := range e.srv.routes {
+	for _, rt := range ts.srv.routes {
 		for _, m := range rt.methods {
 			path := strings.NewReplacer("{ns}", "a", "{key}", "order-0001", "{name}", "nobody", "{node}", "n9", "{file}", "main.js").Replace(rt.path)
 			call := func(token string) int {
@@ -95,12 +95,12 @@ func TestEveryRouteAsksForItsRole(t *testing.T) {
 					body = `{"nothing":1}`
 				}
 				if token != "" {
-					headers = bearing(token)
+					headers = bearerHeader(token)
 				}
-				return e.do(m.verb, path, body, headers...).status
+				return ts.request(m.verb, path, body, headers...).status
 			}
 
-			least, known := weakest[m.name]
+			least, known := minRoleByRoute[m.name]
 			if !known {
 				t.Errorf("the route %s is missing from minRoleByRoute", m.name)
 				continue
@@ -140,23 +140,23 @@ func TestEveryRouteAsksForItsRole(t *testing.T) {
 // is in it.
 func TestForbiddenIsTheSameForWhatIsThereAndWhatIsNot(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t, func(o *Options) { o.NewID = func() string { return "the-same-id-0001" } })
-	token := e.token(root, "gateway", "operator", "a")
-	e.do("POST", "/v1/namespaces/b/reserve", `{"key":"order-0001"}`, bearing(root)...).ok(201)
+	ts, root := startServerWithAuth(t, func(o *Options) { o.NewID = func() string { return "the-same-id-0001" } })
+	token := ts.createAPIToken(root, "gateway", "operator", "a")
+	ts.request("POST", "/v1/namespaces/b/reserve", `{"key":"order-0001"}`, bearerHeader(root)...).wantStatus(201)
 	for _, verb := range []string{"GET", "POST"} {
-		var first *got
+		var first *testResponse
 		for _, path := range []string{"b/records/order-0001", "b/records/order-0002", "nosuch/records/order-0001"} {
 			body := ""
 			if verb == "POST" {
 				path, body = strings.Split(path, "/")[0]+"/resolve", `{"key":"`+path[len(path)-10:]+`"}`
 			}
-			g := e.do(verb, "/v1/namespaces/"+path, body, bearing(token)...).problem(403, idem.CodeForbidden)
-			g.header.Del("Date")
+			resp := ts.request(verb, "/v1/namespaces/"+path, body, bearerHeader(token)...).wantProblem(403, idem.CodeForbidden)
+			resp.header.Del("Date")
 			if first == nil {
-				first = g
+				first = resp
 			}
-			if g.raw != first.raw || len(g.header) != len(first.header) {
-				t.Errorf("%s %s: the refusal reveals whether the record exists: got\n%s%v\nwant\n%s%v", verb, path, g.raw, g.header, first.raw, first.header)
+			if resp.raw != first.raw || len(resp.header) != len(first.header) {
+				t.Errorf("%s %s: the refusal reveals whether the record exists: got\n%s%v\nwant\n%s%v", verb, path, resp.raw, resp.header, first.raw, first.header)
 			}
 		}
 	}
@@ -165,21 +165,21 @@ func TestForbiddenIsTheSameForWhatIsThereAndWhatIsNot(t *testing.T) {
 // A batch allows nothing that the caller may not do in a single call.
 func TestBatchChecksTheRoleOfEachOperation(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
-	token := e.token(root, "gateway", "write", "a")
-	holder := e.do("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearing(token)...).ok(201).str("token")
-	e.do("POST", "/v1/namespaces/a/doubt", `{"key":"order-0001","token":"`+holder+`"}`, bearing(token)...).ok(200)
+	ts, root := startServerWithAuth(t)
+	token := ts.createAPIToken(root, "gateway", "write", "a")
+	holder := ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearerHeader(token)...).wantStatus(201).stringAt("token")
+	ts.request("POST", "/v1/namespaces/a/doubt", `{"key":"order-0001","token":"`+holder+`"}`, bearerHeader(token)...).wantStatus(200)
 	resolve := `{"op":"resolve","key":"order-0001","token":"` + holder + `","verdict":"committed","reason":"so","actor":"ann"}`
-	g := e.do("POST", "/v1/namespaces/a/batch", `{"operations":[`+resolve+`,{"op":"reserve","key":"order-0002"}]}`, bearing(token)...).ok(200)
-	results := g.at("results").([]any)
+	resp := ts.request("POST", "/v1/namespaces/a/batch", `{"operations":[`+resolve+`,{"op":"reserve","key":"order-0002"}]}`, bearerHeader(token)...).wantStatus(200)
+	results := resp.valueAt("results").([]any)
 	if first := results[0].(map[string]any); first["status"] != 403.0 || !strings.Contains(first["body"].(map[string]any)["detail"].(string), "operations[0]: the API token") {
 		t.Errorf("resolve in a batch with the role write = %v, want 403 that names the item", first)
 	}
 	if second := results[1].(map[string]any); second["status"] != 201.0 {
 		t.Errorf("reserve after a forbidden item of its batch = %v, want 201", second)
 	}
-	if g := e.do("GET", "/v1/namespaces/a/records/order-0001", "", bearing(root)...); g.str("status") != "uncertain" {
-		t.Errorf("record after a forbidden resolve = %s, want it still uncertain", g.raw)
+	if resp := ts.request("GET", "/v1/namespaces/a/records/order-0001", "", bearerHeader(root)...); resp.stringAt("status") != "uncertain" {
+		t.Errorf("record after a forbidden resolve = %s, want it still uncertain", resp.raw)
 	}
 }
 
@@ -187,21 +187,21 @@ func TestBatchChecksTheRoleOfEachOperation(t *testing.T) {
 // resolve the record, and only when they need it.
 func TestWhoSeesTheSecretsOfARecord(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
-	holder := e.do("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001","holder":"host 1"}`, bearing(root)...).ok(201).str("token")
+	ts, root := startServerWithAuth(t)
+	holder := ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001","holder":"host 1"}`, bearerHeader(root)...).wantStatus(201).stringAt("token")
 	for _, state := range []string{"pending", "uncertain"} {
 		if state == "uncertain" {
-			e.do("POST", "/v1/namespaces/a/doubt", `{"key":"order-0001","token":"`+holder+`"}`, bearing(root)...).ok(200)
+			ts.request("POST", "/v1/namespaces/a/doubt", `{"key":"order-0001","token":"`+holder+`"}`, bearerHeader(root)...).wantStatus(200)
 		}
 		for role, sees := range map[string]bool{"read": false, "write": false, "operator": state == "uncertain", "admin": true} {
-			token := e.token(root, role+"-"+state, role, "a")
-			g := e.do("GET", "/v1/namespaces/a/records/order-0001", "", bearing(token)...).ok(200)
-			if (g.str("token") == holder) != sees || (g.str("attemptId") != "") != sees {
-				t.Errorf("%s record read with the role %s = %s, want token and attemptId shown = %t", state, role, g.raw, sees)
+			token := ts.createAPIToken(root, role+"-"+state, role, "a")
+			resp := ts.request("GET", "/v1/namespaces/a/records/order-0001", "", bearerHeader(token)...).wantStatus(200)
+			if (resp.stringAt("token") == holder) != sees || (resp.stringAt("attemptId") != "") != sees {
+				t.Errorf("%s record read with the role %s = %s, want token and attemptId shown = %t", state, role, resp.raw, sees)
 			}
 			if role != "read" && state == "pending" {
-				busy := e.do("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearing(token)...).problem(409, idem.CodeInFlight)
-				if (busy.at("record", "holder") != nil) != (role != "write") {
+				busy := ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearerHeader(token)...).wantProblem(409, idem.CodeInFlight)
+				if (busy.valueAt("record", "holder") != nil) != (role != "write") {
 					t.Errorf("in-flight problem for the role %s = %s, want the holder shown only to operators and admins", role, busy.raw)
 				}
 			}
@@ -212,14 +212,14 @@ func TestWhoSeesTheSecretsOfARecord(t *testing.T) {
 // Lists contain what the caller may see, and nothing else.
 func TestListsKeepToTheCallersNamespaces(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
-	e.do("PUT", "/v1/namespaces/c", `{}`, bearing(root)...).ok(201)
-	admin := e.token(root, "of-a-and-c", "admin", "a,c")
-	e.token(root, "of-b", "read", "b")
-	e.token(root, "of-c", "read", "c")
+	ts, root := startServerWithAuth(t)
+	ts.request("PUT", "/v1/namespaces/c", `{}`, bearerHeader(root)...).wantStatus(201)
+	admin := ts.createAPIToken(root, "of-a-and-c", "admin", "a,c")
+	ts.createAPIToken(root, "of-b", "read", "b")
+	ts.createAPIToken(root, "of-c", "read", "c")
 
-	names := func(g *got, list string) (names string) {
-		for _, x := range g.ok(200).at(list).([]any) {
+	names := func(resp *testResponse, list string) (names string) {
+		for _, x := range resp.wantStatus(200).valueAt(list).([]any) {
 			m := x.(map[string]any)
 			if name, ok := m["name"].(string); ok {
 				names += name + " "
@@ -230,85 +230,87 @@ func TestListsKeepToTheCallersNamespaces(t *testing.T) {
 		return names
 	}
 
-	if got := names(e.do("GET", "/v1/namespaces", "", bearing(admin)...), "namespaces"); got != "a c " {
+	if got := names(ts.request("GET", "/v1/namespaces", "", bearerHeader(admin)...), "namespaces"); got != "a c " {
 		t.Errorf("namespaces listed for an admin of a and c = %q, want a and c", got)
 	}
-	page := e.do("GET", "/v1/namespaces?limit=1", "", bearing(admin)...)
-	if got := names(page, "namespaces"); got != "a " || page.str("nextCursor") != "a" {
+	page := ts.request("GET", "/v1/namespaces?limit=1", "", bearerHeader(admin)...)
+	if got := names(page, "namespaces"); got != "a " || page.stringAt("nextCursor") != "a" {
 		t.Errorf("first page of namespaces = %s, want only a, with the cursor a", page.raw)
 	}
-	if got := names(e.do("GET", "/v1/namespaces?cursor=a", "", bearing(admin)...), "namespaces"); got != "c " {
+	if got := names(ts.request("GET", "/v1/namespaces?cursor=a", "", bearerHeader(admin)...), "namespaces"); got != "c " {
 		t.Errorf("second page of namespaces = %q, want only c", got)
 	}
 
-	if got := names(e.do("GET", "/v1/tokens", "", bearing(admin)...), "tokens"); got != "of-a-and-c of-c " {
+	if got := names(ts.request("GET", "/v1/tokens", "", bearerHeader(admin)...), "tokens"); got != "of-a-and-c of-c " {
 		t.Errorf("credentials listed for an admin of a and c = %q, want of-a-and-c and of-c", got)
 	}
-	if got := names(e.do("GET", "/v1/audit?limit=1", "", bearing(admin)...), "entries"); got != "a " {
+	if got := names(ts.request("GET", "/v1/audit?limit=1", "", bearerHeader(admin)...), "entries"); got != "a " {
 		t.Errorf("namespaces on the first audit page = %q, want only a", got)
 	}
-	if got := names(e.do("GET", "/v1/audit", "", bearing(admin)...), "entries"); got != "a c " {
+	if got := names(ts.request("GET", "/v1/audit", "", bearerHeader(admin)...), "entries"); got != "a c " {
 		t.Errorf("namespaces in the audit trail for an admin of a and c = %q, want a and c", got)
 	}
 
-	stats := e.do("GET", "/v1/stats", "", bearing(admin)...).ok(200).at("namespaces").(map[string]any)
+	stats := ts.request("GET", "/v1/stats", "", bearerHeader(admin)...).wantStatus(200).valueAt("namespaces").(map[string]any)
 	if len(stats) != 2 || stats["a"] == nil || stats["c"] == nil {
 		t.Errorf("stats for an admin of a and c = %v, want only a and c", stats)
 	}
 
 	// Credentials that it may not manage are reported as not found, and it cannot
 	// create namespaces.
-	e.do("DELETE", "/v1/tokens/of-b", "", bearing(admin)...).problem(404, idem.CodeCredentialNotFound)
-	e.do("POST", "/v1/tokens", `{"name":"more","role":"read","namespaces":["*"]}`, bearing(admin)...).problem(403, idem.CodeForbidden)
-	e.do("PUT", "/v1/namespaces/a", `{"ttl":"2h"}`, bearing(admin)...).ok(200)
-	early := e.token(root, "early", "admin", "a")
-	e.do("DELETE", "/v1/namespaces/a?force=true", "", bearing(root)...).ok(204)
-	e.do("PUT", "/v1/namespaces/a", `{}`, bearing(early)...).problem(410, idem.CodeNamespaceRetired)
+	ts.request("DELETE", "/v1/tokens/of-b", "", bearerHeader(admin)...).wantProblem(404, idem.CodeCredentialNotFound)
+	ts.request("POST", "/v1/tokens", `{"name":"more","role":"read","namespaces":["*"]}`, bearerHeader(admin)...).wantProblem(403, idem.CodeForbidden)
+	ts.request("PUT", "/v1/namespaces/a", `{"ttl":"2h"}`, bearerHeader(admin)...).wantStatus(200)
+	early := ts.createAPIToken(root, "early", "admin", "a")
+	ts.request("DELETE", "/v1/namespaces/a?force=true", "", bearerHeader(root)...).wantStatus(204)
+	ts.request("PUT", "/v1/namespaces/a", `{}`, bearerHeader(early)...).wantProblem(410, idem.CodeNamespaceRetired)
 }
 
 // A new token is valid at once. The previous one is valid until its overlap ends.
 // Neither is valid once the credential is deleted.
 func TestTokenRotation(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
-	one := e.token(root, "gateway", "read", "a")
-	status := func(token string) int { return e.do("GET", "/v1/namespaces/a", "", bearing(token)...).status }
-
-	g := e.do("POST", "/v1/tokens/gateway/rotate", `{"overlap":"1h"}`, bearing(root)...).ok(200)
-	two := g.str("secret")
-	if status(one) != 200 || status(two) != 200 || g.at("secrets") != 2.0 || g.str("olderEndsAt") == "" {
-		t.Errorf("in the overlap, the old token gets %d and the new %d, want 200, 2 secrets and olderEndsAt: %s", status(one), status(two), g.raw)
+	ts, root := startServerWithAuth(t)
+	one := ts.createAPIToken(root, "gateway", "read", "a")
+	status := func(token string) int {
+		return ts.request("GET", "/v1/namespaces/a", "", bearerHeader(token)...).status
 	}
-	e.do("POST", "/v1/tokens/gateway/rotate", "", bearing(root)...).problem(409, idem.CodeCredentialConflict).says("overlap")
 
-	e.node.advance(time.Hour)
+	resp := ts.request("POST", "/v1/tokens/gateway/rotate", `{"overlap":"1h"}`, bearerHeader(root)...).wantStatus(200)
+	two := resp.stringAt("secret")
+	if status(one) != 200 || status(two) != 200 || resp.valueAt("secrets") != 2.0 || resp.stringAt("olderEndsAt") == "" {
+		t.Errorf("in the overlap, the old token gets %d and the new %d, want 200, 2 secrets and olderEndsAt: %s", status(one), status(two), resp.raw)
+	}
+	ts.request("POST", "/v1/tokens/gateway/rotate", "", bearerHeader(root)...).wantProblem(409, idem.CodeCredentialConflict).wantDetail("overlap")
+
+	ts.node.advanceClock(time.Hour)
 	if status(one) != 401 || status(two) != 200 {
 		t.Errorf("after the overlap, the old token gets %d and the new %d, want 401 and 200", status(one), status(two))
 	}
 
 	three := NewSecret(fsm.RoleRead) // generated by the caller, who can therefore repeat the call
 	for range 2 {
-		g := e.do("POST", "/v1/tokens/gateway/rotate", `{"overlap":"0s","secretHash":"`+hexOf(three)+`"}`, bearing(root)...).ok(200)
-		if g.str("secret") != "" || status(two) != 401 || status(three) != 200 {
-			t.Errorf("without overlap, the old token gets %d and the new %d, want 401, 200 and no secret in %s", status(two), status(three), g.raw)
+		resp := ts.request("POST", "/v1/tokens/gateway/rotate", `{"overlap":"0s","secretHash":"`+secretHashHex(three)+`"}`, bearerHeader(root)...).wantStatus(200)
+		if resp.stringAt("secret") != "" || status(two) != 401 || status(three) != 200 {
+			t.Errorf("without overlap, the old token gets %d and the new %d, want 401, 200 and no secret in %s", status(two), status(three), resp.raw)
 		}
 	}
 
-	e.do("DELETE", "/v1/tokens/gateway", "", bearing(root)...).ok(204)
+	ts.request("DELETE", "/v1/tokens/gateway", "", bearerHeader(root)...).wantStatus(204)
 	if status(three) != 401 {
 		t.Error("the API token of a deleted credential does not get 401")
 	}
-	e.do("DELETE", "/v1/tokens/gateway", "", bearing(root)...).problem(404, idem.CodeCredentialNotFound)
-	e.do("DELETE", "/v1/tokens/admin", "", bearing(root)...).problem(409, idem.CodeCredentialConflict)
+	ts.request("DELETE", "/v1/tokens/gateway", "", bearerHeader(root)...).wantProblem(404, idem.CodeCredentialNotFound)
+	ts.request("DELETE", "/v1/tokens/admin", "", bearerHeader(root)...).wantProblem(409, idem.CodeCredentialConflict)
 
-	if logs := e.logs.String(); strings.Contains(logs, one) || strings.Contains(logs, two) || strings.Contains(logs, root) {
+	if logs := ts.logs.String(); strings.Contains(logs, one) || strings.Contains(logs, two) || strings.Contains(logs, root) {
 		t.Error("a token is in the log")
 	}
 }
 
 func TestTokenBadInput(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
+	ts, root := startServerWithAuth(t)
 	for field, body := range map[string]string{
 		"name":       `{"role":"read","namespaces":["a"]}`,
 		"role":       `{"name":"x","role":"root","namespaces":["a"]}`,
@@ -316,18 +318,18 @@ func TestTokenBadInput(t *testing.T) {
 		"secretHash": `{"name":"x","role":"read","namespaces":["a"],"secretHash":"1234"}`,
 		"surprise":   `{"name":"x","role":"read","namespaces":["a"],"surprise":1}`,
 	} {
-		e.do("POST", "/v1/tokens", body, bearing(root)...).problem(400, idem.CodeInvalidRequest).says(field)
+		ts.request("POST", "/v1/tokens", body, bearerHeader(root)...).wantProblem(400, idem.CodeInvalidRequest).wantDetail(field)
 	}
-	e.do("POST", "/v1/tokens", `{"name":"x","role":"read","namespaces":["a","nosuch"]}`, bearing(root)...).problem(404, idem.CodeNamespaceNotFound).says("nosuch")
-	e.do("POST", "/v1/tokens", `{"name":"admin","role":"read","namespaces":["a"]}`, bearing(root)...).problem(409, idem.CodeCredentialConflict).says("admin")
-	e.do("POST", "/v1/tokens/admin/rotate", `{"overlap":"1000h"}`, bearing(root)...).problem(400, idem.CodeInvalidRequest).says("overlap")
-	e.do("POST", "/v1/tokens/No/rotate", "", bearing(root)...).problem(400, idem.CodeInvalidRequest).says("name")
+	ts.request("POST", "/v1/tokens", `{"name":"x","role":"read","namespaces":["a","nosuch"]}`, bearerHeader(root)...).wantProblem(404, idem.CodeNamespaceNotFound).wantDetail("nosuch")
+	ts.request("POST", "/v1/tokens", `{"name":"admin","role":"read","namespaces":["a"]}`, bearerHeader(root)...).wantProblem(409, idem.CodeCredentialConflict).wantDetail("admin")
+	ts.request("POST", "/v1/tokens/admin/rotate", `{"overlap":"1000h"}`, bearerHeader(root)...).wantProblem(400, idem.CodeInvalidRequest).wantDetail("overlap")
+	ts.request("POST", "/v1/tokens/No/rotate", "", bearerHeader(root)...).wantProblem(400, idem.CodeInvalidRequest).wantDetail("name")
 	for _, line := range []string{"Basic " + root, root, "Bearer", "Bearer  " + root} {
-		e.do("GET", "/v1/stats", "", "Authorization", line).problem(401, idem.CodeUnauthorized)
+		ts.request("GET", "/v1/stats", "", "Authorization", line).wantProblem(401, idem.CodeUnauthorized)
 	}
-	g := e.do("GET", "/v1/stats", "", "Authorization", "Bearer "+root, "Authorization", "Bearer "+root).problem(401, idem.CodeUnauthorized)
-	if g.header.Get("WWW-Authenticate") != "Bearer" {
-		t.Errorf("headers of a 401 = %v, want WWW-Authenticate: Bearer", g.header)
+	resp := ts.request("GET", "/v1/stats", "", "Authorization", "Bearer "+root, "Authorization", "Bearer "+root).wantProblem(401, idem.CodeUnauthorized)
+	if resp.header.Get("WWW-Authenticate") != "Bearer" {
+		t.Errorf("headers of a 401 = %v, want WWW-Authenticate: Bearer", resp.header)
 	}
 }
 
@@ -335,21 +337,21 @@ func TestTokenBadInput(t *testing.T) {
 // client is the credential with its name.
 func TestCertificatesCount(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t, func(o *Options) { o.Peer = func(r *http.Request) string { return r.Header.Get("Test-Peer") } })
-	e.token(root, "gateway", "read", "a")
+	ts, root := startServerWithAuth(t, func(o *Options) { o.Peer = func(r *http.Request) string { return r.Header.Get("Test-Peer") } })
+	ts.createAPIToken(root, "gateway", "read", "a")
 	for peer, want := range map[string][2]int{
 		"node/n1": {200, 200}, "client/gateway": {200, 403}, "client/nobody": {401, 401}, "client/": {401, 401},
 		"node/": {401, 401}, "other/gateway": {401, 401}, "": {401, 401},
 	} {
 		for i, ns := range []string{"a", "b"} {
-			if got := e.do("GET", "/v1/namespaces/"+ns, "", "Test-Peer", peer).status; got != want[i] {
+			if got := ts.request("GET", "/v1/namespaces/"+ns, "", "Test-Peer", peer).status; got != want[i] {
 				t.Errorf("the certificate %q reads namespace %s: status = %d, want %d", peer, ns, got, want[i])
 			}
 		}
 	}
-	e.do("GET", "/v1/namespaces/a", "", "Test-Peer", "node/n1", "Authorization", "Bearer wrong").problem(401, idem.CodeUnauthorized)
-	e.do("PUT", "/v1/namespaces/c", "{}", "Test-Peer", "node/n1").ok(201)
-	if audit := e.do("GET", "/v1/audit", "", bearing(root)...).ok(200); !strings.Contains(audit.raw, `"credential":"node/n1"`) {
+	ts.request("GET", "/v1/namespaces/a", "", "Test-Peer", "node/n1", "Authorization", "Bearer wrong").wantProblem(401, idem.CodeUnauthorized)
+	ts.request("PUT", "/v1/namespaces/c", "{}", "Test-Peer", "node/n1").wantStatus(201)
+	if audit := ts.request("GET", "/v1/audit", "", bearerHeader(root)...).wantStatus(200); !strings.Contains(audit.raw, `"credential":"node/n1"`) {
 		t.Errorf("audit trail = %s, want an entry with the credential node/n1", audit.raw)
 	}
 }
@@ -358,50 +360,50 @@ func TestCertificatesCount(t *testing.T) {
 // read all namespaces, and for those on the same host.
 func TestWhoMayMonitorTheNode(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
-	some, all := e.token(root, "some", "read", "a"), e.token(root, "all", "read", "*")
+	ts, root := startServerWithAuth(t)
+	some, all := ts.createAPIToken(root, "some", "read", "a"), ts.createAPIToken(root, "all", "read", "*")
 	for _, path := range []string{"/metrics", "/readyz?verbose"} {
-		e.do("GET", path, "").ok(200)
-		proxied := func(headers ...string) *got {
-			return e.do("GET", path, "", append(headers, "X-Forwarded-For", "203.0.113.7")...)
+		ts.request("GET", path, "").wantStatus(200)
+		proxied := func(headers ...string) *testResponse {
+			return ts.request("GET", path, "", append(headers, "X-Forwarded-For", "203.0.113.7")...)
 		}
-		proxied().problem(401, idem.CodeUnauthorized)
-		proxied(bearing(some)...).problem(403, idem.CodeForbidden)
-		proxied(bearing(all)...).ok(200)
+		proxied().wantProblem(401, idem.CodeUnauthorized)
+		proxied(bearerHeader(some)...).wantProblem(403, idem.CodeForbidden)
+		proxied(bearerHeader(all)...).wantStatus(200)
 	}
-	e.do("GET", "/readyz", "", "X-Forwarded-For", "203.0.113.7").ok(200)
-	metrics := e.do("GET", "/metrics", "").raw
+	ts.request("GET", "/readyz", "", "X-Forwarded-For", "203.0.113.7").wantStatus(200)
+	metrics := ts.request("GET", "/metrics", "").raw
 	if !strings.Contains(metrics, `onced_access_refused_total{reason="missing"} 2`) || !strings.Contains(metrics, `onced_access_refused_total{reason="forbidden"} 2`) {
 		t.Errorf("the metrics do not count 2 refusals as missing and 2 as forbidden: %s", metrics)
 	}
 	if strings.Contains(metrics, some) || strings.Contains(metrics, all) || strings.Contains(metrics, root) {
 		t.Error("a token is in the metrics")
 	}
-	if n := strings.Count(e.logs.String(), "requests failed authentication"); n != 1 {
+	if n := strings.Count(ts.logs.String(), "requests failed authentication"); n != 1 {
 		t.Errorf("the log has %d lines about failed authentication, want 1", n)
 	}
 }
 
-func hexOf(token string) string { return hex.EncodeToString(fsm.HashSecret(token)) }
+func secretHashHex(token string) string { return hex.EncodeToString(fsm.HashSecret(token)) }
 
 // If somebody else has changed a credential in the meantime, a change to it is refused:
 // it may apply to other namespaces by now.
 func TestTokenChangedMeanwhile(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
-	e.token(root, "gateway", "read", "a")
+	ts, root := startServerWithAuth(t)
+	ts.createAPIToken(root, "gateway", "read", "a")
 	for _, call := range [][2]string{{"POST", "/v1/tokens/gateway/rotate"}, {"DELETE", "/v1/tokens/gateway"}} {
 		held, before := make(chan struct{}), 0
-		e.node.set(func() { e.node.hold, before = held, len(e.node.waits) })
-		answers := make(chan *got)
-		go func() { answers <- e.do(call[0], call[1], "", bearing(root)...) }()
+		ts.node.withLock(func() { ts.node.blockProposals, before = held, len(ts.node.waits) })
+		answers := make(chan *testResponse)
+		go func() { answers <- ts.request(call[0], call[1], "", bearerHeader(root)...) }()
 		for arrived := false; !arrived; runtime.Gosched() {
-			e.node.set(func() { arrived = len(e.node.waits) > before })
+			ts.node.withLock(func() { arrived = len(ts.node.waits) > before })
 		}
-		e.node.set(func() { e.node.hold = nil })
-		e.do("POST", "/v1/tokens/gateway/rotate", `{"overlap":"0s"}`, bearing(root)...).ok(200)
+		ts.node.withLock(func() { ts.node.blockProposals = nil })
+		ts.request("POST", "/v1/tokens/gateway/rotate", `{"overlap":"0s"}`, bearerHeader(root)...).wantStatus(200)
 		close(held)
-		nodetest.Receive(t, answers).problem(412, idem.CodeStaleVersion)
+		nodetest.Receive(t, answers).wantProblem(412, idem.CodeStaleVersion)
 	}
 }
 
@@ -437,17 +439,17 @@ func BenchmarkIdentify(b *testing.B) {
 // their holders, because nobody retries after that.
 func TestNobodyIsRefusedBeforeCredentialsAreKnown(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
-	known, unknown := bearing(e.token(root, "gateway", "write", "a")), bearing(NewSecret(fsm.RoleWrite))
-	reserve := func(key string, header []string) *got {
-		return e.do("POST", "/v1/namespaces/a/reserve", `{"key":"`+key+`"}`, header...)
+	ts, root := startServerWithAuth(t)
+	known, unknown := bearerHeader(ts.createAPIToken(root, "gateway", "write", "a")), bearerHeader(NewSecret(fsm.RoleWrite))
+	reserve := func(key string, header []string) *testResponse {
+		return ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"`+key+`"}`, header...)
 	}
-	reserve("order-0001", unknown).ok(401)
-	node := e.srv.node.(*fakeNode)
-	node.set(func() { node.checks = []idem.Check{{Name: "caughtUp"}} })
-	reserve("order-0002", unknown).ok(503)
-	reserve("order-0003", nil).ok(503)
-	reserve("order-0004", known).ok(201)
-	node.set(func() { node.checks = []idem.Check{{Name: "caughtUp", OK: true}} })
-	reserve("order-0005", unknown).ok(401)
+	reserve("order-0001", unknown).wantStatus(401)
+	node := ts.srv.node.(*fakeNode)
+	node.withLock(func() { node.checks = []idem.Check{{Name: "caughtUp"}} })
+	reserve("order-0002", unknown).wantStatus(503)
+	reserve("order-0003", nil).wantStatus(503)
+	reserve("order-0004", known).wantStatus(201)
+	node.withLock(func() { node.checks = []idem.Check{{Name: "caughtUp", OK: true}} })
+	reserve("order-0005", unknown).wantStatus(401)
 }

@@ -18,36 +18,36 @@ import (
 // Every form of a missing key is refused; none of them ends up in a shared record.
 func TestB55_MissingKey(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	e.unchanged(func() {
+	ts := startTestServer(t)
+	ts.assertStateUnchanged(func() {
 		for _, body := range []string{
 			`{}`, `{"key":""}`, `{"key":null}`, `{"key":"  "}`, `{"key":"\t\n"}`, `{"idempotencyKey":null}`, `{"idempotencyKey":""}`,
 			`{"key":null,"idempotencyKey":"good-key-0001"}`,
 		} {
-			g := e.post("reserve", body)
-			g.problem(400, idem.CodeKeyMissing)
+			resp := ts.postOp("reserve", body)
+			resp.wantProblem(400, idem.CodeKeyMissing)
 		}
 		// null does not mean that the header or the fingerprint is used instead.
-		e.post("reserve", `{"key":null}`, "Idempotency-Key", "good-key-0001").problem(400, idem.CodeKeyMissing)
-		e.post("reserve", `{"key":"","fingerprint":`+trade+`}`).problem(400, idem.CodeKeyMissing)
-		e.post("reserve", `{"fingerprint":`+trade+`}`, "Idempotency-Key", "").problem(400, idem.CodeKeyMissing)
+		ts.postOp("reserve", `{"key":null}`, "Idempotency-Key", "good-key-0001").wantProblem(400, idem.CodeKeyMissing)
+		ts.postOp("reserve", `{"key":"","fingerprint":`+tradeFingerprint+`}`).wantProblem(400, idem.CodeKeyMissing)
+		ts.postOp("reserve", `{"fingerprint":`+tradeFingerprint+`}`, "Idempotency-Key", "").wantProblem(400, idem.CodeKeyMissing)
 		for _, op := range []string{"commit", "fail", "release", "extend", "cancel", "resolve"} {
-			e.post(op, `{}`).problem(400, idem.CodeKeyMissing)
+			ts.postOp(op, `{}`).wantProblem(400, idem.CodeKeyMissing)
 		}
 	})
 }
 
-const trade = `{"kind":"trade","exchange":"kraken","symbol":"BTC-EUR","action":"buy","quantity":1.50,"mode":"live"}`
+const tradeFingerprint = `{"kind":"trade","exchange":"kraken","symbol":"BTC-EUR","action":"buy","quantity":1.50,"mode":"live"}`
 
 func TestKeyGrammar(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	for _, n := range []int{8, 256} {
-		e.post("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).ok(201)
+		ts.postOp("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).wantStatus(201)
 	}
-	e.unchanged(func() {
+	ts.assertStateUnchanged(func() {
 		for _, n := range []int{1, 7, 257, 5000} {
-			e.post("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).problem(400, idem.CodeKeyInvalid).says("key")
+			ts.postOp("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).wantProblem(400, idem.CodeKeyInvalid).wantDetail("key")
 		}
 		for b := range 256 {
 			c := byte(b)
@@ -56,32 +56,32 @@ func TestKeyGrammar(t *testing.T) {
 			}
 			if c < 0x80 {
 				body := fmt.Sprintf(`{"key":"forbid-%s-0001"}`, fmt.Sprintf(`\u%04x`, c))
-				e.post("reserve", body).problem(400, idem.CodeKeyInvalid).says("key")
+				ts.postOp("reserve", body).wantProblem(400, idem.CodeKeyInvalid).wantDetail("key")
 			}
 			// The same byte in a path is refused too, escaped or not.
 			path := "/v1/namespaces/default/records/" + fmt.Sprintf("forbid-%%%02X-0001", c)
-			if g := e.do("GET", path, ""); g.status != 400 {
-				t.Errorf("key with the byte %#02x in a path: got %d %s, want 400", c, g.status, g.raw)
+			if resp := ts.request("GET", path, ""); resp.status != 400 {
+				t.Errorf("key with the byte %#02x in a path: got %d %s, want 400", c, resp.status, resp.raw)
 			}
 		}
 		// The fingerprint is never used silently instead.
-		e.post("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":`+trade+`}`).problem(400, idem.CodeKeyInvalid)
+		ts.postOp("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":`+tradeFingerprint+`}`).wantProblem(400, idem.CodeKeyInvalid)
 	})
 }
 
 func TestKeyHeader(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	token := e.post("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", "header-key-0001").ok(201).str("token")
+	ts := startTestServer(t)
+	token := ts.postOp("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", "header-key-0001").wantStatus(201).stringAt("token")
 	for _, h := range []string{`"header-key-0001"`, "header-key-0001"} {
-		g := e.post("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", h).ok(201)
-		if g.str("token") != token || g.header.Get("Idempotency-Key") != "header-key-0001" {
-			t.Errorf("reserve with Idempotency-Key %s = %s, want the claim of header-key-0001 resumed", h, g.raw)
+		resp := ts.postOp("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", h).wantStatus(201)
+		if resp.stringAt("token") != token || resp.header.Get("Idempotency-Key") != "header-key-0001" {
+			t.Errorf("reserve with Idempotency-Key %s = %s, want the claim of header-key-0001 resumed", h, resp.raw)
 		}
 	}
-	e.post("reserve", `{"key":"header-key-0001","attemptId":"`+attemptA+`"}`, "Idempotency-Key", `"header-key-0001"`).ok(201)
+	ts.postOp("reserve", `{"key":"header-key-0001","attemptId":"`+attemptA+`"}`, "Idempotency-Key", `"header-key-0001"`).wantStatus(201)
 
-	e.unchanged(func() {
+	ts.assertStateUnchanged(func() {
 		for _, lines := range [][]string{
 			{"Idempotency-Key", "first-key-0001", "Idempotency-Key", "second-key-0001"},
 			{"Idempotency-Key", "first-key-0001", "Idempotency-Key", "first-key-0001"},
@@ -90,21 +90,21 @@ func TestKeyHeader(t *testing.T) {
 			{"Idempotency-Key", `"open-key-0001`},
 			{"Idempotency-Key", "short"},
 		} {
-			e.post("reserve", `{}`, lines...).problem(400, idem.CodeKeyInvalid).says("Idempotency-Key")
+			ts.postOp("reserve", `{}`, lines...).wantProblem(400, idem.CodeKeyInvalid).wantDetail("Idempotency-Key")
 			// A key in the body does not make up for a bad header.
-			e.post("reserve", `{"key":"first-key-0001"}`, lines...).problem(400, idem.CodeKeyInvalid)
+			ts.postOp("reserve", `{"key":"first-key-0001"}`, lines...).wantProblem(400, idem.CodeKeyInvalid)
 		}
-		e.post("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "other-key-0001").problem(400, idem.CodeKeyInvalid).says("differ")
-		e.post("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`).problem(400, idem.CodeKeyInvalid).says("differ")
-		e.post("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "").problem(400, idem.CodeKeyMissing)
+		ts.postOp("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "other-key-0001").wantProblem(400, idem.CodeKeyInvalid).wantDetail("differ")
+		ts.postOp("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`).wantProblem(400, idem.CodeKeyInvalid).wantDetail("differ")
+		ts.postOp("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "").wantProblem(400, idem.CodeKeyMissing)
 	})
 
 	// Settling calls accept the header as well.
-	e.post("commit", `{"token":"`+token+`"}`, "Idempotency-Key", "header-key-0001").ok(200)
+	ts.postOp("commit", `{"token":"`+token+`"}`, "Idempotency-Key", "header-key-0001").wantStatus(200)
 
 	// net/http accepts a raw 0xFF, but this API does not.
-	e.unchanged(func() {
-		res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n" +
+	ts.assertStateUnchanged(func() {
+		res := ts.sendRawRequest("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n" +
 			"Idempotency-Key: raw-key-\xff0001\r\nContent-Length: 2\r\n\r\n{}")
 		if res.StatusCode != 400 {
 			t.Errorf("reserve with a raw 0xFF in the key: status = %d, want 400", res.StatusCode)
@@ -114,36 +114,36 @@ func TestKeyHeader(t *testing.T) {
 
 func TestFingerprint(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	g := e.post("reserve", `{"fingerprint":`+trade+`,"attemptId":"`+attemptA+`"}`).ok(201)
-	key := g.str("record", "key")
-	if !strings.HasPrefix(key, "trade:kraken:BTC-EUR:BUY:1.5:live:") || g.header.Get("Idempotency-Key") != key {
-		t.Errorf("reserve by fingerprint: key = %q, header = %q, want the key of the normalised trade in both", key, g.header.Get("Idempotency-Key"))
+	ts := startTestServer(t)
+	resp := ts.postOp("reserve", `{"fingerprint":`+tradeFingerprint+`,"attemptId":"`+attemptA+`"}`).wantStatus(201)
+	key := resp.stringAt("record", "key")
+	if !strings.HasPrefix(key, "trade:kraken:BTC-EUR:BUY:1.5:live:") || resp.header.Get("Idempotency-Key") != key {
+		t.Errorf("reserve by fingerprint: key = %q, header = %q, want the key of the normalised trade in both", key, resp.header.Get("Idempotency-Key"))
 	}
 
 	// A minute later it is still the same record, and the response names it.
-	e.node.advance(61 * time.Second)
-	g = e.post("reserve", `{"fingerprint":`+trade+`}`).problem(409, idem.CodeUncertain)
-	if g.str("key") != key {
-		t.Errorf("the refusal names key %q, want %q", g.str("key"), key)
+	ts.node.advanceClock(61 * time.Second)
+	resp = ts.postOp("reserve", `{"fingerprint":`+tradeFingerprint+`}`).wantProblem(409, idem.CodeUncertain)
+	if resp.stringAt("key") != key {
+		t.Errorf("the refusal names key %q, want %q", resp.stringAt("key"), key)
 	}
 
 	// A key takes precedence over a fingerprint.
-	g = e.post("reserve", `{"key":"own-key-0001","fingerprint":`+trade+`}`).ok(201)
-	if g.str("record", "key") != "own-key-0001" {
-		t.Errorf("reserve with a key and a fingerprint = %s, want the key own-key-0001", g.raw)
+	resp = ts.postOp("reserve", `{"key":"own-key-0001","fingerprint":`+tradeFingerprint+`}`).wantStatus(201)
+	if resp.stringAt("record", "key") != "own-key-0001" {
+		t.Errorf("reserve with a key and a fingerprint = %s, want the key own-key-0001", resp.raw)
 	}
 
-	e.unchanged(func() {
+	ts.assertStateUnchanged(func() {
 		for member, bad := range map[string]string{
-			"kind":     strings.Replace(trade, "trade", "transfer", 1),
-			"mode":     strings.Replace(trade, "live", "prod", 1),
-			"exchange": strings.Replace(trade, `"kraken"`, `""`, 1),
-			"quantity": strings.Replace(trade, "1.50", "1e400", 1),
-			"symbol":   strings.Replace(trade, `"BTC-EUR"`, `7`, 1),
-			"surprise": strings.Replace(trade, `{`, `{"surprise":1,`, 1),
+			"kind":     strings.Replace(tradeFingerprint, "trade", "transfer", 1),
+			"mode":     strings.Replace(tradeFingerprint, "live", "prod", 1),
+			"exchange": strings.Replace(tradeFingerprint, `"kraken"`, `""`, 1),
+			"quantity": strings.Replace(tradeFingerprint, "1.50", "1e400", 1),
+			"symbol":   strings.Replace(tradeFingerprint, `"BTC-EUR"`, `7`, 1),
+			"surprise": strings.Replace(tradeFingerprint, `{`, `{"surprise":1,`, 1),
 		} {
-			e.post("reserve", `{"fingerprint":`+bad+`}`).problem(400, idem.CodeInvalidRequest).says(member)
+			ts.postOp("reserve", `{"fingerprint":`+bad+`}`).wantProblem(400, idem.CodeInvalidRequest).wantDetail(member)
 		}
 	})
 }
@@ -151,11 +151,11 @@ func TestFingerprint(t *testing.T) {
 // One row for each kind of mistake in a body. Each refusal names the member.
 func TestStrictBodies(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	token := e.reserve("held-key-0001", attemptA)
+	ts := startTestServer(t)
+	token := ts.reserveKey("held-key-0001", attemptA)
 	held := `"key":"held-key-0001","token":"` + token + `"`
 
-	e.unchanged(func() {
+	ts.assertStateUnchanged(func() {
 		for _, c := range []struct{ op, body, says string }{
 			{"reserve", `{"key":"good-key-0001","key":"good-key-0001"}`, "key"},
 			{"reserve", `{"key":"good-key-0001","request":{"a":1,"a":2}}`, "request"},
@@ -228,24 +228,24 @@ func TestStrictBodies(t *testing.T) {
 			{"resolve", `{` + held + `,"verdict":"not_applied","reason":"r","actor":"a","response":1}`, "not_applied"},
 			{"resolve", `{` + held + `,"verdict":"committed","reason":"r","actor":"a","errorCode":"x"}`, "errorCode"},
 		} {
-			e.post(c.op, c.body).problem(400, idem.CodeInvalidRequest).says(c.says)
+			ts.postOp(c.op, c.body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(c.says)
 		}
-		e.post("reserve", "").problem(400, idem.CodeInvalidRequest).says("body")
-		e.post("commit", `{"key":"held-key-0001","token":""}`).problem(400, idem.CodeTokenMissing)
-		e.post("commit", `{"key":"held-key-0001","token":null}`).problem(400, idem.CodeTokenMissing)
+		ts.postOp("reserve", "").wantProblem(400, idem.CodeInvalidRequest).wantDetail("body")
+		ts.postOp("commit", `{"key":"held-key-0001","token":""}`).wantProblem(400, idem.CodeTokenMissing)
+		ts.postOp("commit", `{"key":"held-key-0001","token":null}`).wantProblem(400, idem.CodeTokenMissing)
 	})
 
 	// The longest and shortest values that are accepted.
-	e.post("reserve", `{"key":"good-key-0001","ttl":"1ms","lease":"1ms","wait":"0s","operation":""}`).ok(201)
-	e.post("reserve", `{"key":"good-key-0002","ttl":"8760h","lease":"8760h","wait":"60s"}`).ok(201)
-	e.post("reserve", `{"key":"good-key-0004","ttl":1,"lease":31536000000,"wait":0}`).ok(201)
-	e.post("reserve", `{"key":"good-key-0003","ttl":null,"lease":null,"wait":null,"attemptId":null,"operation":null}`).ok(201)
+	ts.postOp("reserve", `{"key":"good-key-0001","ttl":"1ms","lease":"1ms","wait":"0s","operation":""}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"good-key-0002","ttl":"8760h","lease":"8760h","wait":"60s"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"good-key-0004","ttl":1,"lease":31536000000,"wait":0}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"good-key-0003","ttl":null,"lease":null,"wait":null,"attemptId":null,"operation":null}`).wantStatus(201)
 }
 
 // Which requests count as the same, and which as different (B53, B54).
 func TestB54_RequestDigests(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	same := [][]string{
 		{`{"a":1,"b":[1,2]}`, `{"b":[1,2],"a":1}`, `{ "a" : 1.0, "b":[1e0,2] }`},
 		{`null`, ``},
@@ -260,24 +260,24 @@ func TestB54_RequestDigests(t *testing.T) {
 		{`"\u00e9"`, `"e\u0301"`},
 		{`{"amount":86351,"to":"acct_7094"}`, `{"amount":112556,"to":"acct_2726"}`},
 	}
-	ask := func(key, request string) *got {
+	ask := func(key, request string) *testResponse {
 		member := ""
 		if request != "" {
 			member = `,"request":` + request
 		}
-		return e.post("reserve", `{"key":"`+key+`","attemptId":"`+attemptA+`"`+member+`}`)
+		return ts.postOp("reserve", `{"key":"`+key+`","attemptId":"`+attemptA+`"`+member+`}`)
 	}
 
 	for i, group := range same {
 		for _, r := range group {
-			ask(fmt.Sprintf("same-key-%04d", i), r).ok(201)
+			ask(fmt.Sprintf("same-key-%04d", i), r).wantStatus(201)
 		}
 	}
 
 	for i, pair := range different {
 		key := fmt.Sprintf("diff-key-%04d", i)
-		ask(key, pair[0]).ok(201)
-		ask(key, pair[1]).problem(422, idem.CodeKeyConflict).says("request")
+		ask(key, pair[0]).wantStatus(201)
+		ask(key, pair[1]).wantProblem(422, idem.CodeKeyConflict).wantDetail("request")
 	}
 }
 
@@ -286,17 +286,17 @@ func TestB54_RequestDigests(t *testing.T) {
 // clients clean paths.
 func TestB62_B63_Paths(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	e.namespace("b", `{}`)
-	e.reserve("dotted.key-0001", attemptA)
-	e.do("POST", "/v1/namespaces/b/reserve", `{"key":"secret-key-0001"}`).ok(201)
+	ts := startTestServer(t)
+	ts.putNamespace("b", `{}`)
+	ts.reserveKey("dotted.key-0001", attemptA)
+	ts.request("POST", "/v1/namespaces/b/reserve", `{"key":"secret-key-0001"}`).wantStatus(201)
 
 	ask := func(method, path string) (int, string) {
 		body := ""
 		if method == "POST" {
 			body = `{"key":"path-key-0001"}`
 		}
-		res := e.raw(fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s",
+		res := ts.sendRawRequest(fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s",
 			method, path, len(body), body))
 		raw, _ := io.ReadAll(res.Body)
 		if res.Header.Get("Location") != "" {
@@ -317,7 +317,7 @@ func TestB62_B63_Paths(t *testing.T) {
 		}
 	}
 
-	e.unchanged(func() {
+	ts.assertStateUnchanged(func() {
 		for path, want := range map[string]int{
 			"/v1/namespaces/default/records/..%2f..%2fb%2frecords%2fsecret-key-0001": 400,
 			"/v1/namespaces/default/records/../../b/records/secret-key-0001":         404,
@@ -369,9 +369,9 @@ func TestB62_B63_Paths(t *testing.T) {
 
 func TestQueries(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	const records = "/v1/namespaces/default/records"
-	e.reserve("query-key-0001", attemptA)
+	ts.reserveKey("query-key-0001", attemptA)
 
 	for _, c := range []struct{ method, path, says string }{
 		{"GET", records + "?surprise=1", "surprise"},
@@ -404,36 +404,38 @@ func TestQueries(t *testing.T) {
 		if c.method == "POST" {
 			body = `{"key":"query-key-0009"}`
 		}
-		e.unchanged(func() { e.do(c.method, c.path, body).problem(400, idem.CodeInvalidRequest).says(c.says) })
+		ts.assertStateUnchanged(func() {
+			ts.request(c.method, c.path, body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(c.says)
+		})
 	}
 
-	e.do("GET", records+"?"+url.Values{"prefix": {"query-"}, "limit": {"1000"}, "status": {"pending"}}.Encode(), "").ok(200)
-	e.do("GET", "/healthz?probe=kubelet", "").ok(200)
+	ts.request("GET", records+"?"+url.Values{"prefix": {"query-"}, "limit": {"1000"}, "status": {"pending"}}.Encode(), "").wantStatus(200)
+	ts.request("GET", "/healthz?probe=kubelet", "").wantStatus(200)
 
 	for _, h := range [][]string{
 		{"Onced-Timeout", "soon"}, {"Onced-Timeout", "0s"}, {"Onced-Timeout", ""}, {"Onced-Timeout", "1s", "Onced-Timeout", "1s"},
 	} {
-		e.unchanged(func() {
-			e.post("reserve", `{"key":"query-key-0009"}`, h...).problem(400, idem.CodeInvalidRequest).says("Onced-Timeout")
+		ts.assertStateUnchanged(func() {
+			ts.postOp("reserve", `{"key":"query-key-0009"}`, h...).wantProblem(400, idem.CodeInvalidRequest).wantDetail("Onced-Timeout")
 		})
 	}
 
 	for _, tag := range []string{`1`, `W/"1"`, `*`, `"1", "2"`, `"x"`, `"0"`, `"01"`, `""`, `"+1"`} {
-		e.post("commit", `{"key":"query-key-0001","token":"1"}`, "If-Match", tag).problem(400, idem.CodeInvalidRequest).says("If-Match")
+		ts.postOp("commit", `{"key":"query-key-0001","token":"1"}`, "If-Match", tag).wantProblem(400, idem.CodeInvalidRequest).wantDetail("If-Match")
 	}
-	e.post("reserve", `{"key":"query-key-0009"}`, "If-Match", `"1"`).problem(400, idem.CodeInvalidRequest).says("If-Match")
+	ts.postOp("reserve", `{"key":"query-key-0009"}`, "If-Match", `"1"`).wantProblem(400, idem.CodeInvalidRequest).wantDetail("If-Match")
 }
 
 func TestMediaTypesAndSizes(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	const body = `{"key":"media-key-0001","attemptId":"` + attemptA + `"}`
 	for _, ct := range []string{"application/json", "Application/JSON", "application/json; charset=utf-8", `application/json;charset="UTF-8"`} {
-		e.post("reserve", body, "Content-Type", "-", "Content-Type", ct).ok(201)
+		ts.postOp("reserve", body, "Content-Type", "-", "Content-Type", ct).wantStatus(201)
 	}
-	e.post("reserve", body, "Accept", "text/html").ok(201)
+	ts.postOp("reserve", body, "Accept", "text/html").wantStatus(201)
 
-	e.unchanged(func() {
+	ts.assertStateUnchanged(func() {
 		for _, headers := range [][]string{
 			{"Content-Type", "-"},
 			{"Content-Type", "-", "Content-Type", "text/plain"},
@@ -446,26 +448,26 @@ func TestMediaTypesAndSizes(t *testing.T) {
 			{"Content-Type", "application/json"}, // a second Content-Type
 			{"Content-Encoding", "gzip"},
 		} {
-			e.post("reserve", body, headers...).problem(415, idem.CodeUnsupportedMediaType).says("Content-Type")
+			ts.postOp("reserve", body, headers...).wantProblem(415, idem.CodeUnsupportedMediaType).wantDetail("Content-Type")
 		}
 
-		fits := func(n int) string { return `{"key":"media-key-0002"` + strings.Repeat(" ", n-24) + `}` }
-		e.post("reserve", fits(MaxBodyBytes+1)).problem(413, idem.CodeRequestTooLarge).says("1 MiB")
+		bodyOfSize := func(n int) string { return `{"key":"media-key-0002"` + strings.Repeat(" ", n-24) + `}` }
+		ts.postOp("reserve", bodyOfSize(MaxBodyBytes+1)).wantProblem(413, idem.CodeRequestTooLarge).wantDetail("1 MiB")
 		// Refused because of its Content-Length, before it is read.
-		if res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\n" +
+		if res := ts.sendRawRequest("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\n" +
 			"Content-Type: application/json\r\nContent-Length: 1048577\r\n\r\n"); res.StatusCode != 413 {
 			t.Errorf("Content-Length over the limit: status = %d, want 413", res.StatusCode)
 		}
 
 		// The same without a Content-Length.
-		res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n" +
-			fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", MaxBodyBytes+1, fits(MaxBodyBytes+1)))
+		res := ts.sendRawRequest("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n" +
+			fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", MaxBodyBytes+1, bodyOfSize(MaxBodyBytes+1)))
 		if res.StatusCode != 413 {
 			t.Errorf("chunked body over the limit: status = %d, want 413", res.StatusCode)
 		}
 
 		// The body can be shorter than its Content-Length.
-		conn, err := net.Dial("tcp", e.addr)
+		conn, err := net.Dial("tcp", ts.addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -478,17 +480,17 @@ func TestMediaTypesAndSizes(t *testing.T) {
 		}
 	})
 
-	g := e.post("reserve", `{"key":"media-key-0003"`+strings.Repeat(" ", MaxBodyBytes-24)+`}`)
-	g.ok(201)
+	resp := ts.postOp("reserve", `{"key":"media-key-0003"`+strings.Repeat(" ", MaxBodyBytes-24)+`}`)
+	resp.wantStatus(201)
 }
 
 // Headers of 16 KiB are accepted; more is 431.
 func TestHeaderLimit(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	ask := func(total int) int {
 		head := "GET /healthz HTTP/1.1\r\nHost: x\r\nX-Filler: "
-		res := e.raw(head + strings.Repeat("f", total-len(head)-4) + "\r\n\r\n")
+		res := ts.sendRawRequest(head + strings.Repeat("f", total-len(head)-4) + "\r\n\r\n")
 		return res.StatusCode
 	}
 	if got := ask(16<<10 - 512); got != 200 {
@@ -507,35 +509,35 @@ func TestSlowBody(t *testing.T) {
 }
 
 func testSlowBody(t *testing.T) {
-	e := newEdgeOnPipes(t, func(o *Options) { o.RequestTimeout = 100 * time.Millisecond })
-	e.srv.bodyTimeout = 50 * time.Millisecond
-	res := e.raw("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{")
+	ts := startServerOnPipes(t, func(o *Options) { o.RequestTimeout = 100 * time.Millisecond })
+	ts.srv.bodyTimeout = 50 * time.Millisecond
+	res := ts.sendRawRequest("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{")
 	if res.StatusCode != 400 {
 		t.Errorf("body that arrives too slowly: status = %d, want 400", res.StatusCode)
 	}
 
-	token := e.reserve("parked-key-0001", attemptA)
-	answered := make(chan *got, 1)
+	token := ts.reserveKey("parked-key-0001", attemptA)
+	answered := make(chan *testResponse, 1)
 	go func() {
-		answered <- e.post("reserve", `{"key":"parked-key-0001","attemptId":"`+attemptB+`","wait":"20s"}`)
+		answered <- ts.postOp("reserve", `{"key":"parked-key-0001","attemptId":"`+attemptB+`","wait":"20s"}`)
 	}()
 	waitFor(t, "the duplicate to reach the node", func() bool {
-		e.node.mu.Lock()
-		defer e.node.mu.Unlock()
-		return len(e.node.decided) >= 2
+		ts.node.mu.Lock()
+		defer ts.node.mu.Unlock()
+		return len(ts.node.decided) >= 2
 	})
 
 	// Longer than the limit for bodies, to show that it no longer applies.
-	timer := time.NewTimer(4 * e.srv.bodyTimeout)
+	timer := time.NewTimer(4 * ts.srv.bodyTimeout)
 	<-timer.C
-	e.post("commit", `{"key":"parked-key-0001","token":"`+token+`"}`).ok(200)
-	if g := nodetest.Receive(t, answered); g.status != 200 || g.str("outcome") != "replayed" {
-		t.Errorf("duplicate that waited beyond the body timeout: got %d %s, want a replay", g.status, g.raw)
+	ts.postOp("commit", `{"key":"parked-key-0001","token":"`+token+`"}`).wantStatus(200)
+	if resp := nodetest.Receive(t, answered); resp.status != 200 || resp.stringAt("outcome") != "replayed" {
+		t.Errorf("duplicate that waited beyond the body timeout: got %d %s, want a replay", resp.status, resp.raw)
 	}
 
-	e.node.mu.Lock()
-	defer e.node.mu.Unlock()
-	for i, err := range e.node.ctxErrs {
+	ts.node.mu.Lock()
+	defer ts.node.mu.Unlock()
+	for i, err := range ts.node.ctxErrs {
 		if err != nil {
 			t.Errorf("the context of decision %d ended: %v", i, err)
 		}

@@ -10,13 +10,13 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-type deadlineKey struct{}
+type testContextKey struct{}
 
 // TestDeadline_IsAContext: it ends like a context of package context, whenever Done or
 // Err is first called.
 func TestDeadline_IsAContext(t *testing.T) {
 	t.Parallel()
-	over := func(ctx context.Context) bool {
+	isDone := func(ctx context.Context) bool {
 		select {
 		case <-ctx.Done():
 			return true
@@ -32,12 +32,12 @@ func TestDeadline_IsAContext(t *testing.T) {
 		{"the deadline passes", func(t *testing.T, parent context.Context, _ func()) {
 			d := newLazyDeadlineContext(parent, time.Now().Add(time.Second))
 			defer d.cancel()
-			if over(d) || d.Err() != nil {
+			if isDone(d) || d.Err() != nil {
 				t.Error("the context ended before its deadline")
 			}
 			time.Sleep(time.Second)
 			synctest.Wait()
-			if !over(d) || !errors.Is(d.Err(), context.DeadlineExceeded) {
+			if !isDone(d) || !errors.Is(d.Err(), context.DeadlineExceeded) {
 				t.Errorf("at the deadline: Err = %v, want DeadlineExceeded and Done closed", d.Err())
 			}
 		}},
@@ -45,7 +45,7 @@ func TestDeadline_IsAContext(t *testing.T) {
 			d := newLazyDeadlineContext(parent, time.Now().Add(time.Second))
 			defer d.cancel()
 			time.Sleep(2 * time.Second)
-			if !errors.Is(d.Err(), context.DeadlineExceeded) || !over(d) {
+			if !errors.Is(d.Err(), context.DeadlineExceeded) || !isDone(d) {
 				t.Errorf("after the deadline: Err = %v, want DeadlineExceeded and Done closed", d.Err())
 			}
 		}},
@@ -67,7 +67,7 @@ func TestDeadline_IsAContext(t *testing.T) {
 			early.cancel()
 			late.cancel()
 			nodetest.Receive(t, done)
-			if !errors.Is(early.Err(), context.Canceled) || !errors.Is(late.Err(), context.Canceled) || !over(late) {
+			if !errors.Is(early.Err(), context.Canceled) || !errors.Is(late.Err(), context.Canceled) || !isDone(late) {
 				t.Errorf("after cancel: Err = %v if checked before, else %v, want Canceled and Done closed", early.Err(), late.Err())
 			}
 		}},
@@ -85,11 +85,11 @@ func TestDeadline_IsAContext(t *testing.T) {
 			d := newLazyDeadlineContext(parent, time.Now().Add(time.Second))
 			child, cancel := context.WithCancel(d)
 			defer cancel()
-			if child.Value(deadlineKey{}) != "v" || d.Value(deadlineKey{}) != "v" {
+			if child.Value(testContextKey{}) != "v" || d.Value(testContextKey{}) != "v" {
 				t.Error("the parent's value is lost")
 			}
 			d.cancel()
-			if !over(child) { // ends at once: no goroutine has to pass the cancellation on
+			if !isDone(child) { // ends at once: no goroutine has to pass the cancellation on
 				t.Error("the child context is not done after cancel")
 			}
 		}},
@@ -97,7 +97,7 @@ func TestDeadline_IsAContext(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				parent, cancel := context.WithCancel(context.WithValue(context.Background(), deadlineKey{}, "v"))
+				parent, cancel := context.WithCancel(context.WithValue(context.Background(), testContextKey{}, "v"))
 				defer cancel()
 				c.run(t, parent, cancel)
 			})

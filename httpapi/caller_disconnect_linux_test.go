@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// callerPair returns the context of a connection and the other end of it.
-func callerPair(t testing.TB) (context.Context, net.Conn) {
+// openCallerConn returns the context of a connection and the other end of it.
+func openCallerConn(t testing.TB) (context.Context, net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -33,7 +33,7 @@ func callerPair(t testing.TB) (context.Context, net.Conn) {
 // is unread on it.
 func TestACallEndsWhenItsCallerLeaves(t *testing.T) {
 	t.Parallel()
-	ctx, client := callerPair(t)
+	ctx, client := openCallerConn(t)
 	if _, err := client.Write(make([]byte, 1000)); err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestACallEndsWhenItsCallerLeaves(t *testing.T) {
 }
 
 func BenchmarkCallerLeft(b *testing.B) {
-	ctx, _ := callerPair(b)
+	ctx, _ := openCallerConn(b)
 	c := callerConnFrom(ctx)
 	for b.Loop() {
 		if c.hasDisconnected() {

@@ -11,7 +11,7 @@ import (
 
 func TestAddNode(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	for body, names := range map[string]string{
 		`{}`:                                              "id and peerAddress",
 		`{"id":"n4"}`:                                     "id and peerAddress",
@@ -24,43 +24,43 @@ func TestAddNode(t *testing.T) {
 		`{"id":"n4","peerAddress":"h:1","tokenHash":"x"}`: "tokenHash",
 		`{"id":"n4","peerAddress":"h:1","voter":true}`:    "voter",
 	} {
-		e.do("POST", "/v1/cluster/nodes", body).problem(400, "invalid_request").says(names)
+		ts.request("POST", "/v1/cluster/nodes", body).wantProblem(400, "invalid_request").wantDetail(names)
 	}
-	if len(e.node.decided) > 0 {
+	if len(ts.node.decided) > 0 {
 		t.Fatal("bad input was proposed")
 	}
-	e.do("POST", "/v1/cluster/nodes", `{"id":"n1","peerAddress":"h:1"}`).problem(409, "node_conflict").says("n1 is a node")
+	ts.request("POST", "/v1/cluster/nodes", `{"id":"n1","peerAddress":"h:1"}`).wantProblem(409, "node_conflict").wantDetail("n1 is a node")
 
-	g := e.do("POST", "/v1/cluster/nodes", `{"id":"n4","peerAddress":"h:1","learner":true}`).ok(201)
-	if n := e.node.machine.Node("n4"); string(n.Join.Sha256) != string(fsm.HashSecret(g.str("joinToken"))) || n.Node.PeerAddress != "h:1" {
-		t.Errorf("adding a node returned %s and stored %v, want the join token's hash and the address h:1", g.raw, n)
+	resp := ts.request("POST", "/v1/cluster/nodes", `{"id":"n4","peerAddress":"h:1","learner":true}`).wantStatus(201)
+	if n := ts.node.machine.Node("n4"); string(n.Join.Sha256) != string(fsm.HashSecret(resp.stringAt("joinToken"))) || n.Node.PeerAddress != "h:1" {
+		t.Errorf("adding a node returned %s and stored %v, want the join token's hash and the address h:1", resp.raw, n)
 	}
-	e.do("POST", "/v1/cluster/nodes/n1/drain", "").problem(412, "quorum_at_risk").says("without n1, 0 of 1 votes would be left")
-	e.node.others = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true, Drained: true}}
-	e.do("POST", "/v1/cluster/leader", `{"to":"n3"}`).problem(409, "node_conflict").says("n3 is drained")
-	e.do("POST", "/v1/cluster/nodes/n1/drain", "").ok(200)
-	if !e.node.machine.Node("n1").Draining {
+	ts.request("POST", "/v1/cluster/nodes/n1/drain", "").wantProblem(412, "quorum_at_risk").wantDetail("without n1, 0 of 1 votes would be left")
+	ts.node.otherNodes = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true, Drained: true}}
+	ts.request("POST", "/v1/cluster/leader", `{"to":"n3"}`).wantProblem(409, "node_conflict").wantDetail("n3 is drained")
+	ts.request("POST", "/v1/cluster/nodes/n1/drain", "").wantStatus(200)
+	if !ts.node.machine.Node("n1").Draining {
 		t.Error("n1 is not draining after a drain")
 	}
-	e.do("POST", "/v1/cluster/nodes/n1/drain", `{"undo":true}`).ok(200)
-	if e.node.machine.Node("n1").Draining {
+	ts.request("POST", "/v1/cluster/nodes/n1/drain", `{"undo":true}`).wantStatus(200)
+	if ts.node.machine.Node("n1").Draining {
 		t.Error("n1 is still draining after the drain was undone")
 	}
 }
 
 func TestRemoveNode(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	e.do("DELETE", "/v1/cluster/nodes/n1", "").problem(412, "quorum_at_risk")
-	e.do("GET", "/v1/cluster/maintenance?node=n1", "").problem(412, "quorum_at_risk")
-	e.node.others = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true}}
-	e.do("GET", "/v1/cluster/maintenance?node=n1", "").ok(200)
-	e.node.set(func() { e.node.err = &idem.Error{Code: idem.CodeUpgradeNeeded} })
-	e.do("DELETE", "/v1/cluster/nodes/n2", "").problem(409, "upgrade_needed")
-	e.do("POST", "/v1/cluster/nodes/n2/drain", "").problem(409, "upgrade_needed")
-	e.node.set(func() { e.node.err = nil })
-	e.do("DELETE", "/v1/cluster/nodes/n2", "").ok(202)
-	if n := e.node.machine.Node("n2"); n.GetWish() != fsmpb.NodeWish_NODE_WISH_GONE {
+	ts := startTestServer(t)
+	ts.request("DELETE", "/v1/cluster/nodes/n1", "").wantProblem(412, "quorum_at_risk")
+	ts.request("GET", "/v1/cluster/maintenance?node=n1", "").wantProblem(412, "quorum_at_risk")
+	ts.node.otherNodes = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true}}
+	ts.request("GET", "/v1/cluster/maintenance?node=n1", "").wantStatus(200)
+	ts.node.withLock(func() { ts.node.err = &idem.Error{Code: idem.CodeUpgradeNeeded} })
+	ts.request("DELETE", "/v1/cluster/nodes/n2", "").wantProblem(409, "upgrade_needed")
+	ts.request("POST", "/v1/cluster/nodes/n2/drain", "").wantProblem(409, "upgrade_needed")
+	ts.node.withLock(func() { ts.node.err = nil })
+	ts.request("DELETE", "/v1/cluster/nodes/n2", "").wantStatus(202)
+	if n := ts.node.machine.Node("n2"); n.GetWish() != fsmpb.NodeWish_NODE_WISH_GONE {
 		t.Errorf("removed node = %v, want NODE_WISH_GONE", n)
 	}
 }
@@ -82,10 +82,10 @@ func TestMaintenance(t *testing.T) {
 		"n3": {}, "n4": {},
 		"n5": {idem.CodeNodeNotFound, idem.CodeNodeNotFound},
 	} {
-		if got := codeOf(checkQuorumWithoutNode(&status, id, false)); got != want.stopped {
+		if got := errorCodeOf(checkQuorumWithoutNode(&status, id, false)); got != want.stopped {
 			t.Errorf("%s stopped: %q, want %q", id, got, want.stopped)
 		}
-		if got := codeOf(checkQuorumWithoutNode(&status, id, true)); got != want.removed {
+		if got := errorCodeOf(checkQuorumWithoutNode(&status, id, true)); got != want.removed {
 			t.Errorf("%s removed: %q, want %q", id, got, want.removed)
 		}
 	}
@@ -97,7 +97,7 @@ func TestMaintenance(t *testing.T) {
 
 	// A drained node may be stopped at any time, so nobody else may.
 	status.Nodes[1].Drained = true
-	if err := checkQuorumWithoutNode(&status, "n1", false); codeOf(err) != idem.CodeQuorumAtRisk || !strings.HasSuffix(err.Detail, "; n2 is drained") {
+	if err := checkQuorumWithoutNode(&status, "n1", false); errorCodeOf(err) != idem.CodeQuorumAtRisk || !strings.HasSuffix(err.Detail, "; n2 is drained") {
 		t.Errorf("stopping n1 while n2 is drained: error = %v, want quorum_at_risk that names n2", err)
 	}
 	if drained, removed := checkQuorumWithoutNode(&status, "n2", false), checkQuorumWithoutNode(&status, "n1", true); drained != nil || removed != nil {
@@ -105,19 +105,19 @@ func TestMaintenance(t *testing.T) {
 	}
 
 	status.Nodes[1].Drained, status.Nodes[2].Role = false, "diskFull"
-	if err := checkQuorumWithoutNode(&status, "n1", false); codeOf(err) != idem.CodeQuorumAtRisk || !strings.HasSuffix(err.Detail, "; the disk of n3 is full") {
+	if err := checkQuorumWithoutNode(&status, "n1", false); errorCodeOf(err) != idem.CodeQuorumAtRisk || !strings.HasSuffix(err.Detail, "; the disk of n3 is full") {
 		t.Errorf("stopping n1 while the disk of n3 is full: error = %v, want quorum_at_risk that names n3", err)
 	}
 
 	// Of two nodes, one can be removed, but none can be stopped.
 	status.Nodes, status.Quorum.Voters = status.Nodes[:2], 2
-	if stopped, removed := codeOf(checkQuorumWithoutNode(&status, "n2", false)),
-		codeOf(checkQuorumWithoutNode(&status, "n2", true)); stopped != idem.CodeQuorumAtRisk || removed != "" {
+	if stopped, removed := errorCodeOf(checkQuorumWithoutNode(&status, "n2", false)),
+		errorCodeOf(checkQuorumWithoutNode(&status, "n2", true)); stopped != idem.CodeQuorumAtRisk || removed != "" {
 		t.Errorf("one of two nodes: stopping gives %q and removing %q, want quorum_at_risk only for stopping", stopped, removed)
 	}
 }
 
-func codeOf(err *idem.Error) idem.Code {
+func errorCodeOf(err *idem.Error) idem.Code {
 	if err == nil {
 		return ""
 	}

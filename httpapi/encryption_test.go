@@ -19,7 +19,7 @@ import (
 
 const cardResponse = `{"card":"4242-4242","password":"hunter2"}`
 
-func keyringOf(t *testing.T, keys ...encryption.Key) *encryption.Keyring {
+func newTestKeyring(t *testing.T, keys ...encryption.Key) *encryption.Keyring {
 	t.Helper()
 	var text []byte
 	for _, k := range keys {
@@ -36,108 +36,108 @@ func keyringOf(t *testing.T, keys ...encryption.Key) *encryption.Keyring {
 	return ring
 }
 
-// edgeBeside returns another server for the state of e, with keys of its own.
-func edgeBeside(t *testing.T, e *edge, keys ...encryption.Key) *edge {
-	other := newEdge(t, func(o *Options) { o.Node, o.Keyring = e.node, keyringOf(t, keys...) })
-	other.node = e.node
+// startServerOnSameNode returns another server for the state of ts, with keys of its own.
+func startServerOnSameNode(t *testing.T, ts *testServer, keys ...encryption.Key) *testServer {
+	other := startTestServer(t, func(o *Options) { o.Node, o.Keyring = ts.node, newTestKeyring(t, keys...) })
+	other.node = ts.node
 	return other
 }
 
-func (e *edge) useKey(k encryption.Key) {
-	e.t.Helper()
-	if _, err := e.node.Propose(context.Background(), []*fsm.Command{{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: uint64(k.ID())}}, 0); err != nil {
-		e.t.Error(err)
+func (ts *testServer) activateEncryptionKey(k encryption.Key) {
+	ts.t.Helper()
+	if _, err := ts.node.Propose(context.Background(), []*fsm.Command{{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: uint64(k.ID())}}, 0); err != nil {
+		ts.t.Error(err)
 	}
 }
 
-func (e *edge) stored(key string) (r *fsm.Record) {
-	e.node.set(func() { r, _ = e.node.machine.Record("default", key) })
+func (ts *testServer) storedRecord(key string) (r *fsm.Record) {
+	ts.node.withLock(func() { r, _ = ts.node.machine.Record("default", key) })
 	return r
 }
 
-func settling(key, token string) string {
+func cardOutcomeMembers(key, token string) string {
 	return `"key":"` + key + `","token":"` + token + `","response":` + cardResponse
 }
 
-// storers are the ways to store cardResponse. Each returns the function that makes the last call.
-var storers = map[string]func(e *edge, key string) func() *got{
-	"commit": func(e *edge, key string) func() *got {
-		body := "{" + settling(key, e.reserve(key, "attempt-0000000001")) + "}"
-		return func() *got { return e.post("commit", body) }
+// waysToStoreResponse are the ways to store cardResponse. Each returns the function that makes the last call.
+var waysToStoreResponse = map[string]func(e *testServer, key string) func() *testResponse{
+	"commit": func(e *testServer, key string) func() *testResponse {
+		body := "{" + cardOutcomeMembers(key, e.reserveKey(key, "attempt-0000000001")) + "}"
+		return func() *testResponse { return e.postOp("commit", body) }
 	},
-	"fail": func(e *edge, key string) func() *got {
-		body := `{"errorCode":"declined",` + settling(key, e.reserve(key, "attempt-0000000001")) + "}"
-		return func() *got { return e.post("fail", body) }
+	"fail": func(e *testServer, key string) func() *testResponse {
+		body := `{"errorCode":"declined",` + cardOutcomeMembers(key, e.reserveKey(key, "attempt-0000000001")) + "}"
+		return func() *testResponse { return e.postOp("fail", body) }
 	},
-	"resolve": func(e *edge, key string) func() *got {
-		body := `{"verdict":"failed","reason":"looked","actor":"ann",` + settling(key, e.reserve(key, "attempt-0000000001")) + "}"
-		e.node.advance(time.Minute)
-		return func() *got { return e.post("resolve", body) }
+	"resolve": func(e *testServer, key string) func() *testResponse {
+		body := `{"verdict":"failed","reason":"looked","actor":"ann",` + cardOutcomeMembers(key, e.reserveKey(key, "attempt-0000000001")) + "}"
+		e.node.advanceClock(time.Minute)
+		return func() *testResponse { return e.postOp("resolve", body) }
 	},
-	"batch": func(e *edge, key string) func() *got {
-		body := `{"operations":[{"op":"commit",` + settling(key, e.reserve(key, "attempt-0000000001")) + "}]}"
-		return func() *got { return e.post("batch", body) }
+	"batch": func(e *testServer, key string) func() *testResponse {
+		body := `{"operations":[{"op":"commit",` + cardOutcomeMembers(key, e.reserveKey(key, "attempt-0000000001")) + "}]}"
+		return func() *testResponse { return e.postOp("batch", body) }
 	},
-	"import": importing,
-	"import-of-a-claim": func(e *edge, key string) func() *got {
-		e.reserve(key, "attempt-0000000001")
-		e.node.advance(time.Minute)
-		return importing(e, key)
+	"import": prepareImport,
+	"import-of-a-claim": func(e *testServer, key string) func() *testResponse {
+		e.reserveKey(key, "attempt-0000000001")
+		e.node.advanceClock(time.Minute)
+		return prepareImport(e, key)
 	},
 }
 
-func importing(e *edge, key string) func() *got {
-	e.post("hold", `{"reason":"import"}`).ok(200)
-	return func() *got {
-		defer e.post("open", `{"reason":"done"}`)
-		return e.post("settle", `{"reason":"import","outcomes":[{"key":"`+key+`","verdict":"committed","response":`+cardResponse+`}]}`)
+func prepareImport(ts *testServer, key string) func() *testResponse {
+	ts.postOp("hold", `{"reason":"import"}`).wantStatus(200)
+	return func() *testResponse {
+		defer ts.postOp("open", `{"reason":"done"}`)
+		return ts.postOp("settle", `{"reason":"import","outcomes":[{"key":"`+key+`","verdict":"committed","response":`+cardResponse+`}]}`)
 	}
 }
 
 func TestCallersCannotTellThatResponsesAreEncrypted(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKey()
-	for name, store := range storers {
-		var answers [2][]string
+	for name, store := range waysToStoreResponse {
+		var responses [2][]string
 		for i, on := range []bool{false, true} {
-			e := newEdge(t, func(o *Options) { o.Keyring = keyringOf(t, key) })
+			ts := startTestServer(t, func(o *Options) { o.Keyring = newTestKeyring(t, key) })
 			if on {
-				e.useKey(key)
+				ts.activateEncryptionKey(key)
 			}
 
-			last := store(e, "order-0001")
-			for _, g := range []*got{
-				last().ok(200),
-				e.post("reserve", `{"key":"order-0001"}`).ok(200),
-				e.post("batch", `{"operations":[{"op":"reserve","key":"order-0001"}]}`).ok(200),
-				e.post("commit", `{"key":"order-0001","token":"`+idem.FormatToken(max(1, e.stored("order-0001").Token))+`"}`),
-				e.do("GET", "/v1/namespaces/default/records/order-0001", "").ok(200),
-				e.do("GET", "/v1/namespaces/default/records", "").ok(200),
-				e.do("GET", "/v1/find?key=order-0001", "").ok(200),
+			last := store(ts, "order-0001")
+			for _, resp := range []*testResponse{
+				last().wantStatus(200),
+				ts.postOp("reserve", `{"key":"order-0001"}`).wantStatus(200),
+				ts.postOp("batch", `{"operations":[{"op":"reserve","key":"order-0001"}]}`).wantStatus(200),
+				ts.postOp("commit", `{"key":"order-0001","token":"`+idem.FormatToken(max(1, ts.storedRecord("order-0001").Token))+`"}`),
+				ts.request("GET", "/v1/namespaces/default/records/order-0001", "").wantStatus(200),
+				ts.request("GET", "/v1/namespaces/default/records", "").wantStatus(200),
+				ts.request("GET", "/v1/find?key=order-0001", "").wantStatus(200),
 			} {
-				answers[i] = append(answers[i], g.raw)
+				responses[i] = append(responses[i], resp.raw)
 			}
 
-			r := e.stored("order-0001")
+			r := ts.storedRecord("order-0001")
 			if bytes.Contains(r.Response, []byte("4242-4242")) == on || (r.Redacted == nil) != on {
 				t.Errorf("%s with encryption %t stores %q and the pointers %q, want them readable only if it is off", name, on, r.Response, r.Redacted)
 			}
 		}
 
-		if !slices.Equal(answers[0], answers[1]) || !strings.Contains(answers[1][1], `"redacted":["/password"]`) {
-			t.Errorf("%s: want equal responses with /password redacted; without encryption:\n%s\nwith it:\n%s", name, answers[0], answers[1])
+		if !slices.Equal(responses[0], responses[1]) || !strings.Contains(responses[1][1], `"redacted":["/password"]`) {
+			t.Errorf("%s: want equal responses with /password redacted; without encryption:\n%s\nwith it:\n%s", name, responses[0], responses[1])
 		}
 	}
 }
 
-// leaderBehind refuses outdated commands one by one, as a leader does.
-type leaderBehind struct{ follower }
+// perCommandStaleFollower refuses outdated commands one by one, as a leader does.
+type perCommandStaleFollower struct{ staleFollower }
 
-func (n *leaderBehind) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	n.learn()
+func (n *perCommandStaleFollower) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+	n.applyPendingChange()
 	all := &fsm.Decision{}
 	for _, c := range cmds {
-		d, err := n.follower.Propose(ctx, []*fsm.Command{c}, wait)
+		d, err := n.staleFollower.Propose(ctx, []*fsm.Command{c}, wait)
 		if err != nil {
 			return nil, err
 		}
@@ -150,19 +150,19 @@ func (n *leaderBehind) Propose(ctx context.Context, cmds []*fsm.Command, wait ti
 func TestAResponseIsEncryptedAgainWhenTheKeyHasChanged(t *testing.T) {
 	t.Parallel()
 	keys := []encryption.Key{encryption.NewKey(), encryption.NewKey()}
-	for name, store := range storers {
-		n := &leaderBehind{follower{fakeNode: newFakeNode()}}
-		e := newEdge(t, func(o *Options) { o.Node, o.Keyring = n, keyringOf(t, keys...) })
-		e.node = n.fakeNode
+	for name, store := range waysToStoreResponse {
+		n := &perCommandStaleFollower{staleFollower{fakeNode: newFakeNode()}}
+		ts := startTestServer(t, func(o *Options) { o.Node, o.Keyring = n, newTestKeyring(t, keys...) })
+		ts.node = n.fakeNode
 		for i, next := range keys { // it is turned on, and then rotated
 			key := fmt.Sprint("order-000", i)
-			last := store(e, key)
-			n.before(func() { e.useKey(next) })
-			g := last().ok(200)
-			if r := e.stored(key); r == nil || r.EncryptionKey != uint64(next.ID()) || strings.Contains(g.raw, "unavailable") {
-				t.Fatalf("%s during a key change stores %+v and returns %s, want success under the new key", name, r, g.raw)
+			last := store(ts, key)
+			n.setPendingChange(func() { ts.activateEncryptionKey(next) })
+			resp := last().wantStatus(200)
+			if r := ts.storedRecord(key); r == nil || r.EncryptionKey != uint64(next.ID()) || strings.Contains(resp.raw, "unavailable") {
+				t.Fatalf("%s during a key change stores %+v and returns %s, want success under the new key", name, r, resp.raw)
 			}
-			if replay := e.post("reserve", `{"key":"`+key+`"}`).ok(200); replay.str("record", "response", "card") != "4242-4242" {
+			if replay := ts.postOp("reserve", `{"key":"`+key+`"}`).wantStatus(200); replay.stringAt("record", "response", "card") != "4242-4242" {
 				t.Errorf("replay after %s during a key change = %s, want the decrypted response", name, replay.raw)
 			}
 		}
@@ -174,50 +174,50 @@ func TestABatchUnderAnOldKeyStaysOneEntry(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKey()
 	for query, second := range map[string]string{"": `{"status":503,`, "?joined=all": `{"status":307,"body":{"again":"alone"}}`} {
-		n := &leaderBehind{follower{fakeNode: newFakeNode()}}
-		e := newEdge(t, func(o *Options) { o.Node, o.Keyring = n, keyringOf(t, key) })
-		e.node = n.fakeNode
-		commit := settling("order-0001", e.reserve("order-0001", "attempt-0000000001"))
-		n.before(func() { e.useKey(key) })
-		g := e.post("batch"+query, `{"operations":[{"op":"reserve","key":"order-0002"},{"op":"commit",`+commit+"}]}").ok(200)
-		if !strings.Contains(g.raw, `[{"status":201,`) || !strings.Contains(g.raw, second) || e.stored("order-0001").Settled() {
-			t.Errorf("batch%s during a key change = %s, want a grant, and the commit not applied, with %s", query, g.raw, second)
+		n := &perCommandStaleFollower{staleFollower{fakeNode: newFakeNode()}}
+		ts := startTestServer(t, func(o *Options) { o.Node, o.Keyring = n, newTestKeyring(t, key) })
+		ts.node = n.fakeNode
+		commit := cardOutcomeMembers("order-0001", ts.reserveKey("order-0001", "attempt-0000000001"))
+		n.setPendingChange(func() { ts.activateEncryptionKey(key) })
+		resp := ts.postOp("batch"+query, `{"operations":[{"op":"reserve","key":"order-0002"},{"op":"commit",`+commit+"}]}").wantStatus(200)
+		if !strings.Contains(resp.raw, `[{"status":201,`) || !strings.Contains(resp.raw, second) || ts.storedRecord("order-0001").Settled() {
+			t.Errorf("batch%s during a key change = %s, want a grant, and the commit not applied, with %s", query, resp.raw, second)
 		}
-		e.post("commit", "{"+commit+"}").ok(200)
+		ts.postOp("commit", "{"+commit+"}").wantStatus(200)
 	}
 }
 
 func TestANodeWithoutTheCurrentKeyRecordsNoResponse(t *testing.T) {
 	t.Parallel()
-	for name, store := range storers {
-		e := newEdge(t)
-		e.useKey(encryption.NewKey())
-		g := store(e, "order-0001")()
-		if r := e.stored("order-0001"); r != nil && r.Settled() || !strings.Contains(g.raw, `"code":"idempotency_unavailable"`) || !strings.Contains(g.raw, `"applied":"no"`) {
-			t.Errorf("%s without the current key stores %+v and returns %s, want unavailable and nothing applied", name, r, g.raw)
+	for name, store := range waysToStoreResponse {
+		ts := startTestServer(t)
+		ts.activateEncryptionKey(encryption.NewKey())
+		resp := store(ts, "order-0001")()
+		if r := ts.storedRecord("order-0001"); r != nil && r.Settled() || !strings.Contains(resp.raw, `"code":"idempotency_unavailable"`) || !strings.Contains(resp.raw, `"applied":"no"`) {
+			t.Errorf("%s without the current key stores %+v and returns %s, want unavailable and nothing applied", name, r, resp.raw)
 		}
 	}
-	e := newEdge(t)
-	token := e.reserve("order-0001", "attempt-0000000001")
-	e.useKey(encryption.NewKey())
-	e.node.advance(time.Minute)
-	e.post("resolve", `{"key":"order-0001","token":"`+token+`","verdict":"committed","reason":"looked","actor":"ann"}`).ok(200)
+	ts := startTestServer(t)
+	token := ts.reserveKey("order-0001", "attempt-0000000001")
+	ts.activateEncryptionKey(encryption.NewKey())
+	ts.node.advanceClock(time.Minute)
+	ts.postOp("resolve", `{"key":"order-0001","token":"`+token+`","verdict":"committed","reason":"looked","actor":"ann"}`).wantStatus(200)
 }
 
-// withholds checks that the server shows the verdict of a key, but not its response.
-func (e *edge) withholds(key, verdict string, id encryption.ID) {
-	e.t.Helper()
-	duplicate := e.post("reserve", `{"key":"`+key+`"}`).problem(409, idem.CodeDuplicate).says(id.String())
-	batch := e.post("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).ok(200)
-	record := e.do("GET", "/v1/namespaces/default/records/"+key, "").ok(200)
-	list := e.do("GET", "/v1/namespaces/default/records?prefix="+key, "").ok(200)
-	if duplicate.str("verdict") != verdict || !strings.Contains(batch.raw, `"status":409`) || record.str("status") != verdict ||
-		record.at("responseOmitted") != true || !strings.Contains(record.str("responseUnreadable"), id.String()) {
-		e.t.Errorf("unreadable response: reserve, batch and GET give\n%s\n%s\n%s\nwant only the verdict %s and key id %s", duplicate.raw, batch.raw, record.raw, verdict, id)
+// assertResponseWithheld checks that the server shows the verdict of a key, but not its response.
+func (ts *testServer) assertResponseWithheld(key, verdict string, id encryption.ID) {
+	ts.t.Helper()
+	duplicate := ts.postOp("reserve", `{"key":"`+key+`"}`).wantProblem(409, idem.CodeDuplicate).wantDetail(id.String())
+	batch := ts.postOp("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).wantStatus(200)
+	record := ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200)
+	list := ts.request("GET", "/v1/namespaces/default/records?prefix="+key, "").wantStatus(200)
+	if duplicate.stringAt("verdict") != verdict || !strings.Contains(batch.raw, `"status":409`) || record.stringAt("status") != verdict ||
+		record.valueAt("responseOmitted") != true || !strings.Contains(record.stringAt("responseUnreadable"), id.String()) {
+		ts.t.Errorf("unreadable response: reserve, batch and GET give\n%s\n%s\n%s\nwant only the verdict %s and key id %s", duplicate.raw, batch.raw, record.raw, verdict, id)
 	}
-	for _, g := range []*got{duplicate, batch, record, list, e.do("GET", "/v1/find?key="+key, "").ok(200)} {
-		if strings.Contains(g.raw, `"response":`) || !strings.Contains(g.raw, verdict) {
-			e.t.Errorf("%s = %s, want the verdict %s without the unreadable response", g.request, g.raw, verdict)
+	for _, resp := range []*testResponse{duplicate, batch, record, list, ts.request("GET", "/v1/find?key="+key, "").wantStatus(200)} {
+		if strings.Contains(resp.raw, `"response":`) || !strings.Contains(resp.raw, verdict) {
+			ts.t.Errorf("%s = %s, want the verdict %s without the unreadable response", resp.request, resp.raw, verdict)
 		}
 	}
 }
@@ -225,53 +225,53 @@ func (e *edge) withholds(key, verdict string, id encryption.ID) {
 func TestAMissingKeyCostsTheResponseAndNotTheVerdict(t *testing.T) {
 	t.Parallel()
 	lost, current := encryption.NewKey(), encryption.NewKey()
-	e := newEdge(t, func(o *Options) { o.Keyring = keyringOf(t, lost) })
-	e.useKey(lost)
-	storers["commit"](e, "order-0001")().ok(200)
-	storers["fail"](e, "order-0002")().ok(200)
-	e.useKey(current)
-	other := edgeBeside(t, e, current)
-	other.withholds("order-0001", "committed", lost.ID())
-	other.withholds("order-0002", "failed", lost.ID())
-	token := idem.FormatToken(e.stored("order-0001").Token)
-	other.post("commit", "{"+settling("order-0001", token)+"}").ok(200) // a repeat of a write that was applied
-	other.post("commit", `{"key":"order-0001","token":"`+token+`"}`).problem(409, idem.CodeAlreadySettled)
+	ts := startTestServer(t, func(o *Options) { o.Keyring = newTestKeyring(t, lost) })
+	ts.activateEncryptionKey(lost)
+	waysToStoreResponse["commit"](ts, "order-0001")().wantStatus(200)
+	waysToStoreResponse["fail"](ts, "order-0002")().wantStatus(200)
+	ts.activateEncryptionKey(current)
+	other := startServerOnSameNode(t, ts, current)
+	other.assertResponseWithheld("order-0001", "committed", lost.ID())
+	other.assertResponseWithheld("order-0002", "failed", lost.ID())
+	token := idem.FormatToken(ts.storedRecord("order-0001").Token)
+	other.postOp("commit", "{"+cardOutcomeMembers("order-0001", token)+"}").wantStatus(200) // a repeat of a write that was applied
+	other.postOp("commit", `{"key":"order-0001","token":"`+token+`"}`).wantProblem(409, idem.CodeAlreadySettled)
 }
 
 func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKey()
-	for name, damage := range map[string]func(e *edge, c *fsm.Command){
-		"a changed bit":     func(_ *edge, c *fsm.Command) { c.Response[len(c.Response)-20] ^= 1 },
-		"truncated":         func(_ *edge, c *fsm.Command) { c.Response = c.Response[:10] },
-		"of another key":    func(e *edge, c *fsm.Command) { c.Response = e.stored("order-0002").Response },
-		"of another import": func(e *edge, c *fsm.Command) { c.Response = e.stored("order-0003").Response },
-		"another verdict":   func(_ *edge, c *fsm.Command) { c.Op = fsmpb.Op_OP_FAIL },
-		"of another attempt": func(e *edge, c *fsm.Command) {
-			e.post("release", `{"key":"order-0001","token":"`+idem.FormatToken(c.Token)+`"}`).ok(200)
-			e.reserve("order-0001", "attempt-0000000002")
-			c.Token = e.stored("order-0001").Token
+	for name, damage := range map[string]func(ts *testServer, c *fsm.Command){
+		"a changed bit":     func(_ *testServer, c *fsm.Command) { c.Response[len(c.Response)-20] ^= 1 },
+		"truncated":         func(_ *testServer, c *fsm.Command) { c.Response = c.Response[:10] },
+		"of another key":    func(ts *testServer, c *fsm.Command) { c.Response = ts.storedRecord("order-0002").Response },
+		"of another import": func(ts *testServer, c *fsm.Command) { c.Response = ts.storedRecord("order-0003").Response },
+		"another verdict":   func(_ *testServer, c *fsm.Command) { c.Op = fsmpb.Op_OP_FAIL },
+		"of another attempt": func(ts *testServer, c *fsm.Command) {
+			ts.postOp("release", `{"key":"order-0001","token":"`+idem.FormatToken(c.Token)+`"}`).wantStatus(200)
+			ts.reserveKey("order-0001", "attempt-0000000002")
+			c.Token = ts.storedRecord("order-0001").Token
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newEdge(t, func(o *Options) { o.Keyring = keyringOf(t, key) })
-			e.useKey(key)
-			storers["commit"](e, "order-0002")().ok(200)
-			importing(e, "order-0003")().ok(200)
+			ts := startTestServer(t, func(o *Options) { o.Keyring = newTestKeyring(t, key) })
+			ts.activateEncryptionKey(key)
+			waysToStoreResponse["commit"](ts, "order-0002")().wantStatus(200)
+			prepareImport(ts, "order-0003")().wantStatus(200)
 
 			// A refused commit has encrypted its response like any other.
-			e.post("commit", `{"expectedVersion":9,`+settling("order-0001", e.reserve("order-0001", "attempt-0000000001"))+"}").problem(412, idem.CodeStaleVersion)
+			ts.postOp("commit", `{"expectedVersion":9,`+cardOutcomeMembers("order-0001", ts.reserveKey("order-0001", "attempt-0000000001"))+"}").wantProblem(412, idem.CodeStaleVersion)
 			var c *fsm.Command
-			e.node.set(func() { c = e.node.decided[len(e.node.decided)-1] })
+			ts.node.withLock(func() { c = ts.node.decided[len(ts.node.decided)-1] })
 			c.ExpectedVersion = 0
-			damage(e, c)
-			d, err := e.node.Propose(t.Context(), []*fsm.Command{c}, 0)
+			damage(ts, c)
+			d, err := ts.node.Propose(t.Context(), []*fsm.Command{c}, 0)
 			if err != nil || !d.Results[0].Changed {
 				t.Fatalf("proposing the damaged ciphertext = %+v, %v, want it stored", d, err)
 			}
 
-			e.withholds("order-0001", statusNames[d.Results[0].Record.Status], key.ID())
-			if logs := e.logs.String(); !strings.Contains(logs, "a stored response is damaged") || strings.Contains(logs, "4242-4242") {
+			ts.assertResponseWithheld("order-0001", statusNames[d.Results[0].Record.Status], key.ID())
+			if logs := ts.logs.String(); !strings.Contains(logs, "a stored response is damaged") || strings.Contains(logs, "4242-4242") {
 				t.Errorf("log = %s, want a report of the damaged response without its content", logs)
 			}
 		})
@@ -282,17 +282,17 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 func TestAnImportedCiphertextBelongsToItsNamespaceAndKey(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKey()
-	e := newEdge(t, func(o *Options) { o.Keyring = keyringOf(t, key) })
-	e.useKey(key)
-	importing(e, "order-0001")().ok(200)
+	ts := startTestServer(t, func(o *Options) { o.Keyring = newTestKeyring(t, key) })
+	ts.activateEncryptionKey(key)
+	prepareImport(ts, "order-0001")().wantStatus(200)
 	for want, r := range map[string]fsm.Record{
 		"":          {Namespace: "default", Key: "order-0001"},
 		"key":       {Namespace: "default", Key: "order-0002"},
 		"namespace": {Namespace: "other", Key: "order-0001"},
 	} {
-		moved := *e.stored("order-0001")
+		moved := *ts.storedRecord("order-0001")
 		moved.Namespace, moved.Key = r.Namespace, r.Key
-		if _, err := e.srv.decrypter.decrypt(&moved); (err == nil) != (want == "") {
+		if _, err := ts.srv.decrypter.decrypt(&moved); (err == nil) != (want == "") {
 			t.Errorf("decrypting an import with a changed %q: error = %v, want failure = %t", want, err, want != "")
 		}
 	}
@@ -324,22 +324,22 @@ func TestAKeyBecomesCurrentOnlyIfTheNodesHaveIt(t *testing.T) {
 		}
 	}
 
-	e := newEdge(t)
+	ts := startTestServer(t)
 	const path = "/v1/cluster/encryption"
-	e.unchanged(func() {
-		e.do("POST", path, `{"key":"`+id+`"}`).problem(409, idem.CodeUpgradeNeeded).says("feature level 5")
-		e.node.set(func() { e.node.upgrade.Active = 5 })
-		e.do("POST", path, `{"key":"`+id+`"}`).problem(409, idem.CodeNodeConflict).says("key file of n1")
+	ts.assertStateUnchanged(func() {
+		ts.request("POST", path, `{"key":"`+id+`"}`).wantProblem(409, idem.CodeUpgradeNeeded).wantDetail("feature level 5")
+		ts.node.withLock(func() { ts.node.upgrade.Active = 5 })
+		ts.request("POST", path, `{"key":"`+id+`"}`).wantProblem(409, idem.CodeNodeConflict).wantDetail("key file of n1")
 		for _, body := range []string{`{}`, `{"key":"0000000000000000"}`, `{"key":"` + strings.Repeat(id, 4) + `"}`, `{"key":"` + id + `","reason":" "}`} {
-			if g := e.do("POST", path, body).problem(400, idem.CodeInvalidRequest); strings.Contains(g.raw, id) {
-				t.Errorf("the refusal repeats what may be a key: %s", g.raw)
+			if resp := ts.request("POST", path, body).wantProblem(400, idem.CodeInvalidRequest); strings.Contains(resp.raw, id) {
+				t.Errorf("the refusal repeats what may be a key: %s", resp.raw)
 			}
 		}
 	})
 
 	has.HTTPAddress, has.PeerAddress, has.Role = "http://127.0.0.1:4757", "127.0.0.1:4758", "follower"
-	e.node.set(func() { e.node.others = []idem.NodeStatus{has} })
-	if g := e.do("POST", path, `{"key":"`+id+`","force":true}`).ok(200); !strings.Contains(g.raw, `"currentKey":"`+id+`"`) {
-		t.Errorf("the key has not become current: %s", g.raw)
+	ts.node.withLock(func() { ts.node.otherNodes = []idem.NodeStatus{has} })
+	if resp := ts.request("POST", path, `{"key":"`+id+`","force":true}`).wantStatus(200); !strings.Contains(resp.raw, `"currentKey":"`+id+`"`) {
+		t.Errorf("the key has not become current: %s", resp.raw)
 	}
 }

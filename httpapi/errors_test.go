@@ -14,20 +14,20 @@ import (
 // over HTTP: its status, its code, a complete problem, and no change of the state.
 func TestErrorTable(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	token := e.reserve("held-key-0001", attemptA)
-	settled := e.reserve("settled-key-0001", attemptA)
-	e.post("commit", `{"key":"settled-key-0001","token":"`+settled+`","response":{"n":1}}`).ok(200)
-	released := e.reserve("released-key-0001", attemptA)
-	e.post("release", `{"key":"released-key-0001","token":"`+released+`"}`).ok(200)
-	e.post("cancel", `{"key":"cancelled-key-0001","reason":"test"}`).ok(200)
-	e.namespace("gate", `{"preset":"gateway"}`)
-	gate := e.do("POST", "/v1/namespaces/gate/reserve", `{"key":"gate-key-0001","attemptId":"`+attemptA+`"}`).ok(201)
-	e.do("POST", "/v1/namespaces/gate/commit", `{"key":"gate-key-0001","token":"`+gate.str("token")+`"}`).ok(200)
-	e.namespace("full", `{"maxRecords":1}`)
-	e.do("POST", "/v1/namespaces/full/reserve", `{"key":"full-key-0001"}`).ok(201)
-	e.namespace("gone", `{}`)
-	e.do("DELETE", "/v1/namespaces/gone", "").ok(204)
+	ts := startTestServer(t)
+	token := ts.reserveKey("held-key-0001", attemptA)
+	settled := ts.reserveKey("settled-key-0001", attemptA)
+	ts.postOp("commit", `{"key":"settled-key-0001","token":"`+settled+`","response":{"n":1}}`).wantStatus(200)
+	released := ts.reserveKey("released-key-0001", attemptA)
+	ts.postOp("release", `{"key":"released-key-0001","token":"`+released+`"}`).wantStatus(200)
+	ts.postOp("cancel", `{"key":"cancelled-key-0001","reason":"test"}`).wantStatus(200)
+	ts.putNamespace("gate", `{"preset":"gateway"}`)
+	gate := ts.request("POST", "/v1/namespaces/gate/reserve", `{"key":"gate-key-0001","attemptId":"`+attemptA+`"}`).wantStatus(201)
+	ts.request("POST", "/v1/namespaces/gate/commit", `{"key":"gate-key-0001","token":"`+gate.stringAt("token")+`"}`).wantStatus(200)
+	ts.putNamespace("full", `{"maxRecords":1}`)
+	ts.request("POST", "/v1/namespaces/full/reserve", `{"key":"full-key-0001"}`).wantStatus(201)
+	ts.putNamespace("gone", `{}`)
+	ts.request("DELETE", "/v1/namespaces/gone", "").wantStatus(204)
 
 	const ns = "/v1/namespaces/default/"
 	for _, c := range []struct {
@@ -71,69 +71,69 @@ func TestErrorTable(t *testing.T) {
 		{"method", "PUT", ns + "reserve", `{}`, 405, idem.CodeMethodNotAllowed, "Allow"},
 		{"method of a read", "POST", "/v1/stats", `{}`, 405, idem.CodeMethodNotAllowed, ""},
 	} {
-		e.unchanged(func() {
-			g := e.do(c.method, c.path, c.body)
-			g.problem(c.status, c.code).says(c.says)
-			if c.code == idem.CodeMethodNotAllowed && !strings.Contains(g.header.Get("Allow"), "OPTIONS") {
-				t.Errorf("%s: Allow = %q, want it to include OPTIONS", c.name, g.header.Get("Allow"))
+		ts.assertStateUnchanged(func() {
+			resp := ts.request(c.method, c.path, c.body)
+			resp.wantProblem(c.status, c.code).wantDetail(c.says)
+			if c.code == idem.CodeMethodNotAllowed && !strings.Contains(resp.header.Get("Allow"), "OPTIONS") {
+				t.Errorf("%s: Allow = %q, want it to include OPTIONS", c.name, resp.header.Get("Allow"))
 			}
 		})
 	}
-	e.node.advance(time.Minute)
-	e.post("reserve", `{"key":"held-key-0001"}`).problem(409, idem.CodeUncertain)
-	e.node.advance(25 * time.Hour)
-	g := e.post("reserve", `{"key":"settled-key-0001"}`).problem(410, idem.CodeKeyExpired)
-	if g.str("verdict") != "committed" || g.str("record", "status") != "expired" {
-		t.Errorf("reserve of an expired key = %s, want the verdict committed and the status expired", g.raw)
+	ts.node.advanceClock(time.Minute)
+	ts.postOp("reserve", `{"key":"held-key-0001"}`).wantProblem(409, idem.CodeUncertain)
+	ts.node.advanceClock(25 * time.Hour)
+	resp := ts.postOp("reserve", `{"key":"settled-key-0001"}`).wantProblem(410, idem.CodeKeyExpired)
+	if resp.stringAt("verdict") != "committed" || resp.stringAt("record", "status") != "expired" {
+		t.Errorf("reserve of an expired key = %s, want the verdict committed and the status expired", resp.raw)
 	}
 }
 
 func TestUnavailable(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	token := e.reserve("held-key-0001", attemptA)
+	ts := startTestServer(t)
+	token := ts.reserveKey("held-key-0001", attemptA)
 	for _, applied := range []idem.Applied{idem.AppliedNo, idem.AppliedUnknown} {
-		e.node.set(func() {
-			e.node.err = &idem.Error{Code: idem.CodeUnavailable, Applied: applied, RetryAfter: 1199*time.Millisecond + time.Microsecond}
+		ts.node.withLock(func() {
+			ts.node.err = &idem.Error{Code: idem.CodeUnavailable, Applied: applied, RetryAfter: 1199*time.Millisecond + time.Microsecond}
 		})
-		g := e.post("reserve", `{"key":"some-key-0001","operation":"op"}`).problem(503, idem.CodeUnavailable)
-		if g.str("applied") != string(applied) || g.header.Get("Retry-After") != "2" || g.at("retryAfterMs") != 1200.0 {
-			t.Errorf("503 = %s with Retry-After %s, want applied %q, retryAfterMs 1200 and Retry-After 2", g.raw, g.header.Get("Retry-After"), applied)
+		resp := ts.postOp("reserve", `{"key":"some-key-0001","operation":"op"}`).wantProblem(503, idem.CodeUnavailable)
+		if resp.stringAt("applied") != string(applied) || resp.header.Get("Retry-After") != "2" || resp.valueAt("retryAfterMs") != 1200.0 {
+			t.Errorf("503 = %s with Retry-After %s, want applied %q, retryAfterMs 1200 and Retry-After 2", resp.raw, resp.header.Get("Retry-After"), applied)
 		}
 		// The generated attemptId is in the response even now.
-		if made := g.str("attemptId"); !strings.HasPrefix(made, "made-here-") {
-			t.Errorf("the 503 lacks the generated attemptId: %s", g.raw)
+		if made := resp.stringAt("attemptId"); !strings.HasPrefix(made, "made-here-") {
+			t.Errorf("the 503 lacks the generated attemptId: %s", resp.raw)
 		}
 
-		g = e.post("reserve", `{"key":"some-key-0001","attemptId":"`+attemptB+`"}`).problem(503, idem.CodeUnavailable)
-		if g.at("attemptId") != nil {
-			t.Errorf("the 503 repeats the caller's own attemptId: %s", g.raw)
+		resp = ts.postOp("reserve", `{"key":"some-key-0001","attemptId":"`+attemptB+`"}`).wantProblem(503, idem.CodeUnavailable)
+		if resp.valueAt("attemptId") != nil {
+			t.Errorf("the 503 repeats the caller's own attemptId: %s", resp.raw)
 		}
-		g = e.post("commit", `{"key":"held-key-0001","token":"`+token+`"}`).problem(503, idem.CodeUnavailable)
-		if strings.Contains(g.raw, token) {
-			t.Errorf("the 503 reveals the fencing token: %s", g.raw)
+		resp = ts.postOp("commit", `{"key":"held-key-0001","token":"`+token+`"}`).wantProblem(503, idem.CodeUnavailable)
+		if strings.Contains(resp.raw, token) {
+			t.Errorf("the 503 reveals the fencing token: %s", resp.raw)
 		}
 
 		for _, path := range []string{"records/held-key-0001", "records"} {
-			e.do("GET", "/v1/namespaces/default/"+path, "").problem(503, idem.CodeUnavailable)
+			ts.request("GET", "/v1/namespaces/default/"+path, "").wantProblem(503, idem.CodeUnavailable)
 		}
 		for _, path := range []string{"/v1/namespaces", "/v1/namespaces/default", "/v1/audit", "/v1/stats"} {
-			e.do("GET", path, "").problem(503, idem.CodeUnavailable)
+			ts.request("GET", path, "").wantProblem(503, idem.CodeUnavailable)
 		}
-		e.do("PUT", "/v1/namespaces/other", `{}`).problem(503, idem.CodeUnavailable)
-		e.do("DELETE", "/v1/namespaces/other", "").problem(503, idem.CodeUnavailable)
-		e.do("POST", "/v1/sweep", "").problem(503, idem.CodeUnavailable)
+		ts.request("PUT", "/v1/namespaces/other", `{}`).wantProblem(503, idem.CodeUnavailable)
+		ts.request("DELETE", "/v1/namespaces/other", "").wantProblem(503, idem.CodeUnavailable)
+		ts.request("POST", "/v1/sweep", "").wantProblem(503, idem.CodeUnavailable)
 	}
 
-	e.node.set(func() { e.node.err = &idem.Error{Code: idem.CodeOverloaded} })
-	g := e.post("reserve", `{"key":"some-key-0001"}`).problem(503, idem.CodeOverloaded)
-	if g.str("applied") != "no" {
-		t.Errorf("reserve on an overloaded node: applied = %q, want \"no\"", g.str("applied"))
+	ts.node.withLock(func() { ts.node.err = &idem.Error{Code: idem.CodeOverloaded} })
+	resp := ts.postOp("reserve", `{"key":"some-key-0001"}`).wantProblem(503, idem.CodeOverloaded)
+	if resp.stringAt("applied") != "no" {
+		t.Errorf("reserve on an overloaded node: applied = %q, want \"no\"", resp.stringAt("applied"))
 	}
 
 	// These endpoints need no quorum.
 	for _, path := range []string{"/healthz", "/readyz", "/metrics", "/openapi.json", "/", "/v1/cluster"} {
-		e.do("GET", path, "").ok(200)
+		ts.request("GET", path, "").wantStatus(200)
 	}
 }
 
@@ -141,16 +141,16 @@ func TestUnavailable(t *testing.T) {
 // uncertain, the response says so.
 func TestLateAtApply(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	for unknown, applied := range map[bool]string{false: "no", true: "unknown"} {
-		e.node.set(func() {
-			e.node.mutate = func(d *fsm.Decision) {
+		ts.node.withLock(func() {
+			ts.node.mutateDecision = func(d *fsm.Decision) {
 				d.Results[0] = fsm.Result{Code: idem.CodeUnavailable, Unknown: unknown}
 			}
 		})
-		g := e.post("reserve", `{"key":"some-key-0001"}`).problem(503, idem.CodeUnavailable)
-		if g.str("applied") != applied || g.str("attemptId") == "" {
-			t.Errorf("reserve that was too late when applied = %s, want applied %q and an attemptId", g.raw, applied)
+		resp := ts.postOp("reserve", `{"key":"some-key-0001"}`).wantProblem(503, idem.CodeUnavailable)
+		if resp.stringAt("applied") != applied || resp.stringAt("attemptId") == "" {
+			t.Errorf("reserve that was too late when applied = %s, want applied %q and an attemptId", resp.raw, applied)
 		}
 	}
 }
@@ -161,30 +161,30 @@ func TestInternal(t *testing.T) {
 	for name, setUp := range map[string]func(n *fakeNode){
 		"panic":       func(n *fakeNode) { n.panics = true },
 		"other error": func(n *fakeNode) { n.err = errors.New("a secret of the inside") },
-		"no results":  func(n *fakeNode) { n.mutate = func(d *fsm.Decision) { d.Results = nil } },
-		"no outcome":  func(n *fakeNode) { n.mutate = func(d *fsm.Decision) { d.Results[0] = fsm.Result{} } },
+		"no results":  func(n *fakeNode) { n.mutateDecision = func(d *fsm.Decision) { d.Results = nil } },
+		"no outcome":  func(n *fakeNode) { n.mutateDecision = func(d *fsm.Decision) { d.Results[0] = fsm.Result{} } },
 		"odd code": func(n *fakeNode) {
-			n.mutate = func(d *fsm.Decision) { d.Results[0] = fsm.Result{Code: "odd", Detail: "a secret of the inside"} }
+			n.mutateDecision = func(d *fsm.Decision) { d.Results[0] = fsm.Result{Code: "odd", Detail: "a secret of the inside"} }
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := newEdge(t)
-			e.node.set(func() { setUp(e.node) })
+			ts := startTestServer(t)
+			ts.node.withLock(func() { setUp(ts.node) })
 
-			g := e.post("reserve", `{"key":"some-key-0001"}`, "X-Correlation-ID", "corr-77").problem(500, idem.CodeInternal)
-			if strings.Contains(g.raw, "secret") || strings.Contains(g.raw, ".go") {
-				t.Errorf("the 500 reveals internals: %s", g.raw)
+			resp := ts.postOp("reserve", `{"key":"some-key-0001"}`, "X-Correlation-ID", "corr-77").wantProblem(500, idem.CodeInternal)
+			if strings.Contains(resp.raw, "secret") || strings.Contains(resp.raw, ".go") {
+				t.Errorf("the 500 reveals internals: %s", resp.raw)
 			}
-			if name == "panic" && !strings.Contains(e.logs.String(), "a secret of the inside") {
+			if name == "panic" && !strings.Contains(ts.logs.String(), "a secret of the inside") {
 				t.Error("the log lacks the panic")
 			}
-			if name != "odd code" && !strings.Contains(e.logs.String(), "corr-77") {
+			if name != "odd code" && !strings.Contains(ts.logs.String(), "corr-77") {
 				t.Error("the log lacks the correlation id")
 			}
 
-			e.node.set(func() { e.node.panics, e.node.err, e.node.mutate = false, nil, nil })
-			e.post("reserve", `{"key":"some-key-0002"}`).ok(201)
+			ts.node.withLock(func() { ts.node.panics, ts.node.err, ts.node.mutateDecision = false, nil, nil })
+			ts.postOp("reserve", `{"key":"some-key-0002"}`).wantStatus(201)
 		})
 	}
 }
@@ -193,17 +193,17 @@ func TestInternal(t *testing.T) {
 // nothing else. resolve is refused while its key is held.
 func TestQuotaAndResolveAreRefused(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	e.namespace("full", `{"maxRecords":1}`)
-	in := func(op, body string) *got { return e.do("POST", "/v1/namespaces/full/"+op, body) }
-	token := in("reserve", `{"key":"only-key-0001","attemptId":"`+attemptA+`"}`).ok(201).str("token")
-	e.unchanged(func() {
-		in("reserve", `{"key":"more-key-0001"}`).problem(429, idem.CodeQuotaExceeded)
-		in("cancel", `{"key":"more-key-0001","reason":"withdrawn"}`).problem(429, idem.CodeQuotaExceeded)
+	ts := startTestServer(t)
+	ts.putNamespace("full", `{"maxRecords":1}`)
+	post := func(op, body string) *testResponse { return ts.request("POST", "/v1/namespaces/full/"+op, body) }
+	token := post("reserve", `{"key":"only-key-0001","attemptId":"`+attemptA+`"}`).wantStatus(201).stringAt("token")
+	ts.assertStateUnchanged(func() {
+		post("reserve", `{"key":"more-key-0001"}`).wantProblem(429, idem.CodeQuotaExceeded)
+		post("cancel", `{"key":"more-key-0001","reason":"withdrawn"}`).wantProblem(429, idem.CodeQuotaExceeded)
 		verdict := `{"key":"only-key-0001","token":"` + token + `","verdict":"committed","reason":"seen","actor":"ada"}`
-		in("resolve", verdict).problem(409, idem.CodeInFlight)
+		post("resolve", verdict).wantProblem(409, idem.CodeInFlight)
 	})
-	in("reserve", `{"key":"only-key-0001","attemptId":"`+attemptA+`"}`).ok(201)
-	in("release", `{"key":"only-key-0001","token":"`+token+`"}`).ok(200)
-	in("cancel", `{"key":"only-key-0001","reason":"withdrawn"}`).ok(200)
+	post("reserve", `{"key":"only-key-0001","attemptId":"`+attemptA+`"}`).wantStatus(201)
+	post("release", `{"key":"only-key-0001","token":"`+token+`"}`).wantStatus(200)
+	post("cancel", `{"key":"only-key-0001","reason":"withdrawn"}`).wantStatus(200)
 }

@@ -21,26 +21,26 @@ func TestExclusiveGrant(t *testing.T) {
 		"with redrive": {safe, redrive, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newEdge(t)
-			if _, err := e.node.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}, 0); err != nil {
+			ts := startTestServer(t)
+			if _, err := ts.node.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}, 0); err != nil {
 				t.Fatal(err)
 			}
 
 			for _, policy := range []string{c.atClaim, safe, rerun} { // the same attempt resumes its claim
-				e.do("PUT", "/v1/namespaces/default", policy).ok(200)
-				g := e.post("reserve", `{"key":"exclusive-0001","attemptId":"`+attemptA+`"`+c.more+`}`).ok(201)
-				if got := g.at("exclusive"); (got == true) != c.exclusive || got == false {
-					t.Errorf("grant under the policy %s = %s, want exclusive = %t (left out if false)", policy, g.raw, c.exclusive)
+				ts.request("PUT", "/v1/namespaces/default", policy).wantStatus(200)
+				resp := ts.postOp("reserve", `{"key":"exclusive-0001","attemptId":"`+attemptA+`"`+c.more+`}`).wantStatus(201)
+				if got := resp.valueAt("exclusive"); (got == true) != c.exclusive || got == false {
+					t.Errorf("grant under the policy %s = %s, want exclusive = %t (left out if false)", policy, resp.raw, c.exclusive)
 				}
 			}
 
-			e.node.advance(time.Minute)
+			ts.node.advanceClock(time.Minute)
 			want := 201
 			if c.exclusive {
 				want = 409
 			}
-			if g := e.post("reserve", `{"key":"exclusive-0001"`+c.more+`}`); g.status != want {
-				t.Errorf("reserve by another attempt after the lease = %s, want status %d", g.raw, want)
+			if resp := ts.postOp("reserve", `{"key":"exclusive-0001"`+c.more+`}`); resp.status != want {
+				t.Errorf("reserve by another attempt after the lease = %s, want status %d", resp.raw, want)
 			}
 		})
 	}

@@ -20,9 +20,9 @@ var fuzzServer = sync.OnceValue(func() *Server {
 	return New(Options{Node: node})
 })
 
-// sane checks what holds for the response to any input: no 5xx except 503, no redirect, a refusal
+// assertWellFormedResponse checks what holds for the response to any input: no 5xx except 503, no redirect, a refusal
 // is a problem, and a body is JSON.
-func sane(t *testing.T, r *http.Request) {
+func assertWellFormedResponse(t *testing.T, r *http.Request) {
 	t.Helper()
 	w := httptest.NewRecorder()
 	fuzzServer().ServeHTTP(w, r)
@@ -67,7 +67,7 @@ func FuzzHTTP(f *testing.F) {
 		if err != nil {
 			t.Skip("no input that a client could send")
 		}
-		sane(t, r)
+		assertWellFormedResponse(t, r)
 	})
 }
 
@@ -77,7 +77,7 @@ func FuzzOperation(f *testing.F) {
 	for i, s := range []string{
 		`{"key":"fuzz-key-0001","reason":"r"}`, `{"key":"fuzz-key-0001","token":"5","response":{"a":1e400,"password":"x"}}`,
 		`{"key":"fuzz-key-0001","token":"5","lease":"1s"}`, `{"key":"fuzz-key-0001","token":"5","errorCode":"x","response":null}`,
-		`{"key":"fuzz-key-0001","token":"5","expectedVersion":2}`, `{"fingerprint":` + trade + `,"ttl":"1h","wait":"1s","requestHash":"req-1"}`,
+		`{"key":"fuzz-key-0001","token":"5","expectedVersion":2}`, `{"fingerprint":` + tradeFingerprint + `,"ttl":"1h","wait":"1s","requestHash":"req-1"}`,
 		`{"key":"fuzz-key-0001","token":"5","verdict":"failed","reason":"r","actor":"a"}`,
 		`{"operations":[{"op":"reserve","key":"fuzz-key-0001","attemptId":"aaaaaaaaaaaaaaaa"},{"op":"cancel"},7]}`,
 	} {
@@ -90,7 +90,7 @@ func FuzzOperation(f *testing.F) {
 		if key != "" {
 			r.Header.Set("Idempotency-Key", key)
 		}
-		sane(t, r)
+		assertWellFormedResponse(t, r)
 	})
 }
 
@@ -105,6 +105,6 @@ func FuzzPath(f *testing.F) {
 		if err != nil {
 			t.Skip("no input that a client could send")
 		}
-		sane(t, r)
+		assertWellFormedResponse(t, r)
 	})
 }

@@ -17,32 +17,32 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// wireConn is the server's end of two pipes, one for each direction. So a client can
+// duplexPipeConn is the server's end of two pipes, one for each direction. So a client can
 // close its half and still read, as with TCP.
-type wireConn struct {
+type duplexPipeConn struct {
 	in, out net.Conn
 	methods []string // of the requests that reached the handler, in order
 }
 
-func (c *wireConn) Read(b []byte) (int, error)         { return c.in.Read(b) }
-func (c *wireConn) Write(b []byte) (int, error)        { return c.out.Write(b) }
-func (c *wireConn) Close() error                       { return errors.Join(c.in.Close(), c.out.Close()) }
-func (c *wireConn) LocalAddr() net.Addr                { return c.in.LocalAddr() }
-func (c *wireConn) RemoteAddr() net.Addr               { return c.in.RemoteAddr() }
-func (c *wireConn) SetReadDeadline(t time.Time) error  { return c.in.SetReadDeadline(t) }
-func (c *wireConn) SetWriteDeadline(t time.Time) error { return c.out.SetWriteDeadline(t) }
-func (c *wireConn) SetDeadline(t time.Time) error {
+func (c *duplexPipeConn) Read(b []byte) (int, error)         { return c.in.Read(b) }
+func (c *duplexPipeConn) Write(b []byte) (int, error)        { return c.out.Write(b) }
+func (c *duplexPipeConn) Close() error                       { return errors.Join(c.in.Close(), c.out.Close()) }
+func (c *duplexPipeConn) LocalAddr() net.Addr                { return c.in.LocalAddr() }
+func (c *duplexPipeConn) RemoteAddr() net.Addr               { return c.in.RemoteAddr() }
+func (c *duplexPipeConn) SetReadDeadline(t time.Time) error  { return c.in.SetReadDeadline(t) }
+func (c *duplexPipeConn) SetWriteDeadline(t time.Time) error { return c.out.SetWriteDeadline(t) }
+func (c *duplexPipeConn) SetDeadline(t time.Time) error {
 	return errors.Join(c.in.SetDeadline(t), c.out.SetDeadline(t))
 }
 
-// wireListener accepts the connections that are put into it, until it is closed.
-type wireListener struct {
+// pipeListener accepts the connections that are put into it, until it is closed.
+type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (l *wireListener) Accept() (net.Conn, error) {
+func (l *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:
 		return c, nil
@@ -51,25 +51,27 @@ func (l *wireListener) Accept() (net.Conn, error) {
 	}
 }
 
-func (l *wireListener) Close() error { l.once.Do(func() { close(l.closed) }); return nil }
+func (l *pipeListener) Close() error { l.once.Do(func() { close(l.closed) }); return nil }
 
-func (l *wireListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
+func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
 
-type wireKey struct{}
+type connContextKey struct{}
 
-// startWire runs the product's HTTP server on a listener of pipes.
-func startWire(tb testing.TB) *wireListener {
+// startWireFuzzServer runs the product's HTTP server on a listener of pipes.
+func startWireFuzzServer(tb testing.TB) *pipeListener {
 	node := newFakeNode()
 	node.noWait = true
 	api := New(Options{Node: node})
 	srv := NewHTTPServer(api)
 	srv.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := r.Context().Value(wireKey{}).(*wireConn)
+		c := r.Context().Value(connContextKey{}).(*duplexPipeConn)
 		c.methods = append(c.methods, r.Method)
 		api.ServeHTTP(w, r)
 	})
-	srv.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, wireKey{}, c) }
-	l := &wireListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+	srv.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		return context.WithValue(ctx, connContextKey{}, c)
+	}
+	l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(l) }()
 	tb.Cleanup(func() {
@@ -105,46 +107,46 @@ func FuzzWire(f *testing.F) {
 		f.Add([]byte(s))
 	}
 
-	l := startWire(f)
+	l := startWireFuzzServer(f)
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if len(raw) > 8<<10 {
 			t.Skip("headers beyond the limit") // headers beyond the limit take net/http half a second each
 		}
 
-		said, in := net.Pipe()
-		out, heard := net.Pipe()
-		defer heard.Close()
-		conn := &wireConn{in: in, out: out}
+		clientWriter, in := net.Pipe()
+		out, clientReader := net.Pipe()
+		defer clientReader.Close()
+		conn := &duplexPipeConn{in: in, out: out}
 		l.conns <- conn
-		_ = heard.SetReadDeadline(time.Now().Add(nodetest.Limit))
+		_ = clientReader.SetReadDeadline(time.Now().Add(nodetest.Limit))
 		go func() {
-			_, _ = said.Write(raw) // the server may close the connection early
-			said.Close()
+			_, _ = clientWriter.Write(raw) // the server may close the connection early
+			clientWriter.Close()
 		}()
-		answers, err := io.ReadAll(heard)
+		responses, err := io.ReadAll(clientReader)
 		if err != nil {
-			t.Fatalf("reading until the server closes: %v, after %q", err, answers)
+			t.Fatalf("reading until the server closes: %v, after %q", err, responses)
 		}
 
 		// The pipe is closed, so nothing uses conn.methods any more.
 		methods := conn.methods
-		r := bufio.NewReader(strings.NewReader(string(answers)))
+		r := bufio.NewReader(strings.NewReader(string(responses)))
 		for {
 			if _, err := r.Peek(1); err == io.EOF {
 				break
 			}
 
-			asked := &http.Request{Method: http.MethodGet}
+			req := &http.Request{Method: http.MethodGet}
 			if len(methods) > 0 {
-				asked.Method = methods[0]
+				req.Method = methods[0]
 			}
-			res, err := http.ReadResponse(r, asked)
+			res, err := http.ReadResponse(r, req)
 			if err != nil {
-				t.Fatalf("malformed response: %v in %q", err, answers)
+				t.Fatalf("malformed response: %v in %q", err, responses)
 			}
 			b, err := io.ReadAll(res.Body)
 			if err != nil {
-				t.Fatalf("incomplete response body: %v in %q", err, answers)
+				t.Fatalf("incomplete response body: %v in %q", err, responses)
 			}
 
 			ours := res.Header.Get("X-Correlation-ID") != ""
@@ -159,16 +161,16 @@ func FuzzWire(f *testing.F) {
 				switch res.StatusCode {
 				case 400, 417, 431, 501, 505:
 				default:
-					t.Fatalf("net/http itself responds with %d, want 400, 417, 431, 501 or 505: %q", res.StatusCode, answers)
+					t.Fatalf("net/http itself responds with %d, want 400, 417, 431, 501 or 505: %q", res.StatusCode, responses)
 				}
 				continue
 			case len(methods) == 0:
-				t.Fatalf("the API sent more responses than it got requests: %q", answers)
+				t.Fatalf("the API sent more responses than it got requests: %q", responses)
 			case res.StatusCode >= 500 && res.StatusCode != 503, res.StatusCode >= 300 && res.StatusCode < 400:
-				t.Fatalf("%s: status = %d, want no redirect and no 5xx but 503: %q", asked.Method, res.StatusCode, answers)
-			case asked.Method == http.MethodHead:
+				t.Fatalf("%s: status = %d, want no redirect and no 5xx but 503: %q", req.Method, res.StatusCode, responses)
+			case req.Method == http.MethodHead:
 			case res.StatusCode >= 400 && ct != "application/problem+json":
-				t.Fatalf("status %d has Content-Type %q, want application/problem+json: %q", res.StatusCode, ct, answers)
+				t.Fatalf("status %d has Content-Type %q, want application/problem+json: %q", res.StatusCode, ct, responses)
 			case strings.Contains(ct, "json") && !jsontext.Value(b).IsValid():
 				t.Fatalf("the body is not valid JSON: %q", b)
 			}

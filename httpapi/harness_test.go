@@ -30,63 +30,63 @@ import (
 // fakeNode is a cluster of one node without a log: a state machine, a clock that the
 // test moves, and faults that the test sets.
 type fakeNode struct {
-	mu      sync.Mutex // guards everything below
-	machine *fsm.Machine
-	clock   fsm.Time
-	changed chan struct{} // closed each time something is applied
-	err     error         // returned by Propose and Read instead of a result
-	panics  bool
-	leader  string
-	checks  []idem.Check
-	decided []*fsm.Command
-	waits   []time.Duration
-	lefts   []time.Duration // time until the deadline when Propose was called
-	reads   []fsm.ReadOptions
-	ctxErrs []error       // errors of the contexts when Propose returned
-	hold    chan struct{} // Propose waits until it is closed, or until its context ends
-	noWait  bool          // duplicates do not wait
-	mutate  func(*fsm.Decision)
-	state   *viewed
-	upgrade idem.Upgrade
-	others  []idem.NodeStatus
-	applied func(*fsm.Machine, uint64, *fsm.Entry, []fsm.Result)
+	mu              sync.Mutex // guards everything below
+	machine         *fsm.Machine
+	clock           fsm.Time
+	changed         chan struct{} // closed each time something is applied
+	err             error         // returned by Propose and Read instead of a result
+	panics          bool
+	leader          string
+	checks          []idem.Check
+	decided         []*fsm.Command
+	waits           []time.Duration
+	timesToDeadline []time.Duration // time until the deadline when Propose was called
+	reads           []fsm.ReadOptions
+	ctxErrs         []error       // errors of the contexts when Propose returned
+	blockProposals  chan struct{} // Propose waits until it is closed, or until its context ends
+	noWait          bool          // duplicates do not wait
+	mutateDecision  func(*fsm.Decision)
+	state           *viewCountingEngine
+	upgrade         idem.Upgrade
+	otherNodes      []idem.NodeStatus
+	onApplied       func(*fsm.Machine, uint64, *fsm.Entry, []fsm.Result)
 }
 
-var epoch = fsm.TimeOf(time.Date(2026, 11, 30, 10, 0, 0, 0, time.UTC))
+var testStartTime = fsm.TimeOf(time.Date(2026, 11, 30, 10, 0, 0, 0, time.UTC))
 
-// viewed counts the views that have not been released. On a disk, such a view keeps all of its
+// viewCountingEngine counts the views that have not been released. On a disk, such a view keeps all of its
 // data from being deleted.
-type viewed struct {
+type viewCountingEngine struct {
 	fsm.Engine
-	held  atomic.Int64
-	scans atomic.Int64 // scans of the live state instead of a view
+	openViews atomic.Int64
+	scans     atomic.Int64 // scans of the live state instead of a view
 }
 
-func (e *viewed) Scan(span fsm.Span, visit func(key, value []byte) bool) {
+func (e *viewCountingEngine) Scan(span fsm.Span, visit func(key, value []byte) bool) {
 	e.scans.Add(1)
 	e.Engine.Scan(span, visit)
 }
 
-func (e *viewed) Freeze() fsm.Frozen {
-	e.held.Add(1)
-	return &viewOfIt{e.Engine.Freeze(), e}
+func (e *viewCountingEngine) Freeze() fsm.Frozen {
+	e.openViews.Add(1)
+	return &countedView{e.Engine.Freeze(), e}
 }
 
-type viewOfIt struct {
+type countedView struct {
 	fsm.Frozen
-	of *viewed
+	engine *viewCountingEngine
 }
 
-func (f *viewOfIt) Release() {
-	f.of.held.Add(-1)
-	f.Frozen.Release()
+func (v *countedView) Release() {
+	v.engine.openViews.Add(-1)
+	v.Frozen.Release()
 }
 
 func newFakeNode() *fakeNode {
-	state := &viewed{Engine: fsm.NewMemory()}
+	state := &viewCountingEngine{Engine: fsm.NewMemory()}
 	return &fakeNode{
 		upgrade: idem.Upgrade{Active: 1, Possible: 1},
-		machine: fsm.New(state), state: state, clock: epoch, leader: "n1", changed: make(chan struct{}),
+		machine: fsm.New(state), state: state, clock: testStartTime, leader: "n1", changed: make(chan struct{}),
 		checks: []idem.Check{{Name: "leader", OK: true, Detail: "n1"}, {Name: "caught-up", OK: true}},
 	}
 }
@@ -108,14 +108,14 @@ func (n *fakeNode) Leader() string {
 func (n *fakeNode) MembersTag() string { return "3f5a01bc" }
 
 func (n *fakeNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	over := time.NewTimer(wait)
-	defer over.Stop()
+	waitTimer := time.NewTimer(wait)
+	defer waitTimer.Stop()
 
 	n.mu.Lock()
 	n.waits = append(n.waits, wait)
 	deadline, _ := ctx.Deadline()
-	n.lefts = append(n.lefts, time.Until(deadline))
-	hold := n.hold
+	n.timesToDeadline = append(n.timesToDeadline, time.Until(deadline))
+	hold := n.blockProposals
 	if n.noWait {
 		wait = 0
 	}
@@ -129,13 +129,13 @@ func (n *fakeNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.D
 	}
 
 	for {
-		d, changed, err := n.decide(ctx, cmds)
+		d, changed, err := n.applyCommands(ctx, cmds)
 		if err != nil || wait == 0 || d.Results[0].Code != idem.CodeInFlight {
 			return d, err
 		}
 		select {
 		case <-changed:
-		case <-over.C:
+		case <-waitTimer.C:
 			return d, nil
 		case <-ctx.Done():
 			return d, nil
@@ -143,7 +143,7 @@ func (n *fakeNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.D
 	}
 }
 
-func (n *fakeNode) decide(ctx context.Context, cmds []*fsm.Command) (*fsm.Decision, chan struct{}, error) {
+func (n *fakeNode) applyCommands(ctx context.Context, cmds []*fsm.Command) (*fsm.Decision, chan struct{}, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.ctxErrs = append(n.ctxErrs, ctx.Err())
@@ -155,14 +155,14 @@ func (n *fakeNode) decide(ctx context.Context, cmds []*fsm.Command) (*fsm.Decisi
 	index := n.machine.Index() + 1
 	entry := &fsm.Entry{TimeUs: int64(n.clock), LeaseTimeUs: int64(n.clock), Commands: cmds}
 	results := n.machine.Apply(index, entry)
-	if n.applied != nil {
-		n.applied(n.machine, index, entry, results)
+	if n.onApplied != nil {
+		n.onApplied(n.machine, index, entry, results)
 	}
 	close(n.changed)
 	n.changed = make(chan struct{})
 	d := &fsm.Decision{Index: index, Time: n.machine.Now(), Lease: n.machine.Moment().Lease, Results: results}
-	if n.mutate != nil {
-		n.mutate(d)
+	if n.mutateDecision != nil {
+		n.mutateDecision(d)
 	}
 	return d, n.changed, nil
 }
@@ -175,12 +175,12 @@ func (n *fakeNode) Read(_ context.Context, o fsm.ReadOptions, f func(*fsm.Machin
 	if n.err != nil {
 		return 0, 0, n.err
 	}
-	f(n.machine, n.moment())
+	f(n.machine, n.currentMoment())
 	return n.machine.Index(), n.clock, nil
 }
 
-// moment must be called with mu held.
-func (n *fakeNode) moment() fsm.Moment {
+// currentMoment must be called with mu held.
+func (n *fakeNode) currentMoment() fsm.Moment {
 	return fsm.Moment{Time: n.clock, Lease: fsm.LeaseTime(n.clock)}
 }
 
@@ -207,20 +207,20 @@ func (n *fakeNode) Ready() []idem.Check {
 }
 
 func (n *fakeNode) Status(context.Context) idem.ClusterStatus {
-	n.set(n.panicIfAsked)
+	n.withLock(n.panicIfAsked)
 	leader := n.Leader()
 	s := idem.ClusterStatus{
 		ClusterID: "c1", Leader: &leader, Term: 2, Quorum: idem.Quorum{Voters: 1, Reachable: 1, Needed: 1},
 		Upgrade: n.upgrade,
 		Nodes:   []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://127.0.0.1:4747", PeerAddress: "127.0.0.1:4748", Role: "leader", Voter: true}},
 	}
-	n.set(func() {
+	n.withLock(func() {
 		if current := n.machine.CurrentEncryptionKey(); current != 0 {
 			id := encryption.ID(current).String()
 			s.Encryption = &idem.Encryption{CurrentKey: id, Keys: []idem.EncryptionKey{{ID: id}}}
 		}
 	})
-	s.Nodes = append(s.Nodes, n.others...)
+	s.Nodes = append(s.Nodes, n.otherNodes...)
 	if leader == "" {
 		s.Leader, s.Nodes = nil, nil
 	}
@@ -229,22 +229,22 @@ func (n *fakeNode) Status(context.Context) idem.ClusterStatus {
 
 func (n *fakeNode) Sizes() (int64, int64) { return 4096, 1024 }
 
-// advance moves log time forward.
-func (n *fakeNode) advance(d time.Duration) {
+// advanceClock moves log time forward.
+func (n *fakeNode) advanceClock(d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.clock = n.clock.Add(d)
 }
 
-func (n *fakeNode) set(f func()) {
+func (n *fakeNode) withLock(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
 }
 
-// hash covers everything that is stored except the index, because each decision,
+// stateSummary covers everything that is stored except the index, because each decision,
 // including a refusal, has its own index.
-func (n *fakeNode) hash() string {
+func (n *fakeNode) stateSummary() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var b strings.Builder
@@ -253,7 +253,7 @@ func (n *fakeNode) hash() string {
 	namespaces, _ := view.Namespaces("", 100_000)
 	for _, ns := range namespaces {
 		b.WriteString(ns.Name + strconv.FormatUint(ns.Version, 10) + ";")
-		recs, _ := view.Records(ns.Name, fsm.ListOptions{Limit: 100_000}, n.moment())
+		recs, _ := view.Records(ns.Name, fsm.ListOptions{Limit: 100_000}, n.currentMoment())
 		for _, r := range recs {
 			b.WriteString(r.Key + r.Status.String() + strconv.FormatUint(r.Version, 10) + string(r.Response) + ";")
 		}
@@ -261,19 +261,19 @@ func (n *fakeNode) hash() string {
 	return b.String()
 }
 
-// edge is a running HTTP server and its node.
-type edge struct {
-	t    testing.TB
-	node *fakeNode
-	srv  *Server
-	url  string
-	addr string
-	logs *lockedBuffer
-	http *http.Client
-	dial dialFunc
+// testServer is a running HTTP server and its node.
+type testServer struct {
+	t      testing.TB
+	node   *fakeNode
+	srv    *Server
+	url    string
+	addr   string
+	logs   *lockedBuffer
+	client *http.Client
+	dial   dialFunc
 
-	mu       sync.Mutex // guards contexts
-	contexts []context.Context
+	mu              sync.Mutex // guards contexts
+	requestContexts []context.Context
 }
 
 type lockedBuffer struct {
@@ -293,21 +293,21 @@ func (b *lockedBuffer) String() string {
 	return b.buf.String()
 }
 
-func newEdge(t testing.TB, options ...func(*Options)) *edge {
+func startTestServer(t testing.TB, options ...func(*Options)) *testServer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newEdgeOn(t, l, new(net.Dialer).DialContext, options...)
+	return startServerOnListener(t, l, new(net.Dialer).DialContext, options...)
 }
 
-// newEdgeOnPipes is newEdge for a test in virtual time.
-func newEdgeOnPipes(t testing.TB, options ...func(*Options)) *edge {
+// startServerOnPipes is startTestServer for a test in virtual time.
+func startServerOnPipes(t testing.TB, options ...func(*Options)) *testServer {
 	t.Helper()
 	t.Cleanup(func() { time.Sleep(time.Minute) }) // the server's timers end
-	l := &wireListener{conns: make(chan net.Conn), closed: make(chan struct{})}
-	return newEdgeOn(t, l, func(context.Context, string, string) (net.Conn, error) {
+	l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+	return startServerOnListener(t, l, func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		l.conns <- far
 		return near, nil
@@ -316,14 +316,14 @@ func newEdgeOnPipes(t testing.TB, options ...func(*Options)) *edge {
 
 type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-func newEdgeOn(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Options)) *edge {
+func startServerOnListener(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Options)) *testServer {
 	t.Helper()
-	e := &edge{t: t, dial: dial, node: newFakeNode(), logs: &lockedBuffer{}}
+	ts := &testServer{t: t, dial: dial, node: newFakeNode(), logs: &lockedBuffer{}}
 	ids := 0
 	var mu sync.Mutex
 	o := Options{
-		Node: e.node, Version: "v0.0.0-test",
-		Logger: slog.New(slog.NewTextHandler(e.logs, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		Node: ts.node, Version: "v0.0.0-test",
+		Logger: slog.New(slog.NewTextHandler(ts.logs, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		NewID: func() string {
 			mu.Lock()
 			defer mu.Unlock()
@@ -334,14 +334,14 @@ func newEdgeOn(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Opt
 	for _, f := range options {
 		f(&o)
 	}
-	e.srv = New(o)
+	ts.srv = New(o)
 
-	config := NewHTTPServer(e.srv)
+	config := NewHTTPServer(ts.srv)
 	config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		e.mu.Lock()
-		e.contexts = append(e.contexts, r.Context())
-		e.mu.Unlock()
-		e.srv.ServeHTTP(w, r)
+		ts.mu.Lock()
+		ts.requestContexts = append(ts.requestContexts, r.Context())
+		ts.mu.Unlock()
+		ts.srv.ServeHTTP(w, r)
 	})
 	config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	server := plainhttp.New(config) // as in the product
@@ -354,26 +354,26 @@ func newEdgeOn(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Opt
 		transport.CloseIdleConnections()
 		_ = server.Close()
 		nodetest.Receive(t, served)
-		for end := time.Now().Add(nodetest.Limit); e.node.state.held.Load() != 0; time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(nodetest.Limit); ts.node.state.openViews.Load() != 0; time.Sleep(time.Millisecond) {
 			if time.Now().After(end) { // a caller that disconnected may have left one for a moment
-				t.Errorf("%d views were not released", e.node.state.held.Load())
+				t.Errorf("%d views were not released", ts.node.state.openViews.Load())
 				return
 			}
 		}
 	})
 
-	e.addr = l.Addr().String()
-	e.url = "http://" + e.addr
-	e.http = &http.Client{Transport: contract(t).Transport(transport, t.Errorf)}
-	e.http.CheckRedirect = func(*http.Request, []*http.Request) error {
+	ts.addr = l.Addr().String()
+	ts.url = "http://" + ts.addr
+	ts.client = &http.Client{Transport: openAPIContract(t).Transport(transport, t.Errorf)}
+	ts.client.CheckRedirect = func(*http.Request, []*http.Request) error {
 		t.Error("the server answered with a redirect")
 		return http.ErrUseLastResponse
 	}
-	return e
+	return ts
 }
 
-// got is a response, with its body both as sent and decoded.
-type got struct {
+// testResponse is a response, with its body both as sent and decoded.
+type testResponse struct {
 	t       testing.TB
 	request string // method, path and the start of the body, for failure messages
 	status  int
@@ -382,16 +382,16 @@ type got struct {
 	json    map[string]any
 }
 
-// do sends a call. The client's transport checks the call and its response against openapi.yaml.
-func (e *edge) do(method, path, body string, headers ...string) *got {
-	e.t.Helper()
+// request sends a call. The client's transport checks the call and its response against openapi.yaml.
+func (ts *testServer) request(method, path, body string, headers ...string) *testResponse {
+	ts.t.Helper()
 	var rd io.Reader
 	if body != "" {
 		rd = strings.NewReader(body)
 	}
-	req, err := http.NewRequest(method, e.url+path, rd)
+	req, err := http.NewRequest(method, ts.url+path, rd)
 	if err != nil {
-		e.t.Fatal(err)
+		ts.t.Fatal(err)
 	}
 
 	if body != "" {
@@ -405,57 +405,57 @@ func (e *edge) do(method, path, body string, headers ...string) *got {
 		}
 	}
 
-	res, err := e.http.Do(req)
+	res, err := ts.client.Do(req)
 	if err != nil {
-		e.t.Fatal(err)
+		ts.t.Fatal(err)
 	}
 	defer res.Body.Close()
 	raw, err := io.ReadAll(res.Body)
 	if err != nil {
-		e.t.Fatal(err)
+		ts.t.Fatal(err)
 	}
 
-	g := &got{t: e.t, status: res.StatusCode, header: res.Header, raw: string(raw)}
-	g.request = strings.TrimSpace(fmt.Sprintf("%s %s %.200s", method, path, body))
-	if strings.Contains(g.raw, `"response":1e400`) {
-		return g // valid JSON, but a number is too large for a float64
+	resp := &testResponse{t: ts.t, status: res.StatusCode, header: res.Header, raw: string(raw)}
+	resp.request = strings.TrimSpace(fmt.Sprintf("%s %s %.200s", method, path, body))
+	if strings.Contains(resp.raw, `"response":1e400`) {
+		return resp // valid JSON, but a number is too large for a float64
 	}
 	if strings.Contains(res.Header.Get("Content-Type"), "json") && len(raw) > 0 {
-		if err := json.Unmarshal(raw, &g.json); err != nil {
-			e.t.Fatalf("%s %s: body is not JSON: %v\n%s", method, path, err, raw)
+		if err := json.Unmarshal(raw, &resp.json); err != nil {
+			ts.t.Fatalf("%s %s: body is not JSON: %v\n%s", method, path, err, raw)
 		}
 	}
-	e.holds(req, g)
-	return g
+	ts.assertCommonHeaders(req, resp)
+	return resp
 }
 
-// post sends an operation to the default namespace.
-func (e *edge) post(op, body string, headers ...string) *got {
-	e.t.Helper()
-	return e.do("POST", "/v1/namespaces/default/"+op, body, headers...)
+// postOp sends an operation to the default namespace.
+func (ts *testServer) postOp(op, body string, headers ...string) *testResponse {
+	ts.t.Helper()
+	return ts.request("POST", "/v1/namespaces/default/"+op, body, headers...)
 }
 
-// holds checks what is true of every response.
-func (e *edge) holds(req *http.Request, g *got) {
-	e.t.Helper()
+// assertCommonHeaders checks what is true of every response.
+func (ts *testServer) assertCommonHeaders(req *http.Request, resp *testResponse) {
+	ts.t.Helper()
 	cache := "no-store"
-	if g.header.Get("Content-Security-Policy") != "" { // a file of the console, which reveals nothing
+	if resp.header.Get("Content-Security-Policy") != "" { // a file of the console, which reveals nothing
 		cache = "no-cache"
 	}
 	for name, want := range map[string]string{"Cache-Control": cache, "Onced-Node": "n1"} {
-		if v := g.header.Get(name); v != want {
-			e.t.Errorf("%s %s: %s is %q, want %q", req.Method, req.URL.Path, name, v, want)
+		if v := resp.header.Get(name); v != want {
+			ts.t.Errorf("%s %s: %s is %q, want %q", req.Method, req.URL.Path, name, v, want)
 		}
 	}
-	if g.header.Get("X-Correlation-ID") == "" {
-		e.t.Errorf("%s %s: the response lacks X-Correlation-ID", req.Method, req.URL.Path)
+	if resp.header.Get("X-Correlation-ID") == "" {
+		ts.t.Errorf("%s %s: the response lacks X-Correlation-ID", req.Method, req.URL.Path)
 	}
-	if g.status >= 300 && g.status < 400 {
-		e.t.Errorf("%s %s: status %d is a redirect", req.Method, req.URL.Path, g.status)
+	if resp.status >= 300 && resp.status < 400 {
+		ts.t.Errorf("%s %s: status %d is a redirect", req.Method, req.URL.Path, resp.status)
 	}
 }
 
-var loadContract = sync.OnceValues(func() (*openapitest.Contract, error) {
+var loadOpenAPIContract = sync.OnceValues(func() (*openapitest.Contract, error) {
 	c, err := openapitest.Load(openAPISource)
 	if err == nil {
 		c.Sample(nodetest.Length(20, 0)) // 0: all
@@ -463,19 +463,19 @@ var loadContract = sync.OnceValues(func() (*openapitest.Contract, error) {
 	return c, err
 })
 
-// contract is openapi.yaml, with what the tests of this process have seen of it.
-func contract(t testing.TB) *openapitest.Contract {
+// openAPIContract is openapi.yaml, with what the tests of this process have seen of it.
+func openAPIContract(t testing.TB) *openapitest.Contract {
 	t.Helper()
-	c, err := loadContract()
+	c, err := loadOpenAPIContract()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-// at returns the member at a path of names, or nil.
-func (g *got) at(path ...string) any {
-	var v any = g.json
+// valueAt returns the member at a path of names, or nil.
+func (resp *testResponse) valueAt(path ...string) any {
+	var v any = resp.json
 	for _, p := range path {
 		m, ok := v.(map[string]any)
 		if !ok {
@@ -486,100 +486,100 @@ func (g *got) at(path ...string) any {
 	return v
 }
 
-func (g *got) str(path ...string) string {
-	s, _ := g.at(path...).(string)
+func (resp *testResponse) stringAt(path ...string) string {
+	s, _ := resp.valueAt(path...).(string)
 	return s
 }
 
-// ok fails the test unless the response has the status.
-func (g *got) ok(status int) *got {
-	g.t.Helper()
-	if g.status != status {
-		g.t.Fatalf("%s: status = %d, want %d: %s", g.request, g.status, status, g.raw)
+// wantStatus fails the test unless the response has the status.
+func (resp *testResponse) wantStatus(status int) *testResponse {
+	resp.t.Helper()
+	if resp.status != status {
+		resp.t.Fatalf("%s: status = %d, want %d: %s", resp.request, resp.status, status, resp.raw)
 	}
-	return g
+	return resp
 }
 
-// problem fails the test unless the response is a complete problem with the code.
-func (g *got) problem(status int, code idem.Code) *got {
-	g.t.Helper()
-	if g.status != status || g.str("code") != string(code) {
-		g.t.Fatalf("%s: got %d %s, want %d %s: %s", g.request, g.status, g.str("code"), status, code, g.raw)
+// wantProblem fails the test unless the response is a complete problem with the code.
+func (resp *testResponse) wantProblem(status int, code idem.Code) *testResponse {
+	resp.t.Helper()
+	if resp.status != status || resp.stringAt("code") != string(code) {
+		resp.t.Fatalf("%s: got %d %s, want %d %s: %s", resp.request, resp.status, resp.stringAt("code"), status, code, resp.raw)
 	}
-	if ct := g.header.Get("Content-Type"); ct != "application/problem+json" {
-		g.t.Errorf("%s: Content-Type = %q, want application/problem+json", g.request, ct)
+	if ct := resp.header.Get("Content-Type"); ct != "application/problem+json" {
+		resp.t.Errorf("%s: Content-Type = %q, want application/problem+json", resp.request, ct)
 	}
-	if g.str("type") != ProblemTypeBase+string(code) || g.str("title") == "" || g.str("detail") == "" || g.at("status") != float64(status) {
-		g.t.Errorf("%s: problem = %s, want its code's type, a title, a detail and status %d", g.request, g.raw, status)
+	if resp.stringAt("type") != ProblemTypeBase+string(code) || resp.stringAt("title") == "" || resp.stringAt("detail") == "" || resp.valueAt("status") != float64(status) {
+		resp.t.Errorf("%s: problem = %s, want its code's type, a title, a detail and status %d", resp.request, resp.raw, status)
 	}
 	// It is safe to take a new key only if this one never had a claim and can never get
 	// one.
-	safe := code.SafeNewKey() && (g.at("record") == nil || g.at("record", "attempt") == 0.0) && !strings.Contains(g.str("detail"), "creation time is ahead")
-	if g.at("retryable") != code.Retryable() || g.at("safeNewKey") != safe {
-		g.t.Errorf("%s: problem = %s, want retryable %t and safeNewKey %t", g.request, g.raw, code.Retryable(), safe)
+	safe := code.SafeNewKey() && (resp.valueAt("record") == nil || resp.valueAt("record", "attempt") == 0.0) && !strings.Contains(resp.stringAt("detail"), "creation time is ahead")
+	if resp.valueAt("retryable") != code.Retryable() || resp.valueAt("safeNewKey") != safe {
+		resp.t.Errorf("%s: problem = %s, want retryable %t and safeNewKey %t", resp.request, resp.raw, code.Retryable(), safe)
 	}
-	if g.str("correlationId") != g.header.Get("X-Correlation-ID") {
-		g.t.Errorf("%s: correlationId = %q, want %q as in the header", g.request, g.str("correlationId"), g.header.Get("X-Correlation-ID"))
+	if resp.stringAt("correlationId") != resp.header.Get("X-Correlation-ID") {
+		resp.t.Errorf("%s: correlationId = %q, want %q as in the header", resp.request, resp.stringAt("correlationId"), resp.header.Get("X-Correlation-ID"))
 	}
-	if g.status == 503 || g.status == 429 || code == idem.CodeInFlight {
-		seconds, err := strconv.ParseInt(g.header.Get("Retry-After"), 10, 64)
-		ms, _ := g.at("retryAfterMs").(float64)
+	if resp.status == 503 || resp.status == 429 || code == idem.CodeInFlight {
+		seconds, err := strconv.ParseInt(resp.header.Get("Retry-After"), 10, 64)
+		ms, _ := resp.valueAt("retryAfterMs").(float64)
 		if err != nil || seconds < 1 || ms < 1 || float64(seconds)*1000 < ms {
-			g.t.Errorf("%s: Retry-After = %q, retryAfterMs = %v, want both positive and the header no shorter", g.request, g.header.Get("Retry-After"), g.at("retryAfterMs"))
+			resp.t.Errorf("%s: Retry-After = %q, retryAfterMs = %v, want both positive and the header no shorter", resp.request, resp.header.Get("Retry-After"), resp.valueAt("retryAfterMs"))
 		}
 	}
-	return g
+	return resp
 }
 
-// says fails the test unless the detail contains part.
-func (g *got) says(part string) *got {
-	g.t.Helper()
-	if !strings.Contains(g.str("detail"), part) {
-		g.t.Errorf("%s: detail = %q, want it to contain %q", g.request, g.str("detail"), part)
+// wantDetail fails the test unless the detail contains part.
+func (resp *testResponse) wantDetail(part string) *testResponse {
+	resp.t.Helper()
+	if !strings.Contains(resp.stringAt("detail"), part) {
+		resp.t.Errorf("%s: detail = %q, want it to contain %q", resp.request, resp.stringAt("detail"), part)
 	}
-	return g
+	return resp
 }
 
-// reserve claims key with attempt and returns the token.
-func (e *edge) reserve(key, attempt string) string {
-	e.t.Helper()
-	g := e.post("reserve", `{"key":"`+key+`","attemptId":"`+attempt+`"}`).ok(201)
-	return g.str("token")
+// reserveKey claims key with attempt and returns the token.
+func (ts *testServer) reserveKey(key, attempt string) string {
+	ts.t.Helper()
+	resp := ts.postOp("reserve", `{"key":"`+key+`","attemptId":"`+attempt+`"}`).wantStatus(201)
+	return resp.stringAt("token")
 }
 
-// namespace creates a namespace with a policy.
-func (e *edge) namespace(name, policy string) {
-	e.t.Helper()
-	g := e.do("PUT", "/v1/namespaces/"+name, policy)
-	if g.status != 201 && g.status != 200 {
-		e.t.Fatalf("%s: status = %d, want 200 or 201: %s", g.request, g.status, g.raw)
+// putNamespace creates a namespace with a policy.
+func (ts *testServer) putNamespace(name, policy string) {
+	ts.t.Helper()
+	resp := ts.request("PUT", "/v1/namespaces/"+name, policy)
+	if resp.status != 201 && resp.status != 200 {
+		ts.t.Fatalf("%s: status = %d, want 200 or 201: %s", resp.request, resp.status, resp.raw)
 	}
 }
 
-// unchanged runs f and fails the test if the stored state has changed.
-func (e *edge) unchanged(f func()) {
-	e.t.Helper()
-	before := e.node.hash()
+// assertStateUnchanged runs f and fails the test if the stored state has changed.
+func (ts *testServer) assertStateUnchanged(f func()) {
+	ts.t.Helper()
+	before := ts.node.stateSummary()
 	f()
-	if after := e.node.hash(); after != before {
-		e.t.Errorf("a refused call changed the state from\n%s\nto\n%s", before, after)
+	if after := ts.node.stateSummary(); after != before {
+		ts.t.Errorf("a refused call changed the state from\n%s\nto\n%s", before, after)
 	}
 }
 
-// raw writes bytes to the socket. It returns the response once it is complete or the server closes
+// sendRawRequest writes bytes to the socket. It returns the response once it is complete or the server closes
 // the connection.
-func (e *edge) raw(request string) *http.Response {
-	e.t.Helper()
-	conn, err := e.dial(e.t.Context(), "tcp", e.addr)
+func (ts *testServer) sendRawRequest(request string) *http.Response {
+	ts.t.Helper()
+	conn, err := ts.dial(ts.t.Context(), "tcp", ts.addr)
 	if err != nil {
-		e.t.Fatal(err)
+		ts.t.Fatal(err)
 	}
-	e.t.Cleanup(func() { conn.Close() })
+	ts.t.Cleanup(func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(nodetest.Limit))
 	if _, err := io.WriteString(conn, request); err != nil {
-		e.t.Fatal(err)
+		ts.t.Fatal(err)
 	}
-	return readResponse(e.t, conn)
+	return readResponse(ts.t, conn)
 }
 
 const (
@@ -589,10 +589,10 @@ const (
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
-// replayNode replays settled keys from memory, as a real node does.
-type replayNode struct{ *fakeNode }
+// localReplayNode replays settled keys from memory, as a real node does.
+type localReplayNode struct{ *fakeNode }
 
-func (n *replayNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+func (n *localReplayNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
 	if len(cmds) == 1 {
 		n.mu.Lock()
 		res, ok := n.machine.Replay(cmds[0], n.clock)

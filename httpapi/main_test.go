@@ -23,14 +23,14 @@ func TestMain(m *testing.M) {
 			code = 1
 		}
 	}
-	if code == 0 && wholeRun() {
-		code = unseen()
+	if code == 0 && ranAllTests() {
+		code = reportUntestedResponses()
 	}
 	os.Exit(code)
 }
 
-// wholeRun reports whether all tests were run.
-func wholeRun() bool {
+// ranAllTests reports whether all tests were run.
+func ranAllTests() bool {
 	return flagIs("test.run", "") && flagIs("test.skip", "") && flagIs("test.list", "") && flagIs("test.fuzz", "") &&
 		!testing.Short()
 }
@@ -40,8 +40,8 @@ func flagIs(name, value string) bool {
 	return f == nil || f.Value.String() == value
 }
 
-func unseen() int {
-	c, err := loadContract()
+func reportUntestedResponses() int {
+	c, err := loadOpenAPIContract()
 	if err != nil {
 		fmt.Println(err)
 		return 1

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 )
 
-func (b *memoryBudget) used() int {
+func (b *memoryBudget) usedBytes() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.total
@@ -78,12 +78,12 @@ func TestCallsWaitForABudgetBehindTheirOwnNamespace(t *testing.T) {
 func TestNamespacesAlternateAtListing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var turns fairNamespaceQueue
+		var queue fairNamespaceQueue
 		slot, served := make(chan struct{}, 1), make(chan string, 6)
-		release := turns.acquireSlot(t.Context(), "flood", slot)
+		release := queue.acquireSlot(t.Context(), "flood", slot)
 		for _, namespace := range []string{"flood", "flood", "flood", "flood", "flood", "calm"} {
 			go func() {
-				done := turns.acquireSlot(t.Context(), namespace, slot)
+				done := queue.acquireSlot(t.Context(), namespace, slot)
 				served <- namespace
 				done()
 			}()
@@ -91,8 +91,8 @@ func TestNamespacesAlternateAtListing(t *testing.T) {
 		}
 		release()
 		synctest.Wait()
-		if first, second := <-served, <-served; first != "flood" || second != "calm" || len(turns.queues) != 0 {
-			t.Errorf("served %s, then %s, with %d queues left, want flood, then calm, and none left", first, second, len(turns.queues))
+		if first, second := <-served, <-served; first != "flood" || second != "calm" || len(queue.queues) != 0 {
+			t.Errorf("served %s, then %s, with %d queues left, want flood, then calm, and none left", first, second, len(queue.queues))
 		}
 	})
 }

@@ -12,36 +12,36 @@ import (
 
 func TestLargeClaimsKeepNoOutcomeOut(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	members := func(key string) string {
-		return fmt.Sprintf(`"key":%q,"token":%q,"response":%q`, key, e.reserve(key, attemptA), strings.Repeat("x", 2*largeBodyThreshold))
+		return fmt.Sprintf(`"key":%q,"token":%q,"response":%q`, key, ts.reserveKey(key, attemptA), strings.Repeat("x", 2*largeBodyThreshold))
 	}
-	e.srv.bodyBudget.acquireUpTo("default", maxLargeBodyBytes)
-	e.post("commit", `{`+members("order-0001")+`}`).ok(200)
-	e.post("fail", `{"errorCode":"declined",`+members("order-0002")+`}`).ok(200)
-	batch := e.post("batch", ` { "operations": [ {"op":"commit",`+members("order-0003")+`}]}`).ok(200)
+	ts.srv.bodyBudget.acquireUpTo("default", maxLargeBodyBytes)
+	ts.postOp("commit", `{`+members("order-0001")+`}`).wantStatus(200)
+	ts.postOp("fail", `{"errorCode":"declined",`+members("order-0002")+`}`).wantStatus(200)
+	batch := ts.postOp("batch", ` { "operations": [ {"op":"commit",`+members("order-0003")+`}]}`).wantStatus(200)
 	if !strings.Contains(batch.raw, `"outcome":"committed"`) {
 		t.Errorf("large commit in a batch while the body budget is used up = %.200s, want committed", batch.raw)
 	}
-	e.srv.bodyBudget.release("default", maxLargeBodyBytes)
-	e.srv.outcomeBodyBudget.acquireUpTo("default", maxOutcomeBodyBytes)
-	e.post("batch", fmt.Sprintf(`{"operations":[{"op":"reserve","key":"order-0004","request":%q}]}`, strings.Repeat("x", 2*largeBodyThreshold))).ok(200)
+	ts.srv.bodyBudget.release("default", maxLargeBodyBytes)
+	ts.srv.outcomeBodyBudget.acquireUpTo("default", maxOutcomeBodyBytes)
+	ts.postOp("batch", fmt.Sprintf(`{"operations":[{"op":"reserve","key":"order-0004","request":%q}]}`, strings.Repeat("x", 2*largeBodyThreshold))).wantStatus(200)
 }
 
 func TestSlowReadersKeepNoOutcomeOut(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	commit := fmt.Sprintf(`{"op":"commit","key":"order-0001","token":%q,"response":1}`, e.reserve("order-0001", attemptA))
-	e.srv.responseBudget.acquireUpTo("default", maxUnsentResponseBytes)
-	e.unchanged(func() {
-		e.post("batch", `{"operations":[`+commit+`,{"op":"reserve","key":"order-0002"}]}`).problem(503, idem.CodeOverloaded)
+	ts := startTestServer(t)
+	commit := fmt.Sprintf(`{"op":"commit","key":"order-0001","token":%q,"response":1}`, ts.reserveKey("order-0001", attemptA))
+	ts.srv.responseBudget.acquireUpTo("default", maxUnsentResponseBytes)
+	ts.assertStateUnchanged(func() {
+		ts.postOp("batch", `{"operations":[`+commit+`,{"op":"reserve","key":"order-0002"}]}`).wantProblem(503, idem.CodeOverloaded)
 	})
-	if batch := e.post("batch", `{"operations":[`+commit+`]}`).ok(200); !strings.Contains(batch.raw, `"outcome":"committed"`) {
+	if batch := ts.postOp("batch", `{"operations":[`+commit+`]}`).wantStatus(200); !strings.Contains(batch.raw, `"outcome":"committed"`) {
 		t.Errorf("commit in a batch while the response budget is used up = %s, want committed", batch.raw)
 	}
-	waitFor(t, "the commit's response to release its memory", func() bool { return e.srv.outcomeResponseBudget.used() == 0 })
-	e.srv.outcomeResponseBudget.acquireUpTo("default", maxOutcomeResponseBytes)
-	e.post("batch", `{"operations":[`+commit+`]}`).problem(503, idem.CodeOverloaded)
+	waitFor(t, "the commit's response to release its memory", func() bool { return ts.srv.outcomeResponseBudget.usedBytes() == 0 })
+	ts.srv.outcomeResponseBudget.acquireUpTo("default", maxOutcomeResponseBytes)
+	ts.postOp("batch", `{"operations":[`+commit+`]}`).wantProblem(503, idem.CodeOverloaded)
 }
 
 func TestCredentialsAlternateAtABudget(t *testing.T) {

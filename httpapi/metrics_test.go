@@ -12,8 +12,8 @@ import (
 // whose value never decreases.
 func TestMetricsOfManyNamespaces(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	m := e.srv.metrics
+	ts := startTestServer(t)
+	m := ts.srv.metrics
 	count := func(namespace string, times int) {
 		for range times {
 			m.countResponse("reserve", "reserved", namespace)
@@ -26,7 +26,7 @@ func TestMetricsOfManyNamespaces(t *testing.T) {
 	}
 
 	series := func(namespace string) string {
-		for line := range strings.Lines(e.do("GET", "/metrics", "").ok(200).raw) {
+		for line := range strings.Lines(ts.request("GET", "/metrics", "").wantStatus(200).raw) {
 			if strings.HasPrefix(line, `onced_requests_total{namespace="`+namespace+`",operation="reserve"`) {
 				return strings.TrimSpace(line[strings.LastIndexByte(line, ' '):])
 			}
@@ -46,7 +46,7 @@ func TestMetricsOfManyNamespaces(t *testing.T) {
 		t.Errorf("requests of the busiest namespace = %q, of _other = %q, want 3 and 1052", last, others)
 	}
 
-	if n := strings.Count(e.do("GET", "/metrics", "").ok(200).raw,
+	if n := strings.Count(ts.request("GET", "/metrics", "").wantStatus(200).raw,
 		`operation="reserve",outcome="reserved"}`); n != fsm.NamespacesApart && n != fsm.NamespacesApart+1 {
 		t.Errorf("the metrics have %d series of reserves, want %d or one more", n, fsm.NamespacesApart)
 	}

@@ -27,13 +27,13 @@ func readResponse(t testing.TB, conn net.Conn) *http.Response {
 // Every route is described, every description has a route, and every example is valid.
 func TestOpenAPIMatchesRoutes(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	g := e.do("GET", "/openapi.json", "").ok(200)
-	doc, err := openapitest.Read([]byte(g.raw))
+	ts := startTestServer(t)
+	resp := ts.request("GET", "/openapi.json", "").wantStatus(200)
+	doc, err := openapitest.Read([]byte(resp.raw))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if version := g.str("openapi"); version != "3.1.0" {
+	if version := resp.stringAt("openapi"); version != "3.1.0" {
 		t.Errorf("OpenAPI version = %q, want 3.1.0", version)
 	}
 	if err := doc.CheckExamples(); err != nil {
@@ -44,7 +44,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 	for route, op := range doc.Operations {
 		described = append(described, route.Method+" "+route.Path+" "+op.ID)
 	}
-	err = e.srv.router.Walk(func(r *mux.Route, _ *mux.Router, _ []*mux.Route) error {
+	err = ts.srv.router.Walk(func(r *mux.Route, _ *mux.Router, _ []*mux.Route) error {
 		path, err := r.GetPathTemplate()
 		if err != nil {
 			return err
@@ -65,7 +65,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 	}
 
 	// The same for query parameters.
-	for _, rt := range e.srv.routes {
+	for _, rt := range ts.srv.routes {
 		for _, m := range rt.methods {
 			var names []string
 			for _, p := range doc.Operations[openapitest.Route{Method: m.verb, Path: rt.path}].Parameters {
@@ -96,7 +96,7 @@ func TestOpenAPICodesAndMembers(t *testing.T) {
 	for _, v := range doc.Schemas["Problem"].Properties["code"].Enum.Values {
 		described = append(described, v.(string))
 	}
-	for code := range codes {
+	for code := range nodeErrorCodes {
 		known = append(known, string(code))
 	}
 	slices.Sort(described)
@@ -105,20 +105,20 @@ func TestOpenAPICodesAndMembers(t *testing.T) {
 		t.Errorf("error codes in openapi.yaml = %v\nwant those that a node sends: %v", described, known)
 	}
 
-	e := newEdge(t)
+	ts := startTestServer(t)
 	for _, op := range sortedKeys(operationDecoders) {
 		schema := doc.Schemas[strings.ToUpper(op[:1])+op[1:]]
 		for name := range schema.Properties {
 			if name == "op" {
 				continue
 			}
-			g := e.post(op, `{"`+name+`":null}`)
-			if strings.Contains(g.str("detail"), "not a member") {
-				t.Errorf("%s: described member %s is refused: %s", op, name, g.raw)
+			resp := ts.postOp(op, `{"`+name+`":null}`)
+			if strings.Contains(resp.stringAt("detail"), "not a member") {
+				t.Errorf("%s: described member %s is refused: %s", op, name, resp.raw)
 			}
 		}
-		e.post(op, `{"op":"`+op+`"}`).problem(400, "invalid_request").says("op")
-		e.post(op, `{"surprise":1}`).problem(400, "invalid_request").says("surprise")
+		ts.postOp(op, `{"op":"`+op+`"}`).wantProblem(400, "invalid_request").wantDetail("op")
+		ts.postOp(op, `{"surprise":1}`).wantProblem(400, "invalid_request").wantDetail("surprise")
 	}
 }
 
@@ -129,15 +129,15 @@ func TestOpenAPIRequestExamplesAreTaken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := newEdge(t)
+	ts := startTestServer(t)
 	for route, op := range doc.Operations {
 		if op.Body == nil {
 			continue
 		}
 		body := string(op.Body.Content["application/json"].Example)
-		g := e.do(route.Method, strings.NewReplacer("{ns}", "orders-example", "{name}", "gateway-example", "{node}", "n1").Replace(route.Path), body)
-		if g.status == 400 {
-			t.Errorf("%s %s: the example is refused: %s", route.Method, route.Path, g.raw)
+		resp := ts.request(route.Method, strings.NewReplacer("{ns}", "orders-example", "{name}", "gateway-example", "{node}", "n1").Replace(route.Path), body)
+		if resp.status == 400 {
+			t.Errorf("%s %s: the example is refused: %s", route.Method, route.Path, resp.raw)
 		}
 	}
 }
@@ -146,18 +146,18 @@ func TestOpenAPIRequestExamplesAreTaken(t *testing.T) {
 // it.
 func TestOpenAPIResponsesInTrouble(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	e.namespace("gone", `{}`)
-	e.node.others = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}}
-	e.do("DELETE", "/v1/namespaces/gone", "").ok(204)
-	e.srv.EndStreams() // otherwise the event stream never ends
+	ts := startTestServer(t)
+	ts.putNamespace("gone", `{}`)
+	ts.node.otherNodes = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}}
+	ts.request("DELETE", "/v1/namespaces/gone", "").wantStatus(204)
+	ts.srv.EndStreams() // otherwise the event stream never ends
 
 	doc, err := openapitest.Read(openAPISource)
 	if err != nil {
 		t.Fatal(err)
 	}
 	tooLarge := `{"key":"` + strings.Repeat("x", MaxBodyBytes) + `"}`
-	for _, rt := range e.srv.routes {
+	for _, rt := range ts.srv.routes {
 		for _, m := range rt.methods {
 			described := doc.Operations[openapitest.Route{Method: m.verb, Path: rt.path}]
 			body := ""
@@ -188,8 +188,8 @@ func TestOpenAPIResponsesInTrouble(t *testing.T) {
 				}
 				body = strings.ReplaceAll(body, "payments", namespace) // the namespaces that a credential applies to
 
-				if g := e.do(m.verb, path, body, headers...); g.status != want {
-					t.Errorf("%s of %s: status %d, want %d: %s", m.name, namespace, g.status, want, g.raw)
+				if resp := ts.request(m.verb, path, body, headers...); resp.status != want {
+					t.Errorf("%s of %s: status %d, want %d: %s", m.name, namespace, resp.status, want, resp.raw)
 				}
 			}
 
@@ -204,20 +204,20 @@ func TestOpenAPIResponsesInTrouble(t *testing.T) {
 				status int
 				set    func(on bool)
 			}{
-				{500, func(on bool) { e.node.panics = on }},
+				{500, func(on bool) { ts.node.panics = on }},
 				{503, func(on bool) {
-					e.node.err, e.node.checks[0].OK = nil, !on
+					ts.node.err, ts.node.checks[0].OK = nil, !on
 					if on {
-						e.node.err = &idem.Error{Code: idem.CodeUnavailable}
+						ts.node.err = &idem.Error{Code: idem.CodeUnavailable}
 					}
 					// Otherwise a batch gets 200, with a status for each item.
-					e.srv.responseBudget.forceAcquire("default",
+					ts.srv.responseBudget.forceAcquire("default",
 						map[bool]int{true: maxUnsentResponseBytes, false: -maxUnsentResponseBytes}[on])
 				}},
 			} {
-				e.node.set(func() { trouble.set(true) })
+				ts.node.withLock(func() { trouble.set(true) })
 				call(trouble.status, "default", body)
-				e.node.set(func() { trouble.set(false) })
+				ts.node.withLock(func() { trouble.set(false) })
 			}
 		}
 	}

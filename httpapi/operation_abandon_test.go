@@ -8,38 +8,38 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func edgeAtTopLevel(t *testing.T) *edge {
-	e := newEdge(t)
-	if _, err := e.node.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}, 0); err != nil {
+func startServerAtLatestLevel(t *testing.T) *testServer {
+	ts := startTestServer(t)
+	if _, err := ts.node.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}, 0); err != nil {
 		t.Fatal(err)
 	}
-	return e
+	return ts
 }
 
 func TestAbandon(t *testing.T) {
 	t.Parallel()
-	e := edgeAtTopLevel(t)
+	ts := startServerAtLatestLevel(t)
 	const body = `"key":"abandon-0001","attemptId":"` + attemptA + `"`
-	if g := e.post("abandon", "{"+body+"}").ok(200); g.at("outcome") != "unclaimed" || g.header.Get("Onced-Time") == "" {
-		t.Errorf("abandon before the reserve = %s, %v, want the outcome unclaimed and an Onced-Time", g.raw, g.header)
+	if resp := ts.postOp("abandon", "{"+body+"}").wantStatus(200); resp.valueAt("outcome") != "unclaimed" || resp.header.Get("Onced-Time") == "" {
+		t.Errorf("abandon before the reserve = %s, %v, want the outcome unclaimed and an Onced-Time", resp.raw, resp.header)
 	}
-	e.reserve("abandon-0001", attemptA)
-	e.unchanged(func() {
-		e.post("abandon", `{"key":"abandon-0001"}`).ok(400)
-		e.post("abandon", `{"attemptId":"`+attemptA+`"}`).ok(400)
-		e.post("abandon", "{"+body+`,"generation":-1}`).ok(400)
+	ts.reserveKey("abandon-0001", attemptA)
+	ts.assertStateUnchanged(func() {
+		ts.postOp("abandon", `{"key":"abandon-0001"}`).wantStatus(400)
+		ts.postOp("abandon", `{"attemptId":"`+attemptA+`"}`).wantStatus(400)
+		ts.postOp("abandon", "{"+body+`,"generation":-1}`).wantStatus(400)
 	})
-	e.post("abandon", "{"+body+`,"generation":1}`).ok(409)
-	g := e.post("batch", `{"operations":[{"op":"abandon",`+body+`},{"op":"abandon","key":"abandon-0002","attemptId":"`+attemptA+`"}]}`).ok(200)
-	if text := string(g.raw); !strings.Contains(text, `"outcome":"released"`) || !strings.Contains(text, `"outcome":"unclaimed"`) {
-		t.Errorf("batch that abandons a claimed and an unknown key = %s, want released and unclaimed", g.raw)
+	ts.postOp("abandon", "{"+body+`,"generation":1}`).wantStatus(409)
+	resp := ts.postOp("batch", `{"operations":[{"op":"abandon",`+body+`},{"op":"abandon","key":"abandon-0002","attemptId":"`+attemptA+`"}]}`).wantStatus(200)
+	if text := string(resp.raw); !strings.Contains(text, `"outcome":"released"`) || !strings.Contains(text, `"outcome":"unclaimed"`) {
+		t.Errorf("batch that abandons a claimed and an unknown key = %s, want released and unclaimed", resp.raw)
 	}
-	e.post("reserve", `{"key":"abandon-0001"}`).ok(201)
+	ts.postOp("reserve", `{"key":"abandon-0001"}`).wantStatus(201)
 }
 
 func TestSentKeyNeverFailsAReserve(t *testing.T) {
 	t.Parallel()
-	e := edgeAtTopLevel(t)
+	ts := startServerAtLatestLevel(t)
 	for key, c := range map[string]struct {
 		sent string
 		want any
@@ -50,8 +50,8 @@ func TestSentKeyNeverFailsAReserve(t *testing.T) {
 		"sent-empty":   {`""`, nil},
 		"sent-null":    {`null`, nil},
 	} {
-		if g := e.post("reserve", `{"key":"`+key+`","sentKey":`+c.sent+`}`).ok(201); g.at("record", "sentKey") != c.want {
-			t.Errorf("reserve of %s = %s, want the sentKey %#v", key, g.raw, c.want)
+		if resp := ts.postOp("reserve", `{"key":"`+key+`","sentKey":`+c.sent+`}`).wantStatus(201); resp.valueAt("record", "sentKey") != c.want {
+			t.Errorf("reserve of %s = %s, want the sentKey %#v", key, resp.raw, c.want)
 		}
 	}
 }

@@ -13,37 +13,37 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// follower is a node whose credentials and policies can be older than the leader's.
-type follower struct {
+// staleFollower is a node whose credentials and policies can be older than the leader's.
+type staleFollower struct {
 	*fakeNode
-	mu        sync.Mutex
-	meanwhile func() // a change that this node learns of only at the next proposal or strong read
-	stuck     bool   // it never catches up
-	old       bool
+	mu            sync.Mutex
+	pendingChange func() // a change that this node learns of only at the next proposal or strong read
+	stuck         bool   // it never catches up
+	notCurrent    bool
 }
 
-func (n *follower) learn() {
+func (n *staleFollower) applyPendingChange() {
 	n.mu.Lock()
-	change := n.meanwhile
-	n.meanwhile = nil
+	change := n.pendingChange
+	n.pendingChange = nil
 	n.mu.Unlock()
 	if change != nil {
 		change()
 	}
 }
 
-func (n *follower) before(change func()) {
+func (n *staleFollower) setPendingChange(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.meanwhile = change
+	n.pendingChange = change
 }
 
-func (n *follower) Current() bool { return !n.old }
+func (n *staleFollower) Current() bool { return !n.notCurrent }
 
-func (n *follower) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	n.learn()
+func (n *staleFollower) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+	n.applyPendingChange()
 	d := &fsm.Decision{}
-	n.set(func() {
+	n.withLock(func() {
 		d.Index = n.machine.Index()
 		for _, c := range cmds {
 			if why := n.machine.Outdated(*ctx.Value(fsm.BasisKey{}).(*fsm.Basis), c); why != "" {
@@ -57,21 +57,21 @@ func (n *follower) Propose(ctx context.Context, cmds []*fsm.Command, wait time.D
 	return n.fakeNode.Propose(ctx, cmds, wait)
 }
 
-func (n *follower) Read(ctx context.Context, o fsm.ReadOptions, f func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
+func (n *staleFollower) Read(ctx context.Context, o fsm.ReadOptions, f func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
 	if o.MinIndex > 0 && n.stuck {
 		return 0, 0, errors.New("not applied")
 	}
 	if o.Strong {
-		n.learn()
+		n.applyPendingChange()
 	}
 	return n.fakeNode.Read(ctx, o, f)
 }
 
-func followerEdge(t *testing.T) (e *edge, n *follower, root string) {
-	e, root = guardedEdge(t)
-	n = &follower{fakeNode: e.node}
-	e.srv.node = n
-	return e, n, root
+func startServerOnStaleFollower(t *testing.T) (ts *testServer, n *staleFollower, root string) {
+	ts, root = startServerWithAuth(t)
+	n = &staleFollower{fakeNode: ts.node}
+	ts.srv.node = n
+	return ts, n, root
 }
 
 func TestARevokedTokenFailsAtANodeThatDidNotKnow(t *testing.T) {
@@ -82,36 +82,36 @@ func TestARevokedTokenFailsAtANodeThatDidNotKnow(t *testing.T) {
 		{"DELETE", "/v1/namespaces/b", ""},
 		{"GET", "/v1/namespaces/a/records/order-0001", ""},
 	} {
-		e, n, root := followerEdge(t)
-		alice := e.token(root, "alice", "admin", "*")
-		e.do("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearing(alice)...).ok(201)
-		n.before(func() { e.do("DELETE", "/v1/tokens/alice", "", bearing(root)...).ok(204) })
-		e.do(call[0], call[1], call[2], bearing(alice)...).problem(401, idem.CodeUnauthorized)
-		e.do("GET", "/v1/namespaces/a/records/order-0002", "", bearing(root)...).problem(404, idem.CodeNotFound)
-		e.do("GET", "/v1/namespaces/b", "", bearing(root)...).ok(200)
+		ts, n, root := startServerOnStaleFollower(t)
+		alice := ts.createAPIToken(root, "alice", "admin", "*")
+		ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearerHeader(alice)...).wantStatus(201)
+		n.setPendingChange(func() { ts.request("DELETE", "/v1/tokens/alice", "", bearerHeader(root)...).wantStatus(204) })
+		ts.request(call[0], call[1], call[2], bearerHeader(alice)...).wantProblem(401, idem.CodeUnauthorized)
+		ts.request("GET", "/v1/namespaces/a/records/order-0002", "", bearerHeader(root)...).wantProblem(404, idem.CodeNotFound)
+		ts.request("GET", "/v1/namespaces/b", "", bearerHeader(root)...).wantStatus(200)
 	}
 }
 
 func TestACallIsDecidedAgainAfterItsCredentialChanged(t *testing.T) {
 	t.Parallel()
-	e, n, root := followerEdge(t)
-	alice := e.token(root, "alice", "operator", "a")
-	reserve := func(key string) *got {
-		return e.do("POST", "/v1/namespaces/a/reserve", `{"key":"`+key+`"}`, bearing(alice)...)
+	ts, n, root := startServerOnStaleFollower(t)
+	alice := ts.createAPIToken(root, "alice", "operator", "a")
+	reserve := func(key string) *testResponse {
+		return ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"`+key+`"}`, bearerHeader(alice)...)
 	}
-	n.before(func() { e.do("POST", "/v1/tokens/alice/rotate", "", bearing(root)...).ok(200) })
-	reserve("order-0001").ok(201) // the old token is valid during the overlap
+	n.setPendingChange(func() { ts.request("POST", "/v1/tokens/alice/rotate", "", bearerHeader(root)...).wantStatus(200) })
+	reserve("order-0001").wantStatus(201) // the old token is valid during the overlap
 
-	n.before(func() {
-		e.do("DELETE", "/v1/tokens/alice", "", bearing(root)...).ok(204)
-		e.do("POST", "/v1/tokens", `{"name":"alice","role":"read","namespaces":["a"],"secretHash":"`+hexOf(alice)+`"}`, bearing(root)...).ok(201)
+	n.setPendingChange(func() {
+		ts.request("DELETE", "/v1/tokens/alice", "", bearerHeader(root)...).wantStatus(204)
+		ts.request("POST", "/v1/tokens", `{"name":"alice","role":"read","namespaces":["a"],"secretHash":"`+secretHashHex(alice)+`"}`, bearerHeader(root)...).wantStatus(201)
 	})
-	reserve("order-0002").problem(503, idem.CodeUnavailable)
-	reserve("order-0002").problem(403, idem.CodeForbidden)
+	reserve("order-0002").wantProblem(503, idem.CodeUnavailable)
+	reserve("order-0002").wantProblem(403, idem.CodeForbidden)
 
-	alice, n.stuck = e.token(root, "bob", "write", "a"), true
-	n.before(func() { e.do("DELETE", "/v1/tokens/bob", "", bearing(root)...).ok(204) })
-	if applied := reserve("order-0002").problem(503, idem.CodeUnavailable).str("applied"); applied != "no" {
+	alice, n.stuck = ts.createAPIToken(root, "bob", "write", "a"), true
+	n.setPendingChange(func() { ts.request("DELETE", "/v1/tokens/bob", "", bearerHeader(root)...).wantStatus(204) })
+	if applied := reserve("order-0002").wantProblem(503, idem.CodeUnavailable).stringAt("applied"); applied != "no" {
 		t.Errorf("reserve with a revoked token on a node that cannot catch up: applied = %q, want \"no\"", applied)
 	}
 }
@@ -119,12 +119,12 @@ func TestACallIsDecidedAgainAfterItsCredentialChanged(t *testing.T) {
 // Otherwise the second wait would outlast the call's deadline, and end with 503.
 func TestACallThatIsDecidedAgainWaitsNoLongerInAll(t *testing.T) {
 	t.Parallel()
-	e, n, root := followerEdge(t)
-	alice := e.token(root, "alice", "write", "a")
-	n.before(func() { e.do("POST", "/v1/tokens/alice/rotate", "", bearing(root)...).ok(200) })
-	e.do("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001","wait":"60s"}`, bearing(alice)...).ok(201)
+	ts, n, root := startServerOnStaleFollower(t)
+	alice := ts.createAPIToken(root, "alice", "write", "a")
+	n.setPendingChange(func() { ts.request("POST", "/v1/tokens/alice/rotate", "", bearerHeader(root)...).wantStatus(200) })
+	ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001","wait":"60s"}`, bearerHeader(alice)...).wantStatus(201)
 	var wait time.Duration
-	n.set(func() { wait = n.waits[len(n.waits)-1] })
+	n.withLock(func() { wait = n.waits[len(n.waits)-1] })
 	if wait <= 0 || wait >= MaxWait {
 		t.Errorf("the second try may wait for %v, want the rest of the original %v", wait, MaxWait)
 	}
@@ -132,45 +132,45 @@ func TestACallThatIsDecidedAgainWaitsNoLongerInAll(t *testing.T) {
 
 func TestAResponseIsRedactedByTheLeadersPolicy(t *testing.T) {
 	t.Parallel()
-	e, n, root := followerEdge(t)
-	do := func(method, path, body string) *got {
-		return e.do(method, "/v1/namespaces/a"+path, body, bearing(root)...)
+	ts, n, root := startServerOnStaleFollower(t)
+	do := func(method, path, body string) *testResponse {
+		return ts.request(method, "/v1/namespaces/a"+path, body, bearerHeader(root)...)
 	}
 	switchTo := func(redact bool) {
-		do("PUT", "", fmt.Sprintf(`{"redact":%t}`, !redact)).ok(200)
-		n.before(func() { do("PUT", "", fmt.Sprintf(`{"redact":%t}`, redact)).ok(200) })
+		do("PUT", "", fmt.Sprintf(`{"redact":%t}`, !redact)).wantStatus(200)
+		n.setPendingChange(func() { do("PUT", "", fmt.Sprintf(`{"redact":%t}`, redact)).wantStatus(200) })
 	}
 
 	for i, redact := range []bool{true, false, true, false} {
 		key := fmt.Sprint("order-000", i)
-		token := do("POST", "/reserve", `{"key":"`+key+`"}`).ok(201).str("token")
+		token := do("POST", "/reserve", `{"key":"`+key+`"}`).wantStatus(201).stringAt("token")
 		members := `"key":"` + key + `","token":"` + token + `","response":{"password":"hunter2"}`
 		switchTo(redact)
 		if i < 2 {
-			do("POST", "/commit", "{"+members+"}").ok(200)
+			do("POST", "/commit", "{"+members+"}").wantStatus(200)
 		} else {
-			do("POST", "/batch", `{"operations":[{"op":"commit",`+members+`}]}`).ok(200)
+			do("POST", "/batch", `{"operations":[{"op":"commit",`+members+`}]}`).wantStatus(200)
 		}
-		record := do("GET", "/records/"+key, "").ok(200)
-		if record.str("status") != "committed" || strings.Contains(record.raw, "hunter2") == redact {
+		record := do("GET", "/records/"+key, "").wantStatus(200)
+		if record.stringAt("status") != "committed" || strings.Contains(record.raw, "hunter2") == redact {
 			t.Errorf("record after the leader changed redact to %t = %s, want it committed under that policy", redact, record.raw)
 		}
 	}
 
-	do("POST", "/hold", `{"reason":"migration"}`).ok(200)
+	do("POST", "/hold", `{"reason":"migration"}`).wantStatus(200)
 	switchTo(true)
 	do("POST", "/settle", `{"reason":"migration","actor":"alice",`+
-		`"outcomes":[{"key":"order-0009","verdict":"committed","response":{"password":"hunter2"}}]}`).ok(200)
-	if record := do("GET", "/records/order-0009", "").ok(200); strings.Contains(record.raw, "hunter2") {
+		`"outcomes":[{"key":"order-0009","verdict":"committed","response":{"password":"hunter2"}}]}`).wantStatus(200)
+	if record := do("GET", "/records/order-0009", "").wantStatus(200); strings.Contains(record.raw, "hunter2") {
 		t.Errorf("record imported after the leader turned redact on = %s, want the password redacted", record.raw)
 	}
 }
 
 func TestANodeThatIsNotCurrentAsksTheLeaderForLocalReads(t *testing.T) {
 	t.Parallel()
-	e, n, root := followerEdge(t)
-	alice := e.token(root, "alice", "read", "a")
-	n.old = true
-	n.before(func() { e.do("DELETE", "/v1/tokens/alice", "", bearing(root)...).ok(204) })
-	e.do("GET", "/v1/namespaces/a/records?consistency=local", "", bearing(alice)...).problem(401, idem.CodeUnauthorized)
+	ts, n, root := startServerOnStaleFollower(t)
+	alice := ts.createAPIToken(root, "alice", "read", "a")
+	n.notCurrent = true
+	n.setPendingChange(func() { ts.request("DELETE", "/v1/tokens/alice", "", bearerHeader(root)...).wantStatus(204) })
+	ts.request("GET", "/v1/namespaces/a/records?consistency=local", "", bearerHeader(alice)...).wantProblem(401, idem.CodeUnauthorized)
 }

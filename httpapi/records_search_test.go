@@ -11,9 +11,9 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// search follows all pages, and returns namespace/key of what they have.
-func (e *edge) search(query string, headers ...string) (found string, scanned, total, pages int) {
-	e.t.Helper()
+// searchAllPages follows all pages, and returns namespace/key of what they have.
+func (ts *testServer) searchAllPages(query string, headers ...string) (found string, scanned, total, pages int) {
+	ts.t.Helper()
 	var names []string
 	for cursor := ""; ; {
 		var page struct {
@@ -21,8 +21,8 @@ func (e *edge) search(query string, headers ...string) (found string, scanned, t
 			Scanned int `json:"scanned"`
 			Total   int `json:"total"`
 		}
-		if err := json.Unmarshal([]byte(e.do("GET", "/v1/search?"+query+cursor, "", headers...).ok(200).raw), &page); err != nil {
-			e.t.Fatal(err)
+		if err := json.Unmarshal([]byte(ts.request("GET", "/v1/search?"+query+cursor, "", headers...).wantStatus(200).raw), &page); err != nil {
+			ts.t.Fatal(err)
 		}
 		for _, r := range page.Records {
 			names = append(names, r.Namespace+"/"+r.Key)
@@ -37,8 +37,8 @@ func (e *edge) search(query string, headers ...string) (found string, scanned, t
 
 func TestSearchFindsAnyPartOfThreeTexts(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	e.namespace("shop", `{}`)
+	ts := startTestServer(t)
+	ts.putNamespace("shop", `{}`)
 	const id = "0af76519-16cd-43dd-8448-eb211c80319c"
 	for _, r := range []struct{ namespace, body, id string }{
 		{"default", `{"key":"order-7001"}`, "request-a"},
@@ -46,9 +46,9 @@ func TestSearchFindsAnyPartOfThreeTexts(t *testing.T) {
 		{"shop", `{"key":"caller:aa","operation":"POST /orders/7001/pay?a=1&b=.*"}`, "request-b"},
 		{"shop", `{"key":"caller:bb","operation":"POST /users/m%C3%BCller"}`, "Request-7001"},
 	} {
-		e.do("POST", "/v1/namespaces/"+r.namespace+"/reserve", r.body, "X-Correlation-ID", r.id).ok(201)
+		ts.request("POST", "/v1/namespaces/"+r.namespace+"/reserve", r.body, "X-Correlation-ID", r.id).wantStatus(201)
 	}
-	e.post("cancel", `{"key":"order-7001:ship","reason":"r"}`, "X-Correlation-ID", "request-c").ok(200)
+	ts.postOp("cancel", `{"key":"order-7001:ship","reason":"r"}`, "X-Correlation-ID", "request-c").wantStatus(200)
 
 	for query, want := range map[string]string{
 		"text=7001":                  "default/order-7001 default/order-7001:ship shop/caller:aa shop/caller:bb",
@@ -68,7 +68,7 @@ func TestSearchFindsAnyPartOfThreeTexts(t *testing.T) {
 		"text=host-7001":             "",
 		"text=sent-7001":             "",
 	} {
-		if found, _, _, _ := e.search(query); found != want {
+		if found, _, _, _ := ts.searchAllPages(query); found != want {
 			t.Errorf("%s finds %q, want %q", query, found, want)
 		}
 	}
@@ -77,63 +77,63 @@ func TestSearchFindsAnyPartOfThreeTexts(t *testing.T) {
 		"", "text=", "text=+", "text=" + strings.Repeat("a", 257), "text=a&status=done", "text=a&prefix=/", "text=a&limit=0",
 		"text=a&cursor=", "text=a&cursor=shop", "text=a&cursor=shop~/", "text=a&cursor=~a", "text=a&namespace=shop&cursor=default~a",
 	} {
-		e.do("GET", "/v1/search?"+query, "").problem(400, idem.CodeInvalidRequest)
+		ts.request("GET", "/v1/search?"+query, "").wantProblem(400, idem.CodeInvalidRequest)
 	}
-	e.do("GET", "/v1/search?text=a&namespace=shpo", "").problem(404, idem.CodeNamespaceNotFound).says("shpo")
+	ts.request("GET", "/v1/search?text=a&namespace=shpo", "").wantProblem(404, idem.CodeNamespaceNotFound).wantDetail("shpo")
 
-	e.do("DELETE", "/v1/namespaces/shop?force=true", "")
-	if found, scanned, total, _ := e.search("text=caller"); found != "" || scanned != 3 || total != 3 {
+	ts.request("DELETE", "/v1/namespaces/shop?force=true", "")
+	if found, scanned, total, _ := ts.searchAllPages("text=caller"); found != "" || scanned != 3 || total != 3 {
 		t.Errorf("search after a namespace was deleted finds %q in %d of %d records, want nothing in 3 of 3", found, scanned, total)
 	}
 }
 
 func TestSearchReachesTheLastOfManyNamespaces(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	var want []string
 	for i := range maxSearchedNamespaces + 2 {
 		name := fmt.Sprintf("shop-%03d", i)
-		e.namespace(name, `{}`)
+		ts.putNamespace(name, `{}`)
 		if i >= maxSearchedNamespaces-3 {
-			e.do("POST", "/v1/namespaces/"+name+"/reserve", `{"key":"order-7001"}`).ok(201)
+			ts.request("POST", "/v1/namespaces/"+name+"/reserve", `{"key":"order-7001"}`).wantStatus(201)
 			want = append(want, name+"/order-7001")
 		}
 	}
-	if found, _, _, pages := e.search("text=7001"); found != strings.Join(want, " ") || pages != 2 {
+	if found, _, _, pages := ts.searchAllPages("text=7001"); found != strings.Join(want, " ") || pages != 2 {
 		t.Errorf("the search took %d pages and found %s, want 2 pages with %v", pages, found, want)
 	}
 }
 
 func TestSearchStaysWithinTheToken(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
+	ts, root := startServerWithAuth(t)
 	for _, ns := range []string{"a", "b", "default"} {
-		e.do("POST", "/v1/namespaces/"+ns+"/reserve", `{"key":"order-7001"}`, bearing(root)...).ok(201)
+		ts.request("POST", "/v1/namespaces/"+ns+"/reserve", `{"key":"order-7001"}`, bearerHeader(root)...).wantStatus(201)
 	}
-	support := bearing(e.token(root, "support", "read", "b"))
-	if found, scanned, total, _ := e.search("text=order&limit=1", support...); found != "b/order-7001" || scanned != 1 || total != 1 {
+	support := bearerHeader(ts.createAPIToken(root, "support", "read", "b"))
+	if found, scanned, total, _ := ts.searchAllPages("text=order&limit=1", support...); found != "b/order-7001" || scanned != 1 || total != 1 {
 		t.Errorf("a reader of b finds %q in %d of %d records, want b/order-7001 in 1 of 1", found, scanned, total)
 	}
 	for _, cursor := range []string{"a~", "default~"} {
-		if g := e.do("GET", "/v1/search?text=order&cursor="+cursor, "", support...).ok(200); strings.Contains(g.raw, `"a"`) || strings.Contains(g.raw, "default") {
-			t.Errorf("the cursor %s opens another namespace: %s", cursor, g.raw)
+		if resp := ts.request("GET", "/v1/search?text=order&cursor="+cursor, "", support...).wantStatus(200); strings.Contains(resp.raw, `"a"`) || strings.Contains(resp.raw, "default") {
+			t.Errorf("the cursor %s opens another namespace: %s", cursor, resp.raw)
 		}
 	}
 	for _, ns := range []string{"a", "nowhere"} {
-		e.do("GET", "/v1/search?text=order&namespace="+ns, "", support...).problem(403, idem.CodeForbidden)
+		ts.request("GET", "/v1/search?text=order&namespace="+ns, "", support...).wantProblem(403, idem.CodeForbidden)
 	}
-	if g := e.do("GET", "/v1/search?text=order", "", bearing(root)...).ok(200); strings.Contains(g.raw, `"token"`) {
-		t.Errorf("a search shows fencing tokens: %s", g.raw)
+	if resp := ts.request("GET", "/v1/search?text=order", "", bearerHeader(root)...).wantStatus(200); strings.Contains(resp.raw, `"token"`) {
+		t.Errorf("a search shows fencing tokens: %s", resp.raw)
 	}
 }
 
 func TestSearchLeavesOutLargeResponses(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	for key, response := range map[string]string{"order-small": "ch_81", "order-large": strings.Repeat("x", 5000)} {
-		e.post("commit", `{"key":"`+key+`","token":"`+e.reserve(key, attemptA)+`","response":"`+response+`"}`).ok(200)
+		ts.postOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`","response":"`+response+`"}`).wantStatus(200)
 	}
-	if g := e.do("GET", "/v1/search?text=order", ""); !strings.Contains(g.raw, "ch_81") || strings.Count(g.raw, `"responseLeftOut":true`) != 1 {
-		t.Errorf("search = %s, want the small response shown and the large one left out", g.raw)
+	if resp := ts.request("GET", "/v1/search?text=order", ""); !strings.Contains(resp.raw, "ch_81") || strings.Count(resp.raw, `"responseLeftOut":true`) != 1 {
+		t.Errorf("search = %s, want the small response shown and the large one left out", resp.raw)
 	}
 }

@@ -11,14 +11,14 @@ import (
 
 func TestUncertainKeysAreGroupedByPatternAndSearched(t *testing.T) {
 	t.Parallel()
-	e, _ := watching(t)
+	ts, _ := startServerWithEventLog(t)
 	for i, order := range []string{"7", "8", "bulk"} {
-		e.post("reserve", fmt.Sprintf(`{"key":"digest-000%d","sentKey":"sent %s","operation":"POST /orders/%s/pay",`+
-			`"correlationId":"request-%d","lease":"1s"}`, i, order, order, i)).ok(201)
+		ts.postOp("reserve", fmt.Sprintf(`{"key":"digest-000%d","sentKey":"sent %s","operation":"POST /orders/%s/pay",`+
+			`"correlationId":"request-%d","lease":"1s"}`, i, order, order, i)).wantStatus(201)
 	}
-	e.node.advance(time.Minute)
+	ts.node.advanceClock(time.Minute)
 	list := func(query string, headers ...string) idem.UncertainList {
-		return into[idem.UncertainList](t, e.do("GET", "/v1/uncertain?"+query, "", headers...).ok(200))
+		return decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain?"+query, "", headers...).wantStatus(200))
 	}
 	all := list("")
 	if len(all.Groups) != 3 || len(all.Patterns) != 2 || all.Patterns[0].Pattern != "POST /orders/*/pay" || all.Patterns[0].Count != 2 {
@@ -38,11 +38,11 @@ func TestUncertainKeysAreGroupedByPatternAndSearched(t *testing.T) {
 
 func TestAReaderCannotGuessASentKey(t *testing.T) {
 	t.Parallel()
-	e, root := guardedEdge(t)
-	e.do("POST", "/v1/namespaces/a/reserve", `{"key":"digest-0001","sentKey":"ann@example.com","lease":"1s"}`, bearing(root)...).ok(201)
-	e.node.advance(time.Minute)
+	ts, root := startServerWithAuth(t)
+	ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"digest-0001","sentKey":"ann@example.com","lease":"1s"}`, bearerHeader(root)...).wantStatus(201)
+	ts.node.advanceClock(time.Minute)
 	for role, want := range map[string]int{"read": 0, "write": 0, "operator": 1} {
-		got := into[idem.UncertainList](t, e.do("GET", "/v1/uncertain?search=ann%40example.com", "", bearing(e.token(root, role, role, "a"))...).ok(200))
+		got := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain?search=ann%40example.com", "", bearerHeader(ts.createAPIToken(root, role, role, "a"))...).wantStatus(200))
 		if len(got.Records) != want || got.Grouped != int64(want) {
 			t.Errorf("search for a sent key with the role %s = %+v, want %d records", role, got, want)
 		}
@@ -51,13 +51,13 @@ func TestAReaderCannotGuessASentKey(t *testing.T) {
 
 func TestUncertainSaysWhetherTheLeaseRuns(t *testing.T) {
 	t.Parallel()
-	e, _ := watching(t)
-	claim := into[idem.Answer](t, e.post("reserve", `{"key":"order-0001","lease":"10s"}`).ok(201))
-	e.post("doubt", `{"key":"order-0001","token":"`+claim.Token+`","reason":"502"}`).ok(200)
+	ts, _ := startServerWithEventLog(t)
+	claim := decodeResponseAs[idem.Answer](t, ts.postOp("reserve", `{"key":"order-0001","lease":"10s"}`).wantStatus(201))
+	ts.postOp("doubt", `{"key":"order-0001","token":"`+claim.Token+`","reason":"502"}`).wantStatus(200)
 	for _, want := range []bool{true, false} {
-		if got := into[idem.UncertainList](t, e.do("GET", "/v1/uncertain", "").ok(200)); got.Records[0].LeaseRuns != want {
+		if got := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain", "").wantStatus(200)); got.Records[0].LeaseRuns != want {
 			t.Errorf("doubted record = %+v, want leaseRuns %t", got.Records[0], want)
 		}
-		e.node.advance(11 * time.Second)
+		ts.node.advanceClock(11 * time.Second)
 	}
 }

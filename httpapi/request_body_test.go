@@ -42,7 +42,7 @@ var plainBodies = []string{
 	`{"key":"plain-key-0001","requestHash":"req-1","ttl":"soon"}`,
 	`{"key":"plain-key-0001","request":"\ud800"}`,
 	`{"key":"plain-key-0001","request":1e999}`,
-	`{"fingerprint":` + trade + `}`,
+	`{"fingerprint":` + tradeFingerprint + `}`,
 	`{"fingerprint":null,"key":"plain-key-0001"}`,
 	`{"key":"plain-key-0001","token":"5","response":{"id":"ch_1","n":12.50},"expectedVersion":2,"correlationId":"c-1"}`,
 	`{"key":"plain-key-0001","token":"5","response": [ 1 , 2 ]}`,
@@ -78,14 +78,14 @@ var plainBodies = []string{
 	`{"key":"plain-key-0001","op":"reserve","request":{"op":"commit"}}`,
 }
 
-// plainServer generates no random ids, so that decoding the same body twice gives the
+// newServerWithFixedIDs generates no random ids, so that decoding the same body twice gives the
 // same result.
-func plainServer() *Server {
+func newServerWithFixedIDs() *Server {
 	return New(Options{Node: newFakeNode(), NewID: func() string { return "made-here-000001" }})
 }
 
-// decoded returns everything that decoding an operation has produced.
-func decoded(s *Server, op string, in *undecodedOperation) string {
+// decodeToString returns everything that decoding an operation has produced.
+func decodeToString(s *Server, op string, in *undecodedOperation) string {
 	c := &call{srv: s, credential: anonymousAdmin, namespace: "default", correlationID: "corr-0001", timeout: time.Second}
 	c.r = httptest.NewRequestWithContext(context.Background(), http.MethodPost, "/", nil)
 	it := keyOperation{op: op}
@@ -106,7 +106,7 @@ func FuzzPlainBody(f *testing.F) {
 		f.Add([]byte(s), "plain-key-0001")
 	}
 
-	s := plainServer()
+	s := newServerWithFixedIDs()
 	f.Fuzz(func(t *testing.T, data []byte, key string) {
 		members, plain := idem.PlainMembers(nil, data)
 		if !plain {
@@ -126,7 +126,7 @@ func FuzzPlainBody(f *testing.F) {
 				}
 				fast := slow
 				fast.members, fast.plain = members, true
-				got, want := decoded(s, op, &fast), decoded(s, op, &slow)
+				got, want := decodeToString(s, op, &fast), decodeToString(s, op, &slow)
 				if got != want {
 					t.Fatalf("%s of %q (in a batch: %v), read member by member =\n%s\nwant as by the strict decoder\n%s", op, data, batch, got, want)
 				}
@@ -151,7 +151,7 @@ func FuzzPlainBody(f *testing.F) {
 // the body is reused for another call.
 func TestPlainBody_NothingAliasesTheBody(t *testing.T) {
 	t.Parallel()
-	s := plainServer()
+	s := newServerWithFixedIDs()
 	for _, text := range plainBodies {
 		for op := range operationDecoders {
 			data := []byte(text)
@@ -180,8 +180,8 @@ func TestPlainBody_IsTheHotPath(t *testing.T) {
 		body string
 		into func(*pooledBodyStructs) fieldDecoder
 	}{
-		{benchReserve, func(s *pooledBodyStructs) fieldDecoder { return &s.reserve.reserveBody }},
-		{benchCommit, func(s *pooledBodyStructs) fieldDecoder { return &s.commit.commitBody }},
+		{benchReserveBody, func(s *pooledBodyStructs) fieldDecoder { return &s.reserve.reserveBody }},
+		{benchCommitBody, func(s *pooledBodyStructs) fieldDecoder { return &s.commit.commitBody }},
 		{
 			`{"key":"plain-key-0001","token":"5","errorCode":"declined","expectedVersion":2}`,
 			func(s *pooledBodyStructs) fieldDecoder { return &s.fail.failBody },

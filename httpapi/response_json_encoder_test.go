@@ -17,7 +17,7 @@ import (
 // The types that encode themselves are compared with the types of the API, encoded by
 // the JSON library.
 
-func oracleRecord(r *fsm.Record, now fsm.Moment, secret bool) *idem.Record {
+func referenceRecord(r *fsm.Record, now fsm.Moment, secret bool) *idem.Record {
 	status, verdict := recordStatusAt(r, now)
 	v := &idem.Record{
 		Namespace: r.Namespace, Key: r.Key, Operation: r.Operation, RequestHash: r.RequestDigest,
@@ -56,9 +56,9 @@ func oracleRecord(r *fsm.Record, now fsm.Moment, secret bool) *idem.Record {
 	return v
 }
 
-func oracleAnswer(a *keyOperationResponse, now fsm.Moment) *idem.Answer {
+func referenceResponse(a *keyOperationResponse, now fsm.Moment) *idem.Answer {
 	r := a.res.Record
-	v := &idem.Answer{Outcome: a.outcome, Record: oracleRecord(r, now, a.view.showSecrets)}
+	v := &idem.Answer{Outcome: a.outcome, Record: referenceRecord(r, now, a.view.showSecrets)}
 	switch a.res.Outcome {
 	case fsm.OutcomeReserved:
 		v.Token, v.AttemptID, v.Attempt = idem.FormatToken(r.Token), r.AttemptID, r.Attempt
@@ -76,27 +76,27 @@ func oracleAnswer(a *keyOperationResponse, now fsm.Moment) *idem.Answer {
 	return v
 }
 
-// oracleProblem has its own type of record, because idem.Record always writes some
+// referenceProblem has its own type of record, because idem.Record always writes some
 // members that a problem's record never has.
-type oracleProblem struct {
-	Type          string               `json:"type"`
-	Title         string               `json:"title"`
-	Status        int                  `json:"status"`
-	Detail        string               `json:"detail,omitempty"`
-	Code          idem.Code            `json:"code"`
-	Retryable     bool                 `json:"retryable"`
-	SafeNewKey    bool                 `json:"safeNewKey"`
-	Applied       idem.Applied         `json:"applied,omitempty"`
-	Key           string               `json:"key,omitempty"`
-	Operation     string               `json:"operation,omitempty"`
-	AttemptID     string               `json:"attemptId,omitempty"`
-	Verdict       string               `json:"verdict,omitempty"`
-	Record        *oracleProblemRecord `json:"record,omitempty"`
-	RetryAfterMs  int64                `json:"retryAfterMs,omitzero"`
-	CorrelationID string               `json:"correlationId"`
+type referenceProblem struct {
+	Type          string                  `json:"type"`
+	Title         string                  `json:"title"`
+	Status        int                     `json:"status"`
+	Detail        string                  `json:"detail,omitempty"`
+	Code          idem.Code               `json:"code"`
+	Retryable     bool                    `json:"retryable"`
+	SafeNewKey    bool                    `json:"safeNewKey"`
+	Applied       idem.Applied            `json:"applied,omitempty"`
+	Key           string                  `json:"key,omitempty"`
+	Operation     string                  `json:"operation,omitempty"`
+	AttemptID     string                  `json:"attemptId,omitempty"`
+	Verdict       string                  `json:"verdict,omitempty"`
+	Record        *referenceProblemRecord `json:"record,omitempty"`
+	RetryAfterMs  int64                   `json:"retryAfterMs,omitzero"`
+	CorrelationID string                  `json:"correlationId"`
 }
 
-type oracleProblemRecord struct {
+type referenceProblemRecord struct {
 	Status         string `json:"status"`
 	Attempt        uint32 `json:"attempt"`
 	Version        uint64 `json:"version"`
@@ -112,14 +112,14 @@ type oracleProblemRecord struct {
 	ErrorCode       string         `json:"errorCode,omitempty"`
 }
 
-func oracleOfProblem(p *problemResponse) *oracleProblem {
-	v := &oracleProblem{
+func toReferenceProblem(p *problemResponse) *referenceProblem {
+	v := &referenceProblem{
 		Type: ProblemTypeBase + string(p.code), Title: p.problemType.Title, Status: p.problemType.Status, Detail: p.detail,
 		Code: p.code, Retryable: p.code.Retryable(), SafeNewKey: p.safeNewKey, Applied: p.applied, Key: p.key,
 		Operation: p.operation, AttemptID: p.attemptID, Verdict: p.verdict, RetryAfterMs: p.retryAfterMs, CorrelationID: p.correlationID,
 	}
 	if r := p.record.rec; r != nil {
-		v.Record = &oracleProblemRecord{
+		v.Record = &referenceProblemRecord{
 			Status: p.record.status, Attempt: r.Attempt, Version: r.Version,
 			CreatedAt: formatTimestamp(r.CreatedAt), LeaseExpiresAt: formatTimestamp(pendingLeaseEnd(r)), ExpiresAt: formatTimestamp(r.ExpiresAt),
 		}
@@ -139,25 +139,25 @@ func oracleOfProblem(p *problemResponse) *oracleProblem {
 	return v
 }
 
-// someText generates mostly typical strings, and sometimes ones that must be escaped or
+// textGenerator generates mostly typical strings, and sometimes ones that must be escaped or
 // cannot be encoded at all.
-var someText = rapid.OneOf(rapid.StringMatching(`[ -~]{0,20}`), rapid.SampledFrom([]string{"", "plain", "é ☃ 😀", "\"\\\n\x00\x7f<&>", "\u2028", "\xff"}))
+var textGenerator = rapid.OneOf(rapid.StringMatching(`[ -~]{0,20}`), rapid.SampledFrom([]string{"", "plain", "é ☃ 😀", "\"\\\n\x00\x7f<&>", "\u2028", "\xff"}))
 
-var someTime = rapid.Custom(func(t *rapid.T) fsm.Time {
-	return fsm.Time(rapid.OneOf(rapid.Just(int64(0)), rapid.Int64(), rapid.Int64Range(epochMicros-1e9, epochMicros+1e9)).Draw(t, "time"))
+var timeGenerator = rapid.Custom(func(t *rapid.T) fsm.Time {
+	return fsm.Time(rapid.OneOf(rapid.Just(int64(0)), rapid.Int64(), rapid.Int64Range(testStartMicros-1e9, testStartMicros+1e9)).Draw(t, "time"))
 })
 
-var epochMicros = int64(epoch)
+var testStartMicros = int64(testStartTime)
 
-var someJSON = rapid.SampledFrom([]string{
+var jsonGenerator = rapid.SampledFrom([]string{
 	`{"chargeId":"ch_1","amount":12.50}`, `{"b":1,"a":[true,null,1e400,-0]}`, "null", `"\u0041\/é"`, `{"é":1}`,
 	` { "a" : 1 } `, // stored in compact form all the same
 	`{"a":1,"a":2}`, `{`, "", "\"\xff\"", "1 2",
 })
 
-var someRecord = rapid.Custom(func(t *rapid.T) *fsm.Record {
-	text := func(name string) string { return someText.Draw(t, name) }
-	at := func(name string) fsm.Time { return someTime.Draw(t, name) }
+var recordGenerator = rapid.Custom(func(t *rapid.T) *fsm.Record {
+	text := func(name string) string { return textGenerator.Draw(t, name) }
+	at := func(name string) fsm.Time { return timeGenerator.Draw(t, name) }
 	r := &fsm.Record{
 		Namespace: text("namespace"), Key: text("key"), Operation: text("operation"), RequestDigest: text("digest"),
 		Status:    fsm.Status(rapid.Int32Range(-1, 7).Draw(t, "status")),
@@ -165,7 +165,7 @@ var someRecord = rapid.Custom(func(t *rapid.T) *fsm.Record {
 		Attempt: rapid.Uint32().Draw(t, "attempt"), Version: rapid.Uint64().Draw(t, "version"),
 		CreatedAt: at("created"), LeaseExpiresAt: at("lease"), SettledAt: at("settled"), ExpiresAt: at("expires"), RetainedUntil: at("retained"),
 		HasResponse: rapid.Bool().Draw(t, "has"), ResponseOmitted: rapid.Bool().Draw(t, "omitted"),
-		Redacted:  rapid.SliceOfN(someText, 0, 3).Draw(t, "redacted"),
+		Redacted:  rapid.SliceOfN(textGenerator, 0, 3).Draw(t, "redacted"),
 		ErrorCode: text("errorCode"), Replays: rapid.Uint64().Draw(t, "replays"), LastReplayedAt: at("replayed"), CorrelationID: text("correlation"),
 		LeaseEnd: fsm.LeaseTime(at("lease end")), Holder: text("holder"), Probe: text("probe"),
 		SentKey: text("sent key"), Traceparent: text("span"), TTL: time.Duration(rapid.Int64().Draw(t, "ttl")),
@@ -177,7 +177,7 @@ var someRecord = rapid.Custom(func(t *rapid.T) *fsm.Record {
 		r.Resolution = &fsm.Resolution{Actor: text("actor"), Reason: text("reason"), At: at("said"), UncertainSince: at("since")}
 	}
 	if rapid.Bool().Draw(t, "there is a response") {
-		r.Response = []byte(someJSON.Draw(t, "response"))
+		r.Response = []byte(jsonGenerator.Draw(t, "response"))
 	}
 	if rapid.Bool().Draw(t, "previous") {
 		r.Previous = &fsm.PreviousAttempt{
@@ -196,28 +196,28 @@ var someRecord = rapid.Custom(func(t *rapid.T) *fsm.Record {
 func TestJSONWritableMatchesTheLibrary(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		r, now := someRecord.Draw(t, "record"), fsm.Moment{Time: someTime.Draw(t, "now"), Lease: fsm.LeaseTime(someTime.Draw(t, "lease now"))}
+		r, now := recordGenerator.Draw(t, "record"), fsm.Moment{Time: timeGenerator.Draw(t, "now"), Lease: fsm.LeaseTime(timeGenerator.Draw(t, "lease now"))}
 		res := &fsm.Result{
 			Outcome: fsm.Outcome(rapid.Int32Range(1, 8).Draw(t, "outcome")), Record: r,
 			Resumed:        rapid.Bool().Draw(t, "resumed"),
 			LeaseRemaining: time.Duration(rapid.Int64().Draw(t, "remaining")),
 		}
 		view := newRecordView(r, now, rapid.Bool().Draw(t, "secret"))
-		agree(t, &view, oracleRecord(r, now, view.showSecrets))
-		a := &keyOperationResponse{outcome: someText.Draw(t, "outcome"), res: res, view: view}
-		agree(t, a, oracleAnswer(a, now))
-		page := &recordPage{records: []callerRecordView{view, view}[:rapid.IntRange(0, 2).Draw(t, "page")], next: someText.Draw(t, "next")}
+		assertSameJSONAsLibrary(t, &view, referenceRecord(r, now, view.showSecrets))
+		a := &keyOperationResponse{outcome: textGenerator.Draw(t, "outcome"), res: res, view: view}
+		assertSameJSONAsLibrary(t, a, referenceResponse(a, now))
+		page := &recordPage{records: []callerRecordView{view, view}[:rapid.IntRange(0, 2).Draw(t, "page")], next: textGenerator.Draw(t, "next")}
 		list := &idem.RecordList{Records: []idem.Record{}, NextCursor: page.next}
 		for range page.records {
-			list.Records = append(list.Records, *oracleRecord(r, now, view.showSecrets))
+			list.Records = append(list.Records, *referenceRecord(r, now, view.showSecrets))
 		}
-		agree(t, page, list)
+		assertSameJSONAsLibrary(t, page, list)
 
-		code := rapid.SampledFrom(slices.Sorted(maps.Keys(codes))).Draw(t, "code")
+		code := rapid.SampledFrom(slices.Sorted(maps.Keys(nodeErrorCodes))).Draw(t, "code")
 		p := &problemResponse{
-			detail: someText.Draw(t, "detail"), applied: idem.Applied(someText.Draw(t, "applied")),
-			key: someText.Draw(t, "key"), operation: someText.Draw(t, "operation"),
-			attemptID: someText.Draw(t, "attemptId"), verdict: someText.Draw(t, "verdict"), correlationID: someText.Draw(t, "correlation"),
+			detail: textGenerator.Draw(t, "detail"), applied: idem.Applied(textGenerator.Draw(t, "applied")),
+			key: textGenerator.Draw(t, "key"), operation: textGenerator.Draw(t, "operation"),
+			attemptID: textGenerator.Draw(t, "attemptId"), verdict: textGenerator.Draw(t, "verdict"), correlationID: textGenerator.Draw(t, "correlation"),
 		}
 		if rapid.Bool().Draw(t, "with a record") {
 			status, _ := recordStatusAt(r, now)
@@ -229,22 +229,22 @@ func TestJSONWritableMatchesTheLibrary(t *testing.T) {
 			}
 		}
 		newProblemReply(p, code, time.Duration(rapid.Int64Range(0, 1e12).Draw(t, "retry after")))
-		agree(t, p, oracleOfProblem(p))
+		assertSameJSONAsLibrary(t, p, toReferenceProblem(p))
 		b := &batchResponse{[]batchResult{{200, a}, {400, p}}}
-		agree(t, b, &oracleBatch{[]oracleResult{{200, oracleAnswer(a, now)}, {400, oracleOfProblem(p)}}})
+		assertSameJSONAsLibrary(t, b, &referenceBatch{[]referenceBatchResult{{200, referenceResponse(a, now)}, {400, toReferenceProblem(p)}}})
 	})
 }
 
-type oracleResult struct {
+type referenceBatchResult struct {
 	Status int `json:"status"`
 	Body   any `json:"body"`
 }
 
-type oracleBatch struct {
-	Results []oracleResult `json:"results"`
+type referenceBatch struct {
+	Results []referenceBatchResult `json:"results"`
 }
 
-func agree(t *rapid.T, w jsonWritable, oracle any) {
+func assertSameJSONAsLibrary(t *rapid.T, w jsonWritable, oracle any) {
 	t.Helper()
 	var e jsonEncoder
 	w.writeJSON(&e)

@@ -11,13 +11,13 @@ import (
 	"github.com/onced/onced/internal/errcode"
 )
 
-func marshalTest(v any) (string, error) {
+func marshalToString(v any) (string, error) {
 	b, err := json.Marshal(v)
 	return string(b), err
 }
 
-// codes are those that a node sends.
-var codes = func() map[idem.Code]*errcode.NodeResponse {
+// nodeErrorCodes are those that a node sends.
+var nodeErrorCodes = func() map[idem.Code]*errcode.NodeResponse {
 	all := map[idem.Code]*errcode.NodeResponse{}
 	for _, e := range errcode.All {
 		if e.Node != nil {
@@ -41,8 +41,8 @@ func TestStatusTableIsWhole(t *testing.T) {
 		"quota_exceeded": 429, "overloaded": 503, "upgrade_needed": 409, "route_not_found": 404, "method_not_allowed": 405, "internal": 500,
 	}
 	for code, status := range want {
-		if codes[code].Status != status {
-			t.Errorf("status of %s = %d, want %d", code, codes[code].Status, status)
+		if nodeErrorCodes[code].Status != status {
+			t.Errorf("status of %s = %d, want %d", code, nodeErrorCodes[code].Status, status)
 		}
 	}
 }

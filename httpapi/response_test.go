@@ -18,32 +18,32 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// servers are header lines that decide which server responds.
-var servers = map[string]string{"plainhttp": "", "net/http": "Te: x\r\n"}
+// headerSelectingServer are header lines that decide which server responds.
+var headerSelectingServer = map[string]string{"plainhttp": "", "net/http": "Te: x\r\n"}
 
-// ask sends a batch without reading its response.
-func (e *edge) ask(header, body string) net.Conn {
-	e.t.Helper()
-	c, err := net.Dial("tcp", e.addr)
+// sendBatchWithoutReading sends a batch without reading its response.
+func (ts *testServer) sendBatchWithoutReading(header, body string) net.Conn {
+	ts.t.Helper()
+	c, err := net.Dial("tcp", ts.addr)
 	if err != nil {
-		e.t.Fatal(err)
+		ts.t.Fatal(err)
 	}
-	e.t.Cleanup(func() { _ = c.Close() })
+	ts.t.Cleanup(func() { _ = c.Close() })
 	_, err = fmt.Fprintf(c, "POST /v1/namespaces/large/batch HTTP/1.1\r\nHost: x\r\n"+
 		"Content-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s", len(body), header, body)
 	if err != nil {
-		e.t.Fatal(err)
+		ts.t.Fatal(err)
 	}
 	return c
 }
 
-// duplicates returns a batch that replays a response of 200 KB 900 times, 180 MB in
+// prepareLargeReplayBatch returns a batch that replays a response of 200 KB 900 times, 180 MB in
 // all, and then claims a new key and settles it.
-func (e *edge) duplicates() string {
-	e.t.Helper()
-	e.namespace("large", `{"maxResponseBytes":262144}`)
-	g := e.do("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).ok(201)
-	e.do("POST", "/v1/namespaces/large/commit", `{"key":"large-key-0001","token":"`+g.str("token")+`","response":"`+strings.Repeat("x", 200_000)+`"}`).ok(200)
+func (ts *testServer) prepareLargeReplayBatch() string {
+	ts.t.Helper()
+	ts.putNamespace("large", `{"maxResponseBytes":262144}`)
+	resp := ts.request("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).wantStatus(201)
+	ts.request("POST", "/v1/namespaces/large/commit", `{"key":"large-key-0001","token":"`+resp.stringAt("token")+`","response":"`+strings.Repeat("x", 200_000)+`"}`).wantStatus(200)
 	return `{"operations":[` + strings.Repeat(`{"op":"reserve","key":"large-key-0001"},`, 900) + `{"op":"reserve","key":"large-key-%04d"}]}`
 }
 
@@ -51,10 +51,10 @@ func (e *edge) duplicates() string {
 // never a status or a token.
 func TestBatchResponseIsBounded(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	body := e.duplicates()
-	for name, header := range servers {
-		c := e.ask(header, fmt.Sprintf(body, len(name)))
+	ts := startTestServer(t)
+	body := ts.prepareLargeReplayBatch()
+	for name, header := range headerSelectingServer {
+		c := ts.sendBatchWithoutReading(header, fmt.Sprintf(body, len(name)))
 		res, err := http.ReadResponse(bufio.NewReader(c), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -91,8 +91,8 @@ func TestBatchResponseIsBounded(t *testing.T) {
 		}
 	}
 
-	g := e.do("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).ok(200)
-	if !strings.Contains(g.raw, "xxxx") {
+	resp := ts.request("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).wantStatus(200)
+	if !strings.Contains(resp.raw, "xxxx") {
 		t.Error("the large response is left out of a single replay too")
 	}
 }
@@ -101,40 +101,40 @@ func TestBatchResponseIsBounded(t *testing.T) {
 // responses are refused and small ones are not, and slow readers are disconnected.
 func TestCallersThatDoNotRead(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	body := e.duplicates()
-	for i := 0; e.srv.responseBudget.availableBytes("large") > 0; i++ {
+	ts := startTestServer(t)
+	body := ts.prepareLargeReplayBatch()
+	for i := 0; ts.srv.responseBudget.availableBytes("large") > 0; i++ {
 		if i == 40 {
 			t.Fatal("40 callers that do not read have not used up the response budget")
 		}
-		before := e.srv.responseBudget.used()
-		e.ask("", fmt.Sprintf(body, 100+i))
-		waitFor(t, "the unread response to count against the budget", func() bool { return e.srv.responseBudget.used() != before })
+		before := ts.srv.responseBudget.usedBytes()
+		ts.sendBatchWithoutReading("", fmt.Sprintf(body, 100+i))
+		waitFor(t, "the unread response to count against the budget", func() bool { return ts.srv.responseBudget.usedBytes() != before })
 	}
-	if n := e.srv.responseBudget.used(); n > maxUnsentResponseBytes+4<<20 {
+	if n := ts.srv.responseBudget.usedBytes(); n > maxUnsentResponseBytes+4<<20 {
 		t.Errorf("unsent responses hold %d bytes, want at most %d", n, maxUnsentResponseBytes+4<<20)
 	}
-	e.do("POST", "/v1/namespaces/large/batch", `{"operations":[{"op":"reserve","key":"large-key-0900"}]}`).problem(503, idem.CodeOverloaded).says("slow clients")
-	e.do("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).problem(503, idem.CodeOverloaded).says("slow clients")
-	e.do("GET", "/v1/namespaces/large/records/large-key-0001", "").problem(503, idem.CodeOverloaded).says("slow clients")
-	e.do("GET", "/v1/namespaces/large/records/large-key-0900", "").problem(404, idem.CodeNotFound)
-	e.do("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0900"}`).ok(201)
-	e.post("batch", `{"operations":[{"op":"reserve","key":"other-key-0001"}]}`).ok(200) // in another namespace
+	ts.request("POST", "/v1/namespaces/large/batch", `{"operations":[{"op":"reserve","key":"large-key-0900"}]}`).wantProblem(503, idem.CodeOverloaded).wantDetail("slow clients")
+	ts.request("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).wantProblem(503, idem.CodeOverloaded).wantDetail("slow clients")
+	ts.request("GET", "/v1/namespaces/large/records/large-key-0001", "").wantProblem(503, idem.CodeOverloaded).wantDetail("slow clients")
+	ts.request("GET", "/v1/namespaces/large/records/large-key-0900", "").wantProblem(404, idem.CodeNotFound)
+	ts.request("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0900"}`).wantStatus(201)
+	ts.postOp("batch", `{"operations":[{"op":"reserve","key":"other-key-0001"}]}`).wantStatus(200) // in another namespace
 }
 
 // A caller that does not read a large response is disconnected, and its bytes no longer count.
 func TestCallersThatDoNotReadAreCutOff(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	body := e.duplicates() // has a large response too, which must not be cut off
-	e.srv.partTimeout = 10 * time.Millisecond
-	for name, header := range servers {
-		c := e.ask(header, fmt.Sprintf(body, 2))
+	ts := startTestServer(t)
+	body := ts.prepareLargeReplayBatch() // has a large response too, which must not be cut off
+	ts.srv.partTimeout = 10 * time.Millisecond
+	for name, header := range headerSelectingServer {
+		c := ts.sendBatchWithoutReading(header, fmt.Sprintf(body, 2))
 		// On a busy machine the time can be over before the first byte is written.
 		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {
 			t.Fatalf("%s: reading the first byte: error = %v, want nil or EOF", name, err)
 		}
-		waitFor(t, "the unread response to release its memory", func() bool { return e.srv.responseBudget.used() == 0 })
+		waitFor(t, "the unread response to release its memory", func() bool { return ts.srv.responseBudget.usedBytes() == 0 })
 		if n, err := io.Copy(io.Discard, c); err == nil && n > 12<<20 {
 			t.Errorf("%s: a caller that stopped reading still got %d bytes, want it disconnected", name, n)
 		}
@@ -145,28 +145,28 @@ func TestCallersThatDoNotReadAreCutOff(t *testing.T) {
 // encoded. Before that, 1,500 listings at once increased a node's memory from 0.1 to 1.6 GB.
 func TestPagesReserveTheirMemoryFirst(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	for _, key := range []string{"page-key-0001", "page-key-0002", "page-key-0003"} {
-		e.do("POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`"}`).ok(201)
+		ts.request("POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`"}`).wantStatus(201)
 	}
 	const all = maxUnsentResponseBytes - approxRecordBytes
 	for taken, want := range map[int]int{all: 1, all - approxRecordBytes: 2, all - 2*approxRecordBytes: 3, 0: 3} {
-		got := e.srv.responseBudget.acquireUpTo("default", taken)
-		page := e.do("GET", "/v1/namespaces/default/records", "").ok(200)
+		got := ts.srv.responseBudget.acquireUpTo("default", taken)
+		page := ts.request("GET", "/v1/namespaces/default/records", "").wantStatus(200)
 		if n := strings.Count(page.raw, `"key":`); n != want || strings.Contains(page.raw, "nextCursor") != (want < 3) {
 			t.Errorf("with %d bytes of the budget taken, the page has %d records, want %d, and a cursor if under 3: %s", taken, n, want, page.raw)
 		}
-		e.srv.responseBudget.release("default", got)
-		waitFor(t, "the page to release its memory", func() bool { return e.srv.responseBudget.used() == 0 })
+		ts.srv.responseBudget.release("default", got)
+		waitFor(t, "the page to release its memory", func() bool { return ts.srv.responseBudget.usedBytes() == 0 })
 	}
 }
 
-// rawResponse returns the stored response in an HTTP response as it was sent.
-func rawResponse(t *testing.T, g *got) string {
+// storedResponseJSON returns the stored response in an HTTP response as it was sent.
+func storedResponseJSON(t *testing.T, resp *testResponse) string {
 	t.Helper()
-	_, rest, ok := strings.Cut(g.raw, `"response":`)
+	_, rest, ok := strings.Cut(resp.raw, `"response":`)
 	if !ok {
-		t.Fatalf("%s = %s, want a stored response in it", g.request, g.raw)
+		t.Fatalf("%s = %s, want a stored response in it", resp.request, resp.raw)
 	}
 	end := strings.LastIndex(rest, `,"attempt"`)
 	if i := strings.LastIndex(rest[:end], `,"attemptId"`); i >= 0 {
@@ -179,7 +179,7 @@ func rawResponse(t *testing.T, g *got) string {
 // digits, member order and escapes are unchanged (B49).
 func TestB49_ResponseIsKeptAsSent(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	for i, c := range []struct{ sent, kept string }{
 		{`{"b":1.50,"a":1e2,"big":9007199254740993,"tiny":-0.0}`, ""},
 		{`{"s":"\u0041\/\u00e9é<>&\ud83d\ude00\u2028","t":" spaced  text "}`, ""},
@@ -199,49 +199,49 @@ func TestB49_ResponseIsKeptAsSent(t *testing.T) {
 		}
 
 		key := "kept-key-000" + string(rune('a'+i))
-		token := e.reserve(key, attemptA)
+		token := ts.reserveKey(key, attemptA)
 		commit := `{"key":"` + key + `","token":"` + token + `","response":` + c.sent + `}`
-		if got := rawResponse(t, e.post("commit", commit).ok(200)); got != c.kept {
+		if got := storedResponseJSON(t, ts.postOp("commit", commit).wantStatus(200)); got != c.kept {
 			t.Errorf("commit of the response %s returns %s, want %s", c.sent, got, c.kept)
 		}
-		e.post("commit", commit).ok(200)
-		if got := rawResponse(t, e.post("reserve", `{"key":"`+key+`"}`).ok(200)); got != c.kept {
+		ts.postOp("commit", commit).wantStatus(200)
+		if got := storedResponseJSON(t, ts.postOp("reserve", `{"key":"`+key+`"}`).wantStatus(200)); got != c.kept {
 			t.Errorf("the response %s is replayed as %s, want %s", c.sent, got, c.kept)
 		}
-		if got := rawResponse(t, e.do("GET", "/v1/namespaces/default/records/"+key, "").ok(200)); got != c.kept {
+		if got := storedResponseJSON(t, ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200)); got != c.kept {
 			t.Errorf("the response %s is read as %s, want %s", c.sent, got, c.kept)
 		}
 	}
 
 	// No response, null and {} are three different outcomes.
-	token := e.reserve("kept-key-0100", attemptA)
+	token := ts.reserveKey("kept-key-0100", attemptA)
 	head := `{"key":"kept-key-0100","token":"` + token + `"`
-	g := e.post("commit", head+`}`).ok(200)
-	if strings.Contains(g.raw, `"response"`) {
-		t.Errorf("commit without a response = %s, want no member \"response\"", g.raw)
+	resp := ts.postOp("commit", head+`}`).wantStatus(200)
+	if strings.Contains(resp.raw, `"response"`) {
+		t.Errorf("commit without a response = %s, want no member \"response\"", resp.raw)
 	}
-	e.post("commit", head+`}`).ok(200)
-	e.post("commit", head+`,"response":null}`).problem(409, idem.CodeAlreadySettled)
-	e.post("commit", head+`,"response":{}}`).problem(409, idem.CodeAlreadySettled)
+	ts.postOp("commit", head+`}`).wantStatus(200)
+	ts.postOp("commit", head+`,"response":null}`).wantProblem(409, idem.CodeAlreadySettled)
+	ts.postOp("commit", head+`,"response":{}}`).wantProblem(409, idem.CodeAlreadySettled)
 }
 
 // The same outcome written differently is the same; any other is not.
 func TestSameOutcome(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	token := e.reserve("same-key-0001", attemptA)
+	ts := startTestServer(t)
+	token := ts.reserveKey("same-key-0001", attemptA)
 	head := `{"key":"same-key-0001","token":"` + token + `"`
-	e.post("fail", head+`,"errorCode":"x","response":{"a":1,"b":2}}`).ok(200)
-	e.post("fail", head+`,"errorCode":"x","response":{ "b":2.0, "a":1e0 }}`).ok(200)
-	e.post("fail", head+`,"errorCode":"y","response":{"a":1,"b":2}}`).problem(409, idem.CodeAlreadySettled)
-	e.post("fail", head+`,"errorCode":"x","response":{"a":1,"b":3}}`).problem(409, idem.CodeAlreadySettled)
-	e.post("commit", head+`,"response":{"a":1,"b":2}}`).problem(409, idem.CodeAlreadySettled)
+	ts.postOp("fail", head+`,"errorCode":"x","response":{"a":1,"b":2}}`).wantStatus(200)
+	ts.postOp("fail", head+`,"errorCode":"x","response":{ "b":2.0, "a":1e0 }}`).wantStatus(200)
+	ts.postOp("fail", head+`,"errorCode":"y","response":{"a":1,"b":2}}`).wantProblem(409, idem.CodeAlreadySettled)
+	ts.postOp("fail", head+`,"errorCode":"x","response":{"a":1,"b":3}}`).wantProblem(409, idem.CodeAlreadySettled)
+	ts.postOp("commit", head+`,"response":{"a":1,"b":2}}`).wantProblem(409, idem.CodeAlreadySettled)
 	// The digests must stay the same in all versions, and with them these kinds.
 	want, _ := idem.OutcomeDigest("failed", "x", jsontext.Value(`{"a":1,"b":2}`), true)
 	wantCommitted, _ := idem.OutcomeDigest("committed", "", jsontext.Value(`{"a":1,"b":2}`), true)
-	e.node.mu.Lock()
-	defer e.node.mu.Unlock()
-	if d := e.node.decided; d[1].OutcomeDigest != want || d[len(d)-1].OutcomeDigest != wantCommitted {
+	ts.node.mu.Lock()
+	defer ts.node.mu.Unlock()
+	if d := ts.node.decided; d[1].OutcomeDigest != want || d[len(d)-1].OutcomeDigest != wantCommitted {
 		t.Error("the outcome digests of fail and commit do not use the kinds \"failed\" and \"committed\"")
 	}
 }
@@ -250,41 +250,41 @@ func TestSameOutcome(t *testing.T) {
 // node nor the log sees them.
 func TestRedaction(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	e.namespace("open", `{"redact":false}`)
+	ts := startTestServer(t)
+	ts.putNamespace("open", `{"redact":false}`)
 	const response = `{"id":"r-1","Api-Key":{"deep":["s3cr3t-a"]},"note":"token AKIAIOSFODNN7EXAMPLE here","n":1.50}`
 	for _, ns := range []string{"default", "open"} {
 		path := "/v1/namespaces/" + ns + "/"
 		for _, op := range []string{"commit", "fail", "resolve"} {
 			key := op + "-key-0001"
-			token := e.do("POST", path+"reserve", `{"key":"`+key+`","attemptId":"`+attemptA+`","lease":"1ms"}`).ok(201).str("token")
+			token := ts.request("POST", path+"reserve", `{"key":"`+key+`","attemptId":"`+attemptA+`","lease":"1ms"}`).wantStatus(201).stringAt("token")
 			more := map[string]string{"commit": "", "fail": `,"errorCode":"x"`, "resolve": `,"verdict":"failed","errorCode":"x","reason":"r","actor":"a"`}[op]
-			e.node.advance(2e6)
+			ts.node.advanceClock(2e6)
 			body := `{"key":"` + key + `","token":"` + token + `","response":` + response + more + `}`
 
-			first := e.do("POST", path+op, body).ok(200)
-			again := e.do("POST", path+op, body).ok(200)
-			replay := e.do("POST", path+"reserve", `{"key":"`+key+`"}`).ok(200)
-			for _, g := range []*got{first, again, replay} {
-				secret := strings.Contains(g.raw, "s3cr3t") || strings.Contains(g.raw, "AKIA")
+			first := ts.request("POST", path+op, body).wantStatus(200)
+			again := ts.request("POST", path+op, body).wantStatus(200)
+			replay := ts.request("POST", path+"reserve", `{"key":"`+key+`"}`).wantStatus(200)
+			for _, resp := range []*testResponse{first, again, replay} {
+				secret := strings.Contains(resp.raw, "s3cr3t") || strings.Contains(resp.raw, "AKIA")
 				if secret != (ns == "open") {
-					t.Errorf("namespace %s, %s: secret shown = %v, want it shown only where redact is off: %s", ns, op, secret, g.raw)
+					t.Errorf("namespace %s, %s: secret shown = %v, want it shown only where redact is off: %s", ns, op, secret, resp.raw)
 				}
-				pointers, _ := g.at("record", "redacted").([]any)
-				if ns == "default" && (len(pointers) != 2 || pointers[0] != "/Api-Key" || pointers[1] != "/note" || !strings.Contains(g.raw, `"n":1.50`)) {
-					t.Errorf("%s: redacted = %v in %s, want /Api-Key and /note, and the rest as sent", op, pointers, g.raw)
+				pointers, _ := resp.valueAt("record", "redacted").([]any)
+				if ns == "default" && (len(pointers) != 2 || pointers[0] != "/Api-Key" || pointers[1] != "/note" || !strings.Contains(resp.raw, `"n":1.50`)) {
+					t.Errorf("%s: redacted = %v in %s, want /Api-Key and /note, and the rest as sent", op, pointers, resp.raw)
 				}
 			}
 
-			if g := e.do("POST", path+"batch", `{"operations":[{"op":"`+op+`",`+body[1:]+`]}`).ok(200); ns == "default" && strings.Contains(g.raw, "s3cr3t") {
-				t.Errorf("a batch shows the secret: %s", g.raw)
+			if resp := ts.request("POST", path+"batch", `{"operations":[{"op":"`+op+`",`+body[1:]+`]}`).wantStatus(200); ns == "default" && strings.Contains(resp.raw, "s3cr3t") {
+				t.Errorf("a batch shows the secret: %s", resp.raw)
 			}
 		}
 	}
 
-	e.node.mu.Lock()
-	defer e.node.mu.Unlock()
-	for _, c := range e.node.decided {
+	ts.node.mu.Lock()
+	defer ts.node.mu.Unlock()
+	for _, c := range ts.node.decided {
 		if c.Namespace == "default" && strings.Contains(c.String(), "s3cr3t") {
 			t.Errorf("a command carries the secret: %v", c)
 		}
@@ -295,49 +295,49 @@ func TestRedaction(t *testing.T) {
 // distinguishes it from other outcomes.
 func TestLargeResponses(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	for name, size := range map[string]int{"over-max-0001": 64<<10 + 1, "over-any-0001": 256<<10 + 1} {
-		token := e.reserve(name, attemptA)
+		token := ts.reserveKey(name, attemptA)
 		body := func(c string) string {
 			return `{"key":"` + name + `","token":"` + token + `","response":"` + strings.Repeat(c, size-2) + `"}`
 		}
 		for range 2 {
-			g := e.post("commit", body("x")).ok(200)
-			if g.at("record", "responseOmitted") != true || g.at("record", "response") != nil {
-				t.Errorf("commit of %s with too large a response = %.300s, want responseOmitted and no response", name, g.raw)
+			resp := ts.postOp("commit", body("x")).wantStatus(200)
+			if resp.valueAt("record", "responseOmitted") != true || resp.valueAt("record", "response") != nil {
+				t.Errorf("commit of %s with too large a response = %.300s, want responseOmitted and no response", name, resp.raw)
 			}
 		}
-		e.post("commit", body("y")).problem(409, idem.CodeAlreadySettled)
-		g := e.post("reserve", `{"key":"`+name+`"}`).ok(200)
-		if g.at("record", "responseOmitted") != true {
-			t.Errorf("replay of too large a response = %s, want responseOmitted", g.raw)
+		ts.postOp("commit", body("y")).wantProblem(409, idem.CodeAlreadySettled)
+		resp := ts.postOp("reserve", `{"key":"`+name+`"}`).wantStatus(200)
+		if resp.valueAt("record", "responseOmitted") != true {
+			t.Errorf("replay of too large a response = %s, want responseOmitted", resp.raw)
 		}
 	}
 
-	e.node.mu.Lock()
-	for _, c := range e.node.decided {
+	ts.node.mu.Lock()
+	for _, c := range ts.node.decided {
 		if len(c.Response) > 256<<10 {
 			t.Errorf("a command carries %d bytes of response, want at most 256 KiB", len(c.Response))
 		}
 	}
-	e.node.mu.Unlock()
+	ts.node.mu.Unlock()
 
 	// A holder whose response is too large to send says so. That is not the same as
 	// having no response.
-	token := e.reserve("not-sent-0001", attemptA)
+	token := ts.reserveKey("not-sent-0001", attemptA)
 	omitted := `{"key":"not-sent-0001","token":"` + token + `","responseOmitted":true`
-	e.post("commit", omitted+`,"response":1}`).problem(400, idem.CodeInvalidRequest)
+	ts.postOp("commit", omitted+`,"response":1}`).wantProblem(400, idem.CodeInvalidRequest)
 	for range 2 {
-		if g := e.post("commit", omitted+`}`).ok(200); g.at("record", "responseOmitted") != true {
-			t.Errorf("commit with responseOmitted = %s, want responseOmitted in the record", g.raw)
+		if resp := ts.postOp("commit", omitted+`}`).wantStatus(200); resp.valueAt("record", "responseOmitted") != true {
+			t.Errorf("commit with responseOmitted = %s, want responseOmitted in the record", resp.raw)
 		}
 	}
-	e.post("commit", `{"key":"not-sent-0001","token":"`+token+`"}`).problem(409, idem.CodeAlreadySettled)
+	ts.postOp("commit", `{"key":"not-sent-0001","token":"`+token+`"}`).wantProblem(409, idem.CodeAlreadySettled)
 
 	// Exactly the limit fits, counted without white space between tokens.
-	token = e.reserve("just-fits-0001", attemptA)
-	g := e.post("commit", `{"key":"just-fits-0001","token":"`+token+`","response": [  "`+strings.Repeat("x", 64<<10-4)+`"  ] }`).ok(200)
-	if g.at("record", "responseOmitted") != nil {
+	token = ts.reserveKey("just-fits-0001", attemptA)
+	resp := ts.postOp("commit", `{"key":"just-fits-0001","token":"`+token+`","response": [  "`+strings.Repeat("x", 64<<10-4)+`"  ] }`).wantStatus(200)
+	if resp.valueAt("record", "responseOmitted") != nil {
 		t.Error("a response of exactly maxResponseBytes was left out")
 	}
 }
@@ -346,7 +346,7 @@ func TestLargeResponses(t *testing.T) {
 // send bodies, and as characters of a string, escaped or not.
 func TestB51_AnyBytesComeBack(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
+	ts := startTestServer(t)
 	all := make([]byte, 256)
 	var escaped, plain strings.Builder
 	for i := range all {
@@ -362,15 +362,15 @@ func TestB51_AnyBytesComeBack(t *testing.T) {
 		`""`, `"\u0000"`,
 	} {
 		key := fmt.Sprintf("binary-%04d", i)
-		token := e.reserve(key, attemptA)
+		token := ts.reserveKey(key, attemptA)
 		want := `"response":` + response
-		for _, g := range []*got{
-			e.post("commit", `{"key":"`+key+`","token":"`+token+`","response":`+response+`}`).ok(200),
-			e.post("reserve", `{"key":"`+key+`"}`).ok(200),
-			e.do("GET", "/v1/namespaces/default/records/"+key, "").ok(200),
+		for _, resp := range []*testResponse{
+			ts.postOp("commit", `{"key":"`+key+`","token":"`+token+`","response":`+response+`}`).wantStatus(200),
+			ts.postOp("reserve", `{"key":"`+key+`"}`).wantStatus(200),
+			ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200),
 		} {
-			if !strings.Contains(g.raw, want) {
-				t.Errorf("%s = %s, want it to contain %s", g.request, g.raw, want)
+			if !strings.Contains(resp.raw, want) {
+				t.Errorf("%s = %s, want it to contain %s", resp.request, resp.raw, want)
 			}
 		}
 	}

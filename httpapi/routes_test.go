@@ -14,14 +14,14 @@ import (
 // and paths that must not be cached are not.
 func TestRouteCache_AgreesWithTheRouter(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t)
-	e.namespace("other", `{}`)
-	e.reserve("memo-key-0001", attemptA)
+	ts := startTestServer(t)
+	ts.putNamespace("other", `{}`)
+	ts.reserveKey("memo-key-0001", attemptA)
 	ask := func(verb, path string) {
 		for range 2 {
 			r := httptest.NewRequest(verb, "http://onced"+path, strings.NewReader(map[string]string{"POST": `{"key":"memo-key-0001"}`}[verb]))
 			r.Header.Set("Content-Type", "application/json")
-			e.srv.ServeHTTP(httptest.NewRecorder(), r)
+			ts.srv.ServeHTTP(httptest.NewRecorder(), r)
 		}
 	}
 
@@ -39,7 +39,7 @@ func TestRouteCache_AgreesWithTheRouter(t *testing.T) {
 	}
 	ask("POST", "/v1/namespaces/unknown/reserve")
 
-	known := *e.srv.routeCache.known.current.Load()
+	known := *ts.srv.routeCache.known.current.Load()
 	want := map[string]string{
 		"/": "", "/healthz": "", "/v1/namespaces": "", "/v1/namespaces/other": "other", "/v1/stats": "",
 		"/v1/namespaces/default/records": "default", "/v1/namespaces/default/reserve": "default", "/v1/namespaces/other/reserve": "other",
@@ -50,7 +50,7 @@ func TestRouteCache_AgreesWithTheRouter(t *testing.T) {
 		}
 		var m mux.RouteMatch
 		r := &http.Request{Method: "GET", URL: &url.URL{Path: path}}
-		if !e.srv.router.Match(r, &m) || m.Handler != http.Handler(to.route) || m.Vars["ns"] != to.namespace {
+		if !ts.srv.router.Match(r, &m) || m.Handler != http.Handler(to.route) || m.Vars["ns"] != to.namespace {
 			t.Errorf("cached route of %s = %v, %q, want the router's %v, %q", path, to.route.path, to.namespace, m.Handler, m.Vars)
 		}
 	}

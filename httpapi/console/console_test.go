@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func get(path, etag string) *httptest.ResponseRecorder {
+func getConsoleFile(path, etag string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodGet, path, nil)
 	if etag != "" {
 		r.Header.Set("If-None-Match", etag)
@@ -26,7 +26,7 @@ func TestThePageIsWhole(t *testing.T) {
 	seen := map[string]bool{"/": true}
 	size := 0
 	for todo := []string{"/"}; len(todo) > 0; todo = todo[1:] {
-		got := get(todo[0], "")
+		got := getConsoleFile(todo[0], "")
 		if got.Code != http.StatusOK {
 			t.Errorf("GET %s: status = %d, want 200", todo[0], got.Code)
 			continue
@@ -37,7 +37,7 @@ func TestThePageIsWhole(t *testing.T) {
 		if h.Get("Content-Security-Policy") != contentSecurityPolicy || h.Get("X-Content-Type-Options") != "nosniff" || h.Get("Referrer-Policy") != "no-referrer" {
 			t.Errorf("GET %s: headers = %v, want the content security policy, nosniff and no-referrer", todo[0], h)
 		}
-		if again := get(todo[0], h.Get("ETag")); again.Code != http.StatusNotModified || again.Body.Len() > 0 {
+		if again := getConsoleFile(todo[0], h.Get("ETag")); again.Code != http.StatusNotModified || again.Body.Len() > 0 {
 			t.Errorf("GET %s with its ETag: status = %d, want 304 without a body", todo[0], again.Code)
 		}
 
@@ -60,7 +60,7 @@ func TestThePageIsWhole(t *testing.T) {
 	if size > 130_000 {
 		t.Errorf("the console has %d bytes: keep it under 130 kB", size)
 	}
-	if got := get("/console/index.html", ""); got.Code != http.StatusNotFound {
+	if got := getConsoleFile("/console/index.html", ""); got.Code != http.StatusNotFound {
 		t.Errorf("GET /console/index.html: status = %d, want 404, since the page is only at /", got.Code)
 	}
 }
@@ -69,7 +69,7 @@ func TestThePageIsWhole(t *testing.T) {
 // other than the node's.
 func TestTextIsNeverHTML(t *testing.T) {
 	t.Parallel()
-	never := regexp.MustCompile(`innerHTML|outerHTML|insertAdjacentHTML|document\.write|DOMParser|\beval\(|new Function|https?://[^']`)
+	forbidden := regexp.MustCompile(`innerHTML|outerHTML|insertAdjacentHTML|document\.write|DOMParser|\beval\(|new Function|https?://[^']`)
 	files, _ := static.ReadDir("static")
 	for _, f := range files {
 		text, err := static.ReadFile("static/" + f.Name())
@@ -77,7 +77,7 @@ func TestTextIsNeverHTML(t *testing.T) {
 			t.Fatal(err)
 		}
 		for line := range strings.Lines(strings.ReplaceAll(string(text), "http://www.w3.org/2000/svg", "")) {
-			if m := never.FindString(line); m != "" {
+			if m := forbidden.FindString(line); m != "" {
 				t.Errorf("%s contains the forbidden %s: %s", f.Name(), m, line)
 			}
 		}

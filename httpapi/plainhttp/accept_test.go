@@ -17,7 +17,7 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 	t.Parallel()
 	for name, secure := range map[string]bool{"TLS": true, "plaintext": false} {
 		t.Run(name, func(t *testing.T) {
-			own, pool := certificate(t)
+			own, pool := newTestCertificate(t)
 			settings := &http.Server{Handler: http.NotFoundHandler()}
 			if secure {
 				settings.TLSConfig = &tls.Config{Certificates: []tls.Certificate{own}}
@@ -32,7 +32,7 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 			defer s.Close()
 
 			connect := func() net.Conn {
-				c := dial(t, l.Addr().String())
+				c := dialServer(t, l.Addr().String())
 				_ = c.SetDeadline(time.Now().Add(time.Minute))
 				if secure {
 					return tls.Client(c, &tls.Config{RootCAs: pool, ServerName: "127.0.0.1"})
@@ -64,7 +64,7 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			eventually(t, "the connections beyond the burst to be queued", func() bool {
+			waitFor(t, "the connections beyond the burst to be queued", func() bool {
 				waiting, _ := s.Admission()
 				return waiting == newcomers-burst
 			})
@@ -111,7 +111,7 @@ func TestACallCanBeDelayed(t *testing.T) {
 		"":          {"request /a", "handler", "response /a"},
 		"Te: x\r\n": {"request /a", "handler"}, // net/http serves this one
 	} {
-		c := dial(t, l.Addr().String())
+		c := dialServer(t, l.Addr().String())
 		_, _ = io.WriteString(c, "GET /a HTTP/1.1\r\nHost: x\r\n"+header+"\r\n")
 		if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {
 			t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 // any that has sent one.
 func TestSilentCallersKeepNobodyOut(t *testing.T) {
 	t.Parallel()
-	addr, s := start(t, answers, false)
+	addr, s := startTestServer(t, sampleResponsesHandler, false)
 	s.mu.Lock()
 	s.MaxConns = 2
 	s.mu.Unlock()
@@ -30,7 +30,7 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 	}
 	await := func(n int) {
 		t.Helper()
-		eventually(t, fmt.Sprintf("the server to count %d open connections", n), func() bool { return open() == n })
+		waitFor(t, fmt.Sprintf("the server to count %d open connections", n), func() bool { return open() == n })
 	}
 	isClosed := func(c net.Conn) bool {
 		_ = c.SetReadDeadline(time.Now().Add(nodetest.Limit))
@@ -40,13 +40,13 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 
 	var silent [2]net.Conn
 	for i := range silent {
-		silent[i] = dial(t, addr)
+		silent[i] = dialServer(t, addr)
 		await(i + 1)
 	}
 
 	var callers [2]net.Conn
 	for i, header := range []string{"", "Te: x\r\n"} { // the second is served by net/http
-		callers[i] = dial(t, addr)
+		callers[i] = dialServer(t, addr)
 		for range 2 {
 			if _, err := io.WriteString(callers[i], "GET /nothing HTTP/1.1\r\nHost: x\r\n"+header+"\r\n"); err != nil {
 				t.Fatal(err)
@@ -72,7 +72,7 @@ func TestIdleCallersKeepNobodyOut(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			called, finish := make(chan struct{}), make(chan struct{})
-			addr, s := start(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			addr, s := startTestServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				if r.URL.Path == "/slow" {
 					called <- struct{}{}
 					nodetest.Receive(t, finish)
@@ -91,16 +91,16 @@ func TestIdleCallersKeepNobodyOut(t *testing.T) {
 				return err == nil
 			}
 
-			busy := send(dial(t, addr), "/slow")
+			busy := send(dialServer(t, addr), "/slow")
 			nodetest.Receive(t, called)
-			idle := send(dial(t, addr), "/")
+			idle := send(dialServer(t, addr), "/")
 			if !responds(idle) {
 				t.Fatal("the second caller got no response, though the limit is 2 connections")
 			}
 
 			var probe net.Conn
-			eventually(t, "a new connection to replace the idle one", func() bool {
-				probe = send(dial(t, addr), "/readyz")
+			waitFor(t, "a new connection to replace the idle one", func() bool {
+				probe = send(dialServer(t, addr), "/readyz")
 				return responds(probe)
 			})
 			if responds(send(idle, "/")) {
@@ -109,7 +109,7 @@ func TestIdleCallersKeepNobodyOut(t *testing.T) {
 
 			send(probe, "/slow")
 			nodetest.Receive(t, called)
-			if responds(send(dial(t, addr), "/")) {
+			if responds(send(dialServer(t, addr), "/")) {
 				t.Error("a connection was replaced during its call")
 			}
 

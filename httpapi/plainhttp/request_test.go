@@ -10,33 +10,33 @@ import (
 	"testing"
 )
 
-const post = "POST /v1/ns/default/reserve HTTP/1.1\r\nHost: 127.0.0.1:4747\r\n"
+const postRequestPrefix = "POST /v1/ns/default/reserve HTTP/1.1\r\nHost: 127.0.0.1:4747\r\n"
 
-// foreignRequests are left to net/http. They include the typical request smuggling
+// nonPlainRequests are left to net/http. They include the typical request smuggling
 // attacks.
-var foreignRequests = map[string]string{
-	"two lengths":         post + "Content-Length: 2\r\nContent-Length: 2\r\n\r\n{}",
-	"length and chunks":   post + "Content-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n{}",
-	"chunks":              post + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
-	"length with a sign":  post + "Content-Length: +2\r\n\r\n{}",
-	"length with a blank": post + "Content-Length: 2 2\r\n\r\n{}",
-	"empty length":        post + "Content-Length:\r\n\r\n",
-	"large body":          post + "Content-Length: 999999\r\n\r\n",
-	"blank before colon":  post + "Content-Length : 2\r\n\r\n{}",
-	"folded header":       post + "A: b\r\n c\r\n\r\n",
-	"bare line feed":      post + "A: b\nContent-Length: 2\r\n\r\n{}",
+var nonPlainRequests = map[string]string{
+	"two lengths":         postRequestPrefix + "Content-Length: 2\r\nContent-Length: 2\r\n\r\n{}",
+	"length and chunks":   postRequestPrefix + "Content-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n{}",
+	"chunks":              postRequestPrefix + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+	"length with a sign":  postRequestPrefix + "Content-Length: +2\r\n\r\n{}",
+	"length with a blank": postRequestPrefix + "Content-Length: 2 2\r\n\r\n{}",
+	"empty length":        postRequestPrefix + "Content-Length:\r\n\r\n",
+	"large body":          postRequestPrefix + "Content-Length: 999999\r\n\r\n",
+	"blank before colon":  postRequestPrefix + "Content-Length : 2\r\n\r\n{}",
+	"folded header":       postRequestPrefix + "A: b\r\n c\r\n\r\n",
+	"bare line feed":      postRequestPrefix + "A: b\nContent-Length: 2\r\n\r\n{}",
 	"bare line feeds":     "GET / HTTP/1.1\nHost: a\n\n", // parse does not wait for more
-	"null in a value":     post + "A: b\x00\r\n\r\n",
-	"vertical tab":        post + "Content-Length:\x0b2\r\n\r\n{}",
-	"other bytes":         post + "A: \xff\r\n\r\n",
-	"no colon":            post + "A\r\n\r\n",
-	"no name":             post + ": b\r\n\r\n",
-	"expect":              post + "Expect: 100-continue\r\nContent-Length: 2\r\n\r\n",
-	"upgrade":             post + "Connection: Upgrade\r\nUpgrade: h2c\r\n\r\n",
-	"close":               post + "Connection: close\r\n\r\n",
-	"pragma":              post + "Pragma: no-cache\r\n\r\n",
+	"null in a value":     postRequestPrefix + "A: b\x00\r\n\r\n",
+	"vertical tab":        postRequestPrefix + "Content-Length:\x0b2\r\n\r\n{}",
+	"other bytes":         postRequestPrefix + "A: \xff\r\n\r\n",
+	"no colon":            postRequestPrefix + "A\r\n\r\n",
+	"no name":             postRequestPrefix + ": b\r\n\r\n",
+	"expect":              postRequestPrefix + "Expect: 100-continue\r\nContent-Length: 2\r\n\r\n",
+	"upgrade":             postRequestPrefix + "Connection: Upgrade\r\nUpgrade: h2c\r\n\r\n",
+	"close":               postRequestPrefix + "Connection: close\r\n\r\n",
+	"pragma":              postRequestPrefix + "Pragma: no-cache\r\n\r\n",
 	"no host":             "POST / HTTP/1.1\r\n\r\n",
-	"two hosts":           post + "Host: b\r\n\r\n",
+	"two hosts":           postRequestPrefix + "Host: b\r\n\r\n",
 	"empty host":          "GET / HTTP/1.1\r\nHost:\r\n\r\n",
 	"odd host":            "GET / HTTP/1.1\r\nHost: a/b\r\n\r\n",
 	"HTTP/1.0":            "GET / HTTP/1.0\r\nHost: a\r\n\r\n",
@@ -53,46 +53,46 @@ var foreignRequests = map[string]string{
 	"GET with a body":     "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}",
 	"HTTP/2":              "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
 	"TLS":                 "\x16\x03\x01\x02\x00",
-	"long head":           post + "A: " + strings.Repeat("b", maxHeaderBytes) + "\r\n\r\n",
-	"many headers":        post + strings.Repeat("A: b\r\n", maxHeaders+1) + "\r\n",
+	"long head":           postRequestPrefix + "A: " + strings.Repeat("b", maxHeaderBytes) + "\r\n\r\n",
+	"many headers":        postRequestPrefix + strings.Repeat("A: b\r\n", maxHeaders+1) + "\r\n",
 }
 
 var plainRequests = []string{
 	"POST /batch?joined=replays-first HTTP/1.1\r\nHost: a\r\n\r\n",
 	"GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n",
-	post + "Content-Length: 0\r\n\r\n",
-	post + "\r\n",
-	post + "content-length: 2\r\nCONTENT-TYPE:application/json\r\nidempotency-key: \t a b \t\r\n\r\n{}",
-	post + "Connection: Keep-Alive\r\nContent-Length: 3\r\nX-A: 1\r\nX-A: 2\r\nX-B:\r\nx-a: 3\r\n\r\n{ }GET /next HTTP/1.1\r\n",
+	postRequestPrefix + "Content-Length: 0\r\n\r\n",
+	postRequestPrefix + "\r\n",
+	postRequestPrefix + "content-length: 2\r\nCONTENT-TYPE:application/json\r\nidempotency-key: \t a b \t\r\n\r\n{}",
+	postRequestPrefix + "Connection: Keep-Alive\r\nContent-Length: 3\r\nX-A: 1\r\nX-A: 2\r\nX-B:\r\nx-a: 3\r\n\r\n{ }GET /next HTTP/1.1\r\n",
 }
 
 func newRequest() *plainRequest { return &plainRequest{Request: http.Request{Header: http.Header{}}} }
 
 func TestWhatIsPlain(t *testing.T) {
 	t.Parallel()
-	for name, b := range foreignRequests {
-		if what, _ := newRequest().parse([]byte(b)); what != parseNotPlain {
-			t.Errorf("%s: parse = %v, want parseNotPlain, which leaves the request to net/http", name, what)
+	for name, b := range nonPlainRequests {
+		if status, _ := newRequest().parse([]byte(b)); status != parseNotPlain {
+			t.Errorf("%s: parse = %v, want parseNotPlain, which leaves the request to net/http", name, status)
 		}
 	}
 	for _, b := range plainRequests {
 		r := newRequest()
-		what, n := r.parse([]byte(b))
-		if what != parsePlain {
-			t.Errorf("parse(%q) = %v, want parsePlain", b, what)
+		status, n := r.parse([]byte(b))
+		if status != parsePlain {
+			t.Errorf("parse(%q) = %v, want parsePlain", b, status)
 		}
-		sameAsNetHTTP(t, r, n, []byte(b))
+		assertParsedLikeNetHTTP(t, r, n, []byte(b))
 		for i := range n { // every prefix of the request needs more data
-			if what, _ := newRequest().parse([]byte(b[:i])); what != parseIncomplete {
-				t.Errorf("parse(%q cut off at %d) = %v, want parseIncomplete", b, i, what)
+			if status, _ := newRequest().parse([]byte(b[:i])); status != parseIncomplete {
+				t.Errorf("parse(%q cut off at %d) = %v, want parseIncomplete", b, i, status)
 			}
 		}
 	}
 }
 
-// sameAsNetHTTP compares a request that was parsed from the first n bytes of b with
+// assertParsedLikeNetHTTP compares a request that was parsed from the first n bytes of b with
 // what net/http reads from b.
-func sameAsNetHTTP(t *testing.T, r *plainRequest, n int, b []byte) {
+func assertParsedLikeNetHTTP(t *testing.T, r *plainRequest, n int, b []byte) {
 	t.Helper()
 	in := bufio.NewReaderSize(bytes.NewReader(b), 1<<20)
 	want, err := http.ReadRequest(in)
@@ -120,7 +120,7 @@ func FuzzParse(f *testing.F) {
 	for _, b := range plainRequests {
 		f.Add([]byte(b))
 	}
-	for _, b := range foreignRequests {
+	for _, b := range nonPlainRequests {
 		f.Add([]byte(b))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -128,8 +128,8 @@ func FuzzParse(f *testing.F) {
 		if _, n := r.parse([]byte(plainRequests[3])); n == 0 { // an earlier request leaves nothing behind
 			t.Fatal("parse did not accept a plain request")
 		}
-		if what, n := r.parse(b); what == parsePlain {
-			sameAsNetHTTP(t, r, n, b)
+		if status, n := r.parse(b); status == parsePlain {
+			assertParsedLikeNetHTTP(t, r, n, b)
 		}
 	})
 }

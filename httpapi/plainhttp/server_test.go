@@ -22,8 +22,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger)) }
 
-// answers is a handler with a response of each kind.
-var answers = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// sampleResponsesHandler is a handler with a response of each kind.
+var sampleResponsesHandler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/nothing":
 	case "/created":
@@ -57,8 +57,8 @@ var answers = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 	}
 })
 
-// start serves h through plainhttp, or through net/http alone.
-func start(t *testing.T, h http.Handler, alone bool, set ...func(*http.Server)) (addr string, s *Server) {
+// startTestServer serves h through plainhttp, or through net/http alone.
+func startTestServer(t *testing.T, h http.Handler, netHTTPOnly bool, set ...func(*http.Server)) (addr string, s *Server) {
 	t.Helper()
 	// Not port 0: after a shutdown, the kernel could give that port to another test.
 	l, err := net.Listen("tcp", nodetest.Address(nodetest.FreePorts(t, 1)))
@@ -72,7 +72,7 @@ func start(t *testing.T, h http.Handler, alone bool, set ...func(*http.Server)) 
 	s = New(hs)
 	served := make(chan error, 1)
 	go func() {
-		if alone {
+		if netHTTPOnly {
 			served <- hs.Serve(l)
 		} else {
 			served <- s.Serve(l)
@@ -85,7 +85,7 @@ func start(t *testing.T, h http.Handler, alone bool, set ...func(*http.Server)) 
 	return l.Addr().String(), s
 }
 
-func dial(t *testing.T, addr string) net.Conn {
+func dialServer(t *testing.T, addr string) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -96,7 +96,7 @@ func dial(t *testing.T, addr string) net.Conn {
 	return c
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
+func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
 	defer cancel()
@@ -107,8 +107,8 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// watcher returns the watcher of the one call that is watched, or nil.
-func (s *Server) watcher() (w *disconnectWatcher) {
+// activeDisconnectWatcher returns the watcher of the one call that is watched, or nil.
+func (s *Server) activeDisconnectWatcher() (w *disconnectWatcher) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
@@ -121,9 +121,9 @@ func (s *Server) watcher() (w *disconnectWatcher) {
 	return w
 }
 
-// told returns a response as text, without its date and without its length, which net/http leaves
+// readResponseAsText returns a response as text, without its date and without its length, which net/http leaves
 // out of large ones.
-func told(t *testing.T, in *bufio.Reader, method string) string {
+func readResponseAsText(t *testing.T, in *bufio.Reader, method string) string {
 	t.Helper()
 	r, err := http.ReadResponse(in, &http.Request{Method: method})
 	if err != nil {
@@ -145,8 +145,8 @@ func told(t *testing.T, in *bufio.Reader, method string) string {
 // the requests arrive.
 func TestResponsesAreThoseOfNetHTTP(t *testing.T) {
 	t.Parallel()
-	mine, _ := start(t, answers, false)
-	theirs, _ := start(t, answers, true)
+	plainAddr, _ := startTestServer(t, sampleResponsesHandler, false)
+	netHTTPAddr, _ := startTestServer(t, sampleResponsesHandler, true)
 
 	calls := []struct{ method, request string }{}
 	for _, path := range []string{"nothing", "created", "none", "problem", "odd", "sniffed", "large", "missing", "last", "panic"} {
@@ -158,17 +158,17 @@ func TestResponsesAreThoseOfNetHTTP(t *testing.T) {
 
 	for _, c := range calls {
 		// Twice on one connection, and the second time byte by byte.
-		answersOf := func(addr string) (all []string) {
-			conn := dial(t, addr)
+		responsesOf := func(addr string) (all []string) {
+			conn := dialServer(t, addr)
 			in := bufio.NewReader(conn)
 			_, _ = io.WriteString(conn, c.request)
-			all = append(all, told(t, in, c.method))
+			all = append(all, readResponseAsText(t, in, c.method))
 			for i := range len(c.request) {
 				_, _ = io.WriteString(conn, c.request[i:i+1])
 			}
-			return append(all, told(t, in, c.method))
+			return append(all, readResponseAsText(t, in, c.method))
 		}
-		got, want := answersOf(mine), answersOf(theirs)
+		got, want := responsesOf(plainAddr), responsesOf(netHTTPAddr)
 		for i := range got {
 			if got[i] != want[i] {
 				t.Errorf("%.80q, response %d =\n%.300s\nwant that of net/http:\n%.300s", c.request, i, got[i], want[i])
@@ -176,15 +176,15 @@ func TestResponsesAreThoseOfNetHTTP(t *testing.T) {
 		}
 	}
 
-	for name, b := range foreignRequests {
-		answerOf := func(addr string) string {
-			conn := dial(t, addr)
+	for name, b := range nonPlainRequests {
+		responseOf := func(addr string) string {
+			conn := dialServer(t, addr)
 			_, _ = io.WriteString(conn, b)
 			_ = conn.(*net.TCPConn).CloseWrite()
 			method, _, _ := strings.Cut(b, " ")
-			return told(t, bufio.NewReader(conn), method)
+			return readResponseAsText(t, bufio.NewReader(conn), method)
 		}
-		if got, want := answerOf(mine), answerOf(theirs); got != want {
+		if got, want := responseOf(plainAddr), responseOf(netHTTPAddr); got != want {
 			t.Errorf("%s: response =\n%.300s\nwant that of net/http:\n%.300s", name, got, want)
 		}
 	}
@@ -193,11 +193,11 @@ func TestResponsesAreThoseOfNetHTTP(t *testing.T) {
 // Requests that arrive in one packet are served in order, even if net/http serves the last one.
 func TestPipelined(t *testing.T) {
 	t.Parallel()
-	addr, _ := start(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	addr, _ := startTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		fmt.Fprint(w, r.URL.RequestURI(), " ", string(b))
 	}), false)
-	conn := dial(t, addr)
+	conn := dialServer(t, addr)
 	var all strings.Builder
 	for i := range 20 {
 		fmt.Fprintf(&all, "POST /%d HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n%02d", i, i)
@@ -206,12 +206,12 @@ func TestPipelined(t *testing.T) {
 	_, _ = io.WriteString(conn, all.String())
 	in := bufio.NewReader(conn)
 	for i := range 20 {
-		if got, want := told(t, in, "POST"), fmt.Sprintf("%q", fmt.Sprintf("/%d %02d", i, i)); !strings.Contains(got, want) {
+		if got, want := readResponseAsText(t, in, "POST"), fmt.Sprintf("%q", fmt.Sprintf("/%d %02d", i, i)); !strings.Contains(got, want) {
 			t.Fatalf("response to a pipelined POST = %s, want the body %s", got, want)
 		}
 	}
 	for _, want := range []string{`"/last?x=1 "`, `"/after "`} {
-		if got := told(t, in, "GET"); !strings.Contains(got, want) {
+		if got := readResponseAsText(t, in, "GET"); !strings.Contains(got, want) {
 			t.Fatalf("pipelined response after the handover to net/http = %s, want the body %s", got, want)
 		}
 	}
@@ -221,23 +221,23 @@ func TestPipelined(t *testing.T) {
 // request is not in the next one.
 func TestEmptyLineAndForms(t *testing.T) {
 	t.Parallel()
-	addr, _ := start(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	addr, _ := startTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = r.ParseForm()
 		fmt.Fprint(w, r.Form.Get("a"))
 	}), false)
-	conn := dial(t, addr)
+	conn := dialServer(t, addr)
 	in := bufio.NewReader(conn)
 	const post = "POST / HTTP/1.1\r\nHost: a\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 3\r\n\r\na=%d\r\n"
 	for i := range 3 {
 		fmt.Fprintf(conn, post, i)
-		if got := told(t, in, "POST"); !strings.Contains(got, fmt.Sprintf(`"%d"`, i)) {
+		if got := readResponseAsText(t, in, "POST"); !strings.Contains(got, fmt.Sprintf(`"%d"`, i)) {
 			t.Fatalf("response to the form a=%d is %s, want that value as its body", i, got)
 		}
 	}
 	fmt.Fprintf(conn, post, 3)
 	_, _ = io.WriteString(conn, "GET /?a=4 HTTP/1.1\r\nHost: a\r\n\r\n")
 	for _, want := range []string{`"3"`, `"4"`} {
-		if got := told(t, in, "GET"); !strings.Contains(got, want) {
+		if got := readResponseAsText(t, in, "GET"); !strings.Contains(got, want) {
 			t.Fatalf("pipelined response around an empty line = %s, want the body %s", got, want)
 		}
 	}
@@ -247,17 +247,17 @@ func TestEmptyLineAndForms(t *testing.T) {
 func TestHangUpDuringShutdown(t *testing.T) {
 	t.Parallel()
 	began, over := make(chan struct{}), make(chan struct{})
-	addr, s := start(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	addr, s := startTestServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		close(began)
 		<-r.Context().Done()
 		close(over)
 	}), false)
-	conn := dial(t, addr)
+	conn := dialServer(t, addr)
 	_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
 	nodetest.Receive(t, began)
 	done := make(chan error, 1)
 	go func() { done <- s.Shutdown(t.Context()) }()
-	eventually(t, "the shutdown to begin", s.closing.Load)
+	waitFor(t, "the shutdown to begin", s.closing.Load)
 	_ = conn.Close()
 	select {
 	case <-over:
@@ -278,7 +278,7 @@ func TestHangUp(t *testing.T) {
 	t.Parallel()
 	began, over := make(chan struct{}), make(chan error, 1)
 	release := make(chan struct{})
-	addr, s := start(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	addr, s := startTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/long" {
 			return
 		}
@@ -290,9 +290,9 @@ func TestHangUp(t *testing.T) {
 		over <- r.Context().Err()
 	}), false)
 	const long = "GET /long HTTP/1.1\r\nHost: a\r\n\r\n"
-	conn := dial(t, addr)
+	conn := dialServer(t, addr)
 	// Without calls the watch pauses, so this call has to wake it.
-	eventually(t, "the watch for disconnects to pause", s.watchPaused.Load)
+	waitFor(t, "the watch for disconnects to pause", s.watchPaused.Load)
 	_, _ = io.WriteString(conn, long)
 	nodetest.Receive(t, began)
 	_ = conn.Close()
@@ -300,12 +300,12 @@ func TestHangUp(t *testing.T) {
 		t.Fatalf("context after the caller disconnected: Err = %v, want Canceled", err)
 	}
 
-	conn = dial(t, addr)
+	conn = dialServer(t, addr)
 	in := bufio.NewReader(conn)
 	_, _ = io.WriteString(conn, long)
 	nodetest.Receive(t, began)
 	var w *disconnectWatcher
-	eventually(t, "a disconnect watcher for the long call", func() bool { w = s.watcher(); return w != nil })
+	waitFor(t, "a disconnect watcher for the long call", func() bool { w = s.activeDisconnectWatcher(); return w != nil })
 	_, _ = io.WriteString(conn, "GET /next HTTP/1.1\r\nHost: a\r\n\r\n")
 	nodetest.Receive(t, w.done) // it has read the beginning of the next request
 	release <- struct{}{}
@@ -313,19 +313,19 @@ func TestHangUp(t *testing.T) {
 		t.Fatalf("context after the caller sent its next request: Err = %v, want nil", err)
 	}
 	for range 2 {
-		if got := told(t, in, "GET"); !strings.HasPrefix(got, "HTTP/1.1 200") {
+		if got := readResponseAsText(t, in, "GET"); !strings.HasPrefix(got, "HTTP/1.1 200") {
 			t.Fatalf("response to a watched call or the one pipelined behind it = %s, want 200", got)
 		}
 	}
 
 	_, _ = io.WriteString(conn, long)
 	nodetest.Receive(t, began)
-	eventually(t, "a disconnect watcher for the next long call", func() bool { return s.watcher() != nil })
+	waitFor(t, "a disconnect watcher for the next long call", func() bool { return s.activeDisconnectWatcher() != nil })
 	release <- struct{}{}
 	nodetest.Receive(t, over)
-	told(t, in, "GET")
+	readResponseAsText(t, in, "GET")
 	_, _ = io.WriteString(conn, "GET /next HTTP/1.1\r\nHost: a\r\n\r\n")
-	if got := told(t, in, "GET"); !strings.HasPrefix(got, "HTTP/1.1 200") {
+	if got := readResponseAsText(t, in, "GET"); !strings.HasPrefix(got, "HTTP/1.1 200") {
 		t.Fatalf("response after a watched call = %s, want 200", got)
 	}
 }
@@ -335,17 +335,17 @@ func TestHangUp(t *testing.T) {
 func TestShutdown(t *testing.T) {
 	t.Parallel()
 	began, release := make(chan struct{}), make(chan struct{})
-	addr, s := start(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	addr, s := startTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/long" {
 			close(began)
 			nodetest.Receive(t, release)
 		}
 	}), false)
 
-	idle, busy := dial(t, addr), dial(t, addr)
+	idle, busy := dialServer(t, addr), dialServer(t, addr)
 	_, _ = io.WriteString(idle, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
 	idleIn := bufio.NewReader(idle)
-	told(t, idleIn, "GET")
+	readResponseAsText(t, idleIn, "GET")
 	_, _ = io.WriteString(busy, "GET /long HTTP/1.1\r\nHost: a\r\n\r\n")
 	nodetest.Receive(t, began)
 
@@ -361,7 +361,7 @@ func TestShutdown(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- s.Shutdown(t.Context()) }()
 	close(release)
-	if got := told(t, bufio.NewReader(busy), "GET"); !strings.HasSuffix(got, "close=true") {
+	if got := readResponseAsText(t, bufio.NewReader(busy), "GET"); !strings.HasSuffix(got, "close=true") {
 		t.Errorf("response during the shutdown = %s, want Connection: close", got)
 	}
 	if err := nodetest.Receive(t, done); err != nil {
@@ -377,7 +377,7 @@ func TestShutdown(t *testing.T) {
 // The response has no Connection: close, and its connection was not idle at the shutdown.
 func TestShutdownWhileAResponseIsSent(t *testing.T) {
 	t.Parallel()
-	s := New(&http.Server{Handler: answers})
+	s := New(&http.Server{Handler: sampleResponsesHandler})
 	caller, served := net.Pipe() // a write lasts until all of it is read
 	defer caller.Close()
 	_ = caller.SetDeadline(time.Now().Add(nodetest.Limit))
@@ -407,7 +407,7 @@ func TestShutdownWhileAResponseIsSent(t *testing.T) {
 // to an incomplete request.
 func TestTimeouts(t *testing.T) {
 	t.Parallel()
-	addr, _ := start(t, answers, false, func(s *http.Server) {
+	addr, _ := startTestServer(t, sampleResponsesHandler, false, func(s *http.Server) {
 		s.ReadHeaderTimeout, s.IdleTimeout = 100*time.Millisecond, 150*time.Millisecond
 	})
 	for name, sent := range map[string]string{
@@ -416,7 +416,7 @@ func TestTimeouts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			conn := dial(t, addr)
+			conn := dialServer(t, addr)
 			_, _ = io.WriteString(conn, sent)
 			if name == "half a body" {
 				_ = conn.(*net.TCPConn).CloseWrite() // the handler limits how long it waits
@@ -431,7 +431,7 @@ func TestTimeouts(t *testing.T) {
 // Many callers at once; some disconnect and others arrive.
 func TestManyCallers(t *testing.T) {
 	t.Parallel()
-	addr, _ := start(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	addr, _ := startTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		_, _ = w.Write(append([]byte(r.Header.Get("X-Me")+" "), b...))
 	}), false)

@@ -17,8 +17,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// certificate returns a certificate for 127.0.0.1, and the pool that trusts it.
-func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
+// newTestCertificate returns a certificate for 127.0.0.1, and the pool that trusts it.
+func newTestCertificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil)
 	defer s.Close()
@@ -27,11 +27,11 @@ func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	return s.TLS.Certificates[0], pool
 }
 
-// overTLS serves h over TLS and returns a TLS configuration for clients.
-func overTLS(t *testing.T, h http.Handler, set ...func(*http.Server)) (string, *Server, *tls.Config) {
+// startTLSServer serves h over TLS and returns a TLS configuration for clients.
+func startTLSServer(t *testing.T, h http.Handler, set ...func(*http.Server)) (string, *Server, *tls.Config) {
 	t.Helper()
-	own, pool := certificate(t)
-	addr, s := start(t, h, false, append(set, func(s *http.Server) {
+	own, pool := newTestCertificate(t)
+	addr, s := startTestServer(t, h, false, append(set, func(s *http.Server) {
 		s.TLSConfig = &tls.Config{
 			Certificates: []tls.Certificate{own}, NextProtos: []string{"http/1.1"}, ClientAuth: tls.RequestClientCert,
 		}
@@ -43,7 +43,7 @@ func overTLS(t *testing.T, h http.Handler, set ...func(*http.Server)) (string, *
 // certificate.
 func TestTLS(t *testing.T) {
 	t.Parallel()
-	addr, s, config := overTLS(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	addr, s, config := startTLSServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, readHere := w.(*responseWriter)
 		switch {
 		case r.TLS == nil:
@@ -53,7 +53,7 @@ func TestTLS(t *testing.T) {
 		}
 	}))
 
-	c := tls.Client(dial(t, addr), config)
+	c := tls.Client(dialServer(t, addr), config)
 	in := bufio.NewReader(c)
 	ask := func(target string) string {
 		t.Helper()
@@ -89,12 +89,12 @@ func TestTLS(t *testing.T) {
 func TestTLSHangUp(t *testing.T) {
 	t.Parallel()
 	inside, ended := make(chan struct{}), make(chan struct{})
-	addr, _, config := overTLS(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	addr, _, config := startTLSServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		close(inside)
 		<-r.Context().Done()
 		close(ended)
 	}))
-	c := tls.Client(dial(t, addr), config)
+	c := tls.Client(dialServer(t, addr), config)
 	fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 	nodetest.Receive(t, inside)
 	_ = c.Close()
@@ -109,22 +109,22 @@ func TestTLSHangUp(t *testing.T) {
 func TestPlaintextBesideTLS(t *testing.T) {
 	t.Parallel()
 	h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.TLS == nil) })
-	for _, too := range []bool{false, true} {
-		own, _ := certificate(t)
+	for _, allowed := range []bool{false, true} {
+		own, _ := newTestCertificate(t)
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		s := New(&http.Server{Handler: h, TLSConfig: &tls.Config{Certificates: []tls.Certificate{own}}})
-		s.PlaintextToo = too
+		s.PlaintextToo = allowed
 		served := make(chan error)
 		go func() { served <- s.Serve(l) }()
 		for _, target := range []string{"/", "/?q=1"} {
-			c := dial(t, l.Addr().String())
+			c := dialServer(t, l.Addr().String())
 			fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", target)
 			b, _ := io.ReadAll(c)
-			if got := string(b); too && !strings.HasSuffix(got, "true") || !too && !strings.Contains(got, "https://") {
-				t.Errorf("PlaintextToo %t: GET %s without TLS = %s, want it served if allowed, else a hint to use https", too, target, got)
+			if got := string(b); allowed && !strings.HasSuffix(got, "true") || !allowed && !strings.Contains(got, "https://") {
+				t.Errorf("PlaintextToo %t: GET %s without TLS = %s, want it served if allowed, else a hint to use https", allowed, target, got)
 			}
 		}
 		_ = s.Close()
@@ -135,9 +135,9 @@ func TestPlaintextBesideTLS(t *testing.T) {
 // An incomplete handshake keeps a connection no longer than an incomplete request does.
 func TestTLSHandshakeTimeout(t *testing.T) {
 	t.Parallel()
-	addr, _, _ := overTLS(t, answers, func(s *http.Server) { s.ReadHeaderTimeout = 50 * time.Millisecond })
+	addr, _, _ := startTLSServer(t, sampleResponsesHandler, func(s *http.Server) { s.ReadHeaderTimeout = 50 * time.Millisecond })
 	for _, say := range []string{"", "\x16", "\x16\x03\x01\x02\x00\x01"} {
-		c := dial(t, addr)
+		c := dialServer(t, addr)
 		_, _ = io.WriteString(c, say)
 		if _, err := io.Copy(io.Discard, c); err != nil && strings.Contains(err.Error(), "timeout") {
 			t.Errorf("a connection that sent only %q is still open after the handshake timeout", say)

@@ -9,8 +9,8 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-// hello returns what a TLS client with these settings sends first.
-func hello(t testing.TB, config *tls.Config) []byte {
+// captureClientHello returns what a TLS client with these settings sends first.
+func captureClientHello(t testing.TB, config *tls.Config) []byte {
 	t.Helper()
 	config.InsecureSkipVerify = true
 	client, server := net.Pipe()
@@ -41,9 +41,9 @@ func TestALibraryHasOneKind(t *testing.T) {
 		"TLS 1.2":    {MaxVersion: tls.VersionTLS12},
 		"only TLS 3": {MinVersion: tls.VersionTLS13},
 	} {
-		first := classifyCallerByFirstBytes(hello(t, config))
+		first := classifyCallerByFirstBytes(captureClientHello(t, config))
 		config.ServerName = "n1.onced.payments.svc.cluster.local"
-		if again := classifyCallerByFirstBytes(hello(t, config)); again != first || first <= kindUnspecified {
+		if again := classifyCallerByFirstBytes(captureClientHello(t, config)); again != first || first <= kindUnspecified {
 			t.Errorf("%s: caller kind = %d, and %d with a server name, want one kind above kindUnspecified", name, first, again)
 		}
 		if other, ok := seen[first]; ok {
@@ -51,7 +51,7 @@ func TestALibraryHasOneKind(t *testing.T) {
 		}
 		seen[first] = name
 	}
-	if got := classifyCallerByFirstBytes(hello(t, &tls.Config{NextProtos: []string{"http/1.1", pki.OperatorProtocol}})); got != kindOperator {
+	if got := classifyCallerByFirstBytes(captureClientHello(t, &tls.Config{NextProtos: []string{"http/1.1", pki.OperatorProtocol}})); got != kindOperator {
 		t.Errorf("caller kind of an operator's command = %d, want kindOperator", got)
 	}
 	if got := string(withoutTLSGrease([]byte("\x3a\x3a\x13\x01\xfa\xfa\x0a\x1a"))); got != "\x13\x01\x0a\x1a" {
@@ -76,7 +76,7 @@ func TestKindsWithoutTLS(t *testing.T) {
 }
 
 func FuzzKind(f *testing.F) {
-	f.Add(hello(f, &tls.Config{NextProtos: []string{"h2"}}))
+	f.Add(captureClientHello(f, &tls.Config{NextProtos: []string{"h2"}}))
 	f.Add([]byte("POST /v1/namespaces/a/reserve?x HTTP/1.1\r\n"))
 	f.Fuzz(func(t *testing.T, first []byte) {
 		if k := classifyCallerByFirstBytes(first); isTLS(first) && k < kindUnspecified && k != kindOperator {

@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// order queues the named waiters, and returns the order in which they leave the backlog after so long.
-func order(after time.Duration, queue func(b *Backlog, named func(string) backlogWaiter)) (names []string) {
+// backlogReleaseOrder queues the named waiters, and returns the order in which they leave the backlog after so long.
+func backlogReleaseOrder(after time.Duration, queue func(b *Backlog, named func(string) backlogWaiter)) (names []string) {
 	var b Backlog
-	since, byTurn := time.Now(), map[chan struct{}]string{}
+	since, nameByChannel := time.Now(), map[chan struct{}]string{}
 	queue(&b, func(name string) backlogWaiter {
 		w := backlogWaiter{make(chan struct{}), since}
-		byTurn[w.released] = name
+		nameByChannel[w.released] = name
 		return w
 	})
-	for turn := b.popNextWaiter(since.Add(after)); turn != nil; turn = b.popNextWaiter(since.Add(after)) {
-		names = append(names, byTurn[turn])
+	for released := b.popNextWaiter(since.Add(after)); released != nil; released = b.popNextWaiter(since.Add(after)) {
+		names = append(names, nameByChannel[released])
 	}
 	return names
 }
@@ -38,7 +38,7 @@ func TestWhoLeavesTheBacklogFirst(t *testing.T) {
 		2 * oldestFirstAgainAfter: {"claim1", "renewal", "claim2", "claim3"},
 	} {
 		want := append([]string{"grant1", "ready", "grant2"}, requests...)
-		if got := order(after, flood); !slices.Equal(got, want) {
+		if got := backlogReleaseOrder(after, flood); !slices.Equal(got, want) {
 			t.Errorf("after %s, waiters leave the backlog in the order %v, want %v", after, got, want)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// loadAfter returns the load after 5 s with so much waiting and so many responses in each second.
-func loadAfter(m *Meter, start time.Time, perSecond schedulerWaitTotals) *loadReading {
+// simulateSteadyLoad returns the load after 5 s with so much waiting and so many responses in each second.
+func simulateSteadyLoad(m *Meter, start time.Time, perSecond schedulerWaitTotals) *loadReading {
 	for i := range 100 {
 		total := schedulerWaitTotals{m.total.seconds + perSecond.seconds/20, m.total.responses + perSecond.responses/20}
 		m.updateLoadReading(total, start.Add(time.Duration(i)*time.Second/20))
@@ -34,7 +34,7 @@ func TestWhatIsCrowded(t *testing.T) {
 	} {
 		var m Meter
 		start := time.Now()
-		l := loadAfter(&m, start, c.perSecond)
+		l := simulateSteadyLoad(&m, start, c.perSecond)
 		if l.Crowded() != c.crowded || l.pause < c.least || l.pause > c.most {
 			t.Errorf("%s: load = %+v, crowded %t, pause %s, want crowded %t and a pause of %s to %s", name, l, l.Crowded(), l.pause, c.crowded, c.least, c.most)
 		}
@@ -64,13 +64,13 @@ func TestTheMeterSeesTheScheduler(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "the meter to report a busy process as crowded", func() bool { return m.Read().Crowded() })
+	waitFor(t, "the meter to report a busy process as crowded", func() bool { return m.Read().Crowded() })
 	stop.Store(true)
 	workers.Wait()
-	eventually(t, "the meter to report an idle process as not crowded", func() bool { return !m.Read().Crowded() })
+	waitFor(t, "the meter to report an idle process as not crowded", func() bool { return !m.Read().Crowded() })
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
+func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(nodetest.Limit); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {

@@ -11,31 +11,31 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-var everything = func(*Event) bool { return true }
+var matchAllEvents = func(*Event) bool { return true }
 
-func allowAll(string) bool { return true }
+func allowAllNamespaces(string) bool { return true }
 
-// machine applies entries and adds their events to a log.
-type machine struct {
+// testStateMachine applies entries and adds their events to a log.
+type testStateMachine struct {
 	*fsm.Machine
-	at fsm.Time
+	now fsm.Time
 }
 
-func newMachine() *machine {
-	m := &machine{fsm.New(fsm.NewMemory()), fsm.TimeOf(time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC))}
-	m.apply(New(), &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
+func newTestStateMachine() *testStateMachine {
+	m := &testStateMachine{fsm.New(fsm.NewMemory()), fsm.TimeOf(time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC))}
+	m.applyCommands(New(), &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
 	return m
 }
 
-func (m *machine) apply(to *Log, c ...*fsm.Command) []fsm.Result {
-	e := &fsm.Entry{TimeUs: int64(m.at), LeaseTimeUs: int64(m.at), Commands: c}
+func (m *testStateMachine) applyCommands(to *Log, c ...*fsm.Command) []fsm.Result {
+	e := &fsm.Entry{TimeUs: int64(m.now), LeaseTimeUs: int64(m.now), Commands: c}
 	index := m.Index() + 1
 	results := m.Apply(index, e)
 	to.Applied(m.Machine, index, e, results)
 	return results
 }
 
-func reserve(key string, lease time.Duration) *fsm.Command {
+func reserveCommand(key string, lease time.Duration) *fsm.Command {
 	return &fsm.Command{
 		Op:        fsmpb.Op_OP_RESERVE,
 		Namespace: fsm.DefaultNamespace,
@@ -59,13 +59,13 @@ func TestOverwrittenEventsAreCountedAsMissed(t *testing.T) {
 		l.add(&Event{ID: ID{Index: uint64(i + 2)}, Kind: Granted, Key: fmt.Sprint(i), Count: 1})
 		l.mu.Unlock()
 	}
-	found, missed, _ := reader.Next(ringSize, everything)
+	found, missed, _ := reader.Next(ringSize, matchAllEvents)
 	if missed != 10 || len(found) != ringSize || found[0].Key != "10" || found[len(found)-1].Key != fmt.Sprint(ringSize+9) {
 		t.Errorf("after the ring overflowed: %d events missed and %d found from key %s, want 10, and %d from key 10", missed, len(found), found[0].Key, ringSize)
 	}
 	for from, want := range map[uint64]bool{3: false, 12: true, ringSize: true, ringSize + 11: true, ringSize + 50: true} {
 		r, whole := l.Read(&ID{Index: from})
-		found, _, _ := r.Next(ringSize, everything)
+		found, _, _ := r.Next(ringSize, matchAllEvents)
 		if whole != want {
 			t.Errorf("Read after index %d: whole = %v, want %v", from, whole, want)
 		}
@@ -89,7 +89,7 @@ func TestNodeThatBeganLaterHasAGap(t *testing.T) {
 	}
 	reader, _ := l.Read(nil)
 	l.Begin(200)
-	if _, missed, _ := reader.Next(1, everything); missed != UnknownMissedCount {
+	if _, missed, _ := reader.Next(1, matchAllEvents); missed != UnknownMissedCount {
 		t.Errorf("missed events after a snapshot = %d, want UnknownMissedCount", missed)
 	}
 }
@@ -98,31 +98,31 @@ func TestNodeThatBeganLaterHasAGap(t *testing.T) {
 // for a key that was settled in time.
 func TestLapsedClaimsAreReportedOnce(t *testing.T) {
 	t.Parallel()
-	m, l := newMachine(), New()
+	m, l := newTestStateMachine(), New()
 	for i := range maxLeaseExpiryEvents + 20 {
-		m.apply(l, reserve(fmt.Sprintf("order-%04d", i), 10*time.Second))
+		m.applyCommands(l, reserveCommand(fmt.Sprintf("order-%04d", i), 10*time.Second))
 	}
-	settled := m.apply(l, reserve("order-settled", 10*time.Second))[0].Record
-	m.apply(l, &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: settled.Key, Token: settled.Token})
+	settled := m.applyCommands(l, reserveCommand("order-settled", 10*time.Second))[0].Record
+	m.applyCommands(l, &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: settled.Key, Token: settled.Token})
 
 	reader, _ := l.Read(nil)
 	for range 60 {
-		m.at = m.at.Add(500 * time.Millisecond)
-		m.apply(l, &fsm.Command{Op: fsmpb.Op_OP_TICK})
+		m.now = m.now.Add(500 * time.Millisecond)
+		m.applyCommands(l, &fsm.Command{Op: fsmpb.Op_OP_TICK})
 	}
 
-	found, _, _ := reader.Next(ringSize, everything)
-	var told int64
+	found, _, _ := reader.Next(ringSize, matchAllEvents)
+	var reported int64
 	for _, e := range found {
-		if told += e.Count; e.Kind != Uncertain || e.Key == settled.Key {
+		if reported += e.Count; e.Kind != Uncertain || e.Key == settled.Key {
 			t.Errorf("event after the leases ended = %+v, want uncertain, and none for the settled key", e)
 		}
 	}
-	if told != maxLeaseExpiryEvents+20 || len(found) != maxLeaseExpiryEvents+1 {
-		t.Errorf("%d lapsed claims were reported in %d events, want %d in %d", told, len(found), maxLeaseExpiryEvents+20, maxLeaseExpiryEvents+1)
+	if reported != maxLeaseExpiryEvents+20 || len(found) != maxLeaseExpiryEvents+1 {
+		t.Errorf("%d lapsed claims were reported in %d events, want %d in %d", reported, len(found), maxLeaseExpiryEvents+20, maxLeaseExpiryEvents+1)
 	}
 
-	counts, notable, _ := l.Activity(m.at, allowAll)
+	counts, notable, _ := l.Activity(m.now, allowAllNamespaces)
 	sum := func(n [Steps]int64) (s int64) {
 		for _, x := range n {
 			s += x
@@ -137,7 +137,7 @@ func TestLapsedClaimsAreReportedOnce(t *testing.T) {
 		t.Errorf("one burst of lapsed claims gave %d notable events, want 1 or 2: %+v", len(notable), notable)
 	}
 
-	if counts, _, _ := l.Activity(m.at.Add(time.Hour), allowAll); len(counts) != 0 {
+	if counts, _, _ := l.Activity(m.now.Add(time.Hour), allowAllNamespaces); len(counts) != 0 {
 		t.Errorf("activity an hour later = %+v, want none", counts)
 	}
 }
@@ -146,15 +146,15 @@ func TestLapsedClaimsAreReportedOnce(t *testing.T) {
 func TestNodesNumberEventsAlike(t *testing.T) {
 	t.Parallel()
 	a, b := New(), New()
-	m, n := newMachine(), newMachine()
-	b.See(m.at, Leader, "n2 leads")
+	m, n := newTestStateMachine(), newTestStateMachine()
+	b.See(m.now, Leader, "n2 leads")
 	for i := range 200 {
 		for _, x := range []struct {
-			m *machine
+			m *testStateMachine
 			l *Log
 		}{{m, a}, {n, b}} {
-			x.m.at = x.m.at.Add(100 * time.Millisecond)
-			x.m.apply(x.l, reserve(fmt.Sprintf("order-%04d", i/2), time.Second), reserve(fmt.Sprintf("other-%04d", i), 3*time.Second))
+			x.m.now = x.m.now.Add(100 * time.Millisecond)
+			x.m.applyCommands(x.l, reserveCommand(fmt.Sprintf("order-%04d", i/2), time.Second), reserveCommand(fmt.Sprintf("other-%04d", i), 3*time.Second))
 		}
 	}
 	all := func(l *Log) (ids []string) {
@@ -171,12 +171,12 @@ func TestNodesNumberEventsAlike(t *testing.T) {
 }
 
 func BenchmarkApplied(b *testing.B) {
-	m, l := newMachine(), New()
+	m, l := newTestStateMachine(), New()
 	var commands []*fsm.Command
 	for i := range 64 {
-		commands = append(commands, reserve(fmt.Sprintf("order-%04d", i), time.Minute))
+		commands = append(commands, reserveCommand(fmt.Sprintf("order-%04d", i), time.Minute))
 	}
-	e := &fsm.Entry{TimeUs: int64(m.at), LeaseTimeUs: int64(m.at), Commands: commands}
+	e := &fsm.Entry{TimeUs: int64(m.now), LeaseTimeUs: int64(m.now), Commands: commands}
 	results := m.Apply(m.Index()+1, e)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -188,15 +188,15 @@ func BenchmarkApplied(b *testing.B) {
 // others had died, too.
 func TestABurstNamesNoSingleHolder(t *testing.T) {
 	t.Parallel()
-	m, l := newMachine(), New()
+	m, l := newTestStateMachine(), New()
 	for _, holder := range []string{"gw-1", "gw-2"} {
-		c := reserve("order-of-"+holder, time.Second)
+		c := reserveCommand("order-of-"+holder, time.Second)
 		c.Holder, c.Operation = holder, "charge"
-		m.apply(l, c)
+		m.applyCommands(l, c)
 	}
-	m.at = m.at.Add(time.Minute)
-	m.apply(l, reserve("order-0003", time.Hour))
-	_, notable, _ := l.Activity(m.at, allowAll)
+	m.now = m.now.Add(time.Minute)
+	m.applyCommands(l, reserveCommand("order-0003", time.Hour))
+	_, notable, _ := l.Activity(m.now, allowAllNamespaces)
 	if len(notable) != 1 || notable[0].Count != 2 || notable[0].Holder != "" || notable[0].Operation != "charge" {
 		t.Errorf("notable events = %+v, want one for 2 keys of charge, without a holder", notable)
 	}
@@ -206,17 +206,17 @@ func TestABurstNamesNoSingleHolder(t *testing.T) {
 // alert.
 func TestTakeoversWaitForNobody(t *testing.T) {
 	t.Parallel()
-	m, l := newMachine(), New()
-	m.apply(l, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "jobs", Policy: &fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(true)}})
+	m, l := newTestStateMachine(), New()
+	m.applyCommands(l, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "jobs", Policy: &fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(true)}})
 	for _, ns := range []string{"jobs", fsm.DefaultNamespace} {
-		c := reserve("order-0001", time.Second)
+		c := reserveCommand("order-0001", time.Second)
 		c.Namespace = ns
-		m.apply(l, c)
+		m.applyCommands(l, c)
 	}
 	reader, _ := l.Read(nil)
-	m.at = m.at.Add(time.Minute)
-	m.apply(l, &fsm.Command{Op: fsmpb.Op_OP_TICK})
-	if found, _, _ := reader.Next(10, everything); len(found) != 1 || found[0].Namespace != fsm.DefaultNamespace {
+	m.now = m.now.Add(time.Minute)
+	m.applyCommands(l, &fsm.Command{Op: fsmpb.Op_OP_TICK})
+	if found, _, _ := reader.Next(10, matchAllEvents); len(found) != 1 || found[0].Namespace != fsm.DefaultNamespace {
 		t.Errorf("events after the leases ended = %+v, want one for default and none for jobs, which reruns", found)
 	}
 	moment := m.Moment()

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-func certificate(t *testing.T) *tls.Certificate {
+func newTestCertificate(t *testing.T) *tls.Certificate {
 	public, key, _ := ed25519.GenerateKey(rand.Reader)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, key)
@@ -27,10 +27,10 @@ func certificate(t *testing.T) *tls.Certificate {
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// inPieces sends all that is written in small parts, as a network with a small MTU does.
-type inPieces struct{ net.Conn }
+// fragmentingConn sends all that is written in small parts, as a network with a small MTU does.
+type fragmentingConn struct{ net.Conn }
 
-func (c inPieces) Write(b []byte) (int, error) {
+func (c fragmentingConn) Write(b []byte) (int, error) {
 	for piece := range slices.Chunk(b, 500) {
 		if _, err := c.Conn.Write(piece); err != nil {
 			return 0, err
@@ -39,13 +39,13 @@ func (c inPieces) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// connect runs a handshake whose server calls compute in its costly part, and echoes one message.
-func connect(ctx context.Context, turns *Limiter, cert *tls.Certificate, compute func()) error {
+// handshakeAndEcho runs a handshake whose server calls compute in its costly part, and echoes one message.
+func handshakeAndEcho(ctx context.Context, limiter *Limiter, cert *tls.Certificate, compute func()) error {
 	near, far := net.Pipe()
 	defer near.Close()
 	go func() {
 		defer far.Close()
-		secure, err := turns.Server(ctx, far, &tls.Config{
+		secure, err := limiter.Server(ctx, far, &tls.Config{
 			SessionTicketsDisabled: true,
 			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 				compute()
@@ -56,7 +56,7 @@ func connect(ctx context.Context, turns *Limiter, cert *tls.Certificate, compute
 			_, _ = io.CopyN(secure, secure, 4)
 		}
 	}()
-	secure, err := new(Limiter).Client(context.Background(), inPieces{near}, &tls.Config{InsecureSkipVerify: true})
+	secure, err := new(Limiter).Client(context.Background(), fragmentingConn{near}, &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		return err
 	}
@@ -69,10 +69,10 @@ func connect(ctx context.Context, turns *Limiter, cert *tls.Certificate, compute
 
 func TestOnlyAShareOfHandshakesComputes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var turns Limiter
+		var limiter Limiter
 		var mu sync.Mutex
 		var all sync.WaitGroup
-		cert, computing, most := certificate(t), 0, 0
+		cert, computing, most := newTestCertificate(t), 0, 0
 		count := func(n int) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -82,7 +82,7 @@ func TestOnlyAShareOfHandshakesComputes(t *testing.T) {
 
 		for range 3*maxConcurrentHandshakes() + 5 {
 			all.Go(func() {
-				err := connect(t.Context(), &turns, cert, func() {
+				err := handshakeAndEcho(t.Context(), &limiter, cert, func() {
 					count(1)
 					time.Sleep(time.Millisecond)
 					count(-1)
@@ -94,24 +94,24 @@ func TestOnlyAShareOfHandshakesComputes(t *testing.T) {
 		}
 
 		all.Wait()
-		if most != maxConcurrentHandshakes() || turns.taken != 0 {
-			t.Errorf("%d handshakes computed at once, want %d; %d slots are still taken, want 0", most, maxConcurrentHandshakes(), turns.taken)
+		if most != maxConcurrentHandshakes() || limiter.taken != 0 {
+			t.Errorf("%d handshakes computed at once, want %d; %d slots are still taken, want 0", most, maxConcurrentHandshakes(), limiter.taken)
 		}
 	})
 }
 
 func TestAPeerThatStallsHoldsNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var turns Limiter
+		var limiter Limiter
 		for range maxConcurrentHandshakes() {
 			near, far := net.Pipe()
 			defer near.Close()
-			go turns.Server(t.Context(), far, &tls.Config{})
+			go limiter.Server(t.Context(), far, &tls.Config{})
 			_, _ = near.Write([]byte{0x16, 3, 1, 2, 0, 1}) // the beginning of a hello
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := connect(ctx, &turns, certificate(t), func() {}); err != nil {
+		if err := handshakeAndEcho(ctx, &limiter, newTestCertificate(t), func() {}); err != nil {
 			t.Errorf("a handshake failed while other peers stall in theirs: %v", err)
 		}
 	})
@@ -119,15 +119,15 @@ func TestAPeerThatStallsHoldsNoSlot(t *testing.T) {
 
 func TestTheNewestGoesFirstAndThoseWhoLeftNever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var turns Limiter
+		var limiter Limiter
 		for range maxConcurrentHandshakes() {
-			_ = turns.acquireSlot(t.Context())
+			_ = limiter.acquireSlot(t.Context())
 		}
 		left, leave := context.WithCancel(t.Context())
 		got := make(chan int, 3)
 		for i, ctx := range []context.Context{t.Context(), t.Context(), left} {
 			go func() {
-				if err := turns.acquireSlot(ctx); !errors.Is(err, context.Canceled) {
+				if err := limiter.acquireSlot(ctx); !errors.Is(err, context.Canceled) {
 					got <- i
 				}
 			}()
@@ -136,7 +136,7 @@ func TestTheNewestGoesFirstAndThoseWhoLeftNever(t *testing.T) {
 		leave()
 		synctest.Wait()
 		for _, want := range []int{1, 0} {
-			turns.releaseSlot()
+			limiter.releaseSlot()
 			if i := <-got; i != want {
 				t.Errorf("waiter %d got the slot, want %d, the newest that still waits", i, want)
 			}
