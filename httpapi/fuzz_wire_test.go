@@ -24,13 +24,20 @@ type duplexPipeConn struct {
 	methods []string // of the requests that reached the handler, in order
 }
 
-func (c *duplexPipeConn) Read(b []byte) (int, error)         { return c.in.Read(b) }
-func (c *duplexPipeConn) Write(b []byte) (int, error)        { return c.out.Write(b) }
-func (c *duplexPipeConn) Close() error                       { return errors.Join(c.in.Close(), c.out.Close()) }
-func (c *duplexPipeConn) LocalAddr() net.Addr                { return c.in.LocalAddr() }
-func (c *duplexPipeConn) RemoteAddr() net.Addr               { return c.in.RemoteAddr() }
-func (c *duplexPipeConn) SetReadDeadline(t time.Time) error  { return c.in.SetReadDeadline(t) }
+func (c *duplexPipeConn) Read(b []byte) (int, error) { return c.in.Read(b) }
+
+func (c *duplexPipeConn) Write(b []byte) (int, error) { return c.out.Write(b) }
+
+func (c *duplexPipeConn) Close() error { return errors.Join(c.in.Close(), c.out.Close()) }
+
+func (c *duplexPipeConn) LocalAddr() net.Addr { return c.in.LocalAddr() }
+
+func (c *duplexPipeConn) RemoteAddr() net.Addr { return c.in.RemoteAddr() }
+
+func (c *duplexPipeConn) SetReadDeadline(t time.Time) error { return c.in.SetReadDeadline(t) }
+
 func (c *duplexPipeConn) SetWriteDeadline(t time.Time) error { return c.out.SetWriteDeadline(t) }
+
 func (c *duplexPipeConn) SetDeadline(t time.Time) error {
 	return errors.Join(c.in.SetDeadline(t), c.out.SetDeadline(t))
 }
