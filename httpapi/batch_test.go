@@ -154,18 +154,3 @@ func TestBatch_IsOneDecision(t *testing.T) {
 		})
 	}
 }
-
-// Whatever its size, a stored response is left out only if others have filled the batch.
-func TestBatchOfOneReplay(t *testing.T) {
-	t.Parallel()
-	ts := startTestServer(t)
-	for i, size := range []int{0, 1, 200, 255, 256, 257, 300, 5000, 60_000} {
-		key := fmt.Sprintf("one-key-%04d", i)
-		response := `{"password":"p","text":"` + strings.Repeat("x", size) + `"}` // so that the response also has redacted
-		ts.postOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`","response":`+response+`}`).wantStatus(200)
-		resp := ts.postOp("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).wantStatus(200)
-		if !strings.Contains(resp.raw, strings.Repeat("x", size)+`"}`) || !strings.Contains(resp.raw, `"redacted":["/password"]`) || strings.Contains(resp.raw, "responseLeftOut") {
-			t.Errorf("batch that replays %d bytes = %.600s, want the whole response with /password redacted", size, resp.raw)
-		}
-	}
-}

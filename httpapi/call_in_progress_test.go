@@ -104,3 +104,32 @@ func TestDeadline_IsAContext(t *testing.T) {
 		})
 	}
 }
+
+// The deadline is the shorter of the server's and the caller's, plus the wait.
+func TestDeadlines(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testDeadlines)
+}
+
+func testDeadlines(t *testing.T) {
+	ts := startServerOnPipes(t, func(o *Options) { o.RequestTimeout = 300 * time.Millisecond })
+	ts.reserveKey("dead-key-0001", attemptA)
+	// The held node decides nothing until the context ends, so the call ends by its own
+	// deadline.
+	ts.node.withLock(func() { ts.node.blockProposals = make(chan struct{}) })
+	for _, h := range [][]string{{"Onced-Timeout", "1ms"}, {"Onced-Timeout", "24h"}, nil} {
+		ts.postOp("commit", `{"key":"dead-key-0001","token":"5"}`, h...)
+	}
+	ts.node.mu.Lock()
+	defer ts.node.mu.Unlock()
+	for i, want := range []time.Duration{time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond} {
+		if left := ts.node.timesToDeadline[i+1]; left != want {
+			t.Errorf("call %d has %v left, want %v", i, left, want)
+		}
+	}
+	for _, err := range ts.node.ctxErrs[1:] {
+		if err != context.DeadlineExceeded {
+			t.Errorf("the context of an undecided call ended with %v, want DeadlineExceeded", err)
+		}
+	}
+}

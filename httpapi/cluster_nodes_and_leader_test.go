@@ -123,3 +123,17 @@ func errorCodeOf(err *idem.Error) idem.Code {
 	}
 	return err.Code
 }
+
+func TestANodeThatCatchesUpDoesNotCount(t *testing.T) {
+	t.Parallel()
+	status := &idem.ClusterStatus{Nodes: []idem.NodeStatus{
+		{ID: "n1", Role: "leader", Voter: true}, {ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true, CatchingUp: true},
+	}}
+	status.Quorum.Voters = 3
+	if err := checkQuorumWithoutNode(status, "n2", false); err == nil || !strings.Contains(err.Detail, "n3 is still catching up") {
+		t.Errorf("stopping n2: error = %v, want a refusal because n3 is still catching up", err)
+	}
+	if err := checkQuorumWithoutNode(status, "n3", false); err != nil {
+		t.Errorf("stopping n3, which is catching up, is refused: %v", err)
+	}
+}

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -41,26 +40,6 @@ func (c *duplexPipeConn) SetWriteDeadline(t time.Time) error { return c.out.SetW
 func (c *duplexPipeConn) SetDeadline(t time.Time) error {
 	return errors.Join(c.in.SetDeadline(t), c.out.SetDeadline(t))
 }
-
-// pipeListener accepts the connections that are put into it, until it is closed.
-type pipeListener struct {
-	conns  chan net.Conn
-	closed chan struct{}
-	once   sync.Once
-}
-
-func (l *pipeListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.conns:
-		return c, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *pipeListener) Close() error { l.once.Do(func() { close(l.closed) }); return nil }
-
-func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
 
 type connContextKey struct{}
 

@@ -75,24 +75,26 @@ func TestCallsWaitForABudgetBehindTheirOwnNamespace(t *testing.T) {
 	})
 }
 
-func TestNamespacesAlternateAtListing(t *testing.T) {
+func TestCredentialsAlternateAtABudget(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var queue fairNamespaceQueue
-		slot, served := make(chan struct{}, 1), make(chan string, 6)
-		release := queue.acquireSlot(t.Context(), "flood", slot)
-		for _, namespace := range []string{"flood", "flood", "flood", "flood", "flood", "calm"} {
+		b := newMemoryBudget(10)
+		b.acquireUpTo("shop", 10)
+		served := make(chan string, 6)
+		for _, credential := range []string{"flood", "flood", "flood", "flood", "calm", "calm"} {
 			go func() {
-				done := queue.acquireSlot(t.Context(), namespace, slot)
-				served <- namespace
-				done()
+				b.acquire(t.Context(), "shop", credential, 10)
+				served <- credential
 			}()
 			synctest.Wait()
 		}
-		release()
-		synctest.Wait()
-		if first, second := <-served, <-served; first != "flood" || second != "calm" || len(queue.queues) != 0 {
-			t.Errorf("served %s, then %s, with %d queues left, want flood, then calm, and none left", first, second, len(queue.queues))
+		var order []string
+		for range cap(served) {
+			b.release("shop", 10)
+			order = append(order, <-served)
+		}
+		if !slices.Equal(order, []string{"flood", "calm", "flood", "calm", "flood", "flood"}) {
+			t.Errorf("credentials were served in the order %v, want flood and calm to alternate", order)
 		}
 	})
 }

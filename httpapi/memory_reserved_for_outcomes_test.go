@@ -2,10 +2,8 @@ package httpapi
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/onced/onced/idem"
 )
@@ -42,30 +40,6 @@ func TestSlowReadersKeepNoOutcomeOut(t *testing.T) {
 	waitFor(t, "the commit's response to release its memory", func() bool { return ts.srv.outcomeResponseBudget.usedBytes() == 0 })
 	ts.srv.outcomeResponseBudget.acquireUpTo("default", maxOutcomeResponseBytes)
 	ts.postOp("batch", `{"operations":[`+commit+`]}`).wantProblem(503, idem.CodeOverloaded)
-}
-
-func TestCredentialsAlternateAtABudget(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		b := newMemoryBudget(10)
-		b.acquireUpTo("shop", 10)
-		served := make(chan string, 6)
-		for _, credential := range []string{"flood", "flood", "flood", "flood", "calm", "calm"} {
-			go func() {
-				b.acquire(t.Context(), "shop", credential, 10)
-				served <- credential
-			}()
-			synctest.Wait()
-		}
-		var order []string
-		for range cap(served) {
-			b.release("shop", 10)
-			order = append(order, <-served)
-		}
-		if !slices.Equal(order, []string{"flood", "calm", "flood", "calm", "flood", "flood"}) {
-			t.Errorf("credentials were served in the order %v, want flood and calm to alternate", order)
-		}
-	})
 }
 
 // The beginning of a batch has the op of its first item, or none. Looking at it changes nothing.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/onced/onced/fsm"
 )
@@ -54,5 +55,68 @@ func TestMetricsOfManyNamespaces(t *testing.T) {
 	m.forgetNamespace("team-1499")
 	if last := series("team-1499"); last != "" {
 		t.Errorf("a deleted namespace still has a series, with the value %q", last)
+	}
+}
+
+// The number of series is limited: callers cannot create any.
+func TestMetrics(t *testing.T) {
+	t.Parallel()
+	ts := startTestServer(t)
+	ts.putNamespace("known", `{}`)
+	ts.request("POST", "/v1/namespaces/known/reserve", `{"key":"metric-key-0001"}`).wantStatus(201)
+	ts.request("POST", "/v1/namespaces/known/reserve", `{"key":"metric-key-0001"}`).wantStatus(409)
+	ts.request("POST", "/v1/namespaces/known/reserve", `{"key":"x"}`).wantStatus(400)
+	ts.request("POST", "/v1/namespaces/known/batch", `{"operations":[{"op":"reserve","key":"metric-key-0002"},{"op":"x"}]}`).wantStatus(200)
+
+	for _, ns := range []string{"made-up-1", "made-up-2"} {
+		ts.request("POST", "/v1/namespaces/"+ns+"/reserve", `{"key":"metric-key-0001"}`).wantStatus(404)
+		ts.request("POST", "/v1/namespaces/"+ns+"/reserve", `{"key":"x"}`).wantStatus(400)
+		ts.request("GET", "/v1/namespaces/"+ns+"/records", "").wantStatus(404)
+	}
+	ts.request("PUT", "/v1/namespaces/made-up-3", `{"lease":"2h"}`).wantStatus(400)
+	ts.request("PUT", "/v1/namespaces/made-up-4", `{}`, "If-Match", `"1"`).wantStatus(412)
+	ts.request("PUT", "/v1/namespaces/made-up-4", `{"surprise":1}`).wantStatus(400)
+	ts.request("DELETE", "/v1/namespaces/made-up-4", "").wantStatus(404)
+	ts.request("BREW", "/made/up", "").wantStatus(404)
+
+	ts.putNamespace("brief", `{}`)
+	ts.request("DELETE", "/v1/namespaces/brief", "").wantStatus(204)
+	ts.request("POST", "/v1/namespaces/brief/reserve", `{"key":"x"}`).wantStatus(400) // no longer a label
+
+	text := ts.request("GET", "/metrics", "").wantStatus(200).raw
+	for _, line := range []string{
+		`onced_requests_total{namespace="known",operation="reserve",outcome="reserved"} 2`,
+		`onced_requests_total{namespace="known",operation="reserve",outcome="idempotency_in_flight"} 1`,
+		`onced_requests_total{namespace="known",operation="reserve",outcome="idempotency_key_invalid"} 1`,
+		`onced_requests_total{namespace="known",operation="batch",outcome="batch"} 1`,
+		`onced_requests_total{namespace="",operation="reserve",outcome="namespace_not_found"} 2`,
+		`onced_requests_total{namespace="",operation="unrouted",outcome="route_not_found"} 1`,
+		`onced_request_duration_seconds_count{operation="reserve"} 8`,
+		`onced_build_info{version="v0.0.0-test"} 1`,
+	} {
+		if !strings.Contains(text, line+"\n") {
+			t.Errorf("the metrics lack the line %s", line)
+		}
+	}
+
+	if strings.Contains(text, `{namespace="brief",operation="reserve"`) {
+		t.Error("a deleted namespace is still a label")
+	}
+	if strings.Contains(text, "made-up") || strings.Contains(text, "BREW") || strings.Contains(text, "metric-key") {
+		t.Error("a caller's text became a label")
+	}
+}
+
+// The time that a call waits for another attempt is not part of its latency.
+func TestParkedTimeIsNotMeasured(t *testing.T) {
+	t.Parallel()
+	ts := startTestServer(t)
+	ts.node.withLock(func() { ts.node.mutateDecision = func(d *fsm.Decision) { d.Parked = time.Hour } })
+	ts.postOp("reserve", `{"key":"parked-key-0001","wait":"1s"}`).wantStatus(201)
+	text := ts.request("GET", "/metrics", "").wantStatus(200).raw
+	for _, line := range []string{`_sum{operation="reserve"} 0`, `_count{operation="reserve"} 1`} {
+		if !strings.Contains(text, "onced_request_duration_seconds"+line+"\n") {
+			t.Errorf("after a reserve that only waited, the metrics lack onced_request_duration_seconds%s", line)
+		}
 	}
 }

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/go-json-experiment/json"
 
@@ -97,92 +98,6 @@ func TestNamespacesComeInPages(t *testing.T) {
 	}
 }
 
-// Migration from another system: hold the namespace, record what was executed, open it.
-func TestHoldSettleOpen(t *testing.T) {
-	t.Parallel()
-	ts := startTestServer(t)
-	const ns = "/v1/namespaces/default/"
-	importBody := func(outcomes string) string {
-		return `{"reason":"from Redis","actor":"ann","outcomes":[` + outcomes + `]}`
-	}
-
-	ts.assertStateUnchanged(func() {
-		ts.request("POST", ns+"settle", importBody(`{"key":"order-0001","verdict":"committed"}`)).wantProblem(409, idem.CodeNamespaceNotHeld).wantDetail("/hold")
-		for body, says := range map[string]string{
-			``: "body", `{}`: "reason", `{"reason":""}`: "reason", `{"reason":"x","actor":""}`: "actor", `{"reason":"x","force":true}`: "force",
-		} {
-			for _, route := range []string{"hold", "open"} {
-				ts.request("POST", ns+route, body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(says)
-			}
-		}
-		ts.request("POST", ns+"hold", `{"reason":"x"}`, "If-Match", `"9"`).wantProblem(412, idem.CodeStaleVersion)
-		ts.node.withLock(func() { ts.node.err = &idem.Error{Code: idem.CodeUpgradeNeeded} })
-		ts.request("POST", ns+"hold", `{"reason":"x"}`).wantProblem(409, idem.CodeUpgradeNeeded)
-		ts.request("POST", ns+"open", `{"reason":"x"}`).wantProblem(409, idem.CodeUpgradeNeeded)
-		ts.node.withLock(func() { ts.node.err = nil })
-	})
-
-	resp := ts.request("POST", ns+"hold", `{"reason":"the first import"}`).wantStatus(200)
-	if resp.stringAt("heldSince") == "" || resp.stringAt("holdReason") != "the first import" || resp.header.Get("ETag") != `"2"` {
-		t.Errorf("hold = %s %v, want heldSince, the reason and ETag 2", resp.raw, resp.header)
-	}
-
-	ts.assertStateUnchanged(func() {
-		resp := ts.postOp("reserve", `{"key":"order-0001"}`).wantProblem(409, idem.CodeHeld).wantDetail("the first import").wantDetail("onced import")
-		if resp.valueAt("retryable") != false || resp.valueAt("safeNewKey") != false {
-			t.Errorf("reserve in a held namespace = %s, want retryable and safeNewKey false", resp.raw)
-		}
-		ts.postOp("cancel", `{"key":"order-0001","reason":"x"}`).wantProblem(409, idem.CodeHeld)
-		for body, says := range map[string]string{
-			``: "body", `{"outcomes":[]}`: "outcomes", `{"outcomes":[{"key":"order-0001","verdict":"committed"}]}`: "reason",
-			importBody(`{"key":1}`): "key", importBody(`{"key":"order-0001","token":"1"}`): "token", importBody(``): "outcomes",
-			importBody(strings.Repeat(`{"key":"order-0001","verdict":"failed"},`, MaxBatchOperations) + `{}`): "1000",
-		} {
-			ts.request("POST", ns+"settle", body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(says)
-		}
-
-		resp = ts.request("POST", ns+"settle", importBody(`{"key":"short","verdict":"committed"},{"key":"order-0001","verdict":"not_applied"},`+
-			`{"key":"order-0001","verdict":"committed","errorCode":"x"},`+
-			`{"key":"order-0001","verdict":"failed","errorCode":"ü"},{"key":"","verdict":"failed"}`)).wantStatus(200)
-		refused := resp.valueAt("refused").([]any)
-		if len(refused) != 5 || resp.valueAt("recorded") != 0.0 {
-			t.Errorf("import of 5 invalid outcomes = %s, want all refused and none recorded", resp.raw)
-		}
-		for i, says := range []string{"key", "verdict", "errorCode", "errorCode", "key"} {
-			if detail := refused[i].(map[string]any)["detail"].(string); !strings.HasPrefix(detail, "outcomes["+string(rune('0'+i))+"]: ") || !strings.Contains(detail, says) {
-				t.Errorf("detail of refused outcome %d = %q, want it to name its position and %s", i, detail, says)
-			}
-		}
-	})
-
-	list := importBody(`{"key":"order-0001","verdict":"committed","response":{"id":"ch_1","secret":"x"}},` +
-		`{"key":"order-0002","verdict":"failed","errorCode":"declined"},{"key":"order-0003","verdict":"maybe"}`)
-	for i, want := range []float64{2, 0} { // it can be sent again
-		if resp := ts.request("POST", ns+"settle", list).wantStatus(200); resp.valueAt("recorded") != want || resp.valueAt("unchanged") != 2-want || len(resp.valueAt("refused").([]any)) != 1 {
-			t.Errorf("import %d = %s, want %v recorded, %v unchanged and 1 refused", i, resp.raw, want, 2-want)
-		}
-	}
-
-	ts.request("POST", ns+"open", `{"reason":"all are in"}`, "If-Match", `"1"`).wantProblem(412, idem.CodeStaleVersion)
-	ts.request("POST", ns+"open", `{"reason":"all are in"}`, "If-Match", `"2"`).wantStatus(200)
-	resp = ts.postOp("reserve", `{"key":"order-0001","request":{"amount":1}}`).wantStatus(200)
-	if resp.stringAt("record", "response", "id") != "ch_1" || resp.stringAt("record", "response", "secret") != "[REDACTED]" || resp.stringAt("record", "resolution", "actor") != "ann" {
-		t.Errorf("replay of an imported commit = %s, want ch_1, the secret redacted, and the actor ann", resp.raw)
-	}
-	if resp := ts.postOp("reserve", `{"key":"order-0002"}`).wantStatus(200); resp.stringAt("record", "status") != "failed" || resp.stringAt("record", "errorCode") != "declined" {
-		t.Errorf("replay of an imported failure = %s, want failed with the errorCode declined", resp.raw)
-	}
-	ts.postOp("reserve", `{"key":"order-0003"}`).wantStatus(201)
-
-	var actions []string
-	for _, x := range ts.request("GET", "/v1/audit", "").wantStatus(200).valueAt("entries").([]any) {
-		actions = append(actions, x.(map[string]any)["action"].(string))
-	}
-	if got := strings.Join(actions, " "); got != "namespace.hold settle namespace.open" {
-		t.Errorf("audited actions = %s, want namespace.hold settle namespace.open", got)
-	}
-}
-
 func TestPresetKeepsTheCallerRule(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
@@ -208,5 +123,51 @@ func TestPresetKeepsTheCallerRule(t *testing.T) {
 		if got = ts.request("PUT", path, `{"preset":"strict","caller":""}`).wantStatus(200); got.stringAt("policy", "caller") != "" {
 			t.Errorf("a call that names caller does not change it: %s", got.raw)
 		}
+	}
+}
+
+func TestKeepForever(t *testing.T) {
+	t.Parallel()
+	ts := startServerAtLatestLevel(t)
+	const namespace, record = "/v1/namespaces/default", "/v1/namespaces/default/records/order-7001"
+	if resp := ts.request("GET", namespace, "").wantStatus(200); strings.Contains(string(resp.raw), "keepForever") {
+		t.Errorf("default policy = %s, want keepForever left out, so that a saved copy cannot turn it off later", resp.raw)
+	}
+
+	token := ts.postOp("reserve", `{"key":"order-7001"}`).wantStatus(201).stringAt("token")
+	ts.postOp("fail", `{"key":"order-7001","token":"`+token+`","errorCode":"declined"}`).wantStatus(200)
+	for _, body := range []string{`{"keepForever":true}`, `{}`, `{"keepForever":null}`, `{"preset":"strict"}`, `{"retention":"1h"}`} {
+		if resp := ts.request("PUT", namespace, body).wantStatus(200); !strings.Contains(string(resp.raw), `"keepForever":true`) {
+			t.Errorf("namespace after PUT %s = %s, want keepForever true", body, resp.raw)
+		}
+	}
+
+	for body, cause := range map[string]string{
+		`{"retention":"forever"}`:   "set keepForever to true",
+		`{"keepForever":"yes"}`:     "keepForever",
+		`{"preset":"gateway"}`:      "contradicts keepForever",
+		`{"onLeaseExpiry":"rerun"}`: "contradicts keepForever",
+	} {
+		if resp := ts.request("PUT", namespace, body).wantStatus(400); !strings.Contains(resp.stringAt("detail"), cause) {
+			t.Errorf("PUT %s = %s, want a detail with %q", body, resp.raw, cause)
+		}
+	}
+
+	if resp := ts.request("GET", record, "").wantStatus(200); resp.valueAt("keptForever") != true || resp.valueAt("retainedUntil") == nil {
+		t.Errorf("record within its retention = %s, want keptForever and retainedUntil", resp.raw)
+	}
+
+	ts.node.advanceClock(9 * 24 * time.Hour)
+	if resp := ts.request("POST", "/v1/sweep", `{}`).wantStatus(200); !strings.Contains(string(resp.raw), `"removed":0,"kept":1`) {
+		t.Errorf("sweep under keepForever = %s, want 0 removed and 1 kept", resp.raw)
+	}
+	if resp := ts.request("GET", record, "").wantStatus(200); resp.valueAt("keptForever") != true || resp.valueAt("retainedUntil") != nil {
+		t.Errorf("record after its retention = %s, want keptForever and no retainedUntil", resp.raw)
+	}
+	if resp := ts.postOp("reserve", `{"key":"order-7001"}`).wantStatus(410); resp.stringAt("verdict") != "failed" {
+		t.Errorf("reserve of a key that is kept forever = %s, want the verdict failed", resp.raw)
+	}
+	if resp := ts.request("GET", "/v1/stats", "").wantStatus(200); !strings.Contains(string(resp.raw), `"expiredFailed":1,"kept":1`) {
+		t.Errorf("stats = %s, want 1 expiredFailed and 1 kept", resp.raw)
 	}
 }

@@ -1,9 +1,6 @@
 package httpapi
 
 import (
-	"bufio"
-	"net"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,15 +11,6 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/openapitest"
 )
-
-func readResponse(t testing.TB, conn net.Conn) *http.Response {
-	t.Helper()
-	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return res
-}
 
 // Every route is described, every description has a route, and every example is valid.
 func TestOpenAPIMatchesRoutes(t *testing.T) {

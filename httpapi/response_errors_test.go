@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -206,4 +207,105 @@ func TestQuotaAndResolveAreRefused(t *testing.T) {
 	post("reserve", `{"key":"only-key-0001","attemptId":"`+attemptA+`"}`).wantStatus(201)
 	post("release", `{"key":"only-key-0001","token":"`+token+`"}`).wantStatus(200)
 	post("cancel", `{"key":"only-key-0001","reason":"withdrawn"}`).wantStatus(200)
+}
+
+// Released clients, guards and commands match these details, so they cannot be reworded.
+func TestDetailsThatAreProtocol(t *testing.T) {
+	t.Parallel()
+	ts := startTestServer(t)
+	ts.postOp("reserve", `{"key":"order-0001","operation":"a","request":1}`).wantStatus(201)
+	if d := ts.postOp("reserve", `{"key":"order-0001","operation":"b","request":1}`).wantProblem(422, idem.CodeKeyConflict).stringAt("detail"); !strings.HasSuffix(d, "used with another operation") {
+		t.Errorf("detail of a conflict by operation = %q, want it to end in \"used with another operation\"", d)
+	}
+	if d := ts.postOp("reserve", `{"key":"order-0001","operation":"a","request":2}`).wantProblem(422, idem.CodeKeyConflict).stringAt("detail"); strings.Contains(d, "operation") {
+		t.Errorf("another request must not read as another operation: %q", d)
+	}
+	// Clients learn from these two that a node is older than they are.
+	ts.postOp("reserve", `{"key":"order-0002","later":1}`).wantProblem(400, idem.CodeInvalidRequest).wantDetail("later is not a member")
+	if d := ts.postOp("batch?later=1", `{}`).wantProblem(400, idem.CodeInvalidRequest).stringAt("detail"); d != `query: unknown parameter "later"` {
+		t.Errorf("detail for an unknown parameter = %q, want exactly: query: unknown parameter \"later\"", d)
+	}
+
+	claim := func(who string) *testResponse {
+		return ts.postOp("reserve", `{"key":"order-0003","lease":"1s","redriveFor":"1h","credentialHash":"`+strings.Repeat(who, 64)+`"}`)
+	}
+	claim("a").wantStatus(201)
+	ts.node.advanceClock(time.Minute)
+	claim("b").wantProblem(409, idem.CodeUncertain).wantDetail("credentials")
+	token := claim("a").wantStatus(201).stringAt("token")
+	ts.postOp("fail", `{"key":"order-0003","token":"`+token+`","errorCode":"declined"}`).wantProblem(409, idem.CodeUncertain).wantDetail("allAttempts")
+}
+
+// The members of a record that a problem shows.
+func TestProblemRecord(t *testing.T) {
+	t.Parallel()
+	ts := startTestServer(t)
+	token := ts.reserveKey("shown-key-0001", attemptA)
+	members := func(resp *testResponse) string {
+		m, _ := resp.valueAt("record").(map[string]any)
+		return strings.Join(sortedKeys(m), " ")
+	}
+	if m := members(ts.postOp("reserve", `{"key":"shown-key-0001"}`)); m != "attempt createdAt leaseExpiresAt status version" {
+		t.Errorf("record in an in-flight problem has %q, want attempt createdAt leaseExpiresAt status version", m)
+	}
+
+	holder := `"key":"shown-key-0001","token":"` + token + `"`
+	ts.postOp("fail", `{`+holder+`,"errorCode":"declined","response":{"why":"no funds"}}`).wantStatus(200)
+	resp := ts.postOp("commit", `{`+holder+`}`).wantProblem(409, idem.CodeAlreadySettled)
+	if m := members(resp); m != "attempt createdAt errorCode expiresAt response settledAt status version" {
+		t.Errorf("record in an already-settled problem has %q, want %q",
+			m, "attempt createdAt errorCode expiresAt response settledAt status version")
+	}
+	if resp.stringAt("record", "errorCode") != "declined" || resp.stringAt("record", "response", "why") != "no funds" {
+		t.Errorf("the already-settled problem lacks the recorded errorCode or response: %s", resp.raw)
+	}
+
+	// A conflict reveals nothing about the outcome of the other request (B53).
+	resp = ts.postOp("reserve", `{"key":"shown-key-0001","request":{"other":1}}`).wantProblem(422, idem.CodeKeyConflict)
+	if resp.valueAt("record") != nil || strings.Contains(resp.raw, "declined") || strings.Contains(resp.raw, "failed") {
+		t.Errorf("a conflict reveals the outcome of the other request: %s", resp.raw)
+	}
+	resp = ts.postOp("reserve", `{"key":"shown-key-0001","attemptId":"`+attemptB+`"}`).wantStatus(200)
+	if resp.stringAt("record", "errorCode") != "declined" {
+		t.Errorf("replay of a failure = %s, want the errorCode declined", resp.raw)
+	}
+
+	// After the ttl the response is no longer shown, whether or not a sweep has run.
+	ts.node.advanceClock(24 * time.Hour)
+	for name, resp := range map[string]*testResponse{
+		"record":          ts.request("GET", "/v1/namespaces/default/records/shown-key-0001", "").wantStatus(200),
+		"repeated fail":   ts.postOp("fail", `{`+holder+`,"errorCode":"declined","response":{"why":"no funds"}}`).wantStatus(200),
+		"already settled": ts.postOp("commit", `{`+holder+`}`).wantProblem(409, idem.CodeAlreadySettled),
+	} {
+		if strings.Contains(resp.raw, "no funds") || !strings.Contains(resp.raw, `"expired"`) {
+			t.Errorf("%s after the ttl = %s, want expired, without the response", name, resp.raw)
+		}
+	}
+}
+
+// TestSafeNewKeyIsProved checks that safeNewKey is false for a key that can still start
+// or may have run. A caller that then takes a new key may execute twice.
+func TestSafeNewKeyIsProved(t *testing.T) {
+	t.Parallel()
+	ts := startTestServer(t)
+	// Created 25 h ahead of log time: refused today, granted tomorrow.
+	ms := time.Date(2026, 11, 30, 10, 0, 0, 0, time.UTC).Add(25 * time.Hour).UnixMilli()
+	ahead := fmt.Sprintf("%08x-%04x-7000-8000-000000000001", ms>>16, ms&0xffff)
+	resp := ts.postOp("reserve", `{"key":"`+ahead+`"}`).wantProblem(400, idem.CodeKeyInvalid).wantDetail("creation time is ahead")
+	if resp.valueAt("safeNewKey") != false {
+		t.Errorf("reserve of a key that can be granted tomorrow = %s, want safeNewKey false", resp.raw)
+	}
+	// Cancelled after an attempt released its claim: the holder may have executed it.
+	token := ts.reserveKey("given-back-0001", attemptA)
+	ts.postOp("release", `{"key":"given-back-0001","token":"`+token+`"}`).wantStatus(200)
+	ts.postOp("cancel", `{"key":"given-back-0001","reason":"r"}`).wantStatus(200)
+	resp = ts.postOp("reserve", `{"key":"given-back-0001"}`).wantProblem(409, idem.CodeCancelled)
+	if resp.valueAt("safeNewKey") != false || strings.Contains(resp.stringAt("detail"), "before it could start") {
+		t.Errorf("reserve of a key cancelled after a claim = %s, want safeNewKey false and no promise that it never ran", resp.raw)
+	}
+	// Cancelled before any claim: certainly never executed.
+	ts.postOp("cancel", `{"key":"never-claimed-1","reason":"r"}`).wantStatus(200)
+	if resp = ts.postOp("reserve", `{"key":"never-claimed-1"}`).wantProblem(409, idem.CodeCancelled); resp.valueAt("safeNewKey") != true {
+		t.Errorf("reserve of a key cancelled before any claim = %s, want safeNewKey true", resp.raw)
+	}
 }

@@ -4,17 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/go-json-experiment/json"
-
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/errcode"
 )
-
-func marshalToString(v any) (string, error) {
-	b, err := json.Marshal(v)
-	return string(b), err
-}
 
 // nodeErrorCodes are those that a node sends.
 var nodeErrorCodes = func() map[idem.Code]*errcode.NodeResponse {

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
@@ -13,253 +14,19 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/httpapi/plainhttp"
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/encryption"
+	"github.com/onced/onced/internal/events"
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/lab/openapitest"
 )
-
-// fakeNode is a cluster of one node without a log: a state machine, a clock that the
-// test moves, and faults that the test sets.
-type fakeNode struct {
-	mu              sync.Mutex // guards everything below
-	machine         *fsm.Machine
-	clock           fsm.Time
-	changed         chan struct{} // closed each time something is applied
-	err             error         // returned by Propose and Read instead of a result
-	panics          bool
-	leader          string
-	checks          []idem.Check
-	decided         []*fsm.Command
-	waits           []time.Duration
-	timesToDeadline []time.Duration // time until the deadline when Propose was called
-	reads           []fsm.ReadOptions
-	ctxErrs         []error       // errors of the contexts when Propose returned
-	blockProposals  chan struct{} // Propose waits until it is closed, or until its context ends
-	noWait          bool          // duplicates do not wait
-	mutateDecision  func(*fsm.Decision)
-	state           *viewCountingEngine
-	upgrade         idem.Upgrade
-	otherNodes      []idem.NodeStatus
-	onApplied       func(*fsm.Machine, uint64, *fsm.Entry, []fsm.Result)
-}
-
-var testStartTime = fsm.TimeOf(time.Date(2026, 11, 30, 10, 0, 0, 0, time.UTC))
-
-// viewCountingEngine counts the views that have not been released. On a disk, such a view keeps all of its
-// data from being deleted.
-type viewCountingEngine struct {
-	fsm.Engine
-	openViews atomic.Int64
-	scans     atomic.Int64 // scans of the live state instead of a view
-}
-
-func (e *viewCountingEngine) Scan(span fsm.Span, visit func(key, value []byte) bool) {
-	e.scans.Add(1)
-	e.Engine.Scan(span, visit)
-}
-
-func (e *viewCountingEngine) Freeze() fsm.Frozen {
-	e.openViews.Add(1)
-	return &countedView{e.Engine.Freeze(), e}
-}
-
-type countedView struct {
-	fsm.Frozen
-	engine *viewCountingEngine
-}
-
-func (v *countedView) Release() {
-	v.engine.openViews.Add(-1)
-	v.Frozen.Release()
-}
-
-func newFakeNode() *fakeNode {
-	state := &viewCountingEngine{Engine: fsm.NewMemory()}
-	return &fakeNode{
-		upgrade: idem.Upgrade{Active: 1, Possible: 1},
-		machine: fsm.New(state), state: state, clock: testStartTime, leader: "n1", changed: make(chan struct{}),
-		checks: []idem.Check{{Name: "leader", OK: true, Detail: "n1"}, {Name: "caught-up", OK: true}},
-	}
-}
-
-func (n *fakeNode) ID() string { return "n1" }
-
-func (n *fakeNode) Generation() uint64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.machine.Generation()
-}
-
-func (n *fakeNode) Leader() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.leader
-}
-
-func (n *fakeNode) MembersTag() string { return "3f5a01bc" }
-
-func (n *fakeNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	waitTimer := time.NewTimer(wait)
-	defer waitTimer.Stop()
-
-	n.mu.Lock()
-	n.waits = append(n.waits, wait)
-	deadline, _ := ctx.Deadline()
-	n.timesToDeadline = append(n.timesToDeadline, time.Until(deadline))
-	hold := n.blockProposals
-	if n.noWait {
-		wait = 0
-	}
-	n.mu.Unlock()
-
-	if hold != nil {
-		select {
-		case <-hold:
-		case <-ctx.Done():
-		}
-	}
-
-	for {
-		d, changed, err := n.applyCommands(ctx, cmds)
-		if err != nil || wait == 0 || d.Results[0].Code != idem.CodeInFlight {
-			return d, err
-		}
-		select {
-		case <-changed:
-		case <-waitTimer.C:
-			return d, nil
-		case <-ctx.Done():
-			return d, nil
-		}
-	}
-}
-
-func (n *fakeNode) applyCommands(ctx context.Context, cmds []*fsm.Command) (*fsm.Decision, chan struct{}, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.ctxErrs = append(n.ctxErrs, ctx.Err())
-	n.panicIfAsked()
-	if n.err != nil {
-		return nil, nil, n.err
-	}
-	n.decided = append(n.decided, cmds...)
-	index := n.machine.Index() + 1
-	entry := &fsm.Entry{TimeUs: int64(n.clock), LeaseTimeUs: int64(n.clock), Commands: cmds}
-	results := n.machine.Apply(index, entry)
-	if n.onApplied != nil {
-		n.onApplied(n.machine, index, entry, results)
-	}
-	close(n.changed)
-	n.changed = make(chan struct{})
-	d := &fsm.Decision{Index: index, Time: n.machine.Now(), Lease: n.machine.Moment().Lease, Results: results}
-	if n.mutateDecision != nil {
-		n.mutateDecision(d)
-	}
-	return d, n.changed, nil
-}
-
-func (n *fakeNode) Read(_ context.Context, o fsm.ReadOptions, f func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.reads = append(n.reads, o)
-	n.panicIfAsked()
-	if n.err != nil {
-		return 0, 0, n.err
-	}
-	f(n.machine, n.currentMoment())
-	return n.machine.Index(), n.clock, nil
-}
-
-// currentMoment must be called with mu held.
-func (n *fakeNode) currentMoment() fsm.Moment {
-	return fsm.Moment{Time: n.clock, Lease: fsm.LeaseTime(n.clock)}
-}
-
-func (n *fakeNode) View() *fsm.View {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.machine.View()
-}
-
-// panicIfAsked must be called with mu held.
-func (n *fakeNode) panicIfAsked() {
-	if n.panics {
-		panic("a secret of the inside")
-	}
-}
-
-func (n *fakeNode) MoveLeader(context.Context, string) error { return n.err }
-
-func (n *fakeNode) Ready() []idem.Check {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.panicIfAsked()
-	return slices.Clone(n.checks)
-}
-
-func (n *fakeNode) Status(context.Context) idem.ClusterStatus {
-	n.withLock(n.panicIfAsked)
-	leader := n.Leader()
-	s := idem.ClusterStatus{
-		ClusterID: "c1", Leader: &leader, Term: 2, Quorum: idem.Quorum{Voters: 1, Reachable: 1, Needed: 1},
-		Upgrade: n.upgrade,
-		Nodes:   []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://127.0.0.1:4747", PeerAddress: "127.0.0.1:4748", Role: "leader", Voter: true}},
-	}
-	n.withLock(func() {
-		if current := n.machine.CurrentEncryptionKey(); current != 0 {
-			id := encryption.ID(current).String()
-			s.Encryption = &idem.Encryption{CurrentKey: id, Keys: []idem.EncryptionKey{{ID: id}}}
-		}
-	})
-	s.Nodes = append(s.Nodes, n.otherNodes...)
-	if leader == "" {
-		s.Leader, s.Nodes = nil, nil
-	}
-	return s
-}
-
-func (n *fakeNode) Sizes() (int64, int64) { return 4096, 1024 }
-
-// advanceClock moves log time forward.
-func (n *fakeNode) advanceClock(d time.Duration) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.clock = n.clock.Add(d)
-}
-
-func (n *fakeNode) withLock(f func()) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	f()
-}
-
-// stateSummary covers everything that is stored except the index, because each decision,
-// including a refusal, has its own index.
-func (n *fakeNode) stateSummary() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	var b strings.Builder
-	view := n.machine.View()
-	defer view.Release()
-	namespaces, _ := view.Namespaces("", 100_000)
-	for _, ns := range namespaces {
-		b.WriteString(ns.Name + strconv.FormatUint(ns.Version, 10) + ";")
-		recs, _ := view.Records(ns.Name, fsm.ListOptions{Limit: 100_000}, n.currentMoment())
-		for _, r := range recs {
-			b.WriteString(r.Key + r.Status.String() + strconv.FormatUint(r.Version, 10) + string(r.Response) + ";")
-		}
-	}
-	return b.String()
-}
 
 // testServer is a running HTTP server and its node.
 type testServer struct {
@@ -589,20 +356,76 @@ const (
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
-// localReplayNode replays settled keys from memory, as a real node does.
-type localReplayNode struct{ *fakeNode }
+func itoa(n uint64) string { return strconv.FormatUint(n, 10) }
 
-func (n *localReplayNode) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	if len(cmds) == 1 {
-		n.mu.Lock()
-		res, ok := n.machine.Replay(cmds[0], n.clock)
-		index := n.machine.Index()
-		n.mu.Unlock()
-		if ok {
-			return &fsm.Decision{Index: index, Time: n.clock, Results: []fsm.Result{res}, Local: true}, nil
+func waitFor(t testing.TB, what string, cond func() bool) {
+	t.Helper()
+	patience, cancel := nodetest.Patient(context.Background(), 10*time.Second)
+	defer cancel()
+	for !cond() {
+		if patience.Err() != nil {
+			t.Fatalf("timed out after 10 s waiting for %s", what)
 		}
+		timer := time.NewTimer(time.Millisecond)
+		<-timer.C
 	}
-	return n.fakeNode.Propose(ctx, cmds, wait)
 }
 
-func itoa(n uint64) string { return strconv.FormatUint(n, 10) }
+func readResponse(t testing.TB, conn net.Conn) *http.Response {
+	t.Helper()
+	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return res
+}
+
+func decodeResponseAs[T any](t *testing.T, resp *testResponse) (v T) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(resp.raw), &v); err != nil {
+		t.Fatalf("%s: decoding the response as %T: %v: %s", resp.request, v, err, resp.raw)
+	}
+	return v
+}
+
+func startServerAtLatestLevel(t *testing.T) *testServer {
+	ts := startTestServer(t)
+	if _, err := ts.node.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}, 0); err != nil {
+		t.Fatal(err)
+	}
+	return ts
+}
+
+// startServerWithEventLog returns a server whose node reports the events that it applies.
+func startServerWithEventLog(t *testing.T) (*testServer, *events.Log) {
+	t.Helper()
+	log := events.New()
+	ts := startTestServer(t, func(o *Options) { o.Events = log })
+	ts.node.onApplied = log.Applied
+	return ts, log
+}
+
+func marshalToString(v any) (string, error) {
+	b, err := json.Marshal(v)
+	return string(b), err
+}
+
+// pipeListener accepts the connections that are put into it, until it is closed.
+type pipeListener struct {
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.conns:
+		return c, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *pipeListener) Close() error { l.once.Do(func() { close(l.closed) }); return nil }
+
+func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
