@@ -17,9 +17,9 @@ func TestCommandsKeepToTheirCluster(t *testing.T) {
 	}
 	t.Parallel()
 
-	kept, _ := startDev(t, "--nodes", "1", "--port", strconv.Itoa(freeBlock(t, 1)), "--data-dir", filepath.Join(t.TempDir(), "data"))
-	other, _ := startDev(t, "--nodes", "1", "--port", strconv.Itoa(freeBlock(t, 1)))
-	runCommand(t, nil, "", "status", "--endpoints", other[0]).endsWith(t, exitOK, "Lineage: dev\nCluster id: ")
+	kept, _ := startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)), "--data-dir", filepath.Join(t.TempDir(), "data"))
+	other, _ := startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
+	runCommand(t, nil, "", "status", "--endpoints", other[0]).assertExit(t, exitOK, "Lineage: dev\nCluster id: ")
 	found := regexp.MustCompile(`Lineage: ([0-9a-f]{32})\n`).FindStringSubmatch(runCommand(t, nil, "", "status", "--endpoints", kept[0]).stdout)
 	if found == nil {
 		t.Fatal("the status of a cluster on disk has no lineage")
@@ -31,12 +31,12 @@ func TestCommandsKeepToTheirCluster(t *testing.T) {
 		"bench lifecycle --for 10ms --warmup 0s": exitUnavailable,
 	} {
 		got := runCommand(t, env, "", strings.Fields(line)...)
-		if got.endsWith(t, code, "another cluster", found[1]); got.stdout != "" {
+		if got.assertExit(t, code, "another cluster", found[1]); got.stdout != "" {
 			t.Errorf("%s in a cluster of another lineage: %+v, want nothing on stdout", line, got)
 		}
 	}
 
-	var refused ran
+	var refused commandResult
 	for timeout := range nodetest.GrowingTimeouts(500 * time.Millisecond) { // exec looks for its cluster until then
 		refused = runCommand(t, env, "", "exec", "--key", "order-0001", "--timeout", timeout.String(), "--", "echo", "ran")
 		if refused.code != exitExecFailed || refused.stdout != "" {
@@ -46,12 +46,12 @@ func TestCommandsKeepToTheirCluster(t *testing.T) {
 			break
 		}
 	}
-	refused.endsWith(t, exitExecFailed, "another cluster", found[1])
+	refused.assertExit(t, exitExecFailed, "another cluster", found[1])
 
-	runCommand(t, env, "", "key", "get", "order-0001", "--lineage", "any").endsWith(t, exitNotFound, "idempotency_not_found")
-	runCommand(t, env, "", "exec", "--key", "order-0001", "--endpoints", other[0]+","+kept[0], "--", "echo", "ran").endsWith(t, exitOK, "ran")
-	runCommand(t, env, "", "key", "get", "order-0001", "--endpoints", other[0]+","+kept[0]).endsWith(t, exitOK, "committed")
-	runCommand(t, env, "", "status", "--lineage", "two words").endsWith(t, exitUsage, "onced status shows")
+	runCommand(t, env, "", "key", "get", "order-0001", "--lineage", "any").assertExit(t, exitNotFound, "idempotency_not_found")
+	runCommand(t, env, "", "exec", "--key", "order-0001", "--endpoints", other[0]+","+kept[0], "--", "echo", "ran").assertExit(t, exitOK, "ran")
+	runCommand(t, env, "", "key", "get", "order-0001", "--endpoints", other[0]+","+kept[0]).assertExit(t, exitOK, "committed")
+	runCommand(t, env, "", "status", "--lineage", "two words").assertExit(t, exitUsage, "onced status shows")
 }
 
 func TestAnEmptyEndpointsFlagIsRefused(t *testing.T) {

@@ -110,7 +110,7 @@ func TestResponsesWithoutHeaders(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	endpoints, _ := startDev(t, "--nodes", "1", "--port", strconv.Itoa(freeBlock(t, 1)))
+	endpoints, _ := startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
 	node, _ := url.Parse(endpoints[0])
 	pass := httputil.NewSingleHostReverseProxy(node)
 	pass.ModifyResponse = func(r *http.Response) error { r.Header.Del("Onced-Node"); return nil }

@@ -21,24 +21,24 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// auditedCluster is a cluster in memory with an id.
-type auditedCluster struct {
+// clusterWithID is a cluster in memory with an id.
+type clusterWithID struct {
 	*oncedtest.Cluster
 	id, lineage string
 }
 
-// auditedNode serves a cluster that a test can replace, as a restore does.
-type auditedNode struct {
+// auditTrailNode serves a cluster that a test can replace, as a restore does.
+type auditTrailNode struct {
 	t          *testing.T
 	url        string
 	cursorFile string
-	cluster    atomic.Pointer[auditedCluster]
+	cluster    atomic.Pointer[clusterWithID]
 	scoped     atomic.Bool // the caller is no admin of all namespaces
 }
 
-// newAuditedNode starts a node of the cluster "first". The pages of an older node name no cluster.
-func newAuditedNode(t *testing.T, older bool) *auditedNode {
-	n := &auditedNode{t: t, cursorFile: filepath.Join(t.TempDir(), "audit.cursor")}
+// newAuditTrailNode starts a node of the cluster "first". The pages of an older node name no cluster.
+func newAuditTrailNode(t *testing.T, older bool) *auditTrailNode {
+	n := &auditTrailNode{t: t, cursorFile: filepath.Join(t.TempDir(), "audit.cursor")}
 	n.replaceCluster("first", "first")
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		cluster, response := n.cluster.Load(), httptest.NewRecorder()
@@ -61,30 +61,30 @@ func newAuditedNode(t *testing.T, older bool) *auditedNode {
 	return n
 }
 
-func (n *auditedNode) replaceCluster(id, lineage string) {
-	n.cluster.Store(&auditedCluster{oncedtest.New(n.t), id, lineage})
+func (n *auditTrailNode) replaceCluster(id, lineage string) {
+	n.cluster.Store(&clusterWithID{oncedtest.New(n.t), id, lineage})
 }
 
-// cancel makes count entries, and returns them as exportedEntries does.
-func (n *auditedNode) cancel(prefix string, count int) (entries []string) {
+// cancelKeys makes count entries, and returns them as parseExportedEntries does.
+func (n *auditTrailNode) cancelKeys(prefix string, count int) (entries []string) {
 	cluster := n.cluster.Load()
 	for i := range count {
 		key := fmt.Sprintf("%s-%06d", prefix, i)
-		callCluster(n.t, cluster.Cluster, "cancel", `{"key":"`+key+`","reason":"r"}`)
+		postToCluster(n.t, cluster.Cluster, "cancel", `{"key":"`+key+`","reason":"r"}`)
 		entries = append(entries, cluster.id+" "+key)
 	}
 	return entries
 }
 
-func (n *auditedNode) exportArgs(more ...string) []string {
+func (n *auditTrailNode) exportArgs(more ...string) []string {
 	return append([]string{"audit", "--cursor-file", n.cursorFile, "-o", "json", "--endpoints", n.url}, more...)
 }
 
-// exports checks that one run prints exactly these entries, and this warning or none.
-func (n *auditedNode) exports(want []string, warning string, flags ...string) {
+// assertExports checks that one run prints exactly these entries, and this warning or none.
+func (n *auditTrailNode) assertExports(want []string, warning string, flags ...string) {
 	n.t.Helper()
 	got := runCommand(n.t, nil, "", n.exportArgs(flags...)...)
-	if entries := exportedEntries(n.t, got.stdout); got.code != exitOK || !slices.Equal(entries, want) {
+	if entries := parseExportedEntries(n.t, got.stdout); got.code != exitOK || !slices.Equal(entries, want) {
 		n.t.Fatalf("audit export: exit code %d with %d entries, want 0 with %d: %s\ngot  %.300q\nwant %.300q",
 			got.code, len(entries), len(want), got.stderr, fmt.Sprint(entries), fmt.Sprint(want))
 	}
@@ -93,8 +93,8 @@ func (n *auditedNode) exports(want []string, warning string, flags ...string) {
 	}
 }
 
-// exportedEntries returns the cluster and the key of each cancellation in JSON lines.
-func exportedEntries(t *testing.T, lines string) (entries []string) {
+// parseExportedEntries returns the cluster and the key of each cancellation in JSON lines.
+func parseExportedEntries(t *testing.T, lines string) (entries []string) {
 	t.Helper()
 	for line := range strings.Lines(lines) {
 		var e struct {
@@ -112,36 +112,36 @@ func exportedEntries(t *testing.T, lines string) (entries []string) {
 	return entries
 }
 
-func withBothNodeVersions(t *testing.T, test func(t *testing.T, n *auditedNode)) {
+func withBothNodeVersions(t *testing.T, test func(t *testing.T, n *auditTrailNode)) {
 	t.Parallel()
 	for name, older := range map[string]bool{"current": false, "0.5.0": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(t, newAuditedNode(t, older))
+			test(t, newAuditTrailNode(t, older))
 		})
 	}
 }
 
 func TestAuditExportGoesOnFromItsCursor(t *testing.T) {
-	withBothNodeVersions(t, func(_ *testing.T, n *auditedNode) {
-		n.exports(nil, "")
-		n.exports(n.cancel("before", maxPageSize+20), "")
-		n.exports(nil, "")
-		n.exports(n.cancel("after", 120), "")
-		n.exports(n.cancel("filtered", 3)[1:2], "", "--key", "filtered-000001")
-		n.exports(n.cancel("last", 1), "")
+	withBothNodeVersions(t, func(_ *testing.T, n *auditTrailNode) {
+		n.assertExports(nil, "")
+		n.assertExports(n.cancelKeys("before", maxPageSize+20), "")
+		n.assertExports(nil, "")
+		n.assertExports(n.cancelKeys("after", 120), "")
+		n.assertExports(n.cancelKeys("filtered", 3)[1:2], "", "--key", "filtered-000001")
+		n.assertExports(n.cancelKeys("last", 1), "")
 	})
 }
 
 func TestAuditExportStartsOverInAnotherCluster(t *testing.T) {
-	withBothNodeVersions(t, func(_ *testing.T, n *auditedNode) {
-		n.exports(n.cancel("before", 5), "")
+	withBothNodeVersions(t, func(_ *testing.T, n *auditTrailNode) {
+		n.assertExports(n.cancelKeys("before", 5), "")
 		// The backup had all that was exported, so only the id tells the two apart.
-		n.cluster.Store(&auditedCluster{n.cluster.Load().Cluster, "second", "first"})
-		n.exports(append(n.cancel("before", 5), n.cancel("after", 1)...), "the cursor is of cluster first, and this is cluster second")
+		n.cluster.Store(&clusterWithID{n.cluster.Load().Cluster, "second", "first"})
+		n.assertExports(append(n.cancelKeys("before", 5), n.cancelKeys("after", 1)...), "the cursor is of cluster first, and this is cluster second")
 		n.replaceCluster("third", "first")
-		n.exports(n.cancel("third", 2), "may have missed")
-		n.exports(nil, "")
+		n.assertExports(n.cancelKeys("third", 2), "may have missed")
+		n.assertExports(nil, "")
 	})
 }
 
@@ -149,27 +149,27 @@ func TestAuditExportStartsOverInAnotherCluster(t *testing.T) {
 func TestAuditExportStartsOverInAnOldCopy(t *testing.T) {
 	t.Parallel()
 	for _, count := range []int{2, 5, 9} {
-		n := newAuditedNode(t, false)
-		n.exports(n.cancel("before", 5), "")
+		n := newAuditTrailNode(t, false)
+		n.assertExports(n.cancelKeys("before", 5), "")
 		n.replaceCluster("first", "first")
 		n.cluster.Load().Advance(time.Minute)
-		n.exports(n.cancel("after", count), "no longer has entry")
+		n.assertExports(n.cancelKeys("after", count), "no longer has entry")
 	}
 }
 
 func TestAuditExportWarnsOfDroppedEntries(t *testing.T) {
-	withBothNodeVersions(t, func(_ *testing.T, n *auditedNode) {
+	withBothNodeVersions(t, func(_ *testing.T, n *auditTrailNode) {
 		const tooLong = 91 * 24 * time.Hour
-		n.exports(n.cancel("exported", 2), "")
+		n.assertExports(n.cancelKeys("exported", 2), "")
 		n.cluster.Load().Advance(tooLong)
-		n.exports(n.cancel("dropped-late", 1), "")
-		n.cancel("missed", 3)
+		n.assertExports(n.cancelKeys("dropped-late", 1), "")
+		n.cancelKeys("missed", 3)
 		n.cluster.Load().Advance(tooLong)
-		n.exports(n.cancel("kept", 2), "may have missed 3 entries: cluster first")
+		n.assertExports(n.cancelKeys("kept", 2), "may have missed 3 entries: cluster first")
 		n.scoped.Store(true)
-		n.cancel("hidden", 1)
+		n.cancelKeys("hidden", 1)
 		n.cluster.Load().Advance(tooLong)
-		n.exports(n.cancel("seen", 1), "sees only the entries of its namespaces")
+		n.assertExports(n.cancelKeys("seen", 1), "sees only the entries of its namespaces")
 	})
 }
 
@@ -178,8 +178,8 @@ func TestAuditFollowsIntoAnotherCluster(t *testing.T) {
 		t.Skip("slow")
 	}
 
-	withBothNodeVersions(t, func(t *testing.T, n *auditedNode) {
-		want := n.cancel("before", 5)[3:]
+	withBothNodeVersions(t, func(t *testing.T, n *auditTrailNode) {
+		want := n.cancelKeys("before", 5)[3:]
 		ctx, interrupt := context.WithCancel(t.Context())
 		var stdout, stderr syncBuffer
 		code := make(chan int)
@@ -188,17 +188,17 @@ func TestAuditFollowsIntoAnotherCluster(t *testing.T) {
 		}()
 
 		isShown := func() error {
-			if got := exportedEntries(t, stdout.String()); !slices.Equal(got, want) {
+			if got := parseExportedEntries(t, stdout.String()); !slices.Equal(got, want) {
 				return fmt.Errorf("shown are %v, want %v; %s", got, want, stderr.String())
 			}
 			return nil
 		}
-		eventually(t, "audit --follow prints the last two entries", isShown)
+		waitUntilNoError(t, "audit --follow prints the last two entries", isShown)
 
 		for _, next := range []struct{ id, lineage string }{{"restored", "first"}, {"new", "new"}} {
 			n.replaceCluster(next.id, next.lineage)
-			want = append(want, n.cancel(next.id, 2)...)
-			eventually(t, "audit --follow prints the entries of cluster "+next.id, isShown)
+			want = append(want, n.cancelKeys(next.id, 2)...)
+			waitUntilNoError(t, "audit --follow prints the entries of cluster "+next.id, isShown)
 		}
 
 		interrupt()
@@ -223,8 +223,8 @@ func (o *failingOutput) Write(b []byte) (int, error) {
 
 func TestAuditExportMovesItsCursorOnlyAfterTheOutput(t *testing.T) {
 	t.Parallel()
-	n := newAuditedNode(t, false)
-	want := n.cancel("order", 5)
+	n := newAuditTrailNode(t, false)
+	want := n.cancelKeys("order", 5)
 	for _, cause := range []error{syscall.ENOSPC, syscall.EPIPE} {
 		var stderr syncBuffer
 		if code := (&app{stdout: &failingOutput{3, cause}, stderr: &stderr}).run(t.Context(), n.exportArgs()...); code != exitOutput {
@@ -232,11 +232,11 @@ func TestAuditExportMovesItsCursorOnlyAfterTheOutput(t *testing.T) {
 				cause, code, exitOutput, stderr.String())
 		}
 	}
-	n.exports(want, "")
+	n.assertExports(want, "")
 }
 
 // exportToFile runs an export as the shell does with >>path.
-func (n *auditedNode) exportToFile(path string) (code int, content string) {
+func (n *auditTrailNode) exportToFile(path string) (code int, content string) {
 	n.t.Helper()
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
@@ -253,7 +253,7 @@ func TestAuditExportEndsATornLine(t *testing.T) {
 	if _, err := os.Stat("/proc/self/fd"); err != nil {
 		t.Skip("only Linux can open the standard output again to read it")
 	}
-	n := newAuditedNode(t, false)
+	n := newAuditTrailNode(t, false)
 	const torn = `{"sequence":1,"ti`
 	path := filepath.Join(t.TempDir(), "audit.jsonl")
 	if err := os.WriteFile(path, []byte(torn), 0o600); err != nil {
@@ -261,9 +261,9 @@ func TestAuditExportEndsATornLine(t *testing.T) {
 	}
 	var want []string
 	for _, prefix := range []string{"first", "second"} {
-		want = append(want, n.cancel(prefix, 2)...)
+		want = append(want, n.cancelKeys(prefix, 2)...)
 		code, content := n.exportToFile(path)
-		if rest, found := strings.CutPrefix(content, torn+"\n"); code != exitOK || !found || !slices.Equal(exportedEntries(t, rest), want) {
+		if rest, found := strings.CutPrefix(content, torn+"\n"); code != exitOK || !found || !slices.Equal(parseExportedEntries(t, rest), want) {
 			t.Fatalf("audit export after a torn line: exit code %d, want 0 and each entry on a new line:\n%s",
 				code, content)
 		}
@@ -282,8 +282,8 @@ func createOutputFile(t *testing.T, flags int) *os.File {
 
 func TestAuditFollowEndsWhenItsFileIsRemoved(t *testing.T) {
 	t.Parallel()
-	n, file := newAuditedNode(t, false), createOutputFile(t, os.O_TRUNC)
-	n.cancel("before", 2)
+	n, file := newAuditTrailNode(t, false), createOutputFile(t, os.O_TRUNC)
+	n.cancelKeys("before", 2)
 	var stderr syncBuffer
 	code := make(chan int, 1)
 	go func() { code <- (&app{stdout: file, stderr: &stderr}).run(t.Context(), n.exportArgs("--follow")...) }()
@@ -296,7 +296,7 @@ func TestAuditFollowEndsWhenItsFileIsRemoved(t *testing.T) {
 	if err := os.Remove(file.Name()); err != nil {
 		t.Fatal(err)
 	}
-	want := n.cancel("after", 3)
+	want := n.cancelKeys("after", 3)
 	nodetest.Eventually(t, "the export ends", func() bool {
 		if cursor, _ := readAuditCursor(n.cursorFile); cursor != before {
 			t.Fatalf("the cursor is %+v, want still %+v", cursor, before)
@@ -307,12 +307,12 @@ func TestAuditFollowEndsWhenItsFileIsRemoved(t *testing.T) {
 	if got := nodetest.Receive(t, code); got != exitOutput || !strings.Contains(stderr.String(), "was removed") {
 		t.Errorf("exit code %d with %q, want %d with the cause", got, stderr.String(), exitOutput)
 	}
-	n.exports(want, "")
+	n.assertExports(want, "")
 }
 
 func TestAuditExportTellsARemovedLogFromATemporaryFile(t *testing.T) {
 	t.Parallel()
-	n := newAuditedNode(t, false)
+	n := newAuditTrailNode(t, false)
 	exportToRemovedFile := func(flags, want int) {
 		t.Helper()
 		file := createOutputFile(t, flags)
@@ -324,24 +324,24 @@ func TestAuditExportTellsARemovedLogFromATemporaryFile(t *testing.T) {
 		}
 	}
 
-	n.cancel("collected", 2)
+	n.cancelKeys("collected", 2)
 	exportToRemovedFile(os.O_EXCL, exitOK)
 
-	want := n.cancel("logged", 2)
+	want := n.cancelKeys("logged", 2)
 	exportToRemovedFile(os.O_APPEND, exitOutput)
-	n.exports(want, "")
+	n.assertExports(want, "")
 }
 
 func TestAuditCursorFile(t *testing.T) {
 	t.Parallel()
-	n := newAuditedNode(t, false)
-	all := n.cancel("order", 2)
+	n := newAuditTrailNode(t, false)
+	all := n.cancelKeys("order", 2)
 	if code, content := n.exportToFile(n.cursorFile); code != exitUsage || content != "" {
 		t.Errorf("audit export into its own cursor file: exit code %d, wrote %q; want 2 and nothing written",
 			code, content)
 	}
 
-	n.exports(all, "") // the file is empty
+	n.assertExports(all, "") // the file is empty
 	saved, _ := os.ReadFile(n.cursorFile)
 	write := func(text string) {
 		if err := os.WriteFile(n.cursorFile, []byte(text), 0o600); err != nil {
@@ -349,7 +349,7 @@ func TestAuditCursorFile(t *testing.T) {
 		}
 	}
 	write("\ufeff" + strings.ReplaceAll(string(saved), "\n", "\r\n\r\n"))
-	n.exports(nil, "")
+	n.assertExports(nil, "")
 
 	for _, other := range []string{"17", "{}", string(saved[:20]), `{"sequence":2,"time":"t","action":"cancel","clusterId":"first"}`} {
 		write(other)

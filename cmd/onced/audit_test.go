@@ -29,7 +29,7 @@ func TestAuditFollows(t *testing.T) {
 	defer node.Close()
 	cancel := func(keys ...string) {
 		for _, key := range keys {
-			callCluster(t, cluster, "cancel", `{"key":"`+key+`","reason":"r"}`)
+			postToCluster(t, cluster, "cancel", `{"key":"`+key+`","reason":"r"}`)
 		}
 	}
 	cancel("order-0001", "order-0002", "order-0003")
@@ -54,11 +54,11 @@ func TestAuditFollows(t *testing.T) {
 		}
 	}
 
-	eventually(t, "audit --follow prints the last two entries", shown("order-0002", "order-0003"))
+	waitUntilNoError(t, "audit --follow prints the last two entries", shown("order-0002", "order-0003"))
 	cancel("order-0004")
-	eventually(t, "audit --follow prints a new entry", shown("order-0002", "order-0003", "order-0004"))
+	waitUntilNoError(t, "audit --follow prints a new entry", shown("order-0002", "order-0003", "order-0004"))
 	cancel("order-0005", "order-0006")
-	eventually(t, "audit --follow prints two more entries",
+	waitUntilNoError(t, "audit --follow prints two more entries",
 		shown("order-0002", "order-0003", "order-0004", "order-0005", "order-0006"))
 
 	interrupt()
@@ -69,8 +69,8 @@ func TestAuditFollows(t *testing.T) {
 
 func TestAuditSaysWhenThereAreMore(t *testing.T) {
 	t.Parallel()
-	n := newAuditedNode(t, true)
-	n.cancel("order", maxPageSize+1)
+	n := newAuditTrailNode(t, true)
+	n.cancelKeys("order", maxPageSize+1)
 	for flags, want := range map[string]int{"": 50, "--limit 1000": 1000, "--limit 1001": 1001, "--all": 1001} {
 		for _, format := range []string{"text", "json"} {
 			got := runCommand(t, nil, "", strings.Fields("audit --action cancel --endpoints "+n.url+" -o "+format+" "+flags)...)
@@ -143,7 +143,7 @@ func TestParseSince(t *testing.T) {
 
 func TestAuditRefusesAnUnknownAction(t *testing.T) {
 	t.Parallel()
-	n := newAuditedNode(t, false)
+	n := newAuditTrailNode(t, false)
 	for action, meant := range map[string]string{
 		"resolved": "resolve", "delete": "namespace.delete", "Redact": "redact",
 		"token.revoke": "token.rm", "revoke": "token.rm", "token-create": "token.add", "node.rm": "node.remove",
@@ -160,7 +160,7 @@ func TestAuditRefusesAnUnknownAction(t *testing.T) {
 
 func TestAuditSaysThatANamespaceDoesNotExist(t *testing.T) {
 	t.Parallel()
-	n := newAuditedNode(t, false)
+	n := newAuditTrailNode(t, false)
 	run := func(command string) (stdout, stderr string) {
 		t.Helper()
 		got := runCommand(t, nil, "", strings.Fields(command+" --endpoints "+n.url)...)

@@ -14,7 +14,7 @@ func TestAnEmptyArgumentOrACarriageReturnIsNamed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	saved := filepath.Join(dir, "named\r") // a file that has such a name still opens
-	noError(t, os.WriteFile(saved, []byte(settledBackup(t, time.Now())), 0o600))
+	requireNoError(t, os.WriteFile(saved, []byte(backupWithCommittedKey(t, time.Now())), 0o600))
 	restore := []string{"backup", "restore", "--data-dir", filepath.Join(dir, "data")}
 	for arg, want := range map[string]string{
 		"":                     "is empty",

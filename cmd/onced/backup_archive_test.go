@@ -32,13 +32,13 @@ import (
 // archivingNode is a cluster of one that writes to an archive.
 type archivingNode struct {
 	*cluster.Node
-	t    *testing.T
-	id   string // of its cluster
-	stop func()
+	t         *testing.T
+	clusterID string // of its cluster
+	stop      func()
 }
 
-// startArchiving returns when the node's first base is in the archive.
-func startArchiving(t *testing.T, dataDir, url string) *archivingNode {
+// startArchivingNode returns when the node's first base is in the archive.
+func startArchivingNode(t *testing.T, dataDir, url string) *archivingNode {
 	t.Helper()
 	to, err := target.Open(url)
 	if err != nil {
@@ -57,13 +57,13 @@ func startArchiving(t *testing.T, dataDir, url string) *archivingNode {
 	}
 	n := &archivingNode{Node: node, t: t, stop: sync.OnceFunc(func() { _ = node.Close(context.Background()) })}
 	t.Cleanup(n.stop)
-	n.archived(1)
-	n.id = node.Status(t.Context()).ClusterID
+	n.waitUntilArchived(1)
+	n.clusterID = node.Status(t.Context()).ClusterID
 	return n
 }
 
-// archived waits until a restore would reach index.
-func (n *archivingNode) archived(index uint64) {
+// waitUntilArchived waits until a restore would reach index.
+func (n *archivingNode) waitUntilArchived(index uint64) {
 	n.t.Helper()
 	nodetest.Eventually(n.t, fmt.Sprint("the archive reaches index ", index), func() bool {
 		nodes := n.Status(n.t.Context()).Nodes
@@ -91,20 +91,20 @@ func (n *archivingNode) reserve(namespace, key string) fsm.Result {
 	return r
 }
 
-// run reserves and commits a key, and waits until the archive has it in a segment.
-func (n *archivingNode) run(namespace, key string) *fsm.Decision {
+// commitAndArchiveKey reserves and commits a key, and waits until the archive has it in a segment.
+func (n *archivingNode) commitAndArchiveKey(namespace, key string) *fsm.Decision {
 	n.t.Helper()
 	granted := n.reserve(namespace, key)
 	if granted.Outcome != fsm.OutcomeReserved {
 		n.t.Fatalf("reserve of %s: %+v, want a grant", key, granted)
 	}
 	_, d := n.propose(&fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: namespace, Key: key, Token: granted.Record.Token, OutcomeDigest: "o"})
-	n.archived(d.Index)
+	n.waitUntilArchived(d.Index)
 	return d
 }
 
-// restored runs a restore into a new directory, and returns that and the report.
-func restored(t *testing.T, args ...string) (dataDir string, report restoreReport) {
+// mustRestore runs a restore into a new directory, and returns that and the report.
+func mustRestore(t *testing.T, args ...string) (dataDir string, report restoreReport) {
 	t.Helper()
 	dataDir = filepath.Join(t.TempDir(), "data")
 	got := runCommand(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir, "-o", "json"}, args...)...)
@@ -114,8 +114,8 @@ func restored(t *testing.T, args ...string) (dataDir string, report restoreRepor
 	return dataDir, report
 }
 
-// notRestored runs a restore that must fail and leave nothing behind.
-func notRestored(t *testing.T, args ...string) ran {
+// mustFailToRestore runs a restore that must fail and leave nothing behind.
+func mustFailToRestore(t *testing.T, args ...string) commandResult {
 	t.Helper()
 	dataDir := filepath.Join(t.TempDir(), "data")
 	got := runCommand(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir}, args...)...)
@@ -132,18 +132,18 @@ func TestARestoreWarnsOfAnArchiveThatGrows(t *testing.T) {
 	}
 	t.Parallel()
 	url := t.TempDir()
-	former := startArchiving(t, t.TempDir(), url)
-	former.run("default", "before-0001")
+	former := startArchivingNode(t, t.TempDir(), url)
+	former.commitAndArchiveKey("default", "before-0001")
 	warnings := func(meanwhile func()) string {
 		var stderr strings.Builder
 		a := &app{stdout: io.Discard, stderr: &stderr}
 		source, err := a.openArchiveSource(t.Context(), url, &restoreFlags{})
-		noError(t, err)
+		requireNoError(t, err)
 		meanwhile()
 		source.addToReport(a, &restoreReport{})
 		return stderr.String()
 	}
-	if got := warnings(func() { former.run("default", "during-0001") }); !strings.Contains(got, former.id+" still runs") {
+	if got := warnings(func() { former.commitAndArchiveKey("default", "during-0001") }); !strings.Contains(got, former.clusterID+" still runs") {
 		t.Errorf("restore while the archive grows: stderr = %q, want a warning that its cluster still runs", got)
 	}
 	former.stop()
@@ -158,29 +158,29 @@ func TestRestoreFromAnArchive(t *testing.T) {
 	}
 	t.Parallel()
 	url := t.TempDir()
-	former := startArchiving(t, t.TempDir(), url)
-	former.run("default", "order-0001")
+	former := startArchivingNode(t, t.TempDir(), url)
+	former.commitAndArchiveKey("default", "order-0001")
 	former.reserve("default", "order-running")
-	last := former.run("default", "order-0002")
+	last := former.commitAndArchiveKey("default", "order-0002")
 	former.stop()
 
-	runCommand(t, nil, "", "backup", "inspect", url).endsWith(t, exitOK, "cluster "+former.id+": a restore reaches index ", "n1 ")
-	runCommand(t, nil, "", "backup", "verify", url).endsWith(t, exitOK, ": whole: cluster "+former.id, "records: 3")
+	runCommand(t, nil, "", "backup", "inspect", url).assertExit(t, exitOK, "cluster "+former.clusterID+": a restore reaches index ", "n1 ")
+	runCommand(t, nil, "", "backup", "verify", url).assertExit(t, exitOK, ": whole: cluster "+former.clusterID, "records: 3")
 	dry := filepath.Join(t.TempDir(), "data")
-	runCommand(t, nil, "", "backup", "restore", "file://"+url, "--data-dir", dry, "--dry-run").endsWith(t, exitOK, "records: 3", `default "order-0001"`)
+	runCommand(t, nil, "", "backup", "restore", "file://"+url, "--data-dir", dry, "--dry-run").assertExit(t, exitOK, "records: 3", `default "order-0001"`)
 	if _, err := os.Stat(dry); err == nil {
 		t.Error("a dry run has left its directory")
 	}
-	dataDir, report := restored(t, url)
-	if report.Index < last.Index || report.FormerClusterID != former.id || report.Segments < 2 || report.UnknownAfter != report.Time {
+	dataDir, report := mustRestore(t, url)
+	if report.Index < last.Index || report.FormerClusterID != former.clusterID || report.Segments < 2 || report.UnknownAfter != report.Time {
 		t.Fatalf("restore: %+v, want cluster %s up to index %d, from 2 or more segments, unknown after its time",
-			report, former.id, last.Index)
+			report, former.clusterID, last.Index)
 	}
-	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dataDir).endsWith(t, exitRefused, "is not empty")
+	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dataDir).assertExit(t, exitRefused, "is not empty")
 
-	successor := startArchiving(t, dataDir, url)
-	if successor.id != report.ClusterID || successor.id == former.id {
-		t.Errorf("the restored cluster has the id %s, want the new one of the report %+v", successor.id, report)
+	successor := startArchivingNode(t, dataDir, url)
+	if successor.clusterID != report.ClusterID || successor.clusterID == former.clusterID {
+		t.Errorf("the restored cluster has the id %s, want the new one of the report %+v", successor.clusterID, report)
 	}
 	nodetest.Eventually(t, "the lease ends", func() bool { return successor.reserve("default", "order-running").Code != idem.CodeInFlight })
 	for key, want := range map[string]idem.Code{"order-0002": "", "order-running": idem.CodeUncertain, "order-new": idem.CodeHeld} {
@@ -193,16 +193,16 @@ func TestRestoreFromAnArchive(t *testing.T) {
 	}
 	successor.stop()
 
-	notRestored(t, url).endsWith(t, exitRefused, former.id, successor.id, "--cluster-id ID", "nothing was changed")
-	notRestored(t, url, "--cluster-id", "c0ffee").endsWith(t, exitRefused, `no cluster "c0ffee"`, former.id)
-	_, again := restored(t, url, "--cluster-id", successor.id)
+	mustFailToRestore(t, url).assertExit(t, exitRefused, former.clusterID, successor.clusterID, "--cluster-id ID", "nothing was changed")
+	mustFailToRestore(t, url, "--cluster-id", "c0ffee").assertExit(t, exitRefused, `no cluster "c0ffee"`, former.clusterID)
+	_, again := mustRestore(t, url, "--cluster-id", successor.clusterID)
 	if again.UnknownAfter != report.Time || again.Time <= report.Time {
 		t.Errorf("restore of a cluster that was still held: %+v, want a later time, and unknown after %s as before",
 			again, report.Time)
 	}
-	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.id).
-		endsWith(t, exitOK, "warning: cluster "+successor.id+" in this archive is newer")
-	notRestored(t, url).endsWith(t, exitRefused, "made from "+former.id+" at index", "it has a base")
+	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.clusterID).
+		assertExit(t, exitOK, "warning: cluster "+successor.clusterID+" in this archive is newer")
+	mustFailToRestore(t, url).assertExit(t, exitRefused, "made from "+former.clusterID+" at index", "it has a base")
 
 	wantInspect := func(words string, want bool) {
 		t.Helper()
@@ -212,15 +212,15 @@ func TestRestoreFromAnArchive(t *testing.T) {
 		}
 	}
 	wantInspect("rm -r", false)
-	for _, path := range slices.Concat(objectsOf(t, url, archive.KindBase), objectsOf(t, url, archive.KindSegment)) {
-		noError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-history.InactiveAfter)))
+	for _, path := range slices.Concat(archiveObjectPaths(t, url, archive.KindBase), archiveObjectPaths(t, url, archive.KindSegment)) {
+		requireNoError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-history.InactiveAfter)))
 	}
-	wantInspect("rm -r "+url+"/"+former.id+"\n", true)
+	wantInspect("rm -r "+url+"/"+former.clusterID+"\n", true)
 	wantInspect("import first", false)
 }
 
-// objectsOf returns the paths of an archive's objects of one kind, in the order of their names.
-func objectsOf(t *testing.T, dir string, kind archive.Kind) []string {
+// archiveObjectPaths returns the paths of an archive's objects of one kind, in the order of their names.
+func archiveObjectPaths(t *testing.T, dir string, kind archive.Kind) []string {
 	t.Helper()
 	paths, _ := filepath.Glob(filepath.Join(dir, "*", "*", string(kind), "[^.]*"))
 	if len(paths) == 0 {
@@ -229,10 +229,10 @@ func objectsOf(t *testing.T, dir string, kind archive.Kind) []string {
 	return paths
 }
 
-// segmentWith returns the path and the content of the segment that has an entry.
-func segmentWith(t *testing.T, dir string, index uint64) (string, *archive.Segment) {
+// findSegmentWithIndex returns the path and the content of the segment that has an entry.
+func findSegmentWithIndex(t *testing.T, dir string, index uint64) (string, *archive.Segment) {
 	t.Helper()
-	for _, path := range objectsOf(t, dir, archive.KindSegment) {
+	for _, path := range archiveObjectPaths(t, dir, archive.KindSegment) {
 		content, _ := os.ReadFile(path)
 		if s, err := archive.DecodeSegment(bytes.NewReader(content)); err == nil && s.Name().First <= index && index <= s.Name().Last {
 			return path, s
@@ -242,7 +242,7 @@ func segmentWith(t *testing.T, dir string, index uint64) (string, *archive.Segme
 	return "", nil
 }
 
-func noError(t *testing.T, err error) {
+func requireNoError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -255,102 +255,102 @@ func TestAnArchiveAfterAMistake(t *testing.T) {
 	}
 	t.Parallel()
 	whole := t.TempDir()
-	n := startArchiving(t, t.TempDir(), whole)
+	n := startArchivingNode(t, t.TempDir(), whole)
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "payments"})
-	first, second := n.run("payments", "order-0001"), n.run("payments", "order-0002")
+	first, second := n.commitAndArchiveKey("payments", "order-0001"), n.commitAndArchiveKey("payments", "order-0002")
 	_, mistake := n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "payments", Force: true})
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: 0xc0ffee})
 	n.stop()
 	copyOfArchive := func(t *testing.T) string {
 		dir := t.TempDir()
-		noError(t, os.CopyFS(dir, os.DirFS(whole)))
+		requireNoError(t, os.CopyFS(dir, os.DirFS(whole)))
 		return dir
 	}
 
 	t.Run("until", func(t *testing.T) {
-		if _, report := restored(t, whole); slices.Contains(report.Held, "payments") {
+		if _, report := mustRestore(t, whole); slices.Contains(report.Held, "payments") {
 			t.Errorf("restore to the end: %+v, want it without the deleted namespace payments", report)
 		}
 		for _, until := range []string{fmt.Sprint(mistake.Index - 1), (mistake.Time - 1).Std().Format(time.RFC3339Nano)} {
-			_, report := restored(t, whole, "--until", until)
+			_, report := mustRestore(t, whole, "--until", until)
 			if report.Index < second.Index || report.Index >= mistake.Index || !slices.Contains(report.Held, "payments") || report.UnknownAfter != report.Time {
 				t.Errorf("restore --until %s: %+v, want an index from %d to %d, and payments held from that time",
 					until, report, second.Index, mistake.Index-1)
 			}
 		}
 		for _, until := range []string{"", "0", "yesterday", "2026-12-17T13:00:00"} {
-			notRestored(t, whole, "--until", until).endsWith(t, exitUsage, "use an index, or a time with its zone")
+			mustFailToRestore(t, whole, "--until", until).assertExit(t, exitUsage, "use an index, or a time with its zone")
 		}
 	})
 	t.Run("a directory inside the archive", func(t *testing.T) {
-		inside := filepath.Join(whole, n.id)
-		notRestored(t, inside, "--until", "7").endsWith(t, exitUsage, "--until is for an archive")
-		notRestored(t, inside).endsWith(t, exitRefused, "that the nodes have in --archive")
-		runCommand(t, nil, "", "backup", "verify", inside).endsWith(t, exitInternal, "that the nodes have in --archive")
+		inside := filepath.Join(whole, n.clusterID)
+		mustFailToRestore(t, inside, "--until", "7").assertExit(t, exitUsage, "--until is for an archive")
+		mustFailToRestore(t, inside).assertExit(t, exitRefused, "that the nodes have in --archive")
+		runCommand(t, nil, "", "backup", "verify", inside).assertExit(t, exitInternal, "that the nodes have in --archive")
 	})
 	t.Run("the checks of a backup", func(t *testing.T) {
 		runCommand(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).
-			endsWith(t, exitOK, "LACK the keys 0000000000c0ffee", "onced ns open default ")
+			assertExit(t, exitOK, "LACK the keys 0000000000c0ffee", "onced ns open default ")
 		for _, dryRun := range []string{"--dry-run=false", "--dry-run"} {
-			notRestored(t, whole, dryRun, "--no-hold", "beef").endsWith(t, exitRefused, "of another cluster")
-			notRestored(t, whole, dryRun, "--not-before", time.Now().AddDate(1, 0, 0).Format(time.RFC3339)).endsWith(t, exitRefused, "--far-ahead")
+			mustFailToRestore(t, whole, dryRun, "--no-hold", "beef").assertExit(t, exitRefused, "of another cluster")
+			mustFailToRestore(t, whole, dryRun, "--not-before", time.Now().AddDate(1, 0, 0).Format(time.RFC3339)).assertExit(t, exitRefused, "--far-ahead")
 		}
 	})
 	t.Run("a clock behind what --until leaves out", func(t *testing.T) {
 		dir := copyOfArchive(t)
-		_, s := segmentWith(t, dir, mistake.Index)
+		_, s := findSegmentWithIndex(t, dir, mistake.Index)
 		later := archive.Name{Owner: s.Owner, Kind: archive.KindBase, Last: 1000, Time: s.Time.Add(time.Hour)}
-		noError(t, os.WriteFile(filepath.Join(dir, later.String()), nil, 0o600))
-		notRestored(t, dir, "--until", fmt.Sprint(first.Index)).endsWith(t, exitRefused, "set the clock first")
+		requireNoError(t, os.WriteFile(filepath.Join(dir, later.String()), nil, 0o600))
+		mustFailToRestore(t, dir, "--until", fmt.Sprint(first.Index)).assertExit(t, exitRefused, "set the clock first")
 	})
 	t.Run("a damaged segment", func(t *testing.T) {
 		dir := copyOfArchive(t)
-		path, s := segmentWith(t, dir, second.Index)
-		noError(t, os.Truncate(path, 20))
+		path, s := findSegmentWithIndex(t, dir, second.Index)
+		requireNoError(t, os.Truncate(path, 20))
 		before := fmt.Sprint(s.Name().First - 1)
-		notRestored(t, dir).endsWith(t, exitRefused, s.Name().String()+" is damaged", "nothing was changed", "--until "+before)
-		runCommand(t, nil, "", "backup", "verify", dir).endsWith(t, exitInternal, s.Name().String()+" is damaged", "is not whole")
-		restored(t, dir, "--until", before)
+		mustFailToRestore(t, dir).assertExit(t, exitRefused, s.Name().String()+" is damaged", "nothing was changed", "--until "+before)
+		runCommand(t, nil, "", "backup", "verify", dir).assertExit(t, exitInternal, s.Name().String()+" is damaged", "is not whole")
+		mustRestore(t, dir, "--until", before)
 	})
 	t.Run("a lost end", func(t *testing.T) {
 		dir := copyOfArchive(t)
-		last, s := segmentWith(t, dir, first.Index)
-		for _, path := range objectsOf(t, dir, archive.KindSegment) {
+		last, s := findSegmentWithIndex(t, dir, first.Index)
+		for _, path := range archiveObjectPaths(t, dir, archive.KindSegment) {
 			if path > last {
-				noError(t, os.Remove(path))
+				requireNoError(t, os.Remove(path))
 			}
 		}
-		if _, report := restored(t, dir); report.UnknownAfter != idem.Timestamp(s.Time.Std()) || len(report.Held) != 2 {
+		if _, report := mustRestore(t, dir); report.UnknownAfter != idem.Timestamp(s.Time.Std()) || len(report.Held) != 2 {
 			t.Errorf("restore without the last segments: %+v, want 2 namespaces held from %v", report, s.Time.Std())
 		}
 	})
 	t.Run("a damaged file", func(t *testing.T) {
 		dir := copyOfArchive(t)
-		path := objectsOf(t, dir, archive.KindFile)[0]
-		noError(t, os.WriteFile(path, []byte("other"), 0o600))
-		notRestored(t, dir).endsWith(t, exitRefused, filepath.Base(path)+" is damaged", "nothing was changed")
+		path := archiveObjectPaths(t, dir, archive.KindFile)[0]
+		requireNoError(t, os.WriteFile(path, []byte("other"), 0o600))
+		mustFailToRestore(t, dir).assertExit(t, exitRefused, filepath.Base(path)+" is damaged", "nothing was changed")
 	})
 	t.Run("a node with another state", func(t *testing.T) {
 		dir := copyOfArchive(t)
 		from, _ := target.Open(dir)
-		content, _ := os.ReadFile(objectsOf(t, dir, archive.KindBase)[0])
+		content, _ := os.ReadFile(archiveObjectPaths(t, dir, archive.KindBase)[0])
 		b, err := archive.DecodeBase(bytes.NewReader(content))
-		noError(t, err)
-		_, s := segmentWith(t, dir, b.Index+1)
+		requireNoError(t, err)
+		_, s := findSegmentWithIndex(t, dir, b.Index+1)
 		own := filepath.Join(dir, s.ClusterID, s.Instance)
 		b.Instance, s.Instance, s.StateHash = "0", "0", 1 // it is tried first
 		for name, content := range map[archive.Name][]byte{b.Name(): b.Encode(), s.Name(): s.Encode()} {
-			noError(t, from.Put(t.Context(), name.String(), bytes.NewReader(content), int64(len(content))))
+			requireNoError(t, from.Put(t.Context(), name.String(), bytes.NewReader(content), int64(len(content))))
 		}
-		noError(t, os.CopyFS(filepath.Join(dir, s.ClusterID, "0", "files"), os.DirFS(filepath.Join(own, "files"))))
+		requireNoError(t, os.CopyFS(filepath.Join(dir, s.ClusterID, "0", "files"), os.DirFS(filepath.Join(own, "files"))))
 		dataDir := t.TempDir()
-		runCommand(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).endsWith(t, exitOK, "another node's objects were used")
-		noError(t, newRestoreOrRecoverConfig(dataDir).Backup(io.Discard))
+		runCommand(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).assertExit(t, exitOK, "another node's objects were used")
+		requireNoError(t, newRestoreOrRecoverConfig(dataDir).Backup(io.Discard))
 	})
 	t.Run("an interruption", func(t *testing.T) {
 		from, _ := target.Open(whole)
 		clusters, err := restore.Scan(t.Context(), from)
-		noError(t, err)
+		requireNoError(t, err)
 		for _, at := range []restore.Step{restore.Fetching, restore.Replaying} {
 			ctx, cancel := context.WithCancel(t.Context())
 			job, dataDir := restore.NewJob(clusters[0]), t.TempDir()
@@ -396,7 +396,7 @@ func TestAWrongArchiveIsNamedWithoutItsSecret(t *testing.T) {
 		"s3:/operator:" + secret + "@backups/x" + at:   "URL is not valid",
 		"file://" + filepath.Join(t.TempDir(), "none"): "there is no archive at",
 	} {
-		for _, got := range []ran{notRestored(t, url), runCommand(t, nil, "", "backup", "verify", url), runCommand(t, nil, "", "backup", "inspect", url)} {
+		for _, got := range []commandResult{mustFailToRestore(t, url), runCommand(t, nil, "", "backup", "verify", url), runCommand(t, nil, "", "backup", "inspect", url)} {
 			if got.code == exitOK || !strings.Contains(got.stderr, says) || strings.Contains(got.stdout+got.stderr, secret) {
 				t.Errorf("a backup command with a bad archive URL: %+v, want a failure with %q and without the secret",
 					got, says)
@@ -434,7 +434,7 @@ func TestArchiveRemovalCommandLine(t *testing.T) {
 func TestCommandsSayThatTheyDoNotSeeTheArchiveOfTheService(t *testing.T) {
 	t.Parallel()
 	folder, url := t.TempDir(), t.TempDir()
-	config, port := folder+"/onced.toml", freeBlock(t, 1)
+	config, port := folder+"/onced.toml", freePortBlock(t, 1)
 	write := func(file, text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -475,16 +475,16 @@ func TestRecoverWarnsOfANewerArchiveBeforeItChangesAnything(t *testing.T) {
 	}
 	t.Parallel()
 	url, dataDir, stale := t.TempDir(), t.TempDir(), t.TempDir()
-	startArchiving(t, dataDir, url).stop()
+	startArchivingNode(t, dataDir, url).stop()
 	if err := os.CopyFS(stale, os.DirFS(dataDir)); err != nil {
 		t.Fatal(err)
 	}
-	n := startArchiving(t, dataDir, url)
-	n.run("default", "mail-sent")
+	n := startArchivingNode(t, dataDir, url)
+	n.commitAndArchiveKey("default", "mail-sent")
 	n.stop()
 	for dir, want := range map[string]bool{stale: true, dataDir: false} {
 		got := runCommand(t, nil, "", "recover", "--data-dir", dir, "--archive", url)
-		if got.endsWith(t, exitOK); strings.Contains(got.stderr, "the archive is newer") != want {
+		if got.assertExit(t, exitOK); strings.Contains(got.stderr, "the archive is newer") != want {
 			t.Errorf("recover: %+v, want a warning that the archive is newer: %t", got, want)
 		}
 	}

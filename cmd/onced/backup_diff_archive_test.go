@@ -19,11 +19,11 @@ func TestDiffListsWhatAnUndoneMistakeForgets(t *testing.T) {
 	}
 	t.Parallel()
 	url, formerDir := t.TempDir(), t.TempDir()
-	n := startArchiving(t, formerDir, url)
+	n := startArchivingNode(t, formerDir, url)
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "payments"})
 	n.reserve("default", "running-before")
-	known := n.run("default", "mail-known")
-	n.run("payments", "order-just-before")
+	known := n.commitAndArchiveKey("default", "mail-known")
+	n.commitAndArchiveKey("payments", "order-just-before")
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "payments", Force: true})
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep})
 	end := func(key string, c *fsm.Command) {
@@ -34,12 +34,12 @@ func TestDiffListsWhatAnUndoneMistakeForgets(t *testing.T) {
 	end("mail-released", &fsm.Command{Op: fsmpb.Op_OP_RELEASE})
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_CANCEL, Namespace: "default", Key: "mail-cancelled"})
 	n.reserve("default", "mail-running")
-	n.run("default", "mail-sent")
+	n.commitAndArchiveKey("default", "mail-sent")
 	n.stop()
-	dataDir, _ := restored(t, url, "--until", fmt.Sprint(known.Index))
-	startArchiving(t, dataDir, url).stop() // the archive now has two clusters
+	dataDir, _ := mustRestore(t, url, "--until", fmt.Sprint(known.Index))
+	startArchivingNode(t, dataDir, url).stop() // the archive now has two clusters
 
-	diff := func(args ...string) ran {
+	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
 	}
 	const mails = `{"namespace":"default","key":"mail-cancelled","verdict":"failed","errorCode":"cancelled"}
@@ -49,7 +49,7 @@ func TestDiffListsWhatAnUndoneMistakeForgets(t *testing.T) {
 `
 	for _, newer := range []string{url, formerDir} {
 		got := diff(newer, "--for-import", "default")
-		if got.endsWith(t, exitOK, "to import: 4", `verdict "unknown", which the import refuses: 1`); got.stdout != mails {
+		if got.assertExit(t, exitOK, "to import: 4", `verdict "unknown", which the import refuses: 1`); got.stdout != mails {
 			t.Errorf("backup diff --for-import with %s printed\n%swant\n%s", newer, got.stdout, mails)
 		}
 	}
@@ -57,42 +57,42 @@ func TestDiffListsWhatAnUndoneMistakeForgets(t *testing.T) {
 	if got.stdout != `{"namespace":"payments","key":"order-just-before","verdict":"committed"}`+"\n" || strings.Contains(got.stderr, "warning") {
 		t.Errorf("backup diff of a deleted namespace: %+v, want only order-just-before, and no warning", got)
 	}
-	diff(url).endsWith(t, exitOK, "mail-released", "compared with cluster "+n.id)
-	diff(url, "--for-import", "paymnets").endsWith(t, exitNotFound, `no namespace "paymnets"`)
-	diff(formerDir, "--until", "7").endsWith(t, exitUsage, "--until is for an archive")
+	diff(url).assertExit(t, exitOK, "mail-released", "compared with cluster "+n.clusterID)
+	diff(url, "--for-import", "paymnets").assertExit(t, exitNotFound, `no namespace "paymnets"`)
+	diff(formerDir, "--until", "7").assertExit(t, exitUsage, "--until is for an archive")
 
 	unrelated := filepath.Join(t.TempDir(), "archive")
-	other := startArchiving(t, t.TempDir(), unrelated)
+	other := startArchivingNode(t, t.TempDir(), unrelated)
 	other.stop()
-	diff(unrelated).endsWith(t, exitInternal, "has no cluster", other.id)
-	diff(unrelated, "--cluster-id", other.id).endsWith(t, exitInternal, "compare two of the same")
+	diff(unrelated).assertExit(t, exitInternal, "has no cluster", other.clusterID)
+	diff(unrelated, "--cluster-id", other.clusterID).assertExit(t, exitInternal, "compare two of the same")
 }
 
 func TestDiffWarnsOfAnArchiveThatEndsBeforeTheLastDecision(t *testing.T) {
 	t.Parallel()
 	url, formerDir := t.TempDir(), t.TempDir()
-	former := startArchiving(t, formerDir, url)
-	known := former.run("default", "mail-known")
-	sent := former.run("default", "mail-sent")
+	former := startArchivingNode(t, formerDir, url)
+	known := former.commitAndArchiveKey("default", "mail-known")
+	sent := former.commitAndArchiveKey("default", "mail-sent")
 	former.propose(&fsm.Command{Op: fsmpb.Op_OP_TICK})
 	former.propose(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 1})
 	former.propose(&fsm.Command{Op: fsmpb.Op_OP_REPLAYS, Replays: &fsmpb.ReplayBatch{NodeId: "n1", Sequence: 1}})
 	former.stop()
-	dataDir, _ := restored(t, url, "--until", fmt.Sprint(known.Index))
+	dataDir, _ := mustRestore(t, url, "--until", fmt.Sprint(known.Index))
 
 	preview := runCommand(t, nil, "", "recover", "--data-dir", formerDir)
 	if got := regexp.MustCompile(`last decision has index (\d+)`).FindStringSubmatch(preview.stdout); got == nil || got[1] != fmt.Sprint(sent.Index) {
 		t.Errorf("preview of recover: %+v, want the last decision at index %d", preview, sent.Index)
 	}
-	diff := func(newer string, last uint64, args ...string) ran {
+	diff := func(newer string, last uint64, args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{
 			"backup", "diff", dataDir, newer, "--for-import", "default", "--last-decision", fmt.Sprint(last),
 		}, args...)...)
 	}
-	diff(url, sent.Index, "--strict", "--until", fmt.Sprint(sent.Index)).endsWith(t, exitOK, "to import: 1")
-	diff(url, sent.Index+1, "--strict", "--until", fmt.Sprint(sent.Index)).endsWith(t, exitInternal, "to import: 1", "may lack keys that have run")
-	diff(url, sent.Index+100).endsWith(t, exitOK, "warning: the archive ends before the last decision")
-	diff(formerDir, sent.Index).endsWith(t, exitUsage, "--last-decision is for an archive")
+	diff(url, sent.Index, "--strict", "--until", fmt.Sprint(sent.Index)).assertExit(t, exitOK, "to import: 1")
+	diff(url, sent.Index+1, "--strict", "--until", fmt.Sprint(sent.Index)).assertExit(t, exitInternal, "to import: 1", "may lack keys that have run")
+	diff(url, sent.Index+100).assertExit(t, exitOK, "warning: the archive ends before the last decision")
+	diff(formerDir, sent.Index).assertExit(t, exitUsage, "--last-decision is for an archive")
 }
 
 func TestDiffNamesAndListsASiblingThatHasRunKeys(t *testing.T) {
@@ -101,22 +101,22 @@ func TestDiffNamesAndListsASiblingThatHasRunKeys(t *testing.T) {
 	}
 	t.Parallel()
 	url := t.TempDir()
-	parent := startArchiving(t, t.TempDir(), url)
-	parent.run("default", "mail-known")
+	parent := startArchivingNode(t, t.TempDir(), url)
+	parent.commitAndArchiveKey("default", "mail-known")
 	parent.stop()
-	siblingDir, _ := restored(t, url, "--no-hold", parent.id)
-	sibling := startArchiving(t, siblingDir, url)
-	sibling.run("default", "mail-of-sibling")
+	siblingDir, _ := mustRestore(t, url, "--no-hold", parent.clusterID)
+	sibling := startArchivingNode(t, siblingDir, url)
+	sibling.commitAndArchiveKey("default", "mail-of-sibling")
 	sibling.stop()
-	dataDir, _ := restored(t, url, "--cluster-id", parent.id)
-	startArchiving(t, dataDir, url).stop()
+	dataDir, _ := mustRestore(t, url, "--cluster-id", parent.clusterID)
+	startArchivingNode(t, dataDir, url).stop()
 
-	diff := func(args ...string) ran {
+	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, "--for-import", "default"}, args...)...)
 	}
-	diff(url).endsWith(t, exitOK, "to import: 0", "again with --cluster-id "+sibling.id)
-	diff(url, "--strict").endsWith(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.id, "may lack keys that have run")
-	for _, args := range [][]string{{url, "--cluster-id", sibling.id}, {siblingDir}} {
+	diff(url).assertExit(t, exitOK, "to import: 0", "again with --cluster-id "+sibling.clusterID)
+	diff(url, "--strict").assertExit(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.clusterID, "may lack keys that have run")
+	for _, args := range [][]string{{url, "--cluster-id", sibling.clusterID}, {siblingDir}} {
 		got := diff(args...)
 		if got.code != exitOK ||
 			got.stdout != `{"namespace":"default","key":"mail-of-sibling","verdict":"committed"}`+"\n" ||
@@ -134,26 +134,26 @@ func TestDiffWithoutAHoldNamesTheFormerCluster(t *testing.T) {
 	}
 	t.Parallel()
 	url := t.TempDir()
-	former := startArchiving(t, t.TempDir(), url)
-	known := former.run("default", "mail-known")
+	former := startArchivingNode(t, t.TempDir(), url)
+	known := former.commitAndArchiveKey("default", "mail-known")
 	former.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "refunds"})
-	former.run("refunds", "refund-0001")
+	former.commitAndArchiveKey("refunds", "refund-0001")
 	_, removal := former.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "refunds", Force: true})
-	former.archived(removal.Index)
+	former.waitUntilArchived(removal.Index)
 	former.stop()
-	dataDir, _ := restored(t, url, "--until", fmt.Sprint(known.Index))
-	n := startArchiving(t, dataDir, url)
+	dataDir, _ := mustRestore(t, url, "--until", fmt.Sprint(known.Index))
+	n := startArchivingNode(t, dataDir, url)
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_OPEN, Namespace: "default"})
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "refunds"})
-	n.run("default", "mail-new")
+	n.commitAndArchiveKey("default", "mail-new")
 	n.stop()
 
-	diff := func(args ...string) ran {
+	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, url, "--for-import", "refunds"}, args...)...)
 	}
-	diff().endsWith(t, exitOK, "warning: this compares with cluster "+n.id, "again with --cluster-id "+former.id)
-	diff("--strict").endsWith(t, exitInternal, "to import: 0", "may lack keys that have run")
-	for id, want := range map[string]string{former.id: `{"namespace":"refunds","key":"refund-0001","verdict":"committed"}` + "\n", n.id: ""} {
+	diff().assertExit(t, exitOK, "warning: this compares with cluster "+n.clusterID, "again with --cluster-id "+former.clusterID)
+	diff("--strict").assertExit(t, exitInternal, "to import: 0", "may lack keys that have run")
+	for id, want := range map[string]string{former.clusterID: `{"namespace":"refunds","key":"refund-0001","verdict":"committed"}` + "\n", n.clusterID: ""} {
 		if got := diff("--strict", "--cluster-id", id); got.code != exitOK || got.stdout != want || strings.Contains(got.stderr, "warning") {
 			t.Errorf("backup diff --cluster-id %s: %+v, want exit code 0, the output %q and no warning", id, got, want)
 		}
@@ -166,28 +166,28 @@ func TestDiffWarnsOfKeysThatAnImportShortens(t *testing.T) {
 	}
 	t.Parallel()
 	url, formerDir := t.TempDir(), t.TempDir()
-	former := startArchiving(t, formerDir, url)
-	known := former.run("default", "mail-known")
+	former := startArchivingNode(t, formerDir, url)
+	known := former.commitAndArchiveKey("default", "mail-known")
 	raise := func(n *archivingNode) {
 		n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "default", Policy: &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(960 * time.Hour))}})
 	}
 	raise(former)
-	former.run("default", "invoices-12")
+	former.commitAndArchiveKey("default", "invoices-12")
 	former.stop()
-	dataDir, _ := restored(t, url, "--until", fmt.Sprint(known.Index))
+	dataDir, _ := mustRestore(t, url, "--until", fmt.Sprint(known.Index))
 
-	diff := func(args ...string) ran {
+	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
 	}
-	diff(formerDir, "--for-import", "default").endsWith(t, exitOK, "warning: keys that could run again")
+	diff(formerDir, "--for-import", "default").assertExit(t, exitOK, "warning: keys that could run again")
 	for _, newer := range []string{url, formerDir} {
-		diff(newer, "--for-import", "default", "--strict").endsWith(t, exitInternal,
+		diff(newer, "--for-import", "default", "--strict").assertExit(t, exitInternal,
 			`: 1, such as "invoices-12"`, "onced ns set default --ttl 960h\n", "forgotten too early")
 	}
-	n := startArchiving(t, dataDir, url)
+	n := startArchivingNode(t, dataDir, url)
 	raise(n)
 	n.stop()
-	diff(url, "--for-import", "default", "--strict").endsWith(t, exitOK, "to import: 1")
+	diff(url, "--for-import", "default", "--strict").assertExit(t, exitOK, "to import: 1")
 }
 
 func TestFlagsToRaisePolicy(t *testing.T) {
@@ -208,31 +208,31 @@ func TestDiffWarnsOfAHorizonThatNoImportCarries(t *testing.T) {
 	}
 	t.Parallel()
 	url, formerDir := t.TempDir(), t.TempDir()
-	former := startArchiving(t, formerDir, url)
+	former := startArchivingNode(t, formerDir, url)
 	second := new(fsm.Micros(time.Second))
 	former.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "shop", Policy: &fsmpb.PolicyPatch{TtlUs: second, RetentionUs: second}})
-	former.run("default", "mail-known")
+	former.commitAndArchiveKey("default", "mail-known")
 	former.stop()
-	early, _ := restored(t, url)
+	early, _ := mustRestore(t, url)
 
-	former = startArchiving(t, formerDir, url)
+	former = startArchivingNode(t, formerDir, url)
 	ms := time.Now().UnixMilli()
 	key := fmt.Sprintf("%08x-%04x-7000-8000-000000000000", ms>>16, ms&0xffff)
-	former.run("shop", key)
+	former.commitAndArchiveKey("shop", key)
 	nodetest.Eventually(t, "the sweep has removed the key", func() bool { return former.reserve("shop", key).Record == nil })
-	former.run("default", "mail-sent")
+	former.commitAndArchiveKey("default", "mail-sent")
 	former.stop()
-	late, _ := restored(t, url)
+	late, _ := mustRestore(t, url)
 
 	const warning = "warning: no import carries the horizon"
-	diff := func(args ...string) ran {
+	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff"}, args...)...)
 	}
 	for _, newer := range []string{url, formerDir} {
-		diff(early, newer, "--for-import", "shop").endsWith(t, exitOK, warning, "back up and restore")
-		diff(early, newer, "--for-import", "shop", "--strict").endsWith(t, exitInternal, warning, "lacks removed keys")
+		diff(early, newer, "--for-import", "shop").assertExit(t, exitOK, warning, "back up and restore")
+		diff(early, newer, "--for-import", "shop", "--strict").assertExit(t, exitInternal, warning, "lacks removed keys")
 	}
-	for name, got := range map[string]ran{
+	for name, got := range map[string]commandResult{
 		"another namespace":    diff(early, formerDir, "--strict", "--for-import", "default"),
 		"without --for-import": diff(early, formerDir, "--strict"),
 		"a later restore":      diff(late, url, "--strict", "--for-import", "shop"),

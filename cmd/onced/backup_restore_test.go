@@ -22,8 +22,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// settledBackup has one committed key.
-func settledBackup(t *testing.T, at time.Time) string {
+// backupWithCommittedKey has one committed key.
+func backupWithCommittedKey(t *testing.T, at time.Time) string {
 	t.Helper()
 	m := fsm.New(fsm.NewMemory())
 	results := m.Apply(1, &fsm.Entry{TimeUs: at.UnixMicro(), Commands: []*fsm.Command{
@@ -40,8 +40,8 @@ func settledBackup(t *testing.T, at time.Time) string {
 	return b.String()
 }
 
-// endsWith checks the exit code, and that the output has each of the texts.
-func (r ran) endsWith(t *testing.T, code int, says ...string) {
+// assertExit checks the exit code, and that the output has each of the texts.
+func (r commandResult) assertExit(t *testing.T, code int, says ...string) {
 	t.Helper()
 	if r.code != code {
 		t.Errorf("the command ended with %+v, want exit code %d", r, code)
@@ -69,16 +69,16 @@ func TestRestoreChecksTheClock(t *testing.T) {
 		{9, nil, exitRefused, "set the clock first"},
 		{9, []string{"--not-before", day(10)}, exitOK, "ends by then: 0."},
 	} {
-		backup, dir := settledBackup(t, time.Now().AddDate(0, 0, c.saved)), filepath.Join(t.TempDir(), "data")
+		backup, dir := backupWithCommittedKey(t, time.Now().AddDate(0, 0, c.saved)), filepath.Join(t.TempDir(), "data")
 		args := append([]string{"backup", "restore", "-", "--data-dir", dir}, c.flags...)
 		dry := runCommand(t, nil, backup, append(args, "--dry-run")...)
-		dry.endsWith(t, c.code, c.says)
+		dry.assertExit(t, c.code, c.says)
 		if _, err := os.Stat(dir); err == nil {
 			t.Fatal("backup restore --dry-run has made the data directory")
 		}
 
 		began := time.Now().Unix()
-		runCommand(t, nil, backup, args...).endsWith(t, c.code, c.says)
+		runCommand(t, nil, backup, args...).assertExit(t, c.code, c.says)
 		if _, err := os.Stat(dir); (err == nil) != (c.code == exitOK) {
 			t.Errorf("backup restore %v: stat of the data directory = %v, want it to exist only after a success",
 				c.flags, err)
@@ -87,8 +87,8 @@ func TestRestoreChecksTheClock(t *testing.T) {
 			continue
 		}
 
-		dry.endsWith(t, exitOK, "records: 1", `default "order-0001"`)
-		runCommand(t, nil, backup, append(args, "--dry-run")...).endsWith(t, exitRefused, "is not empty")
+		dry.assertExit(t, exitOK, "records: 1", `default "order-0001"`)
+		runCommand(t, nil, backup, append(args, "--dry-run")...).assertExit(t, exitRefused, "is not empty")
 
 		var restored bytes.Buffer
 		if err := newRestoreOrRecoverConfig(dir).Backup(&restored); err != nil {
@@ -124,19 +124,19 @@ func TestTheStepsAfterARestoreFitTheData(t *testing.T) {
 		RequestDigest: "sha256-0", AttemptId: "attempt-000000000001",
 	})
 	runCommand(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").
-		endsWith(t, exitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
-	runCommand(t, nil, "", "backup", "diff", file, dir).endsWith(t, exitOK, "order-0001")
+		assertExit(t, exitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
+	runCommand(t, nil, "", "backup", "diff", file, dir).assertExit(t, exitOK, "order-0001")
 }
 
 func TestTheStepsAfterARestoreSayThatTheAddressesAreOld(t *testing.T) {
 	t.Parallel()
-	restore := func(flags ...string) ran {
+	restore := func(flags ...string) commandResult {
 		args := append([]string{"backup", "restore", "-", "--data-dir", t.TempDir(), "--node-id", "n1"}, flags...)
-		return runCommand(t, nil, settledBackup(t, time.Now()), args...)
+		return runCommand(t, nil, backupWithCommittedKey(t, time.Now()), args...)
 	}
-	restore("--cluster", "n1=127.0.0.1:4748,n2=127.0.0.1:4758,n3=127.0.0.1:4768").endsWith(t, exitOK, "onced node add n2=", "if they have moved:")
+	restore("--cluster", "n1=127.0.0.1:4748,n2=127.0.0.1:4758,n3=127.0.0.1:4768").assertExit(t, exitOK, "onced node add n2=", "if they have moved:")
 	alone := restore()
-	alone.endsWith(t, exitOK, "onced node add NAME=HOST")
+	alone.assertExit(t, exitOK, "onced node add NAME=HOST")
 	if strings.Contains(alone.stdout, "moved") {
 		t.Errorf("restore of a single node: %+v, want no advice about nodes that have moved", alone)
 	}
@@ -161,7 +161,7 @@ func TestNodeAddCommandLines(t *testing.T) {
 
 func TestCompressedBackupsAreRead(t *testing.T) {
 	t.Parallel()
-	plain, dir := settledBackup(t, time.Now()), t.TempDir()
+	plain, dir := backupWithCommittedKey(t, time.Now()), t.TempDir()
 	for name, packer := range map[string]func(io.Writer) io.WriteCloser{
 		"gzip": func(w io.Writer) io.WriteCloser { return gzip.NewWriter(w) },
 		"zstd": func(w io.Writer) io.WriteCloser { z, _ := zstd.NewWriter(w); return z },
@@ -175,13 +175,13 @@ func TestCompressedBackupsAreRead(t *testing.T) {
 		if err := os.WriteFile(file, b.Bytes(), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		runCommand(t, nil, "", "backup", "verify", file).endsWith(t, exitOK, "1 record")
-		runCommand(t, nil, b.String(), "backup", "diff", "-", file).endsWith(t, exitOK, "NAMESPACE")
-		runCommand(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").endsWith(t, exitRefused, "damaged")
-		runCommand(t, nil, "", "backup", "restore", file, "--data-dir", file+"-data").endsWith(t, exitOK, "restored")
+		runCommand(t, nil, "", "backup", "verify", file).assertExit(t, exitOK, "1 record")
+		runCommand(t, nil, b.String(), "backup", "diff", "-", file).assertExit(t, exitOK, "NAMESPACE")
+		runCommand(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").assertExit(t, exitRefused, "damaged")
+		runCommand(t, nil, "", "backup", "restore", file, "--data-dir", file+"-data").assertExit(t, exitOK, "restored")
 	}
 	got := runCommand(t, nil, "age-encryption.org/v1\n", "backup", "verify", "-")
-	got.endsWith(t, exitInternal, "age --decrypt")
+	got.assertExit(t, exitInternal, "age --decrypt")
 	if strings.Contains(got.stderr, "older") {
 		t.Errorf("backup verify of an encrypted file: %q, want no advice to use an older backup", got.stderr)
 	}
@@ -189,7 +189,7 @@ func TestCompressedBackupsAreRead(t *testing.T) {
 
 func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
 	t.Parallel()
-	whole := settledBackup(t, time.Now())
+	whole := backupWithCommittedKey(t, time.Now())
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Onced-Node", "n1")
 		_, _ = io.WriteString(w, whole)
@@ -197,7 +197,7 @@ func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
 	defer node.Close()
 
 	dir := t.TempDir() + "/"
-	save := func(name string) ran {
+	save := func(name string) commandResult {
 		return runCommand(t, nil, "", "backup", "save", dir+name, "--endpoints", node.URL)
 	}
 	read := func(name string) string { b, _ := os.ReadFile(dir + name); return string(b) }
@@ -213,22 +213,22 @@ func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
 	for _, name := range []string{"pipe", "to-pipe"} {
 		got := make(chan string, 1)
 		go func() { got <- read("pipe") }()
-		save(name).endsWith(t, exitOK, "saved")
+		save(name).assertExit(t, exitOK, "saved")
 		if info, err := os.Stat(dir + name); t.Failed() || err != nil || info.Mode().IsRegular() || nodetest.Receive(t, got) != whole {
 			t.Fatalf("%s was replaced, or its reader got no backup", name)
 		}
 	}
 
 	for range 2 { // the link's target is missing, and then there
-		save("latest").endsWith(t, exitOK, "saved")
+		save("latest").assertExit(t, exitOK, "saved")
 		if to, _ := os.Readlink(dir + "latest"); to != "monday" || read("monday") != whole {
 			t.Error("backup save did not write through the symbolic link")
 		}
 	}
 
-	save("").endsWith(t, exitInternal, "is a directory")
-	save("loop").endsWith(t, exitInternal, "symbolic links")
-	save("small.zst").endsWith(t, exitOK, "1 record")
+	save("").assertExit(t, exitInternal, "is a directory")
+	save("loop").assertExit(t, exitInternal, "symbolic links")
+	save("small.zst").assertExit(t, exitOK, "1 record")
 	if !strings.HasPrefix(read("small.zst"), "\x28\xb5\x2f\xfd") {
 		t.Error("small.zst is not compressed")
 	}
@@ -238,7 +238,7 @@ func TestRestoreAndRecoverSayThatRedactionsAreUndone(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	for _, command := range [][]string{{"backup", "restore", "-", "--dry-run"}, {"backup", "restore", "-"}, {"recover", "--gone", "none"}} {
-		got := runCommand(t, nil, settledBackup(t, time.Now()), append(command, "--data-dir", data)...)
-		got.endsWith(t, exitOK, "Redactions made after the restored point are undone", "docs/security/erase.md")
+		got := runCommand(t, nil, backupWithCommittedKey(t, time.Now()), append(command, "--data-dir", data)...)
+		got.assertExit(t, exitOK, "Redactions made after the restored point are undone", "docs/security/erase.md")
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// backupOf gives a backup of a cluster that is so many days old.
-func backupOf(t *testing.T, days int) []byte {
+// backupWithOneKeyPerDay gives a backup of a cluster that is so many days old.
+func backupWithOneKeyPerDay(t *testing.T, days int) []byte {
 	t.Helper()
 	n := fsm.New(fsm.NewMemory())
 	for day := range days + 1 {
@@ -41,7 +41,7 @@ func backupOf(t *testing.T, days int) []byte {
 // and leaves an older file of that name alone.
 func TestB19_HalfABackupIsNone(t *testing.T) {
 	t.Parallel()
-	whole := backupOf(t, 3)
+	whole := backupWithOneKeyPerDay(t, 3)
 	sends := whole
 	breaks := false
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -56,7 +56,9 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 
 	dir := t.TempDir()
 	file := filepath.Join(dir, "payments.onced")
-	save := func(to string) ran { return runCommand(t, nil, "", "backup", "save", to, "--endpoints", node.URL) }
+	save := func(to string) commandResult {
+		return runCommand(t, nil, "", "backup", "save", to, "--endpoints", node.URL)
+	}
 	if got := save(file); got.code != exitOK || !strings.Contains(got.stdout, "saved: index 4, log time 2026-12-04T00:00:00.000Z, 4 records") {
 		t.Fatalf("backup save: %+v, want exit code 0, and index 4 with 4 records", got)
 	}
@@ -113,7 +115,7 @@ func TestB19_HalfABackupIsNone(t *testing.T) {
 // Only the node knows why it has cut off a backup, so the command points to its log.
 func TestBackupThatIsCutOffPointsToTheLog(t *testing.T) {
 	t.Parallel()
-	whole := backupOf(t, 3)
+	whole := backupWithOneKeyPerDay(t, 3)
 	for _, sent := range []int{0, len(whole) / 2} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Onced-Node", "n1")
@@ -144,7 +146,7 @@ func TestBackupsAreInspected(t *testing.T) {
 		}
 		return file
 	}
-	old, next := write("old", backupOf(t, 1)), write("new", backupOf(t, 3))
+	old, next := write("old", backupWithOneKeyPerDay(t, 1)), write("new", backupWithOneKeyPerDay(t, 3))
 
 	for _, c := range []struct {
 		args []string
@@ -175,7 +177,7 @@ func TestBackupsAreInspected(t *testing.T) {
 		}
 	}
 
-	if got := runCommand(t, nil, string(backupOf(t, 1)), "backup", "verify", "-"); got.code != exitOK {
+	if got := runCommand(t, nil, string(backupWithOneKeyPerDay(t, 1)), "backup", "verify", "-"); got.code != exitOK {
 		t.Errorf("backup verify from stdin: %+v, want exit code 0", got)
 	}
 }

@@ -19,30 +19,30 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// benchMock responds to every POST with one status and body, and to health checks with 200.
-type benchMock struct {
-	url        string
-	calls      atomic.Int64
-	askedTwice atomic.Bool // a key was reserved twice
+// fakeBenchNode responds to every POST with one status and body, and to health checks with 200.
+type fakeBenchNode struct {
+	url              string
+	calls            atomic.Int64
+	keyReservedTwice atomic.Bool // a key was reserved twice
 }
 
 var keyOfBenchCall = regexp.MustCompile(`"key":"[^"]*"`)
 
-// newBenchMock returns a mock that cuts the connection of each call if status is 0.
-func newBenchMock(t *testing.T, status int, body string) *benchMock {
+// newFakeBenchNode returns a mock that cuts the connection of each call if status is 0.
+func newFakeBenchNode(t *testing.T, status int, body string) *fakeBenchNode {
 	t.Helper()
-	m := &benchMock{}
+	node := &fakeBenchNode{}
 	var keys sync.Map
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Onced-Node", "n1")
 		sent, _ := io.ReadAll(r.Body)
 		if r.Method != http.MethodPost {
 			return
 		}
-		m.calls.Add(1)
+		node.calls.Add(1)
 		if strings.HasSuffix(r.URL.Path, "/reserve") {
 			if _, known := keys.LoadOrStore(string(keyOfBenchCall.Find(sent)), true); known {
-				m.askedTwice.Store(true)
+				node.keyReservedTwice.Store(true)
 			}
 		}
 		if status == 0 {
@@ -51,19 +51,19 @@ func newBenchMock(t *testing.T, status int, body string) *benchMock {
 		w.WriteHeader(status)
 		fmt.Fprint(w, body)
 	}))
-	t.Cleanup(s.Close)
-	m.url = s.URL
-	return m
+	t.Cleanup(server.Close)
+	node.url = server.URL
+	return node
 }
 
-func (m *benchMock) wasCalled() bool { return m.calls.Load() > 0 }
+func (n *fakeBenchNode) wasCalled() bool { return n.calls.Load() > 0 }
 
-// benchUntil returns the first run of onced bench that was long enough for the mock.
-func (m *benchMock) benchUntil(t *testing.T, enough func() bool, args ...string) (got ran) {
+// runBenchUntil returns the first run of onced bench that was long enough for the mock.
+func (n *fakeBenchNode) runBenchUntil(t *testing.T, enough func() bool, args ...string) (got commandResult) {
 	t.Helper()
 	for length := range nodetest.GrowingTimeouts(100 * time.Millisecond) {
 		got = runCommand(t, nil, "", slices.Concat([]string{"bench"}, args, []string{
-			"--endpoints", m.url, "--clients", "4", "--for", length.String(), "--warmup", "0s",
+			"--endpoints", n.url, "--clients", "4", "--for", length.String(), "--warmup", "0s",
 		})...)
 		if enough() {
 			break
@@ -76,13 +76,13 @@ func (m *benchMock) benchUntil(t *testing.T, enough func() bool, args ...string)
 func TestBenchFailsOnADoubleGrant(t *testing.T) {
 	t.Parallel()
 	const grant = `{"outcome":"reserved","token":"12345"}`
-	liar := newBenchMock(t, http.StatusCreated, grant)
-	got := liar.benchUntil(t, liar.askedTwice.Load, "storm", "--slo", "p50<10s")
+	node := newFakeBenchNode(t, http.StatusCreated, grant)
+	got := node.runBenchUntil(t, node.keyReservedTwice.Load, "storm", "--slo", "p50<10s")
 	if got.code != exitInternal || !strings.Contains(got.stderr, "safety violation") || !strings.Contains(got.stdout, "granted_again") {
 		t.Errorf("bench storm with a key granted twice: %+v, want exit code 1 and a safety violation", got)
 	}
-	liar = newBenchMock(t, http.StatusCreated, grant)
-	if got := liar.benchUntil(t, liar.askedTwice.Load, "storm", "-o", "json"); got.code != exitInternal || strings.Contains(got.stdout, `"doubleGrants":0`) {
+	node = newFakeBenchNode(t, http.StatusCreated, grant)
+	if got := node.runBenchUntil(t, node.keyReservedTwice.Load, "storm", "-o", "json"); got.code != exitInternal || strings.Contains(got.stdout, `"doubleGrants":0`) {
 		t.Errorf("bench storm as JSON with a key granted twice: %+v, want exit code 1 and doubleGrants above 0", got)
 	}
 }
@@ -103,8 +103,8 @@ func TestBenchExitCodes(t *testing.T) {
 		{"replay", 503, unavailable, exitUnavailable, "after 0 of 10000 keys"}, // while keys are made
 		{"reserve", 0, "", exitUnavailable, "no call got a response"},
 	} {
-		node := newBenchMock(t, c.status, c.body)
-		if got := node.benchUntil(t, node.wasCalled, c.workload); got.code != c.code || !strings.Contains(got.stderr, c.in) {
+		node := newFakeBenchNode(t, c.status, c.body)
+		if got := node.runBenchUntil(t, node.wasCalled, c.workload); got.code != c.code || !strings.Contains(got.stderr, c.in) {
 			t.Errorf("%s: %+v, want %d and %q", c.workload, got, c.code, c.in)
 		}
 	}
@@ -113,7 +113,7 @@ func TestBenchExitCodes(t *testing.T) {
 // Ctrl-C gives the figures so far.
 func TestBenchInterrupted(t *testing.T) {
 	t.Parallel()
-	node := newBenchMock(t, http.StatusCreated, `{"outcome":"reserved","token":"12345"}`)
+	node := newFakeBenchNode(t, http.StatusCreated, `{"outcome":"reserved","token":"12345"}`)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	defer cancel()
 	var stdout, stderr syncBuffer
@@ -122,7 +122,7 @@ func TestBenchInterrupted(t *testing.T) {
 	go func() {
 		done <- a.run(ctx, "bench", "reserve", "--endpoints", node.url, "--for", "1h", "--warmup", "0s", "-o", "json", "--clients", "2")
 	}()
-	eventually(t, "bench has made 10 calls", func() error {
+	waitUntilNoError(t, "bench has made 10 calls", func() error {
 		if n := node.calls.Load(); n < 10 {
 			return fmt.Errorf("%d calls", n)
 		}

@@ -24,7 +24,7 @@ func TestStatusSaysHowFarTheArchiveReaches(t *testing.T) {
 		{recent, behind, "Archive (written by n1, n2): a restore would reach 2026-12-17T13:00:00Z (index 90), and lose less than 1 s of decisions."},
 		{recent, whole, "Archive (written by n1, n2): a restore would reach 2026-12-17T13:00:01Z (index 91), and lose no decision."},
 	} {
-		node := newStatusNode(t, `{"leader":"n1","quorum":{"voters":2,"reachable":2,"needed":2,"canLose":0},"nodes":[`+
+		node := startFakeStatusNode(t, `{"leader":"n1","quorum":{"voters":2,"reachable":2,"needed":2,"canLose":0},"nodes":[`+
 			`{"id":"n1","role":"leader","voter":true,"archive":`+c.n1+`},{"id":"n2","role":"follower","voter":true,"archive":`+c.n2+`}]}`)
 		out := runCommand(t, nil, "", "status", "--endpoints", node).stdout
 		got := ""

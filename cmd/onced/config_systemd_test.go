@@ -19,7 +19,7 @@ func TestCommandsUseTheDirectoriesOfTheUnit(t *testing.T) {
 	if got := runCommand(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1"); got.code != exitOK {
 		t.Fatalf("init: %+v, want exit code 0", got)
 	}
-	uses := func(environ []string, data, backups string, flags ...string) {
+	assertDirs := func(environ []string, data, backups string, flags ...string) {
 		t.Helper()
 		got := runCommand(t, environ, "", append([]string{"config", "show", "--config", root + "/etc/onced/onced.toml"}, flags...)...)
 		for _, want := range []string{"\ndata-dir = " + quote(root+data), "\nbackup-dir = " + quote(root+backups)} {
@@ -28,18 +28,18 @@ func TestCommandsUseTheDirectoriesOfTheUnit(t *testing.T) {
 			}
 		}
 	}
-	uses(nil, "/etc/onced/data", "/etc/onced/backups")
+	assertDirs(nil, "/etc/onced/data", "/etc/onced/backups")
 
 	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
 	must(err)
 	must(os.MkdirAll(root+"/etc/systemd/system", 0o700))
 	moved := strings.NewReplacer("/etc/", root+"/etc/", "%S", root+"/lib").Replace(string(unit))
 	must(os.WriteFile(root+"/etc/systemd/system/onced.service", []byte(moved), 0o600))
-	uses(nil, "/lib/onced", "/lib/onced-backups")
-	uses(nil, "/flag", "/lib/onced-backups", "--data-dir", root+"/flag")
-	uses([]string{"ONCED_BACKUP_DIR=" + root + "/variable"}, "/lib/onced", "/variable")
+	assertDirs(nil, "/lib/onced", "/lib/onced-backups")
+	assertDirs(nil, "/flag", "/lib/onced-backups", "--data-dir", root+"/flag")
+	assertDirs([]string{"ONCED_BACKUP_DIR=" + root + "/variable"}, "/lib/onced", "/variable")
 
 	must(os.MkdirAll(root+"/etc/onced/data", 0o700))
 	must(os.WriteFile(root+"/etc/onced/data/identity.json", []byte("even if it is damaged"), 0o600))
-	uses(nil, "/etc/onced/data", "/etc/onced/backups")
+	assertDirs(nil, "/etc/onced/data", "/etc/onced/backups")
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/server"
 )
 
-// load runs loadSettings as server does, on a command line of its own.
-func load(t *testing.T, fileText string, environ, args []string) (map[string]string, []string, error) {
+// loadServerSettings runs loadSettings as server does, on a command line of its own.
+func loadServerSettings(t *testing.T, fileText string, environ, args []string) (map[string]string, []string, error) {
 	t.Helper()
 	path := ""
 	if fileText != "" {
@@ -50,7 +50,7 @@ func TestSettingsPrecedence(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			values, warnings, err := load(t, tc.file, tc.environ, tc.args)
+			values, warnings, err := loadServerSettings(t, tc.file, tc.environ, tc.args)
 			if err != nil || len(warnings) != 0 {
 				t.Fatalf("loadSettings: error %v, warnings %q; want neither", err, warnings)
 			}
@@ -83,7 +83,7 @@ func TestSettingsEverySource(t *testing.T) {
 			{"environment", "", []string{"ONCED_" + strings.ToUpper(strings.ReplaceAll(s.name, "-", "_")) + "=" + value}, nil},
 			{"flag", "", nil, []string{"--" + s.name + "=" + value}},
 		} {
-			values, warnings, err := load(t, source.file, source.environ, source.args)
+			values, warnings, err := loadServerSettings(t, source.file, source.environ, source.args)
 			if err != nil || len(warnings) != 0 || values[s.name] != value {
 				t.Errorf("%s by %s: got %q, warnings %q, error %v; want only the value %q",
 					s.name, source.name, values[s.name], warnings, err, value)
@@ -94,7 +94,7 @@ func TestSettingsEverySource(t *testing.T) {
 
 func TestSettingsTypesOfTheFile(t *testing.T) {
 	t.Parallel()
-	values, _, err := load(t, "raft-multiplier = 3\ninsecure = true\ncluster = [\"n1=a:1\", \"n2=b:2\"]\n", nil, nil)
+	values, _, err := loadServerSettings(t, "raft-multiplier = 3\ninsecure = true\ncluster = [\"n1=a:1\", \"n2=b:2\"]\n", nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestSettingsUnknown(t *testing.T) {
 		{"[cluster]\nn1 = \"a:1\"", `unknown key "cluster.n1"`, ""},
 		{`node-id = `, "onced.toml", ""},
 	} {
-		_, _, err := load(t, tc.file, nil, nil)
+		_, _, err := loadServerSettings(t, tc.file, nil, nil)
 		e, ok := err.(*exitError)
 		if !ok || e.code != exitRefused || !strings.Contains(e.msg, tc.message) || !strings.Contains(e.hint, tc.hint) {
 			t.Errorf("loading %q: %+v, want exit code 78 with %q and the hint %q", tc.file, err, tc.message, tc.hint)
@@ -124,7 +124,7 @@ func TestSettingsUnknown(t *testing.T) {
 	}
 
 	// Orchestrators inject variables: a warning, never an error.
-	_, warnings, err := load(t, "", []string{"ONCED_SERVICE_HOST=10.0.0.1", "ONCED_NODEID=n1", "ONCED_ENDPOINTS=http://a:1", "ONCED_node_id=n7", "HOME=/"}, nil)
+	_, warnings, err := loadServerSettings(t, "", []string{"ONCED_SERVICE_HOST=10.0.0.1", "ONCED_NODEID=n1", "ONCED_ENDPOINTS=http://a:1", "ONCED_node_id=n7", "HOME=/"}, nil)
 	want := []string{
 		"unknown environment variable ONCED_NODEID is ignored; did you mean ONCED_NODE_ID?",
 		"unknown environment variable ONCED_SERVICE_HOST is ignored",

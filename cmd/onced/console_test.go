@@ -17,15 +17,15 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// consoleNode responds to whoami, and records every other request with its credentials.
-type consoleNode struct {
+// requestRecordingNode responds to whoami, and records every other request with its credentials.
+type requestRecordingNode struct {
 	*httptest.Server
-	mu    sync.Mutex
-	asked []string
+	mu       sync.Mutex
+	requests []string
 }
 
-func newConsoleNode(t *testing.T) *consoleNode {
-	n := &consoleNode{}
+func newRequestRecordingNode(t *testing.T) *requestRecordingNode {
+	n := &requestRecordingNode{}
 	n.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/whoami" {
 			_, _ = io.WriteString(w, `{"credentials":true,"name":"ops","role":"operator","namespaces":["*"]}`)
@@ -33,16 +33,16 @@ func newConsoleNode(t *testing.T) *consoleNode {
 		}
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.asked = append(n.asked, strings.Join([]string{r.Method, r.RequestURI, r.Header.Get("Authorization"), r.Header.Get("Cookie")}, " "))
+		n.requests = append(n.requests, strings.Join([]string{r.Method, r.RequestURI, r.Header.Get("Authorization"), r.Header.Get("Cookie")}, " "))
 	}))
 	t.Cleanup(n.Close)
 	return n
 }
 
-func (n *consoleNode) take() (asked []string) {
+func (n *requestRecordingNode) takeRequests() (asked []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	asked, n.asked = n.asked, nil
+	asked, n.requests = n.requests, nil
 	return asked
 }
 
@@ -63,7 +63,7 @@ func startConsole(t *testing.T, endpoints string) string {
 	var made struct {
 		Address string `json:"address"`
 	}
-	eventually(t, "the console prints its address", func() error {
+	waitUntilNoError(t, "the console prints its address", func() error {
 		return json.Unmarshal([]byte(stdout.String()), &made)
 	})
 	return made.Address
@@ -73,7 +73,7 @@ func startConsole(t *testing.T, endpoints string) string {
 // else who can send requests to this machine does.
 func TestConsoleIsForOneBrowser(t *testing.T) {
 	t.Parallel()
-	node := newConsoleNode(t)
+	node := newRequestRecordingNode(t)
 	address := startConsole(t, node.URL)
 	origin, secret, _ := strings.Cut(address, "/open/")
 
@@ -116,7 +116,7 @@ func TestConsoleIsForOneBrowser(t *testing.T) {
 		"GET /v1/find?key=a%2Fb Bearer secret-of-ops ",
 		"POST /v1/namespaces/payments/batch Bearer secret-of-ops ",
 	}
-	if got := node.take(); strings.Join(got, "\n") != strings.Join(want, "\n") {
+	if got := node.takeRequests(); strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("the node was asked\n%q, want\n%q", got, want)
 	}
 
@@ -143,7 +143,7 @@ func TestConsoleIsForOneBrowser(t *testing.T) {
 		t.Errorf("opening the console with a wrong secret: %s, cookies %v; want 403 and none",
 			res.Status, res.Cookies())
 	}
-	if got := node.take(); len(got) != 0 {
+	if got := node.takeRequests(); len(got) != 0 {
 		t.Errorf("the console passed on the forbidden requests %q, want none", got)
 	}
 }
@@ -171,7 +171,7 @@ func TestConsoleTicketIsGoodOnce(t *testing.T) {
 // something is not sent a second time.
 func TestConsoleTakesAnotherNode(t *testing.T) {
 	t.Parallel()
-	breaks, good := newFakeNode(t, 0, ""), newConsoleNode(t)
+	breaks, good := newFakeNode(t, 0, ""), newRequestRecordingNode(t)
 	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: breaks.URL + "," + good.URL, timeout: nodetest.Limit})
 	if err != nil {
 		t.Fatal(err)
@@ -188,10 +188,10 @@ func TestConsoleTakesAnotherNode(t *testing.T) {
 		return w.Code
 	}
 
-	if got := ask("POST"); got != http.StatusServiceUnavailable || len(good.take()) != 0 {
+	if got := ask("POST"); got != http.StatusServiceUnavailable || len(good.takeRequests()) != 0 {
 		t.Errorf("a POST whose connection was cut: status = %d, want 503 and no retry at the next node", got)
 	}
-	if got := ask("POST"); got != http.StatusOK || len(good.take()) != 1 {
+	if got := ask("POST"); got != http.StatusOK || len(good.takeRequests()) != 1 {
 		t.Errorf("the POST after a cut connection: status = %d, want 200 from one call to the next node", got)
 	}
 
@@ -228,7 +228,7 @@ func TestTheBrowserIsCalledWithoutASecret(t *testing.T) {
 	const address = "http://127.0.0.1:4800/open/SECRET"
 	end := a.openBrowser(address)
 	var page string
-	eventually(t, "the browser is started", func() error {
+	waitUntilNoError(t, "the browser is started", func() error {
 		b, err := os.ReadFile(called)
 		page = strings.TrimSpace(string(b))
 		return err

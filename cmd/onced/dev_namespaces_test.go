@@ -11,8 +11,8 @@ func TestDevCreatesNamespaces(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	flags := []string{"--nodes", "1", "--port", strconv.Itoa(freeBlock(t, 1)), "--data-dir", t.TempDir()}
-	endpoints, stop := startDev(t, append(flags, "--namespace", "shop, mail", "-n", "gone")...)
+	flags := []string{"--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)), "--data-dir", t.TempDir()}
+	endpoints, stop := startDevCluster(t, append(flags, "--namespace", "shop, mail", "-n", "gone")...)
 	run := func(args ...string) string {
 		t.Helper()
 		got := runCommand(t, []string{"ONCED_ENDPOINTS=" + endpoints[0]}, "", args...)
@@ -27,7 +27,7 @@ func TestDevCreatesNamespaces(t *testing.T) {
 	before := run("ns", "get", "shop", "-o", "json")
 	stop()
 
-	_, stop = startDev(t, append(flags, "-n", "shop,later")...)
+	_, stop = startDevCluster(t, append(flags, "-n", "shop,later")...)
 	if after := run("ns", "get", "shop", "-o", "json"); after != before {
 		t.Errorf("a second start has changed the namespace from\n%sto\n%s", before, after)
 	}

@@ -21,9 +21,9 @@ import (
 	"github.com/onced/onced/internal/netaddr"
 )
 
-// startDev runs dev in this process until the test ends, and gives the
+// startDevCluster runs dev in this process until the test ends, and gives the
 // endpoints once it has printed them.
-func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int) {
+func startDevCluster(t testing.TB, args ...string) (endpoints []string, stop func() int) {
 	t.Helper()
 	var stdout, stderr syncBuffer
 	t.Cleanup(func() {
@@ -46,7 +46,7 @@ func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int
 		cancel()
 		select {
 		case code := <-done:
-			untilClosed(t, endpoints)
+			waitUntilPortsClosed(t, endpoints)
 			return code
 		case <-time.After(nodetest.Limit):
 			t.Error("dev does not end")
@@ -58,7 +58,7 @@ func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int
 	var ready struct {
 		Endpoints []string `json:"endpoints"`
 	}
-	eventually(t, "dev is ready", func() error {
+	waitUntilNoError(t, "dev is ready", func() error {
 		select {
 		case code := <-done:
 			ended = true
@@ -77,8 +77,8 @@ func startDev(t testing.TB, args ...string) (endpoints []string, stop func() int
 	return ready.Endpoints, stop
 }
 
-// eventually polls until f gives nil.
-func eventually(t testing.TB, what string, f func() error) {
+// waitUntilNoError polls until f gives nil.
+func waitUntilNoError(t testing.TB, what string, f func() error) {
 	t.Helper()
 	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
 	defer cancel()
@@ -100,8 +100,8 @@ func TestDevAndClientCommands(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	base := freeBlock(t, 3)
-	endpoints, stop := startDev(t, "--port", strconv.Itoa(base))
+	base := freePortBlock(t, 3)
+	endpoints, stop := startDevCluster(t, "--port", strconv.Itoa(base))
 	for n, e := range endpoints {
 		if want := "http://127.0.0.1:" + strconv.Itoa(base+10*n); e != want {
 			t.Errorf("endpoint %d is %s, want %s", n, e, want)
@@ -115,18 +115,18 @@ func TestDevAndClientCommands(t *testing.T) {
 			t.Errorf("%s/readyz: status = %s, want 200", e, res.Status)
 		}
 	}
-	on := func(n int, args ...string) ran {
+	on := func(n int, args ...string) commandResult {
 		t.Helper()
 		return runCommand(t, nil, "", append(args, "--endpoints", endpoints[n-1])...)
 	}
-	expect := func(got ran, code int, in string) {
+	expect := func(got commandResult, code int, in string) {
 		t.Helper()
 		if got.code != code || !strings.Contains(got.stdout+got.stderr, in) {
 			t.Errorf("exit %d, want %d and %q:\n%s%s", got.code, code, in, got.stdout, got.stderr)
 		}
 	}
 	request := []string{"--request", `{"amount":10}`}
-	reserve := func(n int, more ...string) ran {
+	reserve := func(n int, more ...string) commandResult {
 		t.Helper()
 		return on(n, append([]string{"reserve", "order-0001"}, more...)...)
 	}
@@ -149,7 +149,7 @@ func TestDevAndClientCommands(t *testing.T) {
 	expect(on(1, "release", "order-0001", "--token", answer.Token), exitConflict, "idempotency_already_settled")
 	expect(on(1, "reserve", "short"), exitUsage, "idempotency_key_invalid")
 	expect(on(1, "reserve", "order-0002", "-n", "nowhere"), exitNotFound, "namespace_not_found")
-	eventually(t, "the cluster can lose a node", func() error { // on a busy machine it may be electing
+	waitUntilNoError(t, "the cluster can lose a node", func() error { // on a busy machine it may be electing
 		if got := on(2, "node", "ls"); got.code != exitOK || !strings.Contains(got.stdout+got.stderr, "can lose 1 more") {
 			return fmt.Errorf("%+v", got)
 		}
@@ -168,9 +168,9 @@ func TestDevAndClientCommands(t *testing.T) {
 	}
 }
 
-// untilClosed waits until the ports of nodes that ran in this process are closed. A child
+// waitUntilPortsClosed waits until the ports of nodes that ran in this process are closed. A child
 // that another test is starting has a copy of every socket until its exec.
-func untilClosed(t testing.TB, endpoints []string) {
+func waitUntilPortsClosed(t testing.TB, endpoints []string) {
 	t.Helper()
 	for _, e := range endpoints {
 		port := int(netip.MustParseAddrPort(strings.TrimPrefix(e, "http://")).Port())
@@ -189,7 +189,7 @@ func untilClosed(t testing.TB, endpoints []string) {
 // the command runs at the first paste alone.
 func TestDevLinesEndInAReplay(t *testing.T) {
 	t.Parallel()
-	cmd := exec.Command("onced", "dev", "--port", strconv.Itoa(freeBlock(t, 3)))
+	cmd := exec.Command("onced", "dev", "--port", strconv.Itoa(freePortBlock(t, 3)))
 	var stdout, stderr syncBuffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Start(); err != nil {
@@ -202,7 +202,7 @@ func TestDevLinesEndInAReplay(t *testing.T) {
 		}
 	})
 
-	eventually(t, "dev is ready", func() error {
+	waitUntilNoError(t, "dev is ready", func() error {
 		if !strings.Contains(stdout.String(), "Ctrl-C stops") {
 			return fmt.Errorf("printed %q, %q", stdout.String(), stderr.String())
 		}
@@ -246,8 +246,8 @@ func TestDevKeepsItsData(t *testing.T) {
 	t.Parallel()
 
 	dir := t.TempDir()
-	base := strconv.Itoa(freeBlock(t, 3))
-	endpoints, stop := startDev(t, "--port", base, "--data-dir", dir)
+	base := strconv.Itoa(freePortBlock(t, 3))
+	endpoints, stop := startDevCluster(t, "--port", base, "--data-dir", dir)
 	list := strings.Join(endpoints, ",")
 	got := runCommand(t, nil, "", "reserve", "order-0001", "-o", "json", "--endpoints", list)
 	var answer idem.Answer
@@ -261,7 +261,7 @@ func TestDevKeepsItsData(t *testing.T) {
 		t.Fatalf("dev after Ctrl-C: exit code %d, want 0", code)
 	}
 
-	again, stop := startDev(t, "--data-dir", dir)
+	again, stop := startDevCluster(t, "--data-dir", dir)
 	if strings.Join(again, ",") != list {
 		t.Errorf("endpoints after a restart = %s, want %s", again, list)
 	}
@@ -287,7 +287,7 @@ func TestDevNodes(t *testing.T) {
 	for _, n := range []int{1, 2, 5} {
 		t.Run(strconv.Itoa(n), func(t *testing.T) {
 			t.Parallel()
-			endpoints, stop := startDev(t, "--nodes", strconv.Itoa(n), "--port", strconv.Itoa(freeBlock(t, n)))
+			endpoints, stop := startDevCluster(t, "--nodes", strconv.Itoa(n), "--port", strconv.Itoa(freePortBlock(t, n)))
 			if len(endpoints) != n {
 				t.Errorf("dev printed the endpoints %s, want %d", endpoints, n)
 			}
@@ -301,12 +301,12 @@ func TestDevNodes(t *testing.T) {
 	}
 }
 
-// freeBlock returns a base port whose block of n nodes is free just now.
-func freeBlock(t testing.TB, n int) int { return nodetest.FreePorts(t, n*netaddr.PortStep) }
+// freePortBlock returns a base port whose block of n nodes is free just now.
+func freePortBlock(t testing.TB, n int) int { return nodetest.FreePorts(t, n*netaddr.PortStep) }
 
 // deadEndpoint returns an endpoint that refuses connections. The port of a closed
 // httptest server would not do: the kernel may give it to the next one.
-func deadEndpoint(t testing.TB) string { return "http://" + nodetest.Address(freeBlock(t, 1)) }
+func deadEndpoint(t testing.TB) string { return "http://" + nodetest.Address(freePortBlock(t, 1)) }
 
 func TestLoadDevPort(t *testing.T) {
 	t.Parallel()

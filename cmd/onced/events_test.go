@@ -11,8 +11,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// newEventNode sends the lines to each caller, and then ends the stream or keeps it open.
-func newEventNode(t *testing.T, ends bool, lines string) (url string, after chan string) {
+// startEventStreamNode sends the lines to each caller, and then ends the stream or keeps it open.
+func startEventStreamNode(t *testing.T, ends bool, lines string) (url string, after chan string) {
 	after = make(chan string, 10)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		after <- r.URL.RawQuery + " after " + r.Header.Get("Last-Event-ID")
@@ -31,12 +31,12 @@ func newEventNode(t *testing.T, ends bool, lines string) (url string, after chan
 // events that were missed all the same are reported.
 func TestEventsGoOnAtAnotherNode(t *testing.T) {
 	t.Parallel()
-	first, asked := newEventNode(t, true, ": hello\n\n"+
+	first, asked := startEventStreamNode(t, true, ": hello\n\n"+
 		"id: 7-0\nevent: uncertain\ndata: {\"id\":\"7-0\",\"time\":\"2026-03-03T03:12:04Z\","+
 		"\"kind\":\"uncertain\",\"namespace\":\"payments\",\"key\":\"order-7\","+
 		"\"operation\":\"charges.create\",\"count\":1}\n\n"+
 		"id: 8-0\nevent: leader\ndata: {\"id\":\"8-0\",\"kind\":") // cut off
-	second, askedNext := newEventNode(t, false, "event: gap\ndata: {\"missed\":1200}\n\n"+
+	second, askedNext := startEventStreamNode(t, false, "event: gap\ndata: {\"missed\":1200}\n\n"+
 		"id: 9-0\nevent: leader\ndata: {\"id\":\"9-0\",\"time\":\"2026-03-03T03:12:05Z\",\"kind\":\"leader\",\"detail\":\"n2 leads\"}\n\n")
 
 	for _, format := range []struct{ name, want string }{
@@ -56,7 +56,7 @@ func TestEventsGoOnAtAnotherNode(t *testing.T) {
 			code <- a.run(ctx, "events", "-n", "payments", "--kind", "uncertain", "-o", format.name, "--endpoints", first+","+second)
 		}()
 
-		eventually(t, "events prints the events of both nodes", func() error {
+		waitUntilNoError(t, "events prints the events of both nodes", func() error {
 			if got := stdout.String(); got != format.want {
 				return fmt.Errorf("printed %q, want %q; %s", got, format.want, stderr.String())
 			}
@@ -83,9 +83,9 @@ func TestEventsLeaveANodeThatIsCutOff(t *testing.T) {
 	}
 	t.Parallel()
 	const noLeader = "event: no_leader\ndata: {\"time\":\"2026-03-03T03:12:04Z\",\"kind\":\"no_leader\",\"detail\":\"no leader is known\"}\n\n"
-	cutOff, _ := newEventNode(t, false, noLeader)
-	another, _ := newEventNode(t, false, noLeader)
-	whole, _ := newEventNode(t, false, "id: 9-0\nevent: granted\ndata: {\"id\":\"9-0\",\"time\":\"2026-03-03T03:12:05Z\","+
+	cutOff, _ := startEventStreamNode(t, false, noLeader)
+	another, _ := startEventStreamNode(t, false, noLeader)
+	whole, _ := startEventStreamNode(t, false, "id: 9-0\nevent: granted\ndata: {\"id\":\"9-0\",\"time\":\"2026-03-03T03:12:05Z\","+
 		"\"kind\":\"granted\",\"namespace\":\"payments\",\"key\":\"order-0001\"}\n\n")
 	ctx, interrupt := context.WithCancel(t.Context())
 	var stdout, stderr syncBuffer
@@ -93,7 +93,7 @@ func TestEventsLeaveANodeThatIsCutOff(t *testing.T) {
 	code := make(chan int, 1)
 	go func() { code <- a.run(ctx, "events", "--endpoints", cutOff+","+another+","+whole) }()
 	const want = "2026-03-03T03:12:04Z  no_leader  no leader is known\n2026-03-03T03:12:05Z  granted    payments order-0001\n"
-	eventually(t, "events prints the event of the node that has a leader", func() error {
+	waitUntilNoError(t, "events prints the event of the node that has a leader", func() error {
 		if got := stdout.String(); got != want {
 			return fmt.Errorf("printed %q, want %q", got, want)
 		}

@@ -40,9 +40,9 @@ func TestExecInDoubt(t *testing.T) {
 	}
 }
 
-// revokingNode serves a cluster that revokes the API token "old" once it has granted a claim and
+// startTokenRevokingNode serves a cluster that revokes the API token "old" once it has granted a claim and
 // due returns true. It counts the refused calls by their verb.
-func revokingNode(t *testing.T, cluster *oncedtest.Cluster, refused map[string]*atomic.Int32, due func() bool) (url string) {
+func startTokenRevokingNode(t *testing.T, cluster *oncedtest.Cluster, refused map[string]*atomic.Int32, due func() bool) (url string) {
 	var revoked atomic.Bool
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		verb := path.Base(r.URL.Path)
@@ -73,7 +73,7 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 
 	cluster, dir := oncedtest.New(t), t.TempDir()
 	var renewals, commits atomic.Int32
-	url := revokingNode(t, cluster, map[string]*atomic.Int32{"extend": &renewals, "commit": &commits}, func() bool {
+	url := startTokenRevokingNode(t, cluster, map[string]*atomic.Int32{"extend": &renewals, "commit": &commits}, func() bool {
 		_, err := os.Stat(filepath.Join(dir, "effects")) // a grant that comes late is renewed before the start
 		return err == nil
 	})
@@ -106,7 +106,7 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 }
 
 func TestExecDoesNotClaimAReleaseThatWasRefused(t *testing.T) { // not parallel: exec takes over the signals of the process
-	url := revokingNode(t, oncedtest.New(t), nil, func() bool { return true })
+	url := startTokenRevokingNode(t, oncedtest.New(t), nil, func() bool { return true })
 	got := runCommand(t, []string{"ONCED_TOKEN=old"}, "",
 		"exec", "--endpoints", url, "--no-discovery", "--key", "payout-0001", "--", "no-such-command-anywhere")
 	if got.code != exitExecNotFound || !strings.Contains(got.stderr, "could not be released") {
@@ -123,7 +123,7 @@ func TestExecDoesNotRecordACommandThatItHasStopped(t *testing.T) {
 		_, err := os.Stat(filepath.Join(dir, name))
 		return err == nil
 	}
-	url := revokingNode(t, cluster, nil, func() bool { return exists("transfer-1") && !exists("stopped") })
+	url := startTokenRevokingNode(t, cluster, nil, func() bool { return exists("transfer-1") && !exists("stopped") })
 	if err := os.WriteFile(filepath.Join(dir, "token"), []byte("old"), 0o600); err != nil {
 		t.Fatal("the token cannot be written:", err)
 	}
@@ -160,7 +160,7 @@ func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
 		restored.ServeHTTP(w, r)
 	}))
 	t.Cleanup(node.Close)
-	shell := func(script string) ran {
+	shell := func(script string) commandResult {
 		return awaitCommand(nodetest.StartProgram(t, "sh", "-ec", `cd "$0"; export ONCED_ENDPOINTS="$1"; `+script, dir, node.URL))
 	}
 	const job = `exec onced exec --no-discovery --key migrate-0042 --ttl 30d --lease 1s -- ` +

@@ -28,7 +28,7 @@ func TestExecNamesAClaimThatItCouldNotAbandon(t *testing.T) {
 		w.WriteHeader(http.StatusBadGateway)
 	}))
 	defer proxy.Close()
-	var got ran
+	var got commandResult
 	for timeout := range nodetest.GrowingTimeouts(time.Second) {
 		got = runCommand(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "", "exec", "--key", "lost-0001", "--timeout", timeout.String(), "--", "true")
 		if reserved.Load() {

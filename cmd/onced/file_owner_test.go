@@ -17,29 +17,29 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const nodeUser = 4001
+const nodeUID = 4001
 
-// nodeUsersDir returns a directory that belongs to another user than this process, which is root.
-func nodeUsersDir(t *testing.T) string {
+// dirOwnedByNodeUser returns a directory that belongs to another user than this process, which is root.
+func dirOwnedByNodeUser(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		nodetest.Missing(t, "root")
 	}
 	dir := t.TempDir()
-	noError(t, os.Chown(dir, nodeUser, nodeUser))
+	requireNoError(t, os.Chown(dir, nodeUID, nodeUID))
 	return dir
 }
 
-func wantNodeUser(t *testing.T, after, dir string) {
+func assertOwnedByNodeUser(t *testing.T, after, dir string) {
 	t.Helper()
-	noError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+	requireNoError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		var info syscall.Stat_t
 		if err == nil {
 			err = syscall.Lstat(path, &info)
 		}
-		if err == nil && (info.Uid != nodeUser || info.Gid != nodeUser) {
+		if err == nil && (info.Uid != nodeUID || info.Gid != nodeUID) {
 			t.Errorf("after %s, %s belongs to %d:%d, want the node's user and group %d",
-				after, path, info.Uid, info.Gid, nodeUser)
+				after, path, info.Uid, info.Gid, nodeUID)
 		}
 		return err
 	}))
@@ -50,13 +50,13 @@ func TestRootKeepsTheOwnerInEveryCommand(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	dir, port := nodeUsersDir(t), nodetest.FreePorts(t, 3)
+	dir, port := dirOwnedByNodeUser(t), nodetest.FreePorts(t, 3)
 	run := func(code int, args ...string) {
 		t.Helper()
 		if got := runCommand(t, nil, "", args...); got.code != code {
 			t.Fatalf("onced %v: %+v, want exit code %d", args, got, code)
 		}
-		wantNodeUser(t, strings.Join(args, " "), dir)
+		assertOwnedByNodeUser(t, strings.Join(args, " "), dir)
 	}
 	data, archive, saved := dir+"/data", dir+"/archive", dir+"/saved.onced"
 	api, peer, moved := nodetest.Address(port), nodetest.Address(port+1), nodetest.Address(port+2)
@@ -77,10 +77,10 @@ func TestRootKeepsTheOwnerInEveryCommand(t *testing.T) {
 		t.Fatalf("backup save: %+v, want exit code 0", got)
 	}
 	stop()
-	wantNodeUser(t, "server and backup save", dir)
+	assertOwnedByNodeUser(t, "server and backup save", dir)
 
 	run(exitOK, "node", "readdress", "--data-dir", data, "--peer-addr", moved, "--cluster", "n1="+moved, "--not-a-copy")
-	noError(t, os.Remove(data+"/LOCK"))
+	requireNoError(t, os.Remove(data+"/LOCK"))
 	run(exitRefused, "recover", "--data-dir", data, "--gone", "n7")
 	run(exitOK, "recover", "--data-dir", data, "--gone", "none")
 	run(exitOK, "backup", "restore", saved, "--data-dir", dir+"/from/backup", "--peer-addr", peer)
@@ -89,40 +89,40 @@ func TestRootKeepsTheOwnerInEveryCommand(t *testing.T) {
 	stop = serve(dir + "/drill")
 	exists(archive + "/family/*/*")
 	stop()
-	wantNodeUser(t, "a drill", dir)
+	assertOwnedByNodeUser(t, "a drill", dir)
 }
 
 func TestRootKeepsTheOwnerOfAClustersFolder(t *testing.T) {
 	t.Parallel()
-	folder := filepath.Join(nodeUsersDir(t), "onced-cluster")
-	runCommand(t, nil, "", "init", "n1=127.0.0.1", "--dir", folder).endsWith(t, exitOK, "n1")
+	folder := filepath.Join(dirOwnedByNodeUser(t), "onced-cluster")
+	runCommand(t, nil, "", "init", "n1=127.0.0.1", "--dir", folder).assertExit(t, exitOK, "n1")
 	var key syscall.Stat_t
 	if err := syscall.Lstat(folder+"/ca/ca.key", &key); err != nil || key.Uid != 0 {
 		t.Errorf("the key of a new CA belongs to user %d (%v), want root", key.Uid, err)
 	}
-	noError(t, filepath.WalkDir(folder, func(path string, _ fs.DirEntry, _ error) error { return os.Lchown(path, nodeUser, nodeUser) }))
+	requireNoError(t, filepath.WalkDir(folder, func(path string, _ fs.DirEntry, _ error) error { return os.Lchown(path, nodeUID, nodeUID) }))
 	for _, flag := range []string{"--renew", "--client=shop"} {
-		runCommand(t, nil, "", "init", flag, "--dir", folder).endsWith(t, exitOK)
-		wantNodeUser(t, flag, folder)
+		runCommand(t, nil, "", "init", flag, "--dir", folder).assertExit(t, exitOK)
+		assertOwnedByNodeUser(t, flag, folder)
 	}
 }
 
 func TestRootKeepsTheOwnerOfAnAuditCursor(t *testing.T) {
 	t.Parallel()
-	dir, n := nodeUsersDir(t), newAuditedNode(t, false)
+	dir, n := dirOwnedByNodeUser(t), newAuditTrailNode(t, false)
 	n.cursorFile = dir + "/audit.cursor"
 	for _, prefix := range []string{"created", "replaced"} {
-		n.cancel(prefix, 1)
-		runCommand(t, nil, "", n.exportArgs()...).endsWith(t, exitOK)
-		wantNodeUser(t, "the cursor is "+prefix, n.cursorFile)
+		n.cancelKeys(prefix, 1)
+		runCommand(t, nil, "", n.exportArgs()...).assertExit(t, exitOK)
+		assertOwnedByNodeUser(t, "the cursor is "+prefix, n.cursorFile)
 	}
 }
 
 func TestRootFollowsOnlyItsOwnLinks(t *testing.T) {
 	t.Parallel()
-	dir, rootsDir, n := nodeUsersDir(t), t.TempDir(), newAuditedNode(t, false)
-	n.cancel("order", 1)
-	whole := settledBackup(t, time.Now())
+	dir, rootsDir, n := dirOwnedByNodeUser(t), t.TempDir(), newAuditTrailNode(t, false)
+	n.cancelKeys("order", 1)
+	whole := backupWithCommittedKey(t, time.Now())
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Onced-Node", "n1")
 		_, _ = io.WriteString(w, whole)
@@ -130,19 +130,19 @@ func TestRootFollowsOnlyItsOwnLinks(t *testing.T) {
 	defer node.Close()
 
 	file := rootsDir + "/file"
-	noError(t, errors.Join(
-		os.Symlink(file, dir+"/users"), os.Lchown(dir+"/users", nodeUser, nodeUser),
-		os.Symlink(rootsDir, dir+"/users-dir"), os.Lchown(dir+"/users-dir", nodeUser, nodeUser),
+	requireNoError(t, errors.Join(
+		os.Symlink(file, dir+"/users"), os.Lchown(dir+"/users", nodeUID, nodeUID),
+		os.Symlink(rootsDir, dir+"/users-dir"), os.Lchown(dir+"/users-dir", nodeUID, nodeUID),
 		os.Symlink("users", dir+"/roots-to-users"), os.Symlink(file, dir+"/roots"), os.Symlink(rootsDir, dir+"/roots-dir"),
 	))
 
 	for name, followed := range map[string]bool{"users": false, "users-dir/file": false, "roots-to-users": false, "roots": true, "roots-dir/file": true} {
 		n.cursorFile = dir + "/" + name
 		for _, args := range [][]string{{"backup", "save", dir + "/" + name, "--endpoints", node.URL}, n.exportArgs()} {
-			noError(t, os.WriteFile(file, nil, 0o600))
+			requireNoError(t, os.WriteFile(file, nil, 0o600))
 			got := runCommand(t, nil, "", args...)
 			written, err := os.ReadFile(file)
-			noError(t, err)
+			requireNoError(t, err)
 			if (len(written) > 0) != followed || (got.code == exitOK) != followed || strings.Contains(got.stderr, "belongs to user 4001") == followed {
 				t.Errorf("%s as root through the link %s wrote %d bytes: %+v; want the link followed: %t",
 					args[0], name, len(written), got, followed)
@@ -162,8 +162,8 @@ func TestAForbiddenFileIsNotCalledDamaged(t *testing.T) {
 	}
 
 	saved, port := t.TempDir()+"/saved.onced", nodetest.FreePorts(t, 2)
-	noError(t, os.WriteFile(saved, []byte(settledBackup(t, time.Now())), 0o644))
-	data, _ := restored(t, saved)
+	requireNoError(t, os.WriteFile(saved, []byte(backupWithCommittedKey(t, time.Now())), 0o644))
+	data, _ := mustRestore(t, saved)
 
 	// Without these capabilities, the permissions of a file count for root too.
 	asPlainUser := []string{"--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all", "onced"}
@@ -184,7 +184,7 @@ func TestAForbiddenFileIsNotCalledDamaged(t *testing.T) {
 		}
 		chmod := func(mode os.FileMode) {
 			for _, file := range files {
-				noError(t, os.Chmod(file, mode))
+				requireNoError(t, os.Chmod(file, mode))
 			}
 		}
 

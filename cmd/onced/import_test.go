@@ -18,9 +18,9 @@ import (
 func TestALongImportShowsProgress(t *testing.T) {
 	t.Parallel()
 	var stderr strings.Builder
-	telling := &importer{app: &app{stderr: &stderr}, client: &apiClient{}}
+	imp := &importer{app: &app{stderr: &stderr}, client: &apiClient{}}
 	for range 100 {
-		telling.addToTotals(idem.ToldAnswer{Recorded: 200, Unchanged: 50})
+		imp.addToTotals(idem.ToldAnswer{Recorded: 200, Unchanged: 50})
 	}
 	if got := stderr.String(); got != "10,000 rows so far\n20,000 rows so far\n" {
 		t.Errorf("an import of 25,000 rows printed %q, want a line at 10,000 and at 20,000", got)
@@ -34,10 +34,10 @@ func TestAnImportFailsNoRedrivenKey(t *testing.T) {
 	api := httptest.NewServer(cluster)
 	defer api.Close()
 	for range 2 {
-		callCluster(t, cluster, "reserve", `{"key":"order-0001","redriveFor":"1h"}`)
+		postToCluster(t, cluster, "reserve", `{"key":"order-0001","redriveFor":"1h"}`)
 		cluster.Advance(time.Minute)
 	}
-	callCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
+	postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
 	const file = `[{"key":"order-0001","verdict":"failed"},{"key":"order-0002","verdict":"failed"}]`
 	for _, dry := range []bool{true, false} {
 		r := runCommand(t, nil, file, "settle", "--from", "-", "--endpoints", api.URL, fmt.Sprint("--dry-run=", dry))
@@ -70,10 +70,10 @@ func TestAnImportedResponseIsNotReplayedToAKnownCaller(t *testing.T) {
 			defer api.Close()
 			at := []string{"--endpoints", api.URL, "--timeout", "1m"}
 			file := fmt.Sprintf(`{"key":"order-0001","caller":%q,"verdict":"committed","response":{"chargeId":"ch_81"}}`, row.caller)
-			runCommand(t, nil, "", append([]string{"ns", "set", "default", "--caller", row.rule}, at...)...).endsWith(t, exitOK)
-			callCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
-			runCommand(t, nil, file, append([]string{"import", "--from", "-"}, at...)...).endsWith(t, exitOK)
-			callCluster(t, cluster, "open", `{"reason":"all are in","actor":"ann"}`)
+			runCommand(t, nil, "", append([]string{"ns", "set", "default", "--caller", row.rule}, at...)...).assertExit(t, exitOK)
+			postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
+			runCommand(t, nil, file, append([]string{"import", "--from", "-"}, at...)...).assertExit(t, exitOK)
+			postToCluster(t, cluster, "open", `{"reason":"all are in","actor":"ann"}`)
 
 			rule := gateway.Rule{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}
 			guard, err := gateway.New(gateway.Config{Client: cluster.Client(), Rules: []gateway.Rule{rule}})

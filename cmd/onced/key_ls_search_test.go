@@ -13,8 +13,8 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// pagedNode responds with the page for each cursor, and with refusal where it has none.
-func pagedNode(t *testing.T, pages map[string]string, refusal http.HandlerFunc) string {
+// startPagingNode responds with the page for each cursor, and with refusal where it has none.
+func startPagingNode(t *testing.T, pages map[string]string, refusal http.HandlerFunc) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Onced-Node", "n1")
 		page, ok := pages[r.FormValue("cursor")]
@@ -31,7 +31,7 @@ func pagedNode(t *testing.T, pages map[string]string, refusal http.HandlerFunc) 
 	return "--endpoints=" + s.URL
 }
 
-func refusing(status int, body string) http.HandlerFunc {
+func fixedResponseHandler(status int, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(status)
 		io.WriteString(w, body)
@@ -40,7 +40,7 @@ func refusing(status int, body string) http.HandlerFunc {
 
 const emptyFirstPage = `{"records":[],"scanned":4000,"total":9000,"nextCursor":"a~k1"}`
 
-func listIn(t *testing.T, got ran) (list idem.RecordList) {
+func parseRecordList(t *testing.T, got commandResult) (list idem.RecordList) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(got.stdout), &list); err != nil {
 		t.Fatalf("key ls: %+v (%v), want a JSON list of records", got, err)
@@ -50,7 +50,7 @@ func listIn(t *testing.T, got ran) (list idem.RecordList) {
 
 func TestSearchGoesOnAfterEmptyPages(t *testing.T) {
 	t.Parallel()
-	node := pagedNode(t, map[string]string{
+	node := startPagingNode(t, map[string]string{
 		"":     emptyFirstPage,
 		"a~k1": `{"records":[` + uncertainBody + `],"scanned":4000,"nextCursor":"a~k2"}`,
 		"a~k2": `{"records":[],"scanned":1000}`,
@@ -62,7 +62,7 @@ func TestSearchGoesOnAfterEmptyPages(t *testing.T) {
 		}
 	}
 	for _, more := range []string{"--search=0001", "--status=uncertain"} {
-		if list := listIn(t, runCommand(t, nil, "", "key", "ls", more, "-o=json", node)); len(list.Records) != 1 || list.NextCursor != "" {
+		if list := parseRecordList(t, runCommand(t, nil, "", "key", "ls", more, "-o=json", node)); len(list.Records) != 1 || list.NextCursor != "" {
 			t.Errorf("key ls %s as JSON: %+v, want one record and no cursor", more, list)
 		}
 	}
@@ -70,10 +70,10 @@ func TestSearchGoesOnAfterEmptyPages(t *testing.T) {
 
 func TestUnfinishedSearchNeverSaysNoMatch(t *testing.T) {
 	t.Parallel()
-	old := refusing(404, `{"code":"route_not_found","status":404}`)
+	old := fixedResponseHandler(404, `{"code":"route_not_found","status":404}`)
 	withoutLeader := func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("consistency") != "local" {
-			refusing(503, unavailableBody)(w, r)
+			fixedResponseHandler(503, unavailableBody)(w, r)
 			return
 		}
 		io.WriteString(w, `{"records":[],"scanned":1}`)
@@ -85,10 +85,10 @@ func TestUnfinishedSearchNeverSaysNoMatch(t *testing.T) {
 		code int
 		says string
 	}{
-		{pagedNode(t, nil, old), exitConflict, "its version is too old"},
-		{pagedNode(t, first, old), exitConflict, "its version is too old"},
-		{pagedNode(t, first, refusing(503, unavailableBody)), exitUnavailable, "not complete, after 4,000 of 9,000 records"},
-		{pagedNode(t, first, withoutLeader), exitUnavailable, "idempotency_unavailable"},
+		{startPagingNode(t, nil, old), exitConflict, "its version is too old"},
+		{startPagingNode(t, first, old), exitConflict, "its version is too old"},
+		{startPagingNode(t, first, fixedResponseHandler(503, unavailableBody)), exitUnavailable, "not complete, after 4,000 of 9,000 records"},
+		{startPagingNode(t, first, withoutLeader), exitUnavailable, "idempotency_unavailable"},
 	} {
 		for _, format := range []string{"-o=text", "-o=json"} {
 			got := runCommand(t, nil, "", "key", "ls", "--search=7001", format, c.node)
@@ -105,17 +105,17 @@ func TestInterruptedSearchSaysWhereToGoOn(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{"-o=text", "-o=json"} {
 		ctx, interrupt := context.WithCancel(t.Context())
-		node := pagedNode(t, map[string]string{"": emptyFirstPage}, func(_ http.ResponseWriter, r *http.Request) {
+		node := startPagingNode(t, map[string]string{"": emptyFirstPage}, func(_ http.ResponseWriter, r *http.Request) {
 			interrupt()
 			<-r.Context().Done()
 		})
 		var stdout, stderr syncBuffer
 		a := &app{stdout: &stdout, stderr: &stderr}
-		got := ran{a.run(ctx, "key", "ls", "--search=order-0001", format, node), stdout.String(), stderr.String()}
+		got := commandResult{a.run(ctx, "key", "ls", "--search=order-0001", format, node), stdout.String(), stderr.String()}
 		if got.code != exitInterrupted || !strings.Contains(got.stderr, "a~k1") {
 			t.Errorf("interrupted search: %+v, want exit code %d and the cursor a~k1", got, exitInterrupted)
 		}
-		if format == "-o=json" && listIn(t, got).NextCursor != "a~k1" {
+		if format == "-o=json" && parseRecordList(t, got).NextCursor != "a~k1" {
 			t.Errorf("interrupted search as JSON: %+v, want nextCursor a~k1", got)
 		}
 		if format == "-o=text" && !strings.Contains(got.stdout, "order-0001") {

@@ -22,7 +22,7 @@ func TestPrintedProbeIsQuoted(t *testing.T) {
 	node := httptest.NewServer(cluster)
 	defer node.Close()
 	const probe = "http://127.0.0.1/?a=$(echo\\t1)&b='`id`;"
-	callCluster(t, cluster, "reserve", `{"key":"order-0001","probe":"`+strings.ReplaceAll(probe, `\`, `\\`)+`"}`)
+	postToCluster(t, cluster, "reserve", `{"key":"order-0001","probe":"`+strings.ReplaceAll(probe, `\`, `\\`)+`"}`)
 	cluster.Advance(time.Hour)
 	got := runCommand(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
 	_, after, found := strings.Cut(got.stdout, "\nonced resolve order-0001 --probe ")
@@ -42,11 +42,11 @@ func TestKeysLikeFlagsCanBePasted(t *testing.T) {
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
-	callCluster(t, cluster, "reserve", `{"key":"--dry-run"}`)
+	postToCluster(t, cluster, "reserve", `{"key":"--dry-run"}`)
 	cluster.Advance(time.Hour)
 	environ := []string{"ONCED_ENDPOINTS=" + node.URL}
 	fill := strings.NewReplacer(`"$USER"`, "alice", "'"+reasonPlaceholder+"'", "looked")
-	pasted := func(text, before string) ran {
+	pasted := func(text, before string) commandResult {
 		_, line, found := strings.Cut(text, before+"onced ")
 		if !found {
 			t.Fatalf("the output is %q, want a command to paste", text)
@@ -54,9 +54,9 @@ func TestKeysLikeFlagsCanBePasted(t *testing.T) {
 		line, _, _ = strings.Cut(line, "\n")
 		return runCommand(t, environ, "", strings.Fields(fill.Replace(line))...)
 	}
-	look := pasted(runCommand(t, environ, "", "uncertain").stderr, "inspect the oldest: ")
-	if got := pasted(look.stdout, "\n"); got.code != exitOK || !strings.Contains(got.stdout, "committed") {
-		t.Errorf("the pasted resolve of the key --dry-run: %+v, want it committed; key get gave %+v", got, look)
+	keyGet := pasted(runCommand(t, environ, "", "uncertain").stderr, "inspect the oldest: ")
+	if got := pasted(keyGet.stdout, "\n"); got.code != exitOK || !strings.Contains(got.stdout, "committed") {
+		t.Errorf("the pasted resolve of the key --dry-run: %+v, want it committed; key get gave %+v", got, keyGet)
 	}
 }
 
@@ -89,7 +89,7 @@ func TestNamesDoNotTurnTheLine(t *testing.T) {
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
-	callCluster(t, cluster, "reserve", `{"key":"order-0001","holder":"web\u200fgpj\u061c"}`)
+	postToCluster(t, cluster, "reserve", `{"key":"order-0001","holder":"web\u200fgpj\u061c"}`)
 	cluster.Advance(time.Hour)
 	for _, args := range [][]string{{"uncertain"}, {"key", "get", "order-0001"}} {
 		got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...)
@@ -106,20 +106,20 @@ func TestPrintedVerdictsAreOfWhatWasSeen(t *testing.T) {
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
-	callCluster(t, cluster, "reserve", `{"key":"order-0001"}`)
+	postToCluster(t, cluster, "reserve", `{"key":"order-0001"}`)
 	cluster.Advance(time.Hour)
-	look := func() []string {
+	printedResolveArgs := func() []string {
 		got := runCommand(t, nil, "", "key", "get", "order-0001", "--endpoints", node.URL)
 		_, last, _ := strings.Cut(got.stdout, "the next caller runs\nonced ")
 		return append(strings.Fields(strings.NewReplacer(`"$USER"`, "alice", "'"+reasonPlaceholder+"'", "looked").Replace(last)), "--endpoints", node.URL)
 	}
-	seen := look()
-	callCluster(t, cluster, "extend", `{"key":"order-0001","token":"`+recordToken(t, cluster, "order-0001")+`"}`)
+	seen := printedResolveArgs()
+	postToCluster(t, cluster, "extend", `{"key":"order-0001","token":"`+fencingTokenOf(t, cluster, "order-0001")+`"}`)
 	cluster.Advance(time.Hour)
 	if got := runCommand(t, nil, "", seen...); got.code != exitConflict || !strings.Contains(got.stderr, "idempotency_stale_version") {
 		t.Errorf("%s after the record has changed: %+v, want exit code 5 and idempotency_stale_version", seen, got)
 	}
-	if got := runCommand(t, nil, "", look()...); got.code != exitOK {
+	if got := runCommand(t, nil, "", printedResolveArgs()...); got.code != exitOK {
 		t.Errorf("the resolve that a new key get prints: %+v, want exit code 0", got)
 	}
 }

@@ -41,23 +41,23 @@ func (s *syncBuffer) String() string {
 	return s.b.String()
 }
 
-// ran is the exit code and the output of one command line.
-type ran struct {
+// commandResult is the exit code and the output of one command line.
+type commandResult struct {
 	code           int
 	stdout, stderr string
 }
 
 // runCommand runs one command line in this process.
-func runCommand(t *testing.T, environ []string, stdin string, args ...string) ran {
+func runCommand(t *testing.T, environ []string, stdin string, args ...string) commandResult {
 	t.Helper()
 	var stdout, stderr syncBuffer
 	a := &app{stdin: strings.NewReader(stdin), stdout: &stdout, stderr: &stderr, environ: environ}
 	code := a.run(context.WithoutCancel(t.Context()), args...)
-	return ran{code, stdout.String(), stderr.String()}
+	return commandResult{code, stdout.String(), stderr.String()}
 }
 
 // awaitCommand is runCommand for a command in a process of its own, which has started already.
-func awaitCommand(p *nodetest.Process) ran {
+func awaitCommand(p *nodetest.Process) commandResult {
 	code := p.Exit()
-	return ran{code, p.Stdout.String(), p.Stderr.String()}
+	return commandResult{code, p.Stdout.String(), p.Stderr.String()}
 }

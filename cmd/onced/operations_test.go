@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const operations = "../../docs/repair/alerts.md"
+const alertsPagePath = "../../docs/repair/alerts.md"
 
 // Every command that a message tells people to type exists.
 func TestMessagesNameRealCommands(t *testing.T) {
@@ -62,18 +62,18 @@ func TestMessagesNameRealCommands(t *testing.T) {
 // check is left out.
 func TestOperationsNamesRealMetrics(t *testing.T) {
 	t.Parallel()
-	b, err := os.ReadFile(operations)
+	b, err := os.ReadFile(alertsPagePath)
 	if err != nil {
 		t.Fatal(err)
 	}
-	checksPage, err := os.ReadFile(filepath.Join(filepath.Dir(operations), "node.md"))
+	checksPage, err := os.ReadFile(filepath.Join(filepath.Dir(alertsPagePath), "node.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := string(b) + string(checksPage)
 
 	// Two nodes, for the figures about peers.
-	endpoints, _ := startDev(t, "--nodes", "2", "--port", strconv.Itoa(freeBlock(t, 2)), "--data-dir", t.TempDir(), "--archive", t.TempDir())
+	endpoints, _ := startDevCluster(t, "--nodes", "2", "--port", strconv.Itoa(freePortBlock(t, 2)), "--data-dir", t.TempDir(), "--archive", t.TempDir())
 	if got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", endpoints[0]); got.code != exitOK {
 		t.Fatalf("reserve: %+v, want exit code 0", got)
 	}

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// onTerminal runs a command whose output goes to a pseudo-terminal, and returns what that got.
-func onTerminal(t *testing.T, args ...string) string {
+// runOnTerminal runs a command whose output goes to a pseudo-terminal, and returns what that got.
+func runOnTerminal(t *testing.T, args ...string) string {
 	t.Helper()
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
@@ -53,7 +53,7 @@ func TestTextOfCallersDoesNotCommandTheTerminal(t *testing.T) {
 	}))
 	defer node.Close()
 	for _, args := range [][]string{{"order-0001"}, {"order-0001", "-o", "json"}, {"order-0002"}} {
-		shown := onTerminal(t, append([]string{"key", "get", "-n", "default", "--endpoints", node.URL}, args...)...)
+		shown := runOnTerminal(t, append([]string{"key", "get", "-n", "default", "--endpoints", node.URL}, args...)...)
 		if strings.ContainsAny(shown, "\x1b\u009b\u202e") || !strings.Contains(shown, `a\u009b2J`) {
 			t.Errorf("key get %v on a terminal printed %q, want control characters escaped", args, shown)
 		}

@@ -108,9 +108,9 @@ func TestWatchKeepsTheLastFrame(t *testing.T) {
 		}
 	}
 
-	eventually(t, "--watch prints the first frame", shown("order-0001"))
+	waitUntilNoError(t, "--watch prints the first frame", shown("order-0001"))
 	gone.Store(true)
-	eventually(t, "--watch marks the frame as old", shown(" OLD: no node responded"))
+	waitUntilNoError(t, "--watch marks the frame as old", shown(" OLD: no node responded"))
 	last := stdout.String()
 	if !strings.Contains(last[strings.LastIndex(last, " OLD: "):], "order-0001") {
 		t.Errorf("--watch without a node printed %q, want the last frame below the warning", last)

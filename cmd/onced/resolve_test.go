@@ -16,18 +16,18 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// uncertainKeys makes a cluster with n uncertain keys, order-0001 and on.
-func uncertainKeys(t *testing.T, n int) *oncedtest.Cluster {
+// clusterWithUncertainKeys makes a cluster with n uncertain keys, order-0001 and on.
+func clusterWithUncertainKeys(t *testing.T, n int) *oncedtest.Cluster {
 	t.Helper()
 	cluster := oncedtest.New(t)
 	for i := range n {
-		callCluster(t, cluster, "reserve", fmt.Sprintf(`{"key":"order-%04d","lease":"1s"}`, i+1))
+		postToCluster(t, cluster, "reserve", fmt.Sprintf(`{"key":"order-%04d","lease":"1s"}`, i+1))
 	}
 	cluster.Advance(time.Minute)
 	return cluster
 }
 
-func callCluster(t *testing.T, cluster *oncedtest.Cluster, verb, body string) string {
+func postToCluster(t *testing.T, cluster *oncedtest.Cluster, verb, body string) string {
 	t.Helper()
 	r := httptest.NewRequest("POST", "/v1/namespaces/default/"+verb, strings.NewReader(body))
 	r.Header.Set("Content-Type", "application/json")
@@ -43,12 +43,12 @@ func callCluster(t *testing.T, cluster *oncedtest.Cluster, verb, body string) st
 // and another reports a doubt.
 func TestResolveAllLeavesWhatHasChanged(t *testing.T) {
 	t.Parallel()
-	cluster := uncertainKeys(t, 5)
+	cluster := clusterWithUncertainKeys(t, 5)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/batch") {
-			token := func(key string) string { return recordToken(t, cluster, key) }
-			callCluster(t, cluster, "commit", `{"key":"order-0002","token":"`+token("order-0002")+`","response":{"id":7}}`)
-			callCluster(t, cluster, "doubt", `{"key":"order-0004","token":"`+token("order-0004")+`","reason":"the bank says maybe"}`)
+			token := func(key string) string { return fencingTokenOf(t, cluster, key) }
+			postToCluster(t, cluster, "commit", `{"key":"order-0002","token":"`+token("order-0002")+`","response":{"id":7}}`)
+			postToCluster(t, cluster, "doubt", `{"key":"order-0004","token":"`+token("order-0004")+`","reason":"the bank says maybe"}`)
 		}
 		cluster.ServeHTTP(w, r)
 	}))
@@ -71,11 +71,11 @@ func TestResolveAllLeavesWhatHasChanged(t *testing.T) {
 // operator's report counts only the keys that their own verdict resolved.
 func TestResolveAllReportsWhoWasFirst(t *testing.T) {
 	t.Parallel()
-	cluster := uncertainKeys(t, 5)
+	cluster := clusterWithUncertainKeys(t, 5)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/batch") {
 			for _, key := range []string{"order-0001", "order-0003"} {
-				callCluster(t, cluster, "resolve", `{"key":"`+key+`","token":"`+recordToken(t, cluster, key)+`","verdict":"failed","reason":"r","actor":"bob"}`)
+				postToCluster(t, cluster, "resolve", `{"key":"`+key+`","token":"`+fencingTokenOf(t, cluster, key)+`","verdict":"failed","reason":"r","actor":"bob"}`)
 			}
 		}
 		cluster.ServeHTTP(w, r)
@@ -90,7 +90,7 @@ func TestResolveAllReportsWhoWasFirst(t *testing.T) {
 	}
 }
 
-func recordToken(t *testing.T, cluster http.Handler, key string) string {
+func fencingTokenOf(t *testing.T, cluster http.Handler, key string) string {
 	t.Helper()
 	w := httptest.NewRecorder()
 	cluster.ServeHTTP(w, httptest.NewRequest("GET", "/v1/namespaces/default/records/"+key, nil))
@@ -105,7 +105,7 @@ func recordToken(t *testing.T, cluster http.Handler, key string) string {
 // If a node loses its leader meanwhile, the same keys are sent to the next node.
 func TestResolveAllAsksTheNextNode(t *testing.T) {
 	t.Parallel()
-	cluster := uncertainKeys(t, 300)
+	cluster := clusterWithUncertainKeys(t, 300)
 	var sent []string
 	leaderless := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.URL.Path, "/batch") {
@@ -140,7 +140,7 @@ func TestResolveAllAsksTheNextNode(t *testing.T) {
 // The keys are freed only if the operator types their exact number.
 func TestNotAppliedWantsTheNumberTyped(t *testing.T) {
 	t.Parallel()
-	node := httptest.NewServer(uncertainKeys(t, 3))
+	node := httptest.NewServer(clusterWithUncertainKeys(t, 3))
 	defer node.Close()
 	args := []string{"resolve", "--all-of", "default", "--verdict", "not_applied", "--reason", "r", "--actor", "alice", "--endpoints", node.URL}
 	for _, typed := range []string{"", "y\n", "2\n", "-3\n"} {
@@ -228,7 +228,7 @@ func TestResolveSaysWhatToDoAboutAHolderThatHangs(t *testing.T) {
 	if !advisesToStop() {
 		t.Error("resolve advises only to wait for a lease that may never end, want the advice to stop the holder")
 	}
-	callCluster(t, cluster, "doubt", `{"key":"order-0001","token":"`+claim.Claim.Token+`","reason":"timeout"}`)
+	postToCluster(t, cluster, "doubt", `{"key":"order-0001","token":"`+claim.Claim.Token+`","reason":"timeout"}`)
 	if advisesToStop() {
 		t.Error("resolve advises to stop a holder that has already reported a doubt")
 	}

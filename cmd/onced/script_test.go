@@ -33,7 +33,7 @@ func TestClusterScripts(t *testing.T) {
 		Setup: func(env *testscript.Env) error {
 			t := env.T().(testing.TB)
 			env.Values["test"] = t
-			endpoints, _ := startDev(t, "--port", strconv.Itoa(freeBlock(t, 3)))
+			endpoints, _ := startDevCluster(t, "--port", strconv.Itoa(freePortBlock(t, 3)))
 			env.Setenv("ONCED_ENDPOINTS", strings.Join(endpoints, ","))
 			for i, e := range endpoints {
 				env.Setenv("N"+strconv.Itoa(i+1), e)
@@ -41,18 +41,18 @@ func TestClusterScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"bench":  scriptBench,
-			"member": scriptMember,
-			"page":   scriptPage,
+			"bench":  scriptRunBench,
+			"member": scriptSetEnvFromJSON,
+			"page":   scriptSavePageCommands,
 			"retry":  scriptRetry,
-			"until":  scriptUntil,
+			"until":  scriptRunUntilOutput,
 		},
 	})
 }
 
 // member VAR NAME...: the member of the JSON on the last stdout, into a
 // variable; a name goes one level deeper, or into a list.
-func scriptMember(ts *testscript.TestScript, neg bool, args []string) {
+func scriptSetEnvFromJSON(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: member VAR NAME...")
 	}
@@ -82,11 +82,11 @@ func scriptMember(ts *testscript.TestScript, neg bool, args []string) {
 
 // page FILE HEADING [PAGE]: the commands below a heading of docs/repair/alerts.md, or of
 // another page, into a file.
-func scriptPage(ts *testscript.TestScript, neg bool, args []string) {
+func scriptSavePageCommands(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 || len(args) > 3 {
 		ts.Fatalf("usage: page FILE HEADING [PAGE]")
 	}
-	file := operations
+	file := alertsPagePath
 	if len(args) == 3 {
 		file = filepath.Join("../..", args[2])
 	}
@@ -96,7 +96,7 @@ func scriptPage(ts *testscript.TestScript, neg bool, args []string) {
 
 // bench ARG...: exec onced bench ARG..., and again with a longer --for while a busy
 // machine has let it finish no call, or has cost the cluster its leader.
-func scriptBench(ts *testscript.TestScript, neg bool, args []string) {
+func scriptRunBench(ts *testscript.TestScript, neg bool, args []string) {
 	idle := regexp.MustCompile(`(?m)"(operations|keys)":0,|^(operations|storm) +0\b`)
 	at := slices.Index(args, "--for") + 1
 	length, err := time.ParseDuration(args[at])
@@ -137,7 +137,7 @@ func scriptRetry(ts *testscript.TestScript, neg bool, args []string) {
 
 // until TEXT COMMAND...: runs onced COMMAND again and again until it prints
 // TEXT, on stdout or stderr.
-func scriptUntil(ts *testscript.TestScript, neg bool, args []string) {
+func scriptRunUntilOutput(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: until TEXT COMMAND...")
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// newStatusNode serves what status asks for.
-func newStatusNode(t *testing.T, cluster string) string {
+// startFakeStatusNode serves what status asks for.
+func startFakeStatusNode(t *testing.T, cluster string) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, map[string]string{
 			"/v1/cluster":   cluster,
@@ -30,18 +30,18 @@ func newStatusNode(t *testing.T, cluster string) string {
 func TestStatusBelievesWhoKnowsALeader(t *testing.T) {
 	t.Parallel()
 	const nodes = `"nodes":[{"id":"n1","role":"ROLE1","voter":true},{"id":"n2","role":"ROLE2","voter":true},{"id":"n3","role":"ROLE2","voter":true}]}`
-	cutOff := newStatusNode(t, `{"leader":null,"quorum":{"voters":3,"reachable":1,"needed":2,"canLose":0},`+
+	cutOff := startFakeStatusNode(t, `{"leader":null,"quorum":{"voters":3,"reachable":1,"needed":2,"canLose":0},`+
 		strings.NewReplacer("ROLE1", "candidate", "ROLE2", "unreachable").Replace(nodes))
-	well := newStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
+	healthy := startFakeStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
 		strings.NewReplacer("ROLE1", "unreachable", "ROLE2", "follower").Replace(nodes))
-	stalled := newStatusNode(t, `{"leader":"n2","writesStalled":"no write has been decided for 9s","quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
+	stalled := startFakeStatusNode(t, `{"leader":"n2","writesStalled":"no write has been decided for 9s","quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
 		strings.NewReplacer("ROLE1", "unreachable", "ROLE2", "follower").Replace(nodes))
 	dead := deadEndpoint(t)
 	for endpoints, want := range map[string]string{
-		stalled + "," + well:             "Working, ",
-		cutOff + "," + stalled:           "NO WRITES: n2 leads, but no write has been decided for 9s.",
-		cutOff + "," + dead + "," + well: "Working, but the next loss stops all writes: bring back n1. n2 leads.\n",
-		cutOff + "," + dead:              "NO MAJORITY: 1 of 3 nodes answer, 2 are needed.",
+		stalled + "," + healthy:             "Working, ",
+		cutOff + "," + stalled:              "NO WRITES: n2 leads, but no write has been decided for 9s.",
+		cutOff + "," + dead + "," + healthy: "Working, but the next loss stops all writes: bring back n1. n2 leads.\n",
+		cutOff + "," + dead:                 "NO MAJORITY: 1 of 3 nodes answer, 2 are needed.",
 	} {
 		if got := runCommand(t, nil, "", "status", "--endpoints", endpoints); got.code != exitOK || !strings.HasPrefix(got.stdout, want) {
 			t.Errorf("status from nodes that disagree: %+v, want exit code 0 and %q first", got, want)
@@ -86,7 +86,7 @@ func TestStatusSaysOnceThatANodeIsDrained(t *testing.T) {
 		"is being removed":                    "follower, drained, is being removed ",
 		"":                                    "follower, drained ",
 	} {
-		node := newStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":3,"needed":2},"nodes":[`+
+		node := startFakeStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":3,"needed":2},"nodes":[`+
 			`{"id":"n1","role":"follower","voter":true,"drained":true,"detail":"`+detail+`"}]}`)
 		if got := runCommand(t, nil, "", "status", "--endpoints", node); !strings.Contains(got.stdout, want) {
 			t.Errorf("status of a drained node: %+v, want %q", got, want)
@@ -138,18 +138,18 @@ func TestHealthInOneSentence(t *testing.T) {
 	}
 }
 
-// readerGone makes a new error for each write, as a file does.
-type readerGone struct{}
+// brokenPipeWriter makes a new error for each write, as a file does.
+type brokenPipeWriter struct{}
 
-func (readerGone) Write([]byte) (int, error) {
+func (brokenPipeWriter) Write([]byte) (int, error) {
 	return 0, &os.PathError{Op: "write", Err: syscall.EPIPE}
 }
 
 func TestStatusIntoHeadIsSilent(t *testing.T) {
 	t.Parallel()
 	var stderr strings.Builder
-	a := &app{stdout: readerGone{}, stderr: &stderr}
-	node := newStatusNode(t, `{"leader":"n1","quorum":{"voters":1,"reachable":1,"needed":1},"nodes":[]}`)
+	a := &app{stdout: brokenPipeWriter{}, stderr: &stderr}
+	node := startFakeStatusNode(t, `{"leader":"n1","quorum":{"voters":1,"reachable":1,"needed":1},"nodes":[]}`)
 	if code := a.run(t.Context(), "status", "--endpoints", node); code != exitOutput || stderr.Len() > 0 {
 		t.Errorf("status into a closed pipe: exit code %d with %q, want %d and no message", code, &stderr, exitOutput)
 	}

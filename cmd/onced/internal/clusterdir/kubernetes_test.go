@@ -17,9 +17,9 @@ func TestSecretsHoldTheNodesOfARelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	places, _ := r.NodeAddresses(3)
+	addresses, _ := r.NodeAddresses(3)
 	f := Folder(filepath.Join(t.TempDir(), "cluster"))
-	if _, err := f.Create(places, r.Hosts(), "the-admin-token", "hash", true); err != nil {
+	if _, err := f.Create(addresses, r.Hosts(), "the-admin-token", "hash", true); err != nil {
 		t.Fatal(err)
 	}
 	later, _ := ParseNodeAddress("keys-3=keys-3.keys-nodes.123.svc")
@@ -84,8 +84,8 @@ func TestBadReleasesAreRefused(t *testing.T) {
 func TestTheSecretOfAPodWithAnIssuedCertificate(t *testing.T) {
 	t.Parallel()
 	f := Folder(filepath.Join(t.TempDir(), "c"))
-	places, _ := Release{"keys", "pay"}.NodeAddresses(1)
-	if _, err := f.AddNode(places[0], Join{Roots: []byte("root")}, func() error { return nil }); err != nil {
+	addresses, _ := Release{"keys", "pay"}.NodeAddresses(1)
+	if _, err := f.AddNode(addresses[0], Join{Roots: []byte("root")}, func() error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := f.Secrets(); err != nil || !strings.Contains(text, "onced.toml: ") || strings.Contains(text, ".crt") {

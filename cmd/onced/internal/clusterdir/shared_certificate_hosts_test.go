@@ -10,9 +10,9 @@ func TestSharedHosts(t *testing.T) {
 	t.Parallel()
 	want := []string{"onced.example.com", "10.0.9.9"}
 	for _, nodes := range [][]string{{"n1=10.0.0.1"}, {"n1=a.example.com", "n2=b.example.com"}} {
-		places, _ := ParseNodeAddresses(nodes)
+		addresses, _ := ParseNodeAddresses(nodes)
 		f := Folder(filepath.Join(t.TempDir(), "c"))
-		if _, err := f.Create(places, want, "token", "hash", false); err != nil {
+		if _, err := f.Create(addresses, want, "token", "hash", false); err != nil {
 			t.Fatal(err)
 		}
 		if got := f.SharedHosts(nil); !slices.Equal(got, want) {

@@ -17,21 +17,21 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// refusal is what a node says to renewals. The zero value lets the cluster decide.
-type refusal struct {
+// renewalRefusal is what a node says to renewals. The zero value lets the cluster decide.
+type renewalRefusal struct {
 	status int
 	code   idem.Code
 	record string
 }
 
-// refusingNode stands before a cluster, and refuses its renewals.
-type refusingNode struct {
+// renewalRefusingNode stands before a cluster, and refuses its renewals.
+type renewalRefusingNode struct {
 	*oncedtest.Cluster
 	refusal atomic.Value
 }
 
-func (n *refusingNode) RoundTrip(r *http.Request) (*http.Response, error) {
-	refused, _ := n.refusal.Load().(refusal)
+func (n *renewalRefusingNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	refused, _ := n.refusal.Load().(renewalRefusal)
 	if refused.status == 0 || path.Base(r.URL.Path) != "extend" {
 		return n.Cluster.RoundTrip(r)
 	}
@@ -41,14 +41,14 @@ func (n *refusingNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-type phase struct {
-	refusal
+type renewalPhase struct {
+	renewalRefusal
 	lasts time.Duration
 }
 
-// reasonToStopAfter plays the phases for the second attempt at a key, with a lease of 30 s.
-func reasonToStopAfter(t *testing.T, redriveFor time.Duration, phases []phase) (reason idem.Code) {
-	node := &refusingNode{Cluster: oncedtest.New(t)}
+// stopReasonAfterPhases plays the phases for the second attempt at a key, with a lease of 30 s.
+func stopReasonAfterPhases(t *testing.T, redriveFor time.Duration, phases []renewalPhase) (reason idem.Code) {
+	node := &renewalRefusingNode{Cluster: oncedtest.New(t)}
 	child := &Child{Client: node.Client(client.WithTransport(node)), Lease: 30 * time.Second}
 	call := client.Call{Key: "payouts-0001", Lease: child.Lease, RedriveFor: redriveFor}
 	_, _ = client.Do(t.Context(), child.Client, call, func(context.Context, client.Attempt) (int, error) {
@@ -59,7 +59,7 @@ func reasonToStopAfter(t *testing.T, redriveFor time.Duration, phases []phase) (
 	go func() {
 		defer end()
 		for _, p := range phases {
-			node.refusal.Store(p.refusal)
+			node.refusal.Store(p.renewalRefusal)
 			time.Sleep(p.lasts)
 		}
 	}()
@@ -78,8 +78,8 @@ func reasonToStopAfter(t *testing.T, redriveFor time.Duration, phases []phase) (
 }
 
 func TestOnlySomeRefusalsOfARenewalStopTheCommand(t *testing.T) {
-	long := func(status int, code idem.Code, record string) phase {
-		return phase{refusal{status, code, record}, 2 * time.Minute}
+	long := func(status int, code idem.Code, record string) renewalPhase {
+		return renewalPhase{renewalRefusal{status, code, record}, 2 * time.Minute}
 	}
 	var (
 		healthy  = long(0, "", "")
@@ -89,29 +89,29 @@ func TestOnlySomeRefusalsOfARenewalStopTheCommand(t *testing.T) {
 		takeover = long(409, idem.CodeStaleToken, `"attempt":3,"status":"pending"`)
 	)
 	for name, c := range map[string]struct {
-		phases                []phase
+		phases                []renewalPhase
 		exclusive, redrivable bool // whether the last phase stops such a job
 	}{
-		"an outage":                  {[]phase{outage}, false, false},
-		"an internal error":          {[]phase{long(500, idem.CodeInternal, "")}, false, false},
-		"a missing record":           {[]phase{missing}, false, false},
-		"a restore":                  {[]phase{outage, missing}, false, false},
-		"a missing namespace":        {[]phase{long(404, idem.CodeNamespaceNotFound, "")}, false, false},
-		"a restored earlier attempt": {[]phase{long(409, idem.CodeStaleToken, `"attempt":1,"status":"released"`)}, false, false},
-		"the same, still pending":    {[]phase{long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"1999-01-01T00:00:00.000000Z"`)}, false, false},
-		"a token replaced in time":   {[]phase{outage, healthy, {revoked.refusal, 15 * time.Second}, healthy}, false, false},
+		"an outage":                  {[]renewalPhase{outage}, false, false},
+		"an internal error":          {[]renewalPhase{long(500, idem.CodeInternal, "")}, false, false},
+		"a missing record":           {[]renewalPhase{missing}, false, false},
+		"a restore":                  {[]renewalPhase{outage, missing}, false, false},
+		"a missing namespace":        {[]renewalPhase{long(404, idem.CodeNamespaceNotFound, "")}, false, false},
+		"a restored earlier attempt": {[]renewalPhase{long(409, idem.CodeStaleToken, `"attempt":1,"status":"released"`)}, false, false},
+		"the same, still pending":    {[]renewalPhase{long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"1999-01-01T00:00:00.000000Z"`)}, false, false},
+		"a token replaced in time":   {[]renewalPhase{outage, healthy, {revoked.renewalRefusal, 15 * time.Second}, healthy}, false, false},
 
-		"a refused token":           {[]phase{revoked}, false, true},
-		"the same after an outage":  {[]phase{outage, healthy, revoked}, false, true},
-		"a token without the right": {[]phase{long(403, idem.CodeForbidden, "")}, false, true},
-		"a held namespace":          {[]phase{outage, long(409, idem.CodeHeld, "")}, false, true},
+		"a refused token":           {[]renewalPhase{revoked}, false, true},
+		"the same after an outage":  {[]renewalPhase{outage, healthy, revoked}, false, true},
+		"a token without the right": {[]renewalPhase{long(403, idem.CodeForbidden, "")}, false, true},
+		"a held namespace":          {[]renewalPhase{outage, long(409, idem.CodeHeld, "")}, false, true},
 
-		"a takeover":                 {[]phase{takeover}, true, true},
-		"a takeover after an outage": {[]phase{outage, takeover}, true, true},
-		"a takeover after a restore": {[]phase{missing, long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"2099-01-01T00:00:00.000000Z"`)}, true, true},
-		"the verdict not_applied":    {[]phase{long(409, idem.CodeStaleToken, `"attempt":2,"status":"released"`)}, true, true},
-		"another verdict":            {[]phase{outage, long(409, idem.CodeAlreadySettled, "")}, true, true},
-		"the end of the window":      {[]phase{long(409, idem.CodeUncertain, "")}, true, true},
+		"a takeover":                 {[]renewalPhase{takeover}, true, true},
+		"a takeover after an outage": {[]renewalPhase{outage, takeover}, true, true},
+		"a takeover after a restore": {[]renewalPhase{missing, long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"2099-01-01T00:00:00.000000Z"`)}, true, true},
+		"the verdict not_applied":    {[]renewalPhase{long(409, idem.CodeStaleToken, `"attempt":2,"status":"released"`)}, true, true},
+		"another verdict":            {[]renewalPhase{outage, long(409, idem.CodeAlreadySettled, "")}, true, true},
+		"the end of the window":      {[]renewalPhase{long(409, idem.CodeUncertain, "")}, true, true},
 	} {
 		for redriveFor, stops := range map[time.Duration]bool{0: c.exclusive, time.Hour: c.redrivable} {
 			synctest.Test(t, func(t *testing.T) {
@@ -119,7 +119,7 @@ func TestOnlySomeRefusalsOfARenewalStopTheCommand(t *testing.T) {
 				if stops {
 					want = c.phases[len(c.phases)-1].code
 				}
-				if got := reasonToStopAfter(t, redriveFor, c.phases); got != want {
+				if got := stopReasonAfterPhases(t, redriveFor, c.phases); got != want {
 					t.Errorf("%s, --redrive-for %s: stopped for %q, want %q", name, redriveFor, got, want)
 				}
 			})

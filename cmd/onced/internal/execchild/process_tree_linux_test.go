@@ -14,9 +14,9 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// outputAfterVerdict stops a script once it has printed a line. It returns the rest of the output when all
+// stopScriptAndReadOutput stops a script once it has printed a line. It returns the rest of the output when all
 // processes that could write it have ended.
-func outputAfterVerdict(t *testing.T, script string) string {
+func stopScriptAndReadOutput(t *testing.T, script string) string {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal("no pipe:", err)
@@ -53,7 +53,7 @@ func outputAfterVerdict(t *testing.T, script string) string {
 
 func TestAStoppedCommandLeavesNoPipelineBehind(t *testing.T) {
 	const script = `echo | { sh -c 'echo ready; exec sleep 300'; echo next transfer; }; echo end`
-	if got := outputAfterVerdict(t, script); got != "" {
+	if got := stopScriptAndReadOutput(t, script); got != "" {
 		t.Errorf("after the stop the script printed %q, want nothing", got)
 	}
 }
@@ -62,7 +62,7 @@ func TestAStoppedCommandMayLetItsChildFinish(t *testing.T) {
 	const script = `trap 'touch stop; wait; exit' TERM
 		sh -c 'echo ready; until [ -e stop ]; do sleep 0.01; done; echo finished' &
 		while :; do sleep 0.01; done`
-	if got := outputAfterVerdict(t, script); got != "finished\n" {
+	if got := stopScriptAndReadOutput(t, script); got != "finished\n" {
 		t.Errorf("after the stop the script printed %q, want its child to finish", got)
 	}
 }

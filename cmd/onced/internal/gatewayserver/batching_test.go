@@ -21,10 +21,10 @@ import (
 
 func TestLoad_Batching(t *testing.T) {
 	const top = "upstream = 'http://a.example'\n"
-	if c, err := loadText(t, top+"batching = false", "batching", "true"); err != nil || !c.batching {
+	if c, err := loadConfigText(t, top+"batching = false", "batching", "true"); err != nil || !c.batching {
 		t.Errorf("--batching true over false in the file: error = %v, want none and batching on", err)
 	}
-	if _, err := loadText(t, top, "batching", "off"); err == nil || !strings.Contains(err.Error(), "true or false") {
+	if _, err := loadConfigText(t, top, "batching", "off"); err == nil || !strings.Contains(err.Error(), "true or false") {
 		t.Errorf("--batching off: error = %v, want one that asks for true or false", err)
 	}
 }
@@ -57,7 +57,7 @@ func TestBatching(t *testing.T) {
 			if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: node.Certificate().Raw}), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			c, err := loadText(t, setting, "upstream", service.URL, "endpoints", node.URL, "ca-file", ca, "token-file", "the-token", "on-duplicate", "wait")
+			c, err := loadConfigText(t, setting, "upstream", service.URL, "endpoints", node.URL, "ca-file", ca, "token-file", "the-token", "on-duplicate", "wait")
 			if err != nil {
 				t.Fatal(err)
 			}

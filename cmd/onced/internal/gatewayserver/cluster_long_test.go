@@ -17,7 +17,7 @@ func TestStop_ReportsUnrecordedOutcomes(t *testing.T) {
 	t.Parallel()
 	var down atomic.Bool
 	cluster := oncedtest.New(t)
-	g := start(t, configure(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	g := startGateway(t, newGatewayConfig(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if down.Load() {
 			panic(http.ErrAbortHandler)
 		}
@@ -26,12 +26,12 @@ func TestStop_ReportsUnrecordedOutcomes(t *testing.T) {
 	if status := g.post("/pay"); status != 200 {
 		t.Fatalf("POST while the cluster goes down: status = %d, want 200", status)
 	}
-	nodetest.Eventually(t, "the gauge shows the outcome", func() bool { return strings.Contains(g.metrics(), "\nonced_gateway_unrecorded_outcomes 1\n") })
+	nodetest.Eventually(t, "the gauge shows the outcome", func() bool { return strings.Contains(g.fetchMetrics(), "\nonced_gateway_unrecorded_outcomes 1\n") })
 	g.stop()
-	if err := g.ended(); err == nil || !strings.Contains(err.Error(), "not accepted 1 ") {
+	if err := g.waitForExit(); err == nil || !strings.Contains(err.Error(), "not accepted 1 ") {
 		t.Errorf("Serve returned %v, want an error about 1 outcome that the cluster has not accepted", err)
 	}
-	if !g.logged("key=key-of-pay verdict=committed") {
+	if !g.logContains("key=key-of-pay verdict=committed") {
 		t.Errorf("the outcome is not logged:\n%s", &g.log)
 	}
 }

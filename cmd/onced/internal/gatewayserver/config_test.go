@@ -19,8 +19,8 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// loadText loads a file with this text. flags are pairs of name and value.
-func loadText(t *testing.T, text string, flags ...string) (*Config, error) {
+// loadConfigText loads a file with this text. flags are pairs of name and value.
+func loadConfigText(t *testing.T, text string, flags ...string) (*Config, error) {
 	name := filepath.Join(t.TempDir(), "gateway.toml")
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func loadText(t *testing.T, text string, flags ...string) (*Config, error) {
 
 func TestLoad_DeprecatedMode(t *testing.T) {
 	const top = "upstream = 'http://a.example'\nmode = '/env'\n"
-	c, err := loadText(t, top+"[[routes]]\n[[routes]]\nmode = '/mode'\n[[routes]]\npreset = 'trading-webhook'\nmode = ''\n", "mode", "observe")
+	c, err := loadConfigText(t, top+"[[routes]]\n[[routes]]\nmode = '/mode'\n[[routes]]\npreset = 'trading-webhook'\nmode = ''\n", "mode", "observe")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestLoad_DeprecatedMode(t *testing.T) {
 		}
 	}
 	for _, bad := range []string{"key-mode = '/other'", "[[routes]]\nmode = 'watch'"} {
-		if _, err := loadText(t, top+bad); err == nil {
+		if _, err := loadConfigText(t, top+bad); err == nil {
 			t.Errorf("the settings %q were accepted, want an error", bad)
 		}
 	}
@@ -69,7 +69,7 @@ upstream-ready = ""
 redrive-for = "0s"
 `, "\n", "\r\n")
 	for flag, first := range map[string]string{"": "[http://a.example http://b.example]", "http://d.example": "[http://d.example]"} {
-		c, err := loadText(t, text, "upstream", flag)
+		c, err := loadConfigText(t, text, "upstream", flag)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,14 +112,14 @@ func TestAdmin_Metrics(t *testing.T) {
 
 func TestLoad_NamesInvisibleCharacters(t *testing.T) {
 	for text, want := range map[string]string{"# a\rttl = '1s'\r": "CR alone", "\r\nttl =\u00a0'1s'\r\n": "no-break space"} {
-		if _, err := loadText(t, text); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := loadConfigText(t, text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("loading %q: error = %v, want %q in it", text, err, want)
 		}
 	}
 }
 
 func TestLoad_QueryAndOmitted(t *testing.T) {
-	c, err := loadText(t,
+	c, err := loadConfigText(t,
 		"upstream = 'http://a.example'\n[[routes]]\nquery = 'v=2'\n[[routes]]\non-omitted = 'replay'\nignore-query = []",
 		"on-omitted", "refuse", "ignore-query", "a,b")
 	if err != nil {
@@ -134,7 +134,7 @@ func TestLoad_QueryAndOmitted(t *testing.T) {
 
 func TestLoad_RefusesEmptyEndpoints(t *testing.T) {
 	for text, flags := range map[string][]string{"endpoints = []": nil, "endpoints = [' ']": nil, "": {"endpoints", ","}} {
-		if _, err := loadText(t, "upstream = 'http://a.example'\n"+text, flags...); err == nil || !strings.Contains(err.Error(), "empty") {
+		if _, err := loadConfigText(t, "upstream = 'http://a.example'\n"+text, flags...); err == nil || !strings.Contains(err.Error(), "empty") {
 			t.Errorf("loading %q with the flags %q: error = %v, want the empty endpoints refused", text, flags, err)
 		}
 	}
@@ -157,11 +157,11 @@ func TestAdmin_UnrecordedOutcomes(t *testing.T) {
 func TestLoad_ProblemType(t *testing.T) {
 	const file = "upstream = 'http://127.0.0.1:1'\nproblem-type = 'https://top.example/#{code}'\n" +
 		"[[routes]]\npath = '/a'\nproblem-type = 'https://a.example/'\n[[routes]]\npath = '/b'\n"
-	c, err := loadText(t, file)
+	c, err := loadConfigText(t, file)
 	if err != nil || c.rules[0].ProblemType != "https://a.example/" || c.rules[1].ProblemType != "https://top.example/#{code}" {
 		t.Fatalf("Load = %+v, %v; want the route's own problem-type for /a, and the file's for /b", c, err)
 	}
-	c, err = loadText(t, file, "problem-type", "https://flag.example/a,b")
+	c, err = loadConfigText(t, file, "problem-type", "https://flag.example/a,b")
 	if err != nil || c.rules[0].ProblemType != "https://a.example/" || c.rules[1].ProblemType != "https://flag.example/a,b" {
 		t.Fatalf("Load with --problem-type = %+v, %v; want the route's own for /a, and the flag's for /b", c, err)
 	}
@@ -169,15 +169,15 @@ func TestLoad_ProblemType(t *testing.T) {
 
 func TestLoad_KeepSentKey(t *testing.T) {
 	const file = "upstream = 'http://127.0.0.1:1'\n[[routes]]\npath = '/a'\nkeep-sent-key = true\n[[routes]]\npath = '/b'\n"
-	c, err := loadText(t, file)
+	c, err := loadConfigText(t, file)
 	if err != nil || !*c.rules[0].KeepSentKey || c.rules[1].KeepSentKey != nil {
 		t.Fatalf("Load = %+v, %v; want keep-sent-key true for /a, and unset for /b", c, err)
 	}
-	c, err = loadText(t, file, "keep-sent-key", "false")
+	c, err = loadConfigText(t, file, "keep-sent-key", "false")
 	if err != nil || !*c.rules[0].KeepSentKey || *c.rules[1].KeepSentKey {
 		t.Fatalf("Load with --keep-sent-key false = %+v, %v; want true for /a, and false for /b", c, err)
 	}
-	if _, err = loadText(t, file, "keep-sent-key", "no"); err == nil || !strings.Contains(err.Error(), "--keep-sent-key") {
+	if _, err = loadConfigText(t, file, "keep-sent-key", "no"); err == nil || !strings.Contains(err.Error(), "--keep-sent-key") {
 		t.Errorf("--keep-sent-key no: error = %v, want one that names the flag", err)
 	}
 }
@@ -197,7 +197,7 @@ func TestOptions_EachRowIsComplete(t *testing.T) {
 
 func TestLoad_WrongTypeListsNoOtherKey(t *testing.T) {
 	for _, text := range []string{"\naccounts = [[]]", "\nlisten = {}", "[[routes]]\nmax-body = []", "\nroutes = 1"} {
-		_, err := loadText(t, text)
+		_, err := loadConfigText(t, text)
 		if err == nil || !strings.Contains(err.Error(), "line 2: ") || strings.Contains(err.Error(), "keep-sent-key") {
 			t.Errorf("loading %q: error = %v, want one that names line 2 and no other key", text, err)
 		}
@@ -207,20 +207,20 @@ func TestLoad_WrongTypeListsNoOtherKey(t *testing.T) {
 func TestLoad_NamesTheLineOfAnUnquotedDate(t *testing.T) {
 	for _, value := range []string{"1979-05-27", "07:32:00", "1979-05-27T07:32:00", "1979-05-27T07:32:00Z", "[1979-05-27]"} {
 		for _, o := range options {
-			_, err := loadText(t, "# a gateway\n"+o.key+" = "+value+"\n")
+			_, err := loadConfigText(t, "# a gateway\n"+o.key+" = "+value+"\n")
 			if err == nil || !strings.Contains(err.Error(), "line ") {
 				t.Errorf("loading %s = %s: error = %v, want one that names the line", o.key, value, err)
 			}
 		}
 	}
-	_, err := loadText(t, "upstream = 'http://a.example'\n[[routes]]\naccounts = 1979-05-27\n")
+	_, err := loadConfigText(t, "upstream = 'http://a.example'\n[[routes]]\naccounts = 1979-05-27\n")
 	if err == nil || !strings.Contains(err.Error(), "line 3: a TOML date") {
 		t.Errorf("loading an unquoted date in a route: error = %v, want \"line 3: a TOML date\" in it", err)
 	}
 }
 
 func TestARouteWithoutMethodsIsDescribedAsNotGuarded(t *testing.T) {
-	c, err := loadText(t, "upstream = 'http://a.example'\n[[routes]]\npath = '/pay'\n[[routes]]\npath = '/*'\nmethods = []\n")
+	c, err := loadConfigText(t, "upstream = 'http://a.example'\n[[routes]]\npath = '/pay'\n[[routes]]\npath = '/*'\nmethods = []\n")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -232,13 +232,13 @@ func TestARouteWithoutMethodsIsDescribedAsNotGuarded(t *testing.T) {
 
 func TestLoad_MaxRequestBodyFlag(t *testing.T) {
 	const file = "upstream = 'http://a.example'\nmax-request-body = 5\n[[routes]]\n[[routes]]\nmax-request-body = 7\n"
-	c, err := loadText(t, file, "max-request-body", "10485760")
+	c, err := loadConfigText(t, file, "max-request-body", "10485760")
 	if err != nil || c.rules[0].MaxRequestBody != 10<<20 || c.rules[1].MaxRequestBody != 7 {
 		t.Fatalf("Load with --max-request-body = %+v, %v; want 10 MiB for the first route, and its own 7 for the second",
 			c, err)
 	}
 	for _, bad := range []string{"10MB", "-1", "1.5", "99999999999999999999"} {
-		if _, err := loadText(t, file, "max-request-body", bad); err == nil ||
+		if _, err := loadConfigText(t, file, "max-request-body", bad); err == nil ||
 			!strings.Contains(err.Error(), "--max-request-body: \""+bad+"\": use a number of bytes") {
 			t.Errorf("--max-request-body %s: error = %v, want one that asks for a number of bytes", bad, err)
 		}

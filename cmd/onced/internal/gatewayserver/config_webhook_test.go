@@ -30,7 +30,7 @@ func TestLoad_Webhooks(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		config, err := loadText(t, "upstream = 'http://a.example'\n"+c[0])
+		config, err := loadConfigText(t, "upstream = 'http://a.example'\n"+c[0])
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprintf("%v %q", config.rules[0].Keys, config.rules[0].Webhook.Secrets)

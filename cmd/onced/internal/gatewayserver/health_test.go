@@ -22,7 +22,7 @@ func TestHealthWithTheUpstream(t *testing.T) {
 		t.Skip("slow")
 	}
 	noCluster := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) })
-	status := func(g *running, path string) int {
+	status := func(g *runningGateway, path string) int {
 		res, err := http.Get("http://" + g.admin + path)
 		if err != nil {
 			t.Fatal(err)
@@ -32,13 +32,13 @@ func TestHealthWithTheUpstream(t *testing.T) {
 	}
 
 	var serves atomic.Bool
-	c := configure(t, noCluster, func(w http.ResponseWriter, _ *http.Request) {
+	c := newGatewayConfig(t, noCluster, func(w http.ResponseWriter, _ *http.Request) {
 		if !serves.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}, `upstream-ready = "/ready"`)
-	var g *running
-	nodetest.ShortenTimeouts(time.Millisecond, func() { g = start(t, c) }) // it waits for the cluster
+	var g *runningGateway
+	nodetest.ShortenTimeouts(time.Millisecond, func() { g = startGateway(t, c) }) // it waits for the cluster
 	t.Parallel()
 	if with, without := status(g, "/healthz?upstream"), status(g, "/healthz"); with != 503 || without != 200 {
 		t.Errorf("while the service is not ready: /healthz?upstream = %d, /healthz = %d; want 503 and 200",
@@ -48,11 +48,11 @@ func TestHealthWithTheUpstream(t *testing.T) {
 	nodetest.Eventually(t, "the gateway is ready with its service", func() bool { return status(g, "/healthz?upstream") == 200 })
 
 	address := nodetest.Address(nodetest.FreeBlock(t))
-	c, err := loadText(t, fmt.Sprintf("endpoints = [\"http://%s\"]\nupstream = \"http://%s\"", g.admin, address))
+	c, err := loadConfigText(t, fmt.Sprintf("endpoints = [\"http://%s\"]\nupstream = \"http://%s\"", g.admin, address))
 	if err != nil {
 		t.Fatal(err)
 	}
-	g = start(t, c)
+	g = startGateway(t, c)
 	if got := status(g, "/healthz?upstream"); got != 503 {
 		t.Errorf("while the service does not listen: /healthz?upstream = %d, want 503", got)
 	}
@@ -64,23 +64,23 @@ func TestHealthWithTheUpstream(t *testing.T) {
 	nodetest.Eventually(t, "the gateway is ready with a service that listens", func() bool { return status(g, "/healthz?upstream") == 200 })
 }
 
-// heldCluster counts its calls, and holds them back until resume is closed.
-type heldCluster struct {
+// blockingCluster counts its calls, and holds them back until resume is closed.
+type blockingCluster struct {
 	*oncedtest.Cluster
 	calls  atomic.Int64
 	resume chan struct{}
 }
 
-func (h *heldCluster) RoundTrip(r *http.Request) (*http.Response, error) {
-	h.calls.Add(1)
-	<-h.resume
-	return h.Cluster.RoundTrip(r)
+func (c *blockingCluster) RoundTrip(r *http.Request) (*http.Response, error) {
+	c.calls.Add(1)
+	<-c.resume
+	return c.Cluster.RoundTrip(r)
 }
 
 func TestReadiness_SharesOneCallToASlowCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		cluster := &heldCluster{Cluster: oncedtest.New(t), resume: make(chan struct{})}
+		cluster := &blockingCluster{Cluster: oncedtest.New(t), resume: make(chan struct{})}
 		guard, err := gateway.New(gateway.Config{Client: cluster.Client(client.WithTransport(cluster))})
 		if err != nil {
 			t.Fatal(err)

@@ -20,8 +20,8 @@ func TestHost_WarnsIfNotSetEitherWay(t *testing.T) {
 		"preserve-host = false\n" + routes:       "",
 		"preset = 'webhook'\nkey = ['body:/id']": "",
 	} {
-		g := start(t, configure(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) {}, "namespace = 'default'\n"+settings))
-		if g.logged("preserve-host is not set") != (warned != "") || warned != "" && !g.logged("routes="+warned+" ") {
+		g := startGateway(t, newGatewayConfig(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) {}, "namespace = 'default'\n"+settings))
+		if g.logContains("preserve-host is not set") != (warned != "") || warned != "" && !g.logContains("routes="+warned+" ") {
 			t.Errorf("%q: want a warning of %q:\n%s", settings, warned, &g.log)
 		}
 		g.stop()

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// read returns a line for each row and each error.
-func read(r io.Reader) string {
+// readRowsAsText returns a line for each row and each error.
+func readRowsAsText(r io.Reader) string {
 	next, err := Open(r)
 	var b strings.Builder
 	for err == nil {
@@ -55,7 +55,7 @@ func TestExportsReadAlike(t *testing.T) {
 			"CRLF": strings.ReplaceAll(text, "\n", "\r\n"), "CR": strings.ReplaceAll(text, "\n", "\r"),
 			"title": "Payments of May,,\n\n" + text, "count": text + "\n(3 rows)\n", "no last line end": strings.TrimRight(text, "\n"),
 		} {
-			if got := read(iotest.HalfReader(strings.NewReader(saved))); got != want {
+			if got := readRowsAsText(iotest.HalfReader(strings.NewReader(saved))); got != want {
 				t.Errorf("%s, %s, is read as\n%swant\n%s", file, form, got, want)
 			}
 		}
@@ -64,7 +64,7 @@ func TestExportsReadAlike(t *testing.T) {
 
 const header = "key,verdict,response\n"
 
-var samples = map[string]string{
+var sampleFiles = map[string]string{
 	header + "a,failed," + strings.Repeat("[", 62) + strings.Repeat("]", 62): "line 2: response nests deeper",
 
 	"verdict, key, response\nfailed, a, \"[1,2]\"\nfailed, b, ": "a//failed/[1,2]/\nb//failed//\n",
@@ -92,8 +92,8 @@ var samples = map[string]string{
 }
 
 func TestARowIsReadOrItsFaultIsNamed(t *testing.T) {
-	for text, want := range samples {
-		if got := read(strings.NewReader(text)); !strings.HasPrefix(got, want) {
+	for text, want := range sampleFiles {
+		if got := readRowsAsText(strings.NewReader(text)); !strings.HasPrefix(got, want) {
 			t.Errorf("%q: %q, want %q", text, got, want)
 		}
 	}
@@ -105,7 +105,7 @@ func TestALongRowEndsTheFileAtOnce(t *testing.T) {
 	numbers := strings.Repeat("1234567,", 500) + "\n"
 	for begin, filler := range map[string]string{header + `a,failed,"`: "b,failed,\n", header: "x", "\n{\"key\":\"": "x", "[\n{\"response\":[": numbers} {
 		r := strings.NewReader(begin + strings.Repeat(filler, 3*maxRowBytes/len(filler)))
-		if got := read(r); !strings.HasPrefix(got, "END line 2: ") || !strings.Contains(got, "2 MiB") || r.Len() < maxRowBytes {
+		if got := readRowsAsText(r); !strings.HasPrefix(got, "END line 2: ") || !strings.Contains(got, "2 MiB") || r.Len() < maxRowBytes {
 			t.Errorf("a long row after %q: got %.200q with %d bytes unread, want an early end at line 2 that names 2 MiB",
 				begin, got, r.Len())
 		}
@@ -114,14 +114,14 @@ func TestALongRowEndsTheFileAtOnce(t *testing.T) {
 
 func TestTheLimitIsNotOneOfAnArraysLine(t *testing.T) {
 	row := `{"key":"a","verdict":"failed"` + strings.Repeat(" ", maxRowBytes/4) + "}"
-	if got := read(strings.NewReader("[" + strings.Repeat(row+",", 5) + row + "]")); got != strings.Repeat("a//failed//\n", 6) {
+	if got := readRowsAsText(strings.NewReader("[" + strings.Repeat(row+",", 5) + row + "]")); got != strings.Repeat("a//failed//\n", 6) {
 		t.Errorf("an array on one line longer than the row limit is read as %.300q, want its 6 rows", got)
 	}
 }
 
 // Reading ends, and a key is text of the file unless that has escapes or is UTF-16.
 func FuzzOpen(f *testing.F) {
-	for text := range samples {
+	for text := range sampleFiles {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// readVerdicts returns the rows and the errors of a file, separated by bars.
-func readVerdicts(file string) string {
+// readVerdictsAsText returns the rows and the errors of a file, separated by bars.
+func readVerdictsAsText(file string) string {
 	next, err := OpenVerdicts(strings.NewReader(file))
 	var all []string
 	for err == nil {
@@ -36,7 +36,7 @@ func TestVerdictsAsPeopleSaveThem(t *testing.T) {
 		"without empty cells": "ref\tverdict\tresponse\tkey\nr1\tcommitted\t{\"a\":1,\"b\":2}\ta\\\\b\nr2\tnot_applied\nr3\n",
 		"JSON":                `[{"ref":"r1","verdict":"committed","response":{"a":1,"b":2},"amount":1.5},{"ref":"r2","verdict":"not_applied","response":null},{"ref":"r3","verdict":null}]`,
 	} {
-		if got := readVerdicts(file); got != want {
+		if got := readVerdictsAsText(file); got != want {
 			t.Errorf("the verdict file %q is read as %s, want %s", name, got, want)
 		}
 	}
@@ -55,7 +55,7 @@ func TestBadVerdictsAreNamed(t *testing.T) {
 		"ref,verdict,verdict\nr1,failed,\n": `names the column "verdict" twice`,
 		"r1,not_applied,\n":                 "line 1 is an outcome, and no line above it names the columns, as in ref,verdict,response",
 	} {
-		if got := readVerdicts(file); !strings.Contains(got, want) {
+		if got := readVerdictsAsText(file); !strings.Contains(got, want) {
 			t.Errorf("the verdict file %q is read as %s, want the error %q", file, got, want)
 		}
 	}

@@ -21,9 +21,9 @@ func BenchmarkRun(b *testing.B) {
 	for _, keys := range []int{5_000, 50_000} {
 		b.Run(fmt.Sprint("keys=", keys), func(b *testing.B) {
 			dir := b.TempDir()
-			writeOutage(b, dir, keys)
+			writeOutageFiles(b, dir, keys)
 			for b.Loop() {
-				result := mustRun(b, Input{Export: open(b, dir, "open"), Log: open(b, dir, "log"), Ledger: open(b, dir, "ledger"), Authoritative: true})
+				result := mustReconcile(b, Input{Export: openInputFile(b, dir, "open"), Log: openInputFile(b, dir, "log"), Ledger: openInputFile(b, dir, "ledger"), Authoritative: true})
 				if err := result.WriteCSV(io.Discard); err != nil {
 					b.Fatal(err)
 				}
@@ -44,16 +44,16 @@ func BenchmarkRun(b *testing.B) {
 	}
 }
 
-func open(b *testing.B, dir, name string) File {
+func openInputFile(b *testing.B, dir, name string) File {
 	file, err := os.Open(filepath.Join(dir, name))
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { file.Close() })
-	return File{file, name, exported}
+	return File{file, name, exportTime}
 }
 
-func writeOutage(b *testing.B, dir string, keys int) {
+func writeOutageFiles(b *testing.B, dir string, keys int) {
 	create := func(name string) (*bufio.Writer, func()) {
 		file, err := os.Create(filepath.Join(dir, name))
 		if err != nil {
@@ -91,7 +91,7 @@ func writeOutage(b *testing.B, dir string, keys int) {
 		fmt.Fprintf(ledger, "%s,%s,pay_%d\n", customer, key, i)
 	}
 
-	if _, err := triage.Export(export, records, exported); err != nil {
+	if _, err := triage.Export(export, records, exportTime); err != nil {
 		b.Fatal(err)
 	}
 }

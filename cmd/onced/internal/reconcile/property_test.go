@@ -11,8 +11,8 @@ import (
 
 // randomOutage returns complete tables, whether each uncertain key was paid, and the route of
 // each row of the ledger. Customers use each other's keys, and retry.
-func randomOutage(rng *rand.Rand) (o *outage, paid []bool, routeOfRow []string) {
-	o = &outage{}
+func randomOutage(rng *rand.Rand) (o *outageTables, paid []bool, routeOfRow []string) {
+	o = &outageTables{}
 	routes := []string{"POST /payments", "POST /refunds", "POST /orders/%d/pay"}
 	customers := []string{"alice", "Bob", "00417", "98765432109876543210", "zoë@example.com"}
 	newKey := func() string {
@@ -27,13 +27,13 @@ func randomOutage(rng *rand.Rand) (o *outage, paid []bool, routeOfRow []string) 
 		path := strings.Replace(route, "%d", strconv.Itoa(rng.IntN(1000)), 1)
 		books := !fails || rng.IntN(2) == 0
 		if fails {
-			o.fail(customer, key, path)
+			o.addUncertainKey(customer, key, path)
 			paid = append(paid, books)
 		} else {
-			o.request(customer, key, path, "201")
+			o.logRequest(customer, key, path, "201")
 		}
 		if books {
-			o.book(customer, key)
+			o.addLedgerRow(customer, key)
 			routeOfRow = append(routeOfRow, route)
 		}
 	}
@@ -45,14 +45,14 @@ func randomOutage(rng *rand.Rand) (o *outage, paid []bool, routeOfRow []string) 
 				send(customers[(first+other)%len(customers)], key, routes[i%len(routes)], phase == 1 && rng.IntN(4) > 0)
 			}
 			if old := o.log[rng.IntN(len(o.log))]; rng.IntN(3) == 0 {
-				o.request(old[1], old[2], old[3], map[string]string{"201": "201", "500": "409", "409": "409"}[old[4]])
+				o.logRequest(old[1], old[2], old[3], map[string]string{"201": "201", "500": "409", "409": "409"}[old[4]])
 			}
 		}
 	}
 	return o, paid, routeOfRow
 }
 
-func asNumber(format byte, precision int) func(string) string {
+func numberReformatter(format byte, precision int) func(string) string {
 	return func(text string) string {
 		if n, err := strconv.ParseFloat(text, 64); err == nil {
 			return strconv.FormatFloat(n, format, precision, 64)
@@ -70,11 +70,11 @@ var respellings = []func(string) string{
 	func(s string) string { return "00" + s },
 	func(s string) string { return strings.TrimLeft(s, "0") },
 	func(string) string { return "" },
-	asNumber('E', 5), asNumber('E', 2), asNumber('f', 0), asNumber('f', 2), asNumber('g', -1),
+	numberReformatter('E', 5), numberReformatter('E', 2), numberReformatter('f', 0), numberReformatter('f', 2), numberReformatter('g', -1),
 }
 
-// damage does one thing to the tables that happens on their way to an operator.
-func damage(rng *rand.Rand, o *outage, routeOfRow map[string]string) {
+// damageTables does one thing to the tables that happens on their way to an operator.
+func damageTables(rng *rand.Rand, o *outageTables, routeOfRow map[string]string) {
 	switch rng.IntN(7) {
 	case 0:
 		o.ledger = o.ledger[rng.IntN(len(o.ledger)+1):]
@@ -109,7 +109,7 @@ func TestNoPaidKeyIsFreed(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		o, paid, routes := randomOutage(rng)
-		for i, row := range mustRun(t, inputOf(o.files())).Rows {
+		for i, row := range mustReconcile(t, inputFromTexts(o.csvFiles())).Rows {
 			if row.Verdict != map[bool]string{true: "committed", false: "not_applied"}[paid[i]] {
 				t.Fatalf("seed %d, undamaged files: a key with paid = %v got %+v, want the true verdict",
 					seed, paid[i], row)
@@ -121,10 +121,10 @@ func TestNoPaidKeyIsFreed(t *testing.T) {
 			routeOfRow[row[2]] = routes[i]
 		}
 		for range 1 + rng.IntN(2) {
-			damage(rng, o, routeOfRow)
+			damageTables(rng, o, routeOfRow)
 		}
 
-		for i, row := range mustRun(t, inputOf(o.files())).Rows {
+		for i, row := range mustReconcile(t, inputFromTexts(o.csvFiles())).Rows {
 			if row.Verdict == "not_applied" {
 				freed++
 			}

@@ -8,19 +8,19 @@ import (
 	"testing"
 )
 
-// withLedger returns the tables of oneKey("order-0001") with another ledger.
-func withLedger(ledger string) Input {
-	export, log, _ := oneKey("order-0001").files()
-	return inputOf(export, log, ledger)
+// inputWithLedger returns the tables of outageWithOneKey("order-0001") with another ledger.
+func inputWithLedger(ledger string) Input {
+	export, log, _ := outageWithOneKey("order-0001").csvFiles()
+	return inputFromTexts(export, log, ledger)
 }
 
-// withStates has a ledger in which the two requests that succeeded have one state, and the uncertain key has a row for each other.
-func withStates(column, ofSuccesses string, ofUncertain ...string) Input {
+// inputWithLedgerStates has a ledger in which the two requests that succeeded have one state, and the uncertain key has a row for each other.
+func inputWithLedgerStates(column, ofSuccesses string, ofUncertain ...string) Input {
 	rows := [][]string{{"carol", "b", ofSuccesses, "1"}, {"carol", "c", ofSuccesses, "1"}}
 	for _, state := range ofUncertain {
 		rows = append(rows, []string{"alice", "order-0001", state, "1"})
 	}
-	return withLedger(tableOf("customer,key,"+column+",response", rows))
+	return inputWithLedger(formatCSV("customer,key,"+column+",response", rows))
 }
 
 func TestOnlyADoneStateCommits(t *testing.T) {
@@ -29,7 +29,7 @@ func TestOnlyADoneStateCommits(t *testing.T) {
 		notDone:  {"pending", "created", "authorised", "failed", "0", "1", "Abgelehnt", "", "NULL", "unpaid", "not paid", "402", "302", "2000", "200 declined"},
 	} {
 		for _, state := range states {
-			t.Run(state, func(t *testing.T) { wants(t, withStates("state", "completed", state), want) })
+			t.Run(state, func(t *testing.T) { assertReasons(t, inputWithLedgerStates("state", "completed", state), want) })
 		}
 	}
 }
@@ -37,13 +37,13 @@ func TestOnlyADoneStateCommits(t *testing.T) {
 func TestStatus202IsDoneOnlyIfItIsNamed(t *testing.T) {
 	for _, state := range []string{"202", "202.0", "202,00", "202 OK", "202 Accepted", "HTTP 202"} {
 		t.Run(state, func(t *testing.T) {
-			wants(t, withStates("status", "200", state), notDone)
-			wants(t, withStates("status", state, state), notDone)
+			assertReasons(t, inputWithLedgerStates("status", "200", state), notDone)
+			assertReasons(t, inputWithLedgerStates("status", state, state), notDone)
 
 			for done, want := range map[string]Reason{"2xx": notDone, state: inLedger} {
-				in := withStates("status", "200", state)
+				in := inputWithLedgerStates("status", "200", state)
 				in.Done = []string{done}
-				wants(t, in, want)
+				assertReasons(t, in, want)
 			}
 		})
 	}
@@ -62,18 +62,18 @@ func TestAnHTTPStatusAsTheOnlyEvidenceIsReported(t *testing.T) {
 		{"paid", "", false},
 		{"202", "", false},
 	} {
-		in := withStates("status", "200", c.state)
+		in := inputWithLedgerStates("status", "200", c.state)
 		in.Done = strings.Fields(c.done)
-		if got := mustRun(t, in).States.DoneByHTTPStatus; got != c.want {
+		if got := mustReconcile(t, in).States.DoneByHTTPStatus; got != c.want {
 			t.Errorf("state %q with --done %q: reported = %t, want %t", c.state, c.done, got, c.want)
 		}
 	}
 }
 
 func TestAllRowsOfAKeyMustBeDone(t *testing.T) {
-	wants(t, withStates("state", "paid", "paid", "refunded"), inLedger)
+	assertReasons(t, inputWithLedgerStates("state", "paid", "paid", "refunded"), inLedger)
 	for line, states := range map[int][]string{4: {"pending", "paid"}, 5: {"paid", "pending"}} {
-		if row := wants(t, withStates("state", "paid", states...), notDone).Rows[0]; row.LedgerLine != line {
+		if row := assertReasons(t, inputWithLedgerStates("state", "paid", states...), notDone).Rows[0]; row.LedgerLine != line {
 			t.Errorf("a key with the states %q: %+v, want ledger line %d, the pending row", states, row, line)
 		}
 	}
@@ -84,28 +84,28 @@ func TestDoneReplacesTheDefault(t *testing.T) {
 		"AUSGEFU\u0308HRT": inLedger, "1": inLedger,
 		"-1": notDone, "completed": notDone, "200": notDone, "Gebucht": notDone,
 	} {
-		in := withStates("state", "Gebucht", state)
+		in := inputWithLedgerStates("state", "Gebucht", state)
 		in.Done = []string{"Ausgeführt", " 1"}
-		t.Run(state, func(t *testing.T) { wants(t, in, want) })
+		t.Run(state, func(t *testing.T) { assertReasons(t, in, want) })
 	}
 }
 
 func TestALedgerWithOneStateCountsAsDone(t *testing.T) {
 	for _, state := range []string{"Abgeschlossen", "1", "OK", "renewed"} {
-		if got := wants(t, withStates("state", state, state), inLedger).States; !got.AllDone || got.Only != state {
+		if got := assertReasons(t, inputWithLedgerStates("state", state, state), inLedger).States; !got.AllDone || got.Only != state {
 			t.Errorf("a ledger whose only state is %q: %+v, want AllDone, and that state as Only", state, got)
 		}
 	}
 	for _, state := range []string{"", "NULL", "(null)", "-", "Pending", "created", "authorized", "NEW", "on_hold", "card_declined", "500"} {
-		t.Run(state, func(t *testing.T) { wants(t, withStates("state", state, state), notDone) })
+		t.Run(state, func(t *testing.T) { assertReasons(t, inputWithLedgerStates("state", state, state), notDone) })
 	}
-	if got := wants(t, withStates("state", "paid", "paid"), inLedger).States; got.AllDone {
+	if got := assertReasons(t, inputWithLedgerStates("state", "paid", "paid"), inLedger).States; got.AllDone {
 		t.Errorf("a ledger whose only state is paid: %+v, want AllDone false, since that state needs no warning", got)
 	}
 	const failedOnly = "customer,key,state\nalice,order-0001,Abgelehnt\n"
-	wants(t, withLedger(failedOnly), notDone)
+	assertReasons(t, inputWithLedger(failedOnly), notDone)
 	// The shop returns 200 for a decline, and only a row from before the log has another state.
-	wants(t, withLedger(failedOnly+"carol,b,Abgelehnt\ncarol,c,Abgelehnt\ndave,earlier,Gebucht\n"), notDone)
+	assertReasons(t, inputWithLedger(failedOnly+"carol,b,Abgelehnt\ncarol,c,Abgelehnt\ndave,earlier,Gebucht\n"), notDone)
 }
 
 func TestTheStateColumnIsFoundByItsName(t *testing.T) {
@@ -113,10 +113,10 @@ func TestTheStateColumnIsFoundByItsName(t *testing.T) {
 		"state", "STATUS", "payment_status", "Payment Status", "paymentStatus",
 		"statusCode", "HTTPStatus", "order.state", "Status (neu)",
 	} {
-		t.Run(column, func(t *testing.T) { wants(t, withStates(column, "paid", "created"), notDone) })
+		t.Run(column, func(t *testing.T) { assertReasons(t, inputWithLedgerStates(column, "paid", "created"), notDone) })
 	}
 	for _, column := range []string{"statement", "real_estate", "BankStatement", "STATEMENT_ID", "note"} {
-		if got := wants(t, withStates(column, "paid", "failed"), inLedger).States; !got.AllDone || got.Only != "" {
+		if got := assertReasons(t, inputWithLedgerStates(column, "paid", "failed"), inLedger).States; !got.AllDone || got.Only != "" {
 			t.Errorf("a ledger with the column %s: %+v, want AllDone, as without a state column", column, got)
 		}
 	}
@@ -128,11 +128,11 @@ func TestSeveralStateColumnsCommitNothing(t *testing.T) {
 		"": severalStateColumns, "Status": inLedger, "billing_state": notDone,
 		"ergebnis": notDone, NoStateColumn: inLedger,
 	} {
-		in := withLedger(ledger + "alice,order-0001,paid,CA,0\n")
+		in := inputWithLedger(ledger + "alice,order-0001,paid,CA,0\n")
 		in.StateColumn = column
-		t.Run(column, func(t *testing.T) { wants(t, in, want) })
+		t.Run(column, func(t *testing.T) { assertReasons(t, in, want) })
 	}
-	wants(t, withLedger(ledger), notInLedger)
+	assertReasons(t, inputWithLedger(ledger), notInLedger)
 }
 
 func TestStatesInJSON(t *testing.T) {
@@ -146,7 +146,7 @@ func TestStatesInJSON(t *testing.T) {
 		own + "}\n" + other + `,"status":"paid"}`:                     notDone,
 		own + `,"status":"paid"}` + "\n" + other + `,"state":"paid"}`: severalStateColumns,
 	} {
-		t.Run(ledger, func(t *testing.T) { wants(t, withLedger(ledger), want) })
+		t.Run(ledger, func(t *testing.T) { assertReasons(t, inputWithLedger(ledger), want) })
 	}
 }
 
@@ -155,7 +155,7 @@ func TestAStateColumnThatIsMissingIsRefused(t *testing.T) {
 		"ledger.csv: --done needs a state column": func(in *Input) { in.Done = []string{"paid"} },
 		`there is no column "outcome"`:            func(in *Input) { in.StateColumn = "outcome" },
 	} {
-		in := withStates("result", "paid", "pending")
+		in := inputWithLedgerStates("result", "paid", "pending")
 		change(&in)
 		if result, err := Run(in); result != nil || err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Run without the state column: error = %v, want %q and no result", err, want)
@@ -163,8 +163,8 @@ func TestAStateColumnThatIsMissingIsRefused(t *testing.T) {
 	}
 }
 
-// randomVocabulary returns the states of one shop. Those that are not done have no word of the default.
-func randomVocabulary(rng *rand.Rand) (done, others []string) {
+// randomLedgerStates returns the states of one shop. Those that are not done have no word of the default.
+func randomLedgerStates(rng *rand.Rand) (done, others []string) {
 	words := []string{"Gebucht", "Abgelehnt", "0", "1", "-1", "t", "f", "已支付", "en attente", "ok", "paid?", "not completed", "a,b", "302"}
 	for range 4 {
 		words = append(words, fmt.Sprintf("%c%x", 'a'+rng.IntN(26), rng.Uint32()))
@@ -181,7 +181,7 @@ func TestNoRowThatIsNotDoneIsCommitted(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		o, _, _ := randomOutage(rng)
-		done, others := randomVocabulary(rng)
+		done, others := randomLedgerStates(rng)
 		all := slices.Concat(done, others)
 
 		rows := [][]string{{"dave", "earlier-1", done[0], "1"}, {"dave", "earlier-2", others[0], "1"}} // so the states are mixed
@@ -195,16 +195,16 @@ func TestNoRowThatIsNotDoneIsCommitted(t *testing.T) {
 		}
 		rng.Shuffle(len(rows), func(i, j int) { rows[i], rows[j] = rows[j], rows[i] })
 
-		export, log, _ := o.files()
+		export, log, _ := o.csvFiles()
 		column := []string{"state", "Status", "payment_status", "orderState"}[rng.IntN(4)]
-		in := inputOf(export, log, tableOf("customer,key,"+column+",response", rows))
+		in := inputFromTexts(export, log, formatCSV("customer,key,"+column+",response", rows))
 		if rng.IntN(2) == 0 {
 			in.Done = done
 		} else {
 			done = done[2:] // the default lacks the shop's own words
 		}
 
-		for _, row := range mustRun(t, in).Rows {
+		for _, row := range mustReconcile(t, in).Rows {
 			states, want := statesOf[newCustomerAndKey(row.Customer, row.Key)], ""
 			switch {
 			case len(states) == 0:

@@ -17,65 +17,65 @@ import (
 
 const payments = "POST /payments"
 
-var exported = time.Date(2026, 5, 3, 4, 10, 0, 0, time.UTC)
+var exportTime = time.Date(2026, 5, 3, 4, 10, 0, 0, time.UTC)
 
-// outage is the three tables of a service.
-type outage struct {
+// outageTables is the three tables of a service.
+type outageTables struct {
 	records     []idem.Record
 	log, ledger [][]string
 }
 
-func (o *outage) request(customer, key, route, status string) (id string) {
+func (o *outageTables) logRequest(customer, key, route, status string) (id string) {
 	id = fmt.Sprint("request-", len(o.log))
 	o.log = append(o.log, []string{id, customer, key, route, status})
 	return id
 }
 
-func (o *outage) book(customer, key string) {
+func (o *outageTables) addLedgerRow(customer, key string) {
 	o.ledger = append(o.ledger, []string{customer, key, fmt.Sprint("p", len(o.ledger))})
 }
 
-func (o *outage) succeed(customer, key, route string) {
-	o.request(customer, key, route, "201")
-	o.book(customer, key)
+func (o *outageTables) addSuccess(customer, key, route string) {
+	o.logRequest(customer, key, route, "201")
+	o.addLedgerRow(customer, key)
 }
 
-// fail adds a request that leaves its key uncertain, in a namespace with a caller rule.
-func (o *outage) fail(customer, key, route string) {
+// addUncertainKey adds a request that leaves its key uncertain, in a namespace with a caller rule.
+func (o *outageTables) addUncertainKey(customer, key, route string) {
 	o.records = append(o.records, idem.Record{
 		Namespace: "shop", Key: idem.StoredKey(key, customer), SentKey: key, Token: "1700000000000001", Version: 2,
-		Operation: route, CorrelationID: o.request(customer, key, route, "500"),
+		Operation: route, CorrelationID: o.logRequest(customer, key, route, "500"),
 	})
 }
 
-// oneKey returns an outage in which the ledger proves that a key of alice did not run.
-func oneKey(key string) *outage {
-	o := &outage{}
-	o.succeed("carol", "b", payments)
-	o.fail("alice", key, payments)
-	o.succeed("carol", "c", payments)
+// outageWithOneKey returns an outage in which the ledger proves that a key of alice did not run.
+func outageWithOneKey(key string) *outageTables {
+	o := &outageTables{}
+	o.addSuccess("carol", "b", payments)
+	o.addUncertainKey("alice", key, payments)
+	o.addSuccess("carol", "c", payments)
 	return o
 }
 
-func tableOf(header string, rows [][]string) string {
+func formatCSV(header string, rows [][]string) string {
 	var text strings.Builder
 	text.WriteString(header + "\n")
 	_ = csv.NewWriter(&text).WriteAll(rows)
 	return text.String()
 }
 
-func (o *outage) files() (export, log, ledger string) {
+func (o *outageTables) csvFiles() (export, log, ledger string) {
 	var text strings.Builder
-	_, _ = triage.Export(&text, o.records, exported)
-	return text.String(), tableOf("request_id,customer,key,route,status", o.log), tableOf("customer,key,payment_id", o.ledger)
+	_, _ = triage.Export(&text, o.records, exportTime)
+	return text.String(), formatCSV("request_id,customer,key,route,status", o.log), formatCSV("customer,key,payment_id", o.ledger)
 }
 
-func inputOf(export, log, ledger string) Input {
-	file := func(name, text string) File { return File{strings.NewReader(text), name, exported} }
+func inputFromTexts(export, log, ledger string) Input {
+	file := func(name, text string) File { return File{strings.NewReader(text), name, exportTime} }
 	return Input{Export: file("open.csv", export), Log: file("log.csv", log), Ledger: file("ledger.csv", ledger), Authoritative: true}
 }
 
-func mustRun(t testing.TB, in Input) *Result {
+func mustReconcile(t testing.TB, in Input) *Result {
 	t.Helper()
 	result, err := Run(in)
 	if err != nil {
@@ -84,10 +84,10 @@ func mustRun(t testing.TB, in Input) *Result {
 	return result
 }
 
-// wants checks the reason of each key, and that only two reasons come with a verdict.
-func wants(t *testing.T, in Input, reasons ...Reason) *Result {
+// assertReasons checks the reason of each key, and that only two reasons come with a verdict.
+func assertReasons(t *testing.T, in Input, reasons ...Reason) *Result {
 	t.Helper()
-	result := mustRun(t, in)
+	result := mustReconcile(t, in)
 	var got []Reason
 	for _, row := range result.Rows {
 		got = append(got, row.Reason)
@@ -101,63 +101,63 @@ func wants(t *testing.T, in Input, reasons ...Reason) *Result {
 	return result
 }
 
-// change is one difference from oneKey("order-0001"), and the reasons that it leads to.
-type change struct {
+// outageCase is one difference from outageWithOneKey("order-0001"), and the reasons that it leads to.
+type outageCase struct {
 	name    string
-	make    func(o *outage)
+	modify  func(o *outageTables)
 	reasons []Reason
 }
 
-func is(reasons ...Reason) []Reason { return reasons }
+func wantReasons(reasons ...Reason) []Reason { return reasons }
 
-func tryChanges(t *testing.T, changes []change) {
+func runOutageCases(t *testing.T, changes []outageCase) {
 	for _, c := range changes {
 		t.Run(c.name, func(t *testing.T) {
-			o := oneKey("order-0001")
-			c.make(o)
-			wants(t, inputOf(o.files()), c.reasons...)
+			o := outageWithOneKey("order-0001")
+			c.modify(o)
+			assertReasons(t, inputFromTexts(o.csvFiles()), c.reasons...)
 		})
 	}
 }
 
 func TestOnlyTheRequestsOwnRecordGetsAVerdict(t *testing.T) {
-	inner := func(key, operation string) func(o *outage) {
-		return func(o *outage) {
+	inner := func(key, operation string) func(o *outageTables) {
+		return func(o *outageTables) {
 			r := o.records[0]
 			r.Namespace, r.Key, r.SentKey, r.Operation = "payouts", key, "", operation
 			o.records = append(o.records, r)
 		}
 	}
 
-	tryChanges(t, []change{
-		{"nothing", func(*outage) {}, is(notInLedger)},
-		{"no sent key", func(o *outage) { o.records[0].SentKey = "" }, is(notInLedger)},
-		{"no caller rule", func(o *outage) { o.records[0].Key, o.records[0].SentKey = "order-0001", "" }, is(notInLedger)},
-		{"key-mode", func(o *outage) { o.records[0].Key = idem.StoredKey("order-0001:live", "alice") }, is(notInLedger)},
-		{"a header in quotes", func(o *outage) { o.log[1][2] = `"order-0001"`; o.book("alice", `"order-0001"`) }, is(inLedger)},
-		{"an id that the export marks", func(o *outage) { o.log[1][0], o.records[0].CorrelationID = "007;=;'a", "007;=;'a" }, is(notInLedger)},
-		{"another name for the caller", func(o *outage) { o.log[1][1] = "alice@example.com" }, is(notInLedger)},
-		{"a named operation", func(o *outage) {
+	runOutageCases(t, []outageCase{
+		{"nothing", func(*outageTables) {}, wantReasons(notInLedger)},
+		{"no sent key", func(o *outageTables) { o.records[0].SentKey = "" }, wantReasons(notInLedger)},
+		{"no caller rule", func(o *outageTables) { o.records[0].Key, o.records[0].SentKey = "order-0001", "" }, wantReasons(notInLedger)},
+		{"key-mode", func(o *outageTables) { o.records[0].Key = idem.StoredKey("order-0001:live", "alice") }, wantReasons(notInLedger)},
+		{"a header in quotes", func(o *outageTables) { o.log[1][2] = `"order-0001"`; o.addLedgerRow("alice", `"order-0001"`) }, wantReasons(inLedger)},
+		{"an id that the export marks", func(o *outageTables) { o.log[1][0], o.records[0].CorrelationID = "007;=;'a", "007;=;'a" }, wantReasons(notInLedger)},
+		{"another name for the caller", func(o *outageTables) { o.log[1][1] = "alice@example.com" }, wantReasons(notInLedger)},
+		{"a named operation", func(o *outageTables) {
 			o.records[0].Operation, o.log[0][3], o.log[1][3], o.log[2][3] = "pay", "pay", "pay", "pay"
-		}, is(notInLedger)},
-		{"a row twice", func(o *outage) { o.records = append(o.records, o.records[0]) }, is(notInLedger)},
-		{"another name, and no sent key", func(o *outage) { o.log[1][1], o.records[0].SentKey = "alice@example.com", "" }, is(otherKey)},
-		{"the log has another key", func(o *outage) { o.log[1][2] = "order-0002" }, is(otherKey)},
-		{"a rounded customer", func(o *outage) { o.log[1][1] = "1.2E+19"; o.book("1.2E+19", "order-0001") }, is(lostCustomer)},
-		{"no customer", func(o *outage) { o.log[1][1] = ""; o.book("", "order-0001") }, is(lostCustomer)},
-		{"an effect id", func(o *outage) { o.records[0].EffectID = "e1" }, is(hasEffectID)},
-		{"another id", func(o *outage) { o.log[1][0] = "other" }, is(notInLog)},
-		{"no id", func(o *outage) { o.log[1][0], o.records[0].CorrelationID = "", "" }, is(notInLog)},
-		{"one id for two customers", func(o *outage) {
+		}, wantReasons(notInLedger)},
+		{"a row twice", func(o *outageTables) { o.records = append(o.records, o.records[0]) }, wantReasons(notInLedger)},
+		{"another name, and no sent key", func(o *outageTables) { o.log[1][1], o.records[0].SentKey = "alice@example.com", "" }, wantReasons(otherKey)},
+		{"the log has another key", func(o *outageTables) { o.log[1][2] = "order-0002" }, wantReasons(otherKey)},
+		{"a rounded customer", func(o *outageTables) { o.log[1][1] = "1.2E+19"; o.addLedgerRow("1.2E+19", "order-0001") }, wantReasons(lostCustomer)},
+		{"no customer", func(o *outageTables) { o.log[1][1] = ""; o.addLedgerRow("", "order-0001") }, wantReasons(lostCustomer)},
+		{"an effect id", func(o *outageTables) { o.records[0].EffectID = "e1" }, wantReasons(hasEffectID)},
+		{"another id", func(o *outageTables) { o.log[1][0] = "other" }, wantReasons(notInLog)},
+		{"no id", func(o *outageTables) { o.log[1][0], o.records[0].CorrelationID = "", "" }, wantReasons(notInLog)},
+		{"one id for two customers", func(o *outageTables) {
 			o.log = slices.Insert(o.log, 2, []string{"request-1", "bob", "order-0001", payments, "500"})
-		}, is(sharedID)},
-		{"a wrapped call", inner(idem.StoredKey("payout:a@example.com", ""), "pay_out"), is(notInLedger, notARequest)},
-		{"a wrapped call with the request's key", inner("order-0001", "pay_out"), is(notInLedger, notARequest)},
-		{"a wrapped call without an operation", inner("order-0001", ""), is(notInLedger, notARequest)},
-		{"a guard behind the service", inner("transfer-0001", payments), is(notInLedger, otherKey)},
-		{"a guard behind the service, with the same key", inner("order-0001", "POST /transfers"), is(notInLedger, notARequest)},
-		{"only that guard's namespace is exported", func(o *outage) { o.records[0].Operation = "POST /transfers" }, is(notARequest)},
-		{"a guard behind the service, with the same key and path", inner("order-0001", payments), is(sharedCustomerAndKey, sharedCustomerAndKey)},
+		}, wantReasons(sharedID)},
+		{"a wrapped call", inner(idem.StoredKey("payout:a@example.com", ""), "pay_out"), wantReasons(notInLedger, notARequest)},
+		{"a wrapped call with the request's key", inner("order-0001", "pay_out"), wantReasons(notInLedger, notARequest)},
+		{"a wrapped call without an operation", inner("order-0001", ""), wantReasons(notInLedger, notARequest)},
+		{"a guard behind the service", inner("transfer-0001", payments), wantReasons(notInLedger, otherKey)},
+		{"a guard behind the service, with the same key", inner("order-0001", "POST /transfers"), wantReasons(notInLedger, notARequest)},
+		{"only that guard's namespace is exported", func(o *outageTables) { o.records[0].Operation = "POST /transfers" }, wantReasons(notARequest)},
+		{"a guard behind the service, with the same key and path", inner("order-0001", payments), wantReasons(sharedCustomerAndKey, sharedCustomerAndKey)},
 	})
 }
 
@@ -185,115 +185,115 @@ func TestTheOperationMustBeTheLoggedRoute(t *testing.T) {
 		{"POST /transfers", "pay", notARequest},
 	} {
 		t.Run(c.operation+" as "+c.logged, func(t *testing.T) {
-			o := oneKey("order-0001")
+			o := outageWithOneKey("order-0001")
 			o.records[0].Operation = c.operation
 			o.log[0][3], o.log[1][3], o.log[2][3] = c.logged, c.logged, c.logged
-			wants(t, inputOf(o.files()), c.want)
+			assertReasons(t, inputFromTexts(o.csvFiles()), c.want)
 		})
 	}
 }
 
 func TestCommittedNeedsItsOwnEffect(t *testing.T) {
-	tryChanges(t, []change{
-		{"booked", func(o *outage) { o.book("alice", "order-0001") }, is(inLedger)},
-		{"the response was lost", func(o *outage) { o.book("alice", "order-0001"); o.log[1][4] = "201" }, is(inLedger)},
-		{"a row twice", func(o *outage) { o.book("alice", "order-0001"); o.ledger = append(o.ledger, o.ledger[2]) }, is(inLedger)},
-		{"two effects", func(o *outage) { o.book("alice", "order-0001"); o.book("alice", "order-0001") }, is(severalRows)},
-		{"the key was used elsewhere", func(o *outage) { o.succeed("alice", "order-0001", "POST /refunds") }, is(usedAgain)},
-		{"a request elsewhere may have had the effect", func(o *outage) {
-			o.request("alice", "order-0001", "POST /refunds", "500")
-			o.book("alice", "order-0001")
-		}, is(usedElsewhere)},
-		{"an earlier one may have had it", func(o *outage) {
-			o.request("bob", "order-0002", "POST /refunds", "504")
-			o.book("bob", "order-0002")
-			o.fail("bob", "order-0002", payments)
-		}, is(noSuccessAfter, usedElsewhere)},
-		{"a request elsewhere was refused", func(o *outage) {
-			o.request("alice", "order-0001", "POST /refunds", "422")
-			o.book("alice", "order-0001")
-		}, is(inLedger)},
-		{"a redirect added the final slash", func(o *outage) {
-			o.request("alice", "order-0001", payments+"/", "308")
-			o.book("alice", "order-0001")
-		}, is(inLedger)},
-		{"refunds have the keys of their payments", func(o *outage) {
-			o.request("carol", "b", "POST /refunds", "201")
-			o.book("bob", "paid-before-the-log")
-			o.fail("bob", "paid-before-the-log", "POST /refunds")
-			o.fail("bob", "paid-before-the-ledger", "POST /refunds")
-			o.succeed("carol", "d", payments)
-			o.request("carol", "d", "POST /refunds", "201")
-		}, is(notInLedger, borrowedKeys, borrowedKeys)},
-		{"the ledger has lowered another key", func(o *outage) {
-			o.request("alice", "ORDER-0001", payments, "201")
-			o.book("alice", "order-0001")
-		}, is(nearRequest)},
+	runOutageCases(t, []outageCase{
+		{"booked", func(o *outageTables) { o.addLedgerRow("alice", "order-0001") }, wantReasons(inLedger)},
+		{"the response was lost", func(o *outageTables) { o.addLedgerRow("alice", "order-0001"); o.log[1][4] = "201" }, wantReasons(inLedger)},
+		{"a row twice", func(o *outageTables) { o.addLedgerRow("alice", "order-0001"); o.ledger = append(o.ledger, o.ledger[2]) }, wantReasons(inLedger)},
+		{"two effects", func(o *outageTables) { o.addLedgerRow("alice", "order-0001"); o.addLedgerRow("alice", "order-0001") }, wantReasons(severalRows)},
+		{"the key was used elsewhere", func(o *outageTables) { o.addSuccess("alice", "order-0001", "POST /refunds") }, wantReasons(usedAgain)},
+		{"a request elsewhere may have had the effect", func(o *outageTables) {
+			o.logRequest("alice", "order-0001", "POST /refunds", "500")
+			o.addLedgerRow("alice", "order-0001")
+		}, wantReasons(usedElsewhere)},
+		{"an earlier one may have had it", func(o *outageTables) {
+			o.logRequest("bob", "order-0002", "POST /refunds", "504")
+			o.addLedgerRow("bob", "order-0002")
+			o.addUncertainKey("bob", "order-0002", payments)
+		}, wantReasons(noSuccessAfter, usedElsewhere)},
+		{"a request elsewhere was refused", func(o *outageTables) {
+			o.logRequest("alice", "order-0001", "POST /refunds", "422")
+			o.addLedgerRow("alice", "order-0001")
+		}, wantReasons(inLedger)},
+		{"a redirect added the final slash", func(o *outageTables) {
+			o.logRequest("alice", "order-0001", payments+"/", "308")
+			o.addLedgerRow("alice", "order-0001")
+		}, wantReasons(inLedger)},
+		{"refunds have the keys of their payments", func(o *outageTables) {
+			o.logRequest("carol", "b", "POST /refunds", "201")
+			o.addLedgerRow("bob", "paid-before-the-log")
+			o.addUncertainKey("bob", "paid-before-the-log", "POST /refunds")
+			o.addUncertainKey("bob", "paid-before-the-ledger", "POST /refunds")
+			o.addSuccess("carol", "d", payments)
+			o.logRequest("carol", "d", "POST /refunds", "201")
+		}, wantReasons(notInLedger, borrowedKeys, borrowedKeys)},
+		{"the ledger has lowered another key", func(o *outageTables) {
+			o.logRequest("alice", "ORDER-0001", payments, "201")
+			o.addLedgerRow("alice", "order-0001")
+		}, wantReasons(nearRequest)},
 	})
 }
 
 func TestTheLedgerMustProveItselfForTheRoute(t *testing.T) {
-	routes := func(proven, open string) func(o *outage) {
-		return func(o *outage) {
+	routes := func(proven, open string) func(o *outageTables) {
+		return func(o *outageTables) {
 			o.log[0][3], o.log[1][3], o.log[2][3] = proven, open, proven
 			o.records[0].Operation = open
 		}
 	}
 
-	tryChanges(t, []change{
-		{"it begins late", func(o *outage) { o.ledger = o.ledger[1:] }, is(missesSuccesses)},
-		{"it ends early", func(o *outage) { o.ledger = o.ledger[:1] }, is(missesSuccesses)},
-		{"it has a gap", func(o *outage) { o.request("bob", "order-0002", payments, "303") }, is(missesSuccesses)},
-		{"the request itself succeeded", func(o *outage) { o.log[1][4] = "200" }, is(missesSuccesses)},
-		{"it lacks another route", func(o *outage) { o.request("bob", "order-0002", "POST /refunds", "201") }, is(notInLedger)},
-		{"it lacks what had no effect", func(o *outage) {
+	runOutageCases(t, []outageCase{
+		{"it begins late", func(o *outageTables) { o.ledger = o.ledger[1:] }, wantReasons(missesSuccesses)},
+		{"it ends early", func(o *outageTables) { o.ledger = o.ledger[:1] }, wantReasons(missesSuccesses)},
+		{"it has a gap", func(o *outageTables) { o.logRequest("bob", "order-0002", payments, "303") }, wantReasons(missesSuccesses)},
+		{"the request itself succeeded", func(o *outageTables) { o.log[1][4] = "200" }, wantReasons(missesSuccesses)},
+		{"it lacks another route", func(o *outageTables) { o.logRequest("bob", "order-0002", "POST /refunds", "201") }, wantReasons(notInLedger)},
+		{"it lacks what had no effect", func(o *outageTables) {
 			for _, status := range []string{"307", "4.02E+02", "404.0", "409 Conflict", "503", "", "-"} {
-				o.request("bob", "order-0002", payments, status)
+				o.logRequest("bob", "order-0002", payments, status)
 			}
-			o.request("bob", "", payments, "200")
-		}, is(notInLedger)},
-		{"both begin late", func(o *outage) { o.log, o.ledger = o.log[1:], o.ledger[1:] }, is(noSuccessBefore)},
-		{"both end early", func(o *outage) { o.log, o.ledger = o.log[:2], o.ledger[:1] }, is(noSuccessAfter)},
-		{"only a replay follows", func(o *outage) { o.log[2][2], o.ledger = "b", o.ledger[:1] }, is(noSuccessAfter)},
-		{"an earlier attempt", func(o *outage) {
+			o.logRequest("bob", "", payments, "200")
+		}, wantReasons(notInLedger)},
+		{"both begin late", func(o *outageTables) { o.log, o.ledger = o.log[1:], o.ledger[1:] }, wantReasons(noSuccessBefore)},
+		{"both end early", func(o *outageTables) { o.log, o.ledger = o.log[:2], o.ledger[:1] }, wantReasons(noSuccessAfter)},
+		{"only a replay follows", func(o *outageTables) { o.log[2][2], o.ledger = "b", o.ledger[:1] }, wantReasons(noSuccessAfter)},
+		{"an earlier attempt", func(o *outageTables) {
 			o.log = slices.Insert(o.log, 0, []string{"first", "alice", "order-0001", payments, "500"})
-		}, is(noSuccessBefore)},
-		{"a later key", func(o *outage) { o.fail("bob", "order-0002", payments) }, is(noSuccessAfter, noSuccessAfter)},
-		{"ids in the path", routes("POST /orders/7/pay?a=1", "POST /orders/ord_8c1f22/pay"), is(notInLedger)},
-		{"another route", routes("POST /refunds", payments), is(noSuccessBefore)},
-		{"a digit in a route's name", routes("POST /pay/b2b", "POST /pay/p2p"), is(noSuccessBefore)},
+		}, wantReasons(noSuccessBefore)},
+		{"a later key", func(o *outageTables) { o.addUncertainKey("bob", "order-0002", payments) }, wantReasons(noSuccessAfter, noSuccessAfter)},
+		{"ids in the path", routes("POST /orders/7/pay?a=1", "POST /orders/ord_8c1f22/pay"), wantReasons(notInLedger)},
+		{"another route", routes("POST /refunds", payments), wantReasons(noSuccessBefore)},
+		{"a digit in a route's name", routes("POST /pay/b2b", "POST /pay/p2p"), wantReasons(noSuccessBefore)},
 	})
 
-	o := oneKey("order-0001")
-	o.request("bob", "order-0002", payments, "201")
-	o.request("bob", "order-0003", "POST /refunds", "201")
-	if got := mustRun(t, inputOf(o.files())).Misses; !slices.Equal(got, []Miss{{5, "bob", "order-0002", payments}}) {
+	o := outageWithOneKey("order-0001")
+	o.logRequest("bob", "order-0002", payments, "201")
+	o.logRequest("bob", "order-0003", "POST /refunds", "201")
+	if got := mustReconcile(t, inputFromTexts(o.csvFiles())).Misses; !slices.Equal(got, []Miss{{5, "bob", "order-0002", payments}}) {
 		t.Errorf("successes that the ledger lacks = %v, want only bob's order-0002 in line 5", got)
 	}
 }
 
 func TestNotAppliedNeedsTheOperatorsWordAndFreshFiles(t *testing.T) {
-	o := oneKey("order-0001")
-	o.fail("bob", "order-0002", payments)
-	o.book("bob", "order-0002")
-	o.succeed("carol", "d", payments)
+	o := outageWithOneKey("order-0001")
+	o.addUncertainKey("bob", "order-0002", payments)
+	o.addLedgerRow("bob", "order-0002")
+	o.addSuccess("carol", "d", payments)
 	for _, c := range []struct {
 		change func(in *Input)
 		want   Reason
 	}{
 		{func(*Input) {}, notInLedger}, // with equal times
 		{func(in *Input) { in.Authoritative = false }, notAuthoritative},
-		{func(in *Input) { in.Log.Saved = exported.Add(-1) }, staleLog},
-		{func(in *Input) { in.Ledger.Saved = exported.Add(-1) }, staleLedger},
+		{func(in *Input) { in.Log.Saved = exportTime.Add(-1) }, staleLog},
+		{func(in *Input) { in.Ledger.Saved = exportTime.Add(-1) }, staleLedger},
 		{func(in *Input) { in.Ledger.Saved = time.Time{} }, staleLedger},
 		{func(in *Input) { in.Export.Saved = time.Time{} }, staleLog},
 	} {
-		in := inputOf(o.files())
+		in := inputFromTexts(o.csvFiles())
 		c.change(&in)
-		wants(t, in, c.want, inLedger)
+		assertReasons(t, in, c.want, inLedger)
 	}
 	o.records[0].LeaseRuns, o.records[1].LeaseRuns = true, true
-	wants(t, inputOf(o.files()), leaseRuns, inLedger)
+	assertReasons(t, inputFromTexts(o.csvFiles()), leaseRuns, inLedger)
 }
 
 func TestANearMatchGivesNoVerdict(t *testing.T) {
@@ -325,44 +325,50 @@ func TestANearMatchGivesNoVerdict(t *testing.T) {
 	} {
 		for _, spelling := range booked {
 			t.Run(spelling, func(t *testing.T) {
-				o := oneKey(key)
-				o.book("alice", spelling)
-				if row := wants(t, inputOf(o.files()), nearMatch).Rows[0]; row.LedgerLine != 4 {
+				o := outageWithOneKey(key)
+				o.addLedgerRow("alice", spelling)
+				if row := assertReasons(t, inputFromTexts(o.csvFiles()), nearMatch).Rows[0]; row.LedgerLine != 4 {
 					t.Errorf("near match of %q: %+v, want ledger line 4", key, row)
 				}
 			})
 		}
 	}
 
-	tryChanges(t, []change{
-		{"the customer", func(o *outage) { o.book("Alice ", "order-0001") }, is(nearMatch)},
-		{"as a retry spelled it", func(o *outage) { o.request("alice", "ORDER-1", payments, "500"); o.book("alice", "ORDER-1") }, is(nearMatch)},
-		{"an unknown customer", func(o *outage) { o.book("1.2E+19", "order-0001") }, is(otherCustomer)},
-		{"no key", func(o *outage) { o.book("alice", "NULL") }, is(keyless)},
-		{"no key, and a rounded customer", func(o *outage) { o.log[1][1] = "123456789012345"; o.book("1.23457E+14", "") }, is(keyless)},
-		{"an error for a key", func(o *outage) { o.book("", "#NAME?") }, is(keyless)},
-		{"the log names the wrong customer", func(o *outage) {
+	runOutageCases(t, []outageCase{
+		{"the customer", func(o *outageTables) { o.addLedgerRow("Alice ", "order-0001") }, wantReasons(nearMatch)},
+		{"as a retry spelled it", func(o *outageTables) {
+			o.logRequest("alice", "ORDER-1", payments, "500")
+			o.addLedgerRow("alice", "ORDER-1")
+		}, wantReasons(nearMatch)},
+		{"an unknown customer", func(o *outageTables) { o.addLedgerRow("1.2E+19", "order-0001") }, wantReasons(otherCustomer)},
+		{"no key", func(o *outageTables) { o.addLedgerRow("alice", "NULL") }, wantReasons(keyless)},
+		{"no key, and a rounded customer", func(o *outageTables) { o.log[1][1] = "123456789012345"; o.addLedgerRow("1.23457E+14", "") }, wantReasons(keyless)},
+		{"an error for a key", func(o *outageTables) { o.addLedgerRow("", "#NAME?") }, wantReasons(keyless)},
+		{"the log names the wrong customer", func(o *outageTables) {
 			o.log[1][1] = "anonymous"
-			o.request("alice", "order-0001", payments, "503")
-			o.book("alice", "order-0001")
-		}, is(otherCustomer)},
-		{"a retry under another name", func(o *outage) { o.request("a", "order-0001", payments, "409"); o.book("a", "order-0001") }, is(otherCustomer)},
-		{"another customer's own key", func(o *outage) { o.succeed("bob", "order-0001", payments) }, is(notInLedger)},
-		{"effects from before the log", func(o *outage) {
+			o.logRequest("alice", "order-0001", payments, "503")
+			o.addLedgerRow("alice", "order-0001")
+		}, wantReasons(otherCustomer)},
+		{"a retry under another name", func(o *outageTables) {
+			o.logRequest("a", "order-0001", payments, "409")
+			o.addLedgerRow("a", "order-0001")
+		}, wantReasons(otherCustomer)},
+		{"another customer's own key", func(o *outageTables) { o.addSuccess("bob", "order-0001", payments) }, wantReasons(notInLedger)},
+		{"effects from before the log", func(o *outageTables) {
 			for _, key := range []string{"order-000", "order-00011", "order-0010", "1", "2026-05-03"} {
-				o.book("alice", key)
+				o.addLedgerRow("alice", key)
 			}
-			o.book("bob", "")
-		}, is(notInLedger)},
+			o.addLedgerRow("bob", "")
+		}, wantReasons(notInLedger)},
 	})
 
-	o := oneKey("12345678901234567890")
-	o.book("alice", "12345678901234567891")
-	wants(t, inputOf(o.files()), notInLedger)
+	o := outageWithOneKey("12345678901234567890")
+	o.addLedgerRow("alice", "12345678901234567891")
+	assertReasons(t, inputFromTexts(o.csvFiles()), notInLedger)
 }
 
 func TestTablesAsPeopleSaveThem(t *testing.T) {
-	export, log, _ := oneKey("order-0001").files()
+	export, log, _ := outageWithOneKey("order-0001").csvFiles()
 	const text = `{"payment id":"007"}`
 	for ledger, response := range map[string]string{
 		"\ufeffsep=;\r\nLedger of May\r\n\r\nKey;Customer;payment id;\r\nb;carol;1;\r\norder-0001;alice;007;\r\n;;;\r\n":       text,
@@ -374,18 +380,18 @@ func TestTablesAsPeopleSaveThem(t *testing.T) {
 		`[{"customer":"alice","key":"order-0001","id":7,"card":{"last":"4242"}},{"customer":4711,"key":12345678901234567890}]`: `{"card":{"last":"4242"},"id":7}`,
 		"```csv\ncustomer,key\nalice,order-0001\n```\n":                                                                        "",
 	} {
-		if row := wants(t, inputOf(export, log, ledger), inLedger).Rows[0]; string(row.Response) != response {
+		if row := assertReasons(t, inputFromTexts(export, log, ledger), inLedger).Rows[0]; string(row.Response) != response {
 			t.Errorf("response from the ledger %q = %s, want %s", ledger, row.Response, response)
 		}
 	}
-	o := &outage{}
-	o.fail("total", "7", payments)
-	export, log, _ = o.files()
-	wants(t, inputOf(export, log, "customer,key\ntotal,7\n"), inLedger) // elsewhere that is a count of rows
+	o := &outageTables{}
+	o.addUncertainKey("total", "7", payments)
+	export, log, _ = o.csvFiles()
+	assertReasons(t, inputFromTexts(export, log, "customer,key\ntotal,7\n"), inLedger) // elsewhere that is a count of rows
 }
 
 func TestARowThatCannotBeReadStopsEverything(t *testing.T) {
-	export, log, ledger := oneKey("order-0001").files()
+	export, log, ledger := outageWithOneKey("order-0001").csvFiles()
 	for _, c := range []struct{ export, log, ledger, want string }{
 		{ledger: ledger + "order-0001,p9\n", want: "ledger.csv: line 4: wrong number of fields"},
 		{ledger: ledger + "alice,order-00", want: "ledger.csv: line 4: wrong number of fields"},
@@ -409,15 +415,15 @@ func TestARowThatCannotBeReadStopsEverything(t *testing.T) {
 		{export: strings.Replace(export, "/shop/", "/shoq/", 1), want: "open.csv: line 2: "},
 		{export: strings.Replace(export, "effectId", "x", 1), want: "effectId among them"},
 	} {
-		result, err := Run(inputOf(cmp.Or(c.export, export), cmp.Or(c.log, log), cmp.Or(c.ledger, ledger)))
+		result, err := Run(inputFromTexts(cmp.Or(c.export, export), cmp.Or(c.log, log), cmp.Or(c.ledger, ledger)))
 		if result != nil || err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("Run with an unreadable row: error = %v, want %q and no result", err, c.want)
 		}
 	}
 }
 
-// readBack returns the CSV of a result, and checks that resolve --from reads the same verdicts from it.
-func readBack(t *testing.T, result *Result) string {
+// assertCSVRoundTrip returns the CSV of a result, and checks that resolve --from reads the same verdicts from it.
+func assertCSVRoundTrip(t *testing.T, result *Result) string {
 	t.Helper()
 	var text strings.Builder
 	if err := result.WriteCSV(&text); err != nil {
@@ -442,26 +448,26 @@ func readBack(t *testing.T, result *Result) string {
 }
 
 func TestCellsStayTextInASpreadsheet(t *testing.T) {
-	o := &outage{}
-	o.fail("007", "=1+1", "POST /a;=b")
+	o := &outageTables{}
+	o.addUncertainKey("007", "=1+1", "POST /a;=b")
 	o.ledger = [][]string{{"007", "=1+1", "x;=cmd"}}
 	const want = `,committed,"{""payment_id"":""x\u003b=cmd""}",the ledger has it,request-0,'007,'=1+1,"POST /a;'=b",2,2` + "\n"
-	if got := readBack(t, mustRun(t, inputOf(o.files()))); !strings.HasSuffix(got, want) {
+	if got := assertCSVRoundTrip(t, mustReconcile(t, inputFromTexts(o.csvFiles()))); !strings.HasSuffix(got, want) {
 		t.Errorf("CSV with cells that look like formulas = %q, want it to end with %q", got, want)
 	}
 }
 
 // Whatever the files hold, the output can be resolved, and no key whose row is in the ledger is freed.
 func FuzzRun(f *testing.F) {
-	export, log, ledger := oneKey("order-0001").files()
+	export, log, ledger := outageWithOneKey("order-0001").csvFiles()
 	f.Add(export, log, ledger, "")
 	f.Add(export, log, ledger+"bob,x,\"p8\n", "carol,d,p9\"\n")
 	f.Add(export, log, `{"customer":"alice","key":"order-0001","response":[1]}`, "")
 	f.Fuzz(func(t *testing.T, anyExport, anyLog, before, after string) {
-		if result, err := Run(inputOf(anyExport, anyLog, before+after)); err == nil {
-			readBack(t, result)
+		if result, err := Run(inputFromTexts(anyExport, anyLog, before+after)); err == nil {
+			assertCSVRoundTrip(t, result)
 		}
-		result, err := Run(inputOf(export, log, ledger+before+"\nalice,order-0001,p7\n"+after))
+		result, err := Run(inputFromTexts(export, log, ledger+before+"\nalice,order-0001,p7\n"+after))
 		if err == nil && result.Rows[0].Verdict == "not_applied" {
 			t.Fatal("a paid key is freed")
 		}

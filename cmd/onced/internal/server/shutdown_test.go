@@ -14,9 +14,9 @@ import (
 
 // idleListener accepts nothing, and takes a while to close.
 type idleListener struct {
-	closing time.Duration
-	closed  chan struct{}
-	once    sync.Once
+	closeDelay time.Duration
+	closed     chan struct{}
+	once       sync.Once
 }
 
 func (l *idleListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
@@ -27,7 +27,7 @@ func (l *idleListener) Accept() (net.Conn, error) {
 }
 
 func (l *idleListener) Close() error {
-	time.Sleep(l.closing)
+	time.Sleep(l.closeDelay)
 	l.once.Do(func() { close(l.closed) })
 	return nil
 }
@@ -37,7 +37,7 @@ func TestAStopThatHangsEnds(t *testing.T) {
 		logger := slog.New(slog.DiscardHandler)
 		i, err := Open(t.Context(), Options{
 			Cluster: cluster.Config{
-				NodeID: "n1", Listener: &idleListener{closing: 2 * stopTimeout, closed: make(chan struct{})},
+				NodeID: "n1", Listener: &idleListener{closeDelay: 2 * stopTimeout, closed: make(chan struct{})},
 				OnHalt: func(e *cluster.HaltError) { t.Errorf("the node halted: %v", e) },
 			},
 			RequestTimeout: time.Second, Logger: logger,

@@ -22,13 +22,13 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// runningNode starts a cluster of one, and returns what its data directory says.
-func runningNode(t *testing.T, dir string) cluster.Standing {
+// startSingleNode starts a cluster of one, and returns what its data directory says.
+func startSingleNode(t *testing.T, dir string) cluster.Standing {
 	t.Helper()
-	return runningAt(t, dir, loopback(t))
+	return startNodeOnListener(t, dir, listenOnLoopback(t))
 }
 
-func loopback(t *testing.T) net.Listener {
+func listenOnLoopback(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -37,7 +37,7 @@ func loopback(t *testing.T) net.Listener {
 	return l
 }
 
-func runningAt(t *testing.T, dir string, l net.Listener) (s cluster.Standing) {
+func startNodeOnListener(t *testing.T, dir string, l net.Listener) (s cluster.Standing) {
 	t.Helper()
 	n, err := cluster.Open(t.Context(), cluster.Config{
 		NodeID: "n2", DataDir: dir, Listener: l, Multiplier: 1,
@@ -50,8 +50,8 @@ func runningAt(t *testing.T, dir string, l net.Listener) (s cluster.Standing) {
 	nodetest.Eventually(t, "the cluster has an id", func() bool {
 		s, _ = cluster.StandingOf(dir)
 		// The file has it a moment before the node responds with it.
-		told := cluster.Survey(t.Context(), "n1", nil, []cluster.Member{{ID: "n2", Address: l.Addr().String()}})
-		return s.ClusterID != "" && len(told) == 1 && told[0].ClusterID == s.ClusterID
+		reported := cluster.Survey(t.Context(), "n1", nil, []cluster.Member{{ID: "n2", Address: l.Addr().String()}})
+		return s.ClusterID != "" && len(reported) == 1 && reported[0].ClusterID == s.ClusterID
 	})
 	return s
 }
@@ -59,7 +59,7 @@ func runningAt(t *testing.T, dir string, l net.Listener) (s cluster.Standing) {
 func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 	t.Parallel()
 	data, backups := t.TempDir(), backup.Plan{Dir: t.TempDir()}
-	n2 := runningNode(t, data)
+	n2 := startSingleNode(t, data)
 	if err := os.WriteFile(filepath.Join(backups.Dir, "c0ffee-20261201T000000Z-7.onced.gz"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 	if err := os.Symlink(unreadable, unreadable); err != nil {
 		t.Fatal(err)
 	}
-	archived, archiveDir := archiveUpTo(7, time.Now()), t.TempDir()
+	archived, archiveDir := archiveUpToIndex(7, time.Now()), t.TempDir()
 	firstFile := filepath.Join(archiveDir, archive.Owner{ClusterID: "beef", Instance: "i1"}.File(strings.Repeat("0", 64)).String())
 	if err := errors.Join(os.MkdirAll(filepath.Dir(firstFile), 0o700), os.WriteFile(firstFile, nil, 0o600)); err != nil {
 		t.Fatal(err)
@@ -101,9 +101,9 @@ func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 		"an archive of no cluster":         {Config{archive: &archive.Settings{Target: foreign}}, "<nil>"},
 		"an archive, and a new cluster":    {Config{archive: archived, newCluster: true}, "<nil>"},
 		"an archive, and a started member": {Config{archive: archived, Members: n2.Members}, "<nil>"},
-		"an unknown archive":               {Config{archive: refusingArchive()}, "cannot tell whether a cluster has run before: the archive cannot be read: permission denied"},
-		"an unknown archive, and backups":  {Config{archive: refusingArchive(), backups: backups}, "backups of cluster c0ffee"},
-		"an unknown archive, and a joiner": {Config{archive: refusingArchive(), joinToken: "token"}, "<nil>"},
+		"an unknown archive":               {Config{archive: unreadableArchive()}, "cannot tell whether a cluster has run before: the archive cannot be read: permission denied"},
+		"an unknown archive, and backups":  {Config{archive: unreadableArchive(), backups: backups}, "backups of cluster c0ffee"},
+		"an unknown archive, and a joiner": {Config{archive: unreadableArchive(), joinToken: "token"}, "<nil>"},
 	} {
 		c.DataDir = t.TempDir()
 		if err := c.refuseUnsafeStart(t.Context(), nil, slog.New(slog.DiscardHandler)); !strings.Contains(fmt.Sprint(err), c.says) {
@@ -115,39 +115,39 @@ func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 	}
 }
 
-// archiveUpTo returns an archive whose listing ends at that index and time.
-func archiveUpTo(index uint64, at time.Time) *archive.Settings {
-	place := new(targettest.Memory)
+// archiveUpToIndex returns an archive whose listing ends at that index and time.
+func archiveUpToIndex(index uint64, at time.Time) *archive.Settings {
+	store := new(targettest.Memory)
 	owner := archive.Owner{ClusterID: "c0ffee", Instance: "i1"}
-	place.Set(archive.Name{Owner: owner, Kind: archive.KindBase, Last: index, Time: fsm.TimeOf(at)}.String(), nil)
-	return &archive.Settings{Target: place}
+	store.Set(archive.Name{Owner: owner, Kind: archive.KindBase, Last: index, Time: fsm.TimeOf(at)}.String(), nil)
+	return &archive.Settings{Target: store}
 }
 
-func refusingArchive() *archive.Settings {
-	place := new(targettest.Memory)
-	place.SetHook(targettest.Fail(os.ErrPermission))
-	return &archive.Settings{Target: place}
+func unreadableArchive() *archive.Settings {
+	store := new(targettest.Memory)
+	store.SetHook(targettest.Fail(os.ErrPermission))
+	return &archive.Settings{Target: store}
 }
 
 func TestARestoreWarnsOfANewerArchive(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	for what, c := range map[string]struct {
-		look    RestoreChecker
+		checker RestoreChecker
 		cluster string
 		says    string
 	}{
-		"it is newer":          {RestoreChecker{Config: Config{archive: archiveUpTo(8, now)}}, "c0ffee", "cluster c0ffee up to index 8"},
-		"it is as old":         {RestoreChecker{Config: Config{archive: archiveUpTo(7, now)}}, "c0ffee", ""},
-		"a later cluster":      {RestoreChecker{Config: Config{archive: archiveUpTo(2, now.Add(time.Second))}}, "beef", "cluster c0ffee up to index 2"},
-		"an earlier cluster":   {RestoreChecker{Config: Config{archive: archiveUpTo(8, now.Add(-time.Second))}}, "beef", ""},
-		"it is unknown":        {RestoreChecker{Config: Config{archive: refusingArchive()}}, "c0ffee", "may be newer"},
-		"it is the source":     {RestoreChecker{Config: Config{archive: archiveUpTo(8, now)}, FromArchive: "memory"}, "c0ffee", ""},
-		"a copy is the source": {RestoreChecker{Config: Config{archive: archiveUpTo(8, now)}, FromArchive: "/mnt/copy"}, "c0ffee", "the archive is newer"},
+		"it is newer":          {RestoreChecker{Config: Config{archive: archiveUpToIndex(8, now)}}, "c0ffee", "cluster c0ffee up to index 8"},
+		"it is as old":         {RestoreChecker{Config: Config{archive: archiveUpToIndex(7, now)}}, "c0ffee", ""},
+		"a later cluster":      {RestoreChecker{Config: Config{archive: archiveUpToIndex(2, now.Add(time.Second))}}, "beef", "cluster c0ffee up to index 2"},
+		"an earlier cluster":   {RestoreChecker{Config: Config{archive: archiveUpToIndex(8, now.Add(-time.Second))}}, "beef", ""},
+		"it is unknown":        {RestoreChecker{Config: Config{archive: unreadableArchive()}}, "c0ffee", "may be newer"},
+		"it is the source":     {RestoreChecker{Config: Config{archive: archiveUpToIndex(8, now)}, FromArchive: "memory"}, "c0ffee", ""},
+		"a copy is the source": {RestoreChecker{Config: Config{archive: archiveUpToIndex(8, now)}, FromArchive: "/mnt/copy"}, "c0ffee", "the archive is newer"},
 	} {
 		var warned string
-		c.look.Context, c.look.Clock, c.look.Warn = t.Context(), now, func(s string) { warned += s }
-		err := c.look.Approve(cluster.Outline{ClusterID: c.cluster, Index: 7, Time: now})
+		c.checker.Context, c.checker.Clock, c.checker.Warn = t.Context(), now, func(s string) { warned += s }
+		err := c.checker.Approve(cluster.Outline{ClusterID: c.cluster, Index: 7, Time: now})
 		if err != nil || !strings.Contains(warned, c.says) || c.says == "" && warned != "" {
 			t.Errorf("restore beside an archive (%s): warning %q, error %v; want the warning %q and no error",
 				what, warned, err, c.says)
@@ -157,7 +157,7 @@ func TestARestoreWarnsOfANewerArchive(t *testing.T) {
 
 func TestARestoredPeerThatTheSettingsLackIsFound(t *testing.T) {
 	t.Parallel()
-	l := loopback(t)
+	l := listenOnLoopback(t)
 	n1, n2 := cluster.Member{ID: "n1", Address: "127.0.0.1:1"}, cluster.Member{ID: "n2", Address: l.Addr().String()} // n1 is never dialled
 	m, cmds := fsm.New(fsm.NewMemory()), []*fsm.Command{{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"}}
 	for _, n := range []cluster.Member{n1, n2} {
@@ -174,7 +174,7 @@ func TestARestoredPeerThatTheSettingsLackIsFound(t *testing.T) {
 		}
 		return r.DataDir
 	}
-	runningAt(t, restore(n2), l)
+	startNodeOnListener(t, restore(n2), l)
 	for self, want := range map[cluster.Member]string{n1: "n2 runs as cluster", {ID: "drill", Address: "127.0.0.1:2"}: "<nil>"} {
 		c := Config{NodeID: self.ID, PeerAdvertise: self.Address, Members: []cluster.Member{self}, DataDir: restore(self)}
 		if err := c.refuseUnsafeStart(t.Context(), nil, log); !strings.Contains(fmt.Sprint(err), want) {
@@ -185,7 +185,7 @@ func TestARestoredPeerThatTheSettingsLackIsFound(t *testing.T) {
 
 func TestRunningNodesAreAsked(t *testing.T) {
 	t.Parallel()
-	n2 := runningNode(t, t.TempDir())
+	n2 := startSingleNode(t, t.TempDir())
 	for what, c := range map[string]struct {
 		address, cluster string
 		ignore           bool

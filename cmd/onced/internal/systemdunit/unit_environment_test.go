@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// install writes the real unit and a drop-in below a new folder etc, and returns the unit's settings.
-func install(t testing.TB, dropIn string) (config string) {
+// installUnitWithDropIn writes the real unit and a drop-in below a new folder etc, and returns the unit's settings.
+func installUnitWithDropIn(t testing.TB, dropIn string) (config string) {
 	t.Helper()
 	etc := filepath.Join(t.TempDir(), "etc")
 	unit, err := os.ReadFile("../../../../deploy/systemd/onced.service")
@@ -37,12 +37,12 @@ func TestEnvironment(t *testing.T) {
 		"Environment=\n":                                                            "|",
 		"ExecStart=\nExecStart=/bin/onced server --config /srv/other.toml\n":        "|",
 	} {
-		got := Environment(install(t, dropIn))
+		got := Environment(installUnitWithDropIn(t, dropIn))
 		if dirs := got["ONCED_DATA_DIR"] + "|" + got["ONCED_BACKUP_DIR"]; dirs != want {
 			t.Errorf("directories with the drop-in %q = %s, want %s", dropIn, dirs, want)
 		}
 	}
-	other := filepath.Join(filepath.Dir(install(t, "")), "drill.toml")
+	other := filepath.Join(filepath.Dir(installUnitWithDropIn(t, "")), "drill.toml")
 	for _, config := range []string{other, "", filepath.Join(t.TempDir(), "onced.toml")} {
 		if got := Environment(config); got != nil {
 			t.Errorf("Environment(%q) = %v, want nil, since no unit uses that file", config, got)
