@@ -396,7 +396,11 @@ func TestAWrongArchiveIsNamedWithoutItsSecret(t *testing.T) {
 		"s3:/operator:" + secret + "@backups/x" + at:   "URL is not valid",
 		"file://" + filepath.Join(t.TempDir(), "none"): "there is no archive at",
 	} {
-		for _, got := range []commandResult{mustFailToRestore(t, url), runCommand(t, nil, "", "backup", "verify", url), runCommand(t, nil, "", "backup", "inspect", url)} {
+		for _, got := range []commandResult{
+			mustFailToRestore(t, url),
+			runCommand(t, nil, "", "backup", "verify", url),
+			runCommand(t, nil, "", "backup", "inspect", url),
+		} {
 			if got.code == exitOK || !strings.Contains(got.stderr, says) || strings.Contains(got.stdout+got.stderr, secret) {
 				t.Errorf("a backup command with a bad archive URL: %+v, want a failure with %q and without the secret",
 					got, says)

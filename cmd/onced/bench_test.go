@@ -82,7 +82,8 @@ func TestBenchFailsOnADoubleGrant(t *testing.T) {
 		t.Errorf("bench storm with a key granted twice: %+v, want exit code 1 and a safety violation", got)
 	}
 	node = newFakeBenchNode(t, http.StatusCreated, grant)
-	if got := node.runBenchUntil(t, node.keyReservedTwice.Load, "storm", "-o", "json"); got.code != exitInternal || strings.Contains(got.stdout, `"doubleGrants":0`) {
+	if got := node.runBenchUntil(t, node.keyReservedTwice.Load, "storm", "-o", "json"); got.code != exitInternal ||
+		strings.Contains(got.stdout, `"doubleGrants":0`) {
 		t.Errorf("bench storm as JSON with a key granted twice: %+v, want exit code 1 and doubleGrants above 0", got)
 	}
 }

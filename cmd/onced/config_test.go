@@ -124,7 +124,9 @@ func TestSettingsUnknown(t *testing.T) {
 	}
 
 	// Orchestrators inject variables: a warning, never an error.
-	_, warnings, err := loadServerSettings(t, "", []string{"ONCED_SERVICE_HOST=10.0.0.1", "ONCED_NODEID=n1", "ONCED_ENDPOINTS=http://a:1", "ONCED_node_id=n7", "HOME=/"}, nil)
+	_, warnings, err := loadServerSettings(t, "", []string{
+		"ONCED_SERVICE_HOST=10.0.0.1", "ONCED_NODEID=n1", "ONCED_ENDPOINTS=http://a:1", "ONCED_node_id=n7", "HOME=/",
+	}, nil)
 	want := []string{
 		"unknown environment variable ONCED_NODEID is ignored; did you mean ONCED_NODE_ID?",
 		"unknown environment variable ONCED_SERVICE_HOST is ignored",

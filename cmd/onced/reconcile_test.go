@@ -48,7 +48,8 @@ after,alice,order-0101,POST /orders/101/pay,201
 	cli.assertExit(runCommand(t, nil, "", "reconcile", export, "--log", log), exitUsage, "--ledger are required")
 
 	const mixed = "customer,key,state\nalice,order-0100,paid\nalice,order-0001,Gebucht\nalice,order-0002,\nalice,order-0101,paid\n"
-	cli.assertExit(reconcile(mixed, 0, authoritative), exitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`, `column state:\n.*\n1 +no +\(empty\)\n1 +no +Gebucht\n\n.*--done.*\nDo not remove`)
+	cli.assertExit(reconcile(mixed, 0, authoritative), exitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`,
+		`column state:\n.*\n1 +no +\(empty\)\n1 +no +Gebucht\n\n.*--done.*\nDo not remove`)
 	cli.assertExit(reconcile(mixed, 0, "--done", "paid, gebucht"), exitOK, `\n1 +committed `, `\n1 +yes +Gebucht\n`)
 	cli.assertExit(reconcile(begins, 0), exitOK, "warning: every row counts as done, because the ledger has no state column")
 	cli.assertExit(reconcile("customer,key,state\nalice,order-0100,OK\nalice,order-0001,OK\n", 0), exitOK,

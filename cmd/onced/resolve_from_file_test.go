@@ -96,7 +96,8 @@ func TestResolveFromAnExport(t *testing.T) {
 		ref[0] + `,committed,"{""id"":10.10}"`, ref[1] + ",failed,",
 		ref[2] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",,", "checked by alice,,",
 	}
-	cli.assertExit(cli.resolveFromFile(rows, "", "--dry-run"), exitOK, `committed +1 +1 +0`, `no verdict, so they stay as they are: 1\n`, `without --dry-run 3 keys`)
+	cli.assertExit(cli.resolveFromFile(rows, "", "--dry-run"), exitOK,
+		`committed +1 +1 +0`, `no verdict, so they stay as they are: 1\n`, `without --dry-run 3 keys`)
 	cli.assertExit(cli.resolveFromFile(rows, "3\n"), exitUsage, "would free 1 keys")
 	cli.assertStatuses("uncertain", "uncertain", "uncertain", "uncertain", "uncertain")
 
@@ -130,7 +131,8 @@ func TestAFileFreesNoKeyOfAHeldNamespace(t *testing.T) {
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 2))
 	ref := cli.exportRefs()
 	cli.assertExit(cli.run("", "ns", "hold", "default", "--reason", "restored", "--actor", "alice"), exitOK)
-	cli.assertExit(cli.resolveFromFile([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"), exitUsage, "line 3: the namespace is held")
+	cli.assertExit(cli.resolveFromFile([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"),
+		exitUsage, "line 3: the namespace is held")
 	cli.assertStatuses("uncertain", "uncertain")
 	cli.assertExit(cli.resolveFromFile([]string{ref[0] + ",committed,"}, ""), exitOK, "For a committed row without a response none is recorded")
 	cli.assertStatuses("committed", "uncertain")

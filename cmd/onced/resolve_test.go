@@ -75,7 +75,8 @@ func TestResolveAllReportsWhoWasFirst(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/batch") {
 			for _, key := range []string{"order-0001", "order-0003"} {
-				postToCluster(t, cluster, "resolve", `{"key":"`+key+`","token":"`+fencingTokenOf(t, cluster, key)+`","verdict":"failed","reason":"r","actor":"bob"}`)
+				postToCluster(t, cluster, "resolve",
+					`{"key":"`+key+`","token":"`+fencingTokenOf(t, cluster, key)+`","verdict":"failed","reason":"r","actor":"bob"}`)
 			}
 		}
 		cluster.ServeHTTP(w, r)

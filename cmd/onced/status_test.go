@@ -34,7 +34,8 @@ func TestStatusBelievesWhoKnowsALeader(t *testing.T) {
 		strings.NewReplacer("ROLE1", "candidate", "ROLE2", "unreachable").Replace(nodes))
 	healthy := startFakeStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
 		strings.NewReplacer("ROLE1", "unreachable", "ROLE2", "follower").Replace(nodes))
-	stalled := startFakeStatusNode(t, `{"leader":"n2","writesStalled":"no write has been decided for 9s","quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
+	stalled := startFakeStatusNode(t, `{"leader":"n2","writesStalled":"no write has been decided for 9s",`+
+		`"quorum":{"voters":3,"reachable":2,"needed":2,"canLose":0},`+
 		strings.NewReplacer("ROLE1", "unreachable", "ROLE2", "follower").Replace(nodes))
 	dead := deadEndpoint(t)
 	for endpoints, want := range map[string]string{

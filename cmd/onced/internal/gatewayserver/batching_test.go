@@ -57,7 +57,8 @@ func TestBatching(t *testing.T) {
 			if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: node.Certificate().Raw}), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			c, err := loadConfigText(t, setting, "upstream", service.URL, "endpoints", node.URL, "ca-file", ca, "token-file", "the-token", "on-duplicate", "wait")
+			c, err := loadConfigText(t, setting, "upstream", service.URL, "endpoints", node.URL,
+				"ca-file", ca, "token-file", "the-token", "on-duplicate", "wait")
 			if err != nil {
 				t.Fatal(err)
 			}

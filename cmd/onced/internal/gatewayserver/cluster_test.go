@@ -30,7 +30,8 @@ func TestLineage(t *testing.T) {
 		t.Run(lineage, func(t *testing.T) {
 			t.Parallel()
 			var runs atomic.Int64
-			g := startGateway(t, newGatewayConfig(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) { runs.Add(1) }, fmt.Sprintf("lineage = %q", lineage)))
+			g := startGateway(t, newGatewayConfig(t, oncedtest.New(t),
+				func(http.ResponseWriter, *http.Request) { runs.Add(1) }, fmt.Sprintf("lineage = %q", lineage)))
 			if status := g.post("/pay"); status != 200 || runs.Load() != 1 {
 				t.Errorf("POST: status %d after %d runs, want 200 after 1", status, runs.Load())
 			}

@@ -23,7 +23,10 @@ func BenchmarkRun(b *testing.B) {
 			dir := b.TempDir()
 			writeOutageFiles(b, dir, keys)
 			for b.Loop() {
-				result := mustReconcile(b, Input{Export: openInputFile(b, dir, "open"), Log: openInputFile(b, dir, "log"), Ledger: openInputFile(b, dir, "ledger"), Authoritative: true})
+				result := mustReconcile(b, Input{
+					Export: openInputFile(b, dir, "open"), Log: openInputFile(b, dir, "log"),
+					Ledger: openInputFile(b, dir, "ledger"), Authoritative: true,
+				})
 				if err := result.WriteCSV(io.Discard); err != nil {
 					b.Fatal(err)
 				}
