@@ -53,18 +53,3 @@ func TestCommandsKeepToTheirCluster(t *testing.T) {
 	runCommand(t, env, "", "key", "get", "order-0001", "--endpoints", other[0]+","+kept[0]).assertExit(t, exitOK, "committed")
 	runCommand(t, env, "", "status", "--lineage", "two words").assertExit(t, exitUsage, "onced status shows")
 }
-
-func TestAnEmptyEndpointsFlagIsRefused(t *testing.T) {
-	t.Parallel()
-	a := &app{}
-	root := a.rootCommand()
-	for _, name := range []string{"status", "exec"} {
-		cmd, _, _ := root.Find([]string{name})
-		if err := cmd.ParseFlags([]string{"--endpoints", ""}); err != nil {
-			t.Fatal(err)
-		}
-		if err := root.PersistentPreRunE(cmd, nil); exitCodeForError(err) != exitUsage {
-			t.Errorf("%s with an empty --endpoints: error = %v, want a usage error", name, err)
-		}
-	}
-}

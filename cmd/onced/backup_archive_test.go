@@ -7,14 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -28,80 +24,6 @@ import (
 	"github.com/onced/onced/internal/history"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
-
-// archivingNode is a cluster of one that writes to an archive.
-type archivingNode struct {
-	*cluster.Node
-	t         *testing.T
-	clusterID string // of its cluster
-	stop      func()
-}
-
-// startArchivingNode returns when the node's first base is in the archive.
-func startArchivingNode(t *testing.T, dataDir, url string) *archivingNode {
-	t.Helper()
-	to, err := target.Open(url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	node, err := cluster.Open(t.Context(), cluster.Config{
-		NodeID: "n1", DataDir: dataDir, Listener: l, Multiplier: 2, Archive: &archive.Settings{Target: to},
-		OnHalt: func(e *cluster.HaltError) { t.Errorf("the node halted: %v", e) },
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := &archivingNode{Node: node, t: t, stop: sync.OnceFunc(func() { _ = node.Close(context.Background()) })}
-	t.Cleanup(n.stop)
-	n.waitUntilArchived(1)
-	n.clusterID = node.Status(t.Context()).ClusterID
-	return n
-}
-
-// waitUntilArchived waits until a restore would reach index.
-func (n *archivingNode) waitUntilArchived(index uint64) {
-	n.t.Helper()
-	nodetest.Eventually(n.t, fmt.Sprint("the archive reaches index ", index), func() bool {
-		nodes := n.Status(n.t.Context()).Nodes
-		return len(nodes) == 1 && nodes[0].Archive != nil && nodes[0].Archive.Index >= index
-	})
-}
-
-func (n *archivingNode) propose(c *fsm.Command) (fsm.Result, *fsm.Decision) {
-	n.t.Helper()
-	ctx, cancel := nodetest.Patient(n.t.Context(), time.Minute)
-	defer cancel()
-	d, err := n.Propose(ctx, []*fsm.Command{c}, 0)
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	return d.Results[0], d
-}
-
-func (n *archivingNode) reserve(namespace, key string) fsm.Result {
-	n.t.Helper()
-	r, _ := n.propose(&fsm.Command{
-		Op: fsmpb.Op_OP_RESERVE, Namespace: namespace, Key: key, RequestDigest: "sha256-0",
-		AttemptId: fmt.Sprint("attempt-", time.Now().UnixNano()), LeaseUs: time.Second.Microseconds(),
-	})
-	return r
-}
-
-// commitAndArchiveKey reserves and commits a key, and waits until the archive has it in a segment.
-func (n *archivingNode) commitAndArchiveKey(namespace, key string) *fsm.Decision {
-	n.t.Helper()
-	granted := n.reserve(namespace, key)
-	if granted.Outcome != fsm.OutcomeReserved {
-		n.t.Fatalf("reserve of %s: %+v, want a grant", key, granted)
-	}
-	_, d := n.propose(&fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: namespace, Key: key, Token: granted.Record.Token, OutcomeDigest: "o"})
-	n.waitUntilArchived(d.Index)
-	return d
-}
 
 // mustRestore runs a restore into a new directory, and returns that and the report.
 func mustRestore(t *testing.T, args ...string) (dataDir string, report restoreReport) {
@@ -242,13 +164,6 @@ func findSegmentWithIndex(t *testing.T, dir string, index uint64) (string, *arch
 	return "", nil
 }
 
-func requireNoError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestAnArchiveAfterAMistake(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -367,129 +282,4 @@ func TestAnArchiveAfterAMistake(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestAWrongArchiveIsNamedWithoutItsSecret(t *testing.T) {
-	const secret = "a-secret-of-twenty-letters"
-	t.Setenv("AWS_ACCESS_KEY_ID", "operator")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", secret)
-	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		status, code := http.StatusForbidden, "SignatureDoesNotMatch"
-		if strings.HasPrefix(r.URL.Path, "/missing") {
-			status, code = http.StatusNotFound, "NoSuchBucket"
-		}
-		w.Header().Set("Content-Type", "application/xml")
-		w.Header().Set("X-Amz-Request-Id", "1")
-		w.WriteHeader(status)
-		fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", code, secret)
-	}))
-	defer server.Close()
-
-	at := "?region=us-east-1&endpoint=" + server.URL
-	for url, says := range map[string]string{
-		"s3://backups/onced" + at:                      "secret access key",
-		"s3://missing/onced" + at:                      "the bucket missing does not exist",
-		"s3://operator:" + secret + "@backups/x" + at:  "it contains credentials",
-		"ftp://operator:" + secret + "@backups/onced":  "URL is not valid",
-		"s3:/operator:" + secret + "@backups/x" + at:   "URL is not valid",
-		"file://" + filepath.Join(t.TempDir(), "none"): "there is no archive at",
-	} {
-		for _, got := range []commandResult{
-			mustFailToRestore(t, url),
-			runCommand(t, nil, "", "backup", "verify", url),
-			runCommand(t, nil, "", "backup", "inspect", url),
-		} {
-			if got.code == exitOK || !strings.Contains(got.stderr, says) || strings.Contains(got.stdout+got.stderr, secret) {
-				t.Errorf("a backup command with a bad archive URL: %+v, want a failure with %q and without the secret",
-					got, says)
-			}
-		}
-	}
-}
-
-func TestFormatRestoreProgress(t *testing.T) {
-	t.Parallel()
-	for want, got := range map[string]string{
-		"fetching the base: 20 MB of 80 MB (25%)":         formatRestoreProgress(restore.Fetching, 20e6, 80e6),
-		"replaying the log: 1,000 of 2,000 entries (50%)": formatRestoreProgress(restore.Replaying, 1000, 2000),
-		"checking its records: 0 of 0 records (0%)":       formatRestoreProgress(restore.Checking, 0, 0),
-	} {
-		if got != want {
-			t.Errorf("formatRestoreProgress = %q, want %q", got, want)
-		}
-	}
-}
-
-func TestArchiveRemovalCommandLine(t *testing.T) {
-	t.Parallel()
-	for url, want := range map[string]string{
-		"/mnt/my archive": "rm -r '/mnt/my archive/c0ffee'",
-		"s3://backups":    "aws s3 rm --recursive 's3://backups/c0ffee/'",
-		"s3://backups/onced/?endpoint=https://s3.example&region=r": "aws s3 rm --recursive 's3://backups/onced/c0ffee/' --endpoint-url 'https://s3.example' --region r",
-	} {
-		if got := archiveRemovalCommandLine(url, "c0ffee"); got != want {
-			t.Errorf("archiveRemovalCommandLine(%q) = %q, want %q", url, got, want)
-		}
-	}
-}
-
-func TestCommandsSayThatTheyDoNotSeeTheArchiveOfTheService(t *testing.T) {
-	t.Parallel()
-	folder, url := t.TempDir(), t.TempDir()
-	config, port := folder+"/onced.toml", freePortBlock(t, 1)
-	write := func(file, text string) {
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	warns := func(want bool, environ []string, flags ...string) {
-		t.Helper()
-		for _, command := range [][]string{{"recover"}, {"backup", "restore", "-", "--dry-run"}} {
-			got := runCommand(t, environ, "", slices.Concat(command, []string{"--config", config}, flags)...)
-			if strings.Contains(got.stderr, "only the service reads "+folder+"/archive.env") != want {
-				t.Errorf("%s: %+v, want a warning about archive.env: %t", command, got, want)
-			}
-		}
-
-		// A file is no data directory, so the node ends after its warnings.
-		server := []string{
-			"server", "--config", config, "--data-dir", config,
-			"--http-addr", fmt.Sprint("127.0.0.1:", port), "--peer-addr", fmt.Sprint("127.0.0.1:", port+1),
-		}
-		got := runCommand(t, environ, "", slices.Concat(server, flags)...)
-		if strings.Contains(got.stderr, "does not archive, although "+folder+"/archive.env") != want {
-			t.Errorf("server: %+v, want a warning about archive.env: %t", got, want)
-		}
-	}
-
-	write(config, "data-dir = 'data'\n")
-	warns(false, nil)
-	write(folder+"/archive.env", "ONCED_ARCHIVE="+url+"\n")
-	warns(true, nil)
-	warns(false, []string{"ONCED_ARCHIVE=" + url})
-	warns(false, nil, "--archive", "")
-}
-
-func TestRecoverWarnsOfANewerArchiveBeforeItChangesAnything(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	t.Parallel()
-	url, dataDir, stale := t.TempDir(), t.TempDir(), t.TempDir()
-	startArchivingNode(t, dataDir, url).stop()
-	if err := os.CopyFS(stale, os.DirFS(dataDir)); err != nil {
-		t.Fatal(err)
-	}
-	n := startArchivingNode(t, dataDir, url)
-	n.commitAndArchiveKey("default", "mail-sent")
-	n.stop()
-	for dir, want := range map[string]bool{stale: true, dataDir: false} {
-		got := runCommand(t, nil, "", "recover", "--data-dir", dir, "--archive", url)
-		if got.assertExit(t, exitOK); strings.Contains(got.stderr, "the archive is newer") != want {
-			t.Errorf("recover: %+v, want a warning that the archive is newer: %t", got, want)
-		}
-	}
 }

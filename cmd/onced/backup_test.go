@@ -2,17 +2,26 @@ package main
 
 import (
 	"bytes"
+	"compress/gzip"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/klauspost/compress/zstd"
+	"github.com/ulikunitz/xz"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // backupWithOneKeyPerDay gives a backup of a cluster that is so many days old.
@@ -179,5 +188,98 @@ func TestBackupsAreInspected(t *testing.T) {
 
 	if got := runCommand(t, nil, string(backupWithOneKeyPerDay(t, 1)), "backup", "verify", "-"); got.code != exitOK {
 		t.Errorf("backup verify from stdin: %+v, want exit code 0", got)
+	}
+}
+
+func TestADownloadEndsOnlyWithoutProgress(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		body, node := io.Pipe()
+		go func() {
+			for range 10 {
+				time.Sleep(20 * time.Minute)
+				_, _ = node.Write([]byte{'7'})
+			}
+		}()
+		got, err := io.ReadAll(&stallTimeoutReader{from: body, timeout: 30 * time.Minute})
+		if len(got) != 10 || !errors.Is(err, errDownloadStalled) {
+			t.Errorf("a slow download that then stalls: read %d bytes, %v; want 10 and errDownloadStalled",
+				len(got), err)
+		}
+	})
+}
+
+func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
+	t.Parallel()
+	whole := backupWithCommittedKey(t, time.Now())
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Onced-Node", "n1")
+		_, _ = io.WriteString(w, whole)
+	}))
+	defer node.Close()
+
+	dir := t.TempDir() + "/"
+	save := func(name string) commandResult {
+		return runCommand(t, nil, "", "backup", "save", dir+name, "--endpoints", node.URL)
+	}
+	read := func(name string) string { b, _ := os.ReadFile(dir + name); return string(b) }
+	if err := syscall.Mkfifo(dir+"pipe", 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for link, to := range map[string]string{"to-pipe": "pipe", "latest": "monday", "loop": "loop"} {
+		if err := os.Symlink(to, dir+link); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for _, name := range []string{"pipe", "to-pipe"} {
+		got := make(chan string, 1)
+		go func() { got <- read("pipe") }()
+		save(name).assertExit(t, exitOK, "saved")
+		if info, err := os.Stat(dir + name); t.Failed() || err != nil || info.Mode().IsRegular() || nodetest.Receive(t, got) != whole {
+			t.Fatalf("%s was replaced, or its reader got no backup", name)
+		}
+	}
+
+	for range 2 { // the link's target is missing, and then there
+		save("latest").assertExit(t, exitOK, "saved")
+		if to, _ := os.Readlink(dir + "latest"); to != "monday" || read("monday") != whole {
+			t.Error("backup save did not write through the symbolic link")
+		}
+	}
+
+	save("").assertExit(t, exitInternal, "is a directory")
+	save("loop").assertExit(t, exitInternal, "symbolic links")
+	save("small.zst").assertExit(t, exitOK, "1 record")
+	if !strings.HasPrefix(read("small.zst"), "\x28\xb5\x2f\xfd") {
+		t.Error("small.zst is not compressed")
+	}
+}
+
+func TestCompressedBackupsAreRead(t *testing.T) {
+	t.Parallel()
+	plain, dir := backupWithCommittedKey(t, time.Now()), t.TempDir()
+	for name, packer := range map[string]func(io.Writer) io.WriteCloser{
+		"gzip": func(w io.Writer) io.WriteCloser { return gzip.NewWriter(w) },
+		"zstd": func(w io.Writer) io.WriteCloser { z, _ := zstd.NewWriter(w); return z },
+		"xz":   func(w io.Writer) io.WriteCloser { z, _ := xz.NewWriter(w); return z },
+	} {
+		var b bytes.Buffer
+		w := packer(&b)
+		_, _ = io.WriteString(w, plain)
+		_ = w.Close()
+		file := filepath.Join(dir, name)
+		if err := os.WriteFile(file, b.Bytes(), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		runCommand(t, nil, "", "backup", "verify", file).assertExit(t, exitOK, "1 record")
+		runCommand(t, nil, b.String(), "backup", "diff", "-", file).assertExit(t, exitOK, "NAMESPACE")
+		runCommand(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").assertExit(t, exitRefused, "damaged")
+		runCommand(t, nil, "", "backup", "restore", file, "--data-dir", file+"-data").assertExit(t, exitOK, "restored")
+	}
+	got := runCommand(t, nil, "age-encryption.org/v1\n", "backup", "verify", "-")
+	got.assertExit(t, exitInternal, "age --decrypt")
+	if strings.Contains(got.stderr, "older") {
+		t.Errorf("backup verify of an encrypted file: %q, want no advice to use an older backup", got.stderr)
 	}
 }

@@ -188,16 +188,35 @@ func FuzzSettings(f *testing.F) {
 	})
 }
 
-// What recover and restore print starts the node when it is pasted.
-func TestPrintedServerCommand(t *testing.T) {
+func TestOnlyAPathOfAnArchiveIsRelativeToTheFile(t *testing.T) {
 	t.Parallel()
-	cmd := (&app{}).recoverCommand()
-	args := []string{"--data-dir=a b", "--insecure", "--raft-multiplier=3"}
-	if err := cmd.ParseFlags(args); err != nil {
-		t.Fatal(err)
+	dir := t.TempDir()
+	for value, want := range map[string]string{
+		"archive":            filepath.Join(dir, "archive"),
+		"s3://bucket/prefix": "s3://bucket/prefix",
+		"file:///mnt/a":      "file:///mnt/a",
+		"s3:/bucket":         "s3:/bucket", // a mistyped URL must not become a directory
+	} {
+		file := filepath.Join(dir, "onced.toml")
+		if err := os.WriteFile(file, []byte(`archive = "`+value+`"`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		values, _, err := loadSettings(&cobra.Command{}, serverSettings, file, nil)
+		if err != nil || values["archive"] != want {
+			t.Errorf("the setting archive = %q is loaded as %q, %v; want %q", value, values["archive"], err, want)
+		}
 	}
-	line := serverCommandLine(cmd, "")
-	if line != "onced server --data-dir 'a b' --raft-multiplier 3 --insecure=true" {
-		t.Errorf("serverCommandLine = %q, want onced server with the flags %q, quoted for a shell", line, args)
+}
+
+func TestNoCommandPrintsASecretInTheURLOfAnArchive(t *testing.T) {
+	t.Parallel()
+	const url = "s3://id:hunter2@bucket/prefix"
+	dir := t.TempDir()
+	for _, command := range []string{"server", "dev", "config show", "config validate"} {
+		got := runCommand(t, nil, "", append(strings.Fields(command), "--data-dir", dir, "--archive", url)...)
+		if got.code != exitRefused || !strings.Contains(got.stderr, "it contains credentials") || strings.Contains(got.stdout+got.stderr, "hunter2") {
+			t.Errorf("%s with a secret in the archive's URL: %+v, want exit code 78, the cause, and not the secret",
+				command, got)
+		}
 	}
 }

@@ -77,23 +77,6 @@ func startDevCluster(t testing.TB, args ...string) (endpoints []string, stop fun
 	return ready.Endpoints, stop
 }
 
-// waitUntilNoError polls until f gives nil.
-func waitUntilNoError(t testing.TB, what string, f func() error) {
-	t.Helper()
-	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
-	defer cancel()
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if patience.Err() != nil {
-			t.Fatalf("not within 20 s: %s: %v", what, err)
-		}
-		time.Sleep(10 * time.Millisecond) // between two polls
-	}
-}
-
 // A key's whole life through the command line, with each step on another node.
 func TestDevAndClientCommands(t *testing.T) {
 	if testing.Short() {

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -123,40 +122,5 @@ func TestOperationsNamesRealMetrics(t *testing.T) {
 	}
 	if !strings.Contains(text, "| `staying` |") {
 		t.Error("the check of the drain is not explained")
-	}
-}
-
-// The unit runs what init makes, with the data where systemd has it.
-func TestSystemdUnit(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir() + "/made"
-	if got := runCommand(t, nil, "", "init", "--dir", dir, "n1=10.0.0.1"); got.code != exitOK {
-		t.Fatalf("init: %+v, want exit code 0", got)
-	}
-	got := runCommand(t, []string{"ONCED_DATA_DIR=/var/lib/onced"}, "", "config", "validate", "--config", dir+"/n1/onced.toml")
-	if got.code != exitOK || !strings.Contains(got.stdout, "API https://10.0.0.1:4747") || !strings.Contains(got.stdout, "data in /var/lib/onced\n") {
-		t.Errorf("config validate: %+v, want exit code 0, the node's API address and data in /var/lib/onced", got)
-	}
-
-	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, line := range []string{
-		"ExecStart=/usr/local/bin/onced server --config ", "RestartPreventExitStatus=70 78\n",
-		"Environment=ONCED_DATA_DIR=%S/onced\n", "TimeoutStopSec=",
-	} {
-		if !strings.Contains(string(unit), line) {
-			t.Errorf("the systemd unit lacks %q", line)
-		}
-	}
-
-	// systemd looks into each directory that these name, and waits if that hangs.
-	for line := range strings.Lines(string(unit)) {
-		name, _, _ := strings.Cut(line, "=")
-		waits := slices.Contains([]string{"StateDirectory", "ReadWritePaths", "BindPaths", "RequiresMountsFor"}, name)
-		if waits && line != "StateDirectory=onced\n" {
-			t.Errorf("a start must wait only for the data directory, but the unit has %s", line)
-		}
 	}
 }

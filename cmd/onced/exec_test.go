@@ -183,15 +183,29 @@ func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
 	}
 }
 
-func TestExecImportHintNeverLowersTheTTL(t *testing.T) {
-	for namespaceTTL, want := range map[time.Duration]string{
-		0:              "held, first raise its ttl to at least 48h with onced ns set, and then record it with: echo",
-		24 * time.Hour: "held, record it with: onced ns set jobs --ttl 48h && echo",
-		72 * time.Hour: "held, record it with: echo",
-	} {
-		o := execOptions{key: "job-0001", namespace: "jobs", ttl: 48 * time.Hour}
-		if got := execImportHint(o, 0, namespaceTTL); !strings.Contains(got, want) {
-			t.Errorf("with a namespace's ttl of %s: got %q, want %q in it", namespaceTTL, got, want)
+func TestExecNamesAClaimThatItCouldNotAbandon(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	cluster := oncedtest.New(t)
+	var reserved atomic.Bool
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if path.Base(r.URL.Path) == "reserve" {
+			cluster.ServeHTTP(httptest.NewRecorder(), r)
+			reserved.Store(true)
 		}
+		w.WriteHeader(http.StatusBadGateway)
+	}))
+	defer proxy.Close()
+	var got commandResult
+	for timeout := range nodetest.GrowingTimeouts(time.Second) {
+		got = runCommand(t, []string{"ONCED_ENDPOINTS=" + proxy.URL}, "", "exec", "--key", "lost-0001", "--timeout", timeout.String(), "--", "true")
+		if reserved.Load() {
+			break
+		}
+	}
+	if !strings.Contains(got.stderr, "an unused claim was not given back") || !strings.Contains(got.stderr, "lost-0001") {
+		t.Errorf("exec whose grant a proxy lost: %+v, want a warning about the unused claim of lost-0001", got)
 	}
 }

@@ -73,3 +73,71 @@ func TestExitCodesOverHTTP(t *testing.T) {
 		})
 	}
 }
+
+// -o json with every client command that fails: the problem is on stdout, as it
+// was sent, and says the same for each.
+func TestProblemsAreJSON(t *testing.T) {
+	t.Parallel()
+	body := strings.NewReplacer("503", "409", "idempotency_unavailable", "idempotency_stale_token").Replace(unavailableBody)
+	node := newFakeNode(t, 409, body)
+
+	for _, args := range [][]string{
+		{"reserve", "order-0001"},
+		{"commit", "order-0001", "--token", "1"},
+		{"fail", "order-0001", "--token", "1", "--error-code", "x"},
+		{"release", "order-0001", "--token", "1"},
+		{"extend", "order-0001", "--token", "1"},
+		{"doubt", "order-0001", "--token", "1", "--reason", "r"},
+		{"cancel", "order-0001", "--reason", "r"},
+		{"resolve", "order-0001", "--token", "1", "--verdict", "failed", "--reason", "r", "--actor", "a"},
+		{"key", "get", "order-0001"},
+		{"key", "ls"},
+		{"ns", "ls"},
+		{"ns", "get", "x"},
+		{"ns", "set", "x"},
+		{"ns", "rm", "x"},
+		{"audit"},
+		{"sweep"},
+		{"node", "ls"},
+		{"node", "add", "n4=10.0.0.4"},
+		{"node", "remove", "n3"},
+		{"node", "drain", "n3"},
+		{"leader", "show"},
+		{"leader", "move", "n3"},
+		{"token", "ls"},
+		{"token", "add", "x", "--role", "read", "-n", "a"},
+		{"token", "rotate", "x"},
+		{"token", "rm", "x"},
+	} {
+		got := runCommand(t, nil, "", append(args, "-o", "json", "--endpoints", node.URL)...)
+		if got.code != exitConflict || got.stdout != body+"\n" || !strings.Contains(got.stderr, "idempotency_stale_token") {
+			t.Errorf("%v as JSON after a 409: %+v, want exit code 5, the problem on stdout and its code on stderr",
+				args, got)
+		}
+	}
+}
+
+// Every client command has the exit code of a cluster that is not there, and
+// tells how to go on.
+func TestNoClusterIsExit3(t *testing.T) {
+	t.Parallel()
+	node := newFakeNode(t, 503, unavailableBody)
+	for _, args := range [][]string{
+		{"fail", "order-0001", "--token", "1", "--error-code", "x"},
+		{"extend", "order-0001", "--token", "1"},
+		{"doubt", "order-0001", "--token", "1", "--reason", "r"},
+		{"cancel", "order-0001", "--reason", "r"},
+		{"resolve", "order-0001", "--token", "1", "--verdict", "failed", "--reason", "r", "--actor", "a"},
+		{"sweep"},
+	} {
+		got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...)
+		if got.code != exitUnavailable || !strings.Contains(got.stderr, "retry the same command") {
+			t.Errorf("%v without a leader: %+v, want exit code 3 and the advice to retry", args, got)
+		}
+	}
+	for _, args := range [][]string{{"key", "ls"}, {"ns", "ls"}, {"audit"}, {"check", "ready"}, {"check", "live"}} {
+		if got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...); got.code != exitUnavailable {
+			t.Errorf("%v without a leader: %+v, want exit code 3", args, got)
+		}
+	}
+}

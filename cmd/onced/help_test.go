@@ -47,3 +47,41 @@ func TestHelpHasTheUsualWords(t *testing.T) {
 		}
 	}
 }
+
+// Every command has a help text with an example of itself, and takes no
+// argument that it does not know.
+func TestEveryCommandHasAnExample(t *testing.T) {
+	t.Parallel()
+	root := (&app{}).rootCommand()
+	seen := 0
+	var walk func(path []string)
+	walk = func(path []string) {
+		cmd, _, err := root.Find(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(path) > 0 && !cmd.Hidden {
+			seen++
+			if !strings.Contains(cmd.Example, "onced "+path[0]) && !strings.Contains(cmd.Example, `"onced", "`+path[0]) {
+				t.Errorf("example of %s = %q, want one that uses the command", strings.Join(path, " "), cmd.Example)
+			}
+			if cmd.Short == "" || strings.HasSuffix(cmd.Short, ".") {
+				t.Errorf("short help of %s = %q, want a text without a final full stop",
+					strings.Join(path, " "), cmd.Short)
+			}
+			got := runCommand(t, nil, "", append(path, "--no-such-flag")...)
+			if got.code != exitUsage || !strings.Contains(got.stderr, "--help") {
+				t.Errorf("%s --no-such-flag: %+v, want exit code 2 and a hint at --help", strings.Join(path, " "), got)
+			}
+		}
+
+		for _, c := range cmd.Commands() {
+			walk(append(append([]string(nil), path...), c.Name()))
+		}
+	}
+
+	walk(nil)
+	if want := 25; seen < want {
+		t.Errorf("found %d commands, want at least %d", seen, want)
+	}
+}

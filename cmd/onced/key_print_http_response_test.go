@@ -6,12 +6,8 @@ import (
 	"encoding/base64"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/onced/onced/idem"
 )
 
 // recordedMiddlewareResponse returns a response as the middleware of Python and TypeScript records it.
@@ -76,12 +72,4 @@ func FuzzRecordedResponse(f *testing.F) {
 			}
 		}
 	})
-}
-
-func TestKeyGetShowsTheTraceID(t *testing.T) {
-	t.Parallel()
-	record := &idem.Record{Traceparent: "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"}
-	if lines := recordDetailLines(record, time.Time{}); !slices.Contains(lines, "trace\t4bf92f3577b34da6a3ce929d0e0e4736") {
-		t.Errorf("details of a record with a traceparent = %q, want a line with the trace id", lines)
-	}
 }

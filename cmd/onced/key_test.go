@@ -3,10 +3,12 @@ package main
 import (
 	"net/http/httptest"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -121,5 +123,13 @@ func TestPrintedVerdictsAreOfWhatWasSeen(t *testing.T) {
 	}
 	if got := runCommand(t, nil, "", printedResolveArgs()...); got.code != exitOK {
 		t.Errorf("the resolve that a new key get prints: %+v, want exit code 0", got)
+	}
+}
+
+func TestKeyGetShowsTheTraceID(t *testing.T) {
+	t.Parallel()
+	record := &idem.Record{Traceparent: "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"}
+	if lines := recordDetailLines(record, time.Time{}); !slices.Contains(lines, "trace\t4bf92f3577b34da6a3ce929d0e0e4736") {
+		t.Errorf("details of a record with a traceparent = %q, want a line with the trace id", lines)
 	}
 }

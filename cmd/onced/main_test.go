@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
@@ -16,11 +17,6 @@ func TestMain(m *testing.M) {
 	nodetest.LengthenTimeouts()
 	nodetest.Together(6)
 	testscript.Main(m, map[string]func(){"onced": main})
-}
-
-func TestScripts(t *testing.T) {
-	t.Parallel()
-	testscript.Run(t, testscript.Params{Dir: "testdata/script"})
 }
 
 // syncBuffer is an output that a test may read while the command still writes.
@@ -60,4 +56,41 @@ func runCommand(t *testing.T, environ []string, stdin string, args ...string) co
 func awaitCommand(p *nodetest.Process) commandResult {
 	code := p.Exit()
 	return commandResult{code, p.Stdout.String(), p.Stderr.String()}
+}
+
+// assertExit checks the exit code, and that the output has each of the texts.
+func (r commandResult) assertExit(t *testing.T, code int, says ...string) {
+	t.Helper()
+	if r.code != code {
+		t.Errorf("the command ended with %+v, want exit code %d", r, code)
+	}
+	for _, s := range says {
+		if !strings.Contains(r.stdout+r.stderr, s) {
+			t.Errorf("the command ended with %+v, want %q in its output", r, s)
+		}
+	}
+}
+
+func requireNoError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// waitUntilNoError polls until f gives nil.
+func waitUntilNoError(t testing.TB, what string, f func() error) {
+	t.Helper()
+	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	defer cancel()
+	for {
+		err := f()
+		if err == nil {
+			return
+		}
+		if patience.Err() != nil {
+			t.Fatalf("not within 20 s: %s: %v", what, err)
+		}
+		time.Sleep(10 * time.Millisecond) // between two polls
+	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"net/http"
 	"regexp"
 	"strings"
 	"testing"
@@ -29,5 +30,31 @@ func TestANamespaceNamesTheTimeFromWhichToImport(t *testing.T) {
 		if got != want {
 			t.Errorf("unknown after %q, want %q:\n%s", got, want, &stdout)
 		}
+	}
+}
+
+// recordIfMatch keeps the method and If-Match of each call.
+func recordIfMatch(h http.Handler, into *[]string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		*into = append(*into, r.Method+" "+r.Header.Get("If-Match"))
+		h.ServeHTTP(w, r)
+	})
+}
+
+// ns set changes only the version that it read.
+func TestNsSetSendsWhatItRead(t *testing.T) {
+	t.Parallel()
+	node := newFakeNode(t, 200, `{"name":"x","version":7,"createdAt":"","updatedAt":"","policy":{}}`)
+	var matches []string
+	inner := node.Config.Handler
+	node.Config.Handler = recordIfMatch(inner, &matches)
+	if got := runCommand(t, nil, "", "ns", "set", "x", "--ttl", "1h", "--redact", "false", "--max-records", "0", "--endpoints", node.URL); got.code != exitOK {
+		t.Fatalf("ns set: %+v, want exit code 0", got)
+	}
+	if want := []string{"GET ", `PUT "7"`}; fmt.Sprint(matches) != fmt.Sprint(want) {
+		t.Errorf("sent %q, want %q", matches, want)
+	}
+	if want := `{"ttl":"1h","redact":false,"maxRecords":0}`; node.bodies[1] != want {
+		t.Errorf("sent %s, want %s", node.bodies[1], want)
 	}
 }

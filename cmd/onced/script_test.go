@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -161,126 +160,7 @@ func scriptRunUntilOutput(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// Every command has a help text with an example of itself, and takes no
-// argument that it does not know.
-func TestEveryCommandHasAnExample(t *testing.T) {
+func TestScripts(t *testing.T) {
 	t.Parallel()
-	root := (&app{}).rootCommand()
-	seen := 0
-	var walk func(path []string)
-	walk = func(path []string) {
-		cmd, _, err := root.Find(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(path) > 0 && !cmd.Hidden {
-			seen++
-			if !strings.Contains(cmd.Example, "onced "+path[0]) && !strings.Contains(cmd.Example, `"onced", "`+path[0]) {
-				t.Errorf("example of %s = %q, want one that uses the command", strings.Join(path, " "), cmd.Example)
-			}
-			if cmd.Short == "" || strings.HasSuffix(cmd.Short, ".") {
-				t.Errorf("short help of %s = %q, want a text without a final full stop",
-					strings.Join(path, " "), cmd.Short)
-			}
-			got := runCommand(t, nil, "", append(path, "--no-such-flag")...)
-			if got.code != exitUsage || !strings.Contains(got.stderr, "--help") {
-				t.Errorf("%s --no-such-flag: %+v, want exit code 2 and a hint at --help", strings.Join(path, " "), got)
-			}
-		}
-
-		for _, c := range cmd.Commands() {
-			walk(append(append([]string(nil), path...), c.Name()))
-		}
-	}
-
-	walk(nil)
-	if want := 25; seen < want {
-		t.Errorf("found %d commands, want at least %d", seen, want)
-	}
-}
-
-// -o json with every client command that fails: the problem is on stdout, as it
-// was sent, and says the same for each.
-func TestProblemsAreJSON(t *testing.T) {
-	t.Parallel()
-	body := strings.NewReplacer("503", "409", "idempotency_unavailable", "idempotency_stale_token").Replace(unavailableBody)
-	node := newFakeNode(t, 409, body)
-
-	for _, args := range [][]string{
-		{"reserve", "order-0001"},
-		{"commit", "order-0001", "--token", "1"},
-		{"fail", "order-0001", "--token", "1", "--error-code", "x"},
-		{"release", "order-0001", "--token", "1"},
-		{"extend", "order-0001", "--token", "1"},
-		{"doubt", "order-0001", "--token", "1", "--reason", "r"},
-		{"cancel", "order-0001", "--reason", "r"},
-		{"resolve", "order-0001", "--token", "1", "--verdict", "failed", "--reason", "r", "--actor", "a"},
-		{"key", "get", "order-0001"},
-		{"key", "ls"},
-		{"ns", "ls"},
-		{"ns", "get", "x"},
-		{"ns", "set", "x"},
-		{"ns", "rm", "x"},
-		{"audit"},
-		{"sweep"},
-		{"node", "ls"},
-		{"node", "add", "n4=10.0.0.4"},
-		{"node", "remove", "n3"},
-		{"node", "drain", "n3"},
-		{"leader", "show"},
-		{"leader", "move", "n3"},
-		{"token", "ls"},
-		{"token", "add", "x", "--role", "read", "-n", "a"},
-		{"token", "rotate", "x"},
-		{"token", "rm", "x"},
-	} {
-		got := runCommand(t, nil, "", append(args, "-o", "json", "--endpoints", node.URL)...)
-		if got.code != exitConflict || got.stdout != body+"\n" || !strings.Contains(got.stderr, "idempotency_stale_token") {
-			t.Errorf("%v as JSON after a 409: %+v, want exit code 5, the problem on stdout and its code on stderr",
-				args, got)
-		}
-	}
-}
-
-// Every client command has the exit code of a cluster that is not there, and
-// tells how to go on.
-func TestNoClusterIsExit3(t *testing.T) {
-	t.Parallel()
-	node := newFakeNode(t, 503, unavailableBody)
-	for _, args := range [][]string{
-		{"fail", "order-0001", "--token", "1", "--error-code", "x"},
-		{"extend", "order-0001", "--token", "1"},
-		{"doubt", "order-0001", "--token", "1", "--reason", "r"},
-		{"cancel", "order-0001", "--reason", "r"},
-		{"resolve", "order-0001", "--token", "1", "--verdict", "failed", "--reason", "r", "--actor", "a"},
-		{"sweep"},
-	} {
-		got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...)
-		if got.code != exitUnavailable || !strings.Contains(got.stderr, "retry the same command") {
-			t.Errorf("%v without a leader: %+v, want exit code 3 and the advice to retry", args, got)
-		}
-	}
-	for _, args := range [][]string{{"key", "ls"}, {"ns", "ls"}, {"audit"}, {"check", "ready"}, {"check", "live"}} {
-		if got := runCommand(t, nil, "", append(args, "--endpoints", node.URL)...); got.code != exitUnavailable {
-			t.Errorf("%v without a leader: %+v, want exit code 3", args, got)
-		}
-	}
-}
-
-// ns set changes only the version that it read.
-func TestNsSetSendsWhatItRead(t *testing.T) {
-	t.Parallel()
-	node := newFakeNode(t, 200, `{"name":"x","version":7,"createdAt":"","updatedAt":"","policy":{}}`)
-	var matches []string
-	inner := node.Config.Handler
-	node.Config.Handler = recordIfMatch(inner, &matches)
-	if got := runCommand(t, nil, "", "ns", "set", "x", "--ttl", "1h", "--redact", "false", "--max-records", "0", "--endpoints", node.URL); got.code != exitOK {
-		t.Fatalf("ns set: %+v, want exit code 0", got)
-	}
-	if want := []string{"GET ", `PUT "7"`}; fmt.Sprint(matches) != fmt.Sprint(want) {
-		t.Errorf("sent %q, want %q", matches, want)
-	}
-	if want := `{"ttl":"1h","redact":false,"maxRecords":0}`; node.bodies[1] != want {
-		t.Errorf("sent %s, want %s", node.bodies[1], want)
-	}
+	testscript.Run(t, testscript.Params{Dir: "testdata/script"})
 }

@@ -1,14 +1,20 @@
 package gatewayserver
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
@@ -101,4 +107,46 @@ func TestReadiness_SharesOneCallToASlowCluster(t *testing.T) {
 		close(cluster.resume)
 		balancers.Wait()
 	})
+}
+
+func TestAdmin_Metrics(t *testing.T) {
+	a := newAdminServer()
+	var err error
+	a.guard, err = gateway.New(gateway.Config{
+		Client: oncedtest.New(t).Client(),
+		Rules:  []gateway.Rule{{Upstream: &url.URL{Scheme: "http", Host: "a.example"}}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.recordRequestMetrics(gateway.Event{Rule: "/*", Outcome: "passed", Unguarded: true})
+	a.recordRequestMetrics(gateway.Event{Rule: "/*", Outcome: "passed"})
+	a.recordRequestMetrics(gateway.Event{Rule: "/*", Outcome: "committed", Omitted: true})
+	a.recordRequestMetrics(gateway.Event{Rule: "/*", Outcome: "refused", Shed: true})
+	w := httptest.NewRecorder()
+	a.handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	for _, line := range []string{
+		`onced_gateway_shed_total{route="/*"} 1`,
+		`onced_gateway_unguarded_total{route="/*"} 1`,
+		`onced_gateway_omitted_total{route="/*"} 1`,
+		`onced_gateway_upstream_up{upstream="http://a.example"} 1`,
+	} {
+		if !strings.Contains(w.Body.String(), line) {
+			t.Errorf("/metrics lacks the line %s", line)
+		}
+	}
+}
+
+func TestAdmin_UnrecordedOutcomes(t *testing.T) {
+	cluster := oncedtest.New(t)
+	c, registry := cluster.Client(client.WithSettleTimeout(time.Millisecond)), prometheus.NewRegistry()
+	registry.MustRegister(newUnrecordedOutcomesGauge(c))
+	client.Do(t.Context(), c, client.Call{Key: "order-0001", Operation: "pay", Request: 1}, func(context.Context, client.Attempt) (int, error) {
+		cluster.SetDown(true)
+		return 1, nil
+	})
+	if got, err := registry.Gather(); err != nil || got[0].Metric[0].Gauge.GetValue() != 1 {
+		t.Errorf("gauge of unrecorded outcomes while the cluster is down = %v, %v; want 1", got, err)
+	}
+	cluster.SetDown(false)
 }

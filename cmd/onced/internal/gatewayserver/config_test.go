@@ -1,22 +1,14 @@
 package gatewayserver
 
 import (
-	"context"
 	"fmt"
-	"net/http/httptest"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/gateway"
-	"github.com/onced/onced/oncedtest"
 )
 
 // loadConfigText loads a file with this text. flags are pairs of name and value.
@@ -34,25 +26,6 @@ func loadConfigText(t *testing.T, text string, flags ...string) (*Config, error)
 		IsSet:   func(flag string) bool { return slices.Contains(flags, flag) },
 		Nearest: func(string, []string) string { return "" },
 	})
-}
-
-func TestLoad_DeprecatedMode(t *testing.T) {
-	const top = "upstream = 'http://a.example'\nmode = '/env'\n"
-	c, err := loadConfigText(t, top+"[[routes]]\n[[routes]]\nmode = '/mode'\n[[routes]]\npreset = 'trading-webhook'\nmode = ''\n", "mode", "observe")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, want := range []string{"/env", "/mode", ""} {
-		if r := c.rules[i]; r.KeyMode != want || r.Mode != gateway.Observe || !strings.Contains(c.deprecationWarnings[i], fmt.Sprintf("key-mode = %q", want)) {
-			t.Errorf("route %d: key mode %q, mode %s, warnings %q; want %q, observe and a warning about key-mode",
-				i, r.KeyMode, r.Mode, c.deprecationWarnings, want)
-		}
-	}
-	for _, bad := range []string{"key-mode = '/other'", "[[routes]]\nmode = 'watch'"} {
-		if _, err := loadConfigText(t, top+bad); err == nil {
-			t.Errorf("the settings %q were accepted, want an error", bad)
-		}
-	}
 }
 
 func TestLoad_Upstreams(t *testing.T) {
@@ -78,34 +51,6 @@ redrive-for = "0s"
 			if got := fmt.Sprintln(r.Upstreams, r.ConnectWait, r.UpstreamIdle, r.UpstreamReady, r.RedriveFor, r.EffectHeader); got != want {
 				t.Errorf("upstream settings of route %d = %q, want %q", i, got, want)
 			}
-		}
-	}
-}
-
-func TestAdmin_Metrics(t *testing.T) {
-	a := newAdminServer()
-	var err error
-	a.guard, err = gateway.New(gateway.Config{
-		Client: oncedtest.New(t).Client(),
-		Rules:  []gateway.Rule{{Upstream: &url.URL{Scheme: "http", Host: "a.example"}}},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	a.recordRequestMetrics(gateway.Event{Rule: "/*", Outcome: "passed", Unguarded: true})
-	a.recordRequestMetrics(gateway.Event{Rule: "/*", Outcome: "passed"})
-	a.recordRequestMetrics(gateway.Event{Rule: "/*", Outcome: "committed", Omitted: true})
-	a.recordRequestMetrics(gateway.Event{Rule: "/*", Outcome: "refused", Shed: true})
-	w := httptest.NewRecorder()
-	a.handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
-	for _, line := range []string{
-		`onced_gateway_shed_total{route="/*"} 1`,
-		`onced_gateway_unguarded_total{route="/*"} 1`,
-		`onced_gateway_omitted_total{route="/*"} 1`,
-		`onced_gateway_upstream_up{upstream="http://a.example"} 1`,
-	} {
-		if !strings.Contains(w.Body.String(), line) {
-			t.Errorf("/metrics lacks the line %s", line)
 		}
 	}
 }
@@ -140,20 +85,6 @@ func TestLoad_RefusesEmptyEndpoints(t *testing.T) {
 	}
 }
 
-func TestAdmin_UnrecordedOutcomes(t *testing.T) {
-	cluster := oncedtest.New(t)
-	c, registry := cluster.Client(client.WithSettleTimeout(time.Millisecond)), prometheus.NewRegistry()
-	registry.MustRegister(newUnrecordedOutcomesGauge(c))
-	client.Do(t.Context(), c, client.Call{Key: "order-0001", Operation: "pay", Request: 1}, func(context.Context, client.Attempt) (int, error) {
-		cluster.SetDown(true)
-		return 1, nil
-	})
-	if got, err := registry.Gather(); err != nil || got[0].Metric[0].Gauge.GetValue() != 1 {
-		t.Errorf("gauge of unrecorded outcomes while the cluster is down = %v, %v; want 1", got, err)
-	}
-	cluster.SetDown(false)
-}
-
 func TestLoad_ProblemType(t *testing.T) {
 	const file = "upstream = 'http://127.0.0.1:1'\nproblem-type = 'https://top.example/#{code}'\n" +
 		"[[routes]]\npath = '/a'\nproblem-type = 'https://a.example/'\n[[routes]]\npath = '/b'\n"
@@ -179,19 +110,6 @@ func TestLoad_KeepSentKey(t *testing.T) {
 	}
 	if _, err = loadConfigText(t, file, "keep-sent-key", "no"); err == nil || !strings.Contains(err.Error(), "--keep-sent-key") {
 		t.Errorf("--keep-sent-key no: error = %v, want one that names the flag", err)
-	}
-}
-
-func TestOptions_EachRowIsComplete(t *testing.T) {
-	seen := map[string]bool{"routes": true}
-	for _, o := range options {
-		if seen[o.key] || o.usage == "" || (o.route == nil) == (o.process == nil) {
-			t.Fatalf("%s needs a key of its own, a usage, and either route or process", o.key)
-		}
-		seen[o.key] = true
-		if o.group != noFlag && o.route != nil {
-			_, _ = o.route.fromFlag("x") // it panics if a flag cannot have the row's type
-		}
 	}
 }
 

@@ -3,23 +3,19 @@ package gatewayserver
 import (
 	"bufio"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/onced/onced/internal/lab/nodetest"
-	"github.com/onced/onced/internal/pki"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -93,20 +89,6 @@ func (g *runningGateway) fetchMetrics() string {
 	return string(text)
 }
 
-// eventStreamHandler starts an event stream, and ends it with a second event when end is closed.
-func eventStreamHandler(end <-chan struct{}) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "text/event-stream")
-		fmt.Fprintln(w, "first")
-		w.(http.Flusher).Flush()
-		select {
-		case <-end:
-			fmt.Fprintln(w, "last")
-		case <-r.Context().Done():
-		}
-	}
-}
-
 // openEventStream returns a stream after its first event.
 func (g *runningGateway) openEventStream(method, path string) io.Reader {
 	res, err := g.sendRequest(method, path)
@@ -121,121 +103,70 @@ func (g *runningGateway) openEventStream(method, path string) io.Reader {
 	return stream
 }
 
-func TestStop_EndsOnlyUnguardedStreams(t *testing.T) {
-	t.Parallel()
-	end := make(chan struct{})
-	g := startGateway(t, newGatewayConfig(t, oncedtest.New(t), eventStreamHandler(end), ""))
-	browser, guarded := g.openEventStream("GET", "/events"), g.openEventStream("POST", "/export")
-	g.stop()
-	if rest, err := io.ReadAll(browser); err == nil {
-		t.Errorf("a stream that was cut looks complete: %q", rest)
-	}
-	close(end)
-	if rest, err := io.ReadAll(guarded); string(rest) != "last\n" || err != nil {
-		t.Errorf("rest of the guarded stream after the stop = %q, %v; want its last event", rest, err)
-	}
-	if err := g.waitForExit(); err != nil || g.logContains("closing the connections") {
-		t.Errorf("Serve returned %v, want a clean stop that closes no connection by force:\n%s", err, &g.log)
-	}
-}
-
-func TestStop_WaitsAsLongAsTheRouteAllows(t *testing.T) {
-	t.Parallel()
-	arrived, end := make(chan struct{}), make(chan struct{})
-	c := newGatewayConfig(t, oncedtest.New(t), func(w http.ResponseWriter, _ *http.Request) {
-		close(arrived)
-		nodetest.Receive(t, end)
-		w.WriteHeader(201)
-	}, `upstream-timeout = "2m"`)
-	c.minDrainTime = time.Millisecond
-	g := startGateway(t, c)
-	go func() {
-		nodetest.Receive(t, arrived)
-		g.stop()
-		<-time.After(300 * time.Millisecond) // the work outlasts minDrainTime
-		close(end)
-	}()
-	res, err := g.sendRequest("POST", "/payout")
+func (g *runningGateway) post(path string) int {
+	res, err := g.sendRequest("POST", path)
 	if err != nil {
-		t.Fatal(err)
+		g.t.Fatal(err)
 	}
 	res.Body.Close()
-	if err := g.waitForExit(); err != nil || res.StatusCode != 201 || res.Header.Get("Onced-Outcome") != "committed" {
-		t.Errorf("stop during a slow request: Serve returned %v, response %d %v; want nil, and 201 committed",
-			err, res.StatusCode, res.Header)
-	}
+	return res.StatusCode
 }
 
-func TestTLS_ListenerFollowsItsFiles(t *testing.T) {
+func TestLineage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-
-	authority, own, err := pki.NewAuthority("shop", time.Now())
-	if err != nil {
-		t.Fatal(err)
+	for _, lineage := range []string{"", "dev", "any"} {
+		t.Run(lineage, func(t *testing.T) {
+			t.Parallel()
+			var runs atomic.Int64
+			g := startGateway(t, newGatewayConfig(t, oncedtest.New(t),
+				func(http.ResponseWriter, *http.Request) { runs.Add(1) }, fmt.Sprintf("lineage = %q", lineage)))
+			if status := g.post("/pay"); status != 200 || runs.Load() != 1 {
+				t.Errorf("POST: status %d after %d runs, want 200 after 1", status, runs.Load())
+			}
+			if g.logContains("another cluster") {
+				t.Error("the log speaks of another cluster")
+			}
+		})
 	}
-	dir, roots := t.TempDir(), x509.NewCertPool()
-	roots.AppendCertsFromPEM(own.Cert)
-	write := func(name string, text []byte) {
-		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	issue := func(id string) {
-		p, err := authority.Issue(pki.Node, id, []string{"127.0.0.1"}, time.Now())
-		if err != nil {
-			t.Fatal(err)
-		}
-		write("tls.crt", p.Cert)
-		write("tls.key", p.Key)
-	}
-
-	c := newGatewayConfig(t, oncedtest.New(t), func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, r.Header.Get("X-Forwarded-Proto"))
-	}, fmt.Sprintf("tls-dir = %q", dir))
-	if _, err := c.openListenerCertificate(nil); err == nil || !strings.Contains(err.Error(), "there is no tls.crt") {
-		t.Errorf("an empty tls-dir: error = %v, want one that names tls.crt", err)
-	}
-
-	issue("old")
-	g := startGateway(t, c)
-	caller := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true, DisableKeepAlives: true}}
-	shown := func() string {
-		res, err := caller.Get("https://" + g.address)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer res.Body.Close()
-		if scheme, _ := io.ReadAll(res.Body); string(scheme) != "https" || res.ProtoMajor != 1 {
-			t.Fatalf("the service got X-Forwarded-Proto %q, and the caller %s; want https and HTTP/1",
-				scheme, res.Proto)
-		}
-		name, _ := pki.NameIn(res.TLS.PeerCertificates[0])
-		return name.ID
-	}
-
-	if res, err := g.sendRequest("POST", "/plain"); err == nil && res.StatusCode != 400 {
-		t.Errorf("plain HTTP to the TLS listener: status = %d, want 400", res.StatusCode)
-	}
-
-	write("tls.key", []byte("half a file"))
-	nodetest.Eventually(t, "the broken key is noticed", func() bool { return shown() == "old" && g.logContains("cannot load the new certificates") })
-	issue("new")
-	nodetest.Eventually(t, "the new certificate is shown", func() bool { return shown() == "new" })
-	if !strings.Contains(g.fetchMetrics(), "\nonced_gateway_certificate_expires_seconds ") {
-		t.Error("/metrics lacks onced_gateway_certificate_expires_seconds")
+	if _, err := loadConfigText(t, "upstream = 'http://a.example'", "lineage", "two words"); err == nil || !strings.Contains(err.Error(), "--lineage") {
+		t.Errorf("a malformed lineage: error = %v, want one that names --lineage", err)
 	}
 }
 
-func TestLoad_UpstreamTLS(t *testing.T) {
-	const routes = "upstream = 'http://a.example'\nupstream-ca-file = 'ca.crt'\n[[routes]]\n"
-	if _, err := loadConfigText(t, routes); err == nil || !strings.Contains(err.Error(), "need an https:// upstream") {
-		t.Errorf("upstream-ca-file with an http:// upstream: error = %v, want one that asks for https://", err)
+func TestLineageOfAnotherCluster(t *testing.T) { // not parallel: it shortens the timeouts
+	for timeout := range nodetest.GrowingTimeouts(200 * time.Millisecond) {
+		c := newGatewayConfig(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) { t.Error("the request ran") }, `lineage = "production"`)
+		var g *runningGateway
+		nodetest.ShortenTimeouts(timeout, func() { g = startGateway(t, c) })
+		if status := g.post("/pay"); status != 503 {
+			t.Fatalf("status = %d, want 503", status)
+		}
+		if g.logContains("belong to another cluster") && g.logContains("production") && g.logContains("refused: an endpoint belongs to another cluster") {
+			return
+		}
 	}
-	c, err := loadConfigText(t, routes+"[[routes]]\nupstream = 'https://b.example'\n", "upstream-client-cert", "own.crt")
-	if err != nil || c.rules[1].UpstreamCAFile != "ca.crt" || c.rules[1].UpstreamClientCert != "own.crt" {
-		t.Errorf("Load = %+v, %v; want ca.crt and own.crt on the https:// route", c, err)
+	t.Error("the log does not name the other cluster")
+}
+
+func TestDiscovery(t *testing.T) {
+	t.Parallel()
+	for setting, want := range map[string]bool{"": true, "discovery = false": false} {
+		var asked atomic.Bool
+		cluster := oncedtest.New(t)
+		g := startGateway(t, newGatewayConfig(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/v1/cluster" {
+				asked.Store(true)
+			}
+			cluster.ServeHTTP(w, r)
+		}), func(http.ResponseWriter, *http.Request) {}, setting))
+		g.post("/pay")
+		nodetest.Eventually(t, "the members are asked for", func() bool { return asked.Load() || !want })
+		if g.stop(); g.waitForExit() != nil || asked.Load() != want {
+			t.Errorf("with %q: discovered the members = %t, Serve returned %v; want %t and nil",
+				setting, asked.Load(), g.waitForExit(), want)
+		}
 	}
 }

@@ -1,12 +1,8 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/spf13/cobra"
 )
 
 func TestStatusSaysHowFarTheArchiveReaches(t *testing.T) {
@@ -35,39 +31,6 @@ func TestStatusSaysHowFarTheArchiveReaches(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("want the line %q in:\n%s", c.want, out)
-		}
-	}
-}
-
-func TestOnlyAPathOfAnArchiveIsRelativeToTheFile(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	for value, want := range map[string]string{
-		"archive":            filepath.Join(dir, "archive"),
-		"s3://bucket/prefix": "s3://bucket/prefix",
-		"file:///mnt/a":      "file:///mnt/a",
-		"s3:/bucket":         "s3:/bucket", // a mistyped URL must not become a directory
-	} {
-		file := filepath.Join(dir, "onced.toml")
-		if err := os.WriteFile(file, []byte(`archive = "`+value+`"`), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		values, _, err := loadSettings(&cobra.Command{}, serverSettings, file, nil)
-		if err != nil || values["archive"] != want {
-			t.Errorf("the setting archive = %q is loaded as %q, %v; want %q", value, values["archive"], err, want)
-		}
-	}
-}
-
-func TestNoCommandPrintsASecretInTheURLOfAnArchive(t *testing.T) {
-	t.Parallel()
-	const url = "s3://id:hunter2@bucket/prefix"
-	dir := t.TempDir()
-	for _, command := range []string{"server", "dev", "config show", "config validate"} {
-		got := runCommand(t, nil, "", append(strings.Fields(command), "--data-dir", dir, "--archive", url)...)
-		if got.code != exitRefused || !strings.Contains(got.stderr, "it contains credentials") || strings.Contains(got.stdout+got.stderr, "hunter2") {
-			t.Errorf("%s with a secret in the archive's URL: %+v, want exit code 78, the cause, and not the secret",
-				command, got)
 		}
 	}
 }

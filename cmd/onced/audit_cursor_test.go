@@ -1,0 +1,49 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestAuditCursorFile(t *testing.T) {
+	t.Parallel()
+	n := newAuditTrailNode(t, false)
+	all := n.cancelKeys("order", 2)
+	if code, content := n.exportToFile(n.cursorFile); code != exitUsage || content != "" {
+		t.Errorf("audit export into its own cursor file: exit code %d, wrote %q; want 2 and nothing written",
+			code, content)
+	}
+
+	n.assertExports(all, "") // the file is empty
+	saved, _ := os.ReadFile(n.cursorFile)
+	write := func(text string) {
+		if err := os.WriteFile(n.cursorFile, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("\ufeff" + strings.ReplaceAll(string(saved), "\n", "\r\n\r\n"))
+	n.assertExports(nil, "")
+
+	for _, other := range []string{"17", "{}", string(saved[:20]), `{"sequence":2,"time":"t","action":"cancel","clusterId":"first"}`} {
+		write(other)
+		got := runCommand(t, nil, "", n.exportArgs()...)
+		if kept, _ := os.ReadFile(n.cursorFile); got.code != exitUsage || !strings.Contains(got.stderr, "not a cursor") || string(kept) != other {
+			t.Errorf("audit export with the cursor %s: %+v, and the file has %s; want it refused and unchanged",
+				other, got, kept)
+		}
+	}
+
+	for path, want := range map[string]string{
+		t.TempDir(): "not a regular file",
+		filepath.Join(t.TempDir(), "missing", "cursor"): "cannot be written",
+		"": "is empty",
+	} {
+		n.cursorFile = path
+		if got := runCommand(t, nil, "", n.exportArgs()...); got.code == exitOK || got.stdout != "" || !strings.Contains(got.stderr, want) {
+			t.Errorf("audit export with the cursor file %q: %+v, want no entries and a failure with %q",
+				path, got, want)
+		}
+	}
+}

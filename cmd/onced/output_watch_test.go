@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/onced/onced/internal/lab/nodetest"
+)
+
+// While no node responds, --watch shows the last frame and says how old it is.
+func TestWatchKeepsTheLastFrame(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+
+	var gone atomic.Bool
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if gone.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		_, _ = io.WriteString(w, uncertainBody)
+	}))
+	defer node.Close()
+
+	ctx, interrupt := context.WithCancel(t.Context())
+	var stdout, stderr syncBuffer
+	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
+	code := make(chan int, 1)
+	go func() {
+		code <- a.run(ctx, "key", "get", "order-0001", "-n", "payments", "--watch", "--endpoints", node.URL)
+	}()
+	shown := func(want string) func() error {
+		return func() error {
+			if got := stdout.String(); !strings.Contains(got, want) {
+				return fmt.Errorf("printed %q, not %q", got, want)
+			}
+			return nil
+		}
+	}
+
+	waitUntilNoError(t, "--watch prints the first frame", shown("order-0001"))
+	gone.Store(true)
+	waitUntilNoError(t, "--watch marks the frame as old", shown(" OLD: no node responded"))
+	last := stdout.String()
+	if !strings.Contains(last[strings.LastIndex(last, " OLD: "):], "order-0001") {
+		t.Errorf("--watch without a node printed %q, want the last frame below the warning", last)
+	}
+
+	interrupt()
+	if got := nodetest.Receive(t, code); got != exitOK {
+		t.Errorf("--watch after Ctrl-C: exit code %d, want 0: %s", got, stderr.String())
+	}
+}
+
+// A frame replaces the one before, and takes no more rows than the screen has.
+func TestWatchFramesFitTheScreen(t *testing.T) {
+	t.Parallel()
+	var out syncBuffer
+	a := &app{stdout: &out}
+	if err := a.drawWatchFrame("one\n"+strings.Repeat("x", 25)+"\nthree\nfour\nfive\n", 10, 7); err != nil {
+		t.Fatal(err)
+	}
+	want := "\x1b[Hone\x1b[K\n" + strings.Repeat("x", 25) + "\x1b[K\nthree\x1b[K\n...\x1b[K\n\x1b[J"
+	if got := out.String(); got != want {
+		t.Errorf("drew %q, want %q", got, want)
+	}
+}
