@@ -29,7 +29,8 @@ func startServerWithAuth(t testing.TB, options ...func(*Options)) (ts *testServe
 	root = NewSecret(fsm.RoleAdmin)
 	source := ts.srv.access.credentials
 	ts.srv.access.credentials = nil
-	ts.request("POST", "/v1/tokens", `{"name":"admin","role":"admin","namespaces":["*"],"secretHash":"`+secretHashHex(root)+`"}`).wantStatus(201)
+	ts.request("POST", "/v1/tokens",
+		`{"name":"admin","role":"admin","namespaces":["*"],"secretHash":"`+secretHashHex(root)+`"}`).wantStatus(201)
 	ts.srv.access.credentials = source
 	for _, ns := range []string{"a", "b"} {
 		ts.request("PUT", "/v1/namespaces/"+ns, `{}`, bearerHeader(root)...).wantStatus(201)
@@ -45,7 +46,8 @@ const secretLength = len("onced_a_") + 43
 // createAPIToken creates a credential and returns its secret.
 func (ts *testServer) createAPIToken(root, name, role, namespaces string) string {
 	ts.t.Helper()
-	resp := ts.request("POST", "/v1/tokens", `{"name":"`+name+`","role":"`+role+`","namespaces":["`+strings.ReplaceAll(namespaces, ",", `","`)+`"]}`, bearerHeader(root)...).wantStatus(201)
+	resp := ts.request("POST", "/v1/tokens",
+		`{"name":"`+name+`","role":"`+role+`","namespaces":["`+strings.ReplaceAll(namespaces, ",", `","`)+`"]}`, bearerHeader(root)...).wantStatus(201)
 	if secret := resp.stringAt("secret"); len(secret) == secretLength {
 		return secret
 	}
@@ -127,7 +129,8 @@ func TestEveryRouteAsksForItsRole(t *testing.T) {
 						continue // it would be deleted
 					}
 					if got := call(tokens[has+" "+in]); (got != 401 && got != 403) != may {
-						t.Errorf("%s with the role %s in namespace %s: status = %d, want access allowed = %t", m.name, has, in, got, may)
+						t.Errorf("%s with the role %s in namespace %s: status = %d, want access allowed = %t",
+							m.name, has, in, got, may)
 					}
 				}
 			}
@@ -149,13 +152,15 @@ func TestForbiddenIsTheSameForWhatIsThereAndWhatIsNot(t *testing.T) {
 			if verb == "POST" {
 				path, body = strings.Split(path, "/")[0]+"/resolve", `{"key":"`+path[len(path)-10:]+`"}`
 			}
-			resp := ts.request(verb, "/v1/namespaces/"+path, body, bearerHeader(token)...).wantProblem(403, idem.CodeForbidden)
+			resp := ts.request(verb, "/v1/namespaces/"+path, body, bearerHeader(token)...).
+				wantProblem(403, idem.CodeForbidden)
 			resp.header.Del("Date")
 			if first == nil {
 				first = resp
 			}
 			if resp.raw != first.raw || len(resp.header) != len(first.header) {
-				t.Errorf("%s %s: the refusal reveals whether the record exists: got\n%s%v\nwant\n%s%v", verb, path, resp.raw, resp.header, first.raw, first.header)
+				t.Errorf("%s %s: the refusal reveals whether the record exists: got\n%s%v\nwant\n%s%v",
+					verb, path, resp.raw, resp.header, first.raw, first.header)
 			}
 		}
 	}
@@ -166,12 +171,16 @@ func TestBatchChecksTheRoleOfEachOperation(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	token := ts.createAPIToken(root, "gateway", "write", "a")
-	holder := ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearerHeader(token)...).wantStatus(201).stringAt("token")
-	ts.request("POST", "/v1/namespaces/a/doubt", `{"key":"order-0001","token":"`+holder+`"}`, bearerHeader(token)...).wantStatus(200)
+	holder := ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearerHeader(token)...).
+		wantStatus(201).stringAt("token")
+	ts.request("POST", "/v1/namespaces/a/doubt", `{"key":"order-0001","token":"`+holder+`"}`, bearerHeader(token)...).
+		wantStatus(200)
 	resolve := `{"op":"resolve","key":"order-0001","token":"` + holder + `","verdict":"committed","reason":"so","actor":"ann"}`
-	resp := ts.request("POST", "/v1/namespaces/a/batch", `{"operations":[`+resolve+`,{"op":"reserve","key":"order-0002"}]}`, bearerHeader(token)...).wantStatus(200)
+	resp := ts.request("POST", "/v1/namespaces/a/batch",
+		`{"operations":[`+resolve+`,{"op":"reserve","key":"order-0002"}]}`, bearerHeader(token)...).wantStatus(200)
 	results := resp.valueAt("results").([]any)
-	if first := results[0].(map[string]any); first["status"] != 403.0 || !strings.Contains(first["body"].(map[string]any)["detail"].(string), "operations[0]: the API token") {
+	if first := results[0].(map[string]any); first["status"] != 403.0 ||
+		!strings.Contains(first["body"].(map[string]any)["detail"].(string), "operations[0]: the API token") {
 		t.Errorf("resolve in a batch with the role write = %v, want 403 that names the item", first)
 	}
 	if second := results[1].(map[string]any); second["status"] != 201.0 {
@@ -187,21 +196,26 @@ func TestBatchChecksTheRoleOfEachOperation(t *testing.T) {
 func TestWhoSeesTheSecretsOfARecord(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
-	holder := ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001","holder":"host 1"}`, bearerHeader(root)...).wantStatus(201).stringAt("token")
+	holder := ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001","holder":"host 1"}`,
+		bearerHeader(root)...).wantStatus(201).stringAt("token")
 	for _, state := range []string{"pending", "uncertain"} {
 		if state == "uncertain" {
-			ts.request("POST", "/v1/namespaces/a/doubt", `{"key":"order-0001","token":"`+holder+`"}`, bearerHeader(root)...).wantStatus(200)
+			ts.request("POST", "/v1/namespaces/a/doubt", `{"key":"order-0001","token":"`+holder+`"}`,
+				bearerHeader(root)...).wantStatus(200)
 		}
 		for role, sees := range map[string]bool{"read": false, "write": false, "operator": state == "uncertain", "admin": true} {
 			token := ts.createAPIToken(root, role+"-"+state, role, "a")
 			resp := ts.request("GET", "/v1/namespaces/a/records/order-0001", "", bearerHeader(token)...).wantStatus(200)
 			if (resp.stringAt("token") == holder) != sees || (resp.stringAt("attemptId") != "") != sees {
-				t.Errorf("%s record read with the role %s = %s, want token and attemptId shown = %t", state, role, resp.raw, sees)
+				t.Errorf("%s record read with the role %s = %s, want token and attemptId shown = %t",
+					state, role, resp.raw, sees)
 			}
 			if role != "read" && state == "pending" {
-				busy := ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearerHeader(token)...).wantProblem(409, idem.CodeInFlight)
+				busy := ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearerHeader(token)...).
+					wantProblem(409, idem.CodeInFlight)
 				if (busy.valueAt("record", "holder") != nil) != (role != "write") {
-					t.Errorf("in-flight problem for the role %s = %s, want the holder shown only to operators and admins", role, busy.raw)
+					t.Errorf("in-flight problem for the role %s = %s, want the holder shown only to operators and admins",
+						role, busy.raw)
 				}
 			}
 		}
@@ -250,7 +264,8 @@ func TestListsKeepToTheCallersNamespaces(t *testing.T) {
 		t.Errorf("namespaces in the audit trail for an admin of a and c = %q, want a and c", got)
 	}
 
-	stats := ts.request("GET", "/v1/stats", "", bearerHeader(admin)...).wantStatus(200).valueAt("namespaces").(map[string]any)
+	stats := ts.request("GET", "/v1/stats", "", bearerHeader(admin)...).
+		wantStatus(200).valueAt("namespaces").(map[string]any)
 	if len(stats) != 2 || stats["a"] == nil || stats["c"] == nil {
 		t.Errorf("stats for an admin of a and c = %v, want only a and c", stats)
 	}
@@ -258,7 +273,8 @@ func TestListsKeepToTheCallersNamespaces(t *testing.T) {
 	// Credentials that it may not manage are reported as not found, and it cannot
 	// create namespaces.
 	ts.request("DELETE", "/v1/tokens/of-b", "", bearerHeader(admin)...).wantProblem(404, idem.CodeCredentialNotFound)
-	ts.request("POST", "/v1/tokens", `{"name":"more","role":"read","namespaces":["*"]}`, bearerHeader(admin)...).wantProblem(403, idem.CodeForbidden)
+	ts.request("POST", "/v1/tokens", `{"name":"more","role":"read","namespaces":["*"]}`, bearerHeader(admin)...).
+		wantProblem(403, idem.CodeForbidden)
 	ts.request("PUT", "/v1/namespaces/a", `{"ttl":"2h"}`, bearerHeader(admin)...).wantStatus(200)
 	early := ts.createAPIToken(root, "early", "admin", "a")
 	ts.request("DELETE", "/v1/namespaces/a?force=true", "", bearerHeader(root)...).wantStatus(204)
@@ -281,7 +297,8 @@ func TestCertificatesCount(t *testing.T) {
 			}
 		}
 	}
-	ts.request("GET", "/v1/namespaces/a", "", "Test-Peer", "node/n1", "Authorization", "Bearer wrong").wantProblem(401, idem.CodeUnauthorized)
+	ts.request("GET", "/v1/namespaces/a", "", "Test-Peer", "node/n1", "Authorization", "Bearer wrong").
+		wantProblem(401, idem.CodeUnauthorized)
 	ts.request("PUT", "/v1/namespaces/c", "{}", "Test-Peer", "node/n1").wantStatus(201)
 	if audit := ts.request("GET", "/v1/audit", "", bearerHeader(root)...).wantStatus(200); !strings.Contains(audit.raw, `"credential":"node/n1"`) {
 		t.Errorf("audit trail = %s, want an entry with the credential node/n1", audit.raw)
@@ -305,7 +322,8 @@ func TestWhoMayMonitorTheNode(t *testing.T) {
 	}
 	ts.request("GET", "/readyz", "", "X-Forwarded-For", "203.0.113.7").wantStatus(200)
 	metrics := ts.request("GET", "/metrics", "").raw
-	if !strings.Contains(metrics, `onced_access_refused_total{reason="missing"} 2`) || !strings.Contains(metrics, `onced_access_refused_total{reason="forbidden"} 2`) {
+	if !strings.Contains(metrics, `onced_access_refused_total{reason="missing"} 2`) ||
+		!strings.Contains(metrics, `onced_access_refused_total{reason="forbidden"} 2`) {
 		t.Errorf("the metrics do not count 2 refusals as missing and 2 as forbidden: %s", metrics)
 	}
 	if strings.Contains(metrics, some) || strings.Contains(metrics, all) || strings.Contains(metrics, root) {
@@ -351,7 +369,8 @@ func BenchmarkIdentify(b *testing.B) {
 func TestNobodyIsRefusedBeforeCredentialsAreKnown(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
-	known, unknown := bearerHeader(ts.createAPIToken(root, "gateway", "write", "a")), bearerHeader(NewSecret(fsm.RoleWrite))
+	known, unknown := bearerHeader(ts.createAPIToken(root, "gateway", "write", "a")),
+		bearerHeader(NewSecret(fsm.RoleWrite))
 	reserve := func(key string, header []string) *testResponse {
 		return ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"`+key+`"}`, header...)
 	}
@@ -375,14 +394,16 @@ func TestWatchersSeeTheirNamespacesAlone(t *testing.T) {
 	mine := bearerHeader(ts.createAPIToken(root, "support", "read", "a"))
 	for _, ns := range []string{"a", "b"} {
 		ts.request("POST", "/v1/namespaces/"+ns+"/reserve",
-			`{"key":"order-0001","operation":"of-`+ns+`","holder":"gw-`+ns+`","lease":"1s"}`, bearerHeader(root)...).wantStatus(201)
+			`{"key":"order-0001","operation":"of-`+ns+`","holder":"gw-`+ns+`","lease":"1s"}`, bearerHeader(root)...).
+			wantStatus(201)
 	}
 	ts.node.advanceClock(time.Minute)
 	ts.request("POST", "/v1/namespaces/b/reserve", `{"key":"order-0002"}`, bearerHeader(root)...).wantStatus(201)
 
 	for _, path := range []string{"/v1/uncertain", "/v1/find?key=order-0001", "/v1/search?text=order", "/v1/activity"} {
 		resp := ts.request("GET", path, "", mine...).wantStatus(200)
-		if strings.Contains(resp.raw, `"b"`) || strings.Contains(resp.raw, "of-b") || !strings.Contains(resp.raw, `"a"`) {
+		if strings.Contains(resp.raw, `"b"`) || strings.Contains(resp.raw, "of-b") ||
+			!strings.Contains(resp.raw, `"a"`) {
 			t.Errorf("GET %s by a reader of a = %s, want namespace a and nothing of b", path, resp.raw)
 		}
 		if strings.Contains(resp.raw, "gw-a") || strings.Contains(resp.raw, `"token"`) {
@@ -397,7 +418,8 @@ func TestWatchersSeeTheirNamespacesAlone(t *testing.T) {
 	if who.Name != "support" || who.Role != "read" || !who.Credentials || len(who.Namespaces) != 1 {
 		t.Errorf("whoami = %+v, want the credential support with the role read in one namespace", who)
 	}
-	ts.request("GET", "/v1/uncertain?holder=gw-a", "", mine...).wantProblem(403, idem.CodeForbidden) // otherwise holders could be guessed
+	// Otherwise holders could be guessed.
+	ts.request("GET", "/v1/uncertain?holder=gw-a", "", mine...).wantProblem(403, idem.CodeForbidden)
 
 	next := ts.followEvents("/v1/events", append(mine, "Last-Event-ID", "0-0")...)
 	for range 2 { // one event for the claim and one for the uncertain key

@@ -105,8 +105,10 @@ func TestABackupEndsOnlyWithoutProgressOrFreeSpace(t *testing.T) {
 		}
 		node.lowOnSpace.Store(true)
 		began := time.Now()
-		if _, err := w.Write([]byte("records")); err == nil || ctx.Err() == nil || time.Since(began) > backupStallTimeout/10 {
-			t.Errorf("the backup went on for %v on a disk that is low on space, want it aborted promptly", time.Since(began))
+		if _, err := w.Write([]byte("records")); err == nil || ctx.Err() == nil ||
+			time.Since(began) > backupStallTimeout/10 {
+			t.Errorf("the backup went on for %v on a disk that is low on space, want it aborted promptly",
+				time.Since(began))
 		}
 	})
 }

@@ -27,5 +27,6 @@ func TestMembersOfABatchOfIndependentCalls(t *testing.T) {
 		}
 	}
 	ts.postOp("batch", list).batchItem(2).wantDetail("only in a joined batch")
-	ts.postOp("reserve", `{"key":"batch-key-0005","deadline":"2999-01-01T00:00:00.000Z"}`).wantProblem(400, idem.CodeInvalidRequest)
+	ts.postOp("reserve", `{"key":"batch-key-0005","deadline":"2999-01-01T00:00:00.000Z"}`).
+		wantProblem(400, idem.CodeInvalidRequest)
 }

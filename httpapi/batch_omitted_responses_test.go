@@ -42,8 +42,10 @@ func TestABatchReadsTheResponsesThatItHasMemoryFor(t *testing.T) {
 	ts.srv.responseBudget.acquireUpTo("default", maxUnsentResponseBytes-2500)
 	for i, result := range ts.postOp("batch", `{"operations":[`+strings.Join(ops, ",")+`]}`).wantStatus(200).valueAt("results").([]any) {
 		r := result.(map[string]any)["body"].(map[string]any)["record"].(map[string]any)
-		if (r["response"] == response) != (i == 0) || (r["responseLeftOut"] == true) != (i > 0) || r["responseOmitted"] != nil {
-			t.Errorf("record %d of the batch = %v, want the response in record 0 and responseLeftOut in the others", i, r)
+		if (r["response"] == response) != (i == 0) || (r["responseLeftOut"] == true) != (i > 0) ||
+			r["responseOmitted"] != nil {
+			t.Errorf("record %d of the batch = %v, want the response in record 0 and responseLeftOut in the others",
+				i, r)
 		}
 	}
 }
@@ -77,8 +79,10 @@ func TestBatchResponseIsBounded(t *testing.T) {
 
 		whole := 0
 		for i, r := range a.Results[:900] {
-			if r.Status != 200 || r.Body.Outcome != "replayed" || (len(r.Body.Record.Response) == 200_002) == r.Body.Record.ResponseLeftOut {
-				t.Fatalf("%s: result %d = %d %s with %d bytes, want a replay that is whole or marked as left out", name, i, r.Status, r.Body.Outcome, len(r.Body.Record.Response))
+			if r.Status != 200 || r.Body.Outcome != "replayed" ||
+				(len(r.Body.Record.Response) == 200_002) == r.Body.Record.ResponseLeftOut {
+				t.Fatalf("%s: result %d = %d %s with %d bytes, want a replay that is whole or marked as left out",
+					name, i, r.Status, r.Body.Outcome, len(r.Body.Record.Response))
 			}
 			if !r.Body.Record.ResponseLeftOut {
 				whole++
@@ -104,11 +108,15 @@ func TestBatchOfOneReplay(t *testing.T) {
 	ts := startTestServer(t)
 	for i, size := range []int{0, 1, 200, 255, 256, 257, 300, 5000, 60_000} {
 		key := fmt.Sprintf("one-key-%04d", i)
-		response := `{"password":"p","text":"` + strings.Repeat("x", size) + `"}` // so that the response also has redacted
-		ts.postOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`","response":`+response+`}`).wantStatus(200)
+		// The password gives the record a list of redacted members too.
+		response := `{"password":"p","text":"` + strings.Repeat("x", size) + `"}`
+		ts.postOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`","response":`+response+`}`).
+			wantStatus(200)
 		resp := ts.postOp("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).wantStatus(200)
-		if !strings.Contains(resp.raw, strings.Repeat("x", size)+`"}`) || !strings.Contains(resp.raw, `"redacted":["/password"]`) || strings.Contains(resp.raw, "responseLeftOut") {
-			t.Errorf("batch that replays %d bytes = %.600s, want the whole response with /password redacted", size, resp.raw)
+		if !strings.Contains(resp.raw, strings.Repeat("x", size)+`"}`) ||
+			!strings.Contains(resp.raw, `"redacted":["/password"]`) || strings.Contains(resp.raw, "responseLeftOut") {
+			t.Errorf("batch that replays %d bytes = %.600s, want the whole response with /password redacted",
+				size, resp.raw)
 		}
 	}
 }

@@ -46,15 +46,18 @@ func TestBatch(t *testing.T) {
 	if n := len(resp.valueAt("results").([]any)); n != 13 {
 		t.Fatalf("the batch has %d results, want 13", n)
 	}
-	if resp.header.Get("Onced-Index") != "2" || resp.header.Get("Onced-Time") == "" || resp.header.Get("Idempotency-Key") != "" {
+	if resp.header.Get("Onced-Index") != "2" || resp.header.Get("Onced-Time") == "" ||
+		resp.header.Get("Idempotency-Key") != "" {
 		t.Errorf("headers of the batch = %v, want Onced-Index 2, Onced-Time and no Idempotency-Key", resp.header)
 	}
 
 	check := func(i, status int, code idem.Code, says string) {
 		t.Helper()
 		it := resp.batchItem(i)
-		if it.status != status || it.stringAt("code") != string(code) || !strings.Contains(it.stringAt("detail"), says) {
-			t.Errorf("item %d: got %d %s, want %d with the code %q and %q in the detail", i, it.status, it.raw, status, code, says)
+		if it.status != status || it.stringAt("code") != string(code) ||
+			!strings.Contains(it.stringAt("detail"), says) {
+			t.Errorf("item %d: got %d %s, want %d with the code %q and %q in the detail",
+				i, it.status, it.raw, status, code, says)
 		}
 		if code != "" && (it.valueAt("status") != float64(status) || it.stringAt("correlationId") != "corr-b") {
 			t.Errorf("item %d = %s, want a problem with its status and the correlationId corr-b", i, it.raw)
@@ -75,7 +78,8 @@ func TestBatch(t *testing.T) {
 	check(11, 200, "", "")
 	check(12, 201, "", "")
 	if resp.batchItem(3).stringAt("outcome") != "replayed" || !strings.Contains(resp.raw, `"response":{"x":1.50}`) {
-		t.Errorf("reserve after a commit in the same batch = %s, want a replay of the response as sent", resp.batchItem(3).raw)
+		t.Errorf("reserve after a commit in the same batch = %s, want a replay of the response as sent",
+			resp.batchItem(3).raw)
 	}
 	if resp.batchItem(0).stringAt("token") == "" || resp.batchItem(12).stringAt("attemptId") == "" {
 		t.Error("a grant in a batch lacks its token or attemptId")
@@ -108,12 +112,15 @@ func TestBatchRefusedWhole(t *testing.T) {
 			ts.postOp("batch", body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(says)
 		}
 		for _, name := range []string{"Idempotency-Key", "If-Match"} {
-			ts.postOp("batch", `{"operations":[`+one+`]}`, name, `"batch-key-0001"`).wantProblem(400, idem.CodeInvalidRequest).wantDetail(name)
+			ts.postOp("batch", `{"operations":[`+one+`]}`, name, `"batch-key-0001"`).
+				wantProblem(400, idem.CodeInvalidRequest).wantDetail(name)
 		}
 	})
-	resp := ts.postOp("batch", `{"operations":[`+strings.TrimSuffix(strings.Repeat(one+",", 1000), ",")+`]}`).wantStatus(200)
+	resp := ts.postOp("batch", `{"operations":[`+strings.TrimSuffix(strings.Repeat(one+",", 1000), ",")+`]}`).
+		wantStatus(200)
 	if resp.batchItem(0).status != 201 || resp.batchItem(999).status != 409 {
-		t.Errorf("1,000 reserves of one key: the first gets %d and the last %d, want 201 and 409", resp.batchItem(0).status, resp.batchItem(999).status)
+		t.Errorf("1,000 reserves of one key: the first gets %d and the last %d, want 201 and 409",
+			resp.batchItem(0).status, resp.batchItem(999).status)
 	}
 	resp = ts.request("POST", "/v1/namespaces/nobody/batch", `{"operations":[`+one+`]}`).wantStatus(200)
 	if it := resp.batchItem(0); it.status != 404 || it.stringAt("code") != string(idem.CodeNamespaceNotFound) {
@@ -135,7 +142,8 @@ func TestBatchWithoutDecision(t *testing.T) {
 			t.Errorf("item %d: %q, want %q: %s", i, have, want, it.raw)
 		}
 	}
-	if resp.batchItem(0).stringAt("attemptId") == "" || resp.batchItem(0).valueAt("retryAfterMs") != 1000.0 || resp.batchItem(2).valueAt("attemptId") != nil {
+	if resp.batchItem(0).stringAt("attemptId") == "" || resp.batchItem(0).valueAt("retryAfterMs") != 1000.0 ||
+		resp.batchItem(2).valueAt("attemptId") != nil {
 		t.Errorf("undecided batch = %s, want retryAfterMs 1000, and an attemptId only for the reserve", resp.raw)
 	}
 }

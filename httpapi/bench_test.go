@@ -90,7 +90,8 @@ func BenchmarkRespond(b *testing.B) {
 	rec := &fsm.Record{
 		Namespace: "default", Key: "bench-key-0001", Operation: "op", RequestDigest: "sha256-74234e98afe7498fb5daf1f36ac2d78acc339464f950703b8c019892f982b90b",
 		Status: fsm.Committed, AttemptID: attemptA, Token: 1796052345678901, Attempt: 1, Version: 2, CreatedAt: testStartTime, SettledAt: testStartTime,
-		ExpiresAt: testStartTime.Add(time.Hour), RetainedUntil: testStartTime.Add(2 * time.Hour), HasResponse: true, Response: []byte(`{"chargeId":"ch_1","amount":12.50}`),
+		ExpiresAt: testStartTime.Add(time.Hour), RetainedUntil: testStartTime.Add(2 * time.Hour),
+		HasResponse: true, Response: []byte(`{"chargeId":"ch_1","amount":12.50}`),
 	}
 	d := &fsm.Decision{Index: 7, Time: testStartTime, Results: []fsm.Result{{Outcome: fsm.OutcomeReplayed, Record: rec}}}
 	it := keyOperation{op: "reserve", cmd: &fsm.Command{Op: fsmpb.Op_OP_RESERVE}}

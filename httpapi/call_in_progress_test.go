@@ -58,7 +58,8 @@ func TestDeadline_IsAContext(t *testing.T) {
 			}
 			cancel()
 			if !errors.Is(early.Err(), context.Canceled) || !errors.Is(late.Err(), context.Canceled) {
-				t.Errorf("after the parent is cancelled: Err = %v if checked before, else %v, want Canceled", early.Err(), late.Err())
+				t.Errorf("after the parent is cancelled: Err = %v if checked before, else %v, want Canceled",
+					early.Err(), late.Err())
 			}
 		}},
 		{"cancelled before or after the first check", func(t *testing.T, parent context.Context, _ func()) {
@@ -68,7 +69,8 @@ func TestDeadline_IsAContext(t *testing.T) {
 			late.cancel()
 			nodetest.Receive(t, done)
 			if !errors.Is(early.Err(), context.Canceled) || !errors.Is(late.Err(), context.Canceled) || !isDone(late) {
-				t.Errorf("after cancel: Err = %v if checked before, else %v, want Canceled and Done closed", early.Err(), late.Err())
+				t.Errorf("after cancel: Err = %v if checked before, else %v, want Canceled and Done closed",
+					early.Err(), late.Err())
 			}
 		}},
 		{"the parent's deadline is earlier", func(t *testing.T, parent context.Context, _ func()) {

@@ -25,7 +25,8 @@ func TestTheFirstTokenCountsOnlyOnAnEmptyNode(t *testing.T) {
 	founded, _ := startServerWithAuth(t)
 	for ts, token := range map[*testServer]string{empty: "another", founded: firstToken} {
 		if got := ts.request("POST", BootstrapPath, "", bearerHeader(token)...).status; got != 401 {
-			t.Errorf("bootstrap with the API token %s, which is not valid on this node: status = %d, want 401", token, got)
+			t.Errorf("bootstrap with the API token %s, which is not valid on this node: status = %d, want 401",
+				token, got)
 		}
 	}
 }

@@ -29,15 +29,22 @@ func TestAddNode(t *testing.T) {
 	if len(ts.node.decided) > 0 {
 		t.Fatal("bad input was proposed")
 	}
-	ts.request("POST", "/v1/cluster/nodes", `{"id":"n1","peerAddress":"h:1"}`).wantProblem(409, "node_conflict").wantDetail("n1 is a node")
+	ts.request("POST", "/v1/cluster/nodes", `{"id":"n1","peerAddress":"h:1"}`).
+		wantProblem(409, "node_conflict").wantDetail("n1 is a node")
 
 	resp := ts.request("POST", "/v1/cluster/nodes", `{"id":"n4","peerAddress":"h:1","learner":true}`).wantStatus(201)
-	if n := ts.node.machine.Node("n4"); string(n.Join.Sha256) != string(fsm.HashSecret(resp.stringAt("joinToken"))) || n.Node.PeerAddress != "h:1" {
+	if n := ts.node.machine.Node("n4"); string(n.Join.Sha256) != string(fsm.HashSecret(resp.stringAt("joinToken"))) ||
+		n.Node.PeerAddress != "h:1" {
 		t.Errorf("adding a node returned %s and stored %v, want the join token's hash and the address h:1", resp.raw, n)
 	}
-	ts.request("POST", "/v1/cluster/nodes/n1/drain", "").wantProblem(412, "quorum_at_risk").wantDetail("without n1, 0 of 1 votes would be left")
-	ts.node.otherNodes = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true, Drained: true}}
-	ts.request("POST", "/v1/cluster/leader", `{"to":"n3"}`).wantProblem(409, "node_conflict").wantDetail("n3 is drained")
+	ts.request("POST", "/v1/cluster/nodes/n1/drain", "").
+		wantProblem(412, "quorum_at_risk").wantDetail("without n1, 0 of 1 votes would be left")
+	ts.node.otherNodes = []idem.NodeStatus{
+		{ID: "n2", Role: "follower", Voter: true},
+		{ID: "n3", Role: "follower", Voter: true, Drained: true},
+	}
+	ts.request("POST", "/v1/cluster/leader", `{"to":"n3"}`).
+		wantProblem(409, "node_conflict").wantDetail("n3 is drained")
 	ts.request("POST", "/v1/cluster/nodes/n1/drain", "").wantStatus(200)
 	if !ts.node.machine.Node("n1").Draining {
 		t.Error("n1 is not draining after a drain")
@@ -53,7 +60,10 @@ func TestRemoveNode(t *testing.T) {
 	ts := startTestServer(t)
 	ts.request("DELETE", "/v1/cluster/nodes/n1", "").wantProblem(412, "quorum_at_risk")
 	ts.request("GET", "/v1/cluster/maintenance?node=n1", "").wantProblem(412, "quorum_at_risk")
-	ts.node.otherNodes = []idem.NodeStatus{{ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true}}
+	ts.node.otherNodes = []idem.NodeStatus{
+		{ID: "n2", Role: "follower", Voter: true},
+		{ID: "n3", Role: "follower", Voter: true},
+	}
 	ts.request("GET", "/v1/cluster/maintenance?node=n1", "").wantStatus(200)
 	ts.node.withLock(func() { ts.node.err = &idem.Error{Code: idem.CodeUpgradeNeeded} })
 	ts.request("DELETE", "/v1/cluster/nodes/n2", "").wantProblem(409, "upgrade_needed")
@@ -97,7 +107,8 @@ func TestMaintenance(t *testing.T) {
 
 	// A drained node may be stopped at any time, so nobody else may.
 	status.Nodes[1].Drained = true
-	if err := checkQuorumWithoutNode(&status, "n1", false); errorCodeOf(err) != idem.CodeQuorumAtRisk || !strings.HasSuffix(err.Detail, "; n2 is drained") {
+	if err := checkQuorumWithoutNode(&status, "n1", false); errorCodeOf(err) != idem.CodeQuorumAtRisk ||
+		!strings.HasSuffix(err.Detail, "; n2 is drained") {
 		t.Errorf("stopping n1 while n2 is drained: error = %v, want quorum_at_risk that names n2", err)
 	}
 	if drained, removed := checkQuorumWithoutNode(&status, "n2", false), checkQuorumWithoutNode(&status, "n1", true); drained != nil || removed != nil {
@@ -105,7 +116,8 @@ func TestMaintenance(t *testing.T) {
 	}
 
 	status.Nodes[1].Drained, status.Nodes[2].Role = false, "diskFull"
-	if err := checkQuorumWithoutNode(&status, "n1", false); errorCodeOf(err) != idem.CodeQuorumAtRisk || !strings.HasSuffix(err.Detail, "; the disk of n3 is full") {
+	if err := checkQuorumWithoutNode(&status, "n1", false); errorCodeOf(err) != idem.CodeQuorumAtRisk ||
+		!strings.HasSuffix(err.Detail, "; the disk of n3 is full") {
 		t.Errorf("stopping n1 while the disk of n3 is full: error = %v, want quorum_at_risk that names n3", err)
 	}
 
@@ -113,7 +125,8 @@ func TestMaintenance(t *testing.T) {
 	status.Nodes, status.Quorum.Voters = status.Nodes[:2], 2
 	if stopped, removed := errorCodeOf(checkQuorumWithoutNode(&status, "n2", false)),
 		errorCodeOf(checkQuorumWithoutNode(&status, "n2", true)); stopped != idem.CodeQuorumAtRisk || removed != "" {
-		t.Errorf("one of two nodes: stopping gives %q and removing %q, want quorum_at_risk only for stopping", stopped, removed)
+		t.Errorf("one of two nodes: stopping gives %q and removing %q, want quorum_at_risk only for stopping",
+			stopped, removed)
 	}
 }
 
@@ -130,7 +143,8 @@ func TestANodeThatCatchesUpDoesNotCount(t *testing.T) {
 		{ID: "n1", Role: "leader", Voter: true}, {ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true, CatchingUp: true},
 	}}
 	status.Quorum.Voters = 3
-	if err := checkQuorumWithoutNode(status, "n2", false); err == nil || !strings.Contains(err.Detail, "n3 is still catching up") {
+	if err := checkQuorumWithoutNode(status, "n2", false); err == nil ||
+		!strings.Contains(err.Detail, "n3 is still catching up") {
 		t.Errorf("stopping n2: error = %v, want a refusal because n3 is still catching up", err)
 	}
 	if err := checkQuorumWithoutNode(status, "n3", false); err != nil {

@@ -11,7 +11,8 @@ func TestCopyOnWriteMap_IsBounded(t *testing.T) {
 	}
 	for i := range 2 * maxCopyOnWriteEntries {
 		if v, ok := s.get(i); ok != (i < maxCopyOnWriteEntries) || ok && v != -i {
-			t.Fatalf("get(%d) = %d, %v, want the negated key for the first %d keys and no others", i, v, ok, maxCopyOnWriteEntries)
+			t.Fatalf("get(%d) = %d, %v, want the negated key for the first %d keys and no others",
+				i, v, ok, maxCopyOnWriteEntries)
 		}
 	}
 }

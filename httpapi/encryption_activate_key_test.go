@@ -37,9 +37,11 @@ func TestAKeyBecomesCurrentOnlyIfTheNodesHaveIt(t *testing.T) {
 	ts := startTestServer(t)
 	const path = "/v1/cluster/encryption"
 	ts.assertStateUnchanged(func() {
-		ts.request("POST", path, `{"key":"`+id+`"}`).wantProblem(409, idem.CodeUpgradeNeeded).wantDetail("feature level 5")
+		ts.request("POST", path, `{"key":"`+id+`"}`).
+			wantProblem(409, idem.CodeUpgradeNeeded).wantDetail("feature level 5")
 		ts.node.withLock(func() { ts.node.upgrade.Active = 5 })
-		ts.request("POST", path, `{"key":"`+id+`"}`).wantProblem(409, idem.CodeNodeConflict).wantDetail("key file of n1")
+		ts.request("POST", path, `{"key":"`+id+`"}`).
+			wantProblem(409, idem.CodeNodeConflict).wantDetail("key file of n1")
 		for _, body := range []string{`{}`, `{"key":"0000000000000000"}`, `{"key":"` + strings.Repeat(id, 4) + `"}`, `{"key":"` + id + `","reason":" "}`} {
 			if resp := ts.request("POST", path, body).wantProblem(400, idem.CodeInvalidRequest); strings.Contains(resp.raw, id) {
 				t.Errorf("the refusal repeats what may be a key: %s", resp.raw)

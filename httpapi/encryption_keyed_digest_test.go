@@ -65,13 +65,15 @@ func TestARepeatSucceedsWhateverFormTheDigestHas(t *testing.T) {
 			send().wantStatus(200)
 			if name == "import-of-a-claim" { // the holder comes late
 				send = func() *testResponse {
-					return ts.postOp("commit", "{"+cardOutcomeMembers("order-0001", idem.FormatToken(ts.storedRecord("order-0001").Token))+"}")
+					return ts.postOp("commit",
+						"{"+cardOutcomeMembers("order-0001", idem.FormatToken(ts.storedRecord("order-0001").Token))+"}")
 				}
 			}
 			before := send().wantStatus(200)
 			ts.activateEncryptionKey(second)
 			if after := send().wantStatus(200); after.raw != before.raw {
-				t.Errorf("%s, encrypted %t: a repeat gets\n%s\nwant the same after a key rotation, got\n%s", name, wasEncrypted, before.raw, after.raw)
+				t.Errorf("%s, encrypted %t: a repeat gets\n%s\nwant the same after a key rotation, got\n%s",
+					name, wasEncrypted, before.raw, after.raw)
 			}
 		}
 	}
@@ -110,7 +112,8 @@ func TestDigestsAreKeyedFromTheirLevelOn(t *testing.T) {
 	ts.postOp("commit", body).wantStatus(200)
 	plain, _ := idem.OutcomeDigest(kindCommitted, "", jsontext.Value("7"), true)
 	if got := ts.storedRecord("order-0001").OutcomeDigest; got != plain {
-		t.Errorf("outcome digest below KeyedDigestLevel = %s, want the plain %s, which old nodes can compare", got, plain)
+		t.Errorf("outcome digest below KeyedDigestLevel = %s, want the plain %s, which old nodes can compare",
+			got, plain)
 	}
 	ts.raiseFeatureLevel(fsm.KeyedDigestLevel)
 	ts.postOp("commit", body).wantStatus(200)

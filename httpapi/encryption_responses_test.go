@@ -90,7 +90,8 @@ func prepareImport(ts *testServer, key string) func() *testResponse {
 	ts.postOp("hold", `{"reason":"import"}`).wantStatus(200)
 	return func() *testResponse {
 		defer ts.postOp("open", `{"reason":"done"}`)
-		return ts.postOp("settle", `{"reason":"import","outcomes":[{"key":"`+key+`","verdict":"committed","response":`+cardResponse+`}]}`)
+		return ts.postOp("settle",
+			`{"reason":"import","outcomes":[{"key":"`+key+`","verdict":"committed","response":`+cardResponse+`}]}`)
 	}
 }
 
@@ -110,7 +111,8 @@ func TestCallersCannotTellThatResponsesAreEncrypted(t *testing.T) {
 				last().wantStatus(200),
 				ts.postOp("reserve", `{"key":"order-0001"}`).wantStatus(200),
 				ts.postOp("batch", `{"operations":[{"op":"reserve","key":"order-0001"}]}`).wantStatus(200),
-				ts.postOp("commit", `{"key":"order-0001","token":"`+idem.FormatToken(max(1, ts.storedRecord("order-0001").Token))+`"}`),
+				ts.postOp("commit",
+					`{"key":"order-0001","token":"`+idem.FormatToken(max(1, ts.storedRecord("order-0001").Token))+`"}`),
 				ts.request("GET", "/v1/namespaces/default/records/order-0001", "").wantStatus(200),
 				ts.request("GET", "/v1/namespaces/default/records", "").wantStatus(200),
 				ts.request("GET", "/v1/find?key=order-0001", "").wantStatus(200),
@@ -120,12 +122,14 @@ func TestCallersCannotTellThatResponsesAreEncrypted(t *testing.T) {
 
 			r := ts.storedRecord("order-0001")
 			if bytes.Contains(r.Response, []byte("4242-4242")) == on || (r.Redacted == nil) != on {
-				t.Errorf("%s with encryption %t stores %q and the pointers %q, want them readable only if it is off", name, on, r.Response, r.Redacted)
+				t.Errorf("%s with encryption %t stores %q and the pointers %q, want them readable only if it is off",
+					name, on, r.Response, r.Redacted)
 			}
 		}
 
 		if !slices.Equal(responses[0], responses[1]) || !strings.Contains(responses[1][1], `"redacted":["/password"]`) {
-			t.Errorf("%s: want equal responses with /password redacted; without encryption:\n%s\nwith it:\n%s", name, responses[0], responses[1])
+			t.Errorf("%s: want equal responses with /password redacted; without encryption:\n%s\nwith it:\n%s",
+				name, responses[0], responses[1])
 		}
 	}
 }
@@ -159,8 +163,10 @@ func TestAResponseIsEncryptedAgainWhenTheKeyHasChanged(t *testing.T) {
 			last := store(ts, key)
 			n.setPendingChange(func() { ts.activateEncryptionKey(next) })
 			resp := last().wantStatus(200)
-			if r := ts.storedRecord(key); r == nil || r.EncryptionKey != uint64(next.ID()) || strings.Contains(resp.raw, "unavailable") {
-				t.Fatalf("%s during a key change stores %+v and returns %s, want success under the new key", name, r, resp.raw)
+			if r := ts.storedRecord(key); r == nil || r.EncryptionKey != uint64(next.ID()) ||
+				strings.Contains(resp.raw, "unavailable") {
+				t.Fatalf("%s during a key change stores %+v and returns %s, want success under the new key",
+					name, r, resp.raw)
 			}
 			if replay := ts.postOp("reserve", `{"key":"`+key+`"}`).wantStatus(200); replay.stringAt("record", "response", "card") != "4242-4242" {
 				t.Errorf("replay after %s during a key change = %s, want the decrypted response", name, replay.raw)
@@ -179,9 +185,12 @@ func TestABatchUnderAnOldKeyStaysOneEntry(t *testing.T) {
 		ts.node = n.fakeNode
 		commit := cardOutcomeMembers("order-0001", ts.reserveKey("order-0001", "attempt-0000000001"))
 		n.setPendingChange(func() { ts.activateEncryptionKey(key) })
-		resp := ts.postOp("batch"+query, `{"operations":[{"op":"reserve","key":"order-0002"},{"op":"commit",`+commit+"}]}").wantStatus(200)
-		if !strings.Contains(resp.raw, `[{"status":201,`) || !strings.Contains(resp.raw, second) || ts.storedRecord("order-0001").Settled() {
-			t.Errorf("batch%s during a key change = %s, want a grant, and the commit not applied, with %s", query, resp.raw, second)
+		resp := ts.postOp("batch"+query,
+			`{"operations":[{"op":"reserve","key":"order-0002"},{"op":"commit",`+commit+"}]}").wantStatus(200)
+		if !strings.Contains(resp.raw, `[{"status":201,`) || !strings.Contains(resp.raw, second) ||
+			ts.storedRecord("order-0001").Settled() {
+			t.Errorf("batch%s during a key change = %s, want a grant, and the commit not applied, with %s",
+				query, resp.raw, second)
 		}
 		ts.postOp("commit", "{"+commit+"}").wantStatus(200)
 	}
@@ -193,8 +202,11 @@ func TestANodeWithoutTheCurrentKeyRecordsNoResponse(t *testing.T) {
 		ts := startTestServer(t)
 		ts.activateEncryptionKey(encryption.NewKey())
 		resp := store(ts, "order-0001")()
-		if r := ts.storedRecord("order-0001"); r != nil && r.Settled() || !strings.Contains(resp.raw, `"code":"idempotency_unavailable"`) || !strings.Contains(resp.raw, `"applied":"no"`) {
-			t.Errorf("%s without the current key stores %+v and returns %s, want unavailable and nothing applied", name, r, resp.raw)
+		if r := ts.storedRecord("order-0001"); r != nil && r.Settled() ||
+			!strings.Contains(resp.raw, `"code":"idempotency_unavailable"`) ||
+			!strings.Contains(resp.raw, `"applied":"no"`) {
+			t.Errorf("%s without the current key stores %+v and returns %s, want unavailable and nothing applied",
+				name, r, resp.raw)
 		}
 	}
 	ts := startTestServer(t)
@@ -211,9 +223,12 @@ func (ts *testServer) assertResponseWithheld(key, verdict string, id encryption.
 	batch := ts.postOp("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).wantStatus(200)
 	record := ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200)
 	list := ts.request("GET", "/v1/namespaces/default/records?prefix="+key, "").wantStatus(200)
-	if duplicate.stringAt("verdict") != verdict || !strings.Contains(batch.raw, `"status":409`) || record.stringAt("status") != verdict ||
-		record.valueAt("responseOmitted") != true || !strings.Contains(record.stringAt("responseUnreadable"), id.String()) {
-		ts.t.Errorf("unreadable response: reserve, batch and GET give\n%s\n%s\n%s\nwant only the verdict %s and key id %s", duplicate.raw, batch.raw, record.raw, verdict, id)
+	if duplicate.stringAt("verdict") != verdict || !strings.Contains(batch.raw, `"status":409`) ||
+		record.stringAt("status") != verdict ||
+		record.valueAt("responseOmitted") != true ||
+		!strings.Contains(record.stringAt("responseUnreadable"), id.String()) {
+		ts.t.Errorf("unreadable response: reserve, batch and GET give\n%s\n%s\n%s\nwant only the verdict %s and key id %s",
+			duplicate.raw, batch.raw, record.raw, verdict, id)
 	}
 	for _, resp := range []*testResponse{duplicate, batch, record, list, ts.request("GET", "/v1/find?key="+key, "").wantStatus(200)} {
 		if strings.Contains(resp.raw, `"response":`) || !strings.Contains(resp.raw, verdict) {
@@ -234,7 +249,8 @@ func TestAMissingKeyCostsTheResponseAndNotTheVerdict(t *testing.T) {
 	other.assertResponseWithheld("order-0001", "committed", lost.ID())
 	other.assertResponseWithheld("order-0002", "failed", lost.ID())
 	token := idem.FormatToken(ts.storedRecord("order-0001").Token)
-	other.postOp("commit", "{"+cardOutcomeMembers("order-0001", token)+"}").wantStatus(200) // a repeat of a write that was applied
+	// A repeat of a write that was applied.
+	other.postOp("commit", "{"+cardOutcomeMembers("order-0001", token)+"}").wantStatus(200)
 	other.postOp("commit", `{"key":"order-0001","token":"`+token+`"}`).wantProblem(409, idem.CodeAlreadySettled)
 }
 
@@ -242,11 +258,19 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKey()
 	for name, damage := range map[string]func(ts *testServer, c *fsm.Command){
-		"a changed bit":     func(_ *testServer, c *fsm.Command) { c.Response[len(c.Response)-20] ^= 1 },
-		"truncated":         func(_ *testServer, c *fsm.Command) { c.Response = c.Response[:10] },
-		"of another key":    func(ts *testServer, c *fsm.Command) { c.Response = ts.storedRecord("order-0002").Response },
-		"of another import": func(ts *testServer, c *fsm.Command) { c.Response = ts.storedRecord("order-0003").Response },
-		"another verdict":   func(_ *testServer, c *fsm.Command) { c.Op = fsmpb.Op_OP_FAIL },
+		"a changed bit": func(_ *testServer, c *fsm.Command) { c.Response[len(c.Response)-20] ^= 1 },
+		"truncated":     func(_ *testServer, c *fsm.Command) { c.Response = c.Response[:10] },
+		"of another key": func(ts *testServer,
+			c *fsm.Command,
+		) {
+			c.Response = ts.storedRecord("order-0002").Response
+		},
+		"of another import": func(ts *testServer,
+			c *fsm.Command,
+		) {
+			c.Response = ts.storedRecord("order-0003").Response
+		},
+		"another verdict": func(_ *testServer, c *fsm.Command) { c.Op = fsmpb.Op_OP_FAIL },
 		"of another attempt": func(ts *testServer, c *fsm.Command) {
 			ts.postOp("release", `{"key":"order-0001","token":"`+idem.FormatToken(c.Token)+`"}`).wantStatus(200)
 			ts.reserveKey("order-0001", "attempt-0000000002")
@@ -260,7 +284,9 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 			prepareImport(ts, "order-0003")().wantStatus(200)
 
 			// A refused commit has encrypted its response like any other.
-			ts.postOp("commit", `{"expectedVersion":9,`+cardOutcomeMembers("order-0001", ts.reserveKey("order-0001", "attempt-0000000001"))+"}").wantProblem(412, idem.CodeStaleVersion)
+			ts.postOp("commit",
+				`{"expectedVersion":9,`+cardOutcomeMembers("order-0001",
+					ts.reserveKey("order-0001", "attempt-0000000001"))+"}").wantProblem(412, idem.CodeStaleVersion)
 			var c *fsm.Command
 			ts.node.withLock(func() { c = ts.node.decided[len(ts.node.decided)-1] })
 			c.ExpectedVersion = 0
@@ -271,7 +297,8 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 			}
 
 			ts.assertResponseWithheld("order-0001", statusNames[d.Results[0].Record.Status], key.ID())
-			if logs := ts.logs.String(); !strings.Contains(logs, "a stored response is damaged") || strings.Contains(logs, "4242-4242") {
+			if logs := ts.logs.String(); !strings.Contains(logs, "a stored response is damaged") ||
+				strings.Contains(logs, "4242-4242") {
 				t.Errorf("log = %s, want a report of the damaged response without its content", logs)
 			}
 		})

@@ -74,8 +74,10 @@ func TestEventsAreFollowedAndTakenUpAgain(t *testing.T) {
 		t.Errorf("first event of a stream resumed with kind=conflict = %+v, want the conflict", ev)
 	}
 	ts.request("GET", "/v1/events?kind=surprise", "").wantProblem(400, idem.CodeInvalidRequest).wantDetail("kind")
-	ts.request("GET", "/v1/events?namespace=nowhere", "").wantProblem(404, idem.CodeNamespaceNotFound) // a typo must not look like a namespace without events
-	ts.request("GET", "/v1/events", "", "Last-Event-ID", "x").wantProblem(400, idem.CodeInvalidRequest).wantDetail("Last-Event-ID")
+	// A typo must not look like a namespace without events.
+	ts.request("GET", "/v1/events?namespace=nowhere", "").wantProblem(404, idem.CodeNamespaceNotFound)
+	ts.request("GET", "/v1/events", "", "Last-Event-ID", "x").
+		wantProblem(400, idem.CodeInvalidRequest).wantDetail("Last-Event-ID")
 }
 
 // Readers of a node that was cut off took its silence for a quiet cluster. Those with a
@@ -121,7 +123,8 @@ func TestFewEventsAreFoundAmongMany(t *testing.T) {
 	log.See(1, events.NodeBack, "n2 answers")
 	s := &eventStream{reader: reader, want: func(e *events.Event) bool { return e.Kind == events.NodeBack }}
 	if found, missed, more := s.collectEvents(); len(found) != 1 || missed != 0 || more == nil {
-		t.Errorf("collectEvents with a filter found %d and missed %d, want 1 and 0 and the end of the log reached", len(found), missed)
+		t.Errorf("collectEvents with a filter found %d and missed %d, want 1 and 0 and the end of the log reached",
+			len(found), missed)
 	}
 }
 
@@ -140,7 +143,8 @@ func TestMissedEventsOfOthersAreNotCounted(t *testing.T) {
 	} {
 		s := &eventStream{call: &call{credential: &fsm.Credential{Credential: &fsmpb.Credential{Namespaces: c.namespaces}}, query: c.query}}
 		if got := s.missedCountToReport(7); got != c.want {
-			t.Errorf("missed events reported for the namespaces %v and the query %v = %d, want %d", c.namespaces, c.query, got, c.want)
+			t.Errorf("missed events reported for the namespaces %v and the query %v = %d, want %d",
+				c.namespaces, c.query, got, c.want)
 		}
 		if got := s.missedCountToReport(events.UnknownMissedCount); got != 0 {
 			t.Errorf("an unknown number of missed events is reported as %d, want 0", got)

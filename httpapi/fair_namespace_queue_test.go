@@ -22,7 +22,8 @@ func TestNamespacesAlternateAtListing(t *testing.T) {
 		release()
 		synctest.Wait()
 		if first, second := <-served, <-served; first != "flood" || second != "calm" || len(queue.queues) != 0 {
-			t.Errorf("served %s, then %s, with %d queues left, want flood, then calm, and none left", first, second, len(queue.queues))
+			t.Errorf("served %s, then %s, with %d queues left, want flood, then calm, and none left",
+				first, second, len(queue.queues))
 		}
 	})
 }

@@ -284,4 +284,4 @@ func (n *diskBackedNode) BackupMustEnd() error {
 	return nil
 }
 
-var errLowOnSpace = errors.New("the disk is tight")
+var errLowOnSpace = errors.New("the disk is low on space")

@@ -147,16 +147,19 @@ func FuzzWire(f *testing.F) {
 				switch res.StatusCode {
 				case 400, 417, 431, 501, 505:
 				default:
-					t.Fatalf("net/http itself responds with %d, want 400, 417, 431, 501 or 505: %q", res.StatusCode, responses)
+					t.Fatalf("net/http itself responds with %d, want 400, 417, 431, 501 or 505: %q",
+						res.StatusCode, responses)
 				}
 				continue
 			case len(methods) == 0:
 				t.Fatalf("the API sent more responses than it got requests: %q", responses)
 			case res.StatusCode >= 500 && res.StatusCode != 503, res.StatusCode >= 300 && res.StatusCode < 400:
-				t.Fatalf("%s: status = %d, want no redirect and no 5xx but 503: %q", req.Method, res.StatusCode, responses)
+				t.Fatalf("%s: status = %d, want no redirect and no 5xx but 503: %q",
+					req.Method, res.StatusCode, responses)
 			case req.Method == http.MethodHead:
 			case res.StatusCode >= 400 && ct != "application/problem+json":
-				t.Fatalf("status %d has Content-Type %q, want application/problem+json: %q", res.StatusCode, ct, responses)
+				t.Fatalf("status %d has Content-Type %q, want application/problem+json: %q",
+					res.StatusCode, ct, responses)
 			case strings.Contains(ct, "json") && !jsontext.Value(b).IsValid():
 				t.Fatalf("the body is not valid JSON: %q", b)
 			}

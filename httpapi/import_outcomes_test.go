@@ -17,7 +17,8 @@ func TestHoldSettleOpen(t *testing.T) {
 	}
 
 	ts.assertStateUnchanged(func() {
-		ts.request("POST", ns+"settle", importBody(`{"key":"order-0001","verdict":"committed"}`)).wantProblem(409, idem.CodeNamespaceNotHeld).wantDetail("/hold")
+		ts.request("POST", ns+"settle", importBody(`{"key":"order-0001","verdict":"committed"}`)).
+			wantProblem(409, idem.CodeNamespaceNotHeld).wantDetail("/hold")
 		for body, says := range map[string]string{
 			``: "body", `{}`: "reason", `{"reason":""}`: "reason", `{"reason":"x","actor":""}`: "actor", `{"reason":"x","force":true}`: "force",
 		} {
@@ -33,12 +34,14 @@ func TestHoldSettleOpen(t *testing.T) {
 	})
 
 	resp := ts.request("POST", ns+"hold", `{"reason":"the first import"}`).wantStatus(200)
-	if resp.stringAt("heldSince") == "" || resp.stringAt("holdReason") != "the first import" || resp.header.Get("ETag") != `"2"` {
+	if resp.stringAt("heldSince") == "" || resp.stringAt("holdReason") != "the first import" ||
+		resp.header.Get("ETag") != `"2"` {
 		t.Errorf("hold = %s %v, want heldSince, the reason and ETag 2", resp.raw, resp.header)
 	}
 
 	ts.assertStateUnchanged(func() {
-		resp := ts.postOp("reserve", `{"key":"order-0001"}`).wantProblem(409, idem.CodeHeld).wantDetail("the first import").wantDetail("onced import")
+		resp := ts.postOp("reserve", `{"key":"order-0001"}`).
+			wantProblem(409, idem.CodeHeld).wantDetail("the first import").wantDetail("onced import")
 		if resp.valueAt("retryable") != false || resp.valueAt("safeNewKey") != false {
 			t.Errorf("reserve in a held namespace = %s, want retryable and safeNewKey false", resp.raw)
 		}
@@ -51,15 +54,17 @@ func TestHoldSettleOpen(t *testing.T) {
 			ts.request("POST", ns+"settle", body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(says)
 		}
 
-		resp = ts.request("POST", ns+"settle", importBody(`{"key":"short","verdict":"committed"},{"key":"order-0001","verdict":"not_applied"},`+
-			`{"key":"order-0001","verdict":"committed","errorCode":"x"},`+
-			`{"key":"order-0001","verdict":"failed","errorCode":"ü"},{"key":"","verdict":"failed"}`)).wantStatus(200)
+		resp = ts.request("POST", ns+"settle",
+			importBody(`{"key":"short","verdict":"committed"},{"key":"order-0001","verdict":"not_applied"},`+
+				`{"key":"order-0001","verdict":"committed","errorCode":"x"},`+
+				`{"key":"order-0001","verdict":"failed","errorCode":"ü"},{"key":"","verdict":"failed"}`)).wantStatus(200)
 		refused := resp.valueAt("refused").([]any)
 		if len(refused) != 5 || resp.valueAt("recorded") != 0.0 {
 			t.Errorf("import of 5 invalid outcomes = %s, want all refused and none recorded", resp.raw)
 		}
 		for i, says := range []string{"key", "verdict", "errorCode", "errorCode", "key"} {
-			if detail := refused[i].(map[string]any)["detail"].(string); !strings.HasPrefix(detail, "outcomes["+string(rune('0'+i))+"]: ") || !strings.Contains(detail, says) {
+			detail := refused[i].(map[string]any)["detail"].(string)
+			if !strings.HasPrefix(detail, "outcomes["+string(rune('0'+i))+"]: ") || !strings.Contains(detail, says) {
 				t.Errorf("detail of refused outcome %d = %q, want it to name its position and %s", i, detail, says)
 			}
 		}
@@ -68,7 +73,8 @@ func TestHoldSettleOpen(t *testing.T) {
 	list := importBody(`{"key":"order-0001","verdict":"committed","response":{"id":"ch_1","secret":"x"}},` +
 		`{"key":"order-0002","verdict":"failed","errorCode":"declined"},{"key":"order-0003","verdict":"maybe"}`)
 	for i, want := range []float64{2, 0} { // it can be sent again
-		if resp := ts.request("POST", ns+"settle", list).wantStatus(200); resp.valueAt("recorded") != want || resp.valueAt("unchanged") != 2-want || len(resp.valueAt("refused").([]any)) != 1 {
+		if resp := ts.request("POST", ns+"settle", list).wantStatus(200); resp.valueAt("recorded") != want ||
+			resp.valueAt("unchanged") != 2-want || len(resp.valueAt("refused").([]any)) != 1 {
 			t.Errorf("import %d = %s, want %v recorded, %v unchanged and 1 refused", i, resp.raw, want, 2-want)
 		}
 	}
@@ -76,10 +82,14 @@ func TestHoldSettleOpen(t *testing.T) {
 	ts.request("POST", ns+"open", `{"reason":"all are in"}`, "If-Match", `"1"`).wantProblem(412, idem.CodeStaleVersion)
 	ts.request("POST", ns+"open", `{"reason":"all are in"}`, "If-Match", `"2"`).wantStatus(200)
 	resp = ts.postOp("reserve", `{"key":"order-0001","request":{"amount":1}}`).wantStatus(200)
-	if resp.stringAt("record", "response", "id") != "ch_1" || resp.stringAt("record", "response", "secret") != "[REDACTED]" || resp.stringAt("record", "resolution", "actor") != "ann" {
+	if resp.stringAt("record", "response", "id") != "ch_1" ||
+		resp.stringAt("record", "response", "secret") != "[REDACTED]" ||
+		resp.stringAt("record", "resolution", "actor") != "ann" {
 		t.Errorf("replay of an imported commit = %s, want ch_1, the secret redacted, and the actor ann", resp.raw)
 	}
-	if resp := ts.postOp("reserve", `{"key":"order-0002"}`).wantStatus(200); resp.stringAt("record", "status") != "failed" || resp.stringAt("record", "errorCode") != "declined" {
+	if resp := ts.postOp("reserve", `{"key":"order-0002"}`).
+		wantStatus(200); resp.stringAt("record", "status") != "failed" ||
+		resp.stringAt("record", "errorCode") != "declined" {
 		t.Errorf("replay of an imported failure = %s, want failed with the errorCode declined", resp.raw)
 	}
 	ts.postOp("reserve", `{"key":"order-0003"}`).wantStatus(201)

@@ -48,7 +48,7 @@ func reportUntestedResponses() int {
 	}
 	left := c.Unseen()
 	for _, a := range left {
-		fmt.Printf("openapi.yaml describes an answer that no test has seen: %s\n", a)
+		fmt.Printf("openapi.yaml describes a response that no test has seen: %s\n", a)
 	}
 	if len(left) > 0 {
 		return 1

@@ -70,7 +70,8 @@ func TestCallsWaitForABudgetBehindTheirOwnNamespace(t *testing.T) {
 
 		b.release("flood", 100)
 		if b.total != 0 || len(b.held)+len(b.waiting) != 0 {
-			t.Errorf("after everything was released: total = %d, held = %v, waiting = %v, want nothing", b.total, b.held, b.waiting)
+			t.Errorf("after everything was released: total = %d, held = %v, waiting = %v, want nothing",
+				b.total, b.held, b.waiting)
 		}
 	})
 }

@@ -12,7 +12,8 @@ func TestLargeClaimsKeepNoOutcomeOut(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	members := func(key string) string {
-		return fmt.Sprintf(`"key":%q,"token":%q,"response":%q`, key, ts.reserveKey(key, attemptA), strings.Repeat("x", 2*largeBodyThreshold))
+		return fmt.Sprintf(`"key":%q,"token":%q,"response":%q`, key, ts.reserveKey(key, attemptA),
+			strings.Repeat("x", 2*largeBodyThreshold))
 	}
 	ts.srv.bodyBudget.acquireUpTo("default", maxLargeBodyBytes)
 	ts.postOp("commit", `{`+members("order-0001")+`}`).wantStatus(200)
@@ -23,21 +24,25 @@ func TestLargeClaimsKeepNoOutcomeOut(t *testing.T) {
 	}
 	ts.srv.bodyBudget.release("default", maxLargeBodyBytes)
 	ts.srv.outcomeBodyBudget.acquireUpTo("default", maxOutcomeBodyBytes)
-	ts.postOp("batch", fmt.Sprintf(`{"operations":[{"op":"reserve","key":"order-0004","request":%q}]}`, strings.Repeat("x", 2*largeBodyThreshold))).wantStatus(200)
+	ts.postOp("batch", fmt.Sprintf(`{"operations":[{"op":"reserve","key":"order-0004","request":%q}]}`,
+		strings.Repeat("x", 2*largeBodyThreshold))).wantStatus(200)
 }
 
 func TestSlowReadersKeepNoOutcomeOut(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	commit := fmt.Sprintf(`{"op":"commit","key":"order-0001","token":%q,"response":1}`, ts.reserveKey("order-0001", attemptA))
+	commit := fmt.Sprintf(`{"op":"commit","key":"order-0001","token":%q,"response":1}`,
+		ts.reserveKey("order-0001", attemptA))
 	ts.srv.responseBudget.acquireUpTo("default", maxUnsentResponseBytes)
 	ts.assertStateUnchanged(func() {
-		ts.postOp("batch", `{"operations":[`+commit+`,{"op":"reserve","key":"order-0002"}]}`).wantProblem(503, idem.CodeOverloaded)
+		ts.postOp("batch", `{"operations":[`+commit+`,{"op":"reserve","key":"order-0002"}]}`).
+			wantProblem(503, idem.CodeOverloaded)
 	})
 	if batch := ts.postOp("batch", `{"operations":[`+commit+`]}`).wantStatus(200); !strings.Contains(batch.raw, `"outcome":"committed"`) {
 		t.Errorf("commit in a batch while the response budget is used up = %s, want committed", batch.raw)
 	}
-	waitFor(t, "the commit's response to release its memory", func() bool { return ts.srv.outcomeResponseBudget.usedBytes() == 0 })
+	waitFor(t, "the commit's response to release its memory",
+		func() bool { return ts.srv.outcomeResponseBudget.usedBytes() == 0 })
 	ts.srv.outcomeResponseBudget.acquireUpTo("default", maxOutcomeResponseBytes)
 	ts.postOp("batch", `{"operations":[`+commit+`]}`).wantProblem(503, idem.CodeOverloaded)
 }

@@ -37,7 +37,9 @@ func (ts *testServer) prepareLargeReplayBatch() string {
 	ts.t.Helper()
 	ts.putNamespace("large", `{"maxResponseBytes":262144}`)
 	resp := ts.request("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).wantStatus(201)
-	ts.request("POST", "/v1/namespaces/large/commit", `{"key":"large-key-0001","token":"`+resp.stringAt("token")+`","response":"`+strings.Repeat("x", 200_000)+`"}`).wantStatus(200)
+	ts.request("POST", "/v1/namespaces/large/commit",
+		`{"key":"large-key-0001","token":"`+resp.stringAt("token")+`","response":"`+strings.Repeat("x", 200_000)+`"}`).
+		wantStatus(200)
 	return `{"operations":[` + strings.Repeat(`{"op":"reserve","key":"large-key-0001"},`, 900) + `{"op":"reserve","key":"large-key-%04d"}]}`
 }
 
@@ -53,17 +55,22 @@ func TestCallersThatDoNotRead(t *testing.T) {
 		}
 		before := ts.srv.responseBudget.usedBytes()
 		ts.sendBatchWithoutReading("", fmt.Sprintf(body, 100+i))
-		waitFor(t, "the unread response to count against the budget", func() bool { return ts.srv.responseBudget.usedBytes() != before })
+		waitFor(t, "the unread response to count against the budget",
+			func() bool { return ts.srv.responseBudget.usedBytes() != before })
 	}
 	if n := ts.srv.responseBudget.usedBytes(); n > maxUnsentResponseBytes+4<<20 {
 		t.Errorf("unsent responses hold %d bytes, want at most %d", n, maxUnsentResponseBytes+4<<20)
 	}
-	ts.request("POST", "/v1/namespaces/large/batch", `{"operations":[{"op":"reserve","key":"large-key-0900"}]}`).wantProblem(503, idem.CodeOverloaded).wantDetail("slow clients")
-	ts.request("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).wantProblem(503, idem.CodeOverloaded).wantDetail("slow clients")
-	ts.request("GET", "/v1/namespaces/large/records/large-key-0001", "").wantProblem(503, idem.CodeOverloaded).wantDetail("slow clients")
+	ts.request("POST", "/v1/namespaces/large/batch", `{"operations":[{"op":"reserve","key":"large-key-0900"}]}`).
+		wantProblem(503, idem.CodeOverloaded).wantDetail("slow clients")
+	ts.request("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0001"}`).
+		wantProblem(503, idem.CodeOverloaded).wantDetail("slow clients")
+	ts.request("GET", "/v1/namespaces/large/records/large-key-0001", "").
+		wantProblem(503, idem.CodeOverloaded).wantDetail("slow clients")
 	ts.request("GET", "/v1/namespaces/large/records/large-key-0900", "").wantProblem(404, idem.CodeNotFound)
 	ts.request("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0900"}`).wantStatus(201)
-	ts.postOp("batch", `{"operations":[{"op":"reserve","key":"other-key-0001"}]}`).wantStatus(200) // in another namespace
+	// Another namespace is not affected.
+	ts.postOp("batch", `{"operations":[{"op":"reserve","key":"other-key-0001"}]}`).wantStatus(200)
 }
 
 // A caller that does not read a large response is disconnected, and its bytes no longer count.
@@ -78,7 +85,8 @@ func TestCallersThatDoNotReadAreCutOff(t *testing.T) {
 		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {
 			t.Fatalf("%s: reading the first byte: error = %v, want nil or EOF", name, err)
 		}
-		waitFor(t, "the unread response to release its memory", func() bool { return ts.srv.responseBudget.usedBytes() == 0 })
+		waitFor(t, "the unread response to release its memory",
+			func() bool { return ts.srv.responseBudget.usedBytes() == 0 })
 		if n, err := io.Copy(io.Discard, c); err == nil && n > 12<<20 {
 			t.Errorf("%s: a caller that stopped reading still got %d bytes, want it disconnected", name, n)
 		}

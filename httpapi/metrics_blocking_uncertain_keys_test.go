@@ -13,7 +13,8 @@ import (
 func (ts *testServer) assertBlockingGaugeMinutes(t *testing.T, minutes float64) {
 	t.Helper()
 	got := -1.0
-	if m := regexp.MustCompile(`(?m)^onced_blocking_uncertain_seconds\S* (\S+)$`).FindStringSubmatch(ts.request("GET", "/metrics", "").wantStatus(200).raw); m != nil {
+	if m := regexp.MustCompile(`(?m)^onced_blocking_uncertain_seconds\S* (\S+)$`).
+		FindStringSubmatch(ts.request("GET", "/metrics", "").wantStatus(200).raw); m != nil {
 		seconds, _ := strconv.ParseFloat(m[1], 64)
 		got = math.Round(seconds / 60)
 	}
@@ -47,7 +48,8 @@ func TestBlockingKeysAreThoseThatSomebodyRetries(t *testing.T) {
 	}
 	ts.assertBlockingGaugeMinutes(t, 30)
 
-	ts.postOp("resolve", `{"key":"order-0002","token":"`+second+`","verdict":"not_applied","reason":"r","actor":"a"}`).wantStatus(200)
+	ts.postOp("resolve", `{"key":"order-0002","token":"`+second+`","verdict":"not_applied","reason":"r","actor":"a"}`).
+		wantStatus(200)
 	ts.postOp("reserve", `{"key":"order-0002","lease":"1s"}`).wantStatus(201)
 	ts.node.advanceClock(time.Minute) // the new attempt is uncertain too, and nobody waits for it
 	ts.assertBlockingGaugeMinutes(t, 20)

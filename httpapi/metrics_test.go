@@ -34,8 +34,10 @@ func TestMetricsOfManyNamespaces(t *testing.T) {
 		}
 		return ""
 	}
-	if own, last, others := series("team-0000"), series("team-1499"), series("_other"); own != "2" || last != "" || others != "1002" {
-		t.Errorf("requests of the first namespace = %q, of the last = %q, of _other = %q, want 2, none and 1002", own, last, others)
+	if own, last, others := series("team-0000"), series("team-1499"), series("_other"); own != "2" || last != "" ||
+		others != "1002" {
+		t.Errorf("requests of the first namespace = %q, of the last = %q, of _other = %q, want 2, none and 1002",
+			own, last, others)
 	}
 
 	count("team-1499", 50)
@@ -66,7 +68,8 @@ func TestMetrics(t *testing.T) {
 	ts.request("POST", "/v1/namespaces/known/reserve", `{"key":"metric-key-0001"}`).wantStatus(201)
 	ts.request("POST", "/v1/namespaces/known/reserve", `{"key":"metric-key-0001"}`).wantStatus(409)
 	ts.request("POST", "/v1/namespaces/known/reserve", `{"key":"x"}`).wantStatus(400)
-	ts.request("POST", "/v1/namespaces/known/batch", `{"operations":[{"op":"reserve","key":"metric-key-0002"},{"op":"x"}]}`).wantStatus(200)
+	ts.request("POST", "/v1/namespaces/known/batch",
+		`{"operations":[{"op":"reserve","key":"metric-key-0002"},{"op":"x"}]}`).wantStatus(200)
 
 	for _, ns := range []string{"made-up-1", "made-up-2"} {
 		ts.request("POST", "/v1/namespaces/"+ns+"/reserve", `{"key":"metric-key-0001"}`).wantStatus(404)

@@ -15,19 +15,25 @@ import (
 func TestNamespaces(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	resp := ts.request("PUT", "/v1/namespaces/orders", `{"preset":"gateway","ttl":"48h","maxRecords":10,"redact":true}`).wantStatus(201)
-	if resp.header.Get("ETag") != `"1"` || resp.stringAt("name") != "orders" || resp.stringAt("policy", "ttl") != "48h" || resp.stringAt("policy", "onDuplicate") != "reject" ||
-		resp.stringAt("policy", "retention") != "0s" || resp.valueAt("policy", "maxRecords") != 10.0 || resp.valueAt("policy", "redact") != true || resp.valueAt("policy", "preset") != nil {
-		t.Errorf("new namespace = %s %v, want ETag 1 and the gateway preset with the given overrides", resp.raw, resp.header)
+	resp := ts.request("PUT", "/v1/namespaces/orders",
+		`{"preset":"gateway","ttl":"48h","maxRecords":10,"redact":true}`).wantStatus(201)
+	if resp.header.Get("ETag") != `"1"` || resp.stringAt("name") != "orders" ||
+		resp.stringAt("policy", "ttl") != "48h" || resp.stringAt("policy", "onDuplicate") != "reject" ||
+		resp.stringAt("policy", "retention") != "0s" || resp.valueAt("policy", "maxRecords") != 10.0 ||
+		resp.valueAt("policy", "redact") != true || resp.valueAt("policy", "preset") != nil {
+		t.Errorf("new namespace = %s %v, want ETag 1 and the gateway preset with the given overrides",
+			resp.raw, resp.header)
 	}
 
 	resp = ts.request("PUT", "/v1/namespaces/orders", `{"onDuplicate":"replay"}`, "If-Match", `"1"`).wantStatus(200)
-	if resp.header.Get("ETag") != `"2"` || resp.stringAt("policy", "ttl") != "48h" || resp.stringAt("policy", "onDuplicate") != "replay" {
+	if resp.header.Get("ETag") != `"2"` || resp.stringAt("policy", "ttl") != "48h" ||
+		resp.stringAt("policy", "onDuplicate") != "replay" {
 		t.Errorf("updated namespace = %s, want ETag 2, onDuplicate replay and the ttl still 48h", resp.raw)
 	}
 
 	ts.assertStateUnchanged(func() {
-		ts.request("PUT", "/v1/namespaces/orders", `{"ttl":"1h"}`, "If-Match", `"1"`).wantProblem(412, idem.CodeStaleVersion).wantDetail("2")
+		ts.request("PUT", "/v1/namespaces/orders", `{"ttl":"1h"}`, "If-Match", `"1"`).
+			wantProblem(412, idem.CodeStaleVersion).wantDetail("2")
 		ts.request("PUT", "/v1/namespaces/fresh", `{}`, "If-Match", `"1"`).wantProblem(412, idem.CodeStaleVersion)
 		ts.request("DELETE", "/v1/namespaces/orders", "", "If-Match", `"1"`).wantProblem(412, idem.CodeStaleVersion)
 		for body, says := range map[string]string{
@@ -45,7 +51,8 @@ func TestNamespaces(t *testing.T) {
 		} {
 			ts.request("PUT", "/v1/namespaces/other", body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(says)
 		}
-		ts.request("DELETE", "/v1/namespaces/default", "").wantProblem(400, idem.CodeInvalidRequest).wantDetail("default")
+		ts.request("DELETE", "/v1/namespaces/default", "").
+			wantProblem(400, idem.CodeInvalidRequest).wantDetail("default")
 		ts.request("DELETE", "/v1/namespaces/nobody", "").wantProblem(404, idem.CodeNamespaceNotFound)
 	})
 
@@ -131,7 +138,8 @@ func TestKeepForever(t *testing.T) {
 	ts := startServerAtLatestLevel(t)
 	const namespace, record = "/v1/namespaces/default", "/v1/namespaces/default/records/order-7001"
 	if resp := ts.request("GET", namespace, "").wantStatus(200); strings.Contains(string(resp.raw), "keepForever") {
-		t.Errorf("default policy = %s, want keepForever left out, so that a saved copy cannot turn it off later", resp.raw)
+		t.Errorf("default policy = %s, want keepForever left out, so that a saved copy cannot turn it off later",
+			resp.raw)
 	}
 
 	token := ts.postOp("reserve", `{"key":"order-7001"}`).wantStatus(201).stringAt("token")
@@ -153,7 +161,8 @@ func TestKeepForever(t *testing.T) {
 		}
 	}
 
-	if resp := ts.request("GET", record, "").wantStatus(200); resp.valueAt("keptForever") != true || resp.valueAt("retainedUntil") == nil {
+	if resp := ts.request("GET", record, "").wantStatus(200); resp.valueAt("keptForever") != true ||
+		resp.valueAt("retainedUntil") == nil {
 		t.Errorf("record within its retention = %s, want keptForever and retainedUntil", resp.raw)
 	}
 
@@ -161,7 +170,8 @@ func TestKeepForever(t *testing.T) {
 	if resp := ts.request("POST", "/v1/sweep", `{}`).wantStatus(200); !strings.Contains(string(resp.raw), `"removed":0,"kept":1`) {
 		t.Errorf("sweep under keepForever = %s, want 0 removed and 1 kept", resp.raw)
 	}
-	if resp := ts.request("GET", record, "").wantStatus(200); resp.valueAt("keptForever") != true || resp.valueAt("retainedUntil") != nil {
+	if resp := ts.request("GET", record, "").wantStatus(200); resp.valueAt("keptForever") != true ||
+		resp.valueAt("retainedUntil") != nil {
 		t.Errorf("record after its retention = %s, want keptForever and no retainedUntil", resp.raw)
 	}
 	if resp := ts.postOp("reserve", `{"key":"order-7001"}`).wantStatus(410); resp.stringAt("verdict") != "failed" {

@@ -49,7 +49,8 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 	slices.Sort(described)
 	slices.Sort(routed)
 	if !slices.Equal(described, routed) {
-		t.Errorf("openapi.yaml and the router differ; described:\n%s\nrouted:\n%s", strings.Join(described, "\n"), strings.Join(routed, "\n"))
+		t.Errorf("openapi.yaml and the router differ; described:\n%s\nrouted:\n%s",
+			strings.Join(described, "\n"), strings.Join(routed, "\n"))
 	}
 
 	// The same for query parameters.
@@ -65,7 +66,8 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 			slices.Sort(names)
 			slices.Sort(want)
 			if !slices.Equal(names, want) {
-				t.Errorf("%s: openapi.yaml describes the query parameters %v, want those of the route: %v", m.name, names, want)
+				t.Errorf("%s: openapi.yaml describes the query parameters %v, want those of the route: %v",
+					m.name, names, want)
 			}
 		}
 	}
@@ -123,7 +125,8 @@ func TestOpenAPIRequestExamplesAreTaken(t *testing.T) {
 			continue
 		}
 		body := string(op.Body.Content["application/json"].Example)
-		resp := ts.request(route.Method, strings.NewReplacer("{ns}", "orders-example", "{name}", "gateway-example", "{node}", "n1").Replace(route.Path), body)
+		resp := ts.request(route.Method,
+			strings.NewReplacer("{ns}", "orders-example", "{name}", "gateway-example", "{node}", "n1").Replace(route.Path), body)
 		if resp.status == 400 {
 			t.Errorf("%s %s: the example is refused: %s", route.Method, route.Path, resp.raw)
 		}

@@ -16,8 +16,10 @@ import (
 func TestDoubt(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	resp := ts.postOp("reserve", `{"key":"doubt-key-0001","attemptId":"`+attemptA+`","lease":90000,"holder":"host-1, 42, v1"}`).wantStatus(201)
-	if resp.stringAt("leaseRemaining") != "1m30s" || resp.valueAt("leaseRemainingMs") != 90000.0 || resp.stringAt("record", "ttl") != "24h" {
+	resp := ts.postOp("reserve",
+		`{"key":"doubt-key-0001","attemptId":"`+attemptA+`","lease":90000,"holder":"host-1, 42, v1"}`).wantStatus(201)
+	if resp.stringAt("leaseRemaining") != "1m30s" || resp.valueAt("leaseRemainingMs") != 90000.0 ||
+		resp.stringAt("record", "ttl") != "24h" {
 		t.Errorf("reserve with a lease of 90000 ms = %s, want 1m30s remaining and the ttl 24h", resp.raw)
 	}
 
@@ -26,19 +28,23 @@ func TestDoubt(t *testing.T) {
 	if resp.stringAt("record", "holder") != "host-1, 42, v1" {
 		t.Errorf("in-flight problem = %s, want it to name the holder", resp.raw)
 	}
-	ts.postOp("resolve", `{`+held+`,"verdict":"committed","reason":"r","actor":"ann"}`).wantProblem(409, idem.CodeInFlight)
+	ts.postOp("resolve", `{`+held+`,"verdict":"committed","reason":"r","actor":"ann"}`).
+		wantProblem(409, idem.CodeInFlight)
 
 	ts.node.advanceClock(time.Second)
 	ts.postOp("doubt", `{"key":"doubt-key-0001","token":"1","reason":"r"}`).wantProblem(409, idem.CodeStaleToken)
 	ts.postOp("doubt", `{`+held+`,"reason":"r","expectedVersion":9}`).wantProblem(412, idem.CodeStaleVersion)
 	resp = ts.postOp("doubt", `{`+held+`,"reason":"the answer was cut"}`).wantStatus(200)
-	if resp.stringAt("outcome") != "doubted" || resp.stringAt("record", "status") != "uncertain" || resp.stringAt("record", "doubtReason") != "the answer was cut" {
+	if resp.stringAt("outcome") != "doubted" || resp.stringAt("record", "status") != "uncertain" ||
+		resp.stringAt("record", "doubtReason") != "the answer was cut" {
 		t.Errorf("doubt = %s, want the outcome doubted and an uncertain record with the reason", resp.raw)
 	}
 
 	ts.postOp("reserve", `{"key":"doubt-key-0001"}`).wantProblem(409, idem.CodeUncertain)
-	ts.postOp("resolve", `{`+held+`,"verdict":"not_applied","reason":"r","actor":"ann"}`).wantProblem(409, idem.CodeInFlight)
-	resp = ts.postOp("resolve", `{`+held+`,"verdict":"committed","response":{"id":1},"reason":"in the books","actor":"ann"}`).wantStatus(200)
+	ts.postOp("resolve", `{`+held+`,"verdict":"not_applied","reason":"r","actor":"ann"}`).
+		wantProblem(409, idem.CodeInFlight)
+	resp = ts.postOp("resolve",
+		`{`+held+`,"verdict":"committed","response":{"id":1},"reason":"in the books","actor":"ann"}`).wantStatus(200)
 	for name, want := range map[string]string{
 		"actor": "ann", "reason": "in the books", "at": "2026-11-30T10:00:01.000Z", "uncertainSince": "2026-11-30T10:00:01.000Z",
 	} {
@@ -104,7 +110,8 @@ func TestRedaction(t *testing.T) {
 		path := "/v1/namespaces/" + ns + "/"
 		for _, op := range []string{"commit", "fail", "resolve"} {
 			key := op + "-key-0001"
-			token := ts.request("POST", path+"reserve", `{"key":"`+key+`","attemptId":"`+attemptA+`","lease":"1ms"}`).wantStatus(201).stringAt("token")
+			token := ts.request("POST", path+"reserve", `{"key":"`+key+`","attemptId":"`+attemptA+`","lease":"1ms"}`).
+				wantStatus(201).stringAt("token")
 			more := map[string]string{"commit": "", "fail": `,"errorCode":"x"`, "resolve": `,"verdict":"failed","errorCode":"x","reason":"r","actor":"a"`}[op]
 			ts.node.advanceClock(2e6)
 			body := `{"key":"` + key + `","token":"` + token + `","response":` + response + more + `}`
@@ -115,15 +122,19 @@ func TestRedaction(t *testing.T) {
 			for _, resp := range []*testResponse{first, again, replay} {
 				secret := strings.Contains(resp.raw, "s3cr3t") || strings.Contains(resp.raw, "AKIA")
 				if secret != (ns == "open") {
-					t.Errorf("namespace %s, %s: secret shown = %v, want it shown only where redact is off: %s", ns, op, secret, resp.raw)
+					t.Errorf("namespace %s, %s: secret shown = %v, want it shown only where redact is off: %s",
+						ns, op, secret, resp.raw)
 				}
 				pointers, _ := resp.valueAt("record", "redacted").([]any)
-				if ns == "default" && (len(pointers) != 2 || pointers[0] != "/Api-Key" || pointers[1] != "/note" || !strings.Contains(resp.raw, `"n":1.50`)) {
-					t.Errorf("%s: redacted = %v in %s, want /Api-Key and /note, and the rest as sent", op, pointers, resp.raw)
+				if ns == "default" &&
+					(len(pointers) != 2 || pointers[0] != "/Api-Key" || pointers[1] != "/note" || !strings.Contains(resp.raw, `"n":1.50`)) {
+					t.Errorf("%s: redacted = %v in %s, want /Api-Key and /note, and the rest as sent",
+						op, pointers, resp.raw)
 				}
 			}
 
-			if resp := ts.request("POST", path+"batch", `{"operations":[{"op":"`+op+`",`+body[1:]+`]}`).wantStatus(200); ns == "default" && strings.Contains(resp.raw, "s3cr3t") {
+			if resp := ts.request("POST", path+"batch", `{"operations":[{"op":"`+op+`",`+body[1:]+`]}`).
+				wantStatus(200); ns == "default" && strings.Contains(resp.raw, "s3cr3t") {
 				t.Errorf("a batch shows the secret: %s", resp.raw)
 			}
 		}
@@ -144,9 +155,13 @@ func TestManySecretsMakeASmallRecord(t *testing.T) {
 	ts := startTestServer(t)
 	for key, c := range map[string]struct{ secrets, pointers int }{"kept-0001": {2000, 3}, "omitted-0001": {20_000, 0}} {
 		response := `{"` + strings.Repeat("x", 2000) + `":[` + strings.Repeat(`{"seed":1},`, c.secrets) + `0]}`
-		resp := ts.postOp("commit", fmt.Sprintf(`{"key":%q,"token":%q,"response":%s}`, key, ts.reserveKey(key, attemptA), response)).wantStatus(200)
-		if pointers, _ := resp.valueAt("record", "redacted").([]any); len(pointers) != c.pointers || strings.Contains(resp.raw, `"seed":1`) {
-			t.Errorf("%s: %d redaction pointers in a response of %d bytes, want %d and no secret", key, len(pointers), len(resp.raw), c.pointers)
+		resp := ts.postOp("commit",
+			fmt.Sprintf(`{"key":%q,"token":%q,"response":%s}`, key, ts.reserveKey(key, attemptA), response)).
+			wantStatus(200)
+		if pointers, _ := resp.valueAt("record", "redacted").([]any); len(pointers) != c.pointers ||
+			strings.Contains(resp.raw, `"seed":1`) {
+			t.Errorf("%s: %d redaction pointers in a response of %d bytes, want %d and no secret",
+				key, len(pointers), len(resp.raw), c.pointers)
 		}
 	}
 }
@@ -164,7 +179,8 @@ func TestLargeResponses(t *testing.T) {
 		for range 2 {
 			resp := ts.postOp("commit", body("x")).wantStatus(200)
 			if resp.valueAt("record", "responseOmitted") != true || resp.valueAt("record", "response") != nil {
-				t.Errorf("commit of %s with too large a response = %.300s, want responseOmitted and no response", name, resp.raw)
+				t.Errorf("commit of %s with too large a response = %.300s, want responseOmitted and no response",
+					name, resp.raw)
 			}
 		}
 		ts.postOp("commit", body("y")).wantProblem(409, idem.CodeAlreadySettled)
@@ -196,7 +212,9 @@ func TestLargeResponses(t *testing.T) {
 
 	// Exactly the limit fits, counted without white space between tokens.
 	token = ts.reserveKey("just-fits-0001", attemptA)
-	resp := ts.postOp("commit", `{"key":"just-fits-0001","token":"`+token+`","response": [  "`+strings.Repeat("x", 64<<10-4)+`"  ] }`).wantStatus(200)
+	resp := ts.postOp("commit",
+		`{"key":"just-fits-0001","token":"`+token+`","response": [  "`+strings.Repeat("x", 64<<10-4)+`"  ] }`).
+		wantStatus(200)
 	if resp.valueAt("record", "responseOmitted") != nil {
 		t.Error("a response of exactly maxResponseBytes was left out")
 	}

@@ -31,9 +31,11 @@ func TestExclusiveGrant(t *testing.T) {
 
 			for _, policy := range []string{c.atClaim, safe, rerun} { // the same attempt resumes its claim
 				ts.request("PUT", "/v1/namespaces/default", policy).wantStatus(200)
-				resp := ts.postOp("reserve", `{"key":"exclusive-0001","attemptId":"`+attemptA+`"`+c.more+`}`).wantStatus(201)
+				resp := ts.postOp("reserve", `{"key":"exclusive-0001","attemptId":"`+attemptA+`"`+c.more+`}`).
+					wantStatus(201)
 				if got := resp.valueAt("exclusive"); (got == true) != c.exclusive || got == false {
-					t.Errorf("grant under the policy %s = %s, want exclusive = %t (left out if false)", policy, resp.raw, c.exclusive)
+					t.Errorf("grant under the policy %s = %s, want exclusive = %t (left out if false)",
+						policy, resp.raw, c.exclusive)
 				}
 			}
 
@@ -57,7 +59,8 @@ func TestFingerprint(t *testing.T) {
 	resp := ts.postOp("reserve", `{"fingerprint":`+tradeFingerprint+`,"attemptId":"`+attemptA+`"}`).wantStatus(201)
 	key := resp.stringAt("record", "key")
 	if !strings.HasPrefix(key, "trade:kraken:BTC-EUR:BUY:1.5:live:") || resp.header.Get("Idempotency-Key") != key {
-		t.Errorf("reserve by fingerprint: key = %q, header = %q, want the key of the normalised trade in both", key, resp.header.Get("Idempotency-Key"))
+		t.Errorf("reserve by fingerprint: key = %q, header = %q, want the key of the normalised trade in both",
+			key, resp.header.Get("Idempotency-Key"))
 	}
 
 	// A minute later it is still the same record, and the response names it.
@@ -182,7 +185,8 @@ func TestReplayNamesTheSpanOfTheWork(t *testing.T) {
 	if resp = ts.postOp("reserve", `{"key":"order-0001"}`, "Traceparent", second).wantStatus(200); resp.valueAt("record", "traceparent") != first {
 		t.Errorf("replay = %s, want the first call's traceparent %s", resp.raw, first)
 	}
-	if resp = ts.postOp("reserve", `{"key":"order-0002"}`, "Traceparent", "00-nonsense").wantStatus(201); resp.valueAt("record", "traceparent") != nil {
+	if resp = ts.postOp("reserve", `{"key":"order-0002"}`, "Traceparent", "00-nonsense").
+		wantStatus(201); resp.valueAt("record", "traceparent") != nil {
 		t.Errorf("reserve with an invalid Traceparent = %s, want none in the record", resp.raw)
 	}
 }

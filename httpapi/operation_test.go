@@ -27,7 +27,8 @@ func TestB55_MissingKey(t *testing.T) {
 		// null does not mean that the header or the fingerprint is used instead.
 		ts.postOp("reserve", `{"key":null}`, "Idempotency-Key", "good-key-0001").wantProblem(400, idem.CodeKeyMissing)
 		ts.postOp("reserve", `{"key":"","fingerprint":`+tradeFingerprint+`}`).wantProblem(400, idem.CodeKeyMissing)
-		ts.postOp("reserve", `{"fingerprint":`+tradeFingerprint+`}`, "Idempotency-Key", "").wantProblem(400, idem.CodeKeyMissing)
+		ts.postOp("reserve", `{"fingerprint":`+tradeFingerprint+`}`, "Idempotency-Key", "").
+			wantProblem(400, idem.CodeKeyMissing)
 		for _, op := range []string{"commit", "fail", "release", "extend", "cancel", "resolve"} {
 			ts.postOp(op, `{}`).wantProblem(400, idem.CodeKeyMissing)
 		}
@@ -40,10 +41,13 @@ func TestKeyGrammar(t *testing.T) {
 	for _, n := range []int{8, 256} {
 		ts.postOp("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).wantStatus(201)
 	}
+
 	ts.assertStateUnchanged(func() {
 		for _, n := range []int{1, 7, 257, 5000} {
-			ts.postOp("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).wantProblem(400, idem.CodeKeyInvalid).wantDetail("key")
+			ts.postOp("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).
+				wantProblem(400, idem.CodeKeyInvalid).wantDetail("key")
 		}
+
 		for b := range 256 {
 			c := byte(b)
 			if strings.IndexByte(keyCharacters, c) >= 0 {
@@ -59,8 +63,10 @@ func TestKeyGrammar(t *testing.T) {
 				t.Errorf("key with the byte %#02x in a path: got %d %s, want 400", c, resp.status, resp.raw)
 			}
 		}
+
 		// The fingerprint is never used silently instead.
-		ts.postOp("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":`+tradeFingerprint+`}`).wantProblem(400, idem.CodeKeyInvalid)
+		ts.postOp("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":`+tradeFingerprint+`}`).
+			wantProblem(400, idem.CodeKeyInvalid)
 	})
 }
 
@@ -86,7 +92,8 @@ func TestB48_HangUp(t *testing.T) {
 			ts.node.withLock(func() { ts.node.blockProposals = hold })
 
 			ctx, hangUp := context.WithCancel(context.Background())
-			req, err := http.NewRequestWithContext(ctx, "POST", ts.url+"/v1/namespaces/default/"+c.op, strings.NewReader(c.body))
+			req, err := http.NewRequestWithContext(ctx, "POST", ts.url+"/v1/namespaces/default/"+c.op,
+				strings.NewReader(c.body))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -156,31 +163,44 @@ func TestVisibilityOfAttemptAndToken(t *testing.T) {
 	shows("extend", ts.postOp("extend", `{`+holder+`,"lease":"40s"}`).wantStatus(200), true)
 	shows("record", ts.request("GET", "/v1/namespaces/default/records/secret-key-0001", "").wantStatus(200), true)
 	shows("list", ts.request("GET", "/v1/namespaces/default/records", "").wantStatus(200), false)
-	shows("in flight", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`"}`).wantProblem(409, idem.CodeInFlight), false)
-	shows("conflict", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`","request":1}`).wantProblem(422, idem.CodeKeyConflict), false)
-	shows("stale token", ts.postOp("commit", `{"key":"secret-key-0001","token":"1"}`).wantProblem(409, idem.CodeStaleToken), false)
-	shows("cancel of a held key", ts.postOp("cancel", `{"key":"secret-key-0001","reason":"r"}`).wantProblem(409, idem.CodeInFlight), false)
-	shows("stale version", ts.postOp("commit", `{`+holder+`,"expectedVersion":99}`).wantProblem(412, idem.CodeStaleVersion), false)
+	shows("in flight", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`"}`).
+		wantProblem(409, idem.CodeInFlight), false)
+	shows("conflict", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`","request":1}`).
+		wantProblem(422, idem.CodeKeyConflict), false)
+	shows("stale token", ts.postOp("commit", `{"key":"secret-key-0001","token":"1"}`).
+		wantProblem(409, idem.CodeStaleToken), false)
+	shows("cancel of a held key", ts.postOp("cancel", `{"key":"secret-key-0001","reason":"r"}`).
+		wantProblem(409, idem.CodeInFlight), false)
+	shows("stale version", ts.postOp("commit", `{`+holder+`,"expectedVersion":99}`).
+		wantProblem(412, idem.CodeStaleVersion), false)
 
 	shows("commit", ts.postOp("commit", `{`+holder+`,"response":{"id":"r-1"}}`).wantStatus(200), true)
 	shows("commit again", ts.postOp("commit", `{`+holder+`,"response":{"id":"r-1"}}`).wantStatus(200), true)
-	shows("already settled", ts.postOp("fail", `{`+holder+`,"errorCode":"x"}`).wantProblem(409, idem.CodeAlreadySettled), false)
-	shows("replay to another", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`"}`).wantStatus(200), false)
-	shows("replay to the same", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptA+`"}`).wantStatus(200), false)
-	shows("replay in a batch", ts.postOp("batch", `{"operations":[{"op":"reserve","key":"secret-key-0001"}]}`).wantStatus(200), false)
+	shows("already settled", ts.postOp("fail", `{`+holder+`,"errorCode":"x"}`).
+		wantProblem(409, idem.CodeAlreadySettled), false)
+	shows("replay to another", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`"}`).
+		wantStatus(200), false)
+	shows("replay to the same", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptA+`"}`).
+		wantStatus(200), false)
+	shows("replay in a batch", ts.postOp("batch", `{"operations":[{"op":"reserve","key":"secret-key-0001"}]}`).
+		wantStatus(200), false)
 
 	ts.node.advanceClock(25 * time.Hour)
 	shows("expired", ts.postOp("reserve", `{"key":"secret-key-0001"}`).wantProblem(410, idem.CodeKeyExpired), false)
-	if logs := ts.logs.String(); strings.Contains(logs, token) || strings.Contains(logs, attemptA) || strings.Contains(logs, "secret-key-0001") {
+	if logs := ts.logs.String(); strings.Contains(logs, token) || strings.Contains(logs, attemptA) ||
+		strings.Contains(logs, "secret-key-0001") {
 		t.Error("the log shows a token, an attemptId or a key")
 	}
 
 	// The attemptId of a released key that a person resolved stays the holder's secret.
 	token = ts.reserveKey("secret-key-0002", attemptA)
 	ts.node.advanceClock(time.Hour)
-	shows("resolve", ts.postOp("resolve", `{"key":"secret-key-0002","token":"`+token+`","verdict":"not_applied","reason":"r","actor":"a"}`).wantStatus(200), false)
+	shows("resolve", ts.postOp("resolve",
+		`{"key":"secret-key-0002","token":"`+token+`","verdict":"not_applied","reason":"r","actor":"a"}`).
+		wantStatus(200), false)
 	shows("release", ts.postOp("release", `{"key":"secret-key-0002","token":"`+token+`"}`).wantStatus(200), true)
-	shows("spent", ts.postOp("reserve", `{"key":"secret-key-0002","attemptId":"`+attemptA+`"}`).wantProblem(409, idem.CodeAttemptSpent), false)
+	shows("spent", ts.postOp("reserve", `{"key":"secret-key-0002","attemptId":"`+attemptA+`"}`).
+		wantProblem(409, idem.CodeAttemptSpent), false)
 	shows("cancel", ts.postOp("cancel", `{"key":"secret-key-0002","reason":"r"}`).wantStatus(200), false)
 	shows("cancelled", ts.postOp("reserve", `{"key":"secret-key-0002"}`).wantProblem(409, idem.CodeCancelled), false)
 }

@@ -85,9 +85,13 @@ func TestARevokedTokenFailsAtANodeThatDidNotKnow(t *testing.T) {
 		ts, n, root := startServerOnStaleFollower(t)
 		alice := ts.createAPIToken(root, "alice", "admin", "*")
 		ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001"}`, bearerHeader(alice)...).wantStatus(201)
-		n.setPendingChange(func() { ts.request("DELETE", "/v1/tokens/alice", "", bearerHeader(root)...).wantStatus(204) })
+		n.setPendingChange(func() {
+			ts.request("DELETE", "/v1/tokens/alice", "", bearerHeader(root)...).
+				wantStatus(204)
+		})
 		ts.request(call[0], call[1], call[2], bearerHeader(alice)...).wantProblem(401, idem.CodeUnauthorized)
-		ts.request("GET", "/v1/namespaces/a/records/order-0002", "", bearerHeader(root)...).wantProblem(404, idem.CodeNotFound)
+		ts.request("GET", "/v1/namespaces/a/records/order-0002", "", bearerHeader(root)...).
+			wantProblem(404, idem.CodeNotFound)
 		ts.request("GET", "/v1/namespaces/b", "", bearerHeader(root)...).wantStatus(200)
 	}
 }
@@ -99,12 +103,16 @@ func TestACallIsDecidedAgainAfterItsCredentialChanged(t *testing.T) {
 	reserve := func(key string) *testResponse {
 		return ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"`+key+`"}`, bearerHeader(alice)...)
 	}
-	n.setPendingChange(func() { ts.request("POST", "/v1/tokens/alice/rotate", "", bearerHeader(root)...).wantStatus(200) })
+	n.setPendingChange(func() {
+		ts.request("POST", "/v1/tokens/alice/rotate", "", bearerHeader(root)...).
+			wantStatus(200)
+	})
 	reserve("order-0001").wantStatus(201) // the old token is valid during the overlap
 
 	n.setPendingChange(func() {
 		ts.request("DELETE", "/v1/tokens/alice", "", bearerHeader(root)...).wantStatus(204)
-		ts.request("POST", "/v1/tokens", `{"name":"alice","role":"read","namespaces":["a"],"secretHash":"`+secretHashHex(alice)+`"}`, bearerHeader(root)...).wantStatus(201)
+		ts.request("POST", "/v1/tokens",
+			`{"name":"alice","role":"read","namespaces":["a"],"secretHash":"`+secretHashHex(alice)+`"}`, bearerHeader(root)...).wantStatus(201)
 	})
 	reserve("order-0002").wantProblem(503, idem.CodeUnavailable)
 	reserve("order-0002").wantProblem(403, idem.CodeForbidden)
@@ -121,8 +129,12 @@ func TestACallThatIsDecidedAgainWaitsNoLongerInAll(t *testing.T) {
 	t.Parallel()
 	ts, n, root := startServerOnStaleFollower(t)
 	alice := ts.createAPIToken(root, "alice", "write", "a")
-	n.setPendingChange(func() { ts.request("POST", "/v1/tokens/alice/rotate", "", bearerHeader(root)...).wantStatus(200) })
-	ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001","wait":"60s"}`, bearerHeader(alice)...).wantStatus(201)
+	n.setPendingChange(func() {
+		ts.request("POST", "/v1/tokens/alice/rotate", "", bearerHeader(root)...).
+			wantStatus(200)
+	})
+	ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001","wait":"60s"}`, bearerHeader(alice)...).
+		wantStatus(201)
 	var wait time.Duration
 	n.withLock(func() { wait = n.waits[len(n.waits)-1] })
 	if wait <= 0 || wait >= MaxWait {
@@ -153,7 +165,8 @@ func TestAResponseIsRedactedByTheLeadersPolicy(t *testing.T) {
 		}
 		record := do("GET", "/records/"+key, "").wantStatus(200)
 		if record.stringAt("status") != "committed" || strings.Contains(record.raw, "hunter2") == redact {
-			t.Errorf("record after the leader changed redact to %t = %s, want it committed under that policy", redact, record.raw)
+			t.Errorf("record after the leader changed redact to %t = %s, want it committed under that policy",
+				redact, record.raw)
 		}
 	}
 
@@ -172,5 +185,6 @@ func TestANodeThatIsNotCurrentAsksTheLeaderForLocalReads(t *testing.T) {
 	alice := ts.createAPIToken(root, "alice", "read", "a")
 	n.notCurrent = true
 	n.setPendingChange(func() { ts.request("DELETE", "/v1/tokens/alice", "", bearerHeader(root)...).wantStatus(204) })
-	ts.request("GET", "/v1/namespaces/a/records?consistency=local", "", bearerHeader(alice)...).wantProblem(401, idem.CodeUnauthorized)
+	ts.request("GET", "/v1/namespaces/a/records?consistency=local", "", bearerHeader(alice)...).
+		wantProblem(401, idem.CodeUnauthorized)
 }

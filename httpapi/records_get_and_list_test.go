@@ -62,14 +62,17 @@ func TestRecordList(t *testing.T) {
 	ts.putNamespace("wide", `{"maxResponseBytes":262144,"redact":false}`)
 	for i := range 20 {
 		key := "wide-key-00" + string(rune('a'+i))
-		token := ts.request("POST", "/v1/namespaces/wide/reserve", `{"key":"`+key+`"}`).wantStatus(201).stringAt("token")
-		ts.request("POST", "/v1/namespaces/wide/commit", `{"key":"`+key+`","token":"`+token+`","response":"`+strings.Repeat("w", 262142)+`"}`).wantStatus(200)
+		token := ts.request("POST", "/v1/namespaces/wide/reserve", `{"key":"`+key+`"}`).
+			wantStatus(201).stringAt("token")
+		ts.request("POST", "/v1/namespaces/wide/commit",
+			`{"key":"`+key+`","token":"`+token+`","response":"`+strings.Repeat("w", 262142)+`"}`).wantStatus(200)
 	}
 
 	resp := ts.request("GET", "/v1/namespaces/wide/records", "").wantStatus(200)
 	first := len(resp.valueAt("records").([]any))
 	if first >= 20 || resp.stringAt("nextCursor") == "" {
-		t.Fatalf("the first page of large records has %d records and %d bytes, want fewer than 20 and a cursor", first, len(resp.raw))
+		t.Fatalf("the first page of large records has %d records and %d bytes, want fewer than 20 and a cursor",
+			first, len(resp.raw))
 	}
 	resp = ts.request("GET", "/v1/namespaces/wide/records?cursor="+resp.stringAt("nextCursor"), "").wantStatus(200)
 	if n := len(resp.valueAt("records").([]any)); first+n != 20 {
@@ -118,7 +121,8 @@ func TestFreshness(t *testing.T) {
 	if o := lastReadOptions(); o.Strong {
 		t.Error("a commit looked up a known namespace with a strong read, want a local one")
 	}
-	ts.request("POST", "/v1/namespaces/nobody/commit", `{"key":"fresh-key-0001","token":"5","response":1}`).wantStatus(404)
+	ts.request("POST", "/v1/namespaces/nobody/commit", `{"key":"fresh-key-0001","token":"5","response":1}`).
+		wantStatus(404)
 	if o := lastReadOptions(); !o.Strong {
 		t.Error("a commit looked up an unknown namespace only locally, want a strong read")
 	}
@@ -131,7 +135,8 @@ func TestListingsRunOneAtATime(t *testing.T) {
 	ts := startTestServer(t)
 	ts.srv.listingSlot <- struct{}{} // another listing is running
 	for _, path := range []string{"/v1/namespaces", "/v1/namespaces/default/records", "/v1/search?text=order"} {
-		ts.request("GET", path, "", "Onced-Timeout", "20ms").wantProblem(503, idem.CodeOverloaded).wantDetail("busy with other listings")
+		ts.request("GET", path, "", "Onced-Timeout", "20ms").
+			wantProblem(503, idem.CodeOverloaded).wantDetail("busy with other listings")
 	}
 	ts.postOp("reserve", `{"key":"order-key-0001"}`).wantStatus(201)
 	nodetest.Receive(t, ts.srv.listingSlot)
@@ -151,7 +156,8 @@ func TestPagesReserveTheirMemoryFirst(t *testing.T) {
 		got := ts.srv.responseBudget.acquireUpTo("default", taken)
 		page := ts.request("GET", "/v1/namespaces/default/records", "").wantStatus(200)
 		if n := strings.Count(page.raw, `"key":`); n != want || strings.Contains(page.raw, "nextCursor") != (want < 3) {
-			t.Errorf("with %d bytes of the budget taken, the page has %d records, want %d, and a cursor if under 3: %s", taken, n, want, page.raw)
+			t.Errorf("with %d bytes of the budget taken, the page has %d records, want %d, and a cursor if under 3: %s",
+				taken, n, want, page.raw)
 		}
 		ts.srv.responseBudget.release("default", got)
 		waitFor(t, "the page to release its memory", func() bool { return ts.srv.responseBudget.usedBytes() == 0 })

@@ -11,7 +11,8 @@ import (
 func TestHistoryOfAKeyThatAPersonSettled(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
-	token := ts.postOp("reserve", `{"key":"order-0001","holder":"gw-1","lease":"10s"}`).wantStatus(201).stringAt("token")
+	token := ts.postOp("reserve", `{"key":"order-0001","holder":"gw-1","lease":"10s"}`).
+		wantStatus(201).stringAt("token")
 	ts.node.advanceClock(time.Minute)
 	story := func() string {
 		var kinds []string

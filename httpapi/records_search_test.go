@@ -79,11 +79,13 @@ func TestSearchFindsAnyPartOfThreeTexts(t *testing.T) {
 	} {
 		ts.request("GET", "/v1/search?"+query, "").wantProblem(400, idem.CodeInvalidRequest)
 	}
-	ts.request("GET", "/v1/search?text=a&namespace=shpo", "").wantProblem(404, idem.CodeNamespaceNotFound).wantDetail("shpo")
+	ts.request("GET", "/v1/search?text=a&namespace=shpo", "").
+		wantProblem(404, idem.CodeNamespaceNotFound).wantDetail("shpo")
 
 	ts.request("DELETE", "/v1/namespaces/shop?force=true", "")
 	if found, scanned, total, _ := ts.searchAllPages("text=caller"); found != "" || scanned != 3 || total != 3 {
-		t.Errorf("search after a namespace was deleted finds %q in %d of %d records, want nothing in 3 of 3", found, scanned, total)
+		t.Errorf("search after a namespace was deleted finds %q in %d of %d records, want nothing in 3 of 3",
+			found, scanned, total)
 	}
 }
 
@@ -108,14 +110,17 @@ func TestSearchStaysWithinTheToken(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	for _, ns := range []string{"a", "b", "default"} {
-		ts.request("POST", "/v1/namespaces/"+ns+"/reserve", `{"key":"order-7001"}`, bearerHeader(root)...).wantStatus(201)
+		ts.request("POST", "/v1/namespaces/"+ns+"/reserve", `{"key":"order-7001"}`, bearerHeader(root)...).
+			wantStatus(201)
 	}
 	support := bearerHeader(ts.createAPIToken(root, "support", "read", "b"))
-	if found, scanned, total, _ := ts.searchAllPages("text=order&limit=1", support...); found != "b/order-7001" || scanned != 1 || total != 1 {
+	if found, scanned, total, _ := ts.searchAllPages("text=order&limit=1", support...); found != "b/order-7001" ||
+		scanned != 1 || total != 1 {
 		t.Errorf("a reader of b finds %q in %d of %d records, want b/order-7001 in 1 of 1", found, scanned, total)
 	}
 	for _, cursor := range []string{"a~", "default~"} {
-		if resp := ts.request("GET", "/v1/search?text=order&cursor="+cursor, "", support...).wantStatus(200); strings.Contains(resp.raw, `"a"`) || strings.Contains(resp.raw, "default") {
+		if resp := ts.request("GET", "/v1/search?text=order&cursor="+cursor, "", support...).
+			wantStatus(200); strings.Contains(resp.raw, `"a"`) || strings.Contains(resp.raw, "default") {
 			t.Errorf("the cursor %s opens another namespace: %s", cursor, resp.raw)
 		}
 	}
@@ -131,9 +136,11 @@ func TestSearchLeavesOutLargeResponses(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for key, response := range map[string]string{"order-small": "ch_81", "order-large": strings.Repeat("x", 5000)} {
-		ts.postOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`","response":"`+response+`"}`).wantStatus(200)
+		ts.postOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`","response":"`+response+`"}`).
+			wantStatus(200)
 	}
-	if resp := ts.request("GET", "/v1/search?text=order", ""); !strings.Contains(resp.raw, "ch_81") || strings.Count(resp.raw, `"responseLeftOut":true`) != 1 {
+	if resp := ts.request("GET", "/v1/search?text=order", ""); !strings.Contains(resp.raw, "ch_81") ||
+		strings.Count(resp.raw, `"responseLeftOut":true`) != 1 {
 		t.Errorf("search = %s, want the small response shown and the large one left out", resp.raw)
 	}
 }

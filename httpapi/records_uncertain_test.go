@@ -20,11 +20,14 @@ func TestUncertainKeysAreGroupedByPatternAndSearched(t *testing.T) {
 	}
 	ts.node.advanceClock(time.Minute)
 	list := func(query string, headers ...string) idem.UncertainList {
-		return decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain?"+query, "", headers...).wantStatus(200))
+		return decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain?"+query, "", headers...).
+			wantStatus(200))
 	}
 	all := list("")
-	if len(all.Groups) != 3 || len(all.Patterns) != 2 || all.Patterns[0].Pattern != "POST /orders/*/pay" || all.Patterns[0].Count != 2 {
-		t.Errorf("groups = %+v, patterns = %+v, want 3 and 2, the first POST /orders/*/pay with 2 keys", all.Groups, all.Patterns)
+	if len(all.Groups) != 3 || len(all.Patterns) != 2 || all.Patterns[0].Pattern != "POST /orders/*/pay" ||
+		all.Patterns[0].Count != 2 {
+		t.Errorf("groups = %+v, patterns = %+v, want 3 and 2, the first POST /orders/*/pay with 2 keys",
+			all.Groups, all.Patterns)
 	}
 	for query, want := range map[string]int{
 		"pattern=" + url.QueryEscape("POST /orders/*/pay"):   2,
@@ -41,10 +44,13 @@ func TestUncertainKeysAreGroupedByPatternAndSearched(t *testing.T) {
 func TestAReaderCannotGuessASentKey(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
-	ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"digest-0001","sentKey":"ann@example.com","lease":"1s"}`, bearerHeader(root)...).wantStatus(201)
+	ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"digest-0001","sentKey":"ann@example.com","lease":"1s"}`,
+		bearerHeader(root)...).wantStatus(201)
 	ts.node.advanceClock(time.Minute)
 	for role, want := range map[string]int{"read": 0, "write": 0, "operator": 1} {
-		got := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain?search=ann%40example.com", "", bearerHeader(ts.createAPIToken(root, role, role, "a"))...).wantStatus(200))
+		got := decodeResponseAs[idem.UncertainList](t,
+			ts.request("GET", "/v1/uncertain?search=ann%40example.com", "",
+				bearerHeader(ts.createAPIToken(root, role, role, "a"))...).wantStatus(200))
 		if len(got.Records) != want || got.Grouped != int64(want) {
 			t.Errorf("search for a sent key with the role %s = %+v, want %d records", role, got, want)
 		}
@@ -54,7 +60,8 @@ func TestAReaderCannotGuessASentKey(t *testing.T) {
 func TestUncertainSaysWhetherTheLeaseRuns(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
-	claim := decodeResponseAs[idem.Answer](t, ts.postOp("reserve", `{"key":"order-0001","lease":"10s"}`).wantStatus(201))
+	claim := decodeResponseAs[idem.Answer](t, ts.postOp("reserve", `{"key":"order-0001","lease":"10s"}`).
+		wantStatus(201))
 	ts.postOp("doubt", `{"key":"order-0001","token":"`+claim.Token+`","reason":"502"}`).wantStatus(200)
 	for _, want := range []bool{true, false} {
 		if got := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain", "").wantStatus(200)); got.Records[0].LeaseRuns != want {
@@ -75,10 +82,12 @@ func TestUncertainIsOfAllNamespacesOldestFirst(t *testing.T) {
 			ts.node.advanceClock(time.Second)
 		}
 		ts.request("POST", "/v1/namespaces/"+ns+"/reserve",
-			fmt.Sprintf(`{"key":"order-000%d","operation":"op-%s","holder":"gw-%d","lease":"%ds"}`, i, ns, i, 10+i)).wantStatus(201)
+			fmt.Sprintf(`{"key":"order-000%d","operation":"op-%s","holder":"gw-%d","lease":"%ds"}`, i, ns, i, 10+i)).
+			wantStatus(201)
 	}
 	ts.postOp("reserve", `{"key":"held-long","lease":"1m"}`).wantStatus(201)
-	if got := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain", "").wantStatus(200)); got.Total != 0 || len(got.Records) != 0 || got.Oldest != "" {
+	if got := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain", "").
+		wantStatus(200)); got.Total != 0 || len(got.Records) != 0 || got.Oldest != "" {
 		t.Fatalf("uncertain keys before any lease ended = %+v, want none", got)
 	}
 
@@ -101,7 +110,8 @@ func TestUncertainIsOfAllNamespacesOldestFirst(t *testing.T) {
 	// The same in pages.
 	var paged []string
 	for cursor, query := "-", ""; cursor != ""; {
-		page := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain?limit=1"+query, "").wantStatus(200))
+		page := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain?limit=1"+query, "").
+			wantStatus(200))
 		for _, r := range page.Records {
 			paged = append(paged, r.Namespace+"/"+r.Key)
 		}
@@ -137,14 +147,16 @@ func TestUncertainMergesManyNamespaces(t *testing.T) {
 	}
 	for i := range each {
 		for _, ns := range []string{"a1", "b1", "c1"} {
-			ts.request("POST", "/v1/namespaces/"+ns+"/reserve", fmt.Sprintf(`{"key":"order-%04d","lease":"%ds"}`, i, 1+(i*7)%60)).wantStatus(201)
+			ts.request("POST", "/v1/namespaces/"+ns+"/reserve",
+				fmt.Sprintf(`{"key":"order-%04d","lease":"%ds"}`, i, 1+(i*7)%60)).wantStatus(201)
 		}
 	}
 	ts.node.advanceClock(2 * time.Minute)
 
 	seen, last := map[string]bool{}, ""
 	for query := ""; ; {
-		page := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain?limit=100"+query, "").wantStatus(200))
+		page := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain?limit=100"+query, "").
+			wantStatus(200))
 		for _, r := range page.Records {
 			if seen[r.Namespace+r.Key] || r.UncertainSince < last {
 				t.Fatalf("the uncertain key %s/%s is listed twice, or after a newer one", r.Namespace, r.Key)
@@ -176,6 +188,7 @@ func TestUncertainCountsWithoutReading(t *testing.T) {
 	before := ts.node.state.scans.Load()
 	got := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain?limit=1", "").wantStatus(200))
 	if n := ts.node.state.scans.Load() - before; got.Total != many || got.Oldest == "" || n != 0 {
-		t.Errorf("%d uncertain keys, the oldest since %q, with %d scans that block Apply, want %d, a time and 0", got.Total, got.Oldest, n, many)
+		t.Errorf("%d uncertain keys, the oldest since %q, with %d scans that block Apply, want %d, a time and 0",
+			got.Total, got.Oldest, n, many)
 	}
 }

@@ -132,7 +132,8 @@ func FuzzPlainBody(f *testing.F) {
 				fast.members, fast.plain = members, true
 				got, want := decodeToString(s, op, &fast), decodeToString(s, op, &slow)
 				if got != want {
-					t.Fatalf("%s of %q (in a batch: %v), read member by member =\n%s\nwant as by the strict decoder\n%s", op, data, batch, got, want)
+					t.Fatalf("%s of %q (in a batch: %v), read member by member =\n%s\nwant as by the strict decoder\n%s",
+						op, data, batch, got, want)
 				}
 			}
 		}
@@ -318,7 +319,8 @@ func TestMediaTypesAndSizes(t *testing.T) {
 			{"Content-Type", "application/json"}, // a second Content-Type
 			{"Content-Encoding", "gzip"},
 		} {
-			ts.postOp("reserve", body, headers...).wantProblem(415, idem.CodeUnsupportedMediaType).wantDetail("Content-Type")
+			ts.postOp("reserve", body, headers...).
+				wantProblem(415, idem.CodeUnsupportedMediaType).wantDetail("Content-Type")
 		}
 
 		bodyOfSize := func(n int) string { return `{"key":"media-key-0002"` + strings.Repeat(" ", n-24) + `}` }
@@ -330,7 +332,8 @@ func TestMediaTypesAndSizes(t *testing.T) {
 		}
 
 		// The same without a Content-Length.
-		res := ts.sendRawRequest("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n" +
+		res := ts.sendRawRequest("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\n" +
+			"Content-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n" +
 			fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", MaxBodyBytes+1, bodyOfSize(MaxBodyBytes+1)))
 		if res.StatusCode != 413 {
 			t.Errorf("chunked body over the limit: status = %d, want 413", res.StatusCode)

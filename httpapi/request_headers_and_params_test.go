@@ -12,14 +12,16 @@ import (
 func TestKeyHeader(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	token := ts.postOp("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", "header-key-0001").wantStatus(201).stringAt("token")
+	token := ts.postOp("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", "header-key-0001").
+		wantStatus(201).stringAt("token")
 	for _, h := range []string{`"header-key-0001"`, "header-key-0001"} {
 		resp := ts.postOp("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", h).wantStatus(201)
 		if resp.stringAt("token") != token || resp.header.Get("Idempotency-Key") != "header-key-0001" {
 			t.Errorf("reserve with Idempotency-Key %s = %s, want the claim of header-key-0001 resumed", h, resp.raw)
 		}
 	}
-	ts.postOp("reserve", `{"key":"header-key-0001","attemptId":"`+attemptA+`"}`, "Idempotency-Key", `"header-key-0001"`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"header-key-0001","attemptId":"`+attemptA+`"}`, "Idempotency-Key",
+		`"header-key-0001"`).wantStatus(201)
 
 	ts.assertStateUnchanged(func() {
 		for _, lines := range [][]string{
@@ -34,8 +36,10 @@ func TestKeyHeader(t *testing.T) {
 			// A key in the body does not make up for a bad header.
 			ts.postOp("reserve", `{"key":"first-key-0001"}`, lines...).wantProblem(400, idem.CodeKeyInvalid)
 		}
-		ts.postOp("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "other-key-0001").wantProblem(400, idem.CodeKeyInvalid).wantDetail("differ")
-		ts.postOp("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`).wantProblem(400, idem.CodeKeyInvalid).wantDetail("differ")
+		ts.postOp("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "other-key-0001").
+			wantProblem(400, idem.CodeKeyInvalid).wantDetail("differ")
+		ts.postOp("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`).
+			wantProblem(400, idem.CodeKeyInvalid).wantDetail("differ")
 		ts.postOp("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "").wantProblem(400, idem.CodeKeyMissing)
 	})
 
@@ -94,28 +98,33 @@ func TestQueries(t *testing.T) {
 		})
 	}
 
-	ts.request("GET", records+"?"+url.Values{"prefix": {"query-"}, "limit": {"1000"}, "status": {"pending"}}.Encode(), "").wantStatus(200)
+	ts.request("GET", records+"?"+url.Values{"prefix": {"query-"}, "limit": {"1000"}, "status": {"pending"}}.Encode(),
+		"").wantStatus(200)
 	ts.request("GET", "/healthz?probe=kubelet", "").wantStatus(200)
 
 	for _, h := range [][]string{
 		{"Onced-Timeout", "soon"}, {"Onced-Timeout", "0s"}, {"Onced-Timeout", ""}, {"Onced-Timeout", "1s", "Onced-Timeout", "1s"},
 	} {
 		ts.assertStateUnchanged(func() {
-			ts.postOp("reserve", `{"key":"query-key-0009"}`, h...).wantProblem(400, idem.CodeInvalidRequest).wantDetail("Onced-Timeout")
+			ts.postOp("reserve", `{"key":"query-key-0009"}`, h...).
+				wantProblem(400, idem.CodeInvalidRequest).wantDetail("Onced-Timeout")
 		})
 	}
 
 	for _, tag := range []string{`1`, `W/"1"`, `*`, `"1", "2"`, `"x"`, `"0"`, `"01"`, `""`, `"+1"`} {
-		ts.postOp("commit", `{"key":"query-key-0001","token":"1"}`, "If-Match", tag).wantProblem(400, idem.CodeInvalidRequest).wantDetail("If-Match")
+		ts.postOp("commit", `{"key":"query-key-0001","token":"1"}`, "If-Match", tag).
+			wantProblem(400, idem.CodeInvalidRequest).wantDetail("If-Match")
 	}
-	ts.postOp("reserve", `{"key":"query-key-0009"}`, "If-Match", `"1"`).wantProblem(400, idem.CodeInvalidRequest).wantDetail("If-Match")
+	ts.postOp("reserve", `{"key":"query-key-0009"}`, "If-Match", `"1"`).
+		wantProblem(400, idem.CodeInvalidRequest).wantDetail("If-Match")
 }
 
 // A call that is decided after its caller's deadline changes nothing.
 func TestDeadlineHeader(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	ts.postOp("reserve", `{"key":"late-key-0001"}`, "Onced-Deadline", "soon").wantProblem(400, idem.CodeInvalidRequest).wantDetail("Onced-Deadline")
+	ts.postOp("reserve", `{"key":"late-key-0001"}`, "Onced-Deadline", "soon").
+		wantProblem(400, idem.CodeInvalidRequest).wantDetail("Onced-Deadline")
 	for _, op := range []string{"reserve", "cancel"} {
 		body := `{"key":"late-key-0001"}`
 		if op == "cancel" {
@@ -148,8 +157,10 @@ func TestIfMatch(t *testing.T) {
 			resp := ts.postOp(op, body+`}`, "If-Match", `"7"`).wantProblem(412, idem.CodeStaleVersion).wantDetail("7")
 			resp.wantDetail("1")
 			ts.postOp(op, body+`,"expectedVersion":7}`).wantProblem(412, idem.CodeStaleVersion).wantDetail("7")
-			ts.postOp(op, body+`,"expectedVersion":1}`, "If-Match", `"7"`).wantProblem(400, idem.CodeInvalidRequest).wantDetail("differ")
-			ts.postOp(op, body+`,"expectedVersion":7}`, "If-Match", `"1"`).wantProblem(400, idem.CodeInvalidRequest).wantDetail("differ")
+			ts.postOp(op, body+`,"expectedVersion":1}`, "If-Match", `"7"`).
+				wantProblem(400, idem.CodeInvalidRequest).wantDetail("differ")
+			ts.postOp(op, body+`,"expectedVersion":7}`, "If-Match", `"1"`).
+				wantProblem(400, idem.CodeInvalidRequest).wantDetail("differ")
 		})
 
 		ts.postOp(op, body+`,"expectedVersion":1}`, "If-Match", `"1"`).wantStatus(200)

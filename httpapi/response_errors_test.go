@@ -23,8 +23,10 @@ func TestErrorTable(t *testing.T) {
 	ts.postOp("release", `{"key":"released-key-0001","token":"`+released+`"}`).wantStatus(200)
 	ts.postOp("cancel", `{"key":"cancelled-key-0001","reason":"test"}`).wantStatus(200)
 	ts.putNamespace("gate", `{"preset":"gateway"}`)
-	gate := ts.request("POST", "/v1/namespaces/gate/reserve", `{"key":"gate-key-0001","attemptId":"`+attemptA+`"}`).wantStatus(201)
-	ts.request("POST", "/v1/namespaces/gate/commit", `{"key":"gate-key-0001","token":"`+gate.stringAt("token")+`"}`).wantStatus(200)
+	gate := ts.request("POST", "/v1/namespaces/gate/reserve", `{"key":"gate-key-0001","attemptId":"`+attemptA+`"}`).
+		wantStatus(201)
+	ts.request("POST", "/v1/namespaces/gate/commit", `{"key":"gate-key-0001","token":"`+gate.stringAt("token")+`"}`).
+		wantStatus(200)
 	ts.putNamespace("full", `{"maxRecords":1}`)
 	ts.request("POST", "/v1/namespaces/full/reserve", `{"key":"full-key-0001"}`).wantStatus(201)
 	ts.putNamespace("gone", `{}`)
@@ -95,18 +97,24 @@ func TestUnavailable(t *testing.T) {
 	token := ts.reserveKey("held-key-0001", attemptA)
 	for _, applied := range []idem.Applied{idem.AppliedNo, idem.AppliedUnknown} {
 		ts.node.withLock(func() {
-			ts.node.err = &idem.Error{Code: idem.CodeUnavailable, Applied: applied, RetryAfter: 1199*time.Millisecond + time.Microsecond}
+			ts.node.err = &idem.Error{
+				Code: idem.CodeUnavailable, Applied: applied,
+				RetryAfter: 1199*time.Millisecond + time.Microsecond,
+			}
 		})
 		resp := ts.postOp("reserve", `{"key":"some-key-0001","operation":"op"}`).wantProblem(503, idem.CodeUnavailable)
-		if resp.stringAt("applied") != string(applied) || resp.header.Get("Retry-After") != "2" || resp.valueAt("retryAfterMs") != 1200.0 {
-			t.Errorf("503 = %s with Retry-After %s, want applied %q, retryAfterMs 1200 and Retry-After 2", resp.raw, resp.header.Get("Retry-After"), applied)
+		if resp.stringAt("applied") != string(applied) || resp.header.Get("Retry-After") != "2" ||
+			resp.valueAt("retryAfterMs") != 1200.0 {
+			t.Errorf("503 = %s with Retry-After %s, want applied %q, retryAfterMs 1200 and Retry-After 2",
+				resp.raw, resp.header.Get("Retry-After"), applied)
 		}
 		// The generated attemptId is in the response even now.
 		if made := resp.stringAt("attemptId"); !strings.HasPrefix(made, "made-here-") {
 			t.Errorf("the 503 lacks the generated attemptId: %s", resp.raw)
 		}
 
-		resp = ts.postOp("reserve", `{"key":"some-key-0001","attemptId":"`+attemptB+`"}`).wantProblem(503, idem.CodeUnavailable)
+		resp = ts.postOp("reserve", `{"key":"some-key-0001","attemptId":"`+attemptB+`"}`).
+			wantProblem(503, idem.CodeUnavailable)
 		if resp.valueAt("attemptId") != nil {
 			t.Errorf("the 503 repeats the caller's own attemptId: %s", resp.raw)
 		}
@@ -173,7 +181,8 @@ func TestInternal(t *testing.T) {
 			ts := startTestServer(t)
 			ts.node.withLock(func() { setUp(ts.node) })
 
-			resp := ts.postOp("reserve", `{"key":"some-key-0001"}`, "X-Correlation-ID", "corr-77").wantProblem(500, idem.CodeInternal)
+			resp := ts.postOp("reserve", `{"key":"some-key-0001"}`, "X-Correlation-ID", "corr-77").
+				wantProblem(500, idem.CodeInternal)
 			if strings.Contains(resp.raw, "secret") || strings.Contains(resp.raw, ".go") {
 				t.Errorf("the 500 reveals internals: %s", resp.raw)
 			}
@@ -214,26 +223,31 @@ func TestDetailsThatAreProtocol(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.postOp("reserve", `{"key":"order-0001","operation":"a","request":1}`).wantStatus(201)
-	if d := ts.postOp("reserve", `{"key":"order-0001","operation":"b","request":1}`).wantProblem(422, idem.CodeKeyConflict).stringAt("detail"); !strings.HasSuffix(d, "used with another operation") {
+	if d := ts.postOp("reserve", `{"key":"order-0001","operation":"b","request":1}`).
+		wantProblem(422, idem.CodeKeyConflict).stringAt("detail"); !strings.HasSuffix(d, "used with another operation") {
 		t.Errorf("detail of a conflict by operation = %q, want it to end in \"used with another operation\"", d)
 	}
-	if d := ts.postOp("reserve", `{"key":"order-0001","operation":"a","request":2}`).wantProblem(422, idem.CodeKeyConflict).stringAt("detail"); strings.Contains(d, "operation") {
+	if d := ts.postOp("reserve", `{"key":"order-0001","operation":"a","request":2}`).
+		wantProblem(422, idem.CodeKeyConflict).stringAt("detail"); strings.Contains(d, "operation") {
 		t.Errorf("another request must not read as another operation: %q", d)
 	}
 	// Clients learn from these two that a node is older than they are.
-	ts.postOp("reserve", `{"key":"order-0002","later":1}`).wantProblem(400, idem.CodeInvalidRequest).wantDetail("later is not a member")
+	ts.postOp("reserve", `{"key":"order-0002","later":1}`).
+		wantProblem(400, idem.CodeInvalidRequest).wantDetail("later is not a member")
 	if d := ts.postOp("batch?later=1", `{}`).wantProblem(400, idem.CodeInvalidRequest).stringAt("detail"); d != `query: unknown parameter "later"` {
 		t.Errorf("detail for an unknown parameter = %q, want exactly: query: unknown parameter \"later\"", d)
 	}
 
 	claim := func(who string) *testResponse {
-		return ts.postOp("reserve", `{"key":"order-0003","lease":"1s","redriveFor":"1h","credentialHash":"`+strings.Repeat(who, 64)+`"}`)
+		return ts.postOp("reserve",
+			`{"key":"order-0003","lease":"1s","redriveFor":"1h","credentialHash":"`+strings.Repeat(who, 64)+`"}`)
 	}
 	claim("a").wantStatus(201)
 	ts.node.advanceClock(time.Minute)
 	claim("b").wantProblem(409, idem.CodeUncertain).wantDetail("credentials")
 	token := claim("a").wantStatus(201).stringAt("token")
-	ts.postOp("fail", `{"key":"order-0003","token":"`+token+`","errorCode":"declined"}`).wantProblem(409, idem.CodeUncertain).wantDetail("allAttempts")
+	ts.postOp("fail", `{"key":"order-0003","token":"`+token+`","errorCode":"declined"}`).
+		wantProblem(409, idem.CodeUncertain).wantDetail("allAttempts")
 }
 
 // The members of a record that a problem shows.
@@ -273,8 +287,9 @@ func TestProblemRecord(t *testing.T) {
 	// After the ttl the response is no longer shown, whether or not a sweep has run.
 	ts.node.advanceClock(24 * time.Hour)
 	for name, resp := range map[string]*testResponse{
-		"record":          ts.request("GET", "/v1/namespaces/default/records/shown-key-0001", "").wantStatus(200),
-		"repeated fail":   ts.postOp("fail", `{`+holder+`,"errorCode":"declined","response":{"why":"no funds"}}`).wantStatus(200),
+		"record": ts.request("GET", "/v1/namespaces/default/records/shown-key-0001", "").wantStatus(200),
+		"repeated fail": ts.postOp("fail", `{`+holder+`,"errorCode":"declined","response":{"why":"no funds"}}`).
+			wantStatus(200),
 		"already settled": ts.postOp("commit", `{`+holder+`}`).wantProblem(409, idem.CodeAlreadySettled),
 	} {
 		if strings.Contains(resp.raw, "no funds") || !strings.Contains(resp.raw, `"expired"`) {
@@ -291,7 +306,8 @@ func TestSafeNewKeyIsProved(t *testing.T) {
 	// Created 25 h ahead of log time: refused today, granted tomorrow.
 	ms := time.Date(2026, 11, 30, 10, 0, 0, 0, time.UTC).Add(25 * time.Hour).UnixMilli()
 	ahead := fmt.Sprintf("%08x-%04x-7000-8000-000000000001", ms>>16, ms&0xffff)
-	resp := ts.postOp("reserve", `{"key":"`+ahead+`"}`).wantProblem(400, idem.CodeKeyInvalid).wantDetail("creation time is ahead")
+	resp := ts.postOp("reserve", `{"key":"`+ahead+`"}`).
+		wantProblem(400, idem.CodeKeyInvalid).wantDetail("creation time is ahead")
 	if resp.valueAt("safeNewKey") != false {
 		t.Errorf("reserve of a key that can be granted tomorrow = %s, want safeNewKey false", resp.raw)
 	}
@@ -301,7 +317,8 @@ func TestSafeNewKeyIsProved(t *testing.T) {
 	ts.postOp("cancel", `{"key":"given-back-0001","reason":"r"}`).wantStatus(200)
 	resp = ts.postOp("reserve", `{"key":"given-back-0001"}`).wantProblem(409, idem.CodeCancelled)
 	if resp.valueAt("safeNewKey") != false || strings.Contains(resp.stringAt("detail"), "before it could start") {
-		t.Errorf("reserve of a key cancelled after a claim = %s, want safeNewKey false and no promise that it never ran", resp.raw)
+		t.Errorf("reserve of a key cancelled after a claim = %s, want safeNewKey false and no promise that it never ran",
+			resp.raw)
 	}
 	// Cancelled before any claim: certainly never executed.
 	ts.postOp("cancel", `{"key":"never-claimed-1","reason":"r"}`).wantStatus(200)

@@ -24,9 +24,11 @@ func TestHeaders(t *testing.T) {
 		}
 	}
 
-	resp := ts.postOp("reserve", `{"key":"head-key-0001","attemptId":"`+attemptA+`"}`, "X-Correlation-ID", "corr-1", "Idempotency-Key", `"head-key-0001"`).wantStatus(201)
+	resp := ts.postOp("reserve", `{"key":"head-key-0001","attemptId":"`+attemptA+`"}`, "X-Correlation-ID", "corr-1",
+		"Idempotency-Key", `"head-key-0001"`).wantStatus(201)
 	token := resp.stringAt("token")
-	wantHeaders("reserve", resp, "Idempotency-Key", "head-key-0001", "Idempotent-Replayed", "false", "Idempotency-Expires", "",
+	wantHeaders("reserve", resp, "Idempotency-Key", "head-key-0001", "Idempotent-Replayed", "false",
+		"Idempotency-Expires", "",
 		"X-Correlation-ID", "corr-1", "Onced-Time", "2026-11-30T10:00:00.000Z", "Onced-Index", "1", "Onced-Node", "n1", "Onced-Leader", "n1",
 		"Cache-Control", "no-store", "Retry-After", "", "Content-Type", "application/json")
 	if resp.stringAt("record", "correlationId") != "corr-1" {
@@ -44,7 +46,8 @@ func TestHeaders(t *testing.T) {
 	ts.postOp("reserve", `{"key":"head-key-short","attemptId":"`+attemptA+`","lease":"1200ms"}`).wantStatus(201)
 	resp = ts.postOp("reserve", `{"key":"head-key-short"}`).wantProblem(409, idem.CodeInFlight)
 	if resp.valueAt("retryAfterMs") != 50.0 || resp.header.Get("Retry-After") != "1" {
-		t.Errorf("duplicate of a new claim: retryAfterMs = %v, Retry-After = %q, want 50 and 1", resp.valueAt("retryAfterMs"), resp.header.Get("Retry-After"))
+		t.Errorf("duplicate of a new claim: retryAfterMs = %v, Retry-After = %q, want 50 and 1",
+			resp.valueAt("retryAfterMs"), resp.header.Get("Retry-After"))
 	}
 
 	resp = ts.postOp("extend", `{"key":"head-key-0001","token":"`+token+`","lease":"1h30m"}`).wantStatus(200)
@@ -54,20 +57,27 @@ func TestHeaders(t *testing.T) {
 	}
 
 	commit := `{"key":"head-key-0001","token":"` + token + `"}`
-	wantHeaders("commit", ts.postOp("commit", commit).wantStatus(200), "Idempotent-Replayed", "false", "Idempotency-Expires", "2026-12-01T10:00:01.500Z")
-	wantHeaders("commit again", ts.postOp("commit", commit).wantStatus(200), "Idempotent-Replayed", "true", "Idempotency-Expires", "2026-12-01T10:00:01.500Z")
-	wantHeaders("replay", ts.postOp("reserve", `{"key":"head-key-0001"}`).wantStatus(200), "Idempotent-Replayed", "true", "Idempotency-Expires", "2026-12-01T10:00:01.500Z")
+	wantHeaders("commit", ts.postOp("commit", commit).
+		wantStatus(200), "Idempotent-Replayed", "false", "Idempotency-Expires", "2026-12-01T10:00:01.500Z")
+	wantHeaders("commit again", ts.postOp("commit", commit).
+		wantStatus(200), "Idempotent-Replayed", "true", "Idempotency-Expires", "2026-12-01T10:00:01.500Z")
+	wantHeaders("replay", ts.postOp("reserve", `{"key":"head-key-0001"}`).
+		wantStatus(200), "Idempotent-Replayed", "true", "Idempotency-Expires", "2026-12-01T10:00:01.500Z")
 
 	resp = ts.request("GET", "/v1/namespaces/default/records/head-key-0001", "").wantStatus(200)
-	wantHeaders("record", resp, "ETag", `"3"`, "Idempotency-Expires", "2026-12-01T10:00:01.500Z", "Idempotency-Key", "head-key-0001")
+	wantHeaders("record", resp, "ETag", `"3"`, "Idempotency-Expires", "2026-12-01T10:00:01.500Z", "Idempotency-Key",
+		"head-key-0001")
 	head := ts.request("HEAD", "/v1/namespaces/default/records/head-key-0001", "").wantStatus(200)
-	if head.raw != "" || head.header.Get("ETag") != `"3"` || head.header.Get("Content-Length") != fmt.Sprint(len(resp.raw)) {
-		t.Errorf("HEAD of a record = %q %v, want no body, and the ETag and Content-Length of GET", head.raw, head.header)
+	if head.raw != "" || head.header.Get("ETag") != `"3"` ||
+		head.header.Get("Content-Length") != fmt.Sprint(len(resp.raw)) {
+		t.Errorf("HEAD of a record = %q %v, want no body, and the ETag and Content-Length of GET",
+			head.raw, head.header)
 	}
 
 	// The correlation id is that of the body, else that of the header, else a generated
 	// one.
-	resp = ts.postOp("reserve", `{"key":"head-key-0002","correlationId":"from-body"}`, "X-Correlation-ID", "from-header").wantStatus(201)
+	resp = ts.postOp("reserve", `{"key":"head-key-0002","correlationId":"from-body"}`, "X-Correlation-ID",
+		"from-header").wantStatus(201)
 	wantHeaders("correlationId in the body", resp, "X-Correlation-ID", "from-body")
 	for _, bad := range []string{"", strings.Repeat("c", 129), "gr\u00fcn"} {
 		resp = ts.request("GET", "/healthz", "", "X-Correlation-ID", bad)

@@ -250,7 +250,8 @@ func assertSameJSONAsLibrary(t *rapid.T, w jsonWritable, oracle any) {
 	w.writeJSON(&e)
 	want, err := json.Marshal(oracle, responseJSONOptions)
 	if (err == nil) != (e.err == nil) {
-		t.Fatalf("error of writeJSON = %v, of the JSON library = %v, want both or neither to fail\n%s\n%s", e.err, err, e.b, want)
+		t.Fatalf("error of writeJSON = %v, of the JSON library = %v, want both or neither to fail\n%s\n%s",
+			e.err, err, e.b, want)
 	}
 	if err == nil && string(e.b) != string(want) {
 		t.Fatalf("writeJSON =\n%s\nwant what the JSON library writes:\n%s", e.b, want)

@@ -53,7 +53,8 @@ func TestRouteCache_AgreesWithTheRouter(t *testing.T) {
 		var m mux.RouteMatch
 		r := &http.Request{Method: "GET", URL: &url.URL{Path: path}}
 		if !ts.srv.router.Match(r, &m) || m.Handler != http.Handler(to.route) || m.Vars["ns"] != to.namespace {
-			t.Errorf("cached route of %s = %v, %q, want the router's %v, %q", path, to.route.path, to.namespace, m.Handler, m.Vars)
+			t.Errorf("cached route of %s = %v, %q, want the router's %v, %q",
+				path, to.route.path, to.namespace, m.Handler, m.Vars)
 		}
 	}
 	if len(known) != len(want) {
@@ -83,7 +84,8 @@ func TestB62_B63_Paths(t *testing.T) {
 			t.Errorf("%s %s: Location = %q, want no redirect", method, path, res.Header.Get("Location"))
 		}
 		if ct := res.Header.Get("Content-Type"); res.StatusCode >= 400 && ct != "application/problem+json" {
-			t.Errorf("%s %s: status %d has Content-Type %q, want application/problem+json", method, path, res.StatusCode, ct)
+			t.Errorf("%s %s: status %d has Content-Type %q, want application/problem+json",
+				method, path, res.StatusCode, ct)
 		}
 		return res.StatusCode, string(raw)
 	}

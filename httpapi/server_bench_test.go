@@ -68,7 +68,10 @@ func BenchmarkServe(b *testing.B) {
 		status         int
 		result         fsm.Result
 	}{
-		{"reserve", "reserve", benchReserveBody, 201, fsm.Result{Outcome: fsm.OutcomeReserved, Record: pending, Changed: true, LeaseRemaining: 30 * time.Second}},
+		{
+			"reserve", "reserve", benchReserveBody, 201,
+			fsm.Result{Outcome: fsm.OutcomeReserved, Record: pending, Changed: true, LeaseRemaining: 30 * time.Second},
+		},
 		{"replay", "reserve", benchReserveBody, 200, fsm.Result{Outcome: fsm.OutcomeReplayed, Record: &done}},
 		{"inflight", "reserve", benchReserveBody, 409, fsm.Result{Code: idem.CodeInFlight, Record: pending, RetryAfter: 30 * time.Second}},
 		{"commit", "commit", benchCommitBody, 200, fsm.Result{Outcome: fsm.OutcomeCommitted, Record: &done, Changed: true}},

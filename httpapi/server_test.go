@@ -28,7 +28,8 @@ func TestHeaderLimit(t *testing.T) {
 func TestHTTPServerLimits(t *testing.T) {
 	t.Parallel()
 	s := NewHTTPServer(New(Options{Node: newFakeNode(), RequestTimeout: time.Minute}))
-	if s.ReadHeaderTimeout != 5*time.Second || s.IdleTimeout != time.Minute || s.WriteTimeout <= 2*time.Minute || s.ReadTimeout != 0 {
+	if s.ReadHeaderTimeout != 5*time.Second || s.IdleTimeout != time.Minute || s.WriteTimeout <= 2*time.Minute ||
+		s.ReadTimeout != 0 {
 		t.Errorf("server = %+v, want timeouts of 5s for headers, 1m when idle, over 2m to write, and none to read", s)
 	}
 	if s = NewHTTPServer(http.NotFoundHandler()); s.WriteTimeout <= MaxWait+DefaultRequestTimeout {

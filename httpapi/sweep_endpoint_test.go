@@ -35,13 +35,16 @@ func TestSweepAndAudit(t *testing.T) {
 	}
 
 	for _, key := range []string{"audit-key-0001", "audit-key-0002", "audit-key-0003"} {
-		ts.postOp("cancel", `{"key":"`+key+`","reason":"because \"so\""}`, "X-Correlation-ID", "corr-"+key).wantStatus(200)
+		ts.postOp("cancel", `{"key":"`+key+`","reason":"because \"so\""}`, "X-Correlation-ID", "corr-"+key).
+			wantStatus(200)
 	}
 	resp = ts.request("GET", "/v1/audit?limit=2", "").wantStatus(200)
 	entries := resp.valueAt("entries").([]any)
 	first := entries[0].(map[string]any)
-	if len(entries) != 2 || first["action"] != "cancel" || first["key"] != "audit-key-0001" || first["reason"] != `because "so"` || first["correlationId"] != "corr-audit-key-0001" {
-		t.Errorf("first audit page = %s, want 2 entries, the first cancel with its reason and request id first", resp.raw)
+	if len(entries) != 2 || first["action"] != "cancel" || first["key"] != "audit-key-0001" ||
+		first["reason"] != `because "so"` || first["correlationId"] != "corr-audit-key-0001" {
+		t.Errorf("first audit page = %s, want 2 entries, the first cancel with its reason and request id first",
+			resp.raw)
 	}
 
 	resp = ts.request("GET", "/v1/audit?limit=2&cursor="+resp.stringAt("nextCursor"), "").wantStatus(200)

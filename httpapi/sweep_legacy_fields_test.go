@@ -19,7 +19,8 @@ func TestLegacyFieldsOfASweep(t *testing.T) {
 		ts.request("POST", "/v1/namespaces/jobs/reserve", `{"key":"`+key+`"}`).wantStatus(201)
 	}
 	for _, remaining := range []float64{4, 2, 0} {
-		if resp := ts.request("POST", "/v1/sweep", `{"limit":2}`).wantStatus(200); resp.valueAt("dropped") != 2.0 || resp.valueAt("tombstoned") != 0.0 || resp.valueAt("remaining") != remaining {
+		if resp := ts.request("POST", "/v1/sweep", `{"limit":2}`).wantStatus(200); resp.valueAt("dropped") != 2.0 ||
+			resp.valueAt("tombstoned") != 0.0 || resp.valueAt("remaining") != remaining {
 			t.Errorf("sweep = %s, want 2 dropped, 0 tombstoned and %v remaining", resp.raw, remaining)
 		}
 	}

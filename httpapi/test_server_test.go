@@ -133,7 +133,7 @@ func startServerOnListener(t testing.TB, l net.Listener, dial dialFunc, options 
 	ts.url = "http://" + ts.addr
 	ts.client = &http.Client{Transport: openAPIContract(t).Transport(transport, t.Errorf)}
 	ts.client.CheckRedirect = func(*http.Request, []*http.Request) error {
-		t.Error("the server answered with a redirect")
+		t.Error("the server responded with a redirect")
 		return http.ErrUseLastResponse
 	}
 	return ts
@@ -271,28 +271,37 @@ func (resp *testResponse) wantStatus(status int) *testResponse {
 func (resp *testResponse) wantProblem(status int, code idem.Code) *testResponse {
 	resp.t.Helper()
 	if resp.status != status || resp.stringAt("code") != string(code) {
-		resp.t.Fatalf("%s: got %d %s, want %d %s: %s", resp.request, resp.status, resp.stringAt("code"), status, code, resp.raw)
+		resp.t.Fatalf("%s: got %d %s, want %d %s: %s",
+			resp.request, resp.status, resp.stringAt("code"), status, code, resp.raw)
 	}
 	if ct := resp.header.Get("Content-Type"); ct != "application/problem+json" {
 		resp.t.Errorf("%s: Content-Type = %q, want application/problem+json", resp.request, ct)
 	}
-	if resp.stringAt("type") != ProblemTypeBase+string(code) || resp.stringAt("title") == "" || resp.stringAt("detail") == "" || resp.valueAt("status") != float64(status) {
-		resp.t.Errorf("%s: problem = %s, want its code's type, a title, a detail and status %d", resp.request, resp.raw, status)
+	if resp.stringAt("type") != ProblemTypeBase+string(code) || resp.stringAt("title") == "" ||
+		resp.stringAt("detail") == "" || resp.valueAt("status") != float64(status) {
+		resp.t.Errorf("%s: problem = %s, want its code's type, a title, a detail and status %d",
+			resp.request, resp.raw, status)
 	}
+
 	// It is safe to take a new key only if this one never had a claim and can never get
 	// one.
-	safe := code.SafeNewKey() && (resp.valueAt("record") == nil || resp.valueAt("record", "attempt") == 0.0) && !strings.Contains(resp.stringAt("detail"), "creation time is ahead")
+	safe := code.SafeNewKey() && (resp.valueAt("record") == nil || resp.valueAt("record", "attempt") == 0.0) &&
+		!strings.Contains(resp.stringAt("detail"), "creation time is ahead")
 	if resp.valueAt("retryable") != code.Retryable() || resp.valueAt("safeNewKey") != safe {
-		resp.t.Errorf("%s: problem = %s, want retryable %t and safeNewKey %t", resp.request, resp.raw, code.Retryable(), safe)
+		resp.t.Errorf("%s: problem = %s, want retryable %t and safeNewKey %t",
+			resp.request, resp.raw, code.Retryable(), safe)
 	}
+
 	if resp.stringAt("correlationId") != resp.header.Get("X-Correlation-ID") {
-		resp.t.Errorf("%s: correlationId = %q, want %q as in the header", resp.request, resp.stringAt("correlationId"), resp.header.Get("X-Correlation-ID"))
+		resp.t.Errorf("%s: correlationId = %q, want %q as in the header",
+			resp.request, resp.stringAt("correlationId"), resp.header.Get("X-Correlation-ID"))
 	}
 	if resp.status == 503 || resp.status == 429 || code == idem.CodeInFlight {
 		seconds, err := strconv.ParseInt(resp.header.Get("Retry-After"), 10, 64)
 		ms, _ := resp.valueAt("retryAfterMs").(float64)
 		if err != nil || seconds < 1 || ms < 1 || float64(seconds)*1000 < ms {
-			resp.t.Errorf("%s: Retry-After = %q, retryAfterMs = %v, want both positive and the header no shorter", resp.request, resp.header.Get("Retry-After"), resp.valueAt("retryAfterMs"))
+			resp.t.Errorf("%s: Retry-After = %q, retryAfterMs = %v, want both positive and the header no shorter",
+				resp.request, resp.header.Get("Retry-After"), resp.valueAt("retryAfterMs"))
 		}
 	}
 	return resp

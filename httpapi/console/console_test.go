@@ -34,10 +34,12 @@ func TestThePageIsWhole(t *testing.T) {
 		size += got.Body.Len()
 
 		h := got.Header()
-		if h.Get("Content-Security-Policy") != contentSecurityPolicy || h.Get("X-Content-Type-Options") != "nosniff" || h.Get("Referrer-Policy") != "no-referrer" {
+		if h.Get("Content-Security-Policy") != contentSecurityPolicy || h.Get("X-Content-Type-Options") != "nosniff" ||
+			h.Get("Referrer-Policy") != "no-referrer" {
 			t.Errorf("GET %s: headers = %v, want the content security policy, nosniff and no-referrer", todo[0], h)
 		}
-		if again := getConsoleFile(todo[0], h.Get("ETag")); again.Code != http.StatusNotModified || again.Body.Len() > 0 {
+		if again := getConsoleFile(todo[0], h.Get("ETag")); again.Code != http.StatusNotModified ||
+			again.Body.Len() > 0 {
 			t.Errorf("GET %s with its ETag: status = %d, want 304 without a body", todo[0], again.Code)
 		}
 

@@ -51,7 +51,8 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 			if _, err := io.WriteString(callers[i], "GET /nothing HTTP/1.1\r\nHost: x\r\n"+header+"\r\n"); err != nil {
 				t.Fatal(err)
 			}
-			if res, err := http.ReadResponse(bufio.NewReader(callers[i]), nil); err != nil || res.StatusCode != http.StatusOK {
+			if res, err := http.ReadResponse(bufio.NewReader(callers[i]), nil); err != nil ||
+				res.StatusCode != http.StatusOK {
 				t.Fatalf("caller %d got no 200 while silent connections fill the limit: %v", i+1, err)
 			}
 		}

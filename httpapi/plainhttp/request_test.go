@@ -107,7 +107,8 @@ func assertParsedLikeNetHTTP(t *testing.T, r *plainRequest, n int, b []byte) {
 		t.Fatalf("parse(%q) consumed %d bytes, want %d as net/http does", b, n, len(b)-len(rest))
 	}
 	mine, _ := io.ReadAll(r.Body)
-	if r.Method != want.Method || r.RequestURI != want.RequestURI || r.Host != want.Host || r.ContentLength != want.ContentLength ||
+	if r.Method != want.Method || r.RequestURI != want.RequestURI || r.Host != want.Host ||
+		r.ContentLength != want.ContentLength ||
 		!reflect.DeepEqual(r.URL, want.URL) || !reflect.DeepEqual(r.Header, want.Header) || !bytes.Equal(mine, body) ||
 		want.Close || want.TransferEncoding != nil || want.Trailer != nil || want.Proto != "HTTP/1.1" {
 		t.Fatalf("parse(%q) =\n%+v %q\nwant what net/http reads:\n%+v %q", b, r.Request, mine, want, body)

@@ -127,7 +127,7 @@ func readResponseAsText(t *testing.T, in *bufio.Reader, method string) string {
 	t.Helper()
 	r, err := http.ReadResponse(in, &http.Request{Method: method})
 	if err != nil {
-		return "no answer"
+		return "no response"
 	}
 	b, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -305,7 +305,8 @@ func TestHangUp(t *testing.T) {
 	_, _ = io.WriteString(conn, long)
 	nodetest.Receive(t, began)
 	var w *disconnectWatcher
-	waitFor(t, "a disconnect watcher for the long call", func() bool { w = s.activeDisconnectWatcher(); return w != nil })
+	waitFor(t, "a disconnect watcher for the long call",
+		func() bool { w = s.activeDisconnectWatcher(); return w != nil })
 	_, _ = io.WriteString(conn, "GET /next HTTP/1.1\r\nHost: a\r\n\r\n")
 	nodetest.Receive(t, w.done) // it has read the beginning of the next request
 	release <- struct{}{}
@@ -421,7 +422,8 @@ func TestTimeouts(t *testing.T) {
 			if name == "half a body" {
 				_ = conn.(*net.TCPConn).CloseWrite() // the handler limits how long it waits
 			}
-			if _, err := io.ReadAll(conn); err != nil && !errors.Is(err, syscall.ECONNRESET) { // closed with bytes that came late
+			// The connection is reset if bytes arrive after the server has closed it.
+			if _, err := io.ReadAll(conn); err != nil && !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("the server did not close the connection after its timeout: %v", err)
 			}
 		})

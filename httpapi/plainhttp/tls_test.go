@@ -73,7 +73,8 @@ func TestTLS(t *testing.T) {
 		{"/", "true 1 http/1.1"}, {"/", "true 1 http/1.1"}, {"/?q=1", "false 1 http/1.1"}, {"/", "false 1 http/1.1"},
 	} {
 		if got := ask(x.target); got != x.want {
-			t.Errorf("GET %s: served by plainhttp, client certificates and protocol = %s, want %s", x.target, got, x.want)
+			t.Errorf("GET %s: served by plainhttp, client certificates and protocol = %s, want %s",
+				x.target, got, x.want)
 		}
 	}
 
@@ -123,8 +124,10 @@ func TestPlaintextBesideTLS(t *testing.T) {
 			c := dialServer(t, l.Addr().String())
 			fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", target)
 			b, _ := io.ReadAll(c)
-			if got := string(b); allowed && !strings.HasSuffix(got, "true") || !allowed && !strings.Contains(got, "https://") {
-				t.Errorf("PlaintextToo %t: GET %s without TLS = %s, want it served if allowed, else a hint to use https", allowed, target, got)
+			if got := string(b); allowed && !strings.HasSuffix(got, "true") ||
+				!allowed && !strings.Contains(got, "https://") {
+				t.Errorf("PlaintextToo %t: GET %s without TLS = %s, want it served if allowed, else a hint to use https",
+					allowed, target, got)
 			}
 		}
 		_ = s.Close()

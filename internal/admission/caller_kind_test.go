@@ -43,14 +43,17 @@ func TestALibraryHasOneKind(t *testing.T) {
 	} {
 		first := classifyCallerByFirstBytes(captureClientHello(t, config))
 		config.ServerName = "n1.onced.payments.svc.cluster.local"
-		if again := classifyCallerByFirstBytes(captureClientHello(t, config)); again != first || first <= kindUnspecified {
-			t.Errorf("%s: caller kind = %d, and %d with a server name, want one kind above kindUnspecified", name, first, again)
+		if again := classifyCallerByFirstBytes(captureClientHello(t, config)); again != first ||
+			first <= kindUnspecified {
+			t.Errorf("%s: caller kind = %d, and %d with a server name, want one kind above kindUnspecified",
+				name, first, again)
 		}
 		if other, ok := seen[first]; ok {
 			t.Errorf("%s and %s have the same caller kind, want different ones", name, other)
 		}
 		seen[first] = name
 	}
+
 	if got := classifyCallerByFirstBytes(captureClientHello(t, &tls.Config{NextProtos: []string{"http/1.1", pki.OperatorProtocol}})); got != kindOperator {
 		t.Errorf("caller kind of an operator's command = %d, want kindOperator", got)
 	}

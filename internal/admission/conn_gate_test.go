@@ -204,7 +204,8 @@ func TestACallerThatHasLeftGetsNoHandshake(t *testing.T) {
 	g.pause.Store(0)
 	g.waitForConnIn(&g.admittedNames, "flood0")
 	if _, dropped := g.Counts(); dropped != 1 || !slices.Equal(g.copyNames(&g.closedNames), []string{gone.name}) {
-		t.Errorf("the gate dropped %d connections and closed %v, want only the disconnected %s", dropped, g.copyNames(&g.closedNames), gone.name)
+		t.Errorf("the gate dropped %d connections and closed %v, want only the disconnected %s",
+			dropped, g.copyNames(&g.closedNames), gone.name)
 	}
 }
 
@@ -256,7 +257,8 @@ func TestKindsAreBounded(t *testing.T) {
 		g.floodHello[firstSuite] = byte(i)
 		g.connectCaller(fmt.Sprint(i), 1, g.floodHello)
 	}
-	waitFor(t, "the first connections to be admitted", func() bool { return len(g.copyNames(&g.admittedNames)) >= maxBurstConns })
+	waitFor(t, "the first connections to be admitted",
+		func() bool { return len(g.copyNames(&g.admittedNames)) >= maxBurstConns })
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.queues) > maxCallerKinds+1 {

@@ -36,12 +36,16 @@ func TestWhatIsCrowded(t *testing.T) {
 		start := time.Now()
 		l := simulateSteadyLoad(&m, start, c.perSecond)
 		if l.Crowded() != c.crowded || l.pause < c.least || l.pause > c.most {
-			t.Errorf("%s: load = %+v, crowded %t, pause %s, want crowded %t and a pause of %s to %s", name, l, l.Crowded(), l.pause, c.crowded, c.least, c.most)
+			t.Errorf("%s: load = %+v, crowded %t, pause %s, want crowded %t and a pause of %s to %s",
+				name, l, l.Crowded(), l.pause, c.crowded, c.least, c.most)
 		}
+
 		m.updateLoadReading(schedulerWaitTotals{m.total.seconds, m.total.responses + 1e6}, start.Add(5*time.Second))
 		if next := m.last.Load(); next.pause < l.pause/2 {
-			t.Errorf("%s: the pause falls from %s to %s in one reading, want at least half of it left", name, l.pause, next.pause)
+			t.Errorf("%s: the pause falls from %s to %s in one reading, want at least half of it left",
+				name, l.pause, next.pause)
 		}
+
 		m.updateLoadReading(m.total, start.Add(8*time.Second))
 		if l = m.last.Load(); l.Crowded() || l.pause > 0 {
 			t.Errorf("%s: load after three idle seconds = %+v, want it not crowded and no pause", name, l)

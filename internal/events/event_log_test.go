@@ -18,15 +18,19 @@ func TestOverwrittenEventsAreCountedAsMissed(t *testing.T) {
 	if !whole {
 		t.Error("Read(nil) reports a gap, want none for a reader of new events only")
 	}
+
 	for i := range ringSize + 10 {
 		l.mu.Lock()
 		l.add(&Event{ID: ID{Index: uint64(i + 2)}, Kind: Granted, Key: fmt.Sprint(i), Count: 1})
 		l.mu.Unlock()
 	}
 	found, missed, _ := reader.Next(ringSize, matchAllEvents)
-	if missed != 10 || len(found) != ringSize || found[0].Key != "10" || found[len(found)-1].Key != fmt.Sprint(ringSize+9) {
-		t.Errorf("after the ring overflowed: %d events missed and %d found from key %s, want 10, and %d from key 10", missed, len(found), found[0].Key, ringSize)
+	if missed != 10 || len(found) != ringSize || found[0].Key != "10" ||
+		found[len(found)-1].Key != fmt.Sprint(ringSize+9) {
+		t.Errorf("after the ring overflowed: %d events missed and %d found from key %s, want 10, and %d from key 10",
+			missed, len(found), found[0].Key, ringSize)
 	}
+
 	for from, want := range map[uint64]bool{3: false, 12: true, ringSize: true, ringSize + 11: true, ringSize + 50: true} {
 		r, whole := l.Read(&ID{Index: from})
 		found, _, _ := r.Next(ringSize, matchAllEvents)

@@ -67,7 +67,8 @@ func TestLapsedClaimsAreReportedOnce(t *testing.T) {
 		}
 	}
 	if reported != maxLeaseExpiryEvents+20 || len(found) != maxLeaseExpiryEvents+1 {
-		t.Errorf("%d lapsed claims were reported in %d events, want %d in %d", reported, len(found), maxLeaseExpiryEvents+20, maxLeaseExpiryEvents+1)
+		t.Errorf("%d lapsed claims were reported in %d events, want %d in %d",
+			reported, len(found), maxLeaseExpiryEvents+20, maxLeaseExpiryEvents+1)
 	}
 
 	counts, notable, _ := l.Activity(m.now, allowAllNamespaces)

@@ -95,7 +95,8 @@ func TestOnlyAShareOfHandshakesComputes(t *testing.T) {
 
 		all.Wait()
 		if most != maxConcurrentHandshakes() || limiter.taken != 0 {
-			t.Errorf("%d handshakes computed at once, want %d; %d slots are still taken, want 0", most, maxConcurrentHandshakes(), limiter.taken)
+			t.Errorf("%d handshakes computed at once, want %d; %d slots are still taken, want 0",
+				most, maxConcurrentHandshakes(), limiter.taken)
 		}
 	})
 }
