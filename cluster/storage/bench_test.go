@@ -25,11 +25,11 @@ import (
 )
 
 var (
-	records = flag.Int("records", 200_000, "records that BenchmarkSize fills a state with")
-	pending = flag.Bool("pending", false, "nobody settles them")
+	benchRecords      = flag.Int("records", 200_000, "records that BenchmarkSize fills a state with")
+	benchLeavePending = flag.Bool("pending", false, "nobody settles them")
 )
 
-func openedForBench(b *testing.B, dir string) *diskState {
+func openStateForBenchmark(b *testing.B, dir string) *diskState {
 	b.Helper()
 	s, err := openDiskState(dir, stateOptions{Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { b.Fatal(err) }})
 	if err != nil {
@@ -38,58 +38,60 @@ func openedForBench(b *testing.B, dir string) *diskState {
 	return s
 }
 
-// filler reserves and commits new keys of 40 bytes, with responses of 64.
-type filler struct {
+// recordGenerator reserves and commits new keys of 40 bytes, with responses of 64.
+type recordGenerator struct {
 	m         *fsm.Machine
 	now       fsm.Time
 	n         int
 	namespace string // "": default
 }
 
-func (f *filler) apply(c *fsm.Command) fsm.Result {
-	return f.m.Apply(f.m.Index()+1, &fsm.Entry{TimeUs: int64(f.now), Commands: []*fsm.Command{c}})[0]
+func (g *recordGenerator) apply(c *fsm.Command) fsm.Result {
+	return g.m.Apply(g.m.Index()+1, &fsm.Entry{TimeUs: int64(g.now), Commands: []*fsm.Command{c}})[0]
 }
 
-func (f *filler) key(n int) string { return fmt.Sprintf("%08x-bench-%025d", uint32(n)*2654435761, n) }
+func (g *recordGenerator) key(n int) string {
+	return fmt.Sprintf("%08x-bench-%025d", uint32(n)*2654435761, n)
+}
 
-// digest returns a digest that, like a real one, cannot be compressed.
-func digest(key string, n int) string {
+// incompressibleDigest returns a digest that, like a real one, cannot be compressed.
+func incompressibleDigest(key string, n int) string {
 	return fmt.Sprintf("sha256-%x", sha256.Sum256(append([]byte(key), byte(n))))
 }
 
-// entry adds size records.
-func (f *filler) entry(size int) {
-	f.now = f.now.Add(time.Millisecond)
-	namespace := cmp.Or(f.namespace, fsm.DefaultNamespace)
-	reserves, commits := &fsm.Entry{TimeUs: int64(f.now)}, &fsm.Entry{TimeUs: int64(f.now)}
+// addRecords adds size records.
+func (g *recordGenerator) addRecords(size int) {
+	g.now = g.now.Add(time.Millisecond)
+	namespace := cmp.Or(g.namespace, fsm.DefaultNamespace)
+	reserves, commits := &fsm.Entry{TimeUs: int64(g.now)}, &fsm.Entry{TimeUs: int64(g.now)}
 	for range size {
-		f.n++
+		g.n++
 		reserves.Commands = append(reserves.Commands, &fsm.Command{
-			Op: fsmpb.Op_OP_RESERVE, Namespace: namespace, Key: f.key(f.n),
-			AttemptId: digest(f.key(f.n), 1)[7:39], RequestDigest: digest(f.key(f.n), 2),
+			Op: fsmpb.Op_OP_RESERVE, Namespace: namespace, Key: g.key(g.n),
+			AttemptId: incompressibleDigest(g.key(g.n), 1)[7:39], RequestDigest: incompressibleDigest(g.key(g.n), 2),
 		})
 	}
-	results := f.m.Apply(f.m.Index()+1, reserves)
-	if *pending {
+	results := g.m.Apply(g.m.Index()+1, reserves)
+	if *benchLeavePending {
 		return
 	}
 	for i, r := range results {
 		commits.Commands = append(commits.Commands, &fsm.Command{
 			Op: fsmpb.Op_OP_COMMIT, Namespace: namespace, Key: reserves.Commands[i].Key, Token: r.Record.Token,
-			HasResponse: true, Response: []byte(digest(reserves.Commands[i].Key, 3)[7:]), OutcomeDigest: digest(reserves.Commands[i].Key, 4),
+			HasResponse: true, Response: []byte(incompressibleDigest(reserves.Commands[i].Key, 3)[7:]), OutcomeDigest: incompressibleDigest(reserves.Commands[i].Key, 4),
 		})
 	}
-	f.m.Apply(f.m.Index()+1, commits)
+	g.m.Apply(g.m.Index()+1, commits)
 }
 
 // BenchmarkLifecycle is a reserve and a commit of a new key, 256 in an entry.
 func BenchmarkLifecycle(b *testing.B) {
-	s := openedForBench(b, b.TempDir())
+	s := openStateForBenchmark(b, b.TempDir())
 	defer s.Close()
-	f := &filler{m: fsm.New(s), now: 1_800_000_000_000_000}
+	g := &recordGenerator{m: fsm.New(s), now: 1_800_000_000_000_000}
 	b.ReportAllocs()
-	for f.n < b.N {
-		f.entry(256)
+	for g.n < b.N {
+		g.addRecords(256)
 	}
 }
 
@@ -101,14 +103,14 @@ func BenchmarkSize(b *testing.B) {
 	debug.SetGCPercent(400) // as a node does
 	debug.SetMemoryLimit(448 << 20)
 	dir := b.TempDir()
-	s := openedForBench(b, dir)
-	f := &filler{m: fsm.New(s), now: 1_800_000_000_000_000}
+	s := openStateForBenchmark(b, dir)
+	g := &recordGenerator{m: fsm.New(s), now: 1_800_000_000_000_000}
 	began := time.Now()
-	for f.n < *records {
-		f.entry(256)
+	for g.n < *benchRecords {
+		g.addRecords(256)
 	}
-	b.ReportMetric(float64(time.Since(began).Microseconds())/float64(f.n), "us/record")
-	b.ReportMetric(resident(b), "resident-MB")
+	b.ReportMetric(float64(time.Since(began).Microseconds())/float64(g.n), "us/record")
+	b.ReportMetric(residentMegabytes(b), "resident-MB")
 	var live runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&live)
@@ -118,10 +120,10 @@ func BenchmarkSize(b *testing.B) {
 		b.Fatal(err)
 	}
 	b.ReportMetric(float64(time.Since(began).Milliseconds()), "flush-ms")
-	b.ReportMetric(float64(diskUsageOf(dir))/float64(f.n), "disk-B/record")
+	b.ReportMetric(float64(diskUsageOf(dir))/float64(g.n), "disk-B/record")
 
 	began = time.Now()
-	s = openedForBench(b, dir)
+	s = openStateForBenchmark(b, dir)
 	m, whole, err := fsm.Open(s)
 	if !whole || err != nil {
 		b.Fatalf("reopening the state: found = %t, err = %v; want it found", whole, err)
@@ -137,16 +139,16 @@ func BenchmarkSize(b *testing.B) {
 	began = time.Now()
 	const asked = 20_000
 	for i := range asked {
-		key := f.key(1 + int(uint32(i)*2654435761%uint32(f.n)))
+		key := g.key(1 + int(uint32(i)*2654435761%uint32(g.n)))
 		if _, ok := m.Record("default", key); !ok {
 			b.Fatalf("the record %s is missing after the state was reopened", key)
 		}
 	}
 	b.ReportMetric(float64(time.Since(began).Microseconds())/asked, "us/old-record")
-	f.m = m
+	g.m = m
 	began = time.Now()
-	for to := f.n + 100_000; f.n < to; {
-		f.entry(256)
+	for to := g.n + 100_000; g.n < to; {
+		g.addRecords(256)
 	}
 	b.ReportMetric(float64(time.Since(began).Microseconds())/100_000, "us/later-record")
 	if err := s.Close(); err != nil {
@@ -154,8 +156,8 @@ func BenchmarkSize(b *testing.B) {
 	}
 }
 
-// resident returns the memory that the process occupies.
-func resident(b *testing.B) float64 {
+// residentMegabytes returns the memory that the process occupies.
+func residentMegabytes(b *testing.B) float64 {
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
 		b.Skip("no /proc")
@@ -174,12 +176,12 @@ func BenchmarkAppend(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer l.Close()
-			appends(b, l, size)
+			measureAppends(b, l, size)
 		})
 	}
 }
 
-func appends(b *testing.B, l raft.LogStore, size int) {
+func measureAppends(b *testing.B, l raft.LogStore, size int) {
 	b.Helper()
 	data := make([]byte, size)
 	var waits []time.Duration

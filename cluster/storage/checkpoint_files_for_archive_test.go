@@ -13,13 +13,13 @@ import (
 	"github.com/onced/onced/internal/archive"
 )
 
-func founded(t *testing.T) (*Store, *fsm.Machine) {
-	s, m := sender(t)
-	applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"})
+func newStoreWithClusterID(t *testing.T) (*Store, *fsm.Machine) {
+	s, m := newSnapshotSender(t)
+	applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"})
 	return s, m
 }
 
-func linkedFiles(t *testing.T, s *Store) (files *StateFiles, table archive.File) {
+func linkStateFiles(t *testing.T, s *Store) (files *StateFiles, table archive.File) {
 	t.Helper()
 	files, err := s.States.Files()
 	must(t, err)
@@ -29,10 +29,10 @@ func linkedFiles(t *testing.T, s *Store) (files *StateFiles, table archive.File)
 
 func TestTheFilesOfABaseAreTheStateThatItsListDescribes(t *testing.T) {
 	t.Parallel()
-	s, m := founded(t)
-	files, _ := linkedFiles(t, s)
+	s, m := newStoreWithClusterID(t)
+	files, _ := linkStateFiles(t, s)
 	index, hash := m.Index(), m.StateHash()
-	record(m, "default", "a-later-order", 1000)
+	commitRandomResponse(m, "default", "a-later-order", 1000)
 	must(t, s.States.engine.Flush())
 
 	list, copies := files.List(), t.TempDir()
@@ -49,7 +49,7 @@ func TestTheFilesOfABaseAreTheStateThatItsListDescribes(t *testing.T) {
 		}
 	}
 	must(t, files.Close())
-	oneState(t, s)
+	assertOneStateDir(t, s)
 
 	_, err := s.States.verifyStateHash(copies, index)
 	must(t, err)
@@ -64,8 +64,8 @@ func TestTheFilesOfABaseAreTheStateThatItsListDescribes(t *testing.T) {
 
 func TestADamagedTableIsNotOpenedForABase(t *testing.T) {
 	t.Parallel()
-	s, _ := founded(t)
-	files, table := linkedFiles(t, s)
+	s, _ := newStoreWithClusterID(t)
+	files, table := linkStateFiles(t, s)
 	path := filepath.Join(files.dir, table.Name)
 	content, err := os.ReadFile(path)
 	must(t, err)
@@ -80,9 +80,9 @@ func TestADamagedTableIsNotOpenedForABase(t *testing.T) {
 
 func TestATableKeepsItsStampUntilASnapshotReplacesTheState(t *testing.T) {
 	t.Parallel()
-	s, m := founded(t)
+	s, m := newStoreWithClusterID(t)
 	stamp := func() string {
-		files, table := linkedFiles(t, s)
+		files, table := linkStateFiles(t, s)
 		must(t, files.Close())
 		return table.Stamp
 	}
@@ -90,9 +90,9 @@ func TestATableKeepsItsStampUntilASnapshotReplacesTheState(t *testing.T) {
 	if again := stamp(); first == "" || again != first {
 		t.Errorf("an unchanged table has the stamp %q and then %q, want the same one, not empty", first, again)
 	}
-	id, err := deliver(t, s, m.Index(), sent(t, s, checkpointFormat))
+	id, err := deliverSnapshot(t, s, m.Index(), readOutgoingSnapshot(t, s, checkpointFormat))
 	must(t, err)
-	install(t, s, id)
+	installStoredSnapshot(t, s, id)
 	if stamp() == first {
 		t.Errorf("a table still has the stamp %q after a snapshot replaced the state, want a new one", first)
 	}
@@ -100,8 +100,8 @@ func TestATableKeepsItsStampUntilASnapshotReplacesTheState(t *testing.T) {
 
 func TestTheLinksOfABaseDoNotCountAsSizeOfTheState(t *testing.T) {
 	t.Parallel()
-	s, _ := founded(t)
-	files, table := linkedFiles(t, s)
+	s, _ := newStoreWithClusterID(t)
+	files, table := linkStateFiles(t, s)
 	linked := diskUsageOf(s.States.dir)
 	must(t, files.Unlink(table.Name))
 	if unlinked := diskUsageOf(s.States.dir); unlinked != linked {

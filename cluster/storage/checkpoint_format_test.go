@@ -26,18 +26,18 @@ var checkpointDigests = map[[2]uint32]string{
 func TestCheckpointFormatFollowsTheState(t *testing.T) {
 	t.Parallel()
 	for level := uint32(3); level <= fsm.Level; level++ {
-		if got := stateDigest(t, level); got != checkpointDigests[[2]uint32{checkpointFormat, level}] {
+		if got := sampleStateDigest(t, level); got != checkpointDigests[[2]uint32{checkpointFormat, level}] {
 			t.Errorf("at level %d the state has the digest %s, which is not that of format %d: raise checkpointFormat", level, got, checkpointFormat)
 		}
 	}
 }
 
-func stateDigest(t *testing.T, level uint32) string {
+func sampleStateDigest(t *testing.T, level uint32) string {
 	engine := fsm.NewMemory()
 	m := fsm.New(engine)
 	apply := func(c *fsm.Command) fsm.Result {
 		t.Helper()
-		r := applyAt(m, time.Second, c)
+		r := applyCommandAt(m, time.Second, c)
 		if r.Code != "" {
 			t.Fatalf("%v was rejected with %s (%s), want it applied", c.Op, r.Code, r.Detail)
 		}

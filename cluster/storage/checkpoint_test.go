@@ -19,17 +19,17 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func sender(t *testing.T) (*Store, *fsm.Machine) {
-	s, m := begun(t, t.TempDir())
+func newSnapshotSender(t *testing.T) (*Store, *fsm.Machine) {
+	s, m := openStoreWithState(t, t.TempDir())
 	s.ServeSnapshots(m.View)
 	for i := range 60 {
-		record(m, "default", fmt.Sprint("order-", i), 1000)
+		commitRandomResponse(m, "default", fmt.Sprint("order-", i), 1000)
 	}
 	return s, m
 }
 
-// sent returns the snapshot that s sends to a node with that checkpoint format.
-func sent(t *testing.T, s *Store, format uint32) []byte {
+// readOutgoingSnapshot returns the snapshot that s sends to a node with that checkpoint format.
+func readOutgoingSnapshot(t *testing.T, s *Store, format uint32) []byte {
 	t.Helper()
 	if !s.States.hasSpaceForCheckpoint() {
 		t.Skip("the disk is too full for a checkpoint")
@@ -42,19 +42,19 @@ func sent(t *testing.T, s *Store, format uint32) []byte {
 	if int64(len(b)) != size {
 		t.Fatalf("the snapshot transfer announced %d bytes, but sent %d", size, len(b))
 	}
-	oneState(t, s)
+	assertOneStateDir(t, s)
 	return b
 }
 
-func oneState(t *testing.T, s *Store) {
+func assertOneStateDir(t *testing.T, s *Store) {
 	t.Helper()
 	if entries, err := os.ReadDir(s.States.dir); len(entries) != 1 {
 		t.Errorf("state directories = %v, %v; want exactly one, and no leftover of a checkpoint", entries, err)
 	}
 }
 
-// deliver stores a snapshot as raft does. Its beginning comes byte by byte.
-func deliver(t *testing.T, s *Store, index uint64, b []byte) (id string, err error) {
+// deliverSnapshot stores a snapshot as raft does. Its beginning comes byte by byte.
+func deliverSnapshot(t *testing.T, s *Store, index uint64, b []byte) (id string, err error) {
 	_, trans := raft.NewInmemTransport("n1")
 	sink, err := s.Snapshots.Create(1, index, 2, raft.Configuration{}, 1, trans)
 	must(t, err)
@@ -64,29 +64,29 @@ func deliver(t *testing.T, s *Store, index uint64, b []byte) (id string, err err
 	return sink.ID(), sink.Close()
 }
 
-type wrapped struct{ io.ReadCloser }
+type wrappedSnapshotReader struct{ io.ReadCloser }
 
-func (w wrapped) WrappedReadCloser() io.ReadCloser { return w.ReadCloser }
+func (w wrappedSnapshotReader) WrappedReadCloser() io.ReadCloser { return w.ReadCloser }
 
-func install(t *testing.T, s *Store, id string) (m *fsm.Machine) {
+func installStoredSnapshot(t *testing.T, s *Store, id string) (m *fsm.Machine) {
 	_, r, err := s.Snapshots.Open(id)
 	must(t, err)
-	must(t, errors.Join(s.States.Install(wrapped{r}, func(got *fsm.Machine) { m = got }), r.Close()))
+	must(t, errors.Join(s.States.Install(wrappedSnapshotReader{r}, func(got *fsm.Machine) { m = got }), r.Close()))
 	return m
 }
 
 func TestACheckpointBecomesTheState(t *testing.T) {
 	t.Parallel()
-	from, want := sender(t)
-	secret := record(want, "default", "secret", 1000)
+	from, want := newSnapshotSender(t)
+	secret := commitRandomResponse(want, "default", "secret", 1000)
 	must(t, from.States.Compact(t.Context()))
-	applyAt(want, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
-	record(want, "default", "buffered", 10)
+	applyCommandAt(want, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
+	commitRandomResponse(want, "default", "buffered", 10)
 
 	for _, ending := range []string{"installed", "crash after the mark", "crash before the mark"} {
 		dir := t.TempDir()
-		s, _ := begun(t, dir)
-		id, err := deliver(t, s, want.Index(), sent(t, from, s.States.CheckpointFormat()))
+		s, _ := openStoreWithState(t, dir)
+		id, err := deliverSnapshot(t, s, want.Index(), readOutgoingSnapshot(t, from, s.States.CheckpointFormat()))
 		must(t, err)
 		if list, _ := s.Snapshots.List(); len(list) != 1 || !isMarkerSnapshot(list[0]) {
 			t.Fatalf("snapshots after a checkpoint was received = %v, want only a marker", list)
@@ -95,24 +95,24 @@ func TestACheckpointBecomesTheState(t *testing.T) {
 		var m *fsm.Machine
 		switch ending {
 		case "installed":
-			m = install(t, s, id)
+			m = installStoredSnapshot(t, s, id)
 		case "crash before the mark":
 			must(t, errors.Join(os.RemoveAll(filepath.Join(dir, SnapshotsDir, id)), os.Mkdir(s.States.newScratchPath(), 0o700)))
 			fallthrough
 		default:
-			closed(t, s)
-			s, m = begun(t, dir)
+			mustCloseStore(t, s)
+			s, m = openStoreWithState(t, dir)
 		}
 
 		if _, ok := m.Record("default", "order-7"); !ok || m.StateHash() != want.StateHash() ||
-			!maps.Equal(stateOf(s.States.engine), stateOf(from.States.engine)) {
+			!maps.Equal(dumpKeysAndValues(s.States.engine), dumpKeysAndValues(from.States.engine)) {
 			t.Errorf("%s: the state from the received checkpoint differs from the sender's", ending)
 		}
-		oneState(t, s)
+		assertOneStateDir(t, s)
 
 		must(t, s.States.Purge(t.Context()))
-		closed(t, s)
-		if inFiles(t, dir, secret) {
+		mustCloseStore(t, s)
+		if stateFilesContain(t, dir, secret) {
 			t.Errorf("%s: a redacted response stays in the receiver's files", ending)
 		}
 	}
@@ -120,46 +120,46 @@ func TestACheckpointBecomesTheState(t *testing.T) {
 
 func TestACrashWhileFilesArriveKeepsTheOldState(t *testing.T) {
 	t.Parallel()
-	from, _ := sender(t)
-	b, dir := sent(t, from, checkpointFormat), t.TempDir()
-	s, old := begun(t, dir)
-	record(old, "default", "own", 10)
-	closed(t, s)
+	from, _ := newSnapshotSender(t)
+	b, dir := readOutgoingSnapshot(t, from, checkpointFormat), t.TempDir()
+	s, old := openStoreWithState(t, dir)
+	commitRandomResponse(old, "default", "own", 10)
+	mustCloseStore(t, s)
 	for _, arrived := range []int{20, len(b) / 2, len(b)} {
 		if err := unpackCheckpoint(bytes.NewReader(b[:arrived]), s.States.newScratchPath()); (err == nil) != (arrived == len(b)) {
 			t.Fatalf("unpacking %d of the %d bytes of a checkpoint: err = %v, want success only with all",
 				arrived, len(b), err)
 		}
-		again, m := begun(t, dir)
+		again, m := openStoreWithState(t, dir)
 		if m.StateHash() != old.StateHash() {
 			t.Errorf("a crash after %d bytes of a checkpoint had arrived has changed the node's state", arrived)
 		}
-		oneState(t, again)
-		closed(t, again)
+		assertOneStateDir(t, again)
+		mustCloseStore(t, again)
 	}
 }
 
-type fullSink struct{ raft.DiscardSnapshotSink }
+type sinkFailingOnClose struct{ raft.DiscardSnapshotSink }
 
-func (*fullSink) Close() error { return io.ErrShortWrite }
+func (*sinkFailingOnClose) Close() error { return io.ErrShortWrite }
 
 func TestACheckpointWithoutItsMarkerIsRemoved(t *testing.T) {
 	t.Parallel()
-	from, _ := sender(t)
-	s, _ := begun(t, t.TempDir())
-	sink := &checkpointUnpackSink{SnapshotSink: new(fullSink), states: s.States}
-	_, err := sink.Write(sent(t, from, checkpointFormat))
+	from, _ := newSnapshotSender(t)
+	s, _ := openStoreWithState(t, t.TempDir())
+	sink := &checkpointUnpackSink{SnapshotSink: new(sinkFailingOnClose), states: s.States}
+	_, err := sink.Write(readOutgoingSnapshot(t, from, checkpointFormat))
 	if must(t, err); !errors.Is(sink.Close(), io.ErrShortWrite) {
 		t.Error("Close of a received checkpoint does not return the error from writing its marker")
 	}
-	oneState(t, s)
+	assertOneStateDir(t, s)
 }
 
 func TestOtherVersionsGetRecords(t *testing.T) {
 	t.Parallel()
-	s, m := sender(t)
+	s, m := newSnapshotSender(t)
 	for _, format := range []uint32{0, checkpointFormat + 1} {
-		if !bytes.Equal(sent(t, s, format), stream(t, m)) {
+		if !bytes.Equal(readOutgoingSnapshot(t, s, format), encodeSnapshotStream(t, m)) {
 			t.Errorf("a node with checkpoint format %d does not get the snapshot as a stream of records", format)
 		}
 	}
@@ -167,18 +167,18 @@ func TestOtherVersionsGetRecords(t *testing.T) {
 
 func TestADamagedCheckpointIsRefused(t *testing.T) {
 	t.Parallel()
-	from, m := sender(t)
-	good, records := sent(t, from, checkpointFormat), stream(t, m)
-	s, _ := begun(t, t.TempDir())
+	from, m := newSnapshotSender(t)
+	good, records := readOutgoingSnapshot(t, from, checkpointFormat), encodeSnapshotStream(t, m)
+	s, _ := openStoreWithState(t, t.TempDir())
 	refused := func(why string, index uint64, b []byte) {
 		t.Helper()
-		if _, err := deliver(t, s, index, b); err == nil || !strings.Contains(err.Error(), why) {
+		if _, err := deliverSnapshot(t, s, index, b); err == nil || !strings.Contains(err.Error(), why) {
 			t.Fatalf("receiving a damaged checkpoint: err = %v, want %q", err, why)
 		}
 		if list, _ := s.Snapshots.List(); len(list) > 0 {
 			t.Errorf("a checkpoint that was refused with %q has left a snapshot", why)
 		}
-		oneState(t, s)
+		assertOneStateDir(t, s)
 	}
 	refused("EOF", 1, good[:len(good)/2])
 	refused("after its end", 1, append(slices.Clone(good), 0))
@@ -187,9 +187,9 @@ func TestADamagedCheckpointIsRefused(t *testing.T) {
 	refused("end before index", m.Index()+1, good)
 
 	from.States.engine.Commit([]fsm.Change{{Key: []byte("rdefault\x00order-7")}})
-	refused("do not add up", 1, sent(t, from, checkpointFormat))
+	refused("do not add up", 1, readOutgoingSnapshot(t, from, checkpointFormat))
 
-	from, _ = sender(t)
+	from, _ = newSnapshotSender(t)
 	c, err := from.States.createCheckpoint()
 	must(t, err)
 	tables, _ := filepath.Glob(filepath.Join(c.dir, "*.sst"))
@@ -203,9 +203,9 @@ func TestADamagedCheckpointIsRefused(t *testing.T) {
 	if s.States.CheckpointFormat() != 0 {
 		t.Error("after a damaged checkpoint the node asks for files again, want it to ask for a stream of records")
 	}
-	id, err := deliver(t, s, m.Index(), records)
+	id, err := deliverSnapshot(t, s, m.Index(), records)
 	must(t, err)
-	if install(t, s, id).StateHash() != m.StateHash() || s.States.CheckpointFormat() == 0 {
+	if installStoredSnapshot(t, s, id).StateHash() != m.StateHash() || s.States.CheckpointFormat() == 0 {
 		t.Error("after a stream of records the node must have the sender's state hash, and accept checkpoints again")
 	}
 }

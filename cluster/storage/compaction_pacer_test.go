@@ -9,15 +9,15 @@ import (
 
 func TestTablesArePacedOnlyWhileNothingWaits(t *testing.T) {
 	t.Parallel()
-	s := opened(t, vfs.NewMem())
+	s := mustOpenDiskState(t, vfs.NewMem())
 	defer s.Close()
 	done := s.pacer.suspendPacing()
-	if rest := s.pacer.pauseDurationAfterWork(paceStep); rest != 0 {
-		t.Errorf("compaction pause while pacing is suspended = %v, want 0", rest)
+	if pause := s.pacer.pauseDurationAfterWork(paceStep); pause != 0 {
+		t.Errorf("compaction pause while pacing is suspended = %v, want 0", pause)
 	}
 	done()
-	if rest := s.pacer.pauseDurationAfterWork(paceStep); rest <= paceStep {
-		t.Errorf("compaction pause without a backlog = %v, want more than %v", rest, paceStep)
+	if pause := s.pacer.pauseDurationAfterWork(paceStep); pause <= paceStep {
+		t.Errorf("compaction pause without a backlog = %v, want more than %v", pause, paceStep)
 	}
 	var flushes, compactions pebble.Metrics
 	flushes.MemTable.Count, compactions.Levels[0].FillFactor = 3, 2

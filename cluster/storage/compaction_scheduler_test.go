@@ -21,21 +21,21 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// sizedDisk is a disk in memory. Its free space is its size less the files in the folder "state".
-type sizedDisk struct {
+// fixedSizeDisk is a disk in memory. Its free space is its size less the files in the folder "state".
+type fixedSizeDisk struct {
 	vfs.FS
-	total atomic.Int64
-	least atomic.Int64 // the least free space that it has reported
+	total     atomic.Int64
+	leastFree atomic.Int64 // the least free space that it has reported
 }
 
-func newSizedDisk(total int64) *sizedDisk {
-	d := &sizedDisk{FS: vfs.NewMem()}
+func newFixedSizeDisk(total int64) *fixedSizeDisk {
+	d := &fixedSizeDisk{FS: vfs.NewMem()}
 	d.total.Store(total)
-	d.least.Store(total)
+	d.leastFree.Store(total)
 	return d
 }
 
-func (d *sizedDisk) used() (bytes int64) {
+func (d *fixedSizeDisk) usedBytes() (bytes int64) {
 	names, _ := d.List("state")
 	for _, name := range names {
 		if info, err := d.Stat("state/" + name); err == nil {
@@ -45,18 +45,18 @@ func (d *sizedDisk) used() (bytes int64) {
 	return bytes
 }
 
-func (d *sizedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	free := max(0, d.total.Load()-d.used())
-	if free < d.least.Load() {
-		d.least.Store(free)
+func (d *fixedSizeDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	free := max(0, d.total.Load()-d.usedBytes())
+	if free < d.leastFree.Load() {
+		d.leastFree.Store(free)
 	}
 	return vfs.DiskUsage{AvailBytes: uint64(free), TotalBytes: uint64(d.total.Load())}, nil
 }
 
-func openOn(t *testing.T, disk vfs.FS, borrowed *compactionSpaceUsage) *diskState {
+func openUnpacedState(t *testing.T, disk vfs.FS, spaceUsage *compactionSpaceUsage) *diskState {
 	t.Helper()
 	s, err := openDiskState("state", stateOptions{
-		FS: disk, compactionSpace: borrowed, Logger: slog.New(slog.DiscardHandler),
+		FS: disk, compactionSpace: spaceUsage, Logger: slog.New(slog.DiscardHandler),
 		Failed: func(err error) { panic(err) },
 	})
 	must(t, err)
@@ -65,8 +65,8 @@ func openOn(t *testing.T, disk vfs.FS, borrowed *compactionSpaceUsage) *diskStat
 	return s
 }
 
-// flushRandom writes one table's worth of random keys, with values that cannot be compressed.
-func flushRandom(t *testing.T, s *diskState, random *rand.ChaCha8, megabytes int) {
+// flushRandomRecords writes one table's worth of random keys, with values that cannot be compressed.
+func flushRandomRecords(t *testing.T, s *diskState, random *rand.ChaCha8, megabytes int) {
 	t.Helper()
 	for range megabytes * 256 {
 		value := make([]byte, 4<<10)
@@ -76,26 +76,26 @@ func flushRandom(t *testing.T, s *diskState, random *rand.ChaCha8, megabytes int
 	must(t, s.Flush())
 }
 
-var allRecords = fsm.Span{From: []byte("r"), To: []byte("s")}
+var allRecordsSpan = fsm.Span{From: []byte("r"), To: []byte("s")}
 
 func TestAnAbortedCompactionFreesItsSpace(t *testing.T) {
 	t.Parallel()
-	disk, random := newSizedDisk(1<<40), rand.NewChaCha8([32]byte{})
-	s := openOn(t, disk, new(compactionSpaceUsage))
+	disk, random := newFixedSizeDisk(1<<40), rand.NewChaCha8([32]byte{})
+	s := openUnpacedState(t, disk, new(compactionSpaceUsage))
 	s.fs.compactions.retryDelay = 10 * time.Millisecond
 	for range 4 {
-		flushRandom(t, s, random, 4)
+		flushRandomRecords(t, s, random, 4)
 	}
-	before := disk.used()
+	before := disk.usedBytes()
 	if need := s.largestCompactionBytes(); need < 16<<20 || need > uint64(before) {
 		t.Errorf("space needed to compact a state of %d bytes = %d, want between 16 MiB and that size", before, need)
 	}
 	disk.total.Store(before + compactionMinFree + 8<<20)
-	if err := s.compactSpan(t.Context(), allRecords); !errors.Is(err, errCompactionAborted) {
+	if err := s.compactSpan(t.Context(), allRecordsSpan); !errors.Is(err, errCompactionAborted) {
 		t.Fatalf("compacting 16 MB with 8 MB to spare: err = %v, want errCompactionAborted", err)
 	}
-	nodetest.Eventually(t, "the aborted compaction's output is deleted", func() bool { return disk.used() < before+1<<20 })
-	if least := disk.least.Load(); least < compactionMinFree-1<<20 {
+	nodetest.Eventually(t, "the aborted compaction's output is deleted", func() bool { return disk.usedBytes() < before+1<<20 })
+	if least := disk.leastFree.Load(); least < compactionMinFree-1<<20 {
 		t.Errorf("the compaction took the free space down to %d bytes, want it aborted near %d",
 			least, compactionMinFree)
 	}
@@ -103,7 +103,7 @@ func TestAnAbortedCompactionFreesItsSpace(t *testing.T) {
 	// pebble returns the error before it calls Done, which ends every compactSpan that waits by then.
 	nodetest.Eventually(t, "the scheduler knows of the abort", func() bool { return !s.fs.compactions.aborted.Load() })
 	disk.total.Store(before + compactionMinFree + 20<<20)
-	must(t, s.compactSpan(t.Context(), allRecords))
+	must(t, s.compactSpan(t.Context(), allRecordsSpan))
 	if n := s.db.Metrics().Levels[0].TablesCount; n > 0 {
 		t.Errorf("%d tables are left in level 0 after a compaction with enough free space, want 0", n)
 	}
@@ -111,12 +111,12 @@ func TestAnAbortedCompactionFreesItsSpace(t *testing.T) {
 
 func TestTheLogCountsCompactionOutputAsFree(t *testing.T) {
 	t.Parallel()
-	disk, borrowed := vfs.NewMem(), new(compactionSpaceUsage)
-	l, err := OpenLog("log", LogOptions{FS: disk, compactionSpace: borrowed, Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { panic(err) }})
+	disk, spaceUsage := vfs.NewMem(), new(compactionSpaceUsage)
+	l, err := OpenLog("log", LogOptions{FS: disk, compactionSpace: spaceUsage, Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { panic(err) }})
 	must(t, err)
 	defer l.Close()
 	state := &diskFullAwareFS{FS: vfs.NewMem()}
-	state.compactions.spaceUsage = borrowed
+	state.compactions.spaceUsage = spaceUsage
 	output, err := state.Create("000001.sst", compactionCategory)
 	must(t, err)
 	defer output.Close()
@@ -142,23 +142,23 @@ func TestCompactionsFitIntoTheReserve(t *testing.T) {
 	}
 	t.Parallel()
 	const total = 400 << 20
-	disk, random, borrowed := newSizedDisk(total), rand.NewChaCha8([32]byte{}), new(compactionSpaceUsage)
-	s := openOn(t, disk, borrowed)
-	room := Space{Total: total}.Reserve() - compactionMinFree - stateMemtableSize
+	disk, random, spaceUsage := newFixedSizeDisk(total), rand.NewChaCha8([32]byte{}), new(compactionSpaceUsage)
+	s := openUnpacedState(t, disk, spaceUsage)
+	budget := Space{Total: total}.Reserve() - compactionMinFree - stateMemtableSize
 	for i := range 12 {
-		flushRandom(t, s, random, 10)
-		if need := s.largestCompactionBytes(); need > room {
-			t.Fatalf("after %d flushes a compaction needs %d bytes, and the reserve has %d for it", i+1, need, room)
+		flushRandomRecords(t, s, random, 10)
+		if need := s.largestCompactionBytes(); need > budget {
+			t.Fatalf("after %d flushes a compaction needs %d bytes, and the reserve has %d for it", i+1, need, budget)
 		}
-		nodetest.Eventually(t, "the compactions are done", func() bool { return isCompacted(s.db.Metrics()) })
+		nodetest.Eventually(t, "the compactions are done", func() bool { return areCompactionsDone(s.db.Metrics()) })
 	}
-	if peak := total - disk.least.Load(); peak > disk.used()+int64(room) {
+	if peak := total - disk.leastFree.Load(); peak > disk.usedBytes()+int64(budget) {
 		t.Errorf("compactions took the disk usage to %d bytes for a state of %d, want at most %d more",
-			peak, disk.used(), room)
+			peak, disk.usedBytes(), budget)
 	}
 }
 
-func isCompacted(m *pebble.Metrics) bool {
+func areCompactionsDone(m *pebble.Metrics) bool {
 	return m.Compact.NumInProgress == 0 && !slices.ContainsFunc(m.Levels[:], func(l pebble.LevelMetrics) bool { return l.Score >= 1 })
 }
 
@@ -177,19 +177,19 @@ func TestABacklogOfCompactionsRaisesTheReserve(t *testing.T) {
 func TestOnlyUnlistedTablesAreRemoved(t *testing.T) {
 	t.Parallel()
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-	s, m := begun(t, dir)
-	record(m, "default", "order-1", 1000)
-	closed(t, s)
+	s, m := openStoreWithState(t, dir)
+	commitRandomResponse(m, "default", "order-1", 1000)
+	mustCloseStore(t, s)
 	state := filepath.Join(dir, StateDir, "1")
 	must(t, os.WriteFile(filepath.Join(state, "000777.sst"), []byte("half a table"), 0o600))
 	if removed := removeOrphanedTables(state, log); removed != 1 {
 		t.Errorf("%d orphaned tables were removed, want 1", removed)
 	}
-	s, m = begun(t, dir)
+	s, m = openStoreWithState(t, dir)
 	if _, ok := m.Record("default", "order-1"); !ok {
 		t.Error("a record is lost after orphaned tables were removed")
 	}
-	closed(t, s)
+	mustCloseStore(t, s)
 
 	lists, _ := filepath.Glob(filepath.Join(state, "MANIFEST-*"))
 	for _, list := range lists {
@@ -219,7 +219,7 @@ func TestADeletionBringsAlongTheEntriesBeforeIt(t *testing.T) {
 			entries = append(entries, commandEntry(t, uint64(i+1), &fsm.Command{Op: op}))
 		}
 		disk := vfs.NewMem()
-		l := openLog(t, disk, false)
+		l := mustOpenLog(t, disk, false)
 		disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForMaintenance, TotalBytes: 1 << 30})
 		if err := l.StoreLogs(entries); (err == nil) != c.pass {
 			t.Errorf("appending %v on a full disk: err = %v, want success = %t", c.ops, err, c.pass)

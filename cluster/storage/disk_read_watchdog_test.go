@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// tardyFile takes as many milliseconds for a read as its offset says.
-type tardyFile struct{ vfs.File }
+// slowReadFile takes as many milliseconds for a read as its offset says.
+type slowReadFile struct{ vfs.File }
 
-func (tardyFile) ReadAt(_ []byte, at int64) (int, error) {
+func (slowReadFile) ReadAt(_ []byte, at int64) (int, error) {
 	time.Sleep(time.Duration(at) * time.Millisecond)
 	return 0, io.EOF
 }
@@ -29,7 +29,7 @@ func TestReadsHangOnlyWhenNoneFinishes(t *testing.T) {
 			halt, _ := errors.AsType[*HaltError](err)
 			exit.Store(int32(halt.ExitCode))
 		}}
-		f := readWatchdogFile{tardyFile{}, &readWatchdog{watchdog: guard}}
+		f := readWatchdogFile{slowReadFile{}, &readWatchdog{watchdog: guard}}
 		read := func(d time.Duration) { _, _ = f.ReadAt(nil, d.Milliseconds()) }
 		want := func(when string, wantStalls, wantExit int32) {
 			t.Helper()

@@ -7,7 +7,7 @@ import "testing"
 func TestB04_AStoreOnADiskReportsStalls(t *testing.T) {
 	t.Parallel()
 	for name, dir := range map[string]string{"memory": "", "disk": t.TempDir()} {
-		s, _ := mustStorage(t, dir)
+		s, _ := mustOpenStore(t, dir)
 		guard := diskWatchdog{}
 		if dir == "" {
 			guard = s.Logs.(*checksumLogStore).watchdog

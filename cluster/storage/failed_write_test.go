@@ -18,15 +18,15 @@ import (
 // recover if only the deletion succeeds.
 func TestTheEndOfTheLogIsReplacedOrTheNodeHalts(t *testing.T) {
 	t.Parallel()
-	disk, halts := vfs.NewMem(), &told{}
+	disk, halts := vfs.NewMem(), &haltRecorder{}
 	free := func(bytes uint64) { disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: bytes, TotalBytes: 1 << 30}) }
-	l := openLog(t, disk, false)
+	l := mustOpenLog(t, disk, false)
 	defer l.Close()
 	s := &checksumLogStore{inner: l, watchdog: diskWatchdog{onDamage: halts.add}}
 	claim := func(index uint64) error {
 		return s.StoreLog(commandEntry(t, index, &fsm.Command{Op: fsmpb.Op_OP_RESERVE}))
 	}
-	fill(t, s, 1, 5)
+	appendLogEntries(t, s, 1, 5)
 
 	free(minFreeForMaintenance - 1)
 	must(t, s.DeleteRange(4, 5))
@@ -42,14 +42,14 @@ func TestTheEndOfTheLogIsReplacedOrTheNodeHalts(t *testing.T) {
 		t.Fatalf("append on a disk that filled up after the log's end was deleted: err = %v, halts = %v; "+
 			"want a disk-full error and one halt", err, halts.all())
 	}
-	wantHalt(t, halts.all()[0], ExitStalled, "start the node again")
+	assertHaltError(t, halts.all()[0], ExitStalled, "start the node again")
 }
 
 func TestAFailedFlushEndsTheNodeUnlessItMayPass(t *testing.T) {
 	t.Parallel()
 	for cause, ends := range map[syscall.Errno]bool{syscall.EACCES: true, syscall.ENOENT: true, syscall.EIO: true, syscall.EROFS: true, syscall.EMFILE: false} {
 		var tries atomic.Int32
-		halts := &told{}
+		halts := &haltRecorder{}
 		disk := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") && tries.Add(1) == 1 {
 				return cause
@@ -64,7 +64,7 @@ func TestAFailedFlushEndsTheNodeUnlessItMayPass(t *testing.T) {
 		if got := halts.all(); (len(got) > 0) != ends {
 			t.Errorf("flush that fails with %q: halts = %v, want a halt = %t", cause, got, ends)
 		} else if ends {
-			wantHalt(t, got[0], ExitStalled, cause.Error())
+			assertHaltError(t, got[0], ExitStalled, cause.Error())
 		}
 	}
 }

@@ -20,16 +20,16 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// tryLog opens the log on files; failed may be nil.
-func tryLog(files vfs.FS, began bool, failed func(error)) (*Log, error) {
+// tryOpenLog opens the log on files; failed may be nil.
+func tryOpenLog(files vfs.FS, began bool, failed func(error)) (*Log, error) {
 	if failed == nil {
 		failed = func(err error) { panic(err) }
 	}
 	return OpenLog("data/log", LogOptions{FS: files, Began: began, Logger: slog.New(slog.DiscardHandler), Failed: failed})
 }
 
-// newDisk returns a disk with a data directory.
-func newDisk(t *testing.T) *vfs.MemFS {
+// newCrashableDisk returns a disk with a data directory.
+func newCrashableDisk(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	disk := vfs.NewCrashableMem()
 	root, err := disk.OpenDir("/")
@@ -42,17 +42,17 @@ func newDisk(t *testing.T) *vfs.MemFS {
 	return disk
 }
 
-func openLog(t *testing.T, files vfs.FS, began bool) *Log {
+func mustOpenLog(t *testing.T, files vfs.FS, began bool) *Log {
 	t.Helper()
-	l, err := tryLog(files, began, nil)
+	l, err := tryOpenLog(files, began, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return l
 }
 
-// entries makes n entries that start at index.
-func entries(rnd *rand.Rand, index, term uint64, n int) (logs []*raft.Log) {
+// randomLogEntries makes n entries that start at index.
+func randomLogEntries(rnd *rand.Rand, index, term uint64, n int) (logs []*raft.Log) {
 	for i := range n {
 		size := rnd.IntN(300)
 		if rnd.IntN(10) == 0 {
@@ -67,8 +67,8 @@ func entries(rnd *rand.Rand, index, term uint64, n int) (logs []*raft.Log) {
 	return logs
 }
 
-// contents reads a log both by walking it and entry by entry.
-func contents(t *testing.T, l *Log) (all []*raft.Log) {
+// readAllLogEntries reads a log both by walking it and entry by entry.
+func readAllLogEntries(t *testing.T, l *Log) (all []*raft.Log) {
 	t.Helper()
 	if err := l.Walk(func(e *raft.Log) error {
 		own := *e
@@ -81,52 +81,52 @@ func contents(t *testing.T, l *Log) (all []*raft.Log) {
 	first, _ := l.FirstIndex()
 	last, _ := l.LastIndex()
 	if n := len(all); n == 0 && first+last > 0 || n > 0 && (all[0].Index != first || all[n-1].Index != last) {
-		t.Fatalf("the log reports the indexes %d to %d, but a walk finds %s", first, last, span(all))
+		t.Fatalf("the log reports the indexes %d to %d, but a walk finds %s", first, last, describeLogRange(all))
 	}
 	for _, e := range all {
 		var got raft.Log
-		if err := l.GetLog(e.Index, &got); err != nil || !same([]*raft.Log{e}, []*raft.Log{&got}) {
+		if err := l.GetLog(e.Index, &got); err != nil || !equalLogEntries([]*raft.Log{e}, []*raft.Log{&got}) {
 			t.Fatalf("GetLog(%d) does not return the entry that a walk of the log finds: err = %v", e.Index, err)
 		}
 	}
 	return all
 }
 
-func same(a, b []*raft.Log) bool {
+func equalLogEntries(a, b []*raft.Log) bool {
 	return slices.EqualFunc(a, b, func(x, y *raft.Log) bool {
 		return x.Index == y.Index && x.Term == y.Term && x.Type == y.Type && bytes.Equal(x.Data, y.Data) && bytes.Equal(x.Extensions, y.Extensions)
 	})
 }
 
-func span(l []*raft.Log) string {
+func describeLogRange(l []*raft.Log) string {
 	if len(l) == 0 {
 		return "nothing"
 	}
 	return fmt.Sprintf("%d entries, %d to %d", len(l), l[0].Index, l[len(l)-1].Index)
 }
 
-// cutter is a disk that loses power before one of its operations, in the middle of
+// powerCutInjector is a disk that loses power before one of its operations, in the middle of
 // whatever the log does. afterCut is what the disk has then.
-type cutter struct {
-	disk *vfs.MemFS
-	rnd  *rand.Rand
-	left atomic.Int64
-	copy *vfs.MemFS
-	once sync.Once
+type powerCutInjector struct {
+	disk       *vfs.MemFS
+	rnd        *rand.Rand
+	writesLeft atomic.Int64
+	afterCut   *vfs.MemFS
+	once       sync.Once
 }
 
-func (c *cutter) MaybeError(op errorfs.Op) error {
-	if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && c.left.Add(-1) == 0 {
-		c.cut()
+func (c *powerCutInjector) MaybeError(op errorfs.Op) error {
+	if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && c.writesLeft.Add(-1) == 0 {
+		c.cutPower()
 	}
 	return nil
 }
 
-func (c *cutter) String() string { return "power cut" }
+func (c *powerCutInjector) String() string { return "power cut" }
 
-func (c *cutter) cut() {
+func (c *powerCutInjector) cutPower() {
 	c.once.Do(func() {
-		c.copy = c.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: []int{0, 100, c.rnd.IntN(101)}[c.rnd.IntN(3)], RNG: c.rnd})
+		c.afterCut = c.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: []int{0, 100, c.rnd.IntN(101)}[c.rnd.IntN(3)], RNG: c.rnd})
 	})
 }
 
@@ -150,28 +150,28 @@ func TestLogPowerCuts(t *testing.T) {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				rnd := rand.New(rand.NewPCG(seed, 11))
-				disk := newDisk(t)
+				disk := newCrashableDisk(t)
 				began := false
 				var m logModel
 				for round := range rounds {
-					c := &cutter{disk: disk, rnd: rand.New(rand.NewPCG(seed, uint64(round)))}
-					c.left.Store(1 + rnd.Int64N(250))
-					l := openLog(t, errorfs.Wrap(disk, c), began)
+					c := &powerCutInjector{disk: disk, rnd: rand.New(rand.NewPCG(seed, uint64(round)))}
+					c.writesLeft.Store(1 + rnd.Int64N(250))
+					l := mustOpenLog(t, errorfs.Wrap(disk, c), began)
 					began = true
-					for c.left.Load() > 0 {
-						m.step(t, l, rnd)
-						if c.left.Load() > 0 {
+					for c.writesLeft.Load() > 0 {
+						m.applyRandomOperation(t, l, rnd)
+						if c.writesLeft.Load() > 0 {
 							m.maybe = nil
 						}
 					}
 
-					c.cut()
+					c.cutPower()
 					_ = l.Close()
-					disk = c.copy
+					disk = c.afterCut
 					cuts.Add(1)
 
-					l = openLog(t, disk, false)
-					m.check(t, l, fmt.Sprintf("round %d", round))
+					l = mustOpenLog(t, disk, false)
+					m.assertMatchesLog(t, l, fmt.Sprintf("round %d", round))
 					if err := l.Close(); err != nil {
 						t.Fatal(err)
 					}
@@ -191,8 +191,8 @@ type logModel struct {
 	term  uint64
 }
 
-// step does one random thing that raft does.
-func (m *logModel) step(t *testing.T, l *Log, rnd *rand.Rand) {
+// applyRandomOperation does one random thing that raft does.
+func (m *logModel) applyRandomOperation(t *testing.T, l *Log, rnd *rand.Rand) {
 	t.Helper()
 	if m.next == 0 {
 		m.next, m.term = 1, 1
@@ -208,7 +208,7 @@ func (m *logModel) step(t *testing.T, l *Log, rnd *rand.Rand) {
 		m.next = m.want[keep].Index
 		m.want = m.want[:keep]
 		err = l.DeleteRange(m.next, m.maybe[0][n-1].Index)
-		m.synced()
+		m.markSynced()
 	case k == 1 && n > 1: // a compaction
 		cut := 1 + rnd.IntN(n-1)
 		m.older = append(m.older, m.want)
@@ -217,28 +217,28 @@ func (m *logModel) step(t *testing.T, l *Log, rnd *rand.Rand) {
 	case k == 2: // after an installed snapshot
 		m.next += uint64(1 + rnd.IntN(50))
 	default:
-		batch := entries(rnd, m.next, m.term, 1+rnd.IntN(5))
+		batch := randomLogEntries(rnd, m.next, m.term, 1+rnd.IntN(5))
 		m.maybe = [][]*raft.Log{m.want}
 		m.next += uint64(len(batch))
 		m.want = append(slices.Clip(m.want), batch...)
 		err = l.StoreLogs(batch)
-		m.synced()
+		m.markSynced()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (m *logModel) synced() {
+func (m *logModel) markSynced() {
 	m.maybe = append(m.maybe, m.older...)
 	m.older = nil
 }
 
-func (m *logModel) check(t *testing.T, l *Log, when string) {
+func (m *logModel) assertMatchesLog(t *testing.T, l *Log, when string) {
 	t.Helper()
-	got := contents(t, l)
+	got := readAllLogEntries(t, l)
 	for _, w := range slices.Concat([][]*raft.Log{m.want}, m.maybe, m.older) {
-		if same(got, w) {
+		if equalLogEntries(got, w) {
 			m.want, m.maybe, m.older = w, nil, nil
 			if n := len(w); n > 0 {
 				m.next = max(m.next, w[n-1].Index+1)
@@ -246,7 +246,7 @@ func (m *logModel) check(t *testing.T, l *Log, when string) {
 			return
 		}
 	}
-	t.Fatalf("%s: after a power cut the log holds %s, want %s", when, span(got), span(m.want))
+	t.Fatalf("%s: after a power cut the log holds %s, want %s", when, describeLogRange(got), describeLogRange(m.want))
 }
 
 // B21: the log occupies space for what is live, not for everything that was written
@@ -256,7 +256,7 @@ func TestB21_TheLogFreesSpace(t *testing.T) {
 		t.Skip("it measures sizes, which takes minutes under the race detector")
 	}
 	t.Parallel()
-	l := openLog(t, vfs.NewMem(), false)
+	l := mustOpenLog(t, vfs.NewMem(), false)
 	defer l.Close()
 	const live, batch = 2000, 100
 	all := nodetest.Length[uint64](12_000, 30_000)
@@ -286,27 +286,27 @@ func TestLogOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(1, 1))
 	disk := vfs.NewMem()
-	l := openLog(t, disk, false)
+	l := mustOpenLog(t, disk, false)
 	defer l.Close()
-	if err := l.StoreLogs(entries(rnd, 1, 1, 10)); err != nil {
+	if err := l.StoreLogs(randomLogEntries(rnd, 1, 1, 10)); err != nil {
 		t.Fatal(err)
 	}
-	want := contents(t, l)
+	want := readAllLogEntries(t, l)
 	disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForWrite - 1, TotalBytes: 1 << 30})
-	if err := l.StoreLogs(entries(rnd, 11, 1, 1)); !errors.Is(err, syscall.ENOSPC) {
+	if err := l.StoreLogs(randomLogEntries(rnd, 11, 1, 1)); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("append on a full disk: err = %v, want ENOSPC", err)
 	}
 	if l.hasFreeSpace() {
 		t.Error("the log reports free space on a full disk")
 	}
-	if got := contents(t, l); !same(got, want) {
-		t.Errorf("after a refused append the log holds %s, want %s", span(got), span(want))
+	if got := readAllLogEntries(t, l); !equalLogEntries(got, want) {
+		t.Errorf("after a refused append the log holds %s, want %s", describeLogRange(got), describeLogRange(want))
 	}
 	if err := l.DeleteRange(1, 5); err != nil {
 		t.Errorf("deleting old entries on a full disk: %v, want success", err)
 	}
 	disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForWrite, TotalBytes: 1 << 30})
-	if err := l.StoreLogs(entries(rnd, 11, 1, 1)); err != nil {
+	if err := l.StoreLogs(randomLogEntries(rnd, 11, 1, 1)); err != nil {
 		t.Errorf("append after space was freed: %v, want success", err)
 	}
 }
@@ -325,30 +325,30 @@ func TestLogOnAFailingDisk(t *testing.T) {
 				}
 				return nil
 			}))
-			var told atomic.Pointer[error]
-			l, err := tryLog(files, false, func(err error) { told.CompareAndSwap(nil, &err) })
+			var reported atomic.Pointer[error]
+			l, err := tryOpenLog(files, false, func(err error) { reported.CompareAndSwap(nil, &err) })
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := l.StoreLogs(entries(rnd, 1, 1, 10)); err != nil {
+			if err := l.StoreLogs(randomLogEntries(rnd, 1, 1, 10)); err != nil {
 				t.Fatal(err)
 			}
 
 			left.Store(2)
-			err = l.StoreLogs(entries(rnd, 11, 1, 1))
+			err = l.StoreLogs(randomLogEntries(rnd, 11, 1, 1))
 			if kind == errorfs.OpFileWriteAt && errno == syscall.ENOSPC {
-				if err != nil || told.Load() != nil {
+				if err != nil || reported.Load() != nil {
 					t.Errorf("append whose write meets ENOSPC twice: err = %v, reported = %v; "+
-						"want it to wait for free space and succeed", err, told.Load())
+						"want it to wait for free space and succeed", err, reported.Load())
 				}
 				continue
 			}
 
-			if err == nil || told.Load() == nil || !errors.Is(*told.Load(), errno) {
+			if err == nil || reported.Load() == nil || !errors.Is(*reported.Load(), errno) {
 				t.Errorf("append with %q in disk operation %d: err = %v, reported = %v; "+
-					"want the failure returned and reported", errno, kind, err, told.Load())
+					"want the failure returned and reported", errno, kind, err, reported.Load())
 			}
-			if err := l.StoreLogs(entries(rnd, 12, 1, 1)); err == nil {
+			if err := l.StoreLogs(randomLogEntries(rnd, 12, 1, 1)); err == nil {
 				t.Errorf("the log accepts another append after %q in disk operation %d", errno, kind)
 			}
 		}
@@ -358,14 +358,14 @@ func TestLogOnAFailingDisk(t *testing.T) {
 // TestLogIsSynced cuts the power and loses everything that was not synced.
 func TestLogIsSynced(t *testing.T) {
 	t.Parallel()
-	disk := newDisk(t)
-	l := openLog(t, disk, false)
-	if err := l.StoreLogs(entries(rand.New(rand.NewPCG(1, 1)), 1, 1, 3)); err != nil {
+	disk := newCrashableDisk(t)
+	l := mustOpenLog(t, disk, false)
+	if err := l.StoreLogs(randomLogEntries(rand.New(rand.NewPCG(1, 1)), 1, 1, 3)); err != nil {
 		t.Fatal(err)
 	}
-	after := openLog(t, disk.CrashClone(vfs.CrashCloneCfg{}), true)
-	if got := contents(t, after); len(got) != 3 {
-		t.Errorf("after a power cut the log holds %s, want the 3 acknowledged entries", span(got))
+	after := mustOpenLog(t, disk.CrashClone(vfs.CrashCloneCfg{}), true)
+	if got := readAllLogEntries(t, after); len(got) != 3 {
+		t.Errorf("after a power cut the log holds %s, want the 3 acknowledged entries", describeLogRange(got))
 	}
 	if err := errors.Join(l.Close(), after.Close()); err != nil {
 		t.Error(err)

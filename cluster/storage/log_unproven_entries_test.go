@@ -19,25 +19,25 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// begun returns a store with a term and a state.
-func begun(t *testing.T, dir string) (*Store, *fsm.Machine) {
+// openStoreWithState returns a store with a term and a state.
+func openStoreWithState(t *testing.T, dir string) (*Store, *fsm.Machine) {
 	t.Helper()
-	s, _ := mustStorage(t, dir)
+	s, _ := mustOpenStore(t, dir)
 	must(t, s.Stable.SetUint64([]byte(keyTerm), 3))
 	m, err := s.OpenState()
 	must(t, err)
 	return s, m
 }
 
-// receive stores a snapshot as raft does, and returns its bytes.
-func receive(t *testing.T, s *Store, index, term uint64) []byte {
+// receiveEmptySnapshot stores a snapshot as raft does, and returns its bytes.
+func receiveEmptySnapshot(t *testing.T, s *Store, index, term uint64) []byte {
 	t.Helper()
 	m := fsm.New(fsm.NewMemory())
 	m.Apply(index, &fsm.Entry{})
 	_, trans := raft.NewInmemTransport("n1")
 	sink, err := s.Snapshots.Create(1, index, term, raft.Configuration{}, 1, trans)
 	must(t, err)
-	state := stream(t, m)
+	state := encodeSnapshotStream(t, m)
 	_, err = sink.Write(state)
 	must(t, errors.Join(err, sink.Close()))
 	return state
@@ -68,11 +68,11 @@ func TestOnlyEntriesThatASnapshotVouchesForStay(t *testing.T) {
 			t.Run(name+" "+when, func(t *testing.T) {
 				t.Parallel()
 				dir := t.TempDir()
-				s, _ := begun(t, dir)
+				s, _ := openStoreWithState(t, dir)
 				for _, r := range c.log {
-					fill(t, s.Logs, r.First, r.Last)
+					appendLogEntries(t, s.Logs, r.First, r.Last)
 				}
-				state := receive(t, s, 20, c.term)
+				state := receiveEmptySnapshot(t, s, 20, c.term)
 
 				check := func() {
 					t.Helper()
@@ -98,8 +98,8 @@ func TestOnlyEntriesThatASnapshotVouchesForStay(t *testing.T) {
 					check()
 				}
 
-				closed(t, s)
-				s, _ = begun(t, dir)
+				mustCloseStore(t, s)
+				s, _ = openStoreWithState(t, dir)
 				check()
 			})
 		}
@@ -109,17 +109,17 @@ func TestOnlyEntriesThatASnapshotVouchesForStay(t *testing.T) {
 func TestTheFirstAppendAfterASnapshotCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, _ := begun(t, dir)
-	receive(t, s, 20, 2)
-	closed(t, s)
-	s, _ = begun(t, dir)
-	fill(t, s.Logs, 21, 22)
+	s, _ := openStoreWithState(t, dir)
+	receiveEmptySnapshot(t, s, 20, 2)
+	mustCloseStore(t, s)
+	s, _ = openStoreWithState(t, dir)
+	appendLogEntries(t, s.Logs, 21, 22)
 	var previous raft.Log
 	if err := s.Logs.GetLog(20, &previous); err != nil || previous.Term != 2 {
 		t.Fatalf("GetLog at the snapshot's index: term = %d, err = %v; want a placeholder of term 2",
 			previous.Term, err)
 	}
-	if other, _ := begun(t, ""); other.Logs.StoreLog(&previous) == nil {
+	if other, _ := openStoreWithState(t, ""); other.Logs.StoreLog(&previous) == nil {
 		t.Error("another node has stored the placeholder for a snapshot's last entry, want it refused")
 	}
 }
@@ -127,7 +127,7 @@ func TestTheFirstAppendAfterASnapshotCanBeRepeated(t *testing.T) {
 // Earlier releases cannot open a later format.
 func TestPebbleFormatIsPinned(t *testing.T) {
 	t.Parallel()
-	log, state := openLog(t, newDisk(t), false), opened(t, vfs.NewMem())
+	log, state := mustOpenLog(t, newCrashableDisk(t), false), mustOpenDiskState(t, vfs.NewMem())
 	defer log.Close()
 	defer state.Close()
 	if l, s := log.db.FormatMajorVersion(), state.db.FormatMajorVersion(); l != 24 || s != 24 {

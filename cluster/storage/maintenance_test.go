@@ -18,24 +18,24 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func applyAt(m *fsm.Machine, at time.Duration, c *fsm.Command) fsm.Result {
+func applyCommandAt(m *fsm.Machine, at time.Duration, c *fsm.Command) fsm.Result {
 	return m.Apply(m.Index()+1, &fsm.Entry{TimeUs: fsm.Micros(time.Hour + at), Commands: []*fsm.Command{c}})[0]
 }
 
-// record commits a key with a response that cannot be compressed.
-func record(m *fsm.Machine, ns, key string, size int) []byte {
+// commitRandomResponse commits a key with a response that cannot be compressed.
+func commitRandomResponse(m *fsm.Machine, ns, key string, size int) []byte {
 	response := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{byte(m.Index()), byte(m.Index() >> 8)}).Read(response)
-	r := applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
-	applyAt(m, 0, &fsm.Command{
+	r := applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
+	applyCommandAt(m, 0, &fsm.Command{
 		Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Record.Token,
 		OutcomeDigest: "d", Response: response, HasResponse: true,
 	})
 	return response
 }
 
-// inFiles reports whether the state of a closed store has a part of the response.
-func inFiles(t *testing.T, dir string, response []byte) bool {
+// stateFilesContain reports whether the state of a closed store has a part of the response.
+func stateFilesContain(t *testing.T, dir string, response []byte) bool {
 	t.Helper()
 	names, _ := filepath.Glob(filepath.Join(dir, StateDir, "*", "*"))
 	for _, name := range names {
@@ -58,16 +58,16 @@ func TestDeletedResponsesLeaveTheFiles(t *testing.T) {
 		t.Run(c.Op.String(), func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			s, m := begun(t, dir)
+			s, m := openStoreWithState(t, dir)
 			for i := range 300 { // so that pebble itself does not think the file worth rewriting
-				record(m, "default", fmt.Sprint("other-", i), 1000)
+				commitRandomResponse(m, "default", fmt.Sprint("other-", i), 1000)
 			}
 			must(t, s.States.Compact(t.Context()))
 
-			secret := record(m, "default", "secret", 1000)
+			secret := commitRandomResponse(m, "default", "secret", 1000)
 			view := m.View()
-			applyAt(m, after, c)
-			kept := record(m, "default", "secret-2", 1000)
+			applyCommandAt(m, after, c)
+			kept := commitRandomResponse(m, "default", "secret-2", 1000)
 			must(t, s.States.engine.(*diskState).compactSpan(t.Context(), fsm.Span{From: []byte{0}, To: []byte{0xff}}))
 
 			impatient, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -77,13 +77,13 @@ func TestDeletedResponsesLeaveTheFiles(t *testing.T) {
 			}
 
 			view.Release()
-			closed(t, s)
-			s, _ = begun(t, dir)
+			mustCloseStore(t, s)
+			s, _ = openStoreWithState(t, dir)
 			must(t, s.States.Purge(t.Context()))
-			closed(t, s)
-			if inFiles(t, dir, secret) || !inFiles(t, dir, kept) {
+			mustCloseStore(t, s)
+			if stateFilesContain(t, dir, secret) || !stateFilesContain(t, dir, kept) {
 				t.Errorf("after a purge the files have the deleted response = %v and the live one = %v, "+
-					"want false and true", inFiles(t, dir, secret), inFiles(t, dir, kept))
+					"want false and true", stateFilesContain(t, dir, secret), stateFilesContain(t, dir, kept))
 			}
 		})
 	}
@@ -91,16 +91,16 @@ func TestDeletedResponsesLeaveTheFiles(t *testing.T) {
 
 func TestSweptRecordsLeaveTheFiles(t *testing.T) {
 	t.Parallel()
-	s, m := begun(t, t.TempDir())
+	s, m := openStoreWithState(t, t.TempDir())
 	for i := range 1000 {
-		record(m, "default", fmt.Sprint("order-", i), 0)
+		commitRandomResponse(m, "default", fmt.Sprint("order-", i), 0)
 	}
 	size := func() int64 {
 		must(t, s.States.Compact(t.Context()))
 		return s.States.engine.(*diskState).db.Metrics().Total().TablesSize
 	}
 	before := size()
-	applyAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 1000})
+	applyCommandAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 1000})
 	if after := size(); m.RecordCount() != 0 || after >= before/4 {
 		t.Errorf("after a sweep and a compaction %d records take %d bytes, "+
 			"want 0 records in under a quarter of %d bytes", m.RecordCount(), after, before)
@@ -111,23 +111,23 @@ func TestSweptRecordsLeaveTheFiles(t *testing.T) {
 func TestSweepsNeedNoPurge(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, m := begun(t, dir)
-	applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "team"})
+	s, m := openStoreWithState(t, dir)
+	applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "team"})
 	for i := range 1000 {
-		record(m, "team", fmt.Sprint("order-", i), 0)
+		commitRandomResponse(m, "team", fmt.Sprint("order-", i), 0)
 	}
 	sweep := func(limit uint32) int {
-		return applyAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: limit}).Removed
+		return applyCommandAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: limit}).Removed
 	}
 	if removed := sweep(600); removed != 600 || s.States.PurgeDue() {
 		t.Errorf("the sweep removed %d records, purge due = %v; want 600 and no purge", removed, s.States.PurgeDue())
 	}
-	closed(t, s)
-	s, m = begun(t, dir)
+	mustCloseStore(t, s)
+	s, m = openStoreWithState(t, dir)
 	if removed := sweep(399); removed != 399 || m.RecordCount() != 1 {
 		t.Errorf("the sweep after a restart removed %d records and left %d, want 399 and 1", removed, m.RecordCount())
 	}
-	applyAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "team", Force: true})
+	applyCommandAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "team", Force: true})
 	if _, noted := s.States.engine.Get(pendingPurgeKey(fsm.Span{From: []byte("tteam\x00")}), nil); !noted {
 		t.Error("the removal index of a deleted namespace stays in the files")
 	}
@@ -142,7 +142,7 @@ func commandEntry(t *testing.T, index uint64, c *fsm.Command) *raft.Log {
 func TestTheLogIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, _ := begun(t, dir)
+	s, _ := openStoreWithState(t, dir)
 	space, last := Space{Free: 1 << 40, Total: 8 << 20}, uint64(0) // a bound of ten entries
 	grow := func(n, least, most uint64, when string) {
 		t.Helper()
@@ -153,7 +153,7 @@ func TestTheLogIsBoundedInBytes(t *testing.T) {
 		for range 2 {
 			must(t, s.BoundLog(space, func() {
 				last++ // markers are named by index and millisecond
-				fill(t, s.Logs, last, last)
+				appendLogEntries(t, s.Logs, last, last)
 				must(t, s.writeMarkerSnapshot(&raft.SnapshotMeta{Index: last, Term: 2}))
 			}))
 		}
@@ -187,8 +187,8 @@ func TestTheLogIsBoundedInBytes(t *testing.T) {
 	space.Free = 1
 	grow(0, 10, 12, "when the disk is low on space")
 
-	closed(t, s)
-	s, _ = mustStorage(t, dir)
+	mustCloseStore(t, s)
+	s, _ = mustOpenStore(t, dir)
 	s.States.engine = memoryState{}
 	grow(5, 10, 12, "after a restart")
 }
@@ -196,7 +196,7 @@ func TestTheLogIsBoundedInBytes(t *testing.T) {
 func TestAFullDiskTakesWhatFreesSpace(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()
-	l := openLog(t, disk, false)
+	l := mustOpenLog(t, disk, false)
 	defer l.Close()
 	disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForWrite - 1, TotalBytes: 1 << 30})
 	must(t, l.StoreLog(&raft.Log{Index: 1, Term: 2, Type: raft.LogNoop}))

@@ -15,7 +15,7 @@ import (
 func TestTheBacklogOfPurgesIsKnown(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, m := begun(t, dir)
+	s, m := openStoreWithState(t, dir)
 	want := func(when string, waits, requested bool) {
 		t.Helper()
 		s.States.PurgeDue()
@@ -25,15 +25,15 @@ func TestTheBacklogOfPurgesIsKnown(t *testing.T) {
 		}
 	}
 
-	record(m, "default", "secret", 200_000/4)
-	record(m, "default", "other", 1000)
+	commitRandomResponse(m, "default", "secret", 200_000/4)
+	commitRandomResponse(m, "default", "other", 1000)
 	want("at first", false, false)
 	must(t, s.States.Compact(t.Context()))
 	if held := s.States.HeldByViews(); held > 10_000 {
 		t.Errorf("HeldByViews before any deletion = %d bytes, want at most 10,000", held)
 	}
 
-	applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
+	applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
 	want("after a redaction", true, true)
 	if held := s.States.HeldByViews(); held < 50_000 {
 		t.Errorf("HeldByViews = %d bytes, want at least the 50,000 that wait for a purge", held)
@@ -41,11 +41,11 @@ func TestTheBacklogOfPurgesIsKnown(t *testing.T) {
 
 	must(t, s.States.Purge(t.Context()))
 	want("after its purge", false, false)
-	applyAt(m, 25*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_TICK})
+	applyCommandAt(m, 25*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_TICK})
 	want("after an expiry", true, false)
 
-	closed(t, s)
-	s, _ = begun(t, dir)
+	mustCloseStore(t, s)
+	s, _ = openStoreWithState(t, dir)
 	want("after a restart", true, false)
 }
 
@@ -58,23 +58,23 @@ func TestAPurgeLeavesTheRecordsAlone(t *testing.T) {
 	}{"100 namespaces": {100, false}, "300 namespaces": {300, false}, "redactions": {1, true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := openOn(t, vfs.NewMem(), nil)
+			s := openUnpacedState(t, vfs.NewMem(), nil)
 			m, random := fsm.New(s), rand.NewChaCha8([32]byte{})
 			run := func(i int, now, ttl time.Duration) *fsm.Record {
 				ns, noise := fmt.Sprintf("ns-%03d", i%c.namespaces), make([]byte, 1000)
 				_, _ = random.Read(noise)
-				claim := applyAt(m, now, &fsm.Command{
+				claim := applyCommandAt(m, now, &fsm.Command{
 					Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: fmt.Sprint(random.Uint64()), AttemptId: "a",
 					Holder: fmt.Sprintf("%x", noise),
 				}).Record
-				return applyAt(m, now, &fsm.Command{
+				return applyCommandAt(m, now, &fsm.Command{
 					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: claim.Key, Token: claim.Token, OutcomeDigest: "d",
 					Response: noise[:20], HasResponse: true, TtlUs: fsm.Micros(ttl),
 				}).Record
 			}
 
 			for i := range c.namespaces {
-				applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprintf("ns-%03d", i)})
+				applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprintf("ns-%03d", i)})
 			}
 			var last *fsm.Record
 			for i := range 3000 {
@@ -93,7 +93,7 @@ func TestAPurgeLeavesTheRecordsAlone(t *testing.T) {
 				run(i, now, time.Hour)
 			}
 			if c.redact {
-				applyAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: last.Namespace, Key: last.Key, Actor: "ops", Reason: "asked"})
+				applyCommandAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: last.Namespace, Key: last.Key, Actor: "ops", Reason: "asked"})
 			}
 
 			must(t, states.Purge(t.Context()))

@@ -40,8 +40,8 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 			run := func(now, ttl time.Duration) []byte {
 				ns, key, response := fmt.Sprint("ns-", m.RecordCount()%int64(c.namespaces)), fmt.Sprint(random.Uint64()), make([]byte, 1200)
 				_, _ = random.Read(response)
-				r := applyAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
-				r = applyAt(m, now, &fsm.Command{
+				r := applyCommandAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
+				r = applyCommandAt(m, now, &fsm.Command{
 					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Record.Token, OutcomeDigest: "d",
 					Response: response, HasResponse: true, TtlUs: fsm.Micros(ttl),
 				})
@@ -52,7 +52,7 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 			}
 
 			for i := range c.namespaces {
-				applyAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprint("ns-", i)})
+				applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprint("ns-", i)})
 			}
 			minutes := nodetest.Length(15, 120)
 			expired, kept := run(0, time.Duration(minutes)*time.Minute-step), run(0, day)
@@ -79,16 +79,16 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 				t.Errorf("purges write %d bytes a minute for a state of %d, and leave %d tables; "+
 					"want at most two thirds of the state, and 120 tables", each, size, tables)
 			}
-			nodetest.Eventually(t, "the response that expired last has left the files", func() bool { return !onDisk(disk, expired) })
-			if !onDisk(disk, kept) {
+			nodetest.Eventually(t, "the response that expired last has left the files", func() bool { return !stateFilesInFSContain(disk, expired) })
+			if !stateFilesInFSContain(disk, kept) {
 				t.Error("a response that has not expired is in no file")
 			}
 		})
 	}
 }
 
-// onDisk reports whether a file of the state has a part of the response.
-func onDisk(disk vfs.FS, response []byte) bool {
+// stateFilesInFSContain reports whether a file of the state has a part of the response.
+func stateFilesInFSContain(disk vfs.FS, response []byte) bool {
 	names, _ := disk.List("state")
 	return slices.ContainsFunc(names, func(name string) bool {
 		f, err := disk.Open("state/" + name)

@@ -20,8 +20,8 @@ import (
 )
 
 var (
-	replicaFirst = flag.Int("replicas.first", 0, "first seed of TestReplicasAgreeOnRandomLogs")
-	replicaLogs  = flag.Int("replicas.logs", nodetest.Rounds(5, 24, 100), "logs of TestReplicasAgreeOnRandomLogs")
+	replicaFirstSeed = flag.Int("replicas.first", 0, "first seed of TestReplicasAgreeOnRandomLogs")
+	replicaLogCount  = flag.Int("replicas.logs", nodetest.Rounds(5, 24, 100), "logs of TestReplicasAgreeOnRandomLogs")
 )
 
 // TestReplicasAgreeOnRandomLogs applies each log to replicas with different histories. After every
@@ -42,12 +42,12 @@ func TestReplicasAgreeOnRandomLogs(t *testing.T) {
 			t.Error("no sweep has kept a record")
 		}
 	})
-	for seed := *replicaFirst; seed < *replicaFirst+*replicaLogs; seed++ {
+	for seed := *replicaFirstSeed; seed < *replicaFirstSeed+*replicaLogCount; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			s := newReplicaSet(t, uint64(seed))
 			defer s.close() // t.Cleanup would keep every log in memory until the last one ends
-			used := s.run(250)
+			used := s.applyRandomLog(250)
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(accepted, used)
@@ -56,41 +56,41 @@ func TestReplicasAgreeOnRandomLogs(t *testing.T) {
 	}
 }
 
-// replica is a machine, and what happens to it between two entries.
-type replica struct {
+// testReplica is a machine, and what happens to it between two entries.
+type testReplica struct {
 	name    string
 	m       *fsm.Machine
-	disturb func(*replica)
+	disturb func(*testReplica)
 
-	engine  fsm.Engine
-	fs      vfs.FS       // nil: the engine is in memory
-	filling *fsm.Filling // began some entries ago
+	engine      fsm.Engine
+	fs          vfs.FS       // nil: the engine is in memory
+	filterBuild *fsm.Filling // began some entries ago
 
 	readsAhead bool
 	planned    []fsm.ColdRead // for the last entry; they are done again beside the next
 }
 
 type replicaSet struct {
-	t        *testing.T
-	dice     *rand.Rand
-	commands *randomlog.Generator
-	log      [][]byte
-	first    *fsm.Machine // in memory, and never disturbed
-	others   []*replica
-	kept     int // records that sweeps have kept for ever
+	t         *testing.T
+	random    *rand.Rand
+	commands  *randomlog.Generator
+	log       [][]byte
+	reference *fsm.Machine // in memory, and never disturbed
+	others    []*testReplica
+	kept      int // records that sweeps have kept for ever
 }
 
 func newReplicaSet(t *testing.T, seed uint64) *replicaSet {
-	s := &replicaSet{t: t, dice: rand.New(rand.NewPCG(seed, 2)), commands: randomlog.New(seed), first: fsm.New(fsm.NewMemory())}
+	s := &replicaSet{t: t, random: rand.New(rand.NewPCG(seed, 2)), commands: randomlog.New(seed), reference: fsm.New(fsm.NewMemory())}
 	s.commands.Joins, s.commands.Encrypts = true, true
 	if seed%4 == 3 { // a cluster whose upgrade is not finished
-		s.commands.Level = 1 + s.dice.Uint32N(fsm.Level)
+		s.commands.Level = 1 + s.random.Uint32N(fsm.Level)
 	}
-	s.others = []*replica{
-		{name: "on pebble", fs: vfs.NewMem(), disturb: func(*replica) {}},
+	s.others = []*testReplica{
+		{name: "on pebble", fs: vfs.NewMem(), disturb: func(*testReplica) {}},
 		{name: "on pebble with crashes and purges", fs: vfs.NewMem(), disturb: s.crashOrPurge},
-		{name: "on pebble without a filter, reading ahead", fs: vfs.NewMem(), readsAhead: true, disturb: s.forgetOrCompact},
-		{name: "restarted before every entry", disturb: s.open},
+		{name: "on pebble without a filter, reading ahead", fs: vfs.NewMem(), readsAhead: true, disturb: s.maybeReopenOrCompact},
+		{name: "restarted before every entry", disturb: s.reopenAndCatchUp},
 		{name: "from snapshots", disturb: s.installSnapshot},
 	}
 	for _, r := range s.others {
@@ -110,16 +110,16 @@ func (s *replicaSet) close() {
 	}
 }
 
-// run returns what the accepted commands have used.
-func (s *replicaSet) run(entries int) randomlog.Coverage {
+// applyRandomLog returns what the accepted commands have used.
+func (s *replicaSet) applyRandomLog(entries int) randomlog.Coverage {
 	accepted := randomlog.Coverage{}
 	for range entries {
-		e := s.commands.Entry(s.first)
+		e := s.commands.Entry(s.reference)
 		data, err := fsm.EncodeEntry(e)
 		s.must(err)
 		s.log = append(s.log, data)
 
-		want := s.applyNext(s.first)
+		want := s.applyNext(s.reference)
 		for i, res := range want {
 			s.kept += res.Kept
 			if s.commands.Saw(res); res.Code == "" {
@@ -132,14 +132,14 @@ func (s *replicaSet) run(entries int) randomlog.Coverage {
 			r.disturb(r)
 			s.compareReads(r)
 		}
-		if s.dice.IntN(400) == 0 {
+		if s.random.IntN(400) == 0 {
 			s.restoreCluster()
 		}
 	}
 
-	want := s.snapshot(s.first)
+	want := s.encodeSnapshot(s.reference)
 	for _, r := range s.others {
-		if !bytes.Equal(s.snapshot(r.m), want) {
+		if !bytes.Equal(s.encodeSnapshot(r.m), want) {
 			s.t.Errorf("the snapshot of the replica %q differs from that of the undisturbed one in memory", r.name)
 		}
 	}
@@ -147,7 +147,7 @@ func (s *replicaSet) run(entries int) randomlog.Coverage {
 }
 
 // applyTo applies the next entry, which is e. Reads ahead may come late, or beside any entry.
-func (s *replicaSet) applyTo(r *replica, e *fsm.Entry) []fsm.Result {
+func (s *replicaSet) applyTo(r *testReplica, e *fsm.Entry) []fsm.Result {
 	if !r.readsAhead {
 		return s.applyNext(r.m)
 	}
@@ -160,15 +160,15 @@ func (s *replicaSet) applyTo(r *replica, e *fsm.Entry) []fsm.Result {
 	return s.applyNext(r.m)
 }
 
-// forgetOrCompact empties the memory of r, and moves its records to the lowest level. There
+// maybeReopenOrCompact empties the memory of r, and moves its records to the lowest level. There
 // only the filters of the tables tell a new key from an old one.
-func (s *replicaSet) forgetOrCompact(r *replica) {
-	switch roll := s.dice.IntN(100); {
+func (s *replicaSet) maybeReopenOrCompact(r *testReplica) {
+	switch roll := s.random.IntN(100); {
 	case roll < 3:
 		s.must(r.engine.(*diskState).compactAll(s.t.Context()))
 		fallthrough
 	case roll < 30:
-		s.open(r)
+		s.reopenAndCatchUp(r)
 	}
 }
 
@@ -178,14 +178,14 @@ func (s *replicaSet) applyNext(m *fsm.Machine) []fsm.Result {
 	return m.Apply(m.Index()+1, e)
 }
 
-func (s *replicaSet) compareResults(r *replica, e *fsm.Entry, got, want []fsm.Result) {
+func (s *replicaSet) compareResults(r *testReplica, e *fsm.Entry, got, want []fsm.Result) {
 	for i := range got {
 		if !proto.Equal(got[i].Proto(), want[i].Proto()) || got[i].Record.LacksResponse(r.m.Now()) {
 			s.t.Fatalf("entry %d, command %d: the replica %q has the result\n%.900v\nwant, as in "+
 				"memory,\n%.900v\nentry:\n%.3000v", len(s.log), i, r.name, got[i].Proto(), want[i].Proto(), e)
 		}
 	}
-	if _, _, _, diverged := r.m.Diverged(); diverged || r.m.StateHash() != s.first.StateHash() {
+	if _, _, _, diverged := r.m.Diverged(); diverged || r.m.StateHash() != s.reference.StateHash() {
 		s.t.Fatalf("entry %d: the state hash of the replica %q differs from that in memory after\n%.3000v",
 			len(s.log), r.name, e)
 	}
@@ -193,11 +193,11 @@ func (s *replicaSet) compareResults(r *replica, e *fsm.Entry, got, want []fsm.Re
 
 // compareReads compares what a node serves without the log. Reads fill caches, so not every
 // entry is followed by them.
-func (s *replicaSet) compareReads(r *replica) {
-	if s.dice.IntN(4) > 0 {
+func (s *replicaSet) compareReads(r *testReplica) {
+	if s.random.IntN(4) > 0 {
 		return
 	}
-	ns, key := randomlog.Namespaces(s.first)[s.dice.IntN(2)], randomlog.Keys[s.dice.IntN(len(randomlog.Keys))]
+	ns, key := randomlog.Namespaces(s.reference)[s.random.IntN(2)], randomlog.Keys[s.random.IntN(len(randomlog.Keys))]
 	read := func(m *fsm.Machine) (proto.Message, string) {
 		replay, _ := m.Replay(&fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, RequestDigest: "request", Operation: "pay"}, m.Now())
 		census := fsm.NewCensus(m.Moment())
@@ -206,68 +206,68 @@ func (s *replicaSet) compareReads(r *replica) {
 		return replay.Proto(), fmt.Sprint(m.StateHash(), m.Due(), census.Largest(fsm.NamespacesApart))
 	}
 	gotReplay, got := read(r.m)
-	wantReplay, want := read(s.first)
+	wantReplay, want := read(s.reference)
 	if got != want || !proto.Equal(gotReplay, wantReplay) {
 		s.t.Fatalf("after entry %d the replica %q reads\n%s %.900v\nwant, as in memory,\n%s %.900v",
 			len(s.log), r.name, got, gotReplay, want, wantReplay)
 	}
 }
 
-// open starts r on what its engine has, and applies the entries that a crash has lost.
-func (s *replicaSet) open(r *replica) {
+// reopenAndCatchUp starts r on what its engine has, and applies the entries that a crash has lost.
+func (s *replicaSet) reopenAndCatchUp(r *testReplica) {
 	m, found, err := fsm.Open(r.engine)
 	s.must(err)
 	if r.m = m; !found {
 		r.m = fsm.New(r.engine)
 	}
-	for r.m.Index() < s.first.Index() {
+	for r.m.Index() < s.reference.Index() {
 		s.applyNext(r.m)
 	}
 }
 
-func (s *replicaSet) crashOrPurge(r *replica) {
+func (s *replicaSet) crashOrPurge(r *testReplica) {
 	disk := r.engine.(*diskState)
-	if s.dice.IntN(8) == 0 {
-		s.finishFilling(r)
+	if s.random.IntN(8) == 0 {
+		s.finishKeyFilter(r)
 	}
-	switch roll := s.dice.IntN(100); {
+	switch roll := s.random.IntN(100); {
 	case roll < 2:
-		s.finishFilling(r) // a purge waits for views
+		s.finishKeyFilter(r) // a purge waits for views
 		s.must(disk.purge(s.t.Context()))
 	case roll < 4:
 		s.must(disk.Flush())
 	case roll < 7:
 		s.closeDisk(r) // without a flush
 		s.openDisk(r)
-		s.open(r)
-		r.filling = r.m.Fill()
+		s.reopenAndCatchUp(r)
+		r.filterBuild = r.m.Fill()
 	}
 }
 
-func (s *replicaSet) finishFilling(r *replica) {
-	if r.filling != nil {
-		_, err := r.filling.Run(func() bool { return false })
+func (s *replicaSet) finishKeyFilter(r *testReplica) {
+	if r.filterBuild != nil {
+		_, err := r.filterBuild.Run(func() bool { return false })
 		s.must(err)
-		r.m.Filled(r.filling)
-		r.filling = nil
+		r.m.Filled(r.filterBuild)
+		r.filterBuild = nil
 	}
 }
 
-func (s *replicaSet) openDisk(r *replica) {
+func (s *replicaSet) openDisk(r *testReplica) {
 	disk, err := openDiskState("state", stateOptions{FS: r.fs, Cache: 1 << 20, Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { panic(err) }})
 	s.must(err)
 	r.engine = disk
 }
 
-func (s *replicaSet) closeDisk(r *replica) {
-	s.finishFilling(r)
+func (s *replicaSet) closeDisk(r *testReplica) {
+	s.finishKeyFilter(r)
 	s.must(r.engine.(*diskState).Close())
 }
 
 // installSnapshot replaces r, now and then, with the snapshot of any replica.
-func (s *replicaSet) installSnapshot(r *replica) {
-	if s.dice.IntN(20) == 0 {
-		m, err := fsm.ReadSnapshot(bytes.NewReader(s.snapshot(s.others[s.dice.IntN(len(s.others))].m)), fsm.NewMemory())
+func (s *replicaSet) installSnapshot(r *testReplica) {
+	if s.random.IntN(20) == 0 {
+		m, err := fsm.ReadSnapshot(bytes.NewReader(s.encodeSnapshot(s.others[s.random.IntN(len(s.others))].m)), fsm.NewMemory())
 		s.must(err)
 		r.m = m
 	}
@@ -275,8 +275,8 @@ func (s *replicaSet) installSnapshot(r *replica) {
 
 // restoreCluster begins a new generation. That is not in the log, so it must be durable.
 func (s *replicaSet) restoreCluster() {
-	now, hold := s.first.Now(), s.dice.IntN(2) == 0
-	s.first.FenceRestore(now, "restored", hold)
+	now, hold := s.reference.Now(), s.random.IntN(2) == 0
+	s.reference.FenceRestore(now, "restored", hold)
 	for _, r := range s.others {
 		r.m.FenceRestore(now, "restored", hold)
 		if disk, ok := r.engine.(*diskState); ok {
@@ -285,7 +285,7 @@ func (s *replicaSet) restoreCluster() {
 	}
 }
 
-func (s *replicaSet) snapshot(m *fsm.Machine) []byte {
+func (s *replicaSet) encodeSnapshot(m *fsm.Machine) []byte {
 	var b bytes.Buffer
 	view := m.View()
 	defer view.Release()

@@ -13,10 +13,10 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// oneSnapshot is a store with a snapshot that stands for the state in the engine.
-type oneSnapshot struct{ raft.SnapshotStore }
+// markerOnlySnapshotStore is a store with a snapshot that stands for the state in the engine.
+type markerOnlySnapshotStore struct{ raft.SnapshotStore }
 
-func (oneSnapshot) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (markerOnlySnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return &raft.SnapshotMeta{ID: id, Index: 7}, io.NopCloser(strings.NewReader(markerContent)), nil
 }
 
@@ -26,7 +26,7 @@ func TestLogStaysUntilSnapshotIsTakenIn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := fsm.New(fsm.NewMemory())
-		s := &currentStateSnapshotStore{SnapshotStore: oneSnapshot{}, view: m.View, sizes: new(logSizeTracker)}
+		s := &currentStateSnapshotStore{SnapshotStore: markerOnlySnapshotStore{}, view: m.View, sizes: new(logSizeTracker)}
 		_, r, err := s.Open("any")
 		if err != nil {
 			t.Fatal(err)

@@ -13,45 +13,45 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// withoutRoom is a disk that says that it is full.
-type withoutRoom struct{ vfs.FS }
+// fullDiskFS is a disk that says that it is full.
+type fullDiskFS struct{ vfs.FS }
 
-func (withoutRoom) GetDiskUsage(string) (vfs.DiskUsage, error) {
+func (fullDiskFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{TotalBytes: 1 << 30}, nil
 }
 
-// receiver returns a store that has received a stream of records, and has no space to install it.
-func receiver(t *testing.T, dir string) (s *Store, id string, own *fsm.Machine) {
-	_, theirs := sender(t)
+// newSnapshotReceiverOnFullDisk returns a store that has received a stream of records, and has no space to install it.
+func newSnapshotReceiverOnFullDisk(t *testing.T, dir string) (s *Store, id string, own *fsm.Machine) {
+	_, theirs := newSnapshotSender(t)
 	var stream bytes.Buffer
 	view := theirs.View()
 	defer view.Release()
 	_, err := view.WriteTo(&stream)
 	must(t, err)
 
-	s, own = begun(t, dir)
-	record(own, "default", "own", 10)
-	id, err = deliver(t, s, theirs.Index(), stream.Bytes())
+	s, own = openStoreWithState(t, dir)
+	commitRandomResponse(own, "default", "own", 10)
+	id, err = deliverSnapshot(t, s, theirs.Index(), stream.Bytes())
 	must(t, err)
-	s.States.options.FS = withoutRoom{vfs.Default}
+	s.States.options.FS = fullDiskFS{vfs.Default}
 	return s, id, own
 }
 
 func TestASnapshotThatDoesNotFitIsRemoved(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, id, own := receiver(t, dir)
+	s, id, own := newSnapshotReceiverOnFullDisk(t, dir)
 	_, r, err := s.Snapshots.Open(id)
 	must(t, err)
 	defer r.Close()
-	if err := s.States.Install(wrapped{r}, nil); !isDiskFullError(err) {
+	if err := s.States.Install(wrappedSnapshotReader{r}, nil); !isDiskFullError(err) {
 		t.Fatalf("installing a snapshot on a full disk: err = %v, want a disk-full error", err)
 	}
 	if !s.States.SnapshotLackedRoom() || s.States.SnapshotLackedRoom() {
 		t.Error("SnapshotLackedRoom does not report the failed installation exactly once")
 	}
-	closed(t, s)
-	if _, m := begun(t, dir); m.StateHash() != own.StateHash() {
+	mustCloseStore(t, s)
+	if _, m := openStoreWithState(t, dir); m.StateHash() != own.StateHash() {
 		t.Error("after a snapshot did not fit on its disk, the node does not restart with its former state")
 	}
 }
@@ -59,39 +59,39 @@ func TestASnapshotThatDoesNotFitIsRemoved(t *testing.T) {
 func TestAStartWithoutSpaceForItsSnapshotIsNoDamage(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, _, _ := receiver(t, dir)
-	closed(t, s)
+	s, _, _ := newSnapshotReceiverOnFullDisk(t, dir)
+	mustCloseStore(t, s)
 
-	s, _ = mustStorage(t, dir)
-	s.States.options.FS = withoutRoom{vfs.Default}
+	s, _ = mustOpenStore(t, dir)
+	s.States.options.FS = fullDiskFS{vfs.Default}
 	_, err := s.OpenState()
 	var halt *HaltError
 	if !errors.As(err, &halt) || halt.ExitCode != ExitRefused {
 		t.Fatalf("start without free space to install the snapshot: err = %v, want a halt with ExitRefused", err)
 	}
-	closed(t, s)
+	mustCloseStore(t, s)
 
-	_, m := begun(t, dir)
+	_, m := openStoreWithState(t, dir)
 	if _, ok := m.Record("default", "order-7"); !ok {
 		t.Error("the received snapshot is not installed at a start with enough free space")
 	}
 }
 
-// keepsItsFile is raft's sink on a full disk.
-type keepsItsFile struct{ raft.SnapshotSink }
+// sinkFailingOnCancel is raft's sink on a full disk.
+type sinkFailingOnCancel struct{ raft.SnapshotSink }
 
-func (keepsItsFile) Cancel() error { return errors.New("the last bytes cannot be written") }
+func (sinkFailingOnCancel) Cancel() error { return errors.New("the last bytes cannot be written") }
 
 func TestACancelledSnapshotLeavesNothing(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, _ := begun(t, dir)
+	s, _ := openStoreWithState(t, dir)
 	_, trans := raft.NewInmemTransport("n1")
 	sink, err := s.snaps.SnapshotStore.Create(1, 7, 2, raft.Configuration{}, 1, trans)
 	must(t, err)
 	ours := sink.(*snapshotChecksumSink)
 	defer ours.SnapshotSink.Cancel()
-	ours.SnapshotSink = keepsItsFile{ours.SnapshotSink}
+	ours.SnapshotSink = sinkFailingOnCancel{ours.SnapshotSink}
 	if sink.Cancel() == nil {
 		t.Error("Cancel of a snapshot does not return the error of raft's sink")
 	}

@@ -14,23 +14,23 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// snapshotSample makes a data directory with a log from first to last, in term 2,
+// makeDataDirWithSnapshots makes a data directory with a log from first to last, in term 2,
 // and a snapshot at each of the indexes. It also returns the directory of the
 // newest snapshot.
-func snapshotSample(t *testing.T, first, last uint64, at ...uint64) (dir, newest string) {
+func makeDataDirWithSnapshots(t *testing.T, first, last uint64, at ...uint64) (dir, newest string) {
 	t.Helper()
 	dir = t.TempDir()
-	s, _ := mustStorage(t, dir)
+	s, _ := mustOpenStore(t, dir)
 	if err := s.Stable.SetUint64([]byte("CurrentTerm"), 2); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, s.Logs, 1, last)
+	appendLogEntries(t, s.Logs, 1, last)
 	if first > 1 {
 		if err := s.Logs.DeleteRange(1, first-1); err != nil {
 			t.Fatal(err)
 		}
 	}
-	closed(t, s)
+	mustCloseStore(t, s)
 	for _, i := range at {
 		addSnapshot(t, dir, i)
 	}
@@ -57,7 +57,7 @@ func flipByte(t *testing.T, path string, at int, mask byte) {
 // one of them changes, raft sees only the older snapshot.
 func TestB29_FlippedSnapshotMeta(t *testing.T) {
 	t.Parallel()
-	dir, newest := snapshotSample(t, 1, 40, 10, 30)
+	dir, newest := makeDataDirWithSnapshots(t, 1, 40, 10, 30)
 	snaps, err := openFileSnapshotStore(dir, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
@@ -128,7 +128,7 @@ func TestDamagedSnapshotNeedsTheLog(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			whole, newest := snapshotSample(t, c.first, c.last, c.at...)
+			whole, newest := makeDataDirWithSnapshots(t, c.first, c.last, c.at...)
 			for what, damage := range map[string]func(path string){
 				"meta flipped":     func(p string) { flipByte(t, filepath.Join(p, snapshotMetaFile), 20, 1) },
 				"meta removed":     func(p string) { _ = os.Remove(filepath.Join(p, snapshotMetaFile)) },
@@ -144,9 +144,9 @@ func TestDamagedSnapshotNeedsTheLog(t *testing.T) {
 				path := filepath.Join(dir, SnapshotsDir, filepath.Base(newest))
 				damage(path)
 
-				s, err := tryStorage(dir, &told{})
+				s, err := tryOpenStore(dir, &haltRecorder{})
 				if c.refused {
-					wantHalt(t, err, ExitHalted, path+" is damaged (")
+					assertHaltError(t, err, ExitHalted, path+" is damaged (")
 					if _, err := os.Stat(path); err != nil {
 						t.Errorf("%s: the refused start has removed the damaged snapshot, want it kept: %v", what, err)
 					}
@@ -163,7 +163,7 @@ func TestDamagedSnapshotNeedsTheLog(t *testing.T) {
 				if _, err := os.Stat(path); err == nil {
 					t.Errorf("%s: the damaged snapshot is still on disk, and counts when raft removes old ones", what)
 				}
-				closed(t, s)
+				mustCloseStore(t, s)
 			}
 		})
 	}
@@ -173,8 +173,8 @@ func TestDamagedSnapshotNeedsTheLog(t *testing.T) {
 // never committed. Without the snapshot they would be applied.
 func TestDamagedInstalledSnapshot(t *testing.T) {
 	t.Parallel()
-	dir, _ := snapshotSample(t, 1, 40, 10)
-	s, _ := mustStorage(t, dir)
+	dir, _ := makeDataDirWithSnapshots(t, 1, 40, 10)
+	s, _ := mustOpenStore(t, dir)
 	_, trans := raft.NewInmemTransport("n1")
 	sink, err := s.snaps.Create(1, 30, 5, raft.Configuration{}, 1, trans)
 	if err != nil {
@@ -183,23 +183,23 @@ func TestDamagedInstalledSnapshot(t *testing.T) {
 	if err := sink.Close(); err != nil {
 		t.Fatal(err)
 	}
-	closed(t, s)
-	s, _ = mustStorage(t, dir)
-	closed(t, s)
+	mustCloseStore(t, s)
+	s, _ = mustOpenStore(t, dir)
+	mustCloseStore(t, s)
 	path := filepath.Join(dir, SnapshotsDir, sink.ID())
 	flipByte(t, filepath.Join(path, snapshotMetaFile), 20, 1)
-	_, err = tryStorage(dir, &told{})
-	wantHalt(t, err, ExitHalted, path+" is damaged (")
-	wantHalt(t, err, ExitHalted, "the log does not hold its entries 11 to 30")
+	_, err = tryOpenStore(dir, &haltRecorder{})
+	assertHaltError(t, err, ExitHalted, path+" is damaged (")
+	assertHaltError(t, err, ExitHalted, "the log does not hold its entries 11 to 30")
 }
 
-// closingSink checks the disk when raft's own sink is closed.
-type closingSink struct {
+// sinkWithCloseHook checks the disk when raft's own sink is closed.
+type sinkWithCloseHook struct {
 	raft.SnapshotSink
 	before func()
 }
 
-func (c closingSink) Close() error {
+func (c sinkWithCloseHook) Close() error {
 	c.before()
 	return c.SnapshotSink.Close()
 }
@@ -208,7 +208,7 @@ func (c closingSink) Close() error {
 // No older snapshot is removed before that.
 func TestSnapshotIsSealedBeforeItIsNamed(t *testing.T) {
 	t.Parallel()
-	dir, _ := snapshotSample(t, 1, 60, 10, 20, 30)
+	dir, _ := makeDataDirWithSnapshots(t, 1, 60, 10, 20, 30)
 	snaps, err := openFileSnapshotStore(dir, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
@@ -252,7 +252,7 @@ func TestSnapshotIsSealedBeforeItIsNamed(t *testing.T) {
 
 	sink := create()
 	listed(crashed(), "[30 20 10]")
-	sink.SnapshotSink = closingSink{sink.SnapshotSink, func() {
+	sink.SnapshotSink = sinkWithCloseHook{sink.SnapshotSink, func() {
 		listed(crashed(), "[30 20 10]")
 		if _, err := os.Stat(filepath.Join(sink.path+unfinishedSuffix, snapshotMetaSumFile)); err != nil {
 			t.Errorf("the snapshot has no checksum file yet when raft gives it its final name: %v", err)

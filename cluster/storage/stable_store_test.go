@@ -84,23 +84,23 @@ func TestB29_DamagedVotes(t *testing.T) {
 	}
 }
 
-type failingSettings struct{ *raftboltdb.BoltStore }
+type diskFullBoltStore struct{ *raftboltdb.BoltStore }
 
-func (failingSettings) Set(_, _ []byte) error { return syscall.ENOSPC }
+func (diskFullBoltStore) Set(_, _ []byte) error { return syscall.ENOSPC }
 
 // raft panics when it cannot store its term. Before that, it is reported as a
 // failed disk.
 func TestATermThatIsNotStoredEndsTheNode(t *testing.T) {
 	t.Parallel()
-	s, d := mustStorage(t, t.TempDir())
+	s, halts := mustOpenStore(t, t.TempDir())
 	if err := s.Stable.SetUint64([]byte("CurrentTerm"), 7); err != nil {
 		t.Fatal(err)
 	}
-	s.stable.file = failingSettings{s.stable.file.(*raftboltdb.BoltStore)}
-	if err := s.Stable.Set([]byte("LastVoteCand"), []byte("n2")); err == nil || len(d.all()) != 1 {
-		t.Fatalf("storing a vote on a full disk: err = %v, halts = %v; want an error and one halt", err, d.all())
+	s.stable.file = diskFullBoltStore{s.stable.file.(*raftboltdb.BoltStore)}
+	if err := s.Stable.Set([]byte("LastVoteCand"), []byte("n2")); err == nil || len(halts.all()) != 1 {
+		t.Fatalf("storing a vote on a full disk: err = %v, halts = %v; want an error and one halt", err, halts.all())
 	}
-	wantHalt(t, d.all()[0], ExitStalled, "LastVoteCand")
+	assertHaltError(t, halts.all()[0], ExitStalled, "LastVoteCand")
 	if v, err := s.Stable.GetUint64([]byte("CurrentTerm")); v != 7 || err != nil {
 		t.Errorf("term after the failed write = %d, %v; want 7", v, err)
 	}
@@ -109,7 +109,7 @@ func TestATermThatIsNotStoredEndsTheNode(t *testing.T) {
 // A vote that is lost in a power cut could elect two leaders in one term.
 func TestVotesAreSynced(t *testing.T) {
 	t.Parallel()
-	s, _ := mustStorage(t, t.TempDir())
+	s, _ := mustOpenStore(t, t.TempDir())
 	db := reflect.ValueOf(s.stable.file).Elem().FieldByName("conn").Elem()
 	if db.FieldByName("NoSync").Bool() {
 		t.Error("raft.db is opened with NoSync, so a power cut can lose a vote")

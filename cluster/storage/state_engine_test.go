@@ -21,7 +21,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func opened(t *testing.T, files vfs.FS) *diskState {
+func mustOpenDiskState(t *testing.T, files vfs.FS) *diskState {
 	t.Helper()
 	s, err := openDiskState("state", stateOptions{
 		FS: files, Cache: 1 << 20, Logger: slog.New(slog.DiscardHandler),
@@ -33,9 +33,9 @@ func opened(t *testing.T, files vfs.FS) *diskState {
 	return s
 }
 
-// machine opens the state machine in s. If fill is true, it also builds the key filter,
+// openStateMachine opens the state machine in s. If fill is true, it also builds the key filter,
 // as a node does.
-func machine(t *testing.T, s fsm.Engine, fill bool) *fsm.Machine {
+func openStateMachine(t *testing.T, s fsm.Engine, fill bool) *fsm.Machine {
 	t.Helper()
 	m, whole, err := fsm.Open(s)
 	if err != nil {
@@ -54,18 +54,18 @@ func machine(t *testing.T, s fsm.Engine, fill bool) *fsm.Machine {
 	return m
 }
 
-// flushing is an engine that flushes after random batches.
-type flushing struct {
+// randomlyFlushingEngine is an engine that flushes after random batches.
+type randomlyFlushingEngine struct {
 	*diskState
 	t   *testing.T
 	rnd *rand.Rand
 }
 
-func (f flushing) Commit(changes []fsm.Change, cleared ...fsm.Span) {
-	f.diskState.Commit(changes, cleared...)
-	if f.rnd.IntN(20) == 0 {
-		if err := f.Flush(); err != nil {
-			f.t.Fatal(err)
+func (e randomlyFlushingEngine) Commit(changes []fsm.Change, cleared ...fsm.Span) {
+	e.diskState.Commit(changes, cleared...)
+	if e.rnd.IntN(20) == 0 {
+		if err := e.Flush(); err != nil {
+			e.t.Fatal(err)
 		}
 	}
 }
@@ -89,18 +89,18 @@ func TestPowerCuts(t *testing.T) {
 			t.Parallel()
 			rnd := rand.New(rand.NewPCG(uint64(seed), 7))
 			var disk vfs.FS = vfs.NewCrashableMem()
-			open := func() fsm.Engine { return flushing{opened(t, disk), t, rnd} }
-			m, twin := machine(t, open(), true), fsm.New(fsm.NewMemory())
-			l := log{rnd: rnd, now: 1_800_000_000_000_000, tokens: map[string]uint64{}}
+			open := func() fsm.Engine { return randomlyFlushingEngine{mustOpenDiskState(t, disk), t, rnd} }
+			m, twin := openStateMachine(t, open(), true), fsm.New(fsm.NewMemory())
+			g := randomEntryGenerator{rnd: rnd, now: 1_800_000_000_000_000, tokens: map[string]uint64{}}
 			var entries []*fsm.Entry
 			var hashes []uint64
 			cuts := 0
 
 			for i := range length {
-				e := l.entry()
+				e := g.nextEntry()
 				entries = append(entries, e)
 				want := twin.Apply(uint64(i+1), proto.CloneOf(e))
-				l.learn(want)
+				g.rememberFencingTokens(want)
 				got := m.Apply(uint64(i+1), proto.CloneOf(e))
 				for j := range want {
 					if a, b := want[j].Proto(), got[j].Proto(); !proto.Equal(a, b) {
@@ -115,7 +115,7 @@ func TestPowerCuts(t *testing.T) {
 				if rnd.IntN(30) == 0 {
 					cuts++
 					disk = disk.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rnd.IntN(101), RNG: rnd})
-					m = machine(t, open(), rnd.IntN(3) > 0)
+					m = openStateMachine(t, open(), rnd.IntN(3) > 0)
 					at := int(m.Index())
 					if at > 0 && m.StateHash() != hashes[at-1] {
 						t.Fatalf("after a power cut at entry %d the state on disk claims index %d, "+
@@ -131,7 +131,7 @@ func TestPowerCuts(t *testing.T) {
 				}
 			}
 
-			if !bytes.Equal(stream(t, m), stream(t, twin)) {
+			if !bytes.Equal(encodeSnapshotStream(t, m), encodeSnapshotStream(t, twin)) {
 				t.Error("after the power cuts the snapshot of the state on disk differs from that in memory")
 			}
 			t.Logf("%d power cuts", cuts)
@@ -139,7 +139,7 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-func stream(t *testing.T, m *fsm.Machine) []byte {
+func encodeSnapshotStream(t *testing.T, m *fsm.Machine) []byte {
 	t.Helper()
 	v := m.View()
 	defer v.Release()
@@ -150,8 +150,8 @@ func stream(t *testing.T, m *fsm.Machine) []byte {
 	return b.Bytes()
 }
 
-// log makes entries that affect the same keys.
-type log struct {
+// randomEntryGenerator makes entries that affect the same keys.
+type randomEntryGenerator struct {
 	rnd    *rand.Rand
 	now    fsm.Time
 	lease  fsm.LeaseTime
@@ -159,53 +159,53 @@ type log struct {
 	team   int               // the number of the second namespace; 0: there was none yet
 }
 
-func (l *log) learn(results []fsm.Result) {
+func (g *randomEntryGenerator) rememberFencingTokens(results []fsm.Result) {
 	for _, r := range results {
 		if r.Record != nil {
-			l.tokens[r.Record.Namespace+r.Record.Key] = r.Record.Token
+			g.tokens[r.Record.Namespace+r.Record.Key] = r.Record.Token
 		}
 	}
 }
 
-func (l *log) entry() *fsm.Entry {
-	step := time.Duration(l.rnd.Int64N(int64(time.Minute)))
-	if l.rnd.IntN(20) == 0 {
-		step = time.Duration(l.rnd.Int64N(int64(5 * 24 * time.Hour)))
+func (g *randomEntryGenerator) nextEntry() *fsm.Entry {
+	step := time.Duration(g.rnd.Int64N(int64(time.Minute)))
+	if g.rnd.IntN(20) == 0 {
+		step = time.Duration(g.rnd.Int64N(int64(5 * 24 * time.Hour)))
 	}
-	l.now, l.lease = l.now.Add(step), l.lease.Add(step-step/10)
-	e := &fsm.Entry{TimeUs: int64(l.now), LeaseTimeUs: int64(l.lease)}
-	if l.rnd.IntN(5) == 0 {
-		e.Commands = []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: uint32(1 + l.rnd.IntN(300))}}
+	g.now, g.lease = g.now.Add(step), g.lease.Add(step-step/10)
+	e := &fsm.Entry{TimeUs: int64(g.now), LeaseTimeUs: int64(g.lease)}
+	if g.rnd.IntN(5) == 0 {
+		e.Commands = []*fsm.Command{{Op: fsmpb.Op_OP_SWEEP, Limit: uint32(1 + g.rnd.IntN(300))}}
 		return e
 	}
-	for range 1 + l.rnd.IntN(40) {
-		e.Commands = append(e.Commands, l.command())
+	for range 1 + g.rnd.IntN(40) {
+		e.Commands = append(e.Commands, g.nextCommand())
 	}
-	if l.team == 0 || l.rnd.IntN(50) == 0 { // another namespace replaces the last one
-		e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: l.space(), Force: true})
-		l.team++
-		e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: l.space()}, l.command())
+	if g.team == 0 || g.rnd.IntN(50) == 0 { // another namespace replaces the last one
+		e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: g.teamNamespace(), Force: true})
+		g.team++
+		e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: g.teamNamespace()}, g.nextCommand())
 	}
 	return e
 }
 
-func (l *log) space() string { return fmt.Sprintf("team-%d", l.team) }
+func (g *randomEntryGenerator) teamNamespace() string { return fmt.Sprintf("team-%d", g.team) }
 
-func (l *log) command() *fsm.Command {
-	pick := func(s ...string) string { return s[l.rnd.IntN(len(s))] }
-	key, namespace := fmt.Sprintf("order-%08d", l.rnd.IntN(2000)), pick("default", l.space())
+func (g *randomEntryGenerator) nextCommand() *fsm.Command {
+	pick := func(s ...string) string { return s[g.rnd.IntN(len(s))] }
+	key, namespace := fmt.Sprintf("order-%08d", g.rnd.IntN(2000)), pick("default", g.teamNamespace())
 	c := &fsm.Command{
-		Op:        []fsmpb.Op{1, 1, 1, 1, 1, 2, 2, 2, 3, 4, 5, 6, 7, 15, 13}[l.rnd.IntN(15)],
-		Namespace: namespace, Key: key, Token: l.tokens[namespace+key], AttemptId: pick("a", "b", "c", fmt.Sprint(l.rnd.Uint32())),
-		RequestDigest: pick("d", "d", "d", "e"), OutcomeDigest: pick("o1", "o2"), Verdict: fsmpb.Verdict(1 + l.rnd.IntN(3)),
-		HasResponse: true, Response: bytes.Repeat([]byte{'1'}, 1+l.rnd.IntN(400)),
+		Op:        []fsmpb.Op{1, 1, 1, 1, 1, 2, 2, 2, 3, 4, 5, 6, 7, 15, 13}[g.rnd.IntN(15)],
+		Namespace: namespace, Key: key, Token: g.tokens[namespace+key], AttemptId: pick("a", "b", "c", fmt.Sprint(g.rnd.Uint32())),
+		RequestDigest: pick("d", "d", "d", "e"), OutcomeDigest: pick("o1", "o2"), Verdict: fsmpb.Verdict(1 + g.rnd.IntN(3)),
+		HasResponse: true, Response: bytes.Repeat([]byte{'1'}, 1+g.rnd.IntN(400)),
 	}
 	switch {
-	case c.Op == fsmpb.Op_OP_RESERVE && l.rnd.IntN(6) == 0:
+	case c.Op == fsmpb.Op_OP_RESERVE && g.rnd.IntN(6) == 0:
 		c.Key, c.Fingerprint = "", pick("trade:x", "trade:y")
 	case c.Op == fsmpb.Op_OP_REPLAYS:
-		c.Replays = &fsmpb.ReplayBatch{NodeId: "n1", Sequence: uint64(l.now), Counts: []*fsmpb.ReplayCount{
-			{Namespace: namespace, Key: key, Token: c.Token, Count: 2, LastUs: int64(l.now)},
+		c.Replays = &fsmpb.ReplayBatch{NodeId: "n1", Sequence: uint64(g.now), Counts: []*fsmpb.ReplayCount{
+			{Namespace: namespace, Key: key, Token: c.Token, Count: 2, LastUs: int64(g.now)},
 		}}
 	}
 	return c
@@ -215,7 +215,7 @@ func (l *log) command() *fsm.Command {
 // about to be removed, as when a snapshot replaces it.
 func TestFrozenContentsOutliveTheState(t *testing.T) {
 	t.Parallel()
-	s := opened(t, vfs.NewMem())
+	s := mustOpenDiskState(t, vfs.NewMem())
 	s.Commit([]fsm.Change{{Key: []byte("a"), Value: []byte("1")}, {Key: []byte("b"), Value: []byte("2")}})
 	f := s.Freeze()
 	s.Commit([]fsm.Change{{Key: []byte("a"), Value: []byte("3")}}, fsm.Span{From: []byte("b"), To: []byte("c")})
@@ -241,7 +241,7 @@ func TestAStopDoesNotWaitForFreeSpace(t *testing.T) {
 	disk := vfs.NewMem()
 	tried := make(chan struct{})
 	var once sync.Once
-	s := opened(t, errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	s := mustOpenDiskState(t, errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind != errorfs.OpCreate || !strings.HasSuffix(op.Path, ".sst") {
 			return nil
 		}

@@ -76,7 +76,7 @@ func TestNewKeysNeedNoReadAfterAStart(t *testing.T) {
 	d.pacer.suspendPacing()
 	const records, newKeys = 6000, 500
 	reserve := func(m *fsm.Machine, key string) fsm.Result {
-		return applyAt(m, 0, &fsm.Command{
+		return applyCommandAt(m, 0, &fsm.Command{
 			Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: key, AttemptId: fmt.Sprint(m.Index()),
 			Holder: strings.Repeat("h", 1000),
 		})
@@ -92,7 +92,7 @@ func TestNewKeysNeedNoReadAfterAStart(t *testing.T) {
 		d, err := openDiskState("state", stateOptions{FS: disk, Cache: 1 << 20, Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { panic(err) }})
 		must(t, err)
 		defer d.Close()
-		m := machine(t, d, false)
+		m := openStateMachine(t, d, false)
 		defer (&States{engine: d}).CacheTableFilters(records, allowed)()
 		before := reads.Load()
 		for i := range newKeys {
@@ -123,7 +123,7 @@ func TestTheCacheGrowsForAWhile(t *testing.T) {
 		return d
 	}
 	d := open()
-	flushRandom(t, d, rand.NewChaCha8([32]byte{}), 8)
+	flushRandomRecords(t, d, rand.NewChaCha8([32]byte{}), 8)
 	must(t, d.Close())
 	large := filepath.Join(dir, "sparse") // so that the state seems to have many records
 	must(t, os.WriteFile(large, nil, 0o600))
@@ -131,7 +131,7 @@ func TestTheCacheGrowsForAWhile(t *testing.T) {
 	d = open()
 	defer d.Close()
 	cached := func() int64 {
-		d.Scan(allRecords, func(_, _ []byte) bool { return true })
+		d.Scan(allRecordsSpan, func(_, _ []byte) bool { return true })
 		return d.cache.Size()
 	}
 	before := cached()

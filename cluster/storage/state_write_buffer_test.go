@@ -12,8 +12,8 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// stateOf returns all that the state machine has in src.
-func stateOf(src fsm.Source) map[string]string {
+// dumpKeysAndValues returns all that the state machine has in src.
+func dumpKeysAndValues(src fsm.Source) map[string]string {
 	all := map[string]string{}
 	src.Scan(fsm.Span{From: []byte{kindPurge + 1}, To: []byte{0xff}}, func(key, value []byte) bool {
 		all[string(key)] = string(value)
@@ -35,33 +35,33 @@ func TestBufferedChangesAreSeen(t *testing.T) {
 			}
 			return all
 		},
-		"scan": func(s *diskState, _ *vfs.MemFS) map[string]string { return stateOf(s) },
+		"scan": func(s *diskState, _ *vfs.MemFS) map[string]string { return dumpKeysAndValues(s) },
 		"view": func(s *diskState, _ *vfs.MemFS) map[string]string {
 			view := s.Freeze()
 			defer view.Release()
 			s.Commit([]fsm.Change{set("too late", "1")})
-			return stateOf(view)
+			return dumpKeysAndValues(view)
 		},
 		"flush and power cut": func(s *diskState, disk *vfs.MemFS) map[string]string {
 			must(t, s.Flush())
-			after := opened(t, disk.CrashClone(vfs.CrashCloneCfg{}))
+			after := mustOpenDiskState(t, disk.CrashClone(vfs.CrashCloneCfg{}))
 			defer after.Close()
-			return stateOf(after)
+			return dumpKeysAndValues(after)
 		},
 		"range deletion": func(s *diskState, _ *vfs.MemFS) map[string]string {
 			s.Commit([]fsm.Change{set("cleared", "1")})
 			s.Commit([]fsm.Change{set("changed", "2")}, fsm.Span{From: []byte("c"), To: []byte("d")})
-			return stateOf(s)
+			return dumpKeysAndValues(s)
 		},
 		"purge": func(s *diskState, _ *vfs.MemFS) map[string]string {
 			s.Commit(nil, fsm.Span{From: []byte("c"), To: []byte("d")})
 			s.Commit([]fsm.Change{set("changed", "2")})
 			must(t, s.purge(t.Context()))
-			return stateOf(s)
+			return dumpKeysAndValues(s)
 		},
 	} {
 		disk := vfs.NewCrashableMem()
-		s := opened(t, disk)
+		s := mustOpenDiskState(t, disk)
 		s.Commit([]fsm.Change{set("changed", "1"), set("deleted", "1")})
 		s.commitWriteBuffer()
 		s.Commit([]fsm.Change{set("changed", "2"), set("deleted", "2"), set("empty", "")})
@@ -77,19 +77,19 @@ func TestBufferedChangesAreSeen(t *testing.T) {
 // The indexes are in no hash and no snapshot, so only their keys show a lost deletion.
 func TestBufferedIndexesAreThoseInMemory(t *testing.T) {
 	t.Parallel()
-	s, memory := opened(t, vfs.NewMem()), fsm.NewMemory()
+	s, memory := mustOpenDiskState(t, vfs.NewMem()), fsm.NewMemory()
 	defer s.Close()
 	m, twin := fsm.New(s), fsm.New(memory)
-	l := log{rnd: rand.New(rand.NewPCG(1, 2)), now: 1_800_000_000_000_000, tokens: map[string]uint64{}}
+	g := randomEntryGenerator{rnd: rand.New(rand.NewPCG(1, 2)), now: 1_800_000_000_000_000, tokens: map[string]uint64{}}
 	for i := range uint64(300) {
-		e := l.entry()
+		e := g.nextEntry()
 		for _, c := range e.Commands { // few keys, so that they meet in the buffer
-			c.Key = fmt.Sprint("order-", i/4+l.rnd.Uint64N(8))
-			c.Token = l.tokens[c.Namespace+c.Key]
+			c.Key = fmt.Sprint("order-", i/4+g.rnd.Uint64N(8))
+			c.Token = g.tokens[c.Namespace+c.Key]
 		}
-		l.learn(twin.Apply(i+1, proto.CloneOf(e)))
+		g.rememberFencingTokens(twin.Apply(i+1, proto.CloneOf(e)))
 		m.Apply(i+1, e)
-		if i%10 == 9 && !maps.Equal(stateOf(s), stateOf(memory)) {
+		if i%10 == 9 && !maps.Equal(dumpKeysAndValues(s), dumpKeysAndValues(memory)) {
 			t.Fatalf("after entry %d the keys or values on disk differ from those in memory", i+1)
 		}
 	}
@@ -97,7 +97,7 @@ func TestBufferedIndexesAreThoseInMemory(t *testing.T) {
 
 func TestTheBufferIsBounded(t *testing.T) {
 	t.Parallel()
-	s := opened(t, vfs.NewMem())
+	s := mustOpenDiskState(t, vfs.NewMem())
 	defer s.Close()
 	for range 30 {
 		s.Commit([]fsm.Change{{Key: []byte("a"), Value: make([]byte, bufferBytes/10)}})

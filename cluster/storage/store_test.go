@@ -26,26 +26,26 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// told collects the errors that onDamage gets.
-type told struct {
+// haltRecorder collects the errors that onDamage gets.
+type haltRecorder struct {
 	mu   sync.Mutex // guards errs
 	errs []error
 }
 
-func (d *told) add(err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.errs = append(d.errs, err)
+func (r *haltRecorder) add(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.errs = append(r.errs, err)
 }
 
-func (d *told) all() []error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return append([]error(nil), d.errs...)
+func (r *haltRecorder) all() []error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return append([]error(nil), r.errs...)
 }
 
-// wantHalt checks for a *HaltError of one line with this code and text.
-func wantHalt(t *testing.T, err error, code int, what string) {
+// assertHaltError checks for a *HaltError of one line with this code and text.
+func assertHaltError(t *testing.T, err error, code int, what string) {
 	t.Helper()
 	var h *HaltError
 	if !errors.As(err, &h) {
@@ -57,7 +57,7 @@ func wantHalt(t *testing.T, err error, code int, what string) {
 	}
 }
 
-func testEntry(t *testing.T, name string) []byte {
+func encodeCommitEntry(t *testing.T, name string) []byte {
 	t.Helper()
 	b, err := fsm.EncodeEntry(&fsm.Entry{TimeUs: 1, Commands: []*fsm.Command{{Op: fsmpb.Op_OP_COMMIT, Namespace: "ns", Key: name}}})
 	if err != nil {
@@ -66,26 +66,26 @@ func testEntry(t *testing.T, name string) []byte {
 	return b
 }
 
-func tryStorage(dir string, d *told) (*Store, error) {
-	return Open(Options{Dir: dir, Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(), OnDamage: d.add})
+func tryOpenStore(dir string, halts *haltRecorder) (*Store, error) {
+	return Open(Options{Dir: dir, Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(), OnDamage: halts.add})
 }
 
-func mustStorage(t *testing.T, dir string) (*Store, *told) {
+func mustOpenStore(t *testing.T, dir string) (*Store, *haltRecorder) {
 	t.Helper()
-	d := &told{}
-	s, err := tryStorage(dir, d)
+	halts := &haltRecorder{}
+	s, err := tryOpenStore(dir, halts)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
-	return s, d
+	return s, halts
 }
 
-func fill(t *testing.T, s raft.LogStore, first, last uint64) {
+func appendLogEntries(t *testing.T, s raft.LogStore, first, last uint64) {
 	t.Helper()
 	var logs []*raft.Log
 	for i := first; i <= last; i++ {
-		logs = append(logs, &raft.Log{Index: i, Term: 2, Type: raft.LogCommand, Data: testEntry(t, fmt.Sprintf("key-%08d", i))})
+		logs = append(logs, &raft.Log{Index: i, Term: 2, Type: raft.LogCommand, Data: encodeCommitEntry(t, fmt.Sprintf("key-%08d", i))})
 	}
 	if err := s.StoreLogs(logs); err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func addSnapshot(t *testing.T, dir string, index uint64) {
 	}
 }
 
-func closed(t *testing.T, s *Store) {
+func mustCloseStore(t *testing.T, s *Store) {
 	t.Helper()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func closed(t *testing.T, s *Store) {
 func TestStorageKeeps(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
-	s, _ := mustStorage(t, dir)
+	s, _ := mustOpenStore(t, dir)
 	if has, err := s.HasState(); has || err != nil {
 		t.Fatalf("HasState of a new store = %t, %v; want false", has, err)
 	}
@@ -132,10 +132,10 @@ func TestStorageKeeps(t *testing.T) {
 	if err := s.Stable.Set([]byte("LastVoteCand"), []byte("n2")); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, s.Logs, 1, 3000)
-	closed(t, s)
+	appendLogEntries(t, s.Logs, 1, 3000)
+	mustCloseStore(t, s)
 
-	s, d := mustStorage(t, dir)
+	s, halts := mustOpenStore(t, dir)
 	if has, err := s.HasState(); !has || err != nil {
 		t.Fatalf("HasState after a restart = %t, %v; want true", has, err)
 	}
@@ -148,7 +148,7 @@ func TestStorageKeeps(t *testing.T) {
 	}
 	var l raft.Log
 	if err := s.Logs.GetLog(2000, &l); err != nil || l.Index != 2000 || l.Term != 2 || l.Extensions != nil ||
-		!bytes.Equal(l.Data, testEntry(t, "key-00002000")) {
+		!bytes.Equal(l.Data, encodeCommitEntry(t, "key-00002000")) {
 		t.Fatalf("GetLog(2000) after a restart: err = %v, entry = %+v; want it as it was stored", err, l)
 	}
 	if err := s.Logs.GetLog(3001, &l); err != raft.ErrLogNotFound { //nolint:errorlint // raft compares in this way
@@ -157,15 +157,15 @@ func TestStorageKeeps(t *testing.T) {
 	if logs, _ := s.Sizes(); logs < 3000*20 {
 		t.Fatalf("size of a log of 3000 entries = %d bytes, want at least 60000", logs)
 	}
-	if len(d.all()) != 0 {
-		t.Fatalf("an intact store has reported damage: %v", d.all())
+	if len(halts.all()) != 0 {
+		t.Fatalf("an intact store has reported damage: %v", halts.all())
 	}
 }
 
 func TestStorageInMemory(t *testing.T) {
 	t.Parallel()
-	s, _ := mustStorage(t, "")
-	fill(t, s.Logs, 1, 10)
+	s, _ := mustOpenStore(t, "")
+	appendLogEntries(t, s.Logs, 1, 10)
 	var l raft.Log
 	if err := s.Logs.GetLog(10, &l); err != nil || l.Extensions != nil {
 		t.Fatalf("GetLog(10) in memory: err = %v, entry = %+v; want the entry without extensions", err, l)
@@ -181,18 +181,18 @@ func TestStorageInMemory(t *testing.T) {
 func TestStorageIsLocked(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, _ := mustStorage(t, dir)
+	s, _ := mustOpenStore(t, dir)
 	part := filepath.Join(dir, SnapshotsDir, "2-9-1.tmp") // being written
 	if err := os.Mkdir(part, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	_, err := tryStorage(dir, &told{})
-	wantHalt(t, err, ExitRefused, "is in use by another process")
+	_, err := tryOpenStore(dir, &haltRecorder{})
+	assertHaltError(t, err, ExitRefused, "is in use by another process")
 	if _, err := os.Stat(part); err != nil {
 		t.Errorf("a second Open of a locked directory has removed the first one's unfinished snapshot: %v", err)
 	}
-	closed(t, s)
-	mustStorage(t, dir)
+	mustCloseStore(t, s)
+	mustOpenStore(t, dir)
 }
 
 func TestStorageSnapshotsArePrivateAndPartsGo(t *testing.T) {
@@ -202,7 +202,7 @@ func TestStorageSnapshotsArePrivateAndPartsGo(t *testing.T) {
 	if err := os.MkdirAll(part, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s, _ := mustStorage(t, dir)
+	s, _ := mustOpenStore(t, dir)
 	if _, err := os.Stat(part); err == nil {
 		t.Fatal("an unfinished snapshot is still on disk after a start")
 	}
@@ -241,7 +241,7 @@ func TestStorageSnapshotsArePrivateAndPartsGo(t *testing.T) {
 // A crash between the two writes of raft.BootstrapCluster.
 func TestB12_HalfBootstrap(t *testing.T) {
 	t.Parallel()
-	s, _ := mustStorage(t, t.TempDir())
+	s, _ := mustOpenStore(t, t.TempDir())
 	_, trans := raft.NewInmemTransport("n1")
 	conf := raft.DefaultConfig()
 	conf.LocalID, conf.Logger = "n1", hclog.NewNullLogger()
@@ -275,15 +275,15 @@ func TestB12_HalfBootstrap(t *testing.T) {
 	}
 }
 
-// stored is everything that raft can read.
-type stored struct {
+// storedRaftState is everything that raft can read.
+type storedRaftState struct {
 	First, Last uint64
 	Logs        []raft.Log
 	Term        uint64
 	Vote        string
 }
 
-func readStored(t *testing.T, s *Store) (st stored, err error) {
+func readStoredRaftState(t *testing.T, s *Store) (st storedRaftState, err error) {
 	t.Helper()
 	if st.First, err = s.Logs.FirstIndex(); err != nil {
 		return st, err
@@ -307,21 +307,21 @@ func readStored(t *testing.T, s *Store) (st stored, err error) {
 	return st, err
 }
 
-// sample makes a data directory with a log in tables and write-ahead logs. Entries
+// makeSampleDataDir makes a data directory with a log in tables and write-ahead logs. Entries
 // were deleted at its beginning, and at its end because of a conflict. killed says
-// whether the process was killed or closed the store. sample also returns the
+// whether the process was killed or closed the store. It also returns the
 // content of the log.
-func sample(t *testing.T, killed bool) (dir string, want stored) {
+func makeSampleDataDir(t *testing.T, killed bool) (dir string, want storedRaftState) {
 	t.Helper()
 	dir = t.TempDir()
 	live := dir
 	if killed {
 		live = t.TempDir()
 	}
-	s, _ := mustStorage(t, live)
+	s, _ := mustOpenStore(t, live)
 	store := func(index, term uint64, key string) {
 		t.Helper()
-		if err := s.Logs.StoreLog(&raft.Log{Index: index, Term: term, Data: testEntry(t, key)}); err != nil {
+		if err := s.Logs.StoreLog(&raft.Log{Index: index, Term: term, Data: encodeCommitEntry(t, key)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -335,17 +335,17 @@ func sample(t *testing.T, killed bool) (dir string, want stored) {
 			t.Fatal(err)
 		}
 	}
-	fill(t, s.Logs, 1, 300)
-	closed(t, s)
+	appendLogEntries(t, s.Logs, 1, 300)
+	mustCloseStore(t, s)
 
-	s, _ = mustStorage(t, live)
+	s, _ = mustOpenStore(t, live)
 	if err := s.Logs.DeleteRange(250, 300); err != nil {
 		t.Fatal(err)
 	}
 	store(250, 3, strings.Repeat("x", 10_000))
-	closed(t, s)
+	mustCloseStore(t, s)
 
-	s, _ = mustStorage(t, live)
+	s, _ = mustOpenStore(t, live)
 	if err := s.Logs.StoreLog(&raft.Log{Index: 251, Term: 3, Type: raft.LogConfiguration, Data: []byte("whatever")}); err != nil {
 		t.Fatal(err)
 	}
@@ -357,7 +357,7 @@ func sample(t *testing.T, killed bool) (dir string, want stored) {
 		store(i, 3, fmt.Sprint("single-", i))
 	}
 
-	want, err := readStored(t, s)
+	want, err := readStoredRaftState(t, s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -372,30 +372,30 @@ func sample(t *testing.T, killed bool) (dir string, want stored) {
 			return err == nil
 		})
 	} else {
-		closed(t, s)
+		mustCloseStore(t, s)
 	}
 	return dir, want
 }
 
-// openDamaged opens a copy of dir after damage to a file of the log. It must be
+// openDamagedCopy opens a copy of dir after damage to a file of the log. It must be
 // refused with one sentence, or have exactly the content want. Entries below the
 // snapshot may be missing.
-func openDamaged(t *testing.T, good string, want stored, what string, damage func(dir string) error) (refused bool) {
+func openDamagedCopy(t *testing.T, good string, want storedRaftState, what string, damage func(dir string) error) (refused bool) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := errors.Join(os.CopyFS(dir, os.DirFS(good)), damage(dir)); err != nil {
 		t.Fatal(err)
 	}
 
-	d := &told{}
-	s, err := tryStorage(dir, d)
+	halts := &haltRecorder{}
+	s, err := tryOpenStore(dir, halts)
 	if err != nil {
-		wantHalt(t, err, ExitHalted, "is damaged")
+		assertHaltError(t, err, ExitHalted, "is damaged")
 		return true
 	}
 	defer s.Close()
 
-	got, err := readStored(t, s)
+	got, err := readStoredRaftState(t, s)
 	if err != nil {
 		t.Fatalf("%s: the store opened without noticing the damage, and a later read fails: %v", what, err)
 	}
@@ -405,14 +405,14 @@ func openDamaged(t *testing.T, good string, want stored, what string, damage fun
 	}
 
 	// It must also be possible to continue: writes use what the flip may have hit.
-	if err := s.Logs.StoreLog(&raft.Log{Index: got.Last + 1, Term: 9, Data: testEntry(t, "one-more")}); err != nil {
+	if err := s.Logs.StoreLog(&raft.Log{Index: got.Last + 1, Term: 9, Data: encodeCommitEntry(t, "one-more")}); err != nil {
 		t.Fatalf("%s: the store opened, but an append fails: %v", what, err)
 	}
 	if err := s.Logs.DeleteRange(got.First, got.First+50); err != nil {
 		t.Fatalf("%s: the store opened, but deleting old entries fails: %v", what, err)
 	}
-	if len(d.all()) != 0 {
-		t.Fatalf("%s: the store opened, but reports damage later: %v", what, d.all())
+	if len(halts.all()) != 0 {
+		t.Fatalf("%s: the store opened, but reports damage later: %v", what, halts.all())
 	}
 	return false
 }
@@ -427,8 +427,8 @@ func TestB29_DamagedLog(t *testing.T) {
 	for _, killed := range []bool{false, true} {
 		t.Run(fmt.Sprint("killed=", killed), func(t *testing.T) {
 			t.Parallel()
-			good, want := sample(t, killed)
-			if openDamaged(t, good, want, "nothing", func(string) error { return nil }) {
+			good, want := makeSampleDataDir(t, killed)
+			if openDamagedCopy(t, good, want, "nothing", func(string) error { return nil }) {
 				t.Fatal("an undamaged log is refused as damaged")
 			}
 
@@ -448,7 +448,7 @@ func TestB29_DamagedLog(t *testing.T) {
 					continue // a lock, or a marker that is only a name
 				}
 				change := func(what string, change func(path string) error) {
-					if openDamaged(t, good, want, what+" of "+name, func(dir string) error { return change(filepath.Join(dir, strings.TrimPrefix(f, good))) }) {
+					if openDamagedCopy(t, good, want, what+" of "+name, func(dir string) error { return change(filepath.Join(dir, strings.TrimPrefix(f, good))) }) {
 						refused[strings.TrimLeft(name, "0123456789")]++
 					}
 				}
@@ -463,7 +463,7 @@ func TestB29_DamagedLog(t *testing.T) {
 					})
 				}
 
-				for range flipRounds {
+				for range bitFlipsPerFile {
 					flip(rnd.IntN(used), rnd.IntN(8))
 				}
 				flip(used-1, 0)
@@ -475,23 +475,23 @@ func TestB29_DamagedLog(t *testing.T) {
 
 			t.Logf("refused: %v", refused)
 			// Not every byte of raft.db counts: bolt leaves old pages in it.
-			for name, least := range map[string]int{"reach": flipRounds + 4, VoteFile: 3} {
+			for name, least := range map[string]int{"reach": bitFlipsPerFile + 4, VoteFile: 3} {
 				if refused[name] < least {
 					t.Errorf("%s was damaged %d times and refused %d times, want at least %d refusals",
-						name, flipRounds+4, refused[name], least)
+						name, bitFlipsPerFile+4, refused[name], least)
 				}
 			}
 		})
 	}
 }
 
-var flipRounds = nodetest.Length(2, 3)
+var bitFlipsPerFile = nodetest.Length(2, 3)
 
 // An emptied log is not a new one if there is a snapshot, or if raft has run.
 func TestB29_EmptiedLog(t *testing.T) {
 	t.Parallel()
-	good, want := sample(t, true)
-	if !openDamaged(t, good, want, "all removed", func(dir string) error {
+	good, want := makeSampleDataDir(t, true)
+	if !openDamagedCopy(t, good, want, "all removed", func(dir string) error {
 		return errors.Join(os.RemoveAll(filepath.Join(dir, LogDir)), os.Remove(filepath.Join(dir, VoteFile)))
 	}) {
 		t.Error("a store with a snapshot opened although its log and votes were removed, want it refused as damaged")
@@ -501,9 +501,9 @@ func TestB29_EmptiedLog(t *testing.T) {
 // GetLog reports a byte that was flipped in a stored command after the start.
 func TestB29_FlippedCommand(t *testing.T) {
 	t.Parallel()
-	mem, d := raft.NewInmemStore(), &told{}
-	s := &checksumLogStore{inner: mem, watchdog: diskWatchdog{onDamage: d.add}}
-	fill(t, s, 1, 3)
+	mem, halts := raft.NewInmemStore(), &haltRecorder{}
+	s := &checksumLogStore{inner: mem, watchdog: diskWatchdog{onDamage: halts.add}}
+	appendLogEntries(t, s, 1, 3)
 	wrong := map[string]func(l *raft.Log){
 		"data":           func(l *raft.Log) { l.Data = append([]byte(nil), l.Data...); l.Data[len(l.Data)-1] ^= 1 },
 		"term":           func(l *raft.Log) { l.Term ^= 1 },
@@ -531,16 +531,16 @@ func TestB29_FlippedCommand(t *testing.T) {
 			continue
 		}
 
-		before := len(d.all())
+		before := len(halts.all())
 		out := raft.Log{Index: 77}
 		if err := s.GetLog(2, &out); !errors.Is(err, errDamaged) || out.Index != 77 {
 			t.Errorf("GetLog of a damaged entry (%s): err = %v, entry = %v; want errDamaged and no entry",
 				name, err, out)
 		}
-		if got := d.all(); len(got) != before+1 {
+		if got := halts.all(); len(got) != before+1 {
 			t.Errorf("GetLog of a damaged entry (%s) has not reported the damage exactly once", name)
 		} else {
-			wantHalt(t, got[before], ExitHalted, "log entry 2")
+			assertHaltError(t, got[before], ExitHalted, "log entry 2")
 		}
 
 		_ = mem.StoreLog(&good)
@@ -552,8 +552,8 @@ func TestB29_FlippedCommand(t *testing.T) {
 
 func TestLogStoreRefusesWrongEntries(t *testing.T) {
 	t.Parallel()
-	s, d := mustStorage(t, t.TempDir())
-	good := testEntry(t, "key-0001")
+	s, halts := mustOpenStore(t, t.TempDir())
+	good := encodeCommitEntry(t, "key-0001")
 	bad := append([]byte(nil), good...)
 	bad[len(bad)-1] ^= 1
 	for _, l := range []*raft.Log{{Index: 2, Data: bad}, {Index: 2, Data: good, Extensions: []byte("x")}} {
@@ -561,8 +561,8 @@ func TestLogStoreRefusesWrongEntries(t *testing.T) {
 			t.Error("an entry with a damaged command or with extensions was stored, want it refused")
 		}
 	}
-	if last, _ := s.Logs.LastIndex(); last != 0 || len(d.all()) != 0 {
-		t.Errorf("after refused batches: last index = %d, halts = %v; want nothing stored and no halt", last, d.all())
+	if last, _ := s.Logs.LastIndex(); last != 0 || len(halts.all()) != 0 {
+		t.Errorf("after refused batches: last index = %d, halts = %v; want nothing stored and no halt", last, halts.all())
 	}
 }
 
@@ -571,8 +571,8 @@ func TestLogStoreRefusesWrongEntries(t *testing.T) {
 func TestLogStaysBehindTheOlderSnapshot(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, _ := mustStorage(t, dir)
-	fill(t, s.Logs, 1, 50)
+	s, _ := mustOpenStore(t, dir)
+	appendLogEntries(t, s.Logs, 1, 50)
 	first := func() uint64 {
 		i, err := s.Logs.FirstIndex()
 		if err != nil {
@@ -602,11 +602,11 @@ func TestLogStaysBehindTheOlderSnapshot(t *testing.T) {
 func TestAReplacedEntryDoesNotComeBack(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	s, _ := mustStorage(t, dir)
+	s, _ := mustOpenStore(t, dir)
 	if err := s.Stable.SetUint64([]byte("CurrentTerm"), 2); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, s.Logs, 1, 10)
+	appendLogEntries(t, s.Logs, 1, 10)
 	var old raft.Log
 	if err := s.log.GetLog(5, &old); err != nil {
 		t.Fatal(err)
@@ -614,17 +614,17 @@ func TestAReplacedEntryDoesNotComeBack(t *testing.T) {
 	if err := s.Logs.DeleteRange(5, 10); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Logs.StoreLog(&raft.Log{Index: 5, Term: 2, Data: testEntry(t, "another")}); err != nil {
+	if err := s.Logs.StoreLog(&raft.Log{Index: 5, Term: 2, Data: encodeCommitEntry(t, "another")}); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, s.Logs, 6, 10)
+	appendLogEntries(t, s.Logs, 6, 10)
 	last := raft.Log{}
 	if err := errors.Join(s.log.GetLog(10, &last), s.log.StoreLogs([]*raft.Log{&old, &last})); err != nil {
 		t.Fatal(err)
 	}
-	closed(t, s)
-	_, err := tryStorage(dir, &told{})
-	wantHalt(t, err, ExitHalted, "log entry 6 does not follow on the one before")
+	mustCloseStore(t, s)
+	_, err := tryOpenStore(dir, &haltRecorder{})
+	assertHaltError(t, err, ExitHalted, "log entry 6 does not follow on the one before")
 }
 
 // raft panics on a gap after its newest snapshot; below it a gap is normal.
@@ -632,65 +632,65 @@ func TestStorageHoles(t *testing.T) {
 	t.Parallel()
 	build := func(t *testing.T, snapshot uint64) error {
 		dir := t.TempDir()
-		s, _ := mustStorage(t, dir)
+		s, _ := mustOpenStore(t, dir)
 		if err := s.Stable.SetUint64([]byte("CurrentTerm"), 2); err != nil {
 			t.Fatal(err)
 		}
-		fill(t, s.Logs, 1, 20)
-		fill(t, s.Logs, 31, 40)
+		appendLogEntries(t, s.Logs, 1, 20)
+		appendLogEntries(t, s.Logs, 31, 40)
 		if snapshot > 0 {
 			addSnapshot(t, dir, snapshot)
 		}
-		closed(t, s)
-		s, err := tryStorage(dir, &told{})
+		mustCloseStore(t, s)
+		s, err := tryOpenStore(dir, &haltRecorder{})
 		if err == nil {
-			closed(t, s)
+			mustCloseStore(t, s)
 		}
 		return err
 	}
 
-	wantHalt(t, build(t, 0), ExitHalted, "log entries 21 to 30 are missing")
-	wantHalt(t, build(t, 25), ExitHalted, "log entries 26 to 30 are missing")
+	assertHaltError(t, build(t, 0), ExitHalted, "log entries 21 to 30 are missing")
+	assertHaltError(t, build(t, 25), ExitHalted, "log entries 26 to 30 are missing")
 	if err := build(t, 30); err != nil {
 		t.Error(err)
 	}
 
 	t.Run("entries without a term", func(t *testing.T) {
 		dir := t.TempDir()
-		s, _ := mustStorage(t, dir)
-		fill(t, s.Logs, 1, 2)
-		closed(t, s)
-		_, err := tryStorage(dir, &told{})
-		wantHalt(t, err, ExitHalted, "no term")
+		s, _ := mustOpenStore(t, dir)
+		appendLogEntries(t, s.Logs, 1, 2)
+		mustCloseStore(t, s)
+		_, err := tryOpenStore(dir, &haltRecorder{})
+		assertHaltError(t, err, ExitHalted, "no term")
 	})
 }
 
 func TestStoreGuard(t *testing.T) {
 	t.Parallel()
-	d := &told{}
-	g := diskWatchdog{onDamage: d.add}
-	if err := g.runReportingDamage("read", func() error { panic("page 7: invalid") }); !errors.Is(err, errDamaged) {
+	halts := &haltRecorder{}
+	watchdog := diskWatchdog{onDamage: halts.add}
+	if err := watchdog.runReportingDamage("read", func() error { panic("page 7: invalid") }); !errors.Is(err, errDamaged) {
 		t.Fatalf("read that panics: err = %v, want errDamaged", err)
 	}
-	wantHalt(t, d.all()[0], ExitHalted, "read: damaged: page 7: invalid")
-	if err := g.runWriteWithDeadline("write", func() error { return &os.PathError{Op: "write", Err: syscall.ENOSPC} }); err == nil || len(d.all()) != 1 {
-		t.Fatalf("write on a full disk: err = %v, halts = %v; want an error and no second halt", err, d.all())
+	assertHaltError(t, halts.all()[0], ExitHalted, "read: damaged: page 7: invalid")
+	if err := watchdog.runWriteWithDeadline("write", func() error { return &os.PathError{Op: "write", Err: syscall.ENOSPC} }); err == nil || len(halts.all()) != 1 {
+		t.Fatalf("write on a full disk: err = %v, halts = %v; want an error and no second halt", err, halts.all())
 	}
-	if err := g.runWriteWithDeadline("write", func() error { return syscall.EIO }); err == nil || len(d.all()) != 2 {
-		t.Fatalf("write that fails with EIO: err = %v, halts = %v; want an error and a second halt", err, d.all())
+	if err := watchdog.runWriteWithDeadline("write", func() error { return syscall.EIO }); err == nil || len(halts.all()) != 2 {
+		t.Fatalf("write that fails with EIO: err = %v, halts = %v; want an error and a second halt", err, halts.all())
 	}
-	wantHalt(t, d.all()[1], ExitStalled, "the disk failed")
+	assertHaltError(t, halts.all()[1], ExitStalled, "the disk failed")
 }
 
 // A hung disk ends the process; a slow one does not (hashicorp/raft#503).
 func TestB04_DiskThatDoesNotRespond(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := &told{}
+		halts := &haltRecorder{}
 		var stalls atomic.Int32
-		g := diskWatchdog{onDamage: d.add, stallAfter: defaultStallTimeout, stalls: &stalls}
+		watchdog := diskWatchdog{onDamage: halts.add, stallAfter: defaultStallTimeout, stalls: &stalls}
 		takes := func(much time.Duration) {
-			if err := g.runWriteWithDeadline("store log entries", func() error {
+			if err := watchdog.runWriteWithDeadline("store log entries", func() error {
 				time.Sleep(defaultStallTimeout/stallSteps - time.Millisecond)
 				if synctest.Wait(); stalls.Load() != 0 {
 					t.Error("a write counts as stalled before the watchdog's first interval is over")
@@ -712,15 +712,15 @@ func TestB04_DiskThatDoesNotRespond(t *testing.T) {
 
 		takes(defaultStallTimeout - time.Second)
 		takes(defaultStallTimeout - time.Second)
-		if got := d.all(); len(got) != 0 {
+		if got := halts.all(); len(got) != 0 {
 			t.Fatalf("halts after slow writes within the stall timeout = %v, want none", got)
 		}
 
 		takes(2 * defaultStallTimeout)
-		if got := d.all(); len(got) != 1 {
+		if got := halts.all(); len(got) != 1 {
 			t.Fatalf("halts after a write that hung for twice the stall timeout = %v, want one", got)
 		} else {
-			wantHalt(t, got[0], ExitStalled, "store log entries: the disk has not responded for 8s")
+			assertHaltError(t, got[0], ExitStalled, "store log entries: the disk has not responded for 8s")
 		}
 	})
 }

@@ -20,40 +20,40 @@ var sweepLimit = flag.Uint("sweep", 250, "records that a sweep of BenchmarkSweep
 //	go test ./cluster/storage -run xxx -bench Sweep -benchtime 1x -records 1000000
 func BenchmarkSweep(b *testing.B) {
 	b.Run("due", func(b *testing.B) {
-		f := filledForSweep(b, "default")
-		f.now = f.now.Add(9 * 24 * time.Hour)
-		sweepAll(b, f)
+		g := fillStateForSweep(b, "default")
+		g.now = g.now.Add(9 * 24 * time.Hour)
+		measureSweeps(b, g)
 	})
 	b.Run("deleted", func(b *testing.B) {
-		f := filledForSweep(b, "gone")
+		g := fillStateForSweep(b, "gone")
 		began := time.Now()
-		f.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "gone", Force: true})
+		g.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "gone", Force: true})
 		b.ReportMetric(float64(time.Since(began).Microseconds())/1000, "delete-ms")
-		sweepAll(b, f)
+		measureSweeps(b, g)
 	})
 }
 
-func filledForSweep(b *testing.B, namespace string) *filler {
-	s := openedForBench(b, b.TempDir())
+func fillStateForSweep(b *testing.B, namespace string) *recordGenerator {
+	s := openStateForBenchmark(b, b.TempDir())
 	b.Cleanup(func() { _ = s.Close() })
-	f := &filler{m: fsm.New(s), now: 1_800_000_000_000_000, namespace: namespace}
+	g := &recordGenerator{m: fsm.New(s), now: 1_800_000_000_000_000, namespace: namespace}
 	if namespace != "default" {
-		f.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: namespace})
+		g.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: namespace})
 	}
-	for f.n < *records {
-		f.entry(256)
+	for g.n < *benchRecords {
+		g.addRecords(256)
 	}
-	return f
+	return g
 }
 
-func sweepAll(b *testing.B, f *filler) {
+func measureSweeps(b *testing.B, g *recordGenerator) {
 	runtime.LockOSThread() // so that its own processor time can be measured
 	defer runtime.UnlockOSThread()
 	var took []time.Duration
 	removed, all := 0, processorTime(syscall.RUSAGE_SELF)
 	for {
 		began := processorTime(rusageThread)
-		r := f.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: uint32(*sweepLimit)})
+		r := g.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: uint32(*sweepLimit)})
 		took = append(took, processorTime(rusageThread)-began)
 		if removed += r.Removed; !r.More {
 			break

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/internal/history"
 )
 
-func grandchild() history.Cluster {
+func clusterWithTwoAncestors() history.Cluster {
 	return history.Cluster{
 		ClusterCreation: history.ClusterCreation{ID: "c"},
 		Ancestors:       []string{"b", "a"},
@@ -19,7 +19,7 @@ func grandchild() history.Cluster {
 	}
 }
 
-func wantFamily(t *testing.T, in *targettest.Memory, want history.Cluster) {
+func assertArchivedAncestry(t *testing.T, in *targettest.Memory, want history.Cluster) {
 	t.Helper()
 	if got, err := ReadFamily(t.Context(), in); err != nil || !reflect.DeepEqual(got, history.Clusters{want}) {
 		t.Fatalf("the cluster's ancestry in the archive = %+v, %v; want %+v", got, err, want)
@@ -29,7 +29,7 @@ func wantFamily(t *testing.T, in *targettest.Memory, want history.Cluster) {
 func TestNothingMovesTheDateOfAChild(t *testing.T) {
 	t.Parallel()
 	var to targettest.Memory
-	c := grandchild()
+	c := clusterWithTwoAncestors()
 	to.SetHook(func(_ context.Context, op targettest.Op, name string) error {
 		if op == targettest.Put && (strings.Contains(name, ".") || to.Bytes(name) != nil) {
 			return errors.New("the node stops before the second object")
@@ -40,16 +40,16 @@ func TestNothingMovesTheDateOfAChild(t *testing.T) {
 	if c.Date == 0 {
 		t.Fatal("AnnounceToAncestors returned no date, although it has written its first object")
 	}
-	wantFamily(t, &to, c)
+	assertArchivedAncestry(t, &to, c)
 
 	to.SetHook(nil)
-	joined := grandchild()
+	joined := clusterWithTwoAncestors()
 	joined.Fork = history.Fork{}
-	for _, again := range []history.Cluster{grandchild(), joined} {
+	for _, again := range []history.Cluster{clusterWithTwoAncestors(), joined} {
 		if _, err := AnnounceToAncestors(t.Context(), &to, again); err != nil {
 			t.Fatal(err)
 		}
-		wantFamily(t, &to, c)
+		assertArchivedAncestry(t, &to, c)
 	}
 
 	var copied, emptied targettest.Memory
@@ -59,23 +59,23 @@ func TestNothingMovesTheDateOfAChild(t *testing.T) {
 			t.Errorf("the ancestry link %s is parsed as the name of a base, segment or file", name)
 		}
 	}
-	wantFamily(t, &copied, c)
+	assertArchivedAncestry(t, &copied, c)
 	if _, err := AnnounceToAncestors(t.Context(), &emptied, c); err != nil {
 		t.Fatal(err)
 	}
-	wantFamily(t, &emptied, c)
+	assertArchivedAncestry(t, &emptied, c)
 }
 
 func TestAnUnknownForkHasNoDate(t *testing.T) {
 	t.Parallel()
 	var to targettest.Memory
 	to.Set("family/README", []byte("a person's note"))
-	c := grandchild()
+	c := clusterWithTwoAncestors()
 	c.Fork = history.Fork{}
 	if _, err := AnnounceToAncestors(t.Context(), &to, c); err != nil {
 		t.Fatal(err)
 	}
-	wantFamily(t, &to, c)
+	assertArchivedAncestry(t, &to, c)
 }
 
 func FuzzParseLink(f *testing.F) {

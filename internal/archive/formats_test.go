@@ -18,39 +18,39 @@ import (
 	"github.com/onced/onced/internal/archive/target/targettest"
 )
 
-const someTime = fsm.Time(1798500338679105)
+const sampleTime = fsm.Time(1798500338679105)
 
 var (
-	someSHA256  = strings.Repeat("0123456789abcdef", 4)
-	someSegment = &Segment{Owner: me, Time: someTime, StateHash: 1<<64 - 1, Entries: []raft.Log{
+	sampleSHA256  = strings.Repeat("0123456789abcdef", 4)
+	sampleSegment = &Segment{Owner: testOwner, Time: sampleTime, StateHash: 1<<64 - 1, Entries: []raft.Log{
 		{Index: 7, Term: 2, Type: raft.LogNoop, Data: []byte{}},
 		{Index: 8, Term: 3, Type: raft.LogCommand, Data: []byte("entry")},
 	}}
-	someBase = &Base{
-		ClusterID: me.ClusterID, Instance: me.Instance, NodeID: "n1", Index: 6, Time: someTime, StateHash: 1<<64 - 1, Records: 2, Level: 6, Format: 1,
-		Files: []File{{Name: "000004.sst", Size: 9, SHA256: someSHA256, Stamp: "1/4"}, {Name: "MANIFEST-000001", SHA256: someSHA256}},
+	sampleBase = &Base{
+		ClusterID: testOwner.ClusterID, Instance: testOwner.Instance, NodeID: "n1", Index: 6, Time: sampleTime, StateHash: 1<<64 - 1, Records: 2, Level: 6, Format: 1,
+		Files: []File{{Name: "000004.sst", Size: 9, SHA256: sampleSHA256, Stamp: "1/4"}, {Name: "MANIFEST-000001", SHA256: sampleSHA256}},
 	}
-	someNames = map[string]Name{
-		"c0ffee/a1/segments/00000000000000000007-00000000000000000008-20261228T232538.679105Z": someSegment.Name(),
-		"c0ffee/a1/bases/00000000000000000006-20261228T232538.679105Z":                         someBase.Name(),
-		"c0ffee/a1/files/" + someSHA256:                                                        me.File(someSHA256),
+	sampleNames = map[string]Name{
+		"c0ffee/a1/segments/00000000000000000007-00000000000000000008-20261228T232538.679105Z": sampleSegment.Name(),
+		"c0ffee/a1/bases/00000000000000000006-20261228T232538.679105Z":                         sampleBase.Name(),
+		"c0ffee/a1/files/" + sampleSHA256:                                                      testOwner.File(sampleSHA256),
 	}
 )
 
-func envelope(magic string, payload []byte) *bytes.Reader {
+func wrapInEnvelope(magic string, payload []byte) *bytes.Reader {
 	return bytes.NewReader(appendChecksum(append(appendMagicAndVersion(nil, magic), payload...)))
 }
 
 func TestNames(t *testing.T) {
 	t.Parallel()
-	for text, name := range someNames {
+	for text, name := range sampleNames {
 		if got, ok := ParseName(text); !ok || got != name || name.String() != text {
 			t.Errorf("%s is parsed as %+v, and %+v is formatted as %s; want each to give the other",
 				text, got, name, name.String())
 		}
 	}
 	for _, text := range []string{
-		"", "c0ffee/a1/files/abc", "c0ffee/../files/" + someSHA256, "c0ffee/a1/bases/6-20261228T232538.679105Z",
+		"", "c0ffee/a1/files/abc", "c0ffee/../files/" + sampleSHA256, "c0ffee/a1/bases/6-20261228T232538.679105Z",
 		"c0ffee/a1/segments/00000000000000000009-00000000000000000008-20261228T232538.679105Z",
 	} {
 		if name, ok := ParseName(text); ok {
@@ -66,8 +66,8 @@ func TestEveryChangeOfAnObjectIsDamageButANewVersion(t *testing.T) {
 		object []byte
 		decode func([]byte) (any, error)
 	}{
-		{someSegment, someSegment.Encode(), func(b []byte) (any, error) { return DecodeSegment(bytes.NewReader(b)) }},
-		{someBase, someBase.Encode(), func(b []byte) (any, error) { return DecodeBase(bytes.NewReader(b)) }},
+		{sampleSegment, sampleSegment.Encode(), func(b []byte) (any, error) { return DecodeSegment(bytes.NewReader(b)) }},
+		{sampleBase, sampleBase.Encode(), func(b []byte) (any, error) { return DecodeBase(bytes.NewReader(b)) }},
 	} {
 		if got, err := c.decode(c.object); err != nil || !reflect.DeepEqual(got, c.want) {
 			t.Fatalf("decoding an intact object = %+v, %v; want %+v", got, err, c.want)
@@ -93,9 +93,9 @@ func TestEveryChangeOfAnObjectIsDamageButANewVersion(t *testing.T) {
 func TestAnObjectUnderAnotherNameIsDamage(t *testing.T) {
 	t.Parallel()
 	var memory targettest.Memory
-	name := someSegment.Name()
+	name := sampleSegment.Name()
 	name.ClusterID = "01d"
-	memory.Set(name.String(), someSegment.Encode())
+	memory.Set(name.String(), sampleSegment.Encode())
 	if _, err := GetSegment(t.Context(), &memory, name); !errors.Is(err, fsm.ErrDamaged) || !strings.Contains(err.Error(), name.String()) {
 		t.Errorf("reading a segment stored under another cluster's name: err = %v, want ErrDamaged with that name", err)
 	}
@@ -130,7 +130,7 @@ func TestSettings(t *testing.T) {
 }
 
 func FuzzParseName(f *testing.F) {
-	for text := range someNames {
+	for text := range sampleNames {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -144,14 +144,14 @@ func FuzzParseName(f *testing.F) {
 // The input is the payload before or after its compression, so that it gets past the checksum.
 func FuzzDecodeSegment(f *testing.F) {
 	var e segmentEncoder
-	object := e.encode(someSegment)
+	object := e.encode(sampleSegment)
 	f.Add(e.plain, true)
 	f.Add(object[len(segmentMagic)+1:len(object)-crc32.Size], false)
 	f.Fuzz(func(t *testing.T, payload []byte, compress bool) {
 		if compress {
 			payload = s2.Encode(nil, payload)
 		}
-		s, err := DecodeSegment(envelope(segmentMagic, payload))
+		s, err := DecodeSegment(wrapInEnvelope(segmentMagic, payload))
 		if err != nil {
 			if !errors.Is(err, fsm.ErrDamaged) {
 				t.Errorf("decoding an invalid segment: err = %v, want ErrDamaged", err)
@@ -168,14 +168,14 @@ func FuzzDecodeSegment(f *testing.F) {
 
 // The input is the payload, so that it gets past the checksum.
 func FuzzDecodeBase(f *testing.F) {
-	object := someBase.Encode()
+	object := sampleBase.Encode()
 	payload := object[len(baseMagic)+1 : len(object)-crc32.Size]
 	f.Add(payload)
 	f.Add(bytes.Replace(payload, []byte("000004.sst"), []byte("../4.sst"), 1))
 	f.Add(bytes.Replace(payload, []byte("000004.sst"), []byte("MANIFEST-000001"), 1))
 	f.Add(bytes.ReplaceAll(payload, []byte(`"size":`), []byte(`"size":900000000000000000`)))
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		b, err := DecodeBase(envelope(baseMagic, payload))
+		b, err := DecodeBase(wrapInEnvelope(baseMagic, payload))
 		if err != nil {
 			if !errors.Is(err, fsm.ErrDamaged) {
 				t.Errorf("decoding an invalid base: err = %v, want ErrDamaged", err)

@@ -12,10 +12,10 @@ import (
 	"github.com/onced/onced/internal/sleep"
 )
 
-// noteDeletions makes fault the target's hook, and records each object that is deleted.
-func (r *rig) noteDeletions(fault targettest.Hook) *[]Name {
+// recordDeletions makes fault the target's hook, and records each object that is deleted.
+func (f *writerFixture) recordDeletions(fault targettest.Hook) *[]Name {
 	deleted := new([]Name)
-	r.memory.SetHook(func(ctx context.Context, op targettest.Op, object string) error {
+	f.memory.SetHook(func(ctx context.Context, op targettest.Op, object string) error {
 		if err := fault(ctx, op, object); err != nil || op != targettest.Delete {
 			return err
 		}
@@ -26,84 +26,84 @@ func (r *rig) noteDeletions(fault targettest.Hook) *[]Name {
 	return deleted
 }
 
-func noFault(context.Context, targettest.Op, string) error { return nil }
+func noFaultHook(context.Context, targettest.Op, string) error { return nil }
 
 func TestRemovalLeavesWhatTheKeptBasesNeedAndWhatIsNotItsOwn(t *testing.T) {
-	withRig(t, func(r *rig) {
-		foreign := []string{me.Prefix(KindFile) + "notes.txt"}
-		for _, other := range []Owner{{me.ClusterID, "a12"}, {"01d", me.Instance}} {
+	withWriterFixture(t, func(f *writerFixture) {
+		foreign := []string{testOwner.Prefix(KindFile) + "notes.txt"}
+		for _, other := range []Owner{{testOwner.ClusterID, "a12"}, {"01d", testOwner.Instance}} {
 			foreign = append(foreign,
-				other.Prefix(KindFile)+filepath.Base(fileOf("")),
+				other.Prefix(KindFile)+filepath.Base(objectNameForContent("")),
 				Name{Owner: other, Kind: KindBase, Last: 1}.String(),
 				Name{Owner: other, Kind: KindSegment, First: 1, Last: 1}.String())
 		}
 		for _, name := range foreign {
-			r.memory.Set(name, []byte("x"))
+			f.memory.Set(name, []byte("x"))
 		}
 
-		r.settings.Keep = 3 * time.Hour
-		r.start()
-		r.busyHours(8)
-		r.wantAll()
+		f.settings.Keep = 3 * time.Hour
+		f.startWriter()
+		f.runBusyHours(8)
+		f.assertFullyArchived()
 
-		r.want(3, KindBase)
-		for _, base := range r.names(KindBase) {
-			if !r.isWhole(base) || r.reachFrom(base.Last) != r.node.Index() {
-				r.Errorf("after old objects were removed, a restore from the kept base %s does not "+
+		f.assertObjectCount(3, KindBase)
+		for _, base := range f.objectNames(KindBase) {
+			if !f.isBaseComplete(base) || f.restorableIndexFrom(base.Last) != f.node.Index() {
+				f.Errorf("after old objects were removed, a restore from the kept base %s does not "+
 					"reach the last entry", base)
 			}
 		}
-		r.want(3, KindSegment)
-		r.want(1+2*4, KindFile) // the table a, and two files for each hour in which they are kept
+		f.assertObjectCount(3, KindSegment)
+		f.assertObjectCount(1+2*4, KindFile) // the table a, and two files for each hour in which they are kept
 
 		for _, name := range foreign {
-			if r.memory.Bytes(name) == nil {
-				r.Errorf("retention has removed %s, which is not an object of this node", name)
+			if f.memory.Bytes(name) == nil {
+				f.Errorf("retention has removed %s, which is not an object of this node", name)
 			}
 		}
 	})
 }
 
 func TestRemovalTakesListsBeforeTheirFilesAndSegments(t *testing.T) {
-	withRig(t, func(r *rig) {
-		r.start()
-		r.busyHours(3)
-		r.stop()
-		r.settings.Keep = time.Hour
-		deleted := r.noteDeletions(noFault)
-		r.pass(time.Minute)
-		r.start()
+	withWriterFixture(t, func(f *writerFixture) {
+		f.startWriter()
+		f.runBusyHours(3)
+		f.stopWriter()
+		f.settings.Keep = time.Hour
+		deleted := f.recordDeletions(noFaultHook)
+		f.advanceTime(time.Minute)
+		f.startWriter()
 		var kinds []Kind
 		for _, name := range *deleted {
 			kinds = append(kinds, name.Kind)
 		}
 		if !slices.Equal(slices.Compact(kinds), []Kind{KindBase, KindFile, KindSegment}) {
-			r.Errorf("retention deleted %v, want bases first, then files, then segments", *deleted)
+			f.Errorf("retention deleted %v, want bases first, then files, then segments", *deleted)
 		}
 	})
 }
 
 func TestRemovalKeepsTheNewestWholeBaseAndItsSegmentsAtAnyAge(t *testing.T) {
-	withRig(t, func(r *rig) {
-		r.settings.Keep = 2 * time.Hour
-		r.start()
-		r.busyHours(2)
-		r.node.with(func() { r.node.damaged = "manifest" })
-		r.memory.Remove(fileOf("manifest at 3")) // the newest list lacks a file now
-		r.busyHours(6)
-		if bases := r.names(KindBase); len(bases) != 2 || bases[0].Last != 2 || r.reach() != r.node.Index() {
-			r.Errorf("after retention a restore from the bases %v reaches index %d, "+
-				"want %d, and two bases from index 2 on", bases, r.reach(), r.node.Index())
+	withWriterFixture(t, func(f *writerFixture) {
+		f.settings.Keep = 2 * time.Hour
+		f.startWriter()
+		f.runBusyHours(2)
+		f.node.withLock(func() { f.node.damagedFile = "manifest" })
+		f.memory.Remove(objectNameForContent("manifest at 3")) // the newest list lacks a file now
+		f.runBusyHours(6)
+		if bases := f.objectNames(KindBase); len(bases) != 2 || bases[0].Last != 2 || f.restorableIndex() != f.node.Index() {
+			f.Errorf("after retention a restore from the bases %v reaches index %d, "+
+				"want %d, and two bases from index 2 on", bases, f.restorableIndex(), f.node.Index())
 		}
 	})
 }
 
 func TestNothingIsRemovedInDoubt(t *testing.T) {
-	failingListing := func(kind Kind) func(*rig) targettest.Hook {
-		return func(*rig) targettest.Hook {
+	failingListing := func(kind Kind) func(*writerFixture) targettest.Hook {
+		return func(*writerFixture) targettest.Hook {
 			return func(_ context.Context, op targettest.Op, prefix string) error {
-				if op == targettest.List && prefix == me.Prefix(kind) {
-					return errAway
+				if op == targettest.List && prefix == testOwner.Prefix(kind) {
+					return errTargetDown
 				}
 				return nil
 			}
@@ -111,19 +111,19 @@ func TestNothingIsRemovedInDoubt(t *testing.T) {
 	}
 
 	for name, c := range map[string]struct {
-		fault   func(*rig) targettest.Hook
+		fault   func(*writerFixture) targettest.Hook
 		warning string
 	}{
-		"the lists cannot be listed": {failingListing(KindBase), errAway.Error()},
-		"the files cannot be listed": {failingListing(KindFile), errAway.Error()},
-		"no list can be read":        {func(*rig) targettest.Hook { return targettest.Fail(errAway, targettest.Get) }, errAway.Error()},
-		"a kept list is damaged": {func(r *rig) targettest.Hook {
-			r.memory.Set(r.names(KindBase)[4].String(), []byte("oncedBASE and more"))
-			return noFault
+		"the lists cannot be listed": {failingListing(KindBase), errTargetDown.Error()},
+		"the files cannot be listed": {failingListing(KindFile), errTargetDown.Error()},
+		"no list can be read":        {func(*writerFixture) targettest.Hook { return targettest.Fail(errTargetDown, targettest.Get) }, errTargetDown.Error()},
+		"a kept list is damaged": {func(f *writerFixture) targettest.Hook {
+			f.memory.Set(f.objectNames(KindBase)[4].String(), []byte("oncedBASE and more"))
+			return noFaultHook
 		}, "removal: nothing is removed while a list cannot be read (delete it if it is damaged): c0ffee/a1/bases/00000000000000000005"},
-		"a base is being written": {func(r *rig) targettest.Hook {
-			r.node.decide()
-			r.node.cutLog()
+		"a base is being written": {func(f *writerFixture) targettest.Hook {
+			f.node.appendCommit()
+			f.node.truncateLog()
 			return func(ctx context.Context, op targettest.Op, name string) error {
 				if op == targettest.Put {
 					return targettest.Hang(ctx, op, name)
@@ -133,78 +133,78 @@ func TestNothingIsRemovedInDoubt(t *testing.T) {
 		}, "a restore would end at"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRig(t, func(r *rig) {
-				r.start()
-				r.busyHours(5)
-				r.stop()
-				r.settings.Keep = 3 * time.Hour
+			withWriterFixture(t, func(f *writerFixture) {
+				f.startWriter()
+				f.runBusyHours(5)
+				f.stopWriter()
+				f.settings.Keep = 3 * time.Hour
 
-				deleted := r.noteDeletions(c.fault(r))
-				r.start()
-				r.pass(30 * time.Minute)
+				deleted := f.recordDeletions(c.fault(f))
+				f.startWriter()
+				f.advanceTime(30 * time.Minute)
 				if len(*deleted) > 0 {
-					r.Errorf("retention deleted %v, want nothing while it cannot tell what is needed", *deleted)
+					f.Errorf("retention deleted %v, want nothing while it cannot tell what is needed", *deleted)
 				}
-				if got := r.Warnings(); len(got) != 1 {
-					r.Fatalf("archive warnings = %v, want exactly one", got)
+				if got := f.Warnings(); len(got) != 1 {
+					f.Fatalf("archive warnings = %v, want exactly one", got)
 				}
-				r.wantWarning(r.Warnings()[0].Kind, c.warning)
+				f.assertWarning(f.Warnings()[0].Kind, c.warning)
 			})
 		})
 	}
 }
 
 func TestALongRemovalGivesWayToABase(t *testing.T) {
-	withRig(t, func(r *rig) {
-		r.start()
+	withWriterFixture(t, func(f *writerFixture) {
+		f.startWriter()
 		for range 100 {
-			r.node.decide()
-			r.pass(time.Second)
+			f.node.appendCommit()
+			f.advanceTime(time.Second)
 		}
-		r.pass(2 * time.Hour)
-		r.stop()
-		r.settings.Keep = time.Hour
-		r.noteDeletions(func(ctx context.Context, op targettest.Op, _ string) error {
+		f.advanceTime(2 * time.Hour)
+		f.stopWriter()
+		f.settings.Keep = time.Hour
+		f.recordDeletions(func(ctx context.Context, op targettest.Op, _ string) error {
 			if op == targettest.Delete {
 				_ = sleep.For(ctx, 9*time.Second)
 			}
 			return nil
 		})
-		r.start()
-		r.node.decide()
-		r.node.cutLog()
-		r.pass(removalTimeSlice + 10*time.Second)
-		r.wantAll()
-		r.pass(20 * time.Minute)
-		r.want(0, KindSegment)
+		f.startWriter()
+		f.node.appendCommit()
+		f.node.truncateLog()
+		f.advanceTime(removalTimeSlice + 10*time.Second)
+		f.assertFullyArchived()
+		f.advanceTime(20 * time.Minute)
+		f.assertObjectCount(0, KindSegment)
 	})
 }
 
 func TestAnArchiveOnTheDataDiskGivesWayToTheData(t *testing.T) {
-	withRig(t, func(r *rig) {
+	withWriterFixture(t, func(f *writerFixture) {
 		var err error
-		if r.settings.Target, err = target.Open(r.TempDir()); err != nil {
-			r.Fatal(err)
+		if f.settings.Target, err = target.Open(f.TempDir()); err != nil {
+			f.Fatal(err)
 		}
-		r.start()
-		r.busyHours(2)
-		r.node.decide()
-		r.pass(time.Second)
-		r.want(3, KindBase)
+		f.startWriter()
+		f.runBusyHours(2)
+		f.node.appendCommit()
+		f.advanceTime(time.Second)
+		f.assertObjectCount(3, KindBase)
 
-		r.node.with(func() { r.node.tight = true })
-		r.node.decide()
-		r.pass(11 * time.Second)
-		r.wantWarning("archive_fails", "the archive is on the data disk")
-		r.want(1, KindBase)
-		r.want(1, KindSegment)
-		if r.reach() != r.node.Index()-1 {
-			r.Errorf("while the data disk is low on space a restore reaches index %d, want the one before %d",
-				r.reach(), r.node.Index())
+		f.node.withLock(func() { f.node.lowOnSpace = true })
+		f.node.appendCommit()
+		f.advanceTime(11 * time.Second)
+		f.assertWarning("archive_fails", "the archive is on the data disk")
+		f.assertObjectCount(1, KindBase)
+		f.assertObjectCount(1, KindSegment)
+		if f.restorableIndex() != f.node.Index()-1 {
+			f.Errorf("while the data disk is low on space a restore reaches index %d, want the one before %d",
+				f.restorableIndex(), f.node.Index())
 		}
 
-		r.node.with(func() { r.node.tight = false })
-		r.pass(time.Second)
-		r.wantAll()
+		f.node.withLock(func() { f.node.lowOnSpace = false })
+		f.advanceTime(time.Second)
+		f.assertFullyArchived()
 	})
 }

@@ -29,8 +29,8 @@ import (
 )
 
 var (
-	me      = Owner{ClusterID: "c0ffee", Instance: "a1"}
-	errAway = errors.New("the target is away")
+	testOwner     = Owner{ClusterID: "c0ffee", Instance: "a1"}
+	errTargetDown = errors.New("the target is away")
 )
 
 // fakeNode is a Source with a log, and a state of a few files.
@@ -46,28 +46,28 @@ type fakeNode struct {
 	uncommitted uint64 // how many applied entries raft has not given to the state machine
 	tables      map[string]string
 	state       int // rises when a snapshot replaces the state
-	damaged     string
-	tight       bool
+	damagedFile string
+	lowOnSpace  bool
 	behind      bool
-	turn        float64
+	phase       float64
 
-	read        int      // entries
+	entriesRead int      // entries
 	opened      []string // files
 	checkpoints int
 	linked      map[string]string // the files of the present checkpoint
 }
 
-func hashAt(index uint64) uint64 { return 1000 + index }
+func fakeStateHashAt(index uint64) uint64 { return 1000 + index }
 
-func (n *fakeNode) with(f func()) {
+func (n *fakeNode) withLock(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
 }
 
-// add appends an entry, and returns its index. As in raft, only commands and configurations
+// appendEntry appends an entry, and returns its index. As in raft, only commands and configurations
 // reach the state machine.
-func (n *fakeNode) add(kind raft.LogType, commands ...*fsm.Command) uint64 {
+func (n *fakeNode) appendEntry(kind raft.LogType, commands ...*fsm.Command) uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	index := uint64(len(n.log) + 1)
@@ -91,16 +91,18 @@ func (n *fakeNode) add(kind raft.LogType, commands ...*fsm.Command) uint64 {
 	return index
 }
 
-func (n *fakeNode) decide() uint64 { return n.decideBytes(0) }
+func (n *fakeNode) appendCommit() uint64 { return n.appendCommitOfSize(0) }
 
-func (n *fakeNode) decideBytes(size int) uint64 {
-	return n.add(raft.LogCommand, &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Key: "order-0001", Response: make([]byte, size)})
+func (n *fakeNode) appendCommitOfSize(size int) uint64 {
+	return n.appendEntry(raft.LogCommand, &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Key: "order-0001", Response: make([]byte, size)})
 }
 
-func (n *fakeNode) tick() uint64 { return n.add(raft.LogCommand, &fsm.Command{Op: fsmpb.Op_OP_TICK}) }
+func (n *fakeNode) appendTick() uint64 {
+	return n.appendEntry(raft.LogCommand, &fsm.Command{Op: fsmpb.Op_OP_TICK})
+}
 
-// cutLog deletes all entries, as a snapshot does.
-func (n *fakeNode) cutLog() { n.with(func() { n.first = n.applied + 1 }) }
+// truncateLog deletes all entries, as a snapshot does.
+func (n *fakeNode) truncateLog() { n.withLock(func() { n.first = n.applied + 1 }) }
 
 // setTables gives the state tables of these names. The content of each is unique to its name and state.
 func (n *fakeNode) setTables(names ...string) {
@@ -116,13 +118,13 @@ func (n *fakeNode) Position() (Position, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return Position{
-		Owner: me, Index: n.applied, Time: n.times[n.applied-1], StateHash: hashAt(n.applied),
-		Committed: uint64(len(n.log)) - n.uncommitted, Now: fsm.TimeOf(time.Now()), Behind: n.behind, Phase: n.turn,
+		Owner: testOwner, Index: n.applied, Time: n.times[n.applied-1], StateHash: fakeStateHashAt(n.applied),
+		Committed: uint64(len(n.log)) - n.uncommitted, Now: fsm.TimeOf(time.Now()), Behind: n.behind, Phase: n.phase,
 	}, true
 }
 
 func (n *fakeNode) Index() (index uint64) {
-	n.with(func() { index = n.applied })
+	n.withLock(func() { index = n.applied })
 	return index
 }
 
@@ -132,14 +134,14 @@ func (n *fakeNode) Entry(index uint64, l *raft.Log) error {
 	if index < n.first || index > uint64(len(n.log)) {
 		return raft.ErrLogNotFound
 	}
-	n.read++
+	n.entriesRead++
 	*l = n.log[index-1]
 	return nil
 }
 
-func (n *fakeNode) IsDiskLowOnSpace() (tight bool) {
-	n.with(func() { tight = n.tight })
-	return tight
+func (n *fakeNode) IsDiskLowOnSpace() (low bool) {
+	n.withLock(func() { low = n.lowOnSpace })
+	return low
 }
 
 func (n *fakeNode) Checkpoint() (Checkpoint, error) {
@@ -151,7 +153,7 @@ func (n *fakeNode) Checkpoint() (Checkpoint, error) {
 	n.checkpoints++
 	n.linked = maps.Clone(n.tables)
 	n.linked["manifest"] = fmt.Sprint("manifest at ", n.applied)
-	c := &fakeCheckpoint{n, Base{ClusterID: me.ClusterID, Index: n.applied, Time: n.times[n.applied-1], StateHash: hashAt(n.applied)}}
+	c := &fakeCheckpoint{n, Base{ClusterID: testOwner.ClusterID, Index: n.applied, Time: n.times[n.applied-1], StateHash: fakeStateHashAt(n.applied)}}
 	for _, name := range slices.Sorted(maps.Keys(n.linked)) {
 		f := File{Name: name, Size: int64(len(n.linked[name]))}
 		if name != "manifest" {
@@ -162,15 +164,15 @@ func (n *fakeNode) Checkpoint() (Checkpoint, error) {
 	return c, nil
 }
 
-// links returns the names of the files that a checkpoint keeps on the disk.
-func (n *fakeNode) links() (names []string) {
-	n.with(func() { names = slices.Sorted(maps.Keys(n.linked)) })
+// linkedFiles returns the names of the files that a checkpoint keeps on the disk.
+func (n *fakeNode) linkedFiles() (names []string) {
+	n.withLock(func() { names = slices.Sorted(maps.Keys(n.linked)) })
 	return names
 }
 
-// takeOpened returns the files that were opened since the last call.
-func (n *fakeNode) takeOpened() (names string) {
-	n.with(func() { names, n.opened = strings.Join(n.opened, " "), nil })
+// takeOpenedFiles returns the files that were opened since the last call.
+func (n *fakeNode) takeOpenedFiles() (names string) {
+	n.withLock(func() { names, n.opened = strings.Join(n.opened, " "), nil })
 	return names
 }
 
@@ -185,7 +187,7 @@ func (c *fakeCheckpoint) Open(name string) (*os.File, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	content, linked := c.linked[name]
-	if !linked || name == c.damaged {
+	if !linked || name == c.damagedFile {
 		return nil, fmt.Errorf("%s is damaged", name)
 	}
 	c.opened = append(c.opened, name)
@@ -197,157 +199,157 @@ func (c *fakeCheckpoint) Open(name string) (*os.File, error) {
 }
 
 func (c *fakeCheckpoint) Unlink(name string) error {
-	c.with(func() { delete(c.linked, name) })
+	c.withLock(func() { delete(c.linked, name) })
 	return nil
 }
 
 func (c *fakeCheckpoint) Close() error {
-	c.with(func() { c.linked = nil })
+	c.withLock(func() { c.linked = nil })
 	return nil
 }
 
-// rig runs a writer between a fakeNode and a target, on the clock of synctest.
-type rig struct {
+// writerFixture runs a writer between a fakeNode and a target, on the clock of synctest.
+type writerFixture struct {
 	*testing.T
 	*Writer
-	node     *fakeNode
-	memory   *targettest.Memory
-	settings Settings
-	dataDir  string
-	crash    func() // ends the writer without Finish
+	node        *fakeNode
+	memory      *targettest.Memory
+	settings    Settings
+	dataDir     string
+	crashWriter func() // ends the writer without Finish
 }
 
-// withRig calls test with a writer that has not started. The node has one entry, and the tables a and b.
-func withRig(t *testing.T, test func(r *rig)) {
+// withWriterFixture calls test with a writer that has not started. The node has one entry, and the tables a and b.
+func withWriterFixture(t *testing.T, test func(f *writerFixture)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{T: t, node: &fakeNode{t: t, dir: t.TempDir()}, memory: new(targettest.Memory), dataDir: t.TempDir(), crash: func() {}}
-		r.settings.Target = r.memory
-		r.node.setTables("a", "b")
-		r.node.decide()
-		defer func() { r.crash() }()
-		test(r)
+		f := &writerFixture{T: t, node: &fakeNode{t: t, dir: t.TempDir()}, memory: new(targettest.Memory), dataDir: t.TempDir(), crashWriter: func() {}}
+		f.settings.Target = f.memory
+		f.node.setTables("a", "b")
+		f.node.appendCommit()
+		defer func() { f.crashWriter() }()
+		test(f)
 	})
 }
 
-// start starts a writer, and lets it do what is due at once.
-func (r *rig) start() {
-	w := NewWriter(r.settings, "n1", r.dataDir, r.node, slog.New(slog.DiscardHandler))
+// startWriter starts a writer, and lets it do what is due at once.
+func (f *writerFixture) startWriter() {
+	w := NewWriter(f.settings, "n1", f.dataDir, f.node, slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { w.Run(ctx) })
-	r.Writer = w
-	r.crash = func() {
+	f.Writer = w
+	f.crashWriter = func() {
 		cancel()
 		running.Wait()
 	}
 	synctest.Wait()
 }
 
-func (r *rig) stop() {
-	r.crash()
-	r.Finish()
+func (f *writerFixture) stopWriter() {
+	f.crashWriter()
+	f.Finish()
 }
 
-func (r *rig) pass(d time.Duration) {
-	r.node.with(func() {}) // orders what the test has read before what the writer does next
+func (f *writerFixture) advanceTime(d time.Duration) {
+	f.node.withLock(func() {}) // orders what the test has read before what the writer does next
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-// busyHours lets hours pass. In each the node decides once, and replaces one of its tables.
-func (r *rig) busyHours(hours int) {
+// runBusyHours lets hours pass. In each the node decides once, and replaces one of its tables.
+func (f *writerFixture) runBusyHours(hours int) {
 	for range hours {
-		r.node.setTables("a", fmt.Sprint("t", r.node.decide()))
-		r.pass(time.Hour)
+		f.node.setTables("a", fmt.Sprint("t", f.node.appendCommit()))
+		f.advanceTime(time.Hour)
 	}
 }
 
-// onFiles makes hook the target's hook for the uploads of files alone.
-func (r *rig) onFiles(hook targettest.Hook) {
-	r.memory.SetHook(func(ctx context.Context, op targettest.Op, name string) error {
-		if op != targettest.Put || !strings.HasPrefix(name, me.Prefix(KindFile)) {
+// setFileUploadHook makes hook the target's hook for the uploads of files alone.
+func (f *writerFixture) setFileUploadHook(hook targettest.Hook) {
+	f.memory.SetHook(func(ctx context.Context, op targettest.Op, name string) error {
+		if op != targettest.Put || !strings.HasPrefix(name, testOwner.Prefix(KindFile)) {
 			return nil
 		}
 		return hook(ctx, op, name)
 	})
 }
 
-func slow(d time.Duration) targettest.Hook {
+func delayHook(d time.Duration) targettest.Hook {
 	return func(ctx context.Context, _ targettest.Op, _ string) error {
 		_ = sleep.For(ctx, d)
 		return ctx.Err()
 	}
 }
 
-// stored returns the target without its faults.
-func (r *rig) stored() target.Target {
-	if r.settings.Target == r.memory {
-		return r.memory.Clone()
+// targetWithoutFaults returns the target without its faults.
+func (f *writerFixture) targetWithoutFaults() target.Target {
+	if f.settings.Target == f.memory {
+		return f.memory.Clone()
 	}
-	return r.settings.Target
+	return f.settings.Target
 }
 
-// names returns the writer's objects of a kind, in the order of their names.
-func (r *rig) names(kind Kind) (names []Name) {
-	err := r.stored().List(r.Context(), me.Prefix(kind), func(o target.Object) error {
+// objectNames returns the writer's objects of a kind, in the order of their names.
+func (f *writerFixture) objectNames(kind Kind) (names []Name) {
+	err := f.targetWithoutFaults().List(f.Context(), testOwner.Prefix(kind), func(o target.Object) error {
 		if name, ok := ParseName(o.Name); ok {
 			names = append(names, name)
 		}
 		return nil
 	})
 	if err != nil {
-		r.Fatal(err)
+		f.Fatal(err)
 	}
 	slices.SortFunc(names, func(a, b Name) int { return cmp.Compare(a.String(), b.String()) })
 	return names
 }
 
-// segments returns all segments, and checks each against the node's log.
-func (r *rig) segments() (all []*Segment) {
-	r.Helper()
-	from := r.stored()
-	for _, name := range r.names(KindSegment) {
-		s, err := GetSegment(r.Context(), from, name)
+// verifiedSegments returns all segments, and checks each against the node's log.
+func (f *writerFixture) verifiedSegments() (all []*Segment) {
+	f.Helper()
+	from := f.targetWithoutFaults()
+	for _, name := range f.objectNames(KindSegment) {
+		s, err := GetSegment(f.Context(), from, name)
 		if err != nil {
-			r.Fatal(err)
+			f.Fatal(err)
 		}
 		for _, got := range s.Entries {
-			want := r.node.log[got.Index-1]
+			want := f.node.log[got.Index-1]
 			if got.Term != want.Term || got.Type != want.Type || !bytes.Equal(got.Data, want.Data) {
-				r.Fatalf("in the segment %s, entry %d differs from that in the node's log", name, got.Index)
+				f.Fatalf("in the segment %s, entry %d differs from that in the node's log", name, got.Index)
 			}
 		}
-		if s.Time != r.node.times[name.Last-1] || s.StateHash != 0 && s.StateHash != hashAt(name.Last) {
-			r.Fatalf("%s has another time or state hash (%d) than its last entry", name, s.StateHash)
+		if s.Time != f.node.times[name.Last-1] || s.StateHash != 0 && s.StateHash != fakeStateHashAt(name.Last) {
+			f.Fatalf("%s has another time or state hash (%d) than its last entry", name, s.StateHash)
 		}
 		all = append(all, s)
 	}
 	return all
 }
 
-// isWhole reports whether a list can be read, and all its files have their hashes.
-func (r *rig) isWhole(name Name) bool {
-	from := r.stored()
-	list, err := GetBase(r.Context(), from, name)
-	return err == nil && !slices.ContainsFunc(list.Files, func(f File) bool {
-		object, err := from.Get(r.Context(), me.File(f.SHA256).String())
+// isBaseComplete reports whether a list can be read, and all its files have their hashes.
+func (f *writerFixture) isBaseComplete(name Name) bool {
+	from := f.targetWithoutFaults()
+	list, err := GetBase(f.Context(), from, name)
+	return err == nil && !slices.ContainsFunc(list.Files, func(file File) bool {
+		object, err := from.Get(f.Context(), testOwner.File(file.SHA256).String())
 		if err != nil {
 			return true
 		}
 		defer object.Close()
 		content, _ := io.ReadAll(object)
-		return fileOf(string(content)) != me.File(f.SHA256).String()
+		return objectNameForContent(string(content)) != testOwner.File(file.SHA256).String()
 	})
 }
 
-func fileOf(content string) string {
-	return me.File(fmt.Sprintf("%x", sha256.Sum256([]byte(content)))).String()
+func objectNameForContent(content string) string {
+	return testOwner.File(fmt.Sprintf("%x", sha256.Sum256([]byte(content)))).String()
 }
 
-// reachFrom returns where the segments after index end, or have their first gap.
-func (r *rig) reachFrom(index uint64) uint64 {
-	for _, s := range r.names(KindSegment) {
+// restorableIndexFrom returns where the segments after index end, or have their first gap.
+func (f *writerFixture) restorableIndexFrom(index uint64) uint64 {
+	for _, s := range f.objectNames(KindSegment) {
 		if s.First <= index+1 {
 			index = max(index, s.Last)
 		}
@@ -355,38 +357,38 @@ func (r *rig) reachFrom(index uint64) uint64 {
 	return index
 }
 
-// reach returns where a restore from the objects would end, or 0.
-func (r *rig) reach() uint64 {
-	for _, base := range slices.Backward(r.names(KindBase)) {
-		if r.isWhole(base) {
-			return r.reachFrom(base.Last)
+// restorableIndex returns where a restore from the objects would end, or 0.
+func (f *writerFixture) restorableIndex() uint64 {
+	for _, base := range slices.Backward(f.objectNames(KindBase)) {
+		if f.isBaseComplete(base) {
+			return f.restorableIndexFrom(base.Last)
 		}
 	}
 	return 0
 }
 
-// wantAll checks that a restore would lose nothing, and that the writer says so.
-func (r *rig) wantAll() {
-	r.Helper()
-	r.segments()
-	index := r.node.Index()
-	want := Status{Index: index, Time: r.node.times[index-1]}
-	if got := r.Status(); got != want || r.reach() != index || len(r.Warnings()) > 0 {
-		r.Fatalf("the node is at index %d, a restore would reach %d, status = %+v, warnings = %v; "+
-			"want all entries archived, without lag or warning", index, r.reach(), got, r.Warnings())
+// assertFullyArchived checks that a restore would lose nothing, and that the writer says so.
+func (f *writerFixture) assertFullyArchived() {
+	f.Helper()
+	f.verifiedSegments()
+	index := f.node.Index()
+	want := Status{Index: index, Time: f.node.times[index-1]}
+	if got := f.Status(); got != want || f.restorableIndex() != index || len(f.Warnings()) > 0 {
+		f.Fatalf("the node is at index %d, a restore would reach %d, status = %+v, warnings = %v; "+
+			"want all entries archived, without lag or warning", index, f.restorableIndex(), got, f.Warnings())
 	}
 }
 
-func (r *rig) want(count int, kind Kind) {
-	r.Helper()
-	if got := r.names(kind); len(got) != count {
-		r.Fatalf("the archive has the %s %v, want %d of them", kind, got, count)
+func (f *writerFixture) assertObjectCount(count int, kind Kind) {
+	f.Helper()
+	if got := f.objectNames(kind); len(got) != count {
+		f.Fatalf("the archive has the %s %v, want %d of them", kind, got, count)
 	}
 }
 
-func (r *rig) wantWarning(kind, detail string) {
-	r.Helper()
-	if got := r.Warnings(); len(got) != 1 || got[0].Kind != kind || !strings.Contains(got[0].Detail, detail) {
-		r.Fatalf("archive warnings = %+v, want only %s with %q", got, kind, detail)
+func (f *writerFixture) assertWarning(kind, detail string) {
+	f.Helper()
+	if got := f.Warnings(); len(got) != 1 || got[0].Kind != kind || !strings.Contains(got[0].Detail, detail) {
+		f.Fatalf("archive warnings = %+v, want only %s with %q", got, kind, detail)
 	}
 }

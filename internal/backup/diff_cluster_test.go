@@ -36,7 +36,7 @@ func newTestArchive(t *testing.T) (*testArchive, *testCluster) {
 	m.Apply(1, &fsm.Entry{TimeUs: int64(a.now), Commands: []*fsm.Command{
 		{Op: fsmpb.Op_OP_INIT, ClusterId: "c0"}, {Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level},
 	}})
-	return a, a.add(m, history.Fork{})
+	return a, a.addCluster(m, history.Fork{})
 }
 
 func (a *testArchive) must(err error) {
@@ -46,26 +46,26 @@ func (a *testArchive) must(err error) {
 	}
 }
 
-func (a *testArchive) add(m *fsm.Machine, fork history.Fork) *testCluster {
+func (a *testArchive) addCluster(m *fsm.Machine, fork history.Fork) *testCluster {
 	c := &testCluster{Cluster: clusterAncestryOf(m), archive: a, machine: m}
-	c.Fork, c.Date, c.Began, c.base = fork, a.now, m.Now(), c.save()
+	c.Fork, c.Date, c.Began, c.base = fork, a.now, m.Now(), c.saveBackup()
 	a.clusters = append(a.clusters, c)
 	c.sweep()
 	return c
 }
 
-func (a *testArchive) get(id string) *testCluster {
+func (a *testArchive) clusterByID(id string) *testCluster {
 	return a.clusters[slices.IndexFunc(a.clusters, func(c *testCluster) bool { return c.ID == id })]
 }
 
-func (a *testArchive) family() (all history.Clusters) {
+func (a *testArchive) clusterAncestries() (all history.Clusters) {
 	for _, c := range a.clusters {
 		all = append(all, c.Cluster)
 	}
 	return all
 }
 
-func (c *testCluster) save() []byte {
+func (c *testCluster) saveBackup() []byte {
 	view := c.machine.View()
 	defer view.Release()
 	var b bytes.Buffer
@@ -95,15 +95,15 @@ func (c *testCluster) setPolicy(namespace string, patch *fsmpb.PolicyPatch) {
 	}
 }
 
-func (c *testCluster) open(namespace string) {
+func (c *testCluster) openNamespace(namespace string) {
 	c.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_OPEN, Namespace: namespace})
 }
 
-func (c *testCluster) hold(namespace string) {
+func (c *testCluster) holdNamespace(namespace string) {
 	c.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_HOLD, Namespace: namespace, Reason: "by hand"})
 }
 
-func (c *testCluster) remove(namespace string) {
+func (c *testCluster) deleteNamespace(namespace string) {
 	c.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: namespace, Force: true})
 }
 
@@ -118,8 +118,8 @@ func (c *testCluster) reserve(namespace, key string, ttl time.Duration) *fsm.Rec
 	return res.Record
 }
 
-// run reserves a key, and ends the attempt with op. It returns nil if the key is refused.
-func (c *testCluster) run(op fsmpb.Op, namespace, key string, ttl time.Duration) *fsm.Record {
+// reserveAndSettle reserves a key, and ends the attempt with op. It returns nil if the key is refused.
+func (c *testCluster) reserveAndSettle(op fsmpb.Op, namespace, key string, ttl time.Duration) *fsm.Record {
 	claim := c.reserve(namespace, key, ttl)
 	if claim == nil {
 		return nil
@@ -127,8 +127,8 @@ func (c *testCluster) run(op fsmpb.Op, namespace, key string, ttl time.Duration)
 	return c.apply(&fsm.Command{Op: op, Namespace: namespace, Key: key, Token: claim.Token, OutcomeDigest: "o"}).Record
 }
 
-// replay returns the state after so many entries. removed may be nil.
-func (c *testCluster) replay(entries int, removed *Removals) *fsm.Machine {
+// replayLog returns the state after so many entries. removed may be nil.
+func (c *testCluster) replayLog(entries int, removed *Removals) *fsm.Machine {
 	m, err := fsm.ReadSnapshot(bytes.NewReader(c.base), fsm.NewMemory())
 	c.archive.must(err)
 	for _, data := range c.log[:entries] {
@@ -142,32 +142,32 @@ func (c *testCluster) replay(entries int, removed *Removals) *fsm.Machine {
 	return m
 }
 
-// restore returns a new cluster with the state after so many entries.
-func (c *testCluster) restore(entries int) *testCluster {
-	a, m := c.archive, c.replay(entries, nil)
+// restoreUpTo returns a new cluster with the state after so many entries.
+func (c *testCluster) restoreUpTo(entries int) *testCluster {
+	a, m := c.archive, c.replayLog(entries, nil)
 	a.now = a.now.Add(time.Minute)
 	fork := history.Fork{Index: m.Index(), Time: m.Now(), Made: a.now}
 	m.FenceRestore(a.now, fmt.Sprint("c", len(a.clusters)), true)
-	return a.add(m, fork)
+	return a.addCluster(m, fork)
 }
 
-// comparison is what onced backup diff --for-import finds.
-type comparison struct {
+// diffResult is what onced backup diff --for-import finds.
+type diffResult struct {
 	DiffPlan
 	rows  []ImportRow
 	short *ShortLifetimes
 }
 
-// compare saves a backup, and compares it with the archive.
-func (c *testCluster) compare(clusterID, namespace string) (got comparison) {
+// diffWithArchive saves a backup, and compares it with the archive.
+func (c *testCluster) diffWithArchive(clusterID, namespace string) (got diffResult) {
 	a := c.archive
-	old, err := ReadBaseline("backup", bytes.NewReader(c.save()))
+	old, err := ReadBaseline("backup", bytes.NewReader(c.saveBackup()))
 	a.must(err)
-	got.DiffPlan, got.short = old.PlanComparison(a.family(), clusterID, namespace), old.WatchLifetimes(namespace)
-	other, removed := a.get(got.ClusterID), NewRemovals(got.Since)
+	got.DiffPlan, got.short = old.PlanComparison(a.clusterAncestries(), clusterID, namespace), old.WatchLifetimes(namespace)
+	other, removed := a.clusterByID(got.ClusterID), NewRemovals(got.Since)
 	end := other.machine // without a time, the replay begins at the newest base
 	if got.Since != 0 {
-		end = other.replay(len(other.log), removed)
+		end = other.replayLog(len(other.log), removed)
 	}
 	a.must(old.DiffMachine("archive", end, removed, func(change Change) error {
 		if row, needed := change.ImportRow(); needed && row.Namespace == namespace {
@@ -194,8 +194,8 @@ func (c *testCluster) importRows(namespace string, rows []ImportRow) {
 	}
 }
 
-// raisePolicy does what the warning about short lifetimes says.
-func (c *testCluster) raisePolicy(namespace string, short *ShortLifetimes) {
+// lengthenKeyLifetimes does what the warning about short lifetimes says.
+func (c *testCluster) lengthenKeyLifetimes(namespace string, short *ShortLifetimes) {
 	keep := short.Needed.KeepForever || short.WithOwnTTL > 0
 	c.setPolicy(namespace, &fsmpb.PolicyPatch{
 		TtlUs: new(fsm.Micros(short.Needed.TTL)), RetentionUs: new(fsm.Micros(short.Needed.Retention)),

@@ -12,179 +12,181 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// undoHistory has a shop, whose operator undoes mistakes by the runbook and follows each warning.
-type undoHistory struct {
+// restoreSimulation has a shop, whose operator undoes mistakes by the runbook and follows each warning.
+type restoreSimulation struct {
 	*testArchive
 	rand       *rand.Rand
 	production *testCluster
 	drills     []string
 	namespaces []string
-	orders     []*order
-	story      []string
+	orders     []*shopOrder
+	eventLog   []string
 	seen       map[string]int
 }
 
-type order struct {
+type shopOrder struct {
 	namespace, key string
 	refusedUntil   fsm.Time // as the cluster that charged it has promised
 }
 
-func (h *undoHistory) fail(format string, args ...any) {
-	h.t.Helper()
-	h.t.Fatalf("%s\nafter these events:\n%s", fmt.Sprintf(format, args...), strings.Join(h.story, "\n"))
+func (s *restoreSimulation) failWithEventLog(format string, args ...any) {
+	s.t.Helper()
+	s.t.Fatalf("%s\nafter these events:\n%s", fmt.Sprintf(format, args...), strings.Join(s.eventLog, "\n"))
 }
 
-func (h *undoHistory) tell(event string) {
-	h.story = append(h.story, event)
-	h.seen[event]++
+func (s *restoreSimulation) recordEvent(event string) {
+	s.eventLog = append(s.eventLog, event)
+	s.seen[event]++
 }
 
-func (h *undoHistory) anyNamespace() string { return h.namespaces[h.rand.IntN(len(h.namespaces))] }
+func (s *restoreSimulation) randomNamespace() string {
+	return s.namespaces[s.rand.IntN(len(s.namespaces))]
+}
 
-func (h *undoHistory) newOrder() *order {
-	o := &order{namespace: h.anyNamespace(), key: fmt.Sprint("order-", len(h.orders))}
-	h.orders = append(h.orders, o)
+func (s *restoreSimulation) newOrder() *shopOrder {
+	o := &shopOrder{namespace: s.randomNamespace(), key: fmt.Sprint("order-", len(s.orders))}
+	s.orders = append(s.orders, o)
 	return o
 }
 
-// charge counts the effect, if the cluster grants the key.
-func (h *undoHistory) charge(o *order, ttl time.Duration) {
-	r := h.production.run(fsmpb.Op_OP_COMMIT, o.namespace, o.key, ttl)
+// chargeOrder counts the effect, if the cluster grants the key.
+func (s *restoreSimulation) chargeOrder(o *shopOrder, ttl time.Duration) {
+	r := s.production.reserveAndSettle(fsmpb.Op_OP_COMMIT, o.namespace, o.key, ttl)
 	if r == nil {
 		return
 	}
 	if r.ClaimedAt < o.refusedUntil {
-		h.fail("%s of %s was charged twice", o.key, o.namespace)
+		s.failWithEventLog("%s of %s was charged twice", o.key, o.namespace)
 	}
 	o.refusedUntil = r.RetainedUntil
-	if namespacePolicyOrDefault(h.production.machine, o.namespace).KeepForever {
+	if namespacePolicyOrDefault(s.production.machine, o.namespace).KeepForever {
 		o.refusedUntil = forever
 	}
 }
 
-func (h *undoHistory) retryAll() {
-	for _, o := range h.orders {
-		h.charge(o, 0)
+func (s *restoreSimulation) retryAllOrders() {
+	for _, o := range s.orders {
+		s.chargeOrder(o, 0)
 	}
 }
 
-func (h *undoHistory) isRemoved(namespace string) bool {
-	ns, found := h.production.machine.Namespace(namespace)
+func (s *restoreSimulation) isNamespaceDeleted(namespace string) bool {
+	ns, found := s.production.machine.Namespace(namespace)
 	return found && ns.Retired
 }
 
-func (h *undoHistory) keepForever() {
-	namespace := h.anyNamespace()
-	if h.isRemoved(namespace) {
+func (s *restoreSimulation) setKeepForeverPolicy() {
+	namespace := s.randomNamespace()
+	if s.isNamespaceDeleted(namespace) {
 		return
 	}
-	h.production.setPolicy(namespace, &fsmpb.PolicyPatch{KeepForever: new(true)})
-	for _, o := range h.orders {
-		if o.namespace == namespace && o.refusedUntil > h.now {
+	s.production.setPolicy(namespace, &fsmpb.PolicyPatch{KeepForever: new(true)})
+	for _, o := range s.orders {
+		if o.namespace == namespace && o.refusedUntil > s.now {
 			o.refusedUntil = forever
 		}
 	}
 }
 
-func (h *undoHistory) anyEntry() int { return 1 + h.rand.IntN(len(h.production.log)) }
+func (s *restoreSimulation) randomEntryCount() int { return 1 + s.rand.IntN(len(s.production.log)) }
 
-func (h *undoHistory) drill() {
-	drill := h.production.restore(h.anyEntry())
-	drill.open(fsm.DefaultNamespace)
-	drill.run(fsmpb.Op_OP_COMMIT, fsm.DefaultNamespace, "test-"+drill.ID, 0)
-	h.drills = append(h.drills, drill.ID)
+func (s *restoreSimulation) runRestoreDrill() {
+	drill := s.production.restoreUpTo(s.randomEntryCount())
+	drill.openNamespace(fsm.DefaultNamespace)
+	drill.reserveAndSettle(fsmpb.Op_OP_COMMIT, fsm.DefaultNamespace, "test-"+drill.ID, 0)
+	s.drills = append(s.drills, drill.ID)
 }
 
-func (h *undoHistory) undo() {
-	h.production = h.production.restore(h.anyEntry())
-	for h.rand.IntN(3) == 0 {
-		h.tell("a second restore before the imports")
-		h.production = h.production.restore(h.anyEntry())
+func (s *restoreSimulation) restoreAndImport() {
+	s.production = s.production.restoreUpTo(s.randomEntryCount())
+	for s.rand.IntN(3) == 0 {
+		s.recordEvent("a second restore before the imports")
+		s.production = s.production.restoreUpTo(s.randomEntryCount())
 	}
-	if h.rand.IntN(3) == 0 {
-		h.tell("all namespaces are opened early, and held again")
-		for _, namespace := range h.namespaces {
-			h.production.open(namespace)
-			h.production.hold(namespace)
+	if s.rand.IntN(3) == 0 {
+		s.recordEvent("all namespaces are opened early, and held again")
+		for _, namespace := range s.namespaces {
+			s.production.openNamespace(namespace)
+			s.production.holdNamespace(namespace)
 		}
-		if h.rand.IntN(3) == 0 {
-			h.tell("that cluster is lost")
-			h.production = h.production.restore(len(h.production.log))
-		}
-	}
-	for _, namespace := range h.namespaces { // those that were created later come last
-		if !h.isRemoved(namespace) {
-			h.importAndOpen(namespace)
+		if s.rand.IntN(3) == 0 {
+			s.recordEvent("that cluster is lost")
+			s.production = s.production.restoreUpTo(len(s.production.log))
 		}
 	}
-	h.retryAll()
+	for _, namespace := range s.namespaces { // those that were created later come last
+		if !s.isNamespaceDeleted(namespace) {
+			s.importAndOpen(namespace)
+		}
+	}
+	s.retryAllOrders()
 }
 
-func (h *undoHistory) importAndOpen(namespace string) {
-	c := h.production
+func (s *restoreSimulation) importAndOpen(namespace string) {
+	c := s.production
 	if _, found := c.machine.Namespace(namespace); !found {
-		h.tell("a namespace is created again")
+		s.recordEvent("a namespace is created again")
 		c.setPolicy(namespace, nil)
 	}
-	named := []string{c.Ancestors[0], ""}[h.rand.IntN(2)]
-	first := h.importFrom(named, namespace)
+	named := []string{c.Ancestors[0], ""}[s.rand.IntN(2)]
+	first := s.importFrom(named, namespace)
 	if first.ClusterID == c.ID {
-		h.tell("the choice falls on the restored cluster")
+		s.recordEvent("the choice falls on the restored cluster")
 	}
 	for _, id := range slices.Concat(first.Ancestors, first.Relatives) {
-		if slices.Contains(h.drills, id) {
-			h.tell("a warning names a drill")
+		if slices.Contains(s.drills, id) {
+			s.recordEvent("a warning names a drill")
 		} else {
-			h.tell("a warning names an ancestor")
-			h.importFrom(id, namespace)
+			s.recordEvent("a warning names an ancestor")
+			s.importFrom(id, namespace)
 		}
 	}
-	c.open(namespace)
+	c.openNamespace(namespace)
 }
 
-func (h *undoHistory) importFrom(clusterID, namespace string) comparison {
-	got := h.production.compare(clusterID, namespace)
+func (s *restoreSimulation) importFrom(clusterID, namespace string) diffResult {
+	got := s.production.diffWithArchive(clusterID, namespace)
 	if got.short.Keys > 0 {
-		h.tell("the policy is raised")
-		h.production.raisePolicy(namespace, got.short)
-		got = h.production.compare(clusterID, namespace)
+		s.recordEvent("the policy is raised")
+		s.production.lengthenKeyLifetimes(namespace, got.short)
+		got = s.production.diffWithArchive(clusterID, namespace)
 	}
 	if got.short.Keys > 0 || got.Since == 0 {
-		h.fail("the diff of %s still warns after its advice was followed: %+v, short lifetimes = %+v",
+		s.failWithEventLog("the diff of %s still warns after its advice was followed: %+v, short lifetimes = %+v",
 			namespace, got, got.short)
 	}
-	h.production.importRows(namespace, got.rows)
+	s.production.importRows(namespace, got.rows)
 	return got
 }
 
-var undoEvents = []struct {
+var simulationEvents = []struct {
 	name   string
 	weight int
-	happen func(*undoHistory)
+	happen func(*restoreSimulation)
 }{
-	{"an order runs", 6, func(h *undoHistory) { h.charge(h.newOrder(), 0) }},
-	{"an order runs with its own ttl", 1, func(h *undoHistory) { h.charge(h.newOrder(), 40*oneDay) }},
-	{"an order is released, and runs with its own ttl", 1, func(h *undoHistory) {
+	{"an order runs", 6, func(h *restoreSimulation) { h.chargeOrder(h.newOrder(), 0) }},
+	{"an order runs with its own ttl", 1, func(h *restoreSimulation) { h.chargeOrder(h.newOrder(), 40*oneDay) }},
+	{"an order is released, and runs with its own ttl", 1, func(h *restoreSimulation) {
 		o := h.newOrder()
-		h.production.run(fsmpb.Op_OP_RELEASE, o.namespace, o.key, 0)
-		h.charge(o, 40*oneDay)
+		h.production.reserveAndSettle(fsmpb.Op_OP_RELEASE, o.namespace, o.key, 0)
+		h.chargeOrder(o, 40*oneDay)
 	}},
-	{"a namespace is created", 2, func(h *undoHistory) {
+	{"a namespace is created", 2, func(h *restoreSimulation) {
 		h.namespaces = append(h.namespaces, fmt.Sprint("shop-", len(h.namespaces)))
 		retention := time.Duration(7+20*h.rand.IntN(2)) * oneDay
 		h.production.setPolicy(h.namespaces[len(h.namespaces)-1], &fsmpb.PolicyPatch{RetentionUs: new(fsm.Micros(retention))})
 	}},
-	{"a namespace keeps its keys for ever", 1, (*undoHistory).keepForever},
-	{"a namespace is deleted", 1, func(h *undoHistory) { h.production.remove(h.anyNamespace()) }},
-	{"nine days pass", 1, (*undoHistory).passNineDays},
-	{"a drill", 1, (*undoHistory).drill},
-	{"a restore", 2, (*undoHistory).undo},
+	{"a namespace keeps its keys for ever", 1, (*restoreSimulation).setKeepForeverPolicy},
+	{"a namespace is deleted", 1, func(h *restoreSimulation) { h.production.deleteNamespace(h.randomNamespace()) }},
+	{"nine days pass", 1, (*restoreSimulation).passNineDays},
+	{"a drill", 1, (*restoreSimulation).runRestoreDrill},
+	{"a restore", 2, (*restoreSimulation).restoreAndImport},
 }
 
-func (h *undoHistory) passNineDays() {
-	h.now = h.now.Add(9 * oneDay)
-	h.production.sweep()
-	h.retryAll()
+func (s *restoreSimulation) passNineDays() {
+	s.now = s.now.Add(9 * oneDay)
+	s.production.sweep()
+	s.retryAllOrders()
 }
 
 func TestRandomUndoHistoriesChargeNothingTwice(t *testing.T) {
@@ -193,25 +195,25 @@ func TestRandomUndoHistoriesChargeNothingTwice(t *testing.T) {
 	}
 	t.Parallel()
 	var choices []int
-	for i, e := range undoEvents {
+	for i, e := range simulationEvents {
 		choices = append(choices, slices.Repeat([]int{i}, e.weight)...)
 	}
 
 	seen := map[string]int{}
 	for seed := range uint64(100) {
-		h := &undoHistory{
+		s := &restoreSimulation{
 			rand:       rand.New(rand.NewPCG(seed, 0)),
 			namespaces: []string{fsm.DefaultNamespace},
-			story:      []string{fmt.Sprint("seed ", seed)},
+			eventLog:   []string{fmt.Sprint("seed ", seed)},
 			seen:       seen,
 		}
-		h.testArchive, h.production = newTestArchive(t)
+		s.testArchive, s.production = newTestArchive(t)
 		for range 16 {
-			e := undoEvents[choices[h.rand.IntN(len(choices))]]
-			h.tell(e.name)
-			e.happen(h)
+			e := simulationEvents[choices[s.rand.IntN(len(choices))]]
+			s.recordEvent(e.name)
+			e.happen(s)
 		}
-		h.passNineDays()
+		s.passNineDays()
 	}
 
 	t.Log(seen)

@@ -15,14 +15,14 @@ func (c *testCluster) commitUUIDv7(ahead time.Duration) (key string) {
 	c.archive.t.Helper()
 	ms := c.archive.now.Add(time.Second + ahead).Std().UnixMilli()
 	key = fmt.Sprintf("%08x-%04x-7000-8000-000000000000", ms>>16, ms&0xffff)
-	if c.run(fsmpb.Op_OP_COMMIT, "shop", key, 0) == nil {
+	if c.reserveAndSettle(fsmpb.Op_OP_COMMIT, "shop", key, 0) == nil {
 		c.archive.t.Fatalf("the new key %s was refused, want it to run", key)
 	}
 	return key
 }
 
-// sweepAway waits until the retention of a key in the namespace shop is over, and removes it.
-func (c *testCluster) sweepAway(key string) {
+// expireAndSweepKey waits until the retention of a key in the namespace shop is over, and removes it.
+func (c *testCluster) expireAndSweepKey(key string) {
 	c.archive.t.Helper()
 	c.archive.now = c.archive.now.Add(9 * oneDay)
 	c.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep})
@@ -31,10 +31,10 @@ func (c *testCluster) sweepAway(key string) {
 	}
 }
 
-func (c *testCluster) restoreAll() *testCluster { return c.restore(len(c.log)) }
+func (c *testCluster) restoreAll() *testCluster { return c.restoreUpTo(len(c.log)) }
 
 // saveUnstartedRestore returns the state of a restored node that has decided nothing yet.
-func (c *testCluster) saveUnstartedRestore(entries int) []byte { return c.restore(entries).base }
+func (c *testCluster) saveUnstartedRestore(entries int) []byte { return c.restoreUpTo(entries).base }
 
 func (a *testArchive) warnsOfHorizon(target, source []byte) bool {
 	old, err := ReadBaseline("target", bytes.NewReader(target))
@@ -63,46 +63,46 @@ func TestHorizonWarnsOfRemovedKeysThatTheTargetWouldRun(t *testing.T) {
 	checkHorizonScenarios(t, true, map[string]horizonScenario{
 		"both sites went on": func(c *testCluster) (target, source []byte) {
 			restored := c.restoreAll()
-			c.sweepAway(c.commitUUIDv7(0))
+			c.expireAndSweepKey(c.commitUUIDv7(0))
 			restored.sweep()
-			return restored.save(), c.save()
+			return restored.saveBackup(), c.saveBackup()
 		},
 		"the target lacks the namespace": func(c *testCluster) (target, source []byte) {
-			target = c.restore(1).save()
-			c.sweepAway(c.commitUUIDv7(0))
-			return target, c.save()
+			target = c.restoreUpTo(1).saveBackup()
+			c.expireAndSweepKey(c.commitUUIDv7(0))
+			return target, c.saveBackup()
 		},
 		"the source has deleted the namespace": func(c *testCluster) (target, source []byte) {
-			target = c.restoreAll().save()
-			c.sweepAway(c.commitUUIDv7(0))
-			c.remove("shop")
-			return target, c.save()
+			target = c.restoreAll().saveBackup()
+			c.expireAndSweepKey(c.commitUUIDv7(0))
+			c.deleteNamespace("shop")
+			return target, c.saveBackup()
 		},
 		"the source was restored, and then removed a key": func(c *testCluster) (target, source []byte) {
 			restored := c.restoreAll()
-			restored.open("shop")
-			restored.sweepAway(restored.commitUUIDv7(0))
-			return c.save(), restored.save()
+			restored.openNamespace("shop")
+			restored.expireAndSweepKey(restored.commitUUIDv7(0))
+			return c.saveBackup(), restored.saveBackup()
 		},
 		"a key came and went between two backups": func(c *testCluster) (target, source []byte) {
-			target = c.save()
-			c.sweepAway(c.commitUUIDv7(0))
-			return target, c.save()
+			target = c.saveBackup()
+			c.expireAndSweepKey(c.commitUUIDv7(0))
+			return target, c.saveBackup()
 		},
 		"a move whose hold was lifted for a while": func(c *testCluster) (target, source []byte) {
-			c.hold("shop")
-			target = c.save()
-			c.open("shop")
-			c.sweepAway(c.commitUUIDv7(0))
-			c.hold("shop")
-			return target, c.save()
+			c.holdNamespace("shop")
+			target = c.saveBackup()
+			c.openNamespace("shop")
+			c.expireAndSweepKey(c.commitUUIDv7(0))
+			c.holdNamespace("shop")
+			return target, c.saveBackup()
 		},
 		"a move that outlasts the lead": func(c *testCluster) (target, source []byte) {
-			c.hold("shop")
-			target = c.save()
+			c.holdNamespace("shop")
+			target = c.saveBackup()
 			c.archive.now = c.archive.now.Add(oneDay)
-			c.sweepAway(c.commitUUIDv7(0))
-			return target, c.save()
+			c.expireAndSweepKey(c.commitUUIDv7(0))
+			return target, c.saveBackup()
 		},
 	})
 }
@@ -111,52 +111,52 @@ func TestHorizonGivesNoNeedlessWarning(t *testing.T) {
 	t.Parallel()
 	checkHorizonScenarios(t, false, map[string]horizonScenario{
 		"an undo": func(c *testCluster) (target, source []byte) {
-			c.sweepAway(c.commitUUIDv7(time.Hour))
-			c.remove("shop")
-			return c.restore(2).save(), c.save()
+			c.expireAndSweepKey(c.commitUUIDv7(time.Hour))
+			c.deleteNamespace("shop")
+			return c.restoreUpTo(2).saveBackup(), c.saveBackup()
 		},
 		"an undo to before the namespace": func(c *testCluster) (target, source []byte) {
-			c.sweepAway(c.commitUUIDv7(0))
-			return c.restore(1).save(), c.save()
+			c.expireAndSweepKey(c.commitUUIDv7(0))
+			return c.restoreUpTo(1).saveBackup(), c.saveBackup()
 		},
 		"the same, before the node has started": func(c *testCluster) (target, source []byte) {
-			c.sweepAway(c.commitUUIDv7(0))
-			return c.saveUnstartedRestore(1), c.save()
+			c.expireAndSweepKey(c.commitUUIDv7(0))
+			return c.saveUnstartedRestore(1), c.saveBackup()
 		},
 		"the source is a later restore": func(c *testCluster) (target, source []byte) {
-			return c.restoreAll().save(), c.restoreAll().save()
+			return c.restoreAll().saveBackup(), c.restoreAll().saveBackup()
 		},
 		"the source was restored without a hold": func(c *testCluster) (target, source []byte) {
-			m := c.replay(len(c.log), nil)
+			m := c.replayLog(len(c.log), nil)
 			m.FenceRestore(c.archive.now, "copy", false)
-			return c.save(), c.archive.add(m, c.Fork).save()
+			return c.saveBackup(), c.archive.addCluster(m, c.Fork).saveBackup()
 		},
 		"the source created the namespace after its restore": func(c *testCluster) (target, source []byte) {
-			restored := c.restore(1)
+			restored := c.restoreUpTo(1)
 			restored.setPolicy("shop", nil)
-			return c.save(), restored.save()
+			return c.saveBackup(), restored.saveBackup()
 		},
 		"the source lacks the namespace": func(c *testCluster) (target, source []byte) {
-			return c.save(), c.restore(1).save()
+			return c.saveBackup(), c.restoreUpTo(1).saveBackup()
 		},
 		"the target has deleted the namespace": func(c *testCluster) (target, source []byte) {
 			restored := c.restoreAll()
-			restored.remove("shop")
-			c.sweepAway(c.commitUUIDv7(0))
-			return restored.save(), c.save()
+			restored.deleteNamespace("shop")
+			c.expireAndSweepKey(c.commitUUIDv7(0))
+			return restored.saveBackup(), c.saveBackup()
 		},
 		"the earlier backup has the removed key": func(c *testCluster) (target, source []byte) {
 			key := c.commitUUIDv7(0)
-			target = c.save()
-			c.sweepAway(key)
-			return target, c.save()
+			target = c.saveBackup()
+			c.expireAndSweepKey(key)
+			return target, c.saveBackup()
 		},
 		"a move, during which a key from a fast clock is removed": func(c *testCluster) (target, source []byte) {
 			key := c.commitUUIDv7(time.Hour)
-			c.hold("shop")
-			target = c.save()
-			c.sweepAway(key)
-			return target, c.save()
+			c.holdNamespace("shop")
+			target = c.saveBackup()
+			c.expireAndSweepKey(key)
+			return target, c.saveBackup()
 		},
 	})
 }
@@ -168,15 +168,15 @@ func TestHorizonIsRaisedByARestoreAfterTheImport(t *testing.T) {
 		source.setPolicy("shop", nil)
 		target := source.restoreAll()
 		removed := source.commitUUIDv7(0)
-		source.sweepAway(removed)
-		source.run(fsmpb.Op_OP_COMMIT, "shop", "order-1", 0)
+		source.expireAndSweepKey(removed)
+		source.reserveAndSettle(fsmpb.Op_OP_COMMIT, "shop", "order-1", 0)
 
-		target.importRows("shop", target.compare(source.ID, "shop").rows)
+		target.importRows("shop", target.diffWithArchive(source.ID, "shop").rows)
 		if restoreAgain {
 			target = target.restoreAll()
 		}
-		warns := a.warnsOfHorizon(target.save(), source.save())
-		target.open("shop")
+		warns := a.warnsOfHorizon(target.saveBackup(), source.saveBackup())
+		target.openNamespace("shop")
 
 		if runs := target.reserve("shop", removed, 0) != nil; runs == restoreAgain || warns == restoreAgain {
 			t.Errorf("restored again = %v: warning = %v and the removed key runs = %v, want both %v", restoreAgain, warns, runs, !restoreAgain)

@@ -16,42 +16,42 @@ func TestOrdinaryUndosGiveNoWarning(t *testing.T) {
 	c.setPolicy("payments", nil)
 	for i, key := range []string{"order-1", "order-2", "order-3"} {
 		former, known := c, len(c.log)
-		former.run(fsmpb.Op_OP_COMMIT, "payments", key, 0)
-		former.remove("payments")
-		c = former.restore(known)
+		former.reserveAndSettle(fsmpb.Op_OP_COMMIT, "payments", key, 0)
+		former.deleteNamespace("payments")
+		c = former.restoreUpTo(known)
 		fork := c.Fork
 		if i == 0 { // the restored cluster has not written to the archive yet
 			c.Fork = history.Fork{}
 		}
-		got := c.compare(former.ID, "payments")
+		got := c.diffWithArchive(former.ID, "payments")
 		if len(got.rows) != 1 || got.rows[0].Key != key || got.Since == 0 || len(got.Ancestors)+len(got.Relatives) > 0 || got.short.Keys > 0 {
 			t.Fatalf("diff after a restore that lost %s = %+v, short lifetimes = %+v; "+
 				"want only that key, a start time and no warning", key, got, got.short)
 		}
 		c.Fork = fork
 		c.importRows("payments", got.rows)
-		c.open("payments")
+		c.openNamespace("payments")
 	}
 }
 
 func TestComparingAClusterWithItself(t *testing.T) {
 	t.Parallel()
 	_, former := newTestArchive(t)
-	former.run(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)
-	undone, whole := former.restore(1), former.restore(len(former.log))
-	names := func(what string, got comparison, want ...string) {
+	former.reserveAndSettle(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)
+	undone, whole := former.restoreUpTo(1), former.restoreUpTo(len(former.log))
+	assertWarnsOf := func(what string, got diffResult, want ...string) {
 		t.Helper()
 		if !slices.Equal(got.Ancestors, want) {
 			t.Errorf("%s: the diff warns of the ancestors %v, want %v", what, got.Ancestors, want)
 		}
 	}
-	names("its own id, while it is held", undone.compare(undone.ID, "default"), former.ID)
-	undone.open("default")
-	whole.open("default")
-	names("its own id", undone.compare(undone.ID, "default"))
-	names("no id", undone.compare("", "default"), former.ID)
-	names("no id and no namespace", undone.compare("", ""), former.ID)
-	names("the parent ends at the fork", whole.compare("", "default"))
+	assertWarnsOf("its own id, while it is held", undone.diffWithArchive(undone.ID, "default"), former.ID)
+	undone.openNamespace("default")
+	whole.openNamespace("default")
+	assertWarnsOf("its own id", undone.diffWithArchive(undone.ID, "default"))
+	assertWarnsOf("no id", undone.diffWithArchive("", "default"), former.ID)
+	assertWarnsOf("no id and no namespace", undone.diffWithArchive("", ""), former.ID)
+	assertWarnsOf("the parent ends at the fork", whole.diffWithArchive("", "default"))
 }
 
 // In each row the former cluster takes the steps of before and then of after. It is restored to the point between.
@@ -59,7 +59,9 @@ func TestShortLifetimes(t *testing.T) {
 	t.Parallel()
 	type step func(*testCluster)
 	const ns, key, long = "shop", "order-1", 40 * oneDay
-	run := func(op fsmpb.Op, ttl time.Duration) step { return func(c *testCluster) { c.run(op, ns, key, ttl) } }
+	run := func(op fsmpb.Op, ttl time.Duration) step {
+		return func(c *testCluster) { c.reserveAndSettle(op, ns, key, ttl) }
+	}
 	reserve := func(ttl time.Duration) step { return func(c *testCluster) { c.reserve(ns, key, ttl) } }
 	set := func(patch *fsmpb.PolicyPatch) step { return func(c *testCluster) { c.setPolicy(ns, patch) } }
 	commitClaim := func(c *testCluster) {
@@ -70,7 +72,7 @@ func TestShortLifetimes(t *testing.T) {
 		commit, commitLong = run(fsmpb.Op_OP_COMMIT, 0), run(fsmpb.Op_OP_COMMIT, long)
 		release            = run(fsmpb.Op_OP_RELEASE, 0)
 		cancel             = func(c *testCluster) { c.apply(&fsm.Command{Op: fsmpb.Op_OP_CANCEL, Namespace: ns, Key: key}) }
-		remove             = func(c *testCluster) { c.remove(ns) }
+		remove             = func(c *testCluster) { c.deleteNamespace(ns) }
 		wait               = func(c *testCluster) { c.archive.now = c.archive.now.Add(long) }
 		keep               = set(&fsmpb.PolicyPatch{KeepForever: new(true)})
 		retain             = set(&fsmpb.PolicyPatch{RetentionUs: new(fsm.Micros(long))})
@@ -115,15 +117,15 @@ func TestShortLifetimes(t *testing.T) {
 			do(former)
 		}
 
-		c := former.restore(known)
-		short := c.compare(former.ID, ns).short
+		c := former.restoreUpTo(known)
+		short := c.diffWithArchive(former.ID, ns).short
 		if short.Keys != row.keys || short.WithOwnTTL != row.ownTTL {
 			t.Errorf("%s: keys whose lifetime an import would shorten = %+v, want Keys = %d and WithOwnTTL = %d",
 				name, short, row.keys, row.ownTTL)
 		}
 
-		c.raisePolicy(ns, short)
-		if short = c.compare(former.ID, ns).short; short.Keys != 0 {
+		c.lengthenKeyLifetimes(ns, short)
+		if short = c.diffWithArchive(former.ID, ns).short; short.Keys != 0 {
 			t.Errorf("%s: short lifetimes after the policy was raised as advised = %+v, want none", name, short)
 		}
 	}
@@ -133,9 +135,9 @@ func TestShortLifetimes(t *testing.T) {
 func TestAnOlderBackupShortensNoLifetime(t *testing.T) {
 	t.Parallel()
 	_, former := newTestArchive(t)
-	c := former.restore(1)
-	former.run(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)
-	if got := c.compare(former.ID, "default"); len(got.rows) != 1 || got.short.Keys != 0 {
+	c := former.restoreUpTo(1)
+	former.reserveAndSettle(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)
+	if got := c.diffWithArchive(former.ID, "default"); len(got.rows) != 1 || got.short.Keys != 0 {
 		t.Errorf("diff of a backup older than the key = %+v, short lifetimes = %+v; want one row and none",
 			got, got.short)
 	}

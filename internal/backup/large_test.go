@@ -16,14 +16,14 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// largeNode counts its open views.
-type largeNode struct {
-	*machineNode
+// viewCountingNode counts its open views.
+type viewCountingNode struct {
+	*fakeNode
 	views   atomic.Int32
 	mustEnd error
 }
 
-type countingEngine struct {
+type viewCountingEngine struct {
 	fsm.Engine
 	views *atomic.Int32
 }
@@ -33,27 +33,27 @@ type countedView struct {
 	views *atomic.Int32
 }
 
-func (e countingEngine) Freeze() fsm.Frozen {
+func (e viewCountingEngine) Freeze() fsm.Frozen {
 	e.views.Add(1)
 	return countedView{e.Engine.Freeze(), e.views}
 }
 
 func (v countedView) Release() { v.views.Add(-1) }
 
-func (n *largeNode) BackupMustEnd() error { return n.mustEnd }
+func (n *viewCountingNode) BackupMustEnd() error { return n.mustEnd }
 
-func largeSchedule(t *testing.T) (*Schedule, *largeNode) {
-	s, small := testSchedule(t)
-	n := &largeNode{machineNode: small}
-	n.Machine = fsm.New(countingEngine{fsm.NewMemory(), &n.views})
-	n.pass()
+func newViewCountingSchedule(t *testing.T) (*Schedule, *viewCountingNode) {
+	s, small := newTestSchedule(t)
+	n := &viewCountingNode{fakeNode: small}
+	n.Machine = fsm.New(viewCountingEngine{fsm.NewMemory(), &n.views})
+	n.applyEntryADayLater()
 	s.node = n
 	return s, n
 }
 
 func TestABackupIsVerifiedWithoutItsView(t *testing.T) {
 	t.Parallel()
-	s, n := largeSchedule(t)
+	s, n := newViewCountingSchedule(t)
 	var views []int32 // at each check of the disk: before writes, and before the reads that verify
 	space := s.space
 	s.space = func(dir string) (storage.Space, error) {
@@ -71,18 +71,18 @@ func TestABackupIsVerifiedWithoutItsView(t *testing.T) {
 
 func TestABackupEndsWhenTheDataNeedsItsSpace(t *testing.T) {
 	t.Parallel()
-	s, n := largeSchedule(t)
+	s, n := newViewCountingSchedule(t)
 	n.mustEnd = errors.New("the disk is tight")
-	if _, err := s.saveBackup(t.Context()); !errors.Is(err, n.mustEnd) || len(names(t, s.Dir)) > 0 || n.views.Load() != 0 {
+	if _, err := s.saveBackup(t.Context()); !errors.Is(err, n.mustEnd) || len(listFileNames(t, s.Dir)) > 0 || n.views.Load() != 0 {
 		t.Errorf("backup that the node tells to end: err = %v, files = %v, open views = %d; "+
-			"want the node's error, and nothing left", err, names(t, s.Dir), n.views.Load())
+			"want the node's error, and nothing left", err, listFileNames(t, s.Dir), n.views.Load())
 	}
 }
 
 func TestLongBackupsLeavePauses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, n := largeSchedule(t)
+		s, n := newViewCountingSchedule(t)
 		n.busy = true
 		var said bytes.Buffer
 		s.log, s.Every = slog.New(slog.NewTextHandler(&said, nil)), time.Minute
@@ -106,7 +106,7 @@ func TestLongBackupsLeavePauses(t *testing.T) {
 func TestABackupOfAQuietNodeDoesNotRest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := largeSchedule(t)
+		s, _ := newViewCountingSchedule(t)
 		s.wrapWriter = func(w io.Writer) io.Writer {
 			time.Sleep(time.Hour)
 			return w

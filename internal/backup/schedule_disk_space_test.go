@@ -10,18 +10,18 @@ import (
 	"github.com/onced/onced/cluster/storage"
 )
 
-// smallDisk has 1,000 MiB, of which each file takes 100 and the data the given number.
-func smallDisk(t *testing.T, s *Schedule, data *int) {
+// simulateSmallDisk has 1,000 MiB, of which each file takes 100 and the data the given number.
+func simulateSmallDisk(t *testing.T, s *Schedule, data *int) {
 	s.DataDir = t.TempDir()
 	s.space = func(dir string) (storage.Space, error) {
-		return storage.Space{Total: 1000 << 20, Free: uint64(max(0, 1000-*data-100*len(names(t, dir)))) << 20}, nil
+		return storage.Space{Total: 1000 << 20, Free: uint64(max(0, 1000-*data-100*len(listFileNames(t, dir)))) << 20}, nil
 	}
 }
 
-func saveSome(t *testing.T, s *Schedule, n *machineNode, count int) (made []string) {
+func saveBackups(t *testing.T, s *Schedule, n *fakeNode, count int) (made []string) {
 	t.Helper()
 	for range count {
-		n.pass()
+		n.applyEntryADayLater()
 		file, err := s.saveBackup(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -34,14 +34,14 @@ func saveSome(t *testing.T, s *Schedule, n *machineNode, count int) (made []stri
 func TestBackupsGiveWayToTheData(t *testing.T) {
 	t.Parallel()
 	for _, c := range []Compression{None, Zstd} {
-		s, n := testSchedule(t)
+		s, n := newTestSchedule(t)
 		s.Keep, s.Compression = 48, c
 		data := 300
-		smallDisk(t, s, &data)
-		made := saveSome(t, s, n, 6)
+		simulateSmallDisk(t, s, &data)
+		made := saveBackups(t, s, n, 6)
 		want := func(when string, files ...string) {
 			t.Helper()
-			if got := names(t, s.Dir); !slices.Equal(got, files) {
+			if got := listFileNames(t, s.Dir); !slices.Equal(got, files) {
 				t.Fatalf("compression %s, %s: backups on the data disk = %v, want %v", c, when, got, files)
 			}
 		}
@@ -58,7 +58,7 @@ func TestBackupsGiveWayToTheData(t *testing.T) {
 		}
 		clear(s.checked) // as after a restart
 		data = 1000
-		n.pass()
+		n.applyEntryADayLater()
 		if _, err := s.saveBackup(t.Context()); err == nil {
 			t.Error("a backup was written to a full disk")
 		}
@@ -68,13 +68,13 @@ func TestBackupsGiveWayToTheData(t *testing.T) {
 
 func TestBackupsOnAnotherDiskStay(t *testing.T) {
 	t.Parallel()
-	s, n := testSchedule(t)
+	s, n := newTestSchedule(t)
 	data := 0
-	smallDisk(t, s, &data)
-	made := saveSome(t, s, n, 3)
+	simulateSmallDisk(t, s, &data)
+	made := saveBackups(t, s, n, 3)
 	data, s.DataDir = 1000, "/dev"
 	s.removeBackupsCrowdingDataDir(t.Context())
-	if got := names(t, s.Dir); !slices.Equal(got, made) {
+	if got := listFileNames(t, s.Dir); !slices.Equal(got, made) {
 		t.Errorf("backups on a full disk other than the data's = %v, want all of %v", got, made)
 	}
 }
@@ -83,14 +83,14 @@ func TestBackupsOnAnotherDiskStay(t *testing.T) {
 // former cluster.
 func TestBackupsGiveWayToANewOne(t *testing.T) {
 	t.Parallel()
-	s, n := testSchedule(t)
+	s, n := newTestSchedule(t)
 	s.Keep = 48
 	other := 0
-	smallDisk(t, s, &other)
+	simulateSmallDisk(t, s, &other)
 	s.DataDir = "/dev"
 
 	var former []string
-	for _, name := range saveSome(t, s, n, 3) {
+	for _, name := range saveBackups(t, s, n, 3) {
 		former = append(former, strings.Replace(name, "c0ffee", "bad0", 1))
 		if err := os.Rename(filepath.Join(s.Dir, name), filepath.Join(s.Dir, former[len(former)-1])); err != nil {
 			t.Fatal(err)
@@ -100,8 +100,8 @@ func TestBackupsGiveWayToANewOne(t *testing.T) {
 		t.Errorf("backup warnings with enough free space = %v, want none", warnings)
 	}
 
-	made := saveSome(t, s, n, 10)
-	if got, want := names(t, s.Dir), slices.Concat(former[2:], made[4:]); !slices.Equal(got, want) {
+	made := saveBackups(t, s, n, 10)
+	if got, want := listFileNames(t, s.Dir), slices.Concat(former[2:], made[4:]); !slices.Equal(got, want) {
 		t.Errorf("backups after the oldest were removed for space = %v, want %v", got, want)
 	}
 	if warnings := s.Warnings(); len(warnings) != 1 || warnings[0].Kind != "backups_give_way" {
@@ -109,11 +109,11 @@ func TestBackupsGiveWayToANewOne(t *testing.T) {
 	}
 
 	other = 1000
-	n.pass()
+	n.applyEntryADayLater()
 	if _, err := s.saveBackup(t.Context()); err == nil || !strings.Contains(err.Error(), "enlarge it") {
 		t.Errorf("backup to a full disk: err = %v, want the advice to enlarge it", err)
 	}
-	if got, want := names(t, s.Dir), []string{former[2], made[9]}; !slices.Equal(got, want) {
+	if got, want := listFileNames(t, s.Dir), []string{former[2], made[9]}; !slices.Equal(got, want) {
 		t.Errorf("backups left on a full disk = %v, want the newest of each cluster, %v", got, want)
 	}
 }

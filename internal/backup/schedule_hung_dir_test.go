@@ -19,7 +19,7 @@ import (
 func TestABackupWithoutProgressGivesUpItsView(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, n := largeSchedule(t)
+		s, n := newViewCountingSchedule(t)
 		s.Every = time.Minute
 		mount := make(chan struct{})
 		var hung atomic.Int32
@@ -53,7 +53,7 @@ func TestABackupWithoutProgressGivesUpItsView(t *testing.T) {
 
 		close(mount)
 		after(10*time.Second, 0, false)
-		if got := names(t, s.Dir); len(got) != 1 || !backupName.MatchString(got[0]) {
+		if got := listFileNames(t, s.Dir); len(got) != 1 || !backupName.MatchString(got[0]) {
 			t.Errorf("files after the mount came back = %v, want one finished backup", got)
 		}
 	})
@@ -62,7 +62,7 @@ func TestABackupWithoutProgressGivesUpItsView(t *testing.T) {
 func TestAScheduleStopsWhileItsDirectoryHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, n := largeSchedule(t)
+		s, n := newViewCountingSchedule(t)
 		mount := make(chan struct{})
 		defer close(mount)
 		s.space = func(string) (storage.Space, error) { <-mount; return storage.Space{}, nil }
@@ -79,10 +79,10 @@ func TestAScheduleStopsWhileItsDirectoryHangs(t *testing.T) {
 
 func TestNodesMayShareABackupDirectory(t *testing.T) {
 	t.Parallel()
-	s, writer := testSchedule(t)
-	other, n := testSchedule(t)
+	s, writer := newTestSchedule(t)
+	other, n := newTestSchedule(t)
 	other.Dir, writer.id = s.Dir, "n1-2"
-	n.pass()
+	n.applyEntryADayLater()
 	s.wrapWriter = func(w io.Writer) io.Writer {
 		if _, err := other.saveBackup(t.Context()); err != nil {
 			t.Error(err)
@@ -92,7 +92,7 @@ func TestNodesMayShareABackupDirectory(t *testing.T) {
 	if _, err := s.saveBackup(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	want := names(t, s.Dir)
+	want := listFileNames(t, s.Dir)
 	if len(want) != 2 {
 		t.Fatalf("files after two nodes saved into one directory at once = %v, want 2 backups", want)
 	}
@@ -120,7 +120,7 @@ func TestNodesMayShareABackupDirectory(t *testing.T) {
 	}
 	other.removeStaleTempFiles(t.Context(), "c0ffee")
 	slices.Sort(want)
-	if got := names(t, s.Dir); !slices.Equal(got, want) {
+	if got := listFileNames(t, s.Dir); !slices.Equal(got, want) {
 		t.Errorf("files after stale temporary ones were removed = %v, want %v", got, want)
 	}
 }
@@ -128,13 +128,13 @@ func TestNodesMayShareABackupDirectory(t *testing.T) {
 func TestProgressExcusesALongBackupUnlessTheLastFailed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := testSchedule(t)
+		s, _ := newTestSchedule(t)
 		s.health.recordResult(nil)
 		time.Sleep(oneDay)
 		var progress float64
 		var warnings int
 		s.wrapWriter = func(w io.Writer) io.Writer {
-			return spoiled{w, func(b []byte) []byte {
+			return corruptingWriter{w, func(b []byte) []byte {
 				_, _ = w.Write(b)
 				progress, warnings = s.health.lastProgressUnixSeconds(), len(s.Warnings())
 				return nil

@@ -19,31 +19,31 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// machineNode is as much of a node as backups need.
-type machineNode struct {
+// fakeNode is as much of a node as backups need.
+type fakeNode struct {
 	*fsm.Machine
 	id   string
 	err  atomic.Value // of reads
 	busy bool
 }
 
-func (n *machineNode) Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
+func (n *fakeNode) Read(context.Context, fsm.ReadOptions, func(*fsm.Machine, fsm.Moment)) (uint64, fsm.Time, error) {
 	err, _ := n.err.Load().(error)
 	return 0, 0, err
 }
 
-func (n *machineNode) ID() string { return n.id }
+func (n *fakeNode) ID() string { return n.id }
 
-func (n *machineNode) SaveWitness() error { return nil }
+func (n *fakeNode) SaveWitness() error { return nil }
 
-func (n *machineNode) BackupMustEnd() error { return nil }
+func (n *fakeNode) BackupMustEnd() error { return nil }
 
-func (n *machineNode) Busy() bool { return n.busy }
+func (n *fakeNode) Busy() bool { return n.busy }
 
 const oneDay = 24 * time.Hour
 
-// pass applies one more entry, a day after the one before.
-func (n *machineNode) pass() {
+// applyEntryADayLater applies one more entry, a day after the one before.
+func (n *fakeNode) applyEntryADayLater() {
 	n.Apply(n.Index()+1, &fsm.Entry{
 		TimeUs: int64(fsm.TimeOf(time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)).Add(time.Duration(n.Index()) * oneDay)),
 		Commands: []*fsm.Command{
@@ -56,14 +56,14 @@ func (n *machineNode) pass() {
 	})
 }
 
-func testSchedule(t *testing.T) (*Schedule, *machineNode) {
-	n := &machineNode{Machine: fsm.New(fsm.NewMemory()), id: "n1"}
-	n.pass()
+func newTestSchedule(t *testing.T) (*Schedule, *fakeNode) {
+	n := &fakeNode{Machine: fsm.New(fsm.NewMemory()), id: "n1"}
+	n.applyEntryADayLater()
 	return NewSchedule(Plan{Dir: filepath.Join(t.TempDir(), "backups"), Every: time.Hour, Keep: 3},
 		n, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)), n
 }
 
-func names(t *testing.T, dir string) (names []string) {
+func listFileNames(t *testing.T, dir string) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -78,7 +78,7 @@ func names(t *testing.T, dir string) (names []string) {
 // As many backups are kept as was asked for, and files of others are left alone.
 func TestBackupsAreKept(t *testing.T) {
 	t.Parallel()
-	s, n := testSchedule(t)
+	s, n := newTestSchedule(t)
 	others := []string{
 		"bad0-20261201T000000Z-1.onced", "c0ffee-20261201T000000Z-1.onced.gpg", "notes.txt", "payments.onced",
 	}
@@ -93,7 +93,7 @@ func TestBackupsAreKept(t *testing.T) {
 
 	var made []string
 	for range 12 {
-		n.pass()
+		n.applyEntryADayLater()
 		file, err := s.saveBackup(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -101,7 +101,7 @@ func TestBackupsAreKept(t *testing.T) {
 		made = append(made, filepath.Base(file))
 		want := slices.Concat(others, made[max(0, len(made)-s.Keep):])
 		slices.Sort(want)
-		if got := names(t, s.Dir); !slices.Equal(got, want) {
+		if got := listFileNames(t, s.Dir); !slices.Equal(got, want) {
 			t.Fatalf("the backup directory has\n%s\nwant the newest 3 backups and all foreign files:\n%s",
 				strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
@@ -118,14 +118,14 @@ func TestBackupsAreKept(t *testing.T) {
 	}
 }
 
-// spoiled writes something else than it is given.
-type spoiled struct {
+// corruptingWriter writes something else than it is given.
+type corruptingWriter struct {
 	io.Writer
-	spoil func(b []byte) []byte
+	corrupt func(b []byte) []byte
 }
 
-func (s spoiled) Write(b []byte) (int, error) {
-	_, err := s.Writer.Write(s.spoil(slices.Clone(b)))
+func (w corruptingWriter) Write(b []byte) (int, error) {
+	_, err := w.Writer.Write(w.corrupt(slices.Clone(b)))
 	return len(b), err
 }
 
@@ -133,24 +133,24 @@ func (s spoiled) Write(b []byte) (int, error) {
 // name, and no older one goes for it.
 func TestSpoiledBackupsAreNoticed(t *testing.T) {
 	t.Parallel()
-	s, n := testSchedule(t)
+	s, n := newTestSchedule(t)
 	s.Keep = 1
 	if _, err := s.saveBackup(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	before := names(t, s.Dir)
-	for what, spoil := range map[string]func(b []byte) []byte{
+	before := listFileNames(t, s.Dir)
+	for what, corrupt := range map[string]func(b []byte) []byte{
 		"changed": func(b []byte) []byte { b[len(b)/2] ^= 1; return b },
 		"cut":     func(b []byte) []byte { return b[:len(b)-1] },
 		"emptied": func([]byte) []byte { return nil },
 	} {
-		n.pass()
-		s.wrapWriter = func(w io.Writer) io.Writer { return spoiled{w, spoil} }
+		n.applyEntryADayLater()
+		s.wrapWriter = func(w io.Writer) io.Writer { return corruptingWriter{w, corrupt} }
 		if file, err := s.saveBackup(t.Context()); err == nil || !strings.Contains(err.Error(), "verification failed") {
 			t.Errorf("backup that was %s on its way to the disk = %q, %v; want its verification to fail",
 				what, file, err)
 		}
-		if after := names(t, s.Dir); !slices.Equal(after, before) {
+		if after := listFileNames(t, s.Dir); !slices.Equal(after, before) {
 			t.Errorf("files after a backup was %s = %v, want them as before, %v", what, after, before)
 		}
 	}

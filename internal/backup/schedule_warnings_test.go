@@ -12,7 +12,7 @@ import (
 func TestFailingBackupsAreAWarning(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, n := testSchedule(t)
+		s, n := newTestSchedule(t)
 		after := func(d time.Duration, want string) {
 			t.Helper()
 			time.Sleep(d)

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// vary returns each piece of evidence in n forms.
-func vary(all []Evidence, n int, change func(e *Evidence, i int)) (varied []Evidence) {
+// varyEvidence returns each piece of evidence in n forms.
+func varyEvidence(all []Evidence, n int, change func(e *Evidence, i int)) (varied []Evidence) {
 	for _, e := range all {
 		for i := range n {
 			next := e
@@ -20,18 +20,18 @@ func vary(all []Evidence, n int, change func(e *Evidence, i int)) (varied []Evid
 }
 
 // The node was down from 10 to 20.
-var paused = Uptime{}.BeginPause(10).RecordRunning(20).RecordRunning(30)
+var uptimeWithPause = Uptime{}.BeginPause(10).RecordRunning(20).RecordRunning(30)
 
-// Those of families with a cluster "new" have a successor.
-var families = []Family{
-	{Own: paused, Unread: true},
-	{Own: paused, Births: []ClusterCreation{{"unknown", 0}, {"before", 5}, {"after", 25}, {"just now", 35}}},
-	{Own: paused, Births: []ClusterCreation{{"drill", 15}}, Peers: []Uptime{paused, {Until: 16}}},
-	{Own: paused, Births: []ClusterCreation{{"new", 15}}, Peers: []Uptime{paused, {}, {Until: 14}, {Archived: 14}}},
-	{Own: paused, Births: []ClusterCreation{{"new", 15}, {"drill", 16}, {"newer", 17}}, Ignored: []string{"drill"}},
+// In sampleFamilies, the cluster "new" is a successor.
+var sampleFamilies = []Family{
+	{Own: uptimeWithPause, Unread: true},
+	{Own: uptimeWithPause, Births: []ClusterCreation{{"unknown", 0}, {"before", 5}, {"after", 25}, {"just now", 35}}},
+	{Own: uptimeWithPause, Births: []ClusterCreation{{"drill", 15}}, Peers: []Uptime{uptimeWithPause, {Until: 16}}},
+	{Own: uptimeWithPause, Births: []ClusterCreation{{"new", 15}}, Peers: []Uptime{uptimeWithPause, {}, {Until: 14}, {Archived: 14}}},
+	{Own: uptimeWithPause, Births: []ClusterCreation{{"new", 15}, {"drill", 16}, {"newer", 17}}, Ignored: []string{"drill"}},
 }
 
-func allEvidence(nodes int) []Evidence {
+func allEvidenceCombinations(nodes int) []Evidence {
 	lost := Loss{Had: 9, Has: 7}
 	witnesses := []Witness{{State: Failing}}
 	for _, state := range []WitnessState{Missing, New, Compared} {
@@ -39,7 +39,7 @@ func allEvidence(nodes int) []Evidence {
 	}
 	all := []Evidence{{NodeID: "n1", Index: 7, OthersAreMajority: nodes-1 > nodes/2}}
 	for range 2 { // --witness-file and --backup-dir; the first that is set is written regularly
-		all = vary(all, len(witnesses)+1, func(e *Evidence, i int) {
+		all = varyEvidence(all, len(witnesses)+1, func(e *Evidence, i int) {
 			if i < len(witnesses) {
 				w := witnesses[i]
 				w.Regular = len(e.Witnesses) == 0
@@ -47,17 +47,17 @@ func allEvidence(nodes int) []Evidence {
 			}
 		})
 	}
-	all = vary(all, 3, func(e *Evidence, i int) { e.Archive = []Archive{{}, {Unread: true}, {Loss: lost}}[i] })
-	all = vary(all, len(families), func(e *Evidence, i int) { e.Family = families[i] })
-	all = vary(all, 2, func(e *Evidence, i int) { e.Remembered = []Loss{{}, lost}[i] })
-	all = vary(all, 2, func(e *Evidence, i int) { e.Running = i == 1 })
-	all = vary(all, 2, func(e *Evidence, i int) { e.Disposable = i == 1 })
-	all = vary(all, 3, func(e *Evidence, i int) { e.TrustedIndex = []uint64{0, 6, 7}[i] })
-	return vary(all, nodes, func(e *Evidence, othersRunning int) { e.Vouched = othersRunning > nodes/2 })
+	all = varyEvidence(all, 3, func(e *Evidence, i int) { e.Archive = []Archive{{}, {Unread: true}, {Loss: lost}}[i] })
+	all = varyEvidence(all, len(sampleFamilies), func(e *Evidence, i int) { e.Family = sampleFamilies[i] })
+	all = varyEvidence(all, 2, func(e *Evidence, i int) { e.Remembered = []Loss{{}, lost}[i] })
+	all = varyEvidence(all, 2, func(e *Evidence, i int) { e.Running = i == 1 })
+	all = varyEvidence(all, 2, func(e *Evidence, i int) { e.Disposable = i == 1 })
+	all = varyEvidence(all, 3, func(e *Evidence, i int) { e.TrustedIndex = []uint64{0, 6, 7}[i] })
+	return varyEvidence(all, nodes, func(e *Evidence, othersRunning int) { e.Vouched = othersRunning > nodes/2 })
 }
 
-// follow returns the evidence after an operator has applied a remedy, as the decision's text describes it.
-func follow(t *testing.T, e Evidence, d Decision, way RemedyKind, nodes int) Evidence {
+// applyRemedy returns the evidence after an operator has applied a remedy, as the decision's text describes it.
+func applyRemedy(t *testing.T, e Evidence, d Decision, way RemedyKind, nodes int) Evidence {
 	says := func(words string) string {
 		_, rest, found := strings.Cut(d.Remedy, words)
 		if !found {
@@ -92,7 +92,7 @@ func follow(t *testing.T, e Evidence, d Decision, way RemedyKind, nodes int) Evi
 func TestEveryCombinationOfEvidence(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3, 5} {
-		for _, e := range allEvidence(nodes) {
+		for _, e := range allEvidenceCombinations(nodes) {
 			has := func(state WitnessState) bool {
 				return slices.ContainsFunc(e.Witnesses, func(w Witness) bool { return w.State == state })
 			}
@@ -116,10 +116,10 @@ func TestEveryCombinationOfEvidence(t *testing.T) {
 			}
 
 			for _, way := range d.Ways {
-				next := follow(t, e, d, way, nodes)
+				next := applyRemedy(t, e, d, way, nodes)
 				after := Decide(next)
 				if way == IgnoreSuccessor && after.Action == Wait { // a second obstacle, with ways of its own
-					after = Decide(follow(t, next, after, TrustData, nodes))
+					after = Decide(applyRemedy(t, next, after, TrustData, nodes))
 				}
 				if after.Action != Serve {
 					t.Fatalf("%d nodes, evidence %+v: decision after the offered remedy %d = %+v, "+

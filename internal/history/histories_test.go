@@ -10,129 +10,131 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// judge checks a decision against what has really happened. Each way in which an old copy may serve
+// checkRollbackDecision checks a decision against what has really happened. Each way in which an old copy may serve
 // is a limit that guarantee 7 names.
-func (w *world) judge(s *site, n *node, e Evidence, d Decision) {
-	f := n.visible()
-	witnessKnows := !n.hanging && !f.log.begins(n.log)
-	archiveKnows := !w.away && n.lacks(w.store()) && !n.staleArchive
-	ownWitness := !n.hanging && (n.wrote == nil || n.wrote == f && f.id == n.note.ID)
+func (w *worldModel) checkRollbackDecision(s *modelSite, n *modelNode, e Evidence, d Decision) {
+	f := n.visibleWitnessFile()
+	witnessKnows := !n.hanging && !f.log.isPrefixOf(n.log)
+	archiveKnows := !w.archiveDown && n.lacksArchivedEntries(w.visibleArchive()) && !n.staleArchive
+	ownWitness := !n.hanging && (n.wrote == nil || n.wrote == f && f.id == n.witnessRecord.ID)
 	switch {
 	case len(d.Successors) > 0:
 	case d.Action == Refuse && !n.old:
-		w.fail("%s refuses to serve, although its data is current: evidence %+v", n.id, e)
+		w.failWithEventLog("%s refuses to serve, although its data is current: evidence %+v", n.id, e)
 	case d.Action == Refuse:
 		w.seen[fmt.Sprint("refused; running: ", e.Running)]++
 	case witnessKnows || archiveKnows:
-		w.fail("%s does not refuse an old copy of its data that the witness or archive reveals: evidence %+v, data %+v",
-			n.id, e, n.data)
-	case d.Action == Wait && (ownWitness || s.decides()):
-		w.fail("%s waits, although it has its witness file or a quorum runs: evidence %+v", n.id, e)
+		w.failWithEventLog("%s does not refuse an old copy of its data that the witness or archive reveals: evidence %+v, data %+v",
+			n.id, e, n.modelDataDir)
+	case d.Action == Wait && (ownWitness || s.hasQuorum()):
+		w.failWithEventLog("%s waits, although it has its witness file or a quorum runs: evidence %+v", n.id, e)
 	case d.Action == Wait:
 		w.seen["waited"]++
-	case !e.Running && !ownWitness && !s.decides() && n.trusted == 0:
-		w.fail("%s starts to serve without its witness file, a quorum or --trust-data: evidence %+v", n.id, e)
+	case !e.Running && !ownWitness && !s.hasQuorum() && n.trusted == 0:
+		w.failWithEventLog("%s starts to serve without its witness file, a quorum or --trust-data: evidence %+v", n.id, e)
 	}
 }
 
-// operate does what the messages say, until production decides.
-func (w *world) operate() {
+// followRemediesUntilQuorum does what the messages say, until production decides.
+func (w *worldModel) followRemediesUntilQuorum() {
 	s := w.production
-	w.startAll(s)
-	w.overrule(s)
+	w.startAllNodes(s)
+	w.restartIgnoringSuccessors(s)
 	for _, n := range s.nodes {
 		if n.up && n.action == Wait && w.rand.IntN(2) == 0 {
 			n.hanging, n.unmounted = false, n.wrote == n.mountPoint
 		}
 	}
-	w.settle(s)
+	w.runChecksOnAllNodes(s)
 	for _, n := range s.nodes {
-		if n.up && n.action == Wait && !s.decides() { // even a wrong --trust-data must be found out later
-			n.up, n.trusted = false, n.log.index()
-			w.start(s, n)
+		if n.up && n.action == Wait && !s.hasQuorum() { // even a wrong --trust-data must be found out later
+			n.up, n.trusted = false, n.log.lastIndex()
+			w.startNode(s, n)
 		}
 	}
-	w.settle(s)
-	if slices.ContainsFunc(s.nodes, func(n *node) bool { return n.refusal != Loss{} }) {
-		w.recover()
-		w.overrule(w.production)
+	w.runChecksOnAllNodes(s)
+	if slices.ContainsFunc(s.nodes, func(n *modelNode) bool { return n.refusal != Loss{} }) {
+		w.recoverFromRandomNode()
+		w.restartIgnoringSuccessors(w.production)
 	}
-	if !w.production.decides() {
-		w.fail("production has no quorum after the operator followed every remedy")
+	if !w.production.hasQuorum() {
+		w.failWithEventLog("production has no quorum after the operator followed every remedy")
 	}
 }
 
-func (w *world) startAll(s *site) {
+func (w *worldModel) startAllNodes(s *modelSite) {
 	for _, i := range w.rand.Perm(len(s.nodes)) {
-		w.start(s, s.nodes[i])
+		w.startNode(s, s.nodes[i])
 	}
-	w.settle(s)
+	w.runChecksOnAllNodes(s)
 }
 
-func (w *world) takeSnapshots() {
+func (w *worldModel) takeDiskSnapshots() {
 	for _, n := range w.production.nodes {
-		n.snapshot, n.shareSnapshot = new(n.data), *n.share
+		n.snapshot, n.shareSnapshot = new(n.modelDataDir), *n.share
 	}
 }
 
-// goBack puts the snapshots back. After such an accident, the network is often not up yet.
-func (w *world) goBack(sharesToo bool) {
+// revertToDiskSnapshots puts the snapshots back. After such an accident, the network is often not up yet.
+func (w *worldModel) revertToDiskSnapshots(sharesToo bool) {
 	if w.production.nodes[0].snapshot == nil {
 		return
 	}
 	w.production.powerOff()
-	w.wentBack = true
-	w.away, w.unmounted = w.rand.IntN(3) == 0, w.rand.IntN(3) == 0
+	w.reverted = true
+	w.archiveDown, w.unmounted = w.rand.IntN(3) == 0, w.rand.IntN(3) == 0
 	for _, n := range w.production.nodes {
-		n.data, n.unmounted = *n.snapshot, w.rand.IntN(2) == 0
+		n.modelDataDir, n.unmounted = *n.snapshot, w.rand.IntN(2) == 0
 		n.old = true
 		if sharesToo {
 			*n.share = n.shareSnapshot
 		}
 	}
-	w.operate()
+	w.followRemediesUntilQuorum()
 }
 
-func (w *world) anyNode() *node { return w.production.nodes[w.rand.IntN(len(w.production.nodes))] }
+func (w *worldModel) randomNode() *modelNode {
+	return w.production.nodes[w.rand.IntN(len(w.production.nodes))]
+}
 
-var events = []struct {
+var modelEvents = []struct {
 	name   string
 	weight int
-	happen func(*world)
+	happen func(*worldModel)
 }{
-	{"an order runs", 6, func(w *world) { w.commit(w.production, true) }},
-	{"idle", 1, func(w *world) { w.pass(time.Hour) }},
-	{"power loss", 2, func(w *world) { w.production.powerOff() }},
-	{"the power is back", 3, func(w *world) { w.startAll(w.production) }},
-	{"a node stops", 1, func(w *world) { w.anyNode().up = false }},
-	{"a node starts", 2, func(w *world) { w.start(w.production, w.anyNode()) }},
-	{"the operator acts", 3, (*world).operate},
-	{"snapshots are taken", 1, (*world).takeSnapshots},
-	{"the disks go back to their snapshots", 2, func(w *world) { w.goBack(false) }},
-	{"the machines go back to their snapshots", 1, func(w *world) { w.goBack(true) }},
-	{"a drill writes to the archive", 2, (*world).drill},
-	{"a cluster is restored", 2, func(w *world) { w.restore(false) }},
-	{"a cluster is restored with --until", 1, func(w *world) { w.restore(true) }},
-	{"a disk is recovered", 1, (*world).recover},
-	{"the copies decide something", 3, (*world).copiesDecide},
-	{"a site returns", 2, (*world).siteReturns},
-	{"a share comes or goes", 2, func(w *world) { n := w.anyNode(); n.unmounted = !n.unmounted }},
-	{"all shares come or go", 2, func(w *world) {
+	{"an order runs", 6, func(w *worldModel) { w.commitEntry(w.production, true) }},
+	{"idle", 1, func(w *worldModel) { w.advanceTime(time.Hour) }},
+	{"power loss", 2, func(w *worldModel) { w.production.powerOff() }},
+	{"the power is back", 3, func(w *worldModel) { w.startAllNodes(w.production) }},
+	{"a node stops", 1, func(w *worldModel) { w.randomNode().up = false }},
+	{"a node starts", 2, func(w *worldModel) { w.startNode(w.production, w.randomNode()) }},
+	{"the operator acts", 3, (*worldModel).followRemediesUntilQuorum},
+	{"snapshots are taken", 1, (*worldModel).takeDiskSnapshots},
+	{"the disks go back to their snapshots", 2, func(w *worldModel) { w.revertToDiskSnapshots(false) }},
+	{"the machines go back to their snapshots", 1, func(w *worldModel) { w.revertToDiskSnapshots(true) }},
+	{"a drill writes to the archive", 2, (*worldModel).runRestoreDrill},
+	{"a cluster is restored", 2, func(w *worldModel) { w.restoreRandomCluster(false) }},
+	{"a cluster is restored with --until", 1, func(w *worldModel) { w.restoreRandomCluster(true) }},
+	{"a disk is recovered", 1, (*worldModel).recoverFromRandomNode},
+	{"the copies decide something", 3, (*worldModel).commitOnDrillClusters},
+	{"a site returns", 2, (*worldModel).restartFormerProduction},
+	{"a share comes or goes", 2, func(w *worldModel) { n := w.randomNode(); n.unmounted = !n.unmounted }},
+	{"all shares come or go", 2, func(w *worldModel) {
 		unmounted := w.rand.IntN(2) == 0
 		for _, n := range w.production.nodes {
 			n.unmounted, n.hanging = unmounted, false
 		}
 	}},
-	{"a share hangs or recovers", 1, func(w *world) { n := w.anyNode(); n.hanging = !n.hanging }},
-	{"a volume is replaced", 1, func(w *world) { *w.anyNode().share = file{} }},
-	{"the bucket comes or goes", 3, func(w *world) { w.away = !w.away }},
-	{"the archive's share comes or goes", 3, func(w *world) { w.unmounted = !w.unmounted }},
+	{"a share hangs or recovers", 1, func(w *worldModel) { n := w.randomNode(); n.hanging = !n.hanging }},
+	{"a volume is replaced", 1, func(w *worldModel) { *w.randomNode().share = modelWitnessFile{} }},
+	{"the bucket comes or goes", 3, func(w *worldModel) { w.archiveDown = !w.archiveDown }},
+	{"the archive's share comes or goes", 3, func(w *worldModel) { w.unmounted = !w.unmounted }},
 }
 
-// someEvents leaves out a third of the kinds of events. A rare order of a few is then likely in some history.
-func (w *world) someEvents() []int {
+// chooseEventKinds leaves out a third of the kinds of events. A rare order of a few is then likely in some history.
+func (w *worldModel) chooseEventKinds() []int {
 	choices := []int{0}
-	for i, e := range events {
+	for i, e := range modelEvents {
 		if w.rand.IntN(3) > 0 {
 			choices = append(choices, slices.Repeat([]int{i}, e.weight)...)
 		}
@@ -144,26 +146,26 @@ func TestRandomHistories(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
 	for seed := range uint64(750) {
-		w := &world{t: t, rand: rand.New(rand.NewPCG(seed, 0)), seen: seen, ran: map[fsm.Time]*site{}, bucket: newStore(), mountPoint: newStore()}
+		w := &worldModel{t: t, rand: rand.New(rand.NewPCG(seed, 0)), seen: seen, ran: map[fsm.Time]*modelSite{}, bucket: newModelArchive(), mountPoint: newModelArchive()}
 		size := []int{1, 3, 5}[seed%3]
-		w.story = []string{fmt.Sprintf("seed %d, %d nodes", seed, size)}
-		w.production = w.newSite(size, log{{at: w.pass(time.Second)}})
-		w.operate()
+		w.eventLog = []string{fmt.Sprintf("seed %d, %d nodes", seed, size)}
+		w.production = w.newSite(size, modelLog{{at: w.advanceTime(time.Second)}})
+		w.followRemediesUntilQuorum()
 		if seed%2 == 0 {
-			w.takeSnapshots()
+			w.takeDiskSnapshots()
 		}
 
-		choices := w.someEvents()
+		choices := w.chooseEventKinds()
 		for range 30 {
-			e := events[choices[w.rand.IntN(len(choices))]]
-			w.story = append(w.story, e.name)
+			e := modelEvents[choices[w.rand.IntN(len(choices))]]
+			w.eventLog = append(w.eventLog, e.name)
 			e.happen(w)
-			w.settle(w.production)
+			w.runChecksOnAllNodes(w.production)
 			for _, s := range w.sites {
-				w.settle(s)
+				w.runChecksOnAllNodes(s)
 			}
 		}
-		w.operate()
+		w.followRemediesUntilQuorum()
 	}
 
 	t.Log(seen)

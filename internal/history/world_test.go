@@ -14,52 +14,54 @@ import (
 // A model of machines, shares and a bucket. Its nodes keep their notes and decide by this package.
 // The model knows what really happened, and judges them by that alone.
 
-// entry is one of a log. Each has its own time.
-type entry struct {
+// modelEntry is one of a log. Each has its own time.
+type modelEntry struct {
 	at    fsm.Time
 	order bool // an effect has run; otherwise it only tells the time
 }
 
-type log []entry
+type modelLog []modelEntry
 
-func (l log) index() uint64 { return uint64(len(l)) }
+func (l modelLog) lastIndex() uint64 { return uint64(len(l)) }
 
-func (l log) end() fsm.Time { return l[len(l)-1].at }
+func (l modelLog) lastTime() fsm.Time { return l[len(l)-1].at }
 
-func (l log) begins(whole log) bool { return len(l) <= len(whole) && slices.Equal(l, whole[:len(l)]) }
-
-// file is a location of a witness file: a share, or the mount point below it.
-type file struct {
-	id  string
-	log log // that the node had when it wrote the file
+func (l modelLog) isPrefixOf(whole modelLog) bool {
+	return len(l) <= len(whole) && slices.Equal(l, whole[:len(l)])
 }
 
-// data is a data directory. A copy of it is a snapshot.
-type data struct {
-	log         log
-	note        WitnessRecord
-	unseen      uint64 // by the witness; 0: it has seen every start
-	unarchived  uint64 // the same for the archive
-	emptyStarts EmptyStarts
-	remembered  Loss
-	runs        Uptime
-	successors  []ClusterCreation
+// modelWitnessFile is a location of a witness file: a share, or the mount point below it.
+type modelWitnessFile struct {
+	id  string
+	log modelLog // that the node had when it wrote the file
+}
+
+// modelDataDir is a data directory. A copy of it is a snapshot.
+type modelDataDir struct {
+	log           modelLog
+	witnessRecord WitnessRecord
+	unseen        uint64 // by the witness; 0: it has seen every start
+	unarchived    uint64 // the same for the archive
+	emptyStarts   EmptyStarts
+	remembered    Loss
+	uptime        Uptime
+	successors    []ClusterCreation
 
 	// What only the model knows.
-	wrote    *file // last
+	wrote    *modelWitnessFile // last
 	archived bool
 	old      bool // it was put back from a snapshot
 	// staleArchive means that a start has read an archive with nothing of a loss, and no sign of being the wrong one.
 	staleArchive bool
 }
 
-type node struct {
-	data
+type modelNode struct {
+	modelDataDir
 	id            string
-	snapshot      *data
-	shareSnapshot file
+	snapshot      *modelDataDir
+	shareSnapshot modelWitnessFile
 
-	share, mountPoint  *file
+	share, mountPoint  *modelWitnessFile
 	unmounted, hanging bool
 
 	action           Action // of the process
@@ -72,133 +74,135 @@ type node struct {
 	ignored          []string
 }
 
-func (n *node) serves() bool { return n.up && n.action == Serve }
+func (n *modelNode) isServing() bool { return n.up && n.action == Serve }
 
-func (n *node) visible() *file {
+func (n *modelNode) visibleWitnessFile() *modelWitnessFile {
 	if n.unmounted {
 		return n.mountPoint
 	}
 	return n.share
 }
 
-type site struct {
+type modelSite struct {
 	Cluster
-	nodes []*node
+	nodes []*modelNode
 
 	// What only the model knows.
-	born  fsm.Time
-	drill bool
+	createdAt fsm.Time
+	drill     bool
 	// present has, by the id of each later cluster, the nodes that were with a majority at its date.
-	present         map[string][]*node
+	present         map[string][]*modelNode
 	down, overruled map[string]bool
 }
 
-func (s *site) serving() (nodes []*node) {
+func (s *modelSite) servingNodes() (nodes []*modelNode) {
 	for _, n := range s.nodes {
-		if n.serves() {
+		if n.isServing() {
 			nodes = append(nodes, n)
 		}
 	}
 	return nodes
 }
 
-func (s *site) decides() bool { return len(s.serving()) > len(s.nodes)/2 }
+func (s *modelSite) hasQuorum() bool { return len(s.servingNodes()) > len(s.nodes)/2 }
 
-// store is an archive, or the mount point below one.
-type store struct {
-	objects   map[*node][]log
-	announced map[*site]bool
+// modelArchive is an archive, or the mount point below one.
+type modelArchive struct {
+	objects   map[*modelNode][]modelLog
+	announced map[*modelSite]bool
 }
 
-func newStore() *store { return &store{map[*node][]log{}, map[*site]bool{}} }
-
-type world struct {
-	t     *testing.T
-	rand  *rand.Rand
-	now   fsm.Time
-	story []string
-	seen  map[string]int // how often each outcome occurred, in all histories
-
-	production *site
-	sites      []*site
-	ran        map[fsm.Time]*site // the orders that a restore must not forget
-	wentBack   bool
-
-	bucket, mountPoint *store
-	away, unmounted    bool
+func newModelArchive() *modelArchive {
+	return &modelArchive{map[*modelNode][]modelLog{}, map[*modelSite]bool{}}
 }
 
-func (w *world) fail(format string, args ...any) {
+type worldModel struct {
+	t        *testing.T
+	rand     *rand.Rand
+	now      fsm.Time
+	eventLog []string
+	seen     map[string]int // how often each outcome occurred, in all histories
+
+	production *modelSite
+	sites      []*modelSite
+	ran        map[fsm.Time]*modelSite // the orders that a restore must not forget
+	reverted   bool
+
+	bucket, mountPoint     *modelArchive
+	archiveDown, unmounted bool
+}
+
+func (w *worldModel) failWithEventLog(format string, args ...any) {
 	w.t.Helper()
-	w.t.Fatalf("%s\nafter these events:\n%s", fmt.Sprintf(format, args...), strings.Join(w.story, "\n"))
+	w.t.Fatalf("%s\nafter these events:\n%s", fmt.Sprintf(format, args...), strings.Join(w.eventLog, "\n"))
 }
 
-func (w *world) store() *store {
+func (w *worldModel) visibleArchive() *modelArchive {
 	if w.unmounted {
 		return w.mountPoint
 	}
 	return w.bucket
 }
 
-func (w *world) pass(d time.Duration) fsm.Time {
+func (w *worldModel) advanceTime(d time.Duration) fsm.Time {
 	w.now = w.now.Add(d)
 	return w.now
 }
 
-func (w *world) newSite(size int, from log) *site {
-	s := &site{born: w.pass(time.Second), present: map[string][]*node{}, down: map[string]bool{}, overruled: map[string]bool{}}
+func (w *worldModel) newSite(size int, from modelLog) *modelSite {
+	s := &modelSite{createdAt: w.advanceTime(time.Second), present: map[string][]*modelNode{}, down: map[string]bool{}, overruled: map[string]bool{}}
 	s.ID = fmt.Sprint("c", len(w.sites))
 	w.sites = append(w.sites, s)
-	from = append(slices.Clone(from), entry{at: s.born})
+	from = append(slices.Clone(from), modelEntry{at: s.createdAt})
 	for i := range size {
-		s.nodes = append(s.nodes, &node{id: fmt.Sprint("n", i+1), data: data{log: from}, share: &file{}, mountPoint: &file{}})
+		s.nodes = append(s.nodes, &modelNode{id: fmt.Sprint("n", i+1), modelDataDir: modelDataDir{log: from}, share: &modelWitnessFile{}, mountPoint: &modelWitnessFile{}})
 	}
 	return s
 }
 
-func orElse(index, other uint64) uint64 {
+func firstNonZero(index, other uint64) uint64 {
 	if index == 0 {
 		return other
 	}
 	return index
 }
 
-func (w *world) start(s *site, n *node) {
+func (w *worldModel) startNode(s *modelSite, n *modelNode) {
 	if n.up {
 		return
 	}
-	w.pass(time.Second)
+	w.advanceTime(time.Second)
 	n.up, n.fresh, n.action, n.compared = true, true, Wait, false
-	n.started = orElse(n.unseen, n.log.index())
-	n.start, n.archive = Start{Has: orElse(n.unarchived, n.log.index())}, Archive{Unread: true}
-	n.unarchived, n.runs = n.start.Has, n.runs.BeginPause(n.log.end())
-	w.beat(s, n)
+	n.started = firstNonZero(n.unseen, n.log.lastIndex())
+	n.start, n.archive = Start{Has: firstNonZero(n.unarchived, n.log.lastIndex())}, Archive{Unread: true}
+	n.unarchived, n.uptime = n.start.Has, n.uptime.BeginPause(n.log.lastTime())
+	w.runPeriodicCheck(s, n)
 }
 
-// beat is what a node does every few seconds.
-func (w *world) beat(s *site, n *node) {
+// runPeriodicCheck is what a node does every few seconds.
+func (w *worldModel) runPeriodicCheck(s *modelSite, n *modelNode) {
 	if !n.up {
 		return
 	}
 
 	witness := Witness{State: Failing}
-	f := n.visible()
+	f := n.visibleWitnessFile()
 	if !n.hanging {
-		witness = n.note.CompareFile("path", WitnessFile{ID: f.id, Index: f.log.index(), Current: n.compared && f == n.wrote && f.id == n.note.ID}, n.started)
+		witness = n.witnessRecord.CompareFile("path", WitnessFile{ID: f.id, Index: f.log.lastIndex(), Current: n.compared && f == n.wrote && f.id == n.witnessRecord.ID}, n.started)
 	}
 	witness.Regular = true
-	w.look(n)
+	w.checkArchiveForLoss(n)
 
 	e := Evidence{
-		NodeID: n.id, Index: n.log.index(), Running: n.serves(), OthersAreMajority: len(s.nodes) > 1,
-		Remembered: n.remembered, Witnesses: []Witness{witness}, Archive: n.archive, Vouched: s.decides(), TrustedIndex: n.trusted,
-		Family: w.lookAtFamily(s, n),
+		NodeID: n.id, Index: n.log.lastIndex(), Running: n.isServing(), OthersAreMajority: len(s.nodes) > 1,
+		Remembered: n.remembered, Witnesses: []Witness{witness}, Archive: n.archive, Vouched: s.hasQuorum(), TrustedIndex: n.trusted,
+		Family: w.gatherSuccessorEvidence(s, n),
 	}
 	d := Decide(e)
-	w.judge(s, n, e, d)
-	w.judgeFamily(s, n, e, d)
+	w.checkRollbackDecision(s, n, e, d)
+	w.checkSuccessorDecision(s, n, e, d)
 
-	n.action, n.refusal, n.runs = d.Action, d.Loss, e.Family.UpdatedUptime()
+	n.action, n.refusal, n.uptime = d.Action, d.Loss, e.Family.UpdatedUptime()
 	if d.Remember || d.Action != Refuse {
 		n.remembered, n.successors = d.Loss, d.Successors
 	}
@@ -206,14 +210,14 @@ func (w *world) beat(s *site, n *node) {
 	if witness.State == Compared {
 		n.compared, n.unseen = true, 0
 	}
-	if !n.serves() {
+	if !n.isServing() {
 		return
 	}
 
-	if s.decides() {
-		n.runs = n.runs.RecordRunning(w.now)
+	if s.hasQuorum() {
+		n.uptime = n.uptime.RecordRunning(w.now)
 	} else {
-		n.runs = n.runs.BeginPause(0)
+		n.uptime = n.uptime.BeginPause(0)
 	}
 	if !n.compared {
 		n.unseen = n.started
@@ -221,39 +225,39 @@ func (w *world) beat(s *site, n *node) {
 	if !n.hanging {
 		w.writeWitness(n, witness.State)
 	}
-	if !d.Unverified && !w.away {
-		w.announce(s)
-		w.archive(n)
+	if !d.Unverified && !w.archiveDown {
+		w.announceClusterInArchive(s)
+		w.archiveNodeLog(n)
 	}
 }
 
-func (w *world) writeWitness(n *node, state WitnessState) {
-	f := n.visible()
+func (w *worldModel) writeWitness(n *modelNode, state WitnessState) {
+	f := n.visibleWitnessFile()
 	if state != Compared {
 		if f.id == "" {
-			f.id = fmt.Sprint(w.pass(time.Microsecond))
+			f.id = fmt.Sprint(w.advanceTime(time.Microsecond))
 		}
 		left := n.started
 		if n.compared {
-			left = n.log.index()
+			left = n.log.lastIndex()
 		}
-		n.note = n.note.Adopt("path", f.id, left)
-		n.compared, n.unseen, n.started = true, 0, n.log.index()
+		n.witnessRecord = n.witnessRecord.Adopt("path", f.id, left)
+		n.compared, n.unseen, n.started = true, 0, n.log.lastIndex()
 	}
 	f.log, n.wrote = n.log, f
 }
 
-func (w *world) look(n *node) {
-	if w.away {
+func (w *worldModel) checkArchiveForLoss(n *modelNode) {
+	if w.archiveDown {
 		return
 	}
-	starts, objects := slices.Clone(n.emptyStarts), w.store().objects[n]
+	starts, objects := slices.Clone(n.emptyStarts), w.visibleArchive().objects[n]
 	if n.archive.Unread {
 		starts = append(starts, n.start)
 	}
 	for _, start := range starts {
 		for _, o := range objects {
-			if loss := start.LossShownByObject(o.index(), o.end()); loss.Had > 0 {
+			if loss := start.LossShownByObject(o.lastIndex(), o.lastTime()); loss.Had > 0 {
 				n.archive.Loss = loss
 				return
 			}
@@ -265,56 +269,56 @@ func (w *world) look(n *node) {
 	n.archive.Unread, n.unarchived = false, 0
 	if n.archived && len(objects) == 0 {
 		n.emptyStarts = n.emptyStarts.With(n.start)
-	} else if n.lacks(w.bucket) || n.lacks(w.mountPoint) {
+	} else if n.lacksArchivedEntries(w.bucket) || n.lacksArchivedEntries(w.mountPoint) {
 		n.staleArchive = true
 	}
 }
 
-// lacks reports whether the node has archived what its data does not have.
-func (n *node) lacks(in *store) bool {
-	return slices.ContainsFunc(in.objects[n], func(o log) bool { return !o.begins(n.log) })
+// lacksArchivedEntries reports whether the node has archived what its data does not have.
+func (n *modelNode) lacksArchivedEntries(in *modelArchive) bool {
+	return slices.ContainsFunc(in.objects[n], func(o modelLog) bool { return !o.isPrefixOf(n.log) })
 }
 
-func (w *world) archive(n *node) {
-	objects := w.store().objects[n]
+func (w *worldModel) archiveNodeLog(n *modelNode) {
+	objects := w.visibleArchive().objects[n]
 	if len(objects) > 0 && slices.Equal(objects[len(objects)-1], n.log) {
 		return
 	}
-	n.emptyStarts = n.emptyStarts.BeforeArchiving(n.log.index(), n.log.end())
-	w.store().objects[n], n.archived = append(objects, n.log), true
+	n.emptyStarts = n.emptyStarts.BeforeArchiving(n.log.lastIndex(), n.log.lastTime())
+	w.visibleArchive().objects[n], n.archived = append(objects, n.log), true
 }
 
-// commit adds an entry, if a majority serves.
-func (w *world) commit(s *site, order bool) {
-	if !s.decides() {
+// commitEntry adds an entry, if a majority serves.
+func (w *worldModel) commitEntry(s *modelSite, order bool) {
+	if !s.hasQuorum() {
 		return
 	}
-	longest := slices.MaxFunc(s.serving(), func(a, b *node) int { return int(a.log.end() - b.log.end()) }).log
-	next := append(slices.Clone(longest), entry{w.pass(time.Second), order})
-	for _, n := range s.serving() {
+	longest := slices.MaxFunc(s.servingNodes(), func(a, b *modelNode) int { return int(a.log.lastTime() - b.log.lastTime()) }).log
+	next := append(slices.Clone(longest), modelEntry{w.advanceTime(time.Second), order})
+	for _, n := range s.servingNodes() {
 		n.log, n.fresh = next, false
 	}
 	if order {
-		w.ran[next.end()] = s
+		w.ran[next.lastTime()] = s
 	}
 }
 
-// settle lets the nodes of a site find each other.
-func (w *world) settle(s *site) {
+// runChecksOnAllNodes lets the nodes of a site find each other.
+func (w *worldModel) runChecksOnAllNodes(s *modelSite) {
 	for range 2 {
 		for _, n := range s.nodes {
-			w.beat(s, n)
+			w.runPeriodicCheck(s, n)
 		}
-		if slices.ContainsFunc(s.serving(), func(n *node) bool { return n.fresh }) {
-			w.commit(s, false) // otherwise an idle cluster logs nothing
+		if slices.ContainsFunc(s.servingNodes(), func(n *modelNode) bool { return n.fresh }) {
+			w.commitEntry(s, false) // otherwise an idle cluster logs nothing
 		}
 	}
 	for _, n := range s.nodes {
-		w.beat(s, n)
+		w.runPeriodicCheck(s, n)
 	}
 }
 
-func (s *site) powerOff() {
+func (s *modelSite) powerOff() {
 	for _, n := range s.nodes {
 		n.up, n.trusted, n.ignored = false, 0, nil
 	}

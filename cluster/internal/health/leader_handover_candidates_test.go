@@ -11,8 +11,8 @@ import (
 
 const olderKey, lostKey = 1, 2
 
-// conditions maps each word that describes a node in a test to the facts that it sets.
-var conditions = map[string]func(m *Member){
+// memberConditions maps each word that describes a node in a test to the facts that it sets.
+var memberConditions = map[string]func(m *Member){
 	"well":    func(*Member) {},
 	"tight":   func(m *Member) { m.FreeSpace = LowOnSpace },
 	"tighter": func(m *Member) { m.FreeSpace, m.AlmostNearlyFull = LowOnSpace, true },
@@ -33,20 +33,20 @@ var conditions = map[string]func(m *Member){
 	"learner": func(m *Member) { m.Voter = false },
 }
 
-// members makes n1, n2 and so on from a word each. A plus joins the conditions of one node.
-func members(words string) (all []Member) {
+// parseMembers makes n1, n2 and so on from a word each. A plus joins the conditions of one node.
+func parseMembers(words string) (all []Member) {
 	for i, word := range strings.Fields(words) {
 		m := Member{ID: fmt.Sprint("n", i+1), Voter: true, Responds: true, Sync: time.Millisecond}
 		for condition := range strings.SplitSeq(word, "+") {
-			conditions[condition](&m)
+			memberConditions[condition](&m)
 		}
 		all = append(all, m)
 	}
 	return all
 }
 
-// seenBy returns the view of a node that leads.
-func seenBy(self string, all []Member) View {
+// viewOfLeader returns the view of a node that leads.
+func viewOfLeader(self string, all []Member) View {
 	v := View{Self: self, Leader: self, Members: slices.Clone(all)}
 	for i := range v.Members {
 		v.Members[i].AlmostNearlyFull = v.Members[i].AlmostNearlyFull && v.Members[i].ID == self
@@ -54,13 +54,13 @@ func seenBy(self string, all []Member) View {
 	return v
 }
 
-// better returns the successors of a leader whose facts have long been the same.
-func better(v View) SuccessorRanking {
-	var f HandoverTracker
-	if !f.Observe(v, true, time.Minute) {
+// betterSuccessorsOf returns the successors of a leader whose facts have long been the same.
+func betterSuccessorsOf(v View) SuccessorRanking {
+	var tracker HandoverTracker
+	if !tracker.Observe(v, true, time.Minute) {
 		return nil
 	}
-	return f.BetterSuccessors(v)
+	return tracker.BetterSuccessors(v)
 }
 
 func (s SuccessorRanking) String() string {
@@ -106,7 +106,7 @@ func TestWhoIsBetterThanTheLeader(t *testing.T) {
 		{"full well full", "", ""},
 		{"full well well dead dead", "", ""},
 	} {
-		got := better(seenBy("n1", members(c.nodes)))
+		got := betterSuccessorsOf(viewOfLeader("n1", parseMembers(c.nodes)))
 		if got.String() != c.want || len(got) > 0 && !strings.Contains(got[0][0].Why, c.why) {
 			t.Errorf("nodes %q: successors that are better than the leader n1 = %v, want %q because of %q",
 				c.nodes, [][]Successor(got), c.want, c.why)
@@ -115,7 +115,7 @@ func TestWhoIsBetterThanTheLeader(t *testing.T) {
 }
 
 func TestALeaderThatMustGoMayTakeAWorseNode(t *testing.T) {
-	v := seenBy("n1", members("well dead drained short keyless 700ms tight well learner"))
+	v := viewOfLeader("n1", parseMembers("well dead drained short keyless 700ms tight well learner"))
 	const want = "n8, n7, n6, n5, n4, n3, n2"
 	if got := v.Successors(func(Member) bool { return true }).String(); got != want {
 		t.Errorf("successors of a leader that must step down = %s, want %s", got, want)
@@ -123,7 +123,7 @@ func TestALeaderThatMustGoMayTakeAWorseNode(t *testing.T) {
 }
 
 func TestAWorseSuccessorWaitsForTheBetterOnes(t *testing.T) {
-	s := better(seenBy("n1", members("keyless tight well well")))
+	s := betterSuccessorsOf(viewOfLeader("n1", parseMembers("keyless tight well well")))
 	for _, c := range []struct{ confirmed, awaited, want string }{
 		{"n2", "n3 n4", ""}, {"n2", "n4", ""}, {"n2", "", "n2"}, {"n2 n4", "n3", "n4"}, {"", "", ""},
 	} {
@@ -138,10 +138,10 @@ func TestAWorseSuccessorWaitsForTheBetterOnes(t *testing.T) {
 }
 
 func TestASlowLeaderWaitsBeforeItHandsOver(t *testing.T) {
-	var f HandoverTracker
-	slow, well := seenBy("n1", members("700ms well well")), seenBy("n1", members("well well well"))
+	var tracker HandoverTracker
+	slow, well := viewOfLeader("n1", parseMembers("700ms well well")), viewOfLeader("n1", parseMembers("well well well"))
 	for i, v := range slices.Concat(slices.Repeat([]View{slow}, 4), []View{well}, slices.Repeat([]View{slow}, 5)) {
-		if goes := f.Observe(v, true, time.Second) && len(f.BetterSuccessors(v)) > 0; goes != (i == 9) {
+		if goes := tracker.Observe(v, true, time.Second) && len(tracker.BetterSuccessors(v)) > 0; goes != (i == 9) {
 			t.Errorf("second %d: the leader hands over = %t, want a handover only after five slow seconds in a row",
 				i+1, goes)
 		}
@@ -149,24 +149,24 @@ func TestASlowLeaderWaitsBeforeItHandsOver(t *testing.T) {
 }
 
 func TestTriesBecomeRarerUntilTheFactsChange(t *testing.T) {
-	var f HandoverTracker
+	var tracker HandoverTracker
 	var tries []int
 	for second := range 100 {
-		if f.Observe(seenBy("n1", members("keyless well well")), true, time.Second) {
+		if tracker.Observe(viewOfLeader("n1", parseMembers("keyless well well")), true, time.Second) {
 			tries = append(tries, second)
-			f.RecordHandoverAttempt()
+			tracker.RecordHandoverAttempt()
 		}
 	}
 	if want := []int{0, 1, 3, 7, 15, 31, 63, 95}; !slices.Equal(tries, want) {
 		t.Errorf("handovers were tried after %v s, want %v", tries, want)
 	}
-	if !f.Observe(seenBy("n1", members("keyless+full well well")), true, time.Second) {
+	if !tracker.Observe(viewOfLeader("n1", parseMembers("keyless+full well well")), true, time.Second) {
 		t.Error("a leader whose disk has just become full still backs off, want a handover at once")
 	}
 }
 
-// allFacts returns every combination of the facts that the ranking looks at.
-func allFacts() (all []Member) {
+// allMemberVariants returns every combination of the facts that the ranking looks at.
+func allMemberVariants() (all []Member) {
 	words := []string{"well"}
 	for _, choices := range []string{"tight tighter short full", "old 30ms 100ms 700ms", "nofiles stuck dead", "keyless", "rotated"} {
 		for _, word := range slices.Clone(words) {
@@ -175,31 +175,31 @@ func allFacts() (all []Member) {
 			}
 		}
 	}
-	return members(strings.Join(words, " "))
+	return parseMembers(strings.Join(words, " "))
 }
 
-// returns reports whether leadership can come back to a node of path, whichever successors confirm.
-func returns(next map[string][]Successor, path ...string) bool {
+// hasHandoverCycle reports whether leadership can come back to a node of path, whichever successors confirm.
+func hasHandoverCycle(next map[string][]Successor, path ...string) bool {
 	return slices.ContainsFunc(next[path[len(path)-1]], func(x Successor) bool {
-		return slices.Contains(path, x.ID) || returns(next, append(path, x.ID)...)
+		return slices.Contains(path, x.ID) || hasHandoverCycle(next, append(path, x.ID)...)
 	})
 }
 
-// checkNoReturn returns how many of the nodes would hand over. limitView may change what each sees.
-func checkNoReturn(t *testing.T, nodes []Member, blind func(View)) int {
+// assertNoHandoverCycle returns how many of the nodes would hand over. limitView may change what each sees.
+func assertNoHandoverCycle(t *testing.T, nodes []Member, limitView func(View)) int {
 	next := map[string][]Successor{}
 	for i := range nodes {
 		nodes[i].ID = string(rune('a' + i))
 	}
 	for _, m := range nodes {
-		v := seenBy(m.ID, nodes)
-		blind(v)
-		if s := better(v); m.Responds && len(s) > 0 {
+		v := viewOfLeader(m.ID, nodes)
+		limitView(v)
+		if s := betterSuccessorsOf(v); m.Responds && len(s) > 0 {
 			next[m.ID] = slices.Concat(s...)
 		}
 	}
 	for id := range next {
-		if returns(next, id) {
+		if hasHandoverCycle(next, id) {
 			t.Fatalf("handovers form a cycle, so leadership returns to a node that gave it up: %v\nnodes: %+v",
 				next, nodes)
 		}
@@ -211,15 +211,15 @@ func TestLeadershipNeverReturns(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	facts, rnd, moves := allFacts(), rand.New(rand.NewPCG(1, 2)), 0
+	facts, rnd, moves := allMemberVariants(), rand.New(rand.NewPCG(1, 2)), 0
 	pick := func() Member { return facts[rnd.IntN(len(facts))] }
 	for i, a := range facts { // every pair, with a third node by chance
 		for _, b := range facts[i:] {
-			moves += checkNoReturn(t, []Member{a, b, pick()}, func(View) {})
+			moves += assertNoHandoverCycle(t, []Member{a, b, pick()}, func(View) {})
 		}
 	}
 	for range 20000 {
-		moves += checkNoReturn(t, []Member{pick(), pick(), pick(), pick(), pick()}, func(View) {})
+		moves += assertNoHandoverCycle(t, []Member{pick(), pick(), pick(), pick(), pick()}, func(View) {})
 	}
 	if moves < 10000 {
 		t.Errorf("only %d leaders would hand over, want at least 10000 for the test to mean something", moves)
@@ -228,7 +228,7 @@ func TestLeadershipNeverReturns(t *testing.T) {
 
 // The slow node hears a fast majority, and the one that is low on space does not.
 func TestLeadershipDoesNotReturnOverABrokenLink(t *testing.T) {
-	moves := checkNoReturn(t, members("tighter 700ms drained"), func(v View) { v.Members[2].Responds = v.Self != "a" })
+	moves := assertNoHandoverCycle(t, parseMembers("tighter 700ms drained"), func(v View) { v.Members[2].Responds = v.Self != "a" })
 	if moves != 1 {
 		t.Errorf("%d nodes would hand over, want only the slow one", moves)
 	}

@@ -33,27 +33,27 @@ func TestUnauthenticatedPeersKeepNoMemberOut(t *testing.T) {
 		return n2.accepted
 	}
 
-	var strangers [2]net.Conn
-	for i := range strangers {
+	var unauthenticated [2]net.Conn
+	for i := range unauthenticated {
 		c, err := net.Dial("tcp", nodes[1].addr())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		strangers[i] = c
+		unauthenticated[i] = c
 		nodetest.Eventually(t, "the unauthenticated connection is accepted", func() bool { return open() == i+1 })
 	}
 
-	member := func() (net.Conn, error) {
-		c, _, err := nodes[0].net.dialAndExchangeHello(within(t), ConnPeer, nodes[1].addr())
+	dialAsMember := func() (net.Conn, error) {
+		c, _, err := nodes[0].net.dialAndExchangeHello(contextWithTestTimeout(t), ConnPeer, nodes[1].addr())
 		if err != nil {
 			return nil, err
 		}
 		t.Cleanup(func() { _ = c.Close() })
 		return c, nil
 	}
-	for i, c := range strangers {
-		if _, err := member(); err != nil {
+	for i, c := range unauthenticated {
+		if _, err := dialAsMember(); err != nil {
 			t.Errorf("member %d cannot connect while unauthenticated peers fill the connection limit: %v", i+1, err)
 		}
 		_ = c.SetReadDeadline(time.Now().Add(nodetest.Limit))
@@ -63,7 +63,7 @@ func TestUnauthenticatedPeersKeepNoMemberOut(t *testing.T) {
 		}
 	}
 
-	if _, err := member(); err == nil || open() != 2 {
+	if _, err := dialAsMember(); err == nil || open() != 2 {
 		t.Errorf("third member at a limit of 2: %d connections are open, err = %v; want 2 and a refusal", open(), err)
 	}
 }
@@ -101,7 +101,7 @@ func (l *pipeListener) Addr() net.Addr { return hostPortAddr("n2:1") }
 // for long.
 func TestHandshakeDeadline(t *testing.T) {
 	t.Parallel()
-	good := helloBytes(t, ConnPeer, nil)
+	good := encodeHello(t, ConnPeer, nil)
 	for name, c := range map[string]struct {
 		say  []byte
 		kept bool
@@ -110,7 +110,7 @@ func TestHandshakeDeadline(t *testing.T) {
 		"first byte":          {[]byte{ConnPeer}, false},
 		"part of a hello":     {good[:len(good)-2], false},
 		"hello":               {good, true},
-		"hello to raft":       {helloBytes(t, ConnRaft, nil), true},
+		"hello to raft":       {encodeHello(t, ConnRaft, nil), true},
 		"part of a request":   {append(bytes.Clone(good), 0, 0, 0, 9, 1), false},
 		"part of its length":  {append(bytes.Clone(good), 0, 0), true},
 		"nothing but a frame": {append(bytes.Clone(good), 0, 0, 0, 0), true},
@@ -119,11 +119,11 @@ func TestHandshakeDeadline(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				l := &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
-				node := nodeOn(l, "n2")
-				node.open()
+				node := newNodeOnListener(l, "n2")
+				node.openNetwork()
 				n := node.net
 				defer n.Close()
-				n.Serve(echo)
+				n.Serve(echoHandler)
 
 				near, far := net.Pipe()
 				l.conns <- far
@@ -155,7 +155,7 @@ func TestHandshakeDeadline(t *testing.T) {
 	}
 }
 
-func helloBytes(t testing.TB, kind byte, change func(*peerpb.Hello)) []byte {
+func encodeHello(t testing.TB, kind byte, change func(*peerpb.Hello)) []byte {
 	h := &peerpb.Hello{NodeId: "n1"}
 	if change != nil {
 		change(h)
@@ -171,9 +171,9 @@ func helloBytes(t testing.TB, kind byte, change func(*peerpb.Hello)) []byte {
 func TestGarbageOnThePort(t *testing.T) { // not parallel: it counts goroutines
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	nodes := newTestNodes(t, 2)
-	nodes[1].net.Serve(echo)
+	nodes[1].net.Serve(echoHandler)
 
-	good := helloBytes(t, ConnPeer, nil)
+	good := encodeHello(t, ConnPeer, nil)
 	for i, b := range [][]byte{
 		{},
 		{0},
@@ -185,8 +185,8 @@ func TestGarbageOnThePort(t *testing.T) { // not parallel: it counts goroutines
 		{ConnPeer, 0, 0, 0, 3, 0xff, 0xff, 0xff},
 		{ConnRaft, 0, 0, 0, 0},
 		good, append(good, 0xff, 0xff, 0xff, 0xff), append(good, 0, 0, 0, 2, 0xff, 0xff), append(good, 0, 0, 1, 0, 1, 2),
-		helloBytes(t, ConnPeer, func(h *peerpb.Hello) { h.NodeId = "" }),
-		append(helloBytes(t, ConnRaft, nil), "garbage to raft"...),
+		encodeHello(t, ConnPeer, func(h *peerpb.Hello) { h.NodeId = "" }),
+		append(encodeHello(t, ConnRaft, nil), "garbage to raft"...),
 	} {
 		c, err := net.Dial("tcp", nodes[1].addr())
 		if err != nil {
@@ -206,7 +206,7 @@ func TestGarbageOnThePort(t *testing.T) { // not parallel: it counts goroutines
 		defer nodes[1].net.connsMu.Unlock()
 		return len(nodes[1].net.conns) == 0
 	})
-	if _, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); err != nil {
+	if _, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil {
 		t.Error(err)
 	}
 
@@ -233,7 +233,7 @@ func TestNetworkClose(t *testing.T) { // not parallel: it counts goroutines
 	defer silent.Close()
 	done := make(chan error)
 	go func() {
-		_, err := nodes[0].net.Call(context.Background(), nodes[1].addr(), ask(1))
+		_, err := nodes[0].net.Call(context.Background(), nodes[1].addr(), numberedRequest(1))
 		done <- err
 	}()
 	nodetest.Receive(t, inside)

@@ -36,12 +36,12 @@ func (b *lockedBuffer) String() string {
 	return b.buf.String()
 }
 
-// noMachine is a state machine that stores nothing.
-type noMachine struct{}
+// noopFSM is a state machine that stores nothing.
+type noopFSM struct{}
 
-func (noMachine) Apply(*raft.Log) any                 { return nil }
-func (noMachine) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
-func (noMachine) Restore(io.ReadCloser) error         { return nil }
+func (noopFSM) Apply(*raft.Log) any                 { return nil }
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
+func (noopFSM) Restore(io.ReadCloser) error         { return nil }
 
 // testNode is a port whose node admits every caller that names itself.
 type testNode struct {
@@ -74,11 +74,11 @@ func (*testNode) DiskStalls() bool                                       { retur
 // newTestNodes returns nodes n1, n2 and so on.
 func newTestNodes(t *testing.T, count int) []*testNode {
 	t.Helper()
-	return newNodesWith(t, count, func(*testNode) {})
+	return newTestNodesWith(t, count, func(*testNode) {})
 }
 
-// newNodesWith is newTestNodes with a function that changes each node first.
-func newNodesWith(t *testing.T, count int, change func(*testNode)) []*testNode {
+// newTestNodesWith is newTestNodes with a function that changes each node first.
+func newTestNodesWith(t *testing.T, count int, change func(*testNode)) []*testNode {
 	t.Helper()
 	nodes, first := make([]*testNode, count), nodetest.FreePorts(t, count)
 	for i := range nodes {
@@ -86,31 +86,31 @@ func newNodesWith(t *testing.T, count int, change func(*testNode)) []*testNode {
 		if err != nil {
 			t.Fatal(err)
 		}
-		nodes[i] = nodeOn(l, fmt.Sprint("n", i+1))
+		nodes[i] = newNodeOnListener(l, fmt.Sprint("n", i+1))
 		change(nodes[i])
-		nodes[i].open()
+		nodes[i].openNetwork()
 		t.Cleanup(nodes[i].net.Close)
 	}
 	return nodes
 }
 
-func nodeOn(l net.Listener, id string) *testNode {
+func newNodeOnListener(l net.Listener, id string) *testNode {
 	return &testNode{cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), Wall: time.Now}, log: slog.New(slog.DiscardHandler)}
 }
 
-func (n *testNode) open() { n.net = Open(n.cfg, n, n.log, hclog.NewNullLogger()) }
+func (n *testNode) openNetwork() { n.net = Open(n.cfg, n, n.log, hclog.NewNullLogger()) }
 
 func (n *testNode) addr() string { return n.cfg.PeerAdvertise }
 
-func within(t testing.TB) context.Context {
+func contextWithTestTimeout(t testing.TB) context.Context {
 	ctx, cancel := nodetest.Patient(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// campaign starts an election on a follower that has never heard a leader. raft looks for
+// startElection starts an election on a follower that has never heard a leader. raft looks for
 // its leader at once when its heartbeat timeout is lowered, by however little.
-func campaign(t testing.TB, r *raft.Raft) {
+func startElection(t testing.TB, r *raft.Raft) {
 	conf := r.ReloadableConfig()
 	conf.HeartbeatTimeout--
 	if err := r.ReloadConfig(conf); err != nil {

@@ -16,17 +16,17 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// ask returns a request that the test handlers recognise by its number.
-func ask(number int64) *peerpb.Request {
+// numberedRequest returns a request that the test handlers recognise by its number.
+func numberedRequest(number int64) *peerpb.Request {
 	return &peerpb.Request{Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: number}}}
 }
 
-func reply(number int64) *peerpb.Response {
+func numberedResponse(number int64) *peerpb.Response {
 	return &peerpb.Response{Body: &peerpb.Response_Decision{Decision: &peerpb.Decision{TimeUs: number}}}
 }
 
-func echo(_ context.Context, _ string, req *peerpb.Request) *peerpb.Response {
-	return reply(req.GetFence().GetBudgetUs())
+func echoHandler(_ context.Context, _ string, req *peerpb.Request) *peerpb.Response {
+	return numberedResponse(req.GetFence().GetBudgetUs())
 }
 
 func TestPeerCallsShareAConnection(t *testing.T) {
@@ -44,13 +44,13 @@ func TestPeerCallsShareAConnection(t *testing.T) {
 		case <-all:
 		case <-ctx.Done():
 		}
-		return echo(ctx, who, req)
+		return echoHandler(ctx, who, req)
 	})
 
 	var wg sync.WaitGroup
 	for i := range int64(50) {
 		wg.Go(func() {
-			resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(i))
+			resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(i))
 			if err != nil || resp.GetDecision().GetTimeUs() != i {
 				t.Errorf("concurrent call %d = %v, %v; want the response with its own number", i, resp, err)
 			}
@@ -71,15 +71,15 @@ func TestPeerCallsShareAConnection(t *testing.T) {
 func TestPeerBeforeServe(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
-	resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1))
+	resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1))
 	if err != nil || resp.GetRefusal().GetReason() != peerpb.Refusal_NOT_READY {
 		t.Fatalf("call before Serve = %v, %v; want the refusal NOT_READY", resp, err)
 	}
 	nodes[1].net.Serve(func(context.Context, string, *peerpb.Request) *peerpb.Response { return nil })
-	if resp, err = nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); err != nil || resp.GetUnknown() == nil {
+	if resp, err = nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil || resp.GetUnknown() == nil {
 		t.Fatalf("call for which the handler returns nil = %v, %v; want the response Unknown", resp, err)
 	}
-	if resp, err = nodes[0].net.Call(within(t), nodes[1].addr(), &peerpb.Request{}); err != nil || resp.GetRefusal() == nil {
+	if resp, err = nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), &peerpb.Request{}); err != nil || resp.GetRefusal() == nil {
 		t.Fatalf("call without a body = %v, %v; want a refusal", resp, err)
 	}
 }
@@ -89,36 +89,36 @@ func TestPeerNotSent(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 3)
 	n1 := nodes[0].net
-	nodes[1].net.Serve(echo)
+	nodes[1].net.Serve(echoHandler)
 
-	_, err := n1.Call(within(t), nodetest.Address(nodetest.FreePorts(t, 1)), ask(1))
+	_, err := n1.Call(contextWithTestTimeout(t), nodetest.Address(nodetest.FreePorts(t, 1)), numberedRequest(1))
 	if !errors.Is(err, ErrNotSent) {
 		t.Errorf("call to a closed port: err = %v, want ErrNotSent", err)
 	}
 
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err = n1.Call(over, nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) || !errors.Is(err, context.Canceled) {
+	if _, err = n1.Call(over, nodes[1].addr(), numberedRequest(1)); !errors.Is(err, ErrNotSent) || !errors.Is(err, context.Canceled) {
 		t.Errorf("call with a cancelled context: err = %v, want ErrNotSent and context.Canceled", err)
 	}
 
 	nodes[2].cfg.NodeID = ""
-	if _, err = nodes[2].net.Call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) {
+	if _, err = nodes[2].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); !errors.Is(err, ErrNotSent) {
 		t.Errorf("call whose hello is refused: err = %v, want ErrNotSent", err)
 	}
 
 	large := &peerpb.Request{Body: &peerpb.Request_Propose{Propose: &peerpb.Propose{
 		Commands: []*fsm.Command{{Response: make([]byte, MaxFrame)}},
 	}}}
-	if _, err = n1.Call(within(t), nodes[1].addr(), large); !errors.Is(err, ErrNotSent) || !errors.Is(err, errFrameTooLarge) {
+	if _, err = n1.Call(contextWithTestTimeout(t), nodes[1].addr(), large); !errors.Is(err, ErrNotSent) || !errors.Is(err, errFrameTooLarge) {
 		t.Errorf("call above the frame limit: err = %v, want ErrNotSent and errFrameTooLarge", err)
 	}
-	if resp, err := n1.Call(within(t), nodes[1].addr(), ask(1)); err != nil {
+	if resp, err := n1.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil {
 		t.Errorf("valid call after the failed ones = %v, %v; want a response", resp, err)
 	}
 
 	n1.Close()
-	if _, err = n1.Call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) {
+	if _, err = n1.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); !errors.Is(err, ErrNotSent) {
 		t.Errorf("call on a closed network: err = %v, want ErrNotSent", err)
 	}
 }
@@ -136,13 +136,13 @@ func TestB35_CutAfterTheRequest(t *testing.T) {
 			inside <- struct{}{}
 			<-ctx.Done() // ends with the connection
 		}
-		return echo(ctx, "", req)
+		return echoHandler(ctx, "", req)
 	})
 
 	errs := make(chan error, 2)
 	for i := range int64(2) {
 		go func() {
-			_, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(i))
+			_, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(i))
 			errs <- err
 		}()
 	}
@@ -161,7 +161,7 @@ func TestB35_CutAfterTheRequest(t *testing.T) {
 		}
 	}
 
-	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(10)); err != nil || resp.GetDecision().GetTimeUs() != 10 {
+	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(10)); err != nil || resp.GetDecision().GetTimeUs() != 10 {
 		t.Errorf("call after the connection was cut = %v, %v; want response 10 over a new connection", resp, err)
 	}
 	if n := asked.Load(); n != 2 {
@@ -178,20 +178,20 @@ func TestPeerCallEndsWithItsContext(t *testing.T) {
 			close(inside)
 			nodetest.Receive(t, release)
 		}
-		return echo(ctx, "", req)
+		return echoHandler(ctx, "", req)
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		nodetest.Receive(t, inside)
 		cancel()
 	}()
-	_, err := nodes[0].net.Call(ctx, nodes[1].addr(), ask(1))
+	_, err := nodes[0].net.Call(ctx, nodes[1].addr(), numberedRequest(1))
 	if !errors.Is(err, context.Canceled) || errors.Is(err, ErrNotSent) {
 		t.Errorf("call cancelled while its handler runs: err = %v, want context.Canceled without ErrNotSent", err)
 	}
 	close(release) // the late reply is dropped
 	for i := int64(2); i < 5; i++ {
-		if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(i)); err != nil || resp.GetDecision().GetTimeUs() != i {
+		if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(i)); err != nil || resp.GetDecision().GetTimeUs() != i {
 			t.Errorf("call after a cancelled one = %v, %v; want response %d", resp, err, i)
 		}
 	}
@@ -207,11 +207,11 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 			arrived.Store(new(time.Now()))
 			<-ctx.Done()
 		}
-		return echo(ctx, "", req)
+		return echoHandler(ctx, "", req)
 	})
 
 	// The silence counts from the request, so a dial must not take from the time below.
-	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(0)); err != nil {
+	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(0)); err != nil {
 		t.Fatalf("first call = %v, %v; want a response", resp, err)
 	}
 
@@ -219,7 +219,7 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 	for timeToSend := range nodetest.GrowingTimeouts(100 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(t.Context(), timeToSend+quietAfter)
 		deadline, _ := ctx.Deadline()
-		_, err := nodes[0].net.Call(ctx, nodes[1].addr(), ask(1))
+		_, err := nodes[0].net.Call(ctx, nodes[1].addr(), numberedRequest(1))
 		cancel()
 		link := nodes[0].net.connSlotForAddress(nodes[1].addr())
 		link.linkMu.Lock()
@@ -241,7 +241,7 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 		defer nodes[0].net.connsMu.Unlock()
 		return len(nodes[0].net.conns) == 0
 	})
-	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(2)); err != nil {
+	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(2)); err != nil {
 		t.Errorf("call after the silent connection was retired = %v, %v; want a response", resp, err)
 	}
 }
@@ -251,7 +251,7 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
-	nodes[1].net.Serve(echo)
+	nodes[1].net.Serve(echoHandler)
 
 	near, far := net.Pipe()
 	defer far.Close()
@@ -268,7 +268,7 @@ func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
 
 	done := make(chan error, 1)
 	go func() {
-		resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(5))
+		resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(5))
 		if err == nil && resp.GetDecision().GetTimeUs() != 5 {
 			err = fmt.Errorf("response = %v, want number 5", resp)
 		}
@@ -289,10 +289,10 @@ func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
 func TestPeerRestart(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
-	nodes[1].net.Serve(echo)
+	nodes[1].net.Serve(echoHandler)
 	for round := range int64(5) {
 		nodetest.Eventually(t, "a call reaches the restarted node", func() bool {
-			resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(round))
+			resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(round))
 			return err == nil && resp.GetDecision().GetTimeUs() == round
 		})
 		nodes[1].net.Close()
@@ -301,8 +301,8 @@ func TestPeerRestart(t *testing.T) {
 			nodes[1].cfg.Listener = l
 			return err == nil
 		})
-		nodes[1].open()
-		nodes[1].net.Serve(echo)
+		nodes[1].openNetwork()
+		nodes[1].net.Serve(echoHandler)
 	}
 	nodes[1].net.Close()
 }
@@ -316,18 +316,18 @@ func TestPeerOverload(t *testing.T) {
 	nodes[1].net.Serve(func(ctx context.Context, who string, req *peerpb.Request) *peerpb.Response {
 		inside <- struct{}{}
 		nodetest.Receive(t, release)
-		return echo(ctx, who, req)
+		return echoHandler(ctx, who, req)
 	})
 	var wg sync.WaitGroup
 	for range 2 {
 		wg.Go(func() {
-			if _, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); err != nil {
+			if _, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil {
 				t.Error(err)
 			}
 		})
 		nodetest.Receive(t, inside)
 	}
-	resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1))
+	resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1))
 	if err != nil || resp.GetRefusal().GetReason() != peerpb.Refusal_OVERLOADED {
 		t.Errorf("third call while both handler slots are busy = %v, %v; want the refusal OVERLOADED", resp, err)
 	}

@@ -39,16 +39,16 @@ func newTestAuthority(t *testing.T) *testAuthority {
 	return &testAuthority{a, t, ca.Cert}
 }
 
-// of returns the same authority, signing for another cluster.
-func (a *testAuthority) of(cluster string) *testAuthority {
+// forCluster returns the same authority, signing for another cluster.
+func (a *testAuthority) forCluster(cluster string) *testAuthority {
 	other := *a.Authority
 	other.Cluster = cluster
 	return &testAuthority{&other, a.t, a.ca}
 }
 
-// source returns a certificate that was issued at the time made, in the form in
+// issueCertificate returns a certificate that was issued at the time made, in the form in
 // which a node holds it.
-func (a *testAuthority) source(kind pki.Kind, id string, made time.Time) *pki.Source {
+func (a *testAuthority) issueCertificate(kind pki.Kind, id string, made time.Time) *pki.Source {
 	a.t.Helper()
 	pair, err := a.Issue(kind, id, nil, made)
 	dir := a.t.TempDir()
@@ -67,13 +67,15 @@ func (a *testAuthority) source(kind pki.Kind, id string, made time.Time) *pki.So
 	return s
 }
 
-func (a *testAuthority) node(id string) *pki.Source { return a.source(pki.Node, id, time.Now()) }
+func (a *testAuthority) nodeCertificate(id string) *pki.Source {
+	return a.issueCertificate(pki.Node, id, time.Now())
+}
 
-// vote makes from ask to for its vote, as raft does.
-func vote(t *testing.T, from, to *testNode) error {
+// requestVote makes from ask to for its vote, as raft does.
+func requestVote(t *testing.T, from, to *testNode) error {
 	stop := make(chan struct{})
 	defer close(stop)
-	go answerAll(to.net.RaftTransport(), stop)
+	go acceptAllRaftRPCs(to.net.RaftTransport(), stop)
 	return from.net.RaftTransport().RequestVote(raft.ServerID(to.cfg.NodeID), raft.ServerAddress(to.addr()),
 		&raft.RequestVoteRequest{Term: 9}, &raft.RequestVoteResponse{})
 }
@@ -81,12 +83,12 @@ func vote(t *testing.T, from, to *testNode) error {
 func TestPeerTLS(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
-	nodes := newNodesWith(t, 2, func(n *testNode) { n.cfg.TLS = a.node(n.cfg.NodeID) })
-	nodes[1].net.Serve(echo)
-	if resp, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(7)); err != nil || resp.GetDecision().GetTimeUs() != 7 {
+	nodes := newTestNodesWith(t, 2, func(n *testNode) { n.cfg.TLS = a.nodeCertificate(n.cfg.NodeID) })
+	nodes[1].net.Serve(echoHandler)
+	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(7)); err != nil || resp.GetDecision().GetTimeUs() != 7 {
 		t.Errorf("call over TLS = %v, %v; want response 7", resp, err)
 	}
-	if err := vote(t, nodes[0], nodes[1]); err != nil {
+	if err := requestVote(t, nodes[0], nodes[1]); err != nil {
 		t.Error(err)
 	}
 	nodes[0].net.connsMu.Lock()
@@ -110,23 +112,23 @@ func TestPeerTLSRefuses(t *testing.T) {
 		want  string
 	}{
 		"plaintext":           {want: "the caller uses plaintext"},
-		"no certificate":      {shows: a.node("n1"), bare: true, want: "no certificate was presented"},
-		"a client's":          {shows: a.source(pki.Client, "n1", now), want: "n1 is a client"},
-		"another authority's": {shows: newTestAuthority(t).node("n1"), want: "not signed by a trusted authority"},
-		"another cluster's":   {shows: a.of("c-2").node("n1"), want: "n1 is a node of cluster c-2, and this is c-1"},
-		"ended":               {shows: a.source(pki.Node, "n1", now.Add(-pki.LeafLife-time.Hour)), want: "the certificate of node n1 expired on"},
-		"another node's":      {shows: a.node("n3"), want: "the certificate is that of n3, the hello that of n1"},
-		"that of n1":          {shows: a.node("n1")},
+		"no certificate":      {shows: a.nodeCertificate("n1"), bare: true, want: "no certificate was presented"},
+		"a client's":          {shows: a.issueCertificate(pki.Client, "n1", now), want: "n1 is a client"},
+		"another authority's": {shows: newTestAuthority(t).nodeCertificate("n1"), want: "not signed by a trusted authority"},
+		"another cluster's":   {shows: a.forCluster("c-2").nodeCertificate("n1"), want: "n1 is a node of cluster c-2, and this is c-1"},
+		"ended":               {shows: a.issueCertificate(pki.Node, "n1", now.Add(-pki.LeafLife-time.Hour)), want: "the certificate of node n1 expired on"},
+		"another node's":      {shows: a.nodeCertificate("n3"), want: "the certificate is that of n3, the hello that of n1"},
+		"that of n1":          {shows: a.nodeCertificate("n1")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			log := &lockedBuffer{}
-			nodes := newNodesWith(t, 2, func(n *testNode) {
-				n.cfg.TLS, n.log = a.node(n.cfg.NodeID), slog.New(slog.NewTextHandler(log, nil))
+			nodes := newTestNodesWith(t, 2, func(n *testNode) {
+				n.cfg.TLS, n.log = a.nodeCertificate(n.cfg.NodeID), slog.New(slog.NewTextHandler(log, nil))
 			})
 
 			for _, kind := range []byte{ConnPeer, ConnRaft} {
-				reply := sayHello(t, nodes[1].addr(), kind, c.shows, c.bare)
+				reply := exchangeHelloAsN1(t, nodes[1].addr(), kind, c.shows, c.bare)
 				if c.want == "" && reply.Refused != "" || !strings.Contains(reply.Refused, c.want) {
 					t.Errorf("hello on a connection of kind %c: refusal = %q, want %q", kind, reply.Refused, c.want)
 				}
@@ -143,8 +145,8 @@ func TestPeerTLSRefuses(t *testing.T) {
 	}
 }
 
-// sayHello opens a connection as n1 and returns the reply.
-func sayHello(t *testing.T, addr string, kind byte, shows *pki.Source, bare bool) *peerpb.HelloReply {
+// exchangeHelloAsN1 opens a connection as n1 and returns the reply.
+func exchangeHelloAsN1(t *testing.T, addr string, kind byte, shows *pki.Source, bare bool) *peerpb.HelloReply {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -160,7 +162,7 @@ func sayHello(t *testing.T, addr string, kind byte, shows *pki.Source, bare bool
 	}
 
 	_ = c.SetDeadline(time.Now().Add(nodetest.Limit))
-	hello := helloBytes(t, kind, nil)
+	hello := encodeHello(t, kind, nil)
 	if _, err := c.Write(hello); err != nil {
 		t.Fatal(err)
 	}
@@ -182,21 +184,21 @@ func TestPeerTLSJudgesWhoResponds(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
 	for want, there := range map[string]*pki.Source{
-		"not signed by a trusted authority":            newTestAuthority(t).node("n2"),
-		"is a node of cluster c-2":                     a.of("c-2").node("n2"),
-		"that of n3, the answer that of n2":            a.node("n3"),
+		"not signed by a trusted authority":            newTestAuthority(t).nodeCertificate("n2"),
+		"is a node of cluster c-2":                     a.forCluster("c-2").nodeCertificate("n2"),
+		"that of n3, the answer that of n2":            a.nodeCertificate("n3"),
 		"TLS handshake failed: tls: first record does": nil,
 	} {
-		nodes := newNodesWith(t, 2, func(n *testNode) {
-			if n.cfg.TLS = a.node(n.cfg.NodeID); n.cfg.NodeID == "n2" {
+		nodes := newTestNodesWith(t, 2, func(n *testNode) {
+			if n.cfg.TLS = a.nodeCertificate(n.cfg.NodeID); n.cfg.NodeID == "n2" {
 				n.cfg.TLS = there
 			}
 		})
-		if _, err := nodes[0].net.Call(within(t), nodes[1].addr(), ask(1)); !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), want) {
+		if _, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), want) {
 			t.Errorf("call to a node without the right certificate: err = %v, want ErrNotSent with %q", err, want)
 		}
 		var gone *UnreachableError
-		if err := vote(t, nodes[0], nodes[1]); !errors.As(err, &gone) || !strings.Contains(err.Error(), want) {
+		if err := requestVote(t, nodes[0], nodes[1]); !errors.As(err, &gone) || !strings.Contains(err.Error(), want) {
 			t.Errorf("vote request to a node without the right certificate: err = %v, want an UnreachableError with %q",
 				err, want)
 		}
@@ -208,20 +210,20 @@ func TestPeerTLSJudgesWhoResponds(t *testing.T) {
 func TestPeerTLSOptional(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
-	nodes := newNodesWith(t, 3, func(n *testNode) {
+	nodes := newTestNodesWith(t, 3, func(n *testNode) {
 		if n.cfg.NodeID != "n1" { // n1 has no certificate yet, and n3 is the first to require one
-			n.cfg.TLS, n.cfg.PlaintextToo = a.node(n.cfg.NodeID), n.cfg.NodeID == "n2"
+			n.cfg.TLS, n.cfg.PlaintextToo = a.nodeCertificate(n.cfg.NodeID), n.cfg.NodeID == "n2"
 		}
 	})
 	for _, n := range nodes {
-		n.net.Serve(echo)
+		n.net.Serve(echoHandler)
 	}
 
 	for _, way := range []struct {
 		from, to int
 		ok       bool
 	}{{0, 1, true}, {1, 0, true}, {1, 2, true}, {2, 1, true}, {0, 2, false}, {2, 0, false}} {
-		_, err := nodes[way.from].net.Call(within(t), nodes[way.to].addr(), ask(1))
+		_, err := nodes[way.from].net.Call(contextWithTestTimeout(t), nodes[way.to].addr(), numberedRequest(1))
 		if (err == nil) != way.ok {
 			t.Errorf("call from n%d to n%d (n1 has no TLS, n2 allows both, n3 requires it): err = %v, "+
 				"want success = %t", way.from+1, way.to+1, err, way.ok)
@@ -249,14 +251,14 @@ func TestHandshakesAreQueued(t *testing.T) {
 		ports := map[string]*pipeListener{}
 		open := func(id string, wall func() time.Time) *Network {
 			ports[id] = &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
-			n := nodeOn(ports[id], id)
-			n.cfg.TLS, n.cfg.Wall = a.node(id), wall
+			n := newNodeOnListener(ports[id], id)
+			n.cfg.TLS, n.cfg.Wall = a.nodeCertificate(id), wall
 			n.cfg.Dial = func(_ context.Context, addr string) (net.Conn, error) {
 				near, far := net.Pipe()
 				ports[addr].conns <- far
 				return near, nil
 			}
-			n.open()
+			n.openNetwork()
 			t.Cleanup(n.net.Close)
 			return n.net
 		}

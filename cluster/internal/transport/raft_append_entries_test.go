@@ -18,7 +18,7 @@ func TestWhatGoesAhead(t *testing.T) {
 		}
 		return logs
 	}
-	known := func() *CommitNotifier { // n2 has the log up to 7 in term 3, and knows that 5 is committed
+	newNotifier := func() *CommitNotifier { // n2 has the log up to 7 in term 3, and knows that 5 is committed
 		c := newCommitNotifier()
 		c.recordFollowerAck("n2", "n2:1", &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 6, PrevLogTerm: 2, LeaderCommitIndex: 5, Entries: entries(3, 7)})
 		return c
@@ -36,7 +36,7 @@ func TestWhatGoesAhead(t *testing.T) {
 		{"entries that it has", 3, entries(3, 7), 0},
 		{"a later term", 4, entries(4, 8), 0},
 	} {
-		c := known()
+		c := newNotifier()
 		calls := c.prepareAppendsBeforeLocalWrite(tt.term, 99, tt.logs)
 		f, ok := calls["n2"]
 		if ok != (tt.commit != 0) {

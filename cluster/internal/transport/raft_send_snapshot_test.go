@@ -10,9 +10,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-type endless struct{}
+type endlessReader struct{}
 
-func (endless) Read(b []byte) (int, error) { return len(b), nil }
+func (endlessReader) Read(b []byte) (int, error) { return len(b), nil }
 
 // It takes real TCP: the kernel ends a connection whose window stays closed.
 func TestASnapshotOutlastsAPauseOfTheReceiver(t *testing.T) {
@@ -25,7 +25,7 @@ func TestASnapshotOutlastsAPauseOfTheReceiver(t *testing.T) {
 	var response raft.InstallSnapshotResponse
 	sent := make(chan error, 1)
 	go func() {
-		sent <- nodes[0].net.RaftTransport().InstallSnapshot("n2", raft.ServerAddress(nodes[1].addr()), args, &response, io.LimitReader(endless{}, args.Size))
+		sent <- nodes[0].net.RaftTransport().InstallSnapshot("n2", raft.ServerAddress(nodes[1].addr()), args, &response, io.LimitReader(endlessReader{}, args.Size))
 	}()
 
 	call := nodetest.Receive(t, nodes[1].net.RaftTransport().Consumer())

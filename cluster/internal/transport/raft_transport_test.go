@@ -18,8 +18,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// steadyRaft has timeouts that outlast the pauses of a busy machine. Use startElection to skip the first.
-func steadyRaft(id string) *raft.Config {
+// raftConfigWithLongTimeouts has timeouts that outlast the pauses of a busy machine. Use startElection to skip the first.
+func raftConfigWithLongTimeouts(id string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(id)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = nodetest.Limit, nodetest.Limit, nodetest.Limit/2
@@ -28,7 +28,7 @@ func steadyRaft(id string) *raft.Config {
 	return c
 }
 
-func servers(nodes []*testNode) (c raft.Configuration) {
+func raftConfigurationOf(nodes []*testNode) (c raft.Configuration) {
 	for _, m := range nodes {
 		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(m.cfg.NodeID), Address: raft.ServerAddress(m.addr())})
 	}
@@ -43,22 +43,22 @@ func TestRaftOverThePort(t *testing.T) {
 	var rafts []*raft.Raft
 	var logs []*lockedBuffer
 	for _, n := range nodes {
-		conf := steadyRaft(n.cfg.NodeID)
+		conf := raftConfigWithLongTimeouts(n.cfg.NodeID)
 		buf := &lockedBuffer{}
 		conf.Logger = hclog.New(&hclog.LoggerOptions{Output: buf, Level: hclog.Debug})
 		logs = append(logs, buf)
 		mem := raft.NewInmemStore()
-		if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), n.net.RaftTransport(), servers(nodes)); err != nil {
+		if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), n.net.RaftTransport(), raftConfigurationOf(nodes)); err != nil {
 			t.Fatal(err)
 		}
-		r, err := raft.NewRaft(conf, noMachine{}, mem, mem, raft.NewInmemSnapshotStore(), n.net.RaftTransport())
+		r, err := raft.NewRaft(conf, noopFSM{}, mem, mem, raft.NewInmemSnapshotStore(), n.net.RaftTransport())
 		if err != nil {
 			t.Fatal(err)
 		}
 		rafts = append(rafts, r)
 	}
 
-	campaign(t, rafts[0])
+	startElection(t, rafts[0])
 	leader := func() *raft.Raft {
 		for _, r := range rafts {
 			if r.State() == raft.Leader {
@@ -120,9 +120,9 @@ func TestNoPipeline(t *testing.T) {
 	}
 }
 
-// answerAll plays the two other voters: it grants every vote and accepts every
+// acceptAllRaftRPCs plays the two other voters: it grants every vote and accepts every
 // entry.
-func answerAll(tr raft.Transport, stop <-chan struct{}) {
+func acceptAllRaftRPCs(tr raft.Transport, stop <-chan struct{}) {
 	for {
 		select {
 		case rpc := <-tr.Consumer():
@@ -150,27 +150,27 @@ func answerAll(tr raft.Transport, stop <-chan struct{}) {
 func TestB01_NoEntryUnderAForeignTerm(t *testing.T) {
 	t.Parallel()
 	for round := range 10 {
-		if term := foreignTerm(t); term != 0 {
+		if term := termWronglyStoredByDeposedLeader(t); term != 0 {
 			t.Fatalf("round %d: a deposed leader stored an entry under term %d, which it never led", round, term)
 		}
 	}
 }
 
-func foreignTerm(t *testing.T) uint64 {
+func termWronglyStoredByDeposedLeader(t *testing.T) uint64 {
 	nodes := newTestNodes(t, 3)
 	stop := make(chan struct{})
 	var players sync.WaitGroup
 	for _, n := range nodes[1:] {
-		players.Go(func() { answerAll(n.net.RaftTransport(), stop) })
+		players.Go(func() { acceptAllRaftRPCs(n.net.RaftTransport(), stop) })
 	}
 	defer players.Wait()
 	defer close(stop)
 
-	conf, mem := steadyRaft("n1"), raft.NewInmemStore()
-	if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.RaftTransport(), servers(nodes)); err != nil {
+	conf, mem := raftConfigWithLongTimeouts("n1"), raft.NewInmemStore()
+	if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.RaftTransport(), raftConfigurationOf(nodes)); err != nil {
 		t.Fatal(err)
 	}
-	r, err := raft.NewRaft(conf, noMachine{}, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.RaftTransport())
+	r, err := raft.NewRaft(conf, noopFSM{}, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.RaftTransport())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +180,7 @@ func foreignTerm(t *testing.T) uint64 {
 		_ = f.Error()
 	}()
 
-	campaign(t, r)
+	startElection(t, r)
 	nodetest.Eventually(t, "n1 leads", func() bool {
 		return r.State() == raft.Leader && r.Apply([]byte("first"), time.Second).Error() == nil
 	})
@@ -216,7 +216,7 @@ func TestACallPastStaleConnections(t *testing.T) {
 	t.Parallel()
 	ends := map[string]func(net.Conn) net.Conn{
 		"closed": func(c net.Conn) net.Conn { return c },
-		"reset":  func(c net.Conn) net.Conn { return resetConn{c} },
+		"reset":  func(c net.Conn) net.Conn { return eofAsResetConn{c} },
 	}
 	for name, wrap := range ends {
 		t.Run(name, func(t *testing.T) {
@@ -233,7 +233,7 @@ func TestACallPastStaleConnections(t *testing.T) {
 			}
 			stop := make(chan struct{})
 			defer close(stop)
-			go answerAll(to.net.RaftTransport(), stop)
+			go acceptAllRaftRPCs(to.net.RaftTransport(), stop)
 
 			tr, target := from.net.RaftTransport(), raft.ServerAddress(to.addr())
 			header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
@@ -252,9 +252,9 @@ func TestACallPastStaleConnections(t *testing.T) {
 			}
 
 			for what, call := range calls {
-				keepConnections(t, from, to, call)
+				fillConnectionPool(t, from, to, call)
 				to.restart(t)
-				go answerAll(to.net.RaftTransport(), stop)
+				go acceptAllRaftRPCs(to.net.RaftTransport(), stop)
 				if err := call(); err != nil {
 					t.Errorf("%s request to a restarted node: %v, want a retry on a new connection", what, err)
 				}
@@ -263,11 +263,11 @@ func TestACallPastStaleConnections(t *testing.T) {
 	}
 }
 
-// keepConnections makes calls until the transport of from keeps as many connections
+// fillConnectionPool makes calls until the transport of from keeps as many connections
 // to the other node as it can. Only concurrent calls have one each.
-func keepConnections(t *testing.T, from, to *testNode, call func() error) {
+func fillConnectionPool(t *testing.T, from, to *testNode, call func() error) {
 	t.Helper()
-	for patience := within(t); ; {
+	for patience := contextWithTestTimeout(t); ; {
 		var calling sync.WaitGroup
 		for range 2 * keptConnections {
 			calling.Go(func() {
@@ -277,16 +277,16 @@ func keepConnections(t *testing.T, from, to *testNode, call func() error) {
 			})
 		}
 		calling.Wait()
-		if to.net.connections() >= keptConnections || t.Failed() {
+		if to.net.acceptedConnCount() >= keptConnections || t.Failed() {
 			return
 		}
 		if patience.Err() != nil {
-			t.Fatalf("%s keeps %d connections to %s, want %d", from.cfg.NodeID, to.net.connections(), to.cfg.NodeID, keptConnections)
+			t.Fatalf("%s keeps %d connections to %s, want %d", from.cfg.NodeID, to.net.acceptedConnCount(), to.cfg.NodeID, keptConnections)
 		}
 	}
 }
 
-func (n *Network) connections() int {
+func (n *Network) acceptedConnCount() int {
 	n.connsMu.Lock()
 	defer n.connsMu.Unlock()
 	return n.accepted
@@ -301,14 +301,14 @@ func (n *testNode) restart(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.cfg.Listener = l
-	n.open()
+	n.openNetwork()
 	t.Cleanup(n.net.Close)
 }
 
-// resetConn reports the end of the connection as a reset.
-type resetConn struct{ net.Conn }
+// eofAsResetConn reports the end of the connection as a reset.
+type eofAsResetConn struct{ net.Conn }
 
-func (c resetConn) Read(b []byte) (int, error) {
+func (c eofAsResetConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if errors.Is(err, io.EOF) {
 		err = &net.OpError{Op: "read", Net: "tcp", Err: os.NewSyscallError("read", syscall.ECONNRESET)}

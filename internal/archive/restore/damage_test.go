@@ -14,35 +14,35 @@ import (
 
 // archiveAtRandom lets that many nodes archive two bases and all entries after the first of them.
 // Their segments end at different entries, and some overlap.
-func (h *history) archiveAtRandom(rnd *rand.Rand, nodes int) {
+func (h *archivedHistory) archiveAtRandom(rnd *rand.Rand, nodes int) {
 	end := uint64(len(h.steps) - 1)
 	for node := range nodes {
 		instance := fmt.Sprint("n", node+1)
-		at := h.base(instance, 1+rnd.Uint64N(5)).Index
-		h.base(instance, 10+rnd.Uint64N(end-9))
+		at := h.archiveBase(instance, 1+rnd.Uint64N(5)).Index
+		h.archiveBase(instance, 10+rnd.Uint64N(end-9))
 		for at < end {
 			first := at + 1 - rnd.Uint64N(4)/3
 			at = min(end, at+1+rnd.Uint64N(10))
-			h.segment(instance, first, at)
+			h.archiveSegment(instance, first, at)
 		}
 	}
 }
 
-func (h *history) randomUntil(rnd *rand.Rand) Until {
+func (h *archivedHistory) randomUntil(rnd *rand.Rand) Until {
 	index := 5 + rnd.IntN(len(h.steps)-5)
 	return []Until{{}, {Index: uint64(index)}, {Time: h.steps[index].Time}}[rnd.IntN(3)]
 }
 
-// lastIncluded returns the index of the state at until, if the archive ends with the entry end.
-func (h *history) lastIncluded(until Until, end uint64) uint64 {
+// expectedRestoreIndex returns the index of the state at until, if the archive ends with the entry end.
+func (h *archivedHistory) expectedRestoreIndex(until Until, end uint64) uint64 {
 	for until.Index > 0 && end > until.Index || until.Time > 0 && h.steps[end].Time > until.Time {
 		end--
 	}
 	return h.steps[end].Index
 }
 
-// harms return what becomes of an object; nil: it is removed.
-var harms = []func(rnd *rand.Rand, content, another []byte) []byte{
+// damageKinds return what becomes of an object; nil: it is removed.
+var damageKinds = []func(rnd *rand.Rand, content, another []byte) []byte{
 	func(*rand.Rand, []byte, []byte) []byte { return nil },
 	func(rnd *rand.Rand, content, _ []byte) []byte {
 		content[rnd.IntN(len(content))] ^= 1 << rnd.IntN(8)
@@ -53,14 +53,14 @@ var harms = []func(rnd *rand.Rand, content, another []byte) []byte{
 	func(_ *rand.Rand, _, another []byte) []byte { return append([]byte{}, another...) },
 }
 
-// harm removes or changes an object, and reports whether it is gone.
-func (h *history) harm(rnd *rand.Rand, name string, how int) (removed bool) {
+// damageOrRemoveObject removes or changes an object, and reports whether it is gone.
+func (h *archivedHistory) damageOrRemoveObject(rnd *rand.Rand, name string, how int) (removed bool) {
 	content := h.Bytes(name)
 	others := slices.DeleteFunc(h.Names(""), func(other string) bool { return string(h.Bytes(other)) == string(content) })
 	if len(content) == 0 {
 		content = []byte{1, 2}
 	}
-	content = harms[how](rnd, content, h.Bytes(others[rnd.IntN(len(others))]))
+	content = damageKinds[how](rnd, content, h.Bytes(others[rnd.IntN(len(others))]))
 	if how == 0 {
 		h.Remove(name)
 		return true
@@ -77,7 +77,7 @@ func TestAnyOneObjectMayBeLost(t *testing.T) {
 	}
 	t.Parallel()
 	const end = 40
-	h := newHistory(t, end)
+	h := newArchivedHistory(t, end)
 	empty := h.Clone()
 	outcomes := map[string]int{}
 
@@ -88,18 +88,18 @@ func TestAnyOneObjectMayBeLost(t *testing.T) {
 		h.archiveAtRandom(rnd, nodes)
 		whole := h.Memory
 		for _, name := range whole.Names("") {
-			for how := range harms {
+			for how := range damageKinds {
 				h.Memory = whole.Clone()
-				removed := h.harm(rnd, name, how)
+				removed := h.damageOrRemoveObject(rnd, name, how)
 				until := h.randomUntil(rnd)
-				outcome, err := h.judge(name, removed, until)
+				outcome, err := h.classifyRestoreOutcome(name, removed, until)
 				if err != nil || nodes > 1 && outcome != "right" {
 					t.Fatalf("seed %d, damage %d to %s, until %+v: the restore's outcome is %q (%v); "+
 						"want the right state or, without a second copy, an earlier end or a refusal that names the loss",
 						seed, how, name, until, outcome, err)
 				}
 				outcomes[outcome]++
-				faults := must(h.job(h, Until{}).Verify(t.Context()))
+				faults := must(h.newRestoreJob(h, Until{}).Verify(t.Context()))
 				changed := string(h.Bytes(name)) != string(whole.Bytes(name))
 				if found := len(faults) == 1 && faults[0].Object.String() == name; !removed && changed && !found {
 					t.Fatalf("seed %d, damage %d to %s: Verify finds %v, want exactly that object",
@@ -114,17 +114,17 @@ func TestAnyOneObjectMayBeLost(t *testing.T) {
 	}
 }
 
-// judge restores after one object was damaged or removed. The error says why the outcome is not allowed.
-func (h *history) judge(name string, removed bool, until Until) (outcome string, _ error) {
+// classifyRestoreOutcome restores after one object was damaged or removed. The error says why the outcome is not allowed.
+func (h *archivedHistory) classifyRestoreOutcome(name string, removed bool, until Until) (outcome string, _ error) {
 	object, _ := archive.ParseName(name)
 	end := uint64(len(h.steps) - 1)
-	job := h.job(h, until)
-	got, err := h.run(h.t.Context(), job)
+	job := h.newRestoreJob(h, until)
+	got, err := h.runAndCheckJob(h.t.Context(), job)
 	refusal, refused := errors.AsType[*Refusal](err)
 	switch {
-	case err == nil && got.Index == h.lastIncluded(until, end):
+	case err == nil && got.Index == h.expectedRestoreIndex(until, end):
 		return "right", nil
-	case err == nil && job.End.Index < end && got.Index == h.lastIncluded(until, job.End.Index):
+	case err == nil && job.End.Index < end && got.Index == h.expectedRestoreIndex(until, job.End.Index):
 		return "earlier", nil
 	case !refused:
 		return "wrong", fmt.Errorf("result = %+v, err = %v", got, err)
@@ -143,7 +143,7 @@ func (h *history) judge(name string, removed bool, until Until) (outcome string,
 	}
 
 	if refusal.Reach > 0 {
-		h.reaches(Until{Index: refusal.Reach}, h.steps[refusal.Reach].Index)
+		h.assertRestoresTo(Until{Index: refusal.Reach}, h.steps[refusal.Reach].Index)
 	}
 	return "refused", nil
 }
@@ -154,7 +154,7 @@ func (h *history) judge(name string, removed bool, until Until) (outcome string,
 func FuzzRestore(f *testing.F) {
 	f.Add(uint64(1), []byte{0, 0, 7, 1, 20, 2})
 	f.Add(uint64(2), []byte{9, 0, 10, 0, 11, 4, 30, 3, 31, 1})
-	h := newHistory(f, 40)
+	h := newArchivedHistory(f, 40)
 	empty := h.Clone()
 	f.Fuzz(func(t *testing.T, seed uint64, harmed []byte) {
 		rnd := rand.New(rand.NewPCG(seed, 66))
@@ -162,10 +162,10 @@ func FuzzRestore(f *testing.F) {
 		h.archiveAtRandom(rnd, 2)
 		for pair := range slices.Chunk(harmed[:min(len(harmed), 16)&^1], 2) {
 			names := h.Names("")
-			h.harm(rnd, names[int(pair[0])%len(names)], int(pair[1])%len(harms))
+			h.damageOrRemoveObject(rnd, names[int(pair[0])%len(names)], int(pair[1])%len(damageKinds))
 		}
 
-		_, err := h.restore(h.randomUntil(rnd))
+		_, err := h.restoreUntil(h.randomUntil(rnd))
 		for err != nil {
 			refusal, refused := errors.AsType[*Refusal](err)
 			if !refused {
@@ -174,7 +174,7 @@ func FuzzRestore(f *testing.F) {
 			if refusal.Reach == 0 {
 				break
 			}
-			_, err = h.restore(Until{Index: refusal.Reach})
+			_, err = h.restoreUntil(Until{Index: refusal.Reach})
 			if next, again := errors.AsType[*Refusal](err); again && (next.Reach >= refusal.Reach || !strings.Contains(next.Why, clusterID+"/")) {
 				t.Fatalf("refusal: %v\nwith the suggested --until %d: %v\nwant success, or a damaged "+
 					"object and an earlier --until", refusal, refusal.Reach, next)

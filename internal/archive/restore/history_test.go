@@ -21,36 +21,36 @@ import (
 	"github.com/onced/onced/internal/archive/target/targettest"
 )
 
-// history is the log of a cluster, the state after each entry, and an archive of parts of both.
-type history struct {
+// archivedHistory is the log of a cluster, the state after each entry, and an archive of parts of both.
+type archivedHistory struct {
 	*targettest.Memory
 	t     testing.TB
 	dir   string
-	steps []step // by index
+	steps []entryWithState // by index
 }
 
-type step struct {
+type entryWithState struct {
 	entry raft.Log
 	Point // of the machine, which a no-op does not move
 	hash  uint64
-	state []fsm.Change // only for the first mostStates entries
+	state []fsm.Change // only for the first maxSavedStates entries
 }
 
 const (
-	mostStates = 100
-	clusterID  = "c0ffee"
+	maxSavedStates = 100
+	clusterID      = "c0ffee"
 )
 
-// newHistory returns a log with that many entries, and an empty archive. Every seventh entry is a
+// newArchivedHistory returns a log with that many entries, and an empty archive. Every seventh entry is a
 // no-op. Some entries have the time of the one before, and some an earlier time.
-func newHistory(t testing.TB, entries uint64) *history {
-	h := &history{Memory: new(targettest.Memory), t: t, dir: t.TempDir(), steps: make([]step, 1)}
+func newArchivedHistory(t testing.TB, entries uint64) *archivedHistory {
+	h := &archivedHistory{Memory: new(targettest.Memory), t: t, dir: t.TempDir(), steps: make([]entryWithState, 1)}
 	engine := fsm.NewMemory()
 	m := fsm.New(engine)
 	rnd := rand.New(rand.NewPCG(66, entries))
 	now := time.Date(2024, 6, 1, 0, 0, 0, 0, time.UTC)
 	for index := uint64(1); index <= entries; index++ {
-		s := step{entry: raft.Log{Index: index, Term: 1 + index/7, Type: raft.LogNoop}}
+		s := entryWithState{entry: raft.Log{Index: index, Term: 1 + index/7, Type: raft.LogNoop}}
 		if index%7 != 0 {
 			now = now.Add(time.Duration(rnd.IntN(5)-1) * time.Second)
 			e := &fsm.Entry{TimeUs: now.UnixMicro(), Commands: []*fsm.Command{nextCommand(m, index)}}
@@ -60,7 +60,7 @@ func newHistory(t testing.TB, entries uint64) *history {
 			}
 		}
 		s.Point, s.hash = Point{m.Index(), m.Now()}, m.StateHash()
-		if index <= mostStates {
+		if index <= maxSavedStates {
 			engine.Scan(fsm.Span{From: []byte{0}, To: []byte{0xff}}, func(key, value []byte) bool {
 				s.state = append(s.state, fsm.Change{Key: slices.Clone(key), Value: append([]byte{}, value...)})
 				return true
@@ -89,34 +89,34 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func ownerOf(instance string) archive.Owner {
+func archiveOwnerOf(instance string) archive.Owner {
 	return archive.Owner{ClusterID: clusterID, Instance: instance}
 }
 
-// base archives the state after an entry. Its files are parts of a list of all keys and values.
-func (h *history) base(instance string, index uint64) *archive.Base {
-	return h.baseOf(instance, index, h.steps[index].state)
+// archiveBase archives the state after an entry. Its files are parts of a list of all keys and values.
+func (h *archivedHistory) archiveBase(instance string, index uint64) *archive.Base {
+	return h.archiveBaseWithState(instance, index, h.steps[index].state)
 }
 
-func (h *history) baseOf(instance string, index uint64, state []fsm.Change) *archive.Base {
+func (h *archivedHistory) archiveBaseWithState(instance string, index uint64, state []fsm.Change) *archive.Base {
 	s := h.steps[index]
 	b := &archive.Base{ClusterID: clusterID, Instance: instance, NodeID: instance[:2], Index: s.Index, Time: s.Time, StateHash: s.hash}
-	h.addFile(b, "LOCK", nil)
-	h.addFile(b, "1.json", must(json.Marshal(state[:len(state)/2])))
-	h.addFile(b, "2.json", must(json.Marshal(state[len(state)/2:])))
+	h.addFileToBase(b, "LOCK", nil)
+	h.addFileToBase(b, "1.json", must(json.Marshal(state[:len(state)/2])))
+	h.addFileToBase(b, "2.json", must(json.Marshal(state[len(state)/2:])))
 	return b
 }
 
-func (h *history) addFile(b *archive.Base, name string, content []byte) {
+func (h *archivedHistory) addFileToBase(b *archive.Base, name string, content []byte) {
 	f := archive.File{Name: name, Size: int64(len(content)), SHA256: fmt.Sprintf("%x", sha256.Sum256(content))}
 	b.Files = append(b.Files, f)
 	h.Set(b.Owner().File(f.SHA256).String(), content)
 	h.Set(b.Name().String(), b.Encode())
 }
 
-// segment archives the entries from first to last.
-func (h *history) segment(instance string, first, last uint64) *archive.Segment {
-	s := &archive.Segment{Owner: ownerOf(instance), Time: h.steps[last].Time}
+// archiveSegment archives the entries from first to last.
+func (h *archivedHistory) archiveSegment(instance string, first, last uint64) *archive.Segment {
+	s := &archive.Segment{Owner: archiveOwnerOf(instance), Time: h.steps[last].Time}
 	if h.steps[last].Index == last {
 		s.StateHash = h.steps[last].hash
 	}
@@ -127,32 +127,32 @@ func (h *history) segment(instance string, first, last uint64) *archive.Segment 
 	return s
 }
 
-// node archives a base at the first index, and a segment up to each of the others.
-func (h *history) node(instance string, indexes ...uint64) (segments []*archive.Segment) {
-	h.base(instance, indexes[0])
+// archiveBaseAndSegments archives a base at the first index, and a segment up to each of the others.
+func (h *archivedHistory) archiveBaseAndSegments(instance string, indexes ...uint64) (segments []*archive.Segment) {
+	h.archiveBase(instance, indexes[0])
 	for i, last := range indexes[1:] {
-		segments = append(segments, h.segment(instance, indexes[i]+1, last))
+		segments = append(segments, h.archiveSegment(instance, indexes[i]+1, last))
 	}
 	return segments
 }
 
-// damage changes one bit of an object.
-func (h *history) damage(name archive.Name) {
+// flipBitInObject changes one bit of an object.
+func (h *archivedHistory) flipBitInObject(name archive.Name) {
 	content := h.Bytes(name.String())
 	content[len(content)/2] ^= 1
 	h.Set(name.String(), content)
 }
 
-func (h *history) job(from target.Target, until Until) *Job {
+func (h *archivedHistory) newRestoreJob(from target.Target, until Until) *Job {
 	job := NewJob(must(ChooseCluster(must(Scan(h.t.Context(), from)), clusterID)))
 	job.Until, job.pause = until, 0
 	return job
 }
 
-// run fails the test if the job gives a state that the cluster never had.
-func (h *history) run(ctx context.Context, job *Job) (Result, error) {
+// runAndCheckJob fails the test if the job gives a state that the cluster never had.
+func (h *archivedHistory) runAndCheckJob(ctx context.Context, job *Job) (Result, error) {
 	h.t.Helper()
-	to := &replica{dir: h.dir}
+	to := &memoryReplica{dir: h.dir}
 	got, err := job.Run(ctx, to)
 	if err != nil {
 		return got, err
@@ -165,18 +165,18 @@ func (h *history) run(ctx context.Context, job *Job) (Result, error) {
 	return got, nil
 }
 
-func (h *history) restore(until Until) (Result, error) {
+func (h *archivedHistory) restoreUntil(until Until) (Result, error) {
 	h.t.Helper()
-	return h.run(h.t.Context(), h.job(h, until))
+	return h.runAndCheckJob(h.t.Context(), h.newRestoreJob(h, until))
 }
 
-// replica is a Replica in memory, for the bases of a history.
-type replica struct {
+// memoryReplica is a Replica in memory, for the bases of a history.
+type memoryReplica struct {
 	dir     string
 	machine *fsm.Machine
 }
 
-func (r *replica) Install(b *archive.Base, write func(string) error, check func(*fsm.Machine) error) (m *fsm.Machine, err error) {
+func (r *memoryReplica) Install(b *archive.Base, write func(string) error, check func(*fsm.Machine) error) (m *fsm.Machine, err error) {
 	if err := write(r.dir); err != nil {
 		return nil, err
 	}
@@ -197,7 +197,7 @@ func (r *replica) Install(b *archive.Base, write func(string) error, check func(
 	return r.machine, check(r.machine)
 }
 
-func (r *replica) Apply(l *raft.Log) error {
+func (r *memoryReplica) Apply(l *raft.Log) error {
 	if l.Type != raft.LogCommand {
 		return nil
 	}

@@ -23,37 +23,37 @@ import (
 )
 
 func TestDirectory(t *testing.T) {
-	contract(t, func(t *testing.T) target.Target { return open(t, filepath.Join(t.TempDir(), "not", "there")) })
+	runTargetContract(t, func(t *testing.T) target.Target { return openTarget(t, filepath.Join(t.TempDir(), "not", "there")) })
 }
 
 func TestMemory(t *testing.T) {
-	contract(t, func(*testing.T) target.Target { return new(targettest.Memory) })
+	runTargetContract(t, func(*testing.T) target.Target { return new(targettest.Memory) })
 }
 
-// contract checks what every target promises. fresh returns an empty one.
-func contract(t *testing.T, fresh func(*testing.T) target.Target) {
+// runTargetContract checks what every target promises. fresh returns an empty one.
+func runTargetContract(t *testing.T, fresh func(*testing.T) target.Target) {
 	for name, check := range map[string]func(*testing.T, target.Target){
-		"stores, replaces and deletes": storesReplacesAndDeletes,
-		"lists by prefix":              listsByPrefix,
-		"lists a part":                 listsAPart,
-		"lists in pages":               listsInPages,
-		"a failed put leaves nothing":  failedPutLeavesNothing,
-		"memory does not grow":         memoryDoesNotGrow,
-		"refuses bad names":            refusesBadNames,
-		"ends with its context":        endsWithItsContext,
+		"stores, replaces and deletes": checkPutReplaceAndDelete,
+		"lists by prefix":              checkListByPrefix,
+		"lists a part":                 checkFoldersAndListAfter,
+		"lists in pages":               checkPagedListing,
+		"a failed put leaves nothing":  checkFailedPutLeavesNothing,
+		"memory does not grow":         checkLargeObjectIsStreamed,
+		"refuses bad names":            checkInvalidNamesAreRefused,
+		"ends with its context":        checkCallsEndWithContext,
 	} {
 		t.Run(name, func(t *testing.T) { check(t, fresh(t)) })
 	}
 }
 
-func storesReplacesAndDeletes(t *testing.T, to target.Target) {
+func checkPutReplaceAndDelete(t *testing.T, to target.Target) {
 	if _, err := to.Get(t.Context(), "a/b"); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("Get of a missing object: err = %v, want fs.ErrNotExist", err)
 	}
 	for _, size := range []int{1, 0, 4 << 20, 4<<20 + 1, 300} {
-		content := random(size)
-		put(t, to, "a/b", content)
-		if !bytes.Equal(get(t, to, "a/b"), content) {
+		content := randomBytes(size)
+		putObject(t, to, "a/b", content)
+		if !bytes.Equal(getObject(t, to, "a/b"), content) {
 			t.Fatalf("an object of %d bytes came back changed", size)
 		}
 		var listed []target.Object
@@ -65,18 +65,18 @@ func storesReplacesAndDeletes(t *testing.T, to target.Target) {
 	}
 	for range 2 {
 		must(t, to.Delete(t.Context(), "a/b"))
-		wantNames(t, to, "")
+		assertListedNames(t, to, "")
 	}
 }
 
-func listsByPrefix(t *testing.T, to target.Target) {
-	wantNames(t, to, "")
+func checkListByPrefix(t *testing.T, to target.Target) {
+	assertListedNames(t, to, "")
 	all := []string{"a/b/1", "a/b/2", "a/bc/1", "a/c", "ab/é 1+2:3%4", "top"}
 	for _, name := range all {
-		put(t, to, name, []byte(name))
+		putObject(t, to, name, []byte(name))
 	}
 	for _, prefix := range []string{"", "a", "a/", "a/b", "a/b/", "a/b/1", "ab/é ", "b", "none/such/"} {
-		wantNames(t, to, prefix, slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !strings.HasPrefix(name, prefix) })...)
+		assertListedNames(t, to, prefix, slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !strings.HasPrefix(name, prefix) })...)
 	}
 	calls := 0
 	if err := to.List(t.Context(), "", func(target.Object) error { calls++; return io.EOF }); err != io.EOF || calls != 1 {
@@ -84,10 +84,10 @@ func listsByPrefix(t *testing.T, to target.Target) {
 	}
 }
 
-func listsAPart(t *testing.T, to target.Target) {
+func checkFoldersAndListAfter(t *testing.T, to target.Target) {
 	all := []string{"a/b/01-x", "a/b/02-x", "a/b/10-x", "a/c/1", "a/top", "b/1"}
 	for _, name := range all {
-		put(t, to, name, []byte(name))
+		putObject(t, to, name, []byte(name))
 	}
 	for prefix, want := range map[string][]string{"": {"a", "b"}, "a/": {"b", "c"}, "a/b/": nil, "none/": nil} {
 		if got, err := target.Folders(t.Context(), to, prefix); err != nil || !slices.Equal(got, want) {
@@ -103,7 +103,7 @@ func listsAPart(t *testing.T, to target.Target) {
 	}
 }
 
-func listsInPages(t *testing.T, to target.Target) {
+func checkPagedListing(t *testing.T, to target.Target) {
 	var names []string
 	var puts errgroup.Group
 	puts.SetLimit(16)
@@ -113,7 +113,7 @@ func listsInPages(t *testing.T, to target.Target) {
 		puts.Go(func() error { return to.Put(t.Context(), name, strings.NewReader(""), 0) })
 	}
 	must(t, puts.Wait())
-	wantNames(t, to, "cluster/", names...)
+	assertListedNames(t, to, "cluster/", names...)
 
 	if _, inMemory := to.(*targettest.Memory); !inMemory {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -129,48 +129,48 @@ func listsInPages(t *testing.T, to target.Target) {
 		}
 		return nil
 	}))
-	wantNames(t, to, "", slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, "00") })...)
+	assertListedNames(t, to, "", slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, "00") })...)
 }
 
-func failedPutLeavesNothing(t *testing.T, to target.Target) {
-	put(t, to, "old", []byte("before"))
+func checkFailedPutLeavesNothing(t *testing.T, to target.Target) {
+	putObject(t, to, "old", []byte("before"))
 	for _, name := range []string{"old", "new"} {
-		if err := to.Put(t.Context(), name, bytes.NewReader(random(5<<20)), 6<<20); err == nil {
+		if err := to.Put(t.Context(), name, bytes.NewReader(randomBytes(5<<20)), 6<<20); err == nil {
 			t.Fatal("content that ends early was stored")
 		}
 	}
-	wantNames(t, to, "", "old")
-	if got := get(t, to, "old"); string(got) != "before" {
+	assertListedNames(t, to, "", "old")
+	if got := getObject(t, to, "old"); string(got) != "before" {
 		t.Fatalf("a failed Put has changed the earlier object: it has %d bytes, want its 6", len(got))
 	}
 }
 
-// pattern is content of any size that takes no memory.
-type pattern struct{}
+// repeatingContent is content of any size that takes no memory.
+type repeatingContent struct{}
 
-var patternBlock = random(1<<16 - 15)
+var repeatedBlock = randomBytes(1<<16 - 15)
 
-func (pattern) ReadAt(p []byte, offset int64) (int, error) {
+func (repeatingContent) ReadAt(p []byte, offset int64) (int, error) {
 	for n := 0; n < len(p); {
-		n += copy(p[n:], patternBlock[(offset+int64(n))%int64(len(patternBlock)):])
+		n += copy(p[n:], repeatedBlock[(offset+int64(n))%int64(len(repeatedBlock)):])
 	}
 	return len(p), nil
 }
 
-func memoryDoesNotGrow(t *testing.T, to target.Target) {
+func checkLargeObjectIsStreamed(t *testing.T, to target.Target) {
 	if _, inMemory := to.(*targettest.Memory); inMemory {
 		return
 	}
 	const size = 48 << 20
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	must(t, to.Put(t.Context(), "large", pattern{}, size))
+	must(t, to.Put(t.Context(), "large", repeatingContent{}, size))
 	object, err := to.Get(t.Context(), "large")
 	must(t, err)
 	defer object.Close()
-	got := digest(t, object)
+	got := sha256Of(t, object)
 	runtime.ReadMemStats(&after)
-	if got != digest(t, io.NewSectionReader(pattern{}, 0, size)) {
+	if got != sha256Of(t, io.NewSectionReader(repeatingContent{}, 0, size)) {
 		t.Error("the object came back changed")
 	}
 	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > size/8 {
@@ -178,10 +178,10 @@ func memoryDoesNotGrow(t *testing.T, to target.Target) {
 	}
 }
 
-func refusesBadNames(t *testing.T, to target.Target) {
+func checkInvalidNamesAreRefused(t *testing.T, to target.Target) {
 	for _, name := range []string{"", ".", "../up", "a/../b", "/a", "a/", "a//b", "a/.hidden"} {
 		_, getErr := to.Get(t.Context(), name)
-		for _, err := range []error{getErr, to.Put(t.Context(), name, pattern{}, 1), to.Delete(t.Context(), name)} {
+		for _, err := range []error{getErr, to.Put(t.Context(), name, repeatingContent{}, 1), to.Delete(t.Context(), name)} {
 			if err == nil || !strings.Contains(err.Error(), "not a valid name") {
 				t.Errorf("call with the object name %q: err = %v, want the name refused as not valid", name, err)
 			}
@@ -189,23 +189,23 @@ func refusesBadNames(t *testing.T, to target.Target) {
 	}
 }
 
-func endsWithItsContext(t *testing.T, to target.Target) {
-	put(t, to, "a", []byte("a"))
+func checkCallsEndWithContext(t *testing.T, to target.Target) {
+	putObject(t, to, "a", []byte("a"))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for call, err := range everyCall(ctx, to) {
+	for call, err := range tryEveryOperation(ctx, to) {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%s with a cancelled context: err = %v, want context.Canceled", call, err)
 		}
 	}
-	wantNames(t, to, "", "a")
+	assertListedNames(t, to, "", "a")
 }
 
-// everyCall makes each call on the object a, all at once, and returns their errors.
-func everyCall(ctx context.Context, to target.Target) map[string]error {
+// tryEveryOperation makes each call on the object a, all at once, and returns their errors.
+func tryEveryOperation(ctx context.Context, to target.Target) map[string]error {
 	var put, get, list, remove error
 	var calls errgroup.Group
-	calls.Go(func() error { put = to.Put(ctx, "a", pattern{}, 10); return nil })
+	calls.Go(func() error { put = to.Put(ctx, "a", repeatingContent{}, 10); return nil })
 	calls.Go(func() error { _, get = to.Get(ctx, "a"); return nil })
 	calls.Go(func() error { list = to.List(ctx, "", func(target.Object) error { return nil }); return nil })
 	calls.Go(func() error { remove = to.Delete(ctx, "a"); return nil })
@@ -220,20 +220,20 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func open(t *testing.T, url string) target.Target {
+func openTarget(t *testing.T, url string) target.Target {
 	t.Helper()
 	to, err := target.Open(url)
 	must(t, err)
 	return to
 }
 
-func random(size int) []byte {
+func randomBytes(size int) []byte {
 	content := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{byte(size)}).Read(content)
 	return content
 }
 
-func digest(t *testing.T, r io.Reader) string {
+func sha256Of(t *testing.T, r io.Reader) string {
 	t.Helper()
 	hash := sha256.New()
 	_, err := io.Copy(hash, r)
@@ -241,12 +241,12 @@ func digest(t *testing.T, r io.Reader) string {
 	return string(hash.Sum(nil))
 }
 
-func put(t *testing.T, to target.Target, name string, content []byte) {
+func putObject(t *testing.T, to target.Target, name string, content []byte) {
 	t.Helper()
 	must(t, to.Put(t.Context(), name, bytes.NewReader(content), int64(len(content))))
 }
 
-func get(t *testing.T, from target.Target, name string) []byte {
+func getObject(t *testing.T, from target.Target, name string) []byte {
 	t.Helper()
 	object, err := from.Get(t.Context(), name)
 	must(t, err)
@@ -256,7 +256,7 @@ func get(t *testing.T, from target.Target, name string) []byte {
 	return content
 }
 
-func wantNames(t *testing.T, in target.Target, prefix string, want ...string) {
+func assertListedNames(t *testing.T, in target.Target, prefix string, want ...string) {
 	t.Helper()
 	var got []string
 	must(t, in.List(t.Context(), prefix, func(o target.Object) error { got = append(got, o.Name); return nil }))

@@ -29,9 +29,9 @@ func TestDirectorySweepsOnlyAbandonedFilesOfItsOwnFolders(t *testing.T) {
 		leave("own/object", 2*time.Hour), leave("lost+found/1", 0),
 	}
 	abandoned := leave("own/.unfinished-C", 2*time.Hour)
-	to := open(t, root)
-	wantNames(t, to, "", "own/object")
-	put(t, to, "own/new", nil)
+	to := openTarget(t, root)
+	assertListedNames(t, to, "", "own/object")
+	putObject(t, to, "own/new", nil)
 	nodetest.Eventually(t, "the abandoned file is gone", func() bool {
 		_, err := os.Stat(abandoned)
 		return errors.Is(err, fs.ErrNotExist)
@@ -44,7 +44,7 @@ func TestDirectorySweepsOnlyAbandonedFilesOfItsOwnFolders(t *testing.T) {
 
 func TestDirectoryRemovesTheFileOfAFailedPut(t *testing.T) {
 	root := t.TempDir()
-	if err := open(t, root).Put(t.Context(), "a", strings.NewReader("short"), 10); err == nil {
+	if err := openTarget(t, root).Put(t.Context(), "a", strings.NewReader("short"), 10); err == nil {
 		t.Fatal("content that ends early was stored")
 	}
 	if left, _ := os.ReadDir(root); len(left) > 0 {
@@ -54,17 +54,17 @@ func TestDirectoryRemovesTheFileOfAFailedPut(t *testing.T) {
 
 func TestDirectoryThatWasRemovedIsMadeAgain(t *testing.T) {
 	root := t.TempDir()
-	to := open(t, root)
-	put(t, to, "a/1", nil)
+	to := openTarget(t, root)
+	putObject(t, to, "a/1", nil)
 	must(t, os.RemoveAll(root))
-	put(t, to, "a/2", nil)
-	wantNames(t, to, "", "a/2")
+	putObject(t, to, "a/2", nil)
+	assertListedNames(t, to, "", "a/2")
 }
 
 func TestDirectoryThatIsAFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(file, nil, 0o600))
-	for call, err := range everyCall(t.Context(), open(t, file)) {
+	for call, err := range tryEveryOperation(t.Context(), openTarget(t, file)) {
 		if !errors.Is(err, syscall.ENOTDIR) || !strings.Contains(err.Error(), file) {
 			t.Errorf("%s in a directory that is a file: err = %v, want ENOTDIR with the path", call, err)
 		}
@@ -76,8 +76,8 @@ func TestDirectoryThatHangs(t *testing.T) {
 	root := t.TempDir()
 	pipe := filepath.Join(root, "a")
 	must(t, syscall.Mkfifo(pipe, 0o600))
-	from := open(t, root)
-	target.SetLimit(from, 50*time.Millisecond)
+	from := openTarget(t, root)
+	target.SetStallTimeout(from, 50*time.Millisecond)
 	if _, err := from.Get(t.Context(), "a"); !errors.Is(err, fsguard.ErrTimeout) {
 		t.Fatalf("Get from a directory that hangs: err = %v, want fsguard.ErrTimeout", err)
 	}

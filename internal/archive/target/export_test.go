@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// SetLimit sets how long a call of a target may make no progress.
-func SetLimit(t Target, limit time.Duration) {
+// SetStallTimeout sets how long a call of a target may make no progress.
+func SetStallTimeout(t Target, limit time.Duration) {
 	switch t := t.(type) {
 	case *directoryTarget:
 		t.guard.Limit = limit
@@ -15,8 +15,8 @@ func SetLimit(t Target, limit time.Duration) {
 	}
 }
 
-// HostOf returns the host to which a bucket with a region sends its requests. It sends none.
-func HostOf(ctx context.Context, t Target) (string, error) {
+// RequestHostOf returns the host to which a bucket with a region sends its requests. It sends none.
+func RequestHostOf(ctx context.Context, t Target) (string, error) {
 	b := t.(*bucketTarget)
 	var host string
 	err := b.callWithCredentials(ctx, "read", "a", func() error {

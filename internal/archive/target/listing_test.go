@@ -12,14 +12,14 @@ import (
 // rclone sorts a listing by time.
 func TestAListingThatIsNotSortedBeginsAgain(t *testing.T) {
 	var failed atomic.Bool
-	server := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 		page := "<IsTruncated>true</IsTruncated><NextContinuationToken>more</NextContinuationToken>" +
 			"<Contents><Key>a/3</Key></Contents><Contents><Key>a/2</Key></Contents>"
 		switch query := r.URL.Query(); {
 		case query.Has("start-after"):
 			page = ""
 		case query.Has("continuation-token") && !failed.Swap(true):
-			refuse(w, http.StatusConflict, "OperationAborted")
+			writeS3Error(w, http.StatusConflict, "OperationAborted")
 			return
 		case query.Has("continuation-token"):
 			page = "<Contents><Key>a/1</Key></Contents>"
@@ -31,7 +31,7 @@ func TestAListingThatIsNotSortedBeginsAgain(t *testing.T) {
 	var got string
 	each := func(o target.Object) error { got += o.Name; return nil }
 	again := func(error) error { got += "!"; return nil }
-	if err := target.ListResuming(t.Context(), open(t, server.URL("a")+"&region=us-east-1"), "", each, again); err != nil || got != "32!1" {
+	if err := target.ListResuming(t.Context(), openTarget(t, server.URL("a")+"&region=us-east-1"), "", each, again); err != nil || got != "32!1" {
 		t.Errorf("unsorted listing with a failed page = %q, %v; want 32!1: each object once, with ! for the retry",
 			got, err)
 	}

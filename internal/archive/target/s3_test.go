@@ -25,27 +25,27 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func bucketContract(t *testing.T, server *targettest.S3) {
+func runTargetContractOnBucket(t *testing.T, server *targettest.S3) {
 	server.Setenv(t)
 	t.Setenv("HOME", t.TempDir())
 	prefixes := 0
-	contract(t, func(t *testing.T) target.Target {
+	runTargetContract(t, func(t *testing.T) target.Target {
 		prefixes++
 		// Each prefix begins with the next, which must not see its objects.
-		return open(t, server.URL(strings.Repeat("p", 20-prefixes)))
+		return openTarget(t, server.URL(strings.Repeat("p", 20-prefixes)))
 	})
 }
 
 func TestRclone(t *testing.T) {
 	targettest.SkipUnlessS3IsEnabled(t)
 	server := targettest.StartRclone(t)
-	bucketContract(t, server)
+	runTargetContractOnBucket(t, server)
 	for name, check := range map[string]func(*testing.T, *targettest.S3){
-		"a cut upload leaves no part": cutUploadLeavesNoPart,
-		"a cut download is resumed":   cutDownloadIsResumed,
-		"a locked bucket":             lockedBucket,
-		"credentials":                 findsCredentials,
-		"certificates":                checksCertificates,
+		"a cut upload leaves no part": checkCutUploadLeavesNoPart,
+		"a cut download is resumed":   checkCutDownloadIsResumed,
+		"a locked bucket":             checkPutToWriteOnceBucket,
+		"credentials":                 checkCredentialSources,
+		"certificates":                checkTLSVerification,
 	} {
 		t.Run(name, func(t *testing.T) { check(t, server) })
 	}
@@ -54,15 +54,15 @@ func TestRclone(t *testing.T) {
 func TestS3(t *testing.T) {
 	targettest.SkipUnlessS3IsEnabled(t)
 	server := targettest.StartS3(t)
-	bucketContract(t, server)
+	runTargetContractOnBucket(t, server)
 	for name, check := range map[string]func(*testing.T, *targettest.S3){
-		"a cut upload is never visible": cutUploadIsNeverVisible,
-		"a cut download is resumed":     cutDownloadIsResumed,
-		"a locked bucket":               lockedBucket,
-		"a server that hangs":           serverThatHangs,
-		"credentials":                   findsCredentials,
-		"certificates":                  checksCertificates,
-		"wrong settings":                wrongSettingsNameTheCause,
+		"a cut upload is never visible": checkCutUploadIsNeverVisible,
+		"a cut download is resumed":     checkCutDownloadIsResumed,
+		"a locked bucket":               checkPutToWriteOnceBucket,
+		"a server that hangs":           checkHungServerTimesOut,
+		"credentials":                   checkCredentialSources,
+		"certificates":                  checkTLSVerification,
+		"wrong settings":                checkWrongSettingsNameTheCause,
 	} {
 		t.Run(name, func(t *testing.T) { check(t, server) })
 	}
@@ -76,36 +76,36 @@ func proxyTo(server *targettest.S3) *httputil.ReverseProxy {
 	return proxy
 }
 
-func serve(t *testing.T, handler http.HandlerFunc) *targettest.S3 {
+func startFakeS3(t *testing.T, handler http.HandlerFunc) *targettest.S3 {
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	return &targettest.S3{Endpoint: server.URL}
 }
 
-func writeFile(t *testing.T, content string) string {
+func writeTempFile(t *testing.T, content string) string {
 	file := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(file, []byte(content), 0o600))
 	return file
 }
 
-func limited(body io.ReadCloser, size int64) io.ReadCloser {
+func truncateBody(body io.ReadCloser, size int64) io.ReadCloser {
 	return struct {
 		io.Reader
 		io.Closer
 	}{io.LimitReader(body, size), body}
 }
 
-func cutUploadIsNeverVisible(t *testing.T, server *targettest.S3) {
-	direct := cutUploads(t, server)
-	wantNames(t, direct, "", "old")
-	if got := get(t, direct, "old"); string(got) != "before" {
+func checkCutUploadIsNeverVisible(t *testing.T, server *targettest.S3) {
+	direct := interruptUploads(t, server)
+	assertListedNames(t, direct, "", "old")
+	if got := getObject(t, direct, "old"); string(got) != "before" {
 		t.Fatalf("a cut upload has changed the earlier object: it has %d bytes, want its 6", len(got))
 	}
 }
 
 // rclone also removes the object that a cut upload was to replace. A node sends that one again.
-func cutUploadLeavesNoPart(t *testing.T, server *targettest.S3) {
-	must(t, cutUploads(t, server).List(t.Context(), "", func(o target.Object) error {
+func checkCutUploadLeavesNoPart(t *testing.T, server *targettest.S3) {
+	must(t, interruptUploads(t, server).List(t.Context(), "", func(o target.Object) error {
 		if o.Name != "old" || o.Size != int64(len("before")) {
 			t.Errorf("a cut upload has left a partial object: %+v", o)
 		}
@@ -113,80 +113,80 @@ func cutUploadLeavesNoPart(t *testing.T, server *targettest.S3) {
 	}))
 }
 
-// cutUploads cuts the upload of a new object, and of one that replaces the object old.
-func cutUploads(t *testing.T, server *targettest.S3) (direct target.Target) {
-	direct = open(t, server.URL("cut"))
-	put(t, direct, "old", []byte("before"))
+// interruptUploads cuts the upload of a new object, and of one that replaces the object old.
+func interruptUploads(t *testing.T, server *targettest.S3) (direct target.Target) {
+	direct = openTarget(t, server.URL("cut"))
+	putObject(t, direct, "old", []byte("before"))
 	// A proxy that buffers may pass on what it has got as a whole request.
 	for name, looksWhole := range map[string]bool{"old": false, "new": true} {
-		cutting := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		cutting := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPut {
-				r.Body = limited(r.Body, 100_000)
+				r.Body = truncateBody(r.Body, 100_000)
 				if looksWhole {
 					r.ContentLength = 100_000
 				}
 			}
 			proxyTo(server).ServeHTTP(w, r)
 		})
-		if err := open(t, cutting.URL("cut")).Put(t.Context(), name, pattern{}, 200_000); err == nil {
+		if err := openTarget(t, cutting.URL("cut")).Put(t.Context(), name, repeatingContent{}, 200_000); err == nil {
 			t.Fatalf("%s: a cut upload succeeded", name)
 		}
 	}
 	return direct
 }
 
-func cutDownloadIsResumed(t *testing.T, server *targettest.S3) {
-	direct, content := open(t, server.URL("resumed")), random(1_000_000)
-	put(t, direct, "a", content)
+func checkCutDownloadIsResumed(t *testing.T, server *targettest.S3) {
+	direct, content := openTarget(t, server.URL("resumed")), randomBytes(1_000_000)
+	putObject(t, direct, "a", content)
 	proxy := proxyTo(server)
 	proxy.ModifyResponse = func(r *http.Response) error {
-		r.Body = limited(r.Body, 300_000)
+		r.Body = truncateBody(r.Body, 300_000)
 		return nil
 	}
-	from := open(t, serve(t, proxy.ServeHTTP).URL("resumed"))
-	if !bytes.Equal(get(t, from, "a"), content) {
+	from := openTarget(t, startFakeS3(t, proxy.ServeHTTP).URL("resumed"))
+	if !bytes.Equal(getObject(t, from, "a"), content) {
 		t.Fatal("the object came back changed")
 	}
 
 	object, err := from.Get(t.Context(), "a")
 	must(t, err)
 	defer object.Close()
-	put(t, direct, "a", random(1_000_001))
+	putObject(t, direct, "a", randomBytes(1_000_001))
 	if _, err := io.ReadAll(object); err == nil {
 		t.Fatal("a download was resumed in another object")
 	}
 }
 
-func refuse(w http.ResponseWriter, status int, code string) {
+func writeS3Error(w http.ResponseWriter, status int, code string) {
 	w.Header().Set("Content-Type", "application/xml")
 	w.WriteHeader(status)
 	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%[1]s</Message></Error>", code)
 }
 
 // The bucket replaces no object, and its response to the first write is lost.
-func lockedBucket(t *testing.T, server *targettest.S3) {
+func checkPutToWriteOnceBucket(t *testing.T, server *targettest.S3) {
 	var written atomic.Bool
-	locked := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	locked := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Method != http.MethodPut:
 			proxyTo(server).ServeHTTP(w, r)
 		case written.Swap(true):
-			refuse(w, http.StatusForbidden, "RetentionPolicyNotMet")
+			writeS3Error(w, http.StatusForbidden, "RetentionPolicyNotMet")
 		default:
 			proxyTo(server).ServeHTTP(httptest.NewRecorder(), r)
 			panic(http.ErrAbortHandler)
 		}
 	})
-	to := open(t, locked.URL("locked"))
-	put(t, to, "a", []byte("first"))
+	to := openTarget(t, locked.URL("locked"))
+	putObject(t, to, "a", []byte("first"))
 	for name, content := range map[string]string{"a": "other", "b": "first"} {
-		wantCause(t, name, to.Put(t.Context(), name, strings.NewReader(content), 5), "RetentionPolicyNotMet")
+		assertErrorNamesCause(t, name, to.Put(t.Context(), name, strings.NewReader(content), 5), "RetentionPolicyNotMet")
 	}
 }
 
-func serverThatHangs(t *testing.T, _ *targettest.S3) {
+func checkHungServerTimesOut(t *testing.T, _ *targettest.S3) {
 	var midway atomic.Bool
-	hanging := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	hanging := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 		if midway.Load() {
 			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 			w.Header().Set("Content-Length", "10")
@@ -195,10 +195,10 @@ func serverThatHangs(t *testing.T, _ *targettest.S3) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		<-r.Context().Done()
 	})
-	to := open(t, hanging.URL("a")+"&region=us-east-1")
-	target.SetLimit(to, 200*time.Millisecond)
-	for call, err := range everyCall(t.Context(), to) {
-		wantCause(t, call, err, "no progress for 200ms")
+	to := openTarget(t, hanging.URL("a")+"&region=us-east-1")
+	target.SetStallTimeout(to, 200*time.Millisecond)
+	for call, err := range tryEveryOperation(t.Context(), to) {
+		assertErrorNamesCause(t, call, err, "no progress for 200ms")
 	}
 	midway.Store(true)
 	object, err := to.Get(t.Context(), "a")
@@ -206,13 +206,13 @@ func serverThatHangs(t *testing.T, _ *targettest.S3) {
 		_, err = io.ReadAll(object)
 		must(t, object.Close())
 	}
-	wantCause(t, "read", err, "no progress for 200ms")
+	assertErrorNamesCause(t, "read", err, "no progress for 200ms")
 }
 
-func findsCredentials(t *testing.T, server *targettest.S3) {
+func checkCredentialSources(t *testing.T, server *targettest.S3) {
 	id, secret := targettest.AccessKeyID, targettest.SecretKey
 	expires := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
-	service := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	service := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.FormValue("WebIdentityToken") == "token":
 			fmt.Fprintf(w, `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>
@@ -225,63 +225,63 @@ func findsCredentials(t *testing.T, server *targettest.S3) {
 	profile := fmt.Sprintf("[onced]\naws_access_key_id = %s\naws_secret_access_key = %s\n", id, secret)
 	for name, variables := range map[string][]string{
 		"variables with newlines": {"AWS_ACCESS_KEY_ID=" + id + "\n", "AWS_SECRET_ACCESS_KEY=" + secret + "\n"},
-		"shared file":             {"AWS_SHARED_CREDENTIALS_FILE=" + writeFile(t, profile), "AWS_PROFILE=onced"},
-		"web identity":            {"AWS_WEB_IDENTITY_TOKEN_FILE=" + writeFile(t, "token"), "AWS_ENDPOINT_URL_STS=" + service.Endpoint},
+		"shared file":             {"AWS_SHARED_CREDENTIALS_FILE=" + writeTempFile(t, profile), "AWS_PROFILE=onced"},
+		"web identity":            {"AWS_WEB_IDENTITY_TOKEN_FILE=" + writeTempFile(t, "token"), "AWS_ENDPOINT_URL_STS=" + service.Endpoint},
 		"container": {
 			"AWS_CONTAINER_CREDENTIALS_FULL_URI=" + service.Endpoint,
-			"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=" + writeFile(t, "token"),
+			"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=" + writeTempFile(t, "token"),
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			setenv(t, append(noKeys, variables...))
+			setEnvVariables(t, append(emptyAccessKeyEnv, variables...))
 			t.Setenv("AWS_ENDPOINT_URL", server.Endpoint)
-			put(t, open(t, "s3://"+targettest.Bucket+"/credentials"), "a", nil)
+			putObject(t, openTarget(t, "s3://"+targettest.Bucket+"/credentials"), "a", nil)
 		})
 	}
 
 	t.Run("a file that is replaced", func(t *testing.T) {
-		file := writeFile(t, strings.Replace(profile, secret, "former-secret", 1))
-		setenv(t, append(noKeys, "AWS_SHARED_CREDENTIALS_FILE="+file, "AWS_PROFILE=onced"))
-		to := open(t, server.URL("credentials"))
-		wantCause(t, "put", to.Put(t.Context(), "a", pattern{}, 1), "secret access key from the profile onced")
+		file := writeTempFile(t, strings.Replace(profile, secret, "former-secret", 1))
+		setEnvVariables(t, append(emptyAccessKeyEnv, "AWS_SHARED_CREDENTIALS_FILE="+file, "AWS_PROFILE=onced"))
+		to := openTarget(t, server.URL("credentials"))
+		assertErrorNamesCause(t, "put", to.Put(t.Context(), "a", repeatingContent{}, 1), "secret access key from the profile onced")
 		must(t, os.WriteFile(file, []byte(profile), 0o600))
-		put(t, to, "a", nil)
+		putObject(t, to, "a", nil)
 	})
 }
 
-func checksCertificates(t *testing.T, server *targettest.S3) {
+func checkTLSVerification(t *testing.T, server *targettest.S3) {
 	secure := httptest.NewUnstartedServer(proxyTo(server))
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
 	secure.StartTLS()
 	defer secure.Close()
 	try := func(endpoint string) error {
-		return open(t, (&targettest.S3{Endpoint: endpoint}).URL("tls")).Put(t.Context(), "a", pattern{}, 100_000)
+		return openTarget(t, (&targettest.S3{Endpoint: endpoint}).URL("tls")).Put(t.Context(), "a", repeatingContent{}, 100_000)
 	}
-	wantCause(t, "an unknown authority", try(secure.URL), "name it in AWS_CA_BUNDLE")
-	wantCause(t, "http to https", try(strings.Replace(secure.URL, "https", "http", 1)), "HTTP request to an HTTPS server")
-	wantCause(t, "https to http", try(strings.Replace(server.Endpoint, "http", "https", 1)), "HTTP response to HTTPS client")
-	t.Setenv("AWS_CA_BUNDLE", writeFile(t, "no certificate"))
-	wantCause(t, "an empty bundle", try(secure.URL), "no certificate in PEM format")
-	t.Setenv("AWS_CA_BUNDLE", writeFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}))))
-	wantCause(t, "another name", try(strings.Replace(secure.URL, "127.0.0.1", "localhost", 1)), "its certificate is not valid")
+	assertErrorNamesCause(t, "an unknown authority", try(secure.URL), "name it in AWS_CA_BUNDLE")
+	assertErrorNamesCause(t, "http to https", try(strings.Replace(secure.URL, "https", "http", 1)), "HTTP request to an HTTPS server")
+	assertErrorNamesCause(t, "https to http", try(strings.Replace(server.Endpoint, "http", "https", 1)), "HTTP response to HTTPS client")
+	t.Setenv("AWS_CA_BUNDLE", writeTempFile(t, "no certificate"))
+	assertErrorNamesCause(t, "an empty bundle", try(secure.URL), "no certificate in PEM format")
+	t.Setenv("AWS_CA_BUNDLE", writeTempFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}))))
+	assertErrorNamesCause(t, "another name", try(strings.Replace(secure.URL, "127.0.0.1", "localhost", 1)), "its certificate is not valid")
 	must(t, try(secure.URL))
 }
 
-var noKeys = []string{"AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY="}
+var emptyAccessKeyEnv = []string{"AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY="}
 
-func setenv(t *testing.T, variables []string) {
+func setEnvVariables(t *testing.T, variables []string) {
 	for _, variable := range variables {
 		name, value, _ := strings.Cut(variable, "=")
 		t.Setenv(name, value)
 	}
 }
 
-func wrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
-	page := serve(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html><body>Welcome</body></html>") })
-	echo := serve(t, func(w http.ResponseWriter, r *http.Request) {
+func checkWrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
+	page := startFakeS3(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html><body>Welcome</body></html>") })
+	echo := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "refused\n"+r.Header.Get("Authorization")+r.Header.Get("X-Amz-Security-Token"), http.StatusBadRequest)
 	})
-	forbidden := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("AWS_EC2_METADATA_DISABLED was ignored") })
+	forbidden := startFakeS3(t, func(http.ResponseWriter, *http.Request) { t.Error("AWS_EC2_METADATA_DISABLED was ignored") })
 	closed := &targettest.S3{Endpoint: "http://" + nodetest.Address(nodetest.FreePorts(t, 1))}
 	for name, c := range map[string]struct {
 		url       string
@@ -294,19 +294,19 @@ func wrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
 		},
 		"swapped":        {variables: []string{"AWS_ACCESS_KEY_ID=HUSH-HUSH"}, want: "does not know the access key ID"},
 		"half":           {variables: []string{"AWS_SECRET_ACCESS_KEY="}, want: "lack the access key ID or the secret"},
-		"none":           {variables: append(noKeys, "AWS_EC2_METADATA_SERVICE_ENDPOINT="+forbidden.Endpoint), want: "there are no credentials"},
-		"missing file":   {variables: append(noKeys, "AWS_SHARED_CREDENTIALS_FILE="+filepath.Join(t.TempDir(), "none")), want: "no such file"},
-		"malformed file": {variables: append(noKeys, "AWS_SHARED_CREDENTIALS_FILE="+writeFile(t, "[default]\nHUSH-HUSH\n")), want: "malformed"},
+		"none":           {variables: append(emptyAccessKeyEnv, "AWS_EC2_METADATA_SERVICE_ENDPOINT="+forbidden.Endpoint), want: "there are no credentials"},
+		"missing file":   {variables: append(emptyAccessKeyEnv, "AWS_SHARED_CREDENTIALS_FILE="+filepath.Join(t.TempDir(), "none")), want: "no such file"},
+		"malformed file": {variables: append(emptyAccessKeyEnv, "AWS_SHARED_CREDENTIALS_FILE="+writeTempFile(t, "[default]\nHUSH-HUSH\n")), want: "malformed"},
 		"bucket":         {url: "s3://no-such-bucket?endpoint=" + server.Endpoint, want: "the bucket no-such-bucket does not exist"},
 		"closed port":    {url: closed.URL("a"), want: "connection refused"},
 		"web page":       {url: page.URL("a"), want: "not that of an S3 server"},
-		"web server":     {url: serve(t, http.NotFound).URL("a") + "&region=us-east-1", want: "not that of an S3 server"},
+		"web server":     {url: startFakeS3(t, http.NotFound).URL("a") + "&region=us-east-1", want: "not that of an S3 server"},
 		"echo":           {url: echo.URL("a"), variables: []string{"AWS_ACCESS_KEY_ID=HUSH-HUSH", "AWS_SESSION_TOKEN=HUSH-TOKEN"}, want: "refused AWS4"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			setenv(t, c.variables)
-			for call, err := range everyCall(t.Context(), open(t, cmp.Or(c.url, server.URL("wrong")))) {
-				wantCause(t, call, err, c.want)
+			setEnvVariables(t, c.variables)
+			for call, err := range tryEveryOperation(t.Context(), openTarget(t, cmp.Or(c.url, server.URL("wrong")))) {
+				assertErrorNamesCause(t, call, err, c.want)
 				if target.IsRefusal(err) == (name == "closed port") {
 					t.Errorf("%s: a restore would wait for a wrong setting, or not for an outage: %v", call, err)
 				}
@@ -315,14 +315,14 @@ func wrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
 	}
 
 	// With a region nothing is asked before the upload.
-	wantCause(t, "put", open(t, page.URL("a")+"&region=us-east-1").Put(t.Context(), "a", pattern{}, 1), "not that of an S3 server")
+	assertErrorNamesCause(t, "put", openTarget(t, page.URL("a")+"&region=us-east-1").Put(t.Context(), "a", repeatingContent{}, 1), "not that of an S3 server")
 	t.Setenv("AWS_ACCESS_KEY_ID", targettest.ReaderKeyID)
-	reader := open(t, server.URL("wrong"))
-	wantNames(t, reader, "")
-	wantCause(t, "put", reader.Put(t.Context(), "a", pattern{}, 1), "need s3:PutObject")
+	reader := openTarget(t, server.URL("wrong"))
+	assertListedNames(t, reader, "")
+	assertErrorNamesCause(t, "put", reader.Put(t.Context(), "a", repeatingContent{}, 1), "need s3:PutObject")
 }
 
-func wantCause(t *testing.T, call string, err error, want string) {
+func assertErrorNamesCause(t *testing.T, call string, err error, want string) {
 	t.Helper()
 	message := fmt.Sprint(err)
 	switch {
@@ -336,9 +336,9 @@ func wantCause(t *testing.T, call string, err error, want string) {
 }
 
 func TestAnObjectInColdStorageIsMissing(t *testing.T) {
-	server := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 		if !r.URL.Query().Has("list-type") {
-			refuse(w, http.StatusForbidden, "InvalidObjectState")
+			writeS3Error(w, http.StatusForbidden, "InvalidObjectState")
 			return
 		}
 		w.Header().Set("Content-Type", "application/xml")
@@ -349,7 +349,7 @@ func TestAnObjectInColdStorageIsMissing(t *testing.T) {
 		fmt.Fprint(w, "</ListBucketResult>")
 	})
 	server.Setenv(t)
-	from := open(t, server.URL("a")+"&region=us-east-1")
+	from := openTarget(t, server.URL("a")+"&region=us-east-1")
 	cold := map[string]bool{}
 	must(t, from.List(t.Context(), "", func(o target.Object) error { cold[o.Name] = o.Cold; return nil }))
 	if got := fmt.Sprint(cold); got != "map[DEEP_ARCHIVE:true GLACIER:true GLACIER_IR:false STANDARD:false]" {
@@ -365,19 +365,19 @@ func TestThrottlingIsNoRefusal(t *testing.T) {
 		t.Skip("slow")
 	}
 	for status, code := range map[int]string{400: "RequestTimeout", 429: "TooManyRequests", 500: "InternalError", 503: "SlowDown"} {
-		server := serve(t, func(w http.ResponseWriter, _ *http.Request) { refuse(w, status, code) })
+		server := startFakeS3(t, func(w http.ResponseWriter, _ *http.Request) { writeS3Error(w, status, code) })
 		server.Setenv(t)
-		_, err := open(t, server.URL("a")+"&region=us-east-1").Get(t.Context(), "a")
-		if wantCause(t, "get", err, code); target.IsRefusal(err) {
+		_, err := openTarget(t, server.URL("a")+"&region=us-east-1").Get(t.Context(), "a")
+		if assertErrorNamesCause(t, "get", err, code); target.IsRefusal(err) {
 			t.Errorf("a temporary error counts as a refusal, so a restore would not retry it: %v", err)
 		}
 	}
 }
 
 func TestAListingResumesAtThePageThatFailed(t *testing.T) {
-	server := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("continuation-token") {
-			refuse(w, http.StatusConflict, "OperationAborted")
+			writeS3Error(w, http.StatusConflict, "OperationAborted")
 			return
 		}
 		next := map[string]string{"": "a/1", "a/1": "a/2", "a/2": "a/3"}[r.URL.Query().Get("start-after")]
@@ -394,7 +394,7 @@ func TestAListingResumesAtThePageThatFailed(t *testing.T) {
 		}
 		return nil
 	}
-	if err := target.ListResuming(t.Context(), open(t, server.URL("a")+"&region=us-east-1"), "", each, again); err != nil || got != "1!2!3" {
+	if err := target.ListResuming(t.Context(), openTarget(t, server.URL("a")+"&region=us-east-1"), "", each, again); err != nil || got != "1!2!3" {
 		t.Errorf("listing whose later pages fail = %q, %v; want 1!2!3: each object once, with ! for each retry",
 			got, err)
 	}
@@ -411,26 +411,26 @@ func TestEachRegionHasItsOwnHost(t *testing.T) {
 		"s3://acme?endpoint=https://s3.xx-north-9.amazonaws.com":  "acme.s3.xx-north-9.amazonaws.com",
 		"s3://acme?region=xx-north-9&endpoint=https://s3.example": "s3.example",
 	} {
-		if got, err := target.HostOf(t.Context(), open(t, url)); got != want || err != nil {
+		if got, err := target.RequestHostOf(t.Context(), openTarget(t, url)); got != want || err != nil {
 			t.Errorf("host for %s = %q, %v; want %q", url, got, err, want)
 		}
 	}
-	_, err := target.HostOf(t.Context(), open(t, "s3://ac.me?region=xx-north-9"))
-	wantCause(t, "a dot", err, "must have no dot")
+	_, err := target.RequestHostOf(t.Context(), openTarget(t, "s3://ac.me?region=xx-north-9"))
+	assertErrorNamesCause(t, "a dot", err, "must have no dot")
 }
 
 // If it may not ask for the region, the library tries us-east-1.
 func TestAPolicyWithoutTheLocationIsNamed(t *testing.T) {
-	server := serve(t, func(w http.ResponseWriter, r *http.Request) {
+	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("location") {
-			refuse(w, http.StatusForbidden, "AccessDenied")
+			writeS3Error(w, http.StatusForbidden, "AccessDenied")
 			return
 		}
 		w.Header().Set("X-Amz-Bucket-Region", "eu-west-1")
-		refuse(w, http.StatusMovedPermanently, "PermanentRedirect")
+		writeS3Error(w, http.StatusMovedPermanently, "PermanentRedirect")
 	})
 	server.Setenv(t)
-	for call, err := range everyCall(t.Context(), open(t, server.URL("a"))) {
-		wantCause(t, call, err, "add region=eu-west-1 to the URL, or allow s3:GetBucketLocation")
+	for call, err := range tryEveryOperation(t.Context(), openTarget(t, server.URL("a"))) {
+		assertErrorNamesCause(t, call, err, "add region=eu-west-1 to the URL, or allow s3:GetBucketLocation")
 	}
 }

@@ -28,7 +28,7 @@ func TestValidURLs(t *testing.T) {
 		"S3://my.bucket/a/b/":  "s3://my.bucket/a/b/",
 		"s3://bucket/a?endpoint=http://[::1]:9000/&region=auto": "s3://bucket/a?endpoint=http://[::1]:9000/&region=auto",
 	} {
-		if got := open(t, url).String(); got != want {
+		if got := openTarget(t, url).String(); got != want {
 			t.Errorf("the target opened from %s is named %s, want %s", url, got, want)
 		}
 	}
@@ -103,7 +103,7 @@ func FuzzOpen(f *testing.F) {
 			}
 			return
 		}
-		if strings.HasPrefix(to.String(), "s3:") && open(t, to.String()).String() != to.String() {
+		if strings.HasPrefix(to.String(), "s3:") && openTarget(t, to.String()).String() != to.String() {
 			t.Fatalf("opening the target's own name %q gives a target with another name", to)
 		}
 	})

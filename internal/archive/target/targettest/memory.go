@@ -52,11 +52,11 @@ func Fail(err error, ops ...Op) Hook {
 // Only the methods of target.Target run the hook.
 type Memory struct {
 	mu      sync.Mutex
-	objects map[string]object
+	objects map[string]storedObject
 	hook    Hook
 }
 
-type object struct {
+type storedObject struct {
 	content  []byte // never changed
 	modified time.Time
 	cold     bool
@@ -81,7 +81,7 @@ func (m *Memory) Names(prefix string) []string {
 
 // Bytes returns a copy of an object's content, or nil if it is missing.
 func (m *Memory) Bytes(name string) []byte {
-	o, _ := m.find(name)
+	o, _ := m.findObject(name)
 	return bytes.Clone(o.content)
 }
 
@@ -90,9 +90,9 @@ func (m *Memory) Set(name string, content []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.objects == nil {
-		m.objects = map[string]object{}
+		m.objects = map[string]storedObject{}
 	}
-	m.objects[name] = object{content: bytes.Clone(content), modified: time.Now()}
+	m.objects[name] = storedObject{content: bytes.Clone(content), modified: time.Now()}
 }
 
 // Freeze moves an object to cold storage.
@@ -118,14 +118,14 @@ func (m *Memory) Clone() *Memory {
 	return &Memory{objects: maps.Clone(m.objects)}
 }
 
-func (m *Memory) find(name string) (object, bool) {
+func (m *Memory) findObject(name string) (storedObject, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	o, found := m.objects[name]
 	return o, found
 }
 
-func (m *Memory) enter(ctx context.Context, op Op, name string) error {
+func (m *Memory) checkNameAndRunHook(ctx context.Context, op Op, name string) error {
 	if err := target.CheckName(name); err != nil && op != List {
 		return err
 	}
@@ -141,7 +141,7 @@ func (m *Memory) enter(ctx context.Context, op Op, name string) error {
 func (m *Memory) String() string { return "memory" }
 
 func (m *Memory) Put(ctx context.Context, name string, content io.ReaderAt, size int64) error {
-	if err := m.enter(ctx, Put, name); err != nil {
+	if err := m.checkNameAndRunHook(ctx, Put, name); err != nil {
 		return err
 	}
 	whole := make([]byte, size)
@@ -149,14 +149,14 @@ func (m *Memory) Put(ctx context.Context, name string, content io.ReaderAt, size
 		return err
 	}
 	m.Set(name, whole)
-	return m.enter(ctx, Stored, name)
+	return m.checkNameAndRunHook(ctx, Stored, name)
 }
 
 func (m *Memory) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	if err := m.enter(ctx, Get, name); err != nil {
+	if err := m.checkNameAndRunHook(ctx, Get, name); err != nil {
 		return nil, err
 	}
-	o, found := m.find(name)
+	o, found := m.findObject(name)
 	if !found {
 		return nil, &fs.PathError{Op: "get", Path: name, Err: fs.ErrNotExist}
 	}
@@ -168,11 +168,11 @@ func (m *Memory) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 
 // List goes backwards through the names, because a caller must not rely on an order.
 func (m *Memory) List(ctx context.Context, prefix string, each func(target.Object) error) error {
-	if err := m.enter(ctx, List, prefix); err != nil {
+	if err := m.checkNameAndRunHook(ctx, List, prefix); err != nil {
 		return err
 	}
 	for _, name := range slices.Backward(m.Names(prefix)) {
-		o, found := m.find(name)
+		o, found := m.findObject(name)
 		if !found {
 			continue
 		}
@@ -184,7 +184,7 @@ func (m *Memory) List(ctx context.Context, prefix string, each func(target.Objec
 }
 
 func (m *Memory) Delete(ctx context.Context, name string) error {
-	if err := m.enter(ctx, Delete, name); err != nil {
+	if err := m.checkNameAndRunHook(ctx, Delete, name); err != nil {
 		return err
 	}
 	m.Remove(name)

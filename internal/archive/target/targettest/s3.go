@@ -36,7 +36,7 @@ func SkipUnlessS3IsEnabled(t testing.TB) {
 // so share it among subtests. The test is skipped if scripts/seaweedfs.sh cannot install it.
 func StartS3(t testing.TB) *S3 {
 	t.Helper()
-	server, err := locals3.Start(t.Context(), findProgram(t, "seaweedfs.sh"), t.TempDir())
+	server, err := locals3.Start(t.Context(), installServerProgram(t, "seaweedfs.sh"), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func StartS3(t testing.TB) *S3 {
 // StartRclone is StartS3 for the server of rclone, which does not know ReaderKeyID.
 func StartRclone(t testing.TB) *S3 {
 	t.Helper()
-	server, err := locals3.StartRclone(t.Context(), findProgram(t, "rclone.sh"), t.TempDir())
+	server, err := locals3.StartRclone(t.Context(), installServerProgram(t, "rclone.sh"), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func StartRclone(t testing.TB) *S3 {
 	return server
 }
 
-func findProgram(t testing.TB, script string) string {
+func installServerProgram(t testing.TB, script string) string {
 	t.Helper()
 	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/onced/onced").Output()
 	if err != nil {
