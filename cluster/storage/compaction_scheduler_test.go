@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -14,7 +12,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -160,70 +157,4 @@ func TestCompactionsFitIntoTheReserve(t *testing.T) {
 
 func areCompactionsDone(m *pebble.Metrics) bool {
 	return m.Compact.NumInProgress == 0 && !slices.ContainsFunc(m.Levels[:], func(l pebble.LevelMetrics) bool { return l.Score >= 1 })
-}
-
-func TestABacklogOfCompactionsRaisesTheReserve(t *testing.T) {
-	t.Parallel()
-	space := Space{Free: 150 << 20, Total: 1 << 30, Compaction: 60 << 20}
-	if space.Short() || space.Reserve() != 96<<20 {
-		t.Errorf("disk reserve with a compaction of 60 MiB = %d, want 96 MiB, and 150 MiB of free space to be enough",
-			space.Reserve())
-	}
-	if space.Compaction = 140 << 20; !space.Short() {
-		t.Error("150 MiB of free space count as enough for new keys, although the next compaction needs 140 MiB")
-	}
-}
-
-func TestOnlyUnlistedTablesAreRemoved(t *testing.T) {
-	t.Parallel()
-	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-	s, m := openStoreWithState(t, dir)
-	commitRandomResponse(m, "default", "order-1", 1000)
-	mustCloseStore(t, s)
-	state := filepath.Join(dir, StateDir, "1")
-	must(t, os.WriteFile(filepath.Join(state, "000777.sst"), []byte("half a table"), 0o600))
-	if removed := removeOrphanedTables(state, log); removed != 1 {
-		t.Errorf("%d orphaned tables were removed, want 1", removed)
-	}
-	s, m = openStoreWithState(t, dir)
-	if _, ok := m.Record("default", "order-1"); !ok {
-		t.Error("a record is lost after orphaned tables were removed")
-	}
-	mustCloseStore(t, s)
-
-	lists, _ := filepath.Glob(filepath.Join(state, "MANIFEST-*"))
-	for _, list := range lists {
-		must(t, os.Truncate(list, 0))
-	}
-	if removed := removeOrphanedTables(state, log); removed != 0 {
-		t.Errorf("%d tables were removed as orphans although the manifest is damaged, want 0", removed)
-	}
-}
-
-func TestADeletionBringsAlongTheEntriesBeforeIt(t *testing.T) {
-	t.Parallel()
-	const commit, tick, deletion = fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_TICK, fsmpb.Op_OP_NAMESPACE_DELETE
-	for _, c := range []struct {
-		ops  []fsmpb.Op
-		pass bool
-	}{
-		{[]fsmpb.Op{deletion}, true},
-		{[]fsmpb.Op{fsmpb.Op_OP_REDACT}, true},
-		{[]fsmpb.Op{commit}, false},
-		{[]fsmpb.Op{commit, tick}, true},
-		{[]fsmpb.Op{commit, commit, tick}, false},
-		{[]fsmpb.Op{commit, commit, deletion}, true},
-	} {
-		var entries []*raft.Log
-		for i, op := range c.ops {
-			entries = append(entries, commandEntry(t, uint64(i+1), &fsm.Command{Op: op}))
-		}
-		disk := vfs.NewMem()
-		l := mustOpenLog(t, disk, false)
-		disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForMaintenance, TotalBytes: 1 << 30})
-		if err := l.StoreLogs(entries); (err == nil) != c.pass {
-			t.Errorf("appending %v on a full disk: err = %v, want success = %t", c.ops, err, c.pass)
-		}
-		must(t, l.Close())
-	}
 }

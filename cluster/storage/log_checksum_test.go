@@ -1,14 +1,11 @@
 package storage
 
 import (
-	"log/slog"
-	"strings"
-	"sync/atomic"
-	"syscall"
+	"errors"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -45,26 +42,131 @@ func TestTheEndOfTheLogIsReplacedOrTheNodeHalts(t *testing.T) {
 	assertHaltError(t, halts.all()[0], ExitStalled, "start the node again")
 }
 
-func TestAFailedFlushEndsTheNodeUnlessItMayPass(t *testing.T) {
+// GetLog reports a byte that was flipped in a stored command after the start.
+func TestB29_FlippedCommand(t *testing.T) {
 	t.Parallel()
-	for cause, ends := range map[syscall.Errno]bool{syscall.EACCES: true, syscall.ENOENT: true, syscall.EIO: true, syscall.EROFS: true, syscall.EMFILE: false} {
-		var tries atomic.Int32
-		halts := &haltRecorder{}
-		disk := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") && tries.Add(1) == 1 {
-				return cause
-			}
-			return nil
-		}))
-		s, err := openDiskState("state", stateOptions{FS: disk, Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { halts.add(toHaltError(err)) }})
-		must(t, err)
-		s.Commit([]fsm.Change{{Key: []byte("a"), Value: []byte("1")}})
-		must(t, s.Flush())
-		must(t, s.Close())
-		if got := halts.all(); (len(got) > 0) != ends {
-			t.Errorf("flush that fails with %q: halts = %v, want a halt = %t", cause, got, ends)
-		} else if ends {
-			assertHaltError(t, got[0], ExitStalled, cause.Error())
+	mem, halts := raft.NewInmemStore(), &haltRecorder{}
+	s := &checksumLogStore{inner: mem, watchdog: diskWatchdog{onDamage: halts.add}}
+	appendLogEntries(t, s, 1, 3)
+	wrong := map[string]func(l *raft.Log){
+		"data":           func(l *raft.Log) { l.Data = append([]byte(nil), l.Data...); l.Data[len(l.Data)-1] ^= 1 },
+		"term":           func(l *raft.Log) { l.Term ^= 1 },
+		"type":           func(l *raft.Log) { l.Type = raft.LogNoop },
+		"index":          func(l *raft.Log) { l.Index = 3 },
+		"checksum":       func(l *raft.Log) { l.Extensions = nil },
+		"other checksum": func(l *raft.Log) { l.Extensions = append([]byte{2}, l.Extensions[1:]...) },
+		"checksum made again": func(l *raft.Log) {
+			l.Data = append([]byte(nil), l.Data...)
+			l.Data[len(l.Data)-1] ^= 1
+			l.Extensions = encodeEntryChecksum(l, previousChecksumStoredInEntry(l))
+		},
+	}
+
+	for name, change := range wrong {
+		good := raft.Log{}
+		if err := mem.GetLog(2, &good); err != nil {
+			t.Fatal(err)
+		}
+		bad := good
+		change(&bad)
+		if bad.Index == 2 {
+			_ = mem.StoreLog(&bad)
+		} else {
+			continue
+		}
+
+		before := len(halts.all())
+		out := raft.Log{Index: 77}
+		if err := s.GetLog(2, &out); !errors.Is(err, errDamaged) || out.Index != 77 {
+			t.Errorf("GetLog of a damaged entry (%s): err = %v, entry = %v; want errDamaged and no entry",
+				name, err, out)
+		}
+		if got := halts.all(); len(got) != before+1 {
+			t.Errorf("GetLog of a damaged entry (%s) has not reported the damage exactly once", name)
+		} else {
+			assertHaltError(t, got[before], ExitHalted, "log entry 2")
+		}
+
+		_ = mem.StoreLog(&good)
+		if err := s.GetLog(2, &out); err != nil {
+			t.Fatal(err)
 		}
 	}
+}
+
+func TestLogStoreRefusesWrongEntries(t *testing.T) {
+	t.Parallel()
+	s, halts := mustOpenStore(t, t.TempDir())
+	good := encodeCommitEntry(t, "key-0001")
+	bad := append([]byte(nil), good...)
+	bad[len(bad)-1] ^= 1
+	for _, l := range []*raft.Log{{Index: 2, Data: bad}, {Index: 2, Data: good, Extensions: []byte("x")}} {
+		if err := s.Logs.StoreLogs([]*raft.Log{{Index: 1, Data: good}, l}); err == nil {
+			t.Error("an entry with a damaged command or with extensions was stored, want it refused")
+		}
+	}
+	if last, _ := s.Logs.LastIndex(); last != 0 || len(halts.all()) != 0 {
+		t.Errorf("after refused batches: last index = %d, halts = %v; want nothing stored and no halt", last, halts.all())
+	}
+}
+
+// Whatever raft wants to delete, the older of the two newest snapshots can still
+// replace the newest, should that one be damaged.
+func TestLogStaysBehindTheOlderSnapshot(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s, _ := mustOpenStore(t, dir)
+	appendLogEntries(t, s.Logs, 1, 50)
+	first := func() uint64 {
+		i, err := s.Logs.FirstIndex()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return i
+	}
+	for _, step := range []struct{ snapshot, first uint64 }{{10, 11}, {30, 11}, {40, 31}, {45, 41}} {
+		addSnapshot(t, dir, step.snapshot)
+		if err := s.Logs.DeleteRange(first(), step.snapshot); err != nil {
+			t.Fatal(err)
+		}
+		if got := first(); got != step.first {
+			t.Fatalf("after the snapshot at %d the log begins at %d, want %d", step.snapshot, got, step.first)
+		}
+	}
+	if err := s.Logs.DeleteRange(42, 50); err != nil { // a conflicting suffix can always be deleted
+		t.Fatal(err)
+	}
+	if last, _ := s.Logs.LastIndex(); last != 41 {
+		t.Fatalf("last index after deleting the entries 42 to 50 = %d, want 41", last)
+	}
+}
+
+// An entry that was replaced must not come back, although it is undamaged: the
+// entry after it does not match.
+func TestAReplacedEntryDoesNotComeBack(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s, _ := mustOpenStore(t, dir)
+	if err := s.Stable.SetUint64([]byte("CurrentTerm"), 2); err != nil {
+		t.Fatal(err)
+	}
+	appendLogEntries(t, s.Logs, 1, 10)
+	var old raft.Log
+	if err := s.log.GetLog(5, &old); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Logs.DeleteRange(5, 10); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Logs.StoreLog(&raft.Log{Index: 5, Term: 2, Data: encodeCommitEntry(t, "another")}); err != nil {
+		t.Fatal(err)
+	}
+	appendLogEntries(t, s.Logs, 6, 10)
+	last := raft.Log{}
+	if err := errors.Join(s.log.GetLog(10, &last), s.log.StoreLogs([]*raft.Log{&old, &last})); err != nil {
+		t.Fatal(err)
+	}
+	mustCloseStore(t, s)
+	_, err := tryOpenStore(dir, &haltRecorder{})
+	assertHaltError(t, err, ExitHalted, "log entry 6 does not follow on the one before")
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/hashicorp/raft"
 
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -369,5 +371,46 @@ func TestLogIsSynced(t *testing.T) {
 	}
 	if err := errors.Join(l.Close(), after.Close()); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestAFullDiskTakesWhatFreesSpace(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMem()
+	l := mustOpenLog(t, disk, false)
+	defer l.Close()
+	disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForWrite - 1, TotalBytes: 1 << 30})
+	must(t, l.StoreLog(&raft.Log{Index: 1, Term: 2, Type: raft.LogNoop}))
+	must(t, l.StoreLog(commandEntry(t, 2, &fsm.Command{Op: fsmpb.Op_OP_SWEEP})))
+	if err := l.StoreLog(commandEntry(t, 3, &fsm.Command{Op: fsmpb.Op_OP_RESERVE})); !isDiskFullError(err) {
+		t.Errorf("appending a reserve on a full disk: err = %v, want a disk-full error", err)
+	}
+}
+
+func TestADeletionBringsAlongTheEntriesBeforeIt(t *testing.T) {
+	t.Parallel()
+	const commit, tick, deletion = fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_TICK, fsmpb.Op_OP_NAMESPACE_DELETE
+	for _, c := range []struct {
+		ops  []fsmpb.Op
+		pass bool
+	}{
+		{[]fsmpb.Op{deletion}, true},
+		{[]fsmpb.Op{fsmpb.Op_OP_REDACT}, true},
+		{[]fsmpb.Op{commit}, false},
+		{[]fsmpb.Op{commit, tick}, true},
+		{[]fsmpb.Op{commit, commit, tick}, false},
+		{[]fsmpb.Op{commit, commit, deletion}, true},
+	} {
+		var entries []*raft.Log
+		for i, op := range c.ops {
+			entries = append(entries, commandEntry(t, uint64(i+1), &fsm.Command{Op: op}))
+		}
+		disk := vfs.NewMem()
+		l := mustOpenLog(t, disk, false)
+		disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForMaintenance, TotalBytes: 1 << 30})
+		if err := l.StoreLogs(entries); (err == nil) != c.pass {
+			t.Errorf("appending %v on a full disk: err = %v, want success = %t", c.ops, err, c.pass)
+		}
+		must(t, l.Close())
 	}
 }

@@ -6,28 +6,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/fsm"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// openStoreWithState returns a store with a term and a state.
-func openStoreWithState(t *testing.T, dir string) (*Store, *fsm.Machine) {
-	t.Helper()
-	s, _ := mustOpenStore(t, dir)
-	must(t, s.Stable.SetUint64([]byte(keyTerm), 3))
-	m, err := s.OpenState()
-	must(t, err)
-	return s, m
-}
 
 // receiveEmptySnapshot stores a snapshot as raft does, and returns its bytes.
 func receiveEmptySnapshot(t *testing.T, s *Store, index, term uint64) []byte {
@@ -121,16 +103,5 @@ func TestTheFirstAppendAfterASnapshotCanBeRepeated(t *testing.T) {
 	}
 	if other, _ := openStoreWithState(t, ""); other.Logs.StoreLog(&previous) == nil {
 		t.Error("another node has stored the placeholder for a snapshot's last entry, want it refused")
-	}
-}
-
-// Earlier releases cannot open a later format.
-func TestPebbleFormatIsPinned(t *testing.T) {
-	t.Parallel()
-	log, state := mustOpenLog(t, newCrashableDisk(t), false), mustOpenDiskState(t, vfs.NewMem())
-	defer log.Close()
-	defer state.Close()
-	if l, s := log.db.FormatMajorVersion(), state.db.FormatMajorVersion(); l != 24 || s != 24 {
-		t.Errorf("the log has format %d and the state %d, want 24", l, s)
 	}
 }

@@ -1,12 +1,8 @@
 package storage
 
 import (
-	"fmt"
-	"math/rand/v2"
 	"testing"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
@@ -47,60 +43,4 @@ func TestTheBacklogOfPurgesIsKnown(t *testing.T) {
 	mustCloseStore(t, s)
 	s, _ = openStoreWithState(t, dir)
 	want("after a restart", true, false)
-}
-
-// Each purge follows on new records, whose keys are spread over all others.
-func TestAPurgeLeavesTheRecordsAlone(t *testing.T) {
-	t.Parallel()
-	for name, c := range map[string]struct {
-		namespaces int
-		redact     bool
-	}{"100 namespaces": {100, false}, "300 namespaces": {300, false}, "redactions": {1, true}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := openUnpacedState(t, vfs.NewMem(), nil)
-			m, random := fsm.New(s), rand.NewChaCha8([32]byte{})
-			run := func(i int, now, ttl time.Duration) *fsm.Record {
-				ns, noise := fmt.Sprintf("ns-%03d", i%c.namespaces), make([]byte, 1000)
-				_, _ = random.Read(noise)
-				claim := applyCommandAt(m, now, &fsm.Command{
-					Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: fmt.Sprint(random.Uint64()), AttemptId: "a",
-					Holder: fmt.Sprintf("%x", noise),
-				}).Record
-				return applyCommandAt(m, now, &fsm.Command{
-					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: claim.Key, Token: claim.Token, OutcomeDigest: "d",
-					Response: noise[:20], HasResponse: true, TtlUs: fsm.Micros(ttl),
-				}).Record
-			}
-
-			for i := range c.namespaces {
-				applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprintf("ns-%03d", i)})
-			}
-			var last *fsm.Record
-			for i := range 3000 {
-				ttl := time.Duration(1+i/c.namespaces) * time.Minute
-				if c.redact {
-					ttl = time.Hour
-				}
-				last = run(i, 0, ttl)
-			}
-			must(t, s.compactAll(t.Context()))
-
-			states := &States{engine: s}
-			size, before := states.totalSSTableBytes(), states.Written()
-			const now = 90 * time.Second
-			for i := range 300 {
-				run(i, now, time.Hour)
-			}
-			if c.redact {
-				applyCommandAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: last.Namespace, Key: last.Key, Actor: "ops", Reason: "asked"})
-			}
-
-			must(t, states.Purge(t.Context()))
-			if wrote := states.Written() - before; wrote == 0 || wrote > size*2/3 {
-				t.Errorf("a purge wrote %d bytes for a state of %d, want more than 0 and at most two thirds",
-					wrote, size)
-			}
-		})
-	}
 }

@@ -2,6 +2,8 @@ package storage
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -99,4 +101,145 @@ func stateFilesInFSContain(disk vfs.FS, response []byte) bool {
 		b, _ := io.ReadAll(f)
 		return bytes.Contains(b, response[100:140])
 	})
+}
+
+// A view keeps the deleted bytes through a compaction, and then the node restarts.
+func TestDeletedResponsesLeaveTheFiles(t *testing.T) {
+	t.Parallel()
+	for after, c := range map[time.Duration]*fsm.Command{
+		0:              {Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"},
+		25 * time.Hour: {Op: fsmpb.Op_OP_TICK},
+	} {
+		t.Run(c.Op.String(), func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			s, m := openStoreWithState(t, dir)
+			for i := range 300 { // so that pebble itself does not think the file worth rewriting
+				commitRandomResponse(m, "default", fmt.Sprint("other-", i), 1000)
+			}
+			must(t, s.States.Compact(t.Context()))
+
+			secret := commitRandomResponse(m, "default", "secret", 1000)
+			view := m.View()
+			applyCommandAt(m, after, c)
+			kept := commitRandomResponse(m, "default", "secret-2", 1000)
+			must(t, s.States.engine.(*diskState).compactSpan(t.Context(), fsm.Span{From: []byte{0}, To: []byte{0xff}}))
+
+			impatient, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			if err := s.States.Purge(impatient); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("purge while a view is open: err = %v, want it to wait until its deadline", err)
+			}
+
+			view.Release()
+			mustCloseStore(t, s)
+			s, _ = openStoreWithState(t, dir)
+			must(t, s.States.Purge(t.Context()))
+			mustCloseStore(t, s)
+			if stateFilesContain(t, dir, secret) || !stateFilesContain(t, dir, kept) {
+				t.Errorf("after a purge the files have the deleted response = %v and the live one = %v, "+
+					"want false and true", stateFilesContain(t, dir, secret), stateFilesContain(t, dir, kept))
+			}
+		})
+	}
+}
+
+func TestSweptRecordsLeaveTheFiles(t *testing.T) {
+	t.Parallel()
+	s, m := openStoreWithState(t, t.TempDir())
+	for i := range 1000 {
+		commitRandomResponse(m, "default", fmt.Sprint("order-", i), 0)
+	}
+	size := func() int64 {
+		must(t, s.States.Compact(t.Context()))
+		return s.States.engine.(*diskState).db.Metrics().Total().TablesSize
+	}
+	before := size()
+	applyCommandAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 1000})
+	if after := size(); m.RecordCount() != 0 || after >= before/4 {
+		t.Errorf("after a sweep and a compaction %d records take %d bytes, "+
+			"want 0 records in under a quarter of %d bytes", m.RecordCount(), after, before)
+	}
+}
+
+// Under load there are many sweeps a second, and a purge compacts each noted span by itself.
+func TestSweepsNeedNoPurge(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s, m := openStoreWithState(t, dir)
+	applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "team"})
+	for i := range 1000 {
+		commitRandomResponse(m, "team", fmt.Sprint("order-", i), 0)
+	}
+	sweep := func(limit uint32) int {
+		return applyCommandAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: limit}).Removed
+	}
+	if removed := sweep(600); removed != 600 || s.States.PurgeDue() {
+		t.Errorf("the sweep removed %d records, purge due = %v; want 600 and no purge", removed, s.States.PurgeDue())
+	}
+	mustCloseStore(t, s)
+	s, m = openStoreWithState(t, dir)
+	if removed := sweep(399); removed != 399 || m.RecordCount() != 1 {
+		t.Errorf("the sweep after a restart removed %d records and left %d, want 399 and 1", removed, m.RecordCount())
+	}
+	applyCommandAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "team", Force: true})
+	if _, noted := s.States.engine.Get(pendingPurgeKey(fsm.Span{From: []byte("tteam\x00")}), nil); !noted {
+		t.Error("the removal index of a deleted namespace stays in the files")
+	}
+}
+
+// Each purge follows on new records, whose keys are spread over all others.
+func TestAPurgeLeavesTheRecordsAlone(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		namespaces int
+		redact     bool
+	}{"100 namespaces": {100, false}, "300 namespaces": {300, false}, "redactions": {1, true}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := openUnpacedState(t, vfs.NewMem(), nil)
+			m, random := fsm.New(s), rand.NewChaCha8([32]byte{})
+			run := func(i int, now, ttl time.Duration) *fsm.Record {
+				ns, noise := fmt.Sprintf("ns-%03d", i%c.namespaces), make([]byte, 1000)
+				_, _ = random.Read(noise)
+				claim := applyCommandAt(m, now, &fsm.Command{
+					Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: fmt.Sprint(random.Uint64()), AttemptId: "a",
+					Holder: fmt.Sprintf("%x", noise),
+				}).Record
+				return applyCommandAt(m, now, &fsm.Command{
+					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: claim.Key, Token: claim.Token, OutcomeDigest: "d",
+					Response: noise[:20], HasResponse: true, TtlUs: fsm.Micros(ttl),
+				}).Record
+			}
+
+			for i := range c.namespaces {
+				applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprintf("ns-%03d", i)})
+			}
+			var last *fsm.Record
+			for i := range 3000 {
+				ttl := time.Duration(1+i/c.namespaces) * time.Minute
+				if c.redact {
+					ttl = time.Hour
+				}
+				last = run(i, 0, ttl)
+			}
+			must(t, s.compactAll(t.Context()))
+
+			states := &States{engine: s}
+			size, before := states.totalSSTableBytes(), states.Written()
+			const now = 90 * time.Second
+			for i := range 300 {
+				run(i, now, time.Hour)
+			}
+			if c.redact {
+				applyCommandAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: last.Namespace, Key: last.Key, Actor: "ops", Reason: "asked"})
+			}
+
+			must(t, states.Purge(t.Context()))
+			if wrote := states.Written() - before; wrote == 0 || wrote > size*2/3 {
+				t.Errorf("a purge wrote %d bytes for a state of %d, want more than 0 and at most two thirds",
+					wrote, size)
+			}
+		})
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -275,4 +276,39 @@ func TestAFailingDiskEndsTheNode(t *testing.T) {
 		}
 	}()
 	s.haltOnError(errors.New("input/output error"))
+}
+
+func TestAFailedFlushEndsTheNodeUnlessItMayPass(t *testing.T) {
+	t.Parallel()
+	for cause, ends := range map[syscall.Errno]bool{syscall.EACCES: true, syscall.ENOENT: true, syscall.EIO: true, syscall.EROFS: true, syscall.EMFILE: false} {
+		var tries atomic.Int32
+		halts := &haltRecorder{}
+		disk := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") && tries.Add(1) == 1 {
+				return cause
+			}
+			return nil
+		}))
+		s, err := openDiskState("state", stateOptions{FS: disk, Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { halts.add(toHaltError(err)) }})
+		must(t, err)
+		s.Commit([]fsm.Change{{Key: []byte("a"), Value: []byte("1")}})
+		must(t, s.Flush())
+		must(t, s.Close())
+		if got := halts.all(); (len(got) > 0) != ends {
+			t.Errorf("flush that fails with %q: halts = %v, want a halt = %t", cause, got, ends)
+		} else if ends {
+			assertHaltError(t, got[0], ExitStalled, cause.Error())
+		}
+	}
+}
+
+// Earlier releases cannot open a later format.
+func TestPebbleFormatIsPinned(t *testing.T) {
+	t.Parallel()
+	log, state := mustOpenLog(t, newCrashableDisk(t), false), mustOpenDiskState(t, vfs.NewMem())
+	defer log.Close()
+	defer state.Close()
+	if l, s := log.db.FormatMajorVersion(), state.db.FormatMajorVersion(); l != 24 || s != 24 {
+		t.Errorf("the log has format %d and the state %d, want 24", l, s)
+	}
 }

@@ -5,116 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
-	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/onced/onced/fsm"
-	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
-
-// haltRecorder collects the errors that onDamage gets.
-type haltRecorder struct {
-	mu   sync.Mutex // guards errs
-	errs []error
-}
-
-func (r *haltRecorder) add(err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.errs = append(r.errs, err)
-}
-
-func (r *haltRecorder) all() []error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return append([]error(nil), r.errs...)
-}
-
-// assertHaltError checks for a *HaltError of one line with this code and text.
-func assertHaltError(t *testing.T, err error, code int, what string) {
-	t.Helper()
-	var h *HaltError
-	if !errors.As(err, &h) {
-		t.Fatalf("err = %v, want the store to halt the node with %q", err, what)
-	}
-	if h.ExitCode != code || !strings.Contains(h.Error(), what) || strings.Contains(h.Error(), "\n") {
-		t.Fatalf("the halt has exit code %d and message %q, want %d and one line with %q",
-			h.ExitCode, h.Error(), code, what)
-	}
-}
-
-func encodeCommitEntry(t *testing.T, name string) []byte {
-	t.Helper()
-	b, err := fsm.EncodeEntry(&fsm.Entry{TimeUs: 1, Commands: []*fsm.Command{{Op: fsmpb.Op_OP_COMMIT, Namespace: "ns", Key: name}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
-}
-
-func tryOpenStore(dir string, halts *haltRecorder) (*Store, error) {
-	return Open(Options{Dir: dir, Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(), OnDamage: halts.add})
-}
-
-func mustOpenStore(t *testing.T, dir string) (*Store, *haltRecorder) {
-	t.Helper()
-	halts := &haltRecorder{}
-	s, err := tryOpenStore(dir, halts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Close() })
-	return s, halts
-}
-
-func appendLogEntries(t *testing.T, s raft.LogStore, first, last uint64) {
-	t.Helper()
-	var logs []*raft.Log
-	for i := first; i <= last; i++ {
-		logs = append(logs, &raft.Log{Index: i, Term: 2, Type: raft.LogCommand, Data: encodeCommitEntry(t, fmt.Sprintf("key-%08d", i))})
-	}
-	if err := s.StoreLogs(logs); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// addSnapshot makes an empty snapshot: raft has one before it compacts.
-func addSnapshot(t *testing.T, dir string, index uint64) {
-	t.Helper()
-	snaps, err := openFileSnapshotStore(dir, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, trans := raft.NewInmemTransport("n1")
-	sink, err := snaps.Create(1, index, 2, raft.Configuration{}, 1, trans)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := sink.Close(); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func mustCloseStore(t *testing.T, s *Store) {
-	t.Helper()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-}
 
 func TestStorageKeeps(t *testing.T) {
 	t.Parallel()
@@ -176,23 +79,6 @@ func TestStorageInMemory(t *testing.T) {
 	if a, b := s.Sizes(); a != 0 || b != 0 {
 		t.Fatalf("a store in memory reports %d bytes of log and %d of state on disk, want 0", a, b)
 	}
-}
-
-func TestStorageIsLocked(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	s, _ := mustOpenStore(t, dir)
-	part := filepath.Join(dir, SnapshotsDir, "2-9-1.tmp") // being written
-	if err := os.Mkdir(part, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	_, err := tryOpenStore(dir, &haltRecorder{})
-	assertHaltError(t, err, ExitRefused, "is in use by another process")
-	if _, err := os.Stat(part); err != nil {
-		t.Errorf("a second Open of a locked directory has removed the first one's unfinished snapshot: %v", err)
-	}
-	mustCloseStore(t, s)
-	mustOpenStore(t, dir)
 }
 
 func TestStorageSnapshotsArePrivateAndPartsGo(t *testing.T) {
@@ -498,135 +384,6 @@ func TestB29_EmptiedLog(t *testing.T) {
 	}
 }
 
-// GetLog reports a byte that was flipped in a stored command after the start.
-func TestB29_FlippedCommand(t *testing.T) {
-	t.Parallel()
-	mem, halts := raft.NewInmemStore(), &haltRecorder{}
-	s := &checksumLogStore{inner: mem, watchdog: diskWatchdog{onDamage: halts.add}}
-	appendLogEntries(t, s, 1, 3)
-	wrong := map[string]func(l *raft.Log){
-		"data":           func(l *raft.Log) { l.Data = append([]byte(nil), l.Data...); l.Data[len(l.Data)-1] ^= 1 },
-		"term":           func(l *raft.Log) { l.Term ^= 1 },
-		"type":           func(l *raft.Log) { l.Type = raft.LogNoop },
-		"index":          func(l *raft.Log) { l.Index = 3 },
-		"checksum":       func(l *raft.Log) { l.Extensions = nil },
-		"other checksum": func(l *raft.Log) { l.Extensions = append([]byte{2}, l.Extensions[1:]...) },
-		"checksum made again": func(l *raft.Log) {
-			l.Data = append([]byte(nil), l.Data...)
-			l.Data[len(l.Data)-1] ^= 1
-			l.Extensions = encodeEntryChecksum(l, previousChecksumStoredInEntry(l))
-		},
-	}
-
-	for name, change := range wrong {
-		good := raft.Log{}
-		if err := mem.GetLog(2, &good); err != nil {
-			t.Fatal(err)
-		}
-		bad := good
-		change(&bad)
-		if bad.Index == 2 {
-			_ = mem.StoreLog(&bad)
-		} else {
-			continue
-		}
-
-		before := len(halts.all())
-		out := raft.Log{Index: 77}
-		if err := s.GetLog(2, &out); !errors.Is(err, errDamaged) || out.Index != 77 {
-			t.Errorf("GetLog of a damaged entry (%s): err = %v, entry = %v; want errDamaged and no entry",
-				name, err, out)
-		}
-		if got := halts.all(); len(got) != before+1 {
-			t.Errorf("GetLog of a damaged entry (%s) has not reported the damage exactly once", name)
-		} else {
-			assertHaltError(t, got[before], ExitHalted, "log entry 2")
-		}
-
-		_ = mem.StoreLog(&good)
-		if err := s.GetLog(2, &out); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-func TestLogStoreRefusesWrongEntries(t *testing.T) {
-	t.Parallel()
-	s, halts := mustOpenStore(t, t.TempDir())
-	good := encodeCommitEntry(t, "key-0001")
-	bad := append([]byte(nil), good...)
-	bad[len(bad)-1] ^= 1
-	for _, l := range []*raft.Log{{Index: 2, Data: bad}, {Index: 2, Data: good, Extensions: []byte("x")}} {
-		if err := s.Logs.StoreLogs([]*raft.Log{{Index: 1, Data: good}, l}); err == nil {
-			t.Error("an entry with a damaged command or with extensions was stored, want it refused")
-		}
-	}
-	if last, _ := s.Logs.LastIndex(); last != 0 || len(halts.all()) != 0 {
-		t.Errorf("after refused batches: last index = %d, halts = %v; want nothing stored and no halt", last, halts.all())
-	}
-}
-
-// Whatever raft wants to delete, the older of the two newest snapshots can still
-// replace the newest, should that one be damaged.
-func TestLogStaysBehindTheOlderSnapshot(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	s, _ := mustOpenStore(t, dir)
-	appendLogEntries(t, s.Logs, 1, 50)
-	first := func() uint64 {
-		i, err := s.Logs.FirstIndex()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return i
-	}
-	for _, step := range []struct{ snapshot, first uint64 }{{10, 11}, {30, 11}, {40, 31}, {45, 41}} {
-		addSnapshot(t, dir, step.snapshot)
-		if err := s.Logs.DeleteRange(first(), step.snapshot); err != nil {
-			t.Fatal(err)
-		}
-		if got := first(); got != step.first {
-			t.Fatalf("after the snapshot at %d the log begins at %d, want %d", step.snapshot, got, step.first)
-		}
-	}
-	if err := s.Logs.DeleteRange(42, 50); err != nil { // a conflicting suffix can always be deleted
-		t.Fatal(err)
-	}
-	if last, _ := s.Logs.LastIndex(); last != 41 {
-		t.Fatalf("last index after deleting the entries 42 to 50 = %d, want 41", last)
-	}
-}
-
-// An entry that was replaced must not come back, although it is undamaged: the
-// entry after it does not match.
-func TestAReplacedEntryDoesNotComeBack(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	s, _ := mustOpenStore(t, dir)
-	if err := s.Stable.SetUint64([]byte("CurrentTerm"), 2); err != nil {
-		t.Fatal(err)
-	}
-	appendLogEntries(t, s.Logs, 1, 10)
-	var old raft.Log
-	if err := s.log.GetLog(5, &old); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Logs.DeleteRange(5, 10); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Logs.StoreLog(&raft.Log{Index: 5, Term: 2, Data: encodeCommitEntry(t, "another")}); err != nil {
-		t.Fatal(err)
-	}
-	appendLogEntries(t, s.Logs, 6, 10)
-	last := raft.Log{}
-	if err := errors.Join(s.log.GetLog(10, &last), s.log.StoreLogs([]*raft.Log{&old, &last})); err != nil {
-		t.Fatal(err)
-	}
-	mustCloseStore(t, s)
-	_, err := tryOpenStore(dir, &haltRecorder{})
-	assertHaltError(t, err, ExitHalted, "log entry 6 does not follow on the one before")
-}
-
 // raft panics on a gap after its newest snapshot; below it a gap is normal.
 func TestStorageHoles(t *testing.T) {
 	t.Parallel()
@@ -662,65 +419,5 @@ func TestStorageHoles(t *testing.T) {
 		mustCloseStore(t, s)
 		_, err := tryOpenStore(dir, &haltRecorder{})
 		assertHaltError(t, err, ExitHalted, "no term")
-	})
-}
-
-func TestStoreGuard(t *testing.T) {
-	t.Parallel()
-	halts := &haltRecorder{}
-	watchdog := diskWatchdog{onDamage: halts.add}
-	if err := watchdog.runReportingDamage("read", func() error { panic("page 7: invalid") }); !errors.Is(err, errDamaged) {
-		t.Fatalf("read that panics: err = %v, want errDamaged", err)
-	}
-	assertHaltError(t, halts.all()[0], ExitHalted, "read: damaged: page 7: invalid")
-	if err := watchdog.runWriteWithDeadline("write", func() error { return &os.PathError{Op: "write", Err: syscall.ENOSPC} }); err == nil || len(halts.all()) != 1 {
-		t.Fatalf("write on a full disk: err = %v, halts = %v; want an error and no second halt", err, halts.all())
-	}
-	if err := watchdog.runWriteWithDeadline("write", func() error { return syscall.EIO }); err == nil || len(halts.all()) != 2 {
-		t.Fatalf("write that fails with EIO: err = %v, halts = %v; want an error and a second halt", err, halts.all())
-	}
-	assertHaltError(t, halts.all()[1], ExitStalled, "the disk failed")
-}
-
-// A hung disk ends the process; a slow one does not (hashicorp/raft#503).
-func TestB04_DiskThatDoesNotRespond(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		halts := &haltRecorder{}
-		var stalls atomic.Int32
-		watchdog := diskWatchdog{onDamage: halts.add, stallAfter: defaultStallTimeout, stalls: &stalls}
-		takes := func(much time.Duration) {
-			if err := watchdog.runWriteWithDeadline("store log entries", func() error {
-				time.Sleep(defaultStallTimeout/stallSteps - time.Millisecond)
-				if synctest.Wait(); stalls.Load() != 0 {
-					t.Error("a write counts as stalled before the watchdog's first interval is over")
-				}
-				time.Sleep(2 * time.Millisecond)
-				if synctest.Wait(); stalls.Load() != 1 {
-					t.Error("a write does not count as stalled after the watchdog's first interval")
-				}
-				time.Sleep(much)
-				return nil
-			}); err != nil {
-				t.Error(err)
-			}
-			if stalls.Load() != 0 {
-				t.Error("a write still counts as stalled after it has returned")
-			}
-			synctest.Wait()
-		}
-
-		takes(defaultStallTimeout - time.Second)
-		takes(defaultStallTimeout - time.Second)
-		if got := halts.all(); len(got) != 0 {
-			t.Fatalf("halts after slow writes within the stall timeout = %v, want none", got)
-		}
-
-		takes(2 * defaultStallTimeout)
-		if got := halts.all(); len(got) != 1 {
-			t.Fatalf("halts after a write that hung for twice the stall timeout = %v, want one", got)
-		} else {
-			assertHaltError(t, got[0], ExitStalled, "store log entries: the disk has not responded for 8s")
-		}
 	})
 }

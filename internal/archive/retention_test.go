@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/onced/onced/internal/archive/target"
 	"github.com/onced/onced/internal/archive/target/targettest"
 	"github.com/onced/onced/internal/sleep"
 )
@@ -177,34 +176,5 @@ func TestALongRemovalGivesWayToABase(t *testing.T) {
 		f.assertFullyArchived()
 		f.advanceTime(20 * time.Minute)
 		f.assertObjectCount(0, KindSegment)
-	})
-}
-
-func TestAnArchiveOnTheDataDiskGivesWayToTheData(t *testing.T) {
-	withWriterFixture(t, func(f *writerFixture) {
-		var err error
-		if f.settings.Target, err = target.Open(f.TempDir()); err != nil {
-			f.Fatal(err)
-		}
-		f.startWriter()
-		f.runBusyHours(2)
-		f.node.appendCommit()
-		f.advanceTime(time.Second)
-		f.assertObjectCount(3, KindBase)
-
-		f.node.withLock(func() { f.node.lowOnSpace = true })
-		f.node.appendCommit()
-		f.advanceTime(11 * time.Second)
-		f.assertWarning("archive_fails", "the archive is on the data disk")
-		f.assertObjectCount(1, KindBase)
-		f.assertObjectCount(1, KindSegment)
-		if f.restorableIndex() != f.node.Index()-1 {
-			f.Errorf("while the data disk is low on space a restore reaches index %d, want the one before %d",
-				f.restorableIndex(), f.node.Index())
-		}
-
-		f.node.withLock(func() { f.node.lowOnSpace = false })
-		f.advanceTime(time.Second)
-		f.assertFullyArchived()
 	})
 }

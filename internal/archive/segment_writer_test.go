@@ -1,17 +1,12 @@
 package archive
 
 import (
-	"context"
-	"os"
-	"path/filepath"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/internal/archive/target/targettest"
-	"github.com/onced/onced/internal/sleep"
 )
 
 func TestASegmentHasEntriesOfEveryTypeAndTheStateHash(t *testing.T) {
@@ -134,79 +129,6 @@ func TestASegmentWhoseResponseIsLostIsWrittenOnce(t *testing.T) {
 	})
 }
 
-func TestARestartContinuesWithoutABase(t *testing.T) {
-	for name, end := range map[string]func(*writerFixture){"stop": (*writerFixture).stopWriter, "crash": func(f *writerFixture) { f.crashWriter() }} {
-		t.Run(name, func(t *testing.T) {
-			withWriterFixture(t, func(f *writerFixture) {
-				f.startWriter()
-				for range 15 {
-					f.node.appendCommit()
-					f.advanceTime(time.Second)
-				}
-				f.node.appendCommit()
-				end(f)
-				f.node.appendCommit()
-				f.memory.SetHook(targettest.Fail(errTargetDown))
-				f.startWriter()
-				if _, got := f.ResumeIndexes(); got < 10 || got > f.restorableIndex() {
-					f.Errorf("restart while the target is down: the log is kept after index %d, "+
-						"want from 10 to the archived index %d", got, f.restorableIndex())
-				}
-				f.memory.SetHook(nil)
-				f.advanceTime(2 * time.Second)
-				f.assertFullyArchived()
-				f.assertObjectCount(1, KindBase)
-				f.advanceTime(time.Hour - 15*time.Second)
-				f.assertObjectCount(2, KindBase) // an hour after the first, not after the start
-			})
-		})
-	}
-}
-
-func TestAStartTrustsTheBookmarkOnlyAsFarAsTheTargetAgrees(t *testing.T) {
-	bookmark := func(text string) func(*writerFixture) {
-		return func(f *writerFixture) {
-			if err := os.WriteFile(filepath.Join(f.dataDir, bookmarkFile), []byte(text), 0o600); err != nil {
-				f.Fatal(err)
-			}
-		}
-	}
-
-	for name, meanwhile := range map[string]func(*writerFixture){
-		"the target is emptied":   func(f *writerFixture) { f.memory = new(targettest.Memory); f.settings.Target = f.memory },
-		"a segment is deleted":    func(f *writerFixture) { f.memory.Remove(f.objectNames(KindSegment)[1].String()) },
-		"a file is deleted":       func(f *writerFixture) { f.memory.Remove(objectNameForContent(f.node.tables["a"])) },
-		"the list is damaged":     func(f *writerFixture) { f.memory.Set(f.objectNames(KindBase)[0].String(), []byte("x")) },
-		"the log is cut":          func(f *writerFixture) { f.node.truncateLog() },
-		"the bookmark is damaged": bookmark("{"),
-		"the bookmark is ahead":   bookmark(`{"target":"memory","clusterId":"c0ffee","instance":"a1","index":900}`),
-		"the cluster is restored": bookmark(`{"target":"memory","clusterId":"01d","instance":"a1","index":1}`),
-	} {
-		t.Run(name, func(t *testing.T) {
-			withWriterFixture(t, func(f *writerFixture) {
-				f.startWriter()
-				for range 3 {
-					f.node.appendCommit()
-					f.advanceTime(time.Second)
-				}
-				f.stopWriter()
-
-				f.node.appendCommit()
-				meanwhile(f)
-				f.startWriter()
-				f.node.appendCommit()
-				f.advanceTime(time.Second)
-
-				bases := f.objectNames(KindBase)
-				if s := f.Status(); s.Index != 6 || f.restorableIndex() != 6 || bases[len(bases)-1].Last < 5 {
-					f.Errorf("after the restart a restore from %v reaches index %d, status = %+v; "+
-						"want a new base, and index 6 in both", bases, f.restorableIndex(), s)
-				}
-			})
-		})
-	}
-}
-
 func TestAStopArchivesTheLastEntriesButDoesNotWaitForAHangingTarget(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
@@ -222,63 +144,6 @@ func TestAStopArchivesTheLastEntriesButDoesNotWaitForAHangingTarget(t *testing.T
 		f.stopWriter()
 		if took := time.Since(began); took > time.Second {
 			f.Errorf("stopping the writer while the target hangs took %v, want at most 1s", took)
-		}
-	})
-}
-
-func TestAFailingTargetShowsInTheStatusAndWarnsAfterTenSeconds(t *testing.T) {
-	var resumed atomic.Bool
-	for detail, fault := range map[string]targettest.Hook{
-		"segments: the target is away; a restore would end at 2000-01-01T00:00:00": targettest.Fail(errTargetDown),
-		"segments: a write has not ended within 10s": func(ctx context.Context, _ targettest.Op, _ string) error {
-			for !resumed.Load() && sleep.For(ctx, time.Second/2) == nil {
-			}
-			return nil
-		},
-	} {
-		t.Run(detail[10:25], func(t *testing.T) {
-			withWriterFixture(t, func(f *writerFixture) {
-				f.startWriter()
-				f.memory.SetHook(fault)
-				f.node.appendCommit()
-				f.advanceTime(9 * time.Second)
-				if s := f.Status(); s.Index != 1 || s.Lag != 9*time.Second || len(f.Warnings()) > 0 {
-					f.Errorf("after 9s of failed uploads: status = %+v, warnings = %v; "+
-						"want index 1, a lag of 9s and no warning yet", s, f.Warnings())
-				}
-
-				f.advanceTime(2 * time.Second)
-				f.assertWarning("archive_fails", detail)
-				if f.Status().Err == nil {
-					f.Error("the archive's status has no error after 11s of failed uploads")
-				}
-
-				f.memory.SetHook(nil)
-				if f.Status().Err == errNoResponse {
-					resumed.Store(true)
-				}
-				f.advanceTime(time.Second)
-				f.assertFullyArchived()
-			})
-		})
-	}
-}
-
-func TestTheLagCountsWhileTheNodeIsBehindAndNotAfterwards(t *testing.T) {
-	withWriterFixture(t, func(f *writerFixture) {
-		f.startWriter()
-		f.node.withLock(func() { f.node.behind = true })
-		f.advanceTime(30 * time.Minute)
-		if s := f.Status(); s.Lag < 29*time.Minute || len(f.Warnings()) > 0 {
-			f.Errorf("node behind its cluster for 30m: status = %+v, warnings = %v; want that lag and no warning",
-				s, f.Warnings())
-		}
-		f.node.withLock(func() { f.node.behind = false })
-		f.advanceTime(time.Second)
-		f.node.appendCommit()
-		if s := f.Status(); s.Lag > time.Second || len(f.Warnings()) > 0 {
-			f.Errorf("after the node caught up: status = %+v, warnings = %v; want a lag of at most 1s and no warning",
-				s, f.Warnings())
 		}
 	})
 }

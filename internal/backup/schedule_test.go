@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -11,10 +13,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 )
@@ -159,4 +163,168 @@ func TestSpoiledBackupsAreNoticed(t *testing.T) {
 	if _, err := s.saveBackup(t.Context()); err == nil || !strings.Contains(err.Error(), "no quorum") {
 		t.Errorf("backup without a quorum: err = %v, want it to say \"no quorum\"", err)
 	}
+}
+
+// viewCountingNode counts its open views.
+type viewCountingNode struct {
+	*fakeNode
+	views   atomic.Int32
+	mustEnd error
+}
+
+type viewCountingEngine struct {
+	fsm.Engine
+	views *atomic.Int32
+}
+
+type countedView struct {
+	fsm.Frozen
+	views *atomic.Int32
+}
+
+func (e viewCountingEngine) Freeze() fsm.Frozen {
+	e.views.Add(1)
+	return countedView{e.Engine.Freeze(), e.views}
+}
+
+func (v countedView) Release() { v.views.Add(-1) }
+
+func (n *viewCountingNode) BackupMustEnd() error { return n.mustEnd }
+
+func newViewCountingSchedule(t *testing.T) (*Schedule, *viewCountingNode) {
+	s, small := newTestSchedule(t)
+	n := &viewCountingNode{fakeNode: small}
+	n.Machine = fsm.New(viewCountingEngine{fsm.NewMemory(), &n.views})
+	n.applyEntryADayLater()
+	s.node = n
+	return s, n
+}
+
+func TestABackupIsVerifiedWithoutItsView(t *testing.T) {
+	t.Parallel()
+	s, n := newViewCountingSchedule(t)
+	var views []int32 // at each check of the disk: before writes, and before the reads that verify
+	space := s.space
+	s.space = func(dir string) (storage.Space, error) {
+		views = append(views, n.views.Load())
+		return space(dir)
+	}
+	if _, err := s.saveBackup(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if views[0] != 1 || views[len(views)-1] != 0 || n.views.Load() != 0 {
+		t.Errorf("open views during a backup = %v, and %d afterwards; "+
+			"want 1 while it is written, and 0 from its verification on", views, n.views.Load())
+	}
+}
+
+func TestABackupEndsWhenTheDataNeedsItsSpace(t *testing.T) {
+	t.Parallel()
+	s, n := newViewCountingSchedule(t)
+	n.mustEnd = errors.New("the disk is tight")
+	if _, err := s.saveBackup(t.Context()); !errors.Is(err, n.mustEnd) || len(listFileNames(t, s.Dir)) > 0 || n.views.Load() != 0 {
+		t.Errorf("backup that the node tells to end: err = %v, files = %v, open views = %d; "+
+			"want the node's error, and nothing left", err, listFileNames(t, s.Dir), n.views.Load())
+	}
+}
+
+func TestLongBackupsLeavePauses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, n := newViewCountingSchedule(t)
+		n.busy = true
+		var said bytes.Buffer
+		s.log, s.Every = slog.New(slog.NewTextHandler(&said, nil)), time.Minute
+		var begun []time.Time
+		ctx, stop := context.WithCancel(t.Context())
+		s.wrapWriter = func(w io.Writer) io.Writer {
+			if begun = append(begun, time.Now()); len(begun) == 2 {
+				stop()
+			}
+			time.Sleep(time.Hour) // and three more of pause
+			return w
+		}
+		s.Run(ctx)
+		if apart := begun[1].Sub(begun[0]); apart != 5*time.Hour || !strings.Contains(said.String(), "longer than --backup-every") {
+			t.Errorf("backups of four hours began %v apart, want 5h and a warning about --backup-every in the log:\n%s",
+				apart, &said)
+		}
+	})
+}
+
+func TestABackupOfAQuietNodeDoesNotRest(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := newViewCountingSchedule(t)
+		s.wrapWriter = func(w io.Writer) io.Writer {
+			time.Sleep(time.Hour)
+			return w
+		}
+		began := time.Now()
+		if _, err := s.saveBackup(t.Context()); err != nil || time.Since(began) != time.Hour {
+			t.Errorf("a backup with an hour's work on an idle node took %v (err = %v), want 1h without pauses",
+				time.Since(began), err)
+		}
+	})
+}
+
+func TestABackupWithoutProgressGivesUpItsView(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, n := newViewCountingSchedule(t)
+		s.Every = time.Minute
+		mount := make(chan struct{})
+		var hung atomic.Int32
+		s.space = func(dir string) (storage.Space, error) {
+			hung.Add(1)
+			<-mount
+			return storage.SpaceOf(dir)
+		}
+		after := func(d time.Duration, views int32, warns bool) {
+			t.Helper()
+			time.Sleep(d)
+			synctest.Wait()
+			w := s.Warnings()
+			if n.views.Load() != views || warns != (len(w) == 1 && strings.Contains(w[0].Detail, "does not respond")) {
+				t.Errorf("after %s more: open views = %d, warnings = %v; "+
+					"want %d, and a warning that the directory does not respond = %t",
+					d, n.views.Load(), w, views, warns)
+			}
+		}
+
+		go s.Run(t.Context())
+		after(9*time.Second, 1, false)
+		after(2*time.Second, 1, true)
+		after(20*time.Second, 0, true)
+
+		go s.RunLowSpaceCleanup(t.Context())
+		after(10*time.Minute, 0, true)
+		if hung.Load() != 1 {
+			t.Errorf("%d calls are blocked in the hung backup directory, want 1", hung.Load())
+		}
+
+		close(mount)
+		after(10*time.Second, 0, false)
+		if got := listFileNames(t, s.Dir); len(got) != 1 || !backupName.MatchString(got[0]) {
+			t.Errorf("files after the mount came back = %v, want one finished backup", got)
+		}
+	})
+}
+
+func TestAScheduleStopsWhileItsDirectoryHangs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, n := newViewCountingSchedule(t)
+		mount := make(chan struct{})
+		defer close(mount)
+		s.space = func(string) (storage.Space, error) { <-mount; return storage.Space{}, nil }
+		ctx, stop := context.WithTimeout(t.Context(), time.Second)
+		defer stop()
+		began := time.Now()
+		s.Run(ctx)
+		if took := time.Since(began); took > time.Second+cleanUpTimeout || n.views.Load() != 0 {
+			t.Errorf("with a hung directory the schedule stopped after %s with %d open views, want at most %s and 0",
+				took, n.views.Load(), time.Second+cleanUpTimeout)
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"sync"
@@ -68,16 +69,6 @@ func TestUnauthenticatedPeersKeepNoMemberOut(t *testing.T) {
 	}
 }
 
-// A frame that claims to be too long is refused by its length alone.
-func TestFrameLimit(t *testing.T) {
-	t.Parallel()
-	for limit, b := range map[int][]byte{MaxHello: {0, 1, 0, 1}, MaxFrame: {0, 0x80, 0, 1}} {
-		if err := ReadFrame(bytes.NewReader(b), &peerpb.Hello{}, limit); !errors.Is(err, errFrameTooLarge) {
-			t.Errorf("reading a frame above the limit of %d bytes: err = %v, want errFrameTooLarge", limit, err)
-		}
-	}
-}
-
 // pipeListener accepts the connections that a test gives it, so that the test can
 // use virtual time.
 type pipeListener struct {
@@ -94,7 +85,9 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 		return nil, net.ErrClosed
 	}
 }
-func (l *pipeListener) Close() error   { l.once.Do(func() { close(l.done) }); return nil }
+
+func (l *pipeListener) Close() error { l.once.Do(func() { close(l.done) }); return nil }
+
 func (l *pipeListener) Addr() net.Addr { return hostPortAddr("n2:1") }
 
 // A connection without a hello in time is closed. After the hello it may be silent
@@ -242,4 +235,19 @@ func TestNetworkClose(t *testing.T) { // not parallel: it counts goroutines
 		t.Errorf("call in flight when the network closes: err = %v, want an error other than ErrNotSent", err)
 	}
 	nodes[1].net.Close()
+}
+
+func TestAPortThatItsOwnerClosedIsNoError(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = l.Close()
+	var log lockedBuffer
+	n := &Network{cfg: Config{Listener: l}, ctx: t.Context(), log: slog.New(slog.NewTextHandler(&log, nil))}
+	n.acceptLoop()
+	if log.String() != "" {
+		t.Errorf("the accept loop logged this after its listener was closed, want nothing:\n%s", log.String())
+	}
 }

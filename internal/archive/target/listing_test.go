@@ -36,3 +36,29 @@ func TestAListingThatIsNotSortedBeginsAgain(t *testing.T) {
 			got, err)
 	}
 }
+
+func TestAListingResumesAtThePageThatFailed(t *testing.T) {
+	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("continuation-token") {
+			writeS3Error(w, http.StatusConflict, "OperationAborted")
+			return
+		}
+		next := map[string]string{"": "a/1", "a/1": "a/2", "a/2": "a/3"}[r.URL.Query().Get("start-after")]
+		w.Header().Set("Content-Type", "application/xml")
+		fmt.Fprintf(w, "<ListBucketResult><IsTruncated>%t</IsTruncated><NextContinuationToken>more</NextContinuationToken>"+
+			"<Contents><Key>%s</Key></Contents></ListBucketResult>", next != "a/3", next)
+	})
+	server.Setenv(t)
+	var got string
+	each := func(o target.Object) error { got += o.Name; return nil }
+	again := func(err error) error {
+		if got += "!"; len(got) > 10 {
+			return err
+		}
+		return nil
+	}
+	if err := target.ListResuming(t.Context(), openTarget(t, server.URL("a")+"&region=us-east-1"), "", each, again); err != nil || got != "1!2!3" {
+		t.Errorf("listing whose later pages fail = %q, %v; want 1!2!3: each object once, with ! for each retry",
+			got, err)
+	}
+}
