@@ -8,12 +8,12 @@ import (
 // abandonClaim releases the claim of an attempt that never learned whether it had got one, and
 // whose work will never begin. It never makes a claim, and touches none of another attempt
 // (docs/reference/semantics.md, section 4).
-func (m *Machine) abandonClaim(sp *namespaceWithCounts, c *Command) Result {
+func (m *Machine) abandonClaim(nsc *namespaceWithCounts, c *Command) Result {
 	if c.AttemptId == "" {
 		return refuse(idem.CodeInvalidRequest, "attemptId: is empty")
 	}
 
-	r := m.recordOfAttempt(sp, c)
+	r := m.recordOfAttempt(nsc, c)
 	if r == nil && c.Generation < m.generation && m.Level() >= earlyAbandonLevel {
 		return Result{Outcome: OutcomeUnclaimed} // its reserve may still arrive, and claim in this generation
 	}
@@ -33,17 +33,17 @@ func (m *Machine) abandonClaim(sp *namespaceWithCounts, c *Command) Result {
 	if r.Status == Pending && r.isRedriven() {
 		own.Op = fsmpb.Op_OP_DOUBT
 		own.Reason = "a redrive did not start; an earlier attempt may have taken effect"
-		return m.recordDoubt(sp, r, own)
+		return m.recordDoubt(nsc, r, own)
 	}
 	if r.Doubted() { // its holder has said that the work began
 		return Result{Outcome: OutcomeDoubted, Record: r}
 	}
-	return m.releaseClaim(sp, r, own)
+	return m.releaseClaim(nsc, r, own)
 }
 
 // recordOfAttempt returns the record whose latest claim is that of c's attempt, or nil. It looks
 // under every name that the attempt's reserve may have claimed.
-func (m *Machine) recordOfAttempt(sp *namespaceWithCounts, c *Command) *Record {
+func (m *Machine) recordOfAttempt(nsc *namespaceWithCounts, c *Command) *Record {
 	names := append([]string{c.Key}, c.FormerKeys...)
 	byFingerprint := c.Key == ""
 	if byFingerprint {
@@ -51,9 +51,9 @@ func (m *Machine) recordOfAttempt(sp *namespaceWithCounts, c *Command) *Record {
 	}
 	for _, name := range names {
 		if byFingerprint {
-			name = m.keyForFingerprint(sp, name)
+			name = m.keyForFingerprint(nsc, name)
 		}
-		if r := m.getRecordCopy(sp, name); r != nil && r.AttemptID == c.AttemptId {
+		if r := m.getRecordCopy(nsc, name); r != nil && r.AttemptID == c.AttemptId {
 			return r
 		}
 	}

@@ -56,10 +56,10 @@ func TestPastMinutesTakeNoMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, m := range map[string]*Machine{"running": tm.m, "opened": opened, "restored": loadSnapshot(t, snapshotOf(t, tm.m))} {
-		for _, sp := range m.namespaces {
-			if kept := cap(sp.expiries.coming) + len(sp.expiries.added); kept > 3*ttl {
+		for _, nsc := range m.namespaces {
+			if kept := cap(nsc.expiries.coming) + len(nsc.expiries.added); kept > 3*ttl {
 				t.Errorf("%s machine: expiry counts for %d minutes of namespace %s are in memory, want at most %d",
-					name, kept, sp.ns.Name, 3*ttl)
+					name, kept, nsc.ns.Name, 3*ttl)
 			}
 		}
 		if got := m.Stats(tm.moment())["team"]; got.Expired != minutes-ttl-1 || got.Committed != ttl+1 {

@@ -12,8 +12,8 @@ func (m *Machine) Due() (n int) {
 			m.store.engine.Scan(Span{o.keyAtTime(int64(first)), o.keyAtTime(int64(m.now) + 1)}, count)
 		}
 	}
-	m.visitNamespacesWithLapsingClaims(func(sp *namespaceWithCounts, first LeaseTime) bool {
-		if o := (timeIndexID{kindLapse, sp.ns.Name}); first <= m.lease && n < MaxSweep {
+	m.visitNamespacesWithLapsingClaims(func(nsc *namespaceWithCounts, first LeaseTime) bool {
+		if o := (timeIndexID{kindLapse, nsc.ns.Name}); first <= m.lease && n < MaxSweep {
 			m.store.engine.Scan(Span{o.keyAtTime(int64(first)), o.keyAtTime(int64(m.lease) + 1)}, count)
 		}
 		return true

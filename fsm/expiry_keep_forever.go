@@ -56,17 +56,17 @@ func (r *Record) hasOutcomeDigest(digest string) bool {
 // from the counts, and removes its entry in the removal index. prepared is the packed kept form
 // from that entry. It is empty if the record was written under another policy, which replicas
 // need not agree on: the result is the same.
-func (m *Machine) keepRecordForever(sp *namespaceWithCounts, key string, prepared packedRecord) {
+func (m *Machine) keepRecordForever(nsc *namespaceWithCounts, key string, prepared packedRecord) {
 	kept := new(Record)
 	if len(prepared) > 0 {
-		unpackRecordInto(kept, prepared, sp.ns.Name, key)
+		unpackRecordInto(kept, prepared, nsc.ns.Name, key)
 	} else {
-		*kept = shrinkToKeepForever(m.store.readRecord(sp.ns.Name, key, false))
+		*kept = shrinkToKeepForever(m.store.readRecord(nsc.ns.Name, key, false))
 	}
 	kept.Version++
 	x := m.store.replaceWithoutReading(kept)
 	x.removal = newRemovalEntry(kept, m.hashRecord(kept))
-	m.adjustStateHashAndCounts(sp, &x.removal, 1)
+	m.adjustStateHashAndCounts(nsc, &x.removal, 1)
 }
 
 // keptCount is where namespaceWithCounts.count has the number of kept records. No record has this
@@ -75,8 +75,8 @@ const keptCount = 0
 
 // namespacesWithKeptForeverRecords returns the names of the namespaces that have kept records.
 func (m *Machine) namespacesWithKeptForeverRecords() (names []string) {
-	for name, sp := range m.namespaces {
-		if sp.count[keptCount] > 0 {
+	for name, nsc := range m.namespaces {
+		if nsc.count[keptCount] > 0 {
 			names = append(names, name)
 		}
 	}

@@ -53,7 +53,7 @@ func (m *Machine) sweepExpiredRecords(c *Command) Result {
 // namespace.
 func (m *Machine) sweepRemovalIndex(left int, res *Result) {
 	type due struct {
-		sp   *namespaceWithCounts
+		nsc  *namespaceWithCounts
 		turn uint64
 	}
 	var all []due
@@ -63,13 +63,13 @@ func (m *Machine) sweepRemovalIndex(left int, res *Result) {
 		}
 	}
 	slices.SortFunc(all, func(a, b due) int {
-		return cmp.Or(cmp.Compare(a.turn, b.turn), strings.Compare(a.sp.ns.Name, b.sp.ns.Name))
+		return cmp.Or(cmp.Compare(a.turn, b.turn), strings.Compare(a.nsc.ns.Name, b.nsc.ns.Name))
 	})
 	for _, d := range all {
 		if left == 0 && res.More {
 			return
 		}
-		left -= m.sweepNamespace(d.sp, left, res)
+		left -= m.sweepNamespace(d.nsc, left, res)
 	}
 }
 
@@ -80,7 +80,7 @@ const minSweptAsSpan = 256
 // sweepNamespace removes or keeps due records of one namespace, but no more than most, and
 // returns their number. recordStore.firstTimes may lead here although nothing is due, and does
 // so on some replicas only. Such a visit must change nothing.
-func (m *Machine) sweepNamespace(sp *namespaceWithCounts, most int, res *Result) int {
+func (m *Machine) sweepNamespace(nsc *namespaceWithCounts, most int, res *Result) int {
 	type due struct {
 		indexKey []byte
 		prepared packedRecord
@@ -89,14 +89,14 @@ func (m *Machine) sweepNamespace(sp *namespaceWithCounts, most int, res *Result)
 
 	var batch []due
 	anyDue, gapless := false, true
-	index := timeIndexID{kindRemoval, sp.ns.Name}
+	index := timeIndexID{kindRemoval, nsc.ns.Name}
 	span := Span{index.keyAtTime(int64(m.store.firstTimes[index])), index.span().To}
 	delete(m.store.firstTimes, index)
 	m.store.engine.Scan(span, func(indexKey, value []byte) bool {
 		_, at, key := splitTimeIndexKey(indexKey)
 		isDue := Time(at) <= m.now
 		anyDue = anyDue || isDue
-		if !isDue || len(batch) == most || m.store.isStagedByCurrentEntry(sp.ns.Name, key) {
+		if !isDue || len(batch) == most || m.store.isStagedByCurrentEntry(nsc.ns.Name, key) {
 			m.store.lowerEarliestTimeInIndex(index, Time(at))
 			res.More = res.More || isDue
 			skip := isDue && len(batch) < most
@@ -116,13 +116,13 @@ func (m *Machine) sweepNamespace(sp *namespaceWithCounts, most int, res *Result)
 		m.store.cleared = append(m.store.cleared, Span{batch[0].indexKey, append(slices.Clip(batch[len(batch)-1].indexKey), 0)})
 	}
 
-	horizon := sp.ns.Horizon
+	horizon := nsc.ns.Horizon
 	for i := range batch {
 		x := &batch[i]
 		_, _, key := splitTimeIndexKey(x.indexKey)
-		if sp.ns.Policy.keepsStatusForever(x.status) {
-			m.adjustStateHashAndCounts(sp, &x.removalIndexEntry, -1)
-			m.keepRecordForever(sp, string(key), x.prepared)
+		if nsc.ns.Policy.keepsStatusForever(x.status) {
+			m.adjustStateHashAndCounts(nsc, &x.removalIndexEntry, -1)
+			m.keepRecordForever(nsc, string(key), x.prepared)
 			if !asSpan {
 				m.store.bufferEngineChange(x.indexKey, nil)
 			}
@@ -131,39 +131,39 @@ func (m *Machine) sweepNamespace(sp *namespaceWithCounts, most int, res *Result)
 		}
 
 		res.Removed++
-		horizon = max(horizon, m.expiryHorizonAfterRemoval(sp, string(key), &x.removalIndexEntry))
+		horizon = max(horizon, m.expiryHorizonAfterRemoval(nsc, string(key), &x.removalIndexEntry))
 		if x.fingerprint {
-			m.removeRecord(sp, m.getRecordCopy(sp, string(key)))
+			m.removeRecord(nsc, m.getRecordCopy(nsc, string(key)))
 			continue
 		}
-		m.adjustStateHashAndCounts(sp, &x.removalIndexEntry, -1)
-		m.store.removeWithoutReading(sp.ns.Name, key)
+		m.adjustStateHashAndCounts(nsc, &x.removalIndexEntry, -1)
+		m.store.removeWithoutReading(nsc.ns.Name, key)
 		if !asSpan {
 			m.store.bufferEngineChange(x.indexKey, nil)
 		}
 	}
 
-	m.dropUnusedCallerRules(sp)
-	m.raiseExpiryHorizon(sp, horizon)
+	m.dropUnusedCallerRules(nsc)
+	m.raiseExpiryHorizon(nsc, horizon)
 	return len(batch)
 }
 
 func (m *Machine) sweepLapsedClaims(left int, res *Result) {
 	var due []*namespaceWithCounts
-	m.visitNamespacesWithLapsingClaims(func(sp *namespaceWithCounts, first LeaseTime) bool {
+	m.visitNamespacesWithLapsingClaims(func(nsc *namespaceWithCounts, first LeaseTime) bool {
 		if first <= m.lease {
-			due = append(due, sp)
+			due = append(due, nsc)
 		}
 		return true
 	})
 
-	for _, sp := range due {
+	for _, nsc := range due {
 		var keys []string
-		span := m.store.spanFromFirstLiveClaim(timeIndexID{kindLapse, sp.ns.Name})
-		span.To = timeIndexID{kindLapse, sp.ns.Name}.keyAtTime(int64(m.lease) + 1)
+		span := m.store.spanFromFirstLiveClaim(timeIndexID{kindLapse, nsc.ns.Name})
+		span.To = timeIndexID{kindLapse, nsc.ns.Name}.keyAtTime(int64(m.lease) + 1)
 		m.store.engine.Scan(span, func(indexKey, _ []byte) bool {
 			_, _, key := splitTimeIndexKey(indexKey)
-			touched := m.store.isStagedByCurrentEntry(sp.ns.Name, key)
+			touched := m.store.isStagedByCurrentEntry(nsc.ns.Name, key)
 			if touched || len(keys) == left {
 				res.More = true
 				return touched
@@ -173,7 +173,7 @@ func (m *Machine) sweepLapsedClaims(left int, res *Result) {
 		})
 
 		for _, key := range keys {
-			m.removeRecord(sp, m.getRecordCopy(sp, key))
+			m.removeRecord(nsc, m.getRecordCopy(nsc, key))
 		}
 		left -= len(keys)
 		res.Removed += len(keys)
@@ -262,16 +262,16 @@ func (m *Machine) NextDue() (at Time, ok bool) {
 // visitNamespacesWithLapsingClaims visits, in name order, the live namespaces under
 // onLeaseExpiry rerun that have a pending claim made under it. first is the lease time at which
 // the first such claim is removed.
-func (m *Machine) visitNamespacesWithLapsingClaims(visit func(sp *namespaceWithCounts, first LeaseTime) bool) {
+func (m *Machine) visitNamespacesWithLapsingClaims(visit func(nsc *namespaceWithCounts, first LeaseTime) bool) {
 	m.sortedNamespaces.Scan(func(ns *Namespace) bool {
-		sp := m.namespaces[ns.Name]
-		if ns.Retired || sp.count[Pending] == 0 || !ns.Policy.RerunOnLeaseExpiry {
+		nsc := m.namespaces[ns.Name]
+		if ns.Retired || nsc.count[Pending] == 0 || !ns.Policy.RerunOnLeaseExpiry {
 			return true
 		}
 		more := true
 		m.store.engine.Scan(m.store.spanFromFirstLiveClaim(timeIndexID{kindLapse, ns.Name}), func(indexKey, _ []byte) bool {
 			_, first, _ := splitTimeIndexKey(indexKey)
-			more = visit(sp, LeaseTime(first))
+			more = visit(nsc, LeaseTime(first))
 			return false
 		})
 		return more
@@ -283,8 +283,8 @@ func (m *Machine) visitNamespacesWithLapsingClaims(visit func(sp *namespaceWithC
 // existed. A creation time that is more than maxBirthLead ahead of log time is ignored:
 // a claim made under rerun may have one, and no key may move the horizon further
 // than that.
-func (m *Machine) expiryHorizonAfterRemoval(sp *namespaceWithCounts, key string, x *removalIndexEntry) Time {
-	if x.status != Cancelled && !isCommittedOrFailed(x.status) || x.rerun && sp.ns.Policy.RerunOnExpired {
+func (m *Machine) expiryHorizonAfterRemoval(nsc *namespaceWithCounts, key string, x *removalIndexEntry) Time {
+	if x.status != Cancelled && !isCommittedOrFailed(x.status) || x.rerun && nsc.ns.Policy.RerunOnExpired {
 		return 0
 	}
 	h := x.created
@@ -295,11 +295,11 @@ func (m *Machine) expiryHorizonAfterRemoval(sp *namespaceWithCounts, key string,
 }
 
 // raiseExpiryHorizon raises the horizon of a namespace, if to is later.
-func (m *Machine) raiseExpiryHorizon(sp *namespaceWithCounts, to Time) {
-	if to <= sp.ns.Horizon {
+func (m *Machine) raiseExpiryHorizon(nsc *namespaceWithCounts, to Time) {
+	if to <= nsc.ns.Horizon {
 		return
 	}
-	ns := *sp.ns
+	ns := *nsc.ns
 	ns.Horizon = to
 	m.putNamespace(&ns)
 }

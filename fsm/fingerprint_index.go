@@ -8,12 +8,12 @@ import "strconv"
 // next minute is still a duplicate. A release that keeps its effect counts like a
 // settlement, so that the retry gets the same effect id. Otherwise it is the key with
 // the present minute.
-func (m *Machine) keyForFingerprint(sp *namespaceWithCounts, text string) string {
-	if key, ok := m.lookUpFingerprint(sp.ns.Name, text); ok {
-		if r := m.getRecordCopy(sp, key); r != nil {
+func (m *Machine) keyForFingerprint(nsc *namespaceWithCounts, text string) string {
+	if key, ok := m.lookUpFingerprint(nsc.ns.Name, text); ok {
+		if r := m.getRecordCopy(nsc, key); r != nil {
 			if r.Status == Pending ||
 				(r.Settled() || m.keepsEffectIDAfterRelease(r)) &&
-					m.now < r.SettledAt.Add(sp.ns.Policy.FingerprintWindow) {
+					m.now < r.SettledAt.Add(nsc.ns.Policy.FingerprintWindow) {
 				return key
 			}
 		}
@@ -65,10 +65,10 @@ func (m *Machine) setFingerprintKey(ns, text, key string) {
 }
 
 // addFingerprintToStateHash adds the pointer's hash n times; n is 1 or -1.
-func (m *Machine) addFingerprintToStateHash(sp *namespaceWithCounts, text, key string, n int64) {
-	hash := uint64(n) * m.hashFingerprint(sp.ns.Name, text, key)
+func (m *Machine) addFingerprintToStateHash(nsc *namespaceWithCounts, text, key string, n int64) {
+	hash := uint64(n) * m.hashFingerprint(nsc.ns.Name, text, key)
 	m.sum += hash
-	sp.sum += hash
+	nsc.sum += hash
 }
 
 func (m *Machine) hashFingerprint(ns, text, key string) uint64 {

@@ -341,9 +341,9 @@ func assertConsistent(tb testing.TB, m *Machine) {
 		tb.Fatal("the running hash is not that of the state")
 	}
 	for name, c := range want {
-		if sp := m.namespaces[name]; sp.sum != c.sum || sp.records != c.records || sp.bytes != c.bytes ||
-			sp.count != c.count || !maps.Equal(sp.epochs, c.epochs) {
-			tb.Fatalf("namespace %s: running counts = %+v, want %+v as in its records", name, sp, c)
+		if nsc := m.namespaces[name]; nsc.sum != c.sum || nsc.records != c.records || nsc.bytes != c.bytes ||
+			nsc.count != c.count || !maps.Equal(nsc.epochs, c.epochs) {
+			tb.Fatalf("namespace %s: running counts = %+v, want %+v as in its records", name, nsc, c)
 		}
 		assertExpiryCounts(tb, m, name, c.expiries.added)
 	}
@@ -356,10 +356,10 @@ func assertConsistent(tb testing.TB, m *Machine) {
 		tb.Fatalf("the running machine counts claims as %v, and the reopened one as %v; want the same",
 			m.store.claims, again.store.claims)
 	}
-	for name, sp := range m.namespaces {
-		if o := again.namespaces[name]; o == nil || o.sum != sp.sum || o.records != sp.records ||
-			o.bytes != sp.bytes || o.count != sp.count || !maps.Equal(o.epochs, sp.epochs) {
-			tb.Fatalf("namespace %s: counts after reopening = %+v, want %+v", name, o, sp)
+	for name, nsc := range m.namespaces {
+		if o := again.namespaces[name]; o == nil || o.sum != nsc.sum || o.records != nsc.records ||
+			o.bytes != nsc.bytes || o.count != nsc.count || !maps.Equal(o.epochs, nsc.epochs) {
+			tb.Fatalf("namespace %s: counts after reopening = %+v, want %+v", name, o, nsc)
 		}
 		assertExpiryCounts(tb, again, name, want[name].expiries.added)
 	}

@@ -11,16 +11,16 @@ import (
 // by another system before it, or after the backup that it was restored from. It
 // works only in held namespaces: in others, somebody could claim the key meanwhile.
 func (m *Machine) importOutcomes(c *Command) Result {
-	sp, refused := m.findLiveNamespace(c.Namespace)
+	nsc, refused := m.findLiveNamespace(c.Namespace)
 	switch {
-	case sp == nil:
+	case nsc == nil:
 		return refused
-	case !sp.ns.Held():
+	case !nsc.ns.Held():
 		return refuse(idem.CodeNamespaceNotHeld, "")
 	}
 	res := Result{Outcome: OutcomeSettled}
 	for _, s := range c.Settlements {
-		recorded, code, detail := m.importOutcome(sp, c, s)
+		recorded, code, detail := m.importOutcome(nsc, c, s)
 		switch {
 		case recorded:
 			res.Recorded++
@@ -37,18 +37,18 @@ func (m *Machine) importOutcomes(c *Command) Result {
 // importOutcome records the outcome of one key, or returns why not. If the key
 // already has the same verdict, it does neither.
 func (m *Machine) importOutcome(
-	sp *namespaceWithCounts, c *Command, s *fsmpb.Settlement,
+	nsc *namespaceWithCounts, c *Command, s *fsmpb.Settlement,
 ) (recorded bool, code idem.Code, detail string) {
 	verdict := statusForVerdict(s.GetVerdict())
 	if s.GetKey() == "" || !isCommittedOrFailed(verdict) {
 		return false, idem.CodeInvalidRequest, "must have a key, and a verdict that is committed or failed"
 	}
 
-	r := m.getRecordCopy(sp, s.Key)
+	r := m.getRecordCopy(nsc, s.Key)
 	// An outcome whose key may run again says nothing about a later run.
-	over := r != nil && r.Settled() && (isTTLOver(r, m.now) && canRerunAfterTTL(r, sp.ns) || isPastRetention(sp.ns, r, m.now))
+	over := r != nil && r.Settled() && (isTTLOver(r, m.now) && canRerunAfterTTL(r, nsc.ns) || isPastRetention(nsc.ns, r, m.now))
 	switch {
-	case r == nil && m.isKeyFromFuture(sp.ns, s.Key, 0):
+	case r == nil && m.isKeyFromFuture(nsc.ns, s.Key, 0):
 		return false, idem.CodeKeyInvalid, keyFromFutureText
 	case r == nil || over:
 	case r.Status == Pending && !r.UncertainAt(m.lease):
@@ -64,15 +64,15 @@ func (m *Machine) importOutcome(
 	}
 
 	if r != nil {
-		m.subtractFromHashAndCounts(sp, r)
+		m.subtractFromHashAndCounts(nsc, r)
 	}
 	n := r
 	if r == nil || over {
-		n = m.newUnclaimedRecord(sp, c, s.Key, r)
+		n = m.newUnclaimedRecord(nsc, c, s.Key, r)
 	}
 
 	unbound := n.Unbound || n.Token == 0 // the request is unknown, so every request is a duplicate
-	m.setOutcome(sp, n, &Command{
+	m.setOutcome(nsc, n, &Command{
 		Op: c.Op, Reason: c.Reason, Actor: c.Actor, Credential: c.Credential,
 		Response: s.Response, HasResponse: s.HasResponse, ResponseOmitted: s.ResponseOmitted,
 		OutcomeDigest: s.OutcomeDigest, Redacted: s.Redacted, ErrorCode: s.ErrorCode,
@@ -81,22 +81,22 @@ func (m *Machine) importOutcome(
 	n.Unbound = unbound && !n.Kept
 
 	if r == nil {
-		if res, full := checkQuota(sp, n); full {
+		if res, full := checkQuota(nsc, n); full {
 			return false, res.Code, res.Detail
 		}
 	}
-	m.putRecord(sp, n)
+	m.putRecord(nsc, n)
 	return true, "", ""
 }
 
 // newUnclaimedRecord returns a new record without a claim, which replaces r. r may be nil.
-func (m *Machine) newUnclaimedRecord(sp *namespaceWithCounts, c *Command, key string, r *Record) *Record {
-	p := &sp.ns.Policy
+func (m *Machine) newUnclaimedRecord(nsc *namespaceWithCounts, c *Command, key string, r *Record) *Record {
+	p := &nsc.ns.Policy
 	n := &Record{
-		Namespace: sp.ns.Name, Key: key, CreatedAt: m.now, CorrelationID: c.CorrelationId,
+		Namespace: nsc.ns.Name, Key: key, CreatedAt: m.now, CorrelationID: c.CorrelationId,
 		TTL: p.TTL, Retention: p.Retention,
 		RerunOnLeaseExpiry: p.RerunOnLeaseExpiry, RerunOnExpired: p.RerunOnExpired,
-		KeyBorn: Time(c.KeyBornUs), CallerEpoch: sp.ns.CallerEpoch,
+		KeyBorn: Time(c.KeyBornUs), CallerEpoch: nsc.ns.CallerEpoch,
 	}
 	if r != nil {
 		n.Version, n.Fingerprint = r.Version, r.Fingerprint

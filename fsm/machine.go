@@ -183,8 +183,8 @@ func (m *Machine) ApplyWithin(index uint64, e *Entry, budget int) []Result {
 // commitChangesToEngine commits all changes to the engine, in one batch with the index and the
 // hashes.
 func (m *Machine) commitChangesToEngine() {
-	for _, sp := range m.dirtyNamespaces {
-		sp.saveCounts(m.store, m.now)
+	for _, nsc := range m.dirtyNamespaces {
+		nsc.saveCounts(m.store, m.now)
 	}
 	m.dirtyNamespaces = m.dirtyNamespaces[:0]
 	clear(m.fingerprintKeys)
@@ -249,9 +249,9 @@ func (m *Machine) applyCommand(c *Command) Result {
 // applyIdempotencyKeyCommand decides a command on one key. First it checks the namespace, the form
 // and the deadline, which come before all rows of docs/reference/semantics.md, section 3.
 func (m *Machine) applyIdempotencyKeyCommand(c *Command) Result {
-	sp, refused := m.findLiveNamespace(c.Namespace)
+	nsc, refused := m.findLiveNamespace(c.Namespace)
 	switch {
-	case sp == nil:
+	case nsc == nil:
 		return refused
 	case c.Key == "" && (c.Op != fsmpb.Op_OP_RESERVE && c.Op != fsmpb.Op_OP_ABANDON || c.Fingerprint == ""):
 		return refuse(idem.CodeKeyMissing, "")
@@ -261,19 +261,19 @@ func (m *Machine) applyIdempotencyKeyCommand(c *Command) Result {
 
 	switch c.Op {
 	case fsmpb.Op_OP_RESERVE:
-		return m.reserve(sp, c)
+		return m.reserve(nsc, c)
 	case fsmpb.Op_OP_CANCEL:
-		return m.cancelKey(sp, c)
+		return m.cancelKey(nsc, c)
 	case fsmpb.Op_OP_REDACT:
-		return m.redactResponse(sp, c)
+		return m.redactResponse(nsc, c)
 	case fsmpb.Op_OP_ABANDON:
-		return m.abandonClaim(sp, c)
+		return m.abandonClaim(nsc, c)
 	}
 
 	if c.Token == 0 {
 		return refuse(idem.CodeTokenMissing, "")
 	}
-	r := m.getRecordCopy(sp, c.Key)
+	r := m.getRecordCopy(nsc, c.Key)
 	switch {
 	case r == nil:
 		return refuse(idem.CodeNotFound, "")
@@ -283,31 +283,31 @@ func (m *Machine) applyIdempotencyKeyCommand(c *Command) Result {
 
 	switch c.Op {
 	case fsmpb.Op_OP_COMMIT:
-		return m.commitOrFailClaim(sp, r, c, Committed)
+		return m.commitOrFailClaim(nsc, r, c, Committed)
 	case fsmpb.Op_OP_FAIL:
-		return m.commitOrFailClaim(sp, r, c, Failed)
+		return m.commitOrFailClaim(nsc, r, c, Failed)
 	case fsmpb.Op_OP_RELEASE:
-		return m.releaseClaim(sp, r, c)
+		return m.releaseClaim(nsc, r, c)
 	case fsmpb.Op_OP_EXTEND:
-		return m.applyExtendLease(sp, r, c)
+		return m.applyExtendLease(nsc, r, c)
 	case fsmpb.Op_OP_DOUBT:
-		return m.recordDoubt(sp, r, c)
+		return m.recordDoubt(nsc, r, c)
 	case fsmpb.Op_OP_RESOLVE:
-		return m.resolveUncertainKey(sp, r, c)
+		return m.resolveUncertainKey(nsc, r, c)
 	}
 	return refuse(idem.CodeInvalidRequest, "op: unknown operation")
 }
 
 // findLiveNamespace returns a namespace, or nil and a refusal if it takes no commands.
 func (m *Machine) findLiveNamespace(name string) (*namespaceWithCounts, Result) {
-	sp, ok := m.namespaces[name]
+	nsc, ok := m.namespaces[name]
 	switch {
 	case !ok:
 		return nil, refuse(idem.CodeNamespaceNotFound, "")
-	case sp.ns.Retired:
+	case nsc.ns.Retired:
 		return nil, refuse(idem.CodeNamespaceRetired, "the namespace was deleted; its name is not given out again")
 	}
-	return sp, Result{}
+	return nsc, Result{}
 }
 
 // setClusterIDOnce sets the cluster's id, once and for ever.
@@ -423,22 +423,22 @@ func (m *Machine) loadNamespace(_, value []byte) error {
 }
 
 func (m *Machine) loadNamespaceCounts(name, value []byte) error {
-	sp, ok := m.namespaces[string(name)]
+	nsc, ok := m.namespaces[string(name)]
 	if !ok {
 		return fmt.Errorf("%w: state: counts of a namespace that is not there", ErrDamaged)
 	}
-	sp.loadCounts(value)
+	nsc.loadCounts(value)
 	return nil
 }
 
 func (m *Machine) loadExpiryCounts(key, value []byte) error {
 	name, rest := splitRecordID(key)
-	sp, ok := m.namespaces[name]
+	nsc, ok := m.namespaces[name]
 	if !ok {
 		return fmt.Errorf("%w: state: counts of a namespace that is not there", ErrDamaged)
 	}
 	at, _ := readBigEndianInt(rest)
-	sp.expiries.loadMinute(at, value, m.now)
+	nsc.expiries.loadMinute(at, value, m.now)
 	return nil
 }
 

@@ -35,12 +35,12 @@ var namespaceName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,62}$`)
 
 // applyNamespacePut creates a namespace, or changes its policy.
 func (m *Machine) applyNamespacePut(c *Command) Result {
-	sp, exists := m.namespaces[c.Namespace]
+	nsc, exists := m.namespaces[c.Namespace]
 	if !exists {
 		return m.createNamespace(c)
 	}
 
-	ns := sp.ns
+	ns := nsc.ns
 	switch {
 	case ns.Retired:
 		return refuse(idem.CodeNamespaceRetired, "the name is not given out again")
@@ -65,7 +65,7 @@ func (m *Machine) applyNamespacePut(c *Command) Result {
 	n := *ns
 	if policy.Caller != ns.Policy.Caller {
 		var ok bool
-		if n.FormerCallers, ok = formerCallerRulesAfterChange(sp); !ok {
+		if n.FormerCallers, ok = formerCallerRulesAfterChange(nsc); !ok {
 			return refuseInvalidField(&FieldError{
 				"caller",
 				"was changed too often: records of " + strconv.Itoa(MaxFormerKeys) +
@@ -115,24 +115,24 @@ func (m *Machine) createNamespace(c *Command) Result {
 
 // applyNamespaceDelete retires a name for ever. With force it also removes the records.
 func (m *Machine) applyNamespaceDelete(c *Command) Result {
-	sp, ok := m.namespaces[c.Namespace]
+	nsc, ok := m.namespaces[c.Namespace]
 	switch {
 	case !ok:
 		return refuse(idem.CodeNamespaceNotFound, "")
-	case sp.ns.Retired && c.AttemptId != "" && c.AttemptId == sp.ns.lastChangeID:
-		return Result{Outcome: OutcomeNamespaceDeleted, Namespace: sp.ns}
-	case sp.ns.Retired:
+	case nsc.ns.Retired && c.AttemptId != "" && c.AttemptId == nsc.ns.lastChangeID:
+		return Result{Outcome: OutcomeNamespaceDeleted, Namespace: nsc.ns}
+	case nsc.ns.Retired:
 		return refuse(idem.CodeNamespaceRetired, "the namespace is deleted")
 	case c.Namespace == DefaultNamespace:
 		return refuse(idem.CodeInvalidRequest, "namespace: default cannot be deleted")
-	case c.ExpectedVersion != 0 && c.ExpectedVersion != sp.ns.Version:
-		return refuseStaleNamespaceVersion(c, sp.ns)
-	case sp.records > 0 && !c.Force:
+	case c.ExpectedVersion != 0 && c.ExpectedVersion != nsc.ns.Version:
+		return refuseStaleNamespaceVersion(c, nsc.ns)
+	case nsc.records > 0 && !c.Force:
 		return refuse(idem.CodeNamespaceNotEmpty,
-			"the namespace holds "+strconv.FormatInt(sp.records, 10)+" records; force drops them")
+			"the namespace holds "+strconv.FormatInt(nsc.records, 10)+" records; force drops them")
 	}
 
-	n := *sp.ns
+	n := *nsc.ns
 	n.Version++
 	n.Retired = true
 	n.UpdatedAt = m.now
@@ -140,23 +140,23 @@ func (m *Machine) applyNamespaceDelete(c *Command) Result {
 	m.putNamespace(&n)
 
 	detail := ""
-	if sp.records > 0 {
-		detail = "forced, with " + strconv.FormatInt(sp.records, 10) + " records"
-		m.removeNamespaceRecords(sp)
+	if nsc.records > 0 {
+		detail = "forced, with " + strconv.FormatInt(nsc.records, 10) + " records"
+		m.removeNamespaceRecords(nsc)
 	}
 	m.addAuditEntry(c, "namespace.delete", detail)
 	return Result{Outcome: OutcomeNamespaceDeleted, Namespace: &n, Changed: true}
 }
 
 // removeNamespaceRecords removes the records of a namespace that is deleted.
-func (m *Machine) removeNamespaceRecords(sp *namespaceWithCounts) {
-	m.sum -= sp.sum
-	m.store.removeNamespace(sp.ns.Name)
-	empty := newNamespaceState(sp.ns)
-	empty.dirty = sp.dirty
-	*sp = *empty
-	m.markCountsDirty(sp)
-	m.dropUnusedCallerRules(sp)
+func (m *Machine) removeNamespaceRecords(nsc *namespaceWithCounts) {
+	m.sum -= nsc.sum
+	m.store.removeNamespace(nsc.ns.Name)
+	empty := newNamespaceState(nsc.ns)
+	empty.dirty = nsc.dirty
+	*nsc = *empty
+	m.markCountsDirty(nsc)
+	m.dropUnusedCallerRules(nsc)
 }
 
 // putNamespace stores ns in place of the namespace with its name.
@@ -164,10 +164,10 @@ func (m *Machine) putNamespace(ns *Namespace) {
 	m.scratch = appendNamespaceHashInput(m.scratch[:0], ns)
 	ns.hash = xxh64(m.scratch)
 	m.sum += ns.hash
-	sp, ok := m.namespaces[ns.Name]
+	nsc, ok := m.namespaces[ns.Name]
 	if ok {
-		m.sum -= sp.ns.hash
-		sp.ns = ns
+		m.sum -= nsc.ns.hash
+		nsc.ns = ns
 	} else {
 		m.namespaces[ns.Name] = newNamespaceState(ns)
 	}
@@ -191,9 +191,9 @@ type FormerCaller struct {
 
 // formerCallerRulesAfterChange returns the former rules after a change of the caller rule. It
 // returns false if there would be too many.
-func formerCallerRulesAfterChange(sp *namespaceWithCounts) ([]FormerCaller, bool) {
-	ns := sp.ns
-	if sp.epochs[ns.CallerEpoch] == 0 {
+func formerCallerRulesAfterChange(nsc *namespaceWithCounts) ([]FormerCaller, bool) {
+	ns := nsc.ns
+	if nsc.epochs[ns.CallerEpoch] == 0 {
 		return ns.FormerCallers, true
 	}
 	now := FormerCaller{ns.Policy.Caller, ns.CallerEpoch}
@@ -205,30 +205,30 @@ const CallerInUseLevel = 3
 
 // markCallerRuleInUse remembers that a guard serves by the empty caller rule, so that a
 // middleware beside it leaves that rule alone. c is a reserve that was granted.
-func (m *Machine) markCallerRuleInUse(sp *namespaceWithCounts, c *Command) {
-	if c.CallerEpoch == 0 || sp.ns.CallerInUse || sp.ns.Policy.Caller != "" || m.Level() < CallerInUseLevel {
+func (m *Machine) markCallerRuleInUse(nsc *namespaceWithCounts, c *Command) {
+	if c.CallerEpoch == 0 || nsc.ns.CallerInUse || nsc.ns.Policy.Caller != "" || m.Level() < CallerInUseLevel {
 		return
 	}
-	ns := *sp.ns
+	ns := *nsc.ns
 	ns.CallerInUse = true
 	m.putNamespace(&ns)
 }
 
 // dropUnusedCallerRules drops the former caller rules that have no records left.
-func (m *Machine) dropUnusedCallerRules(sp *namespaceWithCounts) {
-	if len(sp.ns.FormerCallers) == 0 {
+func (m *Machine) dropUnusedCallerRules(nsc *namespaceWithCounts) {
+	if len(nsc.ns.FormerCallers) == 0 {
 		return
 	}
 	var left []FormerCaller
-	for _, f := range sp.ns.FormerCallers {
-		if sp.epochs[f.Epoch] > 0 {
+	for _, f := range nsc.ns.FormerCallers {
+		if nsc.epochs[f.Epoch] > 0 {
 			left = append(left, f)
 		}
 	}
-	if len(left) == len(sp.ns.FormerCallers) {
+	if len(left) == len(nsc.ns.FormerCallers) {
 		return
 	}
-	ns := *sp.ns
+	ns := *nsc.ns
 	ns.FormerCallers = left
 	m.putNamespace(&ns)
 }
@@ -254,52 +254,52 @@ func newNamespaceState(ns *Namespace) *namespaceWithCounts {
 	return &namespaceWithCounts{ns: ns, epochs: map[uint32]int64{}}
 }
 
-func (ns *namespaceWithCounts) addToCounts(x *removalIndexEntry, n int64) {
-	ns.sum += uint64(n) * x.hash
-	ns.records += n
-	ns.bytes += n * x.size
-	ns.count[x.status] += n
-	if ns.epochs[x.epoch] += n; ns.epochs[x.epoch] == 0 {
-		delete(ns.epochs, x.epoch)
+func (nsc *namespaceWithCounts) addToCounts(x *removalIndexEntry, n int64) {
+	nsc.sum += uint64(n) * x.hash
+	nsc.records += n
+	nsc.bytes += n * x.size
+	nsc.count[x.status] += n
+	if nsc.epochs[x.epoch] += n; nsc.epochs[x.epoch] == 0 {
+		delete(nsc.epochs, x.epoch)
 	}
 	expires := x.expires
 	if x.kept {
-		ns.count[keptCount] += n
+		nsc.count[keptCount] += n
 		expires = 0 // all in one count, because a count for each minute would stay for ever too
 	}
 	if isCommittedOrFailed(x.status) {
-		ns.expiries.add(expires, x.status, n)
+		nsc.expiries.add(expires, x.status, n)
 	}
 }
 
 // saveCounts stores the counts that an entry has changed.
-func (ns *namespaceWithCounts) saveCounts(s *recordStore, now Time) {
-	name := ns.ns.Name
-	b := binary.LittleEndian.AppendUint64(nil, ns.sum)
-	b = binary.AppendVarint(b, ns.records)
-	b = binary.AppendVarint(b, ns.bytes)
-	for _, n := range ns.count {
+func (nsc *namespaceWithCounts) saveCounts(s *recordStore, now Time) {
+	name := nsc.ns.Name
+	b := binary.LittleEndian.AppendUint64(nil, nsc.sum)
+	b = binary.AppendVarint(b, nsc.records)
+	b = binary.AppendVarint(b, nsc.bytes)
+	for _, n := range nsc.count {
 		b = binary.AppendVarint(b, n)
 	}
-	for epoch, n := range ns.epochs {
+	for epoch, n := range nsc.epochs {
 		b = binary.AppendVarint(binary.AppendUvarint(b, uint64(epoch)), n)
 	}
 	s.bufferEngineChange(append([]byte{kindNamespaceCounts}, name...), b)
-	ns.expiries.save(s, name, now)
-	ns.dirty = false
+	nsc.expiries.save(s, name, now)
+	nsc.dirty = false
 }
 
 // loadCounts parses the counts that saveCounts has stored.
-func (ns *namespaceWithCounts) loadCounts(b []byte) {
-	ns.sum = binary.LittleEndian.Uint64(b)
+func (nsc *namespaceWithCounts) loadCounts(b []byte) {
+	nsc.sum = binary.LittleEndian.Uint64(b)
 	d := recordUnpacker{b[8:]}
-	ns.records, ns.bytes = d.int(), d.int()
-	for i := range ns.count {
-		ns.count[i] = d.int()
+	nsc.records, nsc.bytes = d.int(), d.int()
+	for i := range nsc.count {
+		nsc.count[i] = d.int()
 	}
 	for len(d.b) > 0 {
 		epoch := uint32(d.uint())
-		ns.epochs[epoch] = d.int()
+		nsc.epochs[epoch] = d.int()
 	}
 }
 

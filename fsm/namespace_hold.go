@@ -19,24 +19,24 @@ func (ns *Namespace) Held() bool { return ns.HeldSince != 0 }
 
 // applyNamespaceHoldOrOpen starts or ends a hold.
 func (m *Machine) applyNamespaceHoldOrOpen(c *Command) Result {
-	sp, refused := m.findLiveNamespace(c.Namespace)
-	if sp == nil {
+	nsc, refused := m.findLiveNamespace(c.Namespace)
+	if nsc == nil {
 		return refused
 	}
 	hold := c.Op == fsmpb.Op_OP_NAMESPACE_HOLD
 	switch {
-	case hold == sp.ns.Held():
-		return Result{Outcome: OutcomeNamespaceChanged, Namespace: sp.ns}
-	case c.ExpectedVersion != 0 && c.ExpectedVersion != sp.ns.Version:
-		return refuseStaleNamespaceVersion(c, sp.ns)
+	case hold == nsc.ns.Held():
+		return Result{Outcome: OutcomeNamespaceChanged, Namespace: nsc.ns}
+	case c.ExpectedVersion != 0 && c.ExpectedVersion != nsc.ns.Version:
+		return refuseStaleNamespaceVersion(c, nsc.ns)
 	}
-	n := *sp.ns
+	n := *nsc.ns
 	if hold {
 		n.startHold(m.now, strings.Clone(c.Reason))
 		m.addAuditEntry(c, "namespace.hold", "")
 	} else {
 		n.liftHold(m.now)
-		m.addAuditEntry(c, "namespace.open", "held since "+idem.Timestamp(sp.ns.HeldSince.Std()))
+		m.addAuditEntry(c, "namespace.open", "held since "+idem.Timestamp(nsc.ns.HeldSince.Std()))
 	}
 	n.lastChangeID = c.AttemptId
 	m.putNamespace(&n)

@@ -73,19 +73,19 @@ func (c *Census) Keep(wanted func(name string) bool) {
 	maps.DeleteFunc(c.counted, func(name string, _ NamespaceStats) bool { return !wanted(name) })
 }
 
-func (c *Census) countNamespaceRecords(m *Machine, sp *namespaceWithCounts) NamespaceStats {
+func (c *Census) countNamespaceRecords(m *Machine, nsc *namespaceWithCounts) NamespaceStats {
 	st := NamespaceStats{
-		Records: sp.records, Bytes: sp.bytes, Committed: sp.count[Committed], Failed: sp.count[Failed],
-		Released: sp.count[Released], Cancelled: sp.count[Cancelled],
+		Records: nsc.records, Bytes: nsc.bytes, Committed: nsc.count[Committed], Failed: nsc.count[Failed],
+		Released: nsc.count[Released], Cancelled: nsc.count[Cancelled],
 	}
-	expired := sp.expiries.countExpiredBy(c.now.Time)
+	expired := nsc.expiries.countExpiredBy(c.now.Time)
 	st.Committed -= expired.committed
 	st.Failed -= expired.failed
 	st.Expired = expired.committed + expired.failed
-	st.ExpiredFailed, st.Kept = expired.failed, sp.count[keptCount]
-	if pending := sp.count[Pending]; pending > 0 {
-		c.findOldestAndCountRedrivable(m, sp.ns, &st)
-		m.countClaimsUnderLease(sp, c.now.Lease, &st)
+	st.ExpiredFailed, st.Kept = expired.failed, nsc.count[keptCount]
+	if pending := nsc.count[Pending]; pending > 0 {
+		c.findOldestAndCountRedrivable(m, nsc.ns, &st)
+		m.countClaimsUnderLease(nsc, c.now.Lease, &st)
 		st.Uncertain = pending - st.Pending
 	}
 	return st
@@ -128,8 +128,8 @@ func (c *Census) findOldestAndCountRedrivable(m *Machine, ns *Namespace, st *Nam
 }
 
 // countClaimsUnderLease counts the claims that somebody may be working on.
-func (m *Machine) countClaimsUnderLease(sp *namespaceWithCounts, now LeaseTime, st *NamespaceStats) {
-	o := timeIndexID{kindPending, sp.ns.Name}
+func (m *Machine) countClaimsUnderLease(nsc *namespaceWithCounts, now LeaseTime, st *NamespaceStats) {
+	o := timeIndexID{kindPending, nsc.ns.Name}
 	present := int64(now) / second
 	for in, n := range m.store.claims[o] {
 		if in > present {

@@ -138,8 +138,8 @@ func isCommittedOrFailed(s Status) bool { return s == Committed || s == Failed }
 
 // getRecordCopy returns a copy of a record, or nil. The caller may change the copy. It works
 // in every state of the namespace, and only within the entry that is being applied.
-func (m *Machine) getRecordCopy(sp *namespaceWithCounts, key string) *Record {
-	x := m.store.loadStagedRecord(sp.ns.Name, key)
+func (m *Machine) getRecordCopy(nsc *namespaceWithCounts, key string) *Record {
+	x := m.store.loadStagedRecord(nsc.ns.Name, key)
 	if x.now == nil {
 		return nil
 	}
@@ -152,47 +152,47 @@ func (m *Machine) getRecordCopy(sp *namespaceWithCounts, key string) *Record {
 
 // subtractFromHashAndCounts removes the share of r from the state hash and the counts. After that the
 // caller may change r, and must store it with putRecord.
-func (m *Machine) subtractFromHashAndCounts(sp *namespaceWithCounts, r *Record) {
+func (m *Machine) subtractFromHashAndCounts(nsc *namespaceWithCounts, r *Record) {
 	x := newRemovalEntry(r, m.hashRecord(r))
-	m.adjustStateHashAndCounts(sp, &x, -1)
+	m.adjustStateHashAndCounts(nsc, &x, -1)
 }
 
 // putRecord stores r. The caller must have called subtractFromHashAndCounts for the record that was
 // there before, and must not change r afterwards.
-func (m *Machine) putRecord(sp *namespaceWithCounts, r *Record) {
-	x := m.store.loadStagedRecord(sp.ns.Name, r.Key)
+func (m *Machine) putRecord(nsc *namespaceWithCounts, r *Record) {
+	x := m.store.loadStagedRecord(nsc.ns.Name, r.Key)
 	x.now, x.removal, x.dirty = r, newRemovalEntry(r, m.hashRecord(r)), true
-	x.toKeep = sp.ns.Policy.keepsStatusForever(r.Status)
-	m.adjustStateHashAndCounts(sp, &x.removal, 1)
+	x.toKeep = nsc.ns.Policy.keepsStatusForever(r.Status)
+	m.adjustStateHashAndCounts(nsc, &x.removal, 1)
 	if r.EncryptionKey != 0 && r.ExpiresAt > m.now {
 		m.encryption.markKeyNeededUntil(r.EncryptionKey, r.ExpiresAt)
 	}
 }
 
 // removeRecord removes r, and the pointer of its fingerprint.
-func (m *Machine) removeRecord(sp *namespaceWithCounts, r *Record) {
-	m.subtractFromHashAndCounts(sp, r)
-	x := m.store.loadStagedRecord(sp.ns.Name, r.Key)
+func (m *Machine) removeRecord(nsc *namespaceWithCounts, r *Record) {
+	m.subtractFromHashAndCounts(nsc, r)
+	x := m.store.loadStagedRecord(nsc.ns.Name, r.Key)
 	x.now, x.dirty = nil, true
 	if r.Fingerprint != "" {
 		m.unlinkFingerprint(r)
 	}
-	m.dropUnusedCallerRules(sp)
+	m.dropUnusedCallerRules(nsc)
 }
 
 // adjustStateHashAndCounts adds the share of a record to the hash and the counts n times; n is 1 or
 // -1.
-func (m *Machine) adjustStateHashAndCounts(sp *namespaceWithCounts, x *removalIndexEntry, n int64) {
+func (m *Machine) adjustStateHashAndCounts(nsc *namespaceWithCounts, x *removalIndexEntry, n int64) {
 	m.sum += uint64(n) * x.hash
-	sp.addToCounts(x, n)
-	m.markCountsDirty(sp)
+	nsc.addToCounts(x, n)
+	m.markCountsDirty(nsc)
 }
 
 // markCountsDirty makes commitChangesToEngine store the counts of the namespace.
-func (m *Machine) markCountsDirty(sp *namespaceWithCounts) {
-	if !sp.dirty {
-		sp.dirty = true
-		m.dirtyNamespaces = append(m.dirtyNamespaces, sp)
+func (m *Machine) markCountsDirty(nsc *namespaceWithCounts) {
+	if !nsc.dirty {
+		nsc.dirty = true
+		m.dirtyNamespaces = append(m.dirtyNamespaces, nsc)
 	}
 }
 

@@ -123,15 +123,15 @@ func TestPackIsSmall(t *testing.T) {
 func typicalCommittedRecord() *Record {
 	m := New(NewMemory())
 	m.now = t0
-	sp := m.namespaces["default"]
+	nsc := m.namespaces["default"]
 	c := &Command{
 		Op: fsmpb.Op_OP_RESERVE, Key: strings.Repeat("k", 40), AttemptId: "018f2c3e-0000-7000-8000-00000000abcd",
 		RequestDigest: "sha256-" + strings.Repeat("0a", 32), Operation: "pay",
 	}
-	m.grantClaim(sp, nil, c, c.Key, "")
+	m.grantClaim(nsc, nil, c, c.Key, "")
 	m.now += 2500
 	c = &Command{Key: c.Key, OutcomeDigest: "sha256-" + strings.Repeat("0b", 32), HasResponse: true, Response: make([]byte, 64)}
-	r := m.getRecordCopy(sp, c.Key)
-	m.setOutcomeAndPutRecord(sp, r, c, Committed)
+	r := m.getRecordCopy(nsc, c.Key)
+	m.setOutcomeAndPutRecord(nsc, r, c, Committed)
 	return r
 }

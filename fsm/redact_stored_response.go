@@ -8,8 +8,8 @@ import (
 
 // redactResponse removes the response of an outcome and keeps the verdict. The record then
 // looks as if the response had been too large to keep.
-func (m *Machine) redactResponse(sp *namespaceWithCounts, c *Command) Result {
-	r := m.getRecordCopy(sp, c.Key)
+func (m *Machine) redactResponse(nsc *namespaceWithCounts, c *Command) Result {
+	r := m.getRecordCopy(nsc, c.Key)
 	switch {
 	case r == nil:
 		return refuse(idem.CodeNotFound, "")
@@ -27,12 +27,12 @@ func (m *Machine) redactResponse(sp *namespaceWithCounts, c *Command) Result {
 	default:
 		return Result{Outcome: OutcomeRedacted, Record: r}
 	}
-	m.subtractFromHashAndCounts(sp, r)
+	m.subtractFromHashAndCounts(nsc, r)
 	r.Version++
 	r.HasResponse, r.ResponseOmitted = false, true
 	r.Response, r.ResponseSize, r.ResponseHash, r.EncryptionKey = nil, 0, 0, 0
 	r.Redacted = nil // they are parts of the response
-	m.putRecord(sp, r)
+	m.putRecord(nsc, r)
 	m.addAuditEntry(c, "redact", "")
 	return Result{Outcome: OutcomeRedacted, Record: r, Changed: true}
 }

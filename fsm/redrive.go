@@ -40,24 +40,24 @@ func redriveWindow(c *Command) time.Duration {
 func (e *Effect) redriveWindowEnd(c *Command) Time { return min(e.Until, e.From.Add(redriveWindow(c))) }
 
 // redriveOrRefuseUncertainKey decides a reserve of an uncertain key, if either attempt has redriveFor.
-func (m *Machine) redriveOrRefuseUncertainKey(sp *namespaceWithCounts, r *Record, c *Command, key string) Result {
+func (m *Machine) redriveOrRefuseUncertainKey(nsc *namespaceWithCounts, r *Record, c *Command, key string) Result {
 	if r.isSpentAttempt(c.AttemptId) {
 		return refuseSpentAttempt(r)
 	}
-	if why := m.whyNoRedrive(sp.ns, r, c, m.Moment()); why != "" {
+	if why := m.whyNoRedrive(nsc.ns, r, c, m.Moment()); why != "" {
 		return refuseWithRecord(idem.CodeUncertain,
 			"nobody knows whether the work was done, and it is not redriven: "+why+
 				"; the holder or an operator settles the key", r)
 	}
-	if sp.ns.Held() {
-		return refuseHeldNamespace(sp.ns, r)
+	if nsc.ns.Held() {
+		return refuseHeldNamespace(nsc.ns, r)
 	}
 	if pause := redrivePauseLeft(r, m.lease); pause > 0 {
 		res := refuseWithRecord(idem.CodeInFlight, "the last attempt ended in doubt; a retry after a pause redrives it", r)
 		res.RetryAfter = pause
 		return res
 	}
-	return m.grantClaim(sp, r, c, key, "lapsed")
+	return m.grantClaim(nsc, r, c, key, "lapsed")
 }
 
 // whyNoRedrive says why c must not redrive the uncertain r, or returns "".
@@ -94,8 +94,8 @@ func redrivePauseLeft(r *Record, now LeaseTime) time.Duration {
 // RedrivePause returns how long the reserve c must wait before it redrives r. It
 // returns 0 if waiting would change nothing.
 func (m *Machine) RedrivePause(r *Record, c *Command, now LeaseTime) time.Duration {
-	sp, ok := m.namespaces[r.Namespace]
-	if !ok || sp.ns.Held() || !r.Doubted() || m.whyNoRedrive(sp.ns, r, c, m.Moment()) != "" {
+	nsc, ok := m.namespaces[r.Namespace]
+	if !ok || nsc.ns.Held() || !r.Doubted() || m.whyNoRedrive(nsc.ns, r, c, m.Moment()) != "" {
 		return 0
 	}
 	return redrivePauseLeft(r, now)

@@ -10,37 +10,37 @@ import (
 
 // reserve decides who may run a key. It follows the rows of docs/reference/semantics.md,
 // section 3, in their order.
-func (m *Machine) reserve(sp *namespaceWithCounts, c *Command) Result {
+func (m *Machine) reserve(nsc *namespaceWithCounts, c *Command) Result {
 	switch {
 	case c.AttemptId == "":
 		return refuse(idem.CodeInvalidRequest, "attemptId: is empty")
 	case c.Key != "" && c.Fingerprint != "":
 		return refuse(idem.CodeInvalidRequest, "fingerprint: a key is given too")
 	}
-	if c.CallerEpoch != 0 && c.CallerEpoch != sp.ns.CallerEpoch {
+	if c.CallerEpoch != 0 && c.CallerEpoch != nsc.ns.CallerEpoch {
 		return refuse(idem.CodeCallerChanged, "")
 	}
 
 	key := c.Key
 	if key == "" {
-		key = m.keyForFingerprint(sp, c.Fingerprint)
+		key = m.keyForFingerprint(nsc, c.Fingerprint)
 	}
-	key, r := m.findUnderCurrentOrFormerKey(sp, c, key)
-	if r == nil || m.mayHaveExpiredSinceBackup(sp.ns, r) {
-		if res, no := m.checkKeyAgeAndHold(sp.ns, key, c.KeyBornUs); no { // row 2
+	key, r := m.findUnderCurrentOrFormerKey(nsc, c, key)
+	if r == nil || m.mayHaveExpiredSinceBackup(nsc.ns, r) {
+		if res, no := m.checkKeyAgeAndHold(nsc.ns, key, c.KeyBornUs); no { // row 2
 			return res
 		}
-		return m.grantClaim(sp, r, c, key, "") // row 3
+		return m.grantClaim(nsc, r, c, key, "") // row 3
 	}
 
 	switch {
 	case r.Status == Cancelled: // row 4
 		return refuseWithRecord(idem.CodeCancelled, "", r)
-	case isTTLOver(r, m.now) && canRerunAfterTTL(r, sp.ns): // row 5
+	case isTTLOver(r, m.now) && canRerunAfterTTL(r, nsc.ns): // row 5
 		if r.isSpentAttempt(c.AttemptId) && describeRequestConflict(r, c) == "" {
 			return refuseSpentAttempt(r)
 		}
-		return m.grantClaim(sp, r, c, key, "expired")
+		return m.grantClaim(nsc, r, c, key, "expired")
 	case isTTLOver(r, m.now): // row 6
 		return refuseExpiredKey(r)
 	}
@@ -50,38 +50,38 @@ func (m *Machine) reserve(sp *namespaceWithCounts, c *Command) Result {
 
 	switch {
 	case r.Settled(): // row 8
-		return replayOutcome(r, sp.ns, c)
+		return replayOutcome(r, nsc.ns, c)
 	case r.Status == Pending && r.AttemptID == c.AttemptId: // row 9
-		return m.resumeClaim(sp, r, c)
+		return m.resumeClaim(nsc, r, c)
 	case r.UncertainAt(m.lease) && (r.Effect != nil || c.RedriveForUs > 0): // in place of rows 10 to 14
-		return m.redriveOrRefuseUncertainKey(sp, r, c, key)
-	case r.UncertainAt(m.lease) && !canTakeOverAfterLease(r, sp.ns): // row 10
+		return m.redriveOrRefuseUncertainKey(nsc, r, c, key)
+	case r.UncertainAt(m.lease) && !canTakeOverAfterLease(r, nsc.ns): // row 10
 		return refuseUncertain(r)
 	case r.Status == Released && r.AttemptID == c.AttemptId, r.isSpentAttempt(c.AttemptId): // row 11
 		return refuseSpentAttempt(r)
 	case r.Status == Released && r.NotApplied: // row 12
-		return m.grantClaim(sp, r, c, key, "not_applied")
+		return m.grantClaim(nsc, r, c, key, "not_applied")
 	case r.Status == Released:
-		return m.grantClaim(sp, r, c, key, "released")
+		return m.grantClaim(nsc, r, c, key, "released")
 	case r.HeldAt(m.lease): // row 13; also after a doubt: the work may still be under way
 		return m.refuseInFlight(r)
 	}
-	return m.grantClaim(sp, r, c, key, "lapsed") // row 14
+	return m.grantClaim(nsc, r, c, key, "lapsed") // row 14
 }
 
 // findUnderCurrentOrFormerKey returns the record that decides a reserve of c, and its key. That is the
 // record under the present name, or else one under a former name, unless that one
 // was released.
-func (m *Machine) findUnderCurrentOrFormerKey(sp *namespaceWithCounts, c *Command, key string) (string, *Record) {
-	r := m.getRecordCopy(sp, key)
+func (m *Machine) findUnderCurrentOrFormerKey(nsc *namespaceWithCounts, c *Command, key string) (string, *Record) {
+	r := m.getRecordCopy(nsc, key)
 	if r != nil && r.Status != Released {
 		return key, r
 	}
 	for _, name := range c.FormerKeys {
 		if c.Fingerprint != "" { // the former names are fingerprints, too
-			name = m.keyForFingerprint(sp, name)
+			name = m.keyForFingerprint(nsc, name)
 		}
-		if former := m.getRecordCopy(sp, name); former != nil && former.Status != Released {
+		if former := m.getRecordCopy(nsc, name); former != nil && former.Status != Released {
 			return name, former
 		}
 	}
@@ -125,21 +125,21 @@ func replayOutcome(r *Record, ns *Namespace, c *Command) Result {
 // grantClaim grants key to the attempt of c, unless the namespace is held and the key may have
 // run. old is the present record, or nil, and ended says how its claim ended. Only a new key is
 // checked against the quota.
-func (m *Machine) grantClaim(sp *namespaceWithCounts, old *Record, c *Command, key, ended string) Result {
+func (m *Machine) grantClaim(nsc *namespaceWithCounts, old *Record, c *Command, key, ended string) Result {
 	reported := c.KeyBornUs
 	if c.Fingerprint != "" { // nobody knows when a trade was first sent
 		reported = 0
 	}
-	if m.mayHaveRunBeforeHold(sp.ns, key, old, reported) {
-		return refuseHeldNamespace(sp.ns, old)
+	if m.mayHaveRunBeforeHold(nsc.ns, key, old, reported) {
+		return refuseHeldNamespace(nsc.ns, old)
 	}
 	if c.LacksEncryptionKey {
 		return refuseMissingEncryptionKey()
 	}
 
-	policy := &sp.ns.Policy
+	policy := &nsc.ns.Policy
 	r := &Record{
-		Namespace: sp.ns.Name, Key: key,
+		Namespace: nsc.ns.Name, Key: key,
 		Operation: c.Operation, RequestDigest: c.RequestDigest,
 		Status: Pending, AttemptID: c.AttemptId, Attempt: 1, Version: 1,
 		CreatedAt: m.now, ClaimedAt: m.now,
@@ -147,7 +147,7 @@ func (m *Machine) grantClaim(sp *namespaceWithCounts, old *Record, c *Command, k
 		RerunOnLeaseExpiry: policy.RerunOnLeaseExpiry, RerunOnExpired: policy.RerunOnExpired,
 		CorrelationID: c.CorrelationId, Fingerprint: c.Fingerprint,
 		Holder: c.Holder, CredentialDigest: c.CredentialDigest, Traceparent: c.Traceparent,
-		KeyBorn: Time(c.KeyBornUs), CallerEpoch: sp.ns.CallerEpoch, SentKey: c.SentKey,
+		KeyBorn: Time(c.KeyBornUs), CallerEpoch: nsc.ns.CallerEpoch, SentKey: c.SentKey,
 	}
 	if !r.RerunOnExpired { // otherwise a probe would find the earlier order
 		r.Probe = c.Probe
@@ -155,16 +155,16 @@ func (m *Machine) grantClaim(sp *namespaceWithCounts, old *Record, c *Command, k
 	m.moveLeaseEndIfLater(r, leaseForCommand(c, policy))
 
 	if old == nil {
-		if res, full := checkQuota(sp, r); full {
+		if res, full := checkQuota(nsc, r); full {
 			return res
 		}
 	}
-	if res, no := m.checkQuotaForRunningClaims(sp); no {
+	if res, no := m.checkQuotaForRunningClaims(nsc); no {
 		return res
 	}
 
 	if old != nil {
-		m.subtractFromHashAndCounts(sp, old)
+		m.subtractFromHashAndCounts(nsc, old)
 		r.Attempt, r.Version = old.Attempt+1, old.Version+1
 		r.Previous = &PreviousAttempt{
 			Attempt: old.Attempt, Ended: ended, ClaimedAt: old.ClaimedAt,
@@ -194,10 +194,10 @@ func (m *Machine) grantClaim(sp *namespaceWithCounts, old *Record, c *Command, k
 
 	r.Token = m.nextFencingToken()
 	if c.RedriveForUs > 0 {
-		m.assignEffectID(sp.ns, r, old, c)
+		m.assignEffectID(nsc.ns, r, old, c)
 	}
-	m.markCallerRuleInUse(sp, c)
-	m.putRecord(sp, r)
+	m.markCallerRuleInUse(nsc, c)
+	m.putRecord(nsc, r)
 	if c.Fingerprint != "" {
 		m.linkFingerprintToRecord(r)
 	}
@@ -206,16 +206,16 @@ func (m *Machine) grantClaim(sp *namespaceWithCounts, old *Record, c *Command, k
 
 // resumeClaim decides a reserve that is repeated by the attempt that holds the key. It gets the
 // same grant with a renewed lease, never a second grant. After a doubt it is refused.
-func (m *Machine) resumeClaim(sp *namespaceWithCounts, r *Record, c *Command) Result {
+func (m *Machine) resumeClaim(nsc *namespaceWithCounts, r *Record, c *Command) Result {
 	switch {
 	case m.isRedriveWindowOver(r):
 		return refuseRenewalAfterRedriveWindow(r)
 	case r.Doubted():
 		return refuseUncertain(r)
-	case m.mayHaveBeenReleasedSinceBackup(sp.ns, r):
-		return refuseHeldNamespace(sp.ns, r)
+	case m.mayHaveBeenReleasedSinceBackup(nsc.ns, r):
+		return refuseHeldNamespace(nsc.ns, r)
 	}
-	changed := m.renewLeaseAndPutRecord(sp, r, c)
+	changed := m.renewLeaseAndPutRecord(nsc, r, c)
 	return Result{
 		Outcome:        OutcomeReserved,
 		Record:         r,
@@ -226,25 +226,25 @@ func (m *Machine) resumeClaim(sp *namespaceWithCounts, r *Record, c *Command) Re
 }
 
 // renewLeaseAndPutRecord restarts the lease now. It never shortens it.
-func (m *Machine) renewLeaseAndPutRecord(sp *namespaceWithCounts, r *Record, c *Command) bool {
+func (m *Machine) renewLeaseAndPutRecord(nsc *namespaceWithCounts, r *Record, c *Command) bool {
 	n := *r
-	if !m.moveLeaseEndIfLater(&n, m.capLeaseToRedriveWindow(r, leaseForCommand(c, &sp.ns.Policy))) {
+	if !m.moveLeaseEndIfLater(&n, m.capLeaseToRedriveWindow(r, leaseForCommand(c, &nsc.ns.Policy))) {
 		return false
 	}
-	m.subtractFromHashAndCounts(sp, r)
+	m.subtractFromHashAndCounts(nsc, r)
 	*r = n
 	r.Version++
-	m.putRecord(sp, r)
+	m.putRecord(nsc, r)
 	return true
 }
 
 // checkQuota returns a refusal and true for a new record that exceeds the quota.
-func checkQuota(sp *namespaceWithCounts, r *Record) (Result, bool) {
-	p := &sp.ns.Policy
+func checkQuota(nsc *namespaceWithCounts, r *Record) (Result, bool) {
+	p := &nsc.ns.Policy
 	switch {
-	case p.MaxRecords != 0 && sp.records >= p.MaxRecords:
+	case p.MaxRecords != 0 && nsc.records >= p.MaxRecords:
 		return refuse(idem.CodeQuotaExceeded, "the namespace has reached maxRecords"), true
-	case p.MaxBytes != 0 && sp.bytes+Size(r) > p.MaxBytes:
+	case p.MaxBytes != 0 && nsc.bytes+Size(r) > p.MaxBytes:
 		return refuse(idem.CodeQuotaExceeded, "the record would exceed the namespace's maxBytes"), true
 	}
 	return Result{}, false
@@ -283,11 +283,11 @@ func (m *Machine) ReplayWithin(c *Command, now Time, budget *int) (Result, bool)
 	if c.GetOp() != fsmpb.Op_OP_RESERVE || c.Fingerprint != "" || c.Key == "" || isPastDeadline(c, now) {
 		return Result{}, false
 	}
-	sp, ok := m.namespaces[c.Namespace]
-	if !ok || sp.ns.Retired {
+	nsc, ok := m.namespaces[c.Namespace]
+	if !ok || nsc.ns.Retired {
 		return Result{}, false
 	}
-	if c.CallerEpoch != 0 && c.CallerEpoch != sp.ns.CallerEpoch {
+	if c.CallerEpoch != 0 && c.CallerEpoch != nsc.ns.CallerEpoch {
 		return Result{}, false
 	}
 
@@ -305,7 +305,7 @@ func (m *Machine) ReplayWithin(c *Command, now Time, budget *int) (Result, bool)
 	if r, ok = m.loadResponseWithinBudget(r, budget); !ok {
 		return Result{}, false
 	}
-	res := replayOutcome(r, sp.ns, c)
+	res := replayOutcome(r, nsc.ns, c)
 	return res, res.Code != idem.CodeOtherCredentials
 }
 
@@ -330,18 +330,18 @@ func (m *Machine) applyReplayedResponseCounts(c *Command) Result {
 }
 
 func (m *Machine) addReplayCountToRecord(count *fsmpb.ReplayCount) {
-	sp, ok := m.namespaces[count.GetNamespace()]
-	if !ok || sp.ns.Retired || count.Count == 0 {
+	nsc, ok := m.namespaces[count.GetNamespace()]
+	if !ok || nsc.ns.Retired || count.Count == 0 {
 		return
 	}
-	r := m.getRecordCopy(sp, count.Key)
+	r := m.getRecordCopy(nsc, count.Key)
 	if r == nil || r.Token != count.Token || !r.Settled() {
 		return
 	}
-	m.subtractFromHashAndCounts(sp, r)
+	m.subtractFromHashAndCounts(nsc, r)
 	r.Replays += min(count.Count, math.MaxUint64-r.Replays)
 	r.LastReplayedAt = max(r.LastReplayedAt, min(Time(count.LastUs), m.now))
-	m.putRecord(sp, r)
+	m.putRecord(nsc, r)
 }
 
 // ReplaySequence returns the number of a node's last replay batch. The node's next

@@ -10,9 +10,9 @@ import (
 // nobody holds, or an import. A leader whose disks run short does not propose those. It
 // decides nothing, and errs towards true.
 func (m *Machine) NeedsRoom(c *Command, now Time) bool {
-	sp, _ := m.findLiveNamespace(c.Namespace)
-	if sp == nil || c.Op != fsmpb.Op_OP_RESERVE {
-		return sp != nil && c.Op == fsmpb.Op_OP_SETTLE
+	nsc, _ := m.findLiveNamespace(c.Namespace)
+	if nsc == nil || c.Op != fsmpb.Op_OP_RESERVE {
+		return nsc != nil && c.Op == fsmpb.Op_OP_SETTLE
 	}
 	stands := func(key string) bool {
 		if c.Fingerprint != "" {
@@ -22,9 +22,9 @@ func (m *Machine) NeedsRoom(c *Command, now Time) bool {
 		case r == nil || r.Status == Released:
 			return false
 		case c.Fingerprint != "" && r.Settled():
-			return now < r.SettledAt.Add(sp.ns.Policy.FingerprintWindow) || now/minute == r.CreatedAt/minute
+			return now < r.SettledAt.Add(nsc.ns.Policy.FingerprintWindow) || now/minute == r.CreatedAt/minute
 		default:
-			return !isTTLOver(r, now) || !canRerunAfterTTL(r, sp.ns)
+			return !isTTLOver(r, now) || !canRerunAfterTTL(r, nsc.ns)
 		}
 	}
 	return !stands(c.Key+c.Fingerprint) && !slices.ContainsFunc(c.FormerKeys, stands)
@@ -32,8 +32,8 @@ func (m *Machine) NeedsRoom(c *Command, now Time) bool {
 
 // RecordCount returns the number of records in all namespaces.
 func (m *Machine) RecordCount() (n int64) {
-	for _, sp := range m.namespaces {
-		n += sp.records
+	for _, nsc := range m.namespaces {
+		n += nsc.records
 	}
 	return n
 }

@@ -14,15 +14,15 @@ const (
 
 // checkQuotaForRunningClaims refuses another claim if the namespace would exceed twice its maxBytes once
 // every running claim is committed with the largest response.
-func (m *Machine) checkQuotaForRunningClaims(sp *namespaceWithCounts) (Result, bool) {
-	p := &sp.ns.Policy
+func (m *Machine) checkQuotaForRunningClaims(nsc *namespaceWithCounts) (Result, bool) {
+	p := &nsc.ns.Policy
 	fits := func(running int64) bool {
-		return running < alwaysAdmitted || (sp.bytes+(running+1)*p.MaxResponseBytes)/2 <= p.MaxBytes
+		return running < alwaysAdmitted || (nsc.bytes+(running+1)*p.MaxResponseBytes)/2 <= p.MaxBytes
 	}
-	if p.MaxBytes == 0 || m.Level() < runningClaimsLevel || fits(sp.count[Pending]) {
+	if p.MaxBytes == 0 || m.Level() < runningClaimsLevel || fits(nsc.count[Pending]) {
 		return Result{}, false
 	}
-	if fits(sp.count[Pending] - m.countEndedLeases(sp)) {
+	if fits(nsc.count[Pending] - m.countEndedLeases(nsc)) {
 		return Result{}, false
 	}
 	return refuse(idem.CodeOverloaded,
@@ -32,10 +32,10 @@ func (m *Machine) checkQuotaForRunningClaims(sp *namespaceWithCounts) (Result, b
 
 // countEndedLeases returns how many claims of a namespace had become uncertain before the present
 // entry, and before the present second.
-func (m *Machine) countEndedLeases(sp *namespaceWithCounts) int64 {
-	if sp.endedAt != m.index {
-		sp.endedAt = m.index
-		sp.ended = m.store.claims[timeIndexID{kindPending, sp.ns.Name}].sumBetween(0, int64(m.lease)/second)
+func (m *Machine) countEndedLeases(nsc *namespaceWithCounts) int64 {
+	if nsc.endedAt != m.index {
+		nsc.endedAt = m.index
+		nsc.ended = m.store.claims[timeIndexID{kindPending, nsc.ns.Name}].sumBetween(0, int64(m.lease)/second)
 	}
-	return sp.ended
+	return nsc.ended
 }

@@ -13,7 +13,7 @@ import (
 // resolveUncertainKey records what became of the attempt that the token names. The token of c
 // must be that of r's latest claim: a verdict on an earlier attempt must not apply
 // to its successor.
-func (m *Machine) resolveUncertainKey(sp *namespaceWithCounts, r *Record, c *Command) Result {
+func (m *Machine) resolveUncertainKey(nsc *namespaceWithCounts, r *Record, c *Command) Result {
 	verdict := statusForVerdict(c.Verdict)
 	switch {
 	case verdict == 0:
@@ -31,9 +31,9 @@ func (m *Machine) resolveUncertainKey(sp *namespaceWithCounts, r *Record, c *Com
 		res.RetryAfter = m.leaseLeft(r)
 		return res
 	case verdict == Released && c.AllAttempts && m.keepsEffectIDAfterRelease(r):
-		return m.dropEffectIDOfReleasedKey(sp, r, c)
+		return m.dropEffectIDOfReleasedKey(nsc, r, c)
 	case r.Status == Released && verdict == Released && m.wantsRequestUnbound(c) && !r.Unbound:
-		return m.unbindKeyFromRequest(sp, r, c)
+		return m.unbindKeyFromRequest(nsc, r, c)
 	case r.Status == Released && verdict == Released:
 		return Result{Outcome: OutcomeResolved, Record: r}
 	case r.Status == Cancelled && verdict == Released:
@@ -48,9 +48,9 @@ func (m *Machine) resolveUncertainKey(sp *namespaceWithCounts, r *Record, c *Com
 	}
 
 	if verdict == Released {
-		m.markReleased(sp, r, c)
+		m.markReleased(nsc, r, c)
 	} else {
-		m.setOutcomeAndPutRecord(sp, r, c, verdict)
+		m.setOutcomeAndPutRecord(nsc, r, c, verdict)
 	}
 	m.addAuditEntry(c, "resolve", m.auditTextForResolve(c, verdict))
 	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
@@ -58,16 +58,16 @@ func (m *Machine) resolveUncertainKey(sp *namespaceWithCounts, r *Record, c *Com
 
 // dropEffectIDOfReleasedKey makes the next claim of a released key get a new effect id. That is the way
 // out if the receiver replays an error that it has stored under the old one.
-func (m *Machine) dropEffectIDOfReleasedKey(sp *namespaceWithCounts, r *Record, c *Command) Result {
+func (m *Machine) dropEffectIDOfReleasedKey(nsc *namespaceWithCounts, r *Record, c *Command) Result {
 	if res, stale := checkExpectedVersion(c, r); stale {
 		return res
 	}
-	m.subtractFromHashAndCounts(sp, r)
+	m.subtractFromHashAndCounts(nsc, r)
 	r.Version++
 	r.Resolution = m.newResolution(r, c)
 	r.NotApplied, r.Effect = true, nil
 	r.Unbound = r.Unbound || m.wantsRequestUnbound(c)
-	m.putRecord(sp, r)
+	m.putRecord(nsc, r)
 	m.addAuditEntry(c, "resolve", m.auditTextForResolve(c, Released))
 	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
 }
@@ -77,21 +77,21 @@ func (m *Machine) wantsRequestUnbound(c *Command) bool { return c.Unbound && m.L
 
 // unbindKeyFromRequest lets the next claim of a released key have another request. While the key has an
 // effect id to hand on, the work may have run under that id, so the verdict must cover it.
-func (m *Machine) unbindKeyFromRequest(sp *namespaceWithCounts, r *Record, c *Command) Result {
+func (m *Machine) unbindKeyFromRequest(nsc *namespaceWithCounts, r *Record, c *Command) Result {
 	if res, stale := checkExpectedVersion(c, r); stale {
 		return res
 	}
 	if res, no := checkVerdictCoversAllAttempts(r, c, Released); no && m.keepsEffectIDAfterRelease(r) {
 		return res
 	}
-	m.subtractFromHashAndCounts(sp, r)
+	m.subtractFromHashAndCounts(nsc, r)
 	r.Version++
 	resolution := m.newResolution(r, c)
 	if r.Resolution != nil {
 		resolution.UncertainSince = r.Resolution.UncertainSince
 	}
 	r.Resolution, r.Unbound = resolution, true
-	m.putRecord(sp, r)
+	m.putRecord(nsc, r)
 	m.addAuditEntry(c, "resolve", m.auditTextForResolve(c, Released))
 	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
 }
@@ -131,10 +131,10 @@ func isSameOutcome(r *Record, c *Command) bool {
 }
 
 // cancelKey makes sure that a key that may still arrive can never start.
-func (m *Machine) cancelKey(sp *namespaceWithCounts, c *Command) Result {
-	r := m.getRecordCopy(sp, c.Key)
-	if r == nil || m.mayHaveExpiredSinceBackup(sp.ns, r) {
-		if res, no := m.checkKeyAgeAndHold(sp.ns, c.Key, c.KeyBornUs); no {
+func (m *Machine) cancelKey(nsc *namespaceWithCounts, c *Command) Result {
+	r := m.getRecordCopy(nsc, c.Key)
+	if r == nil || m.mayHaveExpiredSinceBackup(nsc.ns, r) {
+		if res, no := m.checkKeyAgeAndHold(nsc.ns, c.Key, c.KeyBornUs); no {
 			return res
 		}
 	} else {
@@ -147,27 +147,27 @@ func (m *Machine) cancelKey(sp *namespaceWithCounts, c *Command) Result {
 			return m.refuseInFlight(r)
 		case r.Settled() && !isTTLOver(r, m.now):
 			return refuseSettled(r)
-		case r.Settled() && !canRerunAfterTTL(r, sp.ns):
+		case r.Settled() && !canRerunAfterTTL(r, nsc.ns):
 			return refuseExpiredKey(r)
 		}
 		if res, stale := checkExpectedVersion(c, r); stale {
 			return res
 		}
 	}
-	if m.mayHaveRunBeforeHold(sp.ns, c.Key, r, c.KeyBornUs) {
-		return refuseHeldNamespace(sp.ns, r)
+	if m.mayHaveRunBeforeHold(nsc.ns, c.Key, r, c.KeyBornUs) {
+		return refuseHeldNamespace(nsc.ns, r)
 	}
 
-	n := m.newCancelledRecord(sp, r, c)
+	n := m.newCancelledRecord(nsc, r, c)
 	if r == nil {
-		if res, full := checkQuota(sp, n); full {
+		if res, full := checkQuota(nsc, n); full {
 			return res
 		}
 	} else {
-		m.subtractFromHashAndCounts(sp, r)
+		m.subtractFromHashAndCounts(nsc, r)
 	}
 
-	m.putRecord(sp, n)
+	m.putRecord(nsc, n)
 	m.addAuditEntry(c, "cancel", "")
 	return Result{Outcome: OutcomeCancelled, Record: n, Changed: true}
 }
@@ -175,13 +175,13 @@ func (m *Machine) cancelKey(sp *namespaceWithCounts, c *Command) Result {
 // newCancelledRecord returns the record of a cancelled key. After a release the record keeps
 // its last claim: if the work did run, the holder's token can still say so. A
 // cancellation of an outcome that may rerun starts a new record.
-func (m *Machine) newCancelledRecord(sp *namespaceWithCounts, r *Record, c *Command) *Record {
-	p := &sp.ns.Policy
-	n := m.newUnclaimedRecord(sp, c, c.Key, r)
+func (m *Machine) newCancelledRecord(nsc *namespaceWithCounts, r *Record, c *Command) *Record {
+	p := &nsc.ns.Policy
+	n := m.newUnclaimedRecord(nsc, c, c.Key, r)
 	if r != nil && r.Status == Released {
 		*n = *r
 		n.NotApplied = false
-		n.RerunOnExpired = canRerunAfterTTL(r, sp.ns) // the stricter policy counts for the cancellation, too
+		n.RerunOnExpired = canRerunAfterTTL(r, nsc.ns) // the stricter policy counts for the cancellation, too
 	}
 	n.Version++
 	n.Status = Cancelled

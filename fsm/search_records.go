@@ -138,9 +138,9 @@ func lowerASCII(b []byte) []byte {
 
 // RecordCountIn returns the number of records in the live namespaces that wanted selects.
 func (m *Machine) RecordCountIn(wanted func(namespace string) bool) (n int64) {
-	for name, sp := range m.namespaces {
-		if !sp.ns.Retired && wanted(name) {
-			n += sp.records
+	for name, nsc := range m.namespaces {
+		if !nsc.ns.Retired && wanted(name) {
+			n += nsc.records
 		}
 	}
 	return n

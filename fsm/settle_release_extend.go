@@ -12,7 +12,7 @@ import (
 
 // commitOrFailClaim records the outcome of an attempt. It also works after a release: if the
 // work was done, the record must say so.
-func (m *Machine) commitOrFailClaim(sp *namespaceWithCounts, r *Record, c *Command, verdict Status) Result {
+func (m *Machine) commitOrFailClaim(nsc *namespaceWithCounts, r *Record, c *Command, verdict Status) Result {
 	outcome := OutcomeCommitted
 	if verdict == Failed {
 		outcome = OutcomeFailed
@@ -29,20 +29,20 @@ func (m *Machine) commitOrFailClaim(sp *namespaceWithCounts, r *Record, c *Comma
 	if res, no := checkVerdictCoversAllAttempts(r, c, verdict); no {
 		return res
 	}
-	m.setOutcomeAndPutRecord(sp, r, c, verdict)
+	m.setOutcomeAndPutRecord(nsc, r, c, verdict)
 	return Result{Outcome: outcome, Record: r, Changed: true}
 }
 
 // setOutcomeAndPutRecord settles r. The ttl is that of the claim, and counts from now. A
 // response over the limit is left out, and the record says so: it must never
 // prevent the settlement.
-func (m *Machine) setOutcomeAndPutRecord(sp *namespaceWithCounts, r *Record, c *Command, verdict Status) {
-	m.subtractFromHashAndCounts(sp, r)
-	m.setOutcome(sp, r, c, verdict)
-	m.putRecord(sp, r)
+func (m *Machine) setOutcomeAndPutRecord(nsc *namespaceWithCounts, r *Record, c *Command, verdict Status) {
+	m.subtractFromHashAndCounts(nsc, r)
+	m.setOutcome(nsc, r, c, verdict)
+	m.putRecord(nsc, r)
 }
 
-func (m *Machine) setOutcome(sp *namespaceWithCounts, r *Record, c *Command, verdict Status) {
+func (m *Machine) setOutcome(nsc *namespaceWithCounts, r *Record, c *Command, verdict Status) {
 	r.Version++
 	r.Resolution = m.newResolution(r, c)
 	r.Status = verdict
@@ -58,7 +58,7 @@ func (m *Machine) setOutcome(sp *namespaceWithCounts, r *Record, c *Command, ver
 	r.ErrorCode = c.ErrorCode
 	r.Redacted = c.Redacted
 	switch {
-	case c.ResponseOmitted || c.HasResponse && plaintextResponseSize(c) > sp.ns.Policy.MaxResponseBytes:
+	case c.ResponseOmitted || c.HasResponse && plaintextResponseSize(c) > nsc.ns.Policy.MaxResponseBytes:
 		r.ResponseOmitted = true
 		if m.Level() >= noPointersWithoutResponseLevel {
 			r.Redacted = nil
@@ -76,7 +76,7 @@ func (m *Machine) setOutcome(sp *namespaceWithCounts, r *Record, c *Command, ver
 }
 
 // releaseClaim ends a claim without an outcome: the work certainly did not run.
-func (m *Machine) releaseClaim(sp *namespaceWithCounts, r *Record, c *Command) Result {
+func (m *Machine) releaseClaim(nsc *namespaceWithCounts, r *Record, c *Command) Result {
 	switch {
 	case r.Status == Released:
 		return Result{Outcome: OutcomeReleased, Record: r}
@@ -91,15 +91,15 @@ func (m *Machine) releaseClaim(sp *namespaceWithCounts, r *Record, c *Command) R
 	if res, no := checkVerdictCoversAllAttempts(r, c, Released); no {
 		return res
 	}
-	m.markReleased(sp, r, c)
+	m.markReleased(nsc, r, c)
 	m.addAuditEntry(c, "release", attemptNumberText(r))
 	return Result{Outcome: OutcomeReleased, Record: r, Changed: true}
 }
 
 // markReleased sets the status of r to released. The record is kept for a ttl, so that a late
 // copy of the attempt is recognised, and for as long as it can hand on its effect.
-func (m *Machine) markReleased(sp *namespaceWithCounts, r *Record, c *Command) {
-	m.subtractFromHashAndCounts(sp, r)
+func (m *Machine) markReleased(nsc *namespaceWithCounts, r *Record, c *Command) {
+	m.subtractFromHashAndCounts(nsc, r)
 	r.Version++
 	r.Resolution = m.newResolution(r, c)
 	r.Status = Released
@@ -112,12 +112,12 @@ func (m *Machine) markReleased(sp *namespaceWithCounts, r *Record, c *Command) {
 	if m.keepsEffectIDAfterRelease(r) {
 		r.RetainedUntil = max(r.RetainedUntil, r.Effect.Until)
 	}
-	m.putRecord(sp, r)
+	m.putRecord(nsc, r)
 }
 
 // applyExtendLease renews the lease, even after its end, as long as nobody else has claimed
 // the key.
-func (m *Machine) applyExtendLease(sp *namespaceWithCounts, r *Record, c *Command) Result {
+func (m *Machine) applyExtendLease(nsc *namespaceWithCounts, r *Record, c *Command) Result {
 	switch {
 	case r.Settled():
 		return refuseSettled(r)
@@ -127,13 +127,13 @@ func (m *Machine) applyExtendLease(sp *namespaceWithCounts, r *Record, c *Comman
 		return refuseRenewalAfterRedriveWindow(r)
 	case r.Doubted():
 		return refuseUncertain(r)
-	case m.mayHaveBeenTakenOverSinceBackup(sp.ns, r):
-		return refuseHeldNamespace(sp.ns, r)
+	case m.mayHaveBeenTakenOverSinceBackup(nsc.ns, r):
+		return refuseHeldNamespace(nsc.ns, r)
 	}
 	if res, stale := checkExpectedVersion(c, r); stale {
 		return res
 	}
-	changed := m.renewLeaseAndPutRecord(sp, r, c)
+	changed := m.renewLeaseAndPutRecord(nsc, r, c)
 	return Result{
 		Outcome:        OutcomeExtended,
 		Record:         r,
@@ -145,7 +145,7 @@ func (m *Machine) applyExtendLease(sp *namespaceWithCounts, r *Record, c *Comman
 // recordDoubt records that the holder has stopped and does not know what became of its
 // work. The key is uncertain at once. Nobody may take it over before the lease
 // ends, because the work may still be under way.
-func (m *Machine) recordDoubt(sp *namespaceWithCounts, r *Record, c *Command) Result {
+func (m *Machine) recordDoubt(nsc *namespaceWithCounts, r *Record, c *Command) Result {
 	switch {
 	case r.Settled():
 		return refuseSettled(r)
@@ -157,10 +157,10 @@ func (m *Machine) recordDoubt(sp *namespaceWithCounts, r *Record, c *Command) Re
 	if res, stale := checkExpectedVersion(c, r); stale {
 		return res
 	}
-	m.subtractFromHashAndCounts(sp, r)
+	m.subtractFromHashAndCounts(nsc, r)
 	r.Version++
 	r.DoubtedAt, r.DoubtedLease, r.DoubtReason = m.now, m.lease, c.Reason
-	m.putRecord(sp, r)
+	m.putRecord(nsc, r)
 	m.addAuditEntry(c, "doubt", attemptNumberText(r))
 	return Result{Outcome: OutcomeDoubted, Record: r, Changed: true}
 }

@@ -450,9 +450,9 @@ func (sr *snapshotRestorer) restoreRecord(payload []byte) error {
 		return damagedSnapshotError("record: %v", err)
 	}
 
-	sp, ok := m.namespaces[r.Namespace]
+	nsc, ok := m.namespaces[r.Namespace]
 	switch {
-	case !ok, sp.ns.Retired: // a deleted namespace has no records
+	case !ok, nsc.ns.Retired: // a deleted namespace has no records
 		return damagedSnapshotError("record without a namespace")
 	case r.Status < Pending || r.Status > Cancelled:
 		return damagedSnapshotError("record of unknown status %d", r.Status)
@@ -470,9 +470,9 @@ func (sr *snapshotRestorer) restoreRecord(payload []byte) error {
 		id:      string(sr.lastRecordID),
 		now:     r,
 		removal: newRemovalEntry(r, m.hashRecord(r)),
-		toKeep:  sp.ns.Policy.keepsStatusForever(r.Status),
+		toKeep:  nsc.ns.Policy.keepsStatusForever(r.Status),
 	}
-	m.adjustStateHashAndCounts(sp, &staged.removal, 1)
+	m.adjustStateHashAndCounts(nsc, &staged.removal, 1)
 	m.store.bufferRecordAndIndexChanges(staged, m.now)
 	sr.latest = r
 	return sr.commitIfBatchFull()
@@ -502,11 +502,11 @@ func (sr *snapshotRestorer) restoreFingerprint(payload []byte) error {
 		return damagedSnapshotError("fingerprints out of order")
 	}
 	sr.m.store.bufferEngineChange(id, []byte(p.Key))
-	sp, ok := sr.m.namespaces[p.Namespace]
+	nsc, ok := sr.m.namespaces[p.Namespace]
 	if !ok {
 		return damagedSnapshotError("fingerprint without a namespace")
 	}
-	sr.m.addFingerprintToStateHash(sp, p.Fingerprint, p.Key, 1)
+	sr.m.addFingerprintToStateHash(nsc, p.Fingerprint, p.Key, 1)
 	return sr.commitIfBatchFull()
 }
 

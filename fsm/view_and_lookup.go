@@ -35,8 +35,8 @@ func (m *Machine) View() *View {
 // total without the parts that are in memory.
 func (m *Machine) sumOfRecordHashes() uint64 {
 	var sum uint64
-	for _, sp := range m.namespaces {
-		sum += sp.sum
+	for _, nsc := range m.namespaces {
+		sum += nsc.sum
 	}
 	return sum
 }
@@ -149,11 +149,11 @@ func (v *View) Namespaces(after string, limit int) (list []*Namespace, next stri
 
 // Namespace returns a namespace, even if it is retired.
 func (m *Machine) Namespace(name string) (*Namespace, bool) {
-	sp, ok := m.namespaces[name]
+	nsc, ok := m.namespaces[name]
 	if !ok {
 		return nil, false
 	}
-	return sp.ns, true
+	return nsc.ns, true
 }
 
 // Namespace returns a namespace, even if it is retired.
@@ -164,8 +164,8 @@ func (v *View) Namespace(name string) (*Namespace, bool) {
 // Record returns the record of key, or false if the namespace or the key does not
 // exist.
 func (m *Machine) Record(ns, key string) (*Record, bool) {
-	sp, ok := m.namespaces[ns]
-	if !ok || sp.ns.Retired {
+	nsc, ok := m.namespaces[ns]
+	if !ok || nsc.ns.Retired {
 		return nil, false
 	}
 	r := m.store.readWithResponse(ns, key)
@@ -228,8 +228,8 @@ func statusSeenByCallers(in interface {
 // InFlight reports whether other attempts must wait for the holder of r. After a
 // doubt they must wait, too, if they may take over the key when the lease ends.
 func (m *Machine) InFlight(r *Record, now LeaseTime) bool {
-	sp, ok := m.namespaces[r.Namespace]
-	return ok && r.HeldAt(now) && (!r.Doubted() || canTakeOverAfterLease(r, sp.ns))
+	nsc, ok := m.namespaces[r.Namespace]
+	return ok && r.HeldAt(now) && (!r.Doubted() || canTakeOverAfterLease(r, nsc.ns))
 }
 
 func statusText(s Status) string {
