@@ -71,7 +71,7 @@ func TestOneNodeKeepsItsOutdatedList(t *testing.T) {
 	s.asRoot(2, "systemctl stop onced\n"+edit+readdress+"\nsystemctl start onced")
 	s.proc[2].Says("can lose 1 node")
 	if out := s.do(status); strings.Contains(out, "another address") {
-		t.Errorf("after the correction: %s", out)
+		t.Errorf("after n3 was readdressed, the status still warns of another address: %s", out)
 	}
 }
 

@@ -16,11 +16,11 @@ import (
 
 const withArchive = "set -a; . ./onced-cluster/archive.env; set +a\n"
 
-// replaced puts a value of the test in the place of an example of the page.
+// replaced replaces an example in a page's text by the test's value. The example must be there.
 func replaced(t *testing.T, text, example, value string) string {
 	t.Helper()
 	if !strings.Contains(text, example) {
-		t.Fatalf("no %q in\n%s", example, text)
+		t.Fatalf("the page's text lacks the example %q, which the test replaces:\n%s", example, text)
 	}
 	return strings.ReplaceAll(text, example, value)
 }
@@ -39,9 +39,10 @@ func (s *site) turnOnTheArchive(url string) {
 	s.awaitArchive()
 }
 
-// metrics returns those of node i.
+// metrics returns the metrics of node i.
 func (s *site) metrics(i int) string {
-	return s.shell(asAdmin + fmt.Sprintf(`curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" $(echo $ONCED_ENDPOINTS | cut -d, -f%d)/metrics`, i+1))
+	return s.shell(asAdmin + fmt.Sprintf(`curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" `+
+		`$(echo $ONCED_ENDPOINTS | cut -d, -f%d)/metrics`, i+1))
 }
 
 // awaitArchive returns when each node has archived all that it has applied.
@@ -67,7 +68,7 @@ func (s *site) restoreWith(flags string) string {
 	return emptyData + replaced(s.t, blocks(s.t, restorePage, "From the archive")[0], "'\n", " "+flags+"'\n")
 }
 
-// restoreRefuses follows those commands up to the start of the node, and returns what it has printed.
+// restoreRefuses checks that a restore with these flags is refused, and returns its output.
 func (s *site) restoreRefuses(flags, why string) string {
 	s.t.Helper()
 	out := s.asRoot(0, replaced(s.t, s.restoreWith(flags), "\nsystemctl start onced", " || echo exit $?"))
@@ -99,7 +100,7 @@ func TestOperationsRestoresFromS3(t *testing.T) {
 	s.awaitArchive()
 	s.says(s.shell(blocks(t, backupsPage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
 	if metrics := s.metrics(0); strings.Contains(metrics, "onced_backup_") || strings.Contains(metrics, "onced_warning{") {
-		t.Errorf("without scheduled backups, an alert could fire:\n%s", metrics)
+		t.Errorf("without scheduled backups, want no backup metric and no warning that could fire an alert:\n%s", metrics)
 	}
 	s.asRoot(0, "ls /var/lib/onced-backups/.witness-*.json")
 	known := len(s.sent)
@@ -144,7 +145,7 @@ func TestRunbookUndoAMistake(t *testing.T) {
 	out := s.do(blocks(t, restorePage, mistakeHeading)[0])
 	mistake, err := time.Parse(time.RFC3339, regexp.MustCompile(`\d{4}-\S+Z`).FindString(out))
 	if err != nil {
-		t.Fatalf("%v in\n%s", err, out)
+		t.Fatalf("reading the time of the deletion from the output: %v\n%s", err, out)
 	}
 	s.says(s.do(step(t, restorePage, 1)[:2]...), "a restore reaches") // no machine is new
 	before := mistake.Add(-time.Millisecond).Format(time.RFC3339Nano) // the page's second would also undo the charges
@@ -168,7 +169,7 @@ func TestRunbookUndoAMistake(t *testing.T) {
 	left := regexp.MustCompile(`(?m)^ +rm -r .*\n`).FindAllString(out, -1)
 	s.shell(strings.Join(left, ""))
 	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 2 || clusters[0].Name() != s.clusterID() && clusters[1].Name() != s.clusterID() {
-		t.Errorf("after %q the archive has %v (%v)", left, clusters, err)
+		t.Errorf("after %q the archive has %v (%v), want two clusters, including the current one", left, clusters, err)
 	}
 	s.shell(blocks(t, backupsPage, "Check the archive")[0])
 }
@@ -221,7 +222,7 @@ func TestRunbookDrill(t *testing.T) {
 		t.Errorf("the drill has an archive: %s", out)
 	}
 	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 1 {
-		t.Errorf("the archive has %v (%v)", clusters, err)
+		t.Errorf("after the drill the archive has %v (%v), want only the original cluster", clusters, err)
 	}
 	s.finish()
 }

@@ -39,9 +39,8 @@ func TestSlowSockets(t *testing.T) {
 	t.Logf("p99 %v without slow callers and %v with them: %.1f times", quiet, loud, float64(loud)/float64(quiet))
 }
 
-// Strangers who begin to shake hands and then stand in the door keep nobody out: not
-// callers, and not a node that comes back to the others. More of them come than a node
-// may have files open.
+// Unauthenticated peers that stall in the TLS handshake block neither callers nor a node
+// that rejoins. They open more connections than a node may have open files.
 func TestStrangersInTheDoor(t *testing.T) {
 	c := startTrio(t, "--raft-multiplier", "10") // the elections of a busy machine would fill the logs
 	c.stopAll()
@@ -51,6 +50,7 @@ func TestStrangersInTheDoor(t *testing.T) {
 	c.startAll()
 	c.awaitReady(0, 1, 2)
 	quiet := c.served(t, "default", "quiet", 400)
+
 	hello := func(conn net.Conn) { _, _ = conn.Write([]byte{0x16, 3, 1, 2, 0, 1}) }
 	var ends []func()
 	for port, many := range map[int]int{c.port[0]: min(10_000, *strangers), c.port[0] + 1: min(2500, *strangers), c.port[1] + 1: min(2500, *strangers)} {
@@ -58,19 +58,23 @@ func TestStrangersInTheDoor(t *testing.T) {
 		ends = append(ends, end)
 	}
 	loud := c.served(t, "default", "loud", 400)
+
 	c.proc[2].Kill()
 	began := time.Now()
 	c.start(2)
 	c.awaitReady(2)
 	t.Logf("a killed node is back after %v", time.Since(began).Round(time.Millisecond))
 	c.served(t, "default", "back", 40)
+
 	for i, p := range c.proc {
 		if n := strings.Count(p.Stderr.String(), "\n"); n > 200 || !p.Running() {
-			t.Errorf("n%d runs: %v, with %d lines in its log", i+1, p.Running(), n)
+			t.Errorf("under stalled handshakes: n%d running = %v with %d log lines, want running with at most 200",
+				i+1, p.Running(), n)
 		}
 	}
+
 	for _, end := range ends {
 		end()
 	}
-	t.Logf("p99 %v without strangers and %v with them: %.1f times", quiet, loud, float64(loud)/float64(quiet))
+	t.Logf("p99 %v without stalled handshakes and %v with them: %.1f times", quiet, loud, float64(loud)/float64(quiet))
 }

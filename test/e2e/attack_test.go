@@ -12,20 +12,21 @@ import (
 	"time"
 )
 
-// The attacks of strangers who reach a port, and of a caller that wants everything.
-// Others must be served meanwhile. How fast is printed, not asserted.
+// These tests flood a port with unauthenticated connections, or a namespace with calls.
+// Other callers must be served meanwhile. Their latency is printed, not asserted.
 
-// strangers is how many come to one port at most; scripts/soak.sh lets all come.
+// strangers limits the unauthenticated connections to one port. scripts/soak.sh raises it.
 var strangers = flag.Int("strangers", 2500, "connections of strangers to one port in the tests of attacks")
 
-// besiege keeps many connections to address open, each of which says what say does
-// and no more. One that is closed comes again, at most once in 5 s.
+// besiege keeps many connections to address open, and sends only what say writes.
+// It reopens a closed connection, at most once in 5 s.
 func besiege(t *testing.T, address string, many int, say func(net.Conn)) (closed *atomic.Int64, end func()) {
 	t.Helper()
 	closed = &atomic.Int64{}
 	stop := make(chan struct{})
 	var callers, standing sync.WaitGroup
 	standing.Add(many)
+
 	// The real callers run in this process, too. Behind thousands of goroutines that all dial,
 	// on a busy machine they would miss the nodes' deadline for a handshake.
 	dialling := make(chan struct{}, 2)
@@ -37,6 +38,7 @@ func besiege(t *testing.T, address string, many int, say func(net.Conn)) (closed
 				case <-stop:
 					return
 				}
+
 				again := time.NewTimer(5 * time.Second)
 				c, err := net.DialTimeout("tcp", address, 5*time.Second)
 				<-dialling
@@ -46,6 +48,7 @@ func besiege(t *testing.T, address string, many int, say func(net.Conn)) (closed
 				if first {
 					standing.Done()
 				}
+
 				if err == nil {
 					left := make(chan struct{})
 					go func() {
@@ -60,6 +63,7 @@ func besiege(t *testing.T, address string, many int, say func(net.Conn)) (closed
 					_ = c.Close()
 					<-left
 				}
+
 				select {
 				case <-again.C:
 				case <-stop:
@@ -68,13 +72,14 @@ func besiege(t *testing.T, address string, many int, say func(net.Conn)) (closed
 			}
 		})
 	}
+
 	standing.Wait()
 	return closed, func() { close(stop); callers.Wait() }
 }
 
-// served makes calls through all nodes, each on a connection of its own, and gives
-// the 99th percentile of what they took. None may fail. A connection that a full node
-// has cut before it was greeted is opened anew, as every client does.
+// served reserves keys through all nodes, each on a connection of its own, and returns
+// the 99th percentile of the latency. No call may fail. If a full node closes a connection
+// before the handshake, the call is retried, as in every client.
 func (n *nodes) served(t *testing.T, ns, prefix string, calls int) time.Duration {
 	t.Helper()
 	took := make([]time.Duration, calls)
@@ -89,7 +94,7 @@ func (n *nodes) served(t *testing.T, ns, prefix string, calls int) time.Duration
 					a = n.call(k%3, ns, "reserve", body, "Connection", "close")
 				}
 				if a.status != 201 {
-					t.Errorf("%s, call %d: %s", prefix, k, a)
+					t.Errorf("phase %s, reserve of new key %d: got %s, want 201", prefix, k, a)
 				}
 				took[k] = time.Since(began)
 			}

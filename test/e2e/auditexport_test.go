@@ -56,7 +56,7 @@ func (n *nodes) auditTrail(i int) (all []auditEntry) {
 			ClusterID  string       `json:"clusterId"`
 		}
 		if err := json.Unmarshal(a.raw, &page); err != nil || page.ClusterID == "" {
-			n.t.Fatalf("%v: %s", err, a)
+			n.t.Fatalf("GET /v1/audit: got %s (%v), want a page with a cluster id", a, err)
 		}
 		for _, e := range page.Entries {
 			e.ClusterID = page.ClusterID
@@ -117,7 +117,7 @@ func (x *killedExport) killWhileItWrites(i int) {
 	defer cancel()
 	for x.size() < enough { // without a pause, because a page is written within milliseconds
 		if !x.process.Running() || patience.Err() != nil {
-			x.t.Fatalf("the export does not go on: %s", x.process.Stderr.Tail())
+			x.t.Fatalf("the restarted export ended or stalled before it wrote the new entries: %s", x.process.Stderr.Tail())
 		}
 	}
 	x.process.Kill()
@@ -179,6 +179,7 @@ func TestAuditExportLosesNothingUnderKills(t *testing.T) {
 	restored := x.auditTrail(0)
 	x.awaitExport(restored)
 	if exported := len(exportedEntries(x.file)); exported != len(former)+len(restored) || exported < x.keys {
-		t.Errorf("the file has %d different entries, the clusters had %d and %d, and %d keys were cancelled", exported, len(former), len(restored), x.keys)
+		t.Errorf("the export has %d different entries, want the %d + %d of both clusters, and at least %d cancellations",
+			exported, len(former), len(restored), x.keys)
 	}
 }

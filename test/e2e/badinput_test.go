@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// stored is all that callers can see of what is stored, but counted replays.
+// stored returns all stored state that callers can see, apart from counted replays.
 func (n *nodes) stored(namespaces ...string) string {
 	n.t.Helper()
 	var b strings.Builder
@@ -27,28 +27,29 @@ func (n *nodes) stored(namespaces ...string) string {
 	return b.String()
 }
 
-// refusals asks one bad call of a follower and of the leader, and wants the
-// same clear problem from both.
+// refusals sends each bad call to a follower and to the leader, and checks that both
+// respond with the same clear problem.
 type refusals struct {
 	t     *testing.T
 	n     *nodes
 	which []int // a follower, the leader
 }
 
-// want holds an answer against what it must be.
+// want checks the status, code, headers and detail of a problem response.
 func (r *refusals) want(a *answer, status int, code, says, what string) {
 	r.t.Helper()
 	switch {
 	case a.err != nil || a.status != status || a.Code != code:
 		r.t.Errorf("%s: %s, want %d %s", what, a, status, code)
 	case a.header.Get("Content-Type") != "application/problem+json" || a.header.Get("Location") != "":
-		r.t.Errorf("%s: answered as %s", what, a.header.Get("Content-Type"))
+		r.t.Errorf("%s: Content-Type = %q, Location = %q, want application/problem+json and no Location",
+			what, a.header.Get("Content-Type"), a.header.Get("Location"))
 	case !strings.Contains(a.Detail, says):
 		r.t.Errorf("%s: detail %q does not name %s", what, a.Detail, says)
 	}
 }
 
-// post wants an operation in namespace default refused.
+// post checks that an operation in the namespace default is refused.
 func (r *refusals) post(op, text string, status int, code, says string, headers ...string) {
 	r.t.Helper()
 	for _, i := range r.which {
@@ -57,7 +58,7 @@ func (r *refusals) post(op, text string, status int, code, says string, headers 
 	}
 }
 
-// raw writes bytes to a port and gives the answer. cut ends the writing side
+// raw writes bytes to a port and returns the response. cut closes the writing side
 // early, which net/http takes for a hang-up.
 func (r *refusals) raw(i int, text string, cut bool) *answer {
 	r.t.Helper()
@@ -81,7 +82,7 @@ func (r *refusals) raw(i int, text string, cut bool) *answer {
 	return a
 }
 
-// head is the beginning of a bare request.
+// head returns the request line and the headers of a raw request.
 func head(method, target string, headers ...string) string {
 	return method + " " + target + " HTTP/1.1\r\nHost: onced\r\nConnection: close\r\n" + strings.Join(append(headers, "", ""), "\r\n")
 }
@@ -99,9 +100,9 @@ func TestBadInput(t *testing.T) {
 	t.Run("bodies", func(t *testing.T) { (&refusals{t, n, r.which}).bodies(token) })
 	t.Run("media", func(t *testing.T) { (&refusals{t, n, r.which}).media() })
 	t.Run("paths", func(t *testing.T) { (&refusals{t, n, r.which}).paths() })
-	t.Run("bare", func(t *testing.T) { (&refusals{t, n, r.which}).bare() })
+	t.Run("malformed HTTP", func(t *testing.T) { (&refusals{t, n, r.which}).bare() })
 	if after := n.stored("default"); after != before {
-		t.Errorf("something was stored:\n%s\nbefore it was\n%s", after, before)
+		t.Errorf("refused calls changed the stored state to\n%s\nwant\n%s", after, before)
 	}
 	n.settledState(0, 1, 2)
 }
@@ -114,12 +115,14 @@ func (r *refusals) keys(t *testing.T) {
 	for _, text := range []string{`{}`, `{"key":""}`, `{"key":null}`, `{"key":"        "}`, `{"idempotencyKey":null}`} {
 		r.post("reserve", text, 400, missing, "key")
 	}
+
 	for _, length := range []int{1, 7, 257, 5000} {
 		r.post("reserve", `{"key":"`+strings.Repeat("k", length)+`"}`, 400, invalid, "key")
 		if length < 5000 {
 			r.post("reserve", `{}`, 400, invalid, "Idempotency-Key", "Idempotency-Key", strings.Repeat("k", length))
 		}
 	}
+
 	for b := range 256 {
 		if strings.IndexByte(allowed, byte(b)) >= 0 {
 			continue
@@ -130,6 +133,7 @@ func (r *refusals) keys(t *testing.T) {
 			r.post("reserve", fmt.Sprintf(`{"key":"forbid-\u%04x-0001"}`, b), 400, invalid, "key")                 // a character
 			r.post("reserve", "{\"key\":\"forbid-"+string([]byte{byte(b)})+"-0001\"}", 400, "invalid_request", "") // a byte that is no UTF-8
 		}
+
 		for _, i := range r.which {
 			a := r.n.get(i, fmt.Sprintf("/v1/namespaces/default/records/forbid-%%%02X-0001", b))
 			r.want(a, 400, invalid, "key", fmt.Sprintf("byte %#02x in a path", b))
@@ -142,6 +146,7 @@ func (r *refusals) keys(t *testing.T) {
 			}
 		}
 	}
+
 	for _, lines := range [][]string{
 		{"Idempotency-Key", "first-key-0001", "Idempotency-Key", "second-key-0001"},
 		{"Idempotency-Key", "first-key-0001", "Idempotency-Key", "first-key-0001"},
@@ -152,9 +157,11 @@ func (r *refusals) keys(t *testing.T) {
 		r.post("reserve", `{}`, 400, invalid, "Idempotency-Key", lines...)
 		r.post("reserve", `{"key":"first-key-0001"}`, 400, invalid, "Idempotency-Key", lines...)
 	}
+
 	r.post("reserve", `{"key":"body-key-0001"}`, 400, invalid, "differ", "Idempotency-Key", "other-key-0001")
 	r.post("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`, 400, invalid, "differ")
-	r.post("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":{"kind":"trade","exchange":"kraken","symbol":"BTC-EUR","action":"buy","quantity":1,"mode":"live"}}`, 400, invalid, "key")
+	r.post("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":{"kind":"trade","exchange":"kraken",`+
+		`"symbol":"BTC-EUR","action":"buy","quantity":1,"mode":"live"}}`, 400, invalid, "key")
 }
 
 func (r *refusals) bodies(token string) {
@@ -214,10 +221,12 @@ func (r *refusals) bodies(token string) {
 	} {
 		r.post(c[0], c[1], 400, invalid, c[2])
 	}
+
 	for _, text := range []string{`{"key":"held-key-0001"}`, `{"key":"held-key-0001","token":null}`, `{"key":"held-key-0001","token":""}`} {
 		r.post("commit", text, 400, "idempotency_token_missing", "token")
 	}
-	// In a batch the bad item says so, and which it is; the list goes on.
+
+	// In a batch, each bad item gets its own problem with its position, and the rest is still processed.
 	for _, i := range r.which {
 		items := []map[string]any{
 			{"op": "reserve", "key": "short"},
@@ -228,10 +237,11 @@ func (r *refusals) bodies(token string) {
 		}
 		for k, a := range r.n.batch(i, "default", items) {
 			if a.status != 400 || !strings.Contains(a.Detail, fmt.Sprintf("operations[%d]", k)) {
-				r.t.Errorf("item %d: %s", k, a)
+				r.t.Errorf("bad item %d of a batch: got %s, want 400 with its position in the detail", k, a)
 			}
 		}
 	}
+
 	for _, put := range [][2]string{
 		{`{"ttl":"0s"}`, "ttl"},
 		{`{"lease":"2h","maxLease":"1h"}`, "lease"},
@@ -309,13 +319,14 @@ func (r *refusals) paths() {
 				r.t.Errorf("GET %s: %s, want %s", path, a, want)
 			}
 			if a.header.Get("Location") != "" || a.header.Get("Content-Type") != "application/problem+json" {
-				r.t.Errorf("GET %s: %v", path, a.header)
+				r.t.Errorf("GET %s: headers = %v, want application/problem+json and no Location", path, a.header)
 			}
 			if a.status == 405 && !strings.Contains(a.header.Get("Allow"), "POST") {
-				r.t.Errorf("GET %s: Allow %q", path, a.header.Get("Allow"))
+				r.t.Errorf("GET %s: Allow = %q in a 405, want POST in it", path, a.header.Get("Allow"))
 			}
 		}
 	}
+
 	for _, path := range []string{
 		"/v1/namespaces/default/reserve/", "/v1/namespaces/default/./reserve", "/v1/namespaces/default//reserve",
 		"/v1/namespaces/default/x/../reserve", "//v1/namespaces/default/reserve", "/v1/namespaces/default/reserve%2f",
@@ -327,11 +338,12 @@ func (r *refusals) paths() {
 	}
 }
 
-// bare is what no HTTP library would send.
+// bare sends requests that no HTTP library would send.
 func (r *refusals) bare() {
 	const target = "/v1/namespaces/default/reserve"
 	const json = "Content-Type: application/json"
 	const text = `{"key":"bare-key-0001"}`
+
 	for _, i := range r.which {
 		for what, c := range map[string]struct {
 			request string

@@ -74,7 +74,7 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 	}
 	wipe(2)
 	if code := c.start(2).Exit(); code != 78 {
-		t.Errorf("a wiped node beside started ones ends with %d", code)
+		t.Errorf("starting a wiped node beside running ones: exit code = %d, want 78", code)
 	}
 
 	// All disks are lost. The nodes wait, and a restore may replace what they have written.

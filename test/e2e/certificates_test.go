@@ -19,18 +19,18 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-// roots gives who vouches for the nodes.
+// roots returns the CA certificates that sign the nodes' certificates.
 func (m *machines) roots() *x509.CertPool {
 	m.t.Helper()
 	b, err := os.ReadFile(filepath.Join(m.dir, "onced-cluster/admin/ca.crt"))
 	pool := x509.NewCertPool()
 	if err != nil || !pool.AppendCertsFromPEM(b) {
-		m.t.Fatal("no authority: ", err)
+		m.t.Fatal("admin/ca.crt has no readable certificate: ", err)
 	}
 	return pool
 }
 
-// shown gives the certificate that node i shows on a port, as its bytes.
+// shown returns the bytes of the certificate that node i presents on a port.
 func (m *machines) shown(i int, port string) string {
 	c, err := tls.Dial("tcp", m.host(i)+":"+port, &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
@@ -47,6 +47,7 @@ func (m *machines) load() (end func()) {
 	var callers sync.WaitGroup
 	stop := make(chan struct{})
 	token, round := m.token(), rand.Text()
+
 	for caller := range 6 {
 		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: m.roots()}, DisableKeepAlives: caller%2 == 0}
 		client := http.Client{Transport: transport, Timeout: 30 * time.Second}
@@ -58,6 +59,7 @@ func (m *machines) load() (end func()) {
 					return
 				default:
 				}
+
 				req, err := http.NewRequest(http.MethodPost, "https://"+m.host(caller/2)+":4747/v1/namespaces/default/reserve",
 					strings.NewReader(fmt.Sprintf(`{"key":"load-%s-%d-%06d"}`, round, caller, n)))
 				if err != nil {
@@ -66,6 +68,7 @@ func (m *machines) load() (end func()) {
 				}
 				req.Header.Set("Content-Type", "application/json")
 				req.Header.Set("Authorization", "Bearer "+token)
+
 				res, err := client.Do(req)
 				if err != nil {
 					m.t.Errorf("call %d at n%d: %v", n, caller/2+1, err)
@@ -73,14 +76,15 @@ func (m *machines) load() (end func()) {
 				}
 				_ = res.Body.Close()
 				if calls.Add(1); res.StatusCode != http.StatusCreated {
-					m.t.Errorf("call %d at n%d: %s", n, caller/2+1, res.Status)
+					m.t.Errorf("reserve of new key %d at n%d: status = %s, want 201", n, caller/2+1, res.Status)
 				}
 			}
 		})
 	}
+
 	return func() {
 		enough := calls.Load() + 50
-		nodetest.Eventually(m.t, "more calls", func() bool { return calls.Load() > enough || m.t.Failed() })
+		nodetest.Eventually(m.t, "50 more reserves succeed", func() bool { return calls.Load() > enough || m.t.Failed() })
 		close(stop)
 		callers.Wait()
 	}
@@ -106,7 +110,7 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 			t.Fatal(err)
 		}
 		if now[i] = string(loaded.Certificate[0]); now[i] == old {
-			t.Error("the certificate is the old one")
+			t.Error("after the renewal, node.crt still has the old certificate")
 		}
 		for _, port := range []string{"4747", "4748"} {
 			nodetest.Eventually(t, fmt.Sprintf("n%d shows its new certificate on %s", i+1, port), func() bool { return m.shown(i, port) == now[i] })
@@ -120,7 +124,7 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	nodetest.Eventually(t, "n2 says that the key does not fit", func() bool {
 		for _, port := range []string{"4747", "4748"} {
 			if m.shown(1, port) != now[1] {
-				t.Fatalf("n2 shows another certificate on %s", port)
+				t.Fatalf("after it got a key that does not fit, n2 no longer presents its certificate on port %s", port)
 			}
 		}
 		return strings.Contains(m.proc[1].Stderr.String(), "key belongs to another certificate")
@@ -135,7 +139,7 @@ func must(b []byte, err error) []byte {
 	return b
 }
 
-// Strangers at the inter-node port are refused with one line in the log each, and
+// Unauthenticated peers at the inter-node port are refused with one line in the log each, and
 // the cluster does not notice.
 func TestStrangersAtTheInterNodePort(t *testing.T) {
 	t.Parallel()
@@ -145,6 +149,7 @@ func TestStrangersAtTheInterNodePort(t *testing.T) {
 	}
 	m, _ := startSecure(t)
 	m.shell("onced init --client gateway-eu; onced init --dir other n1=10.0.0.1")
+
 	clusterDir := filepath.Join(m.dir, "onced-cluster")
 	ca, err := pki.ReadAuthority(pki.Pair{Cert: must(os.ReadFile(clusterDir + "/ca/ca.crt")), Key: must(os.ReadFile(clusterDir + "/ca/ca.key"))})
 	if err != nil {
@@ -159,6 +164,7 @@ func TestStrangersAtTheInterNodePort(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	m.awaitBackups() // each costs a line and a log entry
 	before := m.shell(". ./onced-cluster/admin/env.sh; onced node ls | grep leader")
 	log := &m.proc[0].Stderr
@@ -180,21 +186,23 @@ func TestStrangersAtTheInterNodePort(t *testing.T) {
 			}
 			cmd := exec.Command(openssl, args...)
 			cmd.Dir = m.dir
-			in, err := cmd.StdinPipe() // open, and nothing comes of it
+			in, err := cmd.StdinPipe() // stays open, and is never written to
 			if err != nil {
 				t.Fatal(err)
 			}
 			if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), x.want) {
-				t.Errorf("%s: openssl shows no %q:\n%s", x.cert, x.want, out)
+				t.Errorf("connecting with certificate %q: want the refusal %q in openssl's output:\n%s", x.cert, x.want, out)
 			}
 			_ = in.Close()
 		}
+
 		nodetest.Eventually(t, "the log says "+x.want, func() bool { return strings.Contains(log.String(), x.want) })
 		if n := strings.Count(log.String(), "\n") - lines; n != 1 {
-			t.Errorf("%q: %d lines in the log", x.cert, n)
+			t.Errorf("refusing the peer %q added %d lines to the log, want 1", x.cert, n)
 		}
 	}
+
 	if after := m.shell(". ./onced-cluster/admin/env.sh; onced node ls | grep leader"); after != before {
-		t.Errorf("the cluster has noticed: %s, before: %s", after, before)
+		t.Errorf("refused peers changed the leader's line in node ls to %s, want %s", after, before)
 	}
 }

@@ -61,12 +61,12 @@ func TestNoFileHasAnEncryptedResponseInClear(t *testing.T) {
 		}
 	}
 	if len(stores) != 2+3*2 {
-		t.Fatalf("searched %v", slices.Sorted(maps.Keys(stores)))
+		t.Fatalf("searched %v, want two backups, and the log and state of three nodes", slices.Sorted(maps.Keys(stores)))
 	}
 	for name, content := range stores {
 		for _, text := range inClear {
 			if !bytes.Contains(content, []byte(text)) {
-				t.Errorf("the search does not find %q in %s", text, name)
+				t.Errorf("the search does not find %q in %s, although it was stored in clear", text, name)
 			}
 		}
 	}
@@ -74,7 +74,7 @@ func TestNoFileHasAnEncryptedResponseInClear(t *testing.T) {
 	for name, content := range others {
 		for _, text := range hidden {
 			if bytes.Contains(content, []byte(text)) {
-				t.Errorf("%s has %q", name, text)
+				t.Errorf("%s has %q in clear, which is a key or part of an encrypted response", name, text)
 			}
 		}
 	}
@@ -88,11 +88,13 @@ func (c *keyedTrio) storeEverywhere(name string) (texts []string) {
 		value, member := "card of "+name+" by "+op, "wallet of "+name+" by "+op
 		texts = append(texts, value, member)
 		response := map[string]any{"card": strings.Repeat(value, 20), member: map[string]any{"password": "hunter2"}}
+
 		token := c.must(201, c.claim(node, key)).Token
 		body := map[string]any{"key": key, "token": token, "response": response}
 		if op == "resolve" || op == "settle" {
 			c.must(200, c.settled(node, "default", "doubt", map[string]any{"key": key, "token": token}))
 		}
+
 		switch op {
 		case "fail":
 			body["errorCode"] = "declined"
@@ -105,10 +107,11 @@ func (c *keyedTrio) storeEverywhere(name string) (texts []string) {
 			body["op"] = "commit"
 			body = map[string]any{"operations": []any{body}}
 		}
+
 		c.must(200, c.settled(node, "default", op, body))
 		c.must(200, c.settled(node, "default", "open", map[string]any{"reason": "imported"}))
 		if replay := c.must(200, c.claim((node+1)%3, key)); !bytes.Contains(replay.raw, []byte(value)) {
-			c.t.Fatalf("%s is replayed as %s", key, replay)
+			c.t.Fatalf("replay of %s: got %s, want a response with %q", key, replay, value)
 		}
 	}
 	return texts

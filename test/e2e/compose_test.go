@@ -30,8 +30,9 @@ func TestCompose(t *testing.T) {
 		err = yaml.Unmarshal(text, &file)
 	}
 	if err != nil || len(file.Services) != 3 {
-		t.Fatalf("%d services, %v", len(file.Services), err)
+		t.Fatalf("reading the Compose file: got %d services, %v, want 3", len(file.Services), err)
 	}
+
 	onced := nodetest.Onced(t)
 	plan, err := localcluster.FreePlan(filepath.Join(t.TempDir(), "cluster"), 3)
 	if err == nil {
@@ -40,6 +41,7 @@ func TestCompose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var procs []*nodetest.Process
 	var checks [][]string
 	for _, n := range plan.Nodes {
@@ -47,6 +49,7 @@ func TestCompose(t *testing.T) {
 		if len(service.Ports) != 1 || !strings.HasPrefix(service.Ports[0], "127.0.0.1:") || !strings.HasSuffix(service.Ports[0], ":4747") {
 			t.Errorf("%s publishes %v, and not just its API on loopback", n.ID, service.Ports)
 		}
+
 		folder, mountPoint, _ := strings.Cut(strings.TrimPrefix(service.Volumes[0], "${ONCED_CLUSTER_DIR:-./onced-cluster}"), ":")
 		here := strings.NewReplacer(mountPoint+"/", plan.Dir+folder+"/", "127.0.0.1:4747", n.HTTP)
 		env := []string{nodetest.PatientRaft}
@@ -56,15 +59,18 @@ func TestCompose(t *testing.T) {
 		if !slices.Contains(env, "ONCED_ENDPOINTS=https://"+n.HTTP) {
 			t.Fatalf("the health check of %s would ask another address: %v", n.ID, env)
 		}
+
 		procs = append(procs, nodetest.StartProgram(t, "env", slices.Concat(env, []string{onced, "server"})...))
 		checks = append(checks, slices.Concat(env, []string{onced}, service.Healthcheck.Test[2:])) // after CMD and onced
 	}
+
 	healthy := func(i int) bool {
 		check := exec.Command("env", checks[i]...)
 		check.Env = localcluster.CleanEnvironment()
 		return check.Run() == nil
 	}
 	nodetest.Eventually(t, "all three are healthy", func() bool { return healthy(0) && healthy(1) && healthy(2) })
+
 	procs[1].Kill()
 	procs[2].Kill()
 	nodetest.Eventually(t, "a node without a majority is not healthy", func() bool { return !healthy(0) })

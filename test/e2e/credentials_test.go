@@ -20,7 +20,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// guardedTrio is three nodes with two namespaces.
+// guardedTrio starts three secure nodes with the namespaces payments and refunds.
 func guardedTrio(t testing.TB) *trio {
 	c := startTrio(t)
 	c.policy("payments", "{}")
@@ -33,7 +33,7 @@ func (n *nodes) as(token string, i int, method, path, text string) *answer {
 	return n.do(i, method, path, text, "-", "Authorization", "Authorization", "Bearer "+token)
 }
 
-// letIn makes a credential through node i and gives its token, once all nodes know it.
+// letIn creates a credential through node i, and returns its API token once all nodes know it.
 func (n *nodes) letIn(i int, name, role string, namespaces ...string) string {
 	n.t.Helper()
 	a := n.must(201, n.do(i, "POST", "/v1/tokens", toJSON(map[string]any{"name": name, "role": role, "namespaces": namespaces})))
@@ -41,7 +41,7 @@ func (n *nodes) letIn(i int, name, role string, namespaces ...string) string {
 		Secret string `json:"secret"`
 	}
 	if err := json.Unmarshal(a.raw, &made); err != nil || made.Secret == "" {
-		n.t.Fatal(err, a)
+		n.t.Fatalf("creating the credential %s: got %s (%v), want its secret", name, a, err)
 	}
 	nodetest.Eventually(n.t, "all nodes know the token "+name, func() bool {
 		for i := range 3 {
@@ -55,7 +55,7 @@ func (n *nodes) letIn(i int, name, role string, namespaces ...string) string {
 }
 
 // A token that is removed while it is in use claims nothing afterwards, at any
-// node; none of it is left in any file or answer.
+// node. No file or response contains the token.
 func TestRevokedUnderLoad(t *testing.T) {
 	c := guardedTrio(t)
 	token := c.letIn(1, "gateway", "write", "payments")
@@ -78,7 +78,7 @@ func TestRevokedUnderLoad(t *testing.T) {
 				case a.status == 201, a.status == 401 && since == 0:
 				case a.status == 503: // the node did not catch up in time
 				case a.status != 401:
-					t.Errorf("caller %d: %v", caller, a)
+					t.Errorf("reserve by caller %d during the revocation: got %v, want 201, 401 or 503", caller, a)
 				}
 			}
 		})
@@ -98,7 +98,7 @@ func TestRevokedUnderLoad(t *testing.T) {
 		longest = max(longest, d)
 	}
 	if longest > 0 {
-		t.Errorf("let in %v after the removal", longest)
+		t.Errorf("a reserve with the revoked token was granted, although it began %v after the revocation", longest)
 	}
 
 	var texts bytes.Buffer
@@ -121,20 +121,20 @@ func TestRevokedUnderLoad(t *testing.T) {
 		return err
 	})
 	if err != nil || files < 10 {
-		t.Fatalf("%d files: %v", files, err)
+		t.Fatalf("searching the cluster's folder: read %d files, %v, want at least 10", files, err)
 	}
 	for name, secret := range map[string]string{"the first admin's": c.token, "the removed": token, "the other": other} {
 		if bytes.Contains(texts.Bytes(), []byte(secret)) {
-			t.Errorf("%s token is in a file, a log, the metrics or an answer", name)
+			t.Errorf("%s token is in a file, a log, the metrics or a response", name)
 		}
 		sum := sha256.Sum256([]byte(secret))
 		if !bytes.Contains(texts.Bytes(), sum[:]) {
-			t.Errorf("the digest of %s token is nowhere: nothing was looked at", name)
+			t.Errorf("the search does not find the digest of %s token, so it has missed the stored credentials", name)
 		}
 	}
 }
 
-// The nodes keep who may call over a restart, and the first token does not come
+// The nodes keep their credentials across a restart, and the first token does not come
 // back once it was removed.
 func TestCredentialsOutliveARestart(t *testing.T) {
 	c := guardedTrio(t)
@@ -153,7 +153,7 @@ func TestCredentialsOutliveARestart(t *testing.T) {
 	}
 }
 
-// A gateway and onced exec show the token of a file, and go over to the next one
+// A gateway and onced exec send the API token in a file, and switch to the new one
 // when the file is replaced.
 func TestCallersGoOverToANewToken(t *testing.T) {
 	c := guardedTrio(t)
@@ -165,6 +165,7 @@ func TestCallersGoOverToANewToken(t *testing.T) {
 		}
 	}
 	write(c.letIn(0, "gateway", "write", "payments"))
+
 	var ran atomic.Int64
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { ran.Add(1) }))
 	defer upstream.Close()
@@ -172,6 +173,7 @@ func TestCallersGoOverToANewToken(t *testing.T) {
 	p := nodetest.Start(t, "gateway", "--listen", nodetest.Address(base), "--admin-listen", nodetest.Address(base+1), "--upstream", upstream.URL,
 		"--endpoints", endpoint, "--ca-file", c.caFile(), "--namespace", "payments", "--token-file", file)
 	p.Says("gateway on")
+
 	pay := func(key string) int {
 		t.Helper()
 		req, _ := http.NewRequest("POST", "http://"+nodetest.Address(base), strings.NewReader("{}"))
@@ -184,11 +186,14 @@ func TestCallersGoOverToANewToken(t *testing.T) {
 		return res.StatusCode
 	}
 	exec := func(key string) int {
-		return nodetest.Start(t, "exec", "--endpoints", endpoint, "--ca-file", c.caFile(), "-n", "payments", "--token-file", file, "--key", key, "--", "true").Exit()
+		return nodetest.Start(t, "exec", "--endpoints", endpoint, "--ca-file", c.caFile(), "-n", "payments",
+			"--token-file", file, "--key", key, "--", "true").Exit()
 	}
+
 	if got, code := pay("payment-0001"), exec("job-0001"); got != 200 || code != 0 {
-		t.Fatalf("%d, exit %d: %s", got, code, p.Stderr.Tail())
+		t.Fatalf("with the first token: gateway status %d, exec exit %d, want 200 and 0: %s", got, code, p.Stderr.Tail())
 	}
+
 	var next struct {
 		Secret string `json:"secret"`
 	}
@@ -198,13 +203,14 @@ func TestCallersGoOverToANewToken(t *testing.T) {
 	}
 	c.must(200, c.get(1, "/v1/namespaces/payments?minIndex="+strconv.FormatUint(a.index(), 10)))
 	if got, code := pay("payment-0002"), exec("job-0002"); got != 503 || code != 125 {
-		t.Errorf("with a token that has ended: %d, exit %d", got, code)
+		t.Errorf("with the old token after its rotation: gateway status %d, exec exit %d, want 503 and 125", got, code)
 	}
+
 	write(next.Secret)
 	if got, code := pay("payment-0002"), exec("job-0002"); got != 200 || code != 0 {
-		t.Errorf("with the next one: %d, exit %d: %s", got, code, p.Stderr.Tail())
+		t.Errorf("with the new token: gateway status %d, exec exit %d, want 200 and 0: %s", got, code, p.Stderr.Tail())
 	}
 	if n := ran.Load(); n != 2 {
-		t.Errorf("ran %d times", n)
+		t.Errorf("the service ran %d times for two keys, want 2", n)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// refuses wants node i to end by itself, with this code and one sentence that
-// says what to do, and no stack.
+// refuses checks that node i exits by itself, with this code and one sentence that
+// says what to do, and without a stack trace.
 func (c *trio) refuses(t *testing.T, i, code int, says ...string) {
 	t.Helper()
 	got := c.proc[i].Exit()
@@ -32,7 +32,7 @@ func (c *trio) refuses(t *testing.T, i, code int, says ...string) {
 }
 
 // TestB09_LostData: a member whose data is gone stays out, an emptied log is
-// refused, alone and on two nodes, and putting the old one back heals.
+// refused, on one node and on two, and putting the old data back fixes it.
 func TestB09_LostData(t *testing.T) {
 	t.Parallel()
 	c := startTrio(t)
@@ -82,7 +82,7 @@ func TestB09_LostData(t *testing.T) {
 		// The third is whole and alone: it must not decide anything.
 		a := c.do(2, "POST", "/v1/namespaces/default/reserve", held, "Onced-Timeout", "300ms")
 		if a.err == nil && a.status != 503 {
-			t.Errorf("the votes of two nodes are cut to %d bytes, and the third answers %s", size, a)
+			t.Errorf("reserve at n3 while raft.db of n1 and n2 is cut to %d bytes: got %s, want 503", size, a)
 		}
 		c.proc[2].Signal(syscall.SIGTERM)
 		c.proc[2].Exit()
@@ -117,6 +117,7 @@ func TestFlippedByte(t *testing.T) {
 		tokens[k] = c.must(201, c.call(k%3, "default", "reserve", map[string]any{"key": key, "attemptId": "attempt-0123456789", "lease": "10m"})).Token
 	}
 	c.settledState(0, 1, 2)
+
 	for round := range 3 {
 		i := (c.leader() + round) % 3
 		c.proc[i].Kill()
@@ -124,27 +125,29 @@ func TestFlippedByte(t *testing.T) {
 		path, whole := flip(t, filepath.Join(c.data(i), "log"), text, round)
 		c.start(i)
 		c.refuses(t, i, 70, fmt.Sprintf("n%d", i+1), "damaged")
-		// Again: it stays out.
+
+		// A second start is refused too.
 		c.start(i)
 		c.refuses(t, i, 70, "damaged")
 		a := c.call((i+1)%3, "default", "reserve", map[string]any{"key": fmt.Sprintf("flipped-more-%04d", round), "lease": "10m"})
 		if a.status != 201 {
-			t.Errorf("the other two: %s", a)
+			t.Errorf("reserve while the damaged node is down: got %s, want 201", a)
 		}
+
 		write(t, path, whole)
 		c.start(i)
 		c.awaitReady(i)
 		c.settledState(0, 1, 2)
 		for k := range many {
 			if r := c.look(i, "default", fmt.Sprintf("flipped-key-%04d", k), "local"); r == nil || r.Token != tokens[k] || r.Version != 1 {
-				t.Errorf("n%d: %s", i+1, show(r))
+				t.Errorf("n%d with its log put back: record = %s, want version 1 with token %s", i+1, show(r), tokens[k])
 			}
 		}
 	}
 }
 
 // flip changes one bit of the log entry that holds text, in the text itself, and
-// gives the file and what was in it.
+// returns the file and its original content.
 func flip(t *testing.T, dir, text string, bit int) (path string, whole []byte) {
 	t.Helper()
 	paths, _ := filepath.Glob(filepath.Join(dir, "*"))

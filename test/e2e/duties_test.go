@@ -104,7 +104,7 @@ func (s *shop) paySteadily() (end func()) {
 		for n := 1; ctx.Err() == nil; n++ {
 			for _, key := range []string{fmt.Sprint("steady-", n), fmt.Sprint("steady-", n-1)} {
 				if got := s.pay(key, otherCustomer); got != receiptFor(otherCustomer) {
-					s.t.Errorf("%s: %s", key, got)
+					s.t.Errorf("steady payment %s: got %s, want 200 with the customer's receipt", key, got)
 					return
 				}
 			}
@@ -122,7 +122,7 @@ func (s *shop) paySteadily() (end func()) {
 
 func (s *shop) awaitCalls() {
 	enough := s.calls.Load() + 3
-	nodetest.Eventually(s.t, "more calls", func() bool { return s.calls.Load() > enough || s.t.Failed() })
+	nodetest.Eventually(s.t, "more payments succeed", func() bool { return s.calls.Load() > enough || s.t.Failed() })
 }
 
 // accepts reports whether the cluster knows an API token.
@@ -130,12 +130,12 @@ func (s *shop) accepts(token string) bool {
 	s.t.Helper()
 	out := s.do("ONCED_TOKEN=" + strings.TrimSpace(token) + " onced key ls -n shop --consistency strong --limit 1 >/dev/null 2>&1 || echo exit $?")
 	if out != "" && out != "exit 8\n" {
-		s.t.Fatal(out)
+		s.t.Fatalf("key ls with an API token: got %q, want success or exit 8 (unauthorized)", out)
 	}
 	return out == ""
 }
 
-// One cluster goes through the pages of the three duties under a steady caller, and is then
+// One cluster follows the pages on leaked tokens, erasure and audit export under a steady caller, and is then
 // restored to the time before them.
 func TestRunbookLeakedTokenAndErasure(t *testing.T) {
 	nodetest.NeedPrograms(t, "jq", "flock", "logrotate", "zgrep")
@@ -226,7 +226,7 @@ func (s *shop) setRemovedNodeAside() {
 	s.says(s.do("onced init --renew"), "new certificates for n1/tls, n2/tls, n3/tls, good until")
 }
 
-// isClean runs a check of the page, which fails unless it prints that.
+// isClean runs a check of the page, and reports whether it prints "clean".
 func (s *shop) isClean(check string) bool {
 	return s.do(strings.TrimSpace(check)+" || [ -s left.txt ]") == "clean\n"
 }
@@ -241,11 +241,14 @@ func (s *shop) eraseCustomer() {
 	}
 	s.says(s.pay("erased-0001", erasedCustomer), "409 ", "idempotency_duplicate")
 	for cause, setUp := range map[string]string{
-		"":                 "export ONCED_TOKEN=onced_a_refused",
-		"all namespaces":   "ONCED_TOKEN=$(onced token create some --role admin -n shop -o json | jq -r .secret)\nuntil onced ns ls; do :; done",
-		"it is compressed": `onced ns set zipped; onced commit zipped-0001 -n zipped --token $(onced reserve zipped-0001 -n zipped -o json | jq -r .token) --response '{"status":200,"headers":[["Content-Encoding","gzip"]],"bodyBase64":"H4sI"}'`,
+		"":               "export ONCED_TOKEN=onced_a_refused",
+		"all namespaces": "ONCED_TOKEN=$(onced token create some --role admin -n shop -o json | jq -r .secret)\nuntil onced ns ls; do :; done",
+		"it is compressed": `onced ns set zipped; onced commit zipped-0001 -n zipped ` +
+			`--token $(onced reserve zipped-0001 -n zipped -o json | jq -r .token) ` +
+			`--response '{"status":200,"headers":[["Content-Encoding","gzip"]],"bodyBase64":"H4sI"}'`,
 	} {
-		if out := s.do(setUp + "\n" + strings.TrimSpace(step(s.t, erasePage, 3)[0]) + " || true"); strings.Contains(out, "clean\n") || !strings.Contains(out, cause) {
+		out := s.do(setUp + "\n" + strings.TrimSpace(step(s.t, erasePage, 3)[0]) + " || true")
+		if strings.Contains(out, "clean\n") || !strings.Contains(out, cause) {
 			s.t.Errorf("after %s, the check passes or does not say %q:\n%s", setUp, cause, out)
 		}
 	}
@@ -260,10 +263,11 @@ func (s *shop) checkBackupsAndArchive() {
 	drill := replaced(s.t, step(s.t, backupsPage, 1)[0], "onced server", "exec onced server")
 	check := there + replaced(s.t, step(s.t, erasePage, 3)[1], "127.0.0.1", "10.0.0.9")
 	for source, clean := range map[string]bool{"payments.onced": false, "new.onced": true, `"$ONCED_ARCHIVE"`: true} {
-		node := nodetest.StartProgram(s.t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+replaced(s.t, drill, `"$ONCED_ARCHIVE"`, source))
+		node := nodetest.StartProgram(s.t, "bash", "-ec",
+			"PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+replaced(s.t, drill, `"$ONCED_ARCHIVE"`, source))
 		node.Says("cluster drill ready")
 		if s.isClean(check) != clean {
-			s.t.Errorf("the check of %s does not say that clean is %t", source, clean)
+			s.t.Errorf("erasure check of a restore from %s: clean = %t, want %t", source, !clean, clean)
 		}
 		s.says(s.do(there+"ONCED_CA_FILE= ONCED_ENDPOINTS=http://10.0.0.9:4747 onced key get erased-0003"), "committed")
 		node.Kill()
@@ -281,7 +285,7 @@ func (s *shop) exportTrail() {
 	page := blocks(s.t, auditPage, "Export the trail")
 	once := s.do(page[0] + "cat audit.jsonl")
 	if unique := s.do(`rm audit.cursor; printf '{"sequ' >>audit.jsonl`, page[0], page[1]); unique != once {
-		s.t.Errorf("without repeated entries the export is\n%s\nand not\n%s", unique, once)
+		s.t.Errorf("without repeated entries the export is\n%s\nwant\n%s", unique, once)
 	}
 }
 

@@ -24,7 +24,7 @@ import (
 
 const encryptionPage = "../../docs/security/encryption.md"
 
-// keyedTrio is a plain trio whose nodes have a key file each.
+// keyedTrio is a plaintext cluster of three whose nodes each have an encryption key file.
 type keyedTrio struct {
 	*trio
 	keys string // the text of a whole key file
@@ -65,7 +65,7 @@ func (c *keyedTrio) typed(want string, args ...string) string {
 	cmd.Env = append(localcluster.CleanEnvironment(), "ONCED_ENDPOINTS="+strings.Join(c.plan.URLs(), ","))
 	out, err := cmd.CombinedOutput()
 	if !strings.Contains(string(out), want) {
-		c.t.Fatalf("onced %s: %v, and no %q in\n%s", args, err, want, out)
+		c.t.Fatalf("onced %s: error %v, want %q in the output:\n%s", args, err, want, out)
 	}
 	return string(out)
 }
@@ -143,7 +143,7 @@ func TestANodeWithoutItsEncryptionKey(t *testing.T) {
 	charged := func(key string, nodes ...int) {
 		t.Helper()
 		if got, err := c.charge(key, &runs, nodes...); err != nil || got != "receipt of "+key {
-			t.Fatalf("%s: %q, %v", key, got, err)
+			t.Fatalf("charging %s: got %q, %v, want its receipt", key, got, err)
 		}
 	}
 	c.warns(0, "responses are stored in clear")
@@ -174,7 +174,7 @@ func TestANodeWithoutItsEncryptionKey(t *testing.T) {
 	c.warns(next, "cannot replay responses")
 	charged("order-clear", old)
 	if _, err := c.charge("order-first", &runs, old); !errors.Is(err, client.ErrDuplicate) || !strings.Contains(err.Error(), first) {
-		t.Errorf("the duplicate: %v", err)
+		t.Errorf("duplicate at a node without the encryption key: got %v, want ErrDuplicate that names %s", err, first)
 	}
 	if _, err := c.charge("order-open", &runs, old); err == nil {
 		t.Error("a key that another attempt holds was not refused")
@@ -192,7 +192,7 @@ func TestANodeWithoutItsEncryptionKey(t *testing.T) {
 	c.warns(next, "line 3 is not a key")
 	charged("order-second", third)
 	if runs != 3 {
-		t.Errorf("3 keys ran %d times", runs)
+		t.Errorf("3 keys ran %d times, want once each", runs)
 	}
 }
 
@@ -217,6 +217,7 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	}
 	c.typed("saved", "backup", "save", after)
 	c.typed("encryption keys: "+idOf(c.keys), "backup", "inspect", after)
+
 	c.stopAll()
 	if err := os.RemoveAll(c.data(0)); err != nil {
 		t.Fatal(err)
@@ -225,6 +226,7 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	c.typed("Encryption is OFF", "backup", "restore", before, "--config", settings, "--dry-run")
 	c.writeKeys("", 0)
 	c.typed("LACK the keys "+idOf(c.keys), "backup", "restore", after, "--config", settings)
+
 	scheduled, first := filepath.Join(c.dir, "scheduled"), c.cluster.Members[0]
 	first.Arguments = append(first.Arguments, "--backup-dir", scheduled, "--backup-every", "10s")
 	c.start(0)
@@ -234,22 +236,24 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 		return len(found) > 0
 	})
 	c.typed("NO NEW KEYS: no node has the current encryption key", "status")
+
 	lost := c.keys
 	c.keys = ""
 	for range 2 { // without a current key, and with a new one
 		if _, err := c.charge("order-0001", &runs, 0); !errors.Is(err, client.ErrDuplicate) {
-			t.Errorf("without the key: %v", err)
+			t.Errorf("duplicate after a restore without the encryption key: got %v, want ErrDuplicate", err)
 		}
 		c.rotate(0)
 		c.awaitReady(0)
 	}
+
 	c.writeKeys(lost+c.keys, 0)
 	nodetest.Eventually(t, "the response is replayed", func() bool {
 		got, _ := c.charge("order-0001", &runs, 0)
 		return got == "receipt of order-0001"
 	})
 	if runs != 1 {
-		t.Errorf("the key ran %d times", runs)
+		t.Errorf("the key ran %d times across the restore, want once", runs)
 	}
 }
 
@@ -287,7 +291,7 @@ func TestARestoreFromBeforeARotationWarns(t *testing.T) {
 	c.typed(newest+"  not activated", "encryption", "status")
 	c.typed("with key "+newest, "encryption", "activate")
 	if out := c.typed("Encryption is on", "status"); strings.Contains(out, "not current") {
-		t.Error(out)
+		t.Errorf("after activating the newest key, the status still says that it is not current:\n%s", out)
 	}
 }
 
@@ -299,7 +303,7 @@ GODEBUG=fips140=on onced config validate --config onced-cluster/n1/onced.toml
 GODEBUG=fips140=only timeout 60 onced server --config onced-cluster/n1/onced.toml || echo exit $?`)
 	for _, want := range []string{"ok: node n1", "cannot be encrypted with GODEBUG=fips140=only", "exit 78"} {
 		if !strings.Contains(out, want) {
-			t.Errorf("no %q in\n%s", want, out)
+			t.Errorf("a node with a key file in the FIPS modes: want %q in the output:\n%s", want, out)
 		}
 	}
 }
@@ -311,7 +315,7 @@ func TestJoiningUnderSystemdLeavesNoKeyBesideASealedOne(t *testing.T) {
 	for sealed, want := range map[string]string{"encryption.keys.cred": "", "other": "./etc/onced/encryption.keys\n"} {
 		s.asRoot(2, "rm -rf etc n3; mkdir -p n3 /etc/onced; touch n3/encryption.keys /etc/onced/"+sealed)
 		if got := s.asRoot(2, steps+"find . -name encryption.keys | sort"); got != want {
-			t.Errorf("beside %s: %q", sealed, got)
+			t.Errorf("joining with /etc/onced/%s present: key files left = %q, want %q", sealed, got, want)
 		}
 	}
 }
@@ -325,12 +329,13 @@ func TestOperationsTurnsEncryptionOnAndRotates(t *testing.T) {
 		out := m.shell(asAdmin + commands)
 		for _, want := range all {
 			if !strings.Contains(out, want) {
-				t.Fatalf("no %q in\n%s", want, out)
+				t.Fatalf("running\n%s\nwant %q in the output:\n%s", commands, want, out)
 			}
 		}
 	}
 	report := func(key string) string { return "onced exec --key " + key + " -- sh -c 'echo >>runs; echo done'\n" }
 	patient := strings.NewReplacer("encryption activate", "encryption activate --wait 1m")
+
 	steps := manual.Read(t, encryptionPage).Section("Turn it on").Introduction().Blocks()
 	says(report("report-0001")+steps[0].Text, "done")
 	for i, p := range m.proc {
@@ -341,10 +346,12 @@ func TestOperationsTurnsEncryptionOnAndRotates(t *testing.T) {
 		m.awaitReady()
 	}
 	says(patient.Replace(steps[2].Text)+report("report-0002"), "Encryption is on")
+
 	says("onced encryption activate --wait 0s || echo exit $?", "no key file ends with a new key", "exit 5")
 	says(patient.Replace(blocks(t, encryptionPage, "Rotate the key")[0]), "current", "needed until")
 	says(report("report-0001")+report("report-0002")+"wc -l <runs", "done\ndone\n", "2\n")
 	says("onced status; onced audit", "Encryption is on, with key", "turned on with key", "rotated from key", "yearly rotation")
+
 	says("onced node add n4=10.0.0.4; cmp onced-cluster/{,n4/}encryption.keys; grep key-file onced-cluster/n4/onced.toml", "encryption.keys")
 	says("rm onced-cluster/encryption.keys; onced node add n5=10.0.0.5", "lacks encryption keys")
 }
@@ -366,7 +373,7 @@ ls pods/onced-0`)
 		"--set encryptionSecret=onced-encryption", "create secret generic onced-encryption --from-file ./pods/encryption.keys", "\nonced.toml\ntls\n",
 	} {
 		if !strings.Contains(out, want) || strings.Contains(out, "c2hvcnQ") {
-			t.Errorf("no %q in\n%s", want, out)
+			t.Errorf("init --encrypt and config validate: want %q, and no line of the key file, in\n%s", want, out)
 		}
 	}
 }

@@ -41,13 +41,14 @@ func TestKillLeader(t *testing.T) {
 	c.stopAndStartAll(t, w.acks)
 }
 
-// stopAndStartAll: after a stop of all nodes everything is as it was, and the
-// order of tokens goes on.
+// stopAndStartAll stops and starts all nodes. Every record must be unchanged, and
+// fencing tokens must keep rising.
 func (c *trio) stopAndStartAll(t *testing.T, acks []ack) {
 	const mine, other = "attempt-0123456789", "attempt-9876543210"
 	reserve := func(i int, key, attempt, more string) *answer {
 		return c.do(i, "POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`","attemptId":"`+attempt+`"`+more+`}`)
 	}
+
 	held := c.must(201, reserve(0, "stopped-held-0001", mine, `,"lease":"10m"`))
 	lapsed := c.must(201, reserve(1, "stopped-lapsed-0001", mine, `,"lease":"1ms"`))
 	expired := c.must(201, reserve(2, "stopped-expired-0001", mine, `,"ttl":"1ms"`))
@@ -55,6 +56,7 @@ func (c *trio) stopAndStartAll(t *testing.T, acks []ack) {
 	c.must(200, c.call(0, "default", "cancel", map[string]any{"key": "stopped-cancelled-0001", "reason": "r"}))
 	newest := c.must(201, reserve(0, "stopped-released-0001", mine, ""))
 	c.must(200, c.call(0, "default", "release", map[string]any{"key": "stopped-released-0001", "token": newest.Token}))
+
 	nodetest.Eventually(t, "ttl and lease are over", func() bool {
 		return c.record(0, "default", "stopped-expired-0001").Status == "expired" && c.record(0, "default", "stopped-lapsed-0001").Status == "uncertain"
 	})
@@ -64,12 +66,13 @@ func (c *trio) stopAndStartAll(t *testing.T, acks []ack) {
 	for _, k := range keys {
 		before[k] = show(settled(c.record(0, "default", "stopped-"+k+"-0001")))
 	}
+
 	for _, how := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		if how == syscall.SIGTERM {
 			c.stopAll()
 			for i, p := range c.proc {
 				if p.Exit() != 0 {
-					t.Errorf("n%d: SIGTERM ended it with %d", i+1, p.Exit())
+					t.Errorf("n%d after SIGTERM: exit code = %d, want 0", i+1, p.Exit())
 				}
 			}
 		} else {
@@ -77,17 +80,20 @@ func (c *trio) stopAndStartAll(t *testing.T, acks []ack) {
 				p.Kill()
 			}
 		}
+
 		began := time.Now()
 		c.startAll()
 		c.awaitReady(0, 1, 2)
 		t.Logf("all ended (%v) and started: ready after %v", how, time.Since(began).Round(time.Millisecond))
 		c.verify(t, acks)
+
 		for i := range 3 {
 			for _, k := range keys {
 				if now := show(settled(c.record(i, "default", "stopped-"+k+"-0001"))); now != before[k] {
-					t.Errorf("%v: n%d has %s, it was %s", how, i+1, now, before[k])
+					t.Errorf("after all nodes were %v and started: n%d has the record %s, want %s", how, i+1, now, before[k])
 				}
 			}
+
 			for k, want := range map[string]string{
 				"held": "409 in_flight", "lapsed": "409 uncertain", "expired": "410 expired", "cancelled": "409 cancelled",
 			} {
@@ -96,17 +102,19 @@ func (c *trio) stopAndStartAll(t *testing.T, acks []ack) {
 					t.Errorf("%v: %s through n%d: %s, want %s", how, k, i+1, a, want)
 				}
 			}
+
 			if a := reserve(i, "stopped-held-0001", mine, ""); a.status != 201 || a.Token != held.Token || !*a.Resumed {
-				t.Errorf("%v: the held claim through n%d: %s", how, i+1, a)
+				t.Errorf("%v: the holder's reserve through n%d: got %s, want 201, resumed, token %s", how, i+1, a, held.Token)
 			}
 			fresh := c.must(201, reserve(i, fmt.Sprintf("stopped-fresh-%d-%d", i, how), mine, ""))
 			if !later(fresh.Token, newest.Token) {
-				t.Errorf("%v: token %s after %s", how, fresh.Token, newest.Token)
+				t.Errorf("%v: fencing token after the restart = %s, want one above %s", how, fresh.Token, newest.Token)
 			}
 			newest = fresh
 		}
 	}
-	// The effect of the lapsed claim is a fact: its holder says so, late.
+
+	// The holder of the lapsed claim can still commit it.
 	c.must(200, c.call(2, "default", "commit", map[string]any{"key": "stopped-lapsed-0001", "token": lapsed.Token}))
 	c.must(200, reserve(1, "stopped-lapsed-0001", other, ""))
 }

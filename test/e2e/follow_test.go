@@ -13,7 +13,7 @@ import (
 
 var hostPattern = regexp.MustCompile(`10\.\d\.0\.\d+`)
 
-// do types blocks of a page, and returns what the last one has printed. A block that begins with
+// do runs blocks of a page, and returns what the last one has printed. A block that begins with
 // "# on HOSTS" runs on each of them, with that machine's folder and address, and the output is that of the first.
 func (s *site) do(blocks ...string) (printed string) {
 	s.t.Helper()
@@ -61,8 +61,8 @@ func (s *site) giveAddress(i int, host string) {
 	}
 }
 
-// follow does what a section says, in the order that it is printed. What the commands print is held
-// against the block that follows them. It returns all that they have printed.
+// follow runs the commands of a section in order, and compares their output with the
+// text block that follows them. It returns all that they have printed.
 func (s *site) follow(page, section string) (all string) {
 	s.t.Helper()
 	printed := ""
@@ -73,7 +73,7 @@ func (s *site) follow(page, section string) (all string) {
 			all += s.asPrinted(printed)
 		case "text":
 			if got, want := comparable(s.asPrinted(printed)), comparable(block.Text); !strings.HasPrefix(got, want) {
-				s.t.Errorf("%s: printed\n%s\nand not\n%s", section, got, want)
+				s.t.Errorf("the commands of %q printed\n%s\nwant, as the page shows,\n%s", section, got, want)
 			}
 		}
 	}

@@ -33,7 +33,7 @@ func fillSmallDisk(t *testing.T, megabytes int, expire bool) {
 	records := n.fill(expire)
 	t.Logf("new keys are refused after %d records", records)
 	if least := (megabytes - 200) * 600; records < least && !expire {
-		t.Errorf("want room for %d", least)
+		t.Errorf("a disk of %d MB took %d records, want at least %d", megabytes, records, least)
 	}
 	n.process.Kill()
 	n.leaveUnfinishedCompaction()
@@ -45,7 +45,7 @@ func fillSmallDisk(t *testing.T, megabytes int, expire bool) {
 	}
 	for deadline := time.Now().Add(30 * time.Minute); !n.hasRoomAgain(); time.Sleep(time.Second) {
 		if time.Now().After(deadline) {
-			t.Fatal("the room has not come back")
+			t.Fatal("half of the disk is still not free after 30 minutes, although its records expire or were deleted")
 		}
 	}
 	n.until("POST", "default/reserve", map[string]any{"key": "order-0002", "attemptId": rand.Text()}, 201)
@@ -90,7 +90,7 @@ func (n *smallDiskNode) leaveUnfinishedCompaction() {
 		_, err = table.Write(block)
 	}
 	if !errors.Is(err, syscall.ENOSPC) {
-		n.t.Fatal(err)
+		n.t.Fatalf("filling the disk: got %v, want ENOSPC", err)
 	}
 }
 
@@ -122,7 +122,7 @@ func (n *smallDiskNode) until(method, path string, body any, statuses ...int) (r
 		response = nil
 		_ = json.NewDecoder(res.Body).Decode(&response) // a deletion may have no body
 		if res.StatusCode != http.StatusServiceUnavailable && !slices.Contains(statuses, res.StatusCode) {
-			n.t.Fatalf("%s %s: %d %v", method, path, res.StatusCode, response)
+			n.t.Fatalf("%s %s: got %d %v, want one of %v", method, path, res.StatusCode, response, statuses)
 		}
 		return res.StatusCode != http.StatusServiceUnavailable
 	})
@@ -138,28 +138,34 @@ func (n *smallDiskNode) fill(expire bool) (records int) {
 		if expire {
 			ttl = (time.Minute + time.Since(began)).Truncate(time.Second)
 		}
+
 		var claims, commits []map[string]any
 		for range 500 { // long texts only make it quicker
 			claims = append(claims, map[string]any{
-				"op": "reserve", "key": "k" + randomText(199), "attemptId": rand.Text(), "holder": randomText(250), "requestHash": randomText(120), "lease": "10m",
+				"op": "reserve", "key": "k" + randomText(199), "attemptId": rand.Text(),
+				"holder": randomText(250), "requestHash": randomText(120), "lease": "10m",
 			})
 		}
+
 		for i, r := range n.batch(claims) {
 			switch body := r["body"].(map[string]any); {
 			case body["token"] != nil:
-				commits = append(commits, map[string]any{"op": "commit", "key": claims[i]["key"], "token": body["token"], "ttl": ttl.String(), "response": randomText(64)})
+				commits = append(commits, map[string]any{
+					"op": "commit", "key": claims[i]["key"], "token": body["token"], "ttl": ttl.String(), "response": randomText(64),
+				})
 			case !strings.Contains(fmt.Sprint(body["detail"]), "the disk is nearly full on n1"):
-				n.t.Fatalf("a new key got %v", r)
+				n.t.Fatalf("reserve of a new key: got %v, want a grant, or a refusal because the disk is nearly full", r)
 			}
 		}
 		if len(commits) == 0 {
 			refusals++
-			time.Sleep(time.Second) // the log and the compactions may still give room back
+			time.Sleep(time.Second) // the log and the compactions may still free space
 			continue
 		}
+
 		for _, r := range n.batch(commits) {
 			if r["status"] != float64(http.StatusOK) {
-				n.t.Fatalf("after %d records a commit got %v", records, r)
+				n.t.Fatalf("commit of a granted key after %d records: got %v, want 200", records, r)
 			}
 		}
 		records, refusals = records+len(commits), 0

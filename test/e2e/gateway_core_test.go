@@ -26,7 +26,8 @@ type core struct {
 
 func newCore(t *testing.T) *core {
 	n := dev(t)
-	c, err := client.New(client.WithEndpoints("http://"+nodetest.Address(n.port[0]), "http://"+nodetest.Address(n.port[1]), "http://"+nodetest.Address(n.port[2])))
+	c, err := client.New(client.WithEndpoints(
+		"http://"+nodetest.Address(n.port[0]), "http://"+nodetest.Address(n.port[1]), "http://"+nodetest.Address(n.port[2])))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +39,7 @@ type envelope struct {
 	RecordCount int `json:"recordCount"`
 }
 
-// run is withIdempotency: it counts what ran.
+// run is the document's withIdempotency. It counts each run of the work in ran.
 func (c *core) run(call client.Call, ran *atomic.Int32, value envelope, err error) (client.Outcome[envelope], error) {
 	return client.Do(context.Background(), c.c, call, func(context.Context, client.Attempt) (envelope, error) {
 		ran.Add(1)
@@ -61,26 +62,29 @@ func TestCore_OutcomesAndErrorCodes(t *testing.T) {
 		_, err := c.run(call, &ran, two, nil)
 		p, ok := errors.AsType[*idem.Error](err)
 		if !errors.Is(err, want) || !ok || p.Code.SafeNewKey() != safe || p.Code.Retryable() != wait {
-			t.Errorf("%v, want %v", err, want)
+			t.Errorf("Do with key %q: got %v, want %v with safeNewKey %t and retryable %t", call.Key, err, want, safe, wait)
 		}
 		if ran.Load() != before {
-			t.Error("it ran")
+			t.Error("the work ran, although the call must be refused")
 		}
 	}
+
 	t.Run("idempotency_key_missing: ask the client for one", func(t *testing.T) {
 		refused(t, export("", nil), client.ErrKeyMissing, true, false)
 	})
+
 	t.Run("idempotency_key_invalid: fewer than 8 characters, or others", func(t *testing.T) {
 		refused(t, export("seven77", nil), client.ErrKeyInvalid, true, false)
 		refused(t, export("export/0001", nil), client.ErrKeyInvalid, true, false)
 	})
+
 	t.Run("idempotency_key_expired: an error, not a licence to run again", func(t *testing.T) {
 		call := export("export:expired:1", nil)
 		call.TTL = time.Millisecond
 		if _, err := c.run(call, &ran, two, nil); err != nil {
 			t.Fatal(err)
 		}
-		nodetest.Eventually(t, "it expires", func() bool {
+		nodetest.Eventually(t, "the record expires", func() bool {
 			rec, err := c.c.Get(t.Context(), client.GetRequest{Key: call.Key})
 			return err == nil && rec.Status == "expired"
 		})
@@ -88,6 +92,7 @@ func TestCore_OutcomesAndErrorCodes(t *testing.T) {
 			refused(t, call, client.ErrExpired, false, false)
 		}
 	})
+
 	t.Run("idempotency_key_conflict: treat as a bug, never retry blindly", func(t *testing.T) {
 		if _, err := c.run(export("export:conflict:1", map[string]int{"a": 1, "b": 2}), &ran, two, nil); err != nil {
 			t.Fatal(err)
@@ -97,12 +102,14 @@ func TestCore_OutcomesAndErrorCodes(t *testing.T) {
 		other.Operation = "export.other"
 		refused(t, other, client.ErrConflict, false, false)
 	})
+
 	t.Run("idempotency_in_flight: wait, then retry the same key", func(t *testing.T) {
 		if _, err := c.c.Reserve(t.Context(), client.ReserveRequest{Key: "export:flight:1", Operation: "export.generate"}); err != nil {
 			t.Fatal(err)
 		}
 		refused(t, export("export:flight:1", nil), client.ErrInFlight, false, true)
 	})
+
 	t.Run("idempotency_not_found: unknown key", func(t *testing.T) {
 		for name, err := range map[string]error{
 			"complete": second(c.c.Commit(t.Context(), client.CommitRequest{Key: "export:nothing:1", Token: "1"})),
@@ -111,7 +118,7 @@ func TestCore_OutcomesAndErrorCodes(t *testing.T) {
 			"get":      second(c.c.Get(t.Context(), client.GetRequest{Key: "export:nothing:1"})),
 		} {
 			if !errors.Is(err, client.ErrNotFound) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s of an unknown key: got %v, want ErrNotFound", name, err)
 			}
 		}
 	})
@@ -123,6 +130,7 @@ func TestCore_Concurrency(t *testing.T) {
 	t.Parallel()
 	c := newCore(t)
 	two := envelope{2}
+
 	t.Run("same key, same payload, concurrently: one run, duplicate in flight", func(t *testing.T) {
 		var ran, inFlight atomic.Int32
 		gate := make(chan struct{})
@@ -142,21 +150,23 @@ func TestCore_Concurrency(t *testing.T) {
 		}
 		wg.Wait()
 		if ran.Load() != 1 || inFlight.Load() != 1 {
-			t.Errorf("%d runs, %d in flight", ran.Load(), inFlight.Load())
+			t.Errorf("two concurrent calls: %d runs and %d ErrInFlight, want one of each", ran.Load(), inFlight.Load())
 		}
 	})
+
 	t.Run("retry after the first settled: replayed, work count stays 1", func(t *testing.T) {
 		var ran atomic.Int32
 		for i := range 3 {
 			out, err := c.run(export("export:again:1", nil), &ran, two, nil)
 			if err != nil || out.Value != two || out.Replayed != (i > 0) {
-				t.Errorf("%+v %v", out, err)
+				t.Errorf("call %d with one key: got %+v, %v, want %+v, replayed after the first call", i+1, out, err, two)
 			}
 		}
 		if ran.Load() != 1 {
-			t.Errorf("%d runs", ran.Load())
+			t.Errorf("three calls with one key ran the work %d times, want once", ran.Load())
 		}
 	})
+
 	t.Run("two tabs sharing one storage: here, two clients on two nodes", func(t *testing.T) {
 		var ran atomic.Int32
 		for i := range 2 {
@@ -167,34 +177,37 @@ func TestCore_Concurrency(t *testing.T) {
 			defer other.Close()
 			out, err := (&core{c.nodes, other}).run(export("export:tabs:1", nil), &ran, two, nil)
 			if err != nil || out.Replayed != (i > 0) {
-				t.Errorf("%+v %v", out, err)
+				t.Errorf("client %d with the same key: got %+v, %v, want a replay only for the second", i+1, out, err)
 			}
 		}
 		if ran.Load() != 1 {
-			t.Errorf("%d runs", ran.Load())
+			t.Errorf("two clients with one key ran the work %d times, want once", ran.Load())
 		}
 	})
+
 	t.Run("first attempt failed or threw: recorded and replayed, never re-run", func(t *testing.T) {
 		var ran atomic.Int32
 		for i := range 3 {
 			_, err := c.run(export("export:failed:1", nil), &ran, envelope{}, client.Failed("export_empty", errors.New("nothing to export")))
 			failed, ok := errors.AsType[*client.FailedError](err)
 			if !ok || failed.Code != "export_empty" || failed.Replayed != (i > 0) {
-				t.Errorf("%v", err)
+				t.Errorf("call %d of failing work: got %v, want the failure export_empty, replayed after the first", i+1, err)
 			}
 		}
+
 		// A throw that does not say that it failed for good is uncertain at once
 		// (section 10), and not run again either.
 		for i := range 2 {
 			_, err := c.run(export("export:threw:1", nil), &ran, envelope{}, errors.New("connection reset"))
 			if _, ran := errors.AsType[*client.UncertainError](err); !errors.Is(err, client.ErrUncertain) || ran != (i == 0) {
-				t.Errorf("%v", err)
+				t.Errorf("call %d after a plain error: got %v, want ErrUncertain, as UncertainError only at first", i+1, err)
 			}
 		}
 		if ran.Load() != 2 {
-			t.Errorf("%d runs", ran.Load())
+			t.Errorf("a failed key and an uncertain key ran %d times, want once each", ran.Load())
 		}
 	})
+
 	t.Run("claim stuck in flight: only abandon, audited, frees the key", func(t *testing.T) {
 		res, err := c.c.Reserve(t.Context(), client.ReserveRequest{Key: "export:stuck:1", Operation: "export.generate", Lease: 50 * time.Millisecond})
 		if err != nil {
@@ -205,25 +218,28 @@ func TestCore_Concurrency(t *testing.T) {
 			_, err := c.run(export("export:stuck:1", nil), &ran, two, nil)
 			return errors.Is(err, client.ErrUncertain)
 		})
+
 		if _, err := c.c.Resolve(t.Context(), client.ResolveRequest{
 			Key: "export:stuck:1", Token: res.Claim.Token, Verdict: "not_applied", Reason: "the tab is closed", Actor: "ann",
 		}); err != nil {
 			t.Fatal(err)
 		}
 		if a := c.get(0, "/v1/audit"); !strings.Contains(string(a.raw), "export:stuck:1") {
-			t.Errorf("no audit: %s", a)
+			t.Errorf("the audit trail lacks the resolve of export:stuck:1: %s", a)
 		}
 		if out, err := c.run(export("export:stuck:1", nil), &ran, two, nil); err != nil || out.Replayed || ran.Load() != 1 {
-			t.Errorf("%+v %v", out, err)
+			t.Errorf("Do after the verdict not_applied: got %+v, %v, want exactly one run and no replay", out, err)
 		}
-		// abandon by its holder, of work that never began.
+
+		// The holder itself abandons work that never began.
 		if _, err := c.run(export("export:abandon:1", nil), &ran, two, client.NotStarted(errors.New("offline"))); !errors.Is(err, client.ErrNotStarted) {
-			t.Errorf("%v", err)
+			t.Errorf("Do of work that did not start: got %v, want ErrNotStarted", err)
 		}
 		if out, err := c.run(export("export:abandon:1", nil), &ran, two, nil); err != nil || out.Replayed {
-			t.Errorf("%+v %v", out, err)
+			t.Errorf("Do of a released key: got %+v, %v, want a new run", out, err)
 		}
 	})
+
 	t.Run("same key, different payload or operation: conflict, no replay of another's outcome", func(t *testing.T) {
 		var ran atomic.Int32
 		if _, err := c.run(export("export:other:1", 1), &ran, envelope{4711}, nil); err != nil {
@@ -231,9 +247,10 @@ func TestCore_Concurrency(t *testing.T) {
 		}
 		a := c.call(1, "default", "reserve", map[string]any{"key": "export:other:1", "operation": "export.generate", "request": 2})
 		if a.Code != "idempotency_key_conflict" || strings.Contains(string(a.raw), "4711") {
-			t.Errorf("%s", a)
+			t.Errorf("reserve with another request: got %s, want a conflict without the first response", a)
 		}
 	})
+
 	t.Run("duplicate after the ttl: expired, never a silent second run", func(t *testing.T) {
 		var ran atomic.Int32
 		call := export("export:ttl:1", nil)
@@ -241,15 +258,16 @@ func TestCore_Concurrency(t *testing.T) {
 		if _, err := c.run(call, &ran, two, nil); err != nil {
 			t.Fatal(err)
 		}
-		nodetest.Eventually(t, "it expires", func() bool {
+		nodetest.Eventually(t, "a duplicate gets ErrExpired", func() bool {
 			_, err := c.run(call, &ran, two, nil)
 			return errors.Is(err, client.ErrExpired)
 		})
 		c.must(200, c.do(0, "POST", "/v1/sweep", ""))
 		if _, err := c.run(call, &ran, two, nil); !errors.Is(err, client.ErrExpired) || ran.Load() != 1 {
-			t.Errorf("%v, %d runs", err, ran.Load())
+			t.Errorf("Do of an expired key after a sweep: got %v and %d runs, want ErrExpired and 1 run", err, ran.Load())
 		}
 	})
+
 	t.Run("stale versions: expectedVersion differs, storage unchanged", func(t *testing.T) {
 		res, err := c.c.Reserve(t.Context(), client.ReserveRequest{Key: "export:version:1"})
 		if err != nil {
@@ -257,11 +275,11 @@ func TestCore_Concurrency(t *testing.T) {
 		}
 		commit := client.CommitRequest{Key: "export:version:1", Token: res.Claim.Token, ExpectedVersion: 9}
 		if _, err := c.c.Commit(t.Context(), commit); !errors.Is(err, client.ErrStaleVersion) {
-			t.Errorf("%v", err)
+			t.Errorf("commit with a wrong expectedVersion: got %v, want ErrStaleVersion", err)
 		}
 		commit.ExpectedVersion = res.Record.Version
 		if _, err := c.c.Commit(t.Context(), commit); err != nil {
-			t.Errorf("%v", err)
+			t.Errorf("commit with the right expectedVersion: got %v, want success", err)
 		}
 	})
 }
@@ -277,10 +295,12 @@ func TestCore_RecordShape(t *testing.T) {
 	if _, err := c.run(call, &ran, envelope{2}, nil); err != nil {
 		t.Fatal(err)
 	}
-	call.Request = map[string]any{"a": 2, "b": 1} // no order of members is a conflict
+
+	call.Request = map[string]any{"a": 2, "b": 1} // another order of the members is not a conflict
 	if out, err := c.run(call, &ran, envelope{2}, nil); err != nil || !out.Replayed {
-		t.Fatalf("%+v %v", out, err)
+		t.Fatalf("the same request with its members reordered: got %+v, %v, want a replay", out, err)
 	}
+
 	var rec *idem.Record
 	nodetest.Eventually(t, "the replay is counted", func() bool {
 		rec = c.record(2, "default", call.Key)
@@ -290,22 +310,28 @@ func TestCore_RecordShape(t *testing.T) {
 	settled, err2 := time.Parse(time.RFC3339, rec.SettledAt)
 	expires, err3 := time.Parse(time.RFC3339, rec.ExpiresAt)
 	if err := errors.Join(err1, err2, err3); err != nil || !created.Before(expires) || expires.Sub(settled) != 24*time.Hour {
-		t.Errorf("times: %v %+v", err, rec)
+		t.Errorf("record = %+v (%v), want RFC 3339 times, and expiresAt 24h after settledAt", rec, err)
 	}
+
 	// The document says "completed", and counts the ttl from the claim; its FNV
 	// hash is taken as it is in requestHash (section 10).
 	if rec.Operation != "export.generate" || !strings.HasPrefix(rec.RequestHash, "sha256-") || rec.Status != "committed" ||
 		string(rec.Response) != `{"recordCount":2}` || rec.CorrelationID != "corr-1" {
-		t.Errorf("%+v", rec)
+		t.Errorf("record = %+v, want committed, with a sha256 digest and the call's operation, response and request id", rec)
 	}
 	res, err := c.c.Reserve(t.Context(), client.ReserveRequest{Key: "export:2026-09-26:2", RequestHash: "req-37be50f9"})
 	if err != nil || res.Record.RequestHash != "req-37be50f9" {
-		t.Errorf("%v", err)
+		t.Errorf("reserve with a requestHash: got %+v, %v, want req-37be50f9 stored unchanged", res, err)
 	}
+
 	// A secret-shaped response is redacted before it is written.
-	s, err := c.c.Commit(t.Context(), client.CommitRequest{Key: "export:2026-09-26:2", Token: res.Claim.Token, Response: map[string]string{"api_key": "x", "id": "7"}})
+	s, err := c.c.Commit(t.Context(), client.CommitRequest{
+		Key:      "export:2026-09-26:2",
+		Token:    res.Claim.Token,
+		Response: map[string]string{"api_key": "x", "id": "7"},
+	})
 	if err != nil || string(s.Record.Response) != `{"api_key":"[REDACTED]","id":"7"}` || fmt.Sprint(s.Record.Redacted) != "[/api_key]" {
-		t.Errorf("%+v %v", s, err)
+		t.Errorf("commit of a response with a secret: got %+v, %v, want only /api_key redacted", s, err)
 	}
 }
 
@@ -324,6 +350,7 @@ func TestCore_Telemetry(t *testing.T) {
 		}
 		return total
 	}
+
 	var ran atomic.Int32
 	short := export("telemetry:1", nil)
 	short.TTL = time.Millisecond
@@ -344,10 +371,11 @@ func TestCore_Telemetry(t *testing.T) {
 		before := count(step.operation, step.outcome)
 		step.do()
 		if after := count(step.operation, step.outcome); after != before+1 {
-			t.Errorf("%s: %v, then %v", step.op, before, after)
+			t.Errorf("%s: onced_requests_total went from %v to %v, want one more", step.op, before, after)
 		}
 	}
-	nodetest.Eventually(t, "idempotency.swept", func() bool {
+
+	nodetest.Eventually(t, "idempotency.swept: a sweep reports its count, and the key is expired", func() bool {
 		a := c.must(200, c.do(0, "POST", "/v1/sweep", ""))
 		return strings.Contains(string(a.raw), `"removed"`) && c.record(0, "default", "telemetry:1").Status == "expired"
 	})

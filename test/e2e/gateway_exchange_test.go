@@ -17,7 +17,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// The fake exchange is this test binary again, told by these variables.
+// The fake exchange is another process of this test binary, which these variables configure.
 const (
 	exchangeLedger = "E2E_EXCHANGE_LEDGER"
 	exchangeListen = "E2E_EXCHANGE_LISTEN"
@@ -31,11 +31,11 @@ type webhook struct {
 }
 
 // TestGatewayExchangeProcess is no test: it is the exchange's own process, which
-// fills orders into an append-only ledger, each synced before its answer.
+// fills orders into an append-only ledger, each synced before its response.
 func TestGatewayExchangeProcess(t *testing.T) {
 	path := os.Getenv(exchangeLedger)
 	if path == "" {
-		return // nothing was asked of it
+		return // not started as the exchange
 	}
 	file, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -77,6 +77,7 @@ func (x *exchange) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	hang := func() {
 		select {
 		case <-r.Context().Done():
@@ -84,6 +85,7 @@ func (x *exchange) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		panic(http.ErrAbortHandler)
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	switch order.Plan {
 	case "soft": // fails softly twice, then fills
@@ -115,6 +117,7 @@ func (x *exchange) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `"fill":%q}`, order.Key)
 		return
 	}
+
 	x.fill(order.Key)
 	raw := binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())) // no two answers are the same by chance
 	fmt.Fprintf(w, `{"success":true,"fill":%q,"id":"%x"}`, order.Key, raw)

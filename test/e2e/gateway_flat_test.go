@@ -16,12 +16,12 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// A gateway process under concurrent requests: memory and goroutines stay what
-// they are.
+// The memory and the goroutines of a gateway process do not grow under concurrent requests.
 func TestGatewayFlat(t *testing.T) {
 	f := newFleet(t)
 	const long = 12 * time.Second
 	f.http.Transport.(*http.Transport).MaxIdleConnsPerHost = 600
+
 	figure := func(name string) float64 {
 		res, err := f.http.Get("http://" + nodetest.Address(f.base+1) + "/metrics")
 		if err != nil {
@@ -34,9 +34,10 @@ func TestGatewayFlat(t *testing.T) {
 				return n
 			}
 		}
-		t.Fatalf("no %s", name)
+		t.Fatalf("the gateway has no metric %s", name)
 		return 0
 	}
+
 	var next, ok, refused, bad atomic.Int64
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -48,11 +49,13 @@ func TestGatewayFlat(t *testing.T) {
 					return
 				default:
 				}
+
 				n := next.Add(1)
 				req, _ := http.NewRequest("POST", "http://"+nodetest.Address(f.base)+"/x", strings.NewReader(webhookBody(fmt.Sprintf("flat-%08d", n/2), "ok")))
 				req.GetBody = nil
 				req.Header.Set("Content-Type", "application/json")
 				req.Header.Set("Idempotency-Key", fmt.Sprintf("flat-%08d", n/2)) // each twice
+
 				res, err := f.http.Do(req)
 				switch {
 				case err != nil:
@@ -70,6 +73,7 @@ func TestGatewayFlat(t *testing.T) {
 			}
 		})
 	}
+
 	type sample struct{ goroutines, megabytes float64 }
 	var samples []sample
 	const parts = 6
@@ -77,17 +81,20 @@ func TestGatewayFlat(t *testing.T) {
 		pauseFor(long / parts)
 		samples = append(samples, sample{figure("go_goroutines"), figure("process_resident_memory_bytes") / 1e6})
 	}
+
 	close(stop)
 	wg.Wait()
 	f.http.CloseIdleConnections()
 	nodetest.Eventually(t, "the goroutines end", func() bool { return figure("go_goroutines") < 1500 })
 	t.Logf("%d answers, %d told to come again, %d without an answer; goroutines and MB resident each %s: %.0f; at rest %.0f goroutines",
 		ok.Load(), refused.Load(), bad.Load(), long/parts, samples, figure("go_goroutines"))
+
 	first, last := samples[1], samples[parts-1]
 	if last.goroutines > 1.3*first.goroutines+200 || last.megabytes > 1.5*first.megabytes+20 {
-		t.Errorf("grows: %.0f", samples)
+		t.Errorf("the gateway's goroutines or resident MB grow under steady load: %.0f", samples)
 	}
 	if bad.Load() > 0 || ok.Load() == 0 {
-		t.Errorf("%d bad answers", bad.Load())
+		t.Errorf("%d requests got an error or a status other than 200, 409 and 503, and %d got 200; want none and some",
+			bad.Load(), ok.Load())
 	}
 }

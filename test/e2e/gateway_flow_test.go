@@ -14,7 +14,7 @@ import (
 )
 
 // The hoox flow, step by step: the gateway's process, the exchange's process and
-// three nodes. What its preset adds and refuses is in gateway/trading_test.go.
+// three nodes. What its preset adds and refuses is in gateway/rule_trading_preset_test.go.
 func TestHooxFlow(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "--preset", "trading-webhook")
@@ -22,7 +22,7 @@ func TestHooxFlow(t *testing.T) {
 	is := func(a sent, status int, code string) sent {
 		t.Helper()
 		if a.err != nil || a.status != status || a.code != code {
-			t.Fatalf("%+v, want %d %s", a, status, code)
+			t.Fatalf("webhook through the gateway: got %+v, want %d %s", a, status, code)
 		}
 		return a
 	}
@@ -47,11 +47,11 @@ func TestHooxFlow(t *testing.T) {
 		if a.status == 200 {
 			won++
 		} else if a.status != 409 {
-			t.Errorf("%+v", a)
+			t.Errorf("concurrent duplicate of a webhook: got %+v, want 200 or 409", a)
 		}
 	}
 	if won != 1 || filled("alert-0002") != 1 {
-		t.Errorf("%d winners, %d fills", won, filled("alert-0002"))
+		t.Errorf("20 concurrent duplicates: %d got 200, with %d fills, want one of each", won, filled("alert-0002"))
 	}
 
 	// The order filled, the connection dropped: no double fill, and it shows.
@@ -75,7 +75,7 @@ func TestHooxFlow(t *testing.T) {
 	is(f.send(ctx, 1, webhookBody("alert-0005", "ok")), 200, "")
 	for _, key := range []string{"alert-0001", "alert-0002", "alert-0003", "alert-0004", "alert-0005"} {
 		if n := filled(key); n != 1 {
-			t.Errorf("%s: %d fills", key, n)
+			t.Errorf("order %s was filled %d times, want once", key, n)
 		}
 	}
 }
@@ -88,18 +88,23 @@ func TestGatewayReload(t *testing.T) {
 	base := nodetest.FreeBlock(t)
 	ledger := filepath.Join(t.TempDir(), "ledger")
 	startExchange(t, ledger, nodetest.Address(base+20))
+
 	file := filepath.Join(t.TempDir(), "gateway.toml")
 	write := func(text string) {
 		t.Helper()
-		text = fmt.Sprintf("listen = %q\nadmin-listen = %q\nendpoints = [%q]\nupstream = %q\n", nodetest.Address(base), nodetest.Address(base+1), "http://"+nodetest.Address(n.port[0]), "http://"+nodetest.Address(base+20)) + text
+		text = fmt.Sprintf("listen = %q\nadmin-listen = %q\nendpoints = [%q]\nupstream = %q\n",
+			nodetest.Address(base), nodetest.Address(base+1),
+			"http://"+nodetest.Address(n.port[0]), "http://"+nodetest.Address(base+20)) + text
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	write("[[routes]]\npath = \"/a\"\n")
 	p := nodetest.Start(t, "gateway", "--config", file)
 	p.Says("gateway on")
 	p.HasCoarseTimers()
+
 	status := func(path string) int {
 		req, _ := http.NewRequest("POST", "http://"+nodetest.Address(base)+path, strings.NewReader("{}"))
 		res, err := n.http.Do(req)
@@ -114,14 +119,17 @@ func TestGatewayReload(t *testing.T) {
 		p.Signal(syscall.SIGHUP)
 		nodetest.Eventually(t, "the log says: "+log, func() bool { return strings.Contains(p.Stderr.String(), log) })
 	}
+
 	if a, b := status("/a"), status("/b"); a != 400 || b != 404 { // no key; no route
-		t.Fatalf("%d, %d", a, b)
+		t.Fatalf("before the reload: /a = %d, /b = %d, want 400 (no key) and 404 (no route)", a, b)
 	}
+
 	write("[[routes]]\npath = \"/b\"\n")
 	hup("reloaded")
 	if a, b := status("/a"), status("/b"); a != 404 || b != 400 {
-		t.Errorf("after the reload: %d, %d", a, b)
+		t.Errorf("after the reload: /a = %d, /b = %d, want 404 (no route) and 400 (no key)", a, b)
 	}
+
 	for bad, reason := range map[string]string{
 		"[[routes]]\npath = \"/c\"\nmetods = [\"POST\"]\n":                          `line 7: unknown key \"routes.metods\"`,
 		"[[routes]]\npath = \"/c\"\n\n[[routes]]\npath = \"/d\"\nwait = \"soon\"\n": `line 10: \"soon\" is not a duration`,
@@ -136,23 +144,23 @@ func TestGatewayReload(t *testing.T) {
 			return strings.Count(p.Stderr.String(), "reload refused, the old rules stay") > before
 		})
 		if log := p.Stderr.String(); !strings.Contains(log, reason) {
-			t.Errorf("no %q in\n%s", reason, log)
+			t.Errorf("refused reload: want the reason %q in the log:\n%s", reason, log)
 		}
 		if b, c := status("/b"), status("/c"); b != 400 || c != 404 {
-			t.Errorf("after a refused reload: %d, %d", b, c)
+			t.Errorf("after a refused reload: /b = %d, /c = %d, want 400 and 404 by the old rules", b, c)
 		}
 	}
+
 	p.Signal(syscall.SIGTERM)
 	if code := p.Exit(); code != 0 {
-		t.Errorf("ended with %d", code)
+		t.Errorf("gateway after SIGTERM: exit code = %d, want 0", code)
 	}
 	if len(fills(t, ledger)) != 0 {
-		t.Error("filled")
+		t.Error("a request without a key or a route reached the exchange")
 	}
 }
 
-// A start that cannot work is refused with the command or the flag that mends
-// it.
+// A start that cannot work is refused with the command or the flag that fixes it.
 func TestGatewayRefusesToStart(t *testing.T) {
 	t.Parallel()
 	n := dev(t)
@@ -173,7 +181,7 @@ func TestGatewayRefusesToStart(t *testing.T) {
 	} {
 		p := nodetest.Start(t, append([]string{"gateway", "--endpoints", endpoint}, args...)...)
 		if code := p.Exit(); code != 78 || !strings.Contains(p.Stderr.String(), want) {
-			t.Errorf("%v: exit %d, %s", args, code, p.Stderr.String())
+			t.Errorf("gateway %v: exit %d, %s, want exit 78 and %q", args, code, p.Stderr.String(), want)
 		}
 	}
 }

@@ -54,7 +54,7 @@ func (f *fleet) startGateway(i int) {
 	p := f.gateways[i]
 	nodetest.Eventually(f.t, "the gateway is ready", func() bool {
 		if !p.Running() {
-			f.t.Fatalf("gateway ended with %d: %s", p.Exit(), p.Stderr.Tail())
+			f.t.Fatalf("the gateway exited with %d before it was ready: %s", p.Exit(), p.Stderr.Tail())
 		}
 		res, err := f.http.Get("http://" + nodetest.Address(f.base+10*i+1) + "/readyz")
 		if err != nil {
@@ -121,7 +121,7 @@ func planOf(n int) string {
 	return "ok"
 }
 
-// story is what the callers of one webhook were told.
+// story collects the 2xx responses to all deliveries of one webhook.
 type story struct {
 	mu      sync.Mutex // guards all below
 	success map[string]bool
@@ -149,6 +149,7 @@ func TestGatewayWebhooks(t *testing.T) {
 	}
 	n := nodetest.Length(60, 10_000)
 	f := newFleet(t, "--preset", "trading-webhook", "--on-duplicate", "replay", "--upstream-timeout", "2s")
+
 	began := time.Now()
 	stories := make([]story, n)
 	var next, sends, answered atomic.Int64
@@ -166,6 +167,7 @@ func TestGatewayWebhooks(t *testing.T) {
 		}
 		return a
 	}
+
 	var wg sync.WaitGroup
 	for range 48 {
 		wg.Go(func() {
@@ -200,7 +202,8 @@ func TestGatewayWebhooks(t *testing.T) {
 			}
 		})
 	}
-	// The faults, at parts of the way.
+
+	// A fault follows each fifth of the webhooks.
 	reach := func(part float64) {
 		eventuallyLong(t, "the webhooks go on", func() bool { return float64(next.Load()) >= part*float64(n) })
 	}
@@ -216,10 +219,10 @@ func TestGatewayWebhooks(t *testing.T) {
 			f.proc[leader].Kill()
 			f.start(leader)
 			f.awaitReady(leader)
-		case 3: // in good order, while requests come
+		case 3: // a graceful stop under load
 			f.gateways[0].Signal(syscall.SIGTERM)
 			if code := f.gateways[0].Exit(); code != 0 {
-				t.Errorf("a stop in good order ended with %d", code)
+				t.Errorf("gateway after SIGTERM under load: exit code = %d, want 0", code)
 			}
 			f.startGateway(0)
 		}
@@ -248,7 +251,7 @@ func TestGatewayWebhooks(t *testing.T) {
 						pauseFor(200 * time.Millisecond) // its lease is up to 12 s
 					}
 					if try > 400 {
-						t.Errorf("%s: %+v after %d tries", key(i), a, try)
+						t.Errorf("%s: still %+v after %d tries, want it filled or uncertain", key(i), a, try)
 						return
 					}
 				}
@@ -256,19 +259,20 @@ func TestGatewayWebhooks(t *testing.T) {
 		})
 	}
 	rest.Wait()
+
 	filled := fills(t, f.ledger)
 	uncertain, filledInDoubt, soft := 0, 0, 0
 	for i := range n {
 		k, plan, s := key(i), planOf(i), &stories[i]
 		count := filled[k]
 		if count > 1 {
-			t.Errorf("%s (%s): filled %d times", k, plan, count)
+			t.Errorf("%s (%s): filled %d times, want at most once", k, plan, count)
 		}
 		if len(s.success) > 1 {
-			t.Errorf("%s (%s): %d different answers", k, plan, len(s.success))
+			t.Errorf("%s (%s): %d different successful responses, want the first one replayed", k, plan, len(s.success))
 		}
 		if len(s.success) > 0 && count != 1 {
-			t.Errorf("%s (%s): answered with success, filled %d times", k, plan, count)
+			t.Errorf("%s (%s): reported as a success and filled %d times, want once", k, plan, count)
 		}
 		if plan == "soft" && len(s.success) > 0 {
 			soft++
@@ -276,7 +280,7 @@ func TestGatewayWebhooks(t *testing.T) {
 		switch plan {
 		case "cut", "half", "slow", "lost":
 			if !doubt[i] {
-				t.Errorf("%s (%s): not in doubt", k, plan)
+				t.Errorf("%s (%s): the key is not uncertain, although the exchange's response was lost", k, plan)
 			}
 		}
 		if doubt[i] {
@@ -286,8 +290,8 @@ func TestGatewayWebhooks(t *testing.T) {
 			}
 		}
 	}
-	// What is in doubt is seen as such, stays as it is, and is resolved by a
-	// person who looks into the ledger.
+
+	// An uncertain key is shown as uncertain, and stays so until an operator resolves it from the ledger.
 	looked := 0
 	for i := range n {
 		if !doubt[i] || looked >= 100 {
@@ -297,10 +301,10 @@ func TestGatewayWebhooks(t *testing.T) {
 		k := key(i) + ":live"
 		rec := f.look(i%3, "orders", k, "strong")
 		if rec == nil || rec.Status != "uncertain" || rec.Token == "" {
-			t.Fatalf("%s: %+v", k, rec)
+			t.Fatalf("record of %s = %+v, want uncertain with a fencing token", k, rec)
 		}
 		if a := f.send(t.Context(), i%2, webhookBody(key(i), planOf(i))); a.status != 409 || a.code != "idempotency_uncertain" {
-			t.Errorf("%s: %+v", k, a)
+			t.Errorf("retry of the uncertain key %s: got %+v, want 409 idempotency_uncertain", k, a)
 		}
 		verdict := map[string]any{"key": k, "token": rec.Token, "verdict": "committed", "reason": "found in the ledger", "actor": "ann"}
 		if filled[key(i)] == 0 {
@@ -310,16 +314,18 @@ func TestGatewayWebhooks(t *testing.T) {
 	}
 	for k, count := range fills(t, f.ledger) {
 		if count != filled[k] {
-			t.Errorf("%s: filled again", k)
+			t.Errorf("%s was filled again while the uncertain keys were retried and resolved", k)
 		}
 	}
+
 	var tally []string
 	codes.Range(func(k, v any) bool {
 		tally = append(tally, fmt.Sprintf("%v: %d", k, v.(*atomic.Int64).Load()))
 		return true
 	})
 	t.Logf("%d webhooks, %d sends, %d answers in %s (and %s to settle); %d filled, %d in doubt (%d of them filled), %d soft failures filled in the end",
-		n, sends.Load(), answered.Load(), took.Round(time.Millisecond), (time.Since(began) - took).Round(time.Millisecond), len(filled), uncertain, filledInDoubt, soft)
+		n, sends.Load(), answered.Load(), took.Round(time.Millisecond), (time.Since(began) - took).Round(time.Millisecond),
+		len(filled), uncertain, filledInDoubt, soft)
 	t.Logf("answers: %s", strings.Join(tally, ", "))
 }
 
@@ -338,7 +344,7 @@ func (f *fleet) leaderOf() (leader int) {
 	return leader
 }
 
-// eventuallyLong is eventually for what a loaded machine takes minutes for.
+// eventuallyLong is nodetest.Eventually for conditions that take minutes on a busy machine.
 func eventuallyLong(t testing.TB, what string, f func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Minute); !f(); {

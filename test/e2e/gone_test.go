@@ -11,11 +11,12 @@ import (
 // TestNobodyClaimsAfterLeaving: callers whose reserves wait in the socket of a
 // stopped node leave; when the node goes on, none of their keys is claimed. A
 // caller that is still there is served. With TLS there would be no reserves in that
-// socket: nobody shakes hands with a stopped node.
+// socket, because a stopped node completes no handshake.
 func TestNobodyClaimsAfterLeaving(t *testing.T) {
 	t.Parallel()
 	const many = 100
 	c := startPlainTrio(t)
+
 	for _, who := range []string{"follower", "leader"} {
 		stopped := c.leader()
 		if who == "follower" {
@@ -25,6 +26,7 @@ func TestNobodyClaimsAfterLeaving(t *testing.T) {
 		const answered = `onced_request_duration_seconds_count{operation="reserve"}`
 		c.must(201, c.call(stopped, "default", "reserve", map[string]any{"key": key(many + 1)}))
 		before := c.metric(stopped, answered)
+
 		c.proc[stopped].Signal(syscall.SIGSTOP)
 		for k := range many {
 			c.raw(stopped, request("default", "reserve", map[string]any{"key": key(k), "lease": "10m"})).Close()
@@ -32,8 +34,9 @@ func TestNobodyClaimsAfterLeaving(t *testing.T) {
 		stays := c.raw(stopped, request("default", "reserve", map[string]any{"key": key(many), "lease": "10m"}))
 		c.proc[stopped].Signal(syscall.SIGCONT)
 		if a := readAnswer(stays); a.status != 201 {
-			t.Errorf("%s: the caller that stayed: %s", who, a)
+			t.Errorf("reserve of a caller that waited for the paused %s: got %s, want 201", who, a)
 		}
+
 		nodetest.Eventually(t, "the stopped node has dealt with what waited", func() bool {
 			return c.metric(stopped, answered)-before == many+1
 		})

@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-// TestSpellings: what names the same key, and what is the same request,
-// whichever node is asked.
+// TestSpellings checks which spellings name the same key or the same request, at each node.
 func TestSpellings(t *testing.T) {
 	t.Parallel()
 	n := dev(t)
 	const attempt = "attempt-0123456789"
+
 	for i := range 3 {
 		for _, key := range []string{
 			strings.Repeat("k", 7) + string(rune('0'+i)), strings.Repeat("k", 255) + string(rune('0'+i)),
@@ -26,22 +26,24 @@ func TestSpellings(t *testing.T) {
 					t.Errorf("%s header key %s: %s, want the grant %s", what, key, a, token)
 				}
 				if a := n.call((i+2)%3, "default", "reserve", map[string]any{"key": key, "attemptId": attempt}, headers...); a.Token != token {
-					t.Errorf("body and %s header key %s: %s", what, key, a)
+					t.Errorf("reserve with the body and a %s header naming key %s: got %s, want the grant %s", what, key, a, token)
 				}
 			}
 			if a := n.call(i, "default", "reserve", map[string]any{"idempotencyKey": key, "attemptId": attempt}); a.Token != token {
-				t.Errorf("idempotencyKey %s: %s", key, a)
+				t.Errorf("reserve with idempotencyKey %s: got %s, want the grant %s", key, a, token)
 			}
+
 			encoded := ""
 			for _, c := range []byte(key) {
 				encoded += fmt.Sprintf("%%%02X", c)
 			}
 			a := n.get((i+1)%3, "/v1/namespaces/%64efault/records/"+encoded)
 			if a.status != 200 || !strings.Contains(string(a.raw), `"token":"`+token+`"`) {
-				t.Errorf("encoded path of %s: %s", key, a)
+				t.Errorf("GET of %s by a percent-encoded path: got %s, want its record with token %s", key, a, token)
 			}
 		}
 	}
+
 	// Each line: one request, and others that are the same (409 in flight) or
 	// not (422 conflict).
 	for k, c := range []struct{ first, same, other []string }{
@@ -60,6 +62,7 @@ func TestSpellings(t *testing.T) {
 			}
 			return n.do(i%3, "POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`"`+request+`}`)
 		}
+
 		n.must(201, ask(k, c.first[0]))
 		for i, same := range c.same {
 			if a := ask(k+i, same); a.status != 409 || a.Code != "idempotency_in_flight" {

@@ -25,7 +25,7 @@ func stopsCleanly(t *testing.T, p *nodetest.Process) {
 	t.Helper()
 	p.Signal(syscall.SIGTERM)
 	if code := p.Exit(); code != 0 {
-		t.Errorf("it ended with %d", code)
+		t.Errorf("after SIGTERM: exit code = %d, want 0", code)
 	}
 }
 
@@ -43,7 +43,7 @@ func TestTheRunbookForAnUnreadableWitness(t *testing.T) {
 	value := regexp.MustCompile(`--trust-data (n1:\d+)`).FindStringSubmatch(l.proc.Says("the witness cannot be read"))[1]
 	l.proc.Says("node n1, API ") // the port opens after that line of the log
 	if ready := l.get(0, "/readyz?verbose"); ready.status != 503 || !strings.Contains(string(ready.raw), value) {
-		t.Errorf("/readyz says %s", ready)
+		t.Errorf("/readyz with an unreadable witness: got %s, want 503 that names %s", ready, value)
 	}
 	l.must(503, l.reserve("order-0002"))
 	stopsCleanly(t, l.proc)
@@ -85,7 +85,7 @@ func TestAStartNamesTheFileThatItWaitsFor(t *testing.T) {
 			hang(t, file)
 			p := nodetest.Start(t, append(strings.Fields(line), file)...)
 			if said := p.Says("the start waits for a file"); !strings.Contains(said, file) {
-				t.Error(said)
+				t.Errorf("a start that waits for a file logged %q, want it to name %s", said, file)
 			}
 			stopsCleanly(t, p)
 		})

@@ -16,13 +16,13 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// request is an operation as it goes over a bare socket.
+// request returns an operation as the text of an HTTP request.
 func request(ns, op string, m map[string]any) string {
 	text := toJSON(m)
 	return head("POST", "/v1/namespaces/"+ns+"/"+op, "Content-Type: application/json", "Content-Length: "+strconv.Itoa(len(text))) + text
 }
 
-// readAnswer reads what a bare socket has to say within 20 s.
+// readAnswer reads a response from a raw connection, and waits at most 20 s.
 func readAnswer(conn net.Conn) *answer {
 	defer conn.Close()
 	_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
@@ -71,6 +71,7 @@ func (c *trio) commits(t *testing.T) {
 		tokens[k] = a.Token
 	}
 	c.settledState(0, 1, 2)
+
 	var group sync.WaitGroup
 	for worker := range 8 {
 		group.Go(func() {
@@ -85,26 +86,29 @@ func (c *trio) commits(t *testing.T) {
 		})
 	}
 	group.Wait()
+
 	states := map[string]int{}
 	for k := range many {
 		r := c.look(k%3, "default", key(k), "local")
 		if r == nil {
-			t.Errorf("%s is gone", key(k))
+			t.Errorf("the record of %s is gone after its caller hung up on the commit", key(k))
 			continue
 		}
 		states[r.Status]++
 	}
+
 	var seen unsettled
 	for k := range many {
 		a := c.until(t, k+1, "commit", map[string]any{"key": key(k), "token": tokens[k], "response": k}, &seen)
 		if a.status != 200 || a.Record.Attempt != 1 || a.Record.Token != tokens[k] || string(a.Record.Response) != strconv.Itoa(k) {
-			t.Errorf("the commit of %s, again: %s", key(k), a)
+			t.Errorf("repeated commit of %s: got %s, want 200 with attempt 1, token %s, response %d", key(k), a, tokens[k], k)
 		}
 		states["header "+a.header.Get("Idempotent-Replayed")]++
 	}
-	t.Logf("%d commits hung up on; looked at, at once, and the commits sent again: %v", many, states)
+
+	t.Logf("%d commits hung up on; statuses right afterwards, and Idempotent-Replayed of the repeats: %v", many, states)
 	if states["pending"]+states["committed"] != many {
-		t.Errorf("neither committed nor untouched: %v", states)
+		t.Errorf("statuses after hanging up on commits = %v, want all %d pending or committed", states, many)
 	}
 }
 
@@ -117,6 +121,7 @@ func (c *trio) reserves(t *testing.T, round int) {
 	ask := func(k int) map[string]any {
 		return map[string]any{"key": key(k), "attemptId": attempt(k), "request": k, "lease": "10m"}
 	}
+
 	leader := c.leader()
 	before := map[int]string{} // tokens of claims that are there, though nobody was told
 	for k := range many {
@@ -130,17 +135,20 @@ func (c *trio) reserves(t *testing.T, round int) {
 			conn.Close()
 		}
 	}
+
 	for k := range many {
 		if r := c.record(leader, "default", key(k)); r != nil {
 			before[k] = r.Token
 		}
 	}
+
 	if round == 0 {
 		c.proc[leader].Kill()
 	} else {
 		c.proc[leader].Signal(syscall.SIGSTOP)
 		defer c.proc[leader].Signal(syscall.SIGCONT)
 	}
+
 	same := 0
 	for k := range many {
 		var seen unsettled
@@ -151,21 +159,24 @@ func (c *trio) reserves(t *testing.T, round int) {
 		}
 		switch token, there := before[k]; {
 		case a.status != 201 || a.Attempt != 1 || a.AttemptID != attempt(k):
-			t.Errorf("%s asked again: %s, %v", key(k), a, &seen)
+			t.Errorf("repeated reserve of %s under a new leader: got %s (%v), want 201 for its first attempt", key(k), a, &seen)
 		case there && (a.Token != token || !*a.Resumed):
-			t.Errorf("%s asked again got token %s, its claim had %s", key(k), a.Token, token)
+			t.Errorf("repeated reserve of %s: got token %s, want the claim %s resumed", key(k), a.Token, token)
 		case there:
 			same++
 		}
+
 		// Another attempt finds it held, whoever held it first.
 		if a := c.call((leader+1)%3, "default", "reserve", map[string]any{"key": key(k), "attemptId": "another-attempt-0001", "request": k}); a.status != 409 {
-			t.Errorf("another attempt at %s: %s", key(k), a)
+			t.Errorf("another attempt at the claimed key %s: got %s, want 409", key(k), a)
 		}
 	}
+
 	t.Logf("%d reserves hung up on, %d were decided; asked again under another leader, %d got the same token", many, len(before), same)
 	if len(before) == 0 {
 		t.Error("no reserve was decided before its caller hung up: nothing was shown")
 	}
+
 	if round == 0 {
 		c.start(leader)
 	} else {

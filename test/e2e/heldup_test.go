@@ -9,22 +9,25 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// TestHeldUpLog: what comes while the log stands still is put together: 64
-// reserves then cost at most two entries.
+// TestHeldUpLog: commands that arrive while the log is stalled are batched, so that 64
+// reserves cost at most two entries.
 func TestHeldUpLog(t *testing.T) {
 	t.Parallel()
 	// A leader that puts up with silent followers for 1.5 s.
 	c := startTrio(t, "--raft-multiplier", "10")
+
 	for try := 1; ; try++ {
 		leader := c.leader()
 		before := c.must(201, c.call(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)})).index()
 		commands := c.metric(leader, "onced_log_commands_total")
 		term := c.metric(leader, "onced_term")
+
 		for i := range 3 {
 			if i != leader {
 				c.proc[i].Signal(syscall.SIGSTOP)
 			}
 		}
+
 		var answers [64]*answer
 		var group sync.WaitGroup
 		for k := range answers {
@@ -32,6 +35,7 @@ func TestHeldUpLog(t *testing.T) {
 				answers[k] = c.call(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-%d-%04d", try, k), "lease": "10m"})
 			})
 		}
+
 		// One entry is under way with what came first; the others wait behind it.
 		nodetest.Eventually(t, "64 reserves are under way", func() bool {
 			return c.metric(leader, "onced_log_commands_total")-commands+c.metric(leader, "onced_waiting_commands") >= 64 ||
@@ -42,25 +46,28 @@ func TestHeldUpLog(t *testing.T) {
 		}
 		group.Wait()
 		c.awaitReady(0, 1, 2)
+
 		// On a busy machine the leader steps down first, and the election can outlast a call.
 		if c.metric(leader, "onced_term") != term && try < 3 {
 			continue
 		}
+
 		highest, indexes := uint64(0), map[uint64]int{}
 		for k, a := range answers {
 			if a.status != 201 || a.Attempt != 1 {
-				t.Errorf("reserve %d: %s", k, a)
+				t.Errorf("reserve %d behind a stalled log: got %s, want 201 with attempt 1", k, a)
 			}
 			highest = max(highest, a.index())
 			indexes[a.index()]++
 		}
 		t.Logf("64 reserves at %v, before them %d", indexes, before)
-		// A sweep of the leader's own may have fallen in: try again then.
+
+		// The leader's own sweep may have added an entry. Then try again.
 		if highest <= before+2 {
 			return
 		}
 		if try == 3 {
-			t.Errorf("64 reserves that waited raised the index by %d", highest-before)
+			t.Errorf("64 reserves that waited raised the index by %d, want at most 2", highest-before)
 			return
 		}
 	}

@@ -59,7 +59,7 @@ func (c *merchant) restore(l *lone, more ...string) (said restoreSaid) {
 	c.Helper()
 	p := nodetest.Start(c, append(append([]string{"backup", "restore", c.archive, "-o", "json"}, l.flags...), more...)...)
 	if p.Exit() != 0 || json.Unmarshal([]byte(p.Stdout.String()), &said) != nil {
-		c.Fatal(p.Stderr.String())
+		c.Fatalf("backup restore %v from the archive failed or printed no JSON: %s", more, p.Stderr.String())
 	}
 	return said
 }
@@ -80,7 +80,9 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 	c.archived(staging)
 	c.charge(production, "order-0002")
 	for _, l := range []*lone{production, staging} {
-		nodetest.Eventually(t, "both warn", func() bool { return strings.Contains(string(l.get(0, "/metrics").raw), `kind="second_history"`) })
+		nodetest.Eventually(t, "production and the drill warn of a second history", func() bool {
+			return strings.Contains(string(l.get(0, "/metrics").raw), `kind="second_history"`)
+		})
 	}
 	staging.proc.Kill()
 	c.archived(production)
@@ -98,11 +100,11 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 
 	// The site is lost. Whoever restores the drill is told to import from the fork.
 	if wrong := c.restore(c.newSite(), "--cluster-id", drill.ClusterID); wrong.UnknownAfter != drill.Time {
-		t.Errorf("the drill was made at %s: %+v", drill.Time, wrong)
+		t.Errorf("restoring the drill: got %+v, want UnknownAfter %s, when the drill was made", wrong, drill.Time)
 	}
 	successor := c.restore(far, "--cluster-id", drill.FormerClusterID, "--copy", drill.ClusterID)
 	if successor.UnknownAfter != successor.Time {
-		t.Errorf("a copy needs no import: %+v", successor)
+		t.Errorf("restoring with the drill named as a copy: got %+v, want UnknownAfter equal to Time", successor)
 	}
 	far.serve()
 	far.does([]string{"ns", "open", "default", "--reason", "nothing ran"})
@@ -113,7 +115,8 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 
 	production.start()
 	if code := production.proc.Exit(); code != 78 || !strings.Contains(production.proc.Stderr.String(), "--ignore-successor "+successor.ClusterID+"\n") {
-		t.Errorf("the former site ends with %d: %s", code, production.proc.Stderr.String())
+		t.Errorf("starting the former site: exit %d, want 78 and --ignore-successor with the successor's id: %s",
+			code, production.proc.Stderr.String())
 	}
 
 	// A drill while the cluster is down looks like its successor. The printed flag is needed once.
@@ -134,7 +137,7 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 		c.charge(far, key)
 	}
 	if len(c.charges) != 4 {
-		t.Errorf("charges: %v", c.charges)
+		t.Errorf("charges = %v, want four orders", c.charges)
 	}
 }
 
@@ -155,7 +158,7 @@ func TestAWitnessAndAnArchiveSurviveARollback(t *testing.T) {
 	}
 	serve(production, older, "order-0001")
 	if p := nodetest.StartProgram(t, older, append([]string{"backup", "restore", c.archive}, staging.flags...)...); p.Exit() != 0 {
-		t.Fatal(p.Stderr.String())
+		t.Fatalf("the older release failed to restore the archive: %s", p.Stderr.String())
 	}
 	serve(staging, newer, "order-0001")
 	staging.does([]string{"backup", "inspect", c.archive}, "at an unknown point")
@@ -163,6 +166,6 @@ func TestAWitnessAndAnArchiveSurviveARollback(t *testing.T) {
 	serve(production, older, "order-0003")
 	serve(production, newer, "order-0003")
 	if len(c.charges) != 3 {
-		t.Errorf("charges: %v", c.charges)
+		t.Errorf("charges = %v, want three orders", c.charges)
 	}
 }

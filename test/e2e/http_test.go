@@ -25,7 +25,7 @@ import (
 	"github.com/onced/onced/internal/lab/openapitest"
 )
 
-// nodes are the three HTTP ports of a cluster, by 0 to 2.
+// nodes calls the HTTP API of a cluster's three nodes, which are numbered 0 to 2.
 type nodes struct {
 	t      testing.TB
 	port   [3]int
@@ -48,8 +48,8 @@ func newNodes(t testing.TB, base int) *nodes {
 	return n
 }
 
-// init has `onced init` make a cluster of them, and calls use what it has made from
-// then on. hosts are where the nodes reach each other.
+// init runs `onced init` for the nodes, and uses its CA and token from then on.
+// hosts are where the nodes reach each other.
 func (n *nodes) init(folder string, hosts ...string) {
 	n.t.Helper()
 	bin := nodetest.Onced(n.t)
@@ -58,19 +58,19 @@ func (n *nodes) init(folder string, hosts ...string) {
 		args = append(args, fmt.Sprintf("n%d=%s:%d", i+1, host, n.port[i]))
 	}
 	if out, err := exec.Command(bin, args...).CombinedOutput(); err != nil {
-		n.t.Fatalf("%v: %s", err, out)
+		n.t.Fatalf("onced init: %v: %s", err, out)
 	}
 	n.use(folder)
 }
 
-// use has calls go over TLS, with the token of the admin, as folder says.
+// use makes later calls go over TLS, with the CA and the admin's token in folder.
 func (n *nodes) use(folder string) {
 	n.t.Helper()
 	n.folder, n.tls.RootCAs = folder, x509.NewCertPool()
 	n.tls.RootCAs.AppendCertsFromPEM(read(n.t, n.caFile()))
 	env := string(read(n.t, filepath.Join(folder, "admin", "env.sh")))
 	if n.token = regexp.MustCompile(`onced_a_[\w-]+`).FindString(env); n.token == "" {
-		n.t.Fatalf("no token in %s", env)
+		n.t.Fatalf("admin/env.sh has no admin token: %s", env)
 	}
 }
 
@@ -96,7 +96,7 @@ var loadContract = sync.OnceValues(func() (*openapitest.Contract, error) {
 	return c, err
 })
 
-// contract holds what real nodes answer against openapi.yaml, by samples.
+// contract returns the checker that compares a sample of the nodes' responses with openapi.yaml.
 func contract(t testing.TB) *openapitest.Contract {
 	t.Helper()
 	c, err := loadContract()
@@ -106,7 +106,7 @@ func contract(t testing.TB) *openapitest.Contract {
 	return c
 }
 
-// body is any answer or problem.
+// body has the fields of any success or problem response.
 type body struct {
 	Outcome         string                `json:"outcome"`
 	Token           string                `json:"token"`
@@ -132,7 +132,7 @@ type body struct {
 	CorrelationID string  `json:"correlationId"`
 }
 
-// answer is what came back; status 0 and err when nothing did.
+// answer is a node's response. If none arrived, status is 0 and err is set.
 type answer struct {
 	err    error
 	status int
@@ -161,13 +161,14 @@ func (a *answer) index() uint64 {
 	return i
 }
 
-// do sends one request to node i. headers are pairs; one named "-" and the
-// name of a header leaves that out.
+// do sends one request to node i. headers are pairs of name and value. The pair
+// "-", NAME removes the header NAME.
 func (n *nodes) do(i int, method, path, text string, headers ...string) *answer {
 	req, err := http.NewRequest(method, n.url(i)+path, strings.NewReader(text))
 	if err != nil {
 		return &answer{err: err}
 	}
+
 	if text != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
@@ -181,6 +182,7 @@ func (n *nodes) do(i int, method, path, text string, headers ...string) *answer 
 			req.Header[http.CanonicalHeaderKey(name)] = append(req.Header[http.CanonicalHeaderKey(name)], value)
 		}
 	}
+
 	res, err := n.http.Do(req)
 	if err != nil {
 		return &answer{err: err}
@@ -194,7 +196,7 @@ func (n *nodes) do(i int, method, path, text string, headers ...string) *answer 
 	return a
 }
 
-// read takes the body apart when it is JSON.
+// read decodes the body if it is JSON.
 func (a *answer) read() {
 	if ct := a.header.Get("Content-Type"); ct == "application/json" || ct == "application/problem+json" {
 		_ = json.Unmarshal(a.raw, &a.body)
@@ -216,11 +218,11 @@ func toJSON(v any) string {
 	return string(b)
 }
 
-// must ends the test when a call was not answered with status.
+// must ends the test unless the response has this status.
 func (n *nodes) must(status int, a *answer) *answer {
 	n.t.Helper()
 	if a.status != status {
-		n.t.Fatalf("answered %s, want %d", a, status)
+		n.t.Fatalf("the node responded %s, want status %d", a, status)
 	}
 	return a
 }
@@ -229,7 +231,7 @@ func (n *nodes) must(status int, a *answer) *answer {
 func (n *nodes) policy(ns, policy string) {
 	n.t.Helper()
 	if a := n.do(0, "PUT", "/v1/namespaces/"+ns, policy); a.status != 200 && a.status != 201 {
-		n.t.Fatalf("policy %s of %s: %s", policy, ns, a)
+		n.t.Fatalf("setting the policy %s of %s: got %s, want 200 or 201", policy, ns, a)
 	}
 }
 
@@ -239,7 +241,7 @@ func (n *nodes) record(i int, ns, key string) *idem.Record {
 	return n.look(i, ns, key, "strong")
 }
 
-// look is record with a consistency of its own: local costs no log entry.
+// look reads a record with the given consistency. A local read costs no log entry.
 func (n *nodes) look(i int, ns, key, consistency string) *idem.Record {
 	n.t.Helper()
 	a := n.get(i, "/v1/namespaces/"+ns+"/records/"+key+"?consistency="+consistency)
@@ -247,7 +249,7 @@ func (n *nodes) look(i int, ns, key, consistency string) *idem.Record {
 	case a.status == 404 && a.Code == "idempotency_not_found":
 		return nil
 	case a.status != 200:
-		n.t.Fatalf("record %s/%s from n%d: %s", ns, key, i+1, a)
+		n.t.Fatalf("reading the record %s/%s from n%d: got %s, want 200 or idempotency_not_found", ns, key, i+1, a)
 	}
 	r := new(idem.Record)
 	if err := json.Unmarshal(a.raw, r); err != nil {
@@ -259,7 +261,7 @@ func (n *nodes) look(i int, ns, key, consistency string) *idem.Record {
 	return r
 }
 
-// batch posts items through node i and gives their answers.
+// batch posts items through node i and returns their responses.
 func (n *nodes) batch(i int, ns string, items []map[string]any) []*answer {
 	n.t.Helper()
 	out := make([]*answer, 0, len(items))
@@ -269,14 +271,14 @@ func (n *nodes) batch(i int, ns string, items []map[string]any) []*answer {
 		a := n.must(200, n.call(i, ns, "batch", map[string]any{"operations": part}))
 		results := a.results(n.t)
 		if len(results) != len(part) {
-			n.t.Fatalf("batch of %d: %d results", len(part), len(results))
+			n.t.Fatalf("a batch of %d items has %d results, want one each", len(part), len(results))
 		}
 		out = append(out, results...)
 	}
 	return out
 }
 
-// results takes the answer to a batch apart; nothing when there was none.
+// results returns the response to each item of a batch, or nil if the whole batch failed.
 func (a *answer) results(t testing.TB) (out []*answer) {
 	t.Helper()
 	if a.status != 200 {
@@ -299,11 +301,11 @@ func (a *answer) results(t testing.TB) (out []*answer) {
 	return out
 }
 
-// leader gives the node that leads as all of them agree.
+// leader waits for a node that reports itself as the leader, and returns its number.
 func (n *nodes) leader() int {
 	n.t.Helper()
 	leads := -1
-	nodetest.Eventually(n.t, "one leader", func() bool {
+	nodetest.Eventually(n.t, "a node reports itself as the leader", func() bool {
 		for i := range 3 {
 			if a := n.get(i, "/healthz"); a.status == 200 && a.header.Get("Onced-Leader") == "n"+strconv.Itoa(i+1) {
 				leads = i
@@ -321,8 +323,8 @@ type state struct {
 	hash  string
 }
 
-// settledState waits until all nodes of which have applied the same and gives
-// it. Different hashes at one index are the end.
+// settledState waits until the given nodes have the same applied state, and returns
+// it. Different hashes at one index fail the test.
 func (n *nodes) settledState(which ...int) state {
 	n.t.Helper()
 	var common state
@@ -342,7 +344,7 @@ func (n *nodes) settledState(which ...int) state {
 				common = now
 			}
 			if now.index == common.index && now.hash != common.hash {
-				n.t.Fatalf("n%d differs at index %d: state %s, not %s", i+1, now.index, now.hash, common.hash)
+				n.t.Fatalf("n%d has diverged at index %d: state hash = %s, want %s", i+1, now.index, now.hash, common.hash)
 			}
 			if now != common {
 				return false

@@ -12,13 +12,13 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// metric reads one figure without labels from node i.
+// metric reads the value of one metric from node i.
 func (n *nodes) metric(i int, name string) float64 {
 	n.t.Helper()
 	return n.figure(i, n.must(200, n.get(i, "/metrics")), name)
 }
 
-// figure finds one figure without labels in the metrics that node i has sent.
+// figure finds the value of one metric in a response of node i to /metrics.
 func (n *nodes) figure(i int, a *answer, name string) float64 {
 	n.t.Helper()
 	for line := range strings.Lines(string(a.raw)) {
@@ -48,9 +48,8 @@ func (n *nodes) costs() (c costs) {
 	return c
 }
 
-// quiet gives the costs of f. A cluster counts replays and checks its state by
-// itself now and then: f is tried again until nothing of that fell into it, and
-// what it costs at least is what it costs.
+// quiet runs f four times and returns its lowest costs. A single run may include entries
+// that the cluster writes by itself, to count replays or to check its state.
 func (n *nodes) quiet(f func()) costs {
 	n.t.Helper()
 	least := costs{1e9, 1e9, 0}
@@ -65,8 +64,8 @@ func (n *nodes) quiet(f func()) costs {
 	return least
 }
 
-// steady runs f until no leader changed meanwhile, and then takes its faults for
-// what they are: on a machine that is busy enough, a heartbeat comes too late.
+// steady reports the faults that f finds. If the leader has changed meanwhile, as after a late
+// heartbeat on a busy machine, it runs f again instead, up to four times in all.
 func (n *nodes) steady(f func(fault faulter)) {
 	n.t.Helper()
 	for try := 1; ; try++ {
@@ -80,17 +79,18 @@ func (n *nodes) steady(f func(fault faulter)) {
 		n.leader()
 		if n.metric(0, "onced_term") == term || try == 4 {
 			for _, s := range faults {
-				n.t.Error(s)
+				n.t.Errorf("try %d, begun in term %v: %s", try, term, s)
 			}
 			return
 		}
 	}
 }
 
-// TestBatchIndex: a batch is one entry, and its answers say so.
+// TestBatchIndex: a batch is one log entry, as the Onced-Index of its response shows.
 func TestBatchIndex(t *testing.T) {
 	t.Parallel()
 	n := dev(t)
+
 	for i := range 3 {
 		raised := []uint64{}
 		for try := range 20 {
@@ -99,9 +99,10 @@ func TestBatchIndex(t *testing.T) {
 			for k := range 200 {
 				items = append(items, map[string]any{"op": "reserve", "key": fmt.Sprintf("batch-%d-%03d-%03d", i, try, k)})
 			}
+
 			a := n.must(200, n.call(i, "default", "batch", map[string]any{"operations": items}))
 			if strings.Count(string(a.raw), `"outcome":"reserved"`) != 200 {
-				t.Fatalf("batch through n%d: %s", i+1, a)
+				t.Fatalf("batch of 200 new keys through n%d: got %s, want all reserved", i+1, a)
 			}
 			raised = append(raised, a.index()-first)
 			if a.index() == first+1 {
@@ -109,9 +110,10 @@ func TestBatchIndex(t *testing.T) {
 			}
 		}
 		if raised[len(raised)-1] != 1 {
-			t.Errorf("a batch through n%d raised Onced-Index by %v", i+1, raised)
+			t.Errorf("batches through n%d raised Onced-Index by %v, want 1", i+1, raised)
 		}
 	}
+
 	// Each item sees those before it, and the whole list has one time.
 	a := n.call(1, "default", "batch", map[string]any{"operations": []map[string]any{
 		{"op": "reserve", "key": "batch-seen-0001", "attemptId": "attempt-0123456789"},
@@ -120,9 +122,12 @@ func TestBatchIndex(t *testing.T) {
 		{"op": "reserve", "key": "batch-seen-0002"},
 		{"op": "nothing", "key": "batch-seen-0003"},
 	}})
-	for _, want := range []string{`{"status":201,`, `{"status":409,`, `"code":"idempotency_in_flight"`, `{"status":200,`, `"code":"idempotency_cancelled"`, `{"status":400,`} {
+	for _, want := range []string{
+		`{"status":201,`, `{"status":409,`, `"code":"idempotency_in_flight"`,
+		`{"status":200,`, `"code":"idempotency_cancelled"`, `{"status":400,`,
+	} {
 		if !strings.Contains(string(a.raw), want) {
-			t.Errorf("the batch's answer lacks %s: %s", want, a)
+			t.Errorf("batch whose items depend on earlier ones: want %s in %s", want, a)
 		}
 	}
 }
@@ -140,6 +145,7 @@ func TestLocalReplayCostsNothing(t *testing.T) {
 	}
 	n.must(201, n.call(0, "default", "reserve", map[string]any{"key": "local-held-0001", "request": 1, "lease": "10m"}))
 	n.settledState(0, 1, 2)
+
 	n.steady(func(fault faulter) {
 		leader := n.leader()
 		for i := range 3 {
@@ -148,23 +154,27 @@ func TestLocalReplayCostsNothing(t *testing.T) {
 					for range 20 {
 						a := n.must(status, n.call(i, ns, "reserve", map[string]any{"key": key, "request": request}))
 						if a.header.Get("Onced-Leader") != "n"+strconv.Itoa(leader+1) || a.header.Get("Onced-Node") != "n"+strconv.Itoa(i+1) {
-							fault("n%d answered with Onced-Node %s, Onced-Leader %s", i+1, a.header.Get("Onced-Node"), a.header.Get("Onced-Leader"))
+							fault("n%d responded with Onced-Node %s, Onced-Leader %s, want itself and n%d",
+								i+1, a.header.Get("Onced-Node"), a.header.Get("Onced-Leader"), leader+1)
 						}
 					}
 				}
 			}
+
 			if c := n.quiet(ask("default", keys["default"], 1, 200)); c != (costs{local: 20}) {
-				fault("20 replays from n%d cost %+v", i+1, c)
+				fault("20 replays from n%d cost %+v, want 20 local responses and nothing else", i+1, c)
 			}
-			// All items of a batch, too; and one that cannot be takes all with it.
+
+			// So is a batch of replays. One item that needs the log would send the whole batch there.
 			items := []map[string]any{}
 			for range 20 {
 				items = append(items, map[string]any{"op": "reserve", "key": keys["default"], "request": 1})
 			}
 			if c := n.quiet(func() { n.batch(i, "default", items) }); c != (costs{local: 20}) {
-				fault("a batch of 20 replays from n%d cost %+v", i+1, c)
+				fault("a batch of 20 replays from n%d cost %+v, want 20 local responses and nothing else", i+1, c)
 			}
-			// A node's memory never says no, and nothing about rerun.
+
+			// A node never refuses from its local state, and never replays from it under the rerun policy.
 			for what, f := range map[string]func(){
 				"a conflict":             ask("default", keys["default"], 2, 422),
 				"a replay under rerun":   ask("rerun-ns", keys["rerun-ns"], 1, 200),
@@ -173,15 +183,15 @@ func TestLocalReplayCostsNothing(t *testing.T) {
 			} {
 				c := n.quiet(f)
 				if c.entries == 0 || (i != leader) != (c.forwarded > 0) {
-					fault("%s asked of n%d cost %+v", what, i+1, c)
+					fault("%s asked of n%d cost %+v, want a log entry, and a forward only from a follower", what, i+1, c)
 				}
 			}
 		}
 	})
 }
 
-// TestParkedDuplicatesCostNothing: duplicates that wait are no entries, however
-// many they are; after the settlement they are all answered from memory.
+// TestParkedDuplicatesCostNothing: waiting duplicates cause no log entries, however
+// many they are. After the commit, each node replays to them from its local state.
 func TestParkedDuplicatesCostNothing(t *testing.T) {
 	t.Parallel()
 	n := dev(t)
@@ -193,6 +203,7 @@ func TestParkedDuplicatesCostNothing(t *testing.T) {
 		token := n.must(201, n.call(0, "default", "reserve", map[string]any{"key": key, "lease": "5m"})).Token
 		n.settledState(0, 1, 2)
 		before := n.costs()
+
 		var answers [3 * each]*answer
 		var group sync.WaitGroup
 		for k := range answers {
@@ -200,27 +211,30 @@ func TestParkedDuplicatesCostNothing(t *testing.T) {
 				answers[k] = n.call(k%3, "default", "reserve", map[string]any{"key": key, "wait": "60s"})
 			})
 		}
-		nodetest.Eventually(t, "all are parked", func() bool {
+		nodetest.Eventually(t, "all duplicates are parked", func() bool {
 			return n.metric(0, "onced_parked_calls") == each && n.metric(1, "onced_parked_calls") == each && n.metric(2, "onced_parked_calls") == each
 		})
 		parked := n.costs()
+
 		n.must(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "all"}))
 		group.Wait()
 		after := n.costs()
 		for k, a := range answers {
 			if a.status != 200 || a.Outcome != "replayed" || string(a.Record.Response) != `"all"` {
-				fault("duplicate %d through n%d: %s", k, k%3+1, a)
+				fault("waiting duplicate %d through n%d: got %s, want a replay of the commit", k, k%3+1, a)
 			}
 		}
-		// A state check may fall in: one entry, forwarded by nobody.
+
+		// A state check may add one entry, which is not forwarded.
 		if d := parked.entries - before.entries; d > 1 || parked.forwarded != before.forwarded {
-			fault("%d parked duplicates cost %v entries and %v forwards", 3*each, d, parked.forwarded-before.forwarded)
+			fault("%d parked duplicates cost %v entries and %v forwards, want at most 1 and 0",
+				3*each, d, parked.forwarded-before.forwarded)
 		}
 		if d := after.entries - parked.entries; d > 6 {
-			fault("answering them cost %v entries", d)
+			fault("the commit and the replays to the parked duplicates cost %v entries, want at most 6", d)
 		}
 		if after.local-parked.local != 3*each {
-			fault("%v of %d were answered from memory", after.local-parked.local, 3*each)
+			fault("%v of %d parked duplicates got a local response, want all", after.local-parked.local, 3*each)
 		}
 	})
 }
@@ -236,7 +250,7 @@ func TestMinIndex(t *testing.T) {
 		for i := range 3 {
 			r := n.get(i, fmt.Sprintf("/v1/namespaces/default/records/%s?consistency=local&minIndex=%d", key, a.index()))
 			if r.status != 200 || r.index() < a.index() {
-				t.Errorf("n%d at index %d of %d: %s", i+1, r.index(), a.index(), r)
+				t.Errorf("local read from n%d: got %s at index %d, want 200 at minIndex %d or later", i+1, r, r.index(), a.index())
 			}
 		}
 	}
@@ -244,13 +258,14 @@ func TestMinIndex(t *testing.T) {
 		began := time.Now()
 		a := n.do(i, "GET", "/v1/namespaces/default/records/minindex-0000?consistency=local&minIndex=999999999", "", "Onced-Timeout", "200ms")
 		if a.status != 503 || a.Code != "idempotency_unavailable" || a.Applied != "no" || !a.Retryable || a.header.Get("Retry-After") == "" {
-			t.Errorf("an index that is far off, n%d: %s", i+1, a)
+			t.Errorf("read from n%d with an unreachable minIndex: got %s, "+
+				"want a retryable 503 idempotency_unavailable with applied no and Retry-After", i+1, a)
 		}
 		t.Logf("n%d gave up after %v of 200ms", i+1, time.Since(began).Round(time.Millisecond))
 	}
 }
 
-// TestB61_RoundRobin: one key asked round the nodes has one history.
+// TestB61_RoundRobin: all nodes replay the same record for a key.
 func TestB61_RoundRobin(t *testing.T) {
 	t.Parallel()
 	n := dev(t)
@@ -270,17 +285,17 @@ func TestB61_RoundRobin(t *testing.T) {
 			if first == nil {
 				first = record
 				if !bytes.Contains(record, []byte(`"response":{"n":1.50,"s":"\u00e9\/","big":12345678901234567890}`)) {
-					t.Errorf("response not as it was sent: %s", record)
+					t.Errorf("the replay does not keep the committed response's numbers and escapes: %s", record)
 				}
 			}
 			if a.Outcome != "replayed" || a.header.Get("Idempotent-Replayed") != "true" || !bytes.Equal(record, first) {
-				t.Errorf("replay %d: %s, the first was %s", i, a, first)
+				t.Errorf("duplicate %d: got %s, want a replay, marked as one, of the record %s", i, a, first)
 			}
 		}
 	}
 }
 
-// TestReplaysAreCounted: the figure comes in through the log, never twice.
+// TestReplaysAreCounted: the count reaches all nodes through the log, and no replay counts twice.
 func TestReplaysAreCounted(t *testing.T) {
 	t.Parallel()
 	n := dev(t)
@@ -294,7 +309,7 @@ func TestReplaysAreCounted(t *testing.T) {
 	n.settledState(0, 1, 2)
 	for i := range 3 {
 		if r := n.record(i, "default", key); r.Replays != 33 || r.Version != done.Record.Version || r.LastReplayedAt == "" {
-			t.Errorf("n%d: %s", i+1, show(r))
+			t.Errorf("record on n%d = %s, want 33 replays, lastReplayedAt and an unchanged version", i+1, show(r))
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (m bootingMachine) start(args ...string) *nodetest.Process {
 
 func (m bootingMachine) gets(address string) {
 	if code := m.start("ip", "address", "add", address+"/32", "dev", "lo").Exit(); code != 0 {
-		m.t.Fatalf("ip has ended with %d", code)
+		m.t.Fatalf("ip address add %s: exit code = %d, want 0", address, code)
 	}
 }
 
@@ -59,13 +59,16 @@ func TestAStartThatWaitsForItsAddressCanBeStopped(t *testing.T) {
 	m, onced := newBootingMachine(t), nodetest.Onced(t)
 	for why, args := range map[string][]string{
 		"the name n1.invalid does not resolve": {onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "n1.invalid:4747"},
-		"does not have the address":            {onced, "gateway", "--endpoints", "http://127.0.0.1:4747", "--upstream", "http://127.0.0.1:8080", "--listen", "192.0.2.3:4780"},
+		"does not have the address": {
+			onced, "gateway", "--endpoints", "http://127.0.0.1:4747", "--upstream", "http://127.0.0.1:8080",
+			"--listen", "192.0.2.3:4780",
+		},
 	} {
 		p := m.start(args...)
 		p.Says(why)
 		p.Signal(syscall.SIGTERM)
 		if code := p.Exit(); code != 0 {
-			t.Errorf("%s has ended with %d: %s", args[1], code, p.Stderr.Tail())
+			t.Errorf("SIGTERM to a %s that waits for its address: exit code = %d, want 0: %s", args[1], code, p.Stderr.Tail())
 		}
 	}
 }

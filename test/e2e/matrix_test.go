@@ -116,7 +116,7 @@ func otherVerdict(v string) string {
 	return "fail"
 }
 
-// settles is commit or fail, as the subject was or another way.
+// settles builds a commit or a fail, with the subject's verdict or the other one.
 func settles(id string, another bool, more ...any) func(s *subject) map[string]any {
 	return func(s *subject) map[string]any {
 		v := s.verdict
@@ -131,8 +131,8 @@ func settles(id string, another bool, more ...any) func(s *subject) map[string]a
 	}
 }
 
-// states is resolve with the verdict of the subject or the other one; with an
-// id the whole outcome, without one the verdict alone.
+// states builds a resolve with the subject's verdict or the other one. With an id
+// it carries the whole outcome, and otherwise only the verdict.
 func states(id string, another bool, token func(s *subject) string) func(s *subject) map[string]any {
 	return func(s *subject) map[string]any {
 		v := s.verdict
@@ -252,6 +252,7 @@ var rows = []row{
 func TestMatrix(t *testing.T) {
 	t.Parallel()
 	n := dev(t)
+
 	var asked, group sync.WaitGroup
 	work := make(chan cell)
 	for range 24 {
@@ -262,11 +263,13 @@ func TestMatrix(t *testing.T) {
 			}
 		})
 	}
+
 	total := 0
 	for _, p := range profiles {
 		began := time.Now()
 		cells := p.build(n)
 		built, term := time.Since(began), n.metric(0, "onced_term")
+
 		var mu sync.Mutex
 		var unsteady []string
 		report := func(s string) {
@@ -274,6 +277,7 @@ func TestMatrix(t *testing.T) {
 			defer mu.Unlock()
 			unsteady = append(unsteady, s)
 		}
+
 		total += len(cells)
 		asked.Add(len(cells))
 		for _, c := range cells {
@@ -281,13 +285,15 @@ func TestMatrix(t *testing.T) {
 			work <- c
 		}
 		asked.Wait()
+
 		for _, s := range unsteady {
 			if n.metric(0, "onced_term") == term {
-				t.Error(s)
+				t.Errorf("without a change of leader that would explain it: %s", s)
 			}
 		}
 		t.Logf("%s: %d cells, built in %v, asked in %v", p.name, len(cells), built.Round(time.Millisecond), (time.Since(began) - built).Round(time.Millisecond))
 	}
+
 	close(work)
 	group.Wait()
 	t.Logf("%d cells asked", total)
@@ -320,6 +326,7 @@ func (p profile) build(n *nodes) (cells []cell) {
 		}
 		bring(n, number%3, p.name, subjects)
 	}
+
 	if p.forget != "" {
 		n.policy(p.name, p.forget)
 		raiseHorizon(n, p.name)
@@ -345,8 +352,8 @@ type cell struct {
 	want, next string
 	call       func(s *subject) map[string]any
 
-	// What a change of leader may bring about, and nothing else: it counts only
-	// when there was none.
+	// These report faults that a change of leader can cause. They fail the test only
+	// if the leader has not changed.
 	shaky    faulter
 	unsteady func(report string)
 }

@@ -18,16 +18,16 @@ var statuses = map[string]int{
 	"duplicate": 409, "not_found": 404, "stale_token": 409, "already_settled": 409, "token_missing": 400, "stale_version": 412,
 }
 
-// outcomes is what "ok" is called.
+// outcomes maps each operation to the outcome that a cell calls "ok".
 var outcomes = map[string]string{
 	"commit": "committed", "fail": "failed", "release": "released", "extend": "extended", "cancel": "cancelled", "resolve": "resolved",
 }
 
-// ask asks a cell: the answer, and the record before and after.
+// ask sends the cell's call, and checks the response and the record before and after it.
 func (c *cell) ask(t *testing.T) {
 	before := c.record((c.way + 1) % 3)
 	if !viewed(c.state, before) {
-		t.Errorf("%s: not in its state before: %s", c, show(before))
+		t.Errorf("%s: the record is not in that state before the call: %s", c, show(before))
 		return
 	}
 	m := c.call(c.subject)
@@ -79,7 +79,7 @@ func (c *cell) ask(t *testing.T) {
 			strings.Join(faults, "\n- "))
 	}
 	if len(faults) > 0 {
-		t.Error(report(faults))
+		t.Errorf("the call does not behave as the matrix says: %s", report(faults))
 	}
 	if len(shaky) > 0 {
 		c.unsteady(report(shaky))
@@ -88,7 +88,7 @@ func (c *cell) ask(t *testing.T) {
 
 func show(r *idem.Record) string { return toJSON(r) }
 
-// settled is r without what counted replays change, which come in on their own.
+// settled returns a copy of r without the replay count and time, which are updated asynchronously.
 func settled(r *idem.Record) *idem.Record {
 	if r == nil {
 		return nil
@@ -100,12 +100,12 @@ func settled(r *idem.Record) *idem.Record {
 
 type faulter func(format string, args ...any)
 
-// checkProblem holds a refusal against docs/reference/api.md: what it says and what it must
+// checkProblem compares a refusal with docs/reference/api.md: what it must say and what it must
 // not show.
 func (c *cell) checkProblem(a *answer, before *idem.Record, fault faulter) {
 	said := a.says()
 	if a.Status != a.status || a.Title == "" || a.Detail == "" || a.CorrelationID == "" || !strings.HasSuffix(a.Type, a.Code) {
-		fault("not a whole problem")
+		fault("the problem's status, title, detail, correlationId or type is missing or wrong")
 	}
 	if want := said == "in_flight"; a.Retryable != want {
 		fault("retryable %v, want %v", a.Retryable, want)
@@ -116,15 +116,17 @@ func (c *cell) checkProblem(a *answer, before *idem.Record, fault faulter) {
 	if a.Key != c.key {
 		fault("key %q, want %q", a.Key, c.key)
 	}
+
 	if said == "in_flight" && (a.RetryAfterMs < 1 || a.RetryAfterMs > 120_000) {
-		fault("retryAfterMs %d of a lease of 2m", a.RetryAfterMs)
+		fault("retryAfterMs = %d, want 1 ms up to the lease of 2m", a.RetryAfterMs)
 	}
 	if (said == "expired" && c.state == "E") != (a.Verdict != "") {
-		fault("verdict %q", a.Verdict)
+		fault("verdict = %q, want one exactly when an expired record is refused", a.Verdict)
 	}
 	if a.AttemptID != "" || strings.Contains(string(a.raw), c.token+`"`) && c.token != "77" {
 		fault("a problem shows an attemptId or a token")
 	}
+
 	r := a.Record
 	switch {
 	case said == "conflict" || said == "not_found" || said == "token_missing" || before == nil:
@@ -136,13 +138,15 @@ func (c *cell) checkProblem(a *answer, before *idem.Record, fault faulter) {
 		fault("the problem shows no record")
 		return
 	}
+
 	if r.Status != before.Status || r.Version != before.Version || r.Attempt != before.Attempt ||
 		r.CreatedAt != before.CreatedAt || r.LeaseExpiresAt != before.LeaseExpiresAt || r.ExpiresAt != before.ExpiresAt {
 		fault("the problem's record is not the stored one")
 	}
+
 	shows := said == "already_settled"
 	if shows && c.state == "S" != (len(r.Response) > 0) || !shows && len(r.Response) > 0 {
-		fault("response %q in the problem", r.Response)
+		fault("the problem has the response %q, want one exactly for already_settled in state S", r.Response)
 	}
 	if shows && (r.ErrorCode != before.ErrorCode || r.SettledAt != before.SettledAt) {
 		fault("already_settled without the outcome")
@@ -152,17 +156,19 @@ func (c *cell) checkProblem(a *answer, before *idem.Record, fault faulter) {
 	}
 }
 
-// checkAnswer holds a success against docs/reference/api.md.
+// checkAnswer compares a success with docs/reference/api.md.
 func (c *cell) checkAnswer(a *answer, m map[string]any, before *idem.Record, fault faulter) {
 	r := a.Record
 	if r == nil || r.Key != c.key || r.Namespace != c.ns {
-		fault("no record of this key")
+		fault("the response has no record of this key")
 		return
 	}
+
 	holder := a.Outcome != "replayed" && a.Outcome != "cancelled" && a.Outcome != "resolved"
 	if holder != (r.Token != "") || holder != (r.AttemptID != "") {
-		fault("attemptId and token are the holder's: shown %v", r.Token != "")
+		fault("token shown = %v, attemptId shown = %v, want both only for the holder", r.Token != "", r.AttemptID != "")
 	}
+
 	switch a.Outcome {
 	case "reserved":
 		resumed := a.Resumed != nil && *a.Resumed
@@ -170,8 +176,9 @@ func (c *cell) checkAnswer(a *answer, m map[string]any, before *idem.Record, fau
 			fault("not a whole grant: token %q, attemptId %q, leaseRemaining %q", a.Token, a.AttemptID, a.LeaseRemaining)
 		}
 		if resumed != (a.Token == c.token) {
-			fault("token %s, that of the last claim is %s", a.Token, c.token)
+			fault("token = %s, the last claim had %s, want the same exactly when it is resumed", a.Token, c.token)
 		}
+
 		if !resumed {
 			wantAttempt, ended := uint32(1), map[string]string{"L": "lapsed", "X": "expired", "R": "released"}[c.state]
 			if before != nil {
@@ -186,6 +193,7 @@ func (c *cell) checkAnswer(a *answer, m map[string]any, before *idem.Record, fau
 				fault("token %s does not rise over %s", a.Token, before.Token)
 			}
 		}
+
 	case "replayed":
 		want := *settled(before)
 		want.Token, want.AttemptID = "", ""
@@ -193,8 +201,9 @@ func (c *cell) checkAnswer(a *answer, m map[string]any, before *idem.Record, fau
 			fault("the replay is not the record:\n%s", d)
 		}
 	}
+
 	if (c.state == "E" || c.state == "X") && c.next == "" && len(r.Response) > 0 {
-		fault("bytes of an expired outcome")
+		fault("the record still shows its response after it has expired")
 	}
 }
 
@@ -208,38 +217,44 @@ func (c *cell) checkHeaders(a *answer, fault faulter) {
 			fault("%s: %q, want %q", name, h.Get(name), v)
 		}
 	}
+
 	decided := a.says() != "token_missing"
 	for name, there := range map[string]bool{
 		"Onced-Time": decided, "Onced-Index": decided, "X-Correlation-Id": true,
 		"Retry-After": a.says() == "in_flight", "Idempotent-Replayed": a.Code == "",
-		"Idempotency-Expires": a.Code == "" && a.Record != nil && (a.Record.Status == "committed" || a.Record.Status == "failed" || a.Record.Status == "expired"),
+		"Idempotency-Expires": a.Code == "" && a.Record != nil &&
+			(a.Record.Status == "committed" || a.Record.Status == "failed" || a.Record.Status == "expired"),
 	} {
 		if there != (h.Get(name) != "") {
-			fault("header %s: %q", name, h.Get(name))
+			fault("header %s = %q, want present = %t", name, h.Get(name), there)
 		}
 	}
+
 	if h.Get("Onced-Leader") == "" {
 		c.shaky("header Onced-Leader is not there")
 	}
 	if replayed := h.Get("Idempotent-Replayed"); a.Code == "" && (replayed == "true") != (c.next == "") {
-		c.shaky("Idempotent-Replayed: %s", replayed)
+		c.shaky("Idempotent-Replayed = %s, want true exactly when the record is unchanged", replayed)
 	}
 	if a.Code != "" && h.Get("Content-Type") != "application/problem+json" || h.Get("Location") != "" {
-		fault("a problem as %s", h.Get("Content-Type"))
+		fault("Content-Type = %s, Location = %q, want application/problem+json for a problem, and no Location",
+			h.Get("Content-Type"), h.Get("Location"))
 	}
 }
 
-// checkNext holds the changed record against the state that the cell names.
+// checkNext compares the changed record with the state that the cell names.
 func (c *cell) checkNext(a *answer, m map[string]any, before, after *idem.Record, fault faulter) {
 	if !viewed(c.next, after) {
 		fault("not in state %s afterwards", c.next)
 		return
 	}
+
 	shown := *a.Record
 	shown.AttemptID, shown.Token = after.AttemptID, after.Token
 	if d := cmp.Diff(after, &shown); d != "" {
 		fault("the answer is not the stored record:\n%s", d)
 	}
+
 	version := uint64(1)
 	if before != nil {
 		version = before.Version + 1
@@ -255,16 +270,17 @@ func (c *cell) checkNext(a *answer, m map[string]any, before, after *idem.Record
 	if c.next == "P" && c.want != "granted" && before.LeaseExpiresAt != "" && after.LeaseExpiresAt <= before.LeaseExpiresAt {
 		fault("lease not later: %s, was %s", after.LeaseExpiresAt, before.LeaseExpiresAt)
 	}
+
 	if c.next == "S" {
 		gives := m["response"] != nil
 		if shown := strings.Contains(string(after.Response), "s3cr3t"); gives && shown == c.profile.redacted {
-			fault("redact is %v, response %s", c.profile.redacted, after.Response)
+			fault("redact = %v, response = %s, want the secret hidden exactly under redact", c.profile.redacted, after.Response)
 		}
 		if redacted := len(after.Redacted) > 0; redacted != (gives && c.profile.redacted) {
-			fault("redacted %v", after.Redacted)
+			fault("redacted = %v, want paths exactly when a response was sent under redact", after.Redacted)
 		}
 		if gives != (len(after.Response) > 0) {
-			fault("response %s", after.Response)
+			fault("stored response = %s, want one exactly when the call sent one", after.Response)
 		}
 	}
 }
@@ -275,7 +291,7 @@ func (c *cell) checkRepeat(m map[string]any, after *idem.Record, first *answer, 
 	a := c.send((c.way+1)%3, m)
 	switch {
 	case a.status != first.status || a.Outcome != first.Outcome:
-		fault("the same call again answered %s", a)
+		fault("the same call again: got %s, want %d %s as before", a, first.status, first.Outcome)
 	case first.Outcome == "reserved" && (a.Token != first.Token || !*a.Resumed || a.Attempt != first.Attempt):
 		fault("the same attempt again got another grant: %s", a)
 	case first.Outcome == "reserved" || first.Outcome == "extended": // the lease is renewed

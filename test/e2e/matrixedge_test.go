@@ -38,6 +38,7 @@ func TestMatrixSweep(t *testing.T) {
 		if c.state != "C" {
 			s.token = n.must(201, n.call(node, ns, "reserve", without(claimed(c.state, s.key, s.mine()), "op"))).Token
 		}
+
 		switch c.state {
 		case "S", "X":
 			n.must(200, n.call(node, ns, "commit", map[string]any{"key": s.key, "token": s.token, "response": 1}))
@@ -48,6 +49,7 @@ func TestMatrixSweep(t *testing.T) {
 			// A released record may be swept before it is cancelled: then it is C.
 			n.must(200, n.call(node, ns, "cancel", map[string]any{"key": s.key, "reason": "sweep"}))
 		}
+
 		if c.removed {
 			// By the leader's own timer: nobody asks for a sweep here.
 			nodetest.Eventually(t, c.state+" is removed", func() bool { return s.record(node) == nil })
@@ -55,9 +57,10 @@ func TestMatrixSweep(t *testing.T) {
 			nodetest.Eventually(t, "the claim is in its state", func() bool { return viewed(c.state, s.record(node)) })
 			sweepAll(n)
 			if r := s.record(node); !viewed(c.state, r) {
-				t.Errorf("%s: swept: %s", c.state, show(r))
+				t.Errorf("state %s after a sweep: record = %s, want it kept in that state", c.state, show(r))
 			}
 		}
+
 		probe := born(time.Now().Add(-time.Hour))
 		want := 201
 		if c.horizon {
@@ -69,14 +72,14 @@ func TestMatrixSweep(t *testing.T) {
 		if c.horizon {
 			a := n.call((node+2)%3, ns, "reserve", map[string]any{"key": s.key})
 			if a.status != 410 || a.Code != "idempotency_key_expired" || a.SafeNewKey {
-				t.Errorf("%s: the removed key itself: %s", c.state, a)
+				t.Errorf("state %s, reserve of the swept key: got %s, want 410 idempotency_key_expired, no safeNewKey", c.state, a)
 			}
 		}
 	}
 	n.settledState(0, 1, 2)
 }
 
-// TestBeforeAllColumns is what is refused whatever the state.
+// TestBeforeAllColumns covers the refusals that do not depend on the state of the record.
 func TestBeforeAllColumns(t *testing.T) {
 	t.Parallel()
 	n := dev(t)
@@ -84,12 +87,14 @@ func TestBeforeAllColumns(t *testing.T) {
 	n.policy("held-ns", `{}`)
 	n.must(204, n.do(1, "DELETE", "/v1/namespaces/gone-ns", ""))
 	token := n.must(201, n.call(0, "held-ns", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
+
 	if a := n.do(2, "DELETE", "/v1/namespaces/held-ns", ""); a.status != 409 || a.Code != "namespace_not_empty" {
-		t.Errorf("DELETE of a namespace with a record: %s", a)
+		t.Errorf("DELETE of a namespace with a record: got %s, want 409 namespace_not_empty", a)
 	}
 	if a := n.do(1, "PUT", "/v1/namespaces/gone-ns", `{}`); a.status != 410 || a.Code != "namespace_retired" {
-		t.Errorf("a retired name given out again: %s", a)
+		t.Errorf("PUT of a deleted namespace: got %s, want 410 namespace_retired", a)
 	}
+
 	calls := map[string]map[string]any{
 		"reserve": {}, "cancel": {"reason": "no"}, "commit": {"token": token}, "fail": {"token": token, "errorCode": "E"},
 		"release": {"token": token}, "extend": {"token": token}, "resolve": {"token": token, "verdict": "committed", "reason": "r", "actor": "a"},
@@ -104,25 +109,29 @@ func TestBeforeAllColumns(t *testing.T) {
 					t.Errorf("%s in %s through n%d: %s, want %s", op, ns, i+1, a, want)
 				}
 			}
+
 			bad := map[string]any{}
 			for k, v := range m {
 				bad[k] = v
 			}
 			bad["key"] = "short"
 			if a := n.call(i, "held-ns", op, bad); a.status != 400 || a.Code != "idempotency_key_invalid" {
-				t.Errorf("%s with a malformed key through n%d: %s", op, i+1, a)
+				t.Errorf("%s with a malformed key through n%d: got %s, want 400 idempotency_key_invalid", op, i+1, a)
 			}
 			if a := n.call(i, "held-ns", op, without(m, "key")); a.status != 400 || a.Code != "idempotency_key_missing" {
-				t.Errorf("%s without a key through n%d: %s", op, i+1, a)
+				t.Errorf("%s without a key through n%d: got %s, want 400 idempotency_key_missing", op, i+1, a)
 			}
 		}
 	}
+
 	for i := range 3 {
 		// Born more than min(24h, retention) ahead.
-		if a := n.call(i, "held-ns", "reserve", map[string]any{"key": born(time.Now().Add(25 * time.Hour))}); a.status != 400 || a.Code != "idempotency_key_invalid" {
-			t.Errorf("a key born tomorrow, through n%d: %s", i+1, a)
+		a := n.call(i, "held-ns", "reserve", map[string]any{"key": born(time.Now().Add(25 * time.Hour))})
+		if a.status != 400 || a.Code != "idempotency_key_invalid" {
+			t.Errorf("reserve of a UUIDv7 dated tomorrow through n%d: got %s, want 400 idempotency_key_invalid", i+1, a)
 		}
 	}
+
 	if after := n.stored("default", "held-ns"); after != before {
 		t.Errorf("refused calls changed the state:\n%s\nwas\n%s", after, before)
 	}
@@ -145,14 +154,15 @@ func TestQuota(t *testing.T) {
 	for i := range 3 {
 		a := reserve(i, "full-key-0009", "attempt-0123456789")
 		if a.status != 429 || a.Code != "quota_exceeded" || !a.Retryable || a.SafeNewKey || a.header.Get("Retry-After") == "" {
-			t.Errorf("a fourth key through n%d: %s", i+1, a)
+			t.Errorf("reserve beyond maxRecords through n%d: got %s, want a retryable 429 quota_exceeded "+
+				"with Retry-After and without safeNewKey", i+1, a)
 		}
 		if a := n.call(i, "full-ns", "cancel", map[string]any{"key": "full-key-0009", "reason": "r"}); a.status != 429 {
-			t.Errorf("a fourth key cancelled through n%d: %s", i+1, a)
+			t.Errorf("cancel of a new key beyond maxRecords through n%d: got %s, want 429", i+1, a)
 		}
 		key := fmt.Sprintf("full-key-000%d", i)
 		if a := reserve((i+1)%3, key, "attempt-0123456789"); a.status != 201 || !*a.Resumed || a.Token != tokens[key] {
-			t.Errorf("resumed in a full namespace: %s", a)
+			t.Errorf("the holder's reserve in a full namespace: got %s, want 201, resumed, token %s", a, tokens[key])
 		}
 		n.must(200, n.call((i+2)%3, "full-ns", "commit", map[string]any{"key": key, "token": tokens[key]}))
 		n.must(200, reserve(i, key, "attempt-9876543210"))
@@ -174,8 +184,10 @@ func TestWaitAcrossNodes(t *testing.T) {
 			case "cancelled wait":
 				wait = "50ms"
 			}
+
 			token := n.must(201, n.call(0, "default", "reserve", map[string]any{"key": key, "attemptId": "first-attempt-0001", "lease": lease})).Token
 			parked := n.park(i, map[string]any{"key": key, "attemptId": "second-attempt-001", "wait": wait}, end != "lapse" && end != "cancelled wait")
+
 			want := ""
 			switch end {
 			case "commit":
@@ -192,12 +204,13 @@ func TestWaitAcrossNodes(t *testing.T) {
 			default:
 				want = "409 in_flight"
 			}
+
 			a := <-parked
 			if got := fmt.Sprint(a.status, " ", a.says()); got != want {
 				t.Errorf("%s, waiting on n%d: %s, want %s", end, i+1, a, want)
 			}
 			if end == "release" && (a.Token == token || a.Attempt != 2) {
-				t.Errorf("after the release: %s", a)
+				t.Errorf("waiting reserve after a release: got %s, want attempt 2 with a new fencing token", a)
 			}
 		}
 	}

@@ -23,10 +23,10 @@ type subject struct {
 
 func (s *subject) record(i int) *idem.Record { return s.nodes.record(i, s.ns, s.key) }
 
-// attemptMine is the attempt that made a subject's latest claim.
+// mine returns the id of the attempt that made the subject's latest claim.
 func (s *subject) mine() string { return "attempt-of-" + s.key[:min(100, len(s.key))] }
 
-// outcome is what subjects are settled with.
+// outcome returns the commit or fail that settles a subject.
 func outcome(verdict, key, token, id string) map[string]any {
 	m := map[string]any{"op": verdict, "key": key, "token": token, "response": map[string]any{"id": id, "secret": "s3cr3t"}}
 	if verdict == "fail" {
@@ -46,7 +46,7 @@ func without(m map[string]any, name string) map[string]any {
 	return out
 }
 
-// born makes a UUIDv7 key of a given birth.
+// born returns a random UUIDv7 key with the given time.
 func born(at time.Time) string {
 	var u [16]byte
 	_, _ = rand.Read(u[:])
@@ -58,8 +58,8 @@ func born(at time.Time) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }
 
-// claimed is what a claim asks for to come into a state. Times are tiny where
-// the state is one that time brings about.
+// claimed returns the reserve that leads to a state. Its lease or ttl is tiny if
+// the state begins when that has ended.
 func claimed(state, key, attempt string) map[string]any {
 	m := map[string]any{
 		"op": "reserve", "key": key, "attemptId": attempt,
@@ -74,7 +74,7 @@ func claimed(state, key, attempt string) map[string]any {
 	return m
 }
 
-// viewed is what GET shows of a state, once time has done its part.
+// viewed reports whether a record, as GET shows it, is in a state of the matrix.
 func viewed(state string, r *idem.Record) bool {
 	switch state {
 	case "A", "H":
@@ -111,15 +111,17 @@ func bring(n *nodes, i int, ns string, subjects []*subject) {
 				items, whose = append(items, m), append(whose, s)
 			}
 		}
+
 		for k, a := range n.batch(i, ns, items) {
 			if a.status != status {
-				n.t.Fatalf("%s: %s answered %s", whose[k].state, toJSON(items[k]), a)
+				n.t.Fatalf("setting up state %s with %s: got %s, want %d", whose[k].state, toJSON(items[k]), a, status)
 			}
 			if a.Outcome == "reserved" {
 				whose[k].token = a.Token
 			}
 		}
 	}
+
 	step(201, func(s *subject) map[string]any {
 		s.token, s.attempt = "77", s.mine()
 		switch s.state {
@@ -128,6 +130,7 @@ func bring(n *nodes, i int, ns string, subjects []*subject) {
 		}
 		return claimed(s.state, s.key, s.mine())
 	})
+
 	step(200, func(s *subject) map[string]any {
 		switch s.state {
 		case "S", "E", "X":
@@ -137,13 +140,15 @@ func bring(n *nodes, i int, ns string, subjects []*subject) {
 		}
 		return nil
 	})
+
 	step(200, func(s *subject) map[string]any {
 		if s.state == "C" || s.state == "K" {
 			return map[string]any{"op": "cancel", "key": s.key, "reason": "matrix"}
 		}
 		return nil
 	})
-	// Time is the log's: look until the last of each state is there.
+
+	// Leases and ttls end by log time, so poll until the last subject of each state has reached it.
 	last := map[string]*subject{}
 	for _, s := range subjects {
 		last[s.state] = s
@@ -156,7 +161,7 @@ func bring(n *nodes, i int, ns string, subjects []*subject) {
 	sweepAll(n)
 }
 
-// sweepAll sweeps what is due, so that no sweep falls into a cell.
+// sweepAll sweeps all that is due, so that no sweep changes a record while a cell is checked.
 func sweepAll(n *nodes) {
 	n.t.Helper()
 	nodetest.Eventually(n.t, "nothing is left to sweep", func() bool {
@@ -174,7 +179,7 @@ func raiseHorizon(n *nodes, ns string) {
 	s := &subject{nodes: n, ns: ns, key: key, state: "E", verdict: "commit"}
 	token := n.must(201, n.call(0, ns, "reserve", without(claimed("E", key, s.mine()), "op"))).Token
 	n.must(200, n.call(0, ns, "commit", map[string]any{"key": key, "token": token}))
-	nodetest.Eventually(n.t, "the victim is removed", func() bool {
+	nodetest.Eventually(n.t, "the sweep removes the expired key", func() bool {
 		n.must(200, n.do(0, "POST", "/v1/sweep", ""))
 		return s.record(0) == nil
 	})

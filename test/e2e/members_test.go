@@ -10,12 +10,12 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// ends wants the node on machine i to stop by itself, because it was removed.
+// ends checks that the node on machine i stops by itself, because it was removed.
 func (s *site) ends(i int) {
 	s.t.Helper()
 	p := s.proc[i]
 	if code := p.Exit(); code != 78 || !strings.Contains(p.Stderr.String(), "was removed from the cluster") {
-		s.t.Errorf("n%d ended with %d: %s", i+1, code, p.Stderr.Tail())
+		s.t.Errorf("removed node n%d: exit %d, want 78 and a message about its removal: %s", i+1, code, p.Stderr.Tail())
 	}
 }
 
@@ -42,7 +42,7 @@ func TestOperationsReplacesMachines(t *testing.T) {
 	s.says(s.follow(nodesPage, "Take a machine out for maintenance"), "n2 is drained; undo with: onced node drain n2 --undo\n", "n2 takes part again\nn2\n")
 	s.proc[1].Signal(syscall.SIGTERM)
 	if code := s.proc[1].Exit(); code != 0 {
-		t.Errorf("n2 ended with %d", code)
+		t.Errorf("n2 after SIGTERM: exit code = %d, want 0", code)
 	}
 	s.giveAddress(1, "10.0.0.9")
 	s.follow(nodesPage, "One node")
@@ -76,6 +76,6 @@ func TestOperationsAddsNodes(t *testing.T) {
 		s.follow(tokensPage, section)
 	}
 	if tokens := s.do("onced token list"); !strings.Contains(tokens, "gateway-eu") || strings.Contains(tokens, "alice") {
-		t.Errorf("the credentials are\n%s", tokens)
+		t.Errorf("after the page's commands, want gateway-eu and not alice among the credentials:\n%s", tokens)
 	}
 }

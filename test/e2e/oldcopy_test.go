@@ -121,14 +121,14 @@ func TestASnapshotOfTheDataIsRefused(t *testing.T) {
 			l.does(strings.Fields(command)[1:], "Held: default")
 			l.serve()
 			if a := l.reserve("forgotten-0001"); a.status != 409 {
-				t.Errorf("the forgotten key: %s", a)
+				t.Errorf("reserve of a key that ran after the snapshot: got %s, want 409", a)
 			}
 		})
 	}
 }
 
 // The data of two nodes goes back to snapshots, and the third node is down. The two are a
-// majority, and only their backup directories know better.
+// majority, and only the witnesses in their backup directories show that the data is old.
 func TestTwoSnapshotsAreNoMajority(t *testing.T) {
 	t.Parallel()
 	c := nodetest.StartCluster(t)
@@ -140,12 +140,14 @@ func TestTwoSnapshotsAreNoMajority(t *testing.T) {
 			p.Exit()
 		}
 	}
+
 	stopAll()
 	for _, n := range c.Nodes[:2] {
 		if err := os.CopyFS(n.Data+".snapshot", os.DirFS(n.Data)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := c.Cluster.Start(t.Context(), c.Members...); err != nil {
 		t.Fatal(err)
 	}
@@ -160,17 +162,19 @@ func TestTwoSnapshotsAreNoMajority(t *testing.T) {
 		response.Body.Close()
 		awaitWitness(t, filepath.Join(c.Dir, n.ID, "backups"), metrics)
 	}
+
 	stopAll()
 	for i, n := range c.Nodes[:2] {
 		move(t, n.Data, n.Data+".lost")
 		move(t, n.Data+".snapshot", n.Data)
 		if p := c.Start(i); p.Exit() != 78 || !strings.Contains(p.Stderr.String(), "no other node responds") {
-			t.Fatalf("%s: %s", n.ID, p.Stderr.String())
+			t.Fatalf("starting %s alone on old data: want exit 78 and \"no other node responds\": %s", n.ID, p.Stderr.String())
 		}
 	}
+
 	c.Start(2).Says("not ready yet")
 	if p := c.Start(0); p.Exit() != 78 || !strings.Contains(p.Stderr.String(), "on n3: onced recover") {
-		t.Errorf("beside n3: %s", p.Stderr.String())
+		t.Errorf("starting n1 on old data beside n3: want exit 78 and the advice to recover n3: %s", p.Stderr.String())
 	}
 }
 
@@ -195,7 +199,8 @@ func TestStatusNamesWarnings(t *testing.T) {
 		return os.WriteFile(backups, nil, 0o600) == nil
 	})
 	move(t, key, key+".aside")
-	says("Working, with warnings: backups fail on n2; old data would go unnoticed on n2; unusable certificates on n3. ", "1 may be lost", "not a directory", "To do: do not restart the node")
+	says("Working, with warnings: backups fail on n2; old data would go unnoticed on n2; unusable certificates on n3. ",
+		"1 may be lost", "not a directory", "To do: do not restart the node")
 	move(t, backups, backups+".aside")
 	move(t, key+".aside", key)
 	says("Healthy.")

@@ -26,6 +26,7 @@ func TestB66_TwoOfThreeDown(t *testing.T) {
 		c.must(200, c.call(1, ns, "commit", map[string]any{"key": "settled-key-0001", "token": tokens[ns+"settled-key-0001"], "response": "kept"}))
 	}
 	before := c.settledState(0, 1, 2)
+
 	leader := c.leader()
 	for _, survivor := range []int{leader, (leader + 1) % 3} {
 		for i := range 3 {
@@ -41,6 +42,7 @@ func TestB66_TwoOfThreeDown(t *testing.T) {
 		}
 		c.awaitReady(0, 1, 2)
 	}
+
 	for _, op := range []string{"reserve", "cancel"} {
 		for survivor := range 3 {
 			if r := c.record(0, "default", fmt.Sprintf("lost-%s-000%d", op, survivor)); r != nil {
@@ -51,22 +53,23 @@ func TestB66_TwoOfThreeDown(t *testing.T) {
 	for i := range 3 {
 		r := c.record(i, "default", "held-key-0001")
 		if r == nil || r.Token != tokens["defaultheld-key-0001"] || r.Version > 2 {
-			t.Errorf("n%d: %s", i+1, show(r))
+			t.Errorf("the open claim on n%d after the outages = %s, want its token and a version of at most 2", i+1, show(r))
 		}
 	}
+
 	c.must(200, c.call(0, "default", "commit", map[string]any{"key": "held-key-0001", "token": tokens["defaultheld-key-0001"]}))
 	if after := c.settledState(0, 1, 2); after.index <= before.index {
-		t.Errorf("index %d after %d", after.index, before.index)
+		t.Errorf("applied index after the outages and a commit = %d, want above %d", after.index, before.index)
 	}
 }
 
-// alone asks everything of the one node that is left.
+// alone sends every kind of call to the one node that is left.
 func (c *trio) alone(t *testing.T, i int, held string) {
 	t.Helper()
 	killed := time.Now()
 	// A leader needs a moment to learn that it is alone; until then it may
 	// answer 503 unknown.
-	nodetest.Eventually(t, "the node that is left knows it", func() bool { return c.get(i, "/readyz").status == 503 })
+	nodetest.Eventually(t, "the last node is no longer ready", func() bool { return c.get(i, "/readyz").status == 503 })
 	nodetest.Eventually(t, "/readyz gives the reason and who is silent", func() bool {
 		a := c.get(i, "/readyz")
 		reason := string(a.raw)
@@ -75,8 +78,9 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 	})
 	t.Logf("/readyz said so %v after the kill: %s", time.Since(killed).Round(time.Millisecond), c.get(i, "/readyz").raw)
 	if a := c.get(i, "/healthz"); a.status != 200 {
-		t.Errorf("/healthz: %s", a)
+		t.Errorf("/healthz with two of three down: got %s, want 200", a)
 	}
+
 	hold := map[string]any{"key": "held-key-0001", "token": held}
 	with := func(m map[string]any, more ...any) map[string]any {
 		m = without(m, "")
@@ -85,26 +89,29 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 		}
 		return m
 	}
+
 	var group sync.WaitGroup
 	ask := func(what string, f func() *answer) {
 		group.Go(func() {
 			began := time.Now()
 			a := f()
 			if a.status != 503 || a.Code != "idempotency_unavailable" || !a.Retryable || a.header.Get("Retry-After") == "" || a.Applied != "no" {
-				t.Errorf("%s with two of three down: %s", what, a)
+				t.Errorf("%s with two of three down: got %s, "+
+					"want a retryable 503 idempotency_unavailable with applied no and Retry-After", what, a)
 			}
 			// Not a measure of speed: it must not hang.
 			if took := time.Since(began); took > 8*time.Second {
-				t.Errorf("%s took %v of the 1 s it had", what, took)
+				t.Errorf("%s took %v with a timeout of 1s, want at most 8s", what, took)
 			}
 		})
 	}
 	post := func(op string, m map[string]any) {
 		ask(op+" "+toJSON(m), func() *answer { return c.call(i, "default", op, m, "Onced-Timeout", "1s") })
 	}
+
 	lost := fmt.Sprintf("lost-%%s-000%d", i)
 	post("reserve", map[string]any{"key": fmt.Sprintf(lost, "reserve")})
-	post("reserve", map[string]any{"key": "held-key-0001", "request": 1}) // memory never says no
+	post("reserve", map[string]any{"key": "held-key-0001", "request": 1}) // a node never refuses from its local state
 	post("reserve", map[string]any{"key": "settled-key-0001", "request": 2})
 	post("cancel", map[string]any{"key": fmt.Sprintf(lost, "cancel"), "reason": "r"})
 	post("commit", hold)
@@ -112,6 +119,7 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 	post("release", hold)
 	post("extend", hold)
 	post("resolve", with(hold, "verdict", "failed", "reason", "r", "actor", "a"))
+
 	ask("a replay under rerun", func() *answer {
 		return c.call(i, "rerun-ns", "reserve", map[string]any{"key": "settled-key-0001", "request": 1}, "Onced-Timeout", "1s")
 	})
@@ -120,27 +128,31 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 	for _, path := range []string{"/v1/namespaces/default/records/settled-key-0001", "/v1/namespaces/default/records", "/v1/audit"} {
 		ask("GET "+path, func() *answer { return c.do(i, "GET", path, "", "Onced-Timeout", "1s") })
 	}
+
 	group.Go(func() {
 		a := c.call(i, "default", "reserve", map[string]any{"key": fmt.Sprintf(lost, "reserve")}, "Onced-Timeout", "1s")
 		if a.status != 503 || len(a.AttemptID) < 16 {
-			t.Errorf("a reserve whose attemptId was made here: %s", a)
+			t.Errorf("reserve without an attemptId and without a quorum: got %s, want 503 with a generated attemptId", a)
 		}
 	})
+
 	group.Go(func() {
 		for range 20 {
 			a := c.call(i, "default", "reserve", map[string]any{"key": "settled-key-0001", "request": 1})
 			if a.status != 200 || string(a.Record.Response) != `"kept"` {
-				t.Errorf("a settled key with two of three down: %s", a)
+				t.Errorf("reserve of a settled key with two of three down: got %s, want a replay", a)
 			}
 		}
+
 		for _, path := range []string{
 			"/v1/namespaces/default/records/settled-key-0001?consistency=local", "/v1/namespaces/default/records?consistency=local",
 			"/v1/stats", "/v1/cluster", "/metrics", "/openapi.json", "/",
 		} {
 			if a := c.get(i, path); a.status != 200 {
-				t.Errorf("GET %s with two of three down: %s", path, a)
+				t.Errorf("GET %s with two of three down: got %s, want 200", path, a)
 			}
 		}
+
 		batch := c.call(i, "default", "batch", map[string]any{"operations": []map[string]any{
 			{"op": "reserve", "key": "settled-key-0001", "request": 1}, with(hold, "op", "commit"), {"op": "reserve", "key": "short"},
 		}}, "Onced-Timeout", "1s")
@@ -153,9 +165,9 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 	group.Wait()
 }
 
-// TestPausedLeader: a leader that stands still is replaced; when it goes on, it
-// decides nothing that is not so any more. Its callers speak plaintext, since
-// with TLS nothing could wait at its door.
+// TestPausedLeader: a paused leader is replaced, and decides nothing from
+// its stale state when it resumes. Its callers use plaintext, since with TLS no request
+// could wait in its sockets.
 func TestPausedLeader(t *testing.T) {
 	c := startPlainTrio(t)
 	c.policy("rerun-ns", `{"onLeaseExpiry":"rerun"}`)
@@ -171,9 +183,8 @@ func TestPausedLeader(t *testing.T) {
 
 		began := time.Now()
 		c.proc[old].Signal(syscall.SIGSTOP)
-		// What waits at the paused leader's door: reserves that it will read when
-		// it goes on, of keys that the others will have granted by then; and its
-		// old holder, who wants to go on and to settle.
+		// These wait in the paused leader's sockets: reserves of keys that the other nodes
+		// will have granted when it resumes, and a commit and an extend by the former holder.
 		const waiting = 20
 		var conns [waiting + 2]net.Conn
 		for k := range waiting {
@@ -199,11 +210,11 @@ func TestPausedLeader(t *testing.T) {
 			return taken.status == 201
 		})
 		if taken.Attempt != 2 || taken.PreviousAttempt == nil || taken.PreviousAttempt.Ended != "lapsed" || !later(taken.Token, held.Token) {
-			t.Errorf("the take-over: %s", taken)
+			t.Errorf("reserve after the lease ended: got %s, want attempt 2 after a lapsed one, with a higher token", taken)
 		}
 
-		// Readers at the paused leader's door, after the grants were acknowledged:
-		// to say that there is no such key would be a lie.
+		// These reads reach the paused leader after the grants were acknowledged, so it
+		// must not report the keys as unknown.
 		var readers [waiting]net.Conn
 		for k := range readers {
 			readers[k] = c.raw(old, head("GET", "/v1/namespaces/default/records/"+key(k+1)))
@@ -212,7 +223,7 @@ func TestPausedLeader(t *testing.T) {
 		for k, conn := range readers {
 			a := readAnswer(conn)
 			if a.status != 503 && (a.status != 200 || !strings.Contains(string(a.raw), `"token":"`+granted[k+1]+`"`)) {
-				t.Errorf("round %d, %s read at the paused leader: %s, granted was %s", round, key(k+1), a, granted[k+1])
+				t.Errorf("round %d, read of %s at the paused leader: got %s, want 503 or token %s", round, key(k+1), a, granted[k+1])
 			}
 		}
 		for k, conn := range conns {
@@ -221,24 +232,25 @@ func TestPausedLeader(t *testing.T) {
 			case k < waiting && (a.status == 409 && a.says() == "in_flight" || a.status == 503):
 			case k >= waiting && (a.status == 409 && a.says() == "stale_token" || a.status == 503):
 			default:
-				t.Errorf("round %d, call %d that waited at the paused leader: %s", round, k, a)
+				t.Errorf("round %d, call %d that waited at the paused leader: got %s, "+
+					"want 503, in_flight for a reserve, or stale_token for the former holder", round, k, a)
 			}
 		}
-		// What it knows, it may say; what it does not, it must not.
+		// The former leader replays the settled key, and does not grant the others again.
 		if a := c.call(old, "default", "reserve", map[string]any{"key": key(0)}); a.status != 200 {
-			t.Errorf("the settled key, from the leader that was paused: %s", a)
+			t.Errorf("reserve of the settled key at the former leader: got %s, want 200", a)
 		}
 		for k := 1; k <= waiting; k++ {
 			a := c.until(t, old, "reserve", map[string]any{"key": key(k), "attemptId": mine}, &seen)
 			if a.status != 409 || a.says() != "in_flight" {
-				t.Errorf("%s, through n%d after the pause: %s", key(k), old+1, a)
+				t.Errorf("reserve of %s through n%d after the pause: got %s, want 409 in_flight", key(k), old+1, a)
 			}
 			if r := c.record(old, "default", key(k)); r == nil || r.Token != granted[k] || r.AttemptID != other || r.Attempt != 1 {
-				t.Errorf("%s after the pause: %s, granted was %s", key(k), show(r), granted[k])
+				t.Errorf("record of %s after the pause = %s, want the new leader's grant %s", key(k), show(r), granted[k])
 			}
 		}
 		if r := c.record(old, "rerun-ns", key(0)); r == nil || r.Token != taken.Token || r.Status != "pending" || r.Version != taken.Record.Version {
-			t.Errorf("the taken-over claim after the pause: %s", show(r))
+			t.Errorf("the taken-over claim after the pause = %s, want it unchanged, with token %s", show(r), taken.Token)
 		}
 		c.awaitReady(0, 1, 2)
 		c.settledState(0, 1, 2)

@@ -57,7 +57,7 @@ $new -subj /CN=%s -keyout %[1]s.key -out %[1]s.crt
 $new -subj /CN=issuing -CA %[1]s.crt -CAkey %[1]s.key -keyout %[1]s-issuing.key -out %[1]s-issuing.crt`, name))
 }
 
-// ownCA types a block of "Your own CA".
+// ownCA runs a block of "Your own CA".
 func (c *company) ownCA(block int) string {
 	c.t.Helper()
 	page := blocks(c.t, certificatesPage, "Your own CA")
@@ -94,7 +94,7 @@ func (c *company) swap(replace func()) {
 	replace()
 	for i, p := range c.proc {
 		p.Signal(syscall.SIGHUP)
-		nodetest.Eventually(c.t, "a new certificate", func() bool { return c.shown(i, "4747") != old[i] })
+		nodetest.Eventually(c.t, "the node presents a new certificate", func() bool { return c.shown(i, "4747") != old[i] })
 	}
 	c.awaitReady()
 }
@@ -109,7 +109,7 @@ func (c *company) changeCA(renew func()) {
 	for i, p := range c.proc {
 		p.Signal(syscall.SIGTERM)
 		if code := p.Exit(); code != 0 {
-			c.t.Fatalf("n%d ended with %d", i+1, code)
+			c.t.Fatalf("n%d after SIGTERM: exit code = %d, want 0", i+1, code)
 		}
 		c.startNode(i)
 		c.awaitReady()
@@ -117,12 +117,12 @@ func (c *company) changeCA(renew func()) {
 	}
 }
 
-// prints wants commands to print all of some texts.
+// prints checks that out contains each text, with the test's addresses in it.
 func (c *company) prints(out string, all ...string) {
 	c.t.Helper()
 	for _, want := range all {
 		if !strings.Contains(out, c.real(want)) {
-			c.t.Errorf("no %q in\n%s", c.real(want), out)
+			c.t.Errorf("want %q in the commands' output:\n%s", c.real(want), out)
 		}
 	}
 }
@@ -146,7 +146,7 @@ func TestOwnCA(t *testing.T) {
 	c.swap(func() { c.ownCA(toRenew) })
 	end()
 	if status := c.shell(asAdmin + "onced status"); strings.Contains(status, "certificate") {
-		t.Errorf("new certificates of 72 hours: %s", status)
+		t.Errorf("the status warns of certificates that were just issued for 72 hours: %s", status)
 	}
 
 	// The authority of onced init has the right cluster, and nobody trusts it.

@@ -29,7 +29,7 @@ func TestProbeOutlivesGateways(t *testing.T) {
 	shown := file("shown", "Authorization: Bearer for-the-probe")
 
 	var paid, asked atomic.Int64
-	gone := make(chan struct{}) // whoever sent it
+	gone := make(chan struct{}) // closed when the test ends
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Method == http.MethodPost:
@@ -48,11 +48,12 @@ func TestProbeOutlivesGateways(t *testing.T) {
 	base := nodetest.FreeBlock(t)
 	gateway := func(i int, prober string) *nodetest.Process {
 		return nodetest.Start(t, "gateway", "--listen", nodetest.Address(base+10*i), "--admin-listen", nodetest.Address(base+10*i+1), "--upstream", service.URL,
-			"--endpoints", c.url(i), "--ca-file", c.caFile(), "--namespace", "payments", "--token-file", own, "--caller", "header:X-User-Id", "--trusted-proxies", "127.0.0.1",
+			"--endpoints", c.url(i), "--ca-file", c.caFile(), "--namespace", "payments", "--token-file", own,
+			"--caller", "header:X-User-Id", "--trusted-proxies", "127.0.0.1",
 			"--probe", "/by-key/{key}?of={caller}", "--probe-token-file", prober, "--probe-header-file", shown)
 	}
 	if p := gateway(0, own); p.Exit() != 78 || !strings.Contains(p.Stderr.String(), "of the role write") {
-		t.Errorf("a gateway whose probe may settle nothing exits %d: %s", p.Exit(), p.Stderr.Tail())
+		t.Errorf("gateway whose probe token cannot resolve: exit %d, want 78 and its role: %s", p.Exit(), p.Stderr.Tail())
 	}
 	start := func(i int) (p *nodetest.Process, address string) {
 		p = gateway(i, prober)
@@ -83,10 +84,10 @@ func TestProbeOutlivesGateways(t *testing.T) {
 	third, address := start(2)
 	nodetest.Eventually(t, "the outcome is there", func() bool { status, body := pay(address); return status == 201 && body == "paid" })
 	if n := paid.Load(); n != 1 {
-		t.Errorf("paid %d times", n)
+		t.Errorf("the service paid %d times, want once", n)
 	}
 	trail := string(c.must(200, c.get(0, "/v1/audit?limit=1000")).raw)
 	if !strings.Contains(trail, `"actor":"gateway, probe of /*"`) || !strings.Contains(trail, `"credential":"prober"`) {
-		t.Errorf("the audit trail does not say who judged: %s\n%s", trail, third.Stderr.Tail())
+		t.Errorf("the audit trail does not name the probe and its credential: %s\n%s", trail, third.Stderr.Tail())
 	}
 }

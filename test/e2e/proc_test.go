@@ -31,7 +31,7 @@ func startTrio(t testing.TB, args ...string) *trio {
 	return trioOf(t, nodetest.StartCluster(t, args...))
 }
 
-// startPlainTrio starts three that speak plaintext and ask for no token.
+// startPlainTrio starts three nodes without TLS and API tokens.
 func startPlainTrio(t testing.TB) *trio {
 	t.Helper()
 	return trioOf(t, nodetest.StartPlainCluster(t))
@@ -60,7 +60,7 @@ func (c *trio) startAll() {
 	}
 }
 
-// stopAll stops all three in good order.
+// stopAll stops all three nodes gracefully.
 func (c *trio) stopAll() {
 	c.t.Helper()
 	for _, p := range c.proc {

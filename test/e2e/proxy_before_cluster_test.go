@@ -91,7 +91,7 @@ func (p *proxyBeforeCluster) startProgram(settings, program string, args ...stri
 	})
 	nodetest.Eventually(p.t, program+" listens", func() bool {
 		if !process.Running() {
-			p.t.Fatalf("%s has ended", program)
+			p.t.Fatalf("%s exited before it listened", program)
 		}
 		conn, err := net.Dial("tcp", p.address)
 		return err == nil && conn.Close() == nil

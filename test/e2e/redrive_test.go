@@ -22,7 +22,7 @@ import (
 
 // Callers pay 10,000 orders through a gateway. The service fails now and then, and the
 // service, the gateway and the leader are each killed three times. Effects are counted in
-// the service's book.
+// the service's ledger.
 func TestRedriveUnderKills(t *testing.T) {
 	t.Run("on", func(t *testing.T) { payUnderKills(t, true) })
 	t.Run("off", func(t *testing.T) { payUnderKills(t, false) })
@@ -34,7 +34,9 @@ func payUnderKills(t *testing.T, redrive bool) {
 	c.policy("payments", `{"lease":"2s","maxLease":"2s"}`) // what a killed gateway's keys wait for
 	base, book := nodetest.FreeBlock(t), filepath.Join(t.TempDir(), "book")
 	startService := func() *nodetest.Process {
-		p := nodetest.StartProgram(t, filepath.Join(nodetest.Build(t, "receiver", "./test/e2e/testdata/receiver/main.go"), "main"), nodetest.Address(base+10), book)
+		p := nodetest.StartProgram(t,
+			filepath.Join(nodetest.Build(t, "receiver", "./test/e2e/testdata/receiver/main.go"), "main"),
+			nodetest.Address(base+10), book)
 		p.Says("listening")
 		return p
 	}
@@ -103,13 +105,16 @@ func payUnderKills(t *testing.T, redrive bool) {
 		switch {
 		case len(paid) == 1 && status == "committed" && (receipt == paid[0] || receipt == 0 && !redrive):
 		case redrive || len(paid) > 1 || receipt != 0 || status == "committed" || status == "" || status == "released" && len(paid) > 0:
-			t.Fatalf("%s is %q, was paid in the lines %v, and its caller has the receipt %d", name(i), status, paid, receipt)
+			t.Fatalf("%s is %q, was paid in the lines %v, and its caller has the receipt %d; "+
+				"want one committed payment with its receipt or, only without redrive, an unsettled key paid at most once",
+				name(i), status, paid, receipt)
 		case status != "released":
 			left, leftPaid = left+1, leftPaid+len(paid)
 		}
 	}
 	if redrives+left < orders/100 || !redrive && redrives > 0 {
-		t.Error("the faults did not have their effect")
+		t.Errorf("the faults caused %d redrives and %d open keys, want at least %d together, and no redrive when it is off",
+			redrives, left, orders/100)
 	}
 	t.Logf("%d orders, %d effects, none twice; %d redrives; %d keys left for a person, %d of them paid; %d answers were unrecorded",
 		orders, effects, redrives, left, leftPaid, p.unrecorded.Load())

@@ -23,12 +23,12 @@ func (n *nodes) onced(args ...string) (code int, out string) {
 	}
 	b, err := cmd.CombinedOutput()
 	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) {
-		n.t.Fatal(err)
+		n.t.Fatalf("starting onced %v: %v", args, err)
 	}
 	return cmd.ProcessState.ExitCode(), string(b)
 }
 
-// does wants a command to end with 0 and to say all of that.
+// does runs a command, and checks for each of the texts that it exits with 0 and prints that text.
 func (n *nodes) does(args []string, says ...string) string {
 	n.t.Helper()
 	code, out := n.onced(args...)
@@ -63,19 +63,18 @@ func startLost(t *testing.T) *lost {
 	return c
 }
 
-// alone starts n1, which is to be a cluster of one, and wants it to know what it was
-// made from.
+// alone starts n1 as a cluster of one, and checks that it has the settled key and the open claim.
 func (c *lost) alone() {
 	c.t.Helper()
 	c.start(0)
 	c.awaitReady(0)
 	if a := c.must(200, c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"settled-0001"}`)); !strings.Contains(string(a.raw), `{"chargeId":"ch_1"}`) {
-		c.t.Errorf("replayed %s", a)
+		c.t.Errorf("replay in the new cluster: got %s, want the response with ch_1", a)
 	}
 	c.must(200, c.do(0, "POST", "/v1/namespaces/default/commit", c.settle))
 }
 
-// The former cluster's other nodes are not gone after all: they end at once.
+// othersEnd starts the former cluster's other nodes, which must exit at once.
 func (c *lost) othersEnd() {
 	c.t.Helper()
 	for i := 1; i < 3; i++ {
@@ -86,8 +85,8 @@ func (c *lost) othersEnd() {
 	}
 }
 
-// All disks are gone. A backup replays what it has, its holders settle, and who came
-// after it has no say.
+// All disks are gone. The restored cluster replays the backup's keys, and lets their holders settle.
+// It refuses a holder whose claim is newer than the backup.
 func TestRestoreFromABackup(t *testing.T) {
 	t.Parallel()
 	c := startLost(t)
@@ -98,17 +97,19 @@ func TestRestoreFromABackup(t *testing.T) {
 	move(t, c.data(0), aside)
 	config := filepath.Join(c.dir, "n1", "onced.toml")
 	c.does([]string{"backup", "diff", c.backup, aside}, "after-0001", "committed")
-	c.does([]string{"backup", "restore", c.backup, "--config", config}, "restored as a new cluster of one (n1): index ", "UUIDv7 keys from before now", "1  start it:", "onced server --config "+config, "onced import -n default --from ran.csv")
+	c.does([]string{"backup", "restore", c.backup, "--config", config},
+		"restored as a new cluster of one (n1): index ", "UUIDv7 keys from before now", "1  start it:",
+		"onced server --config "+config, "onced import -n default --from ran.csv")
 	c.alone()
 	if a := c.do(0, "POST", "/v1/namespaces/default/commit", `{"key":"after-0001","token":"`+c.after+`"}`); a.status < 400 {
-		t.Errorf("a holder from after the backup: %s", a)
+		t.Errorf("commit of a claim from after the backup: got %s, want a refusal", a)
 	}
-	// What ran since is not known, so nobody runs it, until somebody has said what did.
+	// Unknown keys may have run since the backup, so the namespace is held until they are imported.
 	if a := c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"after-0001"}`); a.Code != "idempotency_held" {
-		t.Errorf("a key from after the backup: %s", a)
+		t.Errorf("reserve of a key from after the backup: got %s, want idempotency_held", a)
 	}
 	if code, out := c.onced("backup", "restore", c.backup, "--config", config); code != 78 || !strings.Contains(out, "is not empty") {
-		t.Errorf("restored twice: exit %d, %s", code, out)
+		t.Errorf("second restore: exit %d, %s, want 78 because the directory is not empty", code, out)
 	}
 	c.othersEnd()
 }
@@ -119,19 +120,19 @@ func TestRecoverOneOfThreeDisks(t *testing.T) {
 	c := startLost(t)
 	recover := []string{"recover", "--data-dir", c.data(0)}
 	if code, out := c.onced(recover...); code != 78 || !strings.Contains(out, "in use by another process") {
-		t.Errorf("beside a node: exit %d, %s", code, out)
+		t.Errorf("recover while the node runs: exit %d, %s, want 78 because the data is in use", code, out)
 	}
 	for _, p := range c.proc {
 		p.Kill()
 	}
 	c.does(recover, "n1 of cluster ", "members n1 n2 n3", "Nothing was changed.", "DANGER: if n2 and n3 ever run again", "--gone n2,n3")
 	if code, out := c.onced(append(recover, "--gone", "n2")...); code != 78 || !strings.Contains(out, "the other members are n2,n3") {
-		t.Errorf("one is left out: exit %d, %s", code, out)
+		t.Errorf("recover with n3 left out of --gone: exit %d, %s, want 78 and both other members named", code, out)
 	}
 	c.does(append(recover, "--gone", "n2,n3"), "recovered as a new cluster of one (n1)", "onced node add")
 	c.alone()
 	if a := c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"after-0001"}`); a.Outcome != "replayed" {
-		t.Errorf("what was settled last: %s", a)
+		t.Errorf("reserve of the last settled key after the recovery: got %s, want a replay", a)
 	}
 	c.othersEnd()
 }
@@ -148,12 +149,12 @@ func TestOperationsBackupsAndRestores(t *testing.T) {
 rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 ` + backups[i])
 		if !strings.Contains(out, want) {
-			t.Errorf("no %q in\n%s", want, out)
+			t.Errorf("block %d of \"Save a backup\": want %q in the output:\n%s", i+1, want, out)
 		}
 	}
 	m.awaitBackups()
 	if found, err := filepath.Glob(filepath.Join(m.home(0), "n1", "backups", "*.onced")); err != nil || len(found) != 1 {
-		t.Errorf("n1 has written %q by itself, %v", found, err)
+		t.Errorf("scheduled backups of n1 = %q, %v, want one", found, err)
 	}
 	for _, p := range m.proc {
 		p.Kill()
@@ -164,10 +165,10 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 		m.proc[0].Says("cluster n1 ready, leader n1, can lose 0 nodes")
 	}
 	if out := m.shell(withoutSystemd(step(t, restorePage, 1)[0])); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
-		t.Errorf("it does not say how to go on:\n%s", out)
+		t.Errorf("step 1 of the restore page does not print the recover command with --gone:\n%s", out)
 	}
 	if out := m.shell(withoutSystemd(blocks(t, restorePage, "Two disks are gone")[0])); !strings.Contains(out, "onced server --config n1/onced.toml") {
-		t.Errorf("it does not say how to start the node:\n%s", out)
+		t.Errorf("onced recover does not say how to start the node:\n%s", out)
 	}
 	start()
 	m.proc[0].Kill()
@@ -181,19 +182,21 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 	nodetest.Eventually(t, "all three vote", func() bool { return strings.Contains(m.shell(env+"onced node ls"), "3 of 3 votes reachable") })
 	const reserve = "\nonced reserve -n payments order-0002 2>&1 || true"
 	if out := m.shell(env + reserve); !strings.Contains(out, "idempotency_held") {
-		t.Errorf("the namespace is not held: %s", out)
+		t.Errorf("reserve of a new key after the restore: got %s, want idempotency_held", out)
 	}
-	if out := m.shell(env + `onced status; curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" https://10.0.0.1:4747/metrics | grep _held`); !strings.HasPrefix(out, "HELD: default, payments.") ||
+	if out := m.shell(env + `onced status; curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" ` +
+		`https://10.0.0.1:4747/metrics | grep _held`); !strings.HasPrefix(out, "HELD: default, payments.") ||
 		strings.Contains(out, "Healthy") || !strings.Contains(out, "\nonced_namespaces_held 2\n") {
-		t.Errorf("the hold does not show: %s", out)
+		t.Errorf("after the restore, want the status HELD and not Healthy, and onced_namespaces_held 2: %s", out)
 	}
-	out := m.shell(env + "printf 'key,verdict\\norder-0001,committed\\n' >ran.csv\n" + blocks(t, restorePage, "From your own records")[0] + reserve + "\nonced reserve -n payments order-0001")
+	out := m.shell(env + "printf 'key,verdict\\norder-0001,committed\\n' >ran.csv\n" +
+		blocks(t, restorePage, "From your own records")[0] + reserve + "\nonced reserve -n payments order-0001")
 	if !strings.Contains(out, "reserved  order-0002") || !strings.Contains(out, "\nreplayed ") {
-		t.Errorf("after it was opened:\n%s", out)
+		t.Errorf("after the import and the opening, want order-0002 reserved and order-0001 replayed:\n%s", out)
 	}
 }
 
-// Whenever a restore is killed, there is nothing, and it can be done again, or all.
+// A killed restore leaves either all of the data, or nothing, so that it can be repeated.
 func TestKilledRestore(t *testing.T) {
 	t.Parallel()
 	n := dev(t)
@@ -207,7 +210,8 @@ func TestKilledRestore(t *testing.T) {
 		n.batch(0, "default", items)
 	}
 	n.does([]string{"backup", "save", backup}, "5000 records")
-	// B19: no room for all of it. Neither a file nor a part of it stays.
+
+	// B19: a backup that runs out of space leaves no file, not even a partial one.
 	full := exec.Command("sh", "-c", `ulimit -f 16 && exec "$0" backup save "$1/cut/f"`, nodetest.Onced(t), dir)
 	full.Env = []string{"ONCED_ENDPOINTS=" + n.url(0)}
 	if err := os.Mkdir(filepath.Join(dir, "cut"), 0o700); err != nil {
@@ -215,12 +219,14 @@ func TestKilledRestore(t *testing.T) {
 	}
 	out, err := full.CombinedOutput()
 	if left, _ := os.ReadDir(filepath.Join(dir, "cut")); err == nil || len(left) != 0 || !strings.Contains(string(out), "no file was written") {
-		t.Errorf("%v, %s, there is %v", err, out, left)
+		t.Errorf("backup save without enough space: got %v, %s, and the files %v, want an error and no file", err, out, left)
 	}
+
 	restore := func(data string) []string { return []string{"backup", "restore", backup, "--data-dir", data} }
 	began := time.Now()
 	n.does(restore(filepath.Join(dir, "whole")), "restored")
 	took := time.Since(began)
+
 	const rounds = 40
 	whole := 0
 	for round := range rounds {
@@ -228,14 +234,16 @@ func TestKilledRestore(t *testing.T) {
 		p := nodetest.Start(t, restore(data)...)
 		<-time.After(took * time.Duration(round+2) / time.Duration(rounds))
 		p.Kill()
+
 		code, out := n.onced(append(restore(data), "--node-id", "n1")...)
 		switch {
 		case code == 0: // there was nothing
 		case code == 78 && strings.Contains(out, "is not empty"):
 			whole++
 		default:
-			t.Fatalf("round %d: exit %d, %s", round, code, out)
+			t.Fatalf("round %d, restore after a killed one: exit %d, %s, want 0, or 78 as it is not empty", round, code, out)
 		}
+
 		n.does([]string{"recover", "--data-dir", data}, "n1 is the only member of cluster ")
 		if err := os.RemoveAll(data); err != nil {
 			t.Fatal(err)

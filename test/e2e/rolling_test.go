@@ -112,6 +112,7 @@ func (l *balancedLoad) call(ctx context.Context, caller int) {
 	client := &http.Client{Transport: &http.Transport{}, Timeout: time.Minute}
 	defer client.CloseIdleConnections()
 	turn := caller
+
 	// send reports whether the request had this outcome. It sends none once ctx has ended.
 	send := func(op, outcome string, fields map[string]any) (*answer, bool) {
 		for turn++; !l.ready[turn%3].Load() && ctx.Err() == nil; turn++ {
@@ -126,17 +127,20 @@ func (l *balancedLoad) call(ctx context.Context, caller int) {
 		}
 		return a, a.Outcome == outcome
 	}
+
 	for k := 0; ; k++ {
 		a := ack{key: fmt.Sprintf("rolling-%03d-%06d", caller, k), request: k, response: fmt.Sprintf("done %d/%d", caller, k)}
 		grant, ok := send("reserve", "reserved", map[string]any{"key": a.key, "attemptId": rand.Text(), "request": k, "lease": "5m"})
 		if !ok {
 			return
 		}
+
 		a.token = grant.Token
 		_, ok = send("commit", "committed", map[string]any{"key": a.key, "token": a.token, "response": a.response})
 		if !ok {
 			return
 		}
+
 		l.mu.Lock()
 		l.acks = append(l.acks, a)
 		l.mu.Unlock()

@@ -61,7 +61,7 @@ func (s *site) says(out string, all ...string) {
 	s.t.Helper()
 	for _, want := range all {
 		if !strings.Contains(out, want) {
-			s.t.Fatalf("no %q in\n%s", want, out)
+			s.t.Fatalf("want %q in the output of this step:\n%s", want, out)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func (s *site) refusesToStart(i int, why string) {
 	s.says(fmt.Sprintln("exit", s.proc[i].Exit(), s.proc[i].Stderr.String()), "exit 78", why)
 }
 
-// refusesSteps follows a block up to the start of the node.
+// refusesSteps runs a task's commands up to the start of the node, and checks that they are refused.
 func (s *site) refusesSteps(i, block int, why string) {
 	s.t.Helper()
 	s.says(s.asRoot(i, strings.Replace(s.steps(block), "\nsystemctl start onced", " || echo exit $?", 1)), "exit 78", why)
@@ -93,7 +93,7 @@ func (s *site) rebuild(known int) {
 	s.finish()
 }
 
-// finish wants new keys to run, and no key to run again.
+// finish checks that new keys run, and that no key runs again.
 func (s *site) finish() {
 	s.charge(s.gatewayURL(), 9)
 	s.retryAll(false)

@@ -44,7 +44,7 @@ func BenchmarkSearch(b *testing.B) {
 	began := time.Now()
 	var lines recordCounter
 	if err := n.onced(b.Context(), &lines, "key", "ls", "-n", "shop", "--all", "-o", "json").Run(); err != nil || int(lines) < records*99/100 {
-		b.Fatalf("the listing has about %d records: %v", lines, err)
+		b.Fatalf("key ls --all: got about %d records, %v, want %d", lines, err, records)
 	}
 	listing := time.Since(began).Seconds()
 
@@ -94,20 +94,25 @@ func (n *searchedNode) fill(from, to int) {
 			for order := first; order < first+1000; order++ {
 				sum := sha256.Sum256([]byte(strconv.Itoa(order)))
 				keys = append(keys, fmt.Sprintf("caller:%x", sum))
-				reserves = append(reserves, fmt.Sprintf(`{"op":"reserve","key":"caller:%x","operation":"POST /orders/%d/pay","requestHash":"sha256-%[1]x","lease":"10m","correlationId":"%[3]x-%x-%x-%x-%x"}`,
+				reserves = append(reserves, fmt.Sprintf(`{"op":"reserve","key":"caller:%x","operation":"POST /orders/%d/pay",`+
+					`"requestHash":"sha256-%[1]x","lease":"10m","correlationId":"%[3]x-%x-%x-%x-%x"}`,
 					sum, order, sum[16:20], sum[20:22], sum[22:24], sum[24:26], sum[26:]))
 			}
 			granted, err := n.batch(reserves)
 			if err != nil {
 				return err
 			}
+
 			for i, token := range granted {
-				commits = append(commits, fmt.Sprintf(`{"op":"commit","key":%q,"token":%q,"response":{"status":201,"headers":[],"body":"charged ch_%d"}}`, keys[i], token, first+i))
+				commits = append(commits, fmt.Sprintf(
+					`{"op":"commit","key":%q,"token":%q,"response":{"status":201,"headers":[],"body":"charged ch_%d"}}`,
+					keys[i], token, first+i))
 			}
 			_, err = n.batch(commits)
 			return err
 		})
 	}
+
 	if err := group.Wait(); err != nil {
 		n.b.Fatal(err)
 	}
@@ -125,6 +130,7 @@ func (n *searchedNode) batch(operations []string) (tokens []string, err error) {
 		return nil, err
 	}
 	defer response.Body.Close()
+
 	var batch struct {
 		Results []struct {
 			Status int `json:"status"`
@@ -136,6 +142,7 @@ func (n *searchedNode) batch(operations []string) (tokens []string, err error) {
 	if err := json.UnmarshalRead(response.Body, &batch); err != nil || len(batch.Results) != len(operations) {
 		return nil, fmt.Errorf("a batch got %s: %v", response.Status, err)
 	}
+
 	for _, result := range batch.Results {
 		if result.Status/100 != 2 {
 			return nil, fmt.Errorf("an operation got %d", result.Status)
@@ -157,7 +164,7 @@ func (n *searchedNode) search(label string) (seconds float64) {
 		peak, err := runWatchingMemory(cmd)
 		times = append(times, time.Since(began).Seconds())
 		if err != nil || strings.Count(found.String(), "caller:") != 1 {
-			n.b.Fatalf("%v: %s", err, &found)
+			n.b.Fatalf("search for one order: got %s, %v, want exactly one record", &found, err)
 		}
 		n.b.ReportMetric((n.allocated()-allocated)/1e6, label+"node-allocates-MB")
 		n.b.ReportMetric(peak/1e6, label+"command-peak-MB")
@@ -213,17 +220,18 @@ func (n *searchedNode) allocated() float64 {
 // rate returns the guarded operations that 64 callers finish in a second.
 func (n *searchedNode) rate() float64 {
 	var out bytes.Buffer
-	err := n.onced(n.b.Context(), &out, "bench", "lifecycle", "-n", "load", "--clients", "64", "--warmup", (*searchLoadFor / 8).String(), "--for", searchLoadFor.String(), "-o", "json").Run()
+	err := n.onced(n.b.Context(), &out, "bench", "lifecycle", "-n", "load", "--clients", "64",
+		"--warmup", (*searchLoadFor / 8).String(), "--for", searchLoadFor.String(), "-o", "json").Run()
 	var result struct {
 		Rate float64 `json:"opsPerSecond"`
 	}
 	if err != nil || json.Unmarshal(out.Bytes(), &result) != nil {
-		n.b.Fatalf("%v: %s", err, &out)
+		n.b.Fatalf("onced bench: got %s, %v, want a result in JSON", &out, err)
 	}
 	return result.Rate
 }
 
-// rateBesideSearches is rate while one search follows the other.
+// rateBesideSearches measures the callers' rate while one search follows the other.
 func (n *searchedNode) rateBesideSearches() float64 {
 	ctx, stop := context.WithCancel(n.b.Context())
 	var searches errgroup.Group

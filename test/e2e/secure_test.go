@@ -32,7 +32,7 @@ type machines struct {
 	binary string // the onced of shell; empty: that of this tree
 	t      *testing.T
 	dir    string
-	net    string // begin of their addresses
+	net    string // the prefix of their addresses
 	far    string // the same in the other region
 	proc   [3]*nodetest.Process
 	on     map[string]*nodetest.Process // by host, for those who come and go
@@ -63,8 +63,8 @@ func newMachines(t *testing.T) *machines {
 func (m *machines) host(i int) string { return fmt.Sprint(m.net, i+1) }
 func (m *machines) home(i int) string { return filepath.Join(m.dir, m.host(i)) }
 
-// real gives a text of a document with the addresses that the hosts have here, and
-// asPrinted the reverse.
+// real replaces the addresses in a page's text by those that the hosts have here.
+// withPageAddresses does the reverse.
 func (m *machines) real(text string) string {
 	return strings.NewReplacer("10.0.0.", m.net, "10.1.0.", m.far).Replace(text)
 }
@@ -92,7 +92,7 @@ ssh() {
 }
 `
 
-// shell types commands of a document at the administrator's machine.
+// shell runs commands of a page on the administrator's machine.
 func (m *machines) shell(commands string) string {
 	m.t.Helper()
 	bin := cmp.Or(m.binary, nodetest.Onced(m.t))
@@ -101,7 +101,7 @@ func (m *machines) shell(commands string) string {
 	cmd.Env = []string{"PATH=" + filepath.Dir(bin) + ":" + os.Getenv("PATH"), "HOME=" + m.dir}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		m.t.Fatalf("%v\n%s\n%s", err, commands, out)
+		m.t.Fatalf("these commands failed with %v:\n%s\noutput:\n%s", err, commands, out)
 	}
 	return string(out)
 }
@@ -111,7 +111,7 @@ func (m *machines) start(i int, command string) {
 	m.t.Helper()
 	args := strings.Fields(strings.ReplaceAll(command, "n1/", fmt.Sprintf("n%d/", i+1)))
 	if args[0] != "onced" || args[1] != "server" {
-		m.t.Fatalf("not the start of a node: %s", command)
+		m.t.Fatalf("the page starts a node with %q, want onced server", command)
 	}
 	args[3] = filepath.Join(m.home(i), args[3])
 	m.proc[i] = nodetest.Start(m.t, args[1:]...)
@@ -122,7 +122,7 @@ func (m *machines) awaitReady() {
 	for i, p := range m.proc {
 		nodetest.Eventually(m.t, fmt.Sprintf("n%d is ready", i+1), func() bool {
 			if !p.Running() {
-				m.t.Fatalf("n%d has ended with %d", i+1, p.Exit())
+				m.t.Fatalf("n%d exited with %d before it was ready", i+1, p.Exit())
 			}
 			return strings.Contains(p.Stdout.String(), "cluster n1,n2,n3 ready")
 		})
@@ -181,10 +181,10 @@ func startSecure(t *testing.T) (m *machines, then string) {
 	m = newMachines(t)
 	typed := blocks(t, clusterPage, "Start a cluster")
 	if len(typed) < 3 {
-		t.Fatalf("%d blocks of commands", len(typed))
+		t.Fatalf("\"Start a cluster\" has %d blocks of commands, want at least 3", len(typed))
 	}
 	if out := m.shell(typed[0]); !strings.Contains(out, "made onced-cluster for cluster c-") {
-		t.Errorf("init printed %s", out)
+		t.Errorf("onced init printed %s, want the folder and the cluster name", out)
 	}
 	for i := range 3 {
 		m.start(i, inItsFolder(t))
@@ -200,14 +200,16 @@ func TestOperationsStartsASecureCluster(t *testing.T) {
 	out := m.shell(then)
 	for _, want := range []string{"3 of 3 votes reachable", "https://" + m.host(2) + ":4747", "it works", `"key":"check-0001"`, `"status":"committed"`} {
 		if !strings.Contains(out, want) {
-			t.Errorf("no %q in\n%s", want, out)
+			t.Errorf("the pages' checks of a new cluster: want %q in the output:\n%s", want, out)
 		}
 	}
-	// What links the client, and what speaks HTTP by itself, over TLS too.
+
+	// TLS also works for exec, which uses the Go client, and for bench, which has its own HTTP code.
 	const env = ". ./onced-cluster/admin/env.sh\n"
 	if out := m.shell(env + strings.Repeat("onced exec --key report-0001 -- sh -c 'echo by $$'\n", 2)); len(out) < 8 || out[:len(out)/2] != out[len(out)/2:] {
-		t.Errorf("exec printed %q", out)
+		t.Errorf("two execs with one key printed %q, want the same line twice", out)
 	}
+
 	for _, spread := range []string{"any", "leader"} {
 		// The servers' processor time counts in steps of 10 ms, and its first reading can
 		// take all of a short run. Then a longer one follows.
@@ -219,15 +221,16 @@ func TestOperationsStartsASecureCluster(t *testing.T) {
 			}
 		}
 		if !strings.Contains(out, `"errors":{}`) || !strings.Contains(out, `"serverCpuUs":`) {
-			t.Errorf("bench printed %s", out)
+			t.Errorf("bench --target %s printed %s, want no errors, and serverCpuUs", spread, out)
 		}
 	}
+
 	m.refusals(t)
 	m.gateway(t)
 }
 
-// refusals are what callers without a token of the cluster get, and the way out for
-// whoever has lost the admin's.
+// refusals checks that callers without a credential of the cluster are refused, and
+// that a lost admin token can be replaced.
 func (m *machines) refusals(t *testing.T) {
 	t.Helper()
 	const env = ". ./onced-cluster/admin/env.sh\n"
@@ -236,14 +239,15 @@ func (m *machines) refusals(t *testing.T) {
 		"a certificate without a credential": "unset ONCED_TOKEN; onced init --client nobody; export ONCED_CLIENT_CERT=onced-cluster/clients/nobody/client.crt",
 		"a certificate of another cluster":   "unset ONCED_TOKEN; onced init --dir other n1=10.0.0.1; export ONCED_CLIENT_CERT=other/n1/tls/node.crt",
 	} {
-		if out := m.shell(env + set + "\nonced reserve order-0009 2>&1 || echo exit $?"); !strings.Contains(out, "unauthorized") || !strings.Contains(out, "exit 8") {
-			t.Errorf("with %s: %s", what, out)
+		out := m.shell(env + set + "\nonced reserve order-0009 2>&1 || echo exit $?")
+		if !strings.Contains(out, "unauthorized") || !strings.Contains(out, "exit 8") {
+			t.Errorf("reserve with %s: got %s, want unauthorized and exit 8", what, out)
 		}
 	}
 	out := m.shell(withoutSystemd(blocks(t, tokensPage, "A lost admin token")[0]))
 	found := regexp.MustCompile(`onced_a_\S+`).FindString(out)
 	if found == "" {
-		t.Fatalf("no new token for the admin: %s", out)
+		t.Fatalf("the commands of \"A lost admin token\" printed no new token: %s", out)
 	}
 	m.awaitTokens()
 	if out := m.shell(env + "onced token ls 2>&1 || echo exit $?"); !strings.Contains(out, "exit 8") {
@@ -259,14 +263,14 @@ func (m *machines) awaitTokens() {
 	m.shell("cd 10.0.0.1; onced token ls --endpoints https://10.0.0.1:4747 --ca-file n1/tls/ca.crt --client-cert n1/tls/node.crt")
 }
 
-// token gives that of the admin.
+// token returns the admin's API token.
 func (m *machines) token() string {
 	m.t.Helper()
 	return strings.TrimSpace(m.shell(". ./onced-cluster/admin/env.sh; echo $ONCED_TOKEN"))
 }
 
-// gateway guards a service with the cluster: it hears of a key once. The gateway has
-// a certificate for a token.
+// gateway checks that a service behind a gateway gets a key only once. The gateway
+// authenticates with a certificate instead of an API token.
 func (m *machines) gateway(t *testing.T) {
 	t.Helper()
 	var heard atomic.Int32
@@ -292,7 +296,7 @@ func (m *machines) gateway(t *testing.T) {
 		b, _ := io.ReadAll(res.Body)
 		_ = res.Body.Close()
 		if res.StatusCode != http.StatusOK || string(b) != "1" {
-			t.Errorf("through the gateway: %s %s", res.Status, b)
+			t.Errorf("POST through the gateway: got %s %s, want 200 with the first run's body 1", res.Status, b)
 		}
 	}
 }

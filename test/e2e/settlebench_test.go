@@ -27,7 +27,10 @@ func BenchmarkExportAndResolve(b *testing.B) {
 				if err := os.WriteFile(file, withVerdicts(export), 0o600); err != nil {
 					b.Fatal(err)
 				}
-				c.does([]string{"resolve", "--from", file, "--reason", "the ledger", "--actor", "alice", "--yes-all", fmt.Sprint(keys / 2), "-o", "json"}, fmt.Sprintf(`"resolved":%d,`, keys))
+				c.does([]string{
+					"resolve", "--from", file, "--reason", "the ledger", "--actor", "alice",
+					"--yes-all", fmt.Sprint(keys / 2), "-o", "json",
+				}, fmt.Sprintf(`"resolved":%d,`, keys))
 			}
 			b.ReportMetric(float64(b.N*keys)/b.Elapsed().Seconds(), "keys/s")
 		})

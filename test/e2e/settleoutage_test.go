@@ -280,7 +280,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	shop.set("5xx")
 	for i, answer := range payOrders(entrance, orders[:400], 16) {
 		if answer != "500 " {
-			t.Fatalf("order %d got %s", i, answer)
+			t.Fatalf("order %d while the service fails: got %s, want the service's 500", i, answer)
 		}
 	}
 	shop.set("hang")
@@ -306,11 +306,11 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 		sh.Env = []string{"ONCED_ENDPOINTS=" + endpoints, "HOME=" + dir, "PATH=" + filepath.Dir(nodetest.Onced(t)) + ":" + os.Getenv("PATH")}
 		out, err := sh.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", heading, err, out)
+			t.Fatalf("the commands of %q failed: %v\n%s", heading, err, out)
 		}
 		for _, want := range says {
 			if !strings.Contains(string(out), want) {
-				t.Fatalf("%s: no %q in\n%s", heading, want, out)
+				t.Fatalf("the commands of %q: want %q in the output:\n%s", heading, want, out)
 			}
 		}
 	}
@@ -342,7 +342,8 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 			case len(paid) <= 1 && strings.HasPrefix(responses[i], "409 ") && strings.Contains(responses[i], "idempotency_uncertain"):
 				uncertain++
 			case len(paid) != 1 || responses[i] != fmt.Sprintf(`200 {"paymentId":%q}`, paid[0]):
-				t.Errorf("%+v has the payments %q, and its retry got %s", o, paid, responses[i])
+				t.Errorf("%+v has the payments %q, and its retry got %s; want one payment and its id, "+
+					"or at most one and idempotency_uncertain", o, paid, responses[i])
 			}
 		}
 		if uncertain != wantUncertain {

@@ -76,7 +76,7 @@ func (s *site) paths(i int, text string) string {
 	return strings.NewReplacer("/etc/", s.home(i)+"/etc/", "/var/lib", s.home(i)+"/lib", "%S", s.home(i)+"/lib", "/usr/local/bin/onced", s.binary).Replace(text)
 }
 
-// asRoot types commands on machine i. The test stands in for systemctl, and has one user.
+// asRoot runs commands on machine i. The test stands in for systemctl, and has one user.
 func (s *site) asRoot(i int, commands string) (out string) {
 	s.t.Helper()
 	oneUser := strings.NewReplacer("sudo -u onced ", "", "-o onced -g onced ", "", "chown -R onced:", "test -d",
@@ -137,7 +137,8 @@ func (s *site) startUnit(i int) {
 	// The last arguments are the node's command. The file is optional, and its variables win.
 	const start = `set -a; [ ! -e "$0" ] || . "$0"; exec "$@"`
 	file := strings.TrimPrefix(values("EnvironmentFile")[0], "-")
-	p := nodetest.StartProgram(s.t, "env", slices.Concat(values("Environment"), []string{nodetest.PatientRaft, "sh", "-c", start, file}, values("ExecStart"))...)
+	p := nodetest.StartProgram(s.t, "env", slices.Concat(
+		values("Environment"), []string{nodetest.PatientRaft, "sh", "-c", start, file}, values("ExecStart"))...)
 	s.on[s.host(i)] = p
 	if i < len(s.proc) {
 		s.proc[i] = p
@@ -151,10 +152,10 @@ func (s *site) startGatewayUnit(i int) {
 	s.guard.Says("gateway on")
 }
 
-// post sends a key until the answer is final, and returns its status and body.
+// post sends a key until the response is final, and returns its status and body.
 func (s *site) post(to string, k sentKey) (status int, body string) {
 	s.t.Helper()
-	nodetest.Eventually(s.t, "an answer for "+k.key, func() bool {
+	nodetest.Eventually(s.t, "a response other than 503 or in flight for "+k.key, func() bool {
 		r, _ := http.NewRequest(http.MethodPost, to+"/charges", strings.NewReader("{}"))
 		r.Header.Set("Idempotency-Key", k.key)
 		r.Header.Set("X-User-Id", k.caller)
@@ -178,7 +179,7 @@ func (s *site) charge(to string, round int) {
 			k := sentKey{fmt.Sprintf(form, round), caller}
 			s.sent = append(s.sent, k)
 			if status, body := s.post(to, k); status != http.StatusOK {
-				s.t.Fatalf("%v: %d %s", k, status, body)
+				s.t.Fatalf("charge with the new key %v: got %d %s, want 200", k, status, body)
 			}
 		}
 	}
@@ -211,12 +212,12 @@ func (s *site) retryAll(held bool) {
 		case held && strings.Contains(body, "idempotency_held"):
 		case slices.Contains(s.imported, k) && strings.Contains(body, "idempotency_duplicate"): // its credentials are not known
 		default:
-			s.t.Errorf("the retry of %v: %d %s", k, status, body)
+			s.t.Errorf("retry of %v: got %d %s, want charge %d replayed, or a refusal if held or imported", k, status, body, i+1)
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !slices.Equal(s.ledger, s.sent) {
-		s.t.Fatalf("the ledger has\n%v\nand not each of these once:\n%v", s.ledger, s.sent)
+		s.t.Fatalf("the service has charged\n%v\nwant each of these once:\n%v", s.ledger, s.sent)
 	}
 }

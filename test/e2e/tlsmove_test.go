@@ -46,7 +46,7 @@ func callAll(t *testing.T, name string, options ...client.Option) (end func()) {
 	}
 	return func() {
 		enough := calls.Load() + 20
-		nodetest.Eventually(t, "more calls", func() bool { return calls.Load() > enough || t.Failed() })
+		nodetest.Eventually(t, "20 more reserves succeed", func() bool { return calls.Load() > enough || t.Failed() })
 		cancel()
 		callers.Wait()
 		_ = c.Close()
@@ -66,32 +66,36 @@ func TestFromPlaintextToTLS(t *testing.T) {
 		endpoints[i] = nodetest.Address(port)
 	}
 	if out, err := exec.Command(bin, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("onced init: %v: %s", err, out)
 	}
+
 	rolling := func(more ...string) {
 		t.Helper()
 		for i, p := range c.proc {
 			p.Signal(syscall.SIGTERM)
 			if code := p.Exit(); code != 0 {
-				t.Fatalf("n%d ended with %d", i+1, code)
+				t.Fatalf("n%d after SIGTERM: exit code = %d, want 0", i+1, code)
 			}
+
 			c.cluster.Flags = append([]string{"--tls-dir", filepath.Join(c.dir, "tls", fmt.Sprintf("n%d", i+1), "tls")}, more...)
 			now := c.start(i)
 			nodetest.Eventually(t, fmt.Sprintf("n%d is ready", i+1), func() bool {
 				if !now.Running() {
-					t.Fatalf("n%d ended with %d", i+1, now.Exit())
+					t.Fatalf("n%d with the flags %v exited with %d before it was ready", i+1, more, now.Exit())
 				}
 				return strings.Contains(now.Stdout.String(), "cluster n1,n2,n3 ready")
 			})
 		}
 	}
+
 	end := callAll(t, "plaintext", client.WithEndpoints(endpoints...))
 	rolling("--http-tls", "optional", "--peer-tls", "optional")
 	end()
 	for i, e := range endpoints {
 		endpoints[i] = "https://" + e
 	}
-	// Nobody is asked for a token yet, so whoever is there makes them.
+
+	// The nodes ask for no API token yet, so anybody can create one.
 	var made struct {
 		Secret string `json:"secret"`
 	}
@@ -99,23 +103,27 @@ func TestFromPlaintextToTLS(t *testing.T) {
 	if err := json.Unmarshal(a.raw, &made); err != nil {
 		t.Fatal(err)
 	}
+
 	trust := []client.Option{client.WithEndpoints(endpoints...), client.WithCAFile(filepath.Join(c.dir, "tls/admin/ca.crt"))}
 	end = callAll(t, "tls", append(trust, client.WithToken(made.Secret))...)
 	settings := string(must(os.ReadFile(filepath.Join(c.dir, "tls/n1/onced.toml"))))
 	rolling("--bootstrap-token-hash", regexp.MustCompile(`bootstrap-token-hash = "(\w+)"`).FindStringSubmatch(settings)[1])
 	end()
+
 	without, err := client.New(trust...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer without.Close()
 	if _, err := without.Reserve(t.Context(), client.ReserveRequest{Key: "order-0001"}); !errors.Is(err, client.ErrUnauthorized) {
-		t.Errorf("without a token: %v", err)
+		t.Errorf("reserve without an API token: got %v, want ErrUnauthorized", err)
 	}
+
 	env := filepath.Join(c.dir, "tls/admin/env.sh")
 	if out, err := exec.Command("bash", "-c", `. "$0"; "$1" token ls`, env, bin).CombinedOutput(); err != nil || !strings.Contains(string(out), "caller") {
-		t.Errorf("with the token of env.sh: %v: %s", err, out)
+		t.Errorf("token ls with the token of env.sh: got %s, %v, want the credential caller", out, err)
 	}
+
 	for _, port := range c.port {
 		res, err := http.Get("http://" + nodetest.Address(port) + "/healthz")
 		if err != nil {
@@ -123,7 +131,7 @@ func TestFromPlaintextToTLS(t *testing.T) {
 		}
 		_ = res.Body.Close()
 		if res.StatusCode != http.StatusBadRequest {
-			t.Errorf("%d still serves plaintext: %s", port, res.Status)
+			t.Errorf("plaintext request to port %d after the move to TLS: status = %s, want 400", port, res.Status)
 		}
 	}
 }

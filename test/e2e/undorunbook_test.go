@@ -54,7 +54,8 @@ func TestRunbookUndoAMistakeWithAnArchiveThatIsBehind(t *testing.T) {
 	former := s.restoreUntil(until)
 
 	s.says(s.importFromArchive("payments", "FORMER="+former), `invalid argument "" for "--last-decision"`)
-	s.says(s.importFromArchive("payments", fmt.Sprintf("FORMER=%s LAST=%d", former, last)), "to import: 0", "the archive ends before the last decision", "exit 1")
+	s.says(s.importFromArchive("payments", fmt.Sprintf("FORMER=%s LAST=%d", former, last)),
+		"to import: 0", "the archive ends before the last decision", "exit 1")
 	s.retryAll(true)
 
 	s.imported = slices.Clone(s.sent[known:])
@@ -83,7 +84,7 @@ func TestRunbookUndoAMistakeImportsFromTheArchive(t *testing.T) {
 	}
 	pasteWithoutWarning := func(namespace string) {
 		if out := paste(namespace); strings.Contains(out, "warning") || !strings.HasSuffix(out, "exit 0\n") {
-			t.Fatalf("%s:\n%s", namespace, out)
+			t.Fatalf("importing %s from the archive: want exit 0 and no warning, got\n%s", namespace, out)
 		}
 	}
 	pasteWithoutWarning("payments")
@@ -97,7 +98,7 @@ func TestRunbookUndoAMistakeImportsFromTheArchive(t *testing.T) {
 	s.do(regexp.MustCompile(`onced ns set refunds .*`).FindString(warning))
 	pasteWithoutWarning("refunds")
 	if paid := s.do(refund + " >/dev/null 2>&1 || true\ncat refunds.log"); paid != "paid\n" {
-		t.Errorf("the refunds: %q", paid)
+		t.Errorf("refunds after the import and a retry = %q, want one", paid)
 	}
 }
 
@@ -105,7 +106,7 @@ func TestKubernetesUndoesAMistakeWithTheSameCommands(t *testing.T) {
 	_, want, _ := strings.Cut(blocks(t, restorePage, archiveImportHeading)[0], "\n") // the first line sets the variables
 	got := blocks(t, "../../docs/repair/kubernetes.md", "A namespace was deleted")[1]
 	if strings.NewReplacer("bin/onced", "onced", "$ARCHIVE", "$ONCED_ARCHIVE").Replace(got) != want {
-		t.Errorf("on Kubernetes:\n%s\nelsewhere:\n%s", got, want)
+		t.Errorf("the Kubernetes page has the commands\n%s\nwant those of the restore page:\n%s", got, want)
 	}
 }
 
@@ -115,7 +116,7 @@ func TestTheKubernetesRunbookRehearsesBeforeItDeletes(t *testing.T) {
 		commands := strings.Join(blocks(t, "../../docs/repair/kubernetes.md", heading), "")
 		before, _, deletes := strings.Cut(commands, "delete pvc")
 		if !deletes || !strings.Contains(before, "--dry-run") {
-			t.Errorf("%s:\n%s", heading, commands)
+			t.Errorf("section %q: want a --dry-run and then delete pvc, got\n%s", heading, commands)
 		}
 	}
 }

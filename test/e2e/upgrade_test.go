@@ -83,7 +83,7 @@ func (c *trio) worksAt(i int, level uint32, step string) {
 		a := c.call(i, "default", "reserve", map[string]any{"key": key, "redriveFor": "10m"})
 		if level < 3 {
 			if c.must(409, a).Code != "upgrade_needed" {
-				c.t.Fatalf("at level %d, n%d responds %s to a reserve with redriveFor", level, i+1, a)
+				c.t.Fatalf("at level %d, reserve with redriveFor at n%d: got %s, want upgrade_needed", level, i+1, a)
 			}
 			return
 		}
@@ -94,7 +94,8 @@ func (c *trio) worksAt(i int, level uint32, step string) {
 	}
 	kept := grants[0].EffectID == grants[1].EffectID
 	if kept != (level >= 4) {
-		c.t.Fatalf("at level %d, n%d grants the effect id %s after a release of %s", level, i+1, grants[1].EffectID, grants[0].EffectID)
+		c.t.Fatalf("at level %d, n%d grants the effect id %s after a release of %s, want it kept exactly from level 4",
+			level, i+1, grants[1].EffectID, grants[0].EffectID)
 	}
 }
 
@@ -120,7 +121,7 @@ func (c *trio) refusesData(older, newer string) {
 	refused := c.start(0)
 	refused.Says("at feature level")
 	if code := refused.Exit(); code != 78 {
-		c.t.Fatalf("the older program ends with %d on the data", code)
+		c.t.Fatalf("the older program on data of a higher feature level: exit code = %d, want 78", code)
 	}
 	first.Program = []string{newer}
 	c.startAll()

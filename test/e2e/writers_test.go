@@ -13,9 +13,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// until asks for one decision until there is one: what was not answered, and
-// 503, is asked again on another node, with the same attemptId or token. It
-// gives the decision and how many of the answers before it were 503 or none.
+// until repeats a call until it is decided, and returns the decision. After a 503 or
+// no response it tries the next node, with the same attemptId or token, and counts that in seen.
 func (n *nodes) until(t testing.TB, i int, op string, m map[string]any, seen *unsettled) *answer {
 	deadline := time.Now().Add(60 * time.Second)
 	for ; ; i++ {
@@ -31,8 +30,8 @@ func (n *nodes) until(t testing.TB, i int, op string, m map[string]any, seen *un
 	}
 }
 
-// patience is how long a call may take: some callers are so short of it that a
-// change of leader leaves them without a decision.
+// patience returns the timeout of try i. Every fourth is so short that a
+// change of leader leaves the caller without a decision.
 func patience(i int) string {
 	if i%4 == 3 {
 		return "150ms"
@@ -40,11 +39,11 @@ func patience(i int) string {
 	return "2s"
 }
 
-// unsettled counts answers that were none.
+// unsettled counts the calls that ended without a decision.
 type unsettled struct{ cut, unknown, no atomic.Int64 }
 
-// decided tells whether a is an answer at all; if not, it counts it, and holds
-// a 503 against what it must say.
+// decided reports whether a is a decision. If not, it counts the call, and checks
+// the fields of a 503.
 func (u *unsettled) decided(t testing.TB, a *answer, what string) bool {
 	switch {
 	case a.err != nil:
@@ -52,7 +51,7 @@ func (u *unsettled) decided(t testing.TB, a *answer, what string) bool {
 	case a.status != 503:
 		return true
 	case a.Code != "idempotency_unavailable" && a.Code != "overloaded", !a.Retryable, a.RetryAfterMs < 1:
-		t.Errorf("%s: %s", what, a)
+		t.Errorf("%s: got %s, want a 503 to be unavailable or overloaded, retryable, and with retryAfterMs", what, a)
 	case a.Applied == "unknown":
 		u.unknown.Add(1)
 	case a.Applied == "no":
@@ -103,21 +102,24 @@ func (w *writers) write(t *testing.T, client int, prefix string) {
 			return
 		default:
 		}
+
 		a := ack{key: fmt.Sprintf("%s-%03d-%06d", prefix, client, k), request: k, response: fmt.Sprintf("done %d/%d", client, k)}
 		attempt := fmt.Sprintf("attempt-%x", rand.Uint64())
 		grant := w.n.until(t, client+k, "reserve", map[string]any{"key": a.key, "attemptId": attempt, "request": k, "lease": "5m"}, &w.seen)
 		if grant.status != 201 || grant.Attempt != 1 || grant.AttemptID != attempt {
-			t.Errorf("a fresh key: %s", grant)
+			t.Errorf("reserve of a new key: got %s, want 201 with attempt 1 and attemptId %s", grant, attempt)
 			return
 		}
 		w.acked()
+
 		if a.token = grant.Token; newest != "" && !later(a.token, newest) {
-			t.Errorf("token %s came after %s", a.token, newest)
+			t.Errorf("fencing token %s was granted after %s, want a higher one", a.token, newest)
 		}
 		newest = a.token
+
 		done := w.n.until(t, client+k+1, "commit", map[string]any{"key": a.key, "token": a.token, "response": a.response}, &w.seen)
 		if done.status != 200 || done.Outcome != "committed" {
-			t.Errorf("the commit of a held key: %s", done)
+			t.Errorf("commit by the holder: got %s, want 200 committed", done)
 			return
 		}
 		w.acked()
@@ -159,10 +161,11 @@ func (w *writers) gap(from, to time.Time) (longest time.Duration) {
 	return longest
 }
 
-// verify wants every acknowledged commit replayed, the same, by each node.
+// verify checks that each node replays every acknowledged commit with the same record.
 func (n *nodes) verify(t *testing.T, acks []ack) {
 	t.Helper()
 	n.settledState(0, 1, 2)
+
 	var first []string
 	for i := range 3 {
 		var items []map[string]any
@@ -180,23 +183,26 @@ func (n *nodes) verify(t *testing.T, acks []ack) {
 			if i == 0 {
 				first = append(first, record)
 			} else if k < len(first) && record != first[k] {
-				t.Errorf("n%d replays %s, n1 %s", i+1, record, first[k])
+				t.Errorf("n%d replays %s, want the same as n1: %s", i+1, record, first[k])
 			}
 		}
-		// Some alone, too: the batch must not be what made them so.
+
+		// Some are also sent as single calls, in case only batches replay them.
 		for k := 0; k < len(acks); k += max(1, len(acks)/50) {
 			a := n.call(i, "default", "reserve", map[string]any{"key": acks[k].key, "request": acks[k].request})
 			if a.status != 200 || string(a.Record.Response) != strconv.Quote(acks[k].response) {
-				t.Errorf("acknowledged commit of %s, from n%d: %s", acks[k].key, i+1, a)
+				t.Errorf("acknowledged commit of %s, from n%d: got %s, want a replay of %q", acks[k].key, i+1, a, acks[k].response)
 			}
 		}
+
 		if len(acks) > 0 {
 			r := n.record(i, "default", acks[0].key)
 			if r == nil || r.Token != acks[0].token || jsontext.Value(r.Response).Kind() != '"' {
-				t.Errorf("record %s from n%d: %s", acks[0].key, i+1, show(r))
+				t.Errorf("record %s from n%d = %s, want token %s and a string response", acks[0].key, i+1, show(r), acks[0].token)
 			}
 		}
 	}
+
 	tokens := map[string]string{}
 	for _, a := range acks {
 		if tokens[a.token] != "" {
