@@ -51,7 +51,7 @@ func (c *cluster) call(i int, path string, body, into any) int {
 		err = json.Unmarshal(got, into)
 	}
 	if err != nil {
-		c.t.Fatalf("%s: %v\n%s", path, err, got)
+		c.t.Fatalf("reading the response of %s: %v\n%s", path, err, got)
 	}
 	return answer.StatusCode
 }
@@ -80,8 +80,9 @@ func (c *cluster) leave(namespace, operation, holder string, keys ...string) {
 			operations = append(operations, map[string]any{"op": "reserve", "key": key, "operation": operation, "holder": holder, "lease": "100ms"})
 		}
 		var answer idem.BatchAnswer
-		if code := c.call(0, "/v1/namespaces/"+namespace+"/batch", map[string]any{"operations": operations}, &answer); code != http.StatusOK || answer.Results[0].Status != http.StatusCreated {
-			c.t.Fatalf("%d: %v", code, answer)
+		code := c.call(0, "/v1/namespaces/"+namespace+"/batch", map[string]any{"operations": operations}, &answer)
+		if code != http.StatusOK || answer.Results[0].Status != http.StatusCreated {
+			c.t.Fatalf("batch of reserves: status = %d, want 200 with 201 for its first key: %v", code, answer)
 		}
 	}
 }
@@ -99,7 +100,7 @@ func (c *cluster) namespaceWith(name, policy string) {
 	}
 	answer.Body.Close()
 	if answer.StatusCode != http.StatusCreated {
-		c.t.Fatalf("namespace %s: %s", name, answer.Status)
+		c.t.Fatalf("creating namespace %s: status = %s, want 201", name, answer.Status)
 	}
 }
 
@@ -138,7 +139,7 @@ func TestConsoleOfACluster(t *testing.T) {
 	t.Run("a key is unbound, with the verdict or after it", c.unbind)
 	t.Run("thousands are settled together", c.settleMany)
 	t.Run("events come as they happen", c.follow)
-	t.Run("onced console speaks for the browser", c.door)
+	t.Run("onced console signs in for the browser", c.door)
 	t.Run("a new leader shows, and a node that is killed", c.lead)
 	t.Run("the page outlives its node", c.outlive)
 	t.Run("without a majority it shows what the node knows", c.alone)
@@ -154,11 +155,13 @@ func (c *cluster) settleOne(t *testing.T) {
 	b.tokenIs(c.Token)
 	b.shows("main h2", "Needs an operator")
 	b.shows("nav", "Uncertain1")
+
 	b.press("/")
 	b.write("charge-7001")
 	b.press("\r")
 	b.at("#/key/payments/charge-7001")
 	b.shows("main", "Its lease expired without an outcome")
+
 	tabTo := func(name string) {
 		t.Helper()
 		for range 40 {
@@ -167,8 +170,9 @@ func (c *cluster) settleOne(t *testing.T) {
 			}
 			b.press("\t")
 		}
-		t.Fatalf("the tab key does not lead to %s", name)
+		t.Fatalf("the tab key does not lead to %s within 40 presses", name)
 	}
+
 	tabTo("verdict")
 	b.press(" ")
 	tabTo("response")
@@ -179,19 +183,23 @@ func (c *cluster) settleOne(t *testing.T) {
 	b.write("alice")
 	b.press("\r")
 	b.shows("main .title", "committed")
+
 	b.do(click("main [aria-expanded]"))
 	b.shows("main pre", `"amount": 10.10`)
 	b.shows("main", hostile)
 	if get[bool](b, `document.title === 'run' || Boolean(document.querySelector('img'))`) {
 		t.Error("a reason was taken for HTML")
 	}
+
 	b.press("g", "a")
 	b.at("#/audit")
 	b.shows("main", hostile)
 
 	var next idem.Answer
-	if code := c.call(1, "/v1/namespaces/payments/reserve", map[string]string{"key": "charge-7001", "operation": "charges.create"}, &next); code != http.StatusOK || string(next.Record.Response) != outcome {
-		t.Errorf("the next caller gets %d: %s", code, next.Record.Response)
+	reserve := map[string]string{"key": "charge-7001", "operation": "charges.create"}
+	code := c.call(1, "/v1/namespaces/payments/reserve", reserve, &next)
+	if code != http.StatusOK || string(next.Record.Response) != outcome {
+		t.Errorf("reserve after the verdict: got %d with %s, want 200 with %s", code, next.Record.Response, outcome)
 	}
 }
 
@@ -205,8 +213,10 @@ func (c *cluster) seeNothing(t *testing.T) {
 		get[string](b, fmt.Sprintf("location.hash = %q", page))
 		b.at(page)
 		b.until("document.querySelector('main h1')")
-		if text := get[string](b, `document.querySelector('main').innerText + document.querySelector('nav').innerText`); strings.Contains(strings.ReplaceAll(text, "charge-7002", ""), "payments") && !strings.Contains(page, "payments") || strings.Contains(text, "charges.create") {
-			t.Errorf("%s shows:\n%s", page, text)
+		text := get[string](b, `document.querySelector('main').innerText + document.querySelector('nav').innerText`)
+		showsNamespace := strings.Contains(strings.ReplaceAll(text, "charge-7002", ""), "payments")
+		if showsNamespace && !strings.Contains(page, "payments") || strings.Contains(text, "charges.create") {
+			t.Errorf("%s shows data of payments to an API token that is only for mail:\n%s", page, text)
 		}
 	}
 }
@@ -215,11 +225,12 @@ func (c *cluster) settleMany(t *testing.T) {
 	c.t = t
 	c.leave("mail", "mail.send", "gw-1", numbered("receipt", 3000)...)
 	c.leave("mail", "mail.remind", "gw-2", numbered("reminder", 600)...)
-	nodetest.Eventually(t, "all are uncertain", func() bool {
+	nodetest.Eventually(t, "all 3,600 keys are uncertain", func() bool {
 		var list idem.UncertainList
 		c.call(0, "/v1/uncertain?namespace=mail&limit=1", nil, &list)
 		return list.Total == 3600
 	})
+
 	b := open(t, c.url(1), "#/uncertain?namespace=mail")
 	b.tokenIs(c.Token)
 	b.shows("main h1", "3,600 uncertain keys")
@@ -227,6 +238,7 @@ func (c *cluster) settleMany(t *testing.T) {
 	b.shows(".tray", "3,000 keys selected")
 	b.do(click(".groups tbody tr:nth-child(2) input"))
 	b.shows(".tray", "3,600 keys selected")
+
 	b.do(click(".tray button"), click(".sheet .risk"))
 	b.shows(".sheet", "Type the number of keys to confirm: 3600")
 	b.do(click(".sheet .choice:nth-of-type(2)"))
@@ -237,13 +249,16 @@ func (c *cluster) settleMany(t *testing.T) {
 	b.write("alice")
 	b.press("\r")
 	b.shows(".sheet h2", "3,600 keys settled")
+
 	var list idem.UncertainList
 	if c.call(2, "/v1/uncertain?namespace=mail", nil, &list); list.Total != 0 {
-		t.Errorf("%d keys are left", list.Total)
+		t.Errorf("%d keys are uncertain after the console settled all, want 0", list.Total)
 	}
 	var next idem.Answer
-	if c.call(2, "/v1/namespaces/mail/reserve", map[string]string{"key": "reminder-00599", "operation": "mail.remind"}, &next); next.Record == nil || next.Record.Status != "failed" {
-		t.Errorf("the next caller gets %+v", next)
+	reserve := map[string]string{"key": "reminder-00599", "operation": "mail.remind"}
+	c.call(2, "/v1/namespaces/mail/reserve", reserve, &next)
+	if next.Record == nil || next.Record.Status != "failed" {
+		t.Errorf("reserve after the verdict = %+v, want a failed record", next)
 	}
 }
 
@@ -322,7 +337,7 @@ func (c *cluster) door(t *testing.T) {
 	b.shows("#health", "Healthy.")
 	b.shows("#who", "admin")
 	if get[bool](b, `Boolean(document.querySelector('#who button'))`) {
-		t.Error("the page offers to forget a token that it has not")
+		t.Error("the page offers to forget an API token, although it has none")
 	}
 	b.press("g", "l")
 	b.shows("main", "Connected")
@@ -367,7 +382,7 @@ func (c *cluster) outlive(t *testing.T) {
 func (c *cluster) alone(t *testing.T) {
 	c.t = t
 	c.leave("payments", "charges.create", "gw-1", "charge-7004")
-	nodetest.Eventually(t, "its lease has ended", func() bool { // the page reads its list only once
+	nodetest.Eventually(t, "the key is uncertain", func() bool { // the page reads its list only once
 		var record idem.Record
 		c.call(0, "/v1/namespaces/payments/records/charge-7004", nil, &record)
 		return record.Status == "uncertain"

@@ -36,7 +36,7 @@ func (c *cluster) export(t *testing.T) {
 		}
 	}
 	var want []byte
-	nodetest.Eventually(t, "all are exported", func() bool {
+	nodetest.Eventually(t, "onced uncertain exports all keys", func() bool {
 		cli := exec.Command(nodetest.Onced(t), "uncertain", "-n", "shop", "-o", "csv")
 		cli.Env = append(os.Environ(), "ONCED_ENDPOINTS="+c.url(0), "ONCED_CA_FILE="+c.CAFile, "ONCED_TOKEN="+c.Token)
 		want, _ = cli.Output()
@@ -52,7 +52,8 @@ func (c *cluster) export(t *testing.T) {
 	b.shows(".tray", "10 keys selected")
 
 	downloads := t.TempDir()
-	if _, err := chromedp.Call(b.ctx, cdpbrowser.SetDownloadBehavior, cdpbrowser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: downloads}); err != nil {
+	allow := cdpbrowser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: downloads}
+	if _, err := chromedp.Call(b.ctx, cdpbrowser.SetDownloadBehavior, allow); err != nil {
 		t.Fatal(err)
 	}
 	b.do(click("button.export"))
@@ -64,7 +65,7 @@ func (c *cluster) export(t *testing.T) {
 		return len(got) > 0
 	})
 	if string(got) != string(want) {
-		t.Errorf("the console exports\n%s\nand the command\n%s", got, want)
+		t.Errorf("the console exports\n%s\nwant the same as onced uncertain\n%s", got, want)
 	}
 
 	b.do(write("main [name=search]", "00123\r"))

@@ -66,6 +66,7 @@ func (f *fake) handler() http.Handler {
 	route := func(pattern string, serve func(r *http.Request, by idem.Identity) any) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { f.answer(w, r, serve) })
 	}
+
 	route("GET /v1/whoami", func(_ *http.Request, by idem.Identity) any { return by })
 	route("GET /v1/cluster", func(*http.Request, idem.Identity) any {
 		f.cluster.CountVoters()
@@ -78,25 +79,30 @@ func (f *fake) handler() http.Handler {
 		slices.Reverse(latest)
 		return map[string]any{"until": stamp(time.Now()), "stepSeconds": 10, "namespaces": f.activity, "events": latest}
 	})
+
 	route("GET /v1/uncertain", f.uncertain)
 	route("GET /v1/find", func(r *http.Request, by idem.Identity) any {
 		return map[string]any{"records": f.matching(by, func(x *record) bool { return x.Key == r.FormValue("key") })}
 	})
 	route("GET /v1/search", f.search)
 	route("GET /v1/audit", f.trail)
+
 	route("GET /v1/namespaces/{ns}", func(r *http.Request, _ idem.Identity) any {
 		return map[string]any{"name": r.PathValue("ns"), "policy": f.policies[r.PathValue("ns")]}
 	})
 	route("GET /v1/namespaces/{ns}/records", func(r *http.Request, by idem.Identity) any {
 		list := f.matching(by, func(x *record) bool {
-			return x.Namespace == r.PathValue("ns") && strings.HasPrefix(x.Key, r.FormValue("prefix")) && (r.FormValue("status") == "" || r.FormValue("status") == x.Status)
+			return x.Namespace == r.PathValue("ns") && strings.HasPrefix(x.Key, r.FormValue("prefix")) &&
+				(r.FormValue("status") == "" || r.FormValue("status") == x.Status)
 		})
 		slices.SortFunc(list, func(a, b *record) int { return cmp.Compare(a.Key, b.Key) })
 		some, next := pageOf(r, list)
 		return map[string]any{"records": some, "nextCursor": next}
 	})
+
 	one := func(r *http.Request, by idem.Identity) *record {
-		for _, x := range f.matching(by, func(x *record) bool { return x.Namespace == r.PathValue("ns") && x.Key == r.PathValue("key") }) {
+		isRequested := func(x *record) bool { return x.Namespace == r.PathValue("ns") && x.Key == r.PathValue("key") }
+		for _, x := range f.matching(by, isRequested) {
 			return x
 		}
 		return nil
@@ -113,6 +119,7 @@ func (f *fake) handler() http.Handler {
 		}
 		return refusal{404, idem.CodeNotFound, "key: the namespace has no record of it"}
 	})
+
 	route("POST /v1/namespaces/{ns}/resolve", func(r *http.Request, by idem.Identity) any {
 		var body idem.SettleRequest
 		if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
@@ -138,7 +145,10 @@ func (f *fake) answer(w http.ResponseWriter, r *http.Request, serve func(*http.R
 	strong := r.Method == http.MethodPost || strings.Contains(r.URL.Path, "records") && r.FormValue("consistency") != "local"
 	switch {
 	case known && strong && f.cluster.Leader == nil:
-		result = refusal{503, idem.CodeUnavailable, "no leader or no quorum within the deadline: repeat the call with the same attemptId or token"}
+		result = refusal{
+			503, idem.CodeUnavailable,
+			"no leader or no quorum within the deadline: repeat the call with the same attemptId or token",
+		}
 	case known:
 		result = serve(r, by)
 	}
@@ -212,7 +222,10 @@ func (f *fake) stats(_ *http.Request, by idem.Identity) any {
 	spaces := map[string]map[string]int{}
 	for name := range f.policies {
 		if sees(by, name) {
-			spaces[name] = map[string]int{"pending": 0, "uncertain": 0, "committed": 0, "failed": 0, "released": 0, "cancelled": 0, "expired": 0, "bytes": 0}
+			spaces[name] = map[string]int{
+				"pending": 0, "uncertain": 0, "committed": 0, "failed": 0,
+				"released": 0, "cancelled": 0, "expired": 0, "bytes": 0,
+			}
 		}
 	}
 	for _, x := range f.matching(by, func(*record) bool { return true }) {
@@ -231,9 +244,11 @@ func (f *fake) uncertain(r *http.Request, by idem.Identity) any {
 	before := stamp(time.Now().Add(-age))
 	filter := triage.Filter{Pattern: r.FormValue("pattern"), Search: r.FormValue("search")}
 	list := f.matching(by, func(x *record) bool {
-		return x.Status == "uncertain" && filter.Matches(&x.Record) && like("namespace", x.Namespace) && like("operation", x.Operation) && like("holder", x.Holder) && x.UncertainSince <= before
+		return x.Status == "uncertain" && filter.Matches(&x.Record) && like("namespace", x.Namespace) &&
+			like("operation", x.Operation) && like("holder", x.Holder) && x.UncertainSince <= before
 	})
 	slices.SortStableFunc(list, func(a, b *record) int { return cmp.Compare(a.UncertainSince, b.UncertainSince) })
+
 	redrivable := 0
 	var groups triage.Groups
 	names := []*idem.UncertainNamespace{}
@@ -250,8 +265,12 @@ func (f *fake) uncertain(r *http.Request, by idem.Identity) any {
 		names[j].Count++
 	}
 	slices.SortFunc(names, func(a, b *idem.UncertainNamespace) int { return cmp.Compare(b.Count, a.Count) })
+
 	some, next := pageOf(r, list)
-	answer := map[string]any{"total": len(list), "namespaces": names, "patterns": groups.Largest(), "grouped": len(list), "records": some, "nextCursor": next}
+	answer := map[string]any{
+		"total": len(list), "namespaces": names, "patterns": groups.Largest(), "grouped": len(list),
+		"records": some, "nextCursor": next,
+	}
 	if redrivable > 0 {
 		answer["redrivable"] = redrivable
 	}
@@ -280,24 +299,30 @@ func (f *fake) resolve(namespace string, body *idem.SettleRequest, by idem.Ident
 	if by.Role != "admin" && by.Role != "operator" || !sees(by, namespace) {
 		return refusal{403, idem.CodeForbidden, "the token does not allow this call, or not in this namespace"}
 	}
+
 	i := slices.IndexFunc(f.records, func(x *record) bool { return x.Namespace == namespace && x.Key == *body.Key })
 	switch {
 	case i < 0:
 		return refusal{404, idem.CodeNotFound, "key: the namespace has no record of it"}
 	case f.records[i].Token != *body.Token:
-		return refusal{409, idem.CodeStaleToken, "token: another attempt holds the key, or nobody does; this one may no longer settle it"}
+		return refusal{
+			409, idem.CodeStaleToken,
+			"token: another attempt holds the key, or nobody does; this one may no longer settle it",
+		}
 	case body.ExpectedVersion == nil || *body.ExpectedVersion != f.records[i].Version:
 		return refusal{412, idem.CodeStaleVersion, "expectedVersion: the record was changed since it was read"}
 	case f.records[i].Status != "uncertain":
 		return refusal{409, idem.CodeAlreadySettled, "the key has an outcome, shown in record; nothing was overwritten"}
 	}
+
 	x, at := f.records[i], stamp(time.Now())
 	x.Status = map[string]string{"not_applied": "released"}[body.Verdict]
 	x.Status = cmp.Or(x.Status, body.Verdict)
 	x.Response, x.ErrorCode, x.SettledAt, x.LeaseExpiresAt = body.Response, body.ErrorCode, at, ""
 	x.Resolution = &idem.Resolution{Actor: body.Actor, Reason: body.Reason, At: at, UncertainSince: x.UncertainSince}
 	x.Version++
-	x.story = append(x.story, idem.StoryEvent{Time: at, Kind: "resolved", Actor: body.Actor, Detail: body.Verdict + ": " + body.Reason})
+	x.story = append(x.story,
+		idem.StoryEvent{Time: at, Kind: "resolved", Actor: body.Actor, Detail: body.Verdict + ": " + body.Reason})
 	f.audit = append(f.audit, auditEntry{len(f.audit) + 1, at, "resolve", namespace, x.Key, body.Actor, by.Name, body.Reason})
 	f.happens(idem.Event{Kind: "resolved", Namespace: namespace, Key: x.Key, Operation: x.Operation, Detail: body.Verdict})
 	return map[string]any{"outcome": "resolved", "record": x}
@@ -310,6 +335,7 @@ func (f *fake) batch(r *http.Request, by idem.Identity) any {
 	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, 1<<20)).Decode(&body); err != nil || len(body.Operations) > 1000 {
 		return refusal{413, idem.CodeRequestTooLarge, "body: at most 1 MiB"}
 	}
+
 	type one struct {
 		Status int `json:"status"`
 		Body   any `json:"body"`
@@ -370,11 +396,13 @@ func (f *fake) stream(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "{}", http.StatusUnauthorized)
 		return
 	}
+
 	if last, _, found := strings.Cut(r.Header.Get("Last-Event-ID"), "-"); found {
 		at, _ = strconv.Atoi(last)
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
 	fmt.Fprint(w, ": here\n\n")
+
 	for {
 		f.mu.Lock()
 		list, news := f.events[min(at, len(f.events)):], f.news
@@ -382,7 +410,8 @@ func (f *fake) stream(w http.ResponseWriter, r *http.Request) {
 		f.mu.Unlock()
 		for _, e := range list {
 			like := func(member, value string) bool { return r.FormValue(member) == "" || r.FormValue(member) == value }
-			if (e.Namespace == "" || sees(by, e.Namespace)) && like("namespace", e.Namespace) && like("kind", e.Kind) && like("key", e.Key) {
+			if (e.Namespace == "" || sees(by, e.Namespace)) &&
+				like("namespace", e.Namespace) && like("kind", e.Kind) && like("key", e.Key) {
 				data, _ := json.Marshal(e)
 				fmt.Fprintf(w, "id: %s\nevent: %s\ndata: %s\n\n", e.ID, e.Kind, data)
 			}

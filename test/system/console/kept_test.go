@@ -28,7 +28,7 @@ func (c *cluster) keep(t *testing.T) {
 	b.shows("main", "HTTP 410")
 	b.shows("main", "It ran, and its outcome was committed")
 	if strings.Contains(b.text(), "is removed") || strings.Contains(b.text(), "no longer kept") {
-		t.Errorf("the page says:\n%s", b.text())
+		t.Errorf("the page says that a key that is kept for ever is removed:\n%s", b.text())
 	}
 }
 
@@ -50,7 +50,7 @@ func (c *cluster) unbind(t *testing.T) {
 	b.do(click(".risk"), write("#sure", "declined-0001"), write("#reason", "declined"), write("#actor", "alice"), click("form .danger"))
 	b.shows("main", "Allow another request")
 	if code := anotherCard("declined-0001"); code != http.StatusUnprocessableEntity {
-		t.Errorf("before it is unbound, another request gets %d", code)
+		t.Errorf("reserve with another request before the key is unbound: status = %d, want 422", code)
 	}
 	b.do(write("#reason", "another card"), click("form .main"))
 	b.shows("main", "with any request")
@@ -63,7 +63,7 @@ func (c *cluster) unbind(t *testing.T) {
 	b.shows("main", "with any request")
 	for _, key := range []string{"declined-0001", "declined-0002"} {
 		if code := anotherCard(key); code != http.StatusCreated {
-			t.Errorf("%s: another request gets %d", key, code)
+			t.Errorf("reserve of the unbound key %s with another request: status = %d, want 201", key, code)
 		}
 	}
 }

@@ -93,13 +93,15 @@ func TestNothingIsLeftForTheNextPerson(t *testing.T) {
 	b.shows("form button", "Record this verdict")
 	b.do(click(".choice"), write("#reason", "in the statement"), write("#actor", "alice"), click("form [type=submit].main"))
 	b.shows("main .title", "committed")
+
 	b.do(click("#who button"))
 	b.tokenIs("an-operator")
 	get[string](b, `location.hash = '#/key/payments/charge-20392'`)
 	b.at("#/key/payments/charge-20392")
 	if name := get[string](b, `document.getElementById('actor').value`); name != "" {
-		t.Errorf("the next person would give a verdict as %s", name)
+		t.Errorf("after another user signed in: actor field = %q, want it empty", name)
 	}
+
 	get[string](b, `location.hash = '#/uncertain'`)
 	b.at("#/uncertain")
 	b.do(click(".groups tbody input"), click(".tray button"))
@@ -109,7 +111,7 @@ func TestNothingIsLeftForTheNextPerson(t *testing.T) {
 	f.mu.Unlock()
 	b.shows("main", "Sign in")
 	if text := get[string](b, `document.title + document.body.innerText`); strings.Contains(text, "charge-") || strings.Contains(text, "ncertain") {
-		t.Errorf("behind a token that is good no more there is:\n%s", text)
+		t.Errorf("the page still shows keys after its API token was revoked:\n%s", text)
 	}
 }
 
@@ -121,6 +123,7 @@ func TestAKeyThatChangesSaysSo(t *testing.T) {
 	b := open(t, node, "#/key/payments/charge-20391")
 	b.shows("form button", "Record this verdict")
 	b.do(write("#reason", "half a sentence"))
+
 	key, verdict := "charge-20391", idem.SettleRequest{Verdict: "committed", Reason: "in the statement", Actor: "bob"}
 	f.mu.Lock()
 	for _, r := range f.records {
@@ -130,9 +133,10 @@ func TestAKeyThatChangesSaysSo(t *testing.T) {
 	}
 	f.resolve("payments", &verdict, idem.Identity{Role: "admin", Namespaces: []string{"*"}})
 	f.mu.Unlock()
+
 	b.shows("main button", "The key has changed since")
 	if got := get[string](b, `document.getElementById('reason').value`); got != "half a sentence" {
-		t.Errorf("the reason is %q now", got)
+		t.Errorf("after the key changed: reason field = %q, want the typed text", got)
 	}
 	b.do(click("main .run"))
 	b.shows("main .title", "committed")
@@ -147,6 +151,7 @@ func TestTicksLandWhereTheyAreMeant(t *testing.T) {
 	b := open(t, node, "#/uncertain")
 	b.do(chromedp.EmulateViewport(1440, 1400)) // so that the tray covers no row
 	b.shows("main h1", "11 uncertain keys")
+
 	place := `document.querySelector('[data-id="payments/charge-20391"]').getBoundingClientRect().top`
 	before := get[float64](b, place)
 	f.mu.Lock()
@@ -154,8 +159,9 @@ func TestTicksLandWhereTheyAreMeant(t *testing.T) {
 	f.mu.Unlock()
 	b.shows("main button:not([hidden])", "The number has changed")
 	if after := get[float64](b, place); after != before {
-		t.Errorf("the rows have moved by %v", after-before)
+		t.Errorf("the rows moved by %v pixels when another key became uncertain, want 0", after-before)
 	}
+
 	group := ".groups tbody tr:nth-child(1) input"
 	b.do(click(group))
 	b.shows(".tray", "7 keys selected") // those that the group has counted
@@ -166,6 +172,7 @@ func TestTicksLandWhereTheyAreMeant(t *testing.T) {
 	if get[bool](b, `document.querySelector('`+group+`').checked`) {
 		t.Error("the group looks as if all its keys were selected")
 	}
+
 	get[bool](b, `document.querySelector('[data-id="payments/charge-20393"]').closest('td').click() ?? true`)
 	if hash := get[string](b, `location.hash`); hash != "#/uncertain" {
 		t.Errorf("a click beside a box leads to %s, and the selection is lost", hash)

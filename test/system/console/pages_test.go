@@ -40,6 +40,7 @@ func TestEverybodyCanRead(t *testing.T) {
 			b := open(t, node, p.page)
 			b.do(chromedp.WaitVisible(chromedp.CSS(`main .title, main form`)))
 			b.do(p.before...)
+
 			for _, theme := range []string{"light", "dark"} {
 				media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{
 					{Name: "prefers-color-scheme", Value: theme}, {Name: "prefers-reduced-motion", Value: "reduce"},
@@ -48,13 +49,15 @@ func TestEverybodyCanRead(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, fault := range get[[]string](b, readable) {
-					t.Errorf("%s: %s", theme, fault)
+					t.Errorf("the page is hard to read in the %s theme: %s", theme, fault)
 				}
 			}
+
 			b.do(chromedp.EmulateViewport(390, 844))
 			for _, fault := range get[[]string](b, readable) {
-				t.Errorf("on a phone: %s", fault)
+				t.Errorf("the page is hard to read on a phone: %s", fault)
 			}
+
 			b.named()
 			if get[bool](b, `document.title.includes('run') || Boolean(document.querySelector('img'))`) {
 				t.Error("the text of a key was taken for HTML")
@@ -78,11 +81,11 @@ func (b *tab) named() {
 		}
 		seen++
 		if n.Name == nil || len(n.Name.Value) <= len(`""`) {
-			b.t.Errorf("a %s has no name", n.Role.Value)
+			b.t.Errorf("a %s has no name for screen readers", n.Role.Value)
 		}
 	}
 	if seen == 0 {
-		b.t.Error("nothing on the page can be used")
+		b.t.Error("the accessibility tree of the page has no control")
 	}
 }
 
@@ -138,7 +141,7 @@ func TestTheReachOfARestoreIsShown(t *testing.T) {
 			b.shows("dl", want.reach)
 			b.shows("table", want.node)
 			if loses := get[bool](b, `document.querySelector('dl').textContent.includes('loses')`); loses != (state == "archive-lag") {
-				t.Errorf("it says that a restore loses something: %v", loses)
+				t.Errorf("the page says that a restore loses data: %v, want %v", loses, state == "archive-lag")
 			}
 		})
 	}
@@ -153,13 +156,13 @@ func TestNothingCanBeRecorded(t *testing.T) {
 	b.shows("form", "Nothing can be recorded now")
 	b.do(chromedp.SendKeys(chromedp.CSS("#reason"), "in the statement"))
 	if get[bool](b, `Boolean(document.querySelector('form [type=submit].main'))`) {
-		t.Error("there is a button all the same")
+		t.Error("the form has a submit button, although there is no majority")
 	}
 	f.find("n2")
 	f.lead("n2")
 	b.shows("form button", "Record this verdict")
 	if got := get[string](b, `document.getElementById('reason').value`); got != "in the statement" {
-		t.Errorf("the reason is %q now", got)
+		t.Errorf("after the majority came back: reason field = %q, want the typed text", got)
 	}
 }
 
@@ -194,7 +197,7 @@ func TestWatchingIsCheap(t *testing.T) {
 	// Measured with the page's own clock: a slow machine could only make the page look
 	// cheaper. From the first to the last of five calls there are four seconds.
 	if took := get[float64](b, "(() => { const c = "+calls+".slice(-5); return c[4].startTime - c[0].startTime })()"); took < 3500 {
-		t.Errorf("five calls in %.0f ms", took)
+		t.Errorf("an idle page made five calls in %.0f ms, want at least 3500 ms", took)
 	}
 }
 
@@ -204,10 +207,12 @@ func TestKeyboard(t *testing.T) {
 	_, node := serve(t, "healthy")
 	b := open(t, node, "#/")
 	b.shows("main", "Recent events")
+
 	for letter, page := range map[string]string{"u": "#/uncertain", "k": "#/keys", "n": "#/nodes", "l": "#/live", "a": "#/audit", "o": "#/"} {
 		b.press("g", letter)
 		b.at(page)
 	}
+
 	b.press("g", "u")
 	b.at("#/uncertain")
 	focused := func(text string) {
@@ -222,16 +227,19 @@ func TestKeyboard(t *testing.T) {
 	b.shows(".tray", "1 key selected")
 	b.press("\r")
 	b.at("#/key/payments/charge-20391")
+
 	b.press("?")
 	b.until(`document.getElementById('keyboard').open`)
 	b.press("Escape")
 	b.until(`!document.getElementById('keyboard').open`)
+
 	theme := `getComputedStyle(document.body).backgroundColor`
 	before := get[string](b, theme)
 	b.press("t")
 	if get[string](b, theme) == before {
-		t.Error("t changes no colour")
+		t.Error("pressing t does not change the background colour")
 	}
+
 	b.press("/")
 	b.write("charge-2039")
 	b.press("\r")
@@ -255,6 +263,7 @@ func TestOnlyWhatWasSelectedIsSettled(t *testing.T) {
 		}
 		return ""
 	}
+
 	b := open(t, node, "#/uncertain?namespace=payments")
 	b.shows(".groups", "charges.create")
 	f.mu.Lock()
@@ -262,15 +271,18 @@ func TestOnlyWhatWasSelectedIsSettled(t *testing.T) {
 	f.mu.Unlock()
 	b.do(click(".groups tbody tr:nth-child(1) input"))
 	b.shows(".tray", "7 keys selected")
-	b.do(click(".tray button"), click(".sheet .risk"), write("#sure", "8"), write("#reason", "the gateway was down"), write("#actor", "alice"), click(".sheet .danger"))
+
+	b.do(click(".tray button"), click(".sheet .risk"), write("#sure", "8"),
+		write("#reason", "the gateway was down"), write("#actor", "alice"), click(".sheet .danger"))
 	b.until(`!document.getElementById('sure').validity.valid`)
 	if got := status("charge-20391"); got != "uncertain" {
-		t.Errorf("the wrong number has freed a key: it is %s", got)
+		t.Errorf("after confirming with the wrong number of keys: status = %s, want uncertain", got)
 	}
+
 	b.do(chromedp.Clear(chromedp.CSS("#sure")), write("#sure", "7"), click(".sheet .danger"))
 	b.shows(".sheet", "7 keys settled")
 	if freed, later := status("charge-20391"), status("charge-later"); freed != "released" || later != "uncertain" {
-		t.Errorf("the selected key is %s, the later one %s", freed, later)
+		t.Errorf("the selected key is %s and the later one %s, want released and uncertain", freed, later)
 	}
 }
 

@@ -39,12 +39,15 @@ var pictures = []picture{
 	{"archive-lag", "archive-lag", "#/", nil},
 	{"keyless", "keyless", "#/nodes", nil},
 	{"thousands", "thousands", "#/", nil},
-	{"uncertain", "thousands", "#/uncertain", []step{click(`.groups tbody input`), chromedp.WaitVisible(chromedp.CSS(`.tray b`))}},
+	{"uncertain", "thousands", "#/uncertain", []step{
+		click(`.groups tbody input`), chromedp.WaitVisible(chromedp.CSS(`.tray b`)),
+	}},
 	{"together", "thousands", "#/uncertain", []step{
 		click(`.groups tbody input`), click(`.tray button`), click(`dialog.sheet .risk`),
 	}},
 	{"key", "healthy", "#/key/payments/charge-20391", []step{
-		click(`.choice`), write("#response", `{"chargeId":"ch_81"}`), write("#reason", "in the bank’s statement of 24 December"), write("#actor", "alice"),
+		click(`.choice`), write("#response", `{"chargeId":"ch_81"}`),
+		write("#reason", "in the bank’s statement of 24 December"), write("#actor", "alice"),
 	}},
 	{"key-settled", "healthy", "#/key/payments/charge-20404", []step{click(`[aria-expanded]`)}},
 	{"key-no-majority", "no-majority", "#/key/payments/charge-20391", nil},
@@ -74,10 +77,12 @@ func takePictures(dir string, names []string) error {
 	}
 	ctx, stop := browser()
 	defer stop()
+
 	for _, p := range pictures {
 		if len(names) > 0 && !slices.Contains(names, p.name) {
 			continue
 		}
+
 		node := httptest.NewServer(states[p.state]().handler())
 		for _, theme := range []string{"light", "dark"} {
 			for _, width := range []int64{1440, 390} {
@@ -85,7 +90,8 @@ func takePictures(dir string, names []string) error {
 				if err != nil {
 					return fmt.Errorf("%s: %w", p.name, err)
 				}
-				if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%s-%d.png", p.name, theme, width)), b, 0o644); err != nil {
+				file := filepath.Join(dir, fmt.Sprintf("%s-%s-%d.png", p.name, theme, width))
+				if err := os.WriteFile(file, b, 0o644); err != nil {
 					return err
 				}
 			}
@@ -101,10 +107,12 @@ func (p *picture) take(ctx context.Context, node, theme string, width int64) (pn
 	defer end()
 	tab, cancel := context.WithTimeout(tab, 2*time.Minute)
 	defer cancel()
+
 	media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: theme}}}
 	if _, err := chromedp.Call(tab, emulation.SetEmulatedMedia, media); err != nil {
 		return nil, err
 	}
+
 	height := int64(900)
 	if width < height {
 		height = 844
@@ -117,6 +125,7 @@ func (p *picture) take(ctx context.Context, node, theme string, width int64) (pn
 	if err := chromedp.Do(tab, append(steps, chromedp.Sleep(400*time.Millisecond))...); err != nil {
 		return nil, err
 	}
+
 	if len(p.before) > 0 && p.state == "thousands" { // the whole page would be too long
 		return chromedp.Run(tab, chromedp.CaptureScreenshot())
 	}

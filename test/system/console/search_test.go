@@ -41,29 +41,33 @@ func TestAnUnfinishedSearchNeverSaysNotFound(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(refusal{status, code, "it went wrong"}.problem())
 		return true
 	})
+
 	f.mu.Lock()
 	f.namespace("shop")
 	for i := range 2500 {
 		f.add("shop", fmt.Sprintf("basket-%05d", i), "orders.place", "committed", time.Minute)
 	}
 	f.mu.Unlock()
+
 	b := open(t, node, "#/find/02499")
 	unfinished := func(says string) {
 		t.Helper()
 		b.shows("main", says)
 		if text := b.text(); strings.Contains(text, "No such") || strings.Contains(text, "Not found") || strings.Contains(text, "None of") {
-			t.Errorf("the page says:\n%s", text)
+			t.Errorf("the page says that nothing was found before the search is complete:\n%s", text)
 		}
 	}
 	unfinished("1,000 of 2,500 records")
 	// On a slow machine the page has given up by itself.
 	get[bool](b, `((button) => Boolean(button.textContent === 'Stop' && button.click()))(document.querySelector('.search button'))`)
 	unfinished("The search is not complete")
+
 	for status, says := range map[int32]string{404: "its version is too old", 500: "it went wrong"} {
 		laterPages.Store(status)
 		b.do(click(".search button"))
 		unfinished(says)
 	}
+
 	laterPages.Store(0)
 	b.do(click(".search button"))
 	b.shows("main", "Searched all 2,500 records, and found 1 key.")
@@ -91,6 +95,7 @@ func (c *cluster) findOrder(t *testing.T) {
 		s := base64.StdEncoding.EncodeToString([]byte(text))
 		return s[:12] + " " + s[12:]
 	}
+
 	c.namespace("orders")
 	for key, response := range map[string]any{
 		"caller:plain":  map[string]any{"status": 201, "headersBase64": []string{coded("Location: /orders/880077")}, "bodyBase64": coded(receipt)},
@@ -103,9 +108,11 @@ func (c *cluster) findOrder(t *testing.T) {
 			c.call(0, "/v1/namespaces/"+namespace+"/commit", map[string]any{"key": key, "token": granted.Token, "response": response}, nil)
 		}
 	}
+
 	var support idem.Credential
 	c.call(0, "/v1/tokens", map[string]any{"name": "order-support", "role": "read", "namespaces": []string{"orders"}}, &support)
 	c.call(0, "/v1/uncertain?limit=1", nil, nil) // a strong read waits until a follower has applied it
+
 	b := open(t, c.url(0), "#/find/880077")
 	b.tokenIs(support.Secret)
 	b.shows("main h1", "3 keys")
@@ -116,6 +123,7 @@ func (c *cluster) findOrder(t *testing.T) {
 		b.do(click(`[aria-expanded]`))
 		b.shows("main pre", receipt)
 	}
+
 	get[string](b, `location.hash = '#/find/order-880077'`)
 	b.at("#/key/orders/order-880077")
 	b.shows("main h2 small", "HTTP 200")

@@ -40,7 +40,11 @@ func ago(d time.Duration) string { return stamp(time.Now().Add(-d)) }
 // empty has three nodes and no keys.
 func empty() *fake {
 	f := &fake{policies: map[string]idem.Policy{}, activity: map[string]*idem.NamespaceActivity{}, news: make(chan struct{})}
-	f.cluster = idem.ClusterStatus{ClusterID: "c-7f3a2b", Term: 6, Quorum: idem.Quorum{Voters: 3, Reachable: 3, Needed: 2, CanLose: 1}}
+	f.cluster = idem.ClusterStatus{
+		ClusterID: "c-7f3a2b",
+		Term:      6,
+		Quorum:    idem.Quorum{Voters: 3, Reachable: 3, Needed: 2, CanLose: 1},
+	}
 	f.cluster.Upgrade = idem.Upgrade{Active: 3, Possible: 3}
 	for i, id := range []string{"n1", "n2", "n3"} {
 		f.cluster.Nodes = append(f.cluster.Nodes, idem.NodeStatus{
@@ -64,7 +68,8 @@ func warned() *fake {
 		})
 	}
 	f.cluster.Warnings = append(f.cluster.Warnings, idem.Warning{
-		Node: "n3", Kind: "certificates_unusable", Summary: "unusable certificates", Detail: "node.crt belongs to node " + hostile,
+		Node: "n3", Kind: "certificates_unusable", Summary: "unusable certificates",
+		Detail: "node.crt belongs to node " + hostile,
 		Remedy: "do not restart the node; put back its files or its Secret from the folder of this cluster",
 	})
 	return f
@@ -74,7 +79,10 @@ func warned() *fake {
 func keyless() *fake {
 	const old, current = "96a3e8e28f7fdc6b", "5d0c41e7a9b3f862"
 	f := healthy()
-	f.cluster.Encryption = &idem.Encryption{CurrentKey: current, Keys: []idem.EncryptionKey{{ID: current}, {ID: old, NeededUntil: ago(-time.Hour)}}}
+	f.cluster.Encryption = &idem.Encryption{
+		CurrentKey: current,
+		Keys:       []idem.EncryptionKey{{ID: current}, {ID: old, NeededUntil: ago(-time.Hour)}},
+	}
 	f.cluster.NewKeysRefused = "no node has the current encryption key " + current
 	for i := range f.cluster.Nodes {
 		f.cluster.Nodes[i].LacksEncryptionKey = true
@@ -91,7 +99,11 @@ func keyless() *fake {
 func archiving(lags ...time.Duration) *fake {
 	f := healthy()
 	for i, lag := range lags {
-		f.cluster.Nodes[i].Archive = &idem.ArchiveStatus{Index: 48213 - uint64(lag.Seconds()), Time: ago(lag), LagMs: lag.Milliseconds()}
+		f.cluster.Nodes[i].Archive = &idem.ArchiveStatus{
+			Index: 48213 - uint64(lag.Seconds()),
+			Time:  ago(lag),
+			LagMs: lag.Milliseconds(),
+		}
 	}
 	f.cluster.Nodes[2].Archive.Error = "s3://acme-onced/payments: access denied"
 	return f
@@ -159,9 +171,11 @@ func (f *fake) add(namespace, key, operation, status string, since time.Duration
 	r := &record{Record: idem.Record{
 		Namespace: namespace, Key: key, Operation: operation, Status: status, Attempt: 1, Version: 2, CreatedAt: stamp(reserved),
 		RequestHash: "sha256-a8b88b82fe90a16048eb8851fe382405395cd395dafaa7ca9be90ec00f82a72b", Holder: "gw-1",
-		AttemptID: "CF2EB4JSFEQMY3XG3NNQHC2PDO", Token: fmt.Sprint(1797546074132684 + len(f.records)), CorrelationID: "GCMH2ZGK4IWVKVESUPWFJSQ7FC",
+		AttemptID: "CF2EB4JSFEQMY3XG3NNQHC2PDO", Token: fmt.Sprint(1797546074132684 + len(f.records)),
+		CorrelationID: "GCMH2ZGK4IWVKVESUPWFJSQ7FC",
 	}}
 	r.story = []idem.StoryEvent{{Time: r.CreatedAt, Kind: "claimed", Actor: r.Holder, Attempt: 1}}
+
 	ended := stamp(reserved.Add(30 * time.Second))
 	switch status {
 	case "uncertain":
@@ -174,11 +188,13 @@ func (f *fake) add(namespace, key, operation, status string, since time.Duration
 		r.Response = []byte(`{"chargeId":"ch_81","customer":"Ada Lovelace","amount":1000}`)
 		r.SettledAt, r.ExpiresAt, r.RetainedUntil = stamp(done), stamp(done.Add(24*time.Hour)), stamp(done.Add(192*time.Hour))
 		r.Replays = 3
-		r.story = append(r.story, idem.StoryEvent{Time: r.SettledAt, Kind: "committed", Actor: r.Holder}, idem.StoryEvent{Time: stamp(done.Add(40 * time.Second)), Kind: "replayed", Count: 3})
+		r.story = append(r.story, idem.StoryEvent{Time: r.SettledAt, Kind: "committed", Actor: r.Holder},
+			idem.StoryEvent{Time: stamp(done.Add(40 * time.Second)), Kind: "replayed", Count: 3})
 	case "failed":
 		r.ErrorCode, r.SettledAt, r.ExpiresAt = "card_declined", ended, stamp(reserved.Add(24*time.Hour))
 		r.story = append(r.story, idem.StoryEvent{Time: ended, Kind: "failed", Actor: r.Holder, Detail: "card_declined"})
 	}
+
 	f.records = append(f.records, r)
 	return r
 }
@@ -188,6 +204,7 @@ func calm() *fake {
 	f := empty()
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	chance := rand.New(rand.NewPCG(1, 2))
 	for name, load := range map[string]int{"payments": 240, "orders": 90, "mail": 700} {
 		f.namespace(name)
@@ -205,6 +222,7 @@ func calm() *fake {
 		}
 		f.activity[name] = a
 	}
+
 	operations := map[string]string{"payments": "charges.create", "orders": "orders.place", "mail": "mail.send"}
 	for i := range 1200 {
 		name := []string{"payments", "orders", "mail", "mail"}[i%4]
@@ -215,8 +233,11 @@ func calm() *fake {
 		if i > 1188 {
 			status = "pending"
 		}
-		f.add(name, fmt.Sprintf("%s-%05d", map[string]string{"payments": "charge", "orders": "order", "mail": "receipt"}[name], 20400+i), operations[name], status, time.Duration(1200-i)*4*time.Second)
+		prefix := map[string]string{"payments": "charge", "orders": "order", "mail": "receipt"}[name]
+		key := fmt.Sprintf("%s-%05d", prefix, 20400+i)
+		f.add(name, key, operations[name], status, time.Duration(1200-i)*4*time.Second)
 	}
+
 	f.audit = []auditEntry{
 		{1, ago(50 * time.Hour), "namespace_put", "payments", "", "alice", "ops", ""},
 		{2, ago(26 * time.Hour), "resolve", "payments", "charge-19807", "alice", "ops", "in the bank’s statement of 22 December"},
@@ -232,16 +253,21 @@ func healthy() *fake {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range 7 {
-		f.add("payments", fmt.Sprintf("charge-%05d", 20391+i), "charges.create", "uncertain", 14*time.Minute-time.Duration(i)*20*time.Second)
+		f.add("payments", fmt.Sprintf("charge-%05d", 20391+i), "charges.create", "uncertain",
+			14*time.Minute-time.Duration(i)*20*time.Second)
 	}
 	for i := range 4 {
-		f.add("orders", fmt.Sprintf("order-%05d", 20310+i), "orders.place", "uncertain", 6*time.Minute-time.Duration(i)*11*time.Second)
+		f.add("orders", fmt.Sprintf("order-%05d", 20310+i), "orders.place", "uncertain",
+			6*time.Minute-time.Duration(i)*11*time.Second)
 	}
 	conflicts := f.events[len(f.events)-1]
 	f.events = f.events[:len(f.events)-1]
 	f.happens(idem.Event{Kind: "uncertain", Namespace: "payments", Count: 7, Time: ago(13 * time.Minute)})
 	f.happens(idem.Event{Kind: "uncertain", Namespace: "orders", Count: 4, Time: ago(5 * time.Minute)})
-	f.happens(idem.Event{Kind: "resolved", Namespace: "payments", Key: "charge-20390", Operation: "charges.create", Detail: "committed", Time: ago(4 * time.Minute)})
+	f.happens(idem.Event{
+		Kind: "resolved", Namespace: "payments", Key: "charge-20390", Operation: "charges.create",
+		Detail: "committed", Time: ago(4 * time.Minute),
+	})
 	f.happens(conflicts)
 	return f
 }
@@ -250,7 +276,11 @@ func healthy() *fake {
 func held() *fake {
 	f := healthy()
 	for _, name := range []string{"orders", "payments"} {
-		f.held = append(f.held, map[string]string{"namespace": name, "since": ago(22 * time.Minute), "reason": "restored, and what was decided after " + ago(time.Hour) + " is not known"})
+		f.held = append(f.held, map[string]string{
+			"namespace": name,
+			"since":     ago(22 * time.Minute),
+			"reason":    "restored, and what was decided after " + ago(time.Hour) + " is not known",
+		})
 	}
 	return f
 }
@@ -277,14 +307,16 @@ func thousands() *fake {
 	defer f.mu.Unlock()
 	left := func(n int, namespace, prefix, operation, holder string, since time.Duration) {
 		for i := range n {
-			f.add(namespace, fmt.Sprintf("%s-%06d", prefix, 710000+i), operation, "uncertain", since-time.Duration(i)*50*time.Millisecond).Holder = holder
+			f.add(namespace, fmt.Sprintf("%s-%06d", prefix, 710000+i), operation, "uncertain",
+				since-time.Duration(i)*50*time.Millisecond).Holder = holder
 		}
 	}
 	left(3000, "mail", "receipt", "mail.send", "gw-1", 22*time.Minute)
 	left(443, "mail", "invoice", "mail.send", "gw-2", 21*time.Minute)
 	for i := range 157 {
 		sent := fmt.Sprintf("pay-%d", 88100+i)
-		r := f.add("payments", idem.StoredKey(sent, "customer-7"), fmt.Sprintf("POST /orders/%d/pay", 4100+3*i), "uncertain", 25*time.Minute-time.Duration(i)*50*time.Millisecond)
+		r := f.add("payments", idem.StoredKey(sent, "customer-7"), fmt.Sprintf("POST /orders/%d/pay", 4100+3*i), "uncertain",
+			25*time.Minute-time.Duration(i)*50*time.Millisecond)
 		r.Holder, r.SentKey, r.CorrelationID = "gw-2", sent, r.Key[len(r.Key)-32:]
 		r.DoubtedAt, r.DoubtReason = r.UncertainSince, "the service answered 502"
 	}

@@ -61,11 +61,11 @@ func open(t testing.TB, node, page string) *tab {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		for _, fault := range b.faults {
-			t.Errorf("the page complains: %s", fault)
+			t.Errorf("the browser reported an error of the page: %s", fault)
 		}
 		for _, address := range b.asked {
 			if u, err := url.Parse(address); err != nil || u.Scheme != "data" && u.Scheme+"://"+u.Host != node {
-				t.Errorf("the page asks %s", address)
+				t.Errorf("the page requested %s, want only addresses of its node %s", address, node)
 			}
 		}
 	})
@@ -100,7 +100,7 @@ func (b *tab) do(steps ...step) {
 	ctx, cancel := context.WithTimeout(b.ctx, 30*time.Second)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
-		b.t.Fatalf("%v\nThe page says:\n%s", err, b.text())
+		b.t.Fatalf("a step in the browser failed: %v\nThe page says:\n%s", err, b.text())
 	}
 }
 
@@ -111,7 +111,7 @@ func get[T any](b *tab, expression string) T {
 	defer cancel()
 	v, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression))
 	if err != nil {
-		b.t.Fatalf("%s: %v", expression, err)
+		b.t.Fatalf("evaluating %s in the page: %v", expression, err)
 	}
 	return v
 }
@@ -128,7 +128,7 @@ func (b *tab) until(expression string) {
 	b.t.Helper()
 	for deadline := time.Now().Add(30 * time.Second); !get[bool](b, "Boolean("+expression+")"); {
 		if time.Now().After(deadline) {
-			b.t.Fatalf("not within 30 s: %s\nThe page says:\n%s", expression, b.text())
+			b.t.Fatalf("this did not become true within 30 s: %s\nThe page says:\n%s", expression, b.text())
 		}
 		b.do(chromedp.Sleep(50 * time.Millisecond))
 	}

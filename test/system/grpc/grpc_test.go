@@ -158,6 +158,7 @@ func TestStatusSettlesTheKey(t *testing.T) {
 			var b bank
 			s, cluster := serve(t, gateway.Rule{}, stack.server(&b))
 			call := stack.client(t, s)
+
 			for i, c := range []struct {
 				receipts int
 				code     codes.Code
@@ -180,12 +181,17 @@ func TestStatusSettlesTheKey(t *testing.T) {
 				key, request, before := fmt.Sprint("charge-000", i), fmt.Sprintln(c.receipts, 0, int(c.code)), b.runs.Load()
 				first := call(key, request)
 				if rec, err := cluster.Get(t.Context(), client.GetRequest{Key: key}); err != nil || rec.Status != c.want || first.code != c.code {
-					t.Errorf("%+v: the caller sees %+v, and the record is %+v (%v)", c, first, rec, err)
+					t.Errorf("first call of %+v: got %+v and the record %+v (%v), want code %v and a %s record",
+						c, first, rec, err, c.code, c.want)
 				}
+
 				again := call(key, request)
 				replayed, reran := again == first && first.trailer != "", b.runs.Load()-before > 1
-				if replayed != (c.want == "committed" || c.want == "failed") || reran != (c.want == "released") || c.want == "uncertain" && again.code == codes.OK {
-					t.Errorf("%+v: first %+v, then %+v", c, first, again)
+				if replayed != (c.want == "committed" || c.want == "failed") || reran != (c.want == "released") ||
+					c.want == "uncertain" && again.code == codes.OK {
+					t.Errorf("duplicate of %+v: first %+v, then %+v (replayed %v, ran again %v), want a replay "+
+						"if committed or failed, a second run if released, and an error if uncertain",
+						c, first, again, replayed, reran)
 				}
 			}
 		})
@@ -198,8 +204,10 @@ func TestResponseWithoutItsBodyIsNotReplayed(t *testing.T) {
 			var b bank
 			s, _ := serve(t, gateway.Rule{MaxBody: 20}, stack.server(&b))
 			call := stack.client(t, s)
-			if first, again := call("charge-0001", "1 5000 0"), call("charge-0001", "1 5000 0"); first.code != codes.OK || again.code == codes.OK || b.runs.Load() != 1 {
-				t.Errorf("%v, then %+v, and %d runs", first.code, again, b.runs.Load())
+			first, again := call("charge-0001", "1 5000 0"), call("charge-0001", "1 5000 0")
+			if first.code != codes.OK || again.code == codes.OK || b.runs.Load() != 1 {
+				t.Errorf("response above MaxBody: got %v, then %+v, and %d runs, want OK, then an error, and 1 run",
+					first.code, again, b.runs.Load())
 			}
 		})
 	}
@@ -216,7 +224,8 @@ func TestResponseTooLargeForConnectDoesNotRunAgain(t *testing.T) {
 		c := connect.NewClient[text, text](s.Client(), s.URL+method)
 		_, first := c.CallUnary(t.Context(), q)
 		if _, again := c.CallUnary(t.Context(), q); connect.CodeOf(first) != connect.CodeResourceExhausted || runs.Load() != want {
-			t.Errorf("%v, then %v: %d runs, want %d", first, again, runs.Load(), want)
+			t.Errorf("response too large to send: got %v, then %v, and %d runs, want resource_exhausted and %d runs",
+				first, again, runs.Load(), want)
 		}
 	}
 }
@@ -231,6 +240,6 @@ func TestGatewayRefusesGRPC(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := grpcClient(t, listen(t, guard.Proxy()))("charge-0001", ""); !strings.Contains(got.message, "does not proxy gRPC") || runs.Load() > 0 {
-		t.Errorf("%+v, and %d runs", got, runs.Load())
+		t.Errorf("gRPC call to the proxy: got %+v and %d runs, want a refusal of gRPC and no run", got, runs.Load())
 	}
 }

@@ -45,7 +45,7 @@ func restoreFromTheArchive(o operator, s *shop) {
 		`onced_warning{kind=~"(backups|archive|witness).*"}`,
 	} {
 		if n := series(expr); n != 0 {
-			o.Errorf("%s has %d series", expr, n)
+			o.Errorf("with a working archive: %s has %d series, want 0", expr, n)
 		}
 	}
 	o.run(`bin/onced backup verify "$ARCHIVE"`)

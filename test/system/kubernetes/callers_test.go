@@ -32,7 +32,11 @@ type shop struct {
 func openShop(o operator, l *ledger, namespace string) *shop {
 	o.Helper()
 	address := o.run("kubectl -n " + namespace + " get service shop -o jsonpath={.spec.clusterIP}")
-	s := &shop{ledger: l, url: "http://" + address + "/orders", client: &http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 8}}}
+	s := &shop{
+		ledger: l,
+		url:    "http://" + address + "/orders",
+		client: &http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 8}},
+	}
 	first := s.newOrder()
 	o.until("kube-proxy has the shop's address", func() bool { return s.send(first) == nil })
 	return s
@@ -93,7 +97,7 @@ func (s *shop) place(order string) (errs []error) {
 type traffic struct {
 	mu      sync.Mutex
 	served  atomic.Int64
-	retried []error // the first error of each call that a retry mended
+	retried []error // the first error of each call that a retry fixed
 	failed  []error // the last error of each call that none did
 }
 
@@ -159,15 +163,18 @@ func (s *shop) unnoticed(o operator, f func()) {
 			}
 		}
 	}()
+
 	from := len(s.sent())
 	seen := s.during(o, f)
+
 	if pods := minority.Load(); pods != nil {
-		o.Errorf("fewer than two nodes ran: %+v", pods)
+		o.Errorf("the cluster lost its majority, with fewer than two nodes running: %+v", pods)
 	}
 	for _, err := range seen.failed {
-		o.Errorf("after %d retries: %v", retries, err)
+		o.Errorf("an order still fails after %d retries: %v", retries, err)
 	}
-	o.Logf("RESULT: %d new orders, %d calls served, %d of them after a retry %v", len(s.sent())-from, seen.served.Load(), len(seen.retried), seen.retried[:min(2, len(seen.retried))])
+	o.Logf("RESULT: %d new orders, %d calls served, %d of them after a retry %v",
+		len(s.sent())-from, seen.served.Load(), len(seen.retried), seen.retried[:min(2, len(seen.retried))])
 	s.eachRanOnce(o)
 }
 
@@ -175,7 +182,7 @@ func (s *shop) eachRanOnce(o operator) {
 	o.Helper()
 	for _, order := range s.sent() {
 		if n := s.count(order); n != 1 {
-			o.Errorf("%s has %d effects", order, n)
+			o.Errorf("%s has %d effects in the ledger, want 1", order, n)
 		}
 	}
 }
@@ -193,13 +200,13 @@ func (s *shop) repeatAll(o operator) {
 				errs := s.place(order)
 				switch failed := len(errs) > retries; {
 				case s.count(order) > 1 || s.count(order) == 0 && !failed:
-					o.Errorf("%s has %d effects", order, s.count(order))
+					o.Errorf("%s has %d effects in the ledger after it was repeated, want 1", order, s.count(order))
 				case failed && s.count(order) == 1 && strings.Contains(errs[retries].Error(), "idempotency_duplicate"):
 					// onced import has recorded its verdict, and no response.
 				case failed && unsettled.MatchString(errs[retries].Error()):
 					waiting.Add(1)
 				case failed:
-					o.Error(errs[retries])
+					o.Errorf("a repeated order failed, want it served or waiting for an operator: %v", errs[retries])
 				}
 			}
 		})

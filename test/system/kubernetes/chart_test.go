@@ -22,7 +22,7 @@ func inRepository(script string) (string, error) {
 func TestTheManifestIsNotStale(t *testing.T) {
 	want, err := inRepository("deploy/manifest.sh")
 	if got, _ := os.ReadFile(filepath.Join(repository, "deploy/kubernetes/onced.yaml")); err != nil || string(got) != want {
-		t.Errorf("run: deploy/manifest.sh >deploy/kubernetes/onced.yaml (%v)", err)
+		t.Errorf("the manifest differs from the chart; run: deploy/manifest.sh >deploy/kubernetes/onced.yaml (%v)", err)
 	}
 }
 
@@ -45,7 +45,8 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		"onced --set archive.keep=48":                      "at '/archive/keep'",
 		"my.keys":                                          "the release name must",
 	} {
-		if out, err := inRepository("helm template " + strings.Replace(flags+" ", " ", " deploy/chart --set image=onced:1 ", 1)); err == nil || !strings.Contains(out, says) {
+		out, err := inRepository("helm template " + strings.Replace(flags+" ", " ", " deploy/chart --set image=onced:1 ", 1))
+		if err == nil || !strings.Contains(out, says) {
 			t.Errorf("%s: want an error with %q:\n%.500s", flags, says, out)
 		}
 	}
@@ -55,7 +56,7 @@ func TestValuesReachTheObjects(t *testing.T) {
 	out, err := inRepository(`helm template keys deploy/chart -n pay --set image=onced:1,replicas=7,storage.className=fast,monitoring.tokenSecret=scrape,encryptionSecret=vault \
 		--set-json 'settings={"snapshot-threshold":2000000,"log-format":"text"}' --set-file monitoring.alerts=deploy/monitoring/alerts.yaml`)
 	if err != nil {
-		t.Fatal(out)
+		t.Fatalf("helm template failed: %v\n%s", err, out)
 	}
 	for _, want := range []string{
 		`ONCED_SNAPSHOT_THRESHOLD, value: "2000000"`, `ONCED_LOG_FORMAT, value: "text"`, "$(POD_NAME).keys-nodes.pay.svc:4747", "secretName: keys-6",
@@ -63,11 +64,11 @@ func TestValuesReachTheObjects(t *testing.T) {
 		`secretName: "vault"`, "ONCED_ENCRYPTION_KEY_FILE, value: /etc/onced-encryption/encryption.keys", "mountPath: /etc/onced-encryption,",
 	} {
 		if !strings.Contains(out, want) {
-			t.Errorf("%s is missing", want)
+			t.Errorf("the rendered chart lacks %s", want)
 		}
 	}
 	if out, err := inRepository("helm lint --strict deploy/chart --set image=onced:1"); err != nil {
-		t.Error(out)
+		t.Errorf("helm lint failed: %v\n%s", err, out)
 	}
 }
 
@@ -87,15 +88,15 @@ func TestIssuedCertificatesReachAllObjects(t *testing.T) {
 	} {
 		out, err := inRepository(render + flags)
 		if err != nil {
-			t.Fatal(out)
+			t.Fatalf("helm template with flags %q failed: %v\n%s", flags, err, out)
 		}
 		for _, want := range wants {
 			if !strings.Contains(out, want) {
-				t.Errorf("%s: %s is missing", flags, want)
+				t.Errorf("with flags %q the rendered chart lacks %s", flags, want)
 			}
 		}
 		if own := regexp.MustCompile(`node\.crt|"https://127\.0\.0\.1|localhost`).FindString(out); own != "" {
-			t.Errorf("%s: %s needs a certificate of onced init", flags, own)
+			t.Errorf("with flags %q the chart uses %s, which needs a certificate of onced init", flags, own)
 		}
 	}
 }
@@ -104,25 +105,36 @@ func TestTheArchiveReachesThePods(t *testing.T) {
 	for flags, want := range map[string]struct{ has, lacks []string }{
 		"": {lacks: []string{"ARCHIVE", "AWS_"}},
 		`--set 'archive.url=s3://b/p?region=r&endpoint=https://s3:9000' --set archive.credentialsSecret=s3,archive.caSecret=ca,archive.keep=7d,settings.backup-every=0`: {has: []string{
-			"ONCED_ARCHIVE value: s3://b/p?region=r&endpoint=https://s3:9000", "ONCED_ARCHIVE_KEEP value: 7d", `ONCED_BACKUP_EVERY, value: "0"`, "ONCED_BACKUP_DIR",
+			"ONCED_ARCHIVE value: s3://b/p?region=r&endpoint=https://s3:9000", "ONCED_ARCHIVE_KEEP value: 7d",
+			`ONCED_BACKUP_EVERY, value: "0"`, "ONCED_BACKUP_DIR",
 			"key: AWS_SECRET_ACCESS_KEY name: s3 optional: true", "AWS_EC2_METADATA_DISABLED", `secretName: "ca"`, "mountPath: /etc/onced-archive-ca,",
 		}},
-		`--set archive.url=s3://b,serviceAccount.create=true,serviceAccount.annotations.role=r`:           {has: []string{`annotations: {"role":"r"}`, `serviceAccountName: "keys"`}, lacks: []string{"AWS_"}},
-		"--set archive.credentialsSecret=s3":                                                              {has: []string{"AWS_ACCESS_KEY_ID"}, lacks: []string{"ONCED_ARCHIVE"}}, // for a drill
+		`--set archive.url=s3://b,serviceAccount.create=true,serviceAccount.annotations.role=r`: {
+			has:   []string{`annotations: {"role":"r"}`, `serviceAccountName: "keys"`},
+			lacks: []string{"AWS_"},
+		},
+		// For a drill.
+		"--set archive.credentialsSecret=s3": {
+			has:   []string{"AWS_ACCESS_KEY_ID"},
+			lacks: []string{"ONCED_ARCHIVE"},
+		},
 		`--set archive.url=/nfs/onced --set-json 'extraVolumeMounts=[{"name":"nfs","mountPath":"/nfs"}]'`: {has: []string{"ONCED_ARCHIVE value: /nfs/onced"}},
-		"--set archive.url=s3://b,networkPolicy.enabled=true":                                             {has: []string{"policyTypes: [Ingress]"}, lacks: []string{"egress:"}},
+		"--set archive.url=s3://b,networkPolicy.enabled=true": {
+			has:   []string{"policyTypes: [Ingress]"},
+			lacks: []string{"egress:"},
+		},
 		`--set networkPolicy.enabled=true --set-json 'networkPolicy.egress=[{"ports":[{"port":443}]}]'`: {has: []string{
 			"policyTypes: [Ingress, Egress]", "egress: - ports: [{port: 4747}, {port: 4748}] to:", "{port: 53, protocol: UDP}", `- {"ports":[{"port":443}]}`,
 		}},
 	} {
 		out, err := inRepository("helm template keys deploy/chart --set image=onced:1 " + flags)
 		if err != nil {
-			t.Fatal(out)
+			t.Fatalf("helm template with flags %q failed: %v\n%s", flags, err, out)
 		}
 		out = strings.Join(strings.Fields(out), " ")
 		for _, text := range slices.Concat(want.has, want.lacks) {
 			if has := strings.Contains(out, text); has != slices.Contains(want.has, text) {
-				t.Errorf("%s: %s is there: %v", flags, text, has)
+				t.Errorf("with flags %q: the rendered chart contains %s = %v, want %v", flags, text, has, !has)
 			}
 		}
 	}
@@ -130,14 +142,15 @@ func TestTheArchiveReachesThePods(t *testing.T) {
 
 // The upload's probe runs in a network of its own, in which only the test sends.
 func TestAnUploadEndsOnlyWithoutProgress(t *testing.T) {
-	const render = "helm template keys deploy/chart -s templates/backupjob.yaml --set image=onced:1,backups.upload.enabled=true,backups.upload.image=x --set backups.upload.command="
+	const render = "helm template keys deploy/chart -s templates/backupjob.yaml " +
+		"--set image=onced:1,backups.upload.enabled=true,backups.upload.image=x --set backups.upload.command="
 	if out, err := inRepository(render + "{/upload}"); err != nil || strings.Contains(out, "livenessProbe") || strings.Contains(out, "activeDeadlineSeconds") {
 		t.Errorf("an image that may lack a shell has a probe or a deadline: %s", out)
 	}
 	out, _ := inRepository(render + "{/bin/sh}")
 	found := regexp.MustCompile(`(?s)livenessProbe.*- \|\n(.*?)\n +securityContext`).FindStringSubmatch(out)
 	if found == nil {
-		t.Fatalf("no probe: %s", out)
+		t.Fatalf("the backup job has no liveness probe, although its command is a shell: %s", out)
 	}
 	cmd := exec.Command("unshare", "--net", "bash", "-c", `ip link set lo up
 for kB in 0 1200 100 100 1200 0; do
@@ -145,7 +158,7 @@ for kB in 0 1200 100 100 1200 0; do
 	sh -c "$0" && echo -n 'passes ' || echo -n 'fails '
 done`, strings.ReplaceAll(found[1], "/tmp", t.TempDir()))
 	if got, err := cmd.CombinedOutput(); string(got) != "fails passes fails fails passes fails " {
-		t.Errorf("%s (%v)", got, err)
+		t.Errorf("results of the liveness probe = %q (%v), want a pass only after each 1200 kB upload", got, err)
 	}
 }
 
@@ -155,21 +168,24 @@ func TestTheUsualValues(t *testing.T) {
 		--set-json 'topologySpreadConstraints=[{"maxSkew":2}]' --set-json 'extraEnv=[{"name":"TZ","value":"UTC"}]' \
 		--set-json 'extraVolumes=[{"name":"more","emptyDir":{}}]' --set-json 'extraVolumeMounts=[{"name":"more","mountPath":"/more"}]'`)
 	if err != nil || strings.Contains(out, "my.keys") {
-		t.Fatal(out)
+		t.Fatalf("helm template with fullnameOverride: error = %v, want none, and no my.keys in:\n%s", err, out)
 	}
 	for _, want := range []string{
-		"https://keys-2.keys-nodes.pay.svc:4747", "kind: ServiceAccount", `serviceAccountName: "keys"`, "topologyKey: rack", "topologyKey: kubernetes.io/hostname",
+		"https://keys-2.keys-nodes.pay.svc:4747", "kind: ServiceAccount", `serviceAccountName: "keys"`,
+		"topologyKey: rack", "topologyKey: kubernetes.io/hostname",
 		`{"labelSelector":{"matchLabels":{"app":"keys"}},"maxSkew":2}`, `"name":"TZ"`, `"emptyDir":{}`, `"mountPath":"/more"`,
 		"default-container: onced", "port: 4747, appProtocol: https",
 	} {
 		if !strings.Contains(out, want) {
-			t.Errorf("%s is missing", want)
+			t.Errorf("the rendered chart lacks %s", want)
 		}
 	}
 	// helm upgrade --reuse-values leaves out the values that a release did not have.
-	missing := "tlsSecretSuffix=null,tlsCASecret=null,fullnameOverride=null,affinity=null,topologySpreadConstraints=null,serviceAccount=null,extraEnv=null,extraVolumes=null,extraVolumeMounts=null,archive=null,networkPolicy.egress=null,networkPolicy.enabled=true"
+	missing := "tlsSecretSuffix=null,tlsCASecret=null,fullnameOverride=null,affinity=null," +
+		"topologySpreadConstraints=null,serviceAccount=null,extraEnv=null,extraVolumes=null,extraVolumeMounts=null," +
+		"archive=null,networkPolicy.egress=null,networkPolicy.enabled=true"
 	if out, err := inRepository("helm template onced deploy/chart --set image=onced:1," + missing); err != nil {
-		t.Error(out)
+		t.Errorf("helm template without the values that old releases lack failed: %v\n%s", err, out)
 	}
 }
 
@@ -189,16 +205,16 @@ func TestNoCommandWaitsInSilence(t *testing.T) {
 			}
 			seen++
 			if !ends.MatchString(line) {
-				t.Errorf("this may wait for ever: %s", line)
+				t.Errorf("a command of the manual may wait for ever: %s", line)
 			}
 			// kubectl can miss the deletion of a pod whose name comes back at once, as in a StatefulSet.
 			if strings.Contains(line, "delete pod") && strings.Contains(line, "--timeout") {
-				t.Errorf("this may time out although the pod is gone: %s", line)
+				t.Errorf("a command of the manual may time out although the pod is gone: %s", line)
 			}
 		}
 	}
 	if seen < 10 {
-		t.Errorf("only %d commands wait", seen)
+		t.Errorf("found %d commands that wait in the manual, want at least 10", seen)
 	}
 }
 
@@ -216,6 +232,6 @@ func TestTheRunbooksFindTheirBlocks(t *testing.T) {
 		}
 	}
 	if commands(t, "Then start again")[1] != commands(t, "Connect from your machine")[0] {
-		t.Error("after a restore, the shell is connected in another way")
+		t.Error(`"Then start again" connects the shell with other commands than "Connect from your machine"`)
 	}
 }

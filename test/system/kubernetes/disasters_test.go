@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/test/system/kubernetes/rig"
 )
 
-// The steps of this file break something with the rig, and mend it only with the page.
+// The steps of this file break something with the rig, and fix it only with the commands of the manual.
 
 func (o operator) disk(claim string) rig.Disk {
 	o.Helper()
@@ -80,7 +80,7 @@ func putBackSnapshots(o operator, s *shop, pods ...string) {
 	}
 	forgotten := s.newOrder()
 	if errs := s.place(forgotten); len(errs) > retries {
-		o.Fatal(errs)
+		o.Fatalf("all tries of an order after the snapshots failed: %v", errs)
 	}
 	o.alerts("OncedNoMajority", func() {
 		o.run("kubectl -n onced scale statefulset/onced --replicas=0")
@@ -109,7 +109,7 @@ func twoSnapshots(o operator, s *shop) {
 	s.repeatAll(o)
 }
 
-// threeSnapshots are newer than the last hourly backup, so one of them is recovered.
+// threeSnapshots recovers from one of the snapshots, which are newer than the last hourly backup.
 func threeSnapshots(o operator, s *shop) {
 	s.during(o, func() {
 		putBackSnapshots(o, s, "onced-0", "onced-1", "onced-2")
@@ -136,7 +136,7 @@ func outgrowTheBackupVolume(o operator, s *shop) {
 	const leaveFree = 256 << 20
 	s.unnoticed(o, func() {
 		o.run(change+"2s", "deploy/rollout.sh onced")
-		// Backups grow under traffic, so the room of one or two would not hold the next.
+		// Backups grow under traffic, so the space of one or two would not hold the next.
 		o.until("onced-1 has ten backups", func() bool { return o.disk("backups-onced-1").Count("[0-9a-f]*.onced") >= 10 })
 		o.alerts("OncedBackupsGiveWay", func() { o.must(o.disk("backups-onced-1").Leave(leaveFree)) })
 		o.says(firstLineOfStatus, "old backups are deleted early on onced-1")
@@ -150,7 +150,7 @@ func outgrowTheBackupVolume(o operator, s *shop) {
 		o.until("backups work again", func() bool { return series(`onced_warning{kind="backups_fail"}`) == 0 })
 		for name, p := range o.nodes() {
 			if p.UID != before[name].UID {
-				o.Errorf("%s was replaced", name)
+				o.Errorf("pod %s was replaced while the volumes were enlarged", name)
 			}
 		}
 		o.run(change+"1h", "deploy/rollout.sh onced")
@@ -171,7 +171,7 @@ func rollOutBesideAFullNode(o operator, s *shop) {
 		}
 		for _, name := range []string{"onced-0", "onced-1"} {
 			if o.nodes()[name].UID != before[name].UID {
-				o.Errorf("%s was replaced while onced-2 had no room", name)
+				o.Errorf("%s was replaced while onced-2 was low on space", name)
 			}
 		}
 		o.must(data.Leave(20 << 30))

@@ -17,6 +17,6 @@ func encryptAndRotate(o operator, s *shop) {
 	}
 	out := o.run("kubectl -n onced exec onced-1 -- onced encryption status")
 	if !strings.Contains(out, "Encryption is on") || !strings.Contains(out, "needed until") {
-		o.Errorf("after a rotation: %s", out)
+		o.Errorf("status after a key rotation: want encryption on and the old key still needed, got: %s", out)
 	}
 }

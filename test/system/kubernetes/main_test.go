@@ -119,7 +119,7 @@ func (o operator) run(scripts ...string) string {
 	script, began := strings.Join(scripts, "\n"), time.Now()
 	out, err := o.try(script)
 	if err != nil || strings.Contains(out, "violate PodSecurity") {
-		o.fail("%s\n%v:\n%s", script, err, out)
+		o.fail("the script failed or violated Pod Security:\n%s\n%v:\n%s", script, err, out)
 	}
 	o.Logf("%s\n(%.0f s) %s", script, time.Since(began).Seconds(), out[max(0, len(out)-1500):])
 	return out
@@ -142,7 +142,7 @@ func (o operator) until(what string, ok func() bool) {
 	o.Helper()
 	for began := time.Now(); !ok(); time.Sleep(100 * time.Millisecond) {
 		if time.Since(began) > patience {
-			o.fail("not within %s: %s", patience, what)
+			o.fail("timed out after %s waiting until %s", patience, what)
 		}
 	}
 }
@@ -202,7 +202,7 @@ func commands(t testing.TB, heading string) (blocks []string) {
 		}
 	}
 	if len(blocks) == 0 {
-		t.Fatalf("no commands under %q", heading)
+		t.Fatalf("the manual has no commands under the heading %q", heading)
 	}
 	return blocks
 }

@@ -55,7 +55,9 @@ func TestTheReleasedChartUpgradesInPlace(t *testing.T) {
 	o, image := pushRelease(t, "0.2.0")
 	released := releases["0.2.0"]
 	o.env["IMAGE"] = image
-	o.run(strings.NewReplacer("deploy/image.sh $IMAGE", "", "bin/onced", released+"/onced", "deploy/chart", released+"/source/deploy/chart").Replace(commands(t, "Install")[0]))
+	useRelease := strings.NewReplacer(
+		"deploy/image.sh $IMAGE", "", "bin/onced", released+"/onced", "deploy/chart", released+"/source/deploy/chart")
+	o.run(useRelease.Replace(commands(t, "Install")[0]))
 	o.untilHealthy(3)
 	l := startLedger(o)
 	o.run(commands(t, "Call from another namespace")...)
@@ -73,7 +75,7 @@ func TestFromTheReleasedManifestToTheChart(t *testing.T) {
 	// From here on it is an installation of the chart like any other.
 	o.run(commands(t, "Call from another namespace")...)
 	if errs := openShop(o, s.ledger, "shop").place(s.sent()[0]); len(errs) > retries {
-		t.Error(errs)
+		t.Errorf("all tries to repeat an old order from another namespace failed: %v", errs)
 	}
 	upgrade(o, s)
 }
@@ -83,7 +85,9 @@ func TestTheManifestAppliesOverTheReleasedOne(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			o, s := installRelease(t, version)
 			s.unnoticed(o, func() {
-				o.run("deploy/image.sh $IMAGE", `sed "s|onced:dev|$IMAGE|" deploy/kubernetes/onced.yaml | kubectl -n onced apply -f -`, "deploy/rollout.sh onced")
+				o.run("deploy/image.sh $IMAGE",
+					`sed "s|onced:dev|$IMAGE|" deploy/kubernetes/onced.yaml | kubectl -n onced apply -f -`,
+					"deploy/rollout.sh onced")
 			})
 			allRun(o, o.env["IMAGE"])
 			s.repeatAll(o)

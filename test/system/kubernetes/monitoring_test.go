@@ -64,7 +64,7 @@ func noRuleFails(o operator) {
 	o.must(json.NewDecoder(res.Body).Decode(&response))
 	for _, rule := range response.Data.Groups[0].Rules {
 		if rule.LastError != "" {
-			o.Errorf("%s fails: %s", rule.Name, rule.LastError)
+			o.Errorf("Prometheus cannot evaluate the rule %s: %s", rule.Name, rule.LastError)
 		}
 	}
 }
@@ -78,12 +78,14 @@ func fillAQuota(o operator, s *shop) {
 	if series(`ALERTS{alertname="OncedQuotaNear",namespace="full"}`) != 1 {
 		o.Error("the alert does not name the namespace")
 	}
+
 	text, err := os.ReadFile(filepath.Join(repository, "deploy/monitoring/dashboard.json"))
 	o.must(err)
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
 	o.must(json.Unmarshal(text, &dashboard))
+
 	s.unnoticed(o, func() {
 		for _, panel := range dashboard.Panels {
 			for _, target := range panel.Targets {
@@ -92,7 +94,8 @@ func fillAQuota(o operator, s *shop) {
 				}
 				expr := strings.NewReplacer("$job", "onced/onced", "$__rate_interval", "1m").Replace(target.Expr)
 				// These are about faults, which have not happened, and about the archive, which is off.
-				mayBeEmpty := strings.HasSuffix(expr, "> 0") || regexp.MustCompile("conflict|overloaded|uncertain_total|resolved_total|replayed|archive").MatchString(expr)
+				mayBeEmpty := strings.HasSuffix(expr, "> 0") ||
+					regexp.MustCompile("conflict|overloaded|uncertain_total|resolved_total|replayed|archive").MatchString(expr)
 				o.until("the dashboard has "+expr, func() bool { n := series(expr); return n > 0 || n == 0 && mayBeEmpty })
 			}
 		}

@@ -25,6 +25,7 @@ func TestChart(t *testing.T) {
 	if long {
 		startMonitoring(o)
 	}
+
 	for _, step := range []struct {
 		name   string
 		always bool
@@ -67,31 +68,34 @@ func TestChart(t *testing.T) {
 func install(o operator) {
 	block := commands(o, "Install")[0]
 	if n := strings.Count(block, "\n") + 1; n != 5 {
-		o.Errorf("the install takes %d commands", n)
+		o.Errorf("the install in the manual takes %d commands, want 5", n)
 	}
 	o.run(block)
 	o.untilHealthy(3)
+
 	machines := map[string]bool{}
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
 	for name, p := range o.nodes() {
 		machines[p.Machine] = true
 		res, err := client.Get("https://" + p.IP + ":4747/v1/cluster")
 		if err != nil || res.StatusCode != http.StatusUnauthorized {
-			o.Fatalf("%s without a token: %v, %v", name, res, err)
+			o.Fatalf("GET /v1/cluster on %s without an API token = %v, %v, want 401", name, res, err)
 		}
 		res.Body.Close()
 	}
 	if len(machines) != 3 {
-		o.Errorf("the nodes are on %v", machines)
+		o.Errorf("the nodes are on the machines %v, want three different ones", machines)
 	}
-	o.run("helm upgrade onced deploy/chart -n onced --reuse-values --set networkPolicy.enabled=true --set-json 'networkPolicy.callers=[{\"namespaceSelector\":{}}]'")
+
+	o.run("helm upgrade onced deploy/chart -n onced --reuse-values --set networkPolicy.enabled=true " +
+		"--set-json 'networkPolicy.callers=[{\"namespaceSelector\":{}}]'")
 }
 
 func allRun(o operator, image string) {
 	o.Helper()
 	for name, p := range o.nodes() {
 		if p.Image != image || !p.Ready {
-			o.Errorf("%s: %+v, want %s", name, p, image)
+			o.Errorf("pod %s = %+v, want it ready with the image %s", name, p, image)
 		}
 	}
 }
@@ -107,7 +111,9 @@ func upgradeWhileAPodIsDown(o operator, s *shop) {
 	s.unnoticed(o, func() {
 		before := o.nodes()
 		// No machine is free for onced-1, but there is room for the others to come back.
-		o.run(fmt.Sprintf("kubectl cordon $(kubectl get nodes -o name | grep -v -e %s -e %s)", before["onced-0"].Machine, before["onced-2"].Machine), "kubectl -n onced delete pod onced-1")
+		o.run(fmt.Sprintf("kubectl cordon $(kubectl get nodes -o name | grep -v -e %s -e %s)",
+			before["onced-0"].Machine, before["onced-2"].Machine),
+			"kubectl -n onced delete pod onced-1")
 		out, err := o.try("export PATIENCE=15\n" + commands(o, "Upgrade")[0])
 		if err == nil || !strings.Contains(out, "gave up waiting for onced-1") {
 			o.fail("the rollout did not wait: %v\n%s", err, out)
@@ -139,7 +145,7 @@ func drainMachines(o operator, s *shop) {
 	})
 	for name, p := range o.nodes() {
 		if drained[p.Machine] {
-			o.Errorf("%s is still on %s", name, p.Machine)
+			o.Errorf("%s is still on the drained machine %s", name, p.Machine)
 		}
 	}
 	o.run("kubectl uncordon $(kubectl get nodes -o name)")
@@ -150,7 +156,8 @@ func drainMachines(o operator, s *shop) {
 func loseVolumes(o operator, pods ...string) {
 	o.Helper()
 	before := o.nodes()
-	o.run("kubectl -n onced delete pvc --wait=false data-"+strings.Join(pods, " data-"), "kubectl -n onced delete pod --grace-period=0 --force "+strings.Join(pods, " "))
+	o.run("kubectl -n onced delete pvc --wait=false data-"+strings.Join(pods, " data-"),
+		"kubectl -n onced delete pod --grace-period=0 --force "+strings.Join(pods, " "))
 	for _, name := range pods {
 		o.until(name+" starts again", func() bool { p := o.nodes()[name]; return p.UID != before[name].UID && p.Starts > 0 })
 	}
@@ -194,15 +201,17 @@ func rollOutTheService(o operator, s *shop) {
 		o.run("kubectl -n shop rollout restart deployment/shop", "kubectl -n shop rollout status deployment/shop")
 	})
 	if out := o.run("kubectl -n onced exec onced-0 -- onced uncertain -o json"); strings.Contains(out, `"key"`) {
-		o.Errorf("keys are stranded: %s", out)
+		o.Errorf("the rollout of the service left uncertain keys: %s", out)
 	}
 
 	// The control: as an ordinary container, the service is stopped under the request.
-	o.run(`kubectl -n shop get deployment shop -o json | jq '.spec.template.spec |= (.containers += [.initContainers[0] | del(.restartPolicy)] | del(.initContainers))' | kubectl replace -f -`,
+	o.run(`kubectl -n shop get deployment shop -o json | `+
+		`jq '.spec.template.spec |= `+
+		`(.containers += [.initContainers[0] | del(.restartPolicy)] | del(.initContainers))' | kubectl replace -f -`,
 		"kubectl -n shop rollout status deployment/shop")
 	o.until("the old pods are gone", func() bool { return len(o.cluster.Pods("shop", "shop")) == 2 })
 	if err := stopPodsDuring("held-without-a-sidecar"); err == nil {
-		o.Error("the order of the containers makes no difference")
+		o.Error("a held request succeeded although the service is no sidecar, want it cut off")
 	}
 	o.run("kubectl -n shop rollout undo deployment/shop", "kubectl -n shop rollout status deployment/shop")
 	o.until("the old pods are gone", func() bool { return len(o.cluster.Pods("shop", "shop")) == 2 })
@@ -228,7 +237,7 @@ func renewCertificates(o operator, s *shop) {
 		}
 	})
 	if !maps.EqualFunc(pods, o.nodes(), func(a, b rig.PodState) bool { return a.UID == b.UID && a.Starts == b.Starts }) {
-		o.Errorf("a node was restarted: %v, then %v", pods, o.nodes())
+		o.Errorf("renewing the certificates restarted a node: pods were %v, and are %v", pods, o.nodes())
 	}
 }
 
@@ -264,7 +273,7 @@ func loseTheMajority(o operator, s *shop) {
 		loseVolumes(o, "onced-1", "onced-2")
 		o.until("onced-0 is not ready", func() bool { return !o.nodes()["onced-0"].Ready })
 		if errs := s.place(s.sent()[0]); len(errs) > retries {
-			o.Errorf("nothing is replayed without a majority: %v", errs)
+			o.Errorf("repeating an old order without a majority: got %v, want a replay", errs)
 		}
 		o.says("kubectl -n onced exec onced-0 -- onced status", "onced recover")
 		o.says("kubectl -n onced exec onced-0 -- onced node remove onced-1", "onced recover")
@@ -280,10 +289,12 @@ func loseAllVolumes(o operator, s *shop) {
 	o.write("uploaded", string(s.backup))
 	s.ledger.mu.Unlock()
 	o.env["BACKUP"] = "uploaded"
+
 	forgotten := s.newOrder()
 	if errs := s.place(forgotten); len(errs) > retries {
-		o.Fatal(errs)
+		o.Fatalf("all tries of an order after the backup failed: %v", errs)
 	}
+
 	s.during(o, func() {
 		o.run("kubectl -n onced delete pvc --wait=false backups-onced-0 backups-onced-1 backups-onced-2")
 		loseVolumes(o, "onced-0", "onced-1", "onced-2")
@@ -291,15 +302,17 @@ func loseAllVolumes(o operator, s *shop) {
 			out, _ := o.try("kubectl -n onced logs onced-0")
 			return strings.Contains(out, "waits for an operator")
 		})
+
 		o.until("callers are turned away", func() bool { return s.send(s.newOrder()) != nil })
 		if s.send(forgotten) == nil {
-			o.Error("the empty pods serve")
+			o.Error("pods with empty volumes served an old order, want it refused")
 		}
 		for name, p := range o.nodes() {
 			if p.Starts != 1 || !p.Running || p.Ready {
-				o.Errorf("%s does not wait: %+v", name, p)
+				o.Errorf("pod %s on an empty volume = %+v, want it started once, running and not ready", name, p)
 			}
 		}
+
 		page := commands(o, restoreSection)
 		rebuild(o, s, page[1], page[3])
 	})

@@ -30,16 +30,16 @@ type callers struct {
 	queue     *queue      // nil without consumers
 	resting   atomic.Bool // no new orders are placed
 
-	mu       sync.Mutex // guards all below, and the answers of orders
+	mu       sync.Mutex // guards all below, and the responses of orders
 	log      *json.Encoder
 	orders   []*order
 	numbered int
-	open     map[route]int // callers that wait for an answer
+	open     map[route]int // callers that wait for a response
 	inFlight map[*http.Request]context.CancelFunc
 	served   map[route]time.Time // when the latest try began that ran and was recorded
 	holding  bool                // the cluster is down, and all guards run
 	lastRun  time.Time
-	outage   time.Duration // the longest time between two such answers
+	outage   time.Duration // the longest time between two responses that ran and were recorded
 }
 
 func newCallers(seed uint64, burst []route, entrances map[string]string, log io.Writer) *callers {
@@ -50,7 +50,7 @@ func newCallers(seed uint64, burst []route, entrances map[string]string, log io.
 	}
 }
 
-// run places orders until placing ends, and returns when all have their answers.
+// run places orders until placing ends, and returns when all have their responses.
 func (c *callers) run(ctx, placing context.Context, rate int) {
 	var all sync.WaitGroup
 	every, most := time.Second*time.Duration(len(c.burst))/time.Duration(rate), map[route]int{}
@@ -61,12 +61,14 @@ func (c *callers) run(ctx, placing context.Context, rate int) {
 		c.locked(func() { full = c.open[via] >= most[via] })
 		return full
 	}
+
 	for sleep(placing, every) {
 		for _, via := range c.burst {
 			if c.resting.Load() || behind(via) {
 				c.locked(func() { c.numbered++ }) // later orders stay the same
 				continue
 			}
+
 			o := c.next(via)
 			if o.Twin {
 				all.Go(func() { c.pay(ctx, o, "", patience) })
@@ -94,7 +96,7 @@ func (c *callers) next(via route) *order {
 	return o
 }
 
-// pay retries until it has a final answer, or its time is over.
+// pay retries until it has a final response, or its time is over.
 func (c *callers) pay(ctx context.Context, o *order, trouble string, within time.Duration) answer {
 	c.locked(func() { c.open[o.Route]++ })
 	defer c.locked(func() { c.open[o.Route]-- })
@@ -223,7 +225,7 @@ func (c *callers) awaitRedrives(ctx context.Context) error {
 	return all.Wait()
 }
 
-// askAgain repeats each order without a recorded answer, and about 1,000 others of all
+// askAgain repeats each order without a recorded response, and about 1,000 others of all
 // ages. It must not run beside run.
 func (c *callers) askAgain(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)

@@ -33,6 +33,7 @@ func compare(ctx context.Context, o options) error {
 			}
 			s.name += " " + string(regexp.MustCompile(`\d+\.\d+\.\d+`).Find(said))
 		}
+
 		res, err := trial(ctx, o, s.name, s.newSystem, s.accept)
 		if err != nil {
 			return err
@@ -43,10 +44,13 @@ func compare(ctx context.Context, o options) error {
 				receiver, s.name, v.orders, len(v.found[doubleRun]), v.lostAnswers, v.omitted, v.listed, res.outage.Seconds())
 		}
 	}
+
 	table := fmt.Sprintf("`%s` at commit %s, with %d faults for each system:\n\n", o.command, o.commit, o.rounds*len(o.faults)) +
-		"| the receiver | keys in | operations | double runs | lost answers | replayed without body | keys for an operator | longest outage |\n" +
+		"| the receiver | keys in | operations | double runs | lost answers | " +
+		"replayed without body | keys for an operator | longest outage |\n" +
 		"|---|---|--:|--:|--:|--:|--:|--:|\n" + rows[plain] + rows[redriven]
 	fmt.Print("\n", table)
+
 	if o.document == "" {
 		return nil
 	}

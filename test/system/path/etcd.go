@@ -45,7 +45,9 @@ func (l *etcdLock) take(ctx context.Context) (string, error) {
 		}
 		l.lease = granted.ID
 	}
-	res, err := l.Txn(ctx).If(l.absent()).Then(etcd.OpPut(l.key, l.owner, etcd.WithLease(l.lease))).Else(etcd.OpGet(l.key)).Commit()
+	res, err := l.Txn(ctx).If(l.absent()).
+		Then(etcd.OpPut(l.key, l.owner, etcd.WithLease(l.lease))).
+		Else(etcd.OpGet(l.key)).Commit()
 	if err != nil || res.Succeeded {
 		return l.owner, err
 	}
@@ -137,10 +139,13 @@ func (s etcdSystem) replace(ctx context.Context, node *program) error {
 	if err != nil {
 		return err
 	}
+
 	// The new node asks any other for the members. A health check makes that one catch up.
-	if err := errors.Join(awaitReady(ctx, without(s.tier("node"), node)...), os.RemoveAll(filepath.Join(s.dir, node.name))); err != nil {
+	err = errors.Join(awaitReady(ctx, without(s.tier("node"), node)...), os.RemoveAll(filepath.Join(s.dir, node.name)))
+	if err != nil {
 		return err
 	}
+
 	node.env = []string{"ETCD_INITIAL_CLUSTER_STATE=existing"}
 	return start(ctx, node)
 }

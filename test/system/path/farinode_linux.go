@@ -15,6 +15,7 @@ func farInode(c *net.TCPConn) uint32 {
 		return 0
 	}
 	defer unix.Close(fd)
+
 	type socketID struct {
 		Ports     [2][2]byte
 		Addresses [2][16]byte
@@ -32,6 +33,7 @@ func farInode(c *net.TCPConn) uint32 {
 		binary.BigEndian.PutUint16(question.ID.Ports[i][:], uint16(end.Port))
 		copy(question.ID.Addresses[i][:], end.IP.To4())
 	}
+
 	var reply struct {
 		unix.NlMsghdr
 		_     [68]byte
@@ -41,6 +43,7 @@ func farInode(c *net.TCPConn) uint32 {
 	if _, err := unix.Write(fd, message); err != nil {
 		return 0
 	}
+
 	message = make([]byte, binary.Size(reply))
 	if _, err := unix.Read(fd, message); err != nil {
 		return 0

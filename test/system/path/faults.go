@@ -17,8 +17,17 @@ type strike struct {
 }
 
 var kinds = map[string]func(strike, context.Context) (proof string, err error){
-	"kill": strike.kill, "pause": strike.pause, "cut": strike.cut, "isolate": strike.cut, "reset": strike.cut, "hangup": strike.hangUp,
-	"outage": strike.outage, "deploy": strike.deploy, "replace": strike.replace, "upgrade": strike.upgrade, "finish": strike.finish,
+	"kill":    strike.kill,
+	"pause":   strike.pause,
+	"cut":     strike.cut,
+	"isolate": strike.cut,
+	"reset":   strike.cut,
+	"hangup":  strike.hangUp,
+	"outage":  strike.outage,
+	"deploy":  strike.deploy,
+	"replace": strike.replace,
+	"upgrade": strike.upgrade,
+	"finish":  strike.finish,
 }
 
 // inject runs a fault while its victim is being called, and waits until all is well again.
@@ -32,6 +41,7 @@ func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
 			return "", err
 		}
 	}
+
 	flying := 0
 	err = await(ctx, "calls in flight", func(ctx context.Context) error {
 		front, p := r.tier("nginx")[0], victims[0]
@@ -50,13 +60,16 @@ func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	if proof, err = kinds[f.kind](strike{r, f, victims}, ctx); err != nil {
 		return "", err
 	}
+
 	if err := r.callers.awaitProgress(ctx, r.programs...); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%3d in flight; %s", flying, proof), awaitReady(ctx, without(slices.Clone(r.programs), r.tier(consumers)...)...)
+	return fmt.Sprintf("%3d in flight; %s", flying, proof),
+		awaitReady(ctx, without(slices.Clone(r.programs), r.tier(consumers)...)...)
 }
 
 // awaitConsumers places no orders while it waits, or a JVM on a starved machine would never start.
@@ -87,7 +100,9 @@ func (r *rig) victims(ctx context.Context, f fault) ([]*program, error) {
 		}
 		return []*program{p}, err
 	}
-	named := slices.DeleteFunc(slices.Clone(r.programs), func(p *program) bool { return p.tier != f.target && p.name != f.target })
+	named := slices.DeleteFunc(slices.Clone(r.programs), func(p *program) bool {
+		return p.tier != f.target && p.name != f.target
+	})
 	return []*program{named[f.instance%len(named)]}, nil
 }
 
@@ -107,7 +122,7 @@ func (r *rig) leaderAmong(ctx context.Context, nodes []*program) (leader *progra
 	return leader, err
 }
 
-// last lets the fault last. A leader stays away until another has taken over.
+// last waits for the fault's duration. A leader stays away until another has taken over.
 func (s strike) last(ctx context.Context) (proof string, err error) {
 	sleep(ctx, s.hold)
 	if s.target != "leader" || s.kind == "reset" {

@@ -35,7 +35,7 @@ func TestRound(t *testing.T) {
 		}
 		finish := slices.IndexFunc(faults, func(f fault) bool { return f.kind == "finish" })
 		if before, _ := choose(faults[:finish], "upgrade"); len(before) != 5 {
-			t.Fatalf("the upgrade is finished after %v", before)
+			t.Fatalf("upgrades before the step that finishes them = %v, want all 5", before)
 		}
 	}
 	if _, err := choose(all, "kill,pasue"); err == nil {
@@ -53,11 +53,11 @@ func TestEveryGuardIsHit(t *testing.T) {
 
 func TestChooseGuards(t *testing.T) {
 	if guards, err := chooseGuards("java,gateway"); err != nil || !slices.Equal(guards, []string{"gateway", "java"}) {
-		t.Errorf("%v, %v", guards, err)
+		t.Errorf("chooseGuards of java,gateway = %v, %v, want [gateway java]", guards, err)
 	}
 	for _, list := range []string{"java", "gateway,jvaa", "gateway,gateway", ","} {
 		if _, err := chooseGuards(list); err == nil {
-			t.Errorf("%q is accepted", list)
+			t.Errorf("chooseGuards(%q) succeeded, want an error", list)
 		}
 	}
 }
@@ -68,7 +68,7 @@ onced_requests_total{namespace="python",operation="batch",outcome="batch"} 0
 onced_requests_total{namespace="typescript",operation="batch",outcome="invalid_request"} 7
 `
 	if got := withoutBatches([]string{"gateway", "python", "typescript"}, metrics); !slices.Equal(got, []string{"python", "typescript"}) {
-		t.Errorf("without batches: %v", got)
+		t.Errorf("namespaces without batches = %v, want [python typescript]", got)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestFaultWithoutEffectFails(t *testing.T) {
 		r := &rig{callers: newCallers(1, nil, nil, io.Discard)}
 		for _, kind := range []string{"cut", "isolate", "reset", "hangup"} {
 			if proof, err := kinds[kind](strike{r, fault{kind: kind}, []*program{thisProcess()}}, t.Context()); err == nil {
-				t.Errorf("%s without traffic: %s", kind, proof)
+				t.Errorf("the fault %s without traffic reported %q, want an error", kind, proof)
 			}
 		}
 	})
@@ -94,7 +94,7 @@ func TestRouteWithoutProgressFails(t *testing.T) {
 			c.note(c.next(via), answer{Recorded: true, Replayed: via == route{"python", redriven}}, time.Now())
 		}
 		if err := c.awaitProgress(t.Context()); err == nil || !strings.Contains(err.Error(), "python/redriven") {
-			t.Errorf("a route that only replays: %v", err)
+			t.Errorf("awaitProgress while python/redriven only replays = %v, want an error that names the route", err)
 		}
 	})
 }
@@ -141,7 +141,8 @@ func TestCut(t *testing.T) {
 		arrived := server.calls.Load() > calls
 		r.network.heal()
 		if _, err := c.Read(b); arrived != reset || (err != nil) != reset {
-			t.Errorf("reset %v: the call arrived: %v; its answer: %v", reset, arrived, err)
+			t.Errorf("partition with reset = %v: call arrived = %v, read error = %v, want both only with reset",
+				reset, arrived, err)
 		}
 	}
 }

@@ -24,7 +24,7 @@ const (
 	doubleRun  violation = "double"    // a second line for an order, or a line for none
 	lostEffect violation = "lost"      // acknowledged or committed, and not in the ledger; or a message that vanished
 	foreign    violation = "foreign"   // another order's receipt, or a wrong body
-	forgotten  violation = "forgotten" // a recorded or held answer is gone, or a paid key is free
+	forgotten  violation = "forgotten" // a recorded or held response is gone, or a paid key is free
 	stuck      violation = "stuck"     // neither committed, free nor listed; refused for no reason; or Tx needs an operator
 )
 
@@ -56,7 +56,8 @@ func judge(orders []*order, ledger []entry, paths ...string) verdict {
 		if slices.Contains(paths, o.Route.Path) {
 			v.count(o)
 			for kind, why := range o.violations(receipts[o.Order]) {
-				v.found[kind] = append(v.found[kind], fmt.Sprintf("order %d on %s/%s: %s", o.Order, o.Route.Guard, o.Route.Path, why))
+				v.found[kind] = append(v.found[kind],
+					fmt.Sprintf("order %d on %s/%s: %s", o.Order, o.Route.Guard, o.Route.Path, why))
 			}
 		}
 		delete(receipts, o.Order)
@@ -80,7 +81,8 @@ func (v *verdict) count(o *order) {
 		return
 	}
 	v.paid++
-	if o.State != committed || slices.ContainsFunc(o.Answers, func(a answer) bool { return a.paid() && a.Receipt != o.Answers[first].Receipt }) {
+	hasOtherReceipt := func(a answer) bool { return a.paid() && a.Receipt != o.Answers[first].Receipt }
+	if o.State != committed || slices.ContainsFunc(o.Answers, hasOtherReceipt) {
 		v.lostAnswers++
 	}
 	if slices.ContainsFunc(o.Answers, func(a answer) bool { return a.Omitted }) {
@@ -94,6 +96,7 @@ func (o *order) violations(receipts []string) map[violation]string {
 	if len(receipts) > 1 {
 		found[doubleRun] = fmt.Sprintf("the ledger has %q", receipts)
 	}
+
 	switch {
 	case o.State == committed && len(receipts) == 0:
 		found[lostEffect] = "its key is committed, and the ledger has no line"
@@ -106,9 +109,11 @@ func (o *order) violations(receipts []string) map[violation]string {
 	case o.Route.Path == tx && o.State == listed:
 		found[stuck] = "its key needs an operator"
 	}
+
 	if o.Unheard > 0 {
 		found[lostEffect] = fmt.Sprintf("%d of its messages were neither handled nor put on the dead-letter topic", o.Unheard)
 	}
+
 	for _, a := range o.Answers {
 		var told entry
 		_, err := fmt.Sscanf(a.Receipt, "order %d line %d;", &told.Order, &told.Line)

@@ -34,10 +34,10 @@ func soundHistory() *history {
 func TestJudge_SoundHistory(t *testing.T) {
 	h := soundHistory()
 	if v := judge(h.orders, h.ledger, plain); !v.passed() || v.orders != 5 || v.paid != 2 || v.listed != 3 || v.lostAnswers != 1 {
-		t.Errorf("%+v", v)
+		t.Errorf("judge = %+v, want a pass with 5 orders, 2 paid, 3 listed and 1 lost response", v)
 	}
 	if v := judge(h.orders, h.ledger, redriven); v.orders != 0 || len(v.found) != 0 {
-		t.Errorf("another path is counted: %+v", v)
+		t.Errorf("judge of a path without orders = %+v, want no orders and no violations", v)
 	}
 	if judge(h.orders[2:4], nil, plain).passed() {
 		t.Error("a run without a paid order passes")
@@ -78,7 +78,7 @@ func TestJudge_SpoiltHistories(t *testing.T) {
 
 func TestJudge_FindsAProgramWithoutLines(t *testing.T) {
 	if got := idle([]*program{{name: "orm1"}, {name: "orm2"}}, []entry{{Writer: "orm1"}}); !slices.Equal(got, []string{"orm2"}) {
-		t.Errorf("idle: %v", got)
+		t.Errorf("programs without a line in the ledger = %v, want [orm2]", got)
 	}
 }
 
@@ -88,6 +88,7 @@ func TestJudge_Messages(t *testing.T) {
 	dead := func(cause string) *kgo.Record {
 		return &kgo.Record{Topic: plain + deadLetters, Headers: []kgo.RecordHeader{number, {Key: "onced-cause", Value: []byte(cause)}}}
 	}
+
 	for name, c := range map[string]struct {
 		path     string
 		messages int
@@ -110,6 +111,7 @@ func TestJudge_Messages(t *testing.T) {
 		for _, record := range c.got {
 			q.receive(record)
 		}
+
 		if v := judge([]*order{o}, []entry{{Line: 1}}, c.path); !slices.Equal(slices.Collect(maps.Keys(v.found)), c.want) {
 			t.Errorf("%s: found %v, want %v", name, v.found, c.want)
 		}
@@ -122,7 +124,8 @@ func TestUnrecordedAnswerInAnOutageIsHeld(t *testing.T) {
 		for _, a := range []answer{{Status: 201}, {Status: 503}} {
 			o := c.next(route{"python", plain})
 			if c.note(o, a, time.Now()); o.Held != (c.holding && a.paid()) {
-				t.Errorf("outage %v, status %d: held is %v", c.holding, a.Status, o.Held)
+				t.Errorf("unrecorded response %d with outage = %v: Held = %v, want %v",
+					a.Status, c.holding, o.Held, !o.Held)
 			}
 		}
 	}
@@ -146,7 +149,7 @@ func TestRead_ChecksTheWholeBody(t *testing.T) {
 		o := order{payment: payment{Copies: c.copies}}
 		h := http.Header{"X-Receipt": {receipt}, "Idempotent-Replayed": {c.replayed}, "Onced-Response-Omitted": {c.omitted}}
 		if a := o.read(201, h, []byte(c.body)); (a.BadBody != "") != c.bad {
-			t.Errorf("%s: %+v", name, a)
+			t.Errorf("%s: parsed response = %+v, want a bad body reported: %v", name, a, c.bad)
 		}
 	}
 }

@@ -33,9 +33,12 @@ func (r *rig) startLedger(ctx context.Context) error {
 			return err
 		}
 	}
-	if _, err := p.output(ctx, "initdb", "-D", data, "-U", "onced", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync"); err != nil {
+
+	_, err := p.output(ctx, "initdb", "-D", data, "-U", "onced", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
+	if err != nil {
 		return err
 	}
+
 	r.ledgerURL = "postgresql://onced@" + p.links[0].front + "/postgres?sslmode=disable"
 	// Without fsync (-F) a commit still survives kill -9.
 	p.args = []string{"postgres", "-D", data, "-h", "127.0.0.1", "-p", portOf(p.links[0].back), "-k", "", "-F", "-B", "16MB"}
@@ -44,6 +47,7 @@ func (r *rig) startLedger(ctx context.Context) error {
 	if err := start(ctx, p); err != nil {
 		return err
 	}
+
 	return r.execute(ctx, ledgerSchema)
 }
 

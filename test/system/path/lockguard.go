@@ -27,7 +27,7 @@ type lock interface {
 	release(ctx context.Context) error
 }
 
-// A key's value is an owner, a doubt, or a keptAnswer in JSON.
+// A key's value is an owner, a doubt, or a storedResponse in JSON.
 const ownerPrefix, inDoubt = "owner:", "doubt"
 
 type keptAnswer struct{ Receipt, Body string }
@@ -59,7 +59,8 @@ type lockGuard struct {
 }
 
 func (r *rig) startLockGuards(ctx context.Context, mode string, store []string) error {
-	r.addPair("gateway", []string{"SERVICES=" + strings.Join(r.urls("http://", "service"), ",")}, append([]string{r.self, mode}, store...)...)
+	r.addPair("gateway", []string{"SERVICES=" + strings.Join(r.urls("http://", "service"), ",")},
+		append([]string{r.self, mode}, store...)...)
 	return start(ctx, r.tier("gateway")...)
 }
 
@@ -104,15 +105,18 @@ func (g *lockGuard) handle(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}
+
 	key, owner := lockName(r.Header.Get("X-Customer"), r.Header.Get("Idempotency-Key")), ownerPrefix+rand.Text()
 	if r.URL.Path == "/"+redriven {
 		r.Header.Set("X-Effect-Id", key)
 	}
+
 	l, asked, value := g.newLock(key, owner), time.Now(), ""
 	err = insist(decideTime, func(ctx context.Context) (err error) {
 		value, err = l.take(ctx)
 		return err
 	})
+
 	var kept keptAnswer
 	switch {
 	case err != nil, value == owner && time.Since(asked) > lease/2: // too little of the lease may be left
@@ -139,6 +143,7 @@ func (g *lockGuard) run(w http.ResponseWriter, r *http.Request, body []byte, l l
 			go func() { _ = insist(lease/4, l.renew) }()
 		}
 	}()
+
 	keep := func(value string) (kept bool) {
 		err := insist(settleTime, func(ctx context.Context) (err error) {
 			kept, err = l.keep(ctx, value)
@@ -146,6 +151,7 @@ func (g *lockGuard) run(w http.ResponseWriter, r *http.Request, body []byte, l l
 		})
 		return kept && err == nil
 	}
+
 	switch status, a := g.send(r, body); {
 	case status == http.StatusCreated:
 		if value, _ := json.Marshal(a); keep(string(value)) {
@@ -161,7 +167,7 @@ func (g *lockGuard) run(w http.ResponseWriter, r *http.Request, body []byte, l l
 	}
 }
 
-// send returns the service's answer, 429 if nothing was sent, or 502 if it broke off.
+// send returns the service's response, 429 if nothing was sent, or 502 if it broke off.
 func (g *lockGuard) send(r *http.Request, body []byte) (int, keptAnswer) {
 	for end, turn := time.Now().Add(connectWait), int(g.turn.Add(1)); time.Now().Before(end); turn++ {
 		i := turn % len(g.services)

@@ -46,6 +46,7 @@ func parse(mode string, args []string) (o options, err error) {
 	flags.IntVar(&o.rate, "rate", 30, "new orders a second")
 	flags.StringVar(&o.faultList, "faults", "all", "kinds, targets or both, as in kill,ledger,pause:gateway")
 	flags.Uint64Var(&o.seed, "seed", 1, "decides the orders and the faults (the script passes $SEED)")
+
 	flags.StringVar(&o.binary, "onced", "", "the binary to test (set by the script)")
 	flags.StringVar(&o.release, "release", "", "the release to upgrade from (set by the script)")
 	flags.StringVar(&o.ormPython, "orm-python", "", "a Python with SQLAlchemy (set by the script)")
@@ -53,10 +54,12 @@ func parse(mode string, args []string) (o options, err error) {
 	flags.StringVar(&o.consumer, "consumer", "", "the class path of the Java consumer (set by the script)")
 	flags.StringVar(&o.commit, "commit", "", "the commit that is tested (set by the script)")
 	flags.StringVar(&o.document, "document", "", "the page that gets the figures (set by the script)")
+
 	flags.Usage = func() {
 		_, _ = io.WriteString(flags.Output(), help)
 		flags.PrintDefaults()
 	}
+
 	_ = flags.Parse(args)
 	switch {
 	case flags.NArg() > 0:
@@ -64,10 +67,12 @@ func parse(mode string, args []string) (o options, err error) {
 	case o.rate < 1 || o.rounds < 1 || o.length < 0 || o.outage < 0:
 		return o, errors.New("--rate and --rounds must be at least 1, and --for and --outage cannot be negative")
 	}
+
 	o.command = fmt.Sprintf("SEED=%d scripts/chaos.sh %s", o.seed, mode)
 	if mutant := os.Getenv("MUTANT"); mutant != "" {
 		o.command = "MUTANT=" + mutant + " " + o.command
 	}
+
 	switch list := os.Getenv("GUARDS"); {
 	case o.comparing:
 		o.guards = []string{"gateway"}
@@ -79,11 +84,13 @@ func parse(mode string, args []string) (o options, err error) {
 			return o, err
 		}
 	}
+
 	for _, name := range []string{"for", "outage", "rounds", "rate", "faults"} {
 		if f := flags.Lookup(name); f != nil && f.Value.String() != f.DefValue {
 			o.command += fmt.Sprintf(" --%s %s", name, f.Value)
 		}
 	}
+
 	if o.faults, err = choose(catalogue(o.guards), o.faultList); err != nil {
 		return o, err
 	}

@@ -83,6 +83,7 @@ func (c connection) copy(dst, src *net.TCPConn, answer bool) {
 		if err != nil {
 			break
 		}
+
 		if !answer && !bytes.HasPrefix(buffer[:n], []byte("GET ")) {
 			c.to.calls.Add(1)
 		}
@@ -93,6 +94,7 @@ func (c connection) copy(dst, src *net.TCPConn, answer bool) {
 			buffer = make([]byte, 2*n)
 		}
 	}
+
 	for _, end := range []*net.TCPConn{src, dst} {
 		_ = end.SetLinger(0)
 		end.Close()
@@ -100,7 +102,7 @@ func (c connection) copy(dst, src *net.TCPConn, answer bool) {
 }
 
 // cut holds what two sides send each other, and delivers it late, as TCP does. With
-// reset it holds only the answers of side one, and then breaks their connections.
+// reset it holds only the responses of side one, and then breaks their connections.
 type cut struct {
 	one, other *side // other is nil for everybody
 	reset      bool
@@ -116,7 +118,7 @@ func (n *network) sever(one, other *side, reset bool) *cut {
 
 func (n *network) heal() { close(n.cut.Swap(nil).over) }
 
-// pass waits while the cut holds n bytes, and reports whether they may go on.
+// pass waits while the partition holds n bytes, and reports whether they may go on.
 func (k *cut) pass(c connection, n int, answer bool) bool {
 	if k.reset && (!answer || !k.one.serves(c)) {
 		return true

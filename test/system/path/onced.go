@@ -25,7 +25,11 @@ type onced struct {
 }
 
 func (o *onced) environment(token string) []string {
-	return []string{"ONCED_ENDPOINTS=" + strings.Join(o.urls("https://", "node"), ","), "ONCED_CA_FILE=" + o.plan.CAFile, "ONCED_TOKEN=" + token}
+	return []string{
+		"ONCED_ENDPOINTS=" + strings.Join(o.urls("https://", "node"), ","),
+		"ONCED_CA_FILE=" + o.plan.CAFile,
+		"ONCED_TOKEN=" + token,
+	}
 }
 
 func (o *onced) admin(ctx context.Context, args ...string) ([]byte, error) {
@@ -62,6 +66,7 @@ func (o *onced) start(ctx context.Context) error {
 	if err := o.plan.Secure(first); err != nil {
 		return err
 	}
+
 	for i, p := range o.tier("node") {
 		p.args = append([]string{first}, o.plan.Args(i, "--http-addr", p.links[0].back, "--peer-addr", p.links[1].back,
 			"--peer-advertise", p.links[1].front, "--snapshot-threshold", "3000")...)
@@ -71,6 +76,7 @@ func (o *onced) start(ctx context.Context) error {
 	if err := start(ctx, o.tier("node")...); err != nil {
 		return err
 	}
+
 	for _, tier := range o.guards {
 		if err := o.addGuards(ctx, tier); err != nil {
 			return err
@@ -91,6 +97,7 @@ func (o *onced) addGuards(ctx context.Context, tier string) error {
 	if _, err := o.operate(ctx, nil, policy...); err != nil {
 		return err
 	}
+
 	revoke := func(ctx context.Context) error {
 		_, err := o.admin(ctx, "token", "rm", tier)
 		return err
@@ -103,6 +110,7 @@ func (o *onced) addGuards(ctx context.Context, tier string) error {
 	if err := json.Unmarshal(out, &token); err != nil {
 		return err
 	}
+
 	env, services := o.environment(token.Secret), filepath.Join(o.source, "test/system/path/services")
 	switch tier {
 	case "python":
@@ -120,6 +128,7 @@ func (o *onced) addGuards(ctx context.Context, tier string) error {
 			return err
 		}
 	}
+
 	for _, p := range o.tier(tier) {
 		o.install(p, o.release != "")
 	}
@@ -158,7 +167,7 @@ func (o *onced) leads(ctx context.Context, node *program) bool {
 
 func (*onced) handOver(context.Context, *program) error { return nil } // it does so by itself
 
-// awaitBatches shows that the load makes gateways and middlewares join their calls.
+// awaitBatches shows that the load makes gateways and middlewares batch their calls.
 func (o *onced) awaitBatches(ctx context.Context) error {
 	missing := slices.DeleteFunc(slices.Clone(o.guards), func(tier string) bool { return routesOf[tier][0].callsClient() })
 	return await(ctx, "batches", func(ctx context.Context) error {
@@ -182,7 +191,8 @@ func (o *onced) awaitBatches(ctx context.Context) error {
 // withoutBatches returns the namespaces for which a node has counted no batch.
 func withoutBatches(namespaces []string, metrics string) []string {
 	return slices.DeleteFunc(namespaces, func(namespace string) bool {
-		_, count, found := strings.Cut(metrics, `onced_requests_total{namespace="`+namespace+`",operation="batch",outcome="batch"} `)
+		series := `onced_requests_total{namespace="` + namespace + `",operation="batch",outcome="batch"} `
+		_, count, found := strings.Cut(metrics, series)
 		return found && !strings.HasPrefix(count, "0")
 	})
 }
@@ -223,7 +233,8 @@ func (o *onced) states(ctx context.Context, orders []*order) error {
 }
 
 func (o *onced) client(namespace string) (*client.Client, error) {
-	return client.New(client.WithEndpoints(o.urls("https://", "node")...), client.WithCAFile(o.plan.CAFile), client.WithToken(o.plan.Token),
+	return client.New(client.WithEndpoints(o.urls("https://", "node")...),
+		client.WithCAFile(o.plan.CAFile), client.WithToken(o.plan.Token),
 		client.WithNamespace(namespace), client.WithBudget(patience), client.WithTryTimeout(patience/6))
 }
 
@@ -234,6 +245,7 @@ func (o *onced) statesIn(ctx context.Context, namespace string) (map[string]stat
 		return nil, err
 	}
 	defer c.Close()
+
 	states := map[string]state{}
 	err = eachRecord(func(cursor string) ([]idem.Record, string, error) {
 		page, err := c.List(ctx, client.ListRequest{Limit: 1000, Cursor: cursor})
@@ -249,6 +261,7 @@ func (o *onced) statesIn(ctx context.Context, namespace string) (map[string]stat
 	if err != nil {
 		return nil, err
 	}
+
 	return states, eachRecord(func(cursor string) ([]idem.Record, string, error) {
 		page, err := c.Uncertain(ctx, client.UncertainRequest{Limit: 1000, Cursor: cursor})
 		if err != nil {

@@ -16,7 +16,7 @@ type payment struct {
 	Order    int `json:"order"`
 	BeforeMs int `json:"beforeMs"` // work before the effect
 	AfterMs  int `json:"afterMs"`
-	Copies   int `json:"copies"` // of the receipt in the answer
+	Copies   int `json:"copies"` // of the receipt in the response
 }
 
 // order is one intent of a caller, and what became of it.
@@ -28,7 +28,7 @@ type order struct {
 	Trouble       string        `json:",omitempty"` // the first try gets a 500 "before" or "after" the effect
 	Twin          bool          `json:",omitempty"` // it is sent twice at once
 	HangUp        time.Duration `json:",omitempty"` // the caller leaves after this time
-	Again         time.Duration `json:",omitempty"` // a duplicate comes so long after the answer
+	Again         time.Duration `json:",omitempty"` // a duplicate comes so long after the response
 
 	Answers []answer // those that ended the retries
 	Unheard int      `json:",omitempty"` // its messages that were neither handled nor put on a dead-letter topic
@@ -41,21 +41,33 @@ func newOrder(seed uint64, n int, via route) *order {
 	rng := rand.New(rand.NewPCG(seed, uint64(n)))
 	percent := func(p int) bool { return rng.IntN(100) < p }
 	o := &order{
-		payment: payment{Order: n, BeforeMs: rng.IntN(3) * rng.IntN(100), AfterMs: rng.IntN(3) * rng.IntN(200), Copies: 1 + rng.IntN(50)},
-		Route:   via, Method: http.MethodPost, Key: fmt.Sprintf("key-%07d", n/2), Customer: fmt.Sprintf("customer-%d", n%2+1), Twin: percent(10),
+		payment: payment{
+			Order:    n,
+			BeforeMs: rng.IntN(3) * rng.IntN(100),
+			AfterMs:  rng.IntN(3) * rng.IntN(200),
+			Copies:   1 + rng.IntN(50),
+		},
+		Route:    via,
+		Method:   http.MethodPost,
+		Key:      fmt.Sprintf("key-%07d", n/2),
+		Customer: fmt.Sprintf("customer-%d", n%2+1),
+		Twin:     percent(10),
 	}
+
 	if percent(25) { // nginx repeats these by itself
 		o.Method = http.MethodPut
 	}
 	if percent(5) { // 2 to 400 kB, on both sides of what onced keeps
 		o.Copies = (100 + rng.IntN(50)) << rng.IntN(8)
 	}
+
 	if via.Guard == consumers { // they handle one message after the other
 		o.BeforeMs, o.AfterMs = o.BeforeMs/5, o.AfterMs/5
 	}
 	if via.callsClient() { // it would get an error for a result that was too large to keep
 		o.Copies = min(o.Copies, 50)
 	}
+
 	if percent(1) { // the lease must be renewed
 		o.BeforeMs += int(lease.Milliseconds())
 	}
@@ -88,11 +100,11 @@ func between(rng *rand.Rand, least, most time.Duration) time.Duration {
 
 // answer is what one try got.
 type answer struct {
-	Status   int    // 0: no whole answer
+	Status   int    // 0: no whole response
 	Problem  string `json:",omitempty"` // its code, or the error of the connection
 	Receipt  string `json:",omitempty"`
 	Replayed bool   `json:",omitempty"`
-	Recorded bool   `json:",omitempty"` // the guard says that it has kept the answer
+	Recorded bool   `json:",omitempty"` // the guard says that it has kept the response
 	Omitted  bool   `json:",omitempty"` // a replay that says that it has no body
 	BadBody  string `json:",omitempty"` // describes a body that does not belong to the receipt
 	Final    bool   `json:"-"`          // a retry would not help
@@ -118,10 +130,12 @@ func (o *order) read(status int, h http.Header, body []byte) answer {
 		}
 		return a
 	}
+
 	var problem struct{ Code string }
 	_ = json.Unmarshal(body, &problem) // nginx answers in HTML
 	a.Problem = problem.Code
-	retry := status >= 500 || status == http.StatusTooManyRequests || a.Problem == "idempotency_in_flight" || a.uncertain() && h.Get("Retry-After") != ""
+	retry := status >= 500 || status == http.StatusTooManyRequests || a.Problem == "idempotency_in_flight" ||
+		a.uncertain() && h.Get("Retry-After") != ""
 	a.Final = !retry
 	return a
 }

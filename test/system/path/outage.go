@@ -27,6 +27,7 @@ func (s strike) outage(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer db.Close(ctx)
+
 	for _, guard := range slices.Backward(s.guards) { // the gateway last, because it limits the time of a request
 		for _, via := range routesOf[guard] {
 			if via.Path != plain && guard != consumers {
@@ -37,6 +38,7 @@ func (s strike) outage(ctx context.Context) (string, error) {
 			}
 		}
 	}
+
 	// The gate must open within the lease, or the gateway breaks its request off. So the
 	// wait for the nodes' end comes later.
 	for _, node := range s.victims {
@@ -52,6 +54,7 @@ func (s strike) outage(ctx context.Context) (string, error) {
 	for _, node := range s.victims {
 		<-node.Done
 	}
+
 	sleep(ctx, s.hold)
 	var held []*order
 	s.callers.locked(func() {
@@ -59,6 +62,7 @@ func (s strike) outage(ctx context.Context) (string, error) {
 		held = slices.DeleteFunc(slices.Clone(s.callers.orders), func(o *order) bool { return !o.Held })
 	})
 	down := time.Since(died)
+
 	if err := start(ctx, s.victims...); err != nil {
 		return "", err
 	}
@@ -87,7 +91,8 @@ func (s strike) stopAtGate(ctx context.Context, db *pgx.Conn, via route, paying 
 			next := o
 			paying.Go(func() { s.callers.pay(ctx, next, "", patience+s.hold) })
 		}
-		err := db.QueryRow(try, "SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND (classid, objid, objsubid) = (1, $1::int, 2)", o.Order).Scan()
+		err := db.QueryRow(try, "SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted "+
+			"AND (classid, objid, objsubid) = (1, $1::int, 2)", o.Order).Scan()
 		s.callers.locked(func() { o.Held = err == nil })
 		return err
 	}, s.programs...)
@@ -105,7 +110,8 @@ func (o *onced) awaitCommits(ctx context.Context, orders []*order) error {
 			if each.Route.Guard != guard {
 				continue
 			}
-			if err := await(ctx, fmt.Sprintf("the outcome of order %d on %s", each.Order, guard), func(ctx context.Context) error {
+			what := fmt.Sprintf("the outcome of order %d on %s", each.Order, guard)
+			if err := await(ctx, what, func(ctx context.Context) error {
 				record, err := c.Get(ctx, client.GetRequest{Key: each.storedKey()})
 				if err == nil && state(record.Status) != committed {
 					err = fmt.Errorf("its key is %s", record.Status)

@@ -141,7 +141,7 @@ func (p *program) children() (pids []int) {
 	return pids
 }
 
-// await asks until the answer is nil, or one of the needed programs ends.
+// await calls ask until it returns nil, or one of the needed programs ends.
 func await(ctx context.Context, what string, ask func(context.Context) error, needed ...*program) error {
 	err := localcluster.Await(ctx, patience, func() error {
 		try, cancel := context.WithTimeout(ctx, patience/6)

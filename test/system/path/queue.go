@@ -21,7 +21,7 @@ import (
 const partitions, replies, deadLetters = 4, "replies", "-dlt"
 
 // queue sends orders to the consumers. It never repeats a message, so one that a consumer
-// drops stays without an answer.
+// drops stays without a response.
 type queue struct {
 	kafka     *kgo.Client
 	consumers []*program
@@ -61,9 +61,11 @@ func (r *rig) addConsumers(ctx context.Context, env []string) error {
 		return err
 	}
 	r.queue = &queue{kafka: kafka, stop: func() {}}
+
 	create := kmsg.NewPtrCreateTopicsRequest()
 	for _, name := range []string{plain, tx, plain + deadLetters, tx + deadLetters, replies} {
-		create.Topics = append(create.Topics, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 1})
+		create.Topics = append(create.Topics,
+			kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 1})
 	}
 	if err := await(ctx, "the topics", func(ctx context.Context) error {
 		created, err := create.RequestWith(ctx, kafka)
@@ -79,7 +81,9 @@ func (r *rig) addConsumers(ctx context.Context, env []string) error {
 	}); err != nil {
 		return err
 	}
-	r.addPair(consumers, append(env, "CLASSPATH="+r.consumer, "KAFKA="+broker, "LEDGER_ADDRESS="+r.tier("ledger")[0].links[0].front),
+
+	env = append(env, "CLASSPATH="+r.consumer, "KAFKA="+broker, "LEDGER_ADDRESS="+r.tier("ledger")[0].links[0].front)
+	r.addPair(consumers, env,
 		"java", "-Xmx128m", "-Xss512k", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
 		"-Djava.net.preferIPv4Stack=true", "chaospath.Consumer")
 	r.queue.consumers = r.tier(consumers)
@@ -108,13 +112,15 @@ func (q *queue) close() {
 	q.kafka.Close()
 }
 
-// send sends one message, and waits for its first answer.
+// send sends one message, and waits for its first response.
 func (q *queue) send(ctx context.Context, o *order, trouble string) answer {
 	m, number := q.register(o)
 	// The copies of an order go to different partitions, so that the consumers compete.
 	record := &kgo.Record{Topic: o.Route.Path, Partition: int32((o.Order/2 + number) % partitions)}
 	record.Value, _ = json.Marshal(o.payment)
-	for name, value := range map[string]string{"message": strconv.Itoa(number), "customer": o.Customer, "key": o.Key, "trouble": trouble} {
+	for name, value := range map[string]string{
+		"message": strconv.Itoa(number), "customer": o.Customer, "key": o.Key, "trouble": trouble,
+	} {
 		record.Headers = append(record.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 	}
 	if err := q.kafka.ProduceSync(ctx, record).FirstErr(); err != nil {
@@ -146,6 +152,7 @@ func (q *queue) receive(record *kgo.Record) {
 	for _, h := range record.Headers {
 		header[h.Key] = string(h.Value)
 	}
+
 	var m *message
 	q.callers.locked(func() {
 		if number, err := strconv.Atoi(header["message"]); err == nil && number >= 0 && number < len(q.sent) {
@@ -155,16 +162,19 @@ func (q *queue) receive(record *kgo.Record) {
 	if m == nil {
 		return // its message stays unheard
 	}
+
 	a := answer{Problem: "a dead letter: " + header["onced-cause"] + ": " + header["onced-detail"], Final: true}
 	switch {
 	case record.Topic == replies:
 		var r reply
 		_ = json.Unmarshal(record.Value, &r) // the judge objects to a missing receipt
-		a = m.order.read(http.StatusCreated, http.Header{"X-Receipt": {r.Receipt}, "Onced-Outcome": {"committed"}}, []byte(r.Body))
+		a = m.order.read(http.StatusCreated,
+			http.Header{"X-Receipt": {r.Receipt}, "Onced-Outcome": {"committed"}}, []byte(r.Body))
 		a.Replayed = r.Replayed
 	case header["onced-cause"] == "idempotency_uncertain": // the only good reason for a dead letter
 		a.Status, a.Problem = http.StatusConflict, header["onced-cause"]
 	}
+
 	q.callers.note(m.order, a, m.sent)
 	select {
 	case <-m.answered:

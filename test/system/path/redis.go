@@ -117,6 +117,7 @@ func (s *redisSystem) start(ctx context.Context) error {
 	if err := start(ctx, s.tier("node")...); err != nil {
 		return err
 	}
+
 	for range 3 {
 		if err := s.addSentinel(); err != nil {
 			return err
@@ -125,6 +126,7 @@ func (s *redisSystem) start(ctx context.Context) error {
 	if err := start(ctx, s.tier("sentinel")...); err != nil {
 		return err
 	}
+
 	return s.startLockGuards(ctx, "redis-guard", s.sentinels)
 }
 

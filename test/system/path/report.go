@@ -17,11 +17,14 @@ func newOnced(r *rig) system { return &onced{rig: r} }
 
 // trial makes a run and prints its verdict. It keeps the folder unless the verdict is
 // accepted.
-func trial(ctx context.Context, o options, name string, newSystem func(*rig) system, accept func(verdict) bool) (result, error) {
+func trial(
+	ctx context.Context, o options, name string, newSystem func(*rig) system, accept func(verdict) bool,
+) (result, error) {
 	dir, err := os.MkdirTemp("", "onced-path-")
 	if err != nil {
 		return result{}, err
 	}
+
 	fmt.Printf("=== %s: seed %d, in %s\n", name, o.seed, dir)
 	res, err := run(ctx, o, dir, newSystem)
 	if ctx.Err() != nil {
@@ -30,6 +33,7 @@ func trial(ctx context.Context, o options, name string, newSystem func(*rig) sys
 	if len(res.idle) > 0 {
 		err = errors.Join(err, fmt.Errorf("the ledger has no line of %v", res.idle))
 	}
+
 	v := judge(res.orders, res.ledger, plain, redriven, tx)
 	for _, guard := range o.guards {
 		fmt.Println(summary(guard, res))
@@ -63,7 +67,8 @@ func summary(guard string, res result) string {
 	text := fmt.Sprintf("%-10s", guard)
 	for _, via := range routesOf[guard] {
 		v := judge(orders, res.ledger, via.Path)
-		text += fmt.Sprintf(" %s: %d orders, %d paid, %d for an operator, %d held through the outage;", via.Path, v.orders, v.paid, v.listed, v.held)
+		text += fmt.Sprintf(" %s: %d orders, %d paid, %d for an operator, %d held through the outage;",
+			via.Path, v.orders, v.paid, v.listed, v.held)
 	}
 	return strings.TrimSuffix(text, ";")
 }
@@ -77,8 +82,10 @@ func prove(ctx context.Context, o options) error {
 	of := func(paths ...string) verdict { return judge(res.orders, res.ledger, paths...) }
 	v := of(plain, redriven, tx)
 	return docblock.Chaos.Write(o.document, "path",
-		"| command | commit | operations | faults | double runs | lost effects | foreign answers | outcomes held | keys for an operator: plain | redriven | tx |\n"+
+		"| command | commit | operations | faults | double runs | lost effects | foreign answers | "+
+			"outcomes held | keys for an operator: plain | redriven | tx |\n"+
 			"|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n"+
 			fmt.Sprintf("| `%s` | %s | %d | %d | %d | %d | %d | %d | %d | %d | %d |\n", o.command, o.commit, v.orders, res.faults,
-				len(v.found[doubleRun]), len(v.found[lostEffect]), len(v.found[foreign]), v.held, of(plain).listed, of(redriven).listed, of(tx).listed))
+				len(v.found[doubleRun]), len(v.found[lostEffect]), len(v.found[foreign]), v.held,
+				of(plain).listed, of(redriven).listed, of(tx).listed))
 }

@@ -69,7 +69,8 @@ func (r *rig) addPair(tier string, env []string, args ...string) {
 
 func (r *rig) addServer(tier string, env []string, args ...string) *program {
 	p := r.add(tier, 1)
-	p.args, p.env = args, append([]string{"PORT=" + portOf(p.links[0].back), "LEDGER=" + r.ledgerURL, "PGAPPNAME=" + p.name}, env...)
+	own := []string{"PORT=" + portOf(p.links[0].back), "LEDGER=" + r.ledgerURL, "PGAPPNAME=" + p.name}
+	p.args, p.env = args, append(own, env...)
 	p.ready = answers(plainHTTP, "http://"+p.links[0].front+"/ready")
 	return p
 }
@@ -116,12 +117,14 @@ func (r *rig) startNginx(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	called := slices.DeleteFunc(slices.Clone(r.guards), func(tier string) bool { return tier == consumers })
 	p := r.add("nginx", len(called))
 	conf := "daemon off; pid nginx.pid; error_log stderr crit; events { worker_connections 4096; }\nhttp {\naccess_log off;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		conf += kind + "_temp_path nginx-temp;\n"
 	}
+
 	r.entrances = map[string]string{}
 	for i, tier := range called {
 		text, pair := string(example), r.urls("", tier)
@@ -138,6 +141,7 @@ func (r *rig) startNginx(ctx context.Context) error {
 		conf += text
 		r.entrances[tier] = "http://" + p.links[i].front
 	}
+
 	status := r.address()
 	if err := r.write("nginx.conf", conf+"server { listen "+status+"; return 200; }\n}\n"); err != nil {
 		return err

@@ -41,7 +41,7 @@ func chooseGuards(list string) ([]string, error) {
 
 // burstOf returns the routes of the orders that are placed together. They come in pairs,
 // for two customers who use the same key. Each gateway and middleware gets four orders at
-// once, so that it has calls to join.
+// once, so that it has calls to batch.
 func burstOf(guards []string) (routes []route) {
 	for i := range max(len(guards), 3) {
 		for _, via := range routesOf[guards[i%len(guards)]] {

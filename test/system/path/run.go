@@ -74,10 +74,12 @@ func (r *rig) injectAll(ctx context.Context, res *result) error {
 		return err
 	}
 	defer log.Close()
+
 	if err := r.callers.awaitProgress(ctx, r.programs...); err != nil {
 		return err
 	}
 	r.callers.takeOutage()
+
 	rng, began := rand.New(rand.NewPCG(r.seed, 1<<63)), time.Now()
 	for n := 0; ; n++ {
 		faults := round(rng, r.faults, r.outdated())
@@ -88,11 +90,13 @@ func (r *rig) injectAll(ctx context.Context, res *result) error {
 			if res.took = time.Since(began); n >= r.rounds && res.took >= r.length {
 				return r.awaitConsumers(ctx)
 			}
+
 			at := time.Now().Format(clock)
 			proof, err := r.inject(ctx, f)
 			if err != nil {
 				return fmt.Errorf("%s at %s: %w", f, at, err)
 			}
+
 			res.faults++
 			outage := r.callers.takeOutage()
 			if f.target == "leader" || f.target == "follower" {

@@ -63,7 +63,7 @@ func choose(all []fault, list string) (chosen []fault, err error) {
 var phases = []time.Duration{20 * time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond}
 
 // round returns each of the faults once. The upgrades of the programs named in old
-// take turns with the first ones, so that these hit mixed versions.
+// alternate with the first ones, so that these hit mixed versions.
 func round(rng *rand.Rand, faults []fault, old []string) []fault {
 	shuffled := func(all []fault) []fault {
 		rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })

@@ -20,18 +20,21 @@ func runService(stopping context.Context) error {
 		return err
 	}
 	defer pool.Close()
+
 	return serve(stopping, 3*time.Second, func(w http.ResponseWriter, r *http.Request) {
 		var p payment
 		if err := json.NewDecoder(r.Body).Decode(&p); err != nil {
 			http.Error(w, err.Error(), http.StatusTooManyRequests)
 			return
 		}
+
 		time.Sleep(time.Duration(p.BeforeMs) * time.Millisecond)
 		trouble := r.Header.Get("X-Trouble")
 		if trouble == "before" {
 			w.WriteHeader(http.StatusInternalServerError)
 			return
 		}
+
 		db, err := pool.Acquire(ctx)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusTooManyRequests) // certainly not started
@@ -45,6 +48,7 @@ func runService(stopping context.Context) error {
 			w.WriteHeader(http.StatusInternalServerError)
 			return
 		}
+
 		w.Header().Set("X-Receipt", receipt)
 		w.WriteHeader(http.StatusCreated)
 		_, _ = io.WriteString(w, strings.Repeat(receipt, p.Copies))

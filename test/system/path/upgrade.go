@@ -71,7 +71,8 @@ func (s strike) upgrade(ctx context.Context) (string, error) {
 
 func (s strike) finish(ctx context.Context) (string, error) {
 	before := s.awaitLevel(ctx, "status", firstLevel)
-	return fmt.Sprintf("the feature level rose from %d to %d", firstLevel, lastLevel), errors.Join(before, s.awaitLevel(ctx, "finish", lastLevel))
+	return fmt.Sprintf("the feature level rose from %d to %d", firstLevel, lastLevel),
+		errors.Join(before, s.awaitLevel(ctx, "finish", lastLevel))
 }
 
 // awaitLevel repeats a command of `onced upgrade` until it reports that level as active.

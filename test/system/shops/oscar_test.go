@@ -54,7 +54,7 @@ func (c *oscarCustomer) do(steps ...chromedp.Action[chromedp.Void]) {
 	ctx, cancel := nodetest.Patient(c.ctx, 2*time.Minute)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
-		c.t.Fatalf("%v\nThe page says:\n%s", err, c.pageText())
+		c.t.Fatalf("a step in the browser failed: %v\nThe page says:\n%s", err, c.pageText())
 	}
 }
 
@@ -118,7 +118,7 @@ func TestOscar(t *testing.T) {
 		return status != 0
 	})
 	if status, page := get(shop.url + "/catalogue/book_1/"); status != http.StatusOK {
-		t.Fatalf("the product's page has the status %d: %.1000s", status, page)
+		t.Fatalf("GET of the product's page: status = %d, want 200: %.1000s", status, page)
 	}
 	provider := shop.provider
 	g := startGateway(t, "A plain form", shop.url)

@@ -60,7 +60,7 @@ func startGateway(t *testing.T, heading, upstream string, edits ...string) *gate
 		t.Fatal("the page starts no gateway")
 	}
 	if out, err := g.shell(t, setup).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", setup, err, out)
+		t.Fatalf("the page's set-up commands %s failed: %v\n%s", setup, err, out)
 	}
 	port := nodetest.FreePorts(t, 2)
 	listen, admin := nodetest.Address(port), nodetest.Address(port+1)
@@ -114,7 +114,7 @@ func (g *gateway) operate(t *testing.T, heading, key string) (output string, err
 func (g *gateway) mustOperate(t *testing.T, heading, key string) {
 	t.Helper()
 	if out, err := g.operate(t, heading, key); err != nil {
-		t.Fatalf("%s: %v\n%s", heading, err, out)
+		t.Fatalf("the operator's commands under %q failed: %v\n%s", heading, err, out)
 	}
 }
 
@@ -175,7 +175,7 @@ func (p payer) start(t *testing.T, edits ...string) *payment {
 	return sent
 }
 
-// pay sends the request, and checks the response as payment.want does.
+// pay sends the request, and checks the response as payment.wantResponse does.
 func (p payer) pay(t *testing.T, status, text string, edits ...string) {
 	t.Helper()
 	p.start(t, edits...).want(t, status, text)
@@ -188,7 +188,7 @@ func (p *payment) want(t *testing.T, status, text string) {
 		t.Fatalf("curl: %v\n%s", err, &p.stderr)
 	}
 	if got := p.stdout.String(); !strings.HasPrefix(got, "HTTP/1.1 "+status) || !strings.Contains(got, text) {
-		t.Fatalf("want %s with %s, got:\n%s", status, text, got)
+		t.Fatalf("payment: want status %s with %s, got:\n%s", status, text, got)
 	}
 }
 

@@ -34,6 +34,7 @@ func startRESTShop(t *testing.T, provider *provider) (url string) {
 		fmt.Fprint(w, "the cart at ", r.Host)
 	})
 	routes.Handle("POST /payments/{$}", http.RedirectHandler("/payments", http.StatusMovedPermanently))
+
 	pay := func(w http.ResponseWriter, r *http.Request) {
 		var p struct {
 			Order, Card string
@@ -42,6 +43,7 @@ func startRESTShop(t *testing.T, provider *provider) (url string) {
 		}
 		err := json.NewDecoder(r.Body).Decode(&p)
 		session := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+
 		switch {
 		case err != nil:
 			w.WriteHeader(http.StatusBadRequest)
@@ -61,6 +63,7 @@ func startRESTShop(t *testing.T, provider *provider) (url string) {
 	routes.HandleFunc("POST /payments", pay)
 	routes.HandleFunc("POST /payments.json", pay)
 	routes.HandleFunc("POST /orders/{id}/pay", pay)
+
 	server := httptest.NewServer(routes)
 	t.Cleanup(server.Close)
 	return server.URL
@@ -219,7 +222,7 @@ func TestRESTRecipe(t *testing.T) {
 	})
 	t.Run("a key outlives its retention", func(t *testing.T) {
 		if out, err := g.shell(t, "onced ns set checkout --ttl 1ms --retention 0s").CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
+			t.Fatalf("shortening the ttl and the retention: %v\n%s", err, out)
 		}
 		p := newOrder(g.url)
 		p.pay(t, "200", "")

@@ -29,6 +29,7 @@ func (c *vendureCustomer) mutate(t *testing.T, mutation string) (orderCode strin
 		selection = ""
 	}
 	query, _ := json.Marshal(map[string]string{"query": "mutation { result: " + mutation + " { " + selection + " ... on ErrorResult { errorCode message } } }"})
+
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, c.url+"/shop-api", bytes.NewReader(query))
 	if err != nil {
 		t.Fatal(err)
@@ -37,20 +38,23 @@ func (c *vendureCustomer) mutate(t *testing.T, mutation string) (orderCode strin
 	if c.session != "" {
 		request.Header.Set("Authorization", "Bearer "+c.session)
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer response.Body.Close()
 	body, _ := io.ReadAll(response.Body)
+
 	var got struct {
 		Data struct {
 			Result *struct{ Code, ErrorCode string }
 		}
 	}
 	if err := json.Unmarshal(body, &got); err != nil || got.Data.Result == nil || got.Data.Result.ErrorCode != "" {
-		t.Fatalf("%s: %s %s", mutation, response.Status, body)
+		t.Fatalf("mutation %s: got %s %s, want a result without an error code", mutation, response.Status, body)
 	}
+
 	c.session = cmp.Or(response.Header.Get("Vendure-Auth-Token"), c.session)
 	return got.Data.Result.Code
 }
@@ -113,7 +117,7 @@ func TestVendure(t *testing.T) {
 	}
 	updateRow := func(t *testing.T, statement string, args ...any) {
 		if tag, err := shop.database.Exec(t.Context(), statement, args...); err != nil || tag.RowsAffected() != 1 {
-			t.Fatalf("%s: %v, %v", statement, tag, err)
+			t.Fatalf("executing %s: got %v, %v, want one changed row", statement, tag, err)
 		}
 	}
 	method := func(name string) []string { return []string{`"method": "card"`, `"method": "` + name + `"`} }

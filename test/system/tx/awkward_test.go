@@ -49,7 +49,7 @@ var awkwardFunctions = []awkward{
 	{"tenant", []string{"sql:SET LOCAL ROLE tenant", "sql:SET LOCAL search_path = tenant", "sql:" + insertWith + "'of a tenant', NULL)"}, "ok", 1},
 	{"tenant fails", []string{"insert", "sql:SET LOCAL ROLE tenant", "sql:SET LOCAL search_path = tenant", "fail"}, "Failed", 0},
 	{"writes after its own rollback", []string{"sql:/**/ ROLLBACK", "sql:" + insertWith + "'first', NULL)", "sql:/**/ COMMIT"}, "Uncertain", 1},
-	{"does so and throws", []string{"sql:/**/ ROLLBACK", "sql:" + insertWith + "'first', NULL)", "sql:/**/ COMMIT", "throw"}, "Uncertain", 1},
+	{"writes after its own rollback and throws", []string{"sql:/**/ ROLLBACK", "sql:" + insertWith + "'first', NULL)", "sql:/**/ COMMIT", "throw"}, "Uncertain", 1},
 	{"rolls back with SQL", []string{"insert", "sql:/**/ ROLLBACK"}, "Uncertain", 0},
 	{"commits and fails", []string{"insert", "sql:/**/ COMMIT", "fail"}, "Uncertain", 1},
 }
@@ -96,7 +96,7 @@ func awkwardTable(t *testing.T, a adapter, r *rig) {
 	r.judge(t, w, awkward{name: "serialization failure", result: "NotStarted"}, r.writeSkew(t, w, "order-800000"))
 	r.judge(t, w, awkward{name: "waits for a serializable attempt", result: "Unrecorded", rows: 1}, r.overtake(t, w, r.start(t, a), "order-800001"))
 	if n := number(r.db, "SELECT count(*) FROM tenant.onced_effects WHERE outcome IS DISTINCT FROM $1", copied); n != 0 {
-		t.Errorf("the tenant's table has %d markers", n)
+		t.Errorf("the tenant's table has %d markers that are not copies, want 0", n)
 	}
 	r.meetsMarkersOfOtherSchemas(t, w)
 	r.refusesUnsafeTables(t, w)
@@ -106,7 +106,8 @@ func awkwardTable(t *testing.T, a adapter, r *rig) {
 func (r *rig) judge(t *testing.T, w *worker, f awkward, first response) {
 	t.Helper()
 	if rows := r.receipts(first.Key); first.Result != f.result || len(rows) != f.rows || first.Window {
-		t.Errorf("%s: %+v with the rows %q, want %s and %d rows", f.name, first, rows, f.result, f.rows)
+		t.Errorf("%s: first Tx = %+v with the rows %q, want %s, %d rows and no redrive window",
+			f.name, first, rows, f.result, f.rows)
 	}
 	want, value, rows := f.result, "", f.rows
 	switch f.result {
@@ -148,7 +149,7 @@ func (r *rig) overtake(t *testing.T, w, second *worker, key string) response {
 	eventually(t, "the retry waits", func() bool { return r.waiting() == 1 })
 	held.pass()
 	if got := receive(t, "the retry", retry); got.Value != "first" {
-		t.Errorf("the retry that has waited: %+v", got)
+		t.Errorf("a retry that waited at the marker got %+v, want the value of the first attempt", got)
 	}
 	return receive(t, "the response", told)
 }

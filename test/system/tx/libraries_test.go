@@ -27,7 +27,7 @@ func refused[H any](t *testing.T, db client.Database[H], want string) {
 	_, err := client.TxIn(t.Context(), c, db, call, func(context.Context, H) (int, error) { return 0, nil })
 	_, unknown := c.Get(t.Context(), client.GetRequest{Key: call.Key})
 	if !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), want) || !errors.Is(unknown, client.ErrNotFound) {
-		t.Errorf("%v, want %q; the record: %v", err, want, unknown)
+		t.Errorf("TxIn = %v, want ErrInvalid with %q; Get of its key = %v, want ErrNotFound", err, want, unknown)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestPrograms(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), "bash", "-c", script)
 			cmd.Env = append(os.Environ(), "DATABASE_URL="+newRig(t, false).direct)
 			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Errorf("%v\n%s", err, out)
+				t.Errorf("the %s tests failed: %v\n%s", name, err, out)
 			}
 		})
 	}

@@ -13,7 +13,7 @@ import (
 // connection's key from the parameters of its statements.
 type proxy struct {
 	net.Listener
-	traps sync.Map // chan *commit, by key
+	traps sync.Map // chan *heldCommit, by key
 }
 
 var (
@@ -66,7 +66,7 @@ func trapped(t *testing.T, key string, trap <-chan *commit, told <-chan response
 	case got := <-told:
 		t.Fatalf("%s has ended without a COMMIT: %+v", key, got)
 	case <-time.After(patience):
-		t.Fatalf("waited in vain for the COMMIT of %s", key)
+		t.Fatalf("timed out waiting for the COMMIT of %s", key)
 	}
 	return nil
 }

@@ -77,6 +77,7 @@ func races(t *testing.T, r *rig, first, second adapter) {
 			doomed = r.start(t, first)
 		}
 		all := r.reachCommit(t, doomed, i, keys)
+
 		if round.raced {
 			r.outliveLeases()
 			for _, race := range all {
@@ -84,19 +85,24 @@ func races(t *testing.T, r *rig, first, second adapter) {
 			}
 			eventually(t, "the retries wait", func() bool { return r.waiting() == keys })
 		}
+
 		if round.killed {
 			doomed.kill()
 		}
 		for _, race := range all {
 			r.strike(t, race, round)
 		}
-		for race, told := range r.collect(t, all, round, !first.single && first.release != release010, first.release != release010 || first.language == "node") {
+
+		asksMarker := !first.single && first.release != release010
+		hasWindow := first.release != release010 || first.language == "node"
+		for race, told := range r.collect(t, all, round, asksMarker, hasWindow) {
 			writers[r.settle(t, race, append(told, other.call(t, race.again())))]++
 		}
 	}
+
 	t.Logf("%d races; the row was written by %v", rounds*keys, writers)
 	if writers["first"] == 0 || writers["retry"] == 0 || writers["nobody"] == 0 {
-		t.Errorf("the faults have missed a case: %v", writers)
+		t.Errorf("writers of the rows = %v, want some races each for first, retry and nobody", writers)
 	}
 }
 
@@ -126,7 +132,7 @@ func (r *rig) reachCommit(t *testing.T, w *worker, round, races int) (all []*rac
 	return all
 }
 
-// strike does to a COMMIT what its fate says.
+// strike applies the race's fault to its held COMMIT.
 func (r *rig) strike(t *testing.T, race *race, round round) {
 	switch race.fate {
 	case "lost":
@@ -137,7 +143,7 @@ func (r *rig) strike(t *testing.T, race *race, round round) {
 		race.commit.deliver(true)
 	case "late": // it arrives when its sender has begun to ask what happened
 		race.commit.caller.Close()
-		eventually(t, "the sender asks", func() bool { return round.killed || len(race.first) > 0 || r.waiting() > 0 })
+		eventually(t, "the first attempt checks its marker", func() bool { return round.killed || len(race.first) > 0 || r.waiting() > 0 })
 		race.commit.deliver(true)
 	}
 }
@@ -162,7 +168,9 @@ func (r *rig) collect(t *testing.T, all []*race, round round, asks, hasWindow bo
 		case first.Result == "NotStarted" && len(r.receipts(race.Key)) == 0:
 		case first.Result == "Uncertain" && first.Window == hasWindow && (!asks || race.fate == "late"):
 		default:
-			t.Errorf("%+v, COMMIT %s: %+v with the rows %q", round, race.fate, first, r.receipts(race.Key))
+			t.Errorf("round %+v, COMMIT %s: first attempt = %+v with the rows %q, want an outcome, "+
+				"NotStarted without rows, or Uncertain with Window = %v if it cannot check the marker",
+				round, race.fate, first, r.receipts(race.Key), hasWindow)
 		}
 	}
 	r.outliveLeases()
@@ -178,7 +186,8 @@ func (r *rig) settle(t *testing.T, race *race, told []response) (writer string) 
 			good = status == "failed" && got.Result == "Failed" && len(rows) == 0
 		}
 		if !good {
-			t.Errorf("COMMIT %s: %+v, the key is %s, and the rows are %q", race.fate, got, status, rows)
+			t.Errorf("COMMIT %s: response = %+v, status = %s, rows = %q, want all to show one run of the steps %q",
+				race.fate, got, status, rows, race.Steps)
 		}
 	}
 	return append(rows, "nobody")[0]

@@ -26,13 +26,16 @@ func TestRestoreByTheRunbook(t *testing.T) {
 	r, dir, port := newRig(t, false), t.TempDir(), nodetest.FreePorts(t, 2)
 	r.endpoint = "http://" + nodetest.Address(port)
 	output("go", "build", "-C", root, "-o", dir, "./cmd/onced")
-	must(0, os.WriteFile(dir+"/onced.toml", fmt.Appendf(nil, "data-dir = %q\nhttp-addr = %q\npeer-addr = %q\n", dir+"/data", nodetest.Address(port), nodetest.Address(port+1)), 0o600))
+	config := fmt.Appendf(nil, "data-dir = %q\nhttp-addr = %q\npeer-addr = %q\n",
+		dir+"/data", nodetest.Address(port), nodetest.Address(port+1))
+	must(0, os.WriteFile(dir+"/onced.toml", config, 0o600))
+
 	shell := func(script string) string {
 		cmd := exec.Command("bash", "-ec", script)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "ONCED_ENDPOINTS="+r.endpoint, "DATABASE_URL="+r.direct)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", script, err, out)
+			t.Fatalf("the script %s failed: %v\n%s", script, err, out)
 		}
 		return string(out)
 	}
@@ -48,7 +51,12 @@ func TestRestoreByTheRunbook(t *testing.T) {
 	node, since := serve(), time.Now().UTC().Format(time.RFC3339)
 	shell("onced backup save before.onced")
 	first, workers := map[string]response{}, map[string]*worker{}
-	for i, a := range []adapter{{name: "gorm", language: "go"}, {name: "asyncpg", language: "python"}, {name: "knex", language: "node"}, {name: "jdbc", language: "java"}} {
+	for i, a := range []adapter{
+		{name: "gorm", language: "go"},
+		{name: "asyncpg", language: "python"},
+		{name: "knex", language: "node"},
+		{name: "jdbc", language: "java"},
+	} {
 		w := r.start(t, a)
 		for j, steps := range [][]string{{"insert"}, {"sql:SELECT 1"}, {"insert", "fail"}, {"insert", "throw"}} {
 			// PostgreSQL's functions for JSON refuse the second response.
@@ -59,29 +67,33 @@ func TestRestoreByTheRunbook(t *testing.T) {
 	must(r.db.Exec(`INSERT INTO onced_effects (effect_id, outcome) VALUES ('of 0.1.0', '{"verdict":"committed"}'), ('ended', NULL),
 		('elsewhere', '{"namespace":"default-2","key":"order-000003","verdict":"committed"}'),
 		('omitted', '{"namespace":"default","key":"order-777777","verdict":"committed","responseOmitted":true}')`))
+
 	node.Kill()
 	shell("rm -r data; onced backup restore before.onced --config onced.toml")
 	serve()
 
 	commands := regexp.MustCompile(`since='.*?'`).ReplaceAllString(strings.ReplaceAll(runbook(t, "Keys with redrive"), "payments", "default"), "since="+since)
 	if out := shell(commands); !strings.Contains(out, "2 markers name no key") || strings.Contains(out, "warning") {
-		t.Errorf("the runbook says:\n%s", out)
+		t.Errorf("the runbook's import: want 2 markers without a key and no warning, got:\n%s", out)
 	}
 	checkWhatSettleSays(t, shell)
 	shell("onced ns open default --reason 'all that ran is settled'")
+
 	for key, want := range first {
 		rows := len(r.receipts(key))
 		if want.Result == "NotStarted" {
 			want.Result, want.Value, rows = "ok", "retry", 1
 		}
-		if got := workers[key].call(t, request{Key: key, Receipt: "retry", Steps: []string{"insert"}}); got.Result != want.Result || got.Value != want.Value || len(r.receipts(key)) != rows {
+		got := workers[key].call(t, request{Key: key, Receipt: "retry", Steps: []string{"insert"}})
+		if got.Result != want.Result || got.Value != want.Value || len(r.receipts(key)) != rows {
 			t.Errorf("the retry is %+v with the rows %q, want %+v", got, r.receipts(key), want)
 		}
 	}
+
 	r.client = must(client.New(client.WithEndpoints(r.endpoint)))
 	defer r.client.Close()
 	if status := r.status(t, "order-777777"); status != "committed" {
-		t.Errorf("the key without a response is %s", status)
+		t.Errorf("imported marker without a response: status = %s, want committed", status)
 	}
 }
 

@@ -82,7 +82,7 @@ func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); !holds(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain until %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func receive[T any](t *testing.T, what string, from <-chan T) (v T) {
 		}
 	case <-time.After(patience):
 	}
-	t.Fatalf("waited in vain for %s", what)
+	t.Fatalf("timed out, or the worker ended, while waiting for %s", what)
 	return v
 }
 
@@ -203,10 +203,12 @@ server_round_robin = 1
 	}
 	file := filepath.Join(t.TempDir(), "pgbouncer.ini")
 	must(0, os.WriteFile(file, []byte(config), 0o600))
+
 	cmd := exec.CommandContext(t.Context(), "pgbouncer", "--quiet", file)
 	free.Close()
 	must(0, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
+
 	// An open port is not enough: a process that another test is starting may still hold the listener.
 	server.Host = address.String()
 	db := must(sql.Open("pgx", server.String()))
@@ -274,6 +276,7 @@ func (r *rig) start(t *testing.T, a adapter) *worker {
 			database.RawQuery += "&default_query_exec_mode=exec"
 		}
 	}
+
 	w := &worker{cmd: exec.Command(program[0], slices.Concat(program[1:], []string{a.name, r.endpoint, database.String()})...)}
 	w.cmd.Env = append(os.Environ(), "ONCED_SOURCE="+source, "PYTHONPATH="+source+"/clients/python", "NODE_NO_WARNINGS=1")
 	if a.impatient {
@@ -283,6 +286,7 @@ func (r *rig) start(t *testing.T, a adapter) *worker {
 	lines := bufio.NewScanner(must(w.cmd.StdoutPipe()))
 	must(0, w.cmd.Start())
 	t.Cleanup(w.kill)
+
 	go func() {
 		for lines.Scan() {
 			var told response

@@ -30,7 +30,8 @@ func TestCommitIsDurableAndSurvivesAWarning(t *testing.T) {
 		return 7, err
 	})
 	if rows := strings.Join(r.receipts("order-000001"), " "); err != nil || out.Value != 7 || out.Replayed || rows != "local" {
-		t.Errorf("%+v, %v, and the rows are %q", out, err, rows)
+		t.Errorf("Tx = %+v, %v with synchronous_commit = %q at COMMIT, want 7, not replayed, with local",
+			out, err, rows)
 	}
 }
 
@@ -48,7 +49,8 @@ func TestGormWithPreparedStatementsSeesAWarning(t *testing.T) {
 	must(r.db.Exec(`CREATE FUNCTION warn() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE WARNING 'at each COMMIT'; RETURN NULL; END $$;
 		CREATE CONSTRAINT TRIGGER warn AFTER UPDATE ON onced_effects INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION warn()`))
 	if err := place("order-000002"); !errors.Is(err, client.ErrUncertain) || len(r.receipts("order-000002")) != 1 {
-		t.Errorf("%v, with the rows %q", err, r.receipts("order-000002"))
+		t.Errorf("TxIn with a warning at each COMMIT = %v with the rows %q, want ErrUncertain and one row",
+			err, r.receipts("order-000002"))
 	}
 }
 
@@ -68,7 +70,7 @@ func TestDoInsideTxIsWarnedOf(t *testing.T) {
 	}))
 	do(kept, "mail-0001", "mail")
 	if strings.Count(logged.String(), "inside the transaction") != 1 || !strings.Contains(logged.String(), "operation=credit") {
-		t.Errorf("the log has:\n%s", &logged)
+		t.Errorf("Do inside Tx: want exactly one warning, for the operation credit, but the log has:\n%s", &logged)
 	}
 }
 
@@ -89,8 +91,9 @@ func TestAWrappedDriverIsAskedForItsProduct(t *testing.T) {
 	}
 	// A server that is slow to respond passes, so this asks until it has responded.
 	other := client.SQL(open("gotx, pg_catalog"), nil)
-	eventually(t, "the call is refused", func() bool {
-		_, err := client.TxIn(t.Context(), oncedtest.New(t).Client(), other, callOf("order-0001"), func(context.Context, *sql.Tx) (int, error) { return 0, nil })
+	eventually(t, "TxIn refuses the database as MariaDB", func() bool {
+		_, err := client.TxIn(t.Context(), oncedtest.New(t).Client(), other, callOf("order-0001"),
+			func(context.Context, *sql.Tx) (int, error) { return 0, nil })
 		return errors.Is(err, client.ErrInvalid) && strings.Contains(err.Error(), "MariaDB")
 	})
 	must(client.Tx(t.Context(), oncedtest.New(t).Client(), open("gotx"), callOf("order-0001"), func(context.Context, *sql.Tx) (int, error) { return 0, nil }))

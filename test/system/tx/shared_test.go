@@ -51,7 +51,7 @@ func TestLanguagesShareTheMarkers(t *testing.T) {
 	program := func(command ...string) func([]string) {
 		return func(keys []string) {
 			if out, err := exec.CommandContext(t.Context(), command[0], slices.Concat(command[1:], []string{node.URL}, keys)...).CombinedOutput(); err != nil {
-				t.Fatalf("%s: %v\n%s", command[0], err, out)
+				t.Fatalf("the %s program failed: %v\n%s", command[0], err, out)
 			}
 		}
 	}
@@ -95,7 +95,8 @@ func TestLanguagesShareTheMarkers(t *testing.T) {
 	outcome := func(key string, attempt uint32) string {
 		r := must(c.Get(t.Context(), client.GetRequest{Key: key}))
 		if !strings.HasPrefix(key, r.Status) || r.Attempt != attempt {
-			t.Errorf("%s is %s in attempt %d", key, r.Status, r.Attempt)
+			t.Errorf("%s is %s in attempt %d, want the verdict in its name in attempt %d",
+				key, r.Status, r.Attempt, attempt)
 		}
 		return fmt.Sprintf("code %q, omitted %v, %s", r.ErrorCode, r.ResponseOmitted, []byte(r.Response))
 	}
@@ -103,11 +104,11 @@ func TestLanguagesShareTheMarkers(t *testing.T) {
 		run(toRead[reader])
 		for _, key := range toRead[reader] {
 			if got, want := outcome(key, 2), outcome(strings.TrimSuffix(key, reader)+"direct", 1); got != want {
-				t.Errorf("%s: %.100s, want %.100s", key, got, want)
+				t.Errorf("outcome of %s, taken from its marker = %.100s, want %.100s", key, got, want)
 			}
 		}
 	}
 	if got := number(db, "SELECT last_value FROM runs"); got != runs {
-		t.Errorf("%d runs for %d keys", got, runs)
+		t.Errorf("the work ran %d times for %d keys, want once for each", got, runs)
 	}
 }

@@ -111,13 +111,15 @@ func (s *shop) getsNoOutcome(t *testing.T) {
 			}
 			got := receive(t, "the response", told)
 			if got.Result == "ok" || call.end != "" && (got.Result != "Uncertain" || !got.Window) {
-				t.Errorf("attempt %d, ended by %q: %+v", attempt, call.end, got)
+				t.Errorf("attempt %d without the standby, wait ended by %q: Tx = %+v, "+
+					"want an error, which is Uncertain with a redrive window if the wait was ended",
+					attempt, call.end, got)
 			}
 			eventually(t, "no COMMIT waits", func() bool { return s.endWaits("pg_terminate_backend") == 0 })
 			s.outliveLeases()
 		}
 		if rows := s.receipts(call.Key); call.end != "" && call.Receipt != "" && len(rows) != 1 {
-			t.Errorf("the primary has the rows %q for %s", rows, call.Key)
+			t.Errorf("the primary has the rows %q for %s, want exactly one", rows, call.Key)
 		}
 	}
 }
@@ -134,7 +136,8 @@ func (s *shop) placeOnce(t *testing.T, key, receipt string) {
 	}
 	rows, status := s.receipts(key), s.status(t, key)
 	if got.Value != receipt || status != "committed" || !slices.Equal(rows, []string{receipt}) {
-		t.Errorf("%+v, the key is %s, and the rows are %q", got, status, rows)
+		t.Errorf("Tx = %+v, status = %s, rows = %q, want committed with %q as the value and the only row",
+			got, status, rows, receipt)
 	}
 }
 
@@ -183,7 +186,7 @@ func (p *pair) command(program string, args ...string) *exec.Cmd {
 
 func (p *pair) run(t *testing.T, program string, args ...string) {
 	if out, err := p.command(program, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", program, err, out)
+		t.Fatalf("running %s: %v\n%s", program, err, out)
 	}
 }
 

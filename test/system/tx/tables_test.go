@@ -30,7 +30,7 @@ func (r *rig) doubt(t *testing.T, key string) (id string) {
 		return nil, errors.New("died")
 	})
 	if !errors.Is(err, client.ErrUncertain) {
-		t.Fatal(err)
+		t.Fatalf("Do with work that returns a plain error = %v, want ErrUncertain", err)
 	}
 	r.outliveLeases()
 	return id
@@ -67,22 +67,27 @@ func (r *rig) meetsMarkersOfOtherSchemas(t *testing.T, w *worker) {
 		if row.end == nil {
 			must(0, first.Commit())
 		}
+
 		told := w.send(retry)
 		if row.end != nil {
 			eventually(t, "the retry waits", func() bool { return len(told) > 0 || r.waiting() == 1 })
 			must(0, row.end(first))
 		}
+
 		got, rows := receive(t, "the retry", told), r.receipts(retry.Key)
 		if got.Result != row.result || got.Value != row.value || len(rows) != strings.Count(row.value, "retry") {
-			t.Errorf("a marker in another schema, %s: %+v with the rows %q", row.name, got, rows)
+			t.Errorf("a marker in another schema, %s: retry = %+v with the rows %q, want %s %q and %d rows",
+				row.name, got, rows, row.result, row.value, strings.Count(row.value, "retry"))
 		}
 	}
+
 	for result, steps := range map[string][]string{"ok": {"insert"}, "Failed": {"insert", "fail"}} {
 		key := fmt.Sprint("order-71000", len(steps))
 		id := r.doubt(t, key)
 		got := w.call(t, request{Key: key, Receipt: "retry", Steps: steps})
 		if got.Result != result || markAsReleased(r.db, "tenant", id, "") {
-			t.Errorf("after %+v, a paused first attempt still runs in another schema", got)
+			t.Errorf("redrive = %+v, want %s, and a marker that stops a paused first attempt in another schema",
+				got, result)
 		}
 	}
 }
@@ -92,10 +97,12 @@ func (r *rig) refusesUnsafeTables(t *testing.T, w *worker) {
 	const columns = " onced_effects (effect_id text, outcome text, created_at timestamptz NOT NULL DEFAULT now(), "
 	for i, row := range []struct{ table, remedy string }{
 		{"CREATE TABLE" + columns + "id serial PRIMARY KEY)", "CREATE UNIQUE INDEX"},
-		{"CREATE TABLE" + columns + "PRIMARY KEY (effect_id, created_at)) PARTITION BY RANGE (created_at); CREATE TABLE rest PARTITION OF onced_effects DEFAULT", "partitioned"},
+		{"CREATE TABLE" + columns + "PRIMARY KEY (effect_id, created_at)) PARTITION BY RANGE (created_at); " +
+			"CREATE TABLE rest PARTITION OF onced_effects DEFAULT", "partitioned"},
 		{"CREATE UNLOGGED TABLE" + columns + "PRIMARY KEY (effect_id))", "SET LOGGED"},
 		{"CREATE TABLE" + columns + "id serial PRIMARY KEY); CREATE UNIQUE INDEX ON onced_effects (effect_id)", ""},
-		{"CREATE TABLE" + columns + "PRIMARY KEY (effect_id)) PARTITION BY HASH (effect_id); CREATE TABLE rest PARTITION OF onced_effects FOR VALUES WITH (MODULUS 1, REMAINDER 0)", ""},
+		{"CREATE TABLE" + columns + "PRIMARY KEY (effect_id)) PARTITION BY HASH (effect_id); " +
+			"CREATE TABLE rest PARTITION OF onced_effects FOR VALUES WITH (MODULUS 1, REMAINDER 0)", ""},
 	} {
 		must(r.db.Exec("DROP TABLE onced_effects; " + row.table))
 		got := w.call(t, request{Key: fmt.Sprint("order-72000", i), Receipt: "first", Steps: []string{"insert"}})
@@ -104,7 +111,8 @@ func (r *rig) refusesUnsafeTables(t *testing.T, w *worker) {
 			result, rows = "ok", 1
 		}
 		if got.Result != result || !strings.Contains(got.Error, row.remedy) || len(r.receipts(got.Key)) != rows {
-			t.Errorf("%s: %+v with the rows %q", row.table, got, r.receipts(got.Key))
+			t.Errorf("after %s: Tx = %+v with the rows %q, want %s with the remedy %q and %d rows",
+				row.table, got, r.receipts(got.Key), result, row.remedy, rows)
 		}
 	}
 }
@@ -121,7 +129,7 @@ func TestAllClientsSearchAlike(t *testing.T) {
 			first = words
 		}
 		if len(words) == 0 || !slices.Equal(words, first) {
-			t.Errorf("%s has another statement", file)
+			t.Errorf("the statement that searches for markers is missing in %s, or differs from Go's", file)
 		}
 	}
 }
@@ -146,8 +154,18 @@ func TestWhichTablesARedriveSearches(t *testing.T) {
 		{"a table of a role that the login must set", "GRANT ALL ON tenant.onced_effects TO tenant", "tenant", "first"},
 		{"the work keeps the login's own role", "", "", login},
 		{"a name that needs quotes", "ALTER SCHEMA tenant RENAME TO " + odd, odd, "first"},
-		{"a view of another schema's table", "DROP TABLE onced_effects; CREATE VIEW onced_effects AS TABLE " + odd + ".onced_effects; GRANT ALL ON onced_effects TO " + login, "", login},
-		{"a table without a key", "CREATE SCHEMA old; CREATE TABLE old.onced_effects (LIKE onced_effects); GRANT ALL ON SCHEMA old TO tenant; GRANT ALL ON old.onced_effects TO tenant", "", "old.onced_effects may have the marker"},
+		{
+			"a view of another schema's table",
+			"DROP TABLE onced_effects; CREATE VIEW onced_effects AS TABLE " + odd + ".onced_effects; " +
+				"GRANT ALL ON onced_effects TO " + login,
+			"", login,
+		},
+		{
+			"a table without a key",
+			"CREATE SCHEMA old; CREATE TABLE old.onced_effects (LIKE onced_effects); " +
+				"GRANT ALL ON SCHEMA old TO tenant; GRANT ALL ON old.onced_effects TO tenant",
+			"", "old.onced_effects may have the marker",
+		},
 	} {
 		key := fmt.Sprint("order-00000", i)
 		must(r.db.Exec(row.setUp + ";"))
@@ -160,12 +178,13 @@ func TestWhichTablesARedriveSearches(t *testing.T) {
 			return user, err
 		})
 		if out.Value != row.want && (!errors.Is(err, client.ErrUncertain) || !strings.Contains(err.Error(), row.want)) {
-			t.Errorf("%s: %q, %v", row.name, out.Value, err)
+			t.Errorf("%s: redrive = %q, %v, want %q as the value or in an ErrUncertain",
+				row.name, out.Value, err, row.want)
 		}
 	}
 }
 
-// Each would hold its own table's marker and wait for the other's, if they did not take turns.
+// Each would hold its own table's marker and wait for the other's, if they did not queue.
 func TestRedrivesInTwoSchemasRunOnce(t *testing.T) {
 	r := newRig(t, false)
 	tenant := must(sql.Open("pgx", r.direct+"&search_path=tenant,public"))
@@ -191,6 +210,7 @@ func TestRedrivesInTwoSchemasRunOnce(t *testing.T) {
 	must(0, gate.Commit())
 	err := errors.Join(receive(t, "a redrive", errs), receive(t, "a redrive", errs))
 	if strings.Contains(fmt.Sprint(err), "deadlock") || r.status(t, key) != "committed" || len(r.receipts(key)) != 1 {
-		t.Errorf("the key is %s with the rows %q: %v", r.status(t, key), r.receipts(key), err)
+		t.Errorf("after two redrives: status = %s, rows = %q, errors = %v, want committed, one row and no deadlock",
+			r.status(t, key), r.receipts(key), err)
 	}
 }

@@ -73,8 +73,8 @@ func TestWhatTheFunctionMayDo(t *testing.T) {
 		first, retry error
 		runs, rows   int
 	}{
-		"succeeds": {func(*oncedtest.Cluster, *sql.Tx) error { return nil }, nil, nil, 1, 1},
-		"breaks":   {func(*oncedtest.Cluster, *sql.Tx) error { return errors.New("no") }, client.ErrNotStarted, nil, 2, 1},
+		"succeeds":         {func(*oncedtest.Cluster, *sql.Tx) error { return nil }, nil, nil, 1, 1},
+		"returns an error": {func(*oncedtest.Cluster, *sql.Tx) error { return errors.New("no") }, client.ErrNotStarted, nil, 2, 1},
 		"ignores an error": {func(_ *oncedtest.Cluster, tx *sql.Tx) error {
 			_, _ = tx.Exec("SELECT 1/0")
 			return nil
@@ -87,7 +87,7 @@ func TestWhatTheFunctionMayDo(t *testing.T) {
 			must(tx.Exec("ROLLBACK; INSERT INTO orders (id) VALUES ('1')"))
 			return nil
 		}, client.ErrUncertain, client.ErrUncertain, 1, 1},
-		"does so and breaks": {func(_ *oncedtest.Cluster, tx *sql.Tx) error {
+		"writes after its own rollback and returns an error": {func(_ *oncedtest.Cluster, tx *sql.Tx) error {
 			must(tx.Exec("ROLLBACK; INSERT INTO orders (id) VALUES ('1')"))
 			return errors.New("no")
 		}, client.ErrUncertain, client.ErrUncertain, 1, 1},
@@ -107,14 +107,16 @@ func TestWhatTheFunctionMayDo(t *testing.T) {
 					return 7, row.end(cluster, tx)
 				})
 				if !errors.Is(err, want) {
-					t.Fatalf("%v, want %v", err, want)
+					t.Fatalf("Tx = %v, want %v", err, want)
 				}
+
 				_ = c.Close()
 				cluster.SetDown(false)
 				cluster.Advance(time.Minute)
 			}
+
 			if rows := number(db, "SELECT count(*) FROM orders"); runs != row.runs || rows != row.rows {
-				t.Errorf("%d runs, %d rows", runs, rows)
+				t.Errorf("after the retry: %d runs and %d rows, want %d and %d", runs, rows, row.runs, row.rows)
 			}
 		})
 	}
@@ -129,7 +131,8 @@ func TestTheMarkersValueIsReturnedWithoutAQuorum(t *testing.T) {
 		c := cluster.Client(client.WithSettleTimeout(100 * time.Millisecond))
 		out, err := client.Tx(t.Context(), c, db, client.Call{Key: "order-0001"}, func(context.Context, *sql.Tx) (int, error) { return 7 + i, nil })
 		if !errors.Is(err, client.ErrUnrecorded) || out.Value != 7 || out.Replayed != (i > 0) {
-			t.Errorf("attempt %d: %+v, %v", i+1, out, err)
+			t.Errorf("attempt %d without a quorum: Tx = %+v, %v, want 7 with Replayed = %v, and ErrUnrecorded",
+				i+1, out, err, i > 0)
 		}
 		_ = c.Close()
 		cluster.SetDown(false)
@@ -141,11 +144,11 @@ func TestTheProbesValueIsReturned(t *testing.T) {
 	probe := &client.Probe{Ask: func(context.Context, *idem.Record) (client.Finding, error) {
 		return client.Finding{Verdict: "committed", Response: []byte("7")}, nil
 	}}
-	out, err := client.Tx(t.Context(), oncedtest.New(t).Client(), empty(t), client.Call{Key: "order-0001", Probe: probe}, func(_ context.Context, tx *sql.Tx) (int, error) {
-		return 0, tx.Commit()
-	})
+	out, err := client.Tx(t.Context(), oncedtest.New(t).Client(), empty(t),
+		client.Call{Key: "order-0001", Probe: probe},
+		func(_ context.Context, tx *sql.Tx) (int, error) { return 0, tx.Commit() })
 	if err != nil || out.Value != 7 {
-		t.Errorf("%+v, %v", out, err)
+		t.Errorf("Tx that a probe resolves = %+v, %v, want the probe's value 7", out, err)
 	}
 }
 
@@ -154,6 +157,6 @@ func TestMissingTableIsNamed(t *testing.T) {
 	must(db.Exec("DROP TABLE onced_effects"))
 	_, err := recipes.PlaceOrder(t.Context(), oncedtest.New(t).Client(), db, "0001", 10)
 	if !errors.Is(err, client.ErrNotStarted) || !strings.Contains(err.Error(), "create the table") {
-		t.Error(err)
+		t.Errorf("Tx without onced_effects = %v, want ErrNotStarted that says to create the table", err)
 	}
 }

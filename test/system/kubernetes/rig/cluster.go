@@ -37,11 +37,18 @@ type Cluster struct {
 // Start starts a cluster with so many machines, m1, m2 and so on, in three zones. It
 // writes all logs to the folder logs, and points kubectl and helm at the cluster.
 func Start(machines int, logs string) (*Cluster, error) {
-	c := &Cluster{Dir: os.Getenv(scratchVariable), logs: logs, pods: map[string]*pod{}, dead: map[string]bool{}, api: newAPIClient()}
+	c := &Cluster{
+		Dir:  os.Getenv(scratchVariable),
+		logs: logs,
+		pods: map[string]*pod{},
+		dead: map[string]bool{},
+		api:  newAPIClient(),
+	}
 	if c.Dir == "" {
 		return nil, errors.New("rig: call Isolate first")
 	}
 	c.images.dir = filepath.Join(c.Dir, "images")
+
 	if err := os.MkdirAll(logs, 0o755); err != nil {
 		return nil, err
 	}
@@ -50,7 +57,10 @@ func Start(machines int, logs string) (*Cluster, error) {
 		return nil, err
 	}
 	c.log = log.New(own, "", log.Ltime|log.Lmicroseconds)
-	for _, step := range []func() error{c.configure, c.startControlPlane, c.serveRegistry, c.serveStreams, c.serveDNS, c.addStorageClass} {
+
+	for _, step := range []func() error{
+		c.configure, c.startControlPlane, c.serveRegistry, c.serveStreams, c.serveDNS, c.addStorageClass,
+	} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -60,6 +70,7 @@ func Start(machines int, logs string) (*Cluster, error) {
 			return nil, err
 		}
 	}
+
 	watch(c, "/api/v1/persistentvolumeclaims", c.provision)
 	watch(c, "/api/v1/secrets", c.seeSecret)
 	watch(c, "/api/v1/pods", c.seePod)
@@ -76,6 +87,7 @@ func (c *Cluster) configure() error {
 	if err != nil {
 		return err
 	}
+
 	for name, content := range map[string]string{
 		"accounts.key": string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der})),
 		"tokens.csv":   c.api.token + ",admin,1,system:masters\n",
@@ -92,6 +104,7 @@ clusters: [{name: rig, cluster: {server: "` + apiServer + `", insecure-skip-tls-
 			return err
 		}
 	}
+
 	for _, name := range []string{"KUBECACHEDIR", "HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME", "DOCKER_CONFIG"} {
 		err = errors.Join(err, os.Setenv(name, filepath.Join(c.Dir, strings.ToLower(name))))
 	}
@@ -111,14 +124,18 @@ func (c *Cluster) startControlPlane() error {
 	if err != nil {
 		return err
 	}
+
 	for began := time.Now(); ; time.Sleep(250 * time.Millisecond) {
-		if err = errors.Join(c.api.call("GET", "/readyz", nil, nil), c.api.call("GET", "/api/v1/namespaces/default", nil, nil)); err == nil {
+		err = errors.Join(c.api.call("GET", "/readyz", nil, nil),
+			c.api.call("GET", "/api/v1/namespaces/default", nil, nil))
+		if err == nil {
 			break
 		}
 		if time.Since(began) > 10*time.Minute {
 			return fmt.Errorf("the API server does not start, see %s: %w", c.logs, err)
 		}
 	}
+
 	return errors.Join(
 		c.daemon(`kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 --flex-volume-plugin-dir flex --pvclaimbinder-sync-period 2s
 			--controllers statefulset,deployment,replicaset,job,cronjob,endpointslice,disruption,persistentvolume-binder,pvc-protection,garbagecollector,podgc,namespace`),

@@ -70,7 +70,8 @@ type container struct {
 }
 
 func (c *container) logFile() string {
-	return filepath.Join(c.pod.cluster.logs, fmt.Sprintf("%s.%s.%03d.%s.log", c.pod.Metadata.Namespace, c.pod.Metadata.Name, c.pod.number, c.Name))
+	name := fmt.Sprintf("%s.%s.%03d.%s.log", c.pod.Metadata.Namespace, c.pod.Metadata.Name, c.pod.number, c.Name)
+	return filepath.Join(c.pod.cluster.logs, name)
 }
 
 var variableReference = regexp.MustCompile(`\$\(\w+\)`)
@@ -81,6 +82,7 @@ func (c *container) prepare(volumes map[string]string) error {
 	if c.LivenessProbe != nil || c.Lifecycle != nil || c.EnvFrom != nil {
 		return errors.New("the rig lacks livenessProbe, lifecycle and envFrom")
 	}
+
 	img, err := p.cluster.images.pull(c.Image)
 	if err != nil {
 		return err
@@ -89,14 +91,17 @@ func (c *container) prepare(volumes map[string]string) error {
 	if err != nil {
 		return err
 	}
+
 	user := p.Spec.SecurityContext
 	s := sandbox{
-		Image: img.root, Root: filepath.Join(p.dir, "root"), Network: p.network(), UID: user.RunAsUser, GID: user.RunAsGroup, Groups: []int{user.FSGroup},
+		Image: img.root, Root: filepath.Join(p.dir, "root"), Network: p.network(),
+		UID: user.RunAsUser, GID: user.RunAsGroup, Groups: []int{user.FSGroup},
 		Mounts: []bindMount{{"/dev/null", "/dev/null", false}, {filepath.Join(p.dir, "resolv.conf"), "/etc/resolv.conf", true}},
 	}
 	for name, value := range env {
 		s.Env = append(s.Env, name+"="+value)
 	}
+
 	command := c.Command
 	if command == nil {
 		command = img.config.Entrypoint
@@ -104,6 +109,7 @@ func (c *container) prepare(volumes map[string]string) error {
 	for _, arg := range slices.Concat(command, c.Args) {
 		s.Args = append(s.Args, expand(arg, env))
 	}
+
 	for _, m := range c.VolumeMounts {
 		s.Mounts = append(s.Mounts, bindMount{volumes[m.Name], m.MountPath, m.ReadOnly})
 	}
@@ -117,6 +123,7 @@ func (c *container) environment(ofImage []string) (map[string]string, error) {
 		name, value, _ := strings.Cut(v, "=")
 		env[name] = value
 	}
+
 	for _, v := range c.Env {
 		switch from := v.ValueFrom; {
 		case from == nil:
@@ -223,7 +230,10 @@ func (c *container) status() object {
 	} else if c.starts > 0 {
 		state = object{"terminated": object{"exitCode": c.exitCode}}
 	}
-	return object{"name": c.Name, "image": c.Image, "imageID": "", "ready": c.ready, "started": c.running, "restartCount": max(0, c.starts-1), "state": state}
+	return object{
+		"name": c.Name, "image": c.Image, "imageID": "", "ready": c.ready, "started": c.running,
+		"restartCount": max(0, c.starts-1), "state": state,
+	}
 }
 
 // sleep waits for d, and reports false if ctx ended first.

@@ -50,9 +50,11 @@ func claimPath(namespace, name string) string {
 func (c *Cluster) provision(cl claim, deleted bool) {
 	m, wanted, dir := cl.Metadata, cl.Spec.Resources.Requests, c.diskOf(cl)
 	_, missing := os.Stat(dir)
+
 	switch {
 	case deleted:
 		c.log.Printf("volume of %s/%s is deleted: %v", m.Namespace, m.Name, shell("umount --lazy "+dir))
+
 	case missing != nil:
 		err := errors.Join(
 			shell(fmt.Sprintf("mkdir -p %s; mount -t tmpfs -o size=%s,mode=755 volume %[1]s", dir, wanted.forMount())),
@@ -66,6 +68,7 @@ func (c *Cluster) provision(cl claim, deleted bool) {
 			}, nil),
 		)
 		c.log.Printf("volume for %s/%s: %v", m.Namespace, m.Name, err)
+
 	case cl.Status.Capacity.Storage != "" && cl.Status.Capacity != wanted:
 		err := errors.Join(
 			shell(fmt.Sprintf("mount -o remount,size=%s %s", wanted.forMount(), dir)),
@@ -94,7 +97,8 @@ func (c *Cluster) Disk(namespace, name string) (Disk, error) {
 func (d Disk) Pin(machine string) error {
 	only := object{"matchExpressions": []object{{"key": "kubernetes.io/hostname", "operator": "In", "values": []string{machine}}}}
 	affinity := object{"required": object{"nodeSelectorTerms": []object{only}}}
-	return d.cluster.api.call("PATCH", "/api/v1/persistentvolumes/"+d.claim.Spec.VolumeName, object{"spec": object{"nodeAffinity": affinity}}, nil)
+	return d.cluster.api.call("PATCH", "/api/v1/persistentvolumes/"+d.claim.Spec.VolumeName,
+		object{"spec": object{"nodeAffinity": affinity}}, nil)
 }
 
 // Leave makes the file system so small that so many bytes are free, as if its content had grown.

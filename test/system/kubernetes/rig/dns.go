@@ -59,19 +59,23 @@ func (c *Cluster) serveDNS() error {
 	if err != nil {
 		return err
 	}
+
 	known := &names{records: map[string]map[string]string{}}
 	watch(c, "/api/v1/services", func(s service, deleted bool) {
-		known.set(s.Metadata.UID, map[string]string{s.Metadata.Name + "." + s.Metadata.Namespace + clusterDomain: s.Spec.ClusterIP}, deleted)
+		name := s.Metadata.Name + "." + s.Metadata.Namespace + clusterDomain
+		known.set(s.Metadata.UID, map[string]string{name: s.Spec.ClusterIP}, deleted)
 	})
 	watch(c, "/apis/discovery.k8s.io/v1/endpointslices", func(s endpointSlice, deleted bool) {
 		records := map[string]string{}
 		for _, e := range s.Endpoints {
 			if e.Conditions.Ready && e.Hostname != "" {
-				records[e.Hostname+"."+s.Metadata.Labels["kubernetes.io/service-name"]+"."+s.Metadata.Namespace+clusterDomain] = e.Addresses[0]
+				serviceName := s.Metadata.Labels["kubernetes.io/service-name"]
+				records[e.Hostname+"."+serviceName+"."+s.Metadata.Namespace+clusterDomain] = e.Addresses[0]
 			}
 		}
 		known.set(s.Metadata.UID, records, deleted)
 	})
+
 	go func() {
 		for packet := make([]byte, 1500); ; {
 			size, from, err := conn.ReadFrom(packet)
@@ -89,12 +93,18 @@ func (c *Cluster) serveDNS() error {
 
 func (n *names) respond(query dnsmessage.Message) *dnsmessage.Message {
 	q := query.Questions[0]
-	m := &dnsmessage.Message{Header: dnsmessage.Header{ID: query.ID, Response: true, Authoritative: true}, Questions: query.Questions}
+	m := &dnsmessage.Message{
+		Header:    dnsmessage.Header{ID: query.ID, Response: true, Authoritative: true},
+		Questions: query.Questions,
+	}
 	switch address, found := n.lookUp(q.Name.String()); {
 	case !found:
 		m.RCode = dnsmessage.RCodeNameError
 	case q.Type == dnsmessage.TypeA:
-		m.Answers = []dnsmessage.Resource{{Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class}, Body: &dnsmessage.AResource{A: address.As4()}}}
+		m.Answers = []dnsmessage.Resource{{
+			Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class},
+			Body:   &dnsmessage.AResource{A: address.As4()},
+		}}
 	}
 	return m
 }

@@ -56,6 +56,7 @@ func (c *imageCache) pull(reference string) (image, error) {
 	if known, ok := c.pulled[reference]; ok {
 		return known, nil
 	}
+
 	if !strings.HasPrefix(reference, Registry+"/") {
 		return image{}, fmt.Errorf("the image %s is not in %s", reference, Registry)
 	}
@@ -71,6 +72,7 @@ func (c *imageCache) pull(reference string) (image, error) {
 	if err != nil {
 		return image{}, err
 	}
+
 	unpacked := image{filepath.Join(c.dir, fmt.Sprint(len(c.pulled))), config.Config}
 	if err := os.MkdirAll(unpacked.root, 0o755); err != nil {
 		return image{}, err
@@ -80,6 +82,7 @@ func (c *imageCache) pull(reference string) (image, error) {
 	if out, err := untar.CombinedOutput(); err != nil {
 		return image{}, fmt.Errorf("unpacking %s: %v: %s", reference, err, out)
 	}
+
 	if c.pulled == nil {
 		c.pulled = map[string]image{}
 	}
@@ -94,6 +97,7 @@ func PushSelf(reference, program string) error {
 	if err != nil {
 		return err
 	}
+
 	var packed bytes.Buffer
 	w := tar.NewWriter(&packed)
 	err = w.WriteHeader(&tar.Header{Name: program, Mode: 0o755, Size: int64(len(self))})
@@ -101,7 +105,9 @@ func PushSelf(reference, program string) error {
 	if err := errors.Join(err, written, w.Close()); err != nil {
 		return err
 	}
-	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(packed.Bytes())), nil }, tarball.WithCompressedCaching)
+
+	openLayer := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(packed.Bytes())), nil }
+	layer, err := tarball.LayerFromOpener(openLayer, tarball.WithCompressedCaching)
 	if err != nil {
 		return err
 	}
@@ -112,6 +118,7 @@ func PushSelf(reference, program string) error {
 	if err != nil {
 		return err
 	}
+
 	ref, err := name.ParseReference(reference)
 	if err != nil {
 		return err

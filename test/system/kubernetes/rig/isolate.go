@@ -69,13 +69,17 @@ func startIsolated() error {
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	for _, v := range os.Environ() {
 		name, _, _ := strings.Cut(strings.ToUpper(v), "=")
-		if !strings.HasSuffix(name, "_PROXY") && !strings.HasPrefix(name, "KUBE") && !strings.HasPrefix(name, "HELM_") && (!strings.HasPrefix(name, "ONCED_") || name == "ONCED_LONG") {
+		if !strings.HasSuffix(name, "_PROXY") && !strings.HasPrefix(name, "KUBE") && !strings.HasPrefix(name, "HELM_") &&
+			(!strings.HasPrefix(name, "ONCED_") || name == "ONCED_LONG") {
 			cmd.Env = append(cmd.Env, v)
 		}
 	}
 	cmd.Env = append(cmd.Env, scratchVariable+"="+scratch)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID,
+		Pdeathsig:  syscall.SIGKILL,
+	}
 	return cmd.Run()
 }
 

@@ -20,17 +20,24 @@ func (c *Cluster) KillMachine(name string) error {
 		}
 	}
 	c.mu.Unlock()
+
 	var err error
 	for _, p := range lost {
 		err = errors.Join(err, p.lose())
 	}
+
 	err = errors.Join(err,
-		c.api.call("PATCH", "/api/v1/nodes/"+name+"/status", object{"status": object{"conditions": []object{{"type": "Ready", "status": "Unknown"}}}}, nil),
-		c.api.call("PATCH", "/api/v1/nodes/"+name, object{"spec": object{"taints": []object{{"key": "node.kubernetes.io/unreachable", "effect": "NoSchedule"}}}}, nil),
+		c.api.call("PATCH", "/api/v1/nodes/"+name+"/status",
+			object{"status": object{"conditions": []object{{"type": "Ready", "status": "Unknown"}}}}, nil),
+		c.api.call("PATCH", "/api/v1/nodes/"+name, object{"spec": object{
+			"taints": []object{{"key": "node.kubernetes.io/unreachable", "effect": "NoSchedule"}},
+		}}, nil),
 	)
+
 	for _, p := range lost {
 		notReady := object{"conditions": []object{{"type": "Ready", "status": "False"}}}
-		err = errors.Join(err, c.api.call("PATCH", p.inNamespace("pods/"+p.Metadata.Name+"/status"), object{"status": notReady}, nil))
+		err = errors.Join(err,
+			c.api.call("PATCH", p.inNamespace("pods/"+p.Metadata.Name+"/status"), object{"status": notReady}, nil))
 	}
 	return err
 }

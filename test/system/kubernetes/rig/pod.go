@@ -110,7 +110,8 @@ func (p *pod) run() {
 	}
 	err = errors.Join(
 		p.disconnect(),
-		p.cluster.api.call("DELETE", p.inNamespace("pods/"+p.Metadata.Name), object{"gracePeriodSeconds": 0, "preconditions": object{"uid": p.Metadata.UID}}, nil),
+		p.cluster.api.call("DELETE", p.inNamespace("pods/"+p.Metadata.Name),
+			object{"gracePeriodSeconds": 0, "preconditions": object{"uid": p.Metadata.UID}}, nil),
 	)
 	log.Printf("%s is gone: %v", p, err)
 }
@@ -118,8 +119,10 @@ func (p *pod) run() {
 // connect gives the pod its network. All its traffic is routed through this process's
 // namespace, where the rules of kube-proxy are.
 func (p *pod) connect() error {
-	resolver := fmt.Sprintf("nameserver %s\nsearch %s.svc.cluster.local svc.cluster.local cluster.local\noptions ndots:5\n", HostIP, p.Metadata.Namespace)
-	err := errors.Join(os.MkdirAll(filepath.Join(p.dir, "root"), 0o755), os.WriteFile(filepath.Join(p.dir, "resolv.conf"), []byte(resolver), 0o644))
+	resolver := fmt.Sprintf("nameserver %s\nsearch %s.svc.cluster.local svc.cluster.local cluster.local\noptions ndots:5\n",
+		HostIP, p.Metadata.Namespace)
+	err := errors.Join(os.MkdirAll(filepath.Join(p.dir, "root"), 0o755),
+		os.WriteFile(filepath.Join(p.dir, "resolv.conf"), []byte(resolver), 0o644))
 	return errors.Join(err, shell(fmt.Sprintf(`touch %[1]s
 unshare --net=%[1]s ip -batch - <<END
 link set lo up
@@ -203,7 +206,8 @@ func (p *pod) report() {
 	for p.killed.Err() == nil {
 		if status := p.status(); !reflect.DeepEqual(status, reported) {
 			// The uid makes it fail for a later pod of the same name.
-			err := p.cluster.api.call("PATCH", p.inNamespace("pods/"+p.Metadata.Name+"/status"), object{"metadata": object{"uid": p.Metadata.UID}, "status": status}, nil)
+			err := p.cluster.api.call("PATCH", p.inNamespace("pods/"+p.Metadata.Name+"/status"),
+				object{"metadata": object{"uid": p.Metadata.UID}, "status": status}, nil)
 			if err != nil {
 				p.cluster.log.Printf("%s: %v", p, err)
 				sleep(p.killed, time.Second)
@@ -232,7 +236,8 @@ func (p *pod) status() object {
 		}
 	}
 	return object{
-		"phase": p.phase, "podIP": p.ip, "podIPs": []object{{"ip": p.ip}}, "conditions": []object{{"type": "Ready", "status": ready}},
+		"phase": p.phase, "podIP": p.ip, "podIPs": []object{{"ip": p.ip}},
+		"conditions":            []object{{"type": "Ready", "status": ready}},
 		"initContainerStatuses": init, "containerStatuses": main,
 	}
 }
@@ -262,7 +267,10 @@ func (c *Cluster) Pods(namespace, app string) map[string]PodState {
 		if p.Metadata.Labels["app"] == app {
 			p.mu.Lock()
 			first := p.main[0]
-			states[p.Metadata.Name] = PodState{p.Metadata.UID, p.Spec.NodeName, p.ip, first.Image, first.running, first.ready, first.starts, first.exitCode}
+			states[p.Metadata.Name] = PodState{
+				p.Metadata.UID, p.Spec.NodeName, p.ip,
+				first.Image, first.running, first.ready, first.starts, first.exitCode,
+			}
 			p.mu.Unlock()
 		}
 	}

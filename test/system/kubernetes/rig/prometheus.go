@@ -70,10 +70,12 @@ func (c *Cluster) StartPrometheus(namespace, name string) (stop func(), err erro
 		}
 	}
 	path := "/apis/" + operatorGroup + "/v1/namespaces/" + namespace
-	err = errors.Join(c.api.call("GET", path+"/podmonitors/"+name, nil, &monitor), c.api.call("GET", path+"/prometheusrules/"+name, nil, &rules))
+	err = errors.Join(c.api.call("GET", path+"/podmonitors/"+name, nil, &monitor),
+		c.api.call("GET", path+"/prometheusrules/"+name, nil, &rules))
 	if err != nil {
 		return nil, err
 	}
+
 	for _, group := range rules.Spec.Groups {
 		for _, rule := range group.Rules {
 			if rule["for"] != nil {
@@ -81,10 +83,12 @@ func (c *Cluster) StartPrometheus(namespace, name string) (stop func(), err erro
 			}
 		}
 	}
+
 	dir, err := os.MkdirTemp(c.Dir, "prometheus-")
 	if err != nil {
 		return nil, err
 	}
+
 	endpoint := monitor.Spec.PodMetricsEndpoints[0]
 	discovery := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -94,13 +98,17 @@ func (c *Cluster) StartPrometheus(namespace, name string) (stop func(), err erro
 		"global":     object{"scrape_interval": "2s", "evaluation_interval": "2s"},
 		"rule_files": []string{"rules.json"},
 		"scrape_configs": []object{{
-			"job_name": "podMonitor/" + namespace + "/" + name + "/0", "scheme": endpoint.Scheme, "honor_labels": endpoint.HonorLabels,
-			"authorization":   object{"credentials_file": "token"},
-			"tls_config":      object{"ca_file": "ca.crt", "server_name": endpoint.TLSConfig.ServerName},
-			"http_sd_configs": []object{{"url": discovery.URL, "refresh_interval": "1s"}},
-			"relabel_configs": inSnakeCase(endpoint.Relabelings), "metric_relabel_configs": inSnakeCase(endpoint.MetricRelabelings),
+			"job_name":               "podMonitor/" + namespace + "/" + name + "/0",
+			"scheme":                 endpoint.Scheme,
+			"honor_labels":           endpoint.HonorLabels,
+			"authorization":          object{"credentials_file": "token"},
+			"tls_config":             object{"ca_file": "ca.crt", "server_name": endpoint.TLSConfig.ServerName},
+			"http_sd_configs":        []object{{"url": discovery.URL, "refresh_interval": "1s"}},
+			"relabel_configs":        inSnakeCase(endpoint.Relabelings),
+			"metric_relabel_configs": inSnakeCase(endpoint.MetricRelabelings),
 		}},
 	}
+
 	err = errors.Join(
 		writeJSON(filepath.Join(dir, "prometheus.json"), settings), writeJSON(filepath.Join(dir, "rules.json"), rules.Spec),
 		c.writeKey(filepath.Join(dir, "token"), namespace, endpoint.Authorization.Credentials),
@@ -111,7 +119,9 @@ func (c *Cluster) StartPrometheus(namespace, name string) (stop func(), err erro
 		return nil, err
 	}
 	defer out.Close()
-	cmd := exec.Command("prometheus", "--config.file=prometheus.json", "--storage.tsdb.path=data", "--web.listen-address="+strings.TrimPrefix(PrometheusURL, "http://"))
+
+	cmd := exec.Command("prometheus", "--config.file=prometheus.json", "--storage.tsdb.path=data",
+		"--web.listen-address="+strings.TrimPrefix(PrometheusURL, "http://"))
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, out, out
 	if err := cmd.Start(); err != nil {
 		return nil, err
@@ -135,7 +145,8 @@ func (c *Cluster) targets(namespace, monitor, app, portName string) []object {
 			targets = append(targets, object{
 				"targets": []string{fmt.Sprintf("%s:%d", p.ip, port.ContainerPort)},
 				"labels": object{
-					"job": namespace + "/" + monitor, "namespace": namespace, "pod": p.Metadata.Name, "container": p.main[0].Name, "endpoint": portName,
+					"job": namespace + "/" + monitor, "namespace": namespace, "pod": p.Metadata.Name,
+					"container": p.main[0].Name, "endpoint": portName,
 					"__meta_kubernetes_namespace": namespace, "__meta_kubernetes_pod_name": p.Metadata.Name,
 				},
 			})

@@ -83,6 +83,7 @@ func (s sandbox) buildRoot() error {
 			return err
 		}
 	}
+
 	for _, m := range append([]bindMount{{s.Image, "/", true}}, s.Mounts...) {
 		at := filepath.Join(s.Root, m.To)
 		err := unix.Mount(m.From, at, "", unix.MS_BIND, "")
@@ -93,6 +94,7 @@ func (s sandbox) buildRoot() error {
 			return &os.PathError{Op: "mount", Path: m.To, Err: err}
 		}
 	}
+
 	return unix.Mount("proc", filepath.Join(s.Root, "proc"), "proc", 0, "")
 }
 

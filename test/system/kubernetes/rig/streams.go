@@ -25,9 +25,11 @@ func (c *Cluster) serveStreams() error {
 	}
 	mux := http.NewServeMux()
 	for pattern, serve := range map[string]func(*container, http.ResponseWriter, *http.Request){
-		"/exec/{namespace}/{pod}/{container}":          (*container).serveExec,
-		"/portForward/{namespace}/{pod}":               (*container).servePortForward,
-		"/containerLogs/{namespace}/{pod}/{container}": func(c *container, w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, c.logFile()) },
+		"/exec/{namespace}/{pod}/{container}": (*container).serveExec,
+		"/portForward/{namespace}/{pod}":      (*container).servePortForward,
+		"/containerLogs/{namespace}/{pod}/{container}": func(c *container, w http.ResponseWriter, r *http.Request) {
+			http.ServeFile(w, r, c.logFile())
+		},
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			if found := c.containerOf(r); found != nil {
@@ -58,7 +60,8 @@ func upgrade(w http.ResponseWriter, protocol string, accept func(*spdystream.Str
 	if err != nil {
 		return nil, err
 	}
-	fmt.Fprintf(raw, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\nX-Stream-Protocol-Version: %s\r\n\r\n", protocol)
+	fmt.Fprintf(raw, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"+
+		"X-Stream-Protocol-Version: %s\r\n\r\n", protocol)
 	conn, err := spdystream.NewConnection(raw, true)
 	if err != nil {
 		return nil, err
@@ -83,11 +86,13 @@ func (c *container) serveExec(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "container is not running", http.StatusBadRequest)
 		return
 	}
+
 	opened := make(chan *spdystream.Stream, 4)
 	conn, err := upgrade(w, "v4.channel.k8s.io", func(s *spdystream.Stream) { opened <- s })
 	if err != nil {
 		return
 	}
+
 	query, box := r.URL.Query(), c.sandbox
 	box.Args = query["command"]
 	cmd := box.command()
@@ -100,6 +105,7 @@ func (c *container) serveExec(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+
 	if s := streams["stdin"]; s != nil {
 		if in, err := cmd.StdinPipe(); err == nil {
 			go func() { _, _ = io.Copy(in, s); in.Close() }()
@@ -111,13 +117,17 @@ func (c *container) serveExec(w http.ResponseWriter, r *http.Request) {
 	if s := streams["stderr"]; s != nil {
 		cmd.Stderr = s
 	}
+
 	status := object{"status": "Success"}
 	if err := cmd.Run(); err != nil {
 		status = object{
 			"status": "Failure", "reason": "NonZeroExitCode", "message": err.Error(),
-			"details": object{"causes": []object{{"reason": "ExitCode", "message": fmt.Sprint(cmd.ProcessState.ExitCode() & 0xff)}}},
+			"details": object{"causes": []object{
+				{"reason": "ExitCode", "message": fmt.Sprint(cmd.ProcessState.ExitCode() & 0xff)},
+			}},
 		}
 	}
+
 	_ = json.NewEncoder(streams["error"]).Encode(status)
 	for _, s := range streams {
 		s.Close()

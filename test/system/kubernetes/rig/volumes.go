@@ -28,13 +28,16 @@ func (p *pod) mountVolumes() (map[string]string, error) {
 	folders := map[string]string{}
 	for _, v := range p.Spec.Volumes {
 		dir := filepath.Join(p.dir, "volumes", v.Name)
+
 		var err error
 		switch {
 		case v.PersistentVolumeClaim != nil:
 			var cl claim
-			if err = p.cluster.api.call("GET", p.inNamespace("persistentvolumeclaims/"+v.PersistentVolumeClaim.ClaimName), nil, &cl); err == nil {
+			path := p.inNamespace("persistentvolumeclaims/" + v.PersistentVolumeClaim.ClaimName)
+			if err = p.cluster.api.call("GET", path, nil, &cl); err == nil {
 				dir = p.cluster.diskOf(cl)
-				err = shell(fmt.Sprintf("mkdir -p %s/lost+found; chgrp -R %d %[1]s; chmod -R g+rwX %[1]s; chmod g+s %[1]s", dir, p.Spec.SecurityContext.FSGroup))
+				err = shell(fmt.Sprintf("mkdir -p %s/lost+found; chgrp -R %d %[1]s; chmod -R g+rwX %[1]s; chmod g+s %[1]s",
+					dir, p.Spec.SecurityContext.FSGroup))
 			}
 		case v.EmptyDir != nil:
 			err = errors.Join(os.MkdirAll(dir, 0o777), os.Chmod(dir, 0o777))
@@ -46,6 +49,7 @@ func (p *pod) mountVolumes() (map[string]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("volume %s: %w", v.Name, err)
 		}
+
 		folders[v.Name] = dir
 	}
 	return folders, nil
@@ -76,15 +80,19 @@ func (p *pod) writeSecret(v *secretVolume, dir string) error {
 	if err := p.cluster.api.call("GET", p.inNamespace("secrets/"+v.SecretName), nil, &s); err != nil && !v.Optional {
 		return err
 	}
+
 	version := fmt.Sprintf("..%x", sha256.Sum256(fmt.Append(nil, s.Data)))
 	if current, _ := os.Readlink(filepath.Join(dir, "..data")); current == version {
 		return nil
 	}
+
 	err := os.MkdirAll(filepath.Join(dir, version), 0o755)
 	for name, content := range s.Data {
 		file := filepath.Join(dir, version, name)
 		err = errors.Join(err, os.WriteFile(file, content, v.DefaultMode), os.Chown(file, 0, p.Spec.SecurityContext.FSGroup))
 		_ = os.Symlink("..data/"+name, filepath.Join(dir, name)) // it exists after the first time
 	}
-	return errors.Join(err, os.Symlink(version, filepath.Join(dir, "..next")), os.Rename(filepath.Join(dir, "..next"), filepath.Join(dir, "..data")))
+	return errors.Join(err,
+		os.Symlink(version, filepath.Join(dir, "..next")),
+		os.Rename(filepath.Join(dir, "..next"), filepath.Join(dir, "..data")))
 }

@@ -21,9 +21,11 @@ func hasWindow(err error) bool {
 	return ok && !doubt.RedriveUntil.IsZero()
 }
 
-// through returns a place that calls TxIn.
+// through returns a txRunner that calls TxIn.
 func through[H any](database func(request) client.Database[H], of func(H, request) library) place {
-	return func(ctx context.Context, c *client.Client, call client.Call, r request, run func(library) (string, error)) (client.Outcome[string], error) {
+	return func(
+		ctx context.Context, c *client.Client, call client.Call, r request, run func(library) (string, error),
+	) (client.Outcome[string], error) {
 		return client.TxIn(ctx, c, database(r), call, func(_ context.Context, tx H) (string, error) { return run(of(tx, r)) })
 	}
 }

@@ -42,12 +42,16 @@ type library struct {
 }
 
 // place runs a request's function in a transaction of one library.
-type place func(ctx context.Context, c *client.Client, call client.Call, r request, run func(library) (string, error)) (client.Outcome[string], error)
+type place func(
+	ctx context.Context, c *client.Client, call client.Call, r request, run func(library) (string, error),
+) (client.Outcome[string], error)
 
 var adapters = map[string]func(url string) place{
 	"database/sql": func(url string) place {
 		db := openSQL(url)
-		return func(ctx context.Context, c *client.Client, call client.Call, r request, run func(library) (string, error)) (client.Outcome[string], error) {
+		return func(
+			ctx context.Context, c *client.Client, call client.Call, r request, run func(library) (string, error),
+		) (client.Outcome[string], error) {
 			return client.Tx(ctx, c, db, call, func(_ context.Context, tx *sql.Tx) (string, error) { return run(ofSQL(tx, r)) })
 		}
 	},
@@ -125,6 +129,7 @@ func serve(c *client.Client, place place, r request) response {
 		ctx, cancel = context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
 	}
+
 	out, err := place(ctx, c, call, r, func(tx library) (string, error) {
 		for _, text := range r.Steps {
 			if err := step(tx, text, &later); err != nil {
@@ -137,8 +142,13 @@ func serve(c *client.Client, place place, r request) response {
 	if err == nil {
 		return response{Key: r.Key, Result: "ok", Value: out.Value}
 	}
+
 	told := response{Key: r.Key, Result: "other", Error: err.Error(), Window: hasWindow(err)}
-	for name, kind := range map[string]error{"NotStarted": client.ErrNotStarted, "Failed": client.ErrFailed, "Uncertain": client.ErrUncertain} {
+	for name, kind := range map[string]error{
+		"NotStarted": client.ErrNotStarted,
+		"Failed":     client.ErrFailed,
+		"Uncertain":  client.ErrUncertain,
+	} {
 		if errors.Is(err, kind) {
 			told.Result = name
 		}
