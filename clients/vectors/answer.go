@@ -9,21 +9,21 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// done is the outcome of each operation.
-var done = map[string]string{
+// outcomeByOperation is the outcome of each operation.
+var outcomeByOperation = map[string]string{
 	"commit": "committed", "fail": "failed", "release": "released", "extend": "extended", "doubt": "doubted",
 }
 
-// answer sends a reply in the format of a node.
-func (c *played) answer(w http.ResponseWriter, does *reply, op, attempt string) {
-	if does.Drop {
+// writeReply sends a reply in the format of a node.
+func (c *caseState) writeReply(w http.ResponseWriter, scripted *scriptedReply, op, attempt string) {
+	if scripted.Drop {
 		panic(http.ErrAbortHandler)
 	}
 
 	h := w.Header()
 	h.Set("Onced-Node", "n1")
 	h.Set("Content-Type", "application/json")
-	for name, v := range does.Headers {
+	for name, v := range scripted.Headers {
 		h.Set(name, v)
 	}
 
@@ -31,10 +31,10 @@ func (c *played) answer(w http.ResponseWriter, does *reply, op, attempt string) 
 		"namespace": "default", "key": c.Key, "operation": "vector", "status": "pending", "attempt": 1, "version": 1,
 		"createdAt": "2026-12-17T22:21:14.132Z", "replays": 0,
 	}
-	if does.Key != "" {
-		record["key"] = does.Key
+	if scripted.Key != "" {
+		record["key"] = scripted.Key
 	}
-	lease := does.Lease
+	lease := scripted.Lease
 	if lease == "" {
 		lease = "30s"
 	}
@@ -42,25 +42,25 @@ func (c *played) answer(w http.ResponseWriter, does *reply, op, attempt string) 
 
 	status, body := http.StatusOK, map[string]any{"record": record}
 	switch {
-	case does.Grant != "":
-		if does.AttemptID != "" {
-			attempt = does.AttemptID
+	case scripted.Grant != "":
+		if scripted.AttemptID != "" {
+			attempt = scripted.AttemptID
 		}
 		status = http.StatusCreated
-		body["outcome"], body["token"], body["attemptId"] = "reserved", does.Grant, attempt
+		body["outcome"], body["token"], body["attemptId"] = "reserved", scripted.Grant, attempt
 		body["attempt"], body["resumed"] = 1, false
 		body["leaseRemaining"], body["leaseRemainingMs"] = lease, length.Milliseconds()
 
-	case does.Replay != nil:
+	case scripted.Replay != nil:
 		body["outcome"] = "replayed"
 		var members map[string]jsontext.Value
-		_ = json.Unmarshal(does.Replay, &members)
+		_ = json.Unmarshal(scripted.Replay, &members)
 		for name, v := range members {
 			record[name] = v
 		}
 
-	case does.OK:
-		body["outcome"] = done[op]
+	case scripted.OK:
+		body["outcome"] = outcomeByOperation[op]
 		if status, settled := map[string]string{
 			"commit": "committed", "fail": "failed", "release": "released", "doubt": "uncertain",
 		}[op]; settled {
@@ -73,27 +73,27 @@ func (c *played) answer(w http.ResponseWriter, does *reply, op, attempt string) 
 			body["leaseRemaining"], body["leaseRemainingMs"] = lease, length.Milliseconds()
 		}
 
-	case does.Refuse != "":
-		status = does.Status
+	case scripted.Refuse != "":
+		status = scripted.Status
 		h.Set("Content-Type", "application/problem+json")
 		body = map[string]any{
-			"type": "about:blank", "title": "Refused", "status": status, "code": does.Refuse,
-			"retryable": does.Refuse.Retryable(), "safeNewKey": does.Refuse.SafeNewKey(), "correlationId": "vector",
+			"type": "about:blank", "title": "Refused", "status": status, "code": scripted.Refuse,
+			"retryable": scripted.Refuse.Retryable(), "safeNewKey": scripted.Refuse.SafeNewKey(), "correlationId": "vector",
 		}
-		if does.Applied != "" {
-			body["applied"] = does.Applied
+		if scripted.Applied != "" {
+			body["applied"] = scripted.Applied
 		}
-		if does.RetryAfterMs > 0 {
-			body["retryAfterMs"] = does.RetryAfterMs
-			h.Set("Retry-After", fmt.Sprint((does.RetryAfterMs+999)/1000))
+		if scripted.RetryAfterMs > 0 {
+			body["retryAfterMs"] = scripted.RetryAfterMs
+			h.Set("Retry-After", fmt.Sprint((scripted.RetryAfterMs+999)/1000))
 		}
 	}
 
 	b, err := json.Marshal(body)
-	if does.Text != nil {
+	if scripted.Text != nil {
 		h.Del("Onced-Node")
 		h.Set("Content-Type", "text/html")
-		status, b, err = does.Status, []byte(*does.Text), nil
+		status, b, err = scripted.Status, []byte(*scripted.Text), nil
 	}
 	if err != nil {
 		panic(err)
@@ -101,11 +101,11 @@ func (c *played) answer(w http.ResponseWriter, does *reply, op, attempt string) 
 
 	h.Set("Content-Length", fmt.Sprint(len(b)))
 	w.WriteHeader(status)
-	if does.Cut {
+	if scripted.Cut {
 		b = b[:len(b)/2]
 	}
 	_, _ = w.Write(b)
-	if does.Cut {
+	if scripted.Cut {
 		panic(http.ErrAbortHandler)
 	}
 }

@@ -17,34 +17,34 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-var errBroke = errors.New("it broke")
+var errWorkFailed = errors.New("it broke")
 
 // TestVectors plays the cases with the Go client. Their leases are short, so time is virtual.
 func TestVectors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newPipeNetwork(t)
-		p, err := newPlayer(file, network.listen, deadEnd{url: "http://127.0.0.1:1"})
+		s, err := newSimulator(vectorsJSON, network.listen, deadAddress{url: "http://127.0.0.1:1"})
 		if err != nil {
 			t.Fatal(err)
 		}
 
-		var cases []assignment
-		network.ask(t, "GET", p.url+"/cases", nil, &cases)
+		var cases []driverCase
+		network.requestJSON(t, "GET", s.url+"/cases", nil, &cases)
 		for _, v := range cases {
 			var wrong []string
-			if network.ask(t, "POST", v.Result, v.play(t, network), &wrong); len(wrong) > 0 {
+			if network.requestJSON(t, "POST", v.Result, v.runWithGoClient(t, network), &wrong); len(wrong) > 0 {
 				t.Errorf("the Go client fails the case %s: %q", v.Name, wrong)
 			}
 		}
 
 		var wrong []string
-		if network.ask(t, "GET", p.url+"/verdict", nil, &wrong); len(wrong) > 0 {
+		if network.requestJSON(t, "GET", s.url+"/verdict", nil, &wrong); len(wrong) > 0 {
 			t.Errorf("the final report on all cases has the errors %q, want none", wrong)
 		}
 	})
 }
 
-func (n *pipeNetwork) ask(t *testing.T, method, url string, body, answer any) {
+func (n *pipeNetwork) requestJSON(t *testing.T, method, url string, body, answer any) {
 	t.Helper()
 	b, err := json.Marshal(body)
 	if err != nil {
@@ -67,32 +67,32 @@ func (n *pipeNetwork) ask(t *testing.T, method, url string, body, answer any) {
 	}
 }
 
-// play makes the guarded call of a case, and returns how it ended.
-func (v *assignment) play(t *testing.T, network *pipeNetwork) map[string]any {
-	c, err := client.New(client.WithEndpoints(v.Endpoints...), client.WithToken(v.Token), client.WithoutDiscovery(),
+// runWithGoClient makes the guarded call of a case, and returns how it ended.
+func (d *driverCase) runWithGoClient(t *testing.T, network *pipeNetwork) map[string]any {
+	c, err := client.New(client.WithEndpoints(d.Endpoints...), client.WithToken(d.Token), client.WithoutDiscovery(),
 		client.WithTransport(network.newTransport()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
 
-	wait, _ := time.ParseDuration(v.Wait)
-	call := client.Call{Key: v.Key, Operation: v.Operation, Request: jsontext.Value(v.Request), Wait: wait}
+	wait, _ := time.ParseDuration(d.Wait)
+	call := client.Call{Key: d.Key, Operation: d.Operation, Request: jsontext.Value(d.Request), Wait: wait}
 	out, err := client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (jsontext.Value, error) {
 		var does struct {
 			Raises, Code      string
 			Returns, Response jsontext.Value
 		}
-		network.ask(t, "GET", v.Run, nil, &does)
+		network.requestJSON(t, "GET", d.Run, nil, &does)
 		switch does.Raises {
 		case "":
 			return does.Returns, nil
 		case "NotStarted":
-			return nil, client.NotStarted(errBroke)
+			return nil, client.NotStarted(errWorkFailed)
 		case "Failed":
-			return nil, client.FailedWith(does.Code, errBroke, does.Response)
+			return nil, client.FailedWith(does.Code, errWorkFailed, does.Response)
 		}
-		return nil, errBroke
+		return nil, errWorkFailed
 	})
 
 	var failed *client.FailedError
@@ -113,7 +113,7 @@ func (v *assignment) play(t *testing.T, network *pipeNetwork) map[string]any {
 
 	problem, ok := errors.AsType[*idem.Error](err)
 	if !ok {
-		t.Fatalf("%s: Do returned %v, want an error with a code", v.Name, err)
+		t.Fatalf("%s: Do returned %v, want an error with a code", d.Name, err)
 	}
 	return map[string]any{"error": problem.Code}
 }

@@ -21,65 +21,65 @@ import (
 )
 
 //go:embed vectors.json
-var file []byte
+var vectorsJSON []byte
 
-// lateCalls is how long a client may take for the calls that it makes in the
+// backgroundCallTimeout is how long a client may take for the calls that it makes in the
 // background.
-const lateCalls = 5 * time.Second
+const backgroundCallTimeout = 5 * time.Second
 
 func main() {
-	gone, err := newDeadEnd()
+	gone, err := newDeadAddress()
 	if err != nil {
 		log.Fatal(err)
 	}
-	p, err := newPlayer(file, listen, gone)
+	s, err := newSimulator(vectorsJSON, serveOnFreePort, gone)
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(p.url)
+	fmt.Println(s.url)
 	select {} // until it is killed
 }
 
-// player has the cases, and the nodes that it simulates.
-type player struct {
-	url   string // URL for the driver
-	nodes []string
-	gone  deadEnd
-	cases map[string]*played
-	order []*played
+// simulator has the cases, and the nodes that it simulates.
+type simulator struct {
+	url         string // URL for the driver
+	nodes       []string
+	unreachable deadAddress
+	cases       map[string]*caseState
+	order       []*caseState
 }
 
-func newPlayer(b []byte, listen func(http.Handler) (url string, err error), gone deadEnd) (*player, error) {
-	cases, err := read(b)
+func newSimulator(b []byte, listen func(http.Handler) (url string, err error), gone deadAddress) (*simulator, error) {
+	cases, err := parseVectors(b)
 	if err != nil {
 		return nil, err
 	}
 
-	p := &player{gone: gone, cases: map[string]*played{}}
+	s := &simulator{unreachable: gone, cases: map[string]*caseState{}}
 	for i := range cases {
-		c := &played{vector: &cases[i], Key: fmt.Sprintf("vector-%04d", i+1), changed: make(chan struct{})}
-		p.cases[c.Key] = c
-		p.order = append(p.order, c)
+		c := &caseState{vector: &cases[i], Key: fmt.Sprintf("vector-%04d", i+1), changed: make(chan struct{})}
+		s.cases[c.Key] = c
+		s.order = append(s.order, c)
 	}
 
 	for n := 1; n <= 3; n++ {
-		url, err := listen(&node{p, fmt.Sprintf("n%d", n)})
+		url, err := listen(&simulatedNode{s, fmt.Sprintf("n%d", n)})
 		if err != nil {
 			return nil, err
 		}
-		p.nodes = append(p.nodes, url)
+		s.nodes = append(s.nodes, url)
 	}
 
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /cases", p.list)
-	mux.HandleFunc("GET /run/{key}", p.run)
-	mux.HandleFunc("POST /result/{key}", p.result)
-	mux.HandleFunc("GET /verdict", p.verdict)
-	p.url, err = listen(mux)
-	return p, err
+	mux.HandleFunc("GET /cases", s.serveCases)
+	mux.HandleFunc("GET /run/{key}", s.serveRunInstructions)
+	mux.HandleFunc("POST /result/{key}", s.serveResultCheck)
+	mux.HandleFunc("GET /verdict", s.serveFinalReport)
+	s.url, err = listen(mux)
+	return s, err
 }
 
-func listen(h http.Handler) (url string, err error) {
+func serveOnFreePort(h http.Handler) (url string, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -88,14 +88,14 @@ func listen(h http.Handler) (url string, err error) {
 	return "http://" + l.Addr().String(), nil
 }
 
-// deadEnd is an address where nothing listens. An open connection keeps the system from
+// deadAddress is an address where nothing listens. An open connection keeps the system from
 // giving its port to another listener.
-type deadEnd struct {
+type deadAddress struct {
 	url     string
 	in, out net.Conn
 }
 
-func newDeadEnd() (d deadEnd, err error) {
+func newDeadAddress() (d deadAddress, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return d, err
@@ -109,8 +109,8 @@ func newDeadEnd() (d deadEnd, err error) {
 	return d, err
 }
 
-// assignment is a case as the driver gets it.
-type assignment struct {
+// driverCase is a case as the driver gets it.
+type driverCase struct {
 	Name      string   `json:"name"`
 	Endpoints []string `json:"endpoints"`
 	Token     string   `json:"token,omitempty"`
@@ -122,42 +122,42 @@ type assignment struct {
 	Result    string   `json:"result"` // URL for the result of the call
 }
 
-func (p *player) list(w http.ResponseWriter, _ *http.Request) {
-	var all []assignment
-	for _, c := range p.order {
-		a := assignment{
+func (s *simulator) serveCases(w http.ResponseWriter, _ *http.Request) {
+	var all []driverCase
+	for _, c := range s.order {
+		a := driverCase{
 			Name: c.Name, Token: c.Token, Key: c.Key, Operation: "vector", Request: c.Request, Wait: c.Wait,
-			Run: p.url + "/run/" + c.Key, Result: p.url + "/result/" + c.Key,
+			Run: s.url + "/run/" + c.Key, Result: s.url + "/result/" + c.Key,
 		}
 		for n := range c.Nodes {
-			url := p.nodes[n]
+			url := s.nodes[n]
 			if c.Gone == fmt.Sprintf("n%d", n+1) {
-				url = p.gone.url
+				url = s.unreachable.url
 			}
 			a.Endpoints = append(a.Endpoints, url)
 		}
 		all = append(all, a)
 	}
-	answer(w, http.StatusOK, all)
+	writeJSON(w, http.StatusOK, all)
 }
 
-// run tells the guarded function what to do, once the case allows it.
-func (p *player) run(w http.ResponseWriter, r *http.Request) {
-	c := p.cases[r.PathValue("key")]
+// serveRunInstructions tells the guarded function what to do, once the case allows it.
+func (s *simulator) serveRunInstructions(w http.ResponseWriter, r *http.Request) {
+	c := s.cases[r.PathValue("key")]
 	if c == nil {
 		http.NotFound(w, r)
 		return
 	}
-	c.await(r.Context().Done(), func() bool { return c.answered >= c.Run.After })
+	c.waitUntil(r.Context().Done(), func() bool { return c.answered >= c.Run.After })
 	c.mu.Lock()
 	c.runs++
 	c.mu.Unlock()
-	answer(w, http.StatusOK, c.Run)
+	writeJSON(w, http.StatusOK, c.Run)
 }
 
-// result receives the result of a call, and responds with the errors in the case.
-func (p *player) result(w http.ResponseWriter, r *http.Request) {
-	c := p.cases[r.PathValue("key")]
+// serveResultCheck receives the result of a call, and responds with the errors in the case.
+func (s *simulator) serveResultCheck(w http.ResponseWriter, r *http.Request) {
+	c := s.cases[r.PathValue("key")]
 	if c == nil {
 		http.NotFound(w, r)
 		return
@@ -166,26 +166,26 @@ func (p *player) result(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	late, cancel := context.WithTimeout(context.Background(), lateCalls)
+	late, cancel := context.WithTimeout(context.Background(), backgroundCallTimeout)
 	defer cancel()
-	c.await(late.Done(), func() bool { return c.answered >= len(c.Calls) })
-	status, wrong := http.StatusOK, c.judge(b)
+	c.waitUntil(late.Done(), func() bool { return c.answered >= len(c.Calls) })
+	status, wrong := http.StatusOK, c.checkResult(b)
 	if len(wrong) > 0 {
 		status = http.StatusConflict
 	}
-	answer(w, status, wrong)
+	writeJSON(w, status, wrong)
 }
 
-// verdict reports on all cases at the end. It includes cases that were not run, and
+// serveFinalReport reports on all cases at the end. It includes cases that were not run, and
 // calls that came after their result.
-func (p *player) verdict(w http.ResponseWriter, _ *http.Request) {
+func (s *simulator) serveFinalReport(w http.ResponseWriter, _ *http.Request) {
 	wrong := []string{}
-	for _, c := range p.order {
+	for _, c := range s.order {
 		c.mu.Lock()
-		if !c.judged {
+		if !c.resultChecked {
 			wrong = append(wrong, c.Name+": not played")
-		} else if len(c.wrong) > c.told {
-			wrong = append(wrong, c.Name+": after its result: "+strings.Join(c.wrong[c.told:], "; "))
+		} else if len(c.failures) > c.reported {
+			wrong = append(wrong, c.Name+": after its result: "+strings.Join(c.failures[c.reported:], "; "))
 		}
 		c.mu.Unlock()
 	}
@@ -193,10 +193,10 @@ func (p *player) verdict(w http.ResponseWriter, _ *http.Request) {
 	if len(wrong) > 0 {
 		status = http.StatusConflict
 	}
-	answer(w, status, wrong)
+	writeJSON(w, status, wrong)
 }
 
-func answer(w http.ResponseWriter, status int, v any) {
+func writeJSON(w http.ResponseWriter, status int, v any) {
 	b, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // the value comes from the file
@@ -206,8 +206,8 @@ func answer(w http.ResponseWriter, status int, v any) {
 	_, _ = w.Write(b)
 }
 
-// same reports whether two JSON values count as the same request.
-func same(a, b []byte) bool {
+// sameCanonicalJSON reports whether two JSON values count as the same request.
+func sameCanonicalJSON(a, b []byte) bool {
 	x, errX := idem.Canonical(a)
 	y, errY := idem.Canonical(b)
 	return errX == nil && errY == nil && bytes.Equal(x, y)

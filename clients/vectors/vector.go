@@ -11,23 +11,23 @@ import (
 
 // vector is one test case in the file.
 type vector struct {
-	Name    string         `json:"name"`
-	Nodes   int            `json:"nodes"` // number of nodes that the client knows; 0: one
-	Gone    string         `json:"gone"`  // the node that cannot be reached
-	Token   string         `json:"token"`
-	Wait    string         `json:"wait"`
-	Request string         `json:"request"`
-	Run     run            `json:"run"`
-	Server  []reply        `json:"server"` // in the order of the calls, regardless of the node
-	Calls   []string       `json:"calls"`
-	Result  jsontext.Value `json:"result"`
-	Runs    int            `json:"runs"`
+	Name    string          `json:"name"`
+	Nodes   int             `json:"nodes"` // number of nodes that the client knows; 0: one
+	Gone    string          `json:"gone"`  // the node that cannot be reached
+	Token   string          `json:"token"`
+	Wait    string          `json:"wait"`
+	Request string          `json:"request"`
+	Run     runInstructions `json:"run"`
+	Server  []scriptedReply `json:"server"` // in the order of the calls, regardless of the node
+	Calls   []string        `json:"calls"`
+	Result  jsontext.Value  `json:"result"`
+	Runs    int             `json:"runs"`
 
 	digest string // of Request
 }
 
-// run is what the guarded function does.
-type run struct {
+// runInstructions is what the guarded function does.
+type runInstructions struct {
 	After    int            `json:"after,omitzero"` // after this many answered calls
 	Returns  jsontext.Value `json:"returns,omitzero"`
 	Raises   string         `json:"raises,omitempty"` // NotStarted, Failed, or any other error
@@ -35,9 +35,9 @@ type run struct {
 	Response jsontext.Value `json:"response,omitzero"`
 }
 
-// reply is the response to one call. Exactly one of Grant, Replay, OK, Refuse, Drop and
+// scriptedReply is the response to one call. Exactly one of Grant, Replay, OK, Refuse, Drop and
 // Text is set.
-type reply struct {
+type scriptedReply struct {
 	Grant  string         `json:"grant"`  // 201, with this token
 	Replay jsontext.Value `json:"replay"` // 200, with these members in the record
 	OK     bool           `json:"ok"`     // 200, the call was successful
@@ -56,9 +56,9 @@ type reply struct {
 	RetryAfterMs int64             `json:"retryAfterMs"`
 }
 
-// read reads the file. It also makes a case of each request: its outcome is already
+// parseVectors reads the file. It also makes a case of each request: its outcome is already
 // recorded, and the call must have its digest.
-func read(b []byte) ([]vector, error) {
+func parseVectors(b []byte) ([]vector, error) {
 	var f struct {
 		Format   int      `json:"format"`
 		Cases    []vector `json:"cases"`
@@ -73,14 +73,14 @@ func read(b []byte) ([]vector, error) {
 	}
 
 	replayed := func(c vector) vector {
-		c.Run = run{Returns: jsontext.Value("0")}
+		c.Run = runInstructions{Returns: jsontext.Value("0")}
 		return c
 	}
 	for _, r := range f.Requests {
 		for _, text := range r.Same {
 			f.Cases = append(f.Cases, replayed(vector{
 				Name: "request " + text, Request: text, digest: r.Digest, Calls: []string{"n1 reserve"},
-				Server: []reply{{Replay: jsontext.Value(`{"status":"committed","response":1}`)}},
+				Server: []scriptedReply{{Replay: jsontext.Value(`{"status":"committed","response":1}`)}},
 				Result: jsontext.Value(`{"value":1}`),
 			}))
 		}
@@ -92,26 +92,26 @@ func read(b []byte) ([]vector, error) {
 	}
 
 	for i := range f.Cases {
-		if err := f.Cases[i].complete(); err != nil {
+		if err := f.Cases[i].fillDefaultsAndValidate(); err != nil {
 			return nil, fmt.Errorf("vectors.json: %s: %w", f.Cases[i].Name, err)
 		}
 	}
 	return f.Cases, nil
 }
 
-// refused reports whether the request has no digest. The client refuses it itself, or a
+// hasInvalidRequest reports whether the request has no digest. The client refuses it itself, or a
 // node does.
-func (v *vector) refused() bool { return v.Calls == nil }
+func (v *vector) hasInvalidRequest() bool { return v.Calls == nil }
 
-// complete fills in the defaults of a case, and checks its digest.
-func (v *vector) complete() error {
+// fillDefaultsAndValidate fills in the defaults of a case, and checks its digest.
+func (v *vector) fillDefaultsAndValidate() error {
 	v.Nodes = max(1, v.Nodes)
 	if v.Request == "" {
 		v.Request = `{"amount":10}`
 	}
 	digest, err := idem.Digest(jsontext.Value(v.Request))
 	switch {
-	case v.refused():
+	case v.hasInvalidRequest():
 		return nil
 	case err != nil:
 		return err
