@@ -23,12 +23,12 @@ var burstCalls = nodetest.Length(1000, 5000)
 // The calls are made by a process of their own, because the limit holds for a process.
 func TestABurstFitsIntoFewOpenFiles(t *testing.T) {
 	if url := os.Getenv("BURST_AT"); url != "" {
-		burst(t, url)
+		runBurstWithFileLimit(t, url)
 		return
 	}
 	t.Parallel()
-	n := newCluster()
-	node := httptest.NewServer(n.handler("n1"))
+	mc := newMemoryCluster()
+	node := httptest.NewServer(mc.nodeHandler("n1"))
 	defer node.Close()
 	callers := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	callers.Env = append(os.Environ(), "BURST_AT="+node.URL)
@@ -36,15 +36,15 @@ func TestABurstFitsIntoFewOpenFiles(t *testing.T) {
 		t.Fatalf("the process that makes a burst of calls with 256 open files failed: %v: %.2000s", err, out)
 	}
 	for i := range 2 * burstCalls {
-		n.want(t, fmt.Sprintf("order-%05d", i), "committed")
+		mc.assertStatus(t, fmt.Sprintf("order-%05d", i), "committed")
 	}
 }
 
-func burst(t *testing.T, url string) {
-	succeeds(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 256, Max: 256}))
+func runBurstWithFileLimit(t *testing.T, url string) {
+	assertNoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 256, Max: 256}))
 	for round, options := range [][]client.Option{nil, {client.WithoutBatching()}} {
 		c, err := client.New(append(options, client.WithEndpoints(url), client.WithBudget(time.Minute))...)
-		succeeds(t, err)
+		assertNoError(t, err)
 		var calls sync.WaitGroup
 		var runs atomic.Int64
 		for i := range burstCalls {
@@ -58,7 +58,7 @@ func burst(t *testing.T, url string) {
 					}
 					return i, err
 				})
-				succeeds(t, err)
+				assertNoError(t, err)
 			})
 		}
 		calls.Wait()

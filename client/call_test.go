@@ -15,7 +15,7 @@ import (
 
 const key = "order-0001"
 
-func unavailable(applied idem.Applied, after time.Duration) error {
+func unavailableError(applied idem.Applied, after time.Duration) error {
 	return &idem.Error{Code: idem.CodeUnavailable, Applied: applied, RetryAfter: after}
 }
 
@@ -23,25 +23,25 @@ func unavailable(applied idem.Applied, after time.Duration) error {
 // that responded is preferred from then on.
 func TestFailOverIsStickyAndImmediate(t *testing.T) {
 	t.Parallel()
-	for name, f := range map[string]fate{
+	for name, f := range map[string]netFault{
 		"refused": {refused: true},
 		"503":     {status: 503, body: `{"code":"idempotency_unavailable","status":503,"applied":"no","retryAfterMs":1000}`},
 		"502":     {status: 502, body: "<html>bad gateway</html>"},
-		"lost":    {lost: true},
+		"lost":    {responseLost: true},
 		"404":     {status: 404, body: "nothing here"},
 		"portal":  {status: 200, body: "<html>log in first</html>"},
 		"moved":   {status: 302, header: http.Header{"Location": {"http://elsewhere/"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
-				w.fate = func(s sent, _ int) fate {
+				mc, nw := newClusterAndNetwork()
+				nw.faultFor = func(s sentRequest, _ int) netFault {
 					if s.host == "n1" {
 						return f
 					}
-					return fate{}
+					return netFault{}
 				}
-				c := dial(t, w)
+				c := newClient(t, nw)
 
 				start := time.Now()
 				claim := mustReserve(t, c, key)
@@ -52,20 +52,20 @@ func TestFailOverIsStickyAndImmediate(t *testing.T) {
 					t.Errorf("the fail-over took %s, want no pause", took)
 				}
 
-				calls := w.calls("")
+				calls := nw.sentCalls("")
 				if len(calls) != 3 || calls[0].host != "n1" || calls[1].host != "n2" || calls[2].host != "n2" {
-					t.Errorf("a reserve and a commit went to %v, want [n1 n2 n2]", hosts(calls))
+					t.Errorf("a reserve and a commit went to %v, want [n1 n2 n2]", hostsOf(calls))
 				}
-				if calls[0].member(t, "attemptId") != calls[1].member(t, "attemptId") {
+				if calls[0].bodyField(t, "attemptId") != calls[1].bodyField(t, "attemptId") {
 					t.Error("the second try has another attemptId")
 				}
-				n.want(t, key, "committed")
+				mc.assertStatus(t, key, "committed")
 			})
 		})
 	}
 }
 
-func hosts(calls []sent) (h []string) {
+func hostsOf(calls []sentRequest) (h []string) {
 	for _, s := range calls {
 		h = append(h, s.host)
 	}
@@ -77,19 +77,19 @@ func hosts(calls []sent) (h []string) {
 func TestB37_LostReplyOfReserve(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		w.fate = func(_ sent, nth int) fate { return fate{lost: nth < 3} }
-		claim := mustReserve(t, dial(t, w), key)
+		mc, nw := newClusterAndNetwork()
+		nw.faultFor = func(_ sentRequest, nth int) netFault { return netFault{responseLost: nth < 3} }
+		claim := mustReserve(t, newClient(t, nw), key)
 		if !claim.Resumed || claim.Attempt != 1 {
 			t.Errorf("reserve after two lost responses: resumed = %v, attempt = %d; want attempt 1 resumed",
 				claim.Resumed, claim.Attempt)
 		}
-		for _, s := range w.calls("reserve") {
-			if s.member(t, "attemptId") != claim.AttemptID {
+		for _, s := range nw.sentCalls("reserve") {
+			if s.bodyField(t, "attemptId") != claim.AttemptID {
 				t.Error("a retry of the reserve has another attemptId than the claim")
 			}
 		}
-		if got := idem.FormatToken(n.record(t, key).Token); got != claim.Token {
+		if got := idem.FormatToken(mc.storedRecord(t, key).Token); got != claim.Token {
 			t.Errorf("the resumed claim has the fencing token %s, want the record's %s", claim.Token, got)
 		}
 	})
@@ -100,10 +100,10 @@ func TestB37_LostReplyOfReserve(t *testing.T) {
 func TestB37_LostReplyOfCommit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		c := dial(t, w)
+		mc, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		claim := mustReserve(t, c, key)
-		w.fate = func(_ sent, nth int) fate { return fate{lost: nth == 2} }
+		nw.faultFor = func(_ sentRequest, nth int) netFault { return netFault{responseLost: nth == 2} }
 		s, err := c.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token, Response: map[string]int{"paid": 10}})
 		if err != nil {
 			t.Fatal(err)
@@ -111,7 +111,7 @@ func TestB37_LostReplyOfCommit(t *testing.T) {
 		if s.Outcome != "committed" || !s.Repeated || string(s.Record.Response) != `{"paid":10}` {
 			t.Errorf("commit after a lost response = %+v, want committed and repeated, with the response", s)
 		}
-		if v := n.record(t, key).Version; v != 2 {
+		if v := mc.storedRecord(t, key).Version; v != 2 {
 			t.Errorf("the repeated commit settled the key again: version = %d, want 2", v)
 		}
 	})
@@ -123,22 +123,22 @@ func TestB37_LostReplyOfCommit(t *testing.T) {
 func TestB46_ReleaseRepeatedAfterAnotherClaim(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		c := dial(t, w)
+		mc, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		claim := mustReserve(t, c, key)
-		other := dial(t, &wire{nodes: w.nodes})
-		w.fate = func(s sent, nth int) fate {
+		other := newClient(t, &fakeNetwork{nodes: nw.nodes})
+		nw.faultFor = func(s sentRequest, nth int) netFault {
 			if nth == 3 {
 				mustReserve(t, other, key)
 			}
-			return fate{lost: nth == 2}
+			return netFault{responseLost: nth == 2}
 		}
 		if _, err := c.Release(t.Context(), client.ReleaseRequest{Key: key, Token: claim.Token}); err != nil {
 			t.Errorf("a release that was repeated after another attempt's claim failed: %v", err)
 		}
 		_, err := c.Release(t.Context(), client.ReleaseRequest{Key: key, Token: claim.Token})
-		is(t, err, client.ErrStaleToken)
-		if r := n.record(t, key); r.Attempt != 2 || r.Status != fsm.Pending {
+		assertErrorIs(t, err, client.ErrStaleToken)
+		if r := mc.storedRecord(t, key); r.Attempt != 2 || r.Status != fsm.Pending {
 			t.Errorf("after a stale release, attempt %d is %s; want attempt 2 pending", r.Attempt, r.Status)
 		}
 	})
@@ -147,20 +147,20 @@ func TestB46_ReleaseRepeatedAfterAnotherClaim(t *testing.T) {
 // A node is not asked before its Retry-After has passed.
 func TestRetryAfterIsObeyed(t *testing.T) {
 	t.Parallel()
-	for name, f := range map[string]fate{
+	for name, f := range map[string]netFault{
 		"body, in milliseconds": {status: 503, body: `{"code":"overloaded","status":503,"retryAfterMs":3500}`, header: http.Header{"Retry-After": {"4"}}},
 		"header of a proxy":     {status: 429, body: "slow down", header: http.Header{"Retry-After": {"3"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				_, w := newWire()
-				w.fate = func(_ sent, nth int) fate {
+				_, nw := newClusterAndNetwork()
+				nw.faultFor = func(_ sentRequest, nth int) netFault {
 					if nth <= 3 {
 						return f
 					}
-					return fate{}
+					return netFault{}
 				}
-				c := dial(t, w, client.WithBackOff(10*time.Millisecond, 10*time.Millisecond))
+				c := newClient(t, nw, client.WithBackOff(10*time.Millisecond, 10*time.Millisecond))
 				start := time.Now()
 				mustReserve(t, c, key)
 				least := 3 * time.Second
@@ -180,18 +180,18 @@ func TestRetryAfterIsObeyed(t *testing.T) {
 func TestTheNodeThatRespondedIsKept(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		w.fate = func(s sent, nth int) fate {
+		_, nw := newClusterAndNetwork()
+		nw.faultFor = func(s sentRequest, nth int) netFault {
 			if nth > 3 {
-				return fate{}
+				return netFault{}
 			}
 			after := map[string]string{"n1": "5", "n2": "1", "n3": "5"}[s.host]
-			return fate{status: 503, body: "busy", header: http.Header{"Retry-After": {after}}}
+			return netFault{status: 503, body: "busy", header: http.Header{"Retry-After": {after}}}
 		}
-		c := dial(t, w)
+		c := newClient(t, nw)
 		mustReserve(t, c, "order-0001")
 		mustReserve(t, c, "order-0002")
-		if got := hosts(w.calls(""))[3:]; got[0] != "n2" || got[1] != "n2" {
+		if got := hostsOf(nw.sentCalls(""))[3:]; got[0] != "n2" || got[1] != "n2" {
 			t.Errorf("the successful try and the next call went to %v, want [n2 n2]", got)
 		}
 	})
@@ -201,15 +201,15 @@ func TestTheNodeThatRespondedIsKept(t *testing.T) {
 func TestRetryAfterBeyondTheBudget(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		n.setFault(unavailable(idem.AppliedNo, 20*time.Second))
+		mc, nw := newClusterAndNetwork()
+		mc.setFault(unavailableError(idem.AppliedNo, 20*time.Second))
 		start := time.Now()
-		_, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key})
-		is(t, err, client.ErrUnavailable)
+		_, err := newClient(t, nw).Reserve(t.Context(), client.ReserveRequest{Key: key})
+		assertErrorIs(t, err, client.ErrUnavailable)
 		if took := time.Since(start); took != 0 {
 			t.Errorf("reserve with a Retry-After beyond its budget returned after %s, want at once", took)
 		}
-		if p := problem(t, err); p.Applied != idem.AppliedNo || p.RetryAfter != 20*time.Second || p.AttemptID == "" {
+		if p := mustAPIError(t, err); p.Applied != idem.AppliedNo || p.RetryAfter != 20*time.Second || p.AttemptID == "" {
 			t.Errorf("the refusal is %+v, want applied no, a RetryAfter of 20s and an attempt id", p)
 		}
 	})
@@ -219,15 +219,15 @@ func TestRetryAfterBeyondTheBudget(t *testing.T) {
 func TestFullJitter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		w.fate = func(sent, int) fate { return fate{refused: true} }
-		c := dial(t, w, client.WithBackOff(time.Second, time.Second), client.WithBudget(200*time.Second))
+		_, nw := newClusterAndNetwork()
+		nw.faultFor = func(sentRequest, int) netFault { return netFault{refused: true} }
+		c := newClient(t, nw, client.WithBackOff(time.Second, time.Second), client.WithBudget(200*time.Second))
 		_, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key})
-		is(t, err, client.ErrUnavailable)
-		if p := problem(t, err); p.Applied != idem.AppliedNo {
+		assertErrorIs(t, err, client.ErrUnavailable)
+		if p := mustAPIError(t, err); p.Applied != idem.AppliedNo {
 			t.Errorf("all connections were refused: applied = %q, want no", p.Applied)
 		}
-		calls := w.calls("")
+		calls := nw.sentCalls("")
 		var low, high int
 		for i := 3; i < len(calls); i += 3 {
 			switch gap := calls[i].at.Sub(calls[i-1].at); {
@@ -252,12 +252,12 @@ func TestBudget(t *testing.T) {
 	t.Parallel()
 	t.Run("of the client", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			_, w := newWire()
-			w.fate = func(sent, int) fate { return fate{silent: true} }
+			_, nw := newClusterAndNetwork()
+			nw.faultFor = func(sentRequest, int) netFault { return netFault{silent: true} }
 			start := time.Now()
-			_, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key})
-			is(t, err, client.ErrUnavailable)
-			if p := problem(t, err); p.Applied != idem.AppliedUnknown {
+			_, err := newClient(t, nw).Reserve(t.Context(), client.ReserveRequest{Key: key})
+			assertErrorIs(t, err, client.ErrUnavailable)
+			if p := mustAPIError(t, err); p.Applied != idem.AppliedUnknown {
 				t.Errorf("reserve at silent nodes: applied = %q, want unknown", p.Applied)
 			}
 			if took := time.Since(start); took > client.DefaultBudget || took < client.DefaultBudget-time.Second {
@@ -269,19 +269,19 @@ func TestBudget(t *testing.T) {
 
 	t.Run("of the context", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			_, w := newWire()
-			w.fate = func(s sent, _ int) fate { return fate{silent: s.host == "n1"} }
+			_, nw := newClusterAndNetwork()
+			nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: s.host == "n1"} }
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
 			start := time.Now()
-			if _, err := dial(t, w).Reserve(ctx, client.ReserveRequest{Key: key}); err != nil {
+			if _, err := newClient(t, nw).Reserve(ctx, client.ReserveRequest{Key: key}); err != nil {
 				t.Fatal(err)
 			}
 			if took := time.Since(start); took != 1500*time.Millisecond {
 				t.Errorf("the try at the silent node took %s of a budget of 3s, want 1.5s", took)
 			}
 			// The node responds "no decision" before the client gives up on it.
-			if got := w.calls("")[0].header.Get("Onced-Timeout"); got != "1.35s" {
+			if got := nw.sentCalls("")[0].header.Get("Onced-Timeout"); got != "1.35s" {
 				t.Errorf("a try of 1.5s has the Onced-Timeout %q, want 1.35s", got)
 			}
 		})
@@ -289,9 +289,11 @@ func TestBudget(t *testing.T) {
 
 	t.Run("too short for a second node", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			_, w := newWire()
-			w.fate = func(s sent, _ int) fate { return fate{silent: s.host == "n1", before: time.Millisecond} }
-			c := dial(t, w)
+			_, nw := newClusterAndNetwork()
+			nw.faultFor = func(s sentRequest, _ int) netFault {
+				return netFault{silent: s.host == "n1", requestDelay: time.Millisecond}
+			}
+			c := newClient(t, nw)
 			for i, want := range []error{client.ErrUnavailable, nil} {
 				ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 				if _, err := c.Reserve(ctx, client.ReserveRequest{Key: key}); !errors.Is(err, want) {
@@ -301,15 +303,15 @@ func TestBudget(t *testing.T) {
 			}
 
 			// A cancelled context says nothing about the node.
-			c = dial(t, w)
+			c = newClient(t, nw)
 			ctx, cancel := context.WithCancel(t.Context())
 			time.AfterFunc(time.Millisecond, cancel)
 			_, err := c.Reserve(ctx, client.ReserveRequest{Key: key})
-			is(t, err, client.ErrUnavailable, context.Canceled)
-			synctest.Wait() // the claim is abandoned in the background, which reads fate
-			w.fate = nil
+			assertErrorIs(t, err, client.ErrUnavailable, context.Canceled)
+			synctest.Wait() // the claim is abandoned in the background, which reads faultFor
+			nw.faultFor = nil
 			mustReserve(t, c, "order-0002")
-			if got := hosts(w.calls("")); got[len(got)-1] != "n1" {
+			if got := hostsOf(nw.sentCalls("")); got[len(got)-1] != "n1" {
 				t.Errorf("the calls went to %v, want the one after the cancellation still at n1", got)
 			}
 		})
@@ -317,14 +319,14 @@ func TestBudget(t *testing.T) {
 
 	t.Run("ended before the call", func(t *testing.T) {
 		t.Parallel()
-		_, w := newWire()
+		_, nw := newClusterAndNetwork()
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		_, err := dial(t, w).Reserve(ctx, client.ReserveRequest{Key: key})
-		is(t, err, client.ErrUnavailable, context.Canceled)
-		if p := problem(t, err); p.Applied != idem.AppliedNo || len(w.calls("")) != 0 {
+		_, err := newClient(t, nw).Reserve(ctx, client.ReserveRequest{Key: key})
+		assertErrorIs(t, err, client.ErrUnavailable, context.Canceled)
+		if p := mustAPIError(t, err); p.Applied != idem.AppliedNo || len(nw.sentCalls("")) != 0 {
 			t.Errorf("reserve with a cancelled context: %+v after %d requests, want applied no and no request",
-				p, len(w.calls("")))
+				p, len(nw.sentCalls("")))
 		}
 	})
 }
@@ -333,24 +335,24 @@ func TestBudget(t *testing.T) {
 func TestUnknownStaysUnknown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		w.fate = func(_ sent, nth int) fate {
+		mc, nw := newClusterAndNetwork()
+		nw.faultFor = func(_ sentRequest, nth int) netFault {
 			if nth == 1 {
-				return fate{lost: true}
+				return netFault{responseLost: true}
 			}
-			n.setFault(unavailable(idem.AppliedNo, time.Minute))
-			return fate{}
+			mc.setFault(unavailableError(idem.AppliedNo, time.Minute))
+			return netFault{}
 		}
-		_, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key})
-		is(t, err, client.ErrUnavailable)
-		p := problem(t, err)
+		_, err := newClient(t, nw).Reserve(t.Context(), client.ReserveRequest{Key: key})
+		assertErrorIs(t, err, client.ErrUnavailable)
+		p := mustAPIError(t, err)
 		if p.Applied != idem.AppliedUnknown {
 			t.Errorf("reserve with a lost response and then refusals: applied = %q, want unknown", p.Applied)
 		}
 		// Repeating the call with its attemptId returns the claim that it may have got.
-		n.setFault(nil)
-		w.fate = nil
-		res, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key, AttemptID: p.AttemptID})
+		mc.setFault(nil)
+		nw.faultFor = nil
+		res, err := newClient(t, nw).Reserve(t.Context(), client.ReserveRequest{Key: key, AttemptID: p.AttemptID})
 		if err != nil || !res.Claim.Resumed {
 			t.Errorf("reserve with the error's attempt id = %+v, %v; want the claim resumed", res, err)
 		}
@@ -361,9 +363,9 @@ func TestUnknownStaysUnknown(t *testing.T) {
 // the body can be read only once.
 func TestBodiesAreSentByOurLoopAlone(t *testing.T) {
 	t.Parallel()
-	n, _ := newWire()
-	h := n.handler("n1")
-	rt := roundTripper(func(req *http.Request) (*http.Response, error) {
+	mc, _ := newClusterAndNetwork()
+	h := mc.nodeHandler("n1")
+	rt := roundTripperFunc(func(req *http.Request) (*http.Response, error) {
 		if req.GetBody != nil || req.Body == nil || req.Body == http.NoBody || len(req.Header["Idempotency-Key"]) > 0 {
 			t.Errorf("net/http could repeat the request: GetBody is set: %v, headers: %v",
 				req.GetBody != nil, req.Header)
@@ -371,7 +373,7 @@ func TestBodiesAreSentByOurLoopAlone(t *testing.T) {
 		if req.ContentLength <= 0 {
 			t.Errorf("the request has the Content-Length %d, want a positive one", req.ContentLength)
 		}
-		return (&wire{nodes: map[string]http.Handler{"n1": h}}).RoundTrip(req)
+		return (&fakeNetwork{nodes: map[string]http.Handler{"n1": h}}).RoundTrip(req)
 	})
 	c, err := client.New(client.WithTransport(rt), client.WithoutDiscovery(), client.WithEndpoints("http://n1"))
 	if err != nil {
@@ -380,9 +382,9 @@ func TestBodiesAreSentByOurLoopAlone(t *testing.T) {
 	mustReserve(t, c, key)
 }
 
-type roundTripper func(*http.Request) (*http.Response, error)
+type roundTripperFunc func(*http.Request) (*http.Response, error)
 
-func (f roundTripper) RoundTrip(req *http.Request) (*http.Response, error) { return f(req) }
+func (f roundTripperFunc) RoundTrip(req *http.Request) (*http.Response, error) { return f(req) }
 
 // A 2xx response that does not grant this key to this attempt starts no run.
 func TestGrantForAnotherIsNone(t *testing.T) {
@@ -398,13 +400,13 @@ func TestGrantForAnotherIsNone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			_, w := newWire()
-			w.fate = func(sent, int) fate { return fate{status: 201, body: body} }
-			res, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key, AttemptID: "this-attempt-000001"})
-			is(t, err, client.ErrUnavailable)
-			if res != nil || len(w.calls("")) != 3 {
+			_, nw := newClusterAndNetwork()
+			nw.faultFor = func(sentRequest, int) netFault { return netFault{status: 201, body: body} }
+			res, err := newClient(t, nw).Reserve(t.Context(), client.ReserveRequest{Key: key, AttemptID: "this-attempt-000001"})
+			assertErrorIs(t, err, client.ErrUnavailable)
+			if res != nil || len(nw.sentCalls("")) != 3 {
 				t.Errorf("reserve with an invalid grant = %+v after %d requests, want nil after 3",
-					res, len(w.calls("")))
+					res, len(nw.sentCalls("")))
 			}
 		})
 	}
@@ -426,20 +428,20 @@ func TestRefusals(t *testing.T) {
 		"unauthorized": client.ErrUnauthorized, "forbidden": client.ErrForbidden,
 		"namespace_not_found": client.ErrNamespaceNotFound, "namespace_retired": client.ErrNamespaceRetired,
 	} {
-		_, w := newWire()
-		w.fate = func(sent, int) fate {
-			return fate{status: 409, body: `{"code":"` + string(code) + `","status":409,"detail":"why","verdict":"failed",
+		_, nw := newClusterAndNetwork()
+		nw.faultFor = func(sentRequest, int) netFault {
+			return netFault{status: 409, body: `{"code":"` + string(code) + `","status":409,"detail":"why","verdict":"failed",
 				"retryAfterMs":1500,"record":{"status":"failed","version":3}}`}
 		}
 
-		_, err := dial(t, w).Reserve(t.Context(), client.ReserveRequest{Key: key})
-		is(t, err, want)
-		p := problem(t, err)
+		_, err := newClient(t, nw).Reserve(t.Context(), client.ReserveRequest{Key: key})
+		assertErrorIs(t, err, want)
+		p := mustAPIError(t, err)
 		if p.Code != code || p.Detail != "why" || p.Verdict != "failed" || p.RetryAfter != 1500*time.Millisecond || p.Record.Version != 3 {
 			t.Errorf("the refusal %s arrives as %+v, want its code, detail, verdict, RetryAfter and record", code, p)
 		}
 
-		if n := len(w.calls("")); n != 1 {
+		if n := len(nw.sentCalls("")); n != 1 {
 			t.Errorf("a reserve that is refused with %s was sent %d times, want once", code, n)
 		}
 		for _, other := range []error{client.ErrUnavailable, client.ErrOverloaded, client.ErrInternal} {
@@ -453,8 +455,8 @@ func TestRefusals(t *testing.T) {
 // An invalid call is not sent.
 func TestBadInputIsNotSent(t *testing.T) {
 	t.Parallel()
-	_, w := newWire()
-	c := dial(t, w)
+	_, nw := newClusterAndNetwork()
+	c := newClient(t, nw)
 	ctx := t.Context()
 
 	reserve := func(r client.ReserveRequest) error { _, err := c.Reserve(ctx, r); return err }
@@ -470,16 +472,16 @@ func TestBadInputIsNotSent(t *testing.T) {
 			t.Errorf("an invalid reserve (%s) was accepted", what)
 			continue
 		}
-		problem(t, err)
+		mustAPIError(t, err)
 	}
 
 	_, err := c.Commit(ctx, client.CommitRequest{Key: key})
-	is(t, err, client.ErrTokenMissing)
+	assertErrorIs(t, err, client.ErrTokenMissing)
 	_, err = c.Fail(ctx, client.FailRequest{Key: key, Token: "7"})
-	is(t, err, client.ErrInvalid)
+	assertErrorIs(t, err, client.ErrInvalid)
 	_, err = c.Batch(ctx)
-	is(t, err, client.ErrInvalid)
-	if n := len(w.calls("")); n != 0 {
+	assertErrorIs(t, err, client.ErrInvalid)
+	if n := len(nw.sentCalls("")); n != 0 {
 		t.Errorf("%d invalid calls were sent, want none", n)
 	}
 

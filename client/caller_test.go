@@ -12,7 +12,7 @@ import (
 // The record says who has claimed the key, even if the caller sets no holder.
 func TestHolder(t *testing.T) {
 	t.Parallel()
-	n, w := newWire()
+	mc, nw := newClusterAndNetwork()
 	for name, test := range map[string]struct {
 		opts []client.Option
 		call string
@@ -23,10 +23,10 @@ func TestHolder(t *testing.T) {
 		"of the call":   {[]client.Option{client.WithHolder("till 4, shop/v2")}, "night run", "night run"},
 	} {
 		mine := client.Call{Key: "holder-" + strings.ReplaceAll(name, " ", "-"), Holder: test.call}
-		if _, err := client.Do(t.Context(), dial(t, w, test.opts...), mine, func(context.Context, client.Attempt) (int, error) { return 1, nil }); err != nil {
+		if _, err := client.Do(t.Context(), newClient(t, nw, test.opts...), mine, func(context.Context, client.Attempt) (int, error) { return 1, nil }); err != nil {
 			t.Fatal(err)
 		}
-		if got := n.record(t, mine.Key).Holder; !strings.Contains(got, test.want) {
+		if got := mc.storedRecord(t, mine.Key).Holder; !strings.Contains(got, test.want) {
 			t.Errorf("%s: the record's holder is %q, want it to contain %q", name, got, test.want)
 		}
 	}
@@ -39,16 +39,16 @@ func TestHolder(t *testing.T) {
 // never decide who may execute.
 func TestOtherCredentials(t *testing.T) {
 	t.Parallel()
-	_, w := newWire()
-	c := dial(t, w)
-	alice, bob := call, call
+	_, nw := newClusterAndNetwork()
+	c := newClient(t, nw)
+	alice, bob := payCall, payCall
 	alice.CredentialHash, bob.CredentialHash = "aaaa", "bbbb"
 	if _, err := client.Do(t.Context(), c, alice, func(context.Context, client.Attempt) (int, error) { return 1, nil }); err != nil {
 		t.Fatal(err)
 	}
 	_, err := client.Do(t.Context(), c, bob, mustNotRun(t))
-	is(t, err, client.ErrOtherCredentials)
-	if p := problem(t, err); p.Record != nil {
+	assertErrorIs(t, err, client.ErrOtherCredentials)
+	if p := mustAPIError(t, err); p.Record != nil {
 		t.Errorf("a caller with other credentials got the record %+v, want none", p.Record)
 	}
 }
@@ -57,9 +57,9 @@ func TestOtherCredentials(t *testing.T) {
 // and work that was done under the former name is not repeated.
 func TestCallerRuleChanges(t *testing.T) {
 	t.Parallel()
-	n, w := newWire()
-	c := dial(t, w)
-	w.policy(t, "default", `{"caller":"header:X-Old"}`)
+	mc, nw := newClusterAndNetwork()
+	c := newClient(t, nw)
+	nw.setPolicy(t, "default", `{"caller":"header:X-Old"}`)
 	epoch := func() uint32 {
 		ns, err := c.GetNamespace(t.Context())
 		if err != nil {
@@ -71,14 +71,14 @@ func TestCallerRuleChanges(t *testing.T) {
 	if _, err := client.Do(t.Context(), c, old, func(context.Context, client.Attempt) (int, error) { return 7, nil }); err != nil {
 		t.Fatal(err)
 	}
-	if born := n.record(t, old.Key).KeyBorn.Std(); !born.Equal(old.KeyBorn.Truncate(time.Millisecond)) {
+	if born := mc.storedRecord(t, old.Key).KeyBorn.Std(); !born.Equal(old.KeyBorn.Truncate(time.Millisecond)) {
 		t.Errorf("the record's KeyBorn is %s, want %s", born, old.KeyBorn)
 	}
-	w.policy(t, "default", `{"caller":"header:X-New"}`)
+	nw.setPolicy(t, "default", `{"caller":"header:X-New"}`)
 	_, err := client.Do(t.Context(), c, old, mustNotRun(t))
-	is(t, err, client.ErrCallerChanged)
+	assertErrorIs(t, err, client.ErrCallerChanged)
 	today := client.Call{Key: "formed-by-the-new-rule", CallerEpoch: epoch(), FormerKeys: []string{old.Key}}
-	out, err := client.Do(t.Context(), c, today, func(context.Context, client.Attempt) (int, error) { return 0, errBroke })
+	out, err := client.Do(t.Context(), c, today, func(context.Context, client.Attempt) (int, error) { return 0, errConnReset })
 	if err != nil || out.Value != 7 || !out.Replayed || out.Record.Key != old.Key {
 		t.Errorf("Do with a former key = %+v, %v; want 7, replayed from the former key's record", out, err)
 	}

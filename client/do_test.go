@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func contextFor(t testing.TB, d time.Duration) (context.Context, context.CancelFunc) {
+func contextWithTimeout(t testing.TB, d time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(t.Context(), d)
 }
 
@@ -29,12 +29,12 @@ type receipt struct {
 }
 
 var (
-	call     = client.Call{Key: key, Operation: "pay", Request: map[string]int{"amount": 10}}
-	errBroke = errors.New("connection reset")
+	payCall      = client.Call{Key: key, Operation: "pay", Request: map[string]int{"amount": 10}}
+	errConnReset = errors.New("connection reset")
 )
 
-// pay returns a run that counts its calls.
-func pay(runs *atomic.Int32) func(context.Context, client.Attempt) (receipt, error) {
+// payAndCountRuns returns a run that counts its calls.
+func payAndCountRuns(runs *atomic.Int32) func(context.Context, client.Attempt) (receipt, error) {
 	return func(context.Context, client.Attempt) (receipt, error) {
 		return receipt{fmt.Sprintf("r%d", runs.Add(1)), 10, time.Second}, nil
 	}
@@ -50,41 +50,41 @@ func mustNotRun(t testing.TB) func(context.Context, client.Attempt) (receipt, er
 // A value is committed, and every later call gets it.
 func TestDoValue(t *testing.T) {
 	t.Parallel()
-	n, w := newWire()
-	c := dial(t, w)
+	mc, nw := newClusterAndNetwork()
+	c := newClient(t, nw)
 	var runs atomic.Int32
 	for i := range 3 {
-		out, err := client.Do(t.Context(), c, call, pay(&runs))
+		out, err := client.Do(t.Context(), c, payCall, payAndCountRuns(&runs))
 		if err != nil || out.Value != (receipt{"r1", 10, time.Second}) || out.Replayed != (i > 0) || out.Record.Status != "committed" {
 			t.Errorf("Do number %d = %+v, %v; want the committed receipt r1, replayed in all calls but number 0",
 				i, out, err)
 		}
 	}
-	n.want(t, key, "committed")
+	mc.assertStatus(t, key, "committed")
 	if runs.Load() != 1 {
 		t.Errorf("three calls with one key ran the work %d times, want once", runs.Load())
 	}
-	other := call
+	other := payCall
 	other.Request = map[string]int{"amount": 11}
 	_, err := client.Do(t.Context(), c, other, mustNotRun(t))
-	is(t, err, client.ErrConflict)
+	assertErrorIs(t, err, client.ErrConflict)
 }
 
 // NotStarted releases the key, and the next attempt is executed.
 func TestDoNotStarted(t *testing.T) {
 	t.Parallel()
-	n, w := newWire()
-	c := dial(t, w)
+	mc, nw := newClusterAndNetwork()
+	c := newClient(t, nw)
 	cause := errors.New("connection refused")
-	_, err := client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (receipt, error) {
+	_, err := client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (receipt, error) {
 		return receipt{}, fmt.Errorf("dialling the bank: %w", client.NotStarted(cause))
 	})
-	is(t, err, client.ErrNotStarted, cause)
+	assertErrorIs(t, err, client.ErrNotStarted, cause)
 	if !strings.Contains(err.Error(), "dialling the bank") {
 		t.Errorf("Do returned the error %v, want it to keep the text of the run's error", err)
 	}
-	n.want(t, key, "released")
-	out, err := client.Do(t.Context(), c, call, func(_ context.Context, a client.Attempt) (receipt, error) {
+	mc.assertStatus(t, key, "released")
+	out, err := client.Do(t.Context(), c, payCall, func(_ context.Context, a client.Attempt) (receipt, error) {
 		if a.Number != 2 || a.Previous == nil || a.Previous.Ended != "released" || a.Token == "" || a.Lease().Length() != 30*time.Second {
 			t.Errorf("after a release the attempt is %+v, want number 2 after a released one, with a token and 30s",
 				a)
@@ -99,16 +99,16 @@ func TestDoNotStarted(t *testing.T) {
 // Failed is recorded, and every later call gets the same failure.
 func TestDoFailed(t *testing.T) {
 	t.Parallel()
-	n, w := newWire()
-	c := dial(t, w)
+	mc, nw := newClusterAndNetwork()
+	c := newClient(t, nw)
 	cause := errors.New("card declined")
-	_, err := client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (receipt, error) {
+	_, err := client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (receipt, error) {
 		return receipt{}, client.FailedWith("declined", cause, map[string]string{"reason": "limit"})
 	})
-	is(t, err, client.ErrFailed, cause)
-	n.want(t, key, "failed")
-	out, err := client.Do(t.Context(), c, call, mustNotRun(t))
-	is(t, err, client.ErrFailed)
+	assertErrorIs(t, err, client.ErrFailed, cause)
+	mc.assertStatus(t, key, "failed")
+	out, err := client.Do(t.Context(), c, payCall, mustNotRun(t))
+	assertErrorIs(t, err, client.ErrFailed)
 	f, ok := errors.AsType[*client.FailedError](err)
 	if !ok || f.Code != "declined" || !f.Replayed || string(f.Response) != `{"reason":"limit"}` || !out.Replayed {
 		t.Errorf("Do of a failed key = %+v, %+v; want the failure declined replayed with its response", f, out)
@@ -136,16 +136,16 @@ func TestB57_DoAnyOtherErrorIsUncertain(t *testing.T) {
 	}
 
 	for name, give := range map[string]func(*testing.T, *client.Client) error{
-		"plain":    func(*testing.T, *client.Client) error { return errBroke },
+		"plain":    func(*testing.T, *client.Client) error { return errConnReset },
 		"deadline": func(*testing.T, *client.Client) error { return context.DeadlineExceeded },
 		"joined with one that did not start": func(*testing.T, *client.Client) error {
-			return errors.Join(client.NotStarted(errors.New("second")), errBroke)
+			return errors.Join(client.NotStarted(errors.New("second")), errConnReset)
 		},
 		"two wrapped": func(*testing.T, *client.Client) error {
-			return fmt.Errorf("%w, %w", errBroke, client.Failed("x", errors.New("y")))
+			return fmt.Errorf("%w, %w", errConnReset, client.Failed("x", errors.New("y")))
 		},
-		"inner Do that did not start": func(t *testing.T, c *client.Client) error { return inner(t, c, client.NotStarted(errBroke)) },
-		"inner Do that failed":        func(t *testing.T, c *client.Client) error { return inner(t, c, client.Failed("x", errBroke)) },
+		"inner Do that did not start": func(t *testing.T, c *client.Client) error { return inner(t, c, client.NotStarted(errConnReset)) },
+		"inner Do that failed":        func(t *testing.T, c *client.Client) error { return inner(t, c, client.Failed("x", errConnReset)) },
 		"inner refusal": func(t *testing.T, c *client.Client) error {
 			_, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key})
 			return err
@@ -153,29 +153,29 @@ func TestB57_DoAnyOtherErrorIsUncertain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
-				c := dial(t, w)
+				mc, nw := newClusterAndNetwork()
+				c := newClient(t, nw)
 
 				var given error
-				_, err := client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (receipt, error) {
+				_, err := client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (receipt, error) {
 					given = give(t, c)
 					return receipt{}, given
 				})
-				is(t, err, client.ErrUncertain, given)
+				assertErrorIs(t, err, client.ErrUncertain, given)
 				u, ok := errors.AsType[*client.UncertainError](err)
 				if !ok || u.Key != key || u.Token == "" {
 					t.Errorf("Do returned %v, want an UncertainError with the key and a fencing token", err)
 				}
-				n.want(t, key, "uncertain") // at once, although 30 s of the lease are left
+				mc.assertStatus(t, key, "uncertain") // at once, although 30 s of the lease are left
 
-				_, err = client.Do(t.Context(), c, call, mustNotRun(t))
-				is(t, err, client.ErrUncertain)
+				_, err = client.Do(t.Context(), c, payCall, mustNotRun(t))
+				assertErrorIs(t, err, client.ErrUncertain)
 
 				// The outcome can be recorded later.
 				if _, err := c.Commit(t.Context(), client.CommitRequest{Key: u.Key, Token: u.Token, Response: receipt{ID: "found"}}); err != nil {
 					t.Error(err)
 				}
-				out, err := client.Do(t.Context(), c, call, mustNotRun(t))
+				out, err := client.Do(t.Context(), c, payCall, mustNotRun(t))
 				if err != nil || out.Value.ID != "found" {
 					t.Errorf("Do after a late commit = %+v, %v; want the committed receipt", out, err)
 				}
@@ -193,14 +193,14 @@ func TestDoPanic(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
-				c := dial(t, w)
+				mc, nw := newClusterAndNetwork()
+				c := newClient(t, nw)
 
 				var got any
 				var wg sync.WaitGroup
 				wg.Go(func() {
 					defer func() { got = recover() }()
-					_, _ = client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (int, error) {
+					_, _ = client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (int, error) {
 						end()
 						return 0, nil
 					})
@@ -211,8 +211,8 @@ func TestDoPanic(t *testing.T) {
 				if name == "panic" && got != "out of range" {
 					t.Errorf("recovered %v from Do, want the run's own panic", got)
 				}
-				n.want(t, key, "uncertain")
-				if why := n.record(t, key).DoubtReason; why != "the run panicked" {
+				mc.assertStatus(t, key, "uncertain")
+				if why := mc.storedRecord(t, key).DoubtReason; why != "the run panicked" {
 					t.Errorf("after a panic the doubt's reason is %q, want \"the run panicked\"", why)
 				}
 			})
@@ -229,15 +229,15 @@ func TestB48_DoContextEnds(t *testing.T) {
 		target error
 	}{
 		"value all the same":           {nil, "committed", nil},
-		"failed all the same":          {client.Failed("declined", errBroke), "failed", client.ErrFailed},
-		"surely not started":           {client.NotStarted(errBroke), "released", client.ErrNotStarted},
+		"failed all the same":          {client.Failed("declined", errConnReset), "failed", client.ErrFailed},
+		"surely not started":           {client.NotStarted(errConnReset), "released", client.ErrNotStarted},
 		"anything else, after a start": {context.Canceled, "uncertain", client.ErrUncertain},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
+				mc, nw := newClusterAndNetwork()
 				ctx, cancel := context.WithCancel(t.Context())
-				_, err := client.Do(ctx, dial(t, w), call, func(run context.Context, _ client.Attempt) (int, error) {
+				_, err := client.Do(ctx, newClient(t, nw), payCall, func(run context.Context, _ client.Attempt) (int, error) {
 					cancel()
 					<-run.Done()
 					return 1, test.give
@@ -245,26 +245,26 @@ func TestB48_DoContextEnds(t *testing.T) {
 				if test.target == nil && err != nil {
 					t.Errorf("Do failed although the run returned a value after its caller left: %v", err)
 				} else if test.target != nil {
-					is(t, err, test.target)
+					assertErrorIs(t, err, test.target)
 				}
-				n.want(t, key, test.want)
+				mc.assertStatus(t, key, test.want)
 			})
 		})
 	}
 
 	t.Run("before the start", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			n, w := newWire()
+			mc, nw := newClusterAndNetwork()
 			ctx, cancel := context.WithCancel(t.Context())
 			// The caller disconnects between the claim and the run.
-			rt := roundTripper(func(req *http.Request) (*http.Response, error) {
-				res, err := w.RoundTrip(req)
+			rt := roundTripperFunc(func(req *http.Request) (*http.Response, error) {
+				res, err := nw.RoundTrip(req)
 				cancel()
 				return res, err
 			})
-			_, err := client.Do(ctx, dial(t, w, client.WithTransport(rt)), call, mustNotRun(t))
-			is(t, err, client.ErrNotStarted, context.Canceled)
-			n.want(t, key, "released")
+			_, err := client.Do(ctx, newClient(t, nw, client.WithTransport(rt)), payCall, mustNotRun(t))
+			assertErrorIs(t, err, client.ErrNotStarted, context.Canceled)
+			mc.assertStatus(t, key, "released")
 		})
 	})
 }
@@ -273,13 +273,13 @@ func TestB48_DoContextEnds(t *testing.T) {
 func TestDoRenewsTheLease(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
+		mc, nw := newClusterAndNetwork()
 		ctx, cancel := context.WithCancel(t.Context())
 		start := time.Now()
-		out, err := client.Do(ctx, dial(t, w), call, func(run context.Context, a client.Attempt) (int, error) {
+		out, err := client.Do(ctx, newClient(t, nw), payCall, func(run context.Context, a client.Attempt) (int, error) {
 			for range 10 {
 				time.Sleep(30 * time.Second)
-				n.want(t, key, "pending")
+				mc.assertStatus(t, key, "pending")
 				if a.Lease().Remaining() < 15*time.Second {
 					t.Errorf("%s of the lease are left during the run, want renewals to keep at least 15s",
 						a.Lease().Remaining())
@@ -295,8 +295,8 @@ func TestDoRenewsTheLease(t *testing.T) {
 			t.Errorf("a long Do = %+v, %v after %s; want success after 5m without losing the lease",
 				out, err, time.Since(start))
 		}
-		n.want(t, key, "committed")
-		if ext := w.calls("extend"); len(ext) < 29 || len(ext) > 31 || ext[0].at.Sub(start) != 10*time.Second {
+		mc.assertStatus(t, key, "committed")
+		if ext := nw.sentCalls("extend"); len(ext) < 29 || len(ext) > 31 || ext[0].at.Sub(start) != 10*time.Second {
 			t.Errorf("%d renewals, the first after %s; want 29 to 31, the first after 10s",
 				len(ext), ext[0].at.Sub(start))
 		}
@@ -313,19 +313,19 @@ func TestDoExtendsBeforeALateStart(t *testing.T) {
 	}{{23900 * time.Millisecond, 0}, {24 * time.Second, 1}, {40 * time.Second, 1}} {
 		t.Run(test.delay.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
-				w.fate = func(s sent, _ int) fate {
+				mc, nw := newClusterAndNetwork()
+				nw.faultFor = func(s sentRequest, _ int) netFault {
 					if s.op == "reserve" {
-						return fate{after: test.delay}
+						return netFault{responseDelay: test.delay}
 					}
-					return fate{}
+					return netFault{}
 				}
-				c := dial(t, w, client.WithTryTimeout(time.Minute), client.WithBudget(10*time.Minute))
+				c := newClient(t, nw, client.WithTryTimeout(time.Minute), client.WithBudget(10*time.Minute))
 
-				_, err := client.Do(t.Context(), c, call, func(_ context.Context, a client.Attempt) (int, error) {
+				_, err := client.Do(t.Context(), c, payCall, func(_ context.Context, a client.Attempt) (int, error) {
 					// A third of the lease has passed, so the renewal in the background
 					// may have started.
-					if got := len(w.calls("extend")); got < test.extends || got > test.extends+1 {
+					if got := len(nw.sentCalls("extend")); got < test.extends || got > test.extends+1 {
 						t.Errorf("extended %d times before the start, want %d", got, test.extends)
 					}
 					if !a.Lease().MayStart() {
@@ -336,42 +336,42 @@ func TestDoExtendsBeforeALateStart(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-				n.want(t, key, "committed")
+				mc.assertStatus(t, key, "committed")
 			})
 		})
 	}
 
 	t.Run("responses always too late", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			n, w := newWire()
-			w.fate = func(sent, int) fate { return fate{after: 2 * time.Second} }
-			late := call
+			mc, nw := newClusterAndNetwork()
+			nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: 2 * time.Second} }
+			late := payCall
 			late.Lease = time.Second
-			_, err := client.Do(t.Context(), dial(t, w), late, mustNotRun(t))
-			is(t, err, client.ErrNotStarted, client.ErrLeaseLost)
-			n.want(t, key, "released")
+			_, err := client.Do(t.Context(), newClient(t, nw), late, mustNotRun(t))
+			assertErrorIs(t, err, client.ErrNotStarted, client.ErrLeaseLost)
+			mc.assertStatus(t, key, "released")
 		})
 	})
 
 	t.Run("taken over meanwhile", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			n, w := newWire()
-			w.policy(t, "default", `{"onLeaseExpiry":"rerun"}`)
-			other := dial(t, &wire{nodes: w.nodes})
-			w.fate = func(s sent, _ int) fate {
+			mc, nw := newClusterAndNetwork()
+			nw.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)
+			other := newClient(t, &fakeNetwork{nodes: nw.nodes})
+			nw.faultFor = func(s sentRequest, _ int) netFault {
 				switch s.op {
 				case "reserve":
-					return fate{after: 40 * time.Second}
+					return netFault{responseDelay: 40 * time.Second}
 				case "extend":
 					mustReserve(t, other, key)
 				}
-				return fate{}
+				return netFault{}
 			}
-			c := dial(t, w, client.WithTryTimeout(time.Minute), client.WithBudget(10*time.Minute))
+			c := newClient(t, nw, client.WithTryTimeout(time.Minute), client.WithBudget(10*time.Minute))
 
 			_, err := client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t))
-			is(t, err, client.ErrNotStarted, client.ErrStaleToken)
-			if r := n.record(t, key); r.Attempt != 2 || r.Status != fsm.Pending {
+			assertErrorIs(t, err, client.ErrNotStarted, client.ErrStaleToken)
+			if r := mc.storedRecord(t, key); r.Attempt != 2 || r.Status != fsm.Pending {
 				t.Errorf("the record of the attempt that took over is %+v, want attempt 2 pending", r)
 			}
 		})
@@ -385,36 +385,36 @@ func TestDoLosesTheLease(t *testing.T) {
 	t.Parallel()
 	t.Run("the cluster is unavailable", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			n, w := newWire()
+			mc, nw := newClusterAndNetwork()
 			start := time.Now()
-			out, err := client.Do(t.Context(), dial(t, w), call, func(run context.Context, _ client.Attempt) (int, error) {
-				n.setFault(unavailable(idem.AppliedNo, 0))
+			out, err := client.Do(t.Context(), newClient(t, nw), payCall, func(run context.Context, _ client.Attempt) (int, error) {
+				mc.setFault(unavailableError(idem.AppliedNo, 0))
 				<-run.Done()
-				is(t, context.Cause(run), client.ErrLeaseLost)
+				assertErrorIs(t, context.Cause(run), client.ErrLeaseLost)
 				if took := time.Since(start); took < 29*time.Second || took > 30*time.Second {
 					t.Errorf("a lease that could not be renewed was lost after %s, want 29s to 30s", took)
 				}
-				n.setFault(nil)
+				mc.setFault(nil)
 				return 1, nil
 			})
 			if err != nil {
 				t.Error(err)
 			}
-			is(t, out.LeaseLost, client.ErrLeaseLost, client.ErrUnavailable)
-			n.want(t, key, "committed")
+			assertErrorIs(t, out.LeaseLost, client.ErrLeaseLost, client.ErrUnavailable)
+			mc.assertStatus(t, key, "committed")
 		})
 	})
 
 	t.Run("another took over", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			n, w := newWire()
-			w.policy(t, "default", `{"onLeaseExpiry":"rerun"}`)
-			w.fate = func(s sent, _ int) fate { return fate{silent: s.op == "extend"} }
+			mc, nw := newClusterAndNetwork()
+			nw.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)
+			nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: s.op == "extend"} }
 			var token string
-			out, err := client.Do(t.Context(), dial(t, w), client.Call{Key: key}, func(run context.Context, _ client.Attempt) (int, error) {
+			out, err := client.Do(t.Context(), newClient(t, nw), client.Call{Key: key}, func(run context.Context, _ client.Attempt) (int, error) {
 				<-run.Done()
 				time.Sleep(time.Second)
-				claim := mustReserve(t, dial(t, &wire{nodes: w.nodes}), key)
+				claim := mustReserve(t, newClient(t, &fakeNetwork{nodes: nw.nodes}), key)
 				token = claim.Token
 				if claim.Previous == nil || claim.Previous.Ended != "lapsed" {
 					t.Errorf("the claim that took over has the previous attempt %+v, want a lapsed one",
@@ -422,11 +422,11 @@ func TestDoLosesTheLease(t *testing.T) {
 				}
 				return 1, nil
 			})
-			is(t, err, client.ErrUnrecorded, client.ErrStaleToken, client.ErrLeaseLost)
+			assertErrorIs(t, err, client.ErrUnrecorded, client.ErrStaleToken, client.ErrLeaseLost)
 			if out.Value != 1 {
 				t.Errorf("Do after a takeover = %+v, want the run's value 1", out)
 			}
-			if r := n.record(t, key); idem.FormatToken(r.Token) != token || r.Status != fsm.Pending {
+			if r := mc.storedRecord(t, key); idem.FormatToken(r.Token) != token || r.Status != fsm.Pending {
 				t.Errorf("after the stale commit the record is %+v, want it pending with the new holder's token", r)
 			}
 		})
@@ -434,11 +434,11 @@ func TestDoLosesTheLease(t *testing.T) {
 
 	t.Run("settled by a person", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			_, w := newWire()
-			c := dial(t, w)
+			_, nw := newClusterAndNetwork()
+			c := newClient(t, nw)
 			var lost time.Duration
 			start := time.Now()
-			_, err := client.Do(t.Context(), c, call, func(run context.Context, a client.Attempt) (int, error) {
+			_, err := client.Do(t.Context(), c, payCall, func(run context.Context, a client.Attempt) (int, error) {
 				if _, err := c.Fail(t.Context(), client.FailRequest{Key: key, Token: a.Token, ErrorCode: "stopped"}); err != nil {
 					t.Error(err)
 				}
@@ -446,8 +446,8 @@ func TestDoLosesTheLease(t *testing.T) {
 				lost = time.Since(start)
 				return 1, nil
 			})
-			is(t, err, client.ErrUnrecorded, client.ErrAlreadySettled, client.ErrLeaseLost)
-			if p := problem(t, err); p.Record == nil || p.Record.ErrorCode != "stopped" {
+			assertErrorIs(t, err, client.ErrUnrecorded, client.ErrAlreadySettled, client.ErrLeaseLost)
+			if p := mustAPIError(t, err); p.Record == nil || p.Record.ErrorCode != "stopped" {
 				t.Errorf("the error has the record %+v, want the one that was failed with the code stopped", p.Record)
 			}
 			if lost != 10*time.Second {
@@ -458,10 +458,10 @@ func TestDoLosesTheLease(t *testing.T) {
 
 	t.Run("given up as in doubt", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			_, w := newWire()
-			c := dial(t, w)
+			_, nw := newClusterAndNetwork()
+			c := newClient(t, nw)
 			start := time.Now()
-			_, err := client.Do(t.Context(), c, call, func(run context.Context, a client.Attempt) (int, error) {
+			_, err := client.Do(t.Context(), c, payCall, func(run context.Context, a client.Attempt) (int, error) {
 				if _, err := c.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: a.Token, Reason: "stopped by hand"}); err != nil {
 					t.Error(err)
 				}
@@ -469,22 +469,22 @@ func TestDoLosesTheLease(t *testing.T) {
 				if took := time.Since(start); took != 10*time.Second {
 					t.Errorf("the run of a doubted key was cancelled after %s, want 10s, at the first renewal", took)
 				}
-				return 0, errBroke
+				return 0, errConnReset
 			})
-			is(t, err, client.ErrUncertain, client.ErrLeaseLost)
+			assertErrorIs(t, err, client.ErrUncertain, client.ErrLeaseLost)
 		})
 	})
 
 	t.Run("and the outcome is unknown", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			n, w := newWire()
-			w.fate = func(s sent, _ int) fate { return fate{refused: s.op == "extend"} }
-			_, err := client.Do(t.Context(), dial(t, w), call, func(run context.Context, _ client.Attempt) (int, error) {
+			mc, nw := newClusterAndNetwork()
+			nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{refused: s.op == "extend"} }
+			_, err := client.Do(t.Context(), newClient(t, nw), payCall, func(run context.Context, _ client.Attempt) (int, error) {
 				<-run.Done()
 				return 0, run.Err()
 			})
-			is(t, err, client.ErrUncertain, client.ErrLeaseLost)
-			n.want(t, key, "uncertain")
+			assertErrorIs(t, err, client.ErrUncertain, client.ErrLeaseLost)
+			mc.assertStatus(t, key, "uncertain")
 		})
 	})
 }
@@ -495,20 +495,20 @@ func TestDoSettlesThroughTrouble(t *testing.T) {
 	t.Parallel()
 	t.Run("lost replies", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			n, w := newWire()
+			mc, nw := newClusterAndNetwork()
 			tries := 0
-			w.fate = func(s sent, _ int) fate {
+			nw.faultFor = func(s sentRequest, _ int) netFault {
 				if s.op == "commit" {
 					tries++
-					return fate{lost: tries < 6}
+					return netFault{responseLost: tries < 6}
 				}
-				return fate{}
+				return netFault{}
 			}
-			ctx, cancel := contextFor(t, time.Second)
+			ctx, cancel := contextWithTimeout(t, time.Second)
 			defer cancel()
 			var runs atomic.Int32
-			out, err := client.Do(ctx, dial(t, w), call, pay(&runs))
-			if err != nil || out.Value.ID != "r1" || n.record(t, key).Version != 2 {
+			out, err := client.Do(ctx, newClient(t, nw), payCall, payAndCountRuns(&runs))
+			if err != nil || out.Value.ID != "r1" || mc.storedRecord(t, key).Version != 2 {
 				t.Errorf("Do with five lost responses to its commit = %+v, %v; want receipt r1, committed once",
 					out, err)
 			}
@@ -517,13 +517,13 @@ func TestDoSettlesThroughTrouble(t *testing.T) {
 
 	t.Run("the cluster stays unavailable", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			n, w := newWire()
+			mc, nw := newClusterAndNetwork()
 			start := time.Now()
-			out, err := client.Do(t.Context(), dial(t, w), call, func(context.Context, client.Attempt) (int, error) {
-				n.setFault(unavailable(idem.AppliedNo, time.Second))
+			out, err := client.Do(t.Context(), newClient(t, nw), payCall, func(context.Context, client.Attempt) (int, error) {
+				mc.setFault(unavailableError(idem.AppliedNo, time.Second))
 				return 7, nil
 			})
-			is(t, err, client.ErrUnrecorded, client.ErrUnavailable)
+			assertErrorIs(t, err, client.ErrUnrecorded, client.ErrUnavailable)
 			if out.Value != 7 {
 				t.Errorf("Do that could not commit = %+v, want the run's value 7", out)
 			}
@@ -533,8 +533,8 @@ func TestDoSettlesThroughTrouble(t *testing.T) {
 			}
 
 			u, _ := errors.AsType[*client.UnrecordedError](err)
-			n.setFault(nil)
-			if _, err := dial(t, w).Commit(t.Context(), client.CommitRequest{Key: u.Key, Token: u.Token, Response: 7}); err != nil {
+			mc.setFault(nil)
+			if _, err := newClient(t, nw).Commit(t.Context(), client.CommitRequest{Key: u.Key, Token: u.Token, Response: 7}); err != nil {
 				t.Errorf("a commit with the key and token of the UnrecordedError failed: %v", err)
 			}
 		})
@@ -546,19 +546,19 @@ func TestDoSettlesThroughTrouble(t *testing.T) {
 func TestDoReleasesWhatItTookOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		w.policy(t, "default", `{"onLeaseExpiry":"rerun"}`)
-		other := dial(t, &wire{nodes: w.nodes})
+		mc, nw := newClusterAndNetwork()
+		nw.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)
+		other := newClient(t, &fakeNetwork{nodes: nw.nodes})
 		mustReserve(t, other, key)
 		time.Sleep(31 * time.Second)
 		start := time.Now()
-		w.fate = func(_ sent, nth int) fate {
-			return fate{lost: nth == 1, refused: nth > 1 && time.Since(start) < 2*time.Second}
+		nw.faultFor = func(_ sentRequest, nth int) netFault {
+			return netFault{responseLost: nth == 1, refused: nth > 1 && time.Since(start) < 2*time.Second}
 		}
-		_, err := client.Do(t.Context(), dial(t, w, client.WithBudget(time.Second)), client.Call{Key: key}, mustNotRun(t))
-		is(t, err, client.ErrUnavailable)
+		_, err := client.Do(t.Context(), newClient(t, nw, client.WithBudget(time.Second)), client.Call{Key: key}, mustNotRun(t))
+		assertErrorIs(t, err, client.ErrUnavailable)
 		time.Sleep(10 * time.Second)
-		n.want(t, key, "released")
+		mc.assertStatus(t, key, "released")
 		if p := mustReserve(t, other, key).Previous; p == nil || p.Ended != "lapsed" || p.Attempt != 1 {
 			t.Errorf("the next claim has the previous attempt %+v, want the lapsed attempt 1", p)
 		}
@@ -570,10 +570,10 @@ func TestDoReleasesWhatItTookOver(t *testing.T) {
 func TestDoAfterASpentAttempt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		w.policy(t, "default", `{"onLeaseExpiry":"rerun"}`)
-		other := dial(t, &wire{nodes: w.nodes})
-		w.fate = func(_ sent, nth int) fate {
+		_, nw := newClusterAndNetwork()
+		nw.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)
+		other := newClient(t, &fakeNetwork{nodes: nw.nodes})
+		nw.faultFor = func(_ sentRequest, nth int) netFault {
 			if nth == 2 {
 				time.Sleep(31 * time.Second)
 				claim := mustReserve(t, other, key)
@@ -583,11 +583,11 @@ func TestDoAfterASpentAttempt(t *testing.T) {
 					}
 				})
 			}
-			return fate{lost: nth == 1}
+			return netFault{responseLost: nth == 1}
 		}
-		ctx, cancel := contextFor(t, time.Minute)
+		ctx, cancel := contextWithTimeout(t, time.Minute)
 		defer cancel()
-		out, err := client.Do(ctx, dial(t, w), client.Call{Key: key, Wait: 50 * time.Second}, func(context.Context, client.Attempt) (int, error) {
+		out, err := client.Do(ctx, newClient(t, nw), client.Call{Key: key, Wait: 50 * time.Second}, func(context.Context, client.Attempt) (int, error) {
 			t.Error("Do ran the work although another attempt had taken over")
 			return 0, nil
 		})
@@ -602,24 +602,24 @@ func TestDoAfterASpentAttempt(t *testing.T) {
 func TestDoFailsClosed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		w.fate = func(_ sent, nth int) fate {
+		mc, nw := newClusterAndNetwork()
+		nw.faultFor = func(_ sentRequest, nth int) netFault {
 			if nth == 1 {
-				return fate{lost: true}
+				return netFault{responseLost: true}
 			}
-			return fate{refused: nth < 40}
+			return netFault{refused: nth < 40}
 		}
-		c := dial(t, w, client.WithBudget(time.Second))
-		_, err := client.Do(t.Context(), c, call, mustNotRun(t))
-		is(t, err, client.ErrUnavailable)
-		if p := problem(t, err); p.Applied != idem.AppliedUnknown || p.AttemptID != "" {
+		c := newClient(t, nw, client.WithBudget(time.Second))
+		_, err := client.Do(t.Context(), c, payCall, mustNotRun(t))
+		assertErrorIs(t, err, client.ErrUnavailable)
+		if p := mustAPIError(t, err); p.Applied != idem.AppliedUnknown || p.AttemptID != "" {
 			t.Errorf("Do without a decision returned %+v, want applied unknown and no attempt id", p)
 		}
-		n.want(t, key, "pending")
+		mc.assertStatus(t, key, "pending")
 		time.Sleep(29 * time.Second)
-		n.want(t, key, "released")
+		mc.assertStatus(t, key, "released")
 		var runs atomic.Int32
-		if _, err := client.Do(t.Context(), c, call, pay(&runs)); err != nil || runs.Load() != 1 {
+		if _, err := client.Do(t.Context(), c, payCall, payAndCountRuns(&runs)); err != nil || runs.Load() != 1 {
 			t.Errorf("Do after the unused claim was released: error = %v after %d runs, want one successful run",
 				err, runs.Load())
 		}
@@ -630,19 +630,19 @@ func TestDoFailsClosed(t *testing.T) {
 func TestDoFailOpen(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		c := dial(t, w, client.WithBudget(time.Second))
-		n.setFault(unavailable(idem.AppliedUnknown, 0))
+		mc, nw := newClusterAndNetwork()
+		c := newClient(t, nw, client.WithBudget(time.Second))
+		mc.setFault(unavailableError(idem.AppliedUnknown, 0))
 
 		var runs atomic.Int32
-		out, err := client.Do(t.Context(), c, call, pay(&runs), client.FailOpen())
+		out, err := client.Do(t.Context(), c, payCall, payAndCountRuns(&runs), client.FailOpen())
 		if err != nil || !out.Unguarded || runs.Load() != 1 {
 			t.Errorf("Do with FailOpen and no decision = %+v, %v; want one unguarded run", out, err)
 		}
-		_, err = client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (int, error) { return 0, errBroke }, client.FailOpen())
-		is(t, err, client.ErrUncertain, errBroke)
+		_, err = client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (int, error) { return 0, errConnReset }, client.FailOpen())
+		assertErrorIs(t, err, client.ErrUncertain, errConnReset)
 
-		n.setFault(nil)
+		mc.setFault(nil)
 		mustReserve(t, c, key)
 		if _, err = client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t), client.FailOpen()); !errors.Is(err, client.ErrInFlight) {
 			t.Errorf("Do with FailOpen of a key that is held: error = %v, want ErrInFlight", err)
@@ -650,18 +650,18 @@ func TestDoFailOpen(t *testing.T) {
 
 		// A claim that may have been granted is not released, because the run was
 		// executed.
-		w.fate = func(s sent, _ int) fate { return fate{lost: s.op == "reserve"} }
-		if out, err := client.Do(t.Context(), c, client.Call{Key: "order-0002"}, pay(&runs), client.FailOpen()); err != nil || !out.Unguarded {
+		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{responseLost: s.op == "reserve"} }
+		if out, err := client.Do(t.Context(), c, client.Call{Key: "order-0002"}, payAndCountRuns(&runs), client.FailOpen()); err != nil || !out.Unguarded {
 			t.Errorf("Do with FailOpen and lost responses = %+v, %v; want an unguarded run", out, err)
 		}
-		w.fate = nil
+		nw.faultFor = nil
 		time.Sleep(time.Minute)
-		n.want(t, "order-0002", "uncertain")
+		mc.assertStatus(t, "order-0002", "uncertain")
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		_, err = client.Do(ctx, c, call, mustNotRun(t), client.FailOpen())
-		is(t, err, client.ErrUnavailable)
+		_, err = client.Do(ctx, c, payCall, mustNotRun(t), client.FailOpen())
+		assertErrorIs(t, err, client.ErrUnavailable)
 	})
 }
 
@@ -670,13 +670,13 @@ func TestDoFailOpen(t *testing.T) {
 func TestDoRace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
+		_, nw := newClusterAndNetwork()
 		var runs, values, inFlight atomic.Int32
 		var wg sync.WaitGroup
 		for i := range 20 {
-			c := dial(t, w, client.WithEndpoints("http://n2"))
+			c := newClient(t, nw, client.WithEndpoints("http://n2"))
 			wg.Go(func() {
-				mine := call
+				mine := payCall
 				if i%2 == 0 {
 					mine.Wait = 2 * time.Minute
 				}
@@ -713,14 +713,14 @@ func TestDoOmitsWhatCannotBeRecorded(t *testing.T) {
 		deep = []any{deep}
 	}
 	for name, v := range map[string]any{"no JSON": make(chan int), "too deep": deep, "too large": strings.Repeat("x", 2<<20)} {
-		_, w := newWire()
-		w.fate = func(s sent, _ int) fate {
+		_, nw := newClusterAndNetwork()
+		nw.faultFor = func(s sentRequest, _ int) netFault {
 			if s.op == "commit" && strings.Contains(s.body, `"responseOmitted":true`) {
-				return fate{status: 200, body: `{"outcome":"committed","record":{"key":"order-0001","status":"committed","responseOmitted":true}}`}
+				return netFault{status: 200, body: `{"outcome":"committed","record":{"key":"order-0001","status":"committed","responseOmitted":true}}`}
 			}
-			return fate{}
+			return netFault{}
 		}
-		out, err := client.Do(t.Context(), dial(t, w), call, func(context.Context, client.Attempt) (any, error) { return v, nil })
+		out, err := client.Do(t.Context(), newClient(t, nw), payCall, func(context.Context, client.Attempt) (any, error) { return v, nil })
 		if err != nil || out.Record == nil || !out.Record.ResponseOmitted {
 			t.Errorf("Do with a value that cannot be stored (%s): record %+v, %v; want the response omitted",
 				name, out.Record, err)
@@ -732,15 +732,15 @@ func TestDoOmitsWhatCannotBeRecorded(t *testing.T) {
 // value.
 func TestDoReplayThatIsNoValue(t *testing.T) {
 	t.Parallel()
-	_, w := newWire()
-	c := dial(t, w)
+	_, nw := newClusterAndNetwork()
+	c := newClient(t, nw)
 	for k, v := range map[string]any{"order-0001": "text", "order-0002": nil, "order-0003": strings.Repeat("x", 100<<10)} {
 		claim := mustReserve(t, c, k)
 		if _, err := c.Commit(t.Context(), client.CommitRequest{Key: k, Token: claim.Token, Response: v}); err != nil {
 			t.Fatal(err)
 		}
 		out, err := client.Do(t.Context(), c, client.Call{Key: k}, mustNotRun(t))
-		is(t, err, client.ErrReplay)
+		assertErrorIs(t, err, client.ErrReplay)
 		if !out.Replayed || out.Record == nil {
 			t.Errorf("Do of %s, whose response is unusable = %+v, want it marked as replayed, with its record",
 				k, out)

@@ -11,8 +11,8 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// broke is a run that does not know its outcome.
-func broke(context.Context, client.Attempt) (int, error) { return 0, errBroke }
+// runWithUnknownOutcome is a run that does not know its outcome.
+func runWithUnknownOutcome(context.Context, client.Attempt) (int, error) { return 0, errConnReset }
 
 // A person who knows the outcome can record it at once, without waiting for the lease
 // of a run that has ended.
@@ -21,21 +21,21 @@ func TestDoubtIsReportedAtOnce(t *testing.T) {
 	for verdict, sure := range map[string]bool{"committed": false, "failed": false, "not_applied": true} {
 		t.Run(verdict, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
-				c := dial(t, w)
-				_, err := client.Do(t.Context(), c, call, broke)
-				is(t, err, client.ErrUncertain)
+				mc, nw := newClusterAndNetwork()
+				c := newClient(t, nw)
+				_, err := client.Do(t.Context(), c, payCall, runWithUnknownOutcome)
+				assertErrorIs(t, err, client.ErrUncertain)
 				u, _ := errors.AsType[*client.UncertainError](err)
-				say := client.ResolveRequest{Key: key, Token: u.Token, Verdict: verdict, Reason: "seen in the statement", Actor: "alice"}
+				resolve := client.ResolveRequest{Key: key, Token: u.Token, Verdict: verdict, Reason: "seen in the statement", Actor: "alice"}
 				if sure {
-					_, err := c.Resolve(t.Context(), say)
-					is(t, err, client.ErrInFlight) // the request may still take effect
-					say.Sure = true
+					_, err := c.Resolve(t.Context(), resolve)
+					assertErrorIs(t, err, client.ErrInFlight) // the request may still take effect
+					resolve.Sure = true
 				}
-				if _, err := c.Resolve(t.Context(), say); err != nil {
+				if _, err := c.Resolve(t.Context(), resolve); err != nil {
 					t.Fatal(err)
 				}
-				if s := n.record(t, key).Resolution; s == nil || s.Actor != "alice" || s.UncertainSince == 0 {
+				if s := mc.storedRecord(t, key).Resolution; s == nil || s.Actor != "alice" || s.UncertainSince == 0 {
 					t.Errorf("the resolution is %+v, want the actor alice and the time since when the key was uncertain",
 						s)
 				}
@@ -49,20 +49,20 @@ func TestDoubtIsReportedAtOnce(t *testing.T) {
 func TestDoubtKeepsNobodyWaiting(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
+		mc, nw := newClusterAndNetwork()
 		start := time.Now()
-		_, err := client.Do(t.Context(), dial(t, w), call, func(context.Context, client.Attempt) (int, error) {
-			n.setFault(unavailable(idem.AppliedNo, 0))
-			return 0, errBroke
+		_, err := client.Do(t.Context(), newClient(t, nw), payCall, func(context.Context, client.Attempt) (int, error) {
+			mc.setFault(unavailableError(idem.AppliedNo, 0))
+			return 0, errConnReset
 		})
-		is(t, err, client.ErrUncertain)
+		assertErrorIs(t, err, client.ErrUncertain)
 		if took := time.Since(start); took > time.Second {
 			t.Errorf("Do took %s to report a doubt to an unavailable cluster, want at most 1s", took)
 		}
-		n.setFault(nil)
-		n.want(t, key, "pending")
+		mc.setFault(nil)
+		mc.assertStatus(t, key, "pending")
 		time.Sleep(10 * time.Second)
-		n.want(t, key, "uncertain")
+		mc.assertStatus(t, key, "uncertain")
 	})
 }
 
@@ -71,15 +71,15 @@ func TestDoubtKeepsNobodyWaiting(t *testing.T) {
 func TestDoubtAfterAnUnrecordedOutcome(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		w.fate = func(s sent, _ int) fate { return fate{refused: s.op == "commit"} }
-		c := dial(t, w, client.WithSettleTimeout(5*time.Second))
-		_, err := client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (int, error) { return 7, nil })
-		is(t, err, client.ErrUnrecorded)
+		mc, nw := newClusterAndNetwork()
+		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{refused: s.op == "commit"} }
+		c := newClient(t, nw, client.WithSettleTimeout(5*time.Second))
+		_, err := client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (int, error) { return 7, nil })
+		assertErrorIs(t, err, client.ErrUnrecorded)
 		synctest.Wait()
-		n.want(t, key, "uncertain")
+		mc.assertStatus(t, key, "uncertain")
 		u, _ := errors.AsType[*client.UnrecordedError](err)
-		w.fate = nil
+		nw.faultFor = nil
 		if _, err := c.Commit(t.Context(), client.CommitRequest{Key: key, Token: u.Token, Response: 7}); err != nil {
 			t.Error(err)
 		}
@@ -97,11 +97,11 @@ func TestDoUnbound(t *testing.T) {
 		"not started": {client.NotStarted, client.ErrConflict},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, w := newWire()
-			c := dial(t, w)
-			_, err := client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (int, error) { return 0, test.mark(errBroke) })
-			is(t, err, client.ErrNotStarted, errBroke)
-			other := call
+			_, nw := newClusterAndNetwork()
+			c := newClient(t, nw)
+			_, err := client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (int, error) { return 0, test.mark(errConnReset) })
+			assertErrorIs(t, err, client.ErrNotStarted, errConnReset)
+			other := payCall
 			other.Request = "another one"
 			if _, err = client.Do(t.Context(), c, other, func(context.Context, client.Attempt) (int, error) { return 1, nil }); !errors.Is(err, test.next) {
 				t.Errorf("Do with another request after the release: error = %v, want %v", err, test.next)
@@ -118,45 +118,45 @@ func TestDoSetTTL(t *testing.T) {
 		set, want time.Duration
 	}{
 		"value":      {nil, time.Hour, time.Hour},
-		"failure":    {client.Failed("declined", errBroke), 48 * time.Hour, 48 * time.Hour},
+		"failure":    {client.Failed("declined", errConnReset), 48 * time.Hour, 48 * time.Hour},
 		"too short":  {nil, -1, time.Millisecond},
 		"too long":   {nil, 1e6 * time.Hour, 365 * 24 * time.Hour},
 		"not called": {nil, 0, 2 * time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, w := newWire()
-			mine := call
+			mc, nw := newClusterAndNetwork()
+			mine := payCall
 			mine.TTL = 2 * time.Hour
-			_, _ = client.Do(t.Context(), dial(t, w), mine, func(_ context.Context, a client.Attempt) (int, error) {
+			_, _ = client.Do(t.Context(), newClient(t, nw), mine, func(_ context.Context, a client.Attempt) (int, error) {
 				if test.set != 0 {
 					a.SetTTL(test.set)
 				}
 				return 1, test.give
 			})
-			if r := n.record(t, key); r.ExpiresAt.Sub(r.SettledAt) != test.want {
+			if r := mc.storedRecord(t, key); r.ExpiresAt.Sub(r.SettledAt) != test.want {
 				t.Errorf("replayed for %s, want %s", r.ExpiresAt.Sub(r.SettledAt), test.want)
 			}
 		})
 	}
 }
 
-// unwritable is a value whose encoding panics.
-type unwritable struct{}
+// panickingMarshaler is a value whose encoding panics.
+type panickingMarshaler struct{}
 
-func (unwritable) MarshalJSON() ([]byte, error) { panic("no JSON") }
+func (panickingMarshaler) MarshalJSON() ([]byte, error) { panic("no JSON") }
 
 // If the encoding of the value panics, the key becomes uncertain at once, as after a
 // panic in the run.
 func TestDoubtWhenTheValueCannotBeWritten(t *testing.T) {
 	t.Parallel()
-	n, w := newWire()
-	c := dial(t, w)
+	mc, nw := newClusterAndNetwork()
+	c := newClient(t, nw)
 	defer func() {
 		if got := recover(); got != "no JSON" {
 			t.Errorf("recovered %v from Do, want the panic of MarshalJSON", got)
 		}
-		n.want(t, key, "uncertain")
+		mc.assertStatus(t, key, "uncertain")
 	}()
-	_, _ = client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (unwritable, error) { return unwritable{}, nil })
+	_, _ = client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (panickingMarshaler, error) { return panickingMarshaler{}, nil })
 	t.Error("Do returned although MarshalJSON panicked")
 }

@@ -12,7 +12,7 @@ import (
 
 // exampleClient returns a client, and the function that ends its cluster.
 func exampleClient() (*client.Client, func()) {
-	server := httptest.NewServer(newCluster().handler("n1"))
+	server := httptest.NewServer(newMemoryCluster().nodeHandler("n1"))
 	c, err := client.New(client.WithEndpoints(server.URL))
 	if err != nil {
 		panic(err)

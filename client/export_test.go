@@ -18,10 +18,10 @@ func WithBatching() Option {
 	}
 }
 
-var PlainBody, Encoding = fastEncodeBody, encoding
+var FastEncodeBody, Encoding = fastEncodeBody, encoding
 
-// PlainAnswer returns what fastDecodeResponse reads, or nil.
-func PlainAnswer(b []byte) *idem.Answer {
+// FastDecodeResponse returns what fastDecodeResponse reads, or nil.
+func FastDecodeResponse(b []byte) *idem.Answer {
 	var ans keyResponse
 	if !fastDecodeResponse(b, &ans) {
 		return nil
@@ -30,15 +30,15 @@ func PlainAnswer(b []byte) *idem.Answer {
 	return &ans.Answer
 }
 
-// LimitUnrecorded lowers the bound on kept responses, for a test that is not parallel.
-func LimitUnrecorded(t *testing.T, bytes int) {
+// SetMaxUnrecordedBytes lowers the bound on kept responses, for a test that is not parallel.
+func SetMaxUnrecordedBytes(t *testing.T, bytes int) {
 	usual := maxUnrecordedBytes
 	maxUnrecordedBytes = bytes
 	t.Cleanup(func() { maxUnrecordedBytes = usual })
 }
 
-// Renew keeps the lease of claim until ctx ends, or returns why it was lost.
-func Renew(ctx context.Context, c *Client, claim *Claim) error {
+// KeepLeaseRenewed keeps the lease of claim until ctx ends, or returns why it was lost.
+func KeepLeaseRenewed(ctx context.Context, c *Client, claim *Claim) error {
 	return newLeaseKeeper(c, claim, 0).renewLoop(ctx)
 }
 

@@ -15,23 +15,23 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// servers runs three nodes of one cluster on local ports.
-func servers(t *testing.T) (*cluster, []*httptest.Server, *[3]atomic.Int32) {
+// startThreeHTTPNodes runs three nodes of one cluster on local ports.
+func startThreeHTTPNodes(t *testing.T) (*memoryCluster, []*httptest.Server, *[3]atomic.Int32) {
 	t.Helper()
-	n := newCluster()
+	mc := newMemoryCluster()
 	var asked [3]atomic.Int32
 	var nodes []*httptest.Server
 	for i, id := range []string{"n1", "n2", "n3"} {
-		h := n.handler(id)
+		h := mc.nodeHandler(id)
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			asked[i].Add(1)
 			h.ServeHTTP(w, r)
 		}))
 		t.Cleanup(s.Close)
 		nodes = append(nodes, s)
-		n.members = append(n.members, idem.NodeStatus{ID: id, HTTPAddress: strings.TrimPrefix(s.URL, "http://")})
+		mc.members = append(mc.members, idem.NodeStatus{ID: id, HTTPAddress: strings.TrimPrefix(s.URL, "http://")})
 	}
-	return n, nodes, &asked
+	return mc, nodes, &asked
 }
 
 // One node after the other stops while the client has connections to them. The client
@@ -41,7 +41,7 @@ func TestFailOverOverRealConnections(t *testing.T) {
 	for name, learned := range map[string]bool{"given": false, "learned": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n, nodes, asked := servers(t)
+			mc, nodes, asked := startThreeHTTPNodes(t)
 			opts := []client.Option{client.WithEndpoints(nodes[0].URL)}
 			if !learned {
 				opts = append(opts, client.WithEndpoints(nodes[1].URL, nodes[2].URL), client.WithoutDiscovery())
@@ -63,7 +63,7 @@ func TestFailOverOverRealConnections(t *testing.T) {
 				nodes[i].CloseClientConnections()
 				nodes[i].Close()
 				mustReserve(t, c, key)
-				n.want(t, key, "pending")
+				mc.assertStatus(t, key, "pending")
 			}
 			if asked[2].Load() == 0 {
 				t.Error("the client did not fail over to the last node")
@@ -76,9 +76,9 @@ func TestFailOverOverRealConnections(t *testing.T) {
 // knew the first ones goes on.
 func TestNewMachinesAreDiscovered(t *testing.T) {
 	t.Parallel()
-	n, nodes, _ := servers(t)
-	all := n.members
-	n.members = all[:1]
+	mc, nodes, _ := startThreeHTTPNodes(t)
+	all := mc.members
+	mc.members = all[:1]
 	c, err := client.New(client.WithEndpoints(nodes[0].URL))
 	if err != nil {
 		t.Fatal(err)
@@ -86,9 +86,9 @@ func TestNewMachinesAreDiscovered(t *testing.T) {
 	defer c.Close()
 	mustReserve(t, c, "order-0001")
 	for i := 1; i < 3; i++ {
-		n.mu.Lock()
-		n.members = all[i-1 : i+1]
-		n.mu.Unlock()
+		mc.mu.Lock()
+		mc.members = all[i-1 : i+1]
+		mc.mu.Unlock()
 		nodetest.Eventually(t, "the client has discovered the new node", func() bool {
 			mustReserve(t, c, rand.Text())
 			return slices.Contains(c.Endpoints(), nodes[i].URL)
@@ -97,7 +97,7 @@ func TestNewMachinesAreDiscovered(t *testing.T) {
 		nodes[i-1].Close()
 	}
 	mustReserve(t, c, "order-0002")
-	n.want(t, "order-0002", "pending")
+	mc.assertStatus(t, "order-0002", "pending")
 }
 
 // Discovery asks for the members after the first call and when they have changed, not
@@ -105,14 +105,14 @@ func TestNewMachinesAreDiscovered(t *testing.T) {
 func TestDiscoveryIsRare(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		w.fate = func(s sent, _ int) fate {
+		_, nw := newClusterAndNetwork()
+		nw.faultFor = func(s sentRequest, _ int) netFault {
 			if s.op == "cluster" {
-				return fate{status: 500, body: "no"}
+				return netFault{status: 500, body: "no"}
 			}
-			return fate{}
+			return netFault{}
 		}
-		c, err := client.New(client.WithTransport(w), client.WithEndpoints("http://n1"))
+		c, err := client.New(client.WithTransport(nw), client.WithEndpoints("http://n1"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +122,7 @@ func TestDiscoveryIsRare(t *testing.T) {
 			}
 		}
 		c.Close()
-		if n := len(w.calls("cluster")); n != 1 {
+		if n := len(nw.sentCalls("cluster")); n != 1 {
 			t.Errorf("the client asked for the members %d times in 20 calls, want once", n)
 		}
 	})
@@ -131,15 +131,15 @@ func TestDiscoveryIsRare(t *testing.T) {
 // Every call has the token.
 func TestTokenIsSent(t *testing.T) {
 	t.Parallel()
-	_, w := newWire()
-	c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithEndpoints("https://n1"),
+	_, nw := newClusterAndNetwork()
+	c, err := client.New(client.WithTransport(nw), client.WithoutDiscovery(), client.WithEndpoints("https://n1"),
 		client.WithToken("secret"), client.WithNamespace("default"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
 	mustReserve(t, c, key)
-	if got := w.calls("")[0].header.Get("Authorization"); got != "Bearer secret" {
+	if got := nw.sentCalls("")[0].header.Get("Authorization"); got != "Bearer secret" {
 		t.Errorf("the request has the Authorization %q, want \"Bearer secret\"", got)
 	}
 	if c.Namespace() != "default" {

@@ -17,24 +17,24 @@ import (
 func TestLeftBehindNodesDoNotCount(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		now, before := newCluster(), newCluster()
+		now, before := newMemoryCluster(), newMemoryCluster()
 		now.machine.FenceRestore(now.now().Time, "c2", false)
-		w := &wire{nodes: map[string]http.Handler{"restored": now.handler("n1"), "left": before.handler("n2")}}
-		c, err := client.New(client.WithTransport(w), client.WithEndpoints("http://left", "http://restored"),
+		nw := &fakeNetwork{nodes: map[string]http.Handler{"restored": now.nodeHandler("n1"), "left": before.nodeHandler("n2")}}
+		c, err := client.New(client.WithTransport(nw), client.WithEndpoints("http://left", "http://restored"),
 			client.WithoutDiscovery(), client.WithBudget(300*time.Millisecond))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
 		mustReserve(t, c, "order-0001") // a client without such a response cannot know
-		if before.status(t, "order-0001") != "pending" {
+		if before.keyStatus(t, "order-0001") != "pending" {
 			t.Error("the first endpoint was not asked first")
 		}
-		w.fate = func(s sent, _ int) fate {
-			return map[string]fate{"left": {status: http.StatusServiceUnavailable}}[s.host]
+		nw.faultFor = func(s sentRequest, _ int) netFault {
+			return map[string]netFault{"left": {status: http.StatusServiceUnavailable}}[s.host]
 		}
 		mustReserve(t, c, "order-0002")
-		w.fate = func(s sent, _ int) fate { return fate{refused: s.host == "restored"} }
+		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{refused: s.host == "restored"} }
 		_, err = c.Reserve(t.Context(), client.ReserveRequest{Key: "order-0003"})
 		if !errors.Is(err, client.ErrUnavailable) ||
 			!strings.Contains(err.Error(), "http://left was left behind when the cluster was restored (generation 0, the cluster is at 1)") {

@@ -20,15 +20,15 @@ func TestHurriedCallsLeaveTheOthersAlone(t *testing.T) {
 		"two tries":          {"quotes", 600 * ms, time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			surgeTest(t, func(t *testing.T, l *limited) {
-				l.w.policy(t, "quotes", `{}`)
-				l.w.fate = func(sent, int) fate { return fate{after: c.distance} }
+			runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
+				l.nw.setPolicy(t, "quotes", `{}`)
+				l.nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: c.distance} }
 
 				steady := func(first int) (sum time.Duration) {
 					var mu sync.Mutex
-					offer(600, 10*ms, func(i int) error {
+					callAtIntervals(600, 10*ms, func(i int) error {
 						began := time.Now()
-						mustReserve(t, l.c, nth(first+i))
+						mustReserve(t, l.c, nthKey(first+i))
 						mu.Lock()
 						defer mu.Unlock()
 						sum += time.Since(began)
@@ -41,10 +41,10 @@ func TestHurriedCallsLeaveTheOthersAlone(t *testing.T) {
 				other, _ := l.c.In(c.namespace)
 				var hurried sync.WaitGroup
 				hurried.Go(func() {
-					offer(30, 200*ms, func(i int) error {
+					callAtIntervals(30, 200*ms, func(i int) error {
 						ctx, cancel := context.WithTimeout(t.Context(), c.hurried)
 						defer cancel()
-						_, err := other.Reserve(ctx, client.ReserveRequest{Key: nth(5000 + i)})
+						_, err := other.Reserve(ctx, client.ReserveRequest{Key: nthKey(5000 + i)})
 						return err
 					})
 				})
@@ -54,9 +54,9 @@ func TestHurriedCallsLeaveTheOthersAlone(t *testing.T) {
 						alone, beside)
 				}
 				hurried.Wait()
-				if _, err := l.c.GetNamespace(t.Context()); err != nil || l.w.calls("default")[0].host != "n1" {
+				if _, err := l.c.GetNamespace(t.Context()); err != nil || l.nw.sentCalls("default")[0].host != "n1" {
 					t.Errorf("after calls with short deadlines a read went to %v, error %v; want it still at n1",
-						hosts(l.w.calls("default")), err)
+						hostsOf(l.nw.sentCalls("default")), err)
 				}
 			})
 		})

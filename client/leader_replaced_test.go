@@ -19,16 +19,16 @@ func TestAHangingLeaderIsLeftOnceItIsReplaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w, _, leader := ledWire(t)
-				c := dial(t, w, opts...)
+				nw, _, leader := newNetworkWithLeader(t)
+				c := newClient(t, nw, opts...)
 				var hangs atomic.Bool
-				w.fate = func(s sent, _ int) fate { return fate{silent: hangs.Load() && s.host == "n1"} }
+				nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: hangs.Load() && s.host == "n1"} }
 				mustReserve(t, c, "order-first")
 				hangs.Store(true)
 				time.AfterFunc(1200*ms, func() { leader.Store("n3") })
-				offer(100, 20*ms, func(i int) error {
+				callAtIntervals(100, 20*ms, func(i int) error {
 					began := time.Now()
-					mustReserve(t, c, nth(i))
+					mustReserve(t, c, nthKey(i))
 					if took := time.Since(began); took > 1600*ms {
 						t.Errorf("reserve %d took %s, want at most 1.6s: the hanging leader was replaced after 1.2s",
 							i, took)
@@ -43,17 +43,17 @@ func TestAHangingLeaderIsLeftOnceItIsReplaced(t *testing.T) {
 func TestACrowdedLeaderThatHangsIsLeftOnceItIsReplaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w, _, leader := ledWire(t)
+		nw, _, leader := newNetworkWithLeader(t)
 		var crowded, hangs atomic.Bool
-		n1 := w.nodes["n1"]
-		w.nodes["n1"] = http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		n1 := nw.nodes["n1"]
+		nw.nodes["n1"] = http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 			if crowded.Load() {
 				rw.Header().Set("Onced-Crowded", "true")
 			}
 			n1.ServeHTTP(rw, r)
 		})
-		w.fate = func(s sent, _ int) fate { return fate{silent: hangs.Load() && s.host == "n1"} }
-		c := dial(t, w, client.WithConnections(8), client.WithBatching())
+		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: hangs.Load() && s.host == "n1"} }
+		c := newClient(t, nw, client.WithConnections(8), client.WithBatching())
 
 		crowded.Store(true)
 		mustReserve(t, c, "order-in-the-peak")
@@ -63,10 +63,10 @@ func TestACrowdedLeaderThatHangsIsLeftOnceItIsReplaced(t *testing.T) {
 
 		hangs.Store(true)
 		time.AfterFunc(1200*ms, func() { leader.Store("n3") })
-		done := offer(100, 20*ms, func(i int) error {
+		done := callAtIntervals(100, 20*ms, func(i int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // as a gateway's claim
 			defer cancel()
-			_, err := c.Reserve(ctx, client.ReserveRequest{Key: nth(i)})
+			_, err := c.Reserve(ctx, client.ReserveRequest{Key: nthKey(i)})
 			return err
 		})
 		if done != 100 {
@@ -79,13 +79,15 @@ func TestASlowLeaderGetsEachCallOnce(t *testing.T) {
 	t.Parallel()
 	for takes, asks := range map[time.Duration]bool{900 * ms: false, 3 * time.Second: true} {
 		synctest.Test(t, func(t *testing.T) {
-			w, _, _ := ledWire(t)
-			c := dial(t, w)
-			w.fate = func(s sent, _ int) fate { return map[string]fate{"reserve": {after: takes}}[s.op] }
-			for i := range 5 {
-				mustReserve(t, c, nth(i))
+			nw, _, _ := newNetworkWithLeader(t)
+			c := newClient(t, nw)
+			nw.faultFor = func(s sentRequest, _ int) netFault {
+				return map[string]netFault{"reserve": {responseDelay: takes}}[s.op]
 			}
-			if got, probes := hosts(w.calls("reserve")), len(w.calls("healthz")); len(w.calls("reserve")) != 5 || (probes > 0) != asks {
+			for i := range 5 {
+				mustReserve(t, c, nthKey(i))
+			}
+			if got, probes := hostsOf(nw.sentCalls("reserve")), len(nw.sentCalls("healthz")); len(nw.sentCalls("reserve")) != 5 || (probes > 0) != asks {
 				t.Errorf("5 calls that take %s went to %v, with %d health checks; want one try each, and checks: %t",
 					takes, got, probes, asks)
 			}

@@ -14,9 +14,9 @@ import (
 func TestLeaseCountsFromSending(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		w.fate = func(sent, int) fate { return fate{after: 4 * time.Second} }
-		c := dial(t, w)
+		_, nw := newClusterAndNetwork()
+		nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: 4 * time.Second} }
+		c := newClient(t, nw)
 
 		start := time.Now()
 		claim := mustReserve(t, c, key)
@@ -55,14 +55,16 @@ func TestLeaseCountsFromSending(t *testing.T) {
 func TestLeaseAfterALostReply(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		w.fate = func(_ sent, nth int) fate { return fate{after: 2 * time.Second, lost: nth == 1} }
+		mc, nw := newClusterAndNetwork()
+		nw.faultFor = func(_ sentRequest, nth int) netFault {
+			return netFault{responseDelay: 2 * time.Second, responseLost: nth == 1}
+		}
 		start := time.Now()
-		claim := mustReserve(t, dial(t, w), key)
+		claim := mustReserve(t, newClient(t, nw), key)
 		if got := claim.Lease.Deadline().Sub(start); got != 32*time.Second {
 			t.Errorf("the lease ends %s after the first try, want 32s, counted from the second try", got)
 		}
-		if end := n.record(t, key).LeaseExpiresAt; n.now().Time.Std().Add(claim.Lease.Remaining()).After(end.Std()) {
+		if end := mc.storedRecord(t, key).LeaseExpiresAt; mc.now().Time.Std().Add(claim.Lease.Remaining()).After(end.Std()) {
 			t.Error("the client holds the lease for longer than the cluster")
 		}
 	})
@@ -73,8 +75,8 @@ func TestLeaseAfterALostReply(t *testing.T) {
 func TestWaitInParts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		c := dial(t, w)
+		_, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		res, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key, Lease: 10 * time.Minute})
 		if err != nil {
 			t.Fatal(err)
@@ -96,12 +98,12 @@ func TestWaitInParts(t *testing.T) {
 			t.Errorf("the waiting reserve returned after %s, want 90s, at the commit", took)
 		}
 
-		calls := w.calls("reserve")
+		calls := nw.sentCalls("reserve")
 		if len(calls) != 6 { // the claim, four waits of 20 s, and the one that got the outcome
 			t.Errorf("the client sent %d reserves, want 6: the claim and five parts of the wait", len(calls))
 		}
 		for _, s := range calls[2:] {
-			if s.member(t, "attemptId") != calls[1].member(t, "attemptId") {
+			if s.bodyField(t, "attemptId") != calls[1].bodyField(t, "attemptId") {
 				t.Error("a later part of the wait has another attemptId than the first")
 			}
 		}
@@ -113,22 +115,22 @@ func TestWaitInParts(t *testing.T) {
 func TestWaitIsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		c := dial(t, w)
+		_, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		mustReserve(t, c, key)
 		start := time.Now()
 		_, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key, Wait: 7 * time.Second})
-		is(t, err, client.ErrInFlight)
+		assertErrorIs(t, err, client.ErrInFlight)
 		if took := time.Since(start); took != 7*time.Second {
 			t.Errorf("reserve of a held key waited %s, want 7s", took)
 		}
-		if p := problem(t, err); p.RetryAfter == 0 || p.Record == nil || p.AttemptID == "" {
+		if p := mustAPIError(t, err); p.RetryAfter == 0 || p.Record == nil || p.AttemptID == "" {
 			t.Errorf("the refusal after the wait is %+v, want a RetryAfter, a record and an attempt id", p)
 		}
-		ctx, cancel := contextFor(t, 4*time.Second)
+		ctx, cancel := contextWithTimeout(t, 4*time.Second)
 		defer cancel()
 		_, err = c.Reserve(ctx, client.ReserveRequest{Key: key, Wait: 7 * time.Second})
-		is(t, err, client.ErrInFlight)
+		assertErrorIs(t, err, client.ErrInFlight)
 	})
 }
 
@@ -136,13 +138,13 @@ func TestWaitIsOver(t *testing.T) {
 func TestWaitAtANodeThatVanishes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		c := dial(t, w)
+		_, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		claim := mustReserve(t, c, key)
-		w.fate = func(s sent, _ int) fate { return fate{silent: s.host == "n1" && s.op == "reserve"} }
+		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: s.host == "n1" && s.op == "reserve"} }
 		go func() {
 			time.Sleep(2 * time.Second)
-			if _, err := dial(t, &wire{nodes: w.nodes}).Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token}); err != nil {
+			if _, err := newClient(t, &fakeNetwork{nodes: nw.nodes}).Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token}); err != nil {
 				t.Error(err)
 			}
 		}()

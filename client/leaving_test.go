@@ -17,9 +17,9 @@ func TestCallersWhoLeaveClaimNothing(t *testing.T) {
 	for _, how := range []string{"plain", "fail open", "closed first"} {
 		t.Run(how, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
-				w.fate = func(sent, int) fate { return fate{after: 400 * time.Millisecond} }
-				c := dial(t, w)
+				mc, nw := newClusterAndNetwork()
+				nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: 400 * time.Millisecond} }
+				c := newClient(t, nw)
 				var opts []client.DoOption
 				if how == "fail open" {
 					opts = append(opts, client.FailOpen())
@@ -36,7 +36,7 @@ func TestCallersWhoLeaveClaimNothing(t *testing.T) {
 					})
 					synctest.Wait()
 				}
-				n.want(t, fmt.Sprint(key, 0), "pending")
+				mc.assertStatus(t, fmt.Sprint(key, 0), "pending")
 
 				if how == "closed first" {
 					c.Close()
@@ -45,7 +45,7 @@ func TestCallersWhoLeaveClaimNothing(t *testing.T) {
 				callers.Wait()
 				c.Close()
 				for i := range count {
-					n.want(t, fmt.Sprint(key, i), "released")
+					mc.assertStatus(t, fmt.Sprint(key, i), "released")
 				}
 			})
 		})
@@ -55,20 +55,20 @@ func TestCallersWhoLeaveClaimNothing(t *testing.T) {
 func TestAbandoningIsPacedInAnOutageAndDoesNotHoldUpClose(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		w.fate = func(sent, int) fate { return fate{silent: true} }
-		c, began := dial(t, w, client.WithBudget(10*time.Millisecond), client.WithLogger(slog.New(slog.DiscardHandler))), time.Now()
+		_, nw := newClusterAndNetwork()
+		nw.faultFor = func(sentRequest, int) netFault { return netFault{silent: true} }
+		c, began := newClient(t, nw, client.WithBudget(10*time.Millisecond), client.WithLogger(slog.New(slog.DiscardHandler))), time.Now()
 		for range 300 {
 			_, err := client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t))
-			is(t, err, client.ErrUnavailable)
+			assertErrorIs(t, err, client.ErrUnavailable)
 		}
 		if err := c.Flush(t.Context()); err == nil || time.Since(began) > 6*time.Second {
 			t.Errorf("Flush in an outage returned after %v with %v, want an error within 6s", time.Since(began), err)
 		}
 		time.Sleep(10 * time.Second)
 		attempts := map[string]bool{}
-		for _, s := range w.calls("abandon") {
-			attempts[s.member(t, "attemptId")] = true
+		for _, s := range nw.sentCalls("abandon") {
+			attempts[s.bodyField(t, "attemptId")] = true
 		}
 		if len(attempts) != 16 {
 			t.Errorf("%d claims are being abandoned at once, want 16", len(attempts))

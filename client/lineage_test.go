@@ -12,16 +12,16 @@ import (
 	"github.com/onced/onced/httpapi"
 )
 
-// found puts a new, empty cluster of the given lineage at some of w's addresses.
-func found(w *wire, lineage string, hosts ...string) *cluster {
-	n := newCluster()
+// installNewCluster puts a new, empty cluster of the given lineage at some addresses of nw.
+func installNewCluster(nw *fakeNetwork, lineage string, hosts ...string) *memoryCluster {
+	mc := newMemoryCluster()
 	for _, id := range hosts {
-		w.nodes[id] = httpapi.New(httpapi.Options{Node: clusterNode{n, id}, Lineage: func() string { return lineage }})
+		nw.nodes[id] = httpapi.New(httpapi.Options{Node: clusterNode{mc, id}, Lineage: func() string { return lineage }})
 	}
-	return n
+	return mc
 }
 
-func countedCharge(c *client.Client, runs *int) error {
+func chargeAndCountRuns(c *client.Client, runs *int) error {
 	_, err := client.Do(context.Background(), c, client.Call{Key: "order-0001"}, func(context.Context, client.Attempt) (int, error) {
 		*runs++
 		return 1, nil
@@ -33,16 +33,16 @@ func TestAnotherClusterAtAnOldAddressRunsNothing(t *testing.T) {
 	for name, stripped := range map[string]bool{"it checks the lineage": false, "a proxy strips the request's header": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				_, w := newWire()
-				found(w, "first", "n1", "n2", "n3")
+				_, nw := newClusterAndNetwork()
+				installNewCluster(nw, "first", "n1", "n2", "n3")
 				var logged strings.Builder
-				c, runs := dial(t, w, client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil)))), 0
+				c, runs := newClient(t, nw, client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil)))), 0
 
-				replace := func(hosts ...string) *cluster {
-					other := found(w, "second", hosts...)
+				replace := func(hosts ...string) *memoryCluster {
+					other := installNewCluster(nw, "second", hosts...)
 					for _, id := range hosts {
-						if node := w.nodes[id]; stripped {
-							w.nodes[id] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+						if node := nw.nodes[id]; stripped {
+							nw.nodes[id] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 								r.Header.Del("Onced-Lineage")
 								node.ServeHTTP(w, r)
 							})
@@ -51,17 +51,17 @@ func TestAnotherClusterAtAnOldAddressRunsNothing(t *testing.T) {
 					return other
 				}
 
-				succeeds(t, countedCharge(c, &runs))
+				assertNoError(t, chargeAndCountRuns(c, &runs))
 				replace("n1")
-				succeeds(t, countedCharge(c, &runs)) // n2 replays
+				assertNoError(t, chargeAndCountRuns(c, &runs)) // n2 replays
 				if !strings.Contains(logged.String(), "another cluster") {
 					t.Errorf("no warning about another cluster at n1's address; log: %s", &logged)
 				}
 
 				other := replace("n1", "n2")
-				w.fate = func(s sent, _ int) fate { return fate{refused: s.host == "n3"} }
-				err := countedCharge(c, &runs)
-				is(t, err, client.ErrUnavailable, client.ErrWrongCluster)
+				nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{refused: s.host == "n3"} }
+				err := chargeAndCountRuns(c, &runs)
+				assertErrorIs(t, err, client.ErrUnavailable, client.ErrWrongCluster)
 				if runs != 1 || !strings.Contains(err.Error(), "second, not first") {
 					t.Errorf("Do at another cluster: %d runs in all, error %v; want 1 run, and both lineages named",
 						runs, err)
@@ -76,22 +76,22 @@ func TestAnotherClusterAtAnOldAddressRunsNothing(t *testing.T) {
 
 func TestAGivenLineage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		found(w, "second", "n1", "n2", "n3")
+		_, nw := newClusterAndNetwork()
+		installNewCluster(nw, "second", "n1", "n2", "n3")
 		runs := 0
 		t.Setenv("ONCED_LINEAGE", "first")
-		is(t, countedCharge(dial(t, w, client.WithEnvironment()), &runs), client.ErrWrongCluster)
-		is(t, countedCharge(dial(t, w, client.WithLineage("third")), &runs), client.ErrWrongCluster)
-		succeeds(t, countedCharge(dial(t, w, client.WithEnvironment(), client.WithLineage("second")), &runs))
-		anywhere := dial(t, w, client.WithLineage("any"))
-		succeeds(t, countedCharge(anywhere, &runs))
-		found(w, "fourth", "n1", "n2", "n3")
-		succeeds(t, countedCharge(anywhere, &runs))
+		assertErrorIs(t, chargeAndCountRuns(newClient(t, nw, client.WithEnvironment()), &runs), client.ErrWrongCluster)
+		assertErrorIs(t, chargeAndCountRuns(newClient(t, nw, client.WithLineage("third")), &runs), client.ErrWrongCluster)
+		assertNoError(t, chargeAndCountRuns(newClient(t, nw, client.WithEnvironment(), client.WithLineage("second")), &runs))
+		anywhere := newClient(t, nw, client.WithLineage("any"))
+		assertNoError(t, chargeAndCountRuns(anywhere, &runs))
+		installNewCluster(nw, "fourth", "n1", "n2", "n3")
+		assertNoError(t, chargeAndCountRuns(anywhere, &runs))
 		if runs != 2 {
 			t.Errorf("%d runs, want one in each of two clusters", runs)
 		}
 		_, err := client.New(client.WithLineage("two words"))
-		is(t, err, client.ErrInvalid)
+		assertErrorIs(t, err, client.ErrInvalid)
 	})
 }
 
@@ -99,10 +99,10 @@ func TestAnEmptyListOfEndpointsIsRefused(t *testing.T) {
 	t.Setenv("ONCED_ENDPOINTS", " , ")
 	for _, option := range []client.Option{client.WithEndpoints(), client.WithEnvironment()} {
 		_, err := client.New(option)
-		is(t, err, client.ErrInvalid)
+		assertErrorIs(t, err, client.ErrInvalid)
 	}
 	t.Setenv("ONCED_ENDPOINTS", "http://n1")
 	c, err := client.New(client.WithEndpoints(), client.WithEnvironment())
-	succeeds(t, err)
+	assertNoError(t, err)
 	c.Close()
 }

@@ -17,19 +17,19 @@ func TestDeadline(t *testing.T) {
 	for name, trip := range map[string]time.Duration{"near": 0, "far": 700 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
-				w.fate = func(sent, int) fate { return fate{after: trip} }
-				c := dial(t, w)
+				mc, nw := newClusterAndNetwork()
+				nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: trip} }
+				c := newClient(t, nw)
 
 				time.Sleep(900 * time.Microsecond) // truncated in Onced-Time
 				claim := mustReserve(t, c, key)
-				if at := w.calls("")[0].header["Onced-Deadline"]; at != nil {
+				if at := nw.sentCalls("")[0].header["Onced-Deadline"]; at != nil {
 					t.Errorf("the first call has the Onced-Deadline %s, want none before log time is known", at)
 				}
 
 				// The log time in a response that waited is from long after the call was
 				// sent.
-				other := dial(t, &wire{nodes: w.nodes})
+				other := newClient(t, &fakeNetwork{nodes: nw.nodes})
 				first := mustReserve(t, other, "order-0009")
 				time.AfterFunc(3*time.Second, func() {
 					if _, err := other.Commit(context.Background(), client.CommitRequest{Key: first.Key, Token: first.Token}); err != nil {
@@ -41,9 +41,9 @@ func TestDeadline(t *testing.T) {
 				}
 
 				time.Sleep(1234567 * time.Microsecond)
-				ctx, cancel := contextFor(t, 7*time.Second)
+				ctx, cancel := contextWithTimeout(t, 7*time.Second)
 				defer cancel()
-				over := n.now().Time.Std().Add(7 * time.Second)
+				over := mc.now().Time.Std().Add(7 * time.Second)
 				if _, err := c.Reserve(ctx, client.ReserveRequest{Key: "order-0002"}); err != nil {
 					t.Error(err)
 				}
@@ -57,7 +57,7 @@ func TestDeadline(t *testing.T) {
 					t.Error(err)
 				}
 
-				for _, s := range w.calls("")[2:] {
+				for _, s := range nw.sentCalls("")[2:] {
 					lines := s.header["Onced-Deadline"]
 					if s.op == "commit" {
 						if lines != nil {
@@ -83,20 +83,20 @@ func TestDeadline(t *testing.T) {
 func TestDeadlineIsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		c := dial(t, w, client.WithEndpoints("http://n1"), client.WithBudget(2*time.Second), client.WithTryTimeout(time.Second))
+		mc, nw := newClusterAndNetwork()
+		c := newClient(t, nw, client.WithEndpoints("http://n1"), client.WithBudget(2*time.Second), client.WithTryTimeout(time.Second))
 		mustReserve(t, c, key)
-		w.fate = func(s sent, _ int) fate { return fate{silent: s.op == "reserve"} }
+		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: s.op == "reserve"} }
 		_, err := c.Reserve(t.Context(), client.ReserveRequest{Key: "order-0002"})
-		is(t, err, client.ErrUnavailable)
+		assertErrorIs(t, err, client.ErrUnavailable)
 		time.Sleep(time.Second)
-		late := w.calls("reserve")[1]
-		if got := late.deliver(t, w); got != 503 {
+		late := nw.sentCalls("reserve")[1]
+		if got := late.deliverCopy(t, nw); got != 503 {
 			t.Errorf("a reserve that arrives after its deadline: status = %d, want 503", got)
 		}
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if r, ok := n.machine.Record("default", "order-0002"); ok {
+		mc.mu.Lock()
+		defer mc.mu.Unlock()
+		if r, ok := mc.machine.Record("default", "order-0002"); ok {
 			t.Errorf("a reserve that arrived after its deadline made the record %+v, want none", r)
 		}
 	})
@@ -107,21 +107,21 @@ func TestDeadlineIsOver(t *testing.T) {
 func TestLogTimeJumps(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithEndpoints("http://n1"))
+		mc, nw := newClusterAndNetwork()
+		c, err := client.New(client.WithTransport(nw), client.WithoutDiscovery(), client.WithEndpoints("http://n1"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
 		mustReserve(t, c, key)
-		n.mu.Lock()
-		n.ahead = time.Hour
-		n.mu.Unlock()
+		mc.mu.Lock()
+		mc.logTimeJump = time.Hour
+		mc.mu.Unlock()
 		start := time.Now()
 		mustReserve(t, c, "order-0002")
-		if took := time.Since(start); took > 50*time.Millisecond || len(w.calls("reserve")) != 3 {
+		if took := time.Since(start); took > 50*time.Millisecond || len(nw.sentCalls("reserve")) != 3 {
 			t.Errorf("%d reserves were sent, and the call after the jump took %s; want 3, and at most 50ms",
-				len(w.calls("reserve")), took)
+				len(nw.sentCalls("reserve")), took)
 		}
 	})
 }

@@ -18,7 +18,7 @@ import (
 )
 
 type (
-	capture struct {
+	captureRequest struct {
 		Payment string
 		Cents   int
 	}
@@ -27,9 +27,9 @@ type (
 		Cents   int
 		Reason  string `json:"why"`
 	}
-	void     capture
-	transfer struct {
-		capture
+	voidRequest     captureRequest
+	transferRequest struct {
+		captureRequest
 		Fee   *int
 		Lines []basketLine
 	}
@@ -48,11 +48,11 @@ func TestDo_AddedFields(t *testing.T) {
 		{[]string{"Cents"}, client.ErrConflict, 0},
 		{[]string{}, client.ErrConflict, 0},
 	} {
-		by, log := loggingClient(t)
+		by, log := newClientWithLog(t)
 		runs := 0
 		run := func(context.Context, client.Attempt) (int, error) { runs++; return runs, nil }
 		for _, key := range []string{"payment-1", "payment-2"} {
-			client.Do(t.Context(), by, client.Call{Key: key, Operation: "apply", Request: capture{key, 10}}, run)
+			client.Do(t.Context(), by, client.Call{Key: key, Operation: "apply", Request: captureRequest{key, 10}}, run)
 			call := client.Call{Key: key, Operation: "apply", Request: refund{key, 10, ""}, AddedFields: c.added}
 			if _, err := client.Do(t.Context(), by, call, run); !errors.Is(err, c.want) {
 				t.Errorf("retry with a new field and AddedFields %#v: error = %v, want %v", c.added, err, c.want)
@@ -66,21 +66,21 @@ func TestDo_AddedFields(t *testing.T) {
 	}
 }
 
-// randomCommand draws from few values, so that many pairs differ only in their type or in one field.
-func randomCommand(r *rand.Rand) any {
+// randomRequest draws from few values, so that many pairs differ only in their type or in one field.
+func randomRequest(r *rand.Rand) any {
 	text := func() string { return []string{"", "a"}[r.IntN(2)] }
-	base := capture{"7001", r.IntN(2)}
+	base := captureRequest{"7001", r.IntN(2)}
 	commands := []any{
 		base,
-		void(base),
+		voidRequest(base),
 		refund{base.Payment, base.Cents, text()},
-		transfer{base, []*int{nil, new(0)}[r.IntN(2)], []basketLine{{text(), r.IntN(2) == 0}}},
+		transferRequest{base, []*int{nil, new(0)}[r.IntN(2)], []basketLine{{text(), r.IntN(2) == 0}}},
 		map[string]any{"Payment": base.Payment, "Cents": base.Cents, "why": []any{nil, ""}[r.IntN(2)]},
-		halfOpen{"7001", base.Cents},
-		quietPayout{1, "de" + text()},
-		shortPayout{1, "de" + text()},
-		starredPayout{1, text() + "de01"},
-		shadowing{identified{text()}, "b"},
+		partlyExportedStruct{"7001", base.Cents},
+		payoutWithIgnoredField{1, "de" + text()},
+		payoutOmittingAccount{1, "de" + text()},
+		payoutMaskingAccount{1, text() + "de01"},
+		structWithShadowedID{embeddedID{text()}, "b"},
 	}
 	return commands[r.IntN(len(commands))]
 }
@@ -101,7 +101,7 @@ func checkRandomPairsOfRequests(t *testing.T) {
 	outcomes := []error{nil, client.NotStarted(errors.New("closed")), errors.New("lost")} // committed, released, redrivable
 	seen := map[string]int{}
 	for i := range 900 {
-		first, second := randomCommand(r), randomCommand(r)
+		first, second := randomRequest(r), randomRequest(r)
 		added := [][]string{nil, {}}[r.IntN(2)]
 		var log strings.Builder
 		by := cluster.Client(client.WithLogger(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))))
@@ -131,7 +131,7 @@ func checkRandomPairsOfRequests(t *testing.T) {
 			seen["hidden"]++
 		case added == nil && strings.Contains(log.String(), "AddedFields"):
 			seen["former form"]++
-		case reflect.TypeOf(first) != reflect.TypeOf(second) && reflect.DeepEqual(asJSON(first), asJSON(second)):
+		case reflect.TypeOf(first) != reflect.TypeOf(second) && reflect.DeepEqual(toJSONTree(first), toJSONTree(second)):
 			seen["only the type"]++
 		default:
 			t.Fatalf("%#v was accepted as a retry of %#v without a conflict or a warning", second, first)
@@ -148,7 +148,7 @@ func checkRandomPairsOfRequests(t *testing.T) {
 	}
 }
 
-func asJSON(v any) (tree any) {
+func toJSONTree(v any) (tree any) {
 	b, _ := json.Marshal(v)
 	json.Unmarshal(b, &tree)
 	return tree
@@ -157,7 +157,7 @@ func asJSON(v any) (tree any) {
 // BenchmarkDo_Order measures a call without a conflict, whose request has 100 lines.
 func BenchmarkDo_Order(b *testing.B) {
 	by := oncedtest.New(b).Client()
-	call := client.Call{Key: "order-7001", Request: &basket{Amount: 10, Lines: make([]basketLine, 100), Tags: map[string]any{"vip": true}}}
+	call := client.Call{Key: "order-7001", Request: &basketRequest{Amount: 10, Lines: make([]basketLine, 100), Tags: map[string]any{"vip": true}}}
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := client.Do(b.Context(), by, call, func(context.Context, client.Attempt) (bool, error) { return true, nil }); err != nil {

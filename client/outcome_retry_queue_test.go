@@ -15,25 +15,25 @@ import (
 	"github.com/onced/onced/client"
 )
 
-// outage is a cluster that becomes unreachable while runs work.
-type outage struct {
-	*cluster
-	c      *client.Client
-	away   atomic.Bool
-	logged strings.Builder
+// outageFixture is a cluster that becomes unreachable while runs work.
+type outageFixture struct {
+	*memoryCluster
+	c           *client.Client
+	unreachable atomic.Bool
+	logged      strings.Builder
 }
 
-func newOutage(t *testing.T) *outage {
-	n, w := newWire()
-	o := &outage{cluster: n}
-	w.policy(t, "default", `{"maxResponseBytes":262144}`)
-	w.fate = func(sent, int) fate { return fate{refused: o.away.Load()} }
-	o.c = dial(t, w, client.WithLogger(slog.New(slog.NewTextHandler(&o.logged, &slog.HandlerOptions{Level: slog.LevelError}))))
+func newOutageFixture(t *testing.T) *outageFixture {
+	mc, nw := newClusterAndNetwork()
+	o := &outageFixture{memoryCluster: mc}
+	nw.setPolicy(t, "default", `{"maxResponseBytes":262144}`)
+	nw.faultFor = func(sentRequest, int) netFault { return netFault{refused: o.unreachable.Load()} }
+	o.c = newClient(t, nw, client.WithLogger(slog.New(slog.NewTextHandler(&o.logged, &slog.HandlerOptions{Level: slog.LevelError}))))
 	return o
 }
 
-// begin makes the calls order-0000 and so on, which end with results once the cluster is unreachable.
-func (o *outage) begin(t *testing.T, response string, results ...error) {
+// startOutageDuringRuns makes the calls order-0000 and so on, which end with results once the cluster is unreachable.
+func (o *outageFixture) startOutageDuringRuns(t *testing.T, response string, results ...error) {
 	var claimed, calls sync.WaitGroup
 	claimed.Add(len(results))
 	for i, result := range results {
@@ -41,34 +41,34 @@ func (o *outage) begin(t *testing.T, response string, results ...error) {
 			_, err := client.Do(t.Context(), o.c, client.Call{Key: fmt.Sprintf("order-%04d", i)}, func(context.Context, client.Attempt) (string, error) {
 				claimed.Done()
 				claimed.Wait()
-				o.away.Store(true)
+				o.unreachable.Store(true)
 				return response, result
 			})
-			is(t, err, client.ErrUnrecorded, client.ErrUnavailable)
+			assertErrorIs(t, err, client.ErrUnrecorded, client.ErrUnavailable)
 		})
 	}
 	calls.Wait()
 }
 
-func (o *outage) end(t *testing.T) {
-	o.away.Store(false)
-	succeeds(t, o.c.Flush(t.Context()))
+func (o *outageFixture) endOutageAndFlush(t *testing.T) {
+	o.unreachable.Store(false)
+	assertNoError(t, o.c.Flush(t.Context()))
 }
 
-var declined = client.Failed("declined", errors.New("no funds"))
+var errDeclined = client.Failed("declined", errors.New("no funds"))
 
 func TestOutcomesOutlastAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := newOutage(t)
-		o.begin(t, "paid", nil, declined, client.NotStarted(nil))
+		o := newOutageFixture(t)
+		o.startOutageDuringRuns(t, "paid", nil, errDeclined, client.NotStarted(nil))
 		time.Sleep(time.Hour)
 		if n := o.c.Unrecorded(); n != 2 {
 			t.Errorf("%d outcomes are kept, want all but the release", n)
 		}
-		o.end(t)
-		o.want(t, "order-0000", "committed")
-		o.want(t, "order-0001", "failed")
-		o.want(t, "order-0002", "uncertain")
+		o.endOutageAndFlush(t)
+		o.assertStatus(t, "order-0000", "committed")
+		o.assertStatus(t, "order-0001", "failed")
+		o.assertStatus(t, "order-0002", "uncertain")
 		out, err := client.Do(t.Context(), o.c, client.Call{Key: "order-0000"}, func(context.Context, client.Attempt) (string, error) { return "again", nil })
 		if out.Value != "paid" || err != nil || o.c.Unrecorded() != 0 || o.logged.Len() > 0 {
 			t.Errorf("Do after the outage = %+v, %v, log %q; want a replay of paid, and nothing unrecorded or logged",
@@ -79,14 +79,14 @@ func TestOutcomesOutlastAnOutage(t *testing.T) {
 
 func TestAfterARestoreOnlyCommitsAreSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := newOutage(t)
-		o.begin(t, "paid", declined, nil)
+		o := newOutageFixture(t)
+		o.startOutageDuringRuns(t, "paid", errDeclined, nil)
 		o.mu.Lock()
 		o.machine.FenceRestore(o.now().Time, "restored", false)
 		o.mu.Unlock()
-		o.end(t)
-		o.want(t, "order-0001", "committed")
-		if got := o.status(t, "order-0000"); got == "failed" || !strings.Contains(o.logged.String(), "key=order-0000 verdict=failed") {
+		o.endOutageAndFlush(t)
+		o.assertStatus(t, "order-0001", "committed")
+		if got := o.keyStatus(t, "order-0000"); got == "failed" || !strings.Contains(o.logged.String(), "key=order-0000 verdict=failed") {
 			t.Errorf("a key whose failure was queued before a restore is %s, want the failure only logged; log: %s",
 				got, &o.logged)
 		}
@@ -95,10 +95,10 @@ func TestAfterARestoreOnlyCommitsAreSent(t *testing.T) {
 
 func TestAKeptOutcomeThatIsRefusedIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := newOutage(t)
-		o.begin(t, "paid", nil)
+		o := newOutageFixture(t)
+		o.startOutageDuringRuns(t, "paid", nil)
 		o.setFault(client.ErrStaleToken)
-		o.end(t)
+		o.endOutageAndFlush(t)
 		if text := o.logged.String(); !strings.Contains(text, "key=order-0000 verdict=committed") || !strings.Contains(text, "stale_token") {
 			t.Errorf("the log is %q, want the key and verdict of the refused outcome, and stale_token", text)
 		}
@@ -107,27 +107,27 @@ func TestAKeptOutcomeThatIsRefusedIsLogged(t *testing.T) {
 
 func TestOutcomesOutlastARevokedToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := newOutage(t)
-		for i, result := range []error{nil, declined} {
+		o := newOutageFixture(t)
+		for i, result := range []error{nil, errDeclined} {
 			key := fmt.Sprintf("order-%04d", i)
 			_, err := client.Do(t.Context(), o.c, client.Call{Key: key}, func(context.Context, client.Attempt) (string, error) {
 				o.setFault(client.ErrUnauthorized)
 				return "paid", result
 			})
-			is(t, err, client.ErrUnrecorded, client.ErrUnauthorized)
+			assertErrorIs(t, err, client.ErrUnrecorded, client.ErrUnauthorized)
 			time.Sleep(time.Minute)
 			o.setFault(nil)
-			o.end(t)
+			o.endOutageAndFlush(t)
 		}
-		o.want(t, "order-0000", "committed")
-		o.want(t, "order-0001", "failed")
+		o.assertStatus(t, "order-0000", "committed")
+		o.assertStatus(t, "order-0001", "failed")
 	})
 }
 
 func TestClosingLogsWhatIsNotRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := newOutage(t)
-		o.begin(t, "paid", nil, declined)
+		o := newOutageFixture(t)
+		o.startOutageDuringRuns(t, "paid", nil, errDeclined)
 		began := time.Now()
 		if o.c.Flush(t.Context()) == nil {
 			t.Error("Flush succeeded although two outcomes are not recorded")
@@ -141,15 +141,15 @@ func TestClosingLogsWhatIsNotRecorded(t *testing.T) {
 }
 
 func TestBeyondTheBoundResponsesAreDroppedAndVerdictsKept(t *testing.T) {
-	client.LimitUnrecorded(t, 2500)
+	client.SetMaxUnrecordedBytes(t, 2500)
 	synctest.Test(t, func(t *testing.T) {
-		o := newOutage(t)
-		o.begin(t, strings.Repeat("x", 1000), nil, nil, nil, nil, nil)
-		o.end(t)
+		o := newOutageFixture(t)
+		o.startOutageDuringRuns(t, strings.Repeat("x", 1000), nil, nil, nil, nil, nil)
+		o.endOutageAndFlush(t)
 		omitted := 0
 		for i := range 5 {
 			key := fmt.Sprintf("order-%04d", i)
-			if o.want(t, key, "committed"); o.record(t, key).ResponseOmitted {
+			if o.assertStatus(t, key, "committed"); o.storedRecord(t, key).ResponseOmitted {
 				omitted++
 			}
 		}

@@ -32,7 +32,7 @@ func TestQuestion(t *testing.T) {
 		{206, `{"id":"ch_1"}`, "committed", `{"id":"ch_1"}`, false},
 		{206, `paid`, "committed", `"paid"`, false},
 	} {
-		q := client.Question{URL: "http://shop/orders/7", Statuses: statuses, Transport: roundTripper(func(req *http.Request) (*http.Response, error) {
+		q := client.Question{URL: "http://shop/orders/7", Statuses: statuses, Transport: roundTripperFunc(func(req *http.Request) (*http.Response, error) {
 			if req.Method != http.MethodGet || req.URL.String() != "http://shop/orders/7" || req.Header.Get("Authorization") != "Bearer x" {
 				t.Errorf("the probe sent %s %s %v, want a GET of its URL with its Authorization",
 					req.Method, req.URL, req.Header)
@@ -80,7 +80,7 @@ func TestQuestion_OthersRespond(t *testing.T) {
 	} {
 		q := client.Question{
 			URL: "http://shop/orders/7", Statuses: []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}, {Status: 200, Verdict: "committed"}},
-			Transport: roundTripper(func(*http.Request) (*http.Response, error) {
+			Transport: roundTripperFunc(func(*http.Request) (*http.Response, error) {
 				return &http.Response{StatusCode: c.status, Header: http.Header{c.name: {c.value}}, Body: io.NopCloser(strings.NewReader(c.body))}, nil
 			}),
 		}
@@ -104,7 +104,7 @@ func TestQuestion_VerdictBeforeStatus(t *testing.T) {
 		q := client.Question{
 			URL:      "http://shop/orders/7",
 			Statuses: []client.StatusVerdict{{Status: 200, Verdict: "committed"}},
-			Transport: roundTripper(func(*http.Request) (*http.Response, error) {
+			Transport: roundTripperFunc(func(*http.Request) (*http.Response, error) {
 				return &http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader(body))}, nil
 			}),
 		}
@@ -118,7 +118,7 @@ func TestQuestion_VerdictBeforeStatus(t *testing.T) {
 // contain text from customers.
 func TestQuestion_SaidIsText(t *testing.T) {
 	t.Parallel()
-	q := client.Question{URL: "http://shop/orders/7", Transport: roundTripper(func(*http.Request) (*http.Response, error) {
+	q := client.Question{URL: "http://shop/orders/7", Transport: roundTripperFunc(func(*http.Request) (*http.Response, error) {
 		return &http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader("not paid\x1b[2K\r\n\tpäid\xff" + strings.Repeat("x", 1<<19)))}, nil
 	})}
 	found, err := q.Ask(t.Context(), nil)

@@ -14,8 +14,8 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// finds returns a probe that always has the same response.
-func finds(f client.Finding, err error) *client.Probe {
+// probeReturning returns a probe that always has the same response.
+func probeReturning(f client.Finding, err error) *client.Probe {
 	return &client.Probe{Name: "shop", FinalAfter: 10 * time.Minute, Ask: func(context.Context, *idem.Record) (client.Finding, error) { return f, err }}
 }
 
@@ -35,7 +35,7 @@ func TestProbe_Rules(t *testing.T) {
 		"final":       {client.Finding{Verdict: "not_applied", Final: true}, nil, "released", "released", "released"},
 		"unknown":     {client.Finding{Verdict: "unknown", Final: true}, nil, unknown, unknown, unknown},
 		"nothing":     {client.Finding{}, nil, unknown, unknown, unknown},
-		"an error":    {client.Finding{Verdict: "committed"}, errBroke, unknown, unknown, unknown},
+		"an error":    {client.Finding{Verdict: "committed"}, errConnReset, unknown, unknown, unknown},
 	} {
 		for _, g := range []struct {
 			doubt bool
@@ -44,22 +44,22 @@ func TestProbe_Rules(t *testing.T) {
 		}{{true, time.Minute, c.doubted}, {true, 12 * time.Minute, c.old}, {false, 24 * time.Hour, c.lapsed}} {
 			t.Run(name+" after "+g.after.String(), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					n, w := newWire()
-					cl := dial(t, w)
+					mc, nw := newClusterAndNetwork()
+					cl := newClient(t, nw)
 					claim := mustReserve(t, cl, key)
 					if g.doubt {
 						if _, err := cl.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: claim.Token}); err != nil {
 							t.Fatal(err)
 						}
-						_, err := cl.Probe(t.Context(), key, finds(client.Finding{}, nil))
-						is(t, err, client.ErrUncertain)
+						_, err := cl.Probe(t.Context(), key, probeReturning(client.Finding{}, nil))
+						assertErrorIs(t, err, client.ErrUncertain)
 					}
 
 					time.Sleep(g.after)
-					rec, err := cl.Probe(t.Context(), key, finds(c.found, c.err))
-					n.want(t, key, g.want)
+					rec, err := cl.Probe(t.Context(), key, probeReturning(c.found, c.err))
+					mc.assertStatus(t, key, g.want)
 					if g.want == unknown {
-						is(t, err, client.ErrUncertain)
+						assertErrorIs(t, err, client.ErrUncertain)
 					} else if err != nil || rec.Status != g.want || rec.Resolution.Actor != "shop" {
 						t.Errorf("Probe = %+v, %v; want the key %s by the actor shop", rec, err, g.want)
 					}
@@ -76,31 +76,31 @@ func TestProbe_DoubtIsAgedByOwnClock(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		after   time.Duration
-		happens func(*cluster)
+		happens func(*memoryCluster)
 	}{
-		"log time jumps":  {time.Minute, func(n *cluster) { n.ahead = time.Hour }},
-		"it was restored": {time.Hour, func(n *cluster) { n.machine.FenceRestore(n.now().Time, "c2", false) }},
+		"log time jumps":  {time.Minute, func(mc *memoryCluster) { mc.logTimeJump = time.Hour }},
+		"it was restored": {time.Hour, func(mc *memoryCluster) { mc.machine.FenceRestore(mc.now().Time, "c2", false) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
-				cl := dial(t, w)
+				mc, nw := newClusterAndNetwork()
+				cl := newClient(t, nw)
 				if _, err := cl.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: mustReserve(t, cl, key).Token}); err != nil {
 					t.Fatal(err)
 				}
 
-				noTrace := finds(client.Finding{Verdict: "not_applied"}, nil)
+				noTrace := probeReturning(client.Finding{Verdict: "not_applied"}, nil)
 				_, err := cl.Probe(t.Context(), key, noTrace)
-				is(t, err, client.ErrUncertain)
+				assertErrorIs(t, err, client.ErrUncertain)
 
 				time.Sleep(c.after)
-				n.mu.Lock()
-				c.happens(n)
-				n.mu.Unlock()
+				mc.mu.Lock()
+				c.happens(mc)
+				mc.mu.Unlock()
 				_, err = cl.Probe(t.Context(), key, noTrace)
-				is(t, err, client.ErrUncertain)
-				n.want(t, key, "uncertain")
+				assertErrorIs(t, err, client.ErrUncertain)
+				mc.assertStatus(t, key, "uncertain")
 
 				time.Sleep(11 * time.Minute)
 				if rec, err := cl.Probe(t.Context(), key, noTrace); err != nil || rec.Status != "released" {
@@ -116,8 +116,8 @@ func TestProbe_DoubtIsAgedByOwnClock(t *testing.T) {
 func TestProbe_NeverWhileHeld(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		c := dial(t, w)
+		mc, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		claim := mustReserve(t, c, key)
 		p := &client.Probe{Name: "shop", Ask: func(context.Context, *idem.Record) (client.Finding, error) {
 			t.Error("the service was asked about a key that is held")
@@ -129,9 +129,9 @@ func TestProbe_NeverWhileHeld(t *testing.T) {
 		if _, err := c.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: claim.Token}); err != nil {
 			t.Fatal(err)
 		}
-		_, err := c.Probe(t.Context(), key, finds(client.Finding{Verdict: "not_applied", Final: true}, nil))
-		is(t, err, client.ErrInFlight)
-		n.want(t, key, "uncertain")
+		_, err := c.Probe(t.Context(), key, probeReturning(client.Finding{Verdict: "not_applied", Final: true}, nil))
+		assertErrorIs(t, err, client.ErrInFlight)
+		mc.assertStatus(t, key, "uncertain")
 	})
 }
 
@@ -140,18 +140,18 @@ func TestProbe_NeverWhileHeld(t *testing.T) {
 func TestProbe_FailedBefore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		c := dial(t, w)
+		mc, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		if _, err := c.Release(t.Context(), client.ReleaseRequest{Key: key, Token: mustReserve(t, c, key).Token}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: mustReserve(t, c, key).Token}); err != nil {
 			t.Fatal(err)
 		}
-		failed := finds(client.Finding{Verdict: "failed"}, nil)
+		failed := probeReturning(client.Finding{Verdict: "failed"}, nil)
 		_, err := c.Probe(t.Context(), key, failed)
-		is(t, err, client.ErrUncertain)
-		n.want(t, key, "uncertain")
+		assertErrorIs(t, err, client.ErrUncertain)
+		mc.assertStatus(t, key, "uncertain")
 		time.Sleep(11 * time.Minute)
 		if rec, err := c.Probe(t.Context(), key, failed); err != nil || rec.Status != "failed" {
 			t.Errorf("Probe that finds a failure after FinalAfter = %+v, %v; want failed", rec, err)
@@ -164,8 +164,8 @@ func TestProbe_FailedBefore(t *testing.T) {
 func TestProbe_ResolvesTheAttemptItRead(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		c := dial(t, w)
+		mc, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		doubt := func() string {
 			claim := mustReserve(t, c, key)
 			if _, err := c.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: claim.Token}); err != nil {
@@ -181,8 +181,8 @@ func TestProbe_ResolvesTheAttemptItRead(t *testing.T) {
 			doubt()
 			return client.Finding{Verdict: "committed"}, nil
 		}})
-		is(t, err, client.ErrStaleToken)
-		n.want(t, key, "uncertain")
+		assertErrorIs(t, err, client.ErrStaleToken)
+		mc.assertStatus(t, key, "uncertain")
 	})
 }
 
@@ -192,35 +192,35 @@ func TestDoProbe(t *testing.T) {
 	t.Parallel()
 	committed := client.Finding{Verdict: "committed", Response: jsontext.Value("7")}
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		c := dial(t, w)
-		asks := call
-		asks.Wait = time.Minute
+		_, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
+		probedCall := payCall
+		probedCall.Wait = time.Minute
 		times := 0
-		asks.Probe = &client.Probe{Name: "shop", Ask: func(context.Context, *idem.Record) (client.Finding, error) {
+		probedCall.Probe = &client.Probe{Name: "shop", Ask: func(context.Context, *idem.Record) (client.Finding, error) {
 			if times++; times < 4 {
 				return client.Finding{}, nil
 			}
 			return committed, nil
 		}}
-		out, err := client.Do(t.Context(), c, asks, broke)
+		out, err := client.Do(t.Context(), c, probedCall, runWithUnknownOutcome)
 		if err != nil || out.Value != 7 || out.Record.Status != "committed" || times != 4 {
 			t.Errorf("Do with a probe = %+v, %v after %d questions; want 7 committed after 4", out, err, times)
 		}
 
-		asks.Key = "order-0002"
-		if _, err := c.Reserve(t.Context(), client.ReserveRequest{Key: asks.Key, Operation: asks.Operation, Request: asks.Request}); err != nil {
+		probedCall.Key = "order-0002"
+		if _, err := c.Reserve(t.Context(), client.ReserveRequest{Key: probedCall.Key, Operation: probedCall.Operation, Request: probedCall.Request}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		out, err = client.Do(t.Context(), c, asks, broke)
+		out, err = client.Do(t.Context(), c, probedCall, runWithUnknownOutcome)
 		if err != nil || out.Value != 7 || !out.Replayed {
 			t.Errorf("Do with a probe, of a key whose holder died = %+v, %v; want a replay of 7", out, err)
 		}
 
-		asks.Key, asks.Wait, asks.Probe = "order-0003", 0, finds(client.Finding{}, nil)
-		_, err = client.Do(t.Context(), c, asks, broke)
-		is(t, err, client.ErrUncertain, errBroke)
+		probedCall.Key, probedCall.Wait, probedCall.Probe = "order-0003", 0, probeReturning(client.Finding{}, nil)
+		_, err = client.Do(t.Context(), c, probedCall, runWithUnknownOutcome)
+		assertErrorIs(t, err, client.ErrUncertain, errConnReset)
 	})
 }
 
@@ -229,11 +229,11 @@ func TestDoProbe(t *testing.T) {
 func TestDoProbe_AnotherAttemptsOutcome(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		c := dial(t, w)
-		asks := call
-		asks.Wait, asks.CredentialHash = time.Minute, "alice"
-		asks.Probe = &client.Probe{Name: "shop", Ask: func(ctx context.Context, rec *idem.Record) (client.Finding, error) {
+		_, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
+		probedCall := payCall
+		probedCall.Wait, probedCall.CredentialHash = time.Minute, "alice"
+		probedCall.Probe = &client.Probe{Name: "shop", Ask: func(ctx context.Context, rec *idem.Record) (client.Finding, error) {
 			if _, err := c.Release(ctx, client.ReleaseRequest{Key: key, Token: rec.Token, Unbound: true}); err != nil {
 				t.Error(err)
 			}
@@ -243,8 +243,8 @@ func TestDoProbe_AnotherAttemptsOutcome(t *testing.T) {
 			}
 			return client.Finding{}, nil
 		}}
-		out, err := client.Do(t.Context(), c, asks, broke)
-		is(t, err, client.ErrUncertain, errBroke)
+		out, err := client.Do(t.Context(), c, probedCall, runWithUnknownOutcome)
+		assertErrorIs(t, err, client.ErrUncertain, errConnReset)
 		if out.Value != 0 || out.Record != nil {
 			t.Errorf("the first customer got %+v, want nothing of the second customer's outcome", out)
 		}
@@ -256,31 +256,31 @@ func TestDoProbe_AnotherAttemptsOutcome(t *testing.T) {
 func TestDoProbe_Patience(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		wait time.Duration
-		fate fate // what happens to the read of the record
+		wait  time.Duration
+		fault netFault // what happens to the read of the record
 	}{
-		"a silent service": {0, fate{}},
-		"no such role":     {time.Hour, fate{status: http.StatusForbidden}},
+		"a silent service": {0, netFault{}},
+		"no such role":     {time.Hour, netFault{status: http.StatusForbidden}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				_, w := newWire()
-				w.fate = func(s sent, _ int) (f fate) {
+				_, nw := newClusterAndNetwork()
+				nw.faultFor = func(s sentRequest, _ int) (f netFault) {
 					if s.op == key {
-						f = c.fate
+						f = c.fault
 					}
 					return f
 				}
-				asks := call
-				asks.Wait, asks.Probe = c.wait, &client.Probe{Name: "shop", Ask: func(ctx context.Context, _ *idem.Record) (client.Finding, error) {
+				probedCall := payCall
+				probedCall.Wait, probedCall.Probe = c.wait, &client.Probe{Name: "shop", Ask: func(ctx context.Context, _ *idem.Record) (client.Finding, error) {
 					<-ctx.Done()
 					return client.Finding{}, ctx.Err()
 				}}
 
 				began := time.Now()
-				_, err := client.Do(t.Context(), dial(t, w), asks, broke)
-				is(t, err, client.ErrUncertain, errBroke)
+				_, err := client.Do(t.Context(), newClient(t, nw), probedCall, runWithUnknownOutcome)
+				assertErrorIs(t, err, client.ErrUncertain, errConnReset)
 				if took := time.Since(began); took > time.Minute {
 					t.Errorf("Do with a probe that cannot settle the key took %s, want at most 1m", took)
 				}
@@ -304,16 +304,16 @@ func TestProbe_FactsAreRecorded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
-				cl := dial(t, w)
+				mc, nw := newClusterAndNetwork()
+				cl := newClient(t, nw)
 				mustReserve(t, cl, key)
 				time.Sleep(time.Hour)
-				p := finds(client.Finding{Verdict: "failed", Response: jsontext.Value(c.response), ErrorCode: c.code}, nil)
+				p := probeReturning(client.Finding{Verdict: "failed", Response: jsontext.Value(c.response), ErrorCode: c.code}, nil)
 				p.Name = c.actor
 				if _, err := cl.Probe(t.Context(), key, p); err != nil {
 					t.Error(err)
 				}
-				n.want(t, key, "failed")
+				mc.assertStatus(t, key, "failed")
 			})
 		})
 	}

@@ -12,19 +12,21 @@ import (
 
 func TestNoCallWaitsForAnAddressThatWasNeverReached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		n.members = []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://n1"}, {ID: "n2", HTTPAddress: "http://n2"}, {ID: "n3", HTTPAddress: "http://n3"}}
-		w.nodes["balancer"] = w.nodes["n1"]
+		mc, nw := newClusterAndNetwork()
+		mc.members = []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://n1"}, {ID: "n2", HTTPAddress: "http://n2"}, {ID: "n3", HTTPAddress: "http://n3"}}
+		nw.nodes["balancer"] = nw.nodes["n1"]
 		start := time.Now()
-		between := func(s sent, from, to time.Duration) bool { return s.at.Sub(start) >= from && s.at.Sub(start) < to }
-		w.fate = func(s sent, _ int) fate {
-			if s.host == "balancer" {
-				return fate{refused: between(s, time.Minute, time.Minute+300*time.Millisecond) || between(s, time.Hour, 2*time.Hour)}
-			}
-			return fate{silent: between(s, 0, time.Hour)}
+		between := func(s sentRequest, from, to time.Duration) bool {
+			return s.at.Sub(start) >= from && s.at.Sub(start) < to
 		}
-		c, err := client.New(client.WithTransport(w), client.WithEndpoints("http://balancer"), client.WithBackOff(50*time.Millisecond, 100*time.Millisecond))
-		succeeds(t, err)
+		nw.faultFor = func(s sentRequest, _ int) netFault {
+			if s.host == "balancer" {
+				return netFault{refused: between(s, time.Minute, time.Minute+300*time.Millisecond) || between(s, time.Hour, 2*time.Hour)}
+			}
+			return netFault{silent: between(s, 0, time.Hour)}
+		}
+		c, err := client.New(client.WithTransport(nw), client.WithEndpoints("http://balancer"), client.WithBackOff(50*time.Millisecond, 100*time.Millisecond))
+		assertNoError(t, err)
 		defer c.Close()
 		mustReserve(t, c, "order-0001")
 		time.Sleep(time.Minute)
@@ -41,14 +43,14 @@ func TestNoCallWaitsForAnAddressThatWasNeverReached(t *testing.T) {
 
 func TestALateRenewalGetsARealTry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		w.fate = func(sent, int) fate { return fate{before: 20 * time.Millisecond} }
-		c := dial(t, w)
+		mc, nw := newClusterAndNetwork()
+		nw.faultFor = func(sentRequest, int) netFault { return netFault{requestDelay: 20 * time.Millisecond} }
+		c := newClient(t, nw)
 		claim := mustReserve(t, c, "order-0001")
 		time.Sleep(claim.Lease.Length() + time.Second) // the process stands still
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		succeeds(t, client.Renew(ctx, c, claim))
-		n.want(t, "order-0001", "pending")
+		assertNoError(t, client.KeepLeaseRenewed(ctx, c, claim))
+		mc.assertStatus(t, "order-0001", "pending")
 	})
 }

@@ -20,7 +20,7 @@ type basketLine struct {
 
 type basketAudit struct{ Source string }
 
-type basket struct {
+type basketRequest struct {
 	basketAudit
 	Coupon *string                `json:"coupon"`
 	Amount int                    `json:"amount"`
@@ -35,17 +35,19 @@ func TestDo_AfterADeploy(t *testing.T) {
 	// Three deploys have added Source, coupon and gift, none of them at the end.
 	before := object{"amount": 10, "note": "", "lines": []object{{"sku": "a"}, {"sku": "b"}}, "stores": object{"x": object{"sku": "c"}}, "tags": object{}}
 	for name, c := range map[string]struct {
-		change func(*basket, *client.Call)
+		change func(*basketRequest, *client.Call)
 		want   error
 	}{
-		"unchanged":         {func(*basket, *client.Call) {}, nil},
-		"renamed":           {func(_ *basket, c *client.Call) { c.Operation, c.FormerOperations = "pay", []string{"x", "charge"} }, nil},
-		"another operation": {func(_ *basket, c *client.Call) { c.Operation, c.FormerOperations = "pay", []string{"x"} }, client.ErrConflict},
-		"another amount":    {func(b *basket, _ *client.Call) { b.Amount = 0 }, client.ErrConflict},
-		"an empty coupon":   {func(b *basket, _ *client.Call) { b.Coupon = new("") }, client.ErrConflict},
-		"one gift":          {func(b *basket, _ *client.Call) { b.Lines[1].Gift = true }, client.ErrConflict},
-		"a null in a map":   {func(b *basket, _ *client.Call) { b.Tags = object{"vip": nil} }, client.ErrConflict},
-		"renamed and changed": {func(b *basket, c *client.Call) {
+		"unchanged": {func(*basketRequest, *client.Call) {}, nil},
+		"renamed": {func(_ *basketRequest, c *client.Call) {
+			c.Operation, c.FormerOperations = "pay", []string{"x", "charge"}
+		}, nil},
+		"another operation": {func(_ *basketRequest, c *client.Call) { c.Operation, c.FormerOperations = "pay", []string{"x"} }, client.ErrConflict},
+		"another amount":    {func(b *basketRequest, _ *client.Call) { b.Amount = 0 }, client.ErrConflict},
+		"an empty coupon":   {func(b *basketRequest, _ *client.Call) { b.Coupon = new("") }, client.ErrConflict},
+		"one gift":          {func(b *basketRequest, _ *client.Call) { b.Lines[1].Gift = true }, client.ErrConflict},
+		"a null in a map":   {func(b *basketRequest, _ *client.Call) { b.Tags = object{"vip": nil} }, client.ErrConflict},
+		"renamed and changed": {func(b *basketRequest, c *client.Call) {
 			b.Amount, c.Operation, c.FormerOperations = 9, "pay", []string{"charge"}
 		}, client.ErrConflict},
 	} {
@@ -65,7 +67,7 @@ func TestDo_AfterADeploy(t *testing.T) {
 			do(client.Call{Operation: "charge", Request: before}, first)
 			cluster.Advance(time.Minute)
 
-			now := &basket{Amount: 10, Lines: []basketLine{{SKU: "a"}, {SKU: "b"}}, Stores: map[string]*basketLine{"x": {SKU: "c"}}}
+			now := &basketRequest{Amount: 10, Lines: []basketLine{{SKU: "a"}, {SKU: "b"}}, Stores: map[string]*basketLine{"x": {SKU: "c"}}}
 			call := client.Call{Operation: "charge", Request: now}
 			c.change(now, &call)
 			runs := 1
@@ -82,10 +84,10 @@ func TestDo_AfterADeploy(t *testing.T) {
 	}
 }
 
-// unreadableRecords is a cluster that cannot be reached when a record is read.
-type unreadableRecords struct{ *oncedtest.Cluster }
+// clusterFailingRecordReads is a cluster that cannot be reached when a record is read.
+type clusterFailingRecordReads struct{ *oncedtest.Cluster }
 
-func (c unreadableRecords) RoundTrip(r *http.Request) (*http.Response, error) {
+func (c clusterFailingRecordReads) RoundTrip(r *http.Request) (*http.Response, error) {
 	if strings.Contains(r.URL.Path, "/records/") {
 		return nil, errors.New("no route to the node")
 	}
@@ -95,7 +97,7 @@ func (c unreadableRecords) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestDo_ConflictThatCannotBeChecked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := oncedtest.New(t)
-		on := cluster.Client(client.WithTransport(unreadableRecords{cluster}))
+		on := cluster.Client(client.WithTransport(clusterFailingRecordReads{cluster}))
 		runs := 0
 		run := func(context.Context, client.Attempt) (int, error) { runs++; return 1, nil }
 		client.Do(t.Context(), on, client.Call{Key: "order-7001", Request: map[string]string{"sku": "a"}}, run)

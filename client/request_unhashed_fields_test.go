@@ -15,47 +15,47 @@ import (
 )
 
 type (
-	quietPayout struct {
+	payoutWithIgnoredField struct {
 		Cents   int
 		Account string `json:"-"`
 	}
-	// shortPayout writes itself without its account, and starredPayout with only the end of it.
-	shortPayout struct {
+	// payoutOmittingAccount writes itself without its account, and payoutMaskingAccount with only the end of it.
+	payoutOmittingAccount struct {
 		Cents   int
 		Account string
 	}
-	starredPayout shortPayout
-	wholePayout   struct {
+	payoutMaskingAccount  payoutOmittingAccount
+	payoutEncodingAccount struct {
 		Cents   *int
 		Account string
 		Note    string `onced:"nowarn"`
 	}
-	identified struct{ ID string }
-	shadowing  struct {
-		identified
+	embeddedID           struct{ ID string }
+	structWithShadowedID struct {
+		embeddedID
 		ID string
 	}
-	lockedPayout struct {
+	payoutWithMutex struct {
 		sync.Mutex
 		Cents int
 	}
-	chain struct {
-		Next *chain
+	recursiveRequest struct {
+		Next *recursiveRequest
 		Load any
 	}
 )
 
-func (p shortPayout) MarshalJSON() ([]byte, error) { return json.Marshal(p.Cents) }
+func (p payoutOmittingAccount) MarshalJSON() ([]byte, error) { return json.Marshal(p.Cents) }
 
-func (p starredPayout) MarshalJSON() ([]byte, error) {
+func (p payoutMaskingAccount) MarshalJSON() ([]byte, error) {
 	return json.Marshal(fmt.Sprint(p.Cents, "****", p.Account[max(0, len(p.Account)-2):]))
 }
 
-func (p *wholePayout) MarshalJSON() ([]byte, error) {
+func (p *payoutEncodingAccount) MarshalJSON() ([]byte, error) {
 	return json.Marshal(fmt.Sprint(*p.Cents, strings.ToUpper(p.Account)))
 }
 
-func (p *lockedPayout) MarshalJSON() ([]byte, error) {
+func (p *payoutWithMutex) MarshalJSON() ([]byte, error) {
 	p.Lock()
 	defer p.Unlock()
 	return json.Marshal(p.Cents)
@@ -67,16 +67,16 @@ func TestRequest_WarningNamesTheHiddenField(t *testing.T) {
 		request any
 		part    string
 	}{
-		{quietPayout{5, "de01"}, "request.Account has the tag"},
-		{map[string][]*quietPayout{"a": {nil, {5, "de01"}}}, "request[][].Account has the tag"},
-		{[]shortPayout{{Cents: 5}, {5, "de01"}}, "request[].Account is left out"},
-		{starredPayout{5, "de01"}, "request.Account is left out or masked"},
-		{shadowing{identified{"de01"}, "b"}, "request.ID has the JSON name of another field"},
-		{chain{Next: &chain{Load: halfOpen{}}}, "request.Next.Load.cents is not exported"},
-		{chain{Next: &chain{Load: 1}}, ""},
-		{[]*quietPayout{nil}, ""},
-		{wholePayout{new(5), "de01", "why"}, ""},
-		{&lockedPayout{Cents: 5}, ""},
+		{payoutWithIgnoredField{5, "de01"}, "request.Account has the tag"},
+		{map[string][]*payoutWithIgnoredField{"a": {nil, {5, "de01"}}}, "request[][].Account has the tag"},
+		{[]payoutOmittingAccount{{Cents: 5}, {5, "de01"}}, "request[].Account is left out"},
+		{payoutMaskingAccount{5, "de01"}, "request.Account is left out or masked"},
+		{structWithShadowedID{embeddedID{"de01"}, "b"}, "request.ID has the JSON name of another field"},
+		{recursiveRequest{Next: &recursiveRequest{Load: partlyExportedStruct{}}}, "request.Next.Load.cents is not exported"},
+		{recursiveRequest{Next: &recursiveRequest{Load: 1}}, ""},
+		{[]*payoutWithIgnoredField{nil}, ""},
+		{payoutEncodingAccount{new(5), "de01", "why"}, ""},
+		{&payoutWithMutex{Cents: 5}, ""},
 		{struct {
 			Cents int
 			Trace string          `json:"-" onced:"nowarn"`
@@ -85,9 +85,9 @@ func TestRequest_WarningNamesTheHiddenField(t *testing.T) {
 			tries int             `onced:"nowarn"`
 		}{tries: 1}, ""},
 	} {
-		by, log := loggingClient(t)
+		by, log := newClientWithLog(t)
 		for range 2 {
-			if _, err := returning(t, by, c.request, 1); err != nil {
+			if _, err := doReturningValue(t, by, c.request, 1); err != nil {
 				t.Fatalf("Do with a request of type %T failed: %v", c.request, err)
 			}
 		}

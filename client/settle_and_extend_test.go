@@ -16,8 +16,8 @@ import (
 func TestCalls(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		c := dial(t, w)
+		_, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		ctx := t.Context()
 
 		claim := mustReserve(t, c, "settled-1")
@@ -28,14 +28,14 @@ func TestCalls(t *testing.T) {
 			t.Errorf("Commit = %+v, %v; want a first commit with an index, and the response byte for byte", s, err)
 		}
 		_, err = c.Fail(ctx, client.FailRequest{Key: "settled-1", Token: claim.Token, ErrorCode: "late"})
-		is(t, err, client.ErrAlreadySettled)
-		if p := problem(t, err); p.Record == nil || string(p.Record.Response) != `{"b":1.50,"a":"\u0041"}` {
+		assertErrorIs(t, err, client.ErrAlreadySettled)
+		if p := mustAPIError(t, err); p.Record == nil || string(p.Record.Response) != `{"b":1.50,"a":"\u0041"}` {
 			t.Errorf("Fail of a committed key returned %+v, want the recorded response in it", p)
 		}
 
 		claim = mustReserve(t, c, "failed-01")
 		_, err = c.Fail(ctx, client.FailRequest{Key: "failed-01", Token: claim.Token, ErrorCode: "declined", ExpectedVersion: 9})
-		is(t, err, client.ErrStaleVersion)
+		assertErrorIs(t, err, client.ErrStaleVersion)
 		s, err = c.Fail(ctx, client.FailRequest{Key: "failed-01", Token: claim.Token, ErrorCode: "declined"})
 		if err != nil || s.Outcome != "failed" || s.Record.ErrorCode != "declined" {
 			t.Errorf("Fail = %+v, %v; want failed with the code declined", s, err)
@@ -51,18 +51,18 @@ func TestCalls(t *testing.T) {
 			t.Errorf("Release = %+v, %v; want released", s, err)
 		}
 		_, err = c.Reserve(ctx, client.ReserveRequest{Key: "released-1", AttemptID: claim.AttemptID})
-		is(t, err, client.ErrAttemptSpent)
+		assertErrorIs(t, err, client.ErrAttemptSpent)
 
 		s, err = c.Cancel(ctx, client.CancelRequest{Key: "cancelled-1", Reason: "too late"})
 		if err != nil || s.Outcome != "cancelled" {
 			t.Errorf("Cancel = %+v, %v; want cancelled", s, err)
 		}
 		_, err = c.Reserve(ctx, client.ReserveRequest{Key: "cancelled-1"})
-		is(t, err, client.ErrCancelled)
+		assertErrorIs(t, err, client.ErrCancelled)
 
 		claim = mustReserve(t, c, "uncertain-1")
 		_, err = c.Resolve(ctx, client.ResolveRequest{Key: "uncertain-1", Token: claim.Token, Verdict: "committed", Reason: "r", Actor: "a"})
-		is(t, err, client.ErrInFlight)
+		assertErrorIs(t, err, client.ErrInFlight)
 		time.Sleep(31 * time.Second)
 		rec, err := c.Get(ctx, client.GetRequest{Key: "uncertain-1"})
 		if err != nil || rec.Status != "uncertain" {
@@ -76,13 +76,13 @@ func TestCalls(t *testing.T) {
 			t.Errorf("Resolve = %+v, %v; want resolved as committed", s, err)
 		}
 		_, err = c.Get(ctx, client.GetRequest{Key: "never-seen-1"})
-		is(t, err, client.ErrNotFound)
+		assertErrorIs(t, err, client.ErrNotFound)
 		other, err := c.In("not-made")
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, err = other.Get(ctx, client.GetRequest{Key: "never-seen-1", Local: true, MinIndex: s.Index})
-		is(t, err, client.ErrNamespaceNotFound)
+		assertErrorIs(t, err, client.ErrNamespaceNotFound)
 
 		var keys []string
 		req := client.ListRequest{Limit: 2, Local: true}
@@ -123,18 +123,18 @@ func TestTooLargeIsSettledWithoutItsResponse(t *testing.T) {
 		for _, op := range []string{"commit", "fail"} {
 			t.Run(op+" "+name, func(t *testing.T) {
 				t.Parallel()
-				_, w := newWire()
-				c := dial(t, w)
+				_, nw := newClusterAndNetwork()
+				c := newClient(t, nw)
 				claim := mustReserve(t, c, key)
 				outcome := map[string]string{"commit": "committed", "fail": "failed"}[op]
-				w.fate = func(s sent, _ int) fate {
+				nw.faultFor = func(s sentRequest, _ int) netFault {
 					switch {
 					case len(s.body) > 300:
-						return fate{status: 413, body: "too large, says a proxy"}
-					case s.member(t, "responseOmitted") == "true" && s.member(t, "response") == "<nil>":
-						return fate{status: 200, body: strings.ReplaceAll(answer, "OUTCOME", outcome)}
+						return netFault{status: 413, body: "too large, says a proxy"}
+					case s.bodyField(t, "responseOmitted") == "true" && s.bodyField(t, "response") == "<nil>":
+						return netFault{status: 200, body: strings.ReplaceAll(answer, "OUTCOME", outcome)}
 					}
-					return fate{}
+					return netFault{}
 				}
 
 				response := strings.Repeat("x", test.size)
@@ -149,12 +149,12 @@ func TestTooLargeIsSettledWithoutItsResponse(t *testing.T) {
 					t.Fatalf("settling with too large a response = %+v, %v; want the response omitted", s, err)
 				}
 
-				calls := w.calls(op)
+				calls := nw.sentCalls(op)
 				if len(calls) != test.first+1 {
 					t.Errorf("the settlement was sent %d times, want %d", len(calls), test.first+1)
 				}
 				for _, s := range calls {
-					if s.member(t, "token") != claim.Token {
+					if s.bodyField(t, "token") != claim.Token {
 						t.Error("a try of the settlement has another fencing token than the claim")
 					}
 				}
@@ -163,11 +163,11 @@ func TestTooLargeIsSettledWithoutItsResponse(t *testing.T) {
 	}
 
 	// Without a response to omit, the error remains.
-	_, w := newWire()
-	w.fate = func(sent, int) fate { return fate{status: 413, body: "too large"} }
-	_, err := dial(t, w).Commit(t.Context(), client.CommitRequest{Key: key, Token: "7"})
-	is(t, err, client.ErrTooLarge)
-	if n := len(w.calls("")); n != 1 {
+	_, nw := newClusterAndNetwork()
+	nw.faultFor = func(sentRequest, int) netFault { return netFault{status: 413, body: "too large"} }
+	_, err := newClient(t, nw).Commit(t.Context(), client.CommitRequest{Key: key, Token: "7"})
+	assertErrorIs(t, err, client.ErrTooLarge)
+	if n := len(nw.sentCalls("")); n != 1 {
 		t.Errorf("a commit without a response was sent %d times after a 413, want once", n)
 	}
 }
@@ -176,10 +176,10 @@ func TestTooLargeIsSettledWithoutItsResponse(t *testing.T) {
 func TestBatch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
-		c := dial(t, w)
+		mc, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		held := mustReserve(t, c, "held-0001")
-		w.fate = func(_ sent, nth int) fate { return fate{lost: nth == 2} }
+		nw.faultFor = func(_ sentRequest, nth int) netFault { return netFault{responseLost: nth == 2} }
 
 		start := time.Now()
 		res, err := c.Batch(t.Context(),
@@ -206,15 +206,15 @@ func TestBatch(t *testing.T) {
 		if res[1].Reservation == nil || res[1].Reservation.Outcome != client.Replayed {
 			t.Errorf("result 1 of the repeated batch = %+v, want a replay", res[1])
 		}
-		is(t, res[2].Err, client.ErrAlreadySettled)
+		assertErrorIs(t, res[2].Err, client.ErrAlreadySettled)
 		if res[3].Settlement == nil || res[4].Reservation == nil || res[5].Settlement == nil {
 			t.Errorf("results 3 to 5 of the repeated batch = %+v, want a settlement, a reservation and a settlement",
 				res[3:6])
 		}
-		is(t, res[6].Err, client.ErrStaleToken)
-		is(t, res[7].Err, client.ErrNotFound)
-		is(t, res[8].Err, client.ErrNotFound)
-		n.want(t, "held-0001", "committed")
+		assertErrorIs(t, res[6].Err, client.ErrStaleToken)
+		assertErrorIs(t, res[7].Err, client.ErrNotFound)
+		assertErrorIs(t, res[8].Err, client.ErrNotFound)
+		mc.assertStatus(t, "held-0001", "committed")
 	})
 }
 
@@ -222,18 +222,18 @@ func TestBatch(t *testing.T) {
 func TestBatchAsksAgainForWhatIsOpen(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		c := dial(t, w)
+		_, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		open := `{"status":503,"body":{"code":"idempotency_unavailable","status":503,"applied":"unknown","retryAfterMs":1000}}`
 		done := `{"status":200,"body":{"outcome":"cancelled","record":{"key":"KEY","status":"cancelled"}}}`
-		w.fate = func(_ sent, nth int) fate {
+		nw.faultFor = func(_ sentRequest, nth int) netFault {
 			switch nth {
 			case 1:
-				return fate{status: 200, body: `{"results":[` + strings.ReplaceAll(done, "KEY", "batch-001") + "," + open + "]}"}
+				return netFault{status: 200, body: `{"results":[` + strings.ReplaceAll(done, "KEY", "batch-001") + "," + open + "]}"}
 			case 2:
-				return fate{status: 200, body: `{"results":[` + open + "]}"}
+				return netFault{status: 200, body: `{"results":[` + open + "]}"}
 			}
-			return fate{}
+			return netFault{}
 		}
 
 		start := time.Now()
@@ -242,7 +242,7 @@ func TestBatchAsksAgainForWhatIsOpen(t *testing.T) {
 			t.Fatalf("Batch with an operation that is undecided at first = %+v, %v; want both decided", res, err)
 		}
 
-		calls := w.calls("batch")
+		calls := nw.sentCalls("batch")
 		if len(calls) != 3 || strings.Contains(calls[1].body, "batch-001") || calls[1].body != calls[2].body {
 			t.Errorf("the client sent the batches %+v, want 3, the last two with only the undecided operation", calls)
 		}
@@ -250,13 +250,13 @@ func TestBatchAsksAgainForWhatIsOpen(t *testing.T) {
 			t.Errorf("two retries took %s, want at least their Retry-After of 1s each", took)
 		}
 
-		w.fate = func(sent, int) fate { return fate{status: 200, body: `{"results":[` + open + "]}"} }
+		nw.faultFor = func(sentRequest, int) netFault { return netFault{status: 200, body: `{"results":[` + open + "]}"} }
 		res, err = c.Batch(t.Context(), client.ReserveRequest{Key: "batch-003"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		is(t, res[0].Err, client.ErrUnavailable)
-		if p := problem(t, res[0].Err); p.Applied != idem.AppliedUnknown || p.AttemptID == "" {
+		assertErrorIs(t, res[0].Err, client.ErrUnavailable)
+		if p := mustAPIError(t, res[0].Err); p.Applied != idem.AppliedUnknown || p.AttemptID == "" {
 			t.Errorf("an operation that is never decided returned %+v, want applied unknown and an attempt id", p)
 		}
 	})
@@ -267,8 +267,8 @@ func TestBatchAsksAgainForWhatIsOpen(t *testing.T) {
 func TestBatchOfLargeReplays(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
-		c := dial(t, w)
+		_, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
 		large := strings.Repeat("x", 60_000)
 		claim := mustReserve(t, c, "order-0001")
 		if _, err := c.Commit(t.Context(), client.CommitRequest{Key: "order-0001", Token: claim.Token, Response: large}); err != nil {

@@ -18,57 +18,57 @@ import (
 	"github.com/onced/onced/internal/memnode"
 )
 
-// limited is a cluster that decides one request after the other, at a cost for each command.
-type limited struct {
-	*busy
-	cost atomic.Int64
+// limitedCapacityCluster is a cluster that decides one request after the other, at a cost for each command.
+type limitedCapacityCluster struct {
+	*batchingFixture
+	costPerCommand atomic.Int64
 
-	log chan struct{} // has a value while a request is being decided
+	deciding chan struct{} // has a value while a request is being decided
 
-	mu             sync.Mutex
-	underWay, most int // requests, each of which needs a connection
+	mu                    sync.Mutex
+	inFlight, maxInFlight int // requests, each of which needs a connection
 }
 
 // Propose drops a request whose time is over before its turn, as a leader does.
-func (l *limited) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+func (l *limitedCapacityCluster) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
 	select {
-	case l.log <- struct{}{}:
+	case l.deciding <- struct{}{}:
 	case <-ctx.Done():
 		return nil, memnode.Unavailable()
 	}
-	time.Sleep(time.Duration(len(cmds)) * time.Duration(l.cost.Load()))
-	<-l.log
-	return l.busy.Propose(ctx, cmds, wait)
+	time.Sleep(time.Duration(len(cmds)) * time.Duration(l.costPerCommand.Load()))
+	<-l.deciding
+	return l.batchingFixture.Propose(ctx, cmds, wait)
 }
 
-func (l *limited) RoundTrip(req *http.Request) (*http.Response, error) {
+func (l *limitedCapacityCluster) RoundTrip(req *http.Request) (*http.Response, error) {
 	count := func(n int) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.underWay += n
-		l.most = max(l.most, l.underWay)
+		l.inFlight += n
+		l.maxInFlight = max(l.maxInFlight, l.inFlight)
 	}
 	count(1)
 	defer count(-1)
-	return l.w.RoundTrip(req)
+	return l.nw.RoundTrip(req)
 }
 
-func surgeTest(t *testing.T, test func(*testing.T, *limited), opts ...client.Option) {
+func runOverloadTest(t *testing.T, test func(*testing.T, *limitedCapacityCluster), opts ...client.Option) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := &limited{busy: &busy{cluster: newCluster(), t: t}, log: make(chan struct{}, 1)}
-		l.takes.Store(int64(ms))
+		l := &limitedCapacityCluster{batchingFixture: &batchingFixture{memoryCluster: newMemoryCluster(), t: t}, deciding: make(chan struct{}, 1)}
+		l.decisionTime.Store(int64(ms))
 		h := httpapi.New(httpapi.Options{Node: l})
-		l.w = &wire{nodes: map[string]http.Handler{"n1": h, "n2": h, "n3": h}}
-		l.c = dial(t, l.w, append([]client.Option{client.WithTransport(l), client.WithConnections(8), client.WithBatching()}, opts...)...)
+		l.nw = &fakeNetwork{nodes: map[string]http.Handler{"n1": h, "n2": h, "n3": h}}
+		l.c = newClient(t, l.nw, append([]client.Option{client.WithTransport(l), client.WithConnections(8), client.WithBatching()}, opts...)...)
 		mustReserve(t, l.c, "learns-log-time")
 		test(t, l)
 		time.Sleep(time.Minute)
 	})
 }
 
-// offer makes n calls, one in each interval, and returns how many succeeded.
-func offer(n int, interval time.Duration, call func(i int) error) (done int) {
+// callAtIntervals makes n calls, one in each interval, and returns how many succeeded.
+func callAtIntervals(n int, interval time.Duration, call func(i int) error) (done int) {
 	var calls sync.WaitGroup
 	var succeeded atomic.Int64
 	for i := range n {
@@ -83,8 +83,8 @@ func offer(n int, interval time.Duration, call func(i int) error) (done int) {
 	return int(succeeded.Load())
 }
 
-func (l *limited) work(call client.Call, takes time.Duration, opts ...client.DoOption) error {
-	out, err := client.Do(l.t.Context(), l.c, call, func(ctx context.Context, _ client.Attempt) (string, error) { return "", sleep(ctx, takes) }, opts...)
+func (l *limitedCapacityCluster) doTimedWork(call client.Call, takes time.Duration, opts ...client.DoOption) error {
+	out, err := client.Do(l.t.Context(), l.c, call, func(ctx context.Context, _ client.Attempt) (string, error) { return "", sleepOrCancel(ctx, takes) }, opts...)
 	if out.Unguarded {
 		l.t.Errorf("%s ran without a claim", call.Key)
 	}
@@ -92,33 +92,33 @@ func (l *limited) work(call client.Call, takes time.Duration, opts ...client.DoO
 }
 
 func TestAStallMakesLargerRequestsAndNotMore(t *testing.T) {
-	surgeTest(t, func(t *testing.T, l *limited) {
-		l.log <- struct{}{}
-		time.AfterFunc(1500*ms, func() { nodetest.Receive(t, l.log) })
-		done := offer(300, 5*ms, func(i int) error { return l.work(client.Call{Key: nth(i)}, 0) })
-		if done != 300 || l.most > 4 {
+	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
+		l.deciding <- struct{}{}
+		time.AfterFunc(1500*ms, func() { nodetest.Receive(t, l.deciding) })
+		done := callAtIntervals(300, 5*ms, func(i int) error { return l.doTimedWork(client.Call{Key: nthKey(i)}, 0) })
+		if done != 300 || l.maxInFlight > 4 {
 			t.Errorf("in a stall %d calls succeeded, with %d requests at once; want 300, with at most 4",
-				done, l.most)
+				done, l.maxInFlight)
 		}
 	})
 }
 
 // Many clients get late responses at the same moment. If each opened connections, the cluster would get slower still.
 func TestOnlyAClusterThatStaysSlowGetsMoreConnections(t *testing.T) {
-	surgeTest(t, func(t *testing.T, l *limited) {
-		l.takes.Store(int64(200 * ms))
+	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
+		l.decisionTime.Store(int64(200 * ms))
 		var slowest atomic.Int64
 		calls := func(first, n int) {
 			slowest.Store(0)
-			offer(n, 70*ms, func(i int) error {
+			callAtIntervals(n, 70*ms, func(i int) error {
 				began := time.Now()
-				mustReserve(t, l.c, nth(first+i))
+				mustReserve(t, l.c, nthKey(first+i))
 				slowest.Store(max(slowest.Load(), int64(time.Since(began))))
 				return nil
 			})
 		}
-		if calls(0, 70); l.most != 1 {
-			t.Errorf("%d requests at once in the first 5 s of a slow cluster, want 1", l.most)
+		if calls(0, 70); l.maxInFlight != 1 {
+			t.Errorf("%d requests at once in the first 5 s of a slow cluster, want 1", l.maxInFlight)
 		}
 		calls(100, 500)
 		if calls(1000, 70); time.Duration(slowest.Load()) > 210*ms {
@@ -136,13 +136,13 @@ func TestASurgeCostsOnlyItsExcess(t *testing.T) {
 	}
 	for timeout, least := range map[time.Duration]int{2 * time.Second: 325, 3 * time.Second: 450} {
 		t.Run(timeout.String(), func(t *testing.T) {
-			surgeTest(t, func(t *testing.T, l *limited) {
-				l.cost.Store(int64(5 * ms)) // 100 operations a second
-				call := func(i int) client.Call { return client.Call{Key: nth(i), ClaimTimeout: timeout} }
-				if done := offer(3000, 2*ms, func(i int) error { return l.work(call(i), 0) }); done < least {
+			runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
+				l.costPerCommand.Store(int64(5 * ms)) // 100 operations a second
+				call := func(i int) client.Call { return client.Call{Key: nthKey(i), ClaimTimeout: timeout} }
+				if done := callAtIntervals(3000, 2*ms, func(i int) error { return l.doTimedWork(call(i), 0) }); done < least {
 					t.Errorf("%d operations succeeded in a surge of 6 s, want at least %d", done, least)
 				}
-				if done := offer(50, 20*ms, func(i int) error { return l.work(call(5000+i), 0) }); done < 50 {
+				if done := callAtIntervals(50, 20*ms, func(i int) error { return l.doTimedWork(call(5000+i), 0) }); done < 50 {
 					t.Errorf("after the surge %d of 50 calls succeeded, want all", done)
 				}
 			})
@@ -151,9 +151,9 @@ func TestASurgeCostsOnlyItsExcess(t *testing.T) {
 }
 
 func TestAClusterThatIsOnlySlowIsNotThrottled(t *testing.T) {
-	surgeTest(t, func(t *testing.T, l *limited) {
-		l.takes.Store(int64(800 * ms))
-		done := offer(1000, 20*ms, func(i int) error { return l.work(client.Call{Key: nth(i), ClaimTimeout: 3 * time.Second}, 0) })
+	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
+		l.decisionTime.Store(int64(800 * ms))
+		done := callAtIntervals(1000, 20*ms, func(i int) error { return l.doTimedWork(client.Call{Key: nthKey(i), ClaimTimeout: 3 * time.Second}, 0) })
 		if done < 990 {
 			t.Errorf("%d of 1,000 calls succeeded at a slow cluster, want at least 990", done)
 		}
@@ -161,10 +161,10 @@ func TestAClusterThatIsOnlySlowIsNotThrottled(t *testing.T) {
 }
 
 func TestACallThatIsCrowdedOutDoesNotFailOpen(t *testing.T) {
-	surgeTest(t, func(t *testing.T, l *limited) {
-		l.takes.Store(int64(100 * ms))
-		done := offer(400, 0, func(i int) error {
-			err := l.work(client.Call{Key: nth(i), ClaimTimeout: 2050 * ms}, 0, client.FailOpen())
+	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
+		l.decisionTime.Store(int64(100 * ms))
+		done := callAtIntervals(400, 0, func(i int) error {
+			err := l.doTimedWork(client.Call{Key: nthKey(i), ClaimTimeout: 2050 * ms}, 0, client.FailOpen())
 			if err != nil && !errors.Is(err, client.ErrUnavailable) {
 				t.Errorf("Do in an overloaded client: error = %v, want nil or ErrUnavailable", err)
 			}
@@ -191,16 +191,16 @@ func TestABurstQueuesUntilItsDeadline(t *testing.T) {
 		"long jobs": {call: client.Call{Lease: 15 * time.Second}, work: 20 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			surgeTest(t, func(t *testing.T, l *limited) {
-				l.cost.Store(int64(2 * ms))
-				done := offer(1000, 0, func(i int) error {
+			runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
+				l.costPerCommand.Store(int64(2 * ms))
+				done := callAtIntervals(1000, 0, func(i int) error {
 					call := c.call
-					call.Key = nth(i)
-					return l.work(call, c.work)
+					call.Key = nthKey(i)
+					return l.doTimedWork(call, c.work)
 				})
-				if done != 1000 || l.most > 3*8 {
+				if done != 1000 || l.maxInFlight > 3*8 {
 					t.Errorf("%d calls of a burst succeeded, with %d requests at once; want 1,000, with at most 24",
-						done, l.most)
+						done, l.maxInFlight)
 				}
 			}, append(c.opts, client.WithTryTimeout(3*time.Second), client.WithBudget(time.Minute))...)
 		})
@@ -208,38 +208,38 @@ func TestABurstQueuesUntilItsDeadline(t *testing.T) {
 }
 
 func TestManyDuplicatesWaitOverFewConnections(t *testing.T) {
-	surgeTest(t, func(t *testing.T, l *limited) {
+	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 		// The first keys are held for longer than their duplicates wait, and those occupy every connection slot.
 		for i := range 50 {
-			claim := mustReserve(t, l.c, nth(i))
+			claim := mustReserve(t, l.c, nthKey(i))
 			if i >= 10 {
 				time.AfterFunc(2*time.Second, func() { _, _ = l.c.Commit(t.Context(), client.CommitRequest{Key: claim.Key, Token: claim.Token}) })
 			}
 		}
-		done := offer(50, ms, func(i int) error {
-			_, err := l.c.Reserve(t.Context(), client.ReserveRequest{Key: nth(i), Wait: 10 * time.Second})
+		done := callAtIntervals(50, ms, func(i int) error {
+			_, err := l.c.Reserve(t.Context(), client.ReserveRequest{Key: nthKey(i), Wait: 10 * time.Second})
 			if i < 10 {
-				is(t, err, client.ErrInFlight)
+				assertErrorIs(t, err, client.ErrInFlight)
 			}
 			return err
 		})
-		if done != 40 || l.most > 2*8 {
-			t.Errorf("%d duplicates got a replay, with %d requests at once; want 40, with at most 16", done, l.most)
+		if done != 40 || l.maxInFlight > 2*8 {
+			t.Errorf("%d duplicates got a replay, with %d requests at once; want 40, with at most 16", done, l.maxInFlight)
 		}
 	})
 }
 
 func TestOutcomesAndRenewalsPassClaimsThatHang(t *testing.T) {
-	surgeTest(t, func(t *testing.T, l *limited) {
+	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 		claim := mustReserve(t, l.c, key)
-		l.w.fate = func(s sent, _ int) fate {
-			return fate{silent: s.op == "reserve" || strings.Contains(s.body, `"op":"reserve"`)}
+		l.nw.faultFor = func(s sentRequest, _ int) netFault {
+			return netFault{silent: s.op == "reserve" || strings.Contains(s.body, `"op":"reserve"`)}
 		}
-		go offer(2000, ms, func(i int) error { return l.reserveWithin(i, 10*time.Second) })
+		go callAtIntervals(2000, ms, func(i int) error { return l.reserveWithin(i, 10*time.Second) })
 		time.Sleep(1500 * ms)
 		began := time.Now()
 		_, err := l.c.Extend(t.Context(), client.ExtendRequest{Key: key, Token: claim.Token})
-		is(t, err, nil)
+		assertErrorIs(t, err, nil)
 		_, err = l.c.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token})
 		if err != nil || time.Since(began) > 15*ms {
 			t.Errorf("an extend and a commit beside hanging claims took %s, error %v; want success within 15ms",

@@ -16,18 +16,18 @@ import (
 func TestNotStartedIsUncertainOnceARedriveHasRun(t *testing.T) {
 	t.Parallel()
 	const lease = 2 * time.Second
-	for name, fates := range map[string]map[int]fate{
-		"the release is late":  {2: {before: 2 * lease}},
+	for name, faults := range map[string]map[int]netFault{
+		"the release is late":  {2: {requestDelay: 2 * lease}},
 		"the release is lost":  {2: {silent: true}},
-		"the claim comes late": {1: {after: 2 * lease}},
+		"the claim comes late": {1: {responseDelay: 2 * lease}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n, w := newWire()
-				n.machine.Apply(1, &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}})
-				w.fate = func(_ sent, nth int) fate { return fates[nth] }
+				mc, nw := newClusterAndNetwork()
+				mc.machine.Apply(1, &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}})
+				nw.faultFor = func(_ sentRequest, nth int) netFault { return faults[nth] }
 				call := client.Call{Key: key, Lease: lease, RedriveFor: time.Hour}
-				slow, other := dial(t, w, client.WithTryTimeout(3*lease), client.WithBudget(time.Minute)), dial(t, &wire{nodes: w.nodes})
+				slow, other := newClient(t, nw, client.WithTryTimeout(3*lease), client.WithBudget(time.Minute)), newClient(t, &fakeNetwork{nodes: nw.nodes})
 
 				redriven := make(chan error, 1)
 				time.AfterFunc(lease+time.Second, func() {
@@ -45,7 +45,7 @@ func TestNotStartedIsUncertainOnceARedriveHasRun(t *testing.T) {
 					t.Errorf("Do that did not start, after a redrive has run: error %T: %v, want an UncertainError",
 						err, err)
 				}
-				n.want(t, key, "committed")
+				mc.assertStatus(t, key, "committed")
 			})
 		})
 	}

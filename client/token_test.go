@@ -19,12 +19,12 @@ import (
 func TestTokenIsNotSentInTheClear(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n, w := newWire()
+		mc, nw := newClusterAndNetwork()
 		for endpoint, taken := range map[string]bool{
 			"http://10.0.0.1:4747": false, "http://n1": false, "n1:4747": false,
 			"https://n1": true, "http://127.0.0.1:4747": true, "http://localhost:4747": true, "http://[::1]:4747": true,
 		} {
-			c, err := client.New(client.WithTransport(w), client.WithToken("secret"), client.WithEndpoints("http://localhost", endpoint))
+			c, err := client.New(client.WithTransport(nw), client.WithToken("secret"), client.WithEndpoints("http://localhost", endpoint))
 			if (err == nil) != taken {
 				t.Errorf("New with an API token and the endpoint %s: error = %v, want it accepted: %t",
 					endpoint, err, taken)
@@ -35,24 +35,24 @@ func TestTokenIsNotSentInTheClear(t *testing.T) {
 		}
 
 		// Nor is it sent to a discovered node without encryption.
-		w.nodes["localhost"] = w.nodes["n1"]
-		n.members = []idem.NodeStatus{{ID: "n2", HTTPAddress: "http://n2"}}
-		c, err := client.New(client.WithTransport(w), client.WithToken("secret"), client.WithEndpoints("http://localhost"),
+		nw.nodes["localhost"] = nw.nodes["n1"]
+		mc.members = []idem.NodeStatus{{ID: "n2", HTTPAddress: "http://n2"}}
+		c, err := client.New(client.WithTransport(nw), client.WithToken("secret"), client.WithEndpoints("http://localhost"),
 			client.WithBudget(100*time.Millisecond))
 		if err != nil {
 			t.Fatal(err)
 		}
 		mustReserve(t, c, key)
 		c.Close() // waits until the members are known
-		if len(w.calls("cluster")) != 1 {
+		if len(nw.sentCalls("cluster")) != 1 {
 			t.Fatal("the client did not ask for the members exactly once")
 		}
 
-		w.fate = func(s sent, _ int) fate { return fate{refused: s.host == "localhost"} }
+		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{refused: s.host == "localhost"} }
 		if _, err := c.Cancel(t.Context(), client.CancelRequest{Key: key, Reason: "late"}); err == nil {
 			t.Error("Cancel succeeded although the only endpoint that may get the API token is down")
 		}
-		for _, s := range w.calls("") {
+		for _, s := range nw.sentCalls("") {
 			if s.host != "localhost" {
 				t.Errorf("the API token was sent unencrypted to the discovered node %s", s.host)
 			}
@@ -63,7 +63,7 @@ func TestTokenIsNotSentInTheClear(t *testing.T) {
 // A new token in the file is used without a restart and without a failed call.
 func TestTokenFileIsReadAgain(t *testing.T) {
 	t.Parallel()
-	_, w := newWire()
+	_, nw := newClusterAndNetwork()
 	file := filepath.Join(t.TempDir(), "token")
 	write := func(text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -71,11 +71,11 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 		}
 	}
 	good := "one"
-	w.fate = func(s sent, _ int) fate {
+	nw.faultFor = func(s sentRequest, _ int) netFault {
 		if s.header.Get("Authorization") == "Bearer "+good {
-			return fate{}
+			return netFault{}
 		}
-		return fate{status: 401, body: `{"type":"x","title":"Unauthorized","status":401,"code":"unauthorized"}`}
+		return netFault{status: 401, body: `{"type":"x","title":"Unauthorized","status":401,"code":"unauthorized"}`}
 	}
 
 	if _, err := client.New(client.WithTokenFile(file)); err == nil {
@@ -87,7 +87,7 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 	}
 
 	write("one\n")
-	c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"))
+	c, err := client.New(client.WithTransport(nw), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,22 +107,22 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 func TestATokenFileThatGoesBadIsLogged(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
+		_, nw := newClusterAndNetwork()
 		var logged strings.Builder
 		file := filepath.Join(t.TempDir(), "token")
-		succeeds(t, os.WriteFile(file, []byte("one"), 0o600))
-		c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"),
+		assertNoError(t, os.WriteFile(file, []byte("one"), 0o600))
+		c, err := client.New(client.WithTransport(nw), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"),
 			client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
-		succeeds(t, err)
+		assertNoError(t, err)
 		defer c.Close()
 		for i, step := range []struct {
 			saved, sent string
 			warnings    int
 		}{{"", "one", 1}, {"", "one", 1}, {"two", "two", 1}, {"s3cret\nmore", "two", 2}} {
-			succeeds(t, os.WriteFile(file, []byte(step.saved), 0o600))
+			assertNoError(t, os.WriteFile(file, []byte(step.saved), 0o600))
 			time.Sleep(time.Minute)
 			mustReserve(t, c, fmt.Sprint("order-000", i))
-			sent := w.calls("reserve")[i].header.Get("Authorization")
+			sent := nw.sentCalls("reserve")[i].header.Get("Authorization")
 			if sent != "Bearer "+step.sent || strings.Count(logged.String(), "previous API token") != step.warnings ||
 				strings.Contains(logged.String(), "s3cret") {
 				t.Errorf("the client sent %q and logged %q, want %+v and no secret in the log", sent, &logged, step)
@@ -135,11 +135,11 @@ func TestATokenFileThatGoesBadIsLogged(t *testing.T) {
 func TestATokenStaysUntilItsSuccessorIsAccepted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, w := newWire()
+		_, nw := newClusterAndNetwork()
 		file := filepath.Join(t.TempDir(), "token")
-		succeeds(t, os.WriteFile(file, []byte("old"), 0o600))
-		c, err := client.New(client.WithTransport(w), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"))
-		succeeds(t, err)
+		assertNoError(t, os.WriteFile(file, []byte("old"), 0o600))
+		c, err := client.New(client.WithTransport(nw), client.WithoutDiscovery(), client.WithTokenFile(file), client.WithEndpoints("https://n1"))
+		assertNoError(t, err)
 		defer c.Close()
 
 		for _, step := range []struct{ saved, valid, want string }{
@@ -151,16 +151,16 @@ func TestATokenStaysUntilItsSuccessorIsAccepted(t *testing.T) {
 			{"th", "", "th new th th"},
 		} {
 			var tried []string
-			w.fate = func(s sent, _ int) fate {
+			nw.faultFor = func(s sentRequest, _ int) netFault {
 				token := strings.TrimPrefix(s.header.Get("Authorization"), "Bearer ")
 				tried = append(tried, token)
 				if slices.Contains(strings.Fields(step.valid), token) {
-					return fate{}
+					return netFault{}
 				}
-				return fate{status: 401, body: `{"type":"x","title":"Unauthorized","status":401,"code":"unauthorized"}`}
+				return netFault{status: 401, body: `{"type":"x","title":"Unauthorized","status":401,"code":"unauthorized"}`}
 			}
 
-			succeeds(t, os.WriteFile(file, []byte(step.saved), 0o600))
+			assertNoError(t, os.WriteFile(file, []byte(step.saved), 0o600))
 			time.Sleep(time.Minute)
 			for range 2 {
 				_, _ = c.Cancel(t.Context(), client.CancelRequest{Key: key, Reason: "a test"})

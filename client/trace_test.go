@@ -15,58 +15,60 @@ import (
 	"github.com/onced/onced/client"
 )
 
-// faultySpan panics in one method. It is the span of each call whose context has it, and all
+// panickingSpan panics in one method. It is the span of each call whose context has it, and all
 // other calls of this package get a span that records nothing.
-type faultySpan struct {
+type panickingSpan struct {
 	noop.Span
 	panicsIn string
 	names    []string
 }
 
 type (
-	faultyProvider struct{ noop.TracerProvider }
-	faultyTracer   struct{ noop.Tracer }
+	panickingTracerProvider struct{ noop.TracerProvider }
+	panickingTracer         struct{ noop.Tracer }
 )
 
-func (faultyProvider) Tracer(string, ...trace.TracerOption) trace.Tracer { return faultyTracer{} }
+func (panickingTracerProvider) Tracer(string, ...trace.TracerOption) trace.Tracer {
+	return panickingTracer{}
+}
 
-func (f faultyTracer) Start(ctx context.Context, name string, _ ...trace.SpanStartOption) (context.Context, trace.Span) {
-	span, ok := trace.SpanFromContext(ctx).(*faultySpan)
+func (p panickingTracer) Start(ctx context.Context, name string, _ ...trace.SpanStartOption) (context.Context, trace.Span) {
+	span, ok := trace.SpanFromContext(ctx).(*panickingSpan)
 	if !ok {
-		return f.Tracer.Start(ctx, name)
+		return p.Tracer.Start(ctx, name)
 	}
 	span.names = append(span.names, name)
-	span.called("Start")
+	span.panicIfSelected("Start")
 	return ctx, span
 }
 
-func (s *faultySpan) called(method string) {
+func (s *panickingSpan) panicIfSelected(method string) {
 	if method == s.panicsIn {
 		panic("the tracer broke in " + method)
 	}
 }
 
-func (s *faultySpan) IsRecording() bool                   { s.called("IsRecording"); return true }
-func (s *faultySpan) SetAttributes(...attribute.KeyValue) { s.called("SetAttributes") }
-func (s *faultySpan) SetStatus(codes.Code, string)        { s.called("SetStatus") }
-func (s *faultySpan) AddLink(trace.Link)                  { s.called("AddLink") }
-func (s *faultySpan) End(...trace.SpanEndOption)          { s.called("End") }
+func (s *panickingSpan) IsRecording() bool                   { s.panicIfSelected("IsRecording"); return true }
+func (s *panickingSpan) SetAttributes(...attribute.KeyValue) { s.panicIfSelected("SetAttributes") }
+func (s *panickingSpan) SetStatus(codes.Code, string)        { s.panicIfSelected("SetStatus") }
+func (s *panickingSpan) AddLink(trace.Link)                  { s.panicIfSelected("AddLink") }
+func (s *panickingSpan) End(...trace.SpanEndOption)          { s.panicIfSelected("End") }
 
-func (s *faultySpan) SpanContext() trace.SpanContext {
-	s.called("SpanContext")
+func (s *panickingSpan) SpanContext() trace.SpanContext {
+	s.panicIfSelected("SpanContext")
 	return trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{1}})
 }
 
-var installFaultyProvider = sync.OnceFunc(func() { otel.SetTracerProvider(faultyProvider{}) })
+var installPanickingTracer = sync.OnceFunc(func() { otel.SetTracerProvider(panickingTracerProvider{}) })
 
 func TestATracerChangesNoResult(t *testing.T) {
 	t.Parallel()
-	installFaultyProvider()
+	installPanickingTracer()
 	for _, method := range []string{"Start", "IsRecording", "SetAttributes", "SetStatus", "AddLink", "SpanContext", "End"} {
 		t.Run(method, func(t *testing.T) {
-			_, w := newWire()
-			c := dial(t, w)
-			ctx := trace.ContextWithSpan(t.Context(), &faultySpan{panicsIn: method})
+			_, nw := newClusterAndNetwork()
+			c := newClient(t, nw)
+			ctx := trace.ContextWithSpan(t.Context(), &panickingSpan{panicsIn: method})
 			charges := 0
 			for range 2 {
 				out, err := client.Do(ctx, c, client.Call{Key: "order-7001"}, func(context.Context, client.Attempt) (int, error) {
@@ -80,7 +82,7 @@ func TestATracerChangesNoResult(t *testing.T) {
 
 			broke := errors.New("the work broke")
 			_, err := client.Do(ctx, c, client.Call{Key: "order-7002"}, func(context.Context, client.Attempt) (int, error) { return 0, broke })
-			is(t, err, broke)
+			assertErrorIs(t, err, broke)
 
 			defer func() {
 				if got := recover(); got != broke {
@@ -94,7 +96,7 @@ func TestATracerChangesNoResult(t *testing.T) {
 
 func TestASpanNameHasNoPath(t *testing.T) {
 	t.Parallel()
-	installFaultyProvider()
+	installPanickingTracer()
 	for operation, want := range map[string]string{
 		"":                      "onced",
 		"charge":                "onced charge",
@@ -103,9 +105,9 @@ func TestASpanNameHasNoPath(t *testing.T) {
 		"POST /orders/7001/pay": "onced POST",
 		"M-SEARCH 4f2a09c1":     "onced M-SEARCH", // the digest of a long path
 	} {
-		_, w := newWire()
-		span := &faultySpan{}
-		_, err := client.Do(trace.ContextWithSpan(t.Context(), span), dial(t, w), client.Call{Key: "order-7001", Operation: operation},
+		_, nw := newClusterAndNetwork()
+		span := &panickingSpan{}
+		_, err := client.Do(trace.ContextWithSpan(t.Context(), span), newClient(t, nw), client.Call{Key: "order-7001", Operation: operation},
 			func(context.Context, client.Attempt) (int, error) { return 1, nil })
 		if err != nil || len(span.names) != 1 || span.names[0] != want {
 			t.Errorf("%q has the spans %q, want %q: %v", operation, span.names, want, err)

@@ -14,12 +14,12 @@ import (
 )
 
 func FuzzFastDecodeResponse(f *testing.F) {
-	node := newCluster().handler("n1")
+	node := newMemoryCluster().nodeHandler("n1")
 	seed := func(op, body string) *idem.Answer {
 		req, rec := httptest.NewRequest("POST", "/v1/namespaces/default/"+op, strings.NewReader(body)), httptest.NewRecorder()
 		req.Header.Set("Content-Type", "application/json")
 		node.ServeHTTP(rec, req)
-		a := client.PlainAnswer(rec.Body.Bytes())
+		a := client.FastDecodeResponse(rec.Body.Bytes())
 		if a == nil {
 			f.Fatalf("the fast decoder rejects a usual response: %s", rec.Body)
 		}
@@ -30,7 +30,7 @@ func FuzzFastDecodeResponse(f *testing.F) {
 	seed("commit", `{"key":"order-0001","token":"`+grant.Token+`","response":{"a":["\"é",null,1.0]}}`)
 	seed("reserve", `{"key":"order-0001"}`)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if got, want := client.PlainAnswer(b), new(idem.Answer); got != nil {
+		if got, want := client.FastDecodeResponse(b), new(idem.Answer); got != nil {
 			if err := json.Unmarshal(b, want); err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("the fast decoder reads %s as %+v, want the JSON library's %+v, %v", b, got, want, err)
 			}
@@ -48,7 +48,7 @@ func TestFastEncodeBody(t *testing.T) {
 	}
 
 	for _, body := range []any{&idem.ReserveRequest{Key: new(key)}, &idem.SettleRequest{Key: new(key), Token: new("1"), Response: []byte("1")}} {
-		if client.PlainBody(body) == nil {
+		if client.FastEncodeBody(body) == nil {
 			t.Fatalf("the fast encoder rejects a usual %T", body)
 		}
 
@@ -61,7 +61,7 @@ func TestFastEncodeBody(t *testing.T) {
 				tried = true
 				field.Set(reflect.ValueOf(sample))
 				want, _ := json.Marshal(body, client.Encoding)
-				if got := client.PlainBody(body); got != nil && string(got) != string(want) {
+				if got := client.FastEncodeBody(body); got != nil && string(got) != string(want) {
 					t.Errorf("the fast encoder wrote %s, want the JSON library's %s", got, want)
 				}
 			}

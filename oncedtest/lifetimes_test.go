@@ -30,8 +30,8 @@ const (
 	uuid7         = "0189f7e4-3c00-7000-8000-000000000001" // created in 2023
 )
 
-// step is a jump of the clock or a call. Ran and Gets are what the state machine makes of a call.
-type step struct {
+// scenarioStep is a jump of the clock or a call. Ran and Gets are what the state machine makes of a call.
+type scenarioStep struct {
 	AdvanceMs    int64  `json:"advanceMs,omitzero"`
 	Namespace    string `json:"namespace,omitzero"`
 	Key          string `json:"key,omitzero"`
@@ -43,88 +43,91 @@ type step struct {
 	Gets         string `json:"gets,omitzero"`
 }
 
-type story struct {
+type lifetimeScenario struct {
 	name        string
 	keepForever []string
-	steps       []step
+	steps       []scenarioStep
 }
 
-func later(d time.Duration) step { return step{AdvanceMs: d.Milliseconds()} }
+func advanceBy(d time.Duration) scenarioStep { return scenarioStep{AdvanceMs: d.Milliseconds()} }
 
-func pay(namespace, ends string) step {
-	return step{Namespace: namespace, Key: "charge:7001", Request: "first card", Ends: ends}
+func payStep(namespace, ends string) scenarioStep {
+	return scenarioStep{Namespace: namespace, Key: "charge:7001", Request: "first card", Ends: ends}
 }
 
-func (s step) key(key string) step         { s.Key = key; return s }
-func (s step) otherCard() step             { s.Request = "second card"; return s }
-func (s step) ttl(d time.Duration) step    { s.TTLMs = d.Milliseconds(); return s }
-func (s step) window(d time.Duration) step { s.RedriveForMs = d.Milliseconds(); return s }
+func (s scenarioStep) withKey(key string) scenarioStep      { s.Key = key; return s }
+func (s scenarioStep) withOtherCard() scenarioStep          { s.Request = "second card"; return s }
+func (s scenarioStep) withTTL(d time.Duration) scenarioStep { s.TTLMs = d.Milliseconds(); return s }
+func (s scenarioStep) withRedriveFor(d time.Duration) scenarioStep {
+	s.RedriveForMs = d.Milliseconds()
+	return s
+}
 
-func stories() []story {
+func lifetimeScenarios() []lifetimeScenario {
 	const ms = time.Millisecond
-	shop, mail := pay("shop", "returns"), pay("mail", "returns")
+	shop, mail := payStep("shop", "returns"), payStep("mail", "returns")
 	keeps, none := []string{"shop"}, []string{}
-	all := []story{
-		{"a key is forgotten after ttl and retention", none, []step{shop, later(day - ms), shop, later(ms), shop, later(7*day - ms), shop, later(ms), shop}},
-		{"a failure is forgotten too", none, []step{pay("shop", "fails"), shop, later(day), shop, later(7 * day), shop}},
-		{"the retention begins when the call's own ttl ends", none, []step{
-			shop.ttl(14 * day), later(9 * day), shop, later(12*day - ms), shop, later(ms), shop,
+	all := []lifetimeScenario{
+		{"a key is forgotten after ttl and retention", none, []scenarioStep{shop, advanceBy(day - ms), shop, advanceBy(ms), shop, advanceBy(7*day - ms), shop, advanceBy(ms), shop}},
+		{"a failure is forgotten too", none, []scenarioStep{payStep("shop", "fails"), shop, advanceBy(day), shop, advanceBy(7 * day), shop}},
+		{"the retention begins when the call's own ttl ends", none, []scenarioStep{
+			shop.withTTL(14 * day), advanceBy(9 * day), shop, advanceBy(12*day - ms), shop, advanceBy(ms), shop,
 		}},
-		{"namespaces are apart", none, []step{shop, mail.otherCard(), pay("default", "fails"), shop, mail, pay("default", "returns")}},
-		{"only its own namespace keeps a key", keeps, []step{shop, mail, later(9 * day), shop, mail, later(3650 * day), shop, shop.otherCard(), mail}},
-		{"a kept failure stays failed", keeps, []step{pay("shop", "fails"), later(400 * day), shop}},
-		{"a released key is not kept", keeps, []step{pay("shop", "not_started"), later(day - ms), shop.otherCard(), later(ms), shop.otherCard()}},
-		{"an uncertain key is never forgotten", none, []step{pay("shop", "unknown"), later(400 * day), shop}},
-		{"a UUIDv7 is refused for ever", none, []step{shop.key(uuid7), later(day), shop.key(uuid7), later(7 * day), shop.key(uuid7), mail.key(uuid7)}},
-		{"a redrive ends with its window", none, []step{
-			pay("shop", "unknown").window(day), later(23 * time.Hour), pay("shop", "unknown").window(day),
-			later(time.Hour), shop.window(day),
+		{"namespaces are apart", none, []scenarioStep{shop, mail.withOtherCard(), payStep("default", "fails"), shop, mail, payStep("default", "returns")}},
+		{"only its own namespace keeps a key", keeps, []scenarioStep{shop, mail, advanceBy(9 * day), shop, mail, advanceBy(3650 * day), shop, shop.withOtherCard(), mail}},
+		{"a kept failure stays failed", keeps, []scenarioStep{payStep("shop", "fails"), advanceBy(400 * day), shop}},
+		{"a released key is not kept", keeps, []scenarioStep{payStep("shop", "not_started"), advanceBy(day - ms), shop.withOtherCard(), advanceBy(ms), shop.withOtherCard()}},
+		{"an uncertain key is never forgotten", none, []scenarioStep{payStep("shop", "unknown"), advanceBy(400 * day), shop}},
+		{"a UUIDv7 is refused for ever", none, []scenarioStep{shop.withKey(uuid7), advanceBy(day), shop.withKey(uuid7), advanceBy(7 * day), shop.withKey(uuid7), mail.withKey(uuid7)}},
+		{"a redrive ends with its window", none, []scenarioStep{
+			payStep("shop", "unknown").withRedriveFor(day), advanceBy(23 * time.Hour), payStep("shop", "unknown").withRedriveFor(day),
+			advanceBy(time.Hour), shop.withRedriveFor(day),
 		}},
-		{"another card has another effect id", none, []step{
-			pay("shop", "unbound").window(day), pay("shop", "unbound").window(day),
-			shop.otherCard().window(day),
+		{"another card has another effect id", none, []scenarioStep{
+			payStep("shop", "unbound").withRedriveFor(day), payStep("shop", "unbound").withRedriveFor(day),
+			shop.withOtherCard().withRedriveFor(day),
 		}},
-		{"a released key stays for its window", none, []step{
-			pay("shop", "not_started").window(3 * day), later(2 * day), shop.otherCard(),
-			later(day), shop.otherCard(),
+		{"a released key stays for its window", none, []scenarioStep{
+			payStep("shop", "not_started").withRedriveFor(3 * day), advanceBy(2 * day), shop.withOtherCard(),
+			advanceBy(day), shop.withOtherCard(),
 		}},
 	}
 	for seed := range uint64(4) {
-		all = append(all, story{fmt.Sprint("random calls ", seed+1), keeps, randomSteps(seed)})
+		all = append(all, lifetimeScenario{fmt.Sprint("random calls ", seed+1), keeps, randomSteps(seed)})
 	}
 	return all
 }
 
-func randomSteps(seed uint64) (steps []step) {
-	dice := rand.New(rand.NewPCG(seed, 1))
+func randomSteps(seed uint64) (steps []scenarioStep) {
+	rng := rand.New(rand.NewPCG(seed, 1))
 	for n := range 60 {
-		if dice.IntN(3) == 0 {
-			steps = append(steps, later(oneOf(dice, time.Hour, 23*time.Hour, day, 7*day, 8*day, 400*day)))
+		if rng.IntN(3) == 0 {
+			steps = append(steps, advanceBy(pickRandom(rng, time.Hour, 23*time.Hour, day, 7*day, 8*day, 400*day)))
 		}
-		s := pay(oneOf(dice, "shop", "mail"), oneOf(dice, "returns", "returns", "fails", "not_started", "not_started", "unbound", "unbound", "unknown"))
-		s = s.key(fmt.Sprint("charge:", 7001+n/15)).ttl(oneOf(dice, 0, 0, time.Hour, 14*day)).window(oneOf(dice, 0, 7*day, 30*day))
-		if dice.IntN(4) == 0 {
-			s = s.otherCard()
+		s := payStep(pickRandom(rng, "shop", "mail"), pickRandom(rng, "returns", "returns", "fails", "not_started", "not_started", "unbound", "unbound", "unknown"))
+		s = s.withKey(fmt.Sprint("charge:", 7001+n/15)).withTTL(pickRandom(rng, 0, 0, time.Hour, 14*day)).withRedriveFor(pickRandom(rng, 0, 7*day, 30*day))
+		if rng.IntN(4) == 0 {
+			s = s.withOtherCard()
 		}
 		steps = append(steps, s)
 		if s.RedriveForMs != 0 && s.Ends != "returns" { // the pause before a redrive is no part of these cases
-			steps = append(steps, later(time.Hour))
+			steps = append(steps, advanceBy(time.Hour))
 		}
 	}
 	return steps
 }
 
-func oneOf[T any](dice *rand.Rand, choices ...T) T { return choices[dice.IntN(len(choices))] }
+func pickRandom[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
 
-// play fills in what becomes of each call.
-func (st *story) play(t *testing.T) {
+// runAndRecordResults fills in what becomes of each call.
+func (sc *lifetimeScenario) runAndRecordResults(t *testing.T) {
 	cluster := oncedtest.New(t)
-	for _, name := range st.keepForever {
+	for _, name := range sc.keepForever {
 		cluster.KeepForever(name)
 	}
 	var effects []string
-	for i := range st.steps {
-		s := &st.steps[i]
+	for i := range sc.steps {
+		s := &sc.steps[i]
 		if s.AdvanceMs != 0 {
 			cluster.Advance(time.Duration(s.AdvanceMs) * time.Millisecond)
 			continue
@@ -152,12 +155,12 @@ func (st *story) play(t *testing.T) {
 				"unknown":     cause,
 			}[s.Ends]
 		})
-		s.Gets = describe(out.Value, err)
+		s.Gets = describeOutcome(out.Value, err)
 		_ = c.Close() // it waits until a doubt is recorded
 	}
 }
 
-func describe(value int, err error) string {
+func describeOutcome(value int, err error) string {
 	if failed, ok := errors.AsType[*client.FailedError](err); ok {
 		return failed.Code
 	}
@@ -176,8 +179,8 @@ func describe(value int, err error) string {
 	return fmt.Sprint("value ", value)
 }
 
-// results returns values with and without secrets, and whether a replay has each redacted.
-func results(t *testing.T) (lines []any) {
+// secretRedactionCases returns values with and without secrets, and whether a replay has each redacted.
+func secretRedactionCases(t *testing.T) (lines []any) {
 	values := []any{
 		"paid",
 		map[string]any{"secretary": 1, "note": "the password"},
@@ -206,13 +209,13 @@ func results(t *testing.T) (lines []any) {
 func TestLifetimes(t *testing.T) {
 	t.Parallel()
 	var cases []string
-	for _, st := range stories() {
-		st.play(t)
+	for _, sc := range lifetimeScenarios() {
+		sc.runAndRecordResults(t)
 		cases = append(cases, fmt.Sprintf("    {\"name\": %s, \"keepForever\": %s, \"steps\": [\n%s\n    ]}",
-			line(st.name), line(st.keepForever), lines("      ", st.steps)))
+			toJSONLine(sc.name), toJSONLine(sc.keepForever), toJSONLines("      ", sc.steps)))
 	}
 	got := fmt.Appendf(nil, "{\n  \"format\": 1,\n  \"cases\": [\n%s\n  ],\n  \"results\": [\n%s\n  ]\n}\n",
-		strings.Join(cases, ",\n"), lines("    ", results(t)))
+		strings.Join(cases, ",\n"), toJSONLines("    ", secretRedactionCases(t)))
 	if *update {
 		if err := os.WriteFile(lifetimesFile, got, 0o644); err != nil {
 			t.Fatal(err)
@@ -228,7 +231,7 @@ func TestLifetimes(t *testing.T) {
 	}
 }
 
-func line(value any) string {
+func toJSONLine(value any) string {
 	text, err := json.Marshal(value, json.Deterministic(true), jsontext.SpaceAfterColon(true), jsontext.SpaceAfterComma(true))
 	if err != nil {
 		panic(err)
@@ -236,10 +239,10 @@ func line(value any) string {
 	return string(text)
 }
 
-func lines[T any](indent string, values []T) string {
+func toJSONLines[T any](indent string, values []T) string {
 	var all []string
 	for _, value := range values {
-		all = append(all, indent+line(value))
+		all = append(all, indent+toJSONLine(value))
 	}
 	return strings.Join(all, ",\n")
 }

@@ -15,12 +15,12 @@ import (
 )
 
 var (
-	charge  = client.Call{Key: "charge-0001", RedriveFor: time.Hour}
-	errLost = errors.New("the answer was lost")
+	redrivableCall = client.Call{Key: "charge-0001", RedriveFor: time.Hour}
+	errLost        = errors.New("the answer was lost")
 )
 
-// try makes one call whose run ends with result. It returns the attempt, if it ran.
-func try(t *testing.T, c *client.Client, call client.Call, result error, opts ...client.DoOption) (ran client.Attempt, err error) {
+// doEndingWith makes one call whose run ends with result. It returns the attempt, if it ran.
+func doEndingWith(t *testing.T, c *client.Client, call client.Call, result error, opts ...client.DoOption) (ran client.Attempt, err error) {
 	_, err = client.Do(t.Context(), c, call, func(_ context.Context, a client.Attempt) (string, error) {
 		ran = a
 		return "receipt", result
@@ -35,19 +35,19 @@ func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
 		c := cluster.Client()
 		ids := map[string]bool{}
 		for i, result := range []error{errLost, client.NotStarted(nil), client.Failed("busy", nil)} {
-			a, err := try(t, c, charge, result)
+			a, err := doEndingWith(t, c, redrivableCall, result)
 			if ids[a.EffectID] = true; !errors.Is(err, client.ErrUncertain) || errors.Is(err, client.ErrUnrecorded) || a.Redrives != uint32(i) {
 				t.Fatalf("a run that returns %v: attempt %+v, error %v; want ErrUncertain, recorded, after %d redrives",
 					result, a, err, i)
 			}
 			cluster.Advance(time.Minute)
 		}
-		if rec, err := c.Get(t.Context(), client.GetRequest{Key: charge.Key}); err != nil || !rec.Redrivable || !ids[rec.EffectID] || len(ids) != 1 {
+		if rec, err := c.Get(t.Context(), client.GetRequest{Key: redrivableCall.Key}); err != nil || !rec.Redrivable || !ids[rec.EffectID] || len(ids) != 1 {
 			t.Fatalf("after three attempts the record is %+v, %v, and the effect ids were %v; want redrivable, one id",
 				rec, err, ids)
 		}
-		_, _ = try(t, c, charge, last)
-		if rec, err := c.Get(t.Context(), client.GetRequest{Key: charge.Key}); err != nil || rec.Status != status || rec.Redrives != 3 {
+		_, _ = doEndingWith(t, c, redrivableCall, last)
+		if rec, err := c.Get(t.Context(), client.GetRequest{Key: redrivableCall.Key}); err != nil || rec.Status != status || rec.Redrives != 3 {
 			t.Errorf("after the last redrive the record is %+v, %v; want %s after 3 redrives", rec, err, status)
 		}
 	}
@@ -55,7 +55,7 @@ func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
 
 func TestRedriveIsNeverUnguarded(t *testing.T) {
 	t.Parallel()
-	if a, err := try(t, oncedtest.New(t).Client(), charge, nil, client.FailOpen()); a.Key != "" || !errors.Is(err, client.ErrInvalid) {
+	if a, err := doEndingWith(t, oncedtest.New(t).Client(), redrivableCall, nil, client.FailOpen()); a.Key != "" || !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("Do with RedriveFor and FailOpen: attempt %+v, error %v; want no run and ErrInvalid", a, err)
 	}
 }
@@ -64,10 +64,10 @@ func TestProbeFreesAnEffectOnlyWithAFinalResponse(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	c := cluster.Client()
-	_, _ = try(t, c, charge, errLost)
+	_, _ = doEndingWith(t, c, redrivableCall, errLost)
 	cluster.Advance(time.Minute)
 	for _, final := range []bool{false, false, true} {
-		rec, err := c.Probe(t.Context(), charge.Key, &client.Probe{FinalAfter: 1, Ask: func(context.Context, *idem.Record) (client.Finding, error) {
+		rec, err := c.Probe(t.Context(), redrivableCall.Key, &client.Probe{FinalAfter: 1, Ask: func(context.Context, *idem.Record) (client.Finding, error) {
 			return client.Finding{Verdict: "not_applied", Final: final}, nil
 		}})
 		if (err == nil) != final || (rec.Status == "released") != final {
@@ -77,29 +77,29 @@ func TestProbeFreesAnEffectOnlyWithAFinalResponse(t *testing.T) {
 	}
 }
 
-// levelTwo is a cluster whose nodes refuse redriveFor as an unknown member.
-type levelTwo struct{ *oncedtest.Cluster }
+// featureLevel2Cluster is a cluster whose nodes refuse redriveFor as an unknown member.
+type featureLevel2Cluster struct{ *oncedtest.Cluster }
 
-func (l levelTwo) RoundTrip(r *http.Request) (*http.Response, error) {
+func (c featureLevel2Cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Body != nil {
 		b, _ := io.ReadAll(r.Body)
 		b = bytes.Replace(b, []byte("redriveFor"), []byte("unknown redriveFor"), 1)
 		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(b)), int64(len(b))
 	}
-	return l.Cluster.RoundTrip(r)
+	return c.Cluster.RoundTrip(r)
 }
 
 func TestRedriveForBeforeTheUpgrade(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
-	c := cluster.Client(client.WithTransport(levelTwo{cluster}))
-	if a, err := try(t, c, charge, errLost); len(a.EffectID) != 32 || !a.RedriveUntil.IsZero() {
+	c := cluster.Client(client.WithTransport(featureLevel2Cluster{cluster}))
+	if a, err := doEndingWith(t, c, redrivableCall, errLost); len(a.EffectID) != 32 || !a.RedriveUntil.IsZero() {
 		t.Fatalf("Do with RedriveFor at feature level 2: attempt %+v, error %v; want an effect id and no redrive window",
 			a, err)
 	}
 	cluster.Advance(time.Minute)
 	for _, by := range []*client.Client{c, cluster.Client()} { // before the upgrade, and after it
-		if a, err := try(t, by, charge, nil); a.Key != "" || !errors.Is(err, client.ErrUncertain) {
+		if a, err := doEndingWith(t, by, redrivableCall, nil); a.Key != "" || !errors.Is(err, client.ErrUncertain) {
 			t.Errorf("retry of a key that was claimed at feature level 2: attempt %+v, %v; want no run and ErrUncertain",
 				a, err)
 		}
@@ -107,7 +107,7 @@ func TestRedriveForBeforeTheUpgrade(t *testing.T) {
 	if _, err := c.PutNamespace(t.Context(), idem.Policy{OnLeaseExpiry: new("rerun")}, 0); err != nil {
 		t.Fatal(err)
 	}
-	if a, err := try(t, c, client.Call{Key: "charge-0002", RedriveFor: time.Hour}, nil); a.Key != "" || err == nil {
+	if a, err := doEndingWith(t, c, client.Call{Key: "charge-0002", RedriveFor: time.Hour}, nil); a.Key != "" || err == nil {
 		t.Errorf("Do with RedriveFor at feature level 2 under onLeaseExpiry rerun: attempt %+v, want a refusal", a)
 	}
 }

@@ -17,13 +17,13 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-var errBroke = errors.New("broke")
+var errWorkFailed = errors.New("broke")
 
 func TestConsume(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	c := cluster.Client()
-	results, runs, people := []error{client.NotStarted(errBroke), nil, errBroke}, 0, 0
+	results, runs, people := []error{client.NotStarted(errWorkFailed), nil, errWorkFailed}, 0, 0
 	handle := func(context.Context, string) error { runs++; return results[runs-1] }
 	consume := func(id string) bool {
 		return recipes.Consume(t.Context(), c, recipes.Message{ID: id, Body: "pay"}, handle, func(recipes.Message, error) { people++ })
@@ -80,7 +80,7 @@ func TestAMessageIsDeliveredAgainWhileItCanBeRedriven(t *testing.T) {
 		Client: cluster.Client(), Name: "billing", RedriveFor: time.Hour, ToPeople: func(recipes.Message, error) { people++ },
 		Handle: func(_ context.Context, _ string, a client.Attempt) error {
 			ids = append(ids, a.EffectID)
-			return errBroke
+			return errWorkFailed
 		},
 	}
 	for _, pause := range []time.Duration{time.Minute, 2 * time.Hour, 0} {
@@ -134,7 +134,7 @@ func TestWebhook(t *testing.T) {
 	runs := 0
 	h := recipes.Webhook(oncedtest.New(t).Client(), func(event []byte) error {
 		if runs++; string(event) == "bad" {
-			return errBroke
+			return errWorkFailed
 		}
 		return nil
 	})
@@ -182,7 +182,7 @@ func TestImport(t *testing.T) {
 	book := func(_ context.Context, r recipes.Row) error {
 		switch {
 		case r.ID == "0002":
-			return errBroke
+			return errWorkFailed
 		case r.ID == "0003" && crash != nil:
 			return crash
 		}

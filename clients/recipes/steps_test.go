@@ -21,13 +21,13 @@ const (
 	mailKey  = "workflow-step:orders:mail:7"
 )
 
-// resolve gives a verdict as the command does. members are those of the JSON body.
-func resolve(t *testing.T, cluster *oncedtest.Cluster, key, members string) {
+// resolveKey gives a verdict as the command does. members are those of the JSON body.
+func resolveKey(t *testing.T, cluster *oncedtest.Cluster, key, members string) {
 	t.Helper()
-	settle(t, cluster, "resolve", key, `"actor":"alice","reason":"checked",`+members)
+	settleKey(t, cluster, "resolve", key, `"actor":"alice","reason":"checked",`+members)
 }
 
-func settle(t *testing.T, cluster *oncedtest.Cluster, call, key, members string) {
+func settleKey(t *testing.T, cluster *oncedtest.Cluster, call, key, members string) {
 	t.Helper()
 	record, err := cluster.Client().Get(t.Context(), client.GetRequest{Key: key})
 	if err != nil {
@@ -41,21 +41,21 @@ func settle(t *testing.T, cluster *oncedtest.Cluster, call, key, members string)
 	}
 }
 
-// stuckOrder is an order whose mail went out without a response.
-type stuckOrder struct {
+// orderWithUncertainStep is an order whose mail went out without a response.
+type orderWithUncertainStep struct {
 	*oncedtest.Cluster
 	retry func() error
 	runs  []string
 }
 
-func newStuckOrder(t *testing.T) *stuckOrder {
-	o := &stuckOrder{Cluster: oncedtest.New(t)}
+func newOrderWithUncertainStep(t *testing.T) *orderWithUncertainStep {
+	o := &orderWithUncertainStep{Cluster: oncedtest.New(t)}
 	c := o.Client()
 	var steps []recipes.Step
 	for _, name := range []string{"charge", "mail", "ship"} {
 		steps = append(steps, recipes.Step{Name: name, Do: func(context.Context, string) error {
 			if o.runs = append(o.runs, name); name == "mail" {
-				return errBroke
+				return errWorkFailed
 			}
 			return nil
 		}})
@@ -77,9 +77,9 @@ func TestAnOrderGoesOnAfterAVerdictOnItsStep(t *testing.T) {
 		`"responseOmitted":true`: "commit",
 		`"ttl":"1s"`:             "commit",
 	} {
-		o := newStuckOrder(t)
+		o := newOrderWithUncertainStep(t)
 		o.Advance(3 * day)
-		settle(t, o.Cluster, call, mailKey, members)
+		settleKey(t, o.Cluster, call, mailKey, members)
 		for _, pause := range []time.Duration{3 * day, time.Hour, 14 * day} {
 			o.Advance(pause)
 			if err := o.retry(); err != nil {
@@ -95,8 +95,8 @@ func TestAnOrderGoesOnAfterAVerdictOnItsStep(t *testing.T) {
 
 func TestAFailedStepFailsTheOrderAlsoAfterItsTTL(t *testing.T) {
 	t.Parallel()
-	o := newStuckOrder(t)
-	settle(t, o.Cluster, "fail", mailKey, `"errorCode":"bounced","ttl":"1s"`)
+	o := newOrderWithUncertainStep(t)
+	settleKey(t, o.Cluster, "fail", mailKey, `"errorCode":"bounced","ttl":"1s"`)
 	o.Advance(time.Hour)
 	if err := o.retry(); !errors.Is(err, client.ErrFailed) || errors.Is(err, client.ErrUncertain) || len(o.runs) != 2 {
 		t.Errorf("retry of an order with a failed step: error %v after the steps %v, want ErrFailed after two",
@@ -106,7 +106,7 @@ func TestAFailedStepFailsTheOrderAlsoAfterItsTTL(t *testing.T) {
 
 func TestTheWindowEndsBeforeTheRecordOfAStep(t *testing.T) {
 	t.Parallel()
-	o := newStuckOrder(t)
+	o := newOrderWithUncertainStep(t)
 	var redriven []int
 	for days := 1; days <= 30; days++ {
 		o.Advance(day)
@@ -120,7 +120,7 @@ func TestTheWindowEndsBeforeTheRecordOfAStep(t *testing.T) {
 				days, charge, err)
 		}
 	}
-	resolve(t, o.Cluster, orderKey, `"verdict":"committed"`)
+	resolveKey(t, o.Cluster, orderKey, `"verdict":"committed"`)
 	if err := o.retry(); err != nil || !slices.Equal(redriven, []int{1, 2, 3, 4, 5, 6}) || !slices.Equal(o.runs, []string{"charge", "mail"}) {
 		t.Errorf("resolved order: error %v, redriven on the days %v, ran %v; want nil, days 1 to 6, charge and mail",
 			err, redriven, o.runs)
@@ -129,10 +129,10 @@ func TestTheWindowEndsBeforeTheRecordOfAStep(t *testing.T) {
 
 func TestNotAppliedOpensANewWindow(t *testing.T) {
 	t.Parallel()
-	o := newStuckOrder(t)
+	o := newOrderWithUncertainStep(t)
 	o.Advance(10 * day)
-	resolve(t, o.Cluster, mailKey, `"verdict":"committed"`)
-	resolve(t, o.Cluster, orderKey, `"verdict":"not_applied","allAttempts":true`)
+	resolveKey(t, o.Cluster, mailKey, `"verdict":"committed"`)
+	resolveKey(t, o.Cluster, orderKey, `"verdict":"not_applied","allAttempts":true`)
 	if err := o.retry(); err != nil || !slices.Equal(o.runs, []string{"charge", "mail", "ship"}) {
 		t.Errorf("retry after not_applied: error %v after the steps %v, want success after charge, mail and ship",
 			err, o.runs)
@@ -143,7 +143,7 @@ func TestResolvedWorkIsDone(t *testing.T) {
 	t.Parallel()
 	cluster, runs, people := oncedtest.New(t), 0, 0
 	c := cluster.Client()
-	work := func() error { runs++; return errBroke }
+	work := func() error { runs++; return errWorkFailed }
 	allDone := func() bool {
 		night := time.Date(2026, 12, 18, 2, 0, 0, 0, time.UTC)
 		_, err := recipes.Named("a").Nightly(t.Context(), c, night, func(context.Context) (string, error) { return "", work() })
@@ -162,7 +162,7 @@ func TestResolvedWorkIsDone(t *testing.T) {
 	}
 
 	for _, key := range []string{"job:a:2026-12-18", "consumer:a:7", "webhook:a:7"} {
-		resolve(t, cluster, key, `"verdict":"committed"`)
+		resolveKey(t, cluster, key, `"verdict":"committed"`)
 	}
 	for _, pause := range []time.Duration{time.Hour, 25 * time.Hour} {
 		cluster.Advance(pause)

@@ -30,9 +30,9 @@ func TestOperatorsAreKnownBeforeTheHandshake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	round := SinglePassCaller{Certificates: certificates, Timeout: time.Minute, Observed: new(ObservedCluster)}
+	caller := SinglePassCaller{Certificates: certificates, Timeout: time.Minute, Observed: new(ObservedCluster)}
 	for path, want := range map[string]bool{"/v1/cluster": true, "/v1/namespaces/default/reserve": false} {
-		_, _ = round.SendTo(t.Context(), node.URL, &Request{Method: http.MethodPost, Path: path})
+		_, _ = caller.SendTo(t.Context(), node.URL, &Request{Method: http.MethodPost, Path: path})
 		if got := nodetest.Receive(t, offered); got[0] != "http/1.1" || slices.Contains(got, pki.OperatorProtocol) != want {
 			t.Errorf("the handshake for %s offers %v, want http/1.1 first, and the operator protocol: %t",
 				path, got, want)

@@ -13,23 +13,23 @@ import (
 	"time"
 )
 
-// pipes is a listener whose connections are in memory, so that it works with the clock of a test.
-type pipes struct {
+// pipeListener is a listener whose connections are in memory, so that it works with the clock of a test.
+type pipeListener struct {
 	conns  chan net.Conn
 	opened atomic.Int64
 }
 
-func (p *pipes) Addr() net.Addr { return &net.TCPAddr{} }
-func (p *pipes) Close() error   { close(p.conns); return nil }
+func (p *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+func (p *pipeListener) Close() error   { close(p.conns); return nil }
 
-func (p *pipes) Accept() (net.Conn, error) {
+func (p *pipeListener) Accept() (net.Conn, error) {
 	if c, ok := <-p.conns; ok {
 		return c, nil
 	}
 	return nil, net.ErrClosed
 }
 
-func (p *pipes) dial(context.Context, string, string) (net.Conn, error) {
+func (p *pipeListener) dial(context.Context, string, string) (net.Conn, error) {
 	near, far := net.Pipe()
 	p.opened.Add(1)
 	p.conns <- far
@@ -38,7 +38,7 @@ func (p *pipes) dial(context.Context, string, string) (net.Conn, error) {
 
 func TestATimeoutKeepsItsConnectionAndACancellationClosesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := &pipes{conns: make(chan net.Conn)}
+		network := &pipeListener{conns: make(chan net.Conn)}
 		node := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(2 * time.Second) })}
 		go node.Serve(network)
 		defer node.Close()

@@ -12,7 +12,7 @@ import (
 
 func TestADarkAddressDelaysAConnectionByAQuarterSecond(t *testing.T) {
 	for name, c := range map[string]struct {
-		fates string // a letter for each address: drops packets, refuses, slow or live
+		addrs string // a letter for each address: drops packets, refuses, slow or live
 		took  time.Duration
 		ok    bool
 	}{
@@ -27,13 +27,13 @@ func TestADarkAddressDelaysAConnectionByAQuarterSecond(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				d := racingDialer{timeout: 2 * time.Second}
 				d.lookup = func(context.Context, string, string) (found []netip.Addr, _ error) {
-					for i := range c.fates {
+					for i := range c.addrs {
 						found = append(found, netip.AddrFrom4([4]byte{127, 0, 0, byte(i)}))
 					}
 					return found, nil
 				}
 				d.dial = func(ctx context.Context, _, address string) (net.Conn, error) {
-					switch c.fates[netip.MustParseAddrPort(address).Addr().As4()[3]] {
+					switch c.addrs[netip.MustParseAddrPort(address).Addr().As4()[3]] {
 					case 'd':
 						<-ctx.Done()
 						return nil, ctx.Err()

@@ -22,7 +22,7 @@ func isClosed(done <-chan struct{}) bool {
 type lazyTestKey struct{}
 
 func TestALazyTimeoutEndsLikeThatOfTheStandardLibrary(t *testing.T) {
-	looks := []func(context.Context) string{
+	observers := []func(context.Context) string{
 		func(ctx context.Context) string { return fmt.Sprint(ctx.Err()) },
 		func(ctx context.Context) string { return fmt.Sprint(context.Cause(ctx)) },
 		func(ctx context.Context) string { return fmt.Sprint(ctx.Deadline()) },
@@ -59,8 +59,8 @@ func TestALazyTimeoutEndsLikeThatOfTheStandardLibrary(t *testing.T) {
 				}
 				synctest.Wait()
 
-				look, pair := looks[random.IntN(len(looks))], pairs[random.IntN(len(pairs))]
-				if got, want := look(pair[0]), look(pair[1]); got != want {
+				observe, pair := observers[random.IntN(len(observers))], pairs[random.IntN(len(pairs))]
+				if got, want := observe(pair[0]), observe(pair[1]); got != want {
 					t.Fatalf("seed %d, step %d: the lazy timeout reports %s, want %s as context.WithTimeout does",
 						seed, step, got, want)
 				}
@@ -89,13 +89,13 @@ func TestAWaitWithoutATimerEndsOnTime(t *testing.T) {
 	}
 }
 
-// slowParent tells its children a second late that it has ended.
-type slowParent struct{ context.Context }
+// lateNotifyingContext tells its children a second late that it has ended.
+type lateNotifyingContext struct{ context.Context }
 
-func (slowParent) Value(any) any { return nil }
+func (lateNotifyingContext) Value(any) any { return nil }
 
-func (p slowParent) AfterFunc(f func()) (stop func() bool) {
-	return context.AfterFunc(p.Context, func() {
+func (c lateNotifyingContext) AfterFunc(f func()) (stop func() bool) {
+	return context.AfterFunc(c.Context, func() {
 		time.Sleep(time.Second)
 		f()
 	})
@@ -104,7 +104,7 @@ func (p slowParent) AfterFunc(f func()) (stop func() bool) {
 func TestAWaitThatTheParentHasEndedHasACause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		parent, cancelParent := context.WithCancel(t.Context())
-		ctx, cancel := WithLazyTimeout(slowParent{parent}, time.Hour)
+		ctx, cancel := WithLazyTimeout(lateNotifyingContext{parent}, time.Hour)
 		defer cancel()
 		ctx.Done() // an earlier try has started the timer
 		cancelParent()
@@ -117,16 +117,16 @@ func TestAWaitThatTheParentHasEndedHasACause(t *testing.T) {
 	})
 }
 
-// halfDetachedParent hides the end of a context from Done, but not from Err.
-type halfDetachedParent struct{ context.Context }
+// contextWithoutDone hides the end of a context from Done, but not from Err.
+type contextWithoutDone struct{ context.Context }
 
-func (halfDetachedParent) Done() <-chan struct{} { return nil }
+func (contextWithoutDone) Done() <-chan struct{} { return nil }
 
 func TestAParentEndsALazyTimeoutOnlyByDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		request, endRequest := context.WithCancel(t.Context())
 		endRequest()
-		ctx, cancel := WithLazyTimeout(halfDetachedParent{request}, time.Hour)
+		ctx, cancel := WithLazyTimeout(contextWithoutDone{request}, time.Hour)
 		defer cancel()
 		began := time.Now()
 		if err := ctx.Err(); err != nil {

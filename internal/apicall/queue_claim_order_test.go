@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// A claim holds the only connection for claimTakes, so an endpoint decides 100 a second.
+// A claim holds the only connection for claimDuration, so an endpoint decides 100 a second.
 const (
-	claimTakes   = 10 * time.Millisecond
-	claimTimeout = 3 * time.Second
+	claimDuration = 10 * time.Millisecond
+	claimTimeout  = 3 * time.Second
 )
 
 // claimOverOneConnection reports whether a claim is decided before its deadline.
@@ -25,7 +25,7 @@ func claimOverOneConnection(e *endpoint) bool {
 		return false
 	}
 	defer e.slots[kindClaim].release()
-	time.Sleep(claimTakes)
+	time.Sleep(claimDuration)
 	return ctx.Err() == nil
 }
 
@@ -72,7 +72,7 @@ func TestClaimOrder_AnOverloadCostsOnlyItsExcess(t *testing.T) {
 					decided.Add(1)
 				}
 			})
-			time.Sleep(claimTakes / 3)
+			time.Sleep(claimDuration / 3)
 		}
 		all.Wait()
 

@@ -11,17 +11,17 @@ import (
 func TestTimeoutsInAnOutageSetNoWindow(t *testing.T) {
 	var w congestionWindow
 	now := time.Now()
-	hear := func(a *Response, err error) {
+	receive := func(a *Response, err error) {
 		f := &inFlightRequest{began: now, claims: 1, patience: time.Second / 4}
 		now = now.Add(time.Second)
 		w.adjustAfterResponse(f, 1, now, a, err)
 	}
-	hear(&Response{Status: http.StatusServiceUnavailable}, nil)
-	if hear(nil, context.DeadlineExceeded); w.isLimiting() {
+	receive(&Response{Status: http.StatusServiceUnavailable}, nil)
+	if receive(nil, context.DeadlineExceeded); w.isLimiting() {
 		t.Error("a silent node limits the claims in an outage")
 	}
-	hear(&Response{Status: http.StatusCreated, Header: http.Header{"Onced-Leader": {"n1"}}}, nil)
-	if hear(nil, context.DeadlineExceeded); w.remainingClaims(0) != smallestWindow {
+	receive(&Response{Status: http.StatusCreated, Header: http.Header{"Onced-Leader": {"n1"}}}, nil)
+	if receive(nil, context.DeadlineExceeded); w.remainingClaims(0) != smallestWindow {
 		t.Errorf("after the outage a timeout sets a window of %d claims, want %d",
 			w.remainingClaims(0), smallestWindow)
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// rawServer serves each connection with the responses that script returns for it, one
+// startScriptedServer serves each connection with the responses that script returns for it, one
 // for each request, and then closes it.
-func rawServer(t *testing.T, script func(connection int) []string) (address string) {
+func startScriptedServer(t *testing.T, script func(connection int) []string) (address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -49,7 +49,7 @@ func rawServer(t *testing.T, script func(connection int) []string) (address stri
 	return l.Addr().String()
 }
 
-const request = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}"
+const rawPostRequest = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}"
 
 func TestConnReads(t *testing.T) {
 	t.Parallel()
@@ -75,10 +75,10 @@ func TestConnReads(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			conn := newHTTPConn([]string{rawServer(t, func(int) []string { return []string{c.answer} })}, 0)
+			conn := newHTTPConn([]string{startScriptedServer(t, func(int) []string { return []string{c.answer} })}, 0)
 			defer conn.close()
 
-			status, body, err := conn.roundTrip(t.Context(), []byte(request))
+			status, body, err := conn.roundTrip(t.Context(), []byte(rawPostRequest))
 			if c.code != "" {
 				if err == nil || errorCode(err) != c.code || conn.c != nil {
 					t.Errorf("roundTrip = %d, %q, %v; want the error code %s and the connection closed",
@@ -100,17 +100,17 @@ func TestConnGoesOn(t *testing.T) {
 	t.Parallel()
 	const ok, last = "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 1\r\nConnection: close\r\n\r\n"
 	var a, b atomic.Int64
-	first := rawServer(t, func(int) []string {
+	first := startScriptedServer(t, func(int) []string {
 		if a.Add(1) == 1 {
 			return []string{ok + "a", last + "b"}
 		}
 		return []string{ok + "c"} // and closes without an announcement
 	})
-	second := rawServer(t, func(int) []string { b.Add(1); return []string{ok + "d", ok + "e"} })
+	second := startScriptedServer(t, func(int) []string { b.Add(1); return []string{ok + "d", ok + "e"} })
 	conn := newHTTPConn([]string{first, second}, 0)
 	defer conn.close()
 	for i, want := range []string{"a", "b", "c", "", "d", "e"} {
-		_, body, err := conn.roundTrip(t.Context(), []byte(request))
+		_, body, err := conn.roundTrip(t.Context(), []byte(rawPostRequest))
 		if want == "" {
 			if errorCode(err) != codeLost {
 				t.Errorf("call %d, on a connection that the server closed = %q, %v; want the error code %s",
@@ -131,13 +131,13 @@ func TestConnWithoutAServer(t *testing.T) {
 	t.Parallel()
 	gone := nodetest.Address(nodetest.FreePorts(t, 1))
 	conn := newHTTPConn([]string{gone, gone}, 1)
-	if _, _, err := conn.roundTrip(t.Context(), []byte(request)); err == nil || errorCode(err) != codeNoConnection {
+	if _, _, err := conn.roundTrip(t.Context(), []byte(rawPostRequest)); err == nil || errorCode(err) != codeNoConnection {
 		t.Errorf("roundTrip without a server: error = %v, want the code %s", err, codeNoConnection)
 	}
-	there := rawServer(t, func(int) []string { return []string{"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"} })
+	there := startScriptedServer(t, func(int) []string { return []string{"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"} })
 	conn = newHTTPConn([]string{gone, there}, 0)
 	defer conn.close()
-	if status, _, err := conn.roundTrip(t.Context(), []byte(request)); err != nil || status != 200 {
+	if status, _, err := conn.roundTrip(t.Context(), []byte(rawPostRequest)); err != nil || status != 200 {
 		t.Errorf("roundTrip with a server at the second address = %d, %v; want 200", status, err)
 	}
 }
@@ -155,7 +155,7 @@ func TestConnEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { nodetest.Receive(t, asked); cancel() }()
 	conn := newHTTPConn([]string{strings.TrimPrefix(s.URL, "http://")}, 0)
-	if _, _, err := conn.roundTrip(ctx, []byte(request)); err == nil || errorCode(err) != codeTimeout {
+	if _, _, err := conn.roundTrip(ctx, []byte(rawPostRequest)); err == nil || errorCode(err) != codeTimeout {
 		t.Errorf("cancelled roundTrip: error = %v, want the code %s", err, codeTimeout)
 	}
 }
@@ -270,14 +270,14 @@ func TestServers(t *testing.T) {
 		t.Error(err)
 	}
 
-	of := CPUOfServers(nil, "", []string{a, b, c})
-	first, err := of()
+	readCPU := CPUOfServers(nil, "", []string{a, b, c})
+	first, err := readCPU()
 	if err != nil {
 		t.Fatal(err)
 	}
 	// a and b are the same process.
-	near(t, "the servers' CPU time in seconds", first.Seconds(), 504, 520)
-	if second, err := of(); err != nil || second-first != 2*time.Second {
+	assertInRange(t, "the servers' CPU time in seconds", first.Seconds(), 504, 520)
+	if second, err := readCPU(); err != nil || second-first != 2*time.Second {
 		t.Errorf("the servers' CPU time is %v, then %v, %v; want 2s more, one for each process", first, second, err)
 	}
 	if _, err := CPUOfServers(nil, "", []string{a, d})(); err == nil {

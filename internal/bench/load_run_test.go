@@ -15,9 +15,9 @@ import (
 	"time"
 )
 
-// sleeps returns an Op that sleeps for took(call). call counts the calls of all
+// sleepingWorkload returns an Op that sleeps for took(call). call counts the calls of all
 // clients, from 0.
-func sleeps(took func(call int) time.Duration) func(int) (Op, error) {
+func sleepingWorkload(took func(call int) time.Duration) func(int) (Op, error) {
 	var calls atomic.Int64
 	return func(int) (Op, error) {
 		return func(context.Context) (int, error) {
@@ -27,7 +27,7 @@ func sleeps(took func(call int) time.Duration) func(int) (Op, error) {
 	}
 }
 
-func near(t *testing.T, what string, got, least, most float64) {
+func assertInRange(t *testing.T, what string, got, least, most float64) {
 	t.Helper()
 	if got < least || got > most {
 		t.Errorf("%s is %v, want %v to %v", what, got, least, most)
@@ -46,7 +46,7 @@ func TestOpenLoopCountsFromWhenACallWasDue(t *testing.T) {
 	}
 
 	synctest.Test(t, func(t *testing.T) {
-		l := Load{Clients: 1, Rate: 100, For: 10 * time.Second, Start: sleeps(hangs)}
+		l := Load{Clients: 1, Rate: 100, For: 10 * time.Second, Start: sleepingWorkload(hangs)}
 		r, err := l.Run(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -54,22 +54,22 @@ func TestOpenLoopCountsFromWhenACallWasDue(t *testing.T) {
 		if r.Operations != 1000 || len(r.Errors) != 0 {
 			t.Errorf("open loop with a call that hangs: result %+v, want 1000 operations and no errors", r)
 		}
-		near(t, "p50", r.LatencyMs.P50, 0.9, 1.1)
-		near(t, "p99", r.LatencyMs.P99, 850, 1000) // 111 calls waited
-		near(t, "max", r.LatencyMs.Max, 995, 1005)
-		near(t, "ops/s", r.OpsPerSecond, 99, 101)
+		assertInRange(t, "p50", r.LatencyMs.P50, 0.9, 1.1)
+		assertInRange(t, "p99", r.LatencyMs.P99, 850, 1000) // 111 calls waited
+		assertInRange(t, "max", r.LatencyMs.Max, 995, 1005)
+		assertInRange(t, "ops/s", r.OpsPerSecond, 99, 101)
 	})
 
 	synctest.Test(t, func(t *testing.T) {
-		l := Load{Clients: 1, For: 10 * time.Second, Start: sleeps(hangs)}
+		l := Load{Clients: 1, For: 10 * time.Second, Start: sleepingWorkload(hangs)}
 		r, err := l.Run(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		// In a closed loop, one call of 9000 is affected.
-		near(t, "p99.9", r.LatencyMs.P999, 0.9, 1.1)
-		near(t, "max", r.LatencyMs.Max, 995, 1005)
-		near(t, "operations", float64(r.Operations), 8995, 9005)
+		assertInRange(t, "p99.9", r.LatencyMs.P999, 0.9, 1.1)
+		assertInRange(t, "max", r.LatencyMs.Max, 995, 1005)
+		assertInRange(t, "operations", float64(r.Operations), 8995, 9005)
 	})
 }
 
@@ -78,7 +78,7 @@ func TestOpenLoopCountsFromWhenACallWasDue(t *testing.T) {
 func TestOpenLoopUsesFreeClients(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := Load{Clients: 2, Rate: 100, For: 10 * time.Second, Start: sleeps(func(call int) time.Duration {
+		l := Load{Clients: 2, Rate: 100, For: 10 * time.Second, Start: sleepingWorkload(func(call int) time.Duration {
 			if call == 300 {
 				return time.Second
 			}
@@ -91,14 +91,14 @@ func TestOpenLoopUsesFreeClients(t *testing.T) {
 		if r.Operations != 1000 {
 			t.Errorf("open loop with a free second client: result %+v, want 1000 operations", r)
 		}
-		near(t, "p99", r.LatencyMs.P99, 0.9, 1.1)
+		assertInRange(t, "p99", r.LatencyMs.P99, 0.9, 1.1)
 	})
 }
 
 func TestOpenLoopReportsWhatItCouldNotSend(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := Load{Clients: 1, Rate: 100, Warmup: time.Second, For: 10 * time.Second, Start: sleeps(func(int) time.Duration { return time.Second })}
+		l := Load{Clients: 1, Rate: 100, Warmup: time.Second, For: 10 * time.Second, Start: sleepingWorkload(func(int) time.Duration { return time.Second })}
 		r, err := l.Run(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -133,7 +133,7 @@ func TestWarmupAndEnd(t *testing.T) {
 		if r.Operations != 7 || len(r.Errors) != 0 || r.Seconds != 3 || r.LatencyMs.Max < 2990 {
 			t.Errorf("result %+v, want only the call after the warm-up: 7 operations in 3 s, and no errors", r)
 		}
-		near(t, "ops/s", r.OpsPerSecond, 2.3, 2.4)
+		assertInRange(t, "ops/s", r.OpsPerSecond, 2.3, 2.4)
 		if len(seen) < 30 || !seen[0].Warmup || seen[len(seen)-1].Warmup || seen[0].Total != 7*time.Second {
 			t.Errorf("the progress reports are %+v, want at least 30 that begin in the warm-up, with a total of 7s",
 				seen)
@@ -165,14 +165,14 @@ func TestRunEndsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		l := Load{Clients: 4, Rate: 100, Warmup: time.Second, For: time.Hour, Start: sleeps(func(int) time.Duration { return time.Millisecond })}
+		l := Load{Clients: 4, Rate: 100, Warmup: time.Second, For: time.Hour, Start: sleepingWorkload(func(int) time.Duration { return time.Millisecond })}
 		r, err := l.Run(ctx, nil)
 		if !errors.Is(err, context.DeadlineExceeded) || r == nil {
 			t.Fatalf("Run whose context ends = %v, %v; want a result and context.DeadlineExceeded", r, err)
 		}
-		near(t, "operations", float64(r.Operations), 195, 201)
-		near(t, "seconds", r.Seconds, 1.9, 2.1)
-		near(t, "not sent", float64(r.Errors[notSentCode]), 0, 4)
+		assertInRange(t, "operations", float64(r.Operations), 195, 201)
+		assertInRange(t, "seconds", r.Seconds, 1.9, 2.1)
+		assertInRange(t, "not sent", float64(r.Errors[notSentCode]), 0, 4)
 	})
 }
 
@@ -207,14 +207,14 @@ func TestProcessorTime(t *testing.T) {
 		begin := time.Now()
 		l := Load{
 			Clients: 1, Warmup: time.Second, For: 10 * time.Second,
-			Start: sleeps(func(int) time.Duration { return 10 * time.Millisecond }),
+			Start: sleepingWorkload(func(int) time.Duration { return 10 * time.Millisecond }),
 			CPU:   func() (time.Duration, error) { return 5*time.Hour + time.Since(begin)/2, nil },
 		}
 		r, err := l.Run(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		near(t, "server CPU", r.ServerCpuUs, 4990, 5010)
+		assertInRange(t, "server CPU", r.ServerCpuUs, 4990, 5010)
 		l.CPU = func() (time.Duration, error) { return 0, errors.New("gone") }
 		if r, err = l.Run(t.Context(), nil); err != nil || r.ServerCpuUs != 0 {
 			t.Errorf("Run that cannot read the servers' CPU time = %v, %v; want a result without it", r, err)
@@ -287,11 +287,11 @@ func TestWorkersAreMerged(t *testing.T) {
 	workers[3].recordCall(0, responseCodeError("b"), time.Hour, at.Add(2000))
 	c := mergeWorkerStats(workers)
 	r := c.toResult(4, 10*time.Second)
-	near(t, "p50", r.LatencyMs.P50, 499, 501.5)
-	near(t, "p90", r.LatencyMs.P90, 899, 902)
-	near(t, "p99", r.LatencyMs.P99, 989, 992)
-	near(t, "p99.9", r.LatencyMs.P999, 998, 1001)
-	near(t, "max", r.LatencyMs.Max, 999, 1001)
+	assertInRange(t, "p50", r.LatencyMs.P50, 499, 501.5)
+	assertInRange(t, "p90", r.LatencyMs.P90, 899, 902)
+	assertInRange(t, "p99", r.LatencyMs.P99, 989, 992)
+	assertInRange(t, "p99.9", r.LatencyMs.P999, 998, 1001)
+	assertInRange(t, "max", r.LatencyMs.Max, 999, 1001)
 	if r.Operations != 1003 || r.OpsPerSecond != 100.3 || r.Errors["a"] != 2 || r.Errors["b"] != 1 || r.Failed() != 3 || !c.last.Equal(at.Add(2000)) {
 		t.Errorf("merged result %+v, last call at %v; want 1003 operations in 10 s, errors a: 2 and b: 1, last at %v",
 			r, c.last, at.Add(2000))

@@ -19,11 +19,11 @@ import (
 	"github.com/onced/onced/internal/memnode"
 )
 
-// machineNode is a cluster of one without a log: the rules of the product behind
+// inMemoryNode is a cluster of one without a log: the rules of the product behind
 // its HTTP API.
-type machineNode struct{ *memnode.Node }
+type inMemoryNode struct{ *memnode.Node }
 
-func (n *machineNode) Status(context.Context) idem.ClusterStatus {
+func (n *inMemoryNode) Status(context.Context) idem.ClusterStatus {
 	leader := "n1"
 	return idem.ClusterStatus{Leader: &leader, Nodes: []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://127.0.0.1:1"}}}
 }
@@ -36,7 +36,7 @@ func startNode(t *testing.T, wrap func(http.Handler) http.Handler) (endpoint str
 	ids := 0
 	var mu sync.Mutex // guards ids
 	var h http.Handler = httpapi.NewHTTPServer(httpapi.New(httpapi.Options{
-		Node: &machineNode{node}, Logger: slog.New(slog.DiscardHandler), Registry: prometheus.NewRegistry(),
+		Node: &inMemoryNode{node}, Logger: slog.New(slog.DiscardHandler), Registry: prometheus.NewRegistry(),
 		Version: "test", Now: time.Now,
 		NewID: func() string {
 			mu.Lock()
@@ -53,8 +53,8 @@ func startNode(t *testing.T, wrap func(http.Handler) http.Handler) (endpoint str
 	return s.URL
 }
 
-// canned serves the same response to every call.
-func canned(t *testing.T, status int, body string) (endpoint string) {
+// startFixedResponseServer serves the same response to every call.
+func startFixedResponseServer(t *testing.T, status int, body string) (endpoint string) {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", strconv.Itoa(len(body)))

@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func someResult() *Result {
+func sampleResult() *Result {
 	return &Result{
 		Workload: "lifecycle", Clients: 64, Seconds: 8.003, Operations: 40_960, OpsPerSecond: 5118.08,
 		Errors:    map[string]int64{"not_sent": 3, "idempotency_unavailable": 1},
@@ -23,7 +23,7 @@ func TestResultJSON(t *testing.T) {
 		r    *Result
 		want string
 	}{
-		{someResult(), `{"workload":"lifecycle","clients":64,"seconds":8.003,"operations":40960,"opsPerSecond":5118.08,` +
+		{sampleResult(), `{"workload":"lifecycle","clients":64,"seconds":8.003,"operations":40960,"opsPerSecond":5118.08,` +
 			`"errors":{"idempotency_unavailable":1,"not_sent":3},"latencyMs":{"p50":11.9,"p90":18.2,"p99":25.1,"p99.9":40.9,"max":61.3},` +
 			`"clientCpuUs":41.5,"serverCpuUs":190.25}`},
 		{&Result{Workload: "storm", Errors: map[string]int64{}, Storm: &StormCount{Keys: 2, Grants: 1}}, `{"workload":"storm","clients":0,"seconds":0,` +
@@ -46,7 +46,7 @@ func TestResultJSON(t *testing.T) {
 
 func TestResultText(t *testing.T) {
 	t.Parallel()
-	r := someResult()
+	r := sampleResult()
 	r.Errors = map[string]int64{}
 	r.Storm = &StormCount{Keys: 120, Grants: 119}
 	r.WithoutStorm = &Result{LatencyMs: Latency{P99: 12.55}}
@@ -63,14 +63,14 @@ errors           none
 	if d := cmp.Diff(want, r.Text()); d != "" {
 		t.Errorf("the result's text differs (-want +got):\n%s", d)
 	}
-	if text := someResult().Text(); !strings.Contains(text, "error            not_sent") {
+	if text := sampleResult().Text(); !strings.Contains(text, "error            not_sent") {
 		t.Errorf("the result's text has no line for the error not_sent:\n%s", text)
 	}
 }
 
 func TestCompared(t *testing.T) {
 	t.Parallel()
-	before, now := someResult(), someResult()
+	before, now := sampleResult(), sampleResult()
 	now.OpsPerSecond *= 2
 	now.LatencyMs.P50 /= 4
 	now.ServerCpuUs = 0
@@ -91,7 +91,7 @@ func TestCompared(t *testing.T) {
 
 func TestSLO(t *testing.T) {
 	t.Parallel()
-	r := someResult()
+	r := sampleResult()
 	for _, c := range []struct{ slo, missed string }{
 		{"p99<26ms", ""},
 		{"p99<25.1ms", "p99<25.1ms: p99 was 25.1 ms"}, // equal to the limit is not below it

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// runShort runs a workload for a moment and returns the result.
-func runShort(t *testing.T, o *Onced, workload string, clients int) *Result {
+// runWorkloadBriefly runs a workload for a moment and returns the result.
+func runWorkloadBriefly(t *testing.T, o *Onced, workload string, clients int) *Result {
 	t.Helper()
 	if o.NeedsPrepared(workload) {
 		if err := o.Prepare(t.Context(), 120); err != nil {
@@ -24,12 +24,12 @@ func runShort(t *testing.T, o *Onced, workload string, clients int) *Result {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return runUntilCalled(t, Load{Clients: clients, For: 100 * time.Millisecond, Start: start})
+	return runLoadUntilItMakesCalls(t, Load{Clients: clients, For: 100 * time.Millisecond, Start: start})
 }
 
-// runUntilCalled repeats a load for longer if it was over before its first call, as on a
+// runLoadUntilItMakesCalls repeats a load for longer if it was over before its first call, as on a
 // busy machine.
-func runUntilCalled(t *testing.T, l Load) *Result {
+func runLoadUntilItMakesCalls(t *testing.T, l Load) *Result {
 	t.Helper()
 	for ; ; l.For *= 4 {
 		r, err := l.Run(t.Context(), nil)
@@ -72,11 +72,11 @@ func TestWorkloads(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			var grants, commits, replays atomic.Int64
-			e := startNode(t, counted(&grants, &commits, &replays))
+			e := startNode(t, outcomeCountingMiddleware(&grants, &commits, &replays))
 			c.o.Endpoints = []string{e, e + "/"}
 			c.o.Namespace = "default"
 
-			r := runShort(t, c.o, c.workload, 4)
+			r := runWorkloadBriefly(t, c.o, c.workload, 4)
 			if r.Operations == 0 || len(r.Errors) != 0 || c.o.DoubleGrants() != 0 {
 				t.Fatalf("the workload's result is %+v, want operations, and no errors or double grants", r)
 			}
@@ -108,8 +108,8 @@ func TestWorkloads(t *testing.T) {
 	}
 }
 
-// counted counts the outcomes in a node's response, before the response is sent.
-func counted(grants, commits, replays *atomic.Int64) func(http.Handler) http.Handler {
+// outcomeCountingMiddleware counts the outcomes in a node's response, before the response is sent.
+func outcomeCountingMiddleware(grants, commits, replays *atomic.Int64) func(http.Handler) http.Handler {
 	return func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			rec := httptest.NewRecorder()
@@ -130,7 +130,7 @@ func TestStormFindsDoubleGrants(t *testing.T) {
 	t.Parallel()
 	// A second client asks for the key while the first one commits it.
 	var second atomic.Pointer[Op]
-	liar := func(h http.Handler) http.Handler {
+	grantAlways := func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, "/reserve") {
 				_, _ = io.Copy(io.Discard, r.Body)
@@ -146,7 +146,7 @@ func TestStormFindsDoubleGrants(t *testing.T) {
 			h.ServeHTTP(w, r)
 		})
 	}
-	o := &Onced{Endpoints: []string{startNode(t, liar)}}
+	o := &Onced{Endpoints: []string{startNode(t, grantAlways)}}
 	start, err := o.Start("storm")
 	if err != nil {
 		t.Fatal(err)
@@ -159,13 +159,13 @@ func TestStormFindsDoubleGrants(t *testing.T) {
 	}
 
 	second.Store(&clients[1])
-	_, _ = clients[0](t.Context()) // the node behind the liar refuses its commit
+	_, _ = clients[0](t.Context()) // the node behind grantAlways refuses its commit
 	if o.DoubleGrants() != 1 || o.Storm().DoubleGrants != 1 {
 		t.Errorf("%d double grants, and the storm has %+v, want 1", o.DoubleGrants(), o.Storm())
 	}
 
 	honest := &Onced{Endpoints: []string{startNode(t, nil)}}
-	if runShort(t, honest, "storm", 8); honest.DoubleGrants() != 0 {
+	if runWorkloadBriefly(t, honest, "storm", 8); honest.DoubleGrants() != 0 {
 		t.Errorf("%d double grants of a node that gave none", honest.DoubleGrants())
 	}
 }
@@ -215,7 +215,7 @@ func TestReplaysAreHeldAgainstWhatWasCommitted(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		r := runUntilCalled(t, Load{Clients: 1, For: 20 * time.Millisecond, Start: start})
+		r := runLoadUntilItMakesCalls(t, Load{Clients: 1, For: 20 * time.Millisecond, Start: start})
 		if r.Operations != 0 || r.Errors[c.code] == 0 || len(r.Errors) != 1 || (o.DoubleGrants() > 0) != c.doubles {
 			t.Errorf("%s responds %s: result %+v, %d double grants; want only the error %s, and double grants: %t",
 				c.path, c.body, r, o.DoubleGrants(), c.code, c.doubles)
@@ -227,7 +227,7 @@ func TestReplaysAreHeldAgainstWhatWasCommitted(t *testing.T) {
 // counts as an error.
 func TestPartOfABatch(t *testing.T) {
 	t.Parallel()
-	e := canned(t, 200, `{"results":[{"status":200,"body":{"outcome":"replayed","record":{"status":"committed","response":"xxxxxxxx"}}},`+
+	e := startFixedResponseServer(t, 200, `{"results":[{"status":200,"body":{"outcome":"replayed","record":{"status":"committed","response":"xxxxxxxx"}}},`+
 		`{"status":409,"body":{"type":"t","status":409,"code":"idempotency_in_flight","record":{"status":"pending"}}}]}`)
 	o := &Onced{Endpoints: []string{e}, Replay: true, BatchSize: 2, ValueSize: 10, prepared: make([]benchKey, 2)}
 	start, err := o.Start("batch")
@@ -246,8 +246,8 @@ func TestPartOfABatch(t *testing.T) {
 func TestKeysAreNeverTheSame(t *testing.T) {
 	t.Parallel()
 	seen := map[benchKey]bool{}
-	spaces := []*keyGenerator{newKeyGenerator(), newKeyGenerator()}
-	for _, s := range spaces {
+	generators := []*keyGenerator{newKeyGenerator(), newKeyGenerator()}
+	for _, s := range generators {
 		for client := range 10 {
 			for n := range uint64(1000) {
 				var k benchKey

@@ -17,8 +17,8 @@ const (
 )
 
 var (
-	outcome = Binding{Namespace: "shop", Key: "order-0001", Token: 7, OutcomeDigest: "digest"}
-	card    = Content{Response: []byte(`{"card":"4242"}`), Redacted: []string{"/password"}}
+	sampleBinding = Binding{Namespace: "shop", Key: "order-0001", Token: 7, OutcomeDigest: "digest"}
+	sampleContent = Content{Response: []byte(`{"card":"4242"}`), Redacted: []string{"/password"}}
 )
 
 // The id and the ciphertext were computed with Python's hmac and cryptography. They are a
@@ -27,16 +27,16 @@ func TestKnownCiphertext(t *testing.T) {
 	key, _ := parseBase64OrHexKey(knownKey)
 	stored, _ := hex.DecodeString("016465666768696a6b6c6d6e6f707172737475767778797a7b7c7d7e7f80818283" +
 		"f5f8d04344bdc9ff2e9b48697dae56ec3f59fe8e1bb3878c3f9fd0c5cdf6082d1501ff0ba33d5aadca56")
-	got, err := key.Decrypt(outcome, stored)
-	if key.ID().String() != knownID || err != nil || !reflect.DeepEqual(got, card) {
+	got, err := key.Decrypt(sampleBinding, stored)
+	if key.ID().String() != knownID || err != nil || !reflect.DeepEqual(got, sampleContent) {
 		t.Errorf("key %s decrypts the known ciphertext to %q, %v; want key %s and %q",
-			key.ID(), got, err, knownID, card)
+			key.ID(), got, err, knownID, sampleContent)
 	}
 }
 
 func TestNoTwoCiphertextsShareAKey(t *testing.T) {
 	key := NewKey()
-	a, b := key.Encrypt(outcome, card), key.Encrypt(outcome, card)
+	a, b := key.Encrypt(sampleBinding, sampleContent), key.Encrypt(sampleBinding, sampleContent)
 	if bytes.Equal(a[headerSize:headerSize+16], b[headerSize:headerSize+16]) {
 		t.Error("the same response is encrypted alike twice")
 	}
@@ -44,8 +44,8 @@ func TestNoTwoCiphertextsShareAKey(t *testing.T) {
 
 func TestAChangedOrMovedCiphertextDoesNotOpen(t *testing.T) {
 	key := NewKey()
-	stored := key.Encrypt(outcome, card)
-	refused := func(what string, k Key, b Binding, ciphertext []byte) {
+	stored := key.Encrypt(sampleBinding, sampleContent)
+	assertRefused := func(what string, k Key, b Binding, ciphertext []byte) {
 		t.Helper()
 		if got, err := k.Decrypt(b, ciphertext); !errors.Is(err, ErrDamaged) || got.Response != nil {
 			t.Errorf("Decrypt after a change (%s) = %q, %v; want ErrDamaged and no response", what, got, err)
@@ -56,12 +56,12 @@ func TestAChangedOrMovedCiphertextDoesNotOpen(t *testing.T) {
 		for bit := range 8 {
 			changed := bytes.Clone(stored)
 			changed[i] ^= 1 << bit
-			refused(fmt.Sprintf("bit %d of byte %d", bit, i), key, outcome, changed)
+			assertRefused(fmt.Sprintf("bit %d of byte %d", bit, i), key, sampleBinding, changed)
 		}
-		refused(fmt.Sprint("cut at ", i), key, outcome, stored[:i])
+		assertRefused(fmt.Sprint("cut at ", i), key, sampleBinding, stored[:i])
 	}
-	refused("longer", key, outcome, append(bytes.Clone(stored), 0))
-	refused("another key", NewKey(), outcome, stored)
+	assertRefused("longer", key, sampleBinding, append(bytes.Clone(stored), 0))
+	assertRefused("another key", NewKey(), sampleBinding, stored)
 
 	for what, move := range map[string]func(*Binding){
 		"namespace": func(b *Binding) { b.Namespace = "shoq" },
@@ -72,13 +72,13 @@ func TestAChangedOrMovedCiphertextDoesNotOpen(t *testing.T) {
 		"import":    func(b *Binding) { b.Imported = true },
 		"digest":    func(b *Binding) { b.OutcomeDigest = "other" },
 	} {
-		moved := outcome
+		moved := sampleBinding
 		move(&moved)
-		refused(what, key, moved, stored)
+		assertRefused(what, key, moved, stored)
 	}
 
-	if got, err := key.Decrypt(outcome, stored); err != nil || !reflect.DeepEqual(got, card) {
-		t.Errorf("Decrypt of the unchanged ciphertext = %q, %v; want %q", got, err, card)
+	if got, err := key.Decrypt(sampleBinding, stored); err != nil || !reflect.DeepEqual(got, sampleContent) {
+		t.Errorf("Decrypt of the unchanged ciphertext = %q, %v; want %q", got, err, sampleContent)
 	}
 }
 
@@ -88,11 +88,11 @@ func FuzzCiphertext(f *testing.F) {
 	key, _ := parseBase64OrHexKey(knownKey)
 	f.Fuzz(func(t *testing.T, data []byte, pointer string) {
 		_, _ = parseDecryptedContent(data)
-		if _, err := key.Decrypt(outcome, data); err == nil {
+		if _, err := key.Decrypt(sampleBinding, data); err == nil {
 			t.Errorf("Decrypt accepted the arbitrary bytes %x", data)
 		}
 		want := Content{Response: data, Redacted: []string{pointer, ""}}
-		got, err := key.Decrypt(outcome, key.Encrypt(outcome, want))
+		got, err := key.Decrypt(sampleBinding, key.Encrypt(sampleBinding, want))
 		if err != nil || !bytes.Equal(got.Response, data) || !reflect.DeepEqual(got.Redacted, want.Redacted) {
 			t.Errorf("Decrypt after Encrypt = %q, %v; want %q", got, err, want)
 		}
@@ -102,7 +102,7 @@ func FuzzCiphertext(f *testing.F) {
 func BenchmarkEncryptAndDecrypt(b *testing.B) {
 	key, content := NewKey(), Content{Response: make([]byte, 256)}
 	for b.Loop() {
-		if _, err := key.Decrypt(outcome, key.Encrypt(outcome, content)); err != nil {
+		if _, err := key.Decrypt(sampleBinding, key.Encrypt(sampleBinding, content)); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -5,7 +5,7 @@ import "testing"
 // It was computed with Python's hmac. It is a stored format, and must never change.
 const knownDigest = "hmac-" + knownID + "-YICaG8JNIQ1dIQQCMSf4Xg"
 
-func ringOfKnownKey() (Key, *Keyring) {
+func newKeyringWithKnownKey() (Key, *Keyring) {
 	key, _ := parseBase64OrHexKey(knownKey)
 	ring := &Keyring{}
 	ring.loaded.Store(&loadedKeys{keys: map[ID]Key{key.id: key}})
@@ -13,7 +13,7 @@ func ringOfKnownKey() (Key, *Keyring) {
 }
 
 func TestKnownDigest(t *testing.T) {
-	key, ring := ringOfKnownKey()
+	key, ring := newKeyringWithKnownKey()
 	if got := key.Digest("shop", "order-0001", "digest"); got != knownDigest || !ring.SameDigest(got, "shop", "order-0001", "digest") {
 		t.Errorf("Digest = %s, want %s, and that SameDigest accepts it", got, knownDigest)
 	}
@@ -36,7 +36,7 @@ func FuzzSameDigest(f *testing.F) {
 	for _, seed := range []string{knownDigest, knownDigest[:30], "digest", "", "hmac-", "hmac-" + knownID, "hmac-0000000000000000-"} {
 		f.Add(seed)
 	}
-	_, ring := ringOfKnownKey()
+	_, ring := newKeyringWithKnownKey()
 	f.Fuzz(func(t *testing.T, stored string) {
 		if same := ring.SameDigest(stored, "shop", "order-0001", "digest"); same != (stored == knownDigest || stored == "digest") {
 			t.Errorf("SameDigest of the stored text %q = %t, want %t", stored, same, !same)

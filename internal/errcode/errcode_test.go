@@ -11,28 +11,28 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// sources says how a code is made in each part of the product.
-var sources = []struct {
+// errorCodeSources says how a code is made in each part of the product.
+var errorCodeSources = []struct {
 	dir     string
 	pattern *regexp.Regexp
 	atGuard bool
 }{
-	{"idem", goCode, false},
-	{"fsm", goCode, false},
-	{"cluster", goCode, false},
-	{"httpapi", goCode, false},
-	{"cmd/onced/internal/server", goCode, false},
-	{"cmd/onced/internal/gatewayserver", goCode, true},
-	{"gateway", goCode, true},
+	{"idem", goErrorCodePattern, false},
+	{"fsm", goErrorCodePattern, false},
+	{"cluster", goErrorCodePattern, false},
+	{"httpapi", goErrorCodePattern, false},
+	{"cmd/onced/internal/server", goErrorCodePattern, false},
+	{"cmd/onced/internal/gatewayserver", goErrorCodePattern, true},
+	{"gateway", goErrorCodePattern, true},
 	{"clients/python/onced/_guard", regexp.MustCompile(`"([a-z_]+)": \([45]\d\d, `), true},
 	{"clients/typescript/src/guard", regexp.MustCompile(`([a-z_]+): \[[45]\d\d, `), true},
 }
 
-var goCode = regexp.MustCompile(`(?:(?: |idem\.)Code +=|Error\{\s*Code:|\bCode\() *"([a-z_]+)"`)
+var goErrorCodePattern = regexp.MustCompile(`(?:(?: |idem\.)Code +=|Error\{\s*Code:|\bCode\() *"([a-z_]+)"`)
 
 func TestEveryCodeThatTheProductSendsIsInTheTable(t *testing.T) {
 	found := map[idem.Code]bool{}
-	for _, s := range sources {
+	for _, s := range errorCodeSources {
 		err := filepath.WalkDir(filepath.Join("../..", s.dir), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() || strings.Contains(path, "test") {
 				return err

@@ -14,7 +14,7 @@ func TestDataBackupsAndArchivesAreCreatedThroughThisPackage(t *testing.T) {
 	creates := regexp.MustCompile(`\bos\.(Create|CreateTemp|Mkdir|MkdirAll|MkdirTemp|WriteFile|O_CREATE)\b|\brenameio\.|[=(] ?vfs\.Default[)\n]`)
 	read := 0
 	for _, dir := range []string{"../../cluster", "../backup", "../archive", "../../cmd/onced/internal/server"} {
-		must(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		mustSucceed(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			isProduct := strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") && !strings.HasSuffix(path, "_chaos.go")
 			if err != nil || !isProduct {
 				return err

@@ -27,12 +27,12 @@ func withoutCapability(capability uint, f func() error) error {
 func TestRootWithFewerRightsWarnsOnceAndGoesOn(t *testing.T) {
 	for name, capability := range map[string]uint{"no chown": unix.CAP_CHOWN, "no access to files of others": unix.CAP_DAC_OVERRIDE} {
 		t.Run(name, func(t *testing.T) {
-			dir, warnings := usersDir(t), collectWarnings(t)
-			must(t, os.Chmod(dir, 0o777))
-			must(t, withoutCapability(capability, func() error {
+			dir, warnings := newUserOwnedDir(t), collectWarnings(t)
+			mustSucceed(t, os.Chmod(dir, 0o777))
+			mustSucceed(t, withoutCapability(capability, func() error {
 				return errors.Join(MkdirAll(dir+"/a", 0o700), WriteFile(dir+"/a/file", nil), ReplaceFile(dir+"/file", nil))
 			}))
-			wantOwner(t, ofRoot, dir+"/a", dir+"/a/file", dir+"/file")
+			assertOwner(t, rootOwner, dir+"/a", dir+"/a/file", dir+"/file")
 			if len(*warnings) != 1 || !strings.Contains((*warnings)[0], dir) {
 				t.Errorf("root without the capability warned %q, want one warning that names %s", *warnings, dir)
 			}

@@ -28,7 +28,7 @@ func testANodeChoosesItsFiles(t *testing.T) {
 		}
 	}
 	put("ca", root)
-	put("node", issue(t, ca, Node, "n1", time.Now()))
+	put("node", issueCert(t, ca, Node, "n1", time.Now()))
 
 	s, err := OpenNode(dir, func(l *Loaded) error {
 		_, err := l.Verify(l.Chain, x509.ExtKeyUsageServerAuth, time.Now())
@@ -38,7 +38,7 @@ func testANodeChoosesItsFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	uses := func(when, want string, faulty bool) {
+	assertInUse := func(when, want string, faulty bool) {
 		t.Helper()
 		s.lastPoll = time.Time{}
 		if got := filepath.Base(s.Get().CertFile); got != want || (s.Fault() != "") != faulty {
@@ -47,16 +47,16 @@ func testANodeChoosesItsFiles(t *testing.T) {
 	}
 
 	put("tls", root) // it names no node
-	uses("beside a gateway's certificate", "node.crt", false)
-	issued := issue(t, ca, Node, "n1", time.Now())
+	assertInUse("beside a gateway's certificate", "node.crt", false)
+	issued := issueCert(t, ca, Node, "n1", time.Now())
 	put("tls", Pair{append([]byte("\ufeff"), issued.Cert...), issued.Key})
-	uses("once an issuer has delivered", "tls.crt", false)
+	assertInUse("once an issuer has delivered", "tls.crt", false)
 	put("tls", Pair{})
-	uses("while the issuer writes", "tls.crt", true)
+	assertInUse("while the issuer writes", "tls.crt", true)
 
 	put("tls", issued)
 	if err := os.Remove(filepath.Join(dir, "node.crt")); err != nil {
 		t.Fatal(err)
 	}
-	uses("alone", "tls.crt", false)
+	assertInUse("alone", "tls.crt", false)
 }

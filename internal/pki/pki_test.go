@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-func newCluster(t *testing.T, name string) (*Authority, Pair) {
+func newTestAuthority(t *testing.T, name string) (*Authority, Pair) {
 	t.Helper()
 	a, p, err := NewAuthority(name, time.Now())
 	if err != nil {
@@ -25,7 +25,7 @@ func newCluster(t *testing.T, name string) (*Authority, Pair) {
 	return a, p
 }
 
-func issue(t *testing.T, a *Authority, kind Kind, id string, at time.Time) Pair {
+func issueCert(t *testing.T, a *Authority, kind Kind, id string, at time.Time) Pair {
 	t.Helper()
 	p, err := a.Issue(kind, id, []string{"10.0.0.1", "node.example"}, at)
 	if err != nil {
@@ -34,7 +34,7 @@ func issue(t *testing.T, a *Authority, kind Kind, id string, at time.Time) Pair 
 	return p
 }
 
-func leaf(t *testing.T, p Pair) *x509.Certificate {
+func parseLeafCert(t *testing.T, p Pair) *x509.Certificate {
 	t.Helper()
 	c, _, err := p.parse()
 	if err != nil {
@@ -81,11 +81,11 @@ func TestNameIn(t *testing.T) {
 func TestVerify(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	ours, ca := newCluster(t, "c-1")
-	theirs, _ := newCluster(t, "c-1") // another authority with the same cluster name
+	ours, ca := newTestAuthority(t, "c-1")
+	theirs, _ := newTestAuthority(t, "c-1") // another authority with the same cluster name
 	l := &Loaded{Roots: x509.NewCertPool()}
 	l.Roots.AppendCertsFromPEM(ca.Cert)
-	n1 := leaf(t, issue(t, ours, Node, "n1", now))
+	n1 := parseLeafCert(t, issueCert(t, ours, Node, "n1", now))
 
 	for name, c := range map[string]struct {
 		chain []*x509.Certificate
@@ -98,14 +98,14 @@ func TestVerify(t *testing.T) {
 		"a slow clock":    {[]*x509.Certificate{n1}, x509.ExtKeyUsageServerAuth, now.Add(-23 * time.Hour), ""},
 		"nothing":         {nil, x509.ExtKeyUsageClientAuth, now, "no certificate"},
 		"another authority's": {
-			[]*x509.Certificate{leaf(t, issue(t, theirs, Node, "n1", now))},
+			[]*x509.Certificate{parseLeafCert(t, issueCert(t, theirs, Node, "n1", now))},
 			x509.ExtKeyUsageClientAuth, now,
 			"not signed by a trusted authority: its root must be in ca.crt, and its intermediates",
 		},
 		"expired":           {[]*x509.Certificate{n1}, x509.ExtKeyUsageClientAuth, now.Add(LeafLife + time.Minute), `expired on`},
 		"clock years back":  {[]*x509.Certificate{n1}, x509.ExtKeyUsageClientAuth, now.AddDate(-3, 0, 0), "set the clock"},
-		"a client responds": {[]*x509.Certificate{leaf(t, issue(t, ours, Client, "gw", now))}, x509.ExtKeyUsageServerAuth, now, "client gw"},
-		"the authority":     {[]*x509.Certificate{leaf(t, ca)}, x509.ExtKeyUsageClientAuth, now, "does not name"},
+		"a client responds": {[]*x509.Certificate{parseLeafCert(t, issueCert(t, ours, Client, "gw", now))}, x509.ExtKeyUsageServerAuth, now, "client gw"},
+		"the authority":     {[]*x509.Certificate{parseLeafCert(t, ca)}, x509.ExtKeyUsageClientAuth, now, "does not name"},
 	} {
 		got, err := l.Verify(c.chain, c.usage, c.at)
 		if c.want == "" && (err != nil || got.ID != "n1" || got.Cluster != "c-1" || got.Kind != Node) ||
@@ -119,8 +119,8 @@ func TestVerify(t *testing.T) {
 func TestRenew(t *testing.T) {
 	t.Parallel()
 	then := time.Now().Add(-300 * 24 * time.Hour)
-	a, ca := newCluster(t, "c-1")
-	old := issue(t, a, Node, "n1", then)
+	a, ca := newTestAuthority(t, "c-1")
+	old := issueCert(t, a, Node, "n1", then)
 	read, err := ReadAuthority(ca)
 	if err != nil {
 		t.Fatal(err)
@@ -130,20 +130,20 @@ func TestRenew(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	was, is := leaf(t, old), leaf(t, p)
-	if is.URIs[0].String() != was.URIs[0].String() || is.VerifyHostname("10.0.0.1") != nil ||
-		is.VerifyHostname("node.example") != nil || is.VerifyHostname("onced.example.com") != nil {
+	former, renewed := parseLeafCert(t, old), parseLeafCert(t, p)
+	if renewed.URIs[0].String() != former.URIs[0].String() || renewed.VerifyHostname("10.0.0.1") != nil ||
+		renewed.VerifyHostname("node.example") != nil || renewed.VerifyHostname("onced.example.com") != nil {
 		t.Errorf("the renewed certificate names %v %v %v, want the old names and onced.example.com",
-			is.URIs, is.IPAddresses, is.DNSNames)
+			renewed.URIs, renewed.IPAddresses, renewed.DNSNames)
 	}
-	if !is.NotAfter.After(was.NotAfter) || bytes.Equal(p.Key, old.Key) {
+	if !renewed.NotAfter.After(former.NotAfter) || bytes.Equal(p.Key, old.Key) {
 		t.Error("the renewed certificate has the old key, or expires no later than the old one")
 	}
-	if err := is.CheckSignatureFrom(leaf(t, ca)); err != nil {
+	if err := renewed.CheckSignatureFrom(parseLeafCert(t, ca)); err != nil {
 		t.Error(err)
 	}
 
-	other, _ := newCluster(t, "c-2")
+	other, _ := newTestAuthority(t, "c-2")
 	if _, err := other.Renew(old, nil, time.Now()); err == nil {
 		t.Error("Renew accepted a certificate of another cluster")
 	}
@@ -160,14 +160,14 @@ func TestSourceFollowsItsFiles(t *testing.T) {
 
 func testSourceFollowsItsFiles(t *testing.T) {
 	dir := t.TempDir()
-	a, ca := newCluster(t, "c-1")
+	a, ca := newTestAuthority(t, "c-1")
 	put := func(name string, b []byte) {
 		t.Helper()
 		if err := os.WriteFile(filepath.Join(dir, name), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	first, second, third := issue(t, a, Node, "n1", time.Now()), issue(t, a, Node, "n1", time.Now()), issue(t, a, Node, "n2", time.Now())
+	first, second, third := issueCert(t, a, Node, "n1", time.Now()), issueCert(t, a, Node, "n1", time.Now()), issueCert(t, a, Node, "n2", time.Now())
 	put("ca.crt", ca.Cert)
 	put("node.crt", first.Cert)
 	put("node.key", first.Key)
@@ -189,7 +189,7 @@ func testSourceFollowsItsFiles(t *testing.T) {
 			s.mu.Lock()
 			s.lastPoll = time.Time{}
 			s.mu.Unlock()
-			if got := s.Get().Cert.Leaf; !got.Equal(leaf(t, want)) {
+			if got := s.Get().Cert.Leaf; !got.Equal(parseLeafCert(t, want)) {
 				t.Errorf("%s: the wrong certificate is in use after the files were polled", what)
 			}
 		}
@@ -224,9 +224,9 @@ func testSourceFollowsItsFiles(t *testing.T) {
 // authority is trusted, too.
 func TestCaller(t *testing.T) {
 	t.Parallel()
-	own, ownPair := newCluster(t, "c-1")
-	other, otherPair := newCluster(t, "c-2")
-	stranger, _ := newCluster(t, "c-1")
+	own, ownPair := newTestAuthority(t, "c-1")
+	other, otherPair := newTestAuthority(t, "c-2")
+	untrusted, _ := newTestAuthority(t, "c-1")
 
 	dir := t.TempDir()
 	write := func(name string, b []byte) string {
@@ -237,7 +237,7 @@ func TestCaller(t *testing.T) {
 		}
 		return file
 	}
-	node := issue(t, own, Node, "n1", time.Now())
+	node := issueCert(t, own, Node, "n1", time.Now())
 	s, err := Open(Files{
 		Cert: write("node.crt", node.Cert), Key: write("node.key", node.Key), CA: write("ca.crt", append(ownPair.Cert, otherPair.Cert...)),
 	}, nil, nil)
@@ -250,11 +250,11 @@ func TestCaller(t *testing.T) {
 		want  string // "": none; "refused": no connection
 	}{
 		"none":              {nil, ""},
-		"a node's":          {new(issue(t, own, Node, "n2", time.Now())), "onced://c-1/node/n2"},
-		"a client's":        {new(issue(t, own, Client, "gateway-eu", time.Now())), "onced://c-1/client/gateway-eu"},
-		"another cluster's": {new(issue(t, other, Node, "n1", time.Now())), ""},
-		"of the same name":  {new(issue(t, stranger, Node, "n1", time.Now())), "refused"},
-		"an expired one":    {new(issue(t, own, Node, "n1", time.Now().Add(-LeafLife-time.Hour))), "refused"},
+		"a node's":          {new(issueCert(t, own, Node, "n2", time.Now())), "onced://c-1/node/n2"},
+		"a client's":        {new(issueCert(t, own, Client, "gateway-eu", time.Now())), "onced://c-1/client/gateway-eu"},
+		"another cluster's": {new(issueCert(t, other, Node, "n1", time.Now())), ""},
+		"of the same name":  {new(issueCert(t, untrusted, Node, "n1", time.Now())), "refused"},
+		"an expired one":    {new(issueCert(t, own, Node, "n1", time.Now().Add(-LeafLife-time.Hour))), "refused"},
 	} {
 		near, far := net.Pipe()
 		config := &tls.Config{InsecureSkipVerify: true}

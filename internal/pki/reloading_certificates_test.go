@@ -23,11 +23,11 @@ func TestCertificatesStayInUseWhileTheirFilesHang(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		var looks atomic.Int32
+		var polls atomic.Int32
 		var logged strings.Builder
 		mount := make(chan struct{})
 		s, err := openReloadingCertificates(func() Files {
-			if looks.Add(1) > 1 {
+			if polls.Add(1) > 1 {
 				<-mount
 			}
 			return Files{CA: file}
@@ -43,9 +43,9 @@ func TestCertificatesStayInUseWhileTheirFilesHang(t *testing.T) {
 				t.Fatal("the certificates in use have changed while their files hang")
 			}
 		}
-		if waited := time.Since(began) - time.Minute; waited >= time.Second || looks.Load() != 2 {
+		if waited := time.Since(began) - time.Minute; waited >= time.Second || polls.Load() != 2 {
 			t.Errorf("handshakes waited %s in all, and %d polls hang; want less than 1s, and 1",
-				waited, looks.Load()-1)
+				waited, polls.Load()-1)
 		}
 		if !strings.Contains(s.Fault(), file+": the file system does not respond") || strings.Count(logged.String(), BadFiles) != 1 {
 			t.Errorf("the fault is %q, and the log has %q; want the hung file named, and logged once",
