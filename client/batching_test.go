@@ -94,7 +94,8 @@ func (b *batchingFixture) callInOneBatch(n int, call func(i int)) {
 func nthKey(i int) string { return fmt.Sprint(key, "-", i) }
 
 func (b *batchingFixture) doAndCheckValue(i int, value string) (replayed bool) {
-	out, err := client.Do(b.t.Context(), b.c, client.Call{Key: nthKey(i)}, func(context.Context, client.Attempt) (string, error) { return value, nil })
+	out, err := client.Do(b.t.Context(), b.c, client.Call{Key: nthKey(i)},
+		func(context.Context, client.Attempt) (string, error) { return value, nil })
 	if err != nil || out.Value != value {
 		b.t.Errorf("Do number %d = %.20q, %v; want the value of its run, %.20q", i, out.Value, err, value)
 	}
@@ -319,7 +320,8 @@ func TestBatchedWaitHoldsUpNobody(t *testing.T) {
 		held, began := mustReserve(t, b.c, nthKey(0)), time.Now()
 		b.callInOneBatch(2, func(i int) {
 			res, err := b.c.Reserve(t.Context(), client.ReserveRequest{Key: nthKey(i), Wait: 15 * time.Second})
-			if err != nil || res.Outcome != []string{client.Replayed, client.Reserved}[i] || time.Since(began) != []time.Duration{103 * ms, 2 * ms}[i] {
+			if err != nil || res.Outcome != []string{client.Replayed, client.Reserved}[i] ||
+				time.Since(began) != []time.Duration{103 * ms, 2 * ms}[i] {
 				t.Errorf("reserve %d after %s = %+v, %v; want a replay after 103ms for 0, a grant after 2ms for 1",
 					i, time.Since(began), res, err)
 			}
@@ -365,7 +367,8 @@ func TestBatchedRequestFails(t *testing.T) {
 
 func TestBatchedAtAnOldNode(t *testing.T) {
 	runBatchingTest(t, func(_ *testing.T, b *batchingFixture) {
-		b.injectBatchFault(netFault{status: 400, body: `{"status":400,"code":"` + string(idem.CodeInvalidRequest) + `","detail":"query: unknown parameter \"joined\""}`})
+		b.injectBatchFault(netFault{status: 400, body: `{"status":400,"code":"` + string(idem.CodeInvalidRequest) +
+			`","detail":"query: unknown parameter \"joined\""}`})
 		for _, batches := range []int{1, 1, 2} { // it may have been upgraded by then
 			b.callInOneBatch(5, func(i int) { b.doAndCheckValue(i, "") })
 			b.assertRequestCount("batch", batches)
@@ -508,7 +511,8 @@ func TestBatchedCallsStayApartForObservers(t *testing.T) {
 		}
 
 		b.callInOneBatch(3, func(i int) {
-			_, err := b.c.Release(t.Context(), client.ReleaseRequest{Key: nthKey(i), Token: claims[i].Token, CorrelationID: fmt.Sprint("release-", i)})
+			_, err := b.c.Release(t.Context(),
+				client.ReleaseRequest{Key: nthKey(i), Token: claims[i].Token, CorrelationID: fmt.Sprint("release-", i)})
 			assertErrorIs(t, err, nil)
 		})
 		b.assertRequestCount("batch", 2)

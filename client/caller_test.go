@@ -23,7 +23,8 @@ func TestHolder(t *testing.T) {
 		"of the call":   {[]client.Option{client.WithHolder("till 4, shop/v2")}, "night run", "night run"},
 	} {
 		mine := client.Call{Key: "holder-" + strings.ReplaceAll(name, " ", "-"), Holder: test.call}
-		if _, err := client.Do(t.Context(), newClient(t, nw, test.opts...), mine, func(context.Context, client.Attempt) (int, error) { return 1, nil }); err != nil {
+		if _, err := client.Do(t.Context(), newClient(t, nw, test.opts...), mine,
+			func(context.Context, client.Attempt) (int, error) { return 1, nil }); err != nil {
 			t.Fatal(err)
 		}
 		if got := mc.storedRecord(t, mine.Key).Holder; !strings.Contains(got, test.want) {

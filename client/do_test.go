@@ -291,6 +291,7 @@ func TestDoRenewsTheLease(t *testing.T) {
 			}
 			return 7, nil
 		})
+
 		if err != nil || out.LeaseLost != nil || time.Since(start) != 300*time.Second {
 			t.Errorf("a long Do = %+v, %v after %s; want success after 5m without losing the lease",
 				out, err, time.Since(start))
@@ -651,7 +652,8 @@ func TestDoFailOpen(t *testing.T) {
 		// A claim that may have been granted is not released, because the run was
 		// executed.
 		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{responseLost: s.op == "reserve"} }
-		if out, err := client.Do(t.Context(), c, client.Call{Key: "order-0002"}, payAndCountRuns(&runs), client.FailOpen()); err != nil || !out.Unguarded {
+		if out, err := client.Do(t.Context(), c, client.Call{Key: "order-0002"}, payAndCountRuns(&runs),
+			client.FailOpen()); err != nil || !out.Unguarded {
 			t.Errorf("Do with FailOpen and lost responses = %+v, %v; want an unguarded run", out, err)
 		}
 		nw.faultFor = nil

@@ -87,7 +87,8 @@ func TestASlowLeaderGetsEachCallOnce(t *testing.T) {
 			for i := range 5 {
 				mustReserve(t, c, nthKey(i))
 			}
-			if got, probes := hostsOf(nw.sentCalls("reserve")), len(nw.sentCalls("healthz")); len(nw.sentCalls("reserve")) != 5 || (probes > 0) != asks {
+			got, probes := hostsOf(nw.sentCalls("reserve")), len(nw.sentCalls("healthz"))
+			if len(nw.sentCalls("reserve")) != 5 || (probes > 0) != asks {
 				t.Errorf("5 calls that take %s went to %v, with %d health checks; want one try each, and checks: %t",
 					takes, got, probes, asks)
 			}

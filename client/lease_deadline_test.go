@@ -144,7 +144,8 @@ func TestWaitAtANodeThatVanishes(t *testing.T) {
 		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: s.host == "n1" && s.op == "reserve"} }
 		go func() {
 			time.Sleep(2 * time.Second)
-			if _, err := newClient(t, &fakeNetwork{nodes: nw.nodes}).Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token}); err != nil {
+			if _, err := newClient(t, &fakeNetwork{nodes: nw.nodes}).Commit(t.Context(),
+				client.CommitRequest{Key: key, Token: claim.Token}); err != nil {
 				t.Error(err)
 			}
 		}()

@@ -58,8 +58,10 @@ func TestDo_AddedFields(t *testing.T) {
 				t.Errorf("retry with a new field and AddedFields %#v: error = %v, want %v", c.added, err, c.want)
 			}
 		}
+
 		text := log.String()
-		if runs != 2 || strings.Count(text, "\n") != c.warnings || strings.Count(text, "operation=apply type=client_test.refund fields=why") != c.warnings {
+		if runs != 2 || strings.Count(text, "\n") != c.warnings ||
+			strings.Count(text, "operation=apply type=client_test.refund fields=why") != c.warnings {
 			t.Errorf("AddedFields %#v: %d runs, logged %q; want 2 runs and %d warnings about the field why",
 				c.added, runs, text, c.warnings)
 		}

@@ -69,7 +69,8 @@ func TestOutcomesOutlastAnOutage(t *testing.T) {
 		o.assertStatus(t, "order-0000", "committed")
 		o.assertStatus(t, "order-0001", "failed")
 		o.assertStatus(t, "order-0002", "uncertain")
-		out, err := client.Do(t.Context(), o.c, client.Call{Key: "order-0000"}, func(context.Context, client.Attempt) (string, error) { return "again", nil })
+		out, err := client.Do(t.Context(), o.c, client.Call{Key: "order-0000"},
+			func(context.Context, client.Attempt) (string, error) { return "again", nil })
 		if out.Value != "paid" || err != nil || o.c.Unrecorded() != 0 || o.logged.Len() > 0 {
 			t.Errorf("Do after the outage = %+v, %v, log %q; want a replay of paid, and nothing unrecorded or logged",
 				out, err, &o.logged)

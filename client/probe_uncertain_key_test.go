@@ -16,7 +16,10 @@ import (
 
 // probeReturning returns a probe that always has the same response.
 func probeReturning(f client.Finding, err error) *client.Probe {
-	return &client.Probe{Name: "shop", FinalAfter: 10 * time.Minute, Ask: func(context.Context, *idem.Record) (client.Finding, error) { return f, err }}
+	return &client.Probe{
+		Name: "shop", FinalAfter: 10 * time.Minute,
+		Ask: func(context.Context, *idem.Record) (client.Finding, error) { return f, err },
+	}
 }
 
 // Which responses settle a key depends on what its holder has reported, and how long ago.
@@ -209,7 +212,9 @@ func TestDoProbe(t *testing.T) {
 		}
 
 		probedCall.Key = "order-0002"
-		if _, err := c.Reserve(t.Context(), client.ReserveRequest{Key: probedCall.Key, Operation: probedCall.Operation, Request: probedCall.Request}); err != nil {
+		if _, err := c.Reserve(t.Context(), client.ReserveRequest{
+			Key: probedCall.Key, Operation: probedCall.Operation, Request: probedCall.Request,
+		}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
@@ -237,7 +242,8 @@ func TestDoProbe_AnotherAttemptsOutcome(t *testing.T) {
 			if _, err := c.Release(ctx, client.ReleaseRequest{Key: key, Token: rec.Token, Unbound: true}); err != nil {
 				t.Error(err)
 			}
-			out, err := client.Do(ctx, c, client.Call{Key: key, CredentialHash: "bob"}, func(context.Context, client.Attempt) (int, error) { return 8, nil })
+			out, err := client.Do(ctx, c, client.Call{Key: key, CredentialHash: "bob"},
+				func(context.Context, client.Attempt) (int, error) { return 8, nil })
 			if err != nil || out.Replayed {
 				t.Errorf("Do of the second customer after the release = %+v, %v; want a new run", out, err)
 			}

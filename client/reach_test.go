@@ -25,11 +25,14 @@ func TestNoCallWaitsForAnAddressThatWasNeverReached(t *testing.T) {
 			}
 			return netFault{silent: between(s, 0, time.Hour)}
 		}
-		c, err := client.New(client.WithTransport(nw), client.WithEndpoints("http://balancer"), client.WithBackOff(50*time.Millisecond, 100*time.Millisecond))
+
+		c, err := client.New(client.WithTransport(nw), client.WithEndpoints("http://balancer"),
+			client.WithBackOff(50*time.Millisecond, 100*time.Millisecond))
 		assertNoError(t, err)
 		defer c.Close()
 		mustReserve(t, c, "order-0001")
 		time.Sleep(time.Minute)
+
 		mustReserve(t, c, "order-0002")
 		// The outage, and at most one pause after it.
 		if took := time.Since(start) - time.Minute; took > 400*time.Millisecond || len(c.Endpoints()) != 4 {

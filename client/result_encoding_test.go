@@ -26,7 +26,8 @@ func newClientWithLog(t *testing.T) (*client.Client, *strings.Builder) {
 }
 
 func doReturningValue[T any](t *testing.T, c *client.Client, request any, v T) (client.Outcome[T], error) {
-	return client.Do(t.Context(), c, client.Call{Key: "order-0001", Request: request}, func(context.Context, client.Attempt) (T, error) { return v, nil })
+	return client.Do(t.Context(), c, client.Call{Key: "order-0001", Request: request},
+		func(context.Context, client.Attempt) (T, error) { return v, nil })
 }
 
 // assertReplaysAs checks what is stored of v (unless stored is ""), what a retry gets, and that
@@ -130,7 +131,8 @@ func TestResult_Warnings(t *testing.T) {
 	for _, v := range []any{unexportedOnlyStruct{1}, math.NaN(), slices.Values([]int{1}), strings.Repeat("long ", 20_000)} {
 		c, log := newClientWithLog(t)
 		_, first := doReturningValue(t, c, nil, v)
-		if _, again := doReturningValue(t, c, nil, v); first != nil || !errors.Is(again, client.ErrReplay) || strings.Count(log.String(), "ErrReplay") != 1 {
+		if _, again := doReturningValue(t, c, nil, v); first != nil || !errors.Is(again, client.ErrReplay) ||
+			strings.Count(log.String(), "ErrReplay") != 1 {
 			t.Errorf("a %T that cannot be stored: Do returned %v, then %v; want nil, then ErrReplay, and one warning: %s",
 				v, first, again, log)
 		}

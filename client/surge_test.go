@@ -84,7 +84,8 @@ func callAtIntervals(n int, interval time.Duration, call func(i int) error) (don
 }
 
 func (l *limitedCapacityCluster) doTimedWork(call client.Call, takes time.Duration, opts ...client.DoOption) error {
-	out, err := client.Do(l.t.Context(), l.c, call, func(ctx context.Context, _ client.Attempt) (string, error) { return "", sleepOrCancel(ctx, takes) }, opts...)
+	out, err := client.Do(l.t.Context(), l.c, call,
+		func(ctx context.Context, _ client.Attempt) (string, error) { return "", sleepOrCancel(ctx, takes) }, opts...)
 	if out.Unguarded {
 		l.t.Errorf("%s ran without a claim", call.Key)
 	}

@@ -27,7 +27,8 @@ func TestNotStartedIsUncertainOnceARedriveHasRun(t *testing.T) {
 				mc.machine.Apply(1, &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}})
 				nw.faultFor = func(_ sentRequest, nth int) netFault { return faults[nth] }
 				call := client.Call{Key: key, Lease: lease, RedriveFor: time.Hour}
-				slow, other := newClient(t, nw, client.WithTryTimeout(3*lease), client.WithBudget(time.Minute)), newClient(t, &fakeNetwork{nodes: nw.nodes})
+				slow := newClient(t, nw, client.WithTryTimeout(3*lease), client.WithBudget(time.Minute))
+				other := newClient(t, &fakeNetwork{nodes: nw.nodes})
 
 				redriven := make(chan error, 1)
 				time.AfterFunc(lease+time.Second, func() {

@@ -68,17 +68,30 @@ func lifetimeScenarios() []lifetimeScenario {
 	shop, mail := payStep("shop", "returns"), payStep("mail", "returns")
 	keeps, none := []string{"shop"}, []string{}
 	all := []lifetimeScenario{
-		{"a key is forgotten after ttl and retention", none, []scenarioStep{shop, advanceBy(day - ms), shop, advanceBy(ms), shop, advanceBy(7*day - ms), shop, advanceBy(ms), shop}},
+		{"a key is forgotten after ttl and retention", none, []scenarioStep{
+			shop, advanceBy(day - ms), shop, advanceBy(ms), shop,
+			advanceBy(7*day - ms), shop, advanceBy(ms), shop,
+		}},
 		{"a failure is forgotten too", none, []scenarioStep{payStep("shop", "fails"), shop, advanceBy(day), shop, advanceBy(7 * day), shop}},
 		{"the retention begins when the call's own ttl ends", none, []scenarioStep{
 			shop.withTTL(14 * day), advanceBy(9 * day), shop, advanceBy(12*day - ms), shop, advanceBy(ms), shop,
 		}},
-		{"namespaces are apart", none, []scenarioStep{shop, mail.withOtherCard(), payStep("default", "fails"), shop, mail, payStep("default", "returns")}},
-		{"only its own namespace keeps a key", keeps, []scenarioStep{shop, mail, advanceBy(9 * day), shop, mail, advanceBy(3650 * day), shop, shop.withOtherCard(), mail}},
+		{"namespaces are apart", none, []scenarioStep{
+			shop, mail.withOtherCard(), payStep("default", "fails"), shop, mail, payStep("default", "returns"),
+		}},
+		{"only its own namespace keeps a key", keeps, []scenarioStep{
+			shop, mail, advanceBy(9 * day), shop, mail, advanceBy(3650 * day), shop, shop.withOtherCard(), mail,
+		}},
 		{"a kept failure stays failed", keeps, []scenarioStep{payStep("shop", "fails"), advanceBy(400 * day), shop}},
-		{"a released key is not kept", keeps, []scenarioStep{payStep("shop", "not_started"), advanceBy(day - ms), shop.withOtherCard(), advanceBy(ms), shop.withOtherCard()}},
+		{"a released key is not kept", keeps, []scenarioStep{
+			payStep("shop", "not_started"), advanceBy(day - ms), shop.withOtherCard(),
+			advanceBy(ms), shop.withOtherCard(),
+		}},
 		{"an uncertain key is never forgotten", none, []scenarioStep{payStep("shop", "unknown"), advanceBy(400 * day), shop}},
-		{"a UUIDv7 is refused for ever", none, []scenarioStep{shop.withKey(uuid7), advanceBy(day), shop.withKey(uuid7), advanceBy(7 * day), shop.withKey(uuid7), mail.withKey(uuid7)}},
+		{"a UUIDv7 is refused for ever", none, []scenarioStep{
+			shop.withKey(uuid7), advanceBy(day), shop.withKey(uuid7),
+			advanceBy(7 * day), shop.withKey(uuid7), mail.withKey(uuid7),
+		}},
 		{"a redrive ends with its window", none, []scenarioStep{
 			payStep("shop", "unknown").withRedriveFor(day), advanceBy(23 * time.Hour), payStep("shop", "unknown").withRedriveFor(day),
 			advanceBy(time.Hour), shop.withRedriveFor(day),
@@ -92,6 +105,7 @@ func lifetimeScenarios() []lifetimeScenario {
 			advanceBy(day), shop.withOtherCard(),
 		}},
 	}
+
 	for seed := range uint64(4) {
 		all = append(all, lifetimeScenario{fmt.Sprint("random calls ", seed+1), keeps, randomSteps(seed)})
 	}
@@ -104,8 +118,11 @@ func randomSteps(seed uint64) (steps []scenarioStep) {
 		if rng.IntN(3) == 0 {
 			steps = append(steps, advanceBy(pickRandom(rng, time.Hour, 23*time.Hour, day, 7*day, 8*day, 400*day)))
 		}
-		s := payStep(pickRandom(rng, "shop", "mail"), pickRandom(rng, "returns", "returns", "fails", "not_started", "not_started", "unbound", "unbound", "unknown"))
-		s = s.withKey(fmt.Sprint("charge:", 7001+n/15)).withTTL(pickRandom(rng, 0, 0, time.Hour, 14*day)).withRedriveFor(pickRandom(rng, 0, 7*day, 30*day))
+		s := payStep(pickRandom(rng, "shop", "mail"),
+			pickRandom(rng, "returns", "returns", "fails", "not_started", "not_started", "unbound", "unbound", "unknown"))
+		s = s.withKey(fmt.Sprint("charge:", 7001+n/15)).
+			withTTL(pickRandom(rng, 0, 0, time.Hour, 14*day)).
+			withRedriveFor(pickRandom(rng, 0, 7*day, 30*day))
 		if rng.IntN(4) == 0 {
 			s = s.withOtherCard()
 		}
@@ -125,6 +142,7 @@ func (sc *lifetimeScenario) runAndRecordResults(t *testing.T) {
 	for _, name := range sc.keepForever {
 		cluster.KeepForever(name)
 	}
+
 	var effects []string
 	for i := range sc.steps {
 		s := &sc.steps[i]
@@ -132,6 +150,7 @@ func (sc *lifetimeScenario) runAndRecordResults(t *testing.T) {
 			cluster.Advance(time.Duration(s.AdvanceMs) * time.Millisecond)
 			continue
 		}
+
 		c := cluster.Client(client.WithNamespace(s.Namespace), client.WithLogger(slog.New(slog.DiscardHandler)))
 		call := client.Call{
 			Key:        s.Key,
@@ -147,6 +166,7 @@ func (sc *lifetimeScenario) runAndRecordResults(t *testing.T) {
 				}
 				s.Ran += fmt.Sprint(", effect ", slices.Index(effects, a.EffectID)+1)
 			}
+
 			cause := errors.New(s.Ends)
 			return i, map[string]error{
 				"fails":       client.Failed("prohibited", cause),

@@ -42,7 +42,8 @@ func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
 			}
 			cluster.Advance(time.Minute)
 		}
-		if rec, err := c.Get(t.Context(), client.GetRequest{Key: redrivableCall.Key}); err != nil || !rec.Redrivable || !ids[rec.EffectID] || len(ids) != 1 {
+		if rec, err := c.Get(t.Context(), client.GetRequest{Key: redrivableCall.Key}); err != nil ||
+			!rec.Redrivable || !ids[rec.EffectID] || len(ids) != 1 {
 			t.Fatalf("after three attempts the record is %+v, %v, and the effect ids were %v; want redrivable, one id",
 				rec, err, ids)
 		}
@@ -55,7 +56,8 @@ func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
 
 func TestRedriveIsNeverUnguarded(t *testing.T) {
 	t.Parallel()
-	if a, err := doEndingWith(t, oncedtest.New(t).Client(), redrivableCall, nil, client.FailOpen()); a.Key != "" || !errors.Is(err, client.ErrInvalid) {
+	a, err := doEndingWith(t, oncedtest.New(t).Client(), redrivableCall, nil, client.FailOpen())
+	if a.Key != "" || !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("Do with RedriveFor and FailOpen: attempt %+v, error %v; want no run and ErrInvalid", a, err)
 	}
 }

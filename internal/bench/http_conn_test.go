@@ -107,6 +107,7 @@ func TestConnGoesOn(t *testing.T) {
 		return []string{ok + "c"} // and closes without an announcement
 	})
 	second := startScriptedServer(t, func(int) []string { b.Add(1); return []string{ok + "d", ok + "e"} })
+
 	conn := newHTTPConn([]string{first, second}, 0)
 	defer conn.close()
 	for i, want := range []string{"a", "b", "c", "", "d", "e"} {
@@ -122,6 +123,7 @@ func TestConnGoesOn(t *testing.T) {
 			t.Errorf("call %d: %q, %v, want %q", i, body, err, want)
 		}
 	}
+
 	if a.Load() != 2 || b.Load() != 1 {
 		t.Errorf("the two servers got %d and %d connections, want 2 and 1", a.Load(), b.Load())
 	}

@@ -98,7 +98,10 @@ func TestOpenLoopUsesFreeClients(t *testing.T) {
 func TestOpenLoopReportsWhatItCouldNotSend(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := Load{Clients: 1, Rate: 100, Warmup: time.Second, For: 10 * time.Second, Start: sleepingWorkload(func(int) time.Duration { return time.Second })}
+		l := Load{
+			Clients: 1, Rate: 100, Warmup: time.Second, For: 10 * time.Second,
+			Start: sleepingWorkload(func(int) time.Duration { return time.Second }),
+		}
 		r, err := l.Run(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -165,7 +168,10 @@ func TestRunEndsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		l := Load{Clients: 4, Rate: 100, Warmup: time.Second, For: time.Hour, Start: sleepingWorkload(func(int) time.Duration { return time.Millisecond })}
+		l := Load{
+			Clients: 4, Rate: 100, Warmup: time.Second, For: time.Hour,
+			Start: sleepingWorkload(func(int) time.Duration { return time.Millisecond }),
+		}
 		r, err := l.Run(ctx, nil)
 		if !errors.Is(err, context.DeadlineExceeded) || r == nil {
 			t.Fatalf("Run whose context ends = %v, %v; want a result and context.DeadlineExceeded", r, err)

@@ -227,8 +227,9 @@ func TestReplaysAreHeldAgainstWhatWasCommitted(t *testing.T) {
 // counts as an error.
 func TestPartOfABatch(t *testing.T) {
 	t.Parallel()
-	e := startFixedResponseServer(t, 200, `{"results":[{"status":200,"body":{"outcome":"replayed","record":{"status":"committed","response":"xxxxxxxx"}}},`+
-		`{"status":409,"body":{"type":"t","status":409,"code":"idempotency_in_flight","record":{"status":"pending"}}}]}`)
+	e := startFixedResponseServer(t, 200,
+		`{"results":[{"status":200,"body":{"outcome":"replayed","record":{"status":"committed","response":"xxxxxxxx"}}},`+
+			`{"status":409,"body":{"type":"t","status":409,"code":"idempotency_in_flight","record":{"status":"pending"}}}]}`)
 	o := &Onced{Endpoints: []string{e}, Replay: true, BatchSize: 2, ValueSize: 10, prepared: make([]benchKey, 2)}
 	start, err := o.Start("batch")
 	if err != nil {
@@ -281,6 +282,7 @@ func TestOncedRefuses(t *testing.T) {
 				c.o.Endpoints, c.workload)
 		}
 	}
+
 	if _, err := Lifecycle([]string{"ftp://a"}, "", 0)(0); err == nil {
 		t.Error("Lifecycle accepted an ftp endpoint")
 	}
