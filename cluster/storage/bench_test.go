@@ -31,7 +31,10 @@ var (
 
 func openStateForBenchmark(b *testing.B, dir string) *diskState {
 	b.Helper()
-	s, err := openDiskState(dir, stateOptions{Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { b.Fatal(err) }})
+	s, err := openDiskState(dir, stateOptions{
+		Logger: slog.New(slog.DiscardHandler),
+		Failed: func(err error) { b.Fatalf("the state's disk failed: %v", err) },
+	})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -78,7 +81,8 @@ func (g *recordGenerator) addRecords(size int) {
 	for i, r := range results {
 		commits.Commands = append(commits.Commands, &fsm.Command{
 			Op: fsmpb.Op_OP_COMMIT, Namespace: namespace, Key: reserves.Commands[i].Key, Token: r.Record.Token,
-			HasResponse: true, Response: []byte(incompressibleDigest(reserves.Commands[i].Key, 3)[7:]), OutcomeDigest: incompressibleDigest(reserves.Commands[i].Key, 4),
+			HasResponse: true, Response: []byte(incompressibleDigest(reserves.Commands[i].Key, 3)[7:]),
+			OutcomeDigest: incompressibleDigest(reserves.Commands[i].Key, 4),
 		})
 	}
 	g.m.Apply(g.m.Index()+1, commits)
@@ -171,7 +175,10 @@ func residentMegabytes(b *testing.B) float64 {
 func BenchmarkAppend(b *testing.B) {
 	for _, size := range []int{300, 8_000, 60_000} {
 		b.Run(fmt.Sprint("bytes=", size), func(b *testing.B) {
-			l, err := OpenLog(filepath.Join(b.TempDir(), "log"), LogOptions{Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { b.Fatal(err) }})
+			l, err := OpenLog(filepath.Join(b.TempDir(), "log"), LogOptions{
+				Logger: slog.New(slog.DiscardHandler),
+				Failed: func(err error) { b.Fatalf("the log's disk failed: %v", err) },
+			})
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -49,7 +49,8 @@ func sampleStateDigest(t *testing.T, level uint32) string {
 	for i, op := range []fsmpb.Op{fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_EXTEND} {
 		key := fmt.Sprint("order-000", i)
 		claim := apply(&fsm.Command{
-			Op: fsmpb.Op_OP_RESERVE, Namespace: "orders", Key: key, AttemptId: "attempt", RequestDigest: "digest", CorrelationId: "trace",
+			Op: fsmpb.Op_OP_RESERVE, Namespace: "orders", Key: key,
+			AttemptId: "attempt", RequestDigest: "digest", CorrelationId: "trace",
 		})
 		c := &fsm.Command{Op: op, Namespace: "orders", Key: key, Token: claim.Record.Token}
 		if op == fsmpb.Op_OP_COMMIT || op == fsmpb.Op_OP_FAIL {

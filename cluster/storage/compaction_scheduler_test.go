@@ -91,7 +91,9 @@ func TestAnAbortedCompactionFreesItsSpace(t *testing.T) {
 	if err := s.compactSpan(t.Context(), allRecordsSpan); !errors.Is(err, errCompactionAborted) {
 		t.Fatalf("compacting 16 MB with 8 MB to spare: err = %v, want errCompactionAborted", err)
 	}
-	nodetest.Eventually(t, "the aborted compaction's output is deleted", func() bool { return disk.usedBytes() < before+1<<20 })
+	nodetest.Eventually(t, "the aborted compaction's output is deleted", func() bool {
+		return disk.usedBytes() < before+1<<20
+	})
 	if least := disk.leastFree.Load(); least < compactionMinFree-1<<20 {
 		t.Errorf("the compaction took the free space down to %d bytes, want it aborted near %d",
 			least, compactionMinFree)
@@ -109,7 +111,10 @@ func TestAnAbortedCompactionFreesItsSpace(t *testing.T) {
 func TestTheLogCountsCompactionOutputAsFree(t *testing.T) {
 	t.Parallel()
 	disk, spaceUsage := vfs.NewMem(), new(compactionSpaceUsage)
-	l, err := OpenLog("log", LogOptions{FS: disk, compactionSpace: spaceUsage, Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { panic(err) }})
+	l, err := OpenLog("log", LogOptions{
+		FS: disk, compactionSpace: spaceUsage, Logger: slog.New(slog.DiscardHandler),
+		Failed: func(err error) { panic(err) },
+	})
 	must(t, err)
 	defer l.Close()
 	state := &diskFullAwareFS{FS: vfs.NewMem()}

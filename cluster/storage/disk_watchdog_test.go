@@ -37,7 +37,9 @@ func TestStoreGuard(t *testing.T) {
 		t.Fatalf("read that panics: err = %v, want errDamaged", err)
 	}
 	assertHaltError(t, halts.all()[0], ExitHalted, "read: damaged: page 7: invalid")
-	if err := watchdog.runWriteWithDeadline("write", func() error { return &os.PathError{Op: "write", Err: syscall.ENOSPC} }); err == nil || len(halts.all()) != 1 {
+	if err := watchdog.runWriteWithDeadline("write", func() error {
+		return &os.PathError{Op: "write", Err: syscall.ENOSPC}
+	}); err == nil || len(halts.all()) != 1 {
 		t.Fatalf("write on a full disk: err = %v, halts = %v; want an error and no second halt", err, halts.all())
 	}
 	if err := watchdog.runWriteWithDeadline("write", func() error { return syscall.EIO }); err == nil || len(halts.all()) != 2 {

@@ -22,7 +22,10 @@ func measureKeptKeySize(b *testing.B, named bool) {
 	s := openStateForBenchmark(b, b.TempDir())
 	defer s.Close()
 	defer s.pacer.suspendPacing()()
-	w := &steadyWorkload{s: s, recordGenerator: recordGenerator{m: fsm.New(s), now: 1_800_000_000_000_000}, random: rand.NewChaCha8([32]byte{}), named: named}
+	w := &steadyWorkload{
+		s: s, recordGenerator: recordGenerator{m: fsm.New(s), now: 1_800_000_000_000_000},
+		random: rand.NewChaCha8([32]byte{}), named: named,
+	}
 	w.apply(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
 	w.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: &fsmpb.PolicyPatch{KeepForever: new(true)}})
 	for w.m.RecordCount() < int64(*benchRecords) {

@@ -106,7 +106,8 @@ func TestLogStoreRefusesWrongEntries(t *testing.T) {
 		}
 	}
 	if last, _ := s.Logs.LastIndex(); last != 0 || len(halts.all()) != 0 {
-		t.Errorf("after refused batches: last index = %d, halts = %v; want nothing stored and no halt", last, halts.all())
+		t.Errorf("after refused batches: last index = %d, halts = %v; want nothing stored and no halt",
+			last, halts.all())
 	}
 }
 

@@ -278,7 +278,8 @@ func TestB21_TheLogFreesSpace(t *testing.T) {
 		}
 	}
 	size := func() uint64 { return l.db.Metrics().DiskSpaceUsage() >> 20 }
-	nodetest.Eventually(t, fmt.Sprintf("the log shrinks to 100 MiB after %d MiB were written", all*uint64(len(data))>>20),
+	nodetest.Eventually(t,
+		fmt.Sprintf("the log shrinks to 100 MiB after %d MiB were written", all*uint64(len(data))>>20),
 		func() bool { return size() <= 100 })
 }
 

@@ -81,7 +81,9 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 				t.Errorf("purges write %d bytes a minute for a state of %d, and leave %d tables; "+
 					"want at most two thirds of the state, and 120 tables", each, size, tables)
 			}
-			nodetest.Eventually(t, "the response that expired last has left the files", func() bool { return !stateFilesInFSContain(disk, expired) })
+			nodetest.Eventually(t, "the response that expired last has left the files", func() bool {
+				return !stateFilesInFSContain(disk, expired)
+			})
 			if !stateFilesInFSContain(disk, kept) {
 				t.Error("a response that has not expired is in no file")
 			}
@@ -232,7 +234,9 @@ func TestAPurgeLeavesTheRecordsAlone(t *testing.T) {
 				run(i, now, time.Hour)
 			}
 			if c.redact {
-				applyCommandAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: last.Namespace, Key: last.Key, Actor: "ops", Reason: "asked"})
+				applyCommandAt(m, now, &fsm.Command{
+					Op: fsmpb.Op_OP_REDACT, Namespace: last.Namespace, Key: last.Key, Actor: "ops", Reason: "asked",
+				})
 			}
 
 			must(t, states.Purge(t.Context()))

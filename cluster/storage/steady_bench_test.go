@@ -26,7 +26,10 @@ func BenchmarkSteady(b *testing.B) {
 	s := openStateForBenchmark(b, b.TempDir())
 	defer s.Close()
 	defer s.pacer.suspendPacing()()
-	w := &steadyWorkload{s: s, recordGenerator: recordGenerator{m: fsm.New(s), now: 1_800_000_000_000_000}, random: rand.NewChaCha8([32]byte{})}
+	w := &steadyWorkload{
+		s: s, recordGenerator: recordGenerator{m: fsm.New(s), now: 1_800_000_000_000_000},
+		random: rand.NewChaCha8([32]byte{}),
+	}
 	policy := &fsmpb.PolicyPatch{TtlUs: new(int64(*benchRecords) * 1e6 / steadyRate), RetentionUs: new(int64(0))}
 	w.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: policy})
 	w.runOperations(b, *benchRecords*3/2)

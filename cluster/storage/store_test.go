@@ -334,7 +334,9 @@ func TestB29_DamagedLog(t *testing.T) {
 					continue // a lock, or a marker that is only a name
 				}
 				change := func(what string, change func(path string) error) {
-					if openDamagedCopy(t, good, want, what+" of "+name, func(dir string) error { return change(filepath.Join(dir, strings.TrimPrefix(f, good))) }) {
+					if openDamagedCopy(t, good, want, what+" of "+name, func(dir string) error {
+						return change(filepath.Join(dir, strings.TrimPrefix(f, good)))
+					}) {
 						refused[strings.TrimLeft(name, "0123456789")]++
 					}
 				}

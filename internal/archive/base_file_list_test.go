@@ -19,6 +19,7 @@ func FuzzDecodeBase(f *testing.F) {
 	f.Add(bytes.Replace(payload, []byte("000004.sst"), []byte("../4.sst"), 1))
 	f.Add(bytes.Replace(payload, []byte("000004.sst"), []byte("MANIFEST-000001"), 1))
 	f.Add(bytes.ReplaceAll(payload, []byte(`"size":`), []byte(`"size":900000000000000000`)))
+
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		b, err := DecodeBase(wrapInEnvelope(baseMagic, payload))
 		if err != nil {
@@ -27,11 +28,13 @@ func FuzzDecodeBase(f *testing.F) {
 			}
 			return
 		}
+
 		again, err := DecodeBase(bytes.NewReader(b.Encode()))
 		if err != nil || !reflect.DeepEqual(again, b) || b.Size() < 0 {
 			t.Errorf("the base %+v, encoded and decoded, is %+v, %v; want it unchanged, and no negative size",
 				b, again, err)
 		}
+
 		seen := map[string]bool{}
 		for _, file := range b.Files {
 			_, named := ParseName(b.Owner().File(file.SHA256).String())

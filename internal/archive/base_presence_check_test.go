@@ -70,7 +70,8 @@ func TestTheCheckOfAWholeBaseCostsLittle(t *testing.T) {
 			}
 			return checks.Load()
 		}
-		idle, busy, failing := checksIn(30, f.node.appendTick, nil), checksIn(10, f.node.appendCommit, nil), checksIn(10, f.node.appendCommit, errTargetDown)
+		idle, busy, failing := checksIn(30, f.node.appendTick, nil), checksIn(10, f.node.appendCommit, nil),
+			checksIn(10, f.node.appendCommit, errTargetDown)
 		if idle != 3 || busy != 10 || failing != 10 || f.node.checkpoints != 1 {
 			f.Errorf("the base was checked %d times while idle, %d while busy and %d while failing, "+
 				"with %d checkpoints; want 3, 10, 10 and 1", idle, busy, failing, f.node.checkpoints)

@@ -28,6 +28,7 @@ func TestEveryChangeOfAnObjectIsDamageButANewVersion(t *testing.T) {
 		if got, err := c.decode(c.object); err != nil || !reflect.DeepEqual(got, c.want) {
 			t.Fatalf("decoding an intact object = %+v, %v; want %+v", got, err, c.want)
 		}
+
 		for i := range c.object {
 			changed := slices.Clone(c.object)
 			changed[i] ^= 1 << (i % 8)
@@ -38,6 +39,7 @@ func TestEveryChangeOfAnObjectIsDamageButANewVersion(t *testing.T) {
 				}
 			}
 		}
+
 		later := slices.Clone(c.object[:len(c.object)-crc32.Size])
 		later[len(baseMagic)]++
 		if _, err := c.decode(appendChecksum(later)); !errors.Is(err, fsm.ErrUnknownFormat) {

@@ -19,7 +19,8 @@ var (
 		{Index: 8, Term: 3, Type: raft.LogCommand, Data: []byte("entry")},
 	}}
 	sampleBase = &Base{
-		ClusterID: testOwner.ClusterID, Instance: testOwner.Instance, NodeID: "n1", Index: 6, Time: sampleTime, StateHash: 1<<64 - 1, Records: 2, Level: 6, Format: 1,
+		ClusterID: testOwner.ClusterID, Instance: testOwner.Instance, NodeID: "n1", Index: 6, Time: sampleTime,
+		StateHash: 1<<64 - 1, Records: 2, Level: 6, Format: 1,
 		Files: []File{{Name: "000004.sst", Size: 9, SHA256: sampleSHA256, Stamp: "1/4"}, {Name: "MANIFEST-000001", SHA256: sampleSHA256}},
 	}
 	sampleNames = map[string]Name{

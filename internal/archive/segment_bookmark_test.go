@@ -10,7 +10,10 @@ import (
 )
 
 func TestARestartContinuesWithoutABase(t *testing.T) {
-	for name, end := range map[string]func(*writerFixture){"stop": (*writerFixture).stopWriter, "crash": func(f *writerFixture) { f.crashWriter() }} {
+	for name, end := range map[string]func(*writerFixture){
+		"stop":  (*writerFixture).stopWriter,
+		"crash": func(f *writerFixture) { f.crashWriter() },
+	} {
 		t.Run(name, func(t *testing.T) {
 			withWriterFixture(t, func(f *writerFixture) {
 				f.startWriter()

@@ -86,6 +86,7 @@ func TestABacklogStaysInTheLogAndIsCutIntoSegments(t *testing.T) {
 		f.memory.SetHook(targettest.Fail(errTargetDown))
 		f.node.appendCommit()
 		f.advanceTime(time.Second)
+
 		read := f.node.entriesRead
 		for _, mebibytes := range []int{3, 3, 3, 9, 1} {
 			f.node.appendCommitOfSize(mebibytes << 20)
@@ -95,6 +96,7 @@ func TestABacklogStaysInTheLogAndIsCutIntoSegments(t *testing.T) {
 			f.Errorf("while the target was down, %d more entries were read and the log is kept after index %d; "+
 				"want 0 and 1", f.node.entriesRead-read, kept)
 		}
+
 		f.memory.SetHook(nil)
 		f.advanceTime(time.Second)
 		f.assertFullyArchived()
@@ -102,7 +104,8 @@ func TestABacklogStaysInTheLogAndIsCutIntoSegments(t *testing.T) {
 		all := f.verifiedSegments()
 		for i, entries := range []int{1, 2, 1, 1, 1} { // the large entry has a segment of its own
 			if len(all) != 5 || len(all[i].Entries) != entries {
-				f.Fatalf("segments of the backlog = %v, want five, with 1, 2, 1, 1 and 1 entries", f.objectNames(KindSegment))
+				f.Fatalf("segments of the backlog = %v, want five, with 1, 2, 1, 1 and 1 entries",
+					f.objectNames(KindSegment))
 			}
 		}
 		if all[4].StateHash == 0 {

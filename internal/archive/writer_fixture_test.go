@@ -153,7 +153,10 @@ func (n *fakeNode) Checkpoint() (Checkpoint, error) {
 	n.checkpoints++
 	n.linked = maps.Clone(n.tables)
 	n.linked["manifest"] = fmt.Sprint("manifest at ", n.applied)
-	c := &fakeCheckpoint{n, Base{ClusterID: testOwner.ClusterID, Index: n.applied, Time: n.times[n.applied-1], StateHash: fakeStateHashAt(n.applied)}}
+	c := &fakeCheckpoint{n, Base{
+		ClusterID: testOwner.ClusterID, Index: n.applied, Time: n.times[n.applied-1],
+		StateHash: fakeStateHashAt(n.applied),
+	}}
 	for _, name := range slices.Sorted(maps.Keys(n.linked)) {
 		f := File{Name: name, Size: int64(len(n.linked[name]))}
 		if name != "manifest" {
@@ -223,7 +226,10 @@ type writerFixture struct {
 func withWriterFixture(t *testing.T, test func(f *writerFixture)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := &writerFixture{T: t, node: &fakeNode{t: t, dir: t.TempDir()}, memory: new(targettest.Memory), dataDir: t.TempDir(), crashWriter: func() {}}
+		f := &writerFixture{
+			T: t, node: &fakeNode{t: t, dir: t.TempDir()}, memory: new(targettest.Memory),
+			dataDir: t.TempDir(), crashWriter: func() {},
+		}
 		f.settings.Target = f.memory
 		f.node.setTables("a", "b")
 		f.node.appendCommit()

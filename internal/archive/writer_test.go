@@ -59,7 +59,8 @@ func checkWriterOnS3Server(t *testing.T, server *targettest.S3, readOnlyCause st
 			last := f.node.appendCommit()
 			nodetest.Eventually(t, "the next entry is archived", func() bool { return f.Status().Index == last })
 			if f.restorableIndex() != last || len(f.verifiedSegments()) != 1 {
-				t.Errorf("a restore from the bucket would reach index %d, want %d with one segment", f.restorableIndex(), last)
+				t.Errorf("a restore from the bucket would reach index %d, want %d with one segment",
+					f.restorableIndex(), last)
 			}
 		})
 	}

@@ -111,7 +111,8 @@ func TestEveryCombinationOfEvidence(t *testing.T) {
 			d := Decide(e)
 			if d.Action != want || (len(d.Ways) == 0) != (want == Serve) || want == Serve && d.Unverified != (e.Archive.Unread || e.Family.Unread) {
 				t.Fatalf("%d nodes, evidence %+v: decision = %+v; "+
-					"want action %d (0 serve, 1 wait, 2 refuse), remedies unless it serves, and Unverified if a source is unread",
+					"want action %d (0 serve, 1 wait, 2 refuse), "+
+					"remedies unless it serves, and Unverified if a source is unread",
 					nodes, e, d, want)
 			}
 

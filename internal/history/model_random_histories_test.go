@@ -24,14 +24,16 @@ func (w *worldModel) checkRollbackDecision(s *modelSite, n *modelNode, e Evidenc
 	case d.Action == Refuse:
 		w.seen[fmt.Sprint("refused; running: ", e.Running)]++
 	case witnessKnows || archiveKnows:
-		w.failWithEventLog("%s does not refuse an old copy of its data that the witness or archive reveals: evidence %+v, data %+v",
+		w.failWithEventLog("%s does not refuse an old copy of its data that the witness or archive reveals: "+
+			"evidence %+v, data %+v",
 			n.id, e, n.modelDataDir)
 	case d.Action == Wait && (ownWitness || s.hasQuorum()):
 		w.failWithEventLog("%s waits, although it has its witness file or a quorum runs: evidence %+v", n.id, e)
 	case d.Action == Wait:
 		w.seen["waited"]++
 	case !e.Running && !ownWitness && !s.hasQuorum() && n.trusted == 0:
-		w.failWithEventLog("%s starts to serve without its witness file, a quorum or --trust-data: evidence %+v", n.id, e)
+		w.failWithEventLog("%s starts to serve without its witness file, a quorum or --trust-data: evidence %+v",
+			n.id, e)
 	}
 }
 
@@ -146,7 +148,10 @@ func TestRandomHistories(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
 	for seed := range uint64(750) {
-		w := &worldModel{t: t, rand: rand.New(rand.NewPCG(seed, 0)), seen: seen, ran: map[fsm.Time]*modelSite{}, bucket: newModelArchive(), mountPoint: newModelArchive()}
+		w := &worldModel{
+			t: t, rand: rand.New(rand.NewPCG(seed, 0)), seen: seen, ran: map[fsm.Time]*modelSite{},
+			bucket: newModelArchive(), mountPoint: newModelArchive(),
+		}
 		size := []int{1, 3, 5}[seed%3]
 		w.eventLog = []string{fmt.Sprintf("seed %d, %d nodes", seed, size)}
 		w.production = w.newSite(size, modelLog{{at: w.advanceTime(time.Second)}})

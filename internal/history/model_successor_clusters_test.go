@@ -40,7 +40,10 @@ func (w *worldModel) listArchivedClusters() (all Clusters) {
 
 func (w *worldModel) gatherSuccessorEvidence(s *modelSite, n *modelNode) Family {
 	all := w.listArchivedClusters()
-	f := Family{Unread: w.archiveDown, Own: n.uptime, Ignored: n.ignored, Births: slices.Concat(all.PossibleSuccessors(s.Cluster), n.successors)}
+	f := Family{
+		Unread: w.archiveDown, Own: n.uptime, Ignored: n.ignored,
+		Births: slices.Concat(all.PossibleSuccessors(s.Cluster), n.successors),
+	}
 	if len(f.Successors()) == 0 {
 		return f
 	}
@@ -74,14 +77,16 @@ func (w *worldModel) checkSuccessorDecision(s *modelSite, n *modelNode, e Eviden
 	for _, b := range d.Successors {
 		knows := func(other *modelNode) bool { return (other.up || other == n) && !other.old }
 		if b.Date < s.createdAt || slices.ContainsFunc(s.present[b.ID], knows) {
-			w.failWithEventLog("%s of cluster %s refuses to serve because of %s, which is only a copy and no successor: %+v",
+			w.failWithEventLog("%s of cluster %s refuses to serve because of %s, which is a copy and no successor: %+v",
 				n.id, s.ID, b.ID, e.Family)
 		}
 		w.seen[fmt.Sprint("replaced; running: ", e.Running)]++
 	}
+
 	if d.Action == Refuse || w.archiveDown {
 		return
 	}
+
 	for _, child := range w.sites {
 		if child == s || slices.Contains(s.Ancestors, child.ID) || !w.visibleArchive().announced[child] || s.overruled[child.ID] {
 			continue
@@ -102,7 +107,8 @@ func (w *worldModel) checkSuccessorDecision(s *modelSite, n *modelNode, e Eviden
 	}
 }
 
-// restartIgnoringSuccessors starts production as its refusals say. The operator knows that callers use no other cluster.
+// restartIgnoringSuccessors starts production as its refusals say.
+// The operator knows that callers use no other cluster.
 func (w *worldModel) restartIgnoringSuccessors(s *modelSite) {
 	for _, n := range s.nodes {
 		for _, b := range n.successors {

@@ -150,12 +150,18 @@ func (w *worldModel) advanceTime(d time.Duration) fsm.Time {
 }
 
 func (w *worldModel) newSite(size int, from modelLog) *modelSite {
-	s := &modelSite{createdAt: w.advanceTime(time.Second), present: map[string][]*modelNode{}, down: map[string]bool{}, overruled: map[string]bool{}}
+	s := &modelSite{
+		createdAt: w.advanceTime(time.Second), present: map[string][]*modelNode{},
+		down: map[string]bool{}, overruled: map[string]bool{},
+	}
 	s.ID = fmt.Sprint("c", len(w.sites))
 	w.sites = append(w.sites, s)
 	from = append(slices.Clone(from), modelEntry{at: s.createdAt})
 	for i := range size {
-		s.nodes = append(s.nodes, &modelNode{id: fmt.Sprint("n", i+1), modelDataDir: modelDataDir{log: from}, share: &modelWitnessFile{}, mountPoint: &modelWitnessFile{}})
+		s.nodes = append(s.nodes, &modelNode{
+			id: fmt.Sprint("n", i+1), modelDataDir: modelDataDir{log: from},
+			share: &modelWitnessFile{}, mountPoint: &modelWitnessFile{},
+		})
 	}
 	return s
 }
@@ -188,14 +194,17 @@ func (w *worldModel) runPeriodicCheck(s *modelSite, n *modelNode) {
 	witness := Witness{State: Failing}
 	f := n.visibleWitnessFile()
 	if !n.hanging {
-		witness = n.witnessRecord.CompareFile("path", WitnessFile{ID: f.id, Index: f.log.lastIndex(), Current: n.compared && f == n.wrote && f.id == n.witnessRecord.ID}, n.started)
+		witness = n.witnessRecord.CompareFile("path", WitnessFile{
+			ID: f.id, Index: f.log.lastIndex(), Current: n.compared && f == n.wrote && f.id == n.witnessRecord.ID,
+		}, n.started)
 	}
 	witness.Regular = true
 	w.checkArchiveForLoss(n)
 
 	e := Evidence{
 		NodeID: n.id, Index: n.log.lastIndex(), Running: n.isServing(), OthersAreMajority: len(s.nodes) > 1,
-		Remembered: n.remembered, Witnesses: []Witness{witness}, Archive: n.archive, Vouched: s.hasQuorum(), TrustedIndex: n.trusted,
+		Remembered: n.remembered, Witnesses: []Witness{witness}, Archive: n.archive,
+		Vouched: s.hasQuorum(), TrustedIndex: n.trusted,
 		Family: w.gatherSuccessorEvidence(s, n),
 	}
 	d := Decide(e)

@@ -53,7 +53,8 @@ func TestADropEndsAndTheNextComesLater(t *testing.T) {
 	facts := initialFollowerFacts()
 	first := timeUntilComplaint(&j, facts, NoConnection, func(*Facts) {})
 	j.DropLeader()
-	if step, _ := j.NextStep(*facts); step != ReviewDrop || !j.HasComplaintAgainst(facts.FollowedLeader) || j.HasComplaintAgainst(LeaderTerm{"n2", 8}) {
+	if step, _ := j.NextStep(*facts); step != ReviewDrop || !j.HasComplaintAgainst(facts.FollowedLeader) ||
+		j.HasComplaintAgainst(LeaderTerm{"n2", 8}) {
 		t.Errorf("after dropping the leader: step = %d, findings = %+v; "+
 			"want ReviewDrop, and a complaint against that term alone", step, j.Findings)
 	}

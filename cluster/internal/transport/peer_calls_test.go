@@ -76,10 +76,12 @@ func TestPeerBeforeServe(t *testing.T) {
 		t.Fatalf("call before Serve = %v, %v; want the refusal NOT_READY", resp, err)
 	}
 	nodes[1].net.Serve(func(context.Context, string, *peerpb.Request) *peerpb.Response { return nil })
-	if resp, err = nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil || resp.GetUnknown() == nil {
+	if resp, err = nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil ||
+		resp.GetUnknown() == nil {
 		t.Fatalf("call for which the handler returns nil = %v, %v; want the response Unknown", resp, err)
 	}
-	if resp, err = nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), &peerpb.Request{}); err != nil || resp.GetRefusal() == nil {
+	if resp, err = nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), &peerpb.Request{}); err != nil ||
+		resp.GetRefusal() == nil {
 		t.Fatalf("call without a body = %v, %v; want a refusal", resp, err)
 	}
 }
@@ -98,7 +100,8 @@ func TestPeerNotSent(t *testing.T) {
 
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err = n1.Call(over, nodes[1].addr(), numberedRequest(1)); !errors.Is(err, ErrNotSent) || !errors.Is(err, context.Canceled) {
+	if _, err = n1.Call(over, nodes[1].addr(), numberedRequest(1)); !errors.Is(err, ErrNotSent) ||
+		!errors.Is(err, context.Canceled) {
 		t.Errorf("call with a cancelled context: err = %v, want ErrNotSent and context.Canceled", err)
 	}
 
@@ -110,7 +113,8 @@ func TestPeerNotSent(t *testing.T) {
 	large := &peerpb.Request{Body: &peerpb.Request_Propose{Propose: &peerpb.Propose{
 		Commands: []*fsm.Command{{Response: make([]byte, MaxFrame)}},
 	}}}
-	if _, err = n1.Call(contextWithTestTimeout(t), nodes[1].addr(), large); !errors.Is(err, ErrNotSent) || !errors.Is(err, errFrameTooLarge) {
+	if _, err = n1.Call(contextWithTestTimeout(t), nodes[1].addr(), large); !errors.Is(err, ErrNotSent) ||
+		!errors.Is(err, errFrameTooLarge) {
 		t.Errorf("call above the frame limit: err = %v, want ErrNotSent and errFrameTooLarge", err)
 	}
 	if resp, err := n1.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil {
@@ -161,7 +165,8 @@ func TestB35_CutAfterTheRequest(t *testing.T) {
 		}
 	}
 
-	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(10)); err != nil || resp.GetDecision().GetTimeUs() != 10 {
+	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(10)); err != nil ||
+		resp.GetDecision().GetTimeUs() != 10 {
 		t.Errorf("call after the connection was cut = %v, %v; want response 10 over a new connection", resp, err)
 	}
 	if n := asked.Load(); n != 2 {
@@ -191,7 +196,8 @@ func TestPeerCallEndsWithItsContext(t *testing.T) {
 	}
 	close(release) // the late reply is dropped
 	for i := int64(2); i < 5; i++ {
-		if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(i)); err != nil || resp.GetDecision().GetTimeUs() != i {
+		if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(i)); err != nil ||
+			resp.GetDecision().GetTimeUs() != i {
 			t.Errorf("call after a cancelled one = %v, %v; want response %d", resp, err, i)
 		}
 	}

@@ -85,7 +85,8 @@ func TestPeerTLS(t *testing.T) {
 	a := newTestAuthority(t)
 	nodes := newTestNodesWith(t, 2, func(n *testNode) { n.cfg.TLS = a.nodeCertificate(n.cfg.NodeID) })
 	nodes[1].net.Serve(echoHandler)
-	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(7)); err != nil || resp.GetDecision().GetTimeUs() != 7 {
+	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(7)); err != nil ||
+		resp.GetDecision().GetTimeUs() != 7 {
 		t.Errorf("call over TLS = %v, %v; want response 7", resp, err)
 	}
 	if err := requestVote(t, nodes[0], nodes[1]); err != nil {
@@ -194,7 +195,8 @@ func TestPeerTLSJudgesWhoResponds(t *testing.T) {
 				n.cfg.TLS = there
 			}
 		})
-		if _, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), want) {
+		if _, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(),
+			numberedRequest(1)); !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), want) {
 			t.Errorf("call to a node without the right certificate: err = %v, want ErrNotSent with %q", err, want)
 		}
 		var gone *UnreachableError

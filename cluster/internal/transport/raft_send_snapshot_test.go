@@ -25,7 +25,8 @@ func TestASnapshotOutlastsAPauseOfTheReceiver(t *testing.T) {
 	var response raft.InstallSnapshotResponse
 	sent := make(chan error, 1)
 	go func() {
-		sent <- nodes[0].net.RaftTransport().InstallSnapshot("n2", raft.ServerAddress(nodes[1].addr()), args, &response, io.LimitReader(endlessReader{}, args.Size))
+		sent <- nodes[0].net.RaftTransport().InstallSnapshot("n2", raft.ServerAddress(nodes[1].addr()),
+			args, &response, io.LimitReader(endlessReader{}, args.Size))
 	}()
 
 	call := nodetest.Receive(t, nodes[1].net.RaftTransport().Consumer())

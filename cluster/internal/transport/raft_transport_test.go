@@ -18,7 +18,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// raftConfigWithLongTimeouts has timeouts that outlast the pauses of a busy machine. Use startElection to skip the first.
+// raftConfigWithLongTimeouts has timeouts that outlast the pauses of a busy machine.
+// Use startElection to skip the first.
 func raftConfigWithLongTimeouts(id string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(id)
@@ -48,7 +49,8 @@ func TestRaftOverThePort(t *testing.T) {
 		conf.Logger = hclog.New(&hclog.LoggerOptions{Output: buf, Level: hclog.Debug})
 		logs = append(logs, buf)
 		mem := raft.NewInmemStore()
-		if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), n.net.RaftTransport(), raftConfigurationOf(nodes)); err != nil {
+		if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(),
+			n.net.RaftTransport(), raftConfigurationOf(nodes)); err != nil {
 			t.Fatal(err)
 		}
 		r, err := raft.NewRaft(conf, noopFSM{}, mem, mem, raft.NewInmemSnapshotStore(), n.net.RaftTransport())
@@ -133,7 +135,8 @@ func acceptAllRaftRPCs(tr raft.Transport, stop <-chan struct{}) {
 				rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: c.RPCHeader, Term: c.Term, Granted: true}, nil)
 			case *raft.AppendEntriesRequest:
 				rpc.Respond(&raft.AppendEntriesResponse{
-					RPCHeader: c.RPCHeader, Term: c.Term, Success: true, LastLog: c.PrevLogEntry + uint64(len(c.Entries)),
+					RPCHeader: c.RPCHeader, Term: c.Term, Success: true,
+					LastLog: c.PrevLogEntry + uint64(len(c.Entries)),
 				}, nil)
 			default:
 				rpc.Respond(nil, errors.New("not played"))
@@ -167,7 +170,8 @@ func termWronglyStoredByDeposedLeader(t *testing.T) uint64 {
 	defer close(stop)
 
 	conf, mem := raftConfigWithLongTimeouts("n1"), raft.NewInmemStore()
-	if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.RaftTransport(), raftConfigurationOf(nodes)); err != nil {
+	if err := raft.BootstrapCluster(conf, mem, mem, raft.NewInmemSnapshotStore(),
+		nodes[0].net.RaftTransport(), raftConfigurationOf(nodes)); err != nil {
 		t.Fatal(err)
 	}
 	r, err := raft.NewRaft(conf, noopFSM{}, mem, mem, raft.NewInmemSnapshotStore(), nodes[0].net.RaftTransport())
@@ -247,7 +251,8 @@ func TestACallPastStaleConnections(t *testing.T) {
 				},
 				"entries": func() error {
 					return tr.AppendEntries("n2", target,
-						&raft.AppendEntriesRequest{RPCHeader: header, Term: 3, PrevLogEntry: 1}, &raft.AppendEntriesResponse{})
+						&raft.AppendEntriesRequest{RPCHeader: header, Term: 3, PrevLogEntry: 1},
+						&raft.AppendEntriesResponse{})
 				},
 			}
 
@@ -281,7 +286,8 @@ func fillConnectionPool(t *testing.T, from, to *testNode, call func() error) {
 			return
 		}
 		if patience.Err() != nil {
-			t.Fatalf("%s keeps %d connections to %s, want %d", from.cfg.NodeID, to.net.acceptedConnCount(), to.cfg.NodeID, keptConnections)
+			t.Fatalf("%s keeps %d connections to %s, want %d",
+				from.cfg.NodeID, to.net.acceptedConnCount(), to.cfg.NodeID, keptConnections)
 		}
 	}
 }

@@ -67,7 +67,9 @@ func newPagedArchive(nodes, seconds int, length func() uint64) *pagedListingTarg
 			s.First, s.Last, s.Time = s.Last+1, s.Last+length(), s.Time.Add(time.Second)
 			names = append(names, s.String())
 			if second%3600 == 0 {
-				h.addFileToBase(&archive.Base{ClusterID: clusterID, Instance: owner.Instance, Index: (s.First + s.Last) / 2, Time: s.Time}, "LOCK", nil)
+				h.addFileToBase(&archive.Base{
+					ClusterID: clusterID, Instance: owner.Instance, Index: (s.First + s.Last) / 2, Time: s.Time,
+				}, "LOCK", nil)
 			}
 		}
 	}

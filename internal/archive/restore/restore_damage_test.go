@@ -95,7 +95,8 @@ func TestAnyOneObjectMayBeLost(t *testing.T) {
 				outcome, err := h.classifyRestoreOutcome(name, removed, until)
 				if err != nil || nodes > 1 && outcome != "right" {
 					t.Fatalf("seed %d, damage %d to %s, until %+v: the restore's outcome is %q (%v); "+
-						"want the right state or, without a second copy, an earlier end or a refusal that names the loss",
+						"want the right state or, without a second copy, an earlier end "+
+						"or a refusal that names the loss",
 						seed, how, name, until, outcome, err)
 				}
 				outcomes[outcome]++
@@ -114,7 +115,8 @@ func TestAnyOneObjectMayBeLost(t *testing.T) {
 	}
 }
 
-// classifyRestoreOutcome restores after one object was damaged or removed. The error says why the outcome is not allowed.
+// classifyRestoreOutcome restores after one object was damaged or removed.
+// The error says why the outcome is not allowed.
 func (h *archivedHistory) classifyRestoreOutcome(name string, removed bool, until Until) (outcome string, _ error) {
 	object, _ := archive.ParseName(name)
 	end := uint64(len(h.steps) - 1)

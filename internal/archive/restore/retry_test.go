@@ -68,7 +68,8 @@ func TestARestoreOutlastsTenMinutesWithoutItsBucket(t *testing.T) {
 				})
 
 				got, retries, err := h.restoreWithRetries(t.Context())
-				if err != nil || got.Index != 40 || got.Base.Index != 19 || !ends.IsZero() && (retries == 0 || time.Since(ends) > time.Minute) {
+				if err != nil || got.Index != 40 || got.Base.Index != 19 ||
+					!ends.IsZero() && (retries == 0 || time.Since(ends) > time.Minute) {
 					t.Fatalf("outage of %q from call %d: restore = %+v, %v, with %d retries reported; "+
 						"want index 40 from the base at 19, within a minute of the outage's end, and a report",
 						failing, from, got, err, retries)

@@ -258,12 +258,15 @@ func checkTLSVerification(t *testing.T, server *targettest.S3) {
 		return openTarget(t, (&targettest.S3{Endpoint: endpoint}).URL("tls")).Put(t.Context(), "a", repeatingContent{}, 100_000)
 	}
 	assertErrorNamesCause(t, "an unknown authority", try(secure.URL), "name it in AWS_CA_BUNDLE")
-	assertErrorNamesCause(t, "http to https", try(strings.Replace(secure.URL, "https", "http", 1)), "HTTP request to an HTTPS server")
-	assertErrorNamesCause(t, "https to http", try(strings.Replace(server.Endpoint, "http", "https", 1)), "HTTP response to HTTPS client")
+	assertErrorNamesCause(t, "http to https", try(strings.Replace(secure.URL, "https", "http", 1)),
+		"HTTP request to an HTTPS server")
+	assertErrorNamesCause(t, "https to http", try(strings.Replace(server.Endpoint, "http", "https", 1)),
+		"HTTP response to HTTPS client")
 	t.Setenv("AWS_CA_BUNDLE", writeTempFile(t, "no certificate"))
 	assertErrorNamesCause(t, "an empty bundle", try(secure.URL), "no certificate in PEM format")
 	t.Setenv("AWS_CA_BUNDLE", writeTempFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}))))
-	assertErrorNamesCause(t, "another name", try(strings.Replace(secure.URL, "127.0.0.1", "localhost", 1)), "its certificate is not valid")
+	assertErrorNamesCause(t, "another name", try(strings.Replace(secure.URL, "127.0.0.1", "localhost", 1)),
+		"its certificate is not valid")
 	must(t, try(secure.URL))
 }
 
@@ -315,7 +318,9 @@ func checkWrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
 	}
 
 	// With a region nothing is asked before the upload.
-	assertErrorNamesCause(t, "put", openTarget(t, page.URL("a")+"&region=us-east-1").Put(t.Context(), "a", repeatingContent{}, 1), "not that of an S3 server")
+	assertErrorNamesCause(t, "put",
+		openTarget(t, page.URL("a")+"&region=us-east-1").Put(t.Context(), "a", repeatingContent{}, 1),
+		"not that of an S3 server")
 	t.Setenv("AWS_ACCESS_KEY_ID", targettest.ReaderKeyID)
 	reader := openTarget(t, server.URL("wrong"))
 	assertListedNames(t, reader, "")
