@@ -20,7 +20,8 @@ type pipeListener struct {
 }
 
 func (p *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
-func (p *pipeListener) Close() error   { close(p.conns); return nil }
+
+func (p *pipeListener) Close() error { close(p.conns); return nil }
 
 func (p *pipeListener) Accept() (net.Conn, error) {
 	if c, ok := <-p.conns; ok {
